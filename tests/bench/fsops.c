@@ -201,6 +201,8 @@ static void fsops_clean(const struct fsops_thread *t)
 {
 	char path[FSOPS_PATH];
 
+	if (strncmp(t->f->op, "create", 6) != 0)
+		return;
 	for (unsigned i = 0; i < t->done; i++)
 		(void)unlink(fsops_path(
 		    path, t->f->dir, "new", t->first + i * t->f->threads));
