@@ -272,7 +272,7 @@ void api_fs_list(struct api *a, struct http_req *req, const struct api_in *in)
 	if (err || l.out.err) {
 		api_reply_err(a, req, err ? err : l.out.err, NULL);
 	} else {
-		(void)api_headers(&h, store_state(t)->revision, NULL);
+		(void)api_headers(&h, api_read_revision(a, t), NULL);
 		n = strlen(h.text);
 		if (l.more)
 			(void)snprintf(h.text + n, sizeof(h.text) - n,

@@ -131,6 +131,8 @@ enum api_waits {
 	API_FOR_NOTHING,
 	API_FOR_ALL,  /* that was done before */
 	API_FOR_PATH, /* what was done to its path: it reads nothing else */
+	API_FOR_NAME, /* likewise, and it comes between writes: wait_is_reader
+		       */
 };
 
 /* One row a route and method; several rows may share a path. */

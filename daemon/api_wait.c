@@ -52,16 +52,27 @@ static bool wait_is_fresh(struct api *a, const struct api_in *in)
 	return since > 0 && (uint64_t)(in->since_ms - since) <= in->bound_ms;
 }
 
+/* Are commits to come often from now on? A mount looks a name up before each
+ * file that it makes, and lists what it removes: its writes would wait behind
+ * syncs that nobody needs. Such a look asks for a commit if it needs one, which
+ * it can for what is executed or has a read index. */
+static bool wait_is_reader(struct api *a, const struct api_in *in)
+{
+	return in->route->waits != API_FOR_NAME ||
+	       in->consistency == API_BOUNDED ||
+	       in->min_revision > apply_executed_revision(a->apply);
+}
+
 /* What must be visible before this read may run? */
 static void wait_aim(struct api *a, struct api_in *in)
 {
-	in->target_index = apply_read(a->apply);
+	in->target_index = wait_is_reader(a, in) ? apply_read(a->apply) : 0;
 	in->round = 0;
 	in->needs_ready = false;
 	if (in->consistency == API_LOCAL) {
 		/* of its path all that this node has executed, or who writes
 		 * by one door and looks by the other finds nothing */
-		if (in->route->waits == API_FOR_PATH)
+		if (in->route->waits >= API_FOR_PATH)
 			in->target_index = apply_executed(a->apply);
 		return;
 	}
@@ -88,7 +99,7 @@ static bool wait_is_untouched(struct api *a, struct api_in *in)
 	struct query_scope s;
 	struct store_txn *t;
 
-	if (in->route->waits != API_FOR_PATH || in->of_locks ||
+	if (in->route->waits < API_FOR_PATH || in->of_locks ||
 	    revision < in->min_revision ||
 	    apply_executed(a->apply) < in->target_index)
 		return false;

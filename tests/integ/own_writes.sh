@@ -13,3 +13,25 @@ start_daemon "$work/b" -c "$work/conf"
 python3 -B "$top_srcdir/tests/integ/paths.py" "$TALLY_SOCKET" 3000 \
 	"${TEST_SEED:-$$}"
 stop_daemon
+
+# A mount looks each name up before it makes it: that is no reason to commit.
+metric() {
+	curl -sf --unix-socket "$TALLY_SOCKET" http://tally/metrics |
+		sed -n "s/^$1 //p"
+}
+printf 'commit_delay_us: 0\n' >"$work/conf"
+start_daemon "$work/c" -c "$work/conf"
+began=$(date +%s%3N)
+PYTHONPATH=$top_srcdir/tests/integ python3 -B - "$TALLY_SOCKET" <<'END'
+import sys
+from sock import Connection
+c = Connection(sys.argv[1])
+for i in range(300):
+    assert c.ask("GET", f"fs/stat?path=d/{i}&consistency=local")[0] == 404
+    assert c.ask("POST", f"fs/write?path=d/{i}", b"x")[0] == 200
+END
+commits=$(metric tally_fsm_commit_ops_count)
+# ten a second in any case (APPLY_UNREAD_MS)
+[ "$commits" -lt $((30 + ($(date +%s%3N) - began) / 100)) ] ||
+	fail "$commits commits for 300 files"
+stop_daemon

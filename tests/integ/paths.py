@@ -2,6 +2,7 @@
 # paths.py SOCKET ROUNDS SEED: one client changes a small tree at random and
 # looks at one path after each change. It must see what it has done, whether or
 # not the store has committed that.
+import json
 import random
 import sys
 
@@ -76,6 +77,18 @@ def look(c, tree, path):
     return None
 
 
+def look_in(c, tree, path):
+    """Likewise, with the names in it."""
+    names = {p[len(path) + 1:].split("/")[0]
+             for p in [*tree.values, *tree.dirs] if p.startswith(path + "/")}
+    how = random.choice(["", "&consistency=local"])
+    status, got, _ = c.ask("GET", f"fs/list?path={path}{how}")
+    listed = {e["name"] for e in json.loads(got).get("entries", [])}
+    if (status == 200) != tree.is_dir(path) or listed != names:
+        return f"list {status} {got}, not {names}"
+    return None
+
+
 def main(socket, rounds, seed):
     print("seed", seed)
     random.seed(seed)
@@ -86,7 +99,7 @@ def main(socket, rounds, seed):
         path, other = random.choices(NAMES, k=2)
         done.append(change(c, tree, path, other, str(i).encode()))
         for name in random.choices(NAMES, k=2):
-            wrong = look(c, tree, name)
+            wrong = random.choice([look, look, look_in])(c, tree, name)
             if wrong:
                 sys.exit(f"{name}: {wrong}, after {done[-8:]}")
 
