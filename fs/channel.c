@@ -9,7 +9,6 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/sysinfo.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -39,13 +38,18 @@ enum {
 	CHANNEL_NO_EXPORT = 1 << 6,
 };
 
-enum { CHANNEL_SPIN_NS = 20000 };
+enum {
+	CHANNEL_SPIN_NS = 50000,
+	CHANNEL_MISSES_MAX = 4, /* spins in vain, one after the other; then */
+	CHANNEL_SPIN_EVERY =
+	    32, /* it is tried before one of so many requests */
+};
 
 /* The INIT that waits for its answer, if its kernel can do it; else 0. */
 static _Atomic uint64_t channel_init;
 /* Whoever has it waits for the next request. */
 static pthread_mutex_t channel_turn = PTHREAD_MUTEX_INITIALIZER;
-static tally_nsec channel_spin_ns;
+static unsigned channel_misses; /* with it */
 
 static uint32_t channel_u32(const uint8_t *p)
 {
@@ -56,15 +60,21 @@ static uint32_t channel_u32(const uint8_t *p)
 }
 
 /* The next request often comes at once, and to be woken for it takes longer
- * than to answer it. */
+ * than to answer it. Not so if who is to send it waits for this processor. */
 static void channel_spin(int fd)
 {
 	struct pollfd next = {.fd = fd, .events = POLLIN};
-	tally_nsec until = tally_clock_mono_ns() + channel_spin_ns;
+	tally_nsec until = tally_clock_mono_ns() + CHANNEL_SPIN_NS;
 
-	while (channel_spin_ns && poll(&next, 1, 0) == 0 &&
-	       tally_clock_mono_ns() < until)
-		;
+	if (poll(&next, 1, 0) != 0)
+		return;
+	if (++channel_misses > CHANNEL_MISSES_MAX &&
+	    channel_misses % CHANNEL_SPIN_EVERY)
+		return;
+	while (poll(&next, 1, 0) == 0)
+		if (tally_clock_mono_ns() >= until)
+			return;
+	channel_misses = 0;
 }
 
 static void channel_pass_on(void *turn)
@@ -138,10 +148,7 @@ int channel_start(struct fuse_session *se)
 {
 	static const struct fuse_custom_io io = {
 	    .writev = channel_writev, .read = channel_read};
-	int rc;
-
-	channel_spin_ns = get_nprocs() > 1 ? CHANNEL_SPIN_NS : 0;
-	rc = fuse_session_custom_io(se, &io, fuse_session_fd(se));
+	int rc = fuse_session_custom_io(se, &io, fuse_session_fd(se));
 
 	/* libfuse from 3.18 on has it only if it was built so */
 	if (rc != -ENOTSUP)
