@@ -13,8 +13,6 @@
 #include "fresh.h"
 #include "wire/path.h"
 
-enum { KEYS_XATTR_MS = 1000 }; /* so long is the attributes' word good */
-
 /* For what the daemon does not know of: not yet, or not any more. */
 static void keys_change_here(struct inode *n, const struct keys_change *change)
 {
@@ -564,34 +562,41 @@ static int keys_xattr_foreign(const char *name)
 	return TALLY_ENOTSUP;
 }
 
-/* Known without a call: an entry without any, seen lately. */
-static bool keys_xattr_none(struct inode *n, const char *name)
+/* n is not at its name any more, and had none when it was. Is that the answer?
+ * Else the kernel is to look the name up again, which it does once. */
+static bool keys_xattr_had_none(
+    struct fs *fs, const struct caller *c, struct inode *n)
 {
 	bool none;
 
-	if (name && keys_starts(name, "user.tally."))
-		return false;
 	(void)pthread_mutex_lock(&n->lock);
-	none = n->attr.xattr_bytes == 0 && n->attr_at_ms &&
-	       tally_clock_mono_ms() - n->attr_at_ms < KEYS_XATTR_MS;
+	none = n->attr.xattr_bytes == 0 && n->attr_at_ms;
 	(void)pthread_mutex_unlock(&n->lock);
-	return none;
+	return none && (handle_is_open(n) ||
+			   retry_may_be_open(&fs->retry, c->pid, n->id));
 }
 
 int keys_getxattr(struct fs *fs, struct caller *c, struct inode *n,
     const char *name, struct tally_buf *out)
 {
+	const bool is_stored = !name || !keys_starts(name, "user.tally.");
+	const int none = name ? TALLY_ENODATA : 0;
+	struct tally_attr attr;
 	struct keys_at a;
 	int err = keys_xattr_foreign(name);
 
 	if (err)
 		return err;
-	if (keys_xattr_none(n, name) || handle_is_pending(fs, n))
-		return name ? TALLY_ENODATA : 0;
+	if (handle_is_pending(fs, n) ||
+	    (is_stored && handle_knows(fs, n, &attr) && attr.xattr_bytes == 0))
+		return none;
 	err = keys_at_inode(fs, n, &a);
 	if (!err)
 		err = remote_xattr_get(fs->remote, c, &a.at, name, out);
 	keys_at_fini(&a);
+	if ((err == TALLY_ESTALE || err == TALLY_ENOTFOUND) && is_stored &&
+	    keys_xattr_had_none(fs, c, n))
+		return none;
 	return err;
 }
 

@@ -5,6 +5,7 @@
 # seconds, which is far longer than it takes (`make bench` measures that); and
 # nobody may ever go back to what was before.
 import errno
+import fcntl
 import http.client
 import json
 import multiprocessing
@@ -181,6 +182,62 @@ def kinds(one, two, sock):
             now("own counter", f"{n + 1}", read, a + "/n" + k)
             now("its size", len(str(n + 1)), os.path.getsize, a + "/n" + k)
         soon("the counter", "5", read, b + "/n" + k)
+
+
+def catch_up(mount):
+    """Behind a lock all is seen that was done before, without waiting."""
+    with open(mount + "/keys/lock", "a") as f:
+        fcntl.flock(f, fcntl.LOCK_EX)
+
+
+def describe(d):
+    """All that a directory tells, by a listing first."""
+    return {e.name: (e.inode(), e.is_dir(follow_symlinks=False),
+                     os.lstat(e).st_size, os.lstat(e).st_mode,
+                     os.listxattr(e, follow_symlinks=False),
+                     tried(os.readlink if e.is_symlink() else read, e))
+            for e in os.scandir(d)}
+
+
+def known(one, two, plain):
+    """Two mounts have just looked at everything, and then show after each
+    change what one shows that keeps nothing."""
+    a, b, c = (m + "/keys/known/" for m in (one, two, plain))
+    os.mkdir(a)
+    for n, change in enumerate([
+            lambda: write(a + "f", "1"),
+            lambda: write(a + "f", "longer"),
+            lambda: os.setxattr(a + "f", "user.x", b"1"),
+            lambda: os.chmod(a + "f", 0o600),
+            lambda: os.removexattr(a + "f", "user.x"),
+            lambda: os.symlink("f", a + "current"),
+            lambda: os.symlink("g", a + "next"),
+            lambda: os.rename(a + "next", a + "current"),
+            lambda: os.mkdir(a + "d"),
+            lambda: os.rename(a + "f", a + "d/f"),
+            lambda: os.rename(a + "d/f", a + "g"),
+            lambda: replace(a + "g", "another"),
+            lambda: os.rmdir(a + "d"),
+            lambda: os.unlink(a + "g")]):
+        change()
+        own = describe(a)
+        now(f"own change {n}", own, describe, c)
+        catch_up(two)
+        now(f"change {n}", own, describe, b)
+    # no stat comes before this one
+    write(a + "f", "1")
+    catch_up(two)
+    now("no attributes", [], os.listxattr, b + "f")
+    os.setxattr(a + "f", "user.x", b"1")
+    catch_up(two)
+    now("the first attribute", ["user.x"], os.listxattr, b + "f")
+    # cp -a asks for them when it has read a file
+    replace(a + "f", "1")
+    catch_up(two)
+    with open(b + "f") as f:
+        replace(a + "f", "2")
+        catch_up(two)
+        now("attributes of what was replaced", [], os.listxattr, f.fileno())
 
 
 # --- many at once

@@ -49,6 +49,7 @@ for n in 2 3; do
 	wait_for voters "$n"
 done
 TALLY_SOCKET=$work/n1/sock
+start_mount plain -o cache=none,consistency=linearizable
 start_mount one
 mnt_of[1]=$mnt
 TALLY_SOCKET=$work/n2/sock,$work/n1/sock
@@ -58,6 +59,8 @@ wait_for logged one ' caching' 1
 wait_for logged two ' caching' 1
 
 check kinds "${mnt_of[1]}" "${mnt_of[2]}" "$work/n3/sock"
+check known "${mnt_of[1]}" "${mnt_of[2]}" "$work/plain"
+wait_for fusermount3 -u "$work/plain"
 check hammer "${mnt_of[1]}" "${mnt_of[2]}" "$work/n3/sock"
 check spares "${mnt_of[1]}" "$work/n1/sock"
 check ahead "${mnt_of[1]}" "${mnt_of[2]}" "$work/n2/sock"
