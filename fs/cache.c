@@ -10,6 +10,7 @@
 #include <time.h>
 
 #include "base/mem.h"
+#include "wire/path.h"
 
 enum { CACHE_ASK_MS = 50 }; /* whether a caller still waits */
 
@@ -18,6 +19,7 @@ struct cache {
 	_Atomic uint64_t floor;
 	_Atomic uint64_t slots[CACHE_SLOTS];
 	_Atomic uint64_t below[CACHE_SLOTS];
+	_Atomic uint64_t within[CACHE_SLOTS];
 
 	pthread_mutex_t lock; /* of what follows */
 	pthread_cond_t moved; /* reached has, or the feed has broken */
@@ -95,7 +97,10 @@ static size_t cache_slot(struct tally_bytes path)
 void cache_note(
     struct cache *k, uint64_t revision, struct tally_bytes path, bool above)
 {
+	struct tally_bytes dir = tally_bytes(path.p, tally_path_parent(path));
+
 	cache_max(&k->slots[cache_slot(path)], revision);
+	cache_max(&k->within[cache_slot(dir)], revision);
 	while (above && path.len) {
 		const uint8_t *slash = memrchr(path.p, '/', path.len);
 
@@ -150,6 +155,13 @@ bool cache_is_true_but(struct cache *k, struct tally_bytes path,
 	return revision && cache_is_watched(k, at_ms) &&
 	       revision >= cache_own_last(k, slot) &&
 	       moved >= atomic_load(&k->below[slot]);
+}
+
+bool cache_is_true_list(struct cache *k, struct tally_bytes path,
+    uint64_t revision, tally_msec at_ms)
+{
+	return cache_is_true(k, path, revision, at_ms) &&
+	       revision >= atomic_load(&k->within[cache_slot(path)]);
 }
 
 bool cache_wait(

@@ -10,6 +10,7 @@
  * slot     where the revision of a path's last change is found, by its hash.
  *          Two paths in one slot cost a question, never a wrong answer.
  * below    likewise, of the last entry below a directory that came or went.
+ * within   likewise, of the last change of an entry right in a directory.
  * floor    whatever is older is not true.
  */
 #ifndef TALLY_FS_CACHE_H
@@ -50,6 +51,9 @@ bool cache_is_true(struct cache *k, struct tally_bytes path, uint64_t revision,
 /* The same but for what came or went in this directory up to moved. */
 bool cache_is_true_but(struct cache *k, struct tally_bytes path,
     uint64_t revision, tally_msec at_ms, uint64_t moved);
+/* Likewise of the listing of this directory, with the attributes in it. */
+bool cache_is_true_list(struct cache *k, struct tally_bytes path,
+    uint64_t revision, tally_msec at_ms);
 /* The last change of this path that is known of, which is also that of all that
  * this mount did to it; 0: that cannot be told. k NULL: likewise. */
 uint64_t cache_last(struct cache *k, struct tally_bytes path);

@@ -9,6 +9,7 @@
 
 #include "base/mem.h"
 #include "gen.h"
+#include "kept.h"
 #include "keys_priv.h"
 #include "remote.h"
 #include "wire/path.h"
@@ -135,21 +136,39 @@ static int dir_load_page(struct fs *fs, struct caller *c, struct inode *n,
 	return err ? err : dir_index(d, start, last);
 }
 
+/* All of them. after: room for a name. */
+static int dir_load_pages(struct fs *fs, struct caller *c, struct inode *n,
+    struct dir *d, struct tally_buf *after)
+{
+	struct remote_page page = {.more = true};
+	int err = 0;
+
+	while (!err && page.more) {
+		err = dir_load_page(fs, c, n, d, &page, after);
+		if (after->len == 0)
+			page.more = false;
+		page.after = tally_buf_bytes(after);
+	}
+	if (!err)
+		kept_listed(fs, n, &d->seen, tally_buf_bytes(&d->bytes));
+	return err;
+}
+
 static int dir_load_keys(
     struct fs *fs, struct caller *c, struct inode *n, struct dir *d)
 {
-	struct remote_page page = {.more = true};
 	struct tally_buf after, pending;
-	int err = 0;
+	int err;
 
 	tally_buf_init(&after, TALLY_NAME_MAX + 1);
 	tally_buf_init(&pending, DIR_BYTES_MAX);
 	inode_pending_names(fs->inodes, n, &pending);
-	while (!err && page.more) {
-		err = dir_load_page(fs, c, n, d, &page, &after);
-		if (after.len == 0)
-			page.more = false;
-		page.after = tally_buf_bytes(&after);
+	if (kept_list(fs, c, n, &d->bytes)) {
+		d->is_keys = true;
+		d->seen = c->seen;
+		err = dir_index(d, 0, &after);
+	} else {
+		err = dir_load_pages(fs, c, n, d, &after);
 	}
 	if (!err)
 		dir_add_pending(d, &pending);

@@ -527,21 +527,16 @@ int keys_exchange(struct fs *fs, struct caller *c, const struct keys_rename *r)
 int keys_readlink(
     struct fs *fs, struct caller *c, struct inode *n, struct tally_buf *out)
 {
-	struct remote_value v = {.have = 0};
-	struct keys_at a;
-	int err = keys_at_inode(fs, n, &a);
+	struct pin *pin = NULL;
+	int err = handle_fetch(fs, c, n, &pin);
 
-	tally_buf_init(&v.bytes, SIZE_MAX);
-	if (!err)
-		err = remote_read(fs->remote, c, &a.at, &v);
 	if (err == TALLY_ENOTFOUND) /* the kernel looks the name up again */
 		err = TALLY_ESTALE;
-	if (!err && v.attr.kind != TALLY_KIND_SYMLINK)
+	if (!err && pin->attr.kind != TALLY_KIND_SYMLINK)
 		err = TALLY_EINVAL;
 	if (!err)
-		tally_buf_put(out, v.bytes.p, v.bytes.len);
-	tally_buf_fini(&v.bytes);
-	keys_at_fini(&a);
+		tally_buf_put(out, pin->p, pin->len);
+	pin_unref(pin);
 	return err ? err : out->err;
 }
 

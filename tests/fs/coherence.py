@@ -374,12 +374,16 @@ def spares(mount, sock):
     os.mkdir(d)
     for n in range(50):
         write(f"{d}/{n}", f"{n}")
+    os.symlink("7", d + "/link")
 
     def look():
         before = requests(sock)
         for n in range(50):
             now("its value", f"{n}", read, f"{d}/{n}")
             now("its size", len(str(n)), os.path.getsize, f"{d}/{n}")
+            now("its attributes", [], os.listxattr, f"{d}/{n}")
+            now("by a link", "7", read, d + "/link")
+            now("all names", 51, lambda: len(os.listdir(d)))
         # those of the other mounts, and of the questions themselves
         return requests(sock) - before < 30
 
