@@ -164,20 +164,43 @@ void api_fs_read(struct api *a, struct http_req *req, const struct api_in *in)
 }
 
 struct fs_list {
+	const struct api_in *in;
+	struct store_txn *t;
+	struct query_scope s;
 	struct tally_buf out;
 	uint64_t left;
 	struct tally_bytes begins; /* only such names */
-	bool raw;
 	bool more;
 	bool first;
 };
+
+/* Of an entry of the listing. TALLY_ENODATA: it is not to come with it. */
+static int fs_list_value(const struct fs_list *l, struct tally_bytes name,
+    const struct tally_attr *attr, struct entry *out)
+{
+	const struct api_in *in = l->in;
+	uint8_t buf[TALLY_PATH_MAX];
+	struct tally_bytes path =
+	    tally_bytes(buf, name.len + in->path.len + (in->path.len > 0));
+
+	if (!in->values_max || attr->size > in->values_max ||
+	    attr->kind == TALLY_KIND_DIR || l->s.space != TALLY_SPACE_KEYS ||
+	    path.len > sizeof(buf))
+		return TALLY_ENODATA;
+	memcpy(buf, in->path.p, in->path.len);
+	buf[in->path.len] = '/';
+	memcpy(buf + path.len - name.len, name.p, name.len);
+	return api_in_reach(in, path) ? query_entry(l->t, &l->s, path, out)
+				      : TALLY_ENODATA;
+}
 
 static int on_child(
     struct tally_bytes name, const struct tally_attr *attr, void *arg)
 {
 	struct fs_list *l = arg;
+	struct entry e = {0};
 	size_t n;
-	int order;
+	int order, err;
 
 	n = name.len < l->begins.len ? name.len : l->begins.len;
 	order = n ? memcmp(name.p, l->begins.p, n) : 0;
@@ -185,15 +208,21 @@ static int on_child(
 		return TALLY_EINTR; /* all have been */
 	if (order < 0 || name.len < l->begins.len)
 		return 0;
-	if (l->left == 0) {
+	if (l->left == 0 ||
+	    (l->in->values_max && l->out.len >= API_LIST_BYTES)) {
 		l->more = true;
 		return TALLY_EINTR; /* enough */
 	}
 	l->left--;
-	if (l->raw) {
+	err = fs_list_value(l, name, attr, &e);
+	if (err && err != TALLY_ENODATA)
+		return err;
+	if (l->in->raw) {
 		tally_attr_put(attr, &l->out);
-		tally_buf_le16(&l->out, (uint16_t)name.len);
+		tally_buf_le16(&l->out,
+		    (uint16_t)(name.len | (err ? 0 : TALLY_LIST_VALUE)));
 		tally_buf_put(&l->out, name.p, name.len);
+		tally_buf_put(&l->out, e.value.p, e.value.len);
 		return l->out.err;
 	}
 	tally_buf_str(&l->out, l->first ? "{" : ",{");
@@ -201,15 +230,19 @@ static int on_child(
 	tally_json_member(&l->out, "name", name);
 	tally_buf_str(&l->out, ",");
 	tally_attr_members(attr, &l->out);
+	if (!err) {
+		tally_buf_str(&l->out, ",");
+		tally_json_member(&l->out, "data", e.value);
+	}
 	tally_buf_str(&l->out, "}");
 	return l->out.err;
 }
 
 /* A directory above what the API key may use: it has nothing but the way there.
  */
-static int fs_list_way(struct store_txn *t, const struct query_scope *s,
-    const struct api_in *in, struct fs_list *l)
+static int fs_list_way(struct fs_list *l)
 {
+	const struct api_in *in = l->in;
 	size_t at = in->path.len ? in->path.len + 1U : 0;
 	struct tally_bytes way = tally_bytes(in->reach.p, in->reach.len);
 	struct tally_bytes name = tally_bytes(way.p + at, way.len - at);
@@ -230,13 +263,13 @@ static int fs_list_way(struct store_txn *t, const struct query_scope *s,
 			from = tally_bytes(before, name.len + 1);
 		}
 		return query_list(
-		    t, s, api_bytes(&in->path), from, on_child, l);
+		    l->t, &l->s, api_bytes(&in->path), from, on_child, l);
 	}
 	name.len = (size_t)(end - name.p);
 	way.len = at + name.len;
 	if (in->name.len) /* it is the only one */
 		return 0;
-	err = query_stat(t, s, way, &attr);
+	err = query_stat(l->t, &l->s, way, &attr);
 	if (!err)
 		err = on_child(name, &attr, l);
 	return err == TALLY_ENOTFOUND ? 0 : err;
@@ -245,40 +278,38 @@ static int fs_list_way(struct store_txn *t, const struct query_scope *s,
 void api_fs_list(struct api *a, struct http_req *req, const struct api_in *in)
 {
 	struct fs_list l = {.left = in->limit ? in->limit : API_LIST_MAX,
-	    .raw = in->raw,
+	    .in = in,
 	    .first = true};
 	struct tally_attr attr;
 	struct api_headers h;
-	struct query_scope s;
-	struct store_txn *t;
 	size_t n;
-	int err = fs_find(a, in, &t, &s, &attr);
+	int err = fs_find(a, in, &l.t, &l.s, &attr);
 
 	if (l.left > API_LIST_MAX)
 		l.left = API_LIST_MAX;
 	tally_buf_init(&l.out, API_ANSWER_MAX);
-	if (!l.raw)
+	if (!in->raw)
 		tally_buf_str(&l.out, "{\"entries\":[");
 	if (!err && in->path.len < in->reach.len)
-		err = fs_list_way(t, &s, in, &l);
+		err = fs_list_way(&l);
 	else if (!err)
-		err = query_list(t, &s, api_bytes(&in->path),
+		err = query_list(l.t, &l.s, api_bytes(&in->path),
 		    api_bytes(&in->name), on_child, &l);
 	if (err == TALLY_EINTR)
 		err = 0;
-	if (!l.raw)
+	if (!in->raw)
 		tally_buf_printf(
 		    &l.out, "],\"more\":%s}", l.more ? "true" : "false");
 	if (err || l.out.err) {
 		api_reply_err(a, req, err ? err : l.out.err, NULL);
 	} else {
-		(void)api_headers(&h, api_read_revision(a, t), NULL);
+		(void)api_headers(&h, api_read_revision(a, l.t), NULL);
 		n = strlen(h.text);
 		if (l.more)
 			(void)snprintf(h.text + n, sizeof(h.text) - n,
 			    "X-Tally-More: 1\r\n");
 		http_reply(req, 200,
-		    l.raw ? "application/octet-stream" : "application/json",
+		    in->raw ? "application/octet-stream" : "application/json",
 		    h.text, tally_buf_bytes(&l.out));
 	}
 	tally_buf_fini(&l.out);

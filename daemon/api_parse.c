@@ -56,6 +56,7 @@ static const struct parse_row parse_query_rows[] = {
     {"from_parent", PARSE_U64, AT(from_parent), 0},
     {"offset", PARSE_U64, AT(offset), 0},
     {"limit", PARSE_U64, AT(limit), 0},
+    {"values_max", PARSE_U64, AT(values_max), 0},
     {"progress", PARSE_U64, AT(progress_ms), 0},
     {"early", PARSE_BOOL, AT(early), 0},
     {"size", PARSE_U64, AT(size), AT(has_size)},

@@ -26,6 +26,7 @@ enum {
 	API_WRITE_WAIT_MS = 10000, /* for a result, before TALLY_EUNKNOWN */
 	API_WRITE_SEEN_MS = 1000,  /* since it came, for it to be seen here */
 	API_LIST_MAX = 4096,       /* entries of one fs/list page */
+	API_LIST_BYTES = 1 << 20,  /* with values it ends when it has so many */
 	API_ITERATE_MAX = 10000,
 	API_ITERATE_DEFAULT = 100,
 	API_ANSWER_MAX = 64 << 20, /* bytes of one answer */
@@ -95,6 +96,7 @@ struct api_in {
 	uint32_t perm, uid, gid;
 	uint64_t min_revision;
 	uint64_t if_match, if_none_match, revision;
+	uint64_t values_max; /* bytes of those that come with a listing */
 	uint64_t ino, new_ino, parent, from_parent, offset, limit, size, ttl_s,
 	    from;
 	bool of_locks; /* it reads locks, not only its path */

@@ -8,7 +8,9 @@
 #include "base/mem.h"
 #include "cache.h"
 #include "dir.h"
-#include "keys.h"
+#include "kept.h"
+#include "keys_priv.h"
+#include "wire/path.h"
 
 enum { AHEAD_PAUSE = 8 }; /* so much longer when it was of no use */
 
@@ -50,9 +52,9 @@ static void ahead_keep(struct fs *fs, struct inode *n)
 
 /* Is it time to fetch some? *out_first: for the first time, which is for the
  * whole directory if that is small, whatever the order of who asks. */
-static bool ahead_is_due(struct inode *dir, bool asked, bool *out_first)
+static bool ahead_is_due(
+    struct inode *dir, struct ahead_count *k, bool asked, bool *out_first)
 {
-	struct ahead_count *k = &dir->ahead;
 	bool is_due;
 
 	(void)pthread_mutex_lock(&dir->lock);
@@ -71,23 +73,65 @@ static bool ahead_is_due(struct inode *dir, bool asked, bool *out_first)
 	return is_due;
 }
 
+/* What is behind this name; values_max: as in struct remote_page. */
+static void ahead_fetch(struct fs *fs, const struct caller *c,
+    struct inode *dir, struct tally_bytes after, unsigned values_max)
+{
+	struct remote_page page = {
+	    .after = after, .limit = AHEAD_PAGE, .values_max = values_max};
+	struct caller look = *c;
+	struct dir *d = dir_new();
+	struct dir_entry e;
+	int err;
+
+	look.only_looks = true;
+	err = dir_load_some(fs, &look, dir, d, &page);
+	for (uint64_t i = 2; !err && dir_get(d, i, &e); i++) {
+		struct inode *n = keys_enter(fs, dir, e.name, &e.attr, &e.seen);
+		struct tally_attr now;
+
+		if (n && e.value.p && handle_knows(fs, n, &now) &&
+		    handle_is_version(&now, &e.attr))
+			kept_written(fs, n, &e.attr, e.value);
+		ahead_keep(fs, n);
+	}
+	dir_free(d);
+}
+
 void ahead_looked(
     struct fs *fs, const struct caller *c, struct inode *dir, const char *name)
 {
-	struct caller look = *c;
-	struct dir_entry e;
-	struct dir *d;
 	bool first;
 
-	if (keys_space(dir) || !cache_is_on(fs->cache) ||
-	    !ahead_is_due(dir, c->seen.revision != 0, &first))
+	if (!keys_space(dir) && cache_is_on(fs->cache) &&
+	    ahead_is_due(dir, &dir->ahead, c->seen.revision != 0, &first))
+		ahead_fetch(fs, c, dir, tally_bytes_str(first ? "" : name), 0);
+}
+
+void ahead_read(struct fs *fs, const struct caller *c, struct inode *n)
+{
+	struct tally_attr attr;
+	struct inode *dir;
+	struct keys_at a;
+	bool first;
+
+	handle_last_attr(n, &attr);
+	if (keys_space(n) || !cache_is_on(fs->cache) ||
+	    attr.size > AHEAD_VALUE_MAX)
 		return;
-	look.only_looks = true;
-	d = dir_new();
-	if (dir_load_some(fs, &look, dir, d, first ? "" : name, AHEAD_PAGE) ==
-	    0)
-		for (uint64_t i = 2; dir_get(d, i, &e); i++)
-			ahead_keep(
-			    fs, keys_enter(fs, dir, e.name, &e.attr, &e.seen));
-	dir_free(d);
+	dir = inode_parent(fs->inodes, n);
+	/* one that is asked for because it changes says nothing of the others
+	 */
+	if (ahead_is_due(dir, &dir->ahead_values, !kept_has(n), &first)) {
+		if (keys_at_inode(fs, n, &a) == 0) {
+			size_t up = tally_path_parent(a.at.path);
+			size_t at = first ? a.path.len : up + (up > 0);
+
+			ahead_fetch(fs, c, dir,
+			    tally_bytes(a.path.p + at, a.path.len - at),
+			    AHEAD_VALUE_MAX);
+		}
+		keys_at_fini(&a);
+	}
+	inode_put(fs->inodes, dir);
 }

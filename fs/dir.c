@@ -64,29 +64,42 @@ void dir_add(struct dir *d, const char *name, uint64_t ino, uint32_t type)
 	tally_buf_put(&d->bytes, name, len);
 }
 
+/* The next record: its name, and attr and value of out. */
+static struct tally_bytes dir_take(
+    struct tally_reader *r, struct dir_entry *out)
+{
+	struct tally_bytes name;
+	unsigned len;
+
+	if (tally_attr_take(r, &out->attr))
+		r->bad = true;
+	len = rd_le16(r);
+	name = rd_bytes(r, len & ~(unsigned)TALLY_LIST_VALUE);
+	out->value = !r->bad && (len & TALLY_LIST_VALUE)
+			 ? rd_bytes(r, out->attr.size)
+			 : tally_bytes(NULL, 0);
+	return name;
+}
+
 /* Index the records of a page that begin at start; last: where the next page
  * begins. What exists only by its content is passed with a '/'. */
 static int dir_index(struct dir *d, size_t start, struct tally_buf *last)
 {
 	struct tally_reader r =
 	    tally_reader(d->bytes.p + start, d->bytes.len - start);
+	struct tally_bytes name = {0};
+	struct dir_entry e = {0};
 
-	tally_buf_reset(last);
 	while (r.left) {
-		struct tally_bytes name;
-		struct tally_attr attr;
-		int err;
-
 		tally_buf_le64(&d->offsets, d->bytes.len - r.left);
-		err = tally_attr_take(&r, &attr);
-		name = rd_bytes(&r, rd_le16(&r));
-		if (r.bad || err || tally_path_check_name(name))
+		name = dir_take(&r, &e);
+		if (r.bad || tally_path_check_name(name))
 			return TALLY_EIO;
-		tally_buf_reset(last);
-		tally_buf_put(last, name.p, name.len);
-		if (attr.flags & TALLY_ATTR_IMPLICIT)
-			tally_buf_u8(last, '/');
 	}
+	tally_buf_reset(last);
+	tally_buf_put(last, name.p, name.len);
+	if (e.attr.flags & TALLY_ATTR_IMPLICIT)
+		tally_buf_u8(last, '/');
 	return last->err;
 }
 
@@ -178,15 +191,13 @@ static int dir_load_keys(
 }
 
 int dir_load_some(struct fs *fs, struct caller *c, struct inode *n,
-    struct dir *d, const char *after, unsigned limit)
+    struct dir *d, struct remote_page *page)
 {
-	struct remote_page page = {
-	    .after = tally_bytes_str(after), .limit = limit};
 	struct tally_buf last;
 	int err;
 
 	tally_buf_init(&last, TALLY_NAME_MAX + 1);
-	err = dir_load_page(fs, c, n, d, &page, &last);
+	err = dir_load_page(fs, c, n, d, page, &last);
 	tally_buf_fini(&last);
 	return err;
 }
@@ -268,8 +279,8 @@ bool dir_get(const struct dir *d, uint64_t position, struct dir_entry *out)
 	struct tally_reader r;
 	uint64_t at;
 
-	*out = (struct dir_entry){.type = S_IFDIR};
 	if (position < 2) {
+		*out = (struct dir_entry){.type = S_IFDIR};
 		out->name[0] = '.';
 		out->name[1] = position ? '.' : '\0';
 		out->ino = position ? d->parent : d->self;
@@ -280,10 +291,11 @@ bool dir_get(const struct dir *d, uint64_t position, struct dir_entry *out)
 		return false;
 	at = get_le64(d->offsets.p + position * 8);
 	r = tally_reader(d->bytes.p + at, d->bytes.len - at);
-	if (tally_attr_take(&r, &out->attr)) /* checked */
+	name = dir_take(&r, out);
+	if (r.bad) /* checked */
 		return false;
-	name = rd_bytes(&r, rd_le16(&r));
 	memcpy(out->name, name.p, name.len);
+	out->name[name.len] = '\0';
 	out->ino = out->attr.ino;
 	out->type = dir_type(out->attr.kind);
 	out->has_attr = d->is_keys && out->attr.revision; /* the daemon's */

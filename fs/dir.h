@@ -15,6 +15,7 @@
 enum { DIR_BYTES_MAX = 512 << 20 }; /* of one snapshot */
 
 struct dir;
+struct remote_page;
 
 struct dir *dir_new(void);
 void dir_free(struct dir *d); /* NULL is fine */
@@ -23,9 +24,9 @@ void dir_free(struct dir *d); /* NULL is fine */
 int dir_load(struct fs *fs, struct caller *c, struct inode *n, struct dir *d,
     uint64_t position) TALLY_MUST_CHECK;
 
-/* Into a new d: only entries of keys behind this name, no more than limit. */
+/* Into a new d: only one page of entries of keys. */
 int dir_load_some(struct fs *fs, struct caller *c, struct inode *n,
-    struct dir *d, const char *after, unsigned limit) TALLY_MUST_CHECK;
+    struct dir *d, struct remote_page *page) TALLY_MUST_CHECK;
 
 struct dir_entry {
 	char name[256];
@@ -33,7 +34,8 @@ struct dir_entry {
 	uint32_t type; /* S_IFREG and so on */
 	bool has_attr; /* of an entry of keys */
 	struct tally_attr attr;
-	struct caller_seen seen; /* the answer that this is from */
+	struct tally_bytes value; /* in d; at NULL unless it came along */
+	struct caller_seen seen;  /* the answer that this is from */
 };
 /* The entry at a position; false behind the last. */
 bool dir_get(const struct dir *d, uint64_t position, struct dir_entry *out);

@@ -54,7 +54,7 @@ struct page {
 	struct tally_buf value; /* the list of what pages there are */
 };
 
-/* ahead.h: names below that were looked up since the last time */
+/* ahead.h: names below that were looked up, or read, since the last time */
 struct ahead_count {
 	unsigned asked; /* for which the daemon was asked */
 	unsigned known;
@@ -109,7 +109,8 @@ struct inode {
 	struct pin *text;    /* last rendering; freed with the inode */
 	struct pin *value;   /* last read; freed with the inode */
 	struct page page;    /* of a blob */
-	struct ahead_count ahead; /* of a directory */
+	struct ahead_count ahead;        /* of a directory */
+	struct ahead_count ahead_values; /* likewise */
 };
 
 struct inode_table;

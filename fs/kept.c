@@ -26,6 +26,16 @@ static void kept_set(struct inode *n, struct pin *pin)
 	pin_unref(old);
 }
 
+bool kept_has(struct inode *n)
+{
+	bool has;
+
+	(void)pthread_mutex_lock(&n->lock);
+	has = n->value;
+	(void)pthread_mutex_unlock(&n->lock);
+	return has;
+}
+
 void kept_drop(struct inode *n)
 {
 	kept_set(n, NULL);

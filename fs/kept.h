@@ -28,6 +28,8 @@ void kept_listed(struct fs *fs, struct inode *dir,
 /* Append them to out if they are still true; c->seen is then their answer. */
 bool kept_list(
     struct fs *fs, struct caller *c, struct inode *dir, struct tally_buf *out);
+/* Is any version of n kept? */
+bool kept_has(struct inode *n);
 void kept_drop(struct inode *n);
 
 #endif

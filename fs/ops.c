@@ -14,6 +14,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "ahead.h"
 #include "blob.h"
 #include "ctl.h"
 #include "dir.h"
@@ -325,6 +326,8 @@ static int ops_open_key(
 
 	if (keys_is_old_name(o->fs, n, &o->c))
 		return TALLY_ESTALE;
+	if ((flags & (O_ACCMODE | O_TRUNC)) == O_RDONLY)
+		ahead_read(o->fs, &o->c, n);
 	if (flags & O_TRUNC)
 		err = keys_drop_suid(o->fs, &o->c, n, NULL);
 	if (!err && cuts && !handle_is_unlinked(n))

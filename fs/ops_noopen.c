@@ -9,6 +9,7 @@
 
 #include <errno.h>
 
+#include "ahead.h"
 #include "pin.h"
 
 /* The first is the last: fuse_file_open() in the kernel's fs/fuse/file.c. */
@@ -27,6 +28,7 @@ static int noopen_fetch(struct ops_call *o, struct inode *n, struct pin **out)
 
 	handle_last_attr(n, &told);
 	handle_tell_pages(n);
+	ahead_read(o->fs, &o->c, n);
 	err = handle_fetch(o->fs, &o->c, n, out);
 	/* before the next read(2) the kernel is to ask for the size */
 	if (!err && (*out)->attr.revision != told.revision)

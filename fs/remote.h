@@ -140,6 +140,7 @@ int remote_read(struct remote *r, struct caller *c, const struct remote_at *at,
 struct remote_page {
 	struct tally_bytes after; /* names behind this one */
 	unsigned limit;           /* 0: as many as come at once */
+	unsigned values_max;      /* bytes of those that may come along */
 	bool more;                /* out: there are others */
 };
 /* One page of a directory, appended as doc/API.md has it (raw form). */

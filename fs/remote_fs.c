@@ -234,6 +234,8 @@ int remote_list(struct remote *r, struct caller *c, const struct remote_at *at,
 		tally_target_add(&t, "after", page->after);
 	if (page->limit)
 		remote_add_u64(&t, "limit", page->limit);
+	if (page->values_max)
+		remote_add_u64(&t, "values_max", page->values_max);
 	err = remote_run_target(r, c, &t, &call, &a);
 	if (!err) {
 		tally_buf_put(out, a.body.p, a.body.len);

@@ -29,6 +29,9 @@ enum tally_attr_flags {
 	TALLY_ATTR_IMPLICIT = 1, /* directory that exists only by its content */
 };
 
+/* In the length of a name that fs/list gives: the value follows the name. */
+enum { TALLY_LIST_VALUE = 1 << 15 };
+
 struct tally_attr {
 	enum tally_kind kind;
 	uint32_t flags;

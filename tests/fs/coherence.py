@@ -424,6 +424,29 @@ def ahead(one, two, sock):
         sys.exit(f"{asked} questions for {files} files")
 
 
+def values_ahead(one, two, sock):
+    """The same for who reads them; one is too large to come along."""
+    a, b = one + "/keys/values", two + "/keys/values"
+    values = {f"{n:03}": f"{n}" * (n % 7) for n in range(200)}
+    values["050"] = "large" * 4000
+    os.mkdir(a)
+    for name, text in values.items():
+        write(f"{a}/{name}", text)
+    catch_up(two)
+    before = requests(sock)
+    for name in values:
+        now(name, values[name], read, f"{b}/{name}")
+        if name == "020":
+            values.update({"100": "here", "101": "there", "102": "replaced"})
+            write(f"{b}/100", "here")
+            write(f"{a}/101", "there")
+            replace(f"{a}/102", "replaced")
+            catch_up(two)
+    asked = requests(sock) - before
+    if asked > 70:
+        sys.exit(f"{asked} questions for {len(values)} values")
+
+
 def main():
     globals()[sys.argv[1]](*sys.argv[2:])
 

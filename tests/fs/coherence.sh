@@ -64,6 +64,7 @@ wait_for fusermount3 -u "$work/plain"
 check hammer "${mnt_of[1]}" "${mnt_of[2]}" "$work/n3/sock"
 check spares "${mnt_of[1]}" "$work/n1/sock"
 check ahead "${mnt_of[1]}" "${mnt_of[2]}" "$work/n2/sock"
+check values_ahead "${mnt_of[1]}" "${mnt_of[2]}" "$work/n2/sock"
 
 # --- the node hangs: the mount finds out, and another one tells it the rest
 keys=${mnt_of[2]}/keys

@@ -80,6 +80,14 @@ names() {
 }
 [ "$(names "$one")" = "app apple " ] || fail "$(names "$one")"
 [ "$(names "$app")" = "app " ] || fail "$(names "$app")"
+expect 200 "$one" "$api/fs/list?values_max=9"
+[ "$(jq -c '[.entries[].data]' "$work/answer")" = '[null,"1"]' ] ||
+	fail "values: $(cat "$work/answer")"
+tally key revoke "$one" >"$work/out"
+one=$(tally key create --prefix apple/pie/ pie)
+expect 200 "$one" "$api/fs/list?values_max=9"
+[ "$(jq -c '[.entries[].data]' "$work/answer")" = '[null]' ] ||
+	fail "a value on the way: $(cat "$work/answer")"
 tally key revoke "$one" >"$work/out"
 for args in "get?key=other/k" "iterate/prefix?prefix=" "iterate/prefix" \
 	"fs/read?path=other/k" "fs/list?path=other" "watch?prefix=a"; do

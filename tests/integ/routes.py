@@ -427,6 +427,13 @@ def files(c):
     c.same((len(r["entries"]), r["more"]), (1, True))
     r = c.expect(200, "GET", "fs/list?path=f&limit=1&after=d")
     c.same((r["entries"][0]["name"], r["more"]), ("l", False))
+    for most, data in (0, None), (2, None), (3, "d/x"):
+        r = c.expect(200, "GET", f"fs/list?path=f&values_max={most}")
+        c.same([e.get("data") for e in r["entries"]], [None, data])
+    for name in "abc":  # API_LIST_BYTES
+        c.expect(200, "POST", "set", {"key": "v/" + name, "value": name * 600000})
+    r = c.expect(200, "GET", "fs/list?path=v&values_max=600000")
+    c.same(([e["data"][-1] for e in r["entries"]], r["more"]), (["a", "b"], True))
     c.same(c.expect(200, "POST", "fs/setattr?path=f/d/x&perm=644&uid=1"
                     "&mtime_ns=5&size=2")["size"], 2)
     c.same(c.expect(200, "GET", "fs/stat?path=f/d/x")["mtime_ns"], 5)
