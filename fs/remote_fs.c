@@ -391,13 +391,20 @@ int remote_setattr(struct remote *r, struct caller *c,
 {
 	struct tally_call call = {.method = "POST"};
 	struct tally_buf t;
+	int err;
 
 	remote_target(&t, "setattr");
 	remote_add_at(&t, &s->at);
 	remote_add_set(&t, s);
 	if (s->set & REMOTE_SET_SIZE)
 		remote_add_u64(&t, "size", s->size);
-	return remote_change_call(r, c, &t, &call, s->at.path, out);
+	err = remote_attr_call(r, c, &t, &call, out);
+	if (!err) /* a directory may have got an entry of its own by it */
+		remote_own(
+		    r, c, s->at.path, !out || out->kind == TALLY_KIND_DIR);
+	else
+		remote_missed(r, c, s->at.path, err);
+	return err;
 }
 
 int remote_xattr_get(struct remote *r, struct caller *c,

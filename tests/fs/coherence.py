@@ -388,6 +388,14 @@ def spares(mount, sock):
         return requests(sock) - before < 30
 
     soon("asks no more", True, look)
+    before = requests(sock)
+    with open(f"{d}/0") as f:  # as with rsync: its directory stays known
+        for n in range(50):
+            os.rename(f"{d}/{n}", f"{d}/{n + 1}" if n < 49 else d + "/link")
+            os.fchmod(f.fileno(), 0o600)
+    asked = requests(sock) - before
+    if asked > 130:
+        sys.exit(f"{asked} questions for 100 changes")
 
 
 def ahead(one, two, sock):
