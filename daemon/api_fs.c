@@ -69,8 +69,16 @@ void api_fs_stat(struct api *a, struct http_req *req, const struct api_in *in)
 	struct tally_attr attr;
 	struct query_scope s;
 	struct store_txn *t;
-	int err = fs_find(a, in, &t, &s, &attr);
+	struct api_headers h;
+	int err;
 
+	if (in->is_same) {
+		http_reply(req, 304, NULL,
+		    api_headers(&h, api_revision(a), NULL),
+		    tally_bytes(NULL, 0));
+		return;
+	}
+	err = fs_find(a, in, &t, &s, &attr);
 	if (err)
 		api_reply_err(a, req, err, NULL);
 	else

@@ -112,6 +112,7 @@ struct api_in {
 	uint64_t target_index; /* sees at least this */
 	uint64_t round;        /* of read indexes that tells it; 0 = known */
 	bool needs_ready;      /* this node must lead */
+	bool is_same;          /* its path has not changed since `from` */
 	uint64_t as_of;        /* the revision that its path is read as of, if
 				  that is newer than the snapshot */
 };

@@ -94,7 +94,7 @@ static void wait_aim(struct api *a, struct api_in *in)
 static bool wait_is_untouched(struct api *a, struct api_in *in)
 {
 	uint64_t revision = apply_executed_revision(a->apply);
-	struct tally_bytes path = api_bytes(&in->path);
+	struct tally_bytes path = api_bytes(&in->path), key;
 	uint8_t buf[ENTRY_KEY_MAX];
 	struct query_scope s;
 	struct store_txn *t;
@@ -108,10 +108,17 @@ static bool wait_is_untouched(struct api *a, struct api_in *in)
 	    api_reader(a, 0, &t) ||
 	    query_scope(t, in->space, api_bytes(&in->tenant), &s) || !s.tenant)
 		return false;
-	if (apply_touched(a->apply, entry_key(buf, s.space, s.tenant, path)) >
-		store_state(t)->applied_index ||
-	    api_check_parent(in, t, &s))
+	key = entry_key(buf, s.space, s.tenant, path);
+	if (api_check_parent(in, t, &s))
 		return false;
+	if (apply_touched(a->apply, key) > store_state(t)->applied_index) {
+		/* who has written it last knows how it is */
+		in->is_same = in->route->handler == api_fs_stat &&
+			      in->has_from && in->from <= revision &&
+			      apply_changed(a->apply, key) <= in->from;
+		if (!in->is_same)
+			return false;
+	}
 	in->target_index = 0;
 	/* a client asks for no less from then on: no more is promised than it
 	 * needs, for a full disk shows nothing newer */

@@ -79,6 +79,7 @@ struct apply {
 	uint64_t step_after; /* store_step_due */
 	struct hash_ring hashes;
 	struct touched touched;
+	struct touched changed; /* the same by revisions */
 	struct recent *recent;
 
 	/* F only */
@@ -149,11 +150,12 @@ static void on_result(uint32_t op, struct cmd_result *r, void *arg)
 
 /* --- execution */
 
-static void on_touch(struct tally_bytes key, void *arg)
+static void on_touch(struct tally_bytes key, uint64_t revision, void *arg)
 {
 	struct apply *a = arg;
 
 	touched_add(&a->touched, a->running_index, key);
+	touched_add(&a->changed, revision, key);
 }
 
 /* Execute e, which is in the group. TALLY_EFULL if the disk is full. */
@@ -485,6 +487,7 @@ static int apply_load(struct apply *a)
 	err = apply_look(t, &news);
 	a->last_index = a->last_entry = store_state(t)->applied_index;
 	touched_add_all(&a->touched, a->last_index);
+	touched_add_all(&a->changed, store_state(t)->revision);
 	recent_forget(a->recent, store_state(t)->revision);
 	atomic_store(&a->executed_revision, store_state(t)->revision);
 	atomic_store(&a->executed_index, a->last_index);
@@ -851,6 +854,11 @@ struct recent *apply_recent(struct apply *a)
 uint64_t apply_touched(struct apply *a, struct tally_bytes key)
 {
 	return touched_last(&a->touched, key);
+}
+
+uint64_t apply_changed(struct apply *a, struct tally_bytes key)
+{
+	return touched_last(&a->changed, key);
 }
 
 uint64_t apply_visible(struct apply *a)

@@ -138,6 +138,8 @@ uint64_t apply_executed_revision(struct apply *a);
  * may have changed, of all that is executed: what a snapshot of that index or a
  * later one shows of it is still true. */
 uint64_t apply_touched(struct apply *a, struct tally_bytes key);
+/* Likewise up to which revision. */
+uint64_t apply_changed(struct apply *a, struct tally_bytes key);
 uint64_t apply_visible(struct apply *a);
 uint64_t apply_visible_revision(struct apply *a);
 uint64_t apply_queue_bytes(struct apply *a);

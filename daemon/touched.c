@@ -19,7 +19,11 @@ void touched_add(struct touched *t, uint64_t index, struct tally_bytes key)
 	const uint8_t *slash;
 
 	do {
-		atomic_store(&t->slots[touched_slot(key)], index);
+		_Atomic uint64_t *slot = &t->slots[touched_slot(key)];
+
+		/* entries are executed again when the disk was full */
+		if (atomic_load(slot) < index)
+			atomic_store(slot, index);
 		slash = key.len ? memrchr(key.p, '/', key.len) : NULL;
 		key.len = slash ? (size_t)(slash - key.p) : 0;
 	} while (slash);

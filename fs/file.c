@@ -264,7 +264,8 @@ int file_adopt(struct fs *fs, struct caller *c, struct inode *n)
 	err = inode_path(fs->inodes, n, NULL, &path);
 	if (!err)
 		err = remote_stat_newest(fs->remote, c,
-		    &(struct remote_at){.path = tally_buf_bytes(&path)}, &attr);
+		    &(struct remote_at){.path = tally_buf_bytes(&path)}, 0,
+		    &attr);
 	tally_buf_fini(&path);
 	if (err) /* it is gone again: n can be made */
 		return err == TALLY_ENOTFOUND ? TALLY_ESTALE : err;

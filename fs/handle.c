@@ -429,13 +429,16 @@ int handle_see_newest(struct fs *fs, struct caller *c, struct inode *n)
 	struct remote_at at = {.ino = inode_ino(fs->inodes, n)};
 	struct tally_attr attr;
 	struct tally_buf path;
+	uint64_t since = handle_knows(fs, n, &attr) && attr.ino == at.ino
+			     ? attr.revision
+			     : 0;
 	int err;
 
 	tally_buf_init(&path, TALLY_PATH_MAX + 1);
 	err = inode_path(fs->inodes, n, NULL, &path);
 	at.path = tally_buf_bytes(&path);
 	if (!err)
-		err = remote_stat_newest(fs->remote, c, &at, &attr);
+		err = remote_stat_newest(fs->remote, c, &at, since, &attr);
 	tally_buf_fini(&path);
 	if (!err)
 		handle_seen(n, &attr, &c->seen);

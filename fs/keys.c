@@ -628,8 +628,8 @@ int keys_stat(
 	 * as new as the whole cluster, for then an open for writing asks that.
 	 */
 	if (err == TALLY_ESTALE && fs->cache &&
-	    remote_stat_newest(fs->remote, c, &(struct remote_at){0}, &attr) ==
-		TALLY_EINTR)
+	    remote_stat_newest(
+		fs->remote, c, &(struct remote_at){0}, 0, &attr) == TALLY_EINTR)
 		err = TALLY_EINTR;
 	if (err)
 		return err;

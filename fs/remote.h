@@ -123,9 +123,11 @@ int remote_stat(struct remote *r, struct caller *c, const struct remote_at *at,
 int remote_trace(struct remote *r, struct caller *c, const struct remote_at *at,
     uint64_t from, struct tally_buf *out) TALLY_MUST_CHECK;
 /* The same as the whole cluster has it: before something is written, so its
- * failures are those of a write. */
+ * failures are those of a write. since: a revision at which it was as *out has
+ * it, which may stay as it is then; or 0. */
 int remote_stat_newest(struct remote *r, struct caller *c,
-    const struct remote_at *at, struct tally_attr *out) TALLY_MUST_CHECK;
+    const struct remote_at *at, uint64_t since,
+    struct tally_attr *out) TALLY_MUST_CHECK;
 
 struct remote_value {
 	uint64_t have; /* in: a revision that need not be sent again, or 0 */

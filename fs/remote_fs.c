@@ -103,7 +103,7 @@ static int remote_attr_call(struct remote *r, struct caller *c,
 	struct tally_answer a;
 	int err = remote_run_target(r, c, target, call, &a);
 
-	if (!err && out)
+	if (!err && out && a.status != 304)
 		err = remote_take_attr(c, &a.body, out);
 	tally_answer_fini(&a);
 	return err;
@@ -153,7 +153,7 @@ int remote_stat(struct remote *r, struct caller *c, const struct remote_at *at,
 }
 
 int remote_stat_newest(struct remote *r, struct caller *c,
-    const struct remote_at *at, struct tally_attr *out)
+    const struct remote_at *at, uint64_t since, struct tally_attr *out)
 {
 	struct tally_call call = {
 	    .method = "GET", .is_read = true, .linearizable = true};
@@ -162,6 +162,8 @@ int remote_stat_newest(struct remote *r, struct caller *c,
 
 	remote_target(&t, "stat");
 	remote_add_new(&t, at);
+	if (since)
+		remote_add_u64(&t, "from", since);
 	err = remote_attr_call(r, c, &t, &call, out);
 	remote_missed(r, c, at->path, err);
 	return err == TALLY_EAGAIN ? TALLY_ENOQUORUM : err;

@@ -45,8 +45,9 @@ struct fsm;
 struct fsm *fsm_new(void);
 void fsm_free(struct fsm *f);
 /* fn is called for the key of each entry (entry_key) that is written or
- * removed, before fsm_apply returns. */
-typedef void (*fsm_touch_fn)(struct tally_bytes key, void *arg);
+ * removed, before fsm_apply returns. What is read at this revision has it. */
+typedef void (*fsm_touch_fn)(
+    struct tally_bytes key, uint64_t revision, void *arg);
 void fsm_on_touch(struct fsm *f, fsm_touch_fn fn, void *arg);
 
 /* Called once for each operation, in order; the result is the callee's to

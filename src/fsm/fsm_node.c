@@ -229,7 +229,10 @@ static int node_expiry(
 static void node_touched(struct fsm_ctx *c, struct tally_bytes key)
 {
 	if (c->fsm->on_touch)
-		c->fsm->on_touch(key, c->fsm->touch_arg);
+		c->fsm->on_touch(key,
+		    c->revision ? c->revision
+				: store_state(c->txn)->revision + 1,
+		    c->fsm->touch_arg);
 }
 
 /* Write the record in fsm->record over what cur says is there. */

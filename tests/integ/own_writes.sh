@@ -14,7 +14,8 @@ python3 -B "$top_srcdir/tests/integ/paths.py" "$TALLY_SOCKET" 3000 \
 	"${TEST_SEED:-$$}"
 stop_daemon
 
-# A mount looks each name up before it makes it: that is no reason to commit.
+# A mount looks each name up before it makes it, and before it writes to it
+# again: that is no reason to commit.
 metric() {
 	curl -sf --unix-socket "$TALLY_SOCKET" http://tally/metrics |
 		sed -n "s/^$1 //p"
@@ -28,7 +29,10 @@ from sock import Connection
 c = Connection(sys.argv[1])
 for i in range(300):
     assert c.ask("GET", f"fs/stat?path=d/{i}&consistency=local")[0] == 404
-    assert c.ask("POST", f"fs/write?path=d/{i}", b"x")[0] == 200
+    since = c.ask("POST", f"fs/write?path=d/{i}", b"x")[2]["X-Tally-Revision"]
+    assert c.ask("GET", f"fs/stat?path=d/{i}&from={since}")[0] in (200, 304)
+c.ask("POST", "fs/rename?from=d&to=e")
+assert c.ask("GET", f"fs/stat?path=d/{i}&from={since}")[0] == 404
 END
 commits=$(metric tally_fsm_commit_ops_count)
 # ten a second in any case (APPLY_UNREAD_MS)

@@ -89,6 +89,18 @@ def look_in(c, tree, path):
     return None
 
 
+KNOWN = {}  # path: revision, and what was there then
+
+
+def look_again(c, tree, path):
+    """Likewise, if it is said to be as it was."""
+    revision, was = KNOWN.get(path, (0, (None, False)))
+    now = tree.values.get(path), tree.is_dir(path)
+    status, _, head = c.ask("GET", f"fs/stat?path={path}&from={revision}")
+    KNOWN[path] = head["X-Tally-Revision"], now
+    return f"304, but {was} is {now}" if status == 304 and was != now else None
+
+
 def main(socket, rounds, seed):
     print("seed", seed)
     random.seed(seed)
@@ -99,7 +111,7 @@ def main(socket, rounds, seed):
         path, other = random.choices(NAMES, k=2)
         done.append(change(c, tree, path, other, str(i).encode()))
         for name in random.choices(NAMES, k=2):
-            wrong = random.choice([look, look, look_in])(c, tree, name)
+            wrong = random.choice([look, look, look_in, look_again])(c, tree, name)
             if wrong:
                 sys.exit(f"{name}: {wrong}, after {done[-8:]}")
 
