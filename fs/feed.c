@@ -131,12 +131,16 @@ static void feed_path(
 	inode_put(t, n);
 }
 
-static bool feed_is_dir(struct feed *f, struct tally_bytes path)
+/* Of what was renamed. Who has looked since has taken its old name away. */
+static bool feed_is_dir(struct feed *f, const struct tally_event *e)
 {
 	bool is_it;
-	struct inode *n = inode_nearest(f->fs->inodes, path, &is_it);
-	bool is_dir = n && is_it && handle_is_dir(n);
+	struct inode *n = inode_nearest(f->fs->inodes, e->from, &is_it);
+	struct inode *same = inode_entry(f->fs->inodes, e->ino);
+	bool is_dir =
+	    (n && is_it && handle_is_dir(n)) || (same && handle_is_dir(same));
 
+	inode_put(f->fs->inodes, same);
 	inode_put(f->fs->inodes, n);
 	return is_dir;
 }
@@ -147,7 +151,7 @@ static void feed_change(struct feed *f, const struct tally_event *e)
 	bool moved = e->version == 1 || (e->kind != TALLY_EVENT_SET &&
 					    e->kind != TALLY_EVENT_ATTR);
 	bool is_rename = e->kind == TALLY_EVENT_RENAME;
-	bool tree = is_rename && feed_is_dir(f, e->from);
+	bool tree = is_rename && feed_is_dir(f, e);
 
 	if (is_rename)
 		feed_path(f, e->revision, e->from, true);

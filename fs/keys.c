@@ -163,6 +163,9 @@ struct inode *keys_answered(struct fs *fs, struct inode *dir, const char *name,
 	 * one name at a time */
 	if (n != was && !where.is_dir && inode_is_told(fs->inodes, n))
 		keys_doubt_name(n);
+	/* what is known below it was noted for other paths */
+	if (n != was && fs->cache && !keys_space(n) && handle_is_dir(n))
+		cache_raise(fs->cache, seen->revision);
 	inode_put(fs->inodes, was);
 	if (!handle_is_pending(fs, n))
 		handle_seen(n, attr, seen);

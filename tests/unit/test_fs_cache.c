@@ -12,6 +12,7 @@
 #include "feed.h"
 #include "handle.h"
 #include "inode.h"
+#include "keys.h"
 #include "remote.h"
 #include "tree.h"
 
@@ -344,6 +345,33 @@ START_TEST(a_renamed_directory_takes_all_with_it)
 }
 END_TEST
 
+/* Somebody has looked at its old name, or its new one, before the feed tells.
+ */
+START_TEST(so_does_one_that_was_found_moved)
+{
+	struct tally_event e = {
+	    .kind = TALLY_EVENT_RENAME, .revision = 20, .ino = 5};
+	struct tally_attr attr;
+	struct inode *a, *n;
+
+	progress(10);
+	a = enter(keys, "a", 5, TALLY_KIND_DIR, 10);
+	n = enter(a, "f", 7, TALLY_KIND_FILE, 10);
+	note(15, "a/f", false);
+	handle_last_attr(a, &attr);
+	ck_assert_ptr_eq(a, keys_enter(&fs, keys, "b", &attr,
+				&(struct caller_seen){.revision = 20}));
+	inode_put(fs.inodes, a);
+	ck_assert(!handle_knows(&fs, n, &attr));
+	e.from = tally_bytes_str("a");
+	e.path = tally_bytes_str("b");
+	ck_assert_int_eq(feed_take(feed, &e), 0);
+	ck_assert_uint_eq(kernel.n, 2);
+	inode_put(fs.inodes, n);
+	inode_put(fs.inodes, a);
+}
+END_TEST
+
 START_TEST(a_broken_feed_takes_everything_back)
 {
 	struct tally_event lost = {.kind = TALLY_EVENT_LOST};
@@ -373,6 +401,7 @@ int main(void)
 	    who_has_lost_his_name_is_told_about,
 	    a_kernel_that_does_not_know_it_yet_is_told_again,
 	    a_renamed_directory_takes_all_with_it,
+	    so_does_one_that_was_found_moved,
 	    a_broken_feed_takes_everything_back};
 
 	return RUN_TESTS_WITHIN("fs_cache", on_open, on_close, tests);
