@@ -74,7 +74,8 @@ void api_fs_stat(struct api *a, struct http_req *req, const struct api_in *in)
 
 	if (in->is_same) {
 		http_reply(req, 304, NULL,
-		    api_headers(&h, api_revision(a), NULL),
+		    api_headers(
+			&h, in->as_of > in->from ? in->as_of : in->from, NULL),
 		    tally_bytes(NULL, 0));
 		return;
 	}

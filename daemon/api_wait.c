@@ -114,7 +114,8 @@ static bool wait_is_untouched(struct api *a, struct api_in *in)
 	if (apply_touched(a->apply, key) > store_state(t)->applied_index) {
 		/* who has written it last knows how it is */
 		in->is_same = in->route->handler == api_fs_stat &&
-			      in->has_from && in->from <= revision &&
+			      in->has_from && !apply_stalled(a->apply) &&
+			      in->from <= revision &&
 			      apply_changed(a->apply, key) <= in->from;
 		if (!in->is_same)
 			return false;
@@ -179,7 +180,8 @@ static void wait_add(
 		(void)uv_timer_start(
 		    &a->wait_tick, on_tick, WAIT_TICK_MS, WAIT_TICK_MS);
 	list_add_tail(&a->waiting, &w->node);
-	apply_want(a->apply, apply_executed(a->apply));
+	if (!in->round || wait_is_reader(a, in))
+		apply_want(a->apply, apply_executed(a->apply));
 }
 
 void api_read(struct api *a, struct http_req *req, struct api_in *in)
@@ -218,8 +220,11 @@ void api_wake_waiting(struct api *a)
 		bool ok = wait_is_over(a, &w->in);
 		bool late = now - w->in.since_ms >= API_READ_WAIT_MS;
 
-		if (!ok && !late && !w->gone && !a->out_of_service)
+		if (!ok && !late && !w->gone && !a->out_of_service) {
+			if (!w->in.round)
+				apply_want(a->apply, w->in.target_index);
 			continue;
+		}
 		/* any state would do: the disk may hang */
 		ok |= wait_takes_any(a, &w->in);
 		list_del(i);
@@ -297,10 +302,8 @@ void api_round_end(struct api *a)
 		w->in.target_index = err ? 0 : index;
 		a->round_wanted |= err != 0;
 	}
-	if (!err) {
-		apply_want(a->apply, index);
+	if (!err)
 		return;
-	}
 	a->round_after_ms = tally_clock_mono_ms() + WAIT_RETRY_MS;
 	(void)uv_timer_start(&a->round_retry, on_retry, WAIT_RETRY_MS, 0);
 }

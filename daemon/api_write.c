@@ -122,7 +122,8 @@ static void on_done(struct proposal *p)
 		return;
 	}
 	list_add_tail(&a->unseen, &w->unseen);
-	apply_want(a->apply, apply_executed(a->apply));
+	if (w->in.space == TALLY_SPACE_AUTH)
+		apply_want(a->apply, apply_executed(a->apply));
 }
 
 void api_write_visible(struct api *a)

@@ -90,7 +90,10 @@ static void ahead_fetch(struct fs *fs, const struct caller *c,
 		struct inode *n = keys_enter(fs, dir, e.name, &e.attr, &e.seen);
 		struct tally_attr now;
 
-		if (n && e.value.p && handle_knows(fs, n, &now) &&
+		/* not while the kernel may keep the size of an older one */
+		if (n && e.value.p &&
+		    cache_wait(fs->cache, c, e.attr.revision, 0) &&
+		    handle_knows(fs, n, &now) &&
 		    handle_is_version(&now, &e.attr))
 			kept_written(fs, n, &e.attr, e.value);
 		ahead_keep(fs, n);

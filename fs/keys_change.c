@@ -364,6 +364,8 @@ int keys_unlink(
 	keys_at_fini(&a);
 	if (n && err == TALLY_ENOTFOUND && handle_is_pending(fs, n))
 		err = 0; /* it was only here */
+	if (n && was.ino && was.ino == inode_ino(fs->inodes, n))
+		handle_see_moved(n, c->seen.revision); /* for older listings */
 	if (!err || err == TALLY_ENOTFOUND)
 		inode_unlinked(fs->inodes, dir, name);
 	/* others may have moved n, and made a new one */
@@ -567,7 +569,8 @@ static bool keys_xattr_had_none(
 	(void)pthread_mutex_lock(&n->lock);
 	none = n->attr.xattr_bytes == 0 && n->attr_at_ms;
 	(void)pthread_mutex_unlock(&n->lock);
-	return none && (handle_is_open(n) ||
+	return none && ((handle_is_open(n) && caller_holds(c->pid, n->id,
+						  inode_ino(fs->inodes, n))) ||
 			   retry_may_be_open(&fs->retry, c->pid, n->id));
 }
 

@@ -13,6 +13,7 @@ import os
 import random
 import shutil
 import socket
+import subprocess
 import sys
 import time
 import traceback
@@ -232,11 +233,15 @@ def known(one, two, plain):
     catch_up(two)
     now("the first attribute", ["user.x"], os.listxattr, b + "f")
     # cp -a asks for them when it has read a file
-    replace(a + "f", "1")
+    replace(a + "h", "1")
     catch_up(two)
-    with open(b + "f") as f:
-        replace(a + "f", "2")
+    with open(b + "h") as f:
+        replace(a + "h", "2")
+        os.setxattr(a + "h", "user.y", b"2")
         catch_up(two)
+        now("those of the new one, for others", b"['user.y']\n",
+            subprocess.check_output,
+            [sys.executable, "-c", f"import os; print(os.listxattr('{b}h'))"])
         now("attributes of what was replaced", [], os.listxattr, f.fileno())
 
 
@@ -363,10 +368,28 @@ def hammer(one, two, sock):
 
 # --- it does spare the daemon something
 
-def requests(sock):
+def metric(sock, name):
     text = Http(sock).ask("GET", "/metrics").decode()
     return sum(float(line.split()[-1]) for line in text.splitlines()
-               if line.startswith("tally_http_requests_total"))
+               if line.startswith(name))
+
+
+def requests(sock):
+    return metric(sock, "tally_http_requests_total")
+
+
+def commits(mount, sock):
+    """Who only writes does not make the store of his node commit more often
+    than it does by itself, ten times a second."""
+    def is_rare():
+        began = time.monotonic()
+        before = metric(sock, "tally_fsm_commit_ops_count")
+        for n in range(100):
+            write(mount + "/keys/status", f"{n}")
+        count = metric(sock, "tally_fsm_commit_ops_count") - before
+        return count < 10 + 10 * (time.monotonic() - began) or count
+
+    soon("few commits", True, is_rare)
 
 
 def spares(mount, sock):

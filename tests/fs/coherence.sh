@@ -63,6 +63,8 @@ check known "${mnt_of[1]}" "${mnt_of[2]}" "$work/plain"
 wait_for fusermount3 -u "$work/plain"
 check hammer "${mnt_of[1]}" "${mnt_of[2]}" "$work/n3/sock"
 check spares "${mnt_of[1]}" "$work/n1/sock"
+check commits "${mnt_of[1]}" "$work/n1/sock"
+check commits "${mnt_of[2]}" "$work/n2/sock"
 check ahead "${mnt_of[1]}" "${mnt_of[2]}" "$work/n2/sock"
 check values_ahead "${mnt_of[1]}" "${mnt_of[2]}" "$work/n2/sock"
 
