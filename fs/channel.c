@@ -90,7 +90,9 @@ static ssize_t channel_take(int fd, void *buf, size_t len)
 	(void)pthread_mutex_lock(&channel_turn);
 	pthread_cleanup_push(channel_pass_on, &channel_turn);
 	channel_spin(fd);
-	n = read(fd, buf, len);
+	n = read(hold_device(fd, 0), buf, len);
+	if (n > 0)
+		hold_take_request(fd, buf, (size_t)n);
 	pthread_cleanup_pop(1);
 	return n;
 }
@@ -102,8 +104,6 @@ static ssize_t channel_read(int fd, void *buf, size_t len, void *userdata)
 	uint64_t unique;
 
 	(void)userdata;
-	if (n > 0)
-		hold_take_request(buf, (size_t)n);
 	if (n < CHANNEL_IN_FLAGS2 + 4 ||
 	    channel_u32(p + CHANNEL_OPCODE) != CHANNEL_INIT)
 		return n;
@@ -132,16 +132,15 @@ static ssize_t channel_writev(
 	uint64_t unique = atomic_load(&channel_init), mine = 0;
 
 	(void)userdata;
-	if (unique && count == 2 && v[0].iov_len == CHANNEL_OUT_HEAD &&
-	    v[1].iov_len == CHANNEL_OUT_LEN) {
+	if (v[0].iov_len >= CHANNEL_OUT_HEAD)
 		memcpy(&mine, (uint8_t *)v[0].iov_base + CHANNEL_OUT_UNIQUE,
 		    sizeof(mine));
-		if (mine == unique) {
-			channel_add_flags(v);
-			atomic_store(&channel_init, 0);
-		}
+	if (unique && mine == unique && count == 2 &&
+	    v[1].iov_len == CHANNEL_OUT_LEN) {
+		channel_add_flags(v);
+		atomic_store(&channel_init, 0);
 	}
-	return writev(fd, v, count);
+	return writev(hold_device(fd, mine), v, count);
 }
 
 int channel_start(struct fuse_session *se)

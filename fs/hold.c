@@ -4,12 +4,14 @@
 #include "hold.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <linux/fuse.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
@@ -45,6 +47,7 @@ struct hold_shared {
 	uint32_t generation;
 	uint32_t ninodes; /* so many were ever used */
 	uint32_t nhandles;
+	bool has_clone; /* who has served last: no caller waits for it */
 	uint64_t session;
 	struct hold_init init; /* as the kernel has sent it */
 	struct hold_inode inodes[HOLD_INODES_MAX];
@@ -62,6 +65,8 @@ static struct {
 	int fd;       /* of the same, for the service manager */
 	pid_t holder; /* 0: this is it */
 	bool is_left; /* by a process before this one and its children */
+	bool is_wary; /* so many have died that a request may be to blame */
+	_Atomic int clone; /* of /dev/fuse, which no other process has; or -1 */
 	pthread_mutex_t lock; /* of what follows, in the child */
 	/* Number and one of the first free note, 0 = none; linked by parent and
 	 * inode. */
@@ -69,7 +74,7 @@ static struct {
 	uint64_t free_handle;
 	struct hold_pair *pairs;
 	size_t npairs;
-} hold = {.lock = PTHREAD_MUTEX_INITIALIZER};
+} hold = {.clone = -1, .lock = PTHREAD_MUTEX_INITIALIZER};
 
 static const char hold_fuse_name[] = "tallyfs-fuse";
 static const char hold_notes_name[] = "tallyfs-notes";
@@ -87,6 +92,31 @@ static bool hold_can_resend(void)
 	const struct fuse_init_in *in = &hold.shared->init.in;
 
 	return (in->flags & FUSE_INIT_EXT) && (in->flags2 & HOLD_HAS_RESEND);
+}
+
+static bool hold_can_go_on(void)
+{
+	return hold_can_resend() || hold.shared->has_clone;
+}
+
+/* What was read from a clone is ended when that is closed, and the mount stays:
+ * fuse_dev_release() in the kernel's fs/fuse/dev.c. */
+static void hold_clone(int fuse_fd)
+{
+	uint32_t of = (uint32_t)fuse_fd;
+	int fd = open("/dev/fuse", O_RDWR | O_CLOEXEC);
+
+	hold.shared->has_clone =
+	    fd >= 0 && ioctl(fd, FUSE_DEV_IOC_CLONE, &of) == 0;
+	if (hold.shared->has_clone) {
+		hold.clone = fd;
+		return;
+	}
+	tally_log(TALLY_LOG_WARN,
+	    "cannot clone /dev/fuse: the mount may not survive a crash",
+	    F_STR("error", strerror(errno)), F_END);
+	if (fd >= 0)
+		(void)close(fd);
 }
 
 void hold_never_go_on(void)
@@ -155,7 +185,7 @@ int hold_init(bool is_mounted)
 	if (notes >= 0 && !hold.is_left)
 		(void)close(notes);
 	if (hold.is_left)
-		hold.is_left = hold_map(notes) && hold_can_resend();
+		hold.is_left = hold_map(notes) && hold_can_go_on();
 	if (hold.is_left)
 		return fuse;
 	hold_fini();
@@ -205,18 +235,26 @@ uint64_t hold_id(void)
 
 /* --- requests */
 
-void hold_take_request(const void *buf, size_t len)
+void hold_take_request(int fuse_fd, const void *buf, size_t len)
 {
 	const struct fuse_in_header *head = buf;
 
 	if (!hold.shared || len < sizeof(*head))
 		return;
 	hold_unique = head->unique & ~HOLD_UNIQUE_RESEND;
-	if (head->opcode == FUSE_INIT)
-		memcpy(&hold.shared->init, buf,
-		    len < sizeof(hold.shared->init)
-			? len
-			: sizeof(hold.shared->init));
+	if (head->opcode != FUSE_INIT)
+		return;
+	memcpy(&hold.shared->init, buf,
+	    len < sizeof(hold.shared->init) ? len : sizeof(hold.shared->init));
+	if (!hold_can_resend())
+		hold_clone(fuse_fd);
+}
+
+int hold_device(int fuse_fd, uint64_t answers)
+{
+	return hold.clone < 0 || answers == hold.shared->init.head.unique
+		   ? fuse_fd
+		   : hold.clone;
 }
 
 uint64_t hold_request(void)
@@ -244,16 +282,20 @@ static int hold_wait(pid_t child, const sigset_t *signals)
 /* May another child go on where this one has died? */
 static bool hold_may_go_on(int status, tally_msec crashes[HOLD_CRASHES_MAX])
 {
-	tally_msec *oldest =
-	    &crashes[hold.shared->generation % HOLD_CRASHES_MAX];
 	tally_msec now = tally_clock_mono_ms();
 	const char *why = NULL;
+	int before = 0;
 
-	if (!hold_can_resend())
+	for (int i = 0; i < HOLD_CRASHES_MAX; i++)
+		before += crashes[i] &&
+			  now - crashes[i] < HOLD_CALM_S * HOLD_MS_PER_S;
+	crashes[hold.shared->generation % HOLD_CRASHES_MAX] = now;
+	/* the one after the next would be the last */
+	hold.is_wary = before + 2 >= HOLD_CRASHES_MAX;
+	if (!hold_can_go_on())
 		why = "this kernel would leave its callers waiting";
-	else if (*oldest && now - *oldest < HOLD_CALM_S * HOLD_MS_PER_S)
+	else if (before == HOLD_CRASHES_MAX)
 		why = "it does so again and again";
-	*oldest = now;
 	tally_log(TALLY_LOG_ERROR,
 	    why ? "tallyfs has died, and the mount ends"
 		: "tallyfs has died, and another one goes on",
@@ -350,7 +392,10 @@ void hold_go_on(struct fuse_session *se)
 	/* libfuse learns what was agreed; the kernel does not know this
 	 * request any more, and ignores the answer */
 	fuse_session_process_buf(se, &buf);
-	if (write(fuse_session_fd(se), &resend, sizeof(resend)) < 0)
+	if (hold.is_wary || !hold_can_resend())
+		hold_clone(fuse_session_fd(se));
+	if (hold_can_resend() &&
+	    write(fuse_session_fd(se), &resend, sizeof(resend)) < 0)
 		tally_log(TALLY_LOG_ERROR,
 		    "what was asked for when tallyfs died is not answered",
 		    F_STR("error", strerror(errno)), F_END);

@@ -4,8 +4,9 @@
  * holder) keeps /dev/fuse open and has a child serve. When that dies by a
  * signal, another child goes on: what the kernel refers to by numbers, inodes
  * and open files, is noted in memory that both share, and the kernel sends
- * again what was not answered (FUSE_NOTIFY_RESEND, Linux 6.9; on older ones the
- * mount ends with its child, as callers would wait forever).
+ * again what was not answered (FUSE_NOTIFY_RESEND, Linux 6.9). On older ones,
+ * and when a request may be what kills one child after the other, the child has
+ * a clone of /dev/fuse: then what it has not answered fails with ECONNABORTED.
  *
  * A note is written by the serving process, under the locks of what it
  * describes, and read by its successor before it has threads.
@@ -59,7 +60,7 @@ struct hold_handle {
 int hold_init(bool is_mounted);
 void hold_fini(void);
 /* Is that mount one to go on with? Another version may have made the notes, or
- * the kernel be too old. */
+ * callers wait for ever. */
 bool hold_is_left(void);
 /* The mount stands: the service manager keeps it from now on, if there is one.
  */
@@ -86,8 +87,12 @@ void hold_go_on(struct fuse_session *se);
  * mount ends with the process that serves it. */
 void hold_never_go_on(void);
 
-/* Of every request that a thread reads, before it is looked at. */
-void hold_take_request(const void *buf, size_t len);
+/* Of every request that a thread reads, before it is looked at and before
+ * the next is read. */
+void hold_take_request(int fuse_fd, const void *buf, size_t len);
+/* Where requests are read (answers: 0), or the one of this number is answered:
+ * fuse_fd or its clone, which stays ours. */
+int hold_device(int fuse_fd, uint64_t answers);
 /* The number of the last one of this thread, the same when it is sent again. */
 uint64_t hold_request(void);
 

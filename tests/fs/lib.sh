@@ -63,6 +63,11 @@ stop_mount() {
 		fail "tallyfs left with status $mount_status"
 }
 
+# Does this kernel send again what a dead tallyfs has not answered?
+can_resend() {
+	printf '6.9\n%s\n' "$(uname -r)" | sort -CV
+}
+
 # soon COMMAND...: it does not wait until a daemon is given up
 # (REMOTE_AWAY_MS).
 soon_ms=8000

@@ -29,12 +29,10 @@ head -c 100000 <&5 >"$work/part"
 exec 6>>"$k/log"
 echo 1 >&6
 echo restart >"$work/control"
-echo 2 >&6 # nobody serves yet, or already
+# nobody serves yet, or already; before Linux 6.9 it must not be under way
+can_resend || wait_for says 2 'ready tallyfs-fuse tallyfs-notes'
+echo 2 >&6
 wait_for says 2 'ready tallyfs-fuse tallyfs-notes'
-if grep -q 'that this kernel cannot keep' "$work/node/fs.log"; then
-	echo "this kernel cannot send requests again"
-	exit 77
-fi
 cat <&5 >>"$work/part"
 expect_same "$work/big" "$work/part"
 echo 3 >file

@@ -34,10 +34,6 @@ curl -sf --unix-socket "$TALLY_SOCKET" -X POST \
 kill -KILL "$served"
 can_go_on() { grep -q 'tallyfs has died' "$mnt.fs/log"; }
 wait_for can_go_on
-if grep -q 'this kernel would leave its callers waiting' "$mnt.fs/log"; then
-	echo "this kernel cannot send requests again"
-	exit 77
-fi
 
 # --- what others have replaced meanwhile is there at every look
 size=4
@@ -81,10 +77,11 @@ for i in 1 2 3 4; do
 done
 grew() { [ "$(wc -l <"$k/log.1")" -ge "$1" ]; }
 wait_for grew 5
-crash
-wait_for grew $(($(wc -l <"$k/log.1") + 5))
-crash
-wait_for grew $(($(wc -l <"$k/log.1") + 5))
+for _ in 1 2; do
+	can_resend || break # then they fail: poison.sh
+	crash
+	wait_for grew $(($(wc -l <"$k/log.1") + 5))
+done
 touch "$work/enough"
 for i in 1 2 3 4; do
 	wait "${writer[i]}" || fail "a write failed: $(cat "$work/writer.$i")"
