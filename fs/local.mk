@@ -41,8 +41,8 @@ tallyfs_CPPFLAGS = $(libfs_a_CPPFLAGS)
 tallyfs_LDADD = libfs.a $(LIBTALLY) $(FUSE_LIBS) -lm
 # mount -t tallyfs
 install-exec-hook:
-	$(MKDIR_P) '$(DESTDIR)$(sbindir)'
-	cd '$(DESTDIR)$(sbindir)' && rm -f mount.tallyfs && \
+	$(MKDIR_P) '$(DESTDIR)$(mounthelperdir)'
+	cd '$(DESTDIR)$(mounthelperdir)' && rm -f mount.tallyfs && \
 		ln -s '$(bindir)/tallyfs' mount.tallyfs
 uninstall-hook:
-	rm -f '$(DESTDIR)$(sbindir)/mount.tallyfs'
+	rm -f '$(DESTDIR)$(mounthelperdir)/mount.tallyfs'

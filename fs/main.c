@@ -276,7 +276,8 @@ static void main_tell_manager(int fuse_fd)
 {
 	int err;
 
-	hold_keep(fuse_fd);
+	if (!hold_is_left()) /* else it has them */
+		hold_keep(fuse_fd);
 	err = notify_send("READY=1");
 	if (err)
 		tally_log(TALLY_LOG_WARN,

@@ -57,4 +57,8 @@ AC_DEFUN([TALLY_DIRS], [
   AM_CONDITIONAL([INSTALL_UNITS], [test "x$with_systemdsystemunitdir" != xno])
   AC_SUBST([systemdsystemunitdir], [$with_systemdsystemunitdir])
   AC_SUBST([pkgconfigdir], ['${libdir}/pkgconfig'])
+  AC_ARG_WITH([mounthelperdir], [AS_HELP_STRING([--with-mounthelperdir=DIR],
+    [mount.tallyfs; default: /sbin, where alone mount(8) looks, if PREFIX is /usr/local, else SBINDIR])], [],
+    [AS_CASE([$prefix], [NONE|/usr/local], [with_mounthelperdir=/sbin], [with_mounthelperdir='${sbindir}'])])
+  AC_SUBST([mounthelperdir], [$with_mounthelperdir])
   AC_SUBST([bashcompletiondir], ['${datadir}/bash-completion/completions'])])

@@ -26,7 +26,7 @@ dist_check_SCRIPTS += \
 	%D%/restart.sh \
 	%D%/rules.sh \
 	%D%/service.sh \
-	%D%/poison.sh %D%/survive.sh \
+	%D%/installed.sh %D%/poison.sh %D%/survive.sh \
 	%D%/tools.sh \
 	%D%/unlink_open.sh \
 	%D%/watch.sh

@@ -1,0 +1,27 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# After `make install` mount(8) knows the type tallyfs, also from an fstab. What
+# was installed is put in its place in a mount namespace of this test's own.
+set -eu
+. "${top_srcdir:?}/tests/fs/lib.sh"
+
+root=$work/root
+${MAKE:-make} -C "${top_builddir:?}" DESTDIR="$root" install-binPROGRAMS \
+	install-exec-hook >"$work/install.log" 2>&1 || fail "$(cat "$work/install.log")"
+if [ ! -d "$root/usr/local/bin" ] || ! unshare -m true; then
+	echo "another prefix, or no right to mount"
+	exit 77
+fi
+
+start_daemon "$work/node"
+tally set k v
+mkdir -p "$work/mnt" "$root/sbin"
+echo "$TALLY_SOCKET $work/mnt tallyfs allow_other,_netdev,x-systemd.automount 0 0" >"$work/fstab"
+unshare -m bash -eus "$root" "$work" <<'END' || fail "mount(8) cannot mount it"
+mount -n --bind "$1/usr/local" /usr/local
+mount -n --bind "$1/sbin" /sbin
+mount -n -a -T "$2/fstab"
+trap 'umount -n "$2/mnt"' EXIT
+[ "$(cat "$2/mnt/keys/k")" = v ]
+END
+stop_daemon
