@@ -401,9 +401,12 @@ int file_commit(struct fs *fs, struct caller *c, struct inode *n)
 		file_make_orphan(n, NULL);
 		return 0;
 	}
-	if (!err)
-		file_drop(n);
-	return err;
+	if (err)
+		return err;
+	/* c may be another, or nobody */
+	handle_refresh_own(n, &(struct caller){.pid = f->writer_pid});
+	file_drop(n);
+	return 0;
 }
 
 void file_set_empty(struct inode *n, int32_t pid)

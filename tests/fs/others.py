@@ -260,6 +260,26 @@ for part in "x", "y":
     expect(f"{there}/{space}/several", text)
 
 
+# Who has cut a file finds it so by another descriptor, also when that is stored
+# after the close, in nobody's name, or by another process.
+def cut_beside_a_reader(space):
+    if space == "blobs":  # a reader keeps its version
+        return
+    f = f"{space}/cut"
+    put(f"{here}/{f}", b"old value")
+    reader = os.open(f"{here}/{f}", os.O_RDONLY)
+    os.close(os.open(f"{here}/{f}", os.O_WRONLY | os.O_TRUNC))
+    expect(f"{there}/{f}", b"")
+    assert os.pread(reader, 9, 1) == b""
+    put(f"{here}/{f}", b"old value")
+    assert os.pread(reader, 9, 1) == b"ld value"
+    with open(f"{here}/{f}", "wb", buffering=0) as writer:
+        writer.write(b"n" * 131072)
+        subprocess.run(["touch", "-c", f"{here}/{f}"], check=True)  # stores it
+        assert os.pread(reader, 3, 1) == b"nnn"
+    os.close(reader)
+
+
 # The kernel keeps what a process has changed in a mapping, whoever looks.
 def mapped(space):
     f = f"{space}/mapped"
@@ -736,6 +756,7 @@ for test in (
     directory_removed_below,
     moved_while_files_are_made,
     status,
+    cut_beside_a_reader,
     held_by_two,
     end_of_two,
     created_by_two,
