@@ -39,7 +39,7 @@ def change(flags, maps):
     for n in range(4):
         pid = os.fork()
         if pid == 0:
-            read(maps and n == 0)
+            read(maps and n == 0 and os.environ["CAN_MAP"])
         readers.append(pid)
     try:
         for i in range(rounds):

@@ -63,10 +63,14 @@ stop_mount() {
 		fail "tallyfs left with status $mount_status"
 }
 
-# Does this kernel send again what a dead tallyfs has not answered?
-can_resend() {
-	printf '6.9\n%s\n' "$(uname -r)" | sort -CV
+linux_is_at_least() { # version
+	printf '%s\n' "$1" "$(uname -r)" | sort -CV
 }
+# Does this kernel send again what a dead tallyfs has not answered?
+can_resend() { linux_is_at_least 6.9; }
+# Empty where MAP_SHARED is refused (doc/SEMANTICS.md).
+export CAN_MAP=
+! linux_is_at_least 6.6 || CAN_MAP=yes
 
 # soon COMMAND...: it does not wait until a daemon is given up
 # (REMOTE_AWAY_MS).

@@ -781,5 +781,8 @@ for test in (
     written_by_several,
     mapped,
 ):
+    if test.__name__.startswith("mapped") and not os.environ["CAN_MAP"]:
+        print(test.__name__, "needs Linux 6.6")
+        continue
     for space in "keys", "blobs":
         test(space)
