@@ -131,14 +131,23 @@ static void feed_path(
 	inode_put(t, n);
 }
 
+/* What the process before this one knew has no kind until it is looked at. */
+static bool feed_may_be_dir(struct inode *n)
+{
+	struct tally_attr attr;
+
+	handle_last_attr(n, &attr);
+	return !attr.kind || attr.kind == TALLY_KIND_DIR;
+}
+
 /* Of what was renamed. Who has looked since has taken its old name away. */
 static bool feed_is_dir(struct feed *f, const struct tally_event *e)
 {
 	bool is_it;
 	struct inode *n = inode_nearest(f->fs->inodes, e->from, &is_it);
 	struct inode *same = inode_entry(f->fs->inodes, e->ino);
-	bool is_dir =
-	    (n && is_it && handle_is_dir(n)) || (same && handle_is_dir(same));
+	bool is_dir = (n && is_it && feed_may_be_dir(n)) ||
+		      (same && feed_may_be_dir(same));
 
 	inode_put(f->fs->inodes, same);
 	inode_put(f->fs->inodes, n);

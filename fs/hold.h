@@ -79,8 +79,8 @@ uint64_t hold_id(void);
 bool hold_serve(void);
 /* 1 for the first process that serves, 2 for its successor, and so on. */
 uint64_t hold_generation(void);
-/* A successor has read all notes: have the kernel send again what was not
- * answered. */
+/* A successor, before it reads requests: have the kernel send again what was
+ * not answered. */
 void hold_go_on(struct fuse_session *se);
 
 /* While INIT is answered: what was not answered would not be sent again, so the

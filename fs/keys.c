@@ -143,6 +143,13 @@ static bool keys_is_other(
 	return other;
 }
 
+/* Others have moved n: changes below it were noted for other paths. */
+static void keys_doubt_below(struct fs *fs, struct inode *n, uint64_t revision)
+{
+	if (fs->cache && !keys_space(n) && handle_is_dir(n))
+		cache_raise(fs->cache, revision);
+}
+
 struct inode *keys_answered(struct fs *fs, struct inode *dir, const char *name,
     const struct tally_attr *attr, const struct caller_seen *seen)
 {
@@ -163,9 +170,8 @@ struct inode *keys_answered(struct fs *fs, struct inode *dir, const char *name,
 	 * one name at a time */
 	if (n != was && !where.is_dir && inode_is_told(fs->inodes, n))
 		keys_doubt_name(n);
-	/* what is known below it was noted for other paths */
-	if (n != was && fs->cache && !keys_space(n) && handle_is_dir(n))
-		cache_raise(fs->cache, seen->revision);
+	if (n != was)
+		keys_doubt_below(fs, n, seen->revision);
 	inode_put(fs->inodes, was);
 	if (!handle_is_pending(fs, n))
 		handle_seen(n, attr, seen);
@@ -344,8 +350,10 @@ static int keys_put_at(struct fs *fs, struct caller *c, struct inode *n,
 		}
 		path = slash + 1;
 	}
-	if (!err)
+	if (!err) {
+		keys_doubt_below(fs, n, c->seen.revision);
 		inode_rename(fs->inodes, n, dir, path);
+	}
 	inode_put(fs->inodes, dir);
 	return err;
 }

@@ -247,8 +247,9 @@ static int main_serve(
 	fresh_start(fs->fresh);
 	remind_start(fs->remind);
 	if (hold_generation() > 1) {
+		hold_go_on(
+		    se); /* before that libfuse tells the kernel nothing */
 		ops_restore(fs, se);
-		hold_go_on(se);
 	} else {
 		tally_log(TALLY_LOG_INFO, "mounted",
 		    F_STR("source", opts->source),

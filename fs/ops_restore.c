@@ -122,6 +122,15 @@ static void restore_forget(struct inode *n, void *session)
 	(void)ops_forget_attr(session, n->id);
 }
 
+/* A new file that was not stored is lost, and may never be released. */
+static void restore_drop_pending(struct inode *n, void *arg)
+{
+	struct fs *fs = arg;
+
+	if (handle_is_pending(fs, n))
+		inode_set_gone(fs->inodes, n);
+}
+
 void ops_restore(struct fs *fs, struct fuse_session *se)
 {
 	struct hold_handle **all = NULL, *h;
@@ -137,6 +146,7 @@ void ops_restore(struct fs *fs, struct fuse_session *se)
 	for (size_t i = 0; i < count; i++)
 		lost += !restore_one(fs, all[i]);
 	free(all);
+	inode_each(fs->inodes, restore_drop_pending, fs);
 	inode_each(fs->inodes, restore_forget, se);
 	tally_log(TALLY_LOG_INFO, "goes on with a mount",
 	    F_U64("inodes", inode_count(fs->inodes)),

@@ -8,7 +8,7 @@ set -eu
 root=$work/root
 ${MAKE:-make} -C "${top_builddir:?}" DESTDIR="$root" install-binPROGRAMS \
 	install-exec-hook >"$work/install.log" 2>&1 || fail "$(cat "$work/install.log")"
-if [ ! -d "$root/usr/local/bin" ] || ! unshare -m true; then
+if [ ! -d "$root/usr/local/bin" ] || ! unshare -mpf --mount-proc true; then
 	echo "another prefix, or no right to mount"
 	exit 77
 fi
@@ -17,8 +17,8 @@ start_daemon "$work/node"
 tally set k v
 mkdir -p "$work/mnt" "$root/sbin"
 echo "$TALLY_SOCKET $work/mnt tallyfs allow_other,_netdev,x-systemd.automount 0 0" >"$work/fstab"
-unshare -m bash -eus "$root" "$work" <<'END' || fail "mount(8) cannot mount it"
-mount -n --bind "$1/usr/local" /usr/local
+unshare -mpf --kill-child --mount-proc bash -eus "$root" "$work" <<'END' || fail "mount(8) cannot mount it"
+mount -n --bind "$1/usr/local/bin" /usr/local/bin
 mount -n --bind "$1/sbin" /sbin
 mount -n -a -T "$2/fstab"
 trap 'umount -n "$2/mnt"' EXIT

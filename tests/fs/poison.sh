@@ -12,7 +12,7 @@ k=$mnt/keys
 exec 5>>"$k/log"
 echo 1 >&5
 
-cat "$mnt/watch/nothing" 2>"$work/said" 5>&- &
+LC_ALL=C cat "$mnt/watch/nothing" 2>"$work/said" 3>&- 5>&- &
 reader=$!
 daemon_pids="$daemon_pids $reader"
 has_failed() { grep -q 'connection abort' "$work/said"; }

@@ -26,8 +26,13 @@ cp "$work/big" "$k/big"
 echo 1 >"$k/dir/sub/file"
 echo old >"$k/replaced"
 cat "$k/replaced" >"$work/replaced"
+echo old >"$k/held"
+exec 8<"$k/held"
+has_size() { [ "$(stat -c %s - <&8)" = "$1" ]; }
+has_size 4 || fail "the size of an open file"
 served=$(serving)
 kill -STOP "$served"
+tally set held longer
 tally set replaced.new newer
 curl -sf --unix-socket "$TALLY_SOCKET" -X POST \
 	'http://tally/db/api/v1/fs/rename?from=replaced.new&to=replaced' >"$work/answer"
@@ -41,6 +46,8 @@ while [ "$size" = 4 ]; do
 	size=$(stat -c %s "$k/replaced") || fail "it is not there"
 done
 [ "$size" = 5 ] || fail "$size bytes"
+wait_for has_size 6 # for which no name is looked up
+exec 8<&-
 
 # --- where somebody was, and in the middle of a file, of a watch
 cd "$k/dir/sub"
@@ -120,6 +127,7 @@ exec 7>"$work/go"
 wait_for grep -q ready "$work/lost"
 crash
 soon timeout 60 flock "$k/locked" true
+echo anew >"$k/staged" || fail "a lost file is in the way"
 echo >&7
 wait "$lost" || fail "a loss was not told"
 forget "$lost"
