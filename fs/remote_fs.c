@@ -103,7 +103,7 @@ static int remote_attr_call(struct remote *r, struct caller *c,
 	struct tally_answer a;
 	int err = remote_run_target(r, c, target, call, &a);
 
-	if (!err && out && a.status != 304)
+	if (!err && out)
 		err = remote_take_attr(c, &a.body, out);
 	tally_answer_fini(&a);
 	return err;
@@ -157,6 +157,7 @@ int remote_stat_newest(struct remote *r, struct caller *c,
 {
 	struct tally_call call = {
 	    .method = "GET", .is_read = true, .linearizable = true};
+	struct tally_answer a;
 	struct tally_buf t;
 	int err;
 
@@ -164,7 +165,10 @@ int remote_stat_newest(struct remote *r, struct caller *c,
 	remote_add_new(&t, at);
 	if (since)
 		remote_add_u64(&t, "from", since);
-	err = remote_attr_call(r, c, &t, &call, out);
+	err = remote_run_target(r, c, &t, &call, &a);
+	if (!err && !(since && a.status == 304))
+		err = remote_take_attr(c, &a.body, out);
+	tally_answer_fini(&a);
 	remote_missed(r, c, at->path, err);
 	return err == TALLY_EAGAIN ? TALLY_ENOQUORUM : err;
 }
