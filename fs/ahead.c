@@ -123,8 +123,7 @@ void ahead_read(struct fs *fs, const struct caller *c, struct inode *n)
 	    attr.size > AHEAD_VALUE_MAX)
 		return;
 	dir = inode_parent(fs->inodes, n);
-	/* one that is asked for because it changes says nothing of the others
-	 */
+	/* one that has only changed says nothing of the others */
 	if (ahead_is_due(dir, &dir->ahead_values, !kept_has(n), &first)) {
 		if (keys_at_inode(fs, n, &a) == 0) {
 			size_t up = tally_path_parent(a.at.path);

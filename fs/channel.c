@@ -40,9 +40,8 @@ enum {
 
 enum {
 	CHANNEL_SPIN_NS = 50000,
-	CHANNEL_MISSES_MAX = 4, /* spins in vain, one after the other; then */
-	CHANNEL_SPIN_EVERY =
-	    32, /* it is tried before one of so many requests */
+	CHANNEL_MISSES_MAX = 4,  /* spins in vain, one after the other; then */
+	CHANNEL_SPIN_EVERY = 32, /* only one of so many is tried */
 };
 
 /* The INIT that waits for its answer, if its kernel can do it; else 0. */

@@ -247,8 +247,8 @@ static int main_serve(
 	fresh_start(fs->fresh);
 	remind_start(fs->remind);
 	if (hold_generation() > 1) {
-		hold_go_on(
-		    se); /* before that libfuse tells the kernel nothing */
+		/* first: until then libfuse tells the kernel nothing */
+		hold_go_on(se);
 		ops_restore(fs, se);
 	} else {
 		tally_log(TALLY_LOG_INFO, "mounted",
