@@ -392,9 +392,11 @@ START_TEST(bytes_of_a_peer_are_limited)
 
 	ck_assert_ptr_nonnull(body);
 	two();
-	for (unsigned i = 0; i < FIT; i++)
+	/* one by one: with their frames they are more than may wait at a */
+	for (unsigned i = 0; i < FIT; i++) {
 		fix_begin(&a, 2, FIX_HOLD, body, BODY, 60000, &w[i]);
-	fix_await_held(&b, FIT);
+		fix_await_held(&b, i + 1);
+	}
 	fix_begin(&a, 2, FIX_HOLD, "x", 1, 60000, &w[FIT]);
 	fix_settle(&a);
 	fix_settle(&b);
@@ -500,8 +502,8 @@ START_TEST(what_did_not_leave_may_be_tried_again)
 		ck_assert_uint_lt(n, N);
 		fix_begin(&a, 2, FIX_HOLD, body, BODY, 60000, &w[n]);
 		fix_settle(&a);
-		if (n + 1 == TAKEN)
-			fix_await_held(&b, TAKEN);
+		if (n < TAKEN)
+			fix_await_held(&b, n + 1);
 	} while (!w[n++].done);
 	fix_stop(&b);
 	for (unsigned i = 0; i < n; i++) {
