@@ -110,15 +110,18 @@ static void node_on_deposed(struct node *n)
  * node becomes a follower, and keeps it: who has drawn a long one outlives the
  * others and has it at the next election, too. Half of that range is enough to
  * keep two from asking for votes at once; one heartbeat more, for the others
- * may have heard the last one later, and refuse. */
-static void node_draw_timeout(struct node *n)
+ * may have heard the last one later, and refuse. libraft also draws within a
+ * term: when the time is over of who is no voter, or whose disk is behind. */
+static void node_draw_timeout(struct node *n, bool is_due)
 {
+	unsigned *ms = &n->raft.follower_state.randomized_election_timeout;
 	unsigned least = n->raft.election_timeout;
 
-	if (raft_state(&n->raft) == RAFT_FOLLOWER)
-		n->raft.follower_state.randomized_election_timeout =
-		    least + n->raft.heartbeat_timeout +
-		    randombytes_uniform(least / 2 + 1);
+	if (raft_state(&n->raft) != RAFT_FOLLOWER ||
+	    (!is_due && *ms == n->drawn_ms))
+		return;
+	*ms = n->drawn_ms = least + n->raft.heartbeat_timeout +
+			    randombytes_uniform(least / 2 + 1);
 }
 
 /* raft has said or heard something. */
@@ -128,6 +131,7 @@ static void node_check_leader(struct node *n)
 	uint64_t term = raft_current_term(&n->raft);
 	const char *address;
 	raft_id leader;
+	bool is_new;
 
 	raft_leader(&n->raft, &leader, &address);
 	atomic_store(&n->leader_id, leader);
@@ -139,11 +143,12 @@ static void node_check_leader(struct node *n)
 	if (n->lead_term && !atomic_load(&n->ready_term) &&
 	    atomic_load(&n->marked_term) == n->lead_term)
 		node_on_ready(n);
-	if (leader == n->seen_leader && term == n->seen_term)
+	is_new = leader != n->seen_leader || term != n->seen_term;
+	node_draw_timeout(n, is_new);
+	if (!is_new)
 		return;
 	n->seen_leader = leader;
 	n->seen_term = term;
-	node_draw_timeout(n);
 	node_retry(n);
 	n->opts.on_state(n->opts.arg);
 }

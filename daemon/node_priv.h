@@ -100,6 +100,7 @@ struct node {
 	uint64_t barrier_index; /* of lead_term; entries behind it are ours */
 	uint64_t seen_leader;   /* at the last step */
 	uint64_t seen_term;
+	unsigned drawn_ms; /* the election timeout, as we have set it */
 
 	/* node_fsm.c */
 	uint64_t applied; /* index up to which entries are to be skipped, then

@@ -96,13 +96,36 @@ START_TEST(followers_draw_short_timeouts_for_each_term)
 	leader = nodes_leader(NODES_MAX);
 	for (unsigned k = 0; k < 6; k++) {
 		follower = nodes_follower_of(leader);
-		nodes_wait(is_short, nodes.n[follower].node, "a short timeout");
+		nodes_wait(is_short, nodes.n[follower].node, "short timeout");
 		ck_assert_int_eq(
 		    nodes_must_change(nodes_verb(MSG_TRANSFER, follower + 1)),
 		    0);
 		ck_assert_uint_eq(nodes_leader(leader), follower);
 		leader = follower;
 	}
+}
+END_TEST
+
+static void on_drawn_long(struct node *n, struct node_task *t)
+{
+	n->raft.follower_state.randomized_election_timeout =
+	    2 * nodes.election_ms;
+	free(t);
+}
+
+/* As libraft does within a term, when the time is over of one that may not
+ * stand: it is no voter yet, or its disk is behind. */
+START_TEST(a_timeout_that_libraft_draws_later_is_not_kept)
+{
+	struct node_task *t = tally_new(struct node_task);
+	struct node *n;
+
+	nodes_start_all(2);
+	n = nodes.n[nodes_follower_of(nodes_leader(NODES_MAX))].node;
+	atomic_store(&election_ms, 0);
+	t->run = on_drawn_long;
+	node_post(n, t);
+	nodes_wait(is_short, n, "short timeout");
 }
 END_TEST
 
@@ -714,6 +737,7 @@ int main(void)
 	const TTest *const tests[] = {one_node_leads_and_executes,
 	    three_nodes_hold_the_same_state, who_joins_begins_with_a_copy,
 	    followers_draw_short_timeouts_for_each_term,
+	    a_timeout_that_libraft_draws_later_is_not_kept,
 	    leadership_can_be_handed_over, who_leaves_hands_over_first,
 	    a_dead_leader_is_followed_by_another,
 	    a_cut_off_leader_stops_to_lead, without_a_quorum_writes_end_in_time,
