@@ -265,7 +265,7 @@ static int tnode_start_node(
 	    .data_dir = t->dir,
 	    .id = t->id,
 	    .election_timeout_ms = nodes.election_ms,
-	    .heartbeat_ms = nodes.election_ms / 10,
+	    .heartbeat_ms = nodes.heartbeat_ms,
 	    .snapshot_entries = nodes.snapshot_entries,
 	    .snapshot_log_bytes = nodes.snapshot_log_bytes,
 	    .pinned_log_bytes = nodes.pinned_log_bytes,
@@ -376,7 +376,8 @@ void nodes_open(void)
 	(void)setenv("UV_THREADPOOL_SIZE", "4", 1);
 	metrics_init(tally_clock_real_ns());
 	memset(&nodes, 0, sizeof(nodes));
-	nodes.election_ms = NODES_ELECTION_MS;
+	nodes.election_ms = NODES_CALM_MS;
+	nodes.heartbeat_ms = NODES_HEARTBEAT_MS;
 	nodes.snapshot_entries = 8192;
 	nodes.snapshot_log_bytes = 64 * NODES_MIB;
 	nodes.pinned_log_bytes = 256 * NODES_MIB;

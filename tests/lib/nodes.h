@@ -18,7 +18,14 @@
 #include "node.h"
 #include "store/store.h"
 
-enum { NODES_MAX = 5, NODES_DEADLINE_MS = 30000, NODES_ELECTION_MS = 300 };
+enum {
+	NODES_MAX = 5,
+	NODES_DEADLINE_MS = 30000,
+	NODES_HEARTBEAT_MS = 30,
+	NODES_CALM_MS =
+	    2000, /* election timeout: a busy machine deposes nobody */
+	NODES_ELECTION_MS = 300, /* of tests that wait for it, whoever leads */
+};
 
 struct link;
 
@@ -42,6 +49,7 @@ struct tnode {
 struct nodes {
 	struct tnode n[NODES_MAX];
 	unsigned election_ms; /* of what is started from now on */
+	unsigned heartbeat_ms;
 	unsigned snapshot_entries;
 	uint64_t snapshot_log_bytes;
 	uint64_t pinned_log_bytes;

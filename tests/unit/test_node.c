@@ -180,6 +180,7 @@ START_TEST(a_dead_leader_is_followed_by_another)
 {
 	unsigned leader;
 
+	nodes.election_ms = NODES_ELECTION_MS;
 	nodes_start_all(3);
 	leader = nodes_leader(NODES_MAX);
 	nodes_must_set_many(leader, 20);
@@ -243,6 +244,7 @@ START_TEST(without_a_quorum_writes_end_in_time)
 	unsigned leader;
 	int64_t begin;
 
+	nodes.election_ms = NODES_ELECTION_MS;
 	nodes_start_all(3);
 	leader = nodes_leader(NODES_MAX);
 	for (unsigned i = 0; i < 3; i++)
@@ -265,6 +267,7 @@ START_TEST(writes_wait_while_there_is_no_leader)
 	struct tset *set;
 	unsigned leader, other;
 
+	nodes.election_ms = NODES_ELECTION_MS;
 	nodes_start_all(3);
 	leader = nodes_leader(NODES_MAX);
 	other = nodes_follower_of(leader);
@@ -356,6 +359,7 @@ END_TEST
 START_TEST(a_restart_keeps_the_configuration)
 {
 	nodes.snapshot_entries = 64;
+	nodes.election_ms = NODES_ELECTION_MS;
 	nodes_start_all(3);
 	nodes_must_set_many(0, 200);
 	nodes_same(200);
@@ -400,6 +404,7 @@ static void write_slowly(unsigned commit_ms)
 
 	memset(value, 'v', sizeof(value) - 1);
 	nodes.snapshot_log_bytes = sizeof(value);
+	nodes.election_ms = NODES_ELECTION_MS;
 	nodes_start(0, false);
 	(void)nodes_leader(NODES_MAX);
 	atomic_store(&nodes.commit_ms, commit_ms);
@@ -425,6 +430,7 @@ END_TEST
 START_TEST(an_idle_node_takes_its_snapshot_however_slow_the_disk_is)
 {
 	nodes.snapshot_entries = 64;
+	nodes.election_ms = NODES_ELECTION_MS;
 	nodes_start(0, false);
 	(void)nodes_leader(NODES_MAX);
 	node_pin(nodes.n[0].node, 2 * NODES_DEADLINE_MS);
@@ -714,6 +720,7 @@ START_TEST(followers_learn_soon_what_is_committed)
 	unsigned leader;
 
 	nodes.election_ms = 10 * HEARTBEAT_MS;
+	nodes.heartbeat_ms = HEARTBEAT_MS;
 	nodes_start_all(3);
 	leader = nodes_leader(NODES_MAX);
 	for (unsigned k = 0; k < ROUNDS; k++) {
