@@ -636,6 +636,12 @@ void http_conn_on_deadline(struct http_conn *c)
 		http_conn_settle(c);
 		break;
 	case HTTP_CONN_IDLE:
+		/* what has come is read in this turn of the loop */
+		if (c->is_reading && (conn_poll(c, POLLIN) & POLLIN))
+			conn_arm(c, 1);
+		else
+			http_conn_close(c);
+		break;
 	case HTTP_CONN_WAIT:
 	case HTTP_CONN_LAST:
 	case HTTP_CONN_LINGER:

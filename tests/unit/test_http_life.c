@@ -9,6 +9,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -308,6 +309,23 @@ START_TEST(resting_connections_end_after_idle_ms)
 	peer_expect_eof(&p);
 	ck_assert_int_ge(tally_clock_mono_ms() - start, 50);
 	ck_assert_uint_eq(p.in.len, 0);
+	peer_close(&p);
+	fix_close(&f);
+}
+END_TEST
+
+/* The loop's timers come before its reads. */
+START_TEST(a_request_that_came_in_time_is_read_however_late)
+{
+	const struct http_opts opts = {.header_ms = 10};
+	struct fix f;
+	struct peer p;
+
+	fix_open(&f, &opts);
+	peer_open(&p, &f);
+	peer_send_str(&p, GET "\r\n"); /* one turn: it is accepted */
+	(void)poll(NULL, 0, 200);      /* the server is held up */
+	peer_expect(&p, 200, "value");
 	peer_close(&p);
 	fix_close(&f);
 }
@@ -684,6 +702,7 @@ int main(void)
 	    a_refused_peer_may_be_gone, answer_to_a_lost_peer_is_dropped,
 	    slow_peers_are_cut_off, dripping_does_not_help,
 	    resting_connections_end_after_idle_ms,
+	    a_request_that_came_in_time_is_read_however_late,
 	    pending_answers_have_no_deadline_here, a_body_is_taken_as_it_comes,
 	    peer_that_does_not_read_is_cut_off,
 	    peer_that_reads_slowly_gets_everything,
