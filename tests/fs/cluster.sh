@@ -5,6 +5,7 @@
 set -eu
 # shellcheck source=tests/fs/lib.sh
 . "${top_srcdir:?}/tests/fs/lib.sh"
+export TALLY_RAFT_ELECTION_TIMEOUT_MS=3000 # a busy machine deposes nobody
 
 address() {
 	sed -n 's/.*peer link listening address=\([^ ]*\).*/\1/p' "$work/n$1/log" |

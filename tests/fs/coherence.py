@@ -173,7 +173,7 @@ def kinds(one, two, sock):
             soon("a value", "a value now", read, d + "/i")
         h.delete("kinds/i")
         # what ends by itself
-        h.set("kinds/t", "short", ttl=1)
+        h.set("kinds/t", "short", ttl=3)
         soon("it lives", "short", read, b + "/t")
         soon("it has expired", False, os.path.exists, b + "/t")
         # a counter by a command of the mount

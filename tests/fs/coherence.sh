@@ -55,8 +55,8 @@ mnt_of[1]=$mnt
 TALLY_SOCKET=$work/n2/sock,$work/n1/sock
 start_mount two
 mnt_of[2]=$mnt
-wait_for logged one ' caching' 1
-wait_for logged two ' caching' 1
+wait_for is_caching one
+wait_for is_caching two
 
 check kinds "${mnt_of[1]}" "${mnt_of[2]}" "$work/n3/sock"
 check known "${mnt_of[1]}" "${mnt_of[2]}" "$work/plain"
@@ -73,15 +73,17 @@ keys=${mnt_of[2]}/keys
 echo before >"${mnt_of[1]}/keys/value"
 wait_for reads "$keys/value" before
 [ ! -e "$keys/none" ] || fail "there is no such key"
+wait_for is_caching two
+breaks=$(grep -c 'feed has broken' "$work/two.fs/log") || :
 n=$(present two)
 kill -STOP "${pid_of[$n]}"
 # the writer must not hang with it
 tally -s "$work/n3/sock" set value after
 tally -s "$work/n3/sock" set none there
-wait_for logged two 'the change feed has broken' 1
+wait_for logged two 'feed has broken' $((breaks + 1))
 reads "$keys/value" after || fail "without a feed value is '$(cat "$keys/value")'"
 wait_for reads "$keys/none" there
-wait_for logged two ' caching' 2
+wait_for is_caching two
 tally -s "$work/n3/sock" set value 'after that'
 wait_for reads "$keys/value" 'after that'
 kill -CONT "${pid_of[$n]}"
@@ -113,7 +115,7 @@ done
 printf 'commit_delay_us: 1000000\n' >"$work/conf"
 start_daemon "$work/slow" -c "$work/conf"
 start_mount late
-wait_for logged late ' caching' 1
+wait_for is_caching late
 latest=$((SECONDS + 20))
 for i in $(seq 40); do
 	tally set told "$i"

@@ -16,6 +16,12 @@ attr() { # file, name
 	getfattr --absolute-names --only-values -n "user.tally.$2" "$1"
 }
 
+# Unless tar is held up for longer than a new file may wait (FRESH_MS).
+comes_in_one_step() {
+	tar -C "$k" -xf "$work/t.tar" "from/$1" &&
+		[ $(($(attr "$k/from/$1" revision) - $(attr "$k/from/$1" create_revision))) -eq 1 ]
+}
+
 # --- tar, cp -a: one operation for the file, one for what it is
 mkdir "$work/from"
 echo content >"$work/from/a"
@@ -33,8 +39,7 @@ for f in a big empty; do
 		[ "$(stat -c '%a %Y' "$k/$d/$f")" = "$(stat -c '%a %Y' "$work/from/$f")" ] ||
 			fail "$d/$f: $(stat -c '%a %Y' "$k/$d/$f")"
 	done
-	steps=$(($(attr "$k/from/$f" revision) - $(attr "$k/from/$f" create_revision)))
-	[ "$steps" -eq 1 ] || fail "tar: $steps steps for $f"
+	wait_for comes_in_one_step "$f"
 done
 
 # --- who keeps it open: all see what it has written, here at once

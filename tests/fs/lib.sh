@@ -63,6 +63,12 @@ stop_mount() {
 		fail "tallyfs left with status $mount_status"
 }
 
+# is_caching NAME, is_not_caching NAME: what that mount has said last.
+is_caching() {
+	grep 'caching, ' "$work/$1.fs/log" | tail -n 1 | grep -q 'feed is there'
+}
+is_not_caching() { ! is_caching "$1"; }
+
 linux_is_at_least() { # version
 	printf '%s\n' "$1" "$(uname -r)" | sort -CV
 }

@@ -34,6 +34,11 @@ def expect(path, data):
     wait(f"{path} holds {data}", lambda: get(path) == data)
 
 
+def catch_up():  # behind a lock all is seen here that was done before
+    with open(f"{here}/keys/catch_up", "a") as f:
+        fcntl.flock(f, fcntl.LOCK_EX)
+
+
 def exchange(a, b):
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.renameat2(-100, a.encode(), -100, b.encode(), 2):
@@ -400,6 +405,7 @@ def link_removed(space):
     os.lstat(f"{here}/{f}")
     os.unlink(f"{there}/{f}")
     wait("no link", lambda: not os.path.islink(f"{there}/{f}"))
+    catch_up()
     put(f"{here}/{f}", b"file")
     expect(f"{there}/{f}", b"file")
 
@@ -565,8 +571,7 @@ def directory_replaced(space):
         put("new/x", b"new")
         os.rename(name, f"{name}.old")
         os.rename("new", name)
-    put("done", b"")
-    wait("done", lambda: os.path.exists(f"{top}/done"))
+    catch_up()
     os.stat(f"{top}/e")
     put(f"{top}/d/x", b"here")
     expect(f"{there}/{space}/replaced/d/x", b"here")
@@ -599,12 +604,10 @@ def taken_before_it_was_read(space):
         os.fsync(fd)
         expect(f"{there}/{name}", b"hello")
         take(f"{there}/{name}")
-        put(f"{there}/{name}.done", b"")
-        wait("done", lambda: os.path.exists(f"{here}/{name}.done"))
+        catch_up()
         assert subprocess.run(["test", "-e", f"{here}/{name}"]).returncode == 1
         assert os.pread(fd, 9, 0) == b"hello"
         os.close(fd)
-        os.unlink(f"{there}/{name}.done")
 
 
 # What has no name any more is there for others by the descriptor of who has it.
@@ -707,8 +710,7 @@ def released_under_a_log(space):
             os.rename(f"{there}/{top}/new", f"{there}/{top}/cur")
         else:
             exchange(f"{there}/{top}/cur", f"{there}/{top}/new")
-        put(f"{there}/{top}/done", b"")
-        wait("done", lambda: os.path.exists(f"{here}/{top}/done"))
+        catch_up()
         os.write(log, b"line")
         os.fsync(log)
         put(f"{here}/{top}/cur/written", b"here")

@@ -85,6 +85,7 @@ os.write(fd, b"late")' "$k/victim" "$work/go" &
 writer=$!
 exec 8>"$work/go"
 kill_daemon
+wait_for is_not_caching mnt
 # asked for while it is away, in the order of how long they may take
 began=$(now_ms)
 python3 - "$mnt" <<'END' &
