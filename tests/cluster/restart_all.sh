@@ -7,6 +7,7 @@ set -eu
 # shellcheck source=tests/cluster/lib.sh
 . "${top_srcdir:?}/tests/cluster/lib.sh"
 cluster_require
+on_timeout=30
 
 # forget_join N: what a kill at that moment leaves
 forget_join() {

@@ -18,7 +18,7 @@ differs 'entdb_request_duration_seconds' '`tally_request_duration_seconds`' _buc
 	'curl -sSf -H "Authorization: Bearer $ADMIN_TOKEN" "$admin/metrics" | grep ^tally_request_duration_seconds'
 works ok 'curl "https://${public[0]}/health"'
 differs 'ENTDB_LOG_LEVEL=DEBUG ENTDB_LOG_FORMAT=json' '`TALLY_LOG_LEVEL=debug TALLY_LOG_FORMAT=json`' '"level":"info"' \
-	'(TALLY_LOG_FORMAT=json TALLY_LOG_LEVEL=debug timeout 5 tallyd -D "$work/log1" -s "$work/lsock" 2>&1 & sleep 1; kill $!; wait) | grep ready'
+	'(TALLY_LOG_FORMAT=json TALLY_LOG_LEVEL=debug timeout 150 tallyd -D "$work/log1" -s "$work/lsock" 2>"$work/json" & wait_for grep ready "$work/json"; kill $!; wait); grep ready "$work/json"'
 
 # --- transactions
 works '"succeeded":true' 'curl -sSf -H "Authorization: Bearer $API_KEY" -d "{\"then\":[{\"op\":\"set\",\"key\":\"a\",\"value\":\"1\"}]}" "https://${public[0]}/v1/atomic"'

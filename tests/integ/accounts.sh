@@ -9,7 +9,7 @@ command -v jq >/dev/null || exit 77
 
 # --- two nodes
 make_secret
-printf 'raft: {election_timeout_ms: 300, heartbeat_ms: 50}\n' >"$work/tally.yaml"
+printf 'raft: {election_timeout_ms: 2000, heartbeat_ms: 50}\n' >"$work/tally.yaml"
 # shellcheck disable=SC2046 # two numbers
 set -- $(free_ports 2)
 start_daemon "$work/one" -c "$work/tally.yaml" --secret-file "$work/secret" \

@@ -99,7 +99,7 @@ gone() {
 }
 
 test_ttl() {
-	expect_status 0 tally set --ttl 1 short v
+	expect_status 0 tally set --ttl 3 short v
 	expect_status 0 tally get short
 	wait_for gone short
 }

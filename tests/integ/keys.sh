@@ -93,8 +93,9 @@ for args in "get?key=other/k" "iterate/prefix?prefix=" "iterate/prefix" \
 	"fs/read?path=other/k" "fs/list?path=other" "watch?prefix=a"; do
 	expect 403 "$app" "$api/$args"
 done
-curl -sSN --max-time 60 -H "Authorization: Bearer $app" "$api/watch" >"$work/app" &
+curl -sSN --max-time 60 -H "Authorization: Bearer $app" "$api/watch?progress=10000" >"$work/app" &
 watching=$!
+wait_for grep -q progress "$work/app"
 expect 403 "$app" "$api/set" -d '{"key":"other/k","value":"1"}'
 expect 403 "$app" "$api/delete" -d '{"key":"other/k"}'
 expect 403 "$app" "$api/txn" \

@@ -102,8 +102,8 @@ def waiting(c, path):
 
 
 def leases(c):
-    short = acquire(c, 200, "l/short", ttl=1, name="short")
     long = c.expect(200, "POST", "lock/open", {"ttl": 60})
+    short = acquire(c, 200, "l/short", ttl=3, name="short")
     w = acquire(c, 202, "l/short", session=long["session"], wait=True)
     got = c.expect(
         200, "GET", f"lock/wait?session={w['session']}&timeout_ms=30000")

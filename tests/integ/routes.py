@@ -276,12 +276,12 @@ def raw_watches(c):
 
 def expiry(c):
     w = Watch(c.path, "prefix=ttl/")
-    c.expect(200, "POST", "set", {"key": "ttl/a", "value": "1", "ttl": 1})
+    c.expect(200, "POST", "set", {"key": "ttl/a", "value": "1", "ttl": 3})
     c.expect(200, "GET", "get?key=ttl/a")
     left = int(c.headers["X-Tally-Expires-At"]) / 1000 - time.time()
-    if not -1 < left <= 1.1:
+    if not -1 < left <= 3.1:
         sys.exit(f"expires in {left} s")
-    c.expect(200, "POST", "set", {"key": "ttl/b", "value": "1", "ttl": 1})
+    c.expect(200, "POST", "set", {"key": "ttl/b", "value": "1", "ttl": 3})
     c.expect(200, "POST", "set", {"key": "ttl/b", "value": "1"})
     c.same([(x["op"], x["key"]) for x in (w.line() for _ in range(4))],
            [("set", "ttl/a"), ("set", "ttl/b"), ("set", "ttl/b"),

@@ -503,7 +503,7 @@ static void *slow_refusal_opener(void *arg)
 	tally_msec begin = tally_clock_mono_ms();
 
 	fake_wait(arg, 3);
-	while (tally_clock_mono_ms() - begin < 1200)
+	while (tally_clock_mono_ms() - begin < 2700)
 		(void)poll(NULL, 0, 10);
 	fake_open_gate(arg);
 	return NULL;
@@ -516,7 +516,7 @@ static void on_slow_refusal(struct fake *f)
 
 	ck_assert_int_eq(
 	    pthread_create(&opener, NULL, slow_refusal_opener, f), 0);
-	err = fix_write(2000, "k");
+	err = fix_write(5000, "k");
 	ck_assert_int_eq(pthread_join(opener, NULL), 0);
 	ck_assert_int_eq(err, TALLY_ENOQUORUM);
 	ck_assert_str_eq(ans.error.text, "one of three is there");

@@ -255,7 +255,7 @@ static void on_stream(struct fake *f)
 	ck_assert_int_eq(do_stream(&stopped, 0), TALLY_EXDEV);
 	ck_assert_int_eq(do_stream(&cut, 0), TALLY_ECONN);
 	ck_assert_str_eq(cut.text, "one ");
-	ck_assert_int_eq(do_stream(&quiet, 40), TALLY_ECONN);
+	ck_assert_int_eq(do_stream(&quiet, 2000), TALLY_ECONN);
 	ck_assert_str_eq(quiet.text, "one ");
 	(void)f;
 }

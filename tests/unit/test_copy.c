@@ -238,8 +238,8 @@ START_TEST(copy_that_nobody_reads_is_removed)
 	copies_leader->keep_ms = 300;
 	copies_start(COPIES_LEADER);
 	meddle(1, 0, 0);
-	copy_fetch(copies_follower->copy, COPIES_LEADER, 10);
-	COPIES_UNTIL(atomic_load(&ranges) >= 1);
+	COPIES_UNTIL((copy_fetch(copies_follower->copy, COPIES_LEADER, 10),
+	    atomic_load(&ranges) >= 1));
 	COPIES_UNTIL(copies_files(copies_leader, "copies") == 0);
 	heal();
 	COPIES_UNTIL(copies_is_idle());

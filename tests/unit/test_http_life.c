@@ -335,13 +335,15 @@ START_TEST(pending_answers_have_no_deadline_here)
 {
 	const struct http_opts opts = {
 	    .header_ms = 10, .idle_ms = 10, .io_ms = 10};
-	tally_msec end = tally_clock_mono_ms() + 60;
+	tally_msec end;
 	struct fix f;
 	struct peer p;
 
 	fix_open(&f, &opts);
 	peer_open(&p, &f);
 	peer_send_str(&p, HOLD);
+	until(&f, &f.n_held, 1);
+	end = tally_clock_mono_ms() + 60;
 	while (tally_clock_mono_ms() < end)
 		fix_turn(&f);
 	fix_release(&f);
@@ -622,6 +624,7 @@ START_TEST(drain_is_hard_in_the_end)
 {
 	struct fix f;
 	struct peer held, half;
+	uint64_t began;
 
 	fix_open(&f, NULL);
 	peer_open(&held, &f);
@@ -629,9 +632,10 @@ START_TEST(drain_is_hard_in_the_end)
 	until(&f, &f.n_held, 1);
 	peer_open(&half, &f);
 	peer_send_str(&half, "GET /");
+	began = uv_now(&f.loop);
 	fix_drain(&f, 50);
-	turns(&f, 3);
-	ck_assert_uint_eq(f.n_gone, 0);
+	until(&f, &f.n_gone, 1);
+	ck_assert_uint_ge(uv_now(&f.loop) - began, 50);
 	until(&f, &f.n_drained, 1);
 	ck_assert_uint_eq(f.n_gone, 1);
 	peer_expect_eof(&held);

@@ -203,11 +203,21 @@ END_TEST
 
 /* --- what fails */
 
-START_TEST(a_late_answer_is_unknown)
+/* So that a short deadline is not used up by the handshake. */
+static void two_connected(void)
 {
 	struct fix_wait w;
 
 	two();
+	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), 0);
+	fix_wait_fini(&w);
+}
+
+START_TEST(a_late_answer_is_unknown)
+{
+	struct fix_wait w;
+
+	two_connected();
 	fix_begin(&a, 2, FIX_HOLD, "late", 4, 100, &w);
 	fix_await(&w);
 	ck_assert_int_eq(w.err, TALLY_EUNKNOWN);
@@ -230,7 +240,7 @@ START_TEST(a_late_large_answer_is_skipped)
 	struct fix_wait w;
 
 	ck_assert_ptr_nonnull(body);
-	two();
+	two_connected();
 	fix_begin(&a, 2, FIX_HOLD, "late", 4, 50, &w);
 	fix_await(&w);
 	ck_assert_int_eq(w.err, TALLY_EUNKNOWN);

@@ -502,6 +502,7 @@ START_TEST(what_did_not_leave_may_be_tried_again)
 		ck_assert_uint_lt(n, N);
 		fix_begin(&a, 2, FIX_HOLD, body, BODY, 60000, &w[n]);
 		fix_settle(&a);
+		fix_settle(&a); /* a refusal is told behind the first */
 		if (n < TAKEN)
 			fix_await_held(&b, n + 1);
 	} while (!w[n++].done);

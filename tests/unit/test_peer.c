@@ -330,6 +330,7 @@ START_TEST(a_leader_that_cannot_be_reached_has_done_nothing)
 	peers_open(2, -1);
 	peers_meet(2);
 	peers_cut(0);
+	PEERS_UNTIL(metrics_get(METRIC_LINK_CONNECTIONS) == 0);
 	peers_send(1, 0, 10, CMD_SET);
 	check_again(1, 10);
 }
@@ -340,6 +341,7 @@ START_TEST(who_has_waited_for_too_long_hears_that_nothing_was_done)
 	peers_open(2, -1);
 	peers_meet(2);
 	peers_cut(0);
+	PEERS_UNTIL(metrics_get(METRIC_LINK_CONNECTIONS) == 0);
 	peers_since_ms = tally_clock_mono_ms() - NODE_WAIT_MS;
 	peers_send(1, 0, 10, CMD_SET);
 	PEERS_UNTIL(atomic_load(&peers[1].failed) == 10);

@@ -79,6 +79,7 @@ START_TEST(without_a_leader_nothing_is_changed)
 	peers_open(2, -1);
 	peers_meet(2);
 	peers_cut(0);
+	PEERS_UNTIL(metrics_get(METRIC_LINK_CONNECTIONS) == 0);
 	t = change(1, &m);
 	ck_assert_int_eq(t.err, TALLY_ENOQUORUM);
 	PEERS_SET(1, view.leader_id, 0);
