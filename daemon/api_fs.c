@@ -189,8 +189,8 @@ static int fs_list_value(const struct fs_list *l, struct tally_bytes name,
 {
 	const struct api_in *in = l->in;
 	uint8_t buf[TALLY_PATH_MAX];
-	struct tally_bytes path =
-	    tally_bytes(buf, name.len + in->path.len + (in->path.len > 0));
+	struct tally_bytes path = {
+	    buf, name.len + in->path.len + (in->path.len > 0)};
 
 	if (!in->values_max || attr->size > in->values_max ||
 	    attr->kind == TALLY_KIND_DIR || l->s.space != TALLY_SPACE_KEYS ||

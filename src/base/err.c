@@ -134,8 +134,8 @@ void tally_fail_prefix(struct tally_errmsg *msg, const char *fmt, ...)
 	va_end(ap);
 	used = n < 0 ? 0 : (size_t)n;
 	if (used < sizeof(msg->text))
-		(void)snprintf(
-		    msg->text + used, sizeof(msg->text) - used, ": %s", old);
+		(void)snprintf(msg->text + used, sizeof(msg->text) - used,
+		    ": %.*s", (int)sizeof(old) - 3, old);
 }
 
 _Noreturn void tally_panic(const char *file, int line, const char *what)

@@ -302,8 +302,7 @@ static int names_read(int fd, struct raftdir_names *l, struct raftdir *d)
 		d->n_snapshots++;
 		if (snapshot_is_newer(&s, &best)) {
 			best = s;
-			(void)snprintf(
-			    l->snapshot, sizeof(l->snapshot), "%s", e->d_name);
+			memcpy(l->snapshot, e->d_name, strlen(e->d_name) + 1);
 		}
 	}
 	(void)closedir(dir);

@@ -614,8 +614,8 @@ START_TEST(what_goes_on_is_said_ever_less_often)
 		RUN_MUST(link_told_is_due(told, 8, now) == is_due);
 	}
 	ck_assert_uint_eq(first, 3);
-	ck_assert_uint_gt(said, day / LINK_TOLD_MAX_MS);
-	ck_assert_uint_lt(said, day / LINK_TOLD_MAX_MS + 10);
+	ck_assert_int_gt(said, day / LINK_TOLD_MAX_MS);
+	ck_assert_int_lt(said, day / LINK_TOLD_MAX_MS + 10);
 	/* it had stopped, this is something new */
 	ck_assert(link_told_is_due(told, 7, 2 * day));
 	ck_assert(!link_told_is_due(told, 7, 2 * day + LINK_TOLD_MS - 1));
