@@ -8,7 +8,7 @@ command -v shellcheck >/dev/null || {
 	exit 77
 }
 list=$(mktemp)
-trap 'rm -f "$list"' EXIT
+trap 'rm -f "$list" "$list.todo"' EXIT
 ci=$([ ! -d .ci ] || echo .ci)
 # shellcheck disable=SC2086 # absent from the tarball
 find $ci contrib doc src daemon fs tests -type f ! -name '*~' \
@@ -25,8 +25,9 @@ while read -r f; do
 		;;
 	esac
 	n=$((n + 1))
-	shellcheck -x -s "$shell" "$f" || rc=1
-done <"$list"
+	echo "$shell $f"
+done <"$list" >"$list.todo"
+xargs -r -L 1 -P "$(nproc)" shellcheck -x -s <"$list.todo" || rc=1
 echo "$n scripts read"
 [ "$n" -gt 0 ] || exit 1
 exit $rc
