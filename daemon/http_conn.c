@@ -622,6 +622,7 @@ void http_conn_on_deadline(struct http_conn *c)
 {
 	uint64_t now = uv_now(c->server->opts.loop);
 	bool is_late = c->due_ms && c->due_ms <= now;
+	bool was_spared = c->due_ms == c->spared_ms;
 
 	if (c->write_due_ms && c->write_due_ms <= now)
 		conn_check_write(c);
@@ -636,9 +637,10 @@ void http_conn_on_deadline(struct http_conn *c)
 		http_conn_settle(c);
 		break;
 	case HTTP_CONN_IDLE:
-		/* what has come is read in this turn of the loop */
-		if (c->is_reading && (conn_poll(c, POLLIN) & POLLIN))
-			conn_arm(c, 1);
+		/* what has come is read in this turn of the loop; once, for it
+		 * may be no request */
+		if (!was_spared && (conn_poll(c, POLLIN) & POLLIN))
+			c->due_ms = c->spared_ms = now + 1;
 		else
 			http_conn_close(c);
 		break;

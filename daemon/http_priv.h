@@ -109,6 +109,7 @@ struct http_conn {
 	struct http_peer peer;
 	enum http_conn_state state;
 	uint64_t due_ms;       /* of the reading side; 0 = none */
+	uint64_t spared_ms;    /* a due_ms that was put off already */
 	uint64_t write_due_ms; /* of the write under way; 0 = none */
 	size_t write_left;     /* what it had left when that was set */
 

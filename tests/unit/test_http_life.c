@@ -331,6 +331,25 @@ START_TEST(a_request_that_came_in_time_is_read_however_late)
 }
 END_TEST
 
+START_TEST(empty_lines_are_no_such_request)
+{
+	const struct http_opts opts = {.header_ms = 10};
+	tally_msec end = tally_clock_mono_ms() + FIX_DEADLINE_MS;
+	struct fix f;
+	struct peer p;
+
+	fix_open(&f, &opts);
+	peer_open(&p, &f);
+	while (send(p.fd, "\r\n", 2, MSG_NOSIGNAL) == 2) {
+		fix_turn(&f);
+		RUN_MUST_MSG(tally_clock_mono_ms() < end, "not cut");
+	}
+	peer_expect_eof(&p);
+	peer_close(&p);
+	fix_close(&f);
+}
+END_TEST
+
 START_TEST(pending_answers_have_no_deadline_here)
 {
 	const struct http_opts opts = {
@@ -707,6 +726,7 @@ int main(void)
 	    slow_peers_are_cut_off, dripping_does_not_help,
 	    resting_connections_end_after_idle_ms,
 	    a_request_that_came_in_time_is_read_however_late,
+	    empty_lines_are_no_such_request,
 	    pending_answers_have_no_deadline_here, a_body_is_taken_as_it_comes,
 	    peer_that_does_not_read_is_cut_off,
 	    peer_that_reads_slowly_gets_everything,
