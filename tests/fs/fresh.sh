@@ -18,8 +18,13 @@ attr() { # file, name
 
 # Unless tar is held up for longer than a new file may wait (FRESH_MS).
 comes_in_one_step() {
-	tar -C "$k" -xf "$work/t.tar" "from/$1" &&
-		[ $(($(attr "$k/from/$1" revision) - $(attr "$k/from/$1" create_revision))) -eq 1 ]
+	for _ in 1 2 3 4; do
+		steps=$(($(attr "$k/from/$1" revision) - $(attr "$k/from/$1" create_revision)))
+		[ "$steps" -ne 1 ] || return 0
+		rm -r "$k/from"
+		tar -C "$k" -xf "$work/t.tar"
+	done
+	fail "tar: $steps steps for $1"
 }
 
 # --- tar, cp -a: one operation for the file, one for what it is
@@ -39,7 +44,7 @@ for f in a big empty; do
 		[ "$(stat -c '%a %Y' "$k/$d/$f")" = "$(stat -c '%a %Y' "$work/from/$f")" ] ||
 			fail "$d/$f: $(stat -c '%a %Y' "$k/$d/$f")"
 	done
-	wait_for comes_in_one_step "$f"
+	comes_in_one_step "$f"
 done
 
 # --- who keeps it open: all see what it has written, here at once

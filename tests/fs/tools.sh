@@ -292,3 +292,4 @@ stop_mount
 # but for what a second's pause of the machine makes it say
 ! grep -vE ' info |feed has broken|daemon is away' "$work/mnt.fs/log" ||
 	fail "tallyfs complained"
+[ "$(grep -c 'feed has broken' "$work/mnt.fs/log")" -le 3 ] || fail "the feed breaks"

@@ -47,8 +47,8 @@ has_used_up() {
 }
 # Tokens come back at any time; a new alias with its own would have some.
 alias_is_refused() {
-	alias=$(curl -sSf -X POST -H "Authorization: Bearer $key" "$api/alias/set" |
-		jq -r .alias)
+	wait_for curl -sSf -X POST -H "Authorization: Bearer $key" -o "$work/alias" "$api/alias/set"
+	alias=$(jq -r .alias "$work/alias")
 	wait_for has_used_up
 	[ "$(get -H "Authorization: Bearer $alias")" = 429 ]
 }

@@ -279,7 +279,7 @@ def expiry(c):
     c.expect(200, "POST", "set", {"key": "ttl/a", "value": "1", "ttl": 3})
     c.expect(200, "GET", "get?key=ttl/a")
     left = int(c.headers["X-Tally-Expires-At"]) / 1000 - time.time()
-    if not -1 < left <= 3.1:
+    if not 0 < left <= 3.1:
         sys.exit(f"expires in {left} s")
     c.expect(200, "POST", "set", {"key": "ttl/b", "value": "1", "ttl": 3})
     c.expect(200, "POST", "set", {"key": "ttl/b", "value": "1"})
