@@ -98,10 +98,8 @@ reads = 0
 try:
     while reads <= 50 or time.monotonic() < stop:
         for path in (mine, other):
-            began = time.monotonic()
             fd = os.open(path, os.O_RDONLY)
             size = os.fstat(fd).st_size
-            is_late = time.monotonic() - began > 0.49  # HANDLE_STAT_MS
             data = b""
             while True:
                 part = os.read(fd, 4096)
@@ -110,7 +108,7 @@ try:
                 data += part
             os.close(fd)
             assert data in values, (data[:1], len(data))
-            assert size == len(data) or is_late, (size, len(data))
+            assert size == len(data), (size, len(data))
             reads += 1
 finally:
     is_over[0] = 1

@@ -16,17 +16,6 @@ attr() { # file, name
 	getfattr --absolute-names --only-values -n "user.tally.$2" "$1"
 }
 
-# Unless tar is held up for longer than a new file may wait (FRESH_MS).
-comes_in_one_step() {
-	for _ in 1 2 3 4; do
-		steps=$(($(attr "$k/from/$1" revision) - $(attr "$k/from/$1" create_revision)))
-		[ "$steps" -ne 1 ] || return 0
-		rm -r "$k/from"
-		tar -C "$k" -xf "$work/t.tar"
-	done
-	fail "tar: $steps steps for $1"
-}
-
 # --- tar, cp -a: one operation for the file, one for what it is
 mkdir "$work/from"
 echo content >"$work/from/a"
@@ -44,7 +33,8 @@ for f in a big empty; do
 		[ "$(stat -c '%a %Y' "$k/$d/$f")" = "$(stat -c '%a %Y' "$work/from/$f")" ] ||
 			fail "$d/$f: $(stat -c '%a %Y' "$k/$d/$f")"
 	done
-	comes_in_one_step "$f"
+	steps=$(($(attr "$k/from/$f" revision) - $(attr "$k/from/$f" create_revision)))
+	[ "$steps" -eq 1 ] || fail "tar: $steps steps for $f"
 done
 
 # --- who keeps it open: all see what it has written, here at once

@@ -289,7 +289,5 @@ fits_the_disk() { # which others write to
 wait_for fits_the_disk
 [ "$(stat -f -c %l "$mnt")" -eq 255 ] || fail "f_namelen"
 stop_mount
-# but for what a second's pause of the machine makes it say
-! grep -vE ' info |feed has broken|daemon is away' "$work/mnt.fs/log" ||
+[ ! -s "$work/mnt.fs/log" ] || ! grep -v ' info ' "$work/mnt.fs/log" ||
 	fail "tallyfs complained"
-[ "$(grep -c 'feed has broken' "$work/mnt.fs/log")" -le 3 ] || fail "the feed breaks"

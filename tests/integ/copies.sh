@@ -56,11 +56,10 @@ voters() {
 		jq '[.members[] | select(.role == "voter")] | length')" = "$1" ]
 }
 
-# fill FROM TO: large values, so that a copy takes some time. Asked again: the
-# leader may change at any time here.
+# fill FROM TO: large values, so that a copy takes some time
 head -c 300000 /dev/urandom >"$work/value"
 fill() {
-	curl -sf --retry 5 --max-time 60 --unix-socket "$work/n1/sock" \
+	curl -sf --max-time 60 --unix-socket "$work/n1/sock" \
 		-H 'Content-Type: application/octet-stream' -T "$work/value" \
 		"http://tally/db/api/v1/set?key=big/[$1-$2]" >/dev/null
 }
@@ -68,7 +67,7 @@ fill() {
 # many N: so many writes, each an entry of its own
 head -c 10000 /dev/urandom >"$work/small"
 many() {
-	curl -sf --retry 5 --max-time 60 --unix-socket "$work/n1/sock" \
+	curl -sf --max-time 60 --unix-socket "$work/n1/sock" \
 		-H 'Content-Type: application/octet-stream' -T "$work/small" \
 		"http://tally/db/api/v1/set?key=small/[1-$1]" >/dev/null
 }

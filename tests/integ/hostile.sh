@@ -7,7 +7,6 @@ set -eu
 . "${top_srcdir:?}/tests/integ/lib.sh"
 command -v jq >/dev/null || exit 77
 
-export TALLY_RAFT_ELECTION_TIMEOUT_MS=3000 # a busy machine deposes nobody
 make_secret
 # shellcheck disable=SC2046 # three numbers
 set -- $(free_ports 3)

@@ -40,26 +40,19 @@ key=$(tally key create --role readonly own)
 [ "$(get -H "Authorization: Bearer $key")" = 200 ] || fail "$(cat "$work/body")"
 # but its aliases share what it may
 key=$(tally key create --role readwrite writer)
+alias=$(curl -sSf -X POST -H "Authorization: Bearer $key" "$api/alias/set" |
+	jq -r .alias)
 session=$(curl -sSf -H "Authorization: Bearer $key" -d '{"ttl":60}' "$api/lock/open" |
 	jq -r .session)
 has_used_up() {
 	[ "$(get -H "Authorization: Bearer $key")" = 429 ]
 }
-# Tokens come back at any time; a new alias with its own would have some.
-alias_is_refused() {
-	wait_for curl -sSf -X POST -H "Authorization: Bearer $key" -o "$work/alias" "$api/alias/set"
-	alias=$(jq -r .alias "$work/alias")
-	wait_for has_used_up
-	[ "$(get -H "Authorization: Bearer $alias")" = 429 ]
-}
-alias_is_refused || alias_is_refused || alias_is_refused ||
+wait_for has_used_up
+[ "$(get -H "Authorization: Bearer $alias")" = 429 ] ||
 	fail "an alias has a limit of its own"
 # who has a lock keeps it all the same
-gets_no_session() {
-	[ "$(curl -sS -o "$work/body" -w '%{http_code}' -H "Authorization: Bearer $key" \
-		-d '{"ttl":60}' "$api/lock/open")" = 429 ]
-}
-wait_for gets_no_session
+[ "$(curl -sS -o "$work/body" -w '%{http_code}' -H "Authorization: Bearer $key" \
+	-d '{"ttl":60}' "$api/lock/open")" = 429 ] || fail "$(cat "$work/body")"
 curl -sSf -H "Authorization: Bearer $key" -d "{\"session\":\"$session\"}" \
 	"$api/lock/renew" >"$work/body" || fail "it is not renewed"
 for _ in 1 2 3 4 5 6 7 8; do

@@ -84,7 +84,8 @@ static bool is_short(void *node)
 
 	t->run = on_timeout;
 	node_post(node, t);
-	return ms > nodes.election_ms && ms <= nodes.election_ms * 8 / 5;
+	return ms > nodes.election_ms &&
+	       ms <= nodes.election_ms * 3 / 2 + nodes.heartbeat_ms;
 }
 
 /* What libraft draws is longer in two of five cases, and is kept. */
