@@ -41,7 +41,7 @@ done
 start_mount mnt # at node 3
 
 # who looks at the same node, which does not lead, sees what was written by it
-wait_for grep -q caching "$mnt.fs/log"
+wait_for is_caching mnt
 PYTHONPATH=$top_srcdir/tests/integ python3 -B - "$TALLY_SOCKET" <<'END' || fail "own writes"
 import sys
 from sock import RAW, Connection

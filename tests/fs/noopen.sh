@@ -11,7 +11,7 @@ start_daemon "$work/d"
 start_mount first
 first=$mnt
 start_mount fast -o noopen
-wait_for grep -q caching "$mnt.fs/log"
+wait_for is_caching fast
 
 [ "$(ls "$mnt")" = keys ] || fail "more than keys/ is there"
 [ ! -e "$mnt/ctl" ] || fail "ctl/ is there"

@@ -812,8 +812,8 @@ static struct model_idem *model_idem_slot(
 	struct cmd asked = *op;
 	struct tally_buf b;
 
-	asked.flags &=
-	    ~(uint32_t)CMD_F_CLOCK; /* the node's, not the client's */
+	/* the node's, not the client's */
+	asked.flags &= ~(uint32_t)CMD_F_CLOCK;
 	tally_buf_init(&b, 1 << 20);
 	cmd_encode(&asked, &b);
 	(void)crypto_generichash(request, 32, b.p, b.len, NULL, 0);

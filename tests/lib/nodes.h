@@ -22,8 +22,8 @@ enum {
 	NODES_MAX = 5,
 	NODES_DEADLINE_MS = 30000,
 	NODES_HEARTBEAT_MS = 30,
-	NODES_CALM_MS =
-	    2000, /* election timeout: a busy machine deposes nobody */
+	/* election timeouts: */
+	NODES_CALM_MS = 2000,    /* a busy machine deposes nobody */
 	NODES_ELECTION_MS = 300, /* of tests that wait for it, whoever leads */
 };
 
