@@ -429,6 +429,10 @@ int keys_follow(struct fs *fs, struct caller *c, struct inode *n)
 		err = keys_trace(fs, c, n);
 	if (!err)
 		keys_doubt_name(n);
+	(void)pthread_mutex_lock(&n->lock);
+	if (err == TALLY_ERANGE && n->removed) /* we know better */
+		err = TALLY_ENOTFOUND;
+	(void)pthread_mutex_unlock(&n->lock);
 	return err == TALLY_ERANGE || err == TALLY_ESTALE
 		   ? tally_fail(&c->msg, TALLY_EIO,
 			 "others have moved this file, and it cannot be told "

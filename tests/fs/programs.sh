@@ -93,6 +93,7 @@ usual = {errno.ENOENT, errno.EEXIST, errno.ENOTDIR, errno.EISDIR,
          errno.ENOTEMPTY, errno.EINVAL, errno.ELOOP}
 if len(sys.argv) > 2:  # directories are on the move: doc/SEMANTICS.md
     usual.add(errno.ESTALE)
+is_dense = "dense" in sys.argv  # files go while calls wait that have found them
 
 
 def use(path, flags, body):
@@ -105,7 +106,7 @@ def use(path, flags, body):
 
 def work(rnd):
     def path():
-        return "/".join(rnd.choice("abc") for _ in range(rnd.choice((1, 1, 2, 3))))
+        return "/".join(rnd.choice("abc") for _ in range(1 if is_dense else rnd.choice((1, 1, 2, 3))))
     a, b = path(), path()
     body = b"x" * rnd.choice((1, 5000))
     rnd.choice((
@@ -114,13 +115,15 @@ def work(rnd):
         lambda: os.chmod(a, 0o755), lambda: os.truncate(a, 9),
         lambda: use(a, os.O_WRONLY | os.O_CREAT, body),
         lambda: use(a, os.O_WRONLY | os.O_APPEND, body),
-        lambda: open(a, "rb").read()))()
+        lambda: open(a, "rb").read()) + is_dense * (
+        lambda: os.rename(a, b), lambda: os.truncate(a, 9),
+        lambda: use(a, os.O_WRONLY | os.O_CREAT, body)))()
 
 
 def one(number):
     rnd = random.Random(seed * 100 + number)
     bad = 0
-    for _ in range(40):
+    for _ in range(300 if is_dense else 40):
         try:
             work(rnd)
         except OSError as e:
@@ -142,4 +145,5 @@ sys.exit(len(bad) != 0)
 END
 python3 "$work/crowd.py" "$work/plain" || fail "crowd.py, on $work"
 python3 "$work/crowd.py" "$k/crowd" stale || fail "crowd.py"
+python3 "$work/crowd.py" "$k/crowd" dense || fail "crowd.py, on three names"
 stop_mount
