@@ -181,8 +181,10 @@ static bool remote_interrupted(void *arg)
 		return true;
 	if (!w->c->interrupted || !w->c->interrupted(w->c->arg))
 		return false;
-	if (w->is_read || w->c->at_once)
+	if (w->c->at_once || (w->is_read && !w->c->pid))
 		return true;
+	if (w->is_read) /* few expect EINTR of stat(2): only if it hangs */
+		return now - w->began_ms >= REMOTE_GRACE_MS;
 	if (!w->interrupted_ms)
 		w->interrupted_ms = now;
 	return now - w->interrupted_ms >= REMOTE_GRACE_MS;

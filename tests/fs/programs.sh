@@ -146,4 +146,23 @@ END
 python3 "$work/crowd.py" "$work/plain" || fail "crowd.py, on $work"
 python3 "$work/crowd.py" "$k/crowd" stale || fail "crowd.py"
 python3 "$work/crowd.py" "$k/crowd" dense || fail "crowd.py, on three names"
+
+# --- a timer does not end a look that is only slow, but one that hangs
+kill -STOP "$daemon_pid"
+status=0
+python3 - "$k/unknown" <<'END' || status=$?
+import signal, os, sys, time
+
+signal.signal(signal.SIGALRM, lambda *_: None)
+signal.setitimer(signal.ITIMER_REAL, 0.02, 0.02)
+began = time.monotonic()
+try:
+    os.lstat(sys.argv[1])
+    sys.exit("it is there")
+except InterruptedError:
+    signal.setitimer(signal.ITIMER_REAL, 0)
+    assert time.monotonic() - began > 0.4
+END
+kill -CONT "$daemon_pid"
+[ "$status" -eq 0 ] || fail "lstat with a timer"
 stop_mount
