@@ -1,10 +1,16 @@
-ACLOCAL_AMFLAGS = -I m4
-AM_CPPFLAGS = -I$(top_srcdir)/src -DSYSCONFDIR='"$(sysconfdir)"' -DLOCALSTATEDIR='"$(localstatedir)"' -DRUNSTATEDIR='"$(runstatedir)"'
+ACLOCAL_AMFLAGS = -I contrib/m4
+AM_CPPFLAGS = -I$(top_srcdir) -I$(top_srcdir)/src -I$(top_srcdir)/tests \
+	$(ARCHIVE_CFLAGS) $(CHECK_CFLAGS) $(CJSON_CFLAGS) $(CYAML_CFLAGS) $(FUSE_CFLAGS) \
+	$(LLHTTP_CFLAGS) $(LMDB_CFLAGS) $(RAFT_CFLAGS) $(SODIUM_CFLAGS) $(SSL_CFLAGS) \
+	$(UV_CFLAGS) $(ZSTD_CFLAGS) -DTEST_DATA='"$(top_srcdir)/tests/data"' \
+	-DSYSCONFDIR='"$(sysconfdir)"' -DLOCALSTATEDIR='"$(localstatedir)"' -DRUNSTATEDIR='"$(runstatedir)"'
 AM_CFLAGS = $(WARN_CFLAGS) $(SAN_FLAGS) -pthread
 AM_LDFLAGS = $(SAN_FLAGS) -pthread
 ARFLAGS = cr
 AM_DISTCHECK_CONFIGURE_FLAGS = --enable-werror --with-systemdsystemunitdir=yes
 EXTRA_DIST = README ChangeLog COPYING .clang-format
+# Terminates lists that have one item per line.
+END =
 BUILT_SOURCES =
 CLEANFILES =
 bin_PROGRAMS =
@@ -22,10 +28,7 @@ check_tools =
 dist_check_SCRIPTS =
 TESTS = $(dist_check_SCRIPTS) $(check_PROGRAMS)
 include src/local.mk
-include src/raftdir/local.mk
-include src/backup/local.mk
 include src/client/local.mk
-include src/ctl/local.mk
 include daemon/local.mk
 if ENABLE_FS
 include fs/local.mk

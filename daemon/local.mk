@@ -1,47 +1,131 @@
-# Everything of tallyd but its main, so that tests can link it.
+# Everything except main() is in a library, so that tests can link it.
 noinst_LIBRARIES += libdaemon.a
-libdaemon_a_CPPFLAGS = $(AM_CPPFLAGS) $(UV_CFLAGS) $(RAFT_CFLAGS) $(LLHTTP_CFLAGS) \
-	$(CJSON_CFLAGS) $(CYAML_CFLAGS) $(LMDB_CFLAGS) $(SODIUM_CFLAGS) $(SSL_CFLAGS)
 libdaemon_a_SOURCES = \
-	%D%/http.c %D%/http.h %D%/http_priv.h \
-	%D%/http_conn.c %D%/http_listen.c %D%/http_out.c \
-	%D%/http_parse.c %D%/http_req.c %D%/http_text.c
-libdaemon_a_SOURCES += \
-	%D%/conf.c %D%/conf.h %D%/conf_priv.h %D%/conf_table.h \
-	%D%/conf_file.c %D%/conf_reload.c %D%/conf_value.c \
-	%D%/metrics.c %D%/metrics.h %D%/metrics_priv.h %D%/metrics_table.h \
-	%D%/metrics_render.c
-libdaemon_a_SOURCES += %D%/ws.c %D%/ws.h
-libdaemon_a_SOURCES += %D%/net.c %D%/net.h %D%/tls.c %D%/tls.h %D%/secret.c %D%/secret.h
-libdaemon_a_SOURCES += \
-	%D%/api.c %D%/api.h %D%/api_priv.h \
-	%D%/api_backup.c %D%/api_cluster.c %D%/api_fs.c %D%/api_member.c \
-	%D%/api_node.c %D%/api_parse.c %D%/api_rate.c %D%/api_read.c %D%/api_route.c \
-	%D%/api_lease.c %D%/api_lock.c %D%/api_lock_read.c %D%/api_op.c \
-	%D%/lease.c %D%/lease.h \
-	%D%/api_audit.c %D%/api_tell.c %D%/api_who.c %D%/api_wait.c %D%/api_watch.c %D%/api_write.c \
-	%D%/data_dir.c %D%/data_dir.h %D%/node_id.c %D%/node_id.h \
-	%D%/api_blob.c %D%/api_blob.h %D%/api_blob_read.c %D%/api_event.c %D%/api_key.c \
-	%D%/api_account.c %D%/api_slot.c \
-	%D%/form.c %D%/form.h %D%/rate.c %D%/rate.h \
-	%D%/blob.c %D%/blob.h %D%/blob_keep.c %D%/blob_peer.c %D%/blob_priv.h \
-	%D%/apply.c %D%/apply.h %D%/apply_hash.c %D%/apply_hash.h \
-	%D%/touched.c %D%/touched.h %D%/recent.c %D%/recent.h \
-	%D%/copy.c %D%/copy.h %D%/copy_priv.h %D%/copy_client.c %D%/copy_server.c \
-	%D%/node.c %D%/node.h %D%/node_priv.h \
-	%D%/node_change.c %D%/node_fsm.c %D%/node_member.c %D%/node_queue.c \
-	%D%/reserve.c %D%/reserve.h %D%/space.c %D%/space.h \
-	%D%/shim.c %D%/shim.h %D%/shim_mend.c %D%/shim_net.c %D%/shim_peer.c
-libdaemon_a_SOURCES += \
-	%D%/link.c %D%/link.h %D%/link_priv.h \
-	%D%/link_call.c %D%/link_conn.c %D%/link_raft.c \
-	%D%/link_req.c %D%/link_sock.c
-libdaemon_a_SOURCES += \
-	%D%/peer.c %D%/peer.h %D%/peer_priv.h \
-	%D%/peer_contact.c %D%/peer_file.c %D%/peer_file.h %D%/peer_forward.c %D%/peer_hash.c %D%/peer_info.c \
-	%D%/peer_join.c %D%/peer_member.c %D%/peer_read.c %D%/peer_status.c %D%/peer_yield.c
+	daemon/api/api.c \
+	daemon/api/api.h \
+	daemon/api/api_priv.h \
+	daemon/api/audit.c \
+	daemon/api/client_address.c \
+	daemon/api/op.c \
+	daemon/api/parse.c \
+	daemon/api/rate_limit.c \
+	daemon/api/read_barrier.c \
+	daemon/api/reply.c \
+	daemon/apply/apply.c \
+	daemon/apply/apply.h \
+	daemon/apply/change_buffer.c \
+	daemon/apply/change_buffer.h \
+	daemon/apply/hash_history.c \
+	daemon/apply/hash_history.h \
+	daemon/apply/modified_index.c \
+	daemon/apply/modified_index.h \
+	daemon/blob/blob.c \
+	daemon/blob/blob.h \
+	daemon/blob/blob_priv.h \
+	daemon/blob/maintenance.c \
+	daemon/blob/replication.c \
+	daemon/cluster/contact.c \
+	daemon/cluster/divergence.c \
+	daemon/cluster/forward.c \
+	daemon/cluster/info.c \
+	daemon/cluster/join.c \
+	daemon/cluster/member.c \
+	daemon/cluster/peer.c \
+	daemon/cluster/peer.h \
+	daemon/cluster/peer_file.c \
+	daemon/cluster/peer_file.h \
+	daemon/cluster/peer_priv.h \
+	daemon/cluster/read_index.c \
+	daemon/cluster/status.c \
+	daemon/cluster/step_down.c \
+	daemon/conf/conf.c \
+	daemon/conf/conf.h \
+	daemon/conf/conf_priv.h \
+	daemon/conf/conf_table.h \
+	daemon/conf/file.c \
+	daemon/conf/reload.c \
+	daemon/conf/secret.c \
+	daemon/conf/secret.h \
+	daemon/conf/value.c \
+	daemon/consensus/adapter.c \
+	daemon/consensus/adapter.h \
+	daemon/consensus/adapter_net.c \
+	daemon/consensus/adapter_peer.c \
+	daemon/consensus/change.c \
+	daemon/consensus/fsm.c \
+	daemon/consensus/member.c \
+	daemon/consensus/node.c \
+	daemon/consensus/node.h \
+	daemon/consensus/node_priv.h \
+	daemon/consensus/queue.c \
+	daemon/consensus/workarounds.c \
+	daemon/handlers/account.c \
+	daemon/handlers/api_key.c \
+	daemon/handlers/backup.c \
+	daemon/handlers/blob.c \
+	daemon/handlers/blob.h \
+	daemon/handlers/blob_read.c \
+	daemon/handlers/cluster.c \
+	daemon/handlers/event.c \
+	daemon/handlers/fs.c \
+	daemon/handlers/lease.c \
+	daemon/handlers/lock.c \
+	daemon/handlers/lock_read.c \
+	daemon/handlers/member.c \
+	daemon/handlers/node.c \
+	daemon/handlers/read.c \
+	daemon/handlers/routes.c \
+	daemon/handlers/subscriber_quota.c \
+	daemon/handlers/watch.c \
+	daemon/handlers/write.c \
+	daemon/http/conn.c \
+	daemon/http/http.c \
+	daemon/http/http.h \
+	daemon/http/http_priv.h \
+	daemon/http/listen.c \
+	daemon/http/multipart.c \
+	daemon/http/multipart.h \
+	daemon/http/parse.c \
+	daemon/http/request.c \
+	daemon/http/response.c \
+	daemon/http/text.c \
+	daemon/http/websocket.c \
+	daemon/http/websocket.h \
+	daemon/metrics/metrics.c \
+	daemon/metrics/metrics.h \
+	daemon/metrics/metrics_priv.h \
+	daemon/metrics/metrics_table.h \
+	daemon/metrics/render.c \
+	daemon/service/lease.c \
+	daemon/service/lease.h \
+	daemon/snapshot/client.c \
+	daemon/snapshot/server.c \
+	daemon/snapshot/snapshot.c \
+	daemon/snapshot/snapshot.h \
+	daemon/snapshot/snapshot_priv.h \
+	daemon/transport/call.c \
+	daemon/transport/conn.c \
+	daemon/transport/raft_stream.c \
+	daemon/transport/request.c \
+	daemon/transport/socket.c \
+	daemon/transport/transport.c \
+	daemon/transport/transport.h \
+	daemon/transport/transport_priv.h \
+	daemon/util/data_dir.c \
+	daemon/util/data_dir.h \
+	daemon/util/disk_space.c \
+	daemon/util/disk_space.h \
+	daemon/util/net.c \
+	daemon/util/net.h \
+	daemon/util/node_id.c \
+	daemon/util/node_id.h \
+	daemon/util/rate.c \
+	daemon/util/rate.h \
+	daemon/util/reserve.c \
+	daemon/util/reserve.h \
+	daemon/util/tls.c \
+	daemon/util/tls.h \
+	$(END)
 sbin_PROGRAMS += tallyd
-tallyd_SOURCES = %D%/main.c
-tallyd_CPPFLAGS = $(libdaemon_a_CPPFLAGS)
-tallyd_LDADD = libdaemon.a libbackup.a libcore.a libbase.a $(LLHTTP_LIB) $(RAFT_LIBS) $(UV_LIBS) $(LMDB_LIBS) \
-	$(CJSON_LIBS) $(CYAML_LIBS) $(ARCHIVE_LIBS) $(ZSTD_LIBS) $(SODIUM_LIBS) $(SSL_LIBS) $(WSLAY_LIBS)
+tallyd_SOURCES = daemon/main.c
+tallyd_LDADD = libdaemon.a $(storage_ldadd) $(LLHTTP_LIB) $(CYAML_LIBS) $(SSL_LIBS) $(WSLAY_LIBS)

@@ -20,22 +20,22 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "api.h"
+#include "daemon/api/api.h"
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "blob.h"
-#include "conf.h"
-#include "copy.h"
-#include "data_dir.h"
-#include "link.h"
-#include "metrics.h"
-#include "node.h"
-#include "node_id.h"
+#include "daemon/blob/blob.h"
+#include "daemon/conf/conf.h"
+#include "daemon/snapshot/snapshot.h"
+#include "daemon/util/data_dir.h"
+#include "daemon/transport/transport.h"
+#include "daemon/metrics/metrics.h"
+#include "daemon/consensus/node.h"
+#include "daemon/util/node_id.h"
 #include "base/notify.h"
-#include "peer.h"
-#include "reserve.h"
-#include "secret.h"
+#include "daemon/cluster/peer.h"
+#include "daemon/util/reserve.h"
+#include "daemon/conf/secret.h"
 
 enum {
 	EXIT_CANNOT = 1,

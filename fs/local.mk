@@ -1,43 +1,97 @@
-# Everything of tallyfs but its main, so that tests can link it.
+# Everything except main() is in a library, so that tests can link it.
 noinst_LIBRARIES += libfs.a
-libfs_a_CPPFLAGS = $(AM_CPPFLAGS) $(FUSE_CFLAGS) $(CJSON_CFLAGS)
 libfs_a_SOURCES = \
-	%D%/ahead.c %D%/ahead.h \
-	%D%/blob.c %D%/blob.h %D%/blob_draft.c %D%/blob_draft.h \
-	%D%/blob_job.c %D%/blob_job.h %D%/blob_push.c %D%/blob_push.h \
-	%D%/cache.c %D%/cache.h \
-	%D%/caller.c %D%/caller.h \
-	%D%/channel.c %D%/channel.h \
-	%D%/ctl.c %D%/ctl.h %D%/ctl_priv.h %D%/ctl_verb.c \
-	%D%/dir.c %D%/dir.h \
-	%D%/feed.c %D%/feed.h \
-	%D%/file.c %D%/file.h %D%/file_owner.c %D%/file_resize.c \
-	%D%/fresh.c %D%/fresh.h %D%/remind.c %D%/remind.h \
-	%D%/fs.h \
-	%D%/gen.c %D%/gen.h \
-	%D%/handle.c %D%/handle.h %D%/handle_attr.c \
-	%D%/hold.c %D%/hold.h \
-	%D%/inode.c %D%/inode.h \
-	%D%/kept.c %D%/kept.h \
-	%D%/keys.c %D%/keys.h %D%/keys_change.c %D%/keys_priv.h \
-	%D%/line.c %D%/line.h \
-	%D%/lock.c %D%/lock.h %D%/lock_priv.h %D%/lock_thread.c \
-	%D%/ops.c %D%/ops.h %D%/ops_lock.c %D%/ops_name.c %D%/ops_noopen.c %D%/ops_priv.h \
-	%D%/ops_restore.c %D%/ops_watch.c \
-	%D%/options.c %D%/options.h \
-	%D%/page.c %D%/page.h \
-	%D%/pin.c %D%/pin.h \
-	%D%/remote.c %D%/remote.h %D%/remote_blob.c %D%/remote_blob.h %D%/remote_fs.c %D%/remote_lock.c %D%/remote_lock.h \
-	%D%/remote_priv.h \
-	%D%/render.c %D%/render.h \
-	%D%/retry.c %D%/retry.h \
-	%D%/stage.c %D%/stage.h \
-	%D%/topic.c %D%/topic.h \
-	%D%/tree.c %D%/tree.h \
-	%D%/watch.c %D%/watch.h
+	fs/blob/blob.c \
+	fs/blob/blob.h \
+	fs/blob/job.c \
+	fs/blob/job.h \
+	fs/blob/keepalive.c \
+	fs/blob/keepalive.h \
+	fs/blob/push.c \
+	fs/blob/push.h \
+	fs/blob/upload.c \
+	fs/blob/upload.h \
+	fs/core/attr_cache.c \
+	fs/core/content_cache.c \
+	fs/core/content_cache.h \
+	fs/core/dir.c \
+	fs/core/dir.h \
+	fs/core/fs.h \
+	fs/core/handle.c \
+	fs/core/handle.h \
+	fs/core/inode.c \
+	fs/core/inode.h \
+	fs/core/invalidator.c \
+	fs/core/invalidator.h \
+	fs/core/page.c \
+	fs/core/page.h \
+	fs/fuse/ops.c \
+	fs/fuse/ops.h \
+	fs/fuse/ops_lock.c \
+	fs/fuse/ops_name.c \
+	fs/fuse/ops_noopen.c \
+	fs/fuse/ops_priv.h \
+	fs/fuse/ops_restore.c \
+	fs/fuse/ops_watch.c \
+	fs/kv/coalesce.c \
+	fs/kv/coalesce.h \
+	fs/kv/file.c \
+	fs/kv/file.h \
+	fs/kv/file_owner.c \
+	fs/kv/file_resize.c \
+	fs/kv/keys.c \
+	fs/kv/keys.h \
+	fs/kv/keys_change.c \
+	fs/kv/keys_priv.h \
+	fs/kv/prefetch.c \
+	fs/kv/prefetch.h \
+	fs/lock/lock.c \
+	fs/lock/lock.h \
+	fs/lock/lock_priv.h \
+	fs/lock/lock_thread.c \
+	fs/options.c \
+	fs/options.h \
+	fs/rpc/remote.c \
+	fs/rpc/remote.h \
+	fs/rpc/remote_blob.c \
+	fs/rpc/remote_blob.h \
+	fs/rpc/remote_fs.c \
+	fs/rpc/remote_lock.c \
+	fs/rpc/remote_lock.h \
+	fs/rpc/remote_priv.h \
+	fs/supervisor/channel.c \
+	fs/supervisor/channel.h \
+	fs/supervisor/supervisor.c \
+	fs/supervisor/supervisor.h \
+	fs/util/caller.c \
+	fs/util/caller.h \
+	fs/util/estale.c \
+	fs/util/estale.h \
+	fs/util/invalidation_map.c \
+	fs/util/invalidation_map.h \
+	fs/util/line.c \
+	fs/util/line.h \
+	fs/util/shared_buf.c \
+	fs/util/shared_buf.h \
+	fs/util/tree.c \
+	fs/util/tree.h \
+	fs/util/write_buffer.c \
+	fs/util/write_buffer.h \
+	fs/virtual/ctl.c \
+	fs/virtual/ctl.h \
+	fs/virtual/ctl_priv.h \
+	fs/virtual/ctl_verb.c \
+	fs/virtual/render.c \
+	fs/virtual/render.h \
+	fs/virtual/topic.c \
+	fs/virtual/topic.h \
+	fs/virtual/virtual.c \
+	fs/virtual/virtual.h \
+	fs/virtual/watch.c \
+	fs/virtual/watch.h \
+	$(END)
 bin_PROGRAMS += tallyfs
 tallyfs_SOURCES = %D%/main.c
-tallyfs_CPPFLAGS = $(libfs_a_CPPFLAGS)
 tallyfs_LDADD = libfs.a $(LIBTALLY) $(FUSE_LIBS) -lm
 # mount -t tallyfs
 install-exec-hook:

@@ -4,7 +4,7 @@
 // as mount.tallyfs, the helper of mount(8).
 #include <config.h>
 
-#include "ops.h"
+#include "fs/fuse/ops.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -24,24 +24,24 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/notify.h"
-#include "ahead.h"
-#include "cache.h"
-#include "channel.h"
-#include "ctl.h"
-#include "feed.h"
-#include "fresh.h"
-#include "fs.h"
-#include "gen.h"
-#include "handle.h"
-#include "hold.h"
-#include "inode.h"
-#include "lock.h"
-#include "options.h"
-#include "remind.h"
-#include "remote.h"
-#include "render.h"
-#include "tree.h"
-#include "watch.h"
+#include "fs/kv/prefetch.h"
+#include "fs/util/invalidation_map.h"
+#include "fs/supervisor/channel.h"
+#include "fs/virtual/ctl.h"
+#include "fs/core/invalidator.h"
+#include "fs/kv/coalesce.h"
+#include "fs/core/fs.h"
+#include "fs/virtual/virtual.h"
+#include "fs/core/handle.h"
+#include "fs/supervisor/supervisor.h"
+#include "fs/core/inode.h"
+#include "fs/lock/lock.h"
+#include "fs/options.h"
+#include "fs/blob/keepalive.h"
+#include "fs/rpc/remote.h"
+#include "fs/virtual/render.h"
+#include "fs/util/tree.h"
+#include "fs/virtual/watch.h"
 
 enum { MAIN_MOUNT_LINE = 16384 };
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include <config.h>
 
-#include "options.h"
+#include "fs/options.h"
 
 #include <errno.h>
 #include <grp.h>
@@ -14,7 +14,7 @@
 
 #include "base/buf.h"
 #include "base/mem.h"
-#include "lock.h"
+#include "fs/lock/lock.h"
 
 enum { OPTIONS_HELP = 1, OPTIONS_VERSION };
 

@@ -5,10 +5,10 @@
 #ifndef TALLY_FS_OPTIONS_H
 #define TALLY_FS_OPTIONS_H
 
-#include "ops.h"
+#include "fs/fuse/ops.h"
 
 #include "base/err.h"
-#include "fs.h"
+#include "fs/core/fs.h"
 
 struct options {
 	char *source;     /* absolute where it is a path */

@@ -1,45 +1,150 @@
-# base: everything links it. core: wire, store and fsm, the part that is a function.
-noinst_LIBRARIES += libbase.a libcore.a
+noinst_LIBRARIES += libbase.a libcore.a libcli.a
 libbase_a_SOURCES = \
-	%D%/base/buf.c %D%/base/buf.h \
-	%D%/base/bytes.h \
-	%D%/base/clock.c %D%/base/clock.h \
-	%D%/base/err.c %D%/base/err.h %D%/base/err_table.h \
-	%D%/base/file.c %D%/base/file.h \
-	%D%/base/list.h \
-	%D%/base/log.c %D%/base/log.h \
-	%D%/base/mem.c %D%/base/mem.h \
-	%D%/base/notify.c %D%/base/notify.h
+	src/base/buf.c \
+	src/base/buf.h \
+	src/base/bytes.h \
+	src/base/clock.c \
+	src/base/clock.h \
+	src/base/err.c \
+	src/base/err.h \
+	src/base/err_table.h \
+	src/base/file.c \
+	src/base/file.h \
+	src/base/list.h \
+	src/base/log.c \
+	src/base/log.h \
+	src/base/mem.c \
+	src/base/mem.h \
+	src/base/notify.c \
+	src/base/notify.h \
+	$(END)
 libcore_a_SOURCES = \
-	%D%/audit/audit.c %D%/audit/audit.h %D%/audit/audit_priv.h %D%/audit/audit_verify.c \
-	%D%/blob/chunk.c %D%/blob/chunk.h \
-	%D%/fsm/fsm.c %D%/fsm/fsm.h %D%/fsm/fsm_priv.h \
-	%D%/fsm/fsm_dir.c %D%/fsm/fsm_feed.c %D%/fsm/fsm_node.c \
-	%D%/fsm/fsm_deadlock.c %D%/fsm/fsm_event.c %D%/fsm/fsm_lock.c \
-	%D%/fsm/fsm_session.c %D%/fsm/fsm_rename.c %D%/fsm/fsm_tenant.c \
-	%D%/fsm/fsm_txn.c \
-	%D%/fsm/fsm_value.c \
-	%D%/fsm/query.c %D%/fsm/query.h %D%/fsm/query_event.c %D%/fsm/query_lock.c \
-	%D%/store/state_hash.c %D%/store/state_hash.h \
-	%D%/store/store.c %D%/store/store.h %D%/store/store_priv.h \
-	%D%/store/store_load.c %D%/store/store_step.c \
-	%D%/store/store_swap.c %D%/store/store_txn.c \
-	%D%/wire/attr.c %D%/wire/attr.h \
-	%D%/wire/blob.c %D%/wire/blob.h \
-	%D%/wire/cmd.c %D%/wire/cmd.h \
-	%D%/wire/entry.c %D%/wire/entry.h \
-	%D%/wire/json.c %D%/wire/json.h %D%/wire/resume.h \
-	%D%/wire/key.c %D%/wire/key.h \
-	%D%/wire/lock.c %D%/wire/lock.h \
-	%D%/wire/event.c %D%/wire/event.h \
-	%D%/wire/msg.c %D%/wire/msg.h \
-	%D%/wire/frame.c %D%/wire/frame.h \
-	%D%/wire/path.c %D%/wire/path.h \
-	%D%/wire/quota.h \
-	%D%/wire/shake.c %D%/wire/shake.h \
-	%D%/wire/text.c %D%/wire/text.h \
-	%D%/wire/topic.c %D%/wire/topic.h
-libcore_a_CPPFLAGS = $(AM_CPPFLAGS) $(LMDB_CFLAGS) $(SODIUM_CFLAGS) $(CJSON_CFLAGS)
+	src/audit/audit.c \
+	src/audit/audit.h \
+	src/audit/audit_priv.h \
+	src/audit/audit_verify.c \
+	src/backup/archive_read.c \
+	src/backup/archive_read.h \
+	src/backup/archive_write.c \
+	src/backup/archive_write.h \
+	src/backup/blobs.c \
+	src/backup/blobs.h \
+	src/backup/catalog.c \
+	src/backup/catalog.h \
+	src/backup/create.c \
+	src/backup/create.h \
+	src/backup/db.c \
+	src/backup/db.h \
+	src/backup/index.c \
+	src/backup/index.h \
+	src/backup/io.c \
+	src/backup/io.h \
+	src/backup/manifest.c \
+	src/backup/manifest.h \
+	src/backup/part.c \
+	src/backup/part.h \
+	src/backup/peek.c \
+	src/backup/peek.h \
+	src/backup/progress.h \
+	src/backup/restore.c \
+	src/backup/restore.h \
+	src/backup/verify.c \
+	src/backup/verify.h \
+	src/blob/chunk.c \
+	src/blob/chunk.h \
+	src/fsm/fsm.c \
+	src/fsm/fsm.h \
+	src/fsm/fsm_deadlock.c \
+	src/fsm/fsm_dir.c \
+	src/fsm/fsm_entry.c \
+	src/fsm/fsm_event.c \
+	src/fsm/fsm_feed.c \
+	src/fsm/fsm_lock.c \
+	src/fsm/fsm_priv.h \
+	src/fsm/fsm_rename.c \
+	src/fsm/fsm_session.c \
+	src/fsm/fsm_tenant.c \
+	src/fsm/fsm_txn.c \
+	src/fsm/fsm_value.c \
+	src/fsm/query.c \
+	src/fsm/query.h \
+	src/fsm/query_event.c \
+	src/fsm/query_lock.c \
+	src/raftdir/raftdir.c \
+	src/raftdir/raftdir.h \
+	src/raftdir/raftdir_priv.h \
+	src/raftdir/raftdir_recover.c \
+	src/raftdir/raftdir_segment.c \
+	src/store/state_hash.c \
+	src/store/state_hash.h \
+	src/store/store.c \
+	src/store/store.h \
+	src/store/store_load.c \
+	src/store/store_priv.h \
+	src/store/store_revision_jump.c \
+	src/store/store_swap.c \
+	src/store/store_txn.c \
+	src/wire/api_key.c \
+	src/wire/api_key.h \
+	src/wire/attr.c \
+	src/wire/attr.h \
+	src/wire/blob.c \
+	src/wire/blob.h \
+	src/wire/cmd.c \
+	src/wire/cmd.h \
+	src/wire/entry.c \
+	src/wire/entry.h \
+	src/wire/event.c \
+	src/wire/event.h \
+	src/wire/frame.c \
+	src/wire/frame.h \
+	src/wire/handshake.c \
+	src/wire/handshake.h \
+	src/wire/json.c \
+	src/wire/json.h \
+	src/wire/lock.c \
+	src/wire/lock.h \
+	src/wire/msg.c \
+	src/wire/msg.h \
+	src/wire/path.c \
+	src/wire/path.h \
+	src/wire/quota.h \
+	src/wire/resume.h \
+	src/wire/text.c \
+	src/wire/text.h \
+	src/wire/topic.c \
+	src/wire/topic.h \
+	$(END)
+storage_ldadd = libcore.a libbase.a $(RAFT_LIBS) $(UV_LIBS) $(LMDB_LIBS) $(ARCHIVE_LIBS) \
+	$(ZSTD_LIBS) $(SODIUM_LIBS) $(CJSON_LIBS) -lm
+libcli_a_SOURCES = \
+	src/cli/args.c \
+	src/cli/audit.c \
+	src/cli/backup.c \
+	src/cli/blob.c \
+	src/cli/cli.c \
+	src/cli/cli.h \
+	src/cli/dir.c \
+	src/cli/dir.h \
+	src/cli/doctor.c \
+	src/cli/help.c \
+	src/cli/key.c \
+	src/cli/list.c \
+	src/cli/lock.c \
+	src/cli/loginfo.c \
+	src/cli/member.c \
+	src/cli/node.c \
+	src/cli/print.c \
+	src/cli/recover.c \
+	src/cli/restore.c \
+	src/cli/table.c \
+	src/cli/values.c \
+	src/cli/wait.c \
+	src/cli/watch.c \
+	$(END)
+bin_PROGRAMS += tally
+tally_SOURCES = src/cli/main.c
+tally_LDADD = libcli.a $(LIBTALLY) $(storage_ldadd)
 if LLHTTP_SOURCE
 # Debian 12 ships llhttp as C sources; nothing of them is copied into this tree.
 noinst_LIBRARIES += libllhttp.a

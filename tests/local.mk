@@ -1,21 +1,70 @@
 TEST_EXTENSIONS = .sh
 SH_LOG_COMPILER = $(SHELL)
 AM_TESTS_ENVIRONMENT = . ./tests/integ/env.sh;
-dist_check_SCRIPTS += %D%/integ/configure.sh %D%/lint/includes.sh %D%/lint/conf.sh
-dist_check_SCRIPTS += %D%/integ/ctl.sh %D%/integ/libtally_install.sh
-dist_check_SCRIPTS += %D%/lint/errors.sh %D%/lint/format.sh %D%/lint/man.sh
-dist_check_SCRIPTS += %D%/lint/routes.sh %D%/lint/shell.sh %D%/lint/source.sh
-dist_check_SCRIPTS += %D%/integ/recover.sh %D%/integ/recover_cluster.sh
-dist_check_SCRIPTS += %D%/integ/backup.sh %D%/integ/routes.sh %D%/integ/start.sh
-dist_check_SCRIPTS += %D%/integ/locks.sh %D%/integ/blobs.sh %D%/integ/blobs_cluster.sh %D%/integ/blobs_leave.sh %D%/integ/cache.sh %D%/integ/keys.sh %D%/integ/rate.sh %D%/integ/reload.sh %D%/integ/events.sh
-EXTRA_DIST += %D%/integ/locks.py %D%/integ/routes.py %D%/integ/matrix.py %D%/integ/hostile.py %D%/integ/tls.py
-dist_check_SCRIPTS += %D%/integ/failover.sh %D%/integ/moved.sh %D%/integ/clocks.sh %D%/integ/tcp.sh %D%/integ/tls.sh %D%/integ/matrix.sh %D%/integ/secret.sh %D%/integ/hostile.sh %D%/integ/accounts.sh %D%/integ/audit.sh
-dist_check_SCRIPTS += %D%/integ/cluster_api.sh
-dist_check_SCRIPTS += %D%/integ/copies.sh
-EXTRA_DIST += %D%/integ/tcp.py
-dist_check_SCRIPTS += %D%/integ/api.sh %D%/integ/own_writes.sh %D%/integ/stop.sh
-EXTRA_DIST += %D%/integ/lib.sh %D%/integ/sock.py %D%/integ/api.py %D%/integ/own_writes.py %D%/integ/paths.py %D%/integ/stop.py %D%/integ/ws.py
-test_cppflags = $(AM_CPPFLAGS) -I$(top_srcdir)/tests -I$(top_srcdir)/daemon -DTEST_DATA='"$(abs_top_srcdir)/tests/data"' $(CHECK_CFLAGS)
+dist_check_SCRIPTS += \
+	tests/guides/aegiskv.sh \
+	tests/guides/deed.sh \
+	tests/guides/entdb.sh \
+	tests/guides/ferritedb.sh \
+	tests/guides/insidb.sh \
+	tests/integ/accounts.sh \
+	tests/integ/api.sh \
+	tests/integ/audit.sh \
+	tests/integ/backup.sh \
+	tests/integ/blobs.sh \
+	tests/integ/blobs_cluster.sh \
+	tests/integ/blobs_leave.sh \
+	tests/integ/cache.sh \
+	tests/integ/clocks.sh \
+	tests/integ/cluster_api.sh \
+	tests/integ/configure.sh \
+	tests/integ/ctl.sh \
+	tests/integ/events.sh \
+	tests/integ/failover.sh \
+	tests/integ/hostile.sh \
+	tests/integ/keys.sh \
+	tests/integ/libtally_install.sh \
+	tests/integ/locks.sh \
+	tests/integ/matrix.sh \
+	tests/integ/moved.sh \
+	tests/integ/own_writes.sh \
+	tests/integ/rate.sh \
+	tests/integ/recover.sh \
+	tests/integ/recover_cluster.sh \
+	tests/integ/reload.sh \
+	tests/integ/routes.sh \
+	tests/integ/secret.sh \
+	tests/integ/snapshots.sh \
+	tests/integ/start.sh \
+	tests/integ/stop.sh \
+	tests/integ/tcp.sh \
+	tests/integ/tls.sh \
+	tests/lint/conf.sh \
+	tests/lint/errors.sh \
+	tests/lint/format.sh \
+	tests/lint/includes.sh \
+	tests/lint/man.sh \
+	tests/lint/routes.sh \
+	tests/lint/shell.sh \
+	tests/lint/source.sh \
+	$(END)
+EXTRA_DIST += \
+	tests/guides/begin \
+	tests/integ/api.py \
+	tests/integ/hostile.py \
+	tests/integ/lib.sh \
+	tests/integ/locks.py \
+	tests/integ/matrix.py \
+	tests/integ/own_writes.py \
+	tests/integ/paths.py \
+	tests/integ/routes.py \
+	tests/integ/sock.py \
+	tests/integ/stop.py \
+	tests/integ/tcp.py \
+	tests/integ/tls.py \
+	tests/integ/ws.py \
+	$(END)
+EXTRA_DIST += tests/data
 if HAVE_CHECK
 include %D%/unit/local.mk
 include %D%/fuzz/local.mk
@@ -30,7 +79,3 @@ include %D%/cluster/local.mk
 EXTRA_PROGRAMS += $(check_tools)
 check_DATA += $(check_tools)
 CLEANFILES += $(check_tools)
-# What the guides of other databases say.
-dist_check_SCRIPTS += %D%/guides/aegiskv.sh %D%/guides/deed.sh %D%/guides/entdb.sh
-dist_check_SCRIPTS += %D%/guides/ferritedb.sh %D%/guides/insidb.sh
-EXTRA_DIST += %D%/guides/begin

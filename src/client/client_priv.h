@@ -4,7 +4,7 @@
  * decides what is repeated; client_open.c holds the options and the idle
  * connections; client_source.c knows the nodes and which is the present one,
  * client_lookup.c where they are; client_conn.c speaks on one connection;
- * client_pulse.c finds out whether a node that does not answer is alive;
+ * client_probe.c finds out whether a node that does not answer is alive;
  * client_parse.c reads answers (llhttp); client_tls.c is between it and the
  * socket for https:// (OpenSSL).
  */
@@ -166,7 +166,7 @@ void tally_lookup_keep(struct tally_source *s, const struct addrinfo *ai);
 socklen_t tally_lookup_last(
     struct tally_source *s, struct sockaddr_storage *out);
 
-/* --- client_pulse.c: is a node that does not answer alive? */
+/* --- client_probe.c: is a node that does not answer alive? */
 
 struct tally_pulse {
 	struct tally_source *source;

@@ -8,13 +8,12 @@ libtally_a_SOURCES = \
 	%D%/client_lookup.c \
 	%D%/client_open.c \
 	%D%/client_parse.c \
-	%D%/client_pulse.c \
+	%D%/client_probe.c \
 	%D%/client_source.c \
 	%D%/client_tls.c \
 	%D%/client_priv.h \
 	%D%/client_values.c \
 	src/wire/attr.c src/wire/json.c src/wire/path.c src/wire/text.c
-libtally_a_CPPFLAGS = $(AM_CPPFLAGS) $(LLHTTP_CFLAGS) $(CJSON_CFLAGS) $(SODIUM_CFLAGS) $(SSL_CFLAGS)
 libtally_a_LIBADD = $(libbase_a_OBJECTS)
 if LLHTTP_SOURCE
 libtally_a_LIBADD += $(libllhttp_a_OBJECTS)

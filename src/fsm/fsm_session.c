@@ -7,7 +7,7 @@
 
 /* Sessions: what locks hang on. How long a session lives is not decided here:
  * the leader measures, and proposes the end of the one whose lease has run out
- * (daemon/lease.h), naming the last renewal that it knows of, so that a renewal
+ * (daemon/service/lease.h), naming the last renewal that it knows of, so that a renewal
  * which came first in the log wins. */
 
 int fsm_record_put(struct fsm_ctx *c, enum store_db db, struct tally_bytes key,

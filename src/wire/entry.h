@@ -23,7 +23,7 @@ enum tally_space {
 	TALLY_SPACE_CACHE = 2, /* keys that may go when there is no room */
 	TALLY_SPACE_BLOBS = 3,
 	TALLY_SPACE_EVENTS = 4, /* see topic.h */
-	TALLY_SPACE_AUTH = 5,   /* see key.h */
+	TALLY_SPACE_AUTH = 5,   /* see api_key.h */
 };
 
 enum {

@@ -10,7 +10,7 @@
  */
 #include <config.h>
 
-#include "proto.h"
+#include "bench/proto.h"
 
 #include <errno.h>
 #include <stdio.h>

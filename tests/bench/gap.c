@@ -11,7 +11,7 @@
  */
 #include <config.h>
 
-#include "proto.h"
+#include "bench/proto.h"
 
 #include <errno.h>
 #include <inttypes.h>

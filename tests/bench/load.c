@@ -12,7 +12,7 @@
  */
 #include <config.h>
 
-#include "proto.h"
+#include "bench/proto.h"
 
 #include <errno.h>
 #include <inttypes.h>

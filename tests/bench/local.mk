@@ -10,7 +10,7 @@ tests_bench_fan_LDADD = libbase.a $(SSL_LIBS)
 tests_bench_lag_LDADD = $(LIBTALLY)
 tests_bench_fsops_LDADD = libbase.a
 tests_bench_disk_LDADD = libbase.a
-EXTRA_DIST += %D%/run %D%/cluster %D%/doors %D%/mount
+EXTRA_DIST += %D%/run %D%/cluster %D%/interfaces %D%/mount
 CLEANFILES += $(bench_tools)
 if ENABLE_FS
 bench_fs = tallyfs

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include <config.h>
 
-#include "proto.h"
+#include "bench/proto.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -11,7 +11,7 @@
  */
 #include <config.h>
 
-#include "proto.h"
+#include "bench/proto.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -5,19 +5,14 @@ EXTRA_DIST += %D%/lib.sh %D%/intruder.py
 check_tools += %D%/history %D%/lincheck %D%/wire
 tests_cluster_history_SOURCES = %D%/history.c %D%/history.h %D%/history_call.c %D%/history_ops.c \
 	%D%/history_session.c %D%/talk.c %D%/talk.h
-tests_cluster_history_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)/tests
 tests_cluster_history_LDADD = libbase.a
 lin_sources = %D%/lin.c %D%/lin.h %D%/lin_read.c %D%/lin_report.c
 tests_cluster_lincheck_SOURCES = %D%/lincheck.c $(lin_sources)
-tests_cluster_lincheck_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)/tests
 tests_cluster_lincheck_LDADD = libbase.a
 tests_cluster_wire_LDADD = libbase.a
-EXTRA_DIST += tests/data/history-stale
 if HAVE_CHECK
 check_PROGRAMS += %D%/test_lin
 tests_cluster_test_lin_SOURCES = %D%/test_lin.c $(lin_sources)
-tests_cluster_test_lin_CPPFLAGS = $(test_cppflags)
-tests_cluster_test_lin_LDADD = libtest.a libbase.a $(CHECK_LIBS)
 endif
 .PHONY: check-long
 check-long:

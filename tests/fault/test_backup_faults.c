@@ -19,7 +19,7 @@
 
 #include "backup/catalog.h"
 #include "backup/restore.h"
-#include "backup/take.h"
+#include "backup/create.h"
 #include "base/mem.h"
 
 enum { ROUNDS_MAX = 200 };

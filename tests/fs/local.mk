@@ -1,52 +1,50 @@
-# Through a mount; skipped (77) where there is no FUSE. And the parts of fs/ that need none.
+# Tests that use a mount. They are skipped (status 77) without FUSE.
 dist_check_SCRIPTS += \
-	%D%/append.sh \
-	%D%/backups.sh \
-	%D%/blobs.sh \
-	%D%/cluster.sh \
-	%D%/cache.sh \
-	%D%/coherence.sh \
-	%D%/ctl.sh \
-	%D%/directory.sh \
-	%D%/doors.sh \
-	%D%/events.sh \
-	%D%/exercise.sh \
-	%D%/failover.sh \
-	%D%/fresh.sh \
-	%D%/fsx.sh \
-	%D%/keyfile.sh \
-	%D%/locks.sh \
-	%D%/matrix_readers.sh \
-	%D%/matrix_writers.sh \
-	%D%/model.sh \
-	%D%/noopen.sh \
-	%D%/options.sh \
-	%D%/others.sh \
-	%D%/programs.sh \
-	%D%/restart.sh \
-	%D%/rules.sh \
-	%D%/service.sh \
-	%D%/installed.sh %D%/poison.sh %D%/survive.sh \
-	%D%/tools.sh \
-	%D%/unlink_open.sh \
-	%D%/watch.sh
-EXTRA_DIST += %D%/lib.sh %D%/blobs.py %D%/busy.py %D%/coherence.py %D%/directory.py %D%/doors.py %D%/failover.py %D%/fsx.py %D%/locks.py %D%/others.py %D%/rules.py %D%/rules.txt %D%/service.py
-if HAVE_CHECK
-fs_test_cppflags = $(test_cppflags) -I$(top_srcdir)/fs
-fs_test_ldadd = libtest.a libfs.a $(LIBTALLY) libcore.a libbase.a $(FUSE_LIBS) $(CHECK_LIBS) -lm
-check_PROGRAMS += tests/unit/test_fs_cache tests/unit/test_fs_caller tests/unit/test_fs_inode tests/unit/test_fs_line tests/unit/test_fs_page tests/unit/test_fs_retry tests/unit/test_fs_stage
-tests_unit_test_fs_cache_CPPFLAGS = $(fs_test_cppflags)
-tests_unit_test_fs_cache_LDADD = $(fs_test_ldadd)
-tests_unit_test_fs_page_CPPFLAGS = $(fs_test_cppflags)
-tests_unit_test_fs_page_LDADD = $(fs_test_ldadd)
-tests_unit_test_fs_retry_CPPFLAGS = $(fs_test_cppflags)
-tests_unit_test_fs_retry_LDADD = $(fs_test_ldadd)
-tests_unit_test_fs_caller_CPPFLAGS = $(fs_test_cppflags)
-tests_unit_test_fs_caller_LDADD = $(fs_test_ldadd)
-tests_unit_test_fs_inode_CPPFLAGS = $(fs_test_cppflags)
-tests_unit_test_fs_inode_LDADD = $(fs_test_ldadd)
-tests_unit_test_fs_line_CPPFLAGS = $(fs_test_cppflags)
-tests_unit_test_fs_line_LDADD = $(fs_test_ldadd)
-tests_unit_test_fs_stage_CPPFLAGS = $(fs_test_cppflags)
-tests_unit_test_fs_stage_LDADD = $(fs_test_ldadd)
-endif
+	tests/fs/append.sh \
+	tests/fs/backups.sh \
+	tests/fs/blobs.sh \
+	tests/fs/cache.sh \
+	tests/fs/cluster.sh \
+	tests/fs/coherence.sh \
+	tests/fs/ctl.sh \
+	tests/fs/directory.sh \
+	tests/fs/events.sh \
+	tests/fs/exercise.sh \
+	tests/fs/failover.sh \
+	tests/fs/fresh.sh \
+	tests/fs/fsx.sh \
+	tests/fs/installed.sh \
+	tests/fs/interfaces.sh \
+	tests/fs/keyfile.sh \
+	tests/fs/locks.sh \
+	tests/fs/matrix_readers.sh \
+	tests/fs/matrix_writers.sh \
+	tests/fs/model.sh \
+	tests/fs/noopen.sh \
+	tests/fs/options.sh \
+	tests/fs/poison.sh \
+	tests/fs/programs.sh \
+	tests/fs/remote_changes.sh \
+	tests/fs/restart.sh \
+	tests/fs/rules.sh \
+	tests/fs/service.sh \
+	tests/fs/survive.sh \
+	tests/fs/tools.sh \
+	tests/fs/unlink_open.sh \
+	tests/fs/watch.sh \
+	$(END)
+EXTRA_DIST += \
+	tests/fs/blobs.py \
+	tests/fs/busy.py \
+	tests/fs/coherence.py \
+	tests/fs/directory.py \
+	tests/fs/failover.py \
+	tests/fs/fsx.py \
+	tests/fs/interfaces.py \
+	tests/fs/lib.sh \
+	tests/fs/locks.py \
+	tests/fs/remote_changes.py \
+	tests/fs/rules.py \
+	tests/fs/rules.txt \
+	tests/fs/service.py \
+	$(END)

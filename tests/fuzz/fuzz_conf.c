@@ -6,8 +6,8 @@
  */
 #include <config.h>
 
-#include "conf.h"
-#include "conf_priv.h"
+#include "daemon/conf/conf.h"
+#include "daemon/conf/conf_priv.h"
 
 #include <stdint.h>
 #include <stdlib.h>

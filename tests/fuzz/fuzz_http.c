@@ -7,7 +7,7 @@
 // more than requests, and nothing may be left over.
 #include <config.h>
 
-#include "http_priv.h"
+#include "daemon/http/http_priv.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -6,7 +6,7 @@
  */
 #include <config.h>
 
-#include "api_priv.h"
+#include "daemon/api/api_priv.h"
 
 #include "wire/json.h"
 

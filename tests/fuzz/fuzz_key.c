@@ -4,7 +4,7 @@
  */
 #include <config.h>
 
-#include "wire/key.h"
+#include "wire/api_key.h"
 
 #include <string.h>
 

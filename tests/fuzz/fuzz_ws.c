@@ -7,7 +7,7 @@
  */
 #include <config.h>
 
-#include "ws.h"
+#include "daemon/http/websocket.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -15,7 +15,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "http_priv.h"
+#include "daemon/http/http_priv.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

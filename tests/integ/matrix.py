@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# matrix.py SOCKET PUBLIC PRIVATE KEYS: every row of daemon/api_route.c is asked
+# matrix.py SOCKET PUBLIC PRIVATE KEYS: every row of daemon/handlers/routes.c is asked
 # by who may not, with what it must not take, and by both doors. KEYS is JSON:
 # readonly, readwrite, admin, and other, which is of another tenant.
 import http.client
@@ -11,7 +11,7 @@ import sys
 
 sock, public, private, keys = sys.argv[1:]
 keys = json.loads(keys)
-source = os.path.join(os.environ["top_srcdir"], "daemon/api_route.c")
+source = os.path.join(os.environ["top_srcdir"], "daemon/handlers/routes.c")
 rows = re.findall(r'\{(V1 )?"([^"]*)",\s*(API_[A-Z_| \s]*?),\s*API_([A-Z]*),'
                   r'\s*API_C_([A-Z]*)', open(source).read())
 METHODS = ["GET", "POST", "PUT", "DELETE"]

@@ -8,7 +8,7 @@
 
 #include <pthread.h>
 
-#include "apply.h"
+#include "daemon/apply/apply.h"
 
 struct applier {
 	char *dir; /* the data directory, removed by close */

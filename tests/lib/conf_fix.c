@@ -3,7 +3,7 @@
 
 #include "lib/conf_fix.h"
 
-#include "conf_priv.h"
+#include "daemon/conf/conf_priv.h"
 #include "lib/run.h"
 
 #include <stdio.h>

@@ -6,7 +6,7 @@
 #ifndef TALLY_TESTS_CONF_FIX_H
 #define TALLY_TESTS_CONF_FIX_H
 
-#include "conf.h"
+#include "daemon/conf/conf.h"
 
 extern char *fix_dir;      /* of this test */
 extern char fix_file[300]; /* tally.yaml in it */

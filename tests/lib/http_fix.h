@@ -19,7 +19,7 @@
 #include <stdint.h>
 
 #include "base/buf.h"
-#include "http.h"
+#include "daemon/http/http.h"
 
 enum {
 	FIX_BODY_MAX = 60000,

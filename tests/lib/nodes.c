@@ -18,8 +18,8 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "lib/run.h"
-#include "metrics.h"
-#include "reserve.h"
+#include "daemon/metrics/metrics.h"
+#include "daemon/util/reserve.h"
 #include "wire/entry.h"
 
 enum { NODES_MIB = 1 << 20, NODES_PIN_MS = 500, NODES_POOL = 4 };

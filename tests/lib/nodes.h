@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Several nodes in one process, for tests of daemon/node.h: each with a store,
+ * Several nodes in one process, for tests of daemon/consensus/node.h: each with a store,
  * a state machine thread and raft of its own, and between them links that the
  * test can cut: real ones (nodes_tcp.c), or socketpairs in their place, which
  * are gone at once when they are cut (nodes_pipe.c). Operations that a node
@@ -14,8 +14,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "apply.h"
-#include "node.h"
+#include "daemon/apply/apply.h"
+#include "daemon/consensus/node.h"
 #include "store/store.h"
 
 enum {

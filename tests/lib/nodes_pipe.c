@@ -11,7 +11,7 @@
 
 #include "base/mem.h"
 #include "lib/run.h"
-#include "link.h"
+#include "daemon/transport/transport.h"
 
 enum { PIPE_STREAMS_MAX = 4096 };
 

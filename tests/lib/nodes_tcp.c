@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "lib/run.h"
-#include "link.h"
+#include "daemon/transport/transport.h"
 
 static const uint8_t secret[32] = "a secret of thirty-one letters!";
 

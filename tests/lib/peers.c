@@ -10,7 +10,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "copy.h"
+#include "daemon/snapshot/snapshot.h"
 #include "lib/run.h"
 
 enum { PEERS_INDEX = 10 };

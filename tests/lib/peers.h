@@ -12,7 +12,7 @@
 #include <stdbool.h>
 
 #include "base/list.h"
-#include "peer.h"
+#include "daemon/cluster/peer.h"
 
 enum { PEERS_MAX = 4, PEERS_WAIT_MS = 10000 };
 

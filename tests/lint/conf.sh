@@ -10,7 +10,7 @@ options=0
 
 # "NAME DEFAULT" of each row of the table; NULL and nothing are left out
 table() {
-	grep -v '^ \*' daemon/conf_table.h | tr '\n' ' ' | sed 's/ X(/\nX(/g' |
+	grep -v '^ \*' daemon/conf/conf_table.h | tr '\n' ' ' | sed 's/ X(/\nX(/g' |
 		sed -n 's/^X([A-Z_]*, *"\([a-z_.]*\)", *[a-z_.]*, *[A-Z0-9]*, *\("[^"]*"\|NULL\).*/\1 \2/p' |
 		tr -d '"' | sed 's/ \(NULL\)\{0,1\}$//'
 }
@@ -27,11 +27,11 @@ trap 'rm -f "$list"' EXIT
 table | sort >"$list"
 fields=$(wc -l <"$list")
 page | sort | diff "$list" - || {
-	echo "daemon/conf_table.h (<) and doc/man/tally.yaml.5 (>) differ"
+	echo "daemon/conf/conf_table.h (<) and doc/man/tally.yaml.5 (>) differ"
 	rc=1
 }
 
-sed -n 's/^ *"  .* *\(--[a-z-]*\).*/\1/p' daemon/conf.c >"$list"
+sed -n 's/^ *"  .* *\(--[a-z-]*\).*/\1/p' daemon/conf/conf.c >"$list"
 while read -r o; do
 	options=$((options + 1))
 	sed 's/\\-/-/g' doc/man/tallyd.8 | grep -q -e "$o" || {

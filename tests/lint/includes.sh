@@ -17,17 +17,17 @@ only() { # header regex, paths that may include it
 	}
 }
 only 'lmdb\.h' '^src/store/'
-only 'raft\.h|raft/.*' '^(daemon/(node|shim)|src/raftdir/raftdir_recover)'
+only 'raft\.h|raft/.*' '^(daemon/consensus/|src/raftdir/raftdir_recover)'
 only 'uv\.h' '^daemon/'
 # the log's directory, without libraft but in raftdir_recover; `tally recover` and its like
-only 'raftdir/.*' '^src/(raftdir|ctl)/'
-only 'yaml\.h|cyaml/.*' '^daemon/conf_file'
+only 'raftdir/.*' '^src/(raftdir|cli)/'
+only 'yaml\.h|cyaml/.*' '^daemon/conf/file'
 only 'fuse.*\.h' '^fs/'
 # a backup is read from a store and loaded into one; `tally restore` does it offline
 only 'store/.*' '^(src/(store|fsm|backup)|daemon)/'
 only 'fsm/.*' '^(src/fsm|daemon)/'
-only 'backup/.*' '^(src/(backup|ctl)|daemon)/'
+only 'backup/.*' '^(src/(backup|cli)|daemon)/'
 only 'blob/.*' '^(src/(blob|backup)|daemon)/'
-only 'client/.*' '^(src/(client|ctl)|fs)/'
+only 'client/.*' '^(src/(client|cli)|fs)/'
 echo "$n files read"
 exit $rc

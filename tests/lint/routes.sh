@@ -11,7 +11,7 @@ trap 'rm -rf "$dir"' EXIT
 
 # "PATH API_METHOD | API_METHOD..." of each row
 rows() {
-	tr '\n\t' '  ' <daemon/api_route.c | sed 's/{\(V1 \)*"/\n&/g' |
+	tr '\n\t' '  ' <daemon/handlers/routes.c | sed 's/{\(V1 \)*"/\n&/g' |
 		sed -n 's|^{V1 "|{"/db/api/v1/|; s/^{"\([^"]*\)", *\(API_[A-Z_| ]*\), API_[A-Z]*, API_C_.*/\1 \2/p'
 	echo
 }
@@ -67,12 +67,12 @@ rc=0
 n=$(wc -l <"$dir/rows")
 echo "$n routes read"
 [ "$n" -gt 0 ] || rc=1
-[ "$n" -eq "$(grep -c '^    {\(V1 \)\{0,1\}"' daemon/api_route.c)" ] || {
-	echo "that is not each row of daemon/api_route.c"
+[ "$n" -eq "$(grep -c '^    {\(V1 \)\{0,1\}"' daemon/handlers/routes.c)" ] || {
+	echo "that is not each row of daemon/handlers/routes.c"
 	rc=1
 }
 diff "$dir/table" "$dir/document" || {
-	echo "daemon/api_route.c (<) and doc/API.md (>) differ"
+	echo "daemon/handlers/routes.c (<) and doc/API.md (>) differ"
 	rc=1
 }
 exit $rc

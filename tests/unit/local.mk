@@ -1,228 +1,167 @@
-# One libcheck program a module.
+# One libcheck program per module; the directories mirror the source tree.
+# A program only needs a line in check_PROGRAMS: LDADD is the default.
+LDADD = libtest.a libdaemon.a libcli.a $(LIBTALLY) $(tallyd_LDADD) $(CHECK_LIBS)
 check_LIBRARIES += libtest.a
-libtest_a_SOURCES = tests/lib/fake.c tests/lib/fake.h tests/lib/run.c tests/lib/run.h
-libtest_a_CPPFLAGS = $(test_cppflags)
-check_PROGRAMS += tests/unit/test_base tests/unit/test_path
-tests_unit_test_base_CPPFLAGS = $(test_cppflags)
-tests_unit_test_base_LDADD = libtest.a libbase.a $(CHECK_LIBS)
-tests_unit_test_path_CPPFLAGS = $(test_cppflags)
-tests_unit_test_path_LDADD = libtest.a libcore.a libbase.a $(CHECK_LIBS)
-check_PROGRAMS += tests/unit/test_json tests/unit/test_text
-tests_unit_test_text_CPPFLAGS = $(test_cppflags)
-tests_unit_test_json_CPPFLAGS = $(test_cppflags)
-tests_unit_test_json_LDADD = libtest.a libcore.a libbase.a $(CHECK_LIBS)
-tests_unit_test_text_LDADD = libtest.a libcore.a libbase.a $(SODIUM_LIBS) $(CHECK_LIBS)
-check_PROGRAMS += tests/unit/test_client tests/unit/test_client_calls
-tests_unit_test_client_SOURCES = tests/unit/test_client.c tests/lib/client_fix.c tests/lib/client_fix.h
-tests_unit_test_client_CPPFLAGS = $(test_cppflags)
-tests_unit_test_client_LDADD = libtest.a $(LIBTALLY) $(CHECK_LIBS)
-tests_unit_test_client_calls_SOURCES = tests/unit/test_client_calls.c tests/lib/client_fix.c tests/lib/client_fix.h
-tests_unit_test_client_calls_CPPFLAGS = $(test_cppflags)
-tests_unit_test_client_calls_LDADD = $(tests_unit_test_client_LDADD)
-check_PROGRAMS += tests/unit/test_client_sources
-tests_unit_test_client_sources_SOURCES = tests/unit/test_client_sources.c tests/lib/client_fix.c tests/lib/client_fix.h
-tests_unit_test_client_sources_CPPFLAGS = $(test_cppflags) $(LLHTTP_CFLAGS)
-tests_unit_test_client_sources_LDADD = $(tests_unit_test_client_LDADD)
-check_PROGRAMS += tests/unit/test_conf tests/unit/test_conf_file
-conf_test_ldadd = libtest.a libdaemon.a libcore.a libbase.a $(CYAML_LIBS) $(SSL_LIBS) $(SODIUM_LIBS) $(CJSON_LIBS) $(CHECK_LIBS)
-tests_unit_test_conf_SOURCES = tests/unit/test_conf.c tests/lib/conf_fix.c tests/lib/conf_fix.h
-tests_unit_test_conf_CPPFLAGS = $(test_cppflags)
-tests_unit_test_conf_LDADD = $(conf_test_ldadd)
-tests_unit_test_conf_file_SOURCES = tests/unit/test_conf_file.c tests/lib/conf_fix.c tests/lib/conf_fix.h
-tests_unit_test_conf_file_CPPFLAGS = $(test_cppflags)
-tests_unit_test_conf_file_LDADD = $(conf_test_ldadd)
-check_PROGRAMS += tests/unit/test_metrics tests/unit/test_notify
-check_PROGRAMS += tests/unit/test_secret
-tests_unit_test_secret_CPPFLAGS = $(test_cppflags)
-tests_unit_test_secret_LDADD = libtest.a libdaemon.a libbase.a $(SODIUM_LIBS) $(CHECK_LIBS)
-tests_unit_test_metrics_CPPFLAGS = $(test_cppflags)
-tests_unit_test_metrics_LDADD = libtest.a libdaemon.a libbase.a $(CJSON_LIBS) $(CHECK_LIBS) -lm
-tests_unit_test_notify_CPPFLAGS = $(test_cppflags)
-tests_unit_test_notify_LDADD = libtest.a libdaemon.a libbase.a $(CHECK_LIBS)
-check_PROGRAMS += tests/unit/test_backup
-bak_ldadd = libtest.a libbackup.a libcore.a libbase.a $(backup_libs) $(LMDB_LIBS) $(CHECK_LIBS)
-tests_unit_test_backup_SOURCES = tests/unit/test_backup.c tests/lib/bak.c tests/lib/bak.h
-tests_unit_test_backup_CPPFLAGS = $(test_cppflags)
-tests_unit_test_backup_LDADD = $(bak_ldadd)
-check_PROGRAMS += tests/unit/test_backup_parse tests/unit/test_catalog
-tests_unit_test_backup_parse_SOURCES = tests/unit/test_backup_parse.c tests/lib/bak.c tests/lib/bak.h
-tests_unit_test_backup_parse_CPPFLAGS = $(test_cppflags)
-tests_unit_test_backup_parse_LDADD = $(bak_ldadd)
-tests_unit_test_catalog_SOURCES = tests/unit/test_catalog.c tests/lib/bak.c tests/lib/bak.h
-tests_unit_test_catalog_CPPFLAGS = $(test_cppflags)
-tests_unit_test_catalog_LDADD = $(bak_ldadd)
-check_PROGRAMS += tests/unit/test_restore tests/fault/test_backup_faults
-bakstore_sources = tests/lib/bak.c tests/lib/bak.h tests/lib/bakstore.c tests/lib/bakstore.h
-tests_unit_test_restore_SOURCES = tests/unit/test_restore.c $(bakstore_sources)
-tests_unit_test_restore_CPPFLAGS = $(test_cppflags)
-tests_unit_test_restore_LDADD = $(bak_ldadd)
-tests_fault_test_backup_faults_SOURCES = tests/fault/test_backup_faults.c $(bakstore_sources)
-tests_fault_test_backup_faults_CPPFLAGS = $(test_cppflags)
-tests_fault_test_backup_faults_LDADD = $(bak_ldadd)
-EXTRA_DIST += tests/data/backup-index-1 tests/data/backup-1.data
-check_PROGRAMS += tests/unit/test_http tests/unit/test_http_life tests/unit/test_http_text
-http_test_ldadd = libtest.a libdaemon.a $(LLHTTP_LIB) libcore.a libbase.a $(UV_LIBS) $(SSL_LIBS) $(SODIUM_LIBS) $(CHECK_LIBS)
-tests_unit_test_http_SOURCES = tests/unit/test_http.c tests/lib/http_fix.c tests/lib/http_fix.h
-tests_unit_test_http_CPPFLAGS = $(test_cppflags) $(UV_CFLAGS)
-tests_unit_test_http_LDADD = $(http_test_ldadd)
-tests_unit_test_http_life_SOURCES = tests/unit/test_http_life.c tests/lib/http_fix.c tests/lib/http_fix.h
-tests_unit_test_http_life_CPPFLAGS = $(test_cppflags) $(UV_CFLAGS)
-tests_unit_test_http_life_LDADD = $(http_test_ldadd)
-tests_unit_test_http_text_CPPFLAGS = $(test_cppflags) $(UV_CFLAGS)
-tests_unit_test_http_text_LDADD = $(http_test_ldadd)
-check_PROGRAMS += tests/unit/test_ctl
-tests_unit_test_ctl_CPPFLAGS = $(test_cppflags) $(CJSON_CFLAGS)
-tests_unit_test_ctl_LDADD = libtest.a $(ctl_libs) $(CHECK_LIBS)
-# The core: what has a state machine on a store of its own.
-check_LIBRARIES += libtestcore.a
-libtestcore_a_SOURCES = \
-	tests/lib/audit.c tests/lib/audit.h \
-	tests/lib/fsm.c tests/lib/fsm.h \
-	tests/lib/gen.c tests/lib/gen.h \
-	tests/lib/model.c tests/lib/model.h
-libtestcore_a_CPPFLAGS = $(test_cppflags)
-core_test_ldadd = libtestcore.a libtest.a libcore.a libbase.a $(LMDB_LIBS) $(SODIUM_LIBS) $(CHECK_LIBS)
-check_PROGRAMS += tests/unit/test_chunk tests/unit/test_fsm_blob tests/unit/test_fsm_cache tests/unit/test_fsm_event
-tests_unit_test_chunk_CPPFLAGS = $(test_cppflags)
-tests_unit_test_chunk_LDADD = $(core_test_ldadd)
-tests_unit_test_fsm_blob_CPPFLAGS = $(test_cppflags)
-tests_unit_test_fsm_blob_LDADD = $(core_test_ldadd)
-tests_unit_test_fsm_cache_CPPFLAGS = $(test_cppflags)
-tests_unit_test_fsm_cache_LDADD = $(core_test_ldadd)
-tests_unit_test_fsm_event_CPPFLAGS = $(test_cppflags)
-tests_unit_test_fsm_event_LDADD = $(core_test_ldadd)
-check_PROGRAMS += tests/unit/test_cmd tests/unit/test_entry \
-	tests/unit/test_fsm_dir tests/unit/test_fsm_limits \
-	tests/unit/test_fsm_lock tests/unit/test_lock \
-	tests/unit/test_fsm_random tests/unit/test_fsm_rename tests/unit/test_fsm_txn \
-	tests/unit/test_fsm_value \
-	tests/unit/test_query tests/unit/test_store tests/unit/test_store_load
-tests_unit_test_cmd_CPPFLAGS = $(test_cppflags)
-tests_unit_test_cmd_LDADD = $(core_test_ldadd)
-tests_unit_test_entry_CPPFLAGS = $(test_cppflags)
-tests_unit_test_entry_LDADD = $(core_test_ldadd)
-tests_unit_test_fsm_dir_CPPFLAGS = $(test_cppflags)
-tests_unit_test_fsm_dir_LDADD = $(core_test_ldadd)
-tests_unit_test_lock_CPPFLAGS = $(test_cppflags)
-tests_unit_test_lock_LDADD = $(core_test_ldadd)
-tests_unit_test_fsm_lock_CPPFLAGS = $(test_cppflags)
-tests_unit_test_fsm_lock_LDADD = $(core_test_ldadd)
-tests_unit_test_fsm_limits_CPPFLAGS = $(test_cppflags)
-tests_unit_test_fsm_limits_LDADD = $(core_test_ldadd)
-tests_unit_test_fsm_random_CPPFLAGS = $(test_cppflags)
-tests_unit_test_fsm_random_LDADD = $(core_test_ldadd)
-tests_unit_test_fsm_rename_CPPFLAGS = $(test_cppflags)
-tests_unit_test_fsm_rename_LDADD = $(core_test_ldadd)
-tests_unit_test_fsm_txn_CPPFLAGS = $(test_cppflags)
-tests_unit_test_fsm_txn_LDADD = $(core_test_ldadd)
-tests_unit_test_fsm_value_CPPFLAGS = $(test_cppflags)
-tests_unit_test_fsm_value_LDADD = $(core_test_ldadd)
-EXTRA_DIST += tests/data/attr-1.bin tests/data/attr-2.bin tests/data/change-1.bin tests/data/entry-1.bin tests/data/event-1.bin tests/data/log-1.bin \
-	tests/data/lock-counts-1.bin tests/data/locks-1.bin tests/data/log-2.bin tests/data/log-3.bin tests/data/log-3-atime.bin tests/data/log-3-event.bin tests/data/log-4.bin tests/data/log-5.bin tests/data/log-6.bin tests/data/key-1.bin tests/data/key-2.bin tests/data/msg_chunks-1.bin \
-	tests/data/result-1.bin tests/data/session-1.bin tests/data/state-1.bin tests/data/store-1.mdb
-check_PROGRAMS += tests/unit/test_msg
-tests_unit_test_msg_CPPFLAGS = $(test_cppflags)
-tests_unit_test_msg_LDADD = $(core_test_ldadd)
-EXTRA_DIST += tests/data/msg-1.bin
-check_PROGRAMS += tests/unit/test_peer tests/unit/test_peer_member
-peer_test_ldadd = libtest.a libdaemon.a libcore.a libbase.a $(UV_LIBS) $(SODIUM_LIBS) $(CJSON_LIBS) $(CHECK_LIBS)
-tests_unit_test_peer_SOURCES = tests/unit/test_peer.c tests/lib/peers.c tests/lib/peers.h
-tests_unit_test_peer_CPPFLAGS = $(test_cppflags)
-tests_unit_test_peer_LDADD = $(peer_test_ldadd)
-tests_unit_test_peer_member_SOURCES = tests/unit/test_peer_member.c tests/lib/peers.c tests/lib/peers.h
-tests_unit_test_peer_member_CPPFLAGS = $(test_cppflags)
-tests_unit_test_peer_member_LDADD = $(peer_test_ldadd)
-check_PROGRAMS += tests/unit/test_peer_yield
-tests_unit_test_peer_yield_SOURCES = tests/unit/test_peer_yield.c tests/lib/peers.c tests/lib/peers.h
-tests_unit_test_peer_yield_CPPFLAGS = $(test_cppflags)
-tests_unit_test_peer_yield_LDADD = $(peer_test_ldadd)
-check_PROGRAMS += tests/fault/test_fault
-tests_fault_test_fault_CPPFLAGS = $(test_cppflags)
-tests_fault_test_fault_LDADD = $(core_test_ldadd)
-tests_unit_test_query_CPPFLAGS = $(test_cppflags)
-tests_unit_test_query_LDADD = $(core_test_ldadd)
-tests_unit_test_store_CPPFLAGS = $(test_cppflags)
-tests_unit_test_store_LDADD = $(core_test_ldadd)
-tests_unit_test_store_load_CPPFLAGS = $(test_cppflags)
-tests_unit_test_store_load_LDADD = $(core_test_ldadd)
-check_PROGRAMS += tests/unit/test_store_swap
-tests_unit_test_store_swap_CPPFLAGS = $(test_cppflags)
-tests_unit_test_store_swap_LDADD = $(core_test_ldadd)
-check_PROGRAMS += tests/unit/test_rate tests/unit/test_space
-tests_unit_test_space_CPPFLAGS = $(test_cppflags)
-tests_unit_test_space_LDADD = libtest.a libdaemon.a libbase.a $(CHECK_LIBS)
-tests_unit_test_rate_CPPFLAGS = $(test_cppflags)
-tests_unit_test_rate_LDADD = libtest.a libdaemon.a libbase.a $(SODIUM_LIBS) $(CHECK_LIBS)
-check_PROGRAMS += tests/unit/test_audit
-tests_unit_test_audit_CPPFLAGS = $(test_cppflags)
-tests_unit_test_audit_LDADD = libtest.a libcore.a libbase.a $(SODIUM_LIBS) $(CHECK_LIBS)
-check_PROGRAMS += tests/unit/test_net
-tests_unit_test_net_CPPFLAGS = $(test_cppflags)
-tests_unit_test_net_LDADD = libtest.a libdaemon.a libbase.a $(SODIUM_LIBS) $(CHECK_LIBS)
-check_PROGRAMS += tests/unit/test_form
-tests_unit_test_form_CPPFLAGS = $(test_cppflags)
-tests_unit_test_form_LDADD = libtest.a libdaemon.a libcore.a libbase.a $(SODIUM_LIBS) $(CHECK_LIBS)
-check_PROGRAMS += tests/unit/test_lease
-tests_unit_test_lease_CPPFLAGS = $(test_cppflags)
-tests_unit_test_lease_LDADD = libtestcore.a libtest.a libdaemon.a libcore.a libbase.a $(LMDB_LIBS) $(SODIUM_LIBS) $(CHECK_LIBS)
-check_PROGRAMS += tests/unit/test_apply
-tests_unit_test_apply_SOURCES = tests/unit/test_apply.c tests/lib/applier.c tests/lib/applier.h
-tests_unit_test_apply_CPPFLAGS = $(test_cppflags)
-tests_unit_test_apply_LDADD = libtest.a libdaemon.a libcore.a libbase.a $(LMDB_LIBS) $(SODIUM_LIBS) $(CJSON_LIBS) $(CHECK_LIBS) -lm
-check_PROGRAMS += tests/unit/test_link
-tests_unit_test_link_SOURCES = tests/unit/test_link.c tests/lib/link_fix.c tests/lib/link_fix.h
-tests_unit_test_link_CPPFLAGS = $(test_cppflags) $(UV_CFLAGS) $(SODIUM_CFLAGS)
-tests_unit_test_link_LDADD = libtest.a libdaemon.a libcore.a libbase.a $(UV_LIBS) $(SODIUM_LIBS) $(CHECK_LIBS)
-check_PROGRAMS += tests/unit/test_link_limits tests/unit/test_link_stream
-tests_unit_test_link_stream_SOURCES = tests/unit/test_link_stream.c tests/lib/link_fix.c tests/lib/link_fix.h
-tests_unit_test_link_stream_CPPFLAGS = $(tests_unit_test_link_CPPFLAGS)
-tests_unit_test_link_stream_LDADD = $(tests_unit_test_link_LDADD)
-tests_unit_test_link_limits_SOURCES = tests/unit/test_link_limits.c tests/lib/link_fix.c tests/lib/link_fix.h
-tests_unit_test_link_limits_CPPFLAGS = $(tests_unit_test_link_CPPFLAGS)
-tests_unit_test_link_limits_LDADD = $(tests_unit_test_link_LDADD)
-check_PROGRAMS += tests/unit/test_frame tests/unit/test_shake
-tests_unit_test_frame_CPPFLAGS = $(test_cppflags) $(SODIUM_CFLAGS)
-tests_unit_test_frame_LDADD = libtest.a libcore.a libbase.a $(SODIUM_LIBS) $(CHECK_LIBS)
-tests_unit_test_shake_CPPFLAGS = $(test_cppflags) $(SODIUM_CFLAGS)
-tests_unit_test_shake_LDADD = libtest.a libcore.a libbase.a $(SODIUM_LIBS) $(CHECK_LIBS)
-EXTRA_DIST += tests/data/shake-1.txt
-# The same over socketpairs and over real links.
-check_PROGRAMS += tests/unit/test_node tests/unit/test_node_tcp
-tests_unit_test_node_SOURCES = tests/unit/test_node.c tests/lib/nodes.c tests/lib/nodes.h tests/lib/nodes_pipe.c
-tests_unit_test_node_CPPFLAGS = $(test_cppflags) $(UV_CFLAGS)
-tests_unit_test_node_LDADD = libtest.a libdaemon.a libcore.a libbase.a $(RAFT_LIBS) $(UV_LIBS) $(LMDB_LIBS) $(SODIUM_LIBS) \
-	$(CJSON_LIBS) $(CHECK_LIBS)
-tests_unit_test_node_tcp_SOURCES = tests/unit/test_node.c tests/lib/nodes.c tests/lib/nodes.h tests/lib/nodes_tcp.c
-tests_unit_test_node_tcp_CPPFLAGS = $(tests_unit_test_node_CPPFLAGS) -DNODES_TCP
-tests_unit_test_node_tcp_LDADD = $(tests_unit_test_node_LDADD)
-check_PROGRAMS += tests/unit/test_node_change tests/unit/test_node_change_tcp
-tests_unit_test_node_change_SOURCES = tests/unit/test_node_change.c tests/lib/nodes.c tests/lib/nodes.h \
+libtest_a_SOURCES = \
+	tests/lib/applier.c \
+	tests/lib/applier.h \
+	tests/lib/audit.c \
+	tests/lib/audit.h \
+	tests/lib/bak.c \
+	tests/lib/bak.h \
+	tests/lib/bakstore.c \
+	tests/lib/bakstore.h \
+	tests/lib/client_fix.h \
+	tests/lib/conf_fix.h \
+	tests/lib/fake.c \
+	tests/lib/fake.h \
+	tests/lib/fake_transport.h \
+	tests/lib/fsm.c \
+	tests/lib/fsm.h \
+	tests/lib/gen.c \
+	tests/lib/gen.h \
+	tests/lib/http_fix.h \
+	tests/lib/model.c \
+	tests/lib/model.h \
+	tests/lib/nodes.c \
+	tests/lib/nodes.h \
+	tests/lib/peers.h \
+	tests/lib/run.c \
+	tests/lib/run.h \
+	tests/lib/snapshots.h \
+	tests/lib/transport_fix.h \
+	$(END)
+check_PROGRAMS += \
+	tests/fault/test_backup_faults \
+	tests/fault/test_fault \
+	tests/unit/daemon/apply/test_apply \
+	tests/unit/daemon/cluster/test_peer \
+	tests/unit/daemon/cluster/test_peer_member \
+	tests/unit/daemon/cluster/test_step_down \
+	tests/unit/daemon/conf/test_conf \
+	tests/unit/daemon/conf/test_conf_file \
+	tests/unit/daemon/conf/test_secret \
+	tests/unit/daemon/consensus/test_adapter \
+	tests/unit/daemon/consensus/test_node \
+	tests/unit/daemon/consensus/test_node_change \
+	tests/unit/daemon/http/test_http \
+	tests/unit/daemon/http/test_http_life \
+	tests/unit/daemon/http/test_http_text \
+	tests/unit/daemon/http/test_multipart \
+	tests/unit/daemon/metrics/test_metrics \
+	tests/unit/daemon/service/test_lease \
+	tests/unit/daemon/snapshot/test_snapshot \
+	tests/unit/daemon/snapshot/test_snapshot_server \
+	tests/unit/daemon/transport/test_transport \
+	tests/unit/daemon/transport/test_transport_limits \
+	tests/unit/daemon/transport/test_transport_stream \
+	tests/unit/daemon/util/test_disk_space \
+	tests/unit/daemon/util/test_net \
+	tests/unit/daemon/util/test_rate \
+	tests/unit/src/audit/test_audit \
+	tests/unit/src/backup/test_backup \
+	tests/unit/src/backup/test_backup_parse \
+	tests/unit/src/backup/test_catalog \
+	tests/unit/src/backup/test_restore \
+	tests/unit/src/base/test_base \
+	tests/unit/src/base/test_notify \
+	tests/unit/src/blob/test_chunk \
+	tests/unit/src/cli/test_cli \
+	tests/unit/src/client/test_client \
+	tests/unit/src/client/test_client_calls \
+	tests/unit/src/client/test_client_sources \
+	tests/unit/src/fsm/test_fsm_blob \
+	tests/unit/src/fsm/test_fsm_cache \
+	tests/unit/src/fsm/test_fsm_dir \
+	tests/unit/src/fsm/test_fsm_event \
+	tests/unit/src/fsm/test_fsm_limits \
+	tests/unit/src/fsm/test_fsm_lock \
+	tests/unit/src/fsm/test_fsm_random \
+	tests/unit/src/fsm/test_fsm_rename \
+	tests/unit/src/fsm/test_fsm_txn \
+	tests/unit/src/fsm/test_fsm_value \
+	tests/unit/src/fsm/test_query \
+	tests/unit/src/raftdir/test_raftdir \
+	tests/unit/src/store/test_store \
+	tests/unit/src/store/test_store_load \
+	tests/unit/src/store/test_store_swap \
+	tests/unit/src/wire/test_cmd \
+	tests/unit/src/wire/test_entry \
+	tests/unit/src/wire/test_frame \
+	tests/unit/src/wire/test_handshake \
+	tests/unit/src/wire/test_json \
+	tests/unit/src/wire/test_lock \
+	tests/unit/src/wire/test_msg \
+	tests/unit/src/wire/test_path \
+	tests/unit/src/wire/test_text \
+	$(END)
+
+# Programs with a fixture of their own.
+tests_unit_src_client_test_client_SOURCES = tests/unit/src/client/test_client.c \
+	tests/lib/client_fix.c
+tests_unit_src_client_test_client_calls_SOURCES = tests/unit/src/client/test_client_calls.c \
+	tests/lib/client_fix.c
+tests_unit_src_client_test_client_sources_SOURCES = tests/unit/src/client/test_client_sources.c \
+	tests/lib/client_fix.c
+tests_unit_daemon_conf_test_conf_SOURCES = tests/unit/daemon/conf/test_conf.c \
+	tests/lib/conf_fix.c
+tests_unit_daemon_conf_test_conf_file_SOURCES = tests/unit/daemon/conf/test_conf_file.c \
+	tests/lib/conf_fix.c
+tests_unit_daemon_http_test_http_SOURCES = tests/unit/daemon/http/test_http.c \
+	tests/lib/http_fix.c
+tests_unit_daemon_http_test_http_life_SOURCES = tests/unit/daemon/http/test_http_life.c \
+	tests/lib/http_fix.c
+tests_unit_daemon_transport_test_transport_SOURCES = tests/unit/daemon/transport/test_transport.c \
+	tests/lib/transport_fix.c
+tests_unit_daemon_transport_test_transport_limits_SOURCES = tests/unit/daemon/transport/test_transport_limits.c \
+	tests/lib/transport_fix.c
+tests_unit_daemon_transport_test_transport_stream_SOURCES = tests/unit/daemon/transport/test_transport_stream.c \
+	tests/lib/transport_fix.c
+
+# Programs that replace part of the daemon with a test double. The _tcp variants
+# run the same cases over the real transport.
+tests_unit_daemon_cluster_test_peer_SOURCES = tests/unit/daemon/cluster/test_peer.c tests/lib/peers.c
+tests_unit_daemon_cluster_test_peer_member_SOURCES = tests/unit/daemon/cluster/test_peer_member.c tests/lib/peers.c
+tests_unit_daemon_cluster_test_step_down_SOURCES = tests/unit/daemon/cluster/test_step_down.c tests/lib/peers.c
+tests_unit_daemon_consensus_test_node_SOURCES = tests/unit/daemon/consensus/test_node.c \
 	tests/lib/nodes_pipe.c
-tests_unit_test_node_change_CPPFLAGS = $(tests_unit_test_node_CPPFLAGS)
-tests_unit_test_node_change_LDADD = $(tests_unit_test_node_LDADD)
-tests_unit_test_node_change_tcp_SOURCES = tests/unit/test_node_change.c tests/lib/nodes.c tests/lib/nodes.h \
+check_PROGRAMS += tests/unit/daemon/consensus/test_node_tcp
+tests_unit_daemon_consensus_test_node_tcp_SOURCES = tests/unit/daemon/consensus/test_node.c \
 	tests/lib/nodes_tcp.c
-tests_unit_test_node_change_tcp_CPPFLAGS = $(tests_unit_test_node_tcp_CPPFLAGS)
-tests_unit_test_node_change_tcp_LDADD = $(tests_unit_test_node_LDADD)
-check_PROGRAMS += tests/unit/test_shim
-tests_unit_test_shim_CPPFLAGS = $(tests_unit_test_node_CPPFLAGS)
-tests_unit_test_shim_LDADD = $(tests_unit_test_node_LDADD)
-check_PROGRAMS += tests/unit/test_copy tests/unit/test_copy_tcp
-copies_sources = tests/lib/applier.c tests/lib/applier.h tests/lib/copies.c tests/lib/copies.h
-tests_unit_test_copy_SOURCES = tests/unit/test_copy.c $(copies_sources) tests/lib/fakelink.c tests/lib/fakelink.h
-tests_unit_test_copy_CPPFLAGS = $(test_cppflags) $(SODIUM_CFLAGS)
-tests_unit_test_copy_LDADD = $(tests_unit_test_apply_LDADD)
-tests_unit_test_copy_tcp_SOURCES = tests/unit/test_copy.c $(copies_sources)
-tests_unit_test_copy_tcp_CPPFLAGS = $(tests_unit_test_copy_CPPFLAGS) -DCOPY_TCP
-tests_unit_test_copy_tcp_LDADD = $(tests_unit_test_apply_LDADD) $(UV_LIBS)
-check_PROGRAMS += tests/unit/test_copy_serve tests/unit/test_copy_serve_tcp
-tests_unit_test_copy_serve_SOURCES = tests/unit/test_copy_serve.c $(copies_sources) \
-	tests/lib/fakelink.c tests/lib/fakelink.h
-tests_unit_test_copy_serve_CPPFLAGS = $(tests_unit_test_copy_CPPFLAGS)
-tests_unit_test_copy_serve_LDADD = $(tests_unit_test_copy_LDADD)
-tests_unit_test_copy_serve_tcp_SOURCES = tests/unit/test_copy_serve.c $(copies_sources)
-tests_unit_test_copy_serve_tcp_CPPFLAGS = $(tests_unit_test_copy_tcp_CPPFLAGS)
-tests_unit_test_copy_serve_tcp_LDADD = $(tests_unit_test_copy_tcp_LDADD)
-check_PROGRAMS += tests/unit/test_raftdir
-tests_unit_test_raftdir_CPPFLAGS = $(test_cppflags) $(RAFT_CFLAGS) $(UV_CFLAGS)
-tests_unit_test_raftdir_LDADD = libtest.a $(raftdir_libs) libbase.a $(CHECK_LIBS)
+tests_unit_daemon_consensus_test_node_tcp_CPPFLAGS = $(AM_CPPFLAGS) -DNODES_TCP
+tests_unit_daemon_consensus_test_node_change_SOURCES = tests/unit/daemon/consensus/test_node_change.c \
+	tests/lib/nodes_pipe.c
+check_PROGRAMS += tests/unit/daemon/consensus/test_node_change_tcp
+tests_unit_daemon_consensus_test_node_change_tcp_SOURCES = tests/unit/daemon/consensus/test_node_change.c \
+	tests/lib/nodes_tcp.c
+tests_unit_daemon_consensus_test_node_change_tcp_CPPFLAGS = $(AM_CPPFLAGS) -DNODES_TCP
+tests_unit_daemon_snapshot_test_snapshot_SOURCES = tests/unit/daemon/snapshot/test_snapshot.c \
+	tests/lib/snapshots.c tests/lib/fake_transport.c
+check_PROGRAMS += tests/unit/daemon/snapshot/test_snapshot_tcp
+tests_unit_daemon_snapshot_test_snapshot_tcp_SOURCES = tests/unit/daemon/snapshot/test_snapshot.c \
+	tests/lib/snapshots.c
+tests_unit_daemon_snapshot_test_snapshot_tcp_CPPFLAGS = $(AM_CPPFLAGS) -DCOPY_TCP
+tests_unit_daemon_snapshot_test_snapshot_server_SOURCES = tests/unit/daemon/snapshot/test_snapshot_server.c \
+	tests/lib/snapshots.c tests/lib/fake_transport.c
+check_PROGRAMS += tests/unit/daemon/snapshot/test_snapshot_server_tcp
+tests_unit_daemon_snapshot_test_snapshot_server_tcp_SOURCES = tests/unit/daemon/snapshot/test_snapshot_server.c \
+	tests/lib/snapshots.c
+tests_unit_daemon_snapshot_test_snapshot_server_tcp_CPPFLAGS = $(AM_CPPFLAGS) -DCOPY_TCP
+
+if ENABLE_FS
+fs_test_ldadd = libtest.a $(tallyfs_LDADD) $(CHECK_LIBS)
+check_PROGRAMS += tests/unit/fs/core/test_inode
+tests_unit_fs_core_test_inode_LDADD = $(fs_test_ldadd)
+check_PROGRAMS += tests/unit/fs/core/test_page
+tests_unit_fs_core_test_page_LDADD = $(fs_test_ldadd)
+check_PROGRAMS += tests/unit/fs/util/test_caller
+tests_unit_fs_util_test_caller_LDADD = $(fs_test_ldadd)
+check_PROGRAMS += tests/unit/fs/util/test_estale
+tests_unit_fs_util_test_estale_LDADD = $(fs_test_ldadd)
+check_PROGRAMS += tests/unit/fs/util/test_invalidation_map
+tests_unit_fs_util_test_invalidation_map_LDADD = $(fs_test_ldadd)
+check_PROGRAMS += tests/unit/fs/util/test_line
+tests_unit_fs_util_test_line_LDADD = $(fs_test_ldadd)
+check_PROGRAMS += tests/unit/fs/util/test_write_buffer
+tests_unit_fs_util_test_write_buffer_LDADD = $(fs_test_ldadd)
+endif

@@ -1,0 +1,882 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "daemon/apply/apply.h"
+#include "daemon/apply/hash_history.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "fsm/fsm.h"
+#include "fsm/query.h"
+#include "daemon/metrics/metrics.h"
+#include "daemon/apply/change_buffer.h"
+#include "daemon/util/reserve.h"
+#include "daemon/apply/modified_index.h"
+
+enum {
+	APPLY_STALL_MS = 100,       /* between tries while the disk is full */
+	APPLY_UNREAD_MS = 100,      /* at most before a commit, see apply_due */
+	APPLY_READ_AGAIN_MS = 1000, /* so long after a read there may be more */
+	APPLY_NS_PER_S = 1000000000,
+	APPLY_NS_PER_US = 1000,
+	APPLY_NS_PER_MS = 1000000,
+};
+
+/* A committed entry, kept until its group is committed to the store. */
+struct apply_entry {
+	struct list node;
+	uint64_t index;
+	uint64_t term;
+	struct proposal_batch *batch; /* NULL once answered */
+	size_t len;
+	uint8_t data[];
+};
+
+struct apply_mark {
+	struct list node;
+	uint64_t index;
+	void (*fn)(void *arg);
+	void *arg;
+};
+
+struct apply_swap {
+	struct list node;
+	apply_swap_fn cb;
+	void *arg;
+};
+
+struct apply {
+	struct apply_opts opts;
+	struct fsm *fsm;
+	pthread_t thread;
+
+	pthread_mutex_t lock; /* everything from here to the next blank line */
+	pthread_cond_t wake;
+	pthread_cond_t flushed;
+	struct list queue;
+	struct list marks;
+	struct list swaps;
+	uint64_t want_index;
+	uint64_t flush_index;
+	uint64_t flush_asked;
+	uint64_t flush_done;
+	uint64_t synced_index; /* so much is durable in this store */
+	int flush_err;
+	bool watched;
+	bool stop;
+	void (*on_drained)(void *arg);
+	void *drained_arg;
+
+	uint64_t step_after; /* store_step_due */
+	struct hash_ring hashes;
+	struct touched touched;
+	struct touched changed; /* the same by revisions */
+	struct recent *recent;
+
+	/* F only */
+	struct store_txn *txn;
+	struct list group; /* executed in txn, not yet committed */
+	int64_t txn_since_ns;
+	int64_t commit_ns; /* the last one */
+	uint64_t group_ops;
+	uint64_t running_index;
+	uint64_t last_index;
+	uint64_t last_entry; /* last_index without raft's own entries */
+	bool was_high;       /* see apply_on_drained */
+
+	_Atomic uint64_t executed_index;
+	_Atomic uint64_t executed_revision;
+	_Atomic uint64_t visible_index;
+	_Atomic uint64_t visible_revision;
+	_Atomic uint64_t store_bytes;
+	_Atomic uint64_t live_bytes;
+	_Atomic uint64_t reusable_bytes;
+	_Atomic uint64_t entries;
+	_Atomic int64_t next_expiry_ms;
+	_Atomic uint64_t cache_bytes;
+	_Atomic uint64_t queue_bytes;
+	_Atomic uint64_t queue_entries;
+	_Atomic uint64_t drained_high;
+	_Atomic uint64_t drained_low;
+	_Atomic int64_t read_ms; /* the last one, monotonic */
+	_Atomic uint64_t lock_events;
+	_Atomic uint64_t sessions;
+	_Atomic bool stalled;
+};
+
+static _Noreturn void apply_die(struct apply *a, int err)
+{
+	tally_die("the store failed, the process ends so that nothing is lost",
+	    a->opts.store_path, err);
+}
+
+static void apply_begin(struct apply *a)
+{
+	int err;
+
+	if (a->txn)
+		return;
+	err = store_begin_write(a->opts.store, &a->txn);
+	if (err)
+		apply_die(a, err);
+	a->txn_since_ns = tally_clock_mono_ns();
+}
+
+static void on_result(uint32_t op, struct cmd_result *r, void *arg)
+{
+	struct list **pos = arg;
+	struct proposal *p;
+
+	(void)op;
+	if (!*pos) { /* nobody here waits for it */
+		cmd_result_fini(r);
+		return;
+	}
+	p = list_of(*pos, struct proposal, node);
+	p->err = 0;
+	cmd_result_fini(&p->result); /* of a try that met a full disk */
+	p->result = *r;
+	*pos = (*pos)->next;
+}
+
+/* --- execution */
+
+static void on_touch(struct tally_bytes key, uint64_t revision, void *arg)
+{
+	struct apply *a = arg;
+
+	touched_add(&a->touched, a->running_index, key);
+	touched_add(&a->changed, revision, key);
+}
+
+/* Execute e, which is in the group. TALLY_EFULL if the disk is full. */
+static int apply_run(struct apply *a, struct apply_entry *e)
+{
+	struct list *pos = e->batch ? e->batch->proposals.next : NULL;
+	int err;
+
+	apply_begin(a);
+	a->running_index = e->index;
+	err = fsm_apply(
+	    a->fsm, a->txn, tally_bytes(e->data, e->len), on_result, &pos);
+	if (err == TALLY_EFULL)
+		return err;
+	if (err)
+		apply_die(a, err);
+	if (e->index > a->last_index)
+		a->last_index = e->index;
+	if (e->index > a->last_entry)
+		a->last_entry = e->index;
+	store_state(a->txn)->applied_index = a->last_index;
+	store_state(a->txn)->applied_term = e->term;
+	hash_ring_keep(&a->hashes, e->index, &store_state(a->txn)->hash);
+	atomic_store(&a->executed_revision, store_state(a->txn)->revision);
+	atomic_store(&a->executed_index, a->last_index);
+	if (recent_take(a->recent, a->txn))
+		a->opts.on_visible(a->opts.arg);
+	if (!e->batch)
+		return 0;
+	a->group_ops += e->batch->count;
+	a->opts.on_results(e->batch, a->opts.arg);
+	e->batch = NULL;
+	return 0;
+}
+
+/* Wait a moment for space. There may never be any: a stop does not wait, the
+ * next start is recovery anyway. */
+static void apply_stall(struct apply *a)
+{
+	struct timespec t = {.tv_nsec = APPLY_STALL_MS * APPLY_NS_PER_MS};
+	bool is_end;
+
+	if (!atomic_exchange(&a->stalled, true))
+		tally_log(TALLY_LOG_ERROR,
+		    "disk full, committed writes wait for space",
+		    F_STR("file", a->opts.store_path), F_END);
+	reserve_release(a->opts.reserve);
+	pthread_mutex_lock(&a->lock);
+	is_end = a->stop;
+	a->flush_err = TALLY_EFULL;
+	a->flush_done = a->flush_asked;
+	pthread_cond_broadcast(&a->flushed);
+	pthread_mutex_unlock(&a->lock);
+	if (is_end) {
+		tally_log(TALLY_LOG_WARN,
+		    "stopped while the disk is full: what the store lacks is "
+		    "in the log",
+		    F_STR("file", a->opts.store_path), F_END);
+		_exit(0);
+	}
+	(void)clock_nanosleep(CLOCK_MONOTONIC, 0, &t, NULL);
+}
+
+/* The disk is full: execute the whole group again when there is space. Who has
+ * been answered is not told twice. */
+static void apply_redo(struct apply *a)
+{
+	int err;
+
+	do {
+		err = 0;
+		apply_stall(a);
+		metrics_add(METRIC_FSM_REDO, 1);
+		store_abort(a->txn);
+		a->txn = NULL;
+		apply_begin(a);
+		list_each(n, &a->group)
+		{
+			err =
+			    apply_run(a, list_of(n, struct apply_entry, node));
+			if (err)
+				break;
+		}
+	} while (err);
+}
+
+static void apply_execute(struct apply *a, struct apply_entry *e)
+{
+	list_add_tail(&a->group, &e->node);
+	if (apply_run(a, e))
+		apply_redo(a);
+}
+
+/* What is told of the newest state. */
+struct apply_news {
+	struct store_state st;
+	struct lock_counts locks;
+	uint64_t live; /* store_live_bytes */
+	int64_t next_expiry_ms;
+	uint64_t cache_bytes;
+};
+
+static int apply_look(struct store_txn *t, struct apply_news *out)
+{
+	int err = fsm_next_expiry(t, &out->next_expiry_ms);
+
+	if (!err)
+		err = fsm_cache_bytes(t, &out->cache_bytes);
+	out->st = *store_state(t);
+	out->live = store_live_bytes(t);
+	return err ? err : query_lock_counts(t, &out->locks);
+}
+
+static void apply_publish(struct apply *a, const struct apply_news *n)
+{
+	const struct store_state *st = &n->st;
+	uint64_t used = store_used_bytes(a->opts.store);
+
+	atomic_store(&a->live_bytes, n->live);
+	atomic_store(&a->reusable_bytes, used > n->live ? used - n->live : 0);
+	atomic_store(&a->store_bytes, st->bytes);
+	atomic_store(&a->entries, st->entries);
+	atomic_store(&a->next_expiry_ms, n->next_expiry_ms);
+	atomic_store(&a->cache_bytes, n->cache_bytes);
+	metrics_set(METRIC_CACHE_BYTES, n->cache_bytes);
+	atomic_store(&a->sessions, n->locks.sessions);
+	hash_ring_newest(&a->hashes, a->last_entry, &st->hash);
+	atomic_store(&a->lock_events, fsm_lock_events(a->fsm));
+	atomic_store(&a->visible_revision, st->revision);
+	atomic_store(&a->visible_index, st->applied_index);
+	metrics_set(METRIC_STORE_ENTRIES, st->entries);
+	metrics_set(METRIC_STORE_REVISION, st->revision);
+	metrics_set(METRIC_CHANGES_KEPT, st->change_count);
+	metrics_set(METRIC_FSM_APPLIED_INDEX, st->applied_index);
+	metrics_set(METRIC_FSM_VISIBLE_INDEX, st->applied_index);
+	metrics_set(METRIC_LOCK_SESSIONS, n->locks.sessions);
+	metrics_set(METRIC_LOCKS_HELD, n->locks.locks);
+	metrics_set(METRIC_LOCK_WAITS, n->locks.waits);
+}
+
+static void apply_check_drained(struct apply *a)
+{
+	void (*fn)(void *arg);
+	void *arg;
+
+	if (!a->was_high ||
+	    atomic_load(&a->queue_bytes) >= atomic_load(&a->drained_low))
+		return;
+	a->was_high = false;
+	pthread_mutex_lock(&a->lock);
+	fn = a->on_drained;
+	arg = a->drained_arg;
+	pthread_mutex_unlock(&a->lock);
+	if (fn)
+		fn(arg);
+}
+
+static void apply_free_entry(struct apply *a, struct apply_entry *e)
+{
+	uint64_t waiting = atomic_fetch_sub(&a->queue_bytes, e->len);
+
+	if (waiting >= atomic_load(&a->drained_high))
+		a->was_high = true;
+	metrics_set(METRIC_FSM_QUEUE_ENTRIES,
+	    atomic_fetch_sub(&a->queue_entries, 1) - 1);
+	free(e);
+}
+
+static void apply_free_group(struct apply *a)
+{
+	for (struct list *n = list_pop(&a->group); n; n = list_pop(&a->group))
+		apply_free_entry(a, list_of(n, struct apply_entry, node));
+	apply_check_drained(a);
+}
+
+static void apply_commit(struct apply *a)
+{
+	int64_t start = tally_clock_mono_ns();
+	struct apply_news news;
+	int err;
+
+	if (!a->txn)
+		return;
+	for (;;) {
+		store_state(a->txn)->applied_index = a->last_index;
+		err = apply_look(a->txn, &news);
+		if (err)
+			apply_die(a, err);
+		err = store_commit(a->txn);
+		a->txn = NULL;
+		if (err == 0)
+			break;
+		if (err != TALLY_EFULL)
+			apply_die(a, err);
+		apply_redo(a);
+	}
+	if (atomic_exchange(&a->stalled, false))
+		tally_log(TALLY_LOG_INFO, "disk has space again",
+		    F_STR("file", a->opts.store_path), F_END);
+	metrics_add(METRIC_FSM_COMMITS, 1);
+	a->commit_ns = tally_clock_mono_ns();
+	metrics_observe(METRIC_H_FSM_COMMIT, (uint64_t)(a->commit_ns - start));
+	metrics_observe(METRIC_H_FSM_COMMIT_OPS, a->group_ops);
+	a->group_ops = 0;
+	apply_free_group(a);
+	apply_publish(a, &news);
+	a->opts.on_visible(a->opts.arg);
+}
+
+/* The store has executed it by another's hand, and does not tell how. */
+static void apply_drop(struct apply *a, struct apply_entry *e)
+{
+	if (e->batch) {
+		list_each(n, &e->batch->proposals)
+		    list_of(n, struct proposal, node)
+			->err = TALLY_EUNKNOWN;
+		a->opts.on_results(e->batch, a->opts.arg);
+	}
+	apply_free_entry(a, e);
+}
+
+/* What F has to do next. */
+struct apply_todo {
+	struct list entries;
+	struct list swaps;
+	struct list marks;
+	bool commit;
+	bool sync;
+	uint64_t flush_index;
+	uint64_t flush_asked;
+};
+
+static bool apply_is_unread(struct apply *a)
+{
+	return tally_clock_mono_ms() - atomic_load(&a->read_ms) >=
+	       APPLY_READ_AGAIN_MS;
+}
+
+/* Also while more is waiting: who reads must not starve behind those who write.
+ */
+static int64_t apply_last_due(struct apply *a)
+{
+	int64_t delay = (int64_t)a->opts.commit_delay_us * APPLY_NS_PER_US;
+	int64_t unread = (int64_t)APPLY_UNREAD_MS * APPLY_NS_PER_MS;
+
+	return a->txn_since_ns + (delay > unread ? delay : unread);
+}
+
+/* When to commit what is executed. A commit writes whole pages and syncs, which
+ * costs more than what it commits, and is only for readers: the log is what
+ * makes the operations safe. With readers it comes at once, but not too often;
+ * without any a long group gathers. */
+static int64_t apply_due(struct apply *a)
+{
+	if (a->watched || !apply_is_unread(a))
+		return a->commit_ns +
+		       (int64_t)a->opts.commit_delay_us * APPLY_NS_PER_US;
+	return apply_last_due(a);
+}
+
+static bool apply_must_commit(struct apply *a)
+{
+	if (!a->txn)
+		return false;
+	return a->want_index > atomic_load(&a->visible_index) || a->stop ||
+	       store_dirty_bytes(a->txn) >= STORE_TXN_SOFT_MAX ||
+	       tally_clock_mono_ns() >= apply_due(a);
+}
+
+static void apply_wait(struct apply *a, struct apply_todo *todo)
+{
+	struct timespec until;
+	int64_t ns;
+
+	pthread_mutex_lock(&a->lock);
+	while (list_empty(&a->queue) && a->flush_asked == a->flush_done &&
+	       list_empty(&a->marks) && list_empty(&a->swaps) && !a->stop &&
+	       !apply_must_commit(a)) {
+		if (!a->txn) {
+			pthread_cond_wait(&a->wake, &a->lock);
+			continue;
+		}
+		ns = apply_due(a);
+		until.tv_sec = ns / APPLY_NS_PER_S;
+		until.tv_nsec = ns % APPLY_NS_PER_S;
+		(void)pthread_cond_timedwait(&a->wake, &a->lock, &until);
+	}
+	list_init(&todo->entries);
+	list_splice_tail(&todo->entries, &a->queue);
+	list_init(&todo->marks);
+	list_splice_tail(&todo->marks, &a->marks);
+	list_init(&todo->swaps);
+	list_splice_tail(&todo->swaps, &a->swaps);
+	todo->sync = a->flush_asked != a->flush_done;
+	todo->flush_index = a->flush_index;
+	todo->flush_asked = a->flush_asked;
+	pthread_mutex_unlock(&a->lock);
+}
+
+/* Everything up to the index that R asked for is to be durable, also when the
+ * last entries were none of ours (barriers, configurations). */
+static void apply_sync(struct apply *a, const struct apply_todo *todo)
+{
+	int err;
+
+	apply_begin(a);
+	if (todo->flush_index > a->last_index)
+		a->last_index = todo->flush_index;
+	apply_commit(a);
+	err = store_sync(a->opts.store);
+	if (err)
+		apply_die(a, err);
+	pthread_mutex_lock(&a->lock);
+	a->synced_index = a->last_index;
+	a->flush_err = 0;
+	a->flush_done = todo->flush_asked;
+	pthread_cond_broadcast(&a->flushed);
+	pthread_mutex_unlock(&a->lock);
+}
+
+static int apply_load(struct apply *a)
+{
+	struct apply_news news;
+	struct store_txn *t;
+	int err = store_begin_read(a->opts.store, &t);
+
+	if (err)
+		return err;
+	err = apply_look(t, &news);
+	a->last_index = a->last_entry = store_state(t)->applied_index;
+	touched_add_all(&a->touched, a->last_index);
+	touched_add_all(&a->changed, store_state(t)->revision);
+	recent_forget(a->recent, store_state(t)->revision);
+	atomic_store(&a->executed_revision, store_state(t)->revision);
+	atomic_store(&a->executed_index, a->last_index);
+	apply_publish(a, &news);
+	store_abort(t);
+	return err;
+}
+
+/* The log of a cluster that is gone has been executed, and nobody has been told
+ * of anything since: revisions go on behind all that its clients have seen. */
+static void apply_step(struct apply *a)
+{
+	int err = store_step_now(a->opts.store);
+
+	while (err == TALLY_EFULL) {
+		apply_stall(a);
+		err = store_step_now(a->opts.store);
+	}
+	if (!err) /* writes that are told from now on name the new ones */
+		err = store_sync(a->opts.store);
+	a->step_after = 0;
+	atomic_store(&a->stalled, false);
+	hash_ring_forget(&a->hashes);
+	if (!err)
+		err = apply_load(a);
+	if (err)
+		apply_die(a, err);
+	a->opts.on_visible(a->opts.arg);
+}
+
+/* Everything that was pushed before a mark has been executed by now. */
+static void apply_run_marks(struct apply *a, struct apply_todo *todo)
+{
+	if (list_empty(&todo->marks))
+		return;
+	apply_begin(a);
+	list_each(n, &todo->marks)
+	{
+		struct apply_mark *m = list_of(n, struct apply_mark, node);
+
+		if (m->index > a->last_index)
+			a->last_index = m->index;
+	}
+	atomic_store(&a->executed_index, a->last_index);
+	apply_commit(a);
+	if (a->step_after && a->last_index > a->step_after)
+		apply_step(a);
+	for (struct list *n = list_pop(&todo->marks); n;
+	     n = list_pop(&todo->marks)) {
+		struct apply_mark *m = list_of(n, struct apply_mark, node);
+
+		m->fn(m->arg);
+		free(m);
+	}
+}
+
+/* Go on with the copy that lies ready. What the open group has executed is in
+ * it too, so the group ends without a commit. */
+static int apply_take_copy(struct apply *a)
+{
+	struct tally_errmsg msg;
+	int err = store_swap(a->opts.store, a->last_index, &msg);
+
+	if (err == TALLY_ESTALE)
+		return 0;
+	if (err == TALLY_EIO)
+		apply_die(a, err);
+	if (err) {
+		tally_log(TALLY_LOG_ERROR, "a copy of the state cannot be used",
+		    F_STR("reason", msg.text), F_END);
+		return err;
+	}
+	pthread_mutex_lock(&a->lock);
+	a->synced_index = 0;
+	pthread_mutex_unlock(&a->lock);
+	store_abort(a->txn);
+	a->txn = NULL;
+	a->group_ops = 0;
+	hash_ring_forget(&a->hashes);
+	err = apply_load(a);
+	if (err)
+		apply_die(a, err);
+	apply_free_group(a);
+	a->opts.on_visible(a->opts.arg);
+	return 0;
+}
+
+static void apply_run_swaps(struct apply *a, struct list *swaps)
+{
+	for (struct list *n = list_pop(swaps); n; n = list_pop(swaps)) {
+		struct apply_swap *s = list_of(n, struct apply_swap, node);
+
+		int err = apply_take_copy(a);
+
+		s->cb(err, a->last_index, s->arg);
+		free(s);
+	}
+}
+
+static void apply_run_entries(struct apply *a, struct list *entries)
+{
+	for (struct list *n = list_pop(entries); n; n = list_pop(entries)) {
+		struct apply_entry *e = list_of(n, struct apply_entry, node);
+
+		if (e->index <= a->last_index) {
+			apply_drop(a, e);
+			continue;
+		}
+		apply_execute(a, e);
+		if (store_dirty_bytes(a->txn) >= STORE_TXN_SOFT_MAX ||
+		    tally_clock_mono_ns() >= apply_last_due(a))
+			apply_commit(a);
+	}
+	apply_check_drained(a);
+}
+
+static void *apply_main(void *arg)
+{
+	struct apply *a = arg;
+	struct apply_todo todo;
+	bool stop = false;
+
+	while (!stop) {
+		apply_wait(a, &todo);
+		apply_run_swaps(a, &todo.swaps);
+		apply_run_entries(a, &todo.entries);
+		if (todo.sync)
+			apply_sync(a, &todo);
+		apply_run_marks(a, &todo);
+		pthread_mutex_lock(&a->lock);
+		todo.commit = list_empty(&a->queue) && apply_must_commit(a);
+		stop = a->stop && list_empty(&a->queue);
+		pthread_mutex_unlock(&a->lock);
+		if (todo.commit || stop)
+			apply_commit(a);
+	}
+	return NULL;
+}
+
+int apply_new(const struct apply_opts *opts, struct apply **out)
+{
+	struct apply *a = tally_new(struct apply);
+	pthread_condattr_t attr;
+	int err;
+
+	a->opts = *opts;
+	a->fsm = fsm_new();
+	a->recent = recent_new();
+	fsm_on_touch(a->fsm, on_touch, a);
+	list_init(&a->queue);
+	list_init(&a->marks);
+	list_init(&a->swaps);
+	list_init(&a->group);
+	atomic_store(&a->drained_high, UINT64_MAX);
+	(void)pthread_condattr_init(&attr);
+	(void)pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
+	(void)pthread_mutex_init(&a->lock, NULL);
+	hash_ring_init(&a->hashes);
+	(void)pthread_cond_init(&a->wake, &attr);
+	(void)pthread_cond_init(&a->flushed, &attr);
+	(void)pthread_condattr_destroy(&attr);
+	err = apply_load(a);
+	if (!err)
+		err = store_step_due(opts->store, &a->step_after);
+	if (!err && pthread_create(&a->thread, NULL, apply_main, a))
+		err = TALLY_ENOMEM;
+	if (err) {
+		fsm_free(a->fsm);
+		recent_free(a->recent);
+		free(a);
+		return err;
+	}
+	*out = a;
+	return 0;
+}
+
+void apply_stop(struct apply *a)
+{
+	if (!a)
+		return;
+	pthread_mutex_lock(&a->lock);
+	a->stop = true;
+	pthread_cond_signal(&a->wake);
+	pthread_mutex_unlock(&a->lock);
+	(void)pthread_join(a->thread, NULL);
+	if (store_sync(a->opts.store))
+		tally_log(TALLY_LOG_ERROR, "last sync failed",
+		    F_STR("file", a->opts.store_path), F_END);
+	for (struct list *n = list_pop(&a->marks); n; n = list_pop(&a->marks))
+		free(list_of(n, struct apply_mark, node));
+	for (struct list *n = list_pop(&a->swaps); n; n = list_pop(&a->swaps)) {
+		struct apply_swap *s = list_of(n, struct apply_swap, node);
+
+		s->cb(TALLY_EAGAIN, a->last_index, s->arg);
+		free(s);
+	}
+	(void)pthread_mutex_destroy(&a->lock);
+	hash_ring_fini(&a->hashes);
+	(void)pthread_cond_destroy(&a->wake);
+	(void)pthread_cond_destroy(&a->flushed);
+	fsm_free(a->fsm);
+	recent_free(a->recent);
+	free(a);
+}
+
+void apply_on_drained(struct apply *a, uint64_t high, uint64_t low,
+    void (*fn)(void *arg), void *arg)
+{
+	pthread_mutex_lock(&a->lock);
+	atomic_store(&a->drained_low, low);
+	atomic_store(&a->drained_high, high);
+	a->on_drained = fn;
+	a->drained_arg = arg;
+	pthread_mutex_unlock(&a->lock);
+}
+
+void apply_push(struct apply *a, uint64_t index, uint64_t term,
+    struct tally_bytes data, struct proposal_batch *batch)
+{
+	struct apply_entry *e = tally_alloc(sizeof(*e) + data.len);
+	bool was_empty;
+
+	e->index = index;
+	e->term = term;
+	e->batch = batch;
+	e->len = data.len;
+	memcpy(e->data, data.p, data.len);
+	atomic_fetch_add(&a->queue_bytes, data.len);
+	metrics_set(METRIC_FSM_QUEUE_ENTRIES,
+	    atomic_fetch_add(&a->queue_entries, 1) + 1);
+	pthread_mutex_lock(&a->lock);
+	was_empty = list_empty(&a->queue);
+	list_add_tail(&a->queue, &e->node);
+	pthread_mutex_unlock(&a->lock);
+	if (was_empty) /* without the lock, or F would wait for it at once */
+		pthread_cond_signal(&a->wake);
+}
+
+void apply_mark(
+    struct apply *a, uint64_t index, void (*fn)(void *arg), void *arg)
+{
+	struct apply_mark *m = tally_new(struct apply_mark);
+
+	m->index = index;
+	m->fn = fn;
+	m->arg = arg;
+	pthread_mutex_lock(&a->lock);
+	list_add_tail(&a->marks, &m->node);
+	pthread_cond_signal(&a->wake);
+	pthread_mutex_unlock(&a->lock);
+}
+
+void apply_swap(struct apply *a, apply_swap_fn cb, void *arg)
+{
+	struct apply_swap *s = tally_new(struct apply_swap);
+
+	s->cb = cb;
+	s->arg = arg;
+	pthread_mutex_lock(&a->lock);
+	list_add_tail(&a->swaps, &s->node);
+	pthread_cond_signal(&a->wake);
+	pthread_mutex_unlock(&a->lock);
+}
+
+/* Under the lock. */
+static int apply_await_flush(
+    struct apply *a, uint64_t index, const struct timespec *until)
+{
+	uint64_t mine = ++a->flush_asked;
+	int err = 0;
+
+	a->flush_index = index;
+	a->flush_err = 0;
+	pthread_cond_signal(&a->wake);
+	while (a->flush_done < mine && err != ETIMEDOUT)
+		err = pthread_cond_timedwait(&a->flushed, &a->lock, until);
+	return a->flush_done < mine ? TALLY_EAGAIN : a->flush_err;
+}
+
+int apply_flush(struct apply *a, uint64_t index, unsigned timeout_ms)
+{
+	int64_t ns =
+	    tally_clock_mono_ns() + (int64_t)timeout_ms * APPLY_NS_PER_MS;
+	struct timespec until = {
+	    .tv_sec = ns / APPLY_NS_PER_S, .tv_nsec = ns % APPLY_NS_PER_S};
+	int err = 0;
+
+	pthread_mutex_lock(&a->lock);
+	/* a flush that came too late for who asked for it counts, too */
+	if (index > a->synced_index)
+		err = apply_await_flush(a, index, &until);
+	pthread_mutex_unlock(&a->lock);
+	return err;
+}
+
+void apply_want(struct apply *a, uint64_t index)
+{
+	pthread_mutex_lock(&a->lock);
+	if (index > a->want_index) {
+		a->want_index = index;
+		pthread_cond_signal(&a->wake);
+	}
+	pthread_mutex_unlock(&a->lock);
+}
+
+void apply_set_watched(struct apply *a, bool watched)
+{
+	pthread_mutex_lock(&a->lock);
+	a->watched = watched;
+	pthread_cond_signal(&a->wake);
+	pthread_mutex_unlock(&a->lock);
+}
+
+uint64_t apply_read(struct apply *a)
+{
+	bool was_unread = apply_is_unread(a);
+
+	atomic_store(&a->read_ms, tally_clock_mono_ms());
+	/* with a full disk there is nothing newer to wait for */
+	return was_unread && !atomic_load(&a->stalled)
+		   ? atomic_load(&a->executed_index)
+		   : atomic_load(&a->visible_index);
+}
+
+void apply_view(struct apply *a, struct apply_view *out)
+{
+	*out = (struct apply_view){
+	    .executed_index = atomic_load(&a->executed_index),
+	    .visible_index = atomic_load(&a->visible_index),
+	    .visible_revision = atomic_load(&a->visible_revision),
+	    .store_bytes = atomic_load(&a->store_bytes),
+	    .live_bytes = atomic_load(&a->live_bytes),
+	    .reusable_bytes = atomic_load(&a->reusable_bytes),
+	    .entries = atomic_load(&a->entries),
+	    .next_expiry_ms = atomic_load(&a->next_expiry_ms),
+	    .cache_bytes = atomic_load(&a->cache_bytes),
+	    .queue_bytes = atomic_load(&a->queue_bytes),
+	    .lock_events = atomic_load(&a->lock_events),
+	    .sessions = atomic_load(&a->sessions),
+	    .stalled = atomic_load(&a->stalled),
+	};
+}
+
+size_t apply_hashes(struct apply *a, struct apply_hash *out, size_t max)
+{
+	return hash_ring_get(&a->hashes, out, max);
+}
+
+uint64_t apply_executed(struct apply *a)
+{
+	return atomic_load(&a->executed_index);
+}
+
+uint64_t apply_executed_revision(struct apply *a)
+{
+	return atomic_load(&a->executed_revision);
+}
+
+struct recent *apply_recent(struct apply *a)
+{
+	return a->recent;
+}
+
+uint64_t apply_touched(struct apply *a, struct tally_bytes key)
+{
+	return touched_last(&a->touched, key);
+}
+
+uint64_t apply_changed(struct apply *a, struct tally_bytes key)
+{
+	return touched_last(&a->changed, key);
+}
+
+uint64_t apply_visible(struct apply *a)
+{
+	return atomic_load(&a->visible_index);
+}
+
+uint64_t apply_visible_revision(struct apply *a)
+{
+	return atomic_load(&a->visible_revision);
+}
+
+uint64_t apply_queue_bytes(struct apply *a)
+{
+	return atomic_load(&a->queue_bytes);
+}
+
+bool apply_stalled(struct apply *a)
+{
+	return atomic_load(&a->stalled);
+}

@@ -1,0 +1,43 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "daemon/apply/modified_index.h"
+
+#include <string.h>
+
+static size_t touched_slot(struct tally_bytes key)
+{
+	uint64_t h = UINT64_C(0xcbf29ce484222325);
+
+	for (size_t i = 0; i < key.len; i++)
+		h = (h ^ key.p[i]) * UINT64_C(0x100000001b3);
+	return (h ^ h >> 32) % TOUCHED_SLOTS;
+}
+
+void touched_add(struct touched *t, uint64_t index, struct tally_bytes key)
+{
+	const uint8_t *slash;
+
+	do {
+		_Atomic uint64_t *slot = &t->slots[touched_slot(key)];
+
+		/* entries are executed again when the disk was full */
+		if (atomic_load(slot) < index)
+			atomic_store(slot, index);
+		slash = key.len ? memrchr(key.p, '/', key.len) : NULL;
+		key.len = slash ? (size_t)(slash - key.p) : 0;
+	} while (slash);
+}
+
+void touched_add_all(struct touched *t, uint64_t index)
+{
+	atomic_store(&t->all, index);
+}
+
+uint64_t touched_last(const struct touched *t, struct tally_bytes key)
+{
+	uint64_t all = atomic_load(&t->all);
+	uint64_t last = atomic_load(&t->slots[touched_slot(key)]);
+
+	return last > all ? last : all;
+}

@@ -1,0 +1,232 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "daemon/blob/blob_priv.h"
+
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/log.h"
+#include "base/mem.h"
+#include "daemon/metrics/metrics.h"
+
+bool blob_is_stopping(struct blob *b)
+{
+	bool is;
+
+	pthread_mutex_lock(&b->lock);
+	is = b->is_stopping;
+	pthread_mutex_unlock(&b->lock);
+	return is;
+}
+
+/* --- workers */
+
+static void *blob_work(void *arg)
+{
+	struct blob_worker *w = arg;
+	struct blob *b = w->blob;
+	struct list *i;
+
+	for (;;) {
+		struct blob_job *j;
+
+		pthread_mutex_lock(&b->lock);
+		while (list_empty(&b->jobs[w->kind]) && !b->is_stopping)
+			(void)pthread_cond_wait(&b->wake[w->kind], &b->lock);
+		i = list_pop(&b->jobs[w->kind]);
+		pthread_mutex_unlock(&b->lock);
+		if (!i)
+			return NULL;
+		j = list_of(i, struct blob_job, node);
+		j->run(b, j);
+		if (w->kind != BLOB_PEERS)
+			b->opts.on_done(j, b->opts.arg);
+	}
+}
+
+void blob_submit(struct blob *b, enum blob_kind kind, struct blob_job *j)
+{
+	pthread_mutex_lock(&b->lock);
+	list_add_tail(&b->jobs[kind], &j->node);
+	(void)pthread_cond_signal(&b->wake[kind]);
+	pthread_mutex_unlock(&b->lock);
+}
+
+void blob_hold(struct blob *b, bool is_held)
+{
+	pthread_mutex_lock(&b->lock);
+	b->holds += is_held ? 1U : -1U;
+	pthread_mutex_unlock(&b->lock);
+	if (is_held) { /* until a collection that has begun is over */
+		pthread_mutex_lock(&b->collecting);
+		pthread_mutex_unlock(&b->collecting);
+	}
+}
+
+/* --- what peers ask */
+
+struct blob_asked {
+	struct blob_job job;
+	struct link_req *r;
+};
+
+static int asked_put(struct blob *b, const struct msg_chunks *m)
+{
+	uint8_t is[BLOB_HASH_LEN];
+
+	if (m->n != 1 || m->data.len == 0 || m->data.len > BLOB_CHUNK)
+		return TALLY_EINVAL;
+	chunk_hash(m->data, is);
+	if (memcmp(is, m->hashes, sizeof(is)) != 0)
+		return TALLY_ECORRUPT;
+	return chunk_put(b->chunks, m->hashes, m->data);
+}
+
+static int asked_get(
+    struct blob *b, const struct msg_chunks *m, struct tally_buf *out)
+{
+	uint8_t *p = tally_buf_room(out, BLOB_CHUNK);
+	uint32_t len = 0;
+	int err;
+
+	if (!p || m->n != 1)
+		return p ? TALLY_EINVAL : TALLY_ENOMEM;
+	err = chunk_get(b->chunks, m->hashes, p, &len);
+	out->len = len;
+	return err;
+}
+
+static void asked_have(
+    struct blob *b, const struct msg_chunks *m, struct tally_buf *out)
+{
+	for (uint32_t i = 0; i < m->n; i++)
+		if (!chunk_touch(b->chunks, m->hashes + i * BLOB_HASH_LEN))
+			tally_buf_le32(out, i);
+}
+
+static void on_asked(struct blob *b, struct blob_job *j)
+{
+	struct blob_asked *a = list_of(j, struct blob_asked, job);
+	struct msg_chunks m;
+	struct tally_buf out;
+	int err = msg_chunks_decode(a->r->body, &m);
+
+	tally_buf_init(&out, LINK_MESSAGE_MAX);
+	if (!err && a->r->type == MSG_BLOB_PUT)
+		err = asked_put(b, &m);
+	else if (!err && a->r->type == MSG_BLOB_GET)
+		err = asked_get(b, &m, &out);
+	else if (!err)
+		asked_have(b, &m, &out);
+	if (!err)
+		err = out.err;
+	link_answer(a->r, err,
+	    err ? tally_bytes_str(tally_err_text(err)) : tally_buf_bytes(&out));
+	tally_buf_fini(&out);
+	free(a);
+}
+
+void blob_on_request(struct blob *b, struct link_req *r)
+{
+	struct blob_asked *a;
+
+	pthread_mutex_lock(&b->lock);
+	if (!b->is_stopping && !r->is_guest) {
+		a = tally_new(struct blob_asked);
+		a->job.run = on_asked;
+		a->r = r;
+		list_add_tail(&b->jobs[BLOB_PEERS], &a->job.node);
+		(void)pthread_cond_signal(&b->wake[BLOB_PEERS]);
+		r = NULL;
+	}
+	pthread_mutex_unlock(&b->lock);
+	if (r)
+		link_answer(r, r->is_guest ? TALLY_EPERM : TALLY_EAGAIN,
+		    tally_bytes_str("no chunks for you now"));
+}
+
+/* --- life */
+
+static void blob_threads(struct blob *b)
+{
+	int rc = 0;
+
+	for (int k = 0; k < BLOB_KINDS; k++) {
+		for (int i = 0; i < BLOB_WORKERS; i++) {
+			struct blob_worker *w = &b->workers[k][i];
+
+			w->blob = b;
+			w->kind = (enum blob_kind)k;
+			rc |= pthread_create(&w->thread, NULL, blob_work, w);
+		}
+	}
+	rc |= pthread_create(&b->keeper, NULL, blob_keep, b);
+	if (rc)
+		tally_die("cannot start a thread", "blobs", TALLY_ENOMEM);
+	b->is_started = true;
+}
+
+int blob_start(
+    const struct blob_opts *opts, struct blob **out, struct tally_errmsg *msg)
+{
+	struct blob *b = tally_new(struct blob);
+	pthread_condattr_t attr;
+	int err;
+
+	b->opts = *opts;
+	(void)pthread_mutex_init(&b->lock, NULL);
+	(void)pthread_mutex_init(&b->fetching, NULL);
+	(void)pthread_mutex_init(&b->collecting, NULL);
+	(void)pthread_condattr_init(&attr);
+	(void)pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
+	for (int k = 0; k < BLOB_KINDS; k++) {
+		(void)pthread_cond_init(&b->wake[k], NULL);
+		list_init(&b->jobs[k]);
+	}
+	(void)pthread_cond_init(&b->wake_keeper, &attr);
+	(void)pthread_cond_init(&b->answered, &attr);
+	(void)pthread_condattr_destroy(&attr);
+	err = chunks_open(opts->dir, opts->min_free_bytes, &b->chunks, msg);
+	if (err) {
+		blob_free(b);
+		return err;
+	}
+	blob_threads(b);
+	*out = b;
+	return 0;
+}
+
+void blob_stop(struct blob *b)
+{
+	if (!b || !b->is_started)
+		return;
+	pthread_mutex_lock(&b->lock);
+	b->is_stopping = true;
+	for (int k = 0; k < BLOB_KINDS; k++)
+		(void)pthread_cond_broadcast(&b->wake[k]);
+	(void)pthread_cond_broadcast(&b->wake_keeper);
+	(void)pthread_cond_broadcast(&b->answered);
+	pthread_mutex_unlock(&b->lock);
+	(void)pthread_join(b->keeper, NULL);
+	for (int k = 0; k < BLOB_KINDS; k++)
+		for (int i = 0; i < BLOB_WORKERS; i++)
+			(void)pthread_join(b->workers[k][i].thread, NULL);
+	b->is_started = false;
+}
+
+void blob_free(struct blob *b)
+{
+	if (!b)
+		return;
+	chunks_close(b->chunks);
+	for (int k = 0; k < BLOB_KINDS; k++)
+		(void)pthread_cond_destroy(&b->wake[k]);
+	(void)pthread_cond_destroy(&b->wake_keeper);
+	(void)pthread_cond_destroy(&b->answered);
+	(void)pthread_mutex_destroy(&b->fetching);
+	(void)pthread_mutex_destroy(&b->collecting);
+	(void)pthread_mutex_destroy(&b->lock);
+	free(b);
+}

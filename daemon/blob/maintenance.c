@@ -1,0 +1,343 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * The thread that keeps the chunks of this node as the records say: what is
+ * missing is fetched, what nothing refers to is collected, and each chunk is
+ * read again now and then, to find damage while others still have it whole.
+ */
+#include <config.h>
+
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "daemon/blob/blob_priv.h"
+#include "fsm/query.h"
+#include "daemon/metrics/metrics.h"
+
+enum {
+	KEEP_TICK_MS = 1000,
+	KEEP_AGAIN_MS = 5000, /* after a chunk could not be had, or a listing */
+	KEEP_COLLECT_MAX_S = 600,
+	KEEP_MS_PER_S = 1000,
+};
+
+struct keeper {
+	struct blob *blob;
+	uint8_t *buf;      /* one chunk */
+	bool has_all;      /* all records up to revision were looked at */
+	uint64_t revision; /* of the store */
+	tally_msec look_ms;
+	tally_msec collect_ms;
+	tally_msec scrub_ms;    /* when this pass began; 0 = none has */
+	struct tally_buf scrub; /* hashes of it */
+	size_t scrubbed;
+};
+
+/* --- which chunks there should be */
+
+static int keep_add(const struct entry *e, struct tally_buf *out)
+{
+	struct blob_list l;
+	int err;
+
+	if (!e->is_blob)
+		return 0;
+	err = blob_list_decode(e->value, &l);
+	if (!err)
+		tally_buf_put(out, l.hashes, (size_t)l.n * BLOB_HASH_LEN);
+	return err ? err : out->err;
+}
+
+/* Of all blobs. */
+static int keep_all(struct store_txn *t, struct tally_buf *out)
+{
+	const uint8_t first = TALLY_SPACE_BLOBS;
+	struct tally_bytes key, value;
+	struct store_iter *it;
+	struct entry e;
+	int err = store_iter_open(t, STORE_NODE, &it);
+
+	if (err)
+		return err;
+	err = store_iter_seek(it, tally_bytes(&first, 1), &key, &value);
+	while (!err && key.p[0] == TALLY_SPACE_BLOBS) {
+		err = entry_decode(value, &e);
+		if (!err)
+			err = keep_add(&e, out);
+		if (!err)
+			err = store_iter_next(it, &key, &value);
+	}
+	store_iter_close(it);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+struct keep_changes {
+	struct store_txn *txn;
+	struct tally_buf *out;
+};
+
+/* A renamed directory has no changes of what is below it, whose own ones have
+ * paths that are gone: TALLY_ERANGE, as if too much had changed. */
+static int on_change(const struct fsm_change *c, void *arg)
+{
+	struct keep_changes *k = arg;
+	struct query_scope s = {
+	    .space = TALLY_SPACE_BLOBS, .tenant = c->tenant};
+	bool is_moved = c->kind == FSM_CHANGE_RENAME;
+	struct entry e;
+	int err;
+
+	if (c->space != TALLY_SPACE_BLOBS ||
+	    (c->kind != FSM_CHANGE_SET && !is_moved))
+		return 0;
+	err = query_entry(k->txn, &s, c->path, &e);
+	if (is_moved &&
+	    (err == TALLY_ENOTFOUND || (!err && e.kind == TALLY_KIND_DIR)))
+		return TALLY_ERANGE;
+	if (err)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	return keep_add(&e, k->out);
+}
+
+/* Of what has changed since the last time, or of all. */
+static int keep_list(struct keeper *k, struct tally_buf *out)
+{
+	struct keep_changes c = {.out = out};
+	uint64_t oldest;
+	int err = store_begin_read(k->blob->opts.store, &c.txn);
+
+	if (err)
+		return err;
+	if (k->has_all)
+		err = query_changes(c.txn, k->revision, &oldest, on_change, &c);
+	if (err == TALLY_ERANGE) /* one listing for all that comes by then */
+		k->look_ms = tally_clock_mono_ms() + KEEP_AGAIN_MS;
+	if (!k->has_all || err == TALLY_ERANGE) {
+		tally_buf_reset(out);
+		err = keep_all(c.txn, out);
+	}
+	if (!err) {
+		k->revision = store_state(c.txn)->revision;
+		k->has_all = true;
+	}
+	store_abort(c.txn);
+	return err;
+}
+
+/* --- what is missing */
+
+static void keep_pull(struct keeper *k, const uint8_t *hashes, size_t n)
+{
+	struct blob *b = k->blob;
+	size_t missing = 0, lost = 0;
+	int err, last = 0;
+	uint32_t len;
+
+	for (size_t i = 0; i < n; i++)
+		missing += !chunk_touch(b->chunks, hashes + i * BLOB_HASH_LEN);
+	metrics_set(METRIC_BLOB_MISSING, missing);
+	for (size_t i = 0; missing && i < n && !blob_is_stopping(b); i++) {
+		const uint8_t *hash = hashes + i * BLOB_HASH_LEN;
+
+		if (chunk_touch(b->chunks, hash))
+			continue;
+		err = chunk_has_room(b->chunks, BLOB_CHUNK)
+			  ? blob_fetch(b, hash, k->buf, &len)
+			  : TALLY_EFULL;
+		if (err == TALLY_EFULL) { /* the next has no room either */
+			last = err;
+			lost = missing;
+			break;
+		} else if (err) {
+			last = err;
+			lost++;
+		} else {
+			metrics_set(METRIC_BLOB_MISSING, --missing);
+		}
+	}
+	metrics_set(METRIC_BLOB_MISSING, lost);
+	if (lost == 0)
+		return;
+	k->has_all = false; /* whatever is still missing then */
+	k->look_ms = tally_clock_mono_ms() + KEEP_AGAIN_MS;
+	tally_log(TALLY_LOG_WARN,
+	    "chunks of blobs are missing here and cannot be had now",
+	    F_U64("chunks", lost), F_ERR(last), F_END);
+}
+
+static void keep_look(struct keeper *k)
+{
+	uint64_t now_at = apply_visible_revision(k->blob->opts.apply);
+	struct tally_buf list;
+
+	if ((k->has_all && k->revision == now_at) ||
+	    tally_clock_mono_ms() < k->look_ms)
+		return;
+	tally_buf_init(&list, BLOB_USED_MAX);
+	if (keep_list(k, &list) == 0)
+		keep_pull(
+		    k, list.p, chunk_sort(list.p, list.len / BLOB_HASH_LEN));
+	tally_buf_fini(&list);
+}
+
+/* --- what is of no use */
+
+int blob_used(struct blob *b, struct tally_buf *out)
+{
+	struct store_txn *t;
+	int err = blob_catch_up(b);
+
+	if (!err)
+		err = store_begin_read(b->opts.store, &t);
+	if (err)
+		return err;
+	err = keep_all(t, out);
+	store_abort(t);
+	return err;
+}
+
+static void keep_sweep(struct keeper *k, struct tally_buf *used)
+{
+	struct blob *b = k->blob;
+	size_t n = chunk_sort(used->p, used->len / BLOB_HASH_LEN);
+	struct chunk_stats s = {0};
+	bool is_held;
+	int err = 0;
+
+	pthread_mutex_lock(&b->collecting);
+	pthread_mutex_lock(&b->lock);
+	is_held = b->holds > 0;
+	pthread_mutex_unlock(&b->lock);
+	if (!is_held)
+		err = chunk_collect(b->chunks, used->p, n,
+		    (tally_msec)b->opts.grace_s * KEEP_MS_PER_S, &s);
+	pthread_mutex_unlock(&b->collecting);
+	if (is_held || err)
+		return;
+	metrics_set(METRIC_BLOB_CHUNKS, s.chunks - s.removed);
+	metrics_set(METRIC_BLOB_BYTES, s.bytes - s.removed_bytes);
+	metrics_add(METRIC_BLOB_COLLECTED, s.removed);
+}
+
+/* Only by a state that is confirmed: what an old one does not know yet may be
+ * in use. */
+static void keep_collect(struct keeper *k)
+{
+	const struct blob_opts *o = &k->blob->opts;
+	unsigned every_s = o->grace_s / 4;
+	tally_msec now = tally_clock_mono_ms();
+	struct tally_buf used;
+
+	if (now < k->collect_ms)
+		return;
+	every_s = every_s < KEEP_COLLECT_MAX_S ? every_s : KEEP_COLLECT_MAX_S;
+	k->collect_ms = now + (every_s ? every_s : 1) * KEEP_MS_PER_S;
+	tally_buf_init(&used, BLOB_USED_MAX);
+	if (blob_used(k->blob, &used) == 0)
+		keep_sweep(k, &used);
+	tally_buf_fini(&used);
+}
+
+/* --- what is damaged */
+
+static int on_scrub(const uint8_t hash[BLOB_HASH_LEN], uint64_t len, void *arg)
+{
+	struct tally_buf *out = arg;
+
+	(void)len;
+	tally_buf_put(out, hash, BLOB_HASH_LEN);
+	return out->err;
+}
+
+static void scrub_one(struct keeper *k, const uint8_t *hash)
+{
+	uint32_t len;
+	int err = chunk_get(k->blob->chunks, hash, k->buf, &len);
+
+	if (err == TALLY_ENOTFOUND)
+		return; /* collected meanwhile */
+	metrics_add(METRIC_BLOB_SCRUBBED, 1);
+	if (err) /* says so, and repairs it */
+		(void)!blob_get(k->blob, hash, k->buf, &len);
+}
+
+/* As many as are due by now, so that the disk is not busy with it. */
+static void keep_scrub(struct keeper *k)
+{
+	tally_msec now = tally_clock_mono_ms();
+	tally_msec pass = (tally_msec)k->blob->opts.scrub_s * KEEP_MS_PER_S;
+	size_t n, due;
+
+	if (pass == 0)
+		return;
+	if (k->scrub_ms == 0 || now - k->scrub_ms > pass) {
+		tally_buf_reset(&k->scrub);
+		k->scrub_ms = now;
+		k->scrubbed = 0;
+		if (chunk_walk(k->blob->chunks, on_scrub, &k->scrub))
+			tally_buf_reset(&k->scrub);
+	}
+	n = k->scrub.len / BLOB_HASH_LEN;
+	due = (size_t)((double)n * (double)(now - k->scrub_ms) / (double)pass);
+	due += due < n;
+	while (k->scrubbed < due && !blob_is_stopping(k->blob))
+		scrub_one(k, k->scrub.p + k->scrubbed++ * BLOB_HASH_LEN);
+}
+
+int blob_verify(
+    struct blob *b, const struct blob_list *l, struct blob_check *out)
+{
+	uint8_t *buf = tally_try_alloc(BLOB_CHUNK);
+	uint32_t len;
+
+	*out = (struct blob_check){0};
+	if (!buf)
+		return TALLY_ENOMEM;
+	for (uint32_t i = 0; i < l->n; i++) {
+		const uint8_t *hash = l->hashes + (size_t)i * BLOB_HASH_LEN;
+
+		out->chunks++;
+		if (chunk_get(b->chunks, hash, buf, &len) == 0)
+			continue;
+		out->damaged++;
+		out->repaired += blob_get(b, hash, buf, &len) == 0 &&
+				 chunk_get(b->chunks, hash, buf, &len) == 0;
+	}
+	free(buf);
+	return 0;
+}
+
+/* --- the thread */
+
+static bool keep_sleep(struct blob *b)
+{
+	tally_msec ms = tally_clock_mono_ms() + KEEP_TICK_MS;
+	struct timespec at = {.tv_sec = ms / KEEP_MS_PER_S,
+	    .tv_nsec = ms % KEEP_MS_PER_S * 1000000};
+	bool is_over;
+
+	pthread_mutex_lock(&b->lock);
+	if (!b->is_stopping)
+		(void)pthread_cond_timedwait(&b->wake_keeper, &b->lock, &at);
+	is_over = b->is_stopping;
+	pthread_mutex_unlock(&b->lock);
+	return !is_over;
+}
+
+void *blob_keep(void *blob)
+{
+	struct keeper k = {.blob = blob, .buf = tally_alloc(BLOB_CHUNK)};
+
+	tally_buf_init(&k.scrub, BLOB_USED_MAX);
+	while (keep_sleep(k.blob)) {
+		keep_look(&k);
+		keep_collect(&k);
+		keep_scrub(&k);
+	}
+	tally_buf_fini(&k.scrub);
+	free(k.buf);
+	return NULL;
+}

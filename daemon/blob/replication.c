@@ -1,0 +1,570 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * Chunks on other nodes. A thread asks several members at once and waits until
+ * enough have said yes; answers that come later find their group still there.
+ */
+#include <config.h>
+
+#include "daemon/blob/blob_priv.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "daemon/metrics/metrics.h"
+
+enum { PEER_WAIT_MS = 5000, PEER_LOOK_MS = 10, PEER_MS_PER_S = 1000 };
+
+struct blob_group;
+
+struct blob_ask {
+	struct blob_group *group;
+	uint64_t id;
+	int err; /* TALLY_EAGAIN until it is answered */
+	struct tally_buf answer;
+};
+
+/* Members that were asked the same. All of it under the blob's lock. */
+struct blob_group {
+	struct blob *blob;
+	unsigned refs;
+	unsigned pending;
+	unsigned yes; /* answers without a word */
+	unsigned n;
+	uint64_t index; /* of a read */
+	struct blob_ask asks[MSG_MEMBERS_MAX];
+};
+
+static struct blob_group *group_new(struct blob *b)
+{
+	struct blob_group *g = tally_new(struct blob_group);
+
+	g->blob = b;
+	g->refs = 1;
+	return g;
+}
+
+/* Under the lock. */
+static void group_unref(struct blob_group *g)
+{
+	if (--g->refs)
+		return;
+	for (unsigned i = 0; i < g->n; i++)
+		tally_buf_fini(&g->asks[i].answer);
+	free(g);
+}
+
+static void group_free(struct blob_group *g)
+{
+	struct blob *b = g->blob;
+
+	pthread_mutex_lock(&b->lock);
+	group_unref(g);
+	pthread_mutex_unlock(&b->lock);
+}
+
+/* On P. */
+static void on_answer(int err, struct tally_bytes body, void *arg)
+{
+	struct blob_ask *a = arg;
+	struct blob_group *g = a->group;
+	struct blob *b = g->blob;
+
+	pthread_mutex_lock(&b->lock);
+	if (!err)
+		tally_buf_put(&a->answer, body.p, body.len);
+	a->err = err ? err : a->answer.err;
+	g->pending--;
+	g->yes += !a->err && body.len == 0;
+	(void)pthread_cond_broadcast(&b->answered);
+	group_unref(g);
+	pthread_mutex_unlock(&b->lock);
+}
+
+static void group_ask(struct blob_group *g, uint64_t id, enum msg_type type,
+    struct tally_bytes body, unsigned timeout_ms)
+{
+	struct blob *b = g->blob;
+	struct blob_ask *a;
+	struct link_call c = {.id = id,
+	    .is_bulk = true,
+	    .type = (uint16_t)type,
+	    .body = body,
+	    .timeout_ms = timeout_ms,
+	    .cb = on_answer};
+
+	pthread_mutex_lock(&b->lock);
+	a = &g->asks[g->n++];
+	a->group = g;
+	a->id = id;
+	a->err = TALLY_EAGAIN;
+	tally_buf_init(&a->answer, LINK_MESSAGE_MAX);
+	g->refs++;
+	g->pending++;
+	pthread_mutex_unlock(&b->lock);
+	c.arg = a;
+	link_call(b->opts.link, &c);
+}
+
+/* Under the lock; false at the deadline. */
+static bool peer_sleep(struct blob *b, tally_msec until_ms)
+{
+	struct timespec at = {.tv_sec = until_ms / PEER_MS_PER_S,
+	    .tv_nsec = until_ms % PEER_MS_PER_S * 1000000};
+
+	return !b->is_stopping &&
+	       pthread_cond_timedwait(&b->answered, &b->lock, &at) == 0;
+}
+
+/* Until so many have said yes, or all have answered. */
+static bool group_wait(struct blob_group *g, unsigned need, unsigned timeout_ms)
+{
+	tally_msec until_ms = tally_clock_mono_ms() + timeout_ms;
+	struct blob *b = g->blob;
+	bool is_enough;
+
+	pthread_mutex_lock(&b->lock);
+	while (g->yes < need && g->pending && peer_sleep(b, until_ms))
+		;
+	is_enough = g->yes >= need;
+	pthread_mutex_unlock(&b->lock);
+	return is_enough;
+}
+
+/* Why there were not enough. */
+static int group_err(struct blob_group *g)
+{
+	int err = TALLY_ENOQUORUM;
+
+	pthread_mutex_lock(&g->blob->lock);
+	for (unsigned i = 0; i < g->n; i++)
+		if (g->asks[i].err == TALLY_EFULL)
+			err = TALLY_EFULL;
+	pthread_mutex_unlock(&g->blob->lock);
+	return err;
+}
+
+/* --- who must have a chunk */
+
+struct blob_voters {
+	uint64_t ids[MSG_MEMBERS_MAX]; /* the others */
+	unsigned n;
+	unsigned need; /* of them, beside this node */
+};
+
+/* Without this one, if it is not 0. */
+static void peer_voters(
+    struct blob *b, uint64_t without, struct blob_voters *out)
+{
+	struct node_member m[MSG_MEMBERS_MAX];
+	size_t n = node_members(b->opts.node, m, MSG_MEMBERS_MAX);
+	unsigned all = 0;
+
+	*out = (struct blob_voters){0};
+	for (size_t i = 0; i < n; i++) {
+		if (m[i].role != MSG_ROLE_VOTER || m[i].id == without)
+			continue;
+		all++;
+		if (m[i].id != b->opts.id)
+			out->ids[out->n++] = m[i].id;
+	}
+	/* who has no members yet is joining: then it is not for itself */
+	out->need = all ? all / 2 + 1 - (all - out->n) : 1;
+}
+
+static void peer_encode(struct tally_buf *out, const uint8_t *hashes,
+    uint32_t n, struct tally_bytes data)
+{
+	tally_buf_init(out, LINK_MESSAGE_MAX);
+	msg_chunks_encode(
+	    &(struct msg_chunks){.n = n, .hashes = hashes, .data = data}, out);
+}
+
+int blob_put(
+    struct blob *b, struct tally_bytes data, uint8_t out_hash[BLOB_HASH_LEN])
+{
+	struct blob_group *g = group_new(b);
+	struct blob_voters v;
+	struct tally_buf body;
+	int err;
+
+	chunk_hash(data, out_hash);
+	peer_voters(b, 0, &v);
+	if (v.n) {
+		peer_encode(&body, out_hash, 1, data);
+		for (unsigned i = 0; !body.err && i < v.n; i++)
+			group_ask(g, v.ids[i], MSG_BLOB_PUT,
+			    tally_buf_bytes(&body), BLOB_ANSWER_MS);
+		tally_buf_fini(&body);
+	}
+	err = chunk_put(b->chunks, out_hash, data); /* while they write */
+	if (!err && !group_wait(g, v.need, BLOB_ANSWER_MS))
+		err = group_err(g);
+	group_free(g);
+	return err;
+}
+
+/* --- what others have */
+
+/* Ask one, and wait. The answer is appended to out. */
+static int peer_ask_one(struct blob *b, uint64_t id, enum msg_type type,
+    const struct tally_buf *body, struct tally_buf *out)
+{
+	struct blob_group *g = group_new(b);
+	int err = body->err;
+
+	if (!err) {
+		group_ask(g, id, type, tally_buf_bytes(body), BLOB_ANSWER_MS);
+		(void)group_wait(g, 1, BLOB_ANSWER_MS);
+		pthread_mutex_lock(&b->lock);
+		err = g->asks[0].err;
+		if (!err)
+			tally_buf_put(
+			    out, g->asks[0].answer.p, g->asks[0].answer.len);
+		pthread_mutex_unlock(&b->lock);
+	}
+	group_free(g);
+	return err ? err : out->err;
+}
+
+static int fetch_from(struct blob *b, uint64_t id,
+    const uint8_t hash[BLOB_HASH_LEN], struct tally_buf *out)
+{
+	uint8_t is[BLOB_HASH_LEN];
+	struct tally_buf body;
+	int err;
+
+	peer_encode(&body, hash, 1, tally_bytes(NULL, 0));
+	tally_buf_reset(out);
+	err = peer_ask_one(b, id, MSG_BLOB_GET, &body, out);
+	tally_buf_fini(&body);
+	if (err)
+		return err;
+	chunk_hash(tally_buf_bytes(out), is);
+	return out->len && out->len <= BLOB_CHUNK &&
+		       memcmp(is, hash, sizeof(is)) == 0
+		   ? 0
+		   : TALLY_ECORRUPT;
+}
+
+/* From the first member that has it, beginning with who had the last one;
+ * is_lost: nobody was out of reach. b->fetching is held. */
+static int fetch_any(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
+    struct tally_buf *out, bool *out_lost)
+{
+	int err = TALLY_EAGAIN;
+	struct peer_info *m;
+	size_t n, first = 0;
+
+	*out_lost = true;
+	if (!b->opts.peer)
+		return err;
+	m = tally_alloc(MSG_MEMBERS_MAX * sizeof(*m));
+	n = peer_members(b->opts.peer, m, MSG_MEMBERS_MAX);
+	for (size_t i = 0; i < n; i++)
+		if (m[i].id == b->fetched_from)
+			first = i;
+	for (size_t i = 0; err && i < n && !blob_is_stopping(b); i++) {
+		const struct peer_info *p = &m[(first + i) % n];
+
+		if (p->is_self)
+			continue;
+		err = p->state == PEER_UNREACHABLE
+			  ? TALLY_EAGAIN
+			  : fetch_from(b, p->id, hash, out);
+		if (!err)
+			b->fetched_from = p->id;
+		else if (err != TALLY_ENOTFOUND && err != TALLY_ECORRUPT)
+			*out_lost = false;
+	}
+	free(m);
+	return err;
+}
+
+/* out_put: whether it is on the disk now. */
+static int fetch_chunk(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
+    uint8_t *buf, uint32_t *out_len, int *out_put)
+{
+	struct tally_buf got;
+	bool is_lost = false;
+	int err;
+
+	*out_put = 0;
+	pthread_mutex_lock(&b->fetching);
+	/* somebody who waited here for the same chunk has it by now */
+	err = chunk_touch(b->chunks, hash)
+		  ? chunk_get(b->chunks, hash, buf, out_len)
+		  : TALLY_ENOTFOUND;
+	if (err) {
+		tally_buf_init(&got, LINK_MESSAGE_MAX);
+		err = fetch_any(b, hash, &got, &is_lost);
+		if (!err) {
+			memcpy(buf, got.p, got.len);
+			*out_len = (uint32_t)got.len;
+			metrics_add(METRIC_BLOB_FETCHED, 1);
+			*out_put =
+			    chunk_put(b->chunks, hash, tally_buf_bytes(&got));
+		}
+		tally_buf_fini(&got);
+	}
+	pthread_mutex_unlock(&b->fetching);
+	if (!err)
+		return 0;
+	return is_lost ? TALLY_ENOTFOUND : TALLY_EAGAIN;
+}
+
+int blob_fetch(struct blob *b, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
+    uint32_t *out_len)
+{
+	int put, err = fetch_chunk(b, hash, buf, out_len, &put);
+
+	return err ? err : put;
+}
+
+/* A damaged chunk was read; err: why no other node's could take its place. */
+static void get_tell_damage(const uint8_t hash[BLOB_HASH_LEN], int err)
+{
+	char hex[BLOB_HEX_LEN + 1];
+
+	blob_hex(hash, hex);
+	metrics_add(METRIC_BLOB_CORRUPT, 1);
+	metrics_add(METRIC_BLOB_REPAIRED, !err);
+	if (err)
+		tally_log(TALLY_LOG_ERROR,
+		    "a chunk of a blob is damaged, and cannot be replaced by "
+		    "another node's",
+		    F_STR("hash", hex), F_ERR(err), F_END);
+	else
+		tally_log(TALLY_LOG_WARN,
+		    "a damaged chunk of a blob was replaced by another node's",
+		    F_STR("hash", hex), F_END);
+}
+
+int blob_get(struct blob *b, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
+    uint32_t *out_len)
+{
+	int err = chunk_get(b->chunks, hash, buf, out_len);
+	const bool was_damaged = err == TALLY_ECORRUPT || err == TALLY_EIO;
+	int put;
+
+	if (!err)
+		return 0;
+	/* who reads it now does not need it on the disk */
+	err = fetch_chunk(b, hash, buf, out_len, &put);
+	if (was_damaged)
+		get_tell_damage(hash, err ? err : put);
+	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
+}
+
+/* --- securing */
+
+/* Send what one member has not. */
+static int secure_send(struct blob *b, const struct blob_list *l, uint64_t id,
+    struct tally_bytes missing, uint8_t *buf)
+{
+	struct tally_reader r = tally_reader(missing.p, missing.len);
+	struct tally_buf body, none;
+	int err = 0;
+
+	tally_buf_init(&none, LINK_MESSAGE_MAX);
+	while (!err && r.left) {
+		uint32_t i = rd_le32(&r), len = 0;
+		const uint8_t *hash = l->hashes + (size_t)i * BLOB_HASH_LEN;
+
+		if (r.bad || i >= l->n)
+			err = TALLY_ECORRUPT;
+		if (!err)
+			err = chunk_get(b->chunks, hash, buf, &len);
+		if (err)
+			break;
+		peer_encode(&body, hash, 1, tally_bytes(buf, len));
+		err = peer_ask_one(b, id, MSG_BLOB_PUT, &body, &none);
+		tally_buf_fini(&body);
+	}
+	tally_buf_fini(&none);
+	return err;
+}
+
+/* Not enough have all: complete others, one by one. */
+static int secure_mend(struct blob *b, const struct blob_list *l,
+    struct blob_group *g, unsigned need, uint8_t *buf)
+{
+	unsigned yes = g->yes;
+	int err = TALLY_ENOQUORUM;
+
+	for (unsigned i = 0; yes < need && i < g->n; i++) {
+		struct tally_bytes missing = {NULL, 0};
+		int sent;
+
+		pthread_mutex_lock(&b->lock);
+		if (!g->asks[i].err)
+			missing = tally_buf_bytes(&g->asks[i].answer);
+		pthread_mutex_unlock(&b->lock);
+		if (missing.len == 0)
+			continue;
+		sent = secure_send(b, l, g->asks[i].id, missing, buf);
+		yes += sent == 0;
+		if (sent == TALLY_EFULL)
+			err = sent;
+	}
+	return yes >= need ? 0 : err;
+}
+
+static int secure_here(struct blob *b, const struct blob_list *l, uint8_t *buf)
+{
+	int err = 0;
+
+	for (uint32_t i = 0; !err && i < l->n; i++) {
+		const uint8_t *hash = l->hashes + (size_t)i * BLOB_HASH_LEN;
+		uint32_t len;
+
+		if (!chunk_touch(b->chunks, hash))
+			err = blob_fetch(b, hash, buf, &len);
+	}
+	return err;
+}
+
+int blob_secure(struct blob *b, const struct blob_list *l)
+{
+	struct blob_group *g;
+	struct blob_voters v;
+	struct tally_buf body;
+	uint8_t *buf;
+	int err;
+
+	if (l->n == 0)
+		return 0;
+	buf = tally_try_alloc(BLOB_CHUNK);
+	if (!buf)
+		return TALLY_ENOMEM;
+	err = secure_here(b, l, buf);
+	peer_voters(b, 0, &v);
+	if (!err && v.need) {
+		g = group_new(b);
+		peer_encode(&body, l->hashes, l->n, tally_bytes(NULL, 0));
+		for (unsigned i = 0; !body.err && i < v.n; i++)
+			group_ask(g, v.ids[i], MSG_BLOB_HAVE,
+			    tally_buf_bytes(&body), BLOB_ASK_MS);
+		tally_buf_fini(&body);
+		if (!group_wait(g, v.need, BLOB_ASK_MS))
+			err = secure_mend(b, l, g, v.need, buf);
+		group_free(g);
+	}
+	free(buf);
+	/* not "no such entry", which is about the blob's name */
+	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
+}
+
+/* --- who may go */
+
+static bool peer_is_voter(struct blob *b, uint64_t id)
+{
+	struct node_member m[MSG_MEMBERS_MAX];
+	size_t n = node_members(b->opts.node, m, MSG_MEMBERS_MAX);
+
+	for (size_t i = 0; i < n; i++)
+		if (m[i].id == id)
+			return m[i].role == MSG_ROLE_VOTER;
+	return false;
+}
+
+/* Does a majority of those that stay have all of these? */
+static bool peer_majority_has(struct blob *b, const struct blob_voters *v,
+    bool is_counted, const uint8_t *hashes, uint32_t n)
+{
+	struct blob_group *g = group_new(b);
+	unsigned need = v->need;
+	struct tally_buf body;
+	bool has = true;
+
+	for (uint32_t i = 0; has && i < n; i++)
+		has = chunk_touch(b->chunks, hashes + i * BLOB_HASH_LEN);
+	need += is_counted && !has;
+	peer_encode(&body, hashes, n, tally_bytes(NULL, 0));
+	for (unsigned i = 0; !body.err && i < v->n; i++)
+		group_ask(g, v->ids[i], MSG_BLOB_HAVE, tally_buf_bytes(&body),
+		    BLOB_ASK_MS);
+	tally_buf_fini(&body);
+	has = group_wait(g, need, BLOB_ASK_MS);
+	group_free(g);
+	return has;
+}
+
+int blob_lets_go(struct blob *b, uint64_t id)
+{
+	bool is_counted = id != b->opts.id && peer_is_voter(b, b->opts.id);
+	struct blob_voters v;
+	struct tally_buf used;
+	size_t n;
+	int err;
+
+	peer_voters(b, id, &v);
+	if (!peer_is_voter(b, id) || (v.n == 0 && !is_counted))
+		return 0; /* for another reason, perhaps */
+	tally_buf_init(&used, BLOB_USED_MAX);
+	err = blob_used(b, &used);
+	n = err ? 0 : chunk_sort(used.p, used.len / BLOB_HASH_LEN);
+	for (size_t i = 0; !err && i < n; i += BLOB_CHUNKS_MAX)
+		if (!peer_majority_has(b, &v, is_counted,
+			used.p + i * BLOB_HASH_LEN,
+			(uint32_t)(n - i < BLOB_CHUNKS_MAX ? n - i
+							   : BLOB_CHUNKS_MAX)))
+			err = TALLY_EMEMBER;
+	tally_buf_fini(&used);
+	return err;
+}
+
+/* --- being up to date */
+
+static void on_index(int err, uint64_t index, void *arg)
+{
+	struct blob_ask *a = arg;
+
+	pthread_mutex_lock(&a->group->blob->lock);
+	a->group->index = index;
+	pthread_mutex_unlock(&a->group->blob->lock);
+	on_answer(err, tally_bytes(NULL, 0), a);
+}
+
+static int catch_up_index(struct blob *b, uint64_t *out)
+{
+	struct blob_group *g = group_new(b);
+	int err = 0;
+
+	g->n = 1;
+	g->refs++;
+	g->pending = 1;
+	g->asks[0].group = g;
+	peer_read_index(b->opts.peer, on_index, &g->asks[0]);
+	if (!group_wait(g, 1, PEER_WAIT_MS))
+		err = TALLY_EAGAIN;
+	*out = g->index;
+	group_free(g);
+	return err;
+}
+
+int blob_catch_up(struct blob *b)
+{
+	tally_msec until_ms = tally_clock_mono_ms() + PEER_WAIT_MS;
+	uint64_t index = apply_executed(b->opts.apply);
+	int err = 0;
+
+	if (b->opts.peer)
+		err = catch_up_index(b, &index);
+	else if (!node_ready(b->opts.node))
+		err = TALLY_EAGAIN;
+	if (err)
+		return err;
+	apply_want(b->opts.apply, index);
+	while (apply_visible(b->opts.apply) < index) {
+		if (blob_is_stopping(b) || tally_clock_mono_ms() > until_ms)
+			return TALLY_EAGAIN;
+		pthread_mutex_lock(&b->lock);
+		(void)peer_sleep(b, tally_clock_mono_ms() + PEER_LOOK_MS);
+		pthread_mutex_unlock(&b->lock);
+	}
+	return 0;
+}

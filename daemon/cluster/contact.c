@@ -1,0 +1,145 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * Members that have come back at other addresses. Who is where is told with
+ * each status, so two that have moved at once find each other by anybody who
+ * has heard both. If nobody here can be found at all, the configured addresses
+ * (join) are told who we are: who is there learns with that where this node is,
+ * and asks back.
+ *
+ * What a node says of itself is right. Of what others say the larger stamp is
+ * the newer (a node's clock at its start), and it is used only while the
+ * member is not heard: what works is not given up for hearsay.
+ */
+#include <config.h>
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/log.h"
+#include "base/mem.h"
+#include "daemon/cluster/peer_priv.h"
+
+/* Has it not been heard for a while? */
+static bool contact_is_lost(const struct peer_entry *e, int64_t now_ms)
+{
+	return now_ms - e->heard_ms >= PEER_LOST_MS &&
+	       now_ms - e->since_ms >= PEER_LOST_MS;
+}
+
+/* --- where others are */
+
+/* An address that means another machine to everybody else. */
+static bool contact_is_local(const char *address)
+{
+	static const char *const local[] = {"127.", "[::1]:", "localhost:"};
+
+	for (size_t i = 0; i < sizeof(local) / sizeof(*local); i++)
+		if (strncmp(address, local[i], strlen(local[i])) == 0)
+			return true;
+	return false;
+}
+
+void peer_contact_tell(
+    struct peer *p, const struct peer_entry *to, struct msg_status *m)
+{
+	list_each(i, &p->entries)
+	{
+		const struct peer_entry *e =
+		    list_of(i, struct peer_entry, node);
+		struct msg_place *out = &m->places[m->nplaces];
+
+		if (!to || e == to || !e->is_member || e->stamp == 0 ||
+		    m->nplaces == MSG_MEMBERS_MAX)
+			continue;
+		if (contact_is_local(e->address) &&
+		    !contact_is_local(to->address))
+			continue;
+		out->id = e->id;
+		out->stamp = e->stamp;
+		memcpy(out->address, e->address, sizeof(out->address));
+		m->nplaces++;
+	}
+}
+
+void peer_contact_heard(
+    struct peer *p, const struct msg_status *m, int64_t now_ms)
+{
+	for (uint32_t i = 0; i < m->nplaces; i++) {
+		const struct msg_place *at = &m->places[i];
+		struct peer_entry *e = peer_find(p, at->id);
+		bool is_new;
+
+		if (!e || at->stamp <= e->stamp || !contact_is_lost(e, now_ms))
+			continue;
+		is_new = strcmp(e->address, at->address) != 0;
+		peer_set_address(p, e, at->address, at->stamp);
+		if (is_new && e->stamp == at->stamp)
+			tally_log(TALLY_LOG_INFO, "a member is said to be at",
+			    F_U64("node_id", e->id),
+			    F_STR("address", at->address), F_U64("by", m->id),
+			    F_END);
+	}
+}
+
+/* --- if nobody is found */
+
+static bool contact_is_needed(struct peer *p, int64_t now_ms)
+{
+	/* a spare does not know who is a member */
+	if (p->join != PEER_JOIN_OFF && now_ms - p->hub_ms >= PEER_LOST_MS)
+		return true;
+	list_each(i, &p->entries)
+	{
+		const struct peer_entry *e =
+		    list_of(i, struct peer_entry, node);
+
+		if (e->is_member && contact_is_lost(e, now_ms))
+			return true;
+	}
+	return false;
+}
+
+static void on_contact(int err, struct tally_bytes body, void *arg)
+{
+	struct peer *p = arg;
+	struct msg_status *m = tally_new(struct msg_status);
+	struct peer_entry *e = NULL;
+
+	if (!err && !p->is_stopped && !msg_status_decode(body, m))
+		e = peer_find(p, m->id);
+	if (e) {
+		peer_set_address(p, e, m->address, m->stamp);
+		peer_status_heard(p, m->id, m, -1);
+	}
+	free(m);
+}
+
+void peer_contact_tick(struct peer *p, int64_t now_ms)
+{
+	const char *const *contacts = p->opts.contacts;
+	struct tally_buf body;
+	struct node_view v;
+
+	if (!contacts || now_ms - p->contact_ms < PEER_CONTACT_MS ||
+	    !contact_is_needed(p, now_ms))
+		return;
+	/* Whom a leader tells nothing of itself would take that for its
+	 * removal, and members ask for their leader anyway. */
+	node_view(p->opts.node, &v);
+	if (v.is_leader || v.leader_id == p->opts.id)
+		return;
+	p->contact_ms = now_ms;
+	peer_status_encode(p, 0, &body);
+	for (; *contacts && !body.err; contacts++) {
+		const struct link_call c = {.address = *contacts,
+		    .type = MSG_STATUS,
+		    .body = tally_buf_bytes(&body),
+		    .timeout_ms = PEER_CALL_MS,
+		    .cb = on_contact,
+		    .arg = p};
+
+		if (strcmp(*contacts, p->advertise) != 0)
+			link_call(p->opts.link, &c);
+	}
+	tally_buf_fini(&body);
+}

@@ -1,0 +1,412 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * Operations of a node that does not lead, at the one that does.
+ *
+ * A proposal is in one place at a time: a message on its way, or the list of
+ * held ones, or with the node again. It ends when a message is answered, and
+ * link answers each of them once, at the latest when it is stopped; or when the
+ * one that should answer is known not to lead any more. Who was told "nothing
+ * was done" tries again; "sent, and not answered" is unknown and never tried
+ * again, because it may yet be executed.
+ */
+#include <config.h>
+
+#include <stdlib.h>
+
+#include "base/clock.h"
+#include "base/mem.h"
+#include "daemon/metrics/metrics.h"
+#include "daemon/cluster/peer_priv.h"
+
+enum {
+	FORWARD_BODY_MAX = MSG_BODY_MAX - LINK_FRAME_MAX,
+	FORWARD_OP_TYPE = 4,    /* where an encoded operation has its type */
+	FORWARD_DONE_MAX = 256, /* bytes of a result without its data */
+};
+
+/* From R to P. */
+struct peer_handed {
+	struct peer *peer;
+	uint64_t leader_id;
+	struct list proposals;
+};
+
+struct peer_message {
+	struct list node; /* peer->messages */
+	struct peer *peer;
+	struct list proposals;
+	uint32_t count;
+	uint64_t leader_id;
+	int64_t old_ms; /* since when another node leads; 0 = it does not */
+	bool is_over;   /* its proposals have ended, nobody waits */
+};
+
+/* At the leader: proposals of its own for a message. */
+struct peer_taken {
+	struct link_req *req;
+	_Atomic uint32_t left;
+	uint32_t count;
+	struct proposal proposals[];
+};
+
+static struct proposal *forward_proposal(struct list *n)
+{
+	return list_of(n, struct proposal, node);
+}
+
+/* --- the end of a proposal */
+
+static void forward_fail(struct peer *p, struct proposal *pr, int err)
+{
+	pr->err = err;
+	p->opts.on_failed(pr, p->opts.proposal_arg);
+}
+
+/* Nobody has it: it is tried again, but not for ever. */
+static void forward_hold(struct peer *p, struct proposal *pr)
+{
+	pr->err = 0;
+	if (p->is_stopped ||
+	    tally_clock_mono_ms() - pr->since_ms >= NODE_WAIT_MS)
+		forward_fail(p, pr, TALLY_ENOQUORUM);
+	else
+		list_add_tail(&p->held, &pr->node);
+}
+
+/* Each has its err, and its result if that is 0. */
+static void forward_end(struct peer_message *m)
+{
+	struct proposal_batch *b = tally_new(struct proposal_batch);
+	struct peer *p = m->peer;
+
+	list_init(&b->proposals);
+	list_init(&b->node);
+	for (struct list *i = list_pop(&m->proposals); i;
+	     i = list_pop(&m->proposals)) {
+		struct proposal *pr = forward_proposal(i);
+
+		if (pr->err == 0) {
+			tally_buf_fini(&pr->op);
+			list_add_tail(&b->proposals, i);
+			b->count++;
+		} else if (pr->err == TALLY_ENOQUORUM ||
+			   pr->err == TALLY_EAGAIN) {
+			metrics_add(METRIC_FORWARD_AGAIN, 1);
+			forward_hold(p, pr);
+		} else {
+			if (pr->err == TALLY_EUNKNOWN)
+				metrics_add(METRIC_FORWARD_UNKNOWN, 1);
+			forward_fail(p, pr, pr->err);
+		}
+	}
+	metrics_add(METRIC_FORWARD_DONE, b->count);
+	if (b->count)
+		p->opts.on_results(b, p->opts.proposal_arg);
+	else
+		free(b);
+}
+
+static void forward_set_all(struct peer_message *m, int err)
+{
+	list_each(i, &m->proposals) forward_proposal(i)->err = err;
+}
+
+/* What is behind a place that cannot be understood may have been done. */
+static void forward_read(struct peer_message *m, struct tally_bytes body)
+{
+	struct tally_reader in;
+	uint32_t count;
+	int bad = msg_list_decode(body, &count, &in);
+
+	if (!bad && count != m->count)
+		bad = TALLY_ECORRUPT;
+	list_each(i, &m->proposals)
+	{
+		struct proposal *pr = forward_proposal(i);
+
+		cmd_result_init(&pr->result);
+		if (!bad)
+			bad = msg_done_decode(&in, &pr->err, &pr->result);
+		if (bad)
+			pr->err = TALLY_EUNKNOWN;
+	}
+	/* behind all of them, and not from every version */
+	list_each(i, &m->proposals)
+	{
+		if (!bad)
+			msg_when_decode(&in, &forward_proposal(i)->result);
+	}
+}
+
+static void on_message(int err, struct tally_bytes body, void *arg)
+{
+	struct peer_message *m = arg;
+
+	if (!m->is_over) {
+		list_del(&m->node);
+		if (err)
+			forward_set_all(m, err);
+		else
+			forward_read(m, body);
+		forward_end(m);
+	}
+	free(m);
+}
+
+/* It may have been cut off with what we sent, and say nothing for long: its
+ * clients can ask the new one what became of it. */
+static void forward_give_up(struct peer *p, int64_t now_ms)
+{
+	struct node_view v;
+
+	if (list_empty(&p->messages))
+		return;
+	node_view(p->opts.node, &v);
+	list_each_safe(i, tmp, &p->messages)
+	{
+		struct peer_message *m = list_of(i, struct peer_message, node);
+
+		if (!v.leader_id || v.leader_id == m->leader_id)
+			continue;
+		if (!m->old_ms)
+			m->old_ms = now_ms;
+		if (now_ms - m->old_ms < PEER_OLD_LEADER_MS)
+			continue;
+		list_del(i);
+		m->is_over = true; /* freed with its answer */
+		forward_set_all(m, TALLY_EUNKNOWN);
+		forward_end(m);
+	}
+}
+
+/* --- sending */
+
+/* A transaction may answer with megabytes: it goes alone. */
+static bool forward_is_txn(const struct proposal *pr)
+{
+	return pr->op.len > FORWARD_OP_TYPE &&
+	       pr->op.p[FORWARD_OP_TYPE] == CMD_TXN;
+}
+
+static bool forward_fits(const struct peer_message *m,
+    const struct tally_buf *body, const struct proposal *pr)
+{
+	if (m->count == 0)
+		return true;
+	return m->count < MSG_OPS_MAX &&
+	       body->len + pr->op.len <= MSG_OPS_BYTES && !forward_is_txn(pr) &&
+	       !forward_is_txn(forward_proposal(m->proposals.prev));
+}
+
+/* One message of the first ones of list. */
+static void forward_send(struct peer *p, uint64_t leader_id, struct list *list)
+{
+	struct peer_message *m = tally_new(struct peer_message);
+	struct peer_ask ask = {.id = leader_id,
+	    .type = MSG_FORWARD,
+	    .timeout_ms = PEER_FORWARD_MS,
+	    .cb = on_message,
+	    .arg = m};
+	struct tally_buf body;
+
+	m->peer = p;
+	m->leader_id = leader_id;
+	list_init(&m->proposals);
+	tally_buf_init(&body, FORWARD_BODY_MAX);
+	msg_list_begin(&body);
+	while (!list_empty(list)) {
+		struct proposal *pr = forward_proposal(list->next);
+		struct msg_op op = {pr->grows, tally_buf_bytes(&pr->op)};
+
+		if (!forward_fits(m, &body, pr))
+			break;
+		list_del(&pr->node);
+		list_add_tail(&m->proposals, &pr->node);
+		m->count++;
+		msg_op_encode(&op, &body);
+	}
+	msg_list_end(&body, 0, m->count);
+	metrics_add(METRIC_FORWARD_MESSAGES, 1);
+	if (body.err) {
+		tally_buf_fini(&body);
+		forward_set_all(m, TALLY_ENOMEM);
+		forward_end(m);
+		free(m);
+		return;
+	}
+	list_add_tail(&p->messages, &m->node);
+	peer_call(p, &ask, &body);
+}
+
+static void on_handed(void *arg)
+{
+	struct peer_handed *h = arg;
+	struct peer *p = h->peer;
+
+	while (!p->is_stopped && !list_empty(&h->proposals))
+		forward_send(p, h->leader_id, &h->proposals);
+	for (struct list *i = list_pop(&h->proposals); i;
+	     i = list_pop(&h->proposals))
+		forward_hold(p, forward_proposal(i));
+	free(h);
+}
+
+/* P works no more. */
+static void forward_refuse(struct peer_handed *h)
+{
+	for (struct list *i = list_pop(&h->proposals); i;
+	     i = list_pop(&h->proposals))
+		forward_fail(h->peer, forward_proposal(i), TALLY_ENOQUORUM);
+	free(h);
+}
+
+void peer_forward(struct peer *p, uint64_t leader_id, struct list *proposals)
+{
+	struct peer_handed *h = tally_new(struct peer_handed);
+
+	h->peer = p;
+	h->leader_id = leader_id;
+	list_init(&h->proposals);
+	list_splice_tail(&h->proposals, proposals);
+	if (!peer_post(p, on_handed, h))
+		forward_refuse(h);
+}
+
+/* Nobody took those that are held a moment ago: to the node again, which knows
+ * who leads now, and when they have waited for too long. */
+void peer_forward_tick(struct peer *p, int64_t now_ms)
+{
+	struct list held;
+
+	forward_give_up(p, now_ms);
+	list_init(&held);
+	list_splice_tail(&held, &p->held);
+	for (struct list *i = list_pop(&held); i; i = list_pop(&held)) {
+		struct proposal *pr = forward_proposal(i);
+		int err = node_propose(p->opts.node, pr);
+
+		if (err)
+			forward_fail(p, pr, err);
+	}
+}
+
+void peer_forward_stop(struct peer *p)
+{
+	for (struct list *i = list_pop(&p->held); i; i = list_pop(&p->held))
+		forward_fail(p, forward_proposal(i), TALLY_ENOQUORUM);
+}
+
+/* --- at the leader */
+
+static void taken_answer(struct peer_taken *t)
+{
+	struct tally_buf body;
+
+	tally_buf_init(&body, FORWARD_BODY_MAX);
+	msg_list_begin(&body);
+	for (uint32_t i = 0; i < t->count; i++) {
+		struct proposal *pr = &t->proposals[i];
+		size_t len = FORWARD_DONE_MAX + pr->result.data.len;
+
+		/* was done, but cannot be told */
+		if (!pr->err && body.len + len > FORWARD_BODY_MAX)
+			msg_done_encode(TALLY_EUNKNOWN, NULL, &body);
+		else
+			msg_done_encode(pr->err, &pr->result, &body);
+	}
+	for (uint32_t i = 0; i < t->count; i++) {
+		struct proposal *pr = &t->proposals[i];
+
+		msg_when_encode(&pr->result, &body);
+		cmd_result_fini(&pr->result);
+		tally_buf_fini(&pr->op);
+	}
+	msg_list_end(&body, 0, t->count);
+	if (body.err)
+		peer_answer_text(t->req, TALLY_EUNKNOWN, "out of memory");
+	else
+		link_answer(t->req, 0, tally_buf_bytes(&body));
+	tally_buf_fini(&body);
+	free(t);
+}
+
+static void taken_end(struct peer_taken *t)
+{
+	if (atomic_fetch_sub(&t->left, 1) == 1)
+		taken_answer(t);
+}
+
+/* On F, R or P. */
+static void on_taken(struct proposal *pr)
+{
+	taken_end(pr->arg);
+}
+
+/* Everything is looked at before anything is proposed. */
+static int taken_read(struct link_req *r, struct peer_taken **out)
+{
+	struct peer_taken *t;
+	struct tally_reader in;
+	struct msg_op op;
+	uint32_t count;
+	int err = msg_list_decode(r->body, &count, &in);
+
+	if (err)
+		return err;
+	t = tally_try_alloc(sizeof(*t) + count * sizeof(t->proposals[0]));
+	if (!t)
+		return TALLY_ENOMEM;
+	t->req = r;
+	t->count = 0;
+	atomic_init(&t->left, count + 1);
+	while (!err && t->count < count) {
+		struct proposal *pr = &t->proposals[t->count];
+
+		err = msg_op_decode(&in, &op);
+		if (err)
+			break;
+		*pr = (struct proposal){.grows = op.grows,
+		    .direct = true,
+		    .on_done = on_taken,
+		    .arg = t};
+		tally_buf_init(&pr->op, CMD_ENTRY_MAX);
+		tally_buf_put(&pr->op, op.op.p, op.op.len);
+		err = pr->op.err;
+		t->count++;
+	}
+	if (!err && in.left)
+		err = TALLY_ECORRUPT;
+	if (!err) {
+		*out = t;
+		return 0;
+	}
+	for (uint32_t i = 0; i < t->count; i++)
+		tally_buf_fini(&t->proposals[i].op);
+	free(t);
+	return err;
+}
+
+void peer_on_forward(struct peer *p, struct link_req *r)
+{
+	struct peer_taken *t;
+	uint64_t term;
+	int err = TALLY_ENOQUORUM;
+
+	if (node_leads(p->opts.node, &term) && !p->is_diverged)
+		err = taken_read(r, &t);
+	if (err) {
+		peer_answer_text(r, err, "");
+		return;
+	}
+	metrics_add(METRIC_FORWARD_TAKEN, t->count);
+	for (uint32_t i = 0; i < t->count; i++) {
+		struct proposal *pr = &t->proposals[i];
+		int refused = node_propose(p->opts.node, pr);
+
+		if (!refused)
+			continue; /* it may have ended already */
+		pr->err = refused;
+		taken_end(t);
+	}
+	taken_end(t); /* the one more that it began with */
+}

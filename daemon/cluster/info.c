@@ -1,0 +1,242 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * What people and programs are told about the members; on any thread.
+ */
+#include <config.h>
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/mem.h"
+#include "daemon/cluster/peer_priv.h"
+
+enum { INFO_MS_PER_S = 1000, INFO_US_PER_S = 1000000 };
+
+/* How far the leader is, and how far it says that others are. */
+struct info_leader {
+	struct node_view view;
+	uint64_t id;
+	uint64_t commit;
+};
+
+const char *peer_state_name(enum peer_state s)
+{
+	static const char *const names[] = {
+	    [PEER_HEALTHY] = "alive",
+	    [PEER_LAGGING] = "lagging",
+	    [PEER_COPYING] = "copying",
+	    [PEER_UNREACHABLE] = "unreachable",
+	    [PEER_TOO_OLD] = "too_old",
+	    [PEER_DIVERGED] = "diverged",
+	};
+
+	return names[s];
+}
+
+void peer_self(struct peer *p, struct peer_self *out)
+{
+	int64_t fresh = peer_fresh_since(p);
+
+	pthread_mutex_lock(&p->lock);
+	*out = (struct peer_self){
+	    .is_joining = p->join != PEER_JOIN_OFF,
+	    .is_removed = p->is_removed,
+	    .is_diverged = p->is_diverged,
+	    .hash_mismatch = p->hash_mismatch,
+	    .staleness_ms = fresh ? tally_clock_mono_ms() - fresh : -1,
+	    .format = p->format,
+	};
+	pthread_mutex_unlock(&p->lock);
+}
+
+/* --- members */
+
+static void info_progress(const struct peer *p, const struct info_leader *l,
+    const struct node_member *m, struct peer_info *out)
+{
+	out->match_index = m->match_index;
+	out->lag_ms = m->lag_ms;
+	for (uint32_t i = 0; !l->view.is_leader && i < p->hub.nlags; i++) {
+		if (p->hub.lags[i].id != m->id)
+			continue;
+		out->match_index = p->hub.lags[i].match_index;
+		out->lag_ms = p->hub.lags[i].lag_ms;
+	}
+	if (out->lag_ms < 0)
+		out->lag_ms = 0;
+	out->lag_entries =
+	    l->commit > out->match_index ? l->commit - out->match_index : 0;
+}
+
+static void info_self(struct peer *p, struct peer_info *out)
+{
+	memcpy(out->address, p->advertise, sizeof(out->address));
+	(void)snprintf(
+	    out->version, sizeof(out->version), "%s", PACKAGE_VERSION);
+	out->is_self = true;
+	out->rtt_us = 0;
+	out->has_clock = true;
+	out->last_contact_ms = 0;
+	if (p->is_diverged)
+		out->state = PEER_DIVERGED;
+	else if (p->format > CMD_VERSION)
+		out->state = PEER_TOO_OLD;
+}
+
+static void info_other(
+    struct peer *p, const struct peer_entry *e, struct peer_info *out)
+{
+	out->state = PEER_UNREACHABLE;
+	if (!e)
+		return;
+	if (*e->address)
+		memcpy(out->address, e->address, sizeof(out->address));
+	out->rtt_us = e->rtt_us;
+	out->has_clock = e->has_clock;
+	out->clock_ms = e->clock_ms;
+	if (!e->has_status)
+		return;
+	out->last_contact_ms = tally_clock_mono_ms() - e->heard_ms;
+	out->copy_percent = e->status.copy_percent;
+	memcpy(out->version, e->status.version, sizeof(out->version));
+	if (e->status.is_diverged)
+		out->state = PEER_DIVERGED;
+	else if (e->status.format_max < p->format)
+		out->state = PEER_TOO_OLD;
+	else if (out->last_contact_ms >= PEER_LOST_MS)
+		return;
+	else if (e->status.is_copying)
+		out->state = PEER_COPYING;
+	else
+		out->state = PEER_HEALTHY;
+}
+
+static void info_member(struct peer *p, const struct info_leader *l,
+    const struct node_member *m, struct peer_info *out)
+{
+	*out = (struct peer_info){
+	    .id = m->id,
+	    .role = m->role,
+	    .is_leader = m->id == l->id,
+	    .last_contact_ms = -1,
+	    .rtt_us = -1,
+	};
+	memcpy(out->address, m->address, sizeof(out->address));
+	info_progress(p, l, m, out);
+	if (m->id == p->opts.id)
+		info_self(p, out);
+	else
+		info_other(p, peer_find(p, m->id), out);
+	if (out->is_leader) { /* it is where the others have to get to */
+		out->lag_entries = 0;
+		out->lag_ms = 0;
+	}
+	if (out->state == PEER_HEALTHY && m->role != MSG_ROLE_SPARE &&
+	    (out->lag_ms > PEER_LAG_MS || out->lag_entries > PEER_LAG_ENTRIES))
+		out->state = PEER_LAGGING;
+}
+
+size_t peer_members(struct peer *p, struct peer_info *out, size_t max)
+{
+	struct node_member members[MSG_MEMBERS_MAX];
+	size_t n = node_members(p->opts.node, members, MSG_MEMBERS_MAX);
+	struct info_leader l;
+
+	node_view(p->opts.node, &l.view);
+	n = n < max ? n : max;
+	pthread_mutex_lock(&p->lock);
+	l.id = l.view.leader_id;
+	if (!l.id && tally_clock_mono_ms() - p->hub_ms < PEER_LOST_MS)
+		l.id = p->hub.id;
+	l.commit = l.view.commit_index > p->hub.commit_index || l.view.is_leader
+		       ? l.view.commit_index
+		       : p->hub.commit_index;
+	for (size_t i = 0; i < n; i++)
+		info_member(p, &l, &members[i], &out[i]);
+	pthread_mutex_unlock(&p->lock);
+	return n;
+}
+
+/* --- metrics */
+
+struct info_metric {
+	const char *name;
+	const char *help;
+	double (*value)(const struct peer_info *i);
+};
+
+static double info_match(const struct peer_info *i)
+{
+	return (double)i->match_index;
+}
+
+static double info_entries(const struct peer_info *i)
+{
+	return (double)i->lag_entries;
+}
+
+static double info_lag(const struct peer_info *i)
+{
+	return (double)i->lag_ms / INFO_MS_PER_S;
+}
+
+static double info_contact(const struct peer_info *i)
+{
+	return i->last_contact_ms < 0
+		   ? -1
+		   : (double)i->last_contact_ms / INFO_MS_PER_S;
+}
+
+static double info_rtt(const struct peer_info *i)
+{
+	return i->rtt_us < 0 ? -1 : (double)i->rtt_us / INFO_US_PER_S;
+}
+
+static double info_up(const struct peer_info *i)
+{
+	return i->state != PEER_UNREACHABLE;
+}
+
+void peer_metrics(struct peer *p, struct tally_buf *out)
+{
+	static const struct info_metric metrics[] = {
+	    {"tally_peer_match_index",
+		"Index up to which a member has the log, by the leader.",
+		info_match},
+	    {"tally_peer_lag_entries",
+		"Committed entries that a member does not have.", info_entries},
+	    {"tally_peer_lag_seconds",
+		"Age of the first entry that a member does not have.",
+		info_lag},
+	    {"tally_peer_last_contact_seconds",
+		"Since a member was last heard; -1 if never.", info_contact},
+	    {"tally_peer_rtt_seconds",
+		"From the last question to a member to its answer; -1 if "
+		"there was none.",
+		info_rtt},
+	    {"tally_peer_up", "Whether a member answers.", info_up},
+	};
+	struct peer_info *i = tally_alloc(MSG_MEMBERS_MAX * sizeof(*i));
+	size_t n = peer_members(p, i, MSG_MEMBERS_MAX);
+	struct peer_self self;
+
+	for (size_t m = 0; m < sizeof(metrics) / sizeof(*metrics); m++) {
+		tally_buf_printf(out, "# HELP %s %s\n# TYPE %s gauge\n",
+		    metrics[m].name, metrics[m].help, metrics[m].name);
+		for (size_t k = 0; k < n; k++)
+			tally_buf_printf(out, "%s{id=\"%" PRIu64 "\"} %.15g\n",
+			    metrics[m].name, i[k].id, metrics[m].value(&i[k]));
+	}
+	peer_self(p, &self);
+	tally_buf_printf(out,
+	    "# HELP tally_staleness_seconds The state that can be read here is "
+	    "at least as new as so long ago; -1 if unknown.\n"
+	    "# TYPE tally_staleness_seconds gauge\n"
+	    "tally_staleness_seconds %.15g\n",
+	    self.staleness_ms < 0 ? -1
+				  : (double)self.staleness_ms / INFO_MS_PER_S);
+	free(i);
+}

@@ -1,0 +1,385 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * How a new node gets in. Before raft starts it asks until the leader has added
+ * it as a spare, and learns in which cluster it is. Then it asks to be made a
+ * standby, which gives it the log (or a copy of the state), and when it is near
+ * the leader's commit index a voter. What it is the leader tells with each
+ * status; so each step may be repeated, or be made by an operator.
+ *
+ * Who starts, was never a voter, and is not known to the cluster any more, was
+ * taken out while it was down: it asks again, as it was started to join. Who is
+ * taken out while it runs has been removed by somebody who means it.
+ */
+#include <config.h>
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "daemon/snapshot/snapshot.h"
+#include "daemon/cluster/peer_file.h"
+#include "daemon/cluster/peer_priv.h"
+
+enum {
+	JOIN_LOG_MS = 5000,
+	JOIN_PROGRESS_MS = 2000,
+	JOIN_NS_PER_MS = 1000000,
+	JOIN_BODY_MAX = 1024,
+	JOIN_FILE_MAX = 64 << 10,
+};
+
+/* --- asking, before raft is started */
+
+struct join_try {
+	pthread_mutex_t lock;
+	pthread_cond_t cond;
+	bool is_done;
+	int err;
+	struct msg_joined *out;
+	char text[MSG_TEXT_MAX + 1];
+};
+
+static void on_joined(int err, struct tally_bytes body, void *arg)
+{
+	struct join_try *t = arg;
+
+	pthread_mutex_lock(&t->lock);
+	t->err = err ? err : msg_joined_decode(body, t->out);
+	if (err)
+		msg_text(body, t->text);
+	if (t->err && !*t->text)
+		(void)snprintf(
+		    t->text, sizeof(t->text), "%s", tally_err_text(t->err));
+	t->is_done = true;
+	(void)pthread_cond_signal(&t->cond);
+	pthread_mutex_unlock(&t->lock);
+}
+
+static void join_ask(const struct peer_join_opts *o, const char *address,
+    const struct tally_buf *body, struct join_try *t)
+{
+	struct link_call call = {
+	    .address = address,
+	    .type = MSG_JOIN,
+	    .body = tally_buf_bytes(body),
+	    .timeout_ms = PEER_JOIN_CALL_MS,
+	    .cb = on_joined,
+	    .arg = t,
+	};
+
+	t->is_done = false;
+	t->text[0] = '\0';
+	link_call(o->link, &call);
+	pthread_mutex_lock(&t->lock);
+	while (!t->is_done)
+		(void)pthread_cond_wait(&t->cond, &t->lock);
+	pthread_mutex_unlock(&t->lock);
+}
+
+static void join_keep(
+    const struct peer_join_opts *o, const struct msg_joined *m)
+{
+	struct tally_buf text;
+	int err;
+
+	for (uint32_t i = 0; i < m->npeers; i++) {
+		const char *address = m->peers[i].address;
+
+		if (m->peers[i].id != o->id && strchr(address, ':') &&
+		    *address != ':')
+			link_set_address(o->link, m->peers[i].id, address);
+	}
+	tally_buf_init(&text, JOIN_FILE_MAX);
+	peer_file_joined(m, &text);
+	err = text.err ? text.err
+		       : peer_file_write(o->data_dir, tally_buf_bytes(&text));
+	tally_buf_fini(&text);
+	if (err)
+		tally_log(TALLY_LOG_WARN, "cannot write the list of peers",
+		    F_STR("dir", o->data_dir), F_ERR(err), F_END);
+}
+
+/* Will asking again give the same answer, until somebody does something? */
+static bool join_is_refusal(int err)
+{
+	return err == TALLY_EMEMBER || err == TALLY_EVERSION ||
+	       err == TALLY_EPERM;
+}
+
+static void join_log(const char *address, const char *text, int64_t *last_ms)
+{
+	int64_t now = tally_clock_mono_ms();
+
+	if (*last_ms && now - *last_ms < JOIN_LOG_MS)
+		return;
+	*last_ms = now;
+	tally_log(TALLY_LOG_WARN, "not yet in a cluster, asking on",
+	    F_STR("address", address), F_STR("reason", text), F_END);
+}
+
+static void join_body(
+    uint64_t id, bool is_empty, const char *advertise, struct tally_buf *body)
+{
+	struct msg_join j = {.id = id,
+	    .is_empty = is_empty,
+	    .format_min = PEER_FORMAT_MIN,
+	    .format_max = CMD_VERSION};
+
+	(void)snprintf(j.address, sizeof(j.address), "%s", advertise);
+	(void)snprintf(j.version, sizeof(j.version), "%s", PACKAGE_VERSION);
+	tally_buf_init(body, JOIN_BODY_MAX);
+	msg_join_encode(&j, body);
+}
+
+static int join_until(const struct peer_join_opts *o,
+    const struct tally_buf *body, struct join_try *t, struct tally_errmsg *msg)
+{
+	const struct timespec pause = {
+	    .tv_nsec = (long)PEER_JOIN_MS * JOIN_NS_PER_MS};
+	int64_t last_ms = 0;
+
+	for (;;) {
+		for (const char *const *a = o->addresses; *a; a++) {
+			join_ask(o, *a, body, t);
+			if (!t->err)
+				return 0;
+			if (join_is_refusal(t->err))
+				return tally_fail(msg, t->err,
+				    "cannot join the cluster at %s: %s", *a,
+				    t->text);
+			join_log(*a, t->text, &last_ms);
+		}
+		(void)nanosleep(&pause, NULL);
+	}
+}
+
+int peer_join_first(const struct peer_join_opts *o, struct msg_joined *out,
+    struct tally_errmsg *msg)
+{
+	struct join_try t = {.out = out};
+	struct tally_buf body;
+	int err;
+
+	if (!o->addresses || !o->addresses[0])
+		return tally_fail(msg, TALLY_EINVAL, "no address to join");
+	if (strlen(o->advertise) > MSG_ADDRESS_MAX)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "advertise is longer than %d bytes", MSG_ADDRESS_MAX);
+	(void)pthread_mutex_init(&t.lock, NULL);
+	(void)pthread_cond_init(&t.cond, NULL);
+	join_body(o->id, o->is_empty, o->advertise, &body);
+	err = body.err ? tally_fail(msg, body.err, "out of memory")
+		       : join_until(o, &body, &t, msg);
+	tally_buf_fini(&body);
+	(void)pthread_cond_destroy(&t.cond);
+	(void)pthread_mutex_destroy(&t.lock);
+	if (!err)
+		join_keep(o, out);
+	return err;
+}
+
+bool peer_has_joined(const char *data_dir)
+{
+	struct peer_saved *saved = tally_new(struct peer_saved);
+	bool has_joined;
+
+	peer_file_read(data_dir, saved);
+	has_joined = saved->has_joined;
+	free(saved);
+	return has_joined;
+}
+
+/* --- from spare to voter */
+
+static void join_move(struct peer *p, enum peer_join to)
+{
+	static const bool may[PEER_JOIN_STATES][PEER_JOIN_STATES] = {
+	    [PEER_JOIN_SPARE] =
+		{[PEER_JOIN_STANDBY] = true, [PEER_JOIN_OFF] = true},
+	    [PEER_JOIN_STANDBY] =
+		{[PEER_JOIN_SPARE] = true, [PEER_JOIN_OFF] = true},
+	};
+	static const char *const names[PEER_JOIN_STATES] = {
+	    "voter", "spare", "standby"};
+
+	if (p->join == to)
+		return;
+	tally_assert(may[p->join][to]);
+	tally_log(TALLY_LOG_INFO, "joining", F_STR("from", names[p->join]),
+	    F_STR("to", names[to]), F_END);
+	pthread_mutex_lock(&p->lock);
+	p->join = to;
+	p->has_joined = p->has_joined || to == PEER_JOIN_OFF;
+	p->was_taken_in = true; /* each move is from or to more than a spare */
+	pthread_mutex_unlock(&p->lock);
+	p->asked_role_ms = 0;
+	peer_on_state(p);
+}
+
+static void on_role(int err, const char *text, void *arg)
+{
+	int64_t now = tally_clock_mono_ms();
+	struct peer *p = arg;
+
+	p->is_asking_role = false;
+	if (!err || (p->told_role_ms && now - p->told_role_ms < JOIN_LOG_MS))
+		return;
+	p->told_role_ms = now;
+	tally_log(TALLY_LOG_INFO, "not made a member yet",
+	    F_STR("reason", *text ? text : tally_err_text(err)), F_END);
+}
+
+static void join_ask_role(struct peer *p, enum msg_role role, int64_t now_ms)
+{
+	const struct msg_member m = {
+	    .verb = MSG_ASSIGN, .role = role, .id = p->opts.id};
+
+	if (p->is_asking_role || now_ms - p->asked_role_ms < PEER_JOIN_MS)
+		return;
+	p->is_asking_role = true;
+	p->asked_role_ms = now_ms;
+	peer_member(p, &m, on_role, p);
+}
+
+/* --- taken out while it was down, before it was a voter */
+
+bool peer_join_may_ask(const struct peer *p)
+{
+	return p->join != PEER_JOIN_OFF && !p->was_taken_in;
+}
+
+static void on_asked_in(int err, struct tally_bytes body, void *arg)
+{
+	char text[MSG_TEXT_MAX + 1];
+	struct peer *p = arg;
+
+	p->is_asking_in = false;
+	if (!err || p->is_stopped)
+		return; /* the leader's next status tells it */
+	msg_text(body, text);
+	tally_log(TALLY_LOG_WARN, "not taken in again yet, asking on",
+	    F_STR("reason", *text ? text : tally_err_text(err)), F_END);
+}
+
+static void join_ask_in(
+    struct peer *p, const struct node_view *v, int64_t now_ms)
+{
+	const struct peer_ask ask = {.id = p->hub.id,
+	    .type = MSG_JOIN,
+	    .timeout_ms = PEER_JOIN_CALL_MS,
+	    .cb = on_asked_in,
+	    .arg = p};
+	struct tally_buf body;
+
+	if (p->is_asking_in ||
+	    (p->asked_in_ms && now_ms - p->asked_in_ms < PEER_JOIN_CALL_MS))
+		return;
+	tally_log(TALLY_LOG_INFO,
+	    "the cluster does not know this node any more, asking to be taken "
+	    "in again",
+	    F_U64("leader_id", p->hub.id), F_END);
+	p->is_asking_in = true;
+	p->asked_in_ms = now_ms;
+	join_body(p->opts.id, v->last_index == 0, p->advertise, &body);
+	peer_call(p, &ask, &body);
+}
+
+/* --- the way to a voter */
+
+/* How far this node is, if that may be told again. It falls behind if it was no
+ * farther behind the last time. */
+static void join_progress(
+    struct peer *p, uint64_t executed, uint64_t commit, int64_t now_ms)
+{
+	unsigned percent = 0;
+	bool is_copying =
+	    p->opts.copy && copy_is_fetching(p->opts.copy, &percent);
+
+	if (now_ms - p->progress_ms < JOIN_PROGRESS_MS)
+		return;
+	/* who gets nothing at all would only hold up others */
+	p->falls_behind = !is_copying && p->lag && executed > p->had &&
+			  commit - executed >= p->lag;
+	p->had = executed;
+	p->lag = is_copying ? 0 : commit - executed;
+	p->progress_ms = now_ms;
+	if (!is_copying)
+		percent = (unsigned)(executed / (commit / 100 + 1));
+	tally_log(TALLY_LOG_INFO,
+	    is_copying ? "fetching a copy of the state" : "catching up",
+	    F_U64("percent", percent), F_U64("index", executed),
+	    F_U64("commit_index", commit), F_END);
+}
+
+static void join_catch_up(struct peer *p, int64_t now_ms)
+{
+	uint64_t executed = apply_executed(p->opts.apply);
+	uint64_t commit = p->hub.commit_index;
+	bool is_near = executed + PEER_JOIN_NEAR >= commit;
+
+	if (!is_near)
+		join_progress(p, executed, commit, now_ms);
+	/* The leader waits for a voter to be (node_is_ahead), so who does not
+	 * get near by itself does as one. Of an empty one nothing is known. */
+	if (executed && (is_near || p->falls_behind))
+		join_ask_role(p, MSG_ROLE_VOTER, now_ms);
+}
+
+static void join_done(struct peer *p, uint64_t leader_id)
+{
+	join_move(p, PEER_JOIN_OFF);
+	tally_log(TALLY_LOG_INFO, "Successfully joined leader",
+	    F_U64("node_id", p->opts.id), F_U64("leader_id", leader_id), F_END);
+	tally_log(TALLY_LOG_INFO, "Auto-join completed",
+	    F_U64("node_id", p->opts.id), F_END);
+}
+
+/* Who began the cluster was never taken in, but is as much of a member. */
+static void join_note(struct peer *p, const struct node_view *v)
+{
+	if (p->has_joined || !v->is_voter || v->voters < 2)
+		return;
+	pthread_mutex_lock(&p->lock);
+	p->has_joined = true; /* for DIR/peers */
+	pthread_mutex_unlock(&p->lock);
+}
+
+void peer_join_tick(struct peer *p, int64_t now_ms)
+{
+	struct node_view v;
+
+	node_view(p->opts.node, &v);
+	if (p->join == PEER_JOIN_OFF) {
+		join_note(p, &v);
+		return;
+	}
+	if (v.is_leader) {
+		join_done(p, v.id);
+		return;
+	}
+	if (!p->hub.id || now_ms - p->hub_ms >= PEER_LOST_MS)
+		return;
+	if (!p->hub.has_you) {
+		if (peer_join_may_ask(p))
+			join_ask_in(p, &v, now_ms);
+		return;
+	}
+	switch (p->hub.your_role) {
+	case MSG_ROLE_SPARE:
+		join_move(p, PEER_JOIN_SPARE);
+		join_ask_role(p, MSG_ROLE_STANDBY, now_ms);
+		break;
+	case MSG_ROLE_STANDBY:
+		join_move(p, PEER_JOIN_STANDBY);
+		join_catch_up(p, now_ms);
+		break;
+	case MSG_ROLE_VOTER:
+		join_done(p, p->hub.id);
+		break;
+	}
+}

@@ -1,0 +1,293 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "daemon/cluster/peer.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "daemon/metrics/metrics.h"
+#include "daemon/cluster/peer_file.h"
+#include "daemon/cluster/peer_priv.h"
+
+enum { PEER_NS_PER_MS = 1000000 };
+
+void peer_on_state(struct peer *p)
+{
+	p->opts.on_state(p->opts.arg);
+}
+
+/* --- the table */
+
+struct peer_entry *peer_find(struct peer *p, uint64_t id)
+{
+	list_each(i, &p->entries)
+	{
+		struct peer_entry *e = list_of(i, struct peer_entry, node);
+
+		if (e->id == id)
+			return e;
+	}
+	return NULL;
+}
+
+struct peer_entry *peer_get(struct peer *p, uint64_t id)
+{
+	struct peer_entry *e = peer_find(p, id);
+
+	if (e || id == 0 || id == p->opts.id || p->nentries >= PEER_TABLE_MAX)
+		return e;
+	e = tally_new(struct peer_entry);
+	e->id = id;
+	e->role = MSG_ROLE_SPARE;
+	e->rtt_us = -1;
+	e->since_ms = tally_clock_mono_ms();
+	pthread_mutex_lock(&p->lock);
+	list_add_tail(&p->entries, &e->node);
+	p->nentries++;
+	pthread_mutex_unlock(&p->lock);
+	return e;
+}
+
+void peer_set_address(
+    struct peer *p, struct peer_entry *e, const char *address, uint64_t stamp)
+{
+	bool is_new = strcmp(e->address, address) != 0;
+
+	if (!strchr(address, ':') || *address == ':')
+		return; /* "local", or not known to itself */
+	e->stamp = stamp;
+	pthread_mutex_lock(&p->lock);
+	(void)snprintf(e->address, sizeof(e->address), "%s", address);
+	pthread_mutex_unlock(&p->lock);
+	if (is_new)
+		link_set_address(p->opts.link, e->id, address);
+}
+
+uint64_t peer_leader(struct peer *p)
+{
+	int64_t now = tally_clock_mono_ms();
+	struct node_view v;
+
+	node_view(p->opts.node, &v);
+	if (v.leader_id)
+		return v.leader_id;
+	/* a spare hears nothing of raft */
+	return now - p->hub_ms < PEER_LOST_MS ? p->hub.id : 0;
+}
+
+/* --- asking and answering */
+
+bool peer_post(struct peer *p, void (*fn)(void *arg), void *arg)
+{
+	bool can;
+
+	pthread_mutex_lock(&p->lock); /* on_stop waits, and so does link_stop */
+	can = !p->has_stopped;
+	if (can)
+		link_post(p->opts.link, fn, arg);
+	pthread_mutex_unlock(&p->lock);
+	return can;
+}
+
+void peer_call(
+    struct peer *p, const struct peer_ask *ask, struct tally_buf *body)
+{
+	struct link_call c = {
+	    .id = ask->id,
+	    .is_bulk = body->len > LINK_FRAME_MAX,
+	    .type = ask->type,
+	    .body = tally_buf_bytes(body),
+	    .timeout_ms = ask->timeout_ms,
+	    .cb = ask->cb,
+	    .arg = ask->arg,
+	};
+
+	link_call(p->opts.link, &c);
+	tally_buf_fini(body);
+}
+
+void peer_answer(struct link_req *r, struct tally_buf *body)
+{
+	if (body->err)
+		peer_answer_text(r, TALLY_ENOMEM, "");
+	else
+		link_answer(r, 0, tally_buf_bytes(body));
+	tally_buf_fini(body);
+}
+
+void peer_answer_text(struct link_req *r, int err, const char *text)
+{
+	link_answer(r, err, tally_bytes_str(text));
+}
+
+void peer_full_address(
+    const char *from, const char *address, char out[MSG_ADDRESS_MAX + 1])
+{
+	bool is_v6 = strchr(from, ':') && *from != '[';
+	char full[2 * MSG_ADDRESS_MAX];
+
+	if (*address != ':') {
+		(void)snprintf(out, MSG_ADDRESS_MAX + 1, "%s", address);
+		return;
+	}
+	(void)snprintf(full, sizeof(full), "%s%s%s%s", is_v6 ? "[" : "", from,
+	    is_v6 ? "]" : "", address);
+	out[0] = '\0';
+	if (strlen(full) <= MSG_ADDRESS_MAX)
+		memcpy(out, full, strlen(full) + 1);
+}
+
+static void peer_dispatch(struct peer *p, struct link_req *r)
+{
+	switch (r->type) {
+	case MSG_STATUS:
+		peer_on_status(p, r);
+		break;
+	case MSG_READ_INDEX:
+		peer_on_read_index(p, r);
+		break;
+	case MSG_TERM:
+		peer_on_term(p, r);
+		break;
+	case MSG_FORWARD:
+		peer_on_forward(p, r);
+		break;
+	case MSG_MEMBER:
+		peer_on_member(p, r);
+		break;
+	case MSG_JOIN:
+		peer_on_join(p, r);
+		break;
+	default:
+		peer_answer_text(r, TALLY_EVERSION, "unknown type of request");
+		break;
+	}
+}
+
+void peer_on_request(struct link_req *r, void *peer)
+{
+	struct peer *p = peer;
+
+	if (p->is_stopped)
+		peer_answer_text(r, TALLY_EAGAIN, "the node is stopping");
+	else if (r->is_guest && r->type != MSG_JOIN)
+		peer_answer_text(r, TALLY_EPERM, "a guest may only join");
+	else
+		peer_dispatch(p, r);
+}
+
+/* --- life */
+
+static void on_tick(void *arg)
+{
+	struct peer *p = arg;
+	int64_t now = tally_clock_mono_ms();
+
+	if (p->is_stopped)
+		return;
+	peer_forward_tick(p, now);
+	peer_read_tick(p, now);
+	if (now - p->status_ms < PEER_STATUS_MS)
+		return;
+	p->status_ms = now;
+	peer_status_tick(p, now);
+	peer_contact_tick(p, now);
+	peer_hash_tick(p);
+	peer_yield_tick(p, now);
+	peer_join_tick(p, now);
+	peer_file_tick(p, now);
+}
+
+/* Whom we knew when we were stopped. */
+static void peer_load(struct peer *p)
+{
+	struct peer_saved *saved = tally_new(struct peer_saved);
+
+	peer_file_read(p->opts.data_dir, saved);
+	p->has_joined = saved->has_joined;
+	p->format =
+	    saved->format > PEER_FORMAT_MIN ? saved->format : PEER_FORMAT_MIN;
+	for (uint32_t i = 0; i < saved->npeers; i++) {
+		struct peer_entry *e = peer_get(p, saved->peers[i].id);
+
+		if (e)
+			peer_set_address(p, e, saved->peers[i].address, 0);
+	}
+	free(saved);
+}
+
+int peer_start(
+    const struct peer_opts *opts, struct peer **out, struct tally_errmsg *msg)
+{
+	struct peer *p;
+
+	if (opts->advertise && strlen(opts->advertise) > MSG_ADDRESS_MAX)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "advertise is longer than %d bytes", MSG_ADDRESS_MAX);
+	p = tally_new(struct peer);
+	p->opts = *opts;
+	p->stamp = (uint64_t)tally_clock_real_ns() / PEER_NS_PER_MS;
+	memcpy(p->cluster, opts->cluster_id, sizeof(p->cluster));
+	if (opts->advertise)
+		memcpy(p->advertise, opts->advertise, strlen(opts->advertise));
+	(void)pthread_mutex_init(&p->lock, NULL);
+	(void)pthread_cond_init(&p->stopped, NULL);
+	list_init(&p->entries);
+	list_init(&p->readers);
+	list_init(&p->held);
+	list_init(&p->messages);
+	peer_load(p);
+	p->join = opts->is_joining && !p->has_joined ? PEER_JOIN_SPARE
+						     : PEER_JOIN_OFF;
+	p->file = peer_file_start(opts->data_dir);
+	*out = p;
+	link_every(opts->link, PEER_TICK_MS, on_tick, p);
+	return 0;
+}
+
+static void on_stop(void *arg)
+{
+	struct peer *p = arg;
+
+	p->file_ms = 0; /* once more, if anything has changed */
+	peer_file_tick(p, tally_clock_mono_ms());
+	p->is_stopped = true;
+	peer_read_stop(p);
+	peer_forward_stop(p);
+	pthread_mutex_lock(&p->lock);
+	p->has_stopped = true;
+	(void)pthread_cond_signal(&p->stopped);
+	pthread_mutex_unlock(&p->lock);
+}
+
+void peer_stop(struct peer *p)
+{
+	if (!p || !p->file)
+		return;
+	link_post(p->opts.link, on_stop, p);
+	pthread_mutex_lock(&p->lock);
+	while (!p->has_stopped)
+		(void)pthread_cond_wait(&p->stopped, &p->lock);
+	pthread_mutex_unlock(&p->lock);
+	peer_file_stop(p->file);
+	p->file = NULL;
+}
+
+void peer_free(struct peer *p)
+{
+	if (!p)
+		return;
+	tally_assert(
+	    !p->round && list_empty(&p->readers) && list_empty(&p->held));
+	for (struct list *i = list_pop(&p->entries); i;
+	     i = list_pop(&p->entries))
+		free(list_of(i, struct peer_entry, node));
+	(void)pthread_cond_destroy(&p->stopped);
+	(void)pthread_mutex_destroy(&p->lock);
+	free(p);
+}

@@ -1,0 +1,302 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * DIR/peers: where the others are and how far they were, for the next start,
+ * `tally recover` and `tally doctor`. Nothing depends on it that cannot be
+ * asked again, but whether this node has joined; so a damaged one is ignored.
+ */
+#include <config.h>
+
+#include <cjson/cJSON.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <sodium.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/file.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "daemon/cluster/peer_file.h"
+#include "daemon/cluster/peer_priv.h"
+
+enum { FILE_MAX = 64 << 10, FILE_NS_PER_MS = 1000000 };
+
+struct peer_file {
+	char *data_dir;
+	pthread_t thread;
+	pthread_mutex_t lock;
+	pthread_cond_t cond;
+	struct tally_buf text; /* to be written; empty = nothing */
+	bool is_stopped;
+	bool is_failing;
+};
+
+static const char *const file_roles[] = {
+    [MSG_ROLE_STANDBY] = "standby",
+    [MSG_ROLE_VOTER] = "voter",
+    [MSG_ROLE_SPARE] = "spare",
+};
+
+/* --- reading */
+
+static char *file_load(const char *data_dir)
+{
+	char path[PATH_MAX];
+	char *text = tally_alloc(FILE_MAX + 1);
+	ssize_t n = -1;
+	int fd;
+
+	(void)snprintf(path, sizeof(path), "%s/peers", data_dir);
+	fd = open(path, O_RDONLY | O_CLOEXEC);
+	if (fd >= 0) {
+		n = read(fd, text, FILE_MAX);
+		(void)close(fd);
+	}
+	text[n < 0 ? 0 : n] = '\0';
+	return text;
+}
+
+static bool file_is_address(const char *s)
+{
+	size_t len = strlen(s);
+
+	for (size_t i = 0; i < len; i++)
+		if (s[i] <= ' ' || s[i] > '~' || s[i] == '"' || s[i] == '\\')
+			return false;
+	return len <= MSG_ADDRESS_MAX;
+}
+
+static void file_read_peer(const cJSON *json, struct peer_saved *out)
+{
+	const cJSON *id = cJSON_GetObjectItemCaseSensitive(json, "id");
+	const cJSON *address =
+	    cJSON_GetObjectItemCaseSensitive(json, "address");
+	struct msg_peer *to = &out->peers[out->npeers];
+
+	if (out->npeers == MSG_MEMBERS_MAX || !cJSON_IsString(id) ||
+	    !cJSON_IsString(address) || !file_is_address(address->valuestring))
+		return;
+	to->id = strtoull(id->valuestring, NULL, 10);
+	(void)snprintf(
+	    to->address, sizeof(to->address), "%s", address->valuestring);
+	out->npeers += to->id != 0;
+}
+
+void peer_file_read(const char *data_dir, struct peer_saved *out)
+{
+	char *text = file_load(data_dir);
+	cJSON *json = cJSON_Parse(text);
+	const cJSON *format = cJSON_GetObjectItemCaseSensitive(json, "format");
+	const cJSON *log = cJSON_GetObjectItemCaseSensitive(json, "log_format");
+	const cJSON *peer;
+
+	memset(out, 0, sizeof(*out));
+	if (cJSON_IsNumber(format) && format->valueint == PEER_FILE_FORMAT) {
+		out->has_joined = cJSON_IsTrue(
+		    cJSON_GetObjectItemCaseSensitive(json, "joined"));
+		if (cJSON_IsNumber(log) && log->valueint > 0)
+			out->format = (uint32_t)log->valueint;
+		cJSON_ArrayForEach(
+		    peer, cJSON_GetObjectItemCaseSensitive(json, "peers"))
+		    file_read_peer(peer, out);
+	}
+	cJSON_Delete(json);
+	free(text);
+}
+
+/* --- writing */
+
+int peer_file_write(const char *data_dir, struct tally_bytes text)
+{
+	return tally_file_put(data_dir, "peers", text);
+}
+
+static void file_begin(bool has_joined, uint32_t format, struct tally_buf *out)
+{
+	tally_buf_printf(out,
+	    "{\"format\":%d,\"joined\":%s,\"log_format\":%" PRIu32
+	    ",\"peers\":[",
+	    PEER_FILE_FORMAT, has_joined ? "true" : "false", format);
+}
+
+void peer_file_joined(const struct msg_joined *m, struct tally_buf *out)
+{
+	file_begin(false, PEER_FORMAT_MIN, out);
+	for (uint32_t i = 0; i < m->npeers; i++)
+		tally_buf_printf(out,
+		    "%s\n{\"id\":\"%" PRIu64
+		    "\",\"address\":\"%s\",\"role\":\"%s\"}",
+		    i ? "," : "", m->peers[i].id, m->peers[i].address,
+		    file_roles[m->peers[i].role]);
+	tally_buf_str(out, "]}\n");
+}
+
+/* A spare does not know the configuration: all that it has heard of then. */
+static bool file_has_members(const struct peer *p)
+{
+	list_each(i, &p->entries)
+	{
+		if (list_of(i, struct peer_entry, node)->is_member)
+			return true;
+	}
+	return false;
+}
+
+static void file_put_entry(const struct peer_entry *e, bool is_first,
+    int64_t now_ms, struct tally_buf *out)
+{
+	int64_t ago_ms = now_ms - e->heard_ms;
+	char seen[32] = "";
+
+	if (e->heard_ms)
+		tally_clock_rfc3339(
+		    tally_clock_real_ns() - ago_ms * FILE_NS_PER_MS, seen);
+	tally_buf_printf(out,
+	    "%s\n{\"id\":\"%" PRIu64
+	    "\",\"address\":\"%s\",\"role\":\"%s\",\"term\":%" PRIu64
+	    ",\"index\":%" PRIu64 ",\"seen\":\"%s\"}",
+	    is_first ? "" : ",", e->id, e->address, file_roles[e->role],
+	    e->status.term, e->status.last_index, seen);
+}
+
+static uint64_t file_hash(struct tally_buf *b)
+{
+	static const uint8_t key[crypto_shorthash_KEYBYTES];
+	uint8_t hash[crypto_shorthash_BYTES];
+
+	(void)crypto_shorthash(hash, b->p, b->len, key);
+	return get_le64(hash);
+}
+
+/* Has something changed that is worth a write? */
+static bool file_is_due(struct peer *p, int64_t now_ms)
+{
+	bool has_members = file_has_members(p);
+	uint64_t hash, indexes;
+	struct tally_buf b;
+
+	tally_buf_init(&b, FILE_MAX);
+	file_begin(p->has_joined, p->format, &b);
+	list_each(i, &p->entries)
+	{
+		const struct peer_entry *e =
+		    list_of(i, struct peer_entry, node);
+
+		if (e->is_member || !has_members)
+			tally_buf_printf(&b, "%" PRIu64 " %s %d\n", e->id,
+			    e->address, (int)e->role);
+	}
+	hash = file_hash(&b);
+	list_each(i, &p->entries)
+	{
+		const struct peer_entry *e =
+		    list_of(i, struct peer_entry, node);
+
+		tally_buf_le64(&b, e->status.term);
+		tally_buf_le64(&b, e->status.last_index);
+	}
+	indexes = file_hash(&b);
+	tally_buf_fini(&b);
+	if (hash == p->file_hash &&
+	    (indexes == p->file_indexes ||
+		now_ms - p->file_ms < PEER_FILE_INDEX_MS))
+		return false;
+	p->file_hash = hash;
+	p->file_indexes = indexes;
+	return true;
+}
+
+static void file_render(struct peer *p, int64_t now_ms, struct tally_buf *out)
+{
+	bool has_members = file_has_members(p), is_first = true;
+
+	file_begin(p->has_joined, p->format, out);
+	list_each(i, &p->entries)
+	{
+		const struct peer_entry *e =
+		    list_of(i, struct peer_entry, node);
+
+		if (!e->is_member && has_members)
+			continue;
+		file_put_entry(e, is_first, now_ms, out);
+		is_first = false;
+	}
+	tally_buf_str(out, "]}\n");
+}
+
+void peer_file_tick(struct peer *p, int64_t now_ms)
+{
+	struct peer_file *f = p->file;
+
+	if (now_ms - p->file_ms < PEER_FILE_MS || !file_is_due(p, now_ms))
+		return;
+	p->file_ms = now_ms;
+	pthread_mutex_lock(&f->lock);
+	tally_buf_reset(&f->text);
+	file_render(p, now_ms, &f->text);
+	(void)pthread_cond_signal(&f->cond);
+	pthread_mutex_unlock(&f->lock);
+}
+
+static void file_write(struct peer_file *f, struct tally_bytes text)
+{
+	int err = peer_file_write(f->data_dir, text);
+
+	if (err && !f->is_failing)
+		tally_log(TALLY_LOG_WARN, "cannot write the list of peers",
+		    F_STR("dir", f->data_dir), F_ERR(err), F_END);
+	f->is_failing = err != 0;
+}
+
+static void *file_main(void *arg)
+{
+	struct peer_file *f = arg;
+	struct tally_buf text;
+
+	pthread_mutex_lock(&f->lock);
+	while (f->text.len || !f->is_stopped) {
+		if (f->text.len == 0) {
+			(void)pthread_cond_wait(&f->cond, &f->lock);
+			continue;
+		}
+		text = f->text;
+		tally_buf_init(&f->text, FILE_MAX);
+		pthread_mutex_unlock(&f->lock);
+		file_write(f, tally_buf_bytes(&text));
+		tally_buf_fini(&text);
+		pthread_mutex_lock(&f->lock);
+	}
+	pthread_mutex_unlock(&f->lock);
+	return NULL;
+}
+
+struct peer_file *peer_file_start(const char *data_dir)
+{
+	struct peer_file *f = tally_new(struct peer_file);
+
+	f->data_dir = tally_strdup(data_dir);
+	(void)pthread_mutex_init(&f->lock, NULL);
+	(void)pthread_cond_init(&f->cond, NULL);
+	tally_buf_init(&f->text, FILE_MAX);
+	if (pthread_create(&f->thread, NULL, file_main, f))
+		tally_die("cannot start", "a thread", TALLY_ENOMEM);
+	return f;
+}
+
+void peer_file_stop(struct peer_file *f)
+{
+	pthread_mutex_lock(&f->lock);
+	f->is_stopped = true;
+	(void)pthread_cond_signal(&f->cond);
+	pthread_mutex_unlock(&f->lock);
+	(void)pthread_join(f->thread, NULL);
+	(void)pthread_cond_destroy(&f->cond);
+	(void)pthread_mutex_destroy(&f->lock);
+	tally_buf_fini(&f->text);
+	free(f->data_dir);
+	free(f);
+}

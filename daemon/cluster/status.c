@@ -1,0 +1,354 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * The exchange of what each node knows of itself, and what others may be told
+ * of it.
+ */
+#include <config.h>
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "daemon/snapshot/snapshot.h"
+#include "daemon/cluster/peer_priv.h"
+
+enum {
+	STATUS_NS_PER_US = 1000,
+	STATUS_US_PER_MS = 1000,
+	STATUS_NS_PER_MS = 1000000,
+	STATUS_CLOCK_RTT_US = 200000, /* slower answers tell no time */
+};
+
+/* A MSG_STATUS that is unanswered. */
+struct peer_status_call {
+	struct peer *peer;
+	uint64_t id;
+	tally_nsec sent_ns;
+};
+
+/* --- what we say */
+
+static bool status_is_ready(struct peer *p, const struct node_view *v)
+{
+	int64_t fresh = peer_fresh_since(p);
+
+	if (p->is_diverged || p->is_removed)
+		return false;
+	if (v->is_leader)
+		return v->ready;
+	return fresh && tally_clock_mono_ms() - fresh < PEER_LOST_MS;
+}
+
+static void status_members(
+    struct peer *p, uint64_t to, bool is_leader, struct msg_status *m)
+{
+	struct node_member members[MSG_MEMBERS_MAX];
+	size_t n = node_members(p->opts.node, members, MSG_MEMBERS_MAX);
+
+	for (size_t i = 0; i < n; i++) {
+		int64_t lag = members[i].lag_ms;
+
+		if (members[i].id == to) {
+			m->has_you = true;
+			m->your_role = members[i].role;
+		}
+		if (!is_leader)
+			continue;
+		lag = lag < 0 ? 0 : lag > UINT32_MAX ? UINT32_MAX : lag;
+		m->lags[m->nlags++] = (struct msg_lag){
+		    members[i].id, members[i].match_index, (uint32_t)lag};
+	}
+	/* who is removed gives up its data: only when it is sure */
+	m->has_you = m->has_you || node_leaving(p->opts.node) == to;
+}
+
+static void status_fill(struct peer *p, uint64_t to, struct msg_status *m)
+{
+	unsigned percent = 0;
+	struct node_view v;
+
+	node_view(p->opts.node, &v);
+	*m = (struct msg_status){
+	    .id = p->opts.id,
+	    .term = v.term,
+	    .leader_id = v.leader_id,
+	    .commit_index = v.commit_index,
+	    .last_index = v.last_index,
+	    .executed_index = apply_executed(p->opts.apply),
+	    .visible_index = apply_visible(p->opts.apply),
+	    .revision = apply_visible_revision(p->opts.apply),
+	    .format_min = PEER_FORMAT_MIN,
+	    .format_max = CMD_VERSION,
+	    .format = p->format,
+	    .is_ready = status_is_ready(p, &v),
+	    .is_diverged = p->is_diverged,
+	    .is_full = v.disk_full,
+	};
+	m->is_copying =
+	    p->opts.copy && copy_is_fetching(p->opts.copy, &percent);
+	m->copy_percent = (uint8_t)(percent > 100 ? 100 : percent);
+	memcpy(m->address, p->advertise, sizeof(m->address));
+	(void)snprintf(m->version, sizeof(m->version), "%s", PACKAGE_VERSION);
+	m->stamp = p->stamp;
+	m->clock_ms = tally_clock_real_ns() / STATUS_NS_PER_MS;
+	status_members(p, to, v.is_leader, m);
+	peer_hash_tell(p, m);
+	peer_contact_tell(p, peer_find(p, to), m);
+}
+
+void peer_status_encode(struct peer *p, uint64_t to, struct tally_buf *out)
+{
+	struct msg_status *m = tally_new(struct msg_status);
+
+	status_fill(p, to, m);
+	tally_buf_init(out, MSG_STATUS_MAX);
+	msg_status_encode(m, out);
+	free(m);
+}
+
+/* --- what others say */
+
+static void status_from_leader(
+    struct peer *p, const struct msg_status *m, int64_t now_ms)
+{
+	bool was_removed = p->is_removed;
+
+	if (m->leader_id != m->id || m->term < p->hub.term ||
+	    m->term < node_term(p->opts.node))
+		return;
+	pthread_mutex_lock(&p->lock);
+	p->hub = *m;
+	p->hub_ms = now_ms;
+	p->is_removed = !m->has_you && !peer_join_may_ask(p);
+	pthread_mutex_unlock(&p->lock);
+	if (p->is_removed == was_removed)
+		return;
+	tally_log(p->is_removed ? TALLY_LOG_WARN : TALLY_LOG_INFO,
+	    p->is_removed
+		? "this node is no member of the cluster any more and serves "
+		  "nothing: start it again with a new data directory and "
+		  "--join to make it a new one"
+		: "this node is a member of the cluster",
+	    F_U64("leader_id", m->id), F_END);
+	peer_on_state(p);
+}
+
+/* What is written may hold what this program cannot read. */
+static void status_set_format(struct peer *p, uint32_t format)
+{
+	if (format <= p->format)
+		return;
+	pthread_mutex_lock(&p->lock);
+	p->format = format;
+	pthread_mutex_unlock(&p->lock);
+	tally_log(TALLY_LOG_INFO, "the cluster writes a newer format",
+	    F_U64("format", format), F_END);
+	if (format > CMD_VERSION && !p->is_told_old) {
+		p->is_told_old = true;
+		tally_log(TALLY_LOG_ERROR,
+		    "this program is too old for what the cluster writes: "
+		    "install a newer version",
+		    F_U64("format", format), F_U64("known", CMD_VERSION),
+		    F_END);
+	}
+}
+
+/* Its clock against ours, from an answer: it was read in the middle of the
+ * round, give or take half of that. */
+static void status_clock(
+    struct peer_entry *e, const struct msg_status *m, int64_t rtt_us)
+{
+	if (rtt_us > STATUS_CLOCK_RTT_US)
+		return;
+	e->clock_ms = m->clock_ms + rtt_us / 2 / STATUS_US_PER_MS -
+		      tally_clock_real_ns() / STATUS_NS_PER_MS;
+	e->has_clock = true;
+}
+
+void peer_status_heard(
+    struct peer *p, uint64_t id, const struct msg_status *m, int64_t rtt_us)
+{
+	struct peer_entry *e = m->id == id ? peer_get(p, id) : NULL;
+	int64_t now = tally_clock_mono_ms();
+
+	if (!e)
+		return;
+	pthread_mutex_lock(&p->lock);
+	e->status = *m;
+	e->has_status = true;
+	e->heard_ms = now;
+	if (rtt_us >= 0) {
+		e->rtt_us = rtt_us;
+		status_clock(e, m, rtt_us);
+	}
+	pthread_mutex_unlock(&p->lock);
+	status_from_leader(p, m, now);
+	status_set_format(p, m->format);
+	peer_hash_compare(p, e);
+	peer_contact_heard(p, m, now);
+}
+
+void peer_on_status(struct peer *p, struct link_req *r)
+{
+	struct msg_status *m = tally_new(struct msg_status);
+	char address[MSG_ADDRESS_MAX + 1];
+	struct peer_entry *e;
+	struct tally_buf body;
+	int err = msg_status_decode(r->body, m);
+
+	if (err) {
+		peer_answer_text(r, err, "the status cannot be understood");
+		free(m);
+		return;
+	}
+	peer_status_heard(p, r->peer_id, m, -1);
+	peer_full_address(r->from, m->address, address);
+	e = peer_find(p, r->peer_id);
+	if (e && m->id == e->id)
+		peer_set_address(p, e, address, m->stamp);
+	free(m);
+	peer_status_encode(p, r->peer_id, &body);
+	peer_answer(r, &body);
+}
+
+static void on_status(int err, struct tally_bytes body, void *arg)
+{
+	struct peer_status_call *c = arg;
+	struct peer *p = c->peer;
+	struct peer_entry *e = peer_find(p, c->id);
+	struct msg_status *m = tally_new(struct msg_status);
+	int64_t rtt = (tally_clock_mono_ns() - c->sent_ns) / STATUS_NS_PER_US;
+
+	if (e)
+		e->is_asking = false;
+	if (e && !p->is_stopped && !err && !msg_status_decode(body, m)) {
+		peer_status_heard(p, c->id, m, rtt);
+		if (m->id == c->id) {
+			peer_set_address(p, e, m->address, m->stamp);
+			e->stamp = m->stamp; /* or it is where it was asked */
+		}
+	}
+	free(m);
+	free(c);
+}
+
+static void status_ask(struct peer *p, struct peer_entry *e)
+{
+	struct peer_status_call *c = tally_new(struct peer_status_call);
+	struct peer_ask ask = {.id = e->id,
+	    .type = MSG_STATUS,
+	    .timeout_ms = PEER_CALL_MS,
+	    .cb = on_status,
+	    .arg = c};
+	struct tally_buf body;
+
+	*c = (struct peer_status_call){p, e->id, tally_clock_mono_ns()};
+	e->is_asking = true;
+	peer_status_encode(p, e->id, &body);
+	peer_call(p, &ask, &body);
+}
+
+/* --- who there is */
+
+static void status_configured(struct peer *p)
+{
+	struct node_member members[MSG_MEMBERS_MAX];
+	size_t n = node_members(p->opts.node, members, MSG_MEMBERS_MAX);
+
+	list_each(i, &p->entries)
+	{
+		struct peer_entry *e = list_of(i, struct peer_entry, node);
+		bool is_member = false;
+
+		for (size_t k = 0; k < n; k++)
+			is_member = is_member || members[k].id == e->id;
+		e->is_member = is_member;
+	}
+	for (size_t k = 0; k < n; k++) {
+		struct peer_entry *e = peer_get(p, members[k].id);
+
+		if (!e)
+			continue;
+		e->is_member = true;
+		e->role = members[k].role;
+		if (!*e->address)
+			peer_set_address(p, e, members[k].address, 0);
+	}
+}
+
+/* Calls that are under way name an entry by its id, but count in it. */
+static bool status_is_forgotten(const struct peer_entry *e, int64_t now_ms)
+{
+	int64_t last = e->heard_ms ? e->heard_ms : e->since_ms;
+
+	return !e->is_member && !e->is_asking && e->terms == 0 &&
+	       now_ms - last >= PEER_FORGET_MS;
+}
+
+static void status_forget(struct peer *p, struct peer_entry *e)
+{
+	pthread_mutex_lock(&p->lock);
+	list_del(&e->node);
+	p->nentries--;
+	pthread_mutex_unlock(&p->lock);
+	link_set_address(p->opts.link, e->id, NULL);
+	free(e);
+}
+
+/* The newest format that all members can read is written. The leader says which
+ * that is: who has only just joined does not know yet who they are. */
+static void status_agree_format(struct peer *p)
+{
+	uint32_t least = CMD_VERSION;
+
+	list_each(i, &p->entries)
+	{
+		const struct peer_entry *e =
+		    list_of(i, struct peer_entry, node);
+
+		if (e->is_member && !e->has_status)
+			return;
+		if (e->is_member && e->status.format_max < least)
+			least = e->status.format_max;
+	}
+	status_set_format(p, least);
+}
+
+/* Nobody else does. */
+static void status_lead(struct peer *p)
+{
+	pthread_mutex_lock(&p->lock);
+	p->hub.id = 0;
+	p->is_removed = false;
+	pthread_mutex_unlock(&p->lock);
+}
+
+void peer_status_tick(struct peer *p, int64_t now_ms)
+{
+	struct node_view v;
+	bool is_ready;
+
+	status_configured(p);
+	list_each_safe(i, tmp, &p->entries)
+	{
+		struct peer_entry *e = list_of(i, struct peer_entry, node);
+
+		if (status_is_forgotten(e, now_ms))
+			status_forget(p, e);
+		else if (!e->is_asking && (*e->address || e->heard_ms))
+			status_ask(p, e);
+	}
+	node_view(p->opts.node, &v);
+	if (v.is_leader) {
+		status_agree_format(p);
+		status_lead(p);
+	}
+	is_ready = status_is_ready(p, &v);
+	if (is_ready != p->was_ready)
+		peer_on_state(p);
+	p->was_ready = is_ready;
+}

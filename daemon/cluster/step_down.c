@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * A leader that another node would serve better gives leadership up: its state
+ * is wrong, or its disk is full and somebody else's is not. Everybody's writes
+ * go through it, so one full disk would be everybody's.
+ */
+#include <config.h>
+
+#include "base/log.h"
+#include "daemon/cluster/peer_priv.h"
+
+enum {
+	YIELD_MS = 2000,     /* between tries */
+	YIELD_FULL_MS = 500, /* full for so long: it does not pass at once */
+};
+
+static void on_yield(int err, const char *text, void *arg)
+{
+	(void)arg;
+	if (err)
+		tally_log(TALLY_LOG_WARN, "leadership is not given up yet",
+		    F_STR("reason", *text ? text : tally_err_text(err)), F_END);
+}
+
+/* id 0: to whom it may be given best. */
+static void yield_to(struct peer *p, uint64_t id, int64_t now_ms)
+{
+	const struct msg_member m = {.verb = MSG_TRANSFER, .id = id};
+
+	if (now_ms - p->yield_ms < YIELD_MS)
+		return;
+	p->yield_ms = now_ms;
+	peer_member(p, &m, on_yield, p);
+}
+
+/* The voter that is furthest of those with room, 0 = none. While this node
+ * leads and is not ready itself, nobody can know how new his state is. */
+static uint64_t yield_heir(
+    struct peer *p, const struct node_view *v, int64_t now_ms)
+{
+	const struct peer_entry *best = NULL;
+
+	list_each(i, &p->entries)
+	{
+		const struct peer_entry *e =
+		    list_of(i, struct peer_entry, node);
+
+		if (!e->is_member || e->role != MSG_ROLE_VOTER ||
+		    e->id == p->opts.id || !e->has_status ||
+		    now_ms - e->heard_ms > PEER_LOST_MS || e->status.is_full ||
+		    e->status.is_diverged || (v->ready && !e->status.is_ready))
+			continue;
+		if (!best || e->status.last_index > best->status.last_index)
+			best = e;
+	}
+	return best ? best->id : 0;
+}
+
+void peer_yield_tick(struct peer *p, int64_t now_ms)
+{
+	struct node_view v;
+	uint64_t heir;
+
+	node_view(p->opts.node, &v);
+	if (!v.is_leader || !v.disk_full)
+		p->full_ms = 0;
+	else if (p->full_ms == 0)
+		p->full_ms = now_ms;
+	if (v.is_leader && p->is_diverged)
+		yield_to(p, 0, now_ms);
+	if (p->full_ms == 0 || now_ms - p->full_ms < YIELD_FULL_MS)
+		return;
+	heir = yield_heir(p, &v, now_ms);
+	if (heir == 0 || now_ms - p->yield_ms < YIELD_MS)
+		return;
+	tally_log(TALLY_LOG_WARN,
+	    "the disk is full, leadership goes to a node with room",
+	    F_U64("to", heir), F_END);
+	yield_to(p, heir, now_ms);
+}

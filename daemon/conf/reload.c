@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "daemon/conf/conf_priv.h"
+
+#include <string.h>
+
+#include "wire/text.h"
+
+/* What H looks up each time that it needs it. All else was handed out at the
+ * start. */
+static const enum conf_id conf_live[] = {CONF_SOCKET_ROLE, CONF_PUBLIC_ROLE,
+    CONF_AUDIT_CHANGES, CONF_LISTEN_ALLOW, CONF_LISTEN_PROXIES, CONF_TLS_CERT,
+    CONF_TLS_KEY, CONF_LOG_LEVEL, CONF_LOG_FORMAT, CONF_CACHE_DEFAULT_TTL,
+    CONF_EVENTS_MAX_COUNT, CONF_EVENTS_MAX_BYTES, CONF_EVENTS_MAX_AGE,
+    CONF_RATE_LIMITERS_VALUES, CONF_RATE_LIMITERS_CACHE,
+    CONF_RATE_LIMITERS_EVENTS, CONF_RATE_LIMITERS_BLOBS,
+    CONF_RATE_LIMITERS_SYSTEM, CONF_RATE_LIMITERS_DEFAULT, CONF_DRAIN_TIMEOUT,
+    CONF_MAX_VALUE_SIZE, CONF_MAX_BLOB_SIZE, CONF_SESSIONS_MAX_CONNECTIONS};
+
+static bool conf_is_live(enum conf_id id)
+{
+	for (size_t i = 0; i < sizeof(conf_live) / sizeof(*conf_live); i++)
+		if (conf_live[i] == id)
+			return true;
+	return false;
+}
+
+/* Take a field over from `now` if it is another and may change. Returns whether
+ * it is another. */
+static bool conf_take(struct conf *c, const struct conf *now, enum conf_id id)
+{
+	struct tally_errmsg nothing;
+	struct tally_buf was, is;
+	bool differs;
+
+	tally_buf_init(&was, CONF_FILE_MAX);
+	tally_buf_init(&is, CONF_FILE_MAX);
+	conf_text(c, id, &was);
+	conf_text(now, id, &is);
+	differs = !tally_bytes_eq(tally_buf_bytes(&was), tally_buf_bytes(&is));
+	tally_buf_u8(&is, 0);
+	if (differs && conf_is_live(id))
+		tally_assert(conf_set(c, id, (const char *)is.p,
+				 now->source[id], &nothing) == 0);
+	tally_buf_fini(&was);
+	tally_buf_fini(&is);
+	return differs;
+}
+
+int conf_reload(struct conf *c, int argc, char **argv, struct tally_buf *out,
+    struct tally_errmsg *msg)
+{
+	struct tally_buf later;
+	struct conf now;
+	int err = 0;
+
+	if (conf_from_args(argc, argv, &now, msg) != CONF_RUN) {
+		conf_fini(&now);
+		return TALLY_EINVAL;
+	}
+	tally_buf_init(&later, CONF_FILE_MAX);
+	tally_buf_str(out, "{\"changed\":[");
+	for (int i = 0; i < CONF_FIELDS; i++) {
+		enum conf_id id = (enum conf_id)i;
+		struct tally_buf *list = conf_is_live(id) ? out : &later;
+
+		if (!conf_take(c, &now, id))
+			continue;
+		if (list->len && list->p[list->len - 1] == '"')
+			tally_buf_str(list, ",");
+		tally_json_string(list, tally_bytes_str(conf_fields[id].name));
+	}
+	tally_buf_str(out, "],\"needs_restart\":[");
+	tally_buf_put(out, later.p, later.len);
+	tally_buf_str(out, "]}");
+	err = out->err ? out->err : later.err;
+	tally_buf_fini(&later);
+	conf_fini(&now);
+	return err;
+}
+
+int conf_change(struct conf *c, const char *name, const char *text,
+    struct tally_errmsg *msg)
+{
+	for (int i = 0; i < CONF_FIELDS; i++) {
+		if (strcmp(conf_fields[i].name, name) != 0)
+			continue;
+		if (!conf_is_live((enum conf_id)i))
+			return tally_fail(msg, TALLY_EINVAL,
+			    "%s needs a restart: write it to the configuration",
+			    name);
+		return conf_set(
+		    c, (enum conf_id)i, text, CONF_FROM_REQUEST, msg);
+	}
+	return tally_fail(msg, TALLY_EINVAL,
+	    "there is no field %s: tally config shows them", name);
+}

@@ -1,0 +1,219 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "daemon/conf/secret.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <sodium.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/file.h"
+#include "base/log.h"
+#include "base/mem.h"
+
+enum { SECRET_PATH_MAX = 1024 };
+
+static const char secret_how[] =
+    "a secret is at least 32 characters that cannot be guessed: "
+    "(umask 077; openssl rand -hex 32 >FILE) makes one";
+
+static bool secret_is_blank(char c)
+{
+	return c == ' ' || c == '\t' || c == '\n' || c == '\r';
+}
+
+/* The key of a text without the blanks around it. */
+static int secret_derive(const char *text, size_t len, const char *where,
+    uint8_t key[SECRET_LEN], struct tally_errmsg *msg)
+{
+	while (len && secret_is_blank(text[len - 1]))
+		len--;
+	while (len && secret_is_blank(*text)) {
+		text++;
+		len--;
+	}
+	if (len < SECRET_TEXT_MIN)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "the secret in %s has only %zu characters: %s", where, len,
+		    secret_how);
+	if (len > SECRET_TEXT_MAX)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "the secret in %s has more than %d characters", where,
+		    SECRET_TEXT_MAX);
+	(void)crypto_generichash(
+	    key, SECRET_LEN, (const uint8_t *)text, len, NULL, 0);
+	return 0;
+}
+
+static int secret_check_mode(int fd, const char *path, struct tally_errmsg *msg)
+{
+	struct stat st;
+
+	if (fstat(fd, &st) < 0)
+		return tally_fail(msg, tally_err_from_errno(errno),
+		    "cannot stat %s: %s", path, strerror(errno));
+	if (st.st_mode & (S_IRWXG | S_IRWXO))
+		return tally_fail(msg, TALLY_EPERM,
+		    "%s can be read by others (mode %04o): chmod 600 it", path,
+		    st.st_mode & 07777U);
+	return 0;
+}
+
+/* TALLY_ENOTFOUND without a message if there is no such file. */
+static int secret_read(
+    const char *path, uint8_t key[SECRET_LEN], struct tally_errmsg *msg)
+{
+	/* room for blanks, and to see that there is too much */
+	char text[2 * SECRET_TEXT_MAX];
+	size_t len = 0;
+	ssize_t n = 1;
+	int err, fd;
+
+	fd = open(path, O_RDONLY | O_CLOEXEC);
+	if (fd < 0 && errno == ENOENT)
+		return TALLY_ENOTFOUND;
+	if (fd < 0)
+		return tally_fail(msg, tally_err_from_errno(errno),
+		    "cannot open %s: %s", path, strerror(errno));
+	err = secret_check_mode(fd, path, msg);
+	while (!err && n > 0 && len < sizeof(text)) {
+		n = read(fd, text + len, sizeof(text) - len);
+		len += n > 0 ? (size_t)n : 0;
+	}
+	if (!err && n < 0)
+		err = tally_fail(msg, tally_err_from_errno(errno),
+		    "cannot read %s: %s", path, strerror(errno));
+	if (!err)
+		err = secret_derive(text, len, path, key, msg);
+	sodium_memzero(text, sizeof(text));
+	(void)close(fd);
+	return err;
+}
+
+/* A new secret in path, complete and durable or not there. */
+static int secret_create(
+    const char *dir, const char *path, struct tally_errmsg *msg)
+{
+	char text[2 * SECRET_LEN + 1];
+	uint8_t random[SECRET_LEN];
+	int err;
+
+	randombytes_buf(random, sizeof(random));
+	(void)sodium_bin2hex(text, sizeof(text), random, sizeof(random));
+	text[2 * SECRET_LEN] = '\n';
+	err = tally_file_put(dir, "secret", tally_bytes(text, sizeof(text)));
+	sodium_memzero(random, sizeof(random));
+	sodium_memzero(text, sizeof(text));
+	if (err)
+		return tally_fail(
+		    msg, err, "cannot write %s: %s", path, tally_err_text(err));
+	tally_log(TALLY_LOG_INFO,
+	    "made a secret, which other nodes need to join",
+	    F_STR("file", path), F_END);
+	return 0;
+}
+
+static int secret_from_file(const struct secret_opts *opts,
+    uint8_t key[SECRET_LEN], struct tally_errmsg *msg)
+{
+	char path[SECRET_PATH_MAX];
+	int err;
+
+	if (*opts->file) {
+		err = secret_read(opts->file, key, msg);
+		return err == TALLY_ENOTFOUND
+			   ? tally_fail(msg, err, "there is no %s: %s",
+				 opts->file, secret_how)
+			   : err;
+	}
+	if (snprintf(path, sizeof(path), "%s/secret", opts->data_dir) >=
+	    (int)sizeof(path))
+		return tally_fail(msg, TALLY_ENAMETOOLONG,
+		    "the name of the data directory is too long");
+	err = secret_read(path, key, msg);
+	if (err == TALLY_ENOTFOUND && opts->may_create) {
+		err = secret_create(opts->data_dir, path, msg);
+		return err ? err : secret_read(path, key, msg);
+	}
+	return err == TALLY_ENOTFOUND
+		   ? tally_fail(msg, err,
+			 "a node of a cluster needs its secret: copy "
+			 "DATA_DIR/secret of the first node, and name the copy "
+			 "with --secret-file (or put it at %s)",
+			 path)
+		   : err;
+}
+
+/* For a secret: memory that is neither swapped nor dumped. */
+static uint8_t *secret_alloc(void)
+{
+	uint8_t *key = tally_alloc(SECRET_LEN);
+
+	if (sodium_mlock(key, SECRET_LEN) < 0)
+		tally_log(TALLY_LOG_WARN,
+		    "the secret may be swapped to disk: cannot lock memory",
+		    F_STR("reason", strerror(errno)), F_END);
+	(void)prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);
+	return key;
+}
+
+int secret_load(
+    const struct secret_opts *opts, uint8_t **out_key, struct tally_errmsg *msg)
+{
+	uint8_t *key = secret_alloc();
+	int err;
+
+	if (*opts->text)
+		err = secret_derive(opts->text, strlen(opts->text),
+		    "the configuration", key, msg);
+	else
+		err = secret_from_file(opts, key, msg);
+	if (err)
+		secret_free(key);
+	else
+		*out_key = key;
+	return err;
+}
+
+int secret_load_old(
+    const struct secret_opts *opts, uint8_t **out_key, struct tally_errmsg *msg)
+{
+	char path[SECRET_PATH_MAX];
+	uint8_t *key;
+	int err;
+
+	*out_key = NULL;
+	if (*opts->text)
+		return 0;
+	if (snprintf(path, sizeof(path), "%s%s.old",
+		*opts->file ? opts->file : opts->data_dir,
+		*opts->file ? "" : "/secret") >= (int)sizeof(path))
+		return tally_fail(msg, TALLY_ENAMETOOLONG,
+		    "the name of the secret's file is too long");
+	key = secret_alloc();
+	err = secret_read(path, key, msg);
+	if (err) {
+		secret_free(key);
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	}
+	tally_log(TALLY_LOG_WARN,
+	    "nodes with the old secret are served, too: remove its file when "
+	    "all have the new one",
+	    F_STR("file", path), F_END);
+	*out_key = key;
+	return 0;
+}
+
+void secret_free(uint8_t *key)
+{
+	if (!key)
+		return;
+	(void)sodium_munlock(key, SECRET_LEN); /* wipes it, too */
+	free(key);
+}

@@ -1,0 +1,483 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "daemon/conf/conf.h"
+#include "daemon/conf/conf_priv.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "daemon/util/net.h"
+#include "wire/text.h"
+
+enum {
+	CONF_SHOWN = 64, /* bytes of a bad value that a message repeats */
+	CONF_ADDRESS_MAX = 255,
+};
+
+const struct conf_field conf_fields[CONF_FIELDS] = {
+#define X(id, name, member, kind, def, min, max)                               \
+	{name, "TALLY_" #id, CONF_KIND_##kind, offsetof(struct conf, member),  \
+	    def, min, max},
+#include "daemon/conf/conf_table.h"
+#undef X
+};
+
+static const char *const conf_roles[] = {
+    "none", "readonly", "readwrite", "admin"};
+static const char *const conf_bools[] = {"no", "yes"};
+static const char *const conf_formats[] = {"text", "json"};
+static const char *const conf_levels[] = {"debug", "info", "warn", "error"};
+static const char *const conf_sources[] = {
+    "default", "file", "env", "flag", "request"};
+
+struct conf_words {
+	const char *const *word;
+	size_t n;
+};
+
+const char *conf_role_name(enum conf_role role)
+{
+	return conf_roles[role];
+}
+
+static const char *conf_source_name(enum conf_source source)
+{
+	return conf_sources[source];
+}
+
+/* The words of an enum, in its order; none for other kinds. */
+static struct conf_words conf_kind_words(enum conf_kind kind)
+{
+	switch (kind) {
+	case CONF_KIND_ROLE:
+		return (struct conf_words){conf_roles, 4};
+	case CONF_KIND_BOOL:
+		return (struct conf_words){conf_bools, 2};
+	case CONF_KIND_LEVEL:
+		return (struct conf_words){conf_levels, 4};
+	case CONF_KIND_FORMAT:
+		return (struct conf_words){conf_formats, 2};
+	case CONF_KIND_U32:
+	case CONF_KIND_TIME:
+	case CONF_KIND_U64:
+	case CONF_KIND_SIZE:
+	case CONF_KIND_STR:
+	case CONF_KIND_SECRET:
+	case CONF_KIND_ADDR:
+	case CONF_KIND_ADDRS:
+	case CONF_KIND_NETS:
+	case CONF_KIND_MODE:
+	case CONF_KIND_RATE:
+		break;
+	}
+	return (struct conf_words){NULL, 0};
+}
+
+static void *conf_at(struct conf *c, enum conf_id id)
+{
+	return (char *)c + conf_fields[id].offset;
+}
+
+static const void *conf_at_const(const struct conf *c, enum conf_id id)
+{
+	return (const char *)c + conf_fields[id].offset;
+}
+
+/* Of the letter behind a time; 0: it is none. */
+static uint64_t conf_seconds(char unit)
+{
+	return unit == 's'   ? 1
+	       : unit == 'm' ? 60
+	       : unit == 'h' ? 3600
+	       : unit == 'd' ? 86400
+			     : 0;
+}
+
+/* Decimal (or octal) digits only, then for sizes one of K, M, G, T, for times
+ * one of s, m, h, d. */
+static bool conf_parse_number(
+    const struct conf_field *f, const char *text, uint64_t *out_v)
+{
+	static const char suffixes[] = "KMGTkmgt";
+	const char *at;
+	char *end;
+	uint64_t v;
+	unsigned shift;
+
+	if (*text < '0' || *text > '9')
+		return false;
+	errno = 0;
+	v = strtoull(text, &end, f->kind == CONF_KIND_MODE ? 8 : 10);
+	if (errno)
+		return false;
+	at = *end ? strchr(suffixes, *end) : NULL;
+	if (f->kind == CONF_KIND_SIZE && at) {
+		shift = 10 * (unsigned)((at - suffixes) % 4 + 1);
+		if (v > UINT64_MAX >> shift)
+			return false;
+		v <<= shift;
+		end++;
+	}
+	if (f->kind == CONF_KIND_TIME && conf_seconds(*end) && v <= f->max)
+		v *= conf_seconds(*end++);
+	if (*end || v < f->min || v > f->max)
+		return false;
+	*out_v = v;
+	return true;
+}
+
+static int conf_set_number(
+    struct conf *c, enum conf_id id, const char *text, struct tally_errmsg *msg)
+{
+	const struct conf_field *f = &conf_fields[id];
+	void *at = conf_at(c, id);
+	uint64_t v;
+
+	if (!conf_parse_number(f, text, &v))
+		return tally_fail(msg, TALLY_EINVAL,
+		    f->kind == CONF_KIND_MODE
+			? "must be an octal mode from %04" PRIo64
+			  " to %04" PRIo64 ", not '%.*s'"
+		    : f->kind == CONF_KIND_SIZE
+			? "must be a size from %" PRIu64 " to %" PRIu64
+			  " (K, M, G, T may follow), not '%.*s'"
+		    : f->kind == CONF_KIND_TIME
+			? "must be a time from %" PRIu64 " to %" PRIu64
+			  " seconds (s, m, h, d may follow), not '%.*s'"
+			: "must be a number from %" PRIu64 " to %" PRIu64
+			  ", not '%.*s'",
+		    f->min, f->max, CONF_SHOWN, text);
+	if (f->kind == CONF_KIND_U32 || f->kind == CONF_KIND_TIME)
+		*(unsigned *)at = (unsigned)v;
+	else if (f->kind == CONF_KIND_MODE)
+		*(mode_t *)at = (mode_t)v;
+	else
+		*(uint64_t *)at = v;
+	return 0;
+}
+
+/* "LIMIT/BURST", the second half may be missing. */
+static int conf_set_rate(
+    struct conf *c, enum conf_id id, const char *text, struct tally_errmsg *msg)
+{
+	const struct conf_field *f = &conf_fields[id];
+	size_t len = strcspn(text, "/");
+	char *limit = tally_memdup(text, len);
+	uint64_t v = 0, burst = 0;
+	bool is_good =
+	    conf_parse_number(f, limit, &v) &&
+	    (!text[len] || conf_parse_number(f, text + len + 1, &burst));
+
+	free(limit);
+	if (!is_good)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "must be {limit: N, burst: N}, or N/N, with numbers from "
+		    "%" PRIu64 " to %" PRIu64 ", not '%.*s'",
+		    f->min, f->max, CONF_SHOWN, text);
+	*(struct rate_limit *)conf_at(c, id) =
+	    (struct rate_limit){(unsigned)v, (unsigned)burst};
+	return 0;
+}
+
+static int conf_set_word(
+    struct conf *c, enum conf_id id, const char *text, struct tally_errmsg *msg)
+{
+	enum conf_kind kind = conf_fields[id].kind;
+	struct conf_words w = conf_kind_words(kind);
+	void *at = conf_at(c, id);
+	char list[64] = "";
+
+	for (size_t i = 0; i < w.n; i++) {
+		if (strcmp(text, w.word[i]) == 0) {
+			if (kind == CONF_KIND_ROLE)
+				*(enum conf_role *)at = (enum conf_role)i;
+			else if (kind == CONF_KIND_BOOL)
+				*(bool *)at = i;
+			else if (kind == CONF_KIND_LEVEL)
+				*(enum tally_log_level *)at =
+				    (enum tally_log_level)i;
+			else
+				*(enum tally_log_format *)at =
+				    (enum tally_log_format)i;
+			return 0;
+		}
+		(void)strcat(list, i ? ", " : "");
+		(void)strcat(list, w.word[i]);
+	}
+	return tally_fail(msg, TALLY_EINVAL, "must be one of %s, not '%.*s'",
+	    list, CONF_SHOWN, text);
+}
+
+static int conf_set_str(
+    struct conf *c, enum conf_id id, const char *text, struct tally_errmsg *msg)
+{
+	const struct conf_field *f = &conf_fields[id];
+	char **at = conf_at(c, id);
+	size_t len = strlen(text);
+
+	if (len < f->min)
+		return tally_fail(msg, TALLY_EINVAL, "must not be empty");
+	if (len > f->max && f->kind == CONF_KIND_SECRET)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "must have at most %" PRIu64 " bytes", f->max);
+	if (len > f->max)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "must have at most %" PRIu64 " bytes, not %zu: '%.*s...'",
+		    f->max, len, CONF_SHOWN, text);
+	free(*at);
+	*at = tally_strdup(text);
+	return 0;
+}
+
+/* HOST:PORT, with the host in brackets if it has a colon itself. */
+static bool conf_is_address(
+    const struct conf_field *f, const char *text, size_t len)
+{
+	const char *colon = memrchr(text, ':', len);
+	size_t host = colon ? (size_t)(colon - text) : 0;
+	uint64_t port = 0;
+
+	if (host == 0 || len > CONF_ADDRESS_MAX || len - host < 2 ||
+	    len - host > 6)
+		return false;
+	for (size_t i = host + 1; i < len; i++) {
+		if (text[i] < '0' || text[i] > '9')
+			return false;
+		port = port * 10 + (uint64_t)(text[i] - '0');
+	}
+	if (text[0] == '[')
+		return host > 2 && text[host - 1] == ']' && port >= f->min &&
+		       port <= f->max;
+	return !memchr(text, ':', host) && !memchr(text, ' ', host) &&
+	       port >= f->min && port <= f->max;
+}
+
+/* One address, or for a list those between commas; none is fine. */
+static int conf_set_address(
+    struct conf *c, enum conf_id id, const char *text, struct tally_errmsg *msg)
+{
+	const struct conf_field *f = &conf_fields[id];
+	char **at = conf_at(c, id);
+
+	for (const char *p = text; *p;) {
+		size_t len =
+		    f->kind == CONF_KIND_ADDRS ? strcspn(p, ",") : strlen(p);
+
+		if (!conf_is_address(f, p, len))
+			return tally_fail(msg, TALLY_EINVAL,
+			    "must be %s, with a port from %" PRIu64
+			    " to %" PRIu64 ", not '%.*s'",
+			    f->kind == CONF_KIND_ADDRS
+				? "addresses HOST:PORT with commas between them"
+				: "an address HOST:PORT",
+			    f->min, f->max, CONF_SHOWN, text);
+		p += len;
+		p += *p == ',';
+	}
+	free(*at);
+	*at = tally_strdup(text);
+	return 0;
+}
+
+static int conf_set_nets(
+    struct conf *c, enum conf_id id, const char *text, struct tally_errmsg *msg)
+{
+	char **at = conf_at(c, id);
+
+	if (!net_list_ok(text))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "must be addresses or ranges of them (10.0.0.0/8, fd00::/8)"
+		    " with commas between them, not '%.*s'",
+		    CONF_SHOWN, text);
+	free(*at);
+	*at = tally_strdup(text);
+	return 0;
+}
+
+/* So that messages, answers and YAML can repeat any value as it is: UTF-8, and
+ * none of what YAML 1.1 does not count as printable or takes for the end of a
+ * line, the C1 control characters among them (C2 80 to C2 9F). */
+static bool conf_is_plain(const char *text)
+{
+	static const char *const odd[] = {
+	    "\xe2\x80\xa8", /* line separator */
+	    "\xe2\x80\xa9", /* paragraph separator */
+	    "\xef\xbb\xbf", /* byte order mark */
+	    "\xef\xbf\xbe", /* U+FFFE and U+FFFF: no characters */
+	    "\xef\xbf\xbf",
+	};
+
+	if (!tally_utf8_valid(tally_bytes_str(text)))
+		return false;
+	for (size_t i = 0; i < sizeof(odd) / sizeof(odd[0]); i++)
+		if (strstr(text, odd[i]))
+			return false;
+	for (const uint8_t *p = (const uint8_t *)text; *p; p++)
+		if (*p < 0x20 || *p == 0x7f || (*p == 0xc2 && p[1] < 0xa0))
+			return false;
+	return true;
+}
+
+int conf_set(struct conf *c, enum conf_id id, const char *text,
+    enum conf_source source, struct tally_errmsg *msg)
+{
+	enum conf_kind kind = conf_fields[id].kind;
+	int err;
+
+	if (!conf_is_plain(text))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "must be UTF-8 without control characters");
+	if (kind == CONF_KIND_STR || kind == CONF_KIND_SECRET)
+		err = conf_set_str(c, id, text, msg);
+	else if (kind == CONF_KIND_ADDR || kind == CONF_KIND_ADDRS)
+		err = conf_set_address(c, id, text, msg);
+	else if (kind == CONF_KIND_NETS)
+		err = conf_set_nets(c, id, text, msg);
+	else if (kind == CONF_KIND_RATE)
+		err = conf_set_rate(c, id, text, msg);
+	else if (conf_kind_words(kind).n)
+		err = conf_set_word(c, id, text, msg);
+	else
+		err = conf_set_number(c, id, text, msg);
+	if (!err)
+		c->source[id] = source;
+	return err;
+}
+
+static bool conf_is_number(enum conf_id id)
+{
+	enum conf_kind kind = conf_fields[id].kind;
+
+	return kind == CONF_KIND_U32 || kind == CONF_KIND_TIME ||
+	       kind == CONF_KIND_U64 || kind == CONF_KIND_SIZE;
+}
+
+void conf_text(const struct conf *c, enum conf_id id, struct tally_buf *out)
+{
+	const void *at = conf_at_const(c, id);
+	const struct rate_limit *rate = at;
+
+	switch (conf_fields[id].kind) {
+	case CONF_KIND_RATE:
+		tally_buf_printf(out, "%u/%u", rate->limit, rate->burst);
+		return;
+	case CONF_KIND_U32:
+	case CONF_KIND_TIME:
+		tally_buf_printf(out, "%u", *(const unsigned *)at);
+		return;
+	case CONF_KIND_U64:
+	case CONF_KIND_SIZE:
+		tally_buf_printf(out, "%" PRIu64, *(const uint64_t *)at);
+		return;
+	case CONF_KIND_STR:
+	case CONF_KIND_ADDR:
+	case CONF_KIND_ADDRS:
+	case CONF_KIND_NETS:
+		tally_buf_str(out, *(char *const *)at);
+		return;
+	case CONF_KIND_SECRET:
+		tally_buf_str(out, **(char *const *)at ? "********" : "");
+		return;
+	case CONF_KIND_MODE:
+		tally_buf_printf(out, "%04o", *(const mode_t *)at);
+		return;
+	case CONF_KIND_ROLE:
+		tally_buf_str(out, conf_roles[*(const enum conf_role *)at]);
+		return;
+	case CONF_KIND_BOOL:
+		tally_buf_str(out, conf_bools[*(const bool *)at]);
+		return;
+	case CONF_KIND_LEVEL:
+		tally_buf_str(
+		    out, conf_levels[*(const enum tally_log_level *)at]);
+		return;
+	case CONF_KIND_FORMAT:
+		tally_buf_str(
+		    out, conf_formats[*(const enum tally_log_format *)at]);
+		return;
+	}
+}
+
+/* The elements of a list as a JSON array. */
+static void conf_put_list(const char *list, struct tally_buf *out)
+{
+	tally_buf_str(out, "[");
+	while (*list) {
+		size_t len = strcspn(list, ",");
+
+		tally_json_string(out, tally_bytes(list, len));
+		list += len;
+		if (*list == ',' && *++list)
+			tally_buf_str(out, ",");
+	}
+	tally_buf_str(out, "]");
+}
+
+/* The value as JSON, which is YAML too. */
+static void conf_put_value(
+    const struct conf *c, enum conf_id id, struct tally_buf *out)
+{
+	struct tally_buf text;
+
+	if (conf_is_number(id)) {
+		conf_text(c, id, out);
+		return;
+	}
+	if (conf_fields[id].kind == CONF_KIND_RATE) {
+		const struct rate_limit *rate = conf_at_const(c, id);
+
+		tally_buf_printf(out, "{\"limit\": %u, \"burst\": %u}",
+		    rate->limit, rate->burst);
+		return;
+	}
+	if (conf_is_list(conf_fields[id].kind)) {
+		conf_put_list(*(char *const *)conf_at_const(c, id), out);
+		return;
+	}
+	tally_buf_init(&text, CONF_FILE_MAX);
+	conf_text(c, id, &text);
+	tally_json_string(out, tally_buf_bytes(&text));
+	if (text.err && !out->err)
+		out->err = text.err;
+	tally_buf_fini(&text);
+}
+
+void conf_render_json(const struct conf *c, struct tally_buf *out)
+{
+	for (int i = 0; i < CONF_FIELDS; i++) {
+		tally_buf_printf(out, "%s\"%s\":{\"value\":", i ? ",\n" : "{",
+		    conf_fields[i].name);
+		conf_put_value(c, (enum conf_id)i, out);
+		tally_buf_printf(
+		    out, ",\"source\":\"%s\"}", conf_source_name(c->source[i]));
+	}
+	tally_buf_str(out, "}\n");
+}
+
+void conf_render_yaml(const struct conf *c, struct tally_buf *out)
+{
+	const char *section = "";
+	size_t section_len = 0;
+
+	for (int i = 0; i < CONF_FIELDS; i++) {
+		const char *name = conf_fields[i].name;
+		const char *dot = strchr(name, '.');
+
+		if (dot && ((size_t)(dot - name) != section_len ||
+			       strncmp(name, section, section_len) != 0)) {
+			section = name;
+			section_len = (size_t)(dot - name);
+			tally_buf_printf(
+			    out, "%.*s:\n", (int)section_len, section);
+		}
+		tally_buf_printf(
+		    out, "%s%s: ", dot ? "  " : "", dot ? dot + 1 : name);
+		conf_put_value(c, (enum conf_id)i, out);
+		tally_buf_printf(
+		    out, " # %s\n", conf_source_name(c->source[i]));
+	}
+}

@@ -1,0 +1,207 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "daemon/consensus/adapter.h"
+
+#include <stdbool.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "daemon/metrics/metrics.h"
+
+enum { SHIM_CONNECT_RETRY_MS = 200, SHIM_TEXT_LEN = 256 };
+
+int shim_err(int raft)
+{
+	switch (raft) {
+	case 0:
+		return 0;
+	case RAFT_NOMEM:
+		return TALLY_ENOMEM;
+	case RAFT_NOTLEADER:
+	case RAFT_NOCONNECTION:
+	case RAFT_CANCELED:
+		return TALLY_ENOQUORUM;
+	case RAFT_LEADERSHIPLOST:
+		return TALLY_EUNKNOWN;
+	case RAFT_BUSY:
+		return TALLY_EBUSY;
+	case RAFT_NOSPACE:
+		return TALLY_EFULL;
+	case RAFT_CORRUPT:
+	case RAFT_MALFORMED:
+		return TALLY_ECORRUPT;
+	case RAFT_IOERR:
+		return TALLY_EIO;
+	default:
+		return TALLY_EINTERNAL;
+	}
+}
+
+static _Noreturn void shim_die(struct shim *s, const char *what)
+{
+	tally_log(TALLY_LOG_ERROR,
+	    "the raft log cannot be written, the process ends so that nothing "
+	    "is lost",
+	    F_STR("file", s->dir), F_STR("what", what),
+	    F_STR("reason", s->io.errmsg), F_END);
+	abort();
+}
+
+struct shim_append {
+	struct raft_io_append req; /* what raft_uv sees */
+	struct shim *shim;
+	struct raft_io_append *orig; /* what raft waits for */
+	raft_io_append_cb cb;
+	int64_t start_ns;
+};
+
+static void on_append(struct raft_io_append *req, int status)
+{
+	struct shim_append *a = req->data;
+	struct shim *s = a->shim;
+	struct raft_io_append *orig = a->orig;
+	raft_io_append_cb cb = a->cb;
+
+	if (status && status != RAFT_CANCELED)
+		shim_die(s, "append");
+	metrics_observe(METRIC_H_RAFT_APPEND,
+	    (uint64_t)(tally_clock_mono_ns() - a->start_ns));
+	free(a);
+	cb(orig, status);
+	s->on_step(s->arg);
+}
+
+static int shim_append(struct raft_io *io, struct raft_io_append *req,
+    const struct raft_entry entries[], unsigned n, raft_io_append_cb cb)
+{
+	struct shim *s = list_of(io, struct shim, io);
+	struct shim_append *a = tally_new(struct shim_append);
+	int rc;
+
+	a->req.data = a;
+	a->shim = s;
+	a->orig = req;
+	a->cb = cb;
+	a->start_ns = tally_clock_mono_ns();
+	req->cb = cb;
+	for (unsigned i = 0; i < n; i++) {
+		tally_assert(entries[i].buf.len % 8 == 0);
+		s->append_bytes += entries[i].buf.len;
+	}
+	s->append_entries += n;
+	s->on_append(s->arg);
+	metrics_add(METRIC_RAFT_APPENDS, 1);
+	rc = s->append(io, &a->req, entries, n, on_append);
+	if (rc)
+		shim_die(s, "append");
+	return rc;
+}
+
+static int shim_set_term(struct raft_io *io, raft_term term)
+{
+	struct shim *s = list_of(io, struct shim, io);
+
+	s->on_term(term, s->arg);
+	if (s->set_term(io, term))
+		shim_die(s, "set term");
+	return 0;
+}
+
+static int shim_set_vote(struct raft_io *io, raft_id id)
+{
+	struct shim *s = list_of(io, struct shim, io);
+
+	if (s->set_vote(io, id))
+		shim_die(s, "set vote");
+	return 0;
+}
+
+static void shim_tick(struct raft_io *io)
+{
+	struct shim *s = list_of(io, struct shim, io);
+
+	s->tick(io);
+	s->on_step(s->arg);
+	s->on_tick(s->arg);
+}
+
+static int shim_start(struct raft_io *io, unsigned msecs, raft_io_tick_cb tick,
+    raft_io_recv_cb recv)
+{
+	struct shim *s = list_of(io, struct shim, io);
+
+	s->tick = tick;
+	s->recv = recv;
+	return s->start(io, msecs, shim_tick, shim_recv);
+}
+
+/* libraft 0.22.1 tells of failed disk work only through its tracer, and then
+ * goes on as if nothing had happened: end before that. Segments that cannot be
+ * allocated are another matter: it tries again until there is space. Each of
+ * these begins a text that tells of nothing else. */
+static bool shim_is_fatal(const char *msg)
+{
+	static const char *const fatal[] = {"retry failed write",
+	    "prepare segment", "truncate segment", "unlink ",
+	    "sync data directory", "truncate index", "write segment", "write 0",
+	    "start to truncate"};
+
+	for (size_t k = 0; k < sizeof(fatal) / sizeof(fatal[0]); k++)
+		if (strncmp(msg, fatal[k], strlen(fatal[k])) == 0)
+			return true;
+	return false;
+}
+
+/* The message is in a static buffer of the line that says it (tracing.h), which
+ * another thread may be writing: what is looked at is a copy, or strncmp may
+ * see a text that never was. */
+void shim_emit(struct raft_tracer *t, int type, const void *info)
+{
+	const struct raft_tracer_info *i = info;
+	char text[SHIM_TEXT_LEN];
+
+	if (type != RAFT_TRACER_DIAGNOSTIC)
+		return;
+	if (!memccpy(text, i->diagnostic.message, '\0', sizeof(text)))
+		text[sizeof(text) - 1] = '\0';
+	if (shim_is_fatal(text))
+		shim_die(t->impl, text);
+}
+
+int shim_init(struct shim *s, struct uv_loop_s *loop, struct raft *raft,
+    const char *dir, struct link *link, struct tally_errmsg *msg)
+{
+	int rc;
+
+	s->raft = raft;
+	s->loop = loop;
+	s->dir = dir;
+	rc = shim_net_init(s, link);
+	if (rc)
+		return tally_fail(msg, rc, "no event loop");
+	rc = raft_uv_init(&s->io, loop, dir, &s->transport);
+	if (rc)
+		return tally_fail(
+		    msg, shim_err(rc), "raft log %s: %s", dir, s->io.errmsg);
+	raft_uv_set_auto_recovery(&s->io, false);
+	raft_uv_set_snapshot_compression(&s->io, false);
+	raft_uv_set_connect_retry_delay(&s->io, SHIM_CONNECT_RETRY_MS);
+	s->tracer =
+	    (struct raft_tracer){.impl = s, .version = 2, .emit = shim_emit};
+	raft_uv_set_tracer(&s->io, &s->tracer);
+	s->append = s->io.append;
+	s->start = s->io.start;
+	s->set_term = s->io.set_term;
+	s->set_vote = s->io.set_vote;
+	s->io.append = shim_append;
+	s->io.start = shim_start;
+	s->io.set_term = shim_set_term;
+	s->io.set_vote = shim_set_vote;
+	shim_peer_wrap(s);
+	shim_mend_wrap(s);
+	return 0;
+}

@@ -1,0 +1,211 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * libraft's transport: each stream is one end of a socketpair whose other end
+ * the link encrypts and carries. Streams are one-way: who connects writes, who
+ * accepts reads. What the P thread hands over waits in a list for R's loop.
+ */
+#include <config.h>
+
+#include "daemon/consensus/adapter.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/mem.h"
+#include "daemon/transport/transport.h"
+
+enum { SHIM_SILENT_MS = 10000 }; /* a removed node may still answer so long */
+
+/* A stream on its way to R. */
+struct shim_stream {
+	struct list node;
+	struct shim *shim;
+	uint64_t id;
+	int fd_or_err;
+	struct raft_uv_connect *req; /* NULL: a peer opened it */
+	raft_uv_connect_cb cb;
+};
+
+static void shim_net_post(struct shim *s, struct shim_stream *x)
+{
+	pthread_mutex_lock(&s->lock);
+	list_add_tail(&s->streams, &x->node);
+	pthread_mutex_unlock(&s->lock);
+	(void)uv_async_send(&s->wake);
+}
+
+/* Where the configuration says that it is. */
+static const char *shim_net_hint(const struct shim *s, uint64_t id)
+{
+	const struct raft_configuration *c = &s->raft->configuration;
+
+	for (unsigned i = 0; i < c->n; i++) {
+		const char *at = strchr(c->servers[i].address, '@');
+
+		if (c->servers[i].id == id && at && at[1] != ':')
+			return at + 1;
+	}
+	return "";
+}
+
+/* P */
+static void on_opened(int fd_or_err, void *arg)
+{
+	struct shim_stream *x = arg;
+
+	x->fd_or_err = fd_or_err;
+	shim_net_post(x->shim, x);
+}
+
+void shim_net_accept(struct shim *s, uint64_t id, int fd)
+{
+	struct shim_stream *x = tally_new(struct shim_stream);
+
+	x->shim = s;
+	x->id = id;
+	x->fd_or_err = fd;
+	shim_net_post(s, x);
+}
+
+/* raft frees the handle; NULL: the descriptor is closed. */
+static uv_stream_t *shim_net_stream(struct shim *s, int fd)
+{
+	uv_pipe_t *pipe = raft_malloc(sizeof(*pipe));
+
+	tally_assert(pipe && "out of memory");
+	(void)uv_pipe_init(s->loop, pipe, 0);
+	if (uv_pipe_open(pipe, fd) == 0)
+		return (uv_stream_t *)pipe;
+	(void)close(fd);
+	uv_close((uv_handle_t *)pipe, (uv_close_cb)raft_free);
+	return NULL;
+}
+
+/* The address that libraft is given is the number of the stream. */
+static void shim_net_accepted(struct shim *s, uint64_t id, uv_stream_t *stream)
+{
+	struct shim_peer *p = shim_peer(s, id);
+	char number[32];
+
+	s->accepted++;
+	if (p)
+		p->stream = s->accepted;
+	(void)snprintf(number, sizeof(number), "%" PRIu64, s->accepted);
+	s->accept(&s->transport, id, number, stream);
+}
+
+static void shim_net_give(struct shim *s, const struct shim_stream *x)
+{
+	uv_stream_t *stream =
+	    x->fd_or_err < 0 ? NULL : shim_net_stream(s, x->fd_or_err);
+	struct shim_peer *p;
+
+	if (x->req && (p = shim_peer(s, x->id)))
+		p->try_hint = !stream && !p->try_hint;
+	if (x->req)
+		x->cb(x->req, stream, stream ? 0 : RAFT_NOCONNECTION);
+	else if (stream)
+		shim_net_accepted(s, x->id, stream);
+}
+
+static void on_streams(uv_async_t *h)
+{
+	struct shim *s = h->data;
+	struct list streams;
+
+	if (!s->accept)
+		return; /* raft is not started yet: it wakes us then */
+	list_init(&streams);
+	pthread_mutex_lock(&s->lock);
+	list_splice_tail(&streams, &s->streams);
+	pthread_mutex_unlock(&s->lock);
+	for (struct list *i = list_pop(&streams); i; i = list_pop(&streams)) {
+		struct shim_stream *x = list_of(i, struct shim_stream, node);
+
+		shim_net_give(s, x);
+		free(x);
+	}
+}
+
+/* --- what libraft calls */
+
+static int shim_net_start(
+    struct raft_uv_transport *t, raft_id id, const char *address)
+{
+	(void)t;
+	(void)id;
+	(void)address;
+	return 0;
+}
+
+static int shim_net_listen(struct raft_uv_transport *t, raft_uv_accept_cb cb)
+{
+	struct shim *s = list_of(t, struct shim, transport);
+
+	s->accept = cb;
+	(void)uv_async_send(&s->wake);
+	return 0;
+}
+
+/* libraft tries for ever to reach whoever it once had to send to. Nobody who
+ * is no member and says nothing is worth the traffic. */
+static bool shim_net_is_gone(struct shim *s, uint64_t id)
+{
+	const struct raft_configuration *c = &s->raft->configuration;
+
+	for (unsigned i = 0; i < c->n; i++)
+		if (c->servers[i].id == id)
+			return false;
+	return tally_clock_mono_ms() - shim_last_recv_ms(s, id) >
+	       SHIM_SILENT_MS;
+}
+
+static int shim_net_connect(struct raft_uv_transport *t,
+    struct raft_uv_connect *req, raft_id id, const char *address,
+    raft_uv_connect_cb cb)
+{
+	struct shim *s = list_of(t, struct shim, transport);
+	const struct shim_peer *p = shim_peer(s, id);
+	const char *hint = p && p->try_hint ? shim_net_hint(s, id) : "";
+	struct shim_stream *x;
+
+	(void)address;
+	if (!s->link || shim_net_is_gone(s, id))
+		return RAFT_NOCONNECTION;
+	x = tally_new(struct shim_stream);
+	x->shim = s;
+	x->id = id;
+	x->req = req;
+	x->cb = cb;
+	link_open_raft(s->link, id, hint, on_opened, x);
+	return 0;
+}
+
+static void shim_net_close(
+    struct raft_uv_transport *t, raft_uv_transport_close_cb cb)
+{
+	if (cb)
+		cb(t);
+}
+
+int shim_net_init(struct shim *s, struct link *link)
+{
+	s->link = link;
+	list_init(&s->streams);
+	(void)pthread_mutex_init(&s->lock, NULL);
+	s->transport = (struct raft_uv_transport){
+	    .version = 1,
+	    .init = shim_net_start,
+	    .listen = shim_net_listen,
+	    .connect = shim_net_connect,
+	    .close = shim_net_close,
+	};
+	if (uv_async_init(s->loop, &s->wake, on_streams))
+		return TALLY_ENOMEM;
+	s->wake.data = s;
+	return 0;
+}

@@ -1,0 +1,360 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * What raft says to its peers and hears from them, one message at a time.
+ *
+ * libraft 0.22.1 notes a configuration that comes with other entries in one
+ * message under the index of the first of them (replication.c:861), and then
+ * never learns that it was committed: its next snapshot has the configuration
+ * before that one, and after a restart the node counts with the wrong voters.
+ * So such a message is given to it in pieces, each configuration the first of
+ * its own, with everything before it committed as far as it is.
+ */
+#include <config.h>
+
+#include "daemon/consensus/adapter.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/mem.h"
+#include "daemon/metrics/metrics.h"
+
+/* The same for all: the link knows where a peer is (raft_uv opens a new
+ * connection whenever the address of a peer differs from the last one). */
+static const char shim_address[] = "peer";
+
+static struct shim_peer *shim_find(struct shim *s, uint64_t id)
+{
+	for (size_t i = 0; i < SHIM_PEERS_MAX; i++)
+		if (s->peers[i].id == id)
+			return &s->peers[i];
+	return NULL;
+}
+
+struct shim_peer *shim_peer(struct shim *s, uint64_t id)
+{
+	struct shim_peer *p = shim_find(s, id);
+	struct shim_peer *old = NULL;
+
+	if (p)
+		return p;
+	for (size_t i = 0; i < SHIM_PEERS_MAX; i++) {
+		p = &s->peers[i];
+		if (!p->id) {
+			old = p;
+			break;
+		}
+		if (!p->queued_bytes &&
+		    (!old || p->last_recv_ms < old->last_recv_ms))
+			old = p;
+	}
+	if (old)
+		*old = (struct shim_peer){.id = id};
+	return old;
+}
+
+int64_t shim_last_recv_ms(struct shim *s, uint64_t id)
+{
+	const struct shim_peer *p = shim_find(s, id);
+
+	return p ? p->last_recv_ms : 0;
+}
+
+uint64_t shim_told(struct shim *s, uint64_t id)
+{
+	const struct shim_peer *p = shim_find(s, id);
+
+	return p ? p->told : 0;
+}
+
+void shim_forget_told(struct shim *s)
+{
+	for (size_t i = 0; i < SHIM_PEERS_MAX; i++)
+		s->peers[i].told = 0;
+}
+
+/* --- sending */
+
+struct shim_send {
+	struct raft_io_send req; /* what raft_uv sees */
+	struct shim *shim;
+	struct raft_io_send *orig; /* what raft waits for; NULL: our own */
+	raft_io_send_cb cb;
+	uint64_t id;
+	uint64_t bytes;
+};
+
+static void on_sent(struct raft_io_send *req, int status)
+{
+	struct shim_send *x = req->data;
+	struct shim_peer *p = shim_find(x->shim, x->id);
+
+	if (p)
+		p->queued_bytes -= x->bytes;
+	if (x->orig)
+		x->cb(x->orig, status);
+	free(x);
+}
+
+static void shim_note_told(
+    struct shim_peer *p, const struct raft_append_entries *a)
+{
+	uint64_t last = a->prev_log_index + a->n_entries;
+
+	if (last > a->leader_commit)
+		last = a->leader_commit;
+	if (p && last > p->told)
+		p->told = last;
+}
+
+/* raft queues for a peer that does not read without a limit, the same entries
+ * again and again: what is above ours is lost on the way. */
+static int shim_send_entries(struct shim *s, struct raft_io_send *req,
+    const struct raft_message *m, raft_io_send_cb cb)
+{
+	struct shim_peer *p = shim_peer(s, m->server_id);
+	struct shim_send *x;
+	uint64_t bytes = 0;
+	int rc;
+
+	if (shim_mend_early(s->raft, m)) {
+		cb(req, RAFT_NOCONNECTION);
+		return 0;
+	}
+	for (unsigned i = 0; i < m->append_entries.n_entries; i++)
+		bytes += m->append_entries.entries[i].buf.len;
+	if (!p ||
+	    (p->queued_bytes && p->queued_bytes + bytes > SHIM_QUEUE_MAX)) {
+		metrics_add(METRIC_RAFT_DROPPED, 1);
+		cb(req, RAFT_NOCONNECTION);
+		return 0;
+	}
+	x = tally_new(struct shim_send);
+	*x = (struct shim_send){.shim = s,
+	    .orig = req,
+	    .cb = cb,
+	    .id = m->server_id,
+	    .bytes = bytes};
+	x->req.data = x;
+	req->cb = cb;
+	p->queued_bytes += bytes;
+	rc = s->send(&s->io, &x->req, m, on_sent);
+	if (rc == 0) {
+		shim_note_told(p, &m->append_entries);
+		return 0;
+	}
+	/* raft frees twice what it could not send: lost on the way, too */
+	p->queued_bytes -= bytes;
+	free(x);
+	cb(req, rc);
+	return 0;
+}
+
+/* raft_uv never reads from the streams that it opens, so the first write to one
+ * whose peer has started anew is lost. An election would wait for the next
+ * timeout: what belongs to one is sent again, once, and goes to the new
+ * stream. */
+struct shim_vote {
+	struct raft_io_send req;
+	struct shim *shim;
+	struct raft_io_send *orig;
+	raft_io_send_cb cb;
+	struct raft_message m;
+	bool is_again;
+};
+
+static void on_vote_sent(struct raft_io_send *req, int status)
+{
+	struct shim_vote *v = req->data;
+	struct shim *s = v->shim;
+
+	/* raft_uv takes nothing while it closes */
+	if (status == RAFT_IOERR && !v->is_again && !s->raft->legacy.closing) {
+		v->is_again = true;
+		if (s->send(&s->io, &v->req, &v->m, on_vote_sent) == 0)
+			return;
+	}
+	v->cb(v->orig, status);
+	free(v);
+}
+
+static int shim_send_vote(struct shim *s, struct raft_io_send *req,
+    const struct raft_message *m, raft_io_send_cb cb)
+{
+	struct shim_vote *v = tally_new(struct shim_vote);
+	int rc;
+
+	*v = (struct shim_vote){.shim = s, .orig = req, .cb = cb, .m = *m};
+	v->req.data = v;
+	rc = s->send(&s->io, &v->req, m, on_vote_sent);
+	if (rc)
+		free(v);
+	return rc;
+}
+
+static int shim_send(struct raft_io *io, struct raft_io_send *req,
+    const struct raft_message *m, raft_io_send_cb cb)
+{
+	struct shim *s = list_of(io, struct shim, io);
+	struct raft_message to = *m;
+
+	to.server_address = shim_address;
+	if (m->type == RAFT_REQUEST_VOTE || m->type == RAFT_REQUEST_VOTE_RESULT)
+		return shim_send_vote(s, req, &to, cb);
+	if (m->type == RAFT_APPEND_ENTRIES)
+		s->on_tell(m->append_entries.leader_commit, s->arg);
+	if (m->type == RAFT_APPEND_ENTRIES && m->append_entries.n_entries)
+		return shim_send_entries(s, req, &to, cb);
+	if (m->type == RAFT_APPEND_ENTRIES)
+		shim_note_told(shim_find(s, m->server_id), &m->append_entries);
+	return s->send(io, req, &to, cb);
+}
+
+void shim_tell(struct shim *s, uint64_t id, uint64_t index)
+{
+	struct raft_message m = {.type = RAFT_APPEND_ENTRIES,
+	    .server_id = id,
+	    .server_address = shim_address};
+	struct shim_send *x = tally_new(struct shim_send);
+
+	m.append_entries =
+	    (struct raft_append_entries){.term = raft_current_term(s->raft),
+		.prev_log_index = index,
+		.prev_log_term = raft_current_term(s->raft),
+		.leader_commit = raft_commit_index(s->raft)};
+	x->shim = s;
+	x->id = id;
+	x->req.data = x;
+	s->on_tell(m.append_entries.leader_commit, s->arg);
+	shim_note_told(shim_peer(s, id), &m.append_entries);
+	if (s->send(&s->io, &x->req, &m, on_sent))
+		free(x);
+}
+
+/* --- receiving */
+
+static void shim_drop(struct raft_message *m)
+{
+	if (m->type == RAFT_INSTALL_SNAPSHOT) {
+		raft_configuration_close(&m->install_snapshot.conf);
+		raft_free(m->install_snapshot.data.base);
+	} else if (m->type == RAFT_APPEND_ENTRIES &&
+		   m->append_entries.n_entries) {
+		raft_free(m->append_entries.entries[0].batch);
+		raft_free(m->append_entries.entries);
+	}
+}
+
+/* Entries from to to-1 of m as a message that owns its memory. */
+static struct raft_message shim_piece(
+    const struct raft_message *m, unsigned from, unsigned to)
+{
+	const struct raft_append_entries *a = &m->append_entries;
+	struct raft_message piece = *m;
+	struct raft_append_entries *b = &piece.append_entries;
+	size_t len = 0;
+	uint8_t *batch;
+
+	b->prev_log_index = a->prev_log_index + from;
+	b->prev_log_term = from ? a->entries[from - 1].term : a->prev_log_term;
+	b->n_entries = to - from;
+	b->entries = NULL;
+	if (from == to)
+		return piece;
+	for (unsigned i = from; i < to; i++)
+		len += a->entries[i].buf.len;
+	b->entries = raft_malloc((to - from) * sizeof(*b->entries));
+	batch = raft_malloc(len + 1);
+	tally_assert(b->entries && batch && "out of memory");
+	for (unsigned i = from; i < to; i++) {
+		struct raft_entry *e = &b->entries[i - from];
+
+		*e = a->entries[i];
+		e->buf.base = batch;
+		e->batch = b->entries == e ? batch : b->entries[0].batch;
+		memcpy(batch, a->entries[i].buf.base, e->buf.len);
+		batch += e->buf.len;
+	}
+	return piece;
+}
+
+static void shim_recv_entries(struct shim *s, struct raft_message *m)
+{
+	struct raft_append_entries *a = &m->append_entries;
+	unsigned from = shim_mend_entries(s->raft, a);
+	bool is_cut = from > 0;
+	struct raft_message piece;
+
+	for (unsigned i = from; i < a->n_entries; i++) {
+		if (a->entries[i].type != RAFT_CHANGE)
+			continue;
+		piece = shim_piece(m, from, i);
+		s->recv(&s->io, &piece);
+		from = i;
+		is_cut = true;
+	}
+	if (!is_cut) {
+		s->recv(&s->io, m);
+		return;
+	}
+	piece = shim_piece(m, from, a->n_entries);
+	s->recv(&s->io, &piece);
+	shim_drop(m);
+}
+
+static bool shim_wants(struct shim *s, const struct raft_message *m)
+{
+	if (m->type == RAFT_APPEND_ENTRIES)
+		return !m->append_entries.n_entries ||
+		       s->may_have(m->server_id, 1, s->arg);
+	if (m->type != RAFT_INSTALL_SNAPSHOT)
+		return true;
+	/* libraft 0.22.1 dereferences NULL if a snapshot comes while it takes
+	 * one of its own, and leaks what comes while it installs one; the
+	 * leader sends it again. */
+	return !s->raft->legacy.snapshot_taking &&
+	       !s->raft->snapshot.installing &&
+	       s->may_have(
+		   m->server_id, m->install_snapshot.last_index, s->arg);
+}
+
+/* libraft takes messages for in order: what is left of a stream whose peer has
+ * opened a newer one is lost on the way (an old refusal would make a leader
+ * forget what its follower has). */
+static bool shim_is_late(
+    const struct shim_peer *p, const struct raft_message *m)
+{
+	return p && p->stream && m->server_address &&
+	       strtoull(m->server_address, NULL, 10) < p->stream;
+}
+
+void shim_recv(struct raft_io *io, struct raft_message *m)
+{
+	struct shim *s = list_of(io, struct shim, io);
+	struct shim_peer *p = shim_peer(s, m->server_id);
+
+	if (shim_is_late(p, m)) {
+		shim_drop(m);
+		return;
+	}
+	if (p)
+		p->last_recv_ms = tally_clock_mono_ms();
+	if (m->type == RAFT_APPEND_ENTRIES || m->type == RAFT_INSTALL_SNAPSHOT)
+		s->heard = io->time(io);
+	if (!shim_wants(s, m))
+		shim_drop(m);
+	else if (m->type == RAFT_REQUEST_VOTE)
+		shim_mend_vote(s, m);
+	else if (m->type == RAFT_APPEND_ENTRIES)
+		shim_recv_entries(s, m);
+	else
+		s->recv(io, m);
+	s->on_step(s->arg);
+}
+
+void shim_peer_wrap(struct shim *s)
+{
+	s->send = s->io.send;
+	s->io.send = shim_send;
+}

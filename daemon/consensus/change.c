@@ -1,0 +1,670 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * Changes of membership and leadership: one at a time, and none that would
+ * leave the cluster without a quorum of nodes that are there. Each refusal says
+ * what to do.
+ */
+#include <config.h>
+
+#include "daemon/consensus/node_priv.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "base/mem.h"
+
+static const char *node_role_name(int raft_role)
+{
+	switch (raft_role) {
+	case RAFT_VOTER:
+		return "voter";
+	case RAFT_STANDBY:
+		return "standby";
+	default:
+		return "spare";
+	}
+}
+
+static int node_raft_role(enum msg_role role)
+{
+	switch (role) {
+	case MSG_ROLE_VOTER:
+		return RAFT_VOTER;
+	case MSG_ROLE_STANDBY:
+		return RAFT_STANDBY;
+	case MSG_ROLE_SPARE:
+		break;
+	}
+	return RAFT_SPARE;
+}
+
+/* Of raft; negative: no member. */
+static int node_role_of(const struct node *n, uint64_t id)
+{
+	const struct raft_configuration *c = &n->raft.configuration;
+
+	for (unsigned i = 0; i < c->n; i++)
+		if (c->servers[i].id == id)
+			return c->servers[i].role;
+	return -1;
+}
+
+/* --- the end of one */
+
+static void node_op_end(struct node_op *op, int err, const char *text)
+{
+	struct node *n = op->n;
+
+	if (n->op == op)
+		n->op = NULL;
+	node_publish_members(n);
+	if (!err)
+		tally_log(
+		    TALLY_LOG_INFO, "membership", F_STR("what", text), F_END);
+	op->c.cb(err, text, op->c.arg);
+	free(op);
+}
+
+static void node_op_say(struct node_op *op, int err, const char *fmt, ...)
+    TALLY_PRINTF(3, 4);
+static void node_op_say(struct node_op *op, int err, const char *fmt, ...)
+{
+	char text[MSG_TEXT_MAX + 1];
+	va_list ap;
+
+	va_start(ap, fmt);
+	(void)vsnprintf(text, sizeof(text), fmt, ap);
+	va_end(ap);
+	node_op_end(op, err, text);
+}
+
+static void node_op_lost(struct node_op *op)
+{
+	node_op_end(op, TALLY_EUNKNOWN,
+	    "leadership was lost before the change was known to be committed: "
+	    "look at the members");
+}
+
+static void on_changed(struct raft_change *req, int status)
+{
+	struct node_op *op = req->data;
+
+	if (status == 0)
+		node_op_end(op, 0, op->done);
+	else if (status == RAFT_NOCONNECTION)
+		node_op_say(op, TALLY_EAGAIN,
+		    "node %" PRIu64 " does not keep up with the log, it stays "
+		    "what it is: try again when it has caught up",
+		    op->c.m.id);
+	else
+		node_op_lost(op);
+}
+
+/* libraft forgets a promotion whose entry it cannot append when the voter to be
+ * has caught up, because the disk is full. */
+void node_check_op(struct node *n)
+{
+	struct raft *r = &n->raft;
+
+	if (!n->op || r->legacy.change != &n->op->change ||
+	    raft_state(r) != RAFT_LEADER || r->leader_state.promotee_id ||
+	    r->configuration_uncommitted_index)
+		return;
+	r->legacy.change = NULL;
+	node_op_end(n->op, TALLY_EFULL,
+	    "the log has no room on the disks of a majority, nothing changed");
+}
+
+/* What raft_add and its like have answered. */
+static void node_op_begun(struct node_op *op, int rc)
+{
+	struct node *n = op->n;
+
+	if (rc == 0) {
+		n->op = op;
+		return;
+	}
+	if (n->raft.legacy.change == &op->change)
+		n->raft.legacy.change = NULL;
+	switch (rc) {
+	case RAFT_NOTLEADER:
+		node_op_end(op, TALLY_ENOQUORUM, "this node does not lead");
+		return;
+	case RAFT_CANTCHANGE:
+		node_op_end(op, TALLY_EBUSY,
+		    "another membership change is under way, ask again");
+		return;
+	case RAFT_NOSPACE:
+		if (atomic_load(&n->disk_full))
+			node_op_end(op, TALLY_EFULL,
+			    "the log has no room on the disks of a majority");
+		else
+			node_op_end(op, TALLY_EBUSY,
+			    "the log has no room at this moment, ask again");
+		return;
+	default:
+		node_op_say(
+		    op, shim_err(rc), "membership: %s", raft_strerror(rc));
+	}
+}
+
+/* --- leadership */
+
+/* The voter that has most of the log among those that are there. */
+static uint64_t node_best_heir(struct node *n)
+{
+	const struct raft_configuration *c = &n->raft.configuration;
+	uint64_t best = 0, best_match = 0;
+	raft_index match;
+
+	for (unsigned i = 0; i < c->n; i++) {
+		uint64_t id = c->servers[i].id;
+
+		if (id == n->opts.id || c->servers[i].role != RAFT_VOTER ||
+		    !node_is_heard(n, id) ||
+		    raft_match_index(&n->raft, id, &match))
+			continue;
+		if (!best || match > best_match) {
+			best = id;
+			best_match = match;
+		}
+	}
+	return best;
+}
+
+static void node_leave_end(struct node *n)
+{
+	void (*cb)(void *arg) = n->on_left;
+
+	n->on_left = NULL;
+	(void)uv_timer_stop(&n->leave_timer);
+	if (cb)
+		cb(n->left_arg);
+}
+
+static void on_transferred(struct raft_transfer *req)
+{
+	struct node *n = req->data;
+	struct node_op *op = n->op;
+	const char *address;
+	raft_id leader;
+
+	n->transfer_busy = false;
+	raft_leader(&n->raft, &leader, &address);
+	if (leader != n->opts.id)
+		node_leave_end(n);
+	if (!op || op->c.m.verb != MSG_TRANSFER)
+		return;
+	if (leader == n->transfer_id)
+		node_op_say(op, 0, "node %" PRIu64 " leads", n->transfer_id);
+	else if (leader == n->opts.id)
+		node_op_say(op, TALLY_EAGAIN,
+		    "node %" PRIu64 " did not take over in time, this node "
+		    "still leads: try again",
+		    n->transfer_id);
+	else
+		node_op_say(op, TALLY_EAGAIN,
+		    "node %" PRIu64 " did not take over, node %" PRIu64
+		    " leads now",
+		    n->transfer_id, (uint64_t)leader);
+}
+
+static int node_hand_over(struct node *n, uint64_t id)
+{
+	int rc;
+
+	if (n->transfer_busy)
+		return RAFT_CANTCHANGE;
+	n->transfer.data = n;
+	rc = raft_transfer(&n->raft, &n->transfer, id, on_transferred);
+	if (rc)
+		return rc;
+	n->transfer_busy = true;
+	n->transfer_id = id;
+	return 0;
+}
+
+static void node_transfer(struct node *n, struct node_op *op)
+{
+	uint64_t id = op->c.m.id ? op->c.m.id : node_best_heir(n);
+	int role = node_role_of(n, id);
+
+	if (id == n->opts.id)
+		node_op_say(op, 0, "node %" PRIu64 " leads already", id);
+	else if (!id)
+		node_op_end(op, TALLY_EMEMBER,
+		    "there is no other voter that can be reached");
+	else if (role < 0)
+		node_op_say(op, TALLY_ENOTFOUND,
+		    "there is no member with id %" PRIu64, id);
+	else if (role != RAFT_VOTER)
+		node_op_say(op, TALLY_EMEMBER,
+		    "node %" PRIu64 " is a %s: only a voter can lead, promote "
+		    "it first",
+		    id, node_role_name(role));
+	else if (!node_is_heard(n, id))
+		node_op_say(op, TALLY_EMEMBER,
+		    "node %" PRIu64 " cannot be reached: it would not take "
+		    "over",
+		    id);
+	else
+		node_op_begun(op, node_hand_over(n, id));
+}
+
+/* --- membership */
+
+struct node_quorum {
+	unsigned voters;
+	unsigned here;
+};
+
+/* Who is there answers each heartbeat. To be wrong here means to lose the
+ * quorum, or only to ask again. */
+static bool node_is_here(struct node *n, uint64_t id)
+{
+	int64_t last = shim_last_recv_ms(&n->shim, id);
+
+	return last && tally_clock_mono_ms() - last <=
+			   (int64_t)n->opts.election_timeout_ms / 2;
+}
+
+/* Does it know the configuration in force? Who does not know that it is a voter
+ * does not vote, and when there is no leader, nobody can tell it any more. */
+static bool node_is_told(struct node *n, uint64_t id)
+{
+	raft_index match;
+
+	return raft_match_index(&n->raft, id, &match) == 0 &&
+	       match >= n->raft.configuration_committed_index;
+}
+
+/* Does it have the entry that was made when op was asked for? */
+static bool node_has_proof(
+    struct node *n, const struct node_op *op, uint64_t id)
+{
+	raft_index match;
+
+	return raft_match_index(&n->raft, id, &match) == 0 &&
+	       match >= op->proof_index;
+}
+
+/* With the node that op is about voting, or not. */
+static struct node_quorum node_quorum_with(
+    struct node *n, const struct node_op *op, bool votes)
+{
+	uint64_t id = op->c.m.id;
+	const struct raft_configuration *c = &n->raft.configuration;
+	struct node_quorum q = {0};
+
+	for (unsigned i = 0; i < c->n; i++) {
+		const struct raft_server *s = &c->servers[i];
+
+		if (s->id == id ? !votes : s->role != RAFT_VOTER)
+			continue;
+		q.voters++;
+		if (s->id == n->opts.id)
+			q.here++;
+		else if (op->proof_index)
+			q.here += node_has_proof(n, op, s->id);
+		else if (node_is_here(n, s->id))
+			q.here += s->id == id || node_is_told(n, s->id);
+	}
+	return q;
+}
+
+/* Is false if the change would lose the quorum as far as is known. Op waits
+ * then, as a new leader knows nobody for a moment, or is ended. */
+static bool node_keeps_quorum(struct node *n, struct node_op *op, bool votes)
+{
+	struct node_quorum q = node_quorum_with(n, op, votes);
+	unsigned need = q.voters / 2 + 1;
+
+	if (!q.voters) {
+		node_op_say(op, TALLY_EMEMBER,
+		    "node %" PRIu64 " is the last voter: promote another one "
+		    "first",
+		    op->c.m.id);
+		return false;
+	}
+	if (q.here >= need || op->c.m.force)
+		return true;
+	if (tally_clock_mono_ms() < op->until_ms) {
+		op->is_waiting = true;
+		n->op = op;
+		return false;
+	}
+	node_op_say(op, TALLY_EMEMBER,
+	    "the cluster would lose its quorum: of %u voters %u would be "
+	    "needed and only %u can be reached; bring nodes back or remove "
+	    "those that are gone first",
+	    q.voters, need, q.here);
+	return false;
+}
+
+/* HOST:PORT, which goes into messages, files and logs of all members. */
+static bool node_is_address(const char *s)
+{
+	const char *colon = strrchr(s, ':');
+
+	if (!colon || colon == s || !colon[1])
+		return false;
+	for (; *s; s++)
+		if (*s <= ' ' || *s > '~' || *s == '"' || *s == '\\')
+			return false;
+	return true;
+}
+
+static void node_add(struct node *n, struct node_op *op)
+{
+	const struct msg_member *m = &op->c.m;
+	int role = node_role_of(n, m->id);
+	char address[NODE_ADDRESS_LEN];
+
+	if (!m->id || !node_is_address(m->address)) {
+		node_op_end(op, TALLY_EINVAL,
+		    "an id and an address (HOST:PORT), please");
+		return;
+	}
+	if (role == RAFT_SPARE) {
+		node_op_say(
+		    op, 0, "node %" PRIu64 " is a spare already", m->id);
+		return;
+	}
+	if (role >= 0) {
+		node_op_say(op, TALLY_EMEMBER,
+		    "node %" PRIu64 " is a %s already; if it has lost its data "
+		    "it must come back with a new data directory and a new "
+		    "id, and the old id be removed",
+		    m->id, node_role_name(role));
+		return;
+	}
+	if (n->raft.configuration.n >= MSG_MEMBERS_MAX) {
+		node_op_say(op, TALLY_EMEMBER,
+		    "a cluster has at most %d members: remove one first",
+		    MSG_MEMBERS_MAX);
+		return;
+	}
+	node_put_address(m->id, m->address, address);
+	(void)snprintf(op->done, sizeof(op->done),
+	    "node %" PRIu64 " added as spare", m->id);
+	node_op_begun(
+	    op, raft_add(&n->raft, &op->change, m->id, address, on_changed));
+}
+
+/* The leader is not taken away under itself: it hands over and is asked again,
+ * that is, another one is. True: op is ended. */
+static bool node_is_leaving(struct node *n, struct node_op *op)
+{
+	uint64_t heir = node_best_heir(n);
+
+	if (op->c.m.id != n->opts.id)
+		return false;
+	if (!node_keeps_quorum(n, op, false)) /* the heir would refuse it */
+		return true;
+	if (heir && node_hand_over(n, heir) == 0)
+		node_op_say(op, TALLY_EBUSY,
+		    "node %" PRIu64 " leads: leadership is being handed over "
+		    "to node %" PRIu64 ", ask again",
+		    op->c.m.id, heir);
+	else
+		node_op_say(op, TALLY_EMEMBER,
+		    "node %" PRIu64 " leads, and there is no other voter that "
+		    "can be reached to hand over to",
+		    op->c.m.id);
+	return true;
+}
+
+static void on_proof(struct raft_barrier *req, int status)
+{
+	(void)status; /* what counts is who has it */
+	free(req);
+}
+
+/* Who was heard a moment ago may have died since, and without it the change
+ * could neither be committed nor taken back. So before a voter goes, a majority
+ * of those that stay must have on disk an entry that is made now: nothing that
+ * was under way before can say so. The change follows at once; who dies in
+ * between is a failure during the change, not one before it. */
+static void node_prove(struct node *n, struct node_op *op)
+{
+	struct raft_barrier *b = tally_new(struct raft_barrier);
+	int rc = raft_barrier(&n->raft, b, on_proof);
+
+	if (rc) {
+		free(b);
+		node_op_begun(op, rc);
+		return;
+	}
+	op->proof_index = b->index;
+	op->proof_term = raft_current_term(&n->raft);
+	op->is_waiting = true;
+	n->op = op;
+}
+
+/* May the voter that op is about stop to be one? False: op is ended, or will
+ * be run again. */
+static bool node_lets_go(struct node *n, struct node_op *op)
+{
+	if (node_is_leaving(n, op) || !node_keeps_quorum(n, op, false))
+		return false;
+	if (op->proof_index || op->c.m.force)
+		return true;
+	node_prove(n, op);
+	return false;
+}
+
+/* libraft makes a standby a voter when it has, or nearly has, the end of the
+ * log (Ongaro 2014, 4.2.1). Where the others write faster than it does that
+ * would be never. So until then there is one new entry for each two that it
+ * gets; but none is held back for long, and none for a node that is silent, or
+ * gets nothing (its disk may be full). */
+bool node_is_ahead(struct node *n)
+{
+	int64_t now = tally_clock_mono_ms();
+	struct node_op *op = n->op;
+	uint64_t lag, got;
+	raft_index match;
+
+	if (!op || !n->raft.leader_state.promotee_id ||
+	    !node_is_heard(n, op->c.m.id) ||
+	    raft_match_index(&n->raft, op->c.m.id, &match))
+		return false;
+	lag = raft_last_index(&n->raft) - match;
+	if (!op->had_index) {
+		op->had_index = match;
+		op->had_lag = lag;
+	}
+	if (op->has_index != match) {
+		op->has_index = match;
+		op->has_ms = now;
+	}
+	got = (match - op->had_index) / 2;
+	return lag > (op->had_lag > got ? op->had_lag - got : 0) &&
+	       now - n->submit_ms < NODE_HOLD_MS &&
+	       now - op->has_ms < NODE_STUCK_MS;
+}
+
+static void node_promote(struct node *n, struct node_op *op)
+{
+	uint64_t id = op->c.m.id;
+
+	if (!node_is_heard(n, id) && !op->c.m.force) {
+		node_op_say(op, TALLY_EMEMBER,
+		    node_role_of(n, id) == RAFT_SPARE
+			? "node %" PRIu64 " is a spare and gets no log: make "
+			  "it a standby first"
+			: "node %" PRIu64 " cannot be reached: as a voter it "
+			  "would only count against the quorum",
+		    id);
+		return;
+	}
+	if (node_keeps_quorum(n, op, true))
+		node_op_begun(op, raft_assign(&n->raft, &op->change, id,
+				      RAFT_VOTER, on_changed));
+}
+
+static void node_assign(struct node *n, struct node_op *op)
+{
+	uint64_t id = op->c.m.id;
+	int role = node_raft_role(op->c.m.role);
+	int old = node_role_of(n, id);
+
+	if (old == role) {
+		node_op_say(op, 0, "node %" PRIu64 " is a %s already", id,
+		    node_role_name(role));
+		return;
+	}
+	(void)snprintf(op->done, sizeof(op->done),
+	    "node %" PRIu64 " is a %s now", id, node_role_name(role));
+	if (role == RAFT_VOTER) {
+		node_promote(n, op);
+		return;
+	}
+	if (old == RAFT_VOTER && !node_lets_go(n, op))
+		return;
+	node_op_begun(
+	    op, raft_assign(&n->raft, &op->change, id, role, on_changed));
+}
+
+static void node_remove(struct node *n, struct node_op *op)
+{
+	uint64_t id = op->c.m.id;
+
+	if (node_role_of(n, id) == RAFT_VOTER && !node_lets_go(n, op))
+		return;
+	(void)snprintf(
+	    op->done, sizeof(op->done), "node %" PRIu64 " removed", op->c.m.id);
+	node_op_begun(
+	    op, raft_remove(&n->raft, &op->change, op->c.m.id, on_changed));
+}
+
+static void node_op_run(struct node *n, struct node_op *op)
+{
+	const struct msg_member *m = &op->c.m;
+
+	/* who leads and cannot serve must be able to let another node do it */
+	if ((!node_ready(n) && m->verb != MSG_TRANSFER) ||
+	    raft_state(&n->raft) != RAFT_LEADER) {
+		node_op_end(op, TALLY_ENOQUORUM, "this node does not lead");
+		return;
+	}
+	if (n->op || n->transfer_busy ||
+	    n->raft.configuration_uncommitted_index) {
+		node_op_end(
+		    op, TALLY_EBUSY, "another change is under way, ask again");
+		return;
+	}
+	if ((m->verb == MSG_ASSIGN || m->verb == MSG_REMOVE) &&
+	    node_role_of(n, m->id) < 0) {
+		node_op_say(op, TALLY_ENOTFOUND,
+		    "there is no member with id %" PRIu64, m->id);
+		return;
+	}
+	switch (m->verb) {
+	case MSG_ADD:
+		node_add(n, op);
+		return;
+	case MSG_ASSIGN:
+		node_assign(n, op);
+		return;
+	case MSG_REMOVE:
+		node_remove(n, op);
+		return;
+	case MSG_TRANSFER:
+		node_transfer(n, op);
+		return;
+	}
+	node_op_end(op, TALLY_EINVAL, "no such change");
+}
+
+void node_retry_op(struct node *n)
+{
+	struct node_op *op = n->op;
+
+	if (op && op->c.m.verb == MSG_TRANSFER && n->transfer_busy &&
+	    tally_clock_mono_ms() >= op->until_ms) {
+		/* libraft would tell as soon as somebody leads, which may be
+		 * never; until then there is no other change. */
+		node_op_say(op, TALLY_EAGAIN,
+		    "node %" PRIu64 " did not take over in time, and nobody "
+		    "else leads: are enough nodes there?",
+		    n->transfer_id);
+		return;
+	}
+	if (!op || !op->is_waiting)
+		return;
+	op->is_waiting = false;
+	n->op = NULL;
+	if (op->proof_index && raft_current_term(&n->raft) != op->proof_term)
+		node_op_end(op, TALLY_ENOQUORUM,
+		    "leadership was lost, nothing changed");
+	else
+		node_op_run(n, op); /* which looks at all of it again */
+}
+
+/* --- from other threads */
+
+static void node_run_op(struct node *n, struct node_task *t)
+{
+	struct node_op *op = list_of(&t->node, struct node_op, task.node);
+
+	op->n = n;
+	op->change.data = op;
+	op->until_ms =
+	    tally_clock_mono_ms() + 2 * (int64_t)n->opts.election_timeout_ms;
+	node_op_run(n, op);
+}
+
+void node_change(struct node *n, const struct node_change *c)
+{
+	struct node_op *op = tally_new(struct node_op);
+
+	op->c = *c;
+	op->task.run = node_run_op;
+	node_post(n, &op->task);
+}
+
+struct node_leave_task {
+	struct node_task task;
+	void (*cb)(void *arg);
+	void *arg;
+};
+
+static void on_leave_timeout(uv_timer_t *h)
+{
+	node_leave_end(h->data);
+}
+
+static void node_run_leave(struct node *n, struct node_task *t)
+{
+	struct node_leave_task *l =
+	    list_of(&t->node, struct node_leave_task, task.node);
+	bool is_leader = raft_state(&n->raft) == RAFT_LEADER;
+	uint64_t heir = is_leader ? node_best_heir(n) : 0;
+
+	node_leave_end(n); /* of who asked before */
+	n->on_left = l->cb;
+	n->left_arg = l->arg;
+	free(l);
+	if (!heir || (!n->transfer_busy && node_hand_over(n, heir))) {
+		node_leave_end(n);
+		return;
+	}
+	(void)uv_timer_start(&n->leave_timer, on_leave_timeout,
+	    2 * (uint64_t)n->opts.election_timeout_ms, 0);
+}
+
+void node_leave(struct node *n, void (*cb)(void *arg), void *arg)
+{
+	struct node_leave_task *l = tally_new(struct node_leave_task);
+
+	l->task.run = node_run_leave;
+	l->cb = cb;
+	l->arg = arg;
+	node_post(n, &l->task);
+}

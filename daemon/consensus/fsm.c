@@ -1,0 +1,350 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * The state machine as raft sees it: entries go to F, a snapshot is a
+ * description of what F has made durable, and a state that the log does not
+ * reach back to comes as a copy from another node.
+ */
+#include <config.h>
+
+#include "daemon/consensus/node_priv.h"
+
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/bytes.h"
+#include "base/clock.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "daemon/metrics/metrics.h"
+
+enum {
+	NODE_TRAILING_BYTES = 4 << 20, /* of log kept behind a snapshot */
+	NODE_LOG_LOW_BYTES = 1 << 20,
+	NODE_DESC_MAGIC = 0x31445354, /* "TSD1" */
+	NODE_FLUSH_MS = 50,           /* R waits for F, at first */
+	NODE_FLUSH_MAX_MS = 1000,     /* and after some tries in vain */
+	NODE_FLUSH_REST = 10,         /* times as long it does not wait */
+	NODE_FLUSH_LONG_MS = 4000,    /* if nothing else helps, less than
+					 NODE_WAIT_MS; and not again for */
+	NODE_FLUSH_LONG_GAP_MS = 60000,
+	NODE_LOG_FAR = 4, /* times its limit: the log is much too long */
+	NODE_BEHIND_BYTES = 64 << 20, /* waiting for F: no more entries */
+};
+
+static int on_apply(
+    struct raft_fsm *fsm, const struct raft_buffer *buf, void **result)
+{
+	struct node *n = fsm->data;
+	uint64_t index = raft_last_applied(&n->raft) + 1;
+	struct proposal_batch *b = NULL;
+	struct cmd_entry e;
+	int err;
+
+	*result = NULL;
+	if (index <= n->applied)
+		return 0; /* replay of what the store has */
+	err = cmd_entry_decode(tally_bytes(buf->base, buf->len), &e);
+	if (err)
+		tally_die(
+		    "log entry cannot be understood", n->opts.raft_dir, err);
+	if (e.origin == n->opts.id)
+		b = node_take_batch(n, index, e.seq);
+	n->applied = index;
+	apply_push(n->opts.apply, index, raft_current_term(&n->raft),
+	    tally_bytes(buf->base, buf->len), b);
+	return 0;
+}
+
+static void on_skipped(void *arg)
+{
+	(void)arg;
+}
+
+/* Barriers and configurations do not come to on_apply: F is told of them, so
+ * that who waits for such an index does not wait for the next operation. */
+void node_skip_applied(struct node *n)
+{
+	uint64_t index = raft_last_applied(&n->raft);
+
+	if (index <= n->applied)
+		return;
+	n->applied = index;
+	apply_mark(n->opts.apply, index, on_skipped, NULL);
+}
+
+/* --- snapshots */
+
+static void node_set_trailing(struct node *n)
+{
+	uint64_t mean = n->shim.append_entries
+			    ? n->shim.append_bytes / n->shim.append_entries + 1
+			    : 1;
+	uint64_t keep = NODE_TRAILING_BYTES / mean;
+
+	if (keep > n->opts.snapshot_entries)
+		keep = n->opts.snapshot_entries;
+	if (keep < NODE_TRAILING_MIN)
+		keep = NODE_TRAILING_MIN;
+	raft_set_snapshot_trailing(&n->raft, (unsigned)keep);
+}
+
+static bool node_is_disk_low(const struct node *n)
+{
+	return atomic_load(&n->disk_free) < n->opts.min_free_bytes;
+}
+
+/* What the log may grow to before a snapshot cuts it: little when the disk has
+ * no room for more. */
+static uint64_t node_log_max(const struct node *n)
+{
+	return node_is_disk_low(n) &&
+		       n->opts.snapshot_log_bytes > NODE_LOG_LOW_BYTES
+		   ? NODE_LOG_LOW_BYTES
+		   : n->opts.snapshot_log_bytes;
+}
+
+/* Somebody fetches a copy, and will need the log behind it. */
+static bool node_is_pinned(const struct node *n)
+{
+	return atomic_load(&n->pinned_until_ms) > tally_clock_mono_ms();
+}
+
+/* What it may grow to meanwhile: twice as much each time that was not
+ * enough, unless the disk has no room for it. */
+static uint64_t node_pinned_log_max(const struct node *n)
+{
+	uint64_t max = NODE_PINNED_LOG_FACTOR * node_log_max(n);
+
+	if (node_is_disk_low(n))
+		return max;
+	for (unsigned i = 0;
+	     i < n->pins_broken && max < n->opts.pinned_log_bytes; i++)
+		max *= 2;
+	return max < n->opts.pinned_log_bytes ? max : n->opts.pinned_log_bytes;
+}
+
+/* libraft may put the configuration before an uncommitted one into a snapshot,
+ * and lose it when that is rolled back. */
+static bool node_may_snapshot(const struct node *n)
+{
+	if (node_is_pinned(n) && n->shim.append_bytes <= node_pinned_log_max(n))
+		return false;
+	return !n->raft.configuration_uncommitted_index &&
+	       tally_clock_mono_ms() >= n->snapshot_not_before_ms;
+}
+
+/* A tick, before a snapshot may be taken. */
+static void node_check_pin(struct node *n)
+{
+	bool is_pinned = node_is_pinned(n);
+
+	if (is_pinned && node_is_followed(n))
+		node_pin(n, NODE_PIN_MORE_MS);
+	if (!is_pinned)
+		n->pins_broken = 0;
+	metrics_set(METRIC_RAFT_PINNED_LOG_LIMIT,
+	    is_pinned ? node_pinned_log_max(n) : 0);
+}
+
+/* A snapshot is taken although the log is pinned. */
+static void node_break_pin(struct node *n)
+{
+	uint64_t max = node_pinned_log_max(n);
+	bool is_last = max >= n->opts.pinned_log_bytes;
+
+	n->pins_broken++;
+	metrics_add(METRIC_RAFT_PINS_BROKEN, 1);
+	tally_log(is_last ? TALLY_LOG_WARN : TALLY_LOG_INFO,
+	    is_last ? "the log is cut while a copy is fetched, which may come "
+		      "too late: it has reached raft.pinned_log_bytes"
+		    : "the log is cut while a copy is fetched, which may come "
+		      "too late: the next one has more time",
+	    F_U64("bytes", n->shim.append_bytes), F_U64("limit", max), F_END);
+}
+
+/* raft asks after every step from the threshold on: it is told no more often
+ * than once a tick that it may. */
+void node_plan_snapshot(struct node *n)
+{
+	unsigned threshold = n->opts.snapshot_entries;
+
+	node_check_pin(n);
+	if (n->shim.append_bytes > node_log_max(n))
+		threshold = 1;
+	if (!node_may_snapshot(n))
+		threshold = UINT_MAX;
+	raft_set_snapshot_threshold(&n->raft, threshold);
+}
+
+static bool node_is_log_far(const struct node *n)
+{
+	return n->shim.append_bytes > NODE_LOG_FAR * node_log_max(n) ||
+	       n->shim.append_entries >
+		   (uint64_t)NODE_LOG_FAR * n->opts.snapshot_entries;
+}
+
+/* The disk is so slow that no snapshot is taken, and the log grows: a pause of
+ * R, which may cost a leader its place, is better than a log without end. */
+static bool node_may_flush_long(struct node *n)
+{
+	int64_t now = tally_clock_mono_ms();
+
+	if (now < n->long_flush_at_ms || !node_is_log_far(n))
+		return false;
+	n->long_flush_at_ms = now + NODE_FLUSH_LONG_GAP_MS;
+	tally_log(TALLY_LOG_WARN,
+	    "the disk is too slow for snapshots, and the log grows: raft "
+	    "pauses for one",
+	    F_STR("file", n->opts.data_dir),
+	    F_U64("bytes", n->shim.append_bytes),
+	    F_U64("entries", n->shim.append_entries), F_END);
+	return true;
+}
+
+/* So long R may wait again and again, and no peer misses this node. */
+static unsigned node_flush_max(const struct node *n)
+{
+	unsigned ms = n->opts.election_timeout_ms / 2;
+
+	ms = ms < NODE_FLUSH_MAX_MS ? ms : NODE_FLUSH_MAX_MS;
+	return ms > NODE_FLUSH_MS ? ms : NODE_FLUSH_MS;
+}
+
+/* Have F make everything up to index durable. Each time that is not done in
+ * time, the next one has twice as long. */
+static int node_flush(struct node *n, uint64_t index)
+{
+	unsigned max = node_flush_max(n);
+	unsigned ms = n->flush_late_ms ? 2 * n->flush_late_ms : NODE_FLUSH_MS;
+	bool is_long = n->flush_late_ms == max && node_may_flush_long(n);
+	int err;
+
+	ms = ms < max ? ms : max;
+	err = apply_flush(
+	    n->opts.apply, index, is_long ? NODE_FLUSH_LONG_MS : ms);
+	n->flush_late_ms = err == TALLY_EAGAIN ? ms : 0;
+	if (err)
+		n->snapshot_not_before_ms =
+		    tally_clock_mono_ms() + NODE_FLUSH_REST * (int64_t)ms;
+	return err;
+}
+
+/* A snapshot is a description: the state itself is in the store, durable up to
+ * this index before raft may drop the log before it. */
+static int on_snapshot(
+    struct raft_fsm *fsm, struct raft_buffer **bufs, unsigned *n_bufs)
+{
+	struct node *n = fsm->data;
+	uint64_t index = raft_last_applied(&n->raft);
+	uint8_t *d;
+
+	raft_set_snapshot_threshold(&n->raft, UINT_MAX);
+	if (!node_may_snapshot(n))
+		return RAFT_BUSY;
+	if (node_flush(n, index))
+		return RAFT_BUSY;
+	n->applied = index > n->applied ? index : n->applied;
+	if (node_is_pinned(n))
+		node_break_pin(n);
+	*bufs = raft_malloc(sizeof(**bufs));
+	d = raft_malloc(NODE_DESC_LEN);
+	tally_assert(*bufs && d && "out of memory");
+	memset(d, 0, NODE_DESC_LEN);
+	put_le32(d, NODE_DESC_MAGIC);
+	put_le32(d + 4, 1);
+	put_le64(d + 8, index);
+	put_le64(d + 16, n->opts.id);
+	memcpy(d + 24, n->opts.cluster_id, STORE_CLUSTER_ID_LEN);
+	(*bufs)[0] = (struct raft_buffer){d, NODE_DESC_LEN};
+	*n_bufs = 1;
+	node_set_trailing(n);
+	raft_set_snapshot_threshold(&n->raft, n->opts.snapshot_entries);
+	n->shim.append_bytes = n->shim.append_entries = 0;
+	metrics_add(METRIC_RAFT_SNAPSHOTS, 1);
+	return 0;
+}
+
+static int on_restore(struct raft_fsm *fsm, struct raft_buffer *buf)
+{
+	struct node *n = fsm->data;
+	const uint8_t *d = buf->base;
+
+	if (buf->len != NODE_DESC_LEN || get_le32(d) != NODE_DESC_MAGIC ||
+	    memcmp(d + 24, n->opts.cluster_id, STORE_CLUSTER_ID_LEN) != 0)
+		tally_die("raft snapshot and store do not belong together",
+		    n->opts.data_dir, TALLY_ECORRUPT);
+	if (get_le64(d + 8) > n->applied) {
+		tally_log(TALLY_LOG_ERROR,
+		    "the store is older than the raft snapshot: restore it "
+		    "from a backup into a new data directory",
+		    F_STR("file", n->opts.data_dir),
+		    F_U64("snapshot_index", get_le64(d + 8)),
+		    F_U64("store_index", n->applied), F_END);
+		abort();
+	}
+	n->shim.append_bytes = n->shim.append_entries = 0;
+	raft_free(buf->base);
+	return 0;
+}
+
+/* --- copies */
+
+/* A store that has nothing yet must not be built from the log, even if that
+ * reaches back to its first entry: a cluster that was restored from a backup
+ * had a state before that. And raft must not install a snapshot of what the
+ * store has not. Until a copy is there both are lost on the way, and the leader
+ * sends them again; so are those for which F has no time. */
+bool node_may_have(uint64_t from_id, uint64_t need, void *arg)
+{
+	struct node *n = arg;
+
+	if (n->applied >= need || !n->opts.on_behind)
+		return apply_queue_bytes(n->opts.apply) < NODE_BEHIND_BYTES;
+	n->opts.on_behind(from_id, need, n->opts.peer_arg);
+	return false;
+}
+
+struct node_applied_task {
+	struct node_task task;
+	uint64_t index;
+};
+
+static void node_run_applied(struct node *n, struct node_task *t)
+{
+	struct node_applied_task *a =
+	    list_of(&t->node, struct node_applied_task, task.node);
+
+	if (a->index > n->applied)
+		n->applied = a->index;
+	free(a);
+}
+
+void node_set_applied(struct node *n, uint64_t index)
+{
+	struct node_applied_task *a = tally_new(struct node_applied_task);
+
+	a->task.run = node_run_applied;
+	a->index = index;
+	node_post(n, &a->task);
+}
+
+void node_pin(struct node *n, unsigned ms)
+{
+	int64_t until = tally_clock_mono_ms() + ms;
+	int64_t now = atomic_load(&n->pinned_until_ms);
+
+	while (now < until &&
+	       !atomic_compare_exchange_weak(&n->pinned_until_ms, &now, until))
+		;
+}
+
+void node_fsm_init(struct node *n)
+{
+	n->applied = n->opts.applied_index;
+	n->fsm = (struct raft_fsm){.version = 2,
+	    .data = n,
+	    .apply = on_apply,
+	    .snapshot = on_snapshot,
+	    .restore = on_restore};
+}

@@ -1,0 +1,241 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * Who is in the cluster, how far each of them is, and telling them how far the
+ * leader is.
+ */
+#include <config.h>
+
+#include "daemon/consensus/node_priv.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/clock.h"
+
+/* --- looking */
+
+void node_put_address(
+    uint64_t id, const char *address, char out[NODE_ADDRESS_LEN])
+{
+	(void)snprintf(out, NODE_ADDRESS_LEN, "%" PRIu64 "@%s", id, address);
+}
+
+/* "ID@ADDRESS"; the first versions of this program wrote "local". */
+static void node_get_address(const char *conf, char out[MSG_ADDRESS_MAX + 1])
+{
+	const char *at = strchr(conf, '@');
+
+	(void)snprintf(out, MSG_ADDRESS_MAX + 1, "%s", at ? at + 1 : "");
+}
+
+static enum msg_role node_role(int raft_role)
+{
+	switch (raft_role) {
+	case RAFT_VOTER:
+		return MSG_ROLE_VOTER;
+	case RAFT_STANDBY:
+		return MSG_ROLE_STANDBY;
+	default:
+		return MSG_ROLE_SPARE;
+	}
+}
+
+void node_stamp_append(void *arg)
+{
+	struct node *n = arg;
+	uint64_t index = raft_last_index(&n->raft);
+	int64_t now = tally_clock_mono_ms();
+	struct node_stamp *last =
+	    &n->stamps[(n->nstamps + NODE_LAG_RING - 1) % NODE_LAG_RING];
+
+	if (n->nstamps && last->ms == now) {
+		last->index = index;
+		return;
+	}
+	n->stamps[n->nstamps++ % NODE_LAG_RING] =
+	    (struct node_stamp){.index = index, .ms = now};
+}
+
+/* When the entry at index was appended; for older ones than are known, when the
+ * oldest of those was. */
+static int64_t node_stamp_of(const struct node *n, uint64_t index)
+{
+	uint64_t have = n->nstamps < NODE_LAG_RING ? n->nstamps : NODE_LAG_RING;
+	int64_t ms = tally_clock_mono_ms();
+
+	for (uint64_t i = 1; i <= have; i++) {
+		const struct node_stamp *s =
+		    &n->stamps[(n->nstamps - i) % NODE_LAG_RING];
+
+		if (s->index < index)
+			break;
+		ms = s->ms;
+	}
+	return ms;
+}
+
+/* A follower that stands still keeps the time since when it does. */
+static int64_t node_lag_ms(
+    struct node *n, struct node_lag *l, uint64_t id, uint64_t match)
+{
+	if (match >= raft_last_index(&n->raft)) {
+		*l = (struct node_lag){.id = id, .match = match};
+		return 0;
+	}
+	if (l->id != id || l->match != match || !l->since_ms)
+		*l = (struct node_lag){.id = id,
+		    .match = match,
+		    .since_ms = node_stamp_of(n, match + 1)};
+	return tally_clock_mono_ms() - l->since_ms;
+}
+
+static void node_fill_member(
+    struct node *n, unsigned i, struct node_member *out)
+{
+	const struct raft_server *s = &n->raft.configuration.servers[i];
+	raft_index match = 0;
+
+	*out = (struct node_member){.id = s->id, .role = node_role(s->role)};
+	node_get_address(s->address, out->address);
+	out->last_recv_ms = shim_last_recv_ms(&n->shim, s->id);
+	if (raft_match_index(&n->raft, s->id, &match))
+		return;
+	out->match_index = match;
+	if (s->role != RAFT_SPARE)
+		out->lag_ms = node_lag_ms(n, &n->lags[i], s->id, match);
+}
+
+static bool node_has_server(const struct raft_configuration *c, uint64_t id)
+{
+	for (unsigned i = 0; i < c->n; i++)
+		if (c->servers[i].id == id)
+			return true;
+	return false;
+}
+
+/* There is at most one: raft changes one member at a time. */
+static uint64_t node_find_leaving(const struct node *n)
+{
+	const struct raft_configuration *c = &n->raft.configuration_committed;
+
+	if (!n->raft.configuration_uncommitted_index)
+		return 0;
+	for (unsigned i = 0; i < c->n; i++)
+		if (!node_has_server(&n->raft.configuration, c->servers[i].id))
+			return c->servers[i].id;
+	return 0;
+}
+
+void node_publish_members(struct node *n)
+{
+	const struct raft_configuration *c = &n->raft.configuration;
+	unsigned count = c->n < MSG_MEMBERS_MAX ? c->n : MSG_MEMBERS_MAX;
+	unsigned voters = 0;
+	bool is_voter = false;
+
+	atomic_store(&n->leaving, node_find_leaving(n));
+	pthread_mutex_lock(&n->members_lock);
+	for (unsigned i = 0; i < count; i++) {
+		node_fill_member(n, i, &n->members[i]);
+		if (n->members[i].role != MSG_ROLE_VOTER)
+			continue;
+		voters++;
+		is_voter |= n->members[i].id == n->opts.id;
+	}
+	n->nmembers = count;
+	pthread_mutex_unlock(&n->members_lock);
+	atomic_store(&n->nmembers_view, count);
+	atomic_store(&n->voters, voters);
+	atomic_store(&n->is_voter, is_voter);
+	n->conf_index = n->raft.configuration_uncommitted_index
+			    ? n->raft.configuration_uncommitted_index
+			    : n->raft.configuration_committed_index;
+}
+
+size_t node_members(struct node *n, struct node_member *out, size_t max)
+{
+	size_t count;
+
+	pthread_mutex_lock(&n->members_lock);
+	count = n->nmembers < max ? n->nmembers : max;
+	memcpy(out, n->members, count * sizeof(*out));
+	pthread_mutex_unlock(&n->members_lock);
+	return count;
+}
+
+uint64_t node_leaving(struct node *n)
+{
+	return atomic_load(&n->leaving);
+}
+
+bool node_is_followed(struct node *n)
+{
+	const struct raft_configuration *c = &n->raft.configuration;
+	uint64_t last = raft_last_index(&n->raft);
+
+	for (unsigned i = 0; i < c->n && i < MSG_MEMBERS_MAX; i++) {
+		const struct node_lag *l = &n->lags[i];
+		raft_index match;
+
+		if (c->servers[i].role == RAFT_SPARE ||
+		    l->id != c->servers[i].id ||
+		    raft_match_index(&n->raft, l->id, &match))
+			continue;
+		if (match > l->match && match + NODE_TRAILING_MIN < last)
+			return true;
+	}
+	return false;
+}
+
+/* --- telling */
+
+bool node_is_heard(struct node *n, uint64_t id)
+{
+	int64_t last = shim_last_recv_ms(&n->shim, id);
+
+	return last && tally_clock_mono_ms() - last <=
+			   2 * (int64_t)n->opts.election_timeout_ms;
+}
+
+bool node_tell(struct node *n, bool now)
+{
+	const struct raft_configuration *c = &n->raft.configuration;
+	uint64_t commit = raft_commit_index(&n->raft);
+	bool is_any = false;
+
+	if (!node_ready(n) || raft_state(&n->raft) != RAFT_LEADER)
+		return false;
+	for (unsigned i = 0; i < c->n; i++) {
+		uint64_t id = c->servers[i].id;
+		raft_index index;
+
+		if (id == n->opts.id || c->servers[i].role == RAFT_SPARE ||
+		    raft_match_index(&n->raft, id, &index))
+			continue;
+		if (index > commit)
+			index = commit;
+		/* of our own term, and so is what is known of it */
+		if (index < n->barrier_index ||
+		    index <= shim_told(&n->shim, id) || !node_is_heard(n, id))
+			continue;
+		is_any = true;
+		if (now)
+			shim_tell(&n->shim, id, index);
+	}
+	return is_any;
+}
+
+void node_member_tick(struct node *n)
+{
+	node_publish_members(n);
+	node_check_op(n);
+	node_retry_op(n);
+}
+
+void node_member_init(struct node *n)
+{
+	(void)pthread_mutex_init(&n->members_lock, NULL);
+	(void)uv_timer_init(&n->loop, &n->leave_timer);
+	n->leave_timer.data = n;
+}

@@ -1,0 +1,557 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "daemon/consensus/node_priv.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <limits.h>
+#include <sodium.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/file.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "daemon/metrics/metrics.h"
+#include "daemon/util/reserve.h"
+
+enum {
+	NODE_RAFT_INFLIGHT = 512,
+	NODE_LOG_CAPACITY_KIB = 4 << 10, /* less of it: RAFT_NOSPACE */
+	NODE_INSTALL_MS = 3000,
+	NODE_CATCH_UP_MS = 60000, /* of one round of a promotion */
+};
+
+/* --- leadership */
+
+/* Our barrier, for F to bring back when it is visible. */
+struct node_mark {
+	struct node *n;
+	uint64_t term;
+};
+
+static void on_marked(void *arg)
+{
+	struct node_mark *m = arg;
+	struct node *n = m->n;
+
+	atomic_store(&n->marked_term, m->term);
+	free(m);
+	(void)uv_async_send(&n->wake);
+}
+
+static void on_barrier(struct raft_barrier *req, int status)
+{
+	struct node *n = req->data;
+	struct node_mark *m;
+
+	n->barrier_busy = false;
+	if (status || raft_state(&n->raft) != RAFT_LEADER ||
+	    raft_current_term(&n->raft) != n->lead_term)
+		return;
+	m = tally_new(struct node_mark);
+	m->n = n;
+	m->term = n->lead_term;
+	apply_mark(n->opts.apply, n->barrier_index, on_marked, m);
+}
+
+static void node_on_elected(struct node *n)
+{
+	int rc;
+
+	if (n->applied > raft_last_index(&n->raft)) {
+		tally_log(TALLY_LOG_ERROR,
+		    "the raft log is older than the store: it was lost or "
+		    "replaced; restore a backup into a new data directory",
+		    F_STR("file", n->opts.raft_dir),
+		    F_U64("log_index", raft_last_index(&n->raft)),
+		    F_U64("store_index", n->applied), F_END);
+		abort();
+	}
+	n->barrier.data = n;
+	n->barrier_busy = true;
+	/* Without room for a segment at the start libraft does not try again by
+	 * itself, but an entry that waits for one makes it. */
+	raft_set_capacity_threshold(&n->raft, 0);
+	rc = raft_barrier(&n->raft, &n->barrier, on_barrier);
+	raft_set_capacity_threshold(&n->raft, NODE_LOG_CAPACITY_KIB);
+	if (rc) { /* tried again on the next tick */
+		n->barrier_busy = false;
+		return;
+	}
+	metrics_add(METRIC_RAFT_ELECTIONS, 1);
+	n->barrier_index = n->barrier.index;
+	n->lead_term = raft_current_term(&n->raft);
+	shim_forget_told(&n->shim);
+}
+
+static void node_on_ready(struct node *n)
+{
+	atomic_store(&n->ready_term, n->lead_term);
+	node_refuse_growth(n);
+	tally_log(TALLY_LOG_INFO, "node ready", F_U64("node_id", n->opts.id),
+	    F_U64("term", n->lead_term), F_END);
+	n->opts.on_state(n->opts.arg);
+}
+
+static void node_on_deposed(struct node *n)
+{
+	n->lead_term = 0;
+	atomic_store(&n->ready_term, 0);
+	n->opts.on_state(n->opts.arg);
+}
+
+/* libraft draws an election timeout between one and two times the least when a
+ * node becomes a follower, and keeps it: who has drawn a long one outlives the
+ * others and has it at the next election, too. Half of that range is enough to
+ * keep two from asking for votes at once; one heartbeat more, for the others
+ * may have heard the last one later, and refuse. libraft also draws within a
+ * term: when the time is over of who is no voter, or whose disk is behind. */
+static void node_draw_timeout(struct node *n, bool is_due)
+{
+	unsigned *ms = &n->raft.follower_state.randomized_election_timeout;
+	unsigned least = n->raft.election_timeout;
+
+	if (raft_state(&n->raft) != RAFT_FOLLOWER ||
+	    (!is_due && *ms == n->drawn_ms))
+		return;
+	*ms = n->drawn_ms = least + n->raft.heartbeat_timeout +
+			    randombytes_uniform(least / 2 + 1);
+}
+
+/* raft has said or heard something. */
+static void node_check_leader(struct node *n)
+{
+	bool is_leader = raft_state(&n->raft) == RAFT_LEADER;
+	uint64_t term = raft_current_term(&n->raft);
+	const char *address;
+	raft_id leader;
+	bool is_new;
+
+	raft_leader(&n->raft, &leader, &address);
+	atomic_store(&n->leader_id, leader);
+	atomic_store(&n->is_leader, is_leader);
+	if (n->lead_term && (!is_leader || term != n->lead_term))
+		node_on_deposed(n);
+	if (is_leader && !n->lead_term && !n->barrier_busy)
+		node_on_elected(n);
+	if (n->lead_term && !atomic_load(&n->ready_term) &&
+	    atomic_load(&n->marked_term) == n->lead_term)
+		node_on_ready(n);
+	is_new = leader != n->seen_leader || term != n->seen_term;
+	node_draw_timeout(n, is_new);
+	if (!is_new)
+		return;
+	n->seen_leader = leader;
+	n->seen_term = term;
+	node_retry(n);
+	n->opts.on_state(n->opts.arg);
+}
+
+static void on_tell(uv_timer_t *h)
+{
+	struct node *n = h->data;
+
+	/* the next entry says it, too */
+	if (n->ninflight && tally_clock_mono_ms() - n->submit_ms < NODE_TELL_MS)
+		(void)uv_timer_start(h, on_tell, NODE_TELL_MS, 0);
+	else
+		(void)node_tell(n, true);
+}
+
+static void node_step(void *arg)
+{
+	struct node *n = arg;
+	uint64_t conf = n->raft.configuration_uncommitted_index
+			    ? n->raft.configuration_uncommitted_index
+			    : n->raft.configuration_committed_index;
+
+	atomic_store(&n->commit_index, raft_commit_index(&n->raft));
+	atomic_store(&n->last_index, raft_last_index(&n->raft));
+	node_skip_applied(n);
+	node_check_leader(n);
+	if (conf != n->conf_index)
+		node_publish_members(n);
+	if (!uv_is_active((uv_handle_t *)&n->tell_timer) && node_tell(n, false))
+		(void)uv_timer_start(&n->tell_timer, on_tell, NODE_TELL_MS, 0);
+	node_retry_op(n);
+	node_pump(n);
+}
+
+/* Before raft acts in it, see node_term. */
+static void node_on_term(uint64_t term, void *arg)
+{
+	struct node *n = arg;
+
+	atomic_store(&n->term, term);
+}
+
+/* A read index must not be less than what a follower shows (read_index.c). */
+static void node_on_tell(uint64_t commit_index, void *arg)
+{
+	struct node *n = arg;
+
+	if (commit_index > atomic_load(&n->commit_index))
+		atomic_store(&n->commit_index, commit_index);
+}
+
+/* --- the tick */
+
+/* False: the log has just made or removed a segment, so look again later. */
+static bool node_look_at_disk(
+    struct node *n, bool may_make, struct space_now *out)
+{
+	out->log = 0;
+	out->free = reserve_check(n->opts.reserve, may_make);
+	if (out->free >= n->opts.min_free_bytes + SPACE_LOG_BYTES)
+		return true;
+	out->log = space_of_files(n->opts.raft_dir);
+	out->free = reserve_check(n->opts.reserve, may_make);
+	return out->log == space_of_files(n->opts.raft_dir);
+}
+
+static void node_check_space(struct node *n)
+{
+	struct apply_view v;
+	struct space_now now;
+
+	apply_view(n->opts.apply, &v);
+	now.live = v.live_bytes;
+	now.reusable = v.reusable_bytes;
+	/* F needs what it has given up */
+	if (node_look_at_disk(n, !v.stalled, &now))
+		space_update(&n->space, n->opts.min_free_bytes, &now);
+	atomic_store(&n->disk_free, now.free);
+	atomic_store(
+	    &n->disk_full, n->space.is_full || v.stalled || node_lacks_room(n));
+	atomic_store(&n->store_full, v.store_bytes >= n->opts.max_store_bytes);
+	metrics_set(METRIC_DISK_FREE_BYTES, now.free);
+}
+
+static void node_publish(struct node *n)
+{
+	metrics_set(METRIC_RAFT_TERM, atomic_load(&n->term));
+	metrics_set(METRIC_RAFT_COMMIT_INDEX, atomic_load(&n->commit_index));
+	metrics_set(METRIC_RAFT_LAST_INDEX, atomic_load(&n->last_index));
+	metrics_set(METRIC_RAFT_APPLIED_INDEX, raft_last_applied(&n->raft));
+	metrics_set(METRIC_RAFT_LOG_BYTES, n->shim.append_bytes);
+	metrics_set(METRIC_RAFT_IS_LEADER, atomic_load(&n->is_leader));
+	metrics_set(METRIC_RAFT_STATE, (uint64_t)raft_state(&n->raft));
+	metrics_set(METRIC_RAFT_MEMBERS, atomic_load(&n->nmembers_view));
+	metrics_set(METRIC_RAFT_VOTERS, atomic_load(&n->voters));
+}
+
+static void on_tick(void *arg)
+{
+	struct node *n = arg;
+
+	node_check_space(n);
+	node_plan_snapshot(n);
+	node_expire(n);
+	node_retry(n);
+	node_pump(n);
+	node_time_out(n);
+	node_member_tick(n);
+	node_publish(n);
+}
+
+/* --- the thread */
+
+void node_post(struct node *n, struct node_task *t)
+{
+	pthread_mutex_lock(&n->lock);
+	list_add_tail(&n->tasks, &t->node);
+	pthread_mutex_unlock(&n->lock);
+	(void)uv_async_send(&n->wake);
+}
+
+static void on_wake(uv_async_t *h)
+{
+	struct node *n = h->data;
+	struct list tasks;
+
+	if (atomic_load(&n->stop)) {
+		uv_stop(&n->loop);
+		return;
+	}
+	list_init(&tasks);
+	pthread_mutex_lock(&n->lock);
+	list_splice_tail(&n->waiting, &n->inbox);
+	list_splice_tail(&tasks, &n->tasks);
+	pthread_mutex_unlock(&n->lock);
+	for (struct list *i = list_pop(&tasks); i; i = list_pop(&tasks)) {
+		struct node_task *t = list_of(i, struct node_task, node);
+
+		t->run(n, t);
+	}
+	node_check_leader(n); /* F may have brought the barrier back */
+	node_pump(n);
+	if (atomic_exchange(&n->hurry, false))
+		(void)node_tell(n, true);
+}
+
+static void *node_main(void *arg)
+{
+	struct node *n = arg;
+
+	node_step(n); /* a single voter leads from the start */
+	(void)uv_run(&n->loop, UV_RUN_DEFAULT);
+	return NULL;
+}
+
+static int node_fail_raft(
+    struct node *n, struct tally_errmsg *msg, int rc, const char *what)
+{
+	const char *why = raft_errmsg(&n->raft);
+
+	if (!*why)
+		why = n->shim.io.errmsg;
+	return tally_fail(msg, shim_err(rc), "raft log %s: %s: %s%s",
+	    n->opts.raft_dir, what, *why ? why : raft_strerror(rc),
+	    rc == RAFT_CORRUPT
+		? " (start once more; if it stays, `tally doctor -D` says "
+		  "what to do)"
+		: "");
+}
+
+/* A first start that was cut short may have written a term and no entry. Then
+ * nothing has ever been acknowledged here: begin anew. */
+static void node_forget_half_bootstrap(struct node *n)
+{
+	static const char *const files[] = {"metadata1", "metadata2"};
+	DIR *dir = opendir(n->opts.raft_dir);
+	bool is_half = dir && n->opts.applied_index == 0;
+	const struct dirent *e;
+
+	while (is_half && (e = readdir(dir)))
+		is_half = e->d_name[0] == '.' ||
+			  strcmp(e->d_name, files[0]) == 0 ||
+			  strcmp(e->d_name, files[1]) == 0 ||
+			  strncmp(e->d_name, "tmp-", strlen("tmp-")) == 0;
+	for (size_t i = 0; is_half && i < sizeof(files) / sizeof(*files); i++)
+		(void)unlinkat(dirfd(dir), files[i], 0);
+	if (dir)
+		(void)closedir(dir);
+}
+
+static int node_bootstrap(struct node *n, struct tally_errmsg *msg)
+{
+	const char *address = n->opts.address ? n->opts.address : "";
+	char conf_address[NODE_ADDRESS_LEN];
+	struct raft_configuration conf;
+	int rc;
+
+	node_put_address(n->opts.id, address, conf_address);
+	raft_configuration_init(&conf);
+	rc =
+	    raft_configuration_add(&conf, n->opts.id, conf_address, RAFT_VOTER);
+	if (rc == 0)
+		rc = raft_bootstrap(&n->raft, &conf);
+	raft_configuration_close(&conf);
+	if (rc == RAFT_CANTBOOTSTRAP)
+		return 0; /* has been, at an earlier start */
+	return rc ? node_fail_raft(n, msg, rc, "bootstrap") : 0;
+}
+
+static void node_set_raft(struct node *n)
+{
+	n->raft.tracer = NULL; /* it prints every line, wanted or not */
+	raft_set_election_timeout(&n->raft, n->opts.election_timeout_ms);
+	raft_set_heartbeat_timeout(&n->raft, n->opts.heartbeat_ms);
+	raft_set_pre_vote(&n->raft, true);
+	raft_set_snapshot_threshold(&n->raft, n->opts.snapshot_entries);
+	raft_set_snapshot_trailing(&n->raft, n->opts.snapshot_entries);
+	raft_set_max_inflight_entries(&n->raft, NODE_RAFT_INFLIGHT);
+	raft_set_install_snapshot_timeout(&n->raft, NODE_INSTALL_MS);
+	raft_set_max_catch_up_round_duration(&n->raft, NODE_CATCH_UP_MS);
+}
+
+/* DIR/joining is there from the first start of a node that is to be taken into
+ * a cluster until it starts with a log: without it, a start that has lost its
+ * --join would begin a second cluster by the name of the first. */
+static bool node_was_joining(const struct node *n)
+{
+	char path[PATH_MAX];
+
+	(void)snprintf(path, sizeof(path), "%s/joining", n->opts.data_dir);
+	return access(path, F_OK) == 0;
+}
+
+static int node_note_joining(
+    const struct node *n, bool is_joining, struct tally_errmsg *msg)
+{
+	const char *dir = n->opts.data_dir;
+	char path[PATH_MAX];
+	int err;
+
+	(void)snprintf(path, sizeof(path), "%s/joining", dir);
+	if (is_joining)
+		err = tally_file_put(dir, "joining", tally_bytes(NULL, 0));
+	else
+		err = unlink(path) < 0 ? tally_err_from_errno(errno)
+				       : tally_file_sync_dir(dir);
+	return err ? tally_fail(msg, err, "%s: %s", path, tally_err_text(err))
+		   : 0;
+}
+
+static int node_check_log(struct node *n, struct tally_errmsg *msg)
+{
+	bool was_joining = node_was_joining(n);
+
+	if (raft_last_index(&n->raft))
+		return was_joining ? node_note_joining(n, false, msg) : 0;
+	/* who joins gets its log from the others, maybe after a copy of the
+	 * state */
+	if (n->opts.is_joining)
+		return was_joining ? 0 : node_note_joining(n, true, msg);
+	if (was_joining)
+		return tally_fail(msg, TALLY_EMEMBER,
+		    "%s is of a node that was to join a cluster and has got "
+		    "nothing from it yet: start it with --join, or with a new "
+		    "data directory",
+		    n->opts.data_dir);
+	return tally_fail(msg, TALLY_ECORRUPT,
+	    "raft log %s is empty, but the store is not: the log was lost; "
+	    "restore a backup into a new data directory",
+	    n->opts.raft_dir);
+}
+
+static int node_start_raft(struct node *n, struct tally_errmsg *msg)
+{
+	int rc = 0;
+
+	if (!n->opts.is_joining && !node_was_joining(n))
+		rc = node_bootstrap(n, msg);
+	if (rc)
+		return rc;
+	rc = raft_start(&n->raft);
+	if (rc)
+		return node_fail_raft(n, msg, rc, "start");
+	atomic_store(&n->term, raft_current_term(&n->raft));
+	return node_check_log(n, msg);
+}
+
+static int node_open_raft(struct node *n, struct tally_errmsg *msg)
+{
+	int rc;
+
+	if (mkdir(n->opts.raft_dir, 0700) < 0 && errno != EEXIST)
+		return tally_fail(msg, tally_err_from_errno(errno),
+		    "cannot create %s: %s", n->opts.raft_dir, strerror(errno));
+	if (!n->opts.is_joining && !node_was_joining(n))
+		node_forget_half_bootstrap(n);
+	n->shim.on_tick = on_tick;
+	n->shim.on_step = node_step;
+	n->shim.on_append = node_stamp_append;
+	n->shim.on_term = node_on_term;
+	n->shim.on_tell = node_on_tell;
+	n->shim.may_have = node_may_have;
+	n->shim.arg = n;
+	rc = shim_init(
+	    &n->shim, &n->loop, &n->raft, n->opts.raft_dir, n->opts.link, msg);
+	if (rc)
+		return rc;
+	rc = raft_init(&n->raft, &n->shim.io, &n->fsm, n->opts.id, "local");
+	if (rc)
+		return node_fail_raft(n, msg, rc, "init");
+	node_set_raft(n);
+	return node_start_raft(n, msg);
+}
+
+int node_start(
+    const struct node_opts *opts, struct node **out, struct tally_errmsg *msg)
+{
+	struct node *n = tally_new(struct node);
+	int err;
+
+	n->opts = *opts;
+	(void)pthread_mutex_init(&n->lock, NULL);
+	list_init(&n->tasks);
+	if (uv_loop_init(&n->loop) ||
+	    uv_async_init(&n->loop, &n->wake, on_wake) ||
+	    uv_timer_init(&n->loop, &n->tell_timer))
+		return tally_fail(msg, TALLY_ENOMEM, "no event loop");
+	n->wake.data = n->tell_timer.data = n;
+	node_queue_init(n);
+	node_fsm_init(n);
+	node_member_init(n);
+	err = node_open_raft(n, msg);
+	if (err)
+		return err;
+	node_check_space(n);
+	node_publish_members(n);
+	if (pthread_create(&n->thread, NULL, node_main, n))
+		return tally_fail(msg, TALLY_ENOMEM, "no thread");
+	*out = n;
+	return 0;
+}
+
+void node_stop(struct node *n)
+{
+	if (!n)
+		return;
+	atomic_store(&n->stop, true);
+	(void)uv_async_send(&n->wake);
+	(void)pthread_join(n->thread, NULL);
+}
+
+void node_view(struct node *n, struct node_view *out)
+{
+	*out = (struct node_view){
+	    .id = n->opts.id,
+	    .leader_id = atomic_load(&n->leader_id),
+	    .term = atomic_load(&n->term),
+	    .commit_index = atomic_load(&n->commit_index),
+	    .last_index = atomic_load(&n->last_index),
+	    .log_bytes = metrics_get(METRIC_RAFT_LOG_BYTES),
+	    .disk_free = atomic_load(&n->disk_free),
+	    .is_leader = atomic_load(&n->is_leader),
+	    .ready = node_ready(n),
+	    .disk_full = atomic_load(&n->disk_full),
+	    .store_full = atomic_load(&n->store_full),
+	    .is_voter = atomic_load(&n->is_voter),
+	    .voters = atomic_load(&n->voters),
+	    .members = atomic_load(&n->nmembers_view),
+	};
+}
+
+bool node_ready(struct node *n)
+{
+	uint64_t term;
+
+	return node_leads(n, &term);
+}
+
+uint64_t node_term(struct node *n)
+{
+	return atomic_load(&n->term);
+}
+
+bool node_leads(struct node *n, uint64_t *out_term)
+{
+	uint64_t ready = atomic_load(&n->ready_term);
+
+	/* the term changes first */
+	if (!ready || atomic_load(&n->term) != ready)
+		return false;
+	*out_term = ready;
+	return true;
+}
+
+void node_on_raft_stream(uint64_t peer_id, int fd, void *node)
+{
+	struct node *n = node;
+
+	shim_net_accept(&n->shim, peer_id, fd);
+}
+
+void node_hurry(struct node *n)
+{
+	if (!atomic_exchange(&n->hurry, true))
+		(void)uv_async_send(&n->wake);
+}

@@ -1,0 +1,42 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * A form with a file (multipart/form-data, RFC 7578) as it comes: the field
+ * "key", and the bytes of the part that has a file name or is called "blob".
+ * Other fields are skipped. Bytes in, bytes out, no I/O.
+ */
+#ifndef TALLY_DAEMON_HTTP_MULTIPART_H
+#define TALLY_DAEMON_HTTP_MULTIPART_H
+
+#include <stdbool.h>
+
+#include "base/buf.h"
+#include "base/bytes.h"
+#include "wire/path.h"
+
+enum {
+	FORM_BOUNDARY_MAX = 70,
+	FORM_HEAD_MAX = 8192, /* of one part */
+};
+
+enum form_state { FORM_SEEK, FORM_BETWEEN, FORM_HEAD, FORM_BODY, FORM_END };
+enum form_part { FORM_OTHER, FORM_KEY, FORM_FILE };
+
+struct form {
+	enum form_state state;
+	enum form_part part;
+	char mark[FORM_BOUNDARY_MAX + 5]; /* what ends a part */
+	size_t mark_len;
+	struct tally_buf held; /* not understood yet */
+	struct tally_buf key;
+	bool has_file;
+};
+
+/* type: of the whole body. False: it is no such form. */
+bool form_init(struct form *f, struct tally_bytes type);
+void form_fini(struct form *f);
+/* on_file gets the file's bytes. TALLY_EINVAL for what is no form. */
+int form_feed(struct form *f, struct tally_bytes in,
+    void (*on_file)(struct tally_bytes part, void *arg),
+    void *arg) TALLY_MUST_CHECK;
+
+#endif

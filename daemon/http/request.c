@@ -1,0 +1,224 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// The request object: what a handler may ask of it, its body, its life. Head
+// and body point into the input as long as they can; only a request that comes
+// in several reads is copied. A connection uses one object again and again
+// unless a handler still holds a reference.
+#include <config.h>
+
+#include "daemon/http/http_priv.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include "base/mem.h"
+
+struct http_req *http_req_new(struct http_conn *c)
+{
+	struct http_req *req = tally_new(struct http_req);
+
+	req->refs = 1;
+	req->conn = c;
+	req->peer = c->peer;
+	tally_buf_init(&req->head_copy, HTTP_HEAD_MAX);
+	tally_buf_init(&req->body_copy, SIZE_MAX);
+	return req;
+}
+
+static void req_rest(struct tally_buf *b)
+{
+	tally_buf_reset(b);
+	if (b->cap > HTTP_REST_CAP)
+		tally_buf_fini(b);
+}
+
+void http_req_forget(struct http_req *req)
+{
+	req->head = NULL;
+	req->n_fields = 0;
+	req->path = req->query = (struct http_span){0, 0};
+	req->body = (struct tally_bytes){NULL, 0};
+	req_rest(&req->head_copy);
+	req_rest(&req->body_copy);
+}
+
+void http_req_reset(struct http_req *req)
+{
+	http_req_forget(req);
+	req->answer = HTTP_ANSWER_NONE;
+	req->is_chunked = false;
+	req->wants_writable = false;
+	req->on_gone = NULL;
+	req->on_writable = NULL;
+	req->on_body = NULL;
+	req->body_arg = NULL;
+	req->taken = 0;
+	req->note[0] = '\0';
+}
+
+void http_req_note(struct http_req *req, const char *lines)
+{
+	size_t has = strlen(req->note);
+
+	if (!strstr(req->note, lines) &&
+	    has + strlen(lines) < sizeof(req->note))
+		(void)snprintf(
+		    req->note + has, sizeof(req->note) - has, "%s", lines);
+}
+
+struct http_req *http_req_ref(struct http_req *req)
+{
+	req->refs++;
+	return req;
+}
+
+void http_req_unref(struct http_req *req)
+{
+	tally_assert(req->refs > 0);
+	if (--req->refs)
+		return;
+	tally_buf_fini(&req->head_copy);
+	tally_buf_fini(&req->body_copy);
+	free(req);
+}
+
+void http_req_lose(struct http_conn *c)
+{
+	struct http_req *req = c->req;
+
+	if (!req)
+		return;
+	c->req = NULL;
+	req->conn = NULL;
+	if (req->on_gone && req->answer != HTTP_ANSWER_DONE)
+		req->on_gone(req, req->gone_arg);
+	http_req_unref(req);
+}
+
+bool http_req_is_over(const struct http_req *req)
+{
+	return !req->conn;
+}
+
+void http_req_on_gone(struct http_req *req,
+    void (*on_gone)(struct http_req *req, void *arg), void *arg)
+{
+	req->on_gone = on_gone;
+	req->gone_arg = arg;
+}
+
+void http_req_take_body(struct http_req *req,
+    void (*on_body)(struct http_req *req, struct tally_bytes part, void *arg),
+    void *arg)
+{
+	req->on_body = on_body;
+	req->body_arg = arg;
+}
+
+void *http_req_taker(const struct http_req *req)
+{
+	return req->body_arg;
+}
+
+int http_req_add_body(
+    struct http_req *req, const uint8_t *p, size_t len, size_t max)
+{
+	struct tally_buf *copy = &req->body_copy;
+
+	if (len > max || req->taken > max - len)
+		return TALLY_ETOOBIG;
+	req->taken += len;
+	if (req->on_body) {
+		req->on_body(req, tally_bytes(p, len), req->body_arg);
+		return 0;
+	}
+	if (req->body.len == 0) { /* perhaps all of it: then never copied */
+		req->body = tally_bytes(p, len);
+		return 0;
+	}
+	if (copy->len == 0)
+		tally_buf_put(copy, req->body.p, req->body.len);
+	tally_buf_put(copy, p, len);
+	req->body = tally_buf_bytes(copy);
+	return copy->err;
+}
+
+int http_req_keep(struct http_req *req)
+{
+	struct tally_buf *head = &req->head_copy, *body = &req->body_copy;
+
+	if (head->len == 0) {
+		tally_buf_put(head, req->head, req->head_len);
+		req->head = head->p;
+	}
+	if (req->body.len && body->len == 0) {
+		tally_buf_put(body, req->body.p, req->body.len);
+		req->body = tally_buf_bytes(body);
+	}
+	return head->err ? head->err : body->err;
+}
+
+static struct tally_bytes req_span(
+    const struct http_req *req, struct http_span s)
+{
+	return tally_bytes(req->head ? req->head + s.at : NULL, s.len);
+}
+
+enum http_method http_req_method(const struct http_req *req)
+{
+	return req->method;
+}
+
+struct tally_bytes http_req_path(const struct http_req *req)
+{
+	/* "http://host?query" names the root */
+	if (req->head && req->path.len == 0)
+		return tally_bytes_str("/");
+	return req_span(req, req->path);
+}
+
+struct tally_bytes http_req_query(const struct http_req *req)
+{
+	return req_span(req, req->query);
+}
+
+static bool req_is_named(
+    const struct http_req *req, const struct http_field *f, const char *name)
+{
+	return f->name.len == strlen(name) &&
+	       strncasecmp((const char *)req->head + f->name.at, name,
+		   f->name.len) == 0;
+}
+
+struct tally_bytes http_req_header(const struct http_req *req, const char *name)
+{
+	for (unsigned i = 0; i < req->n_fields; i++)
+		if (req_is_named(req, &req->fields[i], name))
+			return req_span(req, req->fields[i].value);
+	return (struct tally_bytes){NULL, 0};
+}
+
+struct tally_bytes http_req_header_last(
+    const struct http_req *req, const char *name)
+{
+	for (unsigned i = req->n_fields; i > 0; i--)
+		if (req_is_named(req, &req->fields[i - 1], name))
+			return req_span(req, req->fields[i - 1].value);
+	return (struct tally_bytes){NULL, 0};
+}
+
+uint64_t http_req_number(const struct http_req *req)
+{
+	return req->number;
+}
+
+struct tally_bytes http_req_body(const struct http_req *req)
+{
+	return req->body;
+}
+
+const struct http_peer *http_req_peer(const struct http_req *req)
+{
+	return &req->peer;
+}

@@ -1,0 +1,420 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Answers: heads, whole bodies, streams, and writing them. Everything is
+// gathered in conn->out; a flush first tries to write at once and hands only
+// what the socket does not take to uv_write, one at a time.
+#include <config.h>
+
+#include "daemon/http/http_priv.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+
+#include "base/log.h"
+#include "base/mem.h"
+#include "wire/text.h"
+
+static const char json_type[] = "application/json";
+
+size_t http_out_queued(const struct http_conn *c)
+{
+	if (c->state == HTTP_CONN_CLOSED)
+		return 0;
+	return c->out.len + uv_stream_get_write_queue_size(&c->h.stream);
+}
+
+/* --- heads */
+
+static uint8_t *out_put(uint8_t *q, const char *s, size_t len)
+{
+	memcpy(q, s, len);
+	return q + len;
+}
+#define OUT_LIT(q, s) out_put((q), (s), sizeof(s) - 1)
+
+static uint8_t *out_number(uint8_t *q, uint64_t v)
+{
+	char digits[20];
+	size_t at = sizeof(digits);
+
+	do
+		digits[--at] = (char)('0' + v % 10);
+	while (v /= 10);
+	return out_put(q, digits + at, sizeof(digits) - at);
+}
+
+static void out_count(struct http_conn *c, int status)
+{
+	struct http_stats *stats = &c->server->stats;
+
+	if (status >= 500)
+		stats->errors_5xx++;
+	else if (status >= 400)
+		stats->errors_4xx++;
+}
+
+/* Do not wait for a body that nobody wants: a large or unknown one, or one
+ * that the client may never send. */
+static void out_decide_close(struct http_conn *c)
+{
+	if (!c->is_whole &&
+	    (c->is_chunked || c->expects || c->length > HTTP_SKIP_MAX))
+		c->close = true;
+	if (c->server->is_draining)
+		c->close = true;
+}
+
+static bool out_has_length(int status)
+{
+	return status >= 200 && status != 204 && status != 304;
+}
+
+/* length -1: chunked, or up to the end of the connection in HTTP/1.0. */
+static void out_head(struct http_conn *c, int status, const char *type,
+    const char *extra, int64_t length)
+{
+	static const size_t most = 256; /* all but type and extra */
+	const char *line = http_status_line(status);
+	const char *date = http_server_date(c->server);
+	size_t n_type = type ? strlen(type) : 0;
+	size_t n_extra = extra ? strlen(extra) : 0;
+	size_t n_note = c->req ? strlen(c->req->note) : 0;
+	uint8_t *q = tally_buf_room(&c->out, most + n_type + n_extra + n_note);
+
+	if (length < 0 && c->is_old)
+		c->close = true;
+	out_decide_close(c);
+	out_count(c, status);
+	if (!q)
+		return;
+	q = out_put(q, line, strlen(line));
+	q = out_put(q, date, strlen(date));
+	if (type) {
+		q = OUT_LIT(q, "Content-Type: ");
+		q = out_put(q, type, n_type);
+		q = OUT_LIT(q, "\r\n");
+	}
+	if (length >= 0 && out_has_length(status)) {
+		q = OUT_LIT(q, "Content-Length: ");
+		q = out_number(q, (uint64_t)length);
+		q = OUT_LIT(q, "\r\n");
+	} else if (length < 0 && !c->is_old) {
+		q = OUT_LIT(q, "Transfer-Encoding: chunked\r\n");
+	}
+	if (c->close)
+		q = OUT_LIT(q, "Connection: close\r\n");
+	else if (c->is_old)
+		q = OUT_LIT(q, "Connection: keep-alive\r\n");
+	if (n_extra)
+		q = out_put(q, extra, n_extra);
+	if (n_note)
+		q = out_put(q, c->req->note, n_note);
+	q = OUT_LIT(q, "\r\n");
+	c->out.len = (size_t)(q - c->out.p);
+}
+
+/* --- whole answers */
+
+static void out_whole(struct http_conn *c, int status, const char *type,
+    const char *extra, struct tally_bytes body)
+{
+	out_head(c, status, type, extra, (int64_t)body.len);
+	if (!c->is_head && out_has_length(status))
+		tally_buf_put(&c->out, body.p, body.len);
+}
+
+/* A text may quote what a client sent: without UTF-8 it is cut to ASCII. */
+static void out_text(struct tally_buf *b, const char *text)
+{
+	struct tally_bytes s = tally_bytes_str(text);
+	char *ascii;
+
+	if (tally_utf8_valid(s)) {
+		tally_json_string(b, s);
+		return;
+	}
+	ascii = tally_strdup(text);
+	for (size_t i = 0; i < s.len; i++)
+		if ((uint8_t)ascii[i] >= 0x80)
+			ascii[i] = '?';
+	tally_json_string(b, tally_bytes_str(ascii));
+	free(ascii);
+}
+
+void http_out_error(
+    struct http_conn *c, int err, const char *text, const char *extra)
+{
+	struct tally_buf body;
+
+	tally_buf_init(&body, SIZE_MAX);
+	tally_buf_str(&body, "{\"error\":");
+	out_text(&body, text ? text : tally_err_text(err));
+	tally_buf_printf(&body, ",\"code\":\"%s\"}\n", tally_err_name(err));
+	if (body.err)
+		tally_buf_fini(&body);
+	out_whole(
+	    c, tally_err_http(err), json_type, extra, tally_buf_bytes(&body));
+	tally_buf_fini(&body);
+}
+
+void http_out_continue(struct http_conn *c)
+{
+	tally_buf_str(&c->out, "HTTP/1.1 100 Continue\r\n\r\n");
+}
+
+/* The connection of a request that may still be answered, else NULL. */
+static struct http_conn *out_open(
+    struct http_req *req, enum http_answer expected)
+{
+	return req->answer == expected ? req->conn : NULL;
+}
+
+static void out_done(struct http_req *req)
+{
+	req->answer = HTTP_ANSWER_DONE;
+	http_req_pause(req, false); /* what is left of the body is skipped */
+	http_conn_dirty(req->conn);
+}
+
+static bool out_is_too_much(struct http_server *s, size_t len)
+{
+	if (len < HTTP_LARGE)
+		return false;
+	list_each(p, &s->conns)
+	{
+		len += http_out_queued(list_of(p, struct http_conn, node));
+	}
+	return len > s->opts.queued_max;
+}
+
+void http_reply(struct http_req *req, int status, const char *type,
+    const char *extra, struct tally_bytes body)
+{
+	struct http_conn *c = out_open(req, HTTP_ANSWER_NONE);
+
+	if (!c)
+		return;
+	if (req->method == HTTP_M_GET && /* what was done must be said */
+	    out_is_too_much(c->server, body.len)) {
+		http_reply_err(req, TALLY_EBUSY,
+		    "too many large answers wait to be read: try again", NULL);
+		return;
+	}
+	out_whole(c, status, type, extra, body);
+	out_done(req);
+}
+
+void http_reply_err(
+    struct http_req *req, int err, const char *text, const char *extra)
+{
+	struct http_conn *c = out_open(req, HTTP_ANSWER_NONE);
+
+	if (!c)
+		return;
+	http_out_error(c, err, text, extra);
+	out_done(req);
+}
+
+/* --- streams */
+
+void http_stream_begin(struct http_req *req, int status, const char *type,
+    const char *extra, int64_t length)
+{
+	struct http_conn *c = out_open(req, HTTP_ANSWER_NONE);
+
+	if (!c)
+		return;
+	out_head(c, status, type, extra, length);
+	req->answer = HTTP_ANSWER_STREAM;
+	req->is_chunked = length < 0 && !c->is_old;
+	req->answer_left = length;
+	http_conn_dirty(c);
+}
+
+void http_upgrade(struct http_req *req, const char *extra,
+    void (*on_bytes)(struct http_req *req, struct tally_bytes part, void *arg),
+    void *arg)
+{
+	struct http_conn *c = out_open(req, HTTP_ANSWER_NONE);
+
+	if (!c)
+		return;
+	out_head(c, 101, NULL, extra, 0);
+	c->close = true;
+	req->answer = HTTP_ANSWER_STREAM;
+	req->answer_left = -1;
+	req->is_chunked = false;
+	req->is_upgraded = true;
+	req->on_body = on_bytes;
+	req->body_arg = arg;
+	http_conn_dirty(c);
+}
+
+static void out_part(
+    struct http_conn *c, struct tally_bytes part, bool is_chunked)
+{
+	if (is_chunked)
+		tally_buf_printf(&c->out, "%zx\r\n", part.len);
+	tally_buf_put(&c->out, part.p, part.len);
+	if (is_chunked)
+		tally_buf_str(&c->out, "\r\n");
+}
+
+void http_stream_send(struct http_req *req, struct tally_bytes part)
+{
+	struct http_conn *c = out_open(req, HTTP_ANSWER_STREAM);
+	int64_t len = (int64_t)part.len;
+
+	if (!c || part.len == 0)
+		return;
+	if (req->answer_left >= 0) {
+		if (len > req->answer_left) {
+			tally_log(TALLY_LOG_ERROR,
+			    "answer is longer than its length",
+			    F_U64("conn", c->id), F_END);
+			http_stream_abort(req);
+			return;
+		}
+		req->answer_left -= len;
+	}
+	if (!c->is_head)
+		out_part(c, part, req->is_chunked);
+	req->wants_writable = true;
+	http_conn_dirty(c);
+}
+
+size_t http_stream_queued(const struct http_req *req)
+{
+	return req->conn ? http_out_queued(req->conn) : 0;
+}
+
+void http_stream_on_writable(struct http_req *req,
+    void (*on_writable)(struct http_req *req, void *arg), void *arg)
+{
+	if (!req->conn)
+		return;
+	req->on_writable = on_writable;
+	req->writable_arg = arg;
+	req->wants_writable = true;
+	http_conn_dirty(req->conn);
+}
+
+void http_out_end_chunks(struct http_conn *c)
+{
+	if (c->req->is_chunked && !c->is_head)
+		tally_buf_str(&c->out, "0\r\n\r\n");
+}
+
+void http_stream_end(struct http_req *req)
+{
+	struct http_conn *c = out_open(req, HTTP_ANSWER_STREAM);
+
+	if (!c)
+		return;
+	if (req->answer_left > 0 && !c->is_head) {
+		tally_log(TALLY_LOG_ERROR, "answer is shorter than its length",
+		    F_U64("conn", c->id), F_I64("missing", req->answer_left),
+		    F_END);
+		http_stream_abort(req);
+		return;
+	}
+	http_out_end_chunks(c);
+	out_done(req);
+}
+
+void http_stream_abort(struct http_req *req)
+{
+	if (!req->conn || req->answer == HTTP_ANSWER_DONE)
+		return;
+	req->answer = HTTP_ANSWER_DONE; /* the handler knows: no on_gone */
+	http_conn_close(req->conn);
+}
+
+/* --- writing */
+
+static void out_release(struct tally_buf *b)
+{
+	tally_buf_reset(b);
+	if (b->cap > HTTP_REST_CAP)
+		tally_buf_fini(b);
+}
+
+static void on_write(uv_write_t *w, int status)
+{
+	struct http_conn *c = w->data;
+
+	c->write_due_ms = 0;
+	out_release(&c->writing);
+	if (c->state == HTTP_CONN_CLOSED)
+		return;
+	if (status < 0)
+		http_conn_close(c);
+	else
+		http_conn_settle(c);
+}
+
+/* Give what is left of `from`, from the byte at, to libuv. */
+static void out_start_write(
+    struct http_conn *c, struct tally_buf *from, size_t at)
+{
+	struct tally_buf swap = c->writing;
+	uv_buf_t buf;
+
+	c->writing = *from;
+	*from = swap;
+	buf.base = (char *)c->writing.p + at;
+	buf.len = c->writing.len - at;
+	c->write.data = c;
+	if (uv_write(&c->write, &c->h.stream, &buf, 1, on_write)) {
+		out_release(&c->writing);
+		http_conn_close(c);
+		return;
+	}
+	c->write_left = uv_stream_get_write_queue_size(&c->h.stream);
+	c->write_due_ms = uv_now(c->server->opts.loop) + c->server->opts.io_ms;
+	http_server_tick_by(c->server, c->write_due_ms);
+}
+
+/* Write at once what the socket takes (uv_try_write can do no send()). */
+static ssize_t out_try(const struct http_conn *c, const struct tally_buf *from)
+{
+	ssize_t n =
+	    send(c->fd, from->p, from->len, MSG_DONTWAIT | MSG_NOSIGNAL);
+
+	if (n < 0 && (errno == EAGAIN || errno == EINTR))
+		return 0;
+	return n;
+}
+
+void http_out_flush(struct http_conn *c)
+{
+	struct tally_buf *from = c->tls ? &c->wire : &c->out;
+	ssize_t n;
+
+	if (c->writing.len)
+		return;
+	if (c->tls && !c->out.err && tls_seal(c->tls, &c->out, &c->wire))
+		c->out.err = TALLY_ENOMEM;
+	if (c->tls && !c->out.err && !c->out.len)
+		out_release(&c->out);
+	if (c->out.err || from->err) {
+		tally_log(TALLY_LOG_ERROR, "no memory for an answer",
+		    F_U64("conn", c->id), F_END);
+		http_conn_close(c);
+		return;
+	}
+	if (from->len == 0)
+		return;
+	n = out_try(c, from);
+	if (n < 0) {
+		http_conn_close(c);
+		return;
+	}
+	c->server->stats.bytes_out += from->len;
+	if ((size_t)n == from->len)
+		out_release(from);
+	else
+		out_start_write(c, from, (size_t)n);
+}

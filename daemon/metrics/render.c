@@ -1,0 +1,284 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "daemon/metrics/metrics.h"
+#include "daemon/metrics/metrics_priv.h"
+
+#include <inttypes.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <string.h>
+
+enum { RENDER_NS_PER_S = 1000000000, RENDER_ROWS = 60 };
+
+struct render_name {
+	const char *family;
+	const char *label; /* NULL = none */
+	const char *value;
+	const char *help;
+	enum metrics_type type; /* of histograms: not used */
+};
+
+static const struct render_name render_names[METRICS_N] = {
+#define X(id, type, family, label, value, help)                                \
+	{family, label, value, help, METRICS_##type},
+#include "daemon/metrics/metrics_table.h"
+};
+
+static const struct render_name render_hist_names[METRICS_H_N] = {
+#define H(id, buckets, family, label, value, help)                             \
+	{family, label, value, help, METRICS_COUNTER},
+#include "daemon/metrics/metrics_table.h"
+};
+
+/* Text of HELP and of a label's value: a backslash and a line end are escaped,
+ * in a label the quote too. */
+static void render_escaped(struct tally_buf *out, const char *s, bool is_label)
+{
+	for (; *s; s++) {
+		if (*s == '\n') {
+			tally_buf_str(out, "\\n");
+			continue;
+		}
+		if (*s == '\\' || (is_label && *s == '"'))
+			tally_buf_u8(out, '\\');
+		tally_buf_u8(out, (uint8_t)*s);
+	}
+}
+
+/* HELP and TYPE, once a family: when the row before is of another one. */
+static void render_family(struct tally_buf *out, const struct render_name *n,
+    const struct render_name *first, const char *type)
+{
+	if (n > first && strcmp(n[-1].family, n->family) == 0)
+		return;
+	tally_buf_printf(out, "# HELP %s ", n->family);
+	render_escaped(out, n->help, false);
+	tally_buf_printf(out, "\n# TYPE %s %s\n", n->family, type);
+}
+
+/* family_suffix{label="value",le="..."}; le may be NULL. */
+static void render_series(struct tally_buf *out, const struct render_name *n,
+    const char *suffix, const char *le)
+{
+	tally_buf_str(out, n->family);
+	tally_buf_str(out, suffix);
+	if (n->label || le)
+		tally_buf_u8(out, '{');
+	if (n->label) {
+		tally_buf_printf(out, "%s=\"", n->label);
+		render_escaped(out, n->value, true);
+		tally_buf_u8(out, '"');
+	}
+	if (le)
+		tally_buf_printf(out, "%sle=\"%s\"", n->label ? "," : "", le);
+	if (n->label || le)
+		tally_buf_u8(out, '}');
+	tally_buf_u8(out, ' ');
+}
+
+static void render_number(struct tally_buf *out, uint64_t v, bool is_ns)
+{
+	if (is_ns)
+		tally_buf_printf(out, "%" PRIu64 ".%09" PRIu64,
+		    v / RENDER_NS_PER_S, v % RENDER_NS_PER_S);
+	else
+		tally_buf_printf(out, "%" PRIu64, v);
+}
+
+static void render_hist(struct tally_buf *out, enum metric_hist h)
+{
+	const struct metrics_bounds *b = &metrics_hist_bounds[h];
+	const struct render_name *n = &render_hist_names[h];
+	struct metrics_hist_view v;
+	uint64_t upto = 0;
+	char le[32];
+
+	metrics_hist_get(h, &v);
+	for (size_t i = 0; i < b->n; i++) {
+		double bound = (double)b->upto[i];
+
+		upto += v.counts[i];
+		(void)snprintf(le, sizeof(le), "%g",
+		    b->is_ns ? bound / RENDER_NS_PER_S : bound);
+		render_series(out, n, "_bucket", le);
+		tally_buf_printf(out, "%" PRIu64 "\n", upto);
+	}
+	render_series(out, n, "_bucket", "+Inf");
+	tally_buf_printf(out, "%" PRIu64 "\n", v.count);
+	render_series(out, n, "_sum", NULL);
+	render_number(out, v.sum, b->is_ns);
+	tally_buf_u8(out, '\n');
+	render_series(out, n, "_count", NULL);
+	tally_buf_printf(out, "%" PRIu64 "\n", v.count);
+}
+
+static bool render_is_counter(const struct render_name *n)
+{
+	return n->type == METRICS_COUNTER || n->type == METRICS_COUNTER_NS;
+}
+
+static bool render_is_ns(const struct render_name *n)
+{
+	return n->type == METRICS_COUNTER_NS || n->type == METRICS_GAUGE_NS;
+}
+
+void metrics_render_prometheus(struct tally_buf *out)
+{
+	metrics_refresh_process();
+	for (int i = 0; i < METRICS_N; i++) {
+		const struct render_name *n = &render_names[i];
+
+		render_family(out, n, render_names,
+		    render_is_counter(n) ? "counter" : "gauge");
+		render_series(out, n, "", NULL);
+		render_number(
+		    out, metrics_get((enum metric)i), render_is_ns(n));
+		tally_buf_u8(out, '\n');
+	}
+	for (int i = 0; i < METRICS_H_N; i++) {
+		render_family(
+		    out, &render_hist_names[i], render_hist_names, "histogram");
+		render_hist(out, (enum metric_hist)i);
+	}
+}
+
+/* The value below which this part of all observations is: straight between the
+ * bounds of its bucket (its upper bound for whole numbers), and never over the
+ * last bound. */
+static double render_quantile(const struct metrics_bounds *b,
+    const struct metrics_hist_view *v, double part)
+{
+	double rank = part * (double)v->count;
+	double below = 0, from = 0;
+
+	for (size_t i = 0; i < b->n && v->count; i++) {
+		double here = (double)v->counts[i];
+		double upto = (double)b->upto[i];
+
+		if (here > 0 && below + here >= rank)
+			return b->is_ns ? from + (upto - from) *
+						     (rank - below) / here
+					: upto;
+		below += here;
+		from = upto;
+	}
+	return v->count ? from : 0;
+}
+
+static void render_hist_json(struct tally_buf *out, enum metric_hist h)
+{
+	static const struct {
+		const char *name;
+		double part;
+	} quantiles[] = {{"p50", 0.5}, {"p90", 0.9}, {"p99", 0.99}};
+	const struct metrics_bounds *b = &metrics_hist_bounds[h];
+	struct metrics_hist_view v;
+
+	metrics_hist_get(h, &v);
+	tally_buf_printf(out, "{\"count\":%" PRIu64 ",\"sum\":", v.count);
+	render_number(out, v.sum, b->is_ns);
+	for (size_t i = 0; i < sizeof(quantiles) / sizeof(quantiles[0]); i++) {
+		double q = render_quantile(b, &v, quantiles[i].part);
+
+		tally_buf_printf(out, ",\"%s\":%.6g", quantiles[i].name,
+		    b->is_ns ? q / RENDER_NS_PER_S : q);
+	}
+	tally_buf_u8(out, '}');
+}
+
+/* "family_value": where there is no label, "family":. Names and values of the
+ * table need no escapes. */
+static void render_json_name(struct tally_buf *out, const struct render_name *n)
+{
+	tally_buf_printf(out, ",\n\"%s%s%s\":", n->family, n->label ? "_" : "",
+	    n->label ? n->value : "");
+}
+
+void metrics_render_json(struct tally_buf *out)
+{
+	metrics_refresh_process();
+	tally_buf_str(out, "{\"version\":\"" PACKAGE_VERSION "\"");
+	for (int i = 0; i < METRICS_N; i++) {
+		if (i == METRIC_BUILD_INFO)
+			continue; /* the version is in front */
+		render_json_name(out, &render_names[i]);
+		render_number(out, metrics_get((enum metric)i),
+		    render_is_ns(&render_names[i]));
+	}
+	for (int i = 0; i < METRICS_H_N; i++) {
+		render_json_name(out, &render_hist_names[i]);
+		render_hist_json(out, (enum metric_hist)i);
+	}
+	tally_buf_str(out, "}\n");
+}
+
+void metrics_render_rates(struct tally_buf *out)
+{
+	for (int i = 0; i < METRICS_CATEGORIES; i++) {
+		enum metrics_category c = (enum metrics_category)i;
+
+		tally_buf_printf(out,
+		    "%s\"%s\":{\"1s\":%.1f,\"10s\":%.1f,\"60s\":%.1f}",
+		    i ? ",\n" : "{", metrics_category_name(c),
+		    metrics_rate(c, 1), metrics_rate(c, 10),
+		    metrics_rate(c, 60));
+	}
+	tally_buf_str(out, "}\n");
+}
+
+void metrics_render_admin(struct tally_buf *out)
+{
+	static const char *const names[METRICS_CATEGORIES] = {"op_vs",
+	    "op_cache", "op_events", "op_subscribers", "op_blobs", "op_system"};
+
+	for (int i = 0; i < METRICS_CATEGORIES; i++)
+		tally_buf_printf(out, "%s\"%s\":%.1f", i ? "," : "{", names[i],
+		    metrics_rate((enum metrics_category)i, 10));
+	tally_buf_str(out, "}\n");
+}
+
+static void render_row(struct tally_buf *out, const struct metrics_sample *from,
+    const struct metrics_sample *to)
+{
+	tally_msec ms = to->mono_ms - from->mono_ms;
+	char when[32];
+
+	tally_clock_rfc3339(to->real_ns, when);
+	tally_buf_str(out, when);
+	for (int i = 0; i < METRICS_CATEGORIES; i++)
+		tally_buf_printf(out, ",%.1f",
+		    ms > 0 ? (double)(to->ops[i] - from->ops[i]) * 1000 /
+				 (double)ms
+			   : 0);
+	tally_buf_u8(out, '\n');
+}
+
+/* Rows end at samples whose number is a multiple of the step, so that a row
+ * stays what it is until it falls out of the window. */
+void metrics_render_history(struct tally_buf *out, enum metrics_window w)
+{
+	static const unsigned steps[] = {1, 5, 60};
+	uint64_t step = steps[w];
+	uint64_t newest = metrics_samples() ? metrics_samples() - 1 : 0;
+	uint64_t rows = newest / step;
+	uint64_t first;
+
+	if (rows > RENDER_ROWS)
+		rows = RENDER_ROWS;
+	first = newest / step - rows;
+	tally_buf_str(out, "time");
+	for (int i = 0; i < METRICS_CATEGORIES; i++)
+		tally_buf_printf(out, ",%s",
+		    metrics_category_name((enum metrics_category)i));
+	tally_buf_u8(out, '\n');
+	for (uint64_t i = first; i < first + rows; i++)
+		render_row(out, metrics_sample_at(i * step),
+		    metrics_sample_at((i + 1) * step));
+}
+
+void metrics_render_ops(struct tally_buf *out, enum metrics_category c)
+{
+	tally_buf_printf(out, "%" PRIu64 "\n",
+	    metrics_get((enum metric)(METRIC_OPS_VALUES + (int)c)));
+}

@@ -1,0 +1,733 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * Fetches a copy of the leader's state. DIR/state/new/part grows from its
+ * beginning, so its length tells how far it is; part.id says which copy it is.
+ * Both stay after a failure or a crash, and the next fetch goes on with them if
+ * the source still has that copy. When all of it is there and has the right
+ * hash it is renamed to data.mdb and given to F.
+ */
+#include <config.h>
+
+#include "daemon/snapshot/snapshot_priv.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/buf.h"
+#include "base/clock.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "daemon/metrics/metrics.h"
+
+enum {
+	PART_ID_MAX = 256,
+	CLIENT_PERCENT = 100,
+};
+
+/* --- moves */
+
+static void client_move(struct copy *c, enum copy_state to)
+{
+	static const unsigned allowed[] = {
+	    [COPY_IDLE] = 1 << COPY_OPENING,
+	    [COPY_OPENING] = 1 << COPY_PREPARING | 1 << COPY_IDLE,
+	    [COPY_PREPARING] = 1 << COPY_READING | 1 << COPY_IDLE,
+	    [COPY_READING] = 1 << COPY_CHECKING | 1 << COPY_IDLE,
+	    [COPY_CHECKING] = 1 << COPY_SWAPPING | 1 << COPY_IDLE,
+	    [COPY_SWAPPING] = 1 << COPY_IDLE,
+	};
+	struct copy_client *cl = &c->client;
+
+	tally_assert(allowed[cl->state] & 1U << to);
+	tally_log(TALLY_LOG_DEBUG, "state copy", F_U64("from", cl->state),
+	    F_U64("to", to), F_END);
+	cl->state = to;
+	cl->progress_ms = tally_clock_mono_ms();
+	if (to == COPY_IDLE)
+		atomic_store(&c->percent, 0);
+	atomic_store(&c->fetching, to != COPY_IDLE);
+}
+
+static void client_part_unref(struct copy_part *p)
+{
+	if (!p || --p->refs)
+		return;
+	if (p->fd >= 0)
+		(void)close(p->fd);
+	free(p);
+}
+
+/* Forget what is under way; what was written stays. */
+static void client_reset(struct copy *c)
+{
+	struct copy_client *cl = &c->client;
+
+	cl->epoch++;
+	client_part_unref(cl->part);
+	cl->part = NULL;
+	for (int i = 0; i < COPY_READS; i++) {
+		free(cl->slots[i].bytes);
+		cl->slots[i] = (struct copy_slot){.state = SLOT_FREE};
+	}
+	cl->nwrites = 0;
+}
+
+static void client_fail(struct copy *c, int err, const char *text)
+{
+	struct copy_client *cl = &c->client;
+
+	tally_log(TALLY_LOG_WARN, "fetching a copy of the state failed",
+	    F_U64("from", cl->source), F_STR("reason", text),
+	    F_STR("error", tally_err_name(err)), F_U64("bytes", cl->written),
+	    F_END);
+	metrics_add(METRIC_COPIES_FAILED, 1);
+	client_reset(c);
+	client_move(c, COPY_IDLE);
+	cl->again_ms = tally_clock_mono_ms() +
+		       (err == TALLY_EFULL ? c->opts.full_ms : COPY_RETRY_MS);
+}
+
+static const char *client_why(int err, const char *other)
+{
+	if (err == TALLY_EFULL)
+		return "there is no space for it";
+	return err == TALLY_ECORRUPT ? "it came damaged" : other;
+}
+
+/* --- asking */
+
+struct client_call {
+	struct copy *copy;
+	uint64_t epoch;
+	unsigned slot;
+};
+
+static void client_call(struct copy *c, uint16_t type, unsigned slot,
+    const struct tally_buf *body, link_answer_fn cb)
+{
+	struct client_call *call = tally_new(struct client_call);
+	const bool is_range = type == MSG_COPY_READ;
+	struct link_call lc = {
+	    .id = c->client.source,
+	    .is_bulk = is_range,
+	    .type = type,
+	    .body = tally_buf_bytes(body),
+	    .timeout_ms = type == MSG_COPY_OPEN ? COPY_OPEN_MS : COPY_RANGE_MS,
+	    .cb = cb,
+	    .arg = call,
+	};
+
+	*call = (struct client_call){c, c->client.epoch, slot};
+	link_call(c->opts.link, &lc);
+}
+
+/* --- reading */
+
+static void client_pump(struct copy *c);
+static void client_check(struct copy *c);
+
+struct client_write {
+	struct copy_job job;
+	struct copy_part *part;
+	uint64_t epoch;
+	uint64_t offset;
+	uint32_t len;
+	uint8_t *bytes;
+};
+
+/* Nothing of it can be used, or it must make room. */
+static void part_discard(struct copy *c)
+{
+	char *part = copy_path(c->new_dir, "part");
+
+	(void)unlink(part);
+	free(part);
+}
+
+static int on_write(struct copy_job *j)
+{
+	struct client_write *w = list_of(j, struct client_write, job);
+	struct copy_part *p = w->part;
+	int err = copy_write_all(p->fd, w->bytes, w->len, w->offset);
+
+	if (err == TALLY_EFULL)
+		part_discard(j->copy);
+	if (err)
+		return err;
+	if (p->hashed == w->offset) {
+		(void)crypto_generichash_update(&p->hash, w->bytes, w->len);
+		p->hashed += w->len;
+	}
+	/* so that not all of it is left to the sync at the end */
+	(void)sync_file_range(
+	    p->fd, (off_t)w->offset, (off_t)w->len, SYNC_FILE_RANGE_WRITE);
+	return 0;
+}
+
+static void on_written(struct copy_job *j, int err)
+{
+	struct client_write *w = list_of(j, struct client_write, job);
+	struct copy *c = j->copy;
+	struct copy_client *cl = &c->client;
+	const bool is_mine = w->epoch == cl->epoch;
+	uint32_t len = w->len;
+
+	client_part_unref(w->part);
+	free(w->bytes);
+	free(w);
+	if (!is_mine)
+		return;
+	cl->nwrites--;
+	if (err) {
+		client_fail(c, err, client_why(err, "cannot write it"));
+		return;
+	}
+	cl->written += len;
+	cl->progress_ms = tally_clock_mono_ms();
+	atomic_store(&c->percent,
+	    (unsigned)(cl->written * CLIENT_PERCENT / cl->copy.size));
+	if (cl->written == cl->copy.size)
+		client_check(c);
+	else
+		client_pump(c);
+}
+
+/* Write what has come, in order: the file has no holes. */
+static void client_write_ready(struct copy *c)
+{
+	struct copy_client *cl = &c->client;
+	bool more = true;
+
+	while (more) {
+		more = false;
+		for (int i = 0; i < COPY_READS; i++) {
+			struct copy_slot *s = &cl->slots[i];
+			struct client_write *w;
+
+			if (s->state != SLOT_HERE || s->offset != cl->received)
+				continue;
+			w = tally_new(struct client_write);
+			w->job.run = on_write;
+			w->job.done = on_written;
+			w->part = cl->part;
+			w->part->refs++;
+			w->epoch = cl->epoch;
+			w->offset = s->offset;
+			w->len = s->len;
+			w->bytes = s->bytes;
+			*s = (struct copy_slot){.state = SLOT_FREE};
+			cl->received += w->len;
+			cl->nwrites++;
+			copy_submit(c, COPY_SHORT, &w->job);
+			more = true;
+		}
+	}
+}
+
+static void on_range(int err, struct tally_bytes body, void *arg)
+{
+	struct client_call *call = arg;
+	struct copy *c = call->copy;
+	struct copy_client *cl = &c->client;
+	struct copy_slot *s = &cl->slots[call->slot];
+	const bool is_mine = call->epoch == cl->epoch;
+
+	free(call);
+	if (!is_mine)
+		return;
+	if (!err && body.len != s->len)
+		err = TALLY_ECORRUPT;
+	switch (err) {
+	case 0:
+		s->bytes = tally_alloc(body.len);
+		memcpy(s->bytes, body.p, body.len);
+		s->state = SLOT_HERE;
+		metrics_add(METRIC_COPY_RECEIVED_BYTES, body.len);
+		client_write_ready(c);
+		client_pump(c);
+		break;
+	case TALLY_EAGAIN: /* the connection: with the next tick */
+	case TALLY_EUNKNOWN:
+	case TALLY_EBUSY:
+		s->state = SLOT_AGAIN;
+		break;
+	default:
+		client_fail(c, err, "its source does not give it any more");
+	}
+}
+
+static void client_ask(struct copy *c, unsigned slot)
+{
+	struct copy_slot *s = &c->client.slots[slot];
+	struct msg_range m = {
+	    .copy = c->client.copy.copy, .offset = s->offset, .len = s->len};
+	struct tally_buf body;
+
+	s->state = SLOT_ASKED;
+	tally_buf_init(&body, PART_ID_MAX);
+	msg_range_encode(&m, &body);
+	client_call(c, MSG_COPY_READ, slot, &body, on_range);
+	tally_buf_fini(&body);
+}
+
+static void client_pump(struct copy *c)
+{
+	struct copy_client *cl = &c->client;
+
+	for (unsigned i = 0; i < COPY_READS && cl->nwrites < COPY_READS; i++) {
+		struct copy_slot *s = &cl->slots[i];
+		uint64_t left = cl->copy.size - cl->asked;
+
+		if (s->state != SLOT_FREE || left == 0)
+			continue;
+		s->offset = cl->asked;
+		s->len = left < COPY_READ_MAX ? (uint32_t)left : COPY_READ_MAX;
+		cl->asked += s->len;
+		client_ask(c, i);
+	}
+}
+
+/* --- the end of a fetch */
+
+static void on_closed(int err, struct tally_bytes body, void *arg)
+{
+	(void)err; /* else it is kept a minute */
+	(void)body;
+	(void)arg;
+}
+
+static void client_close_copy(struct copy *c)
+{
+	struct msg_range m = {.copy = c->client.copy.copy};
+	struct link_call lc = {.id = c->client.source,
+	    .type = MSG_COPY_CLOSE,
+	    .timeout_ms = COPY_RANGE_MS,
+	    .cb = on_closed};
+	struct tally_buf body;
+
+	tally_buf_init(&body, PART_ID_MAX);
+	msg_range_encode(&m, &body);
+	lc.body = tally_buf_bytes(&body);
+	link_call(c->opts.link, &lc);
+	tally_buf_fini(&body);
+}
+
+static void client_swap_unref(struct copy_swap *s)
+{
+	if (atomic_fetch_sub(&s->refs, 1) > 1)
+		return;
+	(void)pthread_mutex_destroy(&s->lock);
+	free(s);
+}
+
+static void on_swapped(void *arg)
+{
+	struct copy *c = arg;
+	struct copy_client *cl = &c->client;
+	struct copy_swap *s = cl->swap;
+
+	cl->swap = NULL;
+	if (s->err) {
+		client_fail(c, s->err, "it cannot be used");
+	} else {
+		tally_log(TALLY_LOG_INFO, "copy of the state in use",
+		    F_U64("from", cl->source), F_U64("index", s->index),
+		    F_U64("bytes", cl->copy.size),
+		    F_I64("ms", tally_clock_mono_ms() - cl->since_ms), F_END);
+		metrics_add(METRIC_COPIES_FETCHED, 1);
+		client_close_copy(c);
+		cl->has_part = false;
+		client_reset(c);
+		client_move(c, COPY_IDLE);
+	}
+	client_swap_unref(s);
+}
+
+/* On F, or where F is stopped. */
+static void on_swap(int err, uint64_t index, void *arg)
+{
+	struct copy_swap *s = arg;
+
+	s->err = err;
+	s->index = index;
+	pthread_mutex_lock(&s->lock);
+	if (s->copy) {
+		if (!err)
+			node_set_applied(s->copy->opts.node, index);
+		link_post(s->copy->opts.link, on_swapped, s->copy);
+	}
+	pthread_mutex_unlock(&s->lock);
+	client_swap_unref(s);
+}
+
+struct client_check {
+	struct copy_job job;
+	struct copy_part *part;
+	struct msg_copy copy;
+};
+
+static int check_publish(struct copy *c, int fd)
+{
+	char *part = copy_path(c->new_dir, "part");
+	char *id = copy_path(c->new_dir, "part.id");
+	char *data = copy_path(c->new_dir, "data.mdb");
+	int dir = open(c->new_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	int err = 0;
+
+	if (dir < 0 || fsync(fd) < 0 || rename(part, data) < 0 ||
+	    fsync(dir) < 0)
+		err = tally_err_from_errno(errno);
+	(void)unlink(id);
+	if (dir >= 0)
+		(void)close(dir);
+	free(part);
+	free(id);
+	free(data);
+	return err;
+}
+
+static int on_check(struct copy_job *j)
+{
+	struct client_check *k = list_of(j, struct client_check, job);
+	struct copy_part *p = k->part;
+	uint8_t hash[MSG_HASH_LEN];
+	int err = 0;
+
+	if (p->hashed == k->copy.size)
+		(void)crypto_generichash_final(&p->hash, hash, sizeof(hash));
+	else
+		err = copy_hash_file(j->copy, p->fd, k->copy.size, hash);
+	if (!err && memcmp(hash, k->copy.hash, sizeof(hash)) != 0)
+		err = TALLY_ECORRUPT;
+	if (!err)
+		err = check_publish(j->copy, p->fd);
+	/* after a failed sync the kernel may hold for written what is not */
+	if (err && err != TALLY_EINTR)
+		part_discard(j->copy);
+	return err;
+}
+
+static void on_checked(struct copy_job *j, int err)
+{
+	struct client_check *k = list_of(j, struct client_check, job);
+	struct copy *c = j->copy;
+	struct copy_client *cl = &c->client;
+
+	client_part_unref(k->part);
+	free(k);
+	if (cl->state != COPY_CHECKING) /* the end */
+		return;
+	if (err) {
+		client_fail(c, err, client_why(err, "cannot read or sync it"));
+		return;
+	}
+	client_move(c, COPY_SWAPPING);
+	cl->swap = tally_new(struct copy_swap);
+	atomic_store(&cl->swap->refs, 2);
+	(void)pthread_mutex_init(&cl->swap->lock, NULL);
+	cl->swap->copy = c;
+	apply_swap(c->opts.apply, on_swap, cl->swap);
+}
+
+static void client_check(struct copy *c)
+{
+	struct client_check *k = tally_new(struct client_check);
+
+	client_move(c, COPY_CHECKING);
+	k->job.run = on_check;
+	k->job.done = on_checked;
+	k->part = c->client.part;
+	k->part->refs++;
+	k->copy = c->client.copy;
+	copy_submit(c, COPY_LONG, &k->job);
+}
+
+/* --- what is here already */
+
+struct client_prepare {
+	struct copy_job job;
+	struct copy_part *part;
+	uint64_t epoch;
+	uint64_t source;
+	struct msg_copy copy;
+	uint64_t have;
+};
+
+/* part.id: u64 source, then the answer to MSG_COPY_OPEN. */
+static void part_id_encode(
+    uint64_t source, const struct msg_copy *m, struct tally_buf *out)
+{
+	tally_buf_init(out, PART_ID_MAX);
+	tally_buf_le64(out, source);
+	msg_copy_encode(m, out);
+}
+
+static bool part_id_read(
+    struct copy *c, uint64_t *out_source, struct msg_copy *out)
+{
+	char *path = copy_path(c->new_dir, "part.id");
+	int fd = open(path, O_RDONLY | O_CLOEXEC);
+	uint8_t raw[PART_ID_MAX];
+	ssize_t n = fd < 0 ? -1 : read(fd, raw, sizeof(raw));
+
+	if (fd >= 0)
+		(void)close(fd);
+	free(path);
+	if (n < 8)
+		return false;
+	*out_source = get_le64(raw);
+	return msg_copy_decode(tally_bytes(raw + 8, (size_t)n - 8), out) == 0;
+}
+
+static int part_id_write(struct copy *c, struct tally_bytes raw)
+{
+	char *path = copy_path(c->new_dir, "part.id");
+	int fd = open(path, O_CREAT | O_TRUNC | O_WRONLY | O_CLOEXEC, 0600);
+	int err = fd < 0 ? tally_err_from_errno(errno)
+			 : copy_write_all(fd, raw.p, raw.len, 0);
+
+	if (fd >= 0)
+		(void)close(fd);
+	free(path);
+	return err;
+}
+
+/* How much of the copy part holds; a part of another is emptied. */
+static int prepare_have(struct client_prepare *p)
+{
+	struct copy *c = p->job.copy;
+	struct msg_copy old;
+	uint64_t source;
+	struct tally_buf id;
+	struct stat st;
+	int err = 0;
+
+	if (part_id_read(c, &source, &old) && source == p->source &&
+	    old.copy == p->copy.copy && old.size == p->copy.size &&
+	    memcmp(old.hash, p->copy.hash, sizeof(old.hash)) == 0 &&
+	    fstat(p->part->fd, &st) == 0 &&
+	    (uint64_t)st.st_size <= p->copy.size) {
+		p->have = (uint64_t)st.st_size;
+		return 0;
+	}
+	if (ftruncate(p->part->fd, 0) < 0)
+		return tally_err_from_errno(errno);
+	part_id_encode(p->source, &p->copy, &id);
+	err = part_id_write(c, tally_buf_bytes(&id));
+	tally_buf_fini(&id);
+	return err;
+}
+
+static int on_prepare(struct copy_job *j)
+{
+	struct client_prepare *p = list_of(j, struct client_prepare, job);
+	struct copy *c = j->copy;
+	char *path = copy_path(c->new_dir, "part");
+	int err = 0;
+
+	if (mkdir(c->new_dir, 0700) < 0 && errno != EEXIST)
+		err = tally_err_from_errno(errno);
+	if (!err) {
+		p->part->fd = open(path, O_CREAT | O_RDWR | O_CLOEXEC, 0600);
+		err = p->part->fd < 0 ? tally_err_from_errno(errno)
+				      : prepare_have(p);
+	}
+	free(path);
+	if (!err)
+		err = copy_check_space(c, c->new_dir, p->copy.size - p->have);
+	if (err == TALLY_EFULL)
+		part_discard(c);
+	return err;
+}
+
+static void on_prepared(struct copy_job *j, int err)
+{
+	struct client_prepare *p = list_of(j, struct client_prepare, job);
+	struct copy *c = j->copy;
+	struct copy_client *cl = &c->client;
+	const bool is_mine = p->epoch == cl->epoch;
+	uint64_t have = p->have;
+
+	client_part_unref(p->part);
+	free(p);
+	if (!is_mine)
+		return;
+	if (err) {
+		client_fail(c, err, client_why(err, "cannot write it"));
+		return;
+	}
+	cl->resumed = cl->asked = cl->received = cl->written = have;
+	tally_log(TALLY_LOG_INFO, "fetching a copy of the state",
+	    F_U64("from", cl->source), F_U64("index", cl->copy.index),
+	    F_U64("bytes", cl->copy.size), F_U64("have", have), F_END);
+	client_move(c, COPY_READING);
+	if (have == cl->copy.size)
+		client_check(c);
+	else
+		client_pump(c);
+}
+
+static void client_prepare(struct copy *c)
+{
+	struct client_prepare *p = tally_new(struct client_prepare);
+	struct copy_client *cl = &c->client;
+
+	client_move(c, COPY_PREPARING);
+	cl->has_part = true;
+	cl->part = tally_new_aligned(struct copy_part);
+	cl->part->fd = -1;
+	cl->part->refs = 2;
+	(void)crypto_generichash_init(&cl->part->hash, NULL, 0, MSG_HASH_LEN);
+	p->job.run = on_prepare;
+	p->job.done = on_prepared;
+	p->part = cl->part;
+	p->epoch = cl->epoch;
+	p->source = cl->source;
+	p->copy = cl->copy;
+	copy_submit(c, COPY_SHORT, &p->job);
+}
+
+/* --- the beginning */
+
+static void on_opened(int err, struct tally_bytes body, void *arg)
+{
+	struct client_call *call = arg;
+	struct copy *c = call->copy;
+	struct copy_client *cl = &c->client;
+	const bool is_mine = call->epoch == cl->epoch;
+	char text[MSG_TEXT_MAX + 1];
+	struct msg_copy m;
+
+	free(call);
+	if (!is_mine)
+		return;
+	if (err) {
+		msg_text(body, text);
+		client_fail(c, err, *text ? text : tally_err_text(err));
+		return;
+	}
+	err = msg_copy_decode(body, &m);
+	if (!err && (m.size == 0 || m.size > store_map_bytes(c->opts.store) ||
+			m.index < cl->want))
+		err = TALLY_ECORRUPT;
+	if (err) {
+		client_fail(c, err, "its source offers none that will do");
+		return;
+	}
+	cl->copy = m;
+	client_prepare(c);
+}
+
+static void client_begin(struct copy *c, uint64_t leader_id, uint64_t index)
+{
+	struct copy_client *cl = &c->client;
+	struct msg_copy want = {.index = index};
+	struct tally_buf body;
+
+	if (leader_id == cl->source)
+		want.copy = cl->copy.copy;
+	cl->epoch++;
+	cl->source = leader_id;
+	cl->want = index;
+	cl->since_ms = tally_clock_mono_ms();
+	cl->written = 0;
+	client_move(c, COPY_OPENING);
+	tally_buf_init(&body, PART_ID_MAX);
+	msg_copy_encode(&want, &body);
+	client_call(c, MSG_COPY_OPEN, 0, &body, on_opened);
+	tally_buf_fini(&body);
+}
+
+void copy_client_fetch(struct copy *c, uint64_t leader_id, uint64_t index)
+{
+	struct copy_client *cl = &c->client;
+	int64_t now_ms = tally_clock_mono_ms();
+
+	if ((cl->state == COPY_OPENING || cl->state == COPY_READING) &&
+	    leader_id != cl->source && now_ms - cl->progress_ms > COPY_MOVE_MS)
+		client_fail(c, TALLY_EAGAIN, "another node leads now");
+	if (cl->state != COPY_IDLE || now_ms < cl->again_ms)
+		return;
+	if (apply_executed(c->opts.apply) < index)
+		client_begin(c, leader_id, index);
+	else /* raft has not heard of it yet */
+		node_set_applied(c->opts.node, apply_executed(c->opts.apply));
+}
+
+static int on_forget(struct copy_job *j)
+{
+	char *id = copy_path(j->copy->new_dir, "part.id");
+
+	part_discard(j->copy);
+	(void)unlink(id);
+	free(id);
+	return 0;
+}
+
+static void on_forgotten(struct copy_job *j, int err)
+{
+	(void)err;
+	free(j);
+}
+
+/* Nobody asks to go on with it, and its source has not kept it either. Among
+ * the short jobs, so that it cannot meet the next part. */
+static void client_forget(struct copy *c)
+{
+	struct copy_job *j = tally_new(struct copy_job);
+
+	c->client.has_part = false;
+	c->client.source = 0;
+	j->run = on_forget;
+	j->done = on_forgotten;
+	copy_submit(c, COPY_SHORT, j);
+}
+
+void copy_client_tick(struct copy *c, int64_t now_ms)
+{
+	struct copy_client *cl = &c->client;
+
+	if (cl->state == COPY_IDLE && cl->has_part &&
+	    now_ms - cl->progress_ms > c->opts.keep_ms)
+		client_forget(c);
+	if (cl->state != COPY_READING)
+		return;
+	if (now_ms - cl->progress_ms > COPY_STALL_MS) {
+		client_fail(c, TALLY_ETIMEDOUT, "nothing comes any more");
+		return;
+	}
+	for (unsigned i = 0; i < COPY_READS; i++)
+		if (cl->slots[i].state == SLOT_AGAIN)
+			client_ask(c, i);
+}
+
+void copy_client_open(struct copy *c)
+{
+	struct copy_client *cl = &c->client;
+
+	cl->state = COPY_IDLE;
+	cl->has_part = true;
+	cl->progress_ms = tally_clock_mono_ms();
+	if (!part_id_read(c, &cl->source, &cl->copy))
+		cl->source = 0;
+}
+
+void copy_client_close(struct copy *c)
+{
+	struct copy_client *cl = &c->client;
+	struct copy_swap *s = cl->swap;
+
+	client_reset(c);
+	cl->state = COPY_IDLE;
+	cl->swap = NULL;
+	if (!s)
+		return;
+	pthread_mutex_lock(&s->lock); /* F may yet come to it */
+	s->copy = NULL;
+	pthread_mutex_unlock(&s->lock);
+	client_swap_unref(s);
+}

@@ -1,0 +1,442 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * Copies that others fetch: made once for all who ask, kept while they read.
+ */
+#include <config.h>
+
+#include "daemon/snapshot/snapshot_priv.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <sodium.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/buf.h"
+#include "base/clock.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "daemon/metrics/metrics.h"
+
+enum { COPY_SPACE_EVERY = 16 << 20, COPY_MESSAGE_MAX = 256 };
+
+/* Who asked for a copy that is being made. */
+struct copy_wait {
+	struct list node;
+	struct link_req *req;
+	struct msg_copy want;
+};
+
+static void server_refuse(struct link_req *r, int err)
+{
+	link_answer(r, err, tally_bytes_str(tally_err_text(err)));
+}
+
+static void server_leave(struct copy_file *f, uint64_t peer_id)
+{
+	for (unsigned i = 0; i < f->nusers; i++)
+		if (f->users[i] == peer_id) {
+			f->users[i] = f->users[--f->nusers];
+			return;
+		}
+}
+
+/* This one, and no other any more. */
+static int server_use(struct copy *c, struct copy_file *f, uint64_t peer_id)
+{
+	list_each(n, &c->server.files)
+	{
+		server_leave(list_of(n, struct copy_file, node), peer_id);
+	}
+	if (f->nusers == MSG_MEMBERS_MAX)
+		return TALLY_EBUSY;
+	f->users[f->nusers++] = peer_id;
+	return 0;
+}
+
+static void server_answer_open(
+    struct copy *c, struct copy_file *f, struct link_req *r)
+{
+	struct msg_copy m = {
+	    .index = f->index, .copy = f->number, .size = f->size};
+	struct tally_buf body;
+
+	if (server_use(c, f, r->peer_id)) {
+		server_refuse(r, TALLY_EBUSY);
+		return;
+	}
+	memcpy(m.hash, f->hash, sizeof(m.hash));
+	tally_buf_init(&body, COPY_MESSAGE_MAX);
+	msg_copy_encode(&m, &body);
+	f->used_ms = tally_clock_mono_ms();
+	link_answer(r, 0, tally_buf_bytes(&body));
+	tally_buf_fini(&body);
+}
+
+static int on_remove(struct copy_job *j)
+{
+	struct copy_file *f = list_of(j, struct copy_file, removal);
+
+	if (f->fd >= 0) {
+		(void)close(f->fd);
+		(void)unlink(f->path);
+	}
+	return 0;
+}
+
+static void on_removed(struct copy_job *j, int err)
+{
+	struct copy_file *f = list_of(j, struct copy_file, removal);
+
+	if (err)
+		(void)on_remove(j);
+	free(f->path);
+	free(f);
+}
+
+/* Not here: the blocks of a large file take their time. Before the next copy is
+ * made, which may need them. */
+static void server_remove(struct copy *c, struct copy_file *f)
+{
+	list_del(&f->node);
+	c->server.nfiles--;
+	f->removal.run = on_remove;
+	f->removal.done = on_removed;
+	if (atomic_load(&c->cancel)) /* the end: there are no workers */
+		on_removed(&f->removal, TALLY_EINTR);
+	else
+		copy_submit(c, COPY_LONG, &f->removal);
+}
+
+static void server_pin(struct copy *c)
+{
+	node_pin(c->opts.node, COPY_PIN_MS);
+}
+
+/* --- making one */
+
+struct copy_make {
+	struct copy_job job;
+	struct copy_file *file;
+	uint64_t checked; /* bytes for which there was space */
+	crypto_generichash_state hash;
+};
+
+static int on_bytes(const void *p, size_t len, void *arg)
+{
+	struct copy_make *m = arg;
+	struct copy *c = m->job.copy;
+	int err = 0;
+
+	if (atomic_load(&c->cancel))
+		return TALLY_EINTR;
+	if (m->file->size + len > m->checked) {
+		err = copy_check_space(c, c->copies_dir, COPY_SPACE_EVERY);
+		m->checked = m->file->size + COPY_SPACE_EVERY;
+	}
+	if (!err)
+		err = copy_write_all(m->file->fd, p, len, m->file->size);
+	if (err)
+		return err;
+	m->file->size += len;
+	(void)crypto_generichash_update(&m->hash, p, len);
+	return 0;
+}
+
+static int make_try(struct copy_make *m, bool is_compact)
+{
+	m->file->size = m->checked = 0;
+	(void)crypto_generichash_init(&m->hash, NULL, 0, MSG_HASH_LEN);
+	return store_copy(m->job.copy->opts.store, is_compact, on_bytes, m);
+}
+
+static int on_make(struct copy_job *j)
+{
+	struct copy_make *m = list_of(j, struct copy_make, job);
+	struct copy_file *f = m->file;
+	struct store_state st;
+	int err;
+
+	f->fd = open(f->path, O_CREAT | O_EXCL | O_RDWR | O_CLOEXEC, 0600);
+	if (f->fd < 0)
+		return tally_err_from_errno(errno);
+	err = make_try(m, true);
+	if (err == TALLY_ENOTSUP) { /* it is larger, but it is one */
+		tally_log(TALLY_LOG_WARN,
+		    "the store has lost pages, its copy is not compact", F_END);
+		err = ftruncate(f->fd, 0) < 0 ? tally_err_from_errno(errno)
+					      : make_try(m, false);
+	}
+	if (!err)
+		err = store_copy_state(j->copy->opts.store, f->path, &st);
+	if (err)
+		return err;
+	f->index = st.applied_index;
+	(void)crypto_generichash_final(&m->hash, f->hash, sizeof(f->hash));
+	return 0;
+}
+
+static void on_made(struct copy_job *j, int err)
+{
+	struct copy_make *m = list_of(j, struct copy_make, job);
+	struct copy_file *f = m->file;
+	struct copy *c = j->copy;
+	int64_t now_ms = tally_clock_mono_ms();
+
+	f->is_ready = !err;
+	f->njobs--;
+	f->used_ms = now_ms;
+	if (err)
+		tally_log(TALLY_LOG_WARN, "cannot make a copy of the state",
+		    F_STR("file", f->path), F_ERR(err), F_END);
+	else
+		tally_log(TALLY_LOG_INFO, "copy of the state made",
+		    F_U64("index", f->index), F_U64("bytes", f->size),
+		    F_I64("ms", now_ms - f->since_ms), F_END);
+	metrics_add(err ? METRIC_COPIES_FAILED : METRIC_COPIES_MADE, 1);
+	for (struct list *n = list_pop(&f->waiting); n;
+	     n = list_pop(&f->waiting)) {
+		struct copy_wait *w = list_of(n, struct copy_wait, node);
+
+		if (err)
+			server_refuse(w->req, err);
+		else if (f->index < w->want.index) /* not executed here yet */
+			server_refuse(w->req, TALLY_EAGAIN);
+		else
+			server_answer_open(c, f, w->req);
+		free(w);
+	}
+	if (err)
+		server_remove(c, f);
+	free(m);
+}
+
+static struct copy_file *server_make(struct copy *c)
+{
+	struct copy_file *f = tally_new(struct copy_file);
+	struct copy_make *m = tally_new_aligned(struct copy_make);
+	char name[40];
+
+	randombytes_buf(&f->number, sizeof(f->number));
+	(void)snprintf(name, sizeof(name), "%016" PRIx64 ".mdb", f->number);
+	f->path = copy_path(c->copies_dir, name);
+	f->fd = -1;
+	f->since_ms = tally_clock_mono_ms();
+	f->njobs = 1;
+	list_init(&f->waiting);
+	list_add_tail(&c->server.files, &f->node);
+	c->server.nfiles++;
+	m->file = f;
+	m->job.run = on_make;
+	m->job.done = on_made;
+	copy_submit(c, COPY_LONG, &m->job);
+	return f;
+}
+
+/* --- requests */
+
+static struct copy_file *server_find(struct copy *c, uint64_t number)
+{
+	list_each(n, &c->server.files)
+	{
+		struct copy_file *f = list_of(n, struct copy_file, node);
+
+		if (f->number == number && f->is_ready)
+			return f;
+	}
+	return NULL;
+}
+
+/* The one that is asked for, or the newest that will do, or one that is being
+ * made; NULL: none. */
+static struct copy_file *server_pick(
+    struct copy *c, const struct msg_copy *want)
+{
+	struct copy_file *best = server_find(c, want->copy);
+
+	if (best && best->index >= want->index)
+		return best;
+	best = NULL;
+	list_each(n, &c->server.files)
+	{
+		struct copy_file *f = list_of(n, struct copy_file, node);
+
+		if (!f->is_ready || f->index >= want->index)
+			best = f;
+	}
+	return best;
+}
+
+static void server_get(
+    struct copy *c, struct link_req *r, const struct msg_copy *want)
+{
+	struct copy_file *f = server_pick(c, want);
+	struct copy_wait *w;
+	int err = 0;
+
+	if (f && f->is_ready) {
+		server_answer_open(c, f, r);
+		return;
+	}
+	if (!f && apply_visible(c->opts.apply) < want->index)
+		err = TALLY_EAGAIN; /* the copy would not have it either */
+	else if (!f && c->server.nfiles >= COPY_SERVED_MAX)
+		err = TALLY_EBUSY;
+	if (err) {
+		server_refuse(r, err);
+		return;
+	}
+	if (!f)
+		f = server_make(c);
+	w = tally_new(struct copy_wait);
+	w->req = r;
+	w->want = *want;
+	list_add_tail(&f->waiting, &w->node);
+}
+
+struct copy_read {
+	struct copy_job job;
+	struct copy_file *file;
+	struct link_req *req;
+	uint64_t offset;
+	uint32_t len;
+};
+
+static int on_read(struct copy_job *j)
+{
+	struct copy_read *rd = list_of(j, struct copy_read, job);
+	uint8_t *buf = tally_alloc(rd->len);
+	ssize_t n = pread(rd->file->fd, buf, rd->len, (off_t)rd->offset);
+	struct link_req *req = rd->req;
+
+	rd->req = NULL;
+	if (n == (ssize_t)rd->len) {
+		metrics_add(METRIC_COPY_SENT_BYTES, rd->len);
+		link_answer(req, 0, tally_bytes(buf, rd->len));
+	} else {
+		server_refuse(req, TALLY_EIO);
+	}
+	free(buf);
+	return 0;
+}
+
+static void on_read_done(struct copy_job *j, int err)
+{
+	struct copy_read *rd = list_of(j, struct copy_read, job);
+
+	if (rd->req)
+		server_refuse(rd->req, err);
+	rd->file->njobs--;
+	j->copy->server.nreads--;
+	free(rd);
+}
+
+static void server_read(struct copy *c, struct link_req *r)
+{
+	struct copy_file *f;
+	struct copy_read *rd;
+	struct msg_range m;
+	int err = msg_range_decode(r->body, &m);
+
+	if (!err && (m.len == 0 || m.len > COPY_READ_MAX))
+		err = TALLY_EINVAL;
+	f = err ? NULL : server_find(c, m.copy);
+	if (!err && !f)
+		err = TALLY_ENOTFOUND;
+	if (!err && (m.offset > f->size || m.len > f->size - m.offset))
+		err = TALLY_ERANGE;
+	if (!err && c->server.nreads >= COPY_READS_MAX)
+		err = TALLY_EBUSY;
+	if (err) {
+		server_refuse(r, err);
+		return;
+	}
+	rd = tally_new(struct copy_read);
+	rd->job.run = on_read;
+	rd->job.done = on_read_done;
+	rd->file = f;
+	rd->req = r;
+	rd->offset = m.offset;
+	rd->len = m.len;
+	f->used_ms = tally_clock_mono_ms();
+	f->njobs++;
+	c->server.nreads++;
+	copy_submit(c, COPY_SHORT, &rd->job);
+}
+
+static void server_open(struct copy *c, struct link_req *r)
+{
+	struct msg_copy want;
+	int err = msg_copy_decode(r->body, &want);
+
+	if (err) {
+		server_refuse(r, err);
+		return;
+	}
+	server_pin(c);
+	server_get(c, r, &want);
+}
+
+static void server_end(struct copy *c, struct link_req *r)
+{
+	struct copy_file *f;
+	struct msg_range m;
+	int err = msg_range_decode(r->body, &m);
+
+	f = err ? NULL : server_find(c, m.copy);
+	if (f)
+		server_leave(f, r->peer_id);
+	link_answer(r, err, tally_bytes(NULL, 0));
+}
+
+void copy_server_on_request(struct copy *c, struct link_req *r)
+{
+	if (r->is_guest)
+		server_refuse(r, TALLY_EAUTH);
+	else if (atomic_load(&c->is_wrong) && r->type != MSG_COPY_CLOSE)
+		server_refuse(r, TALLY_EMEMBER);
+	else if (r->type == MSG_COPY_OPEN)
+		server_open(c, r);
+	else if (r->type == MSG_COPY_READ)
+		server_read(c, r);
+	else if (r->type == MSG_COPY_CLOSE)
+		server_end(c, r);
+	else
+		server_refuse(r, TALLY_ENOTSUP);
+}
+
+/* --- keeping them */
+
+void copy_server_tick(struct copy *c, int64_t now_ms)
+{
+	bool is_busy = false;
+
+	list_each_safe(n, tmp, &c->server.files)
+	{
+		struct copy_file *f = list_of(n, struct copy_file, node);
+
+		is_busy = is_busy || !f->is_ready ||
+			  now_ms - f->used_ms < 2 * (int64_t)COPY_TICK_MS;
+		if (f->njobs == 0 &&
+		    (f->nusers == 0 || now_ms - f->used_ms > c->opts.keep_ms))
+			server_remove(c, f);
+	}
+	if (is_busy)
+		server_pin(c);
+}
+
+void copy_server_open(struct copy *c)
+{
+	list_init(&c->server.files);
+}
+
+void copy_server_close(struct copy *c)
+{
+	list_each_safe(n, tmp, &c->server.files)
+	{
+		server_remove(c, list_of(n, struct copy_file, node));
+	}
+}

@@ -1,0 +1,284 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "daemon/snapshot/snapshot_priv.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <sodium.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/mem.h"
+
+char *copy_path(const char *dir, const char *name)
+{
+	size_t len = strlen(dir) + strlen(name) + 2;
+	char *p = tally_alloc(len);
+
+	(void)snprintf(p, len, "%s/%s", dir, name);
+	return p;
+}
+
+/* --- workers */
+
+static void copy_run_done(struct copy *c)
+{
+	struct list jobs;
+
+	list_init(&jobs);
+	pthread_mutex_lock(&c->lock);
+	list_splice_tail(&jobs, &c->done);
+	pthread_mutex_unlock(&c->lock);
+	for (struct list *n = list_pop(&jobs); n; n = list_pop(&jobs)) {
+		struct copy_job *j = list_of(n, struct copy_job, node);
+
+		j->done(j, j->err);
+	}
+}
+
+static void on_done(void *arg)
+{
+	copy_run_done(arg);
+}
+
+static void *copy_worker_main(void *arg)
+{
+	struct copy_worker *w = arg;
+	struct copy *c = w->copy;
+
+	pthread_mutex_lock(&c->lock);
+	while (!c->stop) {
+		struct list *n = list_pop(&w->jobs);
+		struct copy_job *j;
+
+		if (!n) {
+			pthread_cond_wait(&w->wake, &c->lock);
+			continue;
+		}
+		j = list_of(n, struct copy_job, node);
+		pthread_mutex_unlock(&c->lock);
+		j->err = j->run(j);
+		pthread_mutex_lock(&c->lock);
+		list_add_tail(&c->done, &j->node);
+		pthread_mutex_unlock(&c->lock);
+		link_post(c->opts.link, on_done, c);
+		pthread_mutex_lock(&c->lock);
+	}
+	pthread_mutex_unlock(&c->lock);
+	return NULL;
+}
+
+void copy_submit(struct copy *c, enum copy_worker_id w, struct copy_job *j)
+{
+	j->copy = c;
+	pthread_mutex_lock(&c->lock);
+	list_add_tail(&c->workers[w].jobs, &j->node);
+	pthread_cond_signal(&c->workers[w].wake);
+	pthread_mutex_unlock(&c->lock);
+}
+
+int copy_check_space(struct copy *c, const char *dir, uint64_t more)
+{
+	struct statvfs v;
+
+	if (statvfs(dir, &v) < 0)
+		return tally_err_from_errno(errno);
+	return (uint64_t)v.f_bavail * v.f_frsize < more + c->opts.min_free_bytes
+		   ? TALLY_EFULL
+		   : 0;
+}
+
+int copy_hash_file(
+    struct copy *c, int fd, uint64_t size, uint8_t out[MSG_HASH_LEN])
+{
+	uint8_t *buf = tally_alloc(COPY_READ_MAX);
+	crypto_generichash_state hash;
+	uint64_t at = 0;
+	int err = 0;
+
+	(void)crypto_generichash_init(&hash, NULL, 0, MSG_HASH_LEN);
+	while (!err && at < size) {
+		ssize_t n = pread(fd, buf, COPY_READ_MAX, (off_t)at);
+
+		if (n < 0)
+			err = tally_err_from_errno(errno);
+		else if (n == 0)
+			err = TALLY_ECORRUPT;
+		else if (atomic_load(&c->cancel))
+			err = TALLY_EINTR;
+		else
+			(void)crypto_generichash_update(
+			    &hash, buf, (unsigned long long)n);
+		at += n > 0 ? (uint64_t)n : 0;
+	}
+	(void)crypto_generichash_final(&hash, out, MSG_HASH_LEN);
+	free(buf);
+	return err;
+}
+
+int copy_write_all(int fd, const void *p, size_t len, uint64_t offset)
+{
+	const uint8_t *from = p;
+
+	while (len) {
+		ssize_t n = pwrite(fd, from, len, (off_t)offset);
+
+		if (n < 0 && errno == EINTR)
+			continue;
+		if (n <= 0)
+			return tally_err_from_errno(n < 0 ? errno : ENOSPC);
+		from += n;
+		len -= (size_t)n;
+		offset += (uint64_t)n;
+	}
+	return 0;
+}
+
+/* --- start and end */
+
+/* What was served before the process ended. */
+static int copy_clean(struct copy *c, struct tally_errmsg *msg)
+{
+	struct dirent *e;
+	DIR *d;
+
+	if (mkdir(c->copies_dir, 0700) < 0 && errno != EEXIST)
+		return tally_fail(msg, tally_err_from_errno(errno),
+		    "cannot create %s: %s", c->copies_dir, strerror(errno));
+	d = opendir(c->copies_dir);
+	if (!d)
+		return tally_fail(msg, tally_err_from_errno(errno),
+		    "cannot read %s: %s", c->copies_dir, strerror(errno));
+	while ((e = readdir(d)) != NULL) {
+		size_t len = strlen(e->d_name);
+
+		if (len > 4 && strcmp(e->d_name + len - 4, ".mdb") == 0)
+			(void)unlinkat(dirfd(d), e->d_name, 0);
+	}
+	(void)closedir(d);
+	return 0;
+}
+
+static void on_tick(void *arg)
+{
+	struct copy *c = arg;
+	int64_t now_ms = tally_clock_mono_ms();
+
+	copy_server_tick(c, now_ms);
+	copy_client_tick(c, now_ms);
+}
+
+int copy_start(
+    const struct copy_opts *opts, struct copy **out, struct tally_errmsg *msg)
+{
+	struct copy *c = tally_new(struct copy);
+	char *state = copy_path(opts->data_dir, "state");
+	int err;
+
+	c->opts = *opts;
+	if (!c->opts.keep_ms)
+		c->opts.keep_ms = COPY_KEEP_MS;
+	if (!c->opts.full_ms)
+		c->opts.full_ms = COPY_FULL_MS;
+	c->copies_dir = copy_path(opts->data_dir, "copies");
+	c->new_dir = copy_path(state, STORE_NEW_DIR);
+	free(state);
+	list_init(&c->done);
+	(void)pthread_mutex_init(&c->lock, NULL);
+	copy_server_open(c);
+	copy_client_open(c);
+	for (int i = 0; i < COPY_WORKERS; i++) {
+		c->workers[i].copy = c;
+		list_init(&c->workers[i].jobs);
+		(void)pthread_cond_init(&c->workers[i].wake, NULL);
+	}
+	err = copy_clean(c, msg);
+	for (int i = 0; !err && i < COPY_WORKERS; i++)
+		if (pthread_create(&c->workers[i].thread, NULL,
+			copy_worker_main, &c->workers[i]))
+			err = tally_fail(msg, TALLY_ENOMEM, "no thread");
+	if (err) /* the process ends */
+		return err;
+	link_every(opts->link, COPY_TICK_MS, on_tick, c);
+	*out = c;
+	return 0;
+}
+
+void copy_free(struct copy *c)
+{
+	if (!c)
+		return;
+	atomic_store(&c->cancel, true);
+	pthread_mutex_lock(&c->lock);
+	c->stop = true;
+	for (int i = 0; i < COPY_WORKERS; i++)
+		pthread_cond_signal(&c->workers[i].wake);
+	pthread_mutex_unlock(&c->lock);
+	for (int i = 0; i < COPY_WORKERS; i++)
+		(void)pthread_join(c->workers[i].thread, NULL);
+	copy_client_close(c);
+	/* what was not begun, and what ends begins no more */
+	for (int i = 0; i < COPY_WORKERS; i++) {
+		list_each(n, &c->workers[i].jobs)
+		    list_of(n, struct copy_job, node)
+			->err = TALLY_EINTR;
+		list_splice_tail(&c->done, &c->workers[i].jobs);
+	}
+	copy_run_done(c);
+	copy_server_close(c);
+	for (int i = 0; i < COPY_WORKERS; i++)
+		(void)pthread_cond_destroy(&c->workers[i].wake);
+	(void)pthread_mutex_destroy(&c->lock);
+	free(c->copies_dir);
+	free(c->new_dir);
+	free(c);
+}
+
+void copy_on_request(struct copy *c, struct link_req *r)
+{
+	copy_server_on_request(c, r);
+}
+
+void copy_refuse(struct copy *c, bool is_wrong)
+{
+	atomic_store(&c->is_wrong, is_wrong);
+}
+
+static void on_fetch(void *arg)
+{
+	struct copy *c = arg;
+	uint64_t leader, index;
+
+	pthread_mutex_lock(&c->lock);
+	c->is_asked = false;
+	leader = c->ask_leader;
+	index = c->ask_index;
+	pthread_mutex_unlock(&c->lock);
+	copy_client_fetch(c, leader, index);
+}
+
+void copy_fetch(struct copy *c, uint64_t leader_id, uint64_t index)
+{
+	bool is_asked;
+
+	pthread_mutex_lock(&c->lock);
+	is_asked = c->is_asked;
+	c->is_asked = true;
+	c->ask_leader = leader_id;
+	c->ask_index = index;
+	pthread_mutex_unlock(&c->lock);
+	if (!is_asked)
+		link_post(c->opts.link, on_fetch, c);
+}
+
+bool copy_is_fetching(struct copy *c, unsigned *out_percent)
+{
+	*out_percent = atomic_load(&c->percent);
+	return atomic_load(&c->fetching);
+}

@@ -1,0 +1,160 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * What the two halves of copy share. All of it belongs to P but what is under
+ * the lock, and the atomics.
+ */
+#ifndef TALLY_DAEMON_SNAPSHOT_SNAPSHOT_PRIV_H
+#define TALLY_DAEMON_SNAPSHOT_SNAPSHOT_PRIV_H
+
+#include <pthread.h>
+#include <sodium.h>
+#include <stdatomic.h>
+
+#include "base/list.h"
+#include "daemon/snapshot/snapshot.h"
+
+/* Work with files. run is called on a worker, done then on P (or in copy_free,
+ * with TALLY_EINTR if run was not called) and frees j. */
+struct copy_job {
+	struct list node;
+	struct copy *copy;
+	int (*run)(struct copy_job *j);
+	void (*done)(struct copy_job *j, int err);
+	int err;
+};
+
+enum copy_worker_id { COPY_SHORT, COPY_LONG, COPY_WORKERS };
+
+struct copy_worker {
+	struct copy *copy;
+	pthread_t thread;
+	pthread_cond_t wake;
+	struct list jobs;
+};
+
+/* --- serving */
+
+/* A copy that others fetch. */
+struct copy_file {
+	struct list node;
+	uint64_t number; /* random: never that of another copy */
+	uint64_t index;
+	uint64_t size;
+	uint8_t hash[MSG_HASH_LEN];
+	char *path;
+	int fd;
+	bool is_ready;
+	int64_t since_ms;
+	int64_t used_ms;
+	uint64_t users[MSG_MEMBERS_MAX]; /* who have opened it */
+	unsigned nusers;
+	unsigned njobs;
+	struct list waiting; /* struct copy_wait: until it is ready */
+	struct copy_job removal;
+};
+
+struct copy_server {
+	struct list files;
+	unsigned nfiles;
+	unsigned nreads;
+};
+
+/* --- fetching */
+
+enum copy_state {
+	COPY_IDLE,
+	COPY_OPENING,   /* asked for a copy, it is being made */
+	COPY_PREPARING, /* what of it is here already? */
+	COPY_READING,
+	COPY_CHECKING,
+	COPY_SWAPPING,
+};
+
+/* The open file, until the last job with it is done. */
+struct copy_part {
+	int fd;
+	unsigned refs;
+	/* Workers, one after the other: of the first bytes, if they came in
+	 * this fetch. */
+	uint64_t hashed;
+	crypto_generichash_state hash;
+};
+
+struct copy_slot {
+	uint64_t offset;
+	uint32_t len;
+	enum { SLOT_FREE, SLOT_AGAIN, SLOT_ASKED, SLOT_HERE } state;
+	uint8_t *bytes;
+};
+
+struct copy_client {
+	enum copy_state state;
+	uint64_t epoch; /* answers to an earlier one come too late */
+	uint64_t source;
+	uint64_t want;
+	struct msg_copy copy; /* also of an earlier fetch that did not end */
+	struct copy_part *part;
+	uint64_t resumed;
+	uint64_t asked;    /* everything before it has been asked for */
+	uint64_t received; /* everything before it was given to be written */
+	uint64_t written;
+	unsigned nwrites;
+	struct copy_slot slots[COPY_READS];
+	int64_t since_ms;
+	int64_t progress_ms;
+	int64_t again_ms; /* not before, after a failure */
+	bool has_part;    /* there may be one on disk */
+	struct copy_swap *swap;
+};
+
+/* Between P and F, which both hold it. */
+struct copy_swap {
+	_Atomic unsigned refs;
+	pthread_mutex_t lock;
+	struct copy *copy; /* NULL: gone */
+	int err;
+	uint64_t index;
+};
+
+struct copy {
+	struct copy_opts opts;
+	char *copies_dir;
+	char *new_dir;
+	struct copy_worker workers[COPY_WORKERS];
+
+	pthread_mutex_t lock; /* the workers' jobs, and the next five */
+	struct list done;
+	bool stop;
+	bool is_asked;
+	uint64_t ask_leader;
+	uint64_t ask_index;
+
+	_Atomic bool cancel;   /* long jobs end soon */
+	_Atomic bool is_wrong; /* the state of this node */
+	_Atomic bool fetching;
+	_Atomic unsigned percent;
+
+	struct copy_server server;
+	struct copy_client client;
+};
+
+char *copy_path(const char *dir, const char *name);
+void copy_submit(struct copy *c, enum copy_worker_id w, struct copy_job *j);
+/* Fails with TALLY_EFULL if less than min_free_bytes were left after more. */
+int copy_check_space(struct copy *c, const char *dir, uint64_t more);
+/* Hash all of an open file; TALLY_EINTR if it is time to end. */
+int copy_hash_file(
+    struct copy *c, int fd, uint64_t size, uint8_t out[MSG_HASH_LEN]);
+int copy_write_all(int fd, const void *p, size_t len, uint64_t offset);
+
+void copy_server_open(struct copy *c);
+void copy_server_on_request(struct copy *c, struct link_req *r);
+void copy_server_tick(struct copy *c, int64_t now_ms);
+void copy_server_close(struct copy *c);
+
+void copy_client_open(struct copy *c);
+void copy_client_fetch(struct copy *c, uint64_t leader_id, uint64_t index);
+void copy_client_tick(struct copy *c, int64_t now_ms);
+void copy_client_close(struct copy *c);
+
+#endif

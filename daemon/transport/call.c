@@ -1,0 +1,523 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Requests that we make: where they go, what waits for a connection, and their
+// answers. A connection is made when there is something to ask, and kept.
+#include <config.h>
+
+#include "daemon/transport/transport_priv.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/log.h"
+#include "base/mem.h"
+#include "daemon/metrics/metrics.h"
+
+static struct link_call_full *call_of(struct list *n)
+{
+	return list_of(n, struct link_call_full, node);
+}
+
+static struct link_dest *dest_of(struct list *n)
+{
+	return list_of(n, struct link_dest, node);
+}
+
+/* --- addresses */
+
+static struct link_addr *addr_find(const struct link *l, uint64_t id)
+{
+	list_each(n, &l->addrs)
+	{
+		struct link_addr *a = list_of(n, struct link_addr, node);
+
+		if (a->id == id)
+			return a;
+	}
+	return NULL;
+}
+
+const char *link_address(const struct link *l, uint64_t id)
+{
+	const struct link_addr *a = addr_find(l, id);
+
+	return a ? a->address : NULL;
+}
+
+struct link_setting {
+	struct link_work work;
+	uint64_t id;
+	char *address; /* NULL: forget it */
+	uint8_t cluster[SHAKE_CLUSTER_LEN];
+};
+
+static void addr_close_old(struct link *l, const struct link_addr *a)
+{
+	list_each_safe(n, tmp, &l->conns)
+	{
+		struct link_conn *c = list_of(n, struct link_conn, node);
+
+		if (c->dial && c->dial->id == a->id &&
+		    strcmp(c->dial->address, a->address) == 0)
+			link_conn_kill(
+			    c, TALLY_ECONN, "its address has changed");
+	}
+}
+
+static void link_do_set_address(struct link *l, struct link_work *w)
+{
+	struct link_setting *s = list_of(w, struct link_setting, work);
+	struct link_addr *a = addr_find(l, s->id);
+
+	if (a && (!s->address || strcmp(a->address, s->address) != 0)) {
+		addr_close_old(l, a);
+		list_del(&a->node);
+		free(a);
+		a = NULL;
+	}
+	if (!a && s->address) {
+		a = tally_new(struct link_addr);
+		a->id = s->id;
+		(void)snprintf(
+		    a->address, sizeof(a->address), "%s", s->address);
+		list_add_tail(&l->addrs, &a->node);
+	}
+	free(s->address);
+	free(s);
+}
+
+void link_set_address(struct link *l, uint64_t id, const char *address)
+{
+	struct link_setting *s = tally_new(struct link_setting);
+
+	s->work.fn = link_do_set_address;
+	s->id = id;
+	s->address = address && *address ? tally_strdup(address) : NULL;
+	if (link_push(l, &s->work))
+		return;
+	free(s->address);
+	free(s);
+}
+
+/* What we said as a guest was said to members of whatever cluster. */
+static void link_do_set_cluster(struct link *l, struct link_work *w)
+{
+	struct link_setting *s = list_of(w, struct link_setting, work);
+
+	memcpy(l->self.cluster, s->cluster, sizeof(l->self.cluster));
+	list_each_safe(n, tmp, &l->conns)
+	{
+		struct link_conn *c = list_of(n, struct link_conn, node);
+
+		if (c->is_initiator && c->is_guest)
+			link_conn_kill(c, TALLY_ECONN, "we are no guest now");
+	}
+	free(s);
+}
+
+void link_set_cluster(struct link *l, const uint8_t *cluster)
+{
+	struct link_setting *s = tally_new(struct link_setting);
+
+	s->work.fn = link_do_set_cluster;
+	memcpy(s->cluster, cluster, sizeof(s->cluster));
+	if (!link_push(l, &s->work))
+		free(s);
+}
+
+/* --- the end of a call */
+
+void link_call_finish(struct link_call_full *call)
+{
+	const char *why = call->why ? call->why : tally_err_text(call->err);
+
+	call->cb(call->err, tally_bytes_str(why), call->arg);
+	call->link->ncalls--;
+	free(call->copy);
+	free(call->address);
+	free(call);
+}
+
+/* It ends when the callback that runs now is over. */
+static void call_fail(struct link_call_full *call, int err, const char *why)
+{
+	call->err = err;
+	call->why = why;
+	list_add_tail(&call->link->failed, &call->node);
+}
+
+static void call_answered(
+    struct link_call_full *call, int err, struct tally_bytes body)
+{
+	list_del(&call->node);
+	call->cb(err, body, call->arg);
+	call->link->ncalls--;
+	free(call->address);
+	free(call);
+}
+
+/* --- sending */
+
+static void call_send(struct link_conn *c, struct link_call_full *call)
+{
+	struct link_rpc *rpc = c->rpc;
+	size_t len = frame_message_len(call->body.len);
+	struct frame_head h = {.kind = FRAME_REQUEST,
+	    .type = call->type,
+	    .id = ++rpc->last_id,
+	    .len = (uint32_t)call->body.len};
+
+	if (rpc->ncalls >= LINK_REQUESTS_MAX ||
+	    link_conn_queued(c) + len > LINK_QUEUE_MAX) {
+		metrics_add(METRIC_LINK_QUEUE_FULL, 1);
+		call_fail(call, TALLY_EAGAIN, "too much waits for the peer");
+		return;
+	}
+	if (frame_seal_message(
+		&c->shake.tx, &h, call->body.p, link_conn_out(c))) {
+		c->out.err = 0;
+		call_fail(call, TALLY_EAGAIN, "out of memory");
+		return;
+	}
+	link_conn_added(c, len);
+	free(call->copy);
+	call->copy = NULL;
+	call->id = h.id;
+	call->end = c->queued;
+	list_add_tail(&rpc->calls, &call->node);
+	rpc->ncalls++;
+}
+
+static void dest_forget(struct link_dest *d, struct link_call_full *call)
+{
+	list_del(&call->node);
+	d->nwaiting--;
+	d->waiting_bytes -= call->body.len;
+}
+
+void link_call_opened(struct link_conn *c)
+{
+	struct link_dest *d = c->dial->dest;
+
+	while (d && !list_empty(&d->waiting)) {
+		struct link_call_full *call = call_of(d->waiting.next);
+
+		dest_forget(d, call);
+		call_send(c, call);
+	}
+}
+
+/* --- destinations */
+
+static void dest_dial(struct link *l, struct link_dest *d, tally_msec now)
+{
+	struct link_conn *c = link_dial_begin(
+	    l, d->is_bulk ? SHAKE_BULK : SHAKE_CONTROL, d->id, d->address);
+
+	d->tried_ms = now;
+	d->conn = c;
+	c->dial->dest = d;
+	if (c->state == LINK_CLOSED)
+		link_call_detach(c);
+}
+
+/* Of addresses that were used once. */
+static void dest_sweep(struct link *l, tally_msec now)
+{
+	list_each_safe(n, tmp, &l->dests)
+	{
+		struct link_dest *d = dest_of(n);
+
+		if (d->conn || d->nwaiting || now < d->tried_ms + LINK_RETRY_MS)
+			continue;
+		list_del(&d->node);
+		free(d);
+	}
+}
+
+static struct link_dest *dest_get(
+    struct link *l, uint64_t id, bool is_bulk, const char *address)
+{
+	struct link_dest *d;
+
+	list_each(n, &l->dests)
+	{
+		d = dest_of(n);
+		if (d->id == id && d->is_bulk == is_bulk &&
+		    strcmp(d->address, address) == 0)
+			return d;
+	}
+	dest_sweep(l, tally_clock_mono_ms());
+	d = tally_new(struct link_dest);
+	d->id = id;
+	d->is_bulk = is_bulk;
+	d->tried_ms = -LINK_RETRY_MS;
+	(void)snprintf(d->address, sizeof(d->address), "%s", address);
+	list_init(&d->waiting);
+	list_add_tail(&l->dests, &d->node);
+	return d;
+}
+
+static bool call_keep_body(struct link_call_full *call)
+{
+	if (call->copy || call->body.len == 0)
+		return true;
+	call->copy = tally_try_alloc(call->body.len);
+	if (!call->copy)
+		return false;
+	memcpy(call->copy, call->body.p, call->body.len);
+	call->body.p = call->copy;
+	return true;
+}
+
+static void dest_wait(struct link_dest *d, struct link_call_full *call)
+{
+	struct link *l = call->link;
+	tally_msec now = tally_clock_mono_ms();
+
+	if (d->nwaiting >= LINK_REQUESTS_MAX ||
+	    d->waiting_bytes + call->body.len > LINK_QUEUE_MAX) {
+		metrics_add(METRIC_LINK_QUEUE_FULL, 1);
+		call_fail(call, TALLY_EAGAIN, "too much waits for the peer");
+		return;
+	}
+	if (!call_keep_body(call)) {
+		call_fail(call, TALLY_EAGAIN, "out of memory");
+		return;
+	}
+	list_add_tail(&d->waiting, &call->node);
+	d->nwaiting++;
+	d->waiting_bytes += call->body.len;
+	if (!d->conn && now >= d->tried_ms + LINK_RETRY_MS)
+		dest_dial(l, d, now);
+}
+
+/* --- calls */
+
+static void call_begin(struct link *l, struct link_call_full *call)
+{
+	const char *address = call->address;
+	struct link_dest *d;
+
+	l->ncalls++;
+	if (!address)
+		address = link_address(l, call->dest_id);
+	if (call->err)
+		call_fail(call, call->err, call->why);
+	else if (l->is_stopping)
+		call_fail(call, TALLY_EAGAIN, "this node is stopping");
+	else if (!address)
+		call_fail(call, TALLY_EAGAIN, "its address is not known");
+	else if (call->body.len > LINK_MESSAGE_MAX)
+		call_fail(call, TALLY_ETOOBIG, "the request is too large");
+	else {
+		d = dest_get(l, call->dest_id, call->is_bulk, address);
+		link_need_tick(l);
+		if (d->conn && d->conn->state == LINK_OPEN)
+			call_send(d->conn, call);
+		else
+			dest_wait(d, call);
+	}
+}
+
+static void link_do_call(struct link *l, struct link_work *w)
+{
+	call_begin(l, list_of(w, struct link_call_full, work));
+}
+
+void link_call(struct link *l, const struct link_call *c)
+{
+	struct link_call_full *call = tally_new(struct link_call_full);
+
+	*call = (struct link_call_full){
+	    .work.fn = link_do_call,
+	    .link = l,
+	    .dest_id = c->id,
+	    .address = c->address ? tally_strdup(c->address) : NULL,
+	    .is_bulk = c->is_bulk,
+	    .type = c->type,
+	    .body = c->body,
+	    .due_ms = tally_clock_mono_ms() + c->timeout_ms,
+	    .cb = c->cb,
+	    .arg = c->arg,
+	};
+	list_init(&call->node);
+	if (link_is_here(l) && l->depth) {
+		call_begin(l, call);
+		return;
+	}
+	if (call->body.len <= LINK_MESSAGE_MAX && !call_keep_body(call)) {
+		call->err = TALLY_EAGAIN;
+		call->why = "out of memory";
+	}
+	if (link_push(l, &call->work))
+		return;
+	c->cb(TALLY_EAGAIN, tally_bytes_str("this node is stopping"), c->arg);
+	free(call->copy);
+	free(call->address);
+	free(call);
+}
+
+/* --- answers */
+
+static struct link_call_full *call_find(const struct link_rpc *rpc)
+{
+	list_each(n, &rpc->calls)
+	{
+		if (call_of(n)->id == rpc->head.id)
+			return call_of(n);
+	}
+	return NULL;
+}
+
+static void call_complete(struct link_rpc *rpc, const uint8_t *body)
+{
+	struct link_call_full *call = call_find(rpc);
+
+	rpc->has_head = false;
+	if (!call)
+		return; /* it has taken too long */
+	rpc->ncalls--;
+	call_answered(call, rpc->head.err, tally_bytes(body, rpc->head.len));
+}
+
+static int call_take_head(struct link_rpc *rpc, struct tally_bytes plain)
+{
+	int rc = frame_head_decode(plain, &rpc->head);
+
+	if (rc)
+		return rc;
+	if (rpc->head.kind != FRAME_ANSWER)
+		return TALLY_ECORRUPT;
+	rpc->has_head = true;
+	rpc->got = 0;
+	if (rpc->head.len == 0)
+		call_complete(rpc, NULL);
+	if (rpc->head.len <= FRAME_MAX || !call_find(rpc))
+		return 0;
+	rpc->body = tally_try_alloc(rpc->head.len);
+	return rpc->body ? 0 : TALLY_ENOMEM;
+}
+
+int link_call_deliver(struct link_conn *c, struct tally_bytes plain)
+{
+	struct link_rpc *rpc = c->rpc;
+	uint8_t *body;
+	size_t left;
+
+	if (!rpc->has_head)
+		return call_take_head(rpc, plain);
+	left = rpc->head.len - rpc->got;
+	if (plain.len != (left < FRAME_MAX ? left : FRAME_MAX))
+		return TALLY_ECORRUPT;
+	if (rpc->head.len <= FRAME_MAX) {
+		call_complete(rpc, plain.p);
+		return 0;
+	}
+	if (rpc->body)
+		memcpy(rpc->body + rpc->got, plain.p, plain.len);
+	rpc->got += plain.len;
+	if (rpc->got < rpc->head.len)
+		return 0;
+	body = rpc->body;
+	rpc->body = NULL;
+	if (body)
+		call_complete(rpc, body);
+	rpc->has_head = false;
+	free(body);
+	return 0;
+}
+
+/* --- what ends them otherwise */
+
+void link_call_detach(struct link_conn *c)
+{
+	struct link_dest *d = c->dial ? c->dial->dest : NULL;
+	struct list *n;
+
+	if (!d)
+		return;
+	d->conn = NULL;
+	c->dial->dest = NULL;
+	if (!c->rpc) {
+		for (n = list_pop(&d->waiting); n; n = list_pop(&d->waiting))
+			call_fail(call_of(n), TALLY_EAGAIN, c->why);
+		d->nwaiting = 0;
+		d->waiting_bytes = 0;
+		return;
+	}
+	for (n = list_pop(&c->rpc->calls); n; n = list_pop(&c->rpc->calls)) {
+		struct link_call_full *call = call_of(n);
+
+		/* what the kernel has not got whole cannot be known there */
+		if (c->sent < call->end)
+			call_fail(call, TALLY_EAGAIN, c->why);
+		else
+			call_fail(call, TALLY_EUNKNOWN, c->why);
+	}
+	c->rpc->ncalls = 0;
+}
+
+static void call_tick_conn(struct link_conn *c, tally_msec now)
+{
+	list_each_safe(n, tmp, &c->rpc->calls)
+	{
+		if (now < call_of(n)->due_ms)
+			continue;
+		list_del(n);
+		c->rpc->ncalls--;
+		call_fail(call_of(n), TALLY_EUNKNOWN, "no answer came in time");
+	}
+}
+
+static void call_tick_dest(struct link *l, struct link_dest *d, tally_msec now)
+{
+	list_each_safe(n, tmp, &d->waiting)
+	{
+		if (now < call_of(n)->due_ms)
+			continue;
+		dest_forget(d, call_of(n));
+		call_fail(
+		    call_of(n), TALLY_EAGAIN, "no connection came in time");
+	}
+	if (!d->conn && d->nwaiting && now >= d->tried_ms + LINK_RETRY_MS)
+		dest_dial(l, d, now);
+}
+
+void link_call_tick(struct link *l, tally_msec now)
+{
+	list_each(n, &l->dests)
+	{
+		struct link_dest *d = dest_of(n);
+
+		if (d->conn && d->conn->rpc)
+			call_tick_conn(d->conn, now);
+		call_tick_dest(l, d, now);
+	}
+}
+
+void link_call_stop(struct link *l)
+{
+	list_each(n, &l->dests)
+	{
+		struct link_dest *d = dest_of(n);
+
+		while (!list_empty(&d->waiting)) {
+			struct link_call_full *call = call_of(d->waiting.next);
+
+			dest_forget(d, call);
+			call_fail(call, TALLY_EAGAIN, "this node is stopping");
+		}
+	}
+}
+
+void link_call_free_all(struct link *l)
+{
+	struct list *n;
+
+	for (n = list_pop(&l->dests); n; n = list_pop(&l->dests))
+		free(dest_of(n));
+	for (n = list_pop(&l->addrs); n; n = list_pop(&l->addrs))
+		free(list_of(n, struct link_addr, node));
+}

@@ -1,0 +1,185 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Requests of others: collected from their frames, given to the callback, and
+// answered from whatever thread.
+#include <config.h>
+
+#include "daemon/transport/transport_priv.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "daemon/metrics/metrics.h"
+
+bool link_req_is_full(const struct link_conn *c)
+{
+	const struct link_rpc *rpc = c->rpc;
+
+	if (rpc->req) /* what has begun is read to its end */
+		return false;
+	return rpc->nreqs >= LINK_REQUESTS_MAX ||
+	       rpc->req_bytes >= LINK_QUEUE_MAX ||
+	       link_conn_queued(c) >= LINK_QUEUE_MAX / 2;
+}
+
+/* r is not of a connection any more. */
+static void req_leave(struct link_req_full *r)
+{
+	struct link_rpc *rpc;
+
+	if (!r->conn)
+		return;
+	rpc = r->conn->rpc;
+	list_del(&r->node);
+	rpc->nreqs--;
+	rpc->req_bytes -= r->r.body.len;
+	link_conn_dirty(r->conn);
+	r->conn = NULL;
+}
+
+static void req_free(struct link_req_full *r)
+{
+	struct link *l = r->link;
+
+	free(r->answer);
+	free(r);
+	link_unref(l);
+}
+
+/* --- answering */
+
+static void req_send(struct link_req_full *r, int err, struct tally_bytes body)
+{
+	struct link_conn *c = r->conn;
+	size_t len = frame_message_len(body.len);
+	struct frame_head h = {.kind = FRAME_ANSWER,
+	    .id = r->id,
+	    .err = err,
+	    .len = (uint32_t)body.len};
+
+	if (!c)
+		return;
+	req_leave(r);
+	if (link_conn_queued(c) + len > LINK_QUEUE_MAX) {
+		metrics_add(METRIC_LINK_QUEUE_FULL, 1);
+		link_conn_kill(c, TALLY_EBUSY, "it does not read its answers");
+		return;
+	}
+	if (frame_seal_message(&c->shake.tx, &h, body.p, link_conn_out(c)))
+		link_conn_kill(c, TALLY_ENOMEM, "out of memory");
+	else
+		link_conn_added(c, len);
+}
+
+static void link_do_answer(struct link *l, struct link_work *w)
+{
+	struct link_req_full *r = list_of(w, struct link_req_full, work);
+
+	(void)l;
+	req_send(r, r->err, tally_bytes(r->answer, r->answer_len));
+	req_free(r);
+}
+
+void link_answer(struct link_req *req, int err, struct tally_bytes body)
+{
+	struct link_req_full *r = list_of(req, struct link_req_full, r);
+
+	if (body.len > LINK_MESSAGE_MAX) {
+		err = TALLY_ETOOBIG;
+		body = tally_bytes_str(tally_err_text(err));
+	}
+	if (link_is_here(r->link) && r->link->depth) {
+		req_send(r, err, body);
+		req_free(r);
+		return;
+	}
+	r->err = err;
+	r->answer_len = body.len;
+	r->answer = (uint8_t *)tally_memdup(body.p, body.len);
+	r->work.fn = link_do_answer;
+	if (!link_push(r->link, &r->work))
+		req_free(r);
+}
+
+/* --- receiving */
+
+static void req_complete(struct link_conn *c)
+{
+	struct link_req_full *r = c->rpc->req;
+	struct link *l = c->link;
+
+	c->rpc->req = NULL;
+	c->rpc->has_head = false;
+	if (l->opts.on_request)
+		l->opts.on_request(&r->r, l->opts.arg);
+	else
+		link_answer(
+		    &r->r, TALLY_ENOTSUP, tally_bytes_str("not served here"));
+}
+
+static int req_take_head(struct link_conn *c, struct tally_bytes plain)
+{
+	struct link_rpc *rpc = c->rpc;
+	int rc = frame_head_decode(plain, &rpc->head);
+	struct link_req_full *r;
+
+	if (rc)
+		return rc;
+	if (rpc->head.kind != FRAME_REQUEST)
+		return TALLY_ECORRUPT;
+	r = tally_try_alloc(sizeof(*r) + rpc->head.len);
+	if (!r)
+		return TALLY_ENOMEM;
+	memset(r, 0, sizeof(*r));
+	r->r.peer_id = c->peer_id;
+	r->r.is_guest = c->is_guest;
+	r->r.type = rpc->head.type;
+	r->r.body = tally_bytes(r->body, rpc->head.len);
+	(void)snprintf(r->r.from, sizeof(r->r.from), "%s", c->from);
+	r->link = c->link;
+	r->conn = c;
+	r->id = rpc->head.id;
+	atomic_fetch_add(&c->link->refs, 1);
+	list_add_tail(&rpc->reqs, &r->node);
+	rpc->nreqs++;
+	rpc->req_bytes += rpc->head.len;
+	rpc->req = r;
+	rpc->has_head = true;
+	rpc->got = 0;
+	if (rpc->head.len == 0)
+		req_complete(c);
+	return 0;
+}
+
+int link_req_deliver(struct link_conn *c, struct tally_bytes plain)
+{
+	struct link_rpc *rpc = c->rpc;
+	size_t left;
+
+	if (!rpc->has_head)
+		return req_take_head(c, plain);
+	left = rpc->head.len - rpc->got;
+	if (plain.len != (left < FRAME_MAX ? left : FRAME_MAX))
+		return TALLY_ECORRUPT;
+	memcpy(rpc->req->body + rpc->got, plain.p, plain.len);
+	rpc->got += plain.len;
+	if (rpc->got == rpc->head.len)
+		req_complete(c);
+	return 0;
+}
+
+void link_req_detach(struct link_conn *c)
+{
+	struct link_req_full *half = c->rpc ? c->rpc->req : NULL;
+
+	if (!c->rpc)
+		return;
+	c->rpc->req = NULL;
+	while (!list_empty(&c->rpc->reqs))
+		req_leave(
+		    list_of(c->rpc->reqs.next, struct link_req_full, node));
+	if (half)
+		req_free(half);
+}

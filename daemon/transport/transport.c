@@ -1,0 +1,389 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Life of a link, the work that other threads give to it, and its deadlines.
+#include <config.h>
+
+#include "daemon/transport/transport_priv.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/log.h"
+#include "base/mem.h"
+
+static _Thread_local const struct link *link_of_thread;
+
+struct link_post {
+	struct link_work work;
+	void (*fn)(void *arg);
+	void *arg;
+};
+
+struct link_timer {
+	struct link_work work;
+	uv_timer_t timer;
+	struct list node;
+	struct link *link;
+	unsigned period_ms;
+	void (*fn)(void *arg);
+	void *arg;
+};
+
+bool link_is_here(const struct link *l)
+{
+	return link_of_thread == l;
+}
+
+/* --- work for P */
+
+bool link_push(struct link *l, struct link_work *w)
+{
+	bool is_first, ok;
+
+	tally_assert(pthread_mutex_lock(&l->lock) == 0);
+	ok = !l->is_stopped;
+	is_first = list_empty(&l->inbox);
+	if (ok)
+		list_add_tail(&l->inbox, &w->node);
+	/* under the lock: behind it the handle may be closed */
+	if (ok && is_first)
+		(void)uv_async_send(&l->wake);
+	tally_assert(pthread_mutex_unlock(&l->lock) == 0);
+	return ok;
+}
+
+static void on_wake(uv_async_t *h)
+{
+	struct link *l = h->data;
+	struct list work;
+
+	link_enter(l);
+	list_init(&work);
+	tally_assert(pthread_mutex_lock(&l->lock) == 0);
+	list_splice_tail(&work, &l->inbox);
+	tally_assert(pthread_mutex_unlock(&l->lock) == 0);
+	for (struct list *n = list_pop(&work); n; n = list_pop(&work)) {
+		struct link_work *w = list_of(n, struct link_work, node);
+
+		w->fn(l, w);
+	}
+	link_leave(l);
+}
+
+static void link_do_post(struct link *l, struct link_work *w)
+{
+	struct link_post *p = list_of(w, struct link_post, work);
+
+	(void)l;
+	p->fn(p->arg);
+	free(p);
+}
+
+void link_post(struct link *l, void (*fn)(void *arg), void *arg)
+{
+	struct link_post *p = tally_new(struct link_post);
+
+	p->work.fn = link_do_post;
+	p->fn = fn;
+	p->arg = arg;
+	if (!link_push(l, &p->work))
+		free(p);
+}
+
+static void on_every(uv_timer_t *h)
+{
+	struct link_timer *t = h->data;
+
+	link_enter(t->link);
+	t->fn(t->arg);
+	link_leave(t->link);
+}
+
+static void on_timer_closed(uv_handle_t *h)
+{
+	free(h->data);
+}
+
+static void link_do_every(struct link *l, struct link_work *w)
+{
+	struct link_timer *t = list_of(w, struct link_timer, work);
+
+	if (l->is_stopping) {
+		free(t);
+		return;
+	}
+	(void)uv_timer_init(&l->loop, &t->timer);
+	t->timer.data = t;
+	(void)uv_timer_start(&t->timer, on_every, t->period_ms, t->period_ms);
+	list_add_tail(&l->timers, &t->node);
+}
+
+void link_every(
+    struct link *l, unsigned period_ms, void (*fn)(void *arg), void *arg)
+{
+	struct link_timer *t = tally_new(struct link_timer);
+
+	*t = (struct link_timer){.work.fn = link_do_every,
+	    .link = l,
+	    .period_ms = period_ms,
+	    .fn = fn,
+	    .arg = arg};
+	if (!link_push(l, &t->work))
+		free(t);
+}
+
+/* --- around each callback */
+
+void link_enter(struct link *l)
+{
+	l->depth++;
+}
+
+/* All that was to be closed is: end the loop, unless there is work that came
+ * meanwhile. */
+static void link_finish(struct link *l)
+{
+	bool is_done;
+
+	tally_assert(pthread_mutex_lock(&l->lock) == 0);
+	is_done = !l->is_stopped && list_empty(&l->inbox);
+	if (is_done)
+		l->is_stopped = true;
+	tally_assert(pthread_mutex_unlock(&l->lock) == 0);
+	if (is_done)
+		uv_close((uv_handle_t *)&l->wake, NULL);
+}
+
+static struct list *link_pop_work(struct link *l)
+{
+	struct list *n = list_pop(&l->dirty);
+
+	if (n) {
+		link_conn_settle(list_of(n, struct link_conn, dirty));
+		return n;
+	}
+	n = list_pop(&l->failed);
+	if (n) {
+		link_call_finish(list_of(n, struct link_call_full, node));
+		return n;
+	}
+	n = list_pop(&l->doomed);
+	if (n)
+		link_conn_bury(list_of(n, struct link_conn, dirty));
+	return n;
+}
+
+void link_leave(struct link *l)
+{
+	if (l->depth == 1)
+		while (link_pop_work(l))
+			;
+	l->depth--;
+	if (l->depth == 0 && l->is_stopping && list_empty(&l->conns))
+		link_finish(l);
+}
+
+/* --- deadlines */
+
+static void on_tick(uv_timer_t *h)
+{
+	struct link *l = h->data;
+	tally_msec now = tally_clock_mono_ms();
+	bool is_needed = false;
+
+	link_enter(l);
+	list_each_safe(n, tmp, &l->conns)
+	{
+		struct link_conn *c = list_of(n, struct link_conn, node);
+
+		if (c->due_ms == 0 || c->state == LINK_CLOSED)
+			continue;
+		if (now >= c->due_ms)
+			link_conn_on_due(c);
+		else
+			is_needed = true;
+	}
+	link_call_tick(l, now);
+	if (l->is_deaf)
+		link_listen_again(l);
+	link_leave(l);
+	if (is_needed || l->is_deaf || l->ncalls || l->is_stopping)
+		return;
+	l->is_ticking = false;
+	(void)uv_timer_stop(&l->tick);
+}
+
+void link_need_tick(struct link *l)
+{
+	if (l->is_ticking || l->is_stopping)
+		return;
+	l->is_ticking = true;
+	(void)uv_timer_start(&l->tick, on_tick, LINK_TICK_MS, LINK_TICK_MS);
+}
+
+/* FNV-1a. */
+static uint64_t link_digest(uint64_t h, const char *s)
+{
+	for (; *s; s++)
+		h = (h ^ (uint8_t)*s) * 0x100000001b3;
+	return h;
+}
+
+bool link_told_is_due(
+    struct link_told told[LINK_TOLD_MAX], uint64_t what, tally_msec now)
+{
+	struct link_told *t = told;
+	tally_msec gap = LINK_TOLD_MS;
+
+	for (int i = 0; i < LINK_TOLD_MAX && t->what != what; i++)
+		if (told[i].what == what || told[i].until_ms < t->until_ms)
+			t = &told[i];
+	if (t->what == what && now < t->until_ms)
+		return false;
+	if (t->what == what && now < t->until_ms + t->gap_ms)
+		gap = 2 * t->gap_ms;
+	if (gap > LINK_TOLD_MAX_MS)
+		gap = LINK_TOLD_MAX_MS;
+	*t = (struct link_told){what, now + gap, gap};
+	return true;
+}
+
+bool link_tell(struct link *l, const char *who, const char *what)
+{
+	uint64_t h = link_digest(link_digest(0xcbf29ce484222325, who), what);
+
+	return link_told_is_due(l->told, h, tally_clock_mono_ms());
+}
+
+/* --- life */
+
+static void *link_main(void *arg)
+{
+	struct link *l = arg;
+
+	link_of_thread = l;
+	(void)uv_run(&l->loop, UV_RUN_DEFAULT);
+	return NULL;
+}
+
+static struct link *link_new(const struct link_opts *opts)
+{
+	struct link *l = tally_new(struct link);
+
+	l->opts = *opts;
+	l->opts.secret = l->opts.old = l->opts.cluster = NULL;
+	shake_keys_init(&l->keys, opts->secret);
+	l->self.keys = &l->keys;
+	if (opts->old) {
+		shake_keys_init(&l->old, opts->old);
+		l->self.old = &l->old;
+		l->uses_old = true;
+	}
+	l->self.id = opts->id;
+	memcpy(l->self.cluster, opts->cluster, SHAKE_CLUSTER_LEN);
+	l->listener.fd = -1;
+	atomic_init(&l->refs, 1);
+	list_init(&l->inbox);
+	list_init(&l->conns);
+	list_init(&l->strangers);
+	list_init(&l->dirty);
+	list_init(&l->doomed);
+	list_init(&l->failed);
+	list_init(&l->dests);
+	list_init(&l->addrs);
+	list_init(&l->timers);
+	tally_assert(pthread_mutex_init(&l->lock, NULL) == 0);
+	tally_assert(uv_loop_init(&l->loop) == 0);
+	tally_assert(uv_async_init(&l->loop, &l->wake, on_wake) == 0);
+	tally_assert(uv_timer_init(&l->loop, &l->tick) == 0);
+	l->wake.data = l->tick.data = l;
+	return l;
+}
+
+void link_unref(struct link *l)
+{
+	if (atomic_fetch_sub(&l->refs, 1) != 1)
+		return;
+	shake_keys_fini(&l->keys);
+	shake_keys_fini(&l->old);
+	sodium_memzero(l->plain, sizeof(l->plain));
+	tally_assert(pthread_mutex_destroy(&l->lock) == 0);
+	free(l);
+}
+
+/* Handles are closed by the loop, on P or, if it never ran, here. */
+static void link_do_stop(struct link *l, struct link_work *w)
+{
+	struct list *n;
+
+	free(w);
+	l->is_stopping = true;
+	if (l->listener.is_on)
+		link_listen_end(l);
+	uv_close((uv_handle_t *)&l->tick, NULL);
+	for (n = list_pop(&l->timers); n; n = list_pop(&l->timers)) {
+		struct link_timer *t = list_of(n, struct link_timer, node);
+
+		uv_close((uv_handle_t *)&t->timer, on_timer_closed);
+	}
+	list_each_safe(i, tmp, &l->conns) link_conn_kill(
+	    list_of(i, struct link_conn, node), TALLY_EAGAIN, "is stopping");
+	link_call_stop(l);
+}
+
+static void link_begin_stop(struct link *l)
+{
+	struct link_work *w = tally_new(struct link_work);
+
+	w->fn = link_do_stop;
+	tally_assert(link_push(l, w));
+}
+
+static void link_close_loop(struct link *l)
+{
+	tally_assert(uv_loop_close(&l->loop) == 0);
+	link_call_free_all(l);
+}
+
+int link_start(
+    const struct link_opts *opts, struct link **out, struct tally_errmsg *msg)
+{
+	struct link *l;
+	int rc;
+
+	if (sodium_init() < 0)
+		return tally_fail(
+		    msg, TALLY_EINTERNAL, "libsodium cannot be used");
+	l = link_new(opts);
+	rc = opts->listen ? link_listen(l, msg) : 0;
+	l->opts.listen = NULL;
+	if (rc == 0 && pthread_create(&l->thread, NULL, link_main, l) != 0)
+		rc = tally_fail(msg, TALLY_ENOMEM, "cannot make a thread");
+	if (rc) {
+		link_begin_stop(l);
+		(void)uv_run(&l->loop, UV_RUN_DEFAULT);
+		link_close_loop(l);
+		link_unref(l);
+		return rc;
+	}
+	*out = l;
+	return 0;
+}
+
+void link_stop(struct link *l)
+{
+	link_begin_stop(l);
+	tally_assert(pthread_join(l->thread, NULL) == 0);
+	link_close_loop(l);
+}
+
+void link_free(struct link *l)
+{
+	if (l)
+		link_unref(l);
+}
+
+unsigned link_port(const struct link *l)
+{
+	return l->port;
+}

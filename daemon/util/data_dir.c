@@ -1,0 +1,149 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "backup/restore.h"
+#include "base/clock.h"
+#include "base/mem.h"
+#include "daemon/util/data_dir.h"
+
+enum {
+	DATA_DIR_LOCK_MS = 2000, /* for the lock of one that has just stopped */
+	DATA_DIR_ASK_MS = 20,
+};
+
+char *data_dir_path(const char *dir, const char *name)
+{
+	size_t len = strlen(dir) + strlen(name) + 2;
+	char *p = tally_alloc(len);
+
+	(void)snprintf(p, len, "%s/%s", dir, name);
+	return p;
+}
+
+/* mkdir -p, the last one for its owner only. */
+static int data_dir_mkdir(
+    const char *path, mode_t mode, struct tally_errmsg *msg)
+{
+	char *p = tally_strdup(path);
+	int err = 0;
+
+	for (char *s = p + 1; *s && !err; s++) {
+		if (*s != '/')
+			continue;
+		*s = '\0';
+		if (mkdir(p, 0755) < 0 && errno != EEXIST)
+			err = errno;
+		*s = '/';
+	}
+	if (!err && mkdir(p, mode) < 0 && errno != EEXIST)
+		err = errno;
+	free(p);
+	return err ? tally_fail(msg, tally_err_from_errno(err),
+			 "cannot create %s: %s", path, strerror(err))
+		   : 0;
+}
+
+/* Only the last folder: a path with a typing error must not be made. */
+static int data_dir_socket(const char *socket, struct tally_errmsg *msg)
+{
+	char *dir = tally_strdup(socket);
+	char *slash = strrchr(dir, '/');
+	int err = 0;
+
+	if (slash && slash != dir) {
+		*slash = '\0';
+		if (mkdir(dir, 0755) < 0 && errno != EEXIST)
+			err = tally_fail(msg, tally_err_from_errno(errno),
+			    "cannot create %s for the socket: %s%s", dir,
+			    strerror(errno),
+			    errno == ENOENT
+				? "; only the last folder of its path is made"
+				: "");
+	}
+	free(dir);
+	return err;
+}
+
+/* The one before us may still be at its end, though it has said so. */
+static int data_dir_lock(const char *dir, int *out_fd, struct tally_errmsg *msg)
+{
+	tally_msec until = tally_clock_mono_ms() + DATA_DIR_LOCK_MS;
+	char *lock = data_dir_path(dir, "LOCK");
+	int sys = 0;
+
+	*out_fd = open(lock, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+	if (*out_fd < 0)
+		sys = errno;
+	while (!sys && flock(*out_fd, LOCK_EX | LOCK_NB) < 0) {
+		if (errno != EWOULDBLOCK || tally_clock_mono_ms() >= until)
+			sys = errno;
+		else
+			(void)poll(NULL, 0, DATA_DIR_ASK_MS);
+	}
+	if (sys)
+		(void)tally_fail(msg, TALLY_EBUSY, "cannot lock %s: %s", lock,
+		    sys == EWOULDBLOCK
+			? "another tallyd uses this data directory"
+			: strerror(sys));
+	free(lock);
+	return sys ? TALLY_EBUSY : 0;
+}
+
+int data_dir_open(const char *dir, const char *socket, int *out_lock_fd,
+    struct tally_errmsg *msg)
+{
+	int err = data_dir_mkdir(dir, 0700, msg);
+
+	if (!err)
+		err = data_dir_socket(socket, msg);
+	return err ? err : data_dir_lock(dir, out_lock_fd, msg);
+}
+
+/* A restore that was cut off must not be taken for an empty directory, and a
+ * recover not for a member of the old cluster. */
+int data_dir_check(const char *dir, struct tally_errmsg *msg)
+{
+	char *half = data_dir_path(dir, RESTORE_TMP);
+	char *alone = data_dir_path(dir, "RECOVERING");
+	int err = 0;
+
+	if (access(half, F_OK) == 0)
+		err = tally_fail(msg, TALLY_ECORRUPT,
+		    "a restore into %s did not finish: remove %s and run it "
+		    "again",
+		    dir, half);
+	else if (access(alone, F_OK) == 0)
+		err = tally_fail(msg, TALLY_ECORRUPT,
+		    "a recover did not finish: run `tally recover -D %s "
+		    "--yes` again",
+		    dir);
+	free(half);
+	free(alone);
+	return err;
+}
+
+bool data_dir_is_empty(const char *path)
+{
+	DIR *dir = opendir(path);
+	const struct dirent *e;
+	bool empty = true;
+
+	if (!dir)
+		return errno == ENOENT;
+	while (empty && (e = readdir(dir)))
+		empty =
+		    strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0;
+	(void)closedir(dir);
+	return empty;
+}

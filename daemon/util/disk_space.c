@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "daemon/util/disk_space.h"
+
+#include <dirent.h>
+#include <fcntl.h>
+#include <sys/param.h>
+#include <sys/stat.h>
+
+enum {
+	SPACE_BLOCK = 512, /* of st_blocks, stat(2) */
+	SPACE_MARGIN = 64, /* that part of need more ends it */
+	SPACE_MANY = 2,    /* times need: there are large pieces, too */
+};
+
+void space_update(struct space *s, uint64_t need, const struct space_now *now)
+{
+	uint64_t quarter = need / 4, room = now->free + now->log;
+	uint64_t margin = s->is_full ? need / SPACE_MARGIN : 0;
+
+	room -= MIN(room, SPACE_LOG_BYTES);
+	if (room >= need) {
+		s->max_live = 0;
+	} else if (s->max_live ? room + quarter <= s->low_room
+			       : room < 3 * quarter) {
+		s->max_live = now->live;
+		s->low_room = room;
+	}
+	if (now->free < quarter)
+		s->is_full = true;
+	else if (s->max_live)
+		s->is_full = now->live + margin >= s->max_live &&
+			     now->reusable < SPACE_MANY * need;
+	else
+		s->is_full = room + now->reusable < need + margin;
+}
+
+uint64_t space_of_files(const char *dir)
+{
+	DIR *d = opendir(dir);
+	uint64_t bytes = 0;
+	struct dirent *e;
+	struct stat st;
+
+	if (!d)
+		return 0;
+	while ((e = readdir(d)))
+		if (fstatat(dirfd(d), e->d_name, &st, AT_SYMLINK_NOFOLLOW) ==
+			0 &&
+		    S_ISREG(st.st_mode))
+			bytes += (uint64_t)st.st_blocks * SPACE_BLOCK;
+	(void)closedir(d);
+	return bytes;
+}

@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "daemon/util/net.h"
+
+#include <arpa/inet.h>
+#include <string.h>
+
+enum { NET_FOUR_AT = 12, NET_FOUR_BITS = 96, NET_BITS = 128 };
+
+static const uint8_t net_four[NET_FOUR_AT] = {[10] = 0xff, 0xff};
+
+struct net_range {
+	uint8_t address[NET_LEN];
+	unsigned bits; /* from the first one on, that must be equal */
+};
+
+/* out_bits: how many it has itself. */
+static bool net_read(
+    struct tally_bytes text, uint8_t out[NET_LEN], unsigned *out_bits)
+{
+	char s[NET_TEXT_MAX];
+
+	if (text.len >= sizeof(s))
+		return false;
+	memcpy(s, text.p, text.len);
+	s[text.len] = '\0';
+	memcpy(out, net_four, sizeof(net_four));
+	*out_bits = NET_BITS - NET_FOUR_BITS;
+	if (inet_pton(AF_INET, s, out + NET_FOUR_AT) == 1)
+		return true;
+	*out_bits = NET_BITS;
+	return inet_pton(AF_INET6, s, out) == 1;
+}
+
+bool net_parse(struct tally_bytes text, uint8_t out[NET_LEN])
+{
+	unsigned bits;
+
+	return net_read(text, out, &bits);
+}
+
+static bool net_read_range(struct tally_bytes text, struct net_range *out)
+{
+	const uint8_t *slash = memchr(text.p, '/', text.len);
+	size_t len = slash ? (size_t)(slash - text.p) : text.len;
+	unsigned most, bits = 0;
+
+	if (!net_read(tally_bytes(text.p, len), out->address, &most))
+		return false;
+	out->bits = NET_BITS;
+	if (!slash)
+		return true;
+	if (text.len - len < 2 || text.len - len > 4)
+		return false;
+	for (size_t i = len + 1; i < text.len; i++) {
+		if (text.p[i] < '0' || text.p[i] > '9')
+			return false;
+		bits = bits * 10 + (unsigned)(text.p[i] - '0');
+	}
+	out->bits = NET_BITS - most + bits;
+	return bits <= most;
+}
+
+static bool net_is_in(const struct net_range *r, const uint8_t address[NET_LEN])
+{
+	unsigned whole = r->bits / 8, rest = r->bits % 8;
+	uint8_t mask = (uint8_t)(0xff00u >> rest);
+
+	return memcmp(r->address, address, whole) == 0 &&
+	       (!rest || !((r->address[whole] ^ address[whole]) & mask));
+}
+
+/* The next one of the list; *list is behind it then. */
+static struct tally_bytes net_next(const char **list)
+{
+	struct tally_bytes text = tally_bytes(*list, strcspn(*list, ","));
+
+	*list += text.len;
+	*list += **list == ',';
+	return text;
+}
+
+bool net_list_ok(const char *list)
+{
+	struct net_range r;
+
+	while (*list)
+		if (!net_read_range(net_next(&list), &r))
+			return false;
+	return true;
+}
+
+bool net_list_has(const char *list, const uint8_t address[NET_LEN])
+{
+	struct net_range r;
+
+	while (*list)
+		if (net_read_range(net_next(&list), &r) &&
+		    net_is_in(&r, address))
+			return true;
+	return false;
+}
+
+void net_text(const uint8_t address[NET_LEN], char out[NET_TEXT_MAX])
+{
+	bool is_four = memcmp(address, net_four, sizeof(net_four)) == 0;
+
+	(void)inet_ntop(is_four ? AF_INET : AF_INET6,
+	    is_four ? address + NET_FOUR_AT : address, out, NET_TEXT_MAX);
+}

@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "daemon/util/reserve.h"
+
+#include <fcntl.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include "base/log.h"
+#include "base/mem.h"
+
+/* What is left of it when it is given up, for a start on a disk that others
+ * have filled to the last byte. */
+enum { RESERVE_LAST = 64 << 10 };
+
+struct reserve {
+	char *dir;
+	char *path;
+	uint64_t bytes;
+	pthread_mutex_t lock;
+	uint64_t held; /* the size of the file */
+};
+
+static uint64_t reserve_disk_free(const struct reserve *r)
+{
+	struct statvfs v;
+
+	if (statvfs(r->dir, &v) < 0)
+		return 0;
+	return (uint64_t)v.f_bavail * v.f_frsize;
+}
+
+static uint64_t reserve_last(const struct reserve *r)
+{
+	return MIN(r->bytes, RESERVE_LAST);
+}
+
+/* With the lock held. Failure is no harm: it is tried again. */
+static void reserve_set(struct reserve *r, uint64_t bytes)
+{
+	int fd = open(r->path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+
+	if (fd < 0)
+		return;
+	if (r->held < bytes && posix_fallocate(fd, 0, (off_t)bytes) == 0)
+		r->held = bytes;
+	if (ftruncate(fd, (off_t)MIN(r->held, bytes)) == 0)
+		r->held = MIN(r->held, bytes);
+	(void)close(fd);
+}
+
+struct reserve *reserve_new(const char *data_dir, uint64_t bytes)
+{
+	struct reserve *r = tally_new(struct reserve);
+	size_t len = strlen(data_dir) + sizeof("/reserve");
+	struct stat st;
+
+	r->dir = tally_strdup(data_dir);
+	r->path = tally_alloc(len);
+	(void)snprintf(r->path, len, "%s/reserve", data_dir);
+	r->bytes = bytes;
+	(void)pthread_mutex_init(&r->lock, NULL);
+	if (stat(r->path, &st) == 0)
+		r->held = (uint64_t)st.st_size;
+	if (reserve_disk_free(r) < RESERVE_LAST && unlink(r->path) == 0)
+		r->held = 0;
+	(void)reserve_check(r, true);
+	return r;
+}
+
+void reserve_free(struct reserve *r)
+{
+	if (!r)
+		return;
+	(void)pthread_mutex_destroy(&r->lock);
+	free(r->dir);
+	free(r->path);
+	free(r);
+}
+
+void reserve_release(struct reserve *r)
+{
+	uint64_t held;
+
+	pthread_mutex_lock(&r->lock);
+	held = r->held;
+	if (held > reserve_last(r))
+		reserve_set(r, reserve_last(r));
+	if (r->held < held)
+		tally_log(TALLY_LOG_WARN,
+		    "disk nearly full, the reserve is given up",
+		    F_STR("file", r->path), F_U64("bytes", held), F_END);
+	pthread_mutex_unlock(&r->lock);
+}
+
+uint64_t reserve_check(struct reserve *r, bool may_make)
+{
+	uint64_t avail = reserve_disk_free(r);
+
+	if (avail < r->bytes / 2)
+		reserve_release(r);
+	pthread_mutex_lock(&r->lock);
+	if (r->held > r->bytes ||
+	    (may_make && r->held < r->bytes && avail / 3 > r->bytes))
+		reserve_set(r, r->bytes);
+	else if (r->held < reserve_last(r) && avail / 3 > reserve_last(r))
+		reserve_set(r, reserve_last(r));
+	pthread_mutex_unlock(&r->lock);
+	return avail;
+}

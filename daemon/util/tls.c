@@ -1,0 +1,182 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "daemon/util/tls.h"
+
+#include <limits.h>
+#include <openssl/err.h>
+#include <openssl/ssl.h>
+#include <string.h>
+
+#include "base/mem.h"
+
+struct tls {
+	SSL *ssl; /* owns both ends */
+	BIO *in;  /* from the peer */
+	BIO *out; /* to it */
+	bool is_ended;
+	bool is_fed; /* something has come in */
+};
+
+enum { TLS_SLICE = 1 << 16 }; /* what the BIOs hold, they never give back */
+
+static int tls_fail(struct tally_errmsg *msg, const char *path)
+{
+	/* what the others follow from */
+	unsigned long first = ERR_peek_error();
+	const char *why = ERR_SYSTEM_ERROR(first)
+			      ? strerror(ERR_GET_REASON(first))
+			      : ERR_reason_error_string(ERR_peek_last_error());
+
+	ERR_clear_error();
+	return tally_fail(msg, TALLY_EINVAL, "%s: %s", path,
+	    why ? why : "is not what it should be");
+}
+
+int tls_keys_load(const char *cert, const char *key, struct tls_keys **out,
+    struct tally_errmsg *msg)
+{
+	SSL_CTX *ctx = SSL_CTX_new(TLS_server_method());
+	int err = 0;
+
+	if (!ctx)
+		return tally_fail(
+		    msg, TALLY_ENOMEM, "%s", tally_err_text(TALLY_ENOMEM));
+	(void)SSL_CTX_set_min_proto_version(ctx, TLS1_2_VERSION);
+	(void)SSL_CTX_set_options(ctx, SSL_OP_NO_RENEGOTIATION);
+	(void)SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS);
+	/* who sends a long body at once would not read them */
+	(void)SSL_CTX_set_num_tickets(ctx, 0);
+	if (SSL_CTX_use_certificate_chain_file(ctx, cert) != 1)
+		err = tls_fail(msg, cert);
+	else if (SSL_CTX_use_PrivateKey_file(ctx, key, SSL_FILETYPE_PEM) != 1 ||
+		 SSL_CTX_check_private_key(ctx) != 1)
+		err = tls_fail(msg, key);
+	if (err)
+		SSL_CTX_free(ctx);
+	else
+		*out = (struct tls_keys *)(void *)ctx;
+	return err;
+}
+
+static SSL_CTX *tls_ctx(struct tls_keys *k)
+{
+	return (SSL_CTX *)(void *)k;
+}
+
+void tls_keys_free(struct tls_keys *k)
+{
+	SSL_CTX_free(tls_ctx(k));
+}
+
+struct tls *tls_new(struct tls_keys *k)
+{
+	struct tls *t = tally_new(struct tls);
+
+	t->ssl = SSL_new(tls_ctx(k));
+	t->in = BIO_new(BIO_s_mem());
+	t->out = BIO_new(BIO_s_mem());
+	if (!t->ssl || !t->in || !t->out) {
+		BIO_free(t->in);
+		BIO_free(t->out);
+		SSL_free(t->ssl);
+		free(t);
+		return NULL;
+	}
+	SSL_set_bio(t->ssl, t->in, t->out);
+	SSL_set_accept_state(t->ssl);
+	return t;
+}
+
+void tls_free(struct tls *t)
+{
+	if (!t)
+		return;
+	SSL_free(t->ssl);
+	free(t);
+}
+
+bool tls_is_ready(const struct tls *t)
+{
+	return SSL_is_init_finished(t->ssl);
+}
+
+bool tls_is_new(const struct tls *t)
+{
+	return !t->is_fed;
+}
+
+int tls_feed(struct tls *t, struct tally_bytes wire)
+{
+	tally_assert(wire.len <= INT_MAX);
+	t->is_fed = true;
+	/* nobody reads what comes after the end */
+	if (SSL_get_shutdown(t->ssl) & SSL_RECEIVED_SHUTDOWN)
+		return 0;
+	return BIO_write(t->in, wire.p, (int)wire.len) == (int)wire.len
+		   ? 0
+		   : TALLY_ENOMEM;
+}
+
+int tls_open(struct tls *t, uint8_t *buf, size_t size, size_t *out_len)
+{
+	int why;
+
+	*out_len = 0;
+	ERR_clear_error();
+	if (SSL_read_ex(t->ssl, buf, size, out_len) == 1)
+		return 0;
+	why = SSL_get_error(t->ssl, 0);
+	ERR_clear_error();
+	return why == SSL_ERROR_WANT_READ || why == SSL_ERROR_WANT_WRITE ||
+		       why == SSL_ERROR_ZERO_RETURN
+		   ? 0
+		   : TALLY_EINVAL;
+}
+
+/* What is to go out. */
+static int tls_take(struct tls *t, struct tally_buf *wire)
+{
+	size_t wait = BIO_ctrl_pending(t->out), n;
+	uint8_t *p = wait ? tally_buf_room(wire, wait) : NULL;
+
+	if (!wait)
+		return 0;
+	if (!p || BIO_read_ex(t->out, p, wait, &n) != 1)
+		return TALLY_ENOMEM;
+	wire->len += n;
+	return 0;
+}
+
+int tls_seal(struct tls *t, struct tally_buf *plain, struct tally_buf *wire)
+{
+	size_t at = 0, n;
+	int err = 0;
+
+	ERR_clear_error();
+	while (!err && at < plain->len && tls_is_ready(t)) {
+		size_t len = plain->len - at;
+
+		if (len > TLS_SLICE)
+			len = TLS_SLICE;
+		/* into memory: all of it, or there is none */
+		if (SSL_write_ex(t->ssl, plain->p + at, len, &n) != 1)
+			return TALLY_EIO;
+		at += len;
+		err = tls_take(t, wire);
+	}
+	if (at)
+		tally_buf_reset(plain);
+	return err ? err : tls_take(t, wire);
+}
+
+bool tls_end(struct tls *t)
+{
+	if (t->is_ended)
+		return false;
+	t->is_ended = true;
+	ERR_clear_error();
+	if (tls_is_ready(t))
+		(void)SSL_shutdown(t->ssl);
+	return true;
+}

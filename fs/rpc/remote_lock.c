@@ -1,0 +1,250 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "fs/rpc/remote_lock.h"
+#include "fs/rpc/remote_priv.h"
+
+#include <cjson/cJSON.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "wire/text.h"
+
+enum { LOCK_TARGET_MAX = 2048, LOCK_BODY_MAX = 1024, LOCK_GRACE_MS = 2000 };
+
+/* Numbers come as strings: JSON's are not exact. */
+static uint64_t lock_u64(const cJSON *o, const char *name)
+{
+	const cJSON *v = cJSON_GetObjectItemCaseSensitive(o, name);
+
+	if (cJSON_IsString(v))
+		return strtoull(v->valuestring, NULL, 10);
+	return cJSON_IsNumber(v) && v->valuedouble > 0
+		   ? (uint64_t)v->valuedouble
+		   : 0;
+}
+
+static void lock_add(struct tally_buf *t, const char *name, uint64_t v)
+{
+	char text[24];
+
+	if (!v)
+		return;
+	(void)snprintf(text, sizeof(text), "%" PRIu64, v);
+	tally_target_add(t, name, tally_bytes_str(text));
+}
+
+static void lock_target(
+    struct tally_buf *t, const struct caller *c, const struct remote_lock *l)
+{
+	tally_buf_init(t, LOCK_TARGET_MAX);
+	tally_buf_str(t, "/db/api/v1/fs/lock");
+	lock_add(t, "session", l->session);
+	lock_add(t, "ino", l->ino);
+	if (l->path.len)
+		tally_target_add(t, "path", l->path);
+	if (l->path.len && c->space)
+		tally_target_add(t, "space", tally_bytes_str(c->space));
+	lock_add(t, "owner", l->owner);
+	lock_add(t, "posix", l->kind == LOCK_POSIX);
+	lock_add(t, "shared", l->shared);
+	if (l->kind == LOCK_POSIX) {
+		lock_add(t, "start", l->start);
+		lock_add(t, "end", l->end);
+		if (!l->end) /* the first byte; without it is all */
+			tally_target_add(t, "end", tally_bytes_str("0"));
+	}
+	lock_add(t, "wait", l->wait);
+	lock_add(t, "pid", l->pid);
+	tally_buf_u8(t, 0);
+}
+
+/* One call, whose answer is a JSON object for the caller to delete. */
+static int lock_run(
+    struct remote *r, struct caller *c, struct tally_call *call, cJSON **out)
+{
+	struct tally_answer a;
+	cJSON *json = NULL;
+	int err;
+
+	remote_answer_init(&a);
+	err = remote_run(r, c, call, &a);
+	if (!err) {
+		json =
+		    cJSON_ParseWithLength((const char *)a.body.p, a.body.len);
+		if (!cJSON_IsObject(json))
+			err = tally_fail(&c->msg, TALLY_EIO,
+			    "the daemon's answer is not what this tallyfs "
+			    "knows: do their versions fit?");
+	}
+	tally_answer_fini(&a);
+	if (err)
+		cJSON_Delete(json);
+	else
+		*out = json;
+	return err;
+}
+
+static int lock_post(struct remote *r, struct caller *c, const char *target,
+    const struct tally_buf *body, unsigned deadline_ms, cJSON **out)
+{
+	struct tally_call call = {.method = "POST",
+	    .target = target,
+	    .deadline_ms = deadline_ms,
+	    .body = tally_buf_bytes(body)};
+
+	return body->err ? TALLY_EINVAL : lock_run(r, c, &call, out);
+}
+
+int remote_session_open(struct remote *r, struct caller *c, unsigned lease_s,
+    const char *name, uint64_t *out)
+{
+	struct tally_buf body;
+	cJSON *json = NULL;
+	int err;
+
+	tally_buf_init(&body, LOCK_BODY_MAX);
+	tally_buf_printf(&body, "{\"ttl\":%u,", lease_s);
+	tally_json_member(&body, "name", tally_bytes_str(name));
+	tally_buf_str(&body, "}");
+	err = lock_post(r, c, "/db/api/v1/lock/open", &body, 0, &json);
+	if (!err) {
+		*out = lock_u64(json, "session");
+		err = *out ? 0 : TALLY_EIO;
+	}
+	cJSON_Delete(json);
+	tally_buf_fini(&body);
+	return err;
+}
+
+static int lock_session_call(struct remote *r, struct caller *c,
+    const char *target, uint64_t session, unsigned deadline_ms)
+{
+	struct tally_buf body;
+	cJSON *json = NULL;
+	int err;
+
+	tally_buf_init(&body, LOCK_BODY_MAX);
+	tally_buf_printf(&body, "{\"session\":\"%" PRIu64 "\"}", session);
+	err = lock_post(r, c, target, &body, deadline_ms, &json);
+	cJSON_Delete(json);
+	tally_buf_fini(&body);
+	return err;
+}
+
+int remote_session_renew(
+    struct remote *r, struct caller *c, uint64_t session, unsigned deadline_ms)
+{
+	return lock_session_call(
+	    r, c, "/db/api/v1/lock/renew", session, deadline_ms);
+}
+
+int remote_session_close(
+    struct remote *r, struct caller *c, uint64_t session, unsigned deadline_ms)
+{
+	return lock_session_call(
+	    r, c, "/db/api/v1/lock/release", session, deadline_ms);
+}
+
+static int lock_send(struct remote *r, struct caller *c, const char *method,
+    const struct remote_lock *l, uint64_t *out_fence)
+{
+	struct tally_call call = {.method = method,
+	    .idempotency = l->id,
+	    .deadline_ms = l->deadline_ms};
+	struct tally_buf t;
+	cJSON *json = NULL;
+	int err;
+
+	lock_target(&t, c, l);
+	call.target = (const char *)t.p;
+	err = lock_run(r, c, &call, &json);
+	if (!err)
+		*out_fence = lock_u64(json, "fence");
+	cJSON_Delete(json);
+	tally_buf_fini(&t);
+	return err;
+}
+
+int remote_lock(struct remote *r, struct caller *c, const struct remote_lock *l,
+    uint64_t *out_fence)
+{
+	return lock_send(r, c, "POST", l, out_fence);
+}
+
+int remote_unlock(
+    struct remote *r, struct caller *c, const struct remote_lock *l)
+{
+	uint64_t fence; /* of what was taken back too late */
+
+	return lock_send(r, c, "DELETE", l, &fence);
+}
+
+static void lock_entry(const cJSON *o, struct lock_entry *out)
+{
+	const cJSON *type = cJSON_GetObjectItemCaseSensitive(o, "type");
+
+	*out = (struct lock_entry){.session = lock_u64(o, "session"),
+	    .owner = lock_u64(o, "owner"),
+	    .start = lock_u64(o, "start"),
+	    .end = lock_u64(o, "end"),
+	    .pid = (uint32_t)lock_u64(o, "pid"),
+	    .type =
+		cJSON_IsString(type) && strcmp(type->valuestring, "shared") == 0
+		    ? LOCK_SHARED
+		    : LOCK_EXCLUSIVE};
+}
+
+int remote_lock_test(struct remote *r, struct caller *c,
+    const struct remote_lock *l, struct lock_entry *out)
+{
+	struct tally_call call = {.method = "GET", .is_read = true};
+	const cJSON *first;
+	struct tally_buf t;
+	cJSON *json = NULL;
+	int err;
+
+	lock_target(&t, c, l);
+	call.target = (const char *)t.p;
+	err = lock_run(r, c, &call, &json);
+	if (!err) {
+		first = cJSON_GetArrayItem(
+		    cJSON_GetObjectItemCaseSensitive(json, "locks"), 0);
+		if (first)
+			lock_entry(first, out);
+		else
+			err = TALLY_ENOTFOUND;
+	}
+	cJSON_Delete(json);
+	tally_buf_fini(&t);
+	return err;
+}
+
+int remote_lock_poll(struct remote *r, struct caller *c, struct remote_poll *p)
+{
+	struct tally_call call = {.method = "GET",
+	    .is_read = true,
+	    .deadline_ms = p->timeout_ms + LOCK_GRACE_MS};
+	cJSON *json = NULL;
+	const cJSON *i;
+	char target[160];
+	int err;
+
+	(void)snprintf(target, sizeof(target),
+	    "/db/api/v1/lock/wait?session=%" PRIu64 "&seen=%" PRIu64
+	    "&timeout_ms=%u",
+	    p->session, p->seen, p->timeout_ms);
+	call.target = target;
+	err = lock_run(r, c, &call, &json);
+	if (err)
+		return err;
+	p->seen = lock_u64(json, "seen");
+	cJSON_ArrayForEach(i, cJSON_GetObjectItemCaseSensitive(json, "locks"))
+	{
+		p->on_lock(lock_u64(i, "wait"), lock_u64(i, "fence"), p->arg);
+	}
+	cJSON_Delete(json);
+	return 0;
+}

@@ -1,0 +1,159 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "fs/supervisor/channel.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+#include "base/bytes.h"
+#include "base/clock.h"
+#include "base/log.h"
+#include "fs/supervisor/supervisor.h"
+
+/* Where the numbers are in FUSE's messages (linux/fuse.h, all of the host's
+ * byte order): headers of a request and of an answer, and INIT's. */
+enum {
+	CHANNEL_OPCODE = 4,
+	CHANNEL_INIT = 26,
+	CHANNEL_IN_UNIQUE = 8,
+	CHANNEL_IN_HEAD = 40,
+	CHANNEL_IN_FLAGS = CHANNEL_IN_HEAD + 12,
+	CHANNEL_IN_FLAGS2 = CHANNEL_IN_HEAD + 16,
+	CHANNEL_OUT_UNIQUE = 8,
+	CHANNEL_OUT_HEAD = 16,
+	CHANNEL_OUT_FLAGS = 12, /* behind the head */
+	CHANNEL_OUT_FLAGS2 = 32,
+	CHANNEL_OUT_LEN = 64,
+	CHANNEL_EXT = 1 << 30, /* there are flags2 */
+	CHANNEL_MMAP = 1 << 4, /* of flags2: FUSE_DIRECT_IO_ALLOW_MMAP */
+	/* FUSE_NO_EXPORT_SUPPORT: what the kernel has forgotten cannot be found
+	 * by its number, so there are no file handles that last. */
+	CHANNEL_NO_EXPORT = 1 << 6,
+};
+
+enum {
+	CHANNEL_SPIN_NS = 50000,
+	CHANNEL_MISSES_MAX = 4,  /* spins in vain, one after the other; then */
+	CHANNEL_SPIN_EVERY = 32, /* only one of so many is tried */
+};
+
+/* The INIT that waits for its answer, if its kernel can do it; else 0. */
+static _Atomic uint64_t channel_init;
+/* Whoever has it waits for the next request. */
+static pthread_mutex_t channel_turn = PTHREAD_MUTEX_INITIALIZER;
+static unsigned channel_misses; /* with it */
+
+static uint32_t channel_u32(const uint8_t *p)
+{
+	uint32_t v;
+
+	memcpy(&v, p, sizeof(v));
+	return v;
+}
+
+/* The next request often comes at once, and to be woken for it takes longer
+ * than to answer it. Not so if who is to send it waits for this processor. */
+static void channel_spin(int fd)
+{
+	struct pollfd next = {.fd = fd, .events = POLLIN};
+	tally_nsec until = tally_clock_mono_ns() + CHANNEL_SPIN_NS;
+
+	if (poll(&next, 1, 0) != 0)
+		return;
+	if (++channel_misses > CHANNEL_MISSES_MAX &&
+	    channel_misses % CHANNEL_SPIN_EVERY)
+		return;
+	while (poll(&next, 1, 0) == 0)
+		if (tally_clock_mono_ns() >= until)
+			return;
+	channel_misses = 0;
+}
+
+static void channel_pass_on(void *turn)
+{
+	(void)pthread_mutex_unlock(turn);
+}
+
+/* libfuse cancels its threads while they wait here. */
+static ssize_t channel_take(int fd, void *buf, size_t len)
+{
+	ssize_t n;
+
+	(void)pthread_mutex_lock(&channel_turn);
+	pthread_cleanup_push(channel_pass_on, &channel_turn);
+	channel_spin(fd);
+	n = read(hold_device(fd, 0), buf, len);
+	if (n > 0)
+		hold_take_request(fd, buf, (size_t)n);
+	pthread_cleanup_pop(1);
+	return n;
+}
+
+static ssize_t channel_read(int fd, void *buf, size_t len, void *userdata)
+{
+	const uint8_t *p = buf;
+	ssize_t n = channel_take(fd, buf, len);
+	uint64_t unique;
+
+	(void)userdata;
+	if (n < CHANNEL_IN_FLAGS2 + 4 ||
+	    channel_u32(p + CHANNEL_OPCODE) != CHANNEL_INIT)
+		return n;
+	memcpy(&unique, p + CHANNEL_IN_UNIQUE, sizeof(unique));
+	if ((channel_u32(p + CHANNEL_IN_FLAGS) & CHANNEL_EXT) &&
+	    (channel_u32(p + CHANNEL_IN_FLAGS2) & CHANNEL_MMAP))
+		atomic_store(&channel_init, unique);
+	return n;
+}
+
+/* v[0] is the head, v[1] the answer to INIT. */
+static void channel_add_flags(const struct iovec *v)
+{
+	uint8_t *p = v[1].iov_base;
+	uint32_t flags = channel_u32(p + CHANNEL_OUT_FLAGS) | CHANNEL_EXT;
+	uint32_t flags2 = channel_u32(p + CHANNEL_OUT_FLAGS2) | CHANNEL_MMAP |
+			  CHANNEL_NO_EXPORT;
+
+	memcpy(p + CHANNEL_OUT_FLAGS, &flags, sizeof(flags));
+	memcpy(p + CHANNEL_OUT_FLAGS2, &flags2, sizeof(flags2));
+}
+
+static ssize_t channel_writev(
+    int fd, struct iovec *v, int count, void *userdata)
+{
+	uint64_t unique = atomic_load(&channel_init), mine = 0;
+
+	(void)userdata;
+	if (v[0].iov_len >= CHANNEL_OUT_HEAD)
+		memcpy(&mine, (uint8_t *)v[0].iov_base + CHANNEL_OUT_UNIQUE,
+		    sizeof(mine));
+	if (unique && mine == unique && count == 2 &&
+	    v[1].iov_len == CHANNEL_OUT_LEN) {
+		channel_add_flags(v);
+		atomic_store(&channel_init, 0);
+	}
+	return writev(hold_device(fd, mine), v, count);
+}
+
+int channel_start(struct fuse_session *se)
+{
+	static const struct fuse_custom_io io = {
+	    .writev = channel_writev, .read = channel_read};
+	int rc = fuse_session_custom_io(se, &io, fuse_session_fd(se));
+
+	/* libfuse from 3.18 on has it only if it was built so */
+	if (rc != -ENOTSUP)
+		return rc;
+	tally_log(TALLY_LOG_WARN,
+	    "this libfuse does not tell what it reads (enable-custom-io): if "
+	    "tallyfs dies, its mount ends with it",
+	    F_END);
+	return 0;
+}

@@ -1,0 +1,41 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "fs/util/shared_buf.h"
+
+#include <stdlib.h>
+
+#include "base/mem.h"
+
+static _Atomic size_t pin_total;
+
+struct pin *pin_new(struct tally_buf *b)
+{
+	struct pin *p;
+
+	if (b->err || atomic_load(&pin_total) + b->len > PIN_TOTAL_MAX) {
+		tally_buf_fini(b);
+		return NULL;
+	}
+	p = tally_alloc(sizeof(*p));
+	p->refs = 1;
+	p->p = tally_buf_take(b, &p->len);
+	p->made_ms = tally_clock_mono_ms();
+	atomic_fetch_add(&pin_total, p->len);
+	return p;
+}
+
+struct pin *pin_ref(struct pin *p)
+{
+	atomic_fetch_add(&p->refs, 1);
+	return p;
+}
+
+void pin_unref(struct pin *p)
+{
+	if (!p || atomic_fetch_sub(&p->refs, 1) != 1)
+		return;
+	atomic_fetch_sub(&pin_total, p->len);
+	free(p->p);
+	free(p);
+}

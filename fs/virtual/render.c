@@ -1,0 +1,478 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "fs/virtual/render.h"
+
+#include <inttypes.h>
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "client/tally.h"
+#include "fs/virtual/ctl.h"
+#include "fs/rpc/remote.h"
+#include "fs/util/tree.h"
+#include "wire/path.h"
+
+enum { RENDER_MAX = 64 << 20, RENDER_DOC_MS = 200 };
+
+struct render {
+	pthread_mutex_t lock;
+	struct render_kept {
+		struct tally_buf body;
+		tally_msec at_ms;
+		uint64_t epoch; /* before it was asked for */
+		bool valid;
+	} docs[RENDER_DOCS];
+};
+
+static const char *const render_routes[RENDER_DOCS] = {
+    "/cluster", "/db/api/v1/backups", "/status", "/db/api/v1/admin/api/list"};
+
+struct render *render_new(void)
+{
+	struct render *r = tally_alloc(sizeof(*r));
+
+	(void)pthread_mutex_init(&r->lock, NULL);
+	for (int i = 0; i < RENDER_DOCS; i++)
+		tally_buf_init(&r->docs[i].body, RENDER_MAX);
+	return r;
+}
+
+void render_free(struct render *r)
+{
+	if (!r)
+		return;
+	for (int i = 0; i < RENDER_DOCS; i++)
+		tally_buf_fini(&r->docs[i].body);
+	(void)pthread_mutex_destroy(&r->lock);
+	free(r);
+}
+
+/* A copy of the kept document if it is new enough. */
+static bool render_kept(
+    struct fs *fs, enum render_doc which, struct tally_buf *out)
+{
+	struct render *r = fs->render;
+	struct render_kept *k = &r->docs[which];
+	bool fresh;
+
+	(void)pthread_mutex_lock(&r->lock);
+	fresh = k->valid && k->epoch == remote_epoch(fs->remote) &&
+		tally_clock_mono_ms() - k->at_ms < RENDER_DOC_MS;
+	if (fresh)
+		tally_buf_put(out, k->body.p, k->body.len);
+	(void)pthread_mutex_unlock(&r->lock);
+	return fresh;
+}
+
+static void render_keep(struct fs *fs, enum render_doc which,
+    const struct tally_buf *body, uint64_t epoch)
+{
+	struct render *r = fs->render;
+	struct render_kept *k = &r->docs[which];
+
+	(void)pthread_mutex_lock(&r->lock);
+	tally_buf_reset(&k->body);
+	tally_buf_put(&k->body, body->p, body->len);
+	k->valid = k->body.err == 0;
+	k->at_ms = tally_clock_mono_ms();
+	k->epoch = epoch;
+	(void)pthread_mutex_unlock(&r->lock);
+}
+
+void render_forget(struct fs *fs, enum render_doc which)
+{
+	struct render *r = fs->render;
+
+	(void)pthread_mutex_lock(&r->lock);
+	r->docs[which].valid = false;
+	(void)pthread_mutex_unlock(&r->lock);
+}
+
+static cJSON *render_parse(const struct tally_buf *body)
+{
+	return body->len
+		   ? cJSON_ParseWithLength((const char *)body->p, body->len)
+		   : NULL;
+}
+
+static int render_ask(
+    struct fs *fs, struct caller *c, const char *target, struct tally_buf *out)
+{
+	struct remote_ask ask = {
+	    .target = target, .deadline_ms = REMOTE_QUICK_MS};
+
+	return remote_get(fs->remote, c, &ask, out);
+}
+
+int render_doc(
+    struct fs *fs, struct caller *c, enum render_doc which, cJSON **out)
+{
+	uint64_t epoch = remote_epoch(fs->remote);
+	struct tally_buf body;
+	cJSON *root = NULL;
+	int err = 0;
+
+	tally_buf_init(&body, RENDER_MAX);
+	if (!render_kept(fs, which, &body)) {
+		err = render_ask(fs, c, render_routes[which], &body);
+		if (!err)
+			render_keep(fs, which, &body, epoch);
+	}
+	if (!err)
+		root = render_parse(&body);
+	if (!err && !root)
+		err = tally_fail(
+		    &c->msg, TALLY_EIO, "%s is not JSON", render_routes[which]);
+	tally_buf_fini(&body);
+	if (!err)
+		*out = root;
+	return err;
+}
+
+const char *render_id(const cJSON *object)
+{
+	const cJSON *id = cJSON_GetObjectItemCaseSensitive(object, "id");
+	const char *text = cJSON_GetStringValue(id);
+
+	if (!text || tally_path_check_name(tally_bytes_str(text)))
+		return NULL;
+	return text;
+}
+
+const cJSON *render_find(const cJSON *doc, const char *list, const char *id)
+{
+	const cJSON *items = cJSON_GetObjectItemCaseSensitive(doc, list);
+	const cJSON *item;
+
+	cJSON_ArrayForEach(item, items)
+	{
+		const char *text = render_id(item);
+
+		if (text && strcmp(text, id) == 0)
+			return item;
+	}
+	return NULL;
+}
+
+/* One JSON value as one line for people: strings without quotes. */
+static void render_scalar(const cJSON *v, struct tally_buf *out)
+{
+	char *text = NULL;
+
+	if (cJSON_IsString(v)) {
+		tally_buf_str(out, v->valuestring);
+	} else if (cJSON_IsNumber(v) && fabs(v->valuedouble) < 9e15 &&
+		   floor(v->valuedouble) == v->valuedouble) {
+		tally_buf_printf(out, "%.0f", v->valuedouble);
+	} else if (v && !cJSON_IsNull(v)) {
+		text = cJSON_PrintUnformatted(v);
+		tally_buf_str(out, text ? text : "");
+		cJSON_free(text);
+	}
+	tally_buf_u8(out, '\n');
+}
+
+/* A field of what the directory is about, in a list of a document. */
+static int render_field(struct fs *fs, struct caller *c, struct inode *n,
+    enum render_doc which, const char *list, struct tally_buf *out)
+{
+	struct inode *dir = inode_parent(fs->inodes, n);
+	const cJSON *member;
+	cJSON *doc = NULL;
+	int err = render_doc(fs, c, which, &doc);
+
+	if (!err) {
+		member = render_find(doc, list, dir->name);
+		if (member)
+			render_scalar(cJSON_GetObjectItemCaseSensitive(
+					  member, n->row->arg),
+			    out);
+		else
+			err = TALLY_ENOTFOUND;
+	}
+	cJSON_Delete(doc);
+	inode_put(fs->inodes, dir);
+	return err;
+}
+
+/* The target of cluster/leader and cluster/self. Without a leader the link
+ * leads nowhere, and says so. */
+static int render_member_link(
+    struct fs *fs, struct caller *c, const char *field, struct tally_buf *out)
+{
+	const cJSON *id;
+	cJSON *doc = NULL;
+	int err = render_doc(fs, c, RENDER_CLUSTER, &doc);
+
+	if (err)
+		return err;
+	id = cJSON_GetObjectItemCaseSensitive(doc, field);
+	tally_buf_str(out, "members/");
+	if (cJSON_IsString(id) &&
+	    !tally_path_check_name(tally_bytes_str(id->valuestring)))
+		tally_buf_str(out, id->valuestring);
+	else if (cJSON_IsNumber(id) && id->valuedouble > 0)
+		tally_buf_printf(out, "%.0f", id->valuedouble);
+	else
+		tally_buf_str(out, "none");
+	cJSON_Delete(doc);
+	return 0;
+}
+
+static int render_latest(struct fs *fs, struct caller *c, struct tally_buf *out)
+{
+	const char *latest = NULL;
+	const cJSON *item;
+	cJSON *doc = NULL;
+	int err = render_doc(fs, c, RENDER_BACKUPS, &doc);
+
+	if (err)
+		return err;
+	cJSON_ArrayForEach(
+	    item, cJSON_GetObjectItemCaseSensitive(doc, "backups"))
+	{
+		const char *state = cJSON_GetStringValue(
+		    cJSON_GetObjectItemCaseSensitive(item, "state"));
+
+		if (state && strcmp(state, "complete") == 0 &&
+		    render_id(item)) /* oldest first */
+			latest = render_id(item);
+	}
+	tally_buf_str(out, latest ? latest : "none");
+	cJSON_Delete(doc);
+	return 0;
+}
+
+static int render_alarms(struct fs *fs, struct caller *c, struct tally_buf *out)
+{
+	const cJSON *item;
+	cJSON *doc = NULL;
+	int err = render_doc(fs, c, RENDER_STATUS, &doc);
+
+	if (err)
+		return err;
+	cJSON_ArrayForEach(item, cJSON_GetObjectItemCaseSensitive(
+				     doc, "alarms")) render_scalar(item, out);
+	cJSON_Delete(doc);
+	return 0;
+}
+
+/* Never a failure of its own: not to be reached is an answer, too. */
+static int render_health(
+    struct fs *fs, struct caller *c, const char *route, struct tally_buf *out)
+{
+	struct remote_ask ask = {.target = route,
+	    .deadline_ms = REMOTE_QUICK_MS / 2,
+	    .any_status = true};
+	struct tally_buf body;
+	const cJSON *text;
+	cJSON *doc = NULL;
+	int err;
+
+	tally_buf_init(&body, RENDER_MAX);
+	err = remote_get(fs->remote, c, &ask, &body);
+	if (!err)
+		doc = render_parse(&body);
+	text = cJSON_GetObjectItemCaseSensitive(doc, "error");
+	if (!text)
+		text = cJSON_GetObjectItemCaseSensitive(doc, "status");
+	if (text)
+		render_scalar(text, out);
+	else if (err != TALLY_EINTR)
+		tally_buf_printf(out, "unreachable: %s\n",
+		    c->msg.text[0] ? c->msg.text : tally_err_text(err));
+	cJSON_Delete(doc);
+	tally_buf_fini(&body);
+	return err == TALLY_EINTR ? err : 0;
+}
+
+/* Blanks before the line end, up to the size that stat(2) has told: JSON does
+ * not mind them, and nobody has to verify a backup to know it. */
+static int render_pad(struct tally_buf *out)
+{
+	while (out->len && out->p[out->len - 1] == '\n')
+		out->len--;
+	while (!out->err && out->len < RENDER_SLOW_SIZE - 1)
+		tally_buf_u8(out, ' ');
+	out->len = out->err ? out->len : RENDER_SLOW_SIZE - 1;
+	tally_buf_u8(out, '\n');
+	return out->err;
+}
+
+static int render_backup_ask(struct fs *fs, struct caller *c, struct inode *n,
+    unsigned deadline_ms, struct tally_buf *out)
+{
+	struct remote_ask ask = {.deadline_ms = deadline_ms};
+	struct inode *dir = inode_parent(fs->inodes, n);
+	struct tally_buf target;
+	int err;
+
+	tally_buf_init(&target, 4096);
+	tally_buf_printf(
+	    &target, "/db/api/v1/backups/%s/%s", dir->name, n->row->arg);
+	tally_buf_u8(&target, 0);
+	ask.target = (const char *)target.p;
+	err = target.err ? TALLY_ENAMETOOLONG
+			 : remote_get(fs->remote, c, &ask, out);
+	tally_buf_fini(&target);
+	inode_put(fs->inodes, dir);
+	return err;
+}
+
+/* backups/ID/what; verifying takes as long as it takes, and that a backup is
+ * damaged is an answer. */
+static int render_backup(
+    struct fs *fs, struct caller *c, struct inode *n, struct tally_buf *out)
+{
+	int err;
+
+	if (!tree_is_slow(n->row))
+		return render_backup_ask(fs, c, n, REMOTE_QUICK_MS, out);
+	if (!remote_park(fs->remote, c))
+		return TALLY_EBUSY;
+	err = render_backup_ask(fs, c, n, REMOTE_LONG_MS, out);
+	remote_unpark(fs->remote);
+	if (err == TALLY_ECORRUPT && out->len)
+		err = 0;
+	return err ? err : render_pad(out);
+}
+
+/* What kind of thing n is decides where its bytes come from. */
+static int render_bytes(
+    struct fs *fs, struct caller *c, struct inode *n, struct tally_buf *out)
+{
+	const struct tree_row *row = n->row;
+	int err = 0;
+
+	switch (row->render) {
+	case TREE_NOTHING:
+		break;
+	case TREE_README:
+		tree_readme(out);
+		break;
+	case TREE_ROUTE:
+		err = render_ask(fs, c, row->route, out);
+		break;
+	case TREE_HEALTH:
+		err = render_health(fs, c, row->route, out);
+		break;
+	case TREE_ALARMS:
+		err = render_alarms(fs, c, out);
+		break;
+	case TREE_MEMBER:
+		err = render_field(fs, c, n, RENDER_CLUSTER, "members", out);
+		break;
+	case TREE_API_KEY:
+		err = render_field(fs, c, n, RENDER_KEYS, "keys", out);
+		break;
+	case TREE_MEMBER_LINK:
+		return render_member_link(fs, c, row->arg, out);
+	case TREE_LATEST:
+		return render_latest(fs, c, out);
+	case TREE_BACKUP_ROUTE:
+		err = render_backup(fs, c, n, out);
+		break;
+	case TREE_LAST_ERROR:
+		ctl_last_error(fs, c->uid, out);
+		return out->err;
+	case TREE_USAGE:
+		ctl_usage(fs, row, c->uid, out);
+		return out->err;
+	}
+	if (!err && out->len && out->p[out->len - 1] != '\n')
+		tally_buf_u8(out, '\n');
+	return err ? err : out->err;
+}
+
+static struct pin *render_last(struct inode *n)
+{
+	struct pin *p;
+
+	(void)pthread_mutex_lock(&n->lock);
+	p = n->text ? pin_ref(n->text) : NULL;
+	(void)pthread_mutex_unlock(&n->lock);
+	return p;
+}
+
+/* Put a new rendering in the place of the last one. */
+static struct pin *render_set(
+    struct fs *fs, struct inode *n, struct tally_buf *body, uint64_t epoch)
+{
+	struct pin *p = pin_new(body), *old;
+
+	if (!p)
+		return NULL;
+	p->epoch = epoch;
+	(void)pthread_mutex_lock(&n->lock);
+	old = n->text;
+	if (old && old->len == p->len &&
+	    (p->len == 0 || memcmp(old->p, p->p, p->len) == 0))
+		p->mtime_ns = old->mtime_ns;
+	else if (n->row->render == TREE_README)
+		p->mtime_ns = fs->began_ns;
+	else
+		p->mtime_ns = tally_clock_real_ns();
+	n->text = pin_ref(p);
+	(void)pthread_mutex_unlock(&n->lock);
+	pin_unref(old);
+	return p;
+}
+
+/* stat neither waits for a daemon that is away, nor reads a whole backup. */
+static bool render_must_not_ask(
+    struct fs *fs, const struct inode *n, enum render_need need)
+{
+	enum tree_render how = n->row->render;
+
+	if (need == RENDER_OPEN || how == TREE_README || how == TREE_USAGE ||
+	    how == TREE_LAST_ERROR)
+		return false;
+	return tree_is_slow(n->row) || !remote_is_up(fs->remote);
+}
+
+/* Is it as new as its row asks for? What this mount has changed it shows at
+ * once, but counters. */
+static bool render_is_fresh(
+    struct fs *fs, const struct inode *n, const struct pin *last)
+{
+	tally_msec age = tally_clock_mono_ms() - last->made_ms;
+
+	return age < (tally_msec)n->row->age_ms &&
+	       (last->epoch == remote_epoch(fs->remote) ||
+		   n->row->age_ms > RENDER_DOC_MS);
+}
+
+int render_get(struct fs *fs, struct caller *c, struct inode *n,
+    enum render_need need, struct pin **out)
+{
+	bool must_not = render_must_not_ask(fs, n, need);
+	uint64_t epoch = remote_epoch(fs->remote);
+	struct pin *last = render_last(n);
+	struct tally_buf body;
+	int err;
+
+	if (last && (must_not || render_is_fresh(fs, n, last))) {
+		*out = last;
+		return 0;
+	}
+	if (must_not)
+		return TALLY_EAGAIN;
+	tally_buf_init(&body, RENDER_MAX);
+	err = render_bytes(fs, c, n, &body);
+	if (err) {
+		tally_buf_fini(&body);
+		if (need == RENDER_STAT && last && err != TALLY_ENOTFOUND) {
+			*out = last;
+			return 0;
+		}
+		pin_unref(last);
+		return err;
+	}
+	pin_unref(last);
+	*out = render_set(fs, n, &body, epoch);
+	return *out ? 0 : TALLY_ENOMEM;
+}

@@ -1,0 +1,33 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "cli/dir.h"
+
+#include <stdio.h>
+
+#include "audit/audit.h"
+
+int ctl_audit_verify(struct ctl *c)
+{
+	const char *dir = c->given[CTL_DATA_DIR];
+	struct tally_errmsg msg = {""};
+	struct audit_report report = {0};
+	char path[PATH_MAX];
+	cJSON *json;
+	int err;
+
+	if (!dir)
+		return ctl_misuse(
+		    c, "audit verify", "--data-dir DIR is needed");
+	(void)snprintf(path, sizeof(path), "%s/audit", dir);
+	err = audit_verify(path, &report, &msg);
+	if (err)
+		return ctl_fail(c, NULL, err, msg.text);
+	json = cJSON_CreateObject();
+	dir_add_u64(json, "first", report.first);
+	dir_add_u64(json, "last", report.last);
+	(void)cJSON_AddStringToObject(json, "since", report.since);
+	(void)cJSON_AddStringToObject(json, "until", report.until);
+	(void)cJSON_AddStringToObject(json, "chain", report.chain);
+	return dir_print(c, json);
+}

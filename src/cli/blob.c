@@ -1,0 +1,342 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * Blobs: sent chunk by chunk, so that a node that goes away costs one chunk and
+ * not the whole file; then all of them are made one blob.
+ */
+#include <config.h>
+
+#include "cli/cli.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "wire/blob.h"
+
+enum {
+	BLOB_TARGET_MAX = 8192,
+	BLOB_DEADLINE_MS = 60000, /* for a chunk to be on a majority */
+	BLOB_VERIFY_MS = 3600000,
+	BLOB_REMIND_MS = 300000,
+};
+
+static const char blob_octets[] = "application/octet-stream";
+
+static void blob_target(
+    const struct ctl *c, const char *route, struct tally_buf *b)
+{
+	tally_buf_init(b, BLOB_TARGET_MAX);
+	tally_buf_printf(b, "/db/api/v1/blob/%s", route);
+	tally_target_add(b, "key", tally_bytes_str(c->args[0]));
+}
+
+/* A call whose body is raw; its target is closed and freed. */
+static int blob_call(struct ctl *c, const char *method,
+    struct tally_buf *target, struct tally_bytes body, unsigned deadline_ms)
+{
+	int status;
+
+	tally_buf_u8(target, 0);
+	status = ctl_call(c, c->args[0],
+	    &(struct tally_call){
+		.method = method,
+		.target = (const char *)target->p,
+		.body = body,
+		.type = blob_octets,
+		.deadline_ms = c->given[CTL_TIMEOUT] ? 0 : deadline_ms,
+	    });
+	tally_buf_fini(target);
+	return status;
+}
+
+/* --- put */
+
+/* Its hash is appended to hashes. */
+static int blob_send(
+    struct ctl *c, struct tally_bytes chunk, struct tally_buf *hashes)
+{
+	uint8_t hash[BLOB_HASH_LEN];
+	struct tally_buf target;
+	const char *hex;
+	cJSON *json;
+	int status;
+
+	blob_target(c, "chunk", &target);
+	status = blob_call(c, "POST", &target, chunk, BLOB_DEADLINE_MS);
+	if (status != CTL_DONE)
+		return status;
+	json = ctl_answer_json(c, &status);
+	if (!json)
+		return status;
+	hex = cJSON_GetStringValue(cJSON_GetObjectItem(json, "hash"));
+	if (hex && blob_unhex(tally_bytes_str(hex), hash))
+		tally_buf_put(hashes, hash, sizeof(hash));
+	else
+		status = ctl_fail(c, NULL, TALLY_EIO, "the answer has no hash");
+	cJSON_Delete(json);
+	return status;
+}
+
+/* The next chunk; shorter at the end of the file, 0 behind it. */
+static int blob_read(struct ctl *c, FILE *in, uint8_t *buf, size_t *out_len)
+{
+	*out_len = fread(buf, 1, BLOB_CHUNK, in);
+	return ferror(in) ? ctl_fail(c, c->args[1], tally_err_from_errno(errno),
+				strerror(errno))
+			  : CTL_DONE;
+}
+
+/* A slow one says now and then that it still needs its chunks. */
+static int blob_remind(
+    struct ctl *c, uint64_t size, struct tally_buf *hashes, tally_msec *last_ms)
+{
+	struct tally_buf target;
+
+	if (tally_clock_mono_ms() - *last_ms < BLOB_REMIND_MS)
+		return CTL_DONE;
+	*last_ms = tally_clock_mono_ms();
+	tally_buf_init(&target, BLOB_TARGET_MAX);
+	tally_buf_printf(&target, "/db/api/v1/blob/commit?size=%" PRIu64, size);
+	return blob_call(
+	    c, "POST", &target, tally_buf_bytes(hashes), BLOB_DEADLINE_MS);
+}
+
+static int blob_commit(struct ctl *c, uint64_t size, struct tally_buf *hashes)
+{
+	struct tally_buf target;
+	int status;
+
+	blob_target(c, "commit", &target);
+	tally_buf_printf(&target, "&size=%" PRIu64, size);
+	if (c->given[CTL_TTL])
+		tally_buf_printf(&target, "&ttl=%" PRIu64, c->number[CTL_TTL]);
+	status = blob_call(
+	    c, "POST", &target, tally_buf_bytes(hashes), BLOB_DEADLINE_MS);
+	if (status == CTL_DONE && c->given[CTL_JSON])
+		return ctl_print_answer(c);
+	return status;
+}
+
+int ctl_blob_put(struct ctl *c)
+{
+	bool is_stdin = c->n_args < 2 || strcmp(c->args[1], "-") == 0;
+	FILE *in = is_stdin ? stdin : fopen(c->args[1], "re");
+	uint8_t *buf = tally_alloc(BLOB_CHUNK);
+	size_t len = BLOB_CHUNK;
+	struct tally_buf hashes;
+	uint64_t size = 0;
+	tally_msec last_ms = tally_clock_mono_ms();
+	int status = CTL_DONE;
+
+	tally_buf_init(&hashes, (size_t)BLOB_CHUNKS_MAX * BLOB_HASH_LEN);
+	if (!in)
+		status = ctl_fail(c, c->args[1], tally_err_from_errno(errno),
+		    strerror(errno));
+	while (status == CTL_DONE && len == BLOB_CHUNK) {
+		status = blob_read(c, in, buf, &len);
+		if (status == CTL_DONE && len)
+			status = blob_send(c, tally_bytes(buf, len), &hashes);
+		size += len;
+		if (status == CTL_DONE && len == BLOB_CHUNK)
+			status = blob_remind(c, size, &hashes, &last_ms);
+		if (hashes.err)
+			status = ctl_fail(c, c->args[0], TALLY_ETOOBIG, NULL);
+	}
+	if (status == CTL_DONE)
+		status = blob_commit(c, size, &hashes);
+	if (in && !is_stdin)
+		(void)fclose(in);
+	tally_buf_fini(&hashes);
+	free(buf);
+	return status;
+}
+
+/* --- get */
+
+struct blob_out {
+	const char *path; /* NULL: standard output */
+	char *target;     /* what that leads to */
+	char *part;       /* until it is whole; NULL: written in place */
+	FILE *f;
+	uint64_t done;
+	int sys;
+};
+
+static mode_t out_new_mode(void)
+{
+	mode_t mask = umask(0);
+
+	(void)umask(mask);
+	return 0666 & ~mask;
+}
+
+/* A file gets its new content at once, and keeps its owner and mode; a device
+ * or a pipe is written to. */
+static FILE *out_open_path(struct blob_out *o)
+{
+	struct tally_buf part;
+	struct stat st;
+	bool is_there;
+	FILE *f = NULL;
+	int fd;
+
+	is_there = stat(o->path, &st) == 0;
+	if (is_there && !S_ISREG(st.st_mode))
+		return fopen(o->path, "we");
+	o->target = is_there ? realpath(o->path, NULL) : NULL;
+	if (!o->target)
+		o->target = tally_strdup(o->path);
+	tally_buf_init(&part, SIZE_MAX);
+	tally_buf_printf(&part, "%s.XXXXXX", o->target);
+	tally_buf_u8(&part, 0);
+	o->part = (char *)tally_buf_take(&part, &part.cap);
+	fd = mkostemp(o->part, O_CLOEXEC);
+	/* root can keep its owner; for others it is theirs anyway */
+	if (fd >= 0 && is_there && fchown(fd, st.st_uid, st.st_gid))
+		errno = 0;
+	if (fd >= 0 &&
+	    fchmod(fd, is_there ? st.st_mode & 0777 : out_new_mode()) == 0)
+		f = fdopen(fd, "w");
+	if (!f && fd >= 0)
+		(void)close(fd);
+	return f;
+}
+
+static int out_open(struct blob_out *o)
+{
+	if (!o->f)
+		o->f = o->path ? out_open_path(o) : stdout;
+	if (!o->f)
+		o->sys = errno;
+	return o->f ? 0 : TALLY_EIO;
+}
+
+static int on_part(struct tally_bytes part, void *arg)
+{
+	struct blob_out *o = arg;
+	int err = out_open(o);
+
+	if (!err && fwrite(part.p, 1, part.len, o->f) != part.len) {
+		o->sys = errno;
+		err = TALLY_EIO;
+	}
+	o->done += part.len;
+	return err;
+}
+
+/* Give the whole file its name, or remove what there is of it. */
+static int out_close(struct blob_out *o, int err)
+{
+	int rc = 0;
+
+	if (!err) /* also of an empty blob */
+		err = out_open(o);
+	if (o->f && o->path)
+		rc = fclose(o->f);
+	else if (o->f)
+		rc = fflush(o->f);
+	if (rc && !err) {
+		o->sys = errno;
+		err = TALLY_EIO;
+	}
+	if (o->part && !err && rename(o->part, o->target)) {
+		o->sys = errno;
+		err = TALLY_EIO;
+	}
+	if (o->part && err && o->f)
+		(void)remove(o->part);
+	free(o->part);
+	free(o->target);
+	return err;
+}
+
+/* All of it; when a node goes away, or finds damage, in the middle, the rest is
+ * asked for again, of the same version. */
+static int blob_stream(
+    struct ctl *c, struct tally_call *call, struct blob_out *o)
+{
+	char range[48], etag[32];
+	uint64_t was;
+	int err;
+
+	do {
+		was = o->done;
+		err = tally_stream(c->t, call, on_part, o, &c->a);
+		if (!call->if_match)
+			(void)snprintf(
+			    etag, sizeof(etag), "\"%" PRIu64 "\"", c->a.etag);
+		(void)snprintf(
+		    range, sizeof(range), "bytes=%" PRIu64 "-", o->done);
+		call->if_match = etag;
+		call->range = range;
+	} while (err == TALLY_ECONN && o->done > was);
+	return err;
+}
+
+int ctl_blob_get(struct ctl *c)
+{
+	struct blob_out o = {.path = c->n_args > 1 ? c->args[1] : NULL};
+	struct tally_buf target;
+	struct tally_call call = {
+	    .method = "GET", .raw = true, .is_read = true};
+	int err;
+
+	if (o.path && strcmp(o.path, "-") == 0)
+		o.path = NULL;
+	blob_target(c, "get", &target);
+	tally_buf_u8(&target, 0);
+	call.target = (const char *)target.p;
+	call.deadline_ms = c->given[CTL_TIMEOUT] ? 0 : BLOB_DEADLINE_MS;
+	err = blob_stream(c, &call, &o);
+	err = out_close(&o, err);
+	tally_buf_fini(&target);
+	if (!err)
+		return CTL_DONE;
+	return ctl_fail(c, o.sys && o.path ? o.path : c->args[0], err,
+	    o.sys ? strerror(o.sys) : c->a.error.text);
+}
+
+/* --- the rest */
+
+int ctl_blob_rm(struct ctl *c)
+{
+	struct tally_buf target;
+
+	blob_target(c, "delete", &target);
+	return blob_call(c, "POST", &target, tally_bytes(NULL, 0), 0);
+}
+
+int ctl_blob_verify(struct ctl *c)
+{
+	struct tally_buf target;
+	uint64_t damaged = 0, repaired = 0;
+	int status;
+	cJSON *json;
+
+	blob_target(c, "verify", &target);
+	status =
+	    blob_call(c, "POST", &target, tally_bytes(NULL, 0), BLOB_VERIFY_MS);
+	if (status != CTL_DONE)
+		return status;
+	json = ctl_answer_json(c, &status);
+	if (!json)
+		return status;
+	damaged = (uint64_t)cJSON_GetNumberValue(
+	    cJSON_GetObjectItem(json, "damaged"));
+	repaired = (uint64_t)cJSON_GetNumberValue(
+	    cJSON_GetObjectItem(json, "repaired"));
+	if (c->given[CTL_JSON])
+		(void)ctl_print_answer(c);
+	else
+		ctl_print_flat(json);
+	cJSON_Delete(json);
+	return damaged > repaired
+		   ? ctl_fail(c, c->args[0], TALLY_ECORRUPT,
+			 "a chunk is damaged, and no other node has it whole")
+		   : CTL_DONE;
+}

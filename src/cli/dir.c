@@ -1,0 +1,264 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "cli/dir.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/file.h"
+#include "base/mem.h"
+
+enum { DIR_FILE_MAX = 1 << 20, DIR_NUMBER_LEN = 24 };
+
+void dir_path(const struct ctl_dir *d, const char *name, char out[PATH_MAX])
+{
+	(void)snprintf(out, PATH_MAX, "%s/%s", d->path, name);
+}
+
+/* Links are not followed: he may exchange what is in it meanwhile. Another name
+ * of a file may be anywhere: such a one stays root's. */
+static void dir_give(int fd, const struct stat *owner)
+{
+	DIR *dir = fdopendir(fd);
+	const struct dirent *e;
+	struct stat st;
+
+	if (!dir) {
+		(void)close(fd);
+		return;
+	}
+	while ((e = readdir(dir))) {
+		int at = dirfd(dir);
+
+		if (strcmp(e->d_name, ".") == 0 ||
+		    strcmp(e->d_name, "..") == 0 ||
+		    fstatat(at, e->d_name, &st, AT_SYMLINK_NOFOLLOW))
+			continue;
+		if (st.st_uid == 0 && (S_ISDIR(st.st_mode) || st.st_nlink == 1))
+			(void)!fchownat(at, e->d_name, owner->st_uid,
+			    owner->st_gid, AT_SYMLINK_NOFOLLOW);
+		fd = S_ISDIR(st.st_mode)
+			 ? openat(at, e->d_name,
+			       O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+			 : -1;
+		if (fd >= 0)
+			dir_give(fd, owner);
+	}
+	(void)closedir(dir);
+}
+
+void dir_give_to_owner(const char *path)
+{
+	int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	struct stat owner;
+
+	if (fd >= 0 && geteuid() == 0 && fstat(fd, &owner) == 0 && owner.st_uid)
+		dir_give(fd, &owner);
+	else if (fd >= 0)
+		(void)close(fd);
+}
+
+int dir_lock(struct ctl_dir *d, struct tally_errmsg *msg)
+{
+	char path[PATH_MAX], restored[PATH_MAX];
+
+	dir_path(d, "LOCK", path);
+	dir_path(d, "state/data.mdb", restored);
+	d->lock_fd = open(path, O_RDWR | O_CLOEXEC);
+	if (d->lock_fd < 0 && errno == ENOENT && access(restored, F_OK) == 0)
+		return tally_fail(msg, TALLY_ENOTFOUND,
+		    "%s was restored and has not been used yet: start tallyd "
+		    "there first",
+		    d->path);
+	if (d->lock_fd < 0)
+		return tally_fail(msg, tally_err_from_errno(errno),
+		    errno == ENOENT ? "%s: %s: this is no data directory"
+				    : "%s: %s",
+		    path, strerror(errno));
+	if (flock(d->lock_fd, LOCK_EX | LOCK_NB) == 0)
+		return 0;
+	return tally_fail(msg, TALLY_EBUSY,
+	    "a tallyd uses %s: stop it first (`tally status` and `tally "
+	    "cluster` tell of one that runs)",
+	    d->path);
+}
+
+char *dir_read_file(const struct ctl_dir *d, const char *name)
+{
+	char *text = tally_alloc(DIR_FILE_MAX + 1);
+	char path[PATH_MAX];
+	size_t n;
+	FILE *f;
+
+	dir_path(d, name, path);
+	f = fopen(path, "re");
+	if (!f) {
+		free(text);
+		return NULL;
+	}
+	n = fread(text, 1, DIR_FILE_MAX, f);
+	text[n] = '\0';
+	(void)fclose(f);
+	return text;
+}
+
+int dir_write_file(const struct ctl_dir *d, const char *name, const char *text,
+    struct tally_errmsg *msg)
+{
+	int err = tally_file_put(d->path, name, tally_bytes_str(text));
+
+	return err ? tally_fail(msg, err, "cannot write %s/%s: %s", d->path,
+			 name, tally_err_text(err))
+		   : 0;
+}
+
+int dir_read_id(struct ctl_dir *d, struct tally_errmsg *msg)
+{
+	char *text = dir_read_file(d, "node.json");
+	cJSON *json = text ? cJSON_Parse(text) : NULL;
+	const char *id = cJSON_GetStringValue(
+	    cJSON_GetObjectItemCaseSensitive(json, "node_id"));
+	bool is_good = id && ctl_to_number(id, &d->node_id) && d->node_id;
+
+	cJSON_Delete(json);
+	free(text);
+	return is_good ? 0
+		       : tally_fail(msg, TALLY_ECORRUPT,
+			     "%s/node.json holds no node_id: put back the file",
+			     d->path);
+}
+
+int dir_open(struct ctl_dir *d, const char *path, struct tally_errmsg *msg)
+{
+	char sub[PATH_MAX];
+	int err;
+
+	*d = (struct ctl_dir){.path = path, .lock_fd = -1};
+	err = dir_lock(d, msg);
+	if (err == TALLY_EBUSY)
+		err = TALLY_EPERM; /* asking again is of no use */
+	if (!err)
+		err = dir_read_id(d, msg);
+	dir_path(d, "raft", sub);
+	if (!err)
+		err = raftdir_scan(sub, NULL, NULL, &d->raft, msg);
+	dir_path(d, "state", sub);
+	if (!err)
+		err = peek_store(sub, false, &d->store, msg);
+	if (err)
+		dir_close(d);
+	return err;
+}
+
+void dir_close(struct ctl_dir *d)
+{
+	if (d->lock_fd >= 0)
+		(void)close(d->lock_fd);
+	d->lock_fd = -1;
+}
+
+void dir_hex(const uint8_t *id, char out[CTL_DIR_HEX_LEN])
+{
+	for (size_t i = 0; i < STORE_CLUSTER_ID_LEN; i++)
+		(void)snprintf(out + 2 * i, 3, "%02x", id[i]);
+}
+
+void dir_add_u64(cJSON *json, const char *name, uint64_t v)
+{
+	char text[DIR_NUMBER_LEN];
+
+	(void)snprintf(text, sizeof(text), "%" PRIu64, v);
+	(void)cJSON_AddRawToObject(json, name, text);
+}
+
+static void dir_add_id(cJSON *json, const char *name, uint64_t v)
+{
+	char text[DIR_NUMBER_LEN];
+
+	(void)snprintf(text, sizeof(text), "%" PRIu64, v);
+	(void)cJSON_AddStringToObject(json, name, text);
+}
+
+const struct raftdir_member *dir_self(const struct ctl_dir *d)
+{
+	for (unsigned i = 0; i < d->raft.conf.n; i++)
+		if (d->raft.conf.members[i].id == d->node_id)
+			return &d->raft.conf.members[i];
+	return NULL;
+}
+
+static void dir_add_log(cJSON *json, const struct raftdir *r)
+{
+	static const char *const states[] = {"sound", "torn", "damaged"};
+
+	dir_add_u64(json, "term", r->term);
+	dir_add_id(json, "voted_for", r->vote);
+	dir_add_u64(json, "first_index", r->first_index);
+	dir_add_u64(json, "last_index", r->last_index);
+	dir_add_u64(json, "last_term", r->last_term);
+	dir_add_u64(json, "snapshot_index", r->snapshot.index);
+	dir_add_u64(json, "snapshot_term", r->snapshot.term);
+	dir_add_u64(json, "log_bytes", r->bytes);
+	(void)cJSON_AddStringToObject(json, "log", states[r->state]);
+	if (r->state == RAFTDIR_SOUND)
+		return;
+	(void)cJSON_AddStringToObject(json, "log_file", r->file);
+	dir_add_u64(json, "log_offset", r->offset);
+	(void)cJSON_AddStringToObject(json, "log_reason", r->why);
+}
+
+cJSON *dir_json(const struct ctl_dir *d)
+{
+	cJSON *json = cJSON_CreateObject();
+	char hex[CTL_DIR_HEX_LEN];
+	cJSON *members;
+
+	dir_add_id(json, "node_id", d->node_id);
+	dir_hex(d->store.cluster_id, hex);
+	(void)cJSON_AddStringToObject(json, "cluster_id", hex);
+	dir_add_log(json, &d->raft);
+	dir_add_u64(json, "applied_index", d->store.state.applied_index);
+	dir_add_u64(json, "revision", d->store.state.revision);
+	(void)cJSON_AddStringToObject(json, "state_hash", d->store.state_hash);
+	dir_add_u64(json, "configuration_index", d->raft.conf.index);
+	members = cJSON_AddArrayToObject(json, "members");
+	for (unsigned i = 0; i < d->raft.conf.n; i++) {
+		const struct raftdir_member *m = &d->raft.conf.members[i];
+		cJSON *row = cJSON_CreateObject();
+
+		dir_add_id(row, "id", m->id);
+		(void)cJSON_AddStringToObject(
+		    row, "role", raftdir_role_name(m->role));
+		(void)cJSON_AddStringToObject(row, "address", m->address);
+		(void)cJSON_AddItemToArray(members, row);
+	}
+	return json;
+}
+
+int dir_print(const struct ctl *c, cJSON *json)
+{
+	char *text = cJSON_PrintUnformatted(json);
+
+	tally_assert(text);
+	if (c->given[CTL_JSON] || c->given[CTL_REPORT]) {
+		(void)puts(text);
+	} else {
+		/* numbers as they are, not as doubles */
+		cJSON *again = cJSON_Parse(text);
+
+		ctl_print_flat(again);
+		cJSON_Delete(again);
+	}
+	free(text);
+	cJSON_Delete(json);
+	return CTL_DONE;
+}

@@ -1,0 +1,206 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "cli/cli.h"
+
+#include <inttypes.h>
+#include <string.h>
+#include <time.h>
+
+#include "wire/path.h"
+
+enum {
+	LIST_TARGET_MAX = 8192,
+	LIST_PAGE = 1000,
+};
+
+/* A listing in progress, page by page. */
+struct list_state {
+	struct ctl *c;
+	const char *route;
+	const char *prefix_name; /* parameter that has the prefix */
+	struct tally_bytes prefix;
+	struct tally_buf after; /* last name of the page before */
+	uint64_t left;
+	bool raw;
+	/* Print a page, set after and left; 0 or the exit status. */
+	int (*on_page)(struct list_state *l, bool *out_more);
+};
+
+static int list_page(struct list_state *l, bool *out_more)
+{
+	uint64_t limit = l->left < LIST_PAGE ? l->left : LIST_PAGE;
+	struct tally_buf target;
+	int status;
+
+	tally_buf_init(&target, LIST_TARGET_MAX);
+	tally_buf_printf(&target, "/db/api/v1/%s", l->route);
+	tally_target_add(&target, l->prefix_name, l->prefix);
+	tally_buf_printf(&target, "&limit=%" PRIu64, limit);
+	if (ctl_space(l->c))
+		tally_buf_printf(&target, "&space=%s", ctl_space(l->c));
+	if (l->after.len)
+		tally_target_add(&target, "after", tally_buf_bytes(&l->after));
+	tally_buf_u8(&target, 0);
+	status = ctl_call(l->c, l->c->n_args ? l->c->args[0] : "/",
+	    &(struct tally_call){
+		.method = "GET",
+		.target = (const char *)target.p,
+		.raw = l->raw,
+		.is_read = true,
+	    });
+	tally_buf_fini(&target);
+	return status == CTL_DONE ? l->on_page(l, out_more) : status;
+}
+
+static int list_run(struct list_state *l)
+{
+	bool more = l->left > 0;
+	int status = CTL_DONE;
+
+	tally_buf_init(&l->after, TALLY_PATH_MAX);
+	while (status == CTL_DONE && more)
+		status = list_page(l, &more);
+	tally_buf_fini(&l->after);
+	return status;
+}
+
+static int list_damaged(struct list_state *l)
+{
+	return ctl_fail(l->c, NULL, TALLY_EIO, "the answer is no listing");
+}
+
+/* --- one level */
+
+static void list_print_long(const struct tally_attr *a)
+{
+	char mode[] = "?rwxrwxrwx", when[32] = "";
+	time_t sec = (time_t)(a->mtime_ns / 1000000000);
+	struct tm tm;
+
+	mode[0] = a->kind == TALLY_KIND_DIR       ? 'd'
+		  : a->kind == TALLY_KIND_SYMLINK ? 'l'
+						  : '-';
+	for (unsigned i = 0; i < 9; i++)
+		if (!(a->mode >> (8 - i) & 1))
+			mode[i + 1] = '-';
+	if (localtime_r(&sec, &tm))
+		(void)strftime(when, sizeof(when), "%Y-%m-%d %H:%M:%S", &tm);
+	(void)printf("%s %5" PRIu32 " %5" PRIu32 " %10" PRIu64 " %10" PRIu64
+		     " %s ",
+	    mode, a->uid, a->gid, a->size, a->revision, when);
+}
+
+static int on_level_page(struct list_state *l, bool *out_more)
+{
+	struct tally_reader r = tally_reader(l->c->a.body.p, l->c->a.body.len);
+
+	while (r.left > 0 && l->left > 0) {
+		struct tally_attr a;
+		int err = tally_attr_take(&r, &a);
+		struct tally_bytes name = rd_bytes(&r, rd_le16(&r));
+
+		if (r.bad || err)
+			return list_damaged(l);
+		if (l->c->given[CTL_LONG])
+			list_print_long(&a);
+		ctl_print_name(name);
+		(void)puts(a.kind == TALLY_KIND_DIR ? "/" : "");
+		tally_buf_reset(&l->after);
+		tally_buf_put(&l->after, name.p, name.len);
+		if (a.flags & TALLY_ATTR_IMPLICIT)
+			tally_buf_u8(&l->after, '/');
+		l->left--;
+	}
+	*out_more = l->c->a.more && l->left > 0 && l->c->a.body.len > 0;
+	return CTL_DONE;
+}
+
+/* --- the server's JSON, of either route */
+
+/* Where the next page begins: the last name of this one. */
+static bool list_json_next(struct list_state *l, const cJSON *page)
+{
+	const cJSON *item, *entries = cJSON_GetObjectItem(page, "entries");
+	uint64_t n = 0;
+	bool ok = true;
+
+	if (!entries)
+		entries = cJSON_GetObjectItem(page, "data");
+	cJSON_ArrayForEach(item, entries)
+	{
+		tally_buf_reset(&l->after);
+		ok = ctl_json_bytes(item, &l->after) ||
+		     ctl_json_member(item, "name", &l->after);
+		if (cJSON_IsTrue(cJSON_GetObjectItem(item, "implicit")))
+			tally_buf_u8(&l->after, '/');
+		n++;
+	}
+	l->left -= n < l->left ? n : l->left;
+	return ok && n > 0 && l->left > 0 &&
+	       cJSON_IsTrue(cJSON_GetObjectItem(page, "more"));
+}
+
+static int on_json_page(struct list_state *l, bool *out_more)
+{
+	int status = CTL_DONE;
+	cJSON *page = ctl_answer_json(l->c, &status);
+
+	if (!page)
+		return status;
+	*out_more = list_json_next(l, page);
+	cJSON_Delete(page);
+	return ctl_print_answer(l->c);
+}
+
+/* --- every key that begins with a prefix */
+
+static int on_keys_page(struct list_state *l, bool *out_more)
+{
+	const cJSON *item, *data;
+	int status = CTL_DONE;
+	cJSON *page = ctl_answer_json(l->c, &status);
+
+	if (!page)
+		return status;
+	data = cJSON_GetObjectItem(page, "data");
+	cJSON_ArrayForEach(item, data)
+	{
+		struct tally_buf key;
+
+		tally_buf_init(&key, TALLY_PATH_MAX);
+		if (ctl_json_bytes(item, &key)) {
+			ctl_print_name(tally_buf_bytes(&key));
+			(void)putchar('\n');
+		} else {
+			status = list_damaged(l);
+		}
+		tally_buf_fini(&key);
+	}
+	*out_more = list_json_next(l, page);
+	cJSON_Delete(page);
+	return status;
+}
+
+int ctl_ls(struct ctl *c)
+{
+	bool all = c->given[CTL_RECURSIVE], json = c->given[CTL_JSON];
+	struct list_state l = {
+	    .c = c,
+	    .route = all ? "iterate/prefix" : "fs/list",
+	    .prefix_name = all ? "prefix" : "path",
+	    .prefix = tally_bytes_str(c->n_args ? c->args[0] : ""),
+	    .left = c->given[CTL_LIMIT] ? c->number[CTL_LIMIT] : UINT64_MAX,
+	    .raw = !all && !json,
+	    .on_page = json  ? on_json_page
+		       : all ? on_keys_page
+			     : on_level_page,
+	};
+
+	if (all && c->given[CTL_LONG])
+		return ctl_misuse(c, "ls", "-l and -r do not go together");
+	/* "ls a/" is "ls a" */
+	while (!all && l.prefix.len && l.prefix.p[l.prefix.len - 1] == '/')
+		l.prefix.len--;
+	return list_run(&l);
+}

@@ -1,0 +1,454 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// tally lock NAME -- CMD: run a command while holding a lock. One session a
+// run; this process renews it and tells the command when it is lost.
+#include <config.h>
+
+#include "cli/cli.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "wire/text.h"
+
+enum {
+	LOCK_LEASE_S = 15,
+	LOCK_LEASE_MIN_S = 2,
+	LOCK_LEASE_MAX_S = 300,
+	LOCK_NAME_LEN = 64, /* of the session, for people */
+	LOCK_BODY_MAX = 65536,
+	LOCK_CALL_MS = 2000,
+	LOCK_PATIENCE_S = 10, /* without --timeout */
+	LOCK_AGAIN_MS = 200,
+	LOCK_KILL_MS = 5000, /* from SIGTERM to SIGKILL */
+	LOCK_RENEWALS = 3,   /* in one lease */
+	LOCK_SAFETY = 10,    /* such a part of it is not relied on */
+	LOCK_MS_PER_S = 1000,
+	LOCK_NS_PER_MS = 1000000,
+	LOCK_NO_EXEC = 127,
+	LOCK_BY_SIGNAL = 128, /* and its number: status of a killed command */
+};
+
+struct lock_run {
+	struct ctl *c;
+	const char *name;
+	uint64_t session;
+	uint64_t fence; /* 0 = not granted yet */
+	tally_msec lease_ms;
+	tally_msec until; /* certainly ours until then */
+	tally_msec renew; /* when to renew it next */
+	tally_msec give_up;
+	sigset_t signals;
+	pid_t child;
+	bool lost;
+	tally_msec kill_at; /* lost: when asking is not enough */
+};
+
+static volatile sig_atomic_t lock_signal; /* while waiting for the lock */
+
+static void on_signal(int sig)
+{
+	lock_signal = sig;
+}
+
+static bool on_asked(void *arg)
+{
+	(void)arg;
+	return lock_signal != 0;
+}
+
+/* --- calls */
+
+static int lock_call(
+    struct lock_run *r, const char *route, const struct tally_buf *body)
+{
+	tally_msec left = r->until - tally_clock_mono_ms();
+	struct tally_call call = {.method = "POST",
+	    .target = route,
+	    .body = tally_buf_bytes(body),
+	    .deadline_ms = LOCK_CALL_MS,
+	    .interrupted = on_asked};
+
+	/* nobody is to wait longer than the lease lasts */
+	if (r->session && left < LOCK_CALL_MS)
+		call.deadline_ms = left > 0 ? (unsigned)left : 1;
+	return body->err ? TALLY_EINVAL : tally_do(r->c->t, &call, &r->c->a);
+}
+
+static int lock_call_session(struct lock_run *r, const char *route)
+{
+	struct tally_buf body;
+	int err;
+
+	tally_buf_init(&body, LOCK_BODY_MAX);
+	tally_buf_printf(&body, "{\"session\":\"%" PRIu64 "\"}", r->session);
+	err = lock_call(r, route, &body);
+	tally_buf_fini(&body);
+	return err;
+}
+
+/* A number of the answer, which is a string there. */
+static uint64_t lock_number(const cJSON *o, const char *name)
+{
+	const char *s =
+	    cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, name));
+
+	return s ? strtoull(s, NULL, 10) : 0;
+}
+
+static cJSON *lock_answer(const struct lock_run *r)
+{
+	return cJSON_ParseWithLength(
+	    (const char *)r->c->a.body.p, r->c->a.body.len);
+}
+
+/* May it be different in a moment? */
+static bool lock_is_later(int err)
+{
+	return ctl_status(err) == CTL_UNREACHED || err == TALLY_EUNKNOWN;
+}
+
+static void lock_renewed(struct lock_run *r, tally_msec began)
+{
+	r->until = began + r->lease_ms - r->lease_ms / LOCK_SAFETY;
+	r->renew = began + r->lease_ms / LOCK_RENEWALS;
+}
+
+static tally_msec lock_patience(const struct lock_run *r)
+{
+	uint64_t s = r->c->number[CTL_TIMEOUT];
+
+	return (tally_msec)(s ? s : LOCK_PATIENCE_S) * LOCK_MS_PER_S;
+}
+
+/* Renew the lease; the lock is lost when that was not possible in time. */
+static void lock_renew(struct lock_run *r)
+{
+	tally_msec began = tally_clock_mono_ms();
+	int err = lock_call_session(r, "/db/api/v1/lock/renew");
+
+	if (!err) {
+		lock_renewed(r, began);
+		return;
+	}
+	r->renew = tally_clock_mono_ms() + LOCK_AGAIN_MS;
+	if (err == TALLY_ESESSION || tally_clock_mono_ms() >= r->until) {
+		r->lost = true;
+		if (!r->fence) /* nothing but a place among those who wait */
+			return;
+		(void)ctl_fail(r->c, r->name, TALLY_ESESSION,
+		    err == TALLY_ESESSION
+			? "the lock was lost: its lease ran out"
+			: "the lock is lost: its lease could not be renewed");
+	}
+}
+
+static void lock_release(struct lock_run *r)
+{
+	int err;
+
+	if (!r->session || r->lost)
+		return;
+	lock_signal = 0;
+	err = lock_call_session(r, "/db/api/v1/lock/release");
+	if (err && err != TALLY_ESESSION)
+		(void)ctl_fail(r->c, r->name, err,
+		    "the lock could not be released: it is free when its "
+		    "lease ends");
+}
+
+/* --- to have it */
+
+static void lock_holder(const struct lock_run *r, struct tally_buf *out)
+{
+	char text[LOCK_NAME_LEN + 1];
+	char host[LOCK_NAME_LEN / 2] = "";
+
+	(void)gethostname(host, sizeof(host) - 1);
+	(void)snprintf(text, sizeof(text), "%s:%ld %s", host, (long)getpid(),
+	    r->c->tail[0]);
+	tally_json_member(out, "name", tally_bytes_str(text));
+}
+
+static int lock_open(struct lock_run *r)
+{
+	tally_msec began = tally_clock_mono_ms();
+	struct tally_buf body;
+	cJSON *json;
+	int err;
+
+	tally_buf_init(&body, LOCK_BODY_MAX);
+	tally_buf_printf(
+	    &body, "{\"ttl\":%d,", (int)(r->lease_ms / LOCK_MS_PER_S));
+	lock_holder(r, &body);
+	tally_buf_str(&body, "}");
+	ctl_wait_begin(r->c);
+	do
+		err = lock_call(r, "/db/api/v1/lock/open", &body);
+	while (lock_is_later(err) && !lock_signal &&
+	       ctl_wait_again(r->c, err, lock_patience(r)));
+	tally_buf_fini(&body);
+	if (err)
+		return err;
+	json = lock_answer(r);
+	r->session = lock_number(json, "session");
+	cJSON_Delete(json);
+	lock_renewed(r, began);
+	return r->session ? 0 : TALLY_EIO;
+}
+
+/* The same request again is the same request: it queues once. */
+static int lock_ask(struct lock_run *r)
+{
+	bool waits = !r->c->given[CTL_NO_WAIT];
+	struct tally_buf body;
+	cJSON *json;
+	int err;
+
+	tally_buf_init(&body, LOCK_BODY_MAX);
+	tally_buf_str(&body, "{");
+	tally_json_member(&body, "key", tally_bytes_str(r->name));
+	tally_buf_printf(&body,
+	    ",\"session\":\"%" PRIu64 "\",\"shared\":%s,\"wait\":%s}",
+	    r->session, r->c->given[CTL_SHARED] ? "true" : "false",
+	    waits ? "true" : "false");
+	do {
+		if (tally_clock_mono_ms() >= r->renew)
+			lock_renew(r);
+		err = lock_call(r, "/db/api/v1/lock/acquire", &body);
+	} while (lock_is_later(err) && !lock_signal && !r->lost &&
+		 ctl_wait_again(r->c, err, lock_patience(r)));
+	tally_buf_fini(&body);
+	if (err)
+		return err;
+	json = lock_answer(r);
+	r->fence = lock_number(json, "fence");
+	cJSON_Delete(json);
+	return 0;
+}
+
+/* Wait until something was granted, or it is time to renew. */
+static int lock_poll(struct lock_run *r, uint64_t *seen, tally_msec ms)
+{
+	struct tally_call call = {.method = "GET",
+	    .is_read = true,
+	    .deadline_ms = (unsigned)ms + LOCK_CALL_MS,
+	    .interrupted = on_asked};
+	char target[160];
+	const cJSON *i;
+	cJSON *json;
+	int err;
+
+	(void)snprintf(target, sizeof(target),
+	    "/db/api/v1/lock/wait?session=%" PRIu64 "&seen=%" PRIu64
+	    "&timeout_ms=%d",
+	    r->session, *seen, (int)ms);
+	call.target = target;
+	err = tally_do(r->c->t, &call, &r->c->a);
+	if (err)
+		return err;
+	json = lock_answer(r);
+	*seen = lock_number(json, "seen");
+	cJSON_ArrayForEach(i, cJSON_GetObjectItemCaseSensitive(json, "locks"))
+	{
+		r->fence = lock_number(i, "fence");
+	}
+	cJSON_Delete(json);
+	return 0;
+}
+
+static int lock_wait(struct lock_run *r)
+{
+	uint64_t seen = UINT64_MAX;
+	int err = lock_ask(r);
+
+	while (!err && !r->fence && !lock_signal && !r->lost) {
+		tally_msec now = tally_clock_mono_ms();
+
+		if (r->give_up && now >= r->give_up)
+			return TALLY_ELOCKED;
+		if (now >= r->renew) {
+			lock_renew(r);
+			continue;
+		}
+		now = r->renew - now;
+		if (r->give_up && r->give_up - tally_clock_mono_ms() < now)
+			now = r->give_up - tally_clock_mono_ms();
+		err = lock_poll(r, &seen, now > 0 ? now : 0);
+		if (lock_is_later(err))
+			err = 0; /* until the lease is over */
+	}
+	if (!err && r->fence && tally_clock_mono_ms() >= r->renew)
+		lock_renew(r); /* it came late: is it still ours? */
+	if (r->lost)
+		return TALLY_ESESSION;
+	return lock_signal ? TALLY_EINTR : err;
+}
+
+/* A daemon that was away for longer than the lease has forgotten who waited. */
+static int lock_get(struct lock_run *r)
+{
+	int err;
+
+	do {
+		if (r->lost) { /* or it might get the lock, and nobody knows */
+			r->until = tally_clock_mono_ms() + LOCK_CALL_MS;
+			(void)lock_call_session(r, "/db/api/v1/lock/release");
+		}
+		r->lost = false;
+		r->session = 0;
+		err = lock_open(r);
+		if (!err)
+			err = lock_wait(r);
+	} while (err == TALLY_ESESSION && !r->fence && !lock_signal &&
+		 (!r->give_up || tally_clock_mono_ms() < r->give_up));
+	return err;
+}
+
+/* --- the command */
+
+static _Noreturn void lock_exec(const struct lock_run *r, pid_t parent)
+{
+	char fence[24];
+
+	(void)sigprocmask(SIG_UNBLOCK, &r->signals, NULL);
+	/* without whom it must not go on */
+	(void)prctl(PR_SET_PDEATHSIG, SIGTERM);
+	if (getppid() != parent)
+		_exit(LOCK_NO_EXEC);
+	(void)snprintf(fence, sizeof(fence), "%" PRIu64, r->fence);
+	(void)setenv("TALLY_LOCK", r->name, 1);
+	(void)setenv("TALLY_LOCK_FENCE", fence, 1);
+	(void)execvp(r->c->tail[0], r->c->tail);
+	(void)fprintf(
+	    stderr, "tally: %s: %s\n", r->c->tail[0], strerror(errno));
+	_exit(LOCK_NO_EXEC);
+}
+
+/* A signal, or a moment in which there was none. */
+static void lock_sleep(const struct lock_run *r)
+{
+	tally_msec until = r->lost ? r->kill_at : r->renew;
+	tally_msec ms = until - tally_clock_mono_ms();
+	struct timespec t = {0};
+	int sig;
+
+	if (ms < 1)
+		ms = 1;
+	t.tv_sec = ms / LOCK_MS_PER_S;
+	t.tv_nsec = (ms % LOCK_MS_PER_S) * LOCK_NS_PER_MS;
+	sig = sigtimedwait(&r->signals, NULL, &t);
+	/* a terminal sends INT and QUIT to the command itself */
+	if (sig == SIGTERM || sig == SIGHUP)
+		(void)kill(r->child, sig);
+}
+
+static void lock_look_after(struct lock_run *r)
+{
+	tally_msec now = tally_clock_mono_ms();
+
+	if (r->lost) {
+		if (now >= r->kill_at) {
+			(void)kill(r->child, SIGKILL);
+			r->kill_at = now + LOCK_KILL_MS;
+		}
+		return;
+	}
+	if (now < r->renew)
+		return;
+	lock_renew(r);
+	if (r->lost) {
+		(void)kill(r->child, SIGTERM);
+		r->kill_at = tally_clock_mono_ms() + LOCK_KILL_MS;
+	}
+}
+
+static int lock_command(struct lock_run *r)
+{
+	pid_t parent = getpid();
+	int status = 0;
+
+	(void)fflush(stdout);
+	lock_signal = 0;
+	(void)sigprocmask(SIG_BLOCK, &r->signals, NULL);
+	r->child = fork();
+	if (r->child < 0)
+		return ctl_fail(
+		    r->c, r->c->tail[0], TALLY_ENOMEM, strerror(errno));
+	if (r->child == 0)
+		lock_exec(r, parent);
+	while (waitpid(r->child, &status, WNOHANG) == 0) {
+		lock_look_after(r);
+		lock_sleep(r);
+	}
+	if (r->lost)
+		return CTL_UNKNOWN;
+	return WIFEXITED(status) ? WEXITSTATUS(status)
+				 : LOCK_BY_SIGNAL + WTERMSIG(status);
+}
+
+static void lock_catch(struct lock_run *r)
+{
+	static const int caught[] = {SIGINT, SIGTERM, SIGHUP, SIGQUIT};
+	struct sigaction sa = {.sa_handler = on_signal}, was;
+
+	(void)signal(SIGCHLD, SIG_DFL); /* else nobody knows how it ended */
+	(void)sigemptyset(&r->signals);
+	for (size_t i = 0; i < sizeof(caught) / sizeof(caught[0]); i++) {
+		(void)sigaddset(&r->signals, caught[i]);
+		(void)sigaction(caught[i], &sa, &was);
+		if (was.sa_handler == SIG_IGN) /* nohup: for COMMAND, too */
+			(void)sigaction(caught[i], &was, NULL);
+	}
+	(void)sigaddset(&r->signals, SIGCHLD);
+}
+
+static int lock_check(struct ctl *c)
+{
+	uint64_t lease_s = c->number[CTL_LEASE];
+
+	if (!c->tail || !c->tail[0])
+		return ctl_misuse(
+		    c, c->args[0], "expected NAME -- COMMAND [ARGUMENT...]");
+	if (c->given[CTL_NO_WAIT] && c->given[CTL_WAIT])
+		return ctl_misuse(c, c->args[0], "give -n or --wait, not both");
+	if (c->given[CTL_LEASE] &&
+	    (lease_s < LOCK_LEASE_MIN_S || lease_s > LOCK_LEASE_MAX_S))
+		return ctl_misuse(c, "--lease", "expected 2 to 300 seconds");
+	return CTL_DONE;
+}
+
+int ctl_lock(struct ctl *c)
+{
+	uint64_t lease_s =
+	    c->given[CTL_LEASE] ? c->number[CTL_LEASE] : LOCK_LEASE_S;
+	struct lock_run r = {.c = c,
+	    .name = c->args[0],
+	    .lease_ms = (tally_msec)lease_s * LOCK_MS_PER_S};
+	int status = lock_check(c), err;
+
+	if (status != CTL_DONE)
+		return status;
+	if (c->given[CTL_WAIT] && c->number[CTL_WAIT] < UINT32_MAX)
+		r.give_up = tally_clock_mono_ms() +
+			    (tally_msec)c->number[CTL_WAIT] * LOCK_MS_PER_S;
+	lock_catch(&r);
+	err = lock_get(&r);
+	if (!err)
+		status = lock_command(&r);
+	else if (lock_signal)
+		status = LOCK_BY_SIGNAL + lock_signal;
+	else
+		status = ctl_fail(c, r.name, err,
+		    err == TALLY_ELOCKED ? "somebody else holds this lock"
+					 : c->a.error.text);
+	lock_release(&r);
+	return status;
+}

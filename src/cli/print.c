@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "cli/cli.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "wire/text.h"
+
+enum { PRINT_NAME_MAX = 200 };
+
+void ctl_print_name(struct tally_bytes name)
+{
+	bool tty = isatty(STDOUT_FILENO);
+
+	for (size_t i = 0; i < name.len; i++) {
+		uint8_t ch = name.p[i];
+
+		(void)putchar(tty && (ch < 0x20 || ch == 0x7f) ? '?' : ch);
+	}
+}
+
+static bool print_base64(const cJSON *item, struct tally_buf *out)
+{
+	const char *text = cJSON_GetStringValue(item);
+
+	return text && tally_base64_decode(tally_bytes_str(text), out) == 0;
+}
+
+bool ctl_json_bytes(const cJSON *item, struct tally_buf *out)
+{
+	if (!cJSON_IsString(item))
+		return print_base64(cJSON_GetObjectItem(item, "base64"), out);
+	tally_buf_str(out, item->valuestring);
+	return !out->err;
+}
+
+bool ctl_json_member(
+    const cJSON *object, const char *name, struct tally_buf *out)
+{
+	char other[64];
+
+	(void)snprintf(other, sizeof(other), "%s_base64", name);
+	return ctl_json_bytes(cJSON_GetObjectItem(object, name), out) ||
+	       print_base64(cJSON_GetObjectItem(object, other), out);
+}
+
+const char *ctl_scalar(const cJSON *item, char *buf, size_t size)
+{
+	if (cJSON_IsString(item))
+		return item->valuestring;
+	if (cJSON_IsBool(item))
+		return cJSON_IsTrue(item) ? "true" : "false";
+	if (!cJSON_IsNumber(item))
+		return "";
+	/* a double is exact up to 2^53, and near enough behind that */
+	if (item->valuedouble >= -9e18 && item->valuedouble <= 9e18 &&
+	    (double)(int64_t)item->valuedouble == item->valuedouble)
+		(void)snprintf(
+		    buf, size, "%" PRId64, (int64_t)item->valuedouble);
+	else
+		(void)snprintf(buf, size, "%g", item->valuedouble);
+	return buf;
+}
+
+static bool print_is_scalar(const cJSON *item)
+{
+	return !cJSON_IsObject(item) && !cJSON_IsArray(item);
+}
+
+/* "a, b" for an array of scalars. */
+static bool print_is_row(const cJSON *array)
+{
+	const cJSON *item;
+
+	if (!cJSON_IsArray(array))
+		return false;
+	cJSON_ArrayForEach(item, array)
+	{
+		if (!print_is_scalar(item))
+			return false;
+	}
+	return true;
+}
+
+static void print_row(const cJSON *item)
+{
+	const cJSON *part;
+	char buf[32];
+
+	if (print_is_scalar(item)) {
+		(void)fputs(ctl_scalar(item, buf, sizeof(buf)), stdout);
+		return;
+	}
+	cJSON_ArrayForEach(part, item)
+	{
+		(void)printf("%s%s",
+		    part->prev && part != item->child ? ", " : "",
+		    ctl_scalar(part, buf, sizeof(buf)));
+	}
+}
+
+/* width 0: measure only. Returns the longest name below name. */
+static int print_flat(const cJSON *json, const char *name, int width)
+{
+	const cJSON *item;
+	int longest = 0, i = 0;
+
+	if (print_is_scalar(json) || print_is_row(json)) {
+		if (width) {
+			(void)printf("%-*s  ", width, name);
+			print_row(json);
+			(void)putchar('\n');
+		}
+		return (int)strlen(name);
+	}
+	cJSON_ArrayForEach(item, json)
+	{
+		char sub[PRINT_NAME_MAX], index[16];
+		int n;
+
+		(void)snprintf(index, sizeof(index), "%d", i++);
+		(void)snprintf(sub, sizeof(sub), "%.150s%s%.40s", name,
+		    *name ? "." : "", item->string ? item->string : index);
+		n = print_flat(item, sub, width);
+		longest = n > longest ? n : longest;
+	}
+	return longest;
+}
+
+void ctl_print_flat(const cJSON *json)
+{
+	int width = print_flat(json, "", 0);
+
+	(void)print_flat(json, "", width ? width : 1);
+}

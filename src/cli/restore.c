@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "cli/cli.h"
+
+#include <inttypes.h>
+
+#include "backup/restore.h"
+#include "cli/dir.h"
+
+int ctl_restore(struct ctl *c)
+{
+	const char *from = c->given[CTL_FROM_FILE];
+	const char *dir = c->given[CTL_DATA_DIR];
+	struct restore_result r;
+	struct tally_errmsg msg = {""};
+	int err;
+
+	if (!from || !dir)
+		return ctl_misuse(c, "restore",
+		    "both --from FILE and --data-dir DIR are needed");
+	err = restore_run(from, dir, NULL, &r, &msg);
+	if (err)
+		return ctl_fail(
+		    c, NULL, err, *msg.text ? msg.text : tally_err_text(err));
+	dir_give_to_owner(dir);
+	if (c->given[CTL_JSON])
+		(void)printf("{\"id\":\"%s\",\"revision\":%" PRIu64
+			     ",\"entries\":%" PRIu64 ",\"bytes\":%" PRIu64
+			     ",\"state_hash\":\"%s\"}\n",
+		    r.id, r.revision, r.entries, r.bytes, r.state_hash);
+	else
+		(void)printf("restored %s: %" PRIu64
+			     " entries, revision %" PRIu64 "\nstate_hash %s\n",
+		    r.id, r.entries, r.revision, r.state_hash);
+	return CTL_DONE;
+}

@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "cli/cli.h"
+
+#include <poll.h>
+#include <string.h>
+
+enum {
+	/* Over the two seconds that it takes to find nobody there. */
+	WAIT_QUIET_MS = 2500,
+	WAIT_PAUSE_MS = 100,
+};
+
+static void wait_tell(struct ctl *c)
+{
+	if (c->given[CTL_JSON] ||
+	    tally_clock_mono_ms() - c->wait_ms < WAIT_QUIET_MS ||
+	    strcmp(c->wait_for.text, c->wait_told.text) == 0)
+		return;
+	c->wait_told = c->wait_for;
+	(void)fprintf(stderr, "tally: still waiting (%s)\n", c->wait_for.text);
+}
+
+/* libtally asks whether to go on: so it waits. */
+static bool on_wait(void *arg)
+{
+	wait_tell(arg);
+	return false;
+}
+
+static void on_wait_again(int err, const char *why, void *arg)
+{
+	struct ctl *c = arg;
+
+	(void)tally_fail(&c->wait_for, err, "%s", why);
+}
+
+void ctl_wait_begin(struct ctl *c)
+{
+	c->wait_ms = tally_clock_mono_ms();
+	c->wait_told.text[0] = 0;
+	(void)tally_fail(
+	    &c->wait_for, 0, "no answer from %s yet", tally_source(c->t));
+}
+
+int ctl_do(struct ctl *c, struct tally_call *call)
+{
+	call->interrupted = on_wait;
+	call->on_again = on_wait_again;
+	call->arg = c;
+	return tally_do(c->t, call, &c->a);
+}
+
+bool ctl_wait_again(struct ctl *c, int err, tally_msec most_ms)
+{
+	if (tally_clock_mono_ms() - c->wait_ms >= most_ms)
+		return false;
+	on_wait_again(err, c->a.error.text, c);
+	wait_tell(c);
+	(void)poll(NULL, 0, WAIT_PAUSE_MS);
+	return true;
+}

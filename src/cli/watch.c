@@ -1,0 +1,172 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "cli/cli.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "wire/path.h"
+
+enum { WATCH_TARGET_MAX = 8192, WATCH_EVENT_MAX = 16 << 20 };
+
+struct watch_state {
+	struct ctl *c;
+	struct tally_follow f;
+	uint64_t left;            /* lines to print */
+	struct tally_errmsg lost; /* why the daemon gave up on this reader */
+};
+
+static void watch_print_name(const cJSON *event, const char *name)
+{
+	struct tally_buf text;
+
+	tally_buf_init(&text, 2 * TALLY_PATH_MAX);
+	(void)ctl_json_member(event, name, &text);
+	ctl_print_name(tally_buf_bytes(&text));
+	tally_buf_fini(&text);
+}
+
+static void watch_print(
+    struct watch_state *w, const struct tally_line *line, const cJSON *event)
+{
+	if (w->c->given[CTL_JSON]) {
+		(void)fwrite(line->text.p, 1, line->text.len, stdout);
+	} else {
+		(void)printf("%.0f %s ",
+		    cJSON_GetNumberValue(
+			cJSON_GetObjectItem(event, "revision")),
+		    line->op);
+		watch_print_name(event, "key");
+		if (cJSON_HasObjectItem(event, "from") ||
+		    cJSON_HasObjectItem(event, "from_base64")) {
+			(void)fputs(" from ", stdout);
+			watch_print_name(event, "from");
+		}
+	}
+	(void)putchar('\n');
+}
+
+/* What was published, which is the last member: JSON keeps its text, so that
+ * large numbers stay as they are, a string is told without quotes. */
+static void watch_print_event(
+    struct watch_state *w, const struct tally_line *line, const cJSON *event)
+{
+	static const char data[] = "\"data\":";
+	const struct tally_bytes v = line->text;
+	const uint8_t *at = memmem(v.p, v.len, data, sizeof(data) - 1);
+	const cJSON *item = cJSON_GetObjectItemCaseSensitive(event, "data");
+	struct tally_buf text;
+
+	tally_buf_init(&text, WATCH_EVENT_MAX);
+	if (w->c->given[CTL_JSON])
+		(void)fwrite(v.p, 1, v.len, stdout);
+	else if (at && (!event || (item && !cJSON_IsString(item))))
+		(void)fwrite(at + sizeof(data) - 1, 1,
+		    (size_t)(v.p + v.len - at) - sizeof(data), stdout);
+	else if (ctl_json_member(event, "data", &text))
+		(void)fwrite(text.p, 1, text.len, stdout);
+	(void)putchar('\n');
+	tally_buf_fini(&text);
+}
+
+/* What is no change or event. */
+static void watch_note(
+    struct watch_state *w, const struct tally_line *line, const cJSON *event)
+{
+	const char *error =
+	    cJSON_GetStringValue(cJSON_GetObjectItem(event, "error"));
+	bool is_progress = strcmp(line->op, "progress") == 0;
+
+	if (is_progress)
+		return;
+	if (w->f.topic)
+		(void)fprintf(stderr, "tally: %s: %s\n", w->c->args[0],
+		    error ? error : line->op);
+	else
+		(void)tally_fail(&w->lost, TALLY_ERANGE, "%s",
+		    error ? error : "changes were lost");
+}
+
+/* TALLY_EINTR: enough. */
+static int on_line(const struct tally_line *line, void *arg)
+{
+	struct watch_state *w = arg;
+	cJSON *event =
+	    cJSON_ParseWithLength((const char *)line->text.p, line->text.len);
+	bool is_note = line->op && (strcmp(line->op, "progress") == 0 ||
+				       strcmp(line->op, "lost") == 0 ||
+				       strcmp(line->op, "ended") == 0);
+
+	if (is_note)
+		watch_note(w, line, event);
+	else if (w->f.topic)
+		watch_print_event(w, line, event);
+	else
+		watch_print(w, line, event);
+	cJSON_Delete(event);
+	if (fflush(stdout) != 0)
+		return TALLY_EIO;
+	return !is_note && --w->left == 0 ? TALLY_EINTR : 0;
+}
+
+static int watch_run(struct ctl *c, bool is_topic)
+{
+	const char *what = c->n_args ? c->args[0] : "";
+	struct watch_state w = {
+	    .c = c,
+	    .f = {.topic = is_topic ? what : NULL,
+		.prefix = tally_bytes_str(what),
+		.from = c->number[CTL_FROM],
+		.has_from = c->given[CTL_FROM],
+		.on_line = on_line},
+	    .left = c->given[CTL_LIMIT] ? c->number[CTL_LIMIT] : UINT64_MAX,
+	};
+	int err;
+
+	if (w.left == 0)
+		return CTL_DONE;
+	w.f.arg = &w;
+	err = tally_follow(c->t, &w.f, &c->a);
+	if (w.left == 0)
+		return CTL_DONE;
+	if (*w.lost.text)
+		(void)tally_fail(&c->a.error, err, "%s", w.lost.text);
+	return ctl_fail(c, c->n_args ? what : NULL, err,
+	    *c->a.error.text ? c->a.error.text : tally_err_text(err));
+}
+
+int ctl_watch(struct ctl *c)
+{
+	return watch_run(c, false);
+}
+
+int ctl_subscribe(struct ctl *c)
+{
+	return watch_run(c, true);
+}
+
+int ctl_publish(struct ctl *c)
+{
+	struct tally_call call = {
+	    .method = "POST", .type = "application/octet-stream"};
+	struct tally_buf target, lines;
+	int rc = 0;
+
+	tally_buf_init(&target, WATCH_TARGET_MAX);
+	tally_buf_init(&lines, WATCH_EVENT_MAX);
+	tally_buf_str(&target, "/db/api/v1/events");
+	tally_target_add(&target, "topic", tally_bytes_str(c->args[0]));
+	tally_buf_u8(&target, 0);
+	call.target = (const char *)target.p;
+	if (strcmp(c->args[1], "-") == 0)
+		rc = ctl_read_stdin(c, &lines);
+	else
+		tally_buf_str(&lines, c->args[1]);
+	call.body = tally_buf_bytes(&lines);
+	if (!rc)
+		rc = ctl_call(c, c->args[0], &call);
+	tally_buf_fini(&target);
+	tally_buf_fini(&lines);
+	return rc ? rc : CTL_DONE;
+}

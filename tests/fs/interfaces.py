@@ -1,0 +1,108 @@
+# SPDX-License-Identifier: Apache-2.0
+# interfaces.py MOUNT SOCKET: the same commands through ctl/ of a mount and through the
+# socket, each for a tenant of its own, and the same documents by both. Answers are
+# the same but for revisions, and errors are those of the table in doc/API.md.
+import errno
+import http.client
+import json
+import os
+import re
+import socket
+import sys
+
+mount, sock = sys.argv[1:]
+source = os.path.join(os.environ["top_srcdir"], "doc/API.md")
+table = dict(re.findall(r"^\| (TALLY_E\w+) \| \d+ \| (E\w+) \|",
+                        open(source).read(), re.M))
+COMMANDS = [
+    ("setnx", {"key": "a", "value": "1"}),
+    ("setnx", {"key": "a", "value": "2"}),
+    ("setnx", {"key": "a/b", "value": "2"}),
+    ("setnx", {"key": "../a", "value": "2"}),
+    ("setnx", {"key": "x" * 481, "value": "2"}),
+    ("setnx", {"value": "2"}),
+    ("cas", {"key": "a", "old_value": "1", "new_value": "2"}),
+    ("cas", {"key": "a", "old_value": "1", "new_value": "3"}),
+    ("cas", {"key": "b", "old_value": "1", "new_value": "3"}),
+    ("cas", {"key": "a", "revision": 1, "new_value": "3"}),
+    ("bump", {"key": "n", "value": "5"}),
+    ("bump", {"key": "n", "value": "-9"}),
+    ("bump", {"key": "n", "value": "x"}),
+    ("setnx", {"key": "text", "value": "one"}),
+    ("bump", {"key": "text", "value": "1"}),
+    ("txn", {"compare": [{"key": "a", "value": "2"}],
+             "then": [{"op": "set", "key": "t", "value": "1"},
+                      {"op": "get", "key": "a"}]}),
+    ("txn", {"compare": [{"key": "a", "value": "0"}], "then": []}),
+    ("txn", {"then": [{"op": "set", "key": "t", "value": "2"},
+                      {"op": "setnx", "key": "a", "value": "1"}]}),
+    ("txn", {"then": [{"op": "fly", "key": "t"}]}),
+    ("cad", {"key": "a", "old_value": "0"}),
+    ("cad", {"key": "a", "old_value": "2"}),
+    ("cad", {"key": "a", "old_value": "2"}),
+    ("cache/setnx", {"key": "c", "value": "1"}),
+    ("cache/setnx", {"key": "c", "value": "1"}),
+    ("cache/cas", {"key": "c", "old_value": "1", "new_value": "2"}),
+    ("cache/bump", {"key": "c", "value": "1"}),
+    ("member", {"verb": "remove", "id": "5"}),
+    ("log-level", {"name": "log.level", "value": "loud"}),
+    ("rate-limit", {"ops_per_sec": "much"}),
+]
+ROUTES = {"member": "/db/api/v1/member", "log-level": "/db/api/v1/admin/config",
+          "rate-limit": "/admin/rate-limit"}
+DOCUMENTS = {"limits.json": "/db/api/v1/limits", "config": "/db/api/v1/config",
+             "cluster/status.json": "/cluster"}
+
+
+class Unix(http.client.HTTPConnection):
+    def connect(self):
+        self.sock = socket.socket(socket.AF_UNIX)
+        self.sock.connect(sock)
+
+
+def by_socket(method, route, body=None, tenant="door"):
+    c = Unix("tally")
+    c.request(method, route, body and json.dumps(body),
+              {"X-Tally-Tenant": tenant})
+    r = c.getresponse()
+    return r.status, json.loads(r.read())
+
+
+def by_mount(verb, body):
+    """0 or the errno of the write, and what can be read back."""
+    fd = os.open(f"{mount}/ctl/{verb}", os.O_RDWR)
+    failed = 0
+    try:
+        os.write(fd, json.dumps(body).encode() + b"\n")
+    except OSError as e:
+        failed = e.errno
+    got = json.loads(os.read(fd, 1 << 20))
+    os.close(fd)
+    return failed, got
+
+
+def plain(doc):
+    """Without what differs from one moment to the next."""
+    text = json.dumps(doc, sort_keys=True)
+    return re.sub(r'"(revision|lag_ms|last_contact_ms|match_index|rtt_us'
+                  r'|lag_entries|clock_ms)": -?\d+', r'"\1": 0', text)
+
+
+wrong = 0
+for verb, body in COMMANDS:
+    status, want = by_socket("POST", ROUTES.get(verb, "/db/api/v1/" + verb), body)
+    failed, got = by_mount(verb, body)
+    expected = 0 if status < 300 else getattr(errno, table[want["code"]])
+    if plain(got) != plain(want) or failed != expected:
+        wrong += 1
+        print(f"{verb} {body}: mount {failed} {got}, socket {expected} {want}",
+              file=sys.stderr)
+for path, route in DOCUMENTS.items():
+    want = by_socket("GET", route, tenant="default" if path != "limits.json"
+                     else "mount")[1]
+    got = json.load(open(f"{mount}/{path}"))
+    if plain(got) != plain(want):
+        wrong += 1
+        print(f"{path}: {got}, not {want}", file=sys.stderr)
+print(f"{len(COMMANDS) + len(DOCUMENTS)} questions, {wrong} differ")
+sys.exit(wrong > 0)

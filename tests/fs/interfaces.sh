@@ -1,0 +1,12 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# One namespace, two doors: commands and documents are the same through a mount
+# and through the socket, and errors those of one table.
+set -eu
+# shellcheck source=tests/fs/lib.sh
+. "${top_srcdir:?}/tests/fs/lib.sh"
+
+start_daemon "$work/node" --listen-peer 127.0.0.1:0
+start_mount mnt -o tenant=mount
+python3 "$top_srcdir/tests/fs/interfaces.py" "$mnt" "$TALLY_SOCKET" || fail "see above"
+stop_mount

@@ -1,0 +1,459 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "daemon/cluster/peer.h"
+
+#include "base/clock.h"
+#include "lib/peers.h"
+#include "lib/run.h"
+#include "daemon/metrics/metrics.h"
+
+/* What nodes say to each other: real links, nodes that the test leads. */
+
+enum { MANY = 100 };
+
+static void on_open(void)
+{
+	metrics_init(0);
+}
+
+/* --- read indexes */
+
+START_TEST(each_node_gives_a_read_index)
+{
+	uint64_t index;
+
+	peers_open(3, -1);
+	peers_meet(3);
+	for (int i = 0; i < 3; i++) {
+		ck_assert_int_eq(peers_read(i, &index), 0);
+		ck_assert_uint_eq(index, 10);
+	}
+	ck_assert_uint_gt(metrics_get(METRIC_READ_INDEX_SERVED), 0);
+}
+END_TEST
+
+/* A follower's state may be ahead of the leader's, up to what is committed. */
+START_TEST(what_is_committed_must_be_seen)
+{
+	uint64_t index;
+
+	peers_open(3, -1);
+	peers_meet(3);
+	peers_commit(0, 12);
+	ck_assert_int_eq(peers_read(1, &index), 0);
+	ck_assert_uint_eq(index, 12);
+	ck_assert_int_eq(peers_read(0, &index), 0);
+	ck_assert_uint_eq(index, 12);
+	/* published by R a little later than it was executed */
+	peers_apply(0, 13);
+	ck_assert_int_eq(peers_read(0, &index), 0);
+	ck_assert_uint_eq(index, 13);
+	PEERS_UNTIL(peers[0].node.hurried > 0);
+}
+END_TEST
+
+START_TEST(one_voter_is_a_majority_of_one)
+{
+	uint64_t index;
+
+	peers_open(2, -1);
+	for (int i = 0; i < 2; i++)
+		PEERS_SET(i, members[1].role, MSG_ROLE_STANDBY);
+	peers_meet(2);
+	peers_gate(1, true);
+	ck_assert_int_eq(peers_read(0, &index), 0);
+	peers_gate(1, false);
+	ck_assert_int_eq(peers_read(1, &index), 0);
+}
+END_TEST
+
+START_TEST(a_minority_gives_none)
+{
+	uint64_t index;
+
+	peers_open(3, -1);
+	peers_meet(3);
+	peers_cut(1);
+	ck_assert_int_eq(peers_read(0, &index), 0);
+	peers_cut(2);
+	ck_assert_int_eq(peers_read(0, &index), TALLY_EAGAIN);
+	ck_assert_uint_gt(metrics_get(METRIC_READ_INDEX_FAILED), 0);
+}
+END_TEST
+
+START_TEST(five_voters_need_three)
+{
+	uint64_t index;
+
+	peers_open(3, -1);
+	peers_meet(3);
+	for (int i = 0; i < 3; i++)
+		for (uint64_t id = 4; id <= 5; id++) {
+			struct node *n = &peers[i].node;
+
+			pthread_mutex_lock(&n->lock);
+			n->members[n->nmembers++] =
+			    (struct node_member){.id = id,
+				.role = MSG_ROLE_VOTER,
+				.address = "127.0.0.1:1"};
+			pthread_mutex_unlock(&n->lock);
+		}
+	ck_assert_int_eq(peers_read(0, &index), 0);
+	ck_assert_int_eq(peers_read(1, &index), 0);
+	peers_cut(2);
+	ck_assert_int_eq(peers_read(0, &index), TALLY_EAGAIN);
+	ck_assert_int_eq(peers_read(1, &index), TALLY_EAGAIN);
+}
+END_TEST
+
+START_TEST(half_is_no_majority)
+{
+	uint64_t index;
+
+	peers_open(4, -1);
+	peers_meet(4);
+	peers_cut(3);
+	ck_assert_int_eq(peers_read(0, &index), 0);
+	peers_cut(2);
+	ck_assert_int_eq(peers_read(0, &index), TALLY_EAGAIN);
+	ck_assert_int_eq(peers_read(1, &index), TALLY_EAGAIN);
+}
+END_TEST
+
+START_TEST(who_was_deposed_gives_none)
+{
+	uint64_t index;
+
+	peers_open(3, -1);
+	peers_meet(3);
+	peers_set_term(1, 2);
+	peers_set_term(2, 2);
+	ck_assert_int_eq(peers_read(0, &index), TALLY_EAGAIN);
+	/* who asks it cannot confirm it, nor can the third */
+	ck_assert_int_eq(peers_read(1, &index), TALLY_EAGAIN);
+	peers_set_term(2, 1);
+	ck_assert_int_eq(peers_read(0, &index), 0);
+}
+END_TEST
+
+START_TEST(a_leader_without_its_barrier_gives_none)
+{
+	uint64_t index;
+
+	peers_open(3, -1);
+	peers_meet(3);
+	PEERS_SET(0, leads, false);
+	for (int i = 0; i < 3; i++)
+		ck_assert_int_eq(peers_read(i, &index), TALLY_EAGAIN);
+}
+END_TEST
+
+/* Confirmations of others are worth nothing if the leader has stepped down. */
+START_TEST(the_leader_must_lead_at_the_end)
+{
+	uint64_t index;
+
+	peers_open(3, -1);
+	peers_meet(3);
+	for (int i = 1; i < 3; i++) {
+		PEERS_SET(i, view.leader_id, 0);
+	}
+	/* nobody asks it but itself: twice a round */
+	ck_assert_int_eq(peers_read(1, &index), TALLY_EAGAIN);
+	ck_assert_int_eq(peers_read(2, &index), TALLY_EAGAIN);
+	ck_assert_int_eq(peers_read(0, &index), 0);
+	PEERS_SET(0, is_flickering, true);
+	for (int i = 0; i < 5; i++)
+		ck_assert_int_eq(peers_read(0, &index), TALLY_EAGAIN);
+}
+END_TEST
+
+static _Atomic unsigned many_done;
+static _Atomic uint64_t many_least;
+
+static void on_one_of_many(int err, uint64_t index, void *arg)
+{
+	(void)arg;
+	if (err || index < atomic_load(&many_least))
+		atomic_store(&many_least, 0);
+	atomic_fetch_add(&many_done, 1);
+}
+
+START_TEST(one_round_serves_all_that_came_before_it)
+{
+	uint64_t rounds;
+
+	peers_open(3, -1);
+	peers_meet(3);
+	peers_gate(1, true);
+	peers_gate(2, true);
+	peers_at_gate(1, 1);
+	peers_at_gate(2, 1);
+	rounds = metrics_get(METRIC_READ_INDEX_ROUNDS);
+	PEERS_UNTIL(metrics_get(METRIC_READ_INDEX_ROUNDS) > rounds);
+	/* it is under way: who comes now must not be told of its index */
+	rounds = metrics_get(METRIC_READ_INDEX_ROUNDS);
+	peers_commit(0, 20);
+	atomic_store(&many_least, 20);
+	for (int i = 0; i < MANY; i++)
+		peer_read_index(peers[0].peer, on_one_of_many, NULL);
+	peers_gate(1, false);
+	peers_gate(2, false);
+	PEERS_UNTIL(atomic_load(&many_done) == MANY);
+	ck_assert_uint_eq(atomic_load(&many_least), 20);
+	ck_assert_uint_lt(
+	    metrics_get(METRIC_READ_INDEX_ROUNDS) - rounds, MANY / 2);
+}
+END_TEST
+
+START_TEST(freshness_counts_from_the_question)
+{
+	struct peer_self self;
+	int64_t start = tally_clock_mono_ms(), was;
+
+	peers_open(3, -1);
+	for (int i = 0; i < 3; i++)
+		PEERS_UNTIL(peer_fresh_since(peers[i].peer) >= start);
+	peer_self(peers[1].peer, &self);
+	ck_assert_int_ge(self.staleness_ms, 0);
+	/* nothing new is seen here until what is committed is visible */
+	peers_commit(0, 30);
+	PEERS_UNTIL(peers[0].node.hurried > 1);
+	was = peer_fresh_since(peers[1].peer);
+	PEERS_UNTIL(tally_clock_mono_ms() - was > 3 * PEER_STATUS_MS);
+	ck_assert_int_eq(peer_fresh_since(peers[1].peer), was);
+	peers_apply(1, 30);
+	ck_assert_int_gt(peer_fresh_since(peers[1].peer), was);
+}
+END_TEST
+
+/* --- forwarding */
+
+START_TEST(forwarded_operations_come_back)
+{
+	uint64_t messages;
+
+	peers_open(2, -1);
+	peers_meet(2);
+	peers_send(1, 0, 2500, CMD_SET);
+	PEERS_UNTIL(atomic_load(&peers[1].results) == 2500);
+	messages = metrics_get(METRIC_FORWARD_MESSAGES);
+	ck_assert_uint_eq(messages, 3);
+	ck_assert_uint_eq(metrics_get(METRIC_FORWARD_DONE), 2500);
+	ck_assert_uint_eq(metrics_get(METRIC_FORWARD_TAKEN), 2500);
+	ck_assert_uint_eq(peers[0].node.nproposed, 2500);
+	ck_assert_uint_gt(atomic_load(&peers[1].results_sum), 0);
+}
+END_TEST
+
+/* Each may answer with megabytes. */
+START_TEST(transactions_travel_alone)
+{
+	enum { LEN = 3 << 20 };
+
+	peers_open(2, -1);
+	peers_meet(2);
+	PEERS_SET(0, data_len, LEN);
+	peers_send(1, 0, 4, CMD_TXN);
+	PEERS_UNTIL(atomic_load(&peers[1].results) == 4);
+	ck_assert_uint_ge(atomic_load(&peers[1].results_sum), 4 * LEN);
+	ck_assert_uint_eq(metrics_get(METRIC_FORWARD_MESSAGES), 4);
+}
+END_TEST
+
+START_TEST(what_was_done_but_cannot_be_told_is_unknown)
+{
+	enum { LEN = 1 << 20 };
+
+	peers_open(2, -1);
+	peers_meet(2);
+	PEERS_SET(0, data_len, LEN);
+	peers_send(1, 0, 8, CMD_SET);
+	PEERS_UNTIL(
+	    atomic_load(&peers[1].results) + atomic_load(&peers[1].failed) ==
+	    8);
+	ck_assert_uint_eq(atomic_load(&peers[1].results), 4);
+	ck_assert_int_eq(atomic_load(&peers[1].failed_err), TALLY_EUNKNOWN);
+}
+END_TEST
+
+START_TEST(a_refusal_is_that_operations_error)
+{
+	peers_open(2, -1);
+	peers_meet(2);
+	PEERS_SET(0, refuse_every, 10);
+	peers_send(1, 0, 100, CMD_SET);
+	PEERS_UNTIL(atomic_load(&peers[1].results) == 90);
+	PEERS_UNTIL(atomic_load(&peers[1].failed) == 10);
+	ck_assert_int_eq(atomic_load(&peers[1].failed_err), TALLY_EFULL);
+}
+END_TEST
+
+/* All of them with the node again, and how long they have waited with them. */
+static void check_again(int i, unsigned n)
+{
+	PEERS_UNTIL(peers[i].node.nagain == n);
+	list_each(k, &peers[i].node.again)
+	{
+		const struct proposal *p = list_of(k, struct proposal, node);
+
+		RUN_MUST(p->err == 0 && p->since_ms == peers_since_ms &&
+			 p->op.len > 0);
+	}
+	ck_assert_uint_eq(atomic_load(&peers[i].results), 0);
+	ck_assert_uint_eq(atomic_load(&peers[i].failed), 0);
+}
+
+START_TEST(who_does_not_lead_takes_nothing)
+{
+	peers_open(3, -1);
+	peers_meet(3);
+	peers_send(1, 2, 10, CMD_SET);
+	check_again(1, 10);
+	ck_assert_uint_eq(peers[2].node.nproposed, 0);
+}
+END_TEST
+
+START_TEST(who_has_just_been_deposed_hands_back)
+{
+	peers_open(2, -1);
+	peers_meet(2);
+	PEERS_SET(0, is_deposed, true);
+	peers_send(1, 0, 10, CMD_SET);
+	check_again(1, 10);
+}
+END_TEST
+
+START_TEST(a_leader_that_cannot_be_reached_has_done_nothing)
+{
+	peers_open(2, -1);
+	peers_meet(2);
+	peers_cut(0);
+	PEERS_UNTIL(metrics_get(METRIC_LINK_CONNECTIONS) == 0);
+	peers_send(1, 0, 10, CMD_SET);
+	check_again(1, 10);
+}
+END_TEST
+
+START_TEST(who_has_waited_for_too_long_hears_that_nothing_was_done)
+{
+	peers_open(2, -1);
+	peers_meet(2);
+	peers_cut(0);
+	PEERS_UNTIL(metrics_get(METRIC_LINK_CONNECTIONS) == 0);
+	peers_since_ms = tally_clock_mono_ms() - NODE_WAIT_MS;
+	peers_send(1, 0, 10, CMD_SET);
+	PEERS_UNTIL(atomic_load(&peers[1].failed) == 10);
+	ck_assert_int_eq(atomic_load(&peers[1].failed_err), TALLY_ENOQUORUM);
+	ck_assert_uint_eq(peers[1].node.nagain, 0);
+}
+END_TEST
+
+START_TEST(a_lost_connection_leaves_it_unknown)
+{
+	peers_open(2, -1);
+	peers_meet(2);
+	PEERS_SET(0, is_keeping, true);
+	peers_send(1, 0, 10, CMD_SET);
+	PEERS_UNTIL(peers[0].node.nkept == 10);
+	peers_cut(0);
+	PEERS_UNTIL(atomic_load(&peers[1].failed) == 10);
+	ck_assert_int_eq(atomic_load(&peers[1].failed_err), TALLY_EUNKNOWN);
+	ck_assert_uint_eq(peers[1].node.nagain, 0);
+	ck_assert_uint_eq(metrics_get(METRIC_FORWARD_UNKNOWN), 10);
+}
+END_TEST
+
+/* It was cut off, and the others have gone on. */
+START_TEST(nobody_waits_for_an_old_leader)
+{
+	peers_open(3, -1);
+	peers_meet(3);
+	PEERS_SET(0, is_keeping, true);
+	peers_send(1, 0, 10, CMD_SET);
+	PEERS_UNTIL(peers[0].node.nkept == 10);
+	peers_lead(2, 2, 3);
+	PEERS_UNTIL(atomic_load(&peers[1].failed) == 10);
+	ck_assert_int_eq(atomic_load(&peers[1].failed_err), TALLY_EUNKNOWN);
+	peers_end_kept(0, 0); /* too late */
+	peers_send(1, 2, 10, CMD_SET);
+	PEERS_UNTIL(atomic_load(&peers[1].results) == 10);
+	ck_assert_uint_eq(atomic_load(&peers[1].failed), 10);
+}
+END_TEST
+
+START_TEST(nothing_is_lost_at_a_stop)
+{
+	peers_open(2, -1);
+	peers_meet(2);
+	PEERS_SET(0, is_keeping, true);
+	peers_send(1, 0, 10, CMD_SET);
+	PEERS_UNTIL(peers[0].node.nkept == 10);
+	peers_send(1, 2, 10, CMD_SET); /* nobody is there */
+	peer_stop(peers[1].peer);
+	ck_assert_uint_eq(
+	    atomic_load(&peers[1].failed) + peers[1].node.nagain, 10);
+	peers_send(1, 0, 10, CMD_SET);
+	ck_assert_int_eq(atomic_load(&peers[1].failed_err), TALLY_ENOQUORUM);
+	peers_cut(1);
+	ck_assert_uint_eq(
+	    atomic_load(&peers[1].failed) + peers[1].node.nagain, 30);
+	/* whoever ends what was taken, answers nobody */
+	peers_end_kept(0, 0);
+}
+END_TEST
+
+START_TEST(operations_of_peers_are_checked)
+{
+	struct tally_buf b;
+
+	peers_open(2, -1);
+	peers_meet(2);
+	tally_buf_init(&b, 1024);
+	msg_list_begin(&b);
+	tally_buf_put(&b, "\0\4\0\0\0junk", 9);
+	msg_list_end(&b, 0, 1);
+	ck_assert_int_eq(
+	    peers_ask(peers[1].link, 1, MSG_FORWARD, &b).err, TALLY_ECORRUPT);
+	ck_assert_uint_eq(peers[0].node.nproposed, 0);
+	tally_buf_init(&b, 1024);
+	tally_buf_u8(&b, MSG_VERSION + 1);
+	ck_assert_int_eq(
+	    peers_ask(peers[1].link, 1, MSG_FORWARD, &b).err, TALLY_EVERSION);
+	tally_buf_init(&b, 1024);
+	ck_assert_int_eq(
+	    peers_ask(peers[1].link, 1, 77, &b).err, TALLY_EVERSION);
+}
+END_TEST
+
+int main(void)
+{
+	const TTest *const tests[] = {
+	    each_node_gives_a_read_index,
+	    what_is_committed_must_be_seen,
+	    one_voter_is_a_majority_of_one,
+	    a_minority_gives_none,
+	    five_voters_need_three,
+	    half_is_no_majority,
+	    who_was_deposed_gives_none,
+	    a_leader_without_its_barrier_gives_none,
+	    the_leader_must_lead_at_the_end,
+	    one_round_serves_all_that_came_before_it,
+	    freshness_counts_from_the_question,
+	    forwarded_operations_come_back,
+	    transactions_travel_alone,
+	    what_was_done_but_cannot_be_told_is_unknown,
+	    a_refusal_is_that_operations_error,
+	    who_does_not_lead_takes_nothing,
+	    who_has_just_been_deposed_hands_back,
+	    a_leader_that_cannot_be_reached_has_done_nothing,
+	    who_has_waited_for_too_long_hears_that_nothing_was_done,
+	    a_lost_connection_leaves_it_unknown,
+	    nobody_waits_for_an_old_leader,
+	    nothing_is_lost_at_a_stop,
+	    operations_of_peers_are_checked,
+	};
+
+	return RUN_TESTS_WITHIN("peer", on_open, peers_close, tests);
+}

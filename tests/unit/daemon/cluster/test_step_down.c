@@ -1,0 +1,150 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "daemon/cluster/peer.h"
+
+#include "base/clock.h"
+#include "lib/peers.h"
+#include "lib/run.h"
+#include "daemon/metrics/metrics.h"
+#include "daemon/cluster/peer_priv.h"
+
+/* A leader whose disk is full gives leadership to a voter with room. */
+
+enum { SIDES = 4, LONG_MS = 1500 };
+
+static void on_open(void)
+{
+	metrics_init(0);
+	peers_open(SIDES, -1);
+	peers_meet(SIDES);
+}
+
+/* What a side knows, looked at on its P. */
+struct look {
+	_Atomic bool is_done;
+	struct peer *peer;
+	uint64_t of;
+	struct msg_status status;
+	int64_t full_ms;
+};
+
+static void on_look(void *arg)
+{
+	struct look *l = arg;
+	const struct peer_entry *e = peer_find(l->peer, l->of);
+
+	if (e)
+		l->status = e->status;
+	l->full_ms = l->peer->full_ms;
+	atomic_store(&l->is_done, true);
+}
+
+static const struct look *look(int at, int of)
+{
+	static struct look l;
+
+	l = (struct look){.peer = peers[at].peer, .of = (uint64_t)of + 1};
+	RUN_MUST(peer_post(l.peer, on_look, &l));
+	PEERS_UNTIL(atomic_load(&l.is_done));
+	return &l;
+}
+
+/* It knows that it is full, and has for so long that it would have acted. */
+static bool is_full_for_long(int i)
+{
+	int64_t since = look(i, 0)->full_ms;
+
+	return since && tally_clock_mono_ms() - since > LONG_MS;
+}
+
+static bool is_given_to(int i)
+{
+	struct msg_member m = peers_change(0);
+
+	return m.verb == MSG_TRANSFER && m.id == (uint64_t)i + 1;
+}
+
+START_TEST(the_furthest_is_given_it)
+{
+	static const uint64_t index[SIDES] = {0, 20, 40, 30};
+
+	for (int i = 1; i < SIDES; i++) {
+		PEERS_SET(i, view.last_index, index[i]);
+		PEERS_UNTIL(look(0, i)->status.last_index == index[i]);
+		PEERS_UNTIL(look(0, i)->status.is_ready);
+	}
+	PEERS_SET(0, view.disk_full, true);
+	PEERS_UNTIL(is_given_to(2));
+	/* it did not take it, and is gone */
+	peers_cut(2);
+	PEERS_UNTIL(is_given_to(3));
+}
+END_TEST
+
+START_TEST(only_who_could_serve_is_given_it)
+{
+	for (int i = 0; i < SIDES; i++)
+		PEERS_SET(i, members[1].role, MSG_ROLE_STANDBY);
+	PEERS_SET(2, view.disk_full, true);
+	PEERS_UNTIL(look(0, 2)->status.is_full);
+	/* what is committed is not visible at the third */
+	peers_commit(0, 11);
+	peers_apply(0, 11);
+	peers_apply(1, 11);
+	peers_apply(2, 11);
+	PEERS_UNTIL(look(3, 0)->status.commit_index == 11);
+	PEERS_UNTIL(!look(0, 3)->status.is_ready);
+	PEERS_SET(0, view.disk_full, true);
+	PEERS_UNTIL(is_full_for_long(0));
+	ck_assert_uint_eq(peers[0].node.nchanges, 0);
+	peers_apply(3, 11);
+	PEERS_UNTIL(is_given_to(3));
+}
+END_TEST
+
+/* It took over with a full disk: then nobody is ready, and somebody must go on.
+ */
+START_TEST(who_cannot_begin_to_lead_gives_it)
+{
+	PEERS_SET(0, view.ready, false);
+	peers_commit(0, 11);
+	for (int i = 1; i < SIDES; i++)
+		PEERS_UNTIL(!look(0, i)->status.is_ready);
+	PEERS_SET(0, view.disk_full, true);
+	PEERS_UNTIL(peers[0].node.nchanges > 0);
+}
+END_TEST
+
+START_TEST(only_the_leader_gives_it)
+{
+	PEERS_SET(1, view.disk_full, true);
+	PEERS_UNTIL(look(0, 1)->status.is_full);
+	ck_assert_int_eq(look(1, 0)->full_ms, 0);
+	peers_lead(1, 2, SIDES);
+	PEERS_UNTIL(peers[1].node.nchanges > 0);
+	ck_assert_uint_eq(peers[0].node.nchanges, 0);
+}
+END_TEST
+
+START_TEST(room_again_is_noticed)
+{
+	PEERS_SET(0, view.disk_full, true);
+	PEERS_UNTIL(look(0, 1)->full_ms);
+	PEERS_SET(0, view.disk_full, false);
+	PEERS_UNTIL(look(0, 1)->full_ms == 0);
+}
+END_TEST
+
+int main(void)
+{
+	const TTest *const tests[] = {
+	    the_furthest_is_given_it,
+	    only_who_could_serve_is_given_it,
+	    who_cannot_begin_to_lead_gives_it,
+	    only_the_leader_gives_it,
+	    room_again_is_noticed,
+	};
+
+	return RUN_TESTS_WITHIN("peer_yield", on_open, peers_close, tests);
+}

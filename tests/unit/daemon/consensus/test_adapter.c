@@ -1,0 +1,515 @@
+// SPDX-License-Identifier: Apache-2.0
+/* What lies between libraft and its peers, without either. */
+#include <config.h>
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "lib/run.h"
+#include "daemon/consensus/adapter.h"
+
+enum { TERM = 3, PREV = 7, PEER = 2, GOT_MAX = 16, ENTRY_LEN = 8 };
+
+/* What libraft was given, or what was sent in its name. */
+static struct {
+	uint64_t prev, prev_term, commit;
+	unsigned n;
+	enum raft_entry_type types[GOT_MAX];
+	char text[GOT_MAX][ENTRY_LEN];
+} got[GOT_MAX];
+static unsigned ngot;
+
+static struct shim shim;
+static struct raft raft;
+static struct raft_io_send *sent[GOT_MAX];
+static raft_io_send_cb sent_cb;
+static unsigned nsent, nlost;
+static bool may;
+static uint64_t asked;
+
+static void take(const struct raft_message *m)
+{
+	const struct raft_append_entries *a = &m->append_entries;
+
+	ck_assert_uint_lt(ngot, GOT_MAX);
+	got[ngot].prev = a->prev_log_index;
+	got[ngot].prev_term = a->prev_log_term;
+	got[ngot].commit = a->leader_commit;
+	got[ngot].n = a->n_entries;
+	for (unsigned i = 0; i < a->n_entries; i++) {
+		got[ngot].types[i] = a->entries[i].type;
+		memcpy(got[ngot].text[i], a->entries[i].buf.base, ENTRY_LEN);
+	}
+	ngot++;
+}
+
+/* As libraft does with what it keeps nothing of. */
+static void on_recv(struct raft_io *io, struct raft_message *m)
+{
+	(void)io;
+	take(m);
+	if (m->append_entries.n_entries) {
+		raft_free(m->append_entries.entries[0].batch);
+		raft_free(m->append_entries.entries);
+	}
+}
+
+static int on_send(struct raft_io *io, struct raft_io_send *req,
+    const struct raft_message *m, raft_io_send_cb cb)
+{
+	(void)io;
+	ck_assert_str_eq(m->server_address, "peer");
+	take(m);
+	sent[nsent++] = req;
+	sent_cb = cb;
+	return 0;
+}
+
+static void on_step(void *arg)
+{
+	(void)arg;
+}
+
+static raft_time now;
+
+static raft_time on_time(struct raft_io *io)
+{
+	(void)io;
+	return now;
+}
+
+static bool is_vote_free;
+
+static void on_recv_vote(struct raft_io *io, struct raft_message *m)
+{
+	(void)io;
+	is_vote_free = m->request_vote.disrupt_leader;
+}
+
+static uint64_t told;
+
+static void on_tell(uint64_t commit_index, void *arg)
+{
+	(void)arg;
+	told = commit_index;
+}
+
+static bool may_have(uint64_t from_id, uint64_t need, void *arg)
+{
+	(void)arg;
+	ck_assert_uint_eq(from_id, PEER);
+	asked = need;
+	return may;
+}
+
+static void on_lost(struct raft_io_send *req, int status)
+{
+	(void)req;
+	nlost += status == RAFT_NOCONNECTION;
+}
+
+static void open_shim(void)
+{
+	memset(&shim, 0, sizeof(shim));
+	shim.raft = &raft;
+	shim.io.send = on_send;
+	shim.io.time = on_time;
+	shim.recv = on_recv;
+	shim.on_step = on_step;
+	shim.may_have = may_have;
+	shim.on_tell = on_tell;
+	shim_peer_wrap(&shim);
+	ngot = nsent = nlost = 0;
+	now = 1;
+	may = true;
+}
+
+static void close_shim(void)
+{
+	for (unsigned i = 0; i < nsent; i++)
+		sent_cb(sent[i], 0);
+}
+
+/* A message with an entry of each type in types; C is a configuration. */
+static struct raft_message message(const char *types)
+{
+	unsigned n = (unsigned)strlen(types);
+	struct raft_message m = {.type = RAFT_APPEND_ENTRIES,
+	    .server_id = PEER,
+	    .server_address = "somewhere"};
+	struct raft_entry *e = raft_malloc(n * sizeof(*e));
+	char *batch = raft_malloc((size_t)n * ENTRY_LEN);
+
+	m.append_entries = (struct raft_append_entries){.term = TERM,
+	    .prev_log_index = PREV,
+	    .prev_log_term = TERM - 1,
+	    .leader_commit = PREV + n,
+	    .entries = e,
+	    .n_entries = n};
+	for (unsigned i = 0; i < n; i++) {
+		char *p = batch + (size_t)i * ENTRY_LEN;
+
+		memset(p, 'a' + (int)i, ENTRY_LEN);
+		e[i] = (struct raft_entry){.term = TERM,
+		    .type = types[i] == 'C' ? RAFT_CHANGE : RAFT_COMMAND,
+		    .buf = {p, ENTRY_LEN},
+		    .batch = batch};
+	}
+	return m;
+}
+
+static void recv_types(const char *types)
+{
+	struct raft_message m = message(types);
+
+	shim_recv(&shim.io, &m);
+}
+
+static void piece_is(unsigned i, uint64_t prev, const char *text)
+{
+	unsigned n = (unsigned)strlen(text);
+
+	ck_assert_uint_lt(i, ngot);
+	ck_assert_uint_eq(got[i].prev, prev);
+	ck_assert_uint_eq(got[i].prev_term, prev == PREV ? TERM - 1 : TERM);
+	ck_assert_uint_eq(got[i].n, n);
+	for (unsigned k = 0; k < n; k++)
+		ck_assert_int_eq(got[i].text[k][0], text[k]);
+}
+
+START_TEST(entries_without_a_configuration_come_as_they_are)
+{
+	recv_types("ooo");
+	ck_assert_uint_eq(ngot, 1);
+	piece_is(0, PREV, "abc");
+}
+END_TEST
+
+START_TEST(a_configuration_is_the_first_of_its_piece)
+{
+	recv_types("ooCoC");
+	ck_assert_uint_eq(ngot, 3);
+	piece_is(0, PREV, "ab");
+	piece_is(1, PREV + 2, "cd");
+	piece_is(2, PREV + 4, "e");
+	for (unsigned i = 0; i < ngot; i++)
+		ck_assert_uint_eq(got[i].commit, PREV + 5);
+}
+END_TEST
+
+/* So that the one before it is committed first. */
+START_TEST(before_a_configuration_comes_what_is_committed)
+{
+	recv_types("Co");
+	ck_assert_uint_eq(ngot, 2);
+	piece_is(0, PREV, "");
+	piece_is(1, PREV, "ab");
+}
+END_TEST
+
+START_TEST(who_lacks_the_state_gets_no_entries)
+{
+	may = false;
+	recv_types("oCo");
+	ck_assert_uint_eq(ngot, 0);
+	ck_assert_uint_eq(asked, 1);
+	ck_assert_int_gt(shim_last_recv_ms(&shim, PEER), 0);
+}
+END_TEST
+
+static struct raft_message snapshot(uint64_t index)
+{
+	struct raft_message m = {.type = RAFT_INSTALL_SNAPSHOT,
+	    .server_id = PEER,
+	    .server_address = "somewhere"};
+
+	m.install_snapshot.last_index = index;
+	raft_configuration_init(&m.install_snapshot.conf);
+	m.install_snapshot.data.base = raft_malloc(ENTRY_LEN);
+	return m;
+}
+
+START_TEST(a_snapshot_comes_when_the_state_is_there)
+{
+	struct raft_message m = snapshot(100);
+
+	may = false;
+	shim_recv(&shim.io, &m);
+	ck_assert_uint_eq(asked, 100);
+	ck_assert_uint_eq(ngot, 0);
+	/* nor while one is taken here */
+	may = true;
+	raft.legacy.snapshot_taking = true;
+	m = snapshot(100);
+	shim_recv(&shim.io, &m);
+	ck_assert_uint_eq(ngot, 0);
+	raft.legacy.snapshot_taking = false;
+	m = snapshot(100);
+	shim_recv(&shim.io, &m);
+	ck_assert_uint_eq(ngot, 1);
+	raft_free(m.install_snapshot.data.base);
+}
+END_TEST
+
+START_TEST(what_waits_for_one_peer_has_a_limit)
+{
+	static char large[SHIM_QUEUE_MAX / 2];
+	struct raft_io_send reqs[4];
+	struct raft_message m = message("o");
+
+	m.append_entries.entries[0].buf.len = sizeof(large);
+	for (unsigned i = 0; i < 4; i++)
+		ck_assert_int_eq(
+		    shim.io.send(&shim.io, &reqs[i], &m, on_lost), 0);
+	ck_assert_uint_eq(nsent, 2);
+	ck_assert_uint_eq(nlost, 2);
+	/* another one has its own */
+	m.server_id = PEER + 1;
+	ck_assert_int_eq(shim.io.send(&shim.io, &reqs[0], &m, on_lost), 0);
+	ck_assert_uint_eq(nsent, 3);
+	/* and there is room when the first has been written */
+	m.server_id = PEER;
+	sent_cb(sent[0], 0);
+	sent[0] = sent[--nsent];
+	ck_assert_int_eq(shim.io.send(&shim.io, &reqs[1], &m, on_lost), 0);
+	ck_assert_uint_eq(nlost, 2);
+	close_shim();
+	raft_free(m.append_entries.entries[0].batch);
+	raft_free(m.append_entries.entries);
+}
+END_TEST
+
+START_TEST(who_has_no_say_in_a_change_gets_it_when_it_is_committed)
+{
+	struct raft_server server = {.id = PEER, .role = RAFT_STANDBY};
+	struct raft_message m = message("oo");
+	struct raft_io_send req;
+
+	raft.configuration = (struct raft_configuration){&server, 1};
+	raft.configuration_uncommitted_index = PREV + 2;
+	ck_assert_int_eq(shim.io.send(&shim.io, &req, &m, on_lost), 0);
+	ck_assert_uint_eq(nlost, 1);
+	/* what is before it comes */
+	raft.configuration_uncommitted_index = PREV + 3;
+	ck_assert_int_eq(shim.io.send(&shim.io, &req, &m, on_lost), 0);
+	/* and a voter gets all */
+	raft.configuration_uncommitted_index = PREV + 2;
+	server.role = RAFT_VOTER;
+	ck_assert_int_eq(shim.io.send(&shim.io, &req, &m, on_lost), 0);
+	server.role = RAFT_STANDBY;
+	raft.configuration_uncommitted_index = 0;
+	ck_assert_int_eq(shim.io.send(&shim.io, &req, &m, on_lost), 0);
+	ck_assert_uint_eq(nsent, 3);
+	ck_assert_uint_eq(nlost, 1);
+	raft.configuration = (struct raft_configuration){0};
+	close_shim();
+	raft_free(m.append_entries.entries[0].batch);
+	raft_free(m.append_entries.entries);
+}
+END_TEST
+
+START_TEST(it_is_known_who_was_told_what)
+{
+	struct raft_message m = message("oo");
+	struct raft_io_send req;
+
+	raft.current_term = TERM;
+	raft.commit_index = PREV + 1;
+	m.append_entries.leader_commit = PREV + 1;
+	ck_assert_uint_eq(shim_told(&shim, PEER), 0);
+	ck_assert_int_eq(shim.io.send(&shim.io, &req, &m, on_lost), 0);
+	ck_assert_uint_eq(shim_told(&shim, PEER), PREV + 1);
+	raft.commit_index = PREV + 2;
+	shim_tell(&shim, PEER, PREV + 2);
+	ck_assert_uint_eq(shim_told(&shim, PEER), PREV + 2);
+	ck_assert_uint_eq(ngot, 2);
+	ck_assert_uint_eq(got[1].prev, PREV + 2);
+	ck_assert_uint_eq(got[1].prev_term, TERM);
+	ck_assert_uint_eq(got[1].n, 0);
+	ck_assert_uint_eq(told, PREV + 2);
+	shim_forget_told(&shim);
+	ck_assert_uint_eq(shim_told(&shim, PEER), 0);
+	close_shim();
+	raft_free(m.append_entries.entries[0].batch);
+	raft_free(m.append_entries.entries);
+}
+END_TEST
+
+/* Strangers come and go; what is being written to is not forgotten. */
+static bool may_vote(enum raft_state state, raft_time at)
+{
+	struct raft_message m = {.type = RAFT_REQUEST_VOTE, .server_id = PEER};
+
+	raft.state = (unsigned short)state;
+	now = at;
+	shim_recv(&shim.io, &m);
+	return is_vote_free;
+}
+
+START_TEST(a_silent_leader_keeps_nobody_from_voting)
+{
+	raft.election_timeout = 100;
+	shim.heard = 1000;
+	shim.recv = on_recv_vote;
+	ck_assert(!may_vote(RAFT_FOLLOWER, 1099));
+	ck_assert(may_vote(RAFT_FOLLOWER, 1100));
+	ck_assert(!may_vote(RAFT_LEADER, 1100));
+}
+END_TEST
+
+/* --- what libraft says */
+
+static void trace(const char *text)
+{
+	struct raft_tracer t = {.impl = &shim, .version = 2};
+	struct raft_tracer_info i = {.version = 1};
+
+	i.diagnostic.message = text;
+	shim_emit(&t, RAFT_TRACER_DIAGNOSTIC, &i);
+}
+
+static unsigned nvotes;
+
+static void on_vote(struct raft_io_send *req, int status)
+{
+	(void)req;
+	nvotes += status == RAFT_IOERR;
+}
+
+/* The peer has started anew: the first write to the old stream fails. */
+START_TEST(a_lost_vote_is_sent_again_once)
+{
+	const enum raft_message_type types[] = {
+	    RAFT_REQUEST_VOTE, RAFT_REQUEST_VOTE_RESULT};
+
+	for (unsigned i = 0; i < 2; i++) {
+		struct raft_message m = {.type = types[i], .server_id = PEER};
+		struct raft_io_send req;
+
+		open_shim();
+		nvotes = 0;
+		ck_assert_int_eq(shim.io.send(&shim.io, &req, &m, on_vote), 0);
+		ck_assert_uint_eq(nsent, 1);
+		sent_cb(sent[0], RAFT_IOERR);
+		ck_assert_uint_eq(nsent, 2);
+		ck_assert_uint_eq(nvotes, 0);
+		sent_cb(sent[1], RAFT_IOERR);
+		ck_assert_uint_eq(nsent, 2);
+		ck_assert_uint_eq(nvotes, 1);
+
+		raft.legacy.closing = true;
+		ck_assert_int_eq(shim.io.send(&shim.io, &req, &m, on_vote), 0);
+		sent_cb(sent[2], RAFT_IOERR);
+		raft.legacy.closing = false;
+		ck_assert_uint_eq(nsent, 3);
+		ck_assert_uint_eq(nvotes, 2);
+	}
+}
+END_TEST
+
+START_TEST(a_failed_write_ends_the_process)
+{
+	int status = 0;
+	pid_t pid = fork();
+
+	shim.dir = "raft";
+	if (pid == 0) {
+		(void)close(STDERR_FILENO);
+		trace("truncate segment open-1: no");
+		_exit(0);
+	}
+	ck_assert_int_eq(waitpid(pid, &status, 0), pid);
+	ck_assert(WIFSIGNALED(status) && WTERMSIG(status) == SIGABRT);
+	trace("set uv->append_next_index 7");
+}
+END_TEST
+
+static char line[] = "set uv->append_next_index 7";
+static _Atomic bool is_over;
+
+/* As another thread that is in the same line of libraft. */
+static void *rewrite(void *arg)
+{
+	volatile char *p = line;
+
+	while (!atomic_load(&is_over)) {
+		*p = '\0';
+		*p = 's';
+	}
+	return arg;
+}
+
+START_TEST(a_text_that_is_being_written_is_none)
+{
+	pthread_t other;
+
+	shim.dir = "raft";
+	atomic_store(&is_over, false);
+	ck_assert_int_eq(pthread_create(&other, NULL, rewrite, NULL), 0);
+	for (unsigned i = 0; i < 300000; i++)
+		trace(line);
+	atomic_store(&is_over, true);
+	ck_assert_int_eq(pthread_join(other, NULL), 0);
+}
+END_TEST
+
+START_TEST(the_table_of_peers_holds_the_last_ones)
+{
+	struct raft_message m = message("o");
+	struct raft_io_send req;
+
+	ck_assert_int_eq(shim.io.send(&shim.io, &req, &m, on_lost), 0);
+	for (uint64_t id = 10; id < 10 + 2 * SHIM_PEERS_MAX; id++)
+		ck_assert_ptr_nonnull(shim_peer(&shim, id));
+	ck_assert_uint_gt(shim_peer(&shim, PEER)->queued_bytes, 0);
+	close_shim();
+	ck_assert_uint_eq(shim_peer(&shim, PEER)->queued_bytes, 0);
+	raft_free(m.append_entries.entries[0].batch);
+	raft_free(m.append_entries.entries);
+}
+END_TEST
+
+START_TEST(what_is_left_of_an_older_stream_is_lost)
+{
+	struct raft_message old = message("o");
+	struct raft_message snap = snapshot(1);
+	struct raft_message new = message("oo");
+
+	shim_peer(&shim, PEER)->stream = 12;
+	old.server_address = snap.server_address = "9";
+	new.server_address = "12";
+	shim_recv(&shim.io, &old);
+	shim_recv(&shim.io, &snap);
+	ck_assert_uint_eq(ngot, 0);
+	ck_assert_int_eq(shim_last_recv_ms(&shim, PEER), 0);
+	shim_recv(&shim.io, &new);
+	ck_assert_uint_eq(ngot, 1);
+	piece_is(0, PREV, "ab");
+}
+END_TEST
+
+int main(void)
+{
+	const TTest *const tests[] = {
+	    entries_without_a_configuration_come_as_they_are,
+	    a_configuration_is_the_first_of_its_piece,
+	    before_a_configuration_comes_what_is_committed,
+	    who_lacks_the_state_gets_no_entries,
+	    a_snapshot_comes_when_the_state_is_there,
+	    what_waits_for_one_peer_has_a_limit,
+	    who_has_no_say_in_a_change_gets_it_when_it_is_committed,
+	    it_is_known_who_was_told_what,
+	    the_table_of_peers_holds_the_last_ones,
+	    what_is_left_of_an_older_stream_is_lost,
+	    a_silent_leader_keeps_nobody_from_voting,
+	    a_lost_vote_is_sent_again_once,
+	    a_failed_write_ends_the_process,
+	    a_text_that_is_being_written_is_none,
+	};
+
+	return RUN_TESTS_WITHIN("shim", open_shim, NULL, tests);
+}

@@ -1,0 +1,426 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Copies of the state from node to node, whatever happens on the way. With
+ * COPY_TCP over real links, without what only a fake one can do. */
+#include <config.h>
+
+#include "lib/snapshots.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <sodium.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <sys/uio.h>
+#include <time.h>
+#include <unistd.h>
+
+#ifndef COPY_TCP
+#include "lib/fake_transport.h"
+#endif
+#include "lib/run.h"
+#include "daemon/metrics/metrics.h"
+
+static _Atomic bool is_full;
+
+/* In place of libc's, which others than those who write a copy have, too. */
+ssize_t pwrite(int fd, const void *p, size_t len, off_t at)
+{
+	const struct iovec v = {
+	    .iov_base = (void *)(uintptr_t)p, .iov_len = len};
+
+	if (len == COPY_READ_MAX && atomic_load(&is_full)) {
+		errno = ENOSPC;
+		return -1;
+	}
+	return pwritev(fd, &v, 1, at);
+}
+
+/* As raft does it: again and again. */
+static void fetch(uint64_t from, uint64_t index)
+{
+	int64_t end = tally_clock_mono_ms() + COPIES_WAIT_MS;
+
+	while (atomic_load(&copies_follower->node.applied) < index &&
+	       tally_clock_mono_ms() < end) {
+		copy_fetch(copies_follower->copy, from, index);
+		copies_nap();
+	}
+	ck_assert_uint_ge(atomic_load(&copies_follower->node.applied), index);
+}
+
+static void expect_equal(const struct member *with)
+{
+	struct store_state l =
+	    applier_state(&copies_members[with - copies_members].f);
+	struct store_state f = applier_state(&copies_follower->f);
+
+	ck_assert_uint_eq(l.applied_index, f.applied_index);
+	ck_assert(state_hash_eq(&l.hash, &f.hash));
+}
+
+static uint64_t part_size(void)
+{
+	char path[4096];
+	struct stat st;
+
+	(void)snprintf(path, sizeof(path), "%s/state/%s/part",
+	    copies_follower->f.dir, STORE_NEW_DIR);
+	return stat(path, &st) < 0 ? 0 : (uint64_t)st.st_size;
+}
+
+START_TEST(fetch_brings_the_state)
+{
+	copies_fill(copies_leader, 1, 300);
+	copies_fill(copies_follower, 1, 10);
+	fetch(COPIES_LEADER, 300);
+	expect_equal(copies_leader);
+	COPIES_UNTIL(copies_is_idle());
+	ck_assert_uint_eq(metrics_get(METRIC_COPIES_MADE), 1);
+	ck_assert_uint_eq(metrics_get(METRIC_COPIES_FETCHED), 1);
+	ck_assert_uint_eq(metrics_get(METRIC_COPIES_FAILED), 0);
+	ck_assert_uint_gt(metrics_get(METRIC_COPY_SENT_BYTES), 300 * 20000);
+	ck_assert_uint_eq(metrics_get(METRIC_COPY_SENT_BYTES),
+	    metrics_get(METRIC_COPY_RECEIVED_BYTES));
+	ck_assert_uint_gt(atomic_load(&copies_leader->node.pins), 0);
+	/* the follower has said that it is done */
+	COPIES_UNTIL(copies_files(copies_leader, "copies") == 0);
+	ck_assert_uint_eq(
+	    copies_files(copies_follower, "state/" STORE_NEW_DIR), 0);
+	copies_fill(copies_leader, 301, 320);
+	copies_fill(copies_follower, 301, 320);
+	expect_equal(copies_leader);
+	/* raft asks until it has heard of it */
+	atomic_store(&copies_follower->node.applied, 0);
+	fetch(COPIES_LEADER, 300);
+	ck_assert_uint_eq(atomic_load(&copies_follower->node.applied), 320);
+	ck_assert_uint_eq(metrics_get(METRIC_COPIES_FETCHED), 1);
+}
+END_TEST
+
+#ifndef COPY_TCP
+/* --- on the way */
+
+static _Atomic unsigned ranges;    /* answered, and meddled with */
+static _Atomic unsigned cut_at;    /* after so many: cut; 0 = never */
+static _Atomic unsigned lose_each; /* one of so many; 0 = none */
+static _Atomic unsigned flip_at;
+
+static void on_answer(uint16_t type, int *err, struct tally_buf *body)
+{
+	unsigned n = atomic_load(&ranges) + 1;
+
+	if (type != MSG_COPY_READ || *err)
+		return;
+	if (atomic_load(&lose_each) && n % atomic_load(&lose_each) == 0)
+		*err = TALLY_EUNKNOWN;
+	if (n == atomic_load(&flip_at))
+		body->p[body->len / 2] ^= 1;
+	if (atomic_load(&cut_at) && n >= atomic_load(&cut_at)) {
+		fakelink_cut(COPIES_LEADER, true);
+		*err = TALLY_EUNKNOWN;
+	}
+	atomic_store(&ranges, n);
+}
+
+static void meddle(unsigned cut, unsigned lose, unsigned flip)
+{
+	atomic_store(&ranges, 0);
+	atomic_store(&cut_at, cut);
+	atomic_store(&lose_each, lose);
+	atomic_store(&flip_at, flip);
+	fakelink_on_answer(on_answer);
+}
+
+static void heal(void)
+{
+	fakelink_on_answer(NULL); /* nobody cuts it again */
+	fakelink_cut(COPIES_LEADER, false);
+}
+
+/* Of 1000 entries, some megabytes have come when the leader is cut off. */
+static void fetch_half(void)
+{
+	copies_fill(copies_leader, 1, 1000);
+	meddle(8, 0, 0);
+	copy_fetch(copies_follower->copy, COPIES_LEADER, 1000);
+	COPIES_UNTIL(atomic_load(&ranges) >= 8);
+	COPIES_UNTIL(part_size() >= 3 << 20);
+}
+
+START_TEST(lost_answers_are_asked_for_again)
+{
+	copies_fill(copies_leader, 1, 1000);
+	meddle(0, 3, 0);
+	fetch(COPIES_LEADER, 1000);
+	expect_equal(copies_leader);
+	ck_assert_uint_eq(metrics_get(METRIC_COPIES_FAILED), 0);
+	/* each range once, whatever was lost on the way */
+	ck_assert_uint_ge(metrics_get(METRIC_COPY_SENT_BYTES),
+	    metrics_get(METRIC_COPY_RECEIVED_BYTES) + (2 << 20));
+}
+END_TEST
+
+START_TEST(cut_connection_goes_on_where_it_was)
+{
+	unsigned percent;
+
+	fetch_half();
+	ck_assert(copy_is_fetching(copies_follower->copy, &percent));
+	ck_assert_uint_gt(percent, 0);
+	ck_assert_uint_lt(percent, 100);
+	heal();
+	fetch(COPIES_LEADER, 1000);
+	expect_equal(copies_leader);
+	ck_assert_uint_eq(metrics_get(METRIC_COPIES_MADE), 1);
+	ck_assert_uint_eq(metrics_get(METRIC_COPIES_FAILED), 0);
+	/* 20 MB and a few pages: nothing was received twice */
+	ck_assert_uint_lt(metrics_get(METRIC_COPY_RECEIVED_BYTES), 25 << 20);
+}
+END_TEST
+
+START_TEST(restarted_client_goes_on_where_it_was)
+{
+	uint64_t part;
+
+	fetch_half();
+	copies_stop(COPIES_FOLLOWER);
+	part = part_size();
+	applier_stop(&copies_follower->f);
+	store_close(copies_follower->f.store);
+	applier_reopen(&copies_follower->f);
+	ck_assert_uint_eq(part_size(), part);
+	heal();
+	metrics_init(0);
+	copies_start(COPIES_FOLLOWER);
+	fetch(COPIES_LEADER, 1000);
+	expect_equal(copies_leader);
+	ck_assert_uint_eq(metrics_get(METRIC_COPIES_MADE), 0);
+	ck_assert_uint_lt(
+	    metrics_get(METRIC_COPY_RECEIVED_BYTES) + part, 25 << 20);
+}
+END_TEST
+
+START_TEST(restarted_server_has_another_copy)
+{
+	fetch_half();
+	copies_stop(COPIES_LEADER);
+	ck_assert_uint_eq(copies_files(copies_leader, "copies"), 0);
+	copies_fill(copies_leader, 1001, 1010);
+	copies_start(COPIES_LEADER);
+	heal();
+	fetch(COPIES_LEADER, 1000);
+	expect_equal(copies_leader);
+	ck_assert_uint_eq(metrics_get(METRIC_COPIES_MADE), 2);
+	ck_assert_uint_eq(metrics_get(METRIC_COPIES_FAILED), 1);
+}
+END_TEST
+
+START_TEST(part_that_nobody_needs_is_removed)
+{
+	copies_stop(COPIES_FOLLOWER);
+	copies_follower->keep_ms = 300;
+	copies_start(COPIES_FOLLOWER);
+	fetch_half();
+	copies_stop(COPIES_FOLLOWER);
+	copies_start(COPIES_FOLLOWER);
+	COPIES_UNTIL(
+	    copies_files(copies_follower, "state/" STORE_NEW_DIR) == 0);
+	heal();
+	fetch(COPIES_LEADER, 1000);
+	expect_equal(copies_leader);
+}
+END_TEST
+
+START_TEST(copy_that_nobody_reads_is_removed)
+{
+	copies_fill(copies_leader, 1, 10);
+	copies_stop(COPIES_LEADER);
+	copies_leader->keep_ms = 300;
+	copies_start(COPIES_LEADER);
+	meddle(1, 0, 0);
+	COPIES_UNTIL((copy_fetch(copies_follower->copy, COPIES_LEADER, 10),
+	    atomic_load(&ranges) >= 1));
+	COPIES_UNTIL(copies_files(copies_leader, "copies") == 0);
+	heal();
+	COPIES_UNTIL(copies_is_idle());
+	fetch(COPIES_LEADER, 10);
+	expect_equal(copies_leader);
+}
+END_TEST
+
+START_TEST(damaged_copy_is_not_used)
+{
+	const char *data = "state/" STORE_NEW_DIR "/data.mdb";
+	int dir = open(copies_follower->f.dir, O_RDONLY | O_DIRECTORY);
+
+	copies_fill(copies_leader, 1, 300);
+	copies_fill(copies_follower, 1, 10);
+	meddle(0, 0, 2);
+	copy_fetch(copies_follower->copy, COPIES_LEADER, 300);
+	COPIES_UNTIL(metrics_get(METRIC_COPIES_FAILED) == 1);
+	COPIES_UNTIL(copies_is_idle());
+	ck_assert_uint_eq(apply_visible(copies_follower->f.apply), 10);
+	ck_assert_uint_eq(part_size(), 0);
+	/* nor one that cannot be put in its place: it may not be on disk */
+	RUN_MUST(mkdirat(dir, data, 0700) == 0);
+	COPIES_UNTIL((copy_fetch(copies_follower->copy, COPIES_LEADER, 300),
+	    metrics_get(METRIC_COPIES_FAILED) == 2));
+	ck_assert_uint_eq(part_size(), 0);
+	RUN_MUST(unlinkat(dir, data, AT_REMOVEDIR) == 0 && close(dir) == 0);
+	fetch(COPIES_LEADER, 300);
+	expect_equal(copies_leader);
+	ck_assert_uint_eq(metrics_get(METRIC_COPIES_MADE), 1);
+}
+END_TEST
+
+START_TEST(another_leader_takes_over)
+{
+	struct member *m = &copies_members[COPIES_SPARE_LEADER];
+
+	applier_open(&m->f, store_cluster_id(copies_leader->f.store));
+	m->f.value_bytes = 20000;
+	copies_start(COPIES_SPARE_LEADER);
+	copies_fill(copies_leader, 1, 300);
+	copies_fill(m, 1, 305);
+	meddle(2, 0, 0);
+	copy_fetch(copies_follower->copy, COPIES_LEADER, 300);
+	COPIES_UNTIL(atomic_load(&ranges) >= 2);
+	fakelink_on_answer(NULL); /* but it stays cut */
+	fetch(COPIES_SPARE_LEADER, 305);
+	expect_equal(m);
+}
+END_TEST
+
+#endif
+/* --- without space */
+
+START_TEST(no_space_at_the_client)
+{
+	copies_stop(COPIES_FOLLOWER);
+	copies_follower->min_free_bytes = 1ULL << 60;
+	copies_start(COPIES_FOLLOWER);
+	copies_fill(copies_leader, 1, 300);
+	copies_fill(copies_follower, 1, 10);
+	copy_fetch(copies_follower->copy, COPIES_LEADER, 300);
+	COPIES_UNTIL(metrics_get(METRIC_COPIES_FAILED) == 1);
+	COPIES_UNTIL(copies_is_idle());
+	ck_assert_uint_eq(part_size(), 0);
+	ck_assert_uint_eq(metrics_get(METRIC_COPY_RECEIVED_BYTES), 0);
+	/* not again and again */
+	for (int i = 0; i < 100; i++) {
+		copy_fetch(copies_follower->copy, COPIES_LEADER, 300);
+		copies_nap();
+	}
+	ck_assert_uint_eq(metrics_get(METRIC_COPIES_FAILED), 1);
+	copies_fill(copies_follower, 11, 300);
+	expect_equal(copies_leader);
+}
+END_TEST
+
+#ifndef COPY_TCP
+/* Some of it has come when another takes the space: what came is given up for
+ * it, nothing else is, and it is tried again. */
+START_TEST(space_ends_in_the_middle)
+{
+	copies_stop(COPIES_FOLLOWER);
+	copies_follower->full_ms = 500;
+	copies_start(COPIES_FOLLOWER);
+	copies_fill(copies_follower, 1, 10);
+	fetch_half();
+	atomic_store(&is_full, true);
+	heal();
+	COPIES_UNTIL(metrics_get(METRIC_COPIES_FAILED) == 1);
+	COPIES_UNTIL(copies_is_idle());
+	ck_assert_uint_eq(part_size(), 0);
+	ck_assert_uint_eq(apply_visible(copies_follower->f.apply), 10);
+	copies_fill(copies_follower, 11, 12);
+	COPIES_UNTIL((copy_fetch(copies_follower->copy, COPIES_LEADER, 1000),
+	    metrics_get(METRIC_COPIES_FAILED) == 2));
+	ck_assert_uint_eq(part_size(), 0);
+	ck_assert_uint_eq(metrics_get(METRIC_COPIES_MADE), 1);
+	atomic_store(&is_full, false);
+	fetch(COPIES_LEADER, 1000);
+	expect_equal(copies_leader);
+	ck_assert_uint_eq(metrics_get(METRIC_COPIES_FAILED), 2);
+}
+END_TEST
+
+#endif
+/* --- at the same time */
+
+START_TEST(both_go_on_while_a_large_copy_is_fetched)
+{
+	uint64_t next = 1001;
+	unsigned percent, during = 0;
+
+	copies_leader->f.value_bytes = copies_follower->f.value_bytes = 200000;
+	for (uint64_t i = 1; i <= 1000; i += 50)
+		copies_fill(copies_leader, i, i + 49);
+	copies_fill(copies_follower, 1, 1);
+	copies_leader->f.value_bytes = copies_follower->f.value_bytes = 100;
+	copy_fetch(copies_follower->copy, COPIES_LEADER, 1000);
+	COPIES_UNTIL(copy_is_fetching(copies_follower->copy, &percent));
+	while (copy_is_fetching(copies_follower->copy, &percent)) {
+		copies_fill(copies_leader, next, next);
+		/* something new each time, and less than the copy has */
+		ck_assert_int_eq(apply_flush(copies_follower->f.apply,
+				     2 + during % 900, COPIES_WAIT_MS),
+		    0);
+		next++;
+		during++;
+	}
+	ck_assert_uint_ge(during, 10);
+	ck_assert_uint_ge(atomic_load(&copies_follower->node.applied), 1000);
+	applier_push(&copies_follower->f,
+	    atomic_load(&copies_follower->node.applied) + 1, next - 1, false);
+	applier_flush(&copies_follower->f, next - 1);
+	expect_equal(copies_leader);
+}
+END_TEST
+
+START_TEST(either_may_stop_at_any_time)
+{
+	uint64_t seed = run_seed();
+
+	copies_fill(copies_leader, 1, 300);
+	for (int i = 0; i < 40; i++) {
+		struct timespec t = {
+		    .tv_nsec = (long)(run_rand(&seed) % 60) * 1000000};
+
+		copy_fetch(
+		    copies_follower->copy, COPIES_LEADER, 300 + (uint64_t)i);
+		(void)nanosleep(&t, NULL);
+		copies_stop(i % 2 ? COPIES_FOLLOWER : COPIES_LEADER);
+		if (i % 4 == 1) {
+			applier_stop(&copies_follower->f);
+			store_close(copies_follower->f.store);
+			applier_reopen(&copies_follower->f);
+		}
+		copies_fill(
+		    copies_leader, 301 + (uint64_t)i, 301 + (uint64_t)i);
+		copies_start(i % 2 ? COPIES_FOLLOWER : COPIES_LEADER);
+	}
+	fetch(COPIES_LEADER, 340);
+	expect_equal(copies_leader);
+}
+END_TEST
+
+int main(void)
+{
+	const TTest *const tests[] = {fetch_brings_the_state,
+#ifndef COPY_TCP
+	    lost_answers_are_asked_for_again,
+	    cut_connection_goes_on_where_it_was,
+	    restarted_client_goes_on_where_it_was,
+	    restarted_server_has_another_copy,
+	    part_that_nobody_needs_is_removed,
+	    copy_that_nobody_reads_is_removed, damaged_copy_is_not_used,
+	    another_leader_takes_over, space_ends_in_the_middle,
+#endif
+	    no_space_at_the_client, both_go_on_while_a_large_copy_is_fetched,
+	    either_may_stop_at_any_time};
+
+	if (sodium_init() < 0)
+		return 1;
+	return RUN_TESTS_WITHIN("copy", copies_open, copies_close, tests);
+}

@@ -1,0 +1,313 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Copies of the state as a node serves them to whoever asks. With COPY_TCP over
+ * real links, without what only a fake one can do. */
+#include <config.h>
+
+#include "lib/snapshots.h"
+
+#include <fcntl.h>
+#include <sodium.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#ifndef COPY_TCP
+#include "lib/fake_transport.h"
+#endif
+#include "lib/run.h"
+#include "daemon/metrics/metrics.h"
+
+static unsigned asker; /* who asks */
+
+static pthread_mutex_t watch = PTHREAD_MUTEX_INITIALIZER;
+static pthread_t removed_by; /* who unlinked the last copy */
+static unsigned removed;
+
+/* In place of libc's. */
+int unlink(const char *path)
+{
+	if (strstr(path, "/copies/")) {
+		pthread_mutex_lock(&watch);
+		removed_by = pthread_self();
+		removed++;
+		pthread_mutex_unlock(&watch);
+	}
+	return unlinkat(AT_FDCWD, path, 0);
+}
+
+static bool is_removed(void)
+{
+	bool is;
+
+	pthread_mutex_lock(&watch);
+	is = removed > 0;
+	pthread_mutex_unlock(&watch);
+	return is;
+}
+
+static unsigned opened;
+static struct msg_copy last_open;
+static int last_err;
+static size_t last_len;
+static pthread_mutex_t told = PTHREAD_MUTEX_INITIALIZER;
+
+static void on_told(int err, struct tally_bytes body, void *arg)
+{
+	(void)arg;
+	pthread_mutex_lock(&told);
+	last_err = err;
+	last_len = body.len;
+	if (!err)
+		(void)msg_copy_decode(body, &last_open);
+	opened++;
+	pthread_mutex_unlock(&told);
+}
+
+static unsigned count_told(void)
+{
+	unsigned n;
+
+	pthread_mutex_lock(&told);
+	n = opened;
+	pthread_mutex_unlock(&told);
+	return n;
+}
+
+/* From now on another one asks, who has only a link. */
+static void ask_as(unsigned id)
+{
+	if (!copies_members[id].link)
+		copies_link(id);
+	asker = id;
+}
+
+static int ask(uint16_t type, struct tally_buf *body)
+{
+	struct link_call lc = {.id = COPIES_LEADER,
+	    .type = type,
+	    .body = tally_buf_bytes(body),
+	    .timeout_ms = COPIES_WAIT_MS,
+	    .cb = on_told};
+	unsigned before = count_told();
+
+	link_call(copies_members[asker].link, &lc);
+	tally_buf_fini(body);
+	COPIES_UNTIL(count_told() > before);
+	return last_err;
+}
+
+static int ask_open(uint64_t index)
+{
+	struct msg_copy m = {.index = index};
+	struct tally_buf body;
+
+	tally_buf_init(&body, 256);
+	msg_copy_encode(&m, &body);
+	return ask(MSG_COPY_OPEN, &body);
+}
+
+static int ask_range(
+    uint16_t type, uint64_t copy, uint64_t offset, uint32_t len)
+{
+	struct msg_range m = {.copy = copy, .offset = offset, .len = len};
+	struct tally_buf body;
+
+	tally_buf_init(&body, 256);
+	msg_range_encode(&m, &body);
+	return ask(type, &body);
+}
+
+static void expect_range(uint64_t copy, uint64_t offset, uint32_t len, int err)
+{
+	ck_assert_int_eq(ask_range(MSG_COPY_READ, copy, offset, len), err);
+}
+
+START_TEST(who_asks_at_once_shares_a_copy)
+{
+	struct msg_copy first;
+
+	copies_fill(copies_leader, 1, 100);
+	ck_assert_int_eq(ask_open(100), 0);
+	first = last_open;
+	ck_assert_uint_eq(first.index, 100);
+	copies_fill(copies_leader, 101, 110);
+	ask_as(4);
+	ck_assert_int_eq(ask_open(90), 0);
+	ck_assert_uint_eq(last_open.copy, first.copy);
+	ask_as(5);
+	ck_assert_int_eq(ask_open(101), 0);
+	ck_assert_uint_ne(last_open.copy, first.copy);
+	ck_assert_uint_eq(last_open.index, 110);
+	ck_assert_uint_eq(metrics_get(METRIC_COPIES_MADE), 2);
+	ck_assert_int_eq(ask_range(MSG_COPY_CLOSE, last_open.copy, 0, 0), 0);
+	/* two have opened the first one */
+	ask_as(COPIES_FOLLOWER);
+	ck_assert_int_eq(ask_range(MSG_COPY_CLOSE, first.copy, 0, 0), 0);
+	COPIES_UNTIL(copies_files(copies_leader, "copies") == 1);
+	expect_range(first.copy, 0, 1, 0);
+	/* opening another one is letting go of the last one */
+	ask_as(4);
+	copies_fill(copies_leader, 111, 111);
+	ck_assert_int_eq(ask_open(111), 0);
+	COPIES_UNTIL(copies_files(copies_leader, "copies") == 1);
+	expect_range(first.copy, 0, 1, TALLY_ENOTFOUND);
+	expect_range(last_open.copy, 0, 1, 0);
+}
+END_TEST
+
+START_TEST(bad_requests_are_refused)
+{
+	struct msg_copy m;
+	struct tally_buf junk;
+
+	tally_buf_init(&junk, 64);
+	copies_fill(copies_leader, 1, 50);
+	ck_assert_int_eq(ask_open(51), TALLY_EAGAIN); /* not executed */
+	ck_assert_uint_eq(metrics_get(METRIC_COPIES_MADE), 0);
+	ck_assert_int_eq(ask_open(50), 0);
+	m = last_open;
+	expect_range(m.copy + 1, 0, 1, TALLY_ENOTFOUND);
+	expect_range(m.copy, 0, 0, TALLY_EINVAL);
+	expect_range(m.copy, 0, COPY_READ_MAX + 1, TALLY_EINVAL);
+	expect_range(m.copy, m.size, 1, TALLY_ERANGE);
+	expect_range(m.copy, UINT64_MAX, 1, TALLY_ERANGE);
+	expect_range(m.copy, m.size - 4, 5, TALLY_ERANGE);
+	expect_range(m.copy, m.size - 5, 5, 0);
+	ck_assert_uint_eq(last_len, 5);
+	tally_buf_u8(&junk, 1);
+	ck_assert_int_eq(ask(MSG_COPY_OPEN, &junk), TALLY_ECORRUPT);
+	ck_assert_int_eq(ask(MSG_COPY_READ, &junk), TALLY_ECORRUPT);
+	ck_assert_int_eq(ask(MSG_COPY_CLOSE, &junk), TALLY_ECORRUPT);
+	ck_assert_int_eq(ask(MSG_STATUS, &junk), TALLY_ENOTSUP);
+	copy_refuse(copies_leader->copy, true);
+	ck_assert_int_eq(ask_open(50), TALLY_EMEMBER);
+	expect_range(m.copy, 0, 1, TALLY_EMEMBER);
+	copy_refuse(copies_leader->copy, false);
+#ifndef COPY_TCP
+	fakelink_set_guest(copies_follower->link);
+	ck_assert_int_eq(ask_open(50), TALLY_EAUTH);
+#endif
+}
+END_TEST
+
+START_TEST(there_are_so_many_copies_at_most)
+{
+	const unsigned first = COPIES_FOLLOWER + 1;
+
+	copies_fill(copies_leader, 1, 10);
+	for (unsigned i = 0; i < COPY_SERVED_MAX; i++) {
+		ask_as(first + i);
+		ck_assert_int_eq(ask_open(10 + i), 0);
+		copies_fill(copies_leader, 11 + i, 11 + i);
+	}
+	ask_as(first + COPY_SERVED_MAX);
+	ck_assert_int_eq(ask_open(10 + COPY_SERVED_MAX), TALLY_EBUSY);
+	ck_assert_uint_eq(
+	    copies_files(copies_leader, "copies"), COPY_SERVED_MAX);
+	ask_as(first + COPY_SERVED_MAX - 1);
+	ck_assert_int_eq(ask_range(MSG_COPY_CLOSE, last_open.copy, 0, 0), 0);
+	COPIES_UNTIL(copies_files(copies_leader, "copies") < COPY_SERVED_MAX);
+	ask_as(first + COPY_SERVED_MAX);
+	ck_assert_int_eq(ask_open(10 + COPY_SERVED_MAX), 0);
+}
+END_TEST
+
+/* Heartbeats wait for P, and P for nothing. */
+START_TEST(copies_are_not_removed_on_p)
+{
+	copies_fill(copies_leader, 1, 10);
+	ask_as(4);
+	ck_assert_int_eq(ask_open(10), 0);
+	ck_assert_int_eq(ask_range(MSG_COPY_CLOSE, last_open.copy, 0, 0), 0);
+	COPIES_UNTIL(is_removed());
+	ck_assert(!pthread_equal(removed_by, copies_served_by()));
+	COPIES_UNTIL(copies_files(copies_leader, "copies") == 0);
+}
+END_TEST
+
+START_TEST(who_comes_again_and_again_has_one_copy)
+{
+	copies_fill(copies_leader, 1, 10);
+	for (unsigned i = 0; i < 2 * COPY_SERVED_MAX; i++) {
+		ck_assert_int_eq(ask_open(10 + i), 0);
+		COPIES_UNTIL(copies_files(copies_leader, "copies") == 1);
+		copies_fill(copies_leader, 11 + i, 11 + i);
+	}
+}
+END_TEST
+
+START_TEST(too_many_ranges_are_refused)
+{
+	struct msg_range m = {.len = COPY_READ_MAX};
+	struct link_call lc = {.id = COPIES_LEADER,
+	    .type = MSG_COPY_READ,
+	    .timeout_ms = COPIES_WAIT_MS,
+	    .cb = on_told};
+	struct tally_buf body;
+	unsigned before, asked = 40 * COPY_READS_MAX;
+
+	copies_fill(copies_leader, 1, 300);
+	ck_assert_int_eq(ask_open(300), 0);
+	m.copy = last_open.copy;
+	tally_buf_init(&body, 256);
+	msg_range_encode(&m, &body);
+	lc.body = tally_buf_bytes(&body);
+	before = count_told();
+	for (unsigned i = 0; i < asked; i++)
+		link_call(copies_follower->link, &lc);
+	COPIES_UNTIL(count_told() == before + asked);
+	ck_assert_uint_lt(metrics_get(METRIC_COPY_SENT_BYTES),
+	    (uint64_t)asked * COPY_READ_MAX);
+	expect_range(m.copy, 0, 1, 0);
+	tally_buf_fini(&body);
+}
+END_TEST
+
+START_TEST(old_copies_are_removed_at_the_start)
+{
+	char path[4096];
+
+	copies_stop(COPIES_LEADER);
+	(void)snprintf(
+	    path, sizeof(path), "%s/copies/1234.mdb", copies_leader->f.dir);
+	ck_assert_int_eq(mkfifo(path, 0600), 0);
+	copies_start(COPIES_LEADER);
+	ck_assert_uint_eq(copies_files(copies_leader, "copies"), 0);
+}
+END_TEST
+
+START_TEST(no_space_at_the_server)
+{
+	copies_stop(COPIES_LEADER);
+	copies_leader->min_free_bytes = 1ULL << 60;
+	copies_start(COPIES_LEADER);
+	copies_fill(copies_leader, 1, 300);
+	copy_fetch(copies_follower->copy, COPIES_LEADER, 300);
+	COPIES_UNTIL(
+	    metrics_get(METRIC_COPIES_FAILED) == 2); /* on either side */
+	COPIES_UNTIL(copies_is_idle());
+	COPIES_UNTIL(copies_files(copies_leader, "copies") == 0);
+	ck_assert_int_eq(ask_open(300), TALLY_EFULL);
+	copies_fill(copies_leader, 301, 310);
+}
+END_TEST
+
+static void on_open(void)
+{
+	copies_open();
+	asker = COPIES_FOLLOWER;
+}
+
+int main(void)
+{
+	const TTest *const tests[] = {who_asks_at_once_shares_a_copy,
+	    bad_requests_are_refused, there_are_so_many_copies_at_most,
+	    copies_are_not_removed_on_p, who_comes_again_and_again_has_one_copy,
+	    too_many_ranges_are_refused, old_copies_are_removed_at_the_start,
+	    no_space_at_the_server};
+
+	if (sodium_init() < 0)
+		return 1;
+	return RUN_TESTS_WITHIN("copy_serve", on_open, copies_close, tests);
+}

@@ -1,0 +1,703 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Links between two and three nodes: requests, answers, what is lost and found
+// again. Streams: test_transport_stream.c; limits and strangers: test_transport_limits.c.
+#include <config.h>
+
+#include "daemon/transport/transport.h"
+
+#include <poll.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/mem.h"
+#include "lib/transport_fix.h"
+
+static struct fix_end a, b, c;
+static const uint8_t guest[16];
+
+static void two(void)
+{
+	fix_two(&a, &b);
+}
+
+static void two_end(void)
+{
+	fix_two_end(&a, &b);
+}
+
+/* --- requests and answers */
+
+START_TEST(calls_both_ways)
+{
+	struct fix_wait w;
+
+	two();
+	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "hello", 5, &w), 0);
+	ck_assert(fix_says(&w, "hello"));
+	ck_assert_uint_eq(b.last_peer, 1);
+	ck_assert(!b.last_guest);
+	ck_assert_str_eq(b.last_from, "127.0.0.1");
+	fix_wait_fini(&w);
+	ck_assert_int_eq(fix_call(&b, 1, FIX_ECHO, NULL, 0, &w), 0);
+	ck_assert_uint_eq(w.len, 0);
+	fix_wait_fini(&w);
+	ck_assert_int_eq(
+	    fix_call(&b, 1, FIX_REFUSE, "x", 1, &w), TALLY_EMEMBER);
+	ck_assert(fix_says(&w, "not so"));
+	fix_wait_fini(&w);
+	two_end();
+}
+END_TEST
+
+START_TEST(three_nodes_call_each_other)
+{
+	struct fix_end *all[] = {&a, &b, &c};
+	struct fix_wait w;
+
+	two();
+	fix_start(&c, 3, 0);
+	for (int i = 0; i < 3; i++)
+		for (int k = 0; k < 3; k++)
+			fix_know(all[i], all[k]);
+	for (int i = 0; i < 9; i++) {
+		struct fix_end *from = all[i / 3], *to = all[i % 3];
+		int err = fix_call(from, to->id, FIX_ECHO, &i, sizeof(i), &w);
+
+		/* nobody is a peer of itself */
+		ck_assert_int_eq(err, from == to ? TALLY_EAGAIN : 0);
+		if (from != to)
+			ck_assert_uint_eq(to->last_peer, from->id);
+		fix_wait_fini(&w);
+	}
+	fix_stop(&c);
+	two_end();
+}
+END_TEST
+
+enum { MANY = 1000 };
+
+/* Answers in another order, from another thread, each to its own question. */
+START_TEST(many_are_in_flight)
+{
+	struct fix_wait *w = calloc(MANY, sizeof(*w));
+
+	ck_assert_ptr_nonnull(w);
+	two();
+	for (unsigned i = 0; i < MANY; i++)
+		fix_begin(&a, 2, FIX_HOLD, &i, sizeof(i), 60000, &w[i]);
+	fix_await_held(&b, MANY);
+	fix_answer_held(&b);
+	for (unsigned i = 0; i < MANY; i++) {
+		fix_await(&w[i]);
+		RUN_MUST(w[i].err == 0 && w[i].times == 1);
+		RUN_MUST(w[i].len == sizeof(i) &&
+			 memcmp(w[i].body, &i, sizeof(i)) == 0);
+		fix_wait_fini(&w[i]);
+	}
+	free(w);
+	two_end();
+}
+END_TEST
+
+START_TEST(large_bodies)
+{
+	static const size_t lens[] = {1, LINK_FRAME_MAX - 1, LINK_FRAME_MAX,
+	    LINK_FRAME_MAX + 1, 3 * LINK_FRAME_MAX, LINK_MESSAGE_MAX};
+	uint8_t *body = malloc(LINK_MESSAGE_MAX + 1);
+	struct fix_wait w;
+
+	ck_assert_ptr_nonnull(body);
+	for (size_t i = 0; i <= LINK_MESSAGE_MAX; i++)
+		body[i] = (uint8_t)(i * 7 + i / 251);
+	two();
+	for (size_t i = 0; i < sizeof(lens) / sizeof(lens[0]); i++) {
+		w = (struct fix_wait){0};
+		link_call(a.l, &(struct link_call){.id = 2,
+				   .is_bulk = i % 2,
+				   .type = FIX_ECHO,
+				   .body = tally_bytes(body, lens[i]),
+				   .timeout_ms = 60000,
+				   .cb = on_fix_answer,
+				   .arg = &w});
+		fix_await(&w);
+		ck_assert_int_eq(w.err, 0);
+		ck_assert_uint_eq(w.len, lens[i]);
+		ck_assert(memcmp(w.body, body, w.len) == 0);
+		fix_wait_fini(&w);
+	}
+	ck_assert_int_eq(
+	    fix_call(&a, 2, FIX_ECHO, body, LINK_MESSAGE_MAX + 1, &w),
+	    TALLY_ETOOBIG);
+	fix_wait_fini(&w);
+	/* an answer that is too large becomes an error */
+	fix_begin(&a, 2, FIX_HOLD, "?", 1, 60000, &w);
+	fix_await_held(&b, 1);
+	link_answer(
+	    b.held[--b.nheld], 0, tally_bytes(body, LINK_MESSAGE_MAX + 1));
+	fix_await(&w);
+	ck_assert_int_eq(w.err, TALLY_ETOOBIG);
+	fix_wait_fini(&w);
+	free(body);
+	two_end();
+}
+END_TEST
+
+struct chain {
+	struct link *l;
+	struct fix_wait w;
+	unsigned left;
+};
+
+static void on_chain(int err, struct tally_bytes body, void *arg)
+{
+	struct chain *ch = arg;
+
+	if (err || ch->left-- == 0) {
+		on_fix_answer(err, body, &ch->w);
+		return;
+	}
+	link_call(ch->l, &(struct link_call){.id = 2,
+			     .type = FIX_ECHO,
+			     .body = body, /* valid now, and copied */
+			     .timeout_ms = 60000,
+			     .cb = on_chain,
+			     .arg = ch});
+}
+
+START_TEST(an_answer_may_lead_to_the_next_call)
+{
+	struct chain ch = {.left = 100};
+
+	two();
+	ch.l = a.l;
+	on_chain(0, tally_bytes_str("round"), &ch);
+	fix_await(&ch.w);
+	ck_assert_int_eq(ch.w.err, 0);
+	ck_assert(fix_says(&ch.w, "round"));
+	ck_assert_uint_eq(b.nreqs, 100);
+	fix_wait_fini(&ch.w);
+	two_end();
+}
+END_TEST
+
+START_TEST(names_are_looked_up)
+{
+	struct fix_wait w;
+	char address[64];
+
+	two();
+	(void)snprintf(
+	    address, sizeof(address), "localhost:%u", link_port(b.l));
+	link_set_address(a.l, 2, address);
+	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "by name", 7, &w), 0);
+	fix_wait_fini(&w);
+	two_end();
+}
+END_TEST
+
+/* --- what fails */
+
+/* So that a short deadline is not used up by the handshake. */
+static void two_connected(void)
+{
+	struct fix_wait w;
+
+	two();
+	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), 0);
+	fix_wait_fini(&w);
+}
+
+START_TEST(a_late_answer_is_unknown)
+{
+	struct fix_wait w;
+
+	two_connected();
+	fix_begin(&a, 2, FIX_HOLD, "late", 4, 100, &w);
+	fix_await(&w);
+	ck_assert_int_eq(w.err, TALLY_EUNKNOWN);
+	fix_await_held(&b, 1);
+	fix_answer_held(&b);
+	fix_wait_fini(&w);
+	/* the connection is as good as before */
+	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "next", 4, &w), 0);
+	ck_assert(fix_says(&w, "next"));
+	ck_assert_uint_eq(w.times, 1);
+	fix_wait_fini(&w);
+	two_end();
+}
+END_TEST
+
+/* The same for an answer in many frames, of which none is kept. */
+START_TEST(a_late_large_answer_is_skipped)
+{
+	uint8_t *body = calloc(1, LINK_MESSAGE_MAX);
+	struct fix_wait w;
+
+	ck_assert_ptr_nonnull(body);
+	two_connected();
+	fix_begin(&a, 2, FIX_HOLD, "late", 4, 50, &w);
+	fix_await(&w);
+	ck_assert_int_eq(w.err, TALLY_EUNKNOWN);
+	fix_wait_fini(&w);
+	fix_await_held(&b, 1);
+	link_answer(b.held[--b.nheld], 0, tally_bytes(body, LINK_MESSAGE_MAX));
+	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "next", 4, &w), 0);
+	ck_assert(fix_says(&w, "next"));
+	fix_wait_fini(&w);
+	free(body);
+	two_end();
+}
+END_TEST
+
+START_TEST(what_is_never_sent_may_be_tried_again)
+{
+	struct fix_wait w;
+
+	two();
+	ck_assert_int_eq(fix_call(&a, 9, FIX_ECHO, "x", 1, &w), TALLY_EAGAIN);
+	ck_assert(fix_says(&w, "its address is not known"));
+	fix_wait_fini(&w);
+	fix_stop(&b);
+	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), TALLY_EAGAIN);
+	ck_assert(fix_says(&w, "nobody listens there"));
+	fix_wait_fini(&w);
+	fix_stop(&a);
+}
+END_TEST
+
+START_TEST(addresses_are_checked)
+{
+	static const char *const bad[] = {"", ":80", "host",
+	    "host:", "host:port", "host:123456", "[::1", "[::1]", "[]:80",
+	    "host:-1"};
+	struct fix_wait w;
+	char longer[2 * LINK_ADDRESS_MAX];
+
+	two();
+	memset(longer, 'x', sizeof(longer));
+	(void)strcpy(longer + sizeof(longer) - 4, ":80");
+	for (size_t i = 0; i <= sizeof(bad) / sizeof(bad[0]); i++) {
+		bool is_long = i == sizeof(bad) / sizeof(bad[0]);
+
+		w = (struct fix_wait){0};
+		link_call(a.l,
+		    &(struct link_call){.address = is_long ? longer : bad[i],
+			.type = FIX_ECHO,
+			.timeout_ms = 60000,
+			.cb = on_fix_answer,
+			.arg = &w});
+		fix_await(&w);
+		ck_assert_int_eq(w.err, TALLY_EAGAIN);
+		ck_assert(fix_says(&w, "its address is not HOST:PORT"));
+		fix_wait_fini(&w);
+	}
+	two_end();
+}
+END_TEST
+
+START_TEST(a_lost_connection_ends_its_calls)
+{
+	struct fix_wait w[3];
+
+	two();
+	for (int i = 0; i < 3; i++)
+		fix_begin(&a, 2, FIX_HOLD, &i, sizeof(i), 60000, &w[i]);
+	fix_await_held(&b, 3);
+	fix_stop(&b);
+	for (int i = 0; i < 3; i++) {
+		fix_await(&w[i]);
+		ck_assert_int_eq(w[i].err, TALLY_EUNKNOWN);
+		ck_assert_uint_eq(w[i].times, 1);
+		fix_wait_fini(&w[i]);
+	}
+	fix_stop(&a);
+}
+END_TEST
+
+START_TEST(a_peer_that_comes_back_is_found)
+{
+	struct fix_wait w;
+	unsigned port;
+
+	two();
+	for (int i = 0; i < 3; i++) {
+		ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), 0);
+		fix_wait_fini(&w);
+		port = link_port(b.l);
+		fix_stop(&b);
+		(void)fix_call(&a, 2, FIX_ECHO, "x", 1, &w);
+		ck_assert_int_ne(w.err, 0);
+		fix_wait_fini(&w);
+		fix_start(&b, 2, port);
+	}
+	two_end();
+}
+END_TEST
+
+START_TEST(a_new_address_is_used_at_once)
+{
+	struct fix_wait held, w;
+
+	two();
+	fix_begin(&a, 2, FIX_HOLD, "x", 1, 60000, &held);
+	fix_await_held(&b, 1);
+	fix_start(&c, 2, 0); /* the same node, elsewhere */
+	fix_know(&a, &b);    /* no change, nothing happens */
+	fix_settle(&a);
+	ck_assert(!held.done);
+	fix_know(&a, &c);
+	fix_await(&held);
+	ck_assert_int_eq(held.err, TALLY_EUNKNOWN);
+	fix_wait_fini(&held);
+	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "there", 5, &w), 0);
+	ck_assert_uint_eq(c.nreqs, 1);
+	fix_wait_fini(&w);
+	link_set_address(a.l, 2, NULL);
+	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), TALLY_EAGAIN);
+	ck_assert(fix_says(&w, "its address is not known"));
+	fix_wait_fini(&w);
+	fix_stop(&c);
+	two_end();
+}
+END_TEST
+
+struct fault {
+	unsigned long nth;
+	unsigned long calls;
+};
+
+static void on_fault(void *arg)
+{
+	struct fault *f = arg;
+
+	f->calls = tally_mem_fail_nth(f->nth);
+}
+
+static unsigned long set_fault(struct fix_end *e, unsigned long nth)
+{
+	struct fault f = {.nth = nth};
+
+	link_post(e->l, on_fault, &f);
+	fix_settle(e);
+	return f.calls;
+}
+
+/* The nth allocation of either P fails: the call does, or not, and the next one
+ * is as if nothing had been. */
+START_TEST(memory_runs_out)
+{
+	static uint8_t body[3 * LINK_FRAME_MAX];
+	unsigned long nth, calls;
+	struct fix_wait w;
+
+	for (int which = 0; which < 2; which++) {
+		for (nth = calls = 1; calls + 1 >= nth; nth++) {
+			struct fix_end *e = which ? &b : &a;
+
+			two();
+			(void)set_fault(e, nth);
+			(void)fix_call(&a, 2, FIX_ECHO, body, sizeof(body), &w);
+			ck_assert(w.err == 0 || w.err == TALLY_EAGAIN ||
+				  w.err == TALLY_EUNKNOWN);
+			fix_wait_fini(&w);
+			calls = set_fault(e, 0);
+			ck_assert_int_eq(
+			    fix_call(&a, 2, FIX_ECHO, body, 5, &w), 0);
+			fix_wait_fini(&w);
+			two_end();
+		}
+		ck_assert_uint_gt(nth, 4);
+	}
+}
+END_TEST
+
+/* --- who is who */
+
+START_TEST(another_node_at_the_address_is_refused)
+{
+	struct fix_wait w = {0};
+
+	two();
+	link_set_address(a.l, 3, b.address);
+	ck_assert_int_eq(fix_call(&a, 3, FIX_ECHO, "x", 1, &w), TALLY_EAGAIN);
+	ck_assert(fix_says(&w, "another node answers at this address"));
+	ck_assert_uint_eq(b.nreqs, 0);
+	fix_wait_fini(&w);
+	link_open_raft(a.l, 3, b.address, on_fix_open, &w);
+	fix_await(&w);
+	ck_assert_int_eq(w.err, TALLY_EAUTH);
+	ck_assert_uint_eq(b.nfds, 0);
+	fix_wait_fini(&w);
+	/* whoever is there */
+	link_call(a.l, &(struct link_call){.address = b.address,
+			   .type = FIX_ECHO,
+			   .body = tally_bytes("x", 1),
+			   .timeout_ms = 60000,
+			   .cb = on_fix_answer,
+			   .arg = &w});
+	fix_await(&w);
+	ck_assert_int_eq(w.err, 0);
+	fix_wait_fini(&w);
+	two_end();
+}
+END_TEST
+
+START_TEST(a_guest_becomes_a_member)
+{
+	struct fix_wait w = {0};
+	int here, there;
+
+	fix_start(&b, 2, 0);
+	a = (struct fix_end){.id = 1, .opts.cluster = guest};
+	fix_start_with(&a); /* does not listen */
+	ck_assert_uint_eq(link_port(a.l), 0);
+	link_set_address(a.l, 2, b.address);
+	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), 0);
+	ck_assert(b.last_guest);
+	fix_wait_fini(&w);
+	link_open_raft(a.l, 2, "", on_fix_open, &w);
+	fix_await(&w);
+	ck_assert_int_eq(w.err, TALLY_EAUTH);
+	fix_wait_fini(&w);
+	link_set_cluster(a.l, fix_cluster);
+	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), 0);
+	ck_assert(!b.last_guest);
+	fix_wait_fini(&w);
+	fix_open(&a, &b, &here, &there);
+	(void)close(here);
+	(void)close(there);
+	two_end();
+}
+END_TEST
+
+START_TEST(others_are_refused)
+{
+	static const uint8_t cluster[16] = "another cluster";
+	static const uint8_t secret[32] = "another secret";
+	struct fix_wait w;
+
+	fix_start(&b, 2, 0);
+	a = (struct fix_end){.id = 1, .opts.cluster = cluster};
+	fix_start_with(&a);
+	fix_know(&a, &b);
+	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), TALLY_EAGAIN);
+	ck_assert(fix_says(&w,
+	    "belongs to another cluster; a node comes over only with a new "
+	    "data directory and --join"));
+	fix_wait_fini(&w);
+	fix_stop(&a);
+	a = (struct fix_end){.id = 1, .opts.secret = secret};
+	fix_start_with(&a);
+	fix_know(&a, &b);
+	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), TALLY_EAGAIN);
+	ck_assert(fix_says(&w, "it closes: has it the same secret?"));
+	fix_wait_fini(&w);
+	ck_assert_uint_eq(b.nreqs, 0);
+	two_end();
+}
+END_TEST
+
+/* --- posts, timers, and the end */
+
+struct order {
+	unsigned next;
+	bool ok;
+	unsigned ticks;
+};
+
+static struct order order;
+static unsigned order_n[MANY];
+
+static void on_order(void *arg)
+{
+	const unsigned *n = arg;
+
+	order.ok = order.ok && *n == order.next;
+	order.next++;
+}
+
+static void on_order_tick(void *arg)
+{
+	(void)arg;
+	fix_lock();
+	order.ticks++;
+	fix_wake();
+	fix_unlock();
+}
+
+static bool is_ticked(void *arg)
+{
+	(void)arg;
+	return order.ticks >= 5;
+}
+
+START_TEST(posts_run_in_order_and_timers_tick)
+{
+	two();
+	order = (struct order){.ok = true};
+	for (unsigned i = 0; i < MANY; i++) {
+		order_n[i] = i;
+		link_post(a.l, on_order, &order_n[i]);
+	}
+	link_every(a.l, 5, on_order_tick, NULL);
+	fix_until(is_ticked, NULL, "ticks");
+	fix_settle(&a);
+	ck_assert(order.ok);
+	ck_assert_uint_eq(order.next, MANY);
+	two_end();
+}
+END_TEST
+
+/* With what libuv keeps for the process. */
+static unsigned fds_at_rest(void)
+{
+	two();
+	two_end();
+	return fix_count_fds();
+}
+
+struct storm {
+	struct fix_wait w[MANY];
+	unsigned asked;
+};
+
+static void on_storm_post(void *arg)
+{
+	(void)arg;
+}
+
+/* Goes on while the link stops, and after. */
+static void *storm_main(void *arg)
+{
+	struct storm *s = arg;
+
+	for (s->asked = 0; s->asked < MANY; s->asked++) {
+		fix_begin(&a, 2 + s->asked % 3, FIX_HOLD, "storm", 5, 60000,
+		    &s->w[s->asked]);
+		link_post(a.l, on_storm_post, NULL);
+	}
+	return NULL;
+}
+
+static bool storm_is_over(void *arg)
+{
+	const struct storm *s = arg;
+
+	for (unsigned i = 0; i < s->asked; i++)
+		if (!s->w[i].done)
+			return false;
+	return true;
+}
+
+/* Calls that are sent, that wait, that come meanwhile; streams with bytes in
+ * them, and half open ones; timers. Each callback runs once. */
+START_TEST(a_stop_ends_everything)
+{
+	struct storm *s = calloc(1, sizeof(*s));
+	struct fix_wait open[8] = {{0}};
+	int here, there, deaf;
+	pthread_t thread;
+	char buf[1000] = {0};
+	unsigned fds;
+
+	ck_assert_ptr_nonnull(s);
+	fds = fds_at_rest();
+	two();
+	/* one that accepts and says nothing, and one that is not there */
+	deaf = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	ck_assert_int_eq(listen(deaf, 8), 0);
+	fix_start(&c, 3, 0);
+	fix_know(&a, &c);
+	link_set_address(a.l, 4, "localhost:1");
+	fix_open(&a, &b, &here, &there);
+	for (int i = 0; i < 100; i++)
+		fix_write(here, buf, sizeof(buf));
+	link_every(a.l, 1, on_order_tick, NULL);
+	ck_assert_int_eq(pthread_create(&thread, NULL, storm_main, s), 0);
+	for (int i = 0; i < 8; i++)
+		link_open_raft(
+		    a.l, 2 + (unsigned)i % 3, NULL, on_fix_open, &open[i]);
+	fix_await_held(&b, 1);
+	link_stop(a.l);
+	ck_assert_int_eq(pthread_join(thread, NULL), 0);
+	fix_until(storm_is_over, s, "the end of all calls");
+	for (unsigned i = 0; i < MANY; i++) {
+		RUN_MUST(s->w[i].times == 1);
+		RUN_MUST(s->w[i].err == TALLY_EAGAIN ||
+			 s->w[i].err == TALLY_EUNKNOWN);
+		fix_wait_fini(&s->w[i]);
+	}
+	for (int i = 0; i < 8; i++) {
+		ck_assert(open[i].done && open[i].times == 1);
+		if (open[i].err >= 0)
+			(void)close(open[i].err);
+		fix_wait_fini(&open[i]);
+	}
+	link_free(a.l);
+	(void)close(here);
+	fix_stop(&b);
+	fix_stop(&c);
+	(void)close(there);
+	(void)close(deaf);
+	ck_assert_uint_eq(fix_count_fds(), fds);
+	free(s);
+}
+END_TEST
+
+START_TEST(a_link_that_cannot_listen)
+{
+	struct link_opts o = {
+	    .secret = fix_secret, .cluster = fix_cluster, .id = 5};
+	struct tally_errmsg msg;
+	unsigned fds = fds_at_rest();
+	struct link *l;
+
+	fix_start(&a, 1, 0);
+	o.listen = a.address;
+	ck_assert_int_ne(link_start(&o, &l, &msg), 0);
+	ck_assert_ptr_nonnull(strstr(msg.text, a.address));
+	o.listen = "no port";
+	ck_assert_int_eq(link_start(&o, &l, &msg), TALLY_EINVAL);
+	fix_stop(&a);
+	ck_assert_uint_eq(fix_count_fds(), fds);
+	o.listen = ":0";
+	ck_assert_int_eq(link_start(&o, &l, &msg), 0);
+	ck_assert_uint_ne(link_port(l), 0);
+	link_stop(l);
+	link_free(l);
+}
+END_TEST
+
+int main(void)
+{
+	const TTest *const tests[] = {
+	    calls_both_ways,
+	    three_nodes_call_each_other,
+	    many_are_in_flight,
+	    large_bodies,
+	    an_answer_may_lead_to_the_next_call,
+	    names_are_looked_up,
+	    a_late_answer_is_unknown,
+	    a_late_large_answer_is_skipped,
+	    what_is_never_sent_may_be_tried_again,
+	    addresses_are_checked,
+	    a_lost_connection_ends_its_calls,
+	    a_peer_that_comes_back_is_found,
+	    a_new_address_is_used_at_once,
+	    memory_runs_out,
+	    another_node_at_the_address_is_refused,
+	    a_guest_becomes_a_member,
+	    others_are_refused,
+	    posts_run_in_order_and_timers_tick,
+	    a_stop_ends_everything,
+	    a_link_that_cannot_listen,
+	};
+
+	return RUN_TESTS("link", tests);
+}

@@ -1,0 +1,656 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Links and who means them no good: strangers, and each limit of transport.h
+// reached.
+#include <config.h>
+
+#include "daemon/transport/transport.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "lib/transport_fix.h"
+#include "daemon/transport/transport_priv.h"
+#include "daemon/metrics/metrics.h"
+
+static struct fix_end a, b;
+
+static void two(void)
+{
+	metrics_init(0);
+	fix_many_fds();
+	fix_two(&a, &b);
+}
+
+static void two_end(void)
+{
+	fix_two_end(&a, &b);
+}
+
+/* The link goes on as if nothing had been. */
+static void must_work(void)
+{
+	struct fix_wait w;
+
+	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "fine", 4, &w), 0);
+	ck_assert(fix_says(&w, "fine"));
+	fix_wait_fini(&w);
+}
+
+/* --- strangers */
+
+START_TEST(garbage_gets_no_byte)
+{
+	static const char http[SHAKE_1_LEN] = "GET / HTTP/1.1\r\n\r\n";
+	uint64_t seed = run_seed();
+	uint8_t bytes[3 * SHAKE_1_LEN];
+
+	two();
+	for (int i = 0; i < 50; i++) {
+		int fd = fix_connect(&b);
+
+		for (size_t k = 0; k < sizeof(bytes); k++)
+			bytes[k] = (uint8_t)run_rand(&seed);
+		if (i % 2)
+			memcpy(bytes, "TLY1\1", 5);
+		fix_write(fd, i ? (const void *)bytes : http,
+		    i ? SHAKE_1_LEN + (size_t)i : sizeof(http));
+		ck_assert_uint_eq(fix_read_to_end(fd), 0);
+		(void)close(fd);
+	}
+	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_FAILED), 50);
+	ck_assert_uint_eq(metrics_get(METRIC_LINK_CONNECTIONS), 0);
+	must_work();
+	two_end();
+}
+END_TEST
+
+/* Nothing, a part of the first message, and the first one only, by somebody
+ * who has recorded it. */
+START_TEST(half_a_handshake_has_a_deadline)
+{
+	struct shake_keys keys;
+	struct shake_party self = {.keys = &keys, .id = 7};
+	struct shake s;
+	uint8_t out[SHAKE_MESSAGE_MAX];
+	tally_msec begin;
+	int fds[3];
+	size_t len;
+
+	two();
+	shake_keys_init(&keys, fix_secret);
+	memcpy(self.cluster, fix_cluster, sizeof(self.cluster));
+	shake_init(&s, &self, true, SHAKE_CONTROL, 2);
+	ck_assert_int_eq(shake_step(&s, tally_bytes(NULL, 0), out, &len), 0);
+	begin = tally_clock_mono_ms();
+	for (int i = 0; i < 3; i++)
+		fds[i] = fix_connect(&b);
+	fix_write(fds[1], out, len - 1);
+	fix_write(fds[2], out, len);
+	for (int i = 0; i < 3; i++)
+		ck_assert_uint_eq(
+		    fix_read_to_end(fds[i]), i < 2 ? 0 : SHAKE_2_LEN);
+	ck_assert_int_ge(tally_clock_mono_ms() - begin, LINK_SHAKE_MS);
+	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_TIMEOUT), 3);
+	for (int i = 0; i < 3; i++)
+		(void)close(fds[i]);
+	must_work();
+	two_end();
+}
+END_TEST
+
+/* The same for those that we connect to. */
+START_TEST(a_listener_that_says_nothing)
+{
+	struct fix_wait w;
+	char address[64];
+	int fd;
+
+	two();
+	fd = fix_listen(address, sizeof(address));
+	link_set_address(a.l, 9, address);
+	ck_assert_int_eq(fix_call(&a, 9, FIX_ECHO, "x", 1, &w), TALLY_EAGAIN);
+	ck_assert(fix_says(&w, "the handshake takes long"));
+	fix_wait_fini(&w);
+	/* a deadline of its own */
+	fix_begin(&a, 9, FIX_ECHO, "x", 1, 100, &w);
+	fix_await(&w);
+	ck_assert_int_eq(w.err, TALLY_EAGAIN);
+	ck_assert(fix_says(&w, "no connection came in time"));
+	fix_wait_fini(&w);
+	(void)close(fd);
+	two_end();
+}
+END_TEST
+
+START_TEST(a_recorded_conversation_is_refused)
+{
+	struct shake_keys keys;
+	struct shake_party self = {.keys = &keys, .id = 7};
+	uint8_t in[SHAKE_MESSAGE_MAX], one[SHAKE_MESSAGE_MAX];
+	uint8_t three[SHAKE_MESSAGE_MAX];
+	struct shake s;
+	size_t len;
+	int fd;
+
+	two();
+	shake_keys_init(&keys, fix_secret);
+	memcpy(self.cluster, fix_cluster, sizeof(self.cluster));
+	for (int again = 0; again < 2; again++) {
+		fd = fix_connect(&b);
+		if (!again) {
+			shake_init(&s, &self, true, SHAKE_CONTROL, 2);
+			ck_assert_int_eq(
+			    shake_step(&s, tally_bytes(NULL, 0), one, &len), 0);
+		}
+		fix_write(fd, one, SHAKE_1_LEN);
+		fix_read(fd, in, SHAKE_2_LEN);
+		if (!again)
+			ck_assert_int_eq(
+			    shake_step(
+				&s, tally_bytes(in, SHAKE_2_LEN), three, &len),
+			    0);
+		fix_write(fd, three, SHAKE_3_LEN);
+		if (again)
+			ck_assert_uint_eq(fix_read_to_end(fd), 0);
+		else
+			fix_await_metric(METRIC_LINK_SHAKES_OK, 1);
+		(void)close(fd);
+	}
+	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_OK), 1);
+	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_FAILED), 1);
+	two_end();
+}
+END_TEST
+
+START_TEST(another_version_is_told)
+{
+	struct shake_keys keys;
+	struct shake_party self = {.keys = &keys, .id = 7};
+	uint8_t m[SHAKE_MESSAGE_MAX], in[SHAKE_MESSAGE_MAX];
+	struct shake s;
+	size_t len;
+	int fd;
+
+	two();
+	shake_keys_init(&keys, fix_secret);
+	memcpy(self.cluster, fix_cluster, sizeof(self.cluster));
+	shake_init(&s, &self, true, SHAKE_CONTROL, 2);
+	ck_assert_int_eq(shake_step(&s, tally_bytes(NULL, 0), m, &len), 0);
+	put_le16(m + 4, SHAKE_VERSION + 1);
+	ck_assert_int_eq(
+	    crypto_generichash(m + 72, 32, m, 72, keys.k[0], sizeof(keys.k[0])),
+	    0);
+	fd = fix_connect(&b);
+	fix_write(fd, m, len);
+	fix_read(fd, in, SHAKE_2_LEN);
+	ck_assert_uint_eq(in[6], SHAKE_OTHER_VERSION);
+	ck_assert_uint_eq(fix_read_to_end(fd), 0);
+	(void)close(fd);
+	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_VERSION), 1);
+	two_end();
+}
+END_TEST
+
+/* More strangers than there may be: the oldest go, and members come in. */
+START_TEST(strangers_are_limited)
+{
+	enum { MORE = 20 };
+	int fds[LINK_SHAKES_MAX + MORE];
+
+	two();
+	for (int i = 0; i < LINK_SHAKES_MAX + MORE; i++)
+		fds[i] = fix_connect(&b);
+	for (int i = 0; i < MORE; i++)
+		ck_assert_uint_eq(fix_read_to_end(fds[i]), 0);
+	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_LIMIT), MORE);
+	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_TIMEOUT), 0);
+	must_work();
+	for (int i = 0; i < LINK_SHAKES_MAX + MORE; i++)
+		(void)close(fds[i]);
+	two_end();
+}
+END_TEST
+
+START_TEST(connections_are_limited)
+{
+	struct fix_node *n = calloc(LINK_CONNS_MAX + 1, sizeof(*n));
+	struct fix_wait w;
+
+	ck_assert_ptr_nonnull(n);
+	two();
+	for (unsigned i = 0; i <= LINK_CONNS_MAX; i++)
+		fix_node_open(&n[i], &b, 100 + i, SHAKE_CONTROL);
+	/* the last has done its part, and is closed */
+	ck_assert_uint_eq(fix_read_to_end(n[LINK_CONNS_MAX].fd), 0);
+	ck_assert_uint_eq(metrics_get(METRIC_LINK_CONNECTIONS), LINK_CONNS_MAX);
+	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_LIMIT), 1);
+	ck_assert_int_ne(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), 0);
+	fix_wait_fini(&w);
+	for (unsigned i = 0; i <= LINK_CONNS_MAX; i++)
+		fix_node_close(&n[i]);
+	fix_await_metric(METRIC_LINK_CONNECTIONS, 0);
+	must_work();
+	free(n);
+	two_end();
+}
+END_TEST
+
+/* No descriptor is left for who connects: it waits until there is one. */
+START_TEST(descriptors_run_out)
+{
+	int filler[64], fd, n = 0;
+	struct rlimit r, few;
+	struct fix_node node;
+
+	two();
+	must_work();
+	fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	ck_assert_int_eq(getrlimit(RLIMIT_NOFILE, &r), 0);
+	few = r;
+	few.rlim_cur = (rlim_t)fd + 2;
+	ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &few), 0);
+	while (n < 64 && (filler[n] = open("/dev/null", O_RDONLY)) >= 0)
+		n++;
+	fix_connect_with(fd, &b);
+	fix_settle(&b);
+	/* those that are connected go on */
+	must_work();
+	fix_write(fd, "x", 1);
+	while (n > 0)
+		(void)close(filler[--n]);
+	ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &r), 0);
+	/* it is served, until the deadline (valgrind closes it before), and so
+	 * are others */
+	fix_node_open(&node, &b, 7, SHAKE_CONTROL);
+	ck_assert_uint_eq(fix_read_to_end(fd), 0);
+	fix_node_close(&node);
+	(void)close(fd);
+	two_end();
+}
+END_TEST
+
+/* --- members that are broken */
+
+/* What an authenticated peer may send that is no frame, or no message. */
+START_TEST(bad_frames_close_the_connection)
+{
+	struct frame_head heads[] = {
+	    {.kind = FRAME_ANSWER, .id = 1},
+	    {.kind = FRAME_REQUEST, .len = FRAME_MESSAGE_MAX + 1},
+	    {.kind = (enum frame_kind)3}, {.kind = FRAME_REQUEST, .err = -1},
+	    {.kind = FRAME_REQUEST, .len = 2}, /* and then 3 */
+	    {.kind = FRAME_REQUEST, .len = 3}, /* and then 2 */
+	};
+	size_t n = sizeof(heads) / sizeof(heads[0]);
+	uint8_t m[FRAME_HEAD_LEN];
+	struct fix_node node;
+	struct tally_buf out;
+
+	two();
+	for (size_t i = 0; i < n + 4; i++) {
+		fix_node_open(&node, &b, 7, SHAKE_CONTROL);
+		tally_buf_init(&out, 1 << 20);
+		if (i < n) {
+			frame_head_encode(&heads[i], m);
+			ck_assert_int_eq(frame_seal(&node.shake.tx,
+					     tally_bytes(m, sizeof(m)), &out),
+			    0);
+			ck_assert_int_eq(
+			    frame_seal(&node.shake.tx,
+				tally_bytes("xyz", i == 4 ? 3 : 2), &out),
+			    0);
+		} else if (i == n) {
+			tally_buf_le32(&out, FRAME_MAX + 18);
+		} else if (i == n + 1) {
+			tally_buf_le32(&out, 17);
+		} else if (i == n + 2) { /* long enough, not sealed */
+			tally_buf_le32(&out, 40);
+			tally_buf_put(&out, heads, 40);
+		} else { /* a head that is too short */
+			ck_assert_int_eq(
+			    frame_seal(&node.shake.tx, tally_bytes(m, 5), &out),
+			    0);
+		}
+		fix_write(node.fd, out.p, out.len);
+		ck_assert_uint_eq(fix_read_to_end(node.fd), 0);
+		fix_node_close(&node);
+		tally_buf_fini(&out);
+	}
+	ck_assert_uint_eq(b.nreqs, 0);
+	must_work();
+	two_end();
+}
+END_TEST
+
+/* --- limits of requests */
+
+START_TEST(requests_under_way_are_limited)
+{
+	struct fix_wait *w = calloc(LINK_REQUESTS_MAX, sizeof(*w));
+	struct fix_wait over;
+
+	ck_assert_ptr_nonnull(w);
+	two();
+	must_work();
+	for (unsigned i = 0; i < LINK_REQUESTS_MAX; i++)
+		fix_begin(&a, 2, FIX_HOLD, &i, sizeof(i), 60000, &w[i]);
+	fix_await_held(&b, LINK_REQUESTS_MAX);
+	ck_assert_int_eq(
+	    fix_call(&a, 2, FIX_HOLD, "x", 1, &over), TALLY_EAGAIN);
+	ck_assert(fix_says(&over, "too much waits for the peer"));
+	fix_wait_fini(&over);
+	ck_assert_uint_eq(metrics_get(METRIC_LINK_QUEUE_FULL), 1);
+	fix_answer_held(&b);
+	for (unsigned i = 0; i < LINK_REQUESTS_MAX; i++) {
+		fix_await(&w[i]);
+		RUN_MUST(w[i].err == 0);
+		fix_wait_fini(&w[i]);
+	}
+	must_work();
+	free(w);
+	two_end();
+}
+END_TEST
+
+/* A peer that asks for more than may be unanswered is not read. */
+START_TEST(requests_of_a_peer_are_limited)
+{
+	struct frame_head h;
+	struct fix_node n;
+
+	two();
+	fix_node_open(&n, &b, 7, SHAKE_CONTROL);
+	for (unsigned i = 0; i <= LINK_REQUESTS_MAX; i++)
+		fix_node_ask(&n, FIX_HOLD, i, &i, sizeof(i));
+	fix_await_held(&b, LINK_REQUESTS_MAX);
+	must_work(); /* b has been round its loop */
+	ck_assert_uint_eq(b.nheld, LINK_REQUESTS_MAX);
+	fix_answer_one(&b);
+	fix_await_held(&b, LINK_REQUESTS_MAX);
+	fix_answer_held(&b);
+	for (unsigned i = 0; i <= LINK_REQUESTS_MAX; i++)
+		fix_node_take_answer(&n, &h);
+	fix_node_close(&n);
+	two_end();
+}
+END_TEST
+
+/* The same by bytes. */
+START_TEST(bytes_of_a_peer_are_limited)
+{
+	enum { BODY = 4 << 20, FIT = LINK_QUEUE_MAX / BODY };
+	uint8_t *body = calloc(1, BODY);
+	struct fix_wait w[FIT + 1];
+
+	ck_assert_ptr_nonnull(body);
+	two();
+	/* one by one: with their frames they are more than may wait at a */
+	for (unsigned i = 0; i < FIT; i++) {
+		fix_begin(&a, 2, FIX_HOLD, body, BODY, 60000, &w[i]);
+		fix_await_held(&b, i + 1);
+	}
+	fix_begin(&a, 2, FIX_HOLD, "x", 1, 60000, &w[FIT]);
+	fix_settle(&a);
+	fix_settle(&b);
+	ck_assert_uint_eq(b.nheld, FIT);
+	fix_answer_one(&b);
+	fix_await_held(&b, FIT);
+	fix_answer_held(&b);
+	for (unsigned i = 0; i <= FIT; i++) {
+		fix_await(&w[i]);
+		ck_assert_int_eq(w[i].err, 0);
+		ck_assert_uint_eq(w[i].len, i < FIT ? BODY : 1);
+		fix_wait_fini(&w[i]);
+	}
+	free(body);
+	two_end();
+}
+END_TEST
+
+/* What waits for a connection is limited, too. */
+START_TEST(waiting_requests_are_limited)
+{
+	enum { FIT = LINK_QUEUE_MAX / LINK_MESSAGE_MAX };
+	uint8_t *body = calloc(1, LINK_MESSAGE_MAX);
+	struct fix_wait w[FIT + 2];
+	struct fix_wait *small;
+	char address[64];
+	int fd;
+
+	ck_assert_ptr_nonnull(body);
+	small = calloc(LINK_REQUESTS_MAX + 1, sizeof(*small));
+	ck_assert_ptr_nonnull(small);
+	two();
+	fd = fix_listen(address, sizeof(address));
+	link_set_address(a.l, 9, address);
+	for (unsigned i = 0; i <= FIT; i++)
+		fix_begin(
+		    &a, 9, FIX_ECHO, body, LINK_MESSAGE_MAX, 60000, &w[i]);
+	fix_await(&w[FIT]);
+	ck_assert_int_eq(w[FIT].err, TALLY_EAGAIN);
+	ck_assert(fix_says(&w[FIT], "too much waits for the peer"));
+	for (unsigned i = 0; i < FIT; i++)
+		ck_assert(!w[i].done);
+	ck_assert_uint_eq(metrics_get(METRIC_LINK_QUEUE_FULL), 1);
+	/* by number */
+	for (unsigned i = 0; i + FIT <= LINK_REQUESTS_MAX; i++)
+		fix_begin(&a, 9, FIX_ECHO, "x", 1, 60000, &small[i]);
+	fix_await(&small[LINK_REQUESTS_MAX - FIT]);
+	ck_assert_uint_eq(metrics_get(METRIC_LINK_QUEUE_FULL), 2);
+	two_end();
+	for (unsigned i = 0; i <= FIT; i++) {
+		ck_assert_int_eq(w[i].err, TALLY_EAGAIN);
+		fix_wait_fini(&w[i]);
+	}
+	for (unsigned i = 0; i + FIT <= LINK_REQUESTS_MAX; i++) {
+		RUN_MUST(small[i].err == TALLY_EAGAIN && small[i].times == 1);
+		fix_wait_fini(&small[i]);
+	}
+	(void)close(fd);
+	free(small);
+	free(body);
+}
+END_TEST
+
+/* A peer that asks and does not read the answers is closed. */
+START_TEST(unread_answers_are_limited)
+{
+	enum { ASKED = 8 };
+	uint8_t *body = calloc(1, LINK_MESSAGE_MAX);
+	struct fix_node n;
+
+	ck_assert_ptr_nonnull(body);
+	two();
+	fix_node_open(&n, &b, 7, SHAKE_BULK);
+	for (unsigned i = 0; i < ASKED; i++)
+		fix_node_ask(&n, FIX_HOLD, i, "x", 1);
+	fix_await_held(&b, ASKED);
+	while (b.nheld)
+		link_answer(
+		    b.held[--b.nheld], 0, tally_bytes(body, LINK_MESSAGE_MAX));
+	fix_await_metric(METRIC_LINK_QUEUE_FULL, 1);
+	fix_await_metric(METRIC_LINK_CONNECTIONS, 0);
+	must_work();
+	fix_node_close(&n);
+	free(body);
+	two_end();
+}
+END_TEST
+
+/* A request that was not whole at the peer was not done there. */
+START_TEST(what_did_not_leave_may_be_tried_again)
+{
+	enum { BODY = 4 << 20, TAKEN = LINK_QUEUE_MAX / BODY, N = 24 };
+	uint8_t *body = calloc(1, BODY);
+	unsigned again = 0, unknown = 0, n = 0;
+	struct fix_wait w[N];
+
+	ck_assert_ptr_nonnull(body);
+	two();
+	must_work();
+	/* b takes four and reads no further: the rest is in the kernel, and
+	 * when that has no more room, here, until that is full, too */
+	do {
+		ck_assert_uint_lt(n, N);
+		fix_begin(&a, 2, FIX_HOLD, body, BODY, 60000, &w[n]);
+		fix_settle(&a);
+		fix_settle(&a); /* a refusal is told behind the first */
+		if (n < TAKEN)
+			fix_await_held(&b, n + 1);
+	} while (!w[n++].done);
+	fix_stop(&b);
+	for (unsigned i = 0; i < n; i++) {
+		fix_await(&w[i]);
+		again += w[i].err == TALLY_EAGAIN;
+		unknown += w[i].err == TALLY_EUNKNOWN;
+		fix_wait_fini(&w[i]);
+	}
+	ck_assert_uint_eq(again + unknown, n);
+	ck_assert_uint_ge(unknown, TAKEN);
+	ck_assert_uint_ge(again, 2); /* the last one, and what waited here */
+	fix_stop(&a);
+	free(body);
+}
+END_TEST
+
+/* --- a slow reader of a stream */
+
+enum { SLOW_MOST = 64 << 20 };
+
+/* Write until nothing moves any more; how much went. */
+static size_t fill(int fd, const uint8_t *buf, size_t len)
+{
+	struct pollfd p = {.fd = fd, .events = POLLOUT};
+	size_t total = 0;
+
+	while (total < SLOW_MOST && poll(&p, 1, 300) == 1) {
+		ssize_t n = send(fd, buf, len, MSG_NOSIGNAL | MSG_DONTWAIT);
+
+		ck_assert_int_gt(n, 0);
+		total += (size_t)n;
+	}
+	return total;
+}
+
+START_TEST(a_slow_reader_holds_the_writer_back)
+{
+	uint8_t *buf = calloc(1, 1 << 20);
+	int here, there;
+	size_t sent;
+
+	ck_assert_ptr_nonnull(buf);
+	two();
+	fix_open(&a, &b, &here, &there);
+	sent = fill(here, buf, 1 << 20);
+	/* what the kernel keeps, and LINK_PUMP_MAX */
+	ck_assert_uint_lt(sent, SLOW_MOST / 2);
+	must_work(); /* nobody else waits for it */
+	for (size_t left = sent; left;) {
+		size_t n = left < 1 << 20 ? left : 1 << 20;
+
+		fix_read(there, buf, n);
+		left -= n;
+	}
+	/* and it moves again */
+	fix_write(here, "end", 3);
+	fix_read(there, buf, 3);
+	ck_assert(memcmp(buf, "end", 3) == 0);
+	(void)close(here);
+	(void)close(there);
+	free(buf);
+	two_end();
+}
+END_TEST
+
+/* One that never reads again does not keep the stream open for ever. */
+START_TEST(a_stuck_reader_is_given_up)
+{
+	uint8_t *buf = calloc(1, 1 << 20);
+	struct fix_node n;
+	struct fix_wait w = {0};
+	int here, there;
+
+	ck_assert_ptr_nonnull(buf);
+	two();
+	fix_node_open(&n, &b, 7, SHAKE_RAFT);
+	fix_await_fds(&b, 1);
+	there = b.fds[--b.nfds];
+	(void)fill(there, buf, 1 << 20);
+	(void)close(there);
+	/* raft is gone, the peer does not read: LINK_SHAKE_MS */
+	fix_await_metric(METRIC_LINK_CONNECTIONS, 0);
+	fix_node_close(&n);
+	fix_open(&a, &b, &here, &there);
+	(void)close(here);
+	(void)close(there);
+	fix_wait_fini(&w);
+	free(buf);
+	two_end();
+}
+END_TEST
+
+/* --- the log */
+
+/* Somebody who is refused tries again and again, for days. */
+START_TEST(what_goes_on_is_said_ever_less_often)
+{
+	struct link_told told[LINK_TOLD_MAX] = {{0}};
+	const tally_msec step = 250, day = 24 * 3600 * 1000;
+	unsigned first = 0, said = 0;
+
+	for (tally_msec now = 1; now < day; now += step) {
+		bool is_due = link_told_is_due(told, 7, now);
+
+		first += is_due && now < 4 * LINK_TOLD_MS;
+		said += is_due;
+		RUN_MUST(link_told_is_due(told, 8, now) == is_due);
+	}
+	ck_assert_uint_eq(first, 3);
+	ck_assert_int_gt(said, day / LINK_TOLD_MAX_MS);
+	ck_assert_int_lt(said, day / LINK_TOLD_MAX_MS + 10);
+	/* it had stopped, this is something new */
+	ck_assert(link_told_is_due(told, 7, 2 * day));
+	ck_assert(!link_told_is_due(told, 7, 2 * day + LINK_TOLD_MS - 1));
+	ck_assert(link_told_is_due(told, 7, 2 * day + LINK_TOLD_MS));
+	/* for many, the one that is due first makes room */
+	for (uint64_t i = 100; i < 100 + LINK_TOLD_MAX; i++)
+		ck_assert(link_told_is_due(
+		    told, i, 2 * day + LINK_TOLD_MS + 1 + (int64_t)i));
+	ck_assert(!link_told_is_due(told, 101, 2 * day + LINK_TOLD_MS + 1000));
+	ck_assert(link_told_is_due(told, 100, 2 * day + LINK_TOLD_MS + 1000));
+}
+END_TEST
+
+int main(void)
+{
+	const TTest *const tests[] = {
+	    garbage_gets_no_byte,
+	    half_a_handshake_has_a_deadline,
+	    a_listener_that_says_nothing,
+	    a_recorded_conversation_is_refused,
+	    another_version_is_told,
+	    strangers_are_limited,
+	    connections_are_limited,
+	    descriptors_run_out,
+	    bad_frames_close_the_connection,
+	    requests_under_way_are_limited,
+	    requests_of_a_peer_are_limited,
+	    bytes_of_a_peer_are_limited,
+	    waiting_requests_are_limited,
+	    unread_answers_are_limited,
+	    what_did_not_leave_may_be_tried_again,
+	    a_slow_reader_holds_the_writer_back,
+	    a_stuck_reader_is_given_up,
+	    what_goes_on_is_said_ever_less_often,
+	};
+
+	return RUN_TESTS("link_limits", tests);
+}

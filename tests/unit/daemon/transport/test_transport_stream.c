@@ -1,0 +1,238 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Streams for raft between two links: what goes in comes out, and ends as it
+// should. A slow reader: test_transport_limits.c.
+#include <config.h>
+
+#include "daemon/transport/transport.h"
+
+#include <poll.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "lib/transport_fix.h"
+
+static struct fix_end a, b;
+
+static void two(void)
+{
+	fix_two(&a, &b);
+}
+
+static void two_end(void)
+{
+	fix_two_end(&a, &b);
+}
+
+START_TEST(a_stream_carries_bytes_and_ends)
+{
+	int here, there;
+	char buf[8];
+
+	two();
+	fix_open(&a, &b, &here, &there);
+	fix_write(here, "abcdef", 6);
+	fix_read(there, buf, 6);
+	ck_assert(memcmp(buf, "abcdef", 6) == 0);
+	(void)close(here);
+	ck_assert_uint_eq(fix_read_to_end(there), 0);
+	(void)close(there);
+	/* the other way round */
+	fix_open(&a, &b, &here, &there);
+	fix_write(there, "abcdef", 6);
+	(void)close(there);
+	ck_assert_uint_eq(fix_read_to_end(here), 6);
+	(void)close(here);
+	two_end();
+}
+END_TEST
+
+/* What was written before the end arrives, however slow the other side is. */
+START_TEST(a_stream_is_emptied_before_it_ends)
+{
+	int here, there;
+	uint8_t *buf = calloc(1, LINK_PUMP_MAX);
+	size_t sent = 0;
+	ssize_t n;
+
+	ck_assert_ptr_nonnull(buf);
+	two();
+	fix_open(&a, &b, &here, &there);
+	for (n = 1; n > 0; sent += n > 0 ? (size_t)n : 0)
+		n = send(here, buf, LINK_PUMP_MAX, MSG_NOSIGNAL);
+	(void)close(here);
+	ck_assert_uint_eq(fix_read_to_end(there), sent);
+	(void)close(there);
+	free(buf);
+	two_end();
+}
+END_TEST
+
+START_TEST(a_stream_ends_with_its_link)
+{
+	int here, there;
+
+	two();
+	fix_open(&a, &b, &here, &there);
+	fix_stop(&b);
+	ck_assert_uint_eq(fix_read_to_end(here), 0);
+	(void)close(here);
+	(void)close(there);
+	fix_stop(&a);
+}
+END_TEST
+
+START_TEST(a_stream_that_cannot_be_opened)
+{
+	struct fix_wait w = {0};
+
+	two();
+	link_open_raft(a.l, 9, NULL, on_fix_open, &w);
+	fix_await(&w);
+	ck_assert_int_eq(w.err, TALLY_EAGAIN);
+	fix_wait_fini(&w);
+	fix_stop(&b);
+	link_open_raft(a.l, 2, b.address, on_fix_open, &w);
+	fix_await(&w);
+	ck_assert_int_eq(w.err, TALLY_ECONN);
+	fix_wait_fini(&w);
+	link_open_raft(a.l, 2, "nonsense", on_fix_open, &w);
+	fix_await(&w);
+	ck_assert_int_eq(w.err, TALLY_EINVAL);
+	fix_wait_fini(&w);
+	fix_stop(&a);
+}
+END_TEST
+
+/* The last message of its handshake was lost and sent again; meanwhile its peer
+ * has started anew. */
+START_TEST(a_stream_that_opens_after_a_newer_one_ends)
+{
+	uint8_t last[SHAKE_MESSAGE_MAX];
+	struct fix_node old, new;
+	int here, there;
+	size_t len;
+
+	two();
+	/* one of our own does not count */
+	len = fix_node_begin(&old, &b, a.id, SHAKE_RAFT, last);
+	fix_open(&b, &a, &here, &there);
+	fix_write(old.fd, last, len);
+	fix_await_fds(&b, 1);
+	fix_node_close(&old);
+	/* nor one of another peer */
+	len = fix_node_begin(&old, &b, a.id, SHAKE_RAFT, last);
+	fix_node_open(&new, &b, 3, SHAKE_RAFT);
+	fix_await_fds(&b, 2);
+	fix_write(old.fd, last, len);
+	fix_await_fds(&b, 3);
+	fix_node_close(&old);
+	fix_node_close(&new);
+
+	len = fix_node_begin(&old, &b, a.id, SHAKE_RAFT, last);
+	fix_node_open(&new, &b, a.id, SHAKE_RAFT);
+	fix_await_fds(&b, 4);
+	fix_write(old.fd, last, len);
+	ck_assert_uint_eq(fix_read_to_end(old.fd), 0);
+	ck_assert_uint_eq(b.nfds, 4);
+	fix_node_close(&old);
+	fix_node_close(&new);
+	(void)close(here);
+	(void)close(there);
+	two_end();
+}
+END_TEST
+
+enum { FLOOD = 64 << 20 };
+
+struct flow {
+	int fd;
+	uint64_t seed;
+	bool ok;
+};
+
+/* The same bytes at both ends, in pieces of any size. */
+static void flow_fill(uint64_t *state, uint8_t *p, size_t len)
+{
+	for (size_t i = 0; i < len; i += 8) {
+		uint64_t v = run_rand(state);
+
+		memcpy(p + i, &v, 8);
+	}
+}
+
+static void *flow_write(void *arg)
+{
+	struct flow *f = arg;
+	uint64_t state = f->seed, sizes = f->seed + 1;
+	uint8_t *p = malloc(1 << 20);
+
+	for (size_t left = FLOOD; left;) {
+		size_t n = 8 + run_rand(&sizes) % ((1 << 20) - 8) / 8 * 8;
+
+		n = n < left ? n : left;
+		flow_fill(&state, p, n);
+		fix_write(f->fd, p, n);
+		left -= n;
+	}
+	free(p);
+	return NULL;
+}
+
+static void *flow_read(void *arg)
+{
+	struct flow *f = arg;
+	uint64_t state = f->seed;
+	uint8_t *want = malloc(1 << 20), *got = malloc(1 << 20);
+
+	f->ok = true;
+	for (size_t left = FLOOD; left; left -= 1 << 20) {
+		flow_fill(&state, want, 1 << 20);
+		fix_read(f->fd, got, 1 << 20);
+		f->ok = f->ok && memcmp(want, got, 1 << 20) == 0;
+	}
+	free(want);
+	free(got);
+	return NULL;
+}
+
+START_TEST(streams_carry_much_in_both_directions)
+{
+	struct flow flows[4];
+	pthread_t threads[4];
+	int here, there;
+
+	two();
+	fix_open(&a, &b, &here, &there);
+	for (int i = 0; i < 4; i++) {
+		flows[i] = (struct flow){.fd = i % 2 ? here : there,
+		    .seed = i == 0 || i == 3 ? 11 : 22};
+		ck_assert_int_eq(pthread_create(&threads[i], NULL,
+				     i < 2 ? flow_write : flow_read, &flows[i]),
+		    0);
+	}
+	for (int i = 0; i < 4; i++)
+		ck_assert_int_eq(pthread_join(threads[i], NULL), 0);
+	ck_assert(flows[2].ok && flows[3].ok);
+	(void)close(here);
+	(void)close(there);
+	two_end();
+}
+END_TEST
+
+int main(void)
+{
+	const TTest *const tests[] = {
+	    a_stream_carries_bytes_and_ends,
+	    a_stream_is_emptied_before_it_ends,
+	    a_stream_ends_with_its_link,
+	    a_stream_that_cannot_be_opened,
+	    a_stream_that_opens_after_a_newer_one_ends,
+	    streams_carry_much_in_both_directions,
+	};
+
+	return RUN_TESTS("link_stream", tests);
+}

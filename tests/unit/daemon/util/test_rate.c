@@ -1,0 +1,84 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "lib/run.h"
+
+#include "daemon/util/rate.h"
+
+enum { S = 1000000000 };
+
+static struct rate *r;
+static struct rate_answer is;
+static const uint8_t me[RATE_WHO_LEN] = {1}, you[RATE_WHO_LEN] = {2};
+
+START_TEST(a_burst_and_then_so_many_a_second)
+{
+	const struct rate_limit l = {.limit = 2, .burst = 3};
+	int64_t now = 5 * (int64_t)S;
+
+	r = rate_new();
+	for (unsigned left = 3; left--;) {
+		ck_assert(rate_take(r, me, 0, &l, now, &is));
+		ck_assert_uint_eq(is.left, left);
+	}
+	ck_assert(!rate_take(r, me, 0, &l, now, &is));
+	ck_assert_uint_eq(is.wait_s, 1);
+	/* others, and other kinds, have their own */
+	ck_assert(rate_take(r, you, 0, &l, now, &is));
+	ck_assert(rate_take(r, me, 1, &l, now, &is));
+	now += S / 2;
+	ck_assert(rate_take(r, me, 0, &l, now, &is));
+	ck_assert(!rate_take(r, me, 0, &l, now, &is));
+	/* it is full again, and not more than full */
+	now += 100 * (int64_t)S;
+	for (int i = 0; i < 3; i++)
+		ck_assert(rate_take(r, me, 0, &l, now, &is));
+	ck_assert(!rate_take(r, me, 0, &l, now, &is));
+	rate_free(r);
+}
+END_TEST
+
+START_TEST(another_limit_holds_at_once)
+{
+	const struct rate_limit high = {.limit = 1000}, low = {.limit = 1};
+
+	r = rate_new();
+	for (int i = 0; i < 1000; i++)
+		ck_assert(rate_take(r, me, 0, &high, S, &is));
+	ck_assert(!rate_take(r, me, 0, &high, S, &is));
+	ck_assert(!rate_take(r, me, 0, &low, S, &is));
+	ck_assert(rate_take(r, me, 0, &low, 2 * (int64_t)S, &is));
+	ck_assert(!rate_take(r, me, 0, &low, 2 * (int64_t)S, &is));
+	ck_assert(rate_take(r, me, 0, &high, 2 * (int64_t)S + S / 100, &is));
+	rate_free(r);
+}
+END_TEST
+
+/* There are more clients than buckets. */
+START_TEST(who_asks_much_is_not_forgotten)
+{
+	const struct rate_limit slow = {.limit = 1, .burst = 10};
+	const struct rate_limit fast = {.limit = 100};
+	uint8_t who[RATE_WHO_LEN] = {3};
+
+	r = rate_new();
+	for (int i = 0; i < 10; i++)
+		ck_assert(rate_take(r, me, 0, &slow, S, &is));
+	for (unsigned i = 0; i < 8 * RATE_SETS * RATE_WAYS; i++) {
+		who[1] = (uint8_t)i;
+		who[2] = (uint8_t)(i >> 8);
+		who[3] = (uint8_t)(i >> 16);
+		ck_assert(rate_take(r, who, 0, &fast, S, &is));
+	}
+	ck_assert(!rate_take(r, me, 0, &slow, S, &is));
+	rate_free(r);
+}
+END_TEST
+
+int main(void)
+{
+	const TTest *tests[] = {a_burst_and_then_so_many_a_second,
+	    another_limit_holds_at_once, who_asks_much_is_not_forgotten};
+
+	return RUN_TESTS("rate", tests);
+}
