@@ -65,14 +65,14 @@ struct daemon {
 	struct api *api;
 	_Atomic(struct node *) node; /* P looks at these three, too */
 	_Atomic(struct peer *) peer;
-	_Atomic(struct copy *) copy;
+	_Atomic(struct snapshot *) copy;
 	_Atomic(struct blob *) blob;
 
 	/* with peers */
 	uint8_t *secret;
 	uint8_t *old_secret; /* NULL: none */
-	struct link *link;
-	char advertise[LINK_ADDRESS_MAX];
+	struct transport *link;
+	char advertise[TRANSPORT_ADDRESS_MAX];
 	bool is_joining; /* not known to be a voter yet */
 	bool is_guest;   /* no cluster has taken it in yet */
 	pthread_t joiner;
@@ -160,10 +160,10 @@ static int main_apply(struct daemon *d, struct tally_errmsg *msg)
 static void on_behind(uint64_t leader_id, uint64_t index, void *arg)
 {
 	struct daemon *d = arg;
-	struct copy *copy = atomic_load(&d->copy);
+	struct snapshot *copy = atomic_load(&d->copy);
 
 	if (copy) /* else raft asks again */
-		copy_fetch(copy, leader_id, index);
+		snapshot_fetch(copy, leader_id, index);
 }
 
 static void on_forward(uint64_t leader_id, struct list *proposals, void *arg)
@@ -224,21 +224,21 @@ static int main_raft(struct daemon *d, struct tally_errmsg *msg)
 
 /* --- the peer link */
 
-static void on_link_request(struct link_req *r, void *arg)
+static void on_link_request(struct transport_req *r, void *arg)
 {
 	struct daemon *d = arg;
 	struct peer *peer = atomic_load(&d->peer);
-	struct copy *copy = atomic_load(&d->copy);
+	struct snapshot *copy = atomic_load(&d->copy);
 	struct blob *blob = atomic_load(&d->blob);
 
 	if (r->type >= MSG_BLOB_PUT && r->type <= MSG_BLOB_HAVE && blob)
 		blob_on_request(blob, r);
 	else if (r->type >= MSG_COPY_OPEN && r->type <= MSG_COPY_CLOSE && copy)
-		copy_on_request(copy, r);
+		snapshot_on_request(copy, r);
 	else if (peer)
 		peer_on_request(r, peer);
 	else
-		link_answer(r, TALLY_EAGAIN,
+		transport_reply(r, TALLY_EAGAIN,
 		    tally_bytes_str("this node is starting or stopping"));
 }
 
@@ -271,7 +271,7 @@ static void main_advertise(struct daemon *d)
 	const char *listen = d->conf.listen.peer;
 	const char *colon = strrchr(listen, ':');
 	int host = colon ? (int)(colon - listen) : 0;
-	unsigned port = link_port(d->link);
+	unsigned port = transport_port(d->link);
 
 	(void)snprintf(
 	    d->advertise, sizeof(d->advertise), "%.*s:%u", host, listen, port);
@@ -291,7 +291,7 @@ static int main_link(struct daemon *d, struct tally_errmsg *msg)
 	    .file = d->conf.instance_secret_file,
 	    .data_dir = d->conf.data_dir,
 	    .may_create = !*d->conf.join && !peer_has_joined(d->conf.data_dir)};
-	struct link_opts lo = {
+	struct transport_opts lo = {
 	    .cluster = d->is_guest ? guest : store_cluster_id(d->store),
 	    .id = d->node_id,
 	    .listen = d->conf.listen.peer,
@@ -307,7 +307,7 @@ static int main_link(struct daemon *d, struct tally_errmsg *msg)
 		return err;
 	lo.secret = d->secret;
 	lo.old = d->old_secret;
-	err = link_start(&lo, &d->link, msg);
+	err = transport_start(&lo, &d->link, msg);
 	if (!err)
 		main_advertise(d);
 	return err;
@@ -367,7 +367,7 @@ static int main_plan(struct daemon *d, struct tally_errmsg *msg)
 
 static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 {
-	struct copy_opts co = {.link = d->link,
+	struct snapshot_opts co = {.link = d->link,
 	    .node = d->node,
 	    .apply = d->apply,
 	    .store = d->store,
@@ -387,9 +387,9 @@ static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 	    .on_failed = api_on_failed,
 	    .on_results = api_on_results,
 	    .proposal_arg = d->api};
-	struct copy *copy = NULL;
+	struct snapshot *copy = NULL;
 	struct peer *peer = NULL;
-	int err = copy_start(&co, &copy, msg);
+	int err = snapshot_start(&co, &copy, msg);
 
 	if (err)
 		return err;
@@ -491,7 +491,7 @@ static void on_joined(uv_async_t *h)
 			    "cannot note the cluster's id: %s",
 			    tally_err_text(err));
 		else
-			link_set_cluster(d->link, d->told.cluster);
+			transport_set_cluster(d->link, d->told.cluster);
 	}
 	if (!err)
 		err = main_run(d, &msg);
@@ -638,13 +638,13 @@ static void main_stop(struct daemon *d)
 	blob_stop(d->blob);
 	peer_stop(d->peer);
 	if (d->link)
-		link_stop(d->link); /* R and copies may use it, in vain */
+		transport_stop(d->link); /* R and copies may use it, in vain */
 	blob_free(d->blob);
 	node_stop(d->node);
 	peer_free(d->peer);
-	copy_free(d->copy);
+	snapshot_free(d->copy);
 	apply_stop(d->apply);
-	link_free(d->link); /* F may have answered until now */
+	transport_free(d->link); /* F may have answered until now */
 	api_free(d->api);
 	secret_free(d->secret);
 	secret_free(d->old_secret);

@@ -47,17 +47,17 @@ enum { MAIN_MOUNT_LINE = 16384 };
 
 static void main_free(struct fs *fs)
 {
-	fresh_free(fs->fresh);
-	remind_free(fs->remind);
+	coalesce_free(fs->fresh);
+	keepalive_free(fs->remind);
 	locks_free(fs->locks);
-	ahead_free(fs->ahead, fs->inodes);
+	prefetch_free(fs->ahead, fs->inodes);
 	inode_table_free(fs->inodes); /* chunks of blobs may still be read */
 	remote_free(fs->remote);
 	watches_free(fs->watches);
-	cache_free(fs->cache);
+	invalidation_map_free(fs->cache);
 	ctl_free(fs->ctl);
 	render_free(fs->render);
-	gen_hidden_free(fs->hidden);
+	virtual_hidden_free(fs->hidden);
 }
 
 /* Whose locks they are, for people: HOST:MOUNTPOINT. */
@@ -71,8 +71,9 @@ static struct locks *main_locks(struct fs *fs, const struct options *opts)
 	return locks_new(fs, opts->lease_s, name);
 }
 
-static int main_remote(const struct options *opts, struct cache *cache,
-    struct remote **out, struct tally_errmsg *msg)
+static int main_remote(const struct options *opts,
+    struct invalidation_map *cache, struct remote **out,
+    struct tally_errmsg *msg)
 {
 	struct remote_opts ro = {.source = opts->source,
 	    .tenant = opts->tenant,
@@ -93,24 +94,24 @@ static int main_new(
 	*fs = (struct fs){.show = opts->show,
 	    .uid = opts->show.set_uid ? opts->show.uid : geteuid(),
 	    .gid = opts->show.set_gid ? opts->show.gid : getegid(),
-	    .cache = opts->coherent ? cache_new() : NULL,
+	    .cache = opts->coherent ? invalidation_map_new() : NULL,
 	    .began_ns = tally_clock_real_ns(),
 	    .no_open = opts->no_open,
 	    .io_uring = opts->io_uring};
 	err = main_remote(opts, fs->cache, &fs->remote, msg);
 	if (err) {
-		cache_free(fs->cache);
+		invalidation_map_free(fs->cache);
 		return err;
 	}
 	fs->inodes = inode_table_new(tree_root(), handle_free_inode);
 	fs->ctl = ctl_new();
 	fs->render = render_new();
-	fs->hidden = gen_hidden_new();
+	fs->hidden = virtual_hidden_new();
 	fs->locks = main_locks(fs, opts);
 	fs->watches = watches_new(fs);
-	fs->fresh = fresh_new(fs);
-	fs->remind = remind_new(fs);
-	fs->ahead = ahead_new();
+	fs->fresh = coalesce_new(fs);
+	fs->remind = keepalive_new(fs);
+	fs->ahead = prefetch_new();
 	return 0;
 }
 
@@ -229,7 +230,7 @@ static int main_serve(
     struct fuse_session *se, struct fs *fs, const struct options *opts)
 {
 	struct fuse_loop_config *loop = fuse_loop_cfg_create();
-	struct feed *feed = NULL;
+	struct invalidator *feed = NULL;
 	/* the kernel wakes them in turn: few, so that each is still warm */
 	unsigned idle = FS_THREADS_SPARE + (unsigned)get_nprocs();
 	uint64_t root;
@@ -244,11 +245,11 @@ static int main_serve(
 	fs->device = caller_device(AT_FDCWD, opts->mountpoint, &root);
 	remote_start(fs->remote);
 	locks_start(fs->locks);
-	fresh_start(fs->fresh);
-	remind_start(fs->remind);
-	if (hold_generation() > 1) {
+	coalesce_start(fs->fresh);
+	keepalive_start(fs->remind);
+	if (supervisor_generation() > 1) {
 		/* first: until then libfuse tells the kernel nothing */
-		hold_go_on(se);
+		supervisor_go_on(se);
 		ops_restore(fs, se);
 	} else {
 		tally_log(TALLY_LOG_INFO, "mounted",
@@ -256,20 +257,20 @@ static int main_serve(
 		    F_STR("mountpoint", opts->mountpoint), F_END);
 	}
 	if (fs->cache) {
-		feed = feed_new(
+		feed = invalidator_new(
 		    fs, fs->no_open ? ops_forget_pages : ops_forget_attr, se);
-		feed_start(feed);
+		invalidator_start(feed);
 	}
 	rc = fuse_session_loop_mt(se, loop);
 	fuse_loop_cfg_destroy(loop);
 	ops_set_session(NULL);
 	ops_commit_all(fs);
-	if (hold_is_kept())
+	if (supervisor_is_kept())
 		_exit(0); /* with all notes as they are */
 	locks_stop(fs->locks);
 	remote_stop(fs->remote);
 	watches_stop(fs->watches);
-	feed_free(feed);
+	invalidator_free(feed);
 	return rc < 0 ? TALLY_EIO : 0;
 }
 
@@ -277,8 +278,8 @@ static void main_tell_manager(int fuse_fd)
 {
 	int err;
 
-	if (!hold_is_left()) /* else it has them */
-		hold_keep(fuse_fd);
+	if (!supervisor_is_left()) /* else it has them */
+		supervisor_keep(fuse_fd);
 	err = notify_send("READY=1");
 	if (err)
 		tally_log(TALLY_LOG_WARN,
@@ -346,10 +347,10 @@ static int main_mount(struct fs *fs, struct options *opts, int left)
 		    fuse_daemonize(opts->foreground) == 0) {
 			main_redirect_log(log);
 			main_tell_manager(fuse_session_fd(se));
-			if (hold_serve())
+			if (supervisor_serve())
 				err = main_serve(se, fs, opts);
 			else
-				hold_forget();
+				supervisor_forget();
 		}
 		main_end_mount(se, opts->mountpoint, left);
 	}
@@ -373,8 +374,8 @@ int main(int argc, char **argv)
 	if (err || opts.done)
 		goto out;
 	is_mounted = main_find_mount(opts.mountpoint, buf, sizeof(buf));
-	left = hold_init(is_mounted);
-	if (left >= 0 && !hold_is_left()) {
+	left = supervisor_init(is_mounted);
+	if (left >= 0 && !supervisor_is_left()) {
 		(void)close(left);
 		left = -1;
 		if (is_mounted)
@@ -393,7 +394,7 @@ int main(int argc, char **argv)
 	status = main_mount(&fs, &opts, left);
 	main_free(&fs);
 end:
-	hold_fini();
+	supervisor_fini();
 out:
 	options_fini(&opts);
 	return status;

@@ -39,8 +39,8 @@ int api_new(
 struct api_parts {
 	struct apply *apply;
 	struct node *node;
-	struct peer *peer; /* NULL: alone */
-	struct copy *copy; /* likewise */
+	struct peer *peer;     /* NULL: alone */
+	struct snapshot *copy; /* likewise */
 	struct blob *blob;
 };
 void api_connect(struct api *a, const struct api_parts *parts);

@@ -32,7 +32,7 @@ enum {
 	API_ANSWER_MAX = 64 << 20, /* bytes of one answer */
 	API_JSON_EXTRA = 64 << 10, /* of a JSON body besides its values */
 	API_NAME_LEN = 512,
-	API_KEY_PATH_LEN = 2 * KEY_ID_LEN,
+	API_KEY_PATH_LEN = 2 * APIKEY_ID_LEN,
 	API_ALIASES_MAX = 16, /* of one API key */
 	API_TOPICS = 1024,    /* lists of subscriptions, by topic */
 };
@@ -66,9 +66,9 @@ struct api_in {
 	char request_id[65]; /* X-Request-Id; "" = none */
 	bool has_key;        /* an API key says who it is */
 	bool is_alias;
-	uint8_t key_id[KEY_ID_LEN];
-	uint8_t
-	    root_id[KEY_ID_LEN]; /* of the key whose alias it is, or its own */
+	uint8_t key_id[APIKEY_ID_LEN];
+	uint8_t root_id[APIKEY_ID_LEN]; /* of the key whose alias it is, or its
+					   own */
 	uint64_t rates[2]; /* of its tenant, a second: data, events; 0: any */
 	bool has_slot;     /* a subscriber that all nodes know of */
 	struct api_text reach; /* what names must begin with */
@@ -166,7 +166,7 @@ struct api {
 	struct apply *apply;
 	struct node *node;
 	struct peer *peer; /* NULL: alone */
-	struct copy *copy;
+	struct snapshot *copy;
 	struct blob *blob; /* NULL until the node runs */
 	unsigned nuploads;
 	unsigned ndownloads;
@@ -357,19 +357,19 @@ void api_alias_set(
     struct api *a, struct http_req *req, const struct api_in *in);
 void api_alias_delete(
     struct api *a, struct http_req *req, const struct api_in *in);
-const char *api_key_role(enum key_role role);
+const char *api_key_role(enum apikey_role role);
 struct tally_bytes api_key_path(
-    const uint8_t id[KEY_ID_LEN], char out[API_KEY_PATH_LEN + 1]);
+    const uint8_t id[APIKEY_ID_LEN], char out[API_KEY_PATH_LEN + 1]);
 /* The number of a key, from that or from the key itself. */
 int api_key_id(
-    struct tally_bytes text, uint8_t out[KEY_ID_LEN]) TALLY_MUST_CHECK;
+    struct tally_bytes text, uint8_t out[APIKEY_ID_LEN]) TALLY_MUST_CHECK;
 /* The id of a key's alias at each of API_ALIASES_MAX places. */
-void api_alias_id(
-    const uint8_t parent[KEY_ID_LEN], unsigned place, uint8_t out[KEY_ID_LEN]);
+void api_alias_id(const uint8_t parent[APIKEY_ID_LEN], unsigned place,
+    uint8_t out[APIKEY_ID_LEN]);
 /* The record at a path, which is valid as long as t; TALLY_ENOTFOUND also if it
  * is good for nothing any more. s: where they are. */
 int api_key_get(struct store_txn *t, struct tally_bytes path,
-    struct key_record *out, struct query_scope *s) TALLY_MUST_CHECK;
+    struct apikey_record *out, struct query_scope *s) TALLY_MUST_CHECK;
 bool api_key_is_good(const struct query_scope *s, const struct entry *e);
 
 /* --- account.c */

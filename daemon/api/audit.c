@@ -257,12 +257,12 @@ void api_audit_key(struct api *a, const struct api_in *in)
 {
 	uint8_t hash[crypto_shorthash_BYTES];
 	static const uint8_t plain[crypto_shorthash_KEYBYTES];
-	uint8_t pair[KEY_ID_LEN + NET_LEN];
-	char address[NET_TEXT_MAX], id[2 * KEY_ID_LEN + 1];
+	uint8_t pair[APIKEY_ID_LEN + NET_LEN];
+	char address[NET_TEXT_MAX], id[2 * APIKEY_ID_LEN + 1];
 	uint64_t h;
 
-	memcpy(pair, in->key_id, KEY_ID_LEN);
-	memcpy(pair + KEY_ID_LEN, in->address, NET_LEN);
+	memcpy(pair, in->key_id, APIKEY_ID_LEN);
+	memcpy(pair + APIKEY_ID_LEN, in->address, NET_LEN);
 	(void)crypto_shorthash(hash, pair, sizeof(pair), plain);
 	h = get_le64(hash) | 1;
 	if (a->seen->pairs[h / 2 % AUDIT_SEEN] == h)

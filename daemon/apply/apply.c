@@ -76,11 +76,11 @@ struct apply {
 	void (*on_drained)(void *arg);
 	void *drained_arg;
 
-	uint64_t step_after; /* store_step_due */
+	uint64_t step_after; /* store_revision_jump_due */
 	struct hash_ring hashes;
-	struct touched touched;
-	struct touched changed; /* the same by revisions */
-	struct recent *recent;
+	struct modified_index touched;
+	struct modified_index changed; /* the same by revisions */
+	struct change_buffer *recent;
 
 	/* F only */
 	struct store_txn *txn;
@@ -154,8 +154,8 @@ static void on_touch(struct tally_bytes key, uint64_t revision, void *arg)
 {
 	struct apply *a = arg;
 
-	touched_add(&a->touched, a->running_index, key);
-	touched_add(&a->changed, revision, key);
+	modified_index_add(&a->touched, a->running_index, key);
+	modified_index_add(&a->changed, revision, key);
 }
 
 /* Execute e, which is in the group. TALLY_EFULL if the disk is full. */
@@ -181,7 +181,7 @@ static int apply_run(struct apply *a, struct apply_entry *e)
 	hash_ring_keep(&a->hashes, e->index, &store_state(a->txn)->hash);
 	atomic_store(&a->executed_revision, store_state(a->txn)->revision);
 	atomic_store(&a->executed_index, a->last_index);
-	if (recent_take(a->recent, a->txn))
+	if (change_buffer_take(a->recent, a->txn))
 		a->opts.on_visible(a->opts.arg);
 	if (!e->batch)
 		return 0;
@@ -486,9 +486,9 @@ static int apply_load(struct apply *a)
 		return err;
 	err = apply_look(t, &news);
 	a->last_index = a->last_entry = store_state(t)->applied_index;
-	touched_add_all(&a->touched, a->last_index);
-	touched_add_all(&a->changed, store_state(t)->revision);
-	recent_forget(a->recent, store_state(t)->revision);
+	modified_index_add_all(&a->touched, a->last_index);
+	modified_index_add_all(&a->changed, store_state(t)->revision);
+	change_buffer_forget(a->recent, store_state(t)->revision);
 	atomic_store(&a->executed_revision, store_state(t)->revision);
 	atomic_store(&a->executed_index, a->last_index);
 	apply_publish(a, &news);
@@ -500,11 +500,11 @@ static int apply_load(struct apply *a)
  * of anything since: revisions go on behind all that its clients have seen. */
 static void apply_step(struct apply *a)
 {
-	int err = store_step_now(a->opts.store);
+	int err = store_revision_jump_now(a->opts.store);
 
 	while (err == TALLY_EFULL) {
 		apply_stall(a);
-		err = store_step_now(a->opts.store);
+		err = store_revision_jump_now(a->opts.store);
 	}
 	if (!err) /* writes that are told from now on name the new ones */
 		err = store_sync(a->opts.store);
@@ -635,7 +635,7 @@ int apply_new(const struct apply_opts *opts, struct apply **out)
 
 	a->opts = *opts;
 	a->fsm = fsm_new();
-	a->recent = recent_new();
+	a->recent = change_buffer_new();
 	fsm_on_touch(a->fsm, on_touch, a);
 	list_init(&a->queue);
 	list_init(&a->marks);
@@ -651,12 +651,12 @@ int apply_new(const struct apply_opts *opts, struct apply **out)
 	(void)pthread_condattr_destroy(&attr);
 	err = apply_load(a);
 	if (!err)
-		err = store_step_due(opts->store, &a->step_after);
+		err = store_revision_jump_due(opts->store, &a->step_after);
 	if (!err && pthread_create(&a->thread, NULL, apply_main, a))
 		err = TALLY_ENOMEM;
 	if (err) {
 		fsm_free(a->fsm);
-		recent_free(a->recent);
+		change_buffer_free(a->recent);
 		free(a);
 		return err;
 	}
@@ -689,7 +689,7 @@ void apply_stop(struct apply *a)
 	(void)pthread_cond_destroy(&a->wake);
 	(void)pthread_cond_destroy(&a->flushed);
 	fsm_free(a->fsm);
-	recent_free(a->recent);
+	change_buffer_free(a->recent);
 	free(a);
 }
 
@@ -846,19 +846,19 @@ uint64_t apply_executed_revision(struct apply *a)
 	return atomic_load(&a->executed_revision);
 }
 
-struct recent *apply_recent(struct apply *a)
+struct change_buffer *apply_recent(struct apply *a)
 {
 	return a->recent;
 }
 
 uint64_t apply_touched(struct apply *a, struct tally_bytes key)
 {
-	return touched_last(&a->touched, key);
+	return modified_index_last(&a->touched, key);
 }
 
 uint64_t apply_changed(struct apply *a, struct tally_bytes key)
 {
-	return touched_last(&a->changed, key);
+	return modified_index_last(&a->changed, key);
 }
 
 uint64_t apply_visible(struct apply *a)

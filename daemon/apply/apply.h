@@ -31,7 +31,7 @@ enum {
 };
 
 struct apply;
-struct recent;
+struct change_buffer;
 struct reserve;
 
 /* An operation on its way: made by H, filled by F, given back to H. */
@@ -109,7 +109,7 @@ void apply_want(struct apply *a, uint64_t index);
 void apply_set_watched(struct apply *a, bool watched);
 /* H: what was executed last, for those who want to hear of it before it is
  * visible. When they do, on_visible is called for that, too. */
-struct recent *apply_recent(struct apply *a);
+struct change_buffer *apply_recent(struct apply *a);
 /* H: somebody reads, others may follow, so commits come every commit_delay_us
  * for a while. Returns the index that should be visible for it even if any
  * state would do: commits are rare while nobody reads. */

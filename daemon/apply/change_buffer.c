@@ -11,7 +11,7 @@
 #include "base/mem.h"
 
 /* Each change as it is, and then the bytes of its paths. */
-struct recent {
+struct change_buffer {
 	_Atomic bool wanted;
 	pthread_mutex_t lock; /* of what follows */
 	struct tally_buf bytes;
@@ -19,30 +19,30 @@ struct recent {
 	uint64_t to;   /* up to this one */
 };
 
-struct recent *recent_new(void)
+struct change_buffer *change_buffer_new(void)
 {
-	struct recent *r = tally_new(struct recent);
+	struct change_buffer *r = tally_new(struct change_buffer);
 
 	(void)pthread_mutex_init(&r->lock, NULL);
 	tally_buf_init(&r->bytes, SIZE_MAX);
 	return r;
 }
 
-void recent_free(struct recent *r)
+void change_buffer_free(struct change_buffer *r)
 {
 	tally_buf_fini(&r->bytes);
 	(void)pthread_mutex_destroy(&r->lock);
 	free(r);
 }
 
-void recent_want(struct recent *r, bool wanted)
+void change_buffer_want(struct change_buffer *r, bool wanted)
 {
 	atomic_store(&r->wanted, wanted);
 }
 
 /* --- F */
 
-void recent_forget(struct recent *r, uint64_t revision)
+void change_buffer_forget(struct change_buffer *r, uint64_t revision)
 {
 	(void)pthread_mutex_lock(&r->lock);
 	tally_buf_reset(&r->bytes);
@@ -52,7 +52,7 @@ void recent_forget(struct recent *r, uint64_t revision)
 
 static int on_change(const struct fsm_change *c, void *arg)
 {
-	struct recent *r = arg;
+	struct change_buffer *r = arg;
 
 	tally_buf_put(&r->bytes, c, sizeof(*c));
 	tally_buf_put(&r->bytes, c->path.p, c->path.len);
@@ -61,7 +61,7 @@ static int on_change(const struct fsm_change *c, void *arg)
 }
 
 static size_t recent_get(
-    const struct recent *r, size_t at, struct fsm_change *out)
+    const struct change_buffer *r, size_t at, struct fsm_change *out)
 {
 	const uint8_t *paths = r->bytes.p + at + sizeof(*out);
 
@@ -72,18 +72,18 @@ static size_t recent_get(
 }
 
 /* Keep the newest half, revisions as a whole. */
-static void recent_trim(struct recent *r)
+static void recent_trim(struct change_buffer *r)
 {
 	uint64_t last = r->from;
 	struct fsm_change c;
 	size_t at = 0;
 
-	if (r->bytes.len <= RECENT_BYTES_MAX)
+	if (r->bytes.len <= CHANGE_BUFFER_BYTES_MAX)
 		return;
 	while (at < r->bytes.len) {
 		size_t next = recent_get(r, at, &c);
 
-		if (r->bytes.len - at <= RECENT_BYTES_MAX / 2 &&
+		if (r->bytes.len - at <= CHANGE_BUFFER_BYTES_MAX / 2 &&
 		    c.revision != last)
 			break;
 		last = c.revision;
@@ -93,12 +93,12 @@ static void recent_trim(struct recent *r)
 	r->from = last;
 }
 
-bool recent_take(struct recent *r, struct store_txn *t)
+bool change_buffer_take(struct change_buffer *r, struct store_txn *t)
 {
 	uint64_t oldest, revision = store_state(t)->revision;
 
 	if (!atomic_load(&r->wanted)) {
-		recent_forget(r, revision);
+		change_buffer_forget(r, revision);
 		return false;
 	}
 	if (revision <= r->to) /* executed again, after a full disk */
@@ -116,8 +116,8 @@ bool recent_take(struct recent *r, struct store_txn *t)
 
 /* --- H */
 
-int recent_read(struct recent *r, uint64_t revision, uint64_t *out_to,
-    query_change_fn fn, void *arg)
+int change_buffer_read(struct change_buffer *r, uint64_t revision,
+    uint64_t *out_to, query_change_fn fn, void *arg)
 {
 	struct fsm_change c;
 	int err = 0;

@@ -11,23 +11,23 @@
 
 #include "fsm/query.h"
 
-enum { RECENT_BYTES_MAX = 64 << 10 }; /* older ones are in the store */
+enum { CHANGE_BUFFER_BYTES_MAX = 64 << 10 }; /* older ones are in the store */
 
-struct recent;
+struct change_buffer;
 
-struct recent *recent_new(void);
-void recent_free(struct recent *r);
+struct change_buffer *change_buffer_new(void);
+void change_buffer_free(struct change_buffer *r);
 
 /* H: are there such readers? */
-void recent_want(struct recent *r, bool wanted);
+void change_buffer_want(struct change_buffer *r, bool wanted);
 /* F: the state is at this revision, and not because of what was executed. */
-void recent_forget(struct recent *r, uint64_t revision);
+void change_buffer_forget(struct change_buffer *r, uint64_t revision);
 /* F: log entries were executed in t. True: somebody wants to hear of it. */
-bool recent_take(struct recent *r, struct store_txn *t);
+bool change_buffer_take(struct change_buffer *r, struct store_txn *t);
 
 /* H: calls fn for all changes behind revision, as query_changes does; *out_to
  * is that of the newest. TALLY_ERANGE: some of them are not here any more. */
-int recent_read(struct recent *r, uint64_t revision, uint64_t *out_to,
-    query_change_fn fn, void *arg) TALLY_MUST_CHECK;
+int change_buffer_read(struct change_buffer *r, uint64_t revision,
+    uint64_t *out_to, query_change_fn fn, void *arg) TALLY_MUST_CHECK;
 
 #endif

@@ -11,10 +11,11 @@ static size_t touched_slot(struct tally_bytes key)
 
 	for (size_t i = 0; i < key.len; i++)
 		h = (h ^ key.p[i]) * UINT64_C(0x100000001b3);
-	return (h ^ h >> 32) % TOUCHED_SLOTS;
+	return (h ^ h >> 32) % MODIFIED_INDEX_SLOTS;
 }
 
-void touched_add(struct touched *t, uint64_t index, struct tally_bytes key)
+void modified_index_add(
+    struct modified_index *t, uint64_t index, struct tally_bytes key)
 {
 	const uint8_t *slash;
 
@@ -29,12 +30,13 @@ void touched_add(struct touched *t, uint64_t index, struct tally_bytes key)
 	} while (slash);
 }
 
-void touched_add_all(struct touched *t, uint64_t index)
+void modified_index_add_all(struct modified_index *t, uint64_t index)
 {
 	atomic_store(&t->all, index);
 }
 
-uint64_t touched_last(const struct touched *t, struct tally_bytes key)
+uint64_t modified_index_last(
+    const struct modified_index *t, struct tally_bytes key)
 {
 	uint64_t all = atomic_load(&t->all);
 	uint64_t last = atomic_load(&t->slots[touched_slot(key)]);

@@ -16,17 +16,19 @@
 
 #include "base/bytes.h"
 
-enum { TOUCHED_SLOTS = 1 << 14 };
+enum { MODIFIED_INDEX_SLOTS = 1 << 14 };
 
-struct touched {
+struct modified_index {
 	_Atomic uint64_t all; /* anything may have changed up to here */
-	_Atomic uint64_t slots[TOUCHED_SLOTS];
+	_Atomic uint64_t slots[MODIFIED_INDEX_SLOTS];
 };
 
 /* The entry with this index changes key, and so what exists above it. */
-void touched_add(struct touched *t, uint64_t index, struct tally_bytes key);
-void touched_add_all(struct touched *t, uint64_t index);
+void modified_index_add(
+    struct modified_index *t, uint64_t index, struct tally_bytes key);
+void modified_index_add_all(struct modified_index *t, uint64_t index);
 /* Up to which index key, or anything below it, may have changed. */
-uint64_t touched_last(const struct touched *t, struct tally_bytes key);
+uint64_t modified_index_last(
+    const struct modified_index *t, struct tally_bytes key);
 
 #endif

@@ -69,7 +69,7 @@ void blob_hold(struct blob *b, bool is_held)
 
 struct blob_asked {
 	struct blob_job job;
-	struct link_req *r;
+	struct transport_req *r;
 };
 
 static int asked_put(struct blob *b, const struct msg_chunks *m)
@@ -113,7 +113,7 @@ static void on_asked(struct blob *b, struct blob_job *j)
 	struct tally_buf out;
 	int err = msg_chunks_decode(a->r->body, &m);
 
-	tally_buf_init(&out, LINK_MESSAGE_MAX);
+	tally_buf_init(&out, TRANSPORT_MESSAGE_MAX);
 	if (!err && a->r->type == MSG_BLOB_PUT)
 		err = asked_put(b, &m);
 	else if (!err && a->r->type == MSG_BLOB_GET)
@@ -122,13 +122,13 @@ static void on_asked(struct blob *b, struct blob_job *j)
 		asked_have(b, &m, &out);
 	if (!err)
 		err = out.err;
-	link_answer(a->r, err,
+	transport_reply(a->r, err,
 	    err ? tally_bytes_str(tally_err_text(err)) : tally_buf_bytes(&out));
 	tally_buf_fini(&out);
 	free(a);
 }
 
-void blob_on_request(struct blob *b, struct link_req *r)
+void blob_on_request(struct blob *b, struct transport_req *r)
 {
 	struct blob_asked *a;
 
@@ -143,7 +143,7 @@ void blob_on_request(struct blob *b, struct link_req *r)
 	}
 	pthread_mutex_unlock(&b->lock);
 	if (r)
-		link_answer(r, r->is_guest ? TALLY_EPERM : TALLY_EAGAIN,
+		transport_reply(r, r->is_guest ? TALLY_EPERM : TALLY_EAGAIN,
 		    tally_bytes_str("no chunks for you now"));
 }
 

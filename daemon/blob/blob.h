@@ -2,9 +2,9 @@
  *
  * The bytes of blobs in a cluster. Chunks are files (blob/chunk.h); the record
  * that makes a blob visible is replicated like any other, and is proposed only
- * when a majority of the voters has every chunk on disk (blob_secure). Whoever
- * lacks a chunk that a record names pulls it from another member, so in the end
- * all of them have all.
+ * when a majority of the voters has every chunk on disk (blob_ensure_quorum).
+ * Whoever lacks a chunk that a record names pulls it from another member, so in
+ * the end all of them have all.
  *
  * Everything here blocks on the disk or on other nodes and runs on threads of
  * its own, so that neither the loops nor raft's writes in libuv's pool wait for
@@ -39,8 +39,8 @@ struct blob_opts {
 	struct store *store;
 	struct apply *apply;
 	struct node *node;
-	struct link *link; /* NULL: alone */
-	struct peer *peer; /* likewise */
+	struct transport *link; /* NULL: alone */
+	struct peer *peer;      /* likewise */
 	uint64_t id;
 	const char *dir;
 	uint64_t min_free_bytes;
@@ -56,9 +56,9 @@ int blob_start(const struct blob_opts *opts, struct blob **out,
 /* Blocking, not on P; before peer_stop. There are no jobs any more, and what
  * peers ask is refused. */
 void blob_stop(struct blob *b);
-void blob_free(struct blob *b); /* after link_stop */
+void blob_free(struct blob *b); /* after transport_stop */
 /* P: MSG_BLOB_*. */
-void blob_on_request(struct blob *b, struct link_req *r);
+void blob_on_request(struct blob *b, struct transport_req *r);
 
 enum blob_kind { BLOB_WRITES, BLOB_READS, BLOB_PEERS, BLOB_KINDS };
 
@@ -85,7 +85,8 @@ int blob_get(struct blob *b, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
 /* A majority of the voters has every one of these, and none of them collects it
  * within the grace: what is missing somewhere is sent there. As blob_put, or
  * TALLY_ECORRUPT: a chunk is nowhere. */
-int blob_secure(struct blob *b, const struct blob_list *l) TALLY_MUST_CHECK;
+int blob_ensure_quorum(
+    struct blob *b, const struct blob_list *l) TALLY_MUST_CHECK;
 /* May this member stop to be a voter? TALLY_EMEMBER: then some chunks would not
  * be on a majority, or nowhere. */
 int blob_lets_go(struct blob *b, uint64_t id) TALLY_MUST_CHECK;

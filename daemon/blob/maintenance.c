@@ -58,7 +58,7 @@ static int keep_all(struct store_txn *t, struct tally_buf *out)
 	struct tally_bytes key, value;
 	struct store_iter *it;
 	struct entry e;
-	int err = store_iter_open(t, STORE_NODE, &it);
+	int err = store_iter_open(t, STORE_ENTRY, &it);
 
 	if (err)
 		return err;

@@ -89,7 +89,7 @@ static void group_ask(struct blob_group *g, uint64_t id, enum msg_type type,
 {
 	struct blob *b = g->blob;
 	struct blob_ask *a;
-	struct link_call c = {.id = id,
+	struct transport_call c = {.id = id,
 	    .is_bulk = true,
 	    .type = (uint16_t)type,
 	    .body = body,
@@ -101,12 +101,12 @@ static void group_ask(struct blob_group *g, uint64_t id, enum msg_type type,
 	a->group = g;
 	a->id = id;
 	a->err = TALLY_EAGAIN;
-	tally_buf_init(&a->answer, LINK_MESSAGE_MAX);
+	tally_buf_init(&a->answer, TRANSPORT_MESSAGE_MAX);
 	g->refs++;
 	g->pending++;
 	pthread_mutex_unlock(&b->lock);
 	c.arg = a;
-	link_call(b->opts.link, &c);
+	transport_call(b->opts.link, &c);
 }
 
 /* Under the lock; false at the deadline. */
@@ -178,7 +178,7 @@ static void peer_voters(
 static void peer_encode(struct tally_buf *out, const uint8_t *hashes,
     uint32_t n, struct tally_bytes data)
 {
-	tally_buf_init(out, LINK_MESSAGE_MAX);
+	tally_buf_init(out, TRANSPORT_MESSAGE_MAX);
 	msg_chunks_encode(
 	    &(struct msg_chunks){.n = n, .hashes = hashes, .data = data}, out);
 }
@@ -299,7 +299,7 @@ static int fetch_chunk(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
 		  ? chunk_get(b->chunks, hash, buf, out_len)
 		  : TALLY_ENOTFOUND;
 	if (err) {
-		tally_buf_init(&got, LINK_MESSAGE_MAX);
+		tally_buf_init(&got, TRANSPORT_MESSAGE_MAX);
 		err = fetch_any(b, hash, &got, &is_lost);
 		if (!err) {
 			memcpy(buf, got.p, got.len);
@@ -369,7 +369,7 @@ static int secure_send(struct blob *b, const struct blob_list *l, uint64_t id,
 	struct tally_buf body, none;
 	int err = 0;
 
-	tally_buf_init(&none, LINK_MESSAGE_MAX);
+	tally_buf_init(&none, TRANSPORT_MESSAGE_MAX);
 	while (!err && r.left) {
 		uint32_t i = rd_le32(&r), len = 0;
 		const uint8_t *hash = l->hashes + (size_t)i * BLOB_HASH_LEN;
@@ -427,7 +427,7 @@ static int secure_here(struct blob *b, const struct blob_list *l, uint8_t *buf)
 	return err;
 }
 
-int blob_secure(struct blob *b, const struct blob_list *l)
+int blob_ensure_quorum(struct blob *b, const struct blob_list *l)
 {
 	struct blob_group *g;
 	struct blob_voters v;

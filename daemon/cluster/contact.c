@@ -131,7 +131,7 @@ void peer_contact_tick(struct peer *p, int64_t now_ms)
 	p->contact_ms = now_ms;
 	peer_status_encode(p, 0, &body);
 	for (; *contacts && !body.err; contacts++) {
-		const struct link_call c = {.address = *contacts,
+		const struct transport_call c = {.address = *contacts,
 		    .type = MSG_STATUS,
 		    .body = tally_buf_bytes(&body),
 		    .timeout_ms = PEER_CALL_MS,
@@ -139,7 +139,7 @@ void peer_contact_tick(struct peer *p, int64_t now_ms)
 		    .arg = p};
 
 		if (strcmp(*contacts, p->advertise) != 0)
-			link_call(p->opts.link, &c);
+			transport_call(p->opts.link, &c);
 	}
 	tally_buf_fini(&body);
 }

@@ -178,7 +178,7 @@ void peer_hash_tick(struct peer *p)
 	pthread_mutex_unlock(&p->lock);
 	metrics_set(METRIC_DIVERGED, is);
 	if (p->opts.copy)
-		copy_refuse(p->opts.copy, is);
+		snapshot_refuse(p->opts.copy, is);
 	if (is && !was)
 		tally_log(TALLY_LOG_ERROR,
 		    "the state of this node differs from the others': it "

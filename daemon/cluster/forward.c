@@ -19,7 +19,7 @@
 #include "daemon/cluster/peer_priv.h"
 
 enum {
-	FORWARD_BODY_MAX = MSG_BODY_MAX - LINK_FRAME_MAX,
+	FORWARD_BODY_MAX = MSG_BODY_MAX - TRANSPORT_FRAME_MAX,
 	FORWARD_OP_TYPE = 4,    /* where an encoded operation has its type */
 	FORWARD_DONE_MAX = 256, /* bytes of a result without its data */
 };
@@ -43,7 +43,7 @@ struct peer_message {
 
 /* At the leader: proposals of its own for a message. */
 struct peer_taken {
-	struct link_req *req;
+	struct transport_req *req;
 	_Atomic uint32_t left;
 	uint32_t count;
 	struct proposal proposals[];
@@ -325,7 +325,7 @@ static void taken_answer(struct peer_taken *t)
 	if (body.err)
 		peer_answer_text(t->req, TALLY_EUNKNOWN, "out of memory");
 	else
-		link_answer(t->req, 0, tally_buf_bytes(&body));
+		transport_reply(t->req, 0, tally_buf_bytes(&body));
 	tally_buf_fini(&body);
 	free(t);
 }
@@ -343,7 +343,7 @@ static void on_taken(struct proposal *pr)
 }
 
 /* Everything is looked at before anything is proposed. */
-static int taken_read(struct link_req *r, struct peer_taken **out)
+static int taken_read(struct transport_req *r, struct peer_taken **out)
 {
 	struct peer_taken *t;
 	struct tally_reader in;
@@ -386,7 +386,7 @@ static int taken_read(struct link_req *r, struct peer_taken **out)
 	return err;
 }
 
-void peer_on_forward(struct peer *p, struct link_req *r)
+void peer_on_forward(struct peer *p, struct transport_req *r)
 {
 	struct peer_taken *t;
 	uint64_t term;

@@ -63,7 +63,7 @@ static void on_joined(int err, struct tally_bytes body, void *arg)
 static void join_ask(const struct peer_join_opts *o, const char *address,
     const struct tally_buf *body, struct join_try *t)
 {
-	struct link_call call = {
+	struct transport_call call = {
 	    .address = address,
 	    .type = MSG_JOIN,
 	    .body = tally_buf_bytes(body),
@@ -74,7 +74,7 @@ static void join_ask(const struct peer_join_opts *o, const char *address,
 
 	t->is_done = false;
 	t->text[0] = '\0';
-	link_call(o->link, &call);
+	transport_call(o->link, &call);
 	pthread_mutex_lock(&t->lock);
 	while (!t->is_done)
 		(void)pthread_cond_wait(&t->cond, &t->lock);
@@ -92,7 +92,7 @@ static void join_keep(
 
 		if (m->peers[i].id != o->id && strchr(address, ':') &&
 		    *address != ':')
-			link_set_address(o->link, m->peers[i].id, address);
+			transport_set_address(o->link, m->peers[i].id, address);
 	}
 	tally_buf_init(&text, JOIN_FILE_MAX);
 	peer_file_joined(m, &text);
@@ -298,7 +298,7 @@ static void join_progress(
 {
 	unsigned percent = 0;
 	bool is_copying =
-	    p->opts.copy && copy_is_fetching(p->opts.copy, &percent);
+	    p->opts.copy && snapshot_is_fetching(p->opts.copy, &percent);
 
 	if (now_ms - p->progress_ms < JOIN_PROGRESS_MS)
 		return;

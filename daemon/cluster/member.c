@@ -23,13 +23,13 @@ struct peer_change {
 	struct msg_member m;
 	void (*cb)(int err, const char *text, void *arg);
 	void *arg;
-	struct link_req *req;
+	struct transport_req *req;
 	bool is_join;
 	int err;
 	char text[MSG_TEXT_MAX + 1];
 };
 
-static void join_admit(struct peer *p, struct link_req *r, uint64_t id);
+static void join_admit(struct peer *p, struct transport_req *r, uint64_t id);
 
 static void change_set(struct peer_change *c, int err, const char *text)
 {
@@ -129,7 +129,7 @@ void peer_member(struct peer *p, const struct msg_member *m,
 	c->m = *m;
 	c->cb = cb;
 	c->arg = arg;
-	link_post(p->opts.link, on_member, c);
+	transport_post(p->opts.link, on_member, c);
 }
 
 /* --- of a peer */
@@ -142,7 +142,7 @@ static bool member_is_leader(struct peer *p)
 	return v.is_leader;
 }
 
-void peer_on_member(struct peer *p, struct link_req *r)
+void peer_on_member(struct peer *p, struct transport_req *r)
 {
 	struct peer_change *c;
 	struct msg_member m;
@@ -189,7 +189,7 @@ static void join_fill(struct peer *p, struct msg_joined *j)
 	}
 }
 
-static void join_admit(struct peer *p, struct link_req *r, uint64_t id)
+static void join_admit(struct peer *p, struct transport_req *r, uint64_t id)
 {
 	struct msg_joined *j = tally_new(struct msg_joined);
 	struct tally_buf body;
@@ -237,7 +237,7 @@ static int join_judge(struct peer *p, const struct msg_join *j,
 }
 
 static void join_at_leader(
-    struct peer *p, struct link_req *r, const struct msg_join *j)
+    struct peer *p, struct transport_req *r, const struct msg_join *j)
 {
 	struct peer_change *c;
 	char text[MSG_TEXT_MAX + 1];
@@ -267,11 +267,11 @@ static void join_at_leader(
 
 static void on_relayed(int err, struct tally_bytes body, void *arg)
 {
-	link_answer(arg, err, body);
+	transport_reply(arg, err, body);
 }
 
 static void join_relay(
-    struct peer *p, struct link_req *r, const struct msg_join *j)
+    struct peer *p, struct transport_req *r, const struct msg_join *j)
 {
 	struct peer_ask ask = {.id = peer_leader(p),
 	    .type = MSG_JOIN,
@@ -293,7 +293,7 @@ static void join_relay(
 	peer_call(p, &ask, &body);
 }
 
-void peer_on_join(struct peer *p, struct link_req *r)
+void peer_on_join(struct peer *p, struct transport_req *r)
 {
 	char address[MSG_ADDRESS_MAX + 1];
 	struct msg_join j;

@@ -65,7 +65,7 @@ void peer_set_address(
 	(void)snprintf(e->address, sizeof(e->address), "%s", address);
 	pthread_mutex_unlock(&p->lock);
 	if (is_new)
-		link_set_address(p->opts.link, e->id, address);
+		transport_set_address(p->opts.link, e->id, address);
 }
 
 uint64_t peer_leader(struct peer *p)
@@ -86,10 +86,11 @@ bool peer_post(struct peer *p, void (*fn)(void *arg), void *arg)
 {
 	bool can;
 
-	pthread_mutex_lock(&p->lock); /* on_stop waits, and so does link_stop */
+	pthread_mutex_lock(
+	    &p->lock); /* on_stop waits, and so does transport_stop */
 	can = !p->has_stopped;
 	if (can)
-		link_post(p->opts.link, fn, arg);
+		transport_post(p->opts.link, fn, arg);
 	pthread_mutex_unlock(&p->lock);
 	return can;
 }
@@ -97,9 +98,9 @@ bool peer_post(struct peer *p, void (*fn)(void *arg), void *arg)
 void peer_call(
     struct peer *p, const struct peer_ask *ask, struct tally_buf *body)
 {
-	struct link_call c = {
+	struct transport_call c = {
 	    .id = ask->id,
-	    .is_bulk = body->len > LINK_FRAME_MAX,
+	    .is_bulk = body->len > TRANSPORT_FRAME_MAX,
 	    .type = ask->type,
 	    .body = tally_buf_bytes(body),
 	    .timeout_ms = ask->timeout_ms,
@@ -107,22 +108,22 @@ void peer_call(
 	    .arg = ask->arg,
 	};
 
-	link_call(p->opts.link, &c);
+	transport_call(p->opts.link, &c);
 	tally_buf_fini(body);
 }
 
-void peer_answer(struct link_req *r, struct tally_buf *body)
+void peer_answer(struct transport_req *r, struct tally_buf *body)
 {
 	if (body->err)
 		peer_answer_text(r, TALLY_ENOMEM, "");
 	else
-		link_answer(r, 0, tally_buf_bytes(body));
+		transport_reply(r, 0, tally_buf_bytes(body));
 	tally_buf_fini(body);
 }
 
-void peer_answer_text(struct link_req *r, int err, const char *text)
+void peer_answer_text(struct transport_req *r, int err, const char *text)
 {
-	link_answer(r, err, tally_bytes_str(text));
+	transport_reply(r, err, tally_bytes_str(text));
 }
 
 void peer_full_address(
@@ -142,7 +143,7 @@ void peer_full_address(
 		memcpy(out, full, strlen(full) + 1);
 }
 
-static void peer_dispatch(struct peer *p, struct link_req *r)
+static void peer_dispatch(struct peer *p, struct transport_req *r)
 {
 	switch (r->type) {
 	case MSG_STATUS:
@@ -169,7 +170,7 @@ static void peer_dispatch(struct peer *p, struct link_req *r)
 	}
 }
 
-void peer_on_request(struct link_req *r, void *peer)
+void peer_on_request(struct transport_req *r, void *peer)
 {
 	struct peer *p = peer;
 
@@ -246,7 +247,7 @@ int peer_start(
 						     : PEER_JOIN_OFF;
 	p->file = peer_file_start(opts->data_dir);
 	*out = p;
-	link_every(opts->link, PEER_TICK_MS, on_tick, p);
+	transport_every(opts->link, PEER_TICK_MS, on_tick, p);
 	return 0;
 }
 
@@ -269,7 +270,7 @@ void peer_stop(struct peer *p)
 {
 	if (!p || !p->file)
 		return;
-	link_post(p->opts.link, on_stop, p);
+	transport_post(p->opts.link, on_stop, p);
 	pthread_mutex_lock(&p->lock);
 	while (!p->has_stopped)
 		(void)pthread_cond_wait(&p->stopped, &p->lock);

@@ -44,14 +44,14 @@ enum {
 	PEER_FILE_INDEX_MS = 5000, /* if only terms and indexes have changed */
 };
 
-struct copy;
+struct snapshot;
 struct peer;
 
 struct peer_opts {
-	struct link *link;
+	struct transport *link;
 	struct node *node;
 	struct apply *apply;
-	struct copy *copy; /* may be NULL */
+	struct snapshot *copy; /* may be NULL */
 	uint64_t id;
 	const uint8_t *cluster_id;
 	const char *advertise; /* HOST:PORT, or ":PORT" if not known */
@@ -74,7 +74,7 @@ struct peer_opts {
 /* --- joining, before raft is started */
 
 struct peer_join_opts {
-	struct link *link;
+	struct transport *link;
 	uint64_t id;
 	bool is_empty;         /* there is no raft log */
 	const char *advertise; /* as above */
@@ -87,8 +87,8 @@ struct peer_join_opts {
 bool peer_has_joined(const char *data_dir);
 /* Any thread but P, blocking: ask one after the other, until one has taken us
  * in as a spare (or knows us). *out has the cluster: store_set_cluster_id and
- * link_set_cluster are the caller's. Tries for ever, with a line in the log
- * each 5 s; fails only if the cluster refuses, with its text. */
+ * transport_set_cluster are the caller's. Tries for ever, with a line in the
+ * log each 5 s; fails only if the cluster refuses, with its text. */
 int peer_join_first(const struct peer_join_opts *opts, struct msg_joined *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
@@ -97,13 +97,13 @@ int peer_join_first(const struct peer_join_opts *opts, struct msg_joined *out,
 /* After node_start. Until then answer requests with TALLY_EAGAIN. */
 int peer_start(const struct peer_opts *opts, struct peer **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Before link_stop and node_stop, any thread but P, blocking: P uses node,
+/* Before transport_stop and node_stop, any thread but P, blocking: P uses node,
  * apply and copy no longer. What waits ends with an error, what peers send is
  * refused. Of the functions below only peer_forward may be called after. */
 void peer_stop(struct peer *p);
-void peer_free(struct peer *p); /* after link_stop and node_stop */
+void peer_free(struct peer *p); /* after transport_stop and node_stop */
 /* P: link's on_request for all types but MSG_COPY_*. */
-void peer_on_request(struct link_req *r, void *peer);
+void peer_on_request(struct transport_req *r, void *peer);
 
 /* R: these operations, to the leader. Takes the list's elements. Each proposal
  * ends by node_propose again (nothing was done there; since_ms is kept), or by

@@ -51,8 +51,8 @@ struct peer_reader {
 	void (*cb)(int err, uint64_t index, void *arg);
 	void *arg;
 	struct peer *peer;
-	struct link_req *req; /* not NULL: another node asks, no cb */
-	uint64_t visible;     /* there */
+	struct transport_req *req; /* not NULL: another node asks, no cb */
+	uint64_t visible;          /* there */
 	int64_t since_ms;
 };
 
@@ -154,14 +154,14 @@ struct peer_ask {
 	uint64_t id;
 	uint16_t type;
 	unsigned timeout_ms;
-	link_answer_fn cb;
+	transport_reply_fn cb;
 	void *arg;
 };
 void peer_call(
     struct peer *p, const struct peer_ask *ask, struct tally_buf *body);
 /* Frees body. A body that could not be made is TALLY_ENOMEM. */
-void peer_answer(struct link_req *r, struct tally_buf *body);
-void peer_answer_text(struct link_req *r, int err, const char *text);
+void peer_answer(struct transport_req *r, struct tally_buf *body);
+void peer_answer_text(struct transport_req *r, int err, const char *text);
 /* The host where a request comes from and the port of ":PORT"; another address
  * as it is. */
 void peer_full_address(
@@ -169,21 +169,21 @@ void peer_full_address(
 
 /* --- read_index.c */
 
-void peer_on_read_index(struct peer *p, struct link_req *r);
-void peer_on_term(struct peer *p, struct link_req *r);
+void peer_on_read_index(struct peer *p, struct transport_req *r);
+void peer_on_term(struct peer *p, struct transport_req *r);
 void peer_read_tick(struct peer *p, int64_t now_ms);
 void peer_read_stop(struct peer *p);
 
 /* --- forward.c */
 
-void peer_on_forward(struct peer *p, struct link_req *r);
+void peer_on_forward(struct peer *p, struct transport_req *r);
 void peer_forward_tick(struct peer *p, int64_t now_ms);
 void peer_forward_stop(struct peer *p);
 
 /* --- member.c */
 
-void peer_on_member(struct peer *p, struct link_req *r);
-void peer_on_join(struct peer *p, struct link_req *r);
+void peer_on_member(struct peer *p, struct transport_req *r);
+void peer_on_join(struct peer *p, struct transport_req *r);
 
 /* --- join.c */
 
@@ -194,7 +194,7 @@ bool peer_join_may_ask(const struct peer *p);
 
 /* --- status.c */
 
-void peer_on_status(struct peer *p, struct link_req *r);
+void peer_on_status(struct peer *p, struct transport_req *r);
 void peer_status_tick(struct peer *p, int64_t now_ms);
 /* Our own, for the node to, 0 = whoever it is. */
 void peer_status_encode(struct peer *p, uint64_t to, struct tally_buf *out);

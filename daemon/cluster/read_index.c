@@ -295,7 +295,7 @@ void peer_read_index(
 	struct peer_reader *r = tally_new(struct peer_reader);
 
 	*r = (struct peer_reader){.cb = cb, .arg = arg, .peer = p};
-	link_post(p->opts.link, on_reader, r);
+	transport_post(p->opts.link, on_reader, r);
 }
 
 /* Are the one who asks and this node alone a majority? */
@@ -314,7 +314,7 @@ static bool read_is_enough(struct peer *p, uint64_t asks)
 	return voters <= READ_VOTERS_FEW && 2 * yes > voters;
 }
 
-void peer_on_read_index(struct peer *p, struct link_req *req)
+void peer_on_read_index(struct peer *p, struct transport_req *req)
 {
 	struct peer_round now = {.peer = p};
 	struct peer_reader *r;
@@ -338,7 +338,7 @@ void peer_on_read_index(struct peer *p, struct link_req *req)
 		read_add(p, r);
 }
 
-void peer_on_term(struct peer *p, struct link_req *r)
+void peer_on_term(struct peer *p, struct transport_req *r)
 {
 	struct tally_buf body;
 	uint64_t term;

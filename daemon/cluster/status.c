@@ -89,7 +89,7 @@ static void status_fill(struct peer *p, uint64_t to, struct msg_status *m)
 	    .is_full = v.disk_full,
 	};
 	m->is_copying =
-	    p->opts.copy && copy_is_fetching(p->opts.copy, &percent);
+	    p->opts.copy && snapshot_is_fetching(p->opts.copy, &percent);
 	m->copy_percent = (uint8_t)(percent > 100 ? 100 : percent);
 	memcpy(m->address, p->advertise, sizeof(m->address));
 	(void)snprintf(m->version, sizeof(m->version), "%s", PACKAGE_VERSION);
@@ -192,7 +192,7 @@ void peer_status_heard(
 	peer_contact_heard(p, m, now);
 }
 
-void peer_on_status(struct peer *p, struct link_req *r)
+void peer_on_status(struct peer *p, struct transport_req *r)
 {
 	struct msg_status *m = tally_new(struct msg_status);
 	char address[MSG_ADDRESS_MAX + 1];
@@ -295,7 +295,7 @@ static void status_forget(struct peer *p, struct peer_entry *e)
 	list_del(&e->node);
 	p->nentries--;
 	pthread_mutex_unlock(&p->lock);
-	link_set_address(p->opts.link, e->id, NULL);
+	transport_set_address(p->opts.link, e->id, NULL);
 	free(e);
 }
 

@@ -14,7 +14,7 @@
 
 enum { SHIM_CONNECT_RETRY_MS = 200, SHIM_TEXT_LEN = 256 };
 
-int shim_err(int raft)
+int adapter_err(int raft)
 {
 	switch (raft) {
 	case 0:
@@ -41,7 +41,7 @@ int shim_err(int raft)
 	}
 }
 
-static _Noreturn void shim_die(struct shim *s, const char *what)
+static _Noreturn void shim_die(struct adapter *s, const char *what)
 {
 	tally_log(TALLY_LOG_ERROR,
 	    "the raft log cannot be written, the process ends so that nothing "
@@ -53,7 +53,7 @@ static _Noreturn void shim_die(struct shim *s, const char *what)
 
 struct shim_append {
 	struct raft_io_append req; /* what raft_uv sees */
-	struct shim *shim;
+	struct adapter *adapter;
 	struct raft_io_append *orig; /* what raft waits for */
 	raft_io_append_cb cb;
 	int64_t start_ns;
@@ -62,7 +62,7 @@ struct shim_append {
 static void on_append(struct raft_io_append *req, int status)
 {
 	struct shim_append *a = req->data;
-	struct shim *s = a->shim;
+	struct adapter *s = a->adapter;
 	struct raft_io_append *orig = a->orig;
 	raft_io_append_cb cb = a->cb;
 
@@ -78,12 +78,12 @@ static void on_append(struct raft_io_append *req, int status)
 static int shim_append(struct raft_io *io, struct raft_io_append *req,
     const struct raft_entry entries[], unsigned n, raft_io_append_cb cb)
 {
-	struct shim *s = list_of(io, struct shim, io);
+	struct adapter *s = list_of(io, struct adapter, io);
 	struct shim_append *a = tally_new(struct shim_append);
 	int rc;
 
 	a->req.data = a;
-	a->shim = s;
+	a->adapter = s;
 	a->orig = req;
 	a->cb = cb;
 	a->start_ns = tally_clock_mono_ns();
@@ -103,7 +103,7 @@ static int shim_append(struct raft_io *io, struct raft_io_append *req,
 
 static int shim_set_term(struct raft_io *io, raft_term term)
 {
-	struct shim *s = list_of(io, struct shim, io);
+	struct adapter *s = list_of(io, struct adapter, io);
 
 	s->on_term(term, s->arg);
 	if (s->set_term(io, term))
@@ -113,7 +113,7 @@ static int shim_set_term(struct raft_io *io, raft_term term)
 
 static int shim_set_vote(struct raft_io *io, raft_id id)
 {
-	struct shim *s = list_of(io, struct shim, io);
+	struct adapter *s = list_of(io, struct adapter, io);
 
 	if (s->set_vote(io, id))
 		shim_die(s, "set vote");
@@ -122,7 +122,7 @@ static int shim_set_vote(struct raft_io *io, raft_id id)
 
 static void shim_tick(struct raft_io *io)
 {
-	struct shim *s = list_of(io, struct shim, io);
+	struct adapter *s = list_of(io, struct adapter, io);
 
 	s->tick(io);
 	s->on_step(s->arg);
@@ -132,11 +132,11 @@ static void shim_tick(struct raft_io *io)
 static int shim_start(struct raft_io *io, unsigned msecs, raft_io_tick_cb tick,
     raft_io_recv_cb recv)
 {
-	struct shim *s = list_of(io, struct shim, io);
+	struct adapter *s = list_of(io, struct adapter, io);
 
 	s->tick = tick;
 	s->recv = recv;
-	return s->start(io, msecs, shim_tick, shim_recv);
+	return s->start(io, msecs, shim_tick, adapter_recv);
 }
 
 /* libraft 0.22.1 tells of failed disk work only through its tracer, and then
@@ -159,7 +159,7 @@ static bool shim_is_fatal(const char *msg)
 /* The message is in a static buffer of the line that says it (tracing.h), which
  * another thread may be writing: what is looked at is a copy, or strncmp may
  * see a text that never was. */
-void shim_emit(struct raft_tracer *t, int type, const void *info)
+void adapter_emit(struct raft_tracer *t, int type, const void *info)
 {
 	const struct raft_tracer_info *i = info;
 	char text[SHIM_TEXT_LEN];
@@ -172,26 +172,26 @@ void shim_emit(struct raft_tracer *t, int type, const void *info)
 		shim_die(t->impl, text);
 }
 
-int shim_init(struct shim *s, struct uv_loop_s *loop, struct raft *raft,
-    const char *dir, struct link *link, struct tally_errmsg *msg)
+int adapter_init(struct adapter *s, struct uv_loop_s *loop, struct raft *raft,
+    const char *dir, struct transport *link, struct tally_errmsg *msg)
 {
 	int rc;
 
 	s->raft = raft;
 	s->loop = loop;
 	s->dir = dir;
-	rc = shim_net_init(s, link);
+	rc = adapter_net_init(s, link);
 	if (rc)
 		return tally_fail(msg, rc, "no event loop");
 	rc = raft_uv_init(&s->io, loop, dir, &s->transport);
 	if (rc)
 		return tally_fail(
-		    msg, shim_err(rc), "raft log %s: %s", dir, s->io.errmsg);
+		    msg, adapter_err(rc), "raft log %s: %s", dir, s->io.errmsg);
 	raft_uv_set_auto_recovery(&s->io, false);
 	raft_uv_set_snapshot_compression(&s->io, false);
 	raft_uv_set_connect_retry_delay(&s->io, SHIM_CONNECT_RETRY_MS);
 	s->tracer =
-	    (struct raft_tracer){.impl = s, .version = 2, .emit = shim_emit};
+	    (struct raft_tracer){.impl = s, .version = 2, .emit = adapter_emit};
 	raft_uv_set_tracer(&s->io, &s->tracer);
 	s->append = s->io.append;
 	s->start = s->io.start;
@@ -201,7 +201,7 @@ int shim_init(struct shim *s, struct uv_loop_s *loop, struct raft *raft,
 	s->io.start = shim_start;
 	s->io.set_term = shim_set_term;
 	s->io.set_vote = shim_set_vote;
-	shim_peer_wrap(s);
-	shim_mend_wrap(s);
+	adapter_peer_wrap(s);
+	workarounds_wrap(s);
 	return 0;
 }

@@ -24,14 +24,15 @@
 #include "base/list.h"
 
 enum {
-	SHIM_PEERS_MAX = 128,
-	SHIM_QUEUE_MAX = 32 << 20, /* bytes of entries waiting for one peer */
+	ADAPTER_PEERS_MAX = 128,
+	ADAPTER_QUEUE_MAX = 32
+			    << 20, /* bytes of entries waiting for one peer */
 };
 
-struct link;
+struct transport;
 
 /* A node that raft has sent to or heard of. */
-struct shim_peer {
+struct adapter_peer {
 	uint64_t id; /* 0 = free */
 	int64_t last_recv_ms;
 	uint64_t told; /* highest commit index sent */
@@ -40,7 +41,7 @@ struct shim_peer {
 	bool try_hint;   /* where the link knew it was, nobody answered */
 };
 
-struct shim {
+struct adapter {
 	struct raft_io io;
 	struct raft_uv_transport transport;
 	struct raft_tracer tracer;
@@ -64,10 +65,10 @@ struct shim {
 	bool (*may_have)(uint64_t from_id, uint64_t need, void *arg);
 	void *arg;
 
-	struct shim_peer peers[SHIM_PEERS_MAX];
+	struct adapter_peer peers[ADAPTER_PEERS_MAX];
 
 	/* adapter_net.c */
-	struct link *link;
+	struct transport *link;
 	raft_uv_accept_cb accept;
 	uint64_t accepted; /* streams so far */
 	uv_async_t wake;
@@ -102,53 +103,54 @@ struct shim {
 	    const struct raft_message *m, raft_io_send_cb cb);
 };
 
-/* dir must live as long as the shim; link NULL: no peers. 0, or a code with its
- * text. */
-int shim_init(struct shim *s, struct uv_loop_s *loop, struct raft *raft,
-    const char *dir, struct link *link, struct tally_errmsg *msg);
+/* dir must live as long as the adapter; link NULL: no peers. 0, or a code with
+ * its text. */
+int adapter_init(struct adapter *s, struct uv_loop_s *loop, struct raft *raft,
+    const char *dir, struct transport *link, struct tally_errmsg *msg);
 
 /* raft's codes to ours; never pass them on untranslated. */
-int shim_err(int raft);
+int adapter_err(int raft);
 
 /* --- adapter_peer.c */
 
-void shim_peer_wrap(struct shim *s);
+void adapter_peer_wrap(struct adapter *s);
 /* A new one takes the place of the one that was silent for longest; NULL: all
  * of them are being written to. */
-struct shim_peer *shim_peer(struct shim *s, uint64_t id);
-void shim_recv(struct raft_io *io, struct raft_message *m);
+struct adapter_peer *adapter_peer(struct adapter *s, uint64_t id);
+void adapter_recv(struct raft_io *io, struct raft_message *m);
 /* What libraft traces; ends the process if it is a failed write. */
-void shim_emit(struct raft_tracer *t, int type, const void *info);
+void adapter_emit(struct raft_tracer *t, int type, const void *info);
 /* When raft last heard of it, monotonic; 0 = never. */
-int64_t shim_last_recv_ms(struct shim *s, uint64_t id);
-/* The highest commit index that it has been sent since shim_forget_told. */
-uint64_t shim_told(struct shim *s, uint64_t id);
-void shim_forget_told(struct shim *s);
+int64_t adapter_last_recv_ms(struct adapter *s, uint64_t id);
+/* The highest commit index that it has been sent since adapter_forget_told. */
+uint64_t adapter_told(struct adapter *s, uint64_t id);
+void adapter_forget_told(struct adapter *s);
 /* Leader: tell id that everything up to index is committed, of which it has
  * acknowledged to hold the entry at index, made in the present term. */
-void shim_tell(struct shim *s, uint64_t id, uint64_t index);
+void adapter_tell(struct adapter *s, uint64_t id, uint64_t index);
 
 /* --- workarounds.c */
 
 /* After all other wraps. */
-void shim_mend_wrap(struct shim *s);
+void workarounds_wrap(struct adapter *s);
 /* Entries that a snapshot has replaced here are new ones to libraft, if they
  * reach back to the first, and then it reads beyond their end (replication.c,
  * checkConflictingEntries). How many of them to leave out at the front; if it
  * is all, a is empty now. What a snapshot has is committed, so the leader has
  * it, too. */
-unsigned shim_mend_entries(const struct raft *r, struct raft_append_entries *a);
+unsigned workarounds_entries(
+    const struct raft *r, struct raft_append_entries *a);
 
 /* Is m, which has entries, not to be sent yet? */
-bool shim_mend_early(const struct raft *r, const struct raft_message *m);
+bool workarounds_early(const struct raft *r, const struct raft_message *m);
 
 /* raft gets a request for its vote. */
-void shim_mend_vote(struct shim *s, struct raft_message *m);
+void workarounds_vote(struct adapter *s, struct raft_message *m);
 
 /* --- adapter_net.c */
 
-int shim_net_init(struct shim *s, struct link *link);
+int adapter_net_init(struct adapter *s, struct transport *link);
 /* Any thread: a peer opened this stream. */
-void shim_net_accept(struct shim *s, uint64_t id, int fd);
+void adapter_net_accept(struct adapter *s, uint64_t id, int fd);
 
 #endif

@@ -23,14 +23,14 @@ enum { SHIM_SILENT_MS = 10000 }; /* a removed node may still answer so long */
 /* A stream on its way to R. */
 struct shim_stream {
 	struct list node;
-	struct shim *shim;
+	struct adapter *adapter;
 	uint64_t id;
 	int fd_or_err;
 	struct raft_uv_connect *req; /* NULL: a peer opened it */
 	raft_uv_connect_cb cb;
 };
 
-static void shim_net_post(struct shim *s, struct shim_stream *x)
+static void shim_net_post(struct adapter *s, struct shim_stream *x)
 {
 	pthread_mutex_lock(&s->lock);
 	list_add_tail(&s->streams, &x->node);
@@ -39,7 +39,7 @@ static void shim_net_post(struct shim *s, struct shim_stream *x)
 }
 
 /* Where the configuration says that it is. */
-static const char *shim_net_hint(const struct shim *s, uint64_t id)
+static const char *shim_net_hint(const struct adapter *s, uint64_t id)
 {
 	const struct raft_configuration *c = &s->raft->configuration;
 
@@ -58,21 +58,21 @@ static void on_opened(int fd_or_err, void *arg)
 	struct shim_stream *x = arg;
 
 	x->fd_or_err = fd_or_err;
-	shim_net_post(x->shim, x);
+	shim_net_post(x->adapter, x);
 }
 
-void shim_net_accept(struct shim *s, uint64_t id, int fd)
+void adapter_net_accept(struct adapter *s, uint64_t id, int fd)
 {
 	struct shim_stream *x = tally_new(struct shim_stream);
 
-	x->shim = s;
+	x->adapter = s;
 	x->id = id;
 	x->fd_or_err = fd;
 	shim_net_post(s, x);
 }
 
 /* raft frees the handle; NULL: the descriptor is closed. */
-static uv_stream_t *shim_net_stream(struct shim *s, int fd)
+static uv_stream_t *shim_net_stream(struct adapter *s, int fd)
 {
 	uv_pipe_t *pipe = raft_malloc(sizeof(*pipe));
 
@@ -86,9 +86,10 @@ static uv_stream_t *shim_net_stream(struct shim *s, int fd)
 }
 
 /* The address that libraft is given is the number of the stream. */
-static void shim_net_accepted(struct shim *s, uint64_t id, uv_stream_t *stream)
+static void shim_net_accepted(
+    struct adapter *s, uint64_t id, uv_stream_t *stream)
 {
-	struct shim_peer *p = shim_peer(s, id);
+	struct adapter_peer *p = adapter_peer(s, id);
 	char number[32];
 
 	s->accepted++;
@@ -98,13 +99,13 @@ static void shim_net_accepted(struct shim *s, uint64_t id, uv_stream_t *stream)
 	s->accept(&s->transport, id, number, stream);
 }
 
-static void shim_net_give(struct shim *s, const struct shim_stream *x)
+static void shim_net_give(struct adapter *s, const struct shim_stream *x)
 {
 	uv_stream_t *stream =
 	    x->fd_or_err < 0 ? NULL : shim_net_stream(s, x->fd_or_err);
-	struct shim_peer *p;
+	struct adapter_peer *p;
 
-	if (x->req && (p = shim_peer(s, x->id)))
+	if (x->req && (p = adapter_peer(s, x->id)))
 		p->try_hint = !stream && !p->try_hint;
 	if (x->req)
 		x->cb(x->req, stream, stream ? 0 : RAFT_NOCONNECTION);
@@ -114,7 +115,7 @@ static void shim_net_give(struct shim *s, const struct shim_stream *x)
 
 static void on_streams(uv_async_t *h)
 {
-	struct shim *s = h->data;
+	struct adapter *s = h->data;
 	struct list streams;
 
 	if (!s->accept)
@@ -144,7 +145,7 @@ static int shim_net_start(
 
 static int shim_net_listen(struct raft_uv_transport *t, raft_uv_accept_cb cb)
 {
-	struct shim *s = list_of(t, struct shim, transport);
+	struct adapter *s = list_of(t, struct adapter, transport);
 
 	s->accept = cb;
 	(void)uv_async_send(&s->wake);
@@ -153,14 +154,14 @@ static int shim_net_listen(struct raft_uv_transport *t, raft_uv_accept_cb cb)
 
 /* libraft tries for ever to reach whoever it once had to send to. Nobody who
  * is no member and says nothing is worth the traffic. */
-static bool shim_net_is_gone(struct shim *s, uint64_t id)
+static bool shim_net_is_gone(struct adapter *s, uint64_t id)
 {
 	const struct raft_configuration *c = &s->raft->configuration;
 
 	for (unsigned i = 0; i < c->n; i++)
 		if (c->servers[i].id == id)
 			return false;
-	return tally_clock_mono_ms() - shim_last_recv_ms(s, id) >
+	return tally_clock_mono_ms() - adapter_last_recv_ms(s, id) >
 	       SHIM_SILENT_MS;
 }
 
@@ -168,8 +169,8 @@ static int shim_net_connect(struct raft_uv_transport *t,
     struct raft_uv_connect *req, raft_id id, const char *address,
     raft_uv_connect_cb cb)
 {
-	struct shim *s = list_of(t, struct shim, transport);
-	const struct shim_peer *p = shim_peer(s, id);
+	struct adapter *s = list_of(t, struct adapter, transport);
+	const struct adapter_peer *p = adapter_peer(s, id);
 	const char *hint = p && p->try_hint ? shim_net_hint(s, id) : "";
 	struct shim_stream *x;
 
@@ -177,11 +178,11 @@ static int shim_net_connect(struct raft_uv_transport *t,
 	if (!s->link || shim_net_is_gone(s, id))
 		return RAFT_NOCONNECTION;
 	x = tally_new(struct shim_stream);
-	x->shim = s;
+	x->adapter = s;
 	x->id = id;
 	x->req = req;
 	x->cb = cb;
-	link_open_raft(s->link, id, hint, on_opened, x);
+	transport_open_raft(s->link, id, hint, on_opened, x);
 	return 0;
 }
 
@@ -192,7 +193,7 @@ static void shim_net_close(
 		cb(t);
 }
 
-int shim_net_init(struct shim *s, struct link *link)
+int adapter_net_init(struct adapter *s, struct transport *link)
 {
 	s->link = link;
 	list_init(&s->streams);

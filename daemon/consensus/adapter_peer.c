@@ -24,22 +24,22 @@
  * connection whenever the address of a peer differs from the last one). */
 static const char shim_address[] = "peer";
 
-static struct shim_peer *shim_find(struct shim *s, uint64_t id)
+static struct adapter_peer *shim_find(struct adapter *s, uint64_t id)
 {
-	for (size_t i = 0; i < SHIM_PEERS_MAX; i++)
+	for (size_t i = 0; i < ADAPTER_PEERS_MAX; i++)
 		if (s->peers[i].id == id)
 			return &s->peers[i];
 	return NULL;
 }
 
-struct shim_peer *shim_peer(struct shim *s, uint64_t id)
+struct adapter_peer *adapter_peer(struct adapter *s, uint64_t id)
 {
-	struct shim_peer *p = shim_find(s, id);
-	struct shim_peer *old = NULL;
+	struct adapter_peer *p = shim_find(s, id);
+	struct adapter_peer *old = NULL;
 
 	if (p)
 		return p;
-	for (size_t i = 0; i < SHIM_PEERS_MAX; i++) {
+	for (size_t i = 0; i < ADAPTER_PEERS_MAX; i++) {
 		p = &s->peers[i];
 		if (!p->id) {
 			old = p;
@@ -50,27 +50,27 @@ struct shim_peer *shim_peer(struct shim *s, uint64_t id)
 			old = p;
 	}
 	if (old)
-		*old = (struct shim_peer){.id = id};
+		*old = (struct adapter_peer){.id = id};
 	return old;
 }
 
-int64_t shim_last_recv_ms(struct shim *s, uint64_t id)
+int64_t adapter_last_recv_ms(struct adapter *s, uint64_t id)
 {
-	const struct shim_peer *p = shim_find(s, id);
+	const struct adapter_peer *p = shim_find(s, id);
 
 	return p ? p->last_recv_ms : 0;
 }
 
-uint64_t shim_told(struct shim *s, uint64_t id)
+uint64_t adapter_told(struct adapter *s, uint64_t id)
 {
-	const struct shim_peer *p = shim_find(s, id);
+	const struct adapter_peer *p = shim_find(s, id);
 
 	return p ? p->told : 0;
 }
 
-void shim_forget_told(struct shim *s)
+void adapter_forget_told(struct adapter *s)
 {
-	for (size_t i = 0; i < SHIM_PEERS_MAX; i++)
+	for (size_t i = 0; i < ADAPTER_PEERS_MAX; i++)
 		s->peers[i].told = 0;
 }
 
@@ -78,7 +78,7 @@ void shim_forget_told(struct shim *s)
 
 struct shim_send {
 	struct raft_io_send req; /* what raft_uv sees */
-	struct shim *shim;
+	struct adapter *adapter;
 	struct raft_io_send *orig; /* what raft waits for; NULL: our own */
 	raft_io_send_cb cb;
 	uint64_t id;
@@ -88,7 +88,7 @@ struct shim_send {
 static void on_sent(struct raft_io_send *req, int status)
 {
 	struct shim_send *x = req->data;
-	struct shim_peer *p = shim_find(x->shim, x->id);
+	struct adapter_peer *p = shim_find(x->adapter, x->id);
 
 	if (p)
 		p->queued_bytes -= x->bytes;
@@ -98,7 +98,7 @@ static void on_sent(struct raft_io_send *req, int status)
 }
 
 static void shim_note_told(
-    struct shim_peer *p, const struct raft_append_entries *a)
+    struct adapter_peer *p, const struct raft_append_entries *a)
 {
 	uint64_t last = a->prev_log_index + a->n_entries;
 
@@ -110,28 +110,28 @@ static void shim_note_told(
 
 /* raft queues for a peer that does not read without a limit, the same entries
  * again and again: what is above ours is lost on the way. */
-static int shim_send_entries(struct shim *s, struct raft_io_send *req,
+static int shim_send_entries(struct adapter *s, struct raft_io_send *req,
     const struct raft_message *m, raft_io_send_cb cb)
 {
-	struct shim_peer *p = shim_peer(s, m->server_id);
+	struct adapter_peer *p = adapter_peer(s, m->server_id);
 	struct shim_send *x;
 	uint64_t bytes = 0;
 	int rc;
 
-	if (shim_mend_early(s->raft, m)) {
+	if (workarounds_early(s->raft, m)) {
 		cb(req, RAFT_NOCONNECTION);
 		return 0;
 	}
 	for (unsigned i = 0; i < m->append_entries.n_entries; i++)
 		bytes += m->append_entries.entries[i].buf.len;
 	if (!p ||
-	    (p->queued_bytes && p->queued_bytes + bytes > SHIM_QUEUE_MAX)) {
+	    (p->queued_bytes && p->queued_bytes + bytes > ADAPTER_QUEUE_MAX)) {
 		metrics_add(METRIC_RAFT_DROPPED, 1);
 		cb(req, RAFT_NOCONNECTION);
 		return 0;
 	}
 	x = tally_new(struct shim_send);
-	*x = (struct shim_send){.shim = s,
+	*x = (struct shim_send){.adapter = s,
 	    .orig = req,
 	    .cb = cb,
 	    .id = m->server_id,
@@ -157,7 +157,7 @@ static int shim_send_entries(struct shim *s, struct raft_io_send *req,
  * stream. */
 struct shim_vote {
 	struct raft_io_send req;
-	struct shim *shim;
+	struct adapter *adapter;
 	struct raft_io_send *orig;
 	raft_io_send_cb cb;
 	struct raft_message m;
@@ -167,7 +167,7 @@ struct shim_vote {
 static void on_vote_sent(struct raft_io_send *req, int status)
 {
 	struct shim_vote *v = req->data;
-	struct shim *s = v->shim;
+	struct adapter *s = v->adapter;
 
 	/* raft_uv takes nothing while it closes */
 	if (status == RAFT_IOERR && !v->is_again && !s->raft->legacy.closing) {
@@ -179,13 +179,13 @@ static void on_vote_sent(struct raft_io_send *req, int status)
 	free(v);
 }
 
-static int shim_send_vote(struct shim *s, struct raft_io_send *req,
+static int shim_send_vote(struct adapter *s, struct raft_io_send *req,
     const struct raft_message *m, raft_io_send_cb cb)
 {
 	struct shim_vote *v = tally_new(struct shim_vote);
 	int rc;
 
-	*v = (struct shim_vote){.shim = s, .orig = req, .cb = cb, .m = *m};
+	*v = (struct shim_vote){.adapter = s, .orig = req, .cb = cb, .m = *m};
 	v->req.data = v;
 	rc = s->send(&s->io, &v->req, m, on_vote_sent);
 	if (rc)
@@ -196,7 +196,7 @@ static int shim_send_vote(struct shim *s, struct raft_io_send *req,
 static int shim_send(struct raft_io *io, struct raft_io_send *req,
     const struct raft_message *m, raft_io_send_cb cb)
 {
-	struct shim *s = list_of(io, struct shim, io);
+	struct adapter *s = list_of(io, struct adapter, io);
 	struct raft_message to = *m;
 
 	to.server_address = shim_address;
@@ -211,7 +211,7 @@ static int shim_send(struct raft_io *io, struct raft_io_send *req,
 	return s->send(io, req, &to, cb);
 }
 
-void shim_tell(struct shim *s, uint64_t id, uint64_t index)
+void adapter_tell(struct adapter *s, uint64_t id, uint64_t index)
 {
 	struct raft_message m = {.type = RAFT_APPEND_ENTRIES,
 	    .server_id = id,
@@ -223,11 +223,11 @@ void shim_tell(struct shim *s, uint64_t id, uint64_t index)
 		.prev_log_index = index,
 		.prev_log_term = raft_current_term(s->raft),
 		.leader_commit = raft_commit_index(s->raft)};
-	x->shim = s;
+	x->adapter = s;
 	x->id = id;
 	x->req.data = x;
 	s->on_tell(m.append_entries.leader_commit, s->arg);
-	shim_note_told(shim_peer(s, id), &m.append_entries);
+	shim_note_told(adapter_peer(s, id), &m.append_entries);
 	if (s->send(&s->io, &x->req, &m, on_sent))
 		free(x);
 }
@@ -279,10 +279,10 @@ static struct raft_message shim_piece(
 	return piece;
 }
 
-static void shim_recv_entries(struct shim *s, struct raft_message *m)
+static void shim_recv_entries(struct adapter *s, struct raft_message *m)
 {
 	struct raft_append_entries *a = &m->append_entries;
-	unsigned from = shim_mend_entries(s->raft, a);
+	unsigned from = workarounds_entries(s->raft, a);
 	bool is_cut = from > 0;
 	struct raft_message piece;
 
@@ -303,7 +303,7 @@ static void shim_recv_entries(struct shim *s, struct raft_message *m)
 	shim_drop(m);
 }
 
-static bool shim_wants(struct shim *s, const struct raft_message *m)
+static bool shim_wants(struct adapter *s, const struct raft_message *m)
 {
 	if (m->type == RAFT_APPEND_ENTRIES)
 		return !m->append_entries.n_entries ||
@@ -323,16 +323,16 @@ static bool shim_wants(struct shim *s, const struct raft_message *m)
  * opened a newer one is lost on the way (an old refusal would make a leader
  * forget what its follower has). */
 static bool shim_is_late(
-    const struct shim_peer *p, const struct raft_message *m)
+    const struct adapter_peer *p, const struct raft_message *m)
 {
 	return p && p->stream && m->server_address &&
 	       strtoull(m->server_address, NULL, 10) < p->stream;
 }
 
-void shim_recv(struct raft_io *io, struct raft_message *m)
+void adapter_recv(struct raft_io *io, struct raft_message *m)
 {
-	struct shim *s = list_of(io, struct shim, io);
-	struct shim_peer *p = shim_peer(s, m->server_id);
+	struct adapter *s = list_of(io, struct adapter, io);
+	struct adapter_peer *p = adapter_peer(s, m->server_id);
 
 	if (shim_is_late(p, m)) {
 		shim_drop(m);
@@ -345,7 +345,7 @@ void shim_recv(struct raft_io *io, struct raft_message *m)
 	if (!shim_wants(s, m))
 		shim_drop(m);
 	else if (m->type == RAFT_REQUEST_VOTE)
-		shim_mend_vote(s, m);
+		workarounds_vote(s, m);
 	else if (m->type == RAFT_APPEND_ENTRIES)
 		shim_recv_entries(s, m);
 	else
@@ -353,7 +353,7 @@ void shim_recv(struct raft_io *io, struct raft_message *m)
 	s->on_step(s->arg);
 }
 
-void shim_peer_wrap(struct shim *s)
+void adapter_peer_wrap(struct adapter *s)
 {
 	s->send = s->io.send;
 	s->io.send = shim_send;

@@ -149,7 +149,7 @@ static void node_op_begun(struct node_op *op, int rc)
 		return;
 	default:
 		node_op_say(
-		    op, shim_err(rc), "membership: %s", raft_strerror(rc));
+		    op, adapter_err(rc), "membership: %s", raft_strerror(rc));
 	}
 }
 
@@ -267,7 +267,7 @@ struct node_quorum {
  * quorum, or only to ask again. */
 static bool node_is_here(struct node *n, uint64_t id)
 {
-	int64_t last = shim_last_recv_ms(&n->shim, id);
+	int64_t last = adapter_last_recv_ms(&n->adapter, id);
 
 	return last && tally_clock_mono_ms() - last <=
 			   (int64_t)n->opts.election_timeout_ms / 2;

@@ -77,9 +77,10 @@ void node_skip_applied(struct node *n)
 
 static void node_set_trailing(struct node *n)
 {
-	uint64_t mean = n->shim.append_entries
-			    ? n->shim.append_bytes / n->shim.append_entries + 1
-			    : 1;
+	uint64_t mean =
+	    n->adapter.append_entries
+		? n->adapter.append_bytes / n->adapter.append_entries + 1
+		: 1;
 	uint64_t keep = NODE_TRAILING_BYTES / mean;
 
 	if (keep > n->opts.snapshot_entries)
@@ -128,7 +129,8 @@ static uint64_t node_pinned_log_max(const struct node *n)
  * and lose it when that is rolled back. */
 static bool node_may_snapshot(const struct node *n)
 {
-	if (node_is_pinned(n) && n->shim.append_bytes <= node_pinned_log_max(n))
+	if (node_is_pinned(n) &&
+	    n->adapter.append_bytes <= node_pinned_log_max(n))
 		return false;
 	return !n->raft.configuration_uncommitted_index &&
 	       tally_clock_mono_ms() >= n->snapshot_not_before_ms;
@@ -160,7 +162,8 @@ static void node_break_pin(struct node *n)
 		      "too late: it has reached raft.pinned_log_bytes"
 		    : "the log is cut while a copy is fetched, which may come "
 		      "too late: the next one has more time",
-	    F_U64("bytes", n->shim.append_bytes), F_U64("limit", max), F_END);
+	    F_U64("bytes", n->adapter.append_bytes), F_U64("limit", max),
+	    F_END);
 }
 
 /* raft asks after every step from the threshold on: it is told no more often
@@ -170,7 +173,7 @@ void node_plan_snapshot(struct node *n)
 	unsigned threshold = n->opts.snapshot_entries;
 
 	node_check_pin(n);
-	if (n->shim.append_bytes > node_log_max(n))
+	if (n->adapter.append_bytes > node_log_max(n))
 		threshold = 1;
 	if (!node_may_snapshot(n))
 		threshold = UINT_MAX;
@@ -179,8 +182,8 @@ void node_plan_snapshot(struct node *n)
 
 static bool node_is_log_far(const struct node *n)
 {
-	return n->shim.append_bytes > NODE_LOG_FAR * node_log_max(n) ||
-	       n->shim.append_entries >
+	return n->adapter.append_bytes > NODE_LOG_FAR * node_log_max(n) ||
+	       n->adapter.append_entries >
 		   (uint64_t)NODE_LOG_FAR * n->opts.snapshot_entries;
 }
 
@@ -197,8 +200,8 @@ static bool node_may_flush_long(struct node *n)
 	    "the disk is too slow for snapshots, and the log grows: raft "
 	    "pauses for one",
 	    F_STR("file", n->opts.data_dir),
-	    F_U64("bytes", n->shim.append_bytes),
-	    F_U64("entries", n->shim.append_entries), F_END);
+	    F_U64("bytes", n->adapter.append_bytes),
+	    F_U64("entries", n->adapter.append_entries), F_END);
 	return true;
 }
 
@@ -260,7 +263,7 @@ static int on_snapshot(
 	*n_bufs = 1;
 	node_set_trailing(n);
 	raft_set_snapshot_threshold(&n->raft, n->opts.snapshot_entries);
-	n->shim.append_bytes = n->shim.append_entries = 0;
+	n->adapter.append_bytes = n->adapter.append_entries = 0;
 	metrics_add(METRIC_RAFT_SNAPSHOTS, 1);
 	return 0;
 }
@@ -283,7 +286,7 @@ static int on_restore(struct raft_fsm *fsm, struct raft_buffer *buf)
 		    F_U64("store_index", n->applied), F_END);
 		abort();
 	}
-	n->shim.append_bytes = n->shim.append_entries = 0;
+	n->adapter.append_bytes = n->adapter.append_entries = 0;
 	raft_free(buf->base);
 	return 0;
 }

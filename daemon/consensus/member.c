@@ -98,7 +98,7 @@ static void node_fill_member(
 
 	*out = (struct node_member){.id = s->id, .role = node_role(s->role)};
 	node_get_address(s->address, out->address);
-	out->last_recv_ms = shim_last_recv_ms(&n->shim, s->id);
+	out->last_recv_ms = adapter_last_recv_ms(&n->adapter, s->id);
 	if (raft_match_index(&n->raft, s->id, &match))
 		return;
 	out->match_index = match;
@@ -192,7 +192,7 @@ bool node_is_followed(struct node *n)
 
 bool node_is_heard(struct node *n, uint64_t id)
 {
-	int64_t last = shim_last_recv_ms(&n->shim, id);
+	int64_t last = adapter_last_recv_ms(&n->adapter, id);
 
 	return last && tally_clock_mono_ms() - last <=
 			   2 * (int64_t)n->opts.election_timeout_ms;
@@ -217,11 +217,12 @@ bool node_tell(struct node *n, bool now)
 			index = commit;
 		/* of our own term, and so is what is known of it */
 		if (index < n->barrier_index ||
-		    index <= shim_told(&n->shim, id) || !node_is_heard(n, id))
+		    index <= adapter_told(&n->adapter, id) ||
+		    !node_is_heard(n, id))
 			continue;
 		is_any = true;
 		if (now)
-			shim_tell(&n->shim, id, index);
+			adapter_tell(&n->adapter, id, index);
 	}
 	return is_any;
 }

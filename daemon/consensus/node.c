@@ -87,7 +87,7 @@ static void node_on_elected(struct node *n)
 	metrics_add(METRIC_RAFT_ELECTIONS, 1);
 	n->barrier_index = n->barrier.index;
 	n->lead_term = raft_current_term(&n->raft);
-	shim_forget_told(&n->shim);
+	adapter_forget_told(&n->adapter);
 }
 
 static void node_on_ready(struct node *n)
@@ -204,28 +204,28 @@ static void node_on_tell(uint64_t commit_index, void *arg)
 
 /* False: the log has just made or removed a segment, so look again later. */
 static bool node_look_at_disk(
-    struct node *n, bool may_make, struct space_now *out)
+    struct node *n, bool may_make, struct disk_space_now *out)
 {
 	out->log = 0;
 	out->free = reserve_check(n->opts.reserve, may_make);
-	if (out->free >= n->opts.min_free_bytes + SPACE_LOG_BYTES)
+	if (out->free >= n->opts.min_free_bytes + DISK_SPACE_LOG_BYTES)
 		return true;
-	out->log = space_of_files(n->opts.raft_dir);
+	out->log = disk_space_of_files(n->opts.raft_dir);
 	out->free = reserve_check(n->opts.reserve, may_make);
-	return out->log == space_of_files(n->opts.raft_dir);
+	return out->log == disk_space_of_files(n->opts.raft_dir);
 }
 
 static void node_check_space(struct node *n)
 {
 	struct apply_view v;
-	struct space_now now;
+	struct disk_space_now now;
 
 	apply_view(n->opts.apply, &v);
 	now.live = v.live_bytes;
 	now.reusable = v.reusable_bytes;
 	/* F needs what it has given up */
 	if (node_look_at_disk(n, !v.stalled, &now))
-		space_update(&n->space, n->opts.min_free_bytes, &now);
+		disk_space_update(&n->space, n->opts.min_free_bytes, &now);
 	atomic_store(&n->disk_free, now.free);
 	atomic_store(
 	    &n->disk_full, n->space.is_full || v.stalled || node_lacks_room(n));
@@ -239,7 +239,7 @@ static void node_publish(struct node *n)
 	metrics_set(METRIC_RAFT_COMMIT_INDEX, atomic_load(&n->commit_index));
 	metrics_set(METRIC_RAFT_LAST_INDEX, atomic_load(&n->last_index));
 	metrics_set(METRIC_RAFT_APPLIED_INDEX, raft_last_applied(&n->raft));
-	metrics_set(METRIC_RAFT_LOG_BYTES, n->shim.append_bytes);
+	metrics_set(METRIC_RAFT_LOG_BYTES, n->adapter.append_bytes);
 	metrics_set(METRIC_RAFT_IS_LEADER, atomic_load(&n->is_leader));
 	metrics_set(METRIC_RAFT_STATE, (uint64_t)raft_state(&n->raft));
 	metrics_set(METRIC_RAFT_MEMBERS, atomic_load(&n->nmembers_view));
@@ -310,8 +310,8 @@ static int node_fail_raft(
 	const char *why = raft_errmsg(&n->raft);
 
 	if (!*why)
-		why = n->shim.io.errmsg;
-	return tally_fail(msg, shim_err(rc), "raft log %s: %s: %s%s",
+		why = n->adapter.io.errmsg;
+	return tally_fail(msg, adapter_err(rc), "raft log %s: %s: %s%s",
 	    n->opts.raft_dir, what, *why ? why : raft_strerror(rc),
 	    rc == RAFT_CORRUPT
 		? " (start once more; if it stays, `tally doctor -D` says "
@@ -445,18 +445,18 @@ static int node_open_raft(struct node *n, struct tally_errmsg *msg)
 		    "cannot create %s: %s", n->opts.raft_dir, strerror(errno));
 	if (!n->opts.is_joining && !node_was_joining(n))
 		node_forget_half_bootstrap(n);
-	n->shim.on_tick = on_tick;
-	n->shim.on_step = node_step;
-	n->shim.on_append = node_stamp_append;
-	n->shim.on_term = node_on_term;
-	n->shim.on_tell = node_on_tell;
-	n->shim.may_have = node_may_have;
-	n->shim.arg = n;
-	rc = shim_init(
-	    &n->shim, &n->loop, &n->raft, n->opts.raft_dir, n->opts.link, msg);
+	n->adapter.on_tick = on_tick;
+	n->adapter.on_step = node_step;
+	n->adapter.on_append = node_stamp_append;
+	n->adapter.on_term = node_on_term;
+	n->adapter.on_tell = node_on_tell;
+	n->adapter.may_have = node_may_have;
+	n->adapter.arg = n;
+	rc = adapter_init(&n->adapter, &n->loop, &n->raft, n->opts.raft_dir,
+	    n->opts.link, msg);
 	if (rc)
 		return rc;
-	rc = raft_init(&n->raft, &n->shim.io, &n->fsm, n->opts.id, "local");
+	rc = raft_init(&n->raft, &n->adapter.io, &n->fsm, n->opts.id, "local");
 	if (rc)
 		return node_fail_raft(n, msg, rc, "init");
 	node_set_raft(n);
@@ -547,7 +547,7 @@ void node_on_raft_stream(uint64_t peer_id, int fd, void *node)
 {
 	struct node *n = node;
 
-	shim_net_accept(&n->shim, peer_id, fd);
+	adapter_net_accept(&n->adapter, peer_id, fd);
 }
 
 void node_hurry(struct node *n)

@@ -3,7 +3,7 @@
  * The raft node: the R thread with its libuv loop and libraft, which takes
  * proposals from H, packs what is queued into log entries, and hands committed
  * entries to F. Who leads serves; who does not passes proposals on. Only user
- * of <raft.h>, with node_*.c and shim*.c.
+ * of <raft.h>, with node_*.c and adapter*.c.
  */
 #ifndef TALLY_DAEMON_CONSENSUS_NODE_H
 #define TALLY_DAEMON_CONSENSUS_NODE_H
@@ -30,7 +30,7 @@ enum {
 	NODE_STUCK_MS = 2000, /* when that one gets nothing */
 };
 
-struct link;
+struct transport;
 struct node;
 struct reserve;
 
@@ -57,7 +57,7 @@ struct node_opts {
 	void (*on_state)(void *arg);
 	void *arg;
 	/* Peers; NULL: none, this node is alone. */
-	struct link *link;
+	struct transport *link;
 	const char *address; /* advertised, for the first configuration */
 	bool is_joining;     /* no first configuration: others take it in */
 	/* R: the leader's log does not reach back to what the store has, or

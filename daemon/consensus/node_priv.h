@@ -75,7 +75,7 @@ struct node {
 	uv_async_t wake;
 	uv_timer_t tell_timer;
 	uv_timer_t leave_timer;
-	struct shim shim;
+	struct adapter adapter;
 	struct raft raft;
 	struct raft_fsm fsm;
 
@@ -142,7 +142,7 @@ struct node {
 	_Atomic uint64_t last_index;
 	_Atomic uint64_t leaving;
 	_Atomic uint64_t disk_free;
-	struct space space; /* R */
+	struct disk_space space; /* R */
 	_Atomic int64_t pinned_until_ms;
 	_Atomic bool is_leader;
 	_Atomic bool is_voter;

@@ -29,7 +29,7 @@ static bool mend_votes_alone(const struct raft_configuration *c, raft_id id)
 }
 
 /* Is this node the only voter, by the last configuration that was loaded? */
-static bool mend_is_alone(const struct shim *s,
+static bool mend_is_alone(const struct adapter *s,
     const struct raft_snapshot *snapshot, const struct raft_entry *entries,
     size_t n)
 {
@@ -55,7 +55,7 @@ static bool mend_is_alone(const struct shim *s,
  * places for the same. So it starts in a term of its own. */
 static int mend_new_term(struct raft_io *io, raft_term *term, raft_id *vote)
 {
-	struct shim *s = list_of(io, struct shim, io);
+	struct adapter *s = list_of(io, struct adapter, io);
 	int rc = s->mended_set_term(io, *term + 1);
 
 	if (rc)
@@ -72,7 +72,7 @@ static int mend_load(struct raft_io *io, raft_term *term, raft_id *vote,
     struct raft_snapshot **snapshot, raft_index *first,
     struct raft_entry *entries[], size_t *n)
 {
-	struct shim *s = list_of(io, struct shim, io);
+	struct adapter *s = list_of(io, struct adapter, io);
 	int rc = s->load(io, term, vote, snapshot, first, entries, n);
 	void *batch = NULL;
 
@@ -103,7 +103,7 @@ static int mend_load(struct raft_io *io, raft_term *term, raft_id *vote,
  * before is forgotten. */
 static int mend_set_term(struct raft_io *io, raft_term term)
 {
-	struct shim *s = list_of(io, struct shim, io);
+	struct adapter *s = list_of(io, struct adapter, io);
 	int rc = term == s->disk_term ? 0 : s->mended_set_term(io, term);
 
 	s->disk_term = rc ? s->disk_term : term;
@@ -112,7 +112,7 @@ static int mend_set_term(struct raft_io *io, raft_term term)
 
 struct mend_get {
 	struct raft_io_snapshot_get req;
-	struct shim *shim;
+	struct adapter *adapter;
 	struct raft_io_snapshot_get *orig;
 	raft_io_snapshot_get_cb cb;
 };
@@ -121,7 +121,7 @@ static void on_got(struct raft_io_snapshot_get *req,
     struct raft_snapshot *snapshot, int status)
 {
 	struct mend_get *g = req->data;
-	struct shim *s = g->shim;
+	struct adapter *s = g->adapter;
 
 	if (status == 0) {
 		s->loaded_index = snapshot->index;
@@ -134,11 +134,11 @@ static void on_got(struct raft_io_snapshot_get *req,
 static int mend_snapshot_get(struct raft_io *io,
     struct raft_io_snapshot_get *req, raft_io_snapshot_get_cb cb)
 {
-	struct shim *s = list_of(io, struct shim, io);
+	struct adapter *s = list_of(io, struct adapter, io);
 	struct mend_get *g = tally_new(struct mend_get);
 	int rc;
 
-	*g = (struct mend_get){.shim = s, .orig = req, .cb = cb};
+	*g = (struct mend_get){.adapter = s, .orig = req, .cb = cb};
 	g->req.data = g;
 	req->cb = cb;
 	rc = s->snapshot_get(io, &g->req, on_got);
@@ -150,7 +150,7 @@ static int mend_snapshot_get(struct raft_io *io,
 /* If a newer snapshot has been taken before the one to send was loaded, that
  * is sent with the term of the older one (legacy.c, legacyLoadSnapshotCb), and
  * the receiver can never again agree with anybody. */
-static void mend_snapshot(struct shim *s, struct raft_install_snapshot *p)
+static void mend_snapshot(struct adapter *s, struct raft_install_snapshot *p)
 {
 	if (p->last_index == s->loaded_index)
 		p->last_term = s->loaded_term;
@@ -159,7 +159,7 @@ static void mend_snapshot(struct shim *s, struct raft_install_snapshot *p)
 /* Who refuses in a pre-vote says the candidate's own term (recv_request_vote.c,
  * "reply:"), so that one never learns of a term far ahead of its own; if it is
  * the only one whose log is long enough, there is no leader ever again. */
-static void mend_refusal(struct shim *s, struct raft_request_vote_result *p)
+static void mend_refusal(struct adapter *s, struct raft_request_vote_result *p)
 {
 	raft_term term = raft_current_term(s->raft);
 
@@ -170,7 +170,7 @@ static void mend_refusal(struct shim *s, struct raft_request_vote_result *p)
 static int mend_send(struct raft_io *io, struct raft_io_send *req,
     const struct raft_message *m, raft_io_send_cb cb)
 {
-	struct shim *s = list_of(io, struct shim, io);
+	struct adapter *s = list_of(io, struct adapter, io);
 	struct raft_message to = *m;
 
 	if (m->type == RAFT_INSTALL_SNAPSHOT)
@@ -185,7 +185,7 @@ static int mend_send(struct raft_io *io, struct raft_io_send *req,
  * on its own disk, they may never agree again: that one does not stand for
  * election any more, and refuses its vote to a log that is shorter than its
  * own. Who has no say in a change gets it when it is committed. */
-bool shim_mend_early(const struct raft *r, const struct raft_message *m)
+bool workarounds_early(const struct raft *r, const struct raft_message *m)
 {
 	const struct raft_append_entries *a = &m->append_entries;
 	const struct raft_configuration *c = &r->configuration;
@@ -206,7 +206,7 @@ bool shim_mend_early(const struct raft *r, const struct raft_message *m)
  * two times the minimum, is over; by then the first candidate has given up, and
  * the cluster was without a leader longer than it need be. The minimum is
  * enough (Ongaro, "Consensus: Bridging Theory and Practice", 4.2.3). */
-void shim_mend_vote(struct shim *s, struct raft_message *m)
+void workarounds_vote(struct adapter *s, struct raft_message *m)
 {
 	const struct raft_configuration *c = &s->raft->configuration;
 	struct raft_server *own = NULL;
@@ -226,7 +226,7 @@ void shim_mend_vote(struct shim *s, struct raft_message *m)
 		own->role = role;
 }
 
-void shim_mend_wrap(struct shim *s)
+void workarounds_wrap(struct adapter *s)
 {
 	s->load = s->io.load;
 	s->mended_set_term = s->io.set_term;
@@ -238,7 +238,8 @@ void shim_mend_wrap(struct shim *s)
 	s->io.send = mend_send;
 }
 
-unsigned shim_mend_entries(const struct raft *r, struct raft_append_entries *a)
+unsigned workarounds_entries(
+    const struct raft *r, struct raft_append_entries *a)
 {
 	const struct raft_trail *t = &r->trail;
 

@@ -84,9 +84,9 @@ static int account_tenant(
     struct store_txn *t, const struct api_in *in, struct tally_bytes *out)
 {
 	char path[API_KEY_PATH_LEN + 1];
-	uint8_t id[KEY_ID_LEN];
+	uint8_t id[APIKEY_ID_LEN];
 	struct query_scope s;
-	struct key_record k = {0};
+	struct apikey_record k = {0};
 	int err;
 
 	*out = api_bytes(&in->tenant);
@@ -245,13 +245,13 @@ void api_tenant_clear(
 
 /* --- API keys */
 
-static void account_put_aliases(
-    struct store_txn *t, const uint8_t key[KEY_ID_LEN], struct tally_buf *out)
+static void account_put_aliases(struct store_txn *t,
+    const uint8_t key[APIKEY_ID_LEN], struct tally_buf *out)
 {
 	char path[API_KEY_PATH_LEN + 1];
-	uint8_t id[KEY_ID_LEN];
+	uint8_t id[APIKEY_ID_LEN];
 	struct query_scope s;
-	struct key_record k;
+	struct apikey_record k;
 
 	tally_buf_str(out, "\"aliases\":[");
 	for (unsigned i = 0; i < API_ALIASES_MAX; i++) {
@@ -266,7 +266,7 @@ static void account_put_aliases(
 
 /* As a row of a list, without braces. */
 static void account_put_key(struct tally_bytes path, const struct entry *e,
-    const struct key_record *k, struct tally_buf *out)
+    const struct apikey_record *k, struct tally_buf *out)
 {
 	char at[32];
 
@@ -295,9 +295,9 @@ static void account_put_key(struct tally_bytes path, const struct entry *e,
 static int account_put_entity(struct store_txn *t, struct tally_bytes path,
     const struct entry *e, struct tally_buf *out)
 {
-	uint8_t id[KEY_ID_LEN];
-	struct key_record k;
-	int err = key_record_decode(e->value, &k);
+	uint8_t id[APIKEY_ID_LEN];
+	struct apikey_record k;
+	int err = apikey_record_decode(e->value, &k);
 
 	if (err || api_key_id(path, id))
 		return err ? err : TALLY_ECORRUPT;
@@ -329,8 +329,8 @@ struct account_list {
 static int on_key(struct tally_bytes path, const struct entry *e, void *arg)
 {
 	struct account_list *l = arg;
-	struct key_record k;
-	int err = key_record_decode(e->value, &k);
+	struct apikey_record k;
+	int err = apikey_record_decode(e->value, &k);
 
 	if (err || !api_key_is_good(l->s, e) ||
 	    !sodium_is_zero(k.parent, sizeof(k.parent)))
@@ -391,10 +391,10 @@ void api_entities(struct api *a, struct http_req *req, const struct api_in *in)
 void api_entity(struct api *a, struct http_req *req, const struct api_in *in)
 {
 	char path[API_KEY_PATH_LEN + 1];
-	uint8_t id[KEY_ID_LEN];
+	uint8_t id[APIKEY_ID_LEN];
 	struct entry e = {0};
 	struct query_scope s;
-	struct key_record k;
+	struct apikey_record k;
 	struct store_txn *t;
 	struct tally_buf out;
 	int err = api_reader(a, in->target_index, &t);

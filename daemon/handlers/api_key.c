@@ -26,28 +26,28 @@ enum {
 };
 
 static const char *const key_roles[] = {
-    [KEY_READONLY] = "readonly",
-    [KEY_READWRITE] = "readwrite",
-    [KEY_ADMIN] = "admin",
+    [APIKEY_READONLY] = "readonly",
+    [APIKEY_READWRITE] = "readwrite",
+    [APIKEY_ADMIN] = "admin",
 };
 
-const char *api_key_role(enum key_role role)
+const char *api_key_role(enum apikey_role role)
 {
 	return key_roles[role];
 }
 
 struct tally_bytes api_key_path(
-    const uint8_t id[KEY_ID_LEN], char out[API_KEY_PATH_LEN + 1])
+    const uint8_t id[APIKEY_ID_LEN], char out[API_KEY_PATH_LEN + 1])
 {
-	(void)sodium_bin2hex(out, API_KEY_PATH_LEN + 1, id, KEY_ID_LEN);
+	(void)sodium_bin2hex(out, API_KEY_PATH_LEN + 1, id, APIKEY_ID_LEN);
 	return tally_bytes(out, API_KEY_PATH_LEN);
 }
 
 static void key_hash(
-    const uint8_t secret[KEY_SECRET_LEN], uint8_t out[KEY_HASH_LEN])
+    const uint8_t secret[APIKEY_SECRET_LEN], uint8_t out[APIKEY_HASH_LEN])
 {
 	(void)crypto_generichash(
-	    out, KEY_HASH_LEN, secret, KEY_SECRET_LEN, NULL, 0);
+	    out, APIKEY_HASH_LEN, secret, APIKEY_SECRET_LEN, NULL, 0);
 }
 
 /* --- who asks */
@@ -60,7 +60,7 @@ bool api_key_is_good(const struct query_scope *s, const struct entry *e)
 }
 
 int api_key_get(struct store_txn *t, struct tally_bytes path,
-    struct key_record *out, struct query_scope *s)
+    struct apikey_record *out, struct query_scope *s)
 {
 	struct entry e = {0};
 	int err = query_scope(
@@ -70,20 +70,20 @@ int api_key_get(struct store_txn *t, struct tally_bytes path,
 		err = query_entry(t, s, path, &e);
 	if (!err && !api_key_is_good(s, &e))
 		err = TALLY_ENOTFOUND;
-	return err ? err : key_record_decode(e.value, out);
+	return err ? err : apikey_record_decode(e.value, out);
 }
 
 /* What it may do, and is of one tenant: that of the key, or of whose alias it
  * is. */
-static int key_find(struct store_txn *t, const uint8_t raw[KEY_RAW_LEN],
-    struct api_in *in, struct key_record *out)
+static int key_find(struct store_txn *t, const uint8_t raw[APIKEY_RAW_LEN],
+    struct api_in *in, struct apikey_record *out)
 {
 	char path[API_KEY_PATH_LEN + 1];
-	uint8_t hash[KEY_HASH_LEN];
+	uint8_t hash[APIKEY_HASH_LEN];
 	struct query_scope s;
 	int err = api_key_get(t, api_key_path(raw, path), out, &s);
 
-	key_hash(raw + KEY_ID_LEN, hash);
+	key_hash(raw + APIKEY_ID_LEN, hash);
 	if (!err && sodium_memcmp(hash, out->hash, sizeof(hash)) != 0)
 		err = TALLY_ENOTFOUND;
 	if (err)
@@ -113,10 +113,10 @@ static int key_copy(struct tally_bytes v, struct api_text *out)
 }
 
 /* By TCP a key may be good for some addresses only. */
-static bool key_may_from(const struct http_req *req, const struct key_record *k,
-    const struct api_in *in)
+static bool key_may_from(const struct http_req *req,
+    const struct apikey_record *k, const struct api_in *in)
 {
-	char list[KEY_ALLOW_MAX + 1];
+	char list[APIKEY_ALLOW_MAX + 1];
 
 	if (!k->allow.len || http_req_peer(req)->is_unix)
 		return true;
@@ -130,8 +130,8 @@ int api_key_check(struct api *a, const struct http_req *req, struct api_in *in,
 {
 	struct tally_bytes v = http_req_header(req, "authorization");
 	bool names_tenant = http_req_header(req, "x-tally-tenant").p;
-	uint8_t raw[KEY_RAW_LEN];
-	struct key_record k;
+	uint8_t raw[APIKEY_RAW_LEN];
+	struct apikey_record k;
 	struct store_txn *t;
 	int err;
 
@@ -139,7 +139,7 @@ int api_key_check(struct api *a, const struct http_req *req, struct api_in *in,
 		return 0;
 	if (!a->apply)
 		return tally_fail(msg, TALLY_EAGAIN, "%s", api_starting(a));
-	err = key_parse(v, raw) ? api_reader(a, 0, &t) : TALLY_ENOTFOUND;
+	err = apikey_parse(v, raw) ? api_reader(a, 0, &t) : TALLY_ENOTFOUND;
 	if (!err)
 		err = key_find(t, raw, in, &k);
 	if (err == TALLY_ENOTFOUND) {
@@ -156,9 +156,9 @@ int api_key_check(struct api *a, const struct http_req *req, struct api_in *in,
 		return tally_fail(msg, TALLY_EPERM,
 		    "this key belongs to another tenant: leave X-Tally-Tenant "
 		    "out");
-	in->role = k.role == KEY_ADMIN       ? CONF_ROLE_ADMIN
-		   : k.role == KEY_READWRITE ? CONF_ROLE_READWRITE
-					     : CONF_ROLE_READONLY;
+	in->role = k.role == APIKEY_ADMIN       ? CONF_ROLE_ADMIN
+		   : k.role == APIKEY_READWRITE ? CONF_ROLE_READWRITE
+						: CONF_ROLE_READONLY;
 	err = key_copy(k.tenant, &in->tenant);
 	return err ? err : key_copy(k.prefix, &in->reach);
 }
@@ -178,13 +178,13 @@ static int key_member(const cJSON *json, const char *name,
 }
 
 static int key_role_of(
-    struct tally_bytes text, enum key_role *out, struct tally_errmsg *msg)
+    struct tally_bytes text, enum apikey_role *out, struct tally_errmsg *msg)
 {
-	*out = KEY_READWRITE;
+	*out = APIKEY_READWRITE;
 	if (!text.len)
 		return 0;
-	for (int i = KEY_READONLY; i <= KEY_ADMIN; i++) {
-		*out = (enum key_role)i;
+	for (int i = APIKEY_READONLY; i <= APIKEY_ADMIN; i++) {
+		*out = (enum apikey_role)i;
 		if (tally_bytes_eq(text, tally_bytes_str(key_roles[i])))
 			return 0;
 	}
@@ -195,7 +195,7 @@ static int key_role_of(
 struct key_new {
 	struct tally_buf name, tenant, prefix, role, allow;
 	uint64_t ttl_s;
-	struct key_record record;
+	struct apikey_record record;
 };
 
 /* "allow": ranges of addresses, as listen.allow has them. */
@@ -289,24 +289,24 @@ static void key_told(const struct api_in *in, struct api_in *out)
 /* The answer has the key itself, which nobody can tell again. id: NULL, or what
  * it must have. */
 static void key_propose(struct api *a, struct http_req *req,
-    const struct api_in *in, struct key_record *k, const uint8_t *id,
+    const struct api_in *in, struct apikey_record *k, const uint8_t *id,
     uint64_t ttl_s)
 {
 	struct api_in told;
-	uint8_t raw[KEY_RAW_LEN];
-	char path[API_KEY_PATH_LEN + 1], text[KEY_TEXT_MAX];
+	uint8_t raw[APIKEY_RAW_LEN];
+	char path[API_KEY_PATH_LEN + 1], text[APIKEY_TEXT_MAX];
 	struct tally_buf record;
 	struct cmd op = {.type = CMD_SET, .flags = CMD_F_CREATE_ONLY};
 
 	key_told(in, &told);
 	randombytes_buf(raw, sizeof(raw));
 	if (id)
-		memcpy(raw, id, KEY_ID_LEN);
-	key_text(raw, text);
+		memcpy(raw, id, APIKEY_ID_LEN);
+	apikey_text(raw, text);
 	(void)key_copy(tally_bytes_str(text), &told.tail);
-	key_hash(raw + KEY_ID_LEN, k->hash);
+	key_hash(raw + APIKEY_ID_LEN, k->hash);
 	tally_buf_init(&record, API_JSON_EXTRA);
-	key_record_encode(k, &record);
+	apikey_record_encode(k, &record);
 	op.key = api_key_path(raw, path);
 	op.value = tally_buf_bytes(&record);
 	op.ttl_ms = ttl_s * KEY_MS_PER_S;
@@ -326,11 +326,11 @@ void api_key_create(
 	struct key_new k = {.ttl_s = 0};
 	int err;
 
-	tally_buf_init(&k.name, KEY_NAME_MAX);
+	tally_buf_init(&k.name, APIKEY_NAME_MAX);
 	tally_buf_init(&k.tenant, TALLY_TENANT_MAX);
 	tally_buf_init(&k.prefix, TALLY_PATH_MAX);
-	tally_buf_init(&k.role, KEY_NAME_MAX);
-	tally_buf_init(&k.allow, KEY_ALLOW_MAX);
+	tally_buf_init(&k.role, APIKEY_NAME_MAX);
+	tally_buf_init(&k.allow, APIKEY_ALLOW_MAX);
 	err = key_read(http_req_body(req), &k, &msg);
 	if (err)
 		api_reply_err(a, req, err, msg.text);
@@ -345,26 +345,26 @@ void api_key_create(
 
 /* --- aliases: so many places below the key, each can be taken once */
 
-void api_alias_id(
-    const uint8_t parent[KEY_ID_LEN], unsigned place, uint8_t out[KEY_ID_LEN])
+void api_alias_id(const uint8_t parent[APIKEY_ID_LEN], unsigned place,
+    uint8_t out[APIKEY_ID_LEN])
 {
 	uint8_t hash[crypto_generichash_BYTES_MIN];
-	uint8_t name[KEY_ID_LEN + 1];
+	uint8_t name[APIKEY_ID_LEN + 1];
 
-	memcpy(name, parent, KEY_ID_LEN);
-	name[KEY_ID_LEN] = (uint8_t)place;
+	memcpy(name, parent, APIKEY_ID_LEN);
+	name[APIKEY_ID_LEN] = (uint8_t)place;
 	(void)crypto_generichash(
 	    hash, sizeof(hash), name, sizeof(name), NULL, 0);
-	memcpy(out, hash, KEY_ID_LEN);
+	memcpy(out, hash, APIKEY_ID_LEN);
 }
 
 void api_alias_set(struct api *a, struct http_req *req, const struct api_in *in)
 {
-	struct key_record k = {
-	    .role = KEY_READONLY, .name = tally_bytes_str("alias")};
+	struct apikey_record k = {
+	    .role = APIKEY_READONLY, .name = tally_bytes_str("alias")};
 	char path[API_KEY_PATH_LEN + 1];
-	uint8_t id[KEY_ID_LEN];
-	struct key_record there;
+	uint8_t id[APIKEY_ID_LEN];
+	struct apikey_record there;
 	struct query_scope s;
 	struct store_txn *t;
 	int err = api_reader(a, 0, &t);
@@ -403,11 +403,11 @@ static void key_put_delete(struct api *a, const struct api_in *told,
 
 /* With all that stand for it. */
 static void key_end(struct api *a, struct http_req *req,
-    const struct api_in *in, const uint8_t id[KEY_ID_LEN])
+    const struct api_in *in, const uint8_t id[APIKEY_ID_LEN])
 {
 	struct cmd op = {.type = CMD_TXN};
 	char path[API_KEY_PATH_LEN + 1];
-	uint8_t alias[KEY_ID_LEN];
+	uint8_t alias[APIKEY_ID_LEN];
 	struct tally_buf ops;
 	struct api_in told;
 
@@ -440,26 +440,26 @@ static void key_end_all(
 	api_propose(a, req, &told, &op, API_TELL_ENTRY);
 }
 
-int api_key_id(struct tally_bytes text, uint8_t out[KEY_ID_LEN])
+int api_key_id(struct tally_bytes text, uint8_t out[APIKEY_ID_LEN])
 {
-	uint8_t raw[KEY_RAW_LEN];
+	uint8_t raw[APIKEY_RAW_LEN];
 	size_t len;
 
-	if (key_parse(text, raw)) {
-		memcpy(out, raw, KEY_ID_LEN);
+	if (apikey_parse(text, raw)) {
+		memcpy(out, raw, APIKEY_ID_LEN);
 		return 0;
 	}
 	return text.len == API_KEY_PATH_LEN &&
-		       sodium_hex2bin(out, KEY_ID_LEN, (const char *)text.p,
+		       sodium_hex2bin(out, APIKEY_ID_LEN, (const char *)text.p,
 			   text.len, NULL, &len, NULL) == 0 &&
-		       len == KEY_ID_LEN
+		       len == APIKEY_ID_LEN
 		   ? 0
 		   : TALLY_EINVAL;
 }
 
 /* By the key itself, or its number, under one of these names. */
 static int key_named(struct http_req *req, const char *const names[],
-    struct tally_buf *out, uint8_t id[KEY_ID_LEN], struct tally_errmsg *msg)
+    struct tally_buf *out, uint8_t id[APIKEY_ID_LEN], struct tally_errmsg *msg)
 {
 	cJSON *json = NULL;
 	int err = api_json(http_req_body(req), &json, msg);
@@ -486,11 +486,11 @@ void api_key_delete(
 {
 	static const char *const names[] = {"api_key", "key", NULL};
 	struct tally_errmsg msg = {""};
-	uint8_t id[KEY_ID_LEN];
+	uint8_t id[APIKEY_ID_LEN];
 	struct tally_buf key;
 	int err;
 
-	tally_buf_init(&key, KEY_TEXT_MAX);
+	tally_buf_init(&key, APIKEY_TEXT_MAX);
 	err = key_named(req, names, &key, id, &msg);
 	if (err)
 		api_reply_err(a, req, err, msg.text);
@@ -506,13 +506,13 @@ void api_alias_delete(
     struct api *a, struct http_req *req, const struct api_in *in)
 {
 	static const char *const names[] = {"alias", NULL};
-	uint8_t id[KEY_ID_LEN] = {0}, own[KEY_ID_LEN];
+	uint8_t id[APIKEY_ID_LEN] = {0}, own[APIKEY_ID_LEN];
 	struct tally_errmsg msg = {""};
 	struct tally_buf key;
 	bool is_own = false;
 	int err;
 
-	tally_buf_init(&key, KEY_TEXT_MAX);
+	tally_buf_init(&key, APIKEY_TEXT_MAX);
 	err = key_named(req, names, &key, id, &msg);
 	for (unsigned i = 0; i < API_ALIASES_MAX; i++) {
 		api_alias_id(in->key_id, i, own);

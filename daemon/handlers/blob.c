@@ -34,9 +34,9 @@ struct upload {
 	struct tally_buf hashes;
 	struct tally_buf list; /* encoded, when all is there */
 	uint64_t size;
-	tally_msec kept_ms; /* when all of them were last seen to be kept */
-	struct form *form;  /* the body is one, with the key and the blob */
-	bool is_chunk;      /* blob/chunk: one, and no blob */
+	tally_msec kept_ms;     /* when all of them were last seen to be kept */
+	struct multipart *form; /* the body is one, with the key and the blob */
+	bool is_chunk;          /* blob/chunk: one, and no blob */
 	bool is_busy;
 	bool is_whole;
 	bool is_over; /* answered, or the client has gone */
@@ -150,7 +150,7 @@ static void upload_end(struct upload *u)
 	if (u->is_busy)
 		return;
 	if (u->form)
-		form_fini(u->form);
+		multipart_fini(u->form);
 	free(u->form);
 	tally_buf_fini(&u->part);
 	tally_buf_fini(&u->sending);
@@ -188,7 +188,7 @@ static void on_secure(struct blob *b, struct blob_job *j)
 
 	u->err = blob_list_decode(tally_buf_bytes(&u->list), &l);
 	if (!u->err)
-		u->err = blob_secure(b, &l);
+		u->err = blob_ensure_quorum(b, &l);
 }
 
 static void upload_go_on(struct upload *u);
@@ -360,7 +360,7 @@ static void on_part(struct http_req *req, struct tally_bytes part, void *arg)
 	(void)req;
 	if (!u->form) {
 		on_file(part, u);
-	} else if (form_feed(u->form, part, on_file, u)) {
+	} else if (multipart_feed(u->form, part, on_file, u)) {
 		upload_fail(u, TALLY_EINVAL, "the body is not a form");
 		return;
 	}
@@ -372,7 +372,7 @@ static int upload_take_key(struct upload *u)
 {
 	const struct tally_buf *key = &u->form->key;
 
-	if (u->form->state != FORM_END || !u->form->has_file || !key->len)
+	if (u->form->state != MULTIPART_END || !u->form->has_file || !key->len)
 		return TALLY_EINVAL;
 	memcpy(u->in.path.p, key->p, key->len);
 	u->in.path.len = (uint16_t)key->len;
@@ -432,14 +432,14 @@ bool api_blob_takes(const struct api_route *r)
 size_t api_blob_head(
     struct api *a, struct http_req *req, const struct api_in *in)
 {
-	struct form *form = tally_new(struct form);
+	struct multipart *form = tally_new(struct multipart);
 	struct tally_errmsg msg = {""};
 	struct api_in told = *in;
 	struct upload *u;
 	int err;
 
 	if (in->route->handler != api_blob_set ||
-	    !form_init(form, http_req_header(req, "content-type"))) {
+	    !multipart_init(form, http_req_header(req, "content-type"))) {
 		free(form);
 		form = NULL;
 	}
@@ -449,7 +449,7 @@ size_t api_blob_head(
 	err = upload_check(a, req, &told, &msg);
 	if (err) {
 		if (form)
-			form_fini(form);
+			multipart_fini(form);
 		free(form);
 		api_reply_err(a, req, err, msg.text);
 		return 0;

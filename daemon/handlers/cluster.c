@@ -141,7 +141,7 @@ static const char *cluster_behind(
 	uint64_t lag = v->me ? v->me->lag_entries : 0;
 	unsigned percent = 0;
 
-	if (a->copy && copy_is_fetching(a->copy, &percent)) {
+	if (a->copy && snapshot_is_fetching(a->copy, &percent)) {
 		(void)snprintf(why, CLUSTER_WHY_MAX,
 		    "%s: fetches a copy of the state, %u %%",
 		    v->self.is_joining ? "joining" : "catching up", percent);
@@ -301,7 +301,7 @@ static void cluster_put_state(struct api *a, const struct cluster_view *v,
 {
 	char hash[STATE_HASH_HEX_LEN];
 	unsigned percent = 0;
-	bool copies = a->copy && copy_is_fetching(a->copy, &percent);
+	bool copies = a->copy && snapshot_is_fetching(a->copy, &percent);
 
 	state_hash_hex(&st->hash, hash);
 	tally_buf_printf(out,

@@ -57,12 +57,12 @@ struct api_watch {
 			   key may see */
 	bool is_topic;
 	bool has_key;
-	uint8_t key_id[KEY_ID_LEN];
-	uint8_t root_id[KEY_ID_LEN]; /* of whose alias it is, or the same */
-	uint32_t key_tenant;         /* that has the records of both */
-	uint64_t key_index;          /* they were good then */
-	tally_msec key_ms;           /* likewise */
-	uint64_t since;              /* the revision at which it began */
+	uint8_t key_id[APIKEY_ID_LEN];
+	uint8_t root_id[APIKEY_ID_LEN]; /* of whose alias it is, or the same */
+	uint32_t key_tenant;            /* that has the records of both */
+	uint64_t key_index;             /* they were good then */
+	tally_msec key_ms;              /* likewise */
+	uint64_t since;                 /* the revision at which it began */
 	uint64_t at; /* the sequence number of its last event that was sent */
 };
 
@@ -193,7 +193,7 @@ static void watch_set_early(struct api_watch *w, bool early)
 	w->early = early;
 	a->nearly = early ? a->nearly + 1 : a->nearly - 1;
 	if (a->apply)
-		recent_want(apply_recent(a->apply), a->nearly > 0);
+		change_buffer_want(apply_recent(a->apply), a->nearly > 0);
 }
 
 static void watch_free(struct api_watch *w)
@@ -322,7 +322,7 @@ static bool watch_has_key(struct api_watch *w, struct store_txn *t)
 {
 	tally_msec now = tally_clock_mono_ms();
 	char path[API_KEY_PATH_LEN + 1];
-	struct key_record k;
+	struct apikey_record k;
 	struct query_scope s;
 
 	if (!w->has_key ||
@@ -351,8 +351,8 @@ static int watch_put_early(struct watch_slice *s, uint64_t *out_now)
 {
 	struct api_watch *w = s->w;
 	struct apply *apply = w->api->apply;
-	int err =
-	    recent_read(apply_recent(apply), w->sent, out_now, on_change, s);
+	int err = change_buffer_read(
+	    apply_recent(apply), w->sent, out_now, on_change, s);
 
 	/* A new tenant, and what ends a key, cannot be seen yet; and behind
 	 * such an end nothing is told. */

@@ -28,17 +28,17 @@ static struct tally_bytes form_value(struct tally_bytes in, const char *name)
 	return tally_bytes(p, (size_t)(q - p));
 }
 
-bool form_init(struct form *f, struct tally_bytes type)
+bool multipart_init(struct multipart *f, struct tally_bytes type)
 {
 	struct tally_bytes b;
 
-	*f = (struct form){.state = FORM_SEEK};
+	*f = (struct multipart){.state = MULTIPART_SEEK};
 	if (type.len < sizeof(form_type) ||
 	    strncasecmp(
 		(const char *)type.p, form_type, sizeof(form_type) - 1) != 0)
 		return false;
 	b = form_value(type, "boundary=");
-	if (b.len == 0 || b.len > FORM_BOUNDARY_MAX)
+	if (b.len == 0 || b.len > MULTIPART_BOUNDARY_MAX)
 		return false;
 	memcpy(f->mark, "\r\n--", 4);
 	memcpy(f->mark + 4, b.p, b.len);
@@ -49,28 +49,29 @@ bool form_init(struct form *f, struct tally_bytes type)
 	return true;
 }
 
-void form_fini(struct form *f)
+void multipart_fini(struct multipart *f)
 {
 	tally_buf_fini(&f->held);
 	tally_buf_fini(&f->key);
 }
 
 /* name="key", name="blob"; filename="..." */
-static enum form_part form_which(struct form *f, struct tally_bytes head)
+static enum multipart_part form_which(
+    struct multipart *f, struct tally_bytes head)
 {
 	struct tally_bytes name = form_value(head, " name=");
 
 	if (form_value(head, "filename=").p ||
 	    tally_bytes_eq(name, tally_bytes_str("blob"))) {
 		f->has_file = true;
-		return FORM_FILE;
+		return MULTIPART_FILE;
 	}
-	return tally_bytes_eq(name, tally_bytes_str("key")) ? FORM_KEY
-							    : FORM_OTHER;
+	return tally_bytes_eq(name, tally_bytes_str("key")) ? MULTIPART_KEY
+							    : MULTIPART_OTHER;
 }
 
 /* What of held belongs to the present part, and whether that is all of it. */
-static size_t form_take(struct form *f, bool *out_ends)
+static size_t form_take(struct multipart *f, bool *out_ends)
 {
 	const uint8_t *p = memmem(f->held.p, f->held.len, f->mark, f->mark_len);
 
@@ -81,7 +82,7 @@ static size_t form_take(struct form *f, bool *out_ends)
 }
 
 /* One step: bytes of held that are done with; 0: more are needed. */
-static int form_step(struct form *f, size_t *out_done,
+static int form_step(struct multipart *f, size_t *out_done,
     void (*on_file)(struct tally_bytes part, void *arg), void *arg)
 {
 	const uint8_t *p = f->held.p;
@@ -89,32 +90,33 @@ static int form_step(struct form *f, size_t *out_done,
 	size_t n = 0;
 
 	switch (f->state) {
-	case FORM_SEEK:
-	case FORM_BODY:
+	case MULTIPART_SEEK:
+	case MULTIPART_BODY:
 		n = form_take(f, &ends);
-		if (f->state == FORM_BODY && n && f->part == FORM_FILE)
+		if (f->state == MULTIPART_BODY && n &&
+		    f->part == MULTIPART_FILE)
 			on_file(tally_bytes(p, n), arg);
-		if (f->state == FORM_BODY && f->part == FORM_KEY)
+		if (f->state == MULTIPART_BODY && f->part == MULTIPART_KEY)
 			tally_buf_put(&f->key, p, n);
 		if (ends) {
 			n += f->mark_len;
-			f->state = FORM_BETWEEN;
+			f->state = MULTIPART_BETWEEN;
 		}
 		break;
-	case FORM_BETWEEN:
+	case MULTIPART_BETWEEN:
 		if (f->held.len < 2)
 			break;
 		n = 2;
 		if (memcmp(p, "--", 2) == 0)
-			f->state = FORM_END;
+			f->state = MULTIPART_END;
 		else if (memcmp(p, "\r\n", 2) == 0)
-			f->state = FORM_HEAD;
+			f->state = MULTIPART_HEAD;
 		else
 			return TALLY_EINVAL;
 		break;
-	case FORM_HEAD:
+	case MULTIPART_HEAD:
 		p = memmem(p, f->held.len, "\r\n\r\n", 4);
-		if (!p && f->held.len > FORM_HEAD_MAX)
+		if (!p && f->held.len > MULTIPART_HEAD_MAX)
 			return TALLY_EINVAL;
 		if (!p)
 			break;
@@ -122,9 +124,9 @@ static int form_step(struct form *f, size_t *out_done,
 		f->part = form_which(f, tally_bytes(f->held.p, n));
 		/* an empty part ends with the line that ends its head */
 		n += 4;
-		f->state = FORM_BODY;
+		f->state = MULTIPART_BODY;
 		break;
-	case FORM_END: /* what follows means nothing */
+	case MULTIPART_END: /* what follows means nothing */
 		n = f->held.len;
 		break;
 	}
@@ -132,7 +134,7 @@ static int form_step(struct form *f, size_t *out_done,
 	return f->key.err ? TALLY_EINVAL : 0;
 }
 
-int form_feed(struct form *f, struct tally_bytes in,
+int multipart_feed(struct multipart *f, struct tally_bytes in,
     void (*on_file)(struct tally_bytes part, void *arg), void *arg)
 {
 	size_t done = 1;

@@ -14,17 +14,23 @@
 #include "wire/path.h"
 
 enum {
-	FORM_BOUNDARY_MAX = 70,
-	FORM_HEAD_MAX = 8192, /* of one part */
+	MULTIPART_BOUNDARY_MAX = 70,
+	MULTIPART_HEAD_MAX = 8192, /* of one part */
 };
 
-enum form_state { FORM_SEEK, FORM_BETWEEN, FORM_HEAD, FORM_BODY, FORM_END };
-enum form_part { FORM_OTHER, FORM_KEY, FORM_FILE };
+enum multipart_state {
+	MULTIPART_SEEK,
+	MULTIPART_BETWEEN,
+	MULTIPART_HEAD,
+	MULTIPART_BODY,
+	MULTIPART_END
+};
+enum multipart_part { MULTIPART_OTHER, MULTIPART_KEY, MULTIPART_FILE };
 
-struct form {
-	enum form_state state;
-	enum form_part part;
-	char mark[FORM_BOUNDARY_MAX + 5]; /* what ends a part */
+struct multipart {
+	enum multipart_state state;
+	enum multipart_part part;
+	char mark[MULTIPART_BOUNDARY_MAX + 5]; /* what ends a part */
 	size_t mark_len;
 	struct tally_buf held; /* not understood yet */
 	struct tally_buf key;
@@ -32,10 +38,10 @@ struct form {
 };
 
 /* type: of the whole body. False: it is no such form. */
-bool form_init(struct form *f, struct tally_bytes type);
-void form_fini(struct form *f);
+bool multipart_init(struct multipart *f, struct tally_bytes type);
+void multipart_fini(struct multipart *f);
 /* on_file gets the file's bytes. TALLY_EINVAL for what is no form. */
-int form_feed(struct form *f, struct tally_bytes in,
+int multipart_feed(struct multipart *f, struct tally_bytes in,
     void (*on_file)(struct tally_bytes part, void *arg),
     void *arg) TALLY_MUST_CHECK;
 

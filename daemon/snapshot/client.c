@@ -30,29 +30,29 @@ enum {
 
 /* --- moves */
 
-static void client_move(struct copy *c, enum copy_state to)
+static void client_move(struct snapshot *c, enum snapshot_state to)
 {
 	static const unsigned allowed[] = {
-	    [COPY_IDLE] = 1 << COPY_OPENING,
-	    [COPY_OPENING] = 1 << COPY_PREPARING | 1 << COPY_IDLE,
-	    [COPY_PREPARING] = 1 << COPY_READING | 1 << COPY_IDLE,
-	    [COPY_READING] = 1 << COPY_CHECKING | 1 << COPY_IDLE,
-	    [COPY_CHECKING] = 1 << COPY_SWAPPING | 1 << COPY_IDLE,
-	    [COPY_SWAPPING] = 1 << COPY_IDLE,
+	    [SNAPSHOT_IDLE] = 1 << SNAPSHOT_OPENING,
+	    [SNAPSHOT_OPENING] = 1 << SNAPSHOT_PREPARING | 1 << SNAPSHOT_IDLE,
+	    [SNAPSHOT_PREPARING] = 1 << SNAPSHOT_READING | 1 << SNAPSHOT_IDLE,
+	    [SNAPSHOT_READING] = 1 << SNAPSHOT_CHECKING | 1 << SNAPSHOT_IDLE,
+	    [SNAPSHOT_CHECKING] = 1 << SNAPSHOT_SWAPPING | 1 << SNAPSHOT_IDLE,
+	    [SNAPSHOT_SWAPPING] = 1 << SNAPSHOT_IDLE,
 	};
-	struct copy_client *cl = &c->client;
+	struct snapshot_client *cl = &c->client;
 
 	tally_assert(allowed[cl->state] & 1U << to);
 	tally_log(TALLY_LOG_DEBUG, "state copy", F_U64("from", cl->state),
 	    F_U64("to", to), F_END);
 	cl->state = to;
 	cl->progress_ms = tally_clock_mono_ms();
-	if (to == COPY_IDLE)
+	if (to == SNAPSHOT_IDLE)
 		atomic_store(&c->percent, 0);
-	atomic_store(&c->fetching, to != COPY_IDLE);
+	atomic_store(&c->fetching, to != SNAPSHOT_IDLE);
 }
 
-static void client_part_unref(struct copy_part *p)
+static void client_part_unref(struct snapshot_part *p)
 {
 	if (!p || --p->refs)
 		return;
@@ -62,23 +62,23 @@ static void client_part_unref(struct copy_part *p)
 }
 
 /* Forget what is under way; what was written stays. */
-static void client_reset(struct copy *c)
+static void client_reset(struct snapshot *c)
 {
-	struct copy_client *cl = &c->client;
+	struct snapshot_client *cl = &c->client;
 
 	cl->epoch++;
 	client_part_unref(cl->part);
 	cl->part = NULL;
-	for (int i = 0; i < COPY_READS; i++) {
+	for (int i = 0; i < SNAPSHOT_READS; i++) {
 		free(cl->slots[i].bytes);
-		cl->slots[i] = (struct copy_slot){.state = SLOT_FREE};
+		cl->slots[i] = (struct snapshot_slot){.state = SLOT_FREE};
 	}
 	cl->nwrites = 0;
 }
 
-static void client_fail(struct copy *c, int err, const char *text)
+static void client_fail(struct snapshot *c, int err, const char *text)
 {
-	struct copy_client *cl = &c->client;
+	struct snapshot_client *cl = &c->client;
 
 	tally_log(TALLY_LOG_WARN, "fetching a copy of the state failed",
 	    F_U64("from", cl->source), F_STR("reason", text),
@@ -86,9 +86,10 @@ static void client_fail(struct copy *c, int err, const char *text)
 	    F_END);
 	metrics_add(METRIC_COPIES_FAILED, 1);
 	client_reset(c);
-	client_move(c, COPY_IDLE);
-	cl->again_ms = tally_clock_mono_ms() +
-		       (err == TALLY_EFULL ? c->opts.full_ms : COPY_RETRY_MS);
+	client_move(c, SNAPSHOT_IDLE);
+	cl->again_ms =
+	    tally_clock_mono_ms() +
+	    (err == TALLY_EFULL ? c->opts.full_ms : SNAPSHOT_RETRY_MS);
 }
 
 static const char *client_why(int err, const char *other)
@@ -101,38 +102,39 @@ static const char *client_why(int err, const char *other)
 /* --- asking */
 
 struct client_call {
-	struct copy *copy;
+	struct snapshot *copy;
 	uint64_t epoch;
 	unsigned slot;
 };
 
-static void client_call(struct copy *c, uint16_t type, unsigned slot,
-    const struct tally_buf *body, link_answer_fn cb)
+static void client_call(struct snapshot *c, uint16_t type, unsigned slot,
+    const struct tally_buf *body, transport_reply_fn cb)
 {
 	struct client_call *call = tally_new(struct client_call);
 	const bool is_range = type == MSG_COPY_READ;
-	struct link_call lc = {
+	struct transport_call lc = {
 	    .id = c->client.source,
 	    .is_bulk = is_range,
 	    .type = type,
 	    .body = tally_buf_bytes(body),
-	    .timeout_ms = type == MSG_COPY_OPEN ? COPY_OPEN_MS : COPY_RANGE_MS,
+	    .timeout_ms =
+		type == MSG_COPY_OPEN ? SNAPSHOT_OPEN_MS : SNAPSHOT_RANGE_MS,
 	    .cb = cb,
 	    .arg = call,
 	};
 
 	*call = (struct client_call){c, c->client.epoch, slot};
-	link_call(c->opts.link, &lc);
+	transport_call(c->opts.link, &lc);
 }
 
 /* --- reading */
 
-static void client_pump(struct copy *c);
-static void client_check(struct copy *c);
+static void client_pump(struct snapshot *c);
+static void client_check(struct snapshot *c);
 
 struct client_write {
-	struct copy_job job;
-	struct copy_part *part;
+	struct snapshot_job job;
+	struct snapshot_part *part;
 	uint64_t epoch;
 	uint64_t offset;
 	uint32_t len;
@@ -140,19 +142,19 @@ struct client_write {
 };
 
 /* Nothing of it can be used, or it must make room. */
-static void part_discard(struct copy *c)
+static void part_discard(struct snapshot *c)
 {
-	char *part = copy_path(c->new_dir, "part");
+	char *part = snapshot_path(c->new_dir, "part");
 
 	(void)unlink(part);
 	free(part);
 }
 
-static int on_write(struct copy_job *j)
+static int on_write(struct snapshot_job *j)
 {
 	struct client_write *w = list_of(j, struct client_write, job);
-	struct copy_part *p = w->part;
-	int err = copy_write_all(p->fd, w->bytes, w->len, w->offset);
+	struct snapshot_part *p = w->part;
+	int err = snapshot_write_all(p->fd, w->bytes, w->len, w->offset);
 
 	if (err == TALLY_EFULL)
 		part_discard(j->copy);
@@ -168,11 +170,11 @@ static int on_write(struct copy_job *j)
 	return 0;
 }
 
-static void on_written(struct copy_job *j, int err)
+static void on_written(struct snapshot_job *j, int err)
 {
 	struct client_write *w = list_of(j, struct client_write, job);
-	struct copy *c = j->copy;
-	struct copy_client *cl = &c->client;
+	struct snapshot *c = j->copy;
+	struct snapshot_client *cl = &c->client;
 	const bool is_mine = w->epoch == cl->epoch;
 	uint32_t len = w->len;
 
@@ -197,15 +199,15 @@ static void on_written(struct copy_job *j, int err)
 }
 
 /* Write what has come, in order: the file has no holes. */
-static void client_write_ready(struct copy *c)
+static void client_write_ready(struct snapshot *c)
 {
-	struct copy_client *cl = &c->client;
+	struct snapshot_client *cl = &c->client;
 	bool more = true;
 
 	while (more) {
 		more = false;
-		for (int i = 0; i < COPY_READS; i++) {
-			struct copy_slot *s = &cl->slots[i];
+		for (int i = 0; i < SNAPSHOT_READS; i++) {
+			struct snapshot_slot *s = &cl->slots[i];
 			struct client_write *w;
 
 			if (s->state != SLOT_HERE || s->offset != cl->received)
@@ -219,10 +221,10 @@ static void client_write_ready(struct copy *c)
 			w->offset = s->offset;
 			w->len = s->len;
 			w->bytes = s->bytes;
-			*s = (struct copy_slot){.state = SLOT_FREE};
+			*s = (struct snapshot_slot){.state = SLOT_FREE};
 			cl->received += w->len;
 			cl->nwrites++;
-			copy_submit(c, COPY_SHORT, &w->job);
+			snapshot_submit(c, SNAPSHOT_SHORT, &w->job);
 			more = true;
 		}
 	}
@@ -231,9 +233,9 @@ static void client_write_ready(struct copy *c)
 static void on_range(int err, struct tally_bytes body, void *arg)
 {
 	struct client_call *call = arg;
-	struct copy *c = call->copy;
-	struct copy_client *cl = &c->client;
-	struct copy_slot *s = &cl->slots[call->slot];
+	struct snapshot *c = call->copy;
+	struct snapshot_client *cl = &c->client;
+	struct snapshot_slot *s = &cl->slots[call->slot];
 	const bool is_mine = call->epoch == cl->epoch;
 
 	free(call);
@@ -260,9 +262,9 @@ static void on_range(int err, struct tally_bytes body, void *arg)
 	}
 }
 
-static void client_ask(struct copy *c, unsigned slot)
+static void client_ask(struct snapshot *c, unsigned slot)
 {
-	struct copy_slot *s = &c->client.slots[slot];
+	struct snapshot_slot *s = &c->client.slots[slot];
 	struct msg_range m = {
 	    .copy = c->client.copy.copy, .offset = s->offset, .len = s->len};
 	struct tally_buf body;
@@ -274,18 +276,20 @@ static void client_ask(struct copy *c, unsigned slot)
 	tally_buf_fini(&body);
 }
 
-static void client_pump(struct copy *c)
+static void client_pump(struct snapshot *c)
 {
-	struct copy_client *cl = &c->client;
+	struct snapshot_client *cl = &c->client;
 
-	for (unsigned i = 0; i < COPY_READS && cl->nwrites < COPY_READS; i++) {
-		struct copy_slot *s = &cl->slots[i];
+	for (unsigned i = 0; i < SNAPSHOT_READS && cl->nwrites < SNAPSHOT_READS;
+	     i++) {
+		struct snapshot_slot *s = &cl->slots[i];
 		uint64_t left = cl->copy.size - cl->asked;
 
 		if (s->state != SLOT_FREE || left == 0)
 			continue;
 		s->offset = cl->asked;
-		s->len = left < COPY_READ_MAX ? (uint32_t)left : COPY_READ_MAX;
+		s->len = left < SNAPSHOT_READ_MAX ? (uint32_t)left
+						  : SNAPSHOT_READ_MAX;
 		cl->asked += s->len;
 		client_ask(c, i);
 	}
@@ -300,23 +304,23 @@ static void on_closed(int err, struct tally_bytes body, void *arg)
 	(void)arg;
 }
 
-static void client_close_copy(struct copy *c)
+static void client_close_copy(struct snapshot *c)
 {
 	struct msg_range m = {.copy = c->client.copy.copy};
-	struct link_call lc = {.id = c->client.source,
+	struct transport_call lc = {.id = c->client.source,
 	    .type = MSG_COPY_CLOSE,
-	    .timeout_ms = COPY_RANGE_MS,
+	    .timeout_ms = SNAPSHOT_RANGE_MS,
 	    .cb = on_closed};
 	struct tally_buf body;
 
 	tally_buf_init(&body, PART_ID_MAX);
 	msg_range_encode(&m, &body);
 	lc.body = tally_buf_bytes(&body);
-	link_call(c->opts.link, &lc);
+	transport_call(c->opts.link, &lc);
 	tally_buf_fini(&body);
 }
 
-static void client_swap_unref(struct copy_swap *s)
+static void client_swap_unref(struct snapshot_swap *s)
 {
 	if (atomic_fetch_sub(&s->refs, 1) > 1)
 		return;
@@ -326,9 +330,9 @@ static void client_swap_unref(struct copy_swap *s)
 
 static void on_swapped(void *arg)
 {
-	struct copy *c = arg;
-	struct copy_client *cl = &c->client;
-	struct copy_swap *s = cl->swap;
+	struct snapshot *c = arg;
+	struct snapshot_client *cl = &c->client;
+	struct snapshot_swap *s = cl->swap;
 
 	cl->swap = NULL;
 	if (s->err) {
@@ -342,7 +346,7 @@ static void on_swapped(void *arg)
 		client_close_copy(c);
 		cl->has_part = false;
 		client_reset(c);
-		client_move(c, COPY_IDLE);
+		client_move(c, SNAPSHOT_IDLE);
 	}
 	client_swap_unref(s);
 }
@@ -350,7 +354,7 @@ static void on_swapped(void *arg)
 /* On F, or where F is stopped. */
 static void on_swap(int err, uint64_t index, void *arg)
 {
-	struct copy_swap *s = arg;
+	struct snapshot_swap *s = arg;
 
 	s->err = err;
 	s->index = index;
@@ -358,23 +362,23 @@ static void on_swap(int err, uint64_t index, void *arg)
 	if (s->copy) {
 		if (!err)
 			node_set_applied(s->copy->opts.node, index);
-		link_post(s->copy->opts.link, on_swapped, s->copy);
+		transport_post(s->copy->opts.link, on_swapped, s->copy);
 	}
 	pthread_mutex_unlock(&s->lock);
 	client_swap_unref(s);
 }
 
 struct client_check {
-	struct copy_job job;
-	struct copy_part *part;
+	struct snapshot_job job;
+	struct snapshot_part *part;
 	struct msg_copy copy;
 };
 
-static int check_publish(struct copy *c, int fd)
+static int check_publish(struct snapshot *c, int fd)
 {
-	char *part = copy_path(c->new_dir, "part");
-	char *id = copy_path(c->new_dir, "part.id");
-	char *data = copy_path(c->new_dir, "data.mdb");
+	char *part = snapshot_path(c->new_dir, "part");
+	char *id = snapshot_path(c->new_dir, "part.id");
+	char *data = snapshot_path(c->new_dir, "data.mdb");
 	int dir = open(c->new_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	int err = 0;
 
@@ -390,17 +394,17 @@ static int check_publish(struct copy *c, int fd)
 	return err;
 }
 
-static int on_check(struct copy_job *j)
+static int on_check(struct snapshot_job *j)
 {
 	struct client_check *k = list_of(j, struct client_check, job);
-	struct copy_part *p = k->part;
+	struct snapshot_part *p = k->part;
 	uint8_t hash[MSG_HASH_LEN];
 	int err = 0;
 
 	if (p->hashed == k->copy.size)
 		(void)crypto_generichash_final(&p->hash, hash, sizeof(hash));
 	else
-		err = copy_hash_file(j->copy, p->fd, k->copy.size, hash);
+		err = snapshot_hash_file(j->copy, p->fd, k->copy.size, hash);
 	if (!err && memcmp(hash, k->copy.hash, sizeof(hash)) != 0)
 		err = TALLY_ECORRUPT;
 	if (!err)
@@ -411,46 +415,46 @@ static int on_check(struct copy_job *j)
 	return err;
 }
 
-static void on_checked(struct copy_job *j, int err)
+static void on_checked(struct snapshot_job *j, int err)
 {
 	struct client_check *k = list_of(j, struct client_check, job);
-	struct copy *c = j->copy;
-	struct copy_client *cl = &c->client;
+	struct snapshot *c = j->copy;
+	struct snapshot_client *cl = &c->client;
 
 	client_part_unref(k->part);
 	free(k);
-	if (cl->state != COPY_CHECKING) /* the end */
+	if (cl->state != SNAPSHOT_CHECKING) /* the end */
 		return;
 	if (err) {
 		client_fail(c, err, client_why(err, "cannot read or sync it"));
 		return;
 	}
-	client_move(c, COPY_SWAPPING);
-	cl->swap = tally_new(struct copy_swap);
+	client_move(c, SNAPSHOT_SWAPPING);
+	cl->swap = tally_new(struct snapshot_swap);
 	atomic_store(&cl->swap->refs, 2);
 	(void)pthread_mutex_init(&cl->swap->lock, NULL);
 	cl->swap->copy = c;
 	apply_swap(c->opts.apply, on_swap, cl->swap);
 }
 
-static void client_check(struct copy *c)
+static void client_check(struct snapshot *c)
 {
 	struct client_check *k = tally_new(struct client_check);
 
-	client_move(c, COPY_CHECKING);
+	client_move(c, SNAPSHOT_CHECKING);
 	k->job.run = on_check;
 	k->job.done = on_checked;
 	k->part = c->client.part;
 	k->part->refs++;
 	k->copy = c->client.copy;
-	copy_submit(c, COPY_LONG, &k->job);
+	snapshot_submit(c, SNAPSHOT_LONG, &k->job);
 }
 
 /* --- what is here already */
 
 struct client_prepare {
-	struct copy_job job;
-	struct copy_part *part;
+	struct snapshot_job job;
+	struct snapshot_part *part;
 	uint64_t epoch;
 	uint64_t source;
 	struct msg_copy copy;
@@ -467,9 +471,9 @@ static void part_id_encode(
 }
 
 static bool part_id_read(
-    struct copy *c, uint64_t *out_source, struct msg_copy *out)
+    struct snapshot *c, uint64_t *out_source, struct msg_copy *out)
 {
-	char *path = copy_path(c->new_dir, "part.id");
+	char *path = snapshot_path(c->new_dir, "part.id");
 	int fd = open(path, O_RDONLY | O_CLOEXEC);
 	uint8_t raw[PART_ID_MAX];
 	ssize_t n = fd < 0 ? -1 : read(fd, raw, sizeof(raw));
@@ -483,12 +487,12 @@ static bool part_id_read(
 	return msg_copy_decode(tally_bytes(raw + 8, (size_t)n - 8), out) == 0;
 }
 
-static int part_id_write(struct copy *c, struct tally_bytes raw)
+static int part_id_write(struct snapshot *c, struct tally_bytes raw)
 {
-	char *path = copy_path(c->new_dir, "part.id");
+	char *path = snapshot_path(c->new_dir, "part.id");
 	int fd = open(path, O_CREAT | O_TRUNC | O_WRONLY | O_CLOEXEC, 0600);
 	int err = fd < 0 ? tally_err_from_errno(errno)
-			 : copy_write_all(fd, raw.p, raw.len, 0);
+			 : snapshot_write_all(fd, raw.p, raw.len, 0);
 
 	if (fd >= 0)
 		(void)close(fd);
@@ -499,7 +503,7 @@ static int part_id_write(struct copy *c, struct tally_bytes raw)
 /* How much of the copy part holds; a part of another is emptied. */
 static int prepare_have(struct client_prepare *p)
 {
-	struct copy *c = p->job.copy;
+	struct snapshot *c = p->job.copy;
 	struct msg_copy old;
 	uint64_t source;
 	struct tally_buf id;
@@ -522,11 +526,11 @@ static int prepare_have(struct client_prepare *p)
 	return err;
 }
 
-static int on_prepare(struct copy_job *j)
+static int on_prepare(struct snapshot_job *j)
 {
 	struct client_prepare *p = list_of(j, struct client_prepare, job);
-	struct copy *c = j->copy;
-	char *path = copy_path(c->new_dir, "part");
+	struct snapshot *c = j->copy;
+	char *path = snapshot_path(c->new_dir, "part");
 	int err = 0;
 
 	if (mkdir(c->new_dir, 0700) < 0 && errno != EEXIST)
@@ -538,17 +542,18 @@ static int on_prepare(struct copy_job *j)
 	}
 	free(path);
 	if (!err)
-		err = copy_check_space(c, c->new_dir, p->copy.size - p->have);
+		err =
+		    snapshot_check_space(c, c->new_dir, p->copy.size - p->have);
 	if (err == TALLY_EFULL)
 		part_discard(c);
 	return err;
 }
 
-static void on_prepared(struct copy_job *j, int err)
+static void on_prepared(struct snapshot_job *j, int err)
 {
 	struct client_prepare *p = list_of(j, struct client_prepare, job);
-	struct copy *c = j->copy;
-	struct copy_client *cl = &c->client;
+	struct snapshot *c = j->copy;
+	struct snapshot_client *cl = &c->client;
 	const bool is_mine = p->epoch == cl->epoch;
 	uint64_t have = p->have;
 
@@ -564,21 +569,21 @@ static void on_prepared(struct copy_job *j, int err)
 	tally_log(TALLY_LOG_INFO, "fetching a copy of the state",
 	    F_U64("from", cl->source), F_U64("index", cl->copy.index),
 	    F_U64("bytes", cl->copy.size), F_U64("have", have), F_END);
-	client_move(c, COPY_READING);
+	client_move(c, SNAPSHOT_READING);
 	if (have == cl->copy.size)
 		client_check(c);
 	else
 		client_pump(c);
 }
 
-static void client_prepare(struct copy *c)
+static void client_prepare(struct snapshot *c)
 {
 	struct client_prepare *p = tally_new(struct client_prepare);
-	struct copy_client *cl = &c->client;
+	struct snapshot_client *cl = &c->client;
 
-	client_move(c, COPY_PREPARING);
+	client_move(c, SNAPSHOT_PREPARING);
 	cl->has_part = true;
-	cl->part = tally_new_aligned(struct copy_part);
+	cl->part = tally_new_aligned(struct snapshot_part);
 	cl->part->fd = -1;
 	cl->part->refs = 2;
 	(void)crypto_generichash_init(&cl->part->hash, NULL, 0, MSG_HASH_LEN);
@@ -588,7 +593,7 @@ static void client_prepare(struct copy *c)
 	p->epoch = cl->epoch;
 	p->source = cl->source;
 	p->copy = cl->copy;
-	copy_submit(c, COPY_SHORT, &p->job);
+	snapshot_submit(c, SNAPSHOT_SHORT, &p->job);
 }
 
 /* --- the beginning */
@@ -596,8 +601,8 @@ static void client_prepare(struct copy *c)
 static void on_opened(int err, struct tally_bytes body, void *arg)
 {
 	struct client_call *call = arg;
-	struct copy *c = call->copy;
-	struct copy_client *cl = &c->client;
+	struct snapshot *c = call->copy;
+	struct snapshot_client *cl = &c->client;
 	const bool is_mine = call->epoch == cl->epoch;
 	char text[MSG_TEXT_MAX + 1];
 	struct msg_copy m;
@@ -622,9 +627,9 @@ static void on_opened(int err, struct tally_bytes body, void *arg)
 	client_prepare(c);
 }
 
-static void client_begin(struct copy *c, uint64_t leader_id, uint64_t index)
+static void client_begin(struct snapshot *c, uint64_t leader_id, uint64_t index)
 {
-	struct copy_client *cl = &c->client;
+	struct snapshot_client *cl = &c->client;
 	struct msg_copy want = {.index = index};
 	struct tally_buf body;
 
@@ -635,22 +640,24 @@ static void client_begin(struct copy *c, uint64_t leader_id, uint64_t index)
 	cl->want = index;
 	cl->since_ms = tally_clock_mono_ms();
 	cl->written = 0;
-	client_move(c, COPY_OPENING);
+	client_move(c, SNAPSHOT_OPENING);
 	tally_buf_init(&body, PART_ID_MAX);
 	msg_copy_encode(&want, &body);
 	client_call(c, MSG_COPY_OPEN, 0, &body, on_opened);
 	tally_buf_fini(&body);
 }
 
-void copy_client_fetch(struct copy *c, uint64_t leader_id, uint64_t index)
+void snapshot_client_fetch(
+    struct snapshot *c, uint64_t leader_id, uint64_t index)
 {
-	struct copy_client *cl = &c->client;
+	struct snapshot_client *cl = &c->client;
 	int64_t now_ms = tally_clock_mono_ms();
 
-	if ((cl->state == COPY_OPENING || cl->state == COPY_READING) &&
-	    leader_id != cl->source && now_ms - cl->progress_ms > COPY_MOVE_MS)
+	if ((cl->state == SNAPSHOT_OPENING || cl->state == SNAPSHOT_READING) &&
+	    leader_id != cl->source &&
+	    now_ms - cl->progress_ms > SNAPSHOT_MOVE_MS)
 		client_fail(c, TALLY_EAGAIN, "another node leads now");
-	if (cl->state != COPY_IDLE || now_ms < cl->again_ms)
+	if (cl->state != SNAPSHOT_IDLE || now_ms < cl->again_ms)
 		return;
 	if (apply_executed(c->opts.apply) < index)
 		client_begin(c, leader_id, index);
@@ -658,9 +665,9 @@ void copy_client_fetch(struct copy *c, uint64_t leader_id, uint64_t index)
 		node_set_applied(c->opts.node, apply_executed(c->opts.apply));
 }
 
-static int on_forget(struct copy_job *j)
+static int on_forget(struct snapshot_job *j)
 {
-	char *id = copy_path(j->copy->new_dir, "part.id");
+	char *id = snapshot_path(j->copy->new_dir, "part.id");
 
 	part_discard(j->copy);
 	(void)unlink(id);
@@ -668,7 +675,7 @@ static int on_forget(struct copy_job *j)
 	return 0;
 }
 
-static void on_forgotten(struct copy_job *j, int err)
+static void on_forgotten(struct snapshot_job *j, int err)
 {
 	(void)err;
 	free(j);
@@ -676,53 +683,53 @@ static void on_forgotten(struct copy_job *j, int err)
 
 /* Nobody asks to go on with it, and its source has not kept it either. Among
  * the short jobs, so that it cannot meet the next part. */
-static void client_forget(struct copy *c)
+static void client_forget(struct snapshot *c)
 {
-	struct copy_job *j = tally_new(struct copy_job);
+	struct snapshot_job *j = tally_new(struct snapshot_job);
 
 	c->client.has_part = false;
 	c->client.source = 0;
 	j->run = on_forget;
 	j->done = on_forgotten;
-	copy_submit(c, COPY_SHORT, j);
+	snapshot_submit(c, SNAPSHOT_SHORT, j);
 }
 
-void copy_client_tick(struct copy *c, int64_t now_ms)
+void snapshot_client_tick(struct snapshot *c, int64_t now_ms)
 {
-	struct copy_client *cl = &c->client;
+	struct snapshot_client *cl = &c->client;
 
-	if (cl->state == COPY_IDLE && cl->has_part &&
+	if (cl->state == SNAPSHOT_IDLE && cl->has_part &&
 	    now_ms - cl->progress_ms > c->opts.keep_ms)
 		client_forget(c);
-	if (cl->state != COPY_READING)
+	if (cl->state != SNAPSHOT_READING)
 		return;
-	if (now_ms - cl->progress_ms > COPY_STALL_MS) {
+	if (now_ms - cl->progress_ms > SNAPSHOT_STALL_MS) {
 		client_fail(c, TALLY_ETIMEDOUT, "nothing comes any more");
 		return;
 	}
-	for (unsigned i = 0; i < COPY_READS; i++)
+	for (unsigned i = 0; i < SNAPSHOT_READS; i++)
 		if (cl->slots[i].state == SLOT_AGAIN)
 			client_ask(c, i);
 }
 
-void copy_client_open(struct copy *c)
+void snapshot_client_open(struct snapshot *c)
 {
-	struct copy_client *cl = &c->client;
+	struct snapshot_client *cl = &c->client;
 
-	cl->state = COPY_IDLE;
+	cl->state = SNAPSHOT_IDLE;
 	cl->has_part = true;
 	cl->progress_ms = tally_clock_mono_ms();
 	if (!part_id_read(c, &cl->source, &cl->copy))
 		cl->source = 0;
 }
 
-void copy_client_close(struct copy *c)
+void snapshot_client_close(struct snapshot *c)
 {
-	struct copy_client *cl = &c->client;
-	struct copy_swap *s = cl->swap;
+	struct snapshot_client *cl = &c->client;
+	struct snapshot_swap *s = cl->swap;
 
 	client_reset(c);
-	cl->state = COPY_IDLE;
+	cl->state = SNAPSHOT_IDLE;
 	cl->swap = NULL;
 	if (!s)
 		return;

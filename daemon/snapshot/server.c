@@ -24,18 +24,18 @@
 enum { COPY_SPACE_EVERY = 16 << 20, COPY_MESSAGE_MAX = 256 };
 
 /* Who asked for a copy that is being made. */
-struct copy_wait {
+struct snapshot_wait {
 	struct list node;
-	struct link_req *req;
+	struct transport_req *req;
 	struct msg_copy want;
 };
 
-static void server_refuse(struct link_req *r, int err)
+static void server_refuse(struct transport_req *r, int err)
 {
-	link_answer(r, err, tally_bytes_str(tally_err_text(err)));
+	transport_reply(r, err, tally_bytes_str(tally_err_text(err)));
 }
 
-static void server_leave(struct copy_file *f, uint64_t peer_id)
+static void server_leave(struct snapshot_file *f, uint64_t peer_id)
 {
 	for (unsigned i = 0; i < f->nusers; i++)
 		if (f->users[i] == peer_id) {
@@ -45,11 +45,12 @@ static void server_leave(struct copy_file *f, uint64_t peer_id)
 }
 
 /* This one, and no other any more. */
-static int server_use(struct copy *c, struct copy_file *f, uint64_t peer_id)
+static int server_use(
+    struct snapshot *c, struct snapshot_file *f, uint64_t peer_id)
 {
 	list_each(n, &c->server.files)
 	{
-		server_leave(list_of(n, struct copy_file, node), peer_id);
+		server_leave(list_of(n, struct snapshot_file, node), peer_id);
 	}
 	if (f->nusers == MSG_MEMBERS_MAX)
 		return TALLY_EBUSY;
@@ -58,7 +59,7 @@ static int server_use(struct copy *c, struct copy_file *f, uint64_t peer_id)
 }
 
 static void server_answer_open(
-    struct copy *c, struct copy_file *f, struct link_req *r)
+    struct snapshot *c, struct snapshot_file *f, struct transport_req *r)
 {
 	struct msg_copy m = {
 	    .index = f->index, .copy = f->number, .size = f->size};
@@ -72,13 +73,13 @@ static void server_answer_open(
 	tally_buf_init(&body, COPY_MESSAGE_MAX);
 	msg_copy_encode(&m, &body);
 	f->used_ms = tally_clock_mono_ms();
-	link_answer(r, 0, tally_buf_bytes(&body));
+	transport_reply(r, 0, tally_buf_bytes(&body));
 	tally_buf_fini(&body);
 }
 
-static int on_remove(struct copy_job *j)
+static int on_remove(struct snapshot_job *j)
 {
-	struct copy_file *f = list_of(j, struct copy_file, removal);
+	struct snapshot_file *f = list_of(j, struct snapshot_file, removal);
 
 	if (f->fd >= 0) {
 		(void)close(f->fd);
@@ -87,9 +88,9 @@ static int on_remove(struct copy_job *j)
 	return 0;
 }
 
-static void on_removed(struct copy_job *j, int err)
+static void on_removed(struct snapshot_job *j, int err)
 {
-	struct copy_file *f = list_of(j, struct copy_file, removal);
+	struct snapshot_file *f = list_of(j, struct snapshot_file, removal);
 
 	if (err)
 		(void)on_remove(j);
@@ -99,7 +100,7 @@ static void on_removed(struct copy_job *j, int err)
 
 /* Not here: the blocks of a large file take their time. Before the next copy is
  * made, which may need them. */
-static void server_remove(struct copy *c, struct copy_file *f)
+static void server_remove(struct snapshot *c, struct snapshot_file *f)
 {
 	list_del(&f->node);
 	c->server.nfiles--;
@@ -108,19 +109,19 @@ static void server_remove(struct copy *c, struct copy_file *f)
 	if (atomic_load(&c->cancel)) /* the end: there are no workers */
 		on_removed(&f->removal, TALLY_EINTR);
 	else
-		copy_submit(c, COPY_LONG, &f->removal);
+		snapshot_submit(c, SNAPSHOT_LONG, &f->removal);
 }
 
-static void server_pin(struct copy *c)
+static void server_pin(struct snapshot *c)
 {
-	node_pin(c->opts.node, COPY_PIN_MS);
+	node_pin(c->opts.node, SNAPSHOT_PIN_MS);
 }
 
 /* --- making one */
 
 struct copy_make {
-	struct copy_job job;
-	struct copy_file *file;
+	struct snapshot_job job;
+	struct snapshot_file *file;
 	uint64_t checked; /* bytes for which there was space */
 	crypto_generichash_state hash;
 };
@@ -128,17 +129,17 @@ struct copy_make {
 static int on_bytes(const void *p, size_t len, void *arg)
 {
 	struct copy_make *m = arg;
-	struct copy *c = m->job.copy;
+	struct snapshot *c = m->job.copy;
 	int err = 0;
 
 	if (atomic_load(&c->cancel))
 		return TALLY_EINTR;
 	if (m->file->size + len > m->checked) {
-		err = copy_check_space(c, c->copies_dir, COPY_SPACE_EVERY);
+		err = snapshot_check_space(c, c->copies_dir, COPY_SPACE_EVERY);
 		m->checked = m->file->size + COPY_SPACE_EVERY;
 	}
 	if (!err)
-		err = copy_write_all(m->file->fd, p, len, m->file->size);
+		err = snapshot_write_all(m->file->fd, p, len, m->file->size);
 	if (err)
 		return err;
 	m->file->size += len;
@@ -153,10 +154,10 @@ static int make_try(struct copy_make *m, bool is_compact)
 	return store_copy(m->job.copy->opts.store, is_compact, on_bytes, m);
 }
 
-static int on_make(struct copy_job *j)
+static int on_make(struct snapshot_job *j)
 {
 	struct copy_make *m = list_of(j, struct copy_make, job);
-	struct copy_file *f = m->file;
+	struct snapshot_file *f = m->file;
 	struct store_state st;
 	int err;
 
@@ -179,11 +180,11 @@ static int on_make(struct copy_job *j)
 	return 0;
 }
 
-static void on_made(struct copy_job *j, int err)
+static void on_made(struct snapshot_job *j, int err)
 {
 	struct copy_make *m = list_of(j, struct copy_make, job);
-	struct copy_file *f = m->file;
-	struct copy *c = j->copy;
+	struct snapshot_file *f = m->file;
+	struct snapshot *c = j->copy;
 	int64_t now_ms = tally_clock_mono_ms();
 
 	f->is_ready = !err;
@@ -199,7 +200,8 @@ static void on_made(struct copy_job *j, int err)
 	metrics_add(err ? METRIC_COPIES_FAILED : METRIC_COPIES_MADE, 1);
 	for (struct list *n = list_pop(&f->waiting); n;
 	     n = list_pop(&f->waiting)) {
-		struct copy_wait *w = list_of(n, struct copy_wait, node);
+		struct snapshot_wait *w =
+		    list_of(n, struct snapshot_wait, node);
 
 		if (err)
 			server_refuse(w->req, err);
@@ -214,15 +216,15 @@ static void on_made(struct copy_job *j, int err)
 	free(m);
 }
 
-static struct copy_file *server_make(struct copy *c)
+static struct snapshot_file *server_make(struct snapshot *c)
 {
-	struct copy_file *f = tally_new(struct copy_file);
+	struct snapshot_file *f = tally_new(struct snapshot_file);
 	struct copy_make *m = tally_new_aligned(struct copy_make);
 	char name[40];
 
 	randombytes_buf(&f->number, sizeof(f->number));
 	(void)snprintf(name, sizeof(name), "%016" PRIx64 ".mdb", f->number);
-	f->path = copy_path(c->copies_dir, name);
+	f->path = snapshot_path(c->copies_dir, name);
 	f->fd = -1;
 	f->since_ms = tally_clock_mono_ms();
 	f->njobs = 1;
@@ -232,17 +234,18 @@ static struct copy_file *server_make(struct copy *c)
 	m->file = f;
 	m->job.run = on_make;
 	m->job.done = on_made;
-	copy_submit(c, COPY_LONG, &m->job);
+	snapshot_submit(c, SNAPSHOT_LONG, &m->job);
 	return f;
 }
 
 /* --- requests */
 
-static struct copy_file *server_find(struct copy *c, uint64_t number)
+static struct snapshot_file *server_find(struct snapshot *c, uint64_t number)
 {
 	list_each(n, &c->server.files)
 	{
-		struct copy_file *f = list_of(n, struct copy_file, node);
+		struct snapshot_file *f =
+		    list_of(n, struct snapshot_file, node);
 
 		if (f->number == number && f->is_ready)
 			return f;
@@ -252,17 +255,18 @@ static struct copy_file *server_find(struct copy *c, uint64_t number)
 
 /* The one that is asked for, or the newest that will do, or one that is being
  * made; NULL: none. */
-static struct copy_file *server_pick(
-    struct copy *c, const struct msg_copy *want)
+static struct snapshot_file *server_pick(
+    struct snapshot *c, const struct msg_copy *want)
 {
-	struct copy_file *best = server_find(c, want->copy);
+	struct snapshot_file *best = server_find(c, want->copy);
 
 	if (best && best->index >= want->index)
 		return best;
 	best = NULL;
 	list_each(n, &c->server.files)
 	{
-		struct copy_file *f = list_of(n, struct copy_file, node);
+		struct snapshot_file *f =
+		    list_of(n, struct snapshot_file, node);
 
 		if (!f->is_ready || f->index >= want->index)
 			best = f;
@@ -271,10 +275,10 @@ static struct copy_file *server_pick(
 }
 
 static void server_get(
-    struct copy *c, struct link_req *r, const struct msg_copy *want)
+    struct snapshot *c, struct transport_req *r, const struct msg_copy *want)
 {
-	struct copy_file *f = server_pick(c, want);
-	struct copy_wait *w;
+	struct snapshot_file *f = server_pick(c, want);
+	struct snapshot_wait *w;
 	int err = 0;
 
 	if (f && f->is_ready) {
@@ -283,7 +287,7 @@ static void server_get(
 	}
 	if (!f && apply_visible(c->opts.apply) < want->index)
 		err = TALLY_EAGAIN; /* the copy would not have it either */
-	else if (!f && c->server.nfiles >= COPY_SERVED_MAX)
+	else if (!f && c->server.nfiles >= SNAPSHOT_SERVED_MAX)
 		err = TALLY_EBUSY;
 	if (err) {
 		server_refuse(r, err);
@@ -291,31 +295,31 @@ static void server_get(
 	}
 	if (!f)
 		f = server_make(c);
-	w = tally_new(struct copy_wait);
+	w = tally_new(struct snapshot_wait);
 	w->req = r;
 	w->want = *want;
 	list_add_tail(&f->waiting, &w->node);
 }
 
 struct copy_read {
-	struct copy_job job;
-	struct copy_file *file;
-	struct link_req *req;
+	struct snapshot_job job;
+	struct snapshot_file *file;
+	struct transport_req *req;
 	uint64_t offset;
 	uint32_t len;
 };
 
-static int on_read(struct copy_job *j)
+static int on_read(struct snapshot_job *j)
 {
 	struct copy_read *rd = list_of(j, struct copy_read, job);
 	uint8_t *buf = tally_alloc(rd->len);
 	ssize_t n = pread(rd->file->fd, buf, rd->len, (off_t)rd->offset);
-	struct link_req *req = rd->req;
+	struct transport_req *req = rd->req;
 
 	rd->req = NULL;
 	if (n == (ssize_t)rd->len) {
 		metrics_add(METRIC_COPY_SENT_BYTES, rd->len);
-		link_answer(req, 0, tally_bytes(buf, rd->len));
+		transport_reply(req, 0, tally_bytes(buf, rd->len));
 	} else {
 		server_refuse(req, TALLY_EIO);
 	}
@@ -323,7 +327,7 @@ static int on_read(struct copy_job *j)
 	return 0;
 }
 
-static void on_read_done(struct copy_job *j, int err)
+static void on_read_done(struct snapshot_job *j, int err)
 {
 	struct copy_read *rd = list_of(j, struct copy_read, job);
 
@@ -334,21 +338,21 @@ static void on_read_done(struct copy_job *j, int err)
 	free(rd);
 }
 
-static void server_read(struct copy *c, struct link_req *r)
+static void server_read(struct snapshot *c, struct transport_req *r)
 {
-	struct copy_file *f;
+	struct snapshot_file *f;
 	struct copy_read *rd;
 	struct msg_range m;
 	int err = msg_range_decode(r->body, &m);
 
-	if (!err && (m.len == 0 || m.len > COPY_READ_MAX))
+	if (!err && (m.len == 0 || m.len > SNAPSHOT_READ_MAX))
 		err = TALLY_EINVAL;
 	f = err ? NULL : server_find(c, m.copy);
 	if (!err && !f)
 		err = TALLY_ENOTFOUND;
 	if (!err && (m.offset > f->size || m.len > f->size - m.offset))
 		err = TALLY_ERANGE;
-	if (!err && c->server.nreads >= COPY_READS_MAX)
+	if (!err && c->server.nreads >= SNAPSHOT_READS_MAX)
 		err = TALLY_EBUSY;
 	if (err) {
 		server_refuse(r, err);
@@ -364,10 +368,10 @@ static void server_read(struct copy *c, struct link_req *r)
 	f->used_ms = tally_clock_mono_ms();
 	f->njobs++;
 	c->server.nreads++;
-	copy_submit(c, COPY_SHORT, &rd->job);
+	snapshot_submit(c, SNAPSHOT_SHORT, &rd->job);
 }
 
-static void server_open(struct copy *c, struct link_req *r)
+static void server_open(struct snapshot *c, struct transport_req *r)
 {
 	struct msg_copy want;
 	int err = msg_copy_decode(r->body, &want);
@@ -380,19 +384,19 @@ static void server_open(struct copy *c, struct link_req *r)
 	server_get(c, r, &want);
 }
 
-static void server_end(struct copy *c, struct link_req *r)
+static void server_end(struct snapshot *c, struct transport_req *r)
 {
-	struct copy_file *f;
+	struct snapshot_file *f;
 	struct msg_range m;
 	int err = msg_range_decode(r->body, &m);
 
 	f = err ? NULL : server_find(c, m.copy);
 	if (f)
 		server_leave(f, r->peer_id);
-	link_answer(r, err, tally_bytes(NULL, 0));
+	transport_reply(r, err, tally_bytes(NULL, 0));
 }
 
-void copy_server_on_request(struct copy *c, struct link_req *r)
+void snapshot_server_on_request(struct snapshot *c, struct transport_req *r)
 {
 	if (r->is_guest)
 		server_refuse(r, TALLY_EAUTH);
@@ -410,16 +414,17 @@ void copy_server_on_request(struct copy *c, struct link_req *r)
 
 /* --- keeping them */
 
-void copy_server_tick(struct copy *c, int64_t now_ms)
+void snapshot_server_tick(struct snapshot *c, int64_t now_ms)
 {
 	bool is_busy = false;
 
 	list_each_safe(n, tmp, &c->server.files)
 	{
-		struct copy_file *f = list_of(n, struct copy_file, node);
+		struct snapshot_file *f =
+		    list_of(n, struct snapshot_file, node);
 
 		is_busy = is_busy || !f->is_ready ||
-			  now_ms - f->used_ms < 2 * (int64_t)COPY_TICK_MS;
+			  now_ms - f->used_ms < 2 * (int64_t)SNAPSHOT_TICK_MS;
 		if (f->njobs == 0 &&
 		    (f->nusers == 0 || now_ms - f->used_ms > c->opts.keep_ms))
 			server_remove(c, f);
@@ -428,15 +433,15 @@ void copy_server_tick(struct copy *c, int64_t now_ms)
 		server_pin(c);
 }
 
-void copy_server_open(struct copy *c)
+void snapshot_server_open(struct snapshot *c)
 {
 	list_init(&c->server.files);
 }
 
-void copy_server_close(struct copy *c)
+void snapshot_server_close(struct snapshot *c)
 {
 	list_each_safe(n, tmp, &c->server.files)
 	{
-		server_remove(c, list_of(n, struct copy_file, node));
+		server_remove(c, list_of(n, struct snapshot_file, node));
 	}
 }

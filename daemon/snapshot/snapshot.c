@@ -16,7 +16,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 
-char *copy_path(const char *dir, const char *name)
+char *snapshot_path(const char *dir, const char *name)
 {
 	size_t len = strlen(dir) + strlen(name) + 2;
 	char *p = tally_alloc(len);
@@ -27,7 +27,7 @@ char *copy_path(const char *dir, const char *name)
 
 /* --- workers */
 
-static void copy_run_done(struct copy *c)
+static void copy_run_done(struct snapshot *c)
 {
 	struct list jobs;
 
@@ -36,7 +36,7 @@ static void copy_run_done(struct copy *c)
 	list_splice_tail(&jobs, &c->done);
 	pthread_mutex_unlock(&c->lock);
 	for (struct list *n = list_pop(&jobs); n; n = list_pop(&jobs)) {
-		struct copy_job *j = list_of(n, struct copy_job, node);
+		struct snapshot_job *j = list_of(n, struct snapshot_job, node);
 
 		j->done(j, j->err);
 	}
@@ -49,32 +49,33 @@ static void on_done(void *arg)
 
 static void *copy_worker_main(void *arg)
 {
-	struct copy_worker *w = arg;
-	struct copy *c = w->copy;
+	struct snapshot_worker *w = arg;
+	struct snapshot *c = w->copy;
 
 	pthread_mutex_lock(&c->lock);
 	while (!c->stop) {
 		struct list *n = list_pop(&w->jobs);
-		struct copy_job *j;
+		struct snapshot_job *j;
 
 		if (!n) {
 			pthread_cond_wait(&w->wake, &c->lock);
 			continue;
 		}
-		j = list_of(n, struct copy_job, node);
+		j = list_of(n, struct snapshot_job, node);
 		pthread_mutex_unlock(&c->lock);
 		j->err = j->run(j);
 		pthread_mutex_lock(&c->lock);
 		list_add_tail(&c->done, &j->node);
 		pthread_mutex_unlock(&c->lock);
-		link_post(c->opts.link, on_done, c);
+		transport_post(c->opts.link, on_done, c);
 		pthread_mutex_lock(&c->lock);
 	}
 	pthread_mutex_unlock(&c->lock);
 	return NULL;
 }
 
-void copy_submit(struct copy *c, enum copy_worker_id w, struct copy_job *j)
+void snapshot_submit(
+    struct snapshot *c, enum snapshot_worker_id w, struct snapshot_job *j)
 {
 	j->copy = c;
 	pthread_mutex_lock(&c->lock);
@@ -83,7 +84,7 @@ void copy_submit(struct copy *c, enum copy_worker_id w, struct copy_job *j)
 	pthread_mutex_unlock(&c->lock);
 }
 
-int copy_check_space(struct copy *c, const char *dir, uint64_t more)
+int snapshot_check_space(struct snapshot *c, const char *dir, uint64_t more)
 {
 	struct statvfs v;
 
@@ -94,17 +95,17 @@ int copy_check_space(struct copy *c, const char *dir, uint64_t more)
 		   : 0;
 }
 
-int copy_hash_file(
-    struct copy *c, int fd, uint64_t size, uint8_t out[MSG_HASH_LEN])
+int snapshot_hash_file(
+    struct snapshot *c, int fd, uint64_t size, uint8_t out[MSG_HASH_LEN])
 {
-	uint8_t *buf = tally_alloc(COPY_READ_MAX);
+	uint8_t *buf = tally_alloc(SNAPSHOT_READ_MAX);
 	crypto_generichash_state hash;
 	uint64_t at = 0;
 	int err = 0;
 
 	(void)crypto_generichash_init(&hash, NULL, 0, MSG_HASH_LEN);
 	while (!err && at < size) {
-		ssize_t n = pread(fd, buf, COPY_READ_MAX, (off_t)at);
+		ssize_t n = pread(fd, buf, SNAPSHOT_READ_MAX, (off_t)at);
 
 		if (n < 0)
 			err = tally_err_from_errno(errno);
@@ -122,7 +123,7 @@ int copy_hash_file(
 	return err;
 }
 
-int copy_write_all(int fd, const void *p, size_t len, uint64_t offset)
+int snapshot_write_all(int fd, const void *p, size_t len, uint64_t offset)
 {
 	const uint8_t *from = p;
 
@@ -143,7 +144,7 @@ int copy_write_all(int fd, const void *p, size_t len, uint64_t offset)
 /* --- start and end */
 
 /* What was served before the process ended. */
-static int copy_clean(struct copy *c, struct tally_errmsg *msg)
+static int copy_clean(struct snapshot *c, struct tally_errmsg *msg)
 {
 	struct dirent *e;
 	DIR *d;
@@ -167,72 +168,72 @@ static int copy_clean(struct copy *c, struct tally_errmsg *msg)
 
 static void on_tick(void *arg)
 {
-	struct copy *c = arg;
+	struct snapshot *c = arg;
 	int64_t now_ms = tally_clock_mono_ms();
 
-	copy_server_tick(c, now_ms);
-	copy_client_tick(c, now_ms);
+	snapshot_server_tick(c, now_ms);
+	snapshot_client_tick(c, now_ms);
 }
 
-int copy_start(
-    const struct copy_opts *opts, struct copy **out, struct tally_errmsg *msg)
+int snapshot_start(const struct snapshot_opts *opts, struct snapshot **out,
+    struct tally_errmsg *msg)
 {
-	struct copy *c = tally_new(struct copy);
-	char *state = copy_path(opts->data_dir, "state");
+	struct snapshot *c = tally_new(struct snapshot);
+	char *state = snapshot_path(opts->data_dir, "state");
 	int err;
 
 	c->opts = *opts;
 	if (!c->opts.keep_ms)
-		c->opts.keep_ms = COPY_KEEP_MS;
+		c->opts.keep_ms = SNAPSHOT_KEEP_MS;
 	if (!c->opts.full_ms)
-		c->opts.full_ms = COPY_FULL_MS;
-	c->copies_dir = copy_path(opts->data_dir, "copies");
-	c->new_dir = copy_path(state, STORE_NEW_DIR);
+		c->opts.full_ms = SNAPSHOT_FULL_MS;
+	c->copies_dir = snapshot_path(opts->data_dir, "copies");
+	c->new_dir = snapshot_path(state, STORE_NEW_DIR);
 	free(state);
 	list_init(&c->done);
 	(void)pthread_mutex_init(&c->lock, NULL);
-	copy_server_open(c);
-	copy_client_open(c);
-	for (int i = 0; i < COPY_WORKERS; i++) {
+	snapshot_server_open(c);
+	snapshot_client_open(c);
+	for (int i = 0; i < SNAPSHOT_WORKERS; i++) {
 		c->workers[i].copy = c;
 		list_init(&c->workers[i].jobs);
 		(void)pthread_cond_init(&c->workers[i].wake, NULL);
 	}
 	err = copy_clean(c, msg);
-	for (int i = 0; !err && i < COPY_WORKERS; i++)
+	for (int i = 0; !err && i < SNAPSHOT_WORKERS; i++)
 		if (pthread_create(&c->workers[i].thread, NULL,
 			copy_worker_main, &c->workers[i]))
 			err = tally_fail(msg, TALLY_ENOMEM, "no thread");
 	if (err) /* the process ends */
 		return err;
-	link_every(opts->link, COPY_TICK_MS, on_tick, c);
+	transport_every(opts->link, SNAPSHOT_TICK_MS, on_tick, c);
 	*out = c;
 	return 0;
 }
 
-void copy_free(struct copy *c)
+void snapshot_free(struct snapshot *c)
 {
 	if (!c)
 		return;
 	atomic_store(&c->cancel, true);
 	pthread_mutex_lock(&c->lock);
 	c->stop = true;
-	for (int i = 0; i < COPY_WORKERS; i++)
+	for (int i = 0; i < SNAPSHOT_WORKERS; i++)
 		pthread_cond_signal(&c->workers[i].wake);
 	pthread_mutex_unlock(&c->lock);
-	for (int i = 0; i < COPY_WORKERS; i++)
+	for (int i = 0; i < SNAPSHOT_WORKERS; i++)
 		(void)pthread_join(c->workers[i].thread, NULL);
-	copy_client_close(c);
+	snapshot_client_close(c);
 	/* what was not begun, and what ends begins no more */
-	for (int i = 0; i < COPY_WORKERS; i++) {
+	for (int i = 0; i < SNAPSHOT_WORKERS; i++) {
 		list_each(n, &c->workers[i].jobs)
-		    list_of(n, struct copy_job, node)
+		    list_of(n, struct snapshot_job, node)
 			->err = TALLY_EINTR;
 		list_splice_tail(&c->done, &c->workers[i].jobs);
 	}
 	copy_run_done(c);
-	copy_server_close(c);
-	for (int i = 0; i < COPY_WORKERS; i++)
+	snapshot_server_close(c);
+	for (int i = 0; i < SNAPSHOT_WORKERS; i++)
 		(void)pthread_cond_destroy(&c->workers[i].wake);
 	(void)pthread_mutex_destroy(&c->lock);
 	free(c->copies_dir);
@@ -240,19 +241,19 @@ void copy_free(struct copy *c)
 	free(c);
 }
 
-void copy_on_request(struct copy *c, struct link_req *r)
+void snapshot_on_request(struct snapshot *c, struct transport_req *r)
 {
-	copy_server_on_request(c, r);
+	snapshot_server_on_request(c, r);
 }
 
-void copy_refuse(struct copy *c, bool is_wrong)
+void snapshot_refuse(struct snapshot *c, bool is_wrong)
 {
 	atomic_store(&c->is_wrong, is_wrong);
 }
 
 static void on_fetch(void *arg)
 {
-	struct copy *c = arg;
+	struct snapshot *c = arg;
 	uint64_t leader, index;
 
 	pthread_mutex_lock(&c->lock);
@@ -260,10 +261,10 @@ static void on_fetch(void *arg)
 	leader = c->ask_leader;
 	index = c->ask_index;
 	pthread_mutex_unlock(&c->lock);
-	copy_client_fetch(c, leader, index);
+	snapshot_client_fetch(c, leader, index);
 }
 
-void copy_fetch(struct copy *c, uint64_t leader_id, uint64_t index)
+void snapshot_fetch(struct snapshot *c, uint64_t leader_id, uint64_t index)
 {
 	bool is_asked;
 
@@ -274,10 +275,10 @@ void copy_fetch(struct copy *c, uint64_t leader_id, uint64_t index)
 	c->ask_index = index;
 	pthread_mutex_unlock(&c->lock);
 	if (!is_asked)
-		link_post(c->opts.link, on_fetch, c);
+		transport_post(c->opts.link, on_fetch, c);
 }
 
-bool copy_is_fetching(struct copy *c, unsigned *out_percent)
+bool snapshot_is_fetching(struct snapshot *c, unsigned *out_percent)
 {
 	*out_percent = atomic_load(&c->percent);
 	return atomic_load(&c->fetching);

@@ -6,12 +6,12 @@
  * readers go on with the old state, and raft goes on with its old log.
  *
  * Server: MSG_COPY_OPEN makes DIR/copies/<n>.mdb once for all who ask, pins the
- * log (node_pin) while one is being fetched and COPY_PIN_MS after, and
+ * log (node_pin) while one is being fetched and SNAPSHOT_PIN_MS after, and
  * MSG_COPY_READ reads ranges of it, so that a cut connection goes on where it
  * was, a restarted client too. A peer uses one copy at a time: it lets go of
  * the last one with MSG_COPY_CLOSE, or when it opens another. A copy that
- * nobody uses is removed, and one that was not read for COPY_KEEP_MS; by then a
- * client that does not go on removes its part of it.
+ * nobody uses is removed, and one that was not read for SNAPSHOT_KEEP_MS; by
+ * then a client that does not go on removes its part of it.
  *
  * State belongs to P; files are written, read and hashed by two threads of its
  * own, one for what is short and one for what is long, so that neither P nor
@@ -27,49 +27,49 @@
 #include "store/store.h"
 
 enum {
-	COPY_READ_MAX = 1 << 20, /* bytes of one range */
-	COPY_READS = 4,          /* ranges under way */
-	COPY_PIN_MS = 30000,
-	COPY_KEEP_MS = 60000,
-	COPY_SERVED_MAX = 4, /* copies at a time; more: TALLY_EBUSY */
+	SNAPSHOT_READ_MAX = 1 << 20, /* bytes of one range */
+	SNAPSHOT_READS = 4,          /* ranges under way */
+	SNAPSHOT_PIN_MS = 30000,
+	SNAPSHOT_KEEP_MS = 60000,
+	SNAPSHOT_SERVED_MAX = 4, /* copies at a time; more: TALLY_EBUSY */
 	/* Ranges that wait for the disk, of all peers; more: TALLY_EBUSY. */
-	COPY_READS_MAX = COPY_SERVED_MAX * COPY_READS,
-	COPY_TICK_MS = 100,
-	COPY_OPEN_MS = 120000, /* for a copy to be made */
-	COPY_RANGE_MS = 15000, /* for a range to come */
-	COPY_RETRY_MS = 1000,  /* after a failed fetch */
-	COPY_FULL_MS = 5000,   /* after one for which there was no space */
-	COPY_MOVE_MS = 3000,   /* without progress, if another leads now */
-	COPY_STALL_MS = 30000, /* without progress: failed */
+	SNAPSHOT_READS_MAX = SNAPSHOT_SERVED_MAX * SNAPSHOT_READS,
+	SNAPSHOT_TICK_MS = 100,
+	SNAPSHOT_OPEN_MS = 120000, /* for a copy to be made */
+	SNAPSHOT_RANGE_MS = 15000, /* for a range to come */
+	SNAPSHOT_RETRY_MS = 1000,  /* after a failed fetch */
+	SNAPSHOT_FULL_MS = 5000,   /* after one for which there was no space */
+	SNAPSHOT_MOVE_MS = 3000,   /* without progress, if another leads now */
+	SNAPSHOT_STALL_MS = 30000, /* without progress: failed */
 };
 
-struct copy;
+struct snapshot;
 
-struct copy_opts {
-	struct link *link;
+struct snapshot_opts {
+	struct transport *link;
 	struct node *node;
 	struct apply *apply;
 	struct store *store;
 	const char *data_dir;
 	uint64_t min_free_bytes; /* left on disk, here and there */
-	unsigned keep_ms;        /* 0 = COPY_KEEP_MS */
-	unsigned full_ms;        /* 0 = COPY_FULL_MS */
+	unsigned keep_ms;        /* 0 = SNAPSHOT_KEEP_MS */
+	unsigned full_ms;        /* 0 = SNAPSHOT_FULL_MS */
 };
 
-int copy_start(const struct copy_opts *opts, struct copy **out,
+int snapshot_start(const struct snapshot_opts *opts, struct snapshot **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-void copy_free(struct copy *c); /* after link_stop */
+void snapshot_free(struct snapshot *c); /* after transport_stop */
 /* P: MSG_COPY_*. */
-void copy_on_request(struct copy *c, struct link_req *r);
+void snapshot_on_request(struct snapshot *c, struct transport_req *r);
 /* Any thread: the state of this node is wrong (or not any more): nobody gets
  * it. */
-void copy_refuse(struct copy *c, bool is_wrong);
+void snapshot_refuse(struct snapshot *c, bool is_wrong);
 /* Any thread: raft wants to install a snapshot of at least index, from leader.
  * Starts one fetch if none is under way; when it has been swapped in,
  * node_set_applied is called. Failed ones are tried again when this is called
  * again. */
-void copy_fetch(struct copy *c, uint64_t leader_id, uint64_t index);
+void snapshot_fetch(struct snapshot *c, uint64_t leader_id, uint64_t index);
 /* Any thread: is one under way, and how far (0 to 100). */
-bool copy_is_fetching(struct copy *c, unsigned *out_percent);
+bool snapshot_is_fetching(struct snapshot *c, unsigned *out_percent);
 
 #endif

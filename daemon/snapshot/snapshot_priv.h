@@ -13,20 +13,20 @@
 #include "base/list.h"
 #include "daemon/snapshot/snapshot.h"
 
-/* Work with files. run is called on a worker, done then on P (or in copy_free,
- * with TALLY_EINTR if run was not called) and frees j. */
-struct copy_job {
+/* Work with files. run is called on a worker, done then on P (or in
+ * snapshot_free, with TALLY_EINTR if run was not called) and frees j. */
+struct snapshot_job {
 	struct list node;
-	struct copy *copy;
-	int (*run)(struct copy_job *j);
-	void (*done)(struct copy_job *j, int err);
+	struct snapshot *copy;
+	int (*run)(struct snapshot_job *j);
+	void (*done)(struct snapshot_job *j, int err);
 	int err;
 };
 
-enum copy_worker_id { COPY_SHORT, COPY_LONG, COPY_WORKERS };
+enum snapshot_worker_id { SNAPSHOT_SHORT, SNAPSHOT_LONG, SNAPSHOT_WORKERS };
 
-struct copy_worker {
-	struct copy *copy;
+struct snapshot_worker {
+	struct snapshot *copy;
 	pthread_t thread;
 	pthread_cond_t wake;
 	struct list jobs;
@@ -35,7 +35,7 @@ struct copy_worker {
 /* --- serving */
 
 /* A copy that others fetch. */
-struct copy_file {
+struct snapshot_file {
 	struct list node;
 	uint64_t number; /* random: never that of another copy */
 	uint64_t index;
@@ -49,11 +49,11 @@ struct copy_file {
 	uint64_t users[MSG_MEMBERS_MAX]; /* who have opened it */
 	unsigned nusers;
 	unsigned njobs;
-	struct list waiting; /* struct copy_wait: until it is ready */
-	struct copy_job removal;
+	struct list waiting; /* struct snapshot_wait: until it is ready */
+	struct snapshot_job removal;
 };
 
-struct copy_server {
+struct snapshot_server {
 	struct list files;
 	unsigned nfiles;
 	unsigned nreads;
@@ -61,17 +61,17 @@ struct copy_server {
 
 /* --- fetching */
 
-enum copy_state {
-	COPY_IDLE,
-	COPY_OPENING,   /* asked for a copy, it is being made */
-	COPY_PREPARING, /* what of it is here already? */
-	COPY_READING,
-	COPY_CHECKING,
-	COPY_SWAPPING,
+enum snapshot_state {
+	SNAPSHOT_IDLE,
+	SNAPSHOT_OPENING,   /* asked for a copy, it is being made */
+	SNAPSHOT_PREPARING, /* what of it is here already? */
+	SNAPSHOT_READING,
+	SNAPSHOT_CHECKING,
+	SNAPSHOT_SWAPPING,
 };
 
 /* The open file, until the last job with it is done. */
-struct copy_part {
+struct snapshot_part {
 	int fd;
 	unsigned refs;
 	/* Workers, one after the other: of the first bytes, if they came in
@@ -80,47 +80,47 @@ struct copy_part {
 	crypto_generichash_state hash;
 };
 
-struct copy_slot {
+struct snapshot_slot {
 	uint64_t offset;
 	uint32_t len;
 	enum { SLOT_FREE, SLOT_AGAIN, SLOT_ASKED, SLOT_HERE } state;
 	uint8_t *bytes;
 };
 
-struct copy_client {
-	enum copy_state state;
+struct snapshot_client {
+	enum snapshot_state state;
 	uint64_t epoch; /* answers to an earlier one come too late */
 	uint64_t source;
 	uint64_t want;
 	struct msg_copy copy; /* also of an earlier fetch that did not end */
-	struct copy_part *part;
+	struct snapshot_part *part;
 	uint64_t resumed;
 	uint64_t asked;    /* everything before it has been asked for */
 	uint64_t received; /* everything before it was given to be written */
 	uint64_t written;
 	unsigned nwrites;
-	struct copy_slot slots[COPY_READS];
+	struct snapshot_slot slots[SNAPSHOT_READS];
 	int64_t since_ms;
 	int64_t progress_ms;
 	int64_t again_ms; /* not before, after a failure */
 	bool has_part;    /* there may be one on disk */
-	struct copy_swap *swap;
+	struct snapshot_swap *swap;
 };
 
 /* Between P and F, which both hold it. */
-struct copy_swap {
+struct snapshot_swap {
 	_Atomic unsigned refs;
 	pthread_mutex_t lock;
-	struct copy *copy; /* NULL: gone */
+	struct snapshot *copy; /* NULL: gone */
 	int err;
 	uint64_t index;
 };
 
-struct copy {
-	struct copy_opts opts;
+struct snapshot {
+	struct snapshot_opts opts;
 	char *copies_dir;
 	char *new_dir;
-	struct copy_worker workers[COPY_WORKERS];
+	struct snapshot_worker workers[SNAPSHOT_WORKERS];
 
 	pthread_mutex_t lock; /* the workers' jobs, and the next five */
 	struct list done;
@@ -134,27 +134,29 @@ struct copy {
 	_Atomic bool fetching;
 	_Atomic unsigned percent;
 
-	struct copy_server server;
-	struct copy_client client;
+	struct snapshot_server server;
+	struct snapshot_client client;
 };
 
-char *copy_path(const char *dir, const char *name);
-void copy_submit(struct copy *c, enum copy_worker_id w, struct copy_job *j);
+char *snapshot_path(const char *dir, const char *name);
+void snapshot_submit(
+    struct snapshot *c, enum snapshot_worker_id w, struct snapshot_job *j);
 /* Fails with TALLY_EFULL if less than min_free_bytes were left after more. */
-int copy_check_space(struct copy *c, const char *dir, uint64_t more);
+int snapshot_check_space(struct snapshot *c, const char *dir, uint64_t more);
 /* Hash all of an open file; TALLY_EINTR if it is time to end. */
-int copy_hash_file(
-    struct copy *c, int fd, uint64_t size, uint8_t out[MSG_HASH_LEN]);
-int copy_write_all(int fd, const void *p, size_t len, uint64_t offset);
+int snapshot_hash_file(
+    struct snapshot *c, int fd, uint64_t size, uint8_t out[MSG_HASH_LEN]);
+int snapshot_write_all(int fd, const void *p, size_t len, uint64_t offset);
 
-void copy_server_open(struct copy *c);
-void copy_server_on_request(struct copy *c, struct link_req *r);
-void copy_server_tick(struct copy *c, int64_t now_ms);
-void copy_server_close(struct copy *c);
+void snapshot_server_open(struct snapshot *c);
+void snapshot_server_on_request(struct snapshot *c, struct transport_req *r);
+void snapshot_server_tick(struct snapshot *c, int64_t now_ms);
+void snapshot_server_close(struct snapshot *c);
 
-void copy_client_open(struct copy *c);
-void copy_client_fetch(struct copy *c, uint64_t leader_id, uint64_t index);
-void copy_client_tick(struct copy *c, int64_t now_ms);
-void copy_client_close(struct copy *c);
+void snapshot_client_open(struct snapshot *c);
+void snapshot_client_fetch(
+    struct snapshot *c, uint64_t leader_id, uint64_t index);
+void snapshot_client_tick(struct snapshot *c, int64_t now_ms);
+void snapshot_client_close(struct snapshot *c);
 
 #endif

@@ -14,23 +14,24 @@
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
 
-static struct link_call_full *call_of(struct list *n)
+static struct transport_call_full *call_of(struct list *n)
 {
-	return list_of(n, struct link_call_full, node);
+	return list_of(n, struct transport_call_full, node);
 }
 
-static struct link_dest *dest_of(struct list *n)
+static struct transport_dest *dest_of(struct list *n)
 {
-	return list_of(n, struct link_dest, node);
+	return list_of(n, struct transport_dest, node);
 }
 
 /* --- addresses */
 
-static struct link_addr *addr_find(const struct link *l, uint64_t id)
+static struct transport_addr *addr_find(const struct transport *l, uint64_t id)
 {
 	list_each(n, &l->addrs)
 	{
-		struct link_addr *a = list_of(n, struct link_addr, node);
+		struct transport_addr *a =
+		    list_of(n, struct transport_addr, node);
 
 		if (a->id == id)
 			return a;
@@ -38,37 +39,38 @@ static struct link_addr *addr_find(const struct link *l, uint64_t id)
 	return NULL;
 }
 
-const char *link_address(const struct link *l, uint64_t id)
+const char *transport_address(const struct transport *l, uint64_t id)
 {
-	const struct link_addr *a = addr_find(l, id);
+	const struct transport_addr *a = addr_find(l, id);
 
 	return a ? a->address : NULL;
 }
 
 struct link_setting {
-	struct link_work work;
+	struct transport_work work;
 	uint64_t id;
 	char *address; /* NULL: forget it */
-	uint8_t cluster[SHAKE_CLUSTER_LEN];
+	uint8_t cluster[HANDSHAKE_CLUSTER_LEN];
 };
 
-static void addr_close_old(struct link *l, const struct link_addr *a)
+static void addr_close_old(struct transport *l, const struct transport_addr *a)
 {
 	list_each_safe(n, tmp, &l->conns)
 	{
-		struct link_conn *c = list_of(n, struct link_conn, node);
+		struct transport_conn *c =
+		    list_of(n, struct transport_conn, node);
 
 		if (c->dial && c->dial->id == a->id &&
 		    strcmp(c->dial->address, a->address) == 0)
-			link_conn_kill(
+			transport_conn_kill(
 			    c, TALLY_ECONN, "its address has changed");
 	}
 }
 
-static void link_do_set_address(struct link *l, struct link_work *w)
+static void link_do_set_address(struct transport *l, struct transport_work *w)
 {
 	struct link_setting *s = list_of(w, struct link_setting, work);
-	struct link_addr *a = addr_find(l, s->id);
+	struct transport_addr *a = addr_find(l, s->id);
 
 	if (a && (!s->address || strcmp(a->address, s->address) != 0)) {
 		addr_close_old(l, a);
@@ -77,7 +79,7 @@ static void link_do_set_address(struct link *l, struct link_work *w)
 		a = NULL;
 	}
 	if (!a && s->address) {
-		a = tally_new(struct link_addr);
+		a = tally_new(struct transport_addr);
 		a->id = s->id;
 		(void)snprintf(
 		    a->address, sizeof(a->address), "%s", s->address);
@@ -87,48 +89,51 @@ static void link_do_set_address(struct link *l, struct link_work *w)
 	free(s);
 }
 
-void link_set_address(struct link *l, uint64_t id, const char *address)
+void transport_set_address(
+    struct transport *l, uint64_t id, const char *address)
 {
 	struct link_setting *s = tally_new(struct link_setting);
 
 	s->work.fn = link_do_set_address;
 	s->id = id;
 	s->address = address && *address ? tally_strdup(address) : NULL;
-	if (link_push(l, &s->work))
+	if (transport_push(l, &s->work))
 		return;
 	free(s->address);
 	free(s);
 }
 
 /* What we said as a guest was said to members of whatever cluster. */
-static void link_do_set_cluster(struct link *l, struct link_work *w)
+static void link_do_set_cluster(struct transport *l, struct transport_work *w)
 {
 	struct link_setting *s = list_of(w, struct link_setting, work);
 
 	memcpy(l->self.cluster, s->cluster, sizeof(l->self.cluster));
 	list_each_safe(n, tmp, &l->conns)
 	{
-		struct link_conn *c = list_of(n, struct link_conn, node);
+		struct transport_conn *c =
+		    list_of(n, struct transport_conn, node);
 
 		if (c->is_initiator && c->is_guest)
-			link_conn_kill(c, TALLY_ECONN, "we are no guest now");
+			transport_conn_kill(
+			    c, TALLY_ECONN, "we are no guest now");
 	}
 	free(s);
 }
 
-void link_set_cluster(struct link *l, const uint8_t *cluster)
+void transport_set_cluster(struct transport *l, const uint8_t *cluster)
 {
 	struct link_setting *s = tally_new(struct link_setting);
 
 	s->work.fn = link_do_set_cluster;
 	memcpy(s->cluster, cluster, sizeof(s->cluster));
-	if (!link_push(l, &s->work))
+	if (!transport_push(l, &s->work))
 		free(s);
 }
 
 /* --- the end of a call */
 
-void link_call_finish(struct link_call_full *call)
+void transport_call_finish(struct transport_call_full *call)
 {
 	const char *why = call->why ? call->why : tally_err_text(call->err);
 
@@ -140,7 +145,8 @@ void link_call_finish(struct link_call_full *call)
 }
 
 /* It ends when the callback that runs now is over. */
-static void call_fail(struct link_call_full *call, int err, const char *why)
+static void call_fail(
+    struct transport_call_full *call, int err, const char *why)
 {
 	call->err = err;
 	call->why = why;
@@ -148,7 +154,7 @@ static void call_fail(struct link_call_full *call, int err, const char *why)
 }
 
 static void call_answered(
-    struct link_call_full *call, int err, struct tally_bytes body)
+    struct transport_call_full *call, int err, struct tally_bytes body)
 {
 	list_del(&call->node);
 	call->cb(err, body, call->arg);
@@ -159,28 +165,29 @@ static void call_answered(
 
 /* --- sending */
 
-static void call_send(struct link_conn *c, struct link_call_full *call)
+static void call_send(
+    struct transport_conn *c, struct transport_call_full *call)
 {
-	struct link_rpc *rpc = c->rpc;
+	struct transport_rpc *rpc = c->rpc;
 	size_t len = frame_message_len(call->body.len);
 	struct frame_head h = {.kind = FRAME_REQUEST,
 	    .type = call->type,
 	    .id = ++rpc->last_id,
 	    .len = (uint32_t)call->body.len};
 
-	if (rpc->ncalls >= LINK_REQUESTS_MAX ||
-	    link_conn_queued(c) + len > LINK_QUEUE_MAX) {
+	if (rpc->ncalls >= TRANSPORT_REQUESTS_MAX ||
+	    transport_conn_queued(c) + len > TRANSPORT_QUEUE_MAX) {
 		metrics_add(METRIC_LINK_QUEUE_FULL, 1);
 		call_fail(call, TALLY_EAGAIN, "too much waits for the peer");
 		return;
 	}
 	if (frame_seal_message(
-		&c->shake.tx, &h, call->body.p, link_conn_out(c))) {
+		&c->shake.tx, &h, call->body.p, transport_conn_out(c))) {
 		c->out.err = 0;
 		call_fail(call, TALLY_EAGAIN, "out of memory");
 		return;
 	}
-	link_conn_added(c, len);
+	transport_conn_added(c, len);
 	free(call->copy);
 	call->copy = NULL;
 	call->id = h.id;
@@ -189,19 +196,20 @@ static void call_send(struct link_conn *c, struct link_call_full *call)
 	rpc->ncalls++;
 }
 
-static void dest_forget(struct link_dest *d, struct link_call_full *call)
+static void dest_forget(
+    struct transport_dest *d, struct transport_call_full *call)
 {
 	list_del(&call->node);
 	d->nwaiting--;
 	d->waiting_bytes -= call->body.len;
 }
 
-void link_call_opened(struct link_conn *c)
+void transport_call_opened(struct transport_conn *c)
 {
-	struct link_dest *d = c->dial->dest;
+	struct transport_dest *d = c->dial->dest;
 
 	while (d && !list_empty(&d->waiting)) {
-		struct link_call_full *call = call_of(d->waiting.next);
+		struct transport_call_full *call = call_of(d->waiting.next);
 
 		dest_forget(d, call);
 		call_send(c, call);
@@ -210,36 +218,38 @@ void link_call_opened(struct link_conn *c)
 
 /* --- destinations */
 
-static void dest_dial(struct link *l, struct link_dest *d, tally_msec now)
+static void dest_dial(
+    struct transport *l, struct transport_dest *d, tally_msec now)
 {
-	struct link_conn *c = link_dial_begin(
-	    l, d->is_bulk ? SHAKE_BULK : SHAKE_CONTROL, d->id, d->address);
+	struct transport_conn *c = transport_dial_begin(l,
+	    d->is_bulk ? HANDSHAKE_BULK : HANDSHAKE_CONTROL, d->id, d->address);
 
 	d->tried_ms = now;
 	d->conn = c;
 	c->dial->dest = d;
-	if (c->state == LINK_CLOSED)
-		link_call_detach(c);
+	if (c->state == TRANSPORT_CLOSED)
+		transport_call_detach(c);
 }
 
 /* Of addresses that were used once. */
-static void dest_sweep(struct link *l, tally_msec now)
+static void dest_sweep(struct transport *l, tally_msec now)
 {
 	list_each_safe(n, tmp, &l->dests)
 	{
-		struct link_dest *d = dest_of(n);
+		struct transport_dest *d = dest_of(n);
 
-		if (d->conn || d->nwaiting || now < d->tried_ms + LINK_RETRY_MS)
+		if (d->conn || d->nwaiting ||
+		    now < d->tried_ms + TRANSPORT_RETRY_MS)
 			continue;
 		list_del(&d->node);
 		free(d);
 	}
 }
 
-static struct link_dest *dest_get(
-    struct link *l, uint64_t id, bool is_bulk, const char *address)
+static struct transport_dest *dest_get(
+    struct transport *l, uint64_t id, bool is_bulk, const char *address)
 {
-	struct link_dest *d;
+	struct transport_dest *d;
 
 	list_each(n, &l->dests)
 	{
@@ -249,17 +259,17 @@ static struct link_dest *dest_get(
 			return d;
 	}
 	dest_sweep(l, tally_clock_mono_ms());
-	d = tally_new(struct link_dest);
+	d = tally_new(struct transport_dest);
 	d->id = id;
 	d->is_bulk = is_bulk;
-	d->tried_ms = -LINK_RETRY_MS;
+	d->tried_ms = -TRANSPORT_RETRY_MS;
 	(void)snprintf(d->address, sizeof(d->address), "%s", address);
 	list_init(&d->waiting);
 	list_add_tail(&l->dests, &d->node);
 	return d;
 }
 
-static bool call_keep_body(struct link_call_full *call)
+static bool call_keep_body(struct transport_call_full *call)
 {
 	if (call->copy || call->body.len == 0)
 		return true;
@@ -271,13 +281,14 @@ static bool call_keep_body(struct link_call_full *call)
 	return true;
 }
 
-static void dest_wait(struct link_dest *d, struct link_call_full *call)
+static void dest_wait(
+    struct transport_dest *d, struct transport_call_full *call)
 {
-	struct link *l = call->link;
+	struct transport *l = call->link;
 	tally_msec now = tally_clock_mono_ms();
 
-	if (d->nwaiting >= LINK_REQUESTS_MAX ||
-	    d->waiting_bytes + call->body.len > LINK_QUEUE_MAX) {
+	if (d->nwaiting >= TRANSPORT_REQUESTS_MAX ||
+	    d->waiting_bytes + call->body.len > TRANSPORT_QUEUE_MAX) {
 		metrics_add(METRIC_LINK_QUEUE_FULL, 1);
 		call_fail(call, TALLY_EAGAIN, "too much waits for the peer");
 		return;
@@ -289,48 +300,49 @@ static void dest_wait(struct link_dest *d, struct link_call_full *call)
 	list_add_tail(&d->waiting, &call->node);
 	d->nwaiting++;
 	d->waiting_bytes += call->body.len;
-	if (!d->conn && now >= d->tried_ms + LINK_RETRY_MS)
+	if (!d->conn && now >= d->tried_ms + TRANSPORT_RETRY_MS)
 		dest_dial(l, d, now);
 }
 
 /* --- calls */
 
-static void call_begin(struct link *l, struct link_call_full *call)
+static void call_begin(struct transport *l, struct transport_call_full *call)
 {
 	const char *address = call->address;
-	struct link_dest *d;
+	struct transport_dest *d;
 
 	l->ncalls++;
 	if (!address)
-		address = link_address(l, call->dest_id);
+		address = transport_address(l, call->dest_id);
 	if (call->err)
 		call_fail(call, call->err, call->why);
 	else if (l->is_stopping)
 		call_fail(call, TALLY_EAGAIN, "this node is stopping");
 	else if (!address)
 		call_fail(call, TALLY_EAGAIN, "its address is not known");
-	else if (call->body.len > LINK_MESSAGE_MAX)
+	else if (call->body.len > TRANSPORT_MESSAGE_MAX)
 		call_fail(call, TALLY_ETOOBIG, "the request is too large");
 	else {
 		d = dest_get(l, call->dest_id, call->is_bulk, address);
-		link_need_tick(l);
-		if (d->conn && d->conn->state == LINK_OPEN)
+		transport_need_tick(l);
+		if (d->conn && d->conn->state == TRANSPORT_OPEN)
 			call_send(d->conn, call);
 		else
 			dest_wait(d, call);
 	}
 }
 
-static void link_do_call(struct link *l, struct link_work *w)
+static void link_do_call(struct transport *l, struct transport_work *w)
 {
-	call_begin(l, list_of(w, struct link_call_full, work));
+	call_begin(l, list_of(w, struct transport_call_full, work));
 }
 
-void link_call(struct link *l, const struct link_call *c)
+void transport_call(struct transport *l, const struct transport_call *c)
 {
-	struct link_call_full *call = tally_new(struct link_call_full);
+	struct transport_call_full *call =
+	    tally_new(struct transport_call_full);
 
-	*call = (struct link_call_full){
+	*call = (struct transport_call_full){
 	    .work.fn = link_do_call,
 	    .link = l,
 	    .dest_id = c->id,
@@ -343,15 +355,15 @@ void link_call(struct link *l, const struct link_call *c)
 	    .arg = c->arg,
 	};
 	list_init(&call->node);
-	if (link_is_here(l) && l->depth) {
+	if (transport_is_here(l) && l->depth) {
 		call_begin(l, call);
 		return;
 	}
-	if (call->body.len <= LINK_MESSAGE_MAX && !call_keep_body(call)) {
+	if (call->body.len <= TRANSPORT_MESSAGE_MAX && !call_keep_body(call)) {
 		call->err = TALLY_EAGAIN;
 		call->why = "out of memory";
 	}
-	if (link_push(l, &call->work))
+	if (transport_push(l, &call->work))
 		return;
 	c->cb(TALLY_EAGAIN, tally_bytes_str("this node is stopping"), c->arg);
 	free(call->copy);
@@ -361,7 +373,7 @@ void link_call(struct link *l, const struct link_call *c)
 
 /* --- answers */
 
-static struct link_call_full *call_find(const struct link_rpc *rpc)
+static struct transport_call_full *call_find(const struct transport_rpc *rpc)
 {
 	list_each(n, &rpc->calls)
 	{
@@ -371,9 +383,9 @@ static struct link_call_full *call_find(const struct link_rpc *rpc)
 	return NULL;
 }
 
-static void call_complete(struct link_rpc *rpc, const uint8_t *body)
+static void call_complete(struct transport_rpc *rpc, const uint8_t *body)
 {
-	struct link_call_full *call = call_find(rpc);
+	struct transport_call_full *call = call_find(rpc);
 
 	rpc->has_head = false;
 	if (!call)
@@ -382,7 +394,7 @@ static void call_complete(struct link_rpc *rpc, const uint8_t *body)
 	call_answered(call, rpc->head.err, tally_bytes(body, rpc->head.len));
 }
 
-static int call_take_head(struct link_rpc *rpc, struct tally_bytes plain)
+static int call_take_head(struct transport_rpc *rpc, struct tally_bytes plain)
 {
 	int rc = frame_head_decode(plain, &rpc->head);
 
@@ -400,9 +412,9 @@ static int call_take_head(struct link_rpc *rpc, struct tally_bytes plain)
 	return rpc->body ? 0 : TALLY_ENOMEM;
 }
 
-int link_call_deliver(struct link_conn *c, struct tally_bytes plain)
+int transport_call_deliver(struct transport_conn *c, struct tally_bytes plain)
 {
-	struct link_rpc *rpc = c->rpc;
+	struct transport_rpc *rpc = c->rpc;
 	uint8_t *body;
 	size_t left;
 
@@ -431,9 +443,9 @@ int link_call_deliver(struct link_conn *c, struct tally_bytes plain)
 
 /* --- what ends them otherwise */
 
-void link_call_detach(struct link_conn *c)
+void transport_call_detach(struct transport_conn *c)
 {
-	struct link_dest *d = c->dial ? c->dial->dest : NULL;
+	struct transport_dest *d = c->dial ? c->dial->dest : NULL;
 	struct list *n;
 
 	if (!d)
@@ -448,7 +460,7 @@ void link_call_detach(struct link_conn *c)
 		return;
 	}
 	for (n = list_pop(&c->rpc->calls); n; n = list_pop(&c->rpc->calls)) {
-		struct link_call_full *call = call_of(n);
+		struct transport_call_full *call = call_of(n);
 
 		/* what the kernel has not got whole cannot be known there */
 		if (c->sent < call->end)
@@ -459,7 +471,7 @@ void link_call_detach(struct link_conn *c)
 	c->rpc->ncalls = 0;
 }
 
-static void call_tick_conn(struct link_conn *c, tally_msec now)
+static void call_tick_conn(struct transport_conn *c, tally_msec now)
 {
 	list_each_safe(n, tmp, &c->rpc->calls)
 	{
@@ -471,7 +483,8 @@ static void call_tick_conn(struct link_conn *c, tally_msec now)
 	}
 }
 
-static void call_tick_dest(struct link *l, struct link_dest *d, tally_msec now)
+static void call_tick_dest(
+    struct transport *l, struct transport_dest *d, tally_msec now)
 {
 	list_each_safe(n, tmp, &d->waiting)
 	{
@@ -481,15 +494,15 @@ static void call_tick_dest(struct link *l, struct link_dest *d, tally_msec now)
 		call_fail(
 		    call_of(n), TALLY_EAGAIN, "no connection came in time");
 	}
-	if (!d->conn && d->nwaiting && now >= d->tried_ms + LINK_RETRY_MS)
+	if (!d->conn && d->nwaiting && now >= d->tried_ms + TRANSPORT_RETRY_MS)
 		dest_dial(l, d, now);
 }
 
-void link_call_tick(struct link *l, tally_msec now)
+void transport_call_tick(struct transport *l, tally_msec now)
 {
 	list_each(n, &l->dests)
 	{
-		struct link_dest *d = dest_of(n);
+		struct transport_dest *d = dest_of(n);
 
 		if (d->conn && d->conn->rpc)
 			call_tick_conn(d->conn, now);
@@ -497,14 +510,15 @@ void link_call_tick(struct link *l, tally_msec now)
 	}
 }
 
-void link_call_stop(struct link *l)
+void transport_call_stop(struct transport *l)
 {
 	list_each(n, &l->dests)
 	{
-		struct link_dest *d = dest_of(n);
+		struct transport_dest *d = dest_of(n);
 
 		while (!list_empty(&d->waiting)) {
-			struct link_call_full *call = call_of(d->waiting.next);
+			struct transport_call_full *call =
+			    call_of(d->waiting.next);
 
 			dest_forget(d, call);
 			call_fail(call, TALLY_EAGAIN, "this node is stopping");
@@ -512,12 +526,12 @@ void link_call_stop(struct link *l)
 	}
 }
 
-void link_call_free_all(struct link *l)
+void transport_call_free_all(struct transport *l)
 {
 	struct list *n;
 
 	for (n = list_pop(&l->dests); n; n = list_pop(&l->dests))
 		free(dest_of(n));
 	for (n = list_pop(&l->addrs); n; n = list_pop(&l->addrs))
-		free(list_of(n, struct link_addr, node));
+		free(list_of(n, struct transport_addr, node));
 }

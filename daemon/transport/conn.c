@@ -17,23 +17,28 @@
 #include "daemon/metrics/metrics.h"
 
 static const char *const conn_states[] = {
-    [LINK_RESOLVE] = "resolve",
-    [LINK_CONNECT] = "connect",
-    [LINK_SHAKE] = "shake",
-    [LINK_OPEN] = "open",
-    [LINK_DRAIN] = "drain",
-    [LINK_CLOSED] = "closed",
+    [TRANSPORT_RESOLVE] = "resolve",
+    [TRANSPORT_CONNECT] = "connect",
+    [TRANSPORT_SHAKE] = "shake",
+    [TRANSPORT_OPEN] = "open",
+    [TRANSPORT_DRAIN] = "drain",
+    [TRANSPORT_CLOSED] = "closed",
 };
 
-void link_conn_move(struct link_conn *c, enum link_state to)
+void transport_conn_move(struct transport_conn *c, enum transport_state to)
 {
-	static const bool allowed[LINK_CLOSED + 1][LINK_CLOSED + 1] = {
-	    [LINK_RESOLVE] = {[LINK_CONNECT] = true, [LINK_CLOSED] = true},
-	    [LINK_CONNECT] = {[LINK_SHAKE] = true, [LINK_CLOSED] = true},
-	    [LINK_SHAKE] = {[LINK_OPEN] = true, [LINK_CLOSED] = true},
-	    [LINK_OPEN] = {[LINK_DRAIN] = true, [LINK_CLOSED] = true},
-	    [LINK_DRAIN] = {[LINK_CLOSED] = true},
-	};
+	static const bool allowed[TRANSPORT_CLOSED + 1][TRANSPORT_CLOSED + 1] =
+	    {
+		[TRANSPORT_RESOLVE] =
+		    {[TRANSPORT_CONNECT] = true, [TRANSPORT_CLOSED] = true},
+		[TRANSPORT_CONNECT] =
+		    {[TRANSPORT_SHAKE] = true, [TRANSPORT_CLOSED] = true},
+		[TRANSPORT_SHAKE] =
+		    {[TRANSPORT_OPEN] = true, [TRANSPORT_CLOSED] = true},
+		[TRANSPORT_OPEN] =
+		    {[TRANSPORT_DRAIN] = true, [TRANSPORT_CLOSED] = true},
+		[TRANSPORT_DRAIN] = {[TRANSPORT_CLOSED] = true},
+	    };
 
 	tally_assert(allowed[c->state][to]);
 	tally_log(TALLY_LOG_DEBUG, "peer connection", F_STR("peer", c->from),
@@ -42,24 +47,25 @@ void link_conn_move(struct link_conn *c, enum link_state to)
 	c->state = to;
 }
 
-struct link_conn *link_conn_new(struct link *l, bool is_initiator)
+struct transport_conn *transport_conn_new(
+    struct transport *l, bool is_initiator)
 {
-	struct link_conn *c = tally_new(struct link_conn);
+	struct transport_conn *c = tally_new(struct transport_conn);
 
 	c->link = l;
 	c->is_initiator = is_initiator;
-	c->state = is_initiator ? LINK_RESOLVE : LINK_CONNECT;
+	c->state = is_initiator ? TRANSPORT_RESOLVE : TRANSPORT_CONNECT;
 	c->tcp.fd = -1;
 	/* whole frames, and the beginning of one */
 	tally_buf_init(&c->in, 4 * (FRAME_MAX + FRAME_OVERHEAD));
-	tally_buf_init(&c->out, LINK_QUEUE_MAX + LINK_PUMP_MAX);
+	tally_buf_init(&c->out, TRANSPORT_QUEUE_MAX + TRANSPORT_PUMP_MAX);
 	list_init(&c->dirty);
 	list_init(&c->stranger);
 	list_add_tail(&l->conns, &c->node);
 	return c;
 }
 
-void link_conn_take(struct link_conn *c, int fd)
+void transport_conn_take(struct transport_conn *c, int fd)
 {
 	tally_assert(uv_poll_init(&c->link->loop, &c->tcp.poll, fd) == 0);
 	c->tcp.poll.data = c;
@@ -71,19 +77,19 @@ void link_conn_take(struct link_conn *c, int fd)
 
 static void on_sock_closed(uv_handle_t *h)
 {
-	struct link_conn *c = h->data;
-	struct link *l = c->link;
+	struct transport_conn *c = h->data;
+	struct transport *l = c->link;
 
-	link_enter(l);
+	transport_enter(l);
 	c->pending--;
-	if (c->state == LINK_CONNECT)
-		link_dial_next(c);
-	else if (c->state == LINK_CLOSED && c->pending == 0)
+	if (c->state == TRANSPORT_CONNECT)
+		transport_dial_next(c);
+	else if (c->state == TRANSPORT_CLOSED && c->pending == 0)
 		list_add_tail(&l->doomed, &c->dirty);
-	link_leave(l);
+	transport_leave(l);
 }
 
-void link_conn_drop_sock(struct link_sock *s)
+void transport_conn_drop_sock(struct transport_sock *s)
 {
 	if (!s->is_on)
 		return;
@@ -93,20 +99,20 @@ void link_conn_drop_sock(struct link_sock *s)
 	s->fd = -1;
 }
 
-void link_conn_dirty(struct link_conn *c)
+void transport_conn_dirty(struct transport_conn *c)
 {
-	if (c->state != LINK_CLOSED && list_empty(&c->dirty))
+	if (c->state != TRANSPORT_CLOSED && list_empty(&c->dirty))
 		list_add_tail(&c->link->dirty, &c->dirty);
 }
 
 /* --- the end */
 
-static bool conn_is_stranger(const struct link_conn *c)
+static bool conn_is_stranger(const struct transport_conn *c)
 {
 	return !list_empty(&c->stranger);
 }
 
-static void conn_known(struct link_conn *c)
+static void conn_known(struct transport_conn *c)
 {
 	if (!conn_is_stranger(c))
 		return;
@@ -116,22 +122,22 @@ static void conn_known(struct link_conn *c)
 
 /* What a person should know; each thing once in a while only, for whoever is
  * refused tries again and again. */
-static void conn_tell(const struct link_conn *c, enum link_state was)
+static void conn_tell(const struct transport_conn *c, enum transport_state was)
 {
 	bool is_refused = c->err == TALLY_EVERSION || c->err == TALLY_EAUTH;
 	const char *who = c->dial ? c->dial->address : c->from;
 
 	if (c->link->is_stopping || !c->why)
 		return;
-	if (was == LINK_OPEN || was == LINK_DRAIN) {
-		if (c->channel == SHAKE_CONTROL)
+	if (was == TRANSPORT_OPEN || was == TRANSPORT_DRAIN) {
+		if (c->channel == HANDSHAKE_CONTROL)
 			tally_log(TALLY_LOG_INFO, "peer is disconnected",
 			    F_STR("peer", who), F_U64("peer_id", c->peer_id),
 			    F_STR("reason", c->why), F_END);
 		return;
 	}
 	/* of strangers only the first: there may be many of them */
-	if (!link_tell(
+	if (!transport_tell(
 		c->link, c->shake.peer_version || c->dial ? who : "", c->why))
 		return;
 	tally_log(is_refused ? TALLY_LOG_WARN : TALLY_LOG_INFO,
@@ -140,9 +146,10 @@ static void conn_tell(const struct link_conn *c, enum link_state was)
 	    F_STR("reason", c->why), F_END);
 }
 
-static void conn_count_end(const struct link_conn *c, enum link_state was)
+static void conn_count_end(
+    const struct transport_conn *c, enum transport_state was)
 {
-	if (was == LINK_OPEN || was == LINK_DRAIN) {
+	if (was == TRANSPORT_OPEN || was == TRANSPORT_DRAIN) {
 		c->link->nopen--;
 		metrics_sub(METRIC_LINK_CONNECTIONS, 1);
 	} else if (c->err == TALLY_EVERSION) {
@@ -151,16 +158,16 @@ static void conn_count_end(const struct link_conn *c, enum link_state was)
 		metrics_add(METRIC_LINK_SHAKES_LIMIT, 1);
 	} else if (c->err == TALLY_ETIMEDOUT) {
 		metrics_add(METRIC_LINK_SHAKES_TIMEOUT, 1);
-	} else if (was == LINK_SHAKE && !c->link->is_stopping) {
+	} else if (was == TRANSPORT_SHAKE && !c->link->is_stopping) {
 		metrics_add(METRIC_LINK_SHAKES_FAILED, 1);
 	}
 }
 
-void link_conn_kill(struct link_conn *c, int err, const char *why)
+void transport_conn_kill(struct transport_conn *c, int err, const char *why)
 {
-	enum link_state was = c->state;
+	enum transport_state was = c->state;
 
-	if (was == LINK_CLOSED)
+	if (was == TRANSPORT_CLOSED)
 		return;
 	c->err = err;
 	c->why = why;
@@ -168,27 +175,27 @@ void link_conn_kill(struct link_conn *c, int err, const char *why)
 	conn_tell(c, was);
 	conn_count_end(c, was);
 	conn_known(c);
-	link_conn_move(c, LINK_CLOSED);
+	transport_conn_move(c, TRANSPORT_CLOSED);
 	list_del(&c->dirty);
-	link_conn_drop_sock(&c->tcp);
+	transport_conn_drop_sock(&c->tcp);
 	if (c->raft)
-		link_raft_end(c);
-	link_call_detach(c);
-	link_req_detach(c);
-	if (was == LINK_RESOLVE && c->pending)
+		transport_raft_end(c);
+	transport_call_detach(c);
+	transport_req_detach(c);
+	if (was == TRANSPORT_RESOLVE && c->pending)
 		(void)uv_cancel((uv_req_t *)&c->dial->lookup);
 	if (c->pending == 0)
 		list_add_tail(&c->link->doomed, &c->dirty);
 }
 
 /* Nothing of the loop's refers to it any more. */
-void link_conn_bury(struct link_conn *c)
+void transport_conn_bury(struct transport_conn *c)
 {
-	tally_assert(c->state == LINK_CLOSED && c->pending == 0);
+	tally_assert(c->state == TRANSPORT_CLOSED && c->pending == 0);
 	list_del(&c->node);
 	if (c->dial && c->dial->cb)
 		c->dial->cb(c->err, c->dial->arg);
-	shake_fini(&c->shake);
+	handshake_fini(&c->shake);
 	tally_buf_fini(&c->in);
 	tally_buf_fini(&c->out);
 	if (c->raft)
@@ -201,45 +208,47 @@ void link_conn_bury(struct link_conn *c)
 	free(c);
 }
 
-void link_conn_on_due(struct link_conn *c)
+void transport_conn_on_due(struct transport_conn *c)
 {
 	switch (c->state) {
-	case LINK_RESOLVE:
-		link_conn_kill(c, TALLY_ECONN, "its name is not known in time");
+	case TRANSPORT_RESOLVE:
+		transport_conn_kill(
+		    c, TALLY_ECONN, "its name is not known in time");
 		break;
-	case LINK_CONNECT:
+	case TRANSPORT_CONNECT:
 		c->due_ms = 0;
-		link_dial_failed(c, ETIMEDOUT);
+		transport_dial_failed(c, ETIMEDOUT);
 		break;
-	case LINK_SHAKE:
-		link_conn_kill(c, TALLY_ETIMEDOUT, "the handshake takes long");
+	case TRANSPORT_SHAKE:
+		transport_conn_kill(
+		    c, TALLY_ETIMEDOUT, "the handshake takes long");
 		break;
-	case LINK_OPEN:
-	case LINK_DRAIN:
-		link_conn_kill(c, TALLY_ETIMEDOUT, "it does not read");
+	case TRANSPORT_OPEN:
+	case TRANSPORT_DRAIN:
+		transport_conn_kill(c, TALLY_ETIMEDOUT, "it does not read");
 		break;
-	case LINK_CLOSED:
+	case TRANSPORT_CLOSED:
 		break;
 	}
 }
 
 /* --- out */
 
-size_t link_conn_queued(const struct link_conn *c)
+size_t transport_conn_queued(const struct transport_conn *c)
 {
 	return c->out.len - c->out_at;
 }
 
-static void conn_flush(struct link_conn *c)
+static void conn_flush(struct transport_conn *c)
 {
-	while (link_conn_queued(c)) {
+	while (transport_conn_queued(c)) {
 		ssize_t n = send(c->tcp.fd, c->out.p + c->out_at,
-		    link_conn_queued(c), MSG_NOSIGNAL | MSG_DONTWAIT);
+		    transport_conn_queued(c), MSG_NOSIGNAL | MSG_DONTWAIT);
 
 		if (n < 0 && errno == EINTR)
 			continue;
 		if (n < 0 && errno != EAGAIN) {
-			link_conn_kill(
+			transport_conn_kill(
 			    c, TALLY_ECONN, "the connection is broken");
 			return;
 		}
@@ -250,13 +259,13 @@ static void conn_flush(struct link_conn *c)
 		metrics_add(METRIC_LINK_BYTES_SENT, (uint64_t)n);
 	}
 	c->out_at = 0;
-	if (c->out.cap > LINK_REST_CAP)
+	if (c->out.cap > TRANSPORT_REST_CAP)
 		tally_buf_fini(&c->out);
 	else
 		tally_buf_reset(&c->out);
 }
 
-struct tally_buf *link_conn_out(struct link_conn *c)
+struct tally_buf *transport_conn_out(struct transport_conn *c)
 {
 	/* moved once in a while, not with each frame */
 	if (c->out_at && c->out_at >= c->out.len - c->out_at) {
@@ -266,35 +275,35 @@ struct tally_buf *link_conn_out(struct link_conn *c)
 	return &c->out;
 }
 
-void link_conn_added(struct link_conn *c, size_t len)
+void transport_conn_added(struct transport_conn *c, size_t len)
 {
 	c->queued += len;
-	link_conn_dirty(c);
+	transport_conn_dirty(c);
 }
 
 /* --- in */
 
-static int conn_deliver(struct link_conn *c, struct tally_bytes plain)
+static int conn_deliver(struct transport_conn *c, struct tally_bytes plain)
 {
-	if (c->channel == SHAKE_RAFT) {
-		link_raft_deliver(c, plain);
+	if (c->channel == HANDSHAKE_RAFT) {
+		transport_raft_deliver(c, plain);
 		return 0;
 	}
-	return c->is_initiator ? link_call_deliver(c, plain)
-			       : link_req_deliver(c, plain);
+	return c->is_initiator ? transport_call_deliver(c, plain)
+			       : transport_req_deliver(c, plain);
 }
 
-static bool conn_may_use(struct link_conn *c)
+static bool conn_may_use(struct transport_conn *c)
 {
-	if (c->state != LINK_OPEN)
+	if (c->state != TRANSPORT_OPEN)
 		return false;
 	if (c->raft)
 		return c->raft->back.len == 0;
-	return c->is_initiator || !link_req_is_full(c);
+	return c->is_initiator || !transport_req_is_full(c);
 }
 
 /* Whole frames of what was read, as far as they can be used. */
-static void conn_use(struct link_conn *c)
+static void conn_use(struct transport_conn *c)
 {
 	size_t at = 0, used = 1, len;
 	int rc = 0;
@@ -310,27 +319,27 @@ static void conn_use(struct link_conn *c)
 	tally_buf_drop(&c->in, at);
 	c->has_more = used != 0;
 	if (rc)
-		link_conn_kill(c, rc,
+		transport_conn_kill(c, rc,
 		    rc == TALLY_ENOMEM ? "out of memory"
 				       : "sends what is not of the protocol");
 }
 
-static void conn_read(struct link_conn *c)
+static void conn_read(struct transport_conn *c)
 {
-	for (int i = 0; i < LINK_READS && conn_may_use(c); i++) {
+	for (int i = 0; i < TRANSPORT_READS && conn_may_use(c); i++) {
 		size_t room = FRAME_MAX + FRAME_OVERHEAD;
 		uint8_t *q = tally_buf_room(&c->in, room);
 		ssize_t n;
 
 		if (!q) {
-			link_conn_kill(c, TALLY_ENOMEM, "out of memory");
+			transport_conn_kill(c, TALLY_ENOMEM, "out of memory");
 			return;
 		}
 		n = recv(c->tcp.fd, q, room, MSG_DONTWAIT);
 		if (n < 0 && (errno == EAGAIN || errno == EINTR))
 			return;
 		if (n <= 0) {
-			link_conn_kill(c, TALLY_ECONN,
+			transport_conn_kill(c, TALLY_ECONN,
 			    n ? "the connection is broken" : "it has closed");
 			return;
 		}
@@ -344,9 +353,9 @@ static void conn_read(struct link_conn *c)
 
 /* --- the handshake */
 
-static void conn_opened(struct link_conn *c)
+static void conn_opened(struct transport_conn *c)
 {
-	struct link *l = c->link;
+	struct transport *l = c->link;
 
 	conn_known(c);
 	c->peer_id = c->shake.peer_id;
@@ -354,24 +363,24 @@ static void conn_opened(struct link_conn *c)
 	if (!c->is_initiator)
 		c->is_guest = c->shake.is_guest;
 	c->due_ms = 0;
-	if (l->nopen >= LINK_CONNS_MAX) {
-		link_conn_kill(c, TALLY_EBUSY, "too many connections");
+	if (l->nopen >= TRANSPORT_CONNS_MAX) {
+		transport_conn_kill(c, TALLY_EBUSY, "too many connections");
 		return;
 	}
 	l->nopen++;
-	link_conn_move(c, LINK_OPEN);
+	transport_conn_move(c, TRANSPORT_OPEN);
 	metrics_add(METRIC_LINK_SHAKES_OK, 1);
 	metrics_add(METRIC_LINK_CONNECTIONS, 1);
-	if (c->channel == SHAKE_RAFT) {
-		link_raft_begin(c);
+	if (c->channel == HANDSHAKE_RAFT) {
+		transport_raft_begin(c);
 	} else {
-		c->rpc = tally_new(struct link_rpc);
+		c->rpc = tally_new(struct transport_rpc);
 		list_init(&c->rpc->calls);
 		list_init(&c->rpc->reqs);
 		if (c->is_initiator)
-			link_call_opened(c);
+			transport_call_opened(c);
 	}
-	if (c->channel == SHAKE_CONTROL && c->state == LINK_OPEN)
+	if (c->channel == HANDSHAKE_CONTROL && c->state == TRANSPORT_OPEN)
 		tally_log(TALLY_LOG_INFO,
 		    c->is_initiator ? "connected to a peer"
 				    : "a peer has connected",
@@ -379,11 +388,11 @@ static void conn_opened(struct link_conn *c)
 		    F_U64("peer_id", c->peer_id), F_END);
 }
 
-static void conn_shake_step(struct link_conn *c)
+static void conn_shake_step(struct transport_conn *c)
 {
-	uint8_t answer[SHAKE_MESSAGE_MAX];
+	uint8_t answer[HANDSHAKE_MESSAGE_MAX];
 	size_t len;
-	int rc = shake_step(
+	int rc = handshake_step(
 	    &c->shake, tally_bytes(c->message, c->message_len), answer, &len);
 
 	c->message_len = 0;
@@ -391,23 +400,23 @@ static void conn_shake_step(struct link_conn *c)
 	if (len) {
 		tally_buf_put(&c->out, answer, len);
 		if (c->out.err) {
-			link_conn_kill(c, TALLY_ENOMEM, "out of memory");
+			transport_conn_kill(c, TALLY_ENOMEM, "out of memory");
 			return;
 		}
 		c->queued += len;
 		conn_flush(c);
 	}
 	if (rc)
-		link_conn_kill(c, rc, c->shake.why);
-	else if (c->state == LINK_SHAKE && shake_is_done(&c->shake))
+		transport_conn_kill(c, rc, c->shake.why);
+	else if (c->state == TRANSPORT_SHAKE && handshake_is_done(&c->shake))
 		conn_opened(c);
 }
 
 /* No byte more than the handshake wants: what follows is sealed. */
-static void conn_shake_read(struct link_conn *c)
+static void conn_shake_read(struct transport_conn *c)
 {
-	while (c->state == LINK_SHAKE) {
-		size_t want = shake_want(&c->shake) - c->message_len;
+	while (c->state == TRANSPORT_SHAKE) {
+		size_t want = handshake_want(&c->shake) - c->message_len;
 		ssize_t n = recv(
 		    c->tcp.fd, c->message + c->message_len, want, MSG_DONTWAIT);
 
@@ -417,7 +426,7 @@ static void conn_shake_read(struct link_conn *c)
 			if (c->is_initiator && c->link->self.old)
 				c->link->uses_old =
 				    c->shake.self.keys != c->link->self.old;
-			link_conn_kill(c, TALLY_ECONN,
+			transport_conn_kill(c, TALLY_ECONN,
 			    c->is_initiator
 				? "it closes: has it the same secret?"
 				: "it has closed during the handshake");
@@ -430,28 +439,29 @@ static void conn_shake_read(struct link_conn *c)
 	}
 }
 
-static void conn_shed_strangers(struct link *l)
+static void conn_shed_strangers(struct transport *l)
 {
-	while (l->nstrangers > LINK_SHAKES_MAX) {
-		struct link_conn *oldest =
-		    list_of(l->strangers.next, struct link_conn, stranger);
+	while (l->nstrangers > TRANSPORT_SHAKES_MAX) {
+		struct transport_conn *oldest =
+		    list_of(l->strangers.next, struct transport_conn, stranger);
 
-		link_conn_kill(oldest, TALLY_EBUSY, "too many strangers");
+		transport_conn_kill(oldest, TALLY_EBUSY, "too many strangers");
 	}
 }
 
-void link_conn_shake(struct link_conn *c)
+void transport_conn_shake(struct transport_conn *c)
 {
-	struct link *l = c->link;
-	struct shake_party self = l->self;
+	struct transport *l = c->link;
+	struct handshake_party self = l->self;
 
 	/* who has only the old one knows that, and so does who has both */
 	if (c->is_initiator && l->uses_old)
 		self.keys = self.old;
-	link_conn_move(c, LINK_SHAKE);
-	shake_init(&c->shake, &self, c->is_initiator, c->channel, c->peer_id);
-	c->due_ms = tally_clock_mono_ms() + LINK_SHAKE_MS;
-	link_need_tick(l);
+	transport_conn_move(c, TRANSPORT_SHAKE);
+	handshake_init(
+	    &c->shake, &self, c->is_initiator, c->channel, c->peer_id);
+	c->due_ms = tally_clock_mono_ms() + TRANSPORT_SHAKE_MS;
+	transport_need_tick(l);
 	if (c->is_initiator) {
 		c->is_guest =
 		    sodium_is_zero(l->self.cluster, sizeof(l->self.cluster));
@@ -461,52 +471,52 @@ void link_conn_shake(struct link_conn *c)
 		l->nstrangers++;
 		conn_shed_strangers(l);
 	}
-	link_conn_dirty(c);
+	transport_conn_dirty(c);
 }
 
 /* --- events */
 
-static int conn_events(struct link_conn *c)
+static int conn_events(struct transport_conn *c)
 {
-	int events = link_conn_queued(c) ? UV_WRITABLE : 0;
+	int events = transport_conn_queued(c) ? UV_WRITABLE : 0;
 
-	if (c->state == LINK_SHAKE || conn_may_use(c))
+	if (c->state == TRANSPORT_SHAKE || conn_may_use(c))
 		events |= UV_READABLE;
 	return events;
 }
 
 /* Everything that was noted: bytes to send, frames that were not used yet, what
  * to wait for. */
-void link_conn_settle(struct link_conn *c)
+void transport_conn_settle(struct transport_conn *c)
 {
-	if (c->state == LINK_OPEN || c->state == LINK_DRAIN)
+	if (c->state == TRANSPORT_OPEN || c->state == TRANSPORT_DRAIN)
 		conn_flush(c);
-	if (c->state == LINK_OPEN && c->has_more)
+	if (c->state == TRANSPORT_OPEN && c->has_more)
 		conn_use(c);
-	if (c->raft && c->state != LINK_CLOSED)
-		link_raft_settle(c);
-	if (c->state != LINK_CLOSED && c->state != LINK_CONNECT)
-		link_sock_watch(&c->tcp, conn_events(c), on_link_poll);
+	if (c->raft && c->state != TRANSPORT_CLOSED)
+		transport_raft_settle(c);
+	if (c->state != TRANSPORT_CLOSED && c->state != TRANSPORT_CONNECT)
+		transport_sock_watch(&c->tcp, conn_events(c), on_link_poll);
 }
 
 /* libuv reports an error as UV_EBADF and stops looking: the calls that follow
  * say what it was. */
 void on_link_poll(uv_poll_t *poll, int status, int events)
 {
-	struct link_conn *c = poll->data;
-	struct link *l = c->link;
+	struct transport_conn *c = poll->data;
+	struct transport *l = c->link;
 
-	link_enter(l);
+	transport_enter(l);
 	if (status < 0) {
 		c->tcp.events = 0;
 		events = UV_READABLE | UV_WRITABLE;
 	}
-	if (c->state == LINK_CONNECT && c->tcp.is_on)
-		link_dial_on_writable(c);
-	if (c->state == LINK_SHAKE && (events & UV_READABLE))
+	if (c->state == TRANSPORT_CONNECT && c->tcp.is_on)
+		transport_dial_on_writable(c);
+	if (c->state == TRANSPORT_SHAKE && (events & UV_READABLE))
 		conn_shake_read(c);
-	else if (c->state == LINK_OPEN && (events & UV_READABLE))
+	else if (c->state == TRANSPORT_OPEN && (events & UV_READABLE))
 		conn_read(c);
-	link_conn_dirty(c);
-	link_leave(l);
+	transport_conn_dirty(c);
+	transport_leave(l);
 }

@@ -19,47 +19,48 @@ static void on_raft_poll(uv_poll_t *poll, int status, int events);
 /* A peer opens a stream when it is done with the one before. The handshake of
  * that one may still end later than that of the new one, if its last message
  * was lost and came again. Raft listens to what was opened last. */
-static bool raft_is_replaced(const struct link_conn *c)
+static bool raft_is_replaced(const struct transport_conn *c)
 {
 	const struct list *end = &c->link->conns;
 
 	for (struct list *n = c->node.next; n != end; n = n->next) {
-		const struct link_conn *x = list_of(n, struct link_conn, node);
+		const struct transport_conn *x =
+		    list_of(n, struct transport_conn, node);
 
-		if (!x->is_initiator && x->channel == SHAKE_RAFT &&
-		    x->peer_id == c->peer_id && x->state == LINK_OPEN)
+		if (!x->is_initiator && x->channel == HANDSHAKE_RAFT &&
+		    x->peer_id == c->peer_id && x->state == TRANSPORT_OPEN)
 			return true;
 	}
 	return false;
 }
 
-void link_raft_begin(struct link_conn *c)
+void transport_raft_begin(struct transport_conn *c)
 {
-	struct link *l = c->link;
-	struct link_raft *r;
+	struct transport *l = c->link;
+	struct transport_raft *r;
 	int fds[2];
 
 	if (!c->is_initiator && !l->opts.on_raft) {
-		link_conn_kill(c, TALLY_ENOTSUP, "nobody takes raft here");
+		transport_conn_kill(c, TALLY_ENOTSUP, "nobody takes raft here");
 		return;
 	}
 	if (!c->is_initiator && raft_is_replaced(c)) {
-		link_conn_kill(c, TALLY_ECONN, "there is a newer one");
+		transport_conn_kill(c, TALLY_ECONN, "there is a newer one");
 		return;
 	}
 	if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0,
 		fds) != 0) {
-		link_conn_kill(c, TALLY_EBUSY, "no socket can be made");
+		transport_conn_kill(c, TALLY_EBUSY, "no socket can be made");
 		return;
 	}
-	r = c->raft = tally_new(struct link_raft);
+	r = c->raft = tally_new(struct transport_raft);
 	tally_buf_init(&r->back, FRAME_MAX);
 	r->sock.fd = fds[1];
 	tally_assert(uv_poll_init(&l->loop, &r->sock.poll, fds[1]) == 0);
 	r->sock.poll.data = c;
 	r->sock.is_on = true;
 	c->pending++;
-	link_conn_dirty(c);
+	transport_conn_dirty(c);
 	if (c->is_initiator) {
 		void (*cb)(int, void *) = c->dial->cb;
 
@@ -70,26 +71,26 @@ void link_raft_begin(struct link_conn *c)
 	}
 }
 
-void link_raft_end(struct link_conn *c)
+void transport_raft_end(struct transport_conn *c)
 {
-	link_conn_drop_sock(&c->raft->sock);
+	transport_conn_drop_sock(&c->raft->sock);
 }
 
 /* --- from the network to raft */
 
 /* Raft does not listen any more: send what it wrote, then close. */
-static void raft_closed(struct link_conn *c)
+static void raft_closed(struct transport_conn *c)
 {
-	if (c->state != LINK_OPEN)
+	if (c->state != TRANSPORT_OPEN)
 		return;
-	link_conn_move(c, LINK_DRAIN);
-	c->due_ms = tally_clock_mono_ms() + LINK_SHAKE_MS;
-	link_need_tick(c->link);
-	link_conn_dirty(c);
+	transport_conn_move(c, TRANSPORT_DRAIN);
+	c->due_ms = tally_clock_mono_ms() + TRANSPORT_SHAKE_MS;
+	transport_need_tick(c->link);
+	transport_conn_dirty(c);
 }
 
 /* How many of these bytes the socketpair took; -1: it is closed. */
-static ssize_t raft_send(struct link_conn *c, struct tally_bytes b)
+static ssize_t raft_send(struct transport_conn *c, struct tally_bytes b)
 {
 	ssize_t n =
 	    send(c->raft->sock.fd, b.p, b.len, MSG_NOSIGNAL | MSG_DONTWAIT);
@@ -102,7 +103,7 @@ static ssize_t raft_send(struct link_conn *c, struct tally_bytes b)
 	return -1;
 }
 
-void link_raft_deliver(struct link_conn *c, struct tally_bytes plain)
+void transport_raft_deliver(struct transport_conn *c, struct tally_bytes plain)
 {
 	ssize_t n = raft_send(c, plain);
 
@@ -110,27 +111,27 @@ void link_raft_deliver(struct link_conn *c, struct tally_bytes plain)
 		return;
 	tally_buf_put(&c->raft->back, plain.p + n, plain.len - (size_t)n);
 	if (c->raft->back.err)
-		link_conn_kill(c, TALLY_ENOMEM, "out of memory");
+		transport_conn_kill(c, TALLY_ENOMEM, "out of memory");
 }
 
-static void raft_flush_back(struct link_conn *c)
+static void raft_flush_back(struct transport_conn *c)
 {
-	struct link_raft *r = c->raft;
+	struct transport_raft *r = c->raft;
 	ssize_t n = raft_send(c, tally_buf_bytes(&r->back));
 
 	if (n > 0)
 		tally_buf_drop(&r->back, (size_t)n);
-	link_conn_dirty(c);
+	transport_conn_dirty(c);
 }
 
 /* --- from raft to the network */
 
-static void raft_read(struct link_conn *c)
+static void raft_read(struct transport_conn *c)
 {
-	struct link_raft *r = c->raft;
-	struct link *l = c->link;
+	struct transport_raft *r = c->raft;
+	struct transport *l = c->link;
 
-	while (link_conn_queued(c) < LINK_PUMP_MAX) {
+	while (transport_conn_queued(c) < TRANSPORT_PUMP_MAX) {
 		ssize_t n =
 		    recv(r->sock.fd, l->plain, sizeof(l->plain), MSG_DONTWAIT);
 
@@ -141,55 +142,56 @@ static void raft_read(struct link_conn *c)
 			return;
 		}
 		if (frame_seal(&c->shake.tx, tally_bytes(l->plain, (size_t)n),
-			link_conn_out(c))) {
-			link_conn_kill(c, TALLY_ENOMEM, "out of memory");
+			transport_conn_out(c))) {
+			transport_conn_kill(c, TALLY_ENOMEM, "out of memory");
 			return;
 		}
-		link_conn_added(c, (size_t)n + FRAME_OVERHEAD);
+		transport_conn_added(c, (size_t)n + FRAME_OVERHEAD);
 		if ((size_t)n < sizeof(l->plain))
 			return;
 	}
 }
 
-void link_raft_settle(struct link_conn *c)
+void transport_raft_settle(struct transport_conn *c)
 {
-	struct link_raft *r = c->raft;
+	struct transport_raft *r = c->raft;
 	int events = 0;
 
-	if (c->state == LINK_DRAIN && link_conn_queued(c) == 0) {
-		link_conn_kill(c, TALLY_ECONN, "the stream has ended");
+	if (c->state == TRANSPORT_DRAIN && transport_conn_queued(c) == 0) {
+		transport_conn_kill(c, TALLY_ECONN, "the stream has ended");
 		return;
 	}
-	if (c->state == LINK_OPEN && link_conn_queued(c) < LINK_PUMP_MAX)
+	if (c->state == TRANSPORT_OPEN &&
+	    transport_conn_queued(c) < TRANSPORT_PUMP_MAX)
 		events |= UV_READABLE;
-	if (c->state == LINK_OPEN && r->back.len)
+	if (c->state == TRANSPORT_OPEN && r->back.len)
 		events |= UV_WRITABLE;
-	link_sock_watch(&r->sock, events, on_raft_poll);
+	transport_sock_watch(&r->sock, events, on_raft_poll);
 }
 
 static void on_raft_poll(uv_poll_t *poll, int status, int events)
 {
-	struct link_conn *c = poll->data;
-	struct link *l = c->link;
+	struct transport_conn *c = poll->data;
+	struct transport *l = c->link;
 
-	link_enter(l);
+	transport_enter(l);
 	if (status < 0) {
 		c->raft->sock.events = 0;
 		events = UV_READABLE | UV_WRITABLE;
 	}
-	if (c->state == LINK_OPEN && (events & UV_WRITABLE) &&
+	if (c->state == TRANSPORT_OPEN && (events & UV_WRITABLE) &&
 	    c->raft->back.len)
 		raft_flush_back(c);
-	if (c->state == LINK_OPEN && (events & UV_READABLE))
+	if (c->state == TRANSPORT_OPEN && (events & UV_READABLE))
 		raft_read(c);
-	link_conn_dirty(c);
-	link_leave(l);
+	transport_conn_dirty(c);
+	transport_leave(l);
 }
 
 /* --- opening */
 
 struct link_open {
-	struct link_work work;
+	struct transport_work work;
 	uint64_t id;
 	char *address;
 	void (*cb)(int fd_or_err, void *arg);
@@ -203,26 +205,26 @@ static void open_fail(struct link_open *o, int err)
 	free(o);
 }
 
-static void link_do_open(struct link *l, struct link_work *w)
+static void link_do_open(struct transport *l, struct transport_work *w)
 {
 	struct link_open *o = list_of(w, struct link_open, work);
 	const char *address = o->address;
-	struct link_conn *c;
+	struct transport_conn *c;
 
 	if (!address)
-		address = link_address(l, o->id);
+		address = transport_address(l, o->id);
 	if (!address || l->is_stopping) {
 		open_fail(o, TALLY_EAGAIN);
 		return;
 	}
-	c = link_dial_begin(l, SHAKE_RAFT, o->id, address);
+	c = transport_dial_begin(l, HANDSHAKE_RAFT, o->id, address);
 	c->dial->cb = o->cb;
 	c->dial->arg = o->arg;
 	free(o->address);
 	free(o);
 }
 
-void link_open_raft(struct link *l, uint64_t id, const char *address,
+void transport_open_raft(struct transport *l, uint64_t id, const char *address,
     void (*cb)(int fd_or_err, void *arg), void *arg)
 {
 	struct link_open *o = tally_new(struct link_open);
@@ -232,6 +234,6 @@ void link_open_raft(struct link *l, uint64_t id, const char *address,
 	o->address = address && *address ? tally_strdup(address) : NULL;
 	o->cb = cb;
 	o->arg = arg;
-	if (!link_push(l, &o->work))
+	if (!transport_push(l, &o->work))
 		open_fail(o, TALLY_EAGAIN);
 }

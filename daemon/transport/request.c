@@ -13,21 +13,21 @@
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
 
-bool link_req_is_full(const struct link_conn *c)
+bool transport_req_is_full(const struct transport_conn *c)
 {
-	const struct link_rpc *rpc = c->rpc;
+	const struct transport_rpc *rpc = c->rpc;
 
 	if (rpc->req) /* what has begun is read to its end */
 		return false;
-	return rpc->nreqs >= LINK_REQUESTS_MAX ||
-	       rpc->req_bytes >= LINK_QUEUE_MAX ||
-	       link_conn_queued(c) >= LINK_QUEUE_MAX / 2;
+	return rpc->nreqs >= TRANSPORT_REQUESTS_MAX ||
+	       rpc->req_bytes >= TRANSPORT_QUEUE_MAX ||
+	       transport_conn_queued(c) >= TRANSPORT_QUEUE_MAX / 2;
 }
 
 /* r is not of a connection any more. */
-static void req_leave(struct link_req_full *r)
+static void req_leave(struct transport_req_full *r)
 {
-	struct link_rpc *rpc;
+	struct transport_rpc *rpc;
 
 	if (!r->conn)
 		return;
@@ -35,24 +35,25 @@ static void req_leave(struct link_req_full *r)
 	list_del(&r->node);
 	rpc->nreqs--;
 	rpc->req_bytes -= r->r.body.len;
-	link_conn_dirty(r->conn);
+	transport_conn_dirty(r->conn);
 	r->conn = NULL;
 }
 
-static void req_free(struct link_req_full *r)
+static void req_free(struct transport_req_full *r)
 {
-	struct link *l = r->link;
+	struct transport *l = r->link;
 
 	free(r->answer);
 	free(r);
-	link_unref(l);
+	transport_unref(l);
 }
 
 /* --- answering */
 
-static void req_send(struct link_req_full *r, int err, struct tally_bytes body)
+static void req_send(
+    struct transport_req_full *r, int err, struct tally_bytes body)
 {
-	struct link_conn *c = r->conn;
+	struct transport_conn *c = r->conn;
 	size_t len = frame_message_len(body.len);
 	struct frame_head h = {.kind = FRAME_ANSWER,
 	    .id = r->id,
@@ -62,35 +63,39 @@ static void req_send(struct link_req_full *r, int err, struct tally_bytes body)
 	if (!c)
 		return;
 	req_leave(r);
-	if (link_conn_queued(c) + len > LINK_QUEUE_MAX) {
+	if (transport_conn_queued(c) + len > TRANSPORT_QUEUE_MAX) {
 		metrics_add(METRIC_LINK_QUEUE_FULL, 1);
-		link_conn_kill(c, TALLY_EBUSY, "it does not read its answers");
+		transport_conn_kill(
+		    c, TALLY_EBUSY, "it does not read its answers");
 		return;
 	}
-	if (frame_seal_message(&c->shake.tx, &h, body.p, link_conn_out(c)))
-		link_conn_kill(c, TALLY_ENOMEM, "out of memory");
+	if (frame_seal_message(&c->shake.tx, &h, body.p, transport_conn_out(c)))
+		transport_conn_kill(c, TALLY_ENOMEM, "out of memory");
 	else
-		link_conn_added(c, len);
+		transport_conn_added(c, len);
 }
 
-static void link_do_answer(struct link *l, struct link_work *w)
+static void link_do_answer(struct transport *l, struct transport_work *w)
 {
-	struct link_req_full *r = list_of(w, struct link_req_full, work);
+	struct transport_req_full *r =
+	    list_of(w, struct transport_req_full, work);
 
 	(void)l;
 	req_send(r, r->err, tally_bytes(r->answer, r->answer_len));
 	req_free(r);
 }
 
-void link_answer(struct link_req *req, int err, struct tally_bytes body)
+void transport_reply(
+    struct transport_req *req, int err, struct tally_bytes body)
 {
-	struct link_req_full *r = list_of(req, struct link_req_full, r);
+	struct transport_req_full *r =
+	    list_of(req, struct transport_req_full, r);
 
-	if (body.len > LINK_MESSAGE_MAX) {
+	if (body.len > TRANSPORT_MESSAGE_MAX) {
 		err = TALLY_ETOOBIG;
 		body = tally_bytes_str(tally_err_text(err));
 	}
-	if (link_is_here(r->link) && r->link->depth) {
+	if (transport_is_here(r->link) && r->link->depth) {
 		req_send(r, err, body);
 		req_free(r);
 		return;
@@ -99,31 +104,31 @@ void link_answer(struct link_req *req, int err, struct tally_bytes body)
 	r->answer_len = body.len;
 	r->answer = (uint8_t *)tally_memdup(body.p, body.len);
 	r->work.fn = link_do_answer;
-	if (!link_push(r->link, &r->work))
+	if (!transport_push(r->link, &r->work))
 		req_free(r);
 }
 
 /* --- receiving */
 
-static void req_complete(struct link_conn *c)
+static void req_complete(struct transport_conn *c)
 {
-	struct link_req_full *r = c->rpc->req;
-	struct link *l = c->link;
+	struct transport_req_full *r = c->rpc->req;
+	struct transport *l = c->link;
 
 	c->rpc->req = NULL;
 	c->rpc->has_head = false;
 	if (l->opts.on_request)
 		l->opts.on_request(&r->r, l->opts.arg);
 	else
-		link_answer(
+		transport_reply(
 		    &r->r, TALLY_ENOTSUP, tally_bytes_str("not served here"));
 }
 
-static int req_take_head(struct link_conn *c, struct tally_bytes plain)
+static int req_take_head(struct transport_conn *c, struct tally_bytes plain)
 {
-	struct link_rpc *rpc = c->rpc;
+	struct transport_rpc *rpc = c->rpc;
 	int rc = frame_head_decode(plain, &rpc->head);
-	struct link_req_full *r;
+	struct transport_req_full *r;
 
 	if (rc)
 		return rc;
@@ -153,9 +158,9 @@ static int req_take_head(struct link_conn *c, struct tally_bytes plain)
 	return 0;
 }
 
-int link_req_deliver(struct link_conn *c, struct tally_bytes plain)
+int transport_req_deliver(struct transport_conn *c, struct tally_bytes plain)
 {
-	struct link_rpc *rpc = c->rpc;
+	struct transport_rpc *rpc = c->rpc;
 	size_t left;
 
 	if (!rpc->has_head)
@@ -170,16 +175,16 @@ int link_req_deliver(struct link_conn *c, struct tally_bytes plain)
 	return 0;
 }
 
-void link_req_detach(struct link_conn *c)
+void transport_req_detach(struct transport_conn *c)
 {
-	struct link_req_full *half = c->rpc ? c->rpc->req : NULL;
+	struct transport_req_full *half = c->rpc ? c->rpc->req : NULL;
 
 	if (!c->rpc)
 		return;
 	c->rpc->req = NULL;
 	while (!list_empty(&c->rpc->reqs))
-		req_leave(
-		    list_of(c->rpc->reqs.next, struct link_req_full, node));
+		req_leave(list_of(
+		    c->rpc->reqs.next, struct transport_req_full, node));
 	if (half)
 		req_free(half);
 }

@@ -36,12 +36,12 @@ static const struct addrinfo sock_hints = {
 
 /* "HOST:PORT", "[ADDR]:PORT" or ":PORT" in two. */
 static int sock_split(
-    const char *address, char host[LINK_ADDRESS_MAX], char port[8])
+    const char *address, char host[TRANSPORT_ADDRESS_MAX], char port[8])
 {
 	const char *colon = strrchr(address, ':');
 	size_t len = colon ? (size_t)(colon - address) : 0;
 
-	if (!colon || len >= LINK_ADDRESS_MAX || strlen(colon + 1) >= 6 ||
+	if (!colon || len >= TRANSPORT_ADDRESS_MAX || strlen(colon + 1) >= 6 ||
 	    colon[1] == '\0' ||
 	    strspn(colon + 1, "0123456789") != strlen(colon + 1))
 		return TALLY_EINVAL;
@@ -64,7 +64,7 @@ static void sock_tune(int fd)
 		int level, name, value;
 	} opts[] = {
 	    {IPPROTO_TCP, TCP_NODELAY, 1},
-	    {IPPROTO_TCP, TCP_USER_TIMEOUT, LINK_USER_TIMEOUT_MS},
+	    {IPPROTO_TCP, TCP_USER_TIMEOUT, TRANSPORT_USER_TIMEOUT_MS},
 	    {IPPROTO_TCP, SOCK_TCP_RTO_MAX_MS, SOCK_RTO_MAX_MS},
 	    {SOL_SOCKET, SO_KEEPALIVE, 1},
 	    {IPPROTO_TCP, TCP_KEEPIDLE, SOCK_IDLE_S},
@@ -78,20 +78,20 @@ static void sock_tune(int fd)
 }
 
 /* Numeric, without the port; IPv4 also where it is written as IPv6. */
-static void sock_name(
-    const struct sockaddr_storage *a, socklen_t len, char out[LINK_FROM_MAX])
+static void sock_name(const struct sockaddr_storage *a, socklen_t len,
+    char out[TRANSPORT_FROM_MAX])
 {
 	static const char mapped[] = "::ffff:";
 	size_t skip = sizeof(mapped) - 1;
 
-	if (getnameinfo((const struct sockaddr *)a, len, out, LINK_FROM_MAX,
-		NULL, 0, NI_NUMERICHOST) != 0)
+	if (getnameinfo((const struct sockaddr *)a, len, out,
+		TRANSPORT_FROM_MAX, NULL, 0, NI_NUMERICHOST) != 0)
 		(void)strcpy(out, "?");
 	if (strncmp(out, mapped, skip) == 0 && strchr(out, '.'))
 		memmove(out, out + skip, strlen(out + skip) + 1);
 }
 
-void link_sock_watch(struct link_sock *s, int events, uv_poll_cb cb)
+void transport_sock_watch(struct transport_sock *s, int events, uv_poll_cb cb)
 {
 	if (events == s->events)
 		return;
@@ -104,24 +104,24 @@ void link_sock_watch(struct link_sock *s, int events, uv_poll_cb cb)
 
 /* --- listening */
 
-static void sock_accept(
-    struct link *l, int fd, const struct sockaddr_storage *a, socklen_t len)
+static void sock_accept(struct transport *l, int fd,
+    const struct sockaddr_storage *a, socklen_t len)
 {
-	struct link_conn *c = link_conn_new(l, false);
+	struct transport_conn *c = transport_conn_new(l, false);
 
 	sock_name(a, len, c->from);
 	sock_tune(fd);
-	link_conn_take(c, fd);
-	link_conn_shake(c);
+	transport_conn_take(c, fd);
+	transport_conn_shake(c);
 }
 
 static void on_listener(uv_poll_t *poll, int status, int events)
 {
-	struct link *l = poll->data;
+	struct transport *l = poll->data;
 
 	(void)status;
 	(void)events;
-	link_enter(l);
+	transport_enter(l);
 	for (int i = 0; i < SOCK_ACCEPTS; i++) {
 		struct sockaddr_storage a;
 		socklen_t len = sizeof(a);
@@ -135,26 +135,26 @@ static void on_listener(uv_poll_t *poll, int status, int events)
 		if (errno == ECONNABORTED || errno == EINTR)
 			continue;
 		if (errno != EAGAIN) {
-			if (link_tell(l, "listener", "accept"))
+			if (transport_tell(l, "listener", "accept"))
 				tally_log(TALLY_LOG_WARN,
 				    "cannot accept a peer",
 				    F_STR("reason", strerror(errno)), F_END);
 			l->is_deaf = true;
-			link_sock_watch(&l->listener, 0, on_listener);
-			link_need_tick(l);
+			transport_sock_watch(&l->listener, 0, on_listener);
+			transport_need_tick(l);
 		}
 		break;
 	}
-	link_leave(l);
+	transport_leave(l);
 }
 
-void link_listen_again(struct link *l)
+void transport_listen_again(struct transport *l)
 {
 	l->is_deaf = false;
-	link_sock_watch(&l->listener, UV_READABLE, on_listener);
+	transport_sock_watch(&l->listener, UV_READABLE, on_listener);
 }
 
-void link_listen_end(struct link *l)
+void transport_listen_end(struct transport *l)
 {
 	l->listener.is_on = false;
 	l->is_deaf = false;
@@ -201,7 +201,7 @@ static unsigned listen_port(int fd)
 
 /* 0, or what getaddrinfo says; *out_sys: an errno, if there was an address. At
  * start, and so the one place that may wait for a name. */
-static int listen_try(struct link *l, const char *host, const char *port,
+static int listen_try(struct transport *l, const char *host, const char *port,
     int family, int *out_sys)
 {
 	struct addrinfo hints = sock_hints, *list;
@@ -218,10 +218,10 @@ static int listen_try(struct link *l, const char *host, const char *port,
 }
 
 /* ":PORT": IPv6, which takes IPv4 too, if there is any. */
-int link_listen(struct link *l, struct tally_errmsg *msg)
+int transport_listen(struct transport *l, struct tally_errmsg *msg)
 {
 	const char *address = l->opts.listen;
-	char host[LINK_ADDRESS_MAX], port[8];
+	char host[TRANSPORT_ADDRESS_MAX], port[8];
 	int rc, sys = 0;
 
 	if (sock_split(address, host, port))
@@ -244,15 +244,16 @@ int link_listen(struct link *l, struct tally_errmsg *msg)
 	    uv_poll_init(&l->loop, &l->listener.poll, l->listener.fd) == 0);
 	l->listener.poll.data = l;
 	l->listener.is_on = true;
-	link_sock_watch(&l->listener, UV_READABLE, on_listener);
+	transport_sock_watch(&l->listener, UV_READABLE, on_listener);
 	return 0;
 }
 
 /* --- connecting */
 
-static void dial_take_addrs(struct link_dial *d, const struct addrinfo *list)
+static void dial_take_addrs(
+    struct transport_dial *d, const struct addrinfo *list)
 {
-	for (; list && d->n < LINK_ADDRS_MAX; list = list->ai_next) {
+	for (; list && d->n < TRANSPORT_ADDRS_MAX; list = list->ai_next) {
 		if (list->ai_addrlen > sizeof(d->addrs[0]))
 			continue;
 		memcpy(&d->addrs[d->n++], list->ai_addr, list->ai_addrlen);
@@ -267,74 +268,76 @@ static socklen_t dial_addr_len(const struct sockaddr_storage *a)
 
 static void on_lookup(uv_getaddrinfo_t *req, int status, struct addrinfo *list)
 {
-	struct link_conn *c = req->data;
-	struct link *l = c->link;
+	struct transport_conn *c = req->data;
+	struct transport *l = c->link;
 
-	link_enter(l);
+	transport_enter(l);
 	c->pending--;
-	if (c->state == LINK_CLOSED) {
+	if (c->state == TRANSPORT_CLOSED) {
 		if (c->pending == 0)
 			list_add_tail(&l->doomed, &c->dirty);
 	} else if (status) {
-		link_conn_kill(c, TALLY_ECONN, "its name is not known");
+		transport_conn_kill(c, TALLY_ECONN, "its name is not known");
 	} else {
 		dial_take_addrs(c->dial, list);
-		link_dial_next(c);
+		transport_dial_next(c);
 	}
 	uv_freeaddrinfo(list);
-	link_leave(l);
+	transport_leave(l);
 }
 
-static void dial_lookup(struct link_conn *c, const char *host, const char *port)
+static void dial_lookup(
+    struct transport_conn *c, const char *host, const char *port)
 {
-	struct link_dial *d = c->dial;
+	struct transport_dial *d = c->dial;
 	struct addrinfo hints = sock_hints, *list;
 
 	hints.ai_flags |= AI_NUMERICHOST;
 	if (getaddrinfo(host, port, &hints, &list) == 0) {
 		dial_take_addrs(d, list);
 		freeaddrinfo(list);
-		link_dial_next(c);
+		transport_dial_next(c);
 		return;
 	}
 	d->lookup.data = c;
 	if (uv_getaddrinfo(&c->link->loop, &d->lookup, on_lookup, host, port,
 		&sock_hints) != 0)
-		link_conn_kill(c, TALLY_ECONN, "its name is not known");
+		transport_conn_kill(c, TALLY_ECONN, "its name is not known");
 	else
 		c->pending++;
 }
 
-struct link_conn *link_dial_begin(struct link *l, enum shake_channel channel,
-    uint64_t id, const char *address)
+struct transport_conn *transport_dial_begin(struct transport *l,
+    enum handshake_channel channel, uint64_t id, const char *address)
 {
-	struct link_conn *c = link_conn_new(l, true);
-	char host[LINK_ADDRESS_MAX], port[8];
+	struct transport_conn *c = transport_conn_new(l, true);
+	char host[TRANSPORT_ADDRESS_MAX], port[8];
 
-	c->dial = tally_new(struct link_dial);
+	c->dial = tally_new(struct transport_dial);
 	c->dial->id = c->peer_id = id;
 	c->channel = channel;
 	(void)snprintf(
 	    c->dial->address, sizeof(c->dial->address), "%s", address);
-	c->due_ms = tally_clock_mono_ms() + LINK_SHAKE_MS;
-	link_need_tick(l);
-	if (strlen(address) >= LINK_ADDRESS_MAX ||
+	c->due_ms = tally_clock_mono_ms() + TRANSPORT_SHAKE_MS;
+	transport_need_tick(l);
+	if (strlen(address) >= TRANSPORT_ADDRESS_MAX ||
 	    sock_split(address, host, port) || !host[0])
-		link_conn_kill(c, TALLY_EINVAL, "its address is not HOST:PORT");
+		transport_conn_kill(
+		    c, TALLY_EINVAL, "its address is not HOST:PORT");
 	else
 		dial_lookup(c, host, port);
 	return c;
 }
 
 /* The next address that is left. */
-void link_dial_next(struct link_conn *c)
+void transport_dial_next(struct transport_conn *c)
 {
-	struct link_dial *d = c->dial;
+	struct transport_dial *d = c->dial;
 	const struct sockaddr_storage *a = &d->addrs[d->at];
 	int fd;
 
 	if (d->at == d->n) {
-		link_conn_kill(c, TALLY_ECONN,
+		transport_conn_kill(c, TALLY_ECONN,
 		    c->why ? c->why : "its name has no address");
 		return;
 	}
@@ -342,35 +345,35 @@ void link_dial_next(struct link_conn *c)
 	fd =
 	    socket(a->ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 	if (fd < 0) {
-		link_conn_kill(c, TALLY_ECONN, "no socket can be made");
+		transport_conn_kill(c, TALLY_ECONN, "no socket can be made");
 		return;
 	}
 	sock_name(a, dial_addr_len(a), c->from);
 	sock_tune(fd);
-	link_conn_take(c, fd);
-	if (c->state == LINK_RESOLVE)
-		link_conn_move(c, LINK_CONNECT);
-	c->due_ms = tally_clock_mono_ms() + LINK_CONNECT_MS;
-	link_need_tick(c->link);
+	transport_conn_take(c, fd);
+	if (c->state == TRANSPORT_RESOLVE)
+		transport_conn_move(c, TRANSPORT_CONNECT);
+	c->due_ms = tally_clock_mono_ms() + TRANSPORT_CONNECT_MS;
+	transport_need_tick(c->link);
 	if (connect(fd, (const struct sockaddr *)a, dial_addr_len(a)) == 0 ||
 	    errno == EINPROGRESS)
-		link_sock_watch(&c->tcp, UV_WRITABLE, on_link_poll);
+		transport_sock_watch(&c->tcp, UV_WRITABLE, on_link_poll);
 	else
-		link_dial_failed(c, errno);
+		transport_dial_failed(c, errno);
 }
 
 /* The handle is used again for the next address, when it is closed. */
-void link_dial_failed(struct link_conn *c, int sys)
+void transport_dial_failed(struct transport_conn *c, int sys)
 {
 	c->why = sys == ECONNREFUSED ? "nobody listens there"
 		 : sys == ETIMEDOUT  ? "it does not answer"
 		 : sys == EHOSTUNREACH || sys == ENETUNREACH
 		     ? "there is no way to it"
 		     : "it cannot be connected to";
-	link_conn_drop_sock(&c->tcp);
+	transport_conn_drop_sock(&c->tcp);
 }
 
-void link_dial_on_writable(struct link_conn *c)
+void transport_dial_on_writable(struct transport_conn *c)
 {
 	int sys = 0;
 	socklen_t len = sizeof(sys);
@@ -378,9 +381,9 @@ void link_dial_on_writable(struct link_conn *c)
 	if (getsockopt(c->tcp.fd, SOL_SOCKET, SO_ERROR, &sys, &len) != 0)
 		sys = errno;
 	if (sys) {
-		link_dial_failed(c, sys);
+		transport_dial_failed(c, sys);
 		return;
 	}
-	c->due_ms = tally_clock_mono_ms() + LINK_SHAKE_MS;
-	link_conn_shake(c);
+	c->due_ms = tally_clock_mono_ms() + TRANSPORT_SHAKE_MS;
+	transport_conn_shake(c);
 }

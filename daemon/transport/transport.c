@@ -11,32 +11,32 @@
 #include "base/log.h"
 #include "base/mem.h"
 
-static _Thread_local const struct link *link_of_thread;
+static _Thread_local const struct transport *link_of_thread;
 
-struct link_post {
-	struct link_work work;
+struct transport_post {
+	struct transport_work work;
 	void (*fn)(void *arg);
 	void *arg;
 };
 
 struct link_timer {
-	struct link_work work;
+	struct transport_work work;
 	uv_timer_t timer;
 	struct list node;
-	struct link *link;
+	struct transport *link;
 	unsigned period_ms;
 	void (*fn)(void *arg);
 	void *arg;
 };
 
-bool link_is_here(const struct link *l)
+bool transport_is_here(const struct transport *l)
 {
 	return link_of_thread == l;
 }
 
 /* --- work for P */
 
-bool link_push(struct link *l, struct link_work *w)
+bool transport_push(struct transport *l, struct transport_work *w)
 {
 	bool is_first, ok;
 
@@ -54,39 +54,40 @@ bool link_push(struct link *l, struct link_work *w)
 
 static void on_wake(uv_async_t *h)
 {
-	struct link *l = h->data;
+	struct transport *l = h->data;
 	struct list work;
 
-	link_enter(l);
+	transport_enter(l);
 	list_init(&work);
 	tally_assert(pthread_mutex_lock(&l->lock) == 0);
 	list_splice_tail(&work, &l->inbox);
 	tally_assert(pthread_mutex_unlock(&l->lock) == 0);
 	for (struct list *n = list_pop(&work); n; n = list_pop(&work)) {
-		struct link_work *w = list_of(n, struct link_work, node);
+		struct transport_work *w =
+		    list_of(n, struct transport_work, node);
 
 		w->fn(l, w);
 	}
-	link_leave(l);
+	transport_leave(l);
 }
 
-static void link_do_post(struct link *l, struct link_work *w)
+static void link_do_post(struct transport *l, struct transport_work *w)
 {
-	struct link_post *p = list_of(w, struct link_post, work);
+	struct transport_post *p = list_of(w, struct transport_post, work);
 
 	(void)l;
 	p->fn(p->arg);
 	free(p);
 }
 
-void link_post(struct link *l, void (*fn)(void *arg), void *arg)
+void transport_post(struct transport *l, void (*fn)(void *arg), void *arg)
 {
-	struct link_post *p = tally_new(struct link_post);
+	struct transport_post *p = tally_new(struct transport_post);
 
 	p->work.fn = link_do_post;
 	p->fn = fn;
 	p->arg = arg;
-	if (!link_push(l, &p->work))
+	if (!transport_push(l, &p->work))
 		free(p);
 }
 
@@ -94,9 +95,9 @@ static void on_every(uv_timer_t *h)
 {
 	struct link_timer *t = h->data;
 
-	link_enter(t->link);
+	transport_enter(t->link);
 	t->fn(t->arg);
-	link_leave(t->link);
+	transport_leave(t->link);
 }
 
 static void on_timer_closed(uv_handle_t *h)
@@ -104,7 +105,7 @@ static void on_timer_closed(uv_handle_t *h)
 	free(h->data);
 }
 
-static void link_do_every(struct link *l, struct link_work *w)
+static void link_do_every(struct transport *l, struct transport_work *w)
 {
 	struct link_timer *t = list_of(w, struct link_timer, work);
 
@@ -118,8 +119,8 @@ static void link_do_every(struct link *l, struct link_work *w)
 	list_add_tail(&l->timers, &t->node);
 }
 
-void link_every(
-    struct link *l, unsigned period_ms, void (*fn)(void *arg), void *arg)
+void transport_every(
+    struct transport *l, unsigned period_ms, void (*fn)(void *arg), void *arg)
 {
 	struct link_timer *t = tally_new(struct link_timer);
 
@@ -128,20 +129,20 @@ void link_every(
 	    .period_ms = period_ms,
 	    .fn = fn,
 	    .arg = arg};
-	if (!link_push(l, &t->work))
+	if (!transport_push(l, &t->work))
 		free(t);
 }
 
 /* --- around each callback */
 
-void link_enter(struct link *l)
+void transport_enter(struct transport *l)
 {
 	l->depth++;
 }
 
 /* All that was to be closed is: end the loop, unless there is work that came
  * meanwhile. */
-static void link_finish(struct link *l)
+static void link_finish(struct transport *l)
 {
 	bool is_done;
 
@@ -154,26 +155,27 @@ static void link_finish(struct link *l)
 		uv_close((uv_handle_t *)&l->wake, NULL);
 }
 
-static struct list *link_pop_work(struct link *l)
+static struct list *link_pop_work(struct transport *l)
 {
 	struct list *n = list_pop(&l->dirty);
 
 	if (n) {
-		link_conn_settle(list_of(n, struct link_conn, dirty));
+		transport_conn_settle(list_of(n, struct transport_conn, dirty));
 		return n;
 	}
 	n = list_pop(&l->failed);
 	if (n) {
-		link_call_finish(list_of(n, struct link_call_full, node));
+		transport_call_finish(
+		    list_of(n, struct transport_call_full, node));
 		return n;
 	}
 	n = list_pop(&l->doomed);
 	if (n)
-		link_conn_bury(list_of(n, struct link_conn, dirty));
+		transport_conn_bury(list_of(n, struct transport_conn, dirty));
 	return n;
 }
 
-void link_leave(struct link *l)
+void transport_leave(struct transport *l)
 {
 	if (l->depth == 1)
 		while (link_pop_work(l))
@@ -187,38 +189,40 @@ void link_leave(struct link *l)
 
 static void on_tick(uv_timer_t *h)
 {
-	struct link *l = h->data;
+	struct transport *l = h->data;
 	tally_msec now = tally_clock_mono_ms();
 	bool is_needed = false;
 
-	link_enter(l);
+	transport_enter(l);
 	list_each_safe(n, tmp, &l->conns)
 	{
-		struct link_conn *c = list_of(n, struct link_conn, node);
+		struct transport_conn *c =
+		    list_of(n, struct transport_conn, node);
 
-		if (c->due_ms == 0 || c->state == LINK_CLOSED)
+		if (c->due_ms == 0 || c->state == TRANSPORT_CLOSED)
 			continue;
 		if (now >= c->due_ms)
-			link_conn_on_due(c);
+			transport_conn_on_due(c);
 		else
 			is_needed = true;
 	}
-	link_call_tick(l, now);
+	transport_call_tick(l, now);
 	if (l->is_deaf)
-		link_listen_again(l);
-	link_leave(l);
+		transport_listen_again(l);
+	transport_leave(l);
 	if (is_needed || l->is_deaf || l->ncalls || l->is_stopping)
 		return;
 	l->is_ticking = false;
 	(void)uv_timer_stop(&l->tick);
 }
 
-void link_need_tick(struct link *l)
+void transport_need_tick(struct transport *l)
 {
 	if (l->is_ticking || l->is_stopping)
 		return;
 	l->is_ticking = true;
-	(void)uv_timer_start(&l->tick, on_tick, LINK_TICK_MS, LINK_TICK_MS);
+	(void)uv_timer_start(
+	    &l->tick, on_tick, TRANSPORT_TICK_MS, TRANSPORT_TICK_MS);
 }
 
 /* FNV-1a. */
@@ -229,58 +233,58 @@ static uint64_t link_digest(uint64_t h, const char *s)
 	return h;
 }
 
-bool link_told_is_due(
-    struct link_told told[LINK_TOLD_MAX], uint64_t what, tally_msec now)
+bool transport_told_is_due(struct transport_told told[TRANSPORT_TOLD_MAX],
+    uint64_t what, tally_msec now)
 {
-	struct link_told *t = told;
-	tally_msec gap = LINK_TOLD_MS;
+	struct transport_told *t = told;
+	tally_msec gap = TRANSPORT_TOLD_MS;
 
-	for (int i = 0; i < LINK_TOLD_MAX && t->what != what; i++)
+	for (int i = 0; i < TRANSPORT_TOLD_MAX && t->what != what; i++)
 		if (told[i].what == what || told[i].until_ms < t->until_ms)
 			t = &told[i];
 	if (t->what == what && now < t->until_ms)
 		return false;
 	if (t->what == what && now < t->until_ms + t->gap_ms)
 		gap = 2 * t->gap_ms;
-	if (gap > LINK_TOLD_MAX_MS)
-		gap = LINK_TOLD_MAX_MS;
-	*t = (struct link_told){what, now + gap, gap};
+	if (gap > TRANSPORT_TOLD_MAX_MS)
+		gap = TRANSPORT_TOLD_MAX_MS;
+	*t = (struct transport_told){what, now + gap, gap};
 	return true;
 }
 
-bool link_tell(struct link *l, const char *who, const char *what)
+bool transport_tell(struct transport *l, const char *who, const char *what)
 {
 	uint64_t h = link_digest(link_digest(0xcbf29ce484222325, who), what);
 
-	return link_told_is_due(l->told, h, tally_clock_mono_ms());
+	return transport_told_is_due(l->told, h, tally_clock_mono_ms());
 }
 
 /* --- life */
 
 static void *link_main(void *arg)
 {
-	struct link *l = arg;
+	struct transport *l = arg;
 
 	link_of_thread = l;
 	(void)uv_run(&l->loop, UV_RUN_DEFAULT);
 	return NULL;
 }
 
-static struct link *link_new(const struct link_opts *opts)
+static struct transport *link_new(const struct transport_opts *opts)
 {
-	struct link *l = tally_new(struct link);
+	struct transport *l = tally_new(struct transport);
 
 	l->opts = *opts;
 	l->opts.secret = l->opts.old = l->opts.cluster = NULL;
-	shake_keys_init(&l->keys, opts->secret);
+	handshake_keys_init(&l->keys, opts->secret);
 	l->self.keys = &l->keys;
 	if (opts->old) {
-		shake_keys_init(&l->old, opts->old);
+		handshake_keys_init(&l->old, opts->old);
 		l->self.old = &l->old;
 		l->uses_old = true;
 	}
 	l->self.id = opts->id;
-	memcpy(l->self.cluster, opts->cluster, SHAKE_CLUSTER_LEN);
+	memcpy(l->self.cluster, opts->cluster, HANDSHAKE_CLUSTER_LEN);
 	l->listener.fd = -1;
 	atomic_init(&l->refs, 1);
 	list_init(&l->inbox);
@@ -300,62 +304,63 @@ static struct link *link_new(const struct link_opts *opts)
 	return l;
 }
 
-void link_unref(struct link *l)
+void transport_unref(struct transport *l)
 {
 	if (atomic_fetch_sub(&l->refs, 1) != 1)
 		return;
-	shake_keys_fini(&l->keys);
-	shake_keys_fini(&l->old);
+	handshake_keys_fini(&l->keys);
+	handshake_keys_fini(&l->old);
 	sodium_memzero(l->plain, sizeof(l->plain));
 	tally_assert(pthread_mutex_destroy(&l->lock) == 0);
 	free(l);
 }
 
 /* Handles are closed by the loop, on P or, if it never ran, here. */
-static void link_do_stop(struct link *l, struct link_work *w)
+static void link_do_stop(struct transport *l, struct transport_work *w)
 {
 	struct list *n;
 
 	free(w);
 	l->is_stopping = true;
 	if (l->listener.is_on)
-		link_listen_end(l);
+		transport_listen_end(l);
 	uv_close((uv_handle_t *)&l->tick, NULL);
 	for (n = list_pop(&l->timers); n; n = list_pop(&l->timers)) {
 		struct link_timer *t = list_of(n, struct link_timer, node);
 
 		uv_close((uv_handle_t *)&t->timer, on_timer_closed);
 	}
-	list_each_safe(i, tmp, &l->conns) link_conn_kill(
-	    list_of(i, struct link_conn, node), TALLY_EAGAIN, "is stopping");
-	link_call_stop(l);
+	list_each_safe(i, tmp, &l->conns)
+	    transport_conn_kill(list_of(i, struct transport_conn, node),
+		TALLY_EAGAIN, "is stopping");
+	transport_call_stop(l);
 }
 
-static void link_begin_stop(struct link *l)
+static void link_begin_stop(struct transport *l)
 {
-	struct link_work *w = tally_new(struct link_work);
+	struct transport_work *w = tally_new(struct transport_work);
 
 	w->fn = link_do_stop;
-	tally_assert(link_push(l, w));
+	tally_assert(transport_push(l, w));
 }
 
-static void link_close_loop(struct link *l)
+static void link_close_loop(struct transport *l)
 {
 	tally_assert(uv_loop_close(&l->loop) == 0);
-	link_call_free_all(l);
+	transport_call_free_all(l);
 }
 
-int link_start(
-    const struct link_opts *opts, struct link **out, struct tally_errmsg *msg)
+int transport_start(const struct transport_opts *opts, struct transport **out,
+    struct tally_errmsg *msg)
 {
-	struct link *l;
+	struct transport *l;
 	int rc;
 
 	if (sodium_init() < 0)
 		return tally_fail(
 		    msg, TALLY_EINTERNAL, "libsodium cannot be used");
 	l = link_new(opts);
-	rc = opts->listen ? link_listen(l, msg) : 0;
+	rc = opts->listen ? transport_listen(l, msg) : 0;
 	l->opts.listen = NULL;
 	if (rc == 0 && pthread_create(&l->thread, NULL, link_main, l) != 0)
 		rc = tally_fail(msg, TALLY_ENOMEM, "cannot make a thread");
@@ -363,27 +368,27 @@ int link_start(
 		link_begin_stop(l);
 		(void)uv_run(&l->loop, UV_RUN_DEFAULT);
 		link_close_loop(l);
-		link_unref(l);
+		transport_unref(l);
 		return rc;
 	}
 	*out = l;
 	return 0;
 }
 
-void link_stop(struct link *l)
+void transport_stop(struct transport *l)
 {
 	link_begin_stop(l);
 	tally_assert(pthread_join(l->thread, NULL) == 0);
 	link_close_loop(l);
 }
 
-void link_free(struct link *l)
+void transport_free(struct transport *l)
 {
 	if (l)
-		link_unref(l);
+		transport_unref(l);
 }
 
-unsigned link_port(const struct link *l)
+unsigned transport_port(const struct transport *l)
 {
 	return l->port;
 }

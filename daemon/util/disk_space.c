@@ -14,12 +14,13 @@ enum {
 	SPACE_MANY = 2,    /* times need: there are large pieces, too */
 };
 
-void space_update(struct space *s, uint64_t need, const struct space_now *now)
+void disk_space_update(
+    struct disk_space *s, uint64_t need, const struct disk_space_now *now)
 {
 	uint64_t quarter = need / 4, room = now->free + now->log;
 	uint64_t margin = s->is_full ? need / SPACE_MARGIN : 0;
 
-	room -= MIN(room, SPACE_LOG_BYTES);
+	room -= MIN(room, DISK_SPACE_LOG_BYTES);
 	if (room >= need) {
 		s->max_live = 0;
 	} else if (s->max_live ? room + quarter <= s->low_room
@@ -36,7 +37,7 @@ void space_update(struct space *s, uint64_t need, const struct space_now *now)
 		s->is_full = room + now->reusable < need + margin;
 }
 
-uint64_t space_of_files(const char *dir)
+uint64_t disk_space_of_files(const char *dir)
 {
 	DIR *d = opendir(dir);
 	uint64_t bytes = 0;

@@ -19,11 +19,11 @@
 enum {
 	/* Of a log that is cut as soon as it can be: one segment in use, two
 	 * made before, and what followers may still need. */
-	SPACE_LOG_BYTES = 4 * 8 << 20,
+	DISK_SPACE_LOG_BYTES = 4 * 8 << 20,
 };
 
 /* All in bytes. */
-struct space_now {
+struct disk_space_now {
 	uint64_t free;     /* on the disk */
 	uint64_t log;      /* what the log's files take */
 	uint64_t live;     /* of the store's file, in use */
@@ -31,7 +31,7 @@ struct space_now {
 };
 
 /* All 0 at first. */
-struct space {
+struct disk_space {
 	uint64_t max_live; /* 0: not low */
 	uint64_t low_room; /* what was left outside when that was noted */
 	bool is_full;
@@ -39,9 +39,10 @@ struct space {
 
 /* Sets s->is_full. need: what is to be left free; the last quarter of it is for
  * the log and for what is under way. */
-void space_update(struct space *s, uint64_t need, const struct space_now *now);
+void disk_space_update(
+    struct disk_space *s, uint64_t need, const struct disk_space_now *now);
 
 /* What the files in dir take on the disk; 0 if it cannot be read. */
-uint64_t space_of_files(const char *dir);
+uint64_t disk_space_of_files(const char *dir);
 
 #endif

@@ -20,7 +20,7 @@ static int on_part(struct tally_bytes part, void *arg)
 
 int main(int argc, char **argv)
 {
-	struct tally_answer answer = {0};
+	struct tally_response answer = {0};
 	struct tally_opts opts = {0};
 	struct tally_buf target;
 	struct tally_errmsg msg;
@@ -38,7 +38,7 @@ int main(int argc, char **argv)
 	    &target, "prefix", tally_bytes_str(argc > 1 ? argv[1] : ""));
 	tally_buf_u8(&target, 0);
 	err = tally_stream(t,
-	    &(struct tally_call){
+	    &(struct tally_request){
 		.method = "GET",
 		.target = (const char *)target.p,
 		.is_read = true,
@@ -47,7 +47,7 @@ int main(int argc, char **argv)
 	    on_part, NULL, &answer);
 	(void)fprintf(stderr, "follow: %s\n",
 	    err ? answer.error.text : "the daemon ended the watch");
-	tally_answer_fini(&answer);
+	tally_response_fini(&answer);
 	tally_buf_fini(&target);
 	tally_close(t);
 	return 1;

@@ -36,7 +36,7 @@ static int on_line(const struct tally_line *line, void *arg)
 
 static int jobs_run(struct jobs *j, struct tally_errmsg *msg)
 {
-	struct tally_answer answer = {0};
+	struct tally_response answer = {0};
 	struct tally_buf at;
 	int err;
 
@@ -55,7 +55,7 @@ static int jobs_run(struct jobs *j, struct tally_errmsg *msg)
 	j->follow.arg = j;
 	err = tally_follow(j->t, &j->follow, &answer);
 	(void)snprintf(msg->text, sizeof(msg->text), "%s", answer.error.text);
-	tally_answer_fini(&answer);
+	tally_response_fini(&answer);
 	return err;
 }
 

@@ -256,8 +256,8 @@ int blob_read(struct fs *fs, struct caller *c, struct handle *h,
 			return err;
 		is_draft = n->file->draft != NULL;
 		if (is_draft)
-			err =
-			    draft_read(fs, c, n->file->draft, offset, len, out);
+			err = upload_read(
+			    fs, c, n->file->draft, offset, len, out);
 		file_leave(n);
 	}
 	if (err || is_draft)
@@ -306,7 +306,7 @@ static int blob_begin_removed(
 	(void)pthread_mutex_lock(&h->blob->lock);
 	err = view_load_removed(n, h->blob, err);
 	if (!err)
-		blob_set_draft(n, draft_new(c->pid, &h->blob->list));
+		blob_set_draft(n, upload_new(c->pid, &h->blob->list));
 	(void)pthread_mutex_unlock(&h->blob->lock);
 	return err;
 }
@@ -331,7 +331,7 @@ static int blob_begin(
 		err = blob_load_newest(fs, c, n, v);
 	}
 	if (!err)
-		blob_set_draft(n, draft_new(c->pid, &v->list));
+		blob_set_draft(n, upload_new(c->pid, &v->list));
 	else if (blob_is_removed(err))
 		err = blob_begin_removed(c, n, h, err);
 	page_begin(n, v->list.size == 0);
@@ -385,9 +385,9 @@ static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 	struct tally_attr attr;
 	int err;
 
-	if (!d || !draft_is_changed(d))
+	if (!d || !upload_is_changed(d))
 		return 0;
-	err = draft_finish(fs, c, d, &m);
+	err = upload_finish(fs, c, d, &m);
 	if (err)
 		return err;
 	handle_last_attr(n, &attr);
@@ -447,7 +447,7 @@ bool blob_own_size(struct inode *n, const struct caller *c, uint64_t *out_size)
 	(void)pthread_mutex_lock(&n->lock);
 	is_own = n->file && n->file->draft;
 	if (is_own)
-		draft_look(n->file->draft, out_size, &pid);
+		upload_look(n->file->draft, out_size, &pid);
 	(void)pthread_mutex_unlock(&n->lock);
 	return is_own && (!c || file_is_own(n, pid, c));
 }
@@ -485,7 +485,7 @@ void blob_remind(struct fs *fs, struct inode *n)
 	(void)pthread_mutex_unlock(&n->lock);
 	if (!has || file_enter(&nobody, n))
 		return;
-	err = n->file->draft ? draft_remind(fs, &nobody, n->file->draft) : 0;
+	err = n->file->draft ? upload_remind(fs, &nobody, n->file->draft) : 0;
 	(void)err; /* there is time to try again */
 	file_leave(n);
 }
@@ -535,7 +535,7 @@ static int blob_open_read(struct fs *fs, struct caller *c, struct inode *n,
 		err = TALLY_ESTALE;
 	if (!blob_is_removed(err))
 		return err;
-	if (c->pid && !retry_may_be_open(&fs->retry, c->pid, n->id))
+	if (c->pid && !estale_may_be_open(&fs->retry, c->pid, n->id))
 		return TALLY_ESTALE; /* the kernel looks the name up again */
 	/* It has, and others were faster again. Some open a file without
 	 * looking its name up. */
@@ -553,7 +553,7 @@ static int blob_open_write(struct fs *fs, struct caller *c, struct inode *n,
 	if (blob_is_removed(err)) { /* the kernel looks the name up again */
 		inode_set_gone(fs->inodes, n);
 		if (!truncate ||
-		    !retry_is_second_open(&fs->retry, c->pid, n->id))
+		    !estale_is_second_open(&fs->retry, c->pid, n->id))
 			return TALLY_ESTALE;
 		err = 0; /* it was opened before */
 	}
@@ -564,7 +564,7 @@ static int blob_open_write(struct fs *fs, struct caller *c, struct inode *n,
 	else if (!handle_is_pending(fs, n))
 		err = view_load(fs, c, n, v, handle_load);
 	if (!err && truncate) {
-		blob_set_draft(n, draft_new(c->pid, NULL));
+		blob_set_draft(n, upload_new(c->pid, NULL));
 		file_leave(n);
 	}
 	return err;
@@ -616,7 +616,7 @@ struct handle *blob_created(
 	if (!handle_is_pending(fs, n) || file_enter(&nobody, n))
 		return h;
 	if (!n->file->draft || (flags & O_TRUNC)) {
-		blob_set_draft(n, draft_new(c->pid, NULL));
+		blob_set_draft(n, upload_new(c->pid, NULL));
 		n->file->adds = !(flags & O_TRUNC);
 	}
 	h->waits = true;
@@ -652,10 +652,10 @@ int blob_write(struct fs *fs, struct caller *c, struct handle *h,
 		c->pid = h->pid;
 	err = blob_begin(fs, c, n, h);
 	if (!err && (h->flags & O_APPEND) && !c->is_memory)
-		draft_look(n->file->draft, &offset, &pid);
+		upload_look(n->file->draft, &offset, &pid);
 	if (!err)
 		err =
-		    draft_write(fs, c, n->file->draft, offset, body, out_done);
+		    upload_write(fs, c, n->file->draft, offset, body, out_done);
 	if (!err)
 		h->dirtied = true;
 	else
@@ -680,7 +680,7 @@ static int blob_resize(struct fs *fs, struct caller *c, struct inode *n,
 	err = blob_begin(fs, c, n, h);
 	page_begin(n, false);
 	if (!err)
-		err = draft_resize(fs, c, n->file->draft, size);
+		err = upload_resize(fs, c, n->file->draft, size);
 	if (!err && h)
 		h->dirtied = true;
 	else if (!err)

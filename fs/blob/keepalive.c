@@ -22,7 +22,7 @@ enum {
 	REMIND_MOST_MS = 1000, /* the grace can change */
 };
 
-struct remind {
+struct keepalive {
 	struct fs *fs;
 	pthread_t thread;
 	bool started;
@@ -31,9 +31,9 @@ struct remind {
 	bool stop;
 };
 
-struct remind *remind_new(struct fs *fs)
+struct keepalive *keepalive_new(struct fs *fs)
 {
-	struct remind *r = tally_new(struct remind);
+	struct keepalive *r = tally_new(struct keepalive);
 	pthread_condattr_t attr;
 
 	r->fs = fs;
@@ -45,7 +45,7 @@ struct remind *remind_new(struct fs *fs)
 	return r;
 }
 
-void remind_free(struct remind *r)
+void keepalive_free(struct keepalive *r)
 {
 	if (!r)
 		return;
@@ -62,7 +62,7 @@ void remind_free(struct remind *r)
 
 static void on_inode(struct inode *n, void *arg)
 {
-	struct remind *r = arg;
+	struct keepalive *r = arg;
 
 	if (n->is_blob)
 		blob_remind(r->fs, n);
@@ -70,7 +70,7 @@ static void on_inode(struct inode *n, void *arg)
 
 static void *remind_main(void *arg)
 {
-	struct remind *r = arg;
+	struct keepalive *r = arg;
 
 	(void)pthread_mutex_lock(&r->lock);
 	while (!r->stop) {
@@ -85,7 +85,7 @@ static void *remind_main(void *arg)
 		if (pthread_cond_timedwait(&r->wake, &r->lock, &until) == 0)
 			continue;
 		(void)pthread_mutex_unlock(&r->lock);
-		if (draft_count()) {
+		if (upload_count()) {
 			struct remote_space unused;
 
 			inode_each(r->fs->inodes, on_inode, r);
@@ -99,7 +99,7 @@ static void *remind_main(void *arg)
 	return NULL;
 }
 
-void remind_start(struct remind *r)
+void keepalive_start(struct keepalive *r)
 {
 	sigset_t all, old;
 

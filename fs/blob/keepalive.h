@@ -9,11 +9,11 @@
 
 #include "fs/core/fs.h"
 
-struct remind;
+struct keepalive;
 
-struct remind *remind_new(struct fs *fs);
-void remind_free(struct remind *r); /* after remote_stop; NULL is fine */
+struct keepalive *keepalive_new(struct fs *fs);
+void keepalive_free(struct keepalive *r); /* after remote_stop; NULL is fine */
 /* After the last fork. */
-void remind_start(struct remind *r);
+void keepalive_start(struct keepalive *r);
 
 #endif

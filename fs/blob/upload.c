@@ -43,7 +43,7 @@ struct blob_draft {
 
 static _Atomic int drafts;
 
-struct blob_draft *draft_new(int32_t pid, const struct blob_list *list)
+struct blob_draft *upload_new(int32_t pid, const struct blob_list *list)
 {
 	struct blob_draft *d = tally_new(struct blob_draft);
 
@@ -73,18 +73,18 @@ void blob_draft_free(struct blob_draft *d)
 	free(d);
 }
 
-int draft_count(void)
+int upload_count(void)
 {
 	return atomic_load(&drafts);
 }
 
-void draft_look(struct blob_draft *d, uint64_t *out_size, int32_t *out_pid)
+void upload_look(struct blob_draft *d, uint64_t *out_size, int32_t *out_pid)
 {
 	*out_size = d->size;
 	*out_pid = d->pid;
 }
 
-bool draft_is_changed(const struct blob_draft *d)
+bool upload_is_changed(const struct blob_draft *d)
 {
 	return d->is_changed;
 }
@@ -157,7 +157,7 @@ static int draft_settle(struct caller *c, struct blob_draft *d)
 
 /* The first chunks of a slow writer must not be collected meanwhile. The last
  * one may be new, and have no hash yet. */
-int draft_remind(struct fs *fs, struct caller *c, struct blob_draft *d)
+int upload_remind(struct fs *fs, struct caller *c, struct blob_draft *d)
 {
 	static const uint8_t none[BLOB_HASH_LEN];
 	tally_msec every =
@@ -246,7 +246,7 @@ static int draft_fetch(struct fs *fs, struct caller *c, struct blob_draft *d,
 static int draft_load(struct fs *fs, struct caller *c, struct blob_draft *d,
     uint64_t i, bool is_new)
 {
-	int err = draft_remind(fs, c, d);
+	int err = upload_remind(fs, c, d);
 	struct draft_place *p = draft_find(d, i);
 
 	if (!err && !p) {
@@ -349,7 +349,7 @@ static int draft_grow(
 	return err;
 }
 
-int draft_resize(
+int upload_resize(
     struct fs *fs, struct caller *c, struct blob_draft *d, uint64_t size)
 {
 	int err = draft_check_size(c, size, 0);
@@ -390,13 +390,13 @@ static int draft_put(struct fs *fs, struct caller *c, struct blob_draft *d,
 	return 0;
 }
 
-int draft_write(struct fs *fs, struct caller *c, struct blob_draft *d,
+int upload_write(struct fs *fs, struct caller *c, struct blob_draft *d,
     uint64_t offset, struct tally_bytes body, size_t *out_done)
 {
 	int err = draft_check_size(c, offset, body.len);
 
 	if (!err && offset > d->size)
-		err = draft_resize(fs, c, d, offset);
+		err = upload_resize(fs, c, d, offset);
 	while (!err && body.len) {
 		size_t room = BLOB_CHUNK - (size_t)(offset % BLOB_CHUNK);
 		size_t n = body.len < room ? body.len : room;
@@ -416,7 +416,7 @@ int draft_write(struct fs *fs, struct caller *c, struct blob_draft *d,
 	return 0;
 }
 
-int draft_read(struct fs *fs, struct caller *c, struct blob_draft *d,
+int upload_read(struct fs *fs, struct caller *c, struct blob_draft *d,
     uint64_t offset, size_t len, struct tally_buf *out)
 {
 	int err = 0;
@@ -440,7 +440,7 @@ int draft_read(struct fs *fs, struct caller *c, struct blob_draft *d,
 	return err ? err : out->err;
 }
 
-int draft_finish(struct fs *fs, struct caller *c, struct blob_draft *d,
+int upload_finish(struct fs *fs, struct caller *c, struct blob_draft *d,
     struct remote_commit *m)
 {
 	int err = d->is_long ? draft_cut(fs, c, d, d->size) : 0;

@@ -87,7 +87,7 @@ static bool handle_is_true(struct fs *fs, const struct inode *n,
 	const struct caller_seen *seen = &n->seen;
 
 	if (seen->revision >= n->moved_revision)
-		return cache_is_true(
+		return invalidation_map_is_true(
 		    fs->cache, path, seen->revision, seen->asked_ms);
 	/* this mount has done something in it since: that is its time now, if
 	 * nothing else has happened */
@@ -95,16 +95,16 @@ static bool handle_is_true(struct fs *fs, const struct inode *n,
 	    n->moved_ns <= attr->mtime_ns || n->moved_ns <= attr->ctime_ns)
 		return false;
 	attr->mtime_ns = attr->ctime_ns = n->moved_ns;
-	return cache_is_true_but(
+	return invalidation_map_is_true_but(
 	    fs->cache, path, seen->revision, seen->asked_ms, n->moved_revision);
 }
 
-bool handle_knows(struct fs *fs, struct inode *n, struct tally_attr *out)
+bool attr_cache_get(struct fs *fs, struct inode *n, struct tally_attr *out)
 {
 	struct tally_buf path;
 	bool knows;
 
-	if (keys_space(n) || !cache_is_on(fs->cache))
+	if (keys_space(n) || !invalidation_map_is_on(fs->cache))
 		return false;
 	tally_buf_init(&path, TALLY_PATH_MAX + 1);
 	knows = inode_path(fs->inodes, n, NULL, &path) == 0;
@@ -137,17 +137,18 @@ bool handle_tell(struct fs *fs, struct inode *n, const struct tally_attr *attr)
 	struct tally_attr now;
 	bool tell;
 
-	if (keys_space(n) || !cache_is_on(fs->cache))
+	if (keys_space(n) || !invalidation_map_is_on(fs->cache))
 		return false;
 	(void)pthread_mutex_lock(&n->lock);
 	tell = n->seen.revision &&
-	       !(n->file && (n->file->busy || stage_waits(&n->file->stage)));
+	       !(n->file &&
+		   (n->file->busy || write_buffer_waits(&n->file->stage)));
 	if (tell && (!n->told_revision || n->seen.revision < n->told_revision))
 		n->told_revision = n->seen.revision;
 	(void)pthread_mutex_unlock(&n->lock);
 	/* in this order: either the feed sees that it was told, or this sees
 	 * what the feed has said */
-	return tell && handle_knows(fs, n, &now) &&
+	return tell && attr_cache_get(fs, n, &now) &&
 	       handle_is_version(&now, attr);
 }
 
@@ -158,7 +159,7 @@ void handle_tell_pages(struct inode *n)
 	(void)pthread_mutex_unlock(&n->lock);
 }
 
-bool handle_untell(struct inode *n, uint64_t revision)
+bool attr_cache_invalidate(struct inode *n, uint64_t revision)
 {
 	bool told;
 
@@ -193,7 +194,7 @@ bool handle_own_size(
 	if (!own)
 		return false;
 	(void)pthread_mutex_lock(&n->lock);
-	own = stage_waits(&n->file->stage);
+	own = write_buffer_waits(&n->file->stage);
 	if (own)
 		*out_size = n->file->stage.content.len;
 	(void)pthread_mutex_unlock(&n->lock);
@@ -205,17 +206,17 @@ bool handle_orphan_size(struct inode *n, uint64_t *out_size)
 	bool is;
 
 	(void)pthread_mutex_lock(&n->lock);
-	is = n->file && n->file->stage.state == STAGE_ORPHAN;
+	is = n->file && n->file->stage.state == WRITE_BUFFER_ORPHAN;
 	if (is)
 		*out_size = n->file->stage.content.len;
 	(void)pthread_mutex_unlock(&n->lock);
 	return is;
 }
 
-struct pin *handle_pinned(struct inode *n, const struct caller *c)
+struct shared_buf *handle_pinned(struct inode *n, const struct caller *c)
 {
 	tally_msec now = tally_clock_mono_ms();
-	struct pin *pin = NULL;
+	struct shared_buf *pin = NULL;
 
 	(void)pthread_mutex_lock(&n->lock);
 	list_each(p, &n->handles)
@@ -230,13 +231,14 @@ struct pin *handle_pinned(struct inode *n, const struct caller *c)
 		}
 	}
 	if (pin)
-		(void)pin_ref(pin);
+		(void)shared_buf_ref(pin);
 	(void)pthread_mutex_unlock(&n->lock);
 	return pin;
 }
 
 /* Was that the only change since this version? Then it has the same bytes. */
-static bool handle_is_next(const struct pin *pin, const struct tally_attr *attr)
+static bool handle_is_next(
+    const struct shared_buf *pin, const struct tally_attr *attr)
 {
 	return pin->attr.ino == attr->ino &&
 	       pin->attr.version + 1 == attr->version;
@@ -280,7 +282,7 @@ bool handle_has_bytes(struct inode *n)
 	bool has;
 
 	(void)pthread_mutex_lock(&n->lock);
-	has = n->file && n->file->stage.state == STAGE_DIRTY;
+	has = n->file && n->file->stage.state == WRITE_BUFFER_DIRTY;
 	(void)pthread_mutex_unlock(&n->lock);
 	return has;
 }

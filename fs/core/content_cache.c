@@ -11,22 +11,22 @@
 static _Atomic size_t kept_bytes;
 
 /* pin may be NULL. */
-static void kept_set(struct inode *n, struct pin *pin)
+static void kept_set(struct inode *n, struct shared_buf *pin)
 {
-	struct pin *old;
+	struct shared_buf *old;
 
 	if (pin)
-		atomic_fetch_add(&kept_bytes, pin_ref(pin)->len);
+		atomic_fetch_add(&kept_bytes, shared_buf_ref(pin)->len);
 	(void)pthread_mutex_lock(&n->lock);
 	old = n->value;
 	n->value = pin;
 	(void)pthread_mutex_unlock(&n->lock);
 	if (old)
 		atomic_fetch_sub(&kept_bytes, old->len);
-	pin_unref(old);
+	shared_buf_unref(old);
 }
 
-bool kept_has(struct inode *n)
+bool content_cache_has(struct inode *n)
 {
 	bool has;
 
@@ -36,7 +36,7 @@ bool kept_has(struct inode *n)
 	return has;
 }
 
-void kept_drop(struct inode *n)
+void content_cache_drop(struct inode *n)
 {
 	kept_set(n, NULL);
 }
@@ -44,81 +44,85 @@ void kept_drop(struct inode *n)
 static void kept_drop_one(struct inode *n, void *arg)
 {
 	(void)arg;
-	kept_drop(n);
+	content_cache_drop(n);
 }
 
-static void kept_add(struct fs *fs, struct inode *n, struct pin *pin)
+static void kept_add(struct fs *fs, struct inode *n, struct shared_buf *pin)
 {
-	if (atomic_load(&kept_bytes) > KEPT_ALL_MAX)
+	if (atomic_load(&kept_bytes) > CONTENT_CACHE_ALL_MAX)
 		inode_each(fs->inodes, kept_drop_one, NULL);
 	kept_set(n, pin);
 }
 
-void kept_read(struct fs *fs, struct inode *n, struct pin *pin)
+void content_cache_read(struct fs *fs, struct inode *n, struct shared_buf *pin)
 {
-	if (cache_is_on(fs->cache) && pin->len <= KEPT_READ_MAX)
+	if (invalidation_map_is_on(fs->cache) &&
+	    pin->len <= CONTENT_CACHE_READ_MAX)
 		kept_add(fs, n, pin);
 }
 
 /* NULL: it is not to be kept. */
-static struct pin *kept_copy(
+static struct shared_buf *kept_copy(
     struct fs *fs, const struct inode *n, struct tally_bytes bytes, size_t max)
 {
 	struct tally_buf copy;
 
-	if (keys_space(n) || !cache_is_on(fs->cache) || bytes.len > max)
+	if (keys_space(n) || !invalidation_map_is_on(fs->cache) ||
+	    bytes.len > max)
 		return NULL;
 	tally_buf_init(&copy, bytes.len);
 	tally_buf_put(&copy, bytes.p, bytes.len);
-	return pin_new(&copy);
+	return shared_buf_new(&copy);
 }
 
-void kept_written(struct fs *fs, struct inode *n, const struct tally_attr *attr,
-    struct tally_bytes value)
+void content_cache_written(struct fs *fs, struct inode *n,
+    const struct tally_attr *attr, struct tally_bytes value)
 {
-	struct pin *pin = kept_copy(fs, n, value, KEPT_WRITTEN_MAX);
+	struct shared_buf *pin =
+	    kept_copy(fs, n, value, CONTENT_CACHE_WRITTEN_MAX);
 
 	if (!pin)
 		return;
 	pin->attr = *attr;
 	kept_add(fs, n, pin);
-	pin_unref(pin);
+	shared_buf_unref(pin);
 }
 
-void kept_listed(struct fs *fs, struct inode *dir,
+void content_cache_listed(struct fs *fs, struct inode *dir,
     const struct caller_seen *seen, struct tally_bytes list)
 {
-	struct pin *pin = kept_copy(fs, dir, list, KEPT_LIST_MAX);
+	struct shared_buf *pin =
+	    kept_copy(fs, dir, list, CONTENT_CACHE_LIST_MAX);
 
 	if (!pin)
 		return;
 	pin->attr.revision = seen->revision;
 	pin->made_ms = seen->asked_ms;
 	kept_add(fs, dir, pin);
-	pin_unref(pin);
+	shared_buf_unref(pin);
 }
 
-bool kept_list(
+bool content_cache_list(
     struct fs *fs, struct caller *c, struct inode *dir, struct tally_buf *out)
 {
-	struct pin *pin = handle_newest(dir);
+	struct shared_buf *pin = handle_newest(dir);
 	struct keys_at a;
 	bool is_true;
 
 	if (!pin)
 		return false;
 	/* a name that was found before the feed tells of it is listed, too */
-	is_true =
-	    keys_at_inode(fs, dir, &a) == 0 &&
-	    cache_wait(fs->cache, c, remote_seen_revision(fs->remote), 0) &&
-	    cache_is_true_list(
-		fs->cache, a.at.path, pin->attr.revision, pin->made_ms);
+	is_true = keys_at_inode(fs, dir, &a) == 0 &&
+		  invalidation_map_wait(
+		      fs->cache, c, remote_seen_revision(fs->remote), 0) &&
+		  invalidation_map_is_true_list(
+		      fs->cache, a.at.path, pin->attr.revision, pin->made_ms);
 	if (is_true) {
 		tally_buf_put(out, pin->p, pin->len);
 		c->seen =
 		    (struct caller_seen){pin->attr.revision, pin->made_ms};
 	}
 	keys_at_fini(&a);
-	pin_unref(pin);
+	shared_buf_unref(pin);
 	return is_true;
 }

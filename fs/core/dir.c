@@ -163,7 +163,8 @@ static int dir_load_pages(struct fs *fs, struct caller *c, struct inode *n,
 		page.after = tally_buf_bytes(after);
 	}
 	if (!err)
-		kept_listed(fs, n, &d->seen, tally_buf_bytes(&d->bytes));
+		content_cache_listed(
+		    fs, n, &d->seen, tally_buf_bytes(&d->bytes));
 	return err;
 }
 
@@ -176,7 +177,7 @@ static int dir_load_keys(
 	tally_buf_init(&after, TALLY_NAME_MAX + 1);
 	tally_buf_init(&pending, DIR_BYTES_MAX);
 	inode_pending_names(fs->inodes, n, &pending);
-	if (kept_list(fs, c, n, &d->bytes)) {
+	if (content_cache_list(fs, c, n, &d->bytes)) {
 		d->is_keys = true;
 		d->seen = c->seen;
 		err = dir_index(d, 0, &after);
@@ -239,7 +240,7 @@ static int dir_load_locked(
 	d->parent = parent ? parent->id : n->id;
 	inode_put(fs->inodes, parent);
 	if (!keys_has(n))
-		err = gen_list(fs, c, n, d);
+		err = virtual_list(fs, c, n, d);
 	else
 		err = dir_load_found(fs, c, n, d);
 	if (!err && (d->bytes.err || d->offsets.err))

@@ -39,22 +39,22 @@ struct fs_show {
 
 struct fs {
 	struct remote *remote;
-	struct cache *cache; /* NULL: nothing is kept */
+	struct invalidation_map *cache; /* NULL: nothing is kept */
 	struct inode_table *inodes;
 	struct ctl *ctl;
 	struct render *render;
-	struct gen_hidden *hidden;
+	struct virtual_hidden *hidden;
 	struct locks *locks;
-	struct fresh *fresh;
-	struct remind *remind;
-	struct ahead *ahead;
+	struct coalesce *fresh;
+	struct keepalive *remind;
+	struct prefetch *ahead;
 	struct watches *watches;
 	struct fs_show show;
 	uint32_t uid; /* owner of what is not a key */
 	uint32_t gid;
 	tally_nsec began_ns;
 	dev_t device; /* this mount */
-	struct retry retry;
+	struct estale retry;
 	/* The kernel is to read the pages of a mapped file again; NULL: it has
 	 * none. */
 	void (*drop_pages)(uint64_t id);

@@ -26,7 +26,7 @@
 
 static void handle_take_note(struct handle *h)
 {
-	struct hold_handle *note = hold_handle_new();
+	struct supervisor_handle *note = supervisor_handle_new();
 
 	h->note = note;
 	if (!note)
@@ -37,11 +37,11 @@ static void handle_take_note(struct handle *h)
 	note->pid = h->pid;
 	note->unstored = note->locked = note->is_paged = false;
 	atomic_thread_fence(memory_order_release);
-	note->fh = hold_number(h);
+	note->fh = supervisor_number(h);
 }
 
 struct handle *handle_new(struct fs *fs, enum handle_kind kind, struct inode *n,
-    int flags, const struct caller *c, struct pin *pin)
+    int flags, const struct caller *c, struct shared_buf *pin)
 {
 	struct handle *h = tally_alloc(sizeof(*h));
 	struct inode *again = inode_get(fs->inodes, n->id);
@@ -64,11 +64,11 @@ struct handle *handle_new(struct fs *fs, enum handle_kind kind, struct inode *n,
 
 static void handle_fini(struct handle *h)
 {
-	pin_unref(h->pin);
+	shared_buf_unref(h->pin);
 	ctl_session_free(h->ctl);
 	dir_free(h->dir);
 	watch_close(h->watch);
-	hold_handle_free(h->note);
+	supervisor_handle_free(h->note);
 	blob_view_free(h->blob);
 	page_close(h->inode, h->page);
 	free(h);
@@ -99,9 +99,9 @@ void handle_free_inode(struct inode *n)
 	while ((p = list_pop(&n->handles))) /* open until the very end */
 		handle_fini(list_of(p, struct handle, link));
 	file_free(n->file);
-	pin_unref(n->text);
+	shared_buf_unref(n->text);
 	tally_buf_fini(&n->page.value);
-	kept_drop(n);
+	content_cache_drop(n);
 }
 
 /* Has nobody else written anything that waits? n->lock is held. */
@@ -123,7 +123,7 @@ static void handle_commit_last(
     struct fs *fs, struct caller *c, struct handle *h)
 {
 	struct inode *n = h->inode;
-	enum stage_state state;
+	enum write_buffer_state state;
 	int err = file_enter(c, n), told;
 	bool mine, was_said = false;
 
@@ -131,7 +131,7 @@ static void handle_commit_last(
 		state = n->file->stage.state;
 		told = n->file->err;
 		was_said = n->file->too_big; /* by the write itself */
-		mine = state == STAGE_DIRTY ? h->dirtied : h->waits;
+		mine = state == WRITE_BUFFER_DIRTY ? h->dirtied : h->waits;
 		if (mine && !told)
 			err = file_commit(fs, c, n);
 		else if (mine)
@@ -165,9 +165,9 @@ void handle_release(struct fs *fs, struct caller *c, struct handle *h)
 	handle_free(fs, h);
 }
 
-struct pin *handle_newest(struct inode *n)
+struct shared_buf *handle_newest(struct inode *n)
 {
-	struct pin *pin;
+	struct shared_buf *pin;
 
 	(void)pthread_mutex_lock(&n->lock);
 	pin = n->value;
@@ -180,7 +180,7 @@ struct pin *handle_newest(struct inode *n)
 			pin = h->pin;
 	}
 	if (pin)
-		(void)pin_ref(pin);
+		(void)shared_buf_ref(pin);
 	(void)pthread_mutex_unlock(&n->lock);
 	return pin;
 }
@@ -250,18 +250,19 @@ static void handle_wait_told(
 		 n->own_revision != revision;
 	(void)pthread_mutex_unlock(&n->lock);
 	if (behind)
-		(void)cache_wait(fs->cache, c, revision, HANDLE_STAT_MS);
+		(void)invalidation_map_wait(
+		    fs->cache, c, revision, HANDLE_STAT_MS);
 }
 
 int handle_fetch(
-    struct fs *fs, struct caller *c, struct inode *n, struct pin **out)
+    struct fs *fs, struct caller *c, struct inode *n, struct shared_buf **out)
 {
-	struct pin *known = handle_newest(n);
+	struct shared_buf *known = handle_newest(n);
 	struct remote_value v = {.have = known ? known->attr.revision : 0};
 	struct tally_attr attr;
 	int err;
 
-	if (known && handle_knows(fs, n, &attr) &&
+	if (known && attr_cache_get(fs, n, &attr) &&
 	    handle_is_version(&known->attr, &attr)) {
 		*out = known;
 		return 0;
@@ -271,7 +272,7 @@ int handle_fetch(
 		*out = known;
 		known = NULL;
 	} else if (!err) {
-		*out = pin_new(&v.bytes);
+		*out = shared_buf_new(&v.bytes);
 		if (*out)
 			(*out)->attr = v.attr;
 		else
@@ -280,19 +281,19 @@ int handle_fetch(
 	}
 	if (!err) {
 		handle_seen(n, &(*out)->attr, &c->seen);
-		kept_read(fs, n, *out);
+		content_cache_read(fs, n, *out);
 		if (!fs->no_open) /* else the feed waits for the reader */
 			handle_wait_told(fs, c, n, (*out)->attr.revision);
 	}
-	pin_unref(known);
+	shared_buf_unref(known);
 	tally_buf_fini(&v.bytes);
 	return err;
 }
 
-static void handle_set_pin(struct handle *h, struct pin *pin)
+static void handle_set_pin(struct handle *h, struct shared_buf *pin)
 {
 	struct inode *n = h->inode;
-	struct pin *old;
+	struct shared_buf *old;
 
 	(void)pthread_mutex_lock(&n->lock);
 	old = h->pin;
@@ -302,7 +303,7 @@ static void handle_set_pin(struct handle *h, struct pin *pin)
 	if (h->note)
 		h->note->revision = pin ? pin->attr.revision : 0;
 	(void)pthread_mutex_unlock(&n->lock);
-	pin_unref(old);
+	shared_buf_unref(old);
 }
 
 /* Who has n mapped reads it again. By which descriptor it is read then, the
@@ -330,7 +331,7 @@ void handle_refresh(struct fs *fs, const struct caller *c, struct handle *h)
 {
 	struct inode *n = h->inode;
 	/* the feed tells of keys only */
-	bool is_told = feed_catch_up(fs, c) && !keys_space(n);
+	bool is_told = invalidator_catch_up(fs, c) && !keys_space(n);
 	uint64_t foreign;
 	bool drops;
 
@@ -339,8 +340,9 @@ void handle_refresh(struct fs *fs, const struct caller *c, struct handle *h)
 	drops = fs->drop_pages && (!is_told || foreign != n->dropped);
 	h->refresh = true;
 	/* a copy of what was written here may be older than that */
-	if (n->file && !n->file->busy && n->file->stage.state == STAGE_CLEAN)
-		stage_drop(&n->file->stage);
+	if (n->file && !n->file->busy &&
+	    n->file->stage.state == WRITE_BUFFER_CLEAN)
+		write_buffer_drop(&n->file->stage);
 	(void)pthread_mutex_unlock(&n->lock);
 	if (drops)
 		handle_drop_pages(fs, h, foreign);
@@ -386,7 +388,7 @@ static struct handle *handle_without_pin(struct inode *n)
 
 void handle_keep(struct fs *fs, struct caller *c, struct inode *n)
 {
-	struct pin *pin;
+	struct shared_buf *pin;
 
 	if (handle_is_pending(fs, n) || !handle_without_pin(n) ||
 	    handle_fetch(fs, c, n, &pin))
@@ -397,17 +399,17 @@ void handle_keep(struct fs *fs, struct caller *c, struct inode *n)
 		struct handle *h = list_of(p, struct handle, link);
 
 		if (handle_needs_pin(h)) {
-			pin_unref(h->pin);
-			h->pin = pin_ref(pin);
+			shared_buf_unref(h->pin);
+			h->pin = shared_buf_ref(pin);
 		}
 	}
 	(void)pthread_mutex_unlock(&n->lock);
-	pin_unref(pin);
+	shared_buf_unref(pin);
 }
 
 /* For reading: everything that this process wrote must be there. */
 static int handle_open_read(
-    struct fs *fs, struct caller *c, struct inode *n, struct pin **out)
+    struct fs *fs, struct caller *c, struct inode *n, struct shared_buf **out)
 {
 	int32_t writer;
 	int err = 0;
@@ -429,7 +431,7 @@ int handle_see_newest(struct fs *fs, struct caller *c, struct inode *n)
 	struct remote_at at = {.ino = inode_ino(fs->inodes, n)};
 	struct tally_attr attr;
 	struct tally_buf path;
-	uint64_t since = handle_knows(fs, n, &attr) && attr.ino == at.ino
+	uint64_t since = attr_cache_get(fs, n, &attr) && attr.ino == at.ino
 			     ? attr.revision
 			     : 0;
 	int err;
@@ -448,7 +450,7 @@ int handle_see_newest(struct fs *fs, struct caller *c, struct inode *n)
 /* For writing: what the kernel remembers may have been replaced before the
  * open, and what is written to it would be lost. */
 static int handle_open_write(struct fs *fs, struct caller *c, struct inode *n,
-    int flags, struct pin **out)
+    int flags, struct shared_buf **out)
 {
 	int err;
 
@@ -464,7 +466,7 @@ static int handle_open_write(struct fs *fs, struct caller *c, struct inode *n,
 /* n was replaced right after it was looked up: what is at its name now, or
  * TALLY_ENOTFOUND. */
 static int handle_read_name(
-    struct fs *fs, struct caller *c, struct inode *n, struct pin **out)
+    struct fs *fs, struct caller *c, struct inode *n, struct shared_buf **out)
 {
 	struct remote_value v = {.have = 0};
 	int err = handle_load_name(fs, c, n, &v);
@@ -472,7 +474,7 @@ static int handle_read_name(
 	if (!err && v.attr.kind != TALLY_KIND_FILE)
 		err = TALLY_ESTALE;
 	if (!err) {
-		*out = pin_new(&v.bytes);
+		*out = shared_buf_new(&v.bytes);
 		err = *out ? 0 : TALLY_ENOMEM;
 	}
 	if (!err) {
@@ -487,13 +489,13 @@ static int handle_read_name(
  * If it has, somebody was faster again. Who reads gets what is there now; who
  * writes has opened it before. */
 static int handle_open_gone(struct fs *fs, struct caller *c, struct inode *n,
-    bool reads, struct pin **out)
+    bool reads, struct shared_buf **out)
 {
 	inode_set_gone(fs->inodes, n);
-	if (reads && (!c->pid || retry_may_be_open(&fs->retry, c->pid, n->id)))
+	if (reads && (!c->pid || estale_may_be_open(&fs->retry, c->pid, n->id)))
 		return handle_read_name(fs, c, n, out);
-	return retry_is_second_open(&fs->retry, c->pid, n->id) ? 0
-							       : TALLY_ESTALE;
+	return estale_is_second_open(&fs->retry, c->pid, n->id) ? 0
+								: TALLY_ESTALE;
 }
 
 bool handle_is_unlinked(struct inode *n)
@@ -508,30 +510,30 @@ bool handle_is_unlinked(struct inode *n)
 
 /* n has no name, and whoever opens it comes by a descriptor that somebody has
  * (/proc/PID/fd/N): it is what that has. NULL: nothing is known of it. */
-static struct pin *handle_unlinked_pin(struct inode *n)
+static struct shared_buf *handle_unlinked_pin(struct inode *n)
 {
-	struct pin *pin = handle_newest(n);
+	struct shared_buf *pin = handle_newest(n);
 	struct tally_buf copy;
 	bool is_orphan;
 
 	tally_buf_init(&copy, SIZE_MAX);
 	(void)pthread_mutex_lock(&n->lock);
-	is_orphan = n->file && n->file->stage.state == STAGE_ORPHAN;
+	is_orphan = n->file && n->file->stage.state == WRITE_BUFFER_ORPHAN;
 	if (is_orphan)
 		tally_buf_put(&copy, n->file->stage.content.p,
 		    n->file->stage.content.len);
 	(void)pthread_mutex_unlock(&n->lock);
 	if (!is_orphan)
 		return pin;
-	pin_unref(pin);
-	pin = pin_new(&copy);
+	shared_buf_unref(pin);
+	pin = shared_buf_new(&copy);
 	if (pin)
 		handle_last_attr(n, &pin->attr);
 	return pin;
 }
 
 static int handle_open_linked(struct fs *fs, struct caller *c, struct inode *n,
-    int flags, struct pin **out)
+    int flags, struct shared_buf **out)
 {
 	bool reads = (flags & O_ACCMODE) == O_RDONLY;
 	int err = reads ? handle_open_read(fs, c, n, out)
@@ -549,7 +551,7 @@ int handle_open(struct fs *fs, struct caller *c, struct inode *n, int flags,
 	bool reads = (flags & O_ACCMODE) == O_RDONLY;
 	bool is_unlinked = handle_is_unlinked(n);
 	bool cuts = (flags & O_TRUNC) && (!reads || is_unlinked);
-	struct pin *pin = NULL;
+	struct shared_buf *pin = NULL;
 	int err = 0;
 
 	if (!is_unlinked)
@@ -584,13 +586,14 @@ struct handle *handle_created(
 		return h;
 	if (handle_is_pending(fs, n)) {
 		h->waits = true;
-		if (n->file->stage.state == STAGE_NONE || (flags & O_TRUNC)) {
+		if (n->file->stage.state == WRITE_BUFFER_NONE ||
+		    (flags & O_TRUNC)) {
 			file_set_empty(n, c->pid);
 			n->file->adds = !(flags & O_TRUNC);
 		}
 	} else {
 		(void)pthread_mutex_lock(&n->lock);
-		n->file->stage.state = STAGE_CLEAN;
+		n->file->stage.state = WRITE_BUFFER_CLEAN;
 		n->file->fresh = true;
 		n->file->made = n->attr.create_revision;
 		n->file->writer_pid = c->pid;
@@ -602,14 +605,14 @@ struct handle *handle_created(
 
 void handle_read_done(struct handle_read *out)
 {
-	pin_unref(out->pin);
+	shared_buf_unref(out->pin);
 	tally_buf_fini(&out->copy);
 }
 
 /* h has read what it has of an orphan: there may be more by now, if it begins
  * so. n->lock is held. */
 static bool handle_reads_on(
-    const struct handle *h, uint64_t offset, const struct stage *s)
+    const struct handle *h, uint64_t offset, const struct write_buffer *s)
 {
 	return h->pin && offset >= h->pin->len &&
 	       s->content.len > h->pin->len &&
@@ -625,14 +628,14 @@ static bool handle_read_stage(const struct caller *c, struct handle *h,
 	struct inode *n = h->inode;
 	int32_t writer = file_writer(n);
 	bool sees = writer && (may_write || file_is_own(n, writer, c));
-	struct stage *s;
+	struct write_buffer *s;
 
 	(void)pthread_mutex_lock(&n->lock);
 	s = n->file ? &n->file->stage : NULL;
-	if (s && s->state == STAGE_ORPHAN)
+	if (s && s->state == WRITE_BUFFER_ORPHAN)
 		sees = may_write || handle_reads_on(h, offset, s);
 	else
-		sees = sees && s && stage_waits(s);
+		sees = sees && s && write_buffer_waits(s);
 	if (sees && offset < s->content.len) {
 		if (len > s->content.len - offset)
 			len = (size_t)(s->content.len - offset);
@@ -661,9 +664,10 @@ static bool handle_read_again(struct handle *h, uint64_t offset)
 		again =
 		    h->pin->attr.revision != n->attr.revision || offset == 0;
 	} else if (offset == 0) {
-		again = h->was_read ||
-			(n->file && n->file->stage.state == STAGE_ORPHAN) ||
-			(!h->sized && h->pin->attr.revision < n->attr.revision);
+		again =
+		    h->was_read ||
+		    (n->file && n->file->stage.state == WRITE_BUFFER_ORPHAN) ||
+		    (!h->sized && h->pin->attr.revision < n->attr.revision);
 	} else {
 		again = offset >= h->pin->len && h->at_end;
 	}
@@ -680,7 +684,7 @@ static bool handle_read_again(struct handle *h, uint64_t offset)
 static int handle_read_newest(struct fs *fs, struct caller *c, struct handle *h)
 {
 	struct inode *n = h->inode;
-	struct pin *pin = NULL;
+	struct shared_buf *pin = NULL;
 	uint64_t size;
 	int err = 0;
 
@@ -705,7 +709,7 @@ static int handle_read_newest(struct fs *fs, struct caller *c, struct handle *h)
 	if (pin && pin->attr.revision >= n->attr.revision)
 		handle_set_pin(h, pin);
 	else
-		pin_unref(pin);
+		shared_buf_unref(pin);
 	handle_orphaned(n);
 	file_leave(n);
 	return 0;
@@ -737,7 +741,7 @@ int handle_read(struct fs *fs, struct caller *c, struct handle *h,
 	}
 	(void)pthread_mutex_lock(&n->lock);
 	if (h->pin)
-		out->pin = pin_ref(h->pin);
+		out->pin = shared_buf_ref(h->pin);
 	if (out->pin && offset >= out->pin->len)
 		h->at_end = true;
 	(void)pthread_mutex_unlock(&n->lock);

@@ -5,7 +5,7 @@
  * one process writes and what another writes on this mount is one file. What
  * waits in the stage is committed as one value:
  *
- *	in the write itself	the first short one (stage_plan)
+ *	in the write itself	the first short one (write_buffer_plan)
  *	on flush		of the process that opened the file: children
  *				of shells flush whenever they end, and shells
  *				themselves before they write
@@ -47,7 +47,7 @@ enum handle_kind {
 struct blob_view;
 struct ctl_session;
 struct dir;
-struct hold_handle;
+struct supervisor_handle;
 struct topic_view;
 struct watch;
 
@@ -58,7 +58,7 @@ struct handle {
 	int32_t pid;         /* who opened it */
 	struct list link;    /* inode.handles; with its lock what follows */
 	tally_msec opened_ms;
-	struct pin *pin; /* KEY: NULL until something is read; TEXT */
+	struct shared_buf *pin; /* KEY: NULL until something is read; TEXT */
 	bool was_read;
 	bool refresh; /* the next read asks for a newer version */
 	bool at_end;  /* the reader has seen the end of the pin */
@@ -75,7 +75,7 @@ struct handle {
 	uint64_t lock_end;
 	bool gave_up; /* what was written under it, and was not stored yet */
 	bool lost;    /* tallyfs died, and what it was for cannot go on */
-	struct hold_handle *note; /* for a successor of this process */
+	struct supervisor_handle *note; /* for a successor of this process */
 
 	struct blob_view *blob;   /* BLOB */
 	enum page_use page;       /* likewise */
@@ -89,14 +89,14 @@ struct handle {
 struct handle_read {
 	const uint8_t *p;
 	size_t len;
-	struct pin *pin;
+	struct shared_buf *pin;
 	struct tally_buf copy;
 };
 void handle_read_done(struct handle_read *out);
 
 /* Takes the reference of pin, which may be NULL. */
 struct handle *handle_new(struct fs *fs, enum handle_kind kind, struct inode *n,
-    int flags, const struct caller *c, struct pin *pin);
+    int flags, const struct caller *c, struct shared_buf *pin);
 /* For every kind; a value is committed first if something waits. */
 void handle_release(struct fs *fs, struct caller *c, struct handle *h);
 void handle_free_inode(struct inode *n); /* on_free of the table */
@@ -139,7 +139,7 @@ bool handle_own_size(
     struct fs *fs, struct inode *n, const struct caller *c, uint64_t *out_size);
 /* What the caller has open and reads the first time: its stat must fit. A
  * reference, or NULL. */
-struct pin *handle_pinned(struct inode *n, const struct caller *c);
+struct shared_buf *handle_pinned(struct inode *n, const struct caller *c);
 bool handle_is_open(struct inode *n);
 bool handle_is_dir(struct inode *n);
 /* A directory that exists only by what is in it. */
@@ -162,7 +162,7 @@ int handle_find(
     struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
 /* The present version of n; TALLY_ESTALE, TALLY_ENOTFOUND: likewise. */
 int handle_fetch(struct fs *fs, struct caller *c, struct inode *n,
-    struct pin **out) TALLY_MUST_CHECK;
+    struct shared_buf **out) TALLY_MUST_CHECK;
 struct remote_value;
 /* What the daemon has of n, if it is not v->have; v->bytes is made here, and
  * the caller's in any case. */
@@ -185,14 +185,14 @@ void handle_seen(struct inode *n, const struct tally_attr *attr,
 void handle_see_moved(struct inode *n, uint64_t revision);
 /* The newest version of a value that is kept, or that anybody has open here,
  * with a reference more; NULL: none is. */
-struct pin *handle_newest(struct inode *n);
+struct shared_buf *handle_newest(struct inode *n);
 /* Is more known of n than an answer that old can say? */
 bool handle_is_newer(struct inode *n, const struct caller_seen *seen);
 /* Are both of one version of one entry? */
 bool handle_is_version(const struct tally_attr *a, const struct tally_attr *b);
 /* The attributes of n if they are surely true. The feed tells of
  * keys only. */
-bool handle_knows(struct fs *fs, struct inode *n, struct tally_attr *out);
+bool attr_cache_get(struct fs *fs, struct inode *n, struct tally_attr *out);
 /* This mount has made or removed something in dir: that is its time now. */
 void handle_moved(struct inode *dir, uint64_t revision, int64_t ns);
 /* The kernel is about to be told attr: may it keep that? Only in an answer that
@@ -201,7 +201,7 @@ void handle_moved(struct inode *dir, uint64_t revision, int64_t ns);
 bool handle_tell(struct fs *fs, struct inode *n, const struct tally_attr *attr);
 /* What the kernel was told of n is not true if it is older than that. Does it
  * have to hear of it? */
-bool handle_untell(struct inode *n, uint64_t revision);
+bool attr_cache_invalidate(struct inode *n, uint64_t revision);
 /* The kernel is to keep bytes of n, of a version that is not known yet: it is
  * told of each that comes next. */
 void handle_tell_pages(struct inode *n);

@@ -134,10 +134,10 @@ static void inode_grow(struct inode_table *t)
 /* After a change of its name. A note that is half written has no id. */
 static void inode_note(struct inode *n)
 {
-	struct hold_inode *h = n->note;
+	struct supervisor_inode *h = n->note;
 
 	if (!h)
-		h = n->note = hold_inode_new();
+		h = n->note = supervisor_inode_new();
 	if (!h)
 		return;
 	h->id = 0;
@@ -246,7 +246,7 @@ static struct inode *inode_release(struct inode_table *t, struct inode *n)
 			inode_unlink(t, n, INODE_BY_INO);
 		inode_unlink(t, n, INODE_BY_ID);
 		list_del(&n->pending);
-		hold_inode_free(n->note);
+		supervisor_inode_free(n->note);
 		list_del(&n->stale);
 		t->count--;
 		if (parent)
@@ -258,7 +258,7 @@ static struct inode *inode_release(struct inode_table *t, struct inode *n)
 	return dead;
 }
 
-static void inode_restore(struct inode_table *t, struct hold_inode *h)
+static void inode_restore(struct inode_table *t, struct supervisor_inode *h)
 {
 	struct inode *n = inode_new(t, h->id, NULL, h->name);
 
@@ -275,7 +275,8 @@ static void inode_restore(struct inode_table *t, struct hold_inode *h)
 		t->next_id = n->id + 1;
 }
 
-static void inode_restore_place(struct inode_table *t, struct hold_inode *h)
+static void inode_restore_place(
+    struct inode_table *t, struct supervisor_inode *h)
 {
 	struct inode *n = inode_find(t, INODE_BY_ID, h->id);
 
@@ -296,13 +297,13 @@ static void inode_restore_place(struct inode_table *t, struct hold_inode *h)
 
 void inode_table_restore(struct inode_table *t)
 {
-	struct hold_inode *h;
+	struct supervisor_inode *h;
 	uint32_t at = 0;
 
-	while ((h = hold_inode_next(&at)))
+	while ((h = supervisor_inode_next(&at)))
 		inode_restore(t, h);
 	at = 0;
-	while ((h = hold_inode_next(&at)))
+	while ((h = supervisor_inode_next(&at)))
 		inode_restore_place(t, h);
 }
 

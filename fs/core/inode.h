@@ -26,8 +26,8 @@
 #include "wire/attr.h"
 
 struct file;
-struct hold_inode;
-struct pin;
+struct supervisor_inode;
+struct shared_buf;
 struct tree_row;
 
 static const uint64_t INODE_ROOT = 1;
@@ -58,7 +58,8 @@ struct page {
 struct ahead_count {
 	unsigned asked; /* for which the daemon was asked */
 	unsigned known;
-	unsigned needed; /* of asked, until it is tried again; 0: AHEAD_FIRST */
+	unsigned
+	    needed; /* of asked, until it is tried again; 0: PREFETCH_FIRST */
 };
 
 struct inode {
@@ -78,10 +79,10 @@ struct inode {
 	bool is_blob;  /* blobs itself, or below it; for good */
 	bool is_cache; /* likewise */
 	struct inode *next[INODE_INDEXES];
-	struct list pending;     /* an entry of keys without an ino */
-	struct hold_inode *note; /* for a successor of this process */
-	struct list stale;       /* see inode_set_stale */
-	struct list late;        /* of coalesce.c, and until when */
+	struct list pending;           /* an entry of keys without an ino */
+	struct supervisor_inode *note; /* for a successor of this process */
+	struct list stale;             /* see inode_set_stale */
+	struct list late;              /* of coalesce.c, and until when */
 	tally_msec late_ms;
 
 	pthread_mutex_t lock;   /* of what follows */
@@ -106,10 +107,10 @@ struct inode {
 	int32_t attr_pid;    /* who has just looked it up, 0 = used already */
 	struct list handles; /* open ones, struct handle */
 	struct file *file;   /* of writers, file.h; freed with the inode */
-	struct pin *text;    /* last rendering; freed with the inode */
-	struct pin *value;   /* last read; freed with the inode */
-	struct page page;    /* of a blob */
-	struct ahead_count ahead;        /* of a directory */
+	struct shared_buf *text;  /* last rendering; freed with the inode */
+	struct shared_buf *value; /* last read; freed with the inode */
+	struct page page;         /* of a blob */
+	struct ahead_count ahead; /* of a directory */
 	struct ahead_count ahead_values; /* likewise */
 };
 

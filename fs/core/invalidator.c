@@ -17,9 +17,9 @@
 #include "fs/core/inode.h"
 #include "fs/rpc/remote.h"
 
-struct feed {
+struct invalidator {
 	struct fs *fs;
-	feed_forget_fn forget;
+	invalidator_forget_fn forget;
 	void *arg;
 	pthread_t thread;
 	bool started;
@@ -30,19 +30,20 @@ struct feed {
 	unsigned again_ms;
 };
 
-struct feed *feed_new(struct fs *fs, feed_forget_fn forget, void *arg)
+struct invalidator *invalidator_new(
+    struct fs *fs, invalidator_forget_fn forget, void *arg)
 {
-	struct feed *f = tally_alloc(sizeof(*f));
+	struct invalidator *f = tally_alloc(sizeof(*f));
 
 	f->fs = fs;
 	f->forget = forget;
 	f->arg = arg;
-	f->again_ms = FEED_AGAIN_MS;
+	f->again_ms = INVALIDATOR_AGAIN_MS;
 	tally_buf_init(&f->part, SIZE_MAX);
 	return f;
 }
 
-void feed_free(struct feed *f)
+void invalidator_free(struct invalidator *f)
 {
 	if (!f)
 		return;
@@ -56,21 +57,22 @@ void feed_free(struct feed *f)
 
 /* An answer may be on its way to a kernel that does not know n yet: again,
  * then. */
-static void feed_forget(struct feed *f, struct inode *n)
+static void feed_forget(struct invalidator *f, struct inode *n)
 {
 	if (f->forget(f->arg, n->id) == -ENOENT)
 		inode_set_stale(f->fs->inodes, n);
 }
 
 /* What the kernel keeps of n, if it does, is older than this revision. */
-static void feed_doubt(struct feed *f, struct inode *n, uint64_t revision)
+static void feed_doubt(
+    struct invalidator *f, struct inode *n, uint64_t revision)
 {
-	if (handle_untell(n, revision))
+	if (attr_cache_invalidate(n, revision))
 		feed_forget(f, n);
 }
 
 struct feed_all {
-	struct feed *feed;
+	struct invalidator *feed;
 	uint64_t revision;
 };
 
@@ -81,7 +83,7 @@ static void feed_doubt_one(struct inode *n, void *arg)
 	feed_doubt(all->feed, n, all->revision);
 }
 
-static void feed_doubt_all(struct feed *f, uint64_t revision)
+static void feed_doubt_all(struct invalidator *f, uint64_t revision)
 {
 	struct feed_all all = {f, revision};
 
@@ -89,7 +91,7 @@ static void feed_doubt_all(struct feed *f, uint64_t revision)
 }
 
 /* Those that have lost their names, and those for another try. */
-static void feed_clear(struct feed *f)
+static void feed_clear(struct invalidator *f)
 {
 	struct inode_table *t = f->fs->inodes;
 	struct list stale;
@@ -110,14 +112,14 @@ static void feed_clear(struct feed *f)
 
 /* The entry itself; and if it came or went also the directory that it is in,
  * and above it those that exist only by what is in them. */
-static void feed_path(
-    struct feed *f, uint64_t revision, struct tally_bytes path, bool moved)
+static void feed_path(struct invalidator *f, uint64_t revision,
+    struct tally_bytes path, bool moved)
 {
 	struct inode_table *t = f->fs->inodes;
 	struct inode *n, *up;
 	bool is_it, on;
 
-	cache_note(f->fs->cache, revision, path, moved);
+	invalidation_map_note(f->fs->cache, revision, path, moved);
 	n = inode_nearest(t, path, &is_it);
 	on = is_it || moved;
 	while (n && on) {
@@ -141,7 +143,7 @@ static bool feed_may_be_dir(struct inode *n)
 }
 
 /* Of what was renamed. Who has looked since has taken its old name away. */
-static bool feed_is_dir(struct feed *f, const struct tally_event *e)
+static bool feed_is_dir(struct invalidator *f, const struct tally_event *e)
 {
 	bool is_it;
 	struct inode *n = inode_nearest(f->fs->inodes, e->from, &is_it);
@@ -154,7 +156,7 @@ static bool feed_is_dir(struct feed *f, const struct tally_event *e)
 	return is_dir;
 }
 
-static void feed_change(struct feed *f, const struct tally_event *e)
+static void feed_change(struct invalidator *f, const struct tally_event *e)
 {
 	/* version 1 of an attribute: an implicit directory is explicit now */
 	bool moved = e->version == 1 || (e->kind != TALLY_EVENT_SET &&
@@ -166,26 +168,26 @@ static void feed_change(struct feed *f, const struct tally_event *e)
 		feed_path(f, e->revision, e->from, true);
 	feed_path(f, e->revision, e->path, moved);
 	if (tree) { /* paths below it mean other entries now */
-		cache_raise(f->fs->cache, e->revision);
+		invalidation_map_raise(f->fs->cache, e->revision);
 		feed_doubt_all(f, e->revision);
 	}
 }
 
-int feed_take(struct feed *f, const struct tally_event *e)
+int invalidator_take(struct invalidator *f, const struct tally_event *e)
 {
-	struct cache *k = f->fs->cache;
+	struct invalidation_map *k = f->fs->cache;
 
 	switch (e->kind) {
 	case TALLY_EVENT_PROGRESS:
 		feed_clear(f);
 		f->from = e->revision;
 		f->has_from = true;
-		f->again_ms = FEED_AGAIN_MS;
-		if (cache_is_on(k)) {
-			cache_reach(k, e->revision);
+		f->again_ms = INVALIDATOR_AGAIN_MS;
+		if (invalidation_map_is_on(k)) {
+			invalidation_map_reach(k, e->revision);
 			break;
 		}
-		cache_begin(k, e->revision);
+		invalidation_map_begin(k, e->revision);
 		tally_log(TALLY_LOG_INFO, "caching, the change feed is there",
 		    F_U64("revision", f->from), F_END);
 		break;
@@ -205,11 +207,11 @@ int feed_take(struct feed *f, const struct tally_event *e)
 	return 0;
 }
 
-void feed_break(struct feed *f)
+void invalidator_break(struct invalidator *f)
 {
 	tally_buf_reset(&f->part);
-	if (cache_is_on(f->fs->cache)) {
-		cache_end(f->fs->cache);
+	if (invalidation_map_is_on(f->fs->cache)) {
+		invalidation_map_end(f->fs->cache);
 		tally_log(TALLY_LOG_WARN,
 		    "not caching, the change feed has broken",
 		    F_U64("revision", f->from), F_END);
@@ -218,16 +220,16 @@ void feed_break(struct feed *f)
 	feed_clear(f);
 }
 
-bool feed_catch_up(struct fs *fs, const struct caller *c)
+bool invalidator_catch_up(struct fs *fs, const struct caller *c)
 {
 	uint64_t seen = remote_seen_revision(fs->remote);
 
-	if (!cache_is_on(fs->cache))
+	if (!invalidation_map_is_on(fs->cache))
 		return false;
-	if (cache_wait(fs->cache, c, seen, FEED_WAIT_MS))
+	if (invalidation_map_wait(fs->cache, c, seen, INVALIDATOR_WAIT_MS))
 		return true;
 	/* what was not told yet may be about any path */
-	cache_raise(fs->cache, seen);
+	invalidation_map_raise(fs->cache, seen);
 	return false;
 }
 
@@ -235,7 +237,7 @@ bool feed_catch_up(struct fs *fs, const struct caller *c)
 
 static int on_feed_part(struct tally_bytes part, void *arg)
 {
-	struct feed *f = arg;
+	struct invalidator *f = arg;
 	size_t at = 0, len = 1;
 	int err = 0;
 
@@ -249,44 +251,45 @@ static int on_feed_part(struct tally_bytes part, void *arg)
 		    tally_bytes(f->part.p + at, f->part.len - at), &e, &len);
 		at += len;
 		if (!err && len)
-			err = feed_take(f, &e);
+			err = invalidator_take(f, &e);
 	}
 	tally_buf_drop(&f->part, at);
 	return err;
 }
 
-static int feed_follow(struct feed *f)
+static int feed_follow(struct invalidator *f)
 {
 	char target[160];
 	int n = snprintf(target, sizeof(target),
-	    "/db/api/v1/watch?prefix=&early=1&progress=%d", FEED_PROGRESS_MS);
+	    "/db/api/v1/watch?prefix=&early=1&progress=%d",
+	    INVALIDATOR_PROGRESS_MS);
 
 	if (f->has_from)
 		(void)snprintf(target + n, sizeof(target) - (size_t)n,
 		    "&from=%" PRIu64, f->from);
 	return remote_follow(
-	    f->fs->remote, target, FEED_QUIET_MS, on_feed_part, f);
+	    f->fs->remote, target, INVALIDATOR_QUIET_MS, on_feed_part, f);
 }
 
 static void *feed_main(void *arg)
 {
-	struct feed *f = arg;
+	struct invalidator *f = arg;
 
 	for (;;) {
 		int err = feed_follow(f);
 
 		if (remote_is_stopping(f->fs->remote))
 			return NULL;
-		feed_break(f);
+		invalidator_break(f);
 		if (err == TALLY_ERANGE) /* not kept: from now on */
 			f->has_from = false;
 		remote_pause(f->fs->remote, f->again_ms);
-		if (f->again_ms < FEED_AGAIN_MAX_MS)
+		if (f->again_ms < INVALIDATOR_AGAIN_MAX_MS)
 			f->again_ms *= 2;
 	}
 }
 
-void feed_start(struct feed *f)
+void invalidator_start(struct invalidator *f)
 {
 	sigset_t all, old;
 

@@ -52,7 +52,7 @@ void ops_begin(struct ops_call *o, fuse_req_t req)
 	o->c = (struct caller){.uid = ctx->uid,
 	    .gid = ctx->gid,
 	    .pid = ctx->pid,
-	    .request = hold_request(),
+	    .request = supervisor_request(),
 	    .interrupted = ctx->pid ? ops_interrupted : NULL,
 	    .arg = req};
 }
@@ -76,13 +76,13 @@ static bool ops_is_common(int err)
  * this may as well be the next call, which the kernel will try again. */
 static bool ops_is_just_gone(struct ops_call *o)
 {
-	struct retry *r = &o->fs->retry;
+	struct estale *r = &o->fs->retry;
 
 	for (int i = 0; i < 2; i++) {
 		struct inode *n;
 		bool is_gone;
 
-		if (!retry_is_second(r, o->c.pid, o->ids[i]))
+		if (!estale_is_second(r, o->c.pid, o->ids[i]))
 			continue;
 		n = inode_get(o->fs->inodes, o->ids[i]);
 		is_gone = !n || !keys_is_replaced(o->fs, &o->c, n);
@@ -96,17 +96,17 @@ void ops_fail(struct ops_call *o, const char *what, const char *name, int err)
 {
 	/* not its caller has interrupted it: the next process does it again */
 	if (err == TALLY_EINTR && ops_session &&
-	    fuse_session_exited(ops_session) && hold_is_kept()) {
+	    fuse_session_exited(ops_session) && supervisor_is_kept()) {
 		fuse_reply_none(o->req);
 		return;
 	}
 	if (err == TALLY_ESTALE && o->c.is_nowhere) {
 		err = TALLY_ENOTFOUND; /* and the kernel asks once more */
 	} else if (err == TALLY_ESTALE && ops_is_just_gone(o)) {
-		retry_end(&o->fs->retry, o->c.pid);
+		estale_end(&o->fs->retry, o->c.pid);
 		err = TALLY_ENOTFOUND;
 	} else if (err == TALLY_ESTALE && o->ids[0]) {
-		retry_begin(&o->fs->retry, o->c.pid, o->what, o->ids[0]);
+		estale_begin(&o->fs->retry, o->c.pid, o->what, o->ids[0]);
 	}
 	if (what || !ops_is_common(err))
 		ctl_note(o->fs, &o->c, what ? what : "read", name, err);
@@ -119,13 +119,13 @@ void ops_done(struct ops_call *o, const char *what, const char *name, int err)
 		ops_fail(o, what, name, err);
 		return;
 	}
-	retry_end(&o->fs->retry, o->c.pid);
+	estale_end(&o->fs->retry, o->c.pid);
 	(void)fuse_reply_err(o->req, 0);
 }
 
 int ops_inode(struct ops_call *o, fuse_ino_t id, struct inode **out)
 {
-	struct retry *r = &o->fs->retry;
+	struct estale *r = &o->fs->retry;
 
 	o->ids[o->ids[0] != 0] = id;
 	*out = inode_get(o->fs->inodes, id);
@@ -135,8 +135,8 @@ int ops_inode(struct ops_call *o, fuse_ino_t id, struct inode **out)
 	/* When the kernel tries again it looks every name up. What it has not
 	 * is where it began, if it is somewhere its caller is: it may as well
 	 * be the next call already, by a name that the kernel keeps. */
-	if (keys_has(*out) && retry_is_on(r, o->c.pid) &&
-	    !retry_is_second(r, o->c.pid, id) &&
+	if (keys_has(*out) && estale_is_on(r, o->c.pid) &&
+	    !estale_is_second(r, o->c.pid, id) &&
 	    caller_is_in(
 		o->c.pid, o->fs->device, id, inode_ino(o->fs->inodes, *out)))
 		keys_find_dir(o->fs, &o->c, *out);
@@ -170,12 +170,12 @@ bool ops_is_by_old_name(struct ops_call *o, struct inode *dir)
 	 * is gone, and ask once more before it begins at the top. */
 	if (!keys_has(dir) ||
 	    (!keys_is_old_name(o->fs, dir, &o->c) &&
-		!retry_is_same(&o->fs->retry, o->c.pid, dir->id)) ||
+		!estale_is_same(&o->fs->retry, o->c.pid, dir->id)) ||
 	    caller_is_in(o->c.pid, o->fs->device, dir->id,
 		inode_ino(o->fs->inodes, dir)) ||
 	    ops_is_above(o, dir))
 		return false;
-	o->what = RETRY_NAME;
+	o->what = ESTALE_NAME;
 	return true;
 }
 
@@ -183,7 +183,7 @@ int ops_stat(struct ops_call *o, struct inode *n, struct stat *out)
 {
 	o->c.space = keys_space(n);
 	return keys_has(n) ? keys_stat(o->fs, &o->c, n, out)
-			   : gen_stat(o->fs, &o->c, n, out);
+			   : virtual_stat(o->fs, &o->c, n, out);
 }
 
 double ops_keep(const struct ops_call *o)
@@ -213,7 +213,7 @@ int ops_entry(struct ops_call *o, struct inode *n, struct fuse_entry_param *out)
 		err = out->attr.st_mode & S_IFMT ? 0 : TALLY_ESTALE;
 	}
 	/* whoever uses what is found now must be the same call (estale.h) */
-	if (retry_is_on(&o->fs->retry, o->c.pid))
+	if (estale_is_on(&o->fs->retry, o->c.pid))
 		o->c.keep = false;
 	if (err)
 		inode_forget(o->fs->inodes, n->id, 1);
@@ -227,7 +227,7 @@ int ops_entry(struct ops_call *o, struct inode *n, struct fuse_entry_param *out)
 
 struct handle *ops_handle(const struct fuse_file_info *fi)
 {
-	struct handle *h = hold_object(fi->fh);
+	struct handle *h = supervisor_object(fi->fh);
 
 	tally_assert(h && "more files are open than could be noted");
 	return h;
@@ -253,7 +253,7 @@ static void ops_set_handle(
 	bool has_pages = h->page == PAGE_NEW || h->page == PAGE_SAME ||
 			 h->page == PAGE_FILLED;
 
-	fi->fh = hold_number(h);
+	fi->fh = supervisor_number(h);
 	/* The kernel's cache would mix versions: a read must be one of ours.
 	 * Only of what never changes, or while it does not, may it be kept. */
 	fi->direct_io = h->kind != HANDLE_DATA && !has_pages;
@@ -299,7 +299,7 @@ static void ops_init(void *userdata, struct fuse_conn_info *conn)
 #endif
 #ifdef ENABLE_IO_URING
 	if (fs->io_uring && (conn->capable & FUSE_CAP_OVER_IO_URING))
-		hold_never_go_on();
+		supervisor_never_go_on();
 	else if (fs->io_uring)
 		tally_log(TALLY_LOG_WARN,
 		    "this kernel gives no requests by io_uring (since Linux "
@@ -327,7 +327,7 @@ static int ops_open_key(
 	if (keys_is_old_name(o->fs, n, &o->c))
 		return TALLY_ESTALE;
 	if ((flags & (O_ACCMODE | O_TRUNC)) == O_RDONLY)
-		ahead_read(o->fs, &o->c, n);
+		prefetch_read(o->fs, &o->c, n);
 	if (flags & O_TRUNC)
 		err = keys_drop_suid(o->fs, &o->c, n, NULL);
 	if (!err && cuts && !handle_is_unlinked(n))
@@ -346,7 +346,7 @@ static int ops_do_open(struct ops_call *o, fuse_ino_t id,
 	if (err)
 		return err;
 	err = keys_has(n) ? ops_open_key(o, n, fi->flags, out)
-			  : gen_open(o->fs, &o->c, n, fi->flags, out);
+			  : virtual_open(o->fs, &o->c, n, fi->flags, out);
 	inode_put(o->fs->inodes, n);
 	return err;
 }
@@ -358,13 +358,13 @@ static void ops_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 	int err;
 
 	ops_begin(&o, req);
-	o.what = RETRY_OPEN;
+	o.what = ESTALE_OPEN;
 	err = ops_do_open(&o, id, fi, &h);
 	if (err) {
 		ops_fail(&o, NULL, "open", err);
 		return;
 	}
-	retry_end(&o.fs->retry, o.c.pid);
+	estale_end(&o.fs->retry, o.c.pid);
 	ops_set_handle(o.fs, fi, h);
 	if (fuse_reply_open(req, fi) == -ENOENT) /* the caller is gone */
 		handle_release(o.fs, &o.c, h);
@@ -381,7 +381,7 @@ static int ops_do_create(struct ops_call *o, fuse_ino_t parent,
 		return err;
 	err = keys_has(dir) ? keys_create(o->fs, &o->c, dir, name,
 				  (uint32_t)mode, fi->flags, &n, out)
-			    : gen_create(o->fs, &o->c, dir, name,
+			    : virtual_create(o->fs, &o->c, dir, name,
 				  (uint32_t)mode, fi->flags, &n, out);
 	if (!err) {
 		err = ops_entry(o, n, e);
@@ -409,7 +409,7 @@ static void ops_create(fuse_req_t req, fuse_ino_t parent, const char *name,
 		ops_fail(&o, "create", name, err);
 		return;
 	}
-	retry_end(&o.fs->retry, o.c.pid);
+	estale_end(&o.fs->retry, o.c.pid);
 	ops_set_handle(o.fs, fi, h);
 	if (fuse_reply_create(req, &e, fi) == -ENOENT) {
 		handle_release(o.fs, &o.c, h);
@@ -437,7 +437,8 @@ static int ops_read_bytes(struct ops_call *o, struct handle *h, size_t size,
 		ctl_read(h->ctl, size, out);
 		return out->err;
 	}
-	return gen_read_data(o->fs, &o->c, h->inode, (uint64_t)off, size, out);
+	return virtual_read_data(
+	    o->fs, &o->c, h->inode, (uint64_t)off, size, out);
 }
 
 static void ops_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t off,
@@ -582,7 +583,7 @@ static void ops_fsync(
 static void ops_release(
     fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 {
-	struct handle *h = hold_object(fi->fh);
+	struct handle *h = supervisor_object(fi->fh);
 	struct ops_call o;
 
 	(void)id;
@@ -620,7 +621,7 @@ static void ops_opendir(
 	h = handle_new(o.fs, HANDLE_DIR, n, O_RDONLY | O_DIRECTORY, &o.c, NULL);
 	h->dir = dir_new();
 	inode_put(o.fs->inodes, n);
-	fi->fh = hold_number(h);
+	fi->fh = supervisor_number(h);
 	if (fuse_reply_open(req, fi) == -ENOENT)
 		handle_release(o.fs, &o.c, h);
 }

@@ -46,9 +46,9 @@ static void ops_reply_name(fuse_req_t req, fuse_ino_t parent, const char *what,
 		err = ops_entry(&o, n, &e);
 	if (!err && make == ops_make_lookup) {
 		e.attr_timeout = ops_keep(&o);
-		retry_found(&o.fs->retry, o.c.pid, e.ino);
+		estale_found(&o.fs->retry, o.c.pid, e.ino);
 	} else if (!err) {
-		retry_end(&o.fs->retry, o.c.pid);
+		estale_end(&o.fs->retry, o.c.pid);
 	}
 	if (err)
 		ops_fail(&o, what, name, err);
@@ -62,10 +62,10 @@ static void ops_reply_name(fuse_req_t req, fuse_ino_t parent, const char *what,
  * or the caller is in it. */
 static bool ops_means(const struct ops_call *o, const struct inode *dir)
 {
-	struct retry *r = &o->fs->retry;
+	struct estale *r = &o->fs->retry;
 
-	return retry_is_second(r, o->c.pid, dir->id) ||
-	       (retry_is_on(r, o->c.pid) &&
+	return estale_is_second(r, o->c.pid, dir->id) ||
+	       (estale_is_on(r, o->c.pid) &&
 		   caller_is_in(o->c.pid, o->fs->device, dir->id,
 		       inode_ino(o->fs->inodes, dir)));
 }
@@ -79,8 +79,8 @@ static int ops_make_lookup(struct ops_call *o, struct inode *dir,
 	if (strlen(name) > TALLY_NAME_MAX)
 		return TALLY_ENAMETOOLONG;
 	if (!keys_has(dir))
-		return gen_lookup(o->fs, &o->c, dir, name, out);
-	o->c.comes_again = retry_is_on(&o->fs->retry, o->c.pid);
+		return virtual_lookup(o->fs, &o->c, dir, name, out);
+	o->c.comes_again = estale_is_on(&o->fs->retry, o->c.pid);
 	err = keys_lookup(o->fs, &o->c, dir, name, out);
 	for (int i = 0; err == TALLY_ESTALE && i < OPS_LOOKS_MAX &&
 			!o->c.is_nowhere && ops_means(o, dir);
@@ -89,7 +89,7 @@ static int ops_make_lookup(struct ops_call *o, struct inode *dir,
 		err = keys_lookup(o->fs, &o->c, dir, name, out);
 	}
 	if (!err)
-		ahead_looked(o->fs, &o->c, dir, name);
+		prefetch_looked(o->fs, &o->c, dir, name);
 	return err;
 }
 
@@ -106,7 +106,7 @@ static int ops_make_mknod(struct ops_call *o, struct inode *dir,
 	if (!S_ISREG(*mode))
 		return TALLY_EPERM;
 	if (!keys_has(dir))
-		return gen_create(o->fs, &o->c, dir, name, (uint32_t)*mode,
+		return virtual_create(o->fs, &o->c, dir, name, (uint32_t)*mode,
 		    O_EXCL, out, NULL);
 	return keys_mknod(o->fs, &o->c, dir, name, (uint32_t)*mode, out);
 }
@@ -183,12 +183,12 @@ void ops_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 
 	(void)fi;
 	ops_begin(&o, req);
-	o.what = RETRY_STAT;
+	o.what = ESTALE_STAT;
 	err = ops_inode(&o, id, &n);
 	if (!err)
 		err = ops_stat(&o, n, &st);
 	if (!err && !S_ISDIR(st.st_mode))
-		retry_end_stat(&o.fs->retry, o.c.pid);
+		estale_end_stat(&o.fs->retry, o.c.pid);
 	if (err)
 		ops_fail(&o, NULL, "stat", err);
 	else
@@ -262,7 +262,7 @@ static int ops_do_setattr(struct ops_call *o, struct inode *n,
 static bool ops_finds_again(struct ops_call *o, struct inode *n, int *err)
 {
 	if (*err != TALLY_ESTALE || !keys_has(n) || n->row ||
-	    !retry_may_be_open(&o->fs->retry, o->c.pid, n->id))
+	    !estale_may_be_open(&o->fs->retry, o->c.pid, n->id))
 		return false;
 	inode_set_gone(o->fs->inodes, n);
 	*err = keys_follow(o->fs, &o->c, n);
@@ -297,7 +297,7 @@ void ops_setattr(fuse_req_t req, fuse_ino_t id, struct stat *st, int set,
 	else
 		(void)fuse_reply_attr(req, &now, 0);
 	if (!err)
-		retry_end(&o.fs->retry, o.c.pid);
+		estale_end(&o.fs->retry, o.c.pid);
 	inode_put(o.fs->inodes, n);
 }
 
@@ -313,7 +313,7 @@ void ops_readlink(fuse_req_t req, fuse_ino_t id)
 	err = ops_inode(&o, id, &n);
 	if (!err)
 		err = keys_has(n) ? keys_readlink(o.fs, &o.c, n, &target)
-				  : gen_readlink(o.fs, &o.c, n, &target);
+				  : virtual_readlink(o.fs, &o.c, n, &target);
 	tally_buf_u8(&target, 0);
 	if (!err)
 		err = target.err;
@@ -342,19 +342,19 @@ static void ops_remove(fuse_req_t req, fuse_ino_t parent, const char *name,
 	if (!err)
 		err = (keys_has(dir) ? of_keys : of_gen)(o.fs, &o.c, dir, name);
 	if (!err)
-		retry_end(&o.fs->retry, o.c.pid);
+		estale_end(&o.fs->retry, o.c.pid);
 	ops_done(&o, what, name, err);
 	inode_put(o.fs->inodes, dir);
 }
 
 void ops_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-	ops_remove(req, parent, name, "unlink", keys_unlink, gen_unlink);
+	ops_remove(req, parent, name, "unlink", keys_unlink, virtual_unlink);
 }
 
 void ops_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-	ops_remove(req, parent, name, "rmdir", keys_rmdir, gen_rmdir);
+	ops_remove(req, parent, name, "rmdir", keys_rmdir, virtual_rmdir);
 }
 
 static int ops_do_rename(

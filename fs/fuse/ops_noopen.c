@@ -21,14 +21,15 @@ static void noopen_open(
 	(void)fuse_reply_err(req, ENOSYS);
 }
 
-static int noopen_fetch(struct ops_call *o, struct inode *n, struct pin **out)
+static int noopen_fetch(
+    struct ops_call *o, struct inode *n, struct shared_buf **out)
 {
 	struct tally_attr told;
 	int err;
 
 	handle_last_attr(n, &told);
 	handle_tell_pages(n);
-	ahead_read(o->fs, &o->c, n);
+	prefetch_read(o->fs, &o->c, n);
 	err = handle_fetch(o->fs, &o->c, n, out);
 	/* before the next read(2) the kernel is to ask for the size */
 	if (!err && (*out)->attr.revision != told.revision)
@@ -40,7 +41,7 @@ static void noopen_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t off,
     struct fuse_file_info *fi)
 {
 	size_t at = (size_t)off, len = 0;
-	struct pin *pin = NULL;
+	struct shared_buf *pin = NULL;
 	struct ops_call o;
 	struct inode *n;
 	int err;
@@ -57,7 +58,7 @@ static void noopen_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t off,
 	else
 		(void)fuse_reply_buf(
 		    req, len ? (const char *)pin->p + at : NULL, len);
-	pin_unref(pin);
+	shared_buf_unref(pin);
 	inode_put(o.fs->inodes, n);
 }
 

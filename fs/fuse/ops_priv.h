@@ -16,8 +16,8 @@ struct ops_call {
 	fuse_req_t req;
 	struct fs *fs;
 	struct caller c;
-	fuse_ino_t ids[2];    /* what it is about, 0 = an open file */
-	enum retry_what what; /* for a second ESTALE */
+	fuse_ino_t ids[2];     /* what it is about, 0 = an open file */
+	enum estale_what what; /* for a second ESTALE */
 };
 
 void ops_begin(struct ops_call *o, fuse_req_t req);

@@ -21,7 +21,7 @@
 #include "fs/virtual/watch.h"
 
 static int restore_open(struct fs *fs, struct inode *n,
-    const struct hold_handle *was, struct handle **out)
+    const struct supervisor_handle *was, struct handle **out)
 {
 	int flags = was->flags & ~(O_CREAT | O_EXCL | O_TRUNC);
 	struct caller c = {.pid = was->pid, .only_looks = true};
@@ -33,13 +33,13 @@ static int restore_open(struct fs *fs, struct inode *n,
 	}
 	c.space = keys_space(n);
 	if (!keys_has(n))
-		return gen_open(fs, &c, n, flags, out);
+		return virtual_open(fs, &c, n, flags, out);
 	return (n->is_blob ? blob_open : handle_open)(fs, &c, n, flags, out);
 }
 
 /* The changes in between are told, too. */
 static int restore_watch(
-    struct fs *fs, const struct hold_handle *was, struct handle *h)
+    struct fs *fs, const struct supervisor_handle *was, struct handle *h)
 {
 	struct caller c = {.pid = was->pid};
 
@@ -51,7 +51,7 @@ static int restore_watch(
 
 /* A reader must not get the rest of another version. */
 static bool restore_is_whole(
-    const struct handle *h, const struct hold_handle *was)
+    const struct handle *h, const struct supervisor_handle *was)
 {
 	bool reads = (was->flags & O_ACCMODE) == O_RDONLY;
 	uint64_t is = reads && h->note && !h->watch ? h->note->revision : 0;
@@ -72,22 +72,22 @@ static void restore_without_pages(struct handle *h)
 
 /* h goes on in the old note: there is one at each moment, for who comes if this
  * process dies, too. */
-static void restore_note(struct handle *h, struct hold_handle *old)
+static void restore_note(struct handle *h, struct supervisor_handle *old)
 {
-	const struct hold_handle was = *old;
+	const struct supervisor_handle was = *old;
 
 	if (h->note) {
 		h->note->fh = was.fh; /* for the kernel it is still that one */
 		*old = *h->note;
-		hold_handle_free(h->note);
+		supervisor_handle_free(h->note);
 	}
 	h->note = old;
 }
 
 /* False: something of it is lost. */
-static bool restore_one(struct fs *fs, struct hold_handle *old)
+static bool restore_one(struct fs *fs, struct supervisor_handle *old)
 {
-	const struct hold_handle was = *old;
+	const struct supervisor_handle was = *old;
 	struct inode *n = inode_get(fs->inodes, was.inode);
 	struct handle *h = NULL;
 	int err = n ? restore_open(fs, n, &was, &h) : TALLY_ESTALE;
@@ -111,7 +111,7 @@ static bool restore_one(struct fs *fs, struct hold_handle *old)
 	h->note->locked = h->lock_lost;
 	if (h->watch)
 		watch_keep_revision(h->watch, &h->note->revision);
-	hold_adopt(was.fh, h);
+	supervisor_adopt(was.fh, h);
 	inode_put(fs->inodes, n);
 	return !h->lost;
 }
@@ -133,13 +133,13 @@ static void restore_drop_pending(struct inode *n, void *arg)
 
 void ops_restore(struct fs *fs, struct fuse_session *se)
 {
-	struct hold_handle **all = NULL, *h;
+	struct supervisor_handle **all = NULL, *h;
 	size_t count = 0, lost = 0;
 	uint32_t at = 0;
 
 	inode_table_restore(fs->inodes);
 	/* all of them first: opening makes new notes */
-	while ((h = hold_handle_next(&at))) {
+	while ((h = supervisor_handle_next(&at))) {
 		all = tally_realloc(all, (count + 1) * sizeof(*all));
 		all[count++] = h;
 	}

@@ -11,7 +11,7 @@
 #include "base/mem.h"
 #include "fs/kv/file.h"
 
-struct fresh {
+struct coalesce {
 	struct fs *fs;
 	pthread_t thread;
 	bool started;
@@ -21,9 +21,9 @@ struct fresh {
 	bool stop;
 };
 
-struct fresh *fresh_new(struct fs *fs)
+struct coalesce *coalesce_new(struct fs *fs)
 {
-	struct fresh *f = tally_alloc(sizeof(*f));
+	struct coalesce *f = tally_alloc(sizeof(*f));
 	pthread_condattr_t attr;
 
 	f->fs = fs;
@@ -36,7 +36,7 @@ struct fresh *fresh_new(struct fs *fs)
 	return f;
 }
 
-void fresh_free(struct fresh *f)
+void coalesce_free(struct coalesce *f)
 {
 	struct list *p;
 
@@ -55,12 +55,12 @@ void fresh_free(struct fresh *f)
 	free(f);
 }
 
-void fresh_add(struct fresh *f, struct inode *n)
+void coalesce_add(struct coalesce *f, struct inode *n)
 {
 	(void)pthread_mutex_lock(&f->lock);
 	if (list_empty(&n->late)) {
 		(void)inode_get(f->fs->inodes, n->id);
-		n->late_ms = tally_clock_mono_ms() + FRESH_MS;
+		n->late_ms = tally_clock_mono_ms() + COALESCE_MS;
 		if (list_empty(&f->inodes))
 			(void)pthread_cond_signal(&f->wake);
 		list_add_tail(&f->inodes, &n->late);
@@ -90,10 +90,11 @@ static bool fresh_is(const struct inode *n)
 	const struct file *f = n->file;
 
 	return f && f->fresh && !f->busy &&
-	       (f->stage.state == STAGE_CLEAN || f->stage.state == STAGE_DIRTY);
+	       (f->stage.state == WRITE_BUFFER_CLEAN ||
+		   f->stage.state == WRITE_BUFFER_DIRTY);
 }
 
-bool fresh_change(struct fs *fs, const struct caller *c, struct inode *n,
+bool coalesce_change(struct fs *fs, const struct caller *c, struct inode *n,
     const struct keys_change *change)
 {
 	int32_t maker;
@@ -108,19 +109,19 @@ bool fresh_change(struct fs *fs, const struct caller *c, struct inode *n,
 	taken = fresh_is(n);
 	if (taken) {
 		fresh_merge(&n->file->also, change);
-		n->file->stage.state = STAGE_DIRTY;
+		n->file->stage.state = WRITE_BUFFER_DIRTY;
 		n->file->late = true;
 		n->attr.size = n->file->stage.content.len;
 		n->seen.asked_ms = 0; /* attr is no answer now */
-		file_soil(n);
+		file_mark_dirty(n);
 	}
 	(void)pthread_mutex_unlock(&n->lock);
 	if (taken)
-		fresh_add(fs->fresh, n);
+		coalesce_add(fs->fresh, n);
 	return taken;
 }
 
-bool fresh_shows(struct inode *n, const struct caller *c)
+bool coalesce_shows(struct inode *n, const struct caller *c)
 {
 	int32_t maker = 0;
 
@@ -131,13 +132,13 @@ bool fresh_shows(struct inode *n, const struct caller *c)
 	return maker && caller_same(maker, c->pid);
 }
 
-void fresh_look(struct fs *fs, struct caller *c, struct inode *n)
+void coalesce_look(struct fs *fs, struct caller *c, struct inode *n)
 {
 	bool late;
 	int err;
 
 	(void)pthread_mutex_lock(&n->lock);
-	late = n->file && n->file->late && stage_waits(&n->file->stage);
+	late = n->file && n->file->late && write_buffer_waits(&n->file->stage);
 	(void)pthread_mutex_unlock(&n->lock);
 	err = late ? handle_sync(fs, c, n) : 0;
 	(void)err; /* its writer hears of it, when it closes the file */
@@ -145,7 +146,7 @@ void fresh_look(struct fs *fs, struct caller *c, struct inode *n)
 
 static void *fresh_main(void *arg)
 {
-	struct fresh *f = arg;
+	struct coalesce *f = arg;
 
 	(void)pthread_mutex_lock(&f->lock);
 	while (!f->stop) {
@@ -167,7 +168,7 @@ static void *fresh_main(void *arg)
 		list_del(&n->late);
 		(void)pthread_mutex_unlock(&f->lock);
 		nobody.space = keys_space(n);
-		fresh_look(f->fs, &nobody, n);
+		coalesce_look(f->fs, &nobody, n);
 		inode_put(f->fs->inodes, n);
 		(void)pthread_mutex_lock(&f->lock);
 	}
@@ -175,7 +176,7 @@ static void *fresh_main(void *arg)
 	return NULL;
 }
 
-void fresh_start(struct fresh *f)
+void coalesce_start(struct coalesce *f)
 {
 	sigset_t all, old;
 

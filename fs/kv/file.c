@@ -28,7 +28,7 @@ static struct file *file_new(void)
 	(void)pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
 	(void)pthread_cond_init(&f->cond, &attr);
 	(void)pthread_condattr_destroy(&attr);
-	stage_init(&f->stage);
+	write_buffer_init(&f->stage);
 	tally_buf_init(&f->list, SIZE_MAX);
 	return f;
 }
@@ -37,7 +37,7 @@ void file_free(struct file *f)
 {
 	if (!f)
 		return;
-	stage_fini(&f->stage);
+	write_buffer_fini(&f->stage);
 	blob_draft_free(f->draft);
 	tally_buf_fini(&f->list);
 	(void)pthread_cond_destroy(&f->cond);
@@ -81,7 +81,7 @@ static void file_drop_lost(struct inode *n)
 {
 	bool lost = false;
 
-	if (!stage_waits(&n->file->stage))
+	if (!write_buffer_waits(&n->file->stage))
 		return;
 	list_each(p, &n->handles)
 	{
@@ -119,7 +119,7 @@ int file_enter(struct caller *c, struct inode *n)
 /* For a successor: who must hear that something is lost with us. */
 static void file_note(struct inode *n)
 {
-	bool waits = n->file->draft || stage_waits(&n->file->stage);
+	bool waits = n->file->draft || write_buffer_waits(&n->file->stage);
 
 	list_each(p, &n->handles)
 	{
@@ -139,7 +139,7 @@ void file_leave(struct inode *n)
 	(void)pthread_mutex_unlock(&n->lock);
 }
 
-void file_soil(struct inode *n)
+void file_mark_dirty(struct inode *n)
 {
 	list_each(p, &n->handles)
 	{
@@ -152,7 +152,7 @@ void file_soil(struct inode *n)
 
 void file_forget(struct file *f)
 {
-	stage_drop(&f->stage);
+	write_buffer_drop(&f->stage);
 	f->fresh = f->late = f->too_big = false;
 	f->made = 0;
 	f->also.set = 0;
@@ -193,7 +193,7 @@ static int file_follow(struct fs *fs, struct caller *c, struct inode *n)
 	int err;
 
 	(void)pthread_mutex_lock(&n->lock);
-	removed = n->removed || n->file->stage.state == STAGE_ORPHAN;
+	removed = n->removed || n->file->stage.state == WRITE_BUFFER_ORPHAN;
 	(void)pthread_mutex_unlock(&n->lock);
 	if (removed)
 		return TALLY_ESTALE;
@@ -347,7 +347,7 @@ static int file_try_send(struct fs *fs, struct caller *c, struct inode *n,
 		n->own_revision = attr.revision;
 		(void)pthread_mutex_unlock(&n->lock);
 		if (offset == 0 && attr.size == body.len) /* all of it */
-			kept_written(fs, n, &attr, body);
+			content_cache_written(fs, n, &attr, body);
 	}
 	if (err == TALLY_EUNKNOWN || err == TALLY_EINTR)
 		n->file->made = 0; /* perhaps it is stored */
@@ -373,15 +373,17 @@ static int file_send(struct fs *fs, struct caller *c, struct inode *n,
 	return err == TALLY_ESTALE ? file_fail_moving(c) : err;
 }
 
-void file_make_orphan(struct inode *n, const struct pin *seed)
+void file_make_orphan(struct inode *n, const struct shared_buf *seed)
 {
-	struct stage *s = &n->file->stage;
+	struct write_buffer *s = &n->file->stage;
 
 	(void)pthread_mutex_lock(&n->lock);
-	if (s->state == STAGE_NONE && seed &&
-	    stage_load(s, STAGE_ORPHAN, tally_bytes(seed->p, seed->len)))
-		stage_drop(s); /* no memory: an empty file is what is left */
-	s->state = STAGE_ORPHAN;
+	if (s->state == WRITE_BUFFER_NONE && seed &&
+	    write_buffer_load(
+		s, WRITE_BUFFER_ORPHAN, tally_bytes(seed->p, seed->len)))
+		write_buffer_drop(
+		    s); /* no memory: an empty file is what is left */
+	s->state = WRITE_BUFFER_ORPHAN;
 	(void)pthread_mutex_unlock(&n->lock);
 }
 
@@ -390,7 +392,7 @@ int file_commit(struct fs *fs, struct caller *c, struct inode *n)
 	struct file *f = n->file;
 	int err;
 
-	if (!stage_waits(&f->stage))
+	if (!write_buffer_waits(&f->stage))
 		return 0;
 	if (f->too_big)
 		return tally_fail(&c->msg, TALLY_ETOOBIG,
@@ -414,8 +416,8 @@ void file_set_empty(struct inode *n, int32_t pid)
 	struct file *f = n->file;
 
 	(void)pthread_mutex_lock(&n->lock);
-	stage_drop(&f->stage);
-	f->stage.state = STAGE_EMPTY;
+	write_buffer_drop(&f->stage);
+	f->stage.state = WRITE_BUFFER_EMPTY;
 	f->fresh = f->late = f->too_big = f->adds = false;
 	f->made = 0;
 	f->writer_pid = pid;
@@ -453,8 +455,8 @@ static int file_fetch(struct fs *fs, struct caller *c, struct inode *n)
 	if (!err) {
 		handle_seen(n, &v.attr, &c->seen);
 		(void)pthread_mutex_lock(&n->lock);
-		err = stage_load(
-		    &n->file->stage, STAGE_CLEAN, tally_buf_bytes(&v.bytes));
+		err = write_buffer_load(&n->file->stage, WRITE_BUFFER_CLEAN,
+		    tally_buf_bytes(&v.bytes));
 		(void)pthread_mutex_unlock(&n->lock);
 	}
 	tally_buf_fini(&v.bytes);
@@ -464,7 +466,8 @@ static int file_fetch(struct fs *fs, struct caller *c, struct inode *n)
 /* Else a longer one may follow it. */
 static bool file_is_short(struct tally_bytes body)
 {
-	return body.len <= STAGE_SMALL_MAX && body.len % STAGE_BLOCK;
+	return body.len <= WRITE_BUFFER_SMALL_MAX &&
+	       body.len % WRITE_BUFFER_BLOCK;
 }
 
 static int file_keep(struct fs *fs, struct caller *c, struct inode *n,
@@ -473,7 +476,7 @@ static int file_keep(struct fs *fs, struct caller *c, struct inode *n,
 	int err;
 
 	(void)pthread_mutex_lock(&n->lock);
-	err = stage_write(
+	err = write_buffer_write(
 	    &n->file->stage, offset, body, remote_max_value(fs->remote));
 	if (!err) {
 		n->file->writer_pid = c->pid;
@@ -488,7 +491,7 @@ static int file_keep(struct fs *fs, struct caller *c, struct inode *n,
 		(void)tally_fail(&c->msg, err,
 		    "too much is written and not closed on this mount");
 	else if (!err && soon)
-		fresh_add(fs->fresh, n);
+		coalesce_add(fs->fresh, n);
 	return err;
 }
 
@@ -499,8 +502,8 @@ static void file_give_up(struct inode *n)
 	struct file *f = n->file;
 
 	(void)pthread_mutex_lock(&n->lock);
-	f->too_big |= f->stage.state == STAGE_DIRTY;
-	if (f->stage.state == STAGE_EMPTY)
+	f->too_big |= f->stage.state == WRITE_BUFFER_DIRTY;
+	if (f->stage.state == WRITE_BUFFER_EMPTY)
 		f->err = TALLY_ETOOBIG;
 	(void)pthread_mutex_unlock(&n->lock);
 }
@@ -510,8 +513,8 @@ static bool file_copy_is_true(struct fs *fs, struct inode *n)
 {
 	struct tally_attr attr;
 
-	return n->file->fresh ||
-	       (handle_knows(fs, n, &attr) && attr.revision == n->own_revision);
+	return n->file->fresh || (attr_cache_get(fs, n, &attr) &&
+				     attr.revision == n->own_revision);
 }
 
 /* The rights that a new file was given must hold before there is anything in
@@ -552,50 +555,51 @@ static int file_write(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, struct tally_bytes body)
 {
 	struct inode *n = h->inode;
-	struct stage *s = &n->file->stage;
+	struct write_buffer *s = &n->file->stage;
 	size_t max = remote_max_value(fs->remote);
 	/* What overwrites something that is stored is no part of a longer
 	 * body, which others are to see only as a whole. */
-	bool over = !stage_waits(s) && offset < n->attr.size;
-	enum stage_plan plan =
-	    stage_plan(s, !h->wrote || over, offset, body.len);
-	bool soon = n->file->fresh && s->state == STAGE_CLEAN &&
-		    (plan == STAGE_SEND_WHOLE || plan == STAGE_SEND_AT);
+	bool over = !write_buffer_waits(s) && offset < n->attr.size;
+	enum write_buffer_plan plan =
+	    write_buffer_plan(s, !h->wrote || over, offset, body.len);
+	bool soon =
+	    n->file->fresh && s->state == WRITE_BUFFER_CLEAN &&
+	    (plan == WRITE_BUFFER_SEND_WHOLE || plan == WRITE_BUFFER_SEND_AT);
 	int err = file_send_rights(fs, c, n);
 
 	if (err)
 		return err;
-	if (plan == STAGE_FETCH && handle_is_pending(fs, n))
-		plan = STAGE_KEEP; /* there is nothing yet */
-	else if (plan == STAGE_KEEP && s->state == STAGE_CLEAN &&
+	if (plan == WRITE_BUFFER_FETCH && handle_is_pending(fs, n))
+		plan = WRITE_BUFFER_KEEP; /* there is nothing yet */
+	else if (plan == WRITE_BUFFER_KEEP && s->state == WRITE_BUFFER_CLEAN &&
 		 !file_copy_is_true(fs, n))
-		plan = STAGE_FETCH;
+		plan = WRITE_BUFFER_FETCH;
 	if (n->file->too_big || offset > max || body.len > max - offset) {
 		file_give_up(n);
 		return tally_fail(&c->msg, TALLY_ETOOBIG,
 		    "a value is at most %zu bytes here (max_value_size)", max);
 	}
-	switch (soon ? STAGE_KEEP : plan) {
-	case STAGE_SEND_WHOLE:
+	switch (soon ? WRITE_BUFFER_KEEP : plan) {
+	case WRITE_BUFFER_SEND_WHOLE:
 		err = file_send(fs, c, n, REMOTE_REPLACE, 0, body);
 		if (err)
 			return err;
 		(void)pthread_mutex_lock(&n->lock);
 		n->file->writer_pid = c->pid;
 		if (n->attr.size != body.len ||
-		    stage_load(s, STAGE_CLEAN, body))
-			stage_drop(s); /* it is only a copy */
+		    write_buffer_load(s, WRITE_BUFFER_CLEAN, body))
+			write_buffer_drop(s); /* it is only a copy */
 		(void)pthread_mutex_unlock(&n->lock);
 		return 0;
-	case STAGE_SEND_AT:
+	case WRITE_BUFFER_SEND_AT:
 		err = file_send(fs, c, n, REMOTE_AT, offset, body);
 		if (!err)
 			file_drop(n);
 		return err;
-	case STAGE_FETCH:
+	case WRITE_BUFFER_FETCH:
 		err = file_fetch(fs, c, n);
 		break;
-	case STAGE_KEEP:
+	case WRITE_BUFFER_KEEP:
 		break;
 	}
 	if (err == TALLY_ESTALE)
@@ -611,7 +615,7 @@ static int file_append(
 	enum remote_mode mode = REMOTE_APPEND;
 	int err = 0;
 
-	if (n->file->stage.state == STAGE_EMPTY) {
+	if (n->file->stage.state == WRITE_BUFFER_EMPTY) {
 		if (inode_ino(fs->inodes, n)) /* O_TRUNC waits */
 			mode = REMOTE_REPLACE;
 	} else {
@@ -626,20 +630,20 @@ static int file_append(
 
 void handle_orphaned(struct inode *n)
 {
-	struct pin *seen = handle_newest(n);
+	struct shared_buf *seen = handle_newest(n);
 	bool staged;
 
 	(void)pthread_mutex_lock(&n->lock);
 	n->removed = n->unlinked = true;
 	/* a copy of what was written here may be older than that */
-	if (n->file && n->file->stage.state == STAGE_CLEAN && seen &&
+	if (n->file && n->file->stage.state == WRITE_BUFFER_CLEAN && seen &&
 	    seen->attr.revision >= n->attr.revision)
-		stage_drop(&n->file->stage);
-	staged = n->file && n->file->stage.state != STAGE_NONE;
+		write_buffer_drop(&n->file->stage);
+	staged = n->file && n->file->stage.state != WRITE_BUFFER_NONE;
 	(void)pthread_mutex_unlock(&n->lock);
 	if (staged)
 		file_make_orphan(n, NULL);
-	pin_unref(seen);
+	shared_buf_unref(seen);
 }
 
 /* --- what handle.h offers of it */
@@ -660,10 +664,10 @@ int handle_write(struct fs *fs, struct caller *c, struct handle *h,
 		err = appends ? file_append(fs, c, h, body)
 			      : file_write(fs, c, h, offset, body);
 	if (err == TALLY_ESTALE) {
-		struct pin *seed = handle_newest(n);
+		struct shared_buf *seed = handle_newest(n);
 
 		file_make_orphan(n, seed);
-		pin_unref(seed);
+		shared_buf_unref(seed);
 		if (appends)
 			offset = n->file->stage.content.len;
 		err = file_keep(fs, c, n, offset, body, false);
@@ -672,7 +676,7 @@ int handle_write(struct fs *fs, struct caller *c, struct handle *h,
 	if (!err) {
 		(void)pthread_mutex_lock(&n->lock);
 		h->wrote = true;
-		h->dirtied |= stage_waits(&n->file->stage);
+		h->dirtied |= write_buffer_waits(&n->file->stage);
 		h->waits = false;
 		(void)pthread_mutex_unlock(&n->lock);
 	}
@@ -726,7 +730,7 @@ int handle_sync(struct fs *fs, struct caller *c, struct inode *n)
 	 * truncation whose first bytes were refused never happened. */
 	if (n->file->too_big)
 		err = inode_ino(fs->inodes, n) ? 0 : TALLY_ETOOBIG;
-	else if (n->file->err && n->file->stage.state == STAGE_EMPTY)
+	else if (n->file->err && n->file->stage.state == WRITE_BUFFER_EMPTY)
 		err = inode_ino(fs->inodes, n) ? 0 : n->file->err;
 	else
 		err = file_commit(fs, c, n);
@@ -746,7 +750,7 @@ int handle_fsync(struct fs *fs, struct caller *c, struct handle *h)
 	err = file_enter(c, n);
 	if (err)
 		return err;
-	if (n->file->err && n->file->stage.state == STAGE_EMPTY)
+	if (n->file->err && n->file->stage.state == WRITE_BUFFER_EMPTY)
 		err = n->file->err;
 	else
 		err = file_commit(fs, c, n);
@@ -763,13 +767,14 @@ static bool handle_flush_ends(struct fs *fs, struct handle *h, int32_t pid)
 	bool empty = false, ends = false;
 
 	(void)pthread_mutex_lock(&n->lock);
-	if (n->file && n->file->stage.state == STAGE_DIRTY)
+	if (n->file && n->file->stage.state == WRITE_BUFFER_DIRTY)
 		ends = h->dirtied;
-	else if (n->file && n->file->stage.state == STAGE_EMPTY)
+	else if (n->file && n->file->stage.state == WRITE_BUFFER_EMPTY)
 		empty = h->waits && !n->file->err;
-	else if (n->file && n->file->stage.state == STAGE_CLEAN &&
+	else if (n->file && n->file->stage.state == WRITE_BUFFER_CLEAN &&
 		 !n->file->busy)
-		stage_drop(&n->file->stage); /* others may change it now */
+		write_buffer_drop(
+		    &n->file->stage); /* others may change it now */
 	h->wrote = false;
 	(void)pthread_mutex_unlock(&n->lock);
 	if (!empty)
@@ -791,7 +796,7 @@ int handle_flush(struct fs *fs, struct caller *c, struct handle *h)
 	(void)pthread_mutex_unlock(&n->lock);
 	if (!caller_same(h->pid, c->pid) || !handle_flush_ends(fs, h, c->pid)) {
 		(void)pthread_mutex_lock(&n->lock);
-		if (n->file && stage_waits(&n->file->stage))
+		if (n->file && write_buffer_waits(&n->file->stage))
 			n->file->flushed_ms = tally_clock_mono_ms();
 		(void)pthread_mutex_unlock(&n->lock);
 		return 0;
@@ -810,9 +815,10 @@ void handle_settle(struct fs *fs, struct caller *c, struct inode *n)
 {
 	tally_msec began = tally_clock_mono_ms();
 
-	fresh_look(fs, c, n);
+	coalesce_look(fs, c, n);
 	(void)pthread_mutex_lock(&n->lock);
-	while (n->file && stage_waits(&n->file->stage) && n->file->flushed_ms) {
+	while (n->file && write_buffer_waits(&n->file->stage) &&
+	       n->file->flushed_ms) {
 		tally_msec now = tally_clock_mono_ms();
 		tally_msec since = now - n->file->flushed_ms;
 

@@ -15,7 +15,7 @@ struct file {
 	/* of inode.lock; stage and writer are changed only by who entered */
 	pthread_cond_t cond; /* somebody left, or committed */
 	bool busy;
-	struct stage stage;
+	struct write_buffer stage;
 	struct blob_draft *draft; /* of a blob, in place of the stage */
 	struct tally_buf list;    /* of what was stored of it here last */
 	uint64_t list_revision;
@@ -54,12 +54,12 @@ int file_commit(
 void file_drop(struct inode *n);
 /* n has no name any more. Its content lives on with its handles; seed (or NULL)
  * is what there is of it where nothing is staged. */
-void file_make_orphan(struct inode *n, const struct pin *seed);
+void file_make_orphan(struct inode *n, const struct shared_buf *seed);
 /* An O_TRUNC, or a pending creation; it waits. */
 void file_set_empty(struct inode *n, int32_t pid);
 
 /* Who has n open for writing has done what waits; n->lock is held. */
-void file_soil(struct inode *n);
+void file_mark_dirty(struct inode *n);
 /* Nothing waits any more of what was done so far; likewise. */
 void file_clean(struct inode *n);
 /* Forget what waits; likewise. */

@@ -41,7 +41,7 @@ int32_t file_writer(struct inode *n)
 	int32_t pid = 0;
 
 	(void)pthread_mutex_lock(&n->lock);
-	if (n->file && stage_waits(&n->file->stage))
+	if (n->file && write_buffer_waits(&n->file->stage))
 		pid = n->file->writer_pid ? n->file->writer_pid : -1;
 	(void)pthread_mutex_unlock(&n->lock);
 	return pid;

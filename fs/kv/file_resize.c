@@ -77,8 +77,8 @@ int handle_truncate(struct fs *fs, struct caller *c, struct inode *n,
 		(void)pthread_mutex_unlock(&n->lock);
 		goto out;
 	}
-	empty = n->file->stage.state == STAGE_EMPTY && size == 0;
-	if (!gone && (!h || !stage_waits(&n->file->stage) || empty)) {
+	empty = n->file->stage.state == WRITE_BUFFER_EMPTY && size == 0;
+	if (!gone && (!h || !write_buffer_waits(&n->file->stage) || empty)) {
 		err = file_commit(fs, c, n);
 		if (err || empty)
 			goto out;
@@ -89,13 +89,14 @@ int handle_truncate(struct fs *fs, struct caller *c, struct inode *n,
 			goto out;
 	}
 	if (gone) {
-		struct pin *seed = handle_newest(n);
+		struct shared_buf *seed = handle_newest(n);
 
 		file_make_orphan(n, seed);
-		pin_unref(seed);
+		shared_buf_unref(seed);
 	}
 	(void)pthread_mutex_lock(&n->lock);
-	err = stage_resize(&n->file->stage, size, remote_max_value(fs->remote));
+	err = write_buffer_resize(
+	    &n->file->stage, size, remote_max_value(fs->remote));
 	n->file->writer_pid = c->pid;
 	n->file->too_big = false;
 	n->file->also.set &= ~(unsigned)REMOTE_SET_MTIME;

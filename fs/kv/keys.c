@@ -147,7 +147,7 @@ static bool keys_is_other(
 static void keys_doubt_below(struct fs *fs, struct inode *n, uint64_t revision)
 {
 	if (fs->cache && !keys_space(n) && handle_is_dir(n))
-		cache_raise(fs->cache, revision);
+		invalidation_map_raise(fs->cache, revision);
 }
 
 struct inode *keys_answered(struct fs *fs, struct inode *dir, const char *name,
@@ -273,8 +273,8 @@ bool keys_is_old_name(struct fs *fs, struct inode *n, const struct caller *c)
 	bool is;
 
 	if (!last || tally_clock_mono_ms() - last >= FS_KEEP_NAME_MS ||
-	    !c->pid || retry_is_on(&fs->retry, c->pid) ||
-	    retry_may_be_open(&fs->retry, c->pid, n->id))
+	    !c->pid || estale_is_on(&fs->retry, c->pid) ||
+	    estale_may_be_open(&fs->retry, c->pid, n->id))
 		return false;
 	/* or what is above it, by whose old name the kernel may have come */
 	is = keys_is_followed(n);
@@ -308,7 +308,7 @@ int keys_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 		n = inode_child(fs->inodes, dir, name);
 		if (n)
 			handle_settle(fs, c, n);
-		if (n && handle_knows(fs, n, &attr)) {
+		if (n && attr_cache_get(fs, n, &attr)) {
 			*out = n;
 			return 0;
 		}
@@ -465,7 +465,7 @@ static int keys_stat_root(
 	struct tally_attr attr;
 
 	look.only_looks = true;
-	if (!handle_knows(fs, n, &attr) && remote_is_up(fs->remote) &&
+	if (!attr_cache_get(fs, n, &attr) && remote_is_up(fs->remote) &&
 	    remote_stat(fs->remote, &look, &at, &attr) == 0)
 		handle_seen(n, &attr, &look.seen);
 	handle_last_attr(n, &attr);
@@ -497,7 +497,7 @@ static int keys_stat_gone(struct fs *fs, const struct caller *c,
 	if (!handle_is_open(n) && !c->is_nowhere) {
 		/* The kernel does not look a third time: what it has just found
 		 * for c is as it was then. */
-		if (attr->kind && retry_may_be_open(&fs->retry, c->pid, n->id))
+		if (attr->kind && estale_may_be_open(&fs->retry, c->pid, n->id))
 			return 0;
 		/* an answer without a type would spoil it for the kernel */
 		if (!attr->kind || is_name_kept || handle_is_dir(n))
@@ -569,7 +569,7 @@ static bool keys_is_by_old_name(
 	bool is_name_kept;
 
 	if ((!inode_is_gone(fs->inodes, n) && !keys_is_old_name(fs, n, c)) ||
-	    retry_is_on(&fs->retry, c->pid))
+	    estale_is_on(&fs->retry, c->pid))
 		return false;
 	(void)pthread_mutex_lock(&n->lock);
 	is_name_kept = n->is_name_kept;
@@ -582,7 +582,7 @@ static bool keys_is_by_old_name(
 static int keys_ask_attr(
     struct fs *fs, struct caller *c, struct inode *n, struct tally_attr *attr)
 {
-	struct pin *pin;
+	struct shared_buf *pin;
 	int err;
 
 	if (page_attr(n, attr)) {
@@ -601,7 +601,7 @@ static int keys_ask_attr(
 		(void)pthread_mutex_lock(&n->lock);
 		*attr = pin->attr;
 		(void)pthread_mutex_unlock(&n->lock);
-		pin_unref(pin);
+		shared_buf_unref(pin);
 		return 0;
 	}
 	if (handle_is_pending(fs, n)) {
@@ -609,7 +609,7 @@ static int keys_ask_attr(
 		attr->ino = n->id;
 		return 0;
 	}
-	if (keys_just_seen(n, c, attr) || handle_knows(fs, n, attr))
+	if (keys_just_seen(n, c, attr) || attr_cache_get(fs, n, attr))
 		return 0;
 	err = keys_ask_where(fs, c, n, attr);
 	if (err == TALLY_ESTALE || err == TALLY_ENOTFOUND) {
@@ -633,7 +633,7 @@ int keys_stat(
 
 	if (n->row)
 		return keys_stat_root(fs, c, n, out);
-	if (fresh_shows(n, c)) {
+	if (coalesce_shows(n, c)) {
 		keys_show_found(fs, n, out);
 		return 0;
 	}

@@ -111,7 +111,7 @@ int keys_change(struct fs *fs, struct caller *c, struct inode *n,
 		return err;
 	}
 	if (!err && !(change->set & REMOTE_SET_SIZE) && !is_gift &&
-	    fresh_change(fs, c, n, change)) {
+	    coalesce_change(fs, c, n, change)) {
 		keys_change_here(n, change);
 		c->waits = true;
 		return 0;
@@ -439,7 +439,7 @@ int keys_rename(struct fs *fs, struct caller *c, const struct keys_rename *r)
 	if (!err) {
 		/* paths below a directory mean other entries now */
 		if (fs->cache && (!n || handle_is_dir(n)))
-			cache_raise(fs->cache, c->seen.revision);
+			invalidation_map_raise(fs->cache, c->seen.revision);
 		is_other =
 		    n && attr.ino && attr.ino != inode_ino(fs->inodes, n);
 		if (is_other) {
@@ -515,7 +515,7 @@ int keys_exchange(struct fs *fs, struct caller *c, const struct keys_rename *r)
 	c->seen = seen;
 	if (!err) {
 		if (fs->cache)
-			cache_raise(fs->cache, c->seen.revision);
+			invalidation_map_raise(fs->cache, c->seen.revision);
 		inode_exchange(fs->inodes,
 		    keys_was_moved(fs, c, a, &attr) ? a : NULL, r->from_dir,
 		    r->from, keys_was_moved(fs, c, b, &other) ? b : NULL,
@@ -529,7 +529,7 @@ int keys_exchange(struct fs *fs, struct caller *c, const struct keys_rename *r)
 int keys_readlink(
     struct fs *fs, struct caller *c, struct inode *n, struct tally_buf *out)
 {
-	struct pin *pin = NULL;
+	struct shared_buf *pin = NULL;
 	int err = handle_fetch(fs, c, n, &pin);
 
 	if (err == TALLY_ENOTFOUND) /* the kernel looks the name up again */
@@ -538,7 +538,7 @@ int keys_readlink(
 		err = TALLY_EINVAL;
 	if (!err)
 		tally_buf_put(out, pin->p, pin->len);
-	pin_unref(pin);
+	shared_buf_unref(pin);
 	return err ? err : out->err;
 }
 
@@ -571,7 +571,7 @@ static bool keys_xattr_had_none(
 	(void)pthread_mutex_unlock(&n->lock);
 	return none && ((handle_is_open(n) && caller_holds(c->pid, n->id,
 						  inode_ino(fs->inodes, n))) ||
-			   retry_may_be_open(&fs->retry, c->pid, n->id));
+			   estale_may_be_open(&fs->retry, c->pid, n->id));
 }
 
 int keys_getxattr(struct fs *fs, struct caller *c, struct inode *n,
@@ -586,7 +586,8 @@ int keys_getxattr(struct fs *fs, struct caller *c, struct inode *n,
 	if (err)
 		return err;
 	if (handle_is_pending(fs, n) ||
-	    (is_stored && handle_knows(fs, n, &attr) && attr.xattr_bytes == 0))
+	    (is_stored && attr_cache_get(fs, n, &attr) &&
+		attr.xattr_bytes == 0))
 		return none;
 	err = keys_at_inode(fs, n, &a);
 	if (!err)

@@ -14,23 +14,23 @@
 
 enum { AHEAD_PAUSE = 8 }; /* so much longer when it was of no use */
 
-struct ahead {
+struct prefetch {
 	pthread_mutex_t lock;
 	unsigned next;
-	struct inode *kept[AHEAD_MAX]; /* a ring of references */
+	struct inode *kept[PREFETCH_MAX]; /* a ring of references */
 };
 
-struct ahead *ahead_new(void)
+struct prefetch *prefetch_new(void)
 {
-	struct ahead *a = tally_new(struct ahead);
+	struct prefetch *a = tally_new(struct prefetch);
 
 	(void)pthread_mutex_init(&a->lock, NULL);
 	return a;
 }
 
-void ahead_free(struct ahead *a, struct inode_table *inodes)
+void prefetch_free(struct prefetch *a, struct inode_table *inodes)
 {
-	for (unsigned i = 0; i < AHEAD_MAX; i++)
+	for (unsigned i = 0; i < PREFETCH_MAX; i++)
 		inode_put(inodes, a->kept[i]);
 	(void)pthread_mutex_destroy(&a->lock);
 	free(a);
@@ -39,13 +39,13 @@ void ahead_free(struct ahead *a, struct inode_table *inodes)
 /* Takes the reference. */
 static void ahead_keep(struct fs *fs, struct inode *n)
 {
-	struct ahead *a = fs->ahead;
+	struct prefetch *a = fs->ahead;
 	struct inode *old;
 
 	(void)pthread_mutex_lock(&a->lock);
 	old = a->kept[a->next];
 	a->kept[a->next] = n;
-	a->next = (a->next + 1) % AHEAD_MAX;
+	a->next = (a->next + 1) % PREFETCH_MAX;
 	(void)pthread_mutex_unlock(&a->lock);
 	inode_put(fs->inodes, old);
 }
@@ -61,11 +61,11 @@ static bool ahead_is_due(
 	k->asked += asked;
 	k->known += !asked;
 	*out_first = k->needed == 0;
-	is_due = k->asked >= (*out_first ? AHEAD_FIRST : k->needed);
+	is_due = k->asked >= (*out_first ? PREFETCH_FIRST : k->needed);
 	if (is_due) {
-		if (*out_first || k->known > AHEAD_PAGE / AHEAD_PAUSE)
-			k->needed = AHEAD_FIRST;
-		else if (k->needed < AHEAD_PAGE * AHEAD_PAUSE)
+		if (*out_first || k->known > PREFETCH_PAGE / AHEAD_PAUSE)
+			k->needed = PREFETCH_FIRST;
+		else if (k->needed < PREFETCH_PAGE * AHEAD_PAUSE)
 			k->needed *= AHEAD_PAUSE;
 		k->asked = k->known = 0;
 	}
@@ -78,7 +78,7 @@ static void ahead_fetch(struct fs *fs, const struct caller *c,
     struct inode *dir, struct tally_bytes after, unsigned values_max)
 {
 	struct remote_page page = {
-	    .after = after, .limit = AHEAD_PAGE, .values_max = values_max};
+	    .after = after, .limit = PREFETCH_PAGE, .values_max = values_max};
 	struct caller look = *c;
 	struct dir *d = dir_new();
 	struct dir_entry e;
@@ -92,26 +92,26 @@ static void ahead_fetch(struct fs *fs, const struct caller *c,
 
 		/* not while the kernel may keep the size of an older one */
 		if (n && e.value.p &&
-		    cache_wait(fs->cache, c, e.attr.revision, 0) &&
-		    handle_knows(fs, n, &now) &&
+		    invalidation_map_wait(fs->cache, c, e.attr.revision, 0) &&
+		    attr_cache_get(fs, n, &now) &&
 		    handle_is_version(&now, &e.attr))
-			kept_written(fs, n, &e.attr, e.value);
+			content_cache_written(fs, n, &e.attr, e.value);
 		ahead_keep(fs, n);
 	}
 	dir_free(d);
 }
 
-void ahead_looked(
+void prefetch_looked(
     struct fs *fs, const struct caller *c, struct inode *dir, const char *name)
 {
 	bool first;
 
-	if (!keys_space(dir) && cache_is_on(fs->cache) &&
+	if (!keys_space(dir) && invalidation_map_is_on(fs->cache) &&
 	    ahead_is_due(dir, &dir->ahead, c->seen.revision != 0, &first))
 		ahead_fetch(fs, c, dir, tally_bytes_str(first ? "" : name), 0);
 }
 
-void ahead_read(struct fs *fs, const struct caller *c, struct inode *n)
+void prefetch_read(struct fs *fs, const struct caller *c, struct inode *n)
 {
 	struct tally_attr attr;
 	struct inode *dir;
@@ -119,19 +119,20 @@ void ahead_read(struct fs *fs, const struct caller *c, struct inode *n)
 	bool first;
 
 	handle_last_attr(n, &attr);
-	if (keys_space(n) || !cache_is_on(fs->cache) ||
-	    attr.size > AHEAD_VALUE_MAX)
+	if (keys_space(n) || !invalidation_map_is_on(fs->cache) ||
+	    attr.size > PREFETCH_VALUE_MAX)
 		return;
 	dir = inode_parent(fs->inodes, n);
 	/* one that has only changed says nothing of the others */
-	if (ahead_is_due(dir, &dir->ahead_values, !kept_has(n), &first)) {
+	if (ahead_is_due(
+		dir, &dir->ahead_values, !content_cache_has(n), &first)) {
 		if (keys_at_inode(fs, n, &a) == 0) {
 			size_t up = tally_path_parent(a.at.path);
 			size_t at = first ? a.path.len : up + (up > 0);
 
 			ahead_fetch(fs, c, dir,
 			    tally_bytes(a.path.p + at, a.path.len - at),
-			    AHEAD_VALUE_MAX);
+			    PREFETCH_VALUE_MAX);
 		}
 		keys_at_fini(&a);
 	}

@@ -46,12 +46,13 @@ static void locks_end_last(struct locks *l)
 {
 	struct caller nobody = {0};
 
-	if (*hold_session() && remote_session_close(l->fs->remote, &nobody,
-				   *hold_session(), LOCKS_LAST_MS))
+	if (*supervisor_session() &&
+	    remote_session_close(
+		l->fs->remote, &nobody, *supervisor_session(), LOCKS_LAST_MS))
 		tally_log(TALLY_LOG_WARN,
 		    "locks of this mount go with their lease",
-		    F_U64("session", *hold_session()), F_END);
-	*hold_session() = 0;
+		    F_U64("session", *supervisor_session()), F_END);
+	*supervisor_session() = 0;
 }
 
 void locks_start(struct locks *l)
@@ -321,7 +322,7 @@ static int locks_session(struct locks *l, struct caller *c, uint64_t *out)
 	(void)pthread_mutex_lock(&l->lock);
 	l->opening = false;
 	if (!err) {
-		l->session = *hold_session() = *out = id;
+		l->session = *supervisor_session() = *out = id;
 		l->seen = UINT64_MAX;
 		locks_renewed(l, began);
 	}

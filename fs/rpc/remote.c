@@ -43,7 +43,7 @@ struct remote {
 	char *source;                  /* as it was given: one or several */
 	_Atomic(const char *) present; /* the one of them that was last used */
 	char id[24]; /* of this process, in idempotency keys */
-	struct cache *cache;
+	struct invalidation_map *cache;
 	unsigned slow_max;
 	bool has_key;
 	bool may_give;
@@ -89,7 +89,7 @@ int remote_new(const struct remote_opts *opts, struct remote **out,
 	pthread_condattr_t attr;
 	struct remote *r;
 	struct tally *t = NULL;
-	uint64_t random = hold_id(); /* who goes on has the same */
+	uint64_t random = supervisor_id(); /* who goes on has the same */
 	int err = tally_open(&to, &t, msg);
 
 	if (!err && !random &&
@@ -281,16 +281,16 @@ static int remote_map(int err, bool is_read)
 	return err;
 }
 
-void remote_answer_init(struct tally_answer *a)
+void remote_answer_init(struct tally_response *a)
 {
-	*a = (struct tally_answer){0};
+	*a = (struct tally_response){0};
 	tally_buf_init(&a->body, REMOTE_ANSWER_MAX);
 }
 
 /* What is done again for a request that the kernel sends again, after a crash,
  * has the same key, so it is done once. */
 static void remote_name_call(struct remote *r, struct caller *c,
-    const struct tally_call *call, char *id, size_t size)
+    const struct tally_request *call, char *id, size_t size)
 {
 	uint64_t hash = call->body.len;
 
@@ -301,11 +301,11 @@ static void remote_name_call(struct remote *r, struct caller *c,
 		    c->request, c->writes++, hash);
 	else
 		(void)snprintf(id, size, "%s-%" PRIx64 ".%" PRIx64, r->id,
-		    hold_generation(), atomic_fetch_add(&r->seq, 1));
+		    supervisor_generation(), atomic_fetch_add(&r->seq, 1));
 }
 
-int remote_run(struct remote *r, struct caller *c, struct tally_call *call,
-    struct tally_answer *a)
+int remote_run(struct remote *r, struct caller *c, struct tally_request *call,
+    struct tally_response *a)
 {
 	struct remote_wait w = {.r = r,
 	    .c = c,
@@ -349,13 +349,13 @@ int remote_run(struct remote *r, struct caller *c, struct tally_call *call,
 int remote_get(struct remote *r, struct caller *c, const struct remote_ask *ask,
     struct tally_buf *out)
 {
-	struct tally_call call = {.method = "GET",
+	struct tally_request call = {.method = "GET",
 	    .target = ask->target,
 	    .is_read = true,
 	    .once = ask->any_status,
 	    .range = ask->range,
 	    .deadline_ms = ask->deadline_ms};
-	struct tally_answer a;
+	struct tally_response a;
 	int err;
 
 	remote_answer_init(&a);
@@ -363,42 +363,42 @@ int remote_get(struct remote *r, struct caller *c, const struct remote_ask *ask,
 	if (err && ask->any_status && a.status)
 		err = 0;
 	tally_buf_put(out, a.body.p, a.body.len);
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	return err ? err : out->err;
 }
 
 int remote_post(struct remote *r, struct caller *c, const char *target,
     struct tally_bytes body, const char *id, struct tally_buf *out)
 {
-	struct tally_call call = {.method = "POST",
+	struct tally_request call = {.method = "POST",
 	    .target = target,
 	    .body = body,
 	    .idempotency = id};
-	struct tally_answer a;
+	struct tally_response a;
 	int err;
 
 	remote_answer_init(&a);
 	err = remote_run(r, c, &call, &a);
 	tally_buf_put(out, a.body.p, a.body.len);
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	return err ? err : out->err;
 }
 
 int remote_delete(struct remote *r, struct caller *c, const char *target)
 {
-	struct tally_call call = {.method = "DELETE", .target = target};
-	struct tally_answer a;
+	struct tally_request call = {.method = "DELETE", .target = target};
+	struct tally_response a;
 	int err;
 
 	remote_answer_init(&a);
 	err = remote_run(r, c, &call, &a);
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	return err;
 }
 
 struct remote_feed {
 	struct remote *r;
-	struct tally_answer a;
+	struct tally_response a;
 	int (*on_part)(struct tally_bytes part, void *arg);
 	void *arg;
 };
@@ -413,7 +413,8 @@ static int on_remote_part(struct tally_bytes part, void *arg)
 						    : TALLY_ECONN;
 }
 
-static int remote_read_stream(struct remote *r, const struct tally_call *call,
+static int remote_read_stream(struct remote *r,
+    const struct tally_request *call,
     int (*on_part)(struct tally_bytes part, void *arg), void *arg,
     struct tally_errmsg *msg)
 {
@@ -424,7 +425,7 @@ static int remote_read_stream(struct remote *r, const struct tally_call *call,
 	err = tally_stream(r->t, call, on_remote_part, &f, &f.a);
 	remote_note_source(r);
 	*msg = f.a.error;
-	tally_answer_fini(&f.a);
+	tally_response_fini(&f.a);
 	return err;
 }
 
@@ -432,7 +433,7 @@ int remote_stream(struct remote *r, struct caller *c, const char *target,
     unsigned quiet_ms, int (*on_part)(struct tally_bytes part, void *arg),
     void *arg)
 {
-	struct tally_call call = {.method = "GET",
+	struct tally_request call = {.method = "GET",
 	    .target = target,
 	    .is_read = true,
 	    .deadline_ms = quiet_ms,
@@ -484,7 +485,7 @@ static bool on_ask_stopping(void *arg)
 int remote_follow(struct remote *r, const char *target, unsigned quiet_ms,
     int (*on_part)(struct tally_bytes part, void *arg), void *arg)
 {
-	struct tally_call call = {.method = "GET",
+	struct tally_request call = {.method = "GET",
 	    .target = target,
 	    .is_read = true,
 	    .raw = true,
@@ -507,14 +508,14 @@ void remote_pause(struct remote *r, unsigned ms)
 uint64_t remote_least(
     struct remote *r, const struct caller *c, struct tally_bytes path)
 {
-	return c->space ? 0 : cache_last(r->cache, path);
+	return c->space ? 0 : invalidation_map_last(r->cache, path);
 }
 
 void remote_own(struct remote *r, const struct caller *c,
     struct tally_bytes path, bool above)
 {
 	if (r->cache)
-		cache_note(r->cache, c->seen.revision, path, above);
+		invalidation_map_note(r->cache, c->seen.revision, path, above);
 }
 
 void remote_missed(
@@ -522,7 +523,7 @@ void remote_missed(
 {
 	if (r->cache && (err == TALLY_ESTALE || err == TALLY_ENOTFOUND ||
 			    err == TALLY_EEXIST))
-		cache_note(r->cache, c->seen.revision, path, false);
+		invalidation_map_note(r->cache, c->seen.revision, path, false);
 }
 
 /* --- the thread that watches */
@@ -567,7 +568,7 @@ static void remote_take_status(struct remote *r, const struct tally_buf *body)
 /* Is it there, and how much does it hold? */
 static void remote_poll(struct remote *r)
 {
-	struct tally_call call = {.method = "GET",
+	struct tally_request call = {.method = "GET",
 	    .target = "/status",
 	    .is_read = true,
 	    .once = true,
@@ -576,7 +577,7 @@ static void remote_poll(struct remote *r)
 	    .interrupted = on_ask_stopping,
 	    .arg = r};
 	tally_msec began = tally_clock_mono_ms();
-	struct tally_answer a;
+	struct tally_response a;
 	int err;
 
 	remote_answer_init(&a);
@@ -586,7 +587,7 @@ static void remote_poll(struct remote *r)
 		remote_set_away(r, REMOTE_AWAY, a.status == 0, began);
 	if (!err && a.body.len)
 		remote_take_status(r, &a.body);
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 }
 
 static void *remote_main(void *arg)

@@ -38,7 +38,7 @@ enum {
 #define REMOTE_CACHE "cache"
 #define REMOTE_EVENTS "events"
 
-struct cache;
+struct invalidation_map;
 struct remote;
 
 struct remote_opts {
@@ -47,9 +47,9 @@ struct remote_opts {
 	const char *key_file;
 	const char *ca_file;
 	bool linearizable;
-	struct cache *cache; /* is told of every change made here, and of what
-				is not there any more; or NULL */
-	unsigned slow_max;   /* so many calls may wait for long at once */
+	struct invalidation_map *cache; /* is told of every change made here,
+				and of what is not there any more; or NULL */
+	unsigned slow_max; /* so many calls may wait for long at once */
 };
 
 int remote_new(const struct remote_opts *opts, struct remote **out,

@@ -18,7 +18,8 @@ static const char blob_octets[] = "application/octet-stream";
 
 /* Run a call on a complete target, which is freed; a is initialised. */
 static int blob_run(struct remote *r, struct caller *c,
-    struct tally_buf *target, struct tally_call *call, struct tally_answer *a)
+    struct tally_buf *target, struct tally_request *call,
+    struct tally_response *a)
 {
 	int err;
 
@@ -43,8 +44,8 @@ static int blob_nonsense(struct caller *c)
 int remote_chunk_put(struct remote *r, struct caller *c,
     struct tally_bytes data, uint8_t out_hash[BLOB_HASH_LEN])
 {
-	struct tally_call call = {.method = "POST", .body = data};
-	struct tally_answer a;
+	struct tally_request call = {.method = "POST", .body = data};
+	struct tally_response a;
 	struct tally_buf t;
 	const char *hex;
 	cJSON *json;
@@ -62,17 +63,17 @@ int remote_chunk_put(struct remote *r, struct caller *c,
 			err = blob_nonsense(c);
 		cJSON_Delete(json);
 	}
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	return err;
 }
 
 int remote_chunk_get(struct remote *r, struct caller *c,
     const uint8_t hash[BLOB_HASH_LEN], struct tally_buf *out)
 {
-	struct tally_call call = {
+	struct tally_request call = {
 	    .method = "GET", .raw = true, .is_read = true};
 	char hex[BLOB_HEX_LEN + 1];
-	struct tally_answer a;
+	struct tally_response a;
 	struct tally_buf t;
 	int err;
 
@@ -87,18 +88,18 @@ int remote_chunk_get(struct remote *r, struct caller *c,
 		err = blob_nonsense(c);
 	*out = a.body;
 	a.body = (struct tally_buf){0};
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	return err;
 }
 
 int remote_commit(struct remote *r, struct caller *c,
     const struct remote_commit *m, struct tally_attr *out)
 {
-	struct tally_call call = {.method = "POST",
+	struct tally_request call = {.method = "POST",
 	    .body = m->hashes,
 	    .raw = true,
 	    .if_none_match = m->excl ? "*" : NULL};
-	struct tally_answer a;
+	struct tally_response a;
 	struct tally_reader in;
 	struct tally_buf t;
 	int err;
@@ -119,15 +120,15 @@ int remote_commit(struct remote *r, struct caller *c,
 	in = tally_reader(a.body.p, a.body.len);
 	if (!err && tally_attr_take(&in, out))
 		err = blob_nonsense(c);
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	return err;
 }
 
 int remote_remind(struct remote *r, struct caller *c, uint64_t size,
     struct tally_bytes hashes)
 {
-	struct tally_call call = {.method = "POST", .body = hashes};
-	struct tally_answer a;
+	struct tally_request call = {.method = "POST", .body = hashes};
+	struct tally_response a;
 	struct tally_buf t;
 	int err;
 
@@ -135,6 +136,6 @@ int remote_remind(struct remote *r, struct caller *c, uint64_t size,
 	tally_buf_init(&t, BLOB_TARGET_MAX);
 	tally_buf_printf(&t, "/db/api/v1/blob/commit?size=%" PRIu64, size);
 	err = blob_run(r, c, &t, &call, &a);
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	return err;
 }

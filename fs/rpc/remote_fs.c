@@ -59,7 +59,8 @@ static void remote_add_new(struct tally_buf *t, const struct remote_at *at)
 
 /* Run a call on a complete target. Frees the target. */
 static int remote_run_target(struct remote *r, struct caller *c,
-    struct tally_buf *target, struct tally_call *call, struct tally_answer *a)
+    struct tally_buf *target, struct tally_request *call,
+    struct tally_response *a)
 {
 	int err;
 
@@ -98,21 +99,22 @@ static int remote_take_attr(
 
 /* A call whose answer is the attributes of the entry; out may be NULL. */
 static int remote_attr_call(struct remote *r, struct caller *c,
-    struct tally_buf *target, struct tally_call *call, struct tally_attr *out)
+    struct tally_buf *target, struct tally_request *call,
+    struct tally_attr *out)
 {
-	struct tally_answer a;
+	struct tally_response a;
 	int err = remote_run_target(r, c, target, call, &a);
 
 	if (!err && out)
 		err = remote_take_attr(c, &a.body, out);
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	return err;
 }
 
 /* The same for a call that changes what is at this path. */
 static int remote_change_call(struct remote *r, struct caller *c,
-    struct tally_buf *target, struct tally_call *call, struct tally_bytes path,
-    struct tally_attr *out)
+    struct tally_buf *target, struct tally_request *call,
+    struct tally_bytes path, struct tally_attr *out)
 {
 	int err = remote_attr_call(r, c, target, call, out);
 
@@ -139,9 +141,9 @@ static uint64_t remote_least_at(
 int remote_stat(struct remote *r, struct caller *c, const struct remote_at *at,
     struct tally_attr *out)
 {
-	struct tally_call call = {.method = "GET",
+	struct tally_request call = {.method = "GET",
 	    .is_read = true,
-	    .least = remote_least_at(r, c, at)};
+	    .min_revision = remote_least_at(r, c, at)};
 	struct tally_buf t;
 	int err;
 
@@ -155,9 +157,9 @@ int remote_stat(struct remote *r, struct caller *c, const struct remote_at *at,
 int remote_stat_newest(struct remote *r, struct caller *c,
     const struct remote_at *at, uint64_t since, struct tally_attr *out)
 {
-	struct tally_call call = {
+	struct tally_request call = {
 	    .method = "GET", .is_read = true, .linearizable = true};
-	struct tally_answer a;
+	struct tally_response a;
 	struct tally_buf t;
 	int err;
 
@@ -168,7 +170,7 @@ int remote_stat_newest(struct remote *r, struct caller *c,
 	err = remote_run_target(r, c, &t, &call, &a);
 	if (!err && !(since && a.status == 304))
 		err = remote_take_attr(c, &a.body, out);
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	remote_missed(r, c, at->path, err);
 	return err == TALLY_EAGAIN ? TALLY_ENOQUORUM : err;
 }
@@ -176,9 +178,9 @@ int remote_stat_newest(struct remote *r, struct caller *c,
 int remote_trace(struct remote *r, struct caller *c, const struct remote_at *at,
     uint64_t from, struct tally_buf *out)
 {
-	struct tally_call call = {
+	struct tally_request call = {
 	    .method = "GET", .is_read = true, .linearizable = true};
-	struct tally_answer a;
+	struct tally_response a;
 	struct tally_buf t;
 	int err;
 
@@ -188,17 +190,17 @@ int remote_trace(struct remote *r, struct caller *c, const struct remote_at *at,
 	err = remote_run_target(r, c, &t, &call, &a);
 	if (!err)
 		tally_buf_put(out, a.body.p, a.body.len);
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	return err ? err : out->err;
 }
 
 int remote_read(struct remote *r, struct caller *c, const struct remote_at *at,
     struct remote_value *v)
 {
-	struct tally_call call = {.method = "GET",
+	struct tally_request call = {.method = "GET",
 	    .is_read = true,
-	    .least = remote_least_at(r, c, at)};
-	struct tally_answer a;
+	    .min_revision = remote_least_at(r, c, at)};
+	struct tally_response a;
 	struct tally_buf t;
 	char have[32];
 	int err;
@@ -220,17 +222,17 @@ int remote_read(struct remote *r, struct caller *c, const struct remote_at *at,
 			tally_buf_init(&a.body, 0);
 		}
 	}
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	return err;
 }
 
 int remote_list(struct remote *r, struct caller *c, const struct remote_at *at,
     struct remote_page *page, struct tally_buf *out)
 {
-	struct tally_call call = {.method = "GET",
+	struct tally_request call = {.method = "GET",
 	    .is_read = true,
-	    .least = remote_least(r, c, at->path)};
-	struct tally_answer a;
+	    .min_revision = remote_least(r, c, at->path)};
+	struct tally_response a;
 	struct tally_buf t;
 	int err;
 
@@ -248,7 +250,7 @@ int remote_list(struct remote *r, struct caller *c, const struct remote_at *at,
 		err = out->err;
 		page->more = a.more;
 	}
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	return err;
 }
 
@@ -278,7 +280,7 @@ int remote_write(struct remote *r, struct caller *c,
     const struct remote_write *w, struct tally_attr *out)
 {
 	static const char *const modes[] = {"replace", "append", "at"};
-	struct tally_call call = {.method = "POST",
+	struct tally_request call = {.method = "POST",
 	    .body = w->body,
 	    .type = "application/octet-stream"};
 	struct tally_buf t;
@@ -313,7 +315,7 @@ int remote_write(struct remote *r, struct caller *c,
 static int remote_path_call(struct remote *r, struct caller *c,
     const char *route, const struct remote_at *at, struct tally_attr *out)
 {
-	struct tally_call call = {.method = "POST"};
+	struct tally_request call = {.method = "POST"};
 	struct tally_buf t;
 
 	remote_target(&t, route);
@@ -338,8 +340,8 @@ int remote_rename(struct remote *r, struct caller *c,
     const struct remote_at *from, const struct remote_at *to, unsigned flags,
     struct tally_attr *out)
 {
-	struct tally_call call = {.method = "POST"};
-	struct tally_answer a;
+	struct tally_request call = {.method = "POST"};
+	struct tally_response a;
 	struct tally_buf t;
 	int err;
 
@@ -357,7 +359,7 @@ int remote_rename(struct remote *r, struct caller *c,
 	*out = (struct tally_attr){0};
 	if (!err && a.body.len)
 		err = remote_take_attr(c, &a.body, out);
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	if (err)
 		return err;
 	remote_own(r, c, from->path, true);
@@ -368,7 +370,7 @@ int remote_rename(struct remote *r, struct caller *c,
 int remote_mkdir(struct remote *r, struct caller *c, const struct remote_at *at,
     uint32_t perm, struct tally_attr *out)
 {
-	struct tally_call call = {.method = "POST"};
+	struct tally_request call = {.method = "POST"};
 	struct tally_buf t;
 
 	remote_target(&t, "mkdir");
@@ -382,7 +384,7 @@ int remote_symlink(struct remote *r, struct caller *c,
     const struct remote_at *at, struct tally_bytes target,
     struct tally_attr *out)
 {
-	struct tally_call call = {.method = "POST"};
+	struct tally_request call = {.method = "POST"};
 	struct tally_buf t;
 
 	remote_target(&t, "symlink");
@@ -395,7 +397,7 @@ int remote_symlink(struct remote *r, struct caller *c,
 int remote_setattr(struct remote *r, struct caller *c,
     const struct remote_setattr *s, struct tally_attr *out)
 {
-	struct tally_call call = {.method = "POST"};
+	struct tally_request call = {.method = "POST"};
 	struct tally_buf t;
 	int err;
 
@@ -416,8 +418,8 @@ int remote_setattr(struct remote *r, struct caller *c,
 int remote_xattr_get(struct remote *r, struct caller *c,
     const struct remote_at *at, const char *name, struct tally_buf *out)
 {
-	struct tally_call call = {.method = "GET", .is_read = true};
-	struct tally_answer a;
+	struct tally_request call = {.method = "GET", .is_read = true};
+	struct tally_response a;
 	struct tally_buf t;
 	int err;
 
@@ -428,14 +430,14 @@ int remote_xattr_get(struct remote *r, struct caller *c,
 	err = remote_run_target(r, c, &t, &call, &a);
 	if (!err)
 		tally_buf_put(out, a.body.p, a.body.len);
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	return err ? err : out->err;
 }
 
 int remote_xattr_set(
     struct remote *r, struct caller *c, const struct remote_setxattr *x)
 {
-	struct tally_call call = {.method = x->remove ? "DELETE" : "POST",
+	struct tally_request call = {.method = x->remove ? "DELETE" : "POST",
 	    .type = x->remove ? NULL : "application/octet-stream",
 	    .body = x->value};
 	struct tally_buf t;
@@ -453,9 +455,9 @@ int remote_xattr_set(
 int remote_topic(struct remote *r, struct caller *c, struct remote_topic *t,
     struct tally_buf *out)
 {
-	struct tally_call call = {.method = "GET", .is_read = true};
+	struct tally_request call = {.method = "GET", .is_read = true};
 	struct tally_reader in;
-	struct tally_answer a;
+	struct tally_response a;
 	struct tally_buf target;
 	int err;
 
@@ -475,17 +477,17 @@ int remote_topic(struct remote *r, struct caller *c, struct remote_topic *t,
 	}
 	if (!err && in.left)
 		tally_buf_put(out, in.p, in.left);
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	return err || !out ? err : out->err;
 }
 
 int remote_publish(
     struct remote *r, struct caller *c, const struct remote_publish *p)
 {
-	struct tally_call call = {.method = "POST",
+	struct tally_request call = {.method = "POST",
 	    .body = p->lines,
 	    .type = "application/octet-stream"};
-	struct tally_answer a;
+	struct tally_response a;
 	struct tally_buf t;
 	int err;
 
@@ -499,6 +501,6 @@ int remote_publish(
 	if (p->excl)
 		remote_add_u64(&t, "excl", 1);
 	err = remote_run_target(r, c, &t, &call, &a);
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	return err;
 }

@@ -63,9 +63,9 @@ static void lock_target(
 
 /* One call, whose answer is a JSON object for the caller to delete. */
 static int lock_run(
-    struct remote *r, struct caller *c, struct tally_call *call, cJSON **out)
+    struct remote *r, struct caller *c, struct tally_request *call, cJSON **out)
 {
-	struct tally_answer a;
+	struct tally_response a;
 	cJSON *json = NULL;
 	int err;
 
@@ -79,7 +79,7 @@ static int lock_run(
 			    "the daemon's answer is not what this tallyfs "
 			    "knows: do their versions fit?");
 	}
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	if (err)
 		cJSON_Delete(json);
 	else
@@ -90,7 +90,7 @@ static int lock_run(
 static int lock_post(struct remote *r, struct caller *c, const char *target,
     const struct tally_buf *body, unsigned deadline_ms, cJSON **out)
 {
-	struct tally_call call = {.method = "POST",
+	struct tally_request call = {.method = "POST",
 	    .target = target,
 	    .deadline_ms = deadline_ms,
 	    .body = tally_buf_bytes(body)};
@@ -151,7 +151,7 @@ int remote_session_close(
 static int lock_send(struct remote *r, struct caller *c, const char *method,
     const struct remote_lock *l, uint64_t *out_fence)
 {
-	struct tally_call call = {.method = method,
+	struct tally_request call = {.method = method,
 	    .idempotency = l->id,
 	    .deadline_ms = l->deadline_ms};
 	struct tally_buf t;
@@ -200,7 +200,7 @@ static void lock_entry(const cJSON *o, struct lock_entry *out)
 int remote_lock_test(struct remote *r, struct caller *c,
     const struct remote_lock *l, struct lock_entry *out)
 {
-	struct tally_call call = {.method = "GET", .is_read = true};
+	struct tally_request call = {.method = "GET", .is_read = true};
 	const cJSON *first;
 	struct tally_buf t;
 	cJSON *json = NULL;
@@ -224,7 +224,7 @@ int remote_lock_test(struct remote *r, struct caller *c,
 
 int remote_lock_poll(struct remote *r, struct caller *c, struct remote_poll *p)
 {
-	struct tally_call call = {.method = "GET",
+	struct tally_request call = {.method = "GET",
 	    .is_read = true,
 	    .deadline_ms = p->timeout_ms + LOCK_GRACE_MS};
 	cJSON *json = NULL;

@@ -9,9 +9,9 @@
 #include "client/tally.h"
 #include "fs/rpc/remote.h"
 
-void remote_answer_init(struct tally_answer *a);
-/* For tally_call.least of what is read at this path: what this mount did to
- * others may be stored later. */
+void remote_answer_init(struct tally_response *a);
+/* For tally_call.min_revision of what is read at this path: what this mount did
+ * to others may be stored later. */
 uint64_t remote_least(
     struct remote *r, const struct caller *c, struct tally_bytes path);
 /* What c's last answer says has been done to this path; above: so that the
@@ -24,7 +24,7 @@ void remote_missed(
     struct remote *r, const struct caller *c, struct tally_bytes path, int err);
 /* Fills in deadline (call->deadline_ms 0 = REMOTE_AWAY_MS), interruption and,
  * for a write without one, the idempotency key. */
-int remote_run(struct remote *r, struct caller *c, struct tally_call *call,
-    struct tally_answer *a) TALLY_MUST_CHECK;
+int remote_run(struct remote *r, struct caller *c, struct tally_request *call,
+    struct tally_response *a) TALLY_MUST_CHECK;
 
 #endif

@@ -89,9 +89,9 @@ static ssize_t channel_take(int fd, void *buf, size_t len)
 	(void)pthread_mutex_lock(&channel_turn);
 	pthread_cleanup_push(channel_pass_on, &channel_turn);
 	channel_spin(fd);
-	n = read(hold_device(fd, 0), buf, len);
+	n = read(supervisor_device(fd, 0), buf, len);
 	if (n > 0)
-		hold_take_request(fd, buf, (size_t)n);
+		supervisor_take_request(fd, buf, (size_t)n);
 	pthread_cleanup_pop(1);
 	return n;
 }
@@ -139,7 +139,7 @@ static ssize_t channel_writev(
 		channel_add_flags(v);
 		atomic_store(&channel_init, 0);
 	}
-	return writev(hold_device(fd, mine), v, count);
+	return writev(supervisor_device(fd, mine), v, count);
 }
 
 int channel_start(struct fuse_session *se)

@@ -35,7 +35,7 @@ enum {
 	HOLD_MS_PER_S = 1000
 };
 
-struct hold_init {
+struct supervisor_init {
 	struct fuse_in_header head;
 	struct fuse_init_in in;
 };
@@ -49,9 +49,9 @@ struct hold_shared {
 	uint32_t nhandles;
 	bool has_clone; /* who has served last: no caller waits for it */
 	uint64_t session;
-	struct hold_init init; /* as the kernel has sent it */
-	struct hold_inode inodes[HOLD_INODES_MAX];
-	struct hold_handle handles[HOLD_HANDLES_MAX];
+	struct supervisor_init init; /* as the kernel has sent it */
+	struct supervisor_inode inodes[SUPERVISOR_INODES_MAX];
+	struct supervisor_handle handles[SUPERVISOR_HANDLES_MAX];
 };
 
 /* An object of this process for a number that one before has given. */
@@ -119,7 +119,7 @@ static void hold_clone(int fuse_fd)
 		(void)close(fd);
 }
 
-void hold_never_go_on(void)
+void supervisor_never_go_on(void)
 {
 	if (hold.shared)
 		hold.shared->init.in.flags2 &= ~(uint32_t)HOLD_HAS_RESEND;
@@ -176,7 +176,7 @@ static void hold_drop(const char *name)
 		    F_ERR(err), F_END);
 }
 
-int hold_init(bool is_mounted)
+int supervisor_init(bool is_mounted)
 {
 	int fuse = notify_take_fd(hold_fuse_name);
 	int notes = notify_take_fd(hold_notes_name);
@@ -188,7 +188,7 @@ int hold_init(bool is_mounted)
 		hold.is_left = hold_map(notes) && hold_can_go_on();
 	if (hold.is_left)
 		return fuse;
-	hold_fini();
+	supervisor_fini();
 	if (fuse >= 0)
 		hold_drop(hold_fuse_name);
 	if (notes >= 0)
@@ -205,12 +205,12 @@ int hold_init(bool is_mounted)
 	return fuse;
 }
 
-bool hold_is_left(void)
+bool supervisor_is_left(void)
 {
 	return hold.is_left;
 }
 
-void hold_keep(int fuse_fd)
+void supervisor_keep(int fuse_fd)
 {
 	int err = notify_keep_fd(hold_fuse_name, fuse_fd);
 
@@ -222,20 +222,20 @@ void hold_keep(int fuse_fd)
 		    F_END);
 }
 
-void hold_forget(void)
+void supervisor_forget(void)
 {
 	hold_drop(hold_fuse_name);
 	hold_drop(hold_notes_name);
 }
 
-uint64_t hold_id(void)
+uint64_t supervisor_id(void)
 {
 	return hold.shared ? hold.shared->id : 0;
 }
 
 /* --- requests */
 
-void hold_take_request(int fuse_fd, const void *buf, size_t len)
+void supervisor_take_request(int fuse_fd, const void *buf, size_t len)
 {
 	const struct fuse_in_header *head = buf;
 
@@ -250,14 +250,14 @@ void hold_take_request(int fuse_fd, const void *buf, size_t len)
 		hold_clone(fuse_fd);
 }
 
-int hold_device(int fuse_fd, uint64_t answers)
+int supervisor_device(int fuse_fd, uint64_t answers)
 {
 	return hold.clone < 0 || answers == hold.shared->init.head.unique
 		   ? fuse_fd
 		   : hold.clone;
 }
 
-uint64_t hold_request(void)
+uint64_t supervisor_request(void)
 {
 	return hold_unique;
 }
@@ -280,21 +280,22 @@ static int hold_wait(pid_t child, const sigset_t *signals)
 }
 
 /* May another child go on where this one has died? */
-static bool hold_may_go_on(int status, tally_msec crashes[HOLD_CRASHES_MAX])
+static bool hold_may_go_on(
+    int status, tally_msec crashes[SUPERVISOR_CRASHES_MAX])
 {
 	tally_msec now = tally_clock_mono_ms();
 	const char *why = NULL;
 	int before = 0;
 
-	for (int i = 0; i < HOLD_CRASHES_MAX; i++)
+	for (int i = 0; i < SUPERVISOR_CRASHES_MAX; i++)
 		before += crashes[i] &&
-			  now - crashes[i] < HOLD_CALM_S * HOLD_MS_PER_S;
-	crashes[hold.shared->generation % HOLD_CRASHES_MAX] = now;
+			  now - crashes[i] < SUPERVISOR_CALM_S * HOLD_MS_PER_S;
+	crashes[hold.shared->generation % SUPERVISOR_CRASHES_MAX] = now;
 	/* the one after the next would be the last */
-	hold.is_wary = before + 2 >= HOLD_CRASHES_MAX;
+	hold.is_wary = before + 2 >= SUPERVISOR_CRASHES_MAX;
 	if (!hold_can_go_on())
 		why = "this kernel would leave its callers waiting";
-	else if (before == HOLD_CRASHES_MAX)
+	else if (before == SUPERVISOR_CRASHES_MAX)
 		why = "it does so again and again";
 	tally_log(TALLY_LOG_ERROR,
 	    why ? "tallyfs has died, and the mount ends"
@@ -333,7 +334,7 @@ static void hold_be_child(pid_t holder)
 		(void)raise(SIGTERM);
 }
 
-bool hold_is_kept(void)
+bool supervisor_is_kept(void)
 {
 	const char *most = getenv("FDSTORE"); /* systemd.exec(5) */
 
@@ -341,9 +342,9 @@ bool hold_is_kept(void)
 	       atoi(most) >= 2;
 }
 
-bool hold_serve(void)
+bool supervisor_serve(void)
 {
-	tally_msec crashes[HOLD_CRASHES_MAX] = {0};
+	tally_msec crashes[SUPERVISOR_CRASHES_MAX] = {0};
 	const pid_t holder = getpid();
 	sigset_t signals, old;
 	pid_t child;
@@ -370,23 +371,23 @@ bool hold_serve(void)
 		status = hold_wait(child, &signals);
 	} while (WIFSIGNALED(status) && hold_may_go_on(status, crashes));
 	if (WIFEXITED(status)) { /* it has unmounted, and all else */
-		hold_forget();
+		supervisor_forget();
 		_exit(WEXITSTATUS(status));
 	}
 	(void)sigprocmask(SIG_SETMASK, &old, NULL);
 	return false;
 }
 
-uint64_t hold_generation(void)
+uint64_t supervisor_generation(void)
 {
 	return hold.shared ? hold.shared->generation : 0;
 }
 
-void hold_go_on(struct fuse_session *se)
+void supervisor_go_on(struct fuse_session *se)
 {
 	struct fuse_out_header resend = {
 	    .len = sizeof(resend), .error = HOLD_NOTIFY_RESEND};
-	struct hold_init init = hold.shared->init;
+	struct supervisor_init init = hold.shared->init;
 	struct fuse_buf buf = {.mem = &init, .size = sizeof(init)};
 
 	/* libfuse learns what was agreed; the kernel does not know this
@@ -403,10 +404,10 @@ void hold_go_on(struct fuse_session *se)
 
 /* --- notes */
 
-struct hold_inode *hold_inode_new(void)
+struct supervisor_inode *supervisor_inode_new(void)
 {
 	struct hold_shared *s = hold.shared;
-	struct hold_inode *n = NULL;
+	struct supervisor_inode *n = NULL;
 
 	if (!s)
 		return NULL;
@@ -414,14 +415,14 @@ struct hold_inode *hold_inode_new(void)
 	if (hold.free_inode) {
 		n = &s->inodes[hold.free_inode - 1];
 		hold.free_inode = n->parent;
-	} else if (s->ninodes < HOLD_INODES_MAX) {
+	} else if (s->ninodes < SUPERVISOR_INODES_MAX) {
 		n = &s->inodes[s->ninodes++];
 	}
 	(void)pthread_mutex_unlock(&hold.lock);
 	return n;
 }
 
-void hold_inode_free(struct hold_inode *n)
+void supervisor_inode_free(struct supervisor_inode *n)
 {
 	if (!n)
 		return;
@@ -432,10 +433,10 @@ void hold_inode_free(struct hold_inode *n)
 	(void)pthread_mutex_unlock(&hold.lock);
 }
 
-struct hold_handle *hold_handle_new(void)
+struct supervisor_handle *supervisor_handle_new(void)
 {
 	struct hold_shared *s = hold.shared;
-	struct hold_handle *h = NULL;
+	struct supervisor_handle *h = NULL;
 
 	if (!s)
 		return NULL;
@@ -443,14 +444,14 @@ struct hold_handle *hold_handle_new(void)
 	if (hold.free_handle) {
 		h = &s->handles[hold.free_handle - 1];
 		hold.free_handle = h->inode;
-	} else if (s->nhandles < HOLD_HANDLES_MAX) {
+	} else if (s->nhandles < SUPERVISOR_HANDLES_MAX) {
 		h = &s->handles[s->nhandles++];
 	}
 	(void)pthread_mutex_unlock(&hold.lock);
 	return h;
 }
 
-void hold_handle_free(struct hold_handle *h)
+void supervisor_handle_free(struct supervisor_handle *h)
 {
 	if (!h)
 		return;
@@ -461,10 +462,10 @@ void hold_handle_free(struct hold_handle *h)
 	(void)pthread_mutex_unlock(&hold.lock);
 }
 
-struct hold_inode *hold_inode_next(uint32_t *at)
+struct supervisor_inode *supervisor_inode_next(uint32_t *at)
 {
 	while (*at < hold.shared->ninodes) {
-		struct hold_inode *n = &hold.shared->inodes[(*at)++];
+		struct supervisor_inode *n = &hold.shared->inodes[(*at)++];
 
 		if (n->id)
 			return n;
@@ -472,10 +473,10 @@ struct hold_inode *hold_inode_next(uint32_t *at)
 	return NULL;
 }
 
-struct hold_handle *hold_handle_next(uint32_t *at)
+struct supervisor_handle *supervisor_handle_next(uint32_t *at)
 {
 	while (*at < hold.shared->nhandles) {
-		struct hold_handle *h = &hold.shared->handles[(*at)++];
+		struct supervisor_handle *h = &hold.shared->handles[(*at)++];
 
 		if (h->fh)
 			return h;
@@ -483,7 +484,7 @@ struct hold_handle *hold_handle_next(uint32_t *at)
 	return NULL;
 }
 
-uint64_t *hold_session(void)
+uint64_t *supervisor_session(void)
 {
 	static uint64_t nobody;
 
@@ -492,14 +493,14 @@ uint64_t *hold_session(void)
 
 /* --- numbers of objects */
 
-uint64_t hold_number(const void *p)
+uint64_t supervisor_number(const void *p)
 {
-	uint64_t tag = hold_generation() % HOLD_TAG_MAX;
+	uint64_t tag = supervisor_generation() % HOLD_TAG_MAX;
 
 	return tag << HOLD_TAG_BIT | (uintptr_t)p;
 }
 
-void hold_adopt(uint64_t number, void *object)
+void supervisor_adopt(uint64_t number, void *object)
 {
 	hold.pairs =
 	    tally_realloc(hold.pairs, (hold.npairs + 1) * sizeof(*hold.pairs));
@@ -507,18 +508,18 @@ void hold_adopt(uint64_t number, void *object)
 	    (struct hold_pair){.number = number, .object = object};
 }
 
-void *hold_object(uint64_t number)
+void *supervisor_object(uint64_t number)
 {
-	if (number >> HOLD_TAG_BIT == hold_generation() % HOLD_TAG_MAX)
-		return (
-		    void *)(uintptr_t)(number ^ hold_number(NULL)); // NOLINT
+	if (number >> HOLD_TAG_BIT == supervisor_generation() % HOLD_TAG_MAX)
+		return (void *)(uintptr_t)(number ^
+					   supervisor_number(NULL)); // NOLINT
 	for (size_t i = 0; i < hold.npairs; i++)
 		if (hold.pairs[i].number == number)
 			return hold.pairs[i].object;
 	return NULL;
 }
 
-void hold_fini(void)
+void supervisor_fini(void)
 {
 	free(hold.pairs);
 	hold.pairs = NULL;

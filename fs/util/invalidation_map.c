@@ -14,21 +14,21 @@
 
 enum { CACHE_ASK_MS = 50 }; /* whether a caller still waits */
 
-struct cache {
+struct invalidation_map {
 	_Atomic tally_msec since_ms; /* the feed is there; 0 = it is not */
 	_Atomic uint64_t floor;
-	_Atomic uint64_t slots[CACHE_SLOTS];
-	_Atomic uint64_t below[CACHE_SLOTS];
-	_Atomic uint64_t within[CACHE_SLOTS];
+	_Atomic uint64_t slots[INVALIDATION_MAP_SLOTS];
+	_Atomic uint64_t below[INVALIDATION_MAP_SLOTS];
+	_Atomic uint64_t within[INVALIDATION_MAP_SLOTS];
 
 	pthread_mutex_t lock; /* of what follows */
 	pthread_cond_t moved; /* reached has, or the feed has broken */
 	uint64_t reached;
 };
 
-struct cache *cache_new(void)
+struct invalidation_map *invalidation_map_new(void)
 {
-	struct cache *k = tally_alloc(sizeof(*k));
+	struct invalidation_map *k = tally_alloc(sizeof(*k));
 	pthread_condattr_t attr;
 
 	(void)pthread_mutex_init(&k->lock, NULL);
@@ -39,7 +39,7 @@ struct cache *cache_new(void)
 	return k;
 }
 
-void cache_free(struct cache *k)
+void invalidation_map_free(struct invalidation_map *k)
 {
 	if (!k)
 		return;
@@ -57,19 +57,19 @@ static void cache_max(_Atomic uint64_t *at, uint64_t revision)
 		;
 }
 
-void cache_raise(struct cache *k, uint64_t revision)
+void invalidation_map_raise(struct invalidation_map *k, uint64_t revision)
 {
 	cache_max(&k->floor, revision);
 }
 
-void cache_begin(struct cache *k, uint64_t revision)
+void invalidation_map_begin(struct invalidation_map *k, uint64_t revision)
 {
-	cache_raise(k, revision);
-	cache_reach(k, revision);
+	invalidation_map_raise(k, revision);
+	invalidation_map_reach(k, revision);
 	atomic_store(&k->since_ms, tally_clock_mono_ms());
 }
 
-void cache_end(struct cache *k)
+void invalidation_map_end(struct invalidation_map *k)
 {
 	(void)pthread_mutex_lock(&k->lock);
 	atomic_store(&k->since_ms, 0);
@@ -77,7 +77,7 @@ void cache_end(struct cache *k)
 	(void)pthread_mutex_unlock(&k->lock);
 }
 
-void cache_reach(struct cache *k, uint64_t revision)
+void invalidation_map_reach(struct invalidation_map *k, uint64_t revision)
 {
 	(void)pthread_mutex_lock(&k->lock);
 	k->reached = revision;
@@ -91,11 +91,11 @@ static size_t cache_slot(struct tally_bytes path)
 
 	for (size_t i = 0; i < path.len; i++)
 		h = (h ^ path.p[i]) * UINT64_C(0x100000001b3);
-	return (h ^ h >> 32) % CACHE_SLOTS;
+	return (h ^ h >> 32) % INVALIDATION_MAP_SLOTS;
 }
 
-void cache_note(
-    struct cache *k, uint64_t revision, struct tally_bytes path, bool above)
+void invalidation_map_note(struct invalidation_map *k, uint64_t revision,
+    struct tally_bytes path, bool above)
 {
 	struct tally_bytes dir = tally_bytes(path.p, tally_path_parent(path));
 
@@ -109,7 +109,7 @@ void cache_note(
 	}
 }
 
-bool cache_is_on(struct cache *k)
+bool invalidation_map_is_on(struct invalidation_map *k)
 {
 	return k && atomic_load(&k->since_ms);
 }
@@ -120,35 +120,37 @@ static uint64_t cache_newer(uint64_t a, uint64_t b)
 }
 
 /* Not of what came and went below it. */
-static uint64_t cache_own_last(struct cache *k, size_t slot)
+static uint64_t cache_own_last(struct invalidation_map *k, size_t slot)
 {
 	return cache_newer(
 	    atomic_load(&k->floor), atomic_load(&k->slots[slot]));
 }
 
-static bool cache_is_watched(struct cache *k, tally_msec at_ms)
+static bool cache_is_watched(struct invalidation_map *k, tally_msec at_ms)
 {
-	return cache_is_on(k) && at_ms > atomic_load(&k->since_ms);
+	return invalidation_map_is_on(k) && at_ms > atomic_load(&k->since_ms);
 }
 
-uint64_t cache_last(struct cache *k, struct tally_bytes path)
+uint64_t invalidation_map_last(
+    struct invalidation_map *k, struct tally_bytes path)
 {
 	size_t slot = cache_slot(path);
 
-	return cache_is_on(k) ? cache_newer(cache_own_last(k, slot),
-				    atomic_load(&k->below[slot]))
-			      : 0;
+	return invalidation_map_is_on(k) ? cache_newer(cache_own_last(k, slot),
+					       atomic_load(&k->below[slot]))
+					 : 0;
 }
 
-bool cache_is_true(struct cache *k, struct tally_bytes path, uint64_t revision,
-    tally_msec at_ms)
+bool invalidation_map_is_true(struct invalidation_map *k,
+    struct tally_bytes path, uint64_t revision, tally_msec at_ms)
 {
 	return revision && cache_is_watched(k, at_ms) &&
-	       revision >= cache_last(k, path);
+	       revision >= invalidation_map_last(k, path);
 }
 
-bool cache_is_true_but(struct cache *k, struct tally_bytes path,
-    uint64_t revision, tally_msec at_ms, uint64_t moved)
+bool invalidation_map_is_true_but(struct invalidation_map *k,
+    struct tally_bytes path, uint64_t revision, tally_msec at_ms,
+    uint64_t moved)
 {
 	size_t slot = cache_slot(path);
 
@@ -157,21 +159,21 @@ bool cache_is_true_but(struct cache *k, struct tally_bytes path,
 	       moved >= atomic_load(&k->below[slot]);
 }
 
-bool cache_is_true_list(struct cache *k, struct tally_bytes path,
-    uint64_t revision, tally_msec at_ms)
+bool invalidation_map_is_true_list(struct invalidation_map *k,
+    struct tally_bytes path, uint64_t revision, tally_msec at_ms)
 {
-	return cache_is_true(k, path, revision, at_ms) &&
+	return invalidation_map_is_true(k, path, revision, at_ms) &&
 	       revision >= atomic_load(&k->within[cache_slot(path)]);
 }
 
-bool cache_wait(
-    struct cache *k, const struct caller *c, uint64_t revision, unsigned ms)
+bool invalidation_map_wait(struct invalidation_map *k, const struct caller *c,
+    uint64_t revision, unsigned ms)
 {
 	tally_msec end = tally_clock_mono_ms() + ms;
 	bool reached;
 
 	(void)pthread_mutex_lock(&k->lock);
-	while (cache_is_on(k) && k->reached < revision &&
+	while (invalidation_map_is_on(k) && k->reached < revision &&
 	       tally_clock_mono_ms() < end &&
 	       !(c->interrupted && c->interrupted(c->arg))) {
 		struct timespec until;

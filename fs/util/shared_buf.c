@@ -9,11 +9,11 @@
 
 static _Atomic size_t pin_total;
 
-struct pin *pin_new(struct tally_buf *b)
+struct shared_buf *shared_buf_new(struct tally_buf *b)
 {
-	struct pin *p;
+	struct shared_buf *p;
 
-	if (b->err || atomic_load(&pin_total) + b->len > PIN_TOTAL_MAX) {
+	if (b->err || atomic_load(&pin_total) + b->len > SHARED_BUF_TOTAL_MAX) {
 		tally_buf_fini(b);
 		return NULL;
 	}
@@ -25,13 +25,13 @@ struct pin *pin_new(struct tally_buf *b)
 	return p;
 }
 
-struct pin *pin_ref(struct pin *p)
+struct shared_buf *shared_buf_ref(struct shared_buf *p)
 {
 	atomic_fetch_add(&p->refs, 1);
 	return p;
 }
 
-void pin_unref(struct pin *p)
+void shared_buf_unref(struct shared_buf *p)
 {
 	if (!p || atomic_fetch_sub(&p->refs, 1) != 1)
 		return;

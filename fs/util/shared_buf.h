@@ -14,9 +14,11 @@
 #include "base/clock.h"
 #include "wire/attr.h"
 
-enum { PIN_TOTAL_MAX = 512 << 20 }; /* bytes of all pins of this process */
+enum {
+	SHARED_BUF_TOTAL_MAX = 512 << 20
+}; /* bytes of all pins of this process */
 
-struct pin {
+struct shared_buf {
 	_Atomic unsigned refs;
 	uint8_t *p;
 	size_t len;
@@ -28,9 +30,9 @@ struct pin {
 };
 
 /* Takes the bytes of b, also when it fails: NULL when too much is pinned. */
-struct pin *pin_new(struct tally_buf *b);
-struct pin *pin_ref(struct pin *p);
+struct shared_buf *shared_buf_new(struct tally_buf *b);
+struct shared_buf *shared_buf_ref(struct shared_buf *p);
 /* NULL is fine. */
-void pin_unref(struct pin *p);
+void shared_buf_unref(struct shared_buf *p);
 
 #endif

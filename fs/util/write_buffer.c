@@ -8,34 +8,34 @@
 
 static _Atomic size_t stage_total;
 
-void stage_init(struct stage *s)
+void write_buffer_init(struct write_buffer *s)
 {
-	*s = (struct stage){.state = STAGE_NONE};
+	*s = (struct write_buffer){.state = WRITE_BUFFER_NONE};
 	tally_buf_init(&s->content, SIZE_MAX);
 }
 
 /* Bring the total up to date with what this stage holds. */
-static void stage_count(struct stage *s)
+static void stage_count(struct write_buffer *s)
 {
 	atomic_fetch_add(&stage_total, s->content.cap);
 	atomic_fetch_sub(&stage_total, s->counted);
 	s->counted = s->content.cap;
 }
 
-void stage_fini(struct stage *s)
+void write_buffer_fini(struct write_buffer *s)
 {
 	tally_buf_fini(&s->content);
 	stage_count(s);
 }
 
-void stage_drop(struct stage *s)
+void write_buffer_drop(struct write_buffer *s)
 {
-	stage_fini(s);
-	stage_init(s);
+	write_buffer_fini(s);
+	write_buffer_init(s);
 }
 
 /* Make the content size bytes long; new ones are zero. */
-static int stage_size(struct stage *s, size_t size)
+static int stage_size(struct write_buffer *s, size_t size)
 {
 	size_t old = s->content.len;
 
@@ -43,7 +43,7 @@ static int stage_size(struct stage *s, size_t size)
 		size_t more = size - old;
 
 		if (size > s->content.cap &&
-		    atomic_load(&stage_total) + more > STAGE_TOTAL_MAX)
+		    atomic_load(&stage_total) + more > WRITE_BUFFER_TOTAL_MAX)
 			return TALLY_ENOMEM;
 		if (!tally_buf_room(&s->content, more)) {
 			s->content.err = 0;
@@ -56,15 +56,15 @@ static int stage_size(struct stage *s, size_t size)
 	return 0;
 }
 
-int stage_load(
-    struct stage *s, enum stage_state state, struct tally_bytes value)
+int write_buffer_load(struct write_buffer *s, enum write_buffer_state state,
+    struct tally_bytes value)
 {
 	int err;
 
 	s->content.len = 0;
 	err = stage_size(s, value.len);
 	if (err) {
-		stage_drop(s);
+		write_buffer_drop(s);
 		return err;
 	}
 	if (value.len)
@@ -73,36 +73,39 @@ int stage_load(
 	return 0;
 }
 
-enum stage_plan stage_plan(
-    const struct stage *s, bool first, uint64_t offset, size_t len)
+enum write_buffer_plan write_buffer_plan(
+    const struct write_buffer *s, bool first, uint64_t offset, size_t len)
 {
-	bool now = first && len <= STAGE_SMALL_MAX && len % STAGE_BLOCK != 0;
+	bool now = first && len <= WRITE_BUFFER_SMALL_MAX &&
+		   len % WRITE_BUFFER_BLOCK != 0;
 	bool whole = offset == 0 && s->content.len == 0;
 
 	switch (s->state) {
-	case STAGE_NONE:
-		return now ? STAGE_SEND_AT : STAGE_FETCH;
-	case STAGE_EMPTY:
-		return now && whole ? STAGE_SEND_WHOLE : STAGE_KEEP;
-	case STAGE_CLEAN:
+	case WRITE_BUFFER_NONE:
+		return now ? WRITE_BUFFER_SEND_AT : WRITE_BUFFER_FETCH;
+	case WRITE_BUFFER_EMPTY:
+		return now && whole ? WRITE_BUFFER_SEND_WHOLE
+				    : WRITE_BUFFER_KEEP;
+	case WRITE_BUFFER_CLEAN:
 		if (now)
-			return whole ? STAGE_SEND_WHOLE : STAGE_SEND_AT;
-		return STAGE_KEEP;
-	case STAGE_DIRTY:
-	case STAGE_ORPHAN:
-		return STAGE_KEEP;
+			return whole ? WRITE_BUFFER_SEND_WHOLE
+				     : WRITE_BUFFER_SEND_AT;
+		return WRITE_BUFFER_KEEP;
+	case WRITE_BUFFER_DIRTY:
+	case WRITE_BUFFER_ORPHAN:
+		return WRITE_BUFFER_KEEP;
 	}
-	return STAGE_KEEP;
+	return WRITE_BUFFER_KEEP;
 }
 
-static void stage_soil(struct stage *s)
+static void stage_soil(struct write_buffer *s)
 {
-	if (s->state != STAGE_ORPHAN)
-		s->state = STAGE_DIRTY;
+	if (s->state != WRITE_BUFFER_ORPHAN)
+		s->state = WRITE_BUFFER_DIRTY;
 }
 
-int stage_write(struct stage *s, uint64_t offset, struct tally_bytes bytes,
-    size_t max_bytes)
+int write_buffer_write(struct write_buffer *s, uint64_t offset,
+    struct tally_bytes bytes, size_t max_bytes)
 {
 	int err = 0;
 
@@ -118,7 +121,7 @@ int stage_write(struct stage *s, uint64_t offset, struct tally_bytes bytes,
 	return 0;
 }
 
-int stage_resize(struct stage *s, uint64_t size, size_t max_bytes)
+int write_buffer_resize(struct write_buffer *s, uint64_t size, size_t max_bytes)
 {
 	int err;
 
@@ -130,7 +133,7 @@ int stage_resize(struct stage *s, uint64_t size, size_t max_bytes)
 	return err;
 }
 
-bool stage_waits(const struct stage *s)
+bool write_buffer_waits(const struct write_buffer *s)
 {
-	return s->state == STAGE_EMPTY || s->state == STAGE_DIRTY;
+	return s->state == WRITE_BUFFER_EMPTY || s->state == WRITE_BUFFER_DIRTY;
 }

@@ -257,7 +257,7 @@ static int ctl_run(struct fs *fs, struct caller *c, struct ctl_session *s,
 	tally_buf_init(&answer, REMOTE_ANSWER_MAX);
 	err = s->verb->run(fs, c, s->verb, line, &answer);
 	if (!err) /* who asked for it is to see it at once */
-		(void)feed_catch_up(fs, c);
+		(void)invalidator_catch_up(fs, c);
 	ctl_one_line(&answer);
 	if (answer.err || (err && (!answer.len || *answer.p != '{')))
 		ctl_put_error(c, err ? err : answer.err, &answer);

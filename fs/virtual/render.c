@@ -388,21 +388,21 @@ static int render_bytes(
 	return err ? err : out->err;
 }
 
-static struct pin *render_last(struct inode *n)
+static struct shared_buf *render_last(struct inode *n)
 {
-	struct pin *p;
+	struct shared_buf *p;
 
 	(void)pthread_mutex_lock(&n->lock);
-	p = n->text ? pin_ref(n->text) : NULL;
+	p = n->text ? shared_buf_ref(n->text) : NULL;
 	(void)pthread_mutex_unlock(&n->lock);
 	return p;
 }
 
 /* Put a new rendering in the place of the last one. */
-static struct pin *render_set(
+static struct shared_buf *render_set(
     struct fs *fs, struct inode *n, struct tally_buf *body, uint64_t epoch)
 {
-	struct pin *p = pin_new(body), *old;
+	struct shared_buf *p = shared_buf_new(body), *old;
 
 	if (!p)
 		return NULL;
@@ -416,9 +416,9 @@ static struct pin *render_set(
 		p->mtime_ns = fs->began_ns;
 	else
 		p->mtime_ns = tally_clock_real_ns();
-	n->text = pin_ref(p);
+	n->text = shared_buf_ref(p);
 	(void)pthread_mutex_unlock(&n->lock);
-	pin_unref(old);
+	shared_buf_unref(old);
 	return p;
 }
 
@@ -437,7 +437,7 @@ static bool render_must_not_ask(
 /* Is it as new as its row asks for? What this mount has changed it shows at
  * once, but counters. */
 static bool render_is_fresh(
-    struct fs *fs, const struct inode *n, const struct pin *last)
+    struct fs *fs, const struct inode *n, const struct shared_buf *last)
 {
 	tally_msec age = tally_clock_mono_ms() - last->made_ms;
 
@@ -447,11 +447,11 @@ static bool render_is_fresh(
 }
 
 int render_get(struct fs *fs, struct caller *c, struct inode *n,
-    enum render_need need, struct pin **out)
+    enum render_need need, struct shared_buf **out)
 {
 	bool must_not = render_must_not_ask(fs, n, need);
 	uint64_t epoch = remote_epoch(fs->remote);
-	struct pin *last = render_last(n);
+	struct shared_buf *last = render_last(n);
 	struct tally_buf body;
 	int err;
 
@@ -469,10 +469,10 @@ int render_get(struct fs *fs, struct caller *c, struct inode *n,
 			*out = last;
 			return 0;
 		}
-		pin_unref(last);
+		shared_buf_unref(last);
 		return err;
 	}
-	pin_unref(last);
+	shared_buf_unref(last);
 	*out = render_set(fs, n, &body, epoch);
 	return *out ? 0 : TALLY_ENOMEM;
 }

@@ -27,7 +27,7 @@ enum render_need {
 };
 /* A rendering of n for this caller; a reference for the caller of this. */
 int render_get(struct fs *fs, struct caller *c, struct inode *n,
-    enum render_need need, struct pin **out) TALLY_MUST_CHECK;
+    enum render_need need, struct shared_buf **out) TALLY_MUST_CHECK;
 
 /* Documents that files and names are made of, at most age_ms old. cJSON_Delete
  * it. */

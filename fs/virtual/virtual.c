@@ -20,56 +20,56 @@
 
 /* --- removed files of backups */
 
-struct gen_hidden {
+struct virtual_hidden {
 	pthread_mutex_t lock;
 	struct gen_hide {
 		char *id;
 		const struct tree_row *row;
 		tally_msec until_ms;
-	} hides[GEN_HIDDEN_MAX]; /* a ring: the oldest is overwritten */
+	} hides[VIRTUAL_HIDDEN_MAX]; /* a ring: the oldest is overwritten */
 	size_t next;
 };
 
-struct gen_hidden *gen_hidden_new(void)
+struct virtual_hidden *virtual_hidden_new(void)
 {
-	struct gen_hidden *h = tally_alloc(sizeof(*h));
+	struct virtual_hidden *h = tally_alloc(sizeof(*h));
 
 	(void)pthread_mutex_init(&h->lock, NULL);
 	return h;
 }
 
-void gen_hidden_free(struct gen_hidden *h)
+void virtual_hidden_free(struct virtual_hidden *h)
 {
 	if (!h)
 		return;
-	for (size_t i = 0; i < GEN_HIDDEN_MAX; i++)
+	for (size_t i = 0; i < VIRTUAL_HIDDEN_MAX; i++)
 		free(h->hides[i].id);
 	(void)pthread_mutex_destroy(&h->lock);
 	free(h);
 }
 
 static void gen_hide(
-    struct gen_hidden *h, const char *id, const struct tree_row *row)
+    struct virtual_hidden *h, const char *id, const struct tree_row *row)
 {
 	struct gen_hide *hide;
 
 	(void)pthread_mutex_lock(&h->lock);
-	hide = &h->hides[h->next++ % GEN_HIDDEN_MAX];
+	hide = &h->hides[h->next++ % VIRTUAL_HIDDEN_MAX];
 	free(hide->id);
 	hide->id = tally_strdup(id);
 	hide->row = row;
-	hide->until_ms = tally_clock_mono_ms() + GEN_HIDDEN_MS;
+	hide->until_ms = tally_clock_mono_ms() + VIRTUAL_HIDDEN_MS;
 	(void)pthread_mutex_unlock(&h->lock);
 }
 
 static bool gen_is_hidden(
-    struct gen_hidden *h, const char *id, const struct tree_row *row)
+    struct virtual_hidden *h, const char *id, const struct tree_row *row)
 {
 	tally_msec now = tally_clock_mono_ms();
 	bool hidden = false;
 
 	(void)pthread_mutex_lock(&h->lock);
-	for (size_t i = 0; i < GEN_HIDDEN_MAX && !hidden; i++) {
+	for (size_t i = 0; i < VIRTUAL_HIDDEN_MAX && !hidden; i++) {
 		const struct gen_hide *hide = &h->hides[i];
 
 		hidden = hide->id && hide->row == row && hide->until_ms > now &&
@@ -157,7 +157,7 @@ static bool gen_is_shown(const struct fs *fs, const struct tree_row *row)
 	return !fs->no_open || row->kind == TREE_KEYS;
 }
 
-int gen_lookup(struct fs *fs, struct caller *c, struct inode *dir,
+int virtual_lookup(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name, struct inode **out)
 {
 	const struct tree_row *row = tree_child(dir->row, name);
@@ -183,7 +183,7 @@ int gen_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 	return 0;
 }
 
-int gen_create(struct fs *fs, struct caller *c, struct inode *dir,
+int virtual_create(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name, uint32_t mode, int flags, struct inode **out,
     struct handle **out_handle)
 {
@@ -193,7 +193,7 @@ int gen_create(struct fs *fs, struct caller *c, struct inode *dir,
 		return TALLY_EPERM;
 	err = topic_create(fs, c, name, mode, flags & O_EXCL);
 	if (!err)
-		err = gen_lookup(fs, c, dir, name, out);
+		err = virtual_lookup(fs, c, dir, name, out);
 	if (!err && out_handle) {
 		err = topic_open(fs, c, *out, flags, out_handle);
 		if (err)
@@ -250,7 +250,8 @@ static int gen_list_ids(
 	return err;
 }
 
-int gen_list(struct fs *fs, struct caller *c, struct inode *n, struct dir *d)
+int virtual_list(
+    struct fs *fs, struct caller *c, struct inode *n, struct dir *d)
 {
 	const struct tree_row *row;
 	size_t at = 0;
@@ -286,7 +287,7 @@ int gen_list(struct fs *fs, struct caller *c, struct inode *n, struct dir *d)
 static int gen_stat_bytes(
     struct fs *fs, struct caller *c, struct inode *n, struct stat *out)
 {
-	struct pin *pin;
+	struct shared_buf *pin;
 	struct caller look = *c;
 	int err = 0;
 
@@ -306,7 +307,7 @@ static int gen_stat_bytes(
 	}
 	out->st_size = (off_t)pin->len;
 	fs_set_time(&out->st_mtim, pin->mtime_ns);
-	pin_unref(pin);
+	shared_buf_unref(pin);
 	return 0;
 }
 
@@ -323,7 +324,8 @@ static int gen_stat_data(
 	return err;
 }
 
-int gen_stat(struct fs *fs, struct caller *c, struct inode *n, struct stat *out)
+int virtual_stat(
+    struct fs *fs, struct caller *c, struct inode *n, struct stat *out)
 {
 	const struct tree_row *row = n->row;
 	int err = 0;
@@ -352,10 +354,10 @@ int gen_stat(struct fs *fs, struct caller *c, struct inode *n, struct stat *out)
 	return err;
 }
 
-int gen_readlink(
+int virtual_readlink(
     struct fs *fs, struct caller *c, struct inode *n, struct tally_buf *out)
 {
-	struct pin *pin;
+	struct shared_buf *pin;
 	int err;
 
 	if (n->row->kind != TREE_LINK)
@@ -364,19 +366,19 @@ int gen_readlink(
 	if (err)
 		return err;
 	tally_buf_put(out, pin->p, pin->len);
-	pin_unref(pin);
+	shared_buf_unref(pin);
 	return out->err;
 }
 
 /* --- content */
 
-int gen_open(struct fs *fs, struct caller *c, struct inode *n, int flags,
+int virtual_open(struct fs *fs, struct caller *c, struct inode *n, int flags,
     struct handle **out)
 {
 	bool reads = (flags & O_ACCMODE) == O_RDONLY;
 	bool writes = (flags & O_ACCMODE) != O_RDONLY;
 	struct watch *watch;
-	struct pin *pin = NULL;
+	struct shared_buf *pin = NULL;
 	int err;
 
 	if (n->row->kind == TREE_TOPIC)
@@ -410,7 +412,7 @@ int gen_open(struct fs *fs, struct caller *c, struct inode *n, int flags,
 	return 0;
 }
 
-int gen_read_data(struct fs *fs, struct caller *c, struct inode *n,
+int virtual_read_data(struct fs *fs, struct caller *c, struct inode *n,
     uint64_t offset, size_t len, struct tally_buf *out)
 {
 	struct inode *dir = inode_parent(fs->inodes, n);
@@ -439,7 +441,7 @@ int gen_read_data(struct fs *fs, struct caller *c, struct inode *n,
 
 /* --- removal: only backups */
 
-int gen_unlink(
+int virtual_unlink(
     struct fs *fs, struct caller *c, struct inode *dir, const char *name)
 {
 	const struct tree_row *row = tree_child(dir->row, name);
@@ -458,7 +460,7 @@ int gen_unlink(
 	return 0;
 }
 
-int gen_rmdir(
+int virtual_rmdir(
     struct fs *fs, struct caller *c, struct inode *dir, const char *name)
 {
 	const struct tree_row *row = tree_child(dir->row, name);

@@ -12,36 +12,36 @@
 #include "fs/core/handle.h"
 
 enum {
-	GEN_HIDDEN_MS = 60000, /* a removed file of a backup stays away */
-	GEN_HIDDEN_MAX = 1024,
+	VIRTUAL_HIDDEN_MS = 60000, /* a removed file of a backup stays away */
+	VIRTUAL_HIDDEN_MAX = 1024,
 };
 
-struct gen_hidden; /* files of backups that rm has removed */
-struct gen_hidden *gen_hidden_new(void);
-void gen_hidden_free(struct gen_hidden *h);
+struct virtual_hidden; /* files of backups that rm has removed */
+struct virtual_hidden *virtual_hidden_new(void);
+void virtual_hidden_free(struct virtual_hidden *h);
 
 /* *out: a reference. */
-int gen_lookup(struct fs *fs, struct caller *c, struct inode *dir,
+int virtual_lookup(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name, struct inode **out) TALLY_MUST_CHECK;
-int gen_stat(struct fs *fs, struct caller *c, struct inode *n,
+int virtual_stat(struct fs *fs, struct caller *c, struct inode *n,
     struct stat *out) TALLY_MUST_CHECK;
-int gen_list(struct fs *fs, struct caller *c, struct inode *n,
+int virtual_list(struct fs *fs, struct caller *c, struct inode *n,
     struct dir *d) TALLY_MUST_CHECK;
-int gen_open(struct fs *fs, struct caller *c, struct inode *n, int flags,
+int virtual_open(struct fs *fs, struct caller *c, struct inode *n, int flags,
     struct handle **out) TALLY_MUST_CHECK;
 /* The target, appended. */
-int gen_readlink(struct fs *fs, struct caller *c, struct inode *n,
+int virtual_readlink(struct fs *fs, struct caller *c, struct inode *n,
     struct tally_buf *out) TALLY_MUST_CHECK;
 /* Bytes of a TREE_DATA file, appended. */
-int gen_read_data(struct fs *fs, struct caller *c, struct inode *n,
+int virtual_read_data(struct fs *fs, struct caller *c, struct inode *n,
     uint64_t offset, size_t len, struct tally_buf *out) TALLY_MUST_CHECK;
 /* Only topics of events; out_handle NULL: not opened. */
-int gen_create(struct fs *fs, struct caller *c, struct inode *dir,
+int virtual_create(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name, uint32_t mode, int flags, struct inode **out,
     struct handle **out_handle) TALLY_MUST_CHECK;
-int gen_unlink(struct fs *fs, struct caller *c, struct inode *dir,
+int virtual_unlink(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name) TALLY_MUST_CHECK;
-int gen_rmdir(struct fs *fs, struct caller *c, struct inode *dir,
+int virtual_rmdir(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name) TALLY_MUST_CHECK;
 
 #endif

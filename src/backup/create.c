@@ -49,10 +49,10 @@ static int take_base(struct store *s, const struct store_state *st,
 
 static bool take_is_cached(enum store_db db, struct tally_bytes key)
 {
-	return db == STORE_NODE && key.len && key.p[0] == TALLY_SPACE_CACHE;
+	return db == STORE_ENTRY && key.len && key.p[0] == TALLY_SPACE_CACHE;
 }
 
-/* Take what is in db from `low` on out of the counters; of STORE_NODE, the
+/* Take what is in db from `low` on out of the counters; of STORE_ENTRY, the
  * cache. */
 static int take_out(struct store_txn *txn, enum store_db db,
     struct tally_bytes low, struct store_state *st)
@@ -64,9 +64,9 @@ static int take_out(struct store_txn *txn, enum store_db db,
 	if (err)
 		return err;
 	err = store_iter_seek(it, low, &key, &value);
-	while (!err && (db != STORE_NODE || take_is_cached(db, key))) {
+	while (!err && (db != STORE_ENTRY || take_is_cached(db, key))) {
 		state_hash_sub(&st->hash, db, key, value);
-		if (db == STORE_NODE) {
+		if (db == STORE_ENTRY) {
 			st->entries--;
 			st->bytes -= key.len + value.len;
 		}
@@ -88,7 +88,7 @@ static int take_state(struct store_txn *txn, struct store_state *out)
 	if (!err)
 		err = take_out(txn, STORE_LOCK, tally_bytes(&first, 1), out);
 	if (!err)
-		err = take_out(txn, STORE_NODE, tally_bytes(&cache, 1), out);
+		err = take_out(txn, STORE_ENTRY, tally_bytes(&cache, 1), out);
 	return err;
 }
 
@@ -118,7 +118,7 @@ static int take_db(struct store_txn *txn, const struct backup_db *row,
 			return tally_fail(
 			    msg, rc, "%s", backup_writer_error(w));
 		}
-		if (row->db == STORE_NODE)
+		if (row->db == STORE_ENTRY)
 			rc = backup_blobs_record(blobs, key, value);
 		if (rc == 0)
 			rc = store_iter_next(it, &key, &value);

@@ -7,7 +7,7 @@
 
 const struct backup_db backup_dbs[BACKUP_DB_COUNT] = {
     {STORE_TENANT, "tenant"},
-    {STORE_NODE, "node"},
+    {STORE_ENTRY, "node"},
 };
 
 const struct backup_db *backup_db_find(const char *name)

@@ -37,7 +37,7 @@ static int peek_recount(struct store_txn *t, struct peek *out)
 	    STORE_TENANT, STORE_LEASE, STORE_LOCK};
 	struct state_hash hash = {{0}};
 	uint64_t entries = 0, bytes = 0, others = 0;
-	int err = peek_sum(t, STORE_NODE, &hash, &entries, &bytes);
+	int err = peek_sum(t, STORE_ENTRY, &hash, &entries, &bytes);
 
 	for (size_t i = 0; !err && i < sizeof(hashed) / sizeof(*hashed); i++)
 		err = peek_sum(t, hashed[i], &hash, &others, &others);

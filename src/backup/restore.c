@@ -101,7 +101,7 @@ static int restore_on_record(
 		return TALLY_EVERSION;
 	}
 	rc = store_load_put(l->load, row->db, key, value);
-	if (rc == 0 && row->db == STORE_NODE)
+	if (rc == 0 && row->db == STORE_ENTRY)
 		rc = backup_blobs_record(&l->blobs, key, value);
 	return rc;
 }

@@ -40,7 +40,7 @@ static int verify_on_record(
 	if (!row)
 		return TALLY_EVERSION;
 	state_hash_add(&v->hash, row->db, key, value);
-	return row->db == STORE_NODE
+	return row->db == STORE_ENTRY
 		   ? backup_blobs_record(&v->blobs, key, value)
 		   : 0;
 }

@@ -16,7 +16,7 @@ static const char *args_take(struct args *w)
 	return w->next < w->end ? *w->next++ : NULL;
 }
 
-bool ctl_to_number(const char *s, uint64_t *out)
+bool cli_to_number(const char *s, uint64_t *out)
 {
 	uint64_t v = 0;
 
@@ -45,37 +45,37 @@ static bool args_name_is(
 		      : name[n] == 0;
 }
 
-const struct ctl_cmd *ctl_find(const char *first, const char *second)
+const struct cli_cmd *cli_find(const char *first, const char *second)
 {
-	for (unsigned i = 0; i < ctl_n_cmds; i++)
-		if (args_name_is(ctl_cmds[i].name, first, second))
-			return &ctl_cmds[i];
+	for (unsigned i = 0; i < cli_n_cmds; i++)
+		if (args_name_is(cli_cmds[i].name, first, second))
+			return &cli_cmds[i];
 	return NULL;
 }
 
-bool ctl_is_group(const char *word)
+bool cli_is_group(const char *word)
 {
 	size_t n = strlen(word);
 
-	for (unsigned i = 0; i < ctl_n_cmds; i++)
-		if (strncmp(ctl_cmds[i].name, word, n) == 0 &&
-		    ctl_cmds[i].name[n] == ' ')
+	for (unsigned i = 0; i < cli_n_cmds; i++)
+		if (strncmp(cli_cmds[i].name, word, n) == 0 &&
+		    cli_cmds[i].name[n] == ' ')
 			return true;
 	return false;
 }
 
-static bool args_may(const struct ctl *c, unsigned id)
+static bool args_may(const struct cli *c, unsigned id)
 {
-	return id < CTL_TTL || (c->cmd && c->cmd->opts & CTL_BIT(id));
+	return id < CLI_TTL || (c->cmd && c->cmd->opts & CLI_BIT(id));
 }
 
 static int args_option(
-    struct ctl *c, unsigned id, const char *value, struct tally_errmsg *msg)
+    struct cli *c, unsigned id, const char *value, struct tally_errmsg *msg)
 {
-	const struct ctl_opt *opt = &ctl_opts[id];
+	const struct cli_opt *opt = &cli_opts[id];
 
 	c->given[id] = value ? value : "";
-	if (opt->kind == CTL_NUMBER && !ctl_to_number(value, &c->number[id]))
+	if (opt->kind == CLI_NUMBER && !cli_to_number(value, &c->number[id]))
 		return tally_fail(msg, TALLY_EINVAL, "--%s: '%s' is no number",
 		    opt->name, value);
 	return 0;
@@ -83,23 +83,23 @@ static int args_option(
 
 /* --name, --name VALUE or --name=VALUE. TALLY_ENOTFOUND: not one of ours. */
 static int args_long(
-    struct ctl *c, const char *word, struct args *w, struct tally_errmsg *msg)
+    struct cli *c, const char *word, struct args *w, struct tally_errmsg *msg)
 {
 	size_t n = strcspn(word, "=");
 	const char *value = word[n] ? word + n + 1 : NULL;
 
-	for (unsigned id = 0; id < CTL_OPTS; id++) {
-		const struct ctl_opt *opt = &ctl_opts[id];
+	for (unsigned id = 0; id < CLI_OPTS; id++) {
+		const struct cli_opt *opt = &cli_opts[id];
 
 		if (strncmp(opt->name, word, n) != 0 || opt->name[n] ||
 		    !args_may(c, id))
 			continue;
-		if (opt->kind == CTL_FLAG && value)
+		if (opt->kind == CLI_FLAG && value)
 			return tally_fail(msg, TALLY_EINVAL,
 			    "--%s takes no value", opt->name);
-		if (opt->kind != CTL_FLAG && !value)
+		if (opt->kind != CLI_FLAG && !value)
 			value = args_take(w);
-		if (opt->kind != CTL_FLAG && !value)
+		if (opt->kind != CLI_FLAG && !value)
 			return tally_fail(msg, TALLY_EINVAL,
 			    "--%s needs a value: %s", opt->name, opt->arg);
 		return args_option(c, id, value, msg);
@@ -109,7 +109,7 @@ static int args_long(
 }
 
 /* -x, -xy, -xVALUE or -x VALUE. */
-static int args_short(struct ctl *c, const char *letters, struct args *w,
+static int args_short(struct cli *c, const char *letters, struct args *w,
     struct tally_errmsg *msg)
 {
 	for (; *letters; letters++) {
@@ -117,18 +117,18 @@ static int args_short(struct ctl *c, const char *letters, struct args *w,
 		unsigned id = 0;
 		int err;
 
-		while (id < CTL_OPTS &&
-		       (ctl_opts[id].letter != *letters || !args_may(c, id)))
+		while (id < CLI_OPTS &&
+		       (cli_opts[id].letter != *letters || !args_may(c, id)))
 			id++;
-		if (id == CTL_OPTS)
+		if (id == CLI_OPTS)
 			return tally_fail(msg, TALLY_EINVAL,
 			    "there is no option -%c", *letters);
-		if (ctl_opts[id].kind != CTL_FLAG) {
+		if (cli_opts[id].kind != CLI_FLAG) {
 			value = letters[1] ? letters + 1 : args_take(w);
 			if (!value)
 				return tally_fail(msg, TALLY_EINVAL,
 				    "-%c needs a value: %s", *letters,
-				    ctl_opts[id].arg);
+				    cli_opts[id].arg);
 		}
 		err = args_option(c, id, value, msg);
 		if (err || value)
@@ -140,7 +140,7 @@ static int args_short(struct ctl *c, const char *letters, struct args *w,
 /* Take an option; TALLY_ENOTFOUND: it is an operand. A value may look like an
  * option: behind the first operand only full names are taken for one. */
 static int args_word(
-    struct ctl *c, const char *word, struct args *w, struct tally_errmsg *msg)
+    struct cli *c, const char *word, struct args *w, struct tally_errmsg *msg)
 {
 	bool lenient = c->cmd && c->cmd->values && c->n_args > 0;
 	int err;
@@ -155,12 +155,12 @@ static int args_word(
 
 /* The command's name; both words of one like "backup new". */
 static int args_command(
-    struct ctl *c, const char *word, struct args *w, struct tally_errmsg *msg)
+    struct cli *c, const char *word, struct args *w, struct tally_errmsg *msg)
 {
 	const char *second = w->next < w->end ? *w->next : NULL;
 
-	if (ctl_is_group(word)) {
-		c->cmd = second ? ctl_find(word, second) : NULL;
+	if (cli_is_group(word)) {
+		c->cmd = second ? cli_find(word, second) : NULL;
 		if (c->cmd)
 			(void)args_take(w);
 		else if (second && (strcmp(second, "--help") == 0 ||
@@ -171,7 +171,7 @@ static int args_command(
 			    "'tally help %s' lists its commands", word);
 		return 0;
 	}
-	c->cmd = ctl_find(word, NULL);
+	c->cmd = cli_find(word, NULL);
 	if (!c->cmd)
 		return tally_fail(msg, TALLY_EINVAL,
 		    "there is no command '%s': see tally --help", word);
@@ -179,21 +179,21 @@ static int args_command(
 }
 
 /* `tally help [WORD [WORD]]` */
-static int args_help(struct ctl *c, struct args *w, struct tally_errmsg *msg)
+static int args_help(struct cli *c, struct args *w, struct tally_errmsg *msg)
 {
 	const char *word = args_take(w);
 
-	c->given[CTL_HELP] = "";
+	c->given[CLI_HELP] = "";
 	if (!word)
 		return 0;
-	if (!ctl_is_group(word) || w->next < w->end)
+	if (!cli_is_group(word) || w->next < w->end)
 		return args_command(c, word, w, msg);
 	c->help_of = word;
 	return 0;
 }
 
 static int args_operand(
-    struct ctl *c, const char *word, struct tally_errmsg *msg)
+    struct cli *c, const char *word, struct tally_errmsg *msg)
 {
 	if (c->n_args >= c->cmd->max_args)
 		return tally_fail(msg, TALLY_EINVAL,
@@ -203,13 +203,13 @@ static int args_operand(
 	return 0;
 }
 
-int ctl_parse(struct ctl *c, int argc, char **argv, struct tally_errmsg *msg)
+int cli_parse(struct cli *c, int argc, char **argv, struct tally_errmsg *msg)
 {
 	struct args w = {argv + 1, argv + argc};
 	bool no_options = false;
 	const char *word;
 
-	*c = (struct ctl){0};
+	*c = (struct cli){0};
 	while ((word = args_take(&w))) {
 		int err = TALLY_ENOTFOUND;
 
@@ -232,7 +232,7 @@ int ctl_parse(struct ctl *c, int argc, char **argv, struct tally_errmsg *msg)
 		if (err)
 			return err;
 	}
-	if (c->given[CTL_HELP] || c->given[CTL_VERSION])
+	if (c->given[CLI_HELP] || c->given[CLI_VERSION])
 		return 0;
 	if (!c->cmd)
 		return tally_fail(msg, TALLY_EINVAL,

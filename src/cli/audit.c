@@ -7,9 +7,9 @@
 
 #include "audit/audit.h"
 
-int ctl_audit_verify(struct ctl *c)
+int cli_audit_verify(struct cli *c)
 {
-	const char *dir = c->given[CTL_DATA_DIR];
+	const char *dir = c->given[CLI_DATA_DIR];
 	struct tally_errmsg msg = {""};
 	struct audit_report report = {0};
 	char path[PATH_MAX];
@@ -17,12 +17,12 @@ int ctl_audit_verify(struct ctl *c)
 	int err;
 
 	if (!dir)
-		return ctl_misuse(
+		return cli_misuse(
 		    c, "audit verify", "--data-dir DIR is needed");
 	(void)snprintf(path, sizeof(path), "%s/audit", dir);
 	err = audit_verify(path, &report, &msg);
 	if (err)
-		return ctl_fail(c, NULL, err, msg.text);
+		return cli_fail(c, NULL, err, msg.text);
 	json = cJSON_CreateObject();
 	dir_add_u64(json, "first", report.first);
 	dir_add_u64(json, "last", report.last);

@@ -25,22 +25,22 @@ static const char *backup_text(const cJSON *json, const char *name)
 }
 
 /* A route of one backup: "backups/ID" and suffix. */
-static int backup_call(struct ctl *c, const char *method, const char *id,
+static int backup_call(struct cli *c, const char *method, const char *id,
     const char *suffix, unsigned deadline_ms)
 {
 	struct tally_buf target;
 	int status;
 
 	if (!*id || strpbrk(id, "/?#%"))
-		return ctl_misuse(c, id, "this is no id of a backup");
+		return cli_misuse(c, id, "this is no id of a backup");
 	tally_buf_init(&target, BACKUP_TARGET_MAX);
 	tally_buf_printf(&target, "/db/api/v1/backups/%s%s", id, suffix);
 	tally_buf_u8(&target, 0);
 	if (target.err)
-		status = ctl_misuse(c, NULL, "the id is too long");
+		status = cli_misuse(c, NULL, "the id is too long");
 	else
-		status = ctl_call(c, id,
-		    &(struct tally_call){
+		status = cli_call(c, id,
+		    &(struct tally_request){
 			.method = method,
 			.target = (const char *)target.p,
 			.is_read = *method == 'G',
@@ -51,7 +51,7 @@ static int backup_call(struct ctl *c, const char *method, const char *id,
 }
 
 /* Start one; its id is appended to id. */
-static int backup_begin(struct ctl *c, struct tally_buf *id)
+static int backup_begin(struct cli *c, struct tally_buf *id)
 {
 	struct tally_buf body;
 	int status;
@@ -62,20 +62,20 @@ static int backup_begin(struct ctl *c, struct tally_buf *id)
 	tally_json_member(&body, "label", tally_bytes_str(c->args[0]));
 	tally_buf_str(&body, ",\"async\":true}");
 	if (body.err)
-		status = ctl_misuse(c, NULL, "the label is too long");
+		status = cli_misuse(c, NULL, "the label is too long");
 	else
-		status = ctl_call(c, c->args[0],
-		    &(struct tally_call){
+		status = cli_call(c, c->args[0],
+		    &(struct tally_request){
 			.method = "POST",
-			.target = c->given[CTL_LOCAL]
+			.target = c->given[CLI_LOCAL]
 				      ? "/db/api/v1/backups?consistency=local"
 				      : "/db/api/v1/backups",
 			.body = tally_buf_bytes(&body),
 		    });
 	tally_buf_fini(&body);
-	if (status != CTL_DONE)
+	if (status != CLI_DONE)
 		return status;
-	json = ctl_answer_json(c, &status);
+	json = cli_answer_json(c, &status);
 	if (json)
 		tally_buf_str(id, backup_text(json, "id"));
 	cJSON_Delete(json);
@@ -88,26 +88,26 @@ static void backup_show_progress(const char *id, const cJSON *json)
 	char done[32], total[32], percent[32];
 
 	(void)fprintf(stderr, "\r%s: %s of %s entries, %s %%\033[K", id,
-	    ctl_scalar(
+	    cli_scalar(
 		cJSON_GetObjectItem(json, "entries_done"), done, sizeof(done)),
-	    ctl_scalar(cJSON_GetObjectItem(json, "entries_total"), total,
+	    cli_scalar(cJSON_GetObjectItem(json, "entries_total"), total,
 		sizeof(total)),
-	    ctl_scalar(cJSON_GetObjectItem(json, "percent"), percent,
+	    cli_scalar(cJSON_GetObjectItem(json, "percent"), percent,
 		sizeof(percent)));
 }
 
 /* Ask once how far it is; *out_running says whether to ask again. */
 static int backup_poll(
-    struct ctl *c, const char *id, bool show, bool *out_running)
+    struct cli *c, const char *id, bool show, bool *out_running)
 {
 	int status = backup_call(c, "GET", id, "/status", 0);
 	const char *state;
 	cJSON *json;
 
 	*out_running = false;
-	if (status != CTL_DONE)
+	if (status != CLI_DONE)
 		return status;
-	json = ctl_answer_json(c, &status);
+	json = cli_answer_json(c, &status);
 	if (!json)
 		return status;
 	state = backup_text(json, "state");
@@ -115,14 +115,14 @@ static int backup_poll(
 	if (*out_running && show)
 		backup_show_progress(id, json);
 	else if (!*out_running && strcmp(state, "complete") != 0)
-		status = ctl_fail(c, id, TALLY_EIO,
+		status = cli_fail(c, id, TALLY_EIO,
 		    *backup_text(json, "error") ? backup_text(json, "error")
 						: "the backup failed");
 	cJSON_Delete(json);
 	return status;
 }
 
-static int backup_follow(struct ctl *c, const char *id)
+static int backup_follow(struct cli *c, const char *id)
 {
 	tally_msec begin = tally_clock_mono_ms();
 	bool tty = isatty(STDERR_FILENO), shown = false, running = true;
@@ -134,7 +134,7 @@ static int backup_follow(struct ctl *c, const char *id)
 
 		status = backup_poll(c, id, show, &running);
 		shown |= show && running;
-		if (status != CTL_DONE || !running)
+		if (status != CLI_DONE || !running)
 			break;
 		(void)poll(NULL, 0, pause_ms);
 		if (pause_ms < 500)
@@ -145,20 +145,20 @@ static int backup_follow(struct ctl *c, const char *id)
 	return status;
 }
 
-int ctl_backup_new(struct ctl *c)
+int cli_backup_new(struct cli *c)
 {
 	struct tally_buf id;
 	int status;
 
 	tally_buf_init(&id, BACKUP_TARGET_MAX);
 	status = backup_begin(c, &id);
-	if (status == CTL_DONE)
+	if (status == CLI_DONE)
 		status = backup_follow(c, (const char *)id.p);
-	if (status == CTL_DONE && c->given[CTL_JSON]) {
+	if (status == CLI_DONE && c->given[CLI_JSON]) {
 		status = backup_call(c, "GET", (const char *)id.p, "", 0);
-		if (status == CTL_DONE)
-			(void)ctl_print_answer(c);
-	} else if (status == CTL_DONE) {
+		if (status == CLI_DONE)
+			(void)cli_print_answer(c);
+	} else if (status == CLI_DONE) {
 		(void)puts((const char *)id.p);
 	}
 	tally_buf_fini(&id);
@@ -171,15 +171,15 @@ static void backup_print_row(const cJSON *backup)
 
 	(void)printf("%-28s %-9s %-24s %12s %14s ", backup_text(backup, "id"),
 	    backup_text(backup, "state"), backup_text(backup, "created"),
-	    ctl_scalar(cJSON_GetObjectItem(backup, "entries"), entries,
+	    cli_scalar(cJSON_GetObjectItem(backup, "entries"), entries,
 		sizeof(entries)),
-	    ctl_scalar(
+	    cli_scalar(
 		cJSON_GetObjectItem(backup, "size"), size, sizeof(size)));
-	ctl_print_name(tally_bytes_str(backup_text(backup, "label")));
+	cli_print_name(tally_bytes_str(backup_text(backup, "label")));
 	(void)putchar('\n');
 }
 
-static void backup_print_all(const struct ctl *c, const cJSON *json)
+static void backup_print_all(const struct cli *c, const cJSON *json)
 {
 	const cJSON *backup;
 
@@ -192,46 +192,46 @@ static void backup_print_all(const struct ctl *c, const cJSON *json)
 	}
 }
 
-int ctl_backup_list(struct ctl *c)
+int cli_backup_list(struct cli *c)
 {
-	return ctl_show(c, "/db/api/v1/backups", backup_print_all);
+	return cli_show(c, "/db/api/v1/backups", backup_print_all);
 }
 
-int ctl_backup_show(struct ctl *c)
+int cli_backup_show(struct cli *c)
 {
 	int status = backup_call(c, "GET", c->args[0], "", 0);
 	cJSON *json;
 
-	if (status != CTL_DONE)
+	if (status != CLI_DONE)
 		return status;
-	if (c->given[CTL_JSON])
-		return ctl_print_answer(c);
-	json = ctl_answer_json(c, &status);
+	if (c->given[CLI_JSON])
+		return cli_print_answer(c);
+	json = cli_answer_json(c, &status);
 	if (!json)
 		return status;
 	/* for programs only: --json has them */
 	cJSON_DeleteItemFromObject(json, "counters");
 	cJSON_DeleteItemFromObject(json, "parts");
-	ctl_print_flat(json);
+	cli_print_flat(json);
 	cJSON_Delete(json);
-	return CTL_DONE;
+	return CLI_DONE;
 }
 
-int ctl_backup_verify(struct ctl *c)
+int cli_backup_verify(struct cli *c)
 {
 	unsigned deadline_ms =
-	    c->given[CTL_TIMEOUT] ? 0 : BACKUP_VERIFY_S * 1000u;
+	    c->given[CLI_TIMEOUT] ? 0 : BACKUP_VERIFY_S * 1000u;
 	int status = backup_call(c, "GET", c->args[0], "/verify", deadline_ms);
 
-	if (status != CTL_DONE)
+	if (status != CLI_DONE)
 		return status;
-	if (c->given[CTL_JSON])
-		return ctl_print_answer(c);
+	if (c->given[CLI_JSON])
+		return cli_print_answer(c);
 	(void)puts("ok");
-	return CTL_DONE;
+	return CLI_DONE;
 }
 
-int ctl_backup_delete(struct ctl *c)
+int cli_backup_delete(struct cli *c)
 {
 	return backup_call(c, "DELETE", c->args[0], "", 0);
 }

@@ -28,7 +28,7 @@ enum {
 static const char blob_octets[] = "application/octet-stream";
 
 static void blob_target(
-    const struct ctl *c, const char *route, struct tally_buf *b)
+    const struct cli *c, const char *route, struct tally_buf *b)
 {
 	tally_buf_init(b, BLOB_TARGET_MAX);
 	tally_buf_printf(b, "/db/api/v1/blob/%s", route);
@@ -36,19 +36,19 @@ static void blob_target(
 }
 
 /* A call whose body is raw; its target is closed and freed. */
-static int blob_call(struct ctl *c, const char *method,
+static int blob_call(struct cli *c, const char *method,
     struct tally_buf *target, struct tally_bytes body, unsigned deadline_ms)
 {
 	int status;
 
 	tally_buf_u8(target, 0);
-	status = ctl_call(c, c->args[0],
-	    &(struct tally_call){
+	status = cli_call(c, c->args[0],
+	    &(struct tally_request){
 		.method = method,
 		.target = (const char *)target->p,
 		.body = body,
 		.type = blob_octets,
-		.deadline_ms = c->given[CTL_TIMEOUT] ? 0 : deadline_ms,
+		.deadline_ms = c->given[CLI_TIMEOUT] ? 0 : deadline_ms,
 	    });
 	tally_buf_fini(target);
 	return status;
@@ -58,7 +58,7 @@ static int blob_call(struct ctl *c, const char *method,
 
 /* Its hash is appended to hashes. */
 static int blob_send(
-    struct ctl *c, struct tally_bytes chunk, struct tally_buf *hashes)
+    struct cli *c, struct tally_bytes chunk, struct tally_buf *hashes)
 {
 	uint8_t hash[BLOB_HASH_LEN];
 	struct tally_buf target;
@@ -68,37 +68,37 @@ static int blob_send(
 
 	blob_target(c, "chunk", &target);
 	status = blob_call(c, "POST", &target, chunk, BLOB_DEADLINE_MS);
-	if (status != CTL_DONE)
+	if (status != CLI_DONE)
 		return status;
-	json = ctl_answer_json(c, &status);
+	json = cli_answer_json(c, &status);
 	if (!json)
 		return status;
 	hex = cJSON_GetStringValue(cJSON_GetObjectItem(json, "hash"));
 	if (hex && blob_unhex(tally_bytes_str(hex), hash))
 		tally_buf_put(hashes, hash, sizeof(hash));
 	else
-		status = ctl_fail(c, NULL, TALLY_EIO, "the answer has no hash");
+		status = cli_fail(c, NULL, TALLY_EIO, "the answer has no hash");
 	cJSON_Delete(json);
 	return status;
 }
 
 /* The next chunk; shorter at the end of the file, 0 behind it. */
-static int blob_read(struct ctl *c, FILE *in, uint8_t *buf, size_t *out_len)
+static int blob_read(struct cli *c, FILE *in, uint8_t *buf, size_t *out_len)
 {
 	*out_len = fread(buf, 1, BLOB_CHUNK, in);
-	return ferror(in) ? ctl_fail(c, c->args[1], tally_err_from_errno(errno),
+	return ferror(in) ? cli_fail(c, c->args[1], tally_err_from_errno(errno),
 				strerror(errno))
-			  : CTL_DONE;
+			  : CLI_DONE;
 }
 
 /* A slow one says now and then that it still needs its chunks. */
 static int blob_remind(
-    struct ctl *c, uint64_t size, struct tally_buf *hashes, tally_msec *last_ms)
+    struct cli *c, uint64_t size, struct tally_buf *hashes, tally_msec *last_ms)
 {
 	struct tally_buf target;
 
 	if (tally_clock_mono_ms() - *last_ms < BLOB_REMIND_MS)
-		return CTL_DONE;
+		return CLI_DONE;
 	*last_ms = tally_clock_mono_ms();
 	tally_buf_init(&target, BLOB_TARGET_MAX);
 	tally_buf_printf(&target, "/db/api/v1/blob/commit?size=%" PRIu64, size);
@@ -106,23 +106,23 @@ static int blob_remind(
 	    c, "POST", &target, tally_buf_bytes(hashes), BLOB_DEADLINE_MS);
 }
 
-static int blob_commit(struct ctl *c, uint64_t size, struct tally_buf *hashes)
+static int blob_commit(struct cli *c, uint64_t size, struct tally_buf *hashes)
 {
 	struct tally_buf target;
 	int status;
 
 	blob_target(c, "commit", &target);
 	tally_buf_printf(&target, "&size=%" PRIu64, size);
-	if (c->given[CTL_TTL])
-		tally_buf_printf(&target, "&ttl=%" PRIu64, c->number[CTL_TTL]);
+	if (c->given[CLI_TTL])
+		tally_buf_printf(&target, "&ttl=%" PRIu64, c->number[CLI_TTL]);
 	status = blob_call(
 	    c, "POST", &target, tally_buf_bytes(hashes), BLOB_DEADLINE_MS);
-	if (status == CTL_DONE && c->given[CTL_JSON])
-		return ctl_print_answer(c);
+	if (status == CLI_DONE && c->given[CLI_JSON])
+		return cli_print_answer(c);
 	return status;
 }
 
-int ctl_blob_put(struct ctl *c)
+int cli_blob_put(struct cli *c)
 {
 	bool is_stdin = c->n_args < 2 || strcmp(c->args[1], "-") == 0;
 	FILE *in = is_stdin ? stdin : fopen(c->args[1], "re");
@@ -131,23 +131,23 @@ int ctl_blob_put(struct ctl *c)
 	struct tally_buf hashes;
 	uint64_t size = 0;
 	tally_msec last_ms = tally_clock_mono_ms();
-	int status = CTL_DONE;
+	int status = CLI_DONE;
 
 	tally_buf_init(&hashes, (size_t)BLOB_CHUNKS_MAX * BLOB_HASH_LEN);
 	if (!in)
-		status = ctl_fail(c, c->args[1], tally_err_from_errno(errno),
+		status = cli_fail(c, c->args[1], tally_err_from_errno(errno),
 		    strerror(errno));
-	while (status == CTL_DONE && len == BLOB_CHUNK) {
+	while (status == CLI_DONE && len == BLOB_CHUNK) {
 		status = blob_read(c, in, buf, &len);
-		if (status == CTL_DONE && len)
+		if (status == CLI_DONE && len)
 			status = blob_send(c, tally_bytes(buf, len), &hashes);
 		size += len;
-		if (status == CTL_DONE && len == BLOB_CHUNK)
+		if (status == CLI_DONE && len == BLOB_CHUNK)
 			status = blob_remind(c, size, &hashes, &last_ms);
 		if (hashes.err)
-			status = ctl_fail(c, c->args[0], TALLY_ETOOBIG, NULL);
+			status = cli_fail(c, c->args[0], TALLY_ETOOBIG, NULL);
 	}
-	if (status == CTL_DONE)
+	if (status == CLI_DONE)
 		status = blob_commit(c, size, &hashes);
 	if (in && !is_stdin)
 		(void)fclose(in);
@@ -258,7 +258,7 @@ static int out_close(struct blob_out *o, int err)
 /* All of it; when a node goes away, or finds damage, in the middle, the rest is
  * asked for again, of the same version. */
 static int blob_stream(
-    struct ctl *c, struct tally_call *call, struct blob_out *o)
+    struct cli *c, struct tally_request *call, struct blob_out *o)
 {
 	char range[48], etag[32];
 	uint64_t was;
@@ -278,11 +278,11 @@ static int blob_stream(
 	return err;
 }
 
-int ctl_blob_get(struct ctl *c)
+int cli_blob_get(struct cli *c)
 {
 	struct blob_out o = {.path = c->n_args > 1 ? c->args[1] : NULL};
 	struct tally_buf target;
-	struct tally_call call = {
+	struct tally_request call = {
 	    .method = "GET", .raw = true, .is_read = true};
 	int err;
 
@@ -291,19 +291,19 @@ int ctl_blob_get(struct ctl *c)
 	blob_target(c, "get", &target);
 	tally_buf_u8(&target, 0);
 	call.target = (const char *)target.p;
-	call.deadline_ms = c->given[CTL_TIMEOUT] ? 0 : BLOB_DEADLINE_MS;
+	call.deadline_ms = c->given[CLI_TIMEOUT] ? 0 : BLOB_DEADLINE_MS;
 	err = blob_stream(c, &call, &o);
 	err = out_close(&o, err);
 	tally_buf_fini(&target);
 	if (!err)
-		return CTL_DONE;
-	return ctl_fail(c, o.sys && o.path ? o.path : c->args[0], err,
+		return CLI_DONE;
+	return cli_fail(c, o.sys && o.path ? o.path : c->args[0], err,
 	    o.sys ? strerror(o.sys) : c->a.error.text);
 }
 
 /* --- the rest */
 
-int ctl_blob_rm(struct ctl *c)
+int cli_blob_rm(struct cli *c)
 {
 	struct tally_buf target;
 
@@ -311,7 +311,7 @@ int ctl_blob_rm(struct ctl *c)
 	return blob_call(c, "POST", &target, tally_bytes(NULL, 0), 0);
 }
 
-int ctl_blob_verify(struct ctl *c)
+int cli_blob_verify(struct cli *c)
 {
 	struct tally_buf target;
 	uint64_t damaged = 0, repaired = 0;
@@ -321,22 +321,22 @@ int ctl_blob_verify(struct ctl *c)
 	blob_target(c, "verify", &target);
 	status =
 	    blob_call(c, "POST", &target, tally_bytes(NULL, 0), BLOB_VERIFY_MS);
-	if (status != CTL_DONE)
+	if (status != CLI_DONE)
 		return status;
-	json = ctl_answer_json(c, &status);
+	json = cli_answer_json(c, &status);
 	if (!json)
 		return status;
 	damaged = (uint64_t)cJSON_GetNumberValue(
 	    cJSON_GetObjectItem(json, "damaged"));
 	repaired = (uint64_t)cJSON_GetNumberValue(
 	    cJSON_GetObjectItem(json, "repaired"));
-	if (c->given[CTL_JSON])
-		(void)ctl_print_answer(c);
+	if (c->given[CLI_JSON])
+		(void)cli_print_answer(c);
 	else
-		ctl_print_flat(json);
+		cli_print_flat(json);
 	cJSON_Delete(json);
 	return damaged > repaired
-		   ? ctl_fail(c, c->args[0], TALLY_ECORRUPT,
+		   ? cli_fail(c, c->args[0], TALLY_ECORRUPT,
 			 "a chunk is damaged, and no other node has it whole")
-		   : CTL_DONE;
+		   : CLI_DONE;
 }

@@ -19,7 +19,7 @@
 
 enum { DIR_FILE_MAX = 1 << 20, DIR_NUMBER_LEN = 24 };
 
-void dir_path(const struct ctl_dir *d, const char *name, char out[PATH_MAX])
+void dir_path(const struct cli_dir *d, const char *name, char out[PATH_MAX])
 {
 	(void)snprintf(out, PATH_MAX, "%s/%s", d->path, name);
 }
@@ -67,7 +67,7 @@ void dir_give_to_owner(const char *path)
 		(void)close(fd);
 }
 
-int dir_lock(struct ctl_dir *d, struct tally_errmsg *msg)
+int dir_lock(struct cli_dir *d, struct tally_errmsg *msg)
 {
 	char path[PATH_MAX], restored[PATH_MAX];
 
@@ -92,7 +92,7 @@ int dir_lock(struct ctl_dir *d, struct tally_errmsg *msg)
 	    d->path);
 }
 
-char *dir_read_file(const struct ctl_dir *d, const char *name)
+char *dir_read_file(const struct cli_dir *d, const char *name)
 {
 	char *text = tally_alloc(DIR_FILE_MAX + 1);
 	char path[PATH_MAX];
@@ -111,7 +111,7 @@ char *dir_read_file(const struct ctl_dir *d, const char *name)
 	return text;
 }
 
-int dir_write_file(const struct ctl_dir *d, const char *name, const char *text,
+int dir_write_file(const struct cli_dir *d, const char *name, const char *text,
     struct tally_errmsg *msg)
 {
 	int err = tally_file_put(d->path, name, tally_bytes_str(text));
@@ -121,13 +121,13 @@ int dir_write_file(const struct ctl_dir *d, const char *name, const char *text,
 		   : 0;
 }
 
-int dir_read_id(struct ctl_dir *d, struct tally_errmsg *msg)
+int dir_read_id(struct cli_dir *d, struct tally_errmsg *msg)
 {
 	char *text = dir_read_file(d, "node.json");
 	cJSON *json = text ? cJSON_Parse(text) : NULL;
 	const char *id = cJSON_GetStringValue(
 	    cJSON_GetObjectItemCaseSensitive(json, "node_id"));
-	bool is_good = id && ctl_to_number(id, &d->node_id) && d->node_id;
+	bool is_good = id && cli_to_number(id, &d->node_id) && d->node_id;
 
 	cJSON_Delete(json);
 	free(text);
@@ -137,12 +137,12 @@ int dir_read_id(struct ctl_dir *d, struct tally_errmsg *msg)
 			     d->path);
 }
 
-int dir_open(struct ctl_dir *d, const char *path, struct tally_errmsg *msg)
+int dir_open(struct cli_dir *d, const char *path, struct tally_errmsg *msg)
 {
 	char sub[PATH_MAX];
 	int err;
 
-	*d = (struct ctl_dir){.path = path, .lock_fd = -1};
+	*d = (struct cli_dir){.path = path, .lock_fd = -1};
 	err = dir_lock(d, msg);
 	if (err == TALLY_EBUSY)
 		err = TALLY_EPERM; /* asking again is of no use */
@@ -159,14 +159,14 @@ int dir_open(struct ctl_dir *d, const char *path, struct tally_errmsg *msg)
 	return err;
 }
 
-void dir_close(struct ctl_dir *d)
+void dir_close(struct cli_dir *d)
 {
 	if (d->lock_fd >= 0)
 		(void)close(d->lock_fd);
 	d->lock_fd = -1;
 }
 
-void dir_hex(const uint8_t *id, char out[CTL_DIR_HEX_LEN])
+void dir_hex(const uint8_t *id, char out[CLI_DIR_HEX_LEN])
 {
 	for (size_t i = 0; i < STORE_CLUSTER_ID_LEN; i++)
 		(void)snprintf(out + 2 * i, 3, "%02x", id[i]);
@@ -188,7 +188,7 @@ static void dir_add_id(cJSON *json, const char *name, uint64_t v)
 	(void)cJSON_AddStringToObject(json, name, text);
 }
 
-const struct raftdir_member *dir_self(const struct ctl_dir *d)
+const struct raftdir_member *dir_self(const struct cli_dir *d)
 {
 	for (unsigned i = 0; i < d->raft.conf.n; i++)
 		if (d->raft.conf.members[i].id == d->node_id)
@@ -216,10 +216,10 @@ static void dir_add_log(cJSON *json, const struct raftdir *r)
 	(void)cJSON_AddStringToObject(json, "log_reason", r->why);
 }
 
-cJSON *dir_json(const struct ctl_dir *d)
+cJSON *dir_json(const struct cli_dir *d)
 {
 	cJSON *json = cJSON_CreateObject();
-	char hex[CTL_DIR_HEX_LEN];
+	char hex[CLI_DIR_HEX_LEN];
 	cJSON *members;
 
 	dir_add_id(json, "node_id", d->node_id);
@@ -244,21 +244,21 @@ cJSON *dir_json(const struct ctl_dir *d)
 	return json;
 }
 
-int dir_print(const struct ctl *c, cJSON *json)
+int dir_print(const struct cli *c, cJSON *json)
 {
 	char *text = cJSON_PrintUnformatted(json);
 
 	tally_assert(text);
-	if (c->given[CTL_JSON] || c->given[CTL_REPORT]) {
+	if (c->given[CLI_JSON] || c->given[CLI_REPORT]) {
 		(void)puts(text);
 	} else {
 		/* numbers as they are, not as doubles */
 		cJSON *again = cJSON_Parse(text);
 
-		ctl_print_flat(again);
+		cli_print_flat(again);
 		cJSON_Delete(again);
 	}
 	free(text);
 	cJSON_Delete(json);
-	return CTL_DONE;
+	return CLI_DONE;
 }

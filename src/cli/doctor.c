@@ -27,8 +27,8 @@ enum {
 enum doctor_level { DOCTOR_OK, DOCTOR_WARN, DOCTOR_FAIL };
 
 struct doctor {
-	struct ctl *c;
-	struct ctl_dir d;
+	struct cli *c;
+	struct cli_dir d;
 	char anew[PATH_MAX + 200]; /* what to do with a directory beyond hope */
 	bool is_failed;
 	cJSON *checks; /* with --json */
@@ -49,7 +49,7 @@ static void doctor_say(
 	(void)vsnprintf(text, sizeof(text), fmt, ap);
 	va_end(ap);
 	x->is_failed |= level == DOCTOR_FAIL;
-	if (!x->c->given[CTL_JSON]) {
+	if (!x->c->given[CLI_JSON]) {
 		(void)printf("%-4s %s\n", levels[level], text);
 		return;
 	}
@@ -245,7 +245,7 @@ static void doctor_dir(struct doctor *x)
 static int doctor_get(struct doctor *x, const char *target)
 {
 	return tally_do(x->c->t,
-	    &(struct tally_call){
+	    &(struct tally_request){
 		.method = "GET", .target = target, .once = true},
 	    &x->c->a);
 }
@@ -257,7 +257,7 @@ static void doctor_version(struct doctor *x)
 	int status;
 
 	if (doctor_get(x, "/status") == 0)
-		json = ctl_answer_json(x->c, &status);
+		json = cli_answer_json(x->c, &status);
 	if (json)
 		version = cJSON_GetStringValue(
 		    cJSON_GetObjectItemCaseSensitive(json, "version"));
@@ -311,7 +311,7 @@ static void doctor_clocks(struct doctor *x)
 	int status;
 
 	if (doctor_get(x, "/cluster") == 0)
-		json = ctl_answer_json(x->c, &status);
+		json = cli_answer_json(x->c, &status);
 	if (json && doctor_compare_clocks(x, json, &is_good) > 1 && is_good)
 		doctor_say(x, DOCTOR_OK,
 		    "the members' clocks agree within %d ms", DOCTOR_CLOCK_MS);
@@ -351,10 +351,10 @@ static void doctor_limits(struct doctor *x)
 		doctor_say(x, DOCTOR_OK, "a process may open enough files");
 }
 
-int ctl_doctor(struct ctl *c)
+int cli_doctor(struct cli *c)
 {
 	struct doctor *x = tally_new(struct doctor);
-	const char *dir = c->given[CTL_DATA_DIR];
+	const char *dir = c->given[CLI_DATA_DIR];
 	bool is_failed;
 	cJSON *json;
 
@@ -364,12 +364,12 @@ int ctl_doctor(struct ctl *c)
 	x->d.lock_fd = -1;
 	if (dir)
 		doctor_dir(x);
-	if (!dir || c->given[CTL_SOCKET] || c->given[CTL_URL])
+	if (!dir || c->given[CLI_SOCKET] || c->given[CLI_URL])
 		doctor_daemon(x);
 	doctor_limits(x);
 	is_failed = x->is_failed;
 	json = x->checks;
-	if (c->given[CTL_JSON]) {
+	if (c->given[CLI_JSON]) {
 		char *text = cJSON_PrintUnformatted(json);
 
 		(void)puts(text ? text : "[]");
@@ -378,5 +378,5 @@ int ctl_doctor(struct ctl *c)
 	cJSON_Delete(json);
 	dir_close(&x->d);
 	free(x);
-	return is_failed ? CTL_REFUSED : CTL_DONE;
+	return is_failed ? CLI_REFUSED : CLI_DONE;
 }

@@ -7,11 +7,11 @@
 
 static void help_options(FILE *out, uint32_t ids)
 {
-	for (unsigned id = 0; id < CTL_OPTS; id++) {
-		const struct ctl_opt *o = &ctl_opts[id];
+	for (unsigned id = 0; id < CLI_OPTS; id++) {
+		const struct cli_opt *o = &cli_opts[id];
 		char name[48];
 
-		if (!(ids & CTL_BIT(id)))
+		if (!(ids & CLI_BIT(id)))
 			continue;
 		(void)snprintf(name, sizeof(name), "--%s%s%s", o->name,
 		    o->arg ? " " : "", o->arg ? o->arg : "");
@@ -28,8 +28,8 @@ static void help_list(FILE *out, const char *group)
 {
 	size_t n = group ? strlen(group) : 0;
 
-	for (unsigned i = 0; i < ctl_n_cmds; i++) {
-		const struct ctl_cmd *cmd = &ctl_cmds[i];
+	for (unsigned i = 0; i < cli_n_cmds; i++) {
+		const struct cli_cmd *cmd = &cli_cmds[i];
 		char name[48];
 
 		if (group &&
@@ -41,7 +41,7 @@ static void help_list(FILE *out, const char *group)
 	}
 }
 
-static void help_one(FILE *out, const struct ctl_cmd *cmd)
+static void help_one(FILE *out, const struct cli_cmd *cmd)
 {
 	(void)fprintf(out, "tally %s%s%s%s\n%s\n", cmd->name,
 	    cmd->opts ? " [OPTIONS]" : "", *cmd->args ? " " : "", cmd->args,
@@ -54,7 +54,7 @@ static void help_one(FILE *out, const struct ctl_cmd *cmd)
 	help_options(out, cmd->opts);
 }
 
-void ctl_print_help(FILE *out, const struct ctl *c)
+void cli_print_help(FILE *out, const struct cli *c)
 {
 	if (c->cmd) {
 		help_one(out, c->cmd);
@@ -66,7 +66,7 @@ void ctl_print_help(FILE *out, const struct ctl *c)
 	if (c->help_of)
 		return;
 	(void)fputs("\nOptions:\n", out);
-	help_options(out, CTL_BIT(CTL_TTL) - 1);
+	help_options(out, CLI_BIT(CLI_TTL) - 1);
 	(void)fputs(
 	    "\n\"tally help COMMAND\" tells more. \"--\" ends options; "
 	    "a value may begin with \"-\".\n"

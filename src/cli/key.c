@@ -18,13 +18,13 @@ static void key_put(struct tally_buf *b, const char *name, const char *value)
 	tally_json_member(b, name, tally_bytes_str(value));
 }
 
-static int key_post(struct ctl *c, const char *target, struct tally_buf *body)
+static int key_post(struct cli *c, const char *target, struct tally_buf *body)
 {
 	int status;
 
 	tally_buf_str(body, "}");
-	status = ctl_call(c, c->args[0],
-	    &(struct tally_call){.method = "POST",
+	status = cli_call(c, c->args[0],
+	    &(struct tally_request){.method = "POST",
 		.target = target,
 		.body = tally_buf_bytes(body)});
 	tally_buf_fini(body);
@@ -32,14 +32,14 @@ static int key_post(struct ctl *c, const char *target, struct tally_buf *body)
 }
 
 /* One member of the answer on a line of its own. */
-static int key_print(struct ctl *c, int status, const char *member)
+static int key_print(struct cli *c, int status, const char *member)
 {
 	const char *text;
 	cJSON *json;
 
-	if (status != CTL_DONE || c->given[CTL_JSON])
-		return status == CTL_DONE ? ctl_print_answer(c) : status;
-	json = ctl_answer_json(c, &status);
+	if (status != CLI_DONE || c->given[CLI_JSON])
+		return status == CLI_DONE ? cli_print_answer(c) : status;
+	json = cli_answer_json(c, &status);
 	text = cJSON_GetStringValue(cJSON_GetObjectItem(json, member));
 	if (text)
 		(void)puts(text);
@@ -66,24 +66,24 @@ static void key_put_list(
 }
 
 /* Only the key itself, so that `tally key create ci >file` makes a KEYFILE. */
-int ctl_key_create(struct ctl *c)
+int cli_key_create(struct cli *c)
 {
 	struct tally_buf b;
 
 	tally_buf_init(&b, KEY_BODY_MAX);
 	tally_buf_str(&b, "{");
 	key_put(&b, "key_name", c->args[0]);
-	key_put(&b, "tenant", c->given[CTL_TENANT]);
-	key_put(&b, "role", c->given[CTL_ROLE]);
-	key_put(&b, "prefix", c->given[CTL_PREFIX]);
-	if (c->given[CTL_TTL])
-		tally_buf_printf(&b, ",\"ttl\":%" PRIu64, c->number[CTL_TTL]);
-	key_put_list(&b, "allow", c->given[CTL_ALLOW]);
+	key_put(&b, "tenant", c->given[CLI_TENANT]);
+	key_put(&b, "role", c->given[CLI_ROLE]);
+	key_put(&b, "prefix", c->given[CLI_PREFIX]);
+	if (c->given[CLI_TTL])
+		tally_buf_printf(&b, ",\"ttl\":%" PRIu64, c->number[CLI_TTL]);
+	key_put_list(&b, "allow", c->given[CLI_ALLOW]);
 	return key_print(
 	    c, key_post(c, "/db/api/v1/admin/api/create", &b), "key");
 }
 
-static void print_keys(const struct ctl *c, const cJSON *json)
+static void print_keys(const struct cli *c, const cJSON *json)
 {
 	static const char *const fields[] = {
 	    "id", "role", "tenant", "prefix", "created", "expires", "key_name"};
@@ -96,7 +96,7 @@ static void print_keys(const struct ctl *c, const cJSON *json)
 		for (size_t i = 0; i < sizeof(fields) / sizeof(fields[0]);
 		     i++) {
 			const char *text =
-			    ctl_scalar(cJSON_GetObjectItem(key, fields[i]), buf,
+			    cli_scalar(cJSON_GetObjectItem(key, fields[i]), buf,
 				sizeof(buf));
 
 			(void)printf("%s%s", i ? "  " : "", *text ? text : "-");
@@ -105,12 +105,12 @@ static void print_keys(const struct ctl *c, const cJSON *json)
 	}
 }
 
-int ctl_key_list(struct ctl *c)
+int cli_key_list(struct cli *c)
 {
-	return ctl_show(c, "/db/api/v1/admin/api/list", print_keys);
+	return cli_show(c, "/db/api/v1/admin/api/list", print_keys);
 }
 
-static int key_post_id(struct ctl *c, const char *target, const char *member)
+static int key_post_id(struct cli *c, const char *target, const char *member)
 {
 	struct tally_buf b;
 
@@ -120,7 +120,7 @@ static int key_post_id(struct ctl *c, const char *target, const char *member)
 	return key_post(c, target, &b);
 }
 
-static void print_entity(const struct ctl *c, const cJSON *entity)
+static void print_entity(const struct cli *c, const cJSON *entity)
 {
 	static const char *const fields[] = {"id", "key_name", "role", "tenant",
 	    "prefix", "allow", "created", "expires"};
@@ -133,40 +133,40 @@ static void print_entity(const struct ctl *c, const cJSON *entity)
 
 		if (v)
 			(void)printf("%-12s %s\n", fields[i],
-			    ctl_scalar(v, buf, sizeof(buf)));
+			    cli_scalar(v, buf, sizeof(buf)));
 	}
 	cJSON_ArrayForEach(one, aliases)
 	{
 		(void)printf(
-		    "%-12s %s\n", "alias", ctl_scalar(one, buf, sizeof(buf)));
+		    "%-12s %s\n", "alias", cli_scalar(one, buf, sizeof(buf)));
 	}
-	ctl_print_limits(c, cJSON_GetObjectItem(entity, "usage"));
+	cli_print_limits(c, cJSON_GetObjectItem(entity, "usage"));
 }
 
-int ctl_key_show(struct ctl *c)
+int cli_key_show(struct cli *c)
 {
 	int status =
 	    key_post_id(c, "/db/api/v1/admin/insight/entity", "api_key");
 	cJSON *json;
 
-	if (status != CTL_DONE || c->given[CTL_JSON])
-		return status == CTL_DONE ? ctl_print_answer(c) : status;
-	json = ctl_answer_json(c, &status);
+	if (status != CLI_DONE || c->given[CLI_JSON])
+		return status == CLI_DONE ? cli_print_answer(c) : status;
+	json = cli_answer_json(c, &status);
 	print_entity(c, cJSON_GetObjectItem(json, "entity"));
 	cJSON_Delete(json);
 	return status;
 }
 
-int ctl_alias_create(struct ctl *c)
+int cli_alias_create(struct cli *c)
 {
 	return key_print(c,
-	    ctl_call(c, NULL,
-		&(struct tally_call){
+	    cli_call(c, NULL,
+		&(struct tally_request){
 		    .method = "POST", .target = "/db/api/v1/alias/set"}),
 	    "alias");
 }
 
-static void print_aliases(const struct ctl *c, const cJSON *json)
+static void print_aliases(const struct cli *c, const cJSON *json)
 {
 	const cJSON *one;
 
@@ -177,17 +177,17 @@ static void print_aliases(const struct ctl *c, const cJSON *json)
 	}
 }
 
-int ctl_alias_list(struct ctl *c)
+int cli_alias_list(struct cli *c)
 {
-	return ctl_show(c, "/db/api/v1/alias/list", print_aliases);
+	return cli_show(c, "/db/api/v1/alias/list", print_aliases);
 }
 
-int ctl_alias_revoke(struct ctl *c)
+int cli_alias_revoke(struct cli *c)
 {
 	return key_post_id(c, "/db/api/v1/alias/delete", "alias");
 }
 
-int ctl_key_revoke(struct ctl *c)
+int cli_key_revoke(struct cli *c)
 {
 	return key_post_id(c, "/db/api/v1/admin/api/delete", "key");
 }

@@ -16,7 +16,7 @@ enum {
 
 /* A listing in progress, page by page. */
 struct list_state {
-	struct ctl *c;
+	struct cli *c;
 	const char *route;
 	const char *prefix_name; /* parameter that has the prefix */
 	struct tally_bytes prefix;
@@ -37,29 +37,29 @@ static int list_page(struct list_state *l, bool *out_more)
 	tally_buf_printf(&target, "/db/api/v1/%s", l->route);
 	tally_target_add(&target, l->prefix_name, l->prefix);
 	tally_buf_printf(&target, "&limit=%" PRIu64, limit);
-	if (ctl_space(l->c))
-		tally_buf_printf(&target, "&space=%s", ctl_space(l->c));
+	if (cli_space(l->c))
+		tally_buf_printf(&target, "&space=%s", cli_space(l->c));
 	if (l->after.len)
 		tally_target_add(&target, "after", tally_buf_bytes(&l->after));
 	tally_buf_u8(&target, 0);
-	status = ctl_call(l->c, l->c->n_args ? l->c->args[0] : "/",
-	    &(struct tally_call){
+	status = cli_call(l->c, l->c->n_args ? l->c->args[0] : "/",
+	    &(struct tally_request){
 		.method = "GET",
 		.target = (const char *)target.p,
 		.raw = l->raw,
 		.is_read = true,
 	    });
 	tally_buf_fini(&target);
-	return status == CTL_DONE ? l->on_page(l, out_more) : status;
+	return status == CLI_DONE ? l->on_page(l, out_more) : status;
 }
 
 static int list_run(struct list_state *l)
 {
 	bool more = l->left > 0;
-	int status = CTL_DONE;
+	int status = CLI_DONE;
 
 	tally_buf_init(&l->after, TALLY_PATH_MAX);
-	while (status == CTL_DONE && more)
+	while (status == CLI_DONE && more)
 		status = list_page(l, &more);
 	tally_buf_fini(&l->after);
 	return status;
@@ -67,7 +67,7 @@ static int list_run(struct list_state *l)
 
 static int list_damaged(struct list_state *l)
 {
-	return ctl_fail(l->c, NULL, TALLY_EIO, "the answer is no listing");
+	return cli_fail(l->c, NULL, TALLY_EIO, "the answer is no listing");
 }
 
 /* --- one level */
@@ -102,9 +102,9 @@ static int on_level_page(struct list_state *l, bool *out_more)
 
 		if (r.bad || err)
 			return list_damaged(l);
-		if (l->c->given[CTL_LONG])
+		if (l->c->given[CLI_LONG])
 			list_print_long(&a);
-		ctl_print_name(name);
+		cli_print_name(name);
 		(void)puts(a.kind == TALLY_KIND_DIR ? "/" : "");
 		tally_buf_reset(&l->after);
 		tally_buf_put(&l->after, name.p, name.len);
@@ -113,7 +113,7 @@ static int on_level_page(struct list_state *l, bool *out_more)
 		l->left--;
 	}
 	*out_more = l->c->a.more && l->left > 0 && l->c->a.body.len > 0;
-	return CTL_DONE;
+	return CLI_DONE;
 }
 
 /* --- the server's JSON, of either route */
@@ -130,8 +130,8 @@ static bool list_json_next(struct list_state *l, const cJSON *page)
 	cJSON_ArrayForEach(item, entries)
 	{
 		tally_buf_reset(&l->after);
-		ok = ctl_json_bytes(item, &l->after) ||
-		     ctl_json_member(item, "name", &l->after);
+		ok = cli_json_bytes(item, &l->after) ||
+		     cli_json_member(item, "name", &l->after);
 		if (cJSON_IsTrue(cJSON_GetObjectItem(item, "implicit")))
 			tally_buf_u8(&l->after, '/');
 		n++;
@@ -143,14 +143,14 @@ static bool list_json_next(struct list_state *l, const cJSON *page)
 
 static int on_json_page(struct list_state *l, bool *out_more)
 {
-	int status = CTL_DONE;
-	cJSON *page = ctl_answer_json(l->c, &status);
+	int status = CLI_DONE;
+	cJSON *page = cli_answer_json(l->c, &status);
 
 	if (!page)
 		return status;
 	*out_more = list_json_next(l, page);
 	cJSON_Delete(page);
-	return ctl_print_answer(l->c);
+	return cli_print_answer(l->c);
 }
 
 /* --- every key that begins with a prefix */
@@ -158,8 +158,8 @@ static int on_json_page(struct list_state *l, bool *out_more)
 static int on_keys_page(struct list_state *l, bool *out_more)
 {
 	const cJSON *item, *data;
-	int status = CTL_DONE;
-	cJSON *page = ctl_answer_json(l->c, &status);
+	int status = CLI_DONE;
+	cJSON *page = cli_answer_json(l->c, &status);
 
 	if (!page)
 		return status;
@@ -169,8 +169,8 @@ static int on_keys_page(struct list_state *l, bool *out_more)
 		struct tally_buf key;
 
 		tally_buf_init(&key, TALLY_PATH_MAX);
-		if (ctl_json_bytes(item, &key)) {
-			ctl_print_name(tally_buf_bytes(&key));
+		if (cli_json_bytes(item, &key)) {
+			cli_print_name(tally_buf_bytes(&key));
 			(void)putchar('\n');
 		} else {
 			status = list_damaged(l);
@@ -182,23 +182,23 @@ static int on_keys_page(struct list_state *l, bool *out_more)
 	return status;
 }
 
-int ctl_ls(struct ctl *c)
+int cli_ls(struct cli *c)
 {
-	bool all = c->given[CTL_RECURSIVE], json = c->given[CTL_JSON];
+	bool all = c->given[CLI_RECURSIVE], json = c->given[CLI_JSON];
 	struct list_state l = {
 	    .c = c,
 	    .route = all ? "iterate/prefix" : "fs/list",
 	    .prefix_name = all ? "prefix" : "path",
 	    .prefix = tally_bytes_str(c->n_args ? c->args[0] : ""),
-	    .left = c->given[CTL_LIMIT] ? c->number[CTL_LIMIT] : UINT64_MAX,
+	    .left = c->given[CLI_LIMIT] ? c->number[CLI_LIMIT] : UINT64_MAX,
 	    .raw = !all && !json,
 	    .on_page = json  ? on_json_page
 		       : all ? on_keys_page
 			     : on_level_page,
 	};
 
-	if (all && c->given[CTL_LONG])
-		return ctl_misuse(c, "ls", "-l and -r do not go together");
+	if (all && c->given[CLI_LONG])
+		return cli_misuse(c, "ls", "-l and -r do not go together");
 	/* "ls a/" is "ls a" */
 	while (!all && l.prefix.len && l.prefix.p[l.prefix.len - 1] == '/')
 		l.prefix.len--;

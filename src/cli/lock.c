@@ -37,7 +37,7 @@ enum {
 };
 
 struct lock_run {
-	struct ctl *c;
+	struct cli *c;
 	const char *name;
 	uint64_t session;
 	uint64_t fence; /* 0 = not granted yet */
@@ -70,7 +70,7 @@ static int lock_call(
     struct lock_run *r, const char *route, const struct tally_buf *body)
 {
 	tally_msec left = r->until - tally_clock_mono_ms();
-	struct tally_call call = {.method = "POST",
+	struct tally_request call = {.method = "POST",
 	    .target = route,
 	    .body = tally_buf_bytes(body),
 	    .deadline_ms = LOCK_CALL_MS,
@@ -112,7 +112,7 @@ static cJSON *lock_answer(const struct lock_run *r)
 /* May it be different in a moment? */
 static bool lock_is_later(int err)
 {
-	return ctl_status(err) == CTL_UNREACHED || err == TALLY_EUNKNOWN;
+	return cli_status(err) == CLI_UNREACHED || err == TALLY_EUNKNOWN;
 }
 
 static void lock_renewed(struct lock_run *r, tally_msec began)
@@ -123,7 +123,7 @@ static void lock_renewed(struct lock_run *r, tally_msec began)
 
 static tally_msec lock_patience(const struct lock_run *r)
 {
-	uint64_t s = r->c->number[CTL_TIMEOUT];
+	uint64_t s = r->c->number[CLI_TIMEOUT];
 
 	return (tally_msec)(s ? s : LOCK_PATIENCE_S) * LOCK_MS_PER_S;
 }
@@ -143,7 +143,7 @@ static void lock_renew(struct lock_run *r)
 		r->lost = true;
 		if (!r->fence) /* nothing but a place among those who wait */
 			return;
-		(void)ctl_fail(r->c, r->name, TALLY_ESESSION,
+		(void)cli_fail(r->c, r->name, TALLY_ESESSION,
 		    err == TALLY_ESESSION
 			? "the lock was lost: its lease ran out"
 			: "the lock is lost: its lease could not be renewed");
@@ -159,7 +159,7 @@ static void lock_release(struct lock_run *r)
 	lock_signal = 0;
 	err = lock_call_session(r, "/db/api/v1/lock/release");
 	if (err && err != TALLY_ESESSION)
-		(void)ctl_fail(r->c, r->name, err,
+		(void)cli_fail(r->c, r->name, err,
 		    "the lock could not be released: it is free when its "
 		    "lease ends");
 }
@@ -189,11 +189,11 @@ static int lock_open(struct lock_run *r)
 	    &body, "{\"ttl\":%d,", (int)(r->lease_ms / LOCK_MS_PER_S));
 	lock_holder(r, &body);
 	tally_buf_str(&body, "}");
-	ctl_wait_begin(r->c);
+	cli_wait_begin(r->c);
 	do
 		err = lock_call(r, "/db/api/v1/lock/open", &body);
 	while (lock_is_later(err) && !lock_signal &&
-	       ctl_wait_again(r->c, err, lock_patience(r)));
+	       cli_wait_again(r->c, err, lock_patience(r)));
 	tally_buf_fini(&body);
 	if (err)
 		return err;
@@ -207,7 +207,7 @@ static int lock_open(struct lock_run *r)
 /* The same request again is the same request: it queues once. */
 static int lock_ask(struct lock_run *r)
 {
-	bool waits = !r->c->given[CTL_NO_WAIT];
+	bool waits = !r->c->given[CLI_NO_WAIT];
 	struct tally_buf body;
 	cJSON *json;
 	int err;
@@ -217,14 +217,14 @@ static int lock_ask(struct lock_run *r)
 	tally_json_member(&body, "key", tally_bytes_str(r->name));
 	tally_buf_printf(&body,
 	    ",\"session\":\"%" PRIu64 "\",\"shared\":%s,\"wait\":%s}",
-	    r->session, r->c->given[CTL_SHARED] ? "true" : "false",
+	    r->session, r->c->given[CLI_SHARED] ? "true" : "false",
 	    waits ? "true" : "false");
 	do {
 		if (tally_clock_mono_ms() >= r->renew)
 			lock_renew(r);
 		err = lock_call(r, "/db/api/v1/lock/acquire", &body);
 	} while (lock_is_later(err) && !lock_signal && !r->lost &&
-		 ctl_wait_again(r->c, err, lock_patience(r)));
+		 cli_wait_again(r->c, err, lock_patience(r)));
 	tally_buf_fini(&body);
 	if (err)
 		return err;
@@ -237,7 +237,7 @@ static int lock_ask(struct lock_run *r)
 /* Wait until something was granted, or it is time to renew. */
 static int lock_poll(struct lock_run *r, uint64_t *seen, tally_msec ms)
 {
-	struct tally_call call = {.method = "GET",
+	struct tally_request call = {.method = "GET",
 	    .is_read = true,
 	    .deadline_ms = (unsigned)ms + LOCK_CALL_MS,
 	    .interrupted = on_asked};
@@ -380,7 +380,7 @@ static int lock_command(struct lock_run *r)
 	(void)sigprocmask(SIG_BLOCK, &r->signals, NULL);
 	r->child = fork();
 	if (r->child < 0)
-		return ctl_fail(
+		return cli_fail(
 		    r->c, r->c->tail[0], TALLY_ENOMEM, strerror(errno));
 	if (r->child == 0)
 		lock_exec(r, parent);
@@ -389,7 +389,7 @@ static int lock_command(struct lock_run *r)
 		lock_sleep(r);
 	}
 	if (r->lost)
-		return CTL_UNKNOWN;
+		return CLI_UNKNOWN;
 	return WIFEXITED(status) ? WEXITSTATUS(status)
 				 : LOCK_BY_SIGNAL + WTERMSIG(status);
 }
@@ -410,35 +410,35 @@ static void lock_catch(struct lock_run *r)
 	(void)sigaddset(&r->signals, SIGCHLD);
 }
 
-static int lock_check(struct ctl *c)
+static int lock_check(struct cli *c)
 {
-	uint64_t lease_s = c->number[CTL_LEASE];
+	uint64_t lease_s = c->number[CLI_LEASE];
 
 	if (!c->tail || !c->tail[0])
-		return ctl_misuse(
+		return cli_misuse(
 		    c, c->args[0], "expected NAME -- COMMAND [ARGUMENT...]");
-	if (c->given[CTL_NO_WAIT] && c->given[CTL_WAIT])
-		return ctl_misuse(c, c->args[0], "give -n or --wait, not both");
-	if (c->given[CTL_LEASE] &&
+	if (c->given[CLI_NO_WAIT] && c->given[CLI_WAIT])
+		return cli_misuse(c, c->args[0], "give -n or --wait, not both");
+	if (c->given[CLI_LEASE] &&
 	    (lease_s < LOCK_LEASE_MIN_S || lease_s > LOCK_LEASE_MAX_S))
-		return ctl_misuse(c, "--lease", "expected 2 to 300 seconds");
-	return CTL_DONE;
+		return cli_misuse(c, "--lease", "expected 2 to 300 seconds");
+	return CLI_DONE;
 }
 
-int ctl_lock(struct ctl *c)
+int cli_lock(struct cli *c)
 {
 	uint64_t lease_s =
-	    c->given[CTL_LEASE] ? c->number[CTL_LEASE] : LOCK_LEASE_S;
+	    c->given[CLI_LEASE] ? c->number[CLI_LEASE] : LOCK_LEASE_S;
 	struct lock_run r = {.c = c,
 	    .name = c->args[0],
 	    .lease_ms = (tally_msec)lease_s * LOCK_MS_PER_S};
 	int status = lock_check(c), err;
 
-	if (status != CTL_DONE)
+	if (status != CLI_DONE)
 		return status;
-	if (c->given[CTL_WAIT] && c->number[CTL_WAIT] < UINT32_MAX)
+	if (c->given[CLI_WAIT] && c->number[CLI_WAIT] < UINT32_MAX)
 		r.give_up = tally_clock_mono_ms() +
-			    (tally_msec)c->number[CTL_WAIT] * LOCK_MS_PER_S;
+			    (tally_msec)c->number[CLI_WAIT] * LOCK_MS_PER_S;
 	lock_catch(&r);
 	err = lock_get(&r);
 	if (!err)
@@ -446,7 +446,7 @@ int ctl_lock(struct ctl *c)
 	else if (lock_signal)
 		status = LOCK_BY_SIGNAL + lock_signal;
 	else
-		status = ctl_fail(c, r.name, err,
+		status = cli_fail(c, r.name, err,
 		    err == TALLY_ELOCKED ? "somebody else holds this lock"
 					 : c->a.error.text);
 	lock_release(&r);

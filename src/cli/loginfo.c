@@ -3,22 +3,22 @@
 
 #include "cli/dir.h"
 
-int ctl_loginfo(struct ctl *c)
+int cli_loginfo(struct cli *c)
 {
-	const char *dir = c->given[CTL_DATA_DIR];
+	const char *dir = c->given[CLI_DATA_DIR];
 	struct tally_errmsg msg = {""};
-	struct ctl_dir d;
+	struct cli_dir d;
 	int status;
 	int err;
 
 	if (!dir)
-		return ctl_misuse(c, "log-info", "--data-dir DIR is needed");
+		return cli_misuse(c, "log-info", "--data-dir DIR is needed");
 	err = dir_open(&d, dir, &msg);
 	if (err)
-		return ctl_fail(c, NULL, err, msg.text);
+		return cli_fail(c, NULL, err, msg.text);
 	status = dir_print(c, dir_json(&d));
 	if (d.raft.state == RAFTDIR_DAMAGED)
-		status = CTL_REFUSED;
+		status = CLI_REFUSED;
 	dir_close(&d);
 	return status;
 }

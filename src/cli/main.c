@@ -6,11 +6,11 @@
 int main(int argc, char **argv)
 {
 	struct tally_errmsg msg;
-	struct ctl c;
+	struct cli c;
 
-	if (ctl_parse(&c, argc, argv, &msg)) {
+	if (cli_parse(&c, argc, argv, &msg)) {
 		(void)fprintf(stderr, "tally: %s\n", msg.text);
-		return CTL_USAGE;
+		return CLI_USAGE;
 	}
-	return ctl_run(&c);
+	return cli_run(&c);
 }

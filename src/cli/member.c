@@ -31,14 +31,14 @@ static void member_print_row(const cJSON *m, const char *self)
 	char bufs[MEMBER_COLS][32];
 
 	for (size_t i = 0; i < MEMBER_COLS; i++)
-		text[i] = ctl_scalar(
+		text[i] = cli_scalar(
 		    cJSON_GetObjectItem(m, cols[i]), bufs[i], sizeof(bufs[i]));
 	(void)printf("%c %-20s %-8s %-9s %-12s %11s %8s %-8s %s\n",
 	    strcmp(text[0], self) == 0 ? '*' : ' ', text[0], text[1], text[2],
 	    text[3], text[4], text[5], text[6], text[7]);
 }
 
-void ctl_print_members(const struct ctl *c, const cJSON *cluster)
+void cli_print_members(const struct cli *c, const cJSON *cluster)
 {
 	const char *self =
 	    cJSON_GetStringValue(cJSON_GetObjectItem(cluster, "self"));
@@ -56,12 +56,12 @@ void ctl_print_members(const struct ctl *c, const cJSON *cluster)
 			   "joining, see `tally health`");
 }
 
-int ctl_member_list(struct ctl *c)
+int cli_member_list(struct cli *c)
 {
-	return ctl_show(c, "/db/api/v1/member", ctl_print_members);
+	return cli_show(c, "/db/api/v1/member", cli_print_members);
 }
 
-static void member_print_leader(const struct ctl *c, const cJSON *json)
+static void member_print_leader(const struct cli *c, const cJSON *json)
 {
 	const char *id =
 	    cJSON_GetStringValue(cJSON_GetObjectItem(json, "leader"));
@@ -75,15 +75,15 @@ static void member_print_leader(const struct ctl *c, const cJSON *json)
 		(void)printf("%s %s\n", id, address ? address : "");
 }
 
-int ctl_leader_show(struct ctl *c)
+int cli_leader_show(struct cli *c)
 {
-	return ctl_show(c, "/db/api/v1/leader", member_print_leader);
+	return cli_show(c, "/db/api/v1/leader", member_print_leader);
 }
 
 /* --- changing */
 
 /* "Nothing was done, ask again": do so for a while. */
-static bool member_is_later(struct ctl *c, int err)
+static bool member_is_later(struct cli *c, int err)
 {
 	tally_msec most_ms = MEMBER_BUSY_MS;
 
@@ -91,32 +91,32 @@ static bool member_is_later(struct ctl *c, int err)
 		return false;
 	if (err != TALLY_EBUSY)
 		most_ms = MEMBER_LEADER_MS;
-	if (c->number[CTL_TIMEOUT])
-		most_ms = (tally_msec)c->number[CTL_TIMEOUT] * 1000;
-	return ctl_wait_again(c, err, most_ms);
+	if (c->number[CLI_TIMEOUT])
+		most_ms = (tally_msec)c->number[CLI_TIMEOUT] * 1000;
+	return cli_wait_again(c, err, most_ms);
 }
 
 static int member_post(
-    struct ctl *c, const char *what, const char *target, struct tally_buf *body)
+    struct cli *c, const char *what, const char *target, struct tally_buf *body)
 {
-	struct tally_call call = {.method = "POST",
+	struct tally_request call = {.method = "POST",
 	    .target = target,
 	    .body = tally_buf_bytes(body),
-	    .deadline_ms = c->given[CTL_TIMEOUT] ? 0 : MEMBER_MS,
+	    .deadline_ms = c->given[CLI_TIMEOUT] ? 0 : MEMBER_MS,
 	    .once = true};
-	int err, status = CTL_DONE;
+	int err, status = CLI_DONE;
 	cJSON *json;
 	const char *text;
 
-	ctl_wait_begin(c);
+	cli_wait_begin(c);
 	do
-		err = ctl_do(c, &call);
+		err = cli_do(c, &call);
 	while (err && member_is_later(c, err));
 	if (err)
-		return ctl_fail(c, what, err, c->a.error.text);
-	if (c->given[CTL_JSON])
-		return ctl_print_answer(c);
-	json = ctl_answer_json(c, &status);
+		return cli_fail(c, what, err, c->a.error.text);
+	if (c->given[CLI_JSON])
+		return cli_print_answer(c);
+	json = cli_answer_json(c, &status);
 	text = cJSON_GetStringValue(cJSON_GetObjectItem(json, "message"));
 	if (text)
 		(void)puts(text);
@@ -124,19 +124,19 @@ static int member_post(
 	return status;
 }
 
-static int member_change(struct ctl *c, const char *verb)
+static int member_change(struct cli *c, const char *verb)
 {
 	struct tally_buf body;
 	uint64_t id;
 	int status;
 
-	if (!ctl_to_number(c->args[0], &id) || id == 0)
-		return ctl_misuse(
+	if (!cli_to_number(c->args[0], &id) || id == 0)
+		return cli_misuse(
 		    c, c->args[0], "the id of a member is a number");
 	tally_buf_init(&body, 4096);
 	tally_buf_printf(&body,
 	    "{\"verb\":\"%s\",\"id\":\"%" PRIu64 "\",\"force\":%s", verb, id,
-	    c->given[CTL_FORCE] ? "true" : "false");
+	    c->given[CLI_FORCE] ? "true" : "false");
 	if (c->n_args > 1) {
 		tally_buf_str(&body, ",");
 		tally_json_member(
@@ -144,40 +144,40 @@ static int member_change(struct ctl *c, const char *verb)
 	}
 	tally_buf_str(&body, "}");
 	status = body.err
-		     ? ctl_misuse(c, c->args[0], tally_err_text(body.err))
+		     ? cli_misuse(c, c->args[0], tally_err_text(body.err))
 		     : member_post(c, c->args[0], "/db/api/v1/member", &body);
 	tally_buf_fini(&body);
 	return status;
 }
 
-int ctl_member_add(struct ctl *c)
+int cli_member_add(struct cli *c)
 {
 	return member_change(c, "add");
 }
 
-int ctl_member_promote(struct ctl *c)
+int cli_member_promote(struct cli *c)
 {
 	return member_change(c, "promote");
 }
 
-int ctl_member_demote(struct ctl *c)
+int cli_member_demote(struct cli *c)
 {
 	return member_change(c, "demote");
 }
 
-int ctl_member_remove(struct ctl *c)
+int cli_member_remove(struct cli *c)
 {
 	return member_change(c, "remove");
 }
 
-int ctl_leader_transfer(struct ctl *c)
+int cli_leader_transfer(struct cli *c)
 {
 	struct tally_buf body;
 	uint64_t id = 0;
 	int status;
 
-	if (c->n_args && !ctl_to_number(c->args[0], &id))
-		return ctl_misuse(
+	if (c->n_args && !cli_to_number(c->args[0], &id))
+		return cli_misuse(
 		    c, c->args[0], "the id of a member is a number");
 	tally_buf_init(&body, 100);
 	tally_buf_printf(&body, "{\"transfer\":\"%" PRIu64 "\"}", id);

@@ -31,12 +31,12 @@ static cJSON *node_for_people(const cJSON *json)
 	return copy;
 }
 
-static void print_all(const struct ctl *c, const cJSON *json)
+static void print_all(const struct cli *c, const cJSON *json)
 {
 	cJSON *copy = node_for_people(json);
 
 	(void)c;
-	ctl_print_flat(copy);
+	cli_print_flat(copy);
 	cJSON_Delete(copy);
 }
 
@@ -54,58 +54,58 @@ static void print_no_leader(const cJSON *cluster)
 }
 
 /* What it knows of itself, then of the others. */
-int ctl_status_cmd(struct ctl *c)
+int cli_status_cmd(struct cli *c)
 {
-	int status = ctl_show(c, "/status", print_all);
-	const struct tally_call call = {.method = "GET",
+	int status = cli_show(c, "/status", print_all);
+	const struct tally_request call = {.method = "GET",
 	    .target = "/cluster",
 	    .is_read = true,
 	    .once = true};
 	cJSON *json;
 
-	if (status != CTL_DONE || c->given[CTL_JSON])
+	if (status != CLI_DONE || c->given[CLI_JSON])
 		return status;
 	if (tally_do(c->t, &call, &c->a))
 		return status; /* it is joining: there is no cluster yet */
-	json = ctl_answer_json(c, &status);
+	json = cli_answer_json(c, &status);
 	if (json) {
 		(void)putchar('\n');
-		ctl_print_members(c, json);
+		cli_print_members(c, json);
 		print_no_leader(json);
 	}
 	cJSON_Delete(json);
 	return status;
 }
 
-int ctl_ping(struct ctl *c)
+int cli_ping(struct cli *c)
 {
 	tally_nsec begin = tally_clock_mono_ns(), took;
-	int status = ctl_show(c, "/db/api/v1/ping", print_all);
+	int status = cli_show(c, "/db/api/v1/ping", print_all);
 
 	took = tally_clock_mono_ns() - begin;
-	if (status == CTL_DONE && !c->given[CTL_JSON])
+	if (status == CLI_DONE && !c->given[CLI_JSON])
 		(void)printf("answered in %.3f ms\n", (double)took / 1e6);
 	return status;
 }
 
-int ctl_health(struct ctl *c)
+int cli_health(struct cli *c)
 {
-	int status = ctl_call(c, NULL,
-	    &(struct tally_call){
+	int status = cli_call(c, NULL,
+	    &(struct tally_request){
 		.method = "GET",
 		.target = "/readyz",
 		.once = true,
 	    });
 
 	/* A node that is not ready says so by any 5xx. */
-	if (status == CTL_REFUSED && c->a.status >= 500)
-		status = CTL_UNREACHED;
-	if (status != CTL_DONE)
+	if (status == CLI_REFUSED && c->a.status >= 500)
+		status = CLI_UNREACHED;
+	if (status != CLI_DONE)
 		return status;
-	if (c->given[CTL_JSON])
-		return ctl_print_answer(c);
+	if (c->given[CLI_JSON])
+		return cli_print_answer(c);
 	(void)puts("ready");
-	return CTL_DONE;
+	return CLI_DONE;
 }
 
 /* What the answer calls them, and people. */
@@ -116,7 +116,7 @@ static const char *const limit_names[][2] = {{"bytes_on_disk", "bytes"},
     {"rate_per_second_event_limit", "event-rate"}};
 enum { LIMITS = sizeof(limit_names) / sizeof(limit_names[0]) };
 
-void ctl_print_limits(const struct ctl *c, const cJSON *json)
+void cli_print_limits(const struct cli *c, const cJSON *json)
 {
 	const cJSON *used = cJSON_GetObjectItem(json, "usage");
 	const cJSON *most = cJSON_GetObjectItem(json, "max_limits");
@@ -129,9 +129,9 @@ void ctl_print_limits(const struct ctl *c, const cJSON *json)
 		char a[32], b[32];
 
 		(void)printf("%-12s %16s %16s\n", limit_names[i][1],
-		    now ? ctl_scalar(now, a, sizeof(a)) : "-",
+		    now ? cli_scalar(now, a, sizeof(a)) : "-",
 		    cJSON_GetNumberValue(max) > 0
-			? ctl_scalar(max, b, sizeof(b))
+			? cli_scalar(max, b, sizeof(b))
 			: "none");
 	}
 }
@@ -146,7 +146,7 @@ static bool limits_put(struct tally_buf *b, const char *arg)
 		const char *name = limit_names[i][1];
 
 		if (strlen(name) != len || strncmp(arg, name, len) != 0 ||
-		    !arg[len] || !ctl_to_number(arg + len + 1, &n))
+		    !arg[len] || !cli_to_number(arg + len + 1, &n))
 			continue;
 		tally_buf_printf(b, "%s\"%s\":%" PRIu64,
 		    b->p[b->len - 1] == '{' ? "" : ",", limit_names[i][0], n);
@@ -155,9 +155,9 @@ static bool limits_put(struct tally_buf *b, const char *arg)
 	return false;
 }
 
-static int limits_set(struct ctl *c)
+static int limits_set(struct cli *c)
 {
-	const char *tenant = c->given[CTL_TENANT];
+	const char *tenant = c->given[CLI_TENANT];
 	struct tally_buf b;
 	int status;
 
@@ -169,45 +169,45 @@ static int limits_set(struct ctl *c)
 	for (unsigned i = 0; i < c->n_args; i++)
 		if (!limits_put(&b, c->args[i])) {
 			tally_buf_fini(&b);
-			return ctl_misuse(c, c->args[i],
+			return cli_misuse(c, c->args[i],
 			    "it must be NAME=NUMBER, with a name that `tally "
 			    "limits` shows");
 		}
 	tally_buf_str(&b, "}}");
-	status = ctl_call(c, tenant,
-	    &(struct tally_call){.method = "POST",
+	status = cli_call(c, tenant,
+	    &(struct tally_request){.method = "POST",
 		.target = "/db/api/v1/admin/limits/set",
 		.body = tally_buf_bytes(&b)});
 	tally_buf_fini(&b);
 	return status;
 }
 
-int ctl_limits(struct ctl *c)
+int cli_limits(struct cli *c)
 {
 	return c->n_args ? limits_set(c)
-			 : ctl_show(c, "/db/api/v1/limits", ctl_print_limits);
+			 : cli_show(c, "/db/api/v1/limits", cli_print_limits);
 }
 
-int ctl_clear(struct ctl *c)
+int cli_clear(struct cli *c)
 {
 	struct tally_buf b;
 	int status;
 
-	if (!c->given[CTL_YES])
-		return ctl_misuse(c, c->args[0],
+	if (!c->given[CLI_YES])
+		return cli_misuse(c, c->args[0],
 		    "all that this tenant has would be gone for good: --yes "
 		    "does it");
 	tally_buf_init(&b, NODE_BODY_MAX);
 	tally_buf_str(&b, "{");
 	tally_json_member(&b, "tenant", tally_bytes_str(c->args[0]));
 	tally_buf_str(&b, "}");
-	status = ctl_call(c, c->args[0],
-	    &(struct tally_call){.method = "POST",
+	status = cli_call(c, c->args[0],
+	    &(struct tally_request){.method = "POST",
 		.target = "/db/api/v1/admin/tenant/clear",
-		.deadline_ms = c->given[CTL_TIMEOUT] ? 0 : CLEAR_MS,
+		.deadline_ms = c->given[CLI_TIMEOUT] ? 0 : CLEAR_MS,
 		.body = tally_buf_bytes(&b)});
 	tally_buf_fini(&b);
-	return status == CTL_DONE ? ctl_print_answer(c) : status;
+	return status == CLI_DONE ? cli_print_answer(c) : status;
 }
 
 /* {"name":{"value":...,"source":...},...}, also nested */
@@ -243,7 +243,7 @@ static int print_fields(const cJSON *json, const char *name, int width)
 	return longest;
 }
 
-static void print_config(const struct ctl *c, const cJSON *json)
+static void print_config(const struct cli *c, const cJSON *json)
 {
 	int width = print_fields(json, "", 0);
 
@@ -251,23 +251,23 @@ static void print_config(const struct ctl *c, const cJSON *json)
 	(void)print_fields(json, "", width ? width : 1);
 }
 
-int ctl_config(struct ctl *c)
+int cli_config(struct cli *c)
 {
 	struct tally_buf b;
 	int status;
 
 	if (c->n_args == 0)
-		return ctl_show(c, "/db/api/v1/config", print_config);
+		return cli_show(c, "/db/api/v1/config", print_config);
 	if (c->n_args != 2)
-		return ctl_usage(c);
+		return cli_usage(c);
 	tally_buf_init(&b, NODE_BODY_MAX);
 	tally_buf_str(&b, "{");
 	tally_json_member(&b, "name", tally_bytes_str(c->args[0]));
 	tally_buf_str(&b, ",");
 	tally_json_member(&b, "value", tally_bytes_str(c->args[1]));
 	tally_buf_str(&b, "}");
-	status = ctl_call(c, c->args[0],
-	    &(struct tally_call){.method = "POST",
+	status = cli_call(c, c->args[0],
+	    &(struct tally_request){.method = "POST",
 		.target = "/db/api/v1/admin/config",
 		.body = tally_buf_bytes(&b)});
 	tally_buf_fini(&b);
@@ -285,25 +285,25 @@ static void print_names(const cJSON *json, const char *list, const char *what)
 	}
 }
 
-int ctl_reload(struct ctl *c)
+int cli_reload(struct cli *c)
 {
 	cJSON *json;
-	int status = ctl_call(c, NULL,
-	    &(struct tally_call){
+	int status = cli_call(c, NULL,
+	    &(struct tally_request){
 		.method = "POST", .target = "/db/api/v1/admin/reload"});
 
-	if (status != CTL_DONE)
+	if (status != CLI_DONE)
 		return status;
-	if (c->given[CTL_JSON])
-		return ctl_print_answer(c);
-	json = ctl_answer_json(c, &status);
+	if (c->given[CLI_JSON])
+		return cli_print_answer(c);
+	json = cli_answer_json(c, &status);
 	print_names(json, "changed", "changed        ");
 	print_names(json, "needs_restart", "needs a restart");
 	cJSON_Delete(json);
 	return status;
 }
 
-static void print_cluster(const struct ctl *c, const cJSON *json)
+static void print_cluster(const struct cli *c, const cJSON *json)
 {
 	static const char *const heads[] = {
 	    "cluster_id", "leader", "term", "failures_tolerated"};
@@ -312,15 +312,15 @@ static void print_cluster(const struct ctl *c, const cJSON *json)
 
 	for (size_t i = 0; i < sizeof(heads) / sizeof(heads[0]); i++)
 		(void)printf("%-18s  %s\n", heads[i],
-		    ctl_scalar(
+		    cli_scalar(
 			cJSON_GetObjectItem(copy, heads[i]), buf, sizeof(buf)));
 	cJSON_Delete(copy);
 	(void)putchar('\n');
-	ctl_print_members(c, json);
+	cli_print_members(c, json);
 	print_no_leader(json);
 }
 
-int ctl_cluster(struct ctl *c)
+int cli_cluster(struct cli *c)
 {
-	return ctl_show(c, "/cluster", print_cluster);
+	return cli_show(c, "/cluster", print_cluster);
 }

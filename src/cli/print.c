@@ -12,7 +12,7 @@
 
 enum { PRINT_NAME_MAX = 200 };
 
-void ctl_print_name(struct tally_bytes name)
+void cli_print_name(struct tally_bytes name)
 {
 	bool tty = isatty(STDOUT_FILENO);
 
@@ -30,7 +30,7 @@ static bool print_base64(const cJSON *item, struct tally_buf *out)
 	return text && tally_base64_decode(tally_bytes_str(text), out) == 0;
 }
 
-bool ctl_json_bytes(const cJSON *item, struct tally_buf *out)
+bool cli_json_bytes(const cJSON *item, struct tally_buf *out)
 {
 	if (!cJSON_IsString(item))
 		return print_base64(cJSON_GetObjectItem(item, "base64"), out);
@@ -38,17 +38,17 @@ bool ctl_json_bytes(const cJSON *item, struct tally_buf *out)
 	return !out->err;
 }
 
-bool ctl_json_member(
+bool cli_json_member(
     const cJSON *object, const char *name, struct tally_buf *out)
 {
 	char other[64];
 
 	(void)snprintf(other, sizeof(other), "%s_base64", name);
-	return ctl_json_bytes(cJSON_GetObjectItem(object, name), out) ||
+	return cli_json_bytes(cJSON_GetObjectItem(object, name), out) ||
 	       print_base64(cJSON_GetObjectItem(object, other), out);
 }
 
-const char *ctl_scalar(const cJSON *item, char *buf, size_t size)
+const char *cli_scalar(const cJSON *item, char *buf, size_t size)
 {
 	if (cJSON_IsString(item))
 		return item->valuestring;
@@ -92,14 +92,14 @@ static void print_row(const cJSON *item)
 	char buf[32];
 
 	if (print_is_scalar(item)) {
-		(void)fputs(ctl_scalar(item, buf, sizeof(buf)), stdout);
+		(void)fputs(cli_scalar(item, buf, sizeof(buf)), stdout);
 		return;
 	}
 	cJSON_ArrayForEach(part, item)
 	{
 		(void)printf("%s%s",
 		    part->prev && part != item->child ? ", " : "",
-		    ctl_scalar(part, buf, sizeof(buf)));
+		    cli_scalar(part, buf, sizeof(buf)));
 	}
 }
 
@@ -131,7 +131,7 @@ static int print_flat(const cJSON *json, const char *name, int width)
 	return longest;
 }
 
-void ctl_print_flat(const cJSON *json)
+void cli_print_flat(const cJSON *json)
 {
 	int width = print_flat(json, "", 0);
 

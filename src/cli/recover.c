@@ -40,8 +40,8 @@ struct recover_other {
 };
 
 struct recover {
-	struct ctl *c;
-	struct ctl_dir d;
+	struct cli *c;
+	struct cli_dir d;
 	struct recover_other others[RECOVER_MEMBERS_MAX];
 	unsigned n;
 	bool is_again; /* a recover was cut off */
@@ -54,7 +54,7 @@ static uint64_t recover_u64(const cJSON *json, const char *name)
 	const cJSON *item = cJSON_GetObjectItemCaseSensitive(json, name);
 	uint64_t v = 0;
 
-	if (cJSON_IsString(item) && ctl_to_number(item->valuestring, &v))
+	if (cJSON_IsString(item) && cli_to_number(item->valuestring, &v))
 		return v;
 	/* Indexes and terms stay far below 2^53. */
 	return cJSON_IsNumber(item) && item->valuedouble > 0
@@ -101,9 +101,9 @@ static void recover_read_peers(struct recover *r)
 static int recover_read_report(
     struct recover *r, const char *path, struct tally_errmsg *msg)
 {
-	struct ctl_dir at = {.path = "."};
+	struct cli_dir at = {.path = "."};
 	char *text = NULL;
-	char hex[CTL_DIR_HEX_LEN];
+	char hex[CLI_DIR_HEX_LEN];
 	struct recover_other *o = NULL;
 	const char *cluster;
 	cJSON *json;
@@ -186,7 +186,7 @@ static int recover_check_others(struct recover *r, struct tally_errmsg *msg)
 	for (unsigned i = 0; i < r->n; i++) {
 		const struct recover_other *o = &r->others[i];
 
-		if (!recover_is_ahead(r, o) || r->c->given[CTL_FORCE])
+		if (!recover_is_ahead(r, o) || r->c->given[CLI_FORCE])
 			continue;
 		if (o->has_report)
 			return tally_fail(msg, TALLY_EMEMBER,
@@ -268,7 +268,7 @@ static bool recover_is_alone(const struct recover *r)
 static int recover_choose_id(struct recover *r, struct tally_errmsg *msg)
 {
 	char *text = dir_read_file(&r->d, "RECOVERING");
-	char hex[CTL_DIR_HEX_LEN + 1];
+	char hex[CLI_DIR_HEX_LEN + 1];
 	size_t len = 0;
 
 	r->is_again = text != NULL;
@@ -300,7 +300,7 @@ static int recover_log(struct recover *r, struct tally_errmsg *msg)
 	if (!recover_is_alone(r))
 		err = raftdir_recover(raft, r->d.node_id, self->address, msg);
 	if (!err)
-		err = raftdir_patch_snapshots(raft, CTL_DIR_DESC_CLUSTER,
+		err = raftdir_patch_snapshots(raft, CLI_DIR_DESC_CLUSTER,
 		    r->old_id, r->new_id, STORE_CLUSTER_ID_LEN, msg);
 	return err ? err
 		   : peek_put_cluster_id(
@@ -330,7 +330,7 @@ static int recover_forget_peers(struct recover *r, struct tally_errmsg *msg)
 static int recover_note(struct recover *r, struct tally_errmsg *msg)
 {
 	char *before = dir_read_file(&r->d, "RECOVERED");
-	char from[CTL_DIR_HEX_LEN], to[CTL_DIR_HEX_LEN];
+	char from[CLI_DIR_HEX_LEN], to[CLI_DIR_HEX_LEN];
 	struct tally_buf b;
 	int err;
 
@@ -376,7 +376,7 @@ static int recover_do(struct recover *r, struct tally_errmsg *msg)
 
 static void recover_tell_done(const struct recover *r)
 {
-	char hex[CTL_DIR_HEX_LEN];
+	char hex[CLI_DIR_HEX_LEN];
 
 	dir_hex(r->new_id, hex);
 	(void)printf(
@@ -406,7 +406,7 @@ static int recover_run(struct recover *r, struct tally_errmsg *msg)
 	if (err)
 		return err;
 	recover_read_peers(r);
-	if (!r->c->given[CTL_JSON])
+	if (!r->c->given[CLI_JSON])
 		recover_tell(r);
 	err = recover_check_self(r, msg);
 	if (!err)
@@ -415,7 +415,7 @@ static int recover_run(struct recover *r, struct tally_errmsg *msg)
 	if (!err && recover_is_alone(r) && access(half, F_OK) < 0)
 		return tally_fail(msg, TALLY_EEXIST,
 		    "this node is the only member already: start tallyd here");
-	if (err || !r->c->given[CTL_YES])
+	if (err || !r->c->given[CLI_YES])
 		return err;
 	err = recover_do(r, msg);
 	dir_give_to_owner(r->d.path);
@@ -424,31 +424,31 @@ static int recover_run(struct recover *r, struct tally_errmsg *msg)
 	return err;
 }
 
-int ctl_recover(struct ctl *c)
+int cli_recover(struct cli *c)
 {
-	const char *dir = c->given[CTL_DATA_DIR];
+	const char *dir = c->given[CLI_DATA_DIR];
 	struct recover *r = tally_new(struct recover);
 	struct tally_errmsg msg = {""};
-	int status = CTL_DONE;
+	int status = CLI_DONE;
 	int err = 0;
 
 	r->c = c;
 	if (!dir)
-		status = ctl_misuse(c, "recover", "--data-dir DIR is needed");
+		status = cli_misuse(c, "recover", "--data-dir DIR is needed");
 	if (!status)
 		err = dir_open(&r->d, dir, &msg);
 	if (!status && !err) {
-		if (c->given[CTL_REPORT])
+		if (c->given[CLI_REPORT])
 			status = recover_report(r);
 		else
 			err = recover_run(r, &msg);
-		if (!err && !c->given[CTL_REPORT] && !c->given[CTL_YES])
+		if (!err && !c->given[CLI_REPORT] && !c->given[CLI_YES])
 			(void)printf("nothing was done: with --yes this node "
 				     "goes on alone\n");
 		dir_close(&r->d);
 	}
 	free(r);
-	return err ? ctl_fail(c, NULL, err,
+	return err ? cli_fail(c, NULL, err,
 			 *msg.text ? msg.text : tally_err_text(err))
 		   : status;
 }

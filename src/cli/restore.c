@@ -8,23 +8,23 @@
 #include "backup/restore.h"
 #include "cli/dir.h"
 
-int ctl_restore(struct ctl *c)
+int cli_restore(struct cli *c)
 {
-	const char *from = c->given[CTL_FROM_FILE];
-	const char *dir = c->given[CTL_DATA_DIR];
+	const char *from = c->given[CLI_FROM_FILE];
+	const char *dir = c->given[CLI_DATA_DIR];
 	struct restore_result r;
 	struct tally_errmsg msg = {""};
 	int err;
 
 	if (!from || !dir)
-		return ctl_misuse(c, "restore",
+		return cli_misuse(c, "restore",
 		    "both --from FILE and --data-dir DIR are needed");
 	err = restore_run(from, dir, NULL, &r, &msg);
 	if (err)
-		return ctl_fail(
+		return cli_fail(
 		    c, NULL, err, *msg.text ? msg.text : tally_err_text(err));
 	dir_give_to_owner(dir);
-	if (c->given[CTL_JSON])
+	if (c->given[CLI_JSON])
 		(void)printf("{\"id\":\"%s\",\"revision\":%" PRIu64
 			     ",\"entries\":%" PRIu64 ",\"bytes\":%" PRIu64
 			     ",\"state_hash\":\"%s\"}\n",
@@ -33,5 +33,5 @@ int ctl_restore(struct ctl *c)
 		(void)printf("restored %s: %" PRIu64
 			     " entries, revision %" PRIu64 "\nstate_hash %s\n",
 		    r.id, r.entries, r.revision, r.state_hash);
-	return CTL_DONE;
+	return CLI_DONE;
 }

@@ -3,66 +3,66 @@
 
 #include "cli/cli.h"
 
-const struct ctl_opt ctl_opts[CTL_OPTS] = {
-    [CTL_SOCKET] = {CTL_TEXT, 's', "socket", "SOCKET",
+const struct cli_opt cli_opts[CLI_OPTS] = {
+    [CLI_SOCKET] = {CLI_TEXT, 's', "socket", "SOCKET",
 	"the daemon's socket, or several (TALLY_SOCKET)"},
-    [CTL_URL] = {CTL_TEXT, 'u', "url", "URL",
+    [CLI_URL] = {CLI_TEXT, 'u', "url", "URL",
 	"or its http(s)://HOST:PORT[,HOST:PORT...] (TALLY_URL)"},
-    [CTL_KEY] = {CTL_TEXT, 'k', "key", "KEYFILE",
+    [CLI_KEY] = {CLI_TEXT, 'k', "key", "KEYFILE",
 	"file with the API key (TALLY_KEY)"},
-    [CTL_TENANT] = {CTL_TEXT, 't', "tenant", "TENANT",
+    [CLI_TENANT] = {CLI_TEXT, 't', "tenant", "TENANT",
 	"whose keys (TALLY_TENANT)"},
-    [CTL_JSON] = {CTL_FLAG, 0, "json", NULL, "print what the server said"},
-    [CTL_LOCAL] = {CTL_FLAG, 0, "local", NULL,
+    [CLI_JSON] = {CLI_FLAG, 0, "json", NULL, "print what the server said"},
+    [CLI_LOCAL] = {CLI_FLAG, 0, "local", NULL,
 	"read what this node has, also without a quorum"},
-    [CTL_TIMEOUT] = {CTL_NUMBER, 0, "timeout", "SECONDS",
+    [CLI_TIMEOUT] = {CLI_NUMBER, 0, "timeout", "SECONDS",
 	"how long to wait for an answer (10)"},
-    [CTL_HELP] = {CTL_FLAG, 'h', "help", NULL, "this text, or a command's"},
-    [CTL_VERSION] = {CTL_FLAG, 'V', "version", NULL, "the version"},
-    [CTL_TTL] = {CTL_NUMBER, 0, "ttl", "SECONDS", "expires after so long"},
-    [CTL_ID] = {CTL_TEXT, 0, "id", "TEXT",
+    [CLI_HELP] = {CLI_FLAG, 'h', "help", NULL, "this text, or a command's"},
+    [CLI_VERSION] = {CLI_FLAG, 'V', "version", NULL, "the version"},
+    [CLI_TTL] = {CLI_NUMBER, 0, "ttl", "SECONDS", "expires after so long"},
+    [CLI_ID] = {CLI_TEXT, 0, "id", "TEXT",
 	"idempotency key, else a random one: done once"},
-    [CTL_REVISION] = {CTL_NUMBER, 0, "revision", "N",
+    [CLI_REVISION] = {CLI_NUMBER, 0, "revision", "N",
 	"compare with this revision in place of a value"},
-    [CTL_LONG] = {CTL_FLAG, 'l', "long", NULL,
+    [CLI_LONG] = {CLI_FLAG, 'l', "long", NULL,
 	"mode, owner, size, revision and time, too"},
-    [CTL_RECURSIVE] = {CTL_FLAG, 'r', "recursive", NULL,
+    [CLI_RECURSIVE] = {CLI_FLAG, 'r', "recursive", NULL,
 	"every key that begins with PREFIX"},
-    [CTL_LIMIT] = {CTL_NUMBER, 0, "limit", "N", "stop after so many"},
-    [CTL_FROM] = {CTL_NUMBER, 0, "from", "N", "begin with what came after it"},
-    [CTL_FROM_FILE] = {CTL_TEXT, 0, "from", "FILE", "the backup's data file"},
-    [CTL_DATA_DIR] = {CTL_TEXT, 'D', "data-dir", "DIR", "the data directory"},
-    [CTL_FORCE] = {CTL_FLAG, 0, "force", NULL,
+    [CLI_LIMIT] = {CLI_NUMBER, 0, "limit", "N", "stop after so many"},
+    [CLI_FROM] = {CLI_NUMBER, 0, "from", "N", "begin with what came after it"},
+    [CLI_FROM_FILE] = {CLI_TEXT, 0, "from", "FILE", "the backup's data file"},
+    [CLI_DATA_DIR] = {CLI_TEXT, 'D', "data-dir", "DIR", "the data directory"},
+    [CLI_FORCE] = {CLI_FLAG, 0, "force", NULL,
 	"do what was refused, at the risk that it named"},
-    [CTL_REPORT] = {CTL_FLAG, 0, "report", NULL,
+    [CLI_REPORT] = {CLI_FLAG, 0, "report", NULL,
 	"print what another node's recover needs to know"},
-    [CTL_YES] = {CTL_FLAG, 0, "yes", NULL, "do it"},
-    [CTL_SHARED] = {CTL_FLAG, 0, "shared", NULL,
+    [CLI_YES] = {CLI_FLAG, 0, "yes", NULL, "do it"},
+    [CLI_SHARED] = {CLI_FLAG, 0, "shared", NULL,
 	"together with others that share it"},
-    [CTL_NO_WAIT] = {CTL_FLAG, 'n', "no-wait", NULL,
+    [CLI_NO_WAIT] = {CLI_FLAG, 'n', "no-wait", NULL,
 	"exit status 1 if somebody else holds it"},
-    [CTL_WAIT] = {CTL_NUMBER, 0, "wait", "SECONDS", "wait no longer than this"},
-    [CTL_LEASE] = {CTL_NUMBER, 0, "lease", "SECONDS",
+    [CLI_WAIT] = {CLI_NUMBER, 0, "wait", "SECONDS", "wait no longer than this"},
+    [CLI_LEASE] = {CLI_NUMBER, 0, "lease", "SECONDS",
 	"free after this when this host dies (15)"},
-    [CTL_ROLE] = {CTL_TEXT, 0, "role", "ROLE",
+    [CLI_ROLE] = {CLI_TEXT, 0, "role", "ROLE",
 	"readonly, readwrite (default) or admin"},
-    [CTL_PREFIX] = {CTL_TEXT, 0, "prefix", "PREFIX",
+    [CLI_PREFIX] = {CLI_TEXT, 0, "prefix", "PREFIX",
 	"only names that begin so"},
-    [CTL_ALLOW] = {CTL_TEXT, 0, "allow", "RANGE,...",
+    [CLI_ALLOW] = {CLI_TEXT, 0, "allow", "RANGE,...",
 	"by TCP only from these addresses"},
 };
 
 enum {
-	T = CTL_BIT(CTL_TTL),
-	I = CTL_BIT(CTL_ID),
-	R = CTL_BIT(CTL_REVISION),
-	L = CTL_BIT(CTL_LONG) | CTL_BIT(CTL_RECURSIVE) | CTL_BIT(CTL_LIMIT),
-	W = CTL_BIT(CTL_FROM) | CTL_BIT(CTL_LIMIT),
-	K = CTL_BIT(CTL_SHARED) | CTL_BIT(CTL_NO_WAIT) | CTL_BIT(CTL_WAIT) |
-	    CTL_BIT(CTL_LEASE),
+	T = CLI_BIT(CLI_TTL),
+	I = CLI_BIT(CLI_ID),
+	R = CLI_BIT(CLI_REVISION),
+	L = CLI_BIT(CLI_LONG) | CLI_BIT(CLI_RECURSIVE) | CLI_BIT(CLI_LIMIT),
+	W = CLI_BIT(CLI_FROM) | CLI_BIT(CLI_LIMIT),
+	K = CLI_BIT(CLI_SHARED) | CLI_BIT(CLI_NO_WAIT) | CLI_BIT(CLI_WAIT) |
+	    CLI_BIT(CLI_LEASE),
 };
 
-const struct ctl_cmd ctl_cmds[] = {
+const struct cli_cmd cli_cmds[] = {
     {
 	.name = "get",
 	.args = "KEY",
@@ -70,7 +70,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.more = "The exact bytes; on a terminal with a line end.",
 	.min_args = 1,
 	.max_args = 1,
-	.run = ctl_get,
+	.run = cli_get,
     },
     {
 	.name = "set",
@@ -81,7 +81,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.min_args = 2,
 	.max_args = 2,
 	.values = true,
-	.run = ctl_set,
+	.run = cli_set,
     },
     {
 	.name = "setnx",
@@ -92,7 +92,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.min_args = 2,
 	.max_args = 2,
 	.values = true,
-	.run = ctl_setnx,
+	.run = cli_setnx,
     },
     {
 	.name = "delete",
@@ -102,7 +102,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.opts = I,
 	.min_args = 1,
 	.max_args = 1,
-	.run = ctl_delete,
+	.run = cli_delete,
     },
     {
 	.name = "cas",
@@ -115,7 +115,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.min_args = 2,
 	.max_args = 3,
 	.values = true,
-	.run = ctl_cas,
+	.run = cli_cas,
     },
     {
 	.name = "cad",
@@ -128,7 +128,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.min_args = 1,
 	.max_args = 2,
 	.values = true,
-	.run = ctl_cad,
+	.run = cli_cad,
     },
     {
 	.name = "bump",
@@ -140,7 +140,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.min_args = 1,
 	.max_args = 2,
 	.values = true,
-	.run = ctl_bump,
+	.run = cli_bump,
     },
     {
 	.name = "txn",
@@ -158,7 +158,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.opts = I,
 	.max_args = 1,
 	.values = true,
-	.run = ctl_txn,
+	.run = cli_txn,
     },
     {
 	.name = "ls",
@@ -168,7 +168,7 @@ const struct ctl_cmd ctl_cmds[] = {
 		"one document a page.",
 	.opts = L,
 	.max_args = 1,
-	.run = ctl_ls,
+	.run = cli_ls,
     },
     {
 	.name = "watch",
@@ -179,7 +179,7 @@ const struct ctl_cmd ctl_cmds[] = {
 		"Ends when interrupted.",
 	.opts = W,
 	.max_args = 1,
-	.run = ctl_watch,
+	.run = cli_watch,
     },
     {
 	.name = "publish",
@@ -191,7 +191,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.min_args = 2,
 	.max_args = 2,
 	.values = true,
-	.run = ctl_publish,
+	.run = cli_publish,
     },
     {
 	.name = "subscribe",
@@ -204,7 +204,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.opts = W,
 	.min_args = 1,
 	.max_args = 1,
-	.run = ctl_subscribe,
+	.run = cli_subscribe,
     },
     {
 	.name = "lock",
@@ -220,7 +220,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.min_args = 1,
 	.max_args = 1,
 	.has_tail = true,
-	.run = ctl_lock,
+	.run = cli_lock,
     },
     {
 	.name = "key create",
@@ -230,16 +230,16 @@ const struct ctl_cmd ctl_cmds[] = {
 		"programs the header Authorization: Bearer KEY. It is of one\n"
 		"tenant (-t, else \"default\").",
 	.opts =
-	    T | CTL_BIT(CTL_ROLE) | CTL_BIT(CTL_PREFIX) | CTL_BIT(CTL_ALLOW),
+	    T | CLI_BIT(CLI_ROLE) | CLI_BIT(CLI_PREFIX) | CLI_BIT(CLI_ALLOW),
 	.min_args = 1,
 	.max_args = 1,
-	.run = ctl_key_create,
+	.run = cli_key_create,
     },
     {
 	.name = "key list",
 	.args = "",
 	.text = "API keys, without their secrets",
-	.run = ctl_key_list,
+	.run = cli_key_list,
     },
     {
 	.name = "key show",
@@ -248,7 +248,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.more = "Also by the key itself, or an alias of it.",
 	.min_args = 1,
 	.max_args = 1,
-	.run = ctl_key_show,
+	.run = cli_key_show,
     },
     {
 	.name = "key revoke",
@@ -258,7 +258,7 @@ const struct ctl_cmd ctl_cmds[] = {
 		"is every key that there is.",
 	.min_args = 1,
 	.max_args = 1,
-	.run = ctl_key_revoke,
+	.run = cli_key_revoke,
     },
     {
 	.name = "cache get",
@@ -267,7 +267,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.more = "As \"get\" for keys, but of the cache.",
 	.min_args = 1,
 	.max_args = 1,
-	.run = ctl_get,
+	.run = cli_get,
     },
     {
 	.name = "cache set",
@@ -278,7 +278,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.min_args = 2,
 	.max_args = 2,
 	.values = true,
-	.run = ctl_set,
+	.run = cli_set,
     },
     {
 	.name = "cache setnx",
@@ -289,7 +289,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.min_args = 2,
 	.max_args = 2,
 	.values = true,
-	.run = ctl_setnx,
+	.run = cli_setnx,
     },
     {
 	.name = "cache delete",
@@ -299,7 +299,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.opts = I,
 	.min_args = 1,
 	.max_args = 1,
-	.run = ctl_delete,
+	.run = cli_delete,
     },
     {
 	.name = "cache cas",
@@ -310,7 +310,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.min_args = 2,
 	.max_args = 3,
 	.values = true,
-	.run = ctl_cas,
+	.run = cli_cas,
     },
     {
 	.name = "cache bump",
@@ -321,7 +321,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.min_args = 1,
 	.max_args = 2,
 	.values = true,
-	.run = ctl_bump,
+	.run = cli_bump,
     },
     {
 	.name = "cache ls",
@@ -330,7 +330,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.more = "As \"ls\" for keys, but of the cache.",
 	.opts = L,
 	.max_args = 1,
-	.run = ctl_ls,
+	.run = cli_ls,
     },
     {
 	.name = "blob put",
@@ -341,7 +341,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.opts = T | I,
 	.min_args = 1,
 	.max_args = 2,
-	.run = ctl_blob_put,
+	.run = cli_blob_put,
     },
     {
 	.name = "blob get",
@@ -351,7 +351,7 @@ const struct ctl_cmd ctl_cmds[] = {
 		"standard output.",
 	.min_args = 1,
 	.max_args = 2,
-	.run = ctl_blob_get,
+	.run = cli_blob_get,
     },
     {
 	.name = "blob rm",
@@ -360,7 +360,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.opts = I,
 	.min_args = 1,
 	.max_args = 1,
-	.run = ctl_blob_rm,
+	.run = cli_blob_rm,
     },
     {
 	.name = "blob ls",
@@ -369,7 +369,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.more = "As \"ls\" lists keys.",
 	.opts = L,
 	.max_args = 1,
-	.run = ctl_ls,
+	.run = cli_ls,
     },
     {
 	.name = "blob verify",
@@ -379,7 +379,7 @@ const struct ctl_cmd ctl_cmds[] = {
 		"if one could not be repaired.",
 	.min_args = 1,
 	.max_args = 1,
-	.run = ctl_blob_verify,
+	.run = cli_blob_verify,
     },
     {
 	.name = "backup new",
@@ -393,13 +393,13 @@ const struct ctl_cmd ctl_cmds[] = {
 		"backup goes on.",
 	.min_args = 1,
 	.max_args = 1,
-	.run = ctl_backup_new,
+	.run = cli_backup_new,
     },
     {
 	.name = "backup list",
 	.args = "",
 	.text = "list backups",
-	.run = ctl_backup_list,
+	.run = cli_backup_list,
     },
     {
 	.name = "backup show",
@@ -408,7 +408,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.more = "ID may be \"latest\".",
 	.min_args = 1,
 	.max_args = 1,
-	.run = ctl_backup_show,
+	.run = cli_backup_show,
     },
     {
 	.name = "backup verify",
@@ -418,7 +418,7 @@ const struct ctl_cmd ctl_cmds[] = {
 		"it is damaged.",
 	.min_args = 1,
 	.max_args = 1,
-	.run = ctl_backup_verify,
+	.run = cli_backup_verify,
     },
     {
 	.name = "backup delete",
@@ -426,7 +426,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.text = "remove a backup",
 	.min_args = 1,
 	.max_args = 1,
-	.run = ctl_backup_delete,
+	.run = cli_backup_delete,
     },
     {
 	.name = "restore",
@@ -436,18 +436,18 @@ const struct ctl_cmd ctl_cmds[] = {
 		"start tallyd on it afterwards, without --join. A\n"
 		"damaged backup is refused with the name of the\n"
 		"damaged part, and leaves nothing behind.",
-	.opts = CTL_BIT(CTL_FROM_FILE) | CTL_BIT(CTL_DATA_DIR),
+	.opts = CLI_BIT(CLI_FROM_FILE) | CLI_BIT(CLI_DATA_DIR),
 	.offline = true,
-	.run = ctl_restore,
+	.run = cli_restore,
     },
     {
 	.name = "log-info",
 	.args = "",
 	.text = "what a data directory's log and store have",
 	.more = "Works offline. Exit status 1 if the log is damaged.",
-	.opts = CTL_BIT(CTL_DATA_DIR),
+	.opts = CLI_BIT(CLI_DATA_DIR),
 	.offline = true,
-	.run = ctl_loginfo,
+	.run = cli_loginfo,
     },
     {
 	.name = "audit verify",
@@ -458,9 +458,9 @@ const struct ctl_cmd ctl_cmds[] = {
 		"elsewhere, it shows later whether lines were cut off.\n"
 		"Exit status 1 if a line does not follow from the one\n"
 		"before it.",
-	.opts = CTL_BIT(CTL_DATA_DIR),
+	.opts = CLI_BIT(CLI_DATA_DIR),
 	.offline = true,
-	.run = ctl_audit_verify,
+	.run = cli_audit_verify,
     },
     {
 	.name = "recover",
@@ -470,11 +470,11 @@ const struct ctl_cmd ctl_cmds[] = {
 		"REPORT is what --report printed on another node that\n"
 		"is left: recover where the log is longest. --force\n"
 		"is for a node further ahead that is lost for good.",
-	.opts = CTL_BIT(CTL_DATA_DIR) | CTL_BIT(CTL_REPORT) | CTL_BIT(CTL_YES) |
-		CTL_BIT(CTL_FORCE),
-	.max_args = CTL_ARGS_MAX,
+	.opts = CLI_BIT(CLI_DATA_DIR) | CLI_BIT(CLI_REPORT) | CLI_BIT(CLI_YES) |
+		CLI_BIT(CLI_FORCE),
+	.max_args = CLI_ARGS_MAX,
 	.offline = true,
-	.run = ctl_recover,
+	.run = cli_recover,
     },
     {
 	.name = "doctor",
@@ -483,50 +483,50 @@ const struct ctl_cmd ctl_cmds[] = {
 	.more = "With -D a data directory, without or with -s the\n"
 		"daemon. A line a check: OK, WARN or FAIL; exit status\n"
 		"1 if one failed.",
-	.opts = CTL_BIT(CTL_DATA_DIR),
-	.run = ctl_doctor,
+	.opts = CLI_BIT(CLI_DATA_DIR),
+	.run = cli_doctor,
     },
     {
 	.name = "ping",
 	.args = "",
 	.text = "is the daemon there?",
-	.run = ctl_ping,
+	.run = cli_ping,
     },
     {
 	.name = "health",
 	.args = "",
 	.text = "is it ready to serve?",
 	.more = "Exit status 3 and the reason if not. Does not wait.",
-	.run = ctl_health,
+	.run = cli_health,
     },
     {
 	.name = "status",
 	.args = "",
 	.text = "what the node knows about itself",
-	.run = ctl_status_cmd,
+	.run = cli_status_cmd,
     },
     {
 	.name = "cluster",
 	.args = "",
 	.text = "the members",
-	.run = ctl_cluster,
+	.run = cli_cluster,
     },
     {
 	.name = "member list",
 	.args = "",
 	.text = "the members, their roles and how they are",
 	.more = "The node that was asked has a star.",
-	.run = ctl_member_list,
+	.run = cli_member_list,
     },
     {
 	.name = "member add",
 	.args = "ID HOST:PORT",
 	.text = "make a node a member, as a spare",
 	.more = "A node that is started with --join does that itself.",
-	.opts = CTL_BIT(CTL_FORCE),
+	.opts = CLI_BIT(CLI_FORCE),
 	.min_args = 2,
 	.max_args = 2,
-	.run = ctl_member_add,
+	.run = cli_member_add,
     },
     {
 	.name = "member promote",
@@ -534,10 +534,10 @@ const struct ctl_cmd ctl_cmds[] = {
 	.text = "spare to standby, or standby to voter",
 	.more = "A standby gets the log and can be a voter when it has\n"
 		"caught up; else exit status 1 and how far it is.",
-	.opts = CTL_BIT(CTL_FORCE),
+	.opts = CLI_BIT(CLI_FORCE),
 	.min_args = 1,
 	.max_args = 1,
-	.run = ctl_member_promote,
+	.run = cli_member_promote,
     },
     {
 	.name = "member demote",
@@ -545,10 +545,10 @@ const struct ctl_cmd ctl_cmds[] = {
 	.text = "voter to standby, or standby to spare",
 	.more = "Exit status 1 and the reason if the quorum would be\n"
 		"lost.",
-	.opts = CTL_BIT(CTL_FORCE),
+	.opts = CLI_BIT(CLI_FORCE),
 	.min_args = 1,
 	.max_args = 1,
-	.run = ctl_member_demote,
+	.run = cli_member_demote,
     },
     {
 	.name = "member remove",
@@ -556,16 +556,16 @@ const struct ctl_cmd ctl_cmds[] = {
 	.text = "take a node out of the cluster, for good",
 	.more = "Exit status 1 and the reason if the quorum would be\n"
 		"lost. It can come back only with a new data directory.",
-	.opts = CTL_BIT(CTL_FORCE),
+	.opts = CLI_BIT(CLI_FORCE),
 	.min_args = 1,
 	.max_args = 1,
-	.run = ctl_member_remove,
+	.run = cli_member_remove,
     },
     {
 	.name = "leader show",
 	.args = "",
 	.text = "the leader's id and address",
-	.run = ctl_leader_show,
+	.run = cli_leader_show,
     },
     {
 	.name = "leader transfer",
@@ -573,20 +573,20 @@ const struct ctl_cmd ctl_cmds[] = {
 	.text = "have another voter lead",
 	.more = "Without ID the one that is furthest.",
 	.max_args = 1,
-	.run = ctl_leader_transfer,
+	.run = cli_leader_transfer,
     },
     {
 	.name = "alias create",
 	.args = "",
 	.text = "make an alias of the API key (-k), and print it",
 	.more = "A key of its own that may do the same, and ends with it.",
-	.run = ctl_alias_create,
+	.run = cli_alias_create,
     },
     {
 	.name = "alias list",
 	.args = "",
 	.text = "aliases of the API key (-k)",
-	.run = ctl_alias_list,
+	.run = cli_alias_list,
     },
     {
 	.name = "alias revoke",
@@ -594,7 +594,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.text = "end an alias of the API key (-k)",
 	.min_args = 1,
 	.max_args = 1,
-	.run = ctl_alias_revoke,
+	.run = cli_alias_revoke,
     },
     {
 	.name = "limits",
@@ -602,8 +602,8 @@ const struct ctl_cmd ctl_cmds[] = {
 	.text = "use and limits of the tenant",
 	.more = "With operands they are set, for which it takes an\n"
 		"administrator; 0 is no limit.",
-	.max_args = CTL_ARGS_MAX,
-	.run = ctl_limits,
+	.max_args = CLI_ARGS_MAX,
+	.run = cli_limits,
     },
     {
 	.name = "clear",
@@ -611,10 +611,10 @@ const struct ctl_cmd ctl_cmds[] = {
 	.text = "remove all that a tenant has",
 	.more = "Keys, cached values, blobs and events; only with --yes. Its\n"
 		"API keys stay: `key revoke` ends them.",
-	.opts = CTL_BIT(CTL_YES),
+	.opts = CLI_BIT(CLI_YES),
 	.min_args = 1,
 	.max_args = 1,
-	.run = ctl_clear,
+	.run = cli_clear,
     },
     {
 	.name = "config",
@@ -623,7 +623,7 @@ const struct ctl_cmd ctl_cmds[] = {
 	.more = "Secrets are masked. With operands the field has this value\n"
 		"at this node, until the configuration is read again.",
 	.max_args = 2,
-	.run = ctl_config,
+	.run = cli_config,
     },
     {
 	.name = "reload",
@@ -631,8 +631,8 @@ const struct ctl_cmd ctl_cmds[] = {
 	.text = "read the configuration again",
 	.more = "A line for each field that is another now. If the file is\n"
 		"wrong, it says where, and nothing changes.",
-	.run = ctl_reload,
+	.run = cli_reload,
     },
 };
 
-const unsigned ctl_n_cmds = sizeof(ctl_cmds) / sizeof(ctl_cmds[0]);
+const unsigned cli_n_cmds = sizeof(cli_cmds) / sizeof(cli_cmds[0]);

@@ -12,9 +12,9 @@ enum {
 	WAIT_PAUSE_MS = 100,
 };
 
-static void wait_tell(struct ctl *c)
+static void wait_tell(struct cli *c)
 {
-	if (c->given[CTL_JSON] ||
+	if (c->given[CLI_JSON] ||
 	    tally_clock_mono_ms() - c->wait_ms < WAIT_QUIET_MS ||
 	    strcmp(c->wait_for.text, c->wait_told.text) == 0)
 		return;
@@ -31,12 +31,12 @@ static bool on_wait(void *arg)
 
 static void on_wait_again(int err, const char *why, void *arg)
 {
-	struct ctl *c = arg;
+	struct cli *c = arg;
 
 	(void)tally_fail(&c->wait_for, err, "%s", why);
 }
 
-void ctl_wait_begin(struct ctl *c)
+void cli_wait_begin(struct cli *c)
 {
 	c->wait_ms = tally_clock_mono_ms();
 	c->wait_told.text[0] = 0;
@@ -44,7 +44,7 @@ void ctl_wait_begin(struct ctl *c)
 	    &c->wait_for, 0, "no answer from %s yet", tally_source(c->t));
 }
 
-int ctl_do(struct ctl *c, struct tally_call *call)
+int cli_do(struct cli *c, struct tally_request *call)
 {
 	call->interrupted = on_wait;
 	call->on_again = on_wait_again;
@@ -52,7 +52,7 @@ int ctl_do(struct ctl *c, struct tally_call *call)
 	return tally_do(c->t, call, &c->a);
 }
 
-bool ctl_wait_again(struct ctl *c, int err, tally_msec most_ms)
+bool cli_wait_again(struct cli *c, int err, tally_msec most_ms)
 {
 	if (tally_clock_mono_ms() - c->wait_ms >= most_ms)
 		return false;

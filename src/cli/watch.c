@@ -11,7 +11,7 @@
 enum { WATCH_TARGET_MAX = 8192, WATCH_EVENT_MAX = 16 << 20 };
 
 struct watch_state {
-	struct ctl *c;
+	struct cli *c;
 	struct tally_follow f;
 	uint64_t left;            /* lines to print */
 	struct tally_errmsg lost; /* why the daemon gave up on this reader */
@@ -22,15 +22,15 @@ static void watch_print_name(const cJSON *event, const char *name)
 	struct tally_buf text;
 
 	tally_buf_init(&text, 2 * TALLY_PATH_MAX);
-	(void)ctl_json_member(event, name, &text);
-	ctl_print_name(tally_buf_bytes(&text));
+	(void)cli_json_member(event, name, &text);
+	cli_print_name(tally_buf_bytes(&text));
 	tally_buf_fini(&text);
 }
 
 static void watch_print(
     struct watch_state *w, const struct tally_line *line, const cJSON *event)
 {
-	if (w->c->given[CTL_JSON]) {
+	if (w->c->given[CLI_JSON]) {
 		(void)fwrite(line->text.p, 1, line->text.len, stdout);
 	} else {
 		(void)printf("%.0f %s ",
@@ -59,12 +59,12 @@ static void watch_print_event(
 	struct tally_buf text;
 
 	tally_buf_init(&text, WATCH_EVENT_MAX);
-	if (w->c->given[CTL_JSON])
+	if (w->c->given[CLI_JSON])
 		(void)fwrite(v.p, 1, v.len, stdout);
 	else if (at && (!event || (item && !cJSON_IsString(item))))
 		(void)fwrite(at + sizeof(data) - 1, 1,
 		    (size_t)(v.p + v.len - at) - sizeof(data), stdout);
-	else if (ctl_json_member(event, "data", &text))
+	else if (cli_json_member(event, "data", &text))
 		(void)fwrite(text.p, 1, text.len, stdout);
 	(void)putchar('\n');
 	tally_buf_fini(&text);
@@ -110,45 +110,45 @@ static int on_line(const struct tally_line *line, void *arg)
 	return !is_note && --w->left == 0 ? TALLY_EINTR : 0;
 }
 
-static int watch_run(struct ctl *c, bool is_topic)
+static int watch_run(struct cli *c, bool is_topic)
 {
 	const char *what = c->n_args ? c->args[0] : "";
 	struct watch_state w = {
 	    .c = c,
 	    .f = {.topic = is_topic ? what : NULL,
 		.prefix = tally_bytes_str(what),
-		.from = c->number[CTL_FROM],
-		.has_from = c->given[CTL_FROM],
+		.from = c->number[CLI_FROM],
+		.has_from = c->given[CLI_FROM],
 		.on_line = on_line},
-	    .left = c->given[CTL_LIMIT] ? c->number[CTL_LIMIT] : UINT64_MAX,
+	    .left = c->given[CLI_LIMIT] ? c->number[CLI_LIMIT] : UINT64_MAX,
 	};
 	int err;
 
 	if (w.left == 0)
-		return CTL_DONE;
+		return CLI_DONE;
 	w.f.arg = &w;
 	err = tally_follow(c->t, &w.f, &c->a);
 	if (w.left == 0)
-		return CTL_DONE;
+		return CLI_DONE;
 	if (*w.lost.text)
 		(void)tally_fail(&c->a.error, err, "%s", w.lost.text);
-	return ctl_fail(c, c->n_args ? what : NULL, err,
+	return cli_fail(c, c->n_args ? what : NULL, err,
 	    *c->a.error.text ? c->a.error.text : tally_err_text(err));
 }
 
-int ctl_watch(struct ctl *c)
+int cli_watch(struct cli *c)
 {
 	return watch_run(c, false);
 }
 
-int ctl_subscribe(struct ctl *c)
+int cli_subscribe(struct cli *c)
 {
 	return watch_run(c, true);
 }
 
-int ctl_publish(struct ctl *c)
+int cli_publish(struct cli *c)
 {
-	struct tally_call call = {
+	struct tally_request call = {
 	    .method = "POST", .type = "application/octet-stream"};
 	struct tally_buf target, lines;
 	int rc = 0;
@@ -160,13 +160,13 @@ int ctl_publish(struct ctl *c)
 	tally_buf_u8(&target, 0);
 	call.target = (const char *)target.p;
 	if (strcmp(c->args[1], "-") == 0)
-		rc = ctl_read_stdin(c, &lines);
+		rc = cli_read_stdin(c, &lines);
 	else
 		tally_buf_str(&lines, c->args[1]);
 	call.body = tally_buf_bytes(&lines);
 	if (!rc)
-		rc = ctl_call(c, c->args[0], &call);
+		rc = cli_call(c, c->args[0], &call);
 	tally_buf_fini(&target);
 	tally_buf_fini(&lines);
-	return rc ? rc : CTL_DONE;
+	return rc ? rc : CLI_DONE;
 }

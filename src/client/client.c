@@ -11,8 +11,8 @@
 /* One call, through all its attempts. */
 struct client_run {
 	struct tally *t;
-	const struct tally_call *call;
-	struct tally_answer *a;
+	const struct tally_request *call;
+	struct tally_response *a;
 	tally_part_fn on_part;
 	void *arg;
 	struct tally_buf head;
@@ -30,10 +30,10 @@ struct client_run {
 	bool delivered;        /* a piece of the answer was given out */
 };
 
-void tally_answer_fini(struct tally_answer *a)
+void tally_response_fini(struct tally_response *a)
 {
 	tally_buf_fini(&a->body);
-	*a = (struct tally_answer){.body.limit = a->body.limit};
+	*a = (struct tally_response){.body.limit = a->body.limit};
 }
 
 void tally_target_add(
@@ -89,14 +89,14 @@ static uint64_t client_least(const struct client_run *r)
 {
 	uint64_t read = atomic_load(&r->t->read);
 
-	if (!r->call->least)
+	if (!r->call->min_revision)
 		return tally_seen_revision(r->t);
-	return read > r->call->least ? read : r->call->least;
+	return read > r->call->min_revision ? read : r->call->min_revision;
 }
 
 static int client_put_line(struct client_run *r)
 {
-	const struct tally_call *call = r->call;
+	const struct tally_request *call = r->call;
 	uint64_t least = client_least(r);
 	struct tally_buf *b = &r->head;
 
@@ -119,7 +119,7 @@ static int client_put_line(struct client_run *r)
 
 static int client_put_head(struct client_run *r)
 {
-	const struct tally_call *call = r->call;
+	const struct tally_request *call = r->call;
 	struct tally_buf *b = &r->head;
 	const char *raw = call->raw ? "application/octet-stream" : NULL;
 	const char *type = call->type ? call->type : "application/json";
@@ -362,9 +362,9 @@ static int client_loop(struct client_run *r)
 	}
 }
 
-int tally_stream(struct tally *t, const struct tally_call *call,
+int tally_stream(struct tally *t, const struct tally_request *call,
     int (*on_part)(struct tally_bytes part, void *arg), void *arg,
-    struct tally_answer *a)
+    struct tally_response *a)
 {
 	unsigned ms = call->deadline_ms ? call->deadline_ms : t->deadline_ms;
 	unsigned reach_ms = call->connect_ms ? call->connect_ms : t->connect_ms;
@@ -397,7 +397,7 @@ int tally_stream(struct tally *t, const struct tally_call *call,
 }
 
 int tally_do(
-    struct tally *t, const struct tally_call *call, struct tally_answer *a)
+    struct tally *t, const struct tally_request *call, struct tally_response *a)
 {
 	return tally_stream(t, call, NULL, NULL, a);
 }

@@ -122,10 +122,10 @@ static int on_part(struct tally_bytes part, void *arg)
 	return err;
 }
 
-static int follow_once(struct follow *w, struct tally_answer *a)
+static int follow_once(struct follow *w, struct tally_response *a)
 {
 	struct tally_follow *f = w->f;
-	struct tally_call call = {.method = "GET",
+	struct tally_request call = {.method = "GET",
 	    .is_read = true,
 	    /* another node must know that there is what it goes on behind */
 	    .linearizable = f->topic && f->has_from,
@@ -165,7 +165,7 @@ static bool follow_is_later(int err)
 }
 
 int tally_follow(
-    struct tally *t, struct tally_follow *f, struct tally_answer *a)
+    struct tally *t, struct tally_follow *f, struct tally_response *a)
 {
 	const struct timespec pause = {.tv_nsec = FOLLOW_AGAIN_NS};
 	struct follow w = {.t = t, .f = f};
@@ -192,10 +192,10 @@ static int publish_sequence(struct tally_bytes body, uint64_t *out)
 int tally_publish(struct tally *t, const char *topic, struct tally_bytes lines,
     uint64_t *out_sequence, struct tally_errmsg *msg)
 {
-	struct tally_call call = {.method = "POST",
+	struct tally_request call = {.method = "POST",
 	    .body = lines,
 	    .type = "application/octet-stream"};
-	struct tally_answer a = {0};
+	struct tally_response a = {0};
 	struct tally_buf target;
 	uint64_t sequence = 0;
 	int err;
@@ -214,6 +214,6 @@ int tally_publish(struct tally *t, const char *topic, struct tally_bytes lines,
 	else if (out_sequence)
 		*out_sequence = sequence;
 	tally_buf_fini(&target);
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	return err;
 }

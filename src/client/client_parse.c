@@ -119,7 +119,7 @@ static int on_message_complete(llhttp_t *http)
 	return HPE_PAUSED;
 }
 
-void tally_parse_begin(struct tally_parse *ps, struct tally_answer *a,
+void tally_parse_begin(struct tally_parse *ps, struct tally_response *a,
     tally_part_fn on_part, void *arg)
 {
 	static const llhttp_settings_t settings = {
@@ -185,7 +185,7 @@ static int parse_code_by_status(int status)
 	return TALLY_EINTERNAL;
 }
 
-int tally_parse_code(struct tally_answer *a)
+int tally_parse_code(struct tally_response *a)
 {
 	const char *text = NULL, *name = NULL;
 	int code = 0;

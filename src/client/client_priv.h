@@ -50,8 +50,8 @@ typedef int (*tally_part_fn)(struct tally_bytes part, void *arg);
 
 struct tally_parse {
 	llhttp_t http;
-	struct tally_answer *a; /* the caller's */
-	tally_part_fn on_part;  /* NULL: the body goes into a->body */
+	struct tally_response *a; /* the caller's */
+	tally_part_fn on_part;    /* NULL: the body goes into a->body */
 	void *arg;
 	char name[24]; /* header being read; longer ones are not ours */
 	size_t name_len;
@@ -66,7 +66,7 @@ struct tally_parse {
 };
 
 /* Forget what is in a, but keep its memory, and wait for an answer. */
-void tally_parse_begin(struct tally_parse *ps, struct tally_answer *a,
+void tally_parse_begin(struct tally_parse *ps, struct tally_response *a,
     tally_part_fn on_part, void *arg);
 /* 0 (look at complete), TALLY_EIO for what is no answer, TALLY_ETOOBIG,
  * TALLY_ENOMEM, or what on_part returned. */
@@ -74,7 +74,7 @@ int tally_parse_feed(
     struct tally_parse *ps, const void *p, size_t len) TALLY_MUST_CHECK;
 /* The code of a complete answer: 0, or by its body, else by its status; writes
  * a->error. */
-int tally_parse_code(struct tally_answer *a);
+int tally_parse_code(struct tally_response *a);
 
 /* --- client_conn.c: waiting, and one connection */
 

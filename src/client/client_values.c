@@ -30,8 +30,8 @@ static void values_target(const struct tally *t, struct tally_buf *b,
 }
 
 /* Do it, take the revision out, and give the person's text to msg. */
-static int values_do(struct tally *t, const struct tally_call *call,
-    struct tally_answer *a, uint64_t *out_revision, struct tally_errmsg *msg)
+static int values_do(struct tally *t, const struct tally_request *call,
+    struct tally_response *a, uint64_t *out_revision, struct tally_errmsg *msg)
 {
 	int err = tally_do(t, call, a);
 
@@ -43,9 +43,9 @@ static int values_do(struct tally *t, const struct tally_call *call,
 }
 
 /* A call whose key is in the query. */
-static int values_raw(struct tally *t, struct tally_call *call,
+static int values_raw(struct tally *t, struct tally_request *call,
     const char *route, struct tally_bytes key, uint64_t ttl_s,
-    struct tally_answer *a, struct tally_errmsg *msg)
+    struct tally_response *a, struct tally_errmsg *msg)
 {
 	struct tally_buf target;
 	int err;
@@ -64,23 +64,23 @@ static int values_put(struct tally *t, const char *route,
     struct tally_bytes key, struct tally_bytes value, uint64_t ttl_s,
     uint64_t *out_revision, struct tally_errmsg *msg)
 {
-	struct tally_call call = {
+	struct tally_request call = {
 	    .method = "POST", .body = value, .type = values_octets};
-	struct tally_answer a = {0};
+	struct tally_response a = {0};
 	int err = values_raw(t, &call, route, key, ttl_s, &a, msg);
 
 	if (!err && out_revision)
 		*out_revision = a.revision;
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	return err;
 }
 
 int tally_get(struct tally *t, struct tally_bytes key, struct tally_buf *out,
     uint64_t *out_revision, struct tally_errmsg *msg)
 {
-	struct tally_call call = {
+	struct tally_request call = {
 	    .method = "GET", .raw = true, .is_read = true};
-	struct tally_answer a = {0};
+	struct tally_response a = {0};
 	int err = values_raw(t, &call, "get", key, 0, &a, msg);
 
 	if (!err) {
@@ -91,7 +91,7 @@ int tally_get(struct tally *t, struct tally_bytes key, struct tally_buf *out,
 	}
 	if (!err && out_revision)
 		*out_revision = a.etag;
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	return err;
 }
 
@@ -134,7 +134,7 @@ static void values_json_old(
 
 /* Close the object in b, send it, and free b. */
 static int values_json(struct tally *t, const char *route, struct tally_buf *b,
-    struct tally_answer *a, uint64_t *out_revision, struct tally_errmsg *msg)
+    struct tally_response *a, uint64_t *out_revision, struct tally_errmsg *msg)
 {
 	char target[64];
 	int err;
@@ -147,7 +147,7 @@ static int values_json(struct tally *t, const char *route, struct tally_buf *b,
 		err = tally_fail(msg, err, "%s", tally_err_text(err));
 	else
 		err = values_do(t,
-		    &(struct tally_call){
+		    &(struct tally_request){
 			.method = "POST",
 			.target = target,
 			.body = tally_buf_bytes(b),
@@ -161,7 +161,7 @@ int tally_cas(struct tally *t, struct tally_bytes key, struct tally_bytes old,
     uint64_t old_revision, struct tally_bytes value, uint64_t *out_revision,
     struct tally_errmsg *msg)
 {
-	struct tally_answer a = {0};
+	struct tally_response a = {0};
 	struct tally_buf b;
 	int err;
 
@@ -170,21 +170,21 @@ int tally_cas(struct tally *t, struct tally_bytes key, struct tally_bytes old,
 	tally_buf_u8(&b, ',');
 	tally_json_member(&b, "new_value", value);
 	err = values_json(t, "cas", &b, &a, out_revision, msg);
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	return err;
 }
 
 int tally_cad(struct tally *t, struct tally_bytes key, struct tally_bytes old,
     uint64_t old_revision, uint64_t *out_revision, struct tally_errmsg *msg)
 {
-	struct tally_answer a = {0};
+	struct tally_response a = {0};
 	struct tally_buf b;
 	int err;
 
 	values_json_begin(&b, key);
 	values_json_old(&b, old, old_revision);
 	err = values_json(t, "cad", &b, &a, out_revision, msg);
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	return err;
 }
 
@@ -209,7 +209,7 @@ static int values_number(struct tally_bytes body, int64_t *out)
 int tally_bump(struct tally *t, struct tally_bytes key, int64_t by,
     int64_t *out_value, struct tally_errmsg *msg)
 {
-	struct tally_answer a = {0};
+	struct tally_response a = {0};
 	struct tally_buf b;
 	int64_t value = 0;
 	int err;
@@ -223,6 +223,6 @@ int tally_bump(struct tally *t, struct tally_bytes key, int64_t by,
 		    msg, TALLY_EUNKNOWN, "the new value cannot be read");
 	if (!err && out_value)
 		*out_value = value;
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	return err;
 }

@@ -64,18 +64,18 @@ void tally_note_revision(struct tally *t, uint64_t revision);
 
 /* --- any route */
 
-struct tally_call {
+struct tally_request {
 	const char *method; /* "GET", "POST", "DELETE" */
 	const char *target; /* path and query, already encoded */
 	struct tally_bytes body;
-	const char *type;  /* of the body; NULL = application/json */
-	bool raw;          /* Accept: application/octet-stream */
-	bool is_read;      /* safe to repeat; gets consistency and
-			      min_revision */
-	bool linearizable; /* a read, whatever the client's own */
-	uint64_t least;    /* a local read that needs not see all that this
-			      client has written: only this revision, and
-			      what it has read before. 0 = all */
+	const char *type;      /* of the body; NULL = application/json */
+	bool raw;              /* Accept: application/octet-stream */
+	bool is_read;          /* safe to repeat; gets consistency and
+				  min_revision */
+	bool linearizable;     /* a read, whatever the client's own */
+	uint64_t min_revision; /* a local read that needs not see all that this
+			   client has written: only this revision, and
+			   what it has read before. 0 = all */
 	const char *idempotency; /* key, or NULL */
 	const char *if_match;    /* revision in quotes, or NULL */
 	const char *if_none_match;
@@ -93,7 +93,7 @@ struct tally_call {
 	void *arg; /* of both */
 };
 
-struct tally_answer {
+struct tally_response {
 	int status;         /* HTTP, 0 if there was no answer */
 	uint64_t revision;  /* X-Tally-Revision */
 	uint64_t etag;      /* ETag as a number, 0 if none */
@@ -106,18 +106,18 @@ struct tally_answer {
 /* Zero *a before the first use; an answer may be used again for the next
  * call. body.limit 0 becomes 256 MiB; a longer answer is TALLY_ETOOBIG. Frees
  * what it holds. */
-void tally_answer_fini(struct tally_answer *a);
+void tally_response_fini(struct tally_response *a);
 /* 0 for a 2xx or 304 status (look at a->status), else the code of the error
  * table. a is always valid after. */
-int tally_do(struct tally *t, const struct tally_call *call,
-    struct tally_answer *a) TALLY_MUST_CHECK;
+int tally_do(struct tally *t, const struct tally_request *call,
+    struct tally_response *a) TALLY_MUST_CHECK;
 /* A streamed answer: on_part gets each piece of a 2xx body as it comes; a
  * non-zero return ends the call with that code. deadline_ms counts between
  * pieces. Once a piece was given out the call is not repeated: TALLY_ECONN then
  * means that the rest is missing. */
-int tally_stream(struct tally *t, const struct tally_call *call,
+int tally_stream(struct tally *t, const struct tally_request *call,
     int (*on_part)(struct tally_bytes part, void *arg), void *arg,
-    struct tally_answer *a) TALLY_MUST_CHECK;
+    struct tally_response *a) TALLY_MUST_CHECK;
 
 /* Append name=value, percent-encoded, with '?' or '&' as needed. */
 void tally_target_add(
@@ -176,6 +176,6 @@ struct tally_follow {
  * no longer kept (read the state again), or why it could not begin: a->error
  * has the words. */
 int tally_follow(struct tally *t, struct tally_follow *f,
-    struct tally_answer *a) TALLY_MUST_CHECK;
+    struct tally_response *a) TALLY_MUST_CHECK;
 
 #endif

@@ -11,7 +11,7 @@ enum { DIR_IMPLICIT_MODE = 0755, LINK_MODE = 0777, LINK_TARGET_MAX = 4095 };
 
 int fsm_op_mkdir(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
-	struct fsm_node cur;
+	struct fsm_entry cur;
 	struct entry e;
 	int err = fsm_load(c, op->key, &cur);
 
@@ -30,7 +30,7 @@ int fsm_op_mkdir(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 int fsm_op_rmdir(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	bool children = false;
-	struct fsm_node cur = {0};
+	struct fsm_entry cur = {0};
 	int err = op->parent ? fsm_check_parents(c, op->parent, op->key) : 0;
 
 	if (!err)
@@ -56,7 +56,7 @@ int fsm_op_symlink(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	bool children = false;
-	struct fsm_node cur;
+	struct fsm_entry cur;
 	struct entry e;
 	int err = fsm_load(c, op->key, &cur);
 
@@ -83,7 +83,7 @@ int fsm_op_symlink(
 /* Load for a change of attributes; a directory that exists only by its
  * content, or the root, is given an entry of its own in *e. */
 static int dir_load_any(struct fsm_ctx *c, const struct cmd *op,
-    struct fsm_node *cur, struct entry *e)
+    struct fsm_entry *cur, struct entry *e)
 {
 	bool children = op->key.len == 0;
 	struct cmd fresh = {.mode = DIR_IMPLICIT_MODE};
@@ -153,7 +153,7 @@ int fsm_op_setattr(
 {
 	enum fsm_change_kind kind = FSM_CHANGE_ATTR;
 	struct tally_buf xattrs;
-	struct fsm_node cur;
+	struct fsm_entry cur;
 	struct entry e;
 	int err = dir_load_any(c, op, &cur, &e);
 
@@ -190,7 +190,7 @@ int fsm_op_setxattr(
 	struct tally_buf *block = &c->fsm->value;
 	struct tally_bytes value = op->value;
 	struct tally_bytes old;
-	struct fsm_node cur;
+	struct fsm_entry cur;
 	struct entry e;
 	bool has;
 	int err = dir_load_any(c, op, &cur, &e);

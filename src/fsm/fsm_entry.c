@@ -14,13 +14,13 @@ static struct tally_bytes node_key(
 	return entry_key(buf, c->space, c->tenant.id, path);
 }
 
-int fsm_load(struct fsm_ctx *c, struct tally_bytes path, struct fsm_node *out)
+int fsm_load(struct fsm_ctx *c, struct tally_bytes path, struct fsm_entry *out)
 {
 	uint8_t buf[ENTRY_KEY_MAX];
 	int err;
 
-	*out = (struct fsm_node){0};
-	err = store_get(c->txn, STORE_NODE, node_key(c, buf, path), &out->raw);
+	*out = (struct fsm_entry){0};
+	err = store_get(c->txn, STORE_ENTRY, node_key(c, buf, path), &out->raw);
 	if (err)
 		return err == TALLY_ENOTFOUND ? 0 : err;
 	out->exists = true;
@@ -36,7 +36,7 @@ int fsm_has_children(struct fsm_ctx *c, struct tally_bytes path, bool *out)
 
 	low = node_key(c, buf, path);
 	buf[low.len++] = '/';
-	err = store_iter_open(c->txn, STORE_NODE, &it);
+	err = store_iter_open(c->txn, STORE_ENTRY, &it);
 	if (err)
 		return err;
 	err = store_iter_seek(it, low, &key, &value);
@@ -47,7 +47,7 @@ int fsm_has_children(struct fsm_ctx *c, struct tally_bytes path, bool *out)
 
 int fsm_check_parents(struct fsm_ctx *c, uint64_t ino, struct tally_bytes path)
 {
-	struct fsm_node dir;
+	struct fsm_entry dir;
 	int err = 0;
 
 	for (path.len = tally_path_parent(path); !err && path.len;
@@ -237,7 +237,7 @@ static void node_touched(struct fsm_ctx *c, struct tally_bytes key)
 
 /* Write the record in fsm->record over what cur says is there. */
 static int node_put(struct fsm_ctx *c, struct tally_bytes key,
-    const struct fsm_node *cur, int64_t expires_at_ms)
+    const struct fsm_entry *cur, int64_t expires_at_ms)
 {
 	struct store_state *st = store_state(c->txn);
 	int64_t was_ms = cur->exists ? cur->e.expires_at_ms : 0;
@@ -249,7 +249,7 @@ static int node_put(struct fsm_ctx *c, struct tally_bytes key,
 		return c->fsm->record.err == TALLY_ENOMEM ? TALLY_ENOMEM
 							  : TALLY_EINTERNAL;
 	node_touched(c, key);
-	err = store_put(c->txn, STORE_NODE, key, record,
+	err = store_put(c->txn, STORE_ENTRY, key, record,
 	    cur->exists ? cur->raw : tally_bytes(NULL, 0));
 	st->bytes = st->bytes - was_len + key.len + record.len;
 	st->entries += cur->exists ? 0 : 1;
@@ -262,7 +262,7 @@ static int node_put(struct fsm_ctx *c, struct tally_bytes key,
 }
 
 int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
-    const struct fsm_node *cur, struct entry *e, enum fsm_change_kind kind,
+    const struct fsm_entry *cur, struct entry *e, enum fsm_change_kind kind,
     struct cmd_result *r)
 {
 	uint8_t buf[ENTRY_KEY_MAX];
@@ -298,7 +298,7 @@ int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
 
 /* Take a record out of every place that knows it; no change record. */
 static int node_del(
-    struct fsm_ctx *c, struct tally_bytes path, const struct fsm_node *cur)
+    struct fsm_ctx *c, struct tally_bytes path, const struct fsm_entry *cur)
 {
 	struct store_state *st = store_state(c->txn);
 	uint8_t buf[ENTRY_KEY_MAX];
@@ -313,12 +313,12 @@ static int node_del(
 	st->entries--;
 	st->bytes -= key.len + cur->raw.len;
 	node_touched(c, key);
-	err = store_del(c->txn, STORE_NODE, key, cur->raw);
+	err = store_del(c->txn, STORE_ENTRY, key, cur->raw);
 	return err ? err : node_expiry(c, key, was_ms, false);
 }
 
 int fsm_remove(struct fsm_ctx *c, struct tally_bytes path,
-    const struct fsm_node *cur, enum fsm_change_kind kind)
+    const struct fsm_entry *cur, enum fsm_change_kind kind)
 {
 	struct entry e = cur->e; /* numbers only: its bytes go away */
 	int err = fsm_touch(c);
@@ -331,9 +331,9 @@ int fsm_remove(struct fsm_ctx *c, struct tally_bytes path,
 }
 
 int fsm_move(struct fsm_ctx *c, struct tally_bytes from, struct tally_bytes to,
-    const struct fsm_node *cur, struct entry *e)
+    const struct fsm_entry *cur, struct entry *e)
 {
-	struct fsm_node none = {0};
+	struct fsm_entry none = {0};
 	uint8_t buf[ENTRY_KEY_MAX];
 	int err = fsm_touch(c);
 
@@ -352,7 +352,7 @@ int fsm_move(struct fsm_ctx *c, struct tally_bytes from, struct tally_bytes to,
 int fsm_touch_parent(struct fsm_ctx *c, struct tally_bytes path)
 {
 	uint8_t buf[ENTRY_KEY_MAX];
-	struct fsm_node dir;
+	struct fsm_entry dir;
 	struct entry e;
 	int err;
 
@@ -369,7 +369,7 @@ int fsm_touch_parent(struct fsm_ctx *c, struct tally_bytes path)
 	return node_put(c, node_key(c, buf, path), &dir, e.expires_at_ms);
 }
 
-int fsm_check_old(const struct cmd *op, const struct fsm_node *cur)
+int fsm_check_old(const struct cmd *op, const struct fsm_entry *cur)
 {
 	const struct entry *e = &cur->e;
 	const uint32_t compares = CMD_F_OLD_VALUE | CMD_F_OLD_HASH |

@@ -13,7 +13,7 @@
 enum { EVENT_NS_PER_POSITION = 1000 };
 
 /* Where the root of the space says that no new topic may begin earlier. */
-static int event_floor(struct fsm_ctx *c, struct fsm_node *root, uint64_t *out)
+static int event_floor(struct fsm_ctx *c, struct fsm_entry *root, uint64_t *out)
 {
 	int err = fsm_load(c, tally_bytes(NULL, 0), root);
 
@@ -29,7 +29,7 @@ static int event_floor(struct fsm_ctx *c, struct fsm_node *root, uint64_t *out)
 /* A topic that is new begins where no earlier one of its name has been: at the
  * time in microseconds, or behind the floor. */
 static int event_load(struct fsm_ctx *c, struct tally_bytes name,
-    struct fsm_node *dir, struct topic *out)
+    struct fsm_entry *dir, struct topic *out)
 {
 	uint64_t now = (uint64_t)c->now_ns / EVENT_NS_PER_POSITION;
 	int err = fsm_load(c, name, dir);
@@ -38,7 +38,7 @@ static int event_load(struct fsm_ctx *c, struct tally_bytes name,
 	if (err)
 		return err;
 	if (!dir->exists) {
-		struct fsm_node root;
+		struct fsm_entry root;
 
 		err = event_floor(c, &root, &out->end);
 		if (out->end < now)
@@ -52,7 +52,7 @@ static int event_load(struct fsm_ctx *c, struct tally_bytes name,
 /* A directory with this value. No quota refuses it: what it is about is there
  * already. */
 static int event_put_dir(struct fsm_ctx *c, const struct cmd *op,
-    struct tally_bytes name, const struct fsm_node *dir,
+    struct tally_bytes name, const struct fsm_entry *dir,
     struct tally_bytes value)
 {
 	const struct fsm_tenant limits = c->tenant;
@@ -77,7 +77,7 @@ static int event_keep(struct fsm_ctx *c, const struct cmd *op,
     struct tally_bytes name, const struct topic *t)
 {
 	uint8_t value[TOPIC_LEN];
-	struct fsm_node dir;
+	struct fsm_entry dir;
 	int err = fsm_load(c, name, &dir);
 
 	topic_encode(t, value);
@@ -91,7 +91,7 @@ static int event_keep(struct fsm_ctx *c, const struct cmd *op,
 static int event_raise_floor(
     struct fsm_ctx *c, const struct cmd *op, uint64_t end)
 {
-	struct fsm_node root;
+	struct fsm_entry root;
 	uint8_t value[8];
 	uint64_t was;
 	int err;
@@ -113,7 +113,7 @@ static int event_oldest(struct fsm_ctx *c, struct tally_bytes name,
 	uint8_t low[ENTRY_KEY_MAX];
 	struct tally_bytes key, value, path = topic_block(buf, name, 0);
 	struct store_iter *it;
-	int err = store_iter_open(c->txn, STORE_NODE, &it);
+	int err = store_iter_open(c->txn, STORE_ENTRY, &it);
 
 	if (err)
 		return err;
@@ -133,7 +133,7 @@ static int event_oldest(struct fsm_ctx *c, struct tally_bytes name,
 static int event_drop(struct fsm_ctx *c, struct tally_bytes path,
     enum fsm_change_kind kind, struct topic *t)
 {
-	struct fsm_node cur;
+	struct fsm_entry cur;
 	uint64_t events;
 	int err = fsm_load(c, path, &cur);
 
@@ -174,7 +174,7 @@ static int event_trim(
 static int event_new(struct fsm_ctx *c, const struct cmd *op,
     const struct topic *t, struct cmd_result *r)
 {
-	const struct fsm_node none = {0};
+	const struct fsm_entry none = {0};
 	uint8_t value[TOPIC_LEN];
 	struct entry e;
 
@@ -188,9 +188,9 @@ static int event_new(struct fsm_ctx *c, const struct cmd *op,
 int fsm_op_publish(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
-	const struct fsm_node none = {0};
+	const struct fsm_entry none = {0};
 	uint8_t buf[TOPIC_PATH_MAX];
-	struct fsm_node dir;
+	struct fsm_entry dir;
 	struct topic t;
 	struct entry e;
 	uint64_t begin;
@@ -230,7 +230,7 @@ int fsm_event_expire(struct fsm_ctx *c, struct tally_bytes path)
 {
 	const struct tally_bytes name = {path.p, tally_path_parent(path)};
 	const struct cmd none = {0};
-	struct fsm_node dir;
+	struct fsm_entry dir;
 	struct topic t;
 	int err = event_load(c, name, &dir, &t);
 
@@ -243,7 +243,7 @@ int fsm_op_forget(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	uint8_t buf[TOPIC_PATH_MAX];
 	struct tally_bytes path;
-	struct fsm_node dir;
+	struct fsm_entry dir;
 	struct topic t;
 	int err = event_load(c, op->key, &dir, &t);
 

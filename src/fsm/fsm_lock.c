@@ -264,7 +264,7 @@ int fsm_lock_drop(
  * exist: *out_ino is 0 then. */
 static int lock_find(struct fsm_ctx *c, const struct cmd *op, uint64_t *out_ino)
 {
-	struct fsm_node node;
+	struct fsm_entry node;
 	int err;
 
 	*out_ino = op->ino;

@@ -73,7 +73,7 @@ struct fsm_ctx {
 };
 
 /* An entry as found. */
-struct fsm_node {
+struct fsm_entry {
 	bool exists;
 	struct entry e;         /* valid until the next change */
 	struct tally_bytes raw; /* record as stored, likewise */
@@ -83,7 +83,7 @@ struct fsm_node {
  * fsm_is_local tells from refusals. */
 bool fsm_is_local(int err);
 
-int fsm_load(struct fsm_ctx *c, struct tally_bytes path, struct fsm_node *out);
+int fsm_load(struct fsm_ctx *c, struct tally_bytes path, struct fsm_entry *out);
 /* Is there anything below path/ ? (Nobody asks about the root.) */
 int fsm_has_children(struct fsm_ctx *c, struct tally_bytes path, bool *out);
 /* TALLY_ENOTDIR if something above path is not a directory, TALLY_ESTALE if it
@@ -98,17 +98,17 @@ int fsm_touch(struct fsm_ctx *c);
 /* Write e (revision, version and ctime are set here) over old. Checks the
  * quota when it grows. cur gives the record now stored, or !exists. */
 int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
-    const struct fsm_node *cur, struct entry *e, enum fsm_change_kind kind,
+    const struct fsm_entry *cur, struct entry *e, enum fsm_change_kind kind,
     struct cmd_result *r);
 int fsm_remove(struct fsm_ctx *c, struct tally_bytes path,
-    const struct fsm_node *cur, enum fsm_change_kind kind);
+    const struct fsm_entry *cur, enum fsm_change_kind kind);
 /* May what costs `was` bytes come to cost `is`? Fills r for TALLY_EQUOTA. */
 int fsm_check_quota(
     struct fsm_ctx *c, uint64_t was, uint64_t is, struct cmd_result *r);
 /* Move a record as it is (rename of what lies below a directory), without a
  * look at the quota. */
 int fsm_move(struct fsm_ctx *c, struct tally_bytes from, struct tally_bytes to,
-    const struct fsm_node *cur, struct entry *e);
+    const struct fsm_entry *cur, struct entry *e);
 int fsm_change_put(struct fsm_ctx *c, enum fsm_change_kind kind,
     struct tally_bytes path, struct tally_bytes from, const struct entry *e);
 /* Times of an explicit parent directory follow what happens in it. */
@@ -220,7 +220,7 @@ int fsm_lock_check_deadlock(struct fsm_ctx *c, const struct fsm_locks *l,
  * more than a record can hold. */
 uint64_t fsm_max_size(const struct cmd *op);
 /* Preconditions that name an entry: ino, If-Match, old value/revision. */
-int fsm_check_old(const struct cmd *op, const struct fsm_node *cur);
+int fsm_check_old(const struct cmd *op, const struct fsm_entry *cur);
 /* A new entry with the operation's owner and mode, not yet stored. */
 void fsm_fresh(struct fsm_ctx *c, const struct cmd *op, enum tally_kind kind,
     struct entry *out);

@@ -47,7 +47,7 @@ static int rename_collect(
 
 	low = entry_key(buf, c->space, c->tenant.id, op->key);
 	buf[low.len++] = '/';
-	err = store_iter_open(c->txn, STORE_NODE, &it);
+	err = store_iter_open(c->txn, STORE_ENTRY, &it);
 	if (err)
 		return err;
 	err = store_iter_seek(it, low, &key, &value);
@@ -63,7 +63,7 @@ static int rename_collect(
 
 /* Where does it go: may it, and must something empty make room. */
 static int rename_target(
-    struct fsm_ctx *c, const struct cmd *op, bool is_dir, struct fsm_node *to)
+    struct fsm_ctx *c, const struct cmd *op, bool is_dir, struct fsm_entry *to)
 {
 	bool children = false;
 	int err = fsm_check_parents(c, op->parent, op->key2);
@@ -90,7 +90,7 @@ static int rename_children(
 {
 	struct tally_reader r = tally_reader(l->paths.p, l->paths.len);
 	uint8_t buf[TALLY_PATH_MAX];
-	struct fsm_node cur;
+	struct fsm_entry cur;
 	struct entry e;
 	int err = 0;
 
@@ -116,7 +116,7 @@ static int rename_children(
 static int rename_self(struct fsm_ctx *c, const struct cmd *op,
     struct cmd_result *r, struct entry *out)
 {
-	struct fsm_node cur;
+	struct fsm_entry cur;
 	int err = fsm_load(c, op->key, &cur);
 
 	*out = (struct entry){.kind = TALLY_KIND_DIR};
@@ -136,7 +136,7 @@ static int rename_self(struct fsm_ctx *c, const struct cmd *op,
 static int rename_do(struct fsm_ctx *c, const struct cmd *op,
     const struct rename_list *l, struct cmd_result *r)
 {
-	struct fsm_node to;
+	struct fsm_entry to;
 	struct entry e;
 	int err = fsm_load(c, op->key2, &to);
 
@@ -160,7 +160,7 @@ static int rename_do(struct fsm_ctx *c, const struct cmd *op,
 
 /* Longer paths cost more; what is replaced makes room. */
 static int rename_quota(struct fsm_ctx *c, const struct cmd *op, uint64_t count,
-    const struct fsm_node *to, struct cmd_result *r)
+    const struct fsm_entry *to, struct cmd_result *r)
 {
 	uint64_t was = count * op->key.len;
 
@@ -172,7 +172,7 @@ static int rename_quota(struct fsm_ctx *c, const struct cmd *op, uint64_t count,
 static int rename_check(struct fsm_ctx *c, const struct cmd *op,
     struct rename_list *l, struct cmd_result *r)
 {
-	struct fsm_node from, to;
+	struct fsm_entry from, to;
 	bool is_dir;
 	int err = tally_path_check(op->key2);
 
@@ -222,7 +222,7 @@ static int rename_aside(
 {
 	size_t dir = tally_path_parent(path);
 	bool children = true;
-	struct fsm_node n;
+	struct fsm_entry n;
 	int err = 0;
 
 	for (unsigned i = 0; !err && children; i++) {
@@ -242,7 +242,7 @@ static int rename_aside(
 static int rename_count(struct fsm_ctx *c, const struct cmd *op, uint64_t *out)
 {
 	struct rename_list l = {0};
-	struct fsm_node n;
+	struct fsm_entry n;
 	int err = fsm_load(c, op->key, &n);
 
 	*out = !err && n.exists;

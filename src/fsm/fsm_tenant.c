@@ -110,7 +110,7 @@ int fsm_tenant_update(struct fsm_ctx *c)
 static int tenant_change(struct fsm_ctx *c)
 {
 	const struct tally_bytes root = {NULL, 0};
-	struct fsm_node node;
+	struct fsm_entry node;
 	int err = fsm_load(c, root, &node);
 
 	if (err)
@@ -193,7 +193,7 @@ int fsm_op_slots(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	struct cmd set = *op;
 	uint64_t sum = 0, was = 0;
 	uint8_t value[8];
-	struct fsm_node cur;
+	struct fsm_entry cur;
 	int err = tenant.len ? fsm_load(c, op->key, &cur) : TALLY_EINVAL;
 
 	if (!err)
@@ -226,7 +226,7 @@ static int tenant_first(
 	uint8_t low[ENTRY_KEY_MAX + 1];
 	struct tally_bytes key, value;
 	struct store_iter *it;
-	int err = store_iter_open(c->txn, STORE_NODE, &it);
+	int err = store_iter_open(c->txn, STORE_ENTRY, &it);
 
 	if (err)
 		return err;
@@ -249,7 +249,7 @@ static int tenant_clear_one(struct fsm_ctx *c, const struct cmd *op)
 	uint8_t buf[TALLY_PATH_MAX];
 	struct cmd forget = *op;
 	struct cmd_result unused = {0};
-	struct fsm_node cur;
+	struct fsm_entry cur;
 	int err = tenant_first(c, buf, &forget.key);
 
 	if (err)

@@ -19,7 +19,7 @@ uint64_t fsm_max_size(const struct cmd *op)
 
 /* A value where cur is, or may come to be: 0, or why not. */
 static int value_target(
-    struct fsm_ctx *c, const struct cmd *op, const struct fsm_node *cur)
+    struct fsm_ctx *c, const struct cmd *op, const struct fsm_entry *cur)
 {
 	bool children = false;
 	int err;
@@ -44,7 +44,7 @@ static int value_target(
 }
 
 static int value_load(
-    struct fsm_ctx *c, const struct cmd *op, struct fsm_node *cur)
+    struct fsm_ctx *c, const struct cmd *op, struct fsm_entry *cur)
 {
 	int err = fsm_load(c, op->key, cur);
 
@@ -57,7 +57,7 @@ static int value_load(
 
 /* Store a new value, keeping what else the entry has. */
 static int value_store(struct fsm_ctx *c, const struct cmd *op,
-    const struct fsm_node *cur, struct tally_bytes value, bool keep_ttl,
+    const struct fsm_entry *cur, struct tally_bytes value, bool keep_ttl,
     struct cmd_result *r)
 {
 	struct blob_list list;
@@ -87,7 +87,7 @@ static int value_store(struct fsm_ctx *c, const struct cmd *op,
 
 int fsm_op_set(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
-	struct fsm_node cur;
+	struct fsm_entry cur;
 	int err = value_load(c, op, &cur);
 
 	if (err)
@@ -99,7 +99,7 @@ int fsm_op_set(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 int fsm_op_delete(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	bool children = false;
-	struct fsm_node cur;
+	struct fsm_entry cur;
 	int err = op->parent ? fsm_check_parents(c, op->parent, op->key) : 0;
 
 	if (!err)
@@ -146,7 +146,7 @@ static int value_parse(struct tally_bytes v, int64_t *out)
 
 int fsm_op_bump(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
-	struct fsm_node cur;
+	struct fsm_entry cur;
 	int64_t value = 0;
 	char text[24];
 	int err = value_load(c, op, &cur);
@@ -191,7 +191,7 @@ static int value_edit(const struct cmd *op, struct tally_bytes old,
 int fsm_op_write(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	struct tally_bytes old;
-	struct fsm_node cur;
+	struct fsm_entry cur;
 	uint64_t size;
 	int err = value_load(c, op, &cur);
 
@@ -219,7 +219,7 @@ int fsm_op_write(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 
 int fsm_op_get(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
-	struct fsm_node cur;
+	struct fsm_entry cur;
 	int err = fsm_load(c, op->key, &cur);
 
 	if (err)
@@ -236,7 +236,7 @@ int fsm_op_get(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 
 int fsm_op_compare(struct fsm_ctx *c, const struct cmd *op)
 {
-	struct fsm_node cur;
+	struct fsm_entry cur;
 	int err = fsm_load(c, op->key, &cur);
 
 	if (err)
@@ -309,7 +309,7 @@ int fsm_op_evict(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	uint8_t buf[TALLY_PATH_MAX];
 	struct tally_bytes path;
 	struct fsm_usage cache;
-	struct fsm_node cur;
+	struct fsm_entry cur;
 	int err = fsm_usage_get(c->txn, FSM_USAGE_CACHE, &cache);
 
 	r->has_number = true;
@@ -333,7 +333,7 @@ int fsm_op_expire(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	uint8_t buf[TALLY_PATH_MAX];
 	struct tally_bytes path;
-	struct fsm_node cur;
+	struct fsm_entry cur;
 	int err;
 
 	if (op->space == TALLY_SPACE_CACHE)

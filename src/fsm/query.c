@@ -67,7 +67,7 @@ int query_entry(struct store_txn *t, const struct query_scope *s,
 	if (path.len > TALLY_PATH_MAX)
 		return TALLY_ENAMETOOLONG;
 	err = store_get(
-	    t, STORE_NODE, entry_key(buf, s->space, s->tenant, path), &raw);
+	    t, STORE_ENTRY, entry_key(buf, s->space, s->tenant, path), &raw);
 	return err ? err : entry_decode(raw, out);
 }
 
@@ -119,7 +119,7 @@ int query_stat(struct store_txn *t, const struct query_scope *s,
 	}
 	low = entry_key(buf, s->space, s->tenant, path);
 	buf[low.len++] = '/';
-	err = store_iter_open(t, STORE_NODE, &it);
+	err = store_iter_open(t, STORE_ENTRY, &it);
 	if (err)
 		return err;
 	err = store_iter_seek(it, low, &key, &value);
@@ -219,7 +219,7 @@ int query_list(struct store_txn *t, const struct query_scope *s,
 	if (!err && dir.len + after.len > TALLY_PATH_MAX)
 		err = TALLY_ENAMETOOLONG;
 	if (!err)
-		err = store_iter_open(t, STORE_NODE, &w.it);
+		err = store_iter_open(t, STORE_ENTRY, &w.it);
 	if (err)
 		return err;
 	w.low_len = entry_key(w.low, s->space, s->tenant, dir).len;
@@ -279,7 +279,7 @@ int query_prefix(struct store_txn *t, const struct query_scope *s,
 	from_buf[from.len++] = 0;
 	if (after.len == 0 || tally_bytes_cmp(from, low) < 0)
 		from = low;
-	err = store_iter_open(t, STORE_NODE, &it);
+	err = store_iter_open(t, STORE_ENTRY, &it);
 	if (err)
 		return err;
 	err = query_prefix_walk(it, low, from, on_entry, arg);

@@ -39,7 +39,7 @@ static int event_seek(struct event_walk *w, struct store_txn *t,
 	int err = tally_path_check_name(name);
 
 	if (!err)
-		err = store_iter_open(t, STORE_NODE, &w->it);
+		err = store_iter_open(t, STORE_ENTRY, &w->it);
 	if (err)
 		return err;
 	w->len = entry_key(

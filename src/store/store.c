@@ -16,7 +16,7 @@
 #include "base/mem.h"
 
 static const char *const store_names[STORE_DB_COUNT] = {
-    [STORE_NODE] = "node.0",
+    [STORE_ENTRY] = "node.0",
     [STORE_TENANT] = "tenant",
     [STORE_USAGE] = "usage",
     [STORE_EXPIRY] = "expiry",

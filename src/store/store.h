@@ -35,7 +35,7 @@ enum {
 };
 
 enum store_db {
-	STORE_NODE,   /* space, tenant, path -> entry; in the state hash */
+	STORE_ENTRY,  /* space, tenant, path -> entry; in the state hash */
 	STORE_TENANT, /* name -> id and limits; in the state hash */
 	STORE_USAGE,  /* tenant id -> bytes, entries */
 	STORE_EXPIRY, /* time, node key -> nothing */
@@ -53,8 +53,8 @@ struct store_state {
 	uint64_t revision;
 	uint64_t next_ino;
 	int64_t clock_ns; /* strictly rising, follows the leaders' clocks */
-	uint64_t entries; /* in STORE_NODE */
-	uint64_t bytes;   /* of keys and records in STORE_NODE */
+	uint64_t entries; /* in STORE_ENTRY */
+	uint64_t bytes;   /* of keys and records in STORE_ENTRY */
 	uint64_t change_count;
 	uint64_t change_bytes;
 	uint64_t idem_count;
@@ -130,9 +130,9 @@ int store_set_cluster_id(struct store *s, const uint8_t *id) TALLY_MUST_CHECK;
 int store_replace_cluster_id(
     struct store *s, const uint8_t *id, uint64_t after) TALLY_MUST_CHECK;
 /* *out: that index, if it is still to be done, or 0. */
-int store_step_due(struct store *s, uint64_t *out) TALLY_MUST_CHECK;
+int store_revision_jump_due(struct store *s, uint64_t *out) TALLY_MUST_CHECK;
 /* Do it. TALLY_EFULL: nothing was done. */
-int store_step_now(struct store *s) TALLY_MUST_CHECK;
+int store_revision_jump_now(struct store *s) TALLY_MUST_CHECK;
 
 /* --- transactions */
 
@@ -196,7 +196,7 @@ struct store_load;
 /* DIR must not hold a store. */
 int store_load_begin(const char *dir, uint64_t map_bytes,
     struct store_load **out, struct tally_errmsg *msg);
-/* STORE_NODE and STORE_TENANT only, each in ascending key order; expiry and
+/* STORE_ENTRY and STORE_TENANT only, each in ascending key order; expiry and
  * usage are derived. Commits by itself now and then. */
 int store_load_put(struct store_load *l, enum store_db db,
     struct tally_bytes key, struct tally_bytes value) TALLY_MUST_CHECK;

@@ -118,7 +118,7 @@ static int load_node(
 
 	err = load_decode(key, value, &e);
 	if (!err)
-		err = load_append(l, STORE_NODE, key, value);
+		err = load_append(l, STORE_ENTRY, key, value);
 	if (err)
 		return err;
 	tenant = get_be32(key.p + 1);
@@ -144,8 +144,8 @@ int store_load_put(struct store_load *l, enum store_db db,
 {
 	int err;
 
-	tally_assert(db == STORE_NODE || db == STORE_TENANT);
-	if (db == STORE_NODE)
+	tally_assert(db == STORE_ENTRY || db == STORE_TENANT);
+	if (db == STORE_ENTRY)
 		err = load_node(l, key, value);
 	else if (tally_path_check_tenant(key))
 		err = TALLY_ECORRUPT;

@@ -74,8 +74,9 @@ int store_state_write(struct store_txn *t);
  * several transactions of that store, where nobody needs half of it; NULL: in
  * one. *t may be another one then, or NULL if it fails. */
 int store_step(struct store_txn **t, struct store *parts) TALLY_MUST_CHECK;
-/* See store_step_due; after 0: it has been done. */
-int store_step_later(struct store_txn *t, uint64_t after) TALLY_MUST_CHECK;
+/* See store_revision_jump_due; after 0: it has been done. */
+int store_revision_jump_later(
+    struct store_txn *t, uint64_t after) TALLY_MUST_CHECK;
 
 static inline MDB_val store_val(struct tally_bytes b)
 {
@@ -94,7 +95,7 @@ static inline struct tally_bytes store_bytes(MDB_val v)
 
 static inline bool store_db_hashed(enum store_db db)
 {
-	return db == STORE_NODE || db == STORE_TENANT || db == STORE_LEASE ||
+	return db == STORE_ENTRY || db == STORE_TENANT || db == STORE_LEASE ||
 	       db == STORE_LOCK;
 }
 

@@ -36,7 +36,7 @@ static int step_back(struct step *s)
 {
 	struct tally_bytes key, value;
 	struct store_iter *it;
-	int err = store_iter_open(s->txn, STORE_NODE, &it);
+	int err = store_iter_open(s->txn, STORE_ENTRY, &it);
 
 	if (err)
 		return err;
@@ -86,10 +86,10 @@ static int step_block(struct step *s, const struct entry *e)
 	path.len -= TOPIC_BLOCK_NAME_LEN + 1;
 	to = entry_key(buf, TALLY_SPACE_EVENTS, get_be32(key.p + 1),
 	    topic_block(name, path, begin + s->positions));
-	err = store_del(s->txn, STORE_NODE, key, value);
+	err = store_del(s->txn, STORE_ENTRY, key, value);
 	if (!err)
 		err = store_put(
-		    s->txn, STORE_NODE, to, value, tally_bytes(NULL, 0));
+		    s->txn, STORE_ENTRY, to, value, tally_bytes(NULL, 0));
 	return err || !e->expires_at_ms ? err
 					: step_expiry(s, e->expires_at_ms, to);
 }
@@ -111,7 +111,7 @@ static int step_dir(struct step *s, struct entry *e)
 	tally_buf_init(&out, s->value.len);
 	entry_encode(e, &out);
 	err = out.err ? out.err
-		      : store_put(s->txn, STORE_NODE, tally_buf_bytes(&s->key),
+		      : store_put(s->txn, STORE_ENTRY, tally_buf_bytes(&s->key),
 			    tally_buf_bytes(&out), tally_buf_bytes(&s->value));
 	tally_buf_fini(&out);
 	return err;
@@ -182,7 +182,7 @@ int store_step(struct store_txn **t, struct store *parts)
 
 static const char step_key[] = "step_after";
 
-int store_step_later(struct store_txn *t, uint64_t after)
+int store_revision_jump_later(struct store_txn *t, uint64_t after)
 {
 	uint8_t value[8];
 
@@ -191,7 +191,7 @@ int store_step_later(struct store_txn *t, uint64_t after)
 	    t->txn, t->env->meta, step_key, tally_bytes(value, sizeof(value)));
 }
 
-int store_step_due(struct store *s, uint64_t *out)
+int store_revision_jump_due(struct store *s, uint64_t *out)
 {
 	struct tally_bytes value;
 	struct store_txn *t;
@@ -207,7 +207,7 @@ int store_step_due(struct store *s, uint64_t *out)
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-int store_step_now(struct store *s)
+int store_revision_jump_now(struct store *s)
 {
 	struct store_txn *t;
 	int err = store_begin_write(s, &t);
@@ -216,7 +216,7 @@ int store_step_now(struct store *s)
 		return err;
 	err = store_step(&t, NULL);
 	if (!err)
-		err = store_step_later(t, 0);
+		err = store_revision_jump_later(t, 0);
 	if (!err)
 		return store_commit(t);
 	store_abort(t);

@@ -280,7 +280,7 @@ static int store_put_cluster_id(
 		err = store_meta_put(t->txn, t->env->meta, "cluster_id",
 		    tally_bytes(id, STORE_CLUSTER_ID_LEN));
 	if (!err && after)
-		err = store_step_later(t, after);
+		err = store_revision_jump_later(t, after);
 	if (err) {
 		store_abort(t);
 		return err;

@@ -21,11 +21,11 @@ static struct tally_bytes key_trim(struct tally_bytes v)
 	return v;
 }
 
-bool key_parse(struct tally_bytes v, uint8_t raw[KEY_RAW_LEN])
+bool apikey_parse(struct tally_bytes v, uint8_t raw[APIKEY_RAW_LEN])
 {
 	static const char bearer[] = "bearer ";
 	const size_t skip = sizeof(bearer) - 1, begin = sizeof(key_begin) - 1;
-	char text[KEY_TEXT_MAX], again[KEY_TEXT_MAX];
+	char text[APIKEY_TEXT_MAX], again[APIKEY_TEXT_MAX];
 	size_t len;
 
 	v = key_trim(v);
@@ -35,23 +35,23 @@ bool key_parse(struct tally_bytes v, uint8_t raw[KEY_RAW_LEN])
 	    memcmp(v.p, key_begin, begin) != 0)
 		return false;
 	memcpy(text, v.p, v.len);
-	if (sodium_base642bin(raw, KEY_RAW_LEN, text + begin, v.len - begin,
+	if (sodium_base642bin(raw, APIKEY_RAW_LEN, text + begin, v.len - begin,
 		NULL, &len, NULL,
 		sodium_base64_VARIANT_URLSAFE_NO_PADDING) != 0 ||
-	    len != KEY_RAW_LEN)
+	    len != APIKEY_RAW_LEN)
 		return false;
 	/* libsodium takes some bytes above 127 for letters */
-	key_text(raw, again);
+	apikey_text(raw, again);
 	return memcmp(again, text, v.len) == 0;
 }
 
-void key_text(const uint8_t raw[KEY_RAW_LEN], char out[KEY_TEXT_MAX])
+void apikey_text(const uint8_t raw[APIKEY_RAW_LEN], char out[APIKEY_TEXT_MAX])
 {
 	const size_t begin = sizeof(key_begin) - 1;
 
 	memcpy(out, key_begin, begin);
-	(void)sodium_bin2base64(out + begin, KEY_TEXT_MAX - begin, raw,
-	    KEY_RAW_LEN, sodium_base64_VARIANT_URLSAFE_NO_PADDING);
+	(void)sodium_bin2base64(out + begin, APIKEY_TEXT_MAX - begin, raw,
+	    APIKEY_RAW_LEN, sodium_base64_VARIANT_URLSAFE_NO_PADDING);
 }
 
 /* --- its record */
@@ -62,12 +62,12 @@ static void key_put(struct tally_bytes v, struct tally_buf *out)
 	tally_buf_put(out, v.p, v.len);
 }
 
-void key_record_encode(const struct key_record *k, struct tally_buf *out)
+void apikey_record_encode(const struct apikey_record *k, struct tally_buf *out)
 {
 	bool is_first =
 	    !k->allow.len && sodium_is_zero(k->parent, sizeof(k->parent));
 
-	tally_buf_u8(out, is_first ? 1 : KEY_VERSION);
+	tally_buf_u8(out, is_first ? 1 : APIKEY_VERSION);
 	tally_buf_u8(out, (uint8_t)k->role);
 	tally_buf_put(out, k->hash, sizeof(k->hash));
 	key_put(k->tenant, out);
@@ -79,25 +79,25 @@ void key_record_encode(const struct key_record *k, struct tally_buf *out)
 	key_put(k->allow, out);
 }
 
-int key_record_decode(struct tally_bytes in, struct key_record *out)
+int apikey_record_decode(struct tally_bytes in, struct apikey_record *out)
 {
 	struct tally_reader r = tally_reader(in.p, in.len);
 	uint8_t version = rd_u8(&r), role = rd_u8(&r);
-	struct tally_bytes hash = rd_bytes(&r, KEY_HASH_LEN);
+	struct tally_bytes hash = rd_bytes(&r, APIKEY_HASH_LEN);
 	struct tally_bytes parent = {NULL, 0};
 
-	if (version > KEY_VERSION)
+	if (version > APIKEY_VERSION)
 		return TALLY_EVERSION;
-	*out = (struct key_record){.role = (enum key_role)role};
+	*out = (struct apikey_record){.role = (enum apikey_role)role};
 	out->tenant = rd_bytes(&r, rd_le16(&r));
 	out->prefix = rd_bytes(&r, rd_le16(&r));
 	out->name = rd_bytes(&r, rd_le16(&r));
-	if (version == KEY_VERSION) {
-		parent = rd_bytes(&r, KEY_ID_LEN);
+	if (version == APIKEY_VERSION) {
+		parent = rd_bytes(&r, APIKEY_ID_LEN);
 		out->allow = rd_bytes(&r, rd_le16(&r));
 	}
-	if (version == 0 || r.bad || r.left || role < KEY_READONLY ||
-	    role > KEY_ADMIN)
+	if (version == 0 || r.bad || r.left || role < APIKEY_READONLY ||
+	    role > APIKEY_ADMIN)
 		return TALLY_ECORRUPT;
 	memcpy(out->hash, hash.p, sizeof(out->hash));
 	if (parent.len)

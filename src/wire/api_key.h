@@ -14,40 +14,44 @@
 #include "base/err.h"
 
 enum {
-	KEY_VERSION = 2,
-	KEY_ID_LEN = 8,
-	KEY_SECRET_LEN = 24,
-	KEY_HASH_LEN = 32, /* BLAKE2b-256 of the secret */
-	KEY_RAW_LEN = KEY_ID_LEN + KEY_SECRET_LEN,
-	KEY_TEXT_MAX = 64,
-	KEY_NAME_MAX = 128,
-	KEY_ALLOW_MAX = 1024,
+	APIKEY_VERSION = 2,
+	APIKEY_ID_LEN = 8,
+	APIKEY_SECRET_LEN = 24,
+	APIKEY_HASH_LEN = 32, /* BLAKE2b-256 of the secret */
+	APIKEY_RAW_LEN = APIKEY_ID_LEN + APIKEY_SECRET_LEN,
+	APIKEY_TEXT_MAX = 64,
+	APIKEY_NAME_MAX = 128,
+	APIKEY_ALLOW_MAX = 1024,
 };
 
-enum key_role { KEY_READONLY = 1, KEY_READWRITE = 2, KEY_ADMIN = 3 };
+enum apikey_role {
+	APIKEY_READONLY = 1,
+	APIKEY_READWRITE = 2,
+	APIKEY_ADMIN = 3
+};
 
-struct key_record {
-	enum key_role role;
-	uint8_t hash[KEY_HASH_LEN];
+struct apikey_record {
+	enum apikey_role role;
+	uint8_t hash[APIKEY_HASH_LEN];
 	struct tally_bytes tenant;
 	struct tally_bytes prefix; /* of the names that it may use */
 	struct tally_bytes name;   /* for people */
 	/* Version 2: */
 	uint8_t
-	    parent[KEY_ID_LEN];   /* an alias of this key, whose role, tenant,
-				     prefix and addresses it has; 0: is none */
-	struct tally_bytes allow; /* addresses, as net.h has them; empty: all
-				   */
+	    parent[APIKEY_ID_LEN]; /* an alias of this key, whose role, tenant,
+				   prefix and addresses it has; 0: is none */
+	struct tally_bytes allow;  /* addresses, as net.h has them; empty: all
+				    */
 };
 
 /* The text of a key, also with blanks or the word that precedes it in a header.
  */
-bool key_parse(struct tally_bytes text, uint8_t raw[KEY_RAW_LEN]);
-void key_text(const uint8_t raw[KEY_RAW_LEN], char out[KEY_TEXT_MAX]);
+bool apikey_parse(struct tally_bytes text, uint8_t raw[APIKEY_RAW_LEN]);
+void apikey_text(const uint8_t raw[APIKEY_RAW_LEN], char out[APIKEY_TEXT_MAX]);
 
-void key_record_encode(const struct key_record *k, struct tally_buf *out);
+void apikey_record_encode(const struct apikey_record *k, struct tally_buf *out);
 /* Bytes in out point into in. 0, TALLY_EVERSION or TALLY_ECORRUPT. */
-int key_record_decode(
-    struct tally_bytes in, struct key_record *out) TALLY_MUST_CHECK;
+int apikey_record_decode(
+    struct tally_bytes in, struct apikey_record *out) TALLY_MUST_CHECK;
 
 #endif

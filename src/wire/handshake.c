@@ -27,13 +27,13 @@ enum {
 	S3_MAC = 24,
 	SHAKE_MAC_LEN = 32,
 	SHAKE_MAGIC_LEN = 4,
-	SHAKE_AT_2 = SHAKE_1_LEN,
-	SHAKE_AT_3 = SHAKE_1_LEN + SHAKE_2_LEN,
+	SHAKE_AT_2 = HANDSHAKE_1_LEN,
+	SHAKE_AT_3 = HANDSHAKE_1_LEN + HANDSHAKE_2_LEN,
 };
 
-_Static_assert(S1_MAC + SHAKE_MAC_LEN == SHAKE_1_LEN, "SHAKE_1");
-_Static_assert(S2_MAC + SHAKE_MAC_LEN == SHAKE_2_LEN, "SHAKE_2");
-_Static_assert(S3_MAC + SHAKE_MAC_LEN == SHAKE_3_LEN, "SHAKE_3");
+_Static_assert(S1_MAC + SHAKE_MAC_LEN == HANDSHAKE_1_LEN, "SHAKE_1");
+_Static_assert(S2_MAC + SHAKE_MAC_LEN == HANDSHAKE_2_LEN, "SHAKE_2");
+_Static_assert(S3_MAC + SHAKE_MAC_LEN == HANDSHAKE_3_LEN, "SHAKE_3");
 _Static_assert(S1_PK + crypto_kx_PUBLICKEYBYTES == S1_MAC, "SHAKE_1");
 _Static_assert(
     S2_HEADER + crypto_secretstream_xchacha20poly1305_HEADERBYTES == S2_MAC,
@@ -41,67 +41,67 @@ _Static_assert(
 
 static const uint8_t shake_magic_1[SHAKE_MAGIC_LEN] = {'T', 'L', 'Y', '1'};
 static const uint8_t shake_magic_2[SHAKE_MAGIC_LEN] = {'T', 'L', 'Y', '2'};
-static const uint8_t shake_guest[SHAKE_CLUSTER_LEN];
+static const uint8_t shake_guest[HANDSHAKE_CLUSTER_LEN];
 
 /* Which of the keys: of the MACs of the messages, of the sessions. */
 enum shake_key { SHAKE_K1, SHAKE_K2, SHAKE_K3, SHAKE_K_SESSION };
 
-void shake_keys_init(
-    struct shake_keys *k, const uint8_t secret[SHAKE_SECRET_LEN])
+void handshake_keys_init(
+    struct handshake_keys *k, const uint8_t secret[HANDSHAKE_SECRET_LEN])
 {
 	static const char context[] = "tallylnk";
 
 	_Static_assert(sizeof(context) == crypto_kdf_CONTEXTBYTES + 1, "kdf");
 	_Static_assert(
-	    (int)SHAKE_SECRET_LEN == (int)crypto_kdf_KEYBYTES, "kdf");
+	    (int)HANDSHAKE_SECRET_LEN == (int)crypto_kdf_KEYBYTES, "kdf");
 	for (unsigned i = 0; i < 4; i++)
 		(void)crypto_kdf_derive_from_key(
-		    k->k[i], SHAKE_KEY_LEN, i + 1, context, secret);
+		    k->k[i], HANDSHAKE_KEY_LEN, i + 1, context, secret);
 }
 
-void shake_keys_fini(struct shake_keys *k)
+void handshake_keys_fini(struct handshake_keys *k)
 {
 	sodium_memzero(k, sizeof(*k));
 }
 
-void shake_init(struct shake *s, const struct shake_party *self,
-    bool is_initiator, enum shake_channel channel, uint64_t peer_id)
+void handshake_init(struct handshake *s, const struct handshake_party *self,
+    bool is_initiator, enum handshake_channel channel, uint64_t peer_id)
 {
 	tally_assert(self->id != 0);
-	*s = (struct shake){
+	*s = (struct handshake){
 	    .is_initiator = is_initiator,
-	    .step = is_initiator ? SHAKE_BEGIN : SHAKE_WAIT_1,
+	    .step = is_initiator ? HANDSHAKE_BEGIN : HANDSHAKE_WAIT_1,
 	    .channel = channel,
 	    .peer_id = peer_id,
 	    .self = *self,
 	};
 }
 
-void shake_fini(struct shake *s)
+void handshake_fini(struct handshake *s)
 {
 	sodium_memzero(s, sizeof(*s));
 }
 
-size_t shake_want(const struct shake *s)
+size_t handshake_want(const struct handshake *s)
 {
 	switch (s->step) {
-	case SHAKE_WAIT_1:
-		return SHAKE_1_LEN;
-	case SHAKE_WAIT_2:
-		return SHAKE_2_LEN;
-	case SHAKE_WAIT_3:
-		return SHAKE_3_LEN;
-	case SHAKE_BEGIN:
-	case SHAKE_DONE:
-	case SHAKE_FAILED:
+	case HANDSHAKE_WAIT_1:
+		return HANDSHAKE_1_LEN;
+	case HANDSHAKE_WAIT_2:
+		return HANDSHAKE_2_LEN;
+	case HANDSHAKE_WAIT_3:
+		return HANDSHAKE_3_LEN;
+	case HANDSHAKE_BEGIN:
+	case HANDSHAKE_DONE:
+	case HANDSHAKE_FAILED:
 		break;
 	}
 	return 0;
 }
 
-static int shake_fail(struct shake *s, int err, const char *why)
+static int shake_fail(struct handshake *s, int err, const char *why)
 {
-	s->step = SHAKE_FAILED;
+	s->step = HANDSHAKE_FAILED;
 	s->why = why;
 	sodium_memzero(s->sk, sizeof(s->sk));
 	sodium_memzero(s->rx_key, sizeof(s->rx_key));
@@ -109,15 +109,16 @@ static int shake_fail(struct shake *s, int err, const char *why)
 }
 
 /* Over the first len bytes of the transcript. */
-static void shake_mac(const struct shake *s, enum shake_key key, size_t len,
+static void shake_mac(const struct handshake *s, enum shake_key key, size_t len,
     uint8_t out[SHAKE_MAC_LEN])
 {
 	(void)crypto_generichash(out, SHAKE_MAC_LEN, s->transcript, len,
-	    s->self.keys->k[key], SHAKE_KEY_LEN);
+	    s->self.keys->k[key], HANDSHAKE_KEY_LEN);
 }
 
 /* Is the MAC right that stands behind the first len bytes? */
-static bool shake_mac_ok(const struct shake *s, enum shake_key key, size_t len)
+static bool shake_mac_ok(
+    const struct handshake *s, enum shake_key key, size_t len)
 {
 	uint8_t mac[SHAKE_MAC_LEN];
 
@@ -127,24 +128,24 @@ static bool shake_mac_ok(const struct shake *s, enum shake_key key, size_t len)
 
 /* BLAKE2b-256 of the key of crypto_kx and what was said up to R's ephemeral
  * key, under a key that only holders of the secret have. */
-static void shake_session(
-    const struct shake *s, const uint8_t *kx, uint8_t out[SHAKE_KEY_LEN])
+static void shake_session(const struct handshake *s, const uint8_t *kx,
+    uint8_t out[HANDSHAKE_KEY_LEN])
 {
-	uint8_t in[SHAKE_KEY_LEN + SHAKE_AT_2 + S2_HEADER];
+	uint8_t in[HANDSHAKE_KEY_LEN + SHAKE_AT_2 + S2_HEADER];
 
-	memcpy(in, kx, SHAKE_KEY_LEN);
-	memcpy(in + SHAKE_KEY_LEN, s->transcript, SHAKE_AT_2 + S2_HEADER);
-	(void)crypto_generichash(out, SHAKE_KEY_LEN, in, sizeof(in),
-	    s->self.keys->k[SHAKE_K_SESSION], SHAKE_KEY_LEN);
+	memcpy(in, kx, HANDSHAKE_KEY_LEN);
+	memcpy(in + HANDSHAKE_KEY_LEN, s->transcript, SHAKE_AT_2 + S2_HEADER);
+	(void)crypto_generichash(out, HANDSHAKE_KEY_LEN, in, sizeof(in),
+	    s->self.keys->k[SHAKE_K_SESSION], HANDSHAKE_KEY_LEN);
 	sodium_memzero(in, sizeof(in));
 }
 
 /* Both session keys; false if the peer's ephemeral key is a weak one. */
-static bool shake_agree(struct shake *s, uint8_t tx_key[SHAKE_KEY_LEN])
+static bool shake_agree(struct handshake *s, uint8_t tx_key[HANDSHAKE_KEY_LEN])
 {
 	const uint8_t *i_pk = s->transcript + S1_PK;
 	const uint8_t *r_pk = s->transcript + SHAKE_AT_2 + S2_PK;
-	uint8_t kx_rx[SHAKE_KEY_LEN], kx_tx[SHAKE_KEY_LEN];
+	uint8_t kx_rx[HANDSHAKE_KEY_LEN], kx_tx[HANDSHAKE_KEY_LEN];
 	int rc;
 
 	if (s->is_initiator)
@@ -163,9 +164,9 @@ static bool shake_agree(struct shake *s, uint8_t tx_key[SHAKE_KEY_LEN])
 	return rc == 0;
 }
 
-static bool shake_begin_tx(struct shake *s, uint8_t *out_header)
+static bool shake_begin_tx(struct handshake *s, uint8_t *out_header)
 {
-	uint8_t tx_key[SHAKE_KEY_LEN];
+	uint8_t tx_key[HANDSHAKE_KEY_LEN];
 	bool ok = shake_agree(s, tx_key);
 
 	if (ok)
@@ -175,7 +176,7 @@ static bool shake_begin_tx(struct shake *s, uint8_t *out_header)
 	return ok;
 }
 
-static bool shake_begin_rx(struct shake *s, const uint8_t *header)
+static bool shake_begin_rx(struct handshake *s, const uint8_t *header)
 {
 	int rc = crypto_secretstream_xchacha20poly1305_init_pull(
 	    &s->rx, header, s->rx_key);
@@ -186,21 +187,21 @@ static bool shake_begin_rx(struct shake *s, const uint8_t *header)
 
 /* --- the initiator */
 
-static size_t shake_send_1(struct shake *s, uint8_t *out)
+static size_t shake_send_1(struct handshake *s, uint8_t *out)
 {
 	uint8_t *m = s->transcript;
 
 	memcpy(m + S_MAGIC, shake_magic_1, SHAKE_MAGIC_LEN);
-	put_le16(m + S_VERSION, SHAKE_VERSION);
+	put_le16(m + S_VERSION, HANDSHAKE_VERSION);
 	m[S1_CHANNEL] = (uint8_t)s->channel;
-	memcpy(m + S1_CLUSTER, s->self.cluster, SHAKE_CLUSTER_LEN);
+	memcpy(m + S1_CLUSTER, s->self.cluster, HANDSHAKE_CLUSTER_LEN);
 	put_le64(m + S1_ID, s->self.id);
 	put_le64(m + S1_PEER_ID, s->peer_id);
 	(void)crypto_kx_keypair(m + S1_PK, s->sk);
 	shake_mac(s, SHAKE_K1, S1_MAC, m + S1_MAC);
-	memcpy(out, m, SHAKE_1_LEN);
-	s->step = SHAKE_WAIT_2;
-	return SHAKE_1_LEN;
+	memcpy(out, m, HANDSHAKE_1_LEN);
+	s->step = HANDSHAKE_WAIT_2;
+	return HANDSHAKE_1_LEN;
 }
 
 static const char shake_other_cluster[] =
@@ -210,13 +211,13 @@ static const char shake_other_cluster[] =
 static const char *shake_status_text(unsigned status)
 {
 	static const char *const texts[] = {
-	    [SHAKE_OK] = "",
-	    [SHAKE_OTHER_VERSION] = "speaks another version",
-	    [SHAKE_OTHER_CLUSTER] = shake_other_cluster,
-	    [SHAKE_OTHER_ID] = "another node answers at this address",
-	    [SHAKE_SAME_ID] = "has the same id",
-	    [SHAKE_NO_CHANNEL] = "does not know the channel",
-	    [SHAKE_NO_GUEST] = "serves members of its cluster only",
+	    [HANDSHAKE_OK] = "",
+	    [HANDSHAKE_OTHER_VERSION] = "speaks another version",
+	    [HANDSHAKE_OTHER_CLUSTER] = shake_other_cluster,
+	    [HANDSHAKE_OTHER_ID] = "another node answers at this address",
+	    [HANDSHAKE_SAME_ID] = "has the same id",
+	    [HANDSHAKE_NO_CHANNEL] = "does not know the channel",
+	    [HANDSHAKE_NO_GUEST] = "serves members of its cluster only",
 	};
 
 	return status < sizeof(texts) / sizeof(texts[0])
@@ -226,11 +227,11 @@ static const char *shake_status_text(unsigned status)
 
 static const char *shake_version_text(uint16_t version)
 {
-	return version < SHAKE_VERSION ? "too old" : "too new";
+	return version < HANDSHAKE_VERSION ? "too old" : "too new";
 }
 
 /* R has answered: is it whom we want, and does it want us? */
-static int shake_check_2(struct shake *s)
+static int shake_check_2(struct handshake *s)
 {
 	const uint8_t *m = s->transcript + SHAKE_AT_2;
 	uint64_t id = get_le64(m + S2_ID);
@@ -241,22 +242,22 @@ static int shake_check_2(struct shake *s)
 		return shake_fail(s, TALLY_EAUTH, "has another secret");
 	s->peer_version = get_le16(m + S_VERSION);
 	s->peer_id = id;
-	if (s->peer_version != SHAKE_VERSION)
+	if (s->peer_version != HANDSHAKE_VERSION)
 		return shake_fail(
 		    s, TALLY_EVERSION, shake_version_text(s->peer_version));
-	if (m[S2_STATUS] != SHAKE_OK)
+	if (m[S2_STATUS] != HANDSHAKE_OK)
 		return shake_fail(
 		    s, TALLY_EAUTH, shake_status_text(m[S2_STATUS]));
 	if (expected && id != expected)
 		return shake_fail(
-		    s, TALLY_EAUTH, shake_status_text(SHAKE_OTHER_ID));
+		    s, TALLY_EAUTH, shake_status_text(HANDSHAKE_OTHER_ID));
 	if (id == 0 || id == s->self.id)
 		return shake_fail(
-		    s, TALLY_EAUTH, shake_status_text(SHAKE_SAME_ID));
+		    s, TALLY_EAUTH, shake_status_text(HANDSHAKE_SAME_ID));
 	return 0;
 }
 
-static int shake_take_2(struct shake *s, uint8_t *out, size_t *out_len)
+static int shake_take_2(struct handshake *s, uint8_t *out, size_t *out_len)
 {
 	uint8_t *m = s->transcript + SHAKE_AT_3;
 	int rc = shake_check_2(s);
@@ -267,16 +268,16 @@ static int shake_take_2(struct shake *s, uint8_t *out, size_t *out_len)
 	    !shake_begin_rx(s, s->transcript + SHAKE_AT_2 + S2_HEADER))
 		return shake_fail(s, TALLY_EAUTH, "has a weak key");
 	shake_mac(s, SHAKE_K3, SHAKE_AT_3 + S3_MAC, m + S3_MAC);
-	memcpy(out, m, SHAKE_3_LEN);
-	*out_len = SHAKE_3_LEN;
-	s->step = SHAKE_DONE;
+	memcpy(out, m, HANDSHAKE_3_LEN);
+	*out_len = HANDSHAKE_3_LEN;
+	s->step = HANDSHAKE_DONE;
 	return 0;
 }
 
 /* --- the responder */
 
-/* What to say to an authentic SHAKE_1. */
-static enum shake_status shake_judge_1(struct shake *s)
+/* What to say to an authentic HANDSHAKE_1. */
+static enum handshake_status shake_judge_1(struct handshake *s)
 {
 	const uint8_t *m = s->transcript;
 	uint64_t asked = get_le64(m + S1_PEER_ID);
@@ -285,41 +286,41 @@ static enum shake_status shake_judge_1(struct shake *s)
 	s->peer_version = get_le16(m + S_VERSION);
 	s->peer_id = get_le64(m + S1_ID);
 	s->is_guest =
-	    memcmp(m + S1_CLUSTER, shake_guest, SHAKE_CLUSTER_LEN) == 0;
-	if (s->peer_version != SHAKE_VERSION)
-		return SHAKE_OTHER_VERSION;
-	if (channel < SHAKE_RAFT || channel > SHAKE_BULK)
-		return SHAKE_NO_CHANNEL;
-	s->channel = (enum shake_channel)channel;
-	if (s->is_guest && s->channel != SHAKE_CONTROL)
-		return SHAKE_NO_GUEST;
+	    memcmp(m + S1_CLUSTER, shake_guest, HANDSHAKE_CLUSTER_LEN) == 0;
+	if (s->peer_version != HANDSHAKE_VERSION)
+		return HANDSHAKE_OTHER_VERSION;
+	if (channel < HANDSHAKE_RAFT || channel > HANDSHAKE_BULK)
+		return HANDSHAKE_NO_CHANNEL;
+	s->channel = (enum handshake_channel)channel;
+	if (s->is_guest && s->channel != HANDSHAKE_CONTROL)
+		return HANDSHAKE_NO_GUEST;
 	if (!s->is_guest &&
-	    memcmp(m + S1_CLUSTER, s->self.cluster, SHAKE_CLUSTER_LEN) != 0)
-		return SHAKE_OTHER_CLUSTER;
+	    memcmp(m + S1_CLUSTER, s->self.cluster, HANDSHAKE_CLUSTER_LEN) != 0)
+		return HANDSHAKE_OTHER_CLUSTER;
 	if (asked && asked != s->self.id)
-		return SHAKE_OTHER_ID;
+		return HANDSHAKE_OTHER_ID;
 	if (s->peer_id == 0 || s->peer_id == s->self.id)
-		return SHAKE_SAME_ID;
-	return SHAKE_OK;
+		return HANDSHAKE_SAME_ID;
+	return HANDSHAKE_OK;
 }
 
 /* For our own log, where R's point of view needs other words. */
-static int shake_refuse(struct shake *s, enum shake_status status)
+static int shake_refuse(struct handshake *s, enum handshake_status status)
 {
-	if (status == SHAKE_OTHER_VERSION)
+	if (status == HANDSHAKE_OTHER_VERSION)
 		return shake_fail(
 		    s, TALLY_EVERSION, shake_version_text(s->peer_version));
-	if (status == SHAKE_OTHER_ID)
+	if (status == HANDSHAKE_OTHER_ID)
 		return shake_fail(s, TALLY_EAUTH, "asks for another node");
-	if (status == SHAKE_NO_GUEST)
+	if (status == HANDSHAKE_NO_GUEST)
 		return shake_fail(s, TALLY_EAUTH, "is of no cluster yet");
-	if (status == SHAKE_NO_CHANNEL)
+	if (status == HANDSHAKE_NO_CHANNEL)
 		return shake_fail(s, TALLY_EAUTH, "asks for no known channel");
 	return shake_fail(s, TALLY_EAUTH, shake_status_text(status));
 }
 
 /* I may still have the secret from before. */
-static bool shake_knows(struct shake *s)
+static bool shake_knows(struct handshake *s)
 {
 	if (shake_mac_ok(s, SHAKE_K1, S1_MAC))
 		return true;
@@ -329,62 +330,62 @@ static bool shake_knows(struct shake *s)
 	return shake_mac_ok(s, SHAKE_K1, S1_MAC);
 }
 
-static int shake_take_1(struct shake *s, uint8_t *out, size_t *out_len)
+static int shake_take_1(struct handshake *s, uint8_t *out, size_t *out_len)
 {
 	uint8_t *m = s->transcript + SHAKE_AT_2;
-	enum shake_status status;
+	enum handshake_status status;
 
 	if (memcmp(s->transcript, shake_magic_1, SHAKE_MAGIC_LEN) != 0 ||
 	    !shake_knows(s))
 		return shake_fail(s, TALLY_EAUTH, "has not our secret");
 	status = shake_judge_1(s);
 	memcpy(m + S_MAGIC, shake_magic_2, SHAKE_MAGIC_LEN);
-	put_le16(m + S_VERSION, SHAKE_VERSION);
+	put_le16(m + S_VERSION, HANDSHAKE_VERSION);
 	m[S2_STATUS] = (uint8_t)status;
 	put_le64(m + S2_ID, s->self.id);
 	(void)crypto_kx_keypair(m + S2_PK, s->sk);
-	if (status == SHAKE_OK && !shake_begin_tx(s, m + S2_HEADER))
+	if (status == HANDSHAKE_OK && !shake_begin_tx(s, m + S2_HEADER))
 		return shake_fail(s, TALLY_EAUTH, "has a weak key");
 	shake_mac(s, SHAKE_K2, SHAKE_AT_2 + S2_MAC, m + S2_MAC);
-	memcpy(out, m, SHAKE_2_LEN);
-	*out_len = SHAKE_2_LEN;
-	if (status != SHAKE_OK)
+	memcpy(out, m, HANDSHAKE_2_LEN);
+	*out_len = HANDSHAKE_2_LEN;
+	if (status != HANDSHAKE_OK)
 		return shake_refuse(s, status);
-	s->step = SHAKE_WAIT_3;
+	s->step = HANDSHAKE_WAIT_3;
 	return 0;
 }
 
-static int shake_take_3(struct shake *s)
+static int shake_take_3(struct handshake *s)
 {
 	if (!shake_mac_ok(s, SHAKE_K3, SHAKE_AT_3 + S3_MAC))
 		return shake_fail(
 		    s, TALLY_EAUTH, "has not finished its handshake");
 	if (!shake_begin_rx(s, s->transcript + SHAKE_AT_3 + S3_HEADER))
 		return shake_fail(s, TALLY_EAUTH, "has a weak key");
-	s->step = SHAKE_DONE;
+	s->step = HANDSHAKE_DONE;
 	return 0;
 }
 
-int shake_step(struct shake *s, struct tally_bytes in,
-    uint8_t out[SHAKE_MESSAGE_MAX], size_t *out_len)
+int handshake_step(struct handshake *s, struct tally_bytes in,
+    uint8_t out[HANDSHAKE_MESSAGE_MAX], size_t *out_len)
 {
 	*out_len = 0;
-	tally_assert(in.len == shake_want(s));
+	tally_assert(in.len == handshake_want(s));
 	switch (s->step) {
-	case SHAKE_BEGIN:
+	case HANDSHAKE_BEGIN:
 		*out_len = shake_send_1(s, out);
 		return 0;
-	case SHAKE_WAIT_1:
+	case HANDSHAKE_WAIT_1:
 		memcpy(s->transcript, in.p, in.len);
 		return shake_take_1(s, out, out_len);
-	case SHAKE_WAIT_2:
+	case HANDSHAKE_WAIT_2:
 		memcpy(s->transcript + SHAKE_AT_2, in.p, in.len);
 		return shake_take_2(s, out, out_len);
-	case SHAKE_WAIT_3:
+	case HANDSHAKE_WAIT_3:
 		memcpy(s->transcript + SHAKE_AT_3, in.p, in.len);
 		return shake_take_3(s);
-	case SHAKE_DONE:
-	case SHAKE_FAILED:
+	case HANDSHAKE_DONE:
+	case HANDSHAKE_FAILED:
 		break;
 	}
 	tally_panic(__FILE__, __LINE__, "a step after the last");

@@ -125,7 +125,7 @@ static enum outcome writers_outcome(struct writer *w, int err, int *out_err)
 
 /* The nth "data":"NUMBER" of an answer. */
 static int64_t writers_number(
-    struct writer *w, const struct tally_answer *a, unsigned nth)
+    struct writer *w, const struct tally_response *a, unsigned nth)
 {
 	static const char mark[] = "\"data\":\"";
 	char text[512];
@@ -145,9 +145,9 @@ static int64_t writers_number(
 }
 
 static int writers_post(struct writer *w, const char *target, const char *body,
-    const char *idempotency, struct tally_answer *a)
+    const char *idempotency, struct tally_response *a)
 {
-	struct tally_call call = {.method = "POST",
+	struct tally_request call = {.method = "POST",
 	    .target = target,
 	    .body = tally_bytes_str(body),
 	    .idempotency = idempotency};
@@ -218,7 +218,7 @@ static void writers_see(
 static void writers_once(struct writer *w)
 {
 	char body[128], id[64];
-	struct tally_answer a = {0};
+	struct tally_response a = {0};
 	bool maybe = false;
 	enum outcome o;
 	int err;
@@ -232,7 +232,7 @@ static void writers_once(struct writer *w)
 		maybe |= o == WRITERS_UNKNOWN;
 		if (o == WRITERS_NOT_DONE && !maybe &&
 		    atomic_load(&writers_stop)) { /* a disk may stay full */
-			tally_answer_fini(&a);
+			tally_response_fini(&a);
 			return;
 		}
 	} while (o != WRITERS_DONE);
@@ -244,12 +244,12 @@ static void writers_once(struct writer *w)
 		    "once is %" PRId64 " after %" PRId64
 		    " bumps, each done exactly once",
 		    writers_number(w, &a, 0), w->once);
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 }
 
 static void writers_maybe(struct writer *w)
 {
-	struct tally_answer a = {0};
+	struct tally_response a = {0};
 	char body[128];
 	int err;
 
@@ -269,12 +269,12 @@ static void writers_maybe(struct writer *w)
 	case WRITERS_NOT_DONE:
 		break;
 	}
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 }
 
 static void writers_pair(struct writer *w)
 {
-	struct tally_answer a = {0};
+	struct tally_response a = {0};
 	char body[256];
 	int err;
 
@@ -299,7 +299,7 @@ static void writers_pair(struct writer *w)
 	case WRITERS_NOT_DONE:
 		break;
 	}
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 }
 
 /* --- a chain of compare and swap */
@@ -329,7 +329,7 @@ static void writers_chain_read(struct writer *w, bool maybe_next)
 
 static void writers_chain(struct writer *w)
 {
-	struct tally_answer a = {0};
+	struct tally_response a = {0};
 	char body[160];
 	int err;
 
@@ -355,7 +355,7 @@ static void writers_chain(struct writer *w)
 	case WRITERS_NOT_DONE:
 		break;
 	}
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 }
 
 /* --- values */

@@ -21,18 +21,18 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 enum { FUZZ_CALLS = 4, FUZZ_REQS_MAX = 64, FUZZ_MAC = 72 };
 
-static struct shake_keys fuzz_keys;
-static struct shake_party fuzz_party[2];
-static struct link fuzz_link;
+static struct handshake_keys fuzz_keys;
+static struct handshake_party fuzz_party[2];
+static struct transport fuzz_link;
 
 static void fuzz_setup(void)
 {
-	static const uint8_t secret[SHAKE_SECRET_LEN] = {1};
+	static const uint8_t secret[HANDSHAKE_SECRET_LEN] = {1};
 
 	if (fuzz_party[0].keys)
 		return;
 	tally_assert(sodium_init() >= 0);
-	shake_keys_init(&fuzz_keys, secret);
+	handshake_keys_init(&fuzz_keys, secret);
 	for (int i = 0; i < 2; i++) {
 		fuzz_party[i].keys = &fuzz_keys;
 		fuzz_party[i].id = (uint64_t)i + 1;
@@ -49,58 +49,59 @@ static void fuzz_mix(uint8_t *m, size_t len, struct tally_reader *in)
 
 static void fuzz_mac(const uint8_t *one, uint8_t *m, int which)
 {
-	uint8_t all[SHAKE_1_LEN + FUZZ_MAC];
+	uint8_t all[HANDSHAKE_1_LEN + FUZZ_MAC];
 	size_t len = which ? sizeof(all) : FUZZ_MAC;
 
-	memcpy(all, one, which ? SHAKE_1_LEN : FUZZ_MAC);
+	memcpy(all, one, which ? HANDSHAKE_1_LEN : FUZZ_MAC);
 	memcpy(all + len - FUZZ_MAC, m, FUZZ_MAC);
 	(void)crypto_generichash(
-	    m + FUZZ_MAC, 32, all, len, fuzz_keys.k[which], SHAKE_KEY_LEN);
+	    m + FUZZ_MAC, 32, all, len, fuzz_keys.k[which], HANDSHAKE_KEY_LEN);
 }
 
 /* One step; what fails says why, and is not more than the next message. */
-static int fuzz_step(struct shake *s, const uint8_t *in, uint8_t *out)
+static int fuzz_step(struct handshake *s, const uint8_t *in, uint8_t *out)
 {
 	size_t len;
-	int rc = shake_step(s, tally_bytes(in, shake_want(s)), out, &len);
+	int rc =
+	    handshake_step(s, tally_bytes(in, handshake_want(s)), out, &len);
 
-	tally_assert(len <= SHAKE_MESSAGE_MAX);
+	tally_assert(len <= HANDSHAKE_MESSAGE_MAX);
 	tally_assert(
 	    rc == 0 || ((rc == TALLY_EAUTH || rc == TALLY_EVERSION) && s->why));
-	tally_assert((rc != 0) == (s->step == SHAKE_FAILED));
+	tally_assert((rc != 0) == (s->step == HANDSHAKE_FAILED));
 	return rc;
 }
 
 /* A handshake with changes to each message; an insider makes its MACs right. */
 static void fuzz_shake(struct tally_reader in, bool is_insider)
 {
-	uint8_t m[3][SHAKE_MESSAGE_MAX], none[SHAKE_MESSAGE_MAX];
-	uint8_t before[SHAKE_1_LEN];
-	struct shake i, r;
+	uint8_t m[3][HANDSHAKE_MESSAGE_MAX], none[HANDSHAKE_MESSAGE_MAX];
+	uint8_t before[HANDSHAKE_1_LEN];
+	struct handshake i, r;
 	int rc;
 
-	shake_init(&i, &fuzz_party[0], true, SHAKE_CONTROL, 0);
-	shake_init(&r, &fuzz_party[1], false, SHAKE_RAFT, 0);
+	handshake_init(&i, &fuzz_party[0], true, HANDSHAKE_CONTROL, 0);
+	handshake_init(&r, &fuzz_party[1], false, HANDSHAKE_RAFT, 0);
 	tally_assert(fuzz_step(&i, NULL, m[0]) == 0);
 	memcpy(before, m[0], sizeof(before));
-	fuzz_mix(m[0], SHAKE_1_LEN, &in);
+	fuzz_mix(m[0], HANDSHAKE_1_LEN, &in);
 	if (is_insider)
 		fuzz_mac(m[0], m[0], 0);
 	rc = fuzz_step(&r, m[0], m[1]);
 	tally_assert(is_insider || rc == TALLY_EAUTH ||
 		     memcmp(before, m[0], sizeof(before)) == 0);
 	if (rc == 0) {
-		fuzz_mix(m[1], SHAKE_2_LEN, &in);
+		fuzz_mix(m[1], HANDSHAKE_2_LEN, &in);
 		if (is_insider)
 			fuzz_mac(before, m[1], 1);
 		rc = fuzz_step(&i, m[1], m[2]);
 	}
 	if (rc == 0) {
-		fuzz_mix(m[2], SHAKE_3_LEN, &in);
+		fuzz_mix(m[2], HANDSHAKE_3_LEN, &in);
 		(void)fuzz_step(&r, m[2], none);
 	}
-	shake_fini(&i);
-	shake_fini(&r);
+	handshake_fini(&i);
+	handshake_fini(&r);
 }
 
 static void fuzz_frames(struct tally_bytes in)
@@ -135,10 +136,10 @@ static void fuzz_head(struct tally_bytes in)
 
 /* --- messages */
 
-static struct link_req *fuzz_reqs[FUZZ_REQS_MAX];
+static struct transport_req *fuzz_reqs[FUZZ_REQS_MAX];
 static unsigned fuzz_nreqs;
 
-static void on_fuzz_request(struct link_req *r, void *arg)
+static void on_fuzz_request(struct transport_req *r, void *arg)
 {
 	(void)arg;
 	fuzz_reqs[fuzz_nreqs++] = r;
@@ -154,9 +155,9 @@ static void on_fuzz_answer(int err, struct tally_bytes body, void *arg)
 		sum = (uint8_t)(sum ^ body.p[i]);
 }
 
-static struct link_conn *fuzz_conn_new(bool is_initiator)
+static struct transport_conn *fuzz_conn_new(bool is_initiator)
 {
-	struct link_conn *c = tally_new(struct link_conn);
+	struct transport_conn *c = tally_new(struct transport_conn);
 
 	fuzz_link.opts.on_request = on_fuzz_request;
 	fuzz_link.is_stopped = true; /* so that answers go nowhere */
@@ -165,16 +166,17 @@ static struct link_conn *fuzz_conn_new(bool is_initiator)
 	(void)pthread_mutex_init(&fuzz_link.lock, NULL);
 	atomic_store(&fuzz_link.refs, 1);
 	c->link = &fuzz_link;
-	c->state = LINK_OPEN;
+	c->state = TRANSPORT_OPEN;
 	c->is_initiator = is_initiator;
 	list_init(&c->dirty);
-	c->rpc = tally_new(struct link_rpc);
+	c->rpc = tally_new(struct transport_rpc);
 	list_init(&c->rpc->calls);
 	list_init(&c->rpc->reqs);
 	for (unsigned i = 0; is_initiator && i < FUZZ_CALLS; i++) {
-		struct link_call_full *call = tally_new(struct link_call_full);
+		struct transport_call_full *call =
+		    tally_new(struct transport_call_full);
 
-		*call = (struct link_call_full){
+		*call = (struct transport_call_full){
 		    .link = &fuzz_link, .id = i, .cb = on_fuzz_answer};
 		list_add_tail(&c->rpc->calls, &call->node);
 		c->rpc->ncalls++;
@@ -182,17 +184,18 @@ static struct link_conn *fuzz_conn_new(bool is_initiator)
 	return c;
 }
 
-static void fuzz_conn_free(struct link_conn *c)
+static void fuzz_conn_free(struct transport_conn *c)
 {
 	struct list *calls = &c->rpc->calls;
 
 	for (struct list *n = list_pop(calls); n; n = list_pop(calls))
-		free(list_of(n, struct link_call_full, node));
+		free(list_of(n, struct transport_call_full, node));
 	list_init(&c->dirty);
-	c->state = LINK_CLOSED;
-	link_req_detach(c);
+	c->state = TRANSPORT_CLOSED;
+	transport_req_detach(c);
 	while (fuzz_nreqs)
-		link_answer(fuzz_reqs[--fuzz_nreqs], 0, tally_bytes(NULL, 0));
+		transport_reply(
+		    fuzz_reqs[--fuzz_nreqs], 0, tally_bytes(NULL, 0));
 	tally_assert(atomic_load(&fuzz_link.refs) == 1);
 	free(c->rpc->body);
 	free(c->rpc);
@@ -203,7 +206,7 @@ static void fuzz_conn_free(struct link_conn *c)
 static void fuzz_messages(struct tally_reader in, bool is_initiator)
 {
 	static uint8_t plain[FRAME_MAX];
-	struct link_conn *c = fuzz_conn_new(is_initiator);
+	struct transport_conn *c = fuzz_conn_new(is_initiator);
 	int rc = 0;
 
 	while (rc == 0 && in.left && fuzz_nreqs < FUZZ_REQS_MAX) {
@@ -214,8 +217,8 @@ static void fuzz_messages(struct tally_reader in, bool is_initiator)
 		memset(plain, 0, len);
 		if (have)
 			memcpy(plain, rd_bytes(&in, have).p, have);
-		rc = is_initiator ? link_call_deliver(c, b)
-				  : link_req_deliver(c, b);
+		rc = is_initiator ? transport_call_deliver(c, b)
+				  : transport_req_deliver(c, b);
 	}
 	fuzz_conn_free(c);
 }

@@ -14,30 +14,30 @@ enum { FUZZ_MAX = 1 << 20 };
 
 static void fuzz_text(struct tally_bytes in)
 {
-	uint8_t raw[KEY_RAW_LEN], again[KEY_RAW_LEN];
-	char text[KEY_TEXT_MAX];
+	uint8_t raw[APIKEY_RAW_LEN], again[APIKEY_RAW_LEN];
+	char text[APIKEY_TEXT_MAX];
 
-	if (!key_parse(in, raw))
+	if (!apikey_parse(in, raw))
 		return;
-	key_text(raw, text);
+	apikey_text(raw, text);
 	tally_assert(memmem(in.p, in.len, text, strlen(text)) != NULL);
-	tally_assert(key_parse(tally_bytes_str(text), again) &&
+	tally_assert(apikey_parse(tally_bytes_str(text), again) &&
 		     memcmp(raw, again, sizeof(raw)) == 0);
 }
 
 static void fuzz_record(struct tally_bytes in)
 {
-	static const uint8_t none[KEY_ID_LEN];
-	struct key_record k;
+	static const uint8_t none[APIKEY_ID_LEN];
+	struct apikey_record k;
 	struct tally_buf b;
 
-	if (key_record_decode(in, &k))
+	if (apikey_record_decode(in, &k))
 		return;
 	tally_buf_init(&b, FUZZ_MAX);
-	key_record_encode(&k, &b);
+	apikey_record_encode(&k, &b);
 	/* the second version may say what the first one has no words for */
 	tally_assert(tally_bytes_eq(tally_buf_bytes(&b), in) ||
-		     (in.p[0] == KEY_VERSION && !k.allow.len &&
+		     (in.p[0] == APIKEY_VERSION && !k.allow.len &&
 			 memcmp(k.parent, none, sizeof(none)) == 0));
 	tally_buf_fini(&b);
 }

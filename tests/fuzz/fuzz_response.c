@@ -13,7 +13,7 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 struct fuzz_out {
-	struct tally_answer a;
+	struct tally_response a;
 	struct tally_parse ps;
 	struct tally_buf parts;
 	int err;
@@ -79,8 +79,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	fuzz_read(&whole, in, 0, data[0] & 1);
 	fuzz_read(&pieces, in, 1 + data[0] / 2, data[0] & 1);
 	fuzz_compare(&whole, &pieces);
-	tally_answer_fini(&whole.a);
-	tally_answer_fini(&pieces.a);
+	tally_response_fini(&whole.a);
+	tally_response_fini(&pieces.a);
 	tally_buf_fini(&whole.parts);
 	tally_buf_fini(&pieces.parts);
 	return 0;

@@ -80,7 +80,7 @@ static const char *audit_parents(struct audit *a, struct tally_bytes key)
 
 	for (path.len = tally_path_parent(path); path.len;
 	     path.len = tally_path_parent(path)) {
-		int err = store_get(a->txn, STORE_NODE,
+		int err = store_get(a->txn, STORE_ENTRY,
 		    tally_bytes(key.p, ENTRY_KEY_HEAD_LEN + path.len), &raw);
 
 		if (err && err != TALLY_ENOTFOUND)
@@ -141,7 +141,7 @@ static const char *audit_node(
 		    get_le64(a->usage.p) + entry_charge(path.len, &e));
 	a->is.entries++;
 	a->is.bytes += key.len + value.len;
-	state_hash_add(&a->is.hash, STORE_NODE, key, value);
+	state_hash_add(&a->is.hash, STORE_ENTRY, key, value);
 	tally_buf_le64(&a->inos, e.ino);
 	if (!wrong)
 		wrong = audit_parents(a, key);
@@ -367,7 +367,7 @@ static const char *audit_counters(struct audit *a)
 static const char *audit_all(struct audit *a)
 {
 	const struct store_state *st = store_state(a->txn);
-	const char *wrong = audit_each(a, STORE_NODE, audit_node);
+	const char *wrong = audit_each(a, STORE_ENTRY, audit_node);
 
 	if (!wrong && a->is.entries != st->entries)
 		wrong = "entries differ from a recount";

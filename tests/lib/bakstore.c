@@ -53,7 +53,7 @@ static void bakstore_set_one(struct store_txn *t, unsigned i, const char *text)
 
 	(void)snprintf(path, sizeof(path), "k/%08u", i);
 	key = entry_key(raw, TALLY_SPACE_KEYS, 1, tally_bytes_str(path));
-	rc = store_get(t, STORE_NODE, key, &old);
+	rc = store_get(t, STORE_ENTRY, key, &old);
 	if (rc == TALLY_ENOTFOUND) {
 		old = tally_bytes(NULL, 0);
 		st->entries++;
@@ -61,7 +61,7 @@ static void bakstore_set_one(struct store_txn *t, unsigned i, const char *text)
 	tally_buf_init(&b, 1 << 20);
 	entry_encode(&e, &b);
 	ck_assert_int_eq(
-	    store_put(t, STORE_NODE, key, tally_buf_bytes(&b), old), 0);
+	    store_put(t, STORE_ENTRY, key, tally_buf_bytes(&b), old), 0);
 	tally_buf_fini(&b);
 }
 

@@ -11,7 +11,7 @@
 char *fix_dir;
 char fix_path[128];
 struct tally *client;
-struct tally_answer ans;
+struct tally_response ans;
 
 void fix_mkdir(void)
 {
@@ -33,8 +33,8 @@ void fix_close(void)
 {
 	tally_close(client);
 	client = NULL;
-	tally_answer_fini(&ans);
-	ans = (struct tally_answer){0}; /* also the limit of its body */
+	tally_response_fini(&ans);
+	ans = (struct tally_response){0}; /* also the limit of its body */
 	run_rmtree(fix_dir);
 	free(fix_dir);
 	fix_dir = NULL;
@@ -43,7 +43,7 @@ void fix_close(void)
 int fix_read(unsigned deadline_ms)
 {
 	return tally_do(client,
-	    &(struct tally_call){.method = "GET",
+	    &(struct tally_request){.method = "GET",
 		.target = "/x",
 		.is_read = true,
 		.deadline_ms = deadline_ms},
@@ -53,7 +53,7 @@ int fix_read(unsigned deadline_ms)
 int fix_write(unsigned deadline_ms, const char *idempotency)
 {
 	return tally_do(client,
-	    &(struct tally_call){.method = "POST",
+	    &(struct tally_request){.method = "POST",
 		.target = "/w",
 		.body = tally_bytes_str("{}"),
 		.idempotency = idempotency,

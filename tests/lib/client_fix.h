@@ -15,7 +15,7 @@
 extern char *fix_dir;      /* of this test */
 extern char fix_path[128]; /* of the socket in it */
 extern struct tally *client;
-extern struct tally_answer ans;
+extern struct tally_response ans;
 
 void fix_mkdir(void);
 /* Open client with these options and the socket of this test. */

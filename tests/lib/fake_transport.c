@@ -28,13 +28,13 @@ struct fake_timer {
 	void *arg;
 };
 
-struct link {
+struct transport {
 	uint64_t id;
 	bool is_cut;
 	bool is_guest;
 	bool is_stopped; /* what is queued still runs */
 	bool is_done;    /* its thread has ended */
-	fakelink_request_fn on_request;
+	fake_transport_request_fn on_request;
 	void *arg;
 	pthread_t thread;
 	struct list works;
@@ -45,11 +45,11 @@ struct link {
 
 /* A request and its answer; both ends hold it. */
 struct fake_call {
-	struct link_req req; /* at the peer */
-	struct list node;    /* in from->calls until it is answered */
+	struct transport_req req; /* at the peer */
+	struct list node;         /* in from->calls until it is answered */
 	unsigned refs;
-	struct link *from, *to;
-	link_answer_fn cb;
+	struct transport *from, *to;
+	transport_reply_fn cb;
 	void *arg;
 	struct tally_buf body;
 	int err;
@@ -59,8 +59,8 @@ struct fake_call {
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t wake = PTHREAD_COND_INITIALIZER;
 static pthread_mutex_t answer_lock = PTHREAD_MUTEX_INITIALIZER;
-static struct link *links[FAKE_LINKS];
-static fakelink_answer_fn on_answer;
+static struct transport *links[FAKE_LINKS];
+static fake_transport_answer_fn on_answer;
 
 static void link_unref_call(struct fake_call *k)
 {
@@ -72,7 +72,8 @@ static void link_unref_call(struct fake_call *k)
 }
 
 /* Under the lock. */
-static void link_push(struct link *l, void (*fn)(void *arg), void *arg)
+static void transport_push(
+    struct transport *l, void (*fn)(void *arg), void *arg)
 {
 	struct fake_work *w;
 
@@ -86,7 +87,7 @@ static void link_push(struct link *l, void (*fn)(void *arg), void *arg)
 }
 
 /* Under the lock, and without it around fn. */
-static int64_t link_run_timers(struct link *l)
+static int64_t link_run_timers(struct transport *l)
 {
 	int64_t next = INT64_MAX;
 
@@ -107,7 +108,7 @@ static int64_t link_run_timers(struct link *l)
 
 static void *link_main(void *arg)
 {
-	struct link *l = arg;
+	struct transport *l = arg;
 
 	pthread_mutex_lock(&lock);
 	while (!l->is_stopped || !list_empty(&l->works)) {
@@ -138,10 +139,10 @@ static void *link_main(void *arg)
 	return NULL;
 }
 
-struct link *fakelink_new(
-    uint64_t id, fakelink_request_fn on_request, void *arg)
+struct transport *fake_transport_new(
+    uint64_t id, fake_transport_request_fn on_request, void *arg)
 {
-	struct link *l = tally_new(struct link);
+	struct transport *l = tally_new(struct transport);
 
 	l->id = id;
 	l->on_request = on_request;
@@ -156,34 +157,34 @@ struct link *fakelink_new(
 	return l;
 }
 
-void fakelink_set_guest(struct link *l)
+void fake_transport_set_guest(struct transport *l)
 {
 	l->is_guest = true;
 }
 
-void fakelink_cut(uint64_t id, bool is_cut)
+void fake_transport_cut(uint64_t id, bool is_cut)
 {
 	pthread_mutex_lock(&lock);
 	links[id]->is_cut = is_cut;
 	pthread_mutex_unlock(&lock);
 }
 
-void fakelink_on_answer(fakelink_answer_fn fn)
+void fake_transport_on_answer(fake_transport_answer_fn fn)
 {
 	pthread_mutex_lock(&answer_lock);
 	on_answer = fn;
 	pthread_mutex_unlock(&answer_lock);
 }
 
-void link_post(struct link *l, void (*fn)(void *arg), void *arg)
+void transport_post(struct transport *l, void (*fn)(void *arg), void *arg)
 {
 	pthread_mutex_lock(&lock);
-	link_push(l, fn, arg);
+	transport_push(l, fn, arg);
 	pthread_mutex_unlock(&lock);
 }
 
-void link_every(
-    struct link *l, unsigned period_ms, void (*fn)(void *arg), void *arg)
+void transport_every(
+    struct transport *l, unsigned period_ms, void (*fn)(void *arg), void *arg)
 {
 	pthread_mutex_lock(&lock);
 	RUN_MUST(l->ntimers < FAKE_TIMERS);
@@ -215,14 +216,14 @@ static void link_end_call(struct fake_call *k, int err)
 		return;
 	list_del(&k->node);
 	k->err = err;
-	link_push(k->from, on_deliver, k);
+	transport_push(k->from, on_deliver, k);
 }
 
-void link_call(struct link *l, const struct link_call *c)
+void transport_call(struct transport *l, const struct transport_call *c)
 {
 	struct fake_call *k = tally_new(struct fake_call);
 
-	tally_buf_init(&k->body, LINK_MESSAGE_MAX);
+	tally_buf_init(&k->body, TRANSPORT_MESSAGE_MAX);
 	tally_buf_put(&k->body, c->body.p, c->body.len);
 	k->req.body = tally_buf_bytes(&k->body);
 	k->req.type = c->type;
@@ -240,17 +241,17 @@ void link_call(struct link *l, const struct link_call *c)
 		link_end_call(k, TALLY_EAGAIN);
 	} else {
 		k->refs = 2;
-		link_push(k->to, on_arrive, k);
+		transport_push(k->to, on_arrive, k);
 	}
 	pthread_mutex_unlock(&lock);
 }
 
-void link_answer(struct link_req *r, int err, struct tally_bytes body)
+void transport_reply(struct transport_req *r, int err, struct tally_bytes body)
 {
 	struct fake_call *k = list_of(r, struct fake_call, req);
 	struct tally_buf answer;
 
-	tally_buf_init(&answer, LINK_MESSAGE_MAX);
+	tally_buf_init(&answer, TRANSPORT_MESSAGE_MAX);
 	tally_buf_put(&answer, body.p, body.len);
 	pthread_mutex_lock(&answer_lock);
 	if (on_answer)
@@ -268,7 +269,7 @@ void link_answer(struct link_req *r, int err, struct tally_bytes body)
 	pthread_mutex_unlock(&lock);
 }
 
-void link_stop(struct link *l)
+void transport_stop(struct transport *l)
 {
 	pthread_mutex_lock(&lock);
 	list_each_safe(n, tmp, &l->calls)
@@ -282,7 +283,7 @@ void link_stop(struct link *l)
 	RUN_MUST(pthread_join(l->thread, NULL) == 0);
 }
 
-void link_free(struct link *l)
+void transport_free(struct transport *l)
 {
 	if (!l)
 		return;

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Several nodes in one process, for tests of daemon/consensus/node.h: each with a store,
- * a state machine thread and raft of its own, and between them links that the
- * test can cut: real ones (nodes_tcp.c), or socketpairs in their place, which
- * are gone at once when they are cut (nodes_pipe.c). Operations that a node
- * does not lead, and copies, do without a network. Whatever waits here does so
- * for NODES_DEADLINE_MS, then the test has failed.
+ * Several nodes in one process, for tests of daemon/consensus/node.h: each with
+ * a store, a state machine thread and raft of its own, and between them links
+ * that the test can cut: real ones (nodes_tcp.c), or socketpairs in their
+ * place, which are gone at once when they are cut (nodes_pipe.c). Operations
+ * that a node does not lead, and copies, do without a network. Whatever waits
+ * here does so for NODES_DEADLINE_MS, then the test has failed.
  */
 #ifndef TALLY_TESTS_NODES_H
 #define TALLY_TESTS_NODES_H
@@ -27,14 +27,14 @@ enum {
 	NODES_ELECTION_MS = 300, /* of tests that wait for it, whoever leads */
 };
 
-struct link;
+struct transport;
 
 struct tnode {
 	uint64_t id; /* 0 = never started */
 	char *dir;
 	char raft_dir[256];
 	char state_dir[256];
-	struct link *link;
+	struct transport *link;
 	struct reserve *reserve;
 	struct store *store;
 	struct apply *apply;

@@ -15,7 +15,7 @@
 
 enum { PIPE_STREAMS_MAX = 4096 };
 
-struct link {
+struct transport {
 	uint64_t id;
 };
 
@@ -37,7 +37,7 @@ static void pipe_remember(uint64_t from, uint64_t to, int fd)
 	net.streams[net.count++].fd = dup(fd);
 }
 
-void link_open_raft(struct link *l, uint64_t id, const char *address,
+void transport_open_raft(struct transport *l, uint64_t id, const char *address,
     void (*cb)(int fd_or_err, void *arg), void *arg)
 {
 	int fds[2] = {-1, -1};
@@ -75,7 +75,7 @@ void nodes_net_cut(struct tnode *t)
 
 void nodes_net_up(struct tnode *t)
 {
-	t->link = tally_new(struct link);
+	t->link = tally_new(struct transport);
 	t->link->id = t->id;
 }
 

@@ -23,20 +23,20 @@ static void on_raft(uint64_t peer_id, int fd, void *arg)
 		(void)close(fd);
 }
 
-static void on_request(struct link_req *r, void *arg)
+static void on_request(struct transport_req *r, void *arg)
 {
 	(void)arg;
-	link_answer(r, TALLY_ENOTSUP, (struct tally_bytes){0});
+	transport_reply(r, TALLY_ENOTSUP, (struct tally_bytes){0});
 }
 
 static void tcp_tell(struct tnode *t, const struct tnode *of)
 {
-	char address[LINK_ADDRESS_MAX] = "127.0.0.1:1";
+	char address[TRANSPORT_ADDRESS_MAX] = "127.0.0.1:1";
 
 	if (!t->is_cut && !of->is_cut)
 		(void)snprintf(address, sizeof(address), "127.0.0.1:%u",
-		    link_port(of->link));
-	link_set_address(t->link, of->id, address);
+		    transport_port(of->link));
+	transport_set_address(t->link, of->id, address);
 }
 
 void nodes_net_cut(struct tnode *t)
@@ -53,7 +53,7 @@ void nodes_net_cut(struct tnode *t)
 
 void nodes_net_up(struct tnode *t)
 {
-	struct link_opts o = {.secret = secret,
+	struct transport_opts o = {.secret = secret,
 	    .cluster = store_cluster_id(t->store),
 	    .id = t->id,
 	    .listen = "127.0.0.1:0",
@@ -62,15 +62,15 @@ void nodes_net_up(struct tnode *t)
 	    .arg = t};
 	struct tally_errmsg msg;
 
-	ck_assert_msg(link_start(&o, &t->link, &msg) == 0, "%s", msg.text);
+	ck_assert_msg(transport_start(&o, &t->link, &msg) == 0, "%s", msg.text);
 	nodes_net_cut(t);
 }
 
 void nodes_net_down(struct tnode *t)
 {
-	struct link *l = t->link;
+	struct transport *l = t->link;
 
-	link_stop(l);
+	transport_stop(l);
 	t->link = NULL;
-	link_free(l);
+	transport_free(l);
 }

@@ -176,14 +176,14 @@ size_t apply_hashes(struct apply *a, struct apply_hash *out, size_t max)
 	return n;
 }
 
-bool copy_is_fetching(struct copy *c, unsigned *out_percent)
+bool snapshot_is_fetching(struct snapshot *c, unsigned *out_percent)
 {
 	(void)c;
 	*out_percent = 0;
 	return false;
 }
 
-void copy_refuse(struct copy *c, bool is_wrong)
+void snapshot_refuse(struct snapshot *c, bool is_wrong)
 {
 	atomic_store(&c->is_refused, is_wrong);
 }
@@ -271,7 +271,7 @@ void peers_at_gate(int i, unsigned n)
 
 /* --- sides */
 
-static void on_request(struct link_req *r, void *arg)
+static void on_request(struct transport_req *r, void *arg)
 {
 	struct side *s = arg;
 	struct peer *p = atomic_load(&s->peer);
@@ -279,7 +279,7 @@ static void on_request(struct link_req *r, void *arg)
 	if (p)
 		peer_on_request(r, p);
 	else
-		link_answer(r, TALLY_EAGAIN, tally_bytes(NULL, 0));
+		transport_reply(r, TALLY_EAGAIN, tally_bytes(NULL, 0));
 }
 
 static void on_state(void *arg)
@@ -325,7 +325,7 @@ static void on_results(struct proposal_batch *b, void *arg)
 
 static void peers_init_side(int i)
 {
-	const struct link_opts lo = {.secret = peers_secret,
+	const struct transport_opts lo = {.secret = peers_secret,
 	    .cluster = peers_cluster,
 	    .id = (uint64_t)i + 1,
 	    .listen = "127.0.0.1:0",
@@ -346,7 +346,8 @@ static void peers_init_side(int i)
 	s->node.view.last_index = PEERS_INDEX;
 	s->node.change_text = "done";
 	peers_apply(i, PEERS_INDEX);
-	ck_assert_msg(link_start(&lo, &s->link, &msg) == 0, "%s", msg.text);
+	ck_assert_msg(
+	    transport_start(&lo, &s->link, &msg) == 0, "%s", msg.text);
 }
 
 static char peers_addresses[PEERS_MAX][32];
@@ -373,7 +374,8 @@ static void peers_start(int i, bool is_joining, const char *const *contacts)
 	struct tally_errmsg msg = {""};
 	struct peer *p;
 
-	(void)snprintf(advertise, sizeof(advertise), ":%u", link_port(s->link));
+	(void)snprintf(
+	    advertise, sizeof(advertise), ":%u", transport_port(s->link));
 	ck_assert_int_eq(peer_start(&po, &p, &msg), 0);
 	atomic_store(&s->peer, p);
 }
@@ -407,7 +409,7 @@ static void peers_configure(int n, int joining, peers_knows_fn knows)
 		peers_init_side(i);
 	for (int i = 0; i < n; i++)
 		(void)snprintf(peers_addresses[i], sizeof(peers_addresses[i]),
-		    "127.0.0.1:%u", link_port(peers[i].link));
+		    "127.0.0.1:%u", transport_port(peers[i].link));
 	for (int i = 0; i < n; i++) {
 		struct node *o = &peers[i].node;
 
@@ -498,10 +500,10 @@ void peers_cut(int i)
 
 	peers_gate(i, false);
 	peer_stop(p);
-	link_stop(s->link);
+	transport_stop(s->link);
 	peers_end_kept(i, TALLY_EUNKNOWN);
 	peer_free(p);
-	link_free(s->link);
+	transport_free(s->link);
 	s->link = NULL;
 }
 
@@ -566,12 +568,12 @@ static void on_raw(int err, struct tally_bytes body, void *arg)
 	atomic_store(&a->is_done, true);
 }
 
-struct peers_answer peers_ask(
-    struct link *l, uint64_t id, enum msg_type type, struct tally_buf *body)
+struct peers_answer peers_ask(struct transport *l, uint64_t id,
+    enum msg_type type, struct tally_buf *body)
 {
 	struct peers_answer a = {.is_done = false};
 	char address[32];
-	const struct link_call c = {.id = id,
+	const struct transport_call c = {.id = id,
 	    .address = address,
 	    .type = (uint16_t)type,
 	    .body = tally_buf_bytes(body),
@@ -580,8 +582,8 @@ struct peers_answer peers_ask(
 	    .arg = &a};
 
 	(void)snprintf(address, sizeof(address), "127.0.0.1:%u",
-	    link_port(peers[id ? id - 1 : 0].link));
-	link_call(l, &c);
+	    transport_port(peers[id ? id - 1 : 0].link));
+	transport_call(l, &c);
 	PEERS_UNTIL(atomic_load(&a.is_done));
 	tally_buf_fini(body);
 	return a;

@@ -56,16 +56,16 @@ struct apply {
 	size_t nhashes;
 };
 
-struct copy {
-	_Atomic bool is_refused; /* what copy_refuse has said last */
+struct snapshot {
+	_Atomic bool is_refused; /* what snapshot_refuse has said last */
 };
 
 struct side {
 	char *dir;
-	struct link *link;
+	struct transport *link;
 	struct node node;
 	struct apply apply;
-	struct copy copy;
+	struct snapshot copy;
 	struct peer *_Atomic peer;
 	_Atomic unsigned states;  /* calls of on_state */
 	_Atomic unsigned failed;  /* proposals that ended so */
@@ -136,8 +136,8 @@ struct peers_answer {
 	uint8_t bytes[MSG_STATUS_MAX]; /* as they came, at most so many */
 	size_t len;
 };
-struct peers_answer peers_ask(
-    struct link *l, uint64_t id, enum msg_type type, struct tally_buf *body);
+struct peers_answer peers_ask(struct transport *l, uint64_t id,
+    enum msg_type type, struct tally_buf *body);
 /* Since when what is sent has waited; 0: it begins now. */
 extern int64_t peers_since_ms;
 /* A proposal of side i on its way to side to: n of them. */

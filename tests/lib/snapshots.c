@@ -8,7 +8,7 @@
 #include <string.h>
 #include <time.h>
 
-#ifndef COPY_TCP
+#ifndef SNAPSHOT_TCP
 #include "lib/fake_transport.h"
 #endif
 #include "lib/run.h"
@@ -23,7 +23,7 @@ static pthread_t served_by; /* P */
 
 void node_pin(struct node *n, unsigned ms)
 {
-	ck_assert_uint_eq(ms, COPY_PIN_MS);
+	ck_assert_uint_eq(ms, SNAPSHOT_PIN_MS);
 	atomic_fetch_add(&n->pins, 1);
 }
 
@@ -42,7 +42,7 @@ pthread_t copies_served_by(void)
 	return by;
 }
 
-static void on_request(struct link_req *r, void *arg)
+static void on_request(struct transport_req *r, void *arg)
 {
 	struct member *m = arg;
 
@@ -50,19 +50,19 @@ static void on_request(struct link_req *r, void *arg)
 	served_by = pthread_self();
 	pthread_mutex_unlock(&watch);
 	if (atomic_load(&m->is_up))
-		copy_on_request(m->copy, r);
+		snapshot_on_request(m->copy, r);
 	else
-		link_answer(r, TALLY_EAGAIN, tally_bytes(NULL, 0));
+		transport_reply(r, TALLY_EAGAIN, tally_bytes(NULL, 0));
 }
 
-#ifdef COPY_TCP
+#ifdef SNAPSHOT_TCP
 static const uint8_t secret[32] = {1};
 
 void copies_link(unsigned id)
 {
 	struct member *m = &copies_members[id];
 	char listen[64];
-	struct link_opts opts = {
+	struct transport_opts opts = {
 	    .secret = secret,
 	    .cluster = store_cluster_id(copies_leader->f.store),
 	    .id = id,
@@ -73,30 +73,31 @@ void copies_link(unsigned id)
 	struct tally_errmsg msg;
 
 	(void)snprintf(listen, sizeof(listen), "127.0.0.1:%u", m->port);
-	ck_assert_msg(link_start(&opts, &m->link, &msg) == 0, "%s", msg.text);
-	m->port = link_port(m->link);
+	ck_assert_msg(
+	    transport_start(&opts, &m->link, &msg) == 0, "%s", msg.text);
+	m->port = transport_port(m->link);
 	for (unsigned i = 1; i < COPIES_NODES; i++) {
 		if (i == id || !copies_members[i].link)
 			continue;
 		(void)snprintf(listen, sizeof(listen), "127.0.0.1:%u", m->port);
-		link_set_address(copies_members[i].link, id, listen);
+		transport_set_address(copies_members[i].link, id, listen);
 		(void)snprintf(listen, sizeof(listen), "127.0.0.1:%u",
 		    copies_members[i].port);
-		link_set_address(m->link, i, listen);
+		transport_set_address(m->link, i, listen);
 	}
 }
 #else
 void copies_link(unsigned id)
 {
 	copies_members[id].link =
-	    fakelink_new(id, on_request, &copies_members[id]);
+	    fake_transport_new(id, on_request, &copies_members[id]);
 }
 #endif
 
 void copies_start(unsigned id)
 {
 	struct member *m = &copies_members[id];
-	struct copy_opts opts = {
+	struct snapshot_opts opts = {
 	    .node = &m->node,
 	    .apply = m->f.apply,
 	    .store = m->f.store,
@@ -109,7 +110,8 @@ void copies_start(unsigned id)
 
 	copies_link(id);
 	opts.link = m->link;
-	ck_assert_msg(copy_start(&opts, &m->copy, &msg) == 0, "%s", msg.text);
+	ck_assert_msg(
+	    snapshot_start(&opts, &m->copy, &msg) == 0, "%s", msg.text);
 	atomic_store(&m->is_up, true);
 }
 
@@ -119,10 +121,10 @@ void copies_stop(unsigned id)
 
 	if (!m->link)
 		return;
-	link_stop(m->link);
+	transport_stop(m->link);
 	atomic_store(&m->is_up, false);
-	copy_free(m->copy);
-	link_free(m->link);
+	snapshot_free(m->copy);
+	transport_free(m->link);
 	m->link = NULL;
 }
 
@@ -140,8 +142,8 @@ void copies_open(void)
 
 void copies_close(void)
 {
-#ifndef COPY_TCP
-	fakelink_on_answer(NULL);
+#ifndef SNAPSHOT_TCP
+	fake_transport_on_answer(NULL);
 #endif
 	for (unsigned i = 0; i < COPIES_NODES; i++) {
 		copies_stop(i);
@@ -183,5 +185,5 @@ bool copies_is_idle(void)
 {
 	unsigned percent;
 
-	return !copy_is_fetching(copies_follower->copy, &percent);
+	return !snapshot_is_fetching(copies_follower->copy, &percent);
 }

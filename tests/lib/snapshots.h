@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Members of a cluster in one process, for tests of daemon/snapshot/snapshot.h: each with a
- * store and a state machine thread of its own, and a link to the others. This
- * file's node_* take the place of the real ones. With COPY_TCP the links are
- * real ones on 127.0.0.1, without it those of fake_transport.h. Whatever waits here
- * does so for COPIES_WAIT_MS, then the test has failed.
+ * Members of a cluster in one process, for tests of daemon/snapshot/snapshot.h:
+ * each with a store and a state machine thread of its own, and a link to the
+ * others. This file's node_* take the place of the real ones. With SNAPSHOT_TCP the
+ * links are real ones on 127.0.0.1, without it those of fake_transport.h.
+ * Whatever waits here does so for COPIES_WAIT_MS, then the test has failed.
  */
 #ifndef TALLY_TESTS_LIB_SNAPSHOTS_H
 #define TALLY_TESTS_LIB_SNAPSHOTS_H
@@ -37,8 +37,8 @@ struct node {
 struct member {
 	struct applier f;
 	struct node node;
-	struct link *link;
-	struct copy *copy;
+	struct transport *link;
+	struct snapshot *copy;
 	unsigned port;
 	_Atomic bool is_up;
 	uint64_t min_free_bytes;

@@ -68,7 +68,7 @@ static void on_fix_raft(uint64_t peer_id, int fd, void *arg)
 	fix_unlock();
 }
 
-static void on_fix_request(struct link_req *r, void *arg)
+static void on_fix_request(struct transport_req *r, void *arg)
 {
 	struct fix_end *e = arg;
 	uint16_t type = r->type; /* r is free when it is answered */
@@ -85,9 +85,9 @@ static void on_fix_request(struct link_req *r, void *arg)
 	fix_wake();
 	fix_unlock();
 	if (type == FIX_ECHO)
-		link_answer(r, 0, r->body);
+		transport_reply(r, 0, r->body);
 	if (type == FIX_REFUSE)
-		link_answer(r, TALLY_EMEMBER, tally_bytes_str("not so"));
+		transport_reply(r, TALLY_EMEMBER, tally_bytes_str("not so"));
 }
 
 /* --- ends */
@@ -102,9 +102,10 @@ void fix_start_with(struct fix_end *e)
 	e->opts.on_raft = on_fix_raft;
 	e->opts.on_request = on_fix_request;
 	e->opts.arg = e;
-	ck_assert_msg(link_start(&e->opts, &e->l, &msg) == 0, "%s", msg.text);
-	(void)snprintf(
-	    e->address, sizeof(e->address), "127.0.0.1:%u", link_port(e->l));
+	ck_assert_msg(
+	    transport_start(&e->opts, &e->l, &msg) == 0, "%s", msg.text);
+	(void)snprintf(e->address, sizeof(e->address), "127.0.0.1:%u",
+	    transport_port(e->l));
 }
 
 void fix_start(struct fix_end *e, uint64_t id, unsigned port)
@@ -120,8 +121,8 @@ void fix_start(struct fix_end *e, uint64_t id, unsigned port)
 
 void fix_stop(struct fix_end *e)
 {
-	link_stop(e->l);
-	link_free(e->l);
+	transport_stop(e->l);
+	transport_free(e->l);
 	e->l = NULL;
 	for (unsigned i = 0; i < e->nfds; i++)
 		if (e->fds[i] >= 0)
@@ -133,7 +134,7 @@ void fix_stop(struct fix_end *e)
 
 void fix_know(struct fix_end *e, const struct fix_end *peer)
 {
-	link_set_address(e->l, peer->id, peer->address);
+	transport_set_address(e->l, peer->id, peer->address);
 }
 
 void fix_two(struct fix_end *a, struct fix_end *b)
@@ -192,12 +193,12 @@ void fix_begin(struct fix_end *e, uint64_t id, uint16_t type, const void *body,
     size_t len, unsigned timeout_ms, struct fix_wait *w)
 {
 	*w = (struct fix_wait){0};
-	link_call(e->l, &(struct link_call){.id = id,
-			    .type = type,
-			    .body = tally_bytes(body, len),
-			    .timeout_ms = timeout_ms,
-			    .cb = on_fix_answer,
-			    .arg = w});
+	transport_call(e->l, &(struct transport_call){.id = id,
+				 .type = type,
+				 .body = tally_bytes(body, len),
+				 .timeout_ms = timeout_ms,
+				 .cb = on_fix_answer,
+				 .arg = w});
 }
 
 int fix_call(struct fix_end *e, uint64_t id, uint16_t type, const void *body,
@@ -248,13 +249,13 @@ void fix_await_held(struct fix_end *e, unsigned n)
 
 bool fix_answer_one(struct fix_end *e)
 {
-	struct link_req *r;
+	struct transport_req *r;
 
 	fix_lock();
 	r = e->nheld ? e->held[--e->nheld] : NULL;
 	fix_unlock();
 	if (r)
-		link_answer(r, 0, r->body);
+		transport_reply(r, 0, r->body);
 	return r;
 }
 
@@ -282,7 +283,7 @@ void fix_open(
 {
 	struct fix_wait w = {0};
 
-	link_open_raft(e->l, peer->id, peer->address, on_fix_open, &w);
+	transport_open_raft(e->l, peer->id, peer->address, on_fix_open, &w);
 	fix_await(&w);
 	ck_assert_int_ge(w.err, 0);
 	*out_here = w.err;
@@ -299,7 +300,7 @@ void fix_open(
 void fix_connect_with(int fd, const struct fix_end *e)
 {
 	struct sockaddr_in addr = {.sin_family = AF_INET,
-	    .sin_port = htons((uint16_t)link_port(e->l)),
+	    .sin_port = htons((uint16_t)transport_port(e->l)),
 	    .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
 
 	ck_assert_int_ge(fd, 0);
@@ -406,31 +407,31 @@ unsigned fix_count_fds(void)
 /* --- a node without a link */
 
 size_t fix_node_begin(struct fix_node *n, const struct fix_end *e, uint64_t id,
-    enum shake_channel channel, uint8_t last[SHAKE_MESSAGE_MAX])
+    enum handshake_channel channel, uint8_t last[HANDSHAKE_MESSAGE_MAX])
 {
-	struct shake_party self = {.keys = &n->keys, .id = id};
-	uint8_t in[SHAKE_MESSAGE_MAX];
+	struct handshake_party self = {.keys = &n->keys, .id = id};
+	uint8_t in[HANDSHAKE_MESSAGE_MAX];
 	size_t len = 0;
 
 	*n = (struct fix_node){.fd = fix_connect(e)};
-	shake_keys_init(&n->keys, fix_secret);
+	handshake_keys_init(&n->keys, fix_secret);
 	memcpy(self.cluster, fix_cluster, sizeof(self.cluster));
-	shake_init(&n->shake, &self, true, channel, e->id);
-	while (!shake_is_done(&n->shake)) {
-		size_t want = shake_want(&n->shake);
+	handshake_init(&n->shake, &self, true, channel, e->id);
+	while (!handshake_is_done(&n->shake)) {
+		size_t want = handshake_want(&n->shake);
 
 		fix_write(n->fd, last, len);
 		fix_read(n->fd, in, want);
-		RUN_MUST(shake_step(&n->shake, tally_bytes(in, want), last,
+		RUN_MUST(handshake_step(&n->shake, tally_bytes(in, want), last,
 			     &len) == 0);
 	}
 	return len;
 }
 
 void fix_node_open(struct fix_node *n, const struct fix_end *e, uint64_t id,
-    enum shake_channel channel)
+    enum handshake_channel channel)
 {
-	uint8_t last[SHAKE_MESSAGE_MAX];
+	uint8_t last[HANDSHAKE_MESSAGE_MAX];
 	size_t len = fix_node_begin(n, e, id, channel, last);
 
 	fix_write(n->fd, last, len);
@@ -439,7 +440,7 @@ void fix_node_open(struct fix_node *n, const struct fix_end *e, uint64_t id,
 void fix_node_close(struct fix_node *n)
 {
 	(void)close(n->fd);
-	shake_fini(&n->shake);
+	handshake_fini(&n->shake);
 }
 
 void fix_node_ask(struct fix_node *n, uint16_t type, uint64_t id,
@@ -451,7 +452,7 @@ void fix_node_ask(struct fix_node *n, uint16_t type, uint64_t id,
 	    .len = (uint32_t)len};
 	struct tally_buf b;
 
-	tally_buf_init(&b, 2 * LINK_MESSAGE_MAX);
+	tally_buf_init(&b, 2 * TRANSPORT_MESSAGE_MAX);
 	RUN_MUST(frame_seal_message(&n->shake.tx, &h, body, &b) == 0);
 	fix_write(n->fd, b.p, b.len);
 	tally_buf_fini(&b);
@@ -503,6 +504,6 @@ void fix_settle(struct fix_end *e)
 {
 	bool done = false;
 
-	link_post(e->l, on_fix_settled, &done);
+	transport_post(e->l, on_fix_settled, &done);
 	fix_until(is_fix_true, &done, "what was posted");
 }

@@ -22,20 +22,20 @@ enum fix_type {
 };
 
 struct fix_end {
-	struct link *l;
+	struct transport *l;
 	uint64_t id;
 	char address[64]; /* of its listener */
-	struct link_opts opts;
+	struct transport_opts opts;
 	/* under the lock */
 	int fds[FIX_FDS_MAX]; /* streams that peers opened */
 	uint64_t fd_ids[FIX_FDS_MAX];
 	unsigned nfds;
-	struct link_req *held[FIX_HELD_MAX];
+	struct transport_req *held[FIX_HELD_MAX];
 	unsigned nheld;
 	unsigned nreqs; /* of any type */
 	uint64_t last_peer;
 	bool last_guest;
-	char last_from[LINK_ADDRESS_MAX];
+	char last_from[TRANSPORT_ADDRESS_MAX];
 };
 
 /* What a call or an opened stream came to. */
@@ -104,15 +104,15 @@ int fix_listen(char *address, size_t size);
 /* The same as a node that knows the secret, without a link. */
 struct fix_node {
 	int fd;
-	struct shake_keys keys;
-	struct shake shake;
+	struct handshake_keys keys;
+	struct handshake shake;
 };
 void fix_node_open(struct fix_node *n, const struct fix_end *e, uint64_t id,
-    enum shake_channel channel);
+    enum handshake_channel channel);
 /* The same but for the last message of the handshake: it is in last, and this
  * is its length. */
 size_t fix_node_begin(struct fix_node *n, const struct fix_end *e, uint64_t id,
-    enum shake_channel channel, uint8_t last[SHAKE_MESSAGE_MAX]);
+    enum handshake_channel channel, uint8_t last[HANDSHAKE_MESSAGE_MAX]);
 void fix_node_close(struct fix_node *n);
 void fix_write(int fd, const void *p, size_t len);
 void fix_read(int fd, void *p, size_t len);

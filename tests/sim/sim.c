@@ -70,7 +70,7 @@ static void on_barrier(struct raft_barrier *req, int status)
 	free(req);
 }
 
-/* After everything that a server has done, as shim and node do. */
+/* After everything that a server has done, as adapter and node do. */
 static void on_step(unsigned i)
 {
 	struct sim_node *n = &sim->nodes[i];

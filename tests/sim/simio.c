@@ -349,8 +349,8 @@ static int io_load(struct raft_io *io, raft_term *term, raft_id *vote,
 	struct simio_server *s = simio_of(io);
 	struct simio_disk *d = &s->disk;
 
-	/* As the shim does: libraft 0.22.1 makes a single voter the leader of
-	 * the term in which it was one before, and its followers may have
+	/* As the adapter does: libraft 0.22.1 makes a single voter the leader
+	 * of the term in which it was one before, and its followers may have
 	 * entries of that time that it has lost. */
 	if (disk_is_alone(d, s->index + 1)) {
 		d->term++;
@@ -360,7 +360,7 @@ static int io_load(struct raft_io *io, raft_term *term, raft_id *vote,
 	*vote = d->vote;
 	*snapshot = d->snapshot.index ? simio_snapshot(&d->snapshot) : NULL;
 	*first = d->first;
-	/* No batch, as the shim does: libraft 0.22.1 frees one twice if two
+	/* No batch, as the adapter does: libraft 0.22.1 frees one twice if two
 	 * messages with parts of it outlive the log. */
 	*entries = d->n ? simio_alloc(d->n * sizeof(**entries)) : NULL;
 	for (unsigned i = 0; i < d->n; i++) {
@@ -494,7 +494,7 @@ static void simio_transmit(
 		    simio_copy_entries(message->append_entries.entries,
 			message->append_entries.n_entries);
 	if (m->m.type == RAFT_INSTALL_SNAPSHOT) {
-		/* As the shim does: if a newer one was loaded than libraft
+		/* As the adapter does: if a newer one was loaded than libraft
 		 * 0.22.1 meant to, it sends the old one's term with it. */
 		p->last_term = s->loaded;
 		simio_copy_conf(&message->install_snapshot.conf, &p->conf);
@@ -502,7 +502,8 @@ static void simio_transmit(
 		memcpy(p->data.base, message->install_snapshot.data.base,
 		    p->data.len);
 	}
-	/* As the shim does: a refusal before the vote tells the real term. */
+	/* As the adapter does: a refusal before the vote tells the real term.
+	 */
 	if (m->m.type == RAFT_REQUEST_VOTE_RESULT &&
 	    m->m.request_vote_result.pre_vote &&
 	    !m->m.request_vote_result.vote_granted &&
@@ -511,7 +512,7 @@ static void simio_transmit(
 	list_add_tail(&s->net->messages, &m->node);
 }
 
-/* As the shim does (shim_mend_early). */
+/* As the adapter does (workarounds_early). */
 static bool simio_is_early(const struct raft *r, const struct raft_message *m)
 {
 	const struct raft_append_entries *a = &m->append_entries;
@@ -595,9 +596,9 @@ static void simio_recv_piece(struct simio_server *to,
 	to->recv(to->io, &piece);
 }
 
-/* What the shim keeps away from libraft 0.22.1: it takes the index of the first
- * entry of a message for that of a membership change in it; and entries from
- * the first one on, that a snapshot has replaced here, for new ones. */
+/* What the adapter keeps away from libraft 0.22.1: it takes the index of the
+ * first entry of a message for that of a membership change in it; and entries
+ * from the first one on, that a snapshot has replaced here, for new ones. */
 static void simio_recv_entries(struct simio_server *to, struct raft_message *m)
 {
 	const struct raft_trail *t = &((struct raft *)to->io->data)->trail;
@@ -626,7 +627,7 @@ static void simio_recv_entries(struct simio_server *to, struct raft_message *m)
 	simio_free_entries(a->entries);
 }
 
-/* As the shim does: who has not yet been told that it is a voter votes, too,
+/* As the adapter does: who has not yet been told that it is a voter votes, too,
  * if it has not heard of a leader. */
 static void simio_recv_vote(struct simio_server *to, struct raft_message *m)
 {

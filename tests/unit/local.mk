@@ -140,13 +140,13 @@ tests_unit_daemon_snapshot_test_snapshot_SOURCES = tests/unit/daemon/snapshot/te
 check_PROGRAMS += tests/unit/daemon/snapshot/test_snapshot_tcp
 tests_unit_daemon_snapshot_test_snapshot_tcp_SOURCES = tests/unit/daemon/snapshot/test_snapshot.c \
 	tests/lib/snapshots.c
-tests_unit_daemon_snapshot_test_snapshot_tcp_CPPFLAGS = $(AM_CPPFLAGS) -DCOPY_TCP
+tests_unit_daemon_snapshot_test_snapshot_tcp_CPPFLAGS = $(AM_CPPFLAGS) -DSNAPSHOT_TCP
 tests_unit_daemon_snapshot_test_snapshot_server_SOURCES = tests/unit/daemon/snapshot/test_snapshot_server.c \
 	tests/lib/snapshots.c tests/lib/fake_transport.c
 check_PROGRAMS += tests/unit/daemon/snapshot/test_snapshot_server_tcp
 tests_unit_daemon_snapshot_test_snapshot_server_tcp_SOURCES = tests/unit/daemon/snapshot/test_snapshot_server.c \
 	tests/lib/snapshots.c
-tests_unit_daemon_snapshot_test_snapshot_server_tcp_CPPFLAGS = $(AM_CPPFLAGS) -DCOPY_TCP
+tests_unit_daemon_snapshot_test_snapshot_server_tcp_CPPFLAGS = $(AM_CPPFLAGS) -DSNAPSHOT_TCP
 
 if ENABLE_FS
 fs_test_ldadd = libtest.a $(tallyfs_LDADD) $(CHECK_LIBS)

@@ -241,8 +241,8 @@ static int on_change(const struct fsm_change *c, void *arg)
 static int hear(uint64_t from, uint64_t to)
 {
 	uint64_t last = from, now;
-	int err =
-	    recent_read(apply_recent(a.apply), from, &now, on_change, &last);
+	int err = change_buffer_read(
+	    apply_recent(a.apply), from, &now, on_change, &last);
 
 	ck_assert_uint_eq(now, to);
 	ck_assert(err || last == to);
@@ -251,7 +251,7 @@ static int hear(uint64_t from, uint64_t to)
 
 START_TEST(changes_are_told_before_they_are_visible)
 {
-	recent_want(apply_recent(a.apply), true);
+	change_buffer_want(apply_recent(a.apply), true);
 	applier_push(&a, 1, 3, true);
 	applier_wait(&a, &a.answered, 3);
 	ck_assert_uint_ge(a.visible, 1); /* there is something to hear */
@@ -264,18 +264,18 @@ END_TEST
 
 START_TEST(old_changes_are_not_told)
 {
-	enum { MANY = RECENT_BYTES_MAX / 50 };
+	enum { MANY = CHANGE_BUFFER_BYTES_MAX / 50 };
 
 	applier_push(&a, 1, 9, true); /* nobody wants to hear of it */
 	applier_wait(&a, &a.answered, 9);
-	recent_want(apply_recent(a.apply), true);
+	change_buffer_want(apply_recent(a.apply), true);
 	ck_assert_int_eq(hear(9, 9), 0);
 	ck_assert_int_eq(hear(8, 9), TALLY_ERANGE);
 	applier_push(&a, 10, MANY, true);
 	applier_wait(&a, &a.answered, MANY);
 	ck_assert_int_eq(hear(9, MANY), TALLY_ERANGE);
 	ck_assert_int_eq(hear(MANY - 100, MANY), 0);
-	recent_want(apply_recent(a.apply), false);
+	change_buffer_want(apply_recent(a.apply), false);
 	applier_push(&a, MANY + 1, MANY + 1, true);
 	applier_wait(&a, &a.answered, MANY + 1);
 	ck_assert_int_eq(hear(MANY, MANY + 1), TALLY_ERANGE);
@@ -289,7 +289,7 @@ START_TEST(swap_takes_the_leaders_state)
 	struct apply_hash h[APPLY_HASHES];
 	struct swapped s;
 
-	recent_want(apply_recent(a.apply), true);
+	change_buffer_want(apply_recent(a.apply), true);
 	applier_push(&leader, 1, 600, false);
 	applier_flush(&leader, 600);
 	applier_fetch(&a, &leader);

@@ -89,14 +89,14 @@ END_TEST
 
 /* --- joining */
 
-static struct link *newcomer(uint64_t id, const uint8_t *cluster)
+static struct transport *newcomer(uint64_t id, const uint8_t *cluster)
 {
-	const struct link_opts lo = {
+	const struct transport_opts lo = {
 	    .secret = peers_secret, .cluster = cluster, .id = id};
 	struct tally_errmsg msg = {""};
-	struct link *l;
+	struct transport *l;
 
-	ck_assert_msg(link_start(&lo, &l, &msg) == 0, "%s", msg.text);
+	ck_assert_msg(transport_start(&lo, &l, &msg) == 0, "%s", msg.text);
 	return l;
 }
 
@@ -105,7 +105,7 @@ static const uint8_t no_cluster[16];
 static int join(int at, uint64_t id, bool is_empty, struct msg_joined *out,
     struct tally_errmsg *msg)
 {
-	struct link *l = newcomer(id, no_cluster);
+	struct transport *l = newcomer(id, no_cluster);
 	char address[32];
 	const char *const list[] = {"127.0.0.1:1", address, NULL};
 	char *dir = run_tmpdir();
@@ -118,12 +118,12 @@ static int join(int at, uint64_t id, bool is_empty, struct msg_joined *out,
 	int err;
 
 	(void)snprintf(address, sizeof(address), "127.0.0.1:%u",
-	    link_port(peers[at].link));
+	    transport_port(peers[at].link));
 	msg->text[0] = '\0';
 	err = peer_join_first(&jo, out, msg);
 	ck_assert(!peer_has_joined(dir));
-	link_stop(l);
-	link_free(l);
+	transport_stop(l);
+	transport_free(l);
 	run_rmtree(dir);
 	free(dir);
 	return err;
@@ -187,7 +187,7 @@ END_TEST
 START_TEST(a_node_that_is_too_old_is_told_so)
 {
 	struct msg_join m = {.id = 9, .format_max = 0, .version = "0.0.1"};
-	struct link *l;
+	struct transport *l;
 	struct peers_answer a;
 	struct tally_buf b;
 
@@ -198,14 +198,14 @@ START_TEST(a_node_that_is_too_old_is_told_so)
 	a = peers_ask(l, 0, MSG_JOIN, &b);
 	ck_assert_int_eq(a.err, TALLY_EVERSION);
 	ck_assert_ptr_nonnull(strstr(a.text, "install a newer version"));
-	link_stop(l);
-	link_free(l);
+	transport_stop(l);
+	transport_free(l);
 }
 END_TEST
 
 START_TEST(a_guest_may_only_join)
 {
-	struct link *l;
+	struct transport *l;
 	struct tally_buf b;
 
 	peers_open(1, -1);
@@ -213,8 +213,8 @@ START_TEST(a_guest_may_only_join)
 	tally_buf_init(&b, 1024);
 	msg_term_encode(1, &b);
 	ck_assert_int_eq(peers_ask(l, 0, MSG_TERM, &b).err, TALLY_EPERM);
-	link_stop(l);
-	link_free(l);
+	transport_stop(l);
+	transport_free(l);
 }
 END_TEST
 
@@ -394,8 +394,8 @@ START_TEST(addresses_are_learned)
 	char right[64];
 
 	peers_open(2, -1);
-	(void)snprintf(
-	    right, sizeof(right), "127.0.0.1:%u", link_port(peers[1].link));
+	(void)snprintf(right, sizeof(right), "127.0.0.1:%u",
+	    transport_port(peers[1].link));
 	peers_meet(2);
 	PEERS_UNTIL(strcmp(info_of(1, 0).address, right) == 0);
 	pthread_mutex_lock(&peers[0].node.lock);
@@ -603,7 +603,7 @@ static void on_call(int err, struct tally_bytes body, void *arg)
 START_TEST(who_is_gone_is_forgotten)
 {
 	struct told t = {.is_done = false};
-	const struct link_call c = {.id = 3,
+	const struct transport_call c = {.id = 3,
 	    .type = MSG_TERM,
 	    .timeout_ms = PEERS_WAIT_MS,
 	    .cb = on_call,
@@ -615,7 +615,7 @@ START_TEST(who_is_gone_is_forgotten)
 	PEERS_SET(0, nmembers, 2);
 	PEERS_UNTIL(!is_known(0));
 	/* nobody tries to connect there any more */
-	link_call(peers[0].link, &c);
+	transport_call(peers[0].link, &c);
 	PEERS_UNTIL(atomic_load(&t.is_done));
 	ck_assert_int_eq(t.err, TALLY_EAGAIN);
 	ck_assert_str_eq(t.text, "its address is not known");

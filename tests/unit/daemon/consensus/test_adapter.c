@@ -23,7 +23,7 @@ static struct {
 } got[GOT_MAX];
 static unsigned ngot;
 
-static struct shim shim;
+static struct adapter adapter;
 static struct raft raft;
 static struct raft_io_send *sent[GOT_MAX];
 static raft_io_send_cb sent_cb;
@@ -114,15 +114,15 @@ static void on_lost(struct raft_io_send *req, int status)
 
 static void open_shim(void)
 {
-	memset(&shim, 0, sizeof(shim));
-	shim.raft = &raft;
-	shim.io.send = on_send;
-	shim.io.time = on_time;
-	shim.recv = on_recv;
-	shim.on_step = on_step;
-	shim.may_have = may_have;
-	shim.on_tell = on_tell;
-	shim_peer_wrap(&shim);
+	memset(&adapter, 0, sizeof(adapter));
+	adapter.raft = &raft;
+	adapter.io.send = on_send;
+	adapter.io.time = on_time;
+	adapter.recv = on_recv;
+	adapter.on_step = on_step;
+	adapter.may_have = may_have;
+	adapter.on_tell = on_tell;
+	adapter_peer_wrap(&adapter);
 	ngot = nsent = nlost = 0;
 	now = 1;
 	may = true;
@@ -166,7 +166,7 @@ static void recv_types(const char *types)
 {
 	struct raft_message m = message(types);
 
-	shim_recv(&shim.io, &m);
+	adapter_recv(&adapter.io, &m);
 }
 
 static void piece_is(unsigned i, uint64_t prev, const char *text)
@@ -217,7 +217,7 @@ START_TEST(who_lacks_the_state_gets_no_entries)
 	recv_types("oCo");
 	ck_assert_uint_eq(ngot, 0);
 	ck_assert_uint_eq(asked, 1);
-	ck_assert_int_gt(shim_last_recv_ms(&shim, PEER), 0);
+	ck_assert_int_gt(adapter_last_recv_ms(&adapter, PEER), 0);
 }
 END_TEST
 
@@ -238,18 +238,18 @@ START_TEST(a_snapshot_comes_when_the_state_is_there)
 	struct raft_message m = snapshot(100);
 
 	may = false;
-	shim_recv(&shim.io, &m);
+	adapter_recv(&adapter.io, &m);
 	ck_assert_uint_eq(asked, 100);
 	ck_assert_uint_eq(ngot, 0);
 	/* nor while one is taken here */
 	may = true;
 	raft.legacy.snapshot_taking = true;
 	m = snapshot(100);
-	shim_recv(&shim.io, &m);
+	adapter_recv(&adapter.io, &m);
 	ck_assert_uint_eq(ngot, 0);
 	raft.legacy.snapshot_taking = false;
 	m = snapshot(100);
-	shim_recv(&shim.io, &m);
+	adapter_recv(&adapter.io, &m);
 	ck_assert_uint_eq(ngot, 1);
 	raft_free(m.install_snapshot.data.base);
 }
@@ -257,25 +257,27 @@ END_TEST
 
 START_TEST(what_waits_for_one_peer_has_a_limit)
 {
-	static char large[SHIM_QUEUE_MAX / 2];
+	static char large[ADAPTER_QUEUE_MAX / 2];
 	struct raft_io_send reqs[4];
 	struct raft_message m = message("o");
 
 	m.append_entries.entries[0].buf.len = sizeof(large);
 	for (unsigned i = 0; i < 4; i++)
 		ck_assert_int_eq(
-		    shim.io.send(&shim.io, &reqs[i], &m, on_lost), 0);
+		    adapter.io.send(&adapter.io, &reqs[i], &m, on_lost), 0);
 	ck_assert_uint_eq(nsent, 2);
 	ck_assert_uint_eq(nlost, 2);
 	/* another one has its own */
 	m.server_id = PEER + 1;
-	ck_assert_int_eq(shim.io.send(&shim.io, &reqs[0], &m, on_lost), 0);
+	ck_assert_int_eq(
+	    adapter.io.send(&adapter.io, &reqs[0], &m, on_lost), 0);
 	ck_assert_uint_eq(nsent, 3);
 	/* and there is room when the first has been written */
 	m.server_id = PEER;
 	sent_cb(sent[0], 0);
 	sent[0] = sent[--nsent];
-	ck_assert_int_eq(shim.io.send(&shim.io, &reqs[1], &m, on_lost), 0);
+	ck_assert_int_eq(
+	    adapter.io.send(&adapter.io, &reqs[1], &m, on_lost), 0);
 	ck_assert_uint_eq(nlost, 2);
 	close_shim();
 	raft_free(m.append_entries.entries[0].batch);
@@ -291,18 +293,18 @@ START_TEST(who_has_no_say_in_a_change_gets_it_when_it_is_committed)
 
 	raft.configuration = (struct raft_configuration){&server, 1};
 	raft.configuration_uncommitted_index = PREV + 2;
-	ck_assert_int_eq(shim.io.send(&shim.io, &req, &m, on_lost), 0);
+	ck_assert_int_eq(adapter.io.send(&adapter.io, &req, &m, on_lost), 0);
 	ck_assert_uint_eq(nlost, 1);
 	/* what is before it comes */
 	raft.configuration_uncommitted_index = PREV + 3;
-	ck_assert_int_eq(shim.io.send(&shim.io, &req, &m, on_lost), 0);
+	ck_assert_int_eq(adapter.io.send(&adapter.io, &req, &m, on_lost), 0);
 	/* and a voter gets all */
 	raft.configuration_uncommitted_index = PREV + 2;
 	server.role = RAFT_VOTER;
-	ck_assert_int_eq(shim.io.send(&shim.io, &req, &m, on_lost), 0);
+	ck_assert_int_eq(adapter.io.send(&adapter.io, &req, &m, on_lost), 0);
 	server.role = RAFT_STANDBY;
 	raft.configuration_uncommitted_index = 0;
-	ck_assert_int_eq(shim.io.send(&shim.io, &req, &m, on_lost), 0);
+	ck_assert_int_eq(adapter.io.send(&adapter.io, &req, &m, on_lost), 0);
 	ck_assert_uint_eq(nsent, 3);
 	ck_assert_uint_eq(nlost, 1);
 	raft.configuration = (struct raft_configuration){0};
@@ -320,19 +322,19 @@ START_TEST(it_is_known_who_was_told_what)
 	raft.current_term = TERM;
 	raft.commit_index = PREV + 1;
 	m.append_entries.leader_commit = PREV + 1;
-	ck_assert_uint_eq(shim_told(&shim, PEER), 0);
-	ck_assert_int_eq(shim.io.send(&shim.io, &req, &m, on_lost), 0);
-	ck_assert_uint_eq(shim_told(&shim, PEER), PREV + 1);
+	ck_assert_uint_eq(adapter_told(&adapter, PEER), 0);
+	ck_assert_int_eq(adapter.io.send(&adapter.io, &req, &m, on_lost), 0);
+	ck_assert_uint_eq(adapter_told(&adapter, PEER), PREV + 1);
 	raft.commit_index = PREV + 2;
-	shim_tell(&shim, PEER, PREV + 2);
-	ck_assert_uint_eq(shim_told(&shim, PEER), PREV + 2);
+	adapter_tell(&adapter, PEER, PREV + 2);
+	ck_assert_uint_eq(adapter_told(&adapter, PEER), PREV + 2);
 	ck_assert_uint_eq(ngot, 2);
 	ck_assert_uint_eq(got[1].prev, PREV + 2);
 	ck_assert_uint_eq(got[1].prev_term, TERM);
 	ck_assert_uint_eq(got[1].n, 0);
 	ck_assert_uint_eq(told, PREV + 2);
-	shim_forget_told(&shim);
-	ck_assert_uint_eq(shim_told(&shim, PEER), 0);
+	adapter_forget_told(&adapter);
+	ck_assert_uint_eq(adapter_told(&adapter, PEER), 0);
 	close_shim();
 	raft_free(m.append_entries.entries[0].batch);
 	raft_free(m.append_entries.entries);
@@ -346,15 +348,15 @@ static bool may_vote(enum raft_state state, raft_time at)
 
 	raft.state = (unsigned short)state;
 	now = at;
-	shim_recv(&shim.io, &m);
+	adapter_recv(&adapter.io, &m);
 	return is_vote_free;
 }
 
 START_TEST(a_silent_leader_keeps_nobody_from_voting)
 {
 	raft.election_timeout = 100;
-	shim.heard = 1000;
-	shim.recv = on_recv_vote;
+	adapter.heard = 1000;
+	adapter.recv = on_recv_vote;
 	ck_assert(!may_vote(RAFT_FOLLOWER, 1099));
 	ck_assert(may_vote(RAFT_FOLLOWER, 1100));
 	ck_assert(!may_vote(RAFT_LEADER, 1100));
@@ -365,11 +367,11 @@ END_TEST
 
 static void trace(const char *text)
 {
-	struct raft_tracer t = {.impl = &shim, .version = 2};
+	struct raft_tracer t = {.impl = &adapter, .version = 2};
 	struct raft_tracer_info i = {.version = 1};
 
 	i.diagnostic.message = text;
-	shim_emit(&t, RAFT_TRACER_DIAGNOSTIC, &i);
+	adapter_emit(&t, RAFT_TRACER_DIAGNOSTIC, &i);
 }
 
 static unsigned nvotes;
@@ -392,7 +394,8 @@ START_TEST(a_lost_vote_is_sent_again_once)
 
 		open_shim();
 		nvotes = 0;
-		ck_assert_int_eq(shim.io.send(&shim.io, &req, &m, on_vote), 0);
+		ck_assert_int_eq(
+		    adapter.io.send(&adapter.io, &req, &m, on_vote), 0);
 		ck_assert_uint_eq(nsent, 1);
 		sent_cb(sent[0], RAFT_IOERR);
 		ck_assert_uint_eq(nsent, 2);
@@ -402,7 +405,8 @@ START_TEST(a_lost_vote_is_sent_again_once)
 		ck_assert_uint_eq(nvotes, 1);
 
 		raft.legacy.closing = true;
-		ck_assert_int_eq(shim.io.send(&shim.io, &req, &m, on_vote), 0);
+		ck_assert_int_eq(
+		    adapter.io.send(&adapter.io, &req, &m, on_vote), 0);
 		sent_cb(sent[2], RAFT_IOERR);
 		raft.legacy.closing = false;
 		ck_assert_uint_eq(nsent, 3);
@@ -416,7 +420,7 @@ START_TEST(a_failed_write_ends_the_process)
 	int status = 0;
 	pid_t pid = fork();
 
-	shim.dir = "raft";
+	adapter.dir = "raft";
 	if (pid == 0) {
 		(void)close(STDERR_FILENO);
 		trace("truncate segment open-1: no");
@@ -447,7 +451,7 @@ START_TEST(a_text_that_is_being_written_is_none)
 {
 	pthread_t other;
 
-	shim.dir = "raft";
+	adapter.dir = "raft";
 	atomic_store(&is_over, false);
 	ck_assert_int_eq(pthread_create(&other, NULL, rewrite, NULL), 0);
 	for (unsigned i = 0; i < 300000; i++)
@@ -462,12 +466,12 @@ START_TEST(the_table_of_peers_holds_the_last_ones)
 	struct raft_message m = message("o");
 	struct raft_io_send req;
 
-	ck_assert_int_eq(shim.io.send(&shim.io, &req, &m, on_lost), 0);
-	for (uint64_t id = 10; id < 10 + 2 * SHIM_PEERS_MAX; id++)
-		ck_assert_ptr_nonnull(shim_peer(&shim, id));
-	ck_assert_uint_gt(shim_peer(&shim, PEER)->queued_bytes, 0);
+	ck_assert_int_eq(adapter.io.send(&adapter.io, &req, &m, on_lost), 0);
+	for (uint64_t id = 10; id < 10 + 2 * ADAPTER_PEERS_MAX; id++)
+		ck_assert_ptr_nonnull(adapter_peer(&adapter, id));
+	ck_assert_uint_gt(adapter_peer(&adapter, PEER)->queued_bytes, 0);
 	close_shim();
-	ck_assert_uint_eq(shim_peer(&shim, PEER)->queued_bytes, 0);
+	ck_assert_uint_eq(adapter_peer(&adapter, PEER)->queued_bytes, 0);
 	raft_free(m.append_entries.entries[0].batch);
 	raft_free(m.append_entries.entries);
 }
@@ -479,14 +483,14 @@ START_TEST(what_is_left_of_an_older_stream_is_lost)
 	struct raft_message snap = snapshot(1);
 	struct raft_message new = message("oo");
 
-	shim_peer(&shim, PEER)->stream = 12;
+	adapter_peer(&adapter, PEER)->stream = 12;
 	old.server_address = snap.server_address = "9";
 	new.server_address = "12";
-	shim_recv(&shim.io, &old);
-	shim_recv(&shim.io, &snap);
+	adapter_recv(&adapter.io, &old);
+	adapter_recv(&adapter.io, &snap);
 	ck_assert_uint_eq(ngot, 0);
-	ck_assert_int_eq(shim_last_recv_ms(&shim, PEER), 0);
-	shim_recv(&shim.io, &new);
+	ck_assert_int_eq(adapter_last_recv_ms(&adapter, PEER), 0);
+	adapter_recv(&adapter.io, &new);
 	ck_assert_uint_eq(ngot, 1);
 	piece_is(0, PREV, "ab");
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Copies of the state from node to node, whatever happens on the way. With
- * COPY_TCP over real links, without what only a fake one can do. */
+ * SNAPSHOT_TCP over real links, without what only a fake one can do. */
 #include <config.h>
 
 #include "lib/snapshots.h"
@@ -14,7 +14,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#ifndef COPY_TCP
+#ifndef SNAPSHOT_TCP
 #include "lib/fake_transport.h"
 #endif
 #include "lib/run.h"
@@ -28,7 +28,7 @@ ssize_t pwrite(int fd, const void *p, size_t len, off_t at)
 	const struct iovec v = {
 	    .iov_base = (void *)(uintptr_t)p, .iov_len = len};
 
-	if (len == COPY_READ_MAX && atomic_load(&is_full)) {
+	if (len == SNAPSHOT_READ_MAX && atomic_load(&is_full)) {
 		errno = ENOSPC;
 		return -1;
 	}
@@ -42,7 +42,7 @@ static void fetch(uint64_t from, uint64_t index)
 
 	while (atomic_load(&copies_follower->node.applied) < index &&
 	       tally_clock_mono_ms() < end) {
-		copy_fetch(copies_follower->copy, from, index);
+		snapshot_fetch(copies_follower->copy, from, index);
 		copies_nap();
 	}
 	ck_assert_uint_ge(atomic_load(&copies_follower->node.applied), index);
@@ -97,7 +97,7 @@ START_TEST(fetch_brings_the_state)
 }
 END_TEST
 
-#ifndef COPY_TCP
+#ifndef SNAPSHOT_TCP
 /* --- on the way */
 
 static _Atomic unsigned ranges;    /* answered, and meddled with */
@@ -116,7 +116,7 @@ static void on_answer(uint16_t type, int *err, struct tally_buf *body)
 	if (n == atomic_load(&flip_at))
 		body->p[body->len / 2] ^= 1;
 	if (atomic_load(&cut_at) && n >= atomic_load(&cut_at)) {
-		fakelink_cut(COPIES_LEADER, true);
+		fake_transport_cut(COPIES_LEADER, true);
 		*err = TALLY_EUNKNOWN;
 	}
 	atomic_store(&ranges, n);
@@ -128,13 +128,13 @@ static void meddle(unsigned cut, unsigned lose, unsigned flip)
 	atomic_store(&cut_at, cut);
 	atomic_store(&lose_each, lose);
 	atomic_store(&flip_at, flip);
-	fakelink_on_answer(on_answer);
+	fake_transport_on_answer(on_answer);
 }
 
 static void heal(void)
 {
-	fakelink_on_answer(NULL); /* nobody cuts it again */
-	fakelink_cut(COPIES_LEADER, false);
+	fake_transport_on_answer(NULL); /* nobody cuts it again */
+	fake_transport_cut(COPIES_LEADER, false);
 }
 
 /* Of 1000 entries, some megabytes have come when the leader is cut off. */
@@ -142,7 +142,7 @@ static void fetch_half(void)
 {
 	copies_fill(copies_leader, 1, 1000);
 	meddle(8, 0, 0);
-	copy_fetch(copies_follower->copy, COPIES_LEADER, 1000);
+	snapshot_fetch(copies_follower->copy, COPIES_LEADER, 1000);
 	COPIES_UNTIL(atomic_load(&ranges) >= 8);
 	COPIES_UNTIL(part_size() >= 3 << 20);
 }
@@ -165,7 +165,7 @@ START_TEST(cut_connection_goes_on_where_it_was)
 	unsigned percent;
 
 	fetch_half();
-	ck_assert(copy_is_fetching(copies_follower->copy, &percent));
+	ck_assert(snapshot_is_fetching(copies_follower->copy, &percent));
 	ck_assert_uint_gt(percent, 0);
 	ck_assert_uint_lt(percent, 100);
 	heal();
@@ -238,7 +238,7 @@ START_TEST(copy_that_nobody_reads_is_removed)
 	copies_leader->keep_ms = 300;
 	copies_start(COPIES_LEADER);
 	meddle(1, 0, 0);
-	COPIES_UNTIL((copy_fetch(copies_follower->copy, COPIES_LEADER, 10),
+	COPIES_UNTIL((snapshot_fetch(copies_follower->copy, COPIES_LEADER, 10),
 	    atomic_load(&ranges) >= 1));
 	COPIES_UNTIL(copies_files(copies_leader, "copies") == 0);
 	heal();
@@ -256,14 +256,14 @@ START_TEST(damaged_copy_is_not_used)
 	copies_fill(copies_leader, 1, 300);
 	copies_fill(copies_follower, 1, 10);
 	meddle(0, 0, 2);
-	copy_fetch(copies_follower->copy, COPIES_LEADER, 300);
+	snapshot_fetch(copies_follower->copy, COPIES_LEADER, 300);
 	COPIES_UNTIL(metrics_get(METRIC_COPIES_FAILED) == 1);
 	COPIES_UNTIL(copies_is_idle());
 	ck_assert_uint_eq(apply_visible(copies_follower->f.apply), 10);
 	ck_assert_uint_eq(part_size(), 0);
 	/* nor one that cannot be put in its place: it may not be on disk */
 	RUN_MUST(mkdirat(dir, data, 0700) == 0);
-	COPIES_UNTIL((copy_fetch(copies_follower->copy, COPIES_LEADER, 300),
+	COPIES_UNTIL((snapshot_fetch(copies_follower->copy, COPIES_LEADER, 300),
 	    metrics_get(METRIC_COPIES_FAILED) == 2));
 	ck_assert_uint_eq(part_size(), 0);
 	RUN_MUST(unlinkat(dir, data, AT_REMOVEDIR) == 0 && close(dir) == 0);
@@ -283,9 +283,9 @@ START_TEST(another_leader_takes_over)
 	copies_fill(copies_leader, 1, 300);
 	copies_fill(m, 1, 305);
 	meddle(2, 0, 0);
-	copy_fetch(copies_follower->copy, COPIES_LEADER, 300);
+	snapshot_fetch(copies_follower->copy, COPIES_LEADER, 300);
 	COPIES_UNTIL(atomic_load(&ranges) >= 2);
-	fakelink_on_answer(NULL); /* but it stays cut */
+	fake_transport_on_answer(NULL); /* but it stays cut */
 	fetch(COPIES_SPARE_LEADER, 305);
 	expect_equal(m);
 }
@@ -301,14 +301,14 @@ START_TEST(no_space_at_the_client)
 	copies_start(COPIES_FOLLOWER);
 	copies_fill(copies_leader, 1, 300);
 	copies_fill(copies_follower, 1, 10);
-	copy_fetch(copies_follower->copy, COPIES_LEADER, 300);
+	snapshot_fetch(copies_follower->copy, COPIES_LEADER, 300);
 	COPIES_UNTIL(metrics_get(METRIC_COPIES_FAILED) == 1);
 	COPIES_UNTIL(copies_is_idle());
 	ck_assert_uint_eq(part_size(), 0);
 	ck_assert_uint_eq(metrics_get(METRIC_COPY_RECEIVED_BYTES), 0);
 	/* not again and again */
 	for (int i = 0; i < 100; i++) {
-		copy_fetch(copies_follower->copy, COPIES_LEADER, 300);
+		snapshot_fetch(copies_follower->copy, COPIES_LEADER, 300);
 		copies_nap();
 	}
 	ck_assert_uint_eq(metrics_get(METRIC_COPIES_FAILED), 1);
@@ -317,7 +317,7 @@ START_TEST(no_space_at_the_client)
 }
 END_TEST
 
-#ifndef COPY_TCP
+#ifndef SNAPSHOT_TCP
 /* Some of it has come when another takes the space: what came is given up for
  * it, nothing else is, and it is tried again. */
 START_TEST(space_ends_in_the_middle)
@@ -334,8 +334,9 @@ START_TEST(space_ends_in_the_middle)
 	ck_assert_uint_eq(part_size(), 0);
 	ck_assert_uint_eq(apply_visible(copies_follower->f.apply), 10);
 	copies_fill(copies_follower, 11, 12);
-	COPIES_UNTIL((copy_fetch(copies_follower->copy, COPIES_LEADER, 1000),
-	    metrics_get(METRIC_COPIES_FAILED) == 2));
+	COPIES_UNTIL(
+	    (snapshot_fetch(copies_follower->copy, COPIES_LEADER, 1000),
+		metrics_get(METRIC_COPIES_FAILED) == 2));
 	ck_assert_uint_eq(part_size(), 0);
 	ck_assert_uint_eq(metrics_get(METRIC_COPIES_MADE), 1);
 	atomic_store(&is_full, false);
@@ -358,9 +359,9 @@ START_TEST(both_go_on_while_a_large_copy_is_fetched)
 		copies_fill(copies_leader, i, i + 49);
 	copies_fill(copies_follower, 1, 1);
 	copies_leader->f.value_bytes = copies_follower->f.value_bytes = 100;
-	copy_fetch(copies_follower->copy, COPIES_LEADER, 1000);
-	COPIES_UNTIL(copy_is_fetching(copies_follower->copy, &percent));
-	while (copy_is_fetching(copies_follower->copy, &percent)) {
+	snapshot_fetch(copies_follower->copy, COPIES_LEADER, 1000);
+	COPIES_UNTIL(snapshot_is_fetching(copies_follower->copy, &percent));
+	while (snapshot_is_fetching(copies_follower->copy, &percent)) {
 		copies_fill(copies_leader, next, next);
 		/* something new each time, and less than the copy has */
 		ck_assert_int_eq(apply_flush(copies_follower->f.apply,
@@ -387,7 +388,7 @@ START_TEST(either_may_stop_at_any_time)
 		struct timespec t = {
 		    .tv_nsec = (long)(run_rand(&seed) % 60) * 1000000};
 
-		copy_fetch(
+		snapshot_fetch(
 		    copies_follower->copy, COPIES_LEADER, 300 + (uint64_t)i);
 		(void)nanosleep(&t, NULL);
 		copies_stop(i % 2 ? COPIES_FOLLOWER : COPIES_LEADER);
@@ -408,7 +409,7 @@ END_TEST
 int main(void)
 {
 	const TTest *const tests[] = {fetch_brings_the_state,
-#ifndef COPY_TCP
+#ifndef SNAPSHOT_TCP
 	    lost_answers_are_asked_for_again,
 	    cut_connection_goes_on_where_it_was,
 	    restarted_client_goes_on_where_it_was,

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Copies of the state as a node serves them to whoever asks. With COPY_TCP over
+/* Copies of the state as a node serves them to whoever asks. With SNAPSHOT_TCP over
  * real links, without what only a fake one can do. */
 #include <config.h>
 
@@ -12,7 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#ifndef COPY_TCP
+#ifndef SNAPSHOT_TCP
 #include "lib/fake_transport.h"
 #endif
 #include "lib/run.h"
@@ -84,14 +84,14 @@ static void ask_as(unsigned id)
 
 static int ask(uint16_t type, struct tally_buf *body)
 {
-	struct link_call lc = {.id = COPIES_LEADER,
+	struct transport_call lc = {.id = COPIES_LEADER,
 	    .type = type,
 	    .body = tally_buf_bytes(body),
 	    .timeout_ms = COPIES_WAIT_MS,
 	    .cb = on_told};
 	unsigned before = count_told();
 
-	link_call(copies_members[asker].link, &lc);
+	transport_call(copies_members[asker].link, &lc);
 	tally_buf_fini(body);
 	COPIES_UNTIL(count_told() > before);
 	return last_err;
@@ -169,7 +169,7 @@ START_TEST(bad_requests_are_refused)
 	m = last_open;
 	expect_range(m.copy + 1, 0, 1, TALLY_ENOTFOUND);
 	expect_range(m.copy, 0, 0, TALLY_EINVAL);
-	expect_range(m.copy, 0, COPY_READ_MAX + 1, TALLY_EINVAL);
+	expect_range(m.copy, 0, SNAPSHOT_READ_MAX + 1, TALLY_EINVAL);
 	expect_range(m.copy, m.size, 1, TALLY_ERANGE);
 	expect_range(m.copy, UINT64_MAX, 1, TALLY_ERANGE);
 	expect_range(m.copy, m.size - 4, 5, TALLY_ERANGE);
@@ -180,12 +180,12 @@ START_TEST(bad_requests_are_refused)
 	ck_assert_int_eq(ask(MSG_COPY_READ, &junk), TALLY_ECORRUPT);
 	ck_assert_int_eq(ask(MSG_COPY_CLOSE, &junk), TALLY_ECORRUPT);
 	ck_assert_int_eq(ask(MSG_STATUS, &junk), TALLY_ENOTSUP);
-	copy_refuse(copies_leader->copy, true);
+	snapshot_refuse(copies_leader->copy, true);
 	ck_assert_int_eq(ask_open(50), TALLY_EMEMBER);
 	expect_range(m.copy, 0, 1, TALLY_EMEMBER);
-	copy_refuse(copies_leader->copy, false);
-#ifndef COPY_TCP
-	fakelink_set_guest(copies_follower->link);
+	snapshot_refuse(copies_leader->copy, false);
+#ifndef SNAPSHOT_TCP
+	fake_transport_set_guest(copies_follower->link);
 	ck_assert_int_eq(ask_open(50), TALLY_EAUTH);
 #endif
 }
@@ -196,20 +196,21 @@ START_TEST(there_are_so_many_copies_at_most)
 	const unsigned first = COPIES_FOLLOWER + 1;
 
 	copies_fill(copies_leader, 1, 10);
-	for (unsigned i = 0; i < COPY_SERVED_MAX; i++) {
+	for (unsigned i = 0; i < SNAPSHOT_SERVED_MAX; i++) {
 		ask_as(first + i);
 		ck_assert_int_eq(ask_open(10 + i), 0);
 		copies_fill(copies_leader, 11 + i, 11 + i);
 	}
-	ask_as(first + COPY_SERVED_MAX);
-	ck_assert_int_eq(ask_open(10 + COPY_SERVED_MAX), TALLY_EBUSY);
+	ask_as(first + SNAPSHOT_SERVED_MAX);
+	ck_assert_int_eq(ask_open(10 + SNAPSHOT_SERVED_MAX), TALLY_EBUSY);
 	ck_assert_uint_eq(
-	    copies_files(copies_leader, "copies"), COPY_SERVED_MAX);
-	ask_as(first + COPY_SERVED_MAX - 1);
+	    copies_files(copies_leader, "copies"), SNAPSHOT_SERVED_MAX);
+	ask_as(first + SNAPSHOT_SERVED_MAX - 1);
 	ck_assert_int_eq(ask_range(MSG_COPY_CLOSE, last_open.copy, 0, 0), 0);
-	COPIES_UNTIL(copies_files(copies_leader, "copies") < COPY_SERVED_MAX);
-	ask_as(first + COPY_SERVED_MAX);
-	ck_assert_int_eq(ask_open(10 + COPY_SERVED_MAX), 0);
+	COPIES_UNTIL(
+	    copies_files(copies_leader, "copies") < SNAPSHOT_SERVED_MAX);
+	ask_as(first + SNAPSHOT_SERVED_MAX);
+	ck_assert_int_eq(ask_open(10 + SNAPSHOT_SERVED_MAX), 0);
 }
 END_TEST
 
@@ -229,7 +230,7 @@ END_TEST
 START_TEST(who_comes_again_and_again_has_one_copy)
 {
 	copies_fill(copies_leader, 1, 10);
-	for (unsigned i = 0; i < 2 * COPY_SERVED_MAX; i++) {
+	for (unsigned i = 0; i < 2 * SNAPSHOT_SERVED_MAX; i++) {
 		ck_assert_int_eq(ask_open(10 + i), 0);
 		COPIES_UNTIL(copies_files(copies_leader, "copies") == 1);
 		copies_fill(copies_leader, 11 + i, 11 + i);
@@ -239,13 +240,13 @@ END_TEST
 
 START_TEST(too_many_ranges_are_refused)
 {
-	struct msg_range m = {.len = COPY_READ_MAX};
-	struct link_call lc = {.id = COPIES_LEADER,
+	struct msg_range m = {.len = SNAPSHOT_READ_MAX};
+	struct transport_call lc = {.id = COPIES_LEADER,
 	    .type = MSG_COPY_READ,
 	    .timeout_ms = COPIES_WAIT_MS,
 	    .cb = on_told};
 	struct tally_buf body;
-	unsigned before, asked = 40 * COPY_READS_MAX;
+	unsigned before, asked = 40 * SNAPSHOT_READS_MAX;
 
 	copies_fill(copies_leader, 1, 300);
 	ck_assert_int_eq(ask_open(300), 0);
@@ -255,10 +256,10 @@ START_TEST(too_many_ranges_are_refused)
 	lc.body = tally_buf_bytes(&body);
 	before = count_told();
 	for (unsigned i = 0; i < asked; i++)
-		link_call(copies_follower->link, &lc);
+		transport_call(copies_follower->link, &lc);
 	COPIES_UNTIL(count_told() == before + asked);
 	ck_assert_uint_lt(metrics_get(METRIC_COPY_SENT_BYTES),
-	    (uint64_t)asked * COPY_READ_MAX);
+	    (uint64_t)asked * SNAPSHOT_READ_MAX);
 	expect_range(m.copy, 0, 1, 0);
 	tally_buf_fini(&body);
 }
@@ -283,7 +284,7 @@ START_TEST(no_space_at_the_server)
 	copies_leader->min_free_bytes = 1ULL << 60;
 	copies_start(COPIES_LEADER);
 	copies_fill(copies_leader, 1, 300);
-	copy_fetch(copies_follower->copy, COPIES_LEADER, 300);
+	snapshot_fetch(copies_follower->copy, COPIES_LEADER, 300);
 	COPIES_UNTIL(
 	    metrics_get(METRIC_COPIES_FAILED) == 2); /* on either side */
 	COPIES_UNTIL(copies_is_idle());

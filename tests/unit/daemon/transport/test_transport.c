@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // Links between two and three nodes: requests, answers, what is lost and found
-// again. Streams: test_transport_stream.c; limits and strangers: test_transport_limits.c.
+// again. Streams: test_transport_stream.c; limits and strangers:
+// test_transport_limits.c.
 #include <config.h>
 
 #include "daemon/transport/transport.h"
@@ -107,24 +108,25 @@ END_TEST
 
 START_TEST(large_bodies)
 {
-	static const size_t lens[] = {1, LINK_FRAME_MAX - 1, LINK_FRAME_MAX,
-	    LINK_FRAME_MAX + 1, 3 * LINK_FRAME_MAX, LINK_MESSAGE_MAX};
-	uint8_t *body = malloc(LINK_MESSAGE_MAX + 1);
+	static const size_t lens[] = {1, TRANSPORT_FRAME_MAX - 1,
+	    TRANSPORT_FRAME_MAX, TRANSPORT_FRAME_MAX + 1,
+	    3 * TRANSPORT_FRAME_MAX, TRANSPORT_MESSAGE_MAX};
+	uint8_t *body = malloc(TRANSPORT_MESSAGE_MAX + 1);
 	struct fix_wait w;
 
 	ck_assert_ptr_nonnull(body);
-	for (size_t i = 0; i <= LINK_MESSAGE_MAX; i++)
+	for (size_t i = 0; i <= TRANSPORT_MESSAGE_MAX; i++)
 		body[i] = (uint8_t)(i * 7 + i / 251);
 	two();
 	for (size_t i = 0; i < sizeof(lens) / sizeof(lens[0]); i++) {
 		w = (struct fix_wait){0};
-		link_call(a.l, &(struct link_call){.id = 2,
-				   .is_bulk = i % 2,
-				   .type = FIX_ECHO,
-				   .body = tally_bytes(body, lens[i]),
-				   .timeout_ms = 60000,
-				   .cb = on_fix_answer,
-				   .arg = &w});
+		transport_call(a.l, &(struct transport_call){.id = 2,
+					.is_bulk = i % 2,
+					.type = FIX_ECHO,
+					.body = tally_bytes(body, lens[i]),
+					.timeout_ms = 60000,
+					.cb = on_fix_answer,
+					.arg = &w});
 		fix_await(&w);
 		ck_assert_int_eq(w.err, 0);
 		ck_assert_uint_eq(w.len, lens[i]);
@@ -132,14 +134,14 @@ START_TEST(large_bodies)
 		fix_wait_fini(&w);
 	}
 	ck_assert_int_eq(
-	    fix_call(&a, 2, FIX_ECHO, body, LINK_MESSAGE_MAX + 1, &w),
+	    fix_call(&a, 2, FIX_ECHO, body, TRANSPORT_MESSAGE_MAX + 1, &w),
 	    TALLY_ETOOBIG);
 	fix_wait_fini(&w);
 	/* an answer that is too large becomes an error */
 	fix_begin(&a, 2, FIX_HOLD, "?", 1, 60000, &w);
 	fix_await_held(&b, 1);
-	link_answer(
-	    b.held[--b.nheld], 0, tally_bytes(body, LINK_MESSAGE_MAX + 1));
+	transport_reply(
+	    b.held[--b.nheld], 0, tally_bytes(body, TRANSPORT_MESSAGE_MAX + 1));
 	fix_await(&w);
 	ck_assert_int_eq(w.err, TALLY_ETOOBIG);
 	fix_wait_fini(&w);
@@ -149,7 +151,7 @@ START_TEST(large_bodies)
 END_TEST
 
 struct chain {
-	struct link *l;
+	struct transport *l;
 	struct fix_wait w;
 	unsigned left;
 };
@@ -162,12 +164,12 @@ static void on_chain(int err, struct tally_bytes body, void *arg)
 		on_fix_answer(err, body, &ch->w);
 		return;
 	}
-	link_call(ch->l, &(struct link_call){.id = 2,
-			     .type = FIX_ECHO,
-			     .body = body, /* valid now, and copied */
-			     .timeout_ms = 60000,
-			     .cb = on_chain,
-			     .arg = ch});
+	transport_call(ch->l, &(struct transport_call){.id = 2,
+				  .type = FIX_ECHO,
+				  .body = body, /* valid now, and copied */
+				  .timeout_ms = 60000,
+				  .cb = on_chain,
+				  .arg = ch});
 }
 
 START_TEST(an_answer_may_lead_to_the_next_call)
@@ -193,8 +195,8 @@ START_TEST(names_are_looked_up)
 
 	two();
 	(void)snprintf(
-	    address, sizeof(address), "localhost:%u", link_port(b.l));
-	link_set_address(a.l, 2, address);
+	    address, sizeof(address), "localhost:%u", transport_port(b.l));
+	transport_set_address(a.l, 2, address);
 	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "by name", 7, &w), 0);
 	fix_wait_fini(&w);
 	two_end();
@@ -236,7 +238,7 @@ END_TEST
 /* The same for an answer in many frames, of which none is kept. */
 START_TEST(a_late_large_answer_is_skipped)
 {
-	uint8_t *body = calloc(1, LINK_MESSAGE_MAX);
+	uint8_t *body = calloc(1, TRANSPORT_MESSAGE_MAX);
 	struct fix_wait w;
 
 	ck_assert_ptr_nonnull(body);
@@ -246,7 +248,8 @@ START_TEST(a_late_large_answer_is_skipped)
 	ck_assert_int_eq(w.err, TALLY_EUNKNOWN);
 	fix_wait_fini(&w);
 	fix_await_held(&b, 1);
-	link_answer(b.held[--b.nheld], 0, tally_bytes(body, LINK_MESSAGE_MAX));
+	transport_reply(
+	    b.held[--b.nheld], 0, tally_bytes(body, TRANSPORT_MESSAGE_MAX));
 	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "next", 4, &w), 0);
 	ck_assert(fix_says(&w, "next"));
 	fix_wait_fini(&w);
@@ -277,7 +280,7 @@ START_TEST(addresses_are_checked)
 	    "host:", "host:port", "host:123456", "[::1", "[::1]", "[]:80",
 	    "host:-1"};
 	struct fix_wait w;
-	char longer[2 * LINK_ADDRESS_MAX];
+	char longer[2 * TRANSPORT_ADDRESS_MAX];
 
 	two();
 	memset(longer, 'x', sizeof(longer));
@@ -286,12 +289,12 @@ START_TEST(addresses_are_checked)
 		bool is_long = i == sizeof(bad) / sizeof(bad[0]);
 
 		w = (struct fix_wait){0};
-		link_call(a.l,
-		    &(struct link_call){.address = is_long ? longer : bad[i],
-			.type = FIX_ECHO,
-			.timeout_ms = 60000,
-			.cb = on_fix_answer,
-			.arg = &w});
+		transport_call(a.l, &(struct transport_call){
+					.address = is_long ? longer : bad[i],
+					.type = FIX_ECHO,
+					.timeout_ms = 60000,
+					.cb = on_fix_answer,
+					.arg = &w});
 		fix_await(&w);
 		ck_assert_int_eq(w.err, TALLY_EAGAIN);
 		ck_assert(fix_says(&w, "its address is not HOST:PORT"));
@@ -329,7 +332,7 @@ START_TEST(a_peer_that_comes_back_is_found)
 	for (int i = 0; i < 3; i++) {
 		ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), 0);
 		fix_wait_fini(&w);
-		port = link_port(b.l);
+		port = transport_port(b.l);
 		fix_stop(&b);
 		(void)fix_call(&a, 2, FIX_ECHO, "x", 1, &w);
 		ck_assert_int_ne(w.err, 0);
@@ -358,7 +361,7 @@ START_TEST(a_new_address_is_used_at_once)
 	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "there", 5, &w), 0);
 	ck_assert_uint_eq(c.nreqs, 1);
 	fix_wait_fini(&w);
-	link_set_address(a.l, 2, NULL);
+	transport_set_address(a.l, 2, NULL);
 	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), TALLY_EAGAIN);
 	ck_assert(fix_says(&w, "its address is not known"));
 	fix_wait_fini(&w);
@@ -383,7 +386,7 @@ static unsigned long set_fault(struct fix_end *e, unsigned long nth)
 {
 	struct fault f = {.nth = nth};
 
-	link_post(e->l, on_fault, &f);
+	transport_post(e->l, on_fault, &f);
 	fix_settle(e);
 	return f.calls;
 }
@@ -392,7 +395,7 @@ static unsigned long set_fault(struct fix_end *e, unsigned long nth)
  * is as if nothing had been. */
 START_TEST(memory_runs_out)
 {
-	static uint8_t body[3 * LINK_FRAME_MAX];
+	static uint8_t body[3 * TRANSPORT_FRAME_MAX];
 	unsigned long nth, calls;
 	struct fix_wait w;
 
@@ -424,23 +427,23 @@ START_TEST(another_node_at_the_address_is_refused)
 	struct fix_wait w = {0};
 
 	two();
-	link_set_address(a.l, 3, b.address);
+	transport_set_address(a.l, 3, b.address);
 	ck_assert_int_eq(fix_call(&a, 3, FIX_ECHO, "x", 1, &w), TALLY_EAGAIN);
 	ck_assert(fix_says(&w, "another node answers at this address"));
 	ck_assert_uint_eq(b.nreqs, 0);
 	fix_wait_fini(&w);
-	link_open_raft(a.l, 3, b.address, on_fix_open, &w);
+	transport_open_raft(a.l, 3, b.address, on_fix_open, &w);
 	fix_await(&w);
 	ck_assert_int_eq(w.err, TALLY_EAUTH);
 	ck_assert_uint_eq(b.nfds, 0);
 	fix_wait_fini(&w);
 	/* whoever is there */
-	link_call(a.l, &(struct link_call){.address = b.address,
-			   .type = FIX_ECHO,
-			   .body = tally_bytes("x", 1),
-			   .timeout_ms = 60000,
-			   .cb = on_fix_answer,
-			   .arg = &w});
+	transport_call(a.l, &(struct transport_call){.address = b.address,
+				.type = FIX_ECHO,
+				.body = tally_bytes("x", 1),
+				.timeout_ms = 60000,
+				.cb = on_fix_answer,
+				.arg = &w});
 	fix_await(&w);
 	ck_assert_int_eq(w.err, 0);
 	fix_wait_fini(&w);
@@ -456,16 +459,16 @@ START_TEST(a_guest_becomes_a_member)
 	fix_start(&b, 2, 0);
 	a = (struct fix_end){.id = 1, .opts.cluster = guest};
 	fix_start_with(&a); /* does not listen */
-	ck_assert_uint_eq(link_port(a.l), 0);
-	link_set_address(a.l, 2, b.address);
+	ck_assert_uint_eq(transport_port(a.l), 0);
+	transport_set_address(a.l, 2, b.address);
 	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), 0);
 	ck_assert(b.last_guest);
 	fix_wait_fini(&w);
-	link_open_raft(a.l, 2, "", on_fix_open, &w);
+	transport_open_raft(a.l, 2, "", on_fix_open, &w);
 	fix_await(&w);
 	ck_assert_int_eq(w.err, TALLY_EAUTH);
 	fix_wait_fini(&w);
-	link_set_cluster(a.l, fix_cluster);
+	transport_set_cluster(a.l, fix_cluster);
 	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), 0);
 	ck_assert(!b.last_guest);
 	fix_wait_fini(&w);
@@ -543,9 +546,9 @@ START_TEST(posts_run_in_order_and_timers_tick)
 	order = (struct order){.ok = true};
 	for (unsigned i = 0; i < MANY; i++) {
 		order_n[i] = i;
-		link_post(a.l, on_order, &order_n[i]);
+		transport_post(a.l, on_order, &order_n[i]);
 	}
-	link_every(a.l, 5, on_order_tick, NULL);
+	transport_every(a.l, 5, on_order_tick, NULL);
 	fix_until(is_ticked, NULL, "ticks");
 	fix_settle(&a);
 	ck_assert(order.ok);
@@ -580,7 +583,7 @@ static void *storm_main(void *arg)
 	for (s->asked = 0; s->asked < MANY; s->asked++) {
 		fix_begin(&a, 2 + s->asked % 3, FIX_HOLD, "storm", 5, 60000,
 		    &s->w[s->asked]);
-		link_post(a.l, on_storm_post, NULL);
+		transport_post(a.l, on_storm_post, NULL);
 	}
 	return NULL;
 }
@@ -614,17 +617,17 @@ START_TEST(a_stop_ends_everything)
 	ck_assert_int_eq(listen(deaf, 8), 0);
 	fix_start(&c, 3, 0);
 	fix_know(&a, &c);
-	link_set_address(a.l, 4, "localhost:1");
+	transport_set_address(a.l, 4, "localhost:1");
 	fix_open(&a, &b, &here, &there);
 	for (int i = 0; i < 100; i++)
 		fix_write(here, buf, sizeof(buf));
-	link_every(a.l, 1, on_order_tick, NULL);
+	transport_every(a.l, 1, on_order_tick, NULL);
 	ck_assert_int_eq(pthread_create(&thread, NULL, storm_main, s), 0);
 	for (int i = 0; i < 8; i++)
-		link_open_raft(
+		transport_open_raft(
 		    a.l, 2 + (unsigned)i % 3, NULL, on_fix_open, &open[i]);
 	fix_await_held(&b, 1);
-	link_stop(a.l);
+	transport_stop(a.l);
 	ck_assert_int_eq(pthread_join(thread, NULL), 0);
 	fix_until(storm_is_over, s, "the end of all calls");
 	for (unsigned i = 0; i < MANY; i++) {
@@ -639,7 +642,7 @@ START_TEST(a_stop_ends_everything)
 			(void)close(open[i].err);
 		fix_wait_fini(&open[i]);
 	}
-	link_free(a.l);
+	transport_free(a.l);
 	(void)close(here);
 	fix_stop(&b);
 	fix_stop(&c);
@@ -652,25 +655,25 @@ END_TEST
 
 START_TEST(a_link_that_cannot_listen)
 {
-	struct link_opts o = {
+	struct transport_opts o = {
 	    .secret = fix_secret, .cluster = fix_cluster, .id = 5};
 	struct tally_errmsg msg;
 	unsigned fds = fds_at_rest();
-	struct link *l;
+	struct transport *l;
 
 	fix_start(&a, 1, 0);
 	o.listen = a.address;
-	ck_assert_int_ne(link_start(&o, &l, &msg), 0);
+	ck_assert_int_ne(transport_start(&o, &l, &msg), 0);
 	ck_assert_ptr_nonnull(strstr(msg.text, a.address));
 	o.listen = "no port";
-	ck_assert_int_eq(link_start(&o, &l, &msg), TALLY_EINVAL);
+	ck_assert_int_eq(transport_start(&o, &l, &msg), TALLY_EINVAL);
 	fix_stop(&a);
 	ck_assert_uint_eq(fix_count_fds(), fds);
 	o.listen = ":0";
-	ck_assert_int_eq(link_start(&o, &l, &msg), 0);
-	ck_assert_uint_ne(link_port(l), 0);
-	link_stop(l);
-	link_free(l);
+	ck_assert_int_eq(transport_start(&o, &l, &msg), 0);
+	ck_assert_uint_ne(transport_port(l), 0);
+	transport_stop(l);
+	transport_free(l);
 }
 END_TEST
 

@@ -48,9 +48,9 @@ static void must_work(void)
 
 START_TEST(garbage_gets_no_byte)
 {
-	static const char http[SHAKE_1_LEN] = "GET / HTTP/1.1\r\n\r\n";
+	static const char http[HANDSHAKE_1_LEN] = "GET / HTTP/1.1\r\n\r\n";
 	uint64_t seed = run_seed();
-	uint8_t bytes[3 * SHAKE_1_LEN];
+	uint8_t bytes[3 * HANDSHAKE_1_LEN];
 
 	two();
 	for (int i = 0; i < 50; i++) {
@@ -61,7 +61,7 @@ START_TEST(garbage_gets_no_byte)
 		if (i % 2)
 			memcpy(bytes, "TLY1\1", 5);
 		fix_write(fd, i ? (const void *)bytes : http,
-		    i ? SHAKE_1_LEN + (size_t)i : sizeof(http));
+		    i ? HANDSHAKE_1_LEN + (size_t)i : sizeof(http));
 		ck_assert_uint_eq(fix_read_to_end(fd), 0);
 		(void)close(fd);
 	}
@@ -76,19 +76,20 @@ END_TEST
  * who has recorded it. */
 START_TEST(half_a_handshake_has_a_deadline)
 {
-	struct shake_keys keys;
-	struct shake_party self = {.keys = &keys, .id = 7};
-	struct shake s;
-	uint8_t out[SHAKE_MESSAGE_MAX];
+	struct handshake_keys keys;
+	struct handshake_party self = {.keys = &keys, .id = 7};
+	struct handshake s;
+	uint8_t out[HANDSHAKE_MESSAGE_MAX];
 	tally_msec begin;
 	int fds[3];
 	size_t len;
 
 	two();
-	shake_keys_init(&keys, fix_secret);
+	handshake_keys_init(&keys, fix_secret);
 	memcpy(self.cluster, fix_cluster, sizeof(self.cluster));
-	shake_init(&s, &self, true, SHAKE_CONTROL, 2);
-	ck_assert_int_eq(shake_step(&s, tally_bytes(NULL, 0), out, &len), 0);
+	handshake_init(&s, &self, true, HANDSHAKE_CONTROL, 2);
+	ck_assert_int_eq(
+	    handshake_step(&s, tally_bytes(NULL, 0), out, &len), 0);
 	begin = tally_clock_mono_ms();
 	for (int i = 0; i < 3; i++)
 		fds[i] = fix_connect(&b);
@@ -96,8 +97,8 @@ START_TEST(half_a_handshake_has_a_deadline)
 	fix_write(fds[2], out, len);
 	for (int i = 0; i < 3; i++)
 		ck_assert_uint_eq(
-		    fix_read_to_end(fds[i]), i < 2 ? 0 : SHAKE_2_LEN);
-	ck_assert_int_ge(tally_clock_mono_ms() - begin, LINK_SHAKE_MS);
+		    fix_read_to_end(fds[i]), i < 2 ? 0 : HANDSHAKE_2_LEN);
+	ck_assert_int_ge(tally_clock_mono_ms() - begin, TRANSPORT_SHAKE_MS);
 	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_TIMEOUT), 3);
 	for (int i = 0; i < 3; i++)
 		(void)close(fds[i]);
@@ -115,7 +116,7 @@ START_TEST(a_listener_that_says_nothing)
 
 	two();
 	fd = fix_listen(address, sizeof(address));
-	link_set_address(a.l, 9, address);
+	transport_set_address(a.l, 9, address);
 	ck_assert_int_eq(fix_call(&a, 9, FIX_ECHO, "x", 1, &w), TALLY_EAGAIN);
 	ck_assert(fix_says(&w, "the handshake takes long"));
 	fix_wait_fini(&w);
@@ -132,32 +133,33 @@ END_TEST
 
 START_TEST(a_recorded_conversation_is_refused)
 {
-	struct shake_keys keys;
-	struct shake_party self = {.keys = &keys, .id = 7};
-	uint8_t in[SHAKE_MESSAGE_MAX], one[SHAKE_MESSAGE_MAX];
-	uint8_t three[SHAKE_MESSAGE_MAX];
-	struct shake s;
+	struct handshake_keys keys;
+	struct handshake_party self = {.keys = &keys, .id = 7};
+	uint8_t in[HANDSHAKE_MESSAGE_MAX], one[HANDSHAKE_MESSAGE_MAX];
+	uint8_t three[HANDSHAKE_MESSAGE_MAX];
+	struct handshake s;
 	size_t len;
 	int fd;
 
 	two();
-	shake_keys_init(&keys, fix_secret);
+	handshake_keys_init(&keys, fix_secret);
 	memcpy(self.cluster, fix_cluster, sizeof(self.cluster));
 	for (int again = 0; again < 2; again++) {
 		fd = fix_connect(&b);
 		if (!again) {
-			shake_init(&s, &self, true, SHAKE_CONTROL, 2);
+			handshake_init(&s, &self, true, HANDSHAKE_CONTROL, 2);
 			ck_assert_int_eq(
-			    shake_step(&s, tally_bytes(NULL, 0), one, &len), 0);
+			    handshake_step(&s, tally_bytes(NULL, 0), one, &len),
+			    0);
 		}
-		fix_write(fd, one, SHAKE_1_LEN);
-		fix_read(fd, in, SHAKE_2_LEN);
+		fix_write(fd, one, HANDSHAKE_1_LEN);
+		fix_read(fd, in, HANDSHAKE_2_LEN);
 		if (!again)
 			ck_assert_int_eq(
-			    shake_step(
-				&s, tally_bytes(in, SHAKE_2_LEN), three, &len),
+			    handshake_step(&s, tally_bytes(in, HANDSHAKE_2_LEN),
+				three, &len),
 			    0);
-		fix_write(fd, three, SHAKE_3_LEN);
+		fix_write(fd, three, HANDSHAKE_3_LEN);
 		if (again)
 			ck_assert_uint_eq(fix_read_to_end(fd), 0);
 		else
@@ -172,26 +174,26 @@ END_TEST
 
 START_TEST(another_version_is_told)
 {
-	struct shake_keys keys;
-	struct shake_party self = {.keys = &keys, .id = 7};
-	uint8_t m[SHAKE_MESSAGE_MAX], in[SHAKE_MESSAGE_MAX];
-	struct shake s;
+	struct handshake_keys keys;
+	struct handshake_party self = {.keys = &keys, .id = 7};
+	uint8_t m[HANDSHAKE_MESSAGE_MAX], in[HANDSHAKE_MESSAGE_MAX];
+	struct handshake s;
 	size_t len;
 	int fd;
 
 	two();
-	shake_keys_init(&keys, fix_secret);
+	handshake_keys_init(&keys, fix_secret);
 	memcpy(self.cluster, fix_cluster, sizeof(self.cluster));
-	shake_init(&s, &self, true, SHAKE_CONTROL, 2);
-	ck_assert_int_eq(shake_step(&s, tally_bytes(NULL, 0), m, &len), 0);
-	put_le16(m + 4, SHAKE_VERSION + 1);
+	handshake_init(&s, &self, true, HANDSHAKE_CONTROL, 2);
+	ck_assert_int_eq(handshake_step(&s, tally_bytes(NULL, 0), m, &len), 0);
+	put_le16(m + 4, HANDSHAKE_VERSION + 1);
 	ck_assert_int_eq(
 	    crypto_generichash(m + 72, 32, m, 72, keys.k[0], sizeof(keys.k[0])),
 	    0);
 	fd = fix_connect(&b);
 	fix_write(fd, m, len);
-	fix_read(fd, in, SHAKE_2_LEN);
-	ck_assert_uint_eq(in[6], SHAKE_OTHER_VERSION);
+	fix_read(fd, in, HANDSHAKE_2_LEN);
+	ck_assert_uint_eq(in[6], HANDSHAKE_OTHER_VERSION);
 	ck_assert_uint_eq(fix_read_to_end(fd), 0);
 	(void)close(fd);
 	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_VERSION), 1);
@@ -203,17 +205,17 @@ END_TEST
 START_TEST(strangers_are_limited)
 {
 	enum { MORE = 20 };
-	int fds[LINK_SHAKES_MAX + MORE];
+	int fds[TRANSPORT_SHAKES_MAX + MORE];
 
 	two();
-	for (int i = 0; i < LINK_SHAKES_MAX + MORE; i++)
+	for (int i = 0; i < TRANSPORT_SHAKES_MAX + MORE; i++)
 		fds[i] = fix_connect(&b);
 	for (int i = 0; i < MORE; i++)
 		ck_assert_uint_eq(fix_read_to_end(fds[i]), 0);
 	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_LIMIT), MORE);
 	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_TIMEOUT), 0);
 	must_work();
-	for (int i = 0; i < LINK_SHAKES_MAX + MORE; i++)
+	for (int i = 0; i < TRANSPORT_SHAKES_MAX + MORE; i++)
 		(void)close(fds[i]);
 	two_end();
 }
@@ -221,20 +223,21 @@ END_TEST
 
 START_TEST(connections_are_limited)
 {
-	struct fix_node *n = calloc(LINK_CONNS_MAX + 1, sizeof(*n));
+	struct fix_node *n = calloc(TRANSPORT_CONNS_MAX + 1, sizeof(*n));
 	struct fix_wait w;
 
 	ck_assert_ptr_nonnull(n);
 	two();
-	for (unsigned i = 0; i <= LINK_CONNS_MAX; i++)
-		fix_node_open(&n[i], &b, 100 + i, SHAKE_CONTROL);
+	for (unsigned i = 0; i <= TRANSPORT_CONNS_MAX; i++)
+		fix_node_open(&n[i], &b, 100 + i, HANDSHAKE_CONTROL);
 	/* the last has done its part, and is closed */
-	ck_assert_uint_eq(fix_read_to_end(n[LINK_CONNS_MAX].fd), 0);
-	ck_assert_uint_eq(metrics_get(METRIC_LINK_CONNECTIONS), LINK_CONNS_MAX);
+	ck_assert_uint_eq(fix_read_to_end(n[TRANSPORT_CONNS_MAX].fd), 0);
+	ck_assert_uint_eq(
+	    metrics_get(METRIC_LINK_CONNECTIONS), TRANSPORT_CONNS_MAX);
 	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_LIMIT), 1);
 	ck_assert_int_ne(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), 0);
 	fix_wait_fini(&w);
-	for (unsigned i = 0; i <= LINK_CONNS_MAX; i++)
+	for (unsigned i = 0; i <= TRANSPORT_CONNS_MAX; i++)
 		fix_node_close(&n[i]);
 	fix_await_metric(METRIC_LINK_CONNECTIONS, 0);
 	must_work();
@@ -269,7 +272,7 @@ START_TEST(descriptors_run_out)
 	ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &r), 0);
 	/* it is served, until the deadline (valgrind closes it before), and so
 	 * are others */
-	fix_node_open(&node, &b, 7, SHAKE_CONTROL);
+	fix_node_open(&node, &b, 7, HANDSHAKE_CONTROL);
 	ck_assert_uint_eq(fix_read_to_end(fd), 0);
 	fix_node_close(&node);
 	(void)close(fd);
@@ -296,7 +299,7 @@ START_TEST(bad_frames_close_the_connection)
 
 	two();
 	for (size_t i = 0; i < n + 4; i++) {
-		fix_node_open(&node, &b, 7, SHAKE_CONTROL);
+		fix_node_open(&node, &b, 7, HANDSHAKE_CONTROL);
 		tally_buf_init(&out, 1 << 20);
 		if (i < n) {
 			frame_head_encode(&heads[i], m);
@@ -334,22 +337,22 @@ END_TEST
 
 START_TEST(requests_under_way_are_limited)
 {
-	struct fix_wait *w = calloc(LINK_REQUESTS_MAX, sizeof(*w));
+	struct fix_wait *w = calloc(TRANSPORT_REQUESTS_MAX, sizeof(*w));
 	struct fix_wait over;
 
 	ck_assert_ptr_nonnull(w);
 	two();
 	must_work();
-	for (unsigned i = 0; i < LINK_REQUESTS_MAX; i++)
+	for (unsigned i = 0; i < TRANSPORT_REQUESTS_MAX; i++)
 		fix_begin(&a, 2, FIX_HOLD, &i, sizeof(i), 60000, &w[i]);
-	fix_await_held(&b, LINK_REQUESTS_MAX);
+	fix_await_held(&b, TRANSPORT_REQUESTS_MAX);
 	ck_assert_int_eq(
 	    fix_call(&a, 2, FIX_HOLD, "x", 1, &over), TALLY_EAGAIN);
 	ck_assert(fix_says(&over, "too much waits for the peer"));
 	fix_wait_fini(&over);
 	ck_assert_uint_eq(metrics_get(METRIC_LINK_QUEUE_FULL), 1);
 	fix_answer_held(&b);
-	for (unsigned i = 0; i < LINK_REQUESTS_MAX; i++) {
+	for (unsigned i = 0; i < TRANSPORT_REQUESTS_MAX; i++) {
 		fix_await(&w[i]);
 		RUN_MUST(w[i].err == 0);
 		fix_wait_fini(&w[i]);
@@ -367,16 +370,16 @@ START_TEST(requests_of_a_peer_are_limited)
 	struct fix_node n;
 
 	two();
-	fix_node_open(&n, &b, 7, SHAKE_CONTROL);
-	for (unsigned i = 0; i <= LINK_REQUESTS_MAX; i++)
+	fix_node_open(&n, &b, 7, HANDSHAKE_CONTROL);
+	for (unsigned i = 0; i <= TRANSPORT_REQUESTS_MAX; i++)
 		fix_node_ask(&n, FIX_HOLD, i, &i, sizeof(i));
-	fix_await_held(&b, LINK_REQUESTS_MAX);
+	fix_await_held(&b, TRANSPORT_REQUESTS_MAX);
 	must_work(); /* b has been round its loop */
-	ck_assert_uint_eq(b.nheld, LINK_REQUESTS_MAX);
+	ck_assert_uint_eq(b.nheld, TRANSPORT_REQUESTS_MAX);
 	fix_answer_one(&b);
-	fix_await_held(&b, LINK_REQUESTS_MAX);
+	fix_await_held(&b, TRANSPORT_REQUESTS_MAX);
 	fix_answer_held(&b);
-	for (unsigned i = 0; i <= LINK_REQUESTS_MAX; i++)
+	for (unsigned i = 0; i <= TRANSPORT_REQUESTS_MAX; i++)
 		fix_node_take_answer(&n, &h);
 	fix_node_close(&n);
 	two_end();
@@ -386,7 +389,7 @@ END_TEST
 /* The same by bytes. */
 START_TEST(bytes_of_a_peer_are_limited)
 {
-	enum { BODY = 4 << 20, FIT = LINK_QUEUE_MAX / BODY };
+	enum { BODY = 4 << 20, FIT = TRANSPORT_QUEUE_MAX / BODY };
 	uint8_t *body = calloc(1, BODY);
 	struct fix_wait w[FIT + 1];
 
@@ -418,22 +421,22 @@ END_TEST
 /* What waits for a connection is limited, too. */
 START_TEST(waiting_requests_are_limited)
 {
-	enum { FIT = LINK_QUEUE_MAX / LINK_MESSAGE_MAX };
-	uint8_t *body = calloc(1, LINK_MESSAGE_MAX);
+	enum { FIT = TRANSPORT_QUEUE_MAX / TRANSPORT_MESSAGE_MAX };
+	uint8_t *body = calloc(1, TRANSPORT_MESSAGE_MAX);
 	struct fix_wait w[FIT + 2];
 	struct fix_wait *small;
 	char address[64];
 	int fd;
 
 	ck_assert_ptr_nonnull(body);
-	small = calloc(LINK_REQUESTS_MAX + 1, sizeof(*small));
+	small = calloc(TRANSPORT_REQUESTS_MAX + 1, sizeof(*small));
 	ck_assert_ptr_nonnull(small);
 	two();
 	fd = fix_listen(address, sizeof(address));
-	link_set_address(a.l, 9, address);
+	transport_set_address(a.l, 9, address);
 	for (unsigned i = 0; i <= FIT; i++)
 		fix_begin(
-		    &a, 9, FIX_ECHO, body, LINK_MESSAGE_MAX, 60000, &w[i]);
+		    &a, 9, FIX_ECHO, body, TRANSPORT_MESSAGE_MAX, 60000, &w[i]);
 	fix_await(&w[FIT]);
 	ck_assert_int_eq(w[FIT].err, TALLY_EAGAIN);
 	ck_assert(fix_says(&w[FIT], "too much waits for the peer"));
@@ -441,16 +444,16 @@ START_TEST(waiting_requests_are_limited)
 		ck_assert(!w[i].done);
 	ck_assert_uint_eq(metrics_get(METRIC_LINK_QUEUE_FULL), 1);
 	/* by number */
-	for (unsigned i = 0; i + FIT <= LINK_REQUESTS_MAX; i++)
+	for (unsigned i = 0; i + FIT <= TRANSPORT_REQUESTS_MAX; i++)
 		fix_begin(&a, 9, FIX_ECHO, "x", 1, 60000, &small[i]);
-	fix_await(&small[LINK_REQUESTS_MAX - FIT]);
+	fix_await(&small[TRANSPORT_REQUESTS_MAX - FIT]);
 	ck_assert_uint_eq(metrics_get(METRIC_LINK_QUEUE_FULL), 2);
 	two_end();
 	for (unsigned i = 0; i <= FIT; i++) {
 		ck_assert_int_eq(w[i].err, TALLY_EAGAIN);
 		fix_wait_fini(&w[i]);
 	}
-	for (unsigned i = 0; i + FIT <= LINK_REQUESTS_MAX; i++) {
+	for (unsigned i = 0; i + FIT <= TRANSPORT_REQUESTS_MAX; i++) {
 		RUN_MUST(small[i].err == TALLY_EAGAIN && small[i].times == 1);
 		fix_wait_fini(&small[i]);
 	}
@@ -464,18 +467,18 @@ END_TEST
 START_TEST(unread_answers_are_limited)
 {
 	enum { ASKED = 8 };
-	uint8_t *body = calloc(1, LINK_MESSAGE_MAX);
+	uint8_t *body = calloc(1, TRANSPORT_MESSAGE_MAX);
 	struct fix_node n;
 
 	ck_assert_ptr_nonnull(body);
 	two();
-	fix_node_open(&n, &b, 7, SHAKE_BULK);
+	fix_node_open(&n, &b, 7, HANDSHAKE_BULK);
 	for (unsigned i = 0; i < ASKED; i++)
 		fix_node_ask(&n, FIX_HOLD, i, "x", 1);
 	fix_await_held(&b, ASKED);
 	while (b.nheld)
-		link_answer(
-		    b.held[--b.nheld], 0, tally_bytes(body, LINK_MESSAGE_MAX));
+		transport_reply(b.held[--b.nheld], 0,
+		    tally_bytes(body, TRANSPORT_MESSAGE_MAX));
 	fix_await_metric(METRIC_LINK_QUEUE_FULL, 1);
 	fix_await_metric(METRIC_LINK_CONNECTIONS, 0);
 	must_work();
@@ -488,7 +491,7 @@ END_TEST
 /* A request that was not whole at the peer was not done there. */
 START_TEST(what_did_not_leave_may_be_tried_again)
 {
-	enum { BODY = 4 << 20, TAKEN = LINK_QUEUE_MAX / BODY, N = 24 };
+	enum { BODY = 4 << 20, TAKEN = TRANSPORT_QUEUE_MAX / BODY, N = 24 };
 	uint8_t *body = calloc(1, BODY);
 	unsigned again = 0, unknown = 0, n = 0;
 	struct fix_wait w[N];
@@ -550,7 +553,7 @@ START_TEST(a_slow_reader_holds_the_writer_back)
 	two();
 	fix_open(&a, &b, &here, &there);
 	sent = fill(here, buf, 1 << 20);
-	/* what the kernel keeps, and LINK_PUMP_MAX */
+	/* what the kernel keeps, and TRANSPORT_PUMP_MAX */
 	ck_assert_uint_lt(sent, SLOW_MOST / 2);
 	must_work(); /* nobody else waits for it */
 	for (size_t left = sent; left;) {
@@ -580,12 +583,12 @@ START_TEST(a_stuck_reader_is_given_up)
 
 	ck_assert_ptr_nonnull(buf);
 	two();
-	fix_node_open(&n, &b, 7, SHAKE_RAFT);
+	fix_node_open(&n, &b, 7, HANDSHAKE_RAFT);
 	fix_await_fds(&b, 1);
 	there = b.fds[--b.nfds];
 	(void)fill(there, buf, 1 << 20);
 	(void)close(there);
-	/* raft is gone, the peer does not read: LINK_SHAKE_MS */
+	/* raft is gone, the peer does not read: TRANSPORT_SHAKE_MS */
 	fix_await_metric(METRIC_LINK_CONNECTIONS, 0);
 	fix_node_close(&n);
 	fix_open(&a, &b, &here, &there);
@@ -602,30 +605,33 @@ END_TEST
 /* Somebody who is refused tries again and again, for days. */
 START_TEST(what_goes_on_is_said_ever_less_often)
 {
-	struct link_told told[LINK_TOLD_MAX] = {{0}};
+	struct transport_told told[TRANSPORT_TOLD_MAX] = {{0}};
 	const tally_msec step = 250, day = 24 * 3600 * 1000;
 	unsigned first = 0, said = 0;
 
 	for (tally_msec now = 1; now < day; now += step) {
-		bool is_due = link_told_is_due(told, 7, now);
+		bool is_due = transport_told_is_due(told, 7, now);
 
-		first += is_due && now < 4 * LINK_TOLD_MS;
+		first += is_due && now < 4 * TRANSPORT_TOLD_MS;
 		said += is_due;
-		RUN_MUST(link_told_is_due(told, 8, now) == is_due);
+		RUN_MUST(transport_told_is_due(told, 8, now) == is_due);
 	}
 	ck_assert_uint_eq(first, 3);
-	ck_assert_int_gt(said, day / LINK_TOLD_MAX_MS);
-	ck_assert_int_lt(said, day / LINK_TOLD_MAX_MS + 10);
+	ck_assert_int_gt(said, day / TRANSPORT_TOLD_MAX_MS);
+	ck_assert_int_lt(said, day / TRANSPORT_TOLD_MAX_MS + 10);
 	/* it had stopped, this is something new */
-	ck_assert(link_told_is_due(told, 7, 2 * day));
-	ck_assert(!link_told_is_due(told, 7, 2 * day + LINK_TOLD_MS - 1));
-	ck_assert(link_told_is_due(told, 7, 2 * day + LINK_TOLD_MS));
+	ck_assert(transport_told_is_due(told, 7, 2 * day));
+	ck_assert(
+	    !transport_told_is_due(told, 7, 2 * day + TRANSPORT_TOLD_MS - 1));
+	ck_assert(transport_told_is_due(told, 7, 2 * day + TRANSPORT_TOLD_MS));
 	/* for many, the one that is due first makes room */
-	for (uint64_t i = 100; i < 100 + LINK_TOLD_MAX; i++)
-		ck_assert(link_told_is_due(
-		    told, i, 2 * day + LINK_TOLD_MS + 1 + (int64_t)i));
-	ck_assert(!link_told_is_due(told, 101, 2 * day + LINK_TOLD_MS + 1000));
-	ck_assert(link_told_is_due(told, 100, 2 * day + LINK_TOLD_MS + 1000));
+	for (uint64_t i = 100; i < 100 + TRANSPORT_TOLD_MAX; i++)
+		ck_assert(transport_told_is_due(
+		    told, i, 2 * day + TRANSPORT_TOLD_MS + 1 + (int64_t)i));
+	ck_assert(!transport_told_is_due(
+	    told, 101, 2 * day + TRANSPORT_TOLD_MS + 1000));
+	ck_assert(transport_told_is_due(
+	    told, 100, 2 * day + TRANSPORT_TOLD_MS + 1000));
 }
 END_TEST
 

@@ -54,7 +54,7 @@ END_TEST
 START_TEST(a_stream_is_emptied_before_it_ends)
 {
 	int here, there;
-	uint8_t *buf = calloc(1, LINK_PUMP_MAX);
+	uint8_t *buf = calloc(1, TRANSPORT_PUMP_MAX);
 	size_t sent = 0;
 	ssize_t n;
 
@@ -62,7 +62,7 @@ START_TEST(a_stream_is_emptied_before_it_ends)
 	two();
 	fix_open(&a, &b, &here, &there);
 	for (n = 1; n > 0; sent += n > 0 ? (size_t)n : 0)
-		n = send(here, buf, LINK_PUMP_MAX, MSG_NOSIGNAL);
+		n = send(here, buf, TRANSPORT_PUMP_MAX, MSG_NOSIGNAL);
 	(void)close(here);
 	ck_assert_uint_eq(fix_read_to_end(there), sent);
 	(void)close(there);
@@ -90,16 +90,16 @@ START_TEST(a_stream_that_cannot_be_opened)
 	struct fix_wait w = {0};
 
 	two();
-	link_open_raft(a.l, 9, NULL, on_fix_open, &w);
+	transport_open_raft(a.l, 9, NULL, on_fix_open, &w);
 	fix_await(&w);
 	ck_assert_int_eq(w.err, TALLY_EAGAIN);
 	fix_wait_fini(&w);
 	fix_stop(&b);
-	link_open_raft(a.l, 2, b.address, on_fix_open, &w);
+	transport_open_raft(a.l, 2, b.address, on_fix_open, &w);
 	fix_await(&w);
 	ck_assert_int_eq(w.err, TALLY_ECONN);
 	fix_wait_fini(&w);
-	link_open_raft(a.l, 2, "nonsense", on_fix_open, &w);
+	transport_open_raft(a.l, 2, "nonsense", on_fix_open, &w);
 	fix_await(&w);
 	ck_assert_int_eq(w.err, TALLY_EINVAL);
 	fix_wait_fini(&w);
@@ -111,29 +111,29 @@ END_TEST
  * has started anew. */
 START_TEST(a_stream_that_opens_after_a_newer_one_ends)
 {
-	uint8_t last[SHAKE_MESSAGE_MAX];
+	uint8_t last[HANDSHAKE_MESSAGE_MAX];
 	struct fix_node old, new;
 	int here, there;
 	size_t len;
 
 	two();
 	/* one of our own does not count */
-	len = fix_node_begin(&old, &b, a.id, SHAKE_RAFT, last);
+	len = fix_node_begin(&old, &b, a.id, HANDSHAKE_RAFT, last);
 	fix_open(&b, &a, &here, &there);
 	fix_write(old.fd, last, len);
 	fix_await_fds(&b, 1);
 	fix_node_close(&old);
 	/* nor one of another peer */
-	len = fix_node_begin(&old, &b, a.id, SHAKE_RAFT, last);
-	fix_node_open(&new, &b, 3, SHAKE_RAFT);
+	len = fix_node_begin(&old, &b, a.id, HANDSHAKE_RAFT, last);
+	fix_node_open(&new, &b, 3, HANDSHAKE_RAFT);
 	fix_await_fds(&b, 2);
 	fix_write(old.fd, last, len);
 	fix_await_fds(&b, 3);
 	fix_node_close(&old);
 	fix_node_close(&new);
 
-	len = fix_node_begin(&old, &b, a.id, SHAKE_RAFT, last);
-	fix_node_open(&new, &b, a.id, SHAKE_RAFT);
+	len = fix_node_begin(&old, &b, a.id, HANDSHAKE_RAFT, last);
+	fix_node_open(&new, &b, a.id, HANDSHAKE_RAFT);
 	fix_await_fds(&b, 4);
 	fix_write(old.fd, last, len);
 	ck_assert_uint_eq(fix_read_to_end(old.fd), 0);

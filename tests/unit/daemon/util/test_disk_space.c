@@ -7,19 +7,19 @@
 
 enum { MB = 1 << 20, NEED = 32 * MB };
 
-static struct space space;
-static struct space_now now;
+static struct disk_space space;
+static struct disk_space_now now;
 
 static void begin(void)
 {
-	space = (struct space){0};
-	now = (struct space_now){
-	    .free = 100 * MB, .log = SPACE_LOG_BYTES, .live = 10 * MB};
+	space = (struct disk_space){0};
+	now = (struct disk_space_now){
+	    .free = 100 * MB, .log = DISK_SPACE_LOG_BYTES, .live = 10 * MB};
 }
 
 static bool is_full(void)
 {
-	space_update(&space, NEED, &now);
+	disk_space_update(&space, NEED, &now);
 	return space.is_full;
 }
 

@@ -17,7 +17,7 @@
 #include "fs/util/tree.h"
 
 static struct fs fs;
-static struct feed *feed;
+static struct invalidator *feed;
 static struct inode *keys;
 static const struct caller nobody;
 
@@ -46,9 +46,9 @@ static void on_open(void)
 
 	memset(&kernel, 0, sizeof(kernel));
 	ck_assert_int_eq(remote_new(&opts, &fs.remote, &msg), 0);
-	fs.cache = cache_new();
+	fs.cache = invalidation_map_new();
 	fs.inodes = inode_table_new(tree_root(), handle_free_inode);
-	feed = feed_new(&fs, on_forget, NULL);
+	feed = invalidator_new(&fs, on_forget, NULL);
 	where.parent = inode_get(fs.inodes, INODE_ROOT);
 	keys = inode_enter(fs.inodes, &where);
 	(void)inode_looked_up(fs.inodes, keys);
@@ -58,9 +58,9 @@ static void on_open(void)
 static void on_close(void)
 {
 	inode_put(fs.inodes, keys);
-	feed_free(feed);
+	invalidator_free(feed);
 	inode_table_free(fs.inodes);
-	cache_free(fs.cache);
+	invalidation_map_free(fs.cache);
 	remote_free(fs.remote);
 }
 
@@ -68,34 +68,36 @@ static void on_close(void)
 
 static bool is_true(const char *path, uint64_t revision)
 {
-	return cache_is_true(fs.cache, tally_bytes_str(path), revision,
-	    tally_clock_mono_ms() + 1);
+	return invalidation_map_is_true(fs.cache, tally_bytes_str(path),
+	    revision, tally_clock_mono_ms() + 1);
 }
 
 static void note(uint64_t revision, const char *path, bool above)
 {
-	cache_note(fs.cache, revision, tally_bytes_str(path), above);
+	invalidation_map_note(fs.cache, revision, tally_bytes_str(path), above);
 }
 
 START_TEST(without_a_feed_nothing_is_true)
 {
 	tally_msec before = tally_clock_mono_ms();
 
-	ck_assert(!cache_is_true(NULL, tally_bytes_str("a"), 100, before));
+	ck_assert(
+	    !invalidation_map_is_true(NULL, tally_bytes_str("a"), 100, before));
 	ck_assert(!is_true("a", 100));
-	cache_begin(fs.cache, 10);
+	invalidation_map_begin(fs.cache, 10);
 	ck_assert(is_true("a", 10));
 	ck_assert(!is_true("a", 9));
 	/* what was asked for before was not watched over */
-	ck_assert(!cache_is_true(fs.cache, tally_bytes_str("a"), 100, before));
-	cache_end(fs.cache);
+	ck_assert(!invalidation_map_is_true(
+	    fs.cache, tally_bytes_str("a"), 100, before));
+	invalidation_map_end(fs.cache);
 	ck_assert(!is_true("a", 100));
 }
 END_TEST
 
 START_TEST(an_answer_is_true_until_its_path_changes)
 {
-	cache_begin(fs.cache, 10);
+	invalidation_map_begin(fs.cache, 10);
 	note(12, "a/b/c", false);
 	ck_assert(!is_true("a/b/c", 11));
 	ck_assert(is_true("a/b/c", 12));
@@ -108,7 +110,7 @@ START_TEST(an_answer_is_true_until_its_path_changes)
 	ck_assert(is_true("a/b/c", 12));
 	note(11, "a/b/d", true); /* noted late: never back */
 	ck_assert(!is_true("a/b/d", 12));
-	cache_raise(fs.cache, 20);
+	invalidation_map_raise(fs.cache, 20);
 	ck_assert(!is_true("x", 19));
 	ck_assert(is_true("x", 20));
 }
@@ -119,33 +121,35 @@ START_TEST(what_changed_last_is_known_for_each_path)
 	struct tally_bytes dir = tally_bytes_str("a");
 	tally_msec now;
 
-	ck_assert_uint_eq(cache_last(NULL, dir), 0);
-	ck_assert_uint_eq(cache_last(fs.cache, dir), 0); /* no feed */
-	cache_begin(fs.cache, 10);
+	ck_assert_uint_eq(invalidation_map_last(NULL, dir), 0);
+	ck_assert_uint_eq(
+	    invalidation_map_last(fs.cache, dir), 0); /* no feed */
+	invalidation_map_begin(fs.cache, 10);
 	now = tally_clock_mono_ms() + 1;
-	ck_assert_uint_eq(cache_last(fs.cache, dir), 10);
+	ck_assert_uint_eq(invalidation_map_last(fs.cache, dir), 10);
 	note(12, "a/b", true);
-	ck_assert_uint_eq(cache_last(fs.cache, dir), 12);
-	ck_assert_uint_eq(cache_last(fs.cache, tally_bytes_str("a/c")), 10);
-	ck_assert(!cache_is_true_but(fs.cache, dir, 11, now, 11));
-	ck_assert(cache_is_true_but(fs.cache, dir, 11, now, 12));
+	ck_assert_uint_eq(invalidation_map_last(fs.cache, dir), 12);
+	ck_assert_uint_eq(
+	    invalidation_map_last(fs.cache, tally_bytes_str("a/c")), 10);
+	ck_assert(!invalidation_map_is_true_but(fs.cache, dir, 11, now, 11));
+	ck_assert(invalidation_map_is_true_but(fs.cache, dir, 11, now, 12));
 	note(13, "a", false); /* the directory itself */
-	ck_assert(!cache_is_true_but(fs.cache, dir, 12, now, 12));
-	ck_assert(cache_is_true_but(fs.cache, dir, 13, now, 12));
+	ck_assert(!invalidation_map_is_true_but(fs.cache, dir, 12, now, 12));
+	ck_assert(invalidation_map_is_true_but(fs.cache, dir, 13, now, 12));
 }
 END_TEST
 
 static void *on_reach(void *arg)
 {
 	(void)arg;
-	cache_reach(fs.cache, 5);
+	invalidation_map_reach(fs.cache, 5);
 	return NULL;
 }
 
 static void *on_end(void *arg)
 {
 	(void)arg;
-	cache_end(fs.cache);
+	invalidation_map_end(fs.cache);
 	return NULL;
 }
 
@@ -160,16 +164,18 @@ START_TEST(who_waits_is_woken)
 	struct caller killed = {.interrupted = on_interrupted};
 	pthread_t t;
 
-	ck_assert(!cache_wait(fs.cache, &nobody, 100, 60000)); /* no feed */
-	cache_begin(fs.cache, 1);
-	ck_assert(cache_wait(fs.cache, &nobody, 1, 60000));
-	ck_assert(!cache_wait(fs.cache, &nobody, 2, 1)); /* in vain */
-	ck_assert(!cache_wait(fs.cache, &killed, 2, 60000));
+	ck_assert(!invalidation_map_wait(
+	    fs.cache, &nobody, 100, 60000)); /* no feed */
+	invalidation_map_begin(fs.cache, 1);
+	ck_assert(invalidation_map_wait(fs.cache, &nobody, 1, 60000));
+	ck_assert(
+	    !invalidation_map_wait(fs.cache, &nobody, 2, 1)); /* in vain */
+	ck_assert(!invalidation_map_wait(fs.cache, &killed, 2, 60000));
 	ck_assert_int_eq(pthread_create(&t, NULL, on_reach, NULL), 0);
-	ck_assert(cache_wait(fs.cache, &nobody, 5, 60000));
+	ck_assert(invalidation_map_wait(fs.cache, &nobody, 5, 60000));
 	(void)pthread_join(t, NULL);
 	ck_assert_int_eq(pthread_create(&t, NULL, on_end, NULL), 0);
-	ck_assert(!cache_wait(fs.cache, &nobody, 6, 60000));
+	ck_assert(!invalidation_map_wait(fs.cache, &nobody, 6, 60000));
 	(void)pthread_join(t, NULL);
 }
 END_TEST
@@ -182,7 +188,7 @@ static void take(
 	struct tally_event e = {.kind = kind, .revision = revision};
 
 	e.path = tally_bytes_str(path);
-	ck_assert_int_eq(feed_take(feed, &e), 0);
+	ck_assert_int_eq(invalidator_take(feed, &e), 0);
 }
 
 static void progress(uint64_t revision)
@@ -220,13 +226,13 @@ START_TEST(a_change_is_told_once)
 
 	progress(10);
 	n = enter(keys, "f", 7, TALLY_KIND_FILE, 11);
-	ck_assert(handle_knows(&fs, n, &attr));
+	ck_assert(attr_cache_get(&fs, n, &attr));
 	take(TALLY_EVENT_SET, 11, "f"); /* the answer was newer */
 	take(TALLY_EVENT_SET, 12, "other");
 	forgets(NULL, 0);
 	take(TALLY_EVENT_SET, 12, "f");
 	forgets((const uint64_t[]){7}, 1);
-	ck_assert(!handle_knows(&fs, n, &attr));
+	ck_assert(!attr_cache_get(&fs, n, &attr));
 	take(TALLY_EVENT_SET, 13, "f"); /* it keeps nothing now */
 	progress(13);
 	forgets(NULL, 0);
@@ -262,22 +268,22 @@ START_TEST(a_directory_is_known_when_only_this_mount_made_files_in_it)
 	progress(10);
 	a = enter(keys, "a", 5, TALLY_KIND_DIR, 10);
 	note(11, "a/x", true);
-	ck_assert(!handle_knows(&fs, a, &attr));
+	ck_assert(!attr_cache_get(&fs, a, &attr));
 	handle_moved(a, 11, 11);
-	ck_assert(handle_knows(&fs, a, &attr));
+	ck_assert(attr_cache_get(&fs, a, &attr));
 	ck_assert_int_eq(attr.mtime_ns, 11);
 	handle_moved(a, 12, 12); /* the feed has not told yet */
-	ck_assert(handle_knows(&fs, a, &attr));
+	ck_assert(attr_cache_get(&fs, a, &attr));
 	ck_assert_int_eq(attr.mtime_ns, 12);
 	ck_assert_int_eq(attr.ctime_ns, 12);
 	take(TALLY_EVENT_SET, 14, "a/x"); /* is none of its business */
-	ck_assert(handle_knows(&fs, a, &attr));
+	ck_assert(attr_cache_get(&fs, a, &attr));
 	take(TALLY_EVENT_DELETE, 15, "a/y");
-	ck_assert(!handle_knows(&fs, a, &attr));
+	ck_assert(!attr_cache_get(&fs, a, &attr));
 	handle_moved(a, 16, 16);
-	ck_assert(handle_knows(&fs, a, &attr));
+	ck_assert(attr_cache_get(&fs, a, &attr));
 	take(TALLY_EVENT_ATTR, 17, "a");
-	ck_assert(!handle_knows(&fs, a, &attr));
+	ck_assert(!attr_cache_get(&fs, a, &attr));
 	inode_put(fs.inodes, a);
 }
 END_TEST
@@ -337,9 +343,9 @@ START_TEST(a_renamed_directory_takes_all_with_it)
 	n = enter(a, "f", 7, TALLY_KIND_FILE, 10);
 	e.from = tally_bytes_str("a");
 	e.path = tally_bytes_str("b");
-	ck_assert_int_eq(feed_take(feed, &e), 0);
+	ck_assert_int_eq(invalidator_take(feed, &e), 0);
 	ck_assert_uint_eq(kernel.n, 2);
-	ck_assert(!handle_knows(&fs, n, &attr));
+	ck_assert(!attr_cache_get(&fs, n, &attr));
 	inode_put(fs.inodes, n);
 	inode_put(fs.inodes, a);
 }
@@ -362,10 +368,10 @@ START_TEST(so_does_one_that_was_found_moved)
 	ck_assert_ptr_eq(a, keys_enter(&fs, keys, "b", &attr,
 				&(struct caller_seen){.revision = 20}));
 	inode_put(fs.inodes, a);
-	ck_assert(!handle_knows(&fs, n, &attr));
+	ck_assert(!attr_cache_get(&fs, n, &attr));
 	e.from = tally_bytes_str("a");
 	e.path = tally_bytes_str("b");
-	ck_assert_int_eq(feed_take(feed, &e), 0);
+	ck_assert_int_eq(invalidator_take(feed, &e), 0);
 	ck_assert_uint_eq(kernel.n, 2);
 	inode_put(fs.inodes, n);
 	inode_put(fs.inodes, a);
@@ -380,12 +386,12 @@ START_TEST(a_broken_feed_takes_everything_back)
 
 	progress(10);
 	n = enter(keys, "f", 7, TALLY_KIND_FILE, 11);
-	ck_assert_int_eq(feed_take(feed, &lost), TALLY_ERANGE);
-	feed_break(feed);
+	ck_assert_int_eq(invalidator_take(feed, &lost), TALLY_ERANGE);
+	invalidator_break(feed);
 	forgets((const uint64_t[]){7}, 1);
-	ck_assert(!handle_knows(&fs, n, &attr));
+	ck_assert(!attr_cache_get(&fs, n, &attr));
 	ck_assert(!handle_tell(&fs, n, &attr));
-	feed_break(feed);
+	invalidator_break(feed);
 	forgets(NULL, 0);
 	inode_put(fs.inodes, n);
 }

@@ -10,12 +10,13 @@
 
 enum { MAX = 1 << 20 };
 
-static struct stage s;
+static struct write_buffer s;
 
-static void in_state(enum stage_state state, const char *content)
+static void in_state(enum write_buffer_state state, const char *content)
 {
-	stage_drop(&s);
-	ck_assert_int_eq(stage_load(&s, state, tally_bytes_str(content)), 0);
+	write_buffer_drop(&s);
+	ck_assert_int_eq(
+	    write_buffer_load(&s, state, tally_bytes_str(content)), 0);
 }
 
 static void holds(const char *p, size_t len)
@@ -26,22 +27,28 @@ static void holds(const char *p, size_t len)
 
 START_TEST(short_first_writes_are_sent_at_once)
 {
-	in_state(STAGE_NONE, "");
-	ck_assert_int_eq(stage_plan(&s, true, 0, 5), STAGE_SEND_AT);
-	ck_assert_int_eq(stage_plan(&s, true, 70, 5), STAGE_SEND_AT);
-	ck_assert_int_eq(stage_plan(&s, false, 5, 5), STAGE_FETCH);
-	in_state(STAGE_EMPTY, "");
-	ck_assert_int_eq(stage_plan(&s, true, 0, 5), STAGE_SEND_WHOLE);
-	ck_assert_int_eq(stage_plan(&s, true, 1, 5), STAGE_KEEP);
-	ck_assert_int_eq(stage_plan(&s, false, 0, 5), STAGE_KEEP);
-	in_state(STAGE_CLEAN, "");
-	ck_assert_int_eq(stage_plan(&s, true, 0, 5), STAGE_SEND_WHOLE);
-	in_state(STAGE_CLEAN, "abc");
-	ck_assert_int_eq(stage_plan(&s, true, 3, 5), STAGE_SEND_AT);
-	ck_assert_int_eq(stage_plan(&s, false, 3, 5), STAGE_KEEP);
-	in_state(STAGE_DIRTY, "abc");
-	ck_assert_int_eq(stage_plan(&s, true, 3, 5), STAGE_KEEP);
-	stage_fini(&s);
+	in_state(WRITE_BUFFER_NONE, "");
+	ck_assert_int_eq(
+	    write_buffer_plan(&s, true, 0, 5), WRITE_BUFFER_SEND_AT);
+	ck_assert_int_eq(
+	    write_buffer_plan(&s, true, 70, 5), WRITE_BUFFER_SEND_AT);
+	ck_assert_int_eq(
+	    write_buffer_plan(&s, false, 5, 5), WRITE_BUFFER_FETCH);
+	in_state(WRITE_BUFFER_EMPTY, "");
+	ck_assert_int_eq(
+	    write_buffer_plan(&s, true, 0, 5), WRITE_BUFFER_SEND_WHOLE);
+	ck_assert_int_eq(write_buffer_plan(&s, true, 1, 5), WRITE_BUFFER_KEEP);
+	ck_assert_int_eq(write_buffer_plan(&s, false, 0, 5), WRITE_BUFFER_KEEP);
+	in_state(WRITE_BUFFER_CLEAN, "");
+	ck_assert_int_eq(
+	    write_buffer_plan(&s, true, 0, 5), WRITE_BUFFER_SEND_WHOLE);
+	in_state(WRITE_BUFFER_CLEAN, "abc");
+	ck_assert_int_eq(
+	    write_buffer_plan(&s, true, 3, 5), WRITE_BUFFER_SEND_AT);
+	ck_assert_int_eq(write_buffer_plan(&s, false, 3, 5), WRITE_BUFFER_KEEP);
+	in_state(WRITE_BUFFER_DIRTY, "abc");
+	ck_assert_int_eq(write_buffer_plan(&s, true, 3, 5), WRITE_BUFFER_KEEP);
+	write_buffer_fini(&s);
 }
 END_TEST
 
@@ -51,99 +58,105 @@ START_TEST(whole_blocks_wait_for_the_rest)
 {
 	static const size_t blocks[] = {512, 4096, 8192, 65536, 131072};
 
-	in_state(STAGE_EMPTY, "");
+	in_state(WRITE_BUFFER_EMPTY, "");
 	for (size_t i = 0; i < sizeof(blocks) / sizeof(blocks[0]); i++)
-		ck_assert_int_eq(
-		    stage_plan(&s, true, 0, blocks[i]), STAGE_KEEP);
+		ck_assert_int_eq(write_buffer_plan(&s, true, 0, blocks[i]),
+		    WRITE_BUFFER_KEEP);
 	ck_assert_int_eq(
-	    stage_plan(&s, true, 0, STAGE_SMALL_MAX - 1), STAGE_SEND_WHOLE);
+	    write_buffer_plan(&s, true, 0, WRITE_BUFFER_SMALL_MAX - 1),
+	    WRITE_BUFFER_SEND_WHOLE);
 	ck_assert_int_eq(
-	    stage_plan(&s, true, 0, STAGE_SMALL_MAX + 1), STAGE_KEEP);
-	stage_fini(&s);
+	    write_buffer_plan(&s, true, 0, WRITE_BUFFER_SMALL_MAX + 1),
+	    WRITE_BUFFER_KEEP);
+	write_buffer_fini(&s);
 }
 END_TEST
 
 START_TEST(writes_patch_and_fill_holes)
 {
-	in_state(STAGE_CLEAN, "0123456789");
-	ck_assert(!stage_waits(&s));
-	ck_assert_int_eq(stage_write(&s, 4, tally_bytes_str("ab"), MAX), 0);
-	ck_assert(stage_waits(&s));
+	in_state(WRITE_BUFFER_CLEAN, "0123456789");
+	ck_assert(!write_buffer_waits(&s));
+	ck_assert_int_eq(
+	    write_buffer_write(&s, 4, tally_bytes_str("ab"), MAX), 0);
+	ck_assert(write_buffer_waits(&s));
 	holds("0123ab6789", 10);
-	ck_assert_int_eq(stage_write(&s, 12, tally_bytes_str("x"), MAX), 0);
+	ck_assert_int_eq(
+	    write_buffer_write(&s, 12, tally_bytes_str("x"), MAX), 0);
 	holds("0123ab6789\0\0x", 13);
-	ck_assert_int_eq(stage_resize(&s, 3, MAX), 0);
+	ck_assert_int_eq(write_buffer_resize(&s, 3, MAX), 0);
 	holds("012", 3);
-	ck_assert_int_eq(stage_resize(&s, 5, MAX), 0);
+	ck_assert_int_eq(write_buffer_resize(&s, 5, MAX), 0);
 	holds("012\0\0", 5);
-	stage_fini(&s);
+	write_buffer_fini(&s);
 }
 END_TEST
 
 START_TEST(an_orphan_stays_one)
 {
-	in_state(STAGE_ORPHAN, "abc");
-	ck_assert(!stage_waits(&s));
-	ck_assert_int_eq(stage_plan(&s, true, 0, 5), STAGE_KEEP);
-	ck_assert_int_eq(stage_write(&s, 1, tally_bytes_str("x"), MAX), 0);
-	ck_assert_int_eq(stage_resize(&s, 2, MAX), 0);
-	ck_assert_int_eq(s.state, STAGE_ORPHAN);
+	in_state(WRITE_BUFFER_ORPHAN, "abc");
+	ck_assert(!write_buffer_waits(&s));
+	ck_assert_int_eq(write_buffer_plan(&s, true, 0, 5), WRITE_BUFFER_KEEP);
+	ck_assert_int_eq(
+	    write_buffer_write(&s, 1, tally_bytes_str("x"), MAX), 0);
+	ck_assert_int_eq(write_buffer_resize(&s, 2, MAX), 0);
+	ck_assert_int_eq(s.state, WRITE_BUFFER_ORPHAN);
 	holds("ax", 2);
-	stage_fini(&s);
+	write_buffer_fini(&s);
 }
 END_TEST
 
 START_TEST(too_large_changes_nothing)
 {
-	in_state(STAGE_CLEAN, "abc");
-	ck_assert_int_eq(
-	    stage_write(&s, 8, tally_bytes_str("xyz"), 10), TALLY_ETOOBIG);
-	ck_assert_int_eq(
-	    stage_write(&s, UINT64_MAX, tally_bytes_str("xyz"), 10),
+	in_state(WRITE_BUFFER_CLEAN, "abc");
+	ck_assert_int_eq(write_buffer_write(&s, 8, tally_bytes_str("xyz"), 10),
 	    TALLY_ETOOBIG);
-	ck_assert_int_eq(stage_resize(&s, 11, 10), TALLY_ETOOBIG);
-	ck_assert_int_eq(s.state, STAGE_CLEAN);
+	ck_assert_int_eq(
+	    write_buffer_write(&s, UINT64_MAX, tally_bytes_str("xyz"), 10),
+	    TALLY_ETOOBIG);
+	ck_assert_int_eq(write_buffer_resize(&s, 11, 10), TALLY_ETOOBIG);
+	ck_assert_int_eq(s.state, WRITE_BUFFER_CLEAN);
 	holds("abc", 3);
-	ck_assert_int_eq(stage_write(&s, 7, tally_bytes_str("xyz"), 10), 0);
-	stage_fini(&s);
+	ck_assert_int_eq(
+	    write_buffer_write(&s, 7, tally_bytes_str("xyz"), 10), 0);
+	write_buffer_fini(&s);
 }
 END_TEST
 
 START_TEST(no_memory_changes_nothing)
 {
-	in_state(STAGE_CLEAN, "abc");
+	in_state(WRITE_BUFFER_CLEAN, "abc");
 	(void)tally_mem_fail_nth(1);
-	ck_assert_int_eq(stage_resize(&s, 5000, MAX), TALLY_ENOMEM);
+	ck_assert_int_eq(write_buffer_resize(&s, 5000, MAX), TALLY_ENOMEM);
 	(void)tally_mem_fail_nth(0);
-	ck_assert_int_eq(s.state, STAGE_CLEAN);
+	ck_assert_int_eq(s.state, WRITE_BUFFER_CLEAN);
 	holds("abc", 3);
-	ck_assert_int_eq(stage_resize(&s, 5000, MAX), 0);
-	stage_fini(&s);
+	ck_assert_int_eq(write_buffer_resize(&s, 5000, MAX), 0);
+	write_buffer_fini(&s);
 }
 END_TEST
 
 START_TEST(all_stages_together_have_a_limit)
 {
-	enum { EACH = 16 << 20, MANY = STAGE_TOTAL_MAX / EACH };
-	static struct stage many[MANY + 1];
+	enum { EACH = 16 << 20, MANY = WRITE_BUFFER_TOTAL_MAX / EACH };
+	static struct write_buffer many[MANY + 1];
 	int err = 0, n = 0;
 
 	for (; n <= MANY && !err; n++) {
-		stage_init(&many[n]);
-		err = stage_resize(&many[n], EACH, EACH);
+		write_buffer_init(&many[n]);
+		err = write_buffer_resize(&many[n], EACH, EACH);
 	}
 	ck_assert_int_eq(err, TALLY_ENOMEM);
-	stage_drop(&many[0]);
-	ck_assert_int_eq(stage_resize(&many[n - 1], EACH, EACH), 0);
+	write_buffer_drop(&many[0]);
+	ck_assert_int_eq(write_buffer_resize(&many[n - 1], EACH, EACH), 0);
 	while (n)
-		stage_fini(&many[--n]);
+		write_buffer_fini(&many[--n]);
 	/* and all of it comes back */
 	for (n = 0; n < MANY; n++) {
-		stage_init(&many[n]);
-		ck_assert_int_eq(stage_resize(&many[n], EACH, EACH), 0);
+		write_buffer_init(&many[n]);
+		ck_assert_int_eq(write_buffer_resize(&many[n], EACH, EACH), 0);
 	}
 	while (n)
-		stage_fini(&many[--n]);
+		write_buffer_fini(&many[--n]);
 }
 END_TEST
 

@@ -11,7 +11,7 @@
 
 enum { WORDS_MAX = 12 };
 
-static struct ctl c;
+static struct cli c;
 static struct tally_errmsg msg;
 
 /* Parse words separated by single blanks. */
@@ -30,7 +30,7 @@ static int parse(const char *line)
 		words[n++] = p + 1;
 	}
 	msg.text[0] = 0;
-	return ctl_parse(&c, n, words, &msg);
+	return cli_parse(&c, n, words, &msg);
 }
 
 START_TEST(options_stand_before_and_behind)
@@ -38,23 +38,23 @@ START_TEST(options_stand_before_and_behind)
 	ck_assert_int_eq(
 	    parse("-s /sock --tenant=shop set --ttl 60 a b --id x"), 0);
 	ck_assert_str_eq(c.cmd->name, "set");
-	ck_assert_str_eq(c.given[CTL_SOCKET], "/sock");
-	ck_assert_str_eq(c.given[CTL_TENANT], "shop");
-	ck_assert_str_eq(c.given[CTL_ID], "x");
-	ck_assert_uint_eq(c.number[CTL_TTL], 60);
+	ck_assert_str_eq(c.given[CLI_SOCKET], "/sock");
+	ck_assert_str_eq(c.given[CLI_TENANT], "shop");
+	ck_assert_str_eq(c.given[CLI_ID], "x");
+	ck_assert_uint_eq(c.number[CLI_TTL], 60);
 	ck_assert_uint_eq(c.n_args, 2);
 	ck_assert_str_eq(c.args[1], "b");
-	ck_assert_ptr_null(c.given[CTL_JSON]);
+	ck_assert_ptr_null(c.given[CLI_JSON]);
 }
 END_TEST
 
 START_TEST(short_options_cluster)
 {
 	ck_assert_int_eq(parse("ls -lr -s/sock dir --limit=3 --json"), 0);
-	ck_assert(c.given[CTL_LONG] && c.given[CTL_RECURSIVE]);
-	ck_assert(c.given[CTL_JSON]);
-	ck_assert_str_eq(c.given[CTL_SOCKET], "/sock");
-	ck_assert_uint_eq(c.number[CTL_LIMIT], 3);
+	ck_assert(c.given[CLI_LONG] && c.given[CLI_RECURSIVE]);
+	ck_assert(c.given[CLI_JSON]);
+	ck_assert_str_eq(c.given[CLI_SOCKET], "/sock");
+	ck_assert_uint_eq(c.number[CLI_LIMIT], 3);
 	ck_assert_uint_eq(c.n_args, 1);
 }
 END_TEST
@@ -73,7 +73,7 @@ START_TEST(values_may_look_like_options)
 	ck_assert_str_eq(c.args[1], "--ttl");
 	ck_assert_int_eq(parse("set -- -k -v"), 0);
 	ck_assert_str_eq(c.args[0], "-k");
-	ck_assert_ptr_null(c.given[CTL_KEY]);
+	ck_assert_ptr_null(c.given[CLI_KEY]);
 }
 END_TEST
 
@@ -92,13 +92,13 @@ END_TEST
 START_TEST(help_of_everything)
 {
 	ck_assert_int_eq(parse("--help"), 0);
-	ck_assert(c.given[CTL_HELP] && !c.cmd);
+	ck_assert(c.given[CLI_HELP] && !c.cmd);
 	ck_assert_int_eq(parse("help"), 0);
-	ck_assert(c.given[CTL_HELP] && !c.cmd);
+	ck_assert(c.given[CLI_HELP] && !c.cmd);
 	ck_assert_int_eq(parse("help cas"), 0);
 	ck_assert_str_eq(c.cmd->name, "cas");
 	ck_assert_int_eq(parse("cas --help"), 0);
-	ck_assert(c.given[CTL_HELP] != NULL);
+	ck_assert(c.given[CLI_HELP] != NULL);
 	ck_assert_int_eq(parse("help backup"), 0);
 	ck_assert_str_eq(c.help_of, "backup");
 	ck_assert_int_eq(parse("backup -h"), 0);
@@ -107,7 +107,7 @@ START_TEST(help_of_everything)
 	ck_assert_str_eq(c.cmd->name, "backup show");
 	ck_assert_int_eq(parse("help nothing"), TALLY_EINVAL);
 	ck_assert_int_eq(parse("--version"), 0);
-	ck_assert(c.given[CTL_VERSION] != NULL);
+	ck_assert(c.given[CLI_VERSION] != NULL);
 }
 END_TEST
 
@@ -130,47 +130,47 @@ START_TEST(numbers_are_exact)
 {
 	uint64_t n;
 
-	ck_assert(ctl_to_number("18446744073709551615", &n));
+	ck_assert(cli_to_number("18446744073709551615", &n));
 	ck_assert_uint_eq(n, UINT64_MAX);
-	ck_assert(!ctl_to_number("18446744073709551616", &n));
-	ck_assert(!ctl_to_number("", &n));
-	ck_assert(!ctl_to_number("1 ", &n));
-	ck_assert(!ctl_to_number("+1", &n));
+	ck_assert(!cli_to_number("18446744073709551616", &n));
+	ck_assert(!cli_to_number("", &n));
+	ck_assert(!cli_to_number("1 ", &n));
+	ck_assert(!cli_to_number("+1", &n));
 }
 END_TEST
 
 START_TEST(codes_have_their_exit_status)
 {
-	ck_assert_int_eq(ctl_status(0), 0);
-	ck_assert_int_eq(ctl_status(TALLY_ENOTFOUND), 1);
-	ck_assert_int_eq(ctl_status(TALLY_ECOMPARE), 1);
-	ck_assert_int_eq(ctl_status(TALLY_EQUOTA), 1);
-	ck_assert_int_eq(ctl_status(TALLY_EIO), 1);
-	ck_assert_int_eq(ctl_status(TALLY_ECONN), 3);
-	ck_assert_int_eq(ctl_status(TALLY_ENOQUORUM), 3);
-	ck_assert_int_eq(ctl_status(TALLY_EAGAIN), 3);
-	ck_assert_int_eq(ctl_status(TALLY_EUNKNOWN), 4);
+	ck_assert_int_eq(cli_status(0), 0);
+	ck_assert_int_eq(cli_status(TALLY_ENOTFOUND), 1);
+	ck_assert_int_eq(cli_status(TALLY_ECOMPARE), 1);
+	ck_assert_int_eq(cli_status(TALLY_EQUOTA), 1);
+	ck_assert_int_eq(cli_status(TALLY_EIO), 1);
+	ck_assert_int_eq(cli_status(TALLY_ECONN), 3);
+	ck_assert_int_eq(cli_status(TALLY_ENOQUORUM), 3);
+	ck_assert_int_eq(cli_status(TALLY_EAGAIN), 3);
+	ck_assert_int_eq(cli_status(TALLY_EUNKNOWN), 4);
 }
 END_TEST
 
 /* The parser and the help rely on this. */
 START_TEST(table_is_sound)
 {
-	for (unsigned i = 0; i < ctl_n_cmds; i++) {
-		const struct ctl_cmd *cmd = &ctl_cmds[i];
+	for (unsigned i = 0; i < cli_n_cmds; i++) {
+		const struct cli_cmd *cmd = &cli_cmds[i];
 
 		ck_assert(cmd->run != NULL);
 		ck_assert_uint_le(cmd->min_args, cmd->max_args);
-		ck_assert_uint_le(cmd->max_args, CTL_ARGS_MAX);
-		ck_assert_uint_eq(cmd->opts & (CTL_BIT(CTL_TTL) - 1), 0);
+		ck_assert_uint_le(cmd->max_args, CLI_ARGS_MAX);
+		ck_assert_uint_eq(cmd->opts & (CLI_BIT(CLI_TTL) - 1), 0);
 		ck_assert_str_ne(cmd->text, "");
 	}
-	for (unsigned i = 0; i < CTL_OPTS; i++) {
-		ck_assert_ptr_nonnull(ctl_opts[i].name);
-		ck_assert(!ctl_opts[i].arg == (ctl_opts[i].kind == CTL_FLAG));
+	for (unsigned i = 0; i < CLI_OPTS; i++) {
+		ck_assert_ptr_nonnull(cli_opts[i].name);
+		ck_assert(!cli_opts[i].arg == (cli_opts[i].kind == CLI_FLAG));
 		for (unsigned k = 0; k < i; k++)
-			ck_assert(!ctl_opts[i].letter ||
-				  ctl_opts[i].letter != ctl_opts[k].letter);
+			ck_assert(!cli_opts[i].letter ||
+				  cli_opts[i].letter != cli_opts[k].letter);
 	}
 }
 END_TEST
@@ -183,12 +183,12 @@ START_TEST(json_bytes_in_every_form)
 	struct tally_buf b;
 
 	tally_buf_init(&b, 100);
-	ck_assert(ctl_json_member(json, "a", &b));
-	ck_assert(ctl_json_member(json, "b", &b));
-	ck_assert(ctl_json_member(json, "c", &b));
-	ck_assert(!ctl_json_member(json, "d", &b));
-	ck_assert(!ctl_json_member(json, "e", &b));
-	ck_assert(!ctl_json_member(json, "f", &b));
+	ck_assert(cli_json_member(json, "a", &b));
+	ck_assert(cli_json_member(json, "b", &b));
+	ck_assert(cli_json_member(json, "c", &b));
+	ck_assert(!cli_json_member(json, "d", &b));
+	ck_assert(!cli_json_member(json, "e", &b));
+	ck_assert(!cli_json_member(json, "f", &b));
 	ck_assert(
 	    tally_bytes_eq(tally_buf_bytes(&b), tally_bytes("x\xff\0", 3)));
 	tally_buf_fini(&b);
@@ -208,7 +208,7 @@ START_TEST(scalars_for_people)
 		char buf[32];
 
 		ck_assert_str_eq(
-		    ctl_scalar(json, buf, sizeof(buf)), rows[i][1]);
+		    cli_scalar(json, buf, sizeof(buf)), rows[i][1]);
 		cJSON_Delete(json);
 	}
 }
@@ -225,7 +225,7 @@ static void print_members(const char *text, char *out, size_t size)
 	ck_assert(json && f && old >= 0);
 	(void)fflush(stdout);
 	ck_assert_int_ge(dup2(fileno(f), STDOUT_FILENO), 0);
-	ctl_print_members(&c, json);
+	cli_print_members(&c, json);
 	(void)fflush(stdout);
 	ck_assert_int_ge(dup2(old, STDOUT_FILENO), 0);
 	rewind(f);

@@ -328,7 +328,7 @@ static void on_told(struct fake *f)
 	int n = 0;
 
 	ck_assert_int_eq(tally_do(client,
-			     &(struct tally_call){.method = "POST",
+			     &(struct tally_request){.method = "POST",
 				 .target = "/w",
 				 .on_again = on_again,
 				 .arg = &n},
@@ -357,7 +357,7 @@ static void on_once(struct fake *f)
 {
 	ck_assert_int_eq(
 	    tally_do(client,
-		&(struct tally_call){
+		&(struct tally_request){
 		    .method = "GET", .target = "/readyz", .once = true},
 		&ans),
 	    TALLY_EBUSY);
@@ -394,7 +394,7 @@ START_TEST(write_waits_for_the_daemon_to_start)
 	    {FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
 	    {FAKE_SEND, OK_EMPTY}, {FAKE_END, NULL}};
 	struct starter s = {0};
-	struct tally_call call = {.method = "POST",
+	struct tally_request call = {.method = "POST",
 	    .target = "/w",
 	    .interrupted = on_ask_start,
 	    .arg = &s};
@@ -547,7 +547,7 @@ static void on_interrupt(struct fake *f)
 	int asked = 0;
 
 	ck_assert_int_eq(tally_do(client,
-			     &(struct tally_call){.method = "POST",
+			     &(struct tally_request){.method = "POST",
 				 .target = "/w",
 				 .interrupted = on_ask_stop,
 				 .arg = &asked},

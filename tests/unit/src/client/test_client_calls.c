@@ -24,7 +24,7 @@ static int do_big(void)
 
 	memset(p, 'b', BIG);
 	err = tally_do(client,
-	    &(struct tally_call){
+	    &(struct tally_request){
 		.method = "POST", .target = "/w", .body = tally_bytes(p, BIG)},
 	    &ans);
 	free(p);
@@ -87,7 +87,7 @@ START_TEST(request_has_what_was_asked)
 	fix_open((struct tally_opts){.tenant = "shop", .key_file = key_file});
 	f = fake_start(fix_path, steps);
 	ck_assert_int_eq(tally_do(client,
-			     &(struct tally_call){.method = "POST",
+			     &(struct tally_request){.method = "POST",
 				 .target = "/w?a=1",
 				 .type = "text/plain",
 				 .if_match = "\"4\"",
@@ -100,7 +100,7 @@ START_TEST(request_has_what_was_asked)
 	    "Content-Type: text/plain\r\nIf-Match: \"4\"\r\n"
 	    "Content-Length: 2\r\n\r\n");
 	ck_assert_int_eq(tally_do(client,
-			     &(struct tally_call){.method = "GET",
+			     &(struct tally_request){.method = "GET",
 				 .target = "/r?a=1",
 				 .is_read = true,
 				 .raw = true,
@@ -130,8 +130,10 @@ END_TEST
 
 static const char *read_least(struct fake *f, unsigned n, uint64_t least)
 {
-	const struct tally_call call = {
-	    .method = "GET", .target = "/y", .is_read = true, .least = least};
+	const struct tally_request call = {.method = "GET",
+	    .target = "/y",
+	    .is_read = true,
+	    .min_revision = least};
 
 	ck_assert_int_eq(tally_do(client, &call, &ans), 0);
 	return strchr(fake_request(f, n), '&');
@@ -178,7 +180,7 @@ END_TEST
 
 START_TEST(request_that_could_break_out_is_refused)
 {
-	static const struct tally_call bad[] = {
+	static const struct tally_request bad[] = {
 	    {.method = "GET", .target = "x"},
 	    {.method = "GET", .target = "/x HTTP/1.1"},
 	    {.method = "GET", .target = "/x\r\nHost: y"},
@@ -233,7 +235,7 @@ static int on_part(struct tally_bytes part, void *arg)
 static int do_stream(struct parts *p, unsigned deadline_ms)
 {
 	return tally_stream(client,
-	    &(struct tally_call){.method = "GET",
+	    &(struct tally_request){.method = "GET",
 		.target = "/s",
 		.is_read = true,
 		.deadline_ms = deadline_ms},
@@ -414,16 +416,16 @@ enum { THREADS = 4, ROUNDS = 3 };
 
 static void *threads_main(void *arg)
 {
-	struct tally_answer a = {0};
+	struct tally_response a = {0};
 	long bad = 0;
 
 	for (int i = 0; i < ROUNDS; i++)
 		bad +=
 		    tally_do(client,
-			&(struct tally_call){
+			&(struct tally_request){
 			    .method = "GET", .target = "/x", .is_read = true},
 			&a) != 0;
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	*(long *)arg = bad;
 	return NULL;
 }

@@ -303,7 +303,7 @@ static void tcp_finish(struct fake *f)
 	tally_close(client);
 	client = NULL;
 	fake_finish(f);
-	tally_answer_fini(&ans);
+	tally_response_fini(&ans);
 }
 
 START_TEST(tcp_is_spoken_on_one_connection)
@@ -386,16 +386,16 @@ static bool on_interrupted(void *arg)
 
 static int name_call(unsigned ms, bool (*interrupted)(void *arg), char *why)
 {
-	struct tally_call call = {.method = "GET",
+	struct tally_request call = {.method = "GET",
 	    .target = "/x",
 	    .is_read = true,
 	    .deadline_ms = ms,
 	    .interrupted = interrupted};
-	struct tally_answer a = {.body.limit = 100};
+	struct tally_response a = {.body.limit = 100};
 	int err = tally_do(client, &call, &a);
 
 	memcpy(why, a.error.text, sizeof(a.error.text));
-	tally_answer_fini(&a);
+	tally_response_fini(&a);
 	return err;
 }
 

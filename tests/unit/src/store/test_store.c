@@ -128,19 +128,19 @@ START_TEST(commits_stay_and_aborts_do_not)
 {
 	struct store_txn *t = begin();
 
-	put(t, STORE_NODE, "a", "1");
+	put(t, STORE_ENTRY, "a", "1");
 	store_state(t)->revision = 7;
 	ck_assert_int_eq(store_commit(t), 0);
 	t = begin();
-	put(t, STORE_NODE, "a", "2");
-	put(t, STORE_NODE, "b", "2");
+	put(t, STORE_ENTRY, "a", "2");
+	put(t, STORE_ENTRY, "b", "2");
 	store_state(t)->revision = 8;
 	store_abort(t);
 	ck_assert_int_eq(store_sync(s), 0);
 	reopen();
 	t = begin_read();
-	ck_assert(has(t, STORE_NODE, "a", "1"));
-	ck_assert(!has(t, STORE_NODE, "b", "2"));
+	ck_assert(has(t, STORE_ENTRY, "a", "1"));
+	ck_assert(!has(t, STORE_ENTRY, "b", "2"));
 	ck_assert_uint_eq(store_state(t)->revision, 7);
 	store_abort(t);
 }
@@ -187,16 +187,16 @@ START_TEST(the_hash_follows_two_databases)
 	put(t, STORE_CHANGE, "a", "1");
 	put(t, STORE_EXPIRY, "a", "1");
 	ck_assert(hash_is_zero(t));
-	put(t, STORE_NODE, "a", "1");
+	put(t, STORE_ENTRY, "a", "1");
 	h = store_state(t)->hash;
-	put(t, STORE_NODE, "a", "2");
+	put(t, STORE_ENTRY, "a", "2");
 	ck_assert(!state_hash_eq(&h, &store_state(t)->hash));
-	put(t, STORE_NODE, "a", "1");
+	put(t, STORE_ENTRY, "a", "1");
 	ck_assert(state_hash_eq(&h, &store_state(t)->hash));
 	put(t, STORE_TENANT, "a", "1");
 	ck_assert(!state_hash_eq(&h, &store_state(t)->hash));
 	del(t, STORE_TENANT, "a");
-	del(t, STORE_NODE, "a");
+	del(t, STORE_ENTRY, "a");
 	ck_assert(hash_is_zero(t));
 	store_abort(t);
 }
@@ -208,19 +208,19 @@ START_TEST(the_hash_does_not_depend_on_order)
 	char hex[STATE_HASH_HEX_LEN];
 	struct state_hash h;
 
-	put(t, STORE_NODE, "a", "1");
-	put(t, STORE_NODE, "b", "2");
+	put(t, STORE_ENTRY, "a", "1");
+	put(t, STORE_ENTRY, "b", "2");
 	put(t, STORE_TENANT, "c", "3");
 	h = store_state(t)->hash;
 	store_abort(t);
 	t = begin();
 	put(t, STORE_TENANT, "c", "3");
-	put(t, STORE_NODE, "b", "2");
-	put(t, STORE_NODE, "a", "1");
+	put(t, STORE_ENTRY, "b", "2");
+	put(t, STORE_ENTRY, "a", "1");
 	ck_assert(state_hash_eq(&h, &store_state(t)->hash));
 	/* which byte belongs to key and which to value matters */
-	del(t, STORE_NODE, "a");
-	put(t, STORE_NODE, "a1", "");
+	del(t, STORE_ENTRY, "a");
+	put(t, STORE_ENTRY, "a1", "");
 	ck_assert(!state_hash_eq(&h, &store_state(t)->hash));
 	store_abort(t);
 	state_hash_hex(&h, hex);
@@ -234,27 +234,27 @@ START_TEST(a_savepoint_undoes_state_and_hash)
 	struct store_txn *t = begin();
 	struct store_state before;
 
-	put(t, STORE_NODE, "a", "1");
+	put(t, STORE_ENTRY, "a", "1");
 	store_state(t)->revision = 5;
 	before = *store_state(t);
 	ck_assert_int_eq(store_savepoint(t), 0);
-	put(t, STORE_NODE, "a", "2");
-	put(t, STORE_NODE, "b", "3");
+	put(t, STORE_ENTRY, "a", "2");
+	put(t, STORE_ENTRY, "b", "3");
 	put(t, STORE_CHANGE, "c", "4");
 	store_state(t)->revision = 6;
 	store_state(t)->next_ino = 99;
 	store_rollback(t);
-	ck_assert(has(t, STORE_NODE, "a", "1"));
-	ck_assert(!has(t, STORE_NODE, "b", "3"));
+	ck_assert(has(t, STORE_ENTRY, "a", "1"));
+	ck_assert(!has(t, STORE_ENTRY, "b", "3"));
 	ck_assert(!has(t, STORE_CHANGE, "c", "4"));
 	ck_assert_mem_eq(&before, store_state(t), sizeof(before));
 	ck_assert_int_eq(store_savepoint(t), 0);
-	put(t, STORE_NODE, "a", "7");
+	put(t, STORE_ENTRY, "a", "7");
 	store_state(t)->revision = 8;
 	ck_assert_int_eq(store_release(t), 0);
 	ck_assert_int_eq(store_commit(t), 0);
 	t = begin_read();
-	ck_assert(has(t, STORE_NODE, "a", "7"));
+	ck_assert(has(t, STORE_ENTRY, "a", "7"));
 	ck_assert_uint_eq(store_state(t)->revision, 8);
 	store_abort(t);
 }
@@ -264,12 +264,12 @@ START_TEST(an_abort_undoes_an_open_savepoint)
 {
 	struct store_txn *t = begin();
 
-	put(t, STORE_NODE, "a", "1");
+	put(t, STORE_ENTRY, "a", "1");
 	ck_assert_int_eq(store_savepoint(t), 0);
-	put(t, STORE_NODE, "b", "1");
+	put(t, STORE_ENTRY, "b", "1");
 	store_abort(t);
 	t = begin_read();
-	ck_assert(!has(t, STORE_NODE, "a", "1"));
+	ck_assert(!has(t, STORE_ENTRY, "a", "1"));
 	store_abort(t);
 	t = begin();
 	ck_assert_int_eq(store_commit(t), 0);
@@ -281,14 +281,14 @@ START_TEST(readers_see_one_state_until_they_renew)
 	struct store_txn *r = begin_read();
 	struct store_txn *t = begin();
 
-	put(t, STORE_NODE, "a", "1");
+	put(t, STORE_ENTRY, "a", "1");
 	store_state(t)->revision = 3;
 	ck_assert_int_eq(store_commit(t), 0);
-	ck_assert(!has(r, STORE_NODE, "a", "1"));
+	ck_assert(!has(r, STORE_ENTRY, "a", "1"));
 	ck_assert_uint_eq(store_state(r)->revision, 0);
 	store_reset(r);
 	ck_assert_int_eq(store_renew(r), 0);
-	ck_assert(has(r, STORE_NODE, "a", "1"));
+	ck_assert(has(r, STORE_ENTRY, "a", "1"));
 	ck_assert_uint_eq(store_state(r)->revision, 3);
 	store_reset(r);
 	store_abort(r);
@@ -307,7 +307,7 @@ START_TEST(a_reset_reader_pins_nothing)
 	for (int i = 0; i < 200; i++) {
 		struct store_txn *t = begin();
 
-		put(t, STORE_NODE, "big", big);
+		put(t, STORE_ENTRY, "big", big);
 		ck_assert_int_eq(store_commit(t), 0);
 	}
 	used = store_used_bytes(s);
@@ -335,10 +335,10 @@ START_TEST(cursors_walk_in_order)
 	struct tally_bytes k, v;
 	struct store_iter *it;
 
-	put(t, STORE_NODE, "b", "2");
-	put(t, STORE_NODE, "a", "1");
-	put(t, STORE_NODE, "c", "3");
-	ck_assert_int_eq(store_iter_open(t, STORE_NODE, &it), 0);
+	put(t, STORE_ENTRY, "b", "2");
+	put(t, STORE_ENTRY, "a", "1");
+	put(t, STORE_ENTRY, "c", "3");
+	ck_assert_int_eq(store_iter_open(t, STORE_ENTRY, &it), 0);
 	ck_assert_int_eq(store_iter_first(it, &k, &v), 0);
 	ck_assert(tally_bytes_eq(k, tally_bytes_str("a")));
 	ck_assert_int_eq(store_iter_next(it, &k, &v), 0);
@@ -403,7 +403,7 @@ START_TEST(a_failure_within_a_savepoint_sticks)
 {
 	struct store_txn *t = begin();
 
-	put(t, STORE_NODE, "a", "1");
+	put(t, STORE_ENTRY, "a", "1");
 	ck_assert_int_eq(store_savepoint(t), 0);
 	put(t, STORE_CHANGE, "b", "1");
 	ck_assert_int_eq(store_append(t, STORE_CHANGE, tally_bytes_str("a"),
@@ -430,7 +430,7 @@ START_TEST(a_full_store_keeps_what_it_has)
 		ck_assert_int_lt(n, 100);
 		(void)snprintf(key, sizeof(key), "k%d", n);
 		t = begin();
-		err = store_put(t, STORE_NODE, tally_bytes_str(key),
+		err = store_put(t, STORE_ENTRY, tally_bytes_str(key),
 		    tally_bytes_str(big), none);
 		if (err)
 			ck_assert_int_eq(store_commit(t), TALLY_EFULL);
@@ -440,14 +440,14 @@ START_TEST(a_full_store_keeps_what_it_has)
 	}
 	ck_assert_int_eq(err, TALLY_EFULL);
 	t = begin();
-	ck_assert(!has(t, STORE_NODE, key, big));
-	ck_assert(has(t, STORE_NODE, "k0", big));
-	del(t, STORE_NODE, "k0");
+	ck_assert(!has(t, STORE_ENTRY, key, big));
+	ck_assert(has(t, STORE_ENTRY, "k0", big));
+	del(t, STORE_ENTRY, "k0");
 	ck_assert_int_eq(store_commit(t), 0);
 	t = begin();
 	ck_assert_int_eq(store_commit(t), 0);
 	t = begin();
-	put(t, STORE_NODE, key, big);
+	put(t, STORE_ENTRY, key, big);
 	ck_assert_int_eq(store_commit(t), 0);
 }
 END_TEST
@@ -460,14 +460,14 @@ START_TEST(live_bytes_follow_deletes)
 	uint64_t empty = store_live_bytes(t), full;
 
 	memset(big, 'x', sizeof(big) - 1);
-	put(t, STORE_NODE, "big", big);
+	put(t, STORE_ENTRY, "big", big);
 	full = store_live_bytes(t);
 	ck_assert_uint_ge(full, empty + sizeof(big) - 1);
 	ck_assert_uint_lt(full, empty + sizeof(big) + 16384);
 	ck_assert_int_eq(store_commit(t), 0);
 	ck_assert_uint_ge(store_used_bytes(s), full);
 	t = begin();
-	del(t, STORE_NODE, "big");
+	del(t, STORE_ENTRY, "big");
 	ck_assert_uint_le(store_live_bytes(t), empty + 4096);
 	store_abort(t);
 }
@@ -479,11 +479,11 @@ START_TEST(dirty_bytes_are_counted)
 	size_t before;
 
 	ck_assert_uint_eq(store_dirty_bytes(t), 0);
-	put(t, STORE_NODE, "a", "12345");
+	put(t, STORE_ENTRY, "a", "12345");
 	before = store_dirty_bytes(t);
 	ck_assert_uint_ge(before, 6);
 	ck_assert_uint_le(before, 4096);
-	del(t, STORE_NODE, "a");
+	del(t, STORE_ENTRY, "a");
 	ck_assert_uint_gt(store_dirty_bytes(t), before);
 	store_abort(t);
 }

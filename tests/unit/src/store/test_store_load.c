@@ -106,7 +106,7 @@ START_TEST(a_loaded_store_has_the_same_hash)
 	const char *wrong;
 
 	fill();
-	ck_assert_int_eq(load_db(STORE_NODE), 0);
+	ck_assert_int_eq(load_db(STORE_ENTRY), 0);
 	ck_assert_int_eq(load_db(STORE_TENANT), 0);
 	finish(&h);
 	was = tfsm_state(&f);
@@ -172,7 +172,7 @@ START_TEST(numbers_of_events_do_not_come_again)
 	ck_assert_int_eq(publish("t1", "a\n"), 0);
 	ck_assert_int_eq(publish("t1", "b\nc\n"), 0);
 	ck_assert_int_eq(publish("t2", "d\n"), 0);
-	ck_assert_int_eq(load_db(STORE_NODE), 0);
+	ck_assert_int_eq(load_db(STORE_ENTRY), 0);
 	ck_assert_int_eq(load_db(STORE_TENANT), 0);
 	finish(&h);
 	was = tfsm_state(&f);
@@ -206,7 +206,7 @@ START_TEST(a_loaded_store_goes_on)
 
 	fill();
 	was = tfsm_usage(&f);
-	ck_assert_int_eq(load_db(STORE_NODE), 0);
+	ck_assert_int_eq(load_db(STORE_ENTRY), 0);
 	ck_assert_int_eq(load_db(STORE_TENANT), 0);
 	finish(&h);
 	store_close(f.store);
@@ -249,7 +249,7 @@ static int load_node(const char *path, uint32_t tenant, const struct entry *e)
 
 	tally_buf_init(&record, 2 << 20);
 	entry_encode(e, &record);
-	err = store_load_put(load, STORE_NODE,
+	err = store_load_put(load, STORE_ENTRY,
 	    entry_key(buf, TALLY_SPACE_KEYS, tenant, tally_bytes_str(path)),
 	    tally_buf_bytes(&record));
 	tally_buf_fini(&record);
@@ -312,18 +312,18 @@ START_TEST(malformed_records_are_refused)
 	tally_buf_init(&record, 1 << 20);
 	entry_encode(&e, &record);
 	ck_assert_int_eq(
-	    store_load_put(load, STORE_NODE, tally_bytes(key, sizeof(key)),
+	    store_load_put(load, STORE_ENTRY, tally_bytes(key, sizeof(key)),
 		tally_buf_bytes(&record)),
 	    TALLY_ECORRUPT);
 	key[0] = TALLY_SPACE_KEYS;
-	ck_assert_int_eq(store_load_put(load, STORE_NODE, tally_bytes(key, 4),
+	ck_assert_int_eq(store_load_put(load, STORE_ENTRY, tally_bytes(key, 4),
 			     tally_buf_bytes(&record)),
 	    TALLY_ECORRUPT);
 	ck_assert_int_eq(
-	    store_load_put(load, STORE_NODE, tally_bytes(key, sizeof(key)),
+	    store_load_put(load, STORE_ENTRY, tally_bytes(key, sizeof(key)),
 		tally_bytes(record.p, 5)),
 	    TALLY_ECORRUPT);
-	ck_assert_int_eq(store_load_put(load, STORE_NODE, tally_bytes(key, 0),
+	ck_assert_int_eq(store_load_put(load, STORE_ENTRY, tally_bytes(key, 0),
 			     tally_buf_bytes(&record)),
 	    TALLY_ECORRUPT);
 	ck_assert_int_eq(
@@ -372,7 +372,7 @@ static void write_old_store(void)
 	mdb_env_close(env);
 }
 
-static void copy_file(const char *from, const char *to)
+static void snapshot_file(const char *from, const char *to)
 {
 	static char bytes[1 << 20];
 	FILE *in = fopen(from, "rb");
@@ -401,7 +401,7 @@ START_TEST(an_old_store_opens_and_goes_on)
 	fresh = tfsm_state(&f);
 	store_close(f.store);
 	(void)snprintf(path, sizeof(path), "%s/data.mdb", f.dir);
-	copy_file(old_store, path);
+	snapshot_file(old_store, path);
 	f.store = NULL;
 	tfsm_reopen(&f);
 	tfsm_audit(&f);

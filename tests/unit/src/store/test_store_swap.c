@@ -50,9 +50,9 @@ static void put(struct store *to, uint64_t index, const char *key)
 	int err;
 
 	RUN_MUST(store_begin_write(to, &t) == 0);
-	err = store_get(t, STORE_NODE, k, &old);
+	err = store_get(t, STORE_ENTRY, k, &old);
 	RUN_MUST(err == 0 || err == TALLY_ENOTFOUND);
-	RUN_MUST(store_put(t, STORE_NODE, k, k, old) == 0);
+	RUN_MUST(store_put(t, STORE_ENTRY, k, k, old) == 0);
 	store_state(t)->applied_index = index;
 	store_state(t)->revision = index;
 	RUN_MUST(store_commit(t) == 0);
@@ -62,7 +62,7 @@ static bool has(struct store_txn *t, const char *key)
 {
 	struct tally_bytes v;
 
-	return store_get(t, STORE_NODE, tally_bytes_str(key), &v) == 0;
+	return store_get(t, STORE_ENTRY, tally_bytes_str(key), &v) == 0;
 }
 
 static bool store_has(struct store *in, const char *key)
@@ -251,7 +251,7 @@ START_TEST(open_writer_is_aborted_afterwards)
 	struct store_txn *t;
 
 	ck_assert_int_eq(store_begin_write(s, &t), 0);
-	ck_assert_int_eq(store_put(t, STORE_NODE, tally_bytes_str("half"),
+	ck_assert_int_eq(store_put(t, STORE_ENTRY, tally_bytes_str("half"),
 			     tally_bytes_str("x"), none),
 	    0);
 	fetch(leader);
@@ -422,7 +422,7 @@ START_TEST(copy_can_be_ended)
 		char key[16];
 
 		(void)snprintf(key, sizeof(key), "big/%d", i);
-		ck_assert_int_eq(store_put(t, STORE_NODE, tally_bytes_str(key),
+		ck_assert_int_eq(store_put(t, STORE_ENTRY, tally_bytes_str(key),
 				     tally_bytes(value, 1 << 20), none),
 		    0);
 	}

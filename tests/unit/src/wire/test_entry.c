@@ -461,66 +461,68 @@ END_TEST
 
 START_TEST(a_key_is_as_documented)
 {
-	struct key_record k = {.role = KEY_READWRITE,
+	struct apikey_record k = {.role = APIKEY_READWRITE,
 	    .tenant = tally_bytes_str("default"),
 	    .prefix = tally_bytes_str("app/"),
 	    .name = tally_bytes_str("ci")};
-	struct key_record d;
+	struct apikey_record d;
 
 	memset(k.hash, 7, sizeof(k.hash));
 	tally_buf_reset(&b);
-	key_record_encode(&k, &b);
+	apikey_record_encode(&k, &b);
 	run_golden("key-1.bin", b.p, b.len);
-	ck_assert_int_eq(key_record_decode(tally_buf_bytes(&b), &d), 0);
+	ck_assert_int_eq(apikey_record_decode(tally_buf_bytes(&b), &d), 0);
 	ck_assert(d.role == k.role && tally_bytes_eq(d.tenant, k.tenant) &&
 		  tally_bytes_eq(d.prefix, k.prefix) &&
 		  tally_bytes_eq(d.name, k.name));
 	ck_assert_mem_eq(d.hash, k.hash, sizeof(k.hash));
 	for (size_t n = 0; n < b.len; n++)
-		ck_assert_int_ne(key_record_decode(tally_bytes(b.p, n), &d), 0);
-	b.p[0] = KEY_VERSION + 1;
+		ck_assert_int_ne(
+		    apikey_record_decode(tally_bytes(b.p, n), &d), 0);
+	b.p[0] = APIKEY_VERSION + 1;
 	ck_assert_int_eq(
-	    key_record_decode(tally_buf_bytes(&b), &d), TALLY_EVERSION);
+	    apikey_record_decode(tally_buf_bytes(&b), &d), TALLY_EVERSION);
 }
 END_TEST
 
 START_TEST(an_alias_is_as_documented)
 {
-	struct key_record d, k = {.role = KEY_READONLY,
-				 .tenant = tally_bytes_str("default"),
-				 .name = tally_bytes_str("alias"),
-				 .parent = {1, 2, 3, 4, 5, 6, 7, 8},
-				 .allow = tally_bytes_str("10.0.0.0/8,::1")};
+	struct apikey_record d, k = {.role = APIKEY_READONLY,
+				    .tenant = tally_bytes_str("default"),
+				    .name = tally_bytes_str("alias"),
+				    .parent = {1, 2, 3, 4, 5, 6, 7, 8},
+				    .allow = tally_bytes_str("10.0.0.0/8,::1")};
 
 	tally_buf_reset(&b);
-	key_record_encode(&k, &b);
+	apikey_record_encode(&k, &b);
 	run_golden("key-2.bin", b.p, b.len);
-	ck_assert_int_eq(key_record_decode(tally_buf_bytes(&b), &d), 0);
+	ck_assert_int_eq(apikey_record_decode(tally_buf_bytes(&b), &d), 0);
 	ck_assert_mem_eq(d.parent, k.parent, sizeof(k.parent));
 	ck_assert(tally_bytes_eq(d.allow, k.allow));
 	for (size_t n = 0; n < b.len; n++)
-		ck_assert_int_ne(key_record_decode(tally_bytes(b.p, n), &d), 0);
+		ck_assert_int_ne(
+		    apikey_record_decode(tally_bytes(b.p, n), &d), 0);
 }
 END_TEST
 
 START_TEST(the_text_of_a_key_reads_back)
 {
-	uint8_t raw[KEY_RAW_LEN], is[KEY_RAW_LEN];
-	char text[KEY_TEXT_MAX], header[2 * KEY_TEXT_MAX];
+	uint8_t raw[APIKEY_RAW_LEN], is[APIKEY_RAW_LEN];
+	char text[APIKEY_TEXT_MAX], header[2 * APIKEY_TEXT_MAX];
 
 	for (size_t i = 0; i < sizeof(raw); i++)
 		raw[i] = (uint8_t)(i * 37);
-	key_text(raw, text);
-	ck_assert(key_parse(tally_bytes_str(text), is));
+	apikey_text(raw, text);
+	ck_assert(apikey_parse(tally_bytes_str(text), is));
 	ck_assert_mem_eq(raw, is, sizeof(raw));
 	(void)snprintf(header, sizeof(header), " BEARER  %s \n", text);
-	ck_assert(key_parse(tally_bytes_str(header), is));
+	ck_assert(apikey_parse(tally_bytes_str(header), is));
 	for (size_t n = 0; n < strlen(text); n++)
-		ck_assert(!key_parse(tally_bytes(text, n), is));
+		ck_assert(!apikey_parse(tally_bytes(text, n), is));
 	(void)snprintf(header, sizeof(header), "%sA", text);
-	ck_assert(!key_parse(tally_bytes_str(header), is));
+	ck_assert(!apikey_parse(tally_bytes_str(header), is));
 	text[0] = 'T';
-	ck_assert(!key_parse(tally_bytes_str(text), is));
+	ck_assert(!apikey_parse(tally_bytes_str(text), is));
 }
 END_TEST
 

@@ -53,53 +53,55 @@ static void rand_fix(void)
 /* --- two parties */
 
 struct pair {
-	struct shake_keys keys[2];
-	struct shake_party party[2];
-	struct shake i, r;
-	uint8_t m[3][SHAKE_MESSAGE_MAX];
+	struct handshake_keys keys[2];
+	struct handshake_party party[2];
+	struct handshake i, r;
+	uint8_t m[3][HANDSHAKE_MESSAGE_MAX];
 	size_t len[3];
 };
 
 static const uint64_t id_i = 0x0102030405060708, id_r = 0x1112131415161718;
 
-static const size_t shake_lens[3] = {SHAKE_1_LEN, SHAKE_2_LEN, SHAKE_3_LEN};
+static const size_t shake_lens[3] = {
+    HANDSHAKE_1_LEN, HANDSHAKE_2_LEN, HANDSHAKE_3_LEN};
 
 static void pair_init(struct pair *p)
 {
-	uint8_t secret[SHAKE_SECRET_LEN];
+	uint8_t secret[HANDSHAKE_SECRET_LEN];
 
 	ck_assert_int_ge(sodium_init(), 0);
 	memset(p, 0, sizeof(*p));
 	for (size_t i = 0; i < sizeof(secret); i++)
 		secret[i] = (uint8_t)i;
 	for (int k = 0; k < 2; k++) {
-		shake_keys_init(&p->keys[k], secret);
+		handshake_keys_init(&p->keys[k], secret);
 		p->party[k].keys = &p->keys[k];
-		memset(p->party[k].cluster, 0xc1, SHAKE_CLUSTER_LEN);
+		memset(p->party[k].cluster, 0xc1, HANDSHAKE_CLUSTER_LEN);
 		p->party[k].id = k ? id_r : id_i;
 	}
 }
 
-static void pair_begin(struct pair *p, enum shake_channel ch, uint64_t asked)
+static void pair_begin(
+    struct pair *p, enum handshake_channel ch, uint64_t asked)
 {
-	shake_init(&p->i, &p->party[0], true, ch, asked);
-	shake_init(&p->r, &p->party[1], false, SHAKE_RAFT, 0);
+	handshake_init(&p->i, &p->party[0], true, ch, asked);
+	handshake_init(&p->r, &p->party[1], false, HANDSHAKE_RAFT, 0);
 }
 
 static int pair_step(
-    struct shake *s, const struct pair *p, int in, int out, struct pair *to)
+    struct handshake *s, const struct pair *p, int in, int out, struct pair *to)
 {
 	struct tally_bytes b = {NULL, 0};
 
 	if (in >= 0)
 		b = tally_bytes(p->m[in], shake_lens[in]);
-	ck_assert_uint_eq(b.len, shake_want(s));
+	ck_assert_uint_eq(b.len, handshake_want(s));
 	if (out >= 0)
-		return shake_step(s, b, to->m[out], &to->len[out]);
+		return handshake_step(s, b, to->m[out], &to->len[out]);
 	else {
-		uint8_t none[SHAKE_MESSAGE_MAX];
+		uint8_t none[HANDSHAKE_MESSAGE_MAX];
 		size_t len;
-		int rc = shake_step(s, b, none, &len);
+		int rc = handshake_step(s, b, none, &len);
 
 		ck_assert_uint_eq(len, 0);
 		return rc;
@@ -126,29 +128,29 @@ static int pair_4(struct pair *p)
 	return pair_step(&p->r, p, 2, -1, p);
 }
 
-static void pair_run(struct pair *p, enum shake_channel ch, uint64_t asked)
+static void pair_run(struct pair *p, enum handshake_channel ch, uint64_t asked)
 {
 	pair_begin(p, ch, asked);
 	ck_assert_int_eq(pair_1(p), 0);
 	ck_assert_int_eq(pair_2(p), 0);
 	ck_assert_int_eq(pair_3(p), 0);
 	ck_assert_int_eq(pair_4(p), 0);
-	ck_assert(shake_is_done(&p->i) && shake_is_done(&p->r));
-	ck_assert_uint_eq(shake_want(&p->i), 0);
-	ck_assert_uint_eq(shake_want(&p->r), 0);
+	ck_assert(handshake_is_done(&p->i) && handshake_is_done(&p->r));
+	ck_assert_uint_eq(handshake_want(&p->i), 0);
+	ck_assert_uint_eq(handshake_want(&p->r), 0);
 }
 
 /* What an insider could say: a MAC that is right over other bytes. */
 static void forge(struct pair *p, int which)
 {
-	uint8_t all[SHAKE_1_LEN + SHAKE_2_LEN];
-	size_t len = which ? SHAKE_1_LEN + 72 : 72;
+	uint8_t all[HANDSHAKE_1_LEN + HANDSHAKE_2_LEN];
+	size_t len = which ? HANDSHAKE_1_LEN + 72 : 72;
 	uint8_t *m = p->m[which];
 
-	memcpy(all, p->m[0], SHAKE_1_LEN);
-	memcpy(all + SHAKE_1_LEN, p->m[1], SHAKE_2_LEN);
+	memcpy(all, p->m[0], HANDSHAKE_1_LEN);
+	memcpy(all + HANDSHAKE_1_LEN, p->m[1], HANDSHAKE_2_LEN);
 	(void)crypto_generichash(
-	    m + 72, 32, all, len, p->keys[0].k[which], SHAKE_KEY_LEN);
+	    m + 72, 32, all, len, p->keys[0].k[which], HANDSHAKE_KEY_LEN);
 }
 
 static struct tally_bytes text(const char *s)
@@ -196,12 +198,12 @@ START_TEST(vectors)
 	tally_buf_init(&out, 1 << 20);
 	tally_buf_init(&frame, 1 << 20);
 	rand_calls = 0; /* sodium_init takes some for itself */
-	pair_run(&p, SHAKE_BULK, id_r);
+	pair_run(&p, HANDSHAKE_BULK, id_r);
 	put_hex(&out, "secret", secret, sizeof(secret));
-	put_hex(&out, "cluster", p.party[0].cluster, SHAKE_CLUSTER_LEN);
+	put_hex(&out, "cluster", p.party[0].cluster, HANDSHAKE_CLUSTER_LEN);
 	tally_buf_printf(&out, "initiator_id %016llx\nresponder_id %016llx\n",
 	    (unsigned long long)id_i, (unsigned long long)id_r);
-	tally_buf_printf(&out, "channel %d\n", SHAKE_BULK);
+	tally_buf_printf(&out, "channel %d\n", HANDSHAKE_BULK);
 	rand_calls = 0;
 	rand_fill(random, 32);
 	put_hex(&out, "initiator_sk", random, 32);
@@ -232,17 +234,17 @@ START_TEST(both_learn_who_the_other_is)
 	struct pair p;
 
 	pair_init(&p);
-	pair_run(&p, SHAKE_RAFT, 0);
+	pair_run(&p, HANDSHAKE_RAFT, 0);
 	ck_assert_uint_eq(p.i.peer_id, id_r);
 	ck_assert_uint_eq(p.r.peer_id, id_i);
-	ck_assert_int_eq(p.r.channel, SHAKE_RAFT);
+	ck_assert_int_eq(p.r.channel, HANDSHAKE_RAFT);
 	ck_assert(!p.r.is_guest);
 	for (int i = 0; i < 3; i++) {
 		must_travel(&p.i.tx, &p.r.rx, "there");
 		must_travel(&p.r.tx, &p.i.rx, "and back");
 	}
-	for (int c = SHAKE_RAFT; c <= SHAKE_BULK; c++) {
-		pair_run(&p, (enum shake_channel)c, id_r);
+	for (int c = HANDSHAKE_RAFT; c <= HANDSHAKE_BULK; c++) {
+		pair_run(&p, (enum handshake_channel)c, id_r);
 		ck_assert_int_eq(p.r.channel, c);
 	}
 }
@@ -254,9 +256,9 @@ START_TEST(keys_are_fresh)
 
 	pair_init(&p);
 	pair_init(&q);
-	pair_run(&p, SHAKE_CONTROL, id_r);
-	pair_run(&q, SHAKE_CONTROL, id_r);
-	ck_assert(memcmp(p.m[0], q.m[0], SHAKE_1_LEN) != 0);
+	pair_run(&p, HANDSHAKE_CONTROL, id_r);
+	pair_run(&q, HANDSHAKE_CONTROL, id_r);
+	ck_assert(memcmp(p.m[0], q.m[0], HANDSHAKE_1_LEN) != 0);
 	ck_assert(memcmp(p.i.tx.k, q.i.tx.k, sizeof(p.i.tx.k)) != 0);
 	ck_assert(memcmp(p.i.tx.k, p.i.rx.k, sizeof(p.i.tx.k)) != 0);
 	ck_assert(memcmp(p.i.tx.k, p.r.rx.k, sizeof(p.i.tx.k)) == 0);
@@ -269,14 +271,14 @@ START_TEST(secrets_are_wiped)
 	struct pair p;
 
 	pair_init(&p);
-	pair_run(&p, SHAKE_CONTROL, id_r);
+	pair_run(&p, HANDSHAKE_CONTROL, id_r);
 	ck_assert(sodium_is_zero(p.i.sk, sizeof(p.i.sk)));
 	ck_assert(sodium_is_zero(p.r.sk, sizeof(p.r.sk)));
 	ck_assert(sodium_is_zero(p.i.rx_key, sizeof(p.i.rx_key)));
 	ck_assert(sodium_is_zero(p.r.rx_key, sizeof(p.r.rx_key)));
-	shake_fini(&p.i);
+	handshake_fini(&p.i);
 	ck_assert(sodium_is_zero((const uint8_t *)&p.i, sizeof(p.i)));
-	pair_begin(&p, SHAKE_CONTROL, id_r);
+	pair_begin(&p, HANDSHAKE_CONTROL, id_r);
 	ck_assert_int_eq(pair_1(&p), 0);
 	ck_assert_int_eq(pair_2(&p), 0);
 	p.m[1][5] ^= 1;
@@ -297,7 +299,7 @@ START_TEST(a_changed_byte_is_refused)
 			int rc = 0;
 
 			pair_init(&p);
-			pair_begin(&p, SHAKE_CONTROL, id_r);
+			pair_begin(&p, HANDSHAKE_CONTROL, id_r);
 			RUN_MUST(pair_1(&p) == 0);
 			if (which > 0)
 				RUN_MUST(pair_2(&p) == 0);
@@ -312,7 +314,8 @@ START_TEST(a_changed_byte_is_refused)
 				rc = pair_4(&p);
 			RUN_MUST(rc == TALLY_EAUTH);
 			RUN_MUST(which == 2 || p.len[which + 1] == 0);
-			RUN_MUST((which == 1 ? p.i : p.r).step == SHAKE_FAILED);
+			RUN_MUST(
+			    (which == 1 ? p.i : p.r).step == HANDSHAKE_FAILED);
 		}
 	}
 }
@@ -321,21 +324,21 @@ END_TEST
 START_TEST(another_secret_gets_no_byte)
 {
 	struct pair p;
-	uint8_t other[SHAKE_SECRET_LEN] = {1};
+	uint8_t other[HANDSHAKE_SECRET_LEN] = {1};
 
 	pair_init(&p);
-	shake_keys_init(&p.keys[0], other);
-	pair_begin(&p, SHAKE_CONTROL, 0);
+	handshake_keys_init(&p.keys[0], other);
+	pair_begin(&p, HANDSHAKE_CONTROL, 0);
 	ck_assert_int_eq(pair_1(&p), 0);
 	ck_assert_int_eq(pair_2(&p), TALLY_EAUTH);
 	ck_assert_uint_eq(p.len[1], 0);
 	ck_assert_uint_eq(p.r.peer_version, 0);
 	/* nor does it believe what it hears */
 	pair_init(&p);
-	pair_begin(&p, SHAKE_CONTROL, 0);
+	pair_begin(&p, HANDSHAKE_CONTROL, 0);
 	ck_assert_int_eq(pair_1(&p), 0);
 	ck_assert_int_eq(pair_2(&p), 0);
-	shake_keys_init(&p.keys[0], other);
+	handshake_keys_init(&p.keys[0], other);
 	ck_assert_int_eq(pair_3(&p), TALLY_EAUTH);
 	ck_assert_uint_eq(p.len[2], 0);
 }
@@ -343,13 +346,13 @@ END_TEST
 
 /* Both ends know why; R has nothing to go on with. */
 static void must_refuse(
-    struct pair *p, enum shake_channel ch, uint64_t asked, const char *why)
+    struct pair *p, enum handshake_channel ch, uint64_t asked, const char *why)
 {
 	pair_begin(p, ch, asked);
 	ck_assert_int_eq(pair_1(p), 0);
 	ck_assert_int_eq(pair_2(p), TALLY_EAUTH);
-	ck_assert_uint_eq(p->len[1], SHAKE_2_LEN);
-	ck_assert_int_eq(p->r.step, SHAKE_FAILED);
+	ck_assert_uint_eq(p->len[1], HANDSHAKE_2_LEN);
+	ck_assert_int_eq(p->r.step, HANDSHAKE_FAILED);
 	ck_assert_int_eq(pair_3(p), TALLY_EAUTH);
 	ck_assert_uint_eq(p->len[2], 0);
 	ck_assert_str_eq(p->i.why, why);
@@ -364,12 +367,12 @@ START_TEST(other_clusters_are_refused)
 
 	pair_init(&p);
 	p.party[0].cluster[15] ^= 1;
-	must_refuse(&p, SHAKE_CONTROL, id_r, why);
-	must_refuse(&p, SHAKE_RAFT, id_r, why);
+	must_refuse(&p, HANDSHAKE_CONTROL, id_r, why);
+	must_refuse(&p, HANDSHAKE_RAFT, id_r, why);
 	/* a responder that is no member yet takes no member either */
 	pair_init(&p);
-	memset(p.party[1].cluster, 0, SHAKE_CLUSTER_LEN);
-	must_refuse(&p, SHAKE_RAFT, id_r, why);
+	memset(p.party[1].cluster, 0, HANDSHAKE_CLUSTER_LEN);
+	must_refuse(&p, HANDSHAKE_RAFT, id_r, why);
 }
 END_TEST
 
@@ -378,13 +381,16 @@ START_TEST(guests_have_the_control_channel_only)
 	struct pair p;
 
 	pair_init(&p);
-	memset(p.party[0].cluster, 0, SHAKE_CLUSTER_LEN);
-	pair_run(&p, SHAKE_CONTROL, 0);
+	memset(p.party[0].cluster, 0, HANDSHAKE_CLUSTER_LEN);
+	pair_run(&p, HANDSHAKE_CONTROL, 0);
 	ck_assert(p.r.is_guest);
-	must_refuse(&p, SHAKE_RAFT, id_r, "serves members of its cluster only");
-	must_refuse(&p, SHAKE_BULK, 0, "serves members of its cluster only");
-	memset(p.party[1].cluster, 0, SHAKE_CLUSTER_LEN);
-	must_refuse(&p, SHAKE_RAFT, id_r, "serves members of its cluster only");
+	must_refuse(
+	    &p, HANDSHAKE_RAFT, id_r, "serves members of its cluster only");
+	must_refuse(
+	    &p, HANDSHAKE_BULK, 0, "serves members of its cluster only");
+	memset(p.party[1].cluster, 0, HANDSHAKE_CLUSTER_LEN);
+	must_refuse(
+	    &p, HANDSHAKE_RAFT, id_r, "serves members of its cluster only");
 }
 END_TEST
 
@@ -393,21 +399,21 @@ START_TEST(ids_are_what_was_asked_for)
 	struct pair p;
 
 	pair_init(&p);
-	must_refuse(&p, SHAKE_CONTROL, id_r + 1,
+	must_refuse(&p, HANDSHAKE_CONTROL, id_r + 1,
 	    "another node answers at this address");
 	p.party[0].id = id_r;
-	must_refuse(&p, SHAKE_CONTROL, 0, "has the same id");
-	must_refuse(&p, SHAKE_CONTROL, id_r, "has the same id");
+	must_refuse(&p, HANDSHAKE_CONTROL, 0, "has the same id");
+	must_refuse(&p, HANDSHAKE_CONTROL, id_r, "has the same id");
 	/* an insider that says nobody's id */
 	pair_init(&p);
-	pair_begin(&p, SHAKE_CONTROL, 0);
+	pair_begin(&p, HANDSHAKE_CONTROL, 0);
 	ck_assert_int_eq(pair_1(&p), 0);
 	memset(p.m[0] + 24, 0, 8);
 	forge(&p, 0);
 	ck_assert_int_eq(pair_2(&p), TALLY_EAUTH);
 	/* a responder that lets anything pass, but is another */
 	pair_init(&p);
-	pair_begin(&p, SHAKE_CONTROL, id_r);
+	pair_begin(&p, HANDSHAKE_CONTROL, id_r);
 	ck_assert_int_eq(pair_1(&p), 0);
 	ck_assert_int_eq(pair_2(&p), 0);
 	p.m[1][8] ^= 1;
@@ -416,7 +422,7 @@ START_TEST(ids_are_what_was_asked_for)
 	ck_assert_str_eq(p.i.why, "another node answers at this address");
 	/* or is the initiator itself, or nobody */
 	for (int zero = 0; zero < 2; zero++) {
-		pair_begin(&p, SHAKE_CONTROL, 0);
+		pair_begin(&p, HANDSHAKE_CONTROL, 0);
 		ck_assert_int_eq(pair_1(&p), 0);
 		ck_assert_int_eq(pair_2(&p), 0);
 		put_le64(p.m[1] + 8, zero ? 0 : id_i);
@@ -433,11 +439,11 @@ START_TEST(channels_are_known)
 
 	for (unsigned ch = 0; ch < 256; ch++) {
 		pair_init(&p);
-		pair_begin(&p, SHAKE_CONTROL, 0);
+		pair_begin(&p, HANDSHAKE_CONTROL, 0);
 		RUN_MUST(pair_1(&p) == 0);
 		p.m[0][6] = (uint8_t)ch;
 		forge(&p, 0);
-		if (ch >= SHAKE_RAFT && ch <= SHAKE_BULK) {
+		if (ch >= HANDSHAKE_RAFT && ch <= HANDSHAKE_BULK) {
 			RUN_MUST(pair_2(&p) == 0);
 			continue;
 		}
@@ -453,33 +459,33 @@ START_TEST(versions_are_told)
 	static const struct {
 		uint16_t version;
 		const char *why;
-	} cases[] = {{0, "too old"}, {SHAKE_VERSION + 1, "too new"},
+	} cases[] = {{0, "too old"}, {HANDSHAKE_VERSION + 1, "too new"},
 	    {UINT16_MAX, "too new"}};
 
 	for (size_t i = 0; i < 3; i++) {
 		struct pair p;
 
 		pair_init(&p);
-		pair_begin(&p, SHAKE_CONTROL, id_r);
+		pair_begin(&p, HANDSHAKE_CONTROL, id_r);
 		ck_assert_int_eq(pair_1(&p), 0);
 		put_le16(p.m[0] + 4, cases[i].version);
 		/* changed under way: not authentic */
 		ck_assert_int_eq(pair_2(&p), TALLY_EAUTH);
 		ck_assert_uint_eq(p.len[1], 0);
 		forge(&p, 0);
-		shake_init(&p.r, &p.party[1], false, SHAKE_RAFT, 0);
+		handshake_init(&p.r, &p.party[1], false, HANDSHAKE_RAFT, 0);
 		ck_assert_int_eq(pair_2(&p), TALLY_EVERSION);
-		ck_assert_uint_eq(p.len[1], SHAKE_2_LEN);
+		ck_assert_uint_eq(p.len[1], HANDSHAKE_2_LEN);
 		ck_assert_str_eq(p.r.why, cases[i].why);
 		ck_assert_uint_eq(p.r.peer_version, cases[i].version);
 		ck_assert_uint_eq(p.r.peer_id, id_i);
-		ck_assert_uint_eq(p.m[1][6], SHAKE_OTHER_VERSION);
+		ck_assert_uint_eq(p.m[1][6], HANDSHAKE_OTHER_VERSION);
 
-		pair_begin(&p, SHAKE_CONTROL, id_r);
+		pair_begin(&p, HANDSHAKE_CONTROL, id_r);
 		ck_assert_int_eq(pair_1(&p), 0);
 		ck_assert_int_eq(pair_2(&p), 0);
 		put_le16(p.m[1] + 4, cases[i].version);
-		p.m[1][6] = SHAKE_OTHER_VERSION;
+		p.m[1][6] = HANDSHAKE_OTHER_VERSION;
 		forge(&p, 1);
 		ck_assert_int_eq(pair_3(&p), TALLY_EVERSION);
 		ck_assert_uint_eq(p.len[2], 0);
@@ -495,7 +501,7 @@ START_TEST(an_unknown_status_is_a_refusal)
 
 	for (unsigned status = 1; status < 256; status++) {
 		pair_init(&p);
-		pair_begin(&p, SHAKE_CONTROL, id_r);
+		pair_begin(&p, HANDSHAKE_CONTROL, id_r);
 		RUN_MUST(pair_1(&p) == 0);
 		RUN_MUST(pair_2(&p) == 0);
 		p.m[1][6] = (uint8_t)status;
@@ -511,12 +517,12 @@ START_TEST(an_old_conversation_cannot_be_replayed)
 	struct pair old, p;
 
 	pair_init(&old);
-	pair_run(&old, SHAKE_CONTROL, id_r);
+	pair_run(&old, HANDSHAKE_CONTROL, id_r);
 	/* to a responder: it answers, and is not convinced by what follows */
 	pair_init(&p);
-	pair_begin(&p, SHAKE_CONTROL, id_r);
+	pair_begin(&p, HANDSHAKE_CONTROL, id_r);
 	ck_assert_int_eq(pair_step(&p.r, &old, 0, 1, &p), 0);
-	ck_assert(memcmp(p.m[1], old.m[1], SHAKE_2_LEN) != 0);
+	ck_assert(memcmp(p.m[1], old.m[1], HANDSHAKE_2_LEN) != 0);
 	ck_assert_int_eq(pair_step(&p.r, &old, 2, -1, &p), TALLY_EAUTH);
 	/* to an initiator */
 	ck_assert_int_eq(pair_1(&p), 0);
@@ -528,30 +534,30 @@ END_TEST
 START_TEST(a_mirror_is_refused)
 {
 	struct pair p;
-	struct shake self;
-	uint8_t out[SHAKE_MESSAGE_MAX];
+	struct handshake self;
+	uint8_t out[HANDSHAKE_MESSAGE_MAX];
 	size_t len;
 
 	/* I's own message as its answer */
 	pair_init(&p);
-	pair_begin(&p, SHAKE_CONTROL, id_r);
+	pair_begin(&p, HANDSHAKE_CONTROL, id_r);
 	ck_assert_int_eq(pair_1(&p), 0);
 	ck_assert_int_eq(pair_step(&p.i, &p, 0, 2, &p), TALLY_EAUTH);
 	ck_assert_uint_eq(p.len[2], 0);
 	/* I's own message to its own listener, which will not be its relay */
-	pair_begin(&p, SHAKE_CONTROL, 0);
+	pair_begin(&p, HANDSHAKE_CONTROL, 0);
 	ck_assert_int_eq(pair_1(&p), 0);
-	shake_init(&self, &p.party[0], false, SHAKE_RAFT, 0);
-	ck_assert_int_eq(
-	    shake_step(&self, tally_bytes(p.m[0], SHAKE_1_LEN), out, &len),
+	handshake_init(&self, &p.party[0], false, HANDSHAKE_RAFT, 0);
+	ck_assert_int_eq(handshake_step(&self,
+			     tally_bytes(p.m[0], HANDSHAKE_1_LEN), out, &len),
 	    TALLY_EAUTH);
 	/* R's answer as a first message */
-	pair_begin(&p, SHAKE_CONTROL, id_r);
+	pair_begin(&p, HANDSHAKE_CONTROL, id_r);
 	ck_assert_int_eq(pair_1(&p), 0);
 	ck_assert_int_eq(pair_2(&p), 0);
-	shake_init(&self, &p.party[1], false, SHAKE_RAFT, 0);
-	ck_assert_int_eq(
-	    shake_step(&self, tally_bytes(p.m[1], SHAKE_1_LEN), out, &len),
+	handshake_init(&self, &p.party[1], false, HANDSHAKE_RAFT, 0);
+	ck_assert_int_eq(handshake_step(&self,
+			     tally_bytes(p.m[1], HANDSHAKE_1_LEN), out, &len),
 	    TALLY_EAUTH);
 	ck_assert_uint_eq(len, 0);
 }
@@ -564,8 +570,8 @@ START_TEST(conversations_cannot_be_mixed)
 
 	pair_init(&p);
 	pair_init(&q);
-	pair_begin(&p, SHAKE_CONTROL, id_r);
-	pair_begin(&q, SHAKE_CONTROL, id_r);
+	pair_begin(&p, HANDSHAKE_CONTROL, id_r);
+	pair_begin(&q, HANDSHAKE_CONTROL, id_r);
 	ck_assert_int_eq(pair_1(&p), 0);
 	ck_assert_int_eq(pair_1(&q), 0);
 	ck_assert_int_eq(pair_2(&p), 0);
@@ -583,13 +589,13 @@ START_TEST(weak_keys_are_refused)
 	struct pair p;
 
 	pair_init(&p);
-	pair_begin(&p, SHAKE_CONTROL, id_r);
+	pair_begin(&p, HANDSHAKE_CONTROL, id_r);
 	ck_assert_int_eq(pair_1(&p), 0);
 	memset(p.m[0] + 40, 0, 32);
 	forge(&p, 0);
 	ck_assert_int_eq(pair_2(&p), TALLY_EAUTH);
 	ck_assert_uint_eq(p.len[1], 0);
-	pair_begin(&p, SHAKE_CONTROL, id_r);
+	pair_begin(&p, HANDSHAKE_CONTROL, id_r);
 	ck_assert_int_eq(pair_1(&p), 0);
 	ck_assert_int_eq(pair_2(&p), 0);
 	memset(p.m[1] + 16, 0, 32);
