@@ -1,17 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * counter KEY: add one to a number with compare and swap, as a program does
- * that computes something less simple than a sum (for a sum: tally_bump).
- *
- *	cc -o counter counter.c $(pkg-config --cflags --libs tally)
- */
+/* counter KEY: increment a number with a compare-and-swap loop. The pattern
+ * suits any read-modify-write update; for plain addition use tally_bump.
+ * cc -o counter counter.c $(pkg-config --cflags --libs tally) */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include <tally.h>
 
-/* One round: 0, TALLY_ECOMPARE if another was faster, or a failure. */
+/* Try one increment. Return TALLY_ECOMPARE after a concurrent update. */
 static int counter_add(struct tally *t, struct tally_bytes key, long *out_value,
     struct tally_errmsg *msg)
 {
@@ -33,7 +30,7 @@ static int counter_add(struct tally *t, struct tally_bytes key, long *out_value,
 	else if (!err)
 		err = tally_cas(t, key, tally_bytes(NULL, 0), revision,
 		    tally_bytes_str(text), NULL, msg);
-	/* somebody made it, or removed it, in between */
+	/* Another client created or deleted the key in the meantime. */
 	if (err == TALLY_EEXIST || err == TALLY_ENOKEY)
 		err = TALLY_ECOMPARE;
 	return err;

@@ -1,10 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * follow [PREFIX]: print every change under a prefix as the daemon tells it,
- * one JSON line each, until interrupted or the daemon goes away.
- *
- *	cc -o follow follow.c $(pkg-config --cflags --libs tally)
- */
+/* follow [PREFIX]: print each change under a prefix as a JSON line, until
+ * interrupted or disconnected.
+ * cc -o follow follow.c $(pkg-config --cflags --libs tally) */
 #include <stdio.h>
 
 #include <tally.h>
@@ -20,7 +17,7 @@ static int on_part(struct tally_bytes part, void *arg)
 
 int main(int argc, char **argv)
 {
-	struct tally_response answer = {0};
+	struct tally_response response = {0};
 	struct tally_opts opts = {0};
 	struct tally_buf target;
 	struct tally_errmsg msg;
@@ -42,12 +39,12 @@ int main(int argc, char **argv)
 		.method = "GET",
 		.target = (const char *)target.p,
 		.is_read = true,
-		.deadline_ms = 30000, /* the daemon says something every 10 s */
+		.deadline_ms = 30000, /* progress arrives every 10 s */
 	    },
-	    on_part, NULL, &answer);
+	    on_part, NULL, &response);
 	(void)fprintf(stderr, "follow: %s\n",
-	    err ? answer.error.text : "the daemon ended the watch");
-	tally_response_fini(&answer);
+	    err ? response.error.text : "the daemon ended the watch");
+	tally_response_fini(&response);
 	tally_buf_fini(&target);
 	tally_close(t);
 	return 1;

@@ -1,10 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * jobs TOPIC: take each event of a topic once, also over restarts of this
- * program: how far it is, is a key beside the topic.
- *
- *	cc -o jobs jobs.c $(pkg-config --cflags --libs tally)
- */
+/* jobs TOPIC: consume the events of a topic, storing the position in a key so
+ * that a restart resumes where the last run stopped.
+ * cc -o jobs jobs.c $(pkg-config --cflags --libs tally) */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,7 +12,7 @@
 struct jobs {
 	struct tally *t;
 	struct tally_follow follow;
-	char done[256]; /* the key */
+	char done[256]; /* key that stores the position */
 };
 
 static int on_line(const struct tally_line *line, void *arg)
@@ -24,7 +21,7 @@ static int on_line(const struct tally_line *line, void *arg)
 	struct tally_errmsg msg;
 	char at[24];
 
-	if (line->op) /* progress, or what was lost */
+	if (line->op) /* "progress" or "lost" notice */
 		return 0;
 	(void)printf("%.*s\n", (int)line->text.len, (const char *)line->text.p);
 	if (fflush(stdout) != 0)
@@ -36,14 +33,14 @@ static int on_line(const struct tally_line *line, void *arg)
 
 static int jobs_run(struct jobs *j, struct tally_errmsg *msg)
 {
-	struct tally_response answer = {0};
+	struct tally_response response = {0};
 	struct tally_buf at;
 	int err;
 
 	tally_buf_init(&at, 32);
 	err = tally_get(j->t, tally_bytes_str(j->done), &at, NULL, msg);
 	tally_buf_u8(&at, 0);
-	if (err == TALLY_ENOTFOUND) /* from the oldest that is kept */
+	if (err == TALLY_ENOTFOUND) /* start at the oldest retained event */
 		err = 0;
 	else if (!err)
 		j->follow.from = strtoull((const char *)at.p, NULL, 10);
@@ -53,9 +50,9 @@ static int jobs_run(struct jobs *j, struct tally_errmsg *msg)
 	j->follow.has_from = true;
 	j->follow.on_line = on_line;
 	j->follow.arg = j;
-	err = tally_follow(j->t, &j->follow, &answer);
-	(void)snprintf(msg->text, sizeof(msg->text), "%s", answer.error.text);
-	tally_response_fini(&answer);
+	err = tally_follow(j->t, &j->follow, &response);
+	(void)snprintf(msg->text, sizeof(msg->text), "%s", response.error.text);
+	tally_response_fini(&response);
 	return err;
 }
 

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Request encoding and the retry loop. */
 #include <config.h>
 
 #include "client/client_priv.h"
@@ -8,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* One call, through all its attempts. */
+/* State of one request across all of its attempts. */
 struct client_run {
 	struct tally *t;
 	const struct tally_request *call;
@@ -17,17 +18,17 @@ struct client_run {
 	void *arg;
 	struct tally_buf head;
 	struct tally_wait wait;
-	struct tally_source *source; /* of the last attempt */
-	struct tally_pulse pulse;    /* in use if there is more than one */
-	unsigned tried;              /* sources since the last pause */
-	tally_nsec reach_ns;   /* give up when nobody is there for so long */
-	tally_nsec reached_ns; /* when somebody was, or the call began */
-	tally_nsec backoff_ns; /* before the next attempt */
-	tally_nsec took_ns;    /* the last attempt */
-	bool maybe_done;       /* a write that an earlier attempt sent */
-	bool reused;           /* the last attempt's connection was old */
-	bool sent;             /* the last attempt's request may be there */
-	bool delivered;        /* a piece of the answer was given out */
+	struct tally_source *source; /* used by the last attempt */
+	struct tally_probe probe;    /* active only with several sources */
+	unsigned tried;              /* sources tried since the last backoff */
+	tally_nsec connect_ns; /* give up after this long without contact */
+	tally_nsec reached_ns; /* last contact, or start of the request */
+	tally_nsec backoff_ns; /* delay before the next attempt */
+	tally_nsec took_ns;    /* duration of the last attempt */
+	bool maybe_done;       /* an earlier attempt may have committed */
+	bool reused;           /* the last attempt used a pooled connection */
+	bool sent;      /* the last attempt may have reached the server */
+	bool delivered; /* part of the body was passed to on_part */
 };
 
 void tally_response_fini(struct tally_response *a)
@@ -61,11 +62,12 @@ void tally_target_add(
 	}
 }
 
-/* Could s break out of its line? */
-static bool client_line_ok(const char *s, char least)
+/* Return false if s contains DEL or an ASCII byte below lowest, which would
+ * allow header injection. */
+static bool client_line_ok(const char *s, char lowest)
 {
 	for (; *s; s++)
-		if ((*s >= 0 && *s < least) || *s == 0x7f)
+		if ((*s >= 0 && *s < lowest) || *s == 0x7f)
 			return false;
 	return true;
 }
@@ -83,9 +85,10 @@ static int client_put_header(
 	return 0;
 }
 
-/* A local read names the newest revision that this client knows of, so that it
- * sees its own writes; or the newest of those that it needs. */
-static uint64_t client_least(const struct client_run *r)
+/* Return the min_revision of a local read: the highest revision seen
+ * (read-your-writes), or the caller's own bound raised to keep reads
+ * monotonic. */
+static uint64_t client_min_revision(const struct client_run *r)
 {
 	uint64_t read = atomic_load(&r->t->read);
 
@@ -97,7 +100,7 @@ static uint64_t client_least(const struct client_run *r)
 static int client_put_line(struct client_run *r)
 {
 	const struct tally_request *call = r->call;
-	uint64_t least = client_least(r);
+	uint64_t min_revision = client_min_revision(r);
 	struct tally_buf *b = &r->head;
 
 	if (!call->method || !*call->method || call->target[0] != '/' ||
@@ -110,8 +113,9 @@ static int client_put_line(struct client_run *r)
 	if (call->is_read && !r->t->linearizable && !call->linearizable) {
 		tally_buf_printf(b, "%cconsistency=local",
 		    strchr(call->target, '?') ? '&' : '?');
-		if (least)
-			tally_buf_printf(b, "&min_revision=%" PRIu64, least);
+		if (min_revision)
+			tally_buf_printf(
+			    b, "&min_revision=%" PRIu64, min_revision);
 	}
 	tally_buf_str(b, " HTTP/1.1\r\nHost: tally\r\n");
 	return 0;
@@ -146,16 +150,14 @@ static int client_put_head(struct client_run *r)
 		err = client_put_header(b, "Range", call->range);
 	if (err)
 		return tally_fail(&r->a->error, err,
-		    "the request cannot be sent as it is: a bad method or "
-		    "target, or "
-		    "a control character");
+		    "invalid request: bad method or target, or a control "
+		    "character in a header");
 	if (has_body || strcmp(call->method, "GET") != 0)
 		tally_buf_printf(b, "Content-Length: %zu\r\n", call->body.len);
 	tally_buf_str(b, "\r\n");
-	return b->err
-		   ? tally_fail(&r->a->error, TALLY_EHEADERS,
-			 "the request's head is over %d bytes", CLIENT_HEAD_MAX)
-		   : 0;
+	return b->err ? tally_fail(&r->a->error, TALLY_EHEADERS,
+			    "request headers exceed %d bytes", CLIENT_HEAD_MAX)
+		      : 0;
 }
 
 static int client_connect(struct client_run *r, struct tally_conn **out)
@@ -173,7 +175,7 @@ static int client_connect(struct client_run *r, struct tally_conn **out)
 	return 0;
 }
 
-/* One request on one connection; r->a has what came of it. */
+/* Send the request once on one connection and store the response in r->a. */
 static int client_attempt(struct client_run *r)
 {
 	struct tally_conn *c;
@@ -182,27 +184,27 @@ static int client_attempt(struct client_run *r)
 
 	tally_parse_begin(&ps, r->a, r->on_part, r->arg);
 	r->sent = r->reused = false;
-	r->source = tally_source_now(r->t);
+	r->source = tally_source_current(r->t);
 	r->a->source = r->source->text;
-	r->wait.pulse = NULL;
-	tally_pulse_begin(&r->pulse, r->source, r->t->health_ms);
+	r->wait.probe = NULL;
+	tally_probe_begin(&r->probe, r->source, r->t->health_ms);
 	err = client_connect(r, &c);
 	if (err)
 		return err;
 	if (r->t->n_sources > 1)
-		r->wait.pulse = &r->pulse;
+		r->wait.probe = &r->probe;
 	r->reused = c->reused;
 	err = tally_conn_call(
 	    c, tally_buf_bytes(&r->head), r->call->body, &r->wait, &ps);
-	tally_pulse_end(&r->pulse);
-	r->wait.pulse = NULL;
+	tally_probe_end(&r->probe);
+	r->wait.probe = NULL;
 	r->sent = c->sent;
 	r->delivered = ps.delivered;
 	tally_note_revision(r->t, r->a->revision);
 	if (r->call->is_read)
 		tally_raise(&r->t->read, r->a->revision);
-	if (!err && ps.keep) {
-		tally_pool_give(r->t, c);
+	if (!err && ps.keep_alive) {
+		tally_pool_put(r->t, c);
 		return 0;
 	}
 	tally_conn_close(c);
@@ -211,13 +213,13 @@ static int client_attempt(struct client_run *r)
 	return err;
 }
 
-/* The answer is there: is it one that says "nothing was done, try again"? */
-static bool client_is_later(const struct client_run *r, int code)
+/* Return true if the response reports a transient failure that is safe to
+ * retry. */
+static bool client_is_transient(const struct client_run *r, int code)
 {
 	if (r->call->once)
 		return false;
-	/* A connection that rested too long is told so in place of an answer.
-	 */
+	/* The server sends 408 when it closes an idle connection. */
 	if (r->a->status == 408)
 		return r->reused;
 	if (r->a->status == 504)
@@ -233,42 +235,44 @@ static int client_unknown(struct client_run *r)
 
 	memcpy(why, r->a->error.text, sizeof(why));
 	return tally_fail(&r->a->error, TALLY_EUNKNOWN,
-	    "the write may have been done: %s", why);
+	    "the write may have been applied: %s", why);
 }
 
-/* For a person, where client_attempt and the answer left nothing. */
+/* Set an error message if the failed attempt left none. */
 static void client_explain(struct client_run *r, int err)
 {
 	if (r->a->error.text[0])
 		return;
 	if (err == TALLY_ETIMEDOUT)
-		(void)tally_fail(&r->a->error, err, "no answer in time");
+		(void)tally_fail(&r->a->error, err, "request timed out");
 	else if (err == TALLY_ECONN)
 		(void)tally_fail(&r->a->error, err,
-		    r->pulse.is_dead ? "%s does not answer"
-				     : "the connection to %s broke",
+		    r->probe.is_dead ? "%s is not responding"
+				     : "lost the connection to %s",
 		    r->source->text);
 	else
-		(void)tally_fail(&r->a->error, err,
-		    "the answer is of no use: %s", tally_err_text(err));
+		(void)tally_fail(&r->a->error, err, "invalid response: %s",
+		    tally_err_text(err));
 }
 
-/* This source was of no use: from now on calls go to the next one. Returns
- * whether there is one that was not asked since the last pause. */
-static bool client_leave(struct client_run *r)
+/* Fail over to the next source. Return true if some source has not been tried
+ * since the last backoff. */
+static bool client_fail_over(struct client_run *r)
 {
-	tally_source_leave(r->t, r->source);
+	tally_source_fail_over(r->t, r->source);
 	return ++r->tried < r->t->n_sources;
 }
 
-/* Is there time to try again? */
-static bool client_in_reach(const struct client_run *r)
+/* Return true while a source is untried or the connect timeout has not
+ * expired. */
+static bool client_may_reconnect(const struct client_run *r)
 {
 	return r->tried + 1 < r->t->n_sources ||
-	       tally_clock_mono_ns() - r->reached_ns < r->reach_ns;
+	       tally_clock_mono_ns() - r->reached_ns < r->connect_ns;
 }
 
-/* What an attempt that brought no answer means. 0: try again. */
+/* Classify an attempt that got no complete response. Return 0 to retry, or the
+ * final error. */
 static int client_failed(struct client_run *r, int err)
 {
 	bool write_sent = r->sent && !r->call->is_read;
@@ -277,46 +281,46 @@ static int client_failed(struct client_run *r, int err)
 	if (err == TALLY_EINTR)
 		return tally_fail(&r->a->error, err, "interrupted");
 	client_explain(r, err);
-	if (late && !r->pulse.is_alive)
-		tally_source_leave(r->t, r->source);
-	if (r->delivered) { /* the caller has the first part */
+	if (late && !r->probe.is_alive)
+		tally_source_fail_over(r->t, r->source);
+	if (r->delivered) { /* a retry would deliver duplicate data */
 		if (err == TALLY_ECONN)
-			tally_source_leave(r->t, r->source);
+			tally_source_fail_over(r->t, r->source);
 		return late ? TALLY_ECONN : err;
 	}
 	r->maybe_done |= write_sent;
 	if (err == TALLY_ECONN) {
-		if (r->sent && !r->pulse.is_dead)
+		if (r->sent && !r->probe.is_dead)
 			r->reached_ns = tally_clock_mono_ns();
-		if (client_in_reach(r) && (!write_sent || r->call->idempotency))
+		if (client_may_reconnect(r) &&
+		    (!write_sent || r->call->idempotency))
 			return 0;
-		tally_source_leave(r->t, r->source);
+		tally_source_fail_over(r->t, r->source);
 	}
 	if (r->maybe_done)
 		return client_unknown(r);
 	return late ? TALLY_ECONN : err;
 }
 
-/* Would the next attempt be cut off, if its answer comes as late as the last
- * one did? Then nobody knew what came of it, and now it is known: nothing. */
+/* Return true if another attempt as slow as the last would exceed the deadline.
+ * That would turn a definite failure into an unknown outcome. */
 static bool client_is_too_late(const struct client_run *r, int code)
 {
 	return code != TALLY_ECONN && !r->maybe_done &&
 	       r->wait.deadline_ns - tally_clock_mono_ns() < r->took_ns;
 }
 
-/* Wait before the next attempt, longer each time; code is what the call
- * returns when there is no time for it. An old connection that broke says
- * nothing about the daemon, so the first new one comes at once, and so does
- * the first attempt with another source. */
+/* Back off exponentially before the next attempt; return code if no time is
+ * left. There is no delay after a stale pooled connection or before the first
+ * attempt on another source. */
 static int client_pause(struct client_run *r, int code)
 {
 	tally_nsec pause = r->backoff_ns;
 	int err;
 
-	if (code == TALLY_ECONN && r->reused && !r->pulse.is_dead) {
+	if (code == TALLY_ECONN && r->reused && !r->probe.is_dead) {
 		pause = 1;
-	} else if (code != TALLY_ETIMEDOUT && client_leave(r)) {
+	} else if (code != TALLY_ETIMEDOUT && client_fail_over(r)) {
 		pause = 1;
 	} else {
 		r->tried = 0;
@@ -341,7 +345,7 @@ static int client_loop(struct client_run *r)
 			r->reached_ns = tally_clock_mono_ns();
 			r->took_ns = r->reached_ns - begin;
 			code = tally_parse_code(r->a);
-			if (!client_is_later(r, code))
+			if (!client_is_transient(r, code))
 				return r->maybe_done &&
 					       (code == TALLY_ERATE ||
 						   code == TALLY_ENOMEM)
@@ -367,7 +371,8 @@ int tally_stream(struct tally *t, const struct tally_request *call,
     struct tally_response *a)
 {
 	unsigned ms = call->deadline_ms ? call->deadline_ms : t->deadline_ms;
-	unsigned reach_ms = call->connect_ms ? call->connect_ms : t->connect_ms;
+	unsigned connect_ms =
+	    call->connect_ms ? call->connect_ms : t->connect_ms;
 	tally_nsec now = tally_clock_mono_ns();
 	struct client_run r = {
 	    .t = t,
@@ -378,11 +383,12 @@ int tally_stream(struct tally *t, const struct tally_request *call,
 	    .wait =
 		{
 		    .deadline_ns = now + (tally_nsec)ms * 1000000,
-		    .piece_ns = on_part ? (tally_nsec)ms * 1000000 : 0,
+		    .idle_ns = on_part ? (tally_nsec)ms * 1000000 : 0,
 		    .interrupted = call->interrupted,
 		    .arg = call->arg,
 		},
-	    .reach_ns = reach_ms ? (tally_nsec)reach_ms * 1000000 : INT64_MAX,
+	    .connect_ns =
+		connect_ms ? (tally_nsec)connect_ms * 1000000 : INT64_MAX,
 	    .reached_ns = now,
 	    .backoff_ns = 2000000,
 	};

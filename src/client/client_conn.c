@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Socket I/O on one connection, with deadlines and interruption. */
 #include <config.h>
 
 #include "client/client_priv.h"
@@ -12,8 +13,8 @@
 
 #include "base/mem.h"
 
-/* How long a poll may sleep, at most until end_ns if that is not 0; -1: the
- * deadline is over. */
+/* Return the poll(2) timeout, limited by end_ns unless that is 0, or -1 if the
+ * deadline has passed. */
 static int conn_sleep_ms(const struct tally_wait *w, tally_nsec end_ns)
 {
 	tally_nsec now = tally_clock_mono_ns();
@@ -24,11 +25,11 @@ static int conn_sleep_ms(const struct tally_wait *w, tally_nsec end_ns)
 		return -1;
 	if (end_ns && left > end_ns - now)
 		left = end_ns - now;
-	if (w->pulse && left > w->pulse->due_ns - now)
-		left = w->pulse->due_ns - now;
+	if (w->probe && left > w->probe->due_ns - now)
+		left = w->probe->due_ns - now;
 	left = left < 0 ? 0 : (left + 999999) / 1000000;
 	ms = left > 60000 ? 60000 : (int)left;
-	return w->interrupted && ms > CLIENT_ASK_MS ? CLIENT_ASK_MS : ms;
+	return w->interrupted && ms > CLIENT_POLL_MS ? CLIENT_POLL_MS : ms;
 }
 
 int tally_wait_fd(
@@ -38,8 +39,8 @@ int tally_wait_fd(
 
 	for (;;) {
 		struct pollfd pfd[2] = {{.fd = fd, .events = events},
-		    {.fd = w->pulse ? w->pulse->fd : -1,
-			.events = w->pulse ? w->pulse->events : 0}};
+		    {.fd = w->probe ? w->probe->fd : -1,
+			.events = w->probe ? w->probe->events : 0}};
 		int ms = conn_sleep_ms(w, end), n;
 
 		if (ms < 0)
@@ -53,9 +54,9 @@ int tally_wait_fd(
 			return tally_err_from_errno(errno);
 		if (w->interrupted && w->interrupted(w->arg))
 			return TALLY_EINTR;
-		if (w->pulse) {
+		if (w->probe) {
 			int err =
-			    tally_pulse_beat(w->pulse, n > 0 && pfd[1].revents);
+			    tally_probe_poll(w->probe, n > 0 && pfd[1].revents);
 
 			if (err)
 				return err;
@@ -63,12 +64,12 @@ int tally_wait_fd(
 	}
 }
 
-/* The same until a connection must stand. */
+/* Return a copy of w whose deadline is limited by the connect timeout. */
 static struct tally_wait conn_wait_begin(const struct tally_wait *w, bool hurry)
 {
-	tally_nsec most =
-	    tally_clock_mono_ns() +
-	    (hurry ? CLIENT_CONNECT_MS : CLIENT_PATIENCE_MS) * INT64_C(1000000);
+	tally_nsec most = tally_clock_mono_ns() +
+			  (hurry ? CLIENT_CONNECT_MS : CLIENT_CONNECT_MAX_MS) *
+			      INT64_C(1000000);
 
 	return (struct tally_wait){
 	    .deadline_ns = w->deadline_ns < most ? w->deadline_ns : most,
@@ -96,11 +97,11 @@ int tally_conn_open(struct tally_source *s, const struct tally_wait *w,
 	c->tls = NULL;
 	c->spin_us = 0;
 	c->reused = c->sent = false;
-	wait = conn_wait_begin(w, false); /* it is there, but may be far */
+	wait = conn_wait_begin(w, false); /* reachable, but may be slow */
 	err = tally_tls_begin(c, &wait, msg);
 	if (err == TALLY_ETIMEDOUT && tally_clock_mono_ns() < w->deadline_ns)
 		err = tally_fail(msg, TALLY_ECONN,
-		    "%s does not answer the handshake", s->text);
+		    "TLS handshake with %s timed out", s->text);
 	if (err)
 		tally_conn_close(c);
 	else
@@ -117,33 +118,34 @@ void tally_conn_close(struct tally_conn *c)
 	free(c);
 }
 
-bool tally_conn_rested(const struct tally_conn *c)
+bool tally_conn_is_usable(const struct tally_conn *c)
 {
 	char byte;
 
-	/* sending says so at once on a Unix socket, on TCP too late */
+	/* On a Unix socket, send(2) detects a closed peer immediately. On TCP
+	 * it does not, so check first. */
 	return c->source->path ||
 	       (recv(c->fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT) < 0 &&
 		   errno == EAGAIN);
 }
 
-/* Take n sent bytes off the front. */
+/* Remove n sent bytes from the front of iov. */
 static void conn_advance(struct iovec *iov, size_t n)
 {
 	for (int i = 0; i < 2; i++) {
 		size_t part = n < iov[i].iov_len ? n : iov[i].iov_len;
 
-		if (part) /* there may be no body, at NULL */
+		if (part) /* an empty body may have a NULL base */
 			iov[i].iov_base = (uint8_t *)iov[i].iov_base + part;
 		iov[i].iov_len -= part;
 		n -= part;
 	}
 }
 
-/* Send all of it. An answer that comes before that (a refusal) ends the
- * sending, as does a peer that stopped reading: what it said last is still to
- * be read. Only a connection that rested may be found closed: what waits there
- * was said to nobody, and nothing of this request was read. */
+/* Send the whole request. Stop early, without an error, if the server responds
+ * or stops reading, so that the caller can read its response. Return
+ * TALLY_ECONN for a pooled connection that was already closed: data pending
+ * there is not a response to this request. */
 static int conn_send(
     struct tally_conn *c, struct iovec *iov, const struct tally_wait *w)
 {
@@ -168,14 +170,14 @@ static int conn_send(
 		err = tally_wait_fd(w, c->fd, POLLIN | POLLOUT, 0);
 		if (err)
 			return err;
-		if (poll(&pfd, 1, 0) > 0 && tally_tls_answers(c))
+		if (poll(&pfd, 1, 0) > 0 && tally_tls_has_data(c))
 			return 0;
 	}
 	c->sent = true;
 	return 0;
 }
 
-/* Bytes of the answer, 0 at its end, or a code. */
+/* Receive into c->buf. *out_len is 0 at end of file. */
 static int conn_recv(struct tally_conn *c, const struct tally_wait *w,
     bool spin, size_t *out_len)
 {
@@ -204,14 +206,13 @@ static int conn_recv(struct tally_conn *c, const struct tally_wait *w,
 	}
 }
 
-/* An AF_UNIX peer that closes with unread bytes resets the connection, so it
- * has not read the whole request: nothing was done. An orderly end says
- * nothing, and neither does the reset of a TCP connection or a peer that was
- * given up. */
+/* Handle a broken connection. An AF_UNIX peer resets the connection only if it
+ * closes with unread data, which proves that it did not execute the request. An
+ * orderly close, a TCP reset and a failed health probe prove nothing. */
 static int conn_broke(struct tally_conn *c, const struct tally_wait *w,
     const struct tally_parse *ps, int err)
 {
-	bool given_up = w->pulse && w->pulse->is_dead;
+	bool given_up = w->probe && w->probe->is_dead;
 
 	if (err == TALLY_ECONN && ps->head_len == 0 && c->source->path &&
 	    !given_up)
@@ -240,13 +241,13 @@ int tally_conn_call(struct tally_conn *c, struct tally_bytes head,
 		if (n == 0)
 			return TALLY_ECONN;
 		err = tally_parse_feed(ps, c->buf, n);
-		if (w->pulse)
-			tally_pulse_heard(w->pulse);
-		if (w->piece_ns && ps->delivered)
-			w->deadline_ns = tally_clock_mono_ns() + w->piece_ns;
-		spin = n == sizeof(c->buf); /* there is more at once */
+		if (w->probe)
+			tally_probe_reset(w->probe);
+		if (w->idle_ns && ps->delivered)
+			w->deadline_ns = tally_clock_mono_ns() + w->idle_ns;
+		spin = n == sizeof(c->buf); /* more data is likely pending */
 	}
 	if (!c->sent)
-		ps->keep = false;
+		ps->keep_alive = false;
 	return err;
 }

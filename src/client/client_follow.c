@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * Events, and what is told as it happens: the lines of a watch or subscription,
- * at the next node when one goes away.
- */
+/* Publishing events, and following a watch or subscription across reconnects
+ * and failover. */
 #include <config.h>
 
 #include "client/client_priv.h"
@@ -19,20 +17,21 @@ enum {
 	FOLLOW_TARGET_MAX = 8192,
 	FOLLOW_LINE_MAX = 16 << 20,
 	FOLLOW_OP_MAX = 32,
-	FOLLOW_QUIET_MS = 30000, /* the daemon says something every 10 s */
-	FOLLOW_AGAIN_NS = 200000000,
+	FOLLOW_IDLE_MS = 30000, /* the server sends progress every 10 s */
+	FOLLOW_RETRY_NS = 200000000,
 };
 
 struct follow {
 	struct tally *t;
 	struct tally_follow *f;
-	struct tally_buf line;      /* not complete yet */
-	int stop;                   /* what on_line has returned */
-	bool has_begun;             /* an answer has come */
-	struct tally_resume resume; /* of keys */
+	struct tally_buf line;      /* incomplete line */
+	int stop;                   /* last result of on_line */
+	bool has_begun;             /* a stream was established */
+	struct tally_resume resume; /* deduplicates key changes */
 };
 
-/* Events hold what others have written, which not every parser takes. */
+/* Extract an unsigned member. Events embed arbitrary user JSON, which cJSON may
+ * reject, so use the scanner in wire/json.h. */
 static bool follow_number(
     struct tally_bytes line, const char *name, uint64_t *out)
 {
@@ -52,7 +51,7 @@ static bool follow_number(
 	return ok;
 }
 
-/* Its "op", in buf; NULL: it has none. */
+/* Copy the "op" member to buf and return it, or NULL if there is none. */
 static const char *follow_op(
     struct tally_bytes line, char buf[FOLLOW_OP_MAX + 2])
 {
@@ -70,8 +69,9 @@ static const char *follow_op(
 	return ok ? buf : NULL;
 }
 
-/* One whole line. Of a topic some events may be lost: it goes on with what is
- * there; of keys everything has to be read again. */
+/* Handle one complete line. After a "lost" notice a subscription continues with
+ * the oldest retained event, whereas a watch fails because the caller must
+ * reread its keys. */
 static int follow_line(struct follow *w)
 {
 	struct tally_follow *f = w->f;
@@ -89,12 +89,12 @@ static int follow_line(struct follow *w)
 
 	if (!has_ended && !follow_number(line, at, &n))
 		err = TALLY_EIO;
-	if (!err && !f->topic) /* another node must be as far */
+	if (!err && !f->topic) /* keep reads monotonic after failover */
 		tally_note_revision(w->t, n);
 	if (!err)
 		f->from = n;
 	if (!err && !f->topic && !is_lost && !is_progress && !has_ended) {
-		f->from = n - 1; /* there may be more of this revision */
+		f->from = n - 1; /* this revision may have more changes */
 		is_old = tally_resume_had(&w->resume, n);
 	}
 	f->has_from = f->has_from || !err;
@@ -127,14 +127,14 @@ static int follow_once(struct follow *w, struct tally_response *a)
 	struct tally_follow *f = w->f;
 	struct tally_request call = {.method = "GET",
 	    .is_read = true,
-	    /* another node must know that there is what it goes on behind */
+	    /* The node must have applied the event to resume after. */
 	    .linearizable = f->topic && f->has_from,
-	    .deadline_ms = FOLLOW_QUIET_MS};
+	    .deadline_ms = FOLLOW_IDLE_MS};
 	struct tally_buf target;
 	int err;
 
 	tally_buf_init(&target, FOLLOW_TARGET_MAX);
-	/* progress: it wants to hear at once where it is, to go on there */
+	/* Progress lines provide a resume position even on an idle stream. */
 	tally_buf_str(
 	    &target, f->topic ? "/db/api/v1/events/subscribe?progress=10000"
 			      : "/db/api/v1/watch?progress=10000");
@@ -148,7 +148,7 @@ static int follow_once(struct follow *w, struct tally_response *a)
 	call.target = (const char *)target.p;
 	err = target.err ? TALLY_ENAMETOOLONG
 			 : tally_stream(w->t, &call, on_part, w, a);
-	/* began now, and nothing has come yet: this is where to go on */
+	/* No line arrived: resume from the revision in the response header. */
 	if (!f->has_from && a->revision && !f->topic) {
 		f->from = a->revision;
 		f->has_from = true;
@@ -157,8 +157,8 @@ static int follow_once(struct follow *w, struct tally_response *a)
 	return err;
 }
 
-/* Does it go on when there is a daemon again, or a leader? */
-static bool follow_is_later(int err)
+/* Return true for errors that clear once a daemon or leader is available. */
+static bool follow_is_transient(int err)
 {
 	return err == TALLY_ECONN || err == TALLY_ENOQUORUM ||
 	       err == TALLY_EAGAIN || err == TALLY_EBUSY;
@@ -167,13 +167,13 @@ static bool follow_is_later(int err)
 int tally_follow(
     struct tally *t, struct tally_follow *f, struct tally_response *a)
 {
-	const struct timespec pause = {.tv_nsec = FOLLOW_AGAIN_NS};
+	const struct timespec pause = {.tv_nsec = FOLLOW_RETRY_NS};
 	struct follow w = {.t = t, .f = f};
 	int err = 0;
 
 	tally_buf_init(&w.line, FOLLOW_LINE_MAX);
-	/* a stream that ends is made again; one that never began is not */
-	while (!w.stop && (!err || (w.has_begun && follow_is_later(err)))) {
+	/* Reconnect only if the stream was established at least once. */
+	while (!w.stop && (!err || (w.has_begun && follow_is_transient(err)))) {
 		err = follow_once(&w, a);
 		w.has_begun |= !err || a->status / 100 == 2;
 		if (err && !w.stop)

@@ -1,9 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// Where is a host? getaddrinfo(3) may take half a minute and cannot be ended,
-// so a name is looked up in a thread of its own, and who asked waits for it no
-// longer than for anything else. All calls that want the same source share one
-// thread, which may outlive them.
+/* Host name resolution with a deadline. getaddrinfo(3) cannot be cancelled, so
+ * it runs in a detached thread. Concurrent requests for one source share that
+ * thread, which may outlive them. */
 #include <config.h>
 
 #include "client/client_priv.h"
@@ -19,7 +17,7 @@
 enum { LOOKUP_NS_PER_S = 1000000000, LOOKUP_NS_PER_MS = 1000000 };
 
 struct tally_lookup {
-	unsigned refs; /* this and the next two under lookup_lock */
+	unsigned refs; /* lookup_lock protects refs, is_done and done */
 	bool is_done;
 	pthread_cond_t done;
 	int rc;
@@ -28,7 +26,7 @@ struct tally_lookup {
 	struct addrinfo *all;
 };
 
-/* Also of what a source has of this file. */
+/* Also protects the lookup fields of struct tally_source. */
 static pthread_mutex_t lookup_lock = PTHREAD_MUTEX_INITIALIZER;
 
 static struct tally_lookup *lookup_new(const struct tally_source *s)
@@ -70,7 +68,7 @@ const struct addrinfo *tally_lookup_all(const struct tally_lookup *l)
 	return l->all;
 }
 
-static int lookup_ask(struct tally_lookup *l, int flags)
+static int lookup_resolve(struct tally_lookup *l, int flags)
 {
 	struct addrinfo hints = {.ai_family = AF_UNSPEC,
 	    .ai_socktype = SOCK_STREAM,
@@ -82,7 +80,7 @@ static int lookup_ask(struct tally_lookup *l, int flags)
 static void *lookup_main(void *arg)
 {
 	struct tally_lookup *l = arg;
-	int rc = lookup_ask(l, AI_ADDRCONFIG);
+	int rc = lookup_resolve(l, AI_ADDRCONFIG);
 
 	(void)pthread_mutex_lock(&lookup_lock);
 	l->rc = rc;
@@ -93,7 +91,7 @@ static void *lookup_main(void *arg)
 	return NULL;
 }
 
-/* Signals are the program's business, not this thread's. */
+/* Start the resolver thread with all signals blocked. */
 static void lookup_start(struct tally_lookup *l)
 {
 	pthread_attr_t attr;
@@ -113,7 +111,7 @@ static void lookup_start(struct tally_lookup *l)
 	(void)pthread_sigmask(SIG_SETMASK, &old, NULL);
 }
 
-/* The one that is under way for s, or a new one. */
+/* Return a reference to the pending lookup for s, starting one if necessary. */
 static struct tally_lookup *lookup_join(struct tally_source *s)
 {
 	struct tally_lookup *l, *old = NULL;
@@ -122,7 +120,7 @@ static struct tally_lookup *lookup_join(struct tally_source *s)
 	if (!s->lookup || s->lookup->is_done) {
 		old = s->lookup;
 		s->lookup = lookup_new(s);
-		s->lookup->refs++; /* the thread's */
+		s->lookup->refs++; /* owned by the thread */
 		lookup_start(s->lookup);
 	}
 	l = s->lookup;
@@ -139,11 +137,11 @@ static int lookup_wait(struct tally_lookup *l, const struct tally_wait *w)
 	(void)pthread_mutex_lock(&lookup_lock);
 	while (!l->is_done && !err) {
 		tally_nsec now = tally_clock_mono_ns(), end = w->deadline_ns;
-		tally_nsec ask = now + CLIENT_ASK_MS * LOOKUP_NS_PER_MS;
+		tally_nsec poll_ns = now + CLIENT_POLL_MS * LOOKUP_NS_PER_MS;
 		struct timespec t;
 
-		if (w->interrupted && end > ask)
-			end = ask;
+		if (w->interrupted && end > poll_ns)
+			end = poll_ns;
 		t.tv_sec = end / LOOKUP_NS_PER_S;
 		t.tv_nsec = end % LOOKUP_NS_PER_S;
 		if (now >= w->deadline_ns)
@@ -168,17 +166,17 @@ int tally_lookup(struct tally_source *s, const struct tally_wait *w,
 	struct tally_lookup *l = lookup_new(s);
 	int err = 0;
 
-	l->rc = lookup_ask(l, AI_NUMERICHOST);
+	l->rc = lookup_resolve(l, AI_NUMERICHOST);
 	if (l->rc == EAI_NONAME) {
 		tally_lookup_unref(l);
 		l = lookup_join(s);
 		err = lookup_wait(l, w);
 	}
 	if (err == TALLY_ETIMEDOUT)
-		err = tally_fail(msg, TALLY_ECONN,
-		    "cannot find %s: no answer in time", s->text);
+		err = tally_fail(
+		    msg, TALLY_ECONN, "cannot resolve %s: timed out", s->text);
 	else if (!err && l->rc)
-		err = tally_fail(msg, TALLY_ECONN, "cannot find %s: %s",
+		err = tally_fail(msg, TALLY_ECONN, "cannot resolve %s: %s",
 		    s->text, gai_strerror(l->rc));
 	if (err)
 		tally_lookup_unref(l);
@@ -187,9 +185,9 @@ int tally_lookup(struct tally_source *s, const struct tally_wait *w,
 	return err;
 }
 
-/* --- the address that answered */
+/* --- last working address */
 
-void tally_lookup_keep(struct tally_source *s, const struct addrinfo *ai)
+void tally_lookup_save(struct tally_source *s, const struct addrinfo *ai)
 {
 	(void)pthread_mutex_lock(&lookup_lock);
 	if (ai->ai_addrlen <= sizeof(s->last)) {

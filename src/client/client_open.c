@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Client creation and the pool of idle connections. */
 #include <config.h>
 
 #include "client/client_priv.h"
@@ -14,7 +15,7 @@
 #include "base/mem.h"
 #include "wire/path.h"
 
-/* The socket of this user's daemon; free() it. */
+/* Return the default socket path for this user. The caller frees it. */
 static char *open_default_source(void)
 {
 	const char *dir = getenv("XDG_RUNTIME_DIR");
@@ -43,7 +44,8 @@ static int open_sources(
 	return err;
 }
 
-/* The first line of a file; it ends at the first blank or control byte. */
+/* Read an API key: the contents of file up to the first space or control
+ * byte. */
 static int open_key(const char *file, char **out, struct tally_errmsg *msg)
 {
 	char text[CLIENT_KEY_MAX + 1];
@@ -71,8 +73,8 @@ static int open_key(const char *file, char **out, struct tally_errmsg *msg)
 		if (text[i] <= ' ' || text[i] > '~')
 			len = i;
 	if (!err && len == 0)
-		err = tally_fail(
-		    msg, TALLY_EINVAL, "key file %s has no key", file);
+		err = tally_fail(msg, TALLY_EINVAL,
+		    "key file %s does not start with an API key", file);
 	if (!err)
 		*out = tally_memdup(text, len);
 	sodium_memzero(text, sizeof(text));
@@ -88,8 +90,7 @@ int tally_open(
 
 	err = tally_path_check_tenant(tally_bytes_str(tenant));
 	if (err)
-		return tally_fail(
-		    msg, err, "'%s' is no name of a tenant", tenant);
+		return tally_fail(msg, err, "invalid tenant name '%s'", tenant);
 	t = tally_new(struct tally);
 	(void)pthread_mutex_init(&t->lock, NULL);
 	t->tenant = tally_strdup(tenant);
@@ -148,7 +149,8 @@ void tally_note_revision(struct tally *t, uint64_t revision)
 	tally_raise(&t->seen, revision);
 }
 
-/* Take the first that is connected to s (NULL: to anybody) off the list. */
+/* Remove and return the first idle connection to s, or to any source if s is
+ * NULL. */
 static struct tally_conn *open_pool_find(
     struct tally *t, const struct tally_source *s)
 {
@@ -172,17 +174,17 @@ struct tally_conn *tally_pool_take(
 {
 	struct tally_conn *c;
 
-	while ((c = open_pool_find(t, s)) && !tally_conn_rested(c))
+	while ((c = open_pool_find(t, s)) && !tally_conn_is_usable(c))
 		tally_conn_close(c);
 	return c;
 }
 
-void tally_pool_give(struct tally *t, struct tally_conn *c)
+void tally_pool_put(struct tally *t, struct tally_conn *c)
 {
 	c->reused = true;
 	(void)pthread_mutex_lock(&t->lock);
 	if (t->idle_count < CLIENT_IDLE_MAX &&
-	    c->source == tally_source_now(t)) {
+	    c->source == tally_source_current(t)) {
 		c->next = t->idle;
 		t->idle = c;
 		t->idle_count++;

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* HTTP response parsing with llhttp. */
 #include <config.h>
 
 #include "client/client_priv.h"
@@ -14,7 +15,8 @@ static struct tally_parse *parse_of(llhttp_t *http)
 	return http->data;
 }
 
-/* Append to a small text; one byte too many marks it as not ours. */
+/* Append to a fixed buffer. On overflow set *len to size, so that the header is
+ * ignored. */
 static void parse_append(
     char *text, size_t size, size_t *len, const char *p, size_t n)
 {
@@ -43,7 +45,7 @@ static int on_header_value(llhttp_t *http, const char *p, size_t n)
 	return 0;
 }
 
-/* A decimal number with or without quotes; 0 for anything else. */
+/* Parse an optionally quoted decimal number. Return 0 if it is invalid. */
 static uint64_t parse_number(const char *s)
 {
 	bool quoted = *s == '"';
@@ -78,16 +80,16 @@ static int on_headers_complete(llhttp_t *http)
 {
 	struct tally_parse *ps = parse_of(http);
 
-	if (http->status_code < 200) /* an interim answer: the next counts */
+	if (http->status_code < 200) /* skip interim responses */
 		return 0;
 	ps->head_done = true;
 	ps->a->status = http->status_code;
-	/* Without a length, an answer that was cut would look complete. */
+	/* Without framing, a truncated response would appear complete. */
 	if (llhttp_message_needs_eof(http)) {
 		ps->err = TALLY_EIO;
 		return -1;
 	}
-	/* at once, and not by doubling; if it cannot be, on_body says so */
+	/* Preallocate the body; on_body reports an allocation failure. */
 	if (!ps->on_part && http->content_length <= ps->a->body.limit)
 		(void)tally_buf_room(
 		    &ps->a->body, (size_t)http->content_length);
@@ -115,7 +117,7 @@ static int on_message_complete(llhttp_t *http)
 	if (!ps->head_done)
 		return 0;
 	ps->complete = true;
-	ps->keep = llhttp_should_keep_alive(http);
+	ps->keep_alive = llhttp_should_keep_alive(http);
 	return HPE_PAUSED;
 }
 
@@ -136,7 +138,7 @@ void tally_parse_begin(struct tally_parse *ps, struct tally_response *a,
 	a->more = false;
 	a->error.text[0] = 0;
 	if (a->body.limit == 0)
-		tally_buf_init(&a->body, CLIENT_ANSWER_MAX);
+		tally_buf_init(&a->body, CLIENT_RESPONSE_MAX);
 	tally_buf_reset(&a->body);
 	*ps = (struct tally_parse){.a = a, .on_part = on_part, .arg = arg};
 	llhttp_init(&ps->http, HTTP_RESPONSE, &settings);
@@ -149,22 +151,22 @@ int tally_parse_feed(struct tally_parse *ps, const void *p, size_t len)
 
 	if (!ps->head_done) {
 		ps->head_len += len;
-		if (ps->head_len > CLIENT_ANSWER_HEAD_MAX + CLIENT_RECV)
+		if (ps->head_len > CLIENT_RESPONSE_HEAD_MAX + CLIENT_RECV)
 			return TALLY_EIO;
 	}
 	e = llhttp_execute(&ps->http, p, len);
 	if (ps->err)
 		return ps->err;
 	if (ps->complete) {
-		/* Bytes behind the answer are nobody's. */
+		/* Do not reuse a connection with trailing data. */
 		if (llhttp_get_error_pos(&ps->http) != (const char *)p + len)
-			ps->keep = false;
+			ps->keep_alive = false;
 		return 0;
 	}
 	return e == HPE_OK ? 0 : TALLY_EIO;
 }
 
-/* The first code of the table with that status. */
+/* Return the first error code that maps to this HTTP status. */
 static int parse_code_by_status(int status)
 {
 	static const struct {
@@ -176,7 +178,7 @@ static int parse_code_by_status(int status)
 #undef X
 	};
 
-	/* Of these the first would promise that nothing was done. */
+	/* The table's 503 codes make promises that a proxy's 503 does not. */
 	if (status == 503)
 		return TALLY_ECONN;
 	for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)

@@ -1,12 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * What the files of libtally know of each other. client.c makes calls and
- * decides what is repeated; client_open.c holds the options and the idle
- * connections; client_source.c knows the nodes and which is the present one,
- * client_lookup.c where they are; client_conn.c speaks on one connection;
- * client_probe.c finds out whether a node that does not answer is alive;
- * client_parse.c reads answers (llhttp); client_tls.c is between it and the
- * socket for https:// (OpenSSL).
+ * Internal interfaces of libtally, grouped by the file that implements them.
  */
 #ifndef TALLY_CLIENT_PRIV_H
 #define TALLY_CLIENT_PRIV_H
@@ -24,214 +18,217 @@
 
 enum {
 	CLIENT_DEADLINE_MS = 10000,
-	CLIENT_ASK_MS = 50,             /* between calls of interrupted() */
-	CLIENT_IDLE_MAX = 64,           /* connections kept for later */
-	CLIENT_KEY_MAX = 4096,          /* bytes of a key file */
-	CLIENT_HEAD_MAX = 65536,        /* bytes of a request's head */
-	CLIENT_ANSWER_HEAD_MAX = 65536, /* bytes of an answer's head */
-	CLIENT_ANSWER_MAX = 256 << 20,  /* bytes of an answer's body */
-	CLIENT_RECV = 65536,            /* bytes of one recv(2) */
+	CLIENT_POLL_MS = 50,              /* interval for interrupted() */
+	CLIENT_IDLE_MAX = 64,             /* pooled connections */
+	CLIENT_KEY_MAX = 4096,            /* key file size in bytes */
+	CLIENT_HEAD_MAX = 65536,          /* request headers */
+	CLIENT_RESPONSE_HEAD_MAX = 65536, /* response headers */
+	CLIENT_RESPONSE_MAX = 256 << 20,  /* response body */
+	CLIENT_RECV = 65536,              /* receive buffer */
 	CLIENT_SOURCES_MAX = 16,
-	CLIENT_PATIENCE_MS = 3000, /* for a TCP connection to stand */
-	/* The same while there are others to go to; then, how long an answer
-	 * may take before the node is asked for its health, how long that may
-	 * take, and how rarely it is asked in a long call. */
+	CLIENT_CONNECT_MAX_MS = 3000, /* connect timeout with a single source */
+	/* With several sources: the connect timeout, the silence after which a
+	 * health probe starts, the probe timeout, and the longest interval
+	 * between probes. */
 	CLIENT_CONNECT_MS = 500,
-	CLIENT_DOUBT_MS = 200,
+	CLIENT_PROBE_DELAY_MS = 200,
 	CLIENT_HEALTH_MS = 500,
-	CLIENT_PULSE_MAX_MS = 5000,
+	CLIENT_PROBE_MAX_MS = 5000,
 };
 
-#define CLIENT_PORT "8080" /* of http://HOST */
+#define CLIENT_PORT "8080" /* default for http://HOST */
 
-/* --- client_parse.c: one answer */
+/* --- client_parse.c: response parser */
 
 typedef int (*tally_part_fn)(struct tally_bytes part, void *arg);
 
 struct tally_parse {
 	llhttp_t http;
-	struct tally_response *a; /* the caller's */
+	struct tally_response *a; /* owned by the caller */
 	tally_part_fn on_part;    /* NULL: the body goes into a->body */
 	void *arg;
-	char name[24]; /* header being read; longer ones are not ours */
+	char name[24]; /* current header; longer names are ignored */
 	size_t name_len;
 	char value[48];
 	size_t value_len;
-	size_t head_len; /* bytes taken before the head was complete */
+	size_t head_len; /* bytes fed before the headers were complete */
 	bool head_done;
 	bool complete;
-	bool keep;      /* the connection may be used again */
-	bool delivered; /* on_part was called */
+	bool keep_alive; /* the connection may be reused */
+	bool delivered;  /* on_part was called */
 	int err;
 };
 
-/* Forget what is in a, but keep its memory, and wait for an answer. */
+/* Prepare to parse one response into a, reusing its body buffer. */
 void tally_parse_begin(struct tally_parse *ps, struct tally_response *a,
     tally_part_fn on_part, void *arg);
-/* 0 (look at complete), TALLY_EIO for what is no answer, TALLY_ETOOBIG,
- * TALLY_ENOMEM, or what on_part returned. */
+/* Parse len bytes and set ps->complete at the end of the response. Return 0,
+ * TALLY_EIO for invalid HTTP, TALLY_ETOOBIG, TALLY_ENOMEM, or the result of
+ * on_part. */
 int tally_parse_feed(
     struct tally_parse *ps, const void *p, size_t len) TALLY_MUST_CHECK;
-/* The code of a complete answer: 0, or by its body, else by its status; writes
- * a->error. */
+/* Return 0 for a successful response. Otherwise set a->error and return the
+ * code named in the body or implied by the status. */
 int tally_parse_code(struct tally_response *a);
 
-/* --- client_conn.c: waiting, and one connection */
+/* --- client_conn.c: connections and deadlines */
 
 struct tally_wait {
 	tally_nsec deadline_ns;
-	tally_nsec piece_ns;       /* not 0: renew the deadline at each piece */
-	struct tally_pulse *pulse; /* NULL: wait, whatever the node does */
+	tally_nsec idle_ns;        /* if nonzero, idle timeout of a stream */
+	struct tally_probe *probe; /* NULL disables health probes */
 	bool (*interrupted)(void *arg);
 	void *arg;
 };
 
 struct tally_conn {
-	struct tally_conn *next; /* while idle */
+	struct tally_conn *next; /* pool list */
 	struct tally_source *source;
 	int fd;
-	SSL *tls; /* NULL: as it is */
+	SSL *tls; /* NULL for plain HTTP */
 	unsigned spin_us;
-	bool reused; /* it has carried an answer before */
-	bool sent;   /* the daemon may have the whole request */
+	bool reused; /* taken from the pool */
+	bool sent;   /* the server may have received the whole request */
 	uint8_t buf[CLIENT_RECV];
 };
 
-/* Sleep until fd is ready for events (fd -1: just sleep, at most at_most_ns).
- * Returns 0, TALLY_ETIMEDOUT at the deadline, TALLY_EINTR, or TALLY_ECONN from
- * the pulse. */
+/* Wait until fd is ready for events, or for at_most_ns if that is nonzero. fd
+ * may be -1. Return 0, TALLY_ETIMEDOUT at the deadline, TALLY_EINTR, or
+ * TALLY_ECONN if a health probe failed. */
 int tally_wait_fd(const struct tally_wait *w, int fd, short events,
     tally_nsec at_most_ns) TALLY_MUST_CHECK;
 
-/* TALLY_ECONN: it cannot be reached now. A daemon that starts passes through
- * every kind of refusal (no file, nobody listening, not yet permitted), so all
- * are worth another try. */
+/* Connect to s; hurry selects the short connect timeout. Every connect failure
+ * is the retryable TALLY_ECONN, because a starting daemon causes ENOENT,
+ * ECONNREFUSED and EACCES in turn. */
 int tally_conn_open(struct tally_source *s, const struct tally_wait *w,
     bool hurry, struct tally_conn **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void tally_conn_close(struct tally_conn *c);
-/* Is an idle connection still of use, as far as one can see? */
-bool tally_conn_rested(const struct tally_conn *c);
-/* Send head and body, read one answer. 0 when ps is complete. Else the
- * connection is of no further use: TALLY_ECONN it broke (see c->sent),
- * TALLY_ETIMEDOUT, TALLY_EINTR, or what tally_parse_feed returned. */
+/* Return false if an idle connection is known to be closed. */
+bool tally_conn_is_usable(const struct tally_conn *c);
+/* Send head and body and read one response into ps. On error the connection
+ * must be closed: TALLY_ECONN (see c->sent), TALLY_ETIMEDOUT, TALLY_EINTR, or
+ * an error of tally_parse_feed. */
 int tally_conn_call(struct tally_conn *c, struct tally_bytes head,
     struct tally_bytes body, struct tally_wait *w,
     struct tally_parse *ps) TALLY_MUST_CHECK;
 
-/* --- client_source.c: the nodes */
+/* --- client_source.c: server addresses and failover */
 
 struct addrinfo;
 struct tally_lookup;
 
 struct tally_source {
-	char *text; /* as it was given */
-	char *path; /* of a Unix socket; NULL: host and port */
+	char *text; /* as given by the caller */
+	char *path; /* Unix socket, or NULL to use host and port */
 	char *host;
 	char *port;
 	bool is_tls;
-	SSL_CTX *tls;               /* the client's; NULL: is_tls is false */
-	_Atomic tally_nsec dead_ns; /* when it last failed to answer */
+	SSL_CTX *tls; /* owned by the client; NULL unless is_tls */
+	_Atomic tally_nsec dead_ns; /* time of the last failed probe */
 	/* client_lookup.c */
-	struct tally_lookup *lookup; /* the newest one; NULL: none yet */
+	struct tally_lookup *lookup; /* latest lookup, or NULL */
 	struct sockaddr_storage last;
 	socklen_t last_len;
 };
 
-/* list is not empty. The caller frees *out with tally_sources_free. */
+/* Parse a nonempty comma-separated list. The caller frees *out with
+ * tally_sources_free. */
 int tally_sources_parse(const char *list, struct tally_source **out,
     unsigned *out_n, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void tally_sources_free(struct tally_source *all, unsigned n);
-/* Where calls go now. */
-struct tally_source *tally_source_now(struct tally *t);
-/* s is of no use: if it is the present one, the next one is from now on. */
-void tally_source_leave(struct tally *t, const struct tally_source *s);
-/* A connected socket that does not block. */
+/* Return the source that new requests use. */
+struct tally_source *tally_source_current(struct tally *t);
+/* If s is still the current source, advance to the next one. */
+void tally_source_fail_over(struct tally *t, const struct tally_source *s);
+/* Connect to s and return a nonblocking socket. */
 int tally_source_connect(struct tally_source *s, const struct tally_wait *w,
     int *out_fd, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Begin to connect, to where somebody answered before: the socket is writable
- * when it stands. */
+/* Start connecting to the last working address of s. The socket becomes
+ * writable once connected. */
 int tally_source_begin(struct tally_source *s, int *out_fd) TALLY_MUST_CHECK;
 
-/* --- client_lookup.c: names of hosts */
+/* --- client_lookup.c: host name resolution */
 
-/* The addresses of s, which is no Unix socket; the caller gives *out back with
- * unref. TALLY_ECONN: there are none, or not in time; TALLY_EINTR. */
+/* Resolve a TCP source. The caller releases *out with tally_lookup_unref.
+ * Return 0, TALLY_ECONN on failure or timeout, or TALLY_EINTR. */
 int tally_lookup(struct tally_source *s, const struct tally_wait *w,
     struct tally_lookup **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 const struct addrinfo *tally_lookup_all(const struct tally_lookup *l);
 void tally_lookup_unref(struct tally_lookup *l);
-/* Remember the one that answered; its length, or 0 if none did. */
-void tally_lookup_keep(struct tally_source *s, const struct addrinfo *ai);
+/* Save and fetch the last working address. Its length is 0 if there is none. */
+void tally_lookup_save(struct tally_source *s, const struct addrinfo *ai);
 socklen_t tally_lookup_last(
     struct tally_source *s, struct sockaddr_storage *out);
 
-/* --- client_probe.c: is a node that does not answer alive? */
+/* --- client_probe.c: health probes during slow requests */
 
-struct tally_pulse {
+struct tally_probe {
 	struct tally_source *source;
-	int fd;              /* of the question under way, or -1 */
-	short events;        /* that it waits for */
-	bool is_alive;       /* it has said something since the call began */
-	bool is_dead;        /* it was given up */
-	tally_nsec heard_ns; /* when it did, or when the call began */
-	tally_nsec due_ns;   /* of the next question, or of its answer */
+	int fd;              /* socket of the pending probe, or -1 */
+	short events;        /* poll events for fd */
+	bool is_alive;       /* the node sent data during this request */
+	bool is_dead;        /* a probe failed */
+	tally_nsec alive_ns; /* last data received, or start of the request */
+	tally_nsec due_ns;   /* next probe, or timeout of the pending one */
 	tally_nsec pause_ns;
-	unsigned health_ms; /* for the answer */
+	unsigned health_ms; /* probe timeout */
 };
 
-void tally_pulse_begin(
-    struct tally_pulse *p, struct tally_source *s, unsigned health_ms);
-void tally_pulse_end(struct tally_pulse *p);
-/* Something came on the call's own connection. */
-void tally_pulse_heard(struct tally_pulse *p);
-/* After each poll; ready: p->fd is. 0, or TALLY_ECONN: give up. */
-int tally_pulse_beat(struct tally_pulse *p, bool ready) TALLY_MUST_CHECK;
+void tally_probe_begin(
+    struct tally_probe *p, struct tally_source *s, unsigned health_ms);
+void tally_probe_end(struct tally_probe *p);
+/* Record that data arrived on the request's own connection. */
+void tally_probe_reset(struct tally_probe *p);
+/* Advance the probe after each poll(2); ready is true if p->fd has events.
+ * Return TALLY_ECONN if the node is considered dead. */
+int tally_probe_poll(struct tally_probe *p, bool ready) TALLY_MUST_CHECK;
 
 /* --- client_tls.c */
 
-/* For all sources that want it; ca: file, or NULL. */
+/* Create the TLS context if any source uses https. ca is a PEM file, or NULL
+ * for the system trust store. */
 int tally_tls_setup(
     struct tally *t, const char *ca, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* The handshake of a new connection, if its source wants one. */
+/* Perform the TLS handshake if the connection's source uses https. */
 int tally_tls_begin(struct tally_conn *c, const struct tally_wait *w,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void tally_tls_end(struct tally_conn *c);
-/* As sendmsg of two parts, and recv into c->buf. */
+/* Equivalents of sendmsg(2) with two buffers and of recv(2) into c->buf. */
 ssize_t tally_tls_send(struct tally_conn *c, const struct iovec *iov);
 ssize_t tally_tls_recv(struct tally_conn *c);
-/* There is something to read: is it an answer, and not only TLS's own? */
-bool tally_tls_answers(struct tally_conn *c);
+/* For a readable socket, return false if only TLS control records arrived. */
+bool tally_tls_has_data(struct tally_conn *c);
 
-/* --- client_open.c: the options, and the pool */
+/* --- client_open.c: options and connection pool */
 
 struct tally {
 	struct tally_source *sources;
 	unsigned n_sources;
-	_Atomic unsigned now; /* the present source */
+	_Atomic unsigned current; /* index of the current source */
 	char *tenant;
-	char *key; /* NULL: none */
+	char *key; /* API key, or NULL */
 	SSL_CTX *tls;
 	unsigned deadline_ms;
 	unsigned connect_ms;
-	unsigned health_ms; /* CLIENT_HEALTH_MS, but for tests */
+	unsigned health_ms; /* CLIENT_HEALTH_MS except in tests */
 	unsigned spin_us;
 	bool linearizable;
 	bool cache;
-	_Atomic uint64_t seen; /* of all answers, and by other means */
-	_Atomic uint64_t read; /* of reads: the nodes show that already */
-	pthread_mutex_t lock;  /* of the two below */
+	_Atomic uint64_t seen; /* highest revision seen by any means */
+	_Atomic uint64_t read; /* highest revision returned by a read */
+	pthread_mutex_t lock;  /* protects idle and idle_count */
 	struct tally_conn *idle;
 	unsigned idle_count;
 };
 
 void tally_raise(_Atomic uint64_t *at, uint64_t revision);
-/* An idle connection to s, the last used first (its thread's caches are warm),
- * or NULL. */
+/* Return the most recently used idle connection to s, or NULL. */
 struct tally_conn *tally_pool_take(
     struct tally *t, const struct tally_source *s);
-void tally_pool_give(struct tally *t, struct tally_conn *c);
-/* The node went away: what is idle is of no use. s NULL: all. */
+void tally_pool_put(struct tally *t, struct tally_conn *c);
+/* Close the idle connections to s, or all of them if s is NULL. */
 void tally_pool_flush(struct tally *t, const struct tally_source *s);
 
 #endif

@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// The nodes that calls may go to: what a list of sources says, which of them is
-// the present one, and how to connect to it. A client stays with a source until
-// that fails, so that nodes that come back are not overrun.
+/* Source lists: parsing, failover and connecting. A client uses one source
+ * until it fails, so that a restarted node is not flooded with clients. */
 #include <config.h>
 
 #include "client/client_priv.h"
@@ -41,10 +39,11 @@ static int source_parse_path(
 		len -= 5;
 	}
 	if (len == 0)
-		return tally_fail(msg, TALLY_EINVAL, "a source is empty");
+		return tally_fail(
+		    msg, TALLY_EINVAL, "the source list has an empty entry");
 	if (len >= sizeof(addr.sun_path))
 		return tally_fail(msg, TALLY_ENAMETOOLONG,
-		    "%.*s: a socket's path is at most %zu bytes", (int)len, p,
+		    "socket path %.*s is longer than %zu bytes", (int)len, p,
 		    sizeof(addr.sun_path) - 1);
 	s->path = tally_memdup(p, len);
 	return 0;
@@ -62,7 +61,7 @@ static bool source_is_port(const char *p, size_t len)
 	return v > 0 && v <= 65535;
 }
 
-/* HOST, HOST:PORT, or with the host in brackets. */
+/* Parse HOST[:PORT] with an optional scheme. An IPv6 address is in brackets. */
 static int source_parse_host(
     struct tally_source *s, const char *p, size_t len, struct tally_errmsg *msg)
 {
@@ -82,7 +81,7 @@ static int source_parse_host(
 	colon = memrchr(p, ':', len);
 	if (colon && p[0] == '[' &&
 	    memchr(colon, ']', len - (size_t)(colon - p)))
-		colon = NULL; /* it is in the brackets */
+		colon = NULL; /* part of the IPv6 address */
 	host = colon ? (size_t)(colon - p) : len;
 	if (colon && !source_is_port(colon + 1, len - host - 1))
 		host = 0;
@@ -101,8 +100,8 @@ static int source_parse_host(
 	return 0;
 }
 
-/* One element; before: behind one with a host HOST:PORT is enough, and is
- * spoken to in the same way. */
+/* Parse one list entry. A bare HOST:PORT inherits the scheme of the preceding
+ * TCP entry, before. */
 static int source_parse(struct tally_source *s, const char *p, size_t len,
     const struct tally_source *before, struct tally_errmsg *msg)
 {
@@ -160,28 +159,28 @@ void tally_sources_free(struct tally_source *all, unsigned n)
 	free(all);
 }
 
-/* --- which one */
+/* --- failover */
 
-struct tally_source *tally_source_now(struct tally *t)
+struct tally_source *tally_source_current(struct tally *t)
 {
-	return &t->sources[atomic_load(&t->now)];
+	return &t->sources[atomic_load(&t->current)];
 }
 
-void tally_source_leave(struct tally *t, const struct tally_source *s)
+void tally_source_fail_over(struct tally *t, const struct tally_source *s)
 {
 	unsigned at = (unsigned)(s - t->sources);
 
 	if (t->n_sources == 1)
 		return;
-	/* of several calls that find out, one moves them all */
+	/* Advance only once when several requests fail concurrently. */
 	if (atomic_compare_exchange_strong(
-		&t->now, &at, (at + 1) % t->n_sources))
+		&t->current, &at, (at + 1) % t->n_sources))
 		tally_pool_flush(t, s);
 }
 
 const char *tally_source(const struct tally *t)
 {
-	return t->sources[atomic_load(&t->now)].text;
+	return t->sources[atomic_load(&t->current)].text;
 }
 
 /* --- connecting */
@@ -236,7 +235,7 @@ static int source_begin_tcp(
 	return 0;
 }
 
-/* Wait until it stands; closes fd if it does not. */
+/* Wait for connect(2) to complete. Close fd on failure. */
 static int source_finish_tcp(int fd, const struct tally_wait *w, int *out_sys)
 {
 	socklen_t len = sizeof(*out_sys);
@@ -268,7 +267,7 @@ static int source_connect_tcp(struct tally_source *s,
 		if (!err)
 			err = source_finish_tcp(*out_fd, w, &sys);
 		if (!err)
-			tally_lookup_keep(s, ai);
+			tally_lookup_save(s, ai);
 		if (!err || err == TALLY_EINTR)
 			break;
 		(void)source_fail(s, sys, msg);
@@ -288,7 +287,7 @@ int tally_source_connect(struct tally_source *s, const struct tally_wait *w,
 	if (err == TALLY_ECONN)
 		return source_fail(s, sys, msg);
 	return err ? tally_fail(
-			 msg, err, "cannot make a socket: %s", strerror(sys))
+			 msg, err, "cannot create a socket: %s", strerror(sys))
 		   : 0;
 }
 

@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * https:// sources. The node's certificate must be good for the name or address
- * that was given (RFC 9110 4.3.4).
- */
+/* TLS for https:// sources. The server certificate must match the host name or
+ * address of the source (RFC 9110, section 4.3.4). */
 #include <config.h>
 
 #include "client/client_priv.h"
@@ -19,11 +17,10 @@ static const char *tls_reason(void)
 	const char *why = ERR_reason_error_string(ERR_peek_last_error());
 
 	ERR_clear_error();
-	return why ? why : "TLS has failed";
+	return why ? why : "unknown TLS error";
 }
 
-/* --- the socket, for OpenSSL: its own way of writing raises SIGPIPE, which a
- * library must not do to its program */
+/* --- socket BIO; OpenSSL's own would raise SIGPIPE in the application */
 
 static int on_write(BIO *b, const char *p, int len)
 {
@@ -56,7 +53,7 @@ static long on_ctrl(BIO *b, int what, long num, void *p)
 }
 
 static pthread_once_t tls_once = PTHREAD_ONCE_INIT;
-static BIO_METHOD *tls_method; /* of all, for good; NULL: no memory */
+static BIO_METHOD *tls_method; /* never freed; NULL if allocation failed */
 
 static void tls_make_method(void)
 {
@@ -81,7 +78,7 @@ static bool tls_attach(struct tally_conn *c)
 	return true;
 }
 
-/* --- */
+/* --- sessions */
 
 int tally_tls_setup(struct tally *t, const char *ca, struct tally_errmsg *msg)
 {
@@ -102,15 +99,15 @@ int tally_tls_setup(struct tally *t, const char *ca, struct tally_errmsg *msg)
 	if (ca ? SSL_CTX_load_verify_file(t->tls, ca) != 1
 	       : SSL_CTX_set_default_verify_paths(t->tls) != 1)
 		return tally_fail(msg, TALLY_EINVAL,
-		    "no certificates in %s: %s", ca ? ca : "the system's store",
-		    tls_reason());
+		    "cannot load CA certificates from %s: %s",
+		    ca ? ca : "the system trust store", tls_reason());
 	for (unsigned i = 0; i < t->n_sources; i++)
 		t->sources[i].tls = t->sources[i].is_tls ? t->tls : NULL;
 	return 0;
 }
 
-/* The certificate must be of this host, which is not changed: OpenSSL's macro
- * wants no const. */
+/* Require a certificate for host. The parameter is not const only because of an
+ * OpenSSL macro. */
 static bool tls_expect(SSL *ssl, char *host)
 {
 	uint8_t address[sizeof(struct in6_addr)];
@@ -129,14 +126,15 @@ static int tls_fail(struct tally_conn *c, int why, struct tally_errmsg *msg)
 
 	if (verified != X509_V_OK)
 		return tally_fail(msg, TALLY_EAUTH,
-		    "%s: the certificate is not good: %s (TALLY_CA names a "
-		    "file with the one that it is to be signed by)",
+		    "%s: certificate verification failed: %s; set TALLY_CA to "
+		    "the file containing the CA certificate",
 		    c->source->text, X509_verify_cert_error_string(verified));
 	if (why == SSL_ERROR_SSL)
 		return tally_fail(
 		    msg, TALLY_EINVAL, "%s: %s", c->source->text, tls_reason());
 	return tally_fail(msg, TALLY_ECONN,
-	    "the connection to %s broke in the handshake", c->source->text);
+	    "lost the connection to %s during the TLS handshake",
+	    c->source->text);
 }
 
 int tally_tls_begin(
@@ -175,7 +173,7 @@ void tally_tls_end(struct tally_conn *c)
 	ERR_clear_error();
 }
 
-/* As of a socket: -1 and errno. */
+/* Convert an OpenSSL result to the socket convention of -1 and errno. */
 static ssize_t tls_result(struct tally_conn *c, int rc, size_t n)
 {
 	int why = rc == 1 ? SSL_ERROR_NONE : SSL_get_error(c->tls, rc);
@@ -198,7 +196,7 @@ ssize_t tally_tls_send(struct tally_conn *c, const struct iovec *iov)
 	size_t n = 0;
 	int rc;
 
-	/* one record, and one packet, where that is possible */
+	/* Coalesce headers and body into one TLS record if they fit. */
 	if (iov[0].iov_len && iov[1].iov_len &&
 	    both.iov_len <= SSL3_RT_MAX_PLAIN_LENGTH) {
 		memcpy(c->buf, iov[0].iov_base, iov[0].iov_len);
@@ -211,7 +209,7 @@ ssize_t tally_tls_send(struct tally_conn *c, const struct iovec *iov)
 	return tls_result(c, rc, n);
 }
 
-bool tally_tls_answers(struct tally_conn *c)
+bool tally_tls_has_data(struct tally_conn *c)
 {
 	uint8_t byte;
 	size_t n;

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Typed wrappers for the key-value operations. */
 #include <config.h>
 
 #include "client/client_priv.h"
@@ -17,7 +18,7 @@ enum { VALUES_TARGET_MAX = 8192, VALUES_JSON_MAX = 256 << 20 };
 
 static const char values_octets[] = "application/octet-stream";
 
-/* "/db/api/v1/ROUTE?key=..." as a C string in b. */
+/* Initialize b with the NUL-terminated target "/db/api/v1/ROUTE?key=...". */
 static void values_target(const struct tally *t, struct tally_buf *b,
     const char *route, struct tally_bytes key, uint64_t ttl_s)
 {
@@ -29,7 +30,7 @@ static void values_target(const struct tally *t, struct tally_buf *b,
 	tally_buf_u8(b, 0);
 }
 
-/* Do it, take the revision out, and give the person's text to msg. */
+/* Send a request and return its revision, or copy its error message to msg. */
 static int values_do(struct tally *t, const struct tally_request *call,
     struct tally_response *a, uint64_t *out_revision, struct tally_errmsg *msg)
 {
@@ -42,7 +43,7 @@ static int values_do(struct tally *t, const struct tally_request *call,
 	return 0;
 }
 
-/* A call whose key is in the query. */
+/* Send a request with the key in the query string. */
 static int values_raw(struct tally *t, struct tally_request *call,
     const char *route, struct tally_bytes key, uint64_t ttl_s,
     struct tally_response *a, struct tally_errmsg *msg)
@@ -59,7 +60,7 @@ static int values_raw(struct tally *t, struct tally_request *call,
 	return err;
 }
 
-/* And whose body is the raw value. */
+/* Send a POST request with the raw value as its body. */
 static int values_put(struct tally *t, const char *route,
     struct tally_bytes key, struct tally_bytes value, uint64_t ttl_s,
     uint64_t *out_revision, struct tally_errmsg *msg)
@@ -217,10 +218,10 @@ int tally_bump(struct tally *t, struct tally_bytes key, int64_t by,
 	values_json_begin(&b, key);
 	tally_buf_printf(&b, ",\"value\":\"%" PRId64 "\"", by);
 	err = values_json(t, "bump", &b, &a, NULL, msg);
-	/* It was done, so this must not look as if it was not. */
+	/* The write committed, so do not report a definite failure. */
 	if (!err && values_number(tally_buf_bytes(&a.body), &value))
-		err = tally_fail(
-		    msg, TALLY_EUNKNOWN, "the new value cannot be read");
+		err = tally_fail(msg, TALLY_EUNKNOWN,
+		    "the response does not contain the new value");
 	if (!err && out_value)
 		*out_value = value;
 	tally_response_fini(&a);

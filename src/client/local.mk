@@ -1,5 +1,5 @@
-# libtally is installed, so it holds everything that it uses; programs of this tree link it first, and
-# then libcore.a and libbase.a, which bring only what it does not have.
+# libtally is installed, so it embeds its dependencies. Programs in this tree
+# link it before libcore.a and libbase.a.
 lib_LIBRARIES += libtally.a
 libtally_a_SOURCES = \
 	%D%/client.c \

@@ -29,9 +29,9 @@ expect_status 2 tallyfs -o umask=9 "$TALLY_SOCKET" "$work/m"
 expect_status 2 tallyfs -o uid=no_such_user "$TALLY_SOCKET" "$work/m"
 expect_err 'no such user'
 expect_status 2 tallyfs -o ca=/dev/null https://localhost:1 "$work/m"
-expect_err 'no certificates in /dev/null'
+expect_err 'cannot load CA certificates from /dev/null'
 expect_status 2 tallyfs "$TALLY_SOCKET,,x" "$work/m"
-expect_err 'a source is empty'
+expect_err 'has an empty entry'
 expect_status 2 tallyfs unix: "$work/m"
 expect_err 'SOURCE is empty'
 expect_status 2 tallyfs -o no_such_option "$TALLY_SOCKET" "$work/m"

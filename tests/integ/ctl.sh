@@ -285,7 +285,7 @@ test_away() {
 	waiter=$!
 	daemon_pids="$daemon_pids $waiter"
 	expect_status 4 tally --timeout 1 bump stopped
-	expect_err 'may have been done: .*repeat it with --id [0-9a-f]{32}: '
+	expect_err 'may have been applied: .*repeat it with --id [0-9a-f]{32}: '
 	id=$(sed -n 's/.* --id \([0-9a-f]*\):.*/\1/p' "$work/err")
 	expect_status 4 tally --timeout 1 --json set --id mine other x
 	expect_err ',"id":"mine"}$'

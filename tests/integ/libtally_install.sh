@@ -1,7 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# An installed libtally needs nothing of this tree: the examples of doc/ are
-# built from pkg-config's answer alone, and one of them counts.
+# Build doc/examples against an installed libtally, using only the flags from
+# pkg-config, and run them.
 set -eu
 . "${top_srcdir:?}/tests/integ/lib.sh"
 

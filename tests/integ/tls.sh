@@ -90,7 +90,7 @@ if env -u TALLY_SOCKET TALLY_URL="$public" TALLY_CA="$work/new.pem" \
 	tally get a 2>"$work/err"; then
 	fail "tally takes any certificate"
 fi
-grep -q 'certificate is not good' "$work/err" || fail "said $(cat "$work/err")"
+grep -q 'certificate verification failed' "$work/err" || fail "said $(cat "$work/err")"
 
 # --- the private listener has what the public one has not
 answers 403 "$public/db/api/v1/admin/api/list"

@@ -34,7 +34,7 @@ void fix_close(void)
 	tally_close(client);
 	client = NULL;
 	tally_response_fini(&ans);
-	ans = (struct tally_response){0}; /* also the limit of its body */
+	ans = (struct tally_response){0}; /* also resets body.limit */
 	run_rmtree(fix_dir);
 	free(fix_dir);
 	fix_dir = NULL;

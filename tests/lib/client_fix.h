@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * A client and an answer for tests of libtally, opposite a scripted peer
- * (fake.h). One test at a time.
+ * Global libtally client and response for tests against a scripted server
+ * (fake.h).
  */
 #ifndef TALLY_TESTS_CLIENT_FIX_H
 #define TALLY_TESTS_CLIENT_FIX_H
@@ -12,8 +12,8 @@
 #define OK_EMPTY "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
 #define BUSY "503 {\"code\":\"TALLY_EBUSY\"}"
 
-extern char *fix_dir;      /* of this test */
-extern char fix_path[128]; /* of the socket in it */
+extern char *fix_dir;      /* temporary directory */
+extern char fix_path[128]; /* socket in fix_dir */
 extern struct tally *client;
 extern struct tally_response ans;
 
@@ -27,7 +27,7 @@ void fix_script(const struct fake_step *steps, void (*fn)(struct fake *));
 /* GET /x, and POST /w with the body {}. 0 = the client's deadline. */
 int fix_read(unsigned deadline_ms);
 int fix_write(unsigned deadline_ms, const char *idempotency);
-/* The answer's body is this text. */
+/* Assert that the response body equals text. */
 void fix_body(const char *text);
 
 #endif

@@ -24,16 +24,16 @@ struct fake {
 	const char *path;
 	const struct fake_step *steps;
 	pthread_t thread;
-	pthread_mutex_t lock; /* of what follows up to cond */
+	pthread_mutex_t lock; /* protects the fields up to cond */
 	unsigned done;
 	bool failed;
 	bool gate;
 	unsigned n_requests;
 	char *requests[FAKE_REQUESTS];
 	pthread_cond_t cond;
-	int listener; /* the thread's */
+	int listener; /* owned by the thread */
 	int conn;
-	int aside; /* a connection kept for later, or -1 */
+	int aside; /* saved connection, or -1 */
 };
 
 static bool fake_ready(int fd)
@@ -85,7 +85,8 @@ static bool fake_accept(struct fake *f)
 	return f->conn >= 0;
 }
 
-/* Bytes that a request with this beginning has in all; 0: not yet known. */
+/* Return the total length of the request at p, or 0 if its headers are
+ * incomplete. */
 static size_t fake_request_len(const char *p)
 {
 	const char *end = strstr(p, "\r\n\r\n");
@@ -150,8 +151,9 @@ static bool fake_answer(struct fake *f, const char *text)
 	return n > 0 && (size_t)n < sizeof(answer) && fake_send(f, answer);
 }
 
-/* Without reading: a request that is refused early would get through. */
-static bool fake_gone(struct fake *f)
+/* Wait for a hangup without reading, so that the client cannot finish
+ * sending. */
+static bool fake_wait_close(struct fake *f)
 {
 	struct pollfd pfd = {.fd = f->conn, .events = POLLRDHUP};
 
@@ -162,7 +164,7 @@ static bool fake_serve(struct fake *f, const char *text)
 {
 	char buf[64];
 
-	/* the other end may well go between a request and its answer */
+	/* The client may disconnect before the response. */
 	while (fake_ready(f->conn) &&
 	       recv(f->conn, buf, sizeof(buf), MSG_PEEK) > 0 && fake_read(f) &&
 	       fake_answer(f, text))
@@ -235,14 +237,14 @@ static bool fake_step(struct fake *f, const struct fake_step *step)
 		return fake_ready(f->conn);
 	case FAKE_SEND:
 		return fake_send(f, step->text);
-	case FAKE_ANSWER:
+	case FAKE_RESPOND:
 		return fake_answer(f, step->text);
 	case FAKE_SERVE:
 		return fake_serve(f, step->text);
 	case FAKE_CLOSE:
 		return fake_shut(&f->conn);
-	case FAKE_GONE:
-		return fake_gone(f);
+	case FAKE_WAIT_CLOSE:
+		return fake_wait_close(f);
 	case FAKE_GATE:
 		return fake_gate(f);
 	case FAKE_END:

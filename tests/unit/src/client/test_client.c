@@ -12,9 +12,9 @@
 #include "base/mem.h"
 #include "lib/client_fix.h"
 
-/* --- answers */
+/* --- responses */
 
-static void on_answers(struct fake *f)
+static void on_responses(struct fake *f)
 {
 	ck_assert_int_eq(fix_read(0), 0);
 	ck_assert_int_eq(ans.status, 200);
@@ -32,7 +32,7 @@ static void on_answers(struct fake *f)
 	(void)f;
 }
 
-START_TEST(answers_are_read_whole_on_one_connection)
+START_TEST(responses_are_read_whole_on_one_connection)
 {
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
@@ -50,7 +50,7 @@ START_TEST(answers_are_read_whole_on_one_connection)
 		{FAKE_SEND,
 		    "HTTP/1.1 304 Not Modified\r\nETag: \"12\"\r\n\r\n"},
 		{FAKE_END, NULL}},
-	    on_answers);
+	    on_responses);
 }
 END_TEST
 
@@ -69,10 +69,10 @@ START_TEST(connection_close_and_stray_bytes_end_a_connection)
 		{FAKE_READ, NULL},
 		{FAKE_SEND, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n"
 			    "Connection: close\r\n\r\n"},
-		{FAKE_GONE, NULL}, {FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
-		{FAKE_SEND, OK_EMPTY "HTTP/1.1 200 OK\r\n"}, {FAKE_GONE, NULL},
-		{FAKE_ACCEPT, NULL}, {FAKE_READ, NULL}, {FAKE_SEND, OK_EMPTY},
-		{FAKE_END, NULL}},
+		{FAKE_WAIT_CLOSE, NULL}, {FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
+		{FAKE_SEND, OK_EMPTY "HTTP/1.1 200 OK\r\n"},
+		{FAKE_WAIT_CLOSE, NULL}, {FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
+		{FAKE_SEND, OK_EMPTY}, {FAKE_END, NULL}},
 	    on_closing);
 }
 END_TEST
@@ -96,20 +96,20 @@ START_TEST(errors_come_from_the_body_else_from_the_status)
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
 		{FAKE_READ, NULL},
-		{FAKE_ANSWER, "409 {\"error\":\"it is \\\"7\\\" now\","
-			      "\"code\":\"TALLY_ECOMPARE\"}"},
+		{FAKE_RESPOND, "409 {\"error\":\"it is \\\"7\\\" now\","
+			       "\"code\":\"TALLY_ECOMPARE\"}"},
 		{FAKE_READ, NULL},
-		{FAKE_ANSWER, "400 {\"code\":\"TALLY_EQUOTA\"}"},
+		{FAKE_RESPOND, "400 {\"code\":\"TALLY_EQUOTA\"}"},
 		{FAKE_READ, NULL},
-		{FAKE_ANSWER, "404 {\"code\":\"TALLY_EOTHER\"}"},
-		{FAKE_READ, NULL}, {FAKE_ANSWER, "507 <b>?"}, {FAKE_READ, NULL},
-		{FAKE_ANSWER, "302 "}, {FAKE_READ, NULL}, {FAKE_ANSWER, "503 "},
-		{FAKE_END, NULL}},
+		{FAKE_RESPOND, "404 {\"code\":\"TALLY_EOTHER\"}"},
+		{FAKE_READ, NULL}, {FAKE_RESPOND, "507 <b>?"},
+		{FAKE_READ, NULL}, {FAKE_RESPOND, "302 "}, {FAKE_READ, NULL},
+		{FAKE_RESPOND, "503 "}, {FAKE_END, NULL}},
 	    on_errors);
 }
 END_TEST
 
-/* Read, write: what each says to an answer that is none. */
+/* Check how a read and a write report a malformed response. */
 static void on_garbage(struct fake *f)
 {
 	ck_assert_int_eq(fix_read(0), TALLY_EIO);
@@ -121,9 +121,9 @@ static void garbage(const char *text)
 {
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
-		{FAKE_READ, NULL}, {FAKE_SEND, text}, {FAKE_GONE, NULL},
+		{FAKE_READ, NULL}, {FAKE_SEND, text}, {FAKE_WAIT_CLOSE, NULL},
 		{FAKE_ACCEPT, NULL}, {FAKE_READ, NULL}, {FAKE_SEND, text},
-		{FAKE_GONE, NULL}, {FAKE_END, NULL}},
+		{FAKE_WAIT_CLOSE, NULL}, {FAKE_END, NULL}},
 	    on_garbage);
 }
 
@@ -138,7 +138,7 @@ START_TEST(garbage_is_refused)
 }
 END_TEST
 
-START_TEST(answer_without_a_length_is_refused)
+START_TEST(response_without_a_length_is_refused)
 {
 	garbage("HTTP/1.1 200 OK\r\n\r\nmay be cut");
 }
@@ -159,7 +159,7 @@ START_TEST(endless_head_is_refused)
 
 	memset(text, 'x', len);
 	steps[4] = (struct fake_step){FAKE_SEND, text};
-	steps[5] = (struct fake_step){FAKE_GONE, NULL};
+	steps[5] = (struct fake_step){FAKE_WAIT_CLOSE, NULL};
 	fix_script(steps, on_endless_head);
 	free(text);
 }
@@ -172,19 +172,19 @@ static void on_too_long(struct fake *f)
 	(void)f;
 }
 
-START_TEST(answer_over_the_limit_is_refused)
+START_TEST(response_over_the_limit_is_refused)
 {
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
-		{FAKE_READ, NULL}, {FAKE_ANSWER, "200 0123456789"},
-		{FAKE_GONE, NULL}, {FAKE_END, NULL}},
+		{FAKE_READ, NULL}, {FAKE_RESPOND, "200 0123456789"},
+		{FAKE_WAIT_CLOSE, NULL}, {FAKE_END, NULL}},
 	    on_too_long);
 }
 END_TEST
 
-/* --- what is repeated */
+/* --- retries */
 
-static void on_rested(struct fake *f)
+static void on_idle(struct fake *f)
 {
 	ck_assert_int_eq(fix_read(0), 0);
 	fake_wait(f, 5);
@@ -192,19 +192,19 @@ static void on_rested(struct fake *f)
 	ck_assert_str_eq(strstr(fake_request(f, 1), "\r\n\r\n"), "\r\n\r\n{}");
 }
 
-START_TEST(write_finds_its_rested_connection_closed)
+START_TEST(write_finds_its_idle_connection_closed)
 {
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
 		{FAKE_READ, NULL}, {FAKE_SEND, OK_EMPTY}, {FAKE_CLOSE, NULL},
 		{FAKE_ACCEPT, NULL}, {FAKE_READ, NULL}, {FAKE_SEND, OK_EMPTY},
 		{FAKE_END, NULL}},
-	    on_rested);
+	    on_idle);
 }
 END_TEST
 
-/* The daemon says so before it closes: no answer to what comes after. */
-START_TEST(write_finds_a_timeout_on_its_rested_connection)
+/* The 408 sent on an idle connection is not a response to the next request. */
+START_TEST(write_finds_a_timeout_on_its_idle_connection)
 {
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
@@ -213,7 +213,7 @@ START_TEST(write_finds_a_timeout_on_its_rested_connection)
 			    "Connection: close\r\n\r\n"},
 		{FAKE_ACCEPT, NULL}, {FAKE_READ, NULL}, {FAKE_SEND, OK_EMPTY},
 		{FAKE_END, NULL}},
-	    on_rested);
+	    on_idle);
 }
 END_TEST
 
@@ -224,12 +224,12 @@ static void on_stale(struct fake *f)
 	ck_assert_int_eq(fix_write(0, NULL), 0);
 }
 
-START_TEST(what_a_closed_connection_still_holds_is_no_answer)
+START_TEST(what_a_closed_connection_still_holds_is_no_response)
 {
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
 		{FAKE_READ, NULL}, {FAKE_SEND, OK_EMPTY},
-		{FAKE_ANSWER, "500 stale"}, {FAKE_CLOSE, NULL},
+		{FAKE_RESPOND, "500 stale"}, {FAKE_CLOSE, NULL},
 		{FAKE_ACCEPT, NULL}, {FAKE_READ, NULL}, {FAKE_SEND, OK_EMPTY},
 		{FAKE_END, NULL}},
 	    on_stale);
@@ -246,7 +246,8 @@ static void on_lost(struct fake *f)
 	    strstr(fake_request(f, 4), "\r\nIdempotency-Key: id-1\r\n"));
 }
 
-/* A read, a write, and a write with a key; each is lost after it was read. */
+/* Drop the connection after receiving a read, a write and an idempotent
+ * write. */
 static void lost(const char *half)
 {
 	fix_script(
@@ -260,7 +261,7 @@ static void lost(const char *half)
 	    on_lost);
 }
 
-START_TEST(lost_before_the_answer)
+START_TEST(lost_before_the_response)
 {
 	lost("");
 }
@@ -284,8 +285,8 @@ static void on_write_once(struct fake *f)
 	(void)f;
 }
 
-/* Reset by a peer that closed with unread bytes: it cannot have done it. */
-START_TEST(unread_write_is_repeated)
+/* A peer that closed with unread data cannot have executed the request. */
+START_TEST(unread_write_is_retried)
 {
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
@@ -303,14 +304,14 @@ static void on_busy(struct fake *f)
 	(void)f;
 }
 
-START_TEST(busy_is_repeated_and_other_refusals_are_not)
+START_TEST(busy_is_retried_and_other_refusals_are_not)
 {
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
-		{FAKE_READ, NULL}, {FAKE_ANSWER, BUSY}, {FAKE_READ, NULL},
-		{FAKE_ANSWER, BUSY}, {FAKE_READ, NULL}, {FAKE_SEND, OK_EMPTY},
+		{FAKE_READ, NULL}, {FAKE_RESPOND, BUSY}, {FAKE_READ, NULL},
+		{FAKE_RESPOND, BUSY}, {FAKE_READ, NULL}, {FAKE_SEND, OK_EMPTY},
 		{FAKE_READ, NULL},
-		{FAKE_ANSWER, "503 {\"code\":\"TALLY_ENOMEM\"}"},
+		{FAKE_RESPOND, "503 {\"code\":\"TALLY_ENOMEM\"}"},
 		{FAKE_END, NULL}},
 	    on_busy);
 }
@@ -323,7 +324,7 @@ static void on_again(int err, const char *why, void *arg)
 	*(int *)arg += 1;
 }
 
-static void on_told(struct fake *f)
+static void on_retry_report(struct fake *f)
 {
 	int n = 0;
 
@@ -345,11 +346,11 @@ START_TEST(each_repetition_is_told_with_its_reason)
 
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
-		{FAKE_READ, NULL}, {FAKE_ANSWER, busy}, {FAKE_READ, NULL},
-		{FAKE_ANSWER, busy}, {FAKE_READ, NULL},
-		{FAKE_ANSWER, "404 {\"code\":\"TALLY_ENOTFOUND\"}"},
+		{FAKE_READ, NULL}, {FAKE_RESPOND, busy}, {FAKE_READ, NULL},
+		{FAKE_RESPOND, busy}, {FAKE_READ, NULL},
+		{FAKE_RESPOND, "404 {\"code\":\"TALLY_ENOTFOUND\"}"},
 		{FAKE_END, NULL}},
-	    on_told);
+	    on_retry_report);
 }
 END_TEST
 
@@ -364,22 +365,22 @@ static void on_once(struct fake *f)
 	(void)f;
 }
 
-START_TEST(once_takes_busy_for_an_answer)
+START_TEST(once_takes_busy_for_an_response)
 {
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
-		{FAKE_READ, NULL}, {FAKE_ANSWER, BUSY}, {FAKE_END, NULL}},
+		{FAKE_READ, NULL}, {FAKE_RESPOND, BUSY}, {FAKE_END, NULL}},
 	    on_once);
 }
 END_TEST
 
-/* Asked while the client waits: the second time, let the daemon start. */
+/* The second poll of interrupted() starts the server. */
 struct starter {
 	struct fake *f;
 	int asked;
 };
 
-static bool on_ask_start(void *arg)
+static bool on_poll_start(void *arg)
 {
 	struct starter *s = arg;
 
@@ -396,7 +397,7 @@ START_TEST(write_waits_for_the_daemon_to_start)
 	struct starter s = {0};
 	struct tally_request call = {.method = "POST",
 	    .target = "/w",
-	    .interrupted = on_ask_start,
+	    .interrupted = on_poll_start,
 	    .arg = &s};
 
 	fix_open((struct tally_opts){0});
@@ -410,7 +411,7 @@ END_TEST
 
 /* --- deadlines */
 
-START_TEST(nobody_there_is_nothing_done)
+START_TEST(unreachable_server_is_a_definite_failure)
 {
 	fix_open((struct tally_opts){.deadline_ms = 60});
 	ck_assert_int_eq(fix_write(0, NULL), TALLY_ECONN);
@@ -436,8 +437,8 @@ static void on_silence(struct fake *f)
 {
 	ck_assert_int_eq(fix_read(40), TALLY_ECONN);
 	ck_assert_int_eq(fix_write(40, NULL), TALLY_EUNKNOWN);
-	ck_assert_str_eq(
-	    ans.error.text, "the write may have been done: no answer in time");
+	ck_assert_str_eq(ans.error.text,
+	    "the write may have been applied: request timed out");
 	ck_assert_int_eq(fix_write(40, "id"), TALLY_EUNKNOWN);
 	(void)f;
 }
@@ -446,9 +447,9 @@ START_TEST(silence_ends_at_the_deadline)
 {
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
-		{FAKE_READ, NULL}, {FAKE_GONE, NULL}, {FAKE_ACCEPT, NULL},
-		{FAKE_READ, NULL}, {FAKE_GONE, NULL}, {FAKE_ACCEPT, NULL},
-		{FAKE_READ, NULL}, {FAKE_GONE, NULL}, {FAKE_END, NULL}},
+		{FAKE_READ, NULL}, {FAKE_WAIT_CLOSE, NULL}, {FAKE_ACCEPT, NULL},
+		{FAKE_READ, NULL}, {FAKE_WAIT_CLOSE, NULL}, {FAKE_ACCEPT, NULL},
+		{FAKE_READ, NULL}, {FAKE_WAIT_CLOSE, NULL}, {FAKE_END, NULL}},
 	    on_silence);
 }
 END_TEST
@@ -459,7 +460,7 @@ static void on_lost_for_good(struct fake *f)
 	(void)f;
 }
 
-/* Sent with a key, lost, and then nobody there to ask again. */
+/* An idempotent write is lost, and the server is unreachable for the retry. */
 START_TEST(lost_write_stays_unknown)
 {
 	fix_script(
@@ -474,10 +475,10 @@ static void on_no_quorum(struct fake *f)
 {
 	int err = fix_write(500, NULL);
 
-	/* The deadline may also come between a request and its answer. */
+	/* The deadline may also expire while a request is in flight. */
 	if (err == TALLY_EUNKNOWN)
 		ck_assert_ptr_nonnull(
-		    strstr(ans.error.text, "no answer in time"));
+		    strstr(ans.error.text, "request timed out"));
 	else
 		ck_assert_str_eq(ans.error.text, "one of three is there");
 	ck_assert(err == TALLY_EUNKNOWN || err == TALLY_ENOQUORUM);
@@ -497,7 +498,7 @@ START_TEST(no_quorum_until_the_deadline_is_told)
 }
 END_TEST
 
-/* A server that knows after more than half of the client's time. */
+/* A server that takes more than half of the deadline to refuse. */
 static void *slow_refusal_opener(void *arg)
 {
 	tally_msec begin = tally_clock_mono_ms();
@@ -529,14 +530,14 @@ START_TEST(no_attempt_that_would_be_cut_off)
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
 		{FAKE_READ, NULL}, {FAKE_GATE, NULL},
-		{FAKE_ANSWER, "503 {\"error\":\"one of three is there\","
-			      "\"code\":\"TALLY_ENOQUORUM\"}"},
-		{FAKE_GONE, NULL}, {FAKE_END, NULL}},
+		{FAKE_RESPOND, "503 {\"error\":\"one of three is there\","
+			       "\"code\":\"TALLY_ENOQUORUM\"}"},
+		{FAKE_WAIT_CLOSE, NULL}, {FAKE_END, NULL}},
 	    on_slow_refusal);
 }
 END_TEST
 
-static bool on_ask_stop(void *arg)
+static bool on_poll_stop(void *arg)
 {
 	return ++*(int *)arg == 2;
 }
@@ -549,7 +550,7 @@ static void on_interrupt(struct fake *f)
 	ck_assert_int_eq(tally_do(client,
 			     &(struct tally_request){.method = "POST",
 				 .target = "/w",
-				 .interrupted = on_ask_stop,
+				 .interrupted = on_poll_stop,
 				 .arg = &asked},
 			     &ans),
 	    TALLY_EINTR);
@@ -562,7 +563,7 @@ START_TEST(interruption_ends_a_wait)
 {
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
-		{FAKE_READ, NULL}, {FAKE_GONE, NULL}, {FAKE_END, NULL}},
+		{FAKE_READ, NULL}, {FAKE_WAIT_CLOSE, NULL}, {FAKE_END, NULL}},
 	    on_interrupt);
 }
 END_TEST
@@ -577,22 +578,22 @@ END_TEST
 
 int main(void)
 {
-	const TTest *tests[] = {answers_are_read_whole_on_one_connection,
+	const TTest *tests[] = {responses_are_read_whole_on_one_connection,
 	    connection_close_and_stray_bytes_end_a_connection,
 	    errors_come_from_the_body_else_from_the_status, garbage_is_refused,
-	    answer_without_a_length_is_refused, endless_head_is_refused,
-	    answer_over_the_limit_is_refused,
-	    write_finds_its_rested_connection_closed,
-	    write_finds_a_timeout_on_its_rested_connection,
-	    what_a_closed_connection_still_holds_is_no_answer,
-	    lost_before_the_answer, lost_in_the_head, lost_in_the_body,
-	    unread_write_is_repeated,
-	    busy_is_repeated_and_other_refusals_are_not,
+	    response_without_a_length_is_refused, endless_head_is_refused,
+	    response_over_the_limit_is_refused,
+	    write_finds_its_idle_connection_closed,
+	    write_finds_a_timeout_on_its_idle_connection,
+	    what_a_closed_connection_still_holds_is_no_response,
+	    lost_before_the_response, lost_in_the_head, lost_in_the_body,
+	    unread_write_is_retried, busy_is_retried_and_other_refusals_are_not,
 	    each_repetition_is_told_with_its_reason,
-	    once_takes_busy_for_an_answer, write_waits_for_the_daemon_to_start,
-	    nobody_there_is_nothing_done, connect_ms_ends_a_call_early,
-	    silence_ends_at_the_deadline, lost_write_stays_unknown,
-	    no_quorum_until_the_deadline_is_told,
+	    once_takes_busy_for_an_response,
+	    write_waits_for_the_daemon_to_start,
+	    unreachable_server_is_a_definite_failure,
+	    connect_ms_ends_a_call_early, silence_ends_at_the_deadline,
+	    lost_write_stays_unknown, no_quorum_until_the_deadline_is_told,
 	    no_attempt_that_would_be_cut_off, interruption_ends_a_wait,
 	    interruption_ends_a_wait_for_the_daemon};
 

@@ -60,9 +60,9 @@ START_TEST(big_body_may_be_refused_early)
 {
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
-		{FAKE_PEEK, NULL}, {FAKE_ANSWER, "413 "}, {FAKE_GONE, NULL},
-		{FAKE_ACCEPT, NULL}, {FAKE_READ, NULL}, {FAKE_SEND, OK_EMPTY},
-		{FAKE_END, NULL}},
+		{FAKE_PEEK, NULL}, {FAKE_RESPOND, "413 "},
+		{FAKE_WAIT_CLOSE, NULL}, {FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
+		{FAKE_SEND, OK_EMPTY}, {FAKE_END, NULL}},
 	    on_refused_big);
 }
 END_TEST
@@ -128,7 +128,7 @@ END_TEST
 	"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nX-Tally-Revision: " r         \
 	"\r\n\r\n"
 
-static const char *read_least(struct fake *f, unsigned n, uint64_t least)
+static const char *read_from(struct fake *f, unsigned n, uint64_t least)
 {
 	const struct tally_request call = {.method = "GET",
 	    .target = "/y",
@@ -148,13 +148,13 @@ START_TEST(a_read_need_not_wait_for_all_that_was_written)
 	struct fake *f;
 
 	fix_open((struct tally_opts){0});
-	tally_note_revision(client, 50); /* by a write, say */
+	tally_note_revision(client, 50); /* as if from a write */
 	f = fake_start(fix_path, steps);
-	ck_assert_str_eq(read_least(f, 0, 7),
+	ck_assert_str_eq(read_from(f, 0, 7),
 	    "&min_revision=7 HTTP/1.1\r\nHost: tally\r\n\r\n");
-	/* but never goes back behind what was read */
-	ck_assert_ptr_nonnull(strstr(read_least(f, 1, 7), "revision=20 "));
-	ck_assert_ptr_nonnull(strstr(read_least(f, 2, 30), "revision=30 "));
+	/* Reads stay monotonic. */
+	ck_assert_ptr_nonnull(strstr(read_from(f, 1, 7), "revision=20 "));
+	ck_assert_ptr_nonnull(strstr(read_from(f, 2, 30), "revision=30 "));
 	fake_finish(f);
 	fix_close();
 }
@@ -268,12 +268,12 @@ START_TEST(stream_gives_parts_once)
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
 		{FAKE_READ, NULL}, {FAKE_SEND, CHUNKED "4\r\none \r\n"},
 		{FAKE_SEND, "4\r\ntwo \r\n0\r\n\r\n"}, {FAKE_READ, NULL},
-		{FAKE_ANSWER, "416 {\"code\":\"TALLY_ERANGE\"}"},
+		{FAKE_RESPOND, "416 {\"code\":\"TALLY_ERANGE\"}"},
 		{FAKE_READ, NULL}, {FAKE_SEND, CHUNKED "4\r\none \r\n"},
-		{FAKE_GONE, NULL}, {FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
+		{FAKE_WAIT_CLOSE, NULL}, {FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
 		{FAKE_SEND, CHUNKED "4\r\none \r\n"}, {FAKE_CLOSE, NULL},
 		{FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
-		{FAKE_SEND, CHUNKED "4\r\none \r\n"}, {FAKE_GONE, NULL},
+		{FAKE_SEND, CHUNKED "4\r\none \r\n"}, {FAKE_WAIT_CLOSE, NULL},
 		{FAKE_END, NULL}},
 	    on_stream);
 }
@@ -331,12 +331,12 @@ START_TEST(typed_calls_take_any_bytes)
 		{FAKE_READ, NULL}, {FAKE_SEND, ok}, {FAKE_READ, NULL},
 		{FAKE_SEND, ok}, {FAKE_READ, NULL}, {FAKE_SEND, ok},
 		{FAKE_READ, NULL}, {FAKE_SEND, ok}, {FAKE_READ, NULL},
-		{FAKE_ANSWER, "200 {\"data\":\"39\"}"}, {FAKE_READ, NULL},
+		{FAKE_RESPOND, "200 {\"data\":\"39\"}"}, {FAKE_READ, NULL},
 		{FAKE_SEND, ok}, {FAKE_READ, NULL},
-		{FAKE_ANSWER, "409 {\"error\":\"it has entries\","
-			      "\"code\":\"TALLY_EISDIR\"}"},
+		{FAKE_RESPOND, "409 {\"error\":\"it has entries\","
+			       "\"code\":\"TALLY_EISDIR\"}"},
 		{FAKE_READ, NULL},
-		{FAKE_ANSWER, "409 {\"code\":\"TALLY_EEXIST\"}"},
+		{FAKE_RESPOND, "409 {\"code\":\"TALLY_EEXIST\"}"},
 		{FAKE_END, NULL}},
 	    on_typed);
 }
@@ -430,8 +430,8 @@ static void *threads_main(void *arg)
 	return NULL;
 }
 
-/* The peer serves one connection at a time, and answers each but once: every
- * thread has to take and give back connections while others do. */
+/* The server handles one request per connection, one connection at a time, so
+ * threads use the pool concurrently. */
 START_TEST(threads_share_one_client)
 {
 	struct fake_step steps[2 + THREADS * ROUNDS * 4] = {

@@ -48,7 +48,7 @@ static bool sources_at_second(void)
 	return strncmp(tally_source(client), "unix:", 5) == 0;
 }
 
-/* Somebody who accepts and never says a word. */
+/* Listen on path without ever responding. */
 static int sources_listen_mute(const char *path)
 {
 	struct sockaddr_un addr = {.sun_family = AF_UNIX};
@@ -70,14 +70,14 @@ START_TEST(a_source_that_is_not_there_is_passed_over_at_once)
 	ck_assert(!sources_at_second());
 	f = fake_start(second_path,
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
-		{FAKE_READ, NULL}, {FAKE_ANSWER, "200 a"}, {FAKE_READ, NULL},
-		{FAKE_ANSWER, "200 b"}, {FAKE_END, NULL}});
+		{FAKE_READ, NULL}, {FAKE_RESPOND, "200 a"}, {FAKE_READ, NULL},
+		{FAKE_RESPOND, "200 b"}, {FAKE_END, NULL}});
 	ck_assert_int_eq(fix_write(0, NULL), 0);
 	fix_body("a");
 	ck_assert(sources_at_second());
 	ck_assert_ptr_eq(ans.source, tally_source(client));
 	ck_assert_int_lt(tally_clock_mono_ms() - began, SOON_MS);
-	/* and the client stays there */
+	/* The client does not fail back. */
 	ck_assert_int_eq(fix_write(0, NULL), 0);
 	fix_body("b");
 	fake_finish(f);
@@ -96,7 +96,7 @@ START_TEST(a_lost_node_is_left_and_what_was_seen_there_is_asked_for)
 		{FAKE_UNLISTEN, NULL}, {FAKE_CLOSE, NULL}, {FAKE_END, NULL}});
 	g = fake_start(second_path,
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
-		{FAKE_READ, NULL}, {FAKE_ANSWER, "200 x"}, {FAKE_END, NULL}});
+		{FAKE_READ, NULL}, {FAKE_RESPOND, "200 x"}, {FAKE_END, NULL}});
 	ck_assert_int_eq(fix_write(0, NULL), 0);
 	fake_open_gate(f);
 	fake_finish(f);
@@ -119,12 +119,12 @@ START_TEST(nothing_done_here_is_asked_of_the_next)
 		f = fake_start(
 		    first_path, (const struct fake_step[]){{FAKE_LISTEN, NULL},
 				    {FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
-				    {FAKE_ANSWER, codes[i]}, {FAKE_GONE, NULL},
-				    {FAKE_END, NULL}});
-		g = fake_start(
-		    second_path, (const struct fake_step[]){{FAKE_LISTEN, NULL},
-				     {FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
-				     {FAKE_ANSWER, "200 x"}, {FAKE_END, NULL}});
+				    {FAKE_RESPOND, codes[i]},
+				    {FAKE_WAIT_CLOSE, NULL}, {FAKE_END, NULL}});
+		g = fake_start(second_path,
+		    (const struct fake_step[]){{FAKE_LISTEN, NULL},
+			{FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
+			{FAKE_RESPOND, "200 x"}, {FAKE_END, NULL}});
 		ck_assert_int_eq(fix_write(0, NULL), 0);
 		ck_assert(sources_at_second());
 		fake_finish(f);
@@ -144,26 +144,26 @@ static void hung(bool is_read, const char *idempotency, int want)
 	mute = sources_listen_mute(first_path);
 	g = fake_start(second_path,
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
-		{FAKE_READ, NULL}, {FAKE_ANSWER, "200 x"}, {FAKE_END, NULL}});
+		{FAKE_READ, NULL}, {FAKE_RESPOND, "200 x"}, {FAKE_END, NULL}});
 	err = is_read ? fix_read(0) : fix_write(0, idempotency);
 	took = tally_clock_mono_ms() - began;
 	ck_assert_int_eq(err, want);
 	ck_assert_int_ge(took, HUNG_MS);
 	ck_assert_int_lt(took, HUNG_MAX_MS);
-	if (want) /* the next call goes to who is alive */
+	if (want) /* The next request uses the healthy node. */
 		ck_assert_int_eq(fix_read(0), 0);
 	fake_finish(g);
 	ck_assert_int_eq(close(mute), 0);
 	fix_close();
 }
 
-START_TEST(a_read_is_repeated_when_a_node_hangs)
+START_TEST(a_read_is_retried_when_a_node_hangs)
 {
 	hung(true, NULL, 0);
 }
 END_TEST
 
-START_TEST(a_write_with_a_key_is_repeated_when_a_node_hangs)
+START_TEST(a_write_with_a_key_is_retried_when_a_node_hangs)
 {
 	hung(false, "k1", 0);
 }
@@ -175,7 +175,7 @@ START_TEST(a_write_without_is_unknown_when_a_node_hangs)
 }
 END_TEST
 
-/* The answer takes longer than a hung node would be given. */
+/* The response takes longer than the health probe timeout. */
 START_TEST(a_slow_node_that_is_alive_is_waited_for)
 {
 	struct fake *f;
@@ -185,9 +185,9 @@ START_TEST(a_slow_node_that_is_alive_is_waited_for)
 	f = fake_start(first_path,
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
 		{FAKE_READ, NULL}, {FAKE_ASIDE, NULL}, {FAKE_ACCEPT, NULL},
-		{FAKE_READ, NULL}, {FAKE_ANSWER, "200 "}, {FAKE_ACCEPT, NULL},
-		{FAKE_READ, NULL}, {FAKE_ANSWER, "200 "}, {FAKE_BACK, NULL},
-		{FAKE_ANSWER, "200 slow"}, {FAKE_END, NULL}});
+		{FAKE_READ, NULL}, {FAKE_RESPOND, "200 "}, {FAKE_ACCEPT, NULL},
+		{FAKE_READ, NULL}, {FAKE_RESPOND, "200 "}, {FAKE_BACK, NULL},
+		{FAKE_RESPOND, "200 slow"}, {FAKE_END, NULL}});
 	ck_assert_int_eq(fix_write(0, NULL), 0);
 	fix_body("slow");
 	ck_assert_ptr_nonnull(strstr(fake_request(f, 1), "GET /healthz "));
@@ -206,7 +206,7 @@ START_TEST(a_hung_node_is_left_by_a_call_that_had_no_time)
 	mute = sources_listen_mute(first_path);
 	g = fake_start(second_path,
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
-		{FAKE_READ, NULL}, {FAKE_ANSWER, "200 x"}, {FAKE_END, NULL}});
+		{FAKE_READ, NULL}, {FAKE_RESPOND, "200 x"}, {FAKE_END, NULL}});
 	ck_assert_int_eq(fix_read(300), TALLY_ECONN);
 	ck_assert(sources_at_second());
 	ck_assert_int_eq(fix_read(0), 0);
@@ -225,8 +225,8 @@ START_TEST(nobody_anywhere_is_told_when_all_were_asked)
 }
 END_TEST
 
-/* Passing over dead ones takes none of the time to reach somebody. */
-START_TEST(all_are_asked_however_short_the_time_to_reach_one)
+/* Skipping dead sources does not count against connect_ms. */
+START_TEST(all_are_tried_however_short_the_time_to_reach_one)
 {
 	struct fake *g;
 	int mute;
@@ -235,7 +235,7 @@ START_TEST(all_are_asked_however_short_the_time_to_reach_one)
 	mute = sources_listen_mute(first_path);
 	g = fake_start(second_path,
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
-		{FAKE_READ, NULL}, {FAKE_ANSWER, "200 x"}, {FAKE_END, NULL}});
+		{FAKE_READ, NULL}, {FAKE_RESPOND, "200 x"}, {FAKE_END, NULL}});
 	ck_assert_int_eq(fix_read(0), 0);
 	fake_finish(g);
 	ck_assert_int_eq(close(mute), 0);
@@ -251,9 +251,9 @@ START_TEST(an_unknown_outcome_is_asked_again_with_a_key)
 	f = fake_start(fix_path,
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
 		{FAKE_READ, NULL},
-		{FAKE_ANSWER, "504 {\"code\":\"TALLY_EUNKNOWN\"}"},
-		{FAKE_READ, NULL}, {FAKE_ANSWER, "200 x"}, {FAKE_READ, NULL},
-		{FAKE_ANSWER, "504 {\"code\":\"TALLY_EUNKNOWN\"}"},
+		{FAKE_RESPOND, "504 {\"code\":\"TALLY_EUNKNOWN\"}"},
+		{FAKE_READ, NULL}, {FAKE_RESPOND, "200 x"}, {FAKE_READ, NULL},
+		{FAKE_RESPOND, "504 {\"code\":\"TALLY_EUNKNOWN\"}"},
 		{FAKE_END, NULL}});
 	ck_assert_int_eq(fix_write(0, "k"), 0);
 	ck_assert_int_eq(fix_write(0, NULL), TALLY_EUNKNOWN);
@@ -263,7 +263,7 @@ START_TEST(an_unknown_outcome_is_asked_again_with_a_key)
 }
 END_TEST
 
-/* After an unknown outcome, "nothing was done" is true of one attempt only. */
+/* A later refusal does not resolve an earlier unknown outcome. */
 START_TEST(an_unknown_outcome_stays_one)
 {
 	struct fake *f;
@@ -272,7 +272,7 @@ START_TEST(an_unknown_outcome_stays_one)
 	f = fake_start(fix_path,
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
 		{FAKE_READ, NULL},
-		{FAKE_ANSWER, "504 {\"code\":\"TALLY_EUNKNOWN\"}"},
+		{FAKE_RESPOND, "504 {\"code\":\"TALLY_EUNKNOWN\"}"},
 		{FAKE_SERVE, LATER("TALLY_ENOQUORUM")}, {FAKE_END, NULL}});
 	ck_assert_int_eq(fix_write(1000, "k"), TALLY_EUNKNOWN);
 	tally_close(client);
@@ -310,8 +310,8 @@ START_TEST(tcp_is_spoken_on_one_connection)
 {
 	struct fake *f =
 	    tcp_start((const struct fake_step[]){{FAKE_LISTEN, NULL},
-		{FAKE_ACCEPT, NULL}, {FAKE_READ, NULL}, {FAKE_ANSWER, "200 a"},
-		{FAKE_READ, NULL}, {FAKE_ANSWER, "200 b"}, {FAKE_END, NULL}});
+		{FAKE_ACCEPT, NULL}, {FAKE_READ, NULL}, {FAKE_RESPOND, "200 a"},
+		{FAKE_READ, NULL}, {FAKE_RESPOND, "200 b"}, {FAKE_END, NULL}});
 
 	ck_assert_int_eq(fix_write(0, NULL), 0);
 	ck_assert_int_eq(fix_read(0), 0);
@@ -325,8 +325,8 @@ START_TEST(tcp_connection_that_was_closed_meanwhile_is_not_used)
 {
 	struct fake *f = tcp_start((const struct fake_step[]){
 	    {FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
-	    {FAKE_ANSWER, "200 a"}, {FAKE_CLOSE, NULL}, {FAKE_ACCEPT, NULL},
-	    {FAKE_READ, NULL}, {FAKE_ANSWER, "200 b"}, {FAKE_END, NULL}});
+	    {FAKE_RESPOND, "200 a"}, {FAKE_CLOSE, NULL}, {FAKE_ACCEPT, NULL},
+	    {FAKE_READ, NULL}, {FAKE_RESPOND, "200 b"}, {FAKE_END, NULL}});
 
 	ck_assert_int_eq(fix_write(0, NULL), 0);
 	fake_wait(f, 5);
@@ -336,14 +336,14 @@ START_TEST(tcp_connection_that_was_closed_meanwhile_is_not_used)
 }
 END_TEST
 
-/* A machine that was restarted resets, too, and it may have done it before. */
+/* A rebooted host also resets, possibly after applying the write. */
 START_TEST(tcp_reset_says_nothing_about_a_write)
 {
 	struct fake *f = tcp_start(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
 		{FAKE_PEEK, NULL}, {FAKE_CLOSE, NULL}, {FAKE_ACCEPT, NULL},
 		{FAKE_PEEK, NULL}, {FAKE_CLOSE, NULL}, {FAKE_ACCEPT, NULL},
-		{FAKE_READ, NULL}, {FAKE_ANSWER, "200 x"}, {FAKE_END, NULL}});
+		{FAKE_READ, NULL}, {FAKE_RESPOND, "200 x"}, {FAKE_END, NULL}});
 
 	ck_assert_int_eq(fix_write(0, NULL), TALLY_EUNKNOWN);
 	ck_assert_int_eq(fix_write(0, "k"), 0);
@@ -355,10 +355,10 @@ END_TEST
 
 /* --- names */
 
-static int name_gate[2]; /* closed when the name server answers */
+static int name_gate[2]; /* closed to complete the lookup */
 static _Atomic unsigned name_lookups;
 
-/* In front of the one of libc: a name server that takes its time. */
+/* Interpose on libc to simulate a slow name server. */
 int getaddrinfo(const char *host, const char *port,
     const struct addrinfo *hints, struct addrinfo **out)
 {
@@ -399,7 +399,7 @@ static int name_call(unsigned ms, bool (*interrupted)(void *arg), char *why)
 	return err;
 }
 
-START_TEST(a_name_server_that_does_not_answer_is_not_waited_for)
+START_TEST(a_name_server_that_does_not_response_is_not_waited_for)
 {
 	struct tally_opts opts = {.source = "http://slow.test:1"};
 	char why[sizeof(struct tally_errmsg)];
@@ -408,10 +408,10 @@ START_TEST(a_name_server_that_does_not_answer_is_not_waited_for)
 	ck_assert_int_eq(pipe(name_gate), 0);
 	ck_assert_int_eq(tally_open(&opts, &client, NULL), 0);
 	ck_assert_int_eq(name_call(200, NULL, why), TALLY_ECONN);
-	ck_assert_ptr_nonnull(strstr(why, "cannot find http://slow.test:1"));
+	ck_assert_ptr_nonnull(strstr(why, "cannot resolve http://slow.test:1"));
 	ck_assert_int_eq(name_call(60000, on_interrupted, why), TALLY_EINTR);
 	ck_assert_int_lt(tally_clock_mono_ms() - began, SOON_MS);
-	/* all of them have asked once */
+	/* All requests shared one lookup. */
 	ck_assert_uint_eq(atomic_load(&name_lookups), 1);
 	ck_assert_int_eq(close(name_gate[1]), 0);
 	do
@@ -485,18 +485,18 @@ int main(void)
 	    a_source_that_is_not_there_is_passed_over_at_once,
 	    a_lost_node_is_left_and_what_was_seen_there_is_asked_for,
 	    nothing_done_here_is_asked_of_the_next,
-	    a_read_is_repeated_when_a_node_hangs,
-	    a_write_with_a_key_is_repeated_when_a_node_hangs,
+	    a_read_is_retried_when_a_node_hangs,
+	    a_write_with_a_key_is_retried_when_a_node_hangs,
 	    a_write_without_is_unknown_when_a_node_hangs,
 	    a_slow_node_that_is_alive_is_waited_for,
 	    a_hung_node_is_left_by_a_call_that_had_no_time,
 	    nobody_anywhere_is_told_when_all_were_asked,
-	    all_are_asked_however_short_the_time_to_reach_one,
+	    all_are_tried_however_short_the_time_to_reach_one,
 	    an_unknown_outcome_is_asked_again_with_a_key,
 	    an_unknown_outcome_stays_one, tcp_is_spoken_on_one_connection,
 	    tcp_connection_that_was_closed_meanwhile_is_not_used,
 	    tcp_reset_says_nothing_about_a_write,
-	    a_name_server_that_does_not_answer_is_not_waited_for,
+	    a_name_server_that_does_not_response_is_not_waited_for,
 	    lists_are_read_as_they_are_documented,
 	    lists_that_are_none_are_refused};
 
