@@ -10,6 +10,7 @@ libbase_a_SOURCES = \
 	src/base/err_table.h \
 	src/base/file.c \
 	src/base/file.h \
+	src/base/hash.h \
 	src/base/list.h \
 	src/base/log.c \
 	src/base/log.h \
@@ -17,6 +18,8 @@ libbase_a_SOURCES = \
 	src/base/mem.h \
 	src/base/notify.c \
 	src/base/notify.h \
+	src/base/thread.c \
+	src/base/thread.h \
 	$(END)
 libcore_a_SOURCES = \
 	src/audit/audit.c \

@@ -13,8 +13,6 @@
 #include "base/clock.h"
 #include "base/mem.h"
 
-enum { MS_PER_S = 1000, NS_PER_MS = 1000000, NS_PER_US = 1000 };
-
 /* --- the loop's phases */
 
 /* While this handle is active the loop polls without sleeping. */

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Growable byte buffers. */
 #include <config.h>
 
 #include "base/buf.h"

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Growable bytes with a limit. The first failure (limit or memory) sticks in
- * `err`, later calls do nothing, so a long encoder checks once at its end.
+ * A growable byte buffer with a size limit. The first failure is recorded in
+ * `err` and later appends do nothing, so an encoder checks only once, at the
+ * end.
  */
 #ifndef TALLY_BASE_BUF_H
 #define TALLY_BASE_BUF_H
@@ -17,21 +18,20 @@ struct tally_buf {
 	uint8_t *p; /* owned; NULL while empty */
 	size_t len;
 	size_t cap;
-	size_t limit; /* most bytes it may hold */
+	size_t limit; /* maximum length in bytes */
 	int err;      /* 0, TALLY_ETOOBIG or TALLY_ENOMEM */
 };
 
 void tally_buf_init(struct tally_buf *b, size_t limit_bytes);
-/* Frees the bytes; the buffer may be used again with the same limit. */
+/* Free the contents. The buffer can be reused with the same limit. */
 void tally_buf_fini(struct tally_buf *b);
-/* Forget the content and the error, keep the memory. */
+/* Clear the contents and the error without freeing memory. */
 void tally_buf_reset(struct tally_buf *b);
-/* Hand the bytes to the caller, who frees them with free(); b is empty after.
- */
+/* Transfer the contents to the caller, who must free() them. Leaves b empty. */
 uint8_t *tally_buf_take(struct tally_buf *b, size_t *out_len);
 
-/* Make room for len more bytes and return where they go (b->len is not
- * moved), or NULL with b->err set. */
+/* Reserve len bytes at the end and return their address, or NULL with b->err
+ * set. The caller advances b->len after filling them. */
 uint8_t *tally_buf_room(struct tally_buf *b, size_t len);
 void tally_buf_put(struct tally_buf *b, const void *p, size_t len);
 void tally_buf_str(struct tally_buf *b, const char *s);
@@ -43,8 +43,8 @@ void tally_buf_le32(struct tally_buf *b, uint32_t v);
 void tally_buf_le64(struct tally_buf *b, uint64_t v);
 /* Remove the first n bytes (n <= len). */
 void tally_buf_drop(struct tally_buf *b, size_t n);
-/* Moves what rest has of a line to the end of b, the newline to nowhere. True:
- * that was its end. */
+/* Consume *rest through the next newline and append the text, without the
+ * newline, to b. Returns true if a newline was found. */
 bool tally_buf_line(struct tally_buf *b, struct tally_bytes *rest);
 
 static inline struct tally_bytes tally_buf_bytes(const struct tally_buf *b)

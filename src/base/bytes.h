@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Little-endian integers in byte strings (formats on disk and wire), and
- * big-endian ones for database keys, whose byte order is their sort order.
+ * Byte slices and integer encodings. Disk and wire formats are little-endian;
+ * database keys are big-endian so that they sort numerically.
  */
 #ifndef TALLY_BASE_BYTES_H
 #define TALLY_BASE_BYTES_H
@@ -11,7 +11,7 @@
 #include <stdint.h>
 #include <string.h>
 
-/* Bytes owned by somebody else, valid as long as the owner says. */
+/* A borrowed byte range. */
 struct tally_bytes {
 	const uint8_t *p;
 	size_t len;
@@ -32,7 +32,7 @@ static inline bool tally_bytes_eq(struct tally_bytes a, struct tally_bytes b)
 	return a.len == b.len && (a.len == 0 || memcmp(a.p, b.p, a.len) == 0);
 }
 
-/* As memcmp; of two that agree the shorter one comes first. */
+/* Compare like memcmp(3); a prefix sorts before the longer string. */
 static inline int tally_bytes_cmp(struct tally_bytes a, struct tally_bytes b)
 {
 	size_t n = a.len < b.len ? a.len : b.len;
@@ -100,8 +100,8 @@ static inline uint64_t get_be64(const uint8_t *p)
 	return (uint64_t)get_be32(p) << 32 | get_be32(p + 4);
 }
 
-/* A cursor over untrusted bytes: a read past the end sets bad and gives zeros,
- * so a decoder may read everything and check once. */
+/* A cursor over untrusted bytes. Reading past the end sets `bad` and returns
+ * zeros, so a decoder checks only once, at the end. */
 struct tally_reader {
 	const uint8_t *p;
 	size_t left;

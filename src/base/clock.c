@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Clock access and date formatting. */
 #include <config.h>
 
 #include "base/clock.h"
@@ -6,8 +7,6 @@
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
-
-enum { NS_PER_MS = 1000000, NS_PER_S = 1000000000 };
 
 static tally_nsec clock_get(clockid_t id)
 {
@@ -56,8 +55,8 @@ static char *clock_digits(char *out, int v, int width)
 	return out + width;
 }
 
-/* By hand: each answer of the daemon has two of these, and strftime(3) was a
- * tenth of the work of a small read. */
+/* Avoids strftime(3), which cost a tenth of a small read: every response
+ * carries two dates. */
 void tally_clock_http_date(tally_nsec real_ns, char out[32])
 {
 	static const char days[] = "SunMonTueWedThuFriSat";

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Time is a value: the core gets it passed in, only programs ask for it here.
+ * Clocks, time units and date formatting. The state machine must not read a
+ * clock; it takes the time from the log entry.
  */
 #ifndef TALLY_BASE_CLOCK_H
 #define TALLY_BASE_CLOCK_H
@@ -10,16 +11,25 @@
 typedef int64_t tally_nsec;
 typedef int64_t tally_msec;
 
-/* Wall clock since 1970 (CLOCK_REALTIME). */
+enum {
+	MS_PER_S = 1000,
+	US_PER_MS = 1000,
+	US_PER_S = 1000000,
+	NS_PER_US = 1000,
+	NS_PER_MS = 1000000,
+	NS_PER_S = 1000000000,
+};
+
+/* Time since the Unix epoch (CLOCK_REALTIME). */
 tally_nsec tally_clock_real_ns(void);
-/* Never jumps (CLOCK_MONOTONIC). */
+/* Monotonic time (CLOCK_MONOTONIC). */
 tally_nsec tally_clock_mono_ns(void);
 tally_msec tally_clock_mono_ms(void);
-/* Likewise, and it goes on while the machine sleeps: for leases. */
+/* Monotonic time including suspend (CLOCK_BOOTTIME), for leases. */
 tally_msec tally_clock_boot_ms(void);
-/* "2026-11-21T11:32:00.123Z" into out (at least 32 bytes). */
+/* Format as "2026-11-21T11:32:00.123Z" (RFC 3339). */
 void tally_clock_rfc3339(tally_nsec real_ns, char out[32]);
-/* "Sat, 21 Nov 2026 11:32:00 GMT" (RFC 9110 5.6.7) into out (32 bytes). */
+/* Format as "Sat, 21 Nov 2026 11:32:00 GMT" (RFC 9110, section 5.6.7). */
 void tally_clock_http_date(tally_nsec real_ns, char out[32]);
 
 #endif

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Error table lookups and message formatting. */
 #include <config.h>
 
 #include "base/err.h"
@@ -141,6 +142,6 @@ void tally_fail_prefix(struct tally_errmsg *msg, const char *fmt, ...)
 _Noreturn void tally_panic(const char *file, int line, const char *what)
 {
 	(void)fprintf(
-	    stderr, "%s:%d: broken invariant: %s\n", file, line, what);
+	    stderr, "%s:%d: assertion failed: %s\n", file, line, what);
 	abort();
 }

@@ -16,35 +16,33 @@ enum tally_err {
 #undef X
 };
 
-/* What a person is told where a code is too little: start, configuration, one
- * request. Each level may prefix its own context. */
+/* A human-readable message that accompanies an error code. */
 struct tally_errmsg {
 	char text[512];
 };
 
-/* Static text of a code; never NULL, also for codes it does not know. */
+/* Return the static description of err; never NULL. */
 const char *tally_err_text(int err);
-/* "TALLY_ENOTFOUND" and so on; "TALLY_EINTERNAL" for unknown codes. */
+/* Return the symbolic name of err; "TALLY_EINTERNAL" for unknown codes. */
 const char *tally_err_name(int err);
-/* The code of such a name, or 0 if there is none. */
+/* Return the code with this symbolic name, or 0 if there is none. */
 int tally_err_by_name(const char *name);
-/* errno for the kernel, positive; EIO for unknown codes. */
+/* Map err to a positive errno; EIO for unknown codes. */
 int tally_err_errno(int err);
-/* HTTP status; 500 for unknown codes. */
+/* Map err to an HTTP status; 500 for unknown codes. */
 int tally_err_http(int err);
-/* The nearest code for an errno from the system (positive). */
+/* Map a positive errno to the closest error code. */
 int tally_err_from_errno(int sys);
 
-/* Write text; msg may be NULL. Always returns err, so callers can
- * `return tally_fail(msg, TALLY_EINVAL, "...")`. */
+/* Format a message into msg, which may be NULL, and return err. */
 int tally_fail(struct tally_errmsg *msg, int err, const char *fmt, ...)
     TALLY_PRINTF(3, 4);
-/* Put "context: " before what is there; msg may be NULL. */
+/* Prepend "context: " to the message. msg may be NULL. */
 void tally_fail_prefix(struct tally_errmsg *msg, const char *fmt, ...)
     TALLY_PRINTF(2, 3);
 
-/* For our own mistakes only, never for bytes from outside. Stays on in release
- * builds and ends the process. */
+/* Abort on a programming error, in release builds too. Never use this to
+ * validate external input. */
 #define tally_assert(cond)                                                     \
 	((cond) ? (void)0 : tally_panic(__FILE__, __LINE__, #cond))
 _Noreturn void tally_panic(const char *file, int line, const char *what);

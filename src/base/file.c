@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Atomic file replacement. */
 #include <config.h>
 
 #include "base/file.h"

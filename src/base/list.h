@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Intrusive doubly linked list. The head is a node too; an element embeds a
- * node and is found back with list_of().
+ * An intrusive, circular, doubly linked list. Each element embeds a node;
+ * list_of() maps the node to its element.
  */
 #ifndef TALLY_BASE_LIST_H
 #define TALLY_BASE_LIST_H
@@ -50,7 +50,7 @@ static inline void list_del(struct list *node)
 	list_init(node);
 }
 
-/* First element, taken out; NULL when empty. */
+/* Remove and return the first node, or NULL if the list is empty. */
 static inline struct list *list_pop(struct list *head)
 {
 	struct list *node = head->next;
@@ -61,7 +61,7 @@ static inline struct list *list_pop(struct list *head)
 	return node;
 }
 
-/* Move all of from to the end of to. */
+/* Append all nodes of `from` to `to`, leaving `from` empty. */
 static inline void list_splice_tail(struct list *to, struct list *from)
 {
 	if (list_empty(from))

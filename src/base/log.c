@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Text and JSON log line formatting. */
 #include <config.h>
 
 #include "base/log.h"
@@ -17,7 +18,7 @@ enum { LOG_LINE_MAX = 4096 };
 
 static const char *const log_names[] = {"debug", "info", "warn", "error"};
 
-static _Atomic enum tally_log_level log_least = TALLY_LOG_INFO;
+static _Atomic enum tally_log_level log_min_level = TALLY_LOG_INFO;
 static _Atomic enum tally_log_format log_format = TALLY_LOG_TEXT;
 
 struct log_line {
@@ -25,9 +26,10 @@ struct log_line {
 	size_t len;
 };
 
-void tally_log_setup(enum tally_log_level least, enum tally_log_format format)
+void tally_log_setup(
+    enum tally_log_level min_level, enum tally_log_format format)
 {
-	log_least = least;
+	log_min_level = min_level;
 	log_format = format;
 }
 
@@ -44,7 +46,7 @@ static void log_str(struct log_line *l, const char *s)
 	log_put(l, s, strlen(s));
 }
 
-/* A JSON string; also used for text values that hold blanks or quotes. */
+/* Append s as a JSON string. The text format uses the same quoting. */
 static void log_quoted(struct log_line *l, const char *s)
 {
 	char esc[8];
@@ -152,7 +154,7 @@ void tally_log(enum tally_log_level level, const char *msg, ...)
 	ssize_t n;
 	va_list ap;
 
-	if (level < log_least)
+	if (level < log_min_level)
 		return;
 	l.len = 0;
 	log_head(&l, level, msg);
@@ -162,7 +164,7 @@ void tally_log(enum tally_log_level level, const char *msg, ...)
 	if (log_format == TALLY_LOG_JSON)
 		l.text[l.len++] = '}';
 	l.text[l.len++] = '\n';
-	n = write(STDERR_FILENO, l.text, l.len); /* one line, one write */
+	n = write(STDERR_FILENO, l.text, l.len); /* keeps lines intact */
 	(void)n;
 }
 

@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Levelled, structured logging to standard error, one line an event, safe from
- * any thread. Text lines read `TIME LEVEL message key=value ...`; with the
- * json format each line is one JSON object.
+ * Thread-safe structured logging to standard error. Each event is one line:
+ * `TIME LEVEL message key=value ...`, or a JSON object.
  *
- *	tally_log(TALLY_LOG_INFO, "node ready", F_U64("term", t), F_END);
+ *     tally_log(TALLY_LOG_INFO, "node ready", F_U64("term", t), F_END);
  */
 #ifndef TALLY_BASE_LOG_H
 #define TALLY_BASE_LOG_H
@@ -30,10 +29,11 @@ enum tally_log_field { TALLY_F_END, TALLY_F_STR, TALLY_F_U64, TALLY_F_I64 };
 #define F_ERR(v) TALLY_F_STR, "error", tally_err_text(v)
 #define F_END TALLY_F_END
 
-void tally_log_setup(enum tally_log_level least, enum tally_log_format format);
-/* Fields as F_... triples, closed by F_END. */
+void tally_log_setup(
+    enum tally_log_level min_level, enum tally_log_format format);
+/* Log msg with a list of F_* fields terminated by F_END. */
 void tally_log(enum tally_log_level level, const char *msg, ...);
-/* Log as an error and end the process (crash-only: start is recovery). */
+/* Log an error and abort. The next start recovers as after any crash. */
 _Noreturn void tally_die(const char *msg, const char *what, int err);
 
 #endif

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Allocation wrappers with fault injection. */
 #include <config.h>
 
 #include "base/mem.h"
@@ -10,8 +11,8 @@
 #include <sys/sysinfo.h>
 
 enum {
-	MEM_MAP = 32 << 20, /* what is larger is mapped for itself */
-	MEM_KEEP = 64 << 20
+	MEM_MAP = 32 << 20, /* larger blocks use mmap(2) */
+	MEM_TRIM = 64 << 20
 };
 
 static _Thread_local unsigned long mem_fail_at;
@@ -75,8 +76,8 @@ void tally_mem_keep(void)
 {
 #ifdef M_TRIM_THRESHOLD
 	(void)mallopt(M_MMAP_THRESHOLD, MEM_MAP);
-	(void)mallopt(M_TRIM_THRESHOLD, MEM_KEEP);
-	/* each keeps as much, and by default there are eight a CPU */
+	(void)mallopt(M_TRIM_THRESHOLD, MEM_TRIM);
+	/* The threshold is per arena, and the default is eight per CPU. */
 	(void)mallopt(M_ARENA_MAX, get_nprocs());
 #endif
 }

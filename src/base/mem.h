@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The only allocator. Small fixed allocations end the process when memory is
- * gone; a size that a peer, client or file chose is first checked against a
- * named limit and then allocated with tally_try_alloc, which can fail.
+ * Memory allocation. Small allocations abort when memory is exhausted. Sizes
+ * from clients, peers or files must be checked against a limit and allocated
+ * with tally_try_alloc(). Release all memory with free().
  */
 #ifndef TALLY_BASE_MEM_H
 #define TALLY_BASE_MEM_H
@@ -11,34 +11,32 @@
 
 #include "base/err.h"
 
-/* Zeroed memory; never NULL. Free with free(). */
+/* Allocate zeroed memory; never returns NULL. */
 void *tally_alloc(size_t size);
-/* Grown memory; never NULL. */
+/* Resize an allocation; never returns NULL. */
 void *tally_realloc(void *p, size_t size);
 char *tally_strdup(const char *s);
-/* Copy of len bytes with a NUL behind them. */
+/* Copy len bytes and append a NUL. */
 char *tally_memdup(const void *p, size_t len);
 
 #define tally_new(type) ((type *)tally_alloc(sizeof(type)))
 
-/* Zeroed memory at a multiple of align (a power of two, and size a multiple of
- * it), for types that ask for more than malloc gives, such as the states of
- * libsodium's hashes; never NULL. Free with free(). */
+/* Allocate zeroed memory for an over-aligned type; never returns NULL. align
+ * must be a power of two that divides size. */
 void *tally_alloc_aligned(size_t align, size_t size);
 #define tally_new_aligned(type)                                                \
 	((type *)tally_alloc_aligned(_Alignof(type), sizeof(type)))
 
-/* Not zeroed; NULL when memory is gone or a test asked for it. */
+/* Allocate uninitialized memory; returns NULL on failure. */
 void *tally_try_alloc(size_t size) TALLY_MUST_CHECK;
 void *tally_try_realloc(void *p, size_t size) TALLY_MUST_CHECK;
 
-/* Once, by a server of large buffers: keep their memory for the next ones. What
- * goes back to the kernel comes again page by page, which takes longer than to
- * fill it. */
+/* Make malloc retain large freed blocks, since faulting their pages in again
+ * costs more than filling them. Call once at startup. */
 void tally_mem_keep(void);
 
-/* Tests: let the nth (1 = next) tally_try_* call of this thread fail; 0 = off.
- * Returns how many calls were made since the last tally_mem_fail_nth. */
+/* Fault injection: fail this thread's nth next tally_try_* call (0 disables).
+ * Returns the number of such calls since the previous tally_mem_fail_nth(). */
 unsigned long tally_mem_fail_nth(unsigned long nth);
 
 #endif

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* The client side of the sd_notify(3) protocol. */
 #include <config.h>
 
 #include "base/notify.h"
@@ -14,13 +15,12 @@
 #include <unistd.h>
 
 enum {
-	NOTIFY_US_PER_MS = 1000,
 	NOTIFY_US_MAX = 2000000000,
 	NOTIFY_FIRST_FD = 3, /* SD_LISTEN_FDS_START */
 	NOTIFY_NAME_MAX = 64,
 };
 
-/* A path, or a name of the abstract kind, written with '@' in front. */
+/* Parse a socket path, or an abstract socket name with a leading '@'. */
 static int notify_address(
     const char *name, struct sockaddr_un *out_addr, socklen_t *out_len)
 {
@@ -37,13 +37,13 @@ static int notify_address(
 	return 0;
 }
 
-/* pass: a descriptor that goes with it, or -1. */
-static int notify_tell(const char *state, int pass)
+/* Send state, attaching the descriptor `pass` unless it is -1. */
+static int notify_sendmsg(const char *state, int pass)
 {
 	const char *name = getenv("NOTIFY_SOCKET");
 	union {
 		struct cmsghdr head;
-		char room[CMSG_SPACE(sizeof(int))];
+		char space[CMSG_SPACE(sizeof(int))];
 	} control = {.head = {.cmsg_len = CMSG_LEN(sizeof(int)),
 			 .cmsg_level = SOL_SOCKET,
 			 .cmsg_type = SCM_RIGHTS}};
@@ -74,7 +74,7 @@ static int notify_tell(const char *state, int pass)
 
 int notify_send(const char *state)
 {
-	return notify_tell(state, -1);
+	return notify_sendmsg(state, -1);
 }
 
 int notify_keep_fd(const char *name, int fd)
@@ -82,7 +82,7 @@ int notify_keep_fd(const char *name, int fd)
 	char text[NOTIFY_NAME_MAX + 32];
 
 	(void)snprintf(text, sizeof(text), "FDSTORE=1\nFDNAME=%s", name);
-	return notify_tell(text, fd);
+	return notify_sendmsg(text, fd);
 }
 
 int notify_drop_fd(const char *name)
@@ -90,7 +90,7 @@ int notify_drop_fd(const char *name)
 	char text[NOTIFY_NAME_MAX + 32];
 
 	(void)snprintf(text, sizeof(text), "FDSTOREREMOVE=1\nFDNAME=%s", name);
-	return notify_tell(text, -1);
+	return notify_sendmsg(text, -1);
 }
 
 int notify_take_fd(const char *name)
@@ -121,7 +121,7 @@ tally_msec notify_watchdog_ms(void)
 	if (!text || (pid && *pid && strtol(pid, NULL, 10) != getpid()))
 		return 0;
 	us = strtol(text, &end, 10);
-	if (*end || us < 2 * NOTIFY_US_PER_MS || us > NOTIFY_US_MAX)
+	if (*end || us < 2 * US_PER_MS || us > NOTIFY_US_MAX)
 		return 0;
-	return us / 2 / NOTIFY_US_PER_MS;
+	return us / 2 / US_PER_MS;
 }

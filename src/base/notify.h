@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Telling the service manager how we are: the protocol of sd_notify(3), one
- * datagram to the socket that $NOTIFY_SOCKET names. Without that variable
- * nothing is sent. Never blocks.
+ * Service manager notifications (sd_notify(3)). These calls never block and do
+ * nothing if $NOTIFY_SOCKET is unset.
  */
 #ifndef TALLY_BASE_NOTIFY_H
 #define TALLY_BASE_NOTIFY_H
@@ -10,19 +9,18 @@
 #include "base/clock.h"
 #include "base/err.h"
 
-/* "READY=1", "STOPPING=1", "WATCHDOG=1", also several with line ends between.
- * 0 also when nobody wants to know. */
+/* Send newline-separated assignments such as "READY=1". */
 int notify_send(const char *state);
-/* Have the manager keep a copy of this descriptor, under this name, for the
- * next process of the service (FDSTORE=1). */
+/* Save a duplicate of fd in the service manager's descriptor store for the next
+ * process of this service (FDSTORE=1). */
 int notify_keep_fd(const char *name, int fd);
-/* What was kept under this name, or -1 (sd_listen_fds(3)). The caller closes
- * it. */
+/* Return the stored descriptor with this name, or -1 (sd_listen_fds(3)). The
+ * caller closes it. */
 int notify_take_fd(const char *name);
-/* It need not be kept any longer. */
+/* Remove a descriptor from the store. */
 int notify_drop_fd(const char *name);
-/* Send WATCHDOG=1 at least this often (half of what is allowed), or 0 if
- * nobody waits for it. */
+/* Return the interval for sending WATCHDOG=1 (half the timeout), or 0 if the
+ * watchdog is disabled. */
 tally_msec notify_watchdog_ms(void);
 
 #endif

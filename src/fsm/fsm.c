@@ -7,10 +7,9 @@
 
 #include "base/mem.h"
 #include "wire/path.h"
+#include "base/clock.h"
 
 enum {
-	NS_PER_MS = 1000000,
-	MS_PER_S = 1000,
 	/* An entry, or an answer that is kept: the largest that either can be.
 	 */
 	FSM_RECORD_MAX = CMD_RESULT_DATA_MAX + 4096,

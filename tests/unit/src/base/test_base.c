@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <signal.h>
 
 #include "base/buf.h"
 #include "base/bytes.h"
@@ -16,6 +17,8 @@
 #include "base/file.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/hash.h"
+#include "base/thread.h"
 
 START_TEST(err_maps_to_errno_and_status)
 {
@@ -203,7 +206,7 @@ START_TEST(clock_prints_dates)
 }
 END_TEST
 
-START_TEST(a_file_is_put_whole_or_not)
+START_TEST(file_put_is_atomic)
 {
 	char *dir = run_tmpdir();
 	char path[512], got[8] = "";
@@ -222,7 +225,7 @@ START_TEST(a_file_is_put_whole_or_not)
 	ck_assert_str_eq(got, "new");
 	ck_assert_int_eq(stat(path, &st), 0);
 	ck_assert_uint_eq(st.st_mode & 0777, 0600);
-	/* where the new one cannot be written */
+	/* Make the temporary file impossible to create. */
 	(void)snprintf(path, sizeof(path), "%s/name.tmp", dir);
 	ck_assert_int_eq(mkdir(path, 0700), 0);
 	ck_assert_int_eq(
@@ -234,6 +237,50 @@ START_TEST(a_file_is_put_whole_or_not)
 }
 END_TEST
 
+START_TEST(hash_matches_fnv1a_vector)
+{
+	uint64_t foo = tally_hash(tally_bytes_str("foo"));
+
+	ck_assert_uint_eq(
+	    tally_hash_add(foo, tally_bytes_str("bar")), 0x85944171f73967e8);
+}
+END_TEST
+
+START_TEST(cond_wait_lasts_until_timeout)
+{
+	pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+	tally_msec start = tally_clock_mono_ms();
+	pthread_cond_t cond;
+
+	tally_cond_init(&cond);
+	(void)pthread_mutex_lock(&lock);
+	while (tally_cond_wait_ms(&cond, &lock, 20))
+		continue;
+	(void)pthread_mutex_unlock(&lock);
+	ck_assert_int_ge(tally_clock_mono_ms() - start, 20);
+}
+END_TEST
+
+static void *get_signal_mask(void *mask)
+{
+	(void)pthread_sigmask(SIG_BLOCK, NULL, mask);
+	return NULL;
+}
+
+START_TEST(only_the_new_thread_blocks_signals)
+{
+	pthread_t thread;
+	sigset_t mask;
+
+	ck_assert_int_eq(
+	    tally_thread_start(&thread, "test", get_signal_mask, &mask), 0);
+	(void)pthread_join(thread, NULL);
+	ck_assert(sigismember(&mask, SIGTERM));
+	(void)get_signal_mask(&mask);
+	ck_assert(!sigismember(&mask, SIGTERM));
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *tests[] = {err_maps_to_errno_and_status,
@@ -242,7 +289,8 @@ int main(void)
 	    buf_takes_lines_in_parts, reader_stops_at_the_end,
 	    integers_read_back, bytes_compare_like_strings,
 	    list_keeps_order_and_splices, aligned_memory_is_aligned_and_zero,
-	    clock_prints_dates, a_file_is_put_whole_or_not};
+	    clock_prints_dates, file_put_is_atomic, hash_matches_fnv1a_vector,
+	    cond_wait_lasts_until_timeout, only_the_new_thread_blocks_signals};
 
 	return RUN_TESTS("base", tests);
 }

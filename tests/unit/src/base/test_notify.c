@@ -13,7 +13,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-/* A bound datagram socket; name as $NOTIFY_SOCKET has it. */
+/* Bind a datagram socket and point $NOTIFY_SOCKET at it. */
 static int listen_at(const char *name)
 {
 	struct sockaddr_un a = {.sun_family = AF_UNIX};
@@ -65,12 +65,12 @@ START_TEST(sends_to_an_abstract_name)
 }
 END_TEST
 
-/* What the manager gets with a message; closes it. */
+/* Receive a descriptor and check that it refers to the same file as want. */
 static void check_passed(int from, int want)
 {
 	union {
 		struct cmsghdr head;
-		char room[CMSG_SPACE(sizeof(int))];
+		char space[CMSG_SPACE(sizeof(int))];
 	} control;
 	char text[64] = "";
 	struct iovec v = {text, sizeof(text) - 1};
@@ -91,7 +91,7 @@ static void check_passed(int from, int want)
 	(void)close(fd);
 }
 
-START_TEST(descriptors_are_kept_and_given_back)
+START_TEST(stores_and_retrieves_descriptors)
 {
 	char name[64], pid[16];
 	int fd;
@@ -110,7 +110,7 @@ START_TEST(descriptors_are_kept_and_given_back)
 	ck_assert_int_eq(notify_take_fd("x"), 4);
 	ck_assert_int_eq(fcntl(4, F_GETFD), FD_CLOEXEC);
 	ck_assert_int_eq(notify_take_fd("y"), -1);
-	(void)setenv("LISTEN_PID", "1", 1); /* meant for somebody else */
+	(void)setenv("LISTEN_PID", "1", 1); /* another process */
 	ck_assert_int_eq(notify_take_fd("x"), -1);
 	(void)unsetenv("LISTEN_PID");
 	(void)unsetenv("LISTEN_FDNAMES");
@@ -118,14 +118,14 @@ START_TEST(descriptors_are_kept_and_given_back)
 }
 END_TEST
 
-START_TEST(nobody_asked_is_no_error)
+START_TEST(succeeds_without_service_manager)
 {
 	(void)unsetenv("NOTIFY_SOCKET");
 	ck_assert_int_eq(notify_send("READY=1"), 0);
 }
 END_TEST
 
-START_TEST(refuses_odd_names)
+START_TEST(rejects_invalid_socket_names)
 {
 	char longer[200];
 
@@ -140,7 +140,7 @@ START_TEST(refuses_odd_names)
 }
 END_TEST
 
-START_TEST(watchdog_is_half_of_what_is_allowed)
+START_TEST(watchdog_interval_is_half_the_timeout)
 {
 	char pid[16];
 
@@ -163,8 +163,9 @@ END_TEST
 int main(void)
 {
 	const TTest *tests[] = {sends_to_a_path, sends_to_an_abstract_name,
-	    descriptors_are_kept_and_given_back, nobody_asked_is_no_error,
-	    refuses_odd_names, watchdog_is_half_of_what_is_allowed};
+	    stores_and_retrieves_descriptors, succeeds_without_service_manager,
+	    rejects_invalid_socket_names,
+	    watchdog_interval_is_half_the_timeout};
 
 	return RUN_TESTS("notify", tests);
 }
