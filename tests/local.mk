@@ -11,6 +11,7 @@ dist_check_SCRIPTS += \
 	tests/integ/api.sh \
 	tests/integ/audit.sh \
 	tests/integ/backup.sh \
+	tests/integ/backup_compat.sh \
 	tests/integ/blobs.sh \
 	tests/integ/blobs_cluster.sh \
 	tests/integ/blobs_leave.sh \

@@ -17,7 +17,7 @@ test_values() {
 	expect_status 1 tally get a/b --json --tenant=other
 	expect_err '"code":"TALLY_ENOTFOUND"'
 	expect_status 1 tally set a/b/c x
-	expect_err 'a value is where a directory is needed'
+	expect_err 'not a directory'
 	expect_status 1 tally set a x
 	expect_status 1 tally get a//b
 	expect_status 0 tally set minus -5
