@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * Blobs: sent chunk by chunk, so that a node that goes away costs one chunk and
- * not the whole file; then all of them are made one blob.
- */
+/* Blob upload and download. Uploads send chunks individually and then commit
+ * them, so a failover repeats at most one chunk. */
 #include <config.h>
 
 #include "cli/cli.h"
@@ -20,9 +18,9 @@
 
 enum {
 	BLOB_TARGET_MAX = 8192,
-	BLOB_DEADLINE_MS = 60000, /* for a chunk to be on a majority */
+	BLOB_DEADLINE_MS = 60000, /* time to replicate a chunk */
 	BLOB_VERIFY_MS = 3600000,
-	BLOB_REMIND_MS = 300000,
+	BLOB_KEEPALIVE_MS = 300000,
 };
 
 static const char blob_octets[] = "application/octet-stream";
@@ -35,7 +33,7 @@ static void blob_target(
 	tally_target_add(b, "key", tally_bytes_str(c->args[0]));
 }
 
-/* A call whose body is raw; its target is closed and freed. */
+/* Send a request with a raw body and free target. */
 static int blob_call(struct cli *c, const char *method,
     struct tally_buf *target, struct tally_bytes body, unsigned deadline_ms)
 {
@@ -56,7 +54,7 @@ static int blob_call(struct cli *c, const char *method,
 
 /* --- put */
 
-/* Its hash is appended to hashes. */
+/* Upload one chunk and append its hash to hashes. */
 static int blob_send(
     struct cli *c, struct tally_bytes chunk, struct tally_buf *hashes)
 {
@@ -77,12 +75,13 @@ static int blob_send(
 	if (hex && blob_unhex(tally_bytes_str(hex), hash))
 		tally_buf_put(hashes, hash, sizeof(hash));
 	else
-		status = cli_fail(c, NULL, TALLY_EIO, "the answer has no hash");
+		status = cli_fail(
+		    c, NULL, TALLY_EIO, "the response contains no chunk hash");
 	cJSON_Delete(json);
 	return status;
 }
 
-/* The next chunk; shorter at the end of the file, 0 behind it. */
+/* Read the next chunk, which is short or empty at end of file. */
 static int blob_read(struct cli *c, FILE *in, uint8_t *buf, size_t *out_len)
 {
 	*out_len = fread(buf, 1, BLOB_CHUNK, in);
@@ -91,13 +90,13 @@ static int blob_read(struct cli *c, FILE *in, uint8_t *buf, size_t *out_len)
 			  : CLI_DONE;
 }
 
-/* A slow one says now and then that it still needs its chunks. */
-static int blob_remind(
+/* Periodically protect the chunks of a slow upload from garbage collection. */
+static int blob_keepalive(
     struct cli *c, uint64_t size, struct tally_buf *hashes, tally_msec *last_ms)
 {
 	struct tally_buf target;
 
-	if (tally_clock_mono_ms() - *last_ms < BLOB_REMIND_MS)
+	if (tally_clock_mono_ms() - *last_ms < BLOB_KEEPALIVE_MS)
 		return CLI_DONE;
 	*last_ms = tally_clock_mono_ms();
 	tally_buf_init(&target, BLOB_TARGET_MAX);
@@ -143,7 +142,7 @@ int cli_blob_put(struct cli *c)
 			status = blob_send(c, tally_bytes(buf, len), &hashes);
 		size += len;
 		if (status == CLI_DONE && len == BLOB_CHUNK)
-			status = blob_remind(c, size, &hashes, &last_ms);
+			status = blob_keepalive(c, size, &hashes, &last_ms);
 		if (hashes.err)
 			status = cli_fail(c, c->args[0], TALLY_ETOOBIG, NULL);
 	}
@@ -160,8 +159,8 @@ int cli_blob_put(struct cli *c)
 
 struct blob_out {
 	const char *path; /* NULL: standard output */
-	char *target;     /* what that leads to */
-	char *part;       /* until it is whole; NULL: written in place */
+	char *target;     /* path with symbolic links resolved */
+	char *part;       /* temporary file; NULL when writing in place */
 	FILE *f;
 	uint64_t done;
 	int sys;
@@ -175,20 +174,20 @@ static mode_t out_new_mode(void)
 	return 0666 & ~mask;
 }
 
-/* A file gets its new content at once, and keeps its owner and mode; a device
- * or a pipe is written to. */
+/* Open the output. A regular file is replaced atomically, preserving its owner
+ * and mode; a device or pipe is written directly. */
 static FILE *out_open_path(struct blob_out *o)
 {
 	struct tally_buf part;
 	struct stat st;
-	bool is_there;
+	bool exists;
 	FILE *f = NULL;
 	int fd;
 
-	is_there = stat(o->path, &st) == 0;
-	if (is_there && !S_ISREG(st.st_mode))
+	exists = stat(o->path, &st) == 0;
+	if (exists && !S_ISREG(st.st_mode))
 		return fopen(o->path, "we");
-	o->target = is_there ? realpath(o->path, NULL) : NULL;
+	o->target = exists ? realpath(o->path, NULL) : NULL;
 	if (!o->target)
 		o->target = tally_strdup(o->path);
 	tally_buf_init(&part, SIZE_MAX);
@@ -196,11 +195,11 @@ static FILE *out_open_path(struct blob_out *o)
 	tally_buf_u8(&part, 0);
 	o->part = (char *)tally_buf_take(&part, &part.cap);
 	fd = mkostemp(o->part, O_CLOEXEC);
-	/* root can keep its owner; for others it is theirs anyway */
-	if (fd >= 0 && is_there && fchown(fd, st.st_uid, st.st_gid))
+	/* Only root can preserve the owner. */
+	if (fd >= 0 && exists && fchown(fd, st.st_uid, st.st_gid))
 		errno = 0;
 	if (fd >= 0 &&
-	    fchmod(fd, is_there ? st.st_mode & 0777 : out_new_mode()) == 0)
+	    fchmod(fd, exists ? st.st_mode & 0777 : out_new_mode()) == 0)
 		f = fdopen(fd, "w");
 	if (!f && fd >= 0)
 		(void)close(fd);
@@ -229,12 +228,12 @@ static int on_part(struct tally_bytes part, void *arg)
 	return err;
 }
 
-/* Give the whole file its name, or remove what there is of it. */
+/* Rename the temporary file into place, or remove it after an error. */
 static int out_close(struct blob_out *o, int err)
 {
 	int rc = 0;
 
-	if (!err) /* also of an empty blob */
+	if (!err) /* an empty blob has not opened the file yet */
 		err = out_open(o);
 	if (o->f && o->path)
 		rc = fclose(o->f);
@@ -255,8 +254,7 @@ static int out_close(struct blob_out *o, int err)
 	return err;
 }
 
-/* All of it; when a node goes away, or finds damage, in the middle, the rest is
- * asked for again, of the same version. */
+/* Download the blob, resuming at the same revision after a lost connection. */
 static int blob_stream(
     struct cli *c, struct tally_request *call, struct blob_out *o)
 {

@@ -100,7 +100,7 @@ struct cli {
 	char id_made[CLI_ID_LEN];
 	tally_msec wait_ms; /* when the present wait began; see wait.c */
 	struct tally_errmsg wait_for;
-	struct tally_errmsg wait_told;
+	struct tally_errmsg wait_reported;
 	struct tally *t;
 	struct tally_response a;
 };

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* The ls commands. */
 #include <config.h>
 
 #include "cli/cli.h"
@@ -14,16 +15,16 @@ enum {
 	LIST_PAGE = 1000,
 };
 
-/* A listing in progress, page by page. */
+/* State of a paginated listing. */
 struct list_state {
 	struct cli *c;
 	const char *route;
-	const char *prefix_name; /* parameter that has the prefix */
+	const char *prefix_name; /* query parameter for prefix */
 	struct tally_bytes prefix;
-	struct tally_buf after; /* last name of the page before */
+	struct tally_buf after; /* last name of the previous page */
 	uint64_t left;
 	bool raw;
-	/* Print a page, set after and left; 0 or the exit status. */
+	/* Print a page and update after and left. Return an exit status. */
 	int (*on_page)(struct list_state *l, bool *out_more);
 };
 
@@ -65,9 +66,10 @@ static int list_run(struct list_state *l)
 	return status;
 }
 
-static int list_damaged(struct list_state *l)
+static int list_invalid(struct list_state *l)
 {
-	return cli_fail(l->c, NULL, TALLY_EIO, "the answer is no listing");
+	return cli_fail(
+	    l->c, NULL, TALLY_EIO, "the response is not a valid listing");
 }
 
 /* --- one level */
@@ -101,7 +103,7 @@ static int on_level_page(struct list_state *l, bool *out_more)
 		struct tally_bytes name = rd_bytes(&r, rd_le16(&r));
 
 		if (r.bad || err)
-			return list_damaged(l);
+			return list_invalid(l);
 		if (l->c->given[CLI_LONG])
 			list_print_long(&a);
 		cli_print_name(name);
@@ -116,9 +118,9 @@ static int on_level_page(struct list_state *l, bool *out_more)
 	return CLI_DONE;
 }
 
-/* --- the server's JSON, of either route */
+/* --- JSON output */
 
-/* Where the next page begins: the last name of this one. */
+/* Advance the cursor past page. Return true if another page is needed. */
 static bool list_json_next(struct list_state *l, const cJSON *page)
 {
 	const cJSON *item, *entries = cJSON_GetObjectItem(page, "entries");
@@ -153,7 +155,7 @@ static int on_json_page(struct list_state *l, bool *out_more)
 	return cli_print_answer(l->c);
 }
 
-/* --- every key that begins with a prefix */
+/* --- recursive listing */
 
 static int on_keys_page(struct list_state *l, bool *out_more)
 {
@@ -173,7 +175,7 @@ static int on_keys_page(struct list_state *l, bool *out_more)
 			cli_print_name(tally_buf_bytes(&key));
 			(void)putchar('\n');
 		} else {
-			status = list_damaged(l);
+			status = list_invalid(l);
 		}
 		tally_buf_fini(&key);
 	}
@@ -198,7 +200,7 @@ int cli_ls(struct cli *c)
 	};
 
 	if (all && c->given[CLI_LONG])
-		return cli_misuse(c, "ls", "-l and -r do not go together");
+		return cli_misuse(c, "ls", "-l and -r are mutually exclusive");
 	/* "ls a/" is "ls a" */
 	while (!all && l.prefix.len && l.prefix.p[l.prefix.len - 1] == '/')
 		l.prefix.len--;

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// tally lock NAME -- CMD: run a command while holding a lock. One session a
-// run; this process renews it and tells the command when it is lost.
+/* The lock command: run a program while holding a lock, renewing the lease and
+ * terminating the program if the lock is lost. */
 #include <config.h>
 
 #include "cli/cli.h"
@@ -22,18 +21,16 @@ enum {
 	LOCK_LEASE_S = 15,
 	LOCK_LEASE_MIN_S = 2,
 	LOCK_LEASE_MAX_S = 300,
-	LOCK_NAME_LEN = 64, /* of the session, for people */
+	LOCK_NAME_LEN = 64, /* descriptive session name */
 	LOCK_BODY_MAX = 65536,
 	LOCK_CALL_MS = 2000,
-	LOCK_PATIENCE_S = 10, /* without --timeout */
-	LOCK_AGAIN_MS = 200,
+	LOCK_TIMEOUT_S = 10, /* without --timeout */
+	LOCK_RETRY_MS = 200,
 	LOCK_KILL_MS = 5000, /* from SIGTERM to SIGKILL */
-	LOCK_RENEWALS = 3,   /* in one lease */
-	LOCK_SAFETY = 10,    /* such a part of it is not relied on */
-	LOCK_MS_PER_S = 1000,
-	LOCK_NS_PER_MS = 1000000,
+	LOCK_RENEWALS = 3,   /* per lease period */
+	LOCK_SAFETY = 10,    /* the last 1/10 of a lease is a safety margin */
 	LOCK_NO_EXEC = 127,
-	LOCK_BY_SIGNAL = 128, /* and its number: status of a killed command */
+	LOCK_BY_SIGNAL = 128, /* plus the signal number, as in sh(1) */
 };
 
 struct lock_run {
@@ -42,29 +39,29 @@ struct lock_run {
 	uint64_t session;
 	uint64_t fence; /* 0 = not granted yet */
 	tally_msec lease_ms;
-	tally_msec until; /* certainly ours until then */
-	tally_msec renew; /* when to renew it next */
+	tally_msec until; /* the lease is valid until this time */
+	tally_msec renew; /* time of the next renewal */
 	tally_msec give_up;
 	sigset_t signals;
 	pid_t child;
 	bool lost;
-	tally_msec kill_at; /* lost: when asking is not enough */
+	tally_msec kill_at; /* when to send SIGKILL after losing the lock */
 };
 
-static volatile sig_atomic_t lock_signal; /* while waiting for the lock */
+static volatile sig_atomic_t lock_signal; /* signal received while waiting */
 
 static void on_signal(int sig)
 {
 	lock_signal = sig;
 }
 
-static bool on_asked(void *arg)
+static bool on_interrupted(void *arg)
 {
 	(void)arg;
 	return lock_signal != 0;
 }
 
-/* --- calls */
+/* --- requests */
 
 static int lock_call(
     struct lock_run *r, const char *route, const struct tally_buf *body)
@@ -74,9 +71,9 @@ static int lock_call(
 	    .target = route,
 	    .body = tally_buf_bytes(body),
 	    .deadline_ms = LOCK_CALL_MS,
-	    .interrupted = on_asked};
+	    .interrupted = on_interrupted};
 
-	/* nobody is to wait longer than the lease lasts */
+	/* Do not wait beyond the end of the lease. */
 	if (r->session && left < LOCK_CALL_MS)
 		call.deadline_ms = left > 0 ? (unsigned)left : 1;
 	return body->err ? TALLY_EINVAL : tally_do(r->c->t, &call, &r->c->a);
@@ -94,7 +91,7 @@ static int lock_call_session(struct lock_run *r, const char *route)
 	return err;
 }
 
-/* A number of the answer, which is a string there. */
+/* Return a 64-bit member, which the API encodes as a string. */
 static uint64_t lock_number(const cJSON *o, const char *name)
 {
 	const char *s =
@@ -103,14 +100,13 @@ static uint64_t lock_number(const cJSON *o, const char *name)
 	return s ? strtoull(s, NULL, 10) : 0;
 }
 
-static cJSON *lock_answer(const struct lock_run *r)
+static cJSON *lock_response(const struct lock_run *r)
 {
 	return cJSON_ParseWithLength(
 	    (const char *)r->c->a.body.p, r->c->a.body.len);
 }
 
-/* May it be different in a moment? */
-static bool lock_is_later(int err)
+static bool lock_is_transient(int err)
 {
 	return cli_status(err) == CLI_UNREACHED || err == TALLY_EUNKNOWN;
 }
@@ -121,14 +117,14 @@ static void lock_renewed(struct lock_run *r, tally_msec began)
 	r->renew = began + r->lease_ms / LOCK_RENEWALS;
 }
 
-static tally_msec lock_patience(const struct lock_run *r)
+static tally_msec lock_timeout_ms(const struct lock_run *r)
 {
 	uint64_t s = r->c->number[CLI_TIMEOUT];
 
-	return (tally_msec)(s ? s : LOCK_PATIENCE_S) * LOCK_MS_PER_S;
+	return (tally_msec)(s ? s : LOCK_TIMEOUT_S) * MS_PER_S;
 }
 
-/* Renew the lease; the lock is lost when that was not possible in time. */
+/* Renew the lease, and set r->lost if it has expired. */
 static void lock_renew(struct lock_run *r)
 {
 	tally_msec began = tally_clock_mono_ms();
@@ -138,10 +134,10 @@ static void lock_renew(struct lock_run *r)
 		lock_renewed(r, began);
 		return;
 	}
-	r->renew = tally_clock_mono_ms() + LOCK_AGAIN_MS;
+	r->renew = tally_clock_mono_ms() + LOCK_RETRY_MS;
 	if (err == TALLY_ESESSION || tally_clock_mono_ms() >= r->until) {
 		r->lost = true;
-		if (!r->fence) /* nothing but a place among those who wait */
+		if (!r->fence) /* only the position in the queue was lost */
 			return;
 		(void)cli_fail(r->c, r->name, TALLY_ESESSION,
 		    err == TALLY_ESESSION
@@ -160,11 +156,11 @@ static void lock_release(struct lock_run *r)
 	err = lock_call_session(r, "/db/api/v1/lock/release");
 	if (err && err != TALLY_ESESSION)
 		(void)cli_fail(r->c, r->name, err,
-		    "the lock could not be released: it is free when its "
-		    "lease ends");
+		    "cannot release the lock; it will be freed when its lease "
+		    "expires");
 }
 
-/* --- to have it */
+/* --- acquisition */
 
 static void lock_holder(const struct lock_run *r, struct tally_buf *out)
 {
@@ -185,27 +181,26 @@ static int lock_open(struct lock_run *r)
 	int err;
 
 	tally_buf_init(&body, LOCK_BODY_MAX);
-	tally_buf_printf(
-	    &body, "{\"ttl\":%d,", (int)(r->lease_ms / LOCK_MS_PER_S));
+	tally_buf_printf(&body, "{\"ttl\":%d,", (int)(r->lease_ms / MS_PER_S));
 	lock_holder(r, &body);
 	tally_buf_str(&body, "}");
 	cli_wait_begin(r->c);
 	do
 		err = lock_call(r, "/db/api/v1/lock/open", &body);
-	while (lock_is_later(err) && !lock_signal &&
-	       cli_wait_again(r->c, err, lock_patience(r)));
+	while (lock_is_transient(err) && !lock_signal &&
+	       cli_wait_again(r->c, err, lock_timeout_ms(r)));
 	tally_buf_fini(&body);
 	if (err)
 		return err;
-	json = lock_answer(r);
+	json = lock_response(r);
 	r->session = lock_number(json, "session");
 	cJSON_Delete(json);
 	lock_renewed(r, began);
 	return r->session ? 0 : TALLY_EIO;
 }
 
-/* The same request again is the same request: it queues once. */
-static int lock_ask(struct lock_run *r)
+/* Request the lock. Retries are idempotent within a session. */
+static int lock_request(struct lock_run *r)
 {
 	bool waits = !r->c->given[CLI_NO_WAIT];
 	struct tally_buf body;
@@ -223,24 +218,24 @@ static int lock_ask(struct lock_run *r)
 		if (tally_clock_mono_ms() >= r->renew)
 			lock_renew(r);
 		err = lock_call(r, "/db/api/v1/lock/acquire", &body);
-	} while (lock_is_later(err) && !lock_signal && !r->lost &&
-		 cli_wait_again(r->c, err, lock_patience(r)));
+	} while (lock_is_transient(err) && !lock_signal && !r->lost &&
+		 cli_wait_again(r->c, err, lock_timeout_ms(r)));
 	tally_buf_fini(&body);
 	if (err)
 		return err;
-	json = lock_answer(r);
+	json = lock_response(r);
 	r->fence = lock_number(json, "fence");
 	cJSON_Delete(json);
 	return 0;
 }
 
-/* Wait until something was granted, or it is time to renew. */
+/* Wait up to ms for the lock to be granted. */
 static int lock_poll(struct lock_run *r, uint64_t *seen, tally_msec ms)
 {
 	struct tally_request call = {.method = "GET",
 	    .is_read = true,
 	    .deadline_ms = (unsigned)ms + LOCK_CALL_MS,
-	    .interrupted = on_asked};
+	    .interrupted = on_interrupted};
 	char target[160];
 	const cJSON *i;
 	cJSON *json;
@@ -254,7 +249,7 @@ static int lock_poll(struct lock_run *r, uint64_t *seen, tally_msec ms)
 	err = tally_do(r->c->t, &call, &r->c->a);
 	if (err)
 		return err;
-	json = lock_answer(r);
+	json = lock_response(r);
 	*seen = lock_number(json, "seen");
 	cJSON_ArrayForEach(i, cJSON_GetObjectItemCaseSensitive(json, "locks"))
 	{
@@ -267,7 +262,7 @@ static int lock_poll(struct lock_run *r, uint64_t *seen, tally_msec ms)
 static int lock_wait(struct lock_run *r)
 {
 	uint64_t seen = UINT64_MAX;
-	int err = lock_ask(r);
+	int err = lock_request(r);
 
 	while (!err && !r->fence && !lock_signal && !r->lost) {
 		tally_msec now = tally_clock_mono_ms();
@@ -282,23 +277,24 @@ static int lock_wait(struct lock_run *r)
 		if (r->give_up && r->give_up - tally_clock_mono_ms() < now)
 			now = r->give_up - tally_clock_mono_ms();
 		err = lock_poll(r, &seen, now > 0 ? now : 0);
-		if (lock_is_later(err))
-			err = 0; /* until the lease is over */
+		if (lock_is_transient(err))
+			err = 0; /* retry until the lease expires */
 	}
 	if (!err && r->fence && tally_clock_mono_ms() >= r->renew)
-		lock_renew(r); /* it came late: is it still ours? */
+		lock_renew(r); /* confirm a late grant */
 	if (r->lost)
 		return TALLY_ESESSION;
 	return lock_signal ? TALLY_EINTR : err;
 }
 
-/* A daemon that was away for longer than the lease has forgotten who waited. */
+/* Acquire the lock, opening a new session if the current one expires while
+ * waiting. */
 static int lock_get(struct lock_run *r)
 {
 	int err;
 
 	do {
-		if (r->lost) { /* or it might get the lock, and nobody knows */
+		if (r->lost) { /* prevent a grant to the abandoned session */
 			r->until = tally_clock_mono_ms() + LOCK_CALL_MS;
 			(void)lock_call_session(r, "/db/api/v1/lock/release");
 		}
@@ -319,7 +315,7 @@ static _Noreturn void lock_exec(const struct lock_run *r, pid_t parent)
 	char fence[24];
 
 	(void)sigprocmask(SIG_UNBLOCK, &r->signals, NULL);
-	/* without whom it must not go on */
+	/* The command must not outlive the process that renews the lease. */
 	(void)prctl(PR_SET_PDEATHSIG, SIGTERM);
 	if (getppid() != parent)
 		_exit(LOCK_NO_EXEC);
@@ -332,7 +328,7 @@ static _Noreturn void lock_exec(const struct lock_run *r, pid_t parent)
 	_exit(LOCK_NO_EXEC);
 }
 
-/* A signal, or a moment in which there was none. */
+/* Sleep until the next timer or signal. */
 static void lock_sleep(const struct lock_run *r)
 {
 	tally_msec until = r->lost ? r->kill_at : r->renew;
@@ -342,15 +338,15 @@ static void lock_sleep(const struct lock_run *r)
 
 	if (ms < 1)
 		ms = 1;
-	t.tv_sec = ms / LOCK_MS_PER_S;
-	t.tv_nsec = (ms % LOCK_MS_PER_S) * LOCK_NS_PER_MS;
+	t.tv_sec = ms / MS_PER_S;
+	t.tv_nsec = (ms % MS_PER_S) * NS_PER_MS;
 	sig = sigtimedwait(&r->signals, NULL, &t);
 	/* a terminal sends INT and QUIT to the command itself */
 	if (sig == SIGTERM || sig == SIGHUP)
 		(void)kill(r->child, sig);
 }
 
-static void lock_look_after(struct lock_run *r)
+static void lock_supervise(struct lock_run *r)
 {
 	tally_msec now = tally_clock_mono_ms();
 
@@ -385,7 +381,7 @@ static int lock_command(struct lock_run *r)
 	if (r->child == 0)
 		lock_exec(r, parent);
 	while (waitpid(r->child, &status, WNOHANG) == 0) {
-		lock_look_after(r);
+		lock_supervise(r);
 		lock_sleep(r);
 	}
 	if (r->lost)
@@ -399,12 +395,14 @@ static void lock_catch(struct lock_run *r)
 	static const int caught[] = {SIGINT, SIGTERM, SIGHUP, SIGQUIT};
 	struct sigaction sa = {.sa_handler = on_signal}, was;
 
-	(void)signal(SIGCHLD, SIG_DFL); /* else nobody knows how it ended */
+	(void)signal(
+	    SIGCHLD, SIG_DFL); /* SIG_IGN would discard the exit status */
 	(void)sigemptyset(&r->signals);
 	for (size_t i = 0; i < sizeof(caught) / sizeof(caught[0]); i++) {
 		(void)sigaddset(&r->signals, caught[i]);
 		(void)sigaction(caught[i], &sa, &was);
-		if (was.sa_handler == SIG_IGN) /* nohup: for COMMAND, too */
+		if (was.sa_handler ==
+		    SIG_IGN) /* preserve nohup(1) for the command */
 			(void)sigaction(caught[i], &was, NULL);
 	}
 	(void)sigaddset(&r->signals, SIGCHLD);
@@ -418,7 +416,8 @@ static int lock_check(struct cli *c)
 		return cli_misuse(
 		    c, c->args[0], "expected NAME -- COMMAND [ARGUMENT...]");
 	if (c->given[CLI_NO_WAIT] && c->given[CLI_WAIT])
-		return cli_misuse(c, c->args[0], "give -n or --wait, not both");
+		return cli_misuse(
+		    c, c->args[0], "-n and --wait are mutually exclusive");
 	if (c->given[CLI_LEASE] &&
 	    (lease_s < LOCK_LEASE_MIN_S || lease_s > LOCK_LEASE_MAX_S))
 		return cli_misuse(c, "--lease", "expected 2 to 300 seconds");
@@ -431,14 +430,14 @@ int cli_lock(struct cli *c)
 	    c->given[CLI_LEASE] ? c->number[CLI_LEASE] : LOCK_LEASE_S;
 	struct lock_run r = {.c = c,
 	    .name = c->args[0],
-	    .lease_ms = (tally_msec)lease_s * LOCK_MS_PER_S};
+	    .lease_ms = (tally_msec)lease_s * MS_PER_S};
 	int status = lock_check(c), err;
 
 	if (status != CLI_DONE)
 		return status;
 	if (c->given[CLI_WAIT] && c->number[CLI_WAIT] < UINT32_MAX)
 		r.give_up = tally_clock_mono_ms() +
-			    (tally_msec)c->number[CLI_WAIT] * LOCK_MS_PER_S;
+			    (tally_msec)c->number[CLI_WAIT] * MS_PER_S;
 	lock_catch(&r);
 	err = lock_get(&r);
 	if (!err)
@@ -447,7 +446,7 @@ int cli_lock(struct cli *c)
 		status = LOCK_BY_SIGNAL + lock_signal;
 	else
 		status = cli_fail(c, r.name, err,
-		    err == TALLY_ELOCKED ? "somebody else holds this lock"
+		    err == TALLY_ELOCKED ? "the lock is held by another client"
 					 : c->a.error.text);
 	lock_release(&r);
 	return status;

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Human-readable output of JSON responses. */
 #include <config.h>
 
 #include "cli/cli.h"
@@ -56,7 +57,7 @@ const char *cli_scalar(const cJSON *item, char *buf, size_t size)
 		return cJSON_IsTrue(item) ? "true" : "false";
 	if (!cJSON_IsNumber(item))
 		return "";
-	/* a double is exact up to 2^53, and near enough behind that */
+	/* Integers above 2^53 are approximate. */
 	if (item->valuedouble >= -9e18 && item->valuedouble <= 9e18 &&
 	    (double)(int64_t)item->valuedouble == item->valuedouble)
 		(void)snprintf(
@@ -71,7 +72,7 @@ static bool print_is_scalar(const cJSON *item)
 	return !cJSON_IsObject(item) && !cJSON_IsArray(item);
 }
 
-/* "a, b" for an array of scalars. */
+/* Return true for an array of scalars, which prints on one line. */
 static bool print_is_row(const cJSON *array)
 {
 	const cJSON *item;
@@ -103,7 +104,8 @@ static void print_row(const cJSON *item)
 	}
 }
 
-/* width 0: measure only. Returns the longest name below name. */
+/* Print json, or only measure it if width is 0. Return the length of the
+ * longest name. */
 static int print_flat(const cJSON *json, const char *name, int width)
 {
 	const cJSON *item;

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* The watch, subscribe and publish commands. */
 #include <config.h>
 
 #include "cli/cli.h"
@@ -14,7 +15,7 @@ struct watch_state {
 	struct cli *c;
 	struct tally_follow f;
 	uint64_t left;            /* lines to print */
-	struct tally_errmsg lost; /* why the daemon gave up on this reader */
+	struct tally_errmsg lost; /* reason given in a "lost" notice */
 };
 
 static void watch_print_name(const cJSON *event, const char *name)
@@ -47,8 +48,8 @@ static void watch_print(
 	(void)putchar('\n');
 }
 
-/* What was published, which is the last member: JSON keeps its text, so that
- * large numbers stay as they are, a string is told without quotes. */
+/* Print the payload, which is the last member. Strings are unquoted; other JSON
+ * is copied verbatim to preserve large numbers. */
 static void watch_print_event(
     struct watch_state *w, const struct tally_line *line, const cJSON *event)
 {
@@ -70,8 +71,8 @@ static void watch_print_event(
 	tally_buf_fini(&text);
 }
 
-/* What is no change or event. */
-static void watch_note(
+/* Handle a "progress", "lost" or "ended" notice. */
+static void watch_notice(
     struct watch_state *w, const struct tally_line *line, const cJSON *event)
 {
 	const char *error =
@@ -88,18 +89,18 @@ static void watch_note(
 		    error ? error : "changes were lost");
 }
 
-/* TALLY_EINTR: enough. */
+/* Print one line. Return TALLY_EINTR when --limit is reached. */
 static int on_line(const struct tally_line *line, void *arg)
 {
 	struct watch_state *w = arg;
 	cJSON *event =
 	    cJSON_ParseWithLength((const char *)line->text.p, line->text.len);
-	bool is_note = line->op && (strcmp(line->op, "progress") == 0 ||
-				       strcmp(line->op, "lost") == 0 ||
-				       strcmp(line->op, "ended") == 0);
+	bool is_notice = line->op && (strcmp(line->op, "progress") == 0 ||
+					 strcmp(line->op, "lost") == 0 ||
+					 strcmp(line->op, "ended") == 0);
 
-	if (is_note)
-		watch_note(w, line, event);
+	if (is_notice)
+		watch_notice(w, line, event);
 	else if (w->f.topic)
 		watch_print_event(w, line, event);
 	else
@@ -107,7 +108,7 @@ static int on_line(const struct tally_line *line, void *arg)
 	cJSON_Delete(event);
 	if (fflush(stdout) != 0)
 		return TALLY_EIO;
-	return !is_note && --w->left == 0 ? TALLY_EINTR : 0;
+	return !is_notice && --w->left == 0 ? TALLY_EINTR : 0;
 }
 
 static int watch_run(struct cli *c, bool is_topic)

@@ -293,7 +293,7 @@ test_away() {
 	! grep -q waiting "$work/err" || fail "it is told too early"
 	expect_status 3 wait "$waiter"
 	forget "$waiter"
-	grep -qx "tally: still waiting (no answer from $TALLY_SOCKET yet)" \
+	grep -qx "tally: still waiting (no response from $TALLY_SOCKET yet)" \
 		"$work/waited" || fail "a wait showed '$(cat "$work/waited")'"
 	kill -CONT "$daemon_pid"
 	wait_for tally get stopped

@@ -37,7 +37,7 @@ expect_status 2 tally lock --lease 1 x -- true
 expect_status 0 tally lock x -- sh -c "echo \$TALLY_LOCK --n \$#" -- -n --json
 expect_out 'x --n 2'
 expect_status 1 tally lock x -- tally lock -n x -- true
-expect_err 'x: somebody else holds this lock'
+expect_err 'x: the lock is held by another client'
 expect_status 1 tally --json lock x -- tally --json lock --wait 0 x -- true
 expect_err '"code":"TALLY_ELOCKED"'
 expect_status 0 tally lock --shared x -- tally lock -n --shared x -- true

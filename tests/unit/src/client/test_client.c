@@ -224,7 +224,7 @@ static void on_stale(struct fake *f)
 	ck_assert_int_eq(fix_write(0, NULL), 0);
 }
 
-START_TEST(what_a_closed_connection_still_holds_is_no_response)
+START_TEST(stale_data_is_not_a_response)
 {
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
@@ -339,7 +339,7 @@ static void on_retry_report(struct fake *f)
 	(void)f;
 }
 
-START_TEST(each_repetition_is_told_with_its_reason)
+START_TEST(retries_report_their_reason)
 {
 	static const char busy[] =
 	    "503 {\"error\":\"too many\",\"code\":\"TALLY_EBUSY\"}";
@@ -365,7 +365,7 @@ static void on_once(struct fake *f)
 	(void)f;
 }
 
-START_TEST(once_takes_busy_for_an_response)
+START_TEST(once_disables_retries)
 {
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
@@ -487,7 +487,7 @@ static void on_no_quorum(struct fake *f)
 	(void)f;
 }
 
-START_TEST(no_quorum_until_the_deadline_is_told)
+START_TEST(no_quorum_is_reported_at_the_deadline)
 {
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
@@ -585,15 +585,14 @@ int main(void)
 	    response_over_the_limit_is_refused,
 	    write_finds_its_idle_connection_closed,
 	    write_finds_a_timeout_on_its_idle_connection,
-	    what_a_closed_connection_still_holds_is_no_response,
-	    lost_before_the_response, lost_in_the_head, lost_in_the_body,
-	    unread_write_is_retried, busy_is_retried_and_other_refusals_are_not,
-	    each_repetition_is_told_with_its_reason,
-	    once_takes_busy_for_an_response,
+	    stale_data_is_not_a_response, lost_before_the_response,
+	    lost_in_the_head, lost_in_the_body, unread_write_is_retried,
+	    busy_is_retried_and_other_refusals_are_not,
+	    retries_report_their_reason, once_disables_retries,
 	    write_waits_for_the_daemon_to_start,
 	    unreachable_server_is_a_definite_failure,
 	    connect_ms_ends_a_call_early, silence_ends_at_the_deadline,
-	    lost_write_stays_unknown, no_quorum_until_the_deadline_is_told,
+	    lost_write_stays_unknown, no_quorum_is_reported_at_the_deadline,
 	    no_attempt_that_would_be_cut_off, interruption_ends_a_wait,
 	    interruption_ends_a_wait_for_the_daemon};
 

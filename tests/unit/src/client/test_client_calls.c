@@ -67,7 +67,7 @@ START_TEST(big_body_may_be_refused_early)
 }
 END_TEST
 
-START_TEST(request_has_what_was_asked)
+START_TEST(request_has_the_given_headers)
 {
 	const struct fake_step steps[] = {{FAKE_LISTEN, NULL},
 	    {FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
@@ -394,7 +394,7 @@ START_TEST(open_finds_the_socket_of_the_environment)
 }
 END_TEST
 
-START_TEST(memory_that_is_gone_is_told)
+START_TEST(allocation_failure_is_reported)
 {
 	const struct fake_step steps[] = {
 	    {FAKE_LISTEN, NULL}, {FAKE_END, NULL}};
@@ -465,14 +465,14 @@ END_TEST
 int main(void)
 {
 	const TTest *tests[] = {big_body_is_sent_whole,
-	    big_body_may_be_refused_early, request_has_what_was_asked,
+	    big_body_may_be_refused_early, request_has_the_given_headers,
 	    a_read_need_not_wait_for_all_that_was_written,
 	    linearizable_reads_name_no_revision,
 	    request_that_could_break_out_is_refused, target_is_encoded,
 	    stream_gives_parts_once, typed_calls_take_any_bytes,
 	    open_refuses_what_it_cannot_do,
 	    open_finds_the_socket_of_the_environment,
-	    memory_that_is_gone_is_told, threads_share_one_client};
+	    allocation_failure_is_reported, threads_share_one_client};
 
 	return RUN_TESTS("client calls", tests);
 }

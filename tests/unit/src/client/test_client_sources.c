@@ -61,7 +61,7 @@ static int sources_listen_mute(const char *path)
 	return fd;
 }
 
-START_TEST(a_source_that_is_not_there_is_passed_over_at_once)
+START_TEST(unreachable_source_is_skipped)
 {
 	tally_msec began = tally_clock_mono_ms();
 	struct fake *f;
@@ -85,7 +85,7 @@ START_TEST(a_source_that_is_not_there_is_passed_over_at_once)
 }
 END_TEST
 
-START_TEST(a_lost_node_is_left_and_what_was_seen_there_is_asked_for)
+START_TEST(reads_stay_monotonic_after_failover)
 {
 	struct fake *f, *g;
 
@@ -108,7 +108,7 @@ START_TEST(a_lost_node_is_left_and_what_was_seen_there_is_asked_for)
 }
 END_TEST
 
-START_TEST(nothing_done_here_is_asked_of_the_next)
+START_TEST(unavailable_node_causes_failover)
 {
 	static const char *const codes[] = {LATER("TALLY_ENOQUORUM"),
 	    LATER("TALLY_EAGAIN"), LATER("TALLY_EBUSY")};
@@ -216,7 +216,7 @@ START_TEST(a_hung_node_is_left_by_a_call_that_had_no_time)
 }
 END_TEST
 
-START_TEST(nobody_anywhere_is_told_when_all_were_asked)
+START_TEST(failure_is_reported_after_trying_all_sources)
 {
 	sources_open((struct tally_opts){.connect_ms = 1});
 	ck_assert_int_eq(fix_read(0), TALLY_ECONN);
@@ -243,7 +243,7 @@ START_TEST(all_are_tried_however_short_the_time_to_reach_one)
 }
 END_TEST
 
-START_TEST(an_unknown_outcome_is_asked_again_with_a_key)
+START_TEST(an_unknown_outcome_is_retried_with_a_key)
 {
 	struct fake *f;
 
@@ -306,7 +306,7 @@ static void tcp_finish(struct fake *f)
 	tally_response_fini(&ans);
 }
 
-START_TEST(tcp_is_spoken_on_one_connection)
+START_TEST(tcp_connection_is_reused)
 {
 	struct fake *f =
 	    tcp_start((const struct fake_step[]){{FAKE_LISTEN, NULL},
@@ -399,7 +399,7 @@ static int name_call(unsigned ms, bool (*interrupted)(void *arg), char *why)
 	return err;
 }
 
-START_TEST(a_name_server_that_does_not_response_is_not_waited_for)
+START_TEST(slow_name_server_respects_the_deadline)
 {
 	struct tally_opts opts = {.source = "http://slow.test:1"};
 	char why[sizeof(struct tally_errmsg)];
@@ -457,7 +457,7 @@ START_TEST(lists_are_read_as_they_are_documented)
 }
 END_TEST
 
-START_TEST(lists_that_are_none_are_refused)
+START_TEST(invalid_lists_are_refused)
 {
 	static const char *const bad[] = {"/a,", ",/a", "/a,,/b",
 	    "unix:", "http://", "http://:1", "http://h:", "http://h:0",
@@ -481,24 +481,22 @@ END_TEST
 
 int main(void)
 {
-	const TTest *tests[] = {
-	    a_source_that_is_not_there_is_passed_over_at_once,
-	    a_lost_node_is_left_and_what_was_seen_there_is_asked_for,
-	    nothing_done_here_is_asked_of_the_next,
+	const TTest *tests[] = {unreachable_source_is_skipped,
+	    reads_stay_monotonic_after_failover,
+	    unavailable_node_causes_failover,
 	    a_read_is_retried_when_a_node_hangs,
 	    a_write_with_a_key_is_retried_when_a_node_hangs,
 	    a_write_without_is_unknown_when_a_node_hangs,
 	    a_slow_node_that_is_alive_is_waited_for,
 	    a_hung_node_is_left_by_a_call_that_had_no_time,
-	    nobody_anywhere_is_told_when_all_were_asked,
+	    failure_is_reported_after_trying_all_sources,
 	    all_are_tried_however_short_the_time_to_reach_one,
-	    an_unknown_outcome_is_asked_again_with_a_key,
-	    an_unknown_outcome_stays_one, tcp_is_spoken_on_one_connection,
+	    an_unknown_outcome_is_retried_with_a_key,
+	    an_unknown_outcome_stays_one, tcp_connection_is_reused,
 	    tcp_connection_that_was_closed_meanwhile_is_not_used,
 	    tcp_reset_says_nothing_about_a_write,
-	    a_name_server_that_does_not_response_is_not_waited_for,
-	    lists_are_read_as_they_are_documented,
-	    lists_that_are_none_are_refused};
+	    slow_name_server_respects_the_deadline,
+	    lists_are_read_as_they_are_documented, invalid_lists_are_refused};
 
 	return RUN_TESTS("client sources", tests);
 }
