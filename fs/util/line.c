@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Line framing and word splitting. */
 #include <config.h>
 
 #include "fs/util/line.h"
@@ -16,7 +17,7 @@ void line_fini(struct line *l)
 	tally_buf_fini(&l->part);
 }
 
-/* A line that was given out stays, with its end, until the next call. */
+/* Discard the line returned by the previous call. */
 static void line_forget(struct line *l)
 {
 	if (l->part.len && l->part.p[l->part.len - 1] == '\n')
@@ -34,8 +35,8 @@ void line_limit(struct line *l, size_t max_bytes)
 	l->part.limit = max_bytes;
 }
 
-/* The end of *rest belongs to a line that is not complete. */
-static enum line_what line_keep(struct line *l, struct tally_bytes *rest)
+/* Buffer *rest as part of an incomplete line. */
+static enum line_what line_buffer(struct line *l, struct tally_bytes *rest)
 {
 	struct tally_bytes tail = *rest;
 	int err;
@@ -57,7 +58,7 @@ enum line_what line_next(
 
 	line_forget(l);
 	if (!nl)
-		return rest->len ? line_keep(l, rest) : LINE_NONE;
+		return rest->len ? line_buffer(l, rest) : LINE_NONE;
 	head = tally_bytes(rest->p, (size_t)(nl - rest->p));
 	rest->p += head.len + 1;
 	rest->len -= head.len + 1;
@@ -92,7 +93,7 @@ static bool line_blank(uint8_t c)
 	return c == ' ' || c == '\t' || c == '\r' || c == '\n';
 }
 
-/* One quoted part; rest is behind the opening quote. */
+/* Parse a quoted string; *rest starts after the opening quote. */
 static int line_quoted(
     struct tally_bytes *rest, uint8_t quote, struct tally_buf *out)
 {

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* The table of virtual paths, and the README generated from it. */
 #include <config.h>
 
 #include "fs/util/tree.h"
@@ -44,21 +45,19 @@ static const struct tree_row tree_rows[] = {
     DIR("", TREE_DIR, NULL),
     {"README", TREE_FILE, 0444, TREE_README, NULL, NULL, TREE_FOREVER,
 	"this text"},
-    DIR("keys", TREE_KEYS, "the values: every file is one key"),
-    DIR("cache", TREE_CACHE,
-	"the same for values that may go: after an hour, or for room"),
-    DIR("blobs", TREE_BLOBS, "large files, the same way"),
-    DIR("events", TREE_TOPICS,
-	"topics: append to one and all who follow it see"),
+    DIR("keys", TREE_KEYS, "values, one file per key"),
+    DIR("cache", TREE_CACHE, "values that expire and may be evicted"),
+    DIR("blobs", TREE_BLOBS, "large files"),
+    DIR("events", TREE_TOPICS, "event topics"),
     {"events/*", TREE_TOPIC, 0644, TREE_NOTHING, NULL, NULL, 0,
-	"a line is an event; tail -f follows, rm forgets it"},
-    DIR("ctl", TREE_DIR, "commands: one line is one command"),
+	"one event per line; subscribe with tail -f"},
+    DIR("ctl", TREE_DIR, "control files; read one for its usage"),
     CTL("ctl/cas", API "cas", "compare and swap"),
     CTL("ctl/cad", API "cad", "compare and delete"),
     CTL("ctl/setnx", API "setnx", "set if there is nothing yet"),
     CTL("ctl/bump", API "bump", "add to a number"),
     CTL("ctl/txn", API "txn", "change several keys, all or nothing"),
-    DIR("ctl/cache", TREE_DIR, "some of these for cache/"),
+    DIR("ctl/cache", TREE_DIR, "control files for the cache"),
     CTL("ctl/cache/cas", API "cache/cas", "compare and swap"),
     CTL("ctl/cache/setnx", API "cache/setnx", "set if there is nothing yet"),
     CTL("ctl/cache/bump", API "cache/bump", "add to a number"),
@@ -69,116 +68,122 @@ static const struct tree_row tree_rows[] = {
 	"requests a second that a client may make"),
     CTL("ctl/log-level", API "admin/config", "debug, info, warn or error"),
     {"ctl/last_error", TREE_FILE, 0444, TREE_LAST_ERROR, NULL, NULL, 0,
-	"what went wrong last, in words, for the user who reads it"},
-    DIR("watch", TREE_WATCHES,
-	"changes as they come: cat watch/app; ls shows none"),
+	"your most recent error message"},
+    DIR("watch", TREE_WATCHES, "change streams (not listed): cat watch/app"),
     {"watch/*", TREE_WATCH, 0444, TREE_NOTHING, NULL, NULL, 0,
-	"of keys that begin so, a line each; / is %2F, * is all"},
-    DIR("backups", TREE_BACKUPS, "backups; rm -r or rmdir of one deletes it"),
+	"changes under a prefix; / is %2F, * is all"},
+    DIR("backups", TREE_BACKUPS, "backups; delete one with rm -r or rmdir"),
     CTL("backups/new", API "backups",
 	"write a label: takes a backup, returns when it is verified"),
     LINK("backups/latest", TREE_LATEST, NULL, "the newest complete backup"),
     DIR("backups/*", TREE_BACKUP, "one backup"),
     {"backups/*/manifest.json", TREE_FILE, 0444, TREE_BACKUP_ROUTE, NULL,
-	"manifest.json", TREE_STATE_MS, "what is in it, with its hashes"},
+	"manifest.json", TREE_STATE_MS, "contents and checksums"},
     {"backups/*/status", TREE_FILE, 0444, TREE_BACKUP_ROUTE, NULL, "status",
-	TREE_STATE_MS, "how far it is"},
+	TREE_STATE_MS, "state and progress"},
     {"backups/*/verify", TREE_FILE, 0440, TREE_BACKUP_ROUTE, NULL, "verify", 0,
-	"reading this reads every byte of it again"},
+	"reading this file verifies the backup"},
     {"backups/*/data", TREE_DATA, 0440, TREE_NOTHING, NULL, "data",
-	TREE_FOREVER, "the archive itself, a tar"},
+	TREE_FOREVER, "the archive, in tar format"},
     DIR("metrics", TREE_DIR, "counters and rates"),
-    METRIC("metrics/prometheus", "/metrics", "for Prometheus"),
-    METRIC("metrics/json", "/stats", "the same as JSON"),
+    METRIC(
+	"metrics/prometheus", "/metrics", "all metrics in Prometheus format"),
+    METRIC("metrics/json", "/stats", "all metrics as JSON"),
     METRIC("metrics/rates.json", API "metrics/rates",
 	"operations per second over 1, 10 and 60 s"),
-    DIR("metrics/history", TREE_DIR, "what was, as CSV"),
+    DIR("metrics/history", TREE_DIR, "recent rates as CSV"),
     METRIC("metrics/history/1m.csv", API "metrics/history?window=1m",
 	"the last minute"),
     METRIC("metrics/history/5m.csv", API "metrics/history?window=5m",
 	"the last 5 minutes"),
     METRIC("metrics/history/1h.csv", API "metrics/history?window=1h",
 	"the last hour"),
-    DIR("metrics/ops", TREE_DIR, "one number a file"),
+    DIR("metrics/ops", TREE_DIR, "current rates, one number per file"),
     OPS("values"),
     OPS("cache"),
     OPS("events"),
     OPS("subscriptions"),
     OPS("blobs"),
     OPS("system"),
-    DIR("cluster", TREE_DIR, "the nodes and how they are"),
+    DIR("cluster", TREE_DIR, "cluster membership and health"),
     STATE("cluster/status.json", TREE_ROUTE, "/cluster", NULL,
-	"all of this directory as one document"),
-    LINK("cluster/leader", TREE_MEMBER_LINK, "leader",
-	"link to the member that leads"),
+	"cluster status as JSON"),
+    LINK("cluster/leader", TREE_MEMBER_LINK, "leader", "link to the leader"),
     LINK("cluster/self", TREE_MEMBER_LINK, "self",
-	"link to the node behind this mount"),
+	"link to the node serving this mount"),
     STATE("cluster/health", TREE_HEALTH, "/healthz", NULL,
-	"ok while the daemon's process works"),
+	"liveness: ok or an error"),
     STATE("cluster/ready", TREE_HEALTH, "/readyz", NULL,
-	"ok while it serves, else why not"),
+	"readiness: ok or an error"),
     STATE("cluster/alarms", TREE_ALARMS, "/status", NULL,
-	"one a line; empty is good"),
+	"active alarms, one per line"),
     DIR("cluster/members", TREE_MEMBERS, "one directory for each node"),
     DIR("cluster/members/*", TREE_DIR, "one node"),
-    MEMBER("address", "where its peers reach it"),
+    MEMBER("address", "peer address"),
     MEMBER("role", "voter, standby or spare"),
     MEMBER("state", "leader, follower, unknown"),
-    MEMBER("match_index", "what it surely has of the log"),
-    MEMBER("lag_entries", "how many entries it is behind"),
-    MEMBER("lag_ms", "and how long"),
-    MEMBER("last_contact_ms", "since the leader heard of it"),
-    MEMBER("version", "of its program"),
+    MEMBER("match_index", "last log index known to be replicated"),
+    MEMBER("lag_entries", "replication lag in log entries"),
+    MEMBER("lag_ms", "replication lag in milliseconds"),
+    MEMBER("last_contact_ms", "time since its last message to the leader"),
+    MEMBER("version", "tallyd version"),
     {"auth", TREE_DIR, 0700, TREE_NOTHING, NULL, NULL, 0,
-	"who may use the API; for root"},
+	"API credentials (administrators only)"},
     DIR("auth/keys", TREE_API_KEYS, "one directory for each API key"),
     DIR("auth/keys/*", TREE_DIR, "one key, by its id"),
-    API_KEY("key_name", "what it was called"),
+    API_KEY("key_name", "name"),
     API_KEY("role", "readonly, readwrite or admin"),
-    API_KEY("tenant", "whose data it is for"),
-    API_KEY("prefix", "names that it may use begin so"),
-    API_KEY("created", "when it was made"),
-    API_KEY("expires", "when it ends; empty: never"),
+    API_KEY("tenant", "tenant that the key can access"),
+    API_KEY("prefix", "path prefix that the key is restricted to"),
+    API_KEY("created", "creation time"),
+    API_KEY("expires", "expiry time; empty if none"),
     STATE("limits.json", TREE_ROUTE, API "limits", NULL,
-	"what this tenant uses and may use"),
-    STATE("status.json", TREE_ROUTE, "/status", NULL,
-	"everything about this node, one document"),
+	"usage and quotas of this tenant"),
+    STATE("status.json", TREE_ROUTE, "/status", NULL, "node status as JSON"),
     STATE("config", TREE_ROUTE, API "config", NULL,
-	"the settings in effect and where each comes from"),
+	"effective settings and their sources"),
 };
 
 enum { TREE_ROWS = sizeof(tree_rows) / sizeof(tree_rows[0]) };
 
+/* tests/fs/readme.sh executes the lines that start with "$". */
 static const char tree_intro[] =
-    "TallyFS: a replicated key store, used through files.\n"
+    "This is a TallyFS mount: a replicated key-value, blob and event store.\n"
+    "Run the examples in this directory. See tallyfs(8) for details.\n"
     "\n"
-    "  echo v > keys/app/db/host        set a value, durable when it returns\n"
-    "  cat keys/app/db/host             read it\n"
-    "  echo line >> keys/app/log        append, atomic on all nodes\n"
-    "  mv keys/app/new keys/app/cur     replace at once\n"
-    "  rm -r keys/app                   and so on: they are files\n"
-    "  setfattr -n user.tally.ttl -v 60 keys/k      expires in a minute\n"
-    "  getfattr -n user.tally.hash keys/k           also revision, version\n"
-    "  cp root.img blobs/               large files, of any size\n"
-    "  echo done >> events/jobs         tell everybody who follows it\n"
+    "Each file under keys/ is one key. Writes are replicated and durable.\n"
     "\n"
-    "A value is written by one command, whole, and readers see the old or the\n"
-    "new one. A new file is there with its first bytes, or when it is closed.\n"
+    "  $ mkdir -p keys/demo\n"
+    "  $ echo db1 >keys/demo/host              # set a value\n"
+    "  $ cat keys/demo/host\n"
+    "  $ echo started >>keys/demo/log          # append atomically\n"
+    "  $ echo db2 >keys/demo/new\n"
+    "  $ mv keys/demo/new keys/demo/host       # replace atomically\n"
+    "  $ setfattr -n user.tally.ttl -v 60 keys/demo/log  # expire in 60 s\n"
+    "  $ getfattr -n user.tally.revision keys/demo/host\n"
+    "  $ cp README blobs/demo                  # blobs/ is for large files\n"
+    "  $ echo deployed >>events/demo           # publish an event\n"
     "\n"
-    "Commands are lines of JSON. The write fails if the command fails, so a\n"
-    "shell sees it; ctl/last_error says why. Reading from the same descriptor\n"
-    "gives the answers; cat of a command says how it is used.\n"
+    "Each line written to a control file is one command, given as shell\n"
+    "words or as JSON. Lines starting with # are comments. If the command\n"
+    "fails, the write fails and ctl/last_error gives the reason.\n"
     "\n"
-    "  echo '{\"key\":\"n\",\"old_value\":\"1\",\"new_value\":\"2\"}' > "
-    "ctl/cas\n"
-    "  exec 3<>ctl/bump; echo 'n +5' >&3; cat <&3; exec 3>&-\n"
-    "  echo nightly > backups/new && ls backups\n"
+    "  $ cat ctl/cas                           # show the usage\n"
+    "  $ echo 'demo/n +1' >ctl/bump\n"
+    "  $ exec 3<>ctl/bump; echo 'demo/n +5' >&3; cat <&3; exec 3>&-\n"
+    "  $ echo demo >backups/new && ls backups\n"
+    "  $ rm -r keys/demo blobs/demo events/demo\n"
     "\n"
-    "Errors: EROFS no quorum, nothing done; ETIMEDOUT nobody knows whether it\n"
-    "was done; ECANCELED the comparison failed; EAGAIN not readable now; "
-    "EFBIG\n"
-    "too large; EDQUOT, ENOSPC no room; EBUSY too many requests.\n"
-    "\n";
+    "Errors:\n"
+    "    EROFS           no quorum; the write was not applied\n"
+    "    ETIMEDOUT       the write may or may not have been applied\n"
+    "    ECANCELED       a comparison failed\n"
+    "    EAGAIN          temporarily unreadable; try again\n"
+    "    EFBIG           the value is too large; use blobs/\n"
+    "    EDQUOT, ENOSPC  the quota is exceeded, or the store is full\n"
+    "    EBUSY           too many requests\n"
+    "\n"
+    "Files:\n";
 
 const struct tree_row *tree_root(void)
 {

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The fixed part of the mount: every path that is not a key is one row of
- * tree.c's table, with its mode, where its content comes from and the line that
- * README says about it. Constant, so safe from any thread.
+ * The layout of the mount: one row per virtual path, giving its mode, content
+ * source and README description. Rows are immutable and may be used from any
+ * thread.
  */
 #ifndef TALLY_FS_UTIL_TREE_H
 #define TALLY_FS_UTIL_TREE_H
@@ -15,75 +15,75 @@
 
 enum tree_kind {
 	TREE_DIR,
-	TREE_KEYS,   /* the root of the entries */
-	TREE_CACHE,  /* the same of cached values */
-	TREE_BLOBS,  /* and of blobs */
-	TREE_TOPICS, /* names are topics of events */
+	TREE_KEYS,   /* root of the key namespace */
+	TREE_CACHE,  /* root of the cache namespace */
+	TREE_BLOBS,  /* root of the blob namespace */
+	TREE_TOPICS, /* directory of event topics */
 	TREE_TOPIC,
-	TREE_BACKUPS,  /* names are the ids of backups, and some rows */
-	TREE_BACKUP,   /* one of them; its files can be removed */
-	TREE_MEMBERS,  /* names are the ids of members */
-	TREE_API_KEYS, /* likewise */
+	TREE_BACKUPS,  /* directory of backup IDs and fixed rows */
+	TREE_BACKUP,   /* one backup; its files can be unlinked */
+	TREE_MEMBERS,  /* directory of member IDs */
+	TREE_API_KEYS, /* directory of API key IDs */
 	TREE_FILE,
 	TREE_LINK,
-	TREE_CTL,     /* takes command lines */
+	TREE_CTL,     /* control file */
 	TREE_DATA,    /* streamed */
 	TREE_WATCHES, /* any name is a watch, none is listed */
 	TREE_WATCH,
 };
 
-/* How a file or link is rendered; arg is the row's. */
+/* Source of a file's content. route and arg are fields of its row. */
 enum tree_render {
 	TREE_NOTHING,
 	TREE_README,
-	TREE_ROUTE,  /* the body that route answers */
-	TREE_HEALTH, /* ok, or what is wrong, by route */
+	TREE_ROUTE,  /* response body of route */
+	TREE_HEALTH, /* status or error reported by route */
 	TREE_ALARMS,
-	TREE_MEMBER,      /* field arg of the member whose directory it is in */
-	TREE_API_KEY,     /* the same of an API key */
-	TREE_MEMBER_LINK, /* to the member that field arg of /cluster names */
-	TREE_LATEST,      /* to the newest complete backup */
-	TREE_BACKUP_ROUTE, /* what backups/ID/arg answers */
+	TREE_MEMBER,       /* field arg of the enclosing member */
+	TREE_API_KEY,      /* field arg of the enclosing API key */
+	TREE_MEMBER_LINK,  /* to the member that field arg of /cluster names */
+	TREE_LATEST,       /* to the newest complete backup */
+	TREE_BACKUP_ROUTE, /* response body of backups/ID/arg */
 	TREE_LAST_ERROR,
-	TREE_USAGE, /* of a command, and the caller's last answers */
+	TREE_USAGE, /* usage and history of a control file */
 };
 
 struct tree_row {
-	const char *path; /* "*" is any name that the directory's kind has */
+	const char *path; /* "*" stands for a dynamic name */
 	enum tree_kind kind;
 	uint32_t mode; /* permission bits */
 	enum tree_render render;
 	const char *route;
 	const char *arg;
-	unsigned age_ms; /* an older rendering is made again */
+	unsigned age_ms; /* how long content is cached */
 	const char *help;
 };
 
 const struct tree_row *tree_root(void);
-/* The row of a name in a directory; NULL if there is none. For a name that
- * matches "*" somebody must still ask whether it exists. */
+/* Return the row for name in dir, or NULL. For a "*" row the caller must check
+ * that the name exists. */
 const struct tree_row *tree_child(const struct tree_row *dir, const char *name);
-/* The rows of a directory one after the other, from *at = 0; NULL at the end.
- * A "*" row comes too. */
+/* Iterate over the rows in dir, including "*". Start with *at = 0; NULL marks
+ * the end. */
 const struct tree_row *tree_next(const struct tree_row *dir, size_t *at);
 bool tree_is_any(const struct tree_row *row);
-/* Last component of its path. */
+/* Return the last component of the row's path. */
 const char *tree_name(const struct tree_row *row);
-/* Node id of a row whose path has no "*". */
-/* Of a row, and back: for notes that another process reads. 0 and NULL: none.
- */
+/* Convert between rows and the numbers used in recovery records. NULL is 0. */
 unsigned tree_number(const struct tree_row *row);
 const struct tree_row *tree_numbered(unsigned number);
-/* Changes with the rows, so that such notes are not misread. */
+/* Return a hash of the layout, to detect recovery records from another
+ * version. */
 uint64_t tree_stamp(void);
+/* Return the inode number of a row whose path contains no "*". */
 uint64_t tree_id(const struct tree_row *row);
-/* A directory that is always there. */
+/* Return true for a directory that always exists. */
 bool tree_is_fixed(const struct tree_row *row);
 bool tree_is_dir(const struct tree_row *row);
-/* Does rendering it take so long that only open may do it? */
+/* Return true if the file is too expensive to render for stat(2). */
 bool tree_is_slow(const struct tree_row *row);
 
-/* The content of README. */
+/* Append the content of README. */
 void tree_readme(struct tally_buf *out);
 
 #endif

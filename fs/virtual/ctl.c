@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// Sessions, line by line, and what is kept for each user. What a verb does is
-// in ctl_verb.c.
+/* Control file sessions, and the per-user response history. */
 #include <config.h>
 
 #include "fs/virtual/ctl.h"
@@ -26,10 +24,12 @@ struct ctl_user {
 	bool known;
 	tally_msec used_ms;
 	char error[1024];
-	struct ctl_kept {
-		char *text[CTL_KEPT]; /* a ring */
+	tally_nsec error_ns;
+	struct ctl_history {
+		char *text[CTL_HISTORY]; /* ring buffer */
 		size_t next;
-	} kept[CTL_VERBS];
+		tally_nsec mtime_ns;
+	} history[CTL_VERBS];
 };
 
 struct ctl {
@@ -39,14 +39,15 @@ struct ctl {
 
 struct ctl_session {
 	const struct ctl_verb *verb;
-	int32_t pid; /* who opened it */
+	int32_t pid; /* process that opened the file */
 	bool readable;
-	pthread_mutex_t run; /* one line at a time; of what follows */
+	pthread_mutex_t
+	    run; /* serializes commands; protects line and refused* */
 	struct line line;
 	struct tally_buf refused; /* a line that failed in a longer write */
 	int refused_err;
-	pthread_mutex_t lock; /* of the answers */
-	struct tally_buf answers;
+	pthread_mutex_t lock; /* protects responses */
+	struct tally_buf responses;
 };
 
 struct ctl *ctl_new(void)
@@ -60,8 +61,8 @@ struct ctl *ctl_new(void)
 static void ctl_user_fini(struct ctl_user *u)
 {
 	for (size_t v = 0; v < CTL_VERBS; v++)
-		for (size_t i = 0; i < CTL_KEPT; i++)
-			free(u->kept[v].text[i]);
+		for (size_t i = 0; i < CTL_HISTORY; i++)
+			free(u->history[v].text[i]);
 	*u = (struct ctl_user){0};
 }
 
@@ -75,7 +76,8 @@ void ctl_free(struct ctl *ctl)
 	free(ctl);
 }
 
-/* What is kept for uid; with add, in the place of who came least lately. */
+/* Find the state of uid. With add, create it if necessary by evicting the least
+ * recently used entry. */
 static struct ctl_user *ctl_user(struct ctl *ctl, uint32_t uid, bool add)
 {
 	struct ctl_user *oldest = &ctl->users[0];
@@ -111,9 +113,10 @@ void ctl_note(struct fs *fs, const struct caller *c, const char *what,
 	tally_clock_rfc3339(tally_clock_real_ns(), when);
 	(void)pthread_mutex_lock(&ctl->lock);
 	u = ctl_user(ctl, c->uid, true);
+	u->error_ns = tally_clock_real_ns();
 	(void)snprintf(u->error, sizeof(u->error), "%s %s%s%s: %s (%s)", when,
 	    what, name ? " " : "", name ? name : "", text, tally_err_name(err));
-	for (char *p = u->error; *p; p++) /* one line, whatever the name is */
+	for (char *p = u->error; *p; p++) /* names may contain newlines */
 		if ((unsigned char)*p < 0x20)
 			*p = '?';
 	(void)pthread_mutex_unlock(&ctl->lock);
@@ -131,6 +134,33 @@ void ctl_last_error(struct fs *fs, uint32_t uid, struct tally_buf *out)
 	(void)pthread_mutex_unlock(&ctl->lock);
 }
 
+tally_nsec ctl_mtime(struct fs *fs, const struct tree_row *row, uint32_t uid)
+{
+	struct ctl *ctl = fs->ctl;
+	const struct ctl_user *u;
+	tally_nsec ns = 0;
+
+	(void)pthread_mutex_lock(&ctl->lock);
+	u = ctl_user(ctl, uid, false);
+	if (u && row->kind == TREE_CTL)
+		ns = u->history[ctl_verb_find(row)->index].mtime_ns;
+	else if (u)
+		ns = u->error_ns;
+	(void)pthread_mutex_unlock(&ctl->lock);
+	return ns ? ns : fs->began_ns;
+}
+
+/* Append text with every line turned into a comment. */
+static void ctl_put_comment(struct tally_buf *out, const char *text)
+{
+	while (*text) {
+		int len = (int)strcspn(text, "\n");
+
+		tally_buf_printf(out, "#%s%.*s\n", len ? " " : "", len, text);
+		text += len + (text[len] == '\n');
+	}
+}
+
 void ctl_usage(struct fs *fs, const struct tree_row *row, uint32_t uid,
     struct tally_buf *out)
 {
@@ -138,34 +168,35 @@ void ctl_usage(struct fs *fs, const struct tree_row *row, uint32_t uid,
 	struct ctl *ctl = fs->ctl;
 	struct ctl_user *u;
 
-	tally_buf_str(out, verb->usage);
+	ctl_put_comment(out, verb->usage);
 	(void)pthread_mutex_lock(&ctl->lock);
 	u = ctl_user(ctl, uid, false);
-	for (size_t i = 0; u && i < CTL_KEPT; i++) {
-		const struct ctl_kept *k = &u->kept[verb->index];
-		const char *text = k->text[(k->next + i) % CTL_KEPT];
+	for (size_t i = 0; u && i < CTL_HISTORY; i++) {
+		const struct ctl_history *k = &u->history[verb->index];
+		const char *text = k->text[(k->next + i) % CTL_HISTORY];
 
 		if (text)
-			tally_buf_printf(out, "%s\n", text);
+			ctl_put_comment(out, text);
 	}
 	(void)pthread_mutex_unlock(&ctl->lock);
 }
 
-static void ctl_keep(struct fs *fs, uint32_t uid, const struct ctl_verb *verb,
-    const struct tally_buf *answer)
+static void ctl_record(struct fs *fs, uint32_t uid, const struct ctl_verb *verb,
+    const struct tally_buf *response)
 {
 	static const char omitted[] =
-	    "{\"note\":\"an answer too long to keep\"}";
+	    "{\"note\":\"response too long for the history\"}";
 	struct ctl *ctl = fs->ctl;
-	struct ctl_kept *k;
+	struct ctl_history *k;
 	char **slot;
 
 	(void)pthread_mutex_lock(&ctl->lock);
-	k = &ctl_user(ctl, uid, true)->kept[verb->index];
-	slot = &k->text[k->next++ % CTL_KEPT];
+	k = &ctl_user(ctl, uid, true)->history[verb->index];
+	slot = &k->text[k->next++ % CTL_HISTORY];
+	k->mtime_ns = tally_clock_real_ns();
 	free(*slot);
-	*slot = answer->len <= CTL_KEPT_MAX
-		    ? tally_memdup(answer->p, answer->len)
+	*slot = response->len <= CTL_HISTORY_MAX
+		    ? tally_memdup(response->p, response->len)
 		    : tally_strdup(omitted);
 	(void)pthread_mutex_unlock(&ctl->lock);
 }
@@ -182,7 +213,7 @@ struct ctl_session *ctl_session_new(
 	(void)pthread_mutex_init(&s->lock, NULL);
 	line_init(&s->line, remote_max_value(fs->remote) + CTL_LINE_EXTRA);
 	tally_buf_init(&s->refused, SIZE_MAX);
-	tally_buf_init(&s->answers, CTL_UNREAD_MAX);
+	tally_buf_init(&s->responses, CTL_UNREAD_MAX);
 	return s;
 }
 
@@ -192,104 +223,106 @@ void ctl_session_free(struct ctl_session *s)
 		return;
 	line_fini(&s->line);
 	tally_buf_fini(&s->refused);
-	tally_buf_fini(&s->answers);
+	tally_buf_fini(&s->responses);
 	(void)pthread_mutex_destroy(&s->run);
 	(void)pthread_mutex_destroy(&s->lock);
 	free(s);
 }
 
-/* An answer for who reads back; when nobody does, the oldest go. */
-static void ctl_answer(struct ctl_session *s, const struct tally_buf *answer)
+/* Queue a response for read(2), dropping the oldest ones if the queue is
+ * full. */
+static void ctl_queue_response(
+    struct ctl_session *s, const struct tally_buf *response)
 {
-	struct tally_buf *b = &s->answers;
+	struct tally_buf *b = &s->responses;
 
-	if (!s->readable || answer->len + 1 > CTL_UNREAD_MAX)
+	if (!s->readable || response->len + 1 > CTL_UNREAD_MAX)
 		return;
 	(void)pthread_mutex_lock(&s->lock);
-	while (b->len && b->len + answer->len + 1 > CTL_UNREAD_MAX) {
+	while (b->len && b->len + response->len + 1 > CTL_UNREAD_MAX) {
 		uint8_t *nl = memchr(b->p, '\n', b->len);
 
 		tally_buf_drop(b, nl ? (size_t)(nl - b->p) + 1 : b->len);
 	}
-	tally_buf_put(b, answer->p, answer->len);
+	tally_buf_put(b, response->p, response->len);
 	tally_buf_u8(b, '\n');
-	if (b->err) /* no memory: better no answers than half a one */
+	if (b->err) /* never expose a partial response */
 		tally_buf_reset(b);
 	(void)pthread_mutex_unlock(&s->lock);
 }
 
-/* The error table's body, when the daemon gave none. */
+/* Format a local error like an error response from the daemon. */
 static void ctl_put_error(
-    const struct caller *c, int err, struct tally_buf *answer)
+    const struct caller *c, int err, struct tally_buf *response)
 {
 	const char *text = c->msg.text[0] ? c->msg.text : tally_err_text(err);
 
-	tally_buf_reset(answer);
-	tally_buf_str(answer, "{");
-	tally_json_member(answer, "error", tally_bytes_str(text));
-	tally_buf_printf(answer, ",\"code\":\"%s\"}", tally_err_name(err));
+	tally_buf_reset(response);
+	tally_buf_str(response, "{");
+	tally_json_member(response, "error", tally_bytes_str(text));
+	tally_buf_printf(response, ",\"code\":\"%s\"}", tally_err_name(err));
 }
 
-/* An answer is one line. */
-static void ctl_one_line(struct tally_buf *answer)
+/* Reduce a JSON response to one line. */
+static void ctl_one_line(struct tally_buf *response)
 {
-	while (answer->len && answer->p[answer->len - 1] == '\n')
-		answer->len--;
-	if (!answer->len || !memchr(answer->p, '\n', answer->len))
+	while (response->len && response->p[response->len - 1] == '\n')
+		response->len--;
+	if (!response->len || !memchr(response->p, '\n', response->len))
 		return;
-	tally_buf_u8(answer, 0);
-	if (!answer->err) {
-		cJSON_Minify((char *)answer->p);
-		answer->len = strlen((const char *)answer->p);
+	tally_buf_u8(response, 0);
+	if (!response->err) {
+		cJSON_Minify((char *)response->p);
+		response->len = strlen((const char *)response->p);
 	}
 }
 
 static int ctl_run(struct fs *fs, struct caller *c, struct ctl_session *s,
     struct tally_bytes line)
 {
-	struct tally_buf answer;
+	struct tally_buf response;
 	int err;
 
 	line = line_trim(line);
-	if (!line.len && !s->verb->may_be_empty)
+	if (line.len ? *line.p == '#' : !s->verb->may_be_empty)
 		return 0;
 	c->msg.text[0] = '\0';
-	tally_buf_init(&answer, REMOTE_ANSWER_MAX);
-	err = s->verb->run(fs, c, s->verb, line, &answer);
-	if (!err) /* who asked for it is to see it at once */
+	tally_buf_init(&response, REMOTE_ANSWER_MAX);
+	err = s->verb->run(fs, c, s->verb, line, &response);
+	if (!err) /* make the change visible before write(2) returns */
 		(void)invalidator_catch_up(fs, c);
-	ctl_one_line(&answer);
-	if (answer.err || (err && (!answer.len || *answer.p != '{')))
-		ctl_put_error(c, err ? err : answer.err, &answer);
-	ctl_answer(s, &answer);
-	ctl_keep(fs, c->uid, s->verb, &answer);
+	ctl_one_line(&response);
+	if (response.err || (err && (!response.len || *response.p != '{')))
+		ctl_put_error(c, err ? err : response.err, &response);
+	ctl_queue_response(s, &response);
+	ctl_record(fs, c->uid, s->verb, &response);
 	if (err)
 		ctl_note(fs, c, s->verb->path, NULL, err);
-	tally_buf_fini(&answer);
+	tally_buf_fini(&response);
 	return err;
 }
 
-/* A line that cannot be taken in. */
+/* Report a line that could not be buffered. */
 static int ctl_refuse(
     struct fs *fs, struct caller *c, struct ctl_session *s, enum line_what what)
 {
 	int err = what == LINE_NOMEM ? TALLY_ENOMEM : TALLY_EMSGSIZE;
-	struct tally_buf answer;
+	struct tally_buf response;
 
 	if (err == TALLY_EMSGSIZE)
 		(void)tally_fail(&c->msg, err,
-		    "a command is at most %zu bytes long", s->line.max);
-	tally_buf_init(&answer, CTL_KEPT_MAX);
-	ctl_put_error(c, err, &answer);
-	ctl_answer(s, &answer);
+		    "command is longer than %zu bytes", s->line.max);
+	tally_buf_init(&response, CTL_HISTORY_MAX);
+	ctl_put_error(c, err, &response);
+	ctl_queue_response(s, &response);
 	ctl_note(fs, c, s->verb->path, NULL, err);
-	tally_buf_fini(&answer);
+	tally_buf_fini(&response);
 	return err;
 }
 
-/* The kernel cuts a long write(2) into several requests, and a failure in a
- * later one is a short count: the caller then sends the same bytes again and
- * must meet the same failure, but nothing may run twice. */
+/* A failure after the start of a write(2) is reported as a short count, so the
+ * caller writes the failed line again. Detect that retry and return the same
+ * error without running the command twice. */
 static bool ctl_was_refused(
     struct ctl_session *s, struct tally_bytes bytes, int *out_err)
 {
@@ -310,8 +343,8 @@ static void ctl_remember_refused(
 	s->refused_err = s->refused.err ? 0 : err;
 }
 
-/* The next line of *rest. *out_bytes is what it takes of *rest, which moves
- * behind it; *out_none: there is no whole one. */
+/* Consume and run the next line of *rest. *out_bytes receives the consumed
+ * bytes; *out_none is set if there was no complete line. */
 static int ctl_write_line(struct fs *fs, struct caller *c,
     struct ctl_session *s, struct tally_bytes *rest,
     struct tally_bytes *out_bytes, bool *out_none)
@@ -328,8 +361,8 @@ static int ctl_write_line(struct fs *fs, struct caller *c,
 	return ctl_run(fs, c, s, line);
 }
 
-/* Run lines of body until one fails; *out_done is where the failed one begins,
- * and 0 if it is the first. */
+/* Run lines until one fails. *out_done receives the offset of the failed line,
+ * or body.len. */
 static int ctl_write_lines(struct fs *fs, struct caller *c,
     struct ctl_session *s, struct tally_bytes body, size_t *out_done)
 {
@@ -375,7 +408,7 @@ bool ctl_began(struct ctl_session *s)
 	bool began;
 
 	if (pthread_mutex_trylock(&s->run))
-		return true; /* by another thread, which will say */
+		return true; /* another thread is writing */
 	began = line_began(&s->line);
 	(void)pthread_mutex_unlock(&s->run);
 	return began;
@@ -384,21 +417,21 @@ bool ctl_began(struct ctl_session *s)
 void ctl_read(struct ctl_session *s, size_t len, struct tally_buf *out)
 {
 	(void)pthread_mutex_lock(&s->lock);
-	if (len > s->answers.len)
-		len = s->answers.len;
-	tally_buf_put(out, s->answers.p, len);
-	tally_buf_drop(&s->answers, len);
+	if (len > s->responses.len)
+		len = s->responses.len;
+	tally_buf_put(out, s->responses.p, len);
+	tally_buf_drop(&s->responses, len);
 	(void)pthread_mutex_unlock(&s->lock);
 }
 
-/* The rest without a line end. */
+/* Run a final line that has no newline. */
 static int ctl_finish(struct fs *fs, struct caller *c, struct ctl_session *s)
 {
 	struct tally_bytes line;
 	int err = 0;
 
 	if (pthread_mutex_trylock(&s->run))
-		return 0; /* a command is running: it is not the end yet */
+		return 0; /* a write is still in progress */
 	if (line_last(&s->line, &line))
 		err = ctl_run(fs, c, s, line);
 	(void)pthread_mutex_unlock(&s->run);
@@ -415,7 +448,8 @@ void ctl_release(struct fs *fs, struct caller *c, struct ctl_session *s)
 	int err = ctl_finish(fs, c, s);
 
 	if (err)
-		tally_log(TALLY_LOG_WARN, "a command failed after its close",
+		tally_log(TALLY_LOG_WARN,
+		    "control command failed after the file was closed",
 		    F_STR("command", s->verb->path), F_ERR(err),
 		    F_STR("text", c->msg.text), F_END);
 }

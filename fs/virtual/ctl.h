@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Command files: each line that is written runs as one command of the HTTP
- * API, before the write returns. Answers are read
- * back from the same descriptor; the last ones of each user, and the text of
- * its last failure, are kept.
+ * Control files. Each line written runs one API operation before write(2)
+ * returns; lines starting with '#' are comments. Responses can be read from the
+ * same descriptor. Each user's recent responses and last error are retained.
+ * All functions are thread-safe.
  */
 #ifndef TALLY_FS_VIRTUAL_CTL_H
 #define TALLY_FS_VIRTUAL_CTL_H
@@ -15,42 +15,48 @@
 #include "fs/util/tree.h"
 
 enum {
-	CTL_LINE_EXTRA = 65536, /* a line holds a value and this much more */
-	CTL_KEPT = 16,          /* answers of a user and a command */
-	CTL_KEPT_MAX = 4096,    /* bytes of one of them */
-	CTL_USERS_MAX = 64,     /* users remembered; the oldest is forgotten */
-	CTL_UNREAD_MAX = 4 << 20, /* bytes of answers that nobody reads */
+	CTL_LINE_EXTRA = 65536,   /* line limit, in addition to one value */
+	CTL_HISTORY = 16,         /* responses retained per user and file */
+	CTL_HISTORY_MAX = 4096,   /* bytes per retained response */
+	CTL_USERS_MAX = 64,       /* users with a history (LRU) */
+	CTL_UNREAD_MAX = 4 << 20, /* bytes of unread responses per session */
 };
 
 struct ctl;
-struct ctl_session; /* of one open command file */
+struct ctl_session; /* state of one open control file */
 
 struct ctl *ctl_new(void);
 void ctl_free(struct ctl *ctl);
 
-/* readable: answers are kept until they are read. */
+/* Start a session for process pid. If readable, responses are queued for
+ * ctl_read. */
 struct ctl_session *ctl_session_new(
     struct fs *fs, const struct tree_row *row, int32_t pid, bool readable);
 void ctl_session_free(struct ctl_session *s);
-/* Run the complete lines in body. *out_done is how much of it was taken: less
- * than all if a later line failed, so that the next write meets its error. */
+/* Run the complete lines in body. *out_done receives the number of bytes
+ * consumed. It is short if a line other than the first failed; the next write
+ * then returns that error. */
 int ctl_write(struct fs *fs, struct caller *c, struct ctl_session *s,
     struct tally_bytes body, size_t *out_done) TALLY_MUST_CHECK;
-/* Answers so far that were not read yet, at most len bytes. */
+/* Move up to len bytes of unread responses to out. */
 void ctl_read(struct ctl_session *s, size_t len, struct tally_buf *out);
-/* Is there the beginning of a line? */
+/* Return true if an unterminated line is buffered. */
 bool ctl_began(struct ctl_session *s);
-/* A line without its end runs when the process that opened it closes it. */
+/* Run an unterminated line if the caller is the process that opened the
+ * file. */
 int ctl_flush(
     struct fs *fs, struct caller *c, struct ctl_session *s) TALLY_MUST_CHECK;
-/* ... or with the last handle. */
+/* Run an unterminated line at the last close, logging any failure. */
 void ctl_release(struct fs *fs, struct caller *c, struct ctl_session *s);
 
-/* How a command is used, and the last answers that uid got. */
+/* Append the file's usage and uid's recent responses. Every line is a comment,
+ * so writing the text back runs nothing. */
 void ctl_usage(struct fs *fs, const struct tree_row *row, uint32_t uid,
     struct tally_buf *out);
 void ctl_last_error(struct fs *fs, uint32_t uid, struct tally_buf *out);
-/* Remember a failure of uid for ctl/last_error; name may be NULL. */
+/* Return when a control file or ctl/last_error last changed for uid. */
+tally_nsec ctl_mtime(struct fs *fs, const struct tree_row *row, uint32_t uid);
+/* Record the caller's error for ctl/last_error. name may be NULL. */
 void ctl_note(struct fs *fs, const struct caller *c, const char *what,
     const char *name, int err);
 

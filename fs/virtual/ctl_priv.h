@@ -14,10 +14,10 @@ struct ctl_verb {
 	size_t index;
 	bool may_be_empty;
 	const char *usage;
-	/* Run one line, without blanks at its ends. answer gets the daemon's
+	/* Run one line, without blanks at its ends. response gets the daemon's
 	 * JSON, also of a refusal; it may stay empty when there is none. */
 	int (*run)(struct fs *fs, struct caller *c, const struct ctl_verb *v,
-	    struct tally_bytes line, struct tally_buf *answer);
+	    struct tally_bytes line, struct tally_buf *response);
 	const char *route;
 	/* Words instead of JSON, made into the JSON body; NULL: there are
 	 * none. */

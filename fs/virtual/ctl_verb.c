@@ -26,24 +26,27 @@ static const char *ctl_id(const cJSON *body)
 }
 
 static int ctl_run_json(struct fs *fs, struct caller *c,
-    const struct ctl_verb *v, struct tally_bytes line, struct tally_buf *answer)
+    const struct ctl_verb *v, struct tally_bytes line,
+    struct tally_buf *response)
 {
 	cJSON *json = cJSON_ParseWithLength((const char *)line.p, line.len);
 	int err;
 
-	err = remote_post(fs->remote, c, v->route, line, ctl_id(json), answer);
+	err =
+	    remote_post(fs->remote, c, v->route, line, ctl_id(json), response);
 	cJSON_Delete(json);
 	return err;
 }
 
 static int ctl_run_line(struct fs *fs, struct caller *c,
-    const struct ctl_verb *v, struct tally_bytes line, struct tally_buf *answer)
+    const struct ctl_verb *v, struct tally_bytes line,
+    struct tally_buf *response)
 {
 	struct tally_buf body;
 	int err;
 
 	if (*line.p == '{')
-		return ctl_run_json(fs, c, v, line, answer);
+		return ctl_run_json(fs, c, v, line, response);
 	if (!v->words)
 		return tally_fail(&c->msg, TALLY_EINVAL,
 		    "a command is one line of JSON; `cat %s` shows how",
@@ -52,17 +55,18 @@ static int ctl_run_line(struct fs *fs, struct caller *c,
 	err = v->words(c, line, &body);
 	if (!err)
 		err = remote_post(fs->remote, c, v->route,
-		    tally_buf_bytes(&body), NULL, answer);
+		    tally_buf_bytes(&body), NULL, response);
 	tally_buf_fini(&body);
 	return err;
 }
 
 static int ctl_run_reload(struct fs *fs, struct caller *c,
-    const struct ctl_verb *v, struct tally_bytes line, struct tally_buf *answer)
+    const struct ctl_verb *v, struct tally_bytes line,
+    struct tally_buf *response)
 {
 	(void)line;
 	return remote_post(
-	    fs->remote, c, v->route, tally_bytes_str("{}"), NULL, answer);
+	    fs->remote, c, v->route, tally_bytes_str("{}"), NULL, response);
 }
 
 /* An integer as bump takes it: digits, a sign before them or not. */
@@ -259,17 +263,17 @@ static int ctl_backup_parse(struct caller *c, struct tally_bytes line,
 	return label->err;
 }
 
-/* {"id":"..."} from an answer, as a path component. */
+/* {"id":"..."} from an response, as a path component. */
 static bool ctl_backup_id(
-    const struct tally_buf *answer, char *out, size_t size)
+    const struct tally_buf *response, char *out, size_t size)
 {
 	cJSON *json = NULL;
 	const char *id;
 	bool ok;
 
-	if (answer->len)
-		json =
-		    cJSON_ParseWithLength((const char *)answer->p, answer->len);
+	if (response->len)
+		json = cJSON_ParseWithLength(
+		    (const char *)response->p, response->len);
 	id = render_id(json);
 	ok = id && strlen(id) < size;
 	if (ok)
@@ -310,7 +314,8 @@ static int ctl_backup_state(
 	text = cJSON_GetStringValue(
 	    cJSON_GetObjectItemCaseSensitive(json, "error"));
 	if (!state)
-		err = tally_fail(&c->msg, TALLY_EIO, "no state in the answer");
+		err =
+		    tally_fail(&c->msg, TALLY_EIO, "no state in the response");
 	else if (strcmp(state, "running") == 0)
 		err = TALLY_EAGAIN;
 	else if (strcmp(state, "complete") != 0)
@@ -334,13 +339,13 @@ static bool ctl_sleep(struct caller *c, long ms)
 }
 
 static int ctl_backup_wait(
-    struct fs *fs, struct caller *c, const char *id, struct tally_buf *answer)
+    struct fs *fs, struct caller *c, const char *id, struct tally_buf *response)
 {
 	long pause = CTL_POLL_MS;
 	int err;
 
 	for (;;) {
-		err = ctl_backup_state(fs, c, id, answer);
+		err = ctl_backup_state(fs, c, id, response);
 		if (err != TALLY_EAGAIN)
 			break;
 		if (!ctl_sleep(c, pause)) {
@@ -355,16 +360,17 @@ static int ctl_backup_wait(
 		    "interrupted; the backup goes on, see backups/%s/status",
 		    id);
 	if (!err)
-		err = ctl_backup_get(fs, c, id, "", answer);
+		err = ctl_backup_get(fs, c, id, "", response);
 	else
-		tally_buf_reset(answer);
+		tally_buf_reset(response);
 	return err;
 }
 
 /* The daemon works, this write only waits: so that it can be interrupted, and
  * a broken connection breaks nothing. */
 static int ctl_run_backup(struct fs *fs, struct caller *c,
-    const struct ctl_verb *v, struct tally_bytes line, struct tally_buf *answer)
+    const struct ctl_verb *v, struct tally_bytes line,
+    struct tally_buf *response)
 {
 	struct tally_buf label, body;
 	char id[TALLY_NAME_MAX + 1];
@@ -382,13 +388,13 @@ static int ctl_run_backup(struct fs *fs, struct caller *c,
 	tally_json_member(&body, "label", tally_buf_bytes(&label));
 	tally_buf_str(&body, ",\"async\":true}");
 	err = remote_post(
-	    fs->remote, c, v->route, tally_buf_bytes(&body), NULL, answer);
+	    fs->remote, c, v->route, tally_buf_bytes(&body), NULL, response);
 	if (!err && !async) {
-		if (ctl_backup_id(answer, id, sizeof(id)))
-			err = ctl_backup_wait(fs, c, id, answer);
+		if (ctl_backup_id(response, id, sizeof(id)))
+			err = ctl_backup_wait(fs, c, id, response);
 		else
 			err = tally_fail(
-			    &c->msg, TALLY_EIO, "no id in the answer");
+			    &c->msg, TALLY_EIO, "no id in the response");
 		remote_changed(fs->remote);
 	}
 	remote_unpark(fs->remote);
@@ -508,7 +514,7 @@ static const struct ctl_verb ctl_verbs[CTL_VERBS] = {
 	.route = "/db/api/v1/admin/reload",
 	.may_be_empty = true,
 	.usage = "Have the daemon read its configuration again: any line does "
-		 "it. The answer tells\n"
+		 "it. The response tells\n"
 		 "what has changed, and what only a restart will. EINVAL: it "
 		 "is wrong, and nothing has\n"
 		 "changed; ctl/last_error says where.\n" ANSWERS},

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Rendering and caching of virtual file content. */
 #include <config.h>
 
 #include "fs/virtual/render.h"
@@ -8,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "base/mem.h"
 #include "client/tally.h"
@@ -20,10 +22,10 @@ enum { RENDER_MAX = 64 << 20, RENDER_DOC_MS = 200 };
 
 struct render {
 	pthread_mutex_t lock;
-	struct render_kept {
+	struct render_cached {
 		struct tally_buf body;
 		tally_msec at_ms;
-		uint64_t epoch; /* before it was asked for */
+		uint64_t epoch; /* remote_epoch before the request */
 		bool valid;
 	} docs[RENDER_DOCS];
 };
@@ -51,12 +53,12 @@ void render_free(struct render *r)
 	free(r);
 }
 
-/* A copy of the kept document if it is new enough. */
-static bool render_kept(
+/* Copy the cached document to out if it is still valid. */
+static bool render_cached(
     struct fs *fs, enum render_doc which, struct tally_buf *out)
 {
 	struct render *r = fs->render;
-	struct render_kept *k = &r->docs[which];
+	struct render_cached *k = &r->docs[which];
 	bool fresh;
 
 	(void)pthread_mutex_lock(&r->lock);
@@ -68,11 +70,11 @@ static bool render_kept(
 	return fresh;
 }
 
-static void render_keep(struct fs *fs, enum render_doc which,
+static void render_cache(struct fs *fs, enum render_doc which,
     const struct tally_buf *body, uint64_t epoch)
 {
 	struct render *r = fs->render;
-	struct render_kept *k = &r->docs[which];
+	struct render_cached *k = &r->docs[which];
 
 	(void)pthread_mutex_lock(&r->lock);
 	tally_buf_reset(&k->body);
@@ -99,7 +101,7 @@ static cJSON *render_parse(const struct tally_buf *body)
 		   : NULL;
 }
 
-static int render_ask(
+static int render_fetch(
     struct fs *fs, struct caller *c, const char *target, struct tally_buf *out)
 {
 	struct remote_ask ask = {
@@ -117,16 +119,17 @@ int render_doc(
 	int err = 0;
 
 	tally_buf_init(&body, RENDER_MAX);
-	if (!render_kept(fs, which, &body)) {
-		err = render_ask(fs, c, render_routes[which], &body);
+	if (!render_cached(fs, which, &body)) {
+		err = render_fetch(fs, c, render_routes[which], &body);
 		if (!err)
-			render_keep(fs, which, &body, epoch);
+			render_cache(fs, which, &body, epoch);
 	}
 	if (!err)
 		root = render_parse(&body);
 	if (!err && !root)
-		err = tally_fail(
-		    &c->msg, TALLY_EIO, "%s is not JSON", render_routes[which]);
+		err = tally_fail(&c->msg, TALLY_EIO,
+		    "the response from %s is not valid JSON",
+		    render_routes[which]);
 	tally_buf_fini(&body);
 	if (!err)
 		*out = root;
@@ -158,7 +161,53 @@ const cJSON *render_find(const cJSON *doc, const char *list, const char *id)
 	return NULL;
 }
 
-/* One JSON value as one line for people: strings without quotes. */
+/* Parse the object's "created" member, written by tally_clock_rfc3339. */
+static int render_created(const cJSON *object, struct timespec *out)
+{
+	const char *text = cJSON_GetStringValue(
+	    cJSON_GetObjectItemCaseSensitive(object, "created"));
+	struct tm tm = {0};
+	const char *rest =
+	    text ? strptime(text, "%Y-%m-%dT%H:%M:%S", &tm) : NULL;
+
+	/* A backup without a manifest has its start time only in its ID. */
+	if (!rest)
+		rest = strptime(render_id(object), "%Y%m%dT%H%M%S", &tm);
+	if (!rest)
+		return TALLY_EIO;
+	out->tv_sec = timegm(&tm);
+	out->tv_nsec = *rest == '.'
+			   ? strtol(rest + 1, NULL, 10) % MS_PER_S * NS_PER_MS
+			   : 0;
+	return 0;
+}
+
+int render_mtime(
+    struct fs *fs, struct caller *c, struct inode *n, struct timespec *mtime)
+{
+	bool is_backup = strstr(n->row->path, "backups/*");
+	const cJSON *object;
+	struct inode *parent;
+	cJSON *doc = NULL;
+	int err;
+
+	if (!is_backup && !strstr(n->row->path, "auth/keys/*"))
+		return 0;
+	err = render_doc(fs, c, is_backup ? RENDER_BACKUPS : RENDER_KEYS, &doc);
+	if (err)
+		return err;
+	parent = tree_is_any(n->row) ? NULL : inode_parent(fs->inodes, n);
+	object = render_find(doc, is_backup ? "backups" : "keys",
+	    parent ? parent->name : n->name);
+	if (object) /* an open file may outlive its object */
+		err = render_created(object, mtime);
+	if (parent)
+		inode_put(fs->inodes, parent);
+	cJSON_Delete(doc);
+	return err;
+}
+
+/* Append a JSON value as one line, with strings unquoted. */
 static void render_scalar(const cJSON *v, struct tally_buf *out)
 {
 	char *text = NULL;
@@ -176,7 +225,7 @@ static void render_scalar(const cJSON *v, struct tally_buf *out)
 	tally_buf_u8(out, '\n');
 }
 
-/* A field of what the directory is about, in a list of a document. */
+/* Render one field of the list element that n's parent directory represents. */
 static int render_field(struct fs *fs, struct caller *c, struct inode *n,
     enum render_doc which, const char *list, struct tally_buf *out)
 {
@@ -199,8 +248,8 @@ static int render_field(struct fs *fs, struct caller *c, struct inode *n,
 	return err;
 }
 
-/* The target of cluster/leader and cluster/self. Without a leader the link
- * leads nowhere, and says so. */
+/* Render the target of cluster/leader or cluster/self. Without a leader it is
+ * the dangling "members/none". */
 static int render_member_link(
     struct fs *fs, struct caller *c, const char *field, struct tally_buf *out)
 {
@@ -261,7 +310,8 @@ static int render_alarms(struct fs *fs, struct caller *c, struct tally_buf *out)
 	return 0;
 }
 
-/* Never a failure of its own: not to be reached is an answer, too. */
+/* Render a health check. An unreachable daemon is reported in the content, not
+ * as an error. */
 static int render_health(
     struct fs *fs, struct caller *c, const char *route, struct tally_buf *out)
 {
@@ -290,8 +340,8 @@ static int render_health(
 	return err == TALLY_EINTR ? err : 0;
 }
 
-/* Blanks before the line end, up to the size that stat(2) has told: JSON does
- * not mind them, and nobody has to verify a backup to know it. */
+/* Pad JSON with spaces to RENDER_SLOW_SIZE, so that stat(2) can report the size
+ * without verifying the backup. */
 static int render_pad(struct tally_buf *out)
 {
 	while (out->len && out->p[out->len - 1] == '\n')
@@ -303,7 +353,7 @@ static int render_pad(struct tally_buf *out)
 	return out->err;
 }
 
-static int render_backup_ask(struct fs *fs, struct caller *c, struct inode *n,
+static int render_backup_fetch(struct fs *fs, struct caller *c, struct inode *n,
     unsigned deadline_ms, struct tally_buf *out)
 {
 	struct remote_ask ask = {.deadline_ms = deadline_ms};
@@ -323,25 +373,24 @@ static int render_backup_ask(struct fs *fs, struct caller *c, struct inode *n,
 	return err;
 }
 
-/* backups/ID/what; verifying takes as long as it takes, and that a backup is
- * damaged is an answer. */
+/* Render a file in backups/ID. Verification has a long deadline and reports
+ * corruption in the content. */
 static int render_backup(
     struct fs *fs, struct caller *c, struct inode *n, struct tally_buf *out)
 {
 	int err;
 
 	if (!tree_is_slow(n->row))
-		return render_backup_ask(fs, c, n, REMOTE_QUICK_MS, out);
+		return render_backup_fetch(fs, c, n, REMOTE_QUICK_MS, out);
 	if (!remote_park(fs->remote, c))
 		return TALLY_EBUSY;
-	err = render_backup_ask(fs, c, n, REMOTE_LONG_MS, out);
+	err = render_backup_fetch(fs, c, n, REMOTE_LONG_MS, out);
 	remote_unpark(fs->remote);
 	if (err == TALLY_ECORRUPT && out->len)
 		err = 0;
 	return err ? err : render_pad(out);
 }
 
-/* What kind of thing n is decides where its bytes come from. */
 static int render_bytes(
     struct fs *fs, struct caller *c, struct inode *n, struct tally_buf *out)
 {
@@ -355,7 +404,7 @@ static int render_bytes(
 		tree_readme(out);
 		break;
 	case TREE_ROUTE:
-		err = render_ask(fs, c, row->route, out);
+		err = render_fetch(fs, c, row->route, out);
 		break;
 	case TREE_HEALTH:
 		err = render_health(fs, c, row->route, out);
@@ -398,9 +447,10 @@ static struct shared_buf *render_last(struct inode *n)
 	return p;
 }
 
-/* Put a new rendering in the place of the last one. */
-static struct shared_buf *render_set(
-    struct fs *fs, struct inode *n, struct tally_buf *body, uint64_t epoch)
+/* Replace the inode's cached content, updating its mtime if the content
+ * changed. */
+static struct shared_buf *render_set(struct fs *fs, const struct caller *c,
+    struct inode *n, struct tally_buf *body, uint64_t epoch)
 {
 	struct shared_buf *p = shared_buf_new(body), *old;
 
@@ -409,8 +459,10 @@ static struct shared_buf *render_set(
 	p->epoch = epoch;
 	(void)pthread_mutex_lock(&n->lock);
 	old = n->text;
-	if (old && old->len == p->len &&
-	    (p->len == 0 || memcmp(old->p, p->p, p->len) == 0))
+	if (n->row->render == TREE_USAGE || n->row->render == TREE_LAST_ERROR)
+		p->mtime_ns = ctl_mtime(fs, n->row, c->uid);
+	else if (old && old->len == p->len &&
+		 (p->len == 0 || memcmp(old->p, p->p, p->len) == 0))
 		p->mtime_ns = old->mtime_ns;
 	else if (n->row->render == TREE_README)
 		p->mtime_ns = fs->began_ns;
@@ -422,8 +474,8 @@ static struct shared_buf *render_set(
 	return p;
 }
 
-/* stat neither waits for a daemon that is away, nor reads a whole backup. */
-static bool render_must_not_ask(
+/* stat(2) must neither wait for an unreachable daemon nor verify a backup. */
+static bool render_needs_cached(
     struct fs *fs, const struct inode *n, enum render_need need)
 {
 	enum tree_render how = n->row->render;
@@ -434,8 +486,8 @@ static bool render_must_not_ask(
 	return tree_is_slow(n->row) || !remote_is_up(fs->remote);
 }
 
-/* Is it as new as its row asks for? What this mount has changed it shows at
- * once, but counters. */
+/* Return true if the cached content is valid. A write through this mount
+ * invalidates everything except metrics. */
 static bool render_is_fresh(
     struct fs *fs, const struct inode *n, const struct shared_buf *last)
 {
@@ -449,17 +501,17 @@ static bool render_is_fresh(
 int render_get(struct fs *fs, struct caller *c, struct inode *n,
     enum render_need need, struct shared_buf **out)
 {
-	bool must_not = render_must_not_ask(fs, n, need);
+	bool cached_only = render_needs_cached(fs, n, need);
 	uint64_t epoch = remote_epoch(fs->remote);
 	struct shared_buf *last = render_last(n);
 	struct tally_buf body;
 	int err;
 
-	if (last && (must_not || render_is_fresh(fs, n, last))) {
+	if (last && (cached_only || render_is_fresh(fs, n, last))) {
 		*out = last;
 		return 0;
 	}
-	if (must_not)
+	if (cached_only)
 		return TALLY_EAGAIN;
 	tally_buf_init(&body, RENDER_MAX);
 	err = render_bytes(fs, c, n, &body);
@@ -473,6 +525,6 @@ int render_get(struct fs *fs, struct caller *c, struct inode *n,
 		return err;
 	}
 	shared_buf_unref(last);
-	*out = render_set(fs, n, &body, epoch);
+	*out = render_set(fs, c, n, &body, epoch);
 	return *out ? 0 : TALLY_ENOMEM;
 }

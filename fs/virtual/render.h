@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Generated files: the bytes that a row of the tree has now. A rendering is
- * kept with its inode until it is older than its row allows, so that stat and
- * read agree, and its time is when it last changed.
+ * Content of virtual files. It is cached in the inode for tree_row.age_ms, so
+ * that stat(2) and read(2) agree. All functions are thread-safe and may block
+ * on the daemon.
  */
 #ifndef TALLY_FS_VIRTUAL_RENDER_H
 #define TALLY_FS_VIRTUAL_RENDER_H
@@ -14,23 +14,29 @@
 #include "fs/core/inode.h"
 #include "fs/util/shared_buf.h"
 
-struct render; /* documents that several files are made of */
+struct render; /* cache of JSON documents shared by several files */
 
 struct render *render_new(void);
 void render_free(struct render *r);
 
-enum { RENDER_SLOW_SIZE = 1024 /* of what takes long to make (verify) */ };
+enum { RENDER_SLOW_SIZE = 1024 /* fixed size of backups/ID/verify */ };
 
 enum render_need {
-	RENDER_STAT, /* an old one will do if the daemon cannot be asked */
-	RENDER_OPEN, /* the caller waits for what is true now */
+	RENDER_STAT, /* accept stale content if the daemon is unreachable */
+	RENDER_OPEN, /* wait for current content */
 };
-/* A rendering of n for this caller; a reference for the caller of this. */
+/* Return the content of n as seen by c. Release *out with shared_buf_unref. */
 int render_get(struct fs *fs, struct caller *c, struct inode *n,
     enum render_need need, struct shared_buf **out) TALLY_MUST_CHECK;
 
-/* Documents that files and names are made of, at most age_ms old. cJSON_Delete
- * it. */
+/* If n belongs to a backup or an API key, set *mtime to the time that object
+ * was created; otherwise leave it unchanged. Fails rather than guess, because
+ * retention scripts delete by age. */
+int render_mtime(struct fs *fs, struct caller *c, struct inode *n,
+    struct timespec *mtime) TALLY_MUST_CHECK;
+
+/* render_doc returns one of these documents, at most 200 ms old. Free *out with
+ * cJSON_Delete. */
 enum render_doc {
 	RENDER_CLUSTER,
 	RENDER_BACKUPS,
@@ -40,11 +46,11 @@ enum render_doc {
 };
 int render_doc(struct fs *fs, struct caller *c, enum render_doc which,
     cJSON **out) TALLY_MUST_CHECK;
-/* The next one is asked for anew. */
+/* Invalidate a cached document. */
 void render_forget(struct fs *fs, enum render_doc which);
-/* The object with this id in a list; NULL if there is none. */
+/* Return the element of the array doc[list] with this id, or NULL. */
 const cJSON *render_find(const cJSON *doc, const char *list, const char *id);
-/* An id that a path component can be; NULL for anything else. */
+/* Return the object's "id" if it is a valid file name, otherwise NULL. */
 const char *render_id(const cJSON *object);
 
 #endif

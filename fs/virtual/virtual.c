@@ -349,6 +349,8 @@ int virtual_stat(
 		err = gen_stat_bytes(fs, c, n, out);
 	if (row->kind == TREE_DATA)
 		out->st_blksize = FS_BLOCK;
+	if (!err)
+		err = render_mtime(fs, c, n, &out->st_mtim);
 	out->st_atim = out->st_ctim = out->st_mtim;
 	out->st_blocks = (out->st_size + 511) / 512;
 	return err;

@@ -56,7 +56,7 @@ exec 3>&-
 [ "$(jq -r .label "$work/answer")" = 'with "quotes"' ] || fail "$(cat "$work/answer")"
 second=$(jq -r .id "$work/answer")
 [ "$(readlink "$b/latest")" = "$second" ] || fail "latest"
-tail -n 1 "$b/new" | jq -e ".id == \"$second\"" >/dev/null || fail "cat of new"
+tail -n 1 "$b/new" | cut -c 3- | jq -e ".id == \"$second\"" >/dev/null || fail "cat of new"
 echo >"$b/new"
 third=$(readlink "$b/latest")
 [ "$(jq -r .label "$b/$third/manifest.json")" = '' ] || fail "no label"

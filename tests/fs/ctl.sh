@@ -144,14 +144,14 @@ for f in cas cad setnx bump txn; do
 		fail "size of $f"
 done
 for i in $(seq 20); do echo "u $i" >"$c/bump"; done
-[ "$(grep -c '^{' "$c/bump")" -eq 16 ] || fail "answers kept: $(cat "$c/bump")"
+[ "$(grep -c '^# {' "$c/bump")" -eq 16 ] || fail "answers kept: $(cat "$c/bump")"
 tail -n 1 "$c/bump" | grep -q '"data":"210"' || fail "$(cat "$c/bump")"
 if [ "$(id -u)" -eq 0 ]; then
 	chmod 755 "$work"
 	start_mount other -o allow_other,gid=nogroup
 	echo 'u 1' >"$mnt/ctl/bump"
 	setpriv --reuid=65534 --regid=65534 --clear-groups cat "$mnt/ctl/bump" >"$work/other.out"
-	[ "$(grep -c '^{' "$work/other.out")" -eq 0 ] || fail "answers of another user"
+	[ "$(grep -c '^# {' "$work/other.out")" -eq 0 ] || fail "answers of another user"
 	expect_errno EACCES setpriv --reuid=65534 --regid=65533 --clear-groups \
 		dd of="$mnt/ctl/bump" status=none <<<'u 1'
 	# nobody's own command, and its own error

@@ -6,7 +6,9 @@ dist_check_SCRIPTS += \
 	tests/fs/cache.sh \
 	tests/fs/cluster.sh \
 	tests/fs/coherence.sh \
+	tests/fs/copy_back.sh \
 	tests/fs/ctl.sh \
+	tests/fs/readme.sh \
 	tests/fs/directory.sh \
 	tests/fs/events.sh \
 	tests/fs/exercise.sh \

@@ -28,7 +28,7 @@ static enum line_what feed(struct tally_bytes *rest, char *out)
 	return what;
 }
 
-START_TEST(lines_come_whole_however_they_are_cut)
+START_TEST(split_lines_are_reassembled)
 {
 	static const char text[] = "one\ntwo words\n\nlast\n";
 	static const char *const want[] = {"one", "two words", "", "last"};
@@ -55,7 +55,7 @@ START_TEST(lines_come_whole_however_they_are_cut)
 }
 END_TEST
 
-START_TEST(what_has_no_end_is_the_last)
+START_TEST(unterminated_line_is_returned_last)
 {
 	struct tally_bytes rest = tally_bytes_str("one\ntw");
 	struct tally_bytes line;
@@ -75,7 +75,7 @@ START_TEST(what_has_no_end_is_the_last)
 }
 END_TEST
 
-START_TEST(a_line_that_was_given_out_is_not_the_last)
+START_TEST(line_is_not_returned_twice)
 {
 	struct tally_bytes rest = tally_bytes_str("on");
 	struct tally_bytes line;
@@ -92,7 +92,7 @@ START_TEST(a_line_that_was_given_out_is_not_the_last)
 }
 END_TEST
 
-START_TEST(the_limit_counts_without_the_end)
+START_TEST(limit_excludes_the_newline)
 {
 	struct tally_bytes rest = tally_bytes_str("12345\n123456\n1\n");
 	char out[32];
@@ -123,7 +123,7 @@ START_TEST(the_limit_counts_without_the_end)
 }
 END_TEST
 
-START_TEST(no_memory_is_told)
+START_TEST(allocation_failure_is_reported)
 {
 	struct tally_bytes rest = tally_bytes_str("abc");
 	char out[32];
@@ -160,7 +160,7 @@ static void check_words(const char *text, const char *want)
 	tally_buf_fini(&word);
 }
 
-START_TEST(words_are_the_shells)
+START_TEST(words_use_shell_quoting)
 {
 	check_words("", "");
 	check_words("  \t ", "");
@@ -191,11 +191,10 @@ END_TEST
 
 int main(void)
 {
-	const TTest *tests[] = {lines_come_whole_however_they_are_cut,
-	    what_has_no_end_is_the_last,
-	    a_line_that_was_given_out_is_not_the_last,
-	    the_limit_counts_without_the_end, no_memory_is_told,
-	    words_are_the_shells, trim_takes_blanks_off};
+	const TTest *tests[] = {split_lines_are_reassembled,
+	    unterminated_line_is_returned_last, line_is_not_returned_twice,
+	    limit_excludes_the_newline, allocation_failure_is_reported,
+	    words_use_shell_quoting, trim_takes_blanks_off};
 
 	return RUN_TESTS("fs_line", tests);
 }

@@ -1,0 +1,16 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# The examples in the mount's README work when pasted into a shell.
+set -eu
+. "${top_srcdir:?}/tests/fs/lib.sh"
+
+start_daemon "$work/node"
+start_mount mnt
+sed -n 's/^  \$ //p' "$mnt/README" >"$work/examples"
+(cd "$mnt" && sh -ex "$work/examples") >"$work/out" || fail "an example failed"
+for text in db1 user.tally.revision= '"data":"6"'; do
+	grep -qF "$text" "$work/out" || fail "the examples did not print $text"
+done
+grep -q '"demo"' "$mnt/backups/latest/manifest.json" || fail "no backup"
+[ -z "$(tally ls)" ] || fail "the examples left keys: $(tally ls)"
+stop_mount
