@@ -109,6 +109,10 @@ libcore_a_SOURCES = \
 	src/wire/lock.h \
 	src/wire/msg.c \
 	src/wire/msg.h \
+	src/wire/op.c \
+	src/wire/op.h \
+	src/wire/op_args.h \
+	src/wire/op_table.h \
 	src/wire/path.c \
 	src/wire/path.h \
 	src/wire/quota.h \

@@ -1,0 +1,1014 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The operation table: every operation of the API, declared once. Run
+ * `make api-docs` after changing it.
+ *
+ *   OP(name, ARG(...) ARG(...), fields of struct op)
+ *       Served by int handle_NAME(struct request *, const struct NAME_args *).
+ *   OP_NO_ARGS(name, fields)
+ *       Served by int handle_NAME(struct request *).
+ *   OP_LIKE(name, base, fields)
+ *       Shares the arguments and the handler of the operation `base`.
+ *   SCHEMA(name, ARG(...) ARG(...))
+ *       A nested JSON object, referred to as NAME_schema.
+ *   ARG(name, type, flags, help, further fields of struct op_arg)
+ *       ARG_AS gives the C member a name that differs from the argument's.
+ *
+ * op.h explains the fields. A file that includes this one first defines the
+ * four row macros. Routes are searched in order, so frequent ones are first. */
+// clang-format off
+
+#define ARG(name, ...) ARG_AS(name, #name, __VA_ARGS__)
+#define V1 "/db/api/v1/"
+
+/* Flags of an operation that may create an entry, and of one that addresses an
+ * entry the way the mount does. */
+#define CREATES (OP_TENANT | OP_GROWS | OP_OWNER | OP_PERM | OP_IF_ABSENT)
+#define ON_FILE (OP_TENANT | OP_SPACE | OP_INO | OP_PARENT)
+
+#define KEY_ARG ARG(key, PATH, ARG_OPERAND | ARG_TARGET, "the key")
+#define TTL_ARG ARG(ttl, U64, 0, "seconds until the entry expires")
+#define REVISION_RESULT "{revision, version}"
+#define STATUS_RESULT "{status}"
+
+/* Arguments that the request core handles for every operation that has the
+ * flag in `needs`. */
+
+SCHEMA(common,
+    ARG(consistency, TEXT, 0, "linearizable (default), local or bounded:MS",
+        .needs = OP_READ_OPTIONS)
+    ARG(min_revision, U64, 0, "wait until this revision is readable",
+        .needs = OP_READ_OPTIONS)
+    ARG(ino, U64, 0, "inode number that the entry must have", .needs = OP_INO)
+    ARG(parent, U64, 0, "inode number that its directory must have",
+        .needs = OP_PARENT)
+    ARG(space, ENUM, 0, "the namespace", .choices = "keys|cache|blobs|events",
+        .needs = OP_SPACE)
+    ARG(perm, OCTAL, 0, "permission bits", .needs = OP_PERM)
+    ARG(uid, U64, 0, "owner", .max = UINT32_MAX - 1, .needs = OP_OWNER)
+    ARG(gid, U64, 0, "group", .max = UINT32_MAX - 1, .needs = OP_OWNER)
+    ARG(id, BYTES, 0, "idempotency key", .max = CMD_IDEM_MAX,
+        .needs = OP_IDEMPOTENCY)
+    ARG_AS(since, "from", U64, 0,
+        "allow status 304 if the entry is unchanged since this revision",
+        .needs = OP_SINCE))
+
+#undef SECTION
+#define SECTION "Values"
+
+OP(get,
+    KEY_ARG,
+    .routes = {V1 "get"}, .methods = OP_GET, .role = OP_READONLY,
+    .kind = OP_READ, .barrier = OP_BARRIER_PATH,
+    .flags = OP_TENANT | OP_IF_CHANGED, .cli = "get",
+    .help = "read a value",
+    .result = "{data}")
+
+OP(set,
+    KEY_ARG
+    ARG(value, VALUE, ARG_OPERAND | ARG_BODY, "the value")
+    TTL_ARG,
+    .routes = {V1 "set"}, .methods = OP_POST | OP_PUT, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = CREATES | OP_IF_MATCH, .cli = "set",
+    .help = "store a value",
+    .result = REVISION_RESULT)
+
+OP(setnx,
+    KEY_ARG
+    ARG(value, VALUE, ARG_OPERAND | ARG_BODY, "the value")
+    TTL_ARG,
+    .routes = {V1 "setnx"}, .methods = OP_POST | OP_PUT, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = CREATES, .cli = "setnx", .ctl = "ctl/setnx",
+    .help = "store a value unless the key exists",
+    .details = "Fails with TALLY_EEXIST if the key exists.",
+    .result = REVISION_RESULT)
+
+OP(delete,
+    KEY_ARG,
+    .routes = {V1 "delete"}, .methods = OP_POST | OP_DELETE,
+    .role = OP_READWRITE, .kind = OP_WRITE, .flags = OP_TENANT | OP_IF_MATCH,
+    .cli = "delete",
+    .help = "delete a value",
+    .details = "Succeeds even if the key does not exist.",
+    .result = REVISION_RESULT)
+
+#define EXPECTED_ARGS \
+    ARG(old_value, VALUE, ARG_OPERAND, "the expected value", .group = 1) \
+    ARG(revision, U64, ARG_REQUIRED, "the expected revision", .group = 1)
+
+OP(cas,
+    KEY_ARG
+    EXPECTED_ARGS
+    ARG(new_value, VALUE, ARG_OPERAND, "the value to store")
+    TTL_ARG,
+    .routes = {V1 "cas"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS | OP_IF_MATCH, .cli = "cas",
+    .ctl = "ctl/cas",
+    .help = "compare and swap",
+    .details = "Fails with TALLY_ECOMPARE if the entry differs, and with "
+        "TALLY_ENOKEY if it does not exist.",
+    .result = REVISION_RESULT)
+
+OP(cad,
+    KEY_ARG
+    EXPECTED_ARGS,
+    .routes = {V1 "cad"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = OP_TENANT | OP_IF_MATCH, .cli = "cad",
+    .ctl = "ctl/cad",
+    .help = "compare and delete",
+    .details = "Fails in the same cases as cas.",
+    .result = REVISION_RESULT)
+
+OP(bump,
+    KEY_ARG
+    ARG(value, I64, ARG_OPERAND, "the amount to add")
+    TTL_ARG,
+    .routes = {V1 "bump"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = CREATES | OP_IF_MATCH, .cli = "bump",
+    .ctl = "ctl/bump",
+    .help = "add to a counter",
+    .details = "A missing key counts as 0. The result is never negative.",
+    .result = "{data, revision, version}")
+
+SCHEMA(txn_compare,
+    ARG(key, PATH, ARG_REQUIRED, "the key")
+    ARG(value, VALUE, ARG_REQUIRED, "the expected value", .group = 1)
+    ARG(revision, U64, ARG_REQUIRED, "the expected revision", .group = 1)
+    ARG(version, U64, ARG_REQUIRED, "the expected version", .group = 1)
+    ARG(exists, BOOL, ARG_REQUIRED, "whether the key must exist", .group = 1))
+
+SCHEMA(txn_step,
+    ARG(op, ENUM, ARG_REQUIRED, "the action",
+        .choices = "set|setnx|bump|delete|get")
+    ARG(key, PATH, ARG_REQUIRED, "the key")
+    ARG(value, VALUE, ARG_NUMBER_OK,
+        "set and setnx: the value; bump: the amount")
+    ARG(ttl, U64, 0, "set and setnx: seconds until the entry expires"))
+
+OP(txn,
+    ARG(compare, LIST, 0, "the conditions", .schema = txn_compare_schema,
+        .max = CMD_TXN_MAX)
+    ARG(then, LIST, 0, "steps to run if all conditions hold",
+        .schema = txn_step_schema, .max = CMD_TXN_MAX)
+    ARG_AS(otherwise, "else", LIST, 0, "steps to run otherwise",
+        .schema = txn_step_schema, .max = CMD_TXN_MAX),
+    .routes = {V1 "txn", "/v1/atomic"}, .methods = OP_POST,
+    .role = OP_READWRITE, .kind = OP_WRITE,
+    .flags = OP_TENANT | OP_GROWS | OP_OWNER, .cli = "txn", .ctl = "ctl/txn",
+    .help = "run several operations atomically",
+    .details = "If a step fails, nothing changes. If a condition is false and "
+        "there is no else branch, fails with TALLY_ECOMPARE.",
+    .result = "{succeeded, revision, results: [{data, revision, version}]}")
+
+OP(iterate,
+    ARG(prefix, BYTES, ARG_POSITIONAL | ARG_TARGET,
+        "key prefix; one trailing * is dropped")
+    ARG(after, BYTES, 0, "start after this key")
+    ARG(offset, U64, 0, "keys to skip; at most 100000 with an API key")
+    ARG(limit, U64, 0, "page size (default 100, capped at 10000)")
+    ARG(values, BOOL, 0, "list {key, value, revision} objects"),
+    .routes = {V1 "iterate/prefix"}, .methods = OP_GET, .role = OP_READONLY,
+    .kind = OP_LIST, .barrier = OP_BARRIER_ALL, .flags = OP_TENANT | OP_SPACE,
+    .help = "list the keys that have a prefix",
+    .result = "{data: [KEY], more}")
+
+#define PROGRESS_ARG \
+    ARG(progress, U64, 0, "milliseconds between progress lines", .min = 100, \
+        .max = 10000)
+
+OP(watch,
+    ARG(prefix, BYTES, ARG_POSITIONAL | ARG_TARGET, "key prefix")
+    ARG(from, U64, 0, "start after this revision (default: now)")
+    PROGRESS_ARG
+    ARG(early, BOOL, 0, "report changes before they are readable"),
+    .routes = {V1 "watch"}, .methods = OP_GET, .role = OP_READONLY,
+    .kind = OP_WATCH, .barrier = OP_BARRIER_ALL,
+    .flags = OP_TENANT | OP_ANCESTORS, .cli = "watch",
+    .help = "stream changes as they happen",
+    .result = "lines of {revision, op, key, from, version, ino}")
+
+#undef SECTION
+#define SECTION "Files"
+
+#define PATH_ARG \
+    ARG(path, PATH, ARG_OPERAND | ARG_TARGET, "the entry")
+
+#define PATH_OR_ROOT_ARG \
+    ARG(path, PATH, ARG_POSITIONAL | ARG_TARGET | ARG_ROOT_OK, \
+        "the entry; empty for the root")
+
+#define TIME_ARGS \
+    ARG(atime_ns, I64, 0, "access time, in nanoseconds since the epoch") \
+    ARG(mtime_ns, I64, 0, "modification time, in the same unit") \
+    ARG(ttl, U64, 0, "seconds until the entry expires; 0 for never")
+
+OP(fs_stat,
+    PATH_OR_ROOT_ARG,
+    .routes = {V1 "fs/stat"}, .methods = OP_GET, .role = OP_READONLY,
+    .kind = OP_READ, .barrier = OP_BARRIER_LOOKUP,
+    .flags = ON_FILE | OP_ANCESTORS | OP_SINCE,
+    .help = "read the attributes of an entry",
+    .result = "attributes")
+
+OP(fs_read,
+    PATH_OR_ROOT_ARG,
+    .routes = {V1 "fs/read"}, .methods = OP_GET, .role = OP_READONLY,
+    .kind = OP_READ, .barrier = OP_BARRIER_PATH,
+    .flags = ON_FILE | OP_IF_CHANGED,
+    .help = "read the attributes and the contents of an entry",
+    .details = "The contents are a value, a link target or a blob's chunk "
+        "list.",
+    .result = "{attr, data}")
+
+OP(fs_list,
+    PATH_OR_ROOT_ARG
+    ARG(after, BYTES, 0,
+        "last name of the previous page, followed by / if that is an "
+        "implicit directory")
+    ARG(limit, U64, 0, "page size (default and cap 4096)")
+    ARG(values_max, U64, 0,
+        "include values of up to this many bytes, and end the page at 1 MiB"),
+    .routes = {V1 "fs/list"}, .methods = OP_GET, .role = OP_READONLY,
+    .kind = OP_LIST, .barrier = OP_BARRIER_LOOKUP,
+    .flags = ON_FILE | OP_ANCESTORS,
+    .help = "list a directory",
+    .result = "{entries: [{name, attributes..., data}], more}")
+
+OP(fs_trace,
+    PATH_OR_ROOT_ARG
+    ARG(from, U64, 0, "a revision at which the entry had this path"),
+    .routes = {V1 "fs/trace"}, .methods = OP_GET, .role = OP_READONLY,
+    .kind = OP_READ, .barrier = OP_BARRIER_ALL,
+    .flags = OP_TENANT | OP_SPACE | OP_INO,
+    .help = "find the current path of a renamed entry",
+    .details = "Fails with TALLY_ERANGE if the history is no longer retained.",
+    .result = "{path}")
+
+OP(fs_write,
+    PATH_ARG
+    ARG(data, VALUE, ARG_BODY, "the bytes to write")
+    ARG(mode, ENUM, 0, "how to write (default replace)",
+        .choices = "replace|append|at")
+    ARG(offset, U64, 0, "byte position for mode=at")
+    ARG(excl, BOOL, 0, "fail if the file exists")
+    ARG(revision, U64, 0, "the expected revision")
+    ARG(new_ino, U64, 0,
+        "inode number for a new file, chosen at random between 2^61 and 2^62")
+    ARG(setattr, BOOL, 0,
+        "atomically apply perm, uid, gid, the times and ttl, even to an "
+        "existing file")
+    TIME_ARGS,
+    .routes = {V1 "fs/write"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = ON_FILE | CREATES | OP_IF_MATCH | OP_RAW_BODY,
+    .help = "write to a file, creating it if necessary",
+    .result = "attributes")
+
+OP(fs_truncate,
+    PATH_ARG
+    ARG(size, U64, ARG_OPERAND, "the new size in bytes"),
+    .routes = {V1 "fs/truncate"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = ON_FILE | OP_GROWS | OP_IF_MATCH,
+    .help = "set the size of a file",
+    .result = "attributes")
+
+OP(fs_unlink,
+    PATH_ARG,
+    .routes = {V1 "fs/unlink"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = ON_FILE | OP_IF_MATCH,
+    .help = "remove a file or symbolic link",
+    .result = "its last attributes, with nlink 0")
+
+OP(fs_mkdir,
+    PATH_ARG,
+    .routes = {V1 "fs/mkdir"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = ON_FILE | CREATES,
+    .help = "create a directory, or make an implicit one explicit",
+    .result = "attributes")
+
+OP(fs_rmdir,
+    PATH_ARG,
+    .routes = {V1 "fs/rmdir"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = ON_FILE | OP_IF_MATCH,
+    .help = "remove an empty directory",
+    .result = "attributes")
+
+OP(fs_rename,
+    ARG(from, PATH, ARG_OPERAND | ARG_TARGET,
+        "the source, to which ino refers")
+    ARG(to, PATH, ARG_OPERAND, "the destination, to which parent refers")
+    ARG(from_parent, U64, 0, "inode number of the source's directory")
+    ARG(noreplace, BOOL, 0, "fail if the destination exists", .group = 1)
+    ARG(exchange, BOOL, 0, "swap the two entries", .group = 1),
+    .routes = {V1 "fs/rename"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = ON_FILE | OP_GROWS | OP_IF_MATCH,
+    .help = "rename a file or directory atomically",
+    .details = "Fails with TALLY_EXDEV for more than 100000 entries.",
+    .result = "attributes")
+
+OP(fs_symlink,
+    PATH_ARG
+    ARG(target, BYTES, ARG_OPERAND | ARG_BODY, "the link target", .min = 1),
+    .routes = {V1 "fs/symlink"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE,
+    .flags = ON_FILE | OP_GROWS | OP_OWNER | OP_IF_ABSENT | OP_RAW_BODY,
+    .help = "create a symbolic link",
+    .result = "attributes")
+
+OP(fs_setattr,
+    ARG(path, PATH, ARG_OPERAND | ARG_TARGET | ARG_ROOT_OK, "the entry")
+    ARG(size, U64, 0, "the new size in bytes")
+    TIME_ARGS,
+    .routes = {V1 "fs/setattr"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE,
+    .flags = ON_FILE | OP_GROWS | OP_OWNER | OP_PERM | OP_IF_MATCH,
+    .help = "change the mode, owner, times, size or TTL of an entry",
+    .result = "attributes")
+
+OP(fs_xattr_get,
+    PATH_OR_ROOT_ARG
+    ARG(name, BYTES, ARG_POSITIONAL,
+        "the attribute; omit it to list the names"),
+    .routes = {V1 "fs/xattr"}, .methods = OP_GET, .role = OP_READONLY,
+    .kind = OP_READ, .barrier = OP_BARRIER_PATH, .flags = ON_FILE,
+    .help = "read extended attributes",
+    .result = "the raw value, or NUL-terminated names")
+
+#define XATTR_ARGS \
+    ARG(path, PATH, ARG_OPERAND | ARG_TARGET | ARG_ROOT_OK, "the entry") \
+    ARG(name, BYTES, ARG_OPERAND, "an attribute in the user namespace", \
+        .min = 1)
+
+OP(fs_xattr_set,
+    XATTR_ARGS
+    ARG(value, BYTES, ARG_BODY, "the value")
+    ARG(create, BOOL, 0, "fail if the attribute exists", .group = 1)
+    ARG(replace, BOOL, 0, "fail unless the attribute exists", .group = 1),
+    .routes = {V1 "fs/xattr"}, .methods = OP_POST | OP_PUT,
+    .role = OP_READWRITE, .kind = OP_WRITE,
+    .flags = ON_FILE | OP_GROWS | OP_IF_MATCH | OP_RAW_BODY,
+    .help = "set an extended attribute",
+    .result = "attributes")
+
+OP(fs_xattr_delete,
+    XATTR_ARGS,
+    .routes = {V1 "fs/xattr"}, .methods = OP_DELETE, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = ON_FILE | OP_IF_MATCH,
+    .help = "remove an extended attribute",
+    .result = "attributes")
+
+#undef SECTION
+#define SECTION "Locks"
+
+OP(fs_lock,
+    ARG(path, PATH, ARG_TARGET, "the file; required with an API key")
+    ARG(session, U64, 0, "the session")
+    ARG(owner, U64, 0, "the lock owner within the session")
+    ARG(shared, BOOL, 0, "a shared lock instead of an exclusive one")
+    ARG(posix, BOOL, 0, "an fcntl lock instead of a flock lock")
+    ARG(start, U64, 0, "first byte of an fcntl lock")
+    ARG(end, U64, 0, "last byte; omit both to lock the whole file")
+    ARG(pid, U64, 0, "process ID to report", .max = UINT32_MAX)
+    ARG(wait, U64, 0, "number of a queued request, unique in the session"),
+    .routes = {V1 "fs/lock"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = OP_TENANT | OP_SPACE | OP_INO | OP_GROWS,
+    .help = "lock a file or a byte range by inode number",
+    .details = "With wait, the request is queued unless it would deadlock.",
+    .result = "{granted, session, ino, fence or wait}")
+
+OP_LIKE(fs_unlock, fs_lock,
+    .routes = {V1 "fs/lock"}, .methods = OP_DELETE, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = OP_TENANT | OP_SPACE | OP_INO | OP_OWN_BUCKET,
+    .help = "release a lock, or cancel the request numbered wait",
+    .result = STATUS_RESULT)
+
+OP_LIKE(fs_lock_test, fs_lock,
+    .routes = {V1 "fs/lock"}, .methods = OP_GET, .role = OP_READONLY,
+    .kind = OP_READ, .barrier = OP_BARRIER_LOCKS,
+    .flags = OP_TENANT | OP_SPACE | OP_INO,
+    .help = "find a lock that conflicts with the given one",
+    .result = "{locks: [LOCK]}")
+
+#define NEW_SESSION_ARGS \
+    ARG(ttl, U64, 0, \
+        "lease of the new session, 1 to 300 seconds (default 15)") \
+    ARG(name, BYTES, 0, "holder name of the new session", \
+        .max = LOCK_NAME_MAX)
+
+#define SESSION_ARG \
+    ARG(session, U64, ARG_OPERAND, "the session", .min = 1)
+
+OP(lock_open,
+    NEW_SESSION_ARGS,
+    .routes = {V1 "lock/open"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS,
+    .help = "open a lock session",
+    .result = "{session}")
+
+OP(lock_acquire,
+    KEY_ARG
+    ARG(shared, BOOL, 0, "a shared lock instead of an exclusive one")
+    ARG(wait, BOOL, 0, "queue the request (status 202) if the lock is held")
+    ARG(session, U64, 0, "the session; omit it to open a new one")
+    ARG(owner, U64, 0, "the lock owner within the session")
+    NEW_SESSION_ARGS,
+    .routes = {V1 "lock/acquire"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS | OP_OWNER | OP_PERM,
+    .help = "lock a key, creating it if necessary",
+    .result = "{granted, session, ino, fence or wait}")
+
+OP(lock_renew,
+    SESSION_ARG,
+    .routes = {V1 "lock/renew"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = OP_TENANT | OP_OWN_BUCKET,
+    .help = "renew the lease of a session",
+    .result = "{held}")
+
+OP(lock_release,
+    SESSION_ARG
+    ARG(key, PATH, ARG_POSITIONAL | ARG_TARGET,
+        "the key; omit it to close the session")
+    ARG(owner, U64, 0, "the lock owner within the session"),
+    .routes = {V1 "lock/release"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = OP_TENANT | OP_OWN_BUCKET,
+    .help = "unlock a key, or close a session",
+    .result = STATUS_RESULT)
+
+OP(lock_wait,
+    SESSION_ARG
+    ARG(seen, U64, 0, "the value of seen in the previous response")
+    ARG(timeout_ms, U64, 0, "how long to wait (capped at 30000)"),
+    .routes = {V1 "lock/wait"}, .methods = OP_GET, .role = OP_READONLY,
+    .kind = OP_WATCH, .barrier = OP_BARRIER_LOCKS, .flags = OP_TENANT,
+    .help = "wait until a queued request of a session is granted",
+    .result = "{seen, locks: [LOCK]}")
+
+OP(lock_show,
+    KEY_ARG,
+    .routes = {V1 "lock"}, .methods = OP_GET, .role = OP_READONLY,
+    .kind = OP_READ, .barrier = OP_BARRIER_ALL, .flags = OP_TENANT | OP_SPACE,
+    .help = "list the holders of a lock and its waiters, in order",
+    .result = "{ino, locks: [LOCK]}")
+
+#undef SECTION
+#define SECTION "Blobs"
+
+OP(blob_get,
+    KEY_ARG,
+    .routes = {V1 "blob/get"}, .methods = OP_GET, .role = OP_READONLY,
+    .kind = OP_READ, .barrier = OP_BARRIER_ALL, .space = TALLY_SPACE_BLOBS,
+    .flags = OP_TENANT | OP_IF_MATCH | OP_IF_CHANGED | OP_RANGE,
+    .cli = "blob get",
+    .help = "read a blob",
+    .result = "the contents")
+
+OP_LIKE(blob_download, blob_get,
+    .routes = {"/db/internal/v1/blob/download"}, .methods = OP_GET | OP_POST,
+    .role = OP_ADMIN, .kind = OP_READ, .barrier = OP_BARRIER_ALL,
+    .space = TALLY_SPACE_BLOBS,
+    .flags = OP_TENANT | OP_IF_MATCH | OP_IF_CHANGED | OP_RANGE,
+    .help = "read a blob through the private listener",
+    .result = "the contents")
+
+OP(blob_set,
+    ARG(key, PATH, ARG_POSITIONAL | ARG_TARGET,
+        "the key, unless it is a form field")
+    TTL_ARG,
+    .routes = {V1 "blob/set"}, .methods = OP_POST | OP_PUT,
+    .role = OP_READWRITE, .kind = OP_WRITE, .space = TALLY_SPACE_BLOBS,
+    .flags = CREATES | OP_IF_MATCH | OP_RAW_BODY | OP_STREAMED,
+    .cli = "blob put",
+    .help = "store a blob",
+    .details = "The blob becomes visible once a majority has all of it.",
+    .result = REVISION_RESULT)
+
+OP(blob_delete,
+    KEY_ARG,
+    .routes = {V1 "blob/delete"}, .methods = OP_POST | OP_DELETE,
+    .role = OP_READWRITE, .kind = OP_WRITE, .space = TALLY_SPACE_BLOBS,
+    .flags = OP_TENANT | OP_IF_MATCH, .cli = "blob rm",
+    .help = "delete a blob",
+    .result = "{revision, version}, with status 202")
+
+OP_LIKE(blob_iterate, iterate,
+    .routes = {V1 "blob/iterate/prefix"}, .methods = OP_GET,
+    .role = OP_READONLY, .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
+    .space = TALLY_SPACE_BLOBS, .flags = OP_TENANT,
+    .help = "list the blobs that have a prefix",
+    .result = "{data: [KEY], more}; objects have size instead of value")
+
+OP(blob_verify,
+    KEY_ARG,
+    .routes = {V1 "blob/verify"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_READ, .barrier = OP_BARRIER_ALL, .space = TALLY_SPACE_BLOBS,
+    .flags = OP_TENANT, .cli = "blob verify",
+    .help = "verify and repair this node's chunks of a blob",
+    .result = "{size, chunks, damaged, repaired}")
+
+OP(blob_chunk_get,
+    ARG(hash, TEXT, ARG_OPERAND, "the chunk's hash in hexadecimal"),
+    .routes = {V1 "blob/chunk"}, .methods = OP_GET, .role = OP_READONLY,
+    .space = TALLY_SPACE_BLOBS, .flags = OP_TENANT,
+    .help = "read one chunk",
+    .result = "the contents")
+
+OP_NO_ARGS(blob_chunk_set,
+    .routes = {V1 "blob/chunk"}, .methods = OP_POST | OP_PUT,
+    .role = OP_READWRITE, .kind = OP_WRITE, .space = TALLY_SPACE_BLOBS,
+    .flags = OP_TENANT | OP_GROWS | OP_RAW_BODY | OP_STREAMED,
+    .help = "store the body, 1 byte to 4 MiB, as one chunk",
+    .result = "{hash}")
+
+OP(blob_commit,
+    ARG(key, PATH, ARG_TARGET,
+        "the key; omit it to only retain the chunks for another blobs.grace")
+    ARG(size, U64, 0, "the blob's size in bytes")
+    ARG(hashes, BYTES, ARG_BODY, "32 bytes for each chunk",
+        .max = BLOB_CHUNKS_MAX * BLOB_HASH_LEN)
+    TTL_ARG,
+    .routes = {V1 "blob/commit"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .space = TALLY_SPACE_BLOBS,
+    .flags = ON_FILE | CREATES | OP_IF_MATCH | OP_RAW_BODY,
+    .help = "create a blob from stored chunks",
+    .details = "Every chunk but the last must have 4 MiB.",
+    .result = REVISION_RESULT)
+
+#undef SECTION
+#define SECTION "Cache"
+
+OP_LIKE(cache_get, get,
+    .routes = {V1 "cache/get"}, .methods = OP_GET, .role = OP_READONLY,
+    .kind = OP_READ, .barrier = OP_BARRIER_PATH, .space = TALLY_SPACE_CACHE,
+    .flags = OP_TENANT | OP_IF_CHANGED, .cli = "cache get",
+    .help = "read a cached value",
+    .result = "{data}")
+
+OP_LIKE(cache_set, set,
+    .routes = {V1 "cache/set"}, .methods = OP_POST | OP_PUT,
+    .role = OP_READWRITE, .kind = OP_WRITE, .space = TALLY_SPACE_CACHE,
+    .flags = CREATES | OP_IF_MATCH, .cli = "cache set",
+    .help = "cache a value",
+    .result = REVISION_RESULT)
+
+OP_LIKE(cache_setnx, setnx,
+    .routes = {V1 "cache/setnx"}, .methods = OP_POST | OP_PUT,
+    .role = OP_READWRITE, .kind = OP_WRITE, .space = TALLY_SPACE_CACHE,
+    .flags = CREATES, .cli = "cache setnx", .ctl = "ctl/cache/setnx",
+    .help = "cache a value unless the key exists",
+    .result = REVISION_RESULT)
+
+OP_LIKE(cache_delete, delete,
+    .routes = {V1 "cache/delete"}, .methods = OP_POST | OP_DELETE,
+    .role = OP_READWRITE, .kind = OP_WRITE, .space = TALLY_SPACE_CACHE,
+    .flags = OP_TENANT | OP_IF_MATCH, .cli = "cache delete",
+    .help = "delete a cached value",
+    .result = REVISION_RESULT)
+
+OP_LIKE(cache_cas, cas,
+    .routes = {V1 "cache/cas"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .space = TALLY_SPACE_CACHE,
+    .flags = OP_TENANT | OP_GROWS | OP_IF_MATCH, .cli = "cache cas",
+    .ctl = "ctl/cache/cas",
+    .help = "compare and swap in the cache",
+    .result = REVISION_RESULT)
+
+OP_LIKE(cache_cad, cad,
+    .routes = {V1 "cache/cad"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .space = TALLY_SPACE_CACHE,
+    .flags = OP_TENANT | OP_IF_MATCH, .cli = "cache cad",
+    .help = "compare and delete in the cache",
+    .result = REVISION_RESULT)
+
+OP_LIKE(cache_bump, bump,
+    .routes = {V1 "cache/bump"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .space = TALLY_SPACE_CACHE,
+    .flags = CREATES | OP_IF_MATCH, .cli = "cache bump",
+    .ctl = "ctl/cache/bump",
+    .help = "add to a cached counter",
+    .result = "{data, revision, version}")
+
+OP_LIKE(cache_iterate, iterate,
+    .routes = {V1 "cache/iterate/prefix"}, .methods = OP_GET,
+    .role = OP_READONLY, .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
+    .space = TALLY_SPACE_CACHE, .flags = OP_TENANT,
+    .help = "list the cached keys that have a prefix",
+    .result = "{data: [KEY], more}")
+
+#undef SECTION
+#define SECTION "Events"
+
+#define TOPIC_ARG \
+    ARG(topic, PATH, ARG_OPERAND | ARG_TARGET, "the topic")
+
+OP(publish,
+    TOPIC_ARG
+    ARG(data, JSON, ARG_OPERAND | ARG_BODY,
+        "the event; a raw body has one event per line")
+    ARG(create, BOOL, 0, "create the topic even if the body is empty")
+    ARG(excl, BOOL, 0, "fail if the topic exists"),
+    .routes = {V1 "events"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .space = TALLY_SPACE_EVENTS,
+    .flags = OP_TENANT | OP_GROWS | OP_SPACE | OP_OWNER | OP_PERM,
+    .cli = "publish",
+    .help = "publish events",
+    .result = "{sequence, revision} of the last event")
+
+OP(events,
+    ARG(topic, PATH, ARG_POSITIONAL | ARG_TARGET,
+        "the topic; omit it to list topics", .group = 1)
+    ARG(after, BYTES, 0, "list the topics after this one", .group = 1)
+    ARG(from, U64, 0, "start after this sequence number")
+    ARG(limit, U64, 0, "page size (default 1000 events, capped at 10000)"),
+    .routes = {V1 "events"}, .methods = OP_GET, .role = OP_READONLY,
+    .kind = OP_LIST, .barrier = OP_BARRIER_ALL, .space = TALLY_SPACE_EVENTS,
+    .flags = OP_TENANT,
+    .help = "read the events of a topic, or list the topics",
+    .result = "{topic, oldest, newest, events: [EVENT], more} or {topics: "
+        "[{topic, events, bytes, oldest, newest, emitted_at}], more}")
+
+OP(topic_delete,
+    TOPIC_ARG,
+    .routes = {V1 "events"}, .methods = OP_DELETE, .role = OP_READWRITE,
+    .kind = OP_WRITE, .space = TALLY_SPACE_EVENTS,
+    .flags = OP_TENANT | OP_IF_MATCH,
+    .help = "delete a topic and its events",
+    .result = REVISION_RESULT)
+
+OP(subscribe,
+    TOPIC_ARG
+    ARG(from, U64, 0, "start after this sequence number (default: now)")
+    PROGRESS_ARG,
+    .routes = {V1 "events/subscribe"}, .methods = OP_GET, .role = OP_READONLY,
+    .kind = OP_WATCH, .barrier = OP_BARRIER_ALL, .space = TALLY_SPACE_EVENTS,
+    .flags = OP_TENANT, .cli = "subscribe",
+    .help = "stream events as they are published",
+    .result = "lines of EVENT")
+
+OP_NO_ARGS(disconnect_local,
+    .routes = {V1 "events/purge"}, .methods = OP_POST | OP_DELETE,
+    .role = OP_READWRITE, .flags = OP_TENANT | OP_NO_PREFIX,
+    .help = "disconnect the tenant's subscribers from this node",
+    .result = "{success, disconnected_sessions}")
+
+OP_NO_ARGS(disconnect_all,
+    .routes = {V1 "events/shake"}, .methods = OP_POST | OP_DELETE,
+    .role = OP_READWRITE, .flags = OP_TENANT | OP_NO_PREFIX,
+    .help = "disconnect the tenant's subscribers from all nodes",
+    .result = "{success, disconnected_sessions}")
+
+OP(fs_topic,
+    ARG(path, PATH, ARG_OPERAND | ARG_TARGET, "the topic")
+    ARG(offset, U64, 0, "byte position in the topic")
+    ARG(size, U64, 0, "bytes to read (capped at 1 MiB)"),
+    .routes = {V1 "fs/topic"}, .methods = OP_GET, .role = OP_READONLY,
+    .kind = OP_READ, .barrier = OP_BARRIER_ALL, .space = TALLY_SPACE_EVENTS,
+    .flags = OP_TENANT | OP_SPACE,
+    .help = "read a topic as a file of lines",
+    .result = "binary attributes; u64 positions of the oldest byte, the end "
+        "and the first byte returned; the bytes")
+
+#undef SECTION
+#define SECTION "Backups"
+
+#define BACKUP_ARG \
+    ARG(id, TEXT, ARG_OPERAND, "a backup ID, or latest")
+
+OP(backup_new,
+    ARG(label, TEXT, ARG_POSITIONAL, "a description of the backup", .max = 256)
+    ARG(async, BOOL, 0, "return the ID without waiting for completion"),
+    .routes = {V1 "backups", "/admin/snapshot"}, .methods = OP_POST,
+    .role = OP_ADMIN, .barrier = OP_BARRIER_ALL, .cli = "backup new",
+    .ctl = "backups/new",
+    .help = "create and verify a backup of all tenants",
+    .details = "The backup includes every acknowledged write, unless "
+        "consistency is local. Only one backup runs at a time.",
+    .result = "the manifest; with async, {id} and status 202")
+
+OP_NO_ARGS(backup_list,
+    .routes = {V1 "backups"}, .methods = OP_GET, .role = OP_READONLY,
+    .flags = OP_NO_PREFIX, .cli = "backup list",
+    .help = "list backups, oldest first",
+    .details = "An API key needs the admin role.",
+    .result = "{backups: [the manifest, or the status if incomplete]}")
+
+OP(backup_show,
+    BACKUP_ARG,
+    .routes = {V1 "backups/{id}", V1 "backups/{id}/manifest.json"},
+    .methods = OP_GET, .role = OP_ADMIN, .cli = "backup show",
+    .help = "show the manifest of a backup",
+    .result = "the manifest")
+
+OP(backup_status,
+    BACKUP_ARG,
+    .routes = {V1 "backups/{id}/status"}, .methods = OP_GET, .role = OP_ADMIN,
+    .help = "show the progress of a backup",
+    .result = "{id, state, entries_done, entries_total, bytes_written, "
+        "percent, error}")
+
+OP(backup_verify,
+    BACKUP_ARG,
+    .routes = {V1 "backups/{id}/verify"}, .methods = OP_GET, .role = OP_ADMIN,
+    .cli = "backup verify",
+    .help = "verify every byte of a backup",
+    .details = "Fails with TALLY_ECORRUPT and names the corrupt part.",
+    .result = "{ok, ...}")
+
+OP(backup_data,
+    BACKUP_ARG,
+    .routes = {V1 "backups/{id}/data"}, .methods = OP_GET, .role = OP_ADMIN,
+    .flags = OP_RANGE,
+    .help = "download a backup",
+    .result = "a tar archive compressed with zstd")
+
+OP(backup_delete,
+    BACKUP_ARG,
+    .routes = {V1 "backups/{id}"}, .methods = OP_DELETE, .role = OP_ADMIN,
+    .cli = "backup delete",
+    .help = "delete a backup",
+    .result = "{deleted}")
+
+#undef SECTION
+#define SECTION "API keys and tenants"
+
+OP(key_create,
+    ARG(key_name, BYTES, ARG_OPERAND, "a description of the key", .min = 1,
+        .max = APIKEY_NAME_MAX)
+    ARG(role, ENUM, 0, "the key's role (default readwrite)",
+        .choices = "readonly|readwrite|admin")
+    ARG(tenant, TENANT, 0, "the key's tenant")
+    ARG(prefix, BYTES, 0, "restrict the key to paths with this prefix",
+        .max = TALLY_PATH_MAX)
+    ARG(allow, STRINGS, 0, "addresses or ranges that may use the key over TCP",
+        .max = APIKEY_ALLOW_MAX - 1)
+    ARG(ttl, U64, 0, "seconds until the key expires", .max = 315360000),
+    .routes = {V1 "admin/api/create"}, .methods = OP_POST, .role = OP_ADMIN,
+    .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS, .cli = "key create",
+    .help = "create an API key",
+    .details = "The key is shown only once.",
+    .result = "{key, id}")
+
+OP(key_revoke,
+    ARG(key, TEXT, ARG_OPERAND | ARG_SECRET, "an API key, its ID, or all",
+        .aliases = "api_key"),
+    .routes = {V1 "admin/api/delete"}, .methods = OP_POST | OP_DELETE,
+    .role = OP_ADMIN, .kind = OP_WRITE, .cli = "key revoke",
+    .help = "revoke an API key and its aliases",
+    .result = REVISION_RESULT)
+
+#define PAGE_ARGS \
+    ARG(offset, U64, 0, "keys to skip") \
+    ARG(limit, U64, 0, "page size (default and cap 10000)")
+
+OP(key_list,
+    PAGE_ARGS,
+    .routes = {V1 "admin/api/list"}, .methods = OP_GET, .role = OP_ADMIN,
+    .kind = OP_LIST, .barrier = OP_BARRIER_ALL, .cli = "key list",
+    .help = "list API keys, without their secrets",
+    .result = "{keys: [{id, key_name, tenant, prefix, role, created, allow, "
+        "expires}]}")
+
+OP(key_show,
+    ARG(api_key, TEXT, ARG_OPERAND | ARG_SECRET,
+        "an API key, an alias, or the ID of either",
+        .aliases = "root_api_key|alias|id"),
+    .routes = {V1 "admin/insight/entity", V1 "admin/insight/entity_by_alias"},
+    .methods = OP_POST, .role = OP_ADMIN, .barrier = OP_BARRIER_ALL,
+    .cli = "key show",
+    .help = "show an API key, its aliases and its tenant's usage",
+    .result = "{entity: {id, key_name, tenant, ..., aliases, usage}}")
+
+OP(key_show_all,
+    PAGE_ARGS,
+    .routes = {V1 "admin/insight/entities"}, .methods = OP_POST,
+    .role = OP_ADMIN, .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
+    .help = "show all API keys with their aliases and usage",
+    .result = "{entities: [{id, key_name, tenant, ..., aliases, usage}]}")
+
+OP_NO_ARGS(alias_create,
+    .routes = {V1 "alias/set"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS, .cli = "alias create",
+    .help = "create an alias of the caller's API key",
+    .details = "An alias has the rights of its key and is revoked with it. A "
+        "key can have 16 aliases.",
+    .result = "{alias, id}")
+
+OP_NO_ARGS(alias_list,
+    .routes = {V1 "alias/list"}, .methods = OP_GET, .role = OP_READONLY,
+    .barrier = OP_BARRIER_ALL, .flags = OP_TENANT, .cli = "alias list",
+    .help = "list the aliases of the caller's API key",
+    .result = "{aliases: [ID]}")
+
+OP(alias_revoke,
+    ARG(alias, TEXT, ARG_OPERAND | ARG_SECRET, "the alias or its ID"),
+    .routes = {V1 "alias/delete"}, .methods = OP_POST | OP_DELETE,
+    .role = OP_READWRITE, .kind = OP_WRITE, .flags = OP_TENANT,
+    .cli = "alias revoke",
+    .help = "revoke an alias of the caller's API key",
+    .result = REVISION_RESULT)
+
+OP_NO_ARGS(limits,
+    .routes = {V1 "limits"}, .methods = OP_GET, .role = OP_READONLY,
+    .barrier = OP_BARRIER_ALL, .flags = OP_TENANT, .cli = "limits",
+    .help = "show the tenant's usage and limits",
+    .result = "{usage, max_limits}")
+
+#define ACCOUNT_ARGS \
+    ARG(tenant, TENANT, 0, "the tenant", .group = 1) \
+    ARG(api_key, TEXT, ARG_SECRET, \
+        "select the tenant of this API key or key ID", \
+        .aliases = "root_api_key|alias", .group = 1)
+
+OP(limits_get,
+    ACCOUNT_ARGS,
+    .routes = {V1 "admin/limits/get"}, .methods = OP_POST, .role = OP_ADMIN,
+    .barrier = OP_BARRIER_ALL, .flags = OP_TENANT,
+    .help = "show the usage and limits of any tenant",
+    .result = "{usage, max_limits}")
+
+/* In the order of enum quota. */
+
+SCHEMA(quota,
+    ARG(bytes_on_disk, U64, 0, "bytes of keys, blobs and events")
+    ARG(entries, U64, 0, "entries of all kinds")
+    ARG(bytes_in_memory, U64, 0, "bytes in the cache")
+    ARG(events_emitted, U64, 0, "events published in 24 hours")
+    ARG(subscribers, U64, 0, "subscriptions on all nodes")
+    ARG(rate_per_second_data_limit, U64, 0, "data requests per node")
+    ARG(rate_per_second_event_limit, U64, 0, "event requests per node"))
+
+OP(limits_set,
+    ACCOUNT_ARGS
+    ARG(limits, OBJECT, ARG_REQUIRED,
+        "the limits to change; 0 means unlimited", .schema = quota_schema),
+    .routes = {V1 "admin/limits/set"}, .methods = OP_POST, .role = OP_ADMIN,
+    .kind = OP_WRITE, .flags = OP_TENANT,
+    .help = "change a tenant's limits",
+    .result = REVISION_RESULT)
+
+OP(tenant_clear,
+    ARG(tenant, TENANT, ARG_OPERAND, "the tenant"),
+    .routes = {V1 "admin/tenant/clear"}, .methods = OP_POST, .role = OP_ADMIN,
+    .kind = OP_WRITE, .flags = OP_TENANT, .cli = "clear",
+    .help = "delete a tenant's keys, cache, blobs and events",
+    .details = "Its API keys and limits remain. Entries are deleted in "
+        "batches; repeat the request if it is interrupted.",
+    .result = "{deleted, revision}")
+
+#undef SECTION
+#define SECTION "Cluster"
+
+OP_NO_ARGS(cluster,
+    .routes = {"/cluster", V1 "member"}, .methods = OP_GET, .role = OP_READONLY,
+    .flags = OP_ANY_TENANT, .cli = "cluster",
+    .help = "list the members and their state",
+    .result = "{cluster_id, leader, term, self, failures_tolerated, members: "
+        "[MEMBER], alarms}")
+
+OP(member,
+    ARG(verb, ENUM, ARG_OPERAND, "the change",
+        .choices = "add|promote|demote|remove")
+    ARG(id, U64, ARG_OPERAND, "the node ID", .min = 1)
+    ARG(address, TEXT, ARG_POSITIONAL, "HOST:PORT of the node to add",
+        .max = MSG_ADDRESS_MAX)
+    ARG(force, BOOL, 0, "skip the safety checks"),
+    .routes = {V1 "member"}, .methods = OP_POST, .role = OP_ADMIN,
+    .cli = "member", .ctl = "ctl/member",
+    .help = "add, promote, demote or remove a member",
+    .details = "A node is added as a spare and promoted to standby, then to "
+        "voter. An unsafe change fails with TALLY_EMEMBER.",
+    .result = "{status, message}")
+
+OP(join,
+    ARG_AS(id, "followerId", U64, ARG_OPERAND, "the node ID", .min = 1)
+    ARG_AS(address, "followerAddr", TEXT, ARG_OPERAND, "its HOST:PORT",
+        .min = 1, .max = MSG_ADDRESS_MAX),
+    .routes = {V1 "join"}, .methods = OP_GET, .role = OP_ADMIN,
+    .help = "add a node as a spare",
+    .result = "empty; a refusal has status 500")
+
+OP_NO_ARGS(leader_show,
+    .routes = {V1 "leader"}, .methods = OP_GET, .role = OP_READONLY,
+    .flags = OP_ANY_TENANT, .cli = "leader show",
+    .help = "show the leader's ID and address",
+    .result = "{leader, term, self, address}")
+
+OP(leader_transfer,
+    ARG(transfer, U64, ARG_OPERAND,
+        "a node ID, or 0 for the most up-to-date voter"),
+    .routes = {V1 "leader"}, .methods = OP_POST, .role = OP_ADMIN,
+    .cli = "leader transfer", .ctl = "ctl/leader",
+    .help = "transfer leadership to another voter",
+    .result = "{status, message}")
+
+#undef SECTION
+#define SECTION "Node"
+
+OP_NO_ARGS(health,
+    .routes = {"/health", "/healthz", "/livez", "/api/health"},
+    .methods = OP_GET, .role = OP_ANYONE, .flags = OP_ANY_TENANT,
+    .help = "check that the process is alive",
+    .result = STATUS_RESULT)
+
+OP_NO_ARGS(ready,
+    .routes = {"/readyz", "/ready", "/api/readyz"}, .methods = OP_GET,
+    .role = OP_ANYONE, .flags = OP_ANY_TENANT, .cli = "health",
+    .help = "check that the node is ready to serve",
+    .result = "{status}, or status 503 with the reason")
+
+OP_NO_ARGS(ping,
+    .routes = {V1 "ping"}, .methods = OP_GET, .role = OP_READONLY,
+    .flags = OP_ANY_TENANT, .cli = "ping",
+    .help = "check the connection and the credentials",
+    .result = "{status, entity, node-badge-id, leader, uptime}")
+
+OP_NO_ARGS(status,
+    .routes = {"/status"}, .methods = OP_GET, .role = OP_READONLY,
+    .flags = OP_ANY_TENANT, .cli = "status",
+    .help = "show the state of the node",
+    .result = "{node_id, role, leader, ready, revision, store, disk, alarms, "
+        "...}")
+
+OP_NO_ARGS(config,
+    .routes = {V1 "config"}, .methods = OP_GET, .role = OP_READONLY,
+    .flags = OP_ANY_TENANT, .cli = "config",
+    .help = "show the effective configuration, with secrets masked",
+    .result = "{SETTING: {value, source}}")
+
+OP(config_set,
+    ARG(name, TEXT, ARG_OPERAND, "a setting that needs no restart")
+    ARG(value, TEXT, ARG_OPERAND, "its new value"),
+    .routes = {V1 "admin/config"}, .methods = OP_POST, .role = OP_ADMIN,
+    .help = "change a setting on this node until the next reload",
+    .result = STATUS_RESULT)
+
+OP(log_level,
+    ARG(level, TEXT, ARG_OPERAND, "debug, info, warn or error"),
+    .routes = {V1 "admin/log-level"}, .methods = OP_POST, .role = OP_ADMIN,
+    .ctl = "ctl/log-level",
+    .help = "change this node's log level until the next reload",
+    .result = STATUS_RESULT)
+
+OP(rate_limit,
+    ARG(category, ENUM, ARG_POSITIONAL,
+        "the limit to change (default: the first four)",
+        .choices = "values|cache|events|blobs|system|default")
+    ARG(ops_per_sec, U64, ARG_OPERAND,
+        "requests per second; 0 means unlimited")
+    ARG(burst, U64, ARG_POSITIONAL, "requests allowed at once"),
+    .routes = {"/admin/rate-limit"}, .methods = OP_POST, .role = OP_ADMIN,
+    .ctl = "ctl/rate-limit",
+    .help = "limit each TCP client of this node until the next reload",
+    .result = STATUS_RESULT)
+
+OP_NO_ARGS(reload,
+    .routes = {V1 "admin/reload"}, .methods = OP_POST, .role = OP_ADMIN,
+    .cli = "reload", .ctl = "ctl/reload",
+    .help = "reload the configuration file",
+    .details = "If the file is invalid, nothing changes.",
+    .result = "{changed, needs_restart}")
+
+OP_NO_ARGS(metrics,
+    .routes = {"/metrics"}, .methods = OP_GET, .role = OP_READONLY,
+    .flags = OP_ANY_TENANT,
+    .help = "export all metrics",
+    .result = "Prometheus text")
+
+OP_NO_ARGS(stats,
+    .routes = {"/stats"}, .methods = OP_GET, .role = OP_READONLY,
+    .flags = OP_ANY_TENANT,
+    .help = "export all metrics as JSON",
+    .result = "{METRIC: NUMBER}")
+
+OP_NO_ARGS(metrics_rates,
+    .routes = {V1 "metrics/rates"}, .methods = OP_GET, .role = OP_READONLY,
+    .flags = OP_ANY_TENANT,
+    .help = "show operations per second by category",
+    .result = "{CATEGORY: {1s, 10s, 60s}}")
+
+OP(metrics_history,
+    ARG(window, ENUM, ARG_POSITIONAL, "the period (default 1m)",
+        .choices = "1m|5m|1h"),
+    .routes = {V1 "metrics/history"}, .methods = OP_GET, .role = OP_READONLY,
+    .flags = OP_ANY_TENANT,
+    .help = "show operation rates over time",
+    .result = "CSV")
+
+OP(metrics_ops,
+    ARG(category, ENUM, ARG_OPERAND, "the category",
+        .choices = "values|cache|events|subscriptions|blobs|system"),
+    .routes = {V1 "metrics/ops"}, .methods = OP_GET, .role = OP_READONLY,
+    .flags = OP_ANY_TENANT,
+    .help = "count the operations of one category",
+    .result = "a number and a newline")
+
+OP_NO_ARGS(metrics_admin,
+    .routes = {V1 "admin/metrics/ops"}, .methods = OP_GET, .role = OP_ADMIN,
+    .flags = OP_ANY_TENANT,
+    .help = "show current operations per second",
+    .result = "{op_vs, op_cache, op_events, op_subscribers, op_blobs, "
+        "op_system}")
+
+#undef SECTION
+#undef SCHEMA
+#undef OP
+#undef OP_NO_ARGS
+#undef OP_LIKE
