@@ -35,13 +35,6 @@ AC_ARG_ENABLE([fs], [AS_HELP_STRING([--disable-fs], [leave out the FUSE frontend
 AS_CASE([$enable_fs:$have_fuse], [yes:no], [AC_MSG_ERROR([--enable-fs needs fuse3])],
   [auto:*], [enable_fs=$have_fuse])
 AC_SUBST([enable_fs])
-AC_ARG_ENABLE([io-uring], [AS_HELP_STRING([--enable-io-uring], [let mounts take requests by io_uring (libfuse >= 3.18)])],
-  [], [enable_io_uring=no])
-AS_IF([test "x$enable_io_uring" != xno],
-  [PKG_CHECK_EXISTS([fuse3 >= 3.18],
-    [AC_DEFINE([ENABLE_IO_URING], [1], [Mounts can take requests by io_uring.])],
-    [AC_MSG_ERROR([--enable-io-uring needs libfuse 3.18 or newer, built with io_uring])])])
-AC_SUBST([enable_io_uring])
 AM_CONDITIONAL([ENABLE_FS], [test "x$enable_fs" = xyes])
 AM_CONDITIONAL([HAVE_CHECK], [test "x$have_check" = xyes])
 TALLY_WARNINGS

@@ -96,8 +96,7 @@ static int main_new(
 	    .gid = opts->show.set_gid ? opts->show.gid : getegid(),
 	    .cache = opts->coherent ? invalidation_map_new() : NULL,
 	    .began_ns = tally_clock_real_ns(),
-	    .no_open = opts->no_open,
-	    .io_uring = opts->io_uring};
+	    .no_open = opts->no_open};
 	err = main_remote(opts, fs->cache, &fs->remote, msg);
 	if (err) {
 		invalidation_map_free(fs->cache);

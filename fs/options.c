@@ -41,7 +41,6 @@ static const struct fuse_opt options_table[] = {
     OPT("umask=%s", umask),
     OPT("lease=%s", lease),
     OPT("noopen", no_open),
-    OPT("io_uring", io_uring),
     OPT("-f", foreground),
     KEY("-h", OPTIONS_HELP),
     KEY("--help", OPTIONS_HELP),
@@ -90,8 +89,6 @@ static const char options_help[] =
     "  -o lease=SECONDS      locks of a mount that has died are free after "
     "this (15)\n"
     "  -o log=FILE           messages, when not in the foreground\n"
-    "  -o io_uring           with noopen: take requests by io_uring, if "
-    "built with it\n"
     "and the general options of mount(8). Unmount with `umount MOUNTPOINT`, "
     "or\n"
     "`fusermount3 -u MOUNTPOINT` if you are not root.\n";
@@ -279,20 +276,6 @@ static int options_choices(struct options *o)
 								: 0;
 }
 
-static int options_io_uring(struct options *o)
-{
-#ifdef ENABLE_IO_URING
-	/* libfuse 3.18 does not hear of interrupts by it */
-	if (!o->no_open)
-		return options_bad("io_uring needs noopen", NULL, "");
-	return fuse_opt_add_arg(&o->fuse, "-oio_uring") ? TALLY_ENOMEM : 0;
-#else
-	(void)o;
-	return options_bad("io_uring is not in this tallyfs", NULL,
-	    ": it was built without --enable-io-uring");
-#endif
-}
-
 /* Tell libfuse what the table of mounts is to show. */
 static int options_for_fuse(struct options *o)
 {
@@ -327,8 +310,6 @@ static int options_complete(struct options *o)
 		err = options_lease(o);
 	if (!err)
 		err = options_choices(o);
-	if (!err && o->io_uring)
-		err = options_io_uring(o);
 	if (err)
 		return err;
 	if (o->ca)

@@ -25,7 +25,6 @@ struct options {
 	char *lease;
 	int foreground;
 	int no_open; /* see ops_noopen.c */
-	int io_uring;
 	bool linearizable;
 	bool coherent;    /* the kernel may keep things */
 	unsigned lease_s; /* of locks */

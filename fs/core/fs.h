@@ -58,8 +58,7 @@ struct fs {
 	/* The kernel is to read the pages of a mapped file again; NULL: it has
 	 * none. */
 	void (*drop_pages)(uint64_t id);
-	bool no_open;  /* see ops_noopen.c */
-	bool io_uring; /* requests are to come by it */
+	bool no_open; /* see ops_noopen.c */
 };
 
 static inline void fs_set_time(struct timespec *t, tally_nsec ns)

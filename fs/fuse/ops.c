@@ -297,16 +297,6 @@ static void ops_init(void *userdata, struct fuse_conn_info *conn)
 #ifdef FUSE_CAP_DIRECT_IO_ALLOW_MMAP /* else channel.c asks for it */
 	conn->want |= conn->capable & FUSE_CAP_DIRECT_IO_ALLOW_MMAP;
 #endif
-#ifdef ENABLE_IO_URING
-	if (fs->io_uring && (conn->capable & FUSE_CAP_OVER_IO_URING))
-		supervisor_never_go_on();
-	else if (fs->io_uring)
-		tally_log(TALLY_LOG_WARN,
-		    "this kernel gives no requests by io_uring (since Linux "
-		    "6.14, if enable_uring of its module fuse is Y): they are "
-		    "read as usual",
-		    F_END);
-#endif
 	if (!(conn->capable & FUSE_CAP_ATOMIC_O_TRUNC))
 		tally_log(TALLY_LOG_WARN,
 		    "this kernel truncates before it writes: readers may see "

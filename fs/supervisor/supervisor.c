@@ -119,12 +119,6 @@ static void hold_clone(int fuse_fd)
 		(void)close(fd);
 }
 
-void supervisor_never_go_on(void)
-{
-	if (hold.shared)
-		hold.shared->init.in.flags2 &= ~(uint32_t)HOLD_HAS_RESEND;
-}
-
 static int hold_new_notes(void)
 {
 	int fd = memfd_create(hold_notes_name, MFD_CLOEXEC);

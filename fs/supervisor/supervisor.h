@@ -85,10 +85,6 @@ uint64_t supervisor_generation(void);
  * not answered. */
 void supervisor_go_on(struct fuse_session *se);
 
-/* While INIT is answered: what was not answered would not be sent again, so the
- * mount ends with the process that serves it. */
-void supervisor_never_go_on(void);
-
 /* Of every request that a thread reads, before it is looked at and before
  * the next is read. */
 void supervisor_take_request(int fuse_fd, const void *buf, size_t len);

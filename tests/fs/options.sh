@@ -40,17 +40,6 @@ expect_status 1 tallyfs "$TALLY_SOCKET" "$work/nowhere"
 expect_err 'No such file'
 expect_status 1 tallyfs "$TALLY_SOCKET" "$work/node/log"
 expect_err 'Not a directory'
-if [ "${enable_io_uring:-no}" = no ]; then
-	expect_status 2 tallyfs -o io_uring "$TALLY_SOCKET" "$work/m"
-	expect_err 'built without --enable-io-uring'
-else
-	expect_status 2 tallyfs -o io_uring "$TALLY_SOCKET" "$work/m"
-	expect_err 'io_uring needs noopen'
-	tally set ring v
-	start_mount ring -o io_uring,noopen
-	expect_value "$mnt/keys/ring" v
-	stop_mount
-fi
 expect_status 2 tallyfs -o tenant=.. "$TALLY_SOCKET" "$work/m"
 mountpoint -q "$work/m" && fail "a refused mount is there"
 
