@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* The apply thread: execution, group commit and snapshot installation. */
 #include <config.h>
 
 #include "daemon/apply/apply.h"
@@ -23,20 +24,20 @@
 #include "daemon/apply/modified_index.h"
 
 enum {
-	APPLY_STALL_MS = 100,       /* between tries while the disk is full */
-	APPLY_UNREAD_MS = 100,      /* at most before a commit, see apply_due */
-	APPLY_READ_AGAIN_MS = 1000, /* so long after a read there may be more */
+	APPLY_STALL_MS = 100,       /* retry interval on a full disk */
+	APPLY_UNREAD_MS = 100,      /* commit interval without readers */
+	APPLY_READ_AGAIN_MS = 1000, /* a reader counts as active this long */
 	APPLY_NS_PER_S = 1000000000,
 	APPLY_NS_PER_US = 1000,
 	APPLY_NS_PER_MS = 1000000,
 };
 
-/* A committed entry, kept until its group is committed to the store. */
+/* A committed log entry, retained until its group is committed to the store. */
 struct apply_entry {
 	struct list node;
 	uint64_t index;
 	uint64_t term;
-	struct proposal_batch *batch; /* NULL once answered */
+	struct proposal_batch *batch; /* NULL once results are delivered */
 	size_t len;
 	uint8_t data[];
 };
@@ -59,7 +60,7 @@ struct apply {
 	struct fsm *fsm;
 	pthread_t thread;
 
-	pthread_mutex_t lock; /* everything from here to the next blank line */
+	pthread_mutex_t lock; /* protects this group of fields */
 	pthread_cond_t wake;
 	pthread_cond_t flushed;
 	struct list queue;
@@ -67,30 +68,30 @@ struct apply {
 	struct list swaps;
 	uint64_t want_index;
 	uint64_t flush_index;
-	uint64_t flush_asked;
+	uint64_t flush_requested;
 	uint64_t flush_done;
-	uint64_t synced_index; /* so much is durable in this store */
+	uint64_t synced_index; /* durable up to this index */
 	int flush_err;
 	bool watched;
 	bool stop;
 	void (*on_drained)(void *arg);
 	void *drained_arg;
 
-	uint64_t step_after; /* store_revision_jump_due */
-	struct hash_ring hashes;
+	uint64_t jump_after; /* store_revision_jump_due */
+	struct hash_history hashes;
 	struct modified_index touched;
-	struct modified_index changed; /* the same by revisions */
+	struct modified_index changed; /* by revision instead of index */
 	struct change_buffer *recent;
 
-	/* F only */
+	/* Apply thread only. */
 	struct store_txn *txn;
 	struct list group; /* executed in txn, not yet committed */
 	int64_t txn_since_ns;
-	int64_t commit_ns; /* the last one */
+	int64_t commit_ns; /* time of the last commit */
 	uint64_t group_ops;
 	uint64_t running_index;
 	uint64_t last_index;
-	uint64_t last_entry; /* last_index without raft's own entries */
+	uint64_t last_entry; /* last_index, ignoring Raft's internal entries */
 	bool was_high;       /* see apply_on_drained */
 
 	_Atomic uint64_t executed_index;
@@ -107,7 +108,7 @@ struct apply {
 	_Atomic uint64_t queue_entries;
 	_Atomic uint64_t drained_high;
 	_Atomic uint64_t drained_low;
-	_Atomic int64_t read_ms; /* the last one, monotonic */
+	_Atomic int64_t read_ms; /* monotonic time of the last read */
 	_Atomic uint64_t lock_events;
 	_Atomic uint64_t sessions;
 	_Atomic bool stalled;
@@ -115,7 +116,7 @@ struct apply {
 
 static _Noreturn void apply_die(struct apply *a, int err)
 {
-	tally_die("the store failed, the process ends so that nothing is lost",
+	tally_die("store failed; exiting to protect the data",
 	    a->opts.store_path, err);
 }
 
@@ -137,13 +138,13 @@ static void on_result(uint32_t op, struct cmd_result *r, void *arg)
 	struct proposal *p;
 
 	(void)op;
-	if (!*pos) { /* nobody here waits for it */
+	if (!*pos) { /* proposed by another node */
 		cmd_result_fini(r);
 		return;
 	}
 	p = list_of(*pos, struct proposal, node);
 	p->err = 0;
-	cmd_result_fini(&p->result); /* of a try that met a full disk */
+	cmd_result_fini(&p->result); /* from before a redo */
 	p->result = *r;
 	*pos = (*pos)->next;
 }
@@ -178,10 +179,10 @@ static int apply_run(struct apply *a, struct apply_entry *e)
 		a->last_entry = e->index;
 	store_state(a->txn)->applied_index = a->last_index;
 	store_state(a->txn)->applied_term = e->term;
-	hash_ring_keep(&a->hashes, e->index, &store_state(a->txn)->hash);
+	hash_history_add(&a->hashes, e->index, &store_state(a->txn)->hash);
 	atomic_store(&a->executed_revision, store_state(a->txn)->revision);
 	atomic_store(&a->executed_index, a->last_index);
-	if (change_buffer_take(a->recent, a->txn))
+	if (change_buffer_append(a->recent, a->txn))
 		a->opts.on_visible(a->opts.arg);
 	if (!e->batch)
 		return 0;
@@ -191,12 +192,12 @@ static int apply_run(struct apply *a, struct apply_entry *e)
 	return 0;
 }
 
-/* Wait a moment for space. There may never be any: a stop does not wait, the
- * next start is recovery anyway. */
+/* Pause before retrying on a full disk. A shutdown exits at once, because the
+ * next start replays the log. */
 static void apply_stall(struct apply *a)
 {
 	struct timespec t = {.tv_nsec = APPLY_STALL_MS * APPLY_NS_PER_MS};
-	bool is_end;
+	bool is_stopping;
 
 	if (!atomic_exchange(&a->stalled, true))
 		tally_log(TALLY_LOG_ERROR,
@@ -204,23 +205,22 @@ static void apply_stall(struct apply *a)
 		    F_STR("file", a->opts.store_path), F_END);
 	reserve_release(a->opts.reserve);
 	pthread_mutex_lock(&a->lock);
-	is_end = a->stop;
+	is_stopping = a->stop;
 	a->flush_err = TALLY_EFULL;
-	a->flush_done = a->flush_asked;
+	a->flush_done = a->flush_requested;
 	pthread_cond_broadcast(&a->flushed);
 	pthread_mutex_unlock(&a->lock);
-	if (is_end) {
+	if (is_stopping) {
 		tally_log(TALLY_LOG_WARN,
-		    "stopped while the disk is full: what the store lacks is "
-		    "in the log",
+		    "stopped with a full disk; the next start replays the log",
 		    F_STR("file", a->opts.store_path), F_END);
 		_exit(0);
 	}
 	(void)clock_nanosleep(CLOCK_MONOTONIC, 0, &t, NULL);
 }
 
-/* The disk is full: execute the whole group again when there is space. Who has
- * been answered is not told twice. */
+/* Re-execute the current group until the disk has space. Results that were
+ * already delivered are not delivered again. */
 static void apply_redo(struct apply *a)
 {
 	int err;
@@ -249,8 +249,8 @@ static void apply_execute(struct apply *a, struct apply_entry *e)
 		apply_redo(a);
 }
 
-/* What is told of the newest state. */
-struct apply_news {
+/* Statistics published with each commit. */
+struct apply_stats {
 	struct store_state st;
 	struct lock_counts locks;
 	uint64_t live; /* store_live_bytes */
@@ -258,7 +258,7 @@ struct apply_news {
 	uint64_t cache_bytes;
 };
 
-static int apply_look(struct store_txn *t, struct apply_news *out)
+static int apply_read_stats(struct store_txn *t, struct apply_stats *out)
 {
 	int err = fsm_next_expiry(t, &out->next_expiry_ms);
 
@@ -269,7 +269,7 @@ static int apply_look(struct store_txn *t, struct apply_news *out)
 	return err ? err : query_lock_counts(t, &out->locks);
 }
 
-static void apply_publish(struct apply *a, const struct apply_news *n)
+static void apply_publish(struct apply *a, const struct apply_stats *n)
 {
 	const struct store_state *st = &n->st;
 	uint64_t used = store_used_bytes(a->opts.store);
@@ -282,7 +282,7 @@ static void apply_publish(struct apply *a, const struct apply_news *n)
 	atomic_store(&a->cache_bytes, n->cache_bytes);
 	metrics_set(METRIC_CACHE_BYTES, n->cache_bytes);
 	atomic_store(&a->sessions, n->locks.sessions);
-	hash_ring_newest(&a->hashes, a->last_entry, &st->hash);
+	hash_history_newest(&a->hashes, a->last_entry, &st->hash);
 	atomic_store(&a->lock_events, fsm_lock_events(a->fsm));
 	atomic_store(&a->visible_revision, st->revision);
 	atomic_store(&a->visible_index, st->applied_index);
@@ -334,14 +334,14 @@ static void apply_free_group(struct apply *a)
 static void apply_commit(struct apply *a)
 {
 	int64_t start = tally_clock_mono_ns();
-	struct apply_news news;
+	struct apply_stats stats;
 	int err;
 
 	if (!a->txn)
 		return;
 	for (;;) {
 		store_state(a->txn)->applied_index = a->last_index;
-		err = apply_look(a->txn, &news);
+		err = apply_read_stats(a->txn, &stats);
 		if (err)
 			apply_die(a, err);
 		err = store_commit(a->txn);
@@ -361,11 +361,11 @@ static void apply_commit(struct apply *a)
 	metrics_observe(METRIC_H_FSM_COMMIT_OPS, a->group_ops);
 	a->group_ops = 0;
 	apply_free_group(a);
-	apply_publish(a, &news);
+	apply_publish(a, &stats);
 	a->opts.on_visible(a->opts.arg);
 }
 
-/* The store has executed it by another's hand, and does not tell how. */
+/* An installed snapshot covers this entry, so its result is unknown. */
 static void apply_drop(struct apply *a, struct apply_entry *e)
 {
 	if (e->batch) {
@@ -377,7 +377,7 @@ static void apply_drop(struct apply *a, struct apply_entry *e)
 	apply_free_entry(a, e);
 }
 
-/* What F has to do next. */
+/* Work dequeued for one iteration of the apply thread. */
 struct apply_todo {
 	struct list entries;
 	struct list swaps;
@@ -385,7 +385,7 @@ struct apply_todo {
 	bool commit;
 	bool sync;
 	uint64_t flush_index;
-	uint64_t flush_asked;
+	uint64_t flush_requested;
 };
 
 static bool apply_is_unread(struct apply *a)
@@ -394,8 +394,7 @@ static bool apply_is_unread(struct apply *a)
 	       APPLY_READ_AGAIN_MS;
 }
 
-/* Also while more is waiting: who reads must not starve behind those who write.
- */
+/* Return the commit deadline that applies even under continuous writes. */
 static int64_t apply_last_due(struct apply *a)
 {
 	int64_t delay = (int64_t)a->opts.commit_delay_us * APPLY_NS_PER_US;
@@ -404,10 +403,9 @@ static int64_t apply_last_due(struct apply *a)
 	return a->txn_since_ns + (delay > unread ? delay : unread);
 }
 
-/* When to commit what is executed. A commit writes whole pages and syncs, which
- * costs more than what it commits, and is only for readers: the log is what
- * makes the operations safe. With readers it comes at once, but not too often;
- * without any a long group gathers. */
+/* Return when to commit. Commits are expensive and matter only to readers,
+ * since the log provides durability. They follow each other at commit_delay_us
+ * while there are readers; otherwise a large group accumulates. */
 static int64_t apply_due(struct apply *a)
 {
 	if (a->watched || !apply_is_unread(a))
@@ -431,7 +429,7 @@ static void apply_wait(struct apply *a, struct apply_todo *todo)
 	int64_t ns;
 
 	pthread_mutex_lock(&a->lock);
-	while (list_empty(&a->queue) && a->flush_asked == a->flush_done &&
+	while (list_empty(&a->queue) && a->flush_requested == a->flush_done &&
 	       list_empty(&a->marks) && list_empty(&a->swaps) && !a->stop &&
 	       !apply_must_commit(a)) {
 		if (!a->txn) {
@@ -449,14 +447,14 @@ static void apply_wait(struct apply *a, struct apply_todo *todo)
 	list_splice_tail(&todo->marks, &a->marks);
 	list_init(&todo->swaps);
 	list_splice_tail(&todo->swaps, &a->swaps);
-	todo->sync = a->flush_asked != a->flush_done;
+	todo->sync = a->flush_requested != a->flush_done;
 	todo->flush_index = a->flush_index;
-	todo->flush_asked = a->flush_asked;
+	todo->flush_requested = a->flush_requested;
 	pthread_mutex_unlock(&a->lock);
 }
 
-/* Everything up to the index that R asked for is to be durable, also when the
- * last entries were none of ours (barriers, configurations). */
+/* Make everything up to flush_index durable, including trailing barrier and
+ * configuration entries, which are never pushed. */
 static void apply_sync(struct apply *a, const struct apply_todo *todo)
 {
 	int err;
@@ -471,34 +469,34 @@ static void apply_sync(struct apply *a, const struct apply_todo *todo)
 	pthread_mutex_lock(&a->lock);
 	a->synced_index = a->last_index;
 	a->flush_err = 0;
-	a->flush_done = todo->flush_asked;
+	a->flush_done = todo->flush_requested;
 	pthread_cond_broadcast(&a->flushed);
 	pthread_mutex_unlock(&a->lock);
 }
 
 static int apply_load(struct apply *a)
 {
-	struct apply_news news;
+	struct apply_stats stats;
 	struct store_txn *t;
 	int err = store_begin_read(a->opts.store, &t);
 
 	if (err)
 		return err;
-	err = apply_look(t, &news);
+	err = apply_read_stats(t, &stats);
 	a->last_index = a->last_entry = store_state(t)->applied_index;
 	modified_index_add_all(&a->touched, a->last_index);
 	modified_index_add_all(&a->changed, store_state(t)->revision);
-	change_buffer_forget(a->recent, store_state(t)->revision);
+	change_buffer_reset(a->recent, store_state(t)->revision);
 	atomic_store(&a->executed_revision, store_state(t)->revision);
 	atomic_store(&a->executed_index, a->last_index);
-	apply_publish(a, &news);
+	apply_publish(a, &stats);
 	store_abort(t);
 	return err;
 }
 
-/* The log of a cluster that is gone has been executed, and nobody has been told
- * of anything since: revisions go on behind all that its clients have seen. */
-static void apply_step(struct apply *a)
+/* Perform the revision jump that `tally recover` scheduled. The old cluster's
+ * log has been applied, and no client has been served since. */
+static void apply_revision_jump(struct apply *a)
 {
 	int err = store_revision_jump_now(a->opts.store);
 
@@ -506,11 +504,11 @@ static void apply_step(struct apply *a)
 		apply_stall(a);
 		err = store_revision_jump_now(a->opts.store);
 	}
-	if (!err) /* writes that are told from now on name the new ones */
+	if (!err) /* before any reply carries a new revision */
 		err = store_sync(a->opts.store);
-	a->step_after = 0;
+	a->jump_after = 0;
 	atomic_store(&a->stalled, false);
-	hash_ring_forget(&a->hashes);
+	hash_history_clear(&a->hashes);
 	if (!err)
 		err = apply_load(a);
 	if (err)
@@ -518,7 +516,8 @@ static void apply_step(struct apply *a)
 	a->opts.on_visible(a->opts.arg);
 }
 
-/* Everything that was pushed before a mark has been executed by now. */
+/* Commit and run the marks. All entries pushed before them have been
+ * executed. */
 static void apply_run_marks(struct apply *a, struct apply_todo *todo)
 {
 	if (list_empty(&todo->marks))
@@ -533,8 +532,8 @@ static void apply_run_marks(struct apply *a, struct apply_todo *todo)
 	}
 	atomic_store(&a->executed_index, a->last_index);
 	apply_commit(a);
-	if (a->step_after && a->last_index > a->step_after)
-		apply_step(a);
+	if (a->jump_after && a->last_index > a->jump_after)
+		apply_revision_jump(a);
 	for (struct list *n = list_pop(&todo->marks); n;
 	     n = list_pop(&todo->marks)) {
 		struct apply_mark *m = list_of(n, struct apply_mark, node);
@@ -544,9 +543,8 @@ static void apply_run_marks(struct apply *a, struct apply_todo *todo)
 	}
 }
 
-/* Go on with the copy that lies ready. What the open group has executed is in
- * it too, so the group ends without a commit. */
-static int apply_take_copy(struct apply *a)
+/* Install the staged snapshot. It covers the open group, which is discarded. */
+static int apply_install_snapshot(struct apply *a)
 {
 	struct tally_errmsg msg;
 	int err = store_swap(a->opts.store, a->last_index, &msg);
@@ -556,7 +554,7 @@ static int apply_take_copy(struct apply *a)
 	if (err == TALLY_EIO)
 		apply_die(a, err);
 	if (err) {
-		tally_log(TALLY_LOG_ERROR, "a copy of the state cannot be used",
+		tally_log(TALLY_LOG_ERROR, "cannot install the snapshot",
 		    F_STR("reason", msg.text), F_END);
 		return err;
 	}
@@ -566,7 +564,7 @@ static int apply_take_copy(struct apply *a)
 	store_abort(a->txn);
 	a->txn = NULL;
 	a->group_ops = 0;
-	hash_ring_forget(&a->hashes);
+	hash_history_clear(&a->hashes);
 	err = apply_load(a);
 	if (err)
 		apply_die(a, err);
@@ -580,7 +578,7 @@ static void apply_run_swaps(struct apply *a, struct list *swaps)
 	for (struct list *n = list_pop(swaps); n; n = list_pop(swaps)) {
 		struct apply_swap *s = list_of(n, struct apply_swap, node);
 
-		int err = apply_take_copy(a);
+		int err = apply_install_snapshot(a);
 
 		s->cb(err, a->last_index, s->arg);
 		free(s);
@@ -645,13 +643,13 @@ int apply_new(const struct apply_opts *opts, struct apply **out)
 	(void)pthread_condattr_init(&attr);
 	(void)pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
 	(void)pthread_mutex_init(&a->lock, NULL);
-	hash_ring_init(&a->hashes);
+	hash_history_init(&a->hashes);
 	(void)pthread_cond_init(&a->wake, &attr);
 	(void)pthread_cond_init(&a->flushed, &attr);
 	(void)pthread_condattr_destroy(&attr);
 	err = apply_load(a);
 	if (!err)
-		err = store_revision_jump_due(opts->store, &a->step_after);
+		err = store_revision_jump_due(opts->store, &a->jump_after);
 	if (!err && pthread_create(&a->thread, NULL, apply_main, a))
 		err = TALLY_ENOMEM;
 	if (err) {
@@ -674,7 +672,7 @@ void apply_stop(struct apply *a)
 	pthread_mutex_unlock(&a->lock);
 	(void)pthread_join(a->thread, NULL);
 	if (store_sync(a->opts.store))
-		tally_log(TALLY_LOG_ERROR, "last sync failed",
+		tally_log(TALLY_LOG_ERROR, "cannot sync the store at shutdown",
 		    F_STR("file", a->opts.store_path), F_END);
 	for (struct list *n = list_pop(&a->marks); n; n = list_pop(&a->marks))
 		free(list_of(n, struct apply_mark, node));
@@ -685,7 +683,7 @@ void apply_stop(struct apply *a)
 		free(s);
 	}
 	(void)pthread_mutex_destroy(&a->lock);
-	hash_ring_fini(&a->hashes);
+	hash_history_fini(&a->hashes);
 	(void)pthread_cond_destroy(&a->wake);
 	(void)pthread_cond_destroy(&a->flushed);
 	fsm_free(a->fsm);
@@ -722,7 +720,7 @@ void apply_push(struct apply *a, uint64_t index, uint64_t term,
 	was_empty = list_empty(&a->queue);
 	list_add_tail(&a->queue, &e->node);
 	pthread_mutex_unlock(&a->lock);
-	if (was_empty) /* without the lock, or F would wait for it at once */
+	if (was_empty) /* after unlocking, to avoid contention */
 		pthread_cond_signal(&a->wake);
 }
 
@@ -752,11 +750,11 @@ void apply_swap(struct apply *a, apply_swap_fn cb, void *arg)
 	pthread_mutex_unlock(&a->lock);
 }
 
-/* Under the lock. */
+/* The caller holds a->lock. */
 static int apply_await_flush(
     struct apply *a, uint64_t index, const struct timespec *until)
 {
-	uint64_t mine = ++a->flush_asked;
+	uint64_t mine = ++a->flush_requested;
 	int err = 0;
 
 	a->flush_index = index;
@@ -776,7 +774,7 @@ int apply_flush(struct apply *a, uint64_t index, unsigned timeout_ms)
 	int err = 0;
 
 	pthread_mutex_lock(&a->lock);
-	/* a flush that came too late for who asked for it counts, too */
+	/* An earlier flush may have completed after its timeout. */
 	if (index > a->synced_index)
 		err = apply_await_flush(a, index, &until);
 	pthread_mutex_unlock(&a->lock);
@@ -806,7 +804,7 @@ uint64_t apply_read(struct apply *a)
 	bool was_unread = apply_is_unread(a);
 
 	atomic_store(&a->read_ms, tally_clock_mono_ms());
-	/* with a full disk there is nothing newer to wait for */
+	/* A stalled store cannot commit, so do not wait for it. */
 	return was_unread && !atomic_load(&a->stalled)
 		   ? atomic_load(&a->executed_index)
 		   : atomic_load(&a->visible_index);
@@ -833,7 +831,7 @@ void apply_view(struct apply *a, struct apply_view *out)
 
 size_t apply_hashes(struct apply *a, struct apply_hash *out, size_t max)
 {
-	return hash_ring_get(&a->hashes, out, max);
+	return hash_history_get(&a->hashes, out, max);
 }
 
 uint64_t apply_executed(struct apply *a)

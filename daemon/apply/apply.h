@@ -1,17 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The F thread: the one writer of the store. Executes committed log entries in
- * order, groups many of them into one store transaction, and answers each
- * operation as soon as it is executed: it is durable on a majority by then, in
- * the raft log. Readers see it when its group is committed (`visible`).
+ * The apply thread, the only writer of the store.
  *
- *	R --apply_push--> F --on_results--> H
- *	H --apply_want--> F --on_visible--> H
+ * It executes committed log entries in order and groups many of them into one
+ * store transaction. Results are delivered on execution, since the entry is
+ * already durable in the Raft log. The effects become visible to readers when
+ * the group commits.
  *
- * A group that cannot be committed because the disk is full is kept and
- * executed again when there is space: the state machine is a function, so it
- * gives the results that were already answered. Any other failure of the store
- * ends the process.
+ *   Raft thread --apply_push--> apply thread --on_results--> API thread
+ *   API thread  --apply_want--> apply thread --on_visible--> API thread
+ *
+ * If the disk is full, the group is executed again once there is space; the
+ * deterministic state machine reproduces the delivered results. Any other
+ * storage error terminates the process.
  */
 #ifndef TALLY_DAEMON_APPLY_APPLY_H
 #define TALLY_DAEMON_APPLY_APPLY_H
@@ -26,28 +27,28 @@
 #include "wire/cmd.h"
 
 enum {
-	APPLY_HASH_EVERY = 256, /* entries between remembered state hashes */
-	APPLY_HASHES = 8,       /* that are remembered, with the last one */
+	APPLY_HASH_EVERY = 256, /* entries between retained state hashes */
+	APPLY_HASHES = 8,       /* hashes retained, including the newest */
 };
 
 struct apply;
 struct change_buffer;
 struct reserve;
 
-/* An operation on its way: made by H, filled by F, given back to H. */
+/* An operation in flight, created and completed on the API thread. */
 struct proposal {
 	struct list node;
-	struct tally_buf op;      /* encoded; freed when it has been packed */
-	int err;                  /* not 0: was not executed, or unknown */
+	struct tally_buf op; /* encoded; freed when it has been packed */
+	int err;             /* nonzero: not executed, or outcome unknown */
 	struct cmd_result result; /* valid if err is 0 */
 	int64_t since_ms;         /* monotonic, when it was queued */
 	bool grows;               /* refused while the disk is full */
-	bool direct;              /* on_done runs on F, R or P, not on H */
-	void (*on_done)(struct proposal *p); /* on H, or see direct; frees p */
+	bool direct;              /* on_done may run on any thread */
+	void (*on_done)(struct proposal *p); /* frees p */
 	void *arg;
 };
 
-/* What one log entry was made of, for the node that proposed it. */
+/* The proposals of one log entry, on the node that submitted it. */
 struct proposal_batch {
 	struct list proposals; /* in the order of the entry's operations */
 	uint32_t count;
@@ -58,87 +59,86 @@ struct proposal_batch {
 struct apply_opts {
 	struct store *store;
 	const char *store_path;   /* for messages */
-	unsigned commit_delay_us; /* between commits while somebody reads */
-	/* Called on the F thread. on_results takes the batch. */
+	unsigned commit_delay_us; /* between commits while readers are active */
+	/* Called on the apply thread. on_results takes ownership of b. */
 	void (*on_results)(struct proposal_batch *b, void *arg);
 	void (*on_visible)(void *arg);
 	void *arg;
-	struct reserve *reserve; /* given up when a commit met a full disk */
+	struct reserve *reserve; /* released when the disk is full */
 };
 
-/* Reads what is in the store and starts the thread. */
+/* Start the apply thread at the store's applied index. */
 int apply_new(const struct apply_opts *opts, struct apply **out);
-/* Execute what is queued, commit, sync, end the thread, free. */
+/* Execute the queued entries, commit, sync, join the thread and free a. */
 void apply_stop(struct apply *a);
-/* Once: fn(arg) is called on F when less than low bytes wait after it was high
- * bytes or more, so that who stopped pushing there can go on. */
+/* Register the flow control callback: fn(arg) runs on the apply thread whenever
+ * the queue falls below low bytes after having reached high bytes. */
 void apply_on_drained(struct apply *a, uint64_t high, uint64_t low,
     void (*fn)(void *arg), void *arg);
 
-/* R: a committed entry, and the term in which it was handed over. Copies data;
- * takes batch (NULL: somebody else's). One that the store has by now is not
- * executed, its batch ends with TALLY_EUNKNOWN. */
+/* Queue a committed entry; term is the current term. Raft thread only. Copies
+ * data and takes ownership of batch, which is NULL for another node's entry. If
+ * a snapshot already covers the entry, the batch fails with TALLY_EUNKNOWN. */
 void apply_push(struct apply *a, uint64_t index, uint64_t term,
     struct tally_bytes data, struct proposal_batch *batch);
-/* R: run fn(arg) on the F thread when everything up to index is visible. */
+/* Run fn(arg) on the apply thread once index is visible. Raft thread only. */
 void apply_mark(
     struct apply *a, uint64_t index, void (*fn)(void *arg), void *arg);
-/* R: commit and sync everything up to index, waiting for at most timeout_ms.
- * TALLY_EFULL if the disk is full, TALLY_EAGAIN if it takes longer: it goes on,
- * and who asks for the same index later need not wait again. */
+/* Make the store durable up to index. Raft thread only. Fails with TALLY_EFULL,
+ * or with TALLY_EAGAIN after timeout_ms; the flush then continues and satisfies
+ * a later call. */
 int apply_flush(
     struct apply *a, uint64_t index, unsigned timeout_ms) TALLY_MUST_CHECK;
-/* Any thread: on F, go on with the copy of a leader's store that lies ready
- * (store_swap), if it is newer. Entries that it covers are dropped, queued ones
- * behind it executed on top. Then cb(err, index, arg) on F: what the store has
- * executed now; err is not 0 if the copy was refused, or (TALLY_EAGAIN, on the
- * thread that stops) if the end came before. */
+/* Install the staged snapshot (see store_swap) if it is newer than the store,
+ * and drop the queued entries that it covers. Any thread.
+ * cb runs on the apply thread with the resulting applied index, or within
+ * apply_stop with TALLY_EAGAIN. */
 typedef void (*apply_swap_fn)(int err, uint64_t index, void *arg);
 void apply_swap(struct apply *a, apply_swap_fn cb, void *arg);
-/* Any thread: state hashes after the entries whose index is a multiple of
- * APPLY_HASH_EVERY, and after the newest visible one, newest last. Entries that
- * are raft's own have none. Returns how many of at most max. */
+/* Copy up to max recent state hashes to out, oldest first, and return their
+ * number. They are taken at multiples of APPLY_HASH_EVERY and at the last
+ * visible command entry. Any thread. */
 struct apply_hash {
 	uint64_t index;
 	struct state_hash hash;
 };
 size_t apply_hashes(struct apply *a, struct apply_hash *out, size_t max);
-/* Any thread: commit soon, somebody waits to read index. */
+/* Request a prompt commit for a reader that waits for index. Any thread. */
 void apply_want(struct apply *a, uint64_t index);
-/* H: somebody watches: commit as if there were readers all the time. */
+/* While watched, commit as often as for active readers. API thread only. */
 void apply_set_watched(struct apply *a, bool watched);
-/* H: what was executed last, for those who want to hear of it before it is
- * visible. When they do, on_visible is called for that, too. */
+/* Return the buffer of executed changes that may not be visible yet. While it
+ * is enabled, on_visible also announces additions to it. API thread only. */
 struct change_buffer *apply_recent(struct apply *a);
-/* H: somebody reads, others may follow, so commits come every commit_delay_us
- * for a while. Returns the index that should be visible for it even if any
- * state would do: commits are rare while nobody reads. */
+/* Record read activity, which makes commits frequent for a while. Returns the
+ * index that even a local read should wait for, because commits are rare
+ * without readers. API thread only. */
 uint64_t apply_read(struct apply *a);
 
-/* Any thread; each is a moment's view. */
+/* Current statistics. Any thread; the fields are sampled independently. */
 struct apply_view {
 	uint64_t executed_index;
 	uint64_t visible_index;
 	uint64_t visible_revision;
 	uint64_t store_bytes;    /* of keys and records */
-	uint64_t live_bytes;     /* of the store's file, in use */
-	uint64_t reusable_bytes; /* the rest of it, free for records */
+	uint64_t live_bytes;     /* pages that hold data */
+	uint64_t reusable_bytes; /* free pages within the file */
 	uint64_t entries;
 	uint64_t cache_bytes;
 	int64_t next_expiry_ms; /* 0 = nothing expires */
 	uint64_t queue_bytes;
-	uint64_t lock_events; /* fsm_lock_events, of what is visible */
-	uint64_t sessions;    /* that hold locks, or may */
-	bool stalled;         /* the disk is full, a group waits */
+	uint64_t lock_events; /* fsm_lock_events at the last commit */
+	uint64_t sessions;    /* lock sessions */
+	bool stalled;         /* a commit is waiting for disk space */
 };
 void apply_view(struct apply *a, struct apply_view *out);
 uint64_t apply_executed(struct apply *a);
 uint64_t apply_executed_revision(struct apply *a);
-/* Up to which index the entry of this key (entry_key), or what exists below it,
- * may have changed, of all that is executed: what a snapshot of that index or a
- * later one shows of it is still true. */
+/* Return an upper bound on the last log index that modified key (see entry_key)
+ * or its descendants. A snapshot at or after that index is current for key. Any
+ * thread. */
 uint64_t apply_touched(struct apply *a, struct tally_bytes key);
-/* Likewise up to which revision. */
+/* Like apply_touched, but return a revision. */
 uint64_t apply_changed(struct apply *a, struct tally_bytes key);
 uint64_t apply_visible(struct apply *a);
 uint64_t apply_visible_revision(struct apply *a);

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* The buffer of recently executed changes. */
 #include <config.h>
 
 #include "daemon/apply/change_buffer.h"
@@ -10,13 +11,13 @@
 
 #include "base/mem.h"
 
-/* Each change as it is, and then the bytes of its paths. */
+/* bytes holds a struct fsm_change followed by its paths for each change. */
 struct change_buffer {
 	_Atomic bool wanted;
-	pthread_mutex_t lock; /* of what follows */
+	pthread_mutex_t lock; /* protects the fields below */
 	struct tally_buf bytes;
-	uint64_t from; /* all that is behind this revision is here, */
-	uint64_t to;   /* up to this one */
+	uint64_t from; /* the buffer covers revisions (from, to] */
+	uint64_t to;
 };
 
 struct change_buffer *change_buffer_new(void)
@@ -40,9 +41,9 @@ void change_buffer_want(struct change_buffer *r, bool wanted)
 	atomic_store(&r->wanted, wanted);
 }
 
-/* --- F */
+/* --- apply thread */
 
-void change_buffer_forget(struct change_buffer *r, uint64_t revision)
+void change_buffer_reset(struct change_buffer *r, uint64_t revision)
 {
 	(void)pthread_mutex_lock(&r->lock);
 	tally_buf_reset(&r->bytes);
@@ -60,7 +61,7 @@ static int on_change(const struct fsm_change *c, void *arg)
 	return r->bytes.err;
 }
 
-static size_t recent_get(
+static size_t buffer_get(
     const struct change_buffer *r, size_t at, struct fsm_change *out)
 {
 	const uint8_t *paths = r->bytes.p + at + sizeof(*out);
@@ -71,8 +72,8 @@ static size_t recent_get(
 	return at + sizeof(*out) + out->path.len + out->from.len;
 }
 
-/* Keep the newest half, revisions as a whole. */
-static void recent_trim(struct change_buffer *r)
+/* On overflow, drop the older half without splitting a revision. */
+static void buffer_trim(struct change_buffer *r)
 {
 	uint64_t last = r->from;
 	struct fsm_change c;
@@ -81,7 +82,7 @@ static void recent_trim(struct change_buffer *r)
 	if (r->bytes.len <= CHANGE_BUFFER_BYTES_MAX)
 		return;
 	while (at < r->bytes.len) {
-		size_t next = recent_get(r, at, &c);
+		size_t next = buffer_get(r, at, &c);
 
 		if (r->bytes.len - at <= CHANGE_BUFFER_BYTES_MAX / 2 &&
 		    c.revision != last)
@@ -93,15 +94,15 @@ static void recent_trim(struct change_buffer *r)
 	r->from = last;
 }
 
-bool change_buffer_take(struct change_buffer *r, struct store_txn *t)
+bool change_buffer_append(struct change_buffer *r, struct store_txn *t)
 {
 	uint64_t oldest, revision = store_state(t)->revision;
 
 	if (!atomic_load(&r->wanted)) {
-		change_buffer_forget(r, revision);
+		change_buffer_reset(r, revision);
 		return false;
 	}
-	if (revision <= r->to) /* executed again, after a full disk */
+	if (revision <= r->to) /* re-executed after a full disk */
 		return false;
 	(void)pthread_mutex_lock(&r->lock);
 	if (query_changes(t, r->to, &oldest, on_change, r)) {
@@ -109,12 +110,12 @@ bool change_buffer_take(struct change_buffer *r, struct store_txn *t)
 		r->from = revision;
 	}
 	r->to = revision;
-	recent_trim(r);
+	buffer_trim(r);
 	(void)pthread_mutex_unlock(&r->lock);
 	return true;
 }
 
-/* --- H */
+/* --- API thread */
 
 int change_buffer_read(struct change_buffer *r, uint64_t revision,
     uint64_t *out_to, query_change_fn fn, void *arg)
@@ -127,7 +128,7 @@ int change_buffer_read(struct change_buffer *r, uint64_t revision,
 	if (revision < r->from)
 		err = TALLY_ERANGE;
 	for (size_t at = 0; !err && at < r->bytes.len;) {
-		at = recent_get(r, at, &c);
+		at = buffer_get(r, at, &c);
 		if (c.revision > revision)
 			err = fn(&c, arg);
 	}

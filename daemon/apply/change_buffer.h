@@ -1,32 +1,34 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The last changes, for those who keep copies of what they have read and want
- * to hear at once that these are old: an operation is certain when it has been
- * executed, but the store shows it, and with it its change, only after a
- * commit. F puts them here, H reads them; nothing is kept while nobody wants to
- * hear.
+ * Buffer of recent changes, for prompt invalidation of client caches.
+ *
+ * An operation is final once executed, but its change record becomes readable
+ * in the store only at the next commit. This buffer passes it from the apply
+ * thread to the API thread earlier.
  */
 #ifndef TALLY_DAEMON_APPLY_CHANGE_BUFFER_H
 #define TALLY_DAEMON_APPLY_CHANGE_BUFFER_H
 
 #include "fsm/query.h"
 
-enum { CHANGE_BUFFER_BYTES_MAX = 64 << 10 }; /* older ones are in the store */
+enum { CHANGE_BUFFER_BYTES_MAX = 64 << 10 };
 
 struct change_buffer;
 
 struct change_buffer *change_buffer_new(void);
 void change_buffer_free(struct change_buffer *r);
 
-/* H: are there such readers? */
+/* Enable or disable buffering. API thread only. */
 void change_buffer_want(struct change_buffer *r, bool wanted);
-/* F: the state is at this revision, and not because of what was executed. */
-void change_buffer_forget(struct change_buffer *r, uint64_t revision);
-/* F: log entries were executed in t. True: somebody wants to hear of it. */
-bool change_buffer_take(struct change_buffer *r, struct store_txn *t);
+/* Empty the buffer and continue from revision. Apply thread only. */
+void change_buffer_reset(struct change_buffer *r, uint64_t revision);
+/* Add the changes newly executed in t, and return whether subscribers must be
+ * notified. Apply thread only. */
+bool change_buffer_append(struct change_buffer *r, struct store_txn *t);
 
-/* H: calls fn for all changes behind revision, as query_changes does; *out_to
- * is that of the newest. TALLY_ERANGE: some of them are not here any more. */
+/* Call fn for each change after revision, like query_changes, and set *out_to
+ * to the newest revision. Fails with TALLY_ERANGE if some were already dropped.
+ * API thread only. */
 int change_buffer_read(struct change_buffer *r, uint64_t revision,
     uint64_t *out_to, query_change_fn fn, void *arg) TALLY_MUST_CHECK;
 

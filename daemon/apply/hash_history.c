@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* The ring of recent state hashes. */
 #include <config.h>
 
 #include "daemon/apply/hash_history.h"
@@ -7,18 +8,18 @@
 
 enum { RING_SIZE = APPLY_HASHES - 1 };
 
-void hash_ring_init(struct hash_ring *r)
+void hash_history_init(struct hash_history *r)
 {
 	(void)pthread_mutex_init(&r->lock, NULL);
 }
 
-void hash_ring_fini(struct hash_ring *r)
+void hash_history_fini(struct hash_history *r)
 {
 	(void)pthread_mutex_destroy(&r->lock);
 }
 
-void hash_ring_keep(
-    struct hash_ring *r, uint64_t index, const struct state_hash *hash)
+void hash_history_add(
+    struct hash_history *r, uint64_t index, const struct state_hash *hash)
 {
 	if (index % APPLY_HASH_EVERY != 0)
 		return;
@@ -29,22 +30,23 @@ void hash_ring_keep(
 	pthread_mutex_unlock(&r->lock);
 }
 
-void hash_ring_newest(
-    struct hash_ring *r, uint64_t index, const struct state_hash *hash)
+void hash_history_newest(
+    struct hash_history *r, uint64_t index, const struct state_hash *hash)
 {
 	pthread_mutex_lock(&r->lock);
 	r->newest = (struct apply_hash){index, *hash};
 	pthread_mutex_unlock(&r->lock);
 }
 
-void hash_ring_forget(struct hash_ring *r)
+void hash_history_clear(struct hash_history *r)
 {
 	pthread_mutex_lock(&r->lock);
 	r->count = 0;
 	pthread_mutex_unlock(&r->lock);
 }
 
-size_t hash_ring_get(struct hash_ring *r, struct apply_hash *out, size_t max)
+size_t hash_history_get(
+    struct hash_history *r, struct apply_hash *out, size_t max)
 {
 	struct apply_hash all[APPLY_HASHES];
 	size_t n = 0;

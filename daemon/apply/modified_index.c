@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
+/* The hash table of last-modified indexes. */
 #include <config.h>
 
 #include "daemon/apply/modified_index.h"
 
 #include <string.h>
 
-static size_t touched_slot(struct tally_bytes key)
+static size_t key_slot(struct tally_bytes key)
 {
 	uint64_t h = UINT64_C(0xcbf29ce484222325);
 
@@ -20,9 +21,9 @@ void modified_index_add(
 	const uint8_t *slash;
 
 	do {
-		_Atomic uint64_t *slot = &t->slots[touched_slot(key)];
+		_Atomic uint64_t *slot = &t->slots[key_slot(key)];
 
-		/* entries are executed again when the disk was full */
+		/* A redo executes older entries again. */
 		if (atomic_load(slot) < index)
 			atomic_store(slot, index);
 		slash = key.len ? memrchr(key.p, '/', key.len) : NULL;
@@ -39,7 +40,7 @@ uint64_t modified_index_last(
     const struct modified_index *t, struct tally_bytes key)
 {
 	uint64_t all = atomic_load(&t->all);
-	uint64_t last = atomic_load(&t->slots[touched_slot(key)]);
+	uint64_t last = atomic_load(&t->slots[key_slot(key)]);
 
 	return last > all ? last : all;
 }

@@ -1,12 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Which records may have changed since a snapshot. The store shows what was
- * executed only after a commit, which takes a sync of the disk; but a read of
- * one path needs none if nothing has touched that path meanwhile. Written by F,
- * read by any thread.
+ * Approximate map from keys to the log index of their last modification.
  *
- * slot	the index of the last entry that changed a key with this hash, or one
- *	below it: two in one slot cost a wait, never a wrong answer.
+ * It lets a read skip waiting for a commit if its key has not been modified
+ * since the reader's snapshot. A hash collision causes an unnecessary wait,
+ * never a stale result. Written by the apply thread, read by any thread.
  */
 #ifndef TALLY_DAEMON_APPLY_MODIFIED_INDEX_H
 #define TALLY_DAEMON_APPLY_MODIFIED_INDEX_H
@@ -19,15 +17,15 @@
 enum { MODIFIED_INDEX_SLOTS = 1 << 14 };
 
 struct modified_index {
-	_Atomic uint64_t all; /* anything may have changed up to here */
+	_Atomic uint64_t all; /* lower bound for every key */
 	_Atomic uint64_t slots[MODIFIED_INDEX_SLOTS];
 };
 
-/* The entry with this index changes key, and so what exists above it. */
+/* Record that entry index modified key, and thereby its ancestors. */
 void modified_index_add(
     struct modified_index *t, uint64_t index, struct tally_bytes key);
 void modified_index_add_all(struct modified_index *t, uint64_t index);
-/* Up to which index key, or anything below it, may have changed. */
+/* Return an upper bound on the last index that modified key or a descendant. */
 uint64_t modified_index_last(
     const struct modified_index *t, struct tally_bytes key);
 

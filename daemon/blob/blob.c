@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Blob worker threads and the handling of chunk requests from peers. */
 #include <config.h>
 
 #include "daemon/blob/blob_priv.h"
@@ -59,20 +60,20 @@ void blob_hold(struct blob *b, bool is_held)
 	pthread_mutex_lock(&b->lock);
 	b->holds += is_held ? 1U : -1U;
 	pthread_mutex_unlock(&b->lock);
-	if (is_held) { /* until a collection that has begun is over */
+	if (is_held) { /* wait for a running collection */
 		pthread_mutex_lock(&b->collecting);
 		pthread_mutex_unlock(&b->collecting);
 	}
 }
 
-/* --- what peers ask */
+/* --- peer requests */
 
-struct blob_asked {
+struct peer_job {
 	struct blob_job job;
 	struct transport_req *r;
 };
 
-static int asked_put(struct blob *b, const struct msg_chunks *m)
+static int serve_put(struct blob *b, const struct msg_chunks *m)
 {
 	uint8_t is[BLOB_HASH_LEN];
 
@@ -84,7 +85,7 @@ static int asked_put(struct blob *b, const struct msg_chunks *m)
 	return chunk_put(b->chunks, m->hashes, m->data);
 }
 
-static int asked_get(
+static int serve_get(
     struct blob *b, const struct msg_chunks *m, struct tally_buf *out)
 {
 	uint8_t *p = tally_buf_room(out, BLOB_CHUNK);
@@ -98,7 +99,7 @@ static int asked_get(
 	return err;
 }
 
-static void asked_have(
+static void serve_have(
     struct blob *b, const struct msg_chunks *m, struct tally_buf *out)
 {
 	for (uint32_t i = 0; i < m->n; i++)
@@ -106,20 +107,20 @@ static void asked_have(
 			tally_buf_le32(out, i);
 }
 
-static void on_asked(struct blob *b, struct blob_job *j)
+static void on_peer_job(struct blob *b, struct blob_job *j)
 {
-	struct blob_asked *a = list_of(j, struct blob_asked, job);
+	struct peer_job *a = list_of(j, struct peer_job, job);
 	struct msg_chunks m;
 	struct tally_buf out;
 	int err = msg_chunks_decode(a->r->body, &m);
 
 	tally_buf_init(&out, TRANSPORT_MESSAGE_MAX);
 	if (!err && a->r->type == MSG_BLOB_PUT)
-		err = asked_put(b, &m);
+		err = serve_put(b, &m);
 	else if (!err && a->r->type == MSG_BLOB_GET)
-		err = asked_get(b, &m, &out);
+		err = serve_get(b, &m, &out);
 	else if (!err)
-		asked_have(b, &m, &out);
+		serve_have(b, &m, &out);
 	if (!err)
 		err = out.err;
 	transport_reply(a->r, err,
@@ -130,12 +131,12 @@ static void on_asked(struct blob *b, struct blob_job *j)
 
 void blob_on_request(struct blob *b, struct transport_req *r)
 {
-	struct blob_asked *a;
+	struct peer_job *a;
 
 	pthread_mutex_lock(&b->lock);
 	if (!b->is_stopping && !r->is_guest) {
-		a = tally_new(struct blob_asked);
-		a->job.run = on_asked;
+		a = tally_new(struct peer_job);
+		a->job.run = on_peer_job;
 		a->r = r;
 		list_add_tail(&b->jobs[BLOB_PEERS], &a->job.node);
 		(void)pthread_cond_signal(&b->wake[BLOB_PEERS]);
@@ -144,10 +145,11 @@ void blob_on_request(struct blob *b, struct transport_req *r)
 	pthread_mutex_unlock(&b->lock);
 	if (r)
 		transport_reply(r, r->is_guest ? TALLY_EPERM : TALLY_EAGAIN,
-		    tally_bytes_str("no chunks for you now"));
+		    tally_bytes_str(
+			"node is stopping, or the requester is not a member"));
 }
 
-/* --- life */
+/* --- start and stop */
 
 static void blob_threads(struct blob *b)
 {
@@ -162,7 +164,7 @@ static void blob_threads(struct blob *b)
 			rc |= pthread_create(&w->thread, NULL, blob_work, w);
 		}
 	}
-	rc |= pthread_create(&b->keeper, NULL, blob_keep, b);
+	rc |= pthread_create(&b->maintenance, NULL, blob_maintenance_main, b);
 	if (rc)
 		tally_die("cannot start a thread", "blobs", TALLY_ENOMEM);
 	b->is_started = true;
@@ -185,8 +187,8 @@ int blob_start(
 		(void)pthread_cond_init(&b->wake[k], NULL);
 		list_init(&b->jobs[k]);
 	}
-	(void)pthread_cond_init(&b->wake_keeper, &attr);
-	(void)pthread_cond_init(&b->answered, &attr);
+	(void)pthread_cond_init(&b->wake_maintenance, &attr);
+	(void)pthread_cond_init(&b->replied, &attr);
 	(void)pthread_condattr_destroy(&attr);
 	err = chunks_open(opts->dir, opts->min_free_bytes, &b->chunks, msg);
 	if (err) {
@@ -206,10 +208,10 @@ void blob_stop(struct blob *b)
 	b->is_stopping = true;
 	for (int k = 0; k < BLOB_KINDS; k++)
 		(void)pthread_cond_broadcast(&b->wake[k]);
-	(void)pthread_cond_broadcast(&b->wake_keeper);
-	(void)pthread_cond_broadcast(&b->answered);
+	(void)pthread_cond_broadcast(&b->wake_maintenance);
+	(void)pthread_cond_broadcast(&b->replied);
 	pthread_mutex_unlock(&b->lock);
-	(void)pthread_join(b->keeper, NULL);
+	(void)pthread_join(b->maintenance, NULL);
 	for (int k = 0; k < BLOB_KINDS; k++)
 		for (int i = 0; i < BLOB_WORKERS; i++)
 			(void)pthread_join(b->workers[k][i].thread, NULL);
@@ -223,8 +225,8 @@ void blob_free(struct blob *b)
 	chunks_close(b->chunks);
 	for (int k = 0; k < BLOB_KINDS; k++)
 		(void)pthread_cond_destroy(&b->wake[k]);
-	(void)pthread_cond_destroy(&b->wake_keeper);
-	(void)pthread_cond_destroy(&b->answered);
+	(void)pthread_cond_destroy(&b->wake_maintenance);
+	(void)pthread_cond_destroy(&b->replied);
 	(void)pthread_mutex_destroy(&b->fetching);
 	(void)pthread_mutex_destroy(&b->collecting);
 	(void)pthread_mutex_destroy(&b->lock);

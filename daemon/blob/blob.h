@@ -1,17 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The bytes of blobs in a cluster. Chunks are files (blob/chunk.h); the record
- * that makes a blob visible is replicated like any other, and is proposed only
- * when a majority of the voters has every chunk on disk (blob_ensure_quorum).
- * Whoever lacks a chunk that a record names pulls it from another member, so in
- * the end all of them have all.
+ * Replication of blob chunks.
  *
- * Everything here blocks on the disk or on other nodes and runs on threads of
- * its own, so that neither the loops nor raft's writes in libuv's pool wait for
- * it: BLOB_WORKERS each for writing, for reading, and for what peers ask (which
- * waits for the disk only, or two nodes could wait for each other), and one
- * that keeps: it looks for chunks that are missing, collects those that nothing
- * refers to, and reads all of them again and again (maintenance.c).
+ * A blob's record is proposed only after a majority of the voters has stored
+ * all its chunks (blob_ensure_quorum). Other members fetch missing chunks in
+ * the background.
+ *
+ * Blocking work runs on dedicated threads: BLOB_WORKERS each for writes, reads
+ * and peer requests, and one for maintenance. Workers for peer requests never
+ * wait for another node, which rules out distributed deadlock.
  */
 #ifndef TALLY_DAEMON_BLOB_BLOB_H
 #define TALLY_DAEMON_BLOB_BLOB_H
@@ -25,11 +22,11 @@
 #include "store/store.h"
 
 enum {
-	BLOB_FORMAT = 3,        /* of log entries, since then they know blobs */
-	BLOB_LINK_FORMAT = 4,   /* and links among them */
-	BLOB_WORKERS = 3,       /* of a kind; a link's queue takes 3 chunks */
-	BLOB_ANSWER_MS = 30000, /* for a chunk to be sent and written */
-	BLOB_ASK_MS = 5000,     /* for a member to look what it has */
+	BLOB_FORMAT = 3,      /* of log entries, since then they know blobs */
+	BLOB_LINK_FORMAT = 4, /* and links among them */
+	BLOB_WORKERS = 3,     /* per kind; a peer queue holds 3 chunks */
+	BLOB_TRANSFER_MS = 30000, /* timeout for transferring a chunk */
+	BLOB_QUERY_MS = 5000,     /* timeout for MSG_BLOB_HAVE */
 };
 
 struct blob;
@@ -39,58 +36,57 @@ struct blob_opts {
 	struct store *store;
 	struct apply *apply;
 	struct node *node;
-	struct transport *link; /* NULL: alone */
+	struct transport *link; /* NULL on a standalone node */
 	struct peer *peer;      /* likewise */
 	uint64_t id;
 	const char *dir;
 	uint64_t min_free_bytes;
-	unsigned grace_s; /* before what nothing refers to is removed */
-	unsigned scrub_s; /* in which all chunks are read once; 0 = never */
-	/* A worker has run j; the callee's again. */
+	unsigned grace_s; /* retention of unreferenced chunks */
+	unsigned scrub_s; /* duration of a scrub pass; 0 = never */
+	/* Called on the worker after j has run; returns ownership of j. */
 	void (*on_done)(struct blob_job *j, void *arg);
 	void *arg;
 };
 
 int blob_start(const struct blob_opts *opts, struct blob **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Blocking, not on P; before peer_stop. There are no jobs any more, and what
- * peers ask is refused. */
+/* Finish the queued jobs and join the threads. Call before peer_stop, and not
+ * on the peer thread. Later peer requests are refused. */
 void blob_stop(struct blob *b);
 void blob_free(struct blob *b); /* after transport_stop */
-/* P: MSG_BLOB_*. */
+/* Handle a MSG_BLOB_* request. Peer thread only. */
 void blob_on_request(struct blob *b, struct transport_req *r);
 
 enum blob_kind { BLOB_WRITES, BLOB_READS, BLOB_PEERS, BLOB_KINDS };
 
-/* Embedded in what it is about. run is called on a worker. */
+/* A job, embedded in the caller's context. run is called on a worker. */
 struct blob_job {
 	struct list node;
 	void (*run)(struct blob *b, struct blob_job *j);
 };
-/* Any thread. */
+/* Queue j for a worker of that kind. Any thread. */
 void blob_submit(struct blob *b, enum blob_kind kind, struct blob_job *j);
 
-/* --- for run; all of it blocks */
+/* --- blocking operations, for use within jobs */
 
-/* Store a chunk here and on as many others as make a majority of the voters.
- * TALLY_EFULL, TALLY_EIO, or TALLY_ENOQUORUM. */
+/* Store a chunk locally and on a majority of the voters. Fails with
+ * TALLY_EFULL, TALLY_EIO or TALLY_ENOQUORUM. */
 int blob_put(struct blob *b, struct tally_bytes data,
     uint8_t out_hash[BLOB_HASH_LEN]) TALLY_MUST_CHECK;
-/* A chunk into buf (BLOB_CHUNK bytes): from the disk, or if it is missing or
- * damaged there from another member, and then it is on the disk again.
- * TALLY_EAGAIN: it is not here, and nobody can be asked. TALLY_ECORRUPT: nobody
- * has it whole. */
+/* Read a chunk into buf (BLOB_CHUNK bytes), repairing a missing or corrupt one
+ * from another member. Fails with TALLY_EAGAIN if a member that may have it is
+ * unreachable, or with TALLY_ECORRUPT if no valid replica exists. */
 int blob_get(struct blob *b, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
     uint32_t *out_len) TALLY_MUST_CHECK;
-/* A majority of the voters has every one of these, and none of them collects it
- * within the grace: what is missing somewhere is sent there. As blob_put, or
- * TALLY_ECORRUPT: a chunk is nowhere. */
+/* Replicate the chunks of l to a majority of the voters where necessary, and
+ * restart their grace periods. Fails like blob_put, or with TALLY_ECORRUPT if a
+ * chunk exists nowhere. */
 int blob_ensure_quorum(
     struct blob *b, const struct blob_list *l) TALLY_MUST_CHECK;
-/* May this member stop to be a voter? TALLY_EMEMBER: then some chunks would not
- * be on a majority, or nowhere. */
+/* Check that member id may stop being a voter. Fails with TALLY_EMEMBER if a
+ * chunk would then no longer be on a majority. */
 int blob_lets_go(struct blob *b, uint64_t id) TALLY_MUST_CHECK;
-/* Read every chunk that this node has of these (sorted ones), and mend it. */
+/* Verify the local replicas of the chunks of l, and repair bad ones. */
 struct blob_check {
 	uint64_t chunks;
 	uint64_t damaged; /* or missing */
@@ -98,7 +94,7 @@ struct blob_check {
 };
 int blob_verify(struct blob *b, const struct blob_list *l,
     struct blob_check *out) TALLY_MUST_CHECK;
-/* Any thread: nothing is collected while it is held; counts. */
+/* Suspend or resume garbage collection. Calls nest. Any thread. */
 void blob_hold(struct blob *b, bool is_held);
 
 #endif

@@ -1,9 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * The thread that keeps the chunks of this node as the records say: what is
- * missing is fetched, what nothing refers to is collected, and each chunk is
- * read again now and then, to find damage while others still have it whole.
- */
+/* The chunk maintenance thread, which fetches missing chunks and collects
+ * unreferenced ones. */
 #include <config.h>
 
 #include <stdlib.h>
@@ -18,27 +15,27 @@
 #include "daemon/metrics/metrics.h"
 
 enum {
-	KEEP_TICK_MS = 1000,
-	KEEP_AGAIN_MS = 5000, /* after a chunk could not be had, or a listing */
-	KEEP_COLLECT_MAX_S = 600,
-	KEEP_MS_PER_S = 1000,
+	MAINT_TICK_MS = 1000,
+	MAINT_RETRY_MS = 5000, /* pause after a failed fetch or a full scan */
+	MAINT_COLLECT_MAX_S = 600,
+	MAINT_MS_PER_S = 1000,
 };
 
-struct keeper {
+struct maintenance {
 	struct blob *blob;
 	uint8_t *buf;      /* one chunk */
-	bool has_all;      /* all records up to revision were looked at */
+	bool has_all;      /* all records up to revision were checked */
 	uint64_t revision; /* of the store */
-	tally_msec look_ms;
+	tally_msec check_ms;
 	tally_msec collect_ms;
 	tally_msec scrub_ms;    /* when this pass began; 0 = none has */
 	struct tally_buf scrub; /* hashes of it */
 	size_t scrubbed;
 };
 
-/* --- which chunks there should be */
+/* --- referenced chunks */
 
-static int keep_add(const struct entry *e, struct tally_buf *out)
+static int list_entry_chunks(const struct entry *e, struct tally_buf *out)
 {
 	struct blob_list l;
 	int err;
@@ -51,8 +48,8 @@ static int keep_add(const struct entry *e, struct tally_buf *out)
 	return err ? err : out->err;
 }
 
-/* Of all blobs. */
-static int keep_all(struct store_txn *t, struct tally_buf *out)
+/* List the chunks of all blobs. */
+static int list_all_chunks(struct store_txn *t, struct tally_buf *out)
 {
 	const uint8_t first = TALLY_SPACE_BLOBS;
 	struct tally_bytes key, value;
@@ -66,7 +63,7 @@ static int keep_all(struct store_txn *t, struct tally_buf *out)
 	while (!err && key.p[0] == TALLY_SPACE_BLOBS) {
 		err = entry_decode(value, &e);
 		if (!err)
-			err = keep_add(&e, out);
+			err = list_entry_chunks(&e, out);
 		if (!err)
 			err = store_iter_next(it, &key, &value);
 	}
@@ -74,16 +71,16 @@ static int keep_all(struct store_txn *t, struct tally_buf *out)
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-struct keep_changes {
+struct change_scan {
 	struct store_txn *txn;
 	struct tally_buf *out;
 };
 
-/* A renamed directory has no changes of what is below it, whose own ones have
- * paths that are gone: TALLY_ERANGE, as if too much had changed. */
+/* A directory rename invalidates the paths of earlier changes below it, so
+ * request a full scan with TALLY_ERANGE. */
 static int on_change(const struct fsm_change *c, void *arg)
 {
-	struct keep_changes *k = arg;
+	struct change_scan *k = arg;
 	struct query_scope s = {
 	    .space = TALLY_SPACE_BLOBS, .tenant = c->tenant};
 	bool is_moved = c->kind == FSM_CHANGE_RENAME;
@@ -99,13 +96,14 @@ static int on_change(const struct fsm_change *c, void *arg)
 		return TALLY_ERANGE;
 	if (err)
 		return err == TALLY_ENOTFOUND ? 0 : err;
-	return keep_add(&e, k->out);
+	return list_entry_chunks(&e, k->out);
 }
 
-/* Of what has changed since the last time, or of all. */
-static int keep_list(struct keeper *k, struct tally_buf *out)
+/* List the chunks of blobs changed since the last call, or else of all
+ * blobs. */
+static int list_new_chunks(struct maintenance *k, struct tally_buf *out)
 {
-	struct keep_changes c = {.out = out};
+	struct change_scan c = {.out = out};
 	uint64_t oldest;
 	int err = store_begin_read(k->blob->opts.store, &c.txn);
 
@@ -113,11 +111,11 @@ static int keep_list(struct keeper *k, struct tally_buf *out)
 		return err;
 	if (k->has_all)
 		err = query_changes(c.txn, k->revision, &oldest, on_change, &c);
-	if (err == TALLY_ERANGE) /* one listing for all that comes by then */
-		k->look_ms = tally_clock_mono_ms() + KEEP_AGAIN_MS;
+	if (err == TALLY_ERANGE) /* limit the rate of full scans */
+		k->check_ms = tally_clock_mono_ms() + MAINT_RETRY_MS;
 	if (!k->has_all || err == TALLY_ERANGE) {
 		tally_buf_reset(out);
-		err = keep_all(c.txn, out);
+		err = list_all_chunks(c.txn, out);
 	}
 	if (!err) {
 		k->revision = store_state(c.txn)->revision;
@@ -127,9 +125,10 @@ static int keep_list(struct keeper *k, struct tally_buf *out)
 	return err;
 }
 
-/* --- what is missing */
+/* --- missing chunks */
 
-static void keep_pull(struct keeper *k, const uint8_t *hashes, size_t n)
+static void fetch_missing(
+    struct maintenance *k, const uint8_t *hashes, size_t n)
 {
 	struct blob *b = k->blob;
 	size_t missing = 0, lost = 0;
@@ -144,10 +143,10 @@ static void keep_pull(struct keeper *k, const uint8_t *hashes, size_t n)
 
 		if (chunk_touch(b->chunks, hash))
 			continue;
-		err = chunk_has_room(b->chunks, BLOB_CHUNK)
+		err = chunk_has_space(b->chunks, BLOB_CHUNK)
 			  ? blob_fetch(b, hash, k->buf, &len)
 			  : TALLY_EFULL;
-		if (err == TALLY_EFULL) { /* the next has no room either */
+		if (err == TALLY_EFULL) { /* the others would fail too */
 			last = err;
 			lost = missing;
 			break;
@@ -161,29 +160,29 @@ static void keep_pull(struct keeper *k, const uint8_t *hashes, size_t n)
 	metrics_set(METRIC_BLOB_MISSING, lost);
 	if (lost == 0)
 		return;
-	k->has_all = false; /* whatever is still missing then */
-	k->look_ms = tally_clock_mono_ms() + KEEP_AGAIN_MS;
+	k->has_all = false; /* retry with a full scan */
+	k->check_ms = tally_clock_mono_ms() + MAINT_RETRY_MS;
 	tally_log(TALLY_LOG_WARN,
-	    "chunks of blobs are missing here and cannot be had now",
+	    "cannot fetch missing blob chunks; will retry",
 	    F_U64("chunks", lost), F_ERR(last), F_END);
 }
 
-static void keep_look(struct keeper *k)
+static void check_missing(struct maintenance *k)
 {
 	uint64_t now_at = apply_visible_revision(k->blob->opts.apply);
 	struct tally_buf list;
 
 	if ((k->has_all && k->revision == now_at) ||
-	    tally_clock_mono_ms() < k->look_ms)
+	    tally_clock_mono_ms() < k->check_ms)
 		return;
 	tally_buf_init(&list, BLOB_USED_MAX);
-	if (keep_list(k, &list) == 0)
-		keep_pull(
+	if (list_new_chunks(k, &list) == 0)
+		fetch_missing(
 		    k, list.p, chunk_sort(list.p, list.len / BLOB_HASH_LEN));
 	tally_buf_fini(&list);
 }
 
-/* --- what is of no use */
+/* --- garbage collection */
 
 int blob_used(struct blob *b, struct tally_buf *out)
 {
@@ -194,12 +193,12 @@ int blob_used(struct blob *b, struct tally_buf *out)
 		err = store_begin_read(b->opts.store, &t);
 	if (err)
 		return err;
-	err = keep_all(t, out);
+	err = list_all_chunks(t, out);
 	store_abort(t);
 	return err;
 }
 
-static void keep_sweep(struct keeper *k, struct tally_buf *used)
+static void maint_sweep(struct maintenance *k, struct tally_buf *used)
 {
 	struct blob *b = k->blob;
 	size_t n = chunk_sort(used->p, used->len / BLOB_HASH_LEN);
@@ -213,7 +212,7 @@ static void keep_sweep(struct keeper *k, struct tally_buf *used)
 	pthread_mutex_unlock(&b->lock);
 	if (!is_held)
 		err = chunk_collect(b->chunks, used->p, n,
-		    (tally_msec)b->opts.grace_s * KEEP_MS_PER_S, &s);
+		    (tally_msec)b->opts.grace_s * MAINT_MS_PER_S, &s);
 	pthread_mutex_unlock(&b->collecting);
 	if (is_held || err)
 		return;
@@ -222,9 +221,8 @@ static void keep_sweep(struct keeper *k, struct tally_buf *used)
 	metrics_add(METRIC_BLOB_COLLECTED, s.removed);
 }
 
-/* Only by a state that is confirmed: what an old one does not know yet may be
- * in use. */
-static void keep_collect(struct keeper *k)
+/* Collect against a confirmed state only; a stale one may lack references. */
+static void maint_collect(struct maintenance *k)
 {
 	const struct blob_opts *o = &k->blob->opts;
 	unsigned every_s = o->grace_s / 4;
@@ -233,15 +231,15 @@ static void keep_collect(struct keeper *k)
 
 	if (now < k->collect_ms)
 		return;
-	every_s = every_s < KEEP_COLLECT_MAX_S ? every_s : KEEP_COLLECT_MAX_S;
-	k->collect_ms = now + (every_s ? every_s : 1) * KEEP_MS_PER_S;
+	every_s = every_s < MAINT_COLLECT_MAX_S ? every_s : MAINT_COLLECT_MAX_S;
+	k->collect_ms = now + (every_s ? every_s : 1) * MAINT_MS_PER_S;
 	tally_buf_init(&used, BLOB_USED_MAX);
 	if (blob_used(k->blob, &used) == 0)
-		keep_sweep(k, &used);
+		maint_sweep(k, &used);
 	tally_buf_fini(&used);
 }
 
-/* --- what is damaged */
+/* --- verification */
 
 static int on_scrub(const uint8_t hash[BLOB_HASH_LEN], uint64_t len, void *arg)
 {
@@ -252,7 +250,7 @@ static int on_scrub(const uint8_t hash[BLOB_HASH_LEN], uint64_t len, void *arg)
 	return out->err;
 }
 
-static void scrub_one(struct keeper *k, const uint8_t *hash)
+static void scrub_one(struct maintenance *k, const uint8_t *hash)
 {
 	uint32_t len;
 	int err = chunk_get(k->blob->chunks, hash, k->buf, &len);
@@ -265,10 +263,10 @@ static void scrub_one(struct keeper *k, const uint8_t *hash)
 }
 
 /* As many as are due by now, so that the disk is not busy with it. */
-static void keep_scrub(struct keeper *k)
+static void maint_scrub(struct maintenance *k)
 {
 	tally_msec now = tally_clock_mono_ms();
-	tally_msec pass = (tally_msec)k->blob->opts.scrub_s * KEEP_MS_PER_S;
+	tally_msec pass = (tally_msec)k->blob->opts.scrub_s * MAINT_MS_PER_S;
 	size_t n, due;
 
 	if (pass == 0)
@@ -312,30 +310,31 @@ int blob_verify(
 
 /* --- the thread */
 
-static bool keep_sleep(struct blob *b)
+static bool maint_sleep(struct blob *b)
 {
-	tally_msec ms = tally_clock_mono_ms() + KEEP_TICK_MS;
-	struct timespec at = {.tv_sec = ms / KEEP_MS_PER_S,
-	    .tv_nsec = ms % KEEP_MS_PER_S * 1000000};
-	bool is_over;
+	tally_msec ms = tally_clock_mono_ms() + MAINT_TICK_MS;
+	struct timespec at = {.tv_sec = ms / MAINT_MS_PER_S,
+	    .tv_nsec = ms % MAINT_MS_PER_S * 1000000};
+	bool is_stopping;
 
 	pthread_mutex_lock(&b->lock);
 	if (!b->is_stopping)
-		(void)pthread_cond_timedwait(&b->wake_keeper, &b->lock, &at);
-	is_over = b->is_stopping;
+		(void)pthread_cond_timedwait(
+		    &b->wake_maintenance, &b->lock, &at);
+	is_stopping = b->is_stopping;
 	pthread_mutex_unlock(&b->lock);
-	return !is_over;
+	return !is_stopping;
 }
 
-void *blob_keep(void *blob)
+void *blob_maintenance_main(void *blob)
 {
-	struct keeper k = {.blob = blob, .buf = tally_alloc(BLOB_CHUNK)};
+	struct maintenance k = {.blob = blob, .buf = tally_alloc(BLOB_CHUNK)};
 
 	tally_buf_init(&k.scrub, BLOB_USED_MAX);
-	while (keep_sleep(k.blob)) {
-		keep_look(&k);
-		keep_collect(&k);
-		keep_scrub(&k);
+	while (maint_sleep(k.blob)) {
+		check_missing(&k);
+		maint_collect(&k);
+		maint_scrub(&k);
 	}
 	tally_buf_fini(&k.scrub);
 	free(k.buf);

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * Chunks on other nodes. A thread asks several members at once and waits until
- * enough have said yes; answers that come later find their group still there.
- */
+/* Chunk transfers between members. A worker sends a group of requests in
+ * parallel and waits for enough acknowledgements. The group is
+ * reference-counted so that late replies are harmless. */
 #include <config.h>
 
 #include "daemon/blob/blob_priv.h"
@@ -16,26 +15,26 @@
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
 
-enum { PEER_WAIT_MS = 5000, PEER_LOOK_MS = 10, PEER_MS_PER_S = 1000 };
+enum { PEER_WAIT_MS = 5000, PEER_POLL_MS = 10, PEER_MS_PER_S = 1000 };
 
 struct blob_group;
 
-struct blob_ask {
+struct blob_call {
 	struct blob_group *group;
 	uint64_t id;
-	int err; /* TALLY_EAGAIN until it is answered */
-	struct tally_buf answer;
+	int err; /* TALLY_EAGAIN until the reply arrives */
+	struct tally_buf reply;
 };
 
-/* Members that were asked the same. All of it under the blob's lock. */
+/* One request sent to several members. Protected by blob.lock. */
 struct blob_group {
 	struct blob *blob;
 	unsigned refs;
 	unsigned pending;
-	unsigned yes; /* answers without a word */
+	unsigned acks; /* successful replies with an empty body */
 	unsigned n;
-	uint64_t index; /* of a read */
-	struct blob_ask asks[MSG_MEMBERS_MAX];
+	uint64_t index; /* result of a ReadIndex request */
+	struct blob_call calls[MSG_MEMBERS_MAX];
 };
 
 static struct blob_group *group_new(struct blob *b)
@@ -47,13 +46,13 @@ static struct blob_group *group_new(struct blob *b)
 	return g;
 }
 
-/* Under the lock. */
+/* The caller holds blob.lock. */
 static void group_unref(struct blob_group *g)
 {
 	if (--g->refs)
 		return;
 	for (unsigned i = 0; i < g->n; i++)
-		tally_buf_fini(&g->asks[i].answer);
+		tally_buf_fini(&g->calls[i].reply);
 	free(g);
 }
 
@@ -66,42 +65,42 @@ static void group_free(struct blob_group *g)
 	pthread_mutex_unlock(&b->lock);
 }
 
-/* On P. */
-static void on_answer(int err, struct tally_bytes body, void *arg)
+/* Runs on the peer thread. */
+static void on_reply(int err, struct tally_bytes body, void *arg)
 {
-	struct blob_ask *a = arg;
+	struct blob_call *a = arg;
 	struct blob_group *g = a->group;
 	struct blob *b = g->blob;
 
 	pthread_mutex_lock(&b->lock);
 	if (!err)
-		tally_buf_put(&a->answer, body.p, body.len);
-	a->err = err ? err : a->answer.err;
+		tally_buf_put(&a->reply, body.p, body.len);
+	a->err = err ? err : a->reply.err;
 	g->pending--;
-	g->yes += !a->err && body.len == 0;
-	(void)pthread_cond_broadcast(&b->answered);
+	g->acks += !a->err && body.len == 0;
+	(void)pthread_cond_broadcast(&b->replied);
 	group_unref(g);
 	pthread_mutex_unlock(&b->lock);
 }
 
-static void group_ask(struct blob_group *g, uint64_t id, enum msg_type type,
+static void group_call(struct blob_group *g, uint64_t id, enum msg_type type,
     struct tally_bytes body, unsigned timeout_ms)
 {
 	struct blob *b = g->blob;
-	struct blob_ask *a;
+	struct blob_call *a;
 	struct transport_call c = {.id = id,
 	    .is_bulk = true,
 	    .type = (uint16_t)type,
 	    .body = body,
 	    .timeout_ms = timeout_ms,
-	    .cb = on_answer};
+	    .cb = on_reply};
 
 	pthread_mutex_lock(&b->lock);
-	a = &g->asks[g->n++];
+	a = &g->calls[g->n++];
 	a->group = g;
 	a->id = id;
 	a->err = TALLY_EAGAIN;
-	tally_buf_init(&a->answer, TRANSPORT_MESSAGE_MAX);
+	tally_buf_init(&a->reply, TRANSPORT_MESSAGE_MAX);
 	g->refs++;
 	g->pending++;
 	pthread_mutex_unlock(&b->lock);
@@ -109,17 +108,17 @@ static void group_ask(struct blob_group *g, uint64_t id, enum msg_type type,
 	transport_call(b->opts.link, &c);
 }
 
-/* Under the lock; false at the deadline. */
+/* Wait for a reply with b->lock held. Returns false on timeout or shutdown. */
 static bool peer_sleep(struct blob *b, tally_msec until_ms)
 {
 	struct timespec at = {.tv_sec = until_ms / PEER_MS_PER_S,
 	    .tv_nsec = until_ms % PEER_MS_PER_S * 1000000};
 
 	return !b->is_stopping &&
-	       pthread_cond_timedwait(&b->answered, &b->lock, &at) == 0;
+	       pthread_cond_timedwait(&b->replied, &b->lock, &at) == 0;
 }
 
-/* Until so many have said yes, or all have answered. */
+/* Wait for need acknowledgements, and return whether they arrived. */
 static bool group_wait(struct blob_group *g, unsigned need, unsigned timeout_ms)
 {
 	tally_msec until_ms = tally_clock_mono_ms() + timeout_ms;
@@ -127,35 +126,35 @@ static bool group_wait(struct blob_group *g, unsigned need, unsigned timeout_ms)
 	bool is_enough;
 
 	pthread_mutex_lock(&b->lock);
-	while (g->yes < need && g->pending && peer_sleep(b, until_ms))
+	while (g->acks < need && g->pending && peer_sleep(b, until_ms))
 		;
-	is_enough = g->yes >= need;
+	is_enough = g->acks >= need;
 	pthread_mutex_unlock(&b->lock);
 	return is_enough;
 }
 
-/* Why there were not enough. */
+/* Return the reason for a missed quorum. */
 static int group_err(struct blob_group *g)
 {
 	int err = TALLY_ENOQUORUM;
 
 	pthread_mutex_lock(&g->blob->lock);
 	for (unsigned i = 0; i < g->n; i++)
-		if (g->asks[i].err == TALLY_EFULL)
+		if (g->calls[i].err == TALLY_EFULL)
 			err = TALLY_EFULL;
 	pthread_mutex_unlock(&g->blob->lock);
 	return err;
 }
 
-/* --- who must have a chunk */
+/* --- storing chunks */
 
 struct blob_voters {
-	uint64_t ids[MSG_MEMBERS_MAX]; /* the others */
+	uint64_t ids[MSG_MEMBERS_MAX]; /* excluding this node */
 	unsigned n;
-	unsigned need; /* of them, beside this node */
+	unsigned need; /* acknowledgements required from them */
 };
 
-/* Without this one, if it is not 0. */
+/* List the voters, excluding member without (0 for none). */
 static void peer_voters(
     struct blob *b, uint64_t without, struct blob_voters *out)
 {
@@ -171,7 +170,7 @@ static void peer_voters(
 		if (m[i].id != b->opts.id)
 			out->ids[out->n++] = m[i].id;
 	}
-	/* who has no members yet is joining: then it is not for itself */
+	/* A joining node knows no voters and cannot form a quorum. */
 	out->need = all ? all / 2 + 1 - (all - out->n) : 1;
 }
 
@@ -196,34 +195,35 @@ int blob_put(
 	if (v.n) {
 		peer_encode(&body, out_hash, 1, data);
 		for (unsigned i = 0; !body.err && i < v.n; i++)
-			group_ask(g, v.ids[i], MSG_BLOB_PUT,
-			    tally_buf_bytes(&body), BLOB_ANSWER_MS);
+			group_call(g, v.ids[i], MSG_BLOB_PUT,
+			    tally_buf_bytes(&body), BLOB_TRANSFER_MS);
 		tally_buf_fini(&body);
 	}
-	err = chunk_put(b->chunks, out_hash, data); /* while they write */
-	if (!err && !group_wait(g, v.need, BLOB_ANSWER_MS))
+	err = chunk_put(b->chunks, out_hash, data); /* in parallel */
+	if (!err && !group_wait(g, v.need, BLOB_TRANSFER_MS))
 		err = group_err(g);
 	group_free(g);
 	return err;
 }
 
-/* --- what others have */
+/* --- fetching chunks */
 
-/* Ask one, and wait. The answer is appended to out. */
-static int peer_ask_one(struct blob *b, uint64_t id, enum msg_type type,
+/* Call one member synchronously and append its reply to out. */
+static int peer_call_one(struct blob *b, uint64_t id, enum msg_type type,
     const struct tally_buf *body, struct tally_buf *out)
 {
 	struct blob_group *g = group_new(b);
 	int err = body->err;
 
 	if (!err) {
-		group_ask(g, id, type, tally_buf_bytes(body), BLOB_ANSWER_MS);
-		(void)group_wait(g, 1, BLOB_ANSWER_MS);
+		group_call(
+		    g, id, type, tally_buf_bytes(body), BLOB_TRANSFER_MS);
+		(void)group_wait(g, 1, BLOB_TRANSFER_MS);
 		pthread_mutex_lock(&b->lock);
-		err = g->asks[0].err;
+		err = g->calls[0].err;
 		if (!err)
 			tally_buf_put(
-			    out, g->asks[0].answer.p, g->asks[0].answer.len);
+			    out, g->calls[0].reply.p, g->calls[0].reply.len);
 		pthread_mutex_unlock(&b->lock);
 	}
 	group_free(g);
@@ -239,7 +239,7 @@ static int fetch_from(struct blob *b, uint64_t id,
 
 	peer_encode(&body, hash, 1, tally_bytes(NULL, 0));
 	tally_buf_reset(out);
-	err = peer_ask_one(b, id, MSG_BLOB_GET, &body, out);
+	err = peer_call_one(b, id, MSG_BLOB_GET, &body, out);
 	tally_buf_fini(&body);
 	if (err)
 		return err;
@@ -250,8 +250,8 @@ static int fetch_from(struct blob *b, uint64_t id,
 		   : TALLY_ECORRUPT;
 }
 
-/* From the first member that has it, beginning with who had the last one;
- * is_lost: nobody was out of reach. b->fetching is held. */
+/* Try each member, starting with the previous source. *out_lost is false if any
+ * was unreachable. The caller holds b->fetching. */
 static int fetch_any(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
     struct tally_buf *out, bool *out_lost)
 {
@@ -284,7 +284,7 @@ static int fetch_any(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
 	return err;
 }
 
-/* out_put: whether it is on the disk now. */
+/* *out_put receives the result of storing the chunk locally. */
 static int fetch_chunk(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
     uint8_t *buf, uint32_t *out_len, int *out_put)
 {
@@ -294,7 +294,7 @@ static int fetch_chunk(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
 
 	*out_put = 0;
 	pthread_mutex_lock(&b->fetching);
-	/* somebody who waited here for the same chunk has it by now */
+	/* Another thread may have fetched it while this one waited. */
 	err = chunk_touch(b->chunks, hash)
 		  ? chunk_get(b->chunks, hash, buf, out_len)
 		  : TALLY_ENOTFOUND;
@@ -324,8 +324,8 @@ int blob_fetch(struct blob *b, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
 	return err ? err : put;
 }
 
-/* A damaged chunk was read; err: why no other node's could take its place. */
-static void get_tell_damage(const uint8_t hash[BLOB_HASH_LEN], int err)
+/* Log a corrupt chunk; err is the result of its repair. */
+static void log_corrupt_chunk(const uint8_t hash[BLOB_HASH_LEN], int err)
 {
 	char hex[BLOB_HEX_LEN + 1];
 
@@ -334,12 +334,11 @@ static void get_tell_damage(const uint8_t hash[BLOB_HASH_LEN], int err)
 	metrics_add(METRIC_BLOB_REPAIRED, !err);
 	if (err)
 		tally_log(TALLY_LOG_ERROR,
-		    "a chunk of a blob is damaged, and cannot be replaced by "
-		    "another node's",
+		    "cannot repair a corrupt blob chunk from another member",
 		    F_STR("hash", hex), F_ERR(err), F_END);
 	else
 		tally_log(TALLY_LOG_WARN,
-		    "a damaged chunk of a blob was replaced by another node's",
+		    "repaired a corrupt blob chunk from another member",
 		    F_STR("hash", hex), F_END);
 }
 
@@ -347,22 +346,22 @@ int blob_get(struct blob *b, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
     uint32_t *out_len)
 {
 	int err = chunk_get(b->chunks, hash, buf, out_len);
-	const bool was_damaged = err == TALLY_ECORRUPT || err == TALLY_EIO;
+	const bool was_corrupt = err == TALLY_ECORRUPT || err == TALLY_EIO;
 	int put;
 
 	if (!err)
 		return 0;
-	/* who reads it now does not need it on the disk */
+	/* The read succeeds even if the chunk cannot be stored. */
 	err = fetch_chunk(b, hash, buf, out_len, &put);
-	if (was_damaged)
-		get_tell_damage(hash, err ? err : put);
+	if (was_corrupt)
+		log_corrupt_chunk(hash, err ? err : put);
 	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
 }
 
-/* --- securing */
+/* --- ensuring a quorum */
 
-/* Send what one member has not. */
-static int secure_send(struct blob *b, const struct blob_list *l, uint64_t id,
+/* Send member id the chunks whose le32 positions are listed in missing. */
+static int quorum_send(struct blob *b, const struct blob_list *l, uint64_t id,
     struct tally_bytes missing, uint8_t *buf)
 {
 	struct tally_reader r = tally_reader(missing.p, missing.len);
@@ -381,39 +380,40 @@ static int secure_send(struct blob *b, const struct blob_list *l, uint64_t id,
 		if (err)
 			break;
 		peer_encode(&body, hash, 1, tally_bytes(buf, len));
-		err = peer_ask_one(b, id, MSG_BLOB_PUT, &body, &none);
+		err = peer_call_one(b, id, MSG_BLOB_PUT, &body, &none);
 		tally_buf_fini(&body);
 	}
 	tally_buf_fini(&none);
 	return err;
 }
 
-/* Not enough have all: complete others, one by one. */
-static int secure_mend(struct blob *b, const struct blob_list *l,
+/* Send missing chunks to one member after another until need have them all. */
+static int quorum_complete(struct blob *b, const struct blob_list *l,
     struct blob_group *g, unsigned need, uint8_t *buf)
 {
-	unsigned yes = g->yes;
+	unsigned acks = g->acks;
 	int err = TALLY_ENOQUORUM;
 
-	for (unsigned i = 0; yes < need && i < g->n; i++) {
+	for (unsigned i = 0; acks < need && i < g->n; i++) {
 		struct tally_bytes missing = {NULL, 0};
 		int sent;
 
 		pthread_mutex_lock(&b->lock);
-		if (!g->asks[i].err)
-			missing = tally_buf_bytes(&g->asks[i].answer);
+		if (!g->calls[i].err)
+			missing = tally_buf_bytes(&g->calls[i].reply);
 		pthread_mutex_unlock(&b->lock);
 		if (missing.len == 0)
 			continue;
-		sent = secure_send(b, l, g->asks[i].id, missing, buf);
-		yes += sent == 0;
+		sent = quorum_send(b, l, g->calls[i].id, missing, buf);
+		acks += sent == 0;
 		if (sent == TALLY_EFULL)
 			err = sent;
 	}
-	return yes >= need ? 0 : err;
+	return acks >= need ? 0 : err;
 }
 
-static int secure_here(struct blob *b, const struct blob_list *l, uint8_t *buf)
+static int quorum_fetch_local(
+    struct blob *b, const struct blob_list *l, uint8_t *buf)
 {
 	int err = 0;
 
@@ -440,25 +440,25 @@ int blob_ensure_quorum(struct blob *b, const struct blob_list *l)
 	buf = tally_try_alloc(BLOB_CHUNK);
 	if (!buf)
 		return TALLY_ENOMEM;
-	err = secure_here(b, l, buf);
+	err = quorum_fetch_local(b, l, buf);
 	peer_voters(b, 0, &v);
 	if (!err && v.need) {
 		g = group_new(b);
 		peer_encode(&body, l->hashes, l->n, tally_bytes(NULL, 0));
 		for (unsigned i = 0; !body.err && i < v.n; i++)
-			group_ask(g, v.ids[i], MSG_BLOB_HAVE,
-			    tally_buf_bytes(&body), BLOB_ASK_MS);
+			group_call(g, v.ids[i], MSG_BLOB_HAVE,
+			    tally_buf_bytes(&body), BLOB_QUERY_MS);
 		tally_buf_fini(&body);
-		if (!group_wait(g, v.need, BLOB_ASK_MS))
-			err = secure_mend(b, l, g, v.need, buf);
+		if (!group_wait(g, v.need, BLOB_QUERY_MS))
+			err = quorum_complete(b, l, g, v.need, buf);
 		group_free(g);
 	}
 	free(buf);
-	/* not "no such entry", which is about the blob's name */
+	/* TALLY_ENOTFOUND would suggest that the blob does not exist. */
 	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
 }
 
-/* --- who may go */
+/* --- removing a voter */
 
 static bool peer_is_voter(struct blob *b, uint64_t id)
 {
@@ -471,7 +471,7 @@ static bool peer_is_voter(struct blob *b, uint64_t id)
 	return false;
 }
 
-/* Does a majority of those that stay have all of these? */
+/* Return whether a majority of the remaining voters has all n chunks. */
 static bool peer_majority_has(struct blob *b, const struct blob_voters *v,
     bool is_counted, const uint8_t *hashes, uint32_t n)
 {
@@ -485,10 +485,10 @@ static bool peer_majority_has(struct blob *b, const struct blob_voters *v,
 	need += is_counted && !has;
 	peer_encode(&body, hashes, n, tally_bytes(NULL, 0));
 	for (unsigned i = 0; !body.err && i < v->n; i++)
-		group_ask(g, v->ids[i], MSG_BLOB_HAVE, tally_buf_bytes(&body),
-		    BLOB_ASK_MS);
+		group_call(g, v->ids[i], MSG_BLOB_HAVE, tally_buf_bytes(&body),
+		    BLOB_QUERY_MS);
 	tally_buf_fini(&body);
-	has = group_wait(g, need, BLOB_ASK_MS);
+	has = group_wait(g, need, BLOB_QUERY_MS);
 	group_free(g);
 	return has;
 }
@@ -503,7 +503,7 @@ int blob_lets_go(struct blob *b, uint64_t id)
 
 	peer_voters(b, id, &v);
 	if (!peer_is_voter(b, id) || (v.n == 0 && !is_counted))
-		return 0; /* for another reason, perhaps */
+		return 0; /* left to the membership checks */
 	tally_buf_init(&used, BLOB_USED_MAX);
 	err = blob_used(b, &used);
 	n = err ? 0 : chunk_sort(used.p, used.len / BLOB_HASH_LEN);
@@ -517,16 +517,16 @@ int blob_lets_go(struct blob *b, uint64_t id)
 	return err;
 }
 
-/* --- being up to date */
+/* --- read barrier */
 
 static void on_index(int err, uint64_t index, void *arg)
 {
-	struct blob_ask *a = arg;
+	struct blob_call *a = arg;
 
 	pthread_mutex_lock(&a->group->blob->lock);
 	a->group->index = index;
 	pthread_mutex_unlock(&a->group->blob->lock);
-	on_answer(err, tally_bytes(NULL, 0), a);
+	on_reply(err, tally_bytes(NULL, 0), a);
 }
 
 static int catch_up_index(struct blob *b, uint64_t *out)
@@ -537,8 +537,8 @@ static int catch_up_index(struct blob *b, uint64_t *out)
 	g->n = 1;
 	g->refs++;
 	g->pending = 1;
-	g->asks[0].group = g;
-	peer_read_index(b->opts.peer, on_index, &g->asks[0]);
+	g->calls[0].group = g;
+	peer_read_index(b->opts.peer, on_index, &g->calls[0]);
 	if (!group_wait(g, 1, PEER_WAIT_MS))
 		err = TALLY_EAGAIN;
 	*out = g->index;
@@ -563,7 +563,7 @@ int blob_catch_up(struct blob *b)
 		if (blob_is_stopping(b) || tally_clock_mono_ms() > until_ms)
 			return TALLY_EAGAIN;
 		pthread_mutex_lock(&b->lock);
-		(void)peer_sleep(b, tally_clock_mono_ms() + PEER_LOOK_MS);
+		(void)peer_sleep(b, tally_clock_mono_ms() + PEER_POLL_MS);
 		pthread_mutex_unlock(&b->lock);
 	}
 	return 0;

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * Fetches a copy of the leader's state. DIR/state/new/part grows from its
- * beginning, so its length tells how far it is; part.id says which copy it is.
- * Both stay after a failure or a crash, and the next fetch goes on with them if
- * the source still has that copy. When all of it is there and has the right
- * hash it is renamed to data.mdb and given to F.
- */
+/* The receiving side of a snapshot transfer.
+ *
+ * The download is appended to DIR/state/new/part, and part.id identifies the
+ * snapshot. Both survive failures and restarts, so a transfer can resume. The
+ * complete file is verified, renamed to data.mdb and passed to the apply
+ * thread. */
 #include <config.h>
 
 #include "daemon/snapshot/snapshot_priv.h"
@@ -22,13 +21,14 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
+#include "base/file.h"
 
 enum {
 	PART_ID_MAX = 256,
 	CLIENT_PERCENT = 100,
 };
 
-/* --- moves */
+/* --- state transitions */
 
 static void client_move(struct snapshot *c, enum snapshot_state to)
 {
@@ -43,8 +43,8 @@ static void client_move(struct snapshot *c, enum snapshot_state to)
 	struct snapshot_client *cl = &c->client;
 
 	tally_assert(allowed[cl->state] & 1U << to);
-	tally_log(TALLY_LOG_DEBUG, "state copy", F_U64("from", cl->state),
-	    F_U64("to", to), F_END);
+	tally_log(TALLY_LOG_DEBUG, "snapshot transfer state",
+	    F_U64("from", cl->state), F_U64("to", to), F_END);
 	cl->state = to;
 	cl->progress_ms = tally_clock_mono_ms();
 	if (to == SNAPSHOT_IDLE)
@@ -61,7 +61,7 @@ static void client_part_unref(struct snapshot_part *p)
 	free(p);
 }
 
-/* Forget what is under way; what was written stays. */
+/* Abandon outstanding requests, but retain the partial file. */
 static void client_reset(struct snapshot *c)
 {
 	struct snapshot_client *cl = &c->client;
@@ -80,29 +80,29 @@ static void client_fail(struct snapshot *c, int err, const char *text)
 {
 	struct snapshot_client *cl = &c->client;
 
-	tally_log(TALLY_LOG_WARN, "fetching a copy of the state failed",
+	tally_log(TALLY_LOG_WARN, "snapshot transfer failed",
 	    F_U64("from", cl->source), F_STR("reason", text),
 	    F_STR("error", tally_err_name(err)), F_U64("bytes", cl->written),
 	    F_END);
 	metrics_add(METRIC_COPIES_FAILED, 1);
 	client_reset(c);
 	client_move(c, SNAPSHOT_IDLE);
-	cl->again_ms =
+	cl->retry_ms =
 	    tally_clock_mono_ms() +
 	    (err == TALLY_EFULL ? c->opts.full_ms : SNAPSHOT_RETRY_MS);
 }
 
-static const char *client_why(int err, const char *other)
+static const char *client_reason(int err, const char *other)
 {
 	if (err == TALLY_EFULL)
-		return "there is no space for it";
-	return err == TALLY_ECORRUPT ? "it came damaged" : other;
+		return "not enough disk space";
+	return err == TALLY_ECORRUPT ? "the snapshot is corrupt" : other;
 }
 
-/* --- asking */
+/* --- requests */
 
 struct client_call {
-	struct snapshot *copy;
+	struct snapshot *owner;
 	uint64_t epoch;
 	unsigned slot;
 };
@@ -141,10 +141,10 @@ struct client_write {
 	uint8_t *bytes;
 };
 
-/* Nothing of it can be used, or it must make room. */
+/* Delete the partial file. */
 static void part_discard(struct snapshot *c)
 {
-	char *part = snapshot_path(c->new_dir, "part");
+	char *part = data_dir_path(c->new_dir, "part");
 
 	(void)unlink(part);
 	free(part);
@@ -157,14 +157,14 @@ static int on_write(struct snapshot_job *j)
 	int err = snapshot_write_all(p->fd, w->bytes, w->len, w->offset);
 
 	if (err == TALLY_EFULL)
-		part_discard(j->copy);
+		part_discard(j->owner);
 	if (err)
 		return err;
 	if (p->hashed == w->offset) {
 		(void)crypto_generichash_update(&p->hash, w->bytes, w->len);
 		p->hashed += w->len;
 	}
-	/* so that not all of it is left to the sync at the end */
+	/* Start writeback now to shorten the final sync. */
 	(void)sync_file_range(
 	    p->fd, (off_t)w->offset, (off_t)w->len, SYNC_FILE_RANGE_WRITE);
 	return 0;
@@ -173,19 +173,20 @@ static int on_write(struct snapshot_job *j)
 static void on_written(struct snapshot_job *j, int err)
 {
 	struct client_write *w = list_of(j, struct client_write, job);
-	struct snapshot *c = j->copy;
+	struct snapshot *c = j->owner;
 	struct snapshot_client *cl = &c->client;
-	const bool is_mine = w->epoch == cl->epoch;
+	const bool is_current = w->epoch == cl->epoch;
 	uint32_t len = w->len;
 
 	client_part_unref(w->part);
 	free(w->bytes);
 	free(w);
-	if (!is_mine)
+	if (!is_current)
 		return;
 	cl->nwrites--;
 	if (err) {
-		client_fail(c, err, client_why(err, "cannot write it"));
+		client_fail(
+		    c, err, client_reason(err, "cannot write the file"));
 		return;
 	}
 	cl->written += len;
@@ -198,7 +199,7 @@ static void on_written(struct snapshot_job *j, int err)
 		client_pump(c);
 }
 
-/* Write what has come, in order: the file has no holes. */
+/* Write received ranges in order, so that the file has no holes. */
 static void client_write_ready(struct snapshot *c)
 {
 	struct snapshot_client *cl = &c->client;
@@ -210,7 +211,8 @@ static void client_write_ready(struct snapshot *c)
 			struct snapshot_slot *s = &cl->slots[i];
 			struct client_write *w;
 
-			if (s->state != SLOT_HERE || s->offset != cl->received)
+			if (s->state != SLOT_RECEIVED ||
+			    s->offset != cl->received)
 				continue;
 			w = tally_new(struct client_write);
 			w->job.run = on_write;
@@ -233,13 +235,13 @@ static void client_write_ready(struct snapshot *c)
 static void on_range(int err, struct tally_bytes body, void *arg)
 {
 	struct client_call *call = arg;
-	struct snapshot *c = call->copy;
+	struct snapshot *c = call->owner;
 	struct snapshot_client *cl = &c->client;
 	struct snapshot_slot *s = &cl->slots[call->slot];
-	const bool is_mine = call->epoch == cl->epoch;
+	const bool is_current = call->epoch == cl->epoch;
 
 	free(call);
-	if (!is_mine)
+	if (!is_current)
 		return;
 	if (!err && body.len != s->len)
 		err = TALLY_ECORRUPT;
@@ -247,29 +249,29 @@ static void on_range(int err, struct tally_bytes body, void *arg)
 	case 0:
 		s->bytes = tally_alloc(body.len);
 		memcpy(s->bytes, body.p, body.len);
-		s->state = SLOT_HERE;
+		s->state = SLOT_RECEIVED;
 		metrics_add(METRIC_COPY_RECEIVED_BYTES, body.len);
 		client_write_ready(c);
 		client_pump(c);
 		break;
-	case TALLY_EAGAIN: /* the connection: with the next tick */
+	case TALLY_EAGAIN: /* transient: retry on the next tick */
 	case TALLY_EUNKNOWN:
 	case TALLY_EBUSY:
-		s->state = SLOT_AGAIN;
+		s->state = SLOT_RETRY;
 		break;
 	default:
-		client_fail(c, err, "its source does not give it any more");
+		client_fail(c, err, "the source no longer offers the snapshot");
 	}
 }
 
-static void client_ask(struct snapshot *c, unsigned slot)
+static void client_request(struct snapshot *c, unsigned slot)
 {
 	struct snapshot_slot *s = &c->client.slots[slot];
 	struct msg_range m = {
 	    .copy = c->client.copy.copy, .offset = s->offset, .len = s->len};
 	struct tally_buf body;
 
-	s->state = SLOT_ASKED;
+	s->state = SLOT_REQUESTED;
 	tally_buf_init(&body, PART_ID_MAX);
 	msg_range_encode(&m, &body);
 	client_call(c, MSG_COPY_READ, slot, &body, on_range);
@@ -283,28 +285,28 @@ static void client_pump(struct snapshot *c)
 	for (unsigned i = 0; i < SNAPSHOT_READS && cl->nwrites < SNAPSHOT_READS;
 	     i++) {
 		struct snapshot_slot *s = &cl->slots[i];
-		uint64_t left = cl->copy.size - cl->asked;
+		uint64_t left = cl->copy.size - cl->requested;
 
 		if (s->state != SLOT_FREE || left == 0)
 			continue;
-		s->offset = cl->asked;
+		s->offset = cl->requested;
 		s->len = left < SNAPSHOT_READ_MAX ? (uint32_t)left
 						  : SNAPSHOT_READ_MAX;
-		cl->asked += s->len;
-		client_ask(c, i);
+		cl->requested += s->len;
+		client_request(c, i);
 	}
 }
 
-/* --- the end of a fetch */
+/* --- verification and installation */
 
 static void on_closed(int err, struct tally_bytes body, void *arg)
 {
-	(void)err; /* else it is kept a minute */
+	(void)err; /* the source expires it anyway */
 	(void)body;
 	(void)arg;
 }
 
-static void client_close_copy(struct snapshot *c)
+static void client_release(struct snapshot *c)
 {
 	struct msg_range m = {.copy = c->client.copy.copy};
 	struct transport_call lc = {.id = c->client.source,
@@ -336,14 +338,14 @@ static void on_swapped(void *arg)
 
 	cl->swap = NULL;
 	if (s->err) {
-		client_fail(c, s->err, "it cannot be used");
+		client_fail(c, s->err, "cannot install the snapshot");
 	} else {
-		tally_log(TALLY_LOG_INFO, "copy of the state in use",
+		tally_log(TALLY_LOG_INFO, "snapshot installed",
 		    F_U64("from", cl->source), F_U64("index", s->index),
 		    F_U64("bytes", cl->copy.size),
 		    F_I64("ms", tally_clock_mono_ms() - cl->since_ms), F_END);
 		metrics_add(METRIC_COPIES_FETCHED, 1);
-		client_close_copy(c);
+		client_release(c);
 		cl->has_part = false;
 		client_reset(c);
 		client_move(c, SNAPSHOT_IDLE);
@@ -351,7 +353,7 @@ static void on_swapped(void *arg)
 	client_swap_unref(s);
 }
 
-/* On F, or where F is stopped. */
+/* Runs on the apply thread or within apply_stop. */
 static void on_swap(int err, uint64_t index, void *arg)
 {
 	struct snapshot_swap *s = arg;
@@ -359,10 +361,10 @@ static void on_swap(int err, uint64_t index, void *arg)
 	s->err = err;
 	s->index = index;
 	pthread_mutex_lock(&s->lock);
-	if (s->copy) {
+	if (s->owner) {
 		if (!err)
-			node_set_applied(s->copy->opts.node, index);
-		transport_post(s->copy->opts.link, on_swapped, s->copy);
+			node_set_applied(s->owner->opts.node, index);
+		transport_post(s->owner->opts.link, on_swapped, s->owner);
 	}
 	pthread_mutex_unlock(&s->lock);
 	client_swap_unref(s);
@@ -376,18 +378,16 @@ struct client_check {
 
 static int check_publish(struct snapshot *c, int fd)
 {
-	char *part = snapshot_path(c->new_dir, "part");
-	char *id = snapshot_path(c->new_dir, "part.id");
-	char *data = snapshot_path(c->new_dir, "data.mdb");
-	int dir = open(c->new_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	int err = 0;
+	char *part = data_dir_path(c->new_dir, "part");
+	char *id = data_dir_path(c->new_dir, "part.id");
+	char *data = data_dir_path(c->new_dir, "data.mdb");
+	int err;
 
-	if (dir < 0 || fsync(fd) < 0 || rename(part, data) < 0 ||
-	    fsync(dir) < 0)
+	if (fsync(fd) < 0 || rename(part, data) < 0)
 		err = tally_err_from_errno(errno);
+	else
+		err = tally_file_sync_dir(c->new_dir);
 	(void)unlink(id);
-	if (dir >= 0)
-		(void)close(dir);
 	free(part);
 	free(id);
 	free(data);
@@ -404,36 +404,37 @@ static int on_check(struct snapshot_job *j)
 	if (p->hashed == k->copy.size)
 		(void)crypto_generichash_final(&p->hash, hash, sizeof(hash));
 	else
-		err = snapshot_hash_file(j->copy, p->fd, k->copy.size, hash);
+		err = snapshot_hash_file(j->owner, p->fd, k->copy.size, hash);
 	if (!err && memcmp(hash, k->copy.hash, sizeof(hash)) != 0)
 		err = TALLY_ECORRUPT;
 	if (!err)
-		err = check_publish(j->copy, p->fd);
-	/* after a failed sync the kernel may hold for written what is not */
+		err = check_publish(j->owner, p->fd);
+	/* After a failed sync the page cache cannot be trusted. */
 	if (err && err != TALLY_EINTR)
-		part_discard(j->copy);
+		part_discard(j->owner);
 	return err;
 }
 
 static void on_checked(struct snapshot_job *j, int err)
 {
 	struct client_check *k = list_of(j, struct client_check, job);
-	struct snapshot *c = j->copy;
+	struct snapshot *c = j->owner;
 	struct snapshot_client *cl = &c->client;
 
 	client_part_unref(k->part);
 	free(k);
-	if (cl->state != SNAPSHOT_CHECKING) /* the end */
+	if (cl->state != SNAPSHOT_CHECKING) /* shutting down */
 		return;
 	if (err) {
-		client_fail(c, err, client_why(err, "cannot read or sync it"));
+		client_fail(
+		    c, err, client_reason(err, "cannot read or sync the file"));
 		return;
 	}
 	client_move(c, SNAPSHOT_SWAPPING);
 	cl->swap = tally_new(struct snapshot_swap);
 	atomic_store(&cl->swap->refs, 2);
 	(void)pthread_mutex_init(&cl->swap->lock, NULL);
-	cl->swap->copy = c;
+	cl->swap->owner = c;
 	apply_swap(c->opts.apply, on_swap, cl->swap);
 }
 
@@ -450,7 +451,7 @@ static void client_check(struct snapshot *c)
 	snapshot_submit(c, SNAPSHOT_LONG, &k->job);
 }
 
-/* --- what is here already */
+/* --- resuming */
 
 struct client_prepare {
 	struct snapshot_job job;
@@ -461,7 +462,7 @@ struct client_prepare {
 	uint64_t have;
 };
 
-/* part.id: u64 source, then the answer to MSG_COPY_OPEN. */
+/* part.id holds the le64 source id and its reply to MSG_COPY_OPEN. */
 static void part_id_encode(
     uint64_t source, const struct msg_copy *m, struct tally_buf *out)
 {
@@ -473,7 +474,7 @@ static void part_id_encode(
 static bool part_id_read(
     struct snapshot *c, uint64_t *out_source, struct msg_copy *out)
 {
-	char *path = snapshot_path(c->new_dir, "part.id");
+	char *path = data_dir_path(c->new_dir, "part.id");
 	int fd = open(path, O_RDONLY | O_CLOEXEC);
 	uint8_t raw[PART_ID_MAX];
 	ssize_t n = fd < 0 ? -1 : read(fd, raw, sizeof(raw));
@@ -489,7 +490,7 @@ static bool part_id_read(
 
 static int part_id_write(struct snapshot *c, struct tally_bytes raw)
 {
-	char *path = snapshot_path(c->new_dir, "part.id");
+	char *path = data_dir_path(c->new_dir, "part.id");
 	int fd = open(path, O_CREAT | O_TRUNC | O_WRONLY | O_CLOEXEC, 0600);
 	int err = fd < 0 ? tally_err_from_errno(errno)
 			 : snapshot_write_all(fd, raw.p, raw.len, 0);
@@ -500,10 +501,10 @@ static int part_id_write(struct snapshot *c, struct tally_bytes raw)
 	return err;
 }
 
-/* How much of the copy part holds; a part of another is emptied. */
+/* Find the resume offset. A partial file of another snapshot is truncated. */
 static int prepare_have(struct client_prepare *p)
 {
-	struct snapshot *c = p->job.copy;
+	struct snapshot *c = p->job.owner;
 	struct msg_copy old;
 	uint64_t source;
 	struct tally_buf id;
@@ -529,8 +530,8 @@ static int prepare_have(struct client_prepare *p)
 static int on_prepare(struct snapshot_job *j)
 {
 	struct client_prepare *p = list_of(j, struct client_prepare, job);
-	struct snapshot *c = j->copy;
-	char *path = snapshot_path(c->new_dir, "part");
+	struct snapshot *c = j->owner;
+	char *path = data_dir_path(c->new_dir, "part");
 	int err = 0;
 
 	if (mkdir(c->new_dir, 0700) < 0 && errno != EEXIST)
@@ -552,21 +553,22 @@ static int on_prepare(struct snapshot_job *j)
 static void on_prepared(struct snapshot_job *j, int err)
 {
 	struct client_prepare *p = list_of(j, struct client_prepare, job);
-	struct snapshot *c = j->copy;
+	struct snapshot *c = j->owner;
 	struct snapshot_client *cl = &c->client;
-	const bool is_mine = p->epoch == cl->epoch;
+	const bool is_current = p->epoch == cl->epoch;
 	uint64_t have = p->have;
 
 	client_part_unref(p->part);
 	free(p);
-	if (!is_mine)
+	if (!is_current)
 		return;
 	if (err) {
-		client_fail(c, err, client_why(err, "cannot write it"));
+		client_fail(
+		    c, err, client_reason(err, "cannot write the file"));
 		return;
 	}
-	cl->resumed = cl->asked = cl->received = cl->written = have;
-	tally_log(TALLY_LOG_INFO, "fetching a copy of the state",
+	cl->requested = cl->received = cl->written = have;
+	tally_log(TALLY_LOG_INFO, "fetching a snapshot",
 	    F_U64("from", cl->source), F_U64("index", cl->copy.index),
 	    F_U64("bytes", cl->copy.size), F_U64("have", have), F_END);
 	client_move(c, SNAPSHOT_READING);
@@ -596,19 +598,19 @@ static void client_prepare(struct snapshot *c)
 	snapshot_submit(c, SNAPSHOT_SHORT, &p->job);
 }
 
-/* --- the beginning */
+/* --- starting a transfer */
 
 static void on_opened(int err, struct tally_bytes body, void *arg)
 {
 	struct client_call *call = arg;
-	struct snapshot *c = call->copy;
+	struct snapshot *c = call->owner;
 	struct snapshot_client *cl = &c->client;
-	const bool is_mine = call->epoch == cl->epoch;
+	const bool is_current = call->epoch == cl->epoch;
 	char text[MSG_TEXT_MAX + 1];
 	struct msg_copy m;
 
 	free(call);
-	if (!is_mine)
+	if (!is_current)
 		return;
 	if (err) {
 		msg_text(body, text);
@@ -620,7 +622,7 @@ static void on_opened(int err, struct tally_bytes body, void *arg)
 			m.index < cl->want))
 		err = TALLY_ECORRUPT;
 	if (err) {
-		client_fail(c, err, "its source offers none that will do");
+		client_fail(c, err, "the source offered an unusable snapshot");
 		return;
 	}
 	cl->copy = m;
@@ -656,41 +658,41 @@ void snapshot_client_fetch(
 	if ((cl->state == SNAPSHOT_OPENING || cl->state == SNAPSHOT_READING) &&
 	    leader_id != cl->source &&
 	    now_ms - cl->progress_ms > SNAPSHOT_MOVE_MS)
-		client_fail(c, TALLY_EAGAIN, "another node leads now");
-	if (cl->state != SNAPSHOT_IDLE || now_ms < cl->again_ms)
+		client_fail(c, TALLY_EAGAIN, "the leader has changed");
+	if (cl->state != SNAPSHOT_IDLE || now_ms < cl->retry_ms)
 		return;
 	if (apply_executed(c->opts.apply) < index)
 		client_begin(c, leader_id, index);
-	else /* raft has not heard of it yet */
+	else /* already installed; notify the Raft thread */
 		node_set_applied(c->opts.node, apply_executed(c->opts.apply));
 }
 
-static int on_forget(struct snapshot_job *j)
+static int on_abandon(struct snapshot_job *j)
 {
-	char *id = snapshot_path(j->copy->new_dir, "part.id");
+	char *id = data_dir_path(j->owner->new_dir, "part.id");
 
-	part_discard(j->copy);
+	part_discard(j->owner);
 	(void)unlink(id);
 	free(id);
 	return 0;
 }
 
-static void on_forgotten(struct snapshot_job *j, int err)
+static void on_abandoned(struct snapshot_job *j, int err)
 {
 	(void)err;
 	free(j);
 }
 
-/* Nobody asks to go on with it, and its source has not kept it either. Among
- * the short jobs, so that it cannot meet the next part. */
-static void client_forget(struct snapshot *c)
+/* Delete an abandoned partial file. Using the worker for short jobs orders this
+ * before the next transfer. */
+static void client_abandon(struct snapshot *c)
 {
 	struct snapshot_job *j = tally_new(struct snapshot_job);
 
 	c->client.has_part = false;
 	c->client.source = 0;
-	j->run = on_forget;
-	j->done = on_forgotten;
+	j->run = on_abandon;
+	j->done = on_abandoned;
 	snapshot_submit(c, SNAPSHOT_SHORT, j);
 }
 
@@ -700,16 +702,16 @@ void snapshot_client_tick(struct snapshot *c, int64_t now_ms)
 
 	if (cl->state == SNAPSHOT_IDLE && cl->has_part &&
 	    now_ms - cl->progress_ms > c->opts.keep_ms)
-		client_forget(c);
+		client_abandon(c);
 	if (cl->state != SNAPSHOT_READING)
 		return;
 	if (now_ms - cl->progress_ms > SNAPSHOT_STALL_MS) {
-		client_fail(c, TALLY_ETIMEDOUT, "nothing comes any more");
+		client_fail(c, TALLY_ETIMEDOUT, "the transfer has stalled");
 		return;
 	}
 	for (unsigned i = 0; i < SNAPSHOT_READS; i++)
-		if (cl->slots[i].state == SLOT_AGAIN)
-			client_ask(c, i);
+		if (cl->slots[i].state == SLOT_RETRY)
+			client_request(c, i);
 }
 
 void snapshot_client_open(struct snapshot *c)
@@ -733,8 +735,8 @@ void snapshot_client_close(struct snapshot *c)
 	cl->swap = NULL;
 	if (!s)
 		return;
-	pthread_mutex_lock(&s->lock); /* F may yet come to it */
-	s->copy = NULL;
+	pthread_mutex_lock(&s->lock); /* on_swap may still run */
+	s->owner = NULL;
 	pthread_mutex_unlock(&s->lock);
 	client_swap_unref(s);
 }

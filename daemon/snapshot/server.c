@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * Copies that others fetch: made once for all who ask, kept while they read.
- */
+/* The sending side of a snapshot transfer. One file serves all requesters. */
 #include <config.h>
 
 #include "daemon/snapshot/snapshot_priv.h"
@@ -21,9 +19,9 @@
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
 
-enum { COPY_SPACE_EVERY = 16 << 20, COPY_MESSAGE_MAX = 256 };
+enum { SPACE_CHECK_BYTES = 16 << 20, OPEN_REPLY_MAX = 256 };
 
-/* Who asked for a copy that is being made. */
+/* A request that waits for a snapshot to be created. */
 struct snapshot_wait {
 	struct list node;
 	struct transport_req *req;
@@ -44,7 +42,7 @@ static void server_leave(struct snapshot_file *f, uint64_t peer_id)
 		}
 }
 
-/* This one, and no other any more. */
+/* Register the peer as a user of f, and of no other snapshot. */
 static int server_use(
     struct snapshot *c, struct snapshot_file *f, uint64_t peer_id)
 {
@@ -58,7 +56,7 @@ static int server_use(
 	return 0;
 }
 
-static void server_answer_open(
+static void server_reply_open(
     struct snapshot *c, struct snapshot_file *f, struct transport_req *r)
 {
 	struct msg_copy m = {
@@ -70,7 +68,7 @@ static void server_answer_open(
 		return;
 	}
 	memcpy(m.hash, f->hash, sizeof(m.hash));
-	tally_buf_init(&body, COPY_MESSAGE_MAX);
+	tally_buf_init(&body, OPEN_REPLY_MAX);
 	msg_copy_encode(&m, &body);
 	f->used_ms = tally_clock_mono_ms();
 	transport_reply(r, 0, tally_buf_bytes(&body));
@@ -98,15 +96,15 @@ static void on_removed(struct snapshot_job *j, int err)
 	free(f);
 }
 
-/* Not here: the blocks of a large file take their time. Before the next copy is
- * made, which may need them. */
+/* Unlinking a large file is slow, so a worker does it, ahead of any later
+ * snapshot that may need the space. */
 static void server_remove(struct snapshot *c, struct snapshot_file *f)
 {
 	list_del(&f->node);
 	c->server.nfiles--;
 	f->removal.run = on_remove;
 	f->removal.done = on_removed;
-	if (atomic_load(&c->cancel)) /* the end: there are no workers */
+	if (atomic_load(&c->cancel)) /* the workers have exited */
 		on_removed(&f->removal, TALLY_EINTR);
 	else
 		snapshot_submit(c, SNAPSHOT_LONG, &f->removal);
@@ -117,26 +115,26 @@ static void server_pin(struct snapshot *c)
 	node_pin(c->opts.node, SNAPSHOT_PIN_MS);
 }
 
-/* --- making one */
+/* --- creating a snapshot */
 
-struct copy_make {
+struct create_job {
 	struct snapshot_job job;
 	struct snapshot_file *file;
-	uint64_t checked; /* bytes for which there was space */
+	uint64_t checked; /* free space was checked up to this size */
 	crypto_generichash_state hash;
 };
 
 static int on_bytes(const void *p, size_t len, void *arg)
 {
-	struct copy_make *m = arg;
-	struct snapshot *c = m->job.copy;
+	struct create_job *m = arg;
+	struct snapshot *c = m->job.owner;
 	int err = 0;
 
 	if (atomic_load(&c->cancel))
 		return TALLY_EINTR;
 	if (m->file->size + len > m->checked) {
-		err = snapshot_check_space(c, c->copies_dir, COPY_SPACE_EVERY);
-		m->checked = m->file->size + COPY_SPACE_EVERY;
+		err = snapshot_check_space(c, c->copies_dir, SPACE_CHECK_BYTES);
+		m->checked = m->file->size + SPACE_CHECK_BYTES;
 	}
 	if (!err)
 		err = snapshot_write_all(m->file->fd, p, len, m->file->size);
@@ -147,16 +145,16 @@ static int on_bytes(const void *p, size_t len, void *arg)
 	return 0;
 }
 
-static int make_try(struct copy_make *m, bool is_compact)
+static int make_try(struct create_job *m, bool is_compact)
 {
 	m->file->size = m->checked = 0;
 	(void)crypto_generichash_init(&m->hash, NULL, 0, MSG_HASH_LEN);
-	return store_copy(m->job.copy->opts.store, is_compact, on_bytes, m);
+	return store_copy(m->job.owner->opts.store, is_compact, on_bytes, m);
 }
 
 static int on_make(struct snapshot_job *j)
 {
-	struct copy_make *m = list_of(j, struct copy_make, job);
+	struct create_job *m = list_of(j, struct create_job, job);
 	struct snapshot_file *f = m->file;
 	struct store_state st;
 	int err;
@@ -165,14 +163,15 @@ static int on_make(struct snapshot_job *j)
 	if (f->fd < 0)
 		return tally_err_from_errno(errno);
 	err = make_try(m, true);
-	if (err == TALLY_ENOTSUP) { /* it is larger, but it is one */
+	if (err == TALLY_ENOTSUP) {
 		tally_log(TALLY_LOG_WARN,
-		    "the store has lost pages, its copy is not compact", F_END);
+		    "store has leaked pages; sending an uncompacted snapshot",
+		    F_END);
 		err = ftruncate(f->fd, 0) < 0 ? tally_err_from_errno(errno)
 					      : make_try(m, false);
 	}
 	if (!err)
-		err = store_copy_state(j->copy->opts.store, f->path, &st);
+		err = store_copy_state(j->owner->opts.store, f->path, &st);
 	if (err)
 		return err;
 	f->index = st.applied_index;
@@ -182,19 +181,19 @@ static int on_make(struct snapshot_job *j)
 
 static void on_made(struct snapshot_job *j, int err)
 {
-	struct copy_make *m = list_of(j, struct copy_make, job);
+	struct create_job *m = list_of(j, struct create_job, job);
 	struct snapshot_file *f = m->file;
-	struct snapshot *c = j->copy;
+	struct snapshot *c = j->owner;
 	int64_t now_ms = tally_clock_mono_ms();
 
 	f->is_ready = !err;
 	f->njobs--;
 	f->used_ms = now_ms;
 	if (err)
-		tally_log(TALLY_LOG_WARN, "cannot make a copy of the state",
+		tally_log(TALLY_LOG_WARN, "cannot create a snapshot",
 		    F_STR("file", f->path), F_ERR(err), F_END);
 	else
-		tally_log(TALLY_LOG_INFO, "copy of the state made",
+		tally_log(TALLY_LOG_INFO, "snapshot created",
 		    F_U64("index", f->index), F_U64("bytes", f->size),
 		    F_I64("ms", now_ms - f->since_ms), F_END);
 	metrics_add(err ? METRIC_COPIES_FAILED : METRIC_COPIES_MADE, 1);
@@ -205,10 +204,10 @@ static void on_made(struct snapshot_job *j, int err)
 
 		if (err)
 			server_refuse(w->req, err);
-		else if (f->index < w->want.index) /* not executed here yet */
+		else if (f->index < w->want.index) /* not applied yet */
 			server_refuse(w->req, TALLY_EAGAIN);
 		else
-			server_answer_open(c, f, w->req);
+			server_reply_open(c, f, w->req);
 		free(w);
 	}
 	if (err)
@@ -219,12 +218,12 @@ static void on_made(struct snapshot_job *j, int err)
 static struct snapshot_file *server_make(struct snapshot *c)
 {
 	struct snapshot_file *f = tally_new(struct snapshot_file);
-	struct copy_make *m = tally_new_aligned(struct copy_make);
+	struct create_job *m = tally_new_aligned(struct create_job);
 	char name[40];
 
 	randombytes_buf(&f->number, sizeof(f->number));
 	(void)snprintf(name, sizeof(name), "%016" PRIx64 ".mdb", f->number);
-	f->path = snapshot_path(c->copies_dir, name);
+	f->path = data_dir_path(c->copies_dir, name);
 	f->fd = -1;
 	f->since_ms = tally_clock_mono_ms();
 	f->njobs = 1;
@@ -253,8 +252,8 @@ static struct snapshot_file *server_find(struct snapshot *c, uint64_t number)
 	return NULL;
 }
 
-/* The one that is asked for, or the newest that will do, or one that is being
- * made; NULL: none. */
+/* Return the requested snapshot, else the newest that is recent enough or still
+ * being created, else NULL. */
 static struct snapshot_file *server_pick(
     struct snapshot *c, const struct msg_copy *want)
 {
@@ -282,11 +281,11 @@ static void server_get(
 	int err = 0;
 
 	if (f && f->is_ready) {
-		server_answer_open(c, f, r);
+		server_reply_open(c, f, r);
 		return;
 	}
 	if (!f && apply_visible(c->opts.apply) < want->index)
-		err = TALLY_EAGAIN; /* the copy would not have it either */
+		err = TALLY_EAGAIN; /* a new snapshot would be too old */
 	else if (!f && c->server.nfiles >= SNAPSHOT_SERVED_MAX)
 		err = TALLY_EBUSY;
 	if (err) {
@@ -301,7 +300,7 @@ static void server_get(
 	list_add_tail(&f->waiting, &w->node);
 }
 
-struct copy_read {
+struct read_job {
 	struct snapshot_job job;
 	struct snapshot_file *file;
 	struct transport_req *req;
@@ -311,7 +310,7 @@ struct copy_read {
 
 static int on_read(struct snapshot_job *j)
 {
-	struct copy_read *rd = list_of(j, struct copy_read, job);
+	struct read_job *rd = list_of(j, struct read_job, job);
 	uint8_t *buf = tally_alloc(rd->len);
 	ssize_t n = pread(rd->file->fd, buf, rd->len, (off_t)rd->offset);
 	struct transport_req *req = rd->req;
@@ -329,19 +328,19 @@ static int on_read(struct snapshot_job *j)
 
 static void on_read_done(struct snapshot_job *j, int err)
 {
-	struct copy_read *rd = list_of(j, struct copy_read, job);
+	struct read_job *rd = list_of(j, struct read_job, job);
 
 	if (rd->req)
 		server_refuse(rd->req, err);
 	rd->file->njobs--;
-	j->copy->server.nreads--;
+	j->owner->server.nreads--;
 	free(rd);
 }
 
 static void server_read(struct snapshot *c, struct transport_req *r)
 {
 	struct snapshot_file *f;
-	struct copy_read *rd;
+	struct read_job *rd;
 	struct msg_range m;
 	int err = msg_range_decode(r->body, &m);
 
@@ -358,7 +357,7 @@ static void server_read(struct snapshot *c, struct transport_req *r)
 		server_refuse(r, err);
 		return;
 	}
-	rd = tally_new(struct copy_read);
+	rd = tally_new(struct read_job);
 	rd->job.run = on_read;
 	rd->job.done = on_read_done;
 	rd->file = f;
@@ -396,11 +395,11 @@ static void server_end(struct snapshot *c, struct transport_req *r)
 	transport_reply(r, err, tally_bytes(NULL, 0));
 }
 
-void snapshot_server_on_request(struct snapshot *c, struct transport_req *r)
+void snapshot_on_request(struct snapshot *c, struct transport_req *r)
 {
 	if (r->is_guest)
 		server_refuse(r, TALLY_EAUTH);
-	else if (atomic_load(&c->is_wrong) && r->type != MSG_COPY_CLOSE)
+	else if (atomic_load(&c->is_diverged) && r->type != MSG_COPY_CLOSE)
 		server_refuse(r, TALLY_EMEMBER);
 	else if (r->type == MSG_COPY_OPEN)
 		server_open(c, r);
@@ -412,7 +411,7 @@ void snapshot_server_on_request(struct snapshot *c, struct transport_req *r)
 		server_refuse(r, TALLY_ENOTSUP);
 }
 
-/* --- keeping them */
+/* --- retention */
 
 void snapshot_server_tick(struct snapshot *c, int64_t now_ms)
 {
@@ -431,11 +430,6 @@ void snapshot_server_tick(struct snapshot *c, int64_t now_ms)
 	}
 	if (is_busy)
 		server_pin(c);
-}
-
-void snapshot_server_open(struct snapshot *c)
-{
-	list_init(&c->server.files);
 }
 
 void snapshot_server_close(struct snapshot *c)

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Worker threads and file helpers of snapshot transfer. */
 #include <config.h>
 
 #include "daemon/snapshot/snapshot_priv.h"
@@ -16,18 +17,9 @@
 #include "base/clock.h"
 #include "base/mem.h"
 
-char *snapshot_path(const char *dir, const char *name)
-{
-	size_t len = strlen(dir) + strlen(name) + 2;
-	char *p = tally_alloc(len);
-
-	(void)snprintf(p, len, "%s/%s", dir, name);
-	return p;
-}
-
 /* --- workers */
 
-static void copy_run_done(struct snapshot *c)
+static void run_completions(struct snapshot *c)
 {
 	struct list jobs;
 
@@ -44,13 +36,13 @@ static void copy_run_done(struct snapshot *c)
 
 static void on_done(void *arg)
 {
-	copy_run_done(arg);
+	run_completions(arg);
 }
 
-static void *copy_worker_main(void *arg)
+static void *worker_main(void *arg)
 {
 	struct snapshot_worker *w = arg;
-	struct snapshot *c = w->copy;
+	struct snapshot *c = w->owner;
 
 	pthread_mutex_lock(&c->lock);
 	while (!c->stop) {
@@ -77,7 +69,7 @@ static void *copy_worker_main(void *arg)
 void snapshot_submit(
     struct snapshot *c, enum snapshot_worker_id w, struct snapshot_job *j)
 {
-	j->copy = c;
+	j->owner = c;
 	pthread_mutex_lock(&c->lock);
 	list_add_tail(&c->workers[w].jobs, &j->node);
 	pthread_cond_signal(&c->workers[w].wake);
@@ -141,10 +133,10 @@ int snapshot_write_all(int fd, const void *p, size_t len, uint64_t offset)
 	return 0;
 }
 
-/* --- start and end */
+/* --- start and stop */
 
-/* What was served before the process ended. */
-static int copy_clean(struct snapshot *c, struct tally_errmsg *msg)
+/* Remove the snapshots served by a previous run. */
+static int remove_leftovers(struct snapshot *c, struct tally_errmsg *msg)
 {
 	struct dirent *e;
 	DIR *d;
@@ -179,7 +171,7 @@ int snapshot_start(const struct snapshot_opts *opts, struct snapshot **out,
     struct tally_errmsg *msg)
 {
 	struct snapshot *c = tally_new(struct snapshot);
-	char *state = snapshot_path(opts->data_dir, "state");
+	char *state = data_dir_path(opts->data_dir, "state");
 	int err;
 
 	c->opts = *opts;
@@ -187,24 +179,25 @@ int snapshot_start(const struct snapshot_opts *opts, struct snapshot **out,
 		c->opts.keep_ms = SNAPSHOT_KEEP_MS;
 	if (!c->opts.full_ms)
 		c->opts.full_ms = SNAPSHOT_FULL_MS;
-	c->copies_dir = snapshot_path(opts->data_dir, "copies");
-	c->new_dir = snapshot_path(state, STORE_NEW_DIR);
+	c->copies_dir = data_dir_path(opts->data_dir, "copies");
+	c->new_dir = data_dir_path(state, STORE_NEW_DIR);
 	free(state);
 	list_init(&c->done);
 	(void)pthread_mutex_init(&c->lock, NULL);
-	snapshot_server_open(c);
+	list_init(&c->server.files);
 	snapshot_client_open(c);
 	for (int i = 0; i < SNAPSHOT_WORKERS; i++) {
-		c->workers[i].copy = c;
+		c->workers[i].owner = c;
 		list_init(&c->workers[i].jobs);
 		(void)pthread_cond_init(&c->workers[i].wake, NULL);
 	}
-	err = copy_clean(c, msg);
+	err = remove_leftovers(c, msg);
 	for (int i = 0; !err && i < SNAPSHOT_WORKERS; i++)
-		if (pthread_create(&c->workers[i].thread, NULL,
-			copy_worker_main, &c->workers[i]))
-			err = tally_fail(msg, TALLY_ENOMEM, "no thread");
-	if (err) /* the process ends */
+		if (pthread_create(&c->workers[i].thread, NULL, worker_main,
+			&c->workers[i]))
+			err = tally_fail(
+			    msg, TALLY_ENOMEM, "cannot start a thread");
+	if (err) /* the caller exits */
 		return err;
 	transport_every(opts->link, SNAPSHOT_TICK_MS, on_tick, c);
 	*out = c;
@@ -224,14 +217,14 @@ void snapshot_free(struct snapshot *c)
 	for (int i = 0; i < SNAPSHOT_WORKERS; i++)
 		(void)pthread_join(c->workers[i].thread, NULL);
 	snapshot_client_close(c);
-	/* what was not begun, and what ends begins no more */
+	/* Cancel the queued jobs. */
 	for (int i = 0; i < SNAPSHOT_WORKERS; i++) {
 		list_each(n, &c->workers[i].jobs)
 		    list_of(n, struct snapshot_job, node)
 			->err = TALLY_EINTR;
 		list_splice_tail(&c->done, &c->workers[i].jobs);
 	}
-	copy_run_done(c);
+	run_completions(c);
 	snapshot_server_close(c);
 	for (int i = 0; i < SNAPSHOT_WORKERS; i++)
 		(void)pthread_cond_destroy(&c->workers[i].wake);
@@ -241,14 +234,9 @@ void snapshot_free(struct snapshot *c)
 	free(c);
 }
 
-void snapshot_on_request(struct snapshot *c, struct transport_req *r)
+void snapshot_refuse(struct snapshot *c, bool is_diverged)
 {
-	snapshot_server_on_request(c, r);
-}
-
-void snapshot_refuse(struct snapshot *c, bool is_wrong)
-{
-	atomic_store(&c->is_wrong, is_wrong);
+	atomic_store(&c->is_diverged, is_diverged);
 }
 
 static void on_fetch(void *arg)
@@ -257,24 +245,24 @@ static void on_fetch(void *arg)
 	uint64_t leader, index;
 
 	pthread_mutex_lock(&c->lock);
-	c->is_asked = false;
-	leader = c->ask_leader;
-	index = c->ask_index;
+	c->is_requested = false;
+	leader = c->request_leader;
+	index = c->request_index;
 	pthread_mutex_unlock(&c->lock);
 	snapshot_client_fetch(c, leader, index);
 }
 
 void snapshot_fetch(struct snapshot *c, uint64_t leader_id, uint64_t index)
 {
-	bool is_asked;
+	bool is_requested;
 
 	pthread_mutex_lock(&c->lock);
-	is_asked = c->is_asked;
-	c->is_asked = true;
-	c->ask_leader = leader_id;
-	c->ask_index = index;
+	is_requested = c->is_requested;
+	c->is_requested = true;
+	c->request_leader = leader_id;
+	c->request_index = index;
 	pthread_mutex_unlock(&c->lock);
-	if (!is_asked)
+	if (!is_requested)
 		transport_post(c->opts.link, on_fetch, c);
 }
 

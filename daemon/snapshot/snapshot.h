@@ -1,21 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Copies of the whole state between nodes, outside raft. A
- * member whose log no longer reaches back to what it has fetches a compact copy
- * of the leader's LMDB environment, then swaps it in: until the swap its
- * readers go on with the old state, and raft goes on with its old log.
+ * Snapshot transfer between nodes, outside libraft.
  *
- * Server: MSG_COPY_OPEN makes DIR/copies/<n>.mdb once for all who ask, pins the
- * log (node_pin) while one is being fetched and SNAPSHOT_PIN_MS after, and
- * MSG_COPY_READ reads ranges of it, so that a cut connection goes on where it
- * was, a restarted client too. A peer uses one copy at a time: it lets go of
- * the last one with MSG_COPY_CLOSE, or when it opens another. A copy that
- * nobody uses is removed, and one that was not read for SNAPSHOT_KEEP_MS; by
- * then a client that does not go on removes its part of it.
+ * A member that cannot catch up from the leader's log downloads a compacted
+ * copy of the leader's store and installs it. Until then its readers and its
+ * Raft instance continue with the old state.
  *
- * State belongs to P; files are written, read and hashed by two threads of its
- * own, one for what is short and one for what is long, so that neither P nor
- * raft's writes in libuv's pool wait for gigabytes.
+ * MSG_COPY_OPEN creates DIR/copies/<n>.mdb and pins the log (node_pin).
+ * MSG_COPY_READ reads a range, so interrupted transfers can resume. A snapshot
+ * is removed when its last user closes it or opens another, or after
+ * SNAPSHOT_KEEP_MS without a read.
+ *
+ * The peer thread owns all state. Two workers do the file I/O, one for short
+ * and one for long jobs.
  */
 #ifndef TALLY_DAEMON_SNAPSHOT_SNAPSHOT_H
 #define TALLY_DAEMON_SNAPSHOT_SNAPSHOT_H
@@ -28,19 +25,19 @@
 
 enum {
 	SNAPSHOT_READ_MAX = 1 << 20, /* bytes of one range */
-	SNAPSHOT_READS = 4,          /* ranges under way */
+	SNAPSHOT_READS = 4,          /* ranges in flight */
 	SNAPSHOT_PIN_MS = 30000,
 	SNAPSHOT_KEEP_MS = 60000,
-	SNAPSHOT_SERVED_MAX = 4, /* copies at a time; more: TALLY_EBUSY */
-	/* Ranges that wait for the disk, of all peers; more: TALLY_EBUSY. */
+	SNAPSHOT_SERVED_MAX = 4, /* concurrent snapshots */
+	/* Limit on queued range reads of all peers. */
 	SNAPSHOT_READS_MAX = SNAPSHOT_SERVED_MAX * SNAPSHOT_READS,
 	SNAPSHOT_TICK_MS = 100,
-	SNAPSHOT_OPEN_MS = 120000, /* for a copy to be made */
-	SNAPSHOT_RANGE_MS = 15000, /* for a range to come */
+	SNAPSHOT_OPEN_MS = 120000, /* timeout for creating a snapshot */
+	SNAPSHOT_RANGE_MS = 15000, /* timeout for one range */
 	SNAPSHOT_RETRY_MS = 1000,  /* after a failed fetch */
-	SNAPSHOT_FULL_MS = 5000,   /* after one for which there was no space */
-	SNAPSHOT_MOVE_MS = 3000,   /* without progress, if another leads now */
-	SNAPSHOT_STALL_MS = 30000, /* without progress: failed */
+	SNAPSHOT_FULL_MS = 5000,   /* retry delay on a full disk */
+	SNAPSHOT_MOVE_MS = 3000,   /* stall timeout after a leader change */
+	SNAPSHOT_STALL_MS = 30000, /* stall timeout otherwise */
 };
 
 struct snapshot;
@@ -51,7 +48,7 @@ struct snapshot_opts {
 	struct apply *apply;
 	struct store *store;
 	const char *data_dir;
-	uint64_t min_free_bytes; /* left on disk, here and there */
+	uint64_t min_free_bytes; /* disk space to leave free */
 	unsigned keep_ms;        /* 0 = SNAPSHOT_KEEP_MS */
 	unsigned full_ms;        /* 0 = SNAPSHOT_FULL_MS */
 };
@@ -59,17 +56,15 @@ struct snapshot_opts {
 int snapshot_start(const struct snapshot_opts *opts, struct snapshot **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void snapshot_free(struct snapshot *c); /* after transport_stop */
-/* P: MSG_COPY_*. */
+/* Handle a MSG_COPY_* request. Peer thread only. */
 void snapshot_on_request(struct snapshot *c, struct transport_req *r);
-/* Any thread: the state of this node is wrong (or not any more): nobody gets
- * it. */
-void snapshot_refuse(struct snapshot *c, bool is_wrong);
-/* Any thread: raft wants to install a snapshot of at least index, from leader.
- * Starts one fetch if none is under way; when it has been swapped in,
- * node_set_applied is called. Failed ones are tried again when this is called
- * again. */
+/* Refuse to serve snapshots while this node is diverged. Any thread. */
+void snapshot_refuse(struct snapshot *c, bool is_diverged);
+/* Fetch a snapshot of at least index from the leader, unless a transfer is
+ * running, and call node_set_applied once it is installed. Call again to retry
+ * after a failure. Any thread. */
 void snapshot_fetch(struct snapshot *c, uint64_t leader_id, uint64_t index);
-/* Any thread: is one under way, and how far (0 to 100). */
+/* Return whether a transfer is running, and its progress. Any thread. */
 bool snapshot_is_fetching(struct snapshot *c, unsigned *out_percent);
 
 #endif

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Chunk files: writing, verified reading and garbage collection. */
 #include <config.h>
 
 #include "blob/chunk.h"
@@ -20,12 +21,12 @@
 #include "base/mem.h"
 
 enum {
-	CHUNK_DIR_LEN = 2, /* hexadecimal digits that name the folder */
+	CHUNK_DIR_LEN = 2, /* hex digits in a subdirectory name */
 	CHUNK_PATH_MAX = 1100,
 	CHUNK_PIECE = 64 << 10,
 };
 
-/* A chunk that nothing refers to, since then. */
+/* An unreferenced chunk and the start of its grace period. */
 struct chunk_mark {
 	uint8_t hash[BLOB_HASH_LEN];
 	tally_msec since_ms;
@@ -34,7 +35,7 @@ struct chunk_mark {
 struct chunks {
 	char *dir;
 	uint64_t min_free_bytes;
-	pthread_mutex_t lock; /* of marks, and of removing against touching */
+	pthread_mutex_t lock;     /* protects marks; orders unlink and touch */
 	struct chunk_mark *marks; /* sorted */
 	size_t nmarks;
 	uint64_t last_tmp;
@@ -56,17 +57,17 @@ static int chunk_err(const char *what, const char *path)
 	return TALLY_EIO;
 }
 
-/* --- the folder */
+/* --- opening and closing */
 
 static int chunks_mkdir(const char *path, struct tally_errmsg *msg)
 {
 	if (mkdir(path, 0700) == 0 || errno == EEXIST)
 		return 0;
 	return tally_fail(
-	    msg, TALLY_EIO, "cannot make %s: %s", path, strerror(errno));
+	    msg, TALLY_EIO, "cannot create %s: %s", path, strerror(errno));
 }
 
-/* What was being written when the process ended. */
+/* Remove the temporary files of interrupted writes. */
 static void chunks_clean(const char *tmp)
 {
 	DIR *dir = opendir(tmp);
@@ -152,8 +153,9 @@ size_t chunk_sort(uint8_t *hashes, size_t n)
 	return left + 1;
 }
 
-/* Under the lock: its time begins anew. */
-static void chunk_unmark(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
+/* Restart the chunk's grace period. The caller holds c->lock. */
+static void chunk_restart_grace(
+    struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
 {
 	struct chunk_mark *m = NULL;
 
@@ -180,7 +182,7 @@ static int chunk_read(int fd, uint8_t *buf, uint32_t *out_len)
 		if (n == 0)
 			break;
 		if (len == BLOB_CHUNK)
-			return TALLY_ECORRUPT; /* longer than any */
+			return TALLY_ECORRUPT; /* exceeds the chunk size */
 		len += (uint32_t)n;
 	}
 	*out_len = len;
@@ -195,7 +197,7 @@ static int chunk_write(const char *path, struct tally_bytes data)
 	int err = 0;
 
 	if (fd < 0)
-		return chunk_err("cannot make a chunk", path);
+		return chunk_err("cannot create a chunk", path);
 	while (!err && data.len) {
 		ssize_t n = write(fd, data.p, data.len);
 
@@ -211,7 +213,7 @@ static int chunk_write(const char *path, struct tally_bytes data)
 	return err;
 }
 
-bool chunk_has_room(const struct chunks *c, size_t len)
+bool chunk_has_space(const struct chunks *c, size_t len)
 {
 	struct statvfs v;
 
@@ -219,7 +221,8 @@ bool chunk_has_room(const struct chunks *c, size_t len)
 	       (uint64_t)v.f_bavail * v.f_frsize >= c->min_free_bytes + len;
 }
 
-/* The folder of path, durable; who comes second waits for that, too. */
+/* Create the parent directory of path durably. The lock makes concurrent
+ * callers wait for the sync. */
 static int chunk_make_dir(struct chunks *c, const char *path)
 {
 	char dir[CHUNK_PATH_MAX];
@@ -231,7 +234,7 @@ static int chunk_make_dir(struct chunks *c, const char *path)
 	if (mkdir(dir, 0700) == 0)
 		err = tally_file_sync_dir(c->dir);
 	else if (errno != EEXIST)
-		err = chunk_err("cannot make a folder", dir);
+		err = chunk_err("cannot create a chunk directory", dir);
 	pthread_mutex_unlock(&c->lock);
 	return err;
 }
@@ -252,7 +255,7 @@ static int chunk_store(
 	uint64_t n;
 	int err;
 
-	if (!chunk_has_room(c, data.len))
+	if (!chunk_has_space(c, data.len))
 		return TALLY_EFULL;
 	pthread_mutex_lock(&c->lock);
 	n = ++c->last_tmp;
@@ -269,9 +272,8 @@ static int chunk_store(
 	return err;
 }
 
-/* Is that what the file holds? Reading it is faster than to hash it, or to
- * write it again. */
-static bool chunk_holds(const char *path, struct tally_bytes data)
+/* Compare the file with data, which is cheaper than hashing or rewriting it. */
+static bool chunk_equals(const char *path, struct tally_bytes data)
 {
 	int fd = open(path, O_RDONLY | O_CLOEXEC);
 	uint8_t *was = tally_try_alloc(BLOB_CHUNK);
@@ -294,7 +296,7 @@ int chunk_put(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
 
 	tally_assert(data.len && data.len <= BLOB_CHUNK);
 	chunk_path(c, hash, path);
-	if (chunk_touch(c, hash) && chunk_holds(path, data))
+	if (chunk_touch(c, hash) && chunk_equals(path, data))
 		return chunk_sync_dir(path);
 	err = chunk_store(c, path, data);
 	return err ? err : chunk_sync_dir(path);
@@ -305,15 +307,15 @@ int chunk_put(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
 bool chunk_touch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
 {
 	char path[CHUNK_PATH_MAX];
-	bool is_there;
+	bool exists;
 
 	chunk_path(c, hash, path);
 	pthread_mutex_lock(&c->lock);
-	is_there = access(path, F_OK) == 0;
-	if (is_there)
-		chunk_unmark(c, hash);
+	exists = access(path, F_OK) == 0;
+	if (exists)
+		chunk_restart_grace(c, hash);
 	pthread_mutex_unlock(&c->lock);
-	return is_there;
+	return exists;
 }
 
 int chunk_get(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
@@ -338,7 +340,7 @@ int chunk_get(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
 	return err;
 }
 
-/* --- all of them */
+/* --- enumeration and garbage collection */
 
 static int chunk_walk_dir(
     struct chunks *c, const char *name, chunk_fn fn, void *arg)
@@ -387,18 +389,18 @@ struct chunk_sweep {
 	size_t n;
 	tally_msec now_ms;
 	tally_msec grace_ms;
-	struct tally_buf marks; /* of struct chunk_mark, for the next time */
+	struct tally_buf marks; /* struct chunk_mark[], for the next sweep */
 	struct chunk_stats stats;
 };
 
-/* Remove it if its time is over, else remember since when. */
+/* Mark an unreferenced chunk, or remove it if its grace period has elapsed. */
 static int on_sweep(const uint8_t hash[BLOB_HASH_LEN], uint64_t len, void *arg)
 {
 	struct chunk_sweep *s = arg;
 	struct chunk_mark next = {.since_ms = s->now_ms}, *m = NULL;
 	struct chunks *c = s->c;
 	char path[CHUNK_PATH_MAX];
-	bool is_over;
+	bool is_expired;
 
 	s->stats.chunks++;
 	s->stats.bytes += len;
@@ -412,10 +414,11 @@ static int on_sweep(const uint8_t hash[BLOB_HASH_LEN], uint64_t len, void *arg)
 		m = bsearch(hash, c->marks, c->nmarks, sizeof(*m), chunk_cmp);
 	if (m)
 		next.since_ms = m->since_ms;
-	is_over = (m || s->grace_ms == 0) &&
-		  s->now_ms - next.since_ms >= s->grace_ms && unlink(path) == 0;
+	is_expired = (m || s->grace_ms == 0) &&
+		     s->now_ms - next.since_ms >= s->grace_ms &&
+		     unlink(path) == 0;
 	pthread_mutex_unlock(&c->lock);
-	if (is_over) {
+	if (is_expired) {
 		s->stats.removed++;
 		s->stats.removed_bytes += len;
 	} else {
@@ -424,8 +427,9 @@ static int on_sweep(const uint8_t hash[BLOB_HASH_LEN], uint64_t len, void *arg)
 	return s->marks.err;
 }
 
-/* Under the lock: what was touched meanwhile begins anew in m, too. */
-static void chunk_remark(const struct chunks *c, struct chunk_mark *m, size_t n)
+/* Merge touches made during the sweep into m. The caller holds c->lock. */
+static void chunk_merge_marks(
+    const struct chunks *c, struct chunk_mark *m, size_t n)
 {
 	for (size_t i = 0; c->nmarks && i < n; i++) {
 		const struct chunk_mark *was = bsearch(
@@ -460,7 +464,7 @@ int chunk_collect(struct chunks *c, const uint8_t *used, size_t n,
 	if (len)
 		qsort(marks, len, sizeof(*marks), chunk_cmp);
 	pthread_mutex_lock(&c->lock);
-	chunk_remark(c, marks, len);
+	chunk_merge_marks(c, marks, len);
 	free(c->marks);
 	c->marks = marks;
 	c->nmarks = len;

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Locking, reading and describing an offline data directory. */
 #include <config.h>
 
 #include "cli/dir.h"
@@ -24,8 +25,9 @@ void dir_path(const struct cli_dir *d, const char *name, char out[PATH_MAX])
 	(void)snprintf(out, PATH_MAX, "%s/%s", d->path, name);
 }
 
-/* Links are not followed: he may exchange what is in it meanwhile. Another name
- * of a file may be anywhere: such a one stays root's. */
+/* Recursively transfer root's files to owner. Symbolic links are not followed
+ * and hard-linked files are skipped, because the owner could point either at a
+ * file outside the directory. */
 static void dir_give(int fd, const struct stat *owner)
 {
 	DIR *dir = fdopendir(fd);
@@ -81,14 +83,13 @@ int dir_lock(struct cli_dir *d, struct tally_errmsg *msg)
 		    d->path);
 	if (d->lock_fd < 0)
 		return tally_fail(msg, tally_err_from_errno(errno),
-		    errno == ENOENT ? "%s: %s: this is no data directory"
-				    : "%s: %s",
+		    errno == ENOENT ? "%s: %s: not a data directory" : "%s: %s",
 		    path, strerror(errno));
 	if (flock(d->lock_fd, LOCK_EX | LOCK_NB) == 0)
 		return 0;
 	return tally_fail(msg, TALLY_EBUSY,
-	    "a tallyd uses %s: stop it first (`tally status` and `tally "
-	    "cluster` tell of one that runs)",
+	    "%s is in use by tallyd: stop it first, or query it with `tally "
+	    "status`",
 	    d->path);
 }
 
@@ -131,10 +132,11 @@ int dir_read_id(struct cli_dir *d, struct tally_errmsg *msg)
 
 	cJSON_Delete(json);
 	free(text);
-	return is_good ? 0
-		       : tally_fail(msg, TALLY_ECORRUPT,
-			     "%s/node.json holds no node_id: put back the file",
-			     d->path);
+	return is_good
+		   ? 0
+		   : tally_fail(msg, TALLY_ECORRUPT,
+			 "%s/node.json contains no node_id: restore the file",
+			 d->path);
 }
 
 int dir_open(struct cli_dir *d, const char *path, struct tally_errmsg *msg)
@@ -145,7 +147,7 @@ int dir_open(struct cli_dir *d, const char *path, struct tally_errmsg *msg)
 	*d = (struct cli_dir){.path = path, .lock_fd = -1};
 	err = dir_lock(d, msg);
 	if (err == TALLY_EBUSY)
-		err = TALLY_EPERM; /* asking again is of no use */
+		err = TALLY_EPERM; /* not worth retrying */
 	if (!err)
 		err = dir_read_id(d, msg);
 	dir_path(d, "raft", sub);
@@ -252,7 +254,7 @@ int dir_print(const struct cli *c, cJSON *json)
 	if (c->given[CLI_JSON] || c->given[CLI_REPORT]) {
 		(void)puts(text);
 	} else {
-		/* numbers as they are, not as doubles */
+		/* Turn the raw numbers into number items. */
 		cJSON *again = cJSON_Parse(text);
 
 		cli_print_flat(again);

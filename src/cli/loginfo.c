@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* `tally log-info`: describe the log and store of a stopped node. */
 #include <config.h>
 
 #include "cli/dir.h"
@@ -12,7 +13,7 @@ int cli_loginfo(struct cli *c)
 	int err;
 
 	if (!dir)
-		return cli_misuse(c, "log-info", "--data-dir DIR is needed");
+		return cli_misuse(c, "log-info", "--data-dir DIR is required");
 	err = dir_open(&d, dir, &msg);
 	if (err)
 		return cli_fail(c, NULL, err, msg.text);

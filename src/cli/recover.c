@@ -15,25 +15,23 @@
 #include "base/file.h"
 #include "base/mem.h"
 
-/*
- * After the permanent loss of the quorum: this node goes on alone, as another
- * cluster, so that no old member can mix in. In this order, each step may be
- * done again:
+/* `tally recover`: make this node the only member of a new cluster, after the
+ * permanent loss of the quorum. The new cluster id locks out the old members.
  *
- *	DIR/RECOVERING says the new cluster id; a tallyd does not start
- *	the log ends with a configuration of this node alone
- *	snapshots, then the store, have the new cluster id
- *	DIR/peers forgets the others, DIR/RECOVERED tells what was done
- *	DIR/RECOVERING goes
- */
+ * Every step is idempotent:
+ *  1. Write the new id to DIR/RECOVERING, which blocks tallyd from starting.
+ *  2. Append a single-member configuration to the log.
+ *  3. Write the id to the snapshots, then to the store.
+ *  4. Clear DIR/peers and append a record to DIR/RECOVERED.
+ *  5. Remove DIR/RECOVERING. */
 
 enum { RECOVER_MEMBERS_MAX = RAFTDIR_MEMBERS_MAX };
 
-/* What is known of another member. */
+/* The last known log position of another member. */
 struct recover_other {
 	const struct raftdir_member *m;
-	bool has_report; /* then it is what it said itself */
-	bool is_seen;    /* else what DIR/peers has */
+	bool has_report; /* taken from its report */
+	bool is_seen;    /* taken from DIR/peers */
 	uint64_t last_term;
 	uint64_t last_index;
 	char seen[40];
@@ -44,7 +42,7 @@ struct recover {
 	struct cli_dir d;
 	struct recover_other others[RECOVER_MEMBERS_MAX];
 	unsigned n;
-	bool is_again; /* a recover was cut off */
+	bool is_resumed; /* resuming an interrupted recovery */
 	uint8_t old_id[STORE_CLUSTER_ID_LEN];
 	uint8_t new_id[STORE_CLUSTER_ID_LEN];
 };
@@ -70,7 +68,7 @@ static struct recover_other *recover_find(struct recover *r, uint64_t id)
 	return NULL;
 }
 
-/* --- what others know */
+/* --- other members */
 
 static void recover_read_peers(struct recover *r)
 {
@@ -118,7 +116,7 @@ static int recover_read_report(
 	dir_hex(r->old_id, hex);
 	if (!json || !recover_u64(json, "tally_report") || !cluster)
 		err = tally_fail(msg, TALLY_EINVAL,
-		    "%s is no report: make it with `tally recover -D DIR "
+		    "%s is not a report: create one with `tally recover -D DIR "
 		    "--report` on the other node",
 		    path);
 	else if (strcmp(cluster, hex) != 0)
@@ -137,7 +135,7 @@ static int recover_read_report(
 	return err;
 }
 
-/* --- is this the right node? */
+/* --- safety checks */
 
 static int recover_check_self(struct recover *r, struct tally_errmsg *msg)
 {
@@ -146,7 +144,7 @@ static int recover_check_self(struct recover *r, struct tally_errmsg *msg)
 
 	if (log->state == RAFTDIR_DAMAGED)
 		return tally_fail(msg, TALLY_ECORRUPT,
-		    "the log is damaged at %s, byte %" PRIu64
+		    "the log is corrupt at %s, byte %" PRIu64
 		    ": %s; recover on another node, or restore a backup",
 		    log->file, log->offset, log->why);
 	if (!log->last_index)
@@ -161,14 +159,14 @@ static int recover_check_self(struct recover *r, struct tally_errmsg *msg)
 		    applied, log->snapshot.index, log->last_index);
 	if (!dir_self(&r->d))
 		return tally_fail(msg, TALLY_EMEMBER,
-		    "node %" PRIu64 " is no member of the last configuration "
-		    "that it knows: recover on another node",
+		    "node %" PRIu64 " is not a member of its last known "
+				    "configuration: recover on another node",
 		    r->d.node_id);
 	return 0;
 }
 
-/* By the log itself; of a member that was only seen, its term then may be
- * newer than its last entry's, so only the index counts. */
+/* Compare logs as a Raft election does. DIR/peers records a member's current
+ * term rather than that of its last entry, so only its index is usable. */
 static bool recover_is_ahead(
     const struct recover *r, const struct recover_other *o)
 {
@@ -199,50 +197,50 @@ static int recover_check_others(struct recover *r, struct tally_errmsg *msg)
 		return tally_fail(msg, TALLY_EMEMBER,
 		    "node %" PRIu64 " was seen with a log up to %" PRIu64
 		    ", this one ends at %" PRIu64
-		    ": recover there, or bring its report; if it is lost for "
-		    "good, add --force and lose what only it had",
+		    ": recover there, or pass its report; if that node is "
+		    "permanently lost, add --force to discard its extra "
+		    "entries",
 		    o->m->id, o->last_index, r->d.raft.last_index);
 	}
 	return 0;
 }
 
-/* --- telling */
+/* --- output */
 
-static void recover_tell_other(
+static void recover_print_other(
     const struct recover *r, const struct recover_other *o)
 {
 	(void)printf("  node %" PRIu64 " (%s, %s): ", o->m->id,
 	    raftdir_role_name(o->m->role), o->m->address);
 	if (o->has_report)
-		(void)printf("its report says %" PRIu64 " of term %" PRIu64,
+		(void)printf("reported index %" PRIu64 " of term %" PRIu64,
 		    o->last_index, o->last_term);
 	else if (o->is_seen)
 		(void)printf("last seen at %" PRIu64 "%s%s", o->last_index,
 		    *o->seen ? " on " : "", o->seen);
 	else
-		(void)printf("nothing is known");
+		(void)printf("log position unknown");
 	(void)printf("%s\n", recover_is_ahead(r, o) ? " - AHEAD" : "");
 }
 
-static void recover_tell(const struct recover *r)
+static void recover_print_plan(const struct recover *r)
 {
 	const struct raftdir *log = &r->d.raft;
 
 	(void)printf("this is node %" PRIu64 ": its log ends at %" PRIu64
-		     " of term %" PRIu64 ", executed up to %" PRIu64 "\n",
+		     " of term %" PRIu64 ", applied up to %" PRIu64 "\n",
 	    r->d.node_id, log->last_index, log->last_term,
 	    r->d.store.state.applied_index);
 	if (log->state == RAFTDIR_TORN)
-		(void)printf("  its last write was cut off (%s): it had not "
-			     "been acknowledged by this node\n",
+		(void)printf("  its last write (%s) is incomplete and was "
+			     "never acknowledged\n",
 		    log->file);
 	(void)printf("other members:\n");
 	for (unsigned i = 0; i < r->n; i++)
-		recover_tell_other(r, &r->others[i]);
-	(void)printf(
-	    "what may be lost: writes that a majority without this node had, "
-	    "behind %" PRIu64 "\n"
-	    "what is kept, too: writes in this log that were never answered\n",
+		recover_print_other(r, &r->others[i]);
+	(void)printf("may be lost: writes committed without this node, after "
+		     "index %" PRIu64 "\nwill be applied: all writes in this "
+				      "log, including unacknowledged ones\n",
 	    log->last_index);
 }
 
@@ -254,7 +252,7 @@ static int recover_report(struct recover *r)
 	return dir_print(r->c, json);
 }
 
-/* --- doing it */
+/* --- recovery */
 
 static bool recover_is_alone(const struct recover *r)
 {
@@ -264,29 +262,30 @@ static bool recover_is_alone(const struct recover *r)
 	       conf->members[0].role == RAFTDIR_VOTER;
 }
 
-/* The id that was chosen before, if a recover was cut off. */
+/* Choose the new cluster id, or reuse that of an interrupted recovery. */
 static int recover_choose_id(struct recover *r, struct tally_errmsg *msg)
 {
 	char *text = dir_read_file(&r->d, "RECOVERING");
 	char hex[CLI_DIR_HEX_LEN + 1];
 	size_t len = 0;
 
-	r->is_again = text != NULL;
+	r->is_resumed = text != NULL;
 	if (text && (sodium_hex2bin(r->new_id, sizeof(r->new_id), text,
 			 strlen(text), "\n", &len, NULL) ||
 			len != sizeof(r->new_id))) {
 		free(text);
 		return tally_fail(msg, TALLY_ECORRUPT,
-		    "%s/RECOVERING cannot be understood: remove it and run "
-		    "this again",
+		    "%s/RECOVERING is invalid: remove it and run this command "
+		    "again",
 		    r->d.path);
 	}
 	free(text);
-	if (!r->is_again)
+	if (!r->is_resumed)
 		randombytes_buf(r->new_id, sizeof(r->new_id));
 	dir_hex(r->new_id, hex);
 	(void)strcat(hex, "\n");
-	return r->is_again ? 0 : dir_write_file(&r->d, "RECOVERING", hex, msg);
+	return r->is_resumed ? 0
+			     : dir_write_file(&r->d, "RECOVERING", hex, msg);
 }
 
 static int recover_log(struct recover *r, struct tally_errmsg *msg)
@@ -307,7 +306,7 @@ static int recover_log(struct recover *r, struct tally_errmsg *msg)
 			 state, r->new_id, r->d.raft.last_index, msg);
 }
 
-static int recover_forget_peers(struct recover *r, struct tally_errmsg *msg)
+static int recover_clear_peers(struct recover *r, struct tally_errmsg *msg)
 {
 	char *text = dir_read_file(&r->d, "peers");
 	cJSON *json = text ? cJSON_Parse(text) : NULL;
@@ -327,7 +326,7 @@ static int recover_forget_peers(struct recover *r, struct tally_errmsg *msg)
 	return err;
 }
 
-static int recover_note(struct recover *r, struct tally_errmsg *msg)
+static int recover_record(struct recover *r, struct tally_errmsg *msg)
 {
 	char *before = dir_read_file(&r->d, "RECOVERED");
 	char from[CLI_DIR_HEX_LEN], to[CLI_DIR_HEX_LEN];
@@ -361,9 +360,9 @@ static int recover_do(struct recover *r, struct tally_errmsg *msg)
 	if (!err)
 		err = recover_log(r, msg);
 	if (!err)
-		err = recover_forget_peers(r, msg);
+		err = recover_clear_peers(r, msg);
 	if (!err)
-		err = recover_note(r, msg);
+		err = recover_record(r, msg);
 	if (err)
 		return err;
 	dir_path(&r->d, "RECOVERING", marker);
@@ -374,27 +373,26 @@ static int recover_do(struct recover *r, struct tally_errmsg *msg)
 		   : 0;
 }
 
-static void recover_tell_done(const struct recover *r)
+static void recover_print_done(const struct recover *r)
 {
 	char hex[CLI_DIR_HEX_LEN];
 
 	dir_hex(r->new_id, hex);
-	(void)printf(
-	    "recovered: node %" PRIu64 " is alone in the new cluster %s\n"
-	    "now: start tallyd here; it serves at once, without --join\n"
-	    "then: copy the folder blobs in the data directory of every other "
-	    "old member into the one here,\n"
-	    "      if there are blobs, and give it to the user of tallyd: a "
-	    "chunk may be only there\n"
-	    "last: wipe the data directory of every other old member and let "
-	    "it join again, as a new node;\n"
-	    "      none of them can come back with its old data\n",
+	(void)printf("recovered: node %" PRIu64
+		     " is the only member of the new cluster %s\n"
+		     "1. Start tallyd here, without --join.\n"
+		     "2. If you store blobs, merge the blobs directory of "
+		     "every former member into\n"
+		     "   this one (owned by tallyd's user): some chunks may "
+		     "exist only there.\n"
+		     "3. Wipe the data directory of every former member and "
+		     "join it as a new node.\n",
 	    r->d.node_id, hex);
 }
 
 static int recover_run(struct recover *r, struct tally_errmsg *msg)
 {
-	char half[PATH_MAX];
+	char marker[PATH_MAX];
 	int err = 0;
 
 	memcpy(r->old_id, r->d.store.cluster_id, sizeof(r->old_id));
@@ -407,20 +405,20 @@ static int recover_run(struct recover *r, struct tally_errmsg *msg)
 		return err;
 	recover_read_peers(r);
 	if (!r->c->given[CLI_JSON])
-		recover_tell(r);
+		recover_print_plan(r);
 	err = recover_check_self(r, msg);
 	if (!err)
 		err = recover_check_others(r, msg);
-	dir_path(&r->d, "RECOVERING", half);
-	if (!err && recover_is_alone(r) && access(half, F_OK) < 0)
+	dir_path(&r->d, "RECOVERING", marker);
+	if (!err && recover_is_alone(r) && access(marker, F_OK) < 0)
 		return tally_fail(msg, TALLY_EEXIST,
-		    "this node is the only member already: start tallyd here");
+		    "this node is already the only member: start tallyd here");
 	if (err || !r->c->given[CLI_YES])
 		return err;
 	err = recover_do(r, msg);
 	dir_give_to_owner(r->d.path);
 	if (!err)
-		recover_tell_done(r);
+		recover_print_done(r);
 	return err;
 }
 
@@ -434,7 +432,7 @@ int cli_recover(struct cli *c)
 
 	r->c = c;
 	if (!dir)
-		status = cli_misuse(c, "recover", "--data-dir DIR is needed");
+		status = cli_misuse(c, "recover", "--data-dir DIR is required");
 	if (!status)
 		err = dir_open(&r->d, dir, &msg);
 	if (!status && !err) {
@@ -443,8 +441,8 @@ int cli_recover(struct cli *c)
 		else
 			err = recover_run(r, &msg);
 		if (!err && !c->given[CLI_REPORT] && !c->given[CLI_YES])
-			(void)printf("nothing was done: with --yes this node "
-				     "goes on alone\n");
+			(void)printf("nothing was changed: add --yes to "
+				     "recover this node\n");
 		dir_close(&r->d);
 	}
 	free(r);

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Scanning a log directory: metadata, snapshots and the segment sequence. */
 #include <config.h>
 
 #include "raftdir/raftdir_priv.h"
@@ -21,9 +22,9 @@ enum {
 	RAFTDIR_FILES_MAX = 1 << 20,
 };
 
-/* A segment's name. */
+/* A parsed segment file name. */
 struct raftdir_name {
-	uint64_t first; /* or the counter of an open one */
+	uint64_t first; /* for an open segment, its counter */
 	uint64_t last;  /* 0: open */
 	char name[RAFTDIR_NAME_MAX];
 };
@@ -35,10 +36,9 @@ struct raftdir_names {
 	char snapshot[RAFTDIR_NAME_MAX]; /* the newest */
 };
 
-void raftdir_bad(struct raftdir *d, enum raftdir_state state, const char *file,
-    uint64_t offset, const char *why)
+void raftdir_defect(struct raftdir *d, enum raftdir_state state,
+    const char *file, uint64_t offset, const char *why)
 {
-	/* What was torn and is followed by more is damaged. */
 	if (d->state >= state)
 		return;
 	d->state = state;
@@ -101,7 +101,7 @@ int raftdir_open(int dirfd, const char *name, struct raftdir_file *out)
 
 /* --- term and vote */
 
-/* A file that is shorter was being written when a crash came. */
+/* A short file is the result of a crash while it was being created. */
 static int metadata_read(
     int dirfd, const char *name, struct raftdir *d, uint64_t *version)
 {
@@ -115,15 +115,15 @@ static int metadata_read(
 				  : raftdir_read(&f, 0, raw, sizeof(raw));
 	(void)close(f.fd);
 	if (err == TALLY_ECORRUPT) {
-		raftdir_bad(d, RAFTDIR_TORN, name, f.len, "it is cut off");
+		raftdir_defect(d, RAFTDIR_TORN, name, f.len, "truncated");
 		return 0;
 	}
 	if (err)
 		return err;
 	if (f.len > sizeof(raw) || get_le64(raw) != RAFTDIR_FORMAT ||
 	    get_le64(raw + 8) == 0) {
-		raftdir_bad(d, RAFTDIR_DAMAGED, name, 0,
-		    "term and vote cannot be understood");
+		raftdir_defect(d, RAFTDIR_DAMAGED, name, 0,
+		    "invalid term and vote record");
 		return 0;
 	}
 	if (get_le64(raw + 8) > *version) {
@@ -158,16 +158,15 @@ bool raftdir_parse_snapshot(
 	return *is_meta || !name[end];
 }
 
-/* A .meta has its data beside it, under its name without the ending. */
+/* The data file is named like the .meta file without the suffix. */
 static void snapshot_data_name(const char *meta, char out[RAFTDIR_NAME_MAX])
 {
 	(void)snprintf(out, RAFTDIR_NAME_MAX, "%.*s",
 	    (int)(strlen(meta) - strlen(".meta")), meta);
 }
 
-/* Without data it was being written when a crash came: libraft takes the one
- * before it, too. */
-static bool snapshot_is_whole(int dirfd, const char *meta)
+/* A snapshot without data was interrupted by a crash; libraft ignores it. */
+static bool snapshot_has_data(int dirfd, const char *meta)
 {
 	char data[RAFTDIR_NAME_MAX];
 	struct stat st;
@@ -238,14 +237,13 @@ static int snapshot_read(int dirfd, const char *name, struct raftdir *d,
 		(void)close(f.fd);
 	}
 	if (err == TALLY_ECORRUPT || err == TALLY_ENOTFOUND) {
-		raftdir_bad(
-		    d, RAFTDIR_DAMAGED, name, 0, "the snapshot is damaged");
+		raftdir_defect(d, RAFTDIR_DAMAGED, name, 0, "invalid snapshot");
 		return TALLY_ECORRUPT;
 	}
 	return err;
 }
 
-/* --- the files */
+/* --- directory scan */
 
 static int names_add(struct raftdir_names *l, const struct raftdir_name *n)
 {
@@ -297,7 +295,7 @@ static int names_read(int fd, struct raftdir_names *l, struct raftdir *d)
 			err = names_of_segment(l, e->d_name);
 			continue;
 		}
-		if (!is_meta || !snapshot_is_whole(fd, e->d_name))
+		if (!is_meta || !snapshot_has_data(fd, e->d_name))
 			continue;
 		d->n_snapshots++;
 		if (snapshot_is_newer(&s, &best)) {
@@ -331,31 +329,31 @@ static int scan_segment(
 		d->n_closed++;
 		if (c->next == 0 ? n->first > d->snapshot.index + 1
 				 : n->first != c->next)
-			raftdir_bad(d, RAFTDIR_DAMAGED, n->name, 0,
-			    "entries before it are missing");
+			raftdir_defect(d, RAFTDIR_DAMAGED, n->name, 0,
+			    "preceding entries are missing");
 		c->next = n->first;
 	} else if (c->next == 0) {
 		c->next = d->snapshot.index + 1;
 	}
 	err = raftdir_open(fd, n->name, &f);
 	if (err == TALLY_ECORRUPT) {
-		raftdir_bad(d, RAFTDIR_DAMAGED, n->name, 0, "it is no file");
+		raftdir_defect(
+		    d, RAFTDIR_DAMAGED, n->name, 0, "not a regular file");
 		return 0;
 	}
 	if (err)
 		return err;
 	if (d->state == RAFTDIR_TORN && !n->last &&
 	    strncmp(d->file, "open-", 5) == 0) {
-		/* Is there anything behind the torn one? */
+		/* Entries after a torn segment cannot result from a crash. */
 		enum raftdir_state was = d->state;
 		uint64_t next = c->next;
 
 		err = raftdir_segment(c, &f, n->name, 0);
 		if (c->next != next) {
 			d->state = RAFTDIR_SOUND;
-			raftdir_bad(d, RAFTDIR_DAMAGED, n->name, 0,
-			    "the segment before it is cut off, and entries "
-			    "follow");
+			raftdir_defect(d, RAFTDIR_DAMAGED, n->name, 0,
+			    "entries follow a truncated segment");
 			d->last_index = last;
 		} else {
 			d->state = was;
@@ -387,7 +385,7 @@ static int scan_fd(int fd, struct raftdir_ctx *c)
 	}
 	if (names.n)
 		qsort(names.p, names.n, sizeof(*names.p), names_compare);
-	for (size_t i = 0; !err && i < names.n && !c->is_over; i++)
+	for (size_t i = 0; !err && i < names.n && !c->is_done; i++)
 		err = scan_segment(c, fd, &names.p[i]);
 	free(names.p);
 	return err;

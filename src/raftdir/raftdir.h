@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * A look into the directory of libraft's log (0.22, "raft_uv") without libraft:
- * term, vote, snapshots, entries, the configuration, and the first place that
- * is not as it should be. Reads only, in bounded memory; nobody may write
- * there meanwhile. And two changes, for `tally recover`.
+ * Offline access to libraft's log directory (raft_uv, version 0.22).
  *
- * Bytes here may be anything: what is not understood is told, never trusted.
+ * The scanner reads term, vote, snapshots, entries and configuration in bounded
+ * memory, without libraft, and locates the first defect. It validates all
+ * input. The directory must not be in use.
  */
 #ifndef TALLY_RAFTDIR_RAFTDIR_H
 #define TALLY_RAFTDIR_RAFTDIR_H
@@ -19,7 +18,7 @@
 enum {
 	RAFTDIR_MEMBERS_MAX = 64,
 	RAFTDIR_ADDRESS_MAX = 255,
-	RAFTDIR_DATA_MAX = 64, /* of a snapshot: more is not ours */
+	RAFTDIR_DATA_MAX = 64, /* bytes of a snapshot descriptor */
 	RAFTDIR_NAME_MAX = 96,
 	RAFTDIR_CONF_MAX = 1 << 20,
 };
@@ -35,13 +34,13 @@ struct raftdir_member {
 };
 
 struct raftdir_conf {
-	uint64_t index; /* of the entry that it is from; 0: there is none */
+	uint64_t index; /* log index; 0 if there is no configuration */
 	unsigned n;
 	struct raftdir_member members[RAFTDIR_MEMBERS_MAX];
 };
 
 struct raftdir_snapshot {
-	uint64_t index; /* 0: there is none */
+	uint64_t index; /* 0 if there is no snapshot */
 	uint64_t term;
 	uint64_t timestamp;
 	uint8_t data[RAFTDIR_DATA_MAX];
@@ -50,32 +49,31 @@ struct raftdir_snapshot {
 
 enum raftdir_state {
 	RAFTDIR_SOUND,
-	RAFTDIR_TORN,    /* the last write was cut off: a crash does that */
-	RAFTDIR_DAMAGED, /* something is missing that was there */
+	RAFTDIR_TORN,    /* incomplete last write, as after a crash */
+	RAFTDIR_DAMAGED, /* data that was durable is lost */
 };
 
 struct raftdir {
 	uint64_t term;
 	uint64_t vote;
-	struct raftdir_snapshot snapshot; /* the newest good one */
+	struct raftdir_snapshot snapshot; /* the newest complete one */
 	unsigned n_snapshots;
 	unsigned n_closed;    /* segments */
-	unsigned n_open;      /* with entries in them */
+	unsigned n_open;      /* open segments that contain entries */
 	uint64_t first_index; /* 0: no entries */
-	uint64_t last_index;  /* of entries or snapshot; 0: nothing */
+	uint64_t last_index;  /* of the last entry or snapshot, or 0 */
 	uint64_t last_term;
 	uint64_t bytes;           /* of the entries */
 	struct raftdir_conf conf; /* the last, committed or not */
 
 	enum raftdir_state state;
-	/* Where it is not sound, and why. */
+	/* Location and description of the defect, if any. */
 	char file[RAFTDIR_NAME_MAX];
 	uint64_t offset;
 	char why[128];
 };
 
-/* An entry, in order of the log; false: enough. data is NULL but for changes
- * of the configuration. */
+/* Entries are reported in log order until the callback returns false. */
 struct raftdir_entry {
 	uint64_t index;
 	uint64_t term;
@@ -84,26 +82,27 @@ struct raftdir_entry {
 };
 typedef bool (*raftdir_entry_fn)(const struct raftdir_entry *e, void *arg);
 
-/* 0 also for a log that is not sound, and for an empty directory; on_entry may
- * be NULL. TALLY_ENOTFOUND without the directory, or a failure to read. */
+/* Scan dir into *out; on_entry may be NULL. Defects are reported in out->state
+ * and are not errors. Fails with TALLY_ENOTFOUND if dir does not exist, or with
+ * a system error. */
 int raftdir_scan(const char *dir, raftdir_entry_fn on_entry, void *arg,
     struct raftdir *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* libraft's encoding. */
+/* Decode libraft's configuration encoding, or fail with TALLY_ECORRUPT. */
 int raftdir_conf_decode(struct tally_bytes in, struct raftdir_conf *out);
 const char *raftdir_role_name(enum raftdir_role role);
 
-/* The bytes of a segment, from its beginning, as if it were a file: for
- * tests. first is the index of its first entry. */
+/* Scan an in-memory open segment that starts at index first (for tests). */
 void raftdir_scan_segment(
     struct tally_bytes file, uint64_t first, struct raftdir *out);
 
 /* --- raftdir_recover.c */
 
-/* Append a configuration of this node alone, as voter. A log that is not sound
- * is left alone: TALLY_ECORRUPT. */
+/* Append a configuration whose only member is the voter id. Fails if libraft
+ * cannot load the log. */
 int raftdir_recover(const char *dir, uint64_t id, const char *address,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* In all snapshots that say `from` at offset at, put `to`, of len bytes. */
+/* In every snapshot descriptor, replace the len bytes at offset at with to if
+ * they equal from. */
 int raftdir_patch_snapshots(const char *dir, size_t at, const uint8_t *from,
     const uint8_t *to, size_t len, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Offline modifications of the log for `tally recover`. */
 #include <config.h>
 
 #include "raftdir/raftdir_priv.h"
@@ -14,7 +15,7 @@
 
 #include "base/mem.h"
 
-/* --- a transport that is never used */
+/* --- callbacks that libraft requires but recovery does not use */
 
 static int net_init(
     struct raft_uv_transport *t, raft_id id, const char *address)
@@ -105,7 +106,7 @@ int raftdir_recover(
 
 /* --- the cluster id in snapshots */
 
-/* A new file takes the old one's place, so that there is always one of them. */
+/* Replace the file atomically. */
 static int patch_file(int dirfd, const char *name, size_t at,
     const uint8_t *from, const uint8_t *to, size_t len)
 {
@@ -124,7 +125,7 @@ static int patch_file(int dirfd, const char *name, size_t at,
 	if (err || memcmp(data + at, from, len) != 0)
 		return err;
 	memcpy(data + at, to, len);
-	/* libraft removes what begins with "tmp-" */
+	/* libraft removes leftover "tmp-" files. */
 	fd = openat(dirfd, "tmp-recover",
 	    O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
 	if (fd < 0)

@@ -11,16 +11,14 @@
 
 #include "base/mem.h"
 
-/*
- * A segment is a format number and batches: CRC of header and of data, the
- * header (count; term, type and length of each entry), and the data. An open
- * segment was allocated in advance and ends with zeros.
- */
+/* Parsing of log segments. A segment is a format number followed by batches.
+ * Each batch has two CRCs, a header (entry count, then term, type and length
+ * per entry) and the data. Open segments are preallocated and end in zeros. */
 
 enum {
 	SEGMENT_PREAMBLE_LEN = 16,  /* two CRCs, count */
 	SEGMENT_HEAD_LEN = 16,      /* of an entry */
-	SEGMENT_BATCH_MAX = 262144, /* entries: libraft reads no more */
+	SEGMENT_BATCH_MAX = 262144, /* libraft's limit, in entries */
 	SEGMENT_CHUNK = 64 << 10,
 };
 
@@ -28,12 +26,12 @@ struct segment {
 	struct raftdir_ctx *c;
 	const struct raftdir_file *f;
 	const char *name;
-	uint64_t at;   /* of the batch */
-	uint32_t n;    /* its entries */
+	uint64_t at;   /* offset of the current batch */
+	uint32_t n;    /* number of its entries */
 	uint64_t data; /* offset of its data */
 	uint64_t len;  /* of its data */
 	uint8_t *head;
-	const char *why; /* what is wrong with it */
+	const char *why; /* description of its defect */
 };
 
 uint32_t raftdir_crc(const uint8_t *p, size_t len, uint32_t crc)
@@ -86,7 +84,7 @@ static int segment_bad(struct segment *s, const char *why)
 	return TALLY_ECORRUPT;
 }
 
-/* Are there only zeros from an offset on? A failure to read: no. */
+/* Return whether the file is readable and all zeros from offset on. */
 static bool segment_is_zero(const struct raftdir_file *f, uint64_t offset)
 {
 	uint8_t first[8] = {0};
@@ -95,7 +93,7 @@ static bool segment_is_zero(const struct raftdir_file *f, uint64_t offset)
 
 	if (f->len - offset >= sizeof(first) &&
 	    (raftdir_read(f, offset, first, sizeof(first)) || get_le64(first)))
-		return false; /* most often */
+		return false; /* common case */
 	chunk = tally_alloc(SEGMENT_CHUNK);
 
 	while (is_zero && offset < f->len) {
@@ -129,11 +127,11 @@ static int segment_check_data(struct segment *s, uint32_t want)
 	}
 	free(chunk);
 	if (err == TALLY_ECORRUPT || (!err && crc != want))
-		return segment_bad(s, "the checksum of its data is wrong");
+		return segment_bad(s, "data checksum mismatch");
 	return err;
 }
 
-/* The header of the batch at s->at. */
+/* Read and verify the header of the batch at s->at. */
 static int segment_head(struct segment *s, uint32_t *out_data_crc)
 {
 	uint8_t pre[SEGMENT_PREAMBLE_LEN];
@@ -141,27 +139,27 @@ static int segment_head(struct segment *s, uint32_t *out_data_crc)
 	int err = raftdir_read(s->f, s->at, pre, sizeof(pre));
 
 	if (err)
-		return err == TALLY_ECORRUPT ? segment_bad(s, "it is cut off")
+		return err == TALLY_ECORRUPT ? segment_bad(s, "truncated")
 					     : err;
 	if (get_le64(pre + 8) == 0 || get_le64(pre + 8) > SEGMENT_BATCH_MAX)
-		return segment_bad(s, "its count of entries is impossible");
+		return segment_bad(s, "invalid entry count");
 	s->n = (uint32_t)get_le64(pre + 8);
 	*out_data_crc = get_le32(pre + 4);
 	len = (size_t)s->n * SEGMENT_HEAD_LEN;
 	s->data = s->at + SEGMENT_PREAMBLE_LEN + len;
 	if (s->data > s->f->len)
-		return segment_bad(s, "it is cut off");
+		return segment_bad(s, "truncated");
 	free(s->head);
 	s->head = tally_try_alloc(len);
 	if (!s->head)
 		return TALLY_ENOMEM;
 	err = raftdir_read(s->f, s->at + SEGMENT_PREAMBLE_LEN, s->head, len);
 	if (err)
-		return err == TALLY_ECORRUPT ? segment_bad(s, "it is cut off")
+		return err == TALLY_ECORRUPT ? segment_bad(s, "truncated")
 					     : err;
 	if (raftdir_crc(s->head, len, raftdir_crc(pre + 8, 8, 0)) !=
 	    get_le32(pre))
-		return segment_bad(s, "the checksum of its header is wrong");
+		return segment_bad(s, "header checksum mismatch");
 	return 0;
 }
 
@@ -172,11 +170,11 @@ static int segment_lengths(struct segment *s)
 		const uint8_t *h = s->head + (size_t)i * SEGMENT_HEAD_LEN;
 
 		if (h[8] < RAFTDIR_COMMAND || h[8] > RAFTDIR_CHANGE)
-			return segment_bad(s, "an entry's type is unknown");
+			return segment_bad(s, "unknown entry type");
 		s->len += get_le32(h + 12);
 	}
 	if (s->len > s->f->len - s->data)
-		return segment_bad(s, "it is cut off");
+		return segment_bad(s, "truncated");
 	return 0;
 }
 
@@ -199,7 +197,7 @@ static int segment_conf(
 	int err;
 
 	if (len > RAFTDIR_CONF_MAX)
-		return segment_bad(s, "a configuration is too long");
+		return segment_bad(s, "configuration too long");
 	conf = tally_new(struct raftdir_conf);
 	p = tally_try_alloc(len + 1);
 	err = p ? raftdir_read(s->f, at, p, len) : TALLY_ENOMEM;
@@ -211,12 +209,11 @@ static int segment_conf(
 	}
 	free(p);
 	free(conf);
-	return err == TALLY_ECORRUPT
-		   ? segment_bad(s, "a configuration cannot be understood")
-		   : err;
+	return err == TALLY_ECORRUPT ? segment_bad(s, "invalid configuration")
+				     : err;
 }
 
-/* Its entries, which are good. */
+/* Account for the entries of a verified batch. */
 static int segment_entries(struct segment *s)
 {
 	struct raftdir_ctx *c = s->c;
@@ -230,7 +227,7 @@ static int segment_entries(struct segment *s)
 		    .type = h[8],
 		    .len = get_le32(h + 12)};
 
-		/* One that the snapshot has is older than its configuration. */
+		/* The snapshot's configuration supersedes older ones. */
 		if (e.type == RAFTDIR_CHANGE && e.index > c->out->conf.index)
 			err = segment_conf(s, at, e.len, e.index);
 		if (err)
@@ -244,8 +241,8 @@ static int segment_entries(struct segment *s)
 		c->out->bytes += e.len;
 		c->next++;
 		at += e.len;
-		if (c->on_entry && !c->is_over)
-			c->is_over = !c->on_entry(&e, c->arg);
+		if (c->on_entry && !c->is_done)
+			c->is_done = !c->on_entry(&e, c->arg);
 	}
 	return err;
 }
@@ -260,8 +257,8 @@ static int segment_format(struct segment *s, bool is_open, bool *out_empty)
 		return 0;
 	err = raftdir_read(s->f, 0, raw, sizeof(raw));
 	if (!err && get_le64(raw) != RAFTDIR_FORMAT)
-		return segment_bad(s, "its format is unknown");
-	return err == TALLY_ECORRUPT ? segment_bad(s, "it is cut off") : err;
+		return segment_bad(s, "unknown segment format");
+	return err == TALLY_ECORRUPT ? segment_bad(s, "truncated") : err;
 }
 
 int raftdir_segment(struct raftdir_ctx *c, const struct raftdir_file *f,
@@ -287,13 +284,13 @@ int raftdir_segment(struct raftdir_ctx *c, const struct raftdir_file *f,
 	free(s.head);
 	c->out->n_open += !last && c->next > before;
 	if (err == TALLY_ECORRUPT) {
-		raftdir_bad(c->out, last ? RAFTDIR_DAMAGED : RAFTDIR_TORN, name,
-		    s.at, s.why ? s.why : "it cannot be read");
+		raftdir_defect(c->out, last ? RAFTDIR_DAMAGED : RAFTDIR_TORN,
+		    name, s.at, s.why ? s.why : "unreadable");
 		return 0;
 	}
 	if (!err && last && (c->next != last + 1 || s.at != f->len))
-		raftdir_bad(c->out, RAFTDIR_DAMAGED, name, s.at,
-		    "it has another number of entries than its name says");
+		raftdir_defect(c->out, RAFTDIR_DAMAGED, name, s.at,
+		    "entry count does not match the file name");
 	return err;
 }
 
@@ -305,5 +302,6 @@ void raftdir_scan_segment(
 
 	*out = (struct raftdir){0};
 	if (raftdir_segment(&c, &f, "segment", 0))
-		raftdir_bad(out, RAFTDIR_DAMAGED, "segment", 0, "no memory");
+		raftdir_defect(
+		    out, RAFTDIR_DAMAGED, "segment", 0, "out of memory");
 }

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* The incremental state hash. */
 #include <config.h>
 
 #include "store/state_hash.h"

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * A hash of a set of records that can be kept up to date one change at a time:
- * the sum, lane by lane modulo 2^64, of each record's BLAKE2b-256 (AdHash,
- * Bellare and Micciancio 1997). Two stores with the same records have the same
- * hash, in whatever order the records came. It finds divergence and damage; it
- * is not meant to resist somebody who can choose records.
+ * Incremental, order-independent hash of a set of records.
+ *
+ * The hash is the lane-wise sum modulo 2^64 of each record's BLAKE2b-256
+ * (AdHash; Bellare and Micciancio, 1997). It detects divergence and corruption,
+ * but does not resist an adversary who chooses the records. Backup manifests
+ * contain it, so its definition must not change.
  */
 #ifndef TALLY_STORE_STATE_HASH_H
 #define TALLY_STORE_STATE_HASH_H
@@ -16,14 +17,14 @@
 
 enum {
 	STATE_HASH_LEN = 32,
-	STATE_HASH_HEX_LEN = 65, /* with the NUL */
+	STATE_HASH_HEX_LEN = 65, /* including the NUL */
 };
 
 struct state_hash {
 	uint64_t lane[4];
 };
 
-/* db: the number of the database (enum store_db). */
+/* Add a record to h, or remove it. db is an enum store_db. */
 void state_hash_add(struct state_hash *h, unsigned db, struct tally_bytes key,
     struct tally_bytes value);
 void state_hash_sub(struct state_hash *h, unsigned db, struct tally_bytes key,

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Opening and closing the store, and its metadata. */
 #include <config.h>
 
 #include "store/store_priv.h"
@@ -39,21 +40,22 @@ int store_err(int mdb, const char *what)
 	case EDQUOT:
 	case MDB_MAP_FULL:
 	case MDB_TXN_FULL:
-		return TALLY_EFULL; /* who tries again tells of it once */
+		return TALLY_EFULL; /* logged by the caller, which retries */
 	case ENOMEM:
 		return TALLY_ENOMEM;
 	case MDB_CORRUPTED:
 	case MDB_PAGE_NOTFOUND:
 	case MDB_INVALID:
-		tally_log(TALLY_LOG_ERROR, "store is damaged",
+		tally_log(TALLY_LOG_ERROR, "store is corrupt",
 		    F_STR("what", what), F_STR("reason", mdb_strerror(mdb)),
 		    F_END);
 		return TALLY_ECORRUPT;
 	case MDB_VERSION_MISMATCH:
 		return TALLY_EVERSION;
 	default:
-		tally_log(TALLY_LOG_ERROR, "store failed", F_STR("what", what),
-		    F_STR("reason", mdb_strerror(mdb)), F_END);
+		tally_log(TALLY_LOG_ERROR, "store operation failed",
+		    F_STR("what", what), F_STR("reason", mdb_strerror(mdb)),
+		    F_END);
 		return TALLY_EIO;
 	}
 }
@@ -153,8 +155,7 @@ static int env_create(struct store_env *e, MDB_txn *txn)
 	return err ? err : store_state_write(&t);
 }
 
-/* Of the first environment the store takes the cluster id, those that come
- * later must have the same. */
+/* The first environment defines the cluster id; snapshots must match it. */
 static int env_check_cluster(struct store_env *e, struct tally_bytes id)
 {
 	struct store *s = e->store;
@@ -213,11 +214,10 @@ static int env_open_dbs(struct store_env *e, struct tally_errmsg *msg)
 	return store_err(mdb_txn_commit(txn), "create");
 }
 
-/* LMDB writes to its table of readers, lock.mdb, through a mapping, so on a
- * disk that hangs each reader would hang with it. While the environment is
- * opened that name leads to memory, and then it is gone: a store is of one
- * process at a time, which DIR/lock sees to. Without /proc the table is a file.
- */
+/* Open the environment with its reader table in memory. LMDB updates lock.mdb
+ * through a mapping, so a hung disk would block every reader. The name is a
+ * symbolic link to a memfd for the duration of the call, which is safe because
+ * DIR/LOCK admits one process. Without /proc the table is a file. */
 static int env_open_readers(MDB_env *mdb, const char *dir, unsigned flags)
 {
 	int fd = memfd_create("tally-readers", MFD_CLOEXEC);
@@ -312,8 +312,8 @@ static void *env_close_main(void *arg)
 	return NULL;
 }
 
-/* An old environment whose last reader has ended: its file has been removed, so
- * closing it frees gigabytes, which no thread that has other work waits for. */
+/* Closing a replaced environment frees an unlinked file that may hold
+ * gigabytes, so a helper thread does it. */
 void store_env_unref(struct store_env *e)
 {
 	struct store *s = e->store;

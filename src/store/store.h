@@ -1,17 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The database of one node: an LMDB environment with named databases, and the
- * counters of the replicated state, which are written in the same transaction
- * as the changes they count. Only user of <lmdb.h>.
+ * A node's database: an LMDB environment with named databases, and the counters
+ * of the replicated state, which are committed atomically with the records.
  *
- * One writer (the F thread); any number of readers, each with a transaction of
- * its own, which sees one committed state and never blocks. Bytes returned by
- * a get or a cursor live until the transaction ends, and in a write
- * transaction only until its next change: copy what must live longer.
+ * There is one writer (the apply thread) and any number of readers. A read
+ * transaction sees one committed state and never blocks. Returned keys and
+ * values are valid until the transaction ends or, in a write transaction, until
+ * its next modification.
  *
- * Durability: a commit has synced its data but not its meta page
- * (MDB_NOMETASYNC): a power cut may undo the last commit as a whole, which the
- * raft log replays. store_sync makes everything durable.
+ * A commit syncs its data pages but not its meta page (MDB_NOMETASYNC). A power
+ * failure may therefore undo the last commit as a whole, and the Raft log
+ * replays it. store_sync makes all commits durable.
  */
 #ifndef TALLY_STORE_STORE_H
 #define TALLY_STORE_STORE_H
@@ -29,8 +28,7 @@ enum {
 	STORE_CLUSTER_ID_LEN = 16,
 	STORE_KEY_MAX = 511, /* LMDB's limit */
 	STORE_READERS_MAX = 126,
-	/* A write transaction that has changed this many bytes should be
-	 * committed; LMDB's own limit is far above. */
+	/* Commit a write transaction after this many modified bytes. */
 	STORE_TXN_SOFT_MAX = 64 << 20,
 };
 
@@ -38,21 +36,21 @@ enum store_db {
 	STORE_ENTRY,  /* space, tenant, path -> entry; in the state hash */
 	STORE_TENANT, /* name -> id and limits; in the state hash */
 	STORE_USAGE,  /* tenant id -> bytes, entries */
-	STORE_EXPIRY, /* time, node key -> nothing */
+	STORE_EXPIRY, /* expiry time, entry key -> empty */
 	STORE_CHANGE, /* revision, number -> change */
-	STORE_IDEM,   /* idempotency keys and their order in time */
-	STORE_LEASE,  /* sessions and what each holds; in the state hash */
+	STORE_IDEM,   /* idempotency records and their time index */
+	STORE_LEASE,  /* sessions and their locks; in the state hash */
 	STORE_LOCK,   /* kind, ino -> locks and waits; in the state hash */
 	STORE_DB_COUNT,
 };
 
-/* Counters of the replicated state: part of every transaction. */
+/* Counters of the replicated state, stored with every commit. */
 struct store_state {
 	uint64_t applied_index;
 	uint64_t applied_term;
 	uint64_t revision;
 	uint64_t next_ino;
-	int64_t clock_ns; /* strictly rising, follows the leaders' clocks */
+	int64_t clock_ns; /* strictly increasing; follows the leader's clock */
 	uint64_t entries; /* in STORE_ENTRY */
 	uint64_t bytes;   /* of keys and records in STORE_ENTRY */
 	uint64_t change_count;
@@ -75,103 +73,103 @@ struct store_iter;
 
 struct store_opts {
 	uint64_t map_bytes; /* address space to reserve; 0 = 32 GiB */
-	bool create;        /* else TALLY_ENOTFOUND if there is none */
-	bool nosync;        /* bulk loads and simulations: sync by hand */
+	bool create;        /* create the store if it does not exist */
+	bool nosync;        /* commits are not durable until store_sync */
 };
 
-/* Opens DIR/data.mdb, checks its format. The caller owns *out. */
+/* Open dir/data.mdb; the caller closes *out. Fails with TALLY_ENOTFOUND if
+ * there is no store and with TALLY_EVERSION if it has another format. */
 int store_open(const char *dir, const struct store_opts *opts,
     struct store **out, struct tally_errmsg *msg);
-/* All transactions must be over. */
+/* Close s, which may be NULL. All its transactions must have ended. */
 void store_close(struct store *s);
-/* 16 random bytes given at creation; the bytes live as long as s. */
+/* Return the 16-byte cluster id, valid as long as s. */
 const uint8_t *store_cluster_id(const struct store *s);
-/* Bytes of the database file in use (pages, including free ones). */
+/* Return the size of all allocated pages, including free ones. */
 uint64_t store_used_bytes(struct store *s);
 uint64_t store_map_bytes(struct store *s);
-/* Bytes of the pages that hold something: what of the used bytes is more than
- * this is room for what comes next. */
+/* Return the size of the pages that hold data; the others are reusable. */
 uint64_t store_live_bytes(struct store_txn *t);
 /* Make every finished commit durable. */
 int store_sync(struct store *s) TALLY_MUST_CHECK;
 
-/* --- copies of all of it, and their use */
+/* --- snapshots */
 
-/* The newest committed state as the bytes of a data.mdb, given to fn piece by
- * piece; what it returns but 0 ends the copy and is returned. Readers and the
- * writer go on meanwhile; pages that are freed are not used again. Compact:
- * without free pages; TALLY_ENOTSUP (at the end) if LMDB has lost track of
- * some, then only the other copy can be made. */
+/* Stream the last committed state to fn in the format of data.mdb. A nonzero
+ * result of fn aborts the copy and is returned. Readers and the writer
+ * continue, but freed pages are not reused meanwhile.
+ * is_compact omits free pages. It fails with TALLY_ENOTSUP if LMDB has leaked
+ * pages; a plain copy still works then. */
 typedef int (*store_copy_fn)(const void *p, size_t len, void *arg);
 int store_copy(struct store *s, bool is_compact, store_copy_fn fn,
     void *arg) TALLY_MUST_CHECK;
-/* The counters in such a file, which must be of the cluster of s.
- * TALLY_ECORRUPT if it is not one that s can use. */
+/* Read the counters of the snapshot file at path. Fails with TALLY_ECORRUPT if
+ * it is invalid or belongs to another cluster than s. */
 int store_copy_state(struct store *s, const char *path,
     struct store_state *out) TALLY_MUST_CHECK;
-/* Below the store's folder: where a copy is put as data.mdb, durable, before
- * store_swap. store_open removes one that is still there, and no other file. */
+/* Subdirectory in which the caller of store_swap places a synced data.mdb.
+ * store_open removes a leftover one. */
 #define STORE_NEW_DIR "new"
-/* The writer: go on with that copy, if it has executed more than index. It
- * takes the place of data.mdb on disk in one step, durably. Transactions that
- * are open keep the old state until they end, or are reset and renewed; one
- * that writes must be aborted then. What was there takes up space until the
- * last of them has ended.
- * TALLY_ESTALE: it has not. After TALLY_EIO the process must end; after all
- * other errors nothing has changed, and the copy is gone. */
+/* Atomically and durably replace the store with that snapshot, provided its
+ * applied index is greater than index (else TALLY_ESTALE). Writer thread only.
+ * Open transactions see the old state, and retain its disk space, until they
+ * end or are reset. An open write transaction must be aborted afterwards.
+ * After TALLY_EIO the process must exit. After any other error the store is
+ * unchanged and the snapshot has been removed. */
 int store_swap(
     struct store *s, uint64_t index, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* The cluster that was joined. TALLY_EEXIST if anything has been executed. No
- * other thread may use the id meanwhile. */
+/* Durably adopt the id of the cluster being joined. Fails with TALLY_EEXIST
+ * unless the store is new. No other thread may read the id meanwhile. */
 int store_set_cluster_id(struct store *s, const uint8_t *id) TALLY_MUST_CHECK;
-/* `tally recover`: from now on another cluster, whose revisions are others as
- * soon as the log up to the index `after` has been executed, which may compare
- * the old ones. No daemon may run. */
+/* Give the store a new cluster id (`tally recover`; offline only) and schedule
+ * a revision jump. The jump waits until the log has been applied up to index
+ * after, because those entries may compare old revisions. */
 int store_replace_cluster_id(
     struct store *s, const uint8_t *id, uint64_t after) TALLY_MUST_CHECK;
-/* *out: that index, if it is still to be done, or 0. */
+/* Set *out to the index of the scheduled revision jump, or to 0. */
 int store_revision_jump_due(struct store *s, uint64_t *out) TALLY_MUST_CHECK;
-/* Do it. TALLY_EFULL: nothing was done. */
+/* Perform the scheduled jump. After TALLY_EFULL nothing has changed. */
 int store_revision_jump_now(struct store *s) TALLY_MUST_CHECK;
 
 /* --- transactions */
 
-/* Each remembers its first failure, and commit of a failed one aborts. */
+/* Begin a transaction. It records its first failure, which makes store_commit
+ * abort it. */
 int store_begin_write(struct store *s, struct store_txn **out) TALLY_MUST_CHECK;
 int store_begin_read(struct store *s, struct store_txn **out) TALLY_MUST_CHECK;
 /* Ends t and frees it in every case. On TALLY_EFULL nothing was written. */
 int store_commit(struct store_txn *t) TALLY_MUST_CHECK;
 void store_abort(struct store_txn *t);
-/* A reader that is used again and again: reset lets go of its snapshot (no
- * page is pinned), renew takes the newest. */
+/* Reuse a read transaction: reset releases its snapshot, and renew acquires the
+ * latest one. */
 void store_reset(struct store_txn *t);
 int store_renew(struct store_txn *t) TALLY_MUST_CHECK;
 
-/* Undo within a write transaction; at most one level. */
+/* Savepoints within a write transaction. They do not nest. */
 int store_savepoint(struct store_txn *t) TALLY_MUST_CHECK;
-int store_release(struct store_txn *t) TALLY_MUST_CHECK; /* keep */
-void store_rollback(struct store_txn *t);                /* undo */
+int store_release(struct store_txn *t) TALLY_MUST_CHECK;
+void store_rollback(struct store_txn *t);
 
-/* The counters: of a writer they may be changed, and are written by commit. */
+/* Return the counters of t. A writer may modify them until it commits. */
 struct store_state *store_state(struct store_txn *t);
-/* Bytes changed so far in this write transaction, roughly. */
+/* Estimate the bytes modified by a write transaction. */
 size_t store_dirty_bytes(const struct store_txn *t);
 
-/* 0, TALLY_ENOTFOUND, or a local failure. */
+/* Look up key. Returns 0, TALLY_ENOTFOUND or a storage error. */
 int store_get(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes *out) TALLY_MUST_CHECK;
-/* Of the hashed databases, put and del also move the state hash; old.p is
- * the value now stored (as store_get gave it), or NULL if there is none. */
+/* Write or delete a record. For databases in the state hash, old must be the
+ * current value as returned by store_get, or {NULL, 0} if there is none. */
 int store_put(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes value, struct tally_bytes old) TALLY_MUST_CHECK;
 int store_del(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes old) TALLY_MUST_CHECK;
-/* Append a key that is greater than all in db. */
+/* Insert a key that sorts after all others (unhashed databases only). */
 int store_append(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes value) TALLY_MUST_CHECK;
 
-/* Cursors. seek: the first key >= the given one. Each returns TALLY_ENOTFOUND
- * at the end. A cursor must be closed before its transaction ends. */
+/* Cursors. seek moves to the first key >= key. Every move returns
+ * TALLY_ENOTFOUND at the end. Close a cursor before its transaction ends. */
 int store_iter_open(struct store_txn *t, enum store_db db,
     struct store_iter **out) TALLY_MUST_CHECK;
 void store_iter_close(struct store_iter *it);
@@ -182,28 +180,27 @@ int store_iter_first(struct store_iter *it, struct tally_bytes *out_key,
     struct tally_bytes *out_value) TALLY_MUST_CHECK;
 int store_iter_next(struct store_iter *it, struct tally_bytes *out_key,
     struct tally_bytes *out_value) TALLY_MUST_CHECK;
-/* The key before the one that it stands on; behind the last one after a seek
- * or a next that found nothing. */
+/* Move to the previous record, or to the last one if the cursor is at the
+ * end. */
 int store_iter_prev(struct store_iter *it, struct tally_bytes *out_key,
     struct tally_bytes *out_value) TALLY_MUST_CHECK;
-/* Delete what the cursor stands on (databases without a hash). */
+/* Delete the current record (unhashed databases only). */
 int store_iter_del(struct store_iter *it) TALLY_MUST_CHECK;
 
-/* --- loading a whole state into a new directory (restore) */
+/* --- bulk loading, for restore */
 
 struct store_load;
 
-/* DIR must not hold a store. */
+/* Create a store in dir. Fails with TALLY_EEXIST if a used one is there. */
 int store_load_begin(const char *dir, uint64_t map_bytes,
     struct store_load **out, struct tally_errmsg *msg);
-/* STORE_ENTRY and STORE_TENANT only, each in ascending key order; expiry and
- * usage are derived. Commits by itself now and then. */
+/* Load a record of STORE_ENTRY or STORE_TENANT, in ascending key order per
+ * database. The other databases are derived. Commits periodically. */
 int store_load_put(struct store_load *l, enum store_db db,
     struct tally_bytes key, struct tally_bytes value) TALLY_MUST_CHECK;
-/* Write the counters (hash, entries and bytes are what was loaded, applied
- * index and term 0, revisions and positions of events raised far past the saved
- * ones), a new cluster id, and make all of it durable. *out_hash is of what was
- * loaded. Frees l. */
+/* Finish the load durably and free l. The store has a new cluster id, applied
+ * index 0, and the counters of saved after a revision jump. *out_hash is the
+ * state hash of the records as they were loaded. */
 int store_load_finish(struct store_load *l, const struct store_state *saved,
     struct state_hash *out_hash) TALLY_MUST_CHECK;
 void store_load_abort(struct store_load *l);

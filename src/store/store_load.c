@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Bulk loading of records into a new store. */
 #include <config.h>
 
 #include "store/store_priv.h"
@@ -13,12 +14,12 @@
 struct store_load {
 	struct store *store;
 	struct store_txn *txn;
-	uint32_t tenant;       /* whose usage is being counted; 0 = none yet */
-	uint64_t tenant_bytes; /* never of a cache */
+	uint32_t tenant; /* tenant being counted; 0 = none yet */
+	uint64_t tenant_bytes;
 	uint64_t tenant_entries;
 };
 
-/* Also when all its entries have been deleted. */
+/* A store counts as used even if all its entries have been deleted. */
 static bool load_is_used(const struct store_state *st)
 {
 	return st->entries || st->revision || st->applied_index;
@@ -39,7 +40,8 @@ int store_load_begin(const char *dir, uint64_t map_bytes,
 	}
 	err = store_begin_write(l->store, &l->txn);
 	if (!err && load_is_used(store_state(l->txn)))
-		err = tally_fail(msg, TALLY_EEXIST, "%s holds a store", dir);
+		err = tally_fail(
+		    msg, TALLY_EEXIST, "%s already contains a store", dir);
 	if (err) {
 		store_load_abort(l);
 		return err;
@@ -61,7 +63,7 @@ static int load_count(struct store_load *l)
 	err = store_get(l->txn, STORE_USAGE, key, &old);
 	if (err && err != TALLY_ENOTFOUND)
 		return err;
-	if (!err) { /* another space of the same tenant */
+	if (!err) { /* another namespace of the same tenant */
 		l->tenant_bytes += get_le64(old.p);
 		l->tenant_entries += get_le64(old.p + 8);
 	}
@@ -87,7 +89,7 @@ static int load_append(struct store_load *l, enum store_db db,
 	return store_err(rc, "load");
 }
 
-/* Only what a state machine can have written. */
+/* Decode an entry, rejecting any that the state machine cannot produce. */
 static int load_decode(
     struct tally_bytes key, struct tally_bytes value, struct entry *e)
 {
@@ -171,7 +173,7 @@ int store_load_finish(struct store_load *l, const struct store_state *saved,
 	st->clock_ns = saved->clock_ns;
 	err = load_count(l);
 	if (!err)
-		err = store_step(&l->txn, l->store);
+		err = store_revision_jump(&l->txn, l->store);
 	if (!err) {
 		err = store_commit(l->txn);
 		l->txn = NULL;

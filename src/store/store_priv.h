@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * For the files of src/store only.
+ * Internal definitions of the store.
  */
 #ifndef TALLY_STORE_STORE_PRIV_H
 #define TALLY_STORE_STORE_PRIV_H
@@ -11,15 +11,15 @@
 #include "base/list.h"
 #include "store/store.h"
 
-/* What store_swap replaces. Lives until it is neither the store's own nor of
- * any transaction. */
+/* One LMDB environment, referenced by the store (until store_swap replaces it)
+ * and by each of its transactions. */
 struct store_env {
 	struct store *store;
 	MDB_env *mdb;
 	MDB_dbi dbi[STORE_DB_COUNT];
 	MDB_dbi meta;
-	unsigned refs;    /* under the store's lock */
-	struct list idle; /* transactions that are reset; under the lock */
+	unsigned refs;    /* protected by store.lock */
+	struct list idle; /* reset transactions; protected by store.lock */
 };
 
 struct store {
@@ -28,13 +28,13 @@ struct store {
 	uint8_t cluster_id[STORE_CLUSTER_ID_LEN];
 	pthread_mutex_t lock;
 	pthread_cond_t closed;
-	struct store_env *env; /* the present one; under the lock */
-	unsigned nclosing;     /* old ones that are being closed */
+	struct store_env *env; /* current; protected by lock */
+	unsigned nclosing;     /* replaced environments being closed */
 };
 
 struct store_txn {
 	struct store *store;
-	struct store_env *env; /* NULL: of a reset reader after a swap */
+	struct store_env *env; /* NULL for a reset reader after a swap */
 	struct list idle;      /* in env, while is_idle */
 	bool is_idle;
 	MDB_txn *txn;
@@ -51,30 +51,29 @@ struct store_iter {
 	MDB_cursor *cursor;
 };
 
-/* An environment of its own in dir, with all databases, checked. The caller's
- * to put into the store, or to free. */
+/* Open and validate the environment in dir. The caller installs or frees it. */
 int store_env_open(struct store *s, const char *dir, struct store_env **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void store_env_free(struct store_env *e);
-/* The present one, counted; given back by unref. */
+/* Acquire or release a reference to the current environment. */
 struct store_env *store_env_ref(struct store *s);
 void store_env_unref(struct store_env *e);
-/* Remove what store_swap may have left in dir when the process ended. */
+/* Remove the files of an interrupted store_swap. */
 void store_swap_clean(const char *dir);
 
-/* LMDB's codes to ours; logs what is neither expected nor "not found". */
+/* Translate an LMDB error code, and log it if it is unexpected. */
 int store_err(int mdb, const char *what);
 int store_meta_get(
     MDB_txn *txn, MDB_dbi meta, const char *key, struct tally_bytes *out);
 int store_meta_put(
     MDB_txn *txn, MDB_dbi meta, const char *key, struct tally_bytes value);
 int store_state_write(struct store_txn *t);
-/* Revisions and positions of events go on far behind all that clients may have
- * seen of a state that is gone, and the change feed begins anew. parts: in
- * several transactions of that store, where nobody needs half of it; NULL: in
- * one. *t may be another one then, or NULL if it fails. */
-int store_step(struct store_txn **t, struct store *parts) TALLY_MUST_CHECK;
-/* See store_revision_jump_due; after 0: it has been done. */
+/* Advance revisions and event positions past any that clients may have seen,
+ * and clear the change feed. If parts is not NULL, intermediate commits to that
+ * store are allowed; *t is then replaced, or NULL after a failure. */
+int store_revision_jump(
+    struct store_txn **t, struct store *parts) TALLY_MUST_CHECK;
+/* Schedule a revision jump after that log index, or cancel it with 0. */
 int store_revision_jump_later(
     struct store_txn *t, uint64_t after) TALLY_MUST_CHECK;
 

@@ -1,10 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * After a restore, or a recover, clients may have seen more than there is now:
- * revisions, and positions of events, of operations that are gone. None of
- * these numbers may come again for something else. So all go on far behind
- * them.
- */
+/* The revision jump after a restore or recovery. Clients may have seen
+ * revisions and event positions of operations that were lost, and those numbers
+ * must never be reused. */
 #include <config.h>
 
 #include "store/store_priv.h"
@@ -16,23 +13,23 @@
 #include "wire/entry.h"
 #include "wire/topic.h"
 
-/* At least so far; and further for each microsecond since the last operation
- * that is left, by more than any cluster can have done in it. Numbers must stay
- * below 2^53 for JSON, so not for more than ten years. */
-enum { STEP_POSITIONS_US = 16 };
-static const uint64_t STEP_LEAST = (uint64_t)1 << 40,
-		      STEP_US_MAX = UINT64_C(10) * 365 * 86400 * 1000000;
+/* The jump is a fixed minimum plus, for each microsecond since the last
+ * surviving operation, more than a cluster can consume in that time. The time
+ * is capped at ten years to keep numbers below 2^53 for JSON. */
+enum { JUMP_POSITIONS_US = 16 };
+static const uint64_t JUMP_MIN = (uint64_t)1 << 40,
+		      JUMP_US_MAX = UINT64_C(10) * 365 * 86400 * 1000000;
 
-struct step {
+struct jump {
 	struct store_txn *txn;
-	struct store *parts; /* may be committed in between; NULL: may not */
+	struct store *parts; /* allows intermediate commits, or NULL */
 	uint64_t positions;
-	struct tally_buf key;   /* of the record that is moved */
-	struct tally_buf value; /* and what it held */
+	struct tally_buf key; /* the current record */
+	struct tally_buf value;
 };
 
-/* The record before `key`, copied. */
-static int step_back(struct step *s)
+/* Copy the record that precedes s->key into s. */
+static int jump_previous(struct jump *s)
 {
 	struct tally_bytes key, value;
 	struct store_iter *it;
@@ -54,7 +51,7 @@ static int step_back(struct step *s)
 	return err;
 }
 
-static int step_expiry(struct step *s, int64_t ms, struct tally_bytes to)
+static int jump_expiry(struct jump *s, int64_t ms, struct tally_bytes to)
 {
 	const struct tally_bytes none = {NULL, 0},
 				 from = tally_buf_bytes(&s->key);
@@ -71,8 +68,8 @@ static int step_expiry(struct step *s, int64_t ms, struct tally_bytes to)
 			 tally_bytes(key, 8 + to.len), none, none);
 }
 
-/* To the name of its new position, which has as many digits. */
-static int step_block(struct step *s, const struct entry *e)
+/* Rename an event block to its new position. The key length is unchanged. */
+static int jump_block(struct jump *s, const struct entry *e)
 {
 	struct tally_bytes key = tally_buf_bytes(&s->key);
 	struct tally_bytes path = entry_key_path(key);
@@ -91,11 +88,11 @@ static int step_block(struct step *s, const struct entry *e)
 		err = store_put(
 		    s->txn, STORE_ENTRY, to, value, tally_bytes(NULL, 0));
 	return err || !e->expires_at_ms ? err
-					: step_expiry(s, e->expires_at_ms, to);
+					: jump_expiry(s, e->expires_at_ms, to);
 }
 
-/* A topic's end, or the floor of all: both begin with a position. */
-static int step_dir(struct step *s, struct entry *e)
+/* Advance the position with which a topic or root directory value begins. */
+static int jump_dir(struct jump *s, struct entry *e)
 {
 	uint8_t value[TOPIC_LEN];
 	struct tally_buf out;
@@ -117,8 +114,8 @@ static int step_dir(struct step *s, struct entry *e)
 	return err;
 }
 
-/* LMDB keeps what was moved in memory until the transaction ends. */
-static int step_rest(struct step *s)
+/* Commit if allowed, to bound the dirty pages that LMDB holds in memory. */
+static int jump_checkpoint(struct jump *s)
 {
 	int err;
 
@@ -129,58 +126,58 @@ static int step_rest(struct step *s)
 	return err ? err : store_begin_write(s->parts, &s->txn);
 }
 
-/* From the last to the first, so that none is met again where it goes. */
-static int step_events(struct step *s)
+/* Iterate backwards, so that a moved record is not visited again. */
+static int jump_events(struct jump *s)
 {
 	struct entry e;
 	int err;
 
 	tally_buf_u8(&s->key, TALLY_SPACE_EVENTS + 1);
-	while (!(err = step_back(s)) && s->key.p[0] == TALLY_SPACE_EVENTS) {
+	while (!(err = jump_previous(s)) && s->key.p[0] == TALLY_SPACE_EVENTS) {
 		err = entry_decode(tally_buf_bytes(&s->value), &e);
 		if (!err)
-			err = e.kind == TALLY_KIND_DIR ? step_dir(s, &e)
-						       : step_block(s, &e);
+			err = e.kind == TALLY_KIND_DIR ? jump_dir(s, &e)
+						       : jump_block(s, &e);
 		if (!err)
-			err = step_rest(s);
+			err = jump_checkpoint(s);
 		if (err)
 			return err;
 	}
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-/* Who has seen what is gone must not go on from there. */
-static int step_feed(struct store_txn *t)
+/* Clear the change feed, so that no watcher resumes across the jump. */
+static int jump_feed(struct store_txn *t)
 {
 	struct store_state *st = store_state(t);
 	int rc = mdb_drop(t->txn, t->env->dbi[STORE_CHANGE], 0);
 
 	st->change_count = st->change_bytes = 0;
-	return store_err(rc, "empty the feed");
+	return store_err(rc, "clear the change feed");
 }
 
-int store_step(struct store_txn **t, struct store *parts)
+int store_revision_jump(struct store_txn **t, struct store *parts)
 {
-	struct step s = {.txn = *t, .parts = parts};
+	struct jump s = {.txn = *t, .parts = parts};
 	struct store_state *st = store_state(*t);
 	tally_nsec ns = tally_clock_real_ns() - st->clock_ns;
 	uint64_t us = ns > 0 ? (uint64_t)ns / 1000 : 0;
 	int err;
 
-	if (us > STEP_US_MAX)
-		us = STEP_US_MAX;
-	st->revision += STEP_LEAST + us;
-	s.positions = STEP_LEAST + us * STEP_POSITIONS_US;
+	if (us > JUMP_US_MAX)
+		us = JUMP_US_MAX;
+	st->revision += JUMP_MIN + us;
+	s.positions = JUMP_MIN + us * JUMP_POSITIONS_US;
 	tally_buf_init(&s.key, ENTRY_KEY_MAX);
 	tally_buf_init(&s.value, CMD_ENTRY_MAX);
-	err = step_events(&s);
+	err = jump_events(&s);
 	tally_buf_fini(&s.key);
 	tally_buf_fini(&s.value);
 	*t = s.txn;
-	return err ? err : step_feed(*t);
+	return err ? err : jump_feed(*t);
 }
 
-static const char step_key[] = "step_after";
+static const char jump_key[] = "jump_after";
 
 int store_revision_jump_later(struct store_txn *t, uint64_t after)
 {
@@ -188,7 +185,7 @@ int store_revision_jump_later(struct store_txn *t, uint64_t after)
 
 	put_le64(value, after);
 	return store_meta_put(
-	    t->txn, t->env->meta, step_key, tally_bytes(value, sizeof(value)));
+	    t->txn, t->env->meta, jump_key, tally_bytes(value, sizeof(value)));
 }
 
 int store_revision_jump_due(struct store *s, uint64_t *out)
@@ -200,7 +197,7 @@ int store_revision_jump_due(struct store *s, uint64_t *out)
 	*out = 0;
 	if (err)
 		return err;
-	err = store_meta_get(t->txn, t->env->meta, step_key, &value);
+	err = store_meta_get(t->txn, t->env->meta, jump_key, &value);
 	if (!err && value.len == 8)
 		*out = get_le64(value.p);
 	store_abort(t);
@@ -214,7 +211,7 @@ int store_revision_jump_now(struct store *s)
 
 	if (err)
 		return err;
-	err = store_step(&t, NULL);
+	err = store_revision_jump(&t, NULL);
 	if (!err)
 		err = store_revision_jump_later(t, 0);
 	if (!err)

@@ -1,10 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * Copies of a whole store, and going on with one: how a member that is too far
- * behind gets the state of another. The copy is put below
- * the store's own folder, so that one rename exchanges the files also where
- * that folder is a file system of its own.
- */
+/* Creating and installing snapshots of the store. A snapshot is staged below
+ * the store's directory, so one rename installs it even if that directory is a
+ * mount point. */
 #include <config.h>
 
 #include "store/store_priv.h"
@@ -23,9 +20,9 @@
 
 enum { SWAP_PIPE_BYTES = 1 << 20 };
 
-/* --- copying out */
+/* --- creating a snapshot */
 
-/* LMDB writes into a pipe, so that a copy can be ended at any time. */
+/* LMDB writes to a pipe, so that the copy can be cancelled at any time. */
 struct swap_copy {
 	MDB_env *mdb;
 	unsigned flags;
@@ -94,7 +91,7 @@ int store_copy(struct store *s, bool is_compact, store_copy_fn fn, void *arg)
 	return err ? err : store_err(c.rc, "copy");
 }
 
-/* --- what a copy holds */
+/* --- inspecting a snapshot */
 
 static int swap_read_meta(
     struct store *s, MDB_txn *txn, struct store_state *out)
@@ -120,7 +117,7 @@ static int swap_read_meta(
 	return store_state_decode(state, out);
 }
 
-/* Pages that are promised but not there would be a SIGBUS later. */
+/* Reading a page beyond the end of the file would raise SIGBUS. */
 static int swap_check_size(MDB_env *mdb, const char *path)
 {
 	MDB_envinfo info;
@@ -159,7 +156,7 @@ int store_copy_state(struct store *s, const char *path, struct store_state *out)
 	return err;
 }
 
-/* --- going on with it */
+/* --- installing a snapshot */
 
 static char *swap_path(const char *dir, const char *name)
 {
@@ -181,7 +178,6 @@ void store_swap_clean(const char *dir)
 	free(lock);
 }
 
-/* Whoever has the old file open goes on reading it. */
 static int swap_rename(struct store *s, const char *dir, const char *name)
 {
 	char *from = swap_path(dir, name);
@@ -201,9 +197,9 @@ static int swap_files(struct store *s, const char *dir)
 
 	if (err)
 		return err;
-	/* only this process looks at it; a start makes a new one */
+	/* May fail: the reader table is recreated at every start. */
 	(void)swap_rename(s, dir, "lock.mdb");
-	/* whatever fails from here on, something has changed */
+	/* The rename has happened, so any failure is now fatal. */
 	return tally_file_sync_dir(s->dir) ? TALLY_EIO : 0;
 }
 
@@ -222,7 +218,7 @@ static void swap_publish(struct store *s, struct store_env *e)
 		t->txn = NULL;
 		t->env = NULL;
 		t->is_idle = false;
-		old->refs--; /* the store's own is still there */
+		old->refs--; /* cannot reach 0: the store holds one */
 	}
 	pthread_mutex_unlock(&s->lock);
 	store_env_unref(old);
@@ -243,7 +239,7 @@ int store_swap(struct store *s, uint64_t index, struct tally_errmsg *msg)
 		err = TALLY_ESTALE;
 	if (!err)
 		err = store_env_open(s, dir, &e, msg);
-	if (err == TALLY_EIO) /* of too few descriptors, say */
+	if (err == TALLY_EIO) /* not fatal, e.g. EMFILE */
 		err = TALLY_ECORRUPT;
 	if (!err)
 		err = swap_files(s, dir);
@@ -260,9 +256,9 @@ int store_swap(struct store *s, uint64_t index, struct tally_errmsg *msg)
 	return err;
 }
 
-/* --- joining */
+/* --- cluster id */
 
-/* after: see store_replace_cluster_id; 0: of a store that is new. */
+/* after is as for store_replace_cluster_id, or 0 to require a new store. */
 static int store_put_cluster_id(
     struct store *s, const uint8_t *id, uint64_t after)
 {

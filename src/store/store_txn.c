@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Transactions, record access and cursors. */
 #include <config.h>
 
 #include "store/store_priv.h"
@@ -8,7 +9,7 @@
 
 #include "base/mem.h"
 
-/* What a page costs when one record in it changes. */
+/* Estimated page overhead of modifying one record, in bytes. */
 enum { TXN_DIRTY_PER_CHANGE = 256 };
 
 static int txn_load_state(struct store_txn *t)
@@ -52,8 +53,8 @@ int store_begin_read(struct store *s, struct store_txn **out)
 	return txn_begin(s, false, out);
 }
 
-/* LMDB says EIO also when the disk took only a part of a write, which is how
- * most file systems tell that they are full; then no call has failed. */
+/* LMDB reports a short write as EIO without setting errno. On most file systems
+ * that means the disk is full. */
 static int txn_commit_mdb(MDB_txn *txn)
 {
 	int rc;
@@ -88,7 +89,7 @@ void store_abort(struct store_txn *t)
 		return;
 	s = t->store;
 	pthread_mutex_lock(&s->lock);
-	if (t->is_idle) /* a swap keeps its hands off from here on */
+	if (t->is_idle) /* hide it from a concurrent swap */
 		list_del(&t->idle);
 	pthread_mutex_unlock(&s->lock);
 	if (t->parent) {
@@ -102,7 +103,7 @@ void store_abort(struct store_txn *t)
 	free(t);
 }
 
-/* Let go of an environment that is not the store's any more. */
+/* Release the transaction's environment. */
 static void txn_leave(struct store_txn *t)
 {
 	struct store_env *e = t->env;
@@ -217,7 +218,7 @@ size_t store_dirty_bytes(const struct store_txn *t)
 	return t->dirty;
 }
 
-/* Remember a local failure: what follows in this transaction is void. */
+/* Record a storage error, which dooms the transaction. */
 static int txn_fail(struct store_txn *t, int err)
 {
 	if (err && err != TALLY_ENOTFOUND && !t->err)

@@ -1,10 +1,9 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# tallyd is killed 50 times at random moments, also while it starts, under
-# concurrent writers that know what must be there (writers.c): each
-# acknowledged write is there after the restart, none is done twice. Then all
-# of the log is replayed into an empty store: it must have the same state hash.
-# Once more with snapshots and log truncation all the time.
+# Kill tallyd 50 times at random moments, including startup, while writers.c
+# checks that every acknowledged write survives exactly once. Then replay the
+# whole log into an empty store and compare the state hash. Repeat with frequent
+# snapshots and log truncation.
 #
 # TEST_SEED=N repeats a run's schedule.
 set -eu
@@ -14,7 +13,7 @@ set -eu
 seed=${TEST_SEED:-$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')}
 echo "seed $seed"
 
-# config NAME LINE...: fast elections, and what the lines say.
+# config NAME LINE...: write a configuration with fast elections.
 config() {
 	config_file=$work/$1.yaml
 	shift
@@ -24,8 +23,8 @@ config() {
 	} >"$config_file"
 }
 
-# schedule KILLS: lines of how long to wait, in seconds, and from when: the
-# start of the process or its readiness.
+# schedule KILLS: print a delay in seconds for each kill, and whether it counts
+# from process start or from readiness.
 schedule() {
 	awk -v seed="$seed" -v n="$1" 'BEGIN {
 		srand(seed)
@@ -52,7 +51,7 @@ crash() {
 	schedule "$2" >"$work/schedule"
 	while read -r seconds from; do
 		[ "$from" = start ] || wait_for daemon_is_ready
-		# the moment of the fault, not a wait for something
+		# This sleep times the fault; it does not wait for a condition.
 		sleep "$seconds"
 		kill -0 "$daemon_pid" || fail "tallyd ended by itself"
 		kill_daemon
@@ -93,7 +92,7 @@ config cut '  snapshot_entries: 50' '  snapshot_log_bytes: 64K'
 crash whole 50 "$work/whole.yaml"
 replay "$work/whole.yaml"
 crash cut 25 "$work/cut.yaml"
-# it did truncate: nothing is left of the log's beginning
+# The beginning of the log must have been removed.
 set -- "$work"/cut/data/raft/snapshot-*.meta
 [ -e "$1" ] || fail "there was no snapshot"
 set -- "$work"/cut/data/raft/0000000000000001-*

@@ -1,8 +1,8 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# A full disk, on a small file system of its own: writes that need room are
-# refused, reads and deletes go on, nothing that was acknowledged is lost, also
-# not by a kill while it is full, and it heals by itself when there is space.
+# On a full file system, growing writes are refused while reads and deletes
+# continue. No acknowledged write is lost, even after a kill, and the node
+# recovers when space is freed.
 set -eu
 # shellcheck source=tests/fault/lib.sh
 . "${top_srcdir:?}/tests/fault/lib.sh"
@@ -19,8 +19,8 @@ free_bytes() {
 	df --output=avail -B1 "$disk" | tail -n 1
 }
 
-# Writes until all are refused, also after the log was cut once more. What was
-# acknowledged is in $work/keys.
+# Write until every write is refused, even after another log truncation.
+# Acknowledged keys are listed in $work/keys.
 fill() {
 	fill_refused=0
 	while [ "$fill_refused" -lt 25 ]; do
@@ -55,7 +55,7 @@ http() {
 		-o "$work/out" -w '%{http_code}' "$@" "http://tally$route")
 }
 
-# What must be so while there is no space.
+# Check the behaviour on a full disk.
 serves_while_full() {
 	expect_status 1 tally set one-more - <"$work/value"
 	expect_err 'full: delete something, or, .* make room on the disk'
@@ -72,7 +72,7 @@ serves_while_full() {
 	all_kept
 }
 
-# drop N: delete the last N that are kept.
+# drop N: delete the last N stored keys.
 drop() {
 	tail -n "$1" "$work/keys" >"$work/drop"
 	while read -r key; do
@@ -87,13 +87,12 @@ can_write() {
 	tally set healed - <"$work/value"
 }
 
-# The last 64 KiB stay for a start.
+# The last 64 KiB are reserved for startup.
 has_reserve() {
 	[ "$(stat -c %s "$disk/data/reserve")" -gt 65536 ]
 }
 
-# Somebody else takes all there is, what the reserve gives, and what the log does
-# when it is cut.
+# Consume all free space, including what the reserve and the log release.
 eat() {
 	eat_until=$(($(date +%s) + 120))
 	until [ "$(free_bytes)" -lt 1000000 ] && ! has_reserve &&
@@ -148,14 +147,14 @@ test_others_eat_everything() {
 	serves_while_full
 }
 
-# The log takes up to three times 8 MiB for its next segments, whenever it can.
+# The log preallocates up to three segments of 8 MiB.
 can_write_in_little_room() {
 	[ "$(free_bytes)" -gt 12000000 ] || truncate -s -4M "$disk/filler"
 	can_write
 }
 
-# The reserve has been given up, and there is not enough to make it anew; but
-# there is some, and more inside the store.
+# The reserve has been released and cannot be recreated yet, but there is some
+# free space on the disk and more within the store.
 test_deletes_heal_without_reserve() {
 	drop 20
 	wait_for can_write_in_little_room

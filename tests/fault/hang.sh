@@ -1,8 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# A disk that hangs, on a small file system that is frozen: who waits for a
-# write is told in time that its outcome is unknown, and reads are answered; when
-# the disk goes on, so does the daemon, with what was under way.
+# On a frozen file system, writes time out with an unknown outcome and reads
+# still succeed. Pending writes complete after the thaw.
 set -eu
 # shellcheck source=tests/fault/lib.sh
 . "${top_srcdir:?}/tests/fault/lib.sh"

@@ -1,18 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * For LD_PRELOAD: lets chosen disk calls of a process fail, or its clock jump.
- * The file named by INJECT_FILE holds one rule, read anew with each call, or is
- * not there:
+/* An LD_PRELOAD library that injects disk errors and clock jumps. The file
+ * named by INJECT_FILE, if it exists, holds one rule:
  *
- *	CALL PATH HOW SKIP
- *	clock SECONDS
+ *   CALL PATH HOW SKIP
+ *   clock SECONDS
  *
- * CALL is write (all that write, log writes included), sync or allocate. PATH
- * is a part of the file's name. HOW is eio, enospc, short (half is written) or
- * hang (a log write is not complete as long as the rule is there). SKIP such
- * calls are let through first, counted from the first that met the rule. The
- * second rule moves CLOCK_REALTIME, and is read anew after INJECT_CLOCK_NS.
- */
+ * CALL is write (including log writes), sync or allocate. PATH is a substring
+ * of the file name. HOW is eio, enospc, short (half is written) or hang (a log
+ * write blocks while the rule exists). The first SKIP matching calls succeed.
+ * The rule is reread on every call.
+ *
+ * The clock rule offsets CLOCK_REALTIME and is reread every INJECT_CLOCK_NS. */
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -41,8 +39,7 @@ enum how {
 	INJECT_HANG
 };
 
-/* What a call returns for an error, also as a negative result of a log write.
- */
+/* Return the error code of a fault. */
 static int inject_errno(enum how how)
 {
 	return how == INJECT_ENOSPC ? ENOSPC : EIO;
@@ -63,7 +60,7 @@ static enum how inject_how(const char *name)
 	return INJECT_NOTHING;
 }
 
-/* The rule's file, as its few bytes. */
+/* Read the rule file. */
 static bool inject_rule(char *out, size_t len)
 {
 	const char *path = getenv("INJECT_FILE");
@@ -97,9 +94,8 @@ static enum how inject_meet(const char *call, int fd)
 
 #define INJECT_REAL(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
 
-/* Is this write, at this place of the file, to fail? *n, of what the call is
- * asked to write, is made smaller if it is to be short. What is there already
- * has its space. */
+/* Decide whether this write fails, and reduce *n for a short write. Overwriting
+ * existing bytes needs no space. */
 static bool inject_write(int fd, off_t at, size_t len, size_t *n)
 {
 	enum how how = inject_meet("write", fd);
@@ -191,7 +187,7 @@ int posix_fallocate(int fd, off_t at, off_t len)
 				     : inject_errno(how);
 }
 
-/* By how many seconds the clock is wrong. */
+/* Return the clock offset in seconds. */
 static long inject_clock(void)
 {
 	static _Atomic(int64_t) next_ns;
@@ -222,8 +218,8 @@ int clock_gettime(clockid_t id, struct timespec *out)
 	return rc;
 }
 
-/* A log write has completed. On raft's own thread it can be told to go to a
- * thread of the pool, and there it can take as long as it likes. */
+/* Intercept the completion of a log write. To hang, it is first redirected from
+ * the Raft thread to the thread pool. */
 static void inject_completed(struct io_event *e)
 {
 	const struct iocb *cb = (const struct iocb *)(uintptr_t)e->obj;

@@ -1,14 +1,13 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Disk calls that fail, by a library in front of libc (inject.c). A failed
-# write or sync ends tallyd with a message that names the file, and after a
-# restart nothing that was acknowledged is missing, which writers.c knows. A
-# full disk does not end it. A disk that hangs costs nobody more than a while.
+# Injected disk errors (inject.c). A failed write or sync terminates tallyd with
+# a message naming the file, and no acknowledged write is lost (writers.c). A
+# full disk is not fatal, and requests time out on a hung disk.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
 
-# a log of its own for each case, so that its messages can be looked at
+# Use a separate log per case.
 spawn_daemon() {
 	: >"$work/a/log"
 	# shellcheck disable=SC2086 # options
@@ -20,7 +19,7 @@ spawn_daemon() {
 	daemon_pids="$daemon_pids $daemon_pid"
 }
 
-# As inject.c takes it; in one step, so that nobody sees half of it.
+# Install a rule for inject.c atomically.
 rule() {
 	echo "$*" >"$work/rule.new"
 	mv "$work/rule.new" "$work/rule"
@@ -34,7 +33,7 @@ has_ended() {
 	! kill -0 "$daemon_pid"
 }
 
-# ended FILE: it did, by itself, with a message that names it.
+# ended FILE: tallyd exited with a message that names FILE.
 ended() {
 	wait_for has_ended
 	ended_status=0
@@ -50,7 +49,7 @@ writers_go_on() {
 	kill -0 "$writers_pid" || fail "the writers: $(cat "$work/writers")"
 }
 
-# running RULE: it is there while tallyd works, and ends it.
+# running RULE: the rule terminates a running tallyd.
 running() {
 	spawn_daemon
 	wait_for daemon_is_ready
@@ -69,15 +68,15 @@ test_errors() {
 	running write raft/open- short 3
 	# each snapshot finishes a segment
 	running sync raft eio
-	# a whole start and stop without fault in between
+	# Start and stop once without a fault.
 	spawn_daemon
 	wait_for daemon_is_ready
 	writers_go_on
 	stop_daemon
 }
 
-# first FILE RULE: a first start that meets the rule ends with a message that
-# names the file, and the next one is as good as a first.
+# first FILE RULE: the first start fails with a message naming FILE, and the
+# next start succeeds.
 first() {
 	first_file=$1
 	shift
@@ -101,7 +100,7 @@ test_first_start() {
 	first raft allocate .probe eio
 	first state sync data.mdb eio
 	first state write data.mdb eio
-	# the same for a kill
+	# Likewise after a kill.
 	rm -rf "$work/a/data/raft/0"* "$work/a/data/raft/open-"* \
 		"$work/a/data/state"
 	spawn_daemon
@@ -114,7 +113,7 @@ test_first_start() {
 	rm -rf "$work/a/data"
 }
 
-# stall HOW: until what is committed cannot be written.
+# stall HOW: write until a committed entry cannot be stored.
 stall() {
 	stall_n=0
 	rule write state/data.mdb "$1"
@@ -135,7 +134,7 @@ is_not_stalled() {
 	! is_stalled
 }
 
-# post ROUTE BODY: status in $http_status, answer in $work/out.
+# post ROUTE BODY: status in $http_status, response in $work/out.
 post() {
 	http_status=$(curl -sS --max-time 30 --unix-socket "$TALLY_SOCKET" \
 		-o "$work/out" -w '%{http_code}' --data-binary "$2" \
@@ -156,14 +155,13 @@ expect_code() {
 		fail "answered $http_status $(cat "$work/out"), not $1 $2"
 }
 
-# What has been committed waits for space, what grows is refused, reads go on.
+# Committed writes wait for space, growth is refused, and reads continue.
 test_full() {
 	spawn_daemon
 	wait_for daemon_is_ready
 	tally set kept 1
 	tally set gone 1
-	# a local read sees what the store has, which may be a little less than
-	# what is acknowledged: have it there before the disk is full
+	# A local read may lag, so make the value visible before the disk fills.
 	expect_out_is 1 tally get kept
 	for how in enospc short; do
 		stall "$how"
@@ -171,7 +169,7 @@ test_full() {
 		expect_code 507 TALLY_EFULL
 		get_status kept local
 		[ "$http_status" = 200 ] || fail "a local read: $http_status"
-		# what it says it has seen is not more than can be read
+		# The reported revision must be readable.
 		revision=$(curl -sSI --unix-socket "$TALLY_SOCKET" \
 			"http://tally/db/api/v1/get?key=kept&consistency=local&min_revision=1" |
 			sed -n 's/^X-Tally-Revision: *\([0-9]*\).*/\1/p')
@@ -179,12 +177,13 @@ test_full() {
 			-o "$work/out" -w '%{http_code}' \
 			"http://tally/db/api/v1/fs/list?consistency=local&min_revision=${revision:?}")
 		[ "$http_status" = 200 ] || fail "a listing: $http_status"
-		# it would not see what has been acknowledged, and waits
+		# A read that would miss an acknowledged write waits.
 		http_status=$(curl -sS --max-time 30 --unix-socket "$TALLY_SOCKET" \
 			-o "$work/out" -w '%{http_code}' \
 			"http://tally/db/api/v1/fs/list?consistency=linearizable")
 		expect_code 503 TALLY_EAGAIN
-		# so does one of a key, unless it is sure that nobody has changed it
+		# So does a read of one key, unless that key is known to be
+		# unmodified.
 		get_status kept linearizable
 		case $http_status in
 		200) expect_out '{"data":"1"}' ;;
@@ -202,13 +201,13 @@ test_full() {
 		wait_for tally set more x
 		writers_go_on
 	done
-	# and a kill in that state
+	# Kill the stalled daemon.
 	stall short
 	kill_daemon
 	no_rule
 }
 
-# There is no room for a segment of the log when it starts.
+# Start without space for a log segment.
 test_start_without_room() {
 	rule allocate raft/open- enospc
 	spawn_daemon
@@ -222,13 +221,13 @@ test_start_without_room() {
 	stop_daemon
 }
 
-# A write whose log entry is not on disk in time: outcome unknown. It comes
-# true all the same when the disk works again.
+# A write whose log entry is not durable in time has an unknown outcome. It
+# takes effect when the disk resumes.
 test_hang() {
 	spawn_daemon
 	wait_for daemon_is_ready
-	# theirs must not take the places in flight: what has to wait for one
-	# is refused with nothing done
+	# The writers must not occupy the in-flight slots, or this write would
+	# be refused instead.
 	kill -STOP "$writers_pid"
 	tally set early 1 # what they had under way is done now
 	rule write raft/open- hang

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 # shellcheck shell=sh
-# What scripts with a small file system of their own share. Source it first:
+# Helpers for tests that need their own small file system. Source this first:
 #	. "${top_srcdir:?}/tests/fault/lib.sh"
-# It leaves with 77 (skipped) where one may not mount; $disk is not mounted any
-# more when the script ends.
+# The test is skipped (status 77) if it may not mount. $disk is unmounted on
+# exit.
 
 if [ "$(id -u)" -ne 0 ] || [ ! -e /dev/loop-control ]; then
 	echo "only root can mount a small file system"

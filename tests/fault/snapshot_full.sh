@@ -1,8 +1,8 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# The disk of a node that joins becomes full in the middle of the copy of the
-# state that it receives (inject.c): it says so, gives up what it has of it,
-# tries again, and is a voter with all of the state when there is space.
+# A joining node's disk fills during the snapshot transfer (inject.c). It logs
+# the error, discards the partial file, retries, and becomes a voter once there
+# is space.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
@@ -30,11 +30,11 @@ launch_joining() {
 }
 
 has_failed() { # times
-	[ "$(grep -c 'copy of the state failed .*reason="there is no space for it" error=TALLY_EFULL' \
+	[ "$(grep -c 'snapshot transfer failed .*reason="not enough disk space" error=TALLY_EFULL' \
 		"$work/n2/log")" -ge "$1" ]
 }
 
-# of N FIELD: of its status
+# of N FIELD: print a status field of node N.
 of() {
 	curl -sf --max-time 5 --unix-socket "$work/n$1/sock" http://tally/status |
 		jq -r ".$2"
@@ -63,7 +63,7 @@ wait_for has_failed 1
 [ ! -e "$work/n2/data/state/new/part" ] || fail "a part of it takes space"
 kill -0 "$joining_pid" || fail "it has ended"
 expect_status 0 tally set meanwhile 1
-# again, also by one that begins anew
+# It retries, also after a restart.
 kill -KILL "$joining_pid"
 wait "$joining_pid" 2>/dev/null || :
 forget "$joining_pid"

@@ -1,7 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# A stop does not wait for a disk that is full: what has been committed to the
-# log, but found no room in the store, is there after the next start.
+# Shutdown does not wait for a full disk. Entries that were committed but did
+# not fit into the store are replayed at the next start.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
@@ -32,7 +32,7 @@ stop_status=0
 wait "$daemon_pid" || stop_status=$?
 forget "$daemon_pid"
 [ "$stop_status" -eq 0 ] || fail "left with $stop_status"
-# given up once, and not made anew as long as it is needed
+# The reserve is released once and not recreated while the disk is full.
 [ "$(grep -c 'the reserve is given up' "$work/a/log")" -eq 1 ] ||
 	fail "the reserve came back while the disk was full"
 start_daemon "$work/a"

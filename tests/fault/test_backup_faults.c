@@ -24,7 +24,7 @@
 
 enum { ROUNDS_MAX = 200 };
 
-/* No complete backup, and what there is says failed, with a reason. */
+/* Assert that no backup is complete and that each remnant records a failure. */
 static void expect_none(const char *dir)
 {
 	struct backup_entry *list;
@@ -53,7 +53,7 @@ static void expect_one(const char *dir)
 	ck_assert_int_eq(backup_catalog_delete(dir, &e, &msg), 0);
 }
 
-/* What must be durable before a backup has its name, and the name itself. */
+/* The contents must be durable before the rename, and the rename after it. */
 #define TMP "/.tmp-" BAK_ID
 static const char *const synced[] = {
     (TMP "/data"), (TMP "/manifest.json"), (TMP "/status"), TMP, ""};
@@ -72,7 +72,7 @@ static unsigned synced_in(const char *dir, const char *text)
 	return 0;
 }
 
-/* The rounds that failed before one passed. */
+/* Returns the number of failed rounds before the first success. */
 static unsigned take_with(struct store *s, const char *dir, int sys, int want)
 {
 	unsigned seen = 0;
@@ -149,7 +149,7 @@ START_TEST(a_backup_survives_each_failing_allocation)
 }
 END_TEST
 
-/* The kernel's own refusal in the middle of the data: files stop growing. */
+/* Make the kernel fail a write in the middle of the data. */
 START_TEST(a_backup_that_hits_a_file_size_limit_is_gone)
 {
 	struct rlimit old, small;
@@ -168,7 +168,7 @@ START_TEST(a_backup_that_hits_a_file_size_limit_is_gone)
 	ck_assert_ptr_nonnull(strstr(msg.text, "cannot write"));
 	ck_assert_ptr_nonnull(strstr(msg.text, "/data: File too large"));
 	expect_none(dir);
-	/* not even room for a status: nothing is left, not even a folder */
+	/* Without space for a status file, no directory is left. */
 	small.rlim_cur = 0;
 	ck_assert_int_eq(setrlimit(RLIMIT_FSIZE, &small), 0);
 	ck_assert_int_eq(bak_make(dir, &set, BAK_ID, NULL, &msg), TALLY_EIO);
@@ -182,7 +182,7 @@ START_TEST(a_backup_that_hits_a_file_size_limit_is_gone)
 }
 END_TEST
 
-/* A data directory that is as it was: missing, or empty. */
+/* Assert that the data directory is still missing or empty. */
 static void expect_no_state(const char *path)
 {
 	ck_assert(rmdir(path) == 0 || errno == ENOENT);

@@ -10,18 +10,17 @@
 #include "base/mem.h"
 #include "lib/audit.h"
 
-/* The state machine when memory or room is gone: never an answer, always a
- * failure of this node; and then the store has the old state, and the same
- * entry can be executed. */
+/* Running out of memory or space is a local failure, never an operation's
+ * result. The store retains its state and the entry can be executed again. */
 
 enum { FAULT_OPS = 24, FAULT_MAP_STEP = 4096, FAULT_BIG = 3000 };
 
 static struct tfsm f;
 static char big[FAULT_BIG + 1];
-static struct tally_buf entry; /* what is executed again and again */
+static struct tally_buf entry; /* the entry under test */
 
-/* Each type, large and small, refused and executed, once more with the same
- * idempotency key. */
+/* Every command type, large and small, failing and succeeding, and retried with
+ * the same idempotency key. */
 static uint32_t fault_ops(struct cmd ops[FAULT_OPS])
 {
 	static const struct tfsm_branch none = {NULL, 0};
@@ -96,7 +95,7 @@ static void on_result(uint32_t op, struct cmd_result *r, void *arg)
 {
 	(void)op;
 	(void)arg;
-	/* Memory and room are this node's: they are nobody's answer. */
+	/* Local resource errors must not appear in results. */
 	ck_assert(r->err != TALLY_ENOMEM && r->err != TALLY_EFULL &&
 		  r->err != TALLY_EINTERNAL);
 	cmd_result_fini(r);

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /*
- * Writers for the crash tests: each knows exactly what the store must hold of
- * its own entries, through any number of crashes of the daemon, and checks it
- * with every answer. Ends with SIGTERM, after reading everything once more.
+ * Writers for the crash tests. Each tracks the expected values of its own keys
+ * across daemon crashes and checks them against every response. SIGTERM
+ * triggers a final check and ends the program.
  *
  * usage: writers SOCKET SEED THREADS
  *
@@ -33,10 +33,11 @@ enum {
 	WRITERS_MAX = 64,
 	WRITERS_SLOTS = 128,
 	WRITERS_VALUE_MAX = 3000,
-	WRITERS_SILENCE_MS = 30000, /* without an answer: give up */
+	WRITERS_SILENCE_MS =
+	    30000, /* give up after this long without a response */
 };
 
-/* A counter whose value is one of a range until the next answer. */
+/* A counter known to lie within a range. */
 struct counter {
 	int64_t lo;
 	int64_t hi;
@@ -48,7 +49,7 @@ struct writer {
 	uint64_t random;
 	struct tally *t;
 	tally_msec answered_ms;
-	bool disturbed; /* since the last look at everything */
+	bool disturbed; /* since the last full check */
 	uint64_t acked;
 	uint64_t unknown;
 	uint64_t full; /* refused: no space */
@@ -92,14 +93,14 @@ static uint64_t writers_random(struct writer *w)
 
 enum outcome { WRITERS_DONE, WRITERS_NOT_DONE, WRITERS_UNKNOWN };
 
-/* A refusal is none of the three: whoever can get one looks at *out_err. */
+/* Callers that expect a refusal must check *out_err. */
 static enum outcome writers_outcome(struct writer *w, int err, int *out_err)
 {
 	const struct timespec pause = {.tv_nsec = 2000000};
 	tally_msec now = tally_clock_mono_ms();
 
 	*out_err = 0;
-	if (err == TALLY_EFULL) { /* leave the processor to others */
+	if (err == TALLY_EFULL) { /* avoid a busy loop */
 		(void)nanosleep(&pause, NULL);
 		w->answered_ms = now;
 		w->full++;
@@ -116,14 +117,14 @@ static enum outcome writers_outcome(struct writer *w, int err, int *out_err)
 	w->disturbed = true;
 	if (now - w->answered_ms > WRITERS_SILENCE_MS)
 		writers_fail(
-		    w, "no answer for %d s", WRITERS_SILENCE_MS / 1000);
+		    w, "no response for %d s", WRITERS_SILENCE_MS / 1000);
 	if (err != TALLY_EUNKNOWN)
 		return WRITERS_NOT_DONE;
 	w->unknown++;
 	return WRITERS_UNKNOWN;
 }
 
-/* The nth "data":"NUMBER" of an answer. */
+/* Parse the nth "data":"NUMBER" of a response. */
 static int64_t writers_number(
     struct writer *w, const struct tally_response *a, unsigned nth)
 {
@@ -132,7 +133,7 @@ static int64_t writers_number(
 	const char *p = text;
 
 	if (a->body.len >= sizeof(text))
-		writers_fail(w, "an answer of %zu bytes", a->body.len);
+		writers_fail(w, "a response of %zu bytes", a->body.len);
 	memcpy(text, a->body.p, a->body.len);
 	text[a->body.len] = '\0';
 	for (unsigned i = 0; p && i <= nth; i++) {
@@ -155,7 +156,7 @@ static int writers_post(struct writer *w, const char *target, const char *body,
 	return tally_do(w->t, &call, a);
 }
 
-/* Read until there is an answer; false if there is no such entry. */
+/* Retry a read until it completes. Returns false if the key does not exist. */
 static bool writers_get(struct writer *w, const char *key,
     struct tally_buf *value, uint64_t *out_revision)
 {
@@ -186,8 +187,8 @@ static int64_t writers_get_number(struct writer *w, const char *key)
 	return n;
 }
 
-/* What is unknown may still be on its way: something later that was done says
- * that it is over. A delete, because that needs no space. */
+/* Settle an unknown outcome by completing a later write. A delete needs no
+ * space. */
 static void writers_barrier(struct writer *w)
 {
 	struct tally_errmsg msg;
@@ -322,7 +323,8 @@ static void writers_chain_read(struct writer *w, bool maybe_next)
 		    "chain is %" PRIu64 ", but %" PRIu64 " was acknowledged", v,
 		    w->chain);
 	if (v == w->chain && w->chain_revision && revision != w->chain_revision)
-		writers_fail(w, "chain has another revision than was told");
+		writers_fail(
+		    w, "chain's revision differs from the acknowledged one");
 	w->chain = v;
 	w->chain_revision = revision;
 }
@@ -360,7 +362,7 @@ static void writers_chain(struct writer *w)
 
 /* --- values */
 
-/* A text that belongs to this serial alone. */
+/* Generate a value that is unique to this serial. */
 static size_t writers_value(struct writer *w, uint64_t serial)
 {
 	size_t len = (size_t)(serial * 7919 % WRITERS_VALUE_MAX);
@@ -447,7 +449,7 @@ static void writers_brief(struct writer *w)
 		writers_fail(w, "%s: %s", key, msg.text);
 }
 
-/* --- */
+/* --- main */
 
 static void writers_check_all(struct writer *w)
 {

@@ -7,7 +7,7 @@
 
 #include "raftdir/raftdir.h"
 
-/* Segments and configurations of libraft's log with any bytes in them. */
+/* Fuzz the parsers of log segments and configurations. */
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

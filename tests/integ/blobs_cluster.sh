@@ -1,8 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Blobs of three nodes: stored through any, read at all; one may be away, and
-# gets what it missed; without a majority nothing becomes visible; a damaged
-# chunk is mended by the others; a fourth node gets everything.
+# Blob replication on three nodes: access through any node, catching up, loss of
+# the quorum, repair of corrupt chunks, and a fourth node joining.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
@@ -20,7 +19,7 @@ on() {
 	tally -s "$work/n$1/sock" "$2" "$3" "$4" ${5+"$5"}
 }
 
-# sees N MEMBERS: node N sees so many voters that are alive
+# sees N MEMBERS: node N reports that many live voters.
 sees() {
 	curl -sf --max-time 2 --unix-socket "$work/n$1/sock" \
 		http://tally/cluster | jq -e "[.members[] | select(.role ==
@@ -31,7 +30,7 @@ chunks() {
 	(cd "$work/n$1/data/blobs" && find ./?? -type f 2>/dev/null | sort)
 }
 
-# has_all N COUNT: so many chunks, and whole
+# has_all N COUNT: node N has COUNT intact chunks.
 has_all() {
 	[ "$(chunks "$1" | wc -l)" -eq "$2" ] &&
 		(cd "$work/n$1/data/blobs" && chunks "$1" | while read -r f; do
@@ -64,7 +63,7 @@ unblock() {
 	mkdir "$work/n$1/data/blobs/tmp"
 }
 
-# misses N: node N says that it lacks chunks, and cannot help it now
+# misses N: node N reports chunks that it cannot fetch.
 misses() {
 	grep -q 'chunks of blobs are missing here' "$work/n$1/log"
 }
@@ -87,13 +86,13 @@ for n in 1 3; do
 	wait_for has_all "$n" 2
 done
 
-# a damaged chunk is never given out, and mended by those who have it
+# A corrupt chunk is never served, and is repaired from another node.
 chunk=$(chunks 3 | head -n 1)
 printf X | dd of="$work/n3/data/blobs/$chunk" conv=notrunc bs=1 seek=9 2>/dev/null
 on 3 blob get a "$work/copy"
 cmp "$work/a" "$work/copy"
 has_all 3 2 || fail "the damaged chunk was not replaced"
-# so is one that is missing, unless the node has fetched it again before
+# So is a missing chunk, unless it was already refetched.
 verify_mends() {
 	rm "$work/n3/data/blobs/$chunk"
 	on 3 blob verify a >"$work/out"
@@ -102,19 +101,19 @@ verify_mends() {
 }
 wait_for verify_mends
 
-# one is away
+# One node is down.
 stop 3
 wait_for on 1 blob put b "$work/b"
 on 2 blob get b "$work/copy"
 cmp "$work/b" "$work/copy"
-# two are: nothing becomes visible
+# With two nodes down, no blob becomes visible.
 stop 2
 status=0
 tally -s "$work/n1/sock" --timeout 4 blob put c "$work/b" 2>"$work/err" ||
 	status=$?
 [ "$status" -ge 3 ] || fail "stored on one of three: $status"
 start 2
-# what it cannot store it fetches again
+# A chunk that could not be stored is fetched again.
 block 3
 start 3
 wait_for misses 3
@@ -125,7 +124,7 @@ for n in 1 2 3; do
 done
 expect_status 1 tally -s "$work/n2/sock" blob get c "$work/copy"
 
-# a new member gets all of it, and one that is deleted goes everywhere
+# A new member receives all chunks, and deleted ones are collected everywhere.
 start 4 --join "$first"
 wait_for has_all 4 3
 on 4 blob get b "$work/copy"
@@ -135,7 +134,7 @@ for n in 1 2 3 4; do
 	wait_for has_all "$n" 1
 done
 
-# a new blob that has another name before a node looks is missed there, too
+# A blob renamed before the next scan is still found to be missing.
 block 4
 kill -STOP "$daemon_pid"
 wait_for on 1 blob put new "$work/a"

@@ -1,6 +1,6 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# A member does not go before a majority of the others has all blobs.
+# A member cannot leave until a majority of the others has all chunks.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
@@ -34,7 +34,7 @@ expect_status 1 tally member remove "$id"
 expect_err 'chunks of the blobs'
 expect_status 1 tally member demote "$id"
 
-# whoever reads it there has it again
+# Reading the blob on that node refetches it.
 tally blob get b "$work/copy"
 cmp "$work/blob" "$work/copy" || fail "another blob"
 wait_for tally member remove "$id"

@@ -1,7 +1,6 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# tally log-info, recover and doctor: of one node here; what three nodes do
-# after two are lost for good is in tests/cluster.
+# tally log-info, recover and doctor on one node. See also recover_cluster.sh.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
@@ -32,14 +31,14 @@ for cmd in log-info "recover --yes"; do
 	# shellcheck disable=SC2086 # words
 	tally $cmd -D "$dir" >"$work/out" 2>"$work/err" || status=$?
 	[ "$status" -eq 1 ] || fail "$cmd in the daemon's directory: $status"
-	has 'a tallyd uses' "$work/err"
+	has 'in use by tallyd' "$work/err"
 done
 tally doctor -D "$dir" -s "$TALLY_SOCKET" >"$work/out" ||
 	fail "doctor: $(cat "$work/out")"
 has '^OK   the daemon is ready' "$work/out"
 has '^OK   a tallyd uses' "$work/out"
 
-# with a lock that is held, as by any mount
+# Hold a lock, as a mount would.
 tally lock held -- sleep 1000 &
 holder=$!
 daemon_pids="$daemon_pids $holder"
@@ -64,7 +63,7 @@ def post(route, **body):
     return answer
 
 
-# but not of these, of which one names a revision
+# These stay in the log only, and one compares a revision.
 post("cas", key="cas", new_value="2", revision=post("set", key="cas", value="1")["revision"])
 END
 wait "$holder" 2>/dev/null || :
@@ -82,13 +81,13 @@ tally doctor -D "$dir" >"$work/out" || fail "doctor: $(cat "$work/out")"
 has '^OK   the store is sound: 5' "$work/out"
 has '^OK   the log ' "$work/out"
 
-# A single node needs no recover.
+# A healthy single node needs no recovery.
 if tally recover -D "$dir" --yes >"$work/out" 2>"$work/err"; then
 	fail "a node that is alone was recovered"
 fi
-has 'the only member already' "$work/err"
+has 'already the only member' "$work/err"
 
-# One that was cut off: the daemon does not start before it is done again.
+# After an interrupted recovery, tallyd does not start until it is repeated.
 echo 000102030405060708090a0b0c0d0e0f >"$dir/RECOVERING"
 if timeout 60 tallyd -D "$dir" -s "$work/a/sock" >"$work/out" 2>&1; then
 	fail "tallyd started in the middle of a recover"
@@ -99,7 +98,7 @@ if tally doctor -D "$dir" >"$work/out"; then
 fi
 has '^FAIL a recover did not finish' "$work/out"
 tally recover -D "$dir" >"$work/out"
-has 'nothing was done' "$work/out"
+has 'nothing was changed' "$work/out"
 [ -e "$dir/RECOVERING" ] || fail "it was done without --yes"
 tally recover -D "$dir" --yes >"$work/out"
 has 'new cluster 000102030405060708090a0b0c0d0e0f' "$work/out"
@@ -109,7 +108,7 @@ start_daemon "$work/a"
 [ "$(tally get k/49)" = 49 ] || fail "k/49 is lost"
 [ "$(tally get cas)" = 2 ] || fail "what was compared with a revision is lost"
 tally set after recover
-# revisions that clients may have seen do not come again
+# Revisions that clients may have seen are not reused.
 [ "$(tally --json status | sed 's/.*"revision":\([0-9]*\),.*/\1/')" -gt \
 	1000000 ] || fail "revisions go on as if nothing had been lost"
 tally cluster --json | grep -q 000102030405060708090a0b0c0d0e0f ||
@@ -117,7 +116,7 @@ tally cluster --json | grep -q 000102030405060708090a0b0c0d0e0f ||
 kill "$daemon_pid"
 wait "$daemon_pid" || fail "the daemon ended with $?"
 
-# Reports: of another cluster, and no report at all.
+# Foreign and invalid reports are refused.
 tally recover -D "$dir" --report >"$work/report"
 has '"tally_report":1' "$work/report"
 sed 's/"cluster_id":"00/"cluster_id":"ff/' "$work/report" >"$work/other"
@@ -147,4 +146,4 @@ has '^FAIL the log is damaged' "$work/out"
 if tally recover -D "$dir" --yes >"$work/out" 2>"$work/err"; then
 	fail "a damaged log was recovered"
 fi
-has 'damaged' "$work/err"
+has 'corrupt' "$work/err"

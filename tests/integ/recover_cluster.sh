@@ -1,8 +1,8 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Three nodes, of which two are lost for good. The wrong node is refused, the
-# right one goes on alone with every write that was acknowledged, old members
-# cannot mix in, and new nodes join.
+# Two of three nodes are permanently lost. Recovery is refused on a lagging node
+# and retains all acknowledged writes on a current one. Former members are
+# locked out, and new nodes can join.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
@@ -72,7 +72,7 @@ end 3
 put 60 120
 end 2 1
 
-# What each has. The third is behind, whoever of the others is first.
+# Collect the reports. The third node lags behind both others.
 for n in 1 2 3; do
 	tally recover -D "$work/n$n/data" --report >"$work/r$n"
 	jq -e '.members | length == 3' "$work/r$n" >/dev/null ||
@@ -87,12 +87,12 @@ for n in 1 2; do
 done
 lost=$((3 - ${keep:?}))
 
-# The disks of the other two are gone.
+# The other two disks are lost.
 tally recover -D "$work/n$keep/data" >"$work/out"
 grep -q 'other members:' "$work/out" || fail "$(cat "$work/out")"
 tally recover -D "$work/n$keep/data" --yes "$work/r$lost" "$work/r3" \
 	>"$work/out" || fail "$(cat "$work/out")"
-grep -q 'is alone in the new cluster' "$work/out" || fail "$(cat "$work/out")"
+grep -q 'is the only member of the new cluster' "$work/out" || fail "$(cat "$work/out")"
 tally doctor -D "$work/n$keep/data" >"$work/out" || fail "$(cat "$work/out")"
 if [ "$keep" = 1 ]; then port=$1; else port=$2; fi
 start "$keep" "$port"
@@ -110,7 +110,7 @@ start 5 "$5" --join "127.0.0.1:$port"
 wait_for voters "$keep" 3
 [ "$(tally get after)" = recover ] || fail "a new node has not what was written"
 
-# An old one is not let in; it stays by itself, without a quorum.
+# A former member is refused and stays without a quorum.
 tallyd -D "$work/n3/data" -s "$work/n3/sock" --listen-peer "127.0.0.1:$3" \
 	--secret-file "$work/secret" >>"$work/n3/log" 2>&1 &
 daemon_pids="$daemon_pids $!"

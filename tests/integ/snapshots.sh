@@ -1,8 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Who is too far behind for the log gets a copy of the state: a new node, and
-# one that was away; also if it dies, or its leader does, while it is fetched,
-# and however much is written meanwhile.
+# New and lagging nodes catch up by snapshot, even if they or the leader crash
+# during the transfer, and under sustained writes.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
@@ -14,7 +13,7 @@ ports="$1 $2 $3"
 make_secret
 TALLY_RAFT_ELECTION_TIMEOUT_MS=300
 TALLY_RAFT_HEARTBEAT_MS=50
-# A copy pins the log for a while, but at first not one that grows so fast.
+# A transfer pins the log, but this load exceeds the initial limit.
 TALLY_RAFT_SNAPSHOT_ENTRIES=64
 TALLY_RAFT_SNAPSHOT_LOG_BYTES=64K
 TALLY_RAFT_PINNED_LOG_BYTES=1G
@@ -40,7 +39,7 @@ launch() {
 	daemon_pids="$daemon_pids $pid"
 }
 
-# of N FIELD: of its status
+# of N FIELD: print a status field of node N.
 of() {
 	curl -sf --max-time 5 --unix-socket "$work/n$1/sock" http://tally/status |
 		jq -r ".$2"
@@ -56,7 +55,7 @@ voters() {
 		jq '[.members[] | select(.role == "voter")] | length')" = "$1" ]
 }
 
-# fill FROM TO: large values, so that a copy takes some time
+# fill FROM TO: write large values to slow down transfers.
 head -c 300000 /dev/urandom >"$work/value"
 fill() {
 	curl -sf --max-time 60 --unix-socket "$work/n1/sock" \
@@ -64,7 +63,7 @@ fill() {
 		"http://tally/db/api/v1/set?key=big/[$1-$2]" >/dev/null
 }
 
-# many N: so many writes, each an entry of its own
+# many N: write N separate log entries.
 head -c 10000 /dev/urandom >"$work/small"
 many() {
 	curl -sf --max-time 60 --unix-socket "$work/n1/sock" \
@@ -78,7 +77,7 @@ count() {
 }
 
 copies() {
-	count "$1" 'copy of the state in use'
+	count "$1" 'snapshot installed'
 }
 
 has_copies() {
@@ -86,10 +85,10 @@ has_copies() {
 }
 
 has_begun() { # N COUNT
-	[ "$(count "$1" 'fetching a copy of the state from=')" -ge "$2" ]
+	[ "$(count "$1" 'fetching a snapshot from=')" -ge "$2" ]
 }
 
-# end N: as a power failure does
+# end N: kill node N.
 end() {
 	eval "pid=\$pid$1"
 	kill -KILL "$pid"
@@ -115,8 +114,8 @@ launch 1
 wait_for tally -s "$work/n1/sock" --timeout 1 health
 fill 1 100
 
-# While a copy is fetched more is written than a pinned log may hold at first:
-# it comes too late, and the next one has more time.
+# Writes during the transfer exceed the pinned log limit, so the snapshot
+# arrives too late and the next one gets a higher limit.
 write_on &
 writer=$!
 join 2
@@ -127,7 +126,7 @@ curl -sf --unix-socket "$work/n1/sock" http://tally/metrics |
 	grep '^tally_raft_pins_broken_total [1-9]' ||
 	fail "too little was written"
 
-# From here on they do not get more time.
+# From here on the limit does not grow.
 TALLY_RAFT_PINNED_LOG_BYTES=64K
 for n in 1 2; do
 	end "$n"
@@ -139,7 +138,7 @@ join 3
 wait_for is_same 3
 wait_for has_copies 3 1
 
-# away for longer than the log reaches back
+# The node is down until the log has been truncated.
 before=$(copies 3)
 end 3
 many 300
@@ -147,22 +146,22 @@ launch 3
 wait_for has_copies 3 $((before + 1))
 wait_for is_same 3
 
-# dies again and again while it fetches
+# The node crashes repeatedly during the transfer.
 i=0
 while [ "$i" -lt 5 ]; do
 	i=$((i + 1))
 	end 3
 	many 200
-	begun=$(count 3 'fetching a copy of the state from=')
+	begun=$(count 3 'fetching a snapshot from=')
 	launch 3
 	wait_for has_begun 3 $((begun + 1))
 done
 wait_for is_same 3
 
-# its leader dies meanwhile: another one has the same
+# The leader crashes during the transfer, and its successor takes over.
 end 3
 many 200
-begun=$(count 3 'fetching a copy of the state from=')
+begun=$(count 3 'fetching a snapshot from=')
 launch 3
 wait_for has_begun 3 $((begun + 1))
 end 1

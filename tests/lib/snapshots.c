@@ -19,7 +19,7 @@ struct member *const copies_leader = &copies_members[COPIES_LEADER];
 struct member *const copies_follower = &copies_members[COPIES_FOLLOWER];
 
 static pthread_mutex_t watch = PTHREAD_MUTEX_INITIALIZER;
-static pthread_t served_by; /* P */
+static pthread_t served_by; /* Runs on the peer thread. */
 
 void node_pin(struct node *n, unsigned ms)
 {

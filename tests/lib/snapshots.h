@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Members of a cluster in one process, for tests of daemon/snapshot/snapshot.h:
- * each with a store and a state machine thread of its own, and a link to the
- * others. This file's node_* take the place of the real ones. With SNAPSHOT_TCP the
- * links are real ones on 127.0.0.1, without it those of fake_transport.h.
- * Whatever waits here does so for COPIES_WAIT_MS, then the test has failed.
+ * Fixture for snapshot transfer: in-process members, each with a store, an
+ * apply thread and a transport, and stubs for the node_* functions.
+ * SNAPSHOT_TCP selects loopback TCP instead of fake_transport.h. Every wait
+ * fails the test after COPIES_WAIT_MS.
  */
 #ifndef TALLY_TESTS_LIB_SNAPSHOTS_H
 #define TALLY_TESTS_LIB_SNAPSHOTS_H
@@ -18,7 +17,7 @@
 #include "daemon/snapshot/snapshot.h"
 #include "lib/applier.h"
 
-/* Ids. Above COPIES_FOLLOWER: who only asks. */
+/* Member ids. Higher ids only send requests. */
 enum {
 	COPIES_LEADER = 1,
 	COPIES_SPARE_LEADER = 2,
@@ -27,7 +26,7 @@ enum {
 };
 enum { COPIES_WAIT_MS = 60000 };
 
-/* What the node would be told. */
+/* Records the calls of the node_* stubs. */
 struct node {
 	_Atomic uint64_t applied;
 	_Atomic unsigned pins;
@@ -50,19 +49,19 @@ extern struct member copies_members[COPIES_NODES];
 extern struct member *const copies_leader;
 extern struct member *const copies_follower;
 
-/* Leader and follower of an empty state, started. */
+/* Start a leader and a follower with empty stores. */
 void copies_open(void);
-void copies_close(void); /* whoever there is */
-/* With what its member says by now. */
+void copies_close(void); /* all members */
+/* Start a member with its current options. */
 void copies_start(unsigned id);
 void copies_stop(unsigned id); /* started or not */
-/* Only a link, for who only asks. */
+/* Start only the transport, for sending requests. */
 void copies_link(unsigned id);
 /* Execute entries first to last. */
 void copies_fill(struct member *m, uint64_t first, uint64_t last);
-/* How many files there are in this folder of its data directory. */
+/* Count the files in a subdirectory of the data directory. */
 unsigned copies_files(const struct member *m, const char *sub);
-/* Is the follower fetching nothing? */
+/* Return whether the follower is idle. */
 bool copies_is_idle(void);
 /* The thread that took the last request. */
 pthread_t copies_served_by(void);

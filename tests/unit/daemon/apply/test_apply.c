@@ -15,9 +15,9 @@
 #include "daemon/apply/change_buffer.h"
 #include "wire/entry.h"
 
-/* The F thread: state hashes, flushes, and going on with a leader's copy. */
+/* Tests of the apply thread: hashes, flushes and snapshot installation. */
 
-enum { SLOW_US = 60000000 }; /* a commit that only comes when asked for */
+enum { SLOW_US = 60000000 }; /* commit only on request */
 
 static struct applier leader, a;
 
@@ -78,7 +78,7 @@ static void expect_equal(void)
 
 /* --- hashes */
 
-START_TEST(hashes_are_kept_and_agree)
+START_TEST(equal_states_have_equal_hashes)
 {
 	struct apply_hash l[APPLY_HASHES + 1], f[APPLY_HASHES + 1];
 	uint64_t last = APPLY_HASH_EVERY * (APPLY_HASHES + 2) + 3;
@@ -86,7 +86,7 @@ START_TEST(hashes_are_kept_and_agree)
 
 	applier_push(&leader, 1, last, false);
 	applier_push(&a, 1, last, true);
-	/* raft's own entries have no hash, and do not hide that of ours */
+	/* Raft's internal entries do not displace the last command's hash. */
 	applier_flush(&leader, last + 1);
 	applier_flush(&a, last);
 	n = apply_hashes(leader.apply, l, APPLY_HASHES + 1);
@@ -104,7 +104,7 @@ START_TEST(hashes_are_kept_and_agree)
 }
 END_TEST
 
-START_TEST(hashes_tell_another_state)
+START_TEST(hashes_reveal_divergence)
 {
 	struct apply_hash l[APPLY_HASHES], f[APPLY_HASHES];
 
@@ -134,8 +134,8 @@ START_TEST(flush_has_a_deadline)
 }
 END_TEST
 
-/* Else who asks again for what took too long would never have it. */
-START_TEST(what_is_durable_is_not_flushed_again)
+/* Otherwise retrying a slow flush could never succeed. */
+START_TEST(durable_index_is_not_flushed_again)
 {
 	applier_push(&a, 1, 3, false);
 	applier_flush(&a, 3);
@@ -159,7 +159,7 @@ static void on_drained(void *arg)
 	pthread_mutex_unlock(&f->lock);
 }
 
-START_TEST(drained_queue_is_told_once)
+START_TEST(drained_queue_is_reported_once)
 {
 	apply_on_drained(a.apply, 2000, 1000, on_drained, &a);
 	applier_push(&a, 1, 3, false);
@@ -188,7 +188,7 @@ START_TEST(the_first_reader_sees_what_is_executed)
 	ck_assert_uint_eq(apply_read(a.apply), 20);
 	apply_want(a.apply, 20);
 	applier_wait(&a, &a.visible, 1);
-	/* those that follow take what is there, a commit is never far */
+	/* Later readers do not wait, since commits are now frequent. */
 	applier_push(&a, 21, 30, true);
 	applier_wait(&a, &a.answered, 30);
 	while (apply_read(a.apply) != 20)
@@ -197,7 +197,7 @@ START_TEST(the_first_reader_sees_what_is_executed)
 }
 END_TEST
 
-START_TEST(what_is_executed_touches_its_own_paths)
+START_TEST(entry_marks_only_its_paths)
 {
 	struct tally_bytes other = tally_bytes_str("other");
 	uint8_t buf[ENTRY_KEY_MAX];
@@ -226,7 +226,7 @@ START_TEST(a_watcher_does_not_wait_for_a_group)
 }
 END_TEST
 
-/* --- those who hear of what is executed */
+/* --- change buffer */
 
 static int on_change(const struct fsm_change *c, void *arg)
 {
@@ -249,12 +249,12 @@ static int hear(uint64_t from, uint64_t to)
 	return err;
 }
 
-START_TEST(changes_are_told_before_they_are_visible)
+START_TEST(changes_are_buffered_before_commit)
 {
 	change_buffer_want(apply_recent(a.apply), true);
 	applier_push(&a, 1, 3, true);
 	applier_wait(&a, &a.answered, 3);
-	ck_assert_uint_ge(a.visible, 1); /* there is something to hear */
+	ck_assert_uint_ge(a.visible, 1); /* subscribers are notified */
 	ck_assert_uint_eq(apply_visible(a.apply), 0);
 	ck_assert_int_eq(hear(0, 3), 0);
 	ck_assert_int_eq(hear(2, 3), 0);
@@ -262,11 +262,11 @@ START_TEST(changes_are_told_before_they_are_visible)
 }
 END_TEST
 
-START_TEST(old_changes_are_not_told)
+START_TEST(old_changes_are_dropped)
 {
 	enum { MANY = CHANGE_BUFFER_BYTES_MAX / 50 };
 
-	applier_push(&a, 1, 9, true); /* nobody wants to hear of it */
+	applier_push(&a, 1, 9, true); /* no subscribers */
 	applier_wait(&a, &a.answered, 9);
 	change_buffer_want(apply_recent(a.apply), true);
 	ck_assert_int_eq(hear(9, 9), 0);
@@ -282,7 +282,7 @@ START_TEST(old_changes_are_not_told)
 }
 END_TEST
 
-/* --- going on with a copy */
+/* --- snapshot installation */
 
 START_TEST(swap_takes_the_leaders_state)
 {
@@ -321,13 +321,14 @@ START_TEST(swap_drops_what_it_covers)
 	applier_flush(&leader, 50);
 	applier_fetch(&a, &leader);
 	applier_hold(&a, 1);
-	/* queued when the swap begins: ten that it covers, ten behind it */
+	/* Queue ten entries that the snapshot covers and ten after it. */
 	applier_push(&a, 41, 60, true);
 	apply_swap(a.apply, on_swapped, &s);
 	applier_go(&a);
 	applier_wait(&a, &s.count, 1);
 	applier_wait(&a, &a.answered, 20);
-	applier_push(&a, 45, 50, true); /* R has not heard of it yet */
+	applier_push(
+	    &a, 45, 50, true); /* the Raft thread is not notified yet */
 	applier_flush(&a, 60);
 	ck_assert_uint_eq(a.answered, 26);
 	ck_assert_uint_eq(a.unknown, 16);
@@ -378,7 +379,7 @@ START_TEST(swap_does_not_go_back)
 }
 END_TEST
 
-START_TEST(refused_copy_changes_nothing)
+START_TEST(refused_snapshot_changes_nothing)
 {
 	char path[4096];
 	struct swapped s;
@@ -406,12 +407,12 @@ static void *stop_main(void *arg)
 	return NULL;
 }
 
-START_TEST(swap_that_comes_too_late_is_told)
+START_TEST(swap_during_shutdown_fails)
 {
 	struct swapped s = {.a = &a};
 	pthread_t thread;
 
-	/* F is told to stop while it commits, and commits for the last time */
+	/* Stop the thread during a commit. */
 	applier_hold(&a, 1);
 	ck_assert_int_eq(pthread_create(&thread, NULL, stop_main, &a), 0);
 	apply_swap(a.apply, on_swapped, &s);
@@ -426,22 +427,22 @@ END_TEST
 int main(void)
 {
 	const TTest *const tests[] = {
-	    hashes_are_kept_and_agree,
-	    hashes_tell_another_state,
+	    equal_states_have_equal_hashes,
+	    hashes_reveal_divergence,
 	    flush_has_a_deadline,
-	    what_is_durable_is_not_flushed_again,
-	    drained_queue_is_told_once,
+	    durable_index_is_not_flushed_again,
+	    drained_queue_is_reported_once,
 	    swap_takes_the_leaders_state,
 	    swap_drops_what_it_covers,
 	    swap_ends_the_open_group,
 	    swap_does_not_go_back,
-	    refused_copy_changes_nothing,
-	    swap_that_comes_too_late_is_told,
+	    refused_snapshot_changes_nothing,
+	    swap_during_shutdown_fails,
 	    the_first_reader_sees_what_is_executed,
-	    what_is_executed_touches_its_own_paths,
+	    entry_marks_only_its_paths,
 	    a_watcher_does_not_wait_for_a_group,
-	    changes_are_told_before_they_are_visible,
-	    old_changes_are_not_told,
+	    changes_are_buffered_before_commit,
+	    old_changes_are_dropped,
 	};
 
 	return RUN_TESTS_WITHIN("apply", on_open, on_close, tests);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Copies of the state from node to node, whatever happens on the way. With
- * SNAPSHOT_TCP over real links, without what only a fake one can do. */
+/* Tests of snapshot transfer under faults. SNAPSHOT_TCP selects the real
+ * transport and omits the tests that need the fake one. */
 #include <config.h>
 
 #include "lib/snapshots.h"
@@ -22,7 +22,7 @@
 
 static _Atomic bool is_full;
 
-/* In place of libc's, which others than those who write a copy have, too. */
+/* Overrides the libc function for the whole process. */
 ssize_t pwrite(int fd, const void *p, size_t len, off_t at)
 {
 	const struct iovec v = {
@@ -35,7 +35,7 @@ ssize_t pwrite(int fd, const void *p, size_t len, off_t at)
 	return pwritev(fd, &v, 1, at);
 }
 
-/* As raft does it: again and again. */
+/* Request the snapshot repeatedly, as the Raft thread does. */
 static void fetch(uint64_t from, uint64_t index)
 {
 	int64_t end = tally_clock_mono_ms() + COPIES_WAIT_MS;
@@ -82,14 +82,14 @@ START_TEST(fetch_brings_the_state)
 	ck_assert_uint_eq(metrics_get(METRIC_COPY_SENT_BYTES),
 	    metrics_get(METRIC_COPY_RECEIVED_BYTES));
 	ck_assert_uint_gt(atomic_load(&copies_leader->node.pins), 0);
-	/* the follower has said that it is done */
+	/* The follower has closed the snapshot. */
 	COPIES_UNTIL(copies_files(copies_leader, "copies") == 0);
 	ck_assert_uint_eq(
 	    copies_files(copies_follower, "state/" STORE_NEW_DIR), 0);
 	copies_fill(copies_leader, 301, 320);
 	copies_fill(copies_follower, 301, 320);
 	expect_equal(copies_leader);
-	/* raft asks until it has heard of it */
+	/* Raft repeats its request until it is notified. */
 	atomic_store(&copies_follower->node.applied, 0);
 	fetch(COPIES_LEADER, 300);
 	ck_assert_uint_eq(atomic_load(&copies_follower->node.applied), 320);
@@ -98,11 +98,11 @@ START_TEST(fetch_brings_the_state)
 END_TEST
 
 #ifndef SNAPSHOT_TCP
-/* --- on the way */
+/* --- network faults */
 
-static _Atomic unsigned ranges;    /* answered, and meddled with */
-static _Atomic unsigned cut_at;    /* after so many: cut; 0 = never */
-static _Atomic unsigned lose_each; /* one of so many; 0 = none */
+static _Atomic unsigned ranges;    /* replies seen */
+static _Atomic unsigned cut_at;    /* disconnect after this many; 0 = never */
+static _Atomic unsigned lose_each; /* every nth; 0 = none */
 static _Atomic unsigned flip_at;
 
 static void on_answer(uint16_t type, int *err, struct tally_buf *body)
@@ -133,11 +133,11 @@ static void meddle(unsigned cut, unsigned lose, unsigned flip)
 
 static void heal(void)
 {
-	fake_transport_on_answer(NULL); /* nobody cuts it again */
+	fake_transport_on_answer(NULL); /* no further disconnects */
 	fake_transport_cut(COPIES_LEADER, false);
 }
 
-/* Of 1000 entries, some megabytes have come when the leader is cut off. */
+/* Disconnect the leader after a few megabytes of a 1000-entry snapshot. */
 static void fetch_half(void)
 {
 	copies_fill(copies_leader, 1, 1000);
@@ -147,20 +147,20 @@ static void fetch_half(void)
 	COPIES_UNTIL(part_size() >= 3 << 20);
 }
 
-START_TEST(lost_answers_are_asked_for_again)
+START_TEST(lost_replies_are_retried)
 {
 	copies_fill(copies_leader, 1, 1000);
 	meddle(0, 3, 0);
 	fetch(COPIES_LEADER, 1000);
 	expect_equal(copies_leader);
 	ck_assert_uint_eq(metrics_get(METRIC_COPIES_FAILED), 0);
-	/* each range once, whatever was lost on the way */
+	/* Each range is received once despite the losses. */
 	ck_assert_uint_ge(metrics_get(METRIC_COPY_SENT_BYTES),
 	    metrics_get(METRIC_COPY_RECEIVED_BYTES) + (2 << 20));
 }
 END_TEST
 
-START_TEST(cut_connection_goes_on_where_it_was)
+START_TEST(transfer_resumes_after_disconnect)
 {
 	unsigned percent;
 
@@ -178,7 +178,7 @@ START_TEST(cut_connection_goes_on_where_it_was)
 }
 END_TEST
 
-START_TEST(restarted_client_goes_on_where_it_was)
+START_TEST(transfer_resumes_after_restart)
 {
 	uint64_t part;
 
@@ -200,7 +200,7 @@ START_TEST(restarted_client_goes_on_where_it_was)
 }
 END_TEST
 
-START_TEST(restarted_server_has_another_copy)
+START_TEST(restarted_server_has_a_new_snapshot)
 {
 	fetch_half();
 	copies_stop(COPIES_LEADER);
@@ -215,7 +215,7 @@ START_TEST(restarted_server_has_another_copy)
 }
 END_TEST
 
-START_TEST(part_that_nobody_needs_is_removed)
+START_TEST(abandoned_part_is_removed)
 {
 	copies_stop(COPIES_FOLLOWER);
 	copies_follower->keep_ms = 300;
@@ -231,7 +231,7 @@ START_TEST(part_that_nobody_needs_is_removed)
 }
 END_TEST
 
-START_TEST(copy_that_nobody_reads_is_removed)
+START_TEST(idle_snapshot_is_removed)
 {
 	copies_fill(copies_leader, 1, 10);
 	copies_stop(COPIES_LEADER);
@@ -248,7 +248,7 @@ START_TEST(copy_that_nobody_reads_is_removed)
 }
 END_TEST
 
-START_TEST(damaged_copy_is_not_used)
+START_TEST(corrupt_snapshot_is_not_used)
 {
 	const char *data = "state/" STORE_NEW_DIR "/data.mdb";
 	int dir = open(copies_follower->f.dir, O_RDONLY | O_DIRECTORY);
@@ -261,7 +261,7 @@ START_TEST(damaged_copy_is_not_used)
 	COPIES_UNTIL(copies_is_idle());
 	ck_assert_uint_eq(apply_visible(copies_follower->f.apply), 10);
 	ck_assert_uint_eq(part_size(), 0);
-	/* nor one that cannot be put in its place: it may not be on disk */
+	/* A snapshot that cannot be renamed is not used either. */
 	RUN_MUST(mkdirat(dir, data, 0700) == 0);
 	COPIES_UNTIL((snapshot_fetch(copies_follower->copy, COPIES_LEADER, 300),
 	    metrics_get(METRIC_COPIES_FAILED) == 2));
@@ -285,7 +285,7 @@ START_TEST(another_leader_takes_over)
 	meddle(2, 0, 0);
 	snapshot_fetch(copies_follower->copy, COPIES_LEADER, 300);
 	COPIES_UNTIL(atomic_load(&ranges) >= 2);
-	fake_transport_on_answer(NULL); /* but it stays cut */
+	fake_transport_on_answer(NULL); /* still disconnected */
 	fetch(COPIES_SPARE_LEADER, 305);
 	expect_equal(m);
 }
@@ -306,7 +306,7 @@ START_TEST(no_space_at_the_client)
 	COPIES_UNTIL(copies_is_idle());
 	ck_assert_uint_eq(part_size(), 0);
 	ck_assert_uint_eq(metrics_get(METRIC_COPY_RECEIVED_BYTES), 0);
-	/* not again and again */
+	/* Retries are delayed. */
 	for (int i = 0; i < 100; i++) {
 		snapshot_fetch(copies_follower->copy, COPIES_LEADER, 300);
 		copies_nap();
@@ -318,9 +318,8 @@ START_TEST(no_space_at_the_client)
 END_TEST
 
 #ifndef SNAPSHOT_TCP
-/* Some of it has come when another takes the space: what came is given up for
- * it, nothing else is, and it is tried again. */
-START_TEST(space_ends_in_the_middle)
+/* If the disk fills midway, only the partial file is deleted before a retry. */
+START_TEST(disk_fills_midway)
 {
 	copies_stop(COPIES_FOLLOWER);
 	copies_follower->full_ms = 500;
@@ -347,9 +346,9 @@ START_TEST(space_ends_in_the_middle)
 END_TEST
 
 #endif
-/* --- at the same time */
+/* --- concurrency */
 
-START_TEST(both_go_on_while_a_large_copy_is_fetched)
+START_TEST(transfer_blocks_neither_node)
 {
 	uint64_t next = 1001;
 	unsigned percent, during = 0;
@@ -363,7 +362,7 @@ START_TEST(both_go_on_while_a_large_copy_is_fetched)
 	COPIES_UNTIL(snapshot_is_fetching(copies_follower->copy, &percent));
 	while (snapshot_is_fetching(copies_follower->copy, &percent)) {
 		copies_fill(copies_leader, next, next);
-		/* something new each time, and less than the copy has */
+		/* Keep applying entries that the snapshot covers. */
 		ck_assert_int_eq(apply_flush(copies_follower->f.apply,
 				     2 + during % 900, COPIES_WAIT_MS),
 		    0);
@@ -410,15 +409,13 @@ int main(void)
 {
 	const TTest *const tests[] = {fetch_brings_the_state,
 #ifndef SNAPSHOT_TCP
-	    lost_answers_are_asked_for_again,
-	    cut_connection_goes_on_where_it_was,
-	    restarted_client_goes_on_where_it_was,
-	    restarted_server_has_another_copy,
-	    part_that_nobody_needs_is_removed,
-	    copy_that_nobody_reads_is_removed, damaged_copy_is_not_used,
-	    another_leader_takes_over, space_ends_in_the_middle,
+	    lost_replies_are_retried, transfer_resumes_after_disconnect,
+	    transfer_resumes_after_restart, restarted_server_has_a_new_snapshot,
+	    abandoned_part_is_removed, idle_snapshot_is_removed,
+	    corrupt_snapshot_is_not_used, another_leader_takes_over,
+	    disk_fills_midway,
 #endif
-	    no_space_at_the_client, both_go_on_while_a_large_copy_is_fetched,
+	    no_space_at_the_client, transfer_blocks_neither_node,
 	    either_may_stop_at_any_time};
 
 	if (sodium_init() < 0)

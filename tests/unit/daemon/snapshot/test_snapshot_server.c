@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Copies of the state as a node serves them to whoever asks. With SNAPSHOT_TCP over
- * real links, without what only a fake one can do. */
+/* Tests of serving snapshots. SNAPSHOT_TCP selects the real transport and omits
+ * the tests that need the fake one. */
 #include <config.h>
 
 #include "lib/snapshots.h"
@@ -18,13 +18,13 @@
 #include "lib/run.h"
 #include "daemon/metrics/metrics.h"
 
-static unsigned asker; /* who asks */
+static unsigned asker; /* the requester */
 
 static pthread_mutex_t watch = PTHREAD_MUTEX_INITIALIZER;
-static pthread_t removed_by; /* who unlinked the last copy */
+static pthread_t removed_by; /* thread that unlinked the last snapshot */
 static unsigned removed;
 
-/* In place of libc's. */
+/* Overrides the libc function. */
 int unlink(const char *path)
 {
 	if (strstr(path, "/copies/")) {
@@ -74,7 +74,7 @@ static unsigned count_told(void)
 	return n;
 }
 
-/* From now on another one asks, who has only a link. */
+/* Switch to another requester, which has only a transport. */
 static void ask_as(unsigned id)
 {
 	if (!copies_members[id].link)
@@ -123,7 +123,7 @@ static void expect_range(uint64_t copy, uint64_t offset, uint32_t len, int err)
 	ck_assert_int_eq(ask_range(MSG_COPY_READ, copy, offset, len), err);
 }
 
-START_TEST(who_asks_at_once_shares_a_copy)
+START_TEST(concurrent_requests_share_a_snapshot)
 {
 	struct msg_copy first;
 
@@ -141,12 +141,12 @@ START_TEST(who_asks_at_once_shares_a_copy)
 	ck_assert_uint_eq(last_open.index, 110);
 	ck_assert_uint_eq(metrics_get(METRIC_COPIES_MADE), 2);
 	ck_assert_int_eq(ask_range(MSG_COPY_CLOSE, last_open.copy, 0, 0), 0);
-	/* two have opened the first one */
+	/* Two peers use the first snapshot. */
 	ask_as(COPIES_FOLLOWER);
 	ck_assert_int_eq(ask_range(MSG_COPY_CLOSE, first.copy, 0, 0), 0);
 	COPIES_UNTIL(copies_files(copies_leader, "copies") == 1);
 	expect_range(first.copy, 0, 1, 0);
-	/* opening another one is letting go of the last one */
+	/* Opening a snapshot releases the previous one. */
 	ask_as(4);
 	copies_fill(copies_leader, 111, 111);
 	ck_assert_int_eq(ask_open(111), 0);
@@ -191,7 +191,7 @@ START_TEST(bad_requests_are_refused)
 }
 END_TEST
 
-START_TEST(there_are_so_many_copies_at_most)
+START_TEST(snapshot_count_is_limited)
 {
 	const unsigned first = COPIES_FOLLOWER + 1;
 
@@ -214,8 +214,8 @@ START_TEST(there_are_so_many_copies_at_most)
 }
 END_TEST
 
-/* Heartbeats wait for P, and P for nothing. */
-START_TEST(copies_are_not_removed_on_p)
+/* The peer thread carries heartbeats and must never block. */
+START_TEST(peer_thread_does_not_unlink)
 {
 	copies_fill(copies_leader, 1, 10);
 	ask_as(4);
@@ -227,7 +227,7 @@ START_TEST(copies_are_not_removed_on_p)
 }
 END_TEST
 
-START_TEST(who_comes_again_and_again_has_one_copy)
+START_TEST(peer_holds_one_snapshot)
 {
 	copies_fill(copies_leader, 1, 10);
 	for (unsigned i = 0; i < 2 * SNAPSHOT_SERVED_MAX; i++) {
@@ -246,7 +246,7 @@ START_TEST(too_many_ranges_are_refused)
 	    .timeout_ms = COPIES_WAIT_MS,
 	    .cb = on_told};
 	struct tally_buf body;
-	unsigned before, asked = 40 * SNAPSHOT_READS_MAX;
+	unsigned before, requested = 40 * SNAPSHOT_READS_MAX;
 
 	copies_fill(copies_leader, 1, 300);
 	ck_assert_int_eq(ask_open(300), 0);
@@ -255,17 +255,17 @@ START_TEST(too_many_ranges_are_refused)
 	msg_range_encode(&m, &body);
 	lc.body = tally_buf_bytes(&body);
 	before = count_told();
-	for (unsigned i = 0; i < asked; i++)
+	for (unsigned i = 0; i < requested; i++)
 		transport_call(copies_follower->link, &lc);
-	COPIES_UNTIL(count_told() == before + asked);
+	COPIES_UNTIL(count_told() == before + requested);
 	ck_assert_uint_lt(metrics_get(METRIC_COPY_SENT_BYTES),
-	    (uint64_t)asked * SNAPSHOT_READ_MAX);
+	    (uint64_t)requested * SNAPSHOT_READ_MAX);
 	expect_range(m.copy, 0, 1, 0);
 	tally_buf_fini(&body);
 }
 END_TEST
 
-START_TEST(old_copies_are_removed_at_the_start)
+START_TEST(leftovers_are_removed_at_start)
 {
 	char path[4096];
 
@@ -302,10 +302,10 @@ static void on_open(void)
 
 int main(void)
 {
-	const TTest *const tests[] = {who_asks_at_once_shares_a_copy,
-	    bad_requests_are_refused, there_are_so_many_copies_at_most,
-	    copies_are_not_removed_on_p, who_comes_again_and_again_has_one_copy,
-	    too_many_ranges_are_refused, old_copies_are_removed_at_the_start,
+	const TTest *const tests[] = {concurrent_requests_share_a_snapshot,
+	    bad_requests_are_refused, snapshot_count_is_limited,
+	    peer_thread_does_not_unlink, peer_holds_one_snapshot,
+	    too_many_ranges_are_refused, leftovers_are_removed_at_start,
 	    no_space_at_the_server};
 
 	if (sodium_init() < 0)

@@ -10,7 +10,7 @@
 
 #include "lib/run.h"
 
-/* Chunk files: written, read, damaged, collected. */
+/* Tests of writing, verifying and collecting chunk files. */
 
 static char *dir;
 static struct chunks *c;
@@ -67,12 +67,12 @@ static void path_of(const uint8_t *hash, char out[256])
 	(void)snprintf(out, 256, "%s/%.2s/%s", dir, hex, hex + 2);
 }
 
-START_TEST(what_is_stored_reads_back)
+START_TEST(stored_chunk_reads_back)
 {
 	ck_assert_int_eq(get(one, "one"), TALLY_ENOTFOUND);
 	ck_assert(!chunk_touch(c, one));
 	ck_assert_int_eq(put(one, "one"), 0);
-	ck_assert_int_eq(put(one, "one"), 0); /* twice is as good as once */
+	ck_assert_int_eq(put(one, "one"), 0); /* Writing is idempotent. */
 	ck_assert(chunk_touch(c, one));
 	chunks_close(c);
 	c = open_chunks(0);
@@ -102,7 +102,7 @@ START_TEST(a_full_chunk_fits_and_no_more)
 }
 END_TEST
 
-START_TEST(damage_is_found_and_mended)
+START_TEST(corruption_is_detected_and_repaired)
 {
 	char path[256];
 	FILE *f;
@@ -121,7 +121,7 @@ START_TEST(damage_is_found_and_mended)
 }
 END_TEST
 
-START_TEST(a_full_disk_takes_none)
+START_TEST(full_disk_refuses_chunks)
 {
 	chunks_close(c);
 	c = open_chunks(UINT64_MAX / 2);
@@ -139,7 +139,7 @@ static struct chunk_stats collect(
 	return s;
 }
 
-START_TEST(what_is_unused_goes_after_its_grace)
+START_TEST(unused_chunk_is_collected_after_grace)
 {
 	struct chunk_stats s;
 	tally_msec began;
@@ -151,7 +151,7 @@ START_TEST(what_is_unused_goes_after_its_grace)
 	ck_assert_uint_eq(s.chunks, 2);
 	ck_assert_uint_eq(s.bytes, 6);
 	ck_assert_uint_eq(s.unused, 1);
-	ck_assert_uint_eq(s.removed, 0); /* only just seen */
+	ck_assert_uint_eq(s.removed, 0); /* the grace period has just started */
 	do
 		s = collect(two, 1, 50);
 	while (s.removed == 0);
@@ -161,7 +161,7 @@ START_TEST(what_is_unused_goes_after_its_grace)
 }
 END_TEST
 
-START_TEST(a_touch_begins_the_grace_anew)
+START_TEST(touch_restarts_grace)
 {
 	tally_msec touched = 0;
 
@@ -199,10 +199,10 @@ END_TEST
 
 int main(void)
 {
-	const TTest *const tests[] = {what_is_stored_reads_back,
-	    a_full_chunk_fits_and_no_more, damage_is_found_and_mended,
-	    a_full_disk_takes_none, what_is_unused_goes_after_its_grace,
-	    a_touch_begins_the_grace_anew, hashes_are_sorted_once};
+	const TTest *const tests[] = {stored_chunk_reads_back,
+	    a_full_chunk_fits_and_no_more, corruption_is_detected_and_repaired,
+	    full_disk_refuses_chunks, unused_chunk_is_collected_after_grace,
+	    touch_restarts_grace, hashes_are_sorted_once};
 
 	return RUN_TESTS_WITHIN("chunk", on_open, on_close, tests);
 }

@@ -16,8 +16,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-/* Directories as libraft itself makes them, left by a process that ends in the
- * middle of it, or orderly; then bytes are changed. */
+/* Tests of the scanner on intact and corrupted directories written by
+ * libraft. */
 
 enum { ENTRY_LEN = 64, DESC_LEN = 48 };
 
@@ -34,7 +34,7 @@ static void close_dir(void)
 	free(dir);
 }
 
-/* --- a server of its own */
+/* --- a libraft server */
 
 struct server {
 	struct raft_uv_transport net;
@@ -45,7 +45,7 @@ struct server {
 	struct raft_apply req;
 	unsigned left;
 	bool is_orderly;     /* closed, not killed */
-	bool has_to_compact; /* does not end before a snapshot is there */
+	bool has_to_compact; /* run until a snapshot exists */
 };
 
 static int net_init(
@@ -180,8 +180,7 @@ static int server_main(unsigned n, unsigned threshold, bool is_orderly)
 	return 0;
 }
 
-/* A process runs a server that takes n entries, and more until it has a
- * snapshot, if the threshold is smaller. */
+/* Append n entries in a child process, and more if a snapshot is awaited. */
 static void make_log(unsigned n, unsigned threshold, bool is_orderly)
 {
 	pid_t pid = fork();
@@ -203,7 +202,7 @@ static struct raftdir scan(void)
 	return d;
 }
 
-/* The path of the first file that begins so. */
+/* Return the path of the first file with this prefix. */
 static const char *find(const char *prefix, bool is_closed)
 {
 	static char path[512];
@@ -229,7 +228,7 @@ static void meta_path(char out[512], const struct raftdir_snapshot *s)
 	    s->term, s->index, s->timestamp);
 }
 
-/* Segments that were allocated in advance are long to read. */
+/* Preallocated segments are slow to scan. */
 static void remove_unused(void)
 {
 	char path[512];
@@ -251,7 +250,7 @@ static void flip(const char *path, off_t at)
 	(void)close(fd);
 }
 
-/* --- */
+/* --- tests */
 
 START_TEST(an_empty_directory_has_nothing)
 {
@@ -263,7 +262,7 @@ START_TEST(an_empty_directory_has_nothing)
 }
 END_TEST
 
-START_TEST(no_directory_is_told)
+START_TEST(missing_directory_is_reported)
 {
 	struct tally_errmsg msg;
 	struct raftdir d;
@@ -406,7 +405,7 @@ START_TEST(a_missing_segment_is_damage)
 }
 END_TEST
 
-START_TEST(a_flipped_byte_of_metadata_is_told)
+START_TEST(corrupt_metadata_is_reported)
 {
 	struct raftdir d;
 
@@ -418,7 +417,7 @@ START_TEST(a_flipped_byte_of_metadata_is_told)
 }
 END_TEST
 
-START_TEST(a_flipped_byte_of_a_snapshot_is_told)
+START_TEST(corrupt_snapshot_is_reported)
 {
 	struct raftdir d;
 	char path[512];
@@ -440,7 +439,7 @@ START_TEST(a_flipped_byte_of_a_snapshot_is_told)
 END_TEST
 
 /* libraft names .meta first; a crash can come before the data has its name. */
-START_TEST(a_snapshot_that_was_being_written_is_none)
+START_TEST(incomplete_snapshot_is_ignored)
 {
 	struct raftdir d, was;
 	char path[512], begun[512];
@@ -455,11 +454,11 @@ START_TEST(a_snapshot_that_was_being_written_is_none)
 	ck_assert_msg(d.state == RAFTDIR_SOUND, "%s: %s", d.file, d.why);
 	ck_assert_uint_eq(d.snapshot.index, was.snapshot.index - 1);
 	ck_assert_uint_eq(d.n_snapshots, was.n_snapshots);
-	make_log(1, 1000, true); /* libraft sees it so, too */
+	make_log(1, 1000, true); /* libraft agrees. */
 }
 END_TEST
 
-START_TEST(recover_leaves_this_node_alone)
+START_TEST(recover_leaves_one_member)
 {
 	struct tally_errmsg msg;
 	struct raftdir d, was;
@@ -478,7 +477,7 @@ START_TEST(recover_leaves_this_node_alone)
 }
 END_TEST
 
-START_TEST(snapshots_are_patched_where_they_say_so)
+START_TEST(only_matching_snapshots_are_patched)
 {
 	struct tally_errmsg msg;
 	struct raftdir d;
@@ -495,22 +494,20 @@ START_TEST(snapshots_are_patched_where_they_say_so)
 	ck_assert_int_eq(d.snapshot.data[24], 'y');
 	ck_assert_int_eq(d.snapshot.data[23], 'd');
 	ck_assert_uint_eq(d.snapshot.len, DESC_LEN);
-	make_log(1, 1000, true); /* libraft takes it, too */
+	make_log(1, 1000, true); /* libraft accepts the result. */
 }
 END_TEST
 
 int main(void)
 {
 	const TTest *tests[] = {an_empty_directory_has_nothing,
-	    no_directory_is_told, a_killed_server_left_a_sound_log,
+	    missing_directory_is_reported, a_killed_server_left_a_sound_log,
 	    a_closed_server_left_closed_segments,
 	    a_snapshot_has_the_configuration, a_torn_tail_is_no_damage,
 	    every_flipped_byte_of_a_closed_segment_is_damage,
-	    a_missing_segment_is_damage, a_flipped_byte_of_metadata_is_told,
-	    a_flipped_byte_of_a_snapshot_is_told,
-	    a_snapshot_that_was_being_written_is_none,
-	    recover_leaves_this_node_alone,
-	    snapshots_are_patched_where_they_say_so};
+	    a_missing_segment_is_damage, corrupt_metadata_is_reported,
+	    corrupt_snapshot_is_reported, incomplete_snapshot_is_ignored,
+	    recover_leaves_one_member, only_matching_snapshots_are_patched};
 
 	return RUN_TESTS_WITHIN("raftdir", open_dir, close_dir, tests);
 }

@@ -13,7 +13,7 @@
 
 #include "lib/run.h"
 
-/* The database of a node: transactions, undo, readers, formats. */
+/* Tests of transactions, savepoints, readers and the store format. */
 
 static char *dir;
 static struct store *s;
@@ -218,7 +218,7 @@ START_TEST(the_hash_does_not_depend_on_order)
 	put(t, STORE_ENTRY, "b", "2");
 	put(t, STORE_ENTRY, "a", "1");
 	ck_assert(state_hash_eq(&h, &store_state(t)->hash));
-	/* which byte belongs to key and which to value matters */
+	/* The boundary between key and value is part of the hash. */
 	del(t, STORE_ENTRY, "a");
 	put(t, STORE_ENTRY, "a1", "");
 	ck_assert(!state_hash_eq(&h, &store_state(t)->hash));
@@ -295,7 +295,7 @@ START_TEST(readers_see_one_state_until_they_renew)
 }
 END_TEST
 
-/* A reader that stays pins pages; a reset one does not. */
+/* An open reader pins pages; a reset one does not. */
 START_TEST(a_reset_reader_pins_nothing)
 {
 	static char big[100000];
@@ -452,7 +452,7 @@ START_TEST(a_full_store_keeps_what_it_has)
 }
 END_TEST
 
-/* What is deleted counts no longer, though the file keeps its size. */
+/* Deletes reduce the live size, but not the file size. */
 START_TEST(live_bytes_follow_deletes)
 {
 	static char big[100000];
@@ -574,7 +574,7 @@ START_TEST(a_file_that_is_no_store_is_refused)
 }
 END_TEST
 
-START_TEST(a_missing_store_is_not_made_unasked)
+START_TEST(missing_store_is_not_created)
 {
 	struct store_opts opts = {.map_bytes = 1 << 20};
 	char path[600];
@@ -608,8 +608,7 @@ int main(void)
 	    a_failure_within_a_savepoint_sticks, a_full_store_keeps_what_it_has,
 	    live_bytes_follow_deletes, dirty_bytes_are_counted,
 	    a_newer_format_is_refused_by_name, a_damaged_meta_record_is_refused,
-	    a_file_that_is_no_store_is_refused,
-	    a_missing_store_is_not_made_unasked};
+	    a_file_that_is_no_store_is_refused, missing_store_is_not_created};
 
 	return RUN_TESTS_WITHIN("store", on_open, on_close, tests);
 }

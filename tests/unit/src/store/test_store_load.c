@@ -13,7 +13,7 @@
 #include "lib/audit.h"
 #include "wire/path.h"
 
-/* A whole state loaded into a new directory, and stores of older programs. */
+/* Tests of bulk loading and of the golden store file. */
 
 static struct tfsm f;
 static char *dir; /* of the new store */
@@ -34,7 +34,7 @@ static void on_close(void)
 	free(dir);
 }
 
-/* A store with some of everything; the same each time. */
+/* Fill the store deterministically with every kind of record. */
 static void fill(void)
 {
 	struct cmd ops[] = {tfsm_op_value(CMD_SET, "a/b/c", "value"),
@@ -123,7 +123,7 @@ START_TEST(a_loaded_store_has_the_same_hash)
 	ck_assert_uint_eq(is.next_ino, was.next_ino);
 	ck_assert_uint_eq(is.next_tenant, was.next_tenant);
 	ck_assert_int_eq(is.clock_ns, was.clock_ns);
-	/* behind all that can have been since, and is not in it */
+	/* Beyond any revision issued since the backup. */
 	us = (uint64_t)(began_ns - was.clock_ns) / 1000;
 	if (us > ten_years_us)
 		us = ten_years_us;
@@ -155,8 +155,8 @@ static int on_block(uint64_t begin, const struct entry *block, void *arg)
 	return 0;
 }
 
-/* Clients have read what came after a backup: its numbers are gone, too. */
-START_TEST(numbers_of_events_do_not_come_again)
+/* Event positions issued after the backup must not be reused. */
+START_TEST(event_positions_are_not_reused)
 {
 	const struct tally_bytes t1 = tally_bytes_str("t1");
 	struct query_scope scope;
@@ -196,8 +196,8 @@ START_TEST(numbers_of_events_do_not_come_again)
 }
 END_TEST
 
-/* What was loaded goes on like the original. */
-START_TEST(a_loaded_store_goes_on)
+/* A loaded store behaves like the original. */
+START_TEST(loaded_store_accepts_writes)
 {
 	struct cmd expire = tfsm_op(CMD_EXPIRE, "");
 	struct query_limits was, is;
@@ -256,7 +256,7 @@ static int load_node(const char *path, uint32_t tenant, const struct entry *e)
 	return err;
 }
 
-/* More than one transaction should hold: it commits in between. */
+/* A large load commits several times. */
 START_TEST(a_large_state_loads_in_parts)
 {
 	static uint8_t big[1 << 20];
@@ -296,7 +296,7 @@ START_TEST(records_must_ascend)
 }
 END_TEST
 
-/* What no state machine wrote, a backup cannot bring in. */
+/* Records that the state machine cannot produce are rejected. */
 START_TEST(malformed_records_are_refused)
 {
 	static const char *const bad[] = {"/", "a/", "a//b", "..", "a/../b"};
@@ -351,7 +351,7 @@ START_TEST(a_used_directory_is_refused)
 }
 END_TEST
 
-/* --- stores that older programs have written */
+/* --- golden file */
 
 static const char old_store[] = TEST_DATA "/store-1.mdb";
 
@@ -386,7 +386,7 @@ static void snapshot_file(const char *from, const char *to)
 	ck_assert_int_eq(fclose(out), 0);
 }
 
-START_TEST(an_old_store_opens_and_goes_on)
+START_TEST(golden_store_is_usable)
 {
 	const char *mode = getenv("TALLY_GOLDEN");
 	struct store_state fresh, old;
@@ -420,10 +420,10 @@ END_TEST
 int main(void)
 {
 	const TTest *tests[] = {a_loaded_store_has_the_same_hash,
-	    numbers_of_events_do_not_come_again, a_loaded_store_goes_on,
+	    event_positions_are_not_reused, loaded_store_accepts_writes,
 	    an_empty_state_loads, a_large_state_loads_in_parts,
 	    records_must_ascend, malformed_records_are_refused,
-	    a_used_directory_is_refused, an_old_store_opens_and_goes_on};
+	    a_used_directory_is_refused, golden_store_is_usable};
 
 	return RUN_TESTS_WITHIN("store_load", on_open, on_close, tests);
 }

@@ -16,10 +16,10 @@
 #include "base/clock.h"
 #include "lib/run.h"
 
-/* Copies of a store, and going on with one while others read. */
+/* Tests of creating snapshots and installing them under concurrent readers. */
 
-static char *top;      /* everything is below it */
-static char dir[4096]; /* of s, the one that is behind */
+static char *top;      /* temporary directory */
+static char dir[4096]; /* directory of the lagging store s */
 static char file[4096];
 static struct store *s;
 static struct store *leader;
@@ -111,7 +111,7 @@ static int on_bytes(const void *p, size_t len, void *arg)
 	return write(*fd, p, len) == (ssize_t)len ? 0 : TALLY_EIO;
 }
 
-/* What a client leaves: the copy, complete, where a swap looks for it. */
+/* Stage a complete snapshot for store_swap. */
 static void fetch_as(struct store *from, bool is_compact, const char *to)
 {
 	int fd = open(to, O_CREAT | O_TRUNC | O_WRONLY, 0600);
@@ -265,7 +265,7 @@ START_TEST(open_writer_is_aborted_afterwards)
 }
 END_TEST
 
-START_TEST(counters_are_of_the_present_one)
+START_TEST(counters_follow_the_swap)
 {
 	uint64_t before = store_used_bytes(s);
 
@@ -340,7 +340,7 @@ START_TEST(garbage_is_refused)
 }
 END_TEST
 
-START_TEST(cut_copy_is_refused)
+START_TEST(truncated_snapshot_is_refused)
 {
 	struct stat st;
 
@@ -359,7 +359,7 @@ START_TEST(empty_file_is_refused)
 }
 END_TEST
 
-/* The process may end at any point: what is there then. */
+/* Crashes at each step of a swap. */
 
 START_TEST(crash_before_the_swap)
 {
@@ -374,7 +374,8 @@ START_TEST(crash_before_the_swap)
 	ck_assert(store_has(s, "old"));
 	ck_assert(!store_has(s, "new"));
 	ck_assert(!is_there(file));
-	ck_assert(is_there(part)); /* a half copy may be gone on with */
+	ck_assert(
+	    is_there(part)); /* A partial download is retained for resuming. */
 }
 END_TEST
 
@@ -410,7 +411,7 @@ static int on_cancel(const void *p, size_t len, void *arg)
 	return 0;
 }
 
-START_TEST(copy_can_be_ended)
+START_TEST(copy_can_be_cancelled)
 {
 	char *value = malloc(1 << 20);
 	struct store_txn *t;
@@ -440,7 +441,7 @@ START_TEST(copy_can_be_ended)
 }
 END_TEST
 
-/* Both meta pages promise one page more than anything refers to. */
+/* Leak a page by raising the last page number in both meta pages. */
 static void lose_page(const char *data)
 {
 	enum { PAGE = 4096, LAST_PG = 16 + 24 + 96 };
@@ -500,7 +501,7 @@ END_TEST
 
 static _Atomic bool stop;
 
-/* One by one, reset and renewed: what is seen never goes back. */
+/* A reader that is reset and renewed never sees an older state. */
 static void *read_main(void *arg)
 {
 	uint64_t seen = 0;
@@ -548,7 +549,7 @@ END_TEST
 
 static _Atomic int commits;
 
-/* Holds up the copy until others have committed. */
+/* Block the copy until the writer has committed. */
 static int on_slow(const void *p, size_t len, void *arg)
 {
 	struct timespec t = {.tv_nsec = 1000000};
@@ -592,16 +593,16 @@ int main(void)
 	    open_reader_keeps_the_old_state,
 	    reset_reader_holds_nothing,
 	    open_writer_is_aborted_afterwards,
-	    counters_are_of_the_present_one,
+	    counters_follow_the_swap,
 	    other_cluster_is_refused,
 	    copy_that_is_not_newer_is_refused,
 	    missing_copy_is_refused,
 	    garbage_is_refused,
-	    cut_copy_is_refused,
+	    truncated_snapshot_is_refused,
 	    empty_file_is_refused,
 	    crash_before_the_swap,
 	    crash_between_the_renames,
-	    copy_can_be_ended,
+	    copy_can_be_cancelled,
 	    lost_pages_are_copied_too,
 	    cluster_id_is_set_once,
 	    readers_and_swaps,
