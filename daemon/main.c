@@ -1,12 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * tallyd: start and stop order. Store, peer link, state machine thread, raft,
- * copies, peers, HTTP; and back. Start is always recovery; a stop is a drained
- * start of the next.
+/* Startup and shutdown order of tallyd: store, peer transport, apply thread,
+ * Raft, snapshot transfer, cluster services, HTTP. Shutdown runs in reverse.
+ * Every start performs crash recovery.
  *
- * A node that is to join a cluster listens for HTTP first, so that it can be
- * asked how it is, and goes on when a member has taken it in.
- */
+ * A joining node listens for HTTP first, so that it can report its status, and
+ * starts the other parts once the cluster has admitted it. */
 #include <config.h>
 
 #include <inttypes.h>
@@ -19,6 +17,7 @@
 #include <string.h>
 #include <sys/resource.h>
 #include <unistd.h>
+#include <errno.h>
 
 #include "daemon/api/api.h"
 #include "base/clock.h"
@@ -42,6 +41,8 @@ enum {
 	EXIT_USAGE = 2,
 	MAIN_MAP_EXTRA = 1 << 30,
 	MAIN_RELOAD_MAX = 65536,
+	MAIN_SECRET_WAIT_MS = 10000,
+	MAIN_SECRET_POLL_MS = 50,
 	MAIN_BLOBS_FREE = 4, /* times min_free_bytes */
 };
 
@@ -53,8 +54,8 @@ struct daemon {
 	uv_signal_t sighup;
 	int argc;
 	char **argv;
-	uv_async_t joined; /* from the joiner */
-	uv_async_t left;   /* from R: leadership was handed over */
+	uv_async_t joined; /* signalled by the join thread */
+	uv_async_t left;   /* signalled after the leadership transfer */
 	char *state_dir;
 	char *raft_dir;
 	int lock_fd;
@@ -63,26 +64,26 @@ struct daemon {
 	struct store *store;
 	struct apply *apply;
 	struct api *api;
-	_Atomic(struct node *) node; /* P looks at these three, too */
+	_Atomic(struct node *) node; /* the peer thread reads these four */
 	_Atomic(struct peer *) peer;
 	_Atomic(struct snapshot *) copy;
 	_Atomic(struct blob *) blob;
 
-	/* with peers */
+	/* Set only when the node has a peer address. */
 	uint8_t *secret;
 	uint8_t *old_secret; /* NULL: none */
 	struct transport *link;
 	char advertise[TRANSPORT_ADDRESS_MAX];
-	bool is_joining; /* not known to be a voter yet */
-	bool is_guest;   /* no cluster has taken it in yet */
+	bool is_joining; /* has not reached its final role yet */
+	bool is_guest;   /* not admitted to a cluster yet */
 	pthread_t joiner;
 	char **join;
-	struct msg_joined told; /* by who took it in */
+	struct msg_joined told; /* the leader's response */
 	int join_err;
 	struct tally_errmsg join_msg;
 };
 
-/* Also for the API. */
+/* Reload the configuration, on SIGHUP or an API request. */
 static int on_reload(void *arg, struct tally_buf *out, struct tally_errmsg *msg)
 {
 	struct daemon *d = arg;
@@ -90,15 +91,16 @@ static int on_reload(void *arg, struct tally_buf *out, struct tally_errmsg *msg)
 
 	(void)notify_send("RELOADING=1");
 	err = conf_reload(&d->conf, d->argc, d->argv, out, msg);
-	if (!err) /* they may be new ones in the same files */
+	if (!err) /* the certificate files may have been replaced */
 		err = api_tls(d->api, msg);
 	tally_log_setup(d->conf.log.level, d->conf.log.format);
 	tally_buf_u8(out, 0);
 	if (err)
-		tally_log(TALLY_LOG_ERROR, "the configuration stays as it was",
+		tally_log(TALLY_LOG_ERROR,
+		    "reload failed; keeping the previous configuration",
 		    F_STR("reason", msg->text), F_END);
 	else
-		tally_log(TALLY_LOG_INFO, "configuration read again",
+		tally_log(TALLY_LOG_INFO, "configuration reloaded",
 		    F_STR("result", out->p), F_END);
 	out->len--;
 	(void)notify_send("READY=1");
@@ -128,7 +130,8 @@ static int main_store(struct daemon *d, struct tally_errmsg *msg)
 	    .arg = d};
 	int err;
 
-	/* records, page overhead, feed and what readers pin */
+	/* Allow for page overhead, the change feed and pages pinned by
+	 * readers. */
 	so.map_bytes = 3 * d->conf.max_store_bytes + MAIN_MAP_EXTRA;
 	err = store_open(d->state_dir, &so, &d->store, msg);
 	if (err)
@@ -155,14 +158,14 @@ static int main_apply(struct daemon *d, struct tally_errmsg *msg)
 		   : 0;
 }
 
-/* --- what R asks of the peers */
+/* --- Raft thread callbacks */
 
 static void on_behind(uint64_t leader_id, uint64_t index, void *arg)
 {
 	struct daemon *d = arg;
 	struct snapshot *copy = atomic_load(&d->copy);
 
-	if (copy) /* else raft asks again */
+	if (copy) /* otherwise Raft repeats the request */
 		snapshot_fetch(copy, leader_id, index);
 }
 
@@ -222,7 +225,7 @@ static int main_raft(struct daemon *d, struct tally_errmsg *msg)
 	return err;
 }
 
-/* --- the peer link */
+/* --- peer transport */
 
 static void on_link_request(struct transport_req *r, void *arg)
 {
@@ -253,7 +256,7 @@ static void on_link_raft(uint64_t peer_id, int fd, void *arg)
 		(void)close(fd);
 }
 
-/* Can others connect to the host of this address? */
+/* Return false if the first host bytes of address are a wildcard. */
 static bool main_is_specific(const char *address, size_t host)
 {
 	static const char *const any[] = {"0.0.0.0", "[::]", "*"};
@@ -265,7 +268,8 @@ static bool main_is_specific(const char *address, size_t host)
 	return true;
 }
 
-/* What the others are told: ":PORT" if they must see for themselves. */
+/* Choose the advertised address. With ":PORT", peers use the source address of
+ * this node's connections as the host. */
 static void main_advertise(struct daemon *d)
 {
 	const char *listen = d->conf.listen.peer;
@@ -282,6 +286,21 @@ static void main_advertise(struct daemon *d)
 		    d->conf.advertise);
 	else if (!main_is_specific(listen, (size_t)host))
 		(void)snprintf(d->advertise, sizeof(d->advertise), ":%u", port);
+}
+
+/* The first node creates the secret file, so a joiner started at the same
+ * moment may not find it yet. */
+static void main_wait_for_secret(const char *file)
+{
+	int64_t deadline_ms = tally_clock_mono_ms() + MAIN_SECRET_WAIT_MS;
+
+	if (access(file, F_OK) == 0 || errno != ENOENT)
+		return;
+	tally_log(TALLY_LOG_INFO, "waiting for the secret file to appear",
+	    F_STR("file", file), F_U64("timeout_ms", MAIN_SECRET_WAIT_MS),
+	    F_END);
+	while (access(file, F_OK) < 0 && tally_clock_mono_ms() < deadline_ms)
+		uv_sleep(MAIN_SECRET_POLL_MS);
 }
 
 static int main_link(struct daemon *d, struct tally_errmsg *msg)
@@ -313,7 +332,7 @@ static int main_link(struct daemon *d, struct tally_errmsg *msg)
 	return err;
 }
 
-/* By a log, or restored. */
+/* Return true if the store has applied log entries or was restored. */
 static bool main_has_state(struct daemon *d)
 {
 	struct store_txn *t;
@@ -326,8 +345,8 @@ static bool main_has_state(struct daemon *d)
 	return has;
 }
 
-/* Is there something that no cluster has given it? The first one that takes a
- * node in leaves DIR/peers, before there is a log. */
+/* Return true if the directory holds data that did not come from a cluster.
+ * Admission writes DIR/peers before the log is created. */
 static bool main_is_own(struct daemon *d, bool has_log)
 {
 	char *peers = data_dir_path(d->conf.data_dir, "peers");
@@ -337,8 +356,8 @@ static bool main_is_own(struct daemon *d, bool has_log)
 	return has_log ? !is_member : main_has_state(d);
 }
 
-/* Has it to ask to be taken in? A node without its log has forgotten what it
- * promised, so it must not come back as the one it was. */
+/* Decide whether to join. A node that lost its log has lost its votes and
+ * acknowledgements, so it must not return under the same id. */
 static int main_plan(struct daemon *d, struct tally_errmsg *msg)
 {
 	const char *dir = d->conf.data_dir;
@@ -356,9 +375,9 @@ static int main_plan(struct daemon *d, struct tally_errmsg *msg)
 		return 0;
 	if (main_is_own(d, has_log))
 		return tally_fail(msg, TALLY_EMEMBER,
-		    "%s has a state of its own: a node joins with a new data "
-		    "directory (one that was restored is the first node of a "
-		    "new cluster, without --join)",
+		    "%s already holds data of its own; join with an empty data "
+		    "directory (start a restored directory without --join, as "
+		    "the first node of a new cluster)",
 		    dir);
 	d->is_joining = true;
 	d->is_guest = !has_log;
@@ -411,7 +430,8 @@ static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
 	    .peer = d->peer,
 	    .id = d->node_id,
 	    .dir = dir,
-	    /* what is deleted of them stays for a while: all else goes on */
+	    /* Refuse blobs before other writes: deleted chunks are freed
+	     * late. */
 	    .min_free_bytes = MAIN_BLOBS_FREE * d->conf.min_free_bytes,
 	    .grace_s = d->conf.blobs.grace_s,
 	    .scrub_s = d->conf.blobs.scrub_s,
@@ -426,7 +446,7 @@ static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
 	return err;
 }
 
-/* Everything behind the store and the link. */
+/* Start the parts that depend on the store and the transport. */
 static int main_run(struct daemon *d, struct tally_errmsg *msg)
 {
 	struct api_parts parts;
@@ -456,7 +476,7 @@ _Noreturn static void main_fail(const struct tally_errmsg *msg)
 	tally_log(
 	    TALLY_LOG_ERROR, "cannot start", F_STR("reason", msg->text), F_END);
 	(void)fprintf(stderr, "tallyd: %s\n", msg->text);
-	/* threads may run: without what libuv does at an exit */
+	/* Other threads may be running, so skip libuv's exit handlers. */
 	_exit(EXIT_CANNOT);
 }
 
@@ -488,7 +508,7 @@ static void on_joined(uv_async_t *h)
 		err = store_set_cluster_id(d->store, d->told.cluster);
 		if (err)
 			(void)tally_fail(&msg, err,
-			    "cannot note the cluster's id: %s",
+			    "cannot store the cluster id: %s",
 			    tally_err_text(err));
 		else
 			transport_set_cluster(d->link, d->told.cluster);
@@ -517,7 +537,7 @@ static void on_drained(void *arg)
 	uv_stop(d->loop);
 }
 
-/* On R. */
+/* Runs on the Raft thread. */
 static void on_leave(void *arg)
 {
 	struct daemon *d = arg;
@@ -542,7 +562,7 @@ static void on_signal(uv_signal_t *h, int signum)
 	(void)uv_signal_stop(&d->sigint);
 	(void)notify_send("STOPPING=1");
 	api_stopping(d->api);
-	if (d->peer) /* others may lead; requests go on meanwhile */
+	if (d->peer) /* transfer leadership while still serving requests */
 		node_leave(d->node, on_leave, d);
 	else
 		api_drain(d->api, on_drained, d);
@@ -559,7 +579,8 @@ static void on_hangup(uv_signal_t *h, int signum)
 	tally_buf_fini(&out);
 }
 
-/* The first of them drains; without a handler the second ends the process. */
+/* The first SIGTERM or SIGINT drains requests; a second one kills the
+ * process. */
 static void main_signals(struct daemon *d)
 {
 	(void)signal(SIGPIPE, SIG_IGN);
@@ -576,14 +597,13 @@ static void main_signals(struct daemon *d)
 	uv_unref((uv_handle_t *)&d->sighup); /* it outlives the drain */
 }
 
-/* Who has lost the data of a member and forgets --join must find it here. */
+/* Log the bootstrap, in case the operator meant to pass --join. */
 static void main_tell_new(const struct daemon *d)
 {
-	tally_log(TALLY_LOG_INFO, "began a new cluster of one",
+	tally_log(TALLY_LOG_INFO, "bootstrapped a new cluster",
 	    F_STR("data_dir", d->conf.data_dir),
-	    F_STR("hint",
-		"to be in an existing one stop, remove data_dir and start "
-		"with --join"),
+	    F_STR("hint", "to join an existing cluster instead, start with an "
+			  "empty data directory and --join"),
 	    F_END);
 }
 
@@ -605,7 +625,8 @@ static int main_start(struct daemon *d, struct tally_errmsg *msg)
 	if (!err && *d->conf.listen.peer)
 		err = main_link(d, msg);
 	is_new = !err && !d->is_guest && data_dir_is_empty(d->raft_dir);
-	/* Who has a log has been taken in, and may be needed for a quorum. */
+	/* A node with a log is already a member and may be needed for a
+	 * quorum. */
 	if (!err && !d->is_guest)
 		err = main_run(d, msg);
 	if (!err && is_new)
@@ -631,20 +652,20 @@ static void main_limits(void)
 
 static void main_stop(struct daemon *d)
 {
-	if (!d->node) { /* the joiner still waits */
+	if (!d->node) { /* still waiting to be admitted */
 		tally_log(TALLY_LOG_INFO, "stopped", F_END);
 		_exit(0);
 	}
 	blob_stop(d->blob);
 	peer_stop(d->peer);
 	if (d->link)
-		transport_stop(d->link); /* R and copies may use it, in vain */
+		transport_stop(d->link); /* later calls fail harmlessly */
 	blob_free(d->blob);
 	node_stop(d->node);
 	peer_free(d->peer);
 	snapshot_free(d->copy);
 	apply_stop(d->apply);
-	transport_free(d->link); /* F may have answered until now */
+	transport_free(d->link); /* the apply thread could still reply */
 	api_free(d->api);
 	secret_free(d->secret);
 	secret_free(d->old_secret);
@@ -684,6 +705,8 @@ int main(int argc, char **argv)
 	d.loop = uv_default_loop();
 	d.state_dir = data_dir_path(d.conf.data_dir, "state");
 	d.raft_dir = data_dir_path(d.conf.data_dir, "raft");
+	if (*d.conf.join && *d.conf.instance_secret_file)
+		main_wait_for_secret(d.conf.instance_secret_file);
 	main_signals(&d);
 	if (main_start(&d, &msg))
 		main_fail(&msg);

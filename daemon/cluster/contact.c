@@ -1,15 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * Members that have come back at other addresses. Who is where is told with
- * each status, so two that have moved at once find each other by anybody who
- * has heard both. If nobody here can be found at all, the configured addresses
- * (join) are told who we are: who is there learns with that where this node is,
- * and asks back.
+/* Discovery of members that restarted at a new address.
  *
- * What a node says of itself is right. Of what others say the larger stamp is
- * the newer (a node's clock at its start), and it is used only while the
- * member is not heard: what works is not given up for hearsay.
- */
+ * Each status carries the known addresses, so two moved nodes find each other
+ * through a third. If a member stays unreachable, this node also sends its
+ * status to the join addresses.
+ *
+ * A node's own report is authoritative. A third party's report is used only if
+ * it has a newer start stamp and the member is unreachable. */
 #include <config.h>
 
 #include <stdlib.h>
@@ -19,16 +16,15 @@
 #include "base/mem.h"
 #include "daemon/cluster/peer_priv.h"
 
-/* Has it not been heard for a while? */
 static bool contact_is_lost(const struct peer_entry *e, int64_t now_ms)
 {
 	return now_ms - e->heard_ms >= PEER_LOST_MS &&
 	       now_ms - e->since_ms >= PEER_LOST_MS;
 }
 
-/* --- where others are */
+/* --- address gossip */
 
-/* An address that means another machine to everybody else. */
+/* Loopback addresses are meaningless on other machines. */
 static bool contact_is_local(const char *address)
 {
 	static const char *const local[] = {"127.", "[::1]:", "localhost:"};
@@ -74,18 +70,19 @@ void peer_contact_heard(
 		is_new = strcmp(e->address, at->address) != 0;
 		peer_set_address(p, e, at->address, at->stamp);
 		if (is_new && e->stamp == at->stamp)
-			tally_log(TALLY_LOG_INFO, "a member is said to be at",
+			tally_log(TALLY_LOG_INFO,
+			    "learned a member's new address",
 			    F_U64("node_id", e->id),
 			    F_STR("address", at->address), F_U64("by", m->id),
 			    F_END);
 	}
 }
 
-/* --- if nobody is found */
+/* --- polling the join addresses */
 
 static bool contact_is_needed(struct peer *p, int64_t now_ms)
 {
-	/* a spare does not know who is a member */
+	/* A spare has no configuration. */
 	if (p->join != PEER_JOIN_OFF && now_ms - p->hub_ms >= PEER_LOST_MS)
 		return true;
 	list_each(i, &p->entries)
@@ -123,8 +120,8 @@ void peer_contact_tick(struct peer *p, int64_t now_ms)
 	if (!contacts || now_ms - p->contact_ms < PEER_CONTACT_MS ||
 	    !contact_is_needed(p, now_ms))
 		return;
-	/* Whom a leader tells nothing of itself would take that for its
-	 * removal, and members ask for their leader anyway. */
+	/* A leader's status without has_you would be read as a removal. The
+	 * members poll their leader anyway. */
 	node_view(p->opts.node, &v);
 	if (v.is_leader || v.leader_id == p->opts.id)
 		return;

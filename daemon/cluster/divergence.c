@@ -1,15 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * Do all members have the same state? Each tells hashes of its own with its
- * status; here they are compared with those that this node had at the same
- * indexes. Who differs from most takes itself out of service: nothing that it
- * says can be trusted. If half of them differ from the other half nobody can
- * say who is right, but both must not serve: those that agree with the leader,
- * whose answers clients have got, go on. If it should be one of the others that
- * leads next it says that it is out of service, and gives leadership up
- * (step_down.c); so the halves do not change places. If there is no half that
- * agrees, nobody serves.
- */
+/* Divergence check. Members exchange state hashes and compare them at equal log
+ * indexes. A node that differs from the majority stops serving.
+ *
+ * In a tie, the half that agrees with the leader continues, because clients
+ * have seen the leader's results. A diverged node that is elected steps down
+ * (step_down.c), so the halves never swap. If no half agrees, no node
+ * serves. */
 #include <config.h>
 
 #include <string.h>
@@ -67,7 +63,7 @@ void peer_hash_tell(struct peer *p, struct msg_status *m)
 	m->nhashes = n;
 }
 
-/* --- those of others */
+/* --- comparison */
 
 static void hash_set(
     struct peer *p, struct peer_entry *e, uint64_t index, enum peer_hash hash)
@@ -83,8 +79,8 @@ static void hash_set(
 	if (hash == PEER_HASH_DIFFERS) {
 		metrics_add(METRIC_HASH_MISMATCHES, 1);
 		tally_log(TALLY_LOG_ERROR,
-		    "two nodes have different states at the same index: one of "
-		    "them is damaged",
+		    "two nodes have different states at the same index; one of "
+		    "them is corrupt",
 		    F_U64("node_id", p->opts.id), F_U64("other", e->id),
 		    F_U64("index", index), F_END);
 	} else if (was == PEER_HASH_DIFFERS) {
@@ -112,10 +108,10 @@ void peer_hash_compare(struct peer *p, struct peer_entry *e)
 	}
 }
 
-/* --- conclusions */
+/* --- verdict */
 
 struct hash_count {
-	unsigned all; /* members that have a state, with this node */
+	unsigned all; /* members that hold state, including this node */
 	unsigned agree;
 	unsigned differ;
 	const struct peer_entry *leader; /* if it is another node */
@@ -141,7 +137,7 @@ static struct hash_count hash_count(struct peer *p, uint64_t leader_id)
 	return n;
 }
 
-/* Is the leader right, and this node not, or the reverse? */
+/* Break a tie: return true if this node is on the losing side. */
 static bool hash_is_overruled(
     const struct peer *p, const struct peer_entry *leader)
 {
@@ -159,7 +155,7 @@ static bool hash_is_diverged(const struct peer *p, const struct hash_count *n)
 		return hash_is_overruled(p, n->leader);
 	if (2 * n->agree > n->all)
 		return false;
-	return p->is_diverged; /* too few have been heard */
+	return p->is_diverged; /* too few comparisons */
 }
 
 void peer_hash_tick(struct peer *p)

@@ -1,14 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * Operations of a node that does not lead, at the one that does.
+/* Forwarding of operations from a follower to the leader.
  *
- * A proposal is in one place at a time: a message on its way, or the list of
- * held ones, or with the node again. It ends when a message is answered, and
- * link answers each of them once, at the latest when it is stopped; or when the
- * one that should answer is known not to lead any more. Who was told "nothing
- * was done" tries again; "sent, and not answered" is unknown and never tried
- * again, because it may yet be executed.
- */
+ * A proposal is owned by a message in flight, the retry list or the Raft
+ * thread. It is retried only if it is known not to have been executed. If it
+ * was sent without a response, it fails with TALLY_EUNKNOWN. */
 #include <config.h>
 
 #include <stdlib.h>
@@ -20,11 +15,11 @@
 
 enum {
 	FORWARD_BODY_MAX = MSG_BODY_MAX - TRANSPORT_FRAME_MAX,
-	FORWARD_OP_TYPE = 4,    /* where an encoded operation has its type */
+	FORWARD_OP_TYPE = 4,    /* offset of the type in an encoded operation */
 	FORWARD_DONE_MAX = 256, /* bytes of a result without its data */
 };
 
-/* From R to P. */
+/* Proposals passed from the Raft thread to the peer thread. */
 struct peer_handed {
 	struct peer *peer;
 	uint64_t leader_id;
@@ -37,11 +32,11 @@ struct peer_message {
 	struct list proposals;
 	uint32_t count;
 	uint64_t leader_id;
-	int64_t old_ms; /* since when another node leads; 0 = it does not */
-	bool is_over;   /* its proposals have ended, nobody waits */
+	int64_t old_ms; /* when another leader appeared; 0 = none */
+	bool is_over;   /* its proposals have already completed */
 };
 
-/* At the leader: proposals of its own for a message. */
+/* The leader's proposals for one received message. */
 struct peer_taken {
 	struct transport_req *req;
 	_Atomic uint32_t left;
@@ -54,7 +49,7 @@ static struct proposal *forward_proposal(struct list *n)
 	return list_of(n, struct proposal, node);
 }
 
-/* --- the end of a proposal */
+/* --- completion */
 
 static void forward_fail(struct peer *p, struct proposal *pr, int err)
 {
@@ -62,7 +57,7 @@ static void forward_fail(struct peer *p, struct proposal *pr, int err)
 	p->opts.on_failed(pr, p->opts.proposal_arg);
 }
 
-/* Nobody has it: it is tried again, but not for ever. */
+/* Queue an unexecuted proposal for a retry, unless its deadline has passed. */
 static void forward_hold(struct peer *p, struct proposal *pr)
 {
 	pr->err = 0;
@@ -73,7 +68,7 @@ static void forward_hold(struct peer *p, struct proposal *pr)
 		list_add_tail(&p->held, &pr->node);
 }
 
-/* Each has its err, and its result if that is 0. */
+/* Complete or retry each proposal according to its err. */
 static void forward_end(struct peer_message *m)
 {
 	struct proposal_batch *b = tally_new(struct proposal_batch);
@@ -111,7 +106,7 @@ static void forward_set_all(struct peer_message *m, int err)
 	list_each(i, &m->proposals) forward_proposal(i)->err = err;
 }
 
-/* What is behind a place that cannot be understood may have been done. */
+/* Decode the results. Outcomes after a decoding error are unknown. */
 static void forward_read(struct peer_message *m, struct tally_bytes body)
 {
 	struct tally_reader in;
@@ -130,7 +125,6 @@ static void forward_read(struct peer_message *m, struct tally_bytes body)
 		if (bad)
 			pr->err = TALLY_EUNKNOWN;
 	}
-	/* behind all of them, and not from every version */
 	list_each(i, &m->proposals)
 	{
 		if (!bad)
@@ -153,8 +147,8 @@ static void on_message(int err, struct tally_bytes body, void *arg)
 	free(m);
 }
 
-/* It may have been cut off with what we sent, and say nothing for long: its
- * clients can ask the new one what became of it. */
+/* A deposed leader may be partitioned and never respond. Fail its messages
+ * early so that clients can retry at the new leader. */
 static void forward_give_up(struct peer *p, int64_t now_ms)
 {
 	struct node_view v;
@@ -173,7 +167,7 @@ static void forward_give_up(struct peer *p, int64_t now_ms)
 		if (now_ms - m->old_ms < PEER_OLD_LEADER_MS)
 			continue;
 		list_del(i);
-		m->is_over = true; /* freed with its answer */
+		m->is_over = true; /* freed by on_message */
 		forward_set_all(m, TALLY_EUNKNOWN);
 		forward_end(m);
 	}
@@ -181,7 +175,7 @@ static void forward_give_up(struct peer *p, int64_t now_ms)
 
 /* --- sending */
 
-/* A transaction may answer with megabytes: it goes alone. */
+/* A transaction's result can be megabytes, so it gets its own message. */
 static bool forward_is_txn(const struct proposal *pr)
 {
 	return pr->op.len > FORWARD_OP_TYPE &&
@@ -198,7 +192,7 @@ static bool forward_fits(const struct peer_message *m,
 	       !forward_is_txn(forward_proposal(m->proposals.prev));
 }
 
-/* One message of the first ones of list. */
+/* Send one message with proposals from the front of list. */
 static void forward_send(struct peer *p, uint64_t leader_id, struct list *list)
 {
 	struct peer_message *m = tally_new(struct peer_message);
@@ -251,7 +245,7 @@ static void on_handed(void *arg)
 	free(h);
 }
 
-/* P works no more. */
+/* Fail proposals that arrive after peer_stop. */
 static void forward_refuse(struct peer_handed *h)
 {
 	for (struct list *i = list_pop(&h->proposals); i;
@@ -272,8 +266,7 @@ void peer_forward(struct peer *p, uint64_t leader_id, struct list *proposals)
 		forward_refuse(h);
 }
 
-/* Nobody took those that are held a moment ago: to the node again, which knows
- * who leads now, and when they have waited for too long. */
+/* Return held proposals to the Raft thread, which knows the current leader. */
 void peer_forward_tick(struct peer *p, int64_t now_ms)
 {
 	struct list held;
@@ -308,7 +301,7 @@ static void taken_answer(struct peer_taken *t)
 		struct proposal *pr = &t->proposals[i];
 		size_t len = FORWARD_DONE_MAX + pr->result.data.len;
 
-		/* was done, but cannot be told */
+		/* Executed, but the result does not fit. */
 		if (!pr->err && body.len + len > FORWARD_BODY_MAX)
 			msg_done_encode(TALLY_EUNKNOWN, NULL, &body);
 		else
@@ -336,13 +329,13 @@ static void taken_end(struct peer_taken *t)
 		taken_answer(t);
 }
 
-/* On F, R or P. */
+/* Runs on the apply, Raft or peer thread. */
 static void on_taken(struct proposal *pr)
 {
 	taken_end(pr->arg);
 }
 
-/* Everything is looked at before anything is proposed. */
+/* Validate every operation before proposing any. */
 static int taken_read(struct transport_req *r, struct peer_taken **out)
 {
 	struct peer_taken *t;
@@ -404,9 +397,9 @@ void peer_on_forward(struct peer *p, struct transport_req *r)
 		int refused = node_propose(p->opts.node, pr);
 
 		if (!refused)
-			continue; /* it may have ended already */
+			continue; /* pr may already have completed */
 		pr->err = refused;
 		taken_end(t);
 	}
-	taken_end(t); /* the one more that it began with */
+	taken_end(t); /* drop the initial reference */
 }

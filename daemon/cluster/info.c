@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * What people and programs are told about the members; on any thread.
- */
+/* Member status and metrics for the API. Any thread. */
 #include <config.h>
 
 #include <inttypes.h>
@@ -15,7 +13,7 @@
 
 enum { INFO_MS_PER_S = 1000, INFO_US_PER_S = 1000000 };
 
-/* How far the leader is, and how far it says that others are. */
+/* The current leader and its commit index. */
 struct info_leader {
 	struct node_view view;
 	uint64_t id;
@@ -130,7 +128,7 @@ static void info_member(struct peer *p, const struct info_leader *l,
 		info_self(p, out);
 	else
 		info_other(p, peer_find(p, m->id), out);
-	if (out->is_leader) { /* it is where the others have to get to */
+	if (out->is_leader) { /* lag is relative to the leader */
 		out->lag_entries = 0;
 		out->lag_ms = 0;
 	}
@@ -204,20 +202,19 @@ void peer_metrics(struct peer *p, struct tally_buf *out)
 {
 	static const struct info_metric metrics[] = {
 	    {"tally_peer_match_index",
-		"Index up to which a member has the log, by the leader.",
-		info_match},
+		"Highest log index replicated to a member.", info_match},
 	    {"tally_peer_lag_entries",
 		"Committed entries that a member does not have.", info_entries},
 	    {"tally_peer_lag_seconds",
 		"Age of the first entry that a member does not have.",
 		info_lag},
 	    {"tally_peer_last_contact_seconds",
-		"Since a member was last heard; -1 if never.", info_contact},
+		"Time since the last status from a member; -1 if none.",
+		info_contact},
 	    {"tally_peer_rtt_seconds",
-		"From the last question to a member to its answer; -1 if "
-		"there was none.",
+		"Round-trip time of the last status request; -1 if none.",
 		info_rtt},
-	    {"tally_peer_up", "Whether a member answers.", info_up},
+	    {"tally_peer_up", "Whether a member is reachable.", info_up},
 	};
 	struct peer_info *i = tally_alloc(MSG_MEMBERS_MAX * sizeof(*i));
 	size_t n = peer_members(p, i, MSG_MEMBERS_MAX);
@@ -232,10 +229,9 @@ void peer_metrics(struct peer *p, struct tally_buf *out)
 	}
 	peer_self(p, &self);
 	tally_buf_printf(out,
-	    "# HELP tally_staleness_seconds The state that can be read here is "
-	    "at least as new as so long ago; -1 if unknown.\n"
-	    "# TYPE tally_staleness_seconds gauge\n"
-	    "tally_staleness_seconds %.15g\n",
+	    "# HELP tally_staleness_seconds Upper bound on the age of the "
+	    "local state; -1 if unknown.\n# TYPE tally_staleness_seconds "
+	    "gauge\ntally_staleness_seconds %.15g\n",
 	    self.staleness_ms < 0 ? -1
 				  : (double)self.staleness_ms / INFO_MS_PER_S);
 	free(i);

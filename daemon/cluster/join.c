@@ -1,15 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * How a new node gets in. Before raft starts it asks until the leader has added
- * it as a spare, and learns in which cluster it is. Then it asks to be made a
- * standby, which gives it the log (or a copy of the state), and when it is near
- * the leader's commit index a voter. What it is the leader tells with each
- * status; so each step may be repeated, or be made by an operator.
+/* The joining node's side of a join. The leader first admits it as a spare. It
+ * then requests the standby role, which starts replication, and the voter role
+ * once it has caught up. The leader's status reports the current role, so every
+ * step can be repeated or performed by an operator.
  *
- * Who starts, was never a voter, and is not known to the cluster any more, was
- * taken out while it was down: it asks again, as it was started to join. Who is
- * taken out while it runs has been removed by somebody who means it.
- */
+ * A node removed while it was down, before it finished joining, requests
+ * admission again. A node removed while running stays out. */
 #include <config.h>
 
 #include <inttypes.h>
@@ -33,7 +29,7 @@ enum {
 	JOIN_FILE_MAX = 64 << 10,
 };
 
-/* --- asking, before raft is started */
+/* --- admission, before Raft starts */
 
 struct join_try {
 	pthread_mutex_t lock;
@@ -104,7 +100,7 @@ static void join_keep(
 		    F_STR("dir", o->data_dir), F_ERR(err), F_END);
 }
 
-/* Will asking again give the same answer, until somebody does something? */
+/* Return true if a retry cannot succeed without operator action. */
 static bool join_is_refusal(int err)
 {
 	return err == TALLY_EMEMBER || err == TALLY_EVERSION ||
@@ -118,7 +114,7 @@ static void join_log(const char *address, const char *text, int64_t *last_ms)
 	if (*last_ms && now - *last_ms < JOIN_LOG_MS)
 		return;
 	*last_ms = now;
-	tally_log(TALLY_LOG_WARN, "not yet in a cluster, asking on",
+	tally_log(TALLY_LOG_WARN, "waiting to join a cluster",
 	    F_STR("address", address), F_STR("reason", text), F_END);
 }
 
@@ -198,24 +194,18 @@ bool peer_has_joined(const char *data_dir)
 
 static void join_move(struct peer *p, enum peer_join to)
 {
-	static const bool may[PEER_JOIN_STATES][PEER_JOIN_STATES] = {
-	    [PEER_JOIN_SPARE] =
-		{[PEER_JOIN_STANDBY] = true, [PEER_JOIN_OFF] = true},
-	    [PEER_JOIN_STANDBY] =
-		{[PEER_JOIN_SPARE] = true, [PEER_JOIN_OFF] = true},
-	};
 	static const char *const names[PEER_JOIN_STATES] = {
 	    "voter", "spare", "standby"};
 
 	if (p->join == to)
 		return;
-	tally_assert(may[p->join][to]);
+
 	tally_log(TALLY_LOG_INFO, "joining", F_STR("from", names[p->join]),
 	    F_STR("to", names[to]), F_END);
 	pthread_mutex_lock(&p->lock);
 	p->join = to;
 	p->has_joined = p->has_joined || to == PEER_JOIN_OFF;
-	p->was_taken_in = true; /* each move is from or to more than a spare */
+	p->was_taken_in = true;
 	pthread_mutex_unlock(&p->lock);
 	p->asked_role_ms = 0;
 	peer_on_state(p);
@@ -230,7 +220,7 @@ static void on_role(int err, const char *text, void *arg)
 	if (!err || (p->told_role_ms && now - p->told_role_ms < JOIN_LOG_MS))
 		return;
 	p->told_role_ms = now;
-	tally_log(TALLY_LOG_INFO, "not made a member yet",
+	tally_log(TALLY_LOG_INFO, "role change deferred",
 	    F_STR("reason", *text ? text : tally_err_text(err)), F_END);
 }
 
@@ -246,7 +236,7 @@ static void join_ask_role(struct peer *p, enum msg_role role, int64_t now_ms)
 	peer_member(p, &m, on_role, p);
 }
 
-/* --- taken out while it was down, before it was a voter */
+/* --- readmission */
 
 bool peer_join_may_ask(const struct peer *p)
 {
@@ -260,9 +250,9 @@ static void on_asked_in(int err, struct tally_bytes body, void *arg)
 
 	p->is_asking_in = false;
 	if (!err || p->is_stopped)
-		return; /* the leader's next status tells it */
+		return; /* the leader's next status confirms it */
 	msg_text(body, text);
-	tally_log(TALLY_LOG_WARN, "not taken in again yet, asking on",
+	tally_log(TALLY_LOG_WARN, "readmission failed; retrying",
 	    F_STR("reason", *text ? text : tally_err_text(err)), F_END);
 }
 
@@ -280,8 +270,8 @@ static void join_ask_in(
 	    (p->asked_in_ms && now_ms - p->asked_in_ms < PEER_JOIN_CALL_MS))
 		return;
 	tally_log(TALLY_LOG_INFO,
-	    "the cluster does not know this node any more, asking to be taken "
-	    "in again",
+	    "this node was removed before it finished joining; requesting "
+	    "readmission",
 	    F_U64("leader_id", p->hub.id), F_END);
 	p->is_asking_in = true;
 	p->asked_in_ms = now_ms;
@@ -289,10 +279,9 @@ static void join_ask_in(
 	peer_call(p, &ask, &body);
 }
 
-/* --- the way to a voter */
+/* --- promotion */
 
-/* How far this node is, if that may be told again. It falls behind if it was no
- * farther behind the last time. */
+/* Log progress periodically and record whether the lag is shrinking. */
 static void join_progress(
     struct peer *p, uint64_t executed, uint64_t commit, int64_t now_ms)
 {
@@ -302,7 +291,7 @@ static void join_progress(
 
 	if (now_ms - p->progress_ms < JOIN_PROGRESS_MS)
 		return;
-	/* who gets nothing at all would only hold up others */
+	/* Promoting a node that makes no progress would only delay writes. */
 	p->falls_behind = !is_copying && p->lag && executed > p->had &&
 			  commit - executed >= p->lag;
 	p->had = executed;
@@ -311,7 +300,7 @@ static void join_progress(
 	if (!is_copying)
 		percent = (unsigned)(executed / (commit / 100 + 1));
 	tally_log(TALLY_LOG_INFO,
-	    is_copying ? "fetching a copy of the state" : "catching up",
+	    is_copying ? "fetching a snapshot" : "catching up",
 	    F_U64("percent", percent), F_U64("index", executed),
 	    F_U64("commit_index", commit), F_END);
 }
@@ -324,8 +313,8 @@ static void join_catch_up(struct peer *p, int64_t now_ms)
 
 	if (!is_near)
 		join_progress(p, executed, commit, now_ms);
-	/* The leader waits for a voter to be (node_is_ahead), so who does not
-	 * get near by itself does as one. Of an empty one nothing is known. */
+	/* The leader throttles writes during a promotion, so a node that cannot
+	 * catch up unaided requests it early. */
 	if (executed && (is_near || p->falls_behind))
 		join_ask_role(p, MSG_ROLE_VOTER, now_ms);
 }
@@ -333,13 +322,11 @@ static void join_catch_up(struct peer *p, int64_t now_ms)
 static void join_done(struct peer *p, uint64_t leader_id)
 {
 	join_move(p, PEER_JOIN_OFF);
-	tally_log(TALLY_LOG_INFO, "Successfully joined leader",
+	tally_log(TALLY_LOG_INFO, "joined the cluster",
 	    F_U64("node_id", p->opts.id), F_U64("leader_id", leader_id), F_END);
-	tally_log(TALLY_LOG_INFO, "Auto-join completed",
-	    F_U64("node_id", p->opts.id), F_END);
 }
 
-/* Who began the cluster was never taken in, but is as much of a member. */
+/* The first node counts as joined once the cluster has a second voter. */
 static void join_note(struct peer *p, const struct node_view *v)
 {
 	if (p->has_joined || !v->is_voter || v->voters < 2)

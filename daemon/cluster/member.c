@@ -1,8 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * Changes of membership and leadership, made at the leader whoever asks for
- * them, and nodes that want to be taken in.
- */
+/* Routing of membership changes to the leader, and admission of new nodes. */
 #include <config.h>
 
 #include <inttypes.h>
@@ -16,8 +13,7 @@
 
 enum { MEMBER_BODY_MAX = 512, JOINED_BODY_MAX = 32 << 10 };
 
-/* A change of somebody here, or of a peer (req), or that of a node that wants
- * to be taken in (req and is_join). */
+/* A change requested locally (cb), by a peer (req) or by a joining node. */
 struct peer_change {
 	struct peer *peer;
 	struct msg_member m;
@@ -53,7 +49,7 @@ static void on_change_end(void *arg)
 	change_end(arg);
 }
 
-/* R */
+/* Runs on the Raft thread. */
 static void on_change(int err, const char *text, void *arg)
 {
 	struct peer_change *c = arg;
@@ -61,7 +57,7 @@ static void on_change(int err, const char *text, void *arg)
 	change_set(c, err, text);
 	if (peer_post(c->peer, on_change_end, c))
 		return;
-	c->is_join = false; /* there is nothing to tell it any more */
+	c->is_join = false; /* stopping: the member list is unavailable */
 	change_end(c);
 }
 
@@ -72,23 +68,23 @@ static void change_at_leader(struct peer_change *c)
 	node_change(c->peer->opts.node, &n);
 }
 
-/* --- of somebody here */
+/* --- local requests */
 
 static void on_member_answer(int err, struct tally_bytes body, void *arg)
 {
 	char text[MSG_TEXT_MAX + 1];
 	struct peer_change *c = arg;
 
-	msg_text(body, text); /* the leader's, or why it was not asked */
+	msg_text(body, text); /* from the leader or the transport */
 	change_set(c, err, text);
 	if (err == TALLY_EAGAIN) {
 		c->err = TALLY_ENOQUORUM;
 		(void)snprintf(c->text, sizeof(c->text),
-		    "the leader has changed nothing: %.400s", text);
+		    "no change was made: %.400s", text);
 	} else if (err == TALLY_EUNKNOWN) {
 		change_set(c, err,
-		    "the leader did not answer: the change may or may not be "
-		    "made, look at the members");
+		    "the leader did not respond and the change may or may not "
+		    "be committed; check `tally member list`");
 	}
 	change_end(c);
 }
@@ -132,7 +128,7 @@ void peer_member(struct peer *p, const struct msg_member *m,
 	transport_post(p->opts.link, on_member, c);
 }
 
-/* --- of a peer */
+/* --- peer requests */
 
 static bool member_is_leader(struct peer *p)
 {
@@ -149,7 +145,7 @@ void peer_on_member(struct peer *p, struct transport_req *r)
 	int err = msg_member_decode(r->body, &m);
 
 	if (err) {
-		peer_answer_text(r, err, "the change cannot be understood");
+		peer_answer_text(r, err, "malformed membership request");
 		return;
 	}
 	if (!member_is_leader(p)) {
@@ -164,7 +160,7 @@ void peer_on_member(struct peer *p, struct transport_req *r)
 	change_at_leader(c);
 }
 
-/* --- of a node that wants to be taken in */
+/* --- admission */
 
 static void join_fill(struct peer *p, struct msg_joined *j)
 {
@@ -194,7 +190,7 @@ static void join_admit(struct peer *p, struct transport_req *r, uint64_t id)
 	struct msg_joined *j = tally_new(struct msg_joined);
 	struct tally_buf body;
 
-	tally_log(TALLY_LOG_INFO, "a node joins", F_U64("node_id", id),
+	tally_log(TALLY_LOG_INFO, "admitted a new node", F_U64("node_id", id),
 	    F_STR("from", r->from), F_END);
 	join_fill(p, j);
 	tally_buf_init(&body, JOINED_BODY_MAX);
@@ -203,7 +199,7 @@ static void join_admit(struct peer *p, struct transport_req *r, uint64_t id)
 	free(j);
 }
 
-/* 0: take it in; else text says why not. */
+/* Return 0 to admit the node, or an error with the reason in text. */
 static int join_judge(struct peer *p, const struct msg_join *j,
     bool *out_is_member, char *text, size_t len)
 {
@@ -245,7 +241,7 @@ static void join_at_leader(
 	int err = join_judge(p, j, &is_member, text, sizeof(text));
 
 	if (err) {
-		tally_log(TALLY_LOG_WARN, "a node is not taken in",
+		tally_log(TALLY_LOG_WARN, "refused a join request",
 		    F_U64("node_id", j->id), F_STR("from", r->from),
 		    F_STR("reason", text), F_END);
 		peer_answer_text(r, err, text);
@@ -280,8 +276,7 @@ static void join_relay(
 	    .arg = r};
 	struct tally_buf body;
 
-	/* a relayed one is not relayed again: two may take each other for the
-	 * leader */
+	/* Relay only once: two nodes may each consider the other the leader. */
 	if (ask.id == 0 || ask.id == p->opts.id ||
 	    (!r->is_guest && r->peer_id != j->id)) {
 		peer_answer_text(r, TALLY_ENOQUORUM,
@@ -300,7 +295,7 @@ void peer_on_join(struct peer *p, struct transport_req *r)
 	int err = msg_join_decode(r->body, &j);
 
 	if (err) {
-		peer_answer_text(r, err, "the request cannot be understood");
+		peer_answer_text(r, err, "malformed join request");
 		return;
 	}
 	peer_full_address(r->from, j.address, address);

@@ -1,4 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
+/*
+ * The peer table, request dispatch and lifecycle of the cluster services.
+ */
 #include <config.h>
 
 #include "daemon/cluster/peer.h"
@@ -59,7 +62,7 @@ void peer_set_address(
 	bool is_new = strcmp(e->address, address) != 0;
 
 	if (!strchr(address, ':') || *address == ':')
-		return; /* "local", or not known to itself */
+		return; /* no host part */
 	e->stamp = stamp;
 	pthread_mutex_lock(&p->lock);
 	(void)snprintf(e->address, sizeof(e->address), "%s", address);
@@ -76,18 +79,17 @@ uint64_t peer_leader(struct peer *p)
 	node_view(p->opts.node, &v);
 	if (v.leader_id)
 		return v.leader_id;
-	/* a spare hears nothing of raft */
+	/* A spare receives no Raft messages. */
 	return now - p->hub_ms < PEER_LOST_MS ? p->hub.id : 0;
 }
 
-/* --- asking and answering */
+/* --- requests and replies */
 
 bool peer_post(struct peer *p, void (*fn)(void *arg), void *arg)
 {
 	bool can;
 
-	pthread_mutex_lock(
-	    &p->lock); /* on_stop waits, and so does transport_stop */
+	pthread_mutex_lock(&p->lock);
 	can = !p->has_stopped;
 	if (can)
 		transport_post(p->opts.link, fn, arg);
@@ -182,7 +184,7 @@ void peer_on_request(struct transport_req *r, void *peer)
 		peer_dispatch(p, r);
 }
 
-/* --- life */
+/* --- lifecycle */
 
 static void on_tick(void *arg)
 {
@@ -204,7 +206,7 @@ static void on_tick(void *arg)
 	peer_file_tick(p, now);
 }
 
-/* Whom we knew when we were stopped. */
+/* Load the peers known before the last shutdown. */
 static void peer_load(struct peer *p)
 {
 	struct peer_saved *saved = tally_new(struct peer_saved);
@@ -255,7 +257,7 @@ static void on_stop(void *arg)
 {
 	struct peer *p = arg;
 
-	p->file_ms = 0; /* once more, if anything has changed */
+	p->file_ms = 0; /* force a final write */
 	peer_file_tick(p, tally_clock_mono_ms());
 	p->is_stopped = true;
 	peer_read_stop(p);

@@ -1,14 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * What nodes say to each other beside raft: operations forwarded to the
- * leader, confirmed read indexes, membership changes, joining, and the
- * exchange of what each knows of itself. Its state belongs to the P thread
- * (daemon/transport/transport.h); what other threads may call says so.
- *
- * ReadIndex (Ongaro, Raft thesis, 6.4): the leader notes what is committed,
- * then a majority confirms that it is still in the leader's term; nobody can
- * have been elected before the read came. The node that asks counts as one of
- * them. No log entry, no disk. read_index.c says why that is enough.
+ * Cluster services outside Raft: forwarding to the leader, ReadIndex,
+ * membership requests, joining and the periodic status exchange. The peer
+ * thread (transport.h) owns the state; functions that other threads may call
+ * say so.
  */
 #ifndef TALLY_DAEMON_CLUSTER_PEER_H
 #define TALLY_DAEMON_CLUSTER_PEER_H
@@ -26,22 +21,22 @@
 enum {
 	PEER_TICK_MS = 50,
 	PEER_STATUS_MS = 250,     /* between exchanges */
-	PEER_LOST_MS = 2000,      /* no answer for so long: unreachable */
-	PEER_CALL_MS = 1000,      /* of a read index, a term, a status */
-	PEER_FORWARD_MS = 10000,  /* of operations at the leader */
-	PEER_OLD_LEADER_MS = 200, /* more for one that leads no more */
-	PEER_MEMBER_MS = 60000,   /* of a change of membership */
-	PEER_CONTACT_MS = 2000,   /* between questions to all contacts */
-	PEER_JOIN_MS = 500,       /* between tries to be taken in */
+	PEER_LOST_MS = 2000,      /* silence that marks a peer unreachable */
+	PEER_CALL_MS = 1000,      /* timeout of small requests */
+	PEER_FORWARD_MS = 10000,  /* timeout of forwarded operations */
+	PEER_OLD_LEADER_MS = 200, /* extra wait for a deposed leader */
+	PEER_MEMBER_MS = 60000,   /* timeout of a membership change */
+	PEER_CONTACT_MS = 2000,   /* between polls of the join addresses */
+	PEER_JOIN_MS = 500,       /* between join attempts */
 	PEER_JOIN_CALL_MS = 5000,
-	PEER_JOIN_NEAR = 1000,   /* entries behind, to become a voter */
-	PEER_LAG_MS = 1000,      /* more, or */
-	PEER_LAG_ENTRIES = 4096, /* more: lagging */
-	PEER_TABLE_MAX = 2 * MSG_MEMBERS_MAX, /* peers that are known */
-	PEER_FORGET_MS = 60000,    /* silence of one that is no member */
-	PEER_TERMS_MAX = 16,       /* unanswered MSG_TERM, of one peer */
-	PEER_FILE_MS = 1000,       /* between writes of DIR/peers, or */
-	PEER_FILE_INDEX_MS = 5000, /* if only terms and indexes have changed */
+	PEER_JOIN_NEAR = 1000,   /* largest lag in entries for promotion */
+	PEER_LAG_MS = 1000,      /* lag that marks a member as lagging */
+	PEER_LAG_ENTRIES = 4096, /* the same, in entries */
+	PEER_TABLE_MAX = 2 * MSG_MEMBERS_MAX,
+	PEER_FORGET_MS = 60000,    /* silence before a non-member is dropped */
+	PEER_TERMS_MAX = 16,       /* outstanding MSG_TERM per peer */
+	PEER_FILE_MS = 1000,       /* between writes of DIR/peers */
+	PEER_FILE_INDEX_MS = 5000, /* the same, if only indexes changed */
 };
 
 struct snapshot;
@@ -56,16 +51,16 @@ struct peer_opts {
 	const uint8_t *cluster_id;
 	const char *advertise; /* HOST:PORT, or ":PORT" if not known */
 	const char *data_dir;  /* DIR/peers: last known addresses and indexes */
-	/* Asked where a member is that is not heard: addresses, NULL at the
-	 * end; NULL = none. They stay the caller's. */
+	/* NULL-terminated addresses to poll when a member is unreachable, or
+	 * NULL. Borrowed. */
 	const char *const *contacts;
-	/* Has asked peer_join_first: make it a voter when it is near enough. */
+	/* Request promotion once this node has caught up. */
 	bool is_joining;
-	/* P: something that readiness or reads depend on has changed. */
+	/* Peer thread: state that affects readiness or reads has changed. */
 	void (*on_state)(void *arg);
 	void *arg;
-	/* How forwarded proposals of this node end, if not by node_propose: as
-	 * those of node_opts and apply_opts. On P or R. */
+	/* Completion of forwarded proposals, as in node_opts and apply_opts.
+	 * Called on the peer or Raft thread. */
 	void (*on_failed)(struct proposal *p, void *arg);
 	void (*on_results)(struct proposal_batch *b, void *arg);
 	void *proposal_arg;
@@ -79,67 +74,67 @@ struct peer_join_opts {
 	bool is_empty;         /* there is no raft log */
 	const char *advertise; /* as above */
 	const char *data_dir;
-	const char *const *addresses; /* to ask, NULL at the end */
+	const char *const *addresses; /* NULL-terminated */
 };
 
-/* Has this node been a voter among others at some time (DIR/peers)? Then it
- * need not ask again; its role is what the operators made of it. */
+/* Return true if DIR/peers records a completed join. After that, only operators
+ * change the node's role. */
 bool peer_has_joined(const char *data_dir);
-/* Any thread but P, blocking: ask one after the other, until one has taken us
- * in as a spare (or knows us). *out has the cluster: store_set_cluster_id and
- * transport_set_cluster are the caller's. Tries for ever, with a line in the
- * log each 5 s; fails only if the cluster refuses, with its text. */
+/* Try each address until the cluster admits this node as a spare. Blocks; any
+ * thread except the peer thread. The caller passes out->cluster to the store
+ * and the transport. Retries indefinitely and fails only if the cluster
+ * refuses. */
 int peer_join_first(const struct peer_join_opts *opts, struct msg_joined *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-/* --- life */
+/* --- lifecycle */
 
-/* After node_start. Until then answer requests with TALLY_EAGAIN. */
+/* Start the services. Call after node_start; until then, reply to peer requests
+ * with TALLY_EAGAIN. */
 int peer_start(const struct peer_opts *opts, struct peer **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Before transport_stop and node_stop, any thread but P, blocking: P uses node,
- * apply and copy no longer. What waits ends with an error, what peers send is
- * refused. Of the functions below only peer_forward may be called after. */
+/* Fail pending work and refuse further requests. Blocks; call before
+ * transport_stop and node_stop, not on the peer thread. Only peer_forward and
+ * peer_free may be called afterwards. */
 void peer_stop(struct peer *p);
 void peer_free(struct peer *p); /* after transport_stop and node_stop */
-/* P: link's on_request for all types but MSG_COPY_*. */
+/* Handle a request other than a snapshot or blob transfer. Peer thread. */
 void peer_on_request(struct transport_req *r, void *peer);
 
-/* R: these operations, to the leader. Takes the list's elements. Each proposal
- * ends by node_propose again (nothing was done there; since_ms is kept), or by
- * opts.on_failed or opts.on_results. */
+/* Send proposals to the leader, emptying the list. Raft thread. Each one ends
+ * in opts.on_results or opts.on_failed, or returns to node_propose if the
+ * leader did not execute it. */
 void peer_forward(struct peer *p, uint64_t leader_id, struct list *proposals);
 
-/* Any thread: a confirmed read index; cb runs once, on P. err 0: a read that
- * came before this call may be served when index is visible here.
- * TALLY_EAGAIN: no leader that a majority confirms, as it seems: within
- * 2 * PEER_CALL_MS, and at once if no leader is known. */
+/* Obtain a read index (Ongaro 2014, section 6.4). Any thread; cb runs once on
+ * the peer thread. A read that arrived before this call is linearizable once
+ * index is visible locally. Fails with TALLY_EAGAIN within 2 * PEER_CALL_MS if
+ * no majority confirms a leader. */
 void peer_read_index(
     struct peer *p, void (*cb)(int err, uint64_t index, void *arg), void *arg);
 
-/* Any thread: change membership or leadership, at whichever node leads. cb
- * runs once, on P; text says what was done, or why not. */
+/* Request a membership or leadership change from the leader. Any thread; cb
+ * runs once on the peer thread, with the results listed at node_change. */
 void peer_member(struct peer *p, const struct msg_member *m,
     void (*cb)(int err, const char *text, void *arg), void *arg);
 
-/* Any thread: this node as seen by itself. */
+/* This node's own state. peer_self may be called on any thread. */
 struct peer_self {
-	bool is_joining;      /* not yet a voter, and wants to be one */
-	bool is_removed;      /* the cluster says that this is no member */
+	bool is_joining;      /* has not reached its final role */
+	bool is_removed;      /* the leader does not list this node */
 	bool is_diverged;     /* state hash differs from the majority's */
-	bool hash_mismatch;   /* two nodes differ, whoever is right */
-	int64_t staleness_ms; /* state is at least as new as so long ago; -1 =
-				 unknown */
-	uint32_t format; /* newest that every member can read; never falls */
+	bool hash_mismatch;   /* some member's hash differs from ours */
+	int64_t staleness_ms; /* upper bound on the state's age; -1 = unknown */
+	uint32_t format;      /* log format in use; never decreases */
 };
 void peer_self(struct peer *p, struct peer_self *out);
 
 enum peer_state {
 	PEER_HEALTHY,
-	PEER_LAGGING, /* answers, but is behind */
-	PEER_COPYING, /* fetches a copy of the state */
+	PEER_LAGGING, /* reachable, but not caught up */
+	PEER_COPYING, /* fetching a snapshot */
 	PEER_UNREACHABLE,
-	PEER_TOO_OLD, /* cannot read what the cluster writes */
+	PEER_TOO_OLD, /* cannot read the cluster's log format */
 	PEER_DIVERGED,
 };
 const char *peer_state_name(enum peer_state s);
@@ -156,17 +151,17 @@ struct peer_info {
 	int64_t last_contact_ms; /* 0 for self, -1 = never */
 	int64_t rtt_us;          /* -1 = unknown */
 	bool has_clock;          /* clock_ms is known */
-	int64_t clock_ms;        /* its clock is so much ahead of this node's */
+	int64_t clock_ms;        /* its clock minus this node's */
 	uint8_t copy_percent;
 	char version[32];
 };
-/* Any thread: all configured members; returns how many of at most max. */
+/* Copy up to max configured members to out and return the count. Any thread. */
 size_t peer_members(struct peer *p, struct peer_info *out, size_t max);
-/* Any thread: the visible state is at least as new as everything that was
- * answered before this moment (monotonic ms); 0 = nothing is known. By
- * confirmed read indexes only, of which there is one each PEER_STATUS_MS. */
+/* Return a monotonic time in ms such that all writes acknowledged before it are
+ * visible locally, or 0 if unknown. A read index refreshes it every
+ * PEER_STATUS_MS. Any thread. */
 int64_t peer_fresh_since(struct peer *p);
-/* Any thread: the lines of each member, Prometheus text. */
+/* Append per-member metrics in Prometheus text format. Any thread. */
 void peer_metrics(struct peer *p, struct tally_buf *out);
 
 #endif

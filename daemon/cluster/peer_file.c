@@ -1,9 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * DIR/peers: where the others are and how far they were, for the next start,
- * `tally recover` and `tally doctor`. Nothing depends on it that cannot be
- * asked again, but whether this node has joined; so a damaged one is ignored.
- */
+/* Reading and writing DIR/peers. A corrupt file is ignored, because its
+ * contents can be learned again from the log and the other members. */
 #include <config.h>
 
 #include <cjson/cJSON.h>
@@ -33,12 +30,6 @@ struct peer_file {
 	struct tally_buf text; /* to be written; empty = nothing */
 	bool is_stopped;
 	bool is_failing;
-};
-
-static const char *const file_roles[] = {
-    [MSG_ROLE_STANDBY] = "standby",
-    [MSG_ROLE_VOTER] = "voter",
-    [MSG_ROLE_SPARE] = "spare",
 };
 
 /* --- reading */
@@ -131,11 +122,11 @@ void peer_file_joined(const struct msg_joined *m, struct tally_buf *out)
 		    "%s\n{\"id\":\"%" PRIu64
 		    "\",\"address\":\"%s\",\"role\":\"%s\"}",
 		    i ? "," : "", m->peers[i].id, m->peers[i].address,
-		    file_roles[m->peers[i].role]);
+		    msg_role_name(m->peers[i].role));
 	tally_buf_str(out, "]}\n");
 }
 
-/* A spare does not know the configuration: all that it has heard of then. */
+/* A spare has no configuration, so it saves every node that it knows. */
 static bool file_has_members(const struct peer *p)
 {
 	list_each(i, &p->entries)
@@ -159,7 +150,7 @@ static void file_put_entry(const struct peer_entry *e, bool is_first,
 	    "%s\n{\"id\":\"%" PRIu64
 	    "\",\"address\":\"%s\",\"role\":\"%s\",\"term\":%" PRIu64
 	    ",\"index\":%" PRIu64 ",\"seen\":\"%s\"}",
-	    is_first ? "" : ",", e->id, e->address, file_roles[e->role],
+	    is_first ? "" : ",", e->id, e->address, msg_role_name(e->role),
 	    e->status.term, e->status.last_index, seen);
 }
 
@@ -172,7 +163,7 @@ static uint64_t file_hash(struct tally_buf *b)
 	return get_le64(hash);
 }
 
-/* Has something changed that is worth a write? */
+/* Return true if the contents changed enough to justify a write. */
 static bool file_is_due(struct peer *p, int64_t now_ms)
 {
 	bool has_members = file_has_members(p);

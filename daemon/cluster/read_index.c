@@ -1,30 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * ReadIndex: an index such that a state that has executed it holds everything
- * that anybody was told, written or read, before the question came.
+/* ReadIndex (Ongaro 2014, section 6.4): find a log index that covers every
+ * write acknowledged or read before the request, without touching the disk.
  *
- * Why it is one. Let a round begin at time t at the node L that leads in term
- * T and has executed its barrier of T, and let c be L's commit index, or what
- * L has executed if that is more, taken after t. Say that a majority of the
- * voters, each at a time after t, was still in term T, and that L led in T
- * before c was taken and after.
- * 1. No leader of a later term was elected before t: each majority that elected
- *    one has a node in common with ours, whose term was later from then on
- *    (node_term rises before a vote is given, and never falls). Configurations
- *    change by one member at a time, so this holds between neighbours as well.
- * 2. So what was committed before t was committed by L itself, or by a leader
- *    of an earlier term. The former is in c. The latter is in the log before
- *    L's barrier (Raft's leader completeness), and that is in c.
- * 3. What a follower can have shown to a reader before t it had learned to be
- *    committed from L or from an earlier leader; so it is in c, too. What L has
- *    executed alone would not do: F of a follower may be ahead of F of L.
+ * Let a round start at time t on leader L, which has applied its barrier of
+ * term T. Let c be the greater of L's commit and applied indexes, read after t.
+ * Suppose that a majority of voters confirm term T after t, and that L leads in
+ * T both before and after reading c.
  *
- * A follower that asks has read its own term after the reads came. If that is
- * T, it is one of the majority; with L itself this may be enough (three voters
- * or less), and then L need not ask anybody. With more voters L asks all of
- * them in a round, which serves who else has come meanwhile: those need
- * confirmations that are younger than they are.
- */
+ * 1. No later leader was elected before t. Its majority would intersect ours,
+ * and node_term rises before a vote is cast. This also holds across
+ * configurations, which change by one member at a time.
+ * 2. So everything committed before t was committed by L or precedes L's
+ * barrier (leader completeness). Both are covered by c.
+ * 3. A follower exposes only entries that L or an earlier leader reported as
+ * committed, so c covers those too. L's applied index alone would not, because
+ * a follower may apply faster than L.
+ *
+ * A requesting follower reads its term after its reads arrived, so it counts
+ * toward the majority. With up to three voters L can then reply immediately.
+ * Otherwise L polls all voters, once for all readers already waiting. */
 #include <config.h>
 
 #include <stdlib.h>
@@ -36,13 +30,13 @@
 
 enum { READ_BODY_MAX = 64, READ_VOTERS_FEW = 3 };
 
-/* A MSG_TERM that is unanswered. */
+/* An outstanding MSG_TERM request. */
 struct peer_term {
 	struct peer_round *round;
 	uint64_t id;
 };
 
-/* --- how new is the state here? */
+/* --- staleness */
 
 static void read_fresh(struct peer *p, uint64_t index, int64_t since_ms)
 {
@@ -106,7 +100,7 @@ static void read_tell_all(
 
 static void read_start(struct peer *p);
 
-/* Tell all; r is freed with its last call. */
+/* Notify all readers. r is freed when its last call completes. */
 static void read_end(struct peer_round *r, int err)
 {
 	struct peer *p = r->peer;
@@ -122,7 +116,8 @@ static void read_end(struct peer_round *r, int err)
 		read_start(p);
 }
 
-/* As the leader: is there a majority, or no hope for one? */
+/* Leader only: end the round once a majority has confirmed or no calls
+ * remain. */
 static void read_count(struct peer_round *r)
 {
 	uint64_t term;
@@ -248,7 +243,7 @@ static void read_follow(struct peer_round *r)
 	peer_call(p, &ask, &body);
 }
 
-/* For all readers that are here now. */
+/* Start a round for all waiting readers. */
 static void read_start(struct peer *p)
 {
 	struct peer_round *r = tally_new(struct peer_round);
@@ -268,7 +263,7 @@ static void read_start(struct peer *p)
 	read_follow(r);
 }
 
-/* --- who asks */
+/* --- readers */
 
 static void read_add(struct peer *p, struct peer_reader *r)
 {
@@ -298,7 +293,7 @@ void peer_read_index(
 	transport_post(p->opts.link, on_reader, r);
 }
 
-/* Are the one who asks and this node alone a majority? */
+/* Return true if the requester and this node form a majority. */
 static bool read_is_enough(struct peer *p, uint64_t asks)
 {
 	struct node_member members[MSG_MEMBERS_MAX];
@@ -353,7 +348,7 @@ void peer_on_term(struct peer *p, struct transport_req *r)
 	peer_answer(r, &body);
 }
 
-/* --- time */
+/* --- timeouts */
 
 static void read_time_out(struct peer *p, int64_t now_ms)
 {
@@ -368,8 +363,8 @@ static void read_time_out(struct peer *p, int64_t now_ms)
 	}
 }
 
-/* A round whose term is over has no hope. One a quarter of a second tells how
- * new the state is, if nobody asks. */
+/* Fail a round whose term has ended. When idle, run rounds to measure
+ * staleness. */
 void peer_read_tick(struct peer *p, int64_t now_ms)
 {
 	if (p->round && node_term(p->opts.node) != p->round->term)

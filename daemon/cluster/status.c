@@ -1,8 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * The exchange of what each node knows of itself, and what others may be told
- * of it.
- */
+/* The periodic status exchange between all nodes. */
 #include <config.h>
 
 #include <inttypes.h>
@@ -20,17 +17,18 @@ enum {
 	STATUS_NS_PER_US = 1000,
 	STATUS_US_PER_MS = 1000,
 	STATUS_NS_PER_MS = 1000000,
-	STATUS_CLOCK_RTT_US = 200000, /* slower answers tell no time */
+	STATUS_CLOCK_RTT_US =
+	    200000, /* slower responses give no clock sample */
 };
 
-/* A MSG_STATUS that is unanswered. */
+/* An outstanding MSG_STATUS request. */
 struct peer_status_call {
 	struct peer *peer;
 	uint64_t id;
 	tally_nsec sent_ns;
 };
 
-/* --- what we say */
+/* --- sending */
 
 static bool status_is_ready(struct peer *p, const struct node_view *v)
 {
@@ -62,7 +60,7 @@ static void status_members(
 		m->lags[m->nlags++] = (struct msg_lag){
 		    members[i].id, members[i].match_index, (uint32_t)lag};
 	}
-	/* who is removed gives up its data: only when it is sure */
+	/* Report a removal only once it is committed. */
 	m->has_you = m->has_you || node_leaving(p->opts.node) == to;
 }
 
@@ -110,7 +108,7 @@ void peer_status_encode(struct peer *p, uint64_t to, struct tally_buf *out)
 	free(m);
 }
 
-/* --- what others say */
+/* --- receiving */
 
 static void status_from_leader(
     struct peer *p, const struct msg_status *m, int64_t now_ms)
@@ -128,16 +126,15 @@ static void status_from_leader(
 	if (p->is_removed == was_removed)
 		return;
 	tally_log(p->is_removed ? TALLY_LOG_WARN : TALLY_LOG_INFO,
-	    p->is_removed
-		? "this node is no member of the cluster any more and serves "
-		  "nothing: start it again with a new data directory and "
-		  "--join to make it a new one"
-		: "this node is a member of the cluster",
+	    p->is_removed ? "this node was removed from the cluster and has "
+			    "stopped serving; to rejoin, start it with an "
+			    "empty data directory and --join"
+			  : "this node is a member of the cluster",
 	    F_U64("leader_id", m->id), F_END);
 	peer_on_state(p);
 }
 
-/* What is written may hold what this program cannot read. */
+/* Adopt a newer log format, and report it if this build cannot read it. */
 static void status_set_format(struct peer *p, uint32_t format)
 {
 	if (format <= p->format)
@@ -150,15 +147,15 @@ static void status_set_format(struct peer *p, uint32_t format)
 	if (format > CMD_VERSION && !p->is_told_old) {
 		p->is_told_old = true;
 		tally_log(TALLY_LOG_ERROR,
-		    "this program is too old for what the cluster writes: "
+		    "this tallyd is too old for the cluster's log format; "
 		    "install a newer version",
 		    F_U64("format", format), F_U64("known", CMD_VERSION),
 		    F_END);
 	}
 }
 
-/* Its clock against ours, from an answer: it was read in the middle of the
- * round, give or take half of that. */
+/* Estimate the peer's clock offset to within half the round-trip time
+ * (Cristian's algorithm). */
 static void status_clock(
     struct peer_entry *e, const struct msg_status *m, int64_t rtt_us)
 {
@@ -201,7 +198,7 @@ void peer_on_status(struct peer *p, struct transport_req *r)
 	int err = msg_status_decode(r->body, m);
 
 	if (err) {
-		peer_answer_text(r, err, "the status cannot be understood");
+		peer_answer_text(r, err, "malformed status message");
 		free(m);
 		return;
 	}
@@ -229,7 +226,7 @@ static void on_status(int err, struct tally_bytes body, void *arg)
 		peer_status_heard(p, c->id, m, rtt);
 		if (m->id == c->id) {
 			peer_set_address(p, e, m->address, m->stamp);
-			e->stamp = m->stamp; /* or it is where it was asked */
+			e->stamp = m->stamp; /* the dialed address works */
 		}
 	}
 	free(m);
@@ -252,7 +249,7 @@ static void status_ask(struct peer *p, struct peer_entry *e)
 	peer_call(p, &ask, &body);
 }
 
-/* --- who there is */
+/* --- the peer table */
 
 static void status_configured(struct peer *p)
 {
@@ -280,7 +277,8 @@ static void status_configured(struct peer *p)
 	}
 }
 
-/* Calls that are under way name an entry by its id, but count in it. */
+/* An entry with outstanding calls must stay, because they update its
+ * counters. */
 static bool status_is_forgotten(const struct peer_entry *e, int64_t now_ms)
 {
 	int64_t last = e->heard_ms ? e->heard_ms : e->since_ms;
@@ -299,8 +297,7 @@ static void status_forget(struct peer *p, struct peer_entry *e)
 	free(e);
 }
 
-/* The newest format that all members can read is written. The leader says which
- * that is: who has only just joined does not know yet who they are. */
+/* Leader only: select the newest log format that every member can read. */
 static void status_agree_format(struct peer *p)
 {
 	uint32_t least = CMD_VERSION;
@@ -318,7 +315,7 @@ static void status_agree_format(struct peer *p)
 	status_set_format(p, least);
 }
 
-/* Nobody else does. */
+/* Forget the previous leader's status. */
 static void status_lead(struct peer *p)
 {
 	pthread_mutex_lock(&p->lock);

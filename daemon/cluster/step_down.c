@@ -1,9 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * A leader that another node would serve better gives leadership up: its state
- * is wrong, or its disk is full and somebody else's is not. Everybody's writes
- * go through it, so one full disk would be everybody's.
- */
+/* Voluntary step-down. All writes pass through the leader, so a leader that has
+ * diverged or has a full disk transfers leadership to a healthy voter. */
 #include <config.h>
 
 #include "base/log.h"
@@ -11,18 +8,18 @@
 
 enum {
 	YIELD_MS = 2000,     /* between tries */
-	YIELD_FULL_MS = 500, /* full for so long: it does not pass at once */
+	YIELD_FULL_MS = 500, /* ignore a disk that is only briefly full */
 };
 
 static void on_yield(int err, const char *text, void *arg)
 {
 	(void)arg;
 	if (err)
-		tally_log(TALLY_LOG_WARN, "leadership is not given up yet",
+		tally_log(TALLY_LOG_WARN, "cannot transfer leadership yet",
 		    F_STR("reason", *text ? text : tally_err_text(err)), F_END);
 }
 
-/* id 0: to whom it may be given best. */
+/* Transfer leadership to id, or to the best voter if id is 0. */
 static void yield_to(struct peer *p, uint64_t id, int64_t now_ms)
 {
 	const struct msg_member m = {.verb = MSG_TRANSFER, .id = id};
@@ -33,8 +30,8 @@ static void yield_to(struct peer *p, uint64_t id, int64_t now_ms)
 	peer_member(p, &m, on_yield, p);
 }
 
-/* The voter that is furthest of those with room, 0 = none. While this node
- * leads and is not ready itself, nobody can know how new his state is. */
+/* Return the healthy voter with the longest log, or 0. Followers cannot be
+ * ready while their leader is not, so readiness is then ignored. */
 static uint64_t yield_heir(
     struct peer *p, const struct node_view *v, int64_t now_ms)
 {
@@ -73,8 +70,7 @@ void peer_yield_tick(struct peer *p, int64_t now_ms)
 	heir = yield_heir(p, &v, now_ms);
 	if (heir == 0 || now_ms - p->yield_ms < YIELD_MS)
 		return;
-	tally_log(TALLY_LOG_WARN,
-	    "the disk is full, leadership goes to a node with room",
+	tally_log(TALLY_LOG_WARN, "the disk is full; transferring leadership",
 	    F_U64("to", heir), F_END);
 	yield_to(p, heir, now_ms);
 }

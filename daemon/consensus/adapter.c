@@ -1,4 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
+/*
+ * Fail-stop wrappers around libraft's disk operations.
+ */
 #include <config.h>
 
 #include "daemon/consensus/adapter.h"
@@ -44,17 +47,16 @@ int adapter_err(int raft)
 static _Noreturn void shim_die(struct adapter *s, const char *what)
 {
 	tally_log(TALLY_LOG_ERROR,
-	    "the raft log cannot be written, the process ends so that nothing "
-	    "is lost",
+	    "the raft log cannot be written; exiting to prevent data loss",
 	    F_STR("file", s->dir), F_STR("what", what),
 	    F_STR("reason", s->io.errmsg), F_END);
 	abort();
 }
 
 struct shim_append {
-	struct raft_io_append req; /* what raft_uv sees */
+	struct raft_io_append req; /* passed to raft_uv */
 	struct adapter *adapter;
-	struct raft_io_append *orig; /* what raft waits for */
+	struct raft_io_append *orig; /* libraft's request */
 	raft_io_append_cb cb;
 	int64_t start_ns;
 };
@@ -139,10 +141,9 @@ static int shim_start(struct raft_io *io, unsigned msecs, raft_io_tick_cb tick,
 	return s->start(io, msecs, shim_tick, adapter_recv);
 }
 
-/* libraft 0.22.1 tells of failed disk work only through its tracer, and then
- * goes on as if nothing had happened: end before that. Segments that cannot be
- * allocated are another matter: it tries again until there is space. Each of
- * these begins a text that tells of nothing else. */
+/* libraft 0.22.1 reports some failed disk operations only through its tracer
+ * and then continues. These prefixes identify them. Failed segment allocation
+ * is not fatal: libraft retries until there is space. */
 static bool shim_is_fatal(const char *msg)
 {
 	static const char *const fatal[] = {"retry failed write",
@@ -156,9 +157,8 @@ static bool shim_is_fatal(const char *msg)
 	return false;
 }
 
-/* The message is in a static buffer of the line that says it (tracing.h), which
- * another thread may be writing: what is looked at is a copy, or strncmp may
- * see a text that never was. */
+/* The message is in a static buffer (tracing.h) that another thread may be
+ * overwriting, so match against a copy. */
 void adapter_emit(struct raft_tracer *t, int type, const void *info)
 {
 	const struct raft_tracer_info *i = info;
@@ -182,7 +182,7 @@ int adapter_init(struct adapter *s, struct uv_loop_s *loop, struct raft *raft,
 	s->dir = dir;
 	rc = adapter_net_init(s, link);
 	if (rc)
-		return tally_fail(msg, rc, "no event loop");
+		return tally_fail(msg, rc, "cannot create the Raft event loop");
 	rc = raft_uv_init(&s->io, loop, dir, &s->transport);
 	if (rc)
 		return tally_fail(

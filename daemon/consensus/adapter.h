@@ -1,16 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Between libraft and its disk and network, for node*.c only.
+ * The raft_io adapter between libraft and its disk and network. Private to
+ * daemon/consensus; Raft thread only unless stated otherwise.
  *
- * Disk: fail-stop. Any failed write of log,
- * term or vote ends the process with a message that names the directory, before
- * libraft can go on with a state that is not on disk.
+ * Disk errors are fail-stop: a failed write of the log, term or vote ends the
+ * process before libraft can act on state that is not durable.
  *
- * Network: libraft's streams are ends of socketpairs that the link opens
- * (adapter_net.c). Peers are known by their id alone; where they are is the
- * link's business, so libraft sees the same address for all of them. Messages
- * are counted, dated and bounded for each peer, and defects of libraft 0.22.1
- * in what it does with some of them are kept away from it (adapter_peer.c).
+ * libraft's streams are socket pairs that the transport encrypts
+ * (adapter_net.c). The transport resolves node ids to addresses, so libraft
+ * sees one placeholder address. adapter_peer.c timestamps, bounds and filters
+ * each peer's messages.
  */
 #ifndef TALLY_DAEMON_CONSENSUS_ADAPTER_H
 #define TALLY_DAEMON_CONSENSUS_ADAPTER_H
@@ -31,14 +30,14 @@ enum {
 
 struct transport;
 
-/* A node that raft has sent to or heard of. */
+/* A node that libraft has exchanged messages with. */
 struct adapter_peer {
 	uint64_t id; /* 0 = free */
 	int64_t last_recv_ms;
 	uint64_t told; /* highest commit index sent */
 	uint64_t queued_bytes;
-	uint64_t stream; /* number of the newest one that it opened */
-	bool try_hint;   /* where the link knew it was, nobody answered */
+	uint64_t stream; /* sequence number of its newest inbound stream */
+	bool try_hint;   /* dial the address in the Raft configuration next */
 };
 
 struct adapter {
@@ -51,17 +50,17 @@ struct adapter {
 	uint64_t append_bytes; /* since the last snapshot; node.c resets it */
 	uint64_t append_entries;
 
-	/* node's; all run on R */
+	/* Callbacks set by node.c. */
 	void (*on_tick)(void *arg);   /* every heartbeat_ms */
 	void (*on_step)(void *arg);   /* raft's state may have changed */
 	void (*on_append)(void *arg); /* the log has grown */
 	/* The term is about to be adopted. */
 	void (*on_term)(uint64_t term, void *arg);
-	/* Another node is about to be told that so much is committed. */
+	/* commit_index is about to be sent to another node. */
 	void (*on_tell)(uint64_t commit_index, void *arg);
-	/* Entries or a snapshot came that raft may only have when the state
-	 * machine has executed everything up to need. False: it has not, or has
-	 * too much to do already. */
+	/* Return true if libraft may receive entries or a snapshot that require
+	 * the store to have applied index need. On false the message is
+	 * dropped. */
 	bool (*may_have)(uint64_t from_id, uint64_t need, void *arg);
 	void *arg;
 
@@ -72,10 +71,10 @@ struct adapter {
 	raft_uv_accept_cb accept;
 	uint64_t accepted; /* streams so far */
 	uv_async_t wake;
-	pthread_mutex_t lock; /* of the next */
+	pthread_mutex_t lock; /* protects streams */
 	struct list streams;
 
-	/* libraft's own */
+	/* The wrapped libraft functions. */
 	int (*append)(struct raft_io *io, struct raft_io_append *req,
 	    const struct raft_entry entries[], unsigned n,
 	    raft_io_append_cb cb);
@@ -90,8 +89,8 @@ struct adapter {
 
 	/* workarounds.c */
 	raft_term disk_term;
-	raft_time heard;         /* of a leader */
-	raft_index loaded_index; /* the snapshot that was read last */
+	raft_time heard;         /* last message from a leader */
+	raft_index loaded_index; /* most recently loaded snapshot */
 	raft_term loaded_term;
 	int (*load)(struct raft_io *io, raft_term *term, raft_id *vote,
 	    struct raft_snapshot **snapshot, raft_index *first,
@@ -103,54 +102,55 @@ struct adapter {
 	    const struct raft_message *m, raft_io_send_cb cb);
 };
 
-/* dir must live as long as the adapter; link NULL: no peers. 0, or a code with
- * its text. */
+/* Initialize the adapter for the log in dir, which must outlive it. transport
+ * is NULL for a node without peers. Returns 0, or an error described in msg. */
 int adapter_init(struct adapter *s, struct uv_loop_s *loop, struct raft *raft,
     const char *dir, struct transport *link, struct tally_errmsg *msg);
 
-/* raft's codes to ours; never pass them on untranslated. */
+/* Translate a libraft status to a TALLY_E code. */
 int adapter_err(int raft);
 
 /* --- adapter_peer.c */
 
 void adapter_peer_wrap(struct adapter *s);
-/* A new one takes the place of the one that was silent for longest; NULL: all
- * of them are being written to. */
+/* Find or add a peer, evicting the one silent for longest if necessary. Returns
+ * NULL if every slot has sends in progress. */
 struct adapter_peer *adapter_peer(struct adapter *s, uint64_t id);
 void adapter_recv(struct raft_io *io, struct raft_message *m);
-/* What libraft traces; ends the process if it is a failed write. */
+/* libraft tracer callback. Ends the process if the trace reports a failed
+ * write. */
 void adapter_emit(struct raft_tracer *t, int type, const void *info);
-/* When raft last heard of it, monotonic; 0 = never. */
+/* Return the monotonic time of the last message from id, or 0. */
 int64_t adapter_last_recv_ms(struct adapter *s, uint64_t id);
-/* The highest commit index that it has been sent since adapter_forget_told. */
+/* Return the highest commit index sent to id since the last reset. */
 uint64_t adapter_told(struct adapter *s, uint64_t id);
 void adapter_forget_told(struct adapter *s);
-/* Leader: tell id that everything up to index is committed, of which it has
- * acknowledged to hold the entry at index, made in the present term. */
+/* Leader only: send id an empty AppendEntries that commits up to index. The
+ * follower must have acknowledged index, and that entry must be of the current
+ * term. */
 void adapter_tell(struct adapter *s, uint64_t id, uint64_t index);
 
 /* --- workarounds.c */
 
-/* After all other wraps. */
+/* Install the workarounds. Call after all other wrappers. */
 void workarounds_wrap(struct adapter *s);
-/* Entries that a snapshot has replaced here are new ones to libraft, if they
- * reach back to the first, and then it reads beyond their end (replication.c,
- * checkConflictingEntries). How many of them to leave out at the front; if it
- * is all, a is empty now. What a snapshot has is committed, so the leader has
- * it, too. */
+/* libraft treats entries already compacted into a snapshot as new and then
+ * reads past their end (replication.c, checkConflictingEntries). Return how
+ * many leading entries of a to skip; if all are compacted, empty a instead.
+ * Skipping is safe because a snapshot holds only committed entries. */
 unsigned workarounds_entries(
     const struct raft *r, struct raft_append_entries *a);
 
-/* Is m, which has entries, not to be sent yet? */
+/* Return true if the AppendEntries message m must not be sent yet. */
 bool workarounds_early(const struct raft *r, const struct raft_message *m);
 
-/* raft gets a request for its vote. */
+/* Deliver a RequestVote message to libraft. */
 void workarounds_vote(struct adapter *s, struct raft_message *m);
 
 /* --- adapter_net.c */
 
 int adapter_net_init(struct adapter *s, struct transport *link);
-/* Any thread: a peer opened this stream. */
+/* Take ownership of a stream that peer id opened. Any thread. */
 void adapter_net_accept(struct adapter *s, uint64_t id, int fd);
 
 #endif

@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * libraft's transport: each stream is one end of a socketpair whose other end
- * the link encrypts and carries. Streams are one-way: who connects writes, who
- * accepts reads. What the P thread hands over waits in a list for R's loop.
- */
+/* libraft's network interface. Each stream is one end of a socket pair whose
+ * other end the peer transport encrypts. Streams are one-way, from the
+ * initiator to the acceptor. The peer thread queues new streams for the Raft
+ * thread. */
 #include <config.h>
 
 #include "daemon/consensus/adapter.h"
@@ -18,9 +17,9 @@
 #include "base/mem.h"
 #include "daemon/transport/transport.h"
 
-enum { SHIM_SILENT_MS = 10000 }; /* a removed node may still answer so long */
+enum { SHIM_SILENT_MS = 10000 }; /* keep dialing a removed node this long */
 
-/* A stream on its way to R. */
+/* A stream queued for the Raft thread. */
 struct shim_stream {
 	struct list node;
 	struct adapter *adapter;
@@ -38,7 +37,7 @@ static void shim_net_post(struct adapter *s, struct shim_stream *x)
 	(void)uv_async_send(&s->wake);
 }
 
-/* Where the configuration says that it is. */
+/* Return id's address in the Raft configuration, or "". */
 static const char *shim_net_hint(const struct adapter *s, uint64_t id)
 {
 	const struct raft_configuration *c = &s->raft->configuration;
@@ -52,7 +51,7 @@ static const char *shim_net_hint(const struct adapter *s, uint64_t id)
 	return "";
 }
 
-/* P */
+/* Runs on the peer thread. */
 static void on_opened(int fd_or_err, void *arg)
 {
 	struct shim_stream *x = arg;
@@ -71,7 +70,8 @@ void adapter_net_accept(struct adapter *s, uint64_t id, int fd)
 	shim_net_post(s, x);
 }
 
-/* raft frees the handle; NULL: the descriptor is closed. */
+/* Wrap fd in a handle that libraft frees. On failure, close fd and return
+ * NULL. */
 static uv_stream_t *shim_net_stream(struct adapter *s, int fd)
 {
 	uv_pipe_t *pipe = raft_malloc(sizeof(*pipe));
@@ -85,7 +85,7 @@ static uv_stream_t *shim_net_stream(struct adapter *s, int fd)
 	return NULL;
 }
 
-/* The address that libraft is given is the number of the stream. */
+/* Pass the stream's sequence number as its address, to identify old streams. */
 static void shim_net_accepted(
     struct adapter *s, uint64_t id, uv_stream_t *stream)
 {
@@ -119,7 +119,7 @@ static void on_streams(uv_async_t *h)
 	struct list streams;
 
 	if (!s->accept)
-		return; /* raft is not started yet: it wakes us then */
+		return; /* listen signals again once Raft has started */
 	list_init(&streams);
 	pthread_mutex_lock(&s->lock);
 	list_splice_tail(&streams, &s->streams);
@@ -132,7 +132,7 @@ static void on_streams(uv_async_t *h)
 	}
 }
 
-/* --- what libraft calls */
+/* --- raft_uv_transport methods */
 
 static int shim_net_start(
     struct raft_uv_transport *t, raft_id id, const char *address)
@@ -152,8 +152,7 @@ static int shim_net_listen(struct raft_uv_transport *t, raft_uv_accept_cb cb)
 	return 0;
 }
 
-/* libraft tries for ever to reach whoever it once had to send to. Nobody who
- * is no member and says nothing is worth the traffic. */
+/* libraft redials every former peer indefinitely. Skip silent non-members. */
 static bool shim_net_is_gone(struct adapter *s, uint64_t id)
 {
 	const struct raft_configuration *c = &s->raft->configuration;

@@ -1,14 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * What raft says to its peers and hears from them, one message at a time.
+/* Accounting and filtering of individual Raft messages.
  *
- * libraft 0.22.1 notes a configuration that comes with other entries in one
- * message under the index of the first of them (replication.c:861), and then
- * never learns that it was committed: its next snapshot has the configuration
- * before that one, and after a restart the node counts with the wrong voters.
- * So such a message is given to it in pieces, each configuration the first of
- * its own, with everything before it committed as far as it is.
- */
+ * libraft 0.22.1 records a configuration under the index of the first entry in
+ * its message (replication.c:861) and then never sees it committed. The next
+ * snapshot holds the previous configuration, so a restarted node counts the
+ * wrong voters. Messages are therefore split so that each configuration comes
+ * first in its piece. */
 #include <config.h>
 
 #include "daemon/consensus/adapter.h"
@@ -20,8 +17,8 @@
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
 
-/* The same for all: the link knows where a peer is (raft_uv opens a new
- * connection whenever the address of a peer differs from the last one). */
+/* Placeholder for every peer: raft_uv reconnects whenever an address
+ * changes. */
 static const char shim_address[] = "peer";
 
 static struct adapter_peer *shim_find(struct adapter *s, uint64_t id)
@@ -77,9 +74,9 @@ void adapter_forget_told(struct adapter *s)
 /* --- sending */
 
 struct shim_send {
-	struct raft_io_send req; /* what raft_uv sees */
+	struct raft_io_send req; /* passed to raft_uv */
 	struct adapter *adapter;
-	struct raft_io_send *orig; /* what raft waits for; NULL: our own */
+	struct raft_io_send *orig; /* libraft's request, or NULL */
 	raft_io_send_cb cb;
 	uint64_t id;
 	uint64_t bytes;
@@ -108,8 +105,8 @@ static void shim_note_told(
 		p->told = last;
 }
 
-/* raft queues for a peer that does not read without a limit, the same entries
- * again and again: what is above ours is lost on the way. */
+/* libraft queues retransmissions without limit for a peer that does not read.
+ * Drop messages beyond ADAPTER_QUEUE_MAX. */
 static int shim_send_entries(struct adapter *s, struct raft_io_send *req,
     const struct raft_message *m, raft_io_send_cb cb)
 {
@@ -144,17 +141,17 @@ static int shim_send_entries(struct adapter *s, struct raft_io_send *req,
 		shim_note_told(p, &m->append_entries);
 		return 0;
 	}
-	/* raft frees twice what it could not send: lost on the way, too */
+	/* libraft double-frees after a synchronous failure, so use the
+	 * callback. */
 	p->queued_bytes -= bytes;
 	free(x);
 	cb(req, rc);
 	return 0;
 }
 
-/* raft_uv never reads from the streams that it opens, so the first write to one
- * whose peer has started anew is lost. An election would wait for the next
- * timeout: what belongs to one is sent again, once, and goes to the new
- * stream. */
+/* raft_uv never reads from outbound streams, so the first write after a peer
+ * restarts is lost. Resend election messages once instead of waiting for
+ * another election timeout. */
 struct shim_vote {
 	struct raft_io_send req;
 	struct adapter *adapter;
@@ -169,7 +166,7 @@ static void on_vote_sent(struct raft_io_send *req, int status)
 	struct shim_vote *v = req->data;
 	struct adapter *s = v->adapter;
 
-	/* raft_uv takes nothing while it closes */
+	/* raft_uv accepts no messages while closing. */
 	if (status == RAFT_IOERR && !v->is_again && !s->raft->legacy.closing) {
 		v->is_again = true;
 		if (s->send(&s->io, &v->req, &v->m, on_vote_sent) == 0)
@@ -246,7 +243,7 @@ static void shim_drop(struct raft_message *m)
 	}
 }
 
-/* Entries from to to-1 of m as a message that owns its memory. */
+/* Copy entries [from, to) of m into a message that owns its memory. */
 static struct raft_message shim_piece(
     const struct raft_message *m, unsigned from, unsigned to)
 {
@@ -310,18 +307,17 @@ static bool shim_wants(struct adapter *s, const struct raft_message *m)
 		       s->may_have(m->server_id, 1, s->arg);
 	if (m->type != RAFT_INSTALL_SNAPSHOT)
 		return true;
-	/* libraft 0.22.1 dereferences NULL if a snapshot comes while it takes
-	 * one of its own, and leaks what comes while it installs one; the
-	 * leader sends it again. */
+	/* libraft 0.22.1 dereferences NULL if a snapshot arrives while it is
+	 * taking one, and leaks it while installing one. The leader will
+	 * resend. */
 	return !s->raft->legacy.snapshot_taking &&
 	       !s->raft->snapshot.installing &&
 	       s->may_have(
 		   m->server_id, m->install_snapshot.last_index, s->arg);
 }
 
-/* libraft takes messages for in order: what is left of a stream whose peer has
- * opened a newer one is lost on the way (an old refusal would make a leader
- * forget what its follower has). */
+/* libraft assumes ordered delivery: an old rejection would reset a follower's
+ * progress. Drop messages from a stream that has been superseded. */
 static bool shim_is_late(
     const struct adapter_peer *p, const struct raft_message *m)
 {

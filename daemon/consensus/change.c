@@ -1,9 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * Changes of membership and leadership: one at a time, and none that would
- * leave the cluster without a quorum of nodes that are there. Each refusal says
- * what to do.
- */
+/* Membership changes and leadership transfers. They run one at a time, and a
+ * change that would leave no reachable quorum is refused. */
 #include <config.h>
 
 #include "daemon/consensus/node_priv.h"
@@ -18,32 +15,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 
-static const char *node_role_name(int raft_role)
-{
-	switch (raft_role) {
-	case RAFT_VOTER:
-		return "voter";
-	case RAFT_STANDBY:
-		return "standby";
-	default:
-		return "spare";
-	}
-}
-
-static int node_raft_role(enum msg_role role)
-{
-	switch (role) {
-	case MSG_ROLE_VOTER:
-		return RAFT_VOTER;
-	case MSG_ROLE_STANDBY:
-		return RAFT_STANDBY;
-	case MSG_ROLE_SPARE:
-		break;
-	}
-	return RAFT_SPARE;
-}
-
-/* Of raft; negative: no member. */
+/* Return the libraft role of id, or -1 if it is not a member. */
 static int node_role_of(const struct node *n, uint64_t id)
 {
 	const struct raft_configuration *c = &n->raft.configuration;
@@ -54,7 +26,7 @@ static int node_role_of(const struct node *n, uint64_t id)
 	return -1;
 }
 
-/* --- the end of one */
+/* --- completion */
 
 static void node_op_end(struct node_op *op, int err, const char *text)
 {
@@ -86,8 +58,8 @@ static void node_op_say(struct node_op *op, int err, const char *fmt, ...)
 static void node_op_lost(struct node_op *op)
 {
 	node_op_end(op, TALLY_EUNKNOWN,
-	    "leadership was lost before the change was known to be committed: "
-	    "look at the members");
+	    "leadership was lost and the change may or may not be committed; "
+	    "check `tally member list`");
 }
 
 static void on_changed(struct raft_change *req, int status)
@@ -98,15 +70,16 @@ static void on_changed(struct raft_change *req, int status)
 		node_op_end(op, 0, op->done);
 	else if (status == RAFT_NOCONNECTION)
 		node_op_say(op, TALLY_EAGAIN,
-		    "node %" PRIu64 " does not keep up with the log, it stays "
-		    "what it is: try again when it has caught up",
+		    "node %" PRIu64
+		    " does not keep up with the log and was not promoted; try "
+		    "again when it has caught up",
 		    op->c.m.id);
 	else
 		node_op_lost(op);
 }
 
-/* libraft forgets a promotion whose entry it cannot append when the voter to be
- * has caught up, because the disk is full. */
+/* libraft silently drops a promotion if a full disk prevents appending its
+ * entry. */
 void node_check_op(struct node *n)
 {
 	struct raft *r = &n->raft;
@@ -117,10 +90,11 @@ void node_check_op(struct node *n)
 		return;
 	r->legacy.change = NULL;
 	node_op_end(n->op, TALLY_EFULL,
-	    "the log has no room on the disks of a majority, nothing changed");
+	    "a majority has no disk space for the log; nothing changed");
 }
 
-/* What raft_add and its like have answered. */
+/* Handle the return code of raft_add, raft_assign, raft_remove or
+ * raft_transfer. */
 static void node_op_begun(struct node_op *op, int rc)
 {
 	struct node *n = op->n;
@@ -133,19 +107,19 @@ static void node_op_begun(struct node_op *op, int rc)
 		n->raft.legacy.change = NULL;
 	switch (rc) {
 	case RAFT_NOTLEADER:
-		node_op_end(op, TALLY_ENOQUORUM, "this node does not lead");
+		node_op_end(op, TALLY_ENOQUORUM, "this node is not the leader");
 		return;
 	case RAFT_CANTCHANGE:
 		node_op_end(op, TALLY_EBUSY,
-		    "another membership change is under way, ask again");
+		    "another membership change is in progress; try again");
 		return;
 	case RAFT_NOSPACE:
 		if (atomic_load(&n->disk_full))
 			node_op_end(op, TALLY_EFULL,
-			    "the log has no room on the disks of a majority");
+			    "a majority has no disk space for the log");
 		else
 			node_op_end(op, TALLY_EBUSY,
-			    "the log has no room at this moment, ask again");
+			    "the log is allocating space; try again");
 		return;
 	default:
 		node_op_say(
@@ -155,7 +129,7 @@ static void node_op_begun(struct node_op *op, int rc)
 
 /* --- leadership */
 
-/* The voter that has most of the log among those that are there. */
+/* Return the reachable voter with the longest log, or 0. */
 static uint64_t node_best_heir(struct node *n)
 {
 	const struct raft_configuration *c = &n->raft.configuration;
@@ -235,7 +209,8 @@ static void node_transfer(struct node *n, struct node_op *op)
 	int role = node_role_of(n, id);
 
 	if (id == n->opts.id)
-		node_op_say(op, 0, "node %" PRIu64 " leads already", id);
+		node_op_say(
+		    op, 0, "node %" PRIu64 " is already the leader", id);
 	else if (!id)
 		node_op_end(op, TALLY_EMEMBER,
 		    "there is no other voter that can be reached");
@@ -246,11 +221,11 @@ static void node_transfer(struct node *n, struct node_op *op)
 		node_op_say(op, TALLY_EMEMBER,
 		    "node %" PRIu64 " is a %s: only a voter can lead, promote "
 		    "it first",
-		    id, node_role_name(role));
+		    id, msg_role_name((enum msg_role)role));
 	else if (!node_is_heard(n, id))
 		node_op_say(op, TALLY_EMEMBER,
-		    "node %" PRIu64 " cannot be reached: it would not take "
-		    "over",
+		    "node %" PRIu64
+		    " cannot be reached and cannot become leader",
 		    id);
 	else
 		node_op_begun(op, node_hand_over(n, id));
@@ -263,8 +238,8 @@ struct node_quorum {
 	unsigned here;
 };
 
-/* Who is there answers each heartbeat. To be wrong here means to lose the
- * quorum, or only to ask again. */
+/* Use a strict liveness test: a false positive can cost the quorum, while a
+ * false negative only costs a retry. */
 static bool node_is_here(struct node *n, uint64_t id)
 {
 	int64_t last = adapter_last_recv_ms(&n->adapter, id);
@@ -273,8 +248,8 @@ static bool node_is_here(struct node *n, uint64_t id)
 			   (int64_t)n->opts.election_timeout_ms / 2;
 }
 
-/* Does it know the configuration in force? Who does not know that it is a voter
- * does not vote, and when there is no leader, nobody can tell it any more. */
+/* Return true if id has the committed configuration. A node unaware of its
+ * promotion does not campaign, and cannot learn of it without a leader. */
 static bool node_is_told(struct node *n, uint64_t id)
 {
 	raft_index match;
@@ -283,7 +258,7 @@ static bool node_is_told(struct node *n, uint64_t id)
 	       match >= n->raft.configuration_committed_index;
 }
 
-/* Does it have the entry that was made when op was asked for? */
+/* Return true if id has acknowledged the barrier appended for op. */
 static bool node_has_proof(
     struct node *n, const struct node_op *op, uint64_t id)
 {
@@ -293,7 +268,7 @@ static bool node_has_proof(
 	       match >= op->proof_index;
 }
 
-/* With the node that op is about voting, or not. */
+/* Count voters as they would be after op; votes is the target's new status. */
 static struct node_quorum node_quorum_with(
     struct node *n, const struct node_op *op, bool votes)
 {
@@ -317,8 +292,8 @@ static struct node_quorum node_quorum_with(
 	return q;
 }
 
-/* Is false if the change would lose the quorum as far as is known. Op waits
- * then, as a new leader knows nobody for a moment, or is ended. */
+/* Return true if a quorum remains reachable after op. Otherwise defer op (a new
+ * leader has no liveness data yet) or, past its deadline, fail it. */
 static bool node_keeps_quorum(struct node *n, struct node_op *op, bool votes)
 {
 	struct node_quorum q = node_quorum_with(n, op, votes);
@@ -339,14 +314,14 @@ static bool node_keeps_quorum(struct node *n, struct node_op *op, bool votes)
 		return false;
 	}
 	node_op_say(op, TALLY_EMEMBER,
-	    "the cluster would lose its quorum: of %u voters %u would be "
-	    "needed and only %u can be reached; bring nodes back or remove "
-	    "those that are gone first",
+	    "the cluster would lose its quorum: of %u voters, %u are needed "
+	    "and only %u can be reached; restart or remove the unreachable "
+	    "ones first",
 	    q.voters, need, q.here);
 	return false;
 }
 
-/* HOST:PORT, which goes into messages, files and logs of all members. */
+/* Validate HOST:PORT, which is copied unescaped into messages and files. */
 static bool node_is_address(const char *s)
 {
 	const char *colon = strrchr(s, ':');
@@ -367,20 +342,19 @@ static void node_add(struct node *n, struct node_op *op)
 
 	if (!m->id || !node_is_address(m->address)) {
 		node_op_end(op, TALLY_EINVAL,
-		    "an id and an address (HOST:PORT), please");
+		    "a member needs an id and an address (HOST:PORT)");
 		return;
 	}
 	if (role == RAFT_SPARE) {
 		node_op_say(
-		    op, 0, "node %" PRIu64 " is a spare already", m->id);
+		    op, 0, "node %" PRIu64 " is already a spare", m->id);
 		return;
 	}
 	if (role >= 0) {
 		node_op_say(op, TALLY_EMEMBER,
-		    "node %" PRIu64 " is a %s already; if it has lost its data "
-		    "it must come back with a new data directory and a new "
-		    "id, and the old id be removed",
-		    m->id, node_role_name(role));
+		    "node %" PRIu64 " is already a %s; a node that lost its "
+				    "data must join under a new id",
+		    m->id, msg_role_name((enum msg_role)role));
 		return;
 	}
 	if (n->raft.configuration.n >= MSG_MEMBERS_MAX) {
@@ -396,40 +370,39 @@ static void node_add(struct node *n, struct node_op *op)
 	    op, raft_add(&n->raft, &op->change, m->id, address, on_changed));
 }
 
-/* The leader is not taken away under itself: it hands over and is asked again,
- * that is, another one is. True: op is ended. */
+/* A leader does not remove or demote itself: it transfers leadership and the
+ * client retries. Returns true if op was ended or deferred. */
 static bool node_is_leaving(struct node *n, struct node_op *op)
 {
 	uint64_t heir = node_best_heir(n);
 
 	if (op->c.m.id != n->opts.id)
 		return false;
-	if (!node_keeps_quorum(n, op, false)) /* the heir would refuse it */
+	if (!node_keeps_quorum(
+		n, op, false)) /* the next leader would refuse too */
 		return true;
 	if (heir && node_hand_over(n, heir) == 0)
 		node_op_say(op, TALLY_EBUSY,
-		    "node %" PRIu64 " leads: leadership is being handed over "
-		    "to node %" PRIu64 ", ask again",
+		    "node %" PRIu64 " is the leader and is transferring "
+				    "leadership to node %" PRIu64 "; try again",
 		    op->c.m.id, heir);
 	else
 		node_op_say(op, TALLY_EMEMBER,
-		    "node %" PRIu64 " leads, and there is no other voter that "
-		    "can be reached to hand over to",
+		    "node %" PRIu64 " is the leader, and no other voter can be "
+				    "reached to take over",
 		    op->c.m.id);
 	return true;
 }
 
 static void on_proof(struct raft_barrier *req, int status)
 {
-	(void)status; /* what counts is who has it */
+	(void)status; /* match indexes are checked instead */
 	free(req);
 }
 
-/* Who was heard a moment ago may have died since, and without it the change
- * could neither be committed nor taken back. So before a voter goes, a majority
- * of those that stay must have on disk an entry that is made now: nothing that
- * was under way before can say so. The change follows at once; who dies in
- * between is a failure during the change, not one before it. */
+/* A voter seen a moment ago may have died since, leaving a change that can be
+ * neither committed nor undone. Before removing a voter, append a new barrier
+ * and require a majority of the remaining voters to acknowledge it. */
 static void node_prove(struct node *n, struct node_op *op)
 {
 	struct raft_barrier *b = tally_new(struct raft_barrier);
@@ -446,8 +419,8 @@ static void node_prove(struct node *n, struct node_op *op)
 	n->op = op;
 }
 
-/* May the voter that op is about stop to be one? False: op is ended, or will
- * be run again. */
+/* Return true if op's target may lose its vote now. Otherwise op has been ended
+ * or deferred. */
 static bool node_lets_go(struct node *n, struct node_op *op)
 {
 	if (node_is_leaving(n, op) || !node_keeps_quorum(n, op, false))
@@ -458,11 +431,10 @@ static bool node_lets_go(struct node *n, struct node_op *op)
 	return false;
 }
 
-/* libraft makes a standby a voter when it has, or nearly has, the end of the
- * log (Ongaro 2014, 4.2.1). Where the others write faster than it does that
- * would be never. So until then there is one new entry for each two that it
- * gets; but none is held back for long, and none for a node that is silent, or
- * gets nothing (its disk may be full). */
+/* libraft promotes a standby once it is near the end of the log (Ongaro 2014,
+ * section 4.2.1), which never happens if clients write faster than it catches
+ * up. Admit one new entry for every two that it receives. Delays are bounded,
+ * and stop if the standby is silent or makes no progress. */
 bool node_is_ahead(struct node *n)
 {
 	int64_t now = tally_clock_mono_ms();
@@ -496,10 +468,10 @@ static void node_promote(struct node *n, struct node_op *op)
 	if (!node_is_heard(n, id) && !op->c.m.force) {
 		node_op_say(op, TALLY_EMEMBER,
 		    node_role_of(n, id) == RAFT_SPARE
-			? "node %" PRIu64 " is a spare and gets no log: make "
-			  "it a standby first"
-			: "node %" PRIu64 " cannot be reached: as a voter it "
-			  "would only count against the quorum",
+			? "node %" PRIu64 " is a spare and receives no log; "
+					  "make it a standby first"
+			: "node %" PRIu64 " cannot be reached; promoting it "
+					  "would endanger the quorum",
 		    id);
 		return;
 	}
@@ -511,16 +483,17 @@ static void node_promote(struct node *n, struct node_op *op)
 static void node_assign(struct node *n, struct node_op *op)
 {
 	uint64_t id = op->c.m.id;
-	int role = node_raft_role(op->c.m.role);
+	int role = (int)op->c.m.role;
 	int old = node_role_of(n, id);
 
 	if (old == role) {
-		node_op_say(op, 0, "node %" PRIu64 " is a %s already", id,
-		    node_role_name(role));
+		node_op_say(op, 0, "node %" PRIu64 " is already a %s", id,
+		    msg_role_name((enum msg_role)role));
 		return;
 	}
 	(void)snprintf(op->done, sizeof(op->done),
-	    "node %" PRIu64 " is a %s now", id, node_role_name(role));
+	    "node %" PRIu64 " is now a %s", id,
+	    msg_role_name((enum msg_role)role));
 	if (role == RAFT_VOTER) {
 		node_promote(n, op);
 		return;
@@ -547,16 +520,17 @@ static void node_op_run(struct node *n, struct node_op *op)
 {
 	const struct msg_member *m = &op->c.m;
 
-	/* who leads and cannot serve must be able to let another node do it */
+	/* A leader that cannot serve must still be able to transfer
+	 * leadership. */
 	if ((!node_ready(n) && m->verb != MSG_TRANSFER) ||
 	    raft_state(&n->raft) != RAFT_LEADER) {
-		node_op_end(op, TALLY_ENOQUORUM, "this node does not lead");
+		node_op_end(op, TALLY_ENOQUORUM, "this node is not the leader");
 		return;
 	}
 	if (n->op || n->transfer_busy ||
 	    n->raft.configuration_uncommitted_index) {
-		node_op_end(
-		    op, TALLY_EBUSY, "another change is under way, ask again");
+		node_op_end(op, TALLY_EBUSY,
+		    "another membership change is in progress; try again");
 		return;
 	}
 	if ((m->verb == MSG_ASSIGN || m->verb == MSG_REMOVE) &&
@@ -579,7 +553,7 @@ static void node_op_run(struct node *n, struct node_op *op)
 		node_transfer(n, op);
 		return;
 	}
-	node_op_end(op, TALLY_EINVAL, "no such change");
+	node_op_end(op, TALLY_EINVAL, "unknown membership change");
 }
 
 void node_retry_op(struct node *n)
@@ -588,11 +562,12 @@ void node_retry_op(struct node *n)
 
 	if (op && op->c.m.verb == MSG_TRANSFER && n->transfer_busy &&
 	    tally_clock_mono_ms() >= op->until_ms) {
-		/* libraft would tell as soon as somebody leads, which may be
-		 * never; until then there is no other change. */
+		/* libraft reports only once a leader exists, which may never
+		 * happen. */
 		node_op_say(op, TALLY_EAGAIN,
-		    "node %" PRIu64 " did not take over in time, and nobody "
-		    "else leads: are enough nodes there?",
+		    "node %" PRIu64
+		    " did not take over in time and there is no leader; check "
+		    "that a majority is running",
 		    n->transfer_id);
 		return;
 	}
@@ -604,7 +579,7 @@ void node_retry_op(struct node *n)
 		node_op_end(op, TALLY_ENOQUORUM,
 		    "leadership was lost, nothing changed");
 	else
-		node_op_run(n, op); /* which looks at all of it again */
+		node_op_run(n, op); /* repeats every check */
 }
 
 /* --- from other threads */
@@ -647,7 +622,7 @@ static void node_run_leave(struct node *n, struct node_task *t)
 	bool is_leader = raft_state(&n->raft) == RAFT_LEADER;
 	uint64_t heir = is_leader ? node_best_heir(n) : 0;
 
-	node_leave_end(n); /* of who asked before */
+	node_leave_end(n); /* complete any earlier request */
 	n->on_left = l->cb;
 	n->left_arg = l->arg;
 	free(l);

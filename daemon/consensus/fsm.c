@@ -1,9 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * The state machine as raft sees it: entries go to F, a snapshot is a
- * description of what F has made durable, and a state that the log does not
- * reach back to comes as a copy from another node.
- */
+/* libraft's state machine interface. Committed entries go to the apply thread.
+ * A Raft snapshot is only a descriptor of the durable store; daemon/snapshot
+ * transfers the data. */
 #include <config.h>
 
 #include "daemon/consensus/node_priv.h"
@@ -19,17 +17,16 @@
 #include "daemon/metrics/metrics.h"
 
 enum {
-	NODE_TRAILING_BYTES = 4 << 20, /* of log kept behind a snapshot */
+	NODE_TRAILING_BYTES = 4 << 20, /* log retained before a snapshot */
 	NODE_LOG_LOW_BYTES = 1 << 20,
 	NODE_DESC_MAGIC = 0x31445354, /* "TSD1" */
-	NODE_FLUSH_MS = 50,           /* R waits for F, at first */
-	NODE_FLUSH_MAX_MS = 1000,     /* and after some tries in vain */
-	NODE_FLUSH_REST = 10,         /* times as long it does not wait */
-	NODE_FLUSH_LONG_MS = 4000,    /* if nothing else helps, less than
-					 NODE_WAIT_MS; and not again for */
+	NODE_FLUSH_MS = 50,           /* initial wait for the apply thread */
+	NODE_FLUSH_MAX_MS = 1000,     /* longest regular wait */
+	NODE_FLUSH_REST = 10,         /* pause after a timeout, as a multiple */
+	NODE_FLUSH_LONG_MS = 4000,    /* last resort; below NODE_WAIT_MS */
 	NODE_FLUSH_LONG_GAP_MS = 60000,
-	NODE_LOG_FAR = 4, /* times its limit: the log is much too long */
-	NODE_BEHIND_BYTES = 64 << 20, /* waiting for F: no more entries */
+	NODE_LOG_FAR = 4, /* multiple of the log limit that forces a flush */
+	NODE_BEHIND_BYTES = 64 << 20, /* apply backlog that refuses entries */
 };
 
 static int on_apply(
@@ -43,11 +40,10 @@ static int on_apply(
 
 	*result = NULL;
 	if (index <= n->applied)
-		return 0; /* replay of what the store has */
+		return 0; /* already in the store */
 	err = cmd_entry_decode(tally_bytes(buf->base, buf->len), &e);
 	if (err)
-		tally_die(
-		    "log entry cannot be understood", n->opts.raft_dir, err);
+		tally_die("cannot decode a log entry", n->opts.raft_dir, err);
 	if (e.origin == n->opts.id)
 		b = node_take_batch(n, index, e.seq);
 	n->applied = index;
@@ -61,8 +57,8 @@ static void on_skipped(void *arg)
 	(void)arg;
 }
 
-/* Barriers and configurations do not come to on_apply: F is told of them, so
- * that who waits for such an index does not wait for the next operation. */
+/* Barriers and configurations bypass on_apply, but readers may wait for their
+ * indexes. */
 void node_skip_applied(struct node *n)
 {
 	uint64_t index = raft_last_applied(&n->raft);
@@ -95,8 +91,8 @@ static bool node_is_disk_low(const struct node *n)
 	return atomic_load(&n->disk_free) < n->opts.min_free_bytes;
 }
 
-/* What the log may grow to before a snapshot cuts it: little when the disk has
- * no room for more. */
+/* Return the log size in bytes that triggers a snapshot; smaller on a full
+ * disk. */
 static uint64_t node_log_max(const struct node *n)
 {
 	return node_is_disk_low(n) &&
@@ -105,14 +101,12 @@ static uint64_t node_log_max(const struct node *n)
 		   : n->opts.snapshot_log_bytes;
 }
 
-/* Somebody fetches a copy, and will need the log behind it. */
 static bool node_is_pinned(const struct node *n)
 {
 	return atomic_load(&n->pinned_until_ms) > tally_clock_mono_ms();
 }
 
-/* What it may grow to meanwhile: twice as much each time that was not
- * enough, unless the disk has no room for it. */
+/* Return the log size in bytes at which a pin breaks; see node_pin. */
 static uint64_t node_pinned_log_max(const struct node *n)
 {
 	uint64_t max = NODE_PINNED_LOG_FACTOR * node_log_max(n);
@@ -125,8 +119,8 @@ static uint64_t node_pinned_log_max(const struct node *n)
 	return max < n->opts.pinned_log_bytes ? max : n->opts.pinned_log_bytes;
 }
 
-/* libraft may put the configuration before an uncommitted one into a snapshot,
- * and lose it when that is rolled back. */
+/* Take no snapshot during a configuration change: libraft may lose the previous
+ * configuration if the change is rolled back. */
 static bool node_may_snapshot(const struct node *n)
 {
 	if (node_is_pinned(n) &&
@@ -136,7 +130,7 @@ static bool node_may_snapshot(const struct node *n)
 	       tally_clock_mono_ms() >= n->snapshot_not_before_ms;
 }
 
-/* A tick, before a snapshot may be taken. */
+/* Extend the pin while a follower is still catching up. */
 static void node_check_pin(struct node *n)
 {
 	bool is_pinned = node_is_pinned(n);
@@ -149,7 +143,7 @@ static void node_check_pin(struct node *n)
 	    is_pinned ? node_pinned_log_max(n) : 0);
 }
 
-/* A snapshot is taken although the log is pinned. */
+/* Record that a snapshot was taken despite the pin. */
 static void node_break_pin(struct node *n)
 {
 	uint64_t max = node_pinned_log_max(n);
@@ -158,16 +152,16 @@ static void node_break_pin(struct node *n)
 	n->pins_broken++;
 	metrics_add(METRIC_RAFT_PINS_BROKEN, 1);
 	tally_log(is_last ? TALLY_LOG_WARN : TALLY_LOG_INFO,
-	    is_last ? "the log is cut while a copy is fetched, which may come "
-		      "too late: it has reached raft.pinned_log_bytes"
-		    : "the log is cut while a copy is fetched, which may come "
-		      "too late: the next one has more time",
+	    is_last ? "log compacted during a snapshot transfer; if transfers "
+		      "keep restarting, raise raft.pinned_log_bytes"
+		    : "log compacted during a snapshot transfer; doubling the "
+		      "log limit for the next attempt",
 	    F_U64("bytes", n->adapter.append_bytes), F_U64("limit", max),
 	    F_END);
 }
 
-/* raft asks after every step from the threshold on: it is told no more often
- * than once a tick that it may. */
+/* Above the threshold libraft tries a snapshot after every step. Allow one
+ * attempt per tick. */
 void node_plan_snapshot(struct node *n)
 {
 	unsigned threshold = n->opts.snapshot_entries;
@@ -187,8 +181,8 @@ static bool node_is_log_far(const struct node *n)
 		   (uint64_t)NODE_LOG_FAR * n->opts.snapshot_entries;
 }
 
-/* The disk is so slow that no snapshot is taken, and the log grows: a pause of
- * R, which may cost a leader its place, is better than a log without end. */
+/* When the disk is too slow for regular flushes, block the Raft thread for
+ * longer. Losing leadership is better than unbounded log growth. */
 static bool node_may_flush_long(struct node *n)
 {
 	int64_t now = tally_clock_mono_ms();
@@ -197,15 +191,16 @@ static bool node_may_flush_long(struct node *n)
 		return false;
 	n->long_flush_at_ms = now + NODE_FLUSH_LONG_GAP_MS;
 	tally_log(TALLY_LOG_WARN,
-	    "the disk is too slow for snapshots, and the log grows: raft "
-	    "pauses for one",
+	    "the disk is too slow for snapshots and the log is growing; "
+	    "pausing Raft to take one",
 	    F_STR("file", n->opts.data_dir),
 	    F_U64("bytes", n->adapter.append_bytes),
 	    F_U64("entries", n->adapter.append_entries), F_END);
 	return true;
 }
 
-/* So long R may wait again and again, and no peer misses this node. */
+/* Return how many milliseconds this thread can block without causing an
+ * election. */
 static unsigned node_flush_max(const struct node *n)
 {
 	unsigned ms = n->opts.election_timeout_ms / 2;
@@ -214,8 +209,8 @@ static unsigned node_flush_max(const struct node *n)
 	return ms > NODE_FLUSH_MS ? ms : NODE_FLUSH_MS;
 }
 
-/* Have F make everything up to index durable. Each time that is not done in
- * time, the next one has twice as long. */
+/* Wait until the store is durable up to index. Each timeout doubles the next
+ * wait. */
 static int node_flush(struct node *n, uint64_t index)
 {
 	unsigned max = node_flush_max(n);
@@ -233,8 +228,8 @@ static int node_flush(struct node *n, uint64_t index)
 	return err;
 }
 
-/* A snapshot is a description: the state itself is in the store, durable up to
- * this index before raft may drop the log before it. */
+/* Make the store durable before libraft discards the log, and return a
+ * descriptor. */
 static int on_snapshot(
     struct raft_fsm *fsm, struct raft_buffer **bufs, unsigned *n_bufs)
 {
@@ -291,13 +286,13 @@ static int on_restore(struct raft_fsm *fsm, struct raft_buffer *buf)
 	return 0;
 }
 
-/* --- copies */
+/* --- snapshot transfer */
 
-/* A store that has nothing yet must not be built from the log, even if that
- * reaches back to its first entry: a cluster that was restored from a backup
- * had a state before that. And raft must not install a snapshot of what the
- * store has not. Until a copy is there both are lost on the way, and the leader
- * sends them again; so are those for which F has no time. */
+/* An empty store cannot be built from the log alone, because a restored cluster
+ * has state that predates its first entry. libraft also must not install a
+ * descriptor that is ahead of the store. Drop such messages until a snapshot
+ * has been fetched, and drop entries while the apply queue is full. The leader
+ * resends them. */
 bool node_may_have(uint64_t from_id, uint64_t need, void *arg)
 {
 	struct node *n = arg;

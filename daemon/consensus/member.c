@@ -1,8 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * Who is in the cluster, how far each of them is, and telling them how far the
- * leader is.
- */
+/* The published member list, replication lag and commit announcements. */
 #include <config.h>
 
 #include "daemon/consensus/node_priv.h"
@@ -13,7 +10,7 @@
 
 #include "base/clock.h"
 
-/* --- looking */
+/* --- member list */
 
 void node_put_address(
     uint64_t id, const char *address, char out[NODE_ADDRESS_LEN])
@@ -21,24 +18,12 @@ void node_put_address(
 	(void)snprintf(out, NODE_ADDRESS_LEN, "%" PRIu64 "@%s", id, address);
 }
 
-/* "ID@ADDRESS"; the first versions of this program wrote "local". */
+/* Extract the address from "ID@ADDRESS". */
 static void node_get_address(const char *conf, char out[MSG_ADDRESS_MAX + 1])
 {
 	const char *at = strchr(conf, '@');
 
 	(void)snprintf(out, MSG_ADDRESS_MAX + 1, "%s", at ? at + 1 : "");
-}
-
-static enum msg_role node_role(int raft_role)
-{
-	switch (raft_role) {
-	case RAFT_VOTER:
-		return MSG_ROLE_VOTER;
-	case RAFT_STANDBY:
-		return MSG_ROLE_STANDBY;
-	default:
-		return MSG_ROLE_SPARE;
-	}
 }
 
 void node_stamp_append(void *arg)
@@ -57,8 +42,8 @@ void node_stamp_append(void *arg)
 	    (struct node_stamp){.index = index, .ms = now};
 }
 
-/* When the entry at index was appended; for older ones than are known, when the
- * oldest of those was. */
+/* Return when index was appended, or the oldest recorded time if it is
+ * older. */
 static int64_t node_stamp_of(const struct node *n, uint64_t index)
 {
 	uint64_t have = n->nstamps < NODE_LAG_RING ? n->nstamps : NODE_LAG_RING;
@@ -75,7 +60,8 @@ static int64_t node_stamp_of(const struct node *n, uint64_t index)
 	return ms;
 }
 
-/* A follower that stands still keeps the time since when it does. */
+/* Return the age of the follower's first missing entry. The timestamp is cached
+ * while the follower is stalled, since the ring may overwrite it. */
 static int64_t node_lag_ms(
     struct node *n, struct node_lag *l, uint64_t id, uint64_t match)
 {
@@ -96,7 +82,8 @@ static void node_fill_member(
 	const struct raft_server *s = &n->raft.configuration.servers[i];
 	raft_index match = 0;
 
-	*out = (struct node_member){.id = s->id, .role = node_role(s->role)};
+	*out =
+	    (struct node_member){.id = s->id, .role = (enum msg_role)s->role};
 	node_get_address(s->address, out->address);
 	out->last_recv_ms = adapter_last_recv_ms(&n->adapter, s->id);
 	if (raft_match_index(&n->raft, s->id, &match))
@@ -114,7 +101,7 @@ static bool node_has_server(const struct raft_configuration *c, uint64_t id)
 	return false;
 }
 
-/* There is at most one: raft changes one member at a time. */
+/* Find the member being removed. Raft changes one member at a time. */
 static uint64_t node_find_leaving(const struct node *n)
 {
 	const struct raft_configuration *c = &n->raft.configuration_committed;
@@ -188,7 +175,7 @@ bool node_is_followed(struct node *n)
 	return false;
 }
 
-/* --- telling */
+/* --- commit announcements */
 
 bool node_is_heard(struct node *n, uint64_t id)
 {
@@ -215,7 +202,8 @@ bool node_tell(struct node *n, bool now)
 			continue;
 		if (index > commit)
 			index = commit;
-		/* of our own term, and so is what is known of it */
+		/* Only entries from the barrier onward are known to be of this
+		 * term. */
 		if (index < n->barrier_index ||
 		    index <= adapter_told(&n->adapter, id) ||
 		    !node_is_heard(n, id))

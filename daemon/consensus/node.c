@@ -1,4 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
+/*
+ * Startup, leadership tracking and the periodic tick of the Raft thread.
+ */
 #include <config.h>
 
 #include "daemon/consensus/node_priv.h"
@@ -22,14 +25,14 @@
 
 enum {
 	NODE_RAFT_INFLIGHT = 512,
-	NODE_LOG_CAPACITY_KIB = 4 << 10, /* less of it: RAFT_NOSPACE */
+	NODE_LOG_CAPACITY_KIB = 4 << 10, /* below this: RAFT_NOSPACE */
 	NODE_INSTALL_MS = 3000,
 	NODE_CATCH_UP_MS = 60000, /* of one round of a promotion */
 };
 
 /* --- leadership */
 
-/* Our barrier, for F to bring back when it is visible. */
+/* Marker that the apply thread returns once the barrier is visible. */
 struct node_mark {
 	struct node *n;
 	uint64_t term;
@@ -75,8 +78,8 @@ static void node_on_elected(struct node *n)
 	}
 	n->barrier.data = n;
 	n->barrier_busy = true;
-	/* Without room for a segment at the start libraft does not try again by
-	 * itself, but an entry that waits for one makes it. */
+	/* If the first segment could not be allocated, libraft retries only
+	 * while an entry is waiting, so bypass the capacity check. */
 	raft_set_capacity_threshold(&n->raft, 0);
 	rc = raft_barrier(&n->raft, &n->barrier, on_barrier);
 	raft_set_capacity_threshold(&n->raft, NODE_LOG_CAPACITY_KIB);
@@ -106,12 +109,13 @@ static void node_on_deposed(struct node *n)
 	n->opts.on_state(n->opts.arg);
 }
 
-/* libraft draws an election timeout between one and two times the least when a
- * node becomes a follower, and keeps it: who has drawn a long one outlives the
- * others and has it at the next election, too. Half of that range is enough to
- * keep two from asking for votes at once; one heartbeat more, for the others
- * may have heard the last one later, and refuse. libraft also draws within a
- * term: when the time is over of who is no voter, or whose disk is behind. */
+/* Choose a new election timeout for each term and leader. libraft keeps its
+ * first choice, so survivors tend to have long timeouts. Half of its range
+ * suffices to avoid split votes. One heartbeat is added because other voters
+ * may have received the last one later and would refuse.
+ *
+ * libraft also picks a timeout within a term, for a non-voter or a node with
+ * pending writes; that choice is replaced too. */
 static void node_draw_timeout(struct node *n, bool is_due)
 {
 	unsigned *ms = &n->raft.follower_state.randomized_election_timeout;
@@ -124,7 +128,7 @@ static void node_draw_timeout(struct node *n, bool is_due)
 			    randombytes_uniform(least / 2 + 1);
 }
 
-/* raft has said or heard something. */
+/* Publish leadership changes after a Raft step. */
 static void node_check_leader(struct node *n)
 {
 	bool is_leader = raft_state(&n->raft) == RAFT_LEADER;
@@ -157,7 +161,7 @@ static void on_tell(uv_timer_t *h)
 {
 	struct node *n = h->data;
 
-	/* the next entry says it, too */
+	/* The next entry will carry the commit index. */
 	if (n->ninflight && tally_clock_mono_ms() - n->submit_ms < NODE_TELL_MS)
 		(void)uv_timer_start(h, on_tell, NODE_TELL_MS, 0);
 	else
@@ -183,7 +187,7 @@ static void node_step(void *arg)
 	node_pump(n);
 }
 
-/* Before raft acts in it, see node_term. */
+/* Publish the term before libraft acts in it; see node_term. */
 static void node_on_term(uint64_t term, void *arg)
 {
 	struct node *n = arg;
@@ -191,7 +195,7 @@ static void node_on_term(uint64_t term, void *arg)
 	atomic_store(&n->term, term);
 }
 
-/* A read index must not be less than what a follower shows (read_index.c). */
+/* A read index must cover everything a follower may apply (read_index.c). */
 static void node_on_tell(uint64_t commit_index, void *arg)
 {
 	struct node *n = arg;
@@ -202,7 +206,8 @@ static void node_on_tell(uint64_t commit_index, void *arg)
 
 /* --- the tick */
 
-/* False: the log has just made or removed a segment, so look again later. */
+/* Sample disk usage. Returns false if the log changed size during the
+ * sample. */
 static bool node_look_at_disk(
     struct node *n, bool may_make, struct disk_space_now *out)
 {
@@ -223,7 +228,8 @@ static void node_check_space(struct node *n)
 	apply_view(n->opts.apply, &v);
 	now.live = v.live_bytes;
 	now.reusable = v.reusable_bytes;
-	/* F needs what it has given up */
+	/* Do not recreate the reserve while the apply thread needs its
+	 * space. */
 	if (node_look_at_disk(n, !v.stalled, &now))
 		disk_space_update(&n->space, n->opts.min_free_bytes, &now);
 	atomic_store(&n->disk_free, now.free);
@@ -289,7 +295,7 @@ static void on_wake(uv_async_t *h)
 
 		t->run(n, t);
 	}
-	node_check_leader(n); /* F may have brought the barrier back */
+	node_check_leader(n); /* the barrier may have become visible */
 	node_pump(n);
 	if (atomic_exchange(&n->hurry, false))
 		(void)node_tell(n, true);
@@ -314,13 +320,12 @@ static int node_fail_raft(
 	return tally_fail(msg, adapter_err(rc), "raft log %s: %s: %s%s",
 	    n->opts.raft_dir, what, *why ? why : raft_strerror(rc),
 	    rc == RAFT_CORRUPT
-		? " (start once more; if it stays, `tally doctor -D` says "
-		  "what to do)"
+		? " (restart; if the error persists, run `tally doctor -D`)"
 		: "");
 }
 
-/* A first start that was cut short may have written a term and no entry. Then
- * nothing has ever been acknowledged here: begin anew. */
+/* An interrupted bootstrap may leave a term but no entry. Nothing was
+ * acknowledged, so discard the metadata and bootstrap again. */
 static void node_forget_half_bootstrap(struct node *n)
 {
 	static const char *const files[] = {"metadata1", "metadata2"};
@@ -354,13 +359,13 @@ static int node_bootstrap(struct node *n, struct tally_errmsg *msg)
 		rc = raft_bootstrap(&n->raft, &conf);
 	raft_configuration_close(&conf);
 	if (rc == RAFT_CANTBOOTSTRAP)
-		return 0; /* has been, at an earlier start */
+		return 0; /* already bootstrapped */
 	return rc ? node_fail_raft(n, msg, rc, "bootstrap") : 0;
 }
 
 static void node_set_raft(struct node *n)
 {
-	n->raft.tracer = NULL; /* it prints every line, wanted or not */
+	n->raft.tracer = NULL; /* the default tracer prints unconditionally */
 	raft_set_election_timeout(&n->raft, n->opts.election_timeout_ms);
 	raft_set_heartbeat_timeout(&n->raft, n->opts.heartbeat_ms);
 	raft_set_pre_vote(&n->raft, true);
@@ -371,9 +376,9 @@ static void node_set_raft(struct node *n)
 	raft_set_max_catch_up_round_duration(&n->raft, NODE_CATCH_UP_MS);
 }
 
-/* DIR/joining is there from the first start of a node that is to be taken into
- * a cluster until it starts with a log: without it, a start that has lost its
- * --join would begin a second cluster by the name of the first. */
+/* DIR/joining exists until a joining node first starts with a log. It prevents
+ * a start without --join from bootstrapping a second cluster with the same
+ * cluster id. */
 static bool node_was_joining(const struct node *n)
 {
 	char path[PATH_MAX];
@@ -405,15 +410,14 @@ static int node_check_log(struct node *n, struct tally_errmsg *msg)
 
 	if (raft_last_index(&n->raft))
 		return was_joining ? node_note_joining(n, false, msg) : 0;
-	/* who joins gets its log from the others, maybe after a copy of the
-	 * state */
+	/* A joining node receives its log from the leader. */
 	if (n->opts.is_joining)
 		return was_joining ? 0 : node_note_joining(n, true, msg);
 	if (was_joining)
 		return tally_fail(msg, TALLY_EMEMBER,
-		    "%s is of a node that was to join a cluster and has got "
-		    "nothing from it yet: start it with --join, or with a new "
-		    "data directory",
+		    "%s belongs to a node that has not finished joining a "
+		    "cluster; start it with --join, or with a new data "
+		    "directory",
 		    n->opts.data_dir);
 	return tally_fail(msg, TALLY_ECORRUPT,
 	    "raft log %s is empty, but the store is not: the log was lost; "
@@ -475,7 +479,8 @@ int node_start(
 	if (uv_loop_init(&n->loop) ||
 	    uv_async_init(&n->loop, &n->wake, on_wake) ||
 	    uv_timer_init(&n->loop, &n->tell_timer))
-		return tally_fail(msg, TALLY_ENOMEM, "no event loop");
+		return tally_fail(
+		    msg, TALLY_ENOMEM, "cannot create the Raft event loop");
 	n->wake.data = n->tell_timer.data = n;
 	node_queue_init(n);
 	node_fsm_init(n);
@@ -486,7 +491,8 @@ int node_start(
 	node_check_space(n);
 	node_publish_members(n);
 	if (pthread_create(&n->thread, NULL, node_main, n))
-		return tally_fail(msg, TALLY_ENOMEM, "no thread");
+		return tally_fail(
+		    msg, TALLY_ENOMEM, "cannot start the Raft thread");
 	*out = n;
 	return 0;
 }
@@ -536,7 +542,7 @@ bool node_leads(struct node *n, uint64_t *out_term)
 {
 	uint64_t ready = atomic_load(&n->ready_term);
 
-	/* the term changes first */
+	/* term is updated before ready_term is cleared. */
 	if (!ready || atomic_load(&n->term) != ready)
 		return false;
 	*out_term = ready;

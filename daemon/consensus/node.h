@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The raft node: the R thread with its libuv loop and libraft, which takes
- * proposals from H, packs what is queued into log entries, and hands committed
- * entries to F. Who leads serves; who does not passes proposals on. Only user
- * of <raft.h>, with node_*.c and adapter*.c.
+ * The Raft thread: runs libraft on its own event loop, batches proposals into
+ * log entries and passes committed entries to the apply thread. Followers
+ * forward proposals to the leader.
  */
 #ifndef TALLY_DAEMON_CONSENSUS_NODE_H
 #define TALLY_DAEMON_CONSENSUS_NODE_H
@@ -18,16 +17,17 @@
 enum {
 	NODE_QUEUE_OPS_MAX = 65536, /* waiting proposals; more: TALLY_EBUSY */
 	NODE_QUEUE_BYTES_MAX = 64 << 20,
-	NODE_INFLIGHT_MAX = 2,            /* log entries on their way */
-	NODE_BACKLOG_BYTES_MAX = 8 << 20, /* waiting for F: stop submitting */
-	/* For a leader, before TALLY_ENOQUORUM: a client that waits for ten
-	 * seconds hears it twice. */
+	NODE_INFLIGHT_MAX = 2, /* uncommitted log entries */
+	NODE_BACKLOG_BYTES_MAX =
+	    8 << 20, /* apply backlog that pauses submission */
+	/* Wait for a leader before failing with TALLY_ENOQUORUM. Two attempts
+	 * fit in a client's default deadline of ten seconds. */
 	NODE_WAIT_MS = 4500,
-	NODE_PINNED_LOG_FACTOR = 4, /* of log bytes while a copy is fetched */
-	NODE_PIN_MORE_MS = 5000,    /* for a follower that comes nearer */
-	NODE_TELL_MS = 1,     /* followers know that late what is committed */
-	NODE_HOLD_MS = 500,   /* of an entry, for a voter to be */
-	NODE_STUCK_MS = 2000, /* when that one gets nothing */
+	NODE_PINNED_LOG_FACTOR = 4, /* log limit multiplier while pinned */
+	NODE_PIN_MORE_MS = 5000, /* pin extension for a follower catching up */
+	NODE_TELL_MS = 1,        /* delay before announcing a commit */
+	NODE_HOLD_MS = 500,      /* longest write delay during a promotion */
+	NODE_STUCK_MS = 2000,    /* stop delaying for a stalled promotee */
 };
 
 struct transport;
@@ -50,40 +50,42 @@ struct node_opts {
 	uint64_t applied_index; /* of the store, at start */
 	struct apply *apply;
 	struct reserve *reserve;
-	/* Called on R: this proposal will not be executed, or nobody knows
-	 * (p->err says which). */
+	/* Raft thread: the proposal failed or its outcome is unknown; see
+	 * p->err. */
 	void (*on_failed)(struct proposal *p, void *arg);
-	/* Called on R when readiness or leadership has changed. */
+	/* Raft thread: readiness or leadership has changed. */
 	void (*on_state)(void *arg);
 	void *arg;
-	/* Peers; NULL: none, this node is alone. */
+	/* NULL for a node without peers. */
 	struct transport *link;
 	const char *address; /* advertised, for the first configuration */
-	bool is_joining;     /* no first configuration: others take it in */
-	/* R: the leader's log does not reach back to what the store has, or
-	 * this node has no state yet: a copy of at least index is needed.
-	 * Called again and again until node_set_applied. */
+	bool is_joining;     /* do not bootstrap a configuration */
+	/* Raft thread: the store is empty or older than the leader's log and
+	 * needs a snapshot at index or later. Repeats until
+	 * node_set_applied. */
 	void (*on_behind)(uint64_t leader_id, uint64_t index, void *arg);
-	/* R: another node leads; takes all the proposals, the list is empty
-	 * when it returns. Never those that are direct: they came from another
-	 * node and end with TALLY_ENOQUORUM at once. */
+	/* Raft thread: forward proposals to the leader, leaving the list empty.
+	 * Direct proposals are never forwarded; they fail with
+	 * TALLY_ENOQUORUM. */
 	void (*on_forward)(
 	    uint64_t leader_id, struct list *proposals, void *arg);
-	void *peer_arg; /* of these two */
+	void *peer_arg; /* passed to the two callbacks above */
 };
 
-/* Opens the raft log and starts the thread; returns when raft runs. */
+/* Open the Raft log, bootstrapping it if necessary, and start the thread. opts
+ * is copied, but its pointers must outlive the node. */
 int node_start(
     const struct node_opts *opts, struct node **out, struct tally_errmsg *msg);
-/* Stop proposing and end the thread. Raft's own state needs no shutdown. */
+/* Stop and join the thread. The log is durable and needs no shutdown. */
 void node_stop(struct node *n);
 
-/* Any thread: queue an operation. TALLY_EBUSY when too much waits, TALLY_EFULL
- * when it grows and the disk or store is full; then p is still the caller's.
- * since_ms stays if it is set: it has waited before. */
+/* Queue an operation and take ownership of p. Any thread. Fails with
+ * TALLY_EBUSY if the queue is full, or TALLY_EFULL if p grows a full disk or
+ * store. A nonzero p->since_ms marks a retry, which keeps its original
+ * deadline. */
 int node_propose(struct node *n, struct proposal *p) TALLY_MUST_CHECK;
 
-/* Any thread: a moment's view. */
+/* Current Raft state. node_view may be called on any thread. */
 struct node_view {
 	uint64_t id;
 	uint64_t leader_id; /* 0 = none known */
@@ -105,24 +107,25 @@ bool node_ready(struct node *n);
 
 /* --- with peers */
 
-/* P: a peer opened a stream for raft (link's on_raft); fd is taken. */
+/* Transport callback: take ownership of an inbound Raft stream. Peer thread. */
 void node_on_raft_stream(uint64_t peer_id, int fd, void *node);
 
-/* The rest on any thread. */
+/* The remaining functions may be called on any thread. */
 
-/* The term as last adopted; it changes here before the node acts in the new
- * one. So who reads T here knows that no vote was given in a later term. */
+/* Return the current term. It is published before the node acts in it, so a
+ * caller that reads T knows that no vote was cast in a later term. */
 uint64_t node_term(struct node *n);
-/* Is this the leader, and its barrier of *out_term executed? */
+/* Return true and set *out_term if this node is the leader and has applied its
+ * barrier for that term. */
 bool node_leads(struct node *n, uint64_t *out_term);
-/* The store was replaced by one that has executed everything up to index. */
+/* Report that an installed snapshot has advanced the store to index. */
 void node_set_applied(struct node *n, uint64_t index);
-/* No snapshot for so long: a copy is being fetched, and the log behind it will
- * be needed. Unless the log grows past NODE_PINNED_LOG_FACTOR times its limit:
- * then that copy is of no use; the next limit is twice as much, and so on up to
- * pinned_log_bytes, so that one comes in time however much is written. */
+/* Suspend log compaction for ms, because a node fetching a snapshot will need
+ * the entries after it. The pin breaks when the log exceeds
+ * NODE_PINNED_LOG_FACTOR times its limit. Each break doubles the allowance, up
+ * to pinned_log_bytes, so that a transfer can finish under sustained writes. */
 void node_pin(struct node *n, unsigned ms);
-/* Tell the followers now what is committed, not with the next heartbeat. */
+/* Send the commit index to the followers without waiting for a heartbeat. */
 void node_hurry(struct node *n);
 
 struct node_member {
@@ -133,28 +136,30 @@ struct node_member {
 	int64_t lag_ms; /* on the leader: age of its first missing entry */
 	int64_t last_recv_ms; /* monotonic time of raft's last message; 0 */
 };
-/* Of the newest configuration; returns how many of at most max. The address is
- * the one with which it was added, a hint only; "" = none. */
+/* Copy up to max members of the latest configuration to out and return the
+ * count. Each address is the one recorded when the member was added; it may be
+ * outdated or empty. */
 size_t node_members(struct node *n, struct node_member *out, size_t max);
 
-/* The member whose removal is not committed, and may never be: it is not among
- * node_members any more. 0 = none. Ask for it after them. */
+/* Return the member whose removal is appended but not committed, or 0.
+ * node_members omits it; call that function first. */
 uint64_t node_leaving(struct node *n);
 
-/* Membership and leadership, on the leader only, one change at a time. cb runs
- * once, on R, and text says what was done, or why not: TALLY_ENOQUORUM = this
- * is not the leader (any more), nothing was done; TALLY_EBUSY = another change
- * is under way, ask again; TALLY_EMEMBER = refused; TALLY_ENOTFOUND = no such
- * member; TALLY_EUNKNOWN = leadership was lost meanwhile. */
+/* A membership change or leadership transfer. Leader only, one at a time. cb
+ * runs once on the Raft thread, with a message and 0 or:
+ *   TALLY_ENOQUORUM  not the leader; nothing changed
+ *   TALLY_EBUSY      another change is in progress; retry
+ *   TALLY_EMEMBER    refused
+ *   TALLY_ENOTFOUND  no such member
+ *   TALLY_EUNKNOWN   leadership was lost during the change */
 struct node_change {
 	struct msg_member m;
 	void (*cb)(int err, const char *text, void *arg);
 	void *arg;
 };
 void node_change(struct node *n, const struct node_change *c);
-/* Hand leadership over before a stop; cb once on R, when it is done or
- * hopeless.
- */
+/* Transfer leadership before shutdown. cb runs once on the Raft thread, within
+ * two election timeouts, whether or not the transfer succeeded. */
 void node_leave(struct node *n, void (*cb)(void *arg), void *arg);
 
 #endif

@@ -1,13 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * What node*.c share. Glossary. proposal: one operation, from H or a peer.
- * batch: the proposals of one log entry. in flight: given to raft, not yet
- * committed. barrier: an empty entry of the leader's own term; when it is
- * committed, so is everything before it. ready: leader whose barrier is
- * executed and visible.
+ * State shared by the files of daemon/consensus. The Raft thread owns all
+ * fields except the atomics and those protected by a lock.
  *
- * Everything in struct node belongs to R, but what stands under a lock, and the
- * atomics.
+ * A proposal is one operation, and a batch is the proposals of one log entry. A
+ * barrier is an empty entry of the leader's term; committing it commits all
+ * earlier entries. A leader is ready once its barrier is applied and visible.
  */
 #ifndef TALLY_DAEMON_CONSENSUS_NODE_PRIV_H
 #define TALLY_DAEMON_CONSENSUS_NODE_PRIV_H
@@ -22,30 +20,35 @@
 
 enum {
 	NODE_LAG_RING = 1024,
-	NODE_ADDRESS_LEN = MSG_ADDRESS_MAX + 32, /* with the id before it */
+	NODE_ADDRESS_LEN = MSG_ADDRESS_MAX + 32, /* includes the id prefix */
 	NODE_DESC_LEN = 48,
-	/* Entries kept behind a snapshot at least. Never 0: raft_uv takes that
-	 * for a snapshot of somebody else's. */
+	/* Minimum entries retained before a snapshot. raft_uv interprets 0 as a
+	 * snapshot received from the leader. */
 	NODE_TRAILING_MIN = 64,
 };
 
-/* Something to do on R. run frees it. */
+_Static_assert((int)MSG_ROLE_STANDBY == RAFT_STANDBY &&
+		   (int)MSG_ROLE_VOTER == RAFT_VOTER &&
+		   (int)MSG_ROLE_SPARE == RAFT_SPARE,
+    "roles are converted by casting");
+
+/* Work for the Raft thread. run frees the task. */
 struct node_task {
 	struct list node;
 	void (*run)(struct node *n, struct node_task *t);
 };
 
-/* When the log had grown to index. */
+/* The monotonic time at which the log reached index. */
 struct node_stamp {
 	uint64_t index;
 	int64_t ms;
 };
 
-/* What a follower lacks, and since when. */
+/* Replication lag of one follower. */
 struct node_lag {
 	uint64_t id;
 	uint64_t match;
-	int64_t since_ms; /* 0 = nothing */
+	int64_t since_ms; /* 0 = caught up */
 };
 
 /* One change of membership or leadership. */
@@ -54,18 +57,19 @@ struct node_op {
 	struct node *n;
 	struct node_change c;
 	struct raft_change change;
-	/* A voter is to go: who has this entry of this term is there. */
-	uint64_t proof_index; /* 0 = not made yet */
+	/* Barrier that the remaining voters must acknowledge before one is
+	 * removed. */
+	uint64_t proof_index; /* 0 = not appended yet */
 	uint64_t proof_term;
-	/* It waits for enough voters to prove to be there, until then. */
+	/* Deadline for confirming that a quorum is reachable. */
 	int64_t until_ms;
 	bool is_waiting;
-	/* A standby is to be a voter: what it had at first, and lacked. */
+	/* Match index and lag of a standby when its promotion began. */
 	uint64_t had_index; /* 0 = not known yet */
 	uint64_t had_lag;
-	uint64_t has_index; /* and what it has got since, and when */
+	uint64_t has_index; /* latest match index, and when it changed */
 	int64_t has_ms;
-	char done[MSG_TEXT_MAX + 1]; /* what to say when it is done */
+	char done[MSG_TEXT_MAX + 1]; /* success message */
 };
 
 struct node {
@@ -79,10 +83,9 @@ struct node {
 	struct raft raft;
 	struct raft_fsm fsm;
 
-	pthread_mutex_t lock; /* of these three */
+	pthread_mutex_t lock; /* protects the three lists below */
 	struct list inbox;
-	struct list again; /* proposals that have been around already: they
-			      wait for the next tick, or another leader */
+	struct list again; /* retried on the next tick or leader change */
 	struct list tasks;
 
 	/* queue.c */
@@ -91,50 +94,49 @@ struct node {
 	unsigned ninflight;
 	uint64_t seq;
 	int64_t submit_ms;  /* of the last entry */
-	int64_t no_room_ms; /* since when raft has taken none; 0 = it does */
+	int64_t no_room_ms; /* first RAFT_NOSPACE in a row; 0 = none */
 
 	/* leadership */
 	uint64_t lead_term; /* 0 = not leading */
 	struct raft_barrier barrier;
 	bool barrier_busy;
-	uint64_t barrier_index; /* of lead_term; entries behind it are ours */
+	uint64_t barrier_index; /* barrier of lead_term */
 	uint64_t seen_leader;   /* at the last step */
 	uint64_t seen_term;
-	unsigned drawn_ms; /* the election timeout, as we have set it */
+	unsigned drawn_ms; /* randomized election timeout that we set */
 
 	/* fsm.c */
-	uint64_t applied; /* index up to which entries are to be skipped, then
-			     the last one given to F */
+	uint64_t applied; /* last index in the store or the apply queue */
 	int64_t snapshot_not_before_ms;
-	unsigned flush_late_ms;   /* too short for the last flush; 0 = none */
-	int64_t long_flush_at_ms; /* R may wait for long again */
-	unsigned pins_broken; /* one after the other: the log was too long */
+	unsigned flush_late_ms; /* last flush timeout that expired; 0 = none */
+	int64_t long_flush_at_ms; /* earliest time of the next long flush */
+	unsigned pins_broken;     /* consecutive pins broken by log growth */
 
 	/* member.c, change.c */
-	uint64_t conf_index; /* of what members shows */
-	struct node_op *op;  /* under way */
+	uint64_t conf_index; /* configuration published in members */
+	struct node_op *op;  /* in progress, or NULL */
 	bool transfer_busy;
 	struct raft_transfer transfer;
 	uint64_t transfer_id;
 	void (*on_left)(void *arg);
 	void *left_arg;
 	struct node_stamp stamps[NODE_LAG_RING];
-	uint64_t nstamps; /* ever made */
+	uint64_t nstamps; /* total ever recorded */
 	struct node_lag lags[MSG_MEMBERS_MAX];
 
-	pthread_mutex_t members_lock; /* of these two */
+	pthread_mutex_t members_lock; /* protects the two fields below */
 	struct node_member members[MSG_MEMBERS_MAX];
 	size_t nmembers;
 
 	_Atomic bool stop;
 	_Atomic bool hurry;
 	_Atomic bool expire_busy;
-	bool has_evicted; /* the last time; of node_expire */
+	bool has_evicted; /* the last node_expire evicted cache entries */
 	_Atomic bool disk_full;
 	_Atomic bool store_full;
-	_Atomic uint64_t marked_term; /* F: the barrier of it is visible */
+	_Atomic uint64_t marked_term; /* term whose barrier is visible */
 	_Atomic uint64_t ready_term;  /* 0 = not ready */
-	_Atomic uint64_t term;        /* as adopted, before it is acted upon */
+	_Atomic uint64_t term;        /* see node_term */
 	_Atomic uint64_t waiting_ops;
 	_Atomic uint64_t waiting_bytes;
 	_Atomic uint64_t leader_id;
@@ -142,7 +144,7 @@ struct node {
 	_Atomic uint64_t last_index;
 	_Atomic uint64_t leaving;
 	_Atomic uint64_t disk_free;
-	struct disk_space space; /* R */
+	struct disk_space space;
 	_Atomic int64_t pinned_until_ms;
 	_Atomic bool is_leader;
 	_Atomic bool is_voter;
@@ -150,60 +152,62 @@ struct node {
 	_Atomic unsigned nmembers_view;
 };
 
-/* Run t on R, in order; takes t. */
+/* Queue t for the Raft thread, in order. Takes ownership. Any thread. */
 void node_post(struct node *n, struct node_task *t);
 
 /* --- queue.c */
 
 void node_queue_init(struct node *n);
-/* Has the log had no room for so long that it is not only raft allocating
- * segments, for which it refuses entries as well? */
+/* Return true if the log has refused entries for longer than segment allocation
+ * can explain. */
 bool node_lacks_room(struct node *n);
-/* Give raft, or the leader, what waits. */
+/* Submit waiting proposals, or forward them to the leader. */
 void node_pump(struct node *n);
-/* What has been around may go again. */
+/* Move proposals awaiting a retry to the front of the queue. */
 void node_retry(struct node *n);
 void node_expire(struct node *n);
 void node_time_out(struct node *n);
 void node_refuse_growth(struct node *n);
-/* The batch of one of our own entries, taken out; NULL: none of ours. */
+/* Remove and return the batch of an entry that this process proposed, or
+ * NULL. */
 struct proposal_batch *node_take_batch(
     struct node *n, uint64_t index, uint64_t seq);
 
 /* --- fsm.c */
 
 void node_fsm_init(struct node *n);
-/* A tick: when the next snapshot is due. */
+/* Set libraft's snapshot threshold. Called on every tick. */
 void node_plan_snapshot(struct node *n);
 bool node_may_have(uint64_t from_id, uint64_t need, void *arg);
-/* raft may have applied what F does not see. */
+/* Advance the apply thread past barriers and configuration entries. */
 void node_skip_applied(struct node *n);
 
 /* --- member.c */
 
 void node_member_init(struct node *n);
-/* As an address of raft's configuration, which must be unique there. */
+/* Format an address for the Raft configuration. libraft requires unique
+ * addresses, so the id is included. */
 void node_put_address(
     uint64_t id, const char *address, char out[NODE_ADDRESS_LEN]);
 void node_publish_members(struct node *n);
 void node_stamp_append(void *arg);
 void node_member_tick(struct node *n);
-/* Leader: has a follower come nearer since the last tick that is still so far
- * behind that a snapshot might cut the log before it? */
+/* Leader only: return true if a follower is catching up and compaction could
+ * discard entries that it still needs. */
 bool node_is_followed(struct node *n);
-/* Has raft heard of it within two election timeouts? */
+/* Return true if id sent a Raft message within two election timeouts. */
 bool node_is_heard(struct node *n, uint64_t id);
-/* Leader: is there a follower that does not know what is committed? Then tell
- * it now, if now is true. */
+/* Leader only: return true if a follower lacks the commit index, and send it if
+ * now is set. */
 bool node_tell(struct node *n, bool now);
 
 /* --- change.c */
 
-/* A tick: is the change under way one that raft has forgotten? */
+/* Fail the current change if libraft has silently dropped it. */
 void node_check_op(struct node *n);
-/* A step or a tick: has the change that waits for it been proven harmless? */
+/* Re-evaluate a change that is waiting for its quorum check. */
 void node_retry_op(struct node *n);
-/* Leader: must new entries wait for a standby that is to be a voter? */
+/* Leader only: return true if new entries must wait for a promotee. */
 bool node_is_ahead(struct node *n);
 
 #endif

@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * Proposals on their way into the log: packed and submitted where this node
- * leads, passed on where another one does, failed when neither comes in time.
- */
+/* The proposal queue. A leader batches proposals into log entries and a
+ * follower forwards them. Without a leader they time out. */
 #include <config.h>
 
 #include "daemon/consensus/node_priv.h"
@@ -84,8 +82,8 @@ static struct proposal_batch *node_find_batch(struct node *n, uint64_t seq)
 	return NULL;
 }
 
-/* Numbers of entries begin again with each start. An entry behind the barrier
- * of our own term is one of this start. */
+/* Sequence numbers restart with the process, so trust them only after the
+ * current term's barrier. */
 struct proposal_batch *node_take_batch(
     struct node *n, uint64_t index, uint64_t seq)
 {
@@ -116,7 +114,7 @@ static void on_applied(struct raft_apply *req, int status, void *result)
 	(void)result;
 	(void)status;
 	n->ninflight--;
-	if (b) { /* nobody knows whether it will be committed */
+	if (b) { /* it may still be committed */
 		list_del(&b->node);
 		node_fail_list(n, &b->proposals, TALLY_EUNKNOWN);
 		free(b);
@@ -125,7 +123,7 @@ static void on_applied(struct raft_apply *req, int status, void *result)
 	node_pump(n);
 }
 
-/* raft refused an entry: its proposals wait again, at the front. */
+/* Return the proposals of a refused entry to the front of the queue. */
 static void node_unpack(
     struct node *n, struct proposal_batch *b, const struct tally_buf *entry)
 {
@@ -184,7 +182,7 @@ static int node_submit(struct node *n)
 	return rc;
 }
 
-/* When nothing waits nobody knows: the next operation will tell. */
+/* With an empty queue the state is unknown until the next submission. */
 bool node_lacks_room(struct node *n)
 {
 	if (list_empty(&n->waiting))
@@ -193,11 +191,10 @@ bool node_lacks_room(struct node *n)
 	       tally_clock_mono_ms() - n->no_room_ms >= NODE_NO_ROOM_MS;
 }
 
-/* --- where to */
+/* --- dispatch */
 
-/* Another node leads: it gets everything that began here. What came from
- * another node goes back to it, which knows better by now; what is to expire
- * is the leader's to say. */
+/* Forward local proposals to the leader. Fail direct ones: their sender finds
+ * the new leader itself, and only the leader proposes expiry. */
 static void node_forward(struct node *n)
 {
 	uint64_t leader = atomic_load(&n->leader_id);
@@ -245,17 +242,16 @@ void node_retry(struct node *n)
 	pthread_mutex_lock(&n->lock);
 	list_splice_tail(&again, &n->again);
 	pthread_mutex_unlock(&n->lock);
-	list_splice_tail(&again, &n->waiting); /* they came first */
+	list_splice_tail(&again, &n->waiting); /* retries go first */
 	list_splice_tail(&n->waiting, &again);
 }
 
-/* Nobody waits for ever for a leader. Who waits for a commit is told by H
- * (API_WRITE_WAIT_MS), also when this thread hangs with the disk. */
+/* Fail proposals that found no leader in time. The API thread times out
+ * submitted ones, since this thread may be blocked on the disk. */
 void node_time_out(struct node *n)
 {
 	int64_t now = tally_clock_mono_ms();
-	/* a full disk keeps a leader from writing, and nobody from electing
-	 * one */
+	/* A full disk is the cause only if this node is the leader. */
 	bool full =
 	    atomic_load(&n->disk_full) && raft_state(&n->raft) == RAFT_LEADER;
 
@@ -277,8 +273,7 @@ static bool node_is_full(struct node *n)
 	       apply_stalled(n->opts.apply);
 }
 
-/* This node leads from now on. Nobody has asked yet whether it has room for
- * what came while there was no leader. */
+/* On becoming leader, apply the space check to proposals queued before. */
 void node_refuse_growth(struct node *n)
 {
 	if (!node_is_full(n))
@@ -295,7 +290,7 @@ void node_refuse_growth(struct node *n)
 	}
 }
 
-/* --- what is to expire */
+/* --- expiry and eviction */
 
 static void expire_end(struct proposal *p, enum metric counter)
 {
@@ -320,8 +315,7 @@ static void on_evicted(struct proposal *p)
 	expire_end(p, METRIC_CACHE_EVICTED);
 }
 
-/* What is due goes, and what the cache has too much: in turn, for there may
- * always be something due. */
+/* Propose expiry or cache eviction, alternating so that neither starves. */
 void node_expire(struct node *n)
 {
 	struct cmd op = {.type = CMD_EXPIRE,
@@ -363,8 +357,8 @@ int node_propose(struct node *n, struct proposal *p)
 {
 	bool is_again = p->since_ms != 0;
 
-	/* Another node that leads knows whether it can, also one that is yet to
-	 * be elected. F knows of a stall before the next tick does. */
+	/* Only the leader's free space matters; a follower forwards the
+	 * proposal. */
 	if (p->grows && atomic_load(&n->leader_id) == n->opts.id &&
 	    node_is_full(n))
 		return TALLY_EFULL;
@@ -383,7 +377,7 @@ int node_propose(struct node *n, struct proposal *p)
 	return 0;
 }
 
-/* F: the backlog that node_pump waits for has gone. */
+/* Apply thread: the backlog that blocked node_pump has drained. */
 static void on_drained(void *arg)
 {
 	struct node *n = arg;

@@ -8,11 +8,8 @@
 
 #include "base/mem.h"
 
-/*
- * Defects of libraft 0.22.1 that tests/sim has found, each with what keeps it
- * from happening. (Those of messages with a membership change are in
- * adapter_peer.c.)
- */
+/* Workarounds for defects in libraft 0.22.1 found by tests/sim. See also
+ * adapter_peer.c. */
 
 static bool mend_votes_alone(const struct raft_configuration *c, raft_id id)
 {
@@ -28,7 +25,8 @@ static bool mend_votes_alone(const struct raft_configuration *c, raft_id id)
 	return votes;
 }
 
-/* Is this node the only voter, by the last configuration that was loaded? */
+/* Return true if this node is the only voter in the last loaded
+ * configuration. */
 static bool mend_is_alone(const struct adapter *s,
     const struct raft_snapshot *snapshot, const struct raft_entry *entries,
     size_t n)
@@ -40,7 +38,7 @@ static bool mend_is_alone(const struct adapter *s,
 		if (entries[i - 1].type != RAFT_CHANGE)
 			continue;
 		if (raft_configuration_decode(&entries[i - 1].buf, &c))
-			return false; /* raft_start will tell */
+			return false; /* raft_start reports the error */
 		is_alone = mend_votes_alone(&c, s->raft->id);
 		raft_configuration_close(&c);
 		return is_alone;
@@ -49,10 +47,10 @@ static bool mend_is_alone(const struct adapter *s,
 	       mend_votes_alone(&snapshot->configuration, s->raft->id);
 }
 
-/* A single voter that starts is at once the leader, of the same term in which
- * it was before (convert.c, convertToCandidate). A standby may have entries of
- * that time which are not on this disk, and takes what is made now at their
- * places for the same. So it starts in a term of its own. */
+/* A sole voter resumes leadership in its previous term (convert.c,
+ * convertToCandidate). A standby may hold entries of that term which the leader
+ * lost in a crash, and would mistake their replacements for them. Start a new
+ * term instead. */
 static int mend_new_term(struct raft_io *io, raft_term *term, raft_id *vote)
 {
 	struct adapter *s = list_of(io, struct adapter, io);
@@ -65,9 +63,9 @@ static int mend_new_term(struct raft_io *io, raft_term *term, raft_id *vote)
 	return 0;
 }
 
-/* Entries that are loaded together share their memory, which is freed twice if
- * two messages with some of them are still being sent when the last of them
- * has left the log (log.c, logRelease): give each its own. */
+/* Entries loaded together share one allocation, which is freed twice if two
+ * messages still reference it after compaction (log.c, logRelease). Give each
+ * entry its own allocation. */
 static int mend_load(struct raft_io *io, raft_term *term, raft_id *vote,
     struct raft_snapshot **snapshot, raft_index *first,
     struct raft_entry *entries[], size_t *n)
@@ -98,9 +96,9 @@ static int mend_load(struct raft_io *io, raft_term *term, raft_id *vote,
 	return 0;
 }
 
-/* A vote in a term that is on disk already is written as that term without a
- * vote first, and then the vote: killed in between, a vote that was given
- * before is forgotten. */
+/* libraft rewrites an unchanged term, clearing the vote, before it writes a
+ * vote. A crash in between would forget the earlier vote, so skip that
+ * write. */
 static int mend_set_term(struct raft_io *io, raft_term term)
 {
 	struct adapter *s = list_of(io, struct adapter, io);
@@ -147,18 +145,18 @@ static int mend_snapshot_get(struct raft_io *io,
 	return rc;
 }
 
-/* If a newer snapshot has been taken before the one to send was loaded, that
- * is sent with the term of the older one (legacy.c, legacyLoadSnapshotCb), and
- * the receiver can never again agree with anybody. */
+/* If a snapshot is taken while an older one is being loaded for sending, the
+ * newer one is sent with the older term (legacy.c, legacyLoadSnapshotCb), and
+ * the receiver's log never matches again. */
 static void mend_snapshot(struct adapter *s, struct raft_install_snapshot *p)
 {
 	if (p->last_index == s->loaded_index)
 		p->last_term = s->loaded_term;
 }
 
-/* Who refuses in a pre-vote says the candidate's own term (recv_request_vote.c,
- * "reply:"), so that one never learns of a term far ahead of its own; if it is
- * the only one whose log is long enough, there is no leader ever again. */
+/* A pre-vote rejection echoes the candidate's term (recv_request_vote.c), so
+ * the candidate never learns of a higher one. If only its log is long enough,
+ * no leader is ever elected. */
 static void mend_refusal(struct adapter *s, struct raft_request_vote_result *p)
 {
 	raft_term term = raft_current_term(s->raft);
@@ -180,11 +178,10 @@ static int mend_send(struct raft_io *io, struct raft_io_send *req,
 	return s->mended_send(io, req, &to, cb);
 }
 
-/* libraft sends a membership change while it is still being written here. If
- * the voter that it takes the vote from has it, and this node dies before it is
- * on its own disk, they may never agree again: that one does not stand for
- * election any more, and refuses its vote to a log that is shorter than its
- * own. Who has no say in a change gets it when it is committed. */
+/* libraft replicates a configuration before it is durable locally. If only the
+ * demoted voter has it when the leader crashes, that node neither campaigns nor
+ * votes for a shorter log, and elections deadlock. Send a change to non-voters
+ * only after it is committed. */
 bool workarounds_early(const struct raft *r, const struct raft_message *m)
 {
 	const struct raft_append_entries *a = &m->append_entries;
@@ -199,13 +196,12 @@ bool workarounds_early(const struct raft *r, const struct raft_message *m)
 	return true;
 }
 
-/* Who has not yet been told that it is a voter would not vote: after a
- * promotion that only the leader has on its disk there might never be a leader
- * again.
- * A follower refuses its vote until its own election timeout, between one and
- * two times the minimum, is over; by then the first candidate has given up, and
- * the cluster was without a leader longer than it need be. The minimum is
- * enough (Ongaro, "Consensus: Bridging Theory and Practice", 4.2.3). */
+/* A node unaware of its promotion refuses to vote, which can prevent any
+ * election. Let it vote.
+ *
+ * A follower also refuses votes until its randomized timeout expires, which
+ * prolongs failover. The minimum timeout suffices (Ongaro 2014, section
+ * 4.2.3). */
 void workarounds_vote(struct adapter *s, struct raft_message *m)
 {
 	const struct raft_configuration *c = &s->raft->configuration;
@@ -217,7 +213,7 @@ void workarounds_vote(struct adapter *s, struct raft_message *m)
 			own = &c->servers[i];
 	role = own ? own->role : RAFT_VOTER;
 	if (role != RAFT_VOTER)
-		own->role = RAFT_VOTER; /* a vote changes no configuration */
+		own->role = RAFT_VOTER; /* restored below */
 	if (raft_state(s->raft) == RAFT_FOLLOWER &&
 	    s->io.time(&s->io) - s->heard >= s->raft->election_timeout)
 		m->request_vote.disrupt_leader = true;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// Requests that we make: where they go, what waits for a connection, and their
-// answers. A connection is made when there is something to ask, and kept.
+/*
+ * Outbound requests. Connections are opened on demand and then reused.
+ */
 #include <config.h>
 
 #include "daemon/transport/transport_priv.h"
@@ -103,7 +103,7 @@ void transport_set_address(
 	free(s);
 }
 
-/* What we said as a guest was said to members of whatever cluster. */
+/* Guest connections did not verify the peer's cluster id, so close them. */
 static void link_do_set_cluster(struct transport *l, struct transport_work *w)
 {
 	struct link_setting *s = list_of(w, struct link_setting, work);
@@ -116,7 +116,7 @@ static void link_do_set_cluster(struct transport *l, struct transport_work *w)
 
 		if (c->is_initiator && c->is_guest)
 			transport_conn_kill(
-			    c, TALLY_ECONN, "we are no guest now");
+			    c, TALLY_ECONN, "reconnecting as a cluster member");
 	}
 	free(s);
 }
@@ -131,7 +131,7 @@ void transport_set_cluster(struct transport *l, const uint8_t *cluster)
 		free(s);
 }
 
-/* --- the end of a call */
+/* --- completion */
 
 void transport_call_finish(struct transport_call_full *call)
 {
@@ -144,7 +144,7 @@ void transport_call_finish(struct transport_call_full *call)
 	free(call);
 }
 
-/* It ends when the callback that runs now is over. */
+/* Fail the call after the current event loop callback. */
 static void call_fail(
     struct transport_call_full *call, int err, const char *why)
 {
@@ -178,7 +178,8 @@ static void call_send(
 	if (rpc->ncalls >= TRANSPORT_REQUESTS_MAX ||
 	    transport_conn_queued(c) + len > TRANSPORT_QUEUE_MAX) {
 		metrics_add(METRIC_LINK_QUEUE_FULL, 1);
-		call_fail(call, TALLY_EAGAIN, "too much waits for the peer");
+		call_fail(
+		    call, TALLY_EAGAIN, "the send queue to the peer is full");
 		return;
 	}
 	if (frame_seal_message(
@@ -231,7 +232,7 @@ static void dest_dial(
 		transport_call_detach(c);
 }
 
-/* Of addresses that were used once. */
+/* Free idle destinations. */
 static void dest_sweep(struct transport *l, tally_msec now)
 {
 	list_each_safe(n, tmp, &l->dests)
@@ -290,7 +291,8 @@ static void dest_wait(
 	if (d->nwaiting >= TRANSPORT_REQUESTS_MAX ||
 	    d->waiting_bytes + call->body.len > TRANSPORT_QUEUE_MAX) {
 		metrics_add(METRIC_LINK_QUEUE_FULL, 1);
-		call_fail(call, TALLY_EAGAIN, "too much waits for the peer");
+		call_fail(
+		    call, TALLY_EAGAIN, "the send queue to the peer is full");
 		return;
 	}
 	if (!call_keep_body(call)) {
@@ -371,7 +373,7 @@ void transport_call(struct transport *l, const struct transport_call *c)
 	free(call);
 }
 
-/* --- answers */
+/* --- responses */
 
 static struct transport_call_full *call_find(const struct transport_rpc *rpc)
 {
@@ -389,7 +391,7 @@ static void call_complete(struct transport_rpc *rpc, const uint8_t *body)
 
 	rpc->has_head = false;
 	if (!call)
-		return; /* it has taken too long */
+		return; /* already timed out */
 	rpc->ncalls--;
 	call_answered(call, rpc->head.err, tally_bytes(body, rpc->head.len));
 }
@@ -441,7 +443,7 @@ int transport_call_deliver(struct transport_conn *c, struct tally_bytes plain)
 	return 0;
 }
 
-/* --- what ends them otherwise */
+/* --- disconnects and timeouts */
 
 void transport_call_detach(struct transport_conn *c)
 {
@@ -462,7 +464,7 @@ void transport_call_detach(struct transport_conn *c)
 	for (n = list_pop(&c->rpc->calls); n; n = list_pop(&c->rpc->calls)) {
 		struct transport_call_full *call = call_of(n);
 
-		/* what the kernel has not got whole cannot be known there */
+		/* The peer cannot have executed a partly sent request. */
 		if (c->sent < call->end)
 			call_fail(call, TALLY_EAGAIN, c->why);
 		else
@@ -479,7 +481,7 @@ static void call_tick_conn(struct transport_conn *c, tally_msec now)
 			continue;
 		list_del(n);
 		c->rpc->ncalls--;
-		call_fail(call_of(n), TALLY_EUNKNOWN, "no answer came in time");
+		call_fail(call_of(n), TALLY_EUNKNOWN, "the request timed out");
 	}
 }
 
@@ -491,8 +493,8 @@ static void call_tick_dest(
 		if (now < call_of(n)->due_ms)
 			continue;
 		dest_forget(d, call_of(n));
-		call_fail(
-		    call_of(n), TALLY_EAGAIN, "no connection came in time");
+		call_fail(call_of(n), TALLY_EAGAIN,
+		    "timed out waiting for a connection");
 	}
 	if (!d->conn && d->nwaiting && now >= d->tried_ms + TRANSPORT_RETRY_MS)
 		dest_dial(l, d, now);

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// One connection: its life, the handshake, and sealed frames in and out.
+/*
+ * One peer connection: lifecycle, handshake and encrypted frames.
+ */
 #include <config.h>
 
 #include "daemon/transport/transport_priv.h"
@@ -56,7 +57,6 @@ struct transport_conn *transport_conn_new(
 	c->is_initiator = is_initiator;
 	c->state = is_initiator ? TRANSPORT_RESOLVE : TRANSPORT_CONNECT;
 	c->tcp.fd = -1;
-	/* whole frames, and the beginning of one */
 	tally_buf_init(&c->in, 4 * (FRAME_MAX + FRAME_OVERHEAD));
 	tally_buf_init(&c->out, TRANSPORT_QUEUE_MAX + TRANSPORT_PUMP_MAX);
 	list_init(&c->dirty);
@@ -105,7 +105,7 @@ void transport_conn_dirty(struct transport_conn *c)
 		list_add_tail(&c->link->dirty, &c->dirty);
 }
 
-/* --- the end */
+/* --- closing */
 
 static bool conn_is_stranger(const struct transport_conn *c)
 {
@@ -120,8 +120,8 @@ static void conn_known(struct transport_conn *c)
 	c->link->nstrangers--;
 }
 
-/* What a person should know; each thing once in a while only, for whoever is
- * refused tries again and again. */
+/* Log why a connection closed. Failures are rate-limited because peers
+ * redial. */
 static void conn_tell(const struct transport_conn *c, enum transport_state was)
 {
 	bool is_refused = c->err == TALLY_EVERSION || c->err == TALLY_EAUTH;
@@ -131,17 +131,17 @@ static void conn_tell(const struct transport_conn *c, enum transport_state was)
 		return;
 	if (was == TRANSPORT_OPEN || was == TRANSPORT_DRAIN) {
 		if (c->channel == HANDSHAKE_CONTROL)
-			tally_log(TALLY_LOG_INFO, "peer is disconnected",
+			tally_log(TALLY_LOG_INFO, "peer disconnected",
 			    F_STR("peer", who), F_U64("peer_id", c->peer_id),
 			    F_STR("reason", c->why), F_END);
 		return;
 	}
-	/* of strangers only the first: there may be many of them */
+	/* All unauthenticated clients share one rate limit. */
 	if (!transport_tell(
 		c->link, c->shake.peer_version || c->dial ? who : "", c->why))
 		return;
 	tally_log(is_refused ? TALLY_LOG_WARN : TALLY_LOG_INFO,
-	    c->dial ? "cannot connect to a peer" : "peer is refused",
+	    c->dial ? "cannot connect to a peer" : "refused a peer connection",
 	    F_STR("peer", who), F_U64("peer_id", c->peer_id),
 	    F_STR("reason", c->why), F_END);
 }
@@ -188,7 +188,7 @@ void transport_conn_kill(struct transport_conn *c, int err, const char *why)
 		list_add_tail(&c->link->doomed, &c->dirty);
 }
 
-/* Nothing of the loop's refers to it any more. */
+/* Free a closed connection that the event loop no longer references. */
 void transport_conn_bury(struct transport_conn *c)
 {
 	tally_assert(c->state == TRANSPORT_CLOSED && c->pending == 0);
@@ -213,7 +213,7 @@ void transport_conn_on_due(struct transport_conn *c)
 	switch (c->state) {
 	case TRANSPORT_RESOLVE:
 		transport_conn_kill(
-		    c, TALLY_ECONN, "its name is not known in time");
+		    c, TALLY_ECONN, "host name lookup timed out");
 		break;
 	case TRANSPORT_CONNECT:
 		c->due_ms = 0;
@@ -221,18 +221,19 @@ void transport_conn_on_due(struct transport_conn *c)
 		break;
 	case TRANSPORT_SHAKE:
 		transport_conn_kill(
-		    c, TALLY_ETIMEDOUT, "the handshake takes long");
+		    c, TALLY_ETIMEDOUT, "the handshake timed out");
 		break;
 	case TRANSPORT_OPEN:
 	case TRANSPORT_DRAIN:
-		transport_conn_kill(c, TALLY_ETIMEDOUT, "it does not read");
+		transport_conn_kill(
+		    c, TALLY_ETIMEDOUT, "the peer stopped reading");
 		break;
 	case TRANSPORT_CLOSED:
 		break;
 	}
 }
 
-/* --- out */
+/* --- output */
 
 size_t transport_conn_queued(const struct transport_conn *c)
 {
@@ -267,7 +268,7 @@ static void conn_flush(struct transport_conn *c)
 
 struct tally_buf *transport_conn_out(struct transport_conn *c)
 {
-	/* moved once in a while, not with each frame */
+	/* Compact only when half the buffer has been sent. */
 	if (c->out_at && c->out_at >= c->out.len - c->out_at) {
 		tally_buf_drop(&c->out, c->out_at);
 		c->out_at = 0;
@@ -281,7 +282,7 @@ void transport_conn_added(struct transport_conn *c, size_t len)
 	transport_conn_dirty(c);
 }
 
-/* --- in */
+/* --- input */
 
 static int conn_deliver(struct transport_conn *c, struct tally_bytes plain)
 {
@@ -302,7 +303,7 @@ static bool conn_may_use(struct transport_conn *c)
 	return c->is_initiator || !transport_req_is_full(c);
 }
 
-/* Whole frames of what was read, as far as they can be used. */
+/* Deliver complete buffered frames until the consumer is full. */
 static void conn_use(struct transport_conn *c)
 {
 	size_t at = 0, used = 1, len;
@@ -321,7 +322,7 @@ static void conn_use(struct transport_conn *c)
 	if (rc)
 		transport_conn_kill(c, rc,
 		    rc == TALLY_ENOMEM ? "out of memory"
-				       : "sends what is not of the protocol");
+				       : "protocol violation");
 }
 
 static void conn_read(struct transport_conn *c)
@@ -340,7 +341,8 @@ static void conn_read(struct transport_conn *c)
 			return;
 		if (n <= 0) {
 			transport_conn_kill(c, TALLY_ECONN,
-			    n ? "the connection is broken" : "it has closed");
+			    n ? "the connection is broken"
+			      : "closed by the peer");
 			return;
 		}
 		c->in.len += (size_t)n;
@@ -412,7 +414,7 @@ static void conn_shake_step(struct transport_conn *c)
 		conn_opened(c);
 }
 
-/* No byte more than the handshake wants: what follows is sealed. */
+/* Read only the handshake's bytes; encrypted frames may follow. */
 static void conn_shake_read(struct transport_conn *c)
 {
 	while (c->state == TRANSPORT_SHAKE) {
@@ -428,8 +430,9 @@ static void conn_shake_read(struct transport_conn *c)
 				    c->shake.self.keys != c->link->self.old;
 			transport_conn_kill(c, TALLY_ECONN,
 			    c->is_initiator
-				? "it closes: has it the same secret?"
-				: "it has closed during the handshake");
+				? "closed during the handshake; check that "
+				  "both nodes have the same secret"
+				: "closed during the handshake");
 			return;
 		}
 		c->message_len += (size_t)n;
@@ -445,7 +448,8 @@ static void conn_shed_strangers(struct transport *l)
 		struct transport_conn *oldest =
 		    list_of(l->strangers.next, struct transport_conn, stranger);
 
-		transport_conn_kill(oldest, TALLY_EBUSY, "too many strangers");
+		transport_conn_kill(oldest, TALLY_EBUSY,
+		    "too many unauthenticated connections");
 	}
 }
 
@@ -454,7 +458,8 @@ void transport_conn_shake(struct transport_conn *c)
 	struct transport *l = c->link;
 	struct handshake_party self = l->self;
 
-	/* who has only the old one knows that, and so does who has both */
+	/* During rotation, both updated and outdated peers accept the old
+	 * secret. */
 	if (c->is_initiator && l->uses_old)
 		self.keys = self.old;
 	transport_conn_move(c, TRANSPORT_SHAKE);
@@ -485,8 +490,7 @@ static int conn_events(struct transport_conn *c)
 	return events;
 }
 
-/* Everything that was noted: bytes to send, frames that were not used yet, what
- * to wait for. */
+/* Do a dirty connection's deferred work: send, deliver and update polling. */
 void transport_conn_settle(struct transport_conn *c)
 {
 	if (c->state == TRANSPORT_OPEN || c->state == TRANSPORT_DRAIN)
@@ -499,8 +503,8 @@ void transport_conn_settle(struct transport_conn *c)
 		transport_sock_watch(&c->tcp, conn_events(c), on_link_poll);
 }
 
-/* libuv reports an error as UV_EBADF and stops looking: the calls that follow
- * say what it was. */
+/* libuv reports any socket error as UV_EBADF and stops polling. The next read
+ * or write returns the real error. */
 void on_link_poll(uv_poll_t *poll, int status, int events)
 {
 	struct transport_conn *c = poll->data;

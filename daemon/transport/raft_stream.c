@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// Streams for raft: raft gets one end of a socketpair, what is between the
-// other end and the network is here. Each side stops reading when the other is
-// slow.
+/*
+ * Relay between libraft's socket pairs and the network, with backpressure.
+ */
 #include <config.h>
 
 #include "daemon/transport/transport_priv.h"
@@ -16,9 +15,8 @@
 
 static void on_raft_poll(uv_poll_t *poll, int status, int events);
 
-/* A peer opens a stream when it is done with the one before. The handshake of
- * that one may still end later than that of the new one, if its last message
- * was lost and came again. Raft listens to what was opened last. */
+/* Return true if the peer has opened a newer stream. Packet loss can make an
+ * older handshake finish later, and Raft must use the newest stream. */
 static bool raft_is_replaced(const struct transport_conn *c)
 {
 	const struct list *end = &c->link->conns;
@@ -41,16 +39,18 @@ void transport_raft_begin(struct transport_conn *c)
 	int fds[2];
 
 	if (!c->is_initiator && !l->opts.on_raft) {
-		transport_conn_kill(c, TALLY_ENOTSUP, "nobody takes raft here");
+		transport_conn_kill(
+		    c, TALLY_ENOTSUP, "this node does not accept Raft streams");
 		return;
 	}
 	if (!c->is_initiator && raft_is_replaced(c)) {
-		transport_conn_kill(c, TALLY_ECONN, "there is a newer one");
+		transport_conn_kill(
+		    c, TALLY_ECONN, "superseded by a newer stream");
 		return;
 	}
 	if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0,
 		fds) != 0) {
-		transport_conn_kill(c, TALLY_EBUSY, "no socket can be made");
+		transport_conn_kill(c, TALLY_EBUSY, "cannot create a socket");
 		return;
 	}
 	r = c->raft = tally_new(struct transport_raft);
@@ -78,7 +78,7 @@ void transport_raft_end(struct transport_conn *c)
 
 /* --- from the network to raft */
 
-/* Raft does not listen any more: send what it wrote, then close. */
+/* Raft closed its end: send pending data, then close. */
 static void raft_closed(struct transport_conn *c)
 {
 	if (c->state != TRANSPORT_OPEN)
@@ -89,7 +89,7 @@ static void raft_closed(struct transport_conn *c)
 	transport_conn_dirty(c);
 }
 
-/* How many of these bytes the socketpair took; -1: it is closed. */
+/* Return the bytes written to the socket pair, or -1 if it is closed. */
 static ssize_t raft_send(struct transport_conn *c, struct tally_bytes b)
 {
 	ssize_t n =

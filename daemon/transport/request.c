@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// Requests of others: collected from their frames, given to the callback, and
-// answered from whatever thread.
+/*
+ * Inbound requests: reassembly, dispatch and replies.
+ */
 #include <config.h>
 
 #include "daemon/transport/transport_priv.h"
@@ -17,14 +17,14 @@ bool transport_req_is_full(const struct transport_conn *c)
 {
 	const struct transport_rpc *rpc = c->rpc;
 
-	if (rpc->req) /* what has begun is read to its end */
+	if (rpc->req) /* finish reading the current request */
 		return false;
 	return rpc->nreqs >= TRANSPORT_REQUESTS_MAX ||
 	       rpc->req_bytes >= TRANSPORT_QUEUE_MAX ||
 	       transport_conn_queued(c) >= TRANSPORT_QUEUE_MAX / 2;
 }
 
-/* r is not of a connection any more. */
+/* Detach r from its connection. */
 static void req_leave(struct transport_req_full *r)
 {
 	struct transport_rpc *rpc;
@@ -48,7 +48,7 @@ static void req_free(struct transport_req_full *r)
 	transport_unref(l);
 }
 
-/* --- answering */
+/* --- replying */
 
 static void req_send(
     struct transport_req_full *r, int err, struct tally_bytes body)

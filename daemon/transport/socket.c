@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// Sockets of the peer links: addresses, listening, connecting. Nothing here
-// waits: names are looked up in libuv's pool.
+/*
+ * Nonblocking listening, name resolution and connecting.
+ */
 #include <config.h>
 
 #include "daemon/transport/transport_priv.h"
@@ -20,11 +20,11 @@
 
 enum {
 	SOCK_BACKLOG = 512,
-	SOCK_ACCEPTS = 64, /* before connections are served */
-	SOCK_IDLE_S = 2,   /* before the kernel asks whether the peer lives */
+	SOCK_ACCEPTS = 64, /* per event */
+	SOCK_IDLE_S = 2,   /* before the first keepalive probe */
 	SOCK_ASKS_S = 1,
 	SOCK_ASKS = 3,
-	SOCK_RTO_MAX_MS = 1000,   /* a healed network is noticed soon */
+	SOCK_RTO_MAX_MS = 1000,   /* recover quickly after a partition */
 	SOCK_TCP_RTO_MAX_MS = 44, /* TCP_RTO_MAX_MS of Linux 6.15 */
 };
 
@@ -34,7 +34,7 @@ static const struct addrinfo sock_hints = {
     .ai_flags = AI_NUMERICSERV,
 };
 
-/* "HOST:PORT", "[ADDR]:PORT" or ":PORT" in two. */
+/* Split "HOST:PORT", "[ADDR]:PORT" or ":PORT". */
 static int sock_split(
     const char *address, char host[TRANSPORT_ADDRESS_MAX], char port[8])
 {
@@ -57,7 +57,7 @@ static int sock_split(
 	return 0;
 }
 
-/* Each may fail without harm: then the kernel's own ways hold. */
+/* Set socket options. On failure the kernel defaults apply. */
 static void sock_tune(int fd)
 {
 	static const struct {
@@ -77,7 +77,7 @@ static void sock_tune(int fd)
 		    &opts[i].value, sizeof(opts[i].value));
 }
 
-/* Numeric, without the port; IPv4 also where it is written as IPv6. */
+/* Format the numeric host, unwrapping IPv4-mapped addresses. */
 static void sock_name(const struct sockaddr_storage *a, socklen_t len,
     char out[TRANSPORT_FROM_MAX])
 {
@@ -199,8 +199,8 @@ static unsigned listen_port(int fd)
 	return ntohs(((const struct sockaddr_in *)(const void *)&a)->sin_port);
 }
 
-/* 0, or what getaddrinfo says; *out_sys: an errno, if there was an address. At
- * start, and so the one place that may wait for a name. */
+/* Return getaddrinfo's status, and store the errno of binding in *out_sys. May
+ * block on DNS, so use only at startup. */
 static int listen_try(struct transport *l, const char *host, const char *port,
     int family, int *out_sys)
 {
@@ -217,7 +217,7 @@ static int listen_try(struct transport *l, const char *host, const char *port,
 	return 0;
 }
 
-/* ":PORT": IPv6, which takes IPv4 too, if there is any. */
+/* ":PORT" listens on both IPv6 and IPv4, or on IPv4 if IPv6 is unavailable. */
 int transport_listen(struct transport *l, struct tally_errmsg *msg)
 {
 	const char *address = l->opts.listen;
@@ -277,7 +277,8 @@ static void on_lookup(uv_getaddrinfo_t *req, int status, struct addrinfo *list)
 		if (c->pending == 0)
 			list_add_tail(&l->doomed, &c->dirty);
 	} else if (status) {
-		transport_conn_kill(c, TALLY_ECONN, "its name is not known");
+		transport_conn_kill(
+		    c, TALLY_ECONN, "cannot resolve the host name");
 	} else {
 		dial_take_addrs(c->dial, list);
 		transport_dial_next(c);
@@ -302,7 +303,8 @@ static void dial_lookup(
 	d->lookup.data = c;
 	if (uv_getaddrinfo(&c->link->loop, &d->lookup, on_lookup, host, port,
 		&sock_hints) != 0)
-		transport_conn_kill(c, TALLY_ECONN, "its name is not known");
+		transport_conn_kill(
+		    c, TALLY_ECONN, "cannot resolve the host name");
 	else
 		c->pending++;
 }
@@ -329,7 +331,7 @@ struct transport_conn *transport_dial_begin(struct transport *l,
 	return c;
 }
 
-/* The next address that is left. */
+/* Try the next resolved address. */
 void transport_dial_next(struct transport_conn *c)
 {
 	struct transport_dial *d = c->dial;
@@ -338,14 +340,14 @@ void transport_dial_next(struct transport_conn *c)
 
 	if (d->at == d->n) {
 		transport_conn_kill(c, TALLY_ECONN,
-		    c->why ? c->why : "its name has no address");
+		    c->why ? c->why : "the host name has no address");
 		return;
 	}
 	d->at++;
 	fd =
 	    socket(a->ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 	if (fd < 0) {
-		transport_conn_kill(c, TALLY_ECONN, "no socket can be made");
+		transport_conn_kill(c, TALLY_ECONN, "cannot create a socket");
 		return;
 	}
 	sock_name(a, dial_addr_len(a), c->from);
@@ -362,14 +364,14 @@ void transport_dial_next(struct transport_conn *c)
 		transport_dial_failed(c, errno);
 }
 
-/* The handle is used again for the next address, when it is closed. */
+/* Close the socket; its close callback tries the next address. */
 void transport_dial_failed(struct transport_conn *c, int sys)
 {
-	c->why = sys == ECONNREFUSED ? "nobody listens there"
-		 : sys == ETIMEDOUT  ? "it does not answer"
+	c->why = sys == ECONNREFUSED ? "connection refused"
+		 : sys == ETIMEDOUT  ? "connection timed out"
 		 : sys == EHOSTUNREACH || sys == ENETUNREACH
-		     ? "there is no way to it"
-		     : "it cannot be connected to";
+		     ? "no route to host"
+		     : "connection failed";
 	transport_conn_drop_sock(&c->tcp);
 }
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// Life of a link, the work that other threads give to it, and its deadlines.
+/*
+ * The peer thread: lifecycle, work queue and deadlines.
+ */
 #include <config.h>
 
 #include "daemon/transport/transport_priv.h"
@@ -34,7 +35,7 @@ bool transport_is_here(const struct transport *l)
 	return link_of_thread == l;
 }
 
-/* --- work for P */
+/* --- work queue */
 
 bool transport_push(struct transport *l, struct transport_work *w)
 {
@@ -45,7 +46,8 @@ bool transport_push(struct transport *l, struct transport_work *w)
 	is_first = list_empty(&l->inbox);
 	if (ok)
 		list_add_tail(&l->inbox, &w->node);
-	/* under the lock: behind it the handle may be closed */
+	/* Signal under the lock, because the handle may be closed once it is
+	 * released. */
 	if (ok && is_first)
 		(void)uv_async_send(&l->wake);
 	tally_assert(pthread_mutex_unlock(&l->lock) == 0);
@@ -140,8 +142,7 @@ void transport_enter(struct transport *l)
 	l->depth++;
 }
 
-/* All that was to be closed is: end the loop, unless there is work that came
- * meanwhile. */
+/* End the event loop, unless more work arrived during shutdown. */
 static void link_finish(struct transport *l)
 {
 	bool is_done;
@@ -259,7 +260,7 @@ bool transport_tell(struct transport *l, const char *who, const char *what)
 	return transport_told_is_due(l->told, h, tally_clock_mono_ms());
 }
 
-/* --- life */
+/* --- lifecycle */
 
 static void *link_main(void *arg)
 {
@@ -315,7 +316,7 @@ void transport_unref(struct transport *l)
 	free(l);
 }
 
-/* Handles are closed by the loop, on P or, if it never ran, here. */
+/* Close all handles. The event loop must run afterwards to complete this. */
 static void link_do_stop(struct transport *l, struct transport_work *w)
 {
 	struct list *n;
@@ -332,7 +333,7 @@ static void link_do_stop(struct transport *l, struct transport_work *w)
 	}
 	list_each_safe(i, tmp, &l->conns)
 	    transport_conn_kill(list_of(i, struct transport_conn, node),
-		TALLY_EAGAIN, "is stopping");
+		TALLY_EAGAIN, "this node is stopping");
 	transport_call_stop(l);
 }
 
@@ -358,12 +359,13 @@ int transport_start(const struct transport_opts *opts, struct transport **out,
 
 	if (sodium_init() < 0)
 		return tally_fail(
-		    msg, TALLY_EINTERNAL, "libsodium cannot be used");
+		    msg, TALLY_EINTERNAL, "cannot initialize libsodium");
 	l = link_new(opts);
 	rc = opts->listen ? transport_listen(l, msg) : 0;
 	l->opts.listen = NULL;
 	if (rc == 0 && pthread_create(&l->thread, NULL, link_main, l) != 0)
-		rc = tally_fail(msg, TALLY_ENOMEM, "cannot make a thread");
+		rc = tally_fail(
+		    msg, TALLY_ENOMEM, "cannot start the peer thread");
 	if (rc) {
 		link_begin_stop(l);
 		(void)uv_run(&l->loop, UV_RUN_DEFAULT);

@@ -1,18 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * What the files of the peer links share. Everything belongs to P but what is
- * under the lock.
+ * State shared by the files of daemon/transport. The peer thread owns
+ * everything except the inbox.
  *
- * What happens is noted, not done: a connection with something to send, to
- * read on or to wait for is put on the dirty list, one that has ended on the
- * doomed list, a call that failed on the failed list. transport_leave, at the
- * end of each callback of the loop, works them off: so several messages go out
- * with one system call, and no callback runs inside the function that asked for
- * it.
- *
- * Glossary. stranger: who has not finished the handshake. dest: where our
- * requests of one channel go. pump: socketpair to TCP and back. out: sealed
- * bytes to send. back: plain bytes for a socketpair that is full.
+ * Work is deferred: connections that need attention go on the dirty list,
+ * closed ones on the doomed list and failed calls on the failed list.
+ * transport_leave drains these after each event, which batches writes and
+ * avoids reentrant callbacks.
  */
 #ifndef TALLY_DAEMON_TRANSPORT_TRANSPORT_PRIV_H
 #define TALLY_DAEMON_TRANSPORT_TRANSPORT_PRIV_H
@@ -31,13 +25,12 @@
 
 enum {
 	TRANSPORT_TICK_MS = 20,
-	TRANSPORT_ADDRS_MAX = 4, /* of those that a name has */
+	TRANSPORT_ADDRS_MAX = 4, /* addresses tried per host name */
 	TRANSPORT_FROM_MAX = 64,
-	TRANSPORT_TOLD_MAX = 32,   /* things said not long ago */
-	TRANSPORT_TOLD_MS = 10000, /* before the same is said again; twice that
-				 for the next time, and so on */
+	TRANSPORT_TOLD_MAX = 32,   /* rate-limited log messages tracked */
+	TRANSPORT_TOLD_MS = 10000, /* first repeat interval; doubles */
 	TRANSPORT_TOLD_MAX_MS = 640000,
-	TRANSPORT_READS = 8, /* of one connection, before others are served */
+	TRANSPORT_READS = 8,            /* reads per connection and event */
 	TRANSPORT_REST_CAP = 256 << 10, /* a larger idle buffer is freed */
 };
 
@@ -50,13 +43,13 @@ enum transport_state {
 	TRANSPORT_CLOSED,
 };
 
-/* Something for P to do. */
+/* Work queued for the peer thread. */
 struct transport_work {
 	struct list node;
 	void (*fn)(struct transport *l, struct transport_work *w);
 };
 
-/* A descriptor in the loop. */
+/* A polled descriptor. */
 struct transport_sock {
 	uv_poll_t poll;
 	int fd;
@@ -64,51 +57,51 @@ struct transport_sock {
 	bool is_on;
 };
 
-/* A connection that we make. */
+/* State of an outbound connection. */
 struct transport_dial {
 	char address[TRANSPORT_ADDRESS_MAX];
 	uint64_t id;
 	uv_getaddrinfo_t lookup;
 	struct sockaddr_storage addrs[TRANSPORT_ADDRS_MAX];
 	unsigned n, at;
-	struct transport_dest *dest;          /* of requests; or */
-	void (*cb)(int fd_or_err, void *arg); /* of a stream, not yet told */
+	struct transport_dest *dest; /* set for request channels */
+	void (*cb)(
+	    int fd_or_err, void *arg); /* set until a Raft stream opens */
 	void *arg;
 };
 
-/* The far side of a socketpair. */
+/* Our end of a Raft socket pair, and plaintext that it has not accepted yet. */
 struct transport_raft {
 	struct transport_sock sock;
 	struct tally_buf back;
 };
 
-/* Requests and answers on one connection. */
+/* Requests and responses on one connection. */
 struct transport_rpc {
-	struct list calls; /* of ours, sent */
+	struct list calls; /* outbound, awaiting a response */
 	unsigned ncalls;
 	uint64_t last_id;
-	struct list reqs; /* of the peer's, not yet answered */
+	struct list reqs; /* inbound, awaiting a reply */
 	unsigned nreqs;
 	size_t req_bytes;
-	/* the message that is coming */
+	/* The message being received. */
 	struct frame_head head;
 	bool has_head;
 	size_t got;                     /* bytes of its body */
-	struct transport_req_full *req; /* NULL: an answer */
-	uint8_t *body; /* of an answer in several frames; NULL: it
-			  is not wanted, or in one */
+	struct transport_req_full *req; /* NULL for a response */
+	uint8_t *body; /* reassembles a multi-frame response, if wanted */
 };
 
 struct transport_conn {
 	struct transport *link;
-	struct list node;     /* link->conns, in the order of their begin */
-	struct list dirty;    /* link->dirty, link->doomed or alone */
-	struct list stranger; /* link->strangers, oldest first, or alone */
+	struct list node;     /* in conns, oldest first */
+	struct list dirty;    /* in dirty or doomed, or unlinked */
+	struct list stranger; /* linked during an inbound handshake */
 	enum transport_state state;
 	enum handshake_channel channel;
 	bool is_initiator;
-	bool is_guest; /* one of both knows no cluster */
-	bool has_more; /* frames in `in` that could not be used when read */
+	bool is_guest; /* the initiator is a guest */
+	bool has_more; /* `in` holds frames not yet delivered */
 	uint64_t peer_id;
 	char from[TRANSPORT_FROM_MAX]; /* the peer's numeric address */
 	int err;                       /* why it ended */
@@ -125,24 +118,23 @@ struct transport_conn {
 	uint64_t queued;             /* bytes ever put into out */
 	uint64_t sent;               /* of these, given to the kernel */
 	struct transport_dial *dial; /* NULL: accepted */
-	struct transport_raft
-	    *raft; /* each one from TRANSPORT_OPEN on, or NULL */
+	struct transport_raft *raft; /* raft or rpc is set once open */
 	struct transport_rpc *rpc;
 };
 
-/* A request that we make. */
+/* An outbound request. */
 struct transport_call_full {
 	struct transport_work work;
 	struct list node;
 	struct transport *link;
 	uint64_t dest_id;
-	char *address; /* NULL = as set; owned */
+	char *address; /* owned; NULL = the stored address */
 	bool is_bulk;
 	uint16_t type;
 	struct tally_bytes body; /* until it is sent */
-	uint8_t *copy;           /* of it, owned; NULL: it is the caller's */
-	uint64_t id;             /* when sent: on its connection */
-	uint64_t end;            /* value of conn->queued behind it */
+	uint8_t *copy;           /* owned copy of body, or NULL */
+	uint64_t id;             /* assigned when sent */
+	uint64_t end;            /* conn->queued after this request */
 	tally_msec due_ms;
 	transport_reply_fn cb;
 	void *arg;
@@ -150,13 +142,13 @@ struct transport_call_full {
 	const char *why;
 };
 
-/* A request of a peer. */
+/* An inbound request. */
 struct transport_req_full {
 	struct transport_req r;
 	struct transport_work work;
 	struct list node; /* conn->rpc->reqs */
 	struct transport *link;
-	struct transport_conn *conn; /* NULL: gone */
+	struct transport_conn *conn; /* NULL once disconnected */
 	uint64_t id;
 	int err;
 	uint8_t *answer; /* owned */
@@ -176,7 +168,7 @@ struct transport_dest {
 	tally_msec tried_ms;
 };
 
-/* What transport_set_address has said. */
+/* An address stored by transport_set_address. */
 struct transport_addr {
 	struct list node;
 	uint64_t id;
@@ -185,15 +177,15 @@ struct transport_addr {
 
 struct transport_told {
 	uint64_t what;
-	tally_msec until_ms; /* it is not said again */
-	tally_msec gap_ms;   /* between it and the last time */
+	tally_msec until_ms; /* suppressed until then */
+	tally_msec gap_ms;   /* current repeat interval */
 };
 
 struct transport {
 	struct transport_opts opts;
 	struct handshake_keys keys;
 	struct handshake_keys old;
-	bool uses_old; /* to call others */
+	bool uses_old; /* dial with the previous secret */
 	struct handshake_party self;
 	pthread_t thread;
 	uv_loop_t loop;
@@ -202,18 +194,18 @@ struct transport {
 	bool is_ticking;
 	unsigned port;
 	struct transport_sock listener; /* fd -1: none */
-	bool is_deaf; /* out of descriptors, listen again with the next tick */
+	bool is_deaf; /* accept failed; retry on the next tick */
 
 	pthread_mutex_t lock;
 	struct list inbox;
-	bool is_stopped; /* nobody looks into the inbox any more */
+	bool is_stopped; /* the inbox is closed */
 
 	_Atomic unsigned refs; /* transport_free and each request */
 	bool is_stopping;
 	unsigned depth; /* of transport_enter */
 	unsigned nstrangers;
 	unsigned nopen;
-	unsigned ncalls; /* of ours, not yet finished */
+	unsigned ncalls; /* outbound calls in progress */
 	struct list conns;
 	struct list strangers;
 	struct list dirty;
@@ -228,18 +220,18 @@ struct transport {
 
 /* --- transport.c */
 
-/* Around everything that the loop calls. */
+/* Bracket every event loop callback. */
 void transport_enter(struct transport *l);
 void transport_leave(struct transport *l);
-/* Is this its P thread? */
+/* Return true on this transport's peer thread. */
 bool transport_is_here(const struct transport *l);
-/* Any thread; false: stopped, w is still the caller's. */
+/* Queue w from any thread. Returns false, without taking w, once stopped. */
 bool transport_push(struct transport *l, struct transport_work *w);
 void transport_unref(struct transport *l);
-/* Something has a deadline. */
+/* Start the deadline timer. */
 void transport_need_tick(struct transport *l);
-/* Was this not said a short time ago? What goes on for ever is said ever less
- * often. */
+/* Return true if this message should be logged now. Repeats back off
+ * exponentially. */
 bool transport_tell(struct transport *l, const char *who, const char *what);
 bool transport_told_is_due(struct transport_told told[TRANSPORT_TOLD_MAX],
     uint64_t what, tally_msec now);
@@ -251,14 +243,14 @@ int transport_listen(
 void transport_listen_again(struct transport *l);
 void transport_listen_end(struct transport *l);
 void transport_sock_watch(struct transport_sock *s, int events, uv_poll_cb cb);
-/* A connection under way; it may be closed already, but not yet buried. */
+/* Start connecting. The result may already be closed, but is not yet freed. */
 struct transport_conn *transport_dial_begin(struct transport *l,
     enum handshake_channel channel, uint64_t id, const char *address);
 void transport_dial_next(struct transport_conn *c);
 void transport_dial_failed(struct transport_conn *c, int sys);
 void transport_dial_on_writable(struct transport_conn *c);
 
-/* --- conn.c: life, handshake, frames */
+/* --- conn.c: lifecycle, handshake, frames */
 
 struct transport_conn *transport_conn_new(
     struct transport *l, bool is_initiator);
@@ -271,10 +263,10 @@ void transport_conn_shake(struct transport_conn *c);
 void transport_conn_dirty(struct transport_conn *c);
 void transport_conn_settle(struct transport_conn *c);
 void transport_conn_on_due(struct transport_conn *c);
-/* At once for the network; what it owes to others is put on lists. */
+/* Close the socket now and defer the callbacks. */
 void transport_conn_kill(struct transport_conn *c, int err, const char *why);
 void transport_conn_bury(struct transport_conn *c);
-/* Where sealed bytes are to be appended, and that so many were. */
+/* Return the output buffer. Report appended bytes with transport_conn_added. */
 struct tally_buf *transport_conn_out(struct transport_conn *c);
 void transport_conn_added(struct transport_conn *c, size_t len);
 size_t transport_conn_queued(const struct transport_conn *c);
@@ -287,27 +279,27 @@ void transport_raft_deliver(struct transport_conn *c, struct tally_bytes plain);
 void transport_raft_settle(struct transport_conn *c);
 void transport_raft_end(struct transport_conn *c);
 
-/* --- call.c: requests that we make */
+/* --- call.c: outbound requests */
 
-/* As set, or NULL. Valid until it is set again. */
+/* Return id's stored address, valid until it changes, or NULL. */
 const char *transport_address(const struct transport *l, uint64_t id);
 void transport_call_opened(struct transport_conn *c);
 int transport_call_deliver(
     struct transport_conn *c, struct tally_bytes plain) TALLY_MUST_CHECK;
-/* c has ended: so have its calls. */
+/* Fail the calls of a closed connection. */
 void transport_call_detach(struct transport_conn *c);
 void transport_call_finish(struct transport_call_full *call);
 void transport_call_tick(struct transport *l, tally_msec now);
-/* Stop: what waits for a connection does not get one. */
+/* Fail all calls that are waiting for a connection. */
 void transport_call_stop(struct transport *l);
 void transport_call_free_all(struct transport *l);
 
-/* --- request.c: requests of others */
+/* --- request.c: inbound requests */
 
 int transport_req_deliver(
     struct transport_conn *c, struct tally_bytes plain) TALLY_MUST_CHECK;
 void transport_req_detach(struct transport_conn *c);
-/* Are there so many that no more may be read? */
+/* Return true if reading must pause until some requests complete. */
 bool transport_req_is_full(const struct transport_conn *c);
 
 #endif

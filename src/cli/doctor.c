@@ -1,4 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
+/*
+ * `tally doctor`: check a data directory or a running cluster.
+ */
 #include <config.h>
 
 #include "cli/dir.h"
@@ -29,7 +32,7 @@ enum doctor_level { DOCTOR_OK, DOCTOR_WARN, DOCTOR_FAIL };
 struct doctor {
 	struct cli *c;
 	struct cli_dir d;
-	char anew[PATH_MAX + 200]; /* what to do with a directory beyond hope */
+	char anew[PATH_MAX + 200]; /* advice for a corrupt directory */
 	bool is_failed;
 	cJSON *checks; /* with --json */
 };
@@ -71,7 +74,7 @@ static void doctor_modes(struct doctor *x)
 
 	if (dir && fstat(dirfd(dir), &st) == 0 && st.st_mode & 077) {
 		doctor_say(x, DOCTOR_WARN,
-		    "%s can be entered by others: chmod 700", x->d.path);
+		    "%s is accessible to other users: chmod 700", x->d.path);
 		is_good = false;
 	}
 	while (dir && (e = readdir(dir))) {
@@ -80,14 +83,14 @@ static void doctor_modes(struct doctor *x)
 		    !(st.st_mode & 077) || strcmp(e->d_name, "LOCK") == 0)
 			continue;
 		doctor_say(x, DOCTOR_WARN,
-		    "%s can be read or written by others: chmod 600", path);
+		    "%s is accessible to other users: chmod 600", path);
 		is_good = false;
 	}
 	if (dir)
 		(void)closedir(dir);
 	if (is_good)
-		doctor_say(
-		    x, DOCTOR_OK, "%s belongs to its owner alone", x->d.path);
+		doctor_say(x, DOCTOR_OK, "%s is accessible only to its owner",
+		    x->d.path);
 }
 
 static void doctor_space(struct doctor *x)
@@ -103,8 +106,8 @@ static void doctor_space(struct doctor *x)
 	all = (uint64_t)v.f_blocks * v.f_frsize;
 	if (left < DOCTOR_MIN_FREE)
 		doctor_say(x, DOCTOR_FAIL,
-		    "only %" PRIu64 " MiB are free: make room, writes are "
-		    "refused soon",
+		    "only %" PRIu64
+		    " MiB are free; free disk space before writes are refused",
 		    left >> 20);
 	else if (left < all / 100 * DOCTOR_LOW_PERCENT)
 		doctor_say(x, DOCTOR_WARN,
@@ -142,7 +145,7 @@ static void doctor_leftovers(struct doctor *x)
 		is_good = false;
 	}
 	if (is_good)
-		doctor_say(x, DOCTOR_OK, "no restore or recover was cut off");
+		doctor_say(x, DOCTOR_OK, "no interrupted restore or recovery");
 }
 
 static void doctor_log(struct doctor *x)
@@ -158,16 +161,17 @@ static void doctor_log(struct doctor *x)
 	}
 	if (r->state == RAFTDIR_DAMAGED)
 		doctor_say(x, DOCTOR_FAIL,
-		    "the log is damaged: %s, byte %" PRIu64 ": %s; %s", r->file,
+		    "the log is corrupt: %s, byte %" PRIu64 ": %s; %s", r->file,
 		    r->offset, r->why, x->anew);
 	else if (r->state == RAFTDIR_TORN)
 		doctor_say(x, DOCTOR_OK,
 		    "the log ends at %" PRIu64
-		    "; its last write was cut off, as by a crash",
+		    "; its last write is incomplete, which is normal after a "
+		    "crash",
 		    r->last_index);
 	else
 		doctor_say(x, DOCTOR_OK,
-		    "the log is sound: %" PRIu64 " to %" PRIu64
+		    "the log is intact: %" PRIu64 " to %" PRIu64
 		    ", term %" PRIu64,
 		    r->first_index, r->last_index, r->term);
 }
@@ -186,11 +190,11 @@ static void doctor_store(struct doctor *x)
 	}
 	if (!p->hash_is_right || !p->count_is_right)
 		doctor_say(x, DOCTOR_FAIL,
-		    "the store's content is not what its %s says; %s",
+		    "the store's contents do not match its %s; %s",
 		    p->hash_is_right ? "count" : "state hash", x->anew);
 	else
 		doctor_say(x, DOCTOR_OK,
-		    "the store is sound: %" PRIu64 " entries, revision "
+		    "the store is intact: %" PRIu64 " entries, revision "
 		    "%" PRIu64 ", state hash %s",
 		    p->state.entries, p->state.revision, p->state_hash);
 	if (p->state.applied_index > r->last_index ||
@@ -230,8 +234,8 @@ static void doctor_dir(struct doctor *x)
 		doctor_say(x, DOCTOR_OK, "this is node %" PRIu64, x->d.node_id);
 	if (err) {
 		doctor_say(x, DOCTOR_OK,
-		    "a tallyd uses the directory; log and store are looked at "
-		    "when it does not run");
+		    "tallyd is using the directory; stop it to check the log "
+		    "and store");
 		return;
 	}
 	doctor_plan(x);
@@ -262,7 +266,8 @@ static void doctor_version(struct doctor *x)
 		version = cJSON_GetStringValue(
 		    cJSON_GetObjectItemCaseSensitive(json, "version"));
 	if (!version)
-		doctor_say(x, DOCTOR_WARN, "the daemon tells no version");
+		doctor_say(
+		    x, DOCTOR_WARN, "the daemon did not report its version");
 	else if (strcmp(version, PACKAGE_VERSION) != 0)
 		doctor_say(x, DOCTOR_WARN,
 		    "the daemon is version %s, this is %s: restart it after "
@@ -273,8 +278,8 @@ static void doctor_version(struct doctor *x)
 	cJSON_Delete(json);
 }
 
-/* How far the clocks of these members are from that of the node that was
- * asked; returns how many are known, of which that is one. */
+/* Report clock offsets relative to the queried node. Returns the number of
+ * known clocks, including that node's. */
 static unsigned doctor_compare_clocks(
     struct doctor *x, const cJSON *cluster, bool *out_good)
 {
@@ -296,9 +301,8 @@ static unsigned doctor_compare_clocks(
 			continue;
 		*out_good = false;
 		doctor_say(x, DOCTOR_WARN,
-		    "the clock of member %s is %.0f ms %s that of the node "
-		    "that was asked: have NTP set both; times of change and "
-		    "to live go by the leader's",
+		    "the clock of member %s is %.0f ms %s that of the queried "
+		    "node; synchronize both with NTP",
 		    id, ms < 0 ? -ms : ms, ms < 0 ? "behind" : "ahead of");
 	}
 	return known;
@@ -329,8 +333,7 @@ static void doctor_daemon(struct doctor *x)
 	}
 	if (err)
 		doctor_say(x, DOCTOR_FAIL,
-		    "the daemon is not ready: %s (`tally cluster` tells which "
-		    "nodes can be reached)",
+		    "the daemon is not ready: %s (see `tally cluster`)",
 		    x->c->a.error.text);
 	else
 		doctor_say(x, DOCTOR_OK, "the daemon is ready");

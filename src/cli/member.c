@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * The cluster: its members, their roles, and who leads.
- */
+/* The `tally member` and `tally leader` commands. */
 #include <config.h>
 
 #include "cli/cli.h"
@@ -13,9 +11,9 @@
 #include "wire/text.h"
 
 enum {
-	MEMBER_MS = 70000, /* a change waits for a majority, and for the log */
-	/* How long to ask again while another change, or the handing over of
-	 * leadership, is under way; and while there is no leader. */
+	MEMBER_MS = 70000, /* allows for catch-up and commit */
+	/* Retry periods while another change is in progress, and while there is
+	 * no leader. */
 	MEMBER_BUSY_MS = 30000,
 	MEMBER_LEADER_MS = 10000,
 	MEMBER_COLS = 8,
@@ -52,8 +50,8 @@ void cli_print_members(const struct cli *c, const cJSON *cluster)
 		member_print_row(member, self ? self : "");
 	}
 	if (cJSON_GetArraySize(cJSON_GetObjectItem(cluster, "members")) == 0)
-		(void)puts("  none is known yet: the node is starting or "
-			   "joining, see `tally health`");
+		(void)puts("  no members known yet: the node is starting or "
+			   "joining; see `tally health`");
 }
 
 int cli_member_list(struct cli *c)
@@ -82,7 +80,7 @@ int cli_leader_show(struct cli *c)
 
 /* --- changing */
 
-/* "Nothing was done, ask again": do so for a while. */
+/* Wait and return true if err means that nothing was done and time remains. */
 static bool member_is_later(struct cli *c, int err)
 {
 	tally_msec most_ms = MEMBER_BUSY_MS;

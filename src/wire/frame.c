@@ -1,4 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
+/*
+ * Encryption and framing of peer traffic.
+ */
 #include <config.h>
 
 #include "wire/frame.h"
@@ -91,8 +94,8 @@ int frame_seal_message(frame_state *tx, const struct frame_head *h,
 	size_t left = h->len;
 	int rc;
 
-	/* after this nothing can fail: a state that has moved on without its
-	 * frame would be lost */
+	/* Reserve space first: the cipher state cannot be rolled back after a
+	 * failure. */
 	if (!tally_buf_room(out, frame_message_len(h->len)))
 		return out->err;
 	frame_head_encode(h, head);

@@ -1,14 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
+/*
+ * The peer handshake state machine.
+ */
 #include <config.h>
 
 #include "wire/handshake.h"
 
 #include <string.h>
 
-/*
- * The three messages stand one behind the other in the transcript; offsets are
- * into the message. The order of the fields is the format: doc/FORMAT.md.
- */
+/* Field offsets within each message (doc/FORMAT.md). The transcript is the
+ * three messages concatenated. */
 enum {
 	S_MAGIC = 0,
 	S_VERSION = 4,
@@ -43,7 +44,7 @@ static const uint8_t shake_magic_1[SHAKE_MAGIC_LEN] = {'T', 'L', 'Y', '1'};
 static const uint8_t shake_magic_2[SHAKE_MAGIC_LEN] = {'T', 'L', 'Y', '2'};
 static const uint8_t shake_guest[HANDSHAKE_CLUSTER_LEN];
 
-/* Which of the keys: of the MACs of the messages, of the sessions. */
+/* Derived keys: one MAC key per message, and one for the session keys. */
 enum shake_key { SHAKE_K1, SHAKE_K2, SHAKE_K3, SHAKE_K_SESSION };
 
 void handshake_keys_init(
@@ -108,7 +109,7 @@ static int shake_fail(struct handshake *s, int err, const char *why)
 	return err;
 }
 
-/* Over the first len bytes of the transcript. */
+/* Compute the MAC of the first len bytes of the transcript. */
 static void shake_mac(const struct handshake *s, enum shake_key key, size_t len,
     uint8_t out[SHAKE_MAC_LEN])
 {
@@ -116,7 +117,7 @@ static void shake_mac(const struct handshake *s, enum shake_key key, size_t len,
 	    s->self.keys->k[key], HANDSHAKE_KEY_LEN);
 }
 
-/* Is the MAC right that stands behind the first len bytes? */
+/* Verify the MAC that follows the first len bytes of the transcript. */
 static bool shake_mac_ok(
     const struct handshake *s, enum shake_key key, size_t len)
 {
@@ -126,8 +127,8 @@ static bool shake_mac_ok(
 	return sodium_memcmp(mac, s->transcript + len, sizeof(mac)) == 0;
 }
 
-/* BLAKE2b-256 of the key of crypto_kx and what was said up to R's ephemeral
- * key, under a key that only holders of the secret have. */
+/* Derive a session key: BLAKE2b-256, keyed from the secret, over the crypto_kx
+ * key and the transcript up to the responder's ephemeral key. */
 static void shake_session(const struct handshake *s, const uint8_t *kx,
     uint8_t out[HANDSHAKE_KEY_LEN])
 {
@@ -140,7 +141,8 @@ static void shake_session(const struct handshake *s, const uint8_t *kx,
 	sodium_memzero(in, sizeof(in));
 }
 
-/* Both session keys; false if the peer's ephemeral key is a weak one. */
+/* Derive both session keys. Returns false if the peer's ephemeral key is
+ * weak. */
 static bool shake_agree(struct handshake *s, uint8_t tx_key[HANDSHAKE_KEY_LEN])
 {
 	const uint8_t *i_pk = s->transcript + S1_PK;
@@ -204,25 +206,23 @@ static size_t shake_send_1(struct handshake *s, uint8_t *out)
 	return HANDSHAKE_1_LEN;
 }
 
-static const char shake_other_cluster[] =
-    "belongs to another cluster; a node comes over only with a new data "
-    "directory and --join";
+static const char shake_other_cluster[] = "belongs to another cluster";
 
 static const char *shake_status_text(unsigned status)
 {
 	static const char *const texts[] = {
 	    [HANDSHAKE_OK] = "",
-	    [HANDSHAKE_OTHER_VERSION] = "speaks another version",
+	    [HANDSHAKE_OTHER_VERSION] = "uses another protocol version",
 	    [HANDSHAKE_OTHER_CLUSTER] = shake_other_cluster,
-	    [HANDSHAKE_OTHER_ID] = "another node answers at this address",
+	    [HANDSHAKE_OTHER_ID] = "another node listens at this address",
 	    [HANDSHAKE_SAME_ID] = "has the same id",
-	    [HANDSHAKE_NO_CHANNEL] = "does not know the channel",
+	    [HANDSHAKE_NO_CHANNEL] = "does not support the channel",
 	    [HANDSHAKE_NO_GUEST] = "serves members of its cluster only",
 	};
 
 	return status < sizeof(texts) / sizeof(texts[0])
 		   ? texts[status]
-		   : "refuses for a reason unknown here";
+		   : "refused with an unknown status";
 }
 
 static const char *shake_version_text(uint16_t version)
@@ -230,7 +230,7 @@ static const char *shake_version_text(uint16_t version)
 	return version < HANDSHAKE_VERSION ? "too old" : "too new";
 }
 
-/* R has answered: is it whom we want, and does it want us? */
+/* Verify the responder's MAC, version, status and id. */
 static int shake_check_2(struct handshake *s)
 {
 	const uint8_t *m = s->transcript + SHAKE_AT_2;
@@ -276,7 +276,7 @@ static int shake_take_2(struct handshake *s, uint8_t *out, size_t *out_len)
 
 /* --- the responder */
 
-/* What to say to an authentic HANDSHAKE_1. */
+/* Choose the status for an authentic HANDSHAKE_1. */
 static enum handshake_status shake_judge_1(struct handshake *s)
 {
 	const uint8_t *m = s->transcript;
@@ -304,22 +304,24 @@ static enum handshake_status shake_judge_1(struct handshake *s)
 	return HANDSHAKE_OK;
 }
 
-/* For our own log, where R's point of view needs other words. */
+/* Fail with a reason worded from the responder's side. */
 static int shake_refuse(struct handshake *s, enum handshake_status status)
 {
 	if (status == HANDSHAKE_OTHER_VERSION)
 		return shake_fail(
 		    s, TALLY_EVERSION, shake_version_text(s->peer_version));
 	if (status == HANDSHAKE_OTHER_ID)
-		return shake_fail(s, TALLY_EAUTH, "asks for another node");
+		return shake_fail(s, TALLY_EAUTH, "expected another node");
 	if (status == HANDSHAKE_NO_GUEST)
-		return shake_fail(s, TALLY_EAUTH, "is of no cluster yet");
+		return shake_fail(
+		    s, TALLY_EAUTH, "has not joined a cluster yet");
 	if (status == HANDSHAKE_NO_CHANNEL)
-		return shake_fail(s, TALLY_EAUTH, "asks for no known channel");
+		return shake_fail(
+		    s, TALLY_EAUTH, "requested an unknown channel");
 	return shake_fail(s, TALLY_EAUTH, shake_status_text(status));
 }
 
-/* I may still have the secret from before. */
+/* Authenticate the initiator with the current or the previous secret. */
 static bool shake_knows(struct handshake *s)
 {
 	if (shake_mac_ok(s, SHAKE_K1, S1_MAC))
@@ -337,7 +339,7 @@ static int shake_take_1(struct handshake *s, uint8_t *out, size_t *out_len)
 
 	if (memcmp(s->transcript, shake_magic_1, SHAKE_MAGIC_LEN) != 0 ||
 	    !shake_knows(s))
-		return shake_fail(s, TALLY_EAUTH, "has not our secret");
+		return shake_fail(s, TALLY_EAUTH, "has another secret");
 	status = shake_judge_1(s);
 	memcpy(m + S_MAGIC, shake_magic_2, SHAKE_MAGIC_LEN);
 	put_le16(m + S_VERSION, HANDSHAKE_VERSION);
@@ -388,5 +390,5 @@ int handshake_step(struct handshake *s, struct tally_bytes in,
 	case HANDSHAKE_FAILED:
 		break;
 	}
-	tally_panic(__FILE__, __LINE__, "a step after the last");
+	tally_panic(__FILE__, __LINE__, "handshake step after completion");
 }

@@ -1,25 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The handshake of a peer link: who holds the instance secret proves it, and
- * both ends get fresh session keys. A state machine over bytes: no I/O, no
- * clock; random numbers for the ephemeral keys only. doc/FORMAT.md specifies
- * it; test vectors are in tests/data/.
+ * The peer handshake: both sides prove knowledge of the cluster secret and
+ * derive fresh session keys. A state machine over bytes, without I/O or clocks.
+ * doc/FORMAT.md specifies it and tests/data has test vectors.
  *
- * I and R are initiator and responder, S the instance secret. All messages
- * have a fixed length, and each is authenticated by a key derived from S, so
- * whoever does not hold S gets no byte back and costs one hash.
+ * Messages have fixed lengths and carry a MAC derived from the secret, so an
+ * unauthenticated client costs one hash and receives nothing.
  *
- *	I -> R  HANDSHAKE_1: magic, version, channel, cluster, ids, ephemeral
- *key, MAC R -> I  HANDSHAKE_2: magic, version, status, id, ephemeral key,
- *secretstream header, MAC over both messages I -> R  HANDSHAKE_3: secretstream
- *header, MAC over everything
+ *   1. initiator: magic, version, channel, cluster, ids, ephemeral key, MAC
+ *   2. responder: magic, version, status, id, ephemeral key, stream header, MAC
+ *   3. initiator: stream header, MAC
  *
- * Session keys: crypto_kx over the ephemeral keys, mixed with S and the hash
- * of the transcript, one key a direction. Versions, ids, cluster and channel
- * are in the transcript: none can be changed under way, and an old conversation
- * cannot be replayed (a copy of an old HANDSHAKE_1 gets an answer, and can do
- * nothing with it). HANDSHAKE_1, HANDSHAKE_2 and their MACs keep their form in
- *every version, so that two that differ can tell each other.
+ * Each MAC covers the transcript so far. Session keys, one per direction, mix
+ * crypto_kx with the secret and the transcript, which prevents tampering and
+ * replay. A replayed first message gets a response that is of no use.
+ *
+ * The first two messages keep their layout in every version, so that a version
+ * mismatch can be reported.
  */
 #ifndef TALLY_WIRE_HANDSHAKE_H
 #define TALLY_WIRE_HANDSHAKE_H
@@ -39,28 +36,28 @@ enum {
 	HANDSHAKE_1_LEN = 104,
 	HANDSHAKE_2_LEN = 104,
 	HANDSHAKE_3_LEN = 56,
-	HANDSHAKE_MESSAGE_MAX = 104, /* of the longest of the three */
+	HANDSHAKE_MESSAGE_MAX = 104,
 };
 
-/* What a connection is for; never renumber. */
+/* The purpose of a connection. Never renumber. */
 enum handshake_channel {
 	HANDSHAKE_RAFT = 1,    /* one direction of libraft's messages */
-	HANDSHAKE_CONTROL = 2, /* our own requests and answers, small */
-	HANDSHAKE_BULK = 3,    /* the same for bytes by the megabyte */
+	HANDSHAKE_CONTROL = 2, /* small requests and responses */
+	HANDSHAKE_BULK = 3,    /* large requests and responses */
 };
 
-/* What R says to an authentic HANDSHAKE_1; never renumber. */
+/* The response to an authentic HANDSHAKE_1. Never renumber. */
 enum handshake_status {
 	HANDSHAKE_OK = 0,
 	HANDSHAKE_OTHER_VERSION = 1,
 	HANDSHAKE_OTHER_CLUSTER = 2,
-	HANDSHAKE_OTHER_ID = 3, /* another node was asked for */
-	HANDSHAKE_SAME_ID = 4,  /* I has R's id, or none */
+	HANDSHAKE_OTHER_ID = 3, /* the initiator expected another node */
+	HANDSHAKE_SAME_ID = 4,  /* the initiator has our id, or 0 */
 	HANDSHAKE_NO_CHANNEL = 5,
-	HANDSHAKE_NO_GUEST = 6, /* a guest on another channel than control */
+	HANDSHAKE_NO_GUEST = 6, /* guests may use only the control channel */
 };
 
-/* Derived from the secret once: one MAC key a message, one for sessions. */
+/* Keys derived from the secret: one per message MAC, one for sessions. */
 struct handshake_keys {
 	uint8_t k[4][HANDSHAKE_KEY_LEN];
 };
@@ -68,18 +65,17 @@ void handshake_keys_init(
     struct handshake_keys *k, const uint8_t secret[HANDSHAKE_SECRET_LEN]);
 void handshake_keys_fini(struct handshake_keys *k); /* wipes */
 
-/* Who we are. A cluster of zeros: a guest that wants to join and does not know
- * it yet (only on HANDSHAKE_CONTROL). */
+/* The local identity. An all-zero cluster id marks a guest: a node that has the
+ * secret but does not claim membership. */
 struct handshake_party {
 	const struct handshake_keys *keys; /* must live until handshake_fini */
-	const struct handshake_keys
-	    *old; /* likewise, also good for I; or NULL */
+	const struct handshake_keys *old;  /* also accepted; may be NULL */
 	uint8_t cluster[HANDSHAKE_CLUSTER_LEN];
 	uint64_t id; /* not 0 */
 };
 
 enum handshake_step {
-	HANDSHAKE_BEGIN, /* of I: nothing sent */
+	HANDSHAKE_BEGIN, /* the initiator has sent nothing yet */
 	HANDSHAKE_WAIT_1,
 	HANDSHAKE_WAIT_2,
 	HANDSHAKE_WAIT_3,
@@ -90,9 +86,9 @@ enum handshake_step {
 struct handshake {
 	bool is_initiator;
 	enum handshake_step step;
-	enum handshake_channel channel; /* R: known from HANDSHAKE_1 on */
-	uint64_t peer_id; /* expected by I (0 = whoever answers), then known */
-	bool is_guest;    /* of R: the initiator knows no cluster */
+	enum handshake_channel channel; /* chosen by the initiator */
+	uint64_t peer_id;      /* expected id (0 = any), then the actual id */
+	bool is_guest;         /* responder only: the initiator is a guest */
 	uint16_t peer_version; /* 0 until known */
 	const char *why;       /* after a failure, for the log; static */
 	crypto_secretstream_xchacha20poly1305_state tx, rx; /* when done */
@@ -103,18 +99,18 @@ struct handshake {
 	uint8_t transcript[HANDSHAKE_1_LEN + HANDSHAKE_2_LEN + HANDSHAKE_3_LEN];
 };
 
-/* sodium_init() must have been called. channel and peer_id are I's. */
+/* Begin a handshake. Requires sodium_init(). A responder ignores channel and
+ * peer_id. */
 void handshake_init(struct handshake *s, const struct handshake_party *self,
     bool is_initiator, enum handshake_channel channel, uint64_t peer_id);
 void handshake_fini(struct handshake *s); /* wipes */
 
-/* How many bytes of input the next step needs; 0 when done or failed, and for
- * the initiator's first step. */
+/* Return the input bytes that the next step needs: 0 for the initiator's first
+ * step and after completion or failure. */
 size_t handshake_want(const struct handshake *s);
-/* Feed exactly handshake_want() bytes; what is to be sent is put into out,
- * *out_len of it, also if the step fails: then send that much, if it is not 0,
- * and close. 0; or TALLY_EAUTH, TALLY_EVERSION (authentic, but too new or too
- * old), and s->why says more. */
+/* Consume exactly handshake_want() bytes. The caller sends the *out_len bytes
+ * of out even on failure, and then closes the connection. Returns 0,
+ * TALLY_EAUTH or TALLY_EVERSION; s->why describes a failure. */
 int handshake_step(struct handshake *s, struct tally_bytes in,
     uint8_t out[HANDSHAKE_MESSAGE_MAX], size_t *out_len) TALLY_MUST_CHECK;
 

@@ -1,4 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
+/*
+ * Encoders and decoders of peer messages.
+ */
 #include <config.h>
 
 #include "wire/msg.h"
@@ -16,12 +19,12 @@ enum msg_status_flags {
 
 enum { MSG_OP_GROWS = 1, MSG_MEMBER_FORCE = 1, MSG_JOIN_EMPTY = 1 };
 
-/* What remains of a log entry for its only operation, and for a padding. */
+/* Largest operation that fits in a log entry, allowing for padding. */
 enum { MSG_OP_MAX = CMD_ENTRY_MAX - CMD_ENTRY_HEAD_LEN - 8 };
-/* Milliseconds of any clock that is one, and a double holds them. */
+/* Largest timestamp in milliseconds that a double represents exactly. */
 static const int64_t msg_clock_max = INT64_C(1) << 53;
 
-/* --- parts */
+/* --- helpers */
 
 static int msg_head(struct tally_reader *r)
 {
@@ -46,7 +49,8 @@ static void msg_put_str(const char *s, struct tally_buf *out)
 	tally_buf_put(out, s, len);
 }
 
-/* Printable ASCII only: it goes to logs, metrics and terminals. */
+/* Accept only printable ASCII that needs no escaping in JSON, logs or
+ * metrics. */
 static void msg_get_str(struct tally_reader *r, char *out, size_t max)
 {
 	struct tally_bytes b = rd_bytes(r, rd_u8(r));
@@ -62,6 +66,13 @@ static void msg_get_str(struct tally_reader *r, char *out, size_t max)
 	if (b.len)
 		memcpy(out, b.p, b.len);
 	out[b.len] = '\0';
+}
+
+const char *msg_role_name(enum msg_role role)
+{
+	static const char *const names[] = {"standby", "voter", "spare"};
+
+	return names[role];
 }
 
 static enum msg_role msg_get_role(struct tally_reader *r)

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The bodies of our own requests and answers between nodes. Encode and decode
- * only: fixed little-endian fields, each body begins with its version, lengths
- * are checked before anything is allocated. What is behind the last field of a
- * status, a join or its answer is of a newer version and ignored; everything
- * else is refused if it is not understood. doc/FORMAT.md has the tables.
+ * Encoding of peer requests and responses other than Raft's (doc/FORMAT.md).
+ *
+ * Fields are little-endian and each body starts with a version. Decoders ignore
+ * trailing bytes in status and join messages, which newer versions may extend,
+ * and reject them elsewhere.
  */
 #ifndef TALLY_WIRE_MSG_H
 #define TALLY_WIRE_MSG_H
@@ -17,21 +17,20 @@
 #include "base/err.h"
 #include "wire/cmd.h"
 
-/* Types of requests; never renumber. */
+/* Request types, annotated "request -> response". Never renumber. */
 enum msg_type {
-	MSG_STATUS = 1,     /* struct msg_status; answered by the same */
-	MSG_READ_INDEX = 2, /* struct msg_read; answered by the same */
-	MSG_TERM = 3,       /* a term: is it still yours? answer: its own */
-	MSG_FORWARD = 4,    /* operations; answered by their results */
-	MSG_MEMBER = 5,     /* struct msg_member; answered by a text */
-	MSG_JOIN = 6,       /* struct msg_join; answered by struct msg_joined */
-	MSG_COPY_OPEN = 7,  /* struct msg_copy; answered by the same */
-	MSG_COPY_READ = 8,  /* struct msg_range; answer: bytes */
-	MSG_COPY_CLOSE = 9, /* struct msg_range, only copy */
-	MSG_BLOB_PUT = 10,  /* struct msg_chunks: one, with its bytes */
-	MSG_BLOB_GET = 11,  /* struct msg_chunks: one; answer: its bytes */
-	MSG_BLOB_HAVE = 12, /* struct msg_chunks; answer: which are not there,
-			       each as u32, the first one is 0 */
+	MSG_STATUS = 1,     /* msg_status -> msg_status */
+	MSG_READ_INDEX = 2, /* msg_read -> msg_read */
+	MSG_TERM = 3,       /* leader's term -> receiver's term */
+	MSG_FORWARD = 4,    /* operations -> results */
+	MSG_MEMBER = 5,     /* msg_member -> text */
+	MSG_JOIN = 6,       /* msg_join -> msg_joined */
+	MSG_COPY_OPEN = 7,  /* msg_copy -> msg_copy */
+	MSG_COPY_READ = 8,  /* msg_range -> bytes */
+	MSG_COPY_CLOSE = 9, /* msg_range (handle only) -> nothing */
+	MSG_BLOB_PUT = 10,  /* msg_chunks (one, with data) -> nothing */
+	MSG_BLOB_GET = 11,  /* msg_chunks (one) -> its data */
+	MSG_BLOB_HAVE = 12, /* msg_chunks -> u32 index of each missing one */
 };
 
 enum {
@@ -44,12 +43,15 @@ enum {
 	MSG_CLUSTER_LEN = 16,
 	MSG_PROGRAM_MAX = 31,      /* bytes of a program's version */
 	MSG_OPS_MAX = 1024,        /* operations of one MSG_FORWARD */
-	MSG_OPS_BYTES = 1 << 20,   /* of them, unless it is only one */
-	MSG_STATUS_MAX = 24 << 10, /* bytes of any status, and some more */
+	MSG_OPS_BYTES = 1 << 20,   /* their size, unless there is only one */
+	MSG_STATUS_MAX = 24 << 10, /* upper bound on an encoded status */
 	MSG_BODY_MAX = 5 << 20,
 };
 
 enum msg_role { MSG_ROLE_STANDBY = 0, MSG_ROLE_VOTER = 1, MSG_ROLE_SPARE = 2 };
+
+/* Return "standby", "voter" or "spare". */
+const char *msg_role_name(enum msg_role role);
 
 /* The state hash after the entry at index was executed. */
 struct msg_hash {
@@ -57,14 +59,14 @@ struct msg_hash {
 	uint8_t hash[MSG_HASH_LEN];
 };
 
-/* Where a member is, as it said itself when its stamp was this. */
+/* A member's address, with the start stamp at which it advertised it. */
 struct msg_place {
 	uint64_t id;
 	uint64_t stamp;
 	char address[MSG_ADDRESS_MAX + 1];
 };
 
-/* How far a member is, as the leader sees it. */
+/* A member's replication progress, as seen by the leader. */
 struct msg_lag {
 	uint64_t id;
 	uint64_t match_index;
@@ -80,31 +82,31 @@ struct msg_status {
 	uint64_t executed_index;
 	uint64_t visible_index;
 	uint64_t revision;
-	uint32_t format_min; /* formats of log entries it can read ... */
-	uint32_t format_max; /* ... and the newest it can write */
-	uint32_t format;     /* newest that the cluster writes, as it knows */
-	bool is_ready;       /* leader that serves, or follower in step */
+	uint32_t format_min; /* oldest log format that it can read */
+	uint32_t format_max; /* newest log format that it can write */
+	uint32_t format;     /* log format in use by the cluster */
+	bool is_ready;       /* serving leader or caught-up follower */
 	bool is_diverged;    /* has taken itself out of service */
-	bool is_full;        /* its disk has no room for what grows */
-	bool is_copying;     /* fetches a copy of the state */
+	bool is_full;        /* its disk is full */
+	bool is_copying;     /* is fetching a snapshot */
 	uint8_t copy_percent;
-	bool has_you; /* who gets this is a member, as it knows, ... */
-	enum msg_role your_role;           /* ... as this */
+	bool has_you; /* the recipient is in the sender's configuration */
+	enum msg_role your_role;           /* valid if has_you */
 	char address[MSG_ADDRESS_MAX + 1]; /* advertised */
 	char version[MSG_PROGRAM_MAX + 1]; /* of the program */
 	uint32_t nhashes;
 	struct msg_hash hashes[MSG_HASHES_MAX]; /* newest last */
-	uint32_t nlags;                         /* of the leader, else 0 */
+	uint32_t nlags; /* 0 unless sent by the leader */
 	struct msg_lag lags[MSG_MEMBERS_MAX];
-	uint64_t stamp;   /* of address: rises with each start */
+	uint64_t stamp;   /* process start, in ms since the epoch */
 	uint32_t nplaces; /* of other members */
 	struct msg_place places[MSG_MEMBERS_MAX];
-	int64_t clock_ms; /* since 1970, when it says this */
+	int64_t clock_ms; /* sender's clock, in ms since the epoch */
 };
 
 struct msg_read {
-	uint64_t term;  /* request: of who asks; answer: of the leader */
-	uint64_t index; /* request: visible there; answer: must be */
+	uint64_t term;  /* the sender's term */
+	uint64_t index; /* request: visible index; response: read index */
 };
 
 enum msg_verb {
@@ -122,12 +124,12 @@ struct msg_member {
 	char address[MSG_ADDRESS_MAX + 1];
 };
 
-/* A new node asks to be taken in. */
+/* A new node's request for admission. */
 struct msg_join {
 	uint64_t id;
-	bool is_empty; /* it has no log: it must not be a voter yet */
+	bool is_empty; /* it has no log */
 	uint32_t format_min, format_max;
-	char address[MSG_ADDRESS_MAX + 1]; /* ":PORT" = where it calls from */
+	char address[MSG_ADDRESS_MAX + 1]; /* ":PORT" = use the source host */
 	char version[MSG_PROGRAM_MAX + 1];
 };
 
@@ -145,10 +147,10 @@ struct msg_joined {
 };
 
 struct msg_copy {
-	uint64_t index; /* request: at least; answer: of the copy */
-	uint64_t copy;  /* a number for MSG_COPY_READ; request: to go on with */
+	uint64_t index; /* request: minimum; response: actual */
+	uint64_t copy;  /* snapshot handle; in a request, the one to resume */
 	uint64_t size;
-	uint8_t hash[MSG_HASH_LEN]; /* BLAKE2b-256 of all of it */
+	uint8_t hash[MSG_HASH_LEN]; /* BLAKE2b-256 of the whole snapshot */
 };
 
 struct msg_range {
@@ -164,9 +166,9 @@ struct msg_chunks {
 	struct tally_bytes data;
 };
 
-/* All encoders append, and leave their failure in out->err. Decoders give 0,
- * TALLY_EVERSION or TALLY_ECORRUPT, and leave *out alone unless it is 0. Texts
- * that are decoded are printable ASCII. */
+/* Encoders append to out and record failure in out->err. Decoders return 0,
+ * TALLY_EVERSION or TALLY_ECORRUPT, and write *out only on success. Decoded
+ * strings are printable ASCII. */
 void msg_status_encode(const struct msg_status *m, struct tally_buf *out);
 int msg_status_decode(struct tally_bytes in, struct msg_status *out);
 void msg_read_encode(const struct msg_read *m, struct tally_buf *out);
@@ -185,34 +187,34 @@ void msg_range_encode(const struct msg_range *m, struct tally_buf *out);
 int msg_range_decode(struct tally_bytes in, struct msg_range *out);
 void msg_chunks_encode(const struct msg_chunks *m, struct tally_buf *out);
 int msg_chunks_decode(struct tally_bytes in, struct msg_chunks *out);
-/* The text of an answer, without what could harm a log or a terminal. */
+/* Copy a text response, replacing unprintable bytes with '?'. */
 void msg_text(struct tally_bytes in, char out[MSG_TEXT_MAX + 1]);
 
-/* MSG_FORWARD and its answer are lists: the head first, its count when all is
- * there (begin = out->len before msg_list_begin). The reader is over what
- * follows the head. */
+/* MSG_FORWARD and its response are lists. msg_list_end fills in the count;
+ * begin is out->len before msg_list_begin. msg_list_decode returns a reader
+ * positioned at the first element. */
 void msg_list_begin(struct tally_buf *out);
 void msg_list_end(struct tally_buf *out, size_t begin, uint32_t count);
 int msg_list_decode(
     struct tally_bytes in, uint32_t *out_count, struct tally_reader *out);
 
-/* One operation; bytes point into what was decoded. It is one that
- * cmd_decode understands and that a log entry may hold. */
+/* A forwarded operation. Decoding validates it as a log command; op then points
+ * into the input. */
 struct msg_op {
 	bool grows;
 	struct tally_bytes op;
 };
 void msg_op_encode(const struct msg_op *m, struct tally_buf *out);
 int msg_op_decode(struct tally_reader *in, struct msg_op *out);
-/* One answer: 0 and a result, or the error with which the proposal ended
- * (TALLY_ENOQUORUM: nothing was done, may be tried elsewhere). */
+/* Encode one outcome: 0 and a result, or an error. TALLY_ENOQUORUM means that
+ * the operation was not executed and can be retried. */
 void msg_done_encode(
     int err, const struct cmd_result *result, struct tally_buf *out);
-/* Into an initialised result. Also TALLY_ENOMEM. */
+/* Decode one outcome into an initialized result. May return TALLY_ENOMEM. */
 int msg_done_decode(
     struct tally_reader *in, int *out_err, struct cmd_result *result);
-/* What cmd_result_encode leaves out, of each, behind all of a list; older nodes
- * neither say nor read it. */
+/* The result fields that cmd_result_encode omits. They follow the list, once
+ * per element, and decode as 0 if absent. */
 void msg_when_encode(const struct cmd_result *result, struct tally_buf *out);
 void msg_when_decode(struct tally_reader *in, struct cmd_result *result);
 
