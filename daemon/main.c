@@ -78,7 +78,7 @@ struct daemon {
 	bool is_guest;   /* not admitted to a cluster yet */
 	pthread_t joiner;
 	char **join;
-	struct msg_joined told; /* the leader's response */
+	struct msg_joined admission; /* the leader's response */
 	int join_err;
 	struct tally_errmsg join_msg;
 };
@@ -160,7 +160,7 @@ static int main_apply(struct daemon *d, struct tally_errmsg *msg)
 
 /* --- Raft thread callbacks */
 
-static void on_behind(uint64_t leader_id, uint64_t index, void *arg)
+static void on_need_snapshot(uint64_t leader_id, uint64_t index, void *arg)
 {
 	struct daemon *d = arg;
 	struct snapshot *copy = atomic_load(&d->copy);
@@ -207,10 +207,10 @@ static int main_raft(struct daemon *d, struct tally_errmsg *msg)
 	    .on_failed = api_on_failed,
 	    .on_state = api_on_state,
 	    .arg = d->api,
-	    .link = d->link,
+	    .transport = d->link,
 	    .address = d->link ? d->advertise : NULL,
 	    .is_joining = d->is_joining,
-	    .on_behind = on_behind,
+	    .on_need_snapshot = on_need_snapshot,
 	    .on_forward = on_forward,
 	    .peer_arg = d,
 	};
@@ -227,7 +227,7 @@ static int main_raft(struct daemon *d, struct tally_errmsg *msg)
 
 /* --- peer transport */
 
-static void on_link_request(struct transport_req *r, void *arg)
+static void on_peer_request(struct transport_req *r, void *arg)
 {
 	struct daemon *d = arg;
 	struct peer *peer = atomic_load(&d->peer);
@@ -245,7 +245,7 @@ static void on_link_request(struct transport_req *r, void *arg)
 		    tally_bytes_str("this node is starting or stopping"));
 }
 
-static void on_link_raft(uint64_t peer_id, int fd, void *arg)
+static void on_peer_raft(uint64_t peer_id, int fd, void *arg)
 {
 	struct daemon *d = arg;
 	struct node *node = atomic_load(&d->node);
@@ -303,7 +303,7 @@ static void main_wait_for_secret(const char *file)
 		uv_sleep(MAIN_SECRET_POLL_MS);
 }
 
-static int main_link(struct daemon *d, struct tally_errmsg *msg)
+static int main_transport(struct daemon *d, struct tally_errmsg *msg)
 {
 	static const uint8_t guest[MSG_CLUSTER_LEN];
 	struct secret_opts so = {.text = d->conf.instance_secret,
@@ -314,8 +314,8 @@ static int main_link(struct daemon *d, struct tally_errmsg *msg)
 	    .cluster = d->is_guest ? guest : store_cluster_id(d->store),
 	    .id = d->node_id,
 	    .listen = d->conf.listen.peer,
-	    .on_raft = on_link_raft,
-	    .on_request = on_link_request,
+	    .on_raft = on_peer_raft,
+	    .on_request = on_peer_request,
 	    .arg = d};
 	int err = secret_load(&so, &d->secret, msg);
 
@@ -392,7 +392,7 @@ static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 	    .store = d->store,
 	    .data_dir = d->conf.data_dir,
 	    .min_free_bytes = d->conf.min_free_bytes};
-	struct peer_opts po = {.link = d->link,
+	struct peer_opts po = {.transport = d->link,
 	    .node = d->node,
 	    .apply = d->apply,
 	    .id = d->node_id,
@@ -413,7 +413,7 @@ static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 	if (err)
 		return err;
 	atomic_store(&d->copy, copy);
-	po.copy = copy;
+	po.snapshot = copy;
 	err = peer_start(&po, &peer, msg);
 	if (!err)
 		atomic_store(&d->peer, peer);
@@ -485,14 +485,14 @@ _Noreturn static void main_fail(const struct tally_errmsg *msg)
 static void *main_join_thread(void *arg)
 {
 	struct daemon *d = arg;
-	struct peer_join_opts jo = {.link = d->link,
+	struct peer_join_opts jo = {.transport = d->link,
 	    .id = d->node_id,
 	    .is_empty = true,
 	    .advertise = d->advertise,
 	    .data_dir = d->conf.data_dir,
 	    .addresses = (const char *const *)d->join};
 
-	d->join_err = peer_join_first(&jo, &d->told, &d->join_msg);
+	d->join_err = peer_join_first(&jo, &d->admission, &d->join_msg);
 	(void)uv_async_send(&d->joined);
 	return NULL;
 }
@@ -505,13 +505,13 @@ static void on_joined(uv_async_t *h)
 
 	(void)pthread_join(d->joiner, NULL);
 	if (!err) {
-		err = store_set_cluster_id(d->store, d->told.cluster);
+		err = store_set_cluster_id(d->store, d->admission.cluster);
 		if (err)
 			(void)tally_fail(&msg, err,
 			    "cannot store the cluster id: %s",
 			    tally_err_text(err));
 		else
-			transport_set_cluster(d->link, d->told.cluster);
+			transport_set_cluster(d->link, d->admission.cluster);
 	}
 	if (!err)
 		err = main_run(d, &msg);
@@ -598,7 +598,7 @@ static void main_signals(struct daemon *d)
 }
 
 /* Log the bootstrap, in case the operator meant to pass --join. */
-static void main_tell_new(const struct daemon *d)
+static void main_log_bootstrap(const struct daemon *d)
 {
 	tally_log(TALLY_LOG_INFO, "bootstrapped a new cluster",
 	    F_STR("data_dir", d->conf.data_dir),
@@ -623,14 +623,14 @@ static int main_start(struct daemon *d, struct tally_errmsg *msg)
 	if (!err && *d->conf.listen.peer)
 		err = main_plan(d, msg);
 	if (!err && *d->conf.listen.peer)
-		err = main_link(d, msg);
+		err = main_transport(d, msg);
 	is_new = !err && !d->is_guest && data_dir_is_empty(d->raft_dir);
 	/* A node with a log is already a member and may be needed for a
 	 * quorum. */
 	if (!err && !d->is_guest)
 		err = main_run(d, msg);
 	if (!err && is_new)
-		main_tell_new(d);
+		main_log_bootstrap(d);
 	if (!err)
 		err = api_listen(d->api, msg);
 	if (!err && d->is_guest)

@@ -18,7 +18,7 @@
 
 static bool contact_is_lost(const struct peer_entry *e, int64_t now_ms)
 {
-	return now_ms - e->heard_ms >= PEER_LOST_MS &&
+	return now_ms - e->seen_ms >= PEER_LOST_MS &&
 	       now_ms - e->since_ms >= PEER_LOST_MS;
 }
 
@@ -35,7 +35,7 @@ static bool contact_is_local(const char *address)
 	return false;
 }
 
-void peer_contact_tell(
+void peer_contact_report(
     struct peer *p, const struct peer_entry *to, struct msg_status *m)
 {
 	list_each(i, &p->entries)
@@ -57,7 +57,7 @@ void peer_contact_tell(
 	}
 }
 
-void peer_contact_heard(
+void peer_contact_receive(
     struct peer *p, const struct msg_status *m, int64_t now_ms)
 {
 	for (uint32_t i = 0; i < m->nplaces; i++) {
@@ -83,7 +83,7 @@ void peer_contact_heard(
 static bool contact_is_needed(struct peer *p, int64_t now_ms)
 {
 	/* A spare has no configuration. */
-	if (p->join != PEER_JOIN_OFF && now_ms - p->hub_ms >= PEER_LOST_MS)
+	if (p->join != PEER_JOIN_OFF && now_ms - p->leader_ms >= PEER_LOST_MS)
 		return true;
 	list_each(i, &p->entries)
 	{
@@ -106,7 +106,7 @@ static void on_contact(int err, struct tally_bytes body, void *arg)
 		e = peer_find(p, m->id);
 	if (e) {
 		peer_set_address(p, e, m->address, m->stamp);
-		peer_status_heard(p, m->id, m, -1);
+		peer_status_receive(p, m->id, m, -1);
 	}
 	free(m);
 }
@@ -136,7 +136,7 @@ void peer_contact_tick(struct peer *p, int64_t now_ms)
 		    .arg = p};
 
 		if (strcmp(*contacts, p->advertise) != 0)
-			transport_call(p->opts.link, &c);
+			transport_call(p->opts.transport, &c);
 	}
 	tally_buf_fini(&body);
 }

@@ -27,7 +27,7 @@ static const struct msg_hash *hash_find(const struct peer *p, uint64_t index)
 	return NULL;
 }
 
-static void hash_keep(struct peer *p, const struct apply_hash *h)
+static void hash_record(struct peer *p, const struct apply_hash *h)
 {
 	struct msg_hash *to;
 
@@ -50,10 +50,10 @@ static void hash_refresh(struct peer *p)
 	size_t n = apply_hashes(p->opts.apply, own, APPLY_HASHES);
 
 	for (size_t i = 0; i < n; i++)
-		hash_keep(p, &own[i]);
+		hash_record(p, &own[i]);
 }
 
-void peer_hash_tell(struct peer *p, struct msg_status *m)
+void peer_hash_report(struct peer *p, struct msg_status *m)
 {
 	unsigned n;
 
@@ -173,8 +173,8 @@ void peer_hash_tick(struct peer *p)
 	p->hash_mismatch = n.differ > 0;
 	pthread_mutex_unlock(&p->lock);
 	metrics_set(METRIC_DIVERGED, is);
-	if (p->opts.copy)
-		snapshot_refuse(p->opts.copy, is);
+	if (p->opts.snapshot)
+		snapshot_refuse(p->opts.snapshot, is);
 	if (is && !was)
 		tally_log(TALLY_LOG_ERROR,
 		    "the state of this node differs from the others': it "

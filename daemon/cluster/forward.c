@@ -37,7 +37,7 @@ struct peer_message {
 };
 
 /* The leader's proposals for one received message. */
-struct peer_taken {
+struct peer_received {
 	struct transport_req *req;
 	_Atomic uint32_t left;
 	uint32_t count;
@@ -196,7 +196,7 @@ static bool forward_fits(const struct peer_message *m,
 static void forward_send(struct peer *p, uint64_t leader_id, struct list *list)
 {
 	struct peer_message *m = tally_new(struct peer_message);
-	struct peer_ask ask = {.id = leader_id,
+	struct peer_request request = {.id = leader_id,
 	    .type = MSG_FORWARD,
 	    .timeout_ms = PEER_FORWARD_MS,
 	    .cb = on_message,
@@ -229,7 +229,7 @@ static void forward_send(struct peer *p, uint64_t leader_id, struct list *list)
 		return;
 	}
 	list_add_tail(&p->messages, &m->node);
-	peer_call(p, &ask, &body);
+	peer_call(p, &request, &body);
 }
 
 static void on_handed(void *arg)
@@ -291,7 +291,7 @@ void peer_forward_stop(struct peer *p)
 
 /* --- at the leader */
 
-static void taken_answer(struct peer_taken *t)
+static void received_reply(struct peer_received *t)
 {
 	struct tally_buf body;
 
@@ -316,29 +316,29 @@ static void taken_answer(struct peer_taken *t)
 	}
 	msg_list_end(&body, 0, t->count);
 	if (body.err)
-		peer_answer_text(t->req, TALLY_EUNKNOWN, "out of memory");
+		peer_reply_text(t->req, TALLY_EUNKNOWN, "out of memory");
 	else
 		transport_reply(t->req, 0, tally_buf_bytes(&body));
 	tally_buf_fini(&body);
 	free(t);
 }
 
-static void taken_end(struct peer_taken *t)
+static void received_end(struct peer_received *t)
 {
 	if (atomic_fetch_sub(&t->left, 1) == 1)
-		taken_answer(t);
+		received_reply(t);
 }
 
 /* Runs on the apply, Raft or peer thread. */
-static void on_taken(struct proposal *pr)
+static void on_received(struct proposal *pr)
 {
-	taken_end(pr->arg);
+	received_end(pr->arg);
 }
 
 /* Validate every operation before proposing any. */
-static int taken_read(struct transport_req *r, struct peer_taken **out)
+static int received_read(struct transport_req *r, struct peer_received **out)
 {
-	struct peer_taken *t;
+	struct peer_received *t;
 	struct tally_reader in;
 	struct msg_op op;
 	uint32_t count;
@@ -360,7 +360,7 @@ static int taken_read(struct transport_req *r, struct peer_taken **out)
 			break;
 		*pr = (struct proposal){.grows = op.grows,
 		    .direct = true,
-		    .on_done = on_taken,
+		    .on_done = on_received,
 		    .arg = t};
 		tally_buf_init(&pr->op, CMD_ENTRY_MAX);
 		tally_buf_put(&pr->op, op.op.p, op.op.len);
@@ -381,14 +381,14 @@ static int taken_read(struct transport_req *r, struct peer_taken **out)
 
 void peer_on_forward(struct peer *p, struct transport_req *r)
 {
-	struct peer_taken *t;
+	struct peer_received *t;
 	uint64_t term;
 	int err = TALLY_ENOQUORUM;
 
 	if (node_leads(p->opts.node, &term) && !p->is_diverged)
-		err = taken_read(r, &t);
+		err = received_read(r, &t);
 	if (err) {
-		peer_answer_text(r, err, "");
+		peer_reply_text(r, err, "");
 		return;
 	}
 	metrics_add(METRIC_FORWARD_TAKEN, t->count);
@@ -399,7 +399,7 @@ void peer_on_forward(struct peer *p, struct transport_req *r)
 		if (!refused)
 			continue; /* pr may already have completed */
 		pr->err = refused;
-		taken_end(t);
+		received_end(t);
 	}
-	taken_end(t); /* drop the initial reference */
+	received_end(t); /* drop the initial reference */
 }

@@ -11,8 +11,6 @@
 #include "base/mem.h"
 #include "daemon/cluster/peer_priv.h"
 
-enum { INFO_MS_PER_S = 1000, INFO_US_PER_S = 1000000 };
-
 /* The current leader and its commit index. */
 struct info_leader {
 	struct node_view view;
@@ -57,11 +55,11 @@ static void info_progress(const struct peer *p, const struct info_leader *l,
 {
 	out->match_index = m->match_index;
 	out->lag_ms = m->lag_ms;
-	for (uint32_t i = 0; !l->view.is_leader && i < p->hub.nlags; i++) {
-		if (p->hub.lags[i].id != m->id)
+	for (uint32_t i = 0; !l->view.is_leader && i < p->leader.nlags; i++) {
+		if (p->leader.lags[i].id != m->id)
 			continue;
-		out->match_index = p->hub.lags[i].match_index;
-		out->lag_ms = p->hub.lags[i].lag_ms;
+		out->match_index = p->leader.lags[i].match_index;
+		out->lag_ms = p->leader.lags[i].lag_ms;
 	}
 	if (out->lag_ms < 0)
 		out->lag_ms = 0;
@@ -97,7 +95,7 @@ static void info_other(
 	out->clock_ms = e->clock_ms;
 	if (!e->has_status)
 		return;
-	out->last_contact_ms = tally_clock_mono_ms() - e->heard_ms;
+	out->last_contact_ms = tally_clock_mono_ms() - e->seen_ms;
 	out->copy_percent = e->status.copy_percent;
 	memcpy(out->version, e->status.version, sizeof(out->version));
 	if (e->status.is_diverged)
@@ -147,11 +145,12 @@ size_t peer_members(struct peer *p, struct peer_info *out, size_t max)
 	n = n < max ? n : max;
 	pthread_mutex_lock(&p->lock);
 	l.id = l.view.leader_id;
-	if (!l.id && tally_clock_mono_ms() - p->hub_ms < PEER_LOST_MS)
-		l.id = p->hub.id;
-	l.commit = l.view.commit_index > p->hub.commit_index || l.view.is_leader
-		       ? l.view.commit_index
-		       : p->hub.commit_index;
+	if (!l.id && tally_clock_mono_ms() - p->leader_ms < PEER_LOST_MS)
+		l.id = p->leader.id;
+	l.commit =
+	    l.view.commit_index > p->leader.commit_index || l.view.is_leader
+		? l.view.commit_index
+		: p->leader.commit_index;
 	for (size_t i = 0; i < n; i++)
 		info_member(p, &l, &members[i], &out[i]);
 	pthread_mutex_unlock(&p->lock);
@@ -178,19 +177,18 @@ static double info_entries(const struct peer_info *i)
 
 static double info_lag(const struct peer_info *i)
 {
-	return (double)i->lag_ms / INFO_MS_PER_S;
+	return (double)i->lag_ms / MS_PER_S;
 }
 
 static double info_contact(const struct peer_info *i)
 {
-	return i->last_contact_ms < 0
-		   ? -1
-		   : (double)i->last_contact_ms / INFO_MS_PER_S;
+	return i->last_contact_ms < 0 ? -1
+				      : (double)i->last_contact_ms / MS_PER_S;
 }
 
 static double info_rtt(const struct peer_info *i)
 {
-	return i->rtt_us < 0 ? -1 : (double)i->rtt_us / INFO_US_PER_S;
+	return i->rtt_us < 0 ? -1 : (double)i->rtt_us / US_PER_S;
 }
 
 static double info_up(const struct peer_info *i)
@@ -232,7 +230,6 @@ void peer_metrics(struct peer *p, struct tally_buf *out)
 	    "# HELP tally_staleness_seconds Upper bound on the age of the "
 	    "local state; -1 if unknown.\n# TYPE tally_staleness_seconds "
 	    "gauge\ntally_staleness_seconds %.15g\n",
-	    self.staleness_ms < 0 ? -1
-				  : (double)self.staleness_ms / INFO_MS_PER_S);
+	    self.staleness_ms < 0 ? -1 : (double)self.staleness_ms / MS_PER_S);
 	free(i);
 }

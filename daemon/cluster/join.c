@@ -24,7 +24,6 @@
 enum {
 	JOIN_LOG_MS = 5000,
 	JOIN_PROGRESS_MS = 2000,
-	JOIN_NS_PER_MS = 1000000,
 	JOIN_BODY_MAX = 1024,
 	JOIN_FILE_MAX = 64 << 10,
 };
@@ -56,7 +55,7 @@ static void on_joined(int err, struct tally_bytes body, void *arg)
 	pthread_mutex_unlock(&t->lock);
 }
 
-static void join_ask(const struct peer_join_opts *o, const char *address,
+static void join_call(const struct peer_join_opts *o, const char *address,
     const struct tally_buf *body, struct join_try *t)
 {
 	struct transport_call call = {
@@ -70,14 +69,14 @@ static void join_ask(const struct peer_join_opts *o, const char *address,
 
 	t->is_done = false;
 	t->text[0] = '\0';
-	transport_call(o->link, &call);
+	transport_call(o->transport, &call);
 	pthread_mutex_lock(&t->lock);
 	while (!t->is_done)
 		(void)pthread_cond_wait(&t->cond, &t->lock);
 	pthread_mutex_unlock(&t->lock);
 }
 
-static void join_keep(
+static void join_save(
     const struct peer_join_opts *o, const struct msg_joined *m)
 {
 	struct tally_buf text;
@@ -88,7 +87,8 @@ static void join_keep(
 
 		if (m->peers[i].id != o->id && strchr(address, ':') &&
 		    *address != ':')
-			transport_set_address(o->link, m->peers[i].id, address);
+			transport_set_address(
+			    o->transport, m->peers[i].id, address);
 	}
 	tally_buf_init(&text, JOIN_FILE_MAX);
 	peer_file_joined(m, &text);
@@ -136,12 +136,12 @@ static int join_until(const struct peer_join_opts *o,
     const struct tally_buf *body, struct join_try *t, struct tally_errmsg *msg)
 {
 	const struct timespec pause = {
-	    .tv_nsec = (long)PEER_JOIN_MS * JOIN_NS_PER_MS};
+	    .tv_nsec = (long)PEER_JOIN_MS * NS_PER_MS};
 	int64_t last_ms = 0;
 
 	for (;;) {
 		for (const char *const *a = o->addresses; *a; a++) {
-			join_ask(o, *a, body, t);
+			join_call(o, *a, body, t);
 			if (!t->err)
 				return 0;
 			if (join_is_refusal(t->err))
@@ -175,7 +175,7 @@ int peer_join_first(const struct peer_join_opts *o, struct msg_joined *out,
 	(void)pthread_cond_destroy(&t.cond);
 	(void)pthread_mutex_destroy(&t.lock);
 	if (!err)
-		join_keep(o, out);
+		join_save(o, out);
 	return err;
 }
 
@@ -205,9 +205,9 @@ static void join_move(struct peer *p, enum peer_join to)
 	pthread_mutex_lock(&p->lock);
 	p->join = to;
 	p->has_joined = p->has_joined || to == PEER_JOIN_OFF;
-	p->was_taken_in = true;
+	p->was_admitted = true;
 	pthread_mutex_unlock(&p->lock);
-	p->asked_role_ms = 0;
+	p->role_request_ms = 0;
 	peer_on_state(p);
 }
 
@@ -216,39 +216,40 @@ static void on_role(int err, const char *text, void *arg)
 	int64_t now = tally_clock_mono_ms();
 	struct peer *p = arg;
 
-	p->is_asking_role = false;
-	if (!err || (p->told_role_ms && now - p->told_role_ms < JOIN_LOG_MS))
+	p->is_role_pending = false;
+	if (!err || (p->role_log_ms && now - p->role_log_ms < JOIN_LOG_MS))
 		return;
-	p->told_role_ms = now;
+	p->role_log_ms = now;
 	tally_log(TALLY_LOG_INFO, "role change deferred",
 	    F_STR("reason", *text ? text : tally_err_text(err)), F_END);
 }
 
-static void join_ask_role(struct peer *p, enum msg_role role, int64_t now_ms)
+static void join_request_role(
+    struct peer *p, enum msg_role role, int64_t now_ms)
 {
 	const struct msg_member m = {
 	    .verb = MSG_ASSIGN, .role = role, .id = p->opts.id};
 
-	if (p->is_asking_role || now_ms - p->asked_role_ms < PEER_JOIN_MS)
+	if (p->is_role_pending || now_ms - p->role_request_ms < PEER_JOIN_MS)
 		return;
-	p->is_asking_role = true;
-	p->asked_role_ms = now_ms;
+	p->is_role_pending = true;
+	p->role_request_ms = now_ms;
 	peer_member(p, &m, on_role, p);
 }
 
 /* --- readmission */
 
-bool peer_join_may_ask(const struct peer *p)
+bool peer_join_may_retry(const struct peer *p)
 {
-	return p->join != PEER_JOIN_OFF && !p->was_taken_in;
+	return p->join != PEER_JOIN_OFF && !p->was_admitted;
 }
 
-static void on_asked_in(int err, struct tally_bytes body, void *arg)
+static void on_readmitted(int err, struct tally_bytes body, void *arg)
 {
 	char text[MSG_TEXT_MAX + 1];
 	struct peer *p = arg;
 
-	p->is_asking_in = false;
+	p->is_join_pending = false;
 	if (!err || p->is_stopped)
 		return; /* the leader's next status confirms it */
 	msg_text(body, text);
@@ -256,27 +257,28 @@ static void on_asked_in(int err, struct tally_bytes body, void *arg)
 	    F_STR("reason", *text ? text : tally_err_text(err)), F_END);
 }
 
-static void join_ask_in(
+static void join_request_again(
     struct peer *p, const struct node_view *v, int64_t now_ms)
 {
-	const struct peer_ask ask = {.id = p->hub.id,
+	const struct peer_request request = {.id = p->leader.id,
 	    .type = MSG_JOIN,
 	    .timeout_ms = PEER_JOIN_CALL_MS,
-	    .cb = on_asked_in,
+	    .cb = on_readmitted,
 	    .arg = p};
 	struct tally_buf body;
 
-	if (p->is_asking_in ||
-	    (p->asked_in_ms && now_ms - p->asked_in_ms < PEER_JOIN_CALL_MS))
+	if (p->is_join_pending ||
+	    (p->join_request_ms &&
+		now_ms - p->join_request_ms < PEER_JOIN_CALL_MS))
 		return;
 	tally_log(TALLY_LOG_INFO,
 	    "this node was removed before it finished joining; requesting "
 	    "readmission",
-	    F_U64("leader_id", p->hub.id), F_END);
-	p->is_asking_in = true;
-	p->asked_in_ms = now_ms;
+	    F_U64("leader_id", p->leader.id), F_END);
+	p->is_join_pending = true;
+	p->join_request_ms = now_ms;
 	join_body(p->opts.id, v->last_index == 0, p->advertise, &body);
-	peer_call(p, &ask, &body);
+	peer_call(p, &request, &body);
 }
 
 /* --- promotion */
@@ -286,8 +288,8 @@ static void join_progress(
     struct peer *p, uint64_t executed, uint64_t commit, int64_t now_ms)
 {
 	unsigned percent = 0;
-	bool is_copying =
-	    p->opts.copy && snapshot_is_fetching(p->opts.copy, &percent);
+	bool is_copying = p->opts.snapshot &&
+			  snapshot_is_fetching(p->opts.snapshot, &percent);
 
 	if (now_ms - p->progress_ms < JOIN_PROGRESS_MS)
 		return;
@@ -308,7 +310,7 @@ static void join_progress(
 static void join_catch_up(struct peer *p, int64_t now_ms)
 {
 	uint64_t executed = apply_executed(p->opts.apply);
-	uint64_t commit = p->hub.commit_index;
+	uint64_t commit = p->leader.commit_index;
 	bool is_near = executed + PEER_JOIN_NEAR >= commit;
 
 	if (!is_near)
@@ -316,7 +318,7 @@ static void join_catch_up(struct peer *p, int64_t now_ms)
 	/* The leader throttles writes during a promotion, so a node that cannot
 	 * catch up unaided requests it early. */
 	if (executed && (is_near || p->falls_behind))
-		join_ask_role(p, MSG_ROLE_VOTER, now_ms);
+		join_request_role(p, MSG_ROLE_VOTER, now_ms);
 }
 
 static void join_done(struct peer *p, uint64_t leader_id)
@@ -327,7 +329,7 @@ static void join_done(struct peer *p, uint64_t leader_id)
 }
 
 /* The first node counts as joined once the cluster has a second voter. */
-static void join_note(struct peer *p, const struct node_view *v)
+static void join_track_founder(struct peer *p, const struct node_view *v)
 {
 	if (p->has_joined || !v->is_voter || v->voters < 2)
 		return;
@@ -342,31 +344,31 @@ void peer_join_tick(struct peer *p, int64_t now_ms)
 
 	node_view(p->opts.node, &v);
 	if (p->join == PEER_JOIN_OFF) {
-		join_note(p, &v);
+		join_track_founder(p, &v);
 		return;
 	}
 	if (v.is_leader) {
 		join_done(p, v.id);
 		return;
 	}
-	if (!p->hub.id || now_ms - p->hub_ms >= PEER_LOST_MS)
+	if (!p->leader.id || now_ms - p->leader_ms >= PEER_LOST_MS)
 		return;
-	if (!p->hub.has_you) {
-		if (peer_join_may_ask(p))
-			join_ask_in(p, &v, now_ms);
+	if (!p->leader.has_you) {
+		if (peer_join_may_retry(p))
+			join_request_again(p, &v, now_ms);
 		return;
 	}
-	switch (p->hub.your_role) {
+	switch (p->leader.your_role) {
 	case MSG_ROLE_SPARE:
 		join_move(p, PEER_JOIN_SPARE);
-		join_ask_role(p, MSG_ROLE_STANDBY, now_ms);
+		join_request_role(p, MSG_ROLE_STANDBY, now_ms);
 		break;
 	case MSG_ROLE_STANDBY:
 		join_move(p, PEER_JOIN_STANDBY);
 		join_catch_up(p, now_ms);
 		break;
 	case MSG_ROLE_VOTER:
-		join_done(p, p->hub.id);
+		join_done(p, p->leader.id);
 		break;
 	}
 }

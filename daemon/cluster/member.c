@@ -40,7 +40,7 @@ static void change_end(struct peer_change *c)
 	else if (c->is_join && !c->err)
 		join_admit(c->peer, c->req, c->m.id);
 	else
-		peer_answer_text(c->req, c->err, c->text);
+		peer_reply_text(c->req, c->err, c->text);
 	free(c);
 }
 
@@ -70,7 +70,7 @@ static void change_at_leader(struct peer_change *c)
 
 /* --- local requests */
 
-static void on_member_answer(int err, struct tally_bytes body, void *arg)
+static void on_member_response(int err, struct tally_bytes body, void *arg)
 {
 	char text[MSG_TEXT_MAX + 1];
 	struct peer_change *c = arg;
@@ -93,27 +93,27 @@ static void on_member(void *arg)
 {
 	struct peer_change *c = arg;
 	struct peer *p = c->peer;
-	struct peer_ask ask = {.type = MSG_MEMBER,
+	struct peer_request request = {.type = MSG_MEMBER,
 	    .timeout_ms = PEER_MEMBER_MS,
-	    .cb = on_member_answer,
+	    .cb = on_member_response,
 	    .arg = c};
 	struct tally_buf body;
 
-	ask.id = p->is_stopped ? 0 : peer_leader(p);
-	if (ask.id == 0) {
+	request.id = p->is_stopped ? 0 : peer_leader(p);
+	if (request.id == 0) {
 		change_set(c, TALLY_ENOQUORUM,
 		    "no leader is known, nothing was done: try again when "
 		    "there is one (tally leader show)");
 		change_end(c);
 		return;
 	}
-	if (ask.id == p->opts.id) {
+	if (request.id == p->opts.id) {
 		change_at_leader(c);
 		return;
 	}
 	tally_buf_init(&body, MEMBER_BODY_MAX);
 	msg_member_encode(&c->m, &body);
-	peer_call(p, &ask, &body);
+	peer_call(p, &request, &body);
 }
 
 void peer_member(struct peer *p, const struct msg_member *m,
@@ -125,7 +125,7 @@ void peer_member(struct peer *p, const struct msg_member *m,
 	c->m = *m;
 	c->cb = cb;
 	c->arg = arg;
-	transport_post(p->opts.link, on_member, c);
+	transport_post(p->opts.transport, on_member, c);
 }
 
 /* --- peer requests */
@@ -145,11 +145,11 @@ void peer_on_member(struct peer *p, struct transport_req *r)
 	int err = msg_member_decode(r->body, &m);
 
 	if (err) {
-		peer_answer_text(r, err, "malformed membership request");
+		peer_reply_text(r, err, "malformed membership request");
 		return;
 	}
 	if (!member_is_leader(p)) {
-		peer_answer_text(r, TALLY_ENOQUORUM,
+		peer_reply_text(r, TALLY_ENOQUORUM,
 		    "the leader has changed, nothing was done: try again");
 		return;
 	}
@@ -195,12 +195,12 @@ static void join_admit(struct peer *p, struct transport_req *r, uint64_t id)
 	join_fill(p, j);
 	tally_buf_init(&body, JOINED_BODY_MAX);
 	msg_joined_encode(j, &body);
-	peer_answer(r, &body);
+	peer_reply(r, &body);
 	free(j);
 }
 
 /* Return 0 to admit the node, or an error with the reason in text. */
-static int join_judge(struct peer *p, const struct msg_join *j,
+static int join_check(struct peer *p, const struct msg_join *j,
     bool *out_is_member, char *text, size_t len)
 {
 	struct node_member members[MSG_MEMBERS_MAX];
@@ -238,13 +238,13 @@ static void join_at_leader(
 	struct peer_change *c;
 	char text[MSG_TEXT_MAX + 1];
 	bool is_member;
-	int err = join_judge(p, j, &is_member, text, sizeof(text));
+	int err = join_check(p, j, &is_member, text, sizeof(text));
 
 	if (err) {
 		tally_log(TALLY_LOG_WARN, "refused a join request",
 		    F_U64("node_id", j->id), F_STR("from", r->from),
 		    F_STR("reason", text), F_END);
-		peer_answer_text(r, err, text);
+		peer_reply_text(r, err, text);
 		return;
 	}
 	if (is_member) {
@@ -269,7 +269,7 @@ static void on_relayed(int err, struct tally_bytes body, void *arg)
 static void join_relay(
     struct peer *p, struct transport_req *r, const struct msg_join *j)
 {
-	struct peer_ask ask = {.id = peer_leader(p),
+	struct peer_request request = {.id = peer_leader(p),
 	    .type = MSG_JOIN,
 	    .timeout_ms = PEER_JOIN_CALL_MS,
 	    .cb = on_relayed,
@@ -277,15 +277,15 @@ static void join_relay(
 	struct tally_buf body;
 
 	/* Relay only once: two nodes may each consider the other the leader. */
-	if (ask.id == 0 || ask.id == p->opts.id ||
+	if (request.id == 0 || request.id == p->opts.id ||
 	    (!r->is_guest && r->peer_id != j->id)) {
-		peer_answer_text(r, TALLY_ENOQUORUM,
+		peer_reply_text(r, TALLY_ENOQUORUM,
 		    "the cluster has no leader at the moment");
 		return;
 	}
 	tally_buf_init(&body, MEMBER_BODY_MAX);
 	msg_join_encode(j, &body);
-	peer_call(p, &ask, &body);
+	peer_call(p, &request, &body);
 }
 
 void peer_on_join(struct peer *p, struct transport_req *r)
@@ -295,7 +295,7 @@ void peer_on_join(struct peer *p, struct transport_req *r)
 	int err = msg_join_decode(r->body, &j);
 
 	if (err) {
-		peer_answer_text(r, err, "malformed join request");
+		peer_reply_text(r, err, "malformed join request");
 		return;
 	}
 	peer_full_address(r->from, j.address, address);

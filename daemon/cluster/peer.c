@@ -17,8 +17,6 @@
 #include "daemon/cluster/peer_file.h"
 #include "daemon/cluster/peer_priv.h"
 
-enum { PEER_NS_PER_MS = 1000000 };
-
 void peer_on_state(struct peer *p)
 {
 	p->opts.on_state(p->opts.arg);
@@ -68,7 +66,7 @@ void peer_set_address(
 	(void)snprintf(e->address, sizeof(e->address), "%s", address);
 	pthread_mutex_unlock(&p->lock);
 	if (is_new)
-		transport_set_address(p->opts.link, e->id, address);
+		transport_set_address(p->opts.transport, e->id, address);
 }
 
 uint64_t peer_leader(struct peer *p)
@@ -80,7 +78,7 @@ uint64_t peer_leader(struct peer *p)
 	if (v.leader_id)
 		return v.leader_id;
 	/* A spare receives no Raft messages. */
-	return now - p->hub_ms < PEER_LOST_MS ? p->hub.id : 0;
+	return now - p->leader_ms < PEER_LOST_MS ? p->leader.id : 0;
 }
 
 /* --- requests and replies */
@@ -92,38 +90,38 @@ bool peer_post(struct peer *p, void (*fn)(void *arg), void *arg)
 	pthread_mutex_lock(&p->lock);
 	can = !p->has_stopped;
 	if (can)
-		transport_post(p->opts.link, fn, arg);
+		transport_post(p->opts.transport, fn, arg);
 	pthread_mutex_unlock(&p->lock);
 	return can;
 }
 
 void peer_call(
-    struct peer *p, const struct peer_ask *ask, struct tally_buf *body)
+    struct peer *p, const struct peer_request *request, struct tally_buf *body)
 {
 	struct transport_call c = {
-	    .id = ask->id,
+	    .id = request->id,
 	    .is_bulk = body->len > TRANSPORT_FRAME_MAX,
-	    .type = ask->type,
+	    .type = request->type,
 	    .body = tally_buf_bytes(body),
-	    .timeout_ms = ask->timeout_ms,
-	    .cb = ask->cb,
-	    .arg = ask->arg,
+	    .timeout_ms = request->timeout_ms,
+	    .cb = request->cb,
+	    .arg = request->arg,
 	};
 
-	transport_call(p->opts.link, &c);
+	transport_call(p->opts.transport, &c);
 	tally_buf_fini(body);
 }
 
-void peer_answer(struct transport_req *r, struct tally_buf *body)
+void peer_reply(struct transport_req *r, struct tally_buf *body)
 {
 	if (body->err)
-		peer_answer_text(r, TALLY_ENOMEM, "");
+		peer_reply_text(r, TALLY_ENOMEM, "");
 	else
 		transport_reply(r, 0, tally_buf_bytes(body));
 	tally_buf_fini(body);
 }
 
-void peer_answer_text(struct transport_req *r, int err, const char *text)
+void peer_reply_text(struct transport_req *r, int err, const char *text)
 {
 	transport_reply(r, err, tally_bytes_str(text));
 }
@@ -167,7 +165,7 @@ static void peer_dispatch(struct peer *p, struct transport_req *r)
 		peer_on_join(p, r);
 		break;
 	default:
-		peer_answer_text(r, TALLY_EVERSION, "unknown type of request");
+		peer_reply_text(r, TALLY_EVERSION, "unknown type of request");
 		break;
 	}
 }
@@ -177,9 +175,9 @@ void peer_on_request(struct transport_req *r, void *peer)
 	struct peer *p = peer;
 
 	if (p->is_stopped)
-		peer_answer_text(r, TALLY_EAGAIN, "the node is stopping");
+		peer_reply_text(r, TALLY_EAGAIN, "the node is stopping");
 	else if (r->is_guest && r->type != MSG_JOIN)
-		peer_answer_text(r, TALLY_EPERM, "a guest may only join");
+		peer_reply_text(r, TALLY_EPERM, "a guest may only join");
 	else
 		peer_dispatch(p, r);
 }
@@ -201,7 +199,7 @@ static void on_tick(void *arg)
 	peer_status_tick(p, now);
 	peer_contact_tick(p, now);
 	peer_hash_tick(p);
-	peer_yield_tick(p, now);
+	peer_step_down_tick(p, now);
 	peer_join_tick(p, now);
 	peer_file_tick(p, now);
 }
@@ -234,7 +232,7 @@ int peer_start(
 		    "advertise is longer than %d bytes", MSG_ADDRESS_MAX);
 	p = tally_new(struct peer);
 	p->opts = *opts;
-	p->stamp = (uint64_t)tally_clock_real_ns() / PEER_NS_PER_MS;
+	p->stamp = (uint64_t)tally_clock_real_ns() / NS_PER_MS;
 	memcpy(p->cluster, opts->cluster_id, sizeof(p->cluster));
 	if (opts->advertise)
 		memcpy(p->advertise, opts->advertise, strlen(opts->advertise));
@@ -249,7 +247,7 @@ int peer_start(
 						     : PEER_JOIN_OFF;
 	p->file = peer_file_start(opts->data_dir);
 	*out = p;
-	transport_every(opts->link, PEER_TICK_MS, on_tick, p);
+	transport_every(opts->transport, PEER_TICK_MS, on_tick, p);
 	return 0;
 }
 
@@ -272,7 +270,7 @@ void peer_stop(struct peer *p)
 {
 	if (!p || !p->file)
 		return;
-	transport_post(p->opts.link, on_stop, p);
+	transport_post(p->opts.transport, on_stop, p);
 	pthread_mutex_lock(&p->lock);
 	while (!p->has_stopped)
 		(void)pthread_cond_wait(&p->stopped, &p->lock);

@@ -43,10 +43,10 @@ struct snapshot;
 struct peer;
 
 struct peer_opts {
-	struct transport *link;
+	struct transport *transport;
 	struct node *node;
 	struct apply *apply;
-	struct snapshot *copy; /* may be NULL */
+	struct snapshot *snapshot; /* may be NULL */
 	uint64_t id;
 	const uint8_t *cluster_id;
 	const char *advertise; /* HOST:PORT, or ":PORT" if not known */
@@ -69,7 +69,7 @@ struct peer_opts {
 /* --- joining, before raft is started */
 
 struct peer_join_opts {
-	struct transport *link;
+	struct transport *transport;
 	uint64_t id;
 	bool is_empty;         /* there is no raft log */
 	const char *advertise; /* as above */

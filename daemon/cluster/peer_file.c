@@ -7,7 +7,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
-#include <sodium.h>
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,8 +19,9 @@
 #include "base/mem.h"
 #include "daemon/cluster/peer_file.h"
 #include "daemon/cluster/peer_priv.h"
+#include "base/hash.h"
 
-enum { FILE_MAX = 64 << 10, FILE_NS_PER_MS = 1000000 };
+enum { FILE_MAX = 64 << 10 };
 
 struct peer_file {
 	char *data_dir;
@@ -140,27 +141,18 @@ static bool file_has_members(const struct peer *p)
 static void file_put_entry(const struct peer_entry *e, bool is_first,
     int64_t now_ms, struct tally_buf *out)
 {
-	int64_t ago_ms = now_ms - e->heard_ms;
+	int64_t ago_ms = now_ms - e->seen_ms;
 	char seen[32] = "";
 
-	if (e->heard_ms)
+	if (e->seen_ms)
 		tally_clock_rfc3339(
-		    tally_clock_real_ns() - ago_ms * FILE_NS_PER_MS, seen);
+		    tally_clock_real_ns() - ago_ms * NS_PER_MS, seen);
 	tally_buf_printf(out,
 	    "%s\n{\"id\":\"%" PRIu64
 	    "\",\"address\":\"%s\",\"role\":\"%s\",\"term\":%" PRIu64
 	    ",\"index\":%" PRIu64 ",\"seen\":\"%s\"}",
 	    is_first ? "" : ",", e->id, e->address, msg_role_name(e->role),
 	    e->status.term, e->status.last_index, seen);
-}
-
-static uint64_t file_hash(struct tally_buf *b)
-{
-	static const uint8_t key[crypto_shorthash_KEYBYTES];
-	uint8_t hash[crypto_shorthash_BYTES];
-
-	(void)crypto_shorthash(hash, b->p, b->len, key);
-	return get_le64(hash);
 }
 
 /* Return true if the contents changed enough to justify a write. */
@@ -181,7 +173,7 @@ static bool file_is_due(struct peer *p, int64_t now_ms)
 			tally_buf_printf(&b, "%" PRIu64 " %s %d\n", e->id,
 			    e->address, (int)e->role);
 	}
-	hash = file_hash(&b);
+	hash = tally_hash(tally_buf_bytes(&b));
 	list_each(i, &p->entries)
 	{
 		const struct peer_entry *e =
@@ -190,7 +182,7 @@ static bool file_is_due(struct peer *p, int64_t now_ms)
 		tally_buf_le64(&b, e->status.term);
 		tally_buf_le64(&b, e->status.last_index);
 	}
-	indexes = file_hash(&b);
+	indexes = tally_hash(tally_buf_bytes(&b));
 	tally_buf_fini(&b);
 	if (hash == p->file_hash &&
 	    (indexes == p->file_indexes ||

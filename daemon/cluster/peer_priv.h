@@ -30,11 +30,11 @@ struct peer_entry {
 	enum msg_role role;
 	char address[MSG_ADDRESS_MAX + 1]; /* "" = unknown */
 	uint64_t stamp;   /* its start stamp; 0 = address not confirmed */
-	bool is_asking;   /* a MSG_STATUS is outstanding */
+	bool is_polling;  /* a MSG_STATUS is outstanding */
 	bool has_status;  /* status is valid */
 	unsigned terms;   /* outstanding MSG_TERM requests */
 	int64_t since_ms; /* when the entry was created */
-	int64_t heard_ms; /* 0 = never */
+	int64_t seen_ms;  /* 0 = never */
 	int64_t rtt_us;   /* -1 = unknown */
 	bool has_clock;   /* clock_ms is valid */
 	int64_t clock_ms; /* its clock minus ours */
@@ -94,15 +94,15 @@ struct peer {
 	bool has_stopped; /* condition for peer_stop */
 	struct list entries;
 	unsigned nentries;
-	struct msg_status hub; /* the leader's last status; id 0 = none */
-	int64_t hub_ms;        /* when it arrived */
+	struct msg_status leader; /* the leader's last status; id 0 = none */
+	int64_t leader_ms;        /* when it arrived */
 	uint32_t format;
 	bool is_removed;
 	bool is_diverged;
 	bool hash_mismatch;
 	enum peer_join join;
 	bool has_joined;
-	bool was_taken_in; /* became more than a spare since startup */
+	bool was_admitted; /* became more than a spare since startup */
 	int64_t fresh_ms;
 	struct peer_fresh fresh[PEER_FRESH];
 	unsigned nfresh;
@@ -116,18 +116,18 @@ struct peer {
 	struct msg_hash hashes[PEER_HASHES];
 	unsigned nhashes;
 	bool was_ready;
-	bool is_told_old;    /* the version error was logged */
-	bool is_asking_role; /* our role request is outstanding */
-	int64_t asked_role_ms;
-	int64_t told_role_ms; /* last log line about a refused role */
-	bool is_asking_in;    /* our MSG_JOIN is outstanding */
-	int64_t asked_in_ms;
-	int64_t progress_ms; /* last progress report */
-	uint64_t had;        /* applied index at that report */
-	uint64_t lag;        /* missing entries at that report */
-	bool falls_behind;   /* the lag is not shrinking */
-	int64_t yield_ms;    /* last attempt to step down */
-	int64_t full_ms;     /* start of leading with a full disk; 0 = none */
+	bool has_logged_version; /* the version error was logged */
+	bool is_role_pending;    /* our role request is outstanding */
+	int64_t role_request_ms;
+	int64_t role_log_ms;  /* last log line about a refused role */
+	bool is_join_pending; /* our MSG_JOIN is outstanding */
+	int64_t join_request_ms;
+	int64_t progress_ms;  /* last progress report */
+	uint64_t had;         /* applied index at that report */
+	uint64_t lag;         /* missing entries at that report */
+	bool falls_behind;    /* the lag is not shrinking */
+	int64_t step_down_ms; /* last attempt to step down */
+	int64_t full_ms;      /* start of leading with a full disk; 0 = none */
 	struct peer_file *file;
 	int64_t file_ms;       /* when it was last written */
 	uint64_t file_hash;    /* hash of members and addresses */
@@ -147,7 +147,7 @@ uint64_t peer_leader(struct peer *p);
 /* Run fn on the peer thread. Any thread. Returns false after peer_stop. */
 bool peer_post(struct peer *p, void (*fn)(void *arg), void *arg);
 /* A request for peer_call, which frees the body. */
-struct peer_ask {
+struct peer_request {
 	uint64_t id;
 	uint16_t type;
 	unsigned timeout_ms;
@@ -155,10 +155,10 @@ struct peer_ask {
 	void *arg;
 };
 void peer_call(
-    struct peer *p, const struct peer_ask *ask, struct tally_buf *body);
+    struct peer *p, const struct peer_request *request, struct tally_buf *body);
 /* Reply with body, or with TALLY_ENOMEM if encoding failed. Frees body. */
-void peer_answer(struct transport_req *r, struct tally_buf *body);
-void peer_answer_text(struct transport_req *r, int err, const char *text);
+void peer_reply(struct transport_req *r, struct tally_buf *body);
+void peer_reply_text(struct transport_req *r, int err, const char *text);
 /* Copy address to out, completing ":PORT" with the numeric host from. */
 void peer_full_address(
     const char *from, const char *address, char out[MSG_ADDRESS_MAX + 1]);
@@ -186,7 +186,7 @@ void peer_on_join(struct peer *p, struct transport_req *r);
 void peer_join_tick(struct peer *p, int64_t now_ms);
 /* Return true if this node may request admission again: it has not progressed
  * beyond spare since it started. */
-bool peer_join_may_ask(const struct peer *p);
+bool peer_join_may_retry(const struct peer *p);
 
 /* --- status.c */
 
@@ -195,17 +195,17 @@ void peer_status_tick(struct peer *p, int64_t now_ms);
 /* Initialize out with this node's status for node to (0 = unknown). */
 void peer_status_encode(struct peer *p, uint64_t to, struct tally_buf *out);
 /* Record a status from id. rtt_us is negative if it was not measured. */
-void peer_status_heard(
+void peer_status_receive(
     struct peer *p, uint64_t id, const struct msg_status *m, int64_t rtt_us);
 
 /* --- contact.c */
 
 void peer_contact_tick(struct peer *p, int64_t now_ms);
 /* Add the other members' addresses to a status. */
-void peer_contact_tell(
+void peer_contact_report(
     struct peer *p, const struct peer_entry *to, struct msg_status *m);
 /* Learn addresses of unreachable members from a received status. */
-void peer_contact_heard(
+void peer_contact_receive(
     struct peer *p, const struct msg_status *m, int64_t now_ms);
 
 /* --- divergence.c */
@@ -215,10 +215,10 @@ void peer_hash_compare(struct peer *p, struct peer_entry *e);
 /* Refresh the local hashes and decide whether this node has diverged. */
 void peer_hash_tick(struct peer *p);
 /* Add the latest local hashes to a status. */
-void peer_hash_tell(struct peer *p, struct msg_status *m);
+void peer_hash_report(struct peer *p, struct msg_status *m);
 
 /* --- step_down.c */
 
-void peer_yield_tick(struct peer *p, int64_t now_ms);
+void peer_step_down_tick(struct peer *p, int64_t now_ms);
 
 #endif

@@ -68,7 +68,7 @@ int64_t peer_fresh_since(struct peer *p)
 
 /* --- rounds */
 
-static void read_tell(
+static void read_complete(
     struct peer_reader *r, const struct peer_round *round, int err)
 {
 	struct tally_buf body;
@@ -78,24 +78,24 @@ static void read_tell(
 	if (!r->req) {
 		r->cb(err, err ? 0 : round->index, r->arg);
 	} else if (err) {
-		peer_answer_text(r->req, err, "");
+		peer_reply_text(r->req, err, "");
 	} else {
 		struct msg_read m = {round->term, round->index};
 
 		if (round->index > r->visible)
-			node_hurry(r->peer->opts.node);
+			node_announce_now(r->peer->opts.node);
 		tally_buf_init(&body, READ_BODY_MAX);
 		msg_read_encode(&m, &body);
-		peer_answer(r->req, &body);
+		peer_reply(r->req, &body);
 	}
 	free(r);
 }
 
-static void read_tell_all(
+static void read_complete_all(
     struct list *readers, const struct peer_round *round, int err)
 {
 	for (struct list *i = list_pop(readers); i; i = list_pop(readers))
-		read_tell(list_of(i, struct peer_reader, node), round, err);
+		read_complete(list_of(i, struct peer_reader, node), round, err);
 }
 
 static void read_start(struct peer *p);
@@ -109,7 +109,7 @@ static void read_end(struct peer_round *r, int err)
 	p->round = NULL;
 	if (!err)
 		read_fresh(p, r->index, r->since_ms);
-	read_tell_all(&r->readers, r, err);
+	read_complete_all(&r->readers, r, err);
 	if (r->calls == 0)
 		free(r);
 	if (!p->is_stopped && !list_empty(&p->readers))
@@ -152,10 +152,10 @@ static void on_term(int err, struct tally_bytes body, void *arg)
 	read_count(r);
 }
 
-static void read_ask_term(struct peer_round *r, struct peer_entry *e)
+static void read_request_term(struct peer_round *r, struct peer_entry *e)
 {
 	struct peer_term *t = tally_new(struct peer_term);
-	struct peer_ask ask = {.id = e->id,
+	struct peer_request request = {.id = e->id,
 	    .type = MSG_TERM,
 	    .timeout_ms = PEER_CALL_MS,
 	    .cb = on_term,
@@ -167,7 +167,7 @@ static void read_ask_term(struct peer_round *r, struct peer_entry *e)
 	r->calls++;
 	tally_buf_init(&body, READ_BODY_MAX);
 	msg_term_encode(r->term, &body);
-	peer_call(r->peer, &ask, &body);
+	peer_call(r->peer, &request, &body);
 }
 
 static uint64_t read_committed(struct peer *p)
@@ -198,7 +198,7 @@ static void read_lead(struct peer_round *r)
 		}
 		e = peer_get(p, members[i].id);
 		if (e && e->terms < PEER_TERMS_MAX)
-			read_ask_term(r, e);
+			read_request_term(r, e);
 	}
 	read_count(r);
 }
@@ -224,7 +224,7 @@ static void read_follow(struct peer_round *r)
 {
 	struct peer *p = r->peer;
 	struct msg_read m = {r->term, apply_visible(p->opts.apply)};
-	struct peer_ask ask = {.type = MSG_READ_INDEX,
+	struct peer_request request = {.type = MSG_READ_INDEX,
 	    .timeout_ms = PEER_CALL_MS,
 	    .cb = on_read_index,
 	    .arg = r};
@@ -236,11 +236,11 @@ static void read_follow(struct peer_round *r)
 		read_end(r, TALLY_EAGAIN);
 		return;
 	}
-	ask.id = v.leader_id;
+	request.id = v.leader_id;
 	r->calls = 1;
 	tally_buf_init(&body, READ_BODY_MAX);
 	msg_read_encode(&m, &body);
-	peer_call(p, &ask, &body);
+	peer_call(p, &request, &body);
 }
 
 /* Start a round for all waiting readers. */
@@ -268,7 +268,7 @@ static void read_start(struct peer *p)
 static void read_add(struct peer *p, struct peer_reader *r)
 {
 	if (p->is_stopped) {
-		read_tell(r, NULL, TALLY_EAGAIN);
+		read_complete(r, NULL, TALLY_EAGAIN);
 		return;
 	}
 	r->since_ms = tally_clock_mono_ms();
@@ -290,11 +290,11 @@ void peer_read_index(
 	struct peer_reader *r = tally_new(struct peer_reader);
 
 	*r = (struct peer_reader){.cb = cb, .arg = arg, .peer = p};
-	transport_post(p->opts.link, on_reader, r);
+	transport_post(p->opts.transport, on_reader, r);
 }
 
 /* Return true if the requester and this node form a majority. */
-static bool read_is_enough(struct peer *p, uint64_t asks)
+static bool read_is_enough(struct peer *p, uint64_t requester)
 {
 	struct node_member members[MSG_MEMBERS_MAX];
 	size_t n = node_members(p->opts.node, members, MSG_MEMBERS_MAX);
@@ -304,7 +304,8 @@ static bool read_is_enough(struct peer *p, uint64_t asks)
 		if (members[i].role != MSG_ROLE_VOTER)
 			continue;
 		voters++;
-		yes += members[i].id == asks || members[i].id == p->opts.id;
+		yes +=
+		    members[i].id == requester || members[i].id == p->opts.id;
 	}
 	return voters <= READ_VOTERS_FEW && 2 * yes > voters;
 }
@@ -320,7 +321,7 @@ void peer_on_read_index(struct peer *p, struct transport_req *req)
 	if (!err && !node_leads(p->opts.node, &now.term))
 		err = TALLY_EAGAIN;
 	if (err) {
-		peer_answer_text(req, err, "");
+		peer_reply_text(req, err, "");
 		return;
 	}
 	r = tally_new(struct peer_reader);
@@ -328,7 +329,7 @@ void peer_on_read_index(struct peer *p, struct transport_req *req)
 	now.index = read_committed(p);
 	if (m.term == now.term && read_is_enough(p, req->peer_id) &&
 	    node_leads(p->opts.node, &term) && term == now.term)
-		read_tell(r, &now, 0);
+		read_complete(r, &now, 0);
 	else
 		read_add(p, r);
 }
@@ -340,12 +341,12 @@ void peer_on_term(struct peer *p, struct transport_req *r)
 	int err = msg_term_decode(r->body, &term);
 
 	if (err) {
-		peer_answer_text(r, err, "");
+		peer_reply_text(r, err, "");
 		return;
 	}
 	tally_buf_init(&body, READ_BODY_MAX);
 	msg_term_encode(node_term(p->opts.node), &body);
-	peer_answer(r, &body);
+	peer_reply(r, &body);
 }
 
 /* --- timeouts */
@@ -359,7 +360,7 @@ static void read_time_out(struct peer *p, int64_t now_ms)
 		if (now_ms - r->since_ms < PEER_CALL_MS)
 			break;
 		list_del(i);
-		read_tell(r, NULL, TALLY_EAGAIN);
+		read_complete(r, NULL, TALLY_EAGAIN);
 	}
 }
 
@@ -378,5 +379,5 @@ void peer_read_stop(struct peer *p)
 {
 	if (p->round)
 		read_end(p->round, TALLY_EAGAIN);
-	read_tell_all(&p->readers, NULL, TALLY_EAGAIN);
+	read_complete_all(&p->readers, NULL, TALLY_EAGAIN);
 }

@@ -14,9 +14,6 @@
 #include "daemon/cluster/peer_priv.h"
 
 enum {
-	STATUS_NS_PER_US = 1000,
-	STATUS_US_PER_MS = 1000,
-	STATUS_NS_PER_MS = 1000000,
 	STATUS_CLOCK_RTT_US =
 	    200000, /* slower responses give no clock sample */
 };
@@ -86,16 +83,16 @@ static void status_fill(struct peer *p, uint64_t to, struct msg_status *m)
 	    .is_diverged = p->is_diverged,
 	    .is_full = v.disk_full,
 	};
-	m->is_copying =
-	    p->opts.copy && snapshot_is_fetching(p->opts.copy, &percent);
+	m->is_copying = p->opts.snapshot &&
+			snapshot_is_fetching(p->opts.snapshot, &percent);
 	m->copy_percent = (uint8_t)(percent > 100 ? 100 : percent);
 	memcpy(m->address, p->advertise, sizeof(m->address));
 	(void)snprintf(m->version, sizeof(m->version), "%s", PACKAGE_VERSION);
 	m->stamp = p->stamp;
-	m->clock_ms = tally_clock_real_ns() / STATUS_NS_PER_MS;
+	m->clock_ms = tally_clock_real_ns() / NS_PER_MS;
 	status_members(p, to, v.is_leader, m);
-	peer_hash_tell(p, m);
-	peer_contact_tell(p, peer_find(p, to), m);
+	peer_hash_report(p, m);
+	peer_contact_report(p, peer_find(p, to), m);
 }
 
 void peer_status_encode(struct peer *p, uint64_t to, struct tally_buf *out)
@@ -115,13 +112,13 @@ static void status_from_leader(
 {
 	bool was_removed = p->is_removed;
 
-	if (m->leader_id != m->id || m->term < p->hub.term ||
+	if (m->leader_id != m->id || m->term < p->leader.term ||
 	    m->term < node_term(p->opts.node))
 		return;
 	pthread_mutex_lock(&p->lock);
-	p->hub = *m;
-	p->hub_ms = now_ms;
-	p->is_removed = !m->has_you && !peer_join_may_ask(p);
+	p->leader = *m;
+	p->leader_ms = now_ms;
+	p->is_removed = !m->has_you && !peer_join_may_retry(p);
 	pthread_mutex_unlock(&p->lock);
 	if (p->is_removed == was_removed)
 		return;
@@ -144,8 +141,8 @@ static void status_set_format(struct peer *p, uint32_t format)
 	pthread_mutex_unlock(&p->lock);
 	tally_log(TALLY_LOG_INFO, "the cluster writes a newer format",
 	    F_U64("format", format), F_END);
-	if (format > CMD_VERSION && !p->is_told_old) {
-		p->is_told_old = true;
+	if (format > CMD_VERSION && !p->has_logged_version) {
+		p->has_logged_version = true;
 		tally_log(TALLY_LOG_ERROR,
 		    "this tallyd is too old for the cluster's log format; "
 		    "install a newer version",
@@ -161,12 +158,12 @@ static void status_clock(
 {
 	if (rtt_us > STATUS_CLOCK_RTT_US)
 		return;
-	e->clock_ms = m->clock_ms + rtt_us / 2 / STATUS_US_PER_MS -
-		      tally_clock_real_ns() / STATUS_NS_PER_MS;
+	e->clock_ms = m->clock_ms + rtt_us / 2 / US_PER_MS -
+		      tally_clock_real_ns() / NS_PER_MS;
 	e->has_clock = true;
 }
 
-void peer_status_heard(
+void peer_status_receive(
     struct peer *p, uint64_t id, const struct msg_status *m, int64_t rtt_us)
 {
 	struct peer_entry *e = m->id == id ? peer_get(p, id) : NULL;
@@ -177,7 +174,7 @@ void peer_status_heard(
 	pthread_mutex_lock(&p->lock);
 	e->status = *m;
 	e->has_status = true;
-	e->heard_ms = now;
+	e->seen_ms = now;
 	if (rtt_us >= 0) {
 		e->rtt_us = rtt_us;
 		status_clock(e, m, rtt_us);
@@ -186,7 +183,7 @@ void peer_status_heard(
 	status_from_leader(p, m, now);
 	status_set_format(p, m->format);
 	peer_hash_compare(p, e);
-	peer_contact_heard(p, m, now);
+	peer_contact_receive(p, m, now);
 }
 
 void peer_on_status(struct peer *p, struct transport_req *r)
@@ -198,18 +195,18 @@ void peer_on_status(struct peer *p, struct transport_req *r)
 	int err = msg_status_decode(r->body, m);
 
 	if (err) {
-		peer_answer_text(r, err, "malformed status message");
+		peer_reply_text(r, err, "malformed status message");
 		free(m);
 		return;
 	}
-	peer_status_heard(p, r->peer_id, m, -1);
+	peer_status_receive(p, r->peer_id, m, -1);
 	peer_full_address(r->from, m->address, address);
 	e = peer_find(p, r->peer_id);
 	if (e && m->id == e->id)
 		peer_set_address(p, e, address, m->stamp);
 	free(m);
 	peer_status_encode(p, r->peer_id, &body);
-	peer_answer(r, &body);
+	peer_reply(r, &body);
 }
 
 static void on_status(int err, struct tally_bytes body, void *arg)
@@ -218,12 +215,12 @@ static void on_status(int err, struct tally_bytes body, void *arg)
 	struct peer *p = c->peer;
 	struct peer_entry *e = peer_find(p, c->id);
 	struct msg_status *m = tally_new(struct msg_status);
-	int64_t rtt = (tally_clock_mono_ns() - c->sent_ns) / STATUS_NS_PER_US;
+	int64_t rtt = (tally_clock_mono_ns() - c->sent_ns) / NS_PER_US;
 
 	if (e)
-		e->is_asking = false;
+		e->is_polling = false;
 	if (e && !p->is_stopped && !err && !msg_status_decode(body, m)) {
-		peer_status_heard(p, c->id, m, rtt);
+		peer_status_receive(p, c->id, m, rtt);
 		if (m->id == c->id) {
 			peer_set_address(p, e, m->address, m->stamp);
 			e->stamp = m->stamp; /* the dialed address works */
@@ -233,10 +230,10 @@ static void on_status(int err, struct tally_bytes body, void *arg)
 	free(c);
 }
 
-static void status_ask(struct peer *p, struct peer_entry *e)
+static void status_poll(struct peer *p, struct peer_entry *e)
 {
 	struct peer_status_call *c = tally_new(struct peer_status_call);
-	struct peer_ask ask = {.id = e->id,
+	struct peer_request request = {.id = e->id,
 	    .type = MSG_STATUS,
 	    .timeout_ms = PEER_CALL_MS,
 	    .cb = on_status,
@@ -244,9 +241,9 @@ static void status_ask(struct peer *p, struct peer_entry *e)
 	struct tally_buf body;
 
 	*c = (struct peer_status_call){p, e->id, tally_clock_mono_ns()};
-	e->is_asking = true;
+	e->is_polling = true;
 	peer_status_encode(p, e->id, &body);
-	peer_call(p, &ask, &body);
+	peer_call(p, &request, &body);
 }
 
 /* --- the peer table */
@@ -281,9 +278,9 @@ static void status_configured(struct peer *p)
  * counters. */
 static bool status_is_forgotten(const struct peer_entry *e, int64_t now_ms)
 {
-	int64_t last = e->heard_ms ? e->heard_ms : e->since_ms;
+	int64_t last = e->seen_ms ? e->seen_ms : e->since_ms;
 
-	return !e->is_member && !e->is_asking && e->terms == 0 &&
+	return !e->is_member && !e->is_polling && e->terms == 0 &&
 	       now_ms - last >= PEER_FORGET_MS;
 }
 
@@ -293,7 +290,7 @@ static void status_forget(struct peer *p, struct peer_entry *e)
 	list_del(&e->node);
 	p->nentries--;
 	pthread_mutex_unlock(&p->lock);
-	transport_set_address(p->opts.link, e->id, NULL);
+	transport_set_address(p->opts.transport, e->id, NULL);
 	free(e);
 }
 
@@ -319,7 +316,7 @@ static void status_agree_format(struct peer *p)
 static void status_lead(struct peer *p)
 {
 	pthread_mutex_lock(&p->lock);
-	p->hub.id = 0;
+	p->leader.id = 0;
 	p->is_removed = false;
 	pthread_mutex_unlock(&p->lock);
 }
@@ -336,8 +333,8 @@ void peer_status_tick(struct peer *p, int64_t now_ms)
 
 		if (status_is_forgotten(e, now_ms))
 			status_forget(p, e);
-		else if (!e->is_asking && (*e->address || e->heard_ms))
-			status_ask(p, e);
+		else if (!e->is_polling && (*e->address || e->seen_ms))
+			status_poll(p, e);
 	}
 	node_view(p->opts.node, &v);
 	if (v.is_leader) {

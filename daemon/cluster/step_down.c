@@ -7,11 +7,11 @@
 #include "daemon/cluster/peer_priv.h"
 
 enum {
-	YIELD_MS = 2000,     /* between tries */
-	YIELD_FULL_MS = 500, /* ignore a disk that is only briefly full */
+	STEP_DOWN_MS = 2000,     /* between tries */
+	STEP_DOWN_FULL_MS = 500, /* ignore a disk that is only briefly full */
 };
 
-static void on_yield(int err, const char *text, void *arg)
+static void on_step_down(int err, const char *text, void *arg)
 {
 	(void)arg;
 	if (err)
@@ -20,19 +20,19 @@ static void on_yield(int err, const char *text, void *arg)
 }
 
 /* Transfer leadership to id, or to the best voter if id is 0. */
-static void yield_to(struct peer *p, uint64_t id, int64_t now_ms)
+static void step_down_to(struct peer *p, uint64_t id, int64_t now_ms)
 {
 	const struct msg_member m = {.verb = MSG_TRANSFER, .id = id};
 
-	if (now_ms - p->yield_ms < YIELD_MS)
+	if (now_ms - p->step_down_ms < STEP_DOWN_MS)
 		return;
-	p->yield_ms = now_ms;
-	peer_member(p, &m, on_yield, p);
+	p->step_down_ms = now_ms;
+	peer_member(p, &m, on_step_down, p);
 }
 
 /* Return the healthy voter with the longest log, or 0. Followers cannot be
  * ready while their leader is not, so readiness is then ignored. */
-static uint64_t yield_heir(
+static uint64_t step_down_successor(
     struct peer *p, const struct node_view *v, int64_t now_ms)
 {
 	const struct peer_entry *best = NULL;
@@ -44,7 +44,7 @@ static uint64_t yield_heir(
 
 		if (!e->is_member || e->role != MSG_ROLE_VOTER ||
 		    e->id == p->opts.id || !e->has_status ||
-		    now_ms - e->heard_ms > PEER_LOST_MS || e->status.is_full ||
+		    now_ms - e->seen_ms > PEER_LOST_MS || e->status.is_full ||
 		    e->status.is_diverged || (v->ready && !e->status.is_ready))
 			continue;
 		if (!best || e->status.last_index > best->status.last_index)
@@ -53,10 +53,10 @@ static uint64_t yield_heir(
 	return best ? best->id : 0;
 }
 
-void peer_yield_tick(struct peer *p, int64_t now_ms)
+void peer_step_down_tick(struct peer *p, int64_t now_ms)
 {
 	struct node_view v;
-	uint64_t heir;
+	uint64_t successor;
 
 	node_view(p->opts.node, &v);
 	if (!v.is_leader || !v.disk_full)
@@ -64,13 +64,13 @@ void peer_yield_tick(struct peer *p, int64_t now_ms)
 	else if (p->full_ms == 0)
 		p->full_ms = now_ms;
 	if (v.is_leader && p->is_diverged)
-		yield_to(p, 0, now_ms);
-	if (p->full_ms == 0 || now_ms - p->full_ms < YIELD_FULL_MS)
+		step_down_to(p, 0, now_ms);
+	if (p->full_ms == 0 || now_ms - p->full_ms < STEP_DOWN_FULL_MS)
 		return;
-	heir = yield_heir(p, &v, now_ms);
-	if (heir == 0 || now_ms - p->yield_ms < YIELD_MS)
+	successor = step_down_successor(p, &v, now_ms);
+	if (successor == 0 || now_ms - p->step_down_ms < STEP_DOWN_MS)
 		return;
 	tally_log(TALLY_LOG_WARN, "the disk is full; transferring leadership",
-	    F_U64("to", heir), F_END);
-	yield_to(p, heir, now_ms);
+	    F_U64("to", successor), F_END);
+	step_down_to(p, successor, now_ms);
 }

@@ -15,7 +15,7 @@
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
 
-enum { SHIM_CONNECT_RETRY_MS = 200, SHIM_TEXT_LEN = 256 };
+enum { ADAPTER_CONNECT_RETRY_MS = 200, ADAPTER_TEXT_LEN = 256 };
 
 int adapter_err(int raft)
 {
@@ -44,7 +44,7 @@ int adapter_err(int raft)
 	}
 }
 
-static _Noreturn void shim_die(struct adapter *s, const char *what)
+static _Noreturn void adapter_die(struct adapter *s, const char *what)
 {
 	tally_log(TALLY_LOG_ERROR,
 	    "the raft log cannot be written; exiting to prevent data loss",
@@ -53,7 +53,7 @@ static _Noreturn void shim_die(struct adapter *s, const char *what)
 	abort();
 }
 
-struct shim_append {
+struct adapter_append {
 	struct raft_io_append req; /* passed to raft_uv */
 	struct adapter *adapter;
 	struct raft_io_append *orig; /* libraft's request */
@@ -63,13 +63,13 @@ struct shim_append {
 
 static void on_append(struct raft_io_append *req, int status)
 {
-	struct shim_append *a = req->data;
+	struct adapter_append *a = req->data;
 	struct adapter *s = a->adapter;
 	struct raft_io_append *orig = a->orig;
 	raft_io_append_cb cb = a->cb;
 
 	if (status && status != RAFT_CANCELED)
-		shim_die(s, "append");
+		adapter_die(s, "append");
 	metrics_observe(METRIC_H_RAFT_APPEND,
 	    (uint64_t)(tally_clock_mono_ns() - a->start_ns));
 	free(a);
@@ -77,11 +77,11 @@ static void on_append(struct raft_io_append *req, int status)
 	s->on_step(s->arg);
 }
 
-static int shim_append(struct raft_io *io, struct raft_io_append *req,
+static int adapter_append(struct raft_io *io, struct raft_io_append *req,
     const struct raft_entry entries[], unsigned n, raft_io_append_cb cb)
 {
 	struct adapter *s = list_of(io, struct adapter, io);
-	struct shim_append *a = tally_new(struct shim_append);
+	struct adapter_append *a = tally_new(struct adapter_append);
 	int rc;
 
 	a->req.data = a;
@@ -99,30 +99,30 @@ static int shim_append(struct raft_io *io, struct raft_io_append *req,
 	metrics_add(METRIC_RAFT_APPENDS, 1);
 	rc = s->append(io, &a->req, entries, n, on_append);
 	if (rc)
-		shim_die(s, "append");
+		adapter_die(s, "append");
 	return rc;
 }
 
-static int shim_set_term(struct raft_io *io, raft_term term)
+static int adapter_set_term(struct raft_io *io, raft_term term)
 {
 	struct adapter *s = list_of(io, struct adapter, io);
 
 	s->on_term(term, s->arg);
 	if (s->set_term(io, term))
-		shim_die(s, "set term");
+		adapter_die(s, "set term");
 	return 0;
 }
 
-static int shim_set_vote(struct raft_io *io, raft_id id)
+static int adapter_set_vote(struct raft_io *io, raft_id id)
 {
 	struct adapter *s = list_of(io, struct adapter, io);
 
 	if (s->set_vote(io, id))
-		shim_die(s, "set vote");
+		adapter_die(s, "set vote");
 	return 0;
 }
 
-static void shim_tick(struct raft_io *io)
+static void adapter_tick(struct raft_io *io)
 {
 	struct adapter *s = list_of(io, struct adapter, io);
 
@@ -131,20 +131,20 @@ static void shim_tick(struct raft_io *io)
 	s->on_tick(s->arg);
 }
 
-static int shim_start(struct raft_io *io, unsigned msecs, raft_io_tick_cb tick,
-    raft_io_recv_cb recv)
+static int adapter_start(struct raft_io *io, unsigned msecs,
+    raft_io_tick_cb tick, raft_io_recv_cb recv)
 {
 	struct adapter *s = list_of(io, struct adapter, io);
 
 	s->tick = tick;
 	s->recv = recv;
-	return s->start(io, msecs, shim_tick, adapter_recv);
+	return s->start(io, msecs, adapter_tick, adapter_recv);
 }
 
 /* libraft 0.22.1 reports some failed disk operations only through its tracer
  * and then continues. These prefixes identify them. Failed segment allocation
  * is not fatal: libraft retries until there is space. */
-static bool shim_is_fatal(const char *msg)
+static bool adapter_is_fatal(const char *msg)
 {
 	static const char *const fatal[] = {"retry failed write",
 	    "prepare segment", "truncate segment", "unlink ",
@@ -162,34 +162,34 @@ static bool shim_is_fatal(const char *msg)
 void adapter_emit(struct raft_tracer *t, int type, const void *info)
 {
 	const struct raft_tracer_info *i = info;
-	char text[SHIM_TEXT_LEN];
+	char text[ADAPTER_TEXT_LEN];
 
 	if (type != RAFT_TRACER_DIAGNOSTIC)
 		return;
 	if (!memccpy(text, i->diagnostic.message, '\0', sizeof(text)))
 		text[sizeof(text) - 1] = '\0';
-	if (shim_is_fatal(text))
-		shim_die(t->impl, text);
+	if (adapter_is_fatal(text))
+		adapter_die(t->impl, text);
 }
 
 int adapter_init(struct adapter *s, struct uv_loop_s *loop, struct raft *raft,
-    const char *dir, struct transport *link, struct tally_errmsg *msg)
+    const char *dir, struct transport *transport, struct tally_errmsg *msg)
 {
 	int rc;
 
 	s->raft = raft;
 	s->loop = loop;
 	s->dir = dir;
-	rc = adapter_net_init(s, link);
+	rc = adapter_net_init(s, transport);
 	if (rc)
 		return tally_fail(msg, rc, "cannot create the Raft event loop");
-	rc = raft_uv_init(&s->io, loop, dir, &s->transport);
+	rc = raft_uv_init(&s->io, loop, dir, &s->network);
 	if (rc)
 		return tally_fail(
 		    msg, adapter_err(rc), "raft log %s: %s", dir, s->io.errmsg);
 	raft_uv_set_auto_recovery(&s->io, false);
 	raft_uv_set_snapshot_compression(&s->io, false);
-	raft_uv_set_connect_retry_delay(&s->io, SHIM_CONNECT_RETRY_MS);
+	raft_uv_set_connect_retry_delay(&s->io, ADAPTER_CONNECT_RETRY_MS);
 	s->tracer =
 	    (struct raft_tracer){.impl = s, .version = 2, .emit = adapter_emit};
 	raft_uv_set_tracer(&s->io, &s->tracer);
@@ -197,10 +197,10 @@ int adapter_init(struct adapter *s, struct uv_loop_s *loop, struct raft *raft,
 	s->start = s->io.start;
 	s->set_term = s->io.set_term;
 	s->set_vote = s->io.set_vote;
-	s->io.append = shim_append;
-	s->io.start = shim_start;
-	s->io.set_term = shim_set_term;
-	s->io.set_vote = shim_set_vote;
+	s->io.append = adapter_append;
+	s->io.start = adapter_start;
+	s->io.set_term = adapter_set_term;
+	s->io.set_vote = adapter_set_vote;
 	adapter_peer_wrap(s);
 	workarounds_wrap(s);
 	return 0;

@@ -34,7 +34,7 @@ struct transport;
 struct adapter_peer {
 	uint64_t id; /* 0 = free */
 	int64_t last_recv_ms;
-	uint64_t told; /* highest commit index sent */
+	uint64_t sent_commit; /* highest commit index sent */
 	uint64_t queued_bytes;
 	uint64_t stream; /* sequence number of its newest inbound stream */
 	bool try_hint;   /* dial the address in the Raft configuration next */
@@ -42,7 +42,7 @@ struct adapter_peer {
 
 struct adapter {
 	struct raft_io io;
-	struct raft_uv_transport transport;
+	struct raft_uv_transport network;
 	struct raft_tracer tracer;
 	struct raft *raft;
 	struct uv_loop_s *loop;
@@ -57,17 +57,17 @@ struct adapter {
 	/* The term is about to be adopted. */
 	void (*on_term)(uint64_t term, void *arg);
 	/* commit_index is about to be sent to another node. */
-	void (*on_tell)(uint64_t commit_index, void *arg);
+	void (*on_announce)(uint64_t commit_index, void *arg);
 	/* Return true if libraft may receive entries or a snapshot that require
 	 * the store to have applied index need. On false the message is
 	 * dropped. */
-	bool (*may_have)(uint64_t from_id, uint64_t need, void *arg);
+	bool (*can_accept)(uint64_t from_id, uint64_t need, void *arg);
 	void *arg;
 
 	struct adapter_peer peers[ADAPTER_PEERS_MAX];
 
 	/* adapter_net.c */
-	struct transport *link;
+	struct transport *transport;
 	raft_uv_accept_cb accept;
 	uint64_t accepted; /* streams so far */
 	uv_async_t wake;
@@ -89,7 +89,7 @@ struct adapter {
 
 	/* workarounds.c */
 	raft_term disk_term;
-	raft_time heard;         /* last message from a leader */
+	raft_time leader_seen;   /* last message from a leader */
 	raft_index loaded_index; /* most recently loaded snapshot */
 	raft_term loaded_term;
 	int (*load)(struct raft_io *io, raft_term *term, raft_id *vote,
@@ -97,15 +97,15 @@ struct adapter {
 	    struct raft_entry *entries[], size_t *n);
 	int (*snapshot_get)(struct raft_io *io,
 	    struct raft_io_snapshot_get *req, raft_io_snapshot_get_cb cb);
-	int (*mended_set_term)(struct raft_io *io, raft_term term);
-	int (*mended_send)(struct raft_io *io, struct raft_io_send *req,
+	int (*wrapped_set_term)(struct raft_io *io, raft_term term);
+	int (*wrapped_send)(struct raft_io *io, struct raft_io_send *req,
 	    const struct raft_message *m, raft_io_send_cb cb);
 };
 
 /* Initialize the adapter for the log in dir, which must outlive it. transport
  * is NULL for a node without peers. Returns 0, or an error described in msg. */
 int adapter_init(struct adapter *s, struct uv_loop_s *loop, struct raft *raft,
-    const char *dir, struct transport *link, struct tally_errmsg *msg);
+    const char *dir, struct transport *transport, struct tally_errmsg *msg);
 
 /* Translate a libraft status to a TALLY_E code. */
 int adapter_err(int raft);
@@ -123,12 +123,12 @@ void adapter_emit(struct raft_tracer *t, int type, const void *info);
 /* Return the monotonic time of the last message from id, or 0. */
 int64_t adapter_last_recv_ms(struct adapter *s, uint64_t id);
 /* Return the highest commit index sent to id since the last reset. */
-uint64_t adapter_told(struct adapter *s, uint64_t id);
-void adapter_forget_told(struct adapter *s);
+uint64_t adapter_sent_commit(struct adapter *s, uint64_t id);
+void adapter_reset_sent_commit(struct adapter *s);
 /* Leader only: send id an empty AppendEntries that commits up to index. The
  * follower must have acknowledged index, and that entry must be of the current
  * term. */
-void adapter_tell(struct adapter *s, uint64_t id, uint64_t index);
+void adapter_announce_commit(struct adapter *s, uint64_t id, uint64_t index);
 
 /* --- workarounds.c */
 
@@ -149,7 +149,7 @@ void workarounds_vote(struct adapter *s, struct raft_message *m);
 
 /* --- adapter_net.c */
 
-int adapter_net_init(struct adapter *s, struct transport *link);
+int adapter_net_init(struct adapter *s, struct transport *transport);
 /* Take ownership of a stream that peer id opened. Any thread. */
 void adapter_net_accept(struct adapter *s, uint64_t id, int fd);
 

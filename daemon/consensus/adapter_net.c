@@ -17,10 +17,10 @@
 #include "base/mem.h"
 #include "daemon/transport/transport.h"
 
-enum { SHIM_SILENT_MS = 10000 }; /* keep dialing a removed node this long */
+enum { ADAPTER_SILENT_MS = 10000 }; /* keep dialing a removed node this long */
 
 /* A stream queued for the Raft thread. */
-struct shim_stream {
+struct adapter_stream {
 	struct list node;
 	struct adapter *adapter;
 	uint64_t id;
@@ -29,7 +29,7 @@ struct shim_stream {
 	raft_uv_connect_cb cb;
 };
 
-static void shim_net_post(struct adapter *s, struct shim_stream *x)
+static void adapter_net_post(struct adapter *s, struct adapter_stream *x)
 {
 	pthread_mutex_lock(&s->lock);
 	list_add_tail(&s->streams, &x->node);
@@ -38,7 +38,7 @@ static void shim_net_post(struct adapter *s, struct shim_stream *x)
 }
 
 /* Return id's address in the Raft configuration, or "". */
-static const char *shim_net_hint(const struct adapter *s, uint64_t id)
+static const char *adapter_net_hint(const struct adapter *s, uint64_t id)
 {
 	const struct raft_configuration *c = &s->raft->configuration;
 
@@ -54,25 +54,25 @@ static const char *shim_net_hint(const struct adapter *s, uint64_t id)
 /* Runs on the peer thread. */
 static void on_opened(int fd_or_err, void *arg)
 {
-	struct shim_stream *x = arg;
+	struct adapter_stream *x = arg;
 
 	x->fd_or_err = fd_or_err;
-	shim_net_post(x->adapter, x);
+	adapter_net_post(x->adapter, x);
 }
 
 void adapter_net_accept(struct adapter *s, uint64_t id, int fd)
 {
-	struct shim_stream *x = tally_new(struct shim_stream);
+	struct adapter_stream *x = tally_new(struct adapter_stream);
 
 	x->adapter = s;
 	x->id = id;
 	x->fd_or_err = fd;
-	shim_net_post(s, x);
+	adapter_net_post(s, x);
 }
 
 /* Wrap fd in a handle that libraft frees. On failure, close fd and return
  * NULL. */
-static uv_stream_t *shim_net_stream(struct adapter *s, int fd)
+static uv_stream_t *adapter_net_stream(struct adapter *s, int fd)
 {
 	uv_pipe_t *pipe = raft_malloc(sizeof(*pipe));
 
@@ -86,7 +86,7 @@ static uv_stream_t *shim_net_stream(struct adapter *s, int fd)
 }
 
 /* Pass the stream's sequence number as its address, to identify old streams. */
-static void shim_net_accepted(
+static void adapter_net_accepted(
     struct adapter *s, uint64_t id, uv_stream_t *stream)
 {
 	struct adapter_peer *p = adapter_peer(s, id);
@@ -96,13 +96,13 @@ static void shim_net_accepted(
 	if (p)
 		p->stream = s->accepted;
 	(void)snprintf(number, sizeof(number), "%" PRIu64, s->accepted);
-	s->accept(&s->transport, id, number, stream);
+	s->accept(&s->network, id, number, stream);
 }
 
-static void shim_net_give(struct adapter *s, const struct shim_stream *x)
+static void adapter_net_give(struct adapter *s, const struct adapter_stream *x)
 {
 	uv_stream_t *stream =
-	    x->fd_or_err < 0 ? NULL : shim_net_stream(s, x->fd_or_err);
+	    x->fd_or_err < 0 ? NULL : adapter_net_stream(s, x->fd_or_err);
 	struct adapter_peer *p;
 
 	if (x->req && (p = adapter_peer(s, x->id)))
@@ -110,7 +110,7 @@ static void shim_net_give(struct adapter *s, const struct shim_stream *x)
 	if (x->req)
 		x->cb(x->req, stream, stream ? 0 : RAFT_NOCONNECTION);
 	else if (stream)
-		shim_net_accepted(s, x->id, stream);
+		adapter_net_accepted(s, x->id, stream);
 }
 
 static void on_streams(uv_async_t *h)
@@ -125,16 +125,17 @@ static void on_streams(uv_async_t *h)
 	list_splice_tail(&streams, &s->streams);
 	pthread_mutex_unlock(&s->lock);
 	for (struct list *i = list_pop(&streams); i; i = list_pop(&streams)) {
-		struct shim_stream *x = list_of(i, struct shim_stream, node);
+		struct adapter_stream *x =
+		    list_of(i, struct adapter_stream, node);
 
-		shim_net_give(s, x);
+		adapter_net_give(s, x);
 		free(x);
 	}
 }
 
 /* --- raft_uv_transport methods */
 
-static int shim_net_start(
+static int adapter_net_start(
     struct raft_uv_transport *t, raft_id id, const char *address)
 {
 	(void)t;
@@ -143,9 +144,9 @@ static int shim_net_start(
 	return 0;
 }
 
-static int shim_net_listen(struct raft_uv_transport *t, raft_uv_accept_cb cb)
+static int adapter_net_listen(struct raft_uv_transport *t, raft_uv_accept_cb cb)
 {
-	struct adapter *s = list_of(t, struct adapter, transport);
+	struct adapter *s = list_of(t, struct adapter, network);
 
 	s->accept = cb;
 	(void)uv_async_send(&s->wake);
@@ -153,7 +154,7 @@ static int shim_net_listen(struct raft_uv_transport *t, raft_uv_accept_cb cb)
 }
 
 /* libraft redials every former peer indefinitely. Skip silent non-members. */
-static bool shim_net_is_gone(struct adapter *s, uint64_t id)
+static bool adapter_net_is_removed(struct adapter *s, uint64_t id)
 {
 	const struct raft_configuration *c = &s->raft->configuration;
 
@@ -161,48 +162,48 @@ static bool shim_net_is_gone(struct adapter *s, uint64_t id)
 		if (c->servers[i].id == id)
 			return false;
 	return tally_clock_mono_ms() - adapter_last_recv_ms(s, id) >
-	       SHIM_SILENT_MS;
+	       ADAPTER_SILENT_MS;
 }
 
-static int shim_net_connect(struct raft_uv_transport *t,
+static int adapter_net_connect(struct raft_uv_transport *t,
     struct raft_uv_connect *req, raft_id id, const char *address,
     raft_uv_connect_cb cb)
 {
-	struct adapter *s = list_of(t, struct adapter, transport);
+	struct adapter *s = list_of(t, struct adapter, network);
 	const struct adapter_peer *p = adapter_peer(s, id);
-	const char *hint = p && p->try_hint ? shim_net_hint(s, id) : "";
-	struct shim_stream *x;
+	const char *hint = p && p->try_hint ? adapter_net_hint(s, id) : "";
+	struct adapter_stream *x;
 
 	(void)address;
-	if (!s->link || shim_net_is_gone(s, id))
+	if (!s->transport || adapter_net_is_removed(s, id))
 		return RAFT_NOCONNECTION;
-	x = tally_new(struct shim_stream);
+	x = tally_new(struct adapter_stream);
 	x->adapter = s;
 	x->id = id;
 	x->req = req;
 	x->cb = cb;
-	transport_open_raft(s->link, id, hint, on_opened, x);
+	transport_open_raft(s->transport, id, hint, on_opened, x);
 	return 0;
 }
 
-static void shim_net_close(
+static void adapter_net_close(
     struct raft_uv_transport *t, raft_uv_transport_close_cb cb)
 {
 	if (cb)
 		cb(t);
 }
 
-int adapter_net_init(struct adapter *s, struct transport *link)
+int adapter_net_init(struct adapter *s, struct transport *transport)
 {
-	s->link = link;
+	s->transport = transport;
 	list_init(&s->streams);
 	(void)pthread_mutex_init(&s->lock, NULL);
-	s->transport = (struct raft_uv_transport){
+	s->network = (struct raft_uv_transport){
 	    .version = 1,
-	    .init = shim_net_start,
-	    .listen = shim_net_listen,
-	    .connect = shim_net_connect,
-	    .close = shim_net_close,
+	    .init = adapter_net_start,
+	    .listen = adapter_net_listen,
+	    .connect = adapter_net_connect,
+	    .close = adapter_net_close,
 	};
 	if (uv_async_init(s->loop, &s->wake, on_streams))
 		return TALLY_ENOMEM;

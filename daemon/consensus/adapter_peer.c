@@ -19,9 +19,9 @@
 
 /* Placeholder for every peer: raft_uv reconnects whenever an address
  * changes. */
-static const char shim_address[] = "peer";
+static const char adapter_address[] = "peer";
 
-static struct adapter_peer *shim_find(struct adapter *s, uint64_t id)
+static struct adapter_peer *adapter_find(struct adapter *s, uint64_t id)
 {
 	for (size_t i = 0; i < ADAPTER_PEERS_MAX; i++)
 		if (s->peers[i].id == id)
@@ -31,7 +31,7 @@ static struct adapter_peer *shim_find(struct adapter *s, uint64_t id)
 
 struct adapter_peer *adapter_peer(struct adapter *s, uint64_t id)
 {
-	struct adapter_peer *p = shim_find(s, id);
+	struct adapter_peer *p = adapter_find(s, id);
 	struct adapter_peer *old = NULL;
 
 	if (p)
@@ -53,27 +53,27 @@ struct adapter_peer *adapter_peer(struct adapter *s, uint64_t id)
 
 int64_t adapter_last_recv_ms(struct adapter *s, uint64_t id)
 {
-	const struct adapter_peer *p = shim_find(s, id);
+	const struct adapter_peer *p = adapter_find(s, id);
 
 	return p ? p->last_recv_ms : 0;
 }
 
-uint64_t adapter_told(struct adapter *s, uint64_t id)
+uint64_t adapter_sent_commit(struct adapter *s, uint64_t id)
 {
-	const struct adapter_peer *p = shim_find(s, id);
+	const struct adapter_peer *p = adapter_find(s, id);
 
-	return p ? p->told : 0;
+	return p ? p->sent_commit : 0;
 }
 
-void adapter_forget_told(struct adapter *s)
+void adapter_reset_sent_commit(struct adapter *s)
 {
 	for (size_t i = 0; i < ADAPTER_PEERS_MAX; i++)
-		s->peers[i].told = 0;
+		s->peers[i].sent_commit = 0;
 }
 
 /* --- sending */
 
-struct shim_send {
+struct adapter_send {
 	struct raft_io_send req; /* passed to raft_uv */
 	struct adapter *adapter;
 	struct raft_io_send *orig; /* libraft's request, or NULL */
@@ -84,8 +84,8 @@ struct shim_send {
 
 static void on_sent(struct raft_io_send *req, int status)
 {
-	struct shim_send *x = req->data;
-	struct adapter_peer *p = shim_find(x->adapter, x->id);
+	struct adapter_send *x = req->data;
+	struct adapter_peer *p = adapter_find(x->adapter, x->id);
 
 	if (p)
 		p->queued_bytes -= x->bytes;
@@ -94,24 +94,24 @@ static void on_sent(struct raft_io_send *req, int status)
 	free(x);
 }
 
-static void shim_note_told(
+static void adapter_record_commit(
     struct adapter_peer *p, const struct raft_append_entries *a)
 {
 	uint64_t last = a->prev_log_index + a->n_entries;
 
 	if (last > a->leader_commit)
 		last = a->leader_commit;
-	if (p && last > p->told)
-		p->told = last;
+	if (p && last > p->sent_commit)
+		p->sent_commit = last;
 }
 
 /* libraft queues retransmissions without limit for a peer that does not read.
  * Drop messages beyond ADAPTER_QUEUE_MAX. */
-static int shim_send_entries(struct adapter *s, struct raft_io_send *req,
+static int adapter_send_entries(struct adapter *s, struct raft_io_send *req,
     const struct raft_message *m, raft_io_send_cb cb)
 {
 	struct adapter_peer *p = adapter_peer(s, m->server_id);
-	struct shim_send *x;
+	struct adapter_send *x;
 	uint64_t bytes = 0;
 	int rc;
 
@@ -127,8 +127,8 @@ static int shim_send_entries(struct adapter *s, struct raft_io_send *req,
 		cb(req, RAFT_NOCONNECTION);
 		return 0;
 	}
-	x = tally_new(struct shim_send);
-	*x = (struct shim_send){.adapter = s,
+	x = tally_new(struct adapter_send);
+	*x = (struct adapter_send){.adapter = s,
 	    .orig = req,
 	    .cb = cb,
 	    .id = m->server_id,
@@ -138,7 +138,7 @@ static int shim_send_entries(struct adapter *s, struct raft_io_send *req,
 	p->queued_bytes += bytes;
 	rc = s->send(&s->io, &x->req, m, on_sent);
 	if (rc == 0) {
-		shim_note_told(p, &m->append_entries);
+		adapter_record_commit(p, &m->append_entries);
 		return 0;
 	}
 	/* libraft double-frees after a synchronous failure, so use the
@@ -152,7 +152,7 @@ static int shim_send_entries(struct adapter *s, struct raft_io_send *req,
 /* raft_uv never reads from outbound streams, so the first write after a peer
  * restarts is lost. Resend election messages once instead of waiting for
  * another election timeout. */
-struct shim_vote {
+struct adapter_vote {
 	struct raft_io_send req;
 	struct adapter *adapter;
 	struct raft_io_send *orig;
@@ -163,7 +163,7 @@ struct shim_vote {
 
 static void on_vote_sent(struct raft_io_send *req, int status)
 {
-	struct shim_vote *v = req->data;
+	struct adapter_vote *v = req->data;
 	struct adapter *s = v->adapter;
 
 	/* raft_uv accepts no messages while closing. */
@@ -176,13 +176,14 @@ static void on_vote_sent(struct raft_io_send *req, int status)
 	free(v);
 }
 
-static int shim_send_vote(struct adapter *s, struct raft_io_send *req,
+static int adapter_send_vote(struct adapter *s, struct raft_io_send *req,
     const struct raft_message *m, raft_io_send_cb cb)
 {
-	struct shim_vote *v = tally_new(struct shim_vote);
+	struct adapter_vote *v = tally_new(struct adapter_vote);
 	int rc;
 
-	*v = (struct shim_vote){.adapter = s, .orig = req, .cb = cb, .m = *m};
+	*v =
+	    (struct adapter_vote){.adapter = s, .orig = req, .cb = cb, .m = *m};
 	v->req.data = v;
 	rc = s->send(&s->io, &v->req, m, on_vote_sent);
 	if (rc)
@@ -190,30 +191,31 @@ static int shim_send_vote(struct adapter *s, struct raft_io_send *req,
 	return rc;
 }
 
-static int shim_send(struct raft_io *io, struct raft_io_send *req,
+static int adapter_send(struct raft_io *io, struct raft_io_send *req,
     const struct raft_message *m, raft_io_send_cb cb)
 {
 	struct adapter *s = list_of(io, struct adapter, io);
 	struct raft_message to = *m;
 
-	to.server_address = shim_address;
+	to.server_address = adapter_address;
 	if (m->type == RAFT_REQUEST_VOTE || m->type == RAFT_REQUEST_VOTE_RESULT)
-		return shim_send_vote(s, req, &to, cb);
+		return adapter_send_vote(s, req, &to, cb);
 	if (m->type == RAFT_APPEND_ENTRIES)
-		s->on_tell(m->append_entries.leader_commit, s->arg);
+		s->on_announce(m->append_entries.leader_commit, s->arg);
 	if (m->type == RAFT_APPEND_ENTRIES && m->append_entries.n_entries)
-		return shim_send_entries(s, req, &to, cb);
+		return adapter_send_entries(s, req, &to, cb);
 	if (m->type == RAFT_APPEND_ENTRIES)
-		shim_note_told(shim_find(s, m->server_id), &m->append_entries);
+		adapter_record_commit(
+		    adapter_find(s, m->server_id), &m->append_entries);
 	return s->send(io, req, &to, cb);
 }
 
-void adapter_tell(struct adapter *s, uint64_t id, uint64_t index)
+void adapter_announce_commit(struct adapter *s, uint64_t id, uint64_t index)
 {
 	struct raft_message m = {.type = RAFT_APPEND_ENTRIES,
 	    .server_id = id,
-	    .server_address = shim_address};
-	struct shim_send *x = tally_new(struct shim_send);
+	    .server_address = adapter_address};
+	struct adapter_send *x = tally_new(struct adapter_send);
 
 	m.append_entries =
 	    (struct raft_append_entries){.term = raft_current_term(s->raft),
@@ -223,15 +225,15 @@ void adapter_tell(struct adapter *s, uint64_t id, uint64_t index)
 	x->adapter = s;
 	x->id = id;
 	x->req.data = x;
-	s->on_tell(m.append_entries.leader_commit, s->arg);
-	shim_note_told(adapter_peer(s, id), &m.append_entries);
+	s->on_announce(m.append_entries.leader_commit, s->arg);
+	adapter_record_commit(adapter_peer(s, id), &m.append_entries);
 	if (s->send(&s->io, &x->req, &m, on_sent))
 		free(x);
 }
 
 /* --- receiving */
 
-static void shim_drop(struct raft_message *m)
+static void adapter_drop(struct raft_message *m)
 {
 	if (m->type == RAFT_INSTALL_SNAPSHOT) {
 		raft_configuration_close(&m->install_snapshot.conf);
@@ -244,7 +246,7 @@ static void shim_drop(struct raft_message *m)
 }
 
 /* Copy entries [from, to) of m into a message that owns its memory. */
-static struct raft_message shim_piece(
+static struct raft_message adapter_piece(
     const struct raft_message *m, unsigned from, unsigned to)
 {
 	const struct raft_append_entries *a = &m->append_entries;
@@ -276,7 +278,7 @@ static struct raft_message shim_piece(
 	return piece;
 }
 
-static void shim_recv_entries(struct adapter *s, struct raft_message *m)
+static void adapter_recv_entries(struct adapter *s, struct raft_message *m)
 {
 	struct raft_append_entries *a = &m->append_entries;
 	unsigned from = workarounds_entries(s->raft, a);
@@ -286,7 +288,7 @@ static void shim_recv_entries(struct adapter *s, struct raft_message *m)
 	for (unsigned i = from; i < a->n_entries; i++) {
 		if (a->entries[i].type != RAFT_CHANGE)
 			continue;
-		piece = shim_piece(m, from, i);
+		piece = adapter_piece(m, from, i);
 		s->recv(&s->io, &piece);
 		from = i;
 		is_cut = true;
@@ -295,16 +297,16 @@ static void shim_recv_entries(struct adapter *s, struct raft_message *m)
 		s->recv(&s->io, m);
 		return;
 	}
-	piece = shim_piece(m, from, a->n_entries);
+	piece = adapter_piece(m, from, a->n_entries);
 	s->recv(&s->io, &piece);
-	shim_drop(m);
+	adapter_drop(m);
 }
 
-static bool shim_wants(struct adapter *s, const struct raft_message *m)
+static bool adapter_wants(struct adapter *s, const struct raft_message *m)
 {
 	if (m->type == RAFT_APPEND_ENTRIES)
 		return !m->append_entries.n_entries ||
-		       s->may_have(m->server_id, 1, s->arg);
+		       s->can_accept(m->server_id, 1, s->arg);
 	if (m->type != RAFT_INSTALL_SNAPSHOT)
 		return true;
 	/* libraft 0.22.1 dereferences NULL if a snapshot arrives while it is
@@ -312,13 +314,13 @@ static bool shim_wants(struct adapter *s, const struct raft_message *m)
 	 * resend. */
 	return !s->raft->legacy.snapshot_taking &&
 	       !s->raft->snapshot.installing &&
-	       s->may_have(
+	       s->can_accept(
 		   m->server_id, m->install_snapshot.last_index, s->arg);
 }
 
 /* libraft assumes ordered delivery: an old rejection would reset a follower's
  * progress. Drop messages from a stream that has been superseded. */
-static bool shim_is_late(
+static bool adapter_is_late(
     const struct adapter_peer *p, const struct raft_message *m)
 {
 	return p && p->stream && m->server_address &&
@@ -330,20 +332,20 @@ void adapter_recv(struct raft_io *io, struct raft_message *m)
 	struct adapter *s = list_of(io, struct adapter, io);
 	struct adapter_peer *p = adapter_peer(s, m->server_id);
 
-	if (shim_is_late(p, m)) {
-		shim_drop(m);
+	if (adapter_is_late(p, m)) {
+		adapter_drop(m);
 		return;
 	}
 	if (p)
 		p->last_recv_ms = tally_clock_mono_ms();
 	if (m->type == RAFT_APPEND_ENTRIES || m->type == RAFT_INSTALL_SNAPSHOT)
-		s->heard = io->time(io);
-	if (!shim_wants(s, m))
-		shim_drop(m);
+		s->leader_seen = io->time(io);
+	if (!adapter_wants(s, m))
+		adapter_drop(m);
 	else if (m->type == RAFT_REQUEST_VOTE)
 		workarounds_vote(s, m);
 	else if (m->type == RAFT_APPEND_ENTRIES)
-		shim_recv_entries(s, m);
+		adapter_recv_entries(s, m);
 	else
 		s->recv(io, m);
 	s->on_step(s->arg);
@@ -352,5 +354,5 @@ void adapter_recv(struct raft_io *io, struct raft_message *m)
 void adapter_peer_wrap(struct adapter *s)
 {
 	s->send = s->io.send;
-	s->io.send = shim_send;
+	s->io.send = adapter_send;
 }

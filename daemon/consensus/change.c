@@ -42,9 +42,9 @@ static void node_op_end(struct node_op *op, int err, const char *text)
 	free(op);
 }
 
-static void node_op_say(struct node_op *op, int err, const char *fmt, ...)
+static void node_op_endf(struct node_op *op, int err, const char *fmt, ...)
     TALLY_PRINTF(3, 4);
-static void node_op_say(struct node_op *op, int err, const char *fmt, ...)
+static void node_op_endf(struct node_op *op, int err, const char *fmt, ...)
 {
 	char text[MSG_TEXT_MAX + 1];
 	va_list ap;
@@ -69,7 +69,7 @@ static void on_changed(struct raft_change *req, int status)
 	if (status == 0)
 		node_op_end(op, 0, op->done);
 	else if (status == RAFT_NOCONNECTION)
-		node_op_say(op, TALLY_EAGAIN,
+		node_op_endf(op, TALLY_EAGAIN,
 		    "node %" PRIu64
 		    " does not keep up with the log and was not promoted; try "
 		    "again when it has caught up",
@@ -122,7 +122,7 @@ static void node_op_begun(struct node_op *op, int rc)
 			    "the log is allocating space; try again");
 		return;
 	default:
-		node_op_say(
+		node_op_endf(
 		    op, adapter_err(rc), "membership: %s", raft_strerror(rc));
 	}
 }
@@ -130,7 +130,7 @@ static void node_op_begun(struct node_op *op, int rc)
 /* --- leadership */
 
 /* Return the reachable voter with the longest log, or 0. */
-static uint64_t node_best_heir(struct node *n)
+static uint64_t node_best_successor(struct node *n)
 {
 	const struct raft_configuration *c = &n->raft.configuration;
 	uint64_t best = 0, best_match = 0;
@@ -140,7 +140,7 @@ static uint64_t node_best_heir(struct node *n)
 		uint64_t id = c->servers[i].id;
 
 		if (id == n->opts.id || c->servers[i].role != RAFT_VOTER ||
-		    !node_is_heard(n, id) ||
+		    !node_is_reachable(n, id) ||
 		    raft_match_index(&n->raft, id, &match))
 			continue;
 		if (!best || match > best_match) {
@@ -175,14 +175,14 @@ static void on_transferred(struct raft_transfer *req)
 	if (!op || op->c.m.verb != MSG_TRANSFER)
 		return;
 	if (leader == n->transfer_id)
-		node_op_say(op, 0, "node %" PRIu64 " leads", n->transfer_id);
+		node_op_endf(op, 0, "node %" PRIu64 " leads", n->transfer_id);
 	else if (leader == n->opts.id)
-		node_op_say(op, TALLY_EAGAIN,
+		node_op_endf(op, TALLY_EAGAIN,
 		    "node %" PRIu64 " did not take over in time, this node "
 		    "still leads: try again",
 		    n->transfer_id);
 	else
-		node_op_say(op, TALLY_EAGAIN,
+		node_op_endf(op, TALLY_EAGAIN,
 		    "node %" PRIu64 " did not take over, node %" PRIu64
 		    " leads now",
 		    n->transfer_id, (uint64_t)leader);
@@ -205,25 +205,25 @@ static int node_hand_over(struct node *n, uint64_t id)
 
 static void node_transfer(struct node *n, struct node_op *op)
 {
-	uint64_t id = op->c.m.id ? op->c.m.id : node_best_heir(n);
+	uint64_t id = op->c.m.id ? op->c.m.id : node_best_successor(n);
 	int role = node_role_of(n, id);
 
 	if (id == n->opts.id)
-		node_op_say(
+		node_op_endf(
 		    op, 0, "node %" PRIu64 " is already the leader", id);
 	else if (!id)
 		node_op_end(op, TALLY_EMEMBER,
 		    "there is no other voter that can be reached");
 	else if (role < 0)
-		node_op_say(op, TALLY_ENOTFOUND,
+		node_op_endf(op, TALLY_ENOTFOUND,
 		    "there is no member with id %" PRIu64, id);
 	else if (role != RAFT_VOTER)
-		node_op_say(op, TALLY_EMEMBER,
+		node_op_endf(op, TALLY_EMEMBER,
 		    "node %" PRIu64 " is a %s: only a voter can lead, promote "
 		    "it first",
 		    id, msg_role_name((enum msg_role)role));
-	else if (!node_is_heard(n, id))
-		node_op_say(op, TALLY_EMEMBER,
+	else if (!node_is_reachable(n, id))
+		node_op_endf(op, TALLY_EMEMBER,
 		    "node %" PRIu64
 		    " cannot be reached and cannot become leader",
 		    id);
@@ -240,7 +240,7 @@ struct node_quorum {
 
 /* Use a strict liveness test: a false positive can cost the quorum, while a
  * false negative only costs a retry. */
-static bool node_is_here(struct node *n, uint64_t id)
+static bool node_is_responsive(struct node *n, uint64_t id)
 {
 	int64_t last = adapter_last_recv_ms(&n->adapter, id);
 
@@ -250,7 +250,7 @@ static bool node_is_here(struct node *n, uint64_t id)
 
 /* Return true if id has the committed configuration. A node unaware of its
  * promotion does not campaign, and cannot learn of it without a leader. */
-static bool node_is_told(struct node *n, uint64_t id)
+static bool node_has_configuration(struct node *n, uint64_t id)
 {
 	raft_index match;
 
@@ -286,8 +286,9 @@ static struct node_quorum node_quorum_with(
 			q.here++;
 		else if (op->proof_index)
 			q.here += node_has_proof(n, op, s->id);
-		else if (node_is_here(n, s->id))
-			q.here += s->id == id || node_is_told(n, s->id);
+		else if (node_is_responsive(n, s->id))
+			q.here +=
+			    s->id == id || node_has_configuration(n, s->id);
 	}
 	return q;
 }
@@ -300,7 +301,7 @@ static bool node_keeps_quorum(struct node *n, struct node_op *op, bool votes)
 	unsigned need = q.voters / 2 + 1;
 
 	if (!q.voters) {
-		node_op_say(op, TALLY_EMEMBER,
+		node_op_endf(op, TALLY_EMEMBER,
 		    "node %" PRIu64 " is the last voter: promote another one "
 		    "first",
 		    op->c.m.id);
@@ -313,7 +314,7 @@ static bool node_keeps_quorum(struct node *n, struct node_op *op, bool votes)
 		n->op = op;
 		return false;
 	}
-	node_op_say(op, TALLY_EMEMBER,
+	node_op_endf(op, TALLY_EMEMBER,
 	    "the cluster would lose its quorum: of %u voters, %u are needed "
 	    "and only %u can be reached; restart or remove the unreachable "
 	    "ones first",
@@ -346,19 +347,19 @@ static void node_add(struct node *n, struct node_op *op)
 		return;
 	}
 	if (role == RAFT_SPARE) {
-		node_op_say(
+		node_op_endf(
 		    op, 0, "node %" PRIu64 " is already a spare", m->id);
 		return;
 	}
 	if (role >= 0) {
-		node_op_say(op, TALLY_EMEMBER,
+		node_op_endf(op, TALLY_EMEMBER,
 		    "node %" PRIu64 " is already a %s; a node that lost its "
-				    "data must join under a new id",
+		    "data must join under a new id",
 		    m->id, msg_role_name((enum msg_role)role));
 		return;
 	}
 	if (n->raft.configuration.n >= MSG_MEMBERS_MAX) {
-		node_op_say(op, TALLY_EMEMBER,
+		node_op_endf(op, TALLY_EMEMBER,
 		    "a cluster has at most %d members: remove one first",
 		    MSG_MEMBERS_MAX);
 		return;
@@ -374,22 +375,22 @@ static void node_add(struct node *n, struct node_op *op)
  * client retries. Returns true if op was ended or deferred. */
 static bool node_is_leaving(struct node *n, struct node_op *op)
 {
-	uint64_t heir = node_best_heir(n);
+	uint64_t successor = node_best_successor(n);
 
 	if (op->c.m.id != n->opts.id)
 		return false;
 	if (!node_keeps_quorum(
 		n, op, false)) /* the next leader would refuse too */
 		return true;
-	if (heir && node_hand_over(n, heir) == 0)
-		node_op_say(op, TALLY_EBUSY,
+	if (successor && node_hand_over(n, successor) == 0)
+		node_op_endf(op, TALLY_EBUSY,
 		    "node %" PRIu64 " is the leader and is transferring "
-				    "leadership to node %" PRIu64 "; try again",
-		    op->c.m.id, heir);
+		    "leadership to node %" PRIu64 "; try again",
+		    op->c.m.id, successor);
 	else
-		node_op_say(op, TALLY_EMEMBER,
+		node_op_endf(op, TALLY_EMEMBER,
 		    "node %" PRIu64 " is the leader, and no other voter can be "
-				    "reached to take over",
+		    "reached to take over",
 		    op->c.m.id);
 	return true;
 }
@@ -421,7 +422,7 @@ static void node_prove(struct node *n, struct node_op *op)
 
 /* Return true if op's target may lose its vote now. Otherwise op has been ended
  * or deferred. */
-static bool node_lets_go(struct node *n, struct node_op *op)
+static bool node_may_drop_voter(struct node *n, struct node_op *op)
 {
 	if (node_is_leaving(n, op) || !node_keeps_quorum(n, op, false))
 		return false;
@@ -435,7 +436,7 @@ static bool node_lets_go(struct node *n, struct node_op *op)
  * section 4.2.1), which never happens if clients write faster than it catches
  * up. Admit one new entry for every two that it receives. Delays are bounded,
  * and stop if the standby is silent or makes no progress. */
-bool node_is_ahead(struct node *n)
+bool node_is_throttled(struct node *n)
 {
 	int64_t now = tally_clock_mono_ms();
 	struct node_op *op = n->op;
@@ -443,7 +444,7 @@ bool node_is_ahead(struct node *n)
 	raft_index match;
 
 	if (!op || !n->raft.leader_state.promotee_id ||
-	    !node_is_heard(n, op->c.m.id) ||
+	    !node_is_reachable(n, op->c.m.id) ||
 	    raft_match_index(&n->raft, op->c.m.id, &match))
 		return false;
 	lag = raft_last_index(&n->raft) - match;
@@ -465,13 +466,13 @@ static void node_promote(struct node *n, struct node_op *op)
 {
 	uint64_t id = op->c.m.id;
 
-	if (!node_is_heard(n, id) && !op->c.m.force) {
-		node_op_say(op, TALLY_EMEMBER,
+	if (!node_is_reachable(n, id) && !op->c.m.force) {
+		node_op_endf(op, TALLY_EMEMBER,
 		    node_role_of(n, id) == RAFT_SPARE
 			? "node %" PRIu64 " is a spare and receives no log; "
-					  "make it a standby first"
+			  "make it a standby first"
 			: "node %" PRIu64 " cannot be reached; promoting it "
-					  "would endanger the quorum",
+			  "would endanger the quorum",
 		    id);
 		return;
 	}
@@ -487,7 +488,7 @@ static void node_assign(struct node *n, struct node_op *op)
 	int old = node_role_of(n, id);
 
 	if (old == role) {
-		node_op_say(op, 0, "node %" PRIu64 " is already a %s", id,
+		node_op_endf(op, 0, "node %" PRIu64 " is already a %s", id,
 		    msg_role_name((enum msg_role)role));
 		return;
 	}
@@ -498,7 +499,7 @@ static void node_assign(struct node *n, struct node_op *op)
 		node_promote(n, op);
 		return;
 	}
-	if (old == RAFT_VOTER && !node_lets_go(n, op))
+	if (old == RAFT_VOTER && !node_may_drop_voter(n, op))
 		return;
 	node_op_begun(
 	    op, raft_assign(&n->raft, &op->change, id, role, on_changed));
@@ -508,7 +509,7 @@ static void node_remove(struct node *n, struct node_op *op)
 {
 	uint64_t id = op->c.m.id;
 
-	if (node_role_of(n, id) == RAFT_VOTER && !node_lets_go(n, op))
+	if (node_role_of(n, id) == RAFT_VOTER && !node_may_drop_voter(n, op))
 		return;
 	(void)snprintf(
 	    op->done, sizeof(op->done), "node %" PRIu64 " removed", op->c.m.id);
@@ -535,7 +536,7 @@ static void node_op_run(struct node *n, struct node_op *op)
 	}
 	if ((m->verb == MSG_ASSIGN || m->verb == MSG_REMOVE) &&
 	    node_role_of(n, m->id) < 0) {
-		node_op_say(op, TALLY_ENOTFOUND,
+		node_op_endf(op, TALLY_ENOTFOUND,
 		    "there is no member with id %" PRIu64, m->id);
 		return;
 	}
@@ -564,7 +565,7 @@ void node_retry_op(struct node *n)
 	    tally_clock_mono_ms() >= op->until_ms) {
 		/* libraft reports only once a leader exists, which may never
 		 * happen. */
-		node_op_say(op, TALLY_EAGAIN,
+		node_op_endf(op, TALLY_EAGAIN,
 		    "node %" PRIu64
 		    " did not take over in time and there is no leader; check "
 		    "that a majority is running",
@@ -620,13 +621,13 @@ static void node_run_leave(struct node *n, struct node_task *t)
 	struct node_leave_task *l =
 	    list_of(&t->node, struct node_leave_task, task.node);
 	bool is_leader = raft_state(&n->raft) == RAFT_LEADER;
-	uint64_t heir = is_leader ? node_best_heir(n) : 0;
+	uint64_t successor = is_leader ? node_best_successor(n) : 0;
 
 	node_leave_end(n); /* complete any earlier request */
 	n->on_left = l->cb;
 	n->left_arg = l->arg;
 	free(l);
-	if (!heir || (!n->transfer_busy && node_hand_over(n, heir))) {
+	if (!successor || (!n->transfer_busy && node_hand_over(n, successor))) {
 		node_leave_end(n);
 		return;
 	}

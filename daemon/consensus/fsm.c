@@ -26,7 +26,8 @@ enum {
 	NODE_FLUSH_LONG_MS = 4000,    /* last resort; below NODE_WAIT_MS */
 	NODE_FLUSH_LONG_GAP_MS = 60000,
 	NODE_LOG_FAR = 4, /* multiple of the log limit that forces a flush */
-	NODE_BEHIND_BYTES = 64 << 20, /* apply backlog that refuses entries */
+	NODE_APPLY_QUEUE_BYTES = 64
+				 << 20, /* apply backlog that refuses entries */
 };
 
 static int on_apply(
@@ -293,13 +294,14 @@ static int on_restore(struct raft_fsm *fsm, struct raft_buffer *buf)
  * descriptor that is ahead of the store. Drop such messages until a snapshot
  * has been fetched, and drop entries while the apply queue is full. The leader
  * resends them. */
-bool node_may_have(uint64_t from_id, uint64_t need, void *arg)
+bool node_can_accept(uint64_t from_id, uint64_t need, void *arg)
 {
 	struct node *n = arg;
 
-	if (n->applied >= need || !n->opts.on_behind)
-		return apply_queue_bytes(n->opts.apply) < NODE_BEHIND_BYTES;
-	n->opts.on_behind(from_id, need, n->opts.peer_arg);
+	if (n->applied >= need || !n->opts.on_need_snapshot)
+		return apply_queue_bytes(n->opts.apply) <
+		       NODE_APPLY_QUEUE_BYTES;
+	n->opts.on_need_snapshot(from_id, need, n->opts.peer_arg);
 	return false;
 }
 

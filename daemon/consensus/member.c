@@ -177,7 +177,7 @@ bool node_is_followed(struct node *n)
 
 /* --- commit announcements */
 
-bool node_is_heard(struct node *n, uint64_t id)
+bool node_is_reachable(struct node *n, uint64_t id)
 {
 	int64_t last = adapter_last_recv_ms(&n->adapter, id);
 
@@ -185,7 +185,7 @@ bool node_is_heard(struct node *n, uint64_t id)
 			   2 * (int64_t)n->opts.election_timeout_ms;
 }
 
-bool node_tell(struct node *n, bool now)
+bool node_announce_commit(struct node *n, bool now)
 {
 	const struct raft_configuration *c = &n->raft.configuration;
 	uint64_t commit = raft_commit_index(&n->raft);
@@ -205,12 +205,12 @@ bool node_tell(struct node *n, bool now)
 		/* Only entries from the barrier onward are known to be of this
 		 * term. */
 		if (index < n->barrier_index ||
-		    index <= adapter_told(&n->adapter, id) ||
-		    !node_is_heard(n, id))
+		    index <= adapter_sent_commit(&n->adapter, id) ||
+		    !node_is_reachable(n, id))
 			continue;
 		is_any = true;
 		if (now)
-			adapter_tell(&n->adapter, id, index);
+			adapter_announce_commit(&n->adapter, id, index);
 	}
 	return is_any;
 }

@@ -90,7 +90,7 @@ static void node_on_elected(struct node *n)
 	metrics_add(METRIC_RAFT_ELECTIONS, 1);
 	n->barrier_index = n->barrier.index;
 	n->lead_term = raft_current_term(&n->raft);
-	adapter_forget_told(&n->adapter);
+	adapter_reset_sent_commit(&n->adapter);
 }
 
 static void node_on_ready(struct node *n)
@@ -157,15 +157,16 @@ static void node_check_leader(struct node *n)
 	n->opts.on_state(n->opts.arg);
 }
 
-static void on_tell(uv_timer_t *h)
+static void on_announce(uv_timer_t *h)
 {
 	struct node *n = h->data;
 
 	/* The next entry will carry the commit index. */
-	if (n->ninflight && tally_clock_mono_ms() - n->submit_ms < NODE_TELL_MS)
-		(void)uv_timer_start(h, on_tell, NODE_TELL_MS, 0);
+	if (n->ninflight &&
+	    tally_clock_mono_ms() - n->submit_ms < NODE_ANNOUNCE_MS)
+		(void)uv_timer_start(h, on_announce, NODE_ANNOUNCE_MS, 0);
 	else
-		(void)node_tell(n, true);
+		(void)node_announce_commit(n, true);
 }
 
 static void node_step(void *arg)
@@ -181,8 +182,10 @@ static void node_step(void *arg)
 	node_check_leader(n);
 	if (conf != n->conf_index)
 		node_publish_members(n);
-	if (!uv_is_active((uv_handle_t *)&n->tell_timer) && node_tell(n, false))
-		(void)uv_timer_start(&n->tell_timer, on_tell, NODE_TELL_MS, 0);
+	if (!uv_is_active((uv_handle_t *)&n->announce_timer) &&
+	    node_announce_commit(n, false))
+		(void)uv_timer_start(
+		    &n->announce_timer, on_announce, NODE_ANNOUNCE_MS, 0);
 	node_retry_op(n);
 	node_pump(n);
 }
@@ -196,7 +199,7 @@ static void node_on_term(uint64_t term, void *arg)
 }
 
 /* A read index must cover everything a follower may apply (read_index.c). */
-static void node_on_tell(uint64_t commit_index, void *arg)
+static void node_on_announce(uint64_t commit_index, void *arg)
 {
 	struct node *n = arg;
 
@@ -208,7 +211,7 @@ static void node_on_tell(uint64_t commit_index, void *arg)
 
 /* Sample disk usage. Returns false if the log changed size during the
  * sample. */
-static bool node_look_at_disk(
+static bool node_sample_disk(
     struct node *n, bool may_make, struct disk_space_now *out)
 {
 	out->log = 0;
@@ -230,11 +233,11 @@ static void node_check_space(struct node *n)
 	now.reusable = v.reusable_bytes;
 	/* Do not recreate the reserve while the apply thread needs its
 	 * space. */
-	if (node_look_at_disk(n, !v.stalled, &now))
+	if (node_sample_disk(n, !v.stalled, &now))
 		disk_space_update(&n->space, n->opts.min_free_bytes, &now);
 	atomic_store(&n->disk_free, now.free);
-	atomic_store(
-	    &n->disk_full, n->space.is_full || v.stalled || node_lacks_room(n));
+	atomic_store(&n->disk_full,
+	    n->space.is_full || v.stalled || node_log_is_full(n));
 	atomic_store(&n->store_full, v.store_bytes >= n->opts.max_store_bytes);
 	metrics_set(METRIC_DISK_FREE_BYTES, now.free);
 }
@@ -298,7 +301,7 @@ static void on_wake(uv_async_t *h)
 	node_check_leader(n); /* the barrier may have become visible */
 	node_pump(n);
 	if (atomic_exchange(&n->hurry, false))
-		(void)node_tell(n, true);
+		(void)node_announce_commit(n, true);
 }
 
 static void *node_main(void *arg)
@@ -387,7 +390,7 @@ static bool node_was_joining(const struct node *n)
 	return access(path, F_OK) == 0;
 }
 
-static int node_note_joining(
+static int node_set_joining(
     const struct node *n, bool is_joining, struct tally_errmsg *msg)
 {
 	const char *dir = n->opts.data_dir;
@@ -409,10 +412,10 @@ static int node_check_log(struct node *n, struct tally_errmsg *msg)
 	bool was_joining = node_was_joining(n);
 
 	if (raft_last_index(&n->raft))
-		return was_joining ? node_note_joining(n, false, msg) : 0;
+		return was_joining ? node_set_joining(n, false, msg) : 0;
 	/* A joining node receives its log from the leader. */
 	if (n->opts.is_joining)
-		return was_joining ? 0 : node_note_joining(n, true, msg);
+		return was_joining ? 0 : node_set_joining(n, true, msg);
 	if (was_joining)
 		return tally_fail(msg, TALLY_EMEMBER,
 		    "%s belongs to a node that has not finished joining a "
@@ -453,11 +456,11 @@ static int node_open_raft(struct node *n, struct tally_errmsg *msg)
 	n->adapter.on_step = node_step;
 	n->adapter.on_append = node_stamp_append;
 	n->adapter.on_term = node_on_term;
-	n->adapter.on_tell = node_on_tell;
-	n->adapter.may_have = node_may_have;
+	n->adapter.on_announce = node_on_announce;
+	n->adapter.can_accept = node_can_accept;
 	n->adapter.arg = n;
 	rc = adapter_init(&n->adapter, &n->loop, &n->raft, n->opts.raft_dir,
-	    n->opts.link, msg);
+	    n->opts.transport, msg);
 	if (rc)
 		return rc;
 	rc = raft_init(&n->raft, &n->adapter.io, &n->fsm, n->opts.id, "local");
@@ -478,10 +481,10 @@ int node_start(
 	list_init(&n->tasks);
 	if (uv_loop_init(&n->loop) ||
 	    uv_async_init(&n->loop, &n->wake, on_wake) ||
-	    uv_timer_init(&n->loop, &n->tell_timer))
+	    uv_timer_init(&n->loop, &n->announce_timer))
 		return tally_fail(
 		    msg, TALLY_ENOMEM, "cannot create the Raft event loop");
-	n->wake.data = n->tell_timer.data = n;
+	n->wake.data = n->announce_timer.data = n;
 	node_queue_init(n);
 	node_fsm_init(n);
 	node_member_init(n);
@@ -556,7 +559,7 @@ void node_on_raft_stream(uint64_t peer_id, int fd, void *node)
 	adapter_net_accept(&n->adapter, peer_id, fd);
 }
 
-void node_hurry(struct node *n)
+void node_announce_now(struct node *n)
 {
 	if (!atomic_exchange(&n->hurry, true))
 		(void)uv_async_send(&n->wake);

@@ -25,7 +25,7 @@ enum {
 	NODE_WAIT_MS = 4500,
 	NODE_PINNED_LOG_FACTOR = 4, /* log limit multiplier while pinned */
 	NODE_PIN_MORE_MS = 5000, /* pin extension for a follower catching up */
-	NODE_TELL_MS = 1,        /* delay before announcing a commit */
+	NODE_ANNOUNCE_MS = 1,    /* delay before announcing a commit */
 	NODE_HOLD_MS = 500,      /* longest write delay during a promotion */
 	NODE_STUCK_MS = 2000,    /* stop delaying for a stalled promotee */
 };
@@ -57,13 +57,13 @@ struct node_opts {
 	void (*on_state)(void *arg);
 	void *arg;
 	/* NULL for a node without peers. */
-	struct transport *link;
+	struct transport *transport;
 	const char *address; /* advertised, for the first configuration */
 	bool is_joining;     /* do not bootstrap a configuration */
 	/* Raft thread: the store is empty or older than the leader's log and
 	 * needs a snapshot at index or later. Repeats until
 	 * node_set_applied. */
-	void (*on_behind)(uint64_t leader_id, uint64_t index, void *arg);
+	void (*on_need_snapshot)(uint64_t leader_id, uint64_t index, void *arg);
 	/* Raft thread: forward proposals to the leader, leaving the list empty.
 	 * Direct proposals are never forwarded; they fail with
 	 * TALLY_ENOQUORUM. */
@@ -126,7 +126,7 @@ void node_set_applied(struct node *n, uint64_t index);
  * to pinned_log_bytes, so that a transfer can finish under sustained writes. */
 void node_pin(struct node *n, unsigned ms);
 /* Send the commit index to the followers without waiting for a heartbeat. */
-void node_hurry(struct node *n);
+void node_announce_now(struct node *n);
 
 struct node_member {
 	uint64_t id;

@@ -77,7 +77,7 @@ struct node {
 	pthread_t thread;
 	uv_loop_t loop;
 	uv_async_t wake;
-	uv_timer_t tell_timer;
+	uv_timer_t announce_timer;
 	uv_timer_t leave_timer;
 	struct adapter adapter;
 	struct raft raft;
@@ -93,8 +93,8 @@ struct node {
 	struct list inflight; /* batches not yet committed */
 	unsigned ninflight;
 	uint64_t seq;
-	int64_t submit_ms;  /* of the last entry */
-	int64_t no_room_ms; /* first RAFT_NOSPACE in a row; 0 = none */
+	int64_t submit_ms;   /* of the last entry */
+	int64_t no_space_ms; /* first RAFT_NOSPACE in a row; 0 = none */
 
 	/* leadership */
 	uint64_t lead_term; /* 0 = not leading */
@@ -160,7 +160,7 @@ void node_post(struct node *n, struct node_task *t);
 void node_queue_init(struct node *n);
 /* Return true if the log has refused entries for longer than segment allocation
  * can explain. */
-bool node_lacks_room(struct node *n);
+bool node_log_is_full(struct node *n);
 /* Submit waiting proposals, or forward them to the leader. */
 void node_pump(struct node *n);
 /* Move proposals awaiting a retry to the front of the queue. */
@@ -178,7 +178,7 @@ struct proposal_batch *node_take_batch(
 void node_fsm_init(struct node *n);
 /* Set libraft's snapshot threshold. Called on every tick. */
 void node_plan_snapshot(struct node *n);
-bool node_may_have(uint64_t from_id, uint64_t need, void *arg);
+bool node_can_accept(uint64_t from_id, uint64_t need, void *arg);
 /* Advance the apply thread past barriers and configuration entries. */
 void node_skip_applied(struct node *n);
 
@@ -196,10 +196,10 @@ void node_member_tick(struct node *n);
  * discard entries that it still needs. */
 bool node_is_followed(struct node *n);
 /* Return true if id sent a Raft message within two election timeouts. */
-bool node_is_heard(struct node *n, uint64_t id);
+bool node_is_reachable(struct node *n, uint64_t id);
 /* Leader only: return true if a follower lacks the commit index, and send it if
  * now is set. */
-bool node_tell(struct node *n, bool now);
+bool node_announce_commit(struct node *n, bool now);
 
 /* --- change.c */
 
@@ -208,6 +208,6 @@ void node_check_op(struct node *n);
 /* Re-evaluate a change that is waiting for its quorum check. */
 void node_retry_op(struct node *n);
 /* Leader only: return true if new entries must wait for a promotee. */
-bool node_is_ahead(struct node *n);
+bool node_is_throttled(struct node *n);
 
 #endif

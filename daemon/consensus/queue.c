@@ -175,20 +175,20 @@ static int node_submit(struct node *n)
 	}
 	n->submit_ms = tally_clock_mono_ms();
 	if (rc != RAFT_NOSPACE)
-		n->no_room_ms = 0;
-	else if (!n->no_room_ms)
-		n->no_room_ms = n->submit_ms;
+		n->no_space_ms = 0;
+	else if (!n->no_space_ms)
+		n->no_space_ms = n->submit_ms;
 	tally_buf_fini(&entry);
 	return rc;
 }
 
 /* With an empty queue the state is unknown until the next submission. */
-bool node_lacks_room(struct node *n)
+bool node_log_is_full(struct node *n)
 {
 	if (list_empty(&n->waiting))
-		n->no_room_ms = 0;
-	return n->no_room_ms &&
-	       tally_clock_mono_ms() - n->no_room_ms >= NODE_NO_ROOM_MS;
+		n->no_space_ms = 0;
+	return n->no_space_ms &&
+	       tally_clock_mono_ms() - n->no_space_ms >= NODE_NO_ROOM_MS;
 }
 
 /* --- dispatch */
@@ -228,7 +228,7 @@ void node_pump(struct node *n)
 	}
 	while (node_ready(n) && !raft_transferee(&n->raft) &&
 	       !list_empty(&n->waiting) && n->ninflight < NODE_INFLIGHT_MAX &&
-	       !node_is_ahead(n) &&
+	       !node_is_throttled(n) &&
 	       apply_queue_bytes(n->opts.apply) < NODE_BACKLOG_BYTES_MAX)
 		if (node_submit(n))
 			return;

@@ -11,7 +11,8 @@
 /* Workarounds for defects in libraft 0.22.1 found by tests/sim. See also
  * adapter_peer.c. */
 
-static bool mend_votes_alone(const struct raft_configuration *c, raft_id id)
+static bool workaround_votes_alone(
+    const struct raft_configuration *c, raft_id id)
 {
 	bool votes = false;
 
@@ -27,7 +28,7 @@ static bool mend_votes_alone(const struct raft_configuration *c, raft_id id)
 
 /* Return true if this node is the only voter in the last loaded
  * configuration. */
-static bool mend_is_alone(const struct adapter *s,
+static bool workaround_is_alone(const struct adapter *s,
     const struct raft_snapshot *snapshot, const struct raft_entry *entries,
     size_t n)
 {
@@ -39,22 +40,23 @@ static bool mend_is_alone(const struct adapter *s,
 			continue;
 		if (raft_configuration_decode(&entries[i - 1].buf, &c))
 			return false; /* raft_start reports the error */
-		is_alone = mend_votes_alone(&c, s->raft->id);
+		is_alone = workaround_votes_alone(&c, s->raft->id);
 		raft_configuration_close(&c);
 		return is_alone;
 	}
 	return snapshot &&
-	       mend_votes_alone(&snapshot->configuration, s->raft->id);
+	       workaround_votes_alone(&snapshot->configuration, s->raft->id);
 }
 
 /* A sole voter resumes leadership in its previous term (convert.c,
  * convertToCandidate). A standby may hold entries of that term which the leader
  * lost in a crash, and would mistake their replacements for them. Start a new
  * term instead. */
-static int mend_new_term(struct raft_io *io, raft_term *term, raft_id *vote)
+static int workaround_new_term(
+    struct raft_io *io, raft_term *term, raft_id *vote)
 {
 	struct adapter *s = list_of(io, struct adapter, io);
-	int rc = s->mended_set_term(io, *term + 1);
+	int rc = s->wrapped_set_term(io, *term + 1);
 
 	if (rc)
 		return rc;
@@ -66,7 +68,7 @@ static int mend_new_term(struct raft_io *io, raft_term *term, raft_id *vote)
 /* Entries loaded together share one allocation, which is freed twice if two
  * messages still reference it after compaction (log.c, logRelease). Give each
  * entry its own allocation. */
-static int mend_load(struct raft_io *io, raft_term *term, raft_id *vote,
+static int workaround_load(struct raft_io *io, raft_term *term, raft_id *vote,
     struct raft_snapshot **snapshot, raft_index *first,
     struct raft_entry *entries[], size_t *n)
 {
@@ -76,8 +78,8 @@ static int mend_load(struct raft_io *io, raft_term *term, raft_id *vote,
 
 	if (rc)
 		return rc;
-	if (mend_is_alone(s, *snapshot, *entries, *n))
-		rc = mend_new_term(io, term, vote);
+	if (workaround_is_alone(s, *snapshot, *entries, *n))
+		rc = workaround_new_term(io, term, vote);
 	tally_assert(rc == 0); /* set_term ends the process */
 	s->disk_term = *term;
 	for (size_t i = 0; i < *n; i++) {
@@ -99,16 +101,16 @@ static int mend_load(struct raft_io *io, raft_term *term, raft_id *vote,
 /* libraft rewrites an unchanged term, clearing the vote, before it writes a
  * vote. A crash in between would forget the earlier vote, so skip that
  * write. */
-static int mend_set_term(struct raft_io *io, raft_term term)
+static int workaround_set_term(struct raft_io *io, raft_term term)
 {
 	struct adapter *s = list_of(io, struct adapter, io);
-	int rc = term == s->disk_term ? 0 : s->mended_set_term(io, term);
+	int rc = term == s->disk_term ? 0 : s->wrapped_set_term(io, term);
 
 	s->disk_term = rc ? s->disk_term : term;
 	return rc;
 }
 
-struct mend_get {
+struct workaround_get {
 	struct raft_io_snapshot_get req;
 	struct adapter *adapter;
 	struct raft_io_snapshot_get *orig;
@@ -118,7 +120,7 @@ struct mend_get {
 static void on_got(struct raft_io_snapshot_get *req,
     struct raft_snapshot *snapshot, int status)
 {
-	struct mend_get *g = req->data;
+	struct workaround_get *g = req->data;
 	struct adapter *s = g->adapter;
 
 	if (status == 0) {
@@ -129,14 +131,14 @@ static void on_got(struct raft_io_snapshot_get *req,
 	free(g);
 }
 
-static int mend_snapshot_get(struct raft_io *io,
+static int workaround_snapshot_get(struct raft_io *io,
     struct raft_io_snapshot_get *req, raft_io_snapshot_get_cb cb)
 {
 	struct adapter *s = list_of(io, struct adapter, io);
-	struct mend_get *g = tally_new(struct mend_get);
+	struct workaround_get *g = tally_new(struct workaround_get);
 	int rc;
 
-	*g = (struct mend_get){.adapter = s, .orig = req, .cb = cb};
+	*g = (struct workaround_get){.adapter = s, .orig = req, .cb = cb};
 	g->req.data = g;
 	req->cb = cb;
 	rc = s->snapshot_get(io, &g->req, on_got);
@@ -148,7 +150,8 @@ static int mend_snapshot_get(struct raft_io *io,
 /* If a snapshot is taken while an older one is being loaded for sending, the
  * newer one is sent with the older term (legacy.c, legacyLoadSnapshotCb), and
  * the receiver's log never matches again. */
-static void mend_snapshot(struct adapter *s, struct raft_install_snapshot *p)
+static void workaround_snapshot(
+    struct adapter *s, struct raft_install_snapshot *p)
 {
 	if (p->last_index == s->loaded_index)
 		p->last_term = s->loaded_term;
@@ -157,7 +160,8 @@ static void mend_snapshot(struct adapter *s, struct raft_install_snapshot *p)
 /* A pre-vote rejection echoes the candidate's term (recv_request_vote.c), so
  * the candidate never learns of a higher one. If only its log is long enough,
  * no leader is ever elected. */
-static void mend_refusal(struct adapter *s, struct raft_request_vote_result *p)
+static void workaround_refusal(
+    struct adapter *s, struct raft_request_vote_result *p)
 {
 	raft_term term = raft_current_term(s->raft);
 
@@ -165,17 +169,17 @@ static void mend_refusal(struct adapter *s, struct raft_request_vote_result *p)
 		p->term = term;
 }
 
-static int mend_send(struct raft_io *io, struct raft_io_send *req,
+static int workaround_send(struct raft_io *io, struct raft_io_send *req,
     const struct raft_message *m, raft_io_send_cb cb)
 {
 	struct adapter *s = list_of(io, struct adapter, io);
 	struct raft_message to = *m;
 
 	if (m->type == RAFT_INSTALL_SNAPSHOT)
-		mend_snapshot(s, &to.install_snapshot);
+		workaround_snapshot(s, &to.install_snapshot);
 	else if (m->type == RAFT_REQUEST_VOTE_RESULT)
-		mend_refusal(s, &to.request_vote_result);
-	return s->mended_send(io, req, &to, cb);
+		workaround_refusal(s, &to.request_vote_result);
+	return s->wrapped_send(io, req, &to, cb);
 }
 
 /* libraft replicates a configuration before it is durable locally. If only the
@@ -215,7 +219,7 @@ void workarounds_vote(struct adapter *s, struct raft_message *m)
 	if (role != RAFT_VOTER)
 		own->role = RAFT_VOTER; /* restored below */
 	if (raft_state(s->raft) == RAFT_FOLLOWER &&
-	    s->io.time(&s->io) - s->heard >= s->raft->election_timeout)
+	    s->io.time(&s->io) - s->leader_seen >= s->raft->election_timeout)
 		m->request_vote.disrupt_leader = true;
 	s->recv(&s->io, m);
 	if (role != RAFT_VOTER)
@@ -225,13 +229,13 @@ void workarounds_vote(struct adapter *s, struct raft_message *m)
 void workarounds_wrap(struct adapter *s)
 {
 	s->load = s->io.load;
-	s->mended_set_term = s->io.set_term;
+	s->wrapped_set_term = s->io.set_term;
 	s->snapshot_get = s->io.snapshot_get;
-	s->mended_send = s->io.send;
-	s->io.load = mend_load;
-	s->io.set_term = mend_set_term;
-	s->io.snapshot_get = mend_snapshot_get;
-	s->io.send = mend_send;
+	s->wrapped_send = s->io.send;
+	s->io.load = workaround_load;
+	s->io.set_term = workaround_set_term;
+	s->io.snapshot_get = workaround_snapshot_get;
+	s->io.send = workaround_send;
 }
 
 unsigned workarounds_entries(

@@ -46,7 +46,7 @@ const char *transport_address(const struct transport *l, uint64_t id)
 	return a ? a->address : NULL;
 }
 
-struct link_setting {
+struct transport_setting {
 	struct transport_work work;
 	uint64_t id;
 	char *address; /* NULL: forget it */
@@ -67,9 +67,10 @@ static void addr_close_old(struct transport *l, const struct transport_addr *a)
 	}
 }
 
-static void link_do_set_address(struct transport *l, struct transport_work *w)
+static void do_set_address(struct transport *l, struct transport_work *w)
 {
-	struct link_setting *s = list_of(w, struct link_setting, work);
+	struct transport_setting *s =
+	    list_of(w, struct transport_setting, work);
 	struct transport_addr *a = addr_find(l, s->id);
 
 	if (a && (!s->address || strcmp(a->address, s->address) != 0)) {
@@ -92,9 +93,9 @@ static void link_do_set_address(struct transport *l, struct transport_work *w)
 void transport_set_address(
     struct transport *l, uint64_t id, const char *address)
 {
-	struct link_setting *s = tally_new(struct link_setting);
+	struct transport_setting *s = tally_new(struct transport_setting);
 
-	s->work.fn = link_do_set_address;
+	s->work.fn = do_set_address;
 	s->id = id;
 	s->address = address && *address ? tally_strdup(address) : NULL;
 	if (transport_push(l, &s->work))
@@ -104,9 +105,10 @@ void transport_set_address(
 }
 
 /* Guest connections did not verify the peer's cluster id, so close them. */
-static void link_do_set_cluster(struct transport *l, struct transport_work *w)
+static void do_set_cluster(struct transport *l, struct transport_work *w)
 {
-	struct link_setting *s = list_of(w, struct link_setting, work);
+	struct transport_setting *s =
+	    list_of(w, struct transport_setting, work);
 
 	memcpy(l->self.cluster, s->cluster, sizeof(l->self.cluster));
 	list_each_safe(n, tmp, &l->conns)
@@ -123,9 +125,9 @@ static void link_do_set_cluster(struct transport *l, struct transport_work *w)
 
 void transport_set_cluster(struct transport *l, const uint8_t *cluster)
 {
-	struct link_setting *s = tally_new(struct link_setting);
+	struct transport_setting *s = tally_new(struct transport_setting);
 
-	s->work.fn = link_do_set_cluster;
+	s->work.fn = do_set_cluster;
 	memcpy(s->cluster, cluster, sizeof(s->cluster));
 	if (!transport_push(l, &s->work))
 		free(s);
@@ -138,7 +140,7 @@ void transport_call_finish(struct transport_call_full *call)
 	const char *why = call->why ? call->why : tally_err_text(call->err);
 
 	call->cb(call->err, tally_bytes_str(why), call->arg);
-	call->link->ncalls--;
+	call->transport->ncalls--;
 	free(call->copy);
 	free(call->address);
 	free(call);
@@ -150,15 +152,15 @@ static void call_fail(
 {
 	call->err = err;
 	call->why = why;
-	list_add_tail(&call->link->failed, &call->node);
+	list_add_tail(&call->transport->failed, &call->node);
 }
 
-static void call_answered(
+static void call_succeed(
     struct transport_call_full *call, int err, struct tally_bytes body)
 {
 	list_del(&call->node);
 	call->cb(err, body, call->arg);
-	call->link->ncalls--;
+	call->transport->ncalls--;
 	free(call->address);
 	free(call);
 }
@@ -183,7 +185,7 @@ static void call_send(
 		return;
 	}
 	if (frame_seal_message(
-		&c->shake.tx, &h, call->body.p, transport_conn_out(c))) {
+		&c->handshake.tx, &h, call->body.p, transport_conn_out(c))) {
 		c->out.err = 0;
 		call_fail(call, TALLY_EAGAIN, "out of memory");
 		return;
@@ -270,7 +272,7 @@ static struct transport_dest *dest_get(
 	return d;
 }
 
-static bool call_keep_body(struct transport_call_full *call)
+static bool call_copy_body(struct transport_call_full *call)
 {
 	if (call->copy || call->body.len == 0)
 		return true;
@@ -285,7 +287,7 @@ static bool call_keep_body(struct transport_call_full *call)
 static void dest_wait(
     struct transport_dest *d, struct transport_call_full *call)
 {
-	struct transport *l = call->link;
+	struct transport *l = call->transport;
 	tally_msec now = tally_clock_mono_ms();
 
 	if (d->nwaiting >= TRANSPORT_REQUESTS_MAX ||
@@ -295,7 +297,7 @@ static void dest_wait(
 		    call, TALLY_EAGAIN, "the send queue to the peer is full");
 		return;
 	}
-	if (!call_keep_body(call)) {
+	if (!call_copy_body(call)) {
 		call_fail(call, TALLY_EAGAIN, "out of memory");
 		return;
 	}
@@ -334,7 +336,7 @@ static void call_begin(struct transport *l, struct transport_call_full *call)
 	}
 }
 
-static void link_do_call(struct transport *l, struct transport_work *w)
+static void do_call(struct transport *l, struct transport_work *w)
 {
 	call_begin(l, list_of(w, struct transport_call_full, work));
 }
@@ -345,8 +347,8 @@ void transport_call(struct transport *l, const struct transport_call *c)
 	    tally_new(struct transport_call_full);
 
 	*call = (struct transport_call_full){
-	    .work.fn = link_do_call,
-	    .link = l,
+	    .work.fn = do_call,
+	    .transport = l,
 	    .dest_id = c->id,
 	    .address = c->address ? tally_strdup(c->address) : NULL,
 	    .is_bulk = c->is_bulk,
@@ -361,7 +363,7 @@ void transport_call(struct transport *l, const struct transport_call *c)
 		call_begin(l, call);
 		return;
 	}
-	if (call->body.len <= TRANSPORT_MESSAGE_MAX && !call_keep_body(call)) {
+	if (call->body.len <= TRANSPORT_MESSAGE_MAX && !call_copy_body(call)) {
 		call->err = TALLY_EAGAIN;
 		call->why = "out of memory";
 	}
@@ -393,7 +395,7 @@ static void call_complete(struct transport_rpc *rpc, const uint8_t *body)
 	if (!call)
 		return; /* already timed out */
 	rpc->ncalls--;
-	call_answered(call, rpc->head.err, tally_bytes(body, rpc->head.len));
+	call_succeed(call, rpc->head.err, tally_bytes(body, rpc->head.len));
 }
 
 static int call_take_head(struct transport_rpc *rpc, struct tally_bytes plain)
@@ -402,7 +404,7 @@ static int call_take_head(struct transport_rpc *rpc, struct tally_bytes plain)
 
 	if (rc)
 		return rc;
-	if (rpc->head.kind != FRAME_ANSWER)
+	if (rpc->head.kind != FRAME_RESPONSE)
 		return TALLY_ECORRUPT;
 	rpc->has_head = true;
 	rpc->got = 0;

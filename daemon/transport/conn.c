@@ -20,7 +20,7 @@
 static const char *const conn_states[] = {
     [TRANSPORT_RESOLVE] = "resolve",
     [TRANSPORT_CONNECT] = "connect",
-    [TRANSPORT_SHAKE] = "shake",
+    [TRANSPORT_HANDSHAKE] = "handshake",
     [TRANSPORT_OPEN] = "open",
     [TRANSPORT_DRAIN] = "drain",
     [TRANSPORT_CLOSED] = "closed",
@@ -33,8 +33,8 @@ void transport_conn_move(struct transport_conn *c, enum transport_state to)
 		[TRANSPORT_RESOLVE] =
 		    {[TRANSPORT_CONNECT] = true, [TRANSPORT_CLOSED] = true},
 		[TRANSPORT_CONNECT] =
-		    {[TRANSPORT_SHAKE] = true, [TRANSPORT_CLOSED] = true},
-		[TRANSPORT_SHAKE] =
+		    {[TRANSPORT_HANDSHAKE] = true, [TRANSPORT_CLOSED] = true},
+		[TRANSPORT_HANDSHAKE] =
 		    {[TRANSPORT_OPEN] = true, [TRANSPORT_CLOSED] = true},
 		[TRANSPORT_OPEN] =
 		    {[TRANSPORT_DRAIN] = true, [TRANSPORT_CLOSED] = true},
@@ -53,21 +53,21 @@ struct transport_conn *transport_conn_new(
 {
 	struct transport_conn *c = tally_new(struct transport_conn);
 
-	c->link = l;
+	c->transport = l;
 	c->is_initiator = is_initiator;
 	c->state = is_initiator ? TRANSPORT_RESOLVE : TRANSPORT_CONNECT;
 	c->tcp.fd = -1;
 	tally_buf_init(&c->in, 4 * (FRAME_MAX + FRAME_OVERHEAD));
 	tally_buf_init(&c->out, TRANSPORT_QUEUE_MAX + TRANSPORT_PUMP_MAX);
 	list_init(&c->dirty);
-	list_init(&c->stranger);
+	list_init(&c->handshake_node);
 	list_add_tail(&l->conns, &c->node);
 	return c;
 }
 
 void transport_conn_take(struct transport_conn *c, int fd)
 {
-	tally_assert(uv_poll_init(&c->link->loop, &c->tcp.poll, fd) == 0);
+	tally_assert(uv_poll_init(&c->transport->loop, &c->tcp.poll, fd) == 0);
 	c->tcp.poll.data = c;
 	c->tcp.fd = fd;
 	c->tcp.events = 0;
@@ -78,7 +78,7 @@ void transport_conn_take(struct transport_conn *c, int fd)
 static void on_sock_closed(uv_handle_t *h)
 {
 	struct transport_conn *c = h->data;
-	struct transport *l = c->link;
+	struct transport *l = c->transport;
 
 	transport_enter(l);
 	c->pending--;
@@ -102,32 +102,33 @@ void transport_conn_drop_sock(struct transport_sock *s)
 void transport_conn_dirty(struct transport_conn *c)
 {
 	if (c->state != TRANSPORT_CLOSED && list_empty(&c->dirty))
-		list_add_tail(&c->link->dirty, &c->dirty);
+		list_add_tail(&c->transport->dirty, &c->dirty);
 }
 
 /* --- closing */
 
-static bool conn_is_stranger(const struct transport_conn *c)
+static bool conn_is_unauthenticated(const struct transport_conn *c)
 {
-	return !list_empty(&c->stranger);
+	return !list_empty(&c->handshake_node);
 }
 
-static void conn_known(struct transport_conn *c)
+static void conn_end_handshake(struct transport_conn *c)
 {
-	if (!conn_is_stranger(c))
+	if (!conn_is_unauthenticated(c))
 		return;
-	list_del(&c->stranger);
-	c->link->nstrangers--;
+	list_del(&c->handshake_node);
+	c->transport->nhandshakes--;
 }
 
 /* Log why a connection closed. Failures are rate-limited because peers
  * redial. */
-static void conn_tell(const struct transport_conn *c, enum transport_state was)
+static void conn_log_close(
+    const struct transport_conn *c, enum transport_state was)
 {
 	bool is_refused = c->err == TALLY_EVERSION || c->err == TALLY_EAUTH;
 	const char *who = c->dial ? c->dial->address : c->from;
 
-	if (c->link->is_stopping || !c->why)
+	if (c->transport->is_stopping || !c->why)
 		return;
 	if (was == TRANSPORT_OPEN || was == TRANSPORT_DRAIN) {
 		if (c->channel == HANDSHAKE_CONTROL)
@@ -137,8 +138,8 @@ static void conn_tell(const struct transport_conn *c, enum transport_state was)
 		return;
 	}
 	/* All unauthenticated clients share one rate limit. */
-	if (!transport_tell(
-		c->link, c->shake.peer_version || c->dial ? who : "", c->why))
+	if (!transport_should_log(c->transport,
+		c->handshake.peer_version || c->dial ? who : "", c->why))
 		return;
 	tally_log(is_refused ? TALLY_LOG_WARN : TALLY_LOG_INFO,
 	    c->dial ? "cannot connect to a peer" : "refused a peer connection",
@@ -150,7 +151,7 @@ static void conn_count_end(
     const struct transport_conn *c, enum transport_state was)
 {
 	if (was == TRANSPORT_OPEN || was == TRANSPORT_DRAIN) {
-		c->link->nopen--;
+		c->transport->nopen--;
 		metrics_sub(METRIC_LINK_CONNECTIONS, 1);
 	} else if (c->err == TALLY_EVERSION) {
 		metrics_add(METRIC_LINK_SHAKES_VERSION, 1);
@@ -158,7 +159,7 @@ static void conn_count_end(
 		metrics_add(METRIC_LINK_SHAKES_LIMIT, 1);
 	} else if (c->err == TALLY_ETIMEDOUT) {
 		metrics_add(METRIC_LINK_SHAKES_TIMEOUT, 1);
-	} else if (was == TRANSPORT_SHAKE && !c->link->is_stopping) {
+	} else if (was == TRANSPORT_HANDSHAKE && !c->transport->is_stopping) {
 		metrics_add(METRIC_LINK_SHAKES_FAILED, 1);
 	}
 }
@@ -172,9 +173,9 @@ void transport_conn_kill(struct transport_conn *c, int err, const char *why)
 	c->err = err;
 	c->why = why;
 	c->due_ms = 0;
-	conn_tell(c, was);
+	conn_log_close(c, was);
 	conn_count_end(c, was);
-	conn_known(c);
+	conn_end_handshake(c);
 	transport_conn_move(c, TRANSPORT_CLOSED);
 	list_del(&c->dirty);
 	transport_conn_drop_sock(&c->tcp);
@@ -185,17 +186,17 @@ void transport_conn_kill(struct transport_conn *c, int err, const char *why)
 	if (was == TRANSPORT_RESOLVE && c->pending)
 		(void)uv_cancel((uv_req_t *)&c->dial->lookup);
 	if (c->pending == 0)
-		list_add_tail(&c->link->doomed, &c->dirty);
+		list_add_tail(&c->transport->doomed, &c->dirty);
 }
 
 /* Free a closed connection that the event loop no longer references. */
-void transport_conn_bury(struct transport_conn *c)
+void transport_conn_free(struct transport_conn *c)
 {
 	tally_assert(c->state == TRANSPORT_CLOSED && c->pending == 0);
 	list_del(&c->node);
 	if (c->dial && c->dial->cb)
 		c->dial->cb(c->err, c->dial->arg);
-	handshake_fini(&c->shake);
+	handshake_fini(&c->handshake);
 	tally_buf_fini(&c->in);
 	tally_buf_fini(&c->out);
 	if (c->raft)
@@ -219,7 +220,7 @@ void transport_conn_on_due(struct transport_conn *c)
 		c->due_ms = 0;
 		transport_dial_failed(c, ETIMEDOUT);
 		break;
-	case TRANSPORT_SHAKE:
+	case TRANSPORT_HANDSHAKE:
 		transport_conn_kill(
 		    c, TALLY_ETIMEDOUT, "the handshake timed out");
 		break;
@@ -310,12 +311,13 @@ static void conn_use(struct transport_conn *c)
 	int rc = 0;
 
 	while (rc == 0 && used && conn_may_use(c)) {
-		rc = frame_open(&c->shake.rx,
-		    tally_bytes(c->in.p + at, c->in.len - at), c->link->plain,
-		    &len, &used);
+		rc = frame_open(&c->handshake.rx,
+		    tally_bytes(c->in.p + at, c->in.len - at),
+		    c->transport->plain, &len, &used);
 		at += used;
 		if (rc == 0 && used)
-			rc = conn_deliver(c, tally_bytes(c->link->plain, len));
+			rc = conn_deliver(
+			    c, tally_bytes(c->transport->plain, len));
 	}
 	tally_buf_drop(&c->in, at);
 	c->has_more = used != 0;
@@ -328,15 +330,15 @@ static void conn_use(struct transport_conn *c)
 static void conn_read(struct transport_conn *c)
 {
 	for (int i = 0; i < TRANSPORT_READS && conn_may_use(c); i++) {
-		size_t room = FRAME_MAX + FRAME_OVERHEAD;
-		uint8_t *q = tally_buf_room(&c->in, room);
+		size_t space = FRAME_MAX + FRAME_OVERHEAD;
+		uint8_t *q = tally_buf_room(&c->in, space);
 		ssize_t n;
 
 		if (!q) {
 			transport_conn_kill(c, TALLY_ENOMEM, "out of memory");
 			return;
 		}
-		n = recv(c->tcp.fd, q, room, MSG_DONTWAIT);
+		n = recv(c->tcp.fd, q, space, MSG_DONTWAIT);
 		if (n < 0 && (errno == EAGAIN || errno == EINTR))
 			return;
 		if (n <= 0) {
@@ -348,7 +350,7 @@ static void conn_read(struct transport_conn *c)
 		c->in.len += (size_t)n;
 		metrics_add(METRIC_LINK_BYTES_RECEIVED, (uint64_t)n);
 		conn_use(c);
-		if ((size_t)n < room)
+		if ((size_t)n < space)
 			return;
 	}
 }
@@ -357,13 +359,13 @@ static void conn_read(struct transport_conn *c)
 
 static void conn_opened(struct transport_conn *c)
 {
-	struct transport *l = c->link;
+	struct transport *l = c->transport;
 
-	conn_known(c);
-	c->peer_id = c->shake.peer_id;
-	c->channel = c->shake.channel;
+	conn_end_handshake(c);
+	c->peer_id = c->handshake.peer_id;
+	c->channel = c->handshake.channel;
 	if (!c->is_initiator)
-		c->is_guest = c->shake.is_guest;
+		c->is_guest = c->handshake.is_guest;
 	c->due_ms = 0;
 	if (l->nopen >= TRANSPORT_CONNS_MAX) {
 		transport_conn_kill(c, TALLY_EBUSY, "too many connections");
@@ -390,17 +392,17 @@ static void conn_opened(struct transport_conn *c)
 		    F_U64("peer_id", c->peer_id), F_END);
 }
 
-static void conn_shake_step(struct transport_conn *c)
+static void conn_handshake_step(struct transport_conn *c)
 {
-	uint8_t answer[HANDSHAKE_MESSAGE_MAX];
+	uint8_t response[HANDSHAKE_MESSAGE_MAX];
 	size_t len;
-	int rc = handshake_step(
-	    &c->shake, tally_bytes(c->message, c->message_len), answer, &len);
+	int rc = handshake_step(&c->handshake,
+	    tally_bytes(c->message, c->message_len), response, &len);
 
 	c->message_len = 0;
-	c->peer_id = c->shake.peer_id;
+	c->peer_id = c->handshake.peer_id;
 	if (len) {
-		tally_buf_put(&c->out, answer, len);
+		tally_buf_put(&c->out, response, len);
 		if (c->out.err) {
 			transport_conn_kill(c, TALLY_ENOMEM, "out of memory");
 			return;
@@ -409,25 +411,27 @@ static void conn_shake_step(struct transport_conn *c)
 		conn_flush(c);
 	}
 	if (rc)
-		transport_conn_kill(c, rc, c->shake.why);
-	else if (c->state == TRANSPORT_SHAKE && handshake_is_done(&c->shake))
+		transport_conn_kill(c, rc, c->handshake.why);
+	else if (c->state == TRANSPORT_HANDSHAKE &&
+		 handshake_is_done(&c->handshake))
 		conn_opened(c);
 }
 
 /* Read only the handshake's bytes; encrypted frames may follow. */
-static void conn_shake_read(struct transport_conn *c)
+static void conn_handshake_read(struct transport_conn *c)
 {
-	while (c->state == TRANSPORT_SHAKE) {
-		size_t want = handshake_want(&c->shake) - c->message_len;
+	while (c->state == TRANSPORT_HANDSHAKE) {
+		size_t want = handshake_want(&c->handshake) - c->message_len;
 		ssize_t n = recv(
 		    c->tcp.fd, c->message + c->message_len, want, MSG_DONTWAIT);
 
 		if (n < 0 && (errno == EAGAIN || errno == EINTR))
 			return;
 		if (n <= 0) {
-			if (c->is_initiator && c->link->self.old)
-				c->link->uses_old =
-				    c->shake.self.keys != c->link->self.old;
+			if (c->is_initiator && c->transport->self.old)
+				c->transport->uses_old =
+				    c->handshake.self.keys !=
+				    c->transport->self.old;
 			transport_conn_kill(c, TALLY_ECONN,
 			    c->is_initiator
 				? "closed during the handshake; check that "
@@ -438,43 +442,43 @@ static void conn_shake_read(struct transport_conn *c)
 		c->message_len += (size_t)n;
 		metrics_add(METRIC_LINK_BYTES_RECEIVED, (uint64_t)n);
 		if ((size_t)n == want)
-			conn_shake_step(c);
+			conn_handshake_step(c);
 	}
 }
 
-static void conn_shed_strangers(struct transport *l)
+static void conn_limit_handshakes(struct transport *l)
 {
-	while (l->nstrangers > TRANSPORT_SHAKES_MAX) {
-		struct transport_conn *oldest =
-		    list_of(l->strangers.next, struct transport_conn, stranger);
+	while (l->nhandshakes > TRANSPORT_HANDSHAKES_MAX) {
+		struct transport_conn *oldest = list_of(
+		    l->handshakes.next, struct transport_conn, handshake_node);
 
 		transport_conn_kill(oldest, TALLY_EBUSY,
 		    "too many unauthenticated connections");
 	}
 }
 
-void transport_conn_shake(struct transport_conn *c)
+void transport_conn_handshake(struct transport_conn *c)
 {
-	struct transport *l = c->link;
+	struct transport *l = c->transport;
 	struct handshake_party self = l->self;
 
 	/* During rotation, both updated and outdated peers accept the old
 	 * secret. */
 	if (c->is_initiator && l->uses_old)
 		self.keys = self.old;
-	transport_conn_move(c, TRANSPORT_SHAKE);
+	transport_conn_move(c, TRANSPORT_HANDSHAKE);
 	handshake_init(
-	    &c->shake, &self, c->is_initiator, c->channel, c->peer_id);
-	c->due_ms = tally_clock_mono_ms() + TRANSPORT_SHAKE_MS;
+	    &c->handshake, &self, c->is_initiator, c->channel, c->peer_id);
+	c->due_ms = tally_clock_mono_ms() + TRANSPORT_HANDSHAKE_MS;
 	transport_need_tick(l);
 	if (c->is_initiator) {
 		c->is_guest =
 		    sodium_is_zero(l->self.cluster, sizeof(l->self.cluster));
-		conn_shake_step(c);
+		conn_handshake_step(c);
 	} else {
-		list_add_tail(&l->strangers, &c->stranger);
-		l->nstrangers++;
-		conn_shed_strangers(l);
+		list_add_tail(&l->handshakes, &c->handshake_node);
+		l->nhandshakes++;
+		conn_limit_handshakes(l);
 	}
 	transport_conn_dirty(c);
 }
@@ -485,7 +489,7 @@ static int conn_events(struct transport_conn *c)
 {
 	int events = transport_conn_queued(c) ? UV_WRITABLE : 0;
 
-	if (c->state == TRANSPORT_SHAKE || conn_may_use(c))
+	if (c->state == TRANSPORT_HANDSHAKE || conn_may_use(c))
 		events |= UV_READABLE;
 	return events;
 }
@@ -500,15 +504,16 @@ void transport_conn_settle(struct transport_conn *c)
 	if (c->raft && c->state != TRANSPORT_CLOSED)
 		transport_raft_settle(c);
 	if (c->state != TRANSPORT_CLOSED && c->state != TRANSPORT_CONNECT)
-		transport_sock_watch(&c->tcp, conn_events(c), on_link_poll);
+		transport_sock_watch(
+		    &c->tcp, conn_events(c), transport_on_poll);
 }
 
 /* libuv reports any socket error as UV_EBADF and stops polling. The next read
  * or write returns the real error. */
-void on_link_poll(uv_poll_t *poll, int status, int events)
+void transport_on_poll(uv_poll_t *poll, int status, int events)
 {
 	struct transport_conn *c = poll->data;
-	struct transport *l = c->link;
+	struct transport *l = c->transport;
 
 	transport_enter(l);
 	if (status < 0) {
@@ -517,8 +522,8 @@ void on_link_poll(uv_poll_t *poll, int status, int events)
 	}
 	if (c->state == TRANSPORT_CONNECT && c->tcp.is_on)
 		transport_dial_on_writable(c);
-	if (c->state == TRANSPORT_SHAKE && (events & UV_READABLE))
-		conn_shake_read(c);
+	if (c->state == TRANSPORT_HANDSHAKE && (events & UV_READABLE))
+		conn_handshake_read(c);
 	else if (c->state == TRANSPORT_OPEN && (events & UV_READABLE))
 		conn_read(c);
 	transport_conn_dirty(c);

@@ -19,7 +19,7 @@ static void on_raft_poll(uv_poll_t *poll, int status, int events);
  * older handshake finish later, and Raft must use the newest stream. */
 static bool raft_is_replaced(const struct transport_conn *c)
 {
-	const struct list *end = &c->link->conns;
+	const struct list *end = &c->transport->conns;
 
 	for (struct list *n = c->node.next; n != end; n = n->next) {
 		const struct transport_conn *x =
@@ -34,7 +34,7 @@ static bool raft_is_replaced(const struct transport_conn *c)
 
 void transport_raft_begin(struct transport_conn *c)
 {
-	struct transport *l = c->link;
+	struct transport *l = c->transport;
 	struct transport_raft *r;
 	int fds[2];
 
@@ -84,8 +84,8 @@ static void raft_closed(struct transport_conn *c)
 	if (c->state != TRANSPORT_OPEN)
 		return;
 	transport_conn_move(c, TRANSPORT_DRAIN);
-	c->due_ms = tally_clock_mono_ms() + TRANSPORT_SHAKE_MS;
-	transport_need_tick(c->link);
+	c->due_ms = tally_clock_mono_ms() + TRANSPORT_HANDSHAKE_MS;
+	transport_need_tick(c->transport);
 	transport_conn_dirty(c);
 }
 
@@ -129,7 +129,7 @@ static void raft_flush_back(struct transport_conn *c)
 static void raft_read(struct transport_conn *c)
 {
 	struct transport_raft *r = c->raft;
-	struct transport *l = c->link;
+	struct transport *l = c->transport;
 
 	while (transport_conn_queued(c) < TRANSPORT_PUMP_MAX) {
 		ssize_t n =
@@ -141,7 +141,8 @@ static void raft_read(struct transport_conn *c)
 			raft_closed(c);
 			return;
 		}
-		if (frame_seal(&c->shake.tx, tally_bytes(l->plain, (size_t)n),
+		if (frame_seal(&c->handshake.tx,
+			tally_bytes(l->plain, (size_t)n),
 			transport_conn_out(c))) {
 			transport_conn_kill(c, TALLY_ENOMEM, "out of memory");
 			return;
@@ -172,7 +173,7 @@ void transport_raft_settle(struct transport_conn *c)
 static void on_raft_poll(uv_poll_t *poll, int status, int events)
 {
 	struct transport_conn *c = poll->data;
-	struct transport *l = c->link;
+	struct transport *l = c->transport;
 
 	transport_enter(l);
 	if (status < 0) {
@@ -190,7 +191,7 @@ static void on_raft_poll(uv_poll_t *poll, int status, int events)
 
 /* --- opening */
 
-struct link_open {
+struct transport_open {
 	struct transport_work work;
 	uint64_t id;
 	char *address;
@@ -198,16 +199,16 @@ struct link_open {
 	void *arg;
 };
 
-static void open_fail(struct link_open *o, int err)
+static void open_fail(struct transport_open *o, int err)
 {
 	o->cb(err, o->arg);
 	free(o->address);
 	free(o);
 }
 
-static void link_do_open(struct transport *l, struct transport_work *w)
+static void do_open(struct transport *l, struct transport_work *w)
 {
-	struct link_open *o = list_of(w, struct link_open, work);
+	struct transport_open *o = list_of(w, struct transport_open, work);
 	const char *address = o->address;
 	struct transport_conn *c;
 
@@ -227,9 +228,9 @@ static void link_do_open(struct transport *l, struct transport_work *w)
 void transport_open_raft(struct transport *l, uint64_t id, const char *address,
     void (*cb)(int fd_or_err, void *arg), void *arg)
 {
-	struct link_open *o = tally_new(struct link_open);
+	struct transport_open *o = tally_new(struct transport_open);
 
-	o->work.fn = link_do_open;
+	o->work.fn = do_open;
 	o->id = id;
 	o->address = address && *address ? tally_strdup(address) : NULL;
 	o->cb = cb;

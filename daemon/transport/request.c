@@ -41,9 +41,9 @@ static void req_leave(struct transport_req_full *r)
 
 static void req_free(struct transport_req_full *r)
 {
-	struct transport *l = r->link;
+	struct transport *l = r->transport;
 
-	free(r->answer);
+	free(r->response);
 	free(r);
 	transport_unref(l);
 }
@@ -55,7 +55,7 @@ static void req_send(
 {
 	struct transport_conn *c = r->conn;
 	size_t len = frame_message_len(body.len);
-	struct frame_head h = {.kind = FRAME_ANSWER,
+	struct frame_head h = {.kind = FRAME_RESPONSE,
 	    .id = r->id,
 	    .err = err,
 	    .len = (uint32_t)body.len};
@@ -66,22 +66,23 @@ static void req_send(
 	if (transport_conn_queued(c) + len > TRANSPORT_QUEUE_MAX) {
 		metrics_add(METRIC_LINK_QUEUE_FULL, 1);
 		transport_conn_kill(
-		    c, TALLY_EBUSY, "it does not read its answers");
+		    c, TALLY_EBUSY, "it does not read its responses");
 		return;
 	}
-	if (frame_seal_message(&c->shake.tx, &h, body.p, transport_conn_out(c)))
+	if (frame_seal_message(
+		&c->handshake.tx, &h, body.p, transport_conn_out(c)))
 		transport_conn_kill(c, TALLY_ENOMEM, "out of memory");
 	else
 		transport_conn_added(c, len);
 }
 
-static void link_do_answer(struct transport *l, struct transport_work *w)
+static void do_reply(struct transport *l, struct transport_work *w)
 {
 	struct transport_req_full *r =
 	    list_of(w, struct transport_req_full, work);
 
 	(void)l;
-	req_send(r, r->err, tally_bytes(r->answer, r->answer_len));
+	req_send(r, r->err, tally_bytes(r->response, r->response_len));
 	req_free(r);
 }
 
@@ -95,16 +96,16 @@ void transport_reply(
 		err = TALLY_ETOOBIG;
 		body = tally_bytes_str(tally_err_text(err));
 	}
-	if (transport_is_here(r->link) && r->link->depth) {
+	if (transport_is_here(r->transport) && r->transport->depth) {
 		req_send(r, err, body);
 		req_free(r);
 		return;
 	}
 	r->err = err;
-	r->answer_len = body.len;
-	r->answer = (uint8_t *)tally_memdup(body.p, body.len);
-	r->work.fn = link_do_answer;
-	if (!transport_push(r->link, &r->work))
+	r->response_len = body.len;
+	r->response = (uint8_t *)tally_memdup(body.p, body.len);
+	r->work.fn = do_reply;
+	if (!transport_push(r->transport, &r->work))
 		req_free(r);
 }
 
@@ -113,7 +114,7 @@ void transport_reply(
 static void req_complete(struct transport_conn *c)
 {
 	struct transport_req_full *r = c->rpc->req;
-	struct transport *l = c->link;
+	struct transport *l = c->transport;
 
 	c->rpc->req = NULL;
 	c->rpc->has_head = false;
@@ -143,10 +144,10 @@ static int req_take_head(struct transport_conn *c, struct tally_bytes plain)
 	r->r.type = rpc->head.type;
 	r->r.body = tally_bytes(r->body, rpc->head.len);
 	(void)snprintf(r->r.from, sizeof(r->r.from), "%s", c->from);
-	r->link = c->link;
+	r->transport = c->transport;
 	r->conn = c;
 	r->id = rpc->head.id;
-	atomic_fetch_add(&c->link->refs, 1);
+	atomic_fetch_add(&c->transport->refs, 1);
 	list_add_tail(&rpc->reqs, &r->node);
 	rpc->nreqs++;
 	rpc->req_bytes += rpc->head.len;

@@ -22,8 +22,8 @@ enum {
 	SOCK_BACKLOG = 512,
 	SOCK_ACCEPTS = 64, /* per event */
 	SOCK_IDLE_S = 2,   /* before the first keepalive probe */
-	SOCK_ASKS_S = 1,
-	SOCK_ASKS = 3,
+	SOCK_PROBES_S = 1,
+	SOCK_PROBES = 3,
 	SOCK_RTO_MAX_MS = 1000,   /* recover quickly after a partition */
 	SOCK_TCP_RTO_MAX_MS = 44, /* TCP_RTO_MAX_MS of Linux 6.15 */
 };
@@ -68,8 +68,8 @@ static void sock_tune(int fd)
 	    {IPPROTO_TCP, SOCK_TCP_RTO_MAX_MS, SOCK_RTO_MAX_MS},
 	    {SOL_SOCKET, SO_KEEPALIVE, 1},
 	    {IPPROTO_TCP, TCP_KEEPIDLE, SOCK_IDLE_S},
-	    {IPPROTO_TCP, TCP_KEEPINTVL, SOCK_ASKS_S},
-	    {IPPROTO_TCP, TCP_KEEPCNT, SOCK_ASKS},
+	    {IPPROTO_TCP, TCP_KEEPINTVL, SOCK_PROBES_S},
+	    {IPPROTO_TCP, TCP_KEEPCNT, SOCK_PROBES},
 	};
 
 	for (size_t i = 0; i < sizeof(opts) / sizeof(opts[0]); i++)
@@ -112,7 +112,7 @@ static void sock_accept(struct transport *l, int fd,
 	sock_name(a, len, c->from);
 	sock_tune(fd);
 	transport_conn_take(c, fd);
-	transport_conn_shake(c);
+	transport_conn_handshake(c);
 }
 
 static void on_listener(uv_poll_t *poll, int status, int events)
@@ -135,11 +135,11 @@ static void on_listener(uv_poll_t *poll, int status, int events)
 		if (errno == ECONNABORTED || errno == EINTR)
 			continue;
 		if (errno != EAGAIN) {
-			if (transport_tell(l, "listener", "accept"))
+			if (transport_should_log(l, "listener", "accept"))
 				tally_log(TALLY_LOG_WARN,
 				    "cannot accept a peer",
 				    F_STR("reason", strerror(errno)), F_END);
-			l->is_deaf = true;
+			l->is_accept_paused = true;
 			transport_sock_watch(&l->listener, 0, on_listener);
 			transport_need_tick(l);
 		}
@@ -150,14 +150,14 @@ static void on_listener(uv_poll_t *poll, int status, int events)
 
 void transport_listen_again(struct transport *l)
 {
-	l->is_deaf = false;
+	l->is_accept_paused = false;
 	transport_sock_watch(&l->listener, UV_READABLE, on_listener);
 }
 
 void transport_listen_end(struct transport *l)
 {
 	l->listener.is_on = false;
-	l->is_deaf = false;
+	l->is_accept_paused = false;
 	uv_close((uv_handle_t *)&l->listener.poll, NULL);
 	(void)close(l->listener.fd);
 	l->listener.fd = -1;
@@ -269,7 +269,7 @@ static socklen_t dial_addr_len(const struct sockaddr_storage *a)
 static void on_lookup(uv_getaddrinfo_t *req, int status, struct addrinfo *list)
 {
 	struct transport_conn *c = req->data;
-	struct transport *l = c->link;
+	struct transport *l = c->transport;
 
 	transport_enter(l);
 	c->pending--;
@@ -301,8 +301,8 @@ static void dial_lookup(
 		return;
 	}
 	d->lookup.data = c;
-	if (uv_getaddrinfo(&c->link->loop, &d->lookup, on_lookup, host, port,
-		&sock_hints) != 0)
+	if (uv_getaddrinfo(&c->transport->loop, &d->lookup, on_lookup, host,
+		port, &sock_hints) != 0)
 		transport_conn_kill(
 		    c, TALLY_ECONN, "cannot resolve the host name");
 	else
@@ -320,7 +320,7 @@ struct transport_conn *transport_dial_begin(struct transport *l,
 	c->channel = channel;
 	(void)snprintf(
 	    c->dial->address, sizeof(c->dial->address), "%s", address);
-	c->due_ms = tally_clock_mono_ms() + TRANSPORT_SHAKE_MS;
+	c->due_ms = tally_clock_mono_ms() + TRANSPORT_HANDSHAKE_MS;
 	transport_need_tick(l);
 	if (strlen(address) >= TRANSPORT_ADDRESS_MAX ||
 	    sock_split(address, host, port) || !host[0])
@@ -356,10 +356,10 @@ void transport_dial_next(struct transport_conn *c)
 	if (c->state == TRANSPORT_RESOLVE)
 		transport_conn_move(c, TRANSPORT_CONNECT);
 	c->due_ms = tally_clock_mono_ms() + TRANSPORT_CONNECT_MS;
-	transport_need_tick(c->link);
+	transport_need_tick(c->transport);
 	if (connect(fd, (const struct sockaddr *)a, dial_addr_len(a)) == 0 ||
 	    errno == EINPROGRESS)
-		transport_sock_watch(&c->tcp, UV_WRITABLE, on_link_poll);
+		transport_sock_watch(&c->tcp, UV_WRITABLE, transport_on_poll);
 	else
 		transport_dial_failed(c, errno);
 }
@@ -386,6 +386,6 @@ void transport_dial_on_writable(struct transport_conn *c)
 		transport_dial_failed(c, sys);
 		return;
 	}
-	c->due_ms = tally_clock_mono_ms() + TRANSPORT_SHAKE_MS;
-	transport_conn_shake(c);
+	c->due_ms = tally_clock_mono_ms() + TRANSPORT_HANDSHAKE_MS;
+	transport_conn_handshake(c);
 }

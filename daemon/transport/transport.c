@@ -11,8 +11,9 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/hash.h"
 
-static _Thread_local const struct transport *link_of_thread;
+static _Thread_local const struct transport *transport_of_thread;
 
 struct transport_post {
 	struct transport_work work;
@@ -20,11 +21,11 @@ struct transport_post {
 	void *arg;
 };
 
-struct link_timer {
+struct transport_timer {
 	struct transport_work work;
 	uv_timer_t timer;
 	struct list node;
-	struct transport *link;
+	struct transport *transport;
 	unsigned period_ms;
 	void (*fn)(void *arg);
 	void *arg;
@@ -32,7 +33,7 @@ struct link_timer {
 
 bool transport_is_here(const struct transport *l)
 {
-	return link_of_thread == l;
+	return transport_of_thread == l;
 }
 
 /* --- work queue */
@@ -73,7 +74,7 @@ static void on_wake(uv_async_t *h)
 	transport_leave(l);
 }
 
-static void link_do_post(struct transport *l, struct transport_work *w)
+static void do_post(struct transport *l, struct transport_work *w)
 {
 	struct transport_post *p = list_of(w, struct transport_post, work);
 
@@ -86,7 +87,7 @@ void transport_post(struct transport *l, void (*fn)(void *arg), void *arg)
 {
 	struct transport_post *p = tally_new(struct transport_post);
 
-	p->work.fn = link_do_post;
+	p->work.fn = do_post;
 	p->fn = fn;
 	p->arg = arg;
 	if (!transport_push(l, &p->work))
@@ -95,11 +96,11 @@ void transport_post(struct transport *l, void (*fn)(void *arg), void *arg)
 
 static void on_every(uv_timer_t *h)
 {
-	struct link_timer *t = h->data;
+	struct transport_timer *t = h->data;
 
-	transport_enter(t->link);
+	transport_enter(t->transport);
 	t->fn(t->arg);
-	transport_leave(t->link);
+	transport_leave(t->transport);
 }
 
 static void on_timer_closed(uv_handle_t *h)
@@ -107,9 +108,9 @@ static void on_timer_closed(uv_handle_t *h)
 	free(h->data);
 }
 
-static void link_do_every(struct transport *l, struct transport_work *w)
+static void do_every(struct transport *l, struct transport_work *w)
 {
-	struct link_timer *t = list_of(w, struct link_timer, work);
+	struct transport_timer *t = list_of(w, struct transport_timer, work);
 
 	if (l->is_stopping) {
 		free(t);
@@ -124,10 +125,10 @@ static void link_do_every(struct transport *l, struct transport_work *w)
 void transport_every(
     struct transport *l, unsigned period_ms, void (*fn)(void *arg), void *arg)
 {
-	struct link_timer *t = tally_new(struct link_timer);
+	struct transport_timer *t = tally_new(struct transport_timer);
 
-	*t = (struct link_timer){.work.fn = link_do_every,
-	    .link = l,
+	*t = (struct transport_timer){.work.fn = do_every,
+	    .transport = l,
 	    .period_ms = period_ms,
 	    .fn = fn,
 	    .arg = arg};
@@ -143,7 +144,7 @@ void transport_enter(struct transport *l)
 }
 
 /* End the event loop, unless more work arrived during shutdown. */
-static void link_finish(struct transport *l)
+static void transport_finish(struct transport *l)
 {
 	bool is_done;
 
@@ -156,7 +157,7 @@ static void link_finish(struct transport *l)
 		uv_close((uv_handle_t *)&l->wake, NULL);
 }
 
-static struct list *link_pop_work(struct transport *l)
+static struct list *transport_pop_work(struct transport *l)
 {
 	struct list *n = list_pop(&l->dirty);
 
@@ -172,18 +173,18 @@ static struct list *link_pop_work(struct transport *l)
 	}
 	n = list_pop(&l->doomed);
 	if (n)
-		transport_conn_bury(list_of(n, struct transport_conn, dirty));
+		transport_conn_free(list_of(n, struct transport_conn, dirty));
 	return n;
 }
 
 void transport_leave(struct transport *l)
 {
 	if (l->depth == 1)
-		while (link_pop_work(l))
+		while (transport_pop_work(l))
 			;
 	l->depth--;
 	if (l->depth == 0 && l->is_stopping && list_empty(&l->conns))
-		link_finish(l);
+		transport_finish(l);
 }
 
 /* --- deadlines */
@@ -208,10 +209,10 @@ static void on_tick(uv_timer_t *h)
 			is_needed = true;
 	}
 	transport_call_tick(l, now);
-	if (l->is_deaf)
+	if (l->is_accept_paused)
 		transport_listen_again(l);
 	transport_leave(l);
-	if (is_needed || l->is_deaf || l->ncalls || l->is_stopping)
+	if (is_needed || l->is_accept_paused || l->ncalls || l->is_stopping)
 		return;
 	l->is_ticking = false;
 	(void)uv_timer_stop(&l->tick);
@@ -226,52 +227,49 @@ void transport_need_tick(struct transport *l)
 	    &l->tick, on_tick, TRANSPORT_TICK_MS, TRANSPORT_TICK_MS);
 }
 
-/* FNV-1a. */
-static uint64_t link_digest(uint64_t h, const char *s)
-{
-	for (; *s; s++)
-		h = (h ^ (uint8_t)*s) * 0x100000001b3;
-	return h;
-}
-
-bool transport_told_is_due(struct transport_told told[TRANSPORT_TOLD_MAX],
+bool transport_log_limit_is_due(
+    struct transport_log_limit log_limits[TRANSPORT_LOG_LIMIT_MAX],
     uint64_t what, tally_msec now)
 {
-	struct transport_told *t = told;
-	tally_msec gap = TRANSPORT_TOLD_MS;
+	struct transport_log_limit *t = log_limits;
+	tally_msec gap = TRANSPORT_LOG_LIMIT_MS;
 
-	for (int i = 0; i < TRANSPORT_TOLD_MAX && t->what != what; i++)
-		if (told[i].what == what || told[i].until_ms < t->until_ms)
-			t = &told[i];
+	for (int i = 0; i < TRANSPORT_LOG_LIMIT_MAX && t->what != what; i++)
+		if (log_limits[i].what == what ||
+		    log_limits[i].until_ms < t->until_ms)
+			t = &log_limits[i];
 	if (t->what == what && now < t->until_ms)
 		return false;
 	if (t->what == what && now < t->until_ms + t->gap_ms)
 		gap = 2 * t->gap_ms;
-	if (gap > TRANSPORT_TOLD_MAX_MS)
-		gap = TRANSPORT_TOLD_MAX_MS;
-	*t = (struct transport_told){what, now + gap, gap};
+	if (gap > TRANSPORT_LOG_LIMIT_MAX_MS)
+		gap = TRANSPORT_LOG_LIMIT_MAX_MS;
+	*t = (struct transport_log_limit){what, now + gap, gap};
 	return true;
 }
 
-bool transport_tell(struct transport *l, const char *who, const char *what)
+bool transport_should_log(
+    struct transport *l, const char *who, const char *what)
 {
-	uint64_t h = link_digest(link_digest(0xcbf29ce484222325, who), what);
+	uint64_t h = tally_hash_add(
+	    tally_hash(tally_bytes_str(who)), tally_bytes_str(what));
 
-	return transport_told_is_due(l->told, h, tally_clock_mono_ms());
+	return transport_log_limit_is_due(
+	    l->log_limits, h, tally_clock_mono_ms());
 }
 
 /* --- lifecycle */
 
-static void *link_main(void *arg)
+static void *transport_main(void *arg)
 {
 	struct transport *l = arg;
 
-	link_of_thread = l;
+	transport_of_thread = l;
 	(void)uv_run(&l->loop, UV_RUN_DEFAULT);
 	return NULL;
 }
 
-static struct transport *link_new(const struct transport_opts *opts)
+static struct transport *transport_new(const struct transport_opts *opts)
 {
 	struct transport *l = tally_new(struct transport);
 
@@ -290,7 +288,7 @@ static struct transport *link_new(const struct transport_opts *opts)
 	atomic_init(&l->refs, 1);
 	list_init(&l->inbox);
 	list_init(&l->conns);
-	list_init(&l->strangers);
+	list_init(&l->handshakes);
 	list_init(&l->dirty);
 	list_init(&l->doomed);
 	list_init(&l->failed);
@@ -317,7 +315,7 @@ void transport_unref(struct transport *l)
 }
 
 /* Close all handles. The event loop must run afterwards to complete this. */
-static void link_do_stop(struct transport *l, struct transport_work *w)
+static void do_stop(struct transport *l, struct transport_work *w)
 {
 	struct list *n;
 
@@ -327,7 +325,8 @@ static void link_do_stop(struct transport *l, struct transport_work *w)
 		transport_listen_end(l);
 	uv_close((uv_handle_t *)&l->tick, NULL);
 	for (n = list_pop(&l->timers); n; n = list_pop(&l->timers)) {
-		struct link_timer *t = list_of(n, struct link_timer, node);
+		struct transport_timer *t =
+		    list_of(n, struct transport_timer, node);
 
 		uv_close((uv_handle_t *)&t->timer, on_timer_closed);
 	}
@@ -337,15 +336,15 @@ static void link_do_stop(struct transport *l, struct transport_work *w)
 	transport_call_stop(l);
 }
 
-static void link_begin_stop(struct transport *l)
+static void transport_begin_stop(struct transport *l)
 {
 	struct transport_work *w = tally_new(struct transport_work);
 
-	w->fn = link_do_stop;
+	w->fn = do_stop;
 	tally_assert(transport_push(l, w));
 }
 
-static void link_close_loop(struct transport *l)
+static void transport_close_loop(struct transport *l)
 {
 	tally_assert(uv_loop_close(&l->loop) == 0);
 	transport_call_free_all(l);
@@ -360,16 +359,16 @@ int transport_start(const struct transport_opts *opts, struct transport **out,
 	if (sodium_init() < 0)
 		return tally_fail(
 		    msg, TALLY_EINTERNAL, "cannot initialize libsodium");
-	l = link_new(opts);
+	l = transport_new(opts);
 	rc = opts->listen ? transport_listen(l, msg) : 0;
 	l->opts.listen = NULL;
-	if (rc == 0 && pthread_create(&l->thread, NULL, link_main, l) != 0)
+	if (rc == 0 && pthread_create(&l->thread, NULL, transport_main, l) != 0)
 		rc = tally_fail(
 		    msg, TALLY_ENOMEM, "cannot start the peer thread");
 	if (rc) {
-		link_begin_stop(l);
+		transport_begin_stop(l);
 		(void)uv_run(&l->loop, UV_RUN_DEFAULT);
-		link_close_loop(l);
+		transport_close_loop(l);
 		transport_unref(l);
 		return rc;
 	}
@@ -379,9 +378,9 @@ int transport_start(const struct transport_opts *opts, struct transport **out,
 
 void transport_stop(struct transport *l)
 {
-	link_begin_stop(l);
+	transport_begin_stop(l);
 	tally_assert(pthread_join(l->thread, NULL) == 0);
-	link_close_loop(l);
+	transport_close_loop(l);
 }
 
 void transport_free(struct transport *l)

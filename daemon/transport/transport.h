@@ -23,10 +23,10 @@
 #include "wire/frame.h"
 
 enum {
-	TRANSPORT_SHAKE_MS = 3000,
-	TRANSPORT_CONNECT_MS = 1000, /* TCP connect timeout per address */
-	TRANSPORT_SHAKES_MAX = 256,  /* inbound; the oldest is dropped */
-	TRANSPORT_CONNS_MAX = 1024,  /* authenticated, of all peers */
+	TRANSPORT_HANDSHAKE_MS = 3000,
+	TRANSPORT_CONNECT_MS = 1000,    /* TCP connect timeout per address */
+	TRANSPORT_HANDSHAKES_MAX = 256, /* inbound; the oldest is dropped */
+	TRANSPORT_CONNS_MAX = 1024,     /* authenticated, of all peers */
 	TRANSPORT_USER_TIMEOUT_MS = 5000,
 	TRANSPORT_FRAME_MAX = FRAME_MAX, /* plaintext bytes per frame */
 	TRANSPORT_MESSAGE_MAX = FRAME_MESSAGE_MAX, /* body bytes */

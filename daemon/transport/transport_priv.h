@@ -27,9 +27,9 @@ enum {
 	TRANSPORT_TICK_MS = 20,
 	TRANSPORT_ADDRS_MAX = 4, /* addresses tried per host name */
 	TRANSPORT_FROM_MAX = 64,
-	TRANSPORT_TOLD_MAX = 32,   /* rate-limited log messages tracked */
-	TRANSPORT_TOLD_MS = 10000, /* first repeat interval; doubles */
-	TRANSPORT_TOLD_MAX_MS = 640000,
+	TRANSPORT_LOG_LIMIT_MAX = 32,   /* rate-limited log messages tracked */
+	TRANSPORT_LOG_LIMIT_MS = 10000, /* first repeat interval; doubles */
+	TRANSPORT_LOG_LIMIT_MAX_MS = 640000,
 	TRANSPORT_READS = 8,            /* reads per connection and event */
 	TRANSPORT_REST_CAP = 256 << 10, /* a larger idle buffer is freed */
 };
@@ -37,7 +37,7 @@ enum {
 enum transport_state {
 	TRANSPORT_RESOLVE,
 	TRANSPORT_CONNECT,
-	TRANSPORT_SHAKE,
+	TRANSPORT_HANDSHAKE,
 	TRANSPORT_OPEN,
 	TRANSPORT_DRAIN, /* raft has closed: send what is queued */
 	TRANSPORT_CLOSED,
@@ -93,10 +93,10 @@ struct transport_rpc {
 };
 
 struct transport_conn {
-	struct transport *link;
-	struct list node;     /* in conns, oldest first */
-	struct list dirty;    /* in dirty or doomed, or unlinked */
-	struct list stranger; /* linked during an inbound handshake */
+	struct transport *transport;
+	struct list node;           /* in conns, oldest first */
+	struct list dirty;          /* in dirty or doomed, or unlinked */
+	struct list handshake_node; /* linked during an inbound handshake */
 	enum transport_state state;
 	enum handshake_channel channel;
 	bool is_initiator;
@@ -109,7 +109,7 @@ struct transport_conn {
 	unsigned pending;  /* handles and lookups that are not yet closed */
 	tally_msec due_ms; /* 0 = none */
 	struct transport_sock tcp;
-	struct handshake shake;
+	struct handshake handshake;
 	uint8_t message[HANDSHAKE_MESSAGE_MAX];
 	size_t message_len;
 	struct tally_buf in;
@@ -126,7 +126,7 @@ struct transport_conn {
 struct transport_call_full {
 	struct transport_work work;
 	struct list node;
-	struct transport *link;
+	struct transport *transport;
 	uint64_t dest_id;
 	char *address; /* owned; NULL = the stored address */
 	bool is_bulk;
@@ -147,12 +147,12 @@ struct transport_req_full {
 	struct transport_req r;
 	struct transport_work work;
 	struct list node; /* conn->rpc->reqs */
-	struct transport *link;
+	struct transport *transport;
 	struct transport_conn *conn; /* NULL once disconnected */
 	uint64_t id;
 	int err;
-	uint8_t *answer; /* owned */
-	size_t answer_len;
+	uint8_t *response; /* owned */
+	size_t response_len;
 	uint8_t body[];
 };
 
@@ -175,7 +175,7 @@ struct transport_addr {
 	char address[TRANSPORT_ADDRESS_MAX];
 };
 
-struct transport_told {
+struct transport_log_limit {
 	uint64_t what;
 	tally_msec until_ms; /* suppressed until then */
 	tally_msec gap_ms;   /* current repeat interval */
@@ -194,7 +194,7 @@ struct transport {
 	bool is_ticking;
 	unsigned port;
 	struct transport_sock listener; /* fd -1: none */
-	bool is_deaf; /* accept failed; retry on the next tick */
+	bool is_accept_paused; /* accept failed; retry on the next tick */
 
 	pthread_mutex_t lock;
 	struct list inbox;
@@ -203,18 +203,18 @@ struct transport {
 	_Atomic unsigned refs; /* transport_free and each request */
 	bool is_stopping;
 	unsigned depth; /* of transport_enter */
-	unsigned nstrangers;
+	unsigned nhandshakes;
 	unsigned nopen;
 	unsigned ncalls; /* outbound calls in progress */
 	struct list conns;
-	struct list strangers;
+	struct list handshakes;
 	struct list dirty;
 	struct list doomed;
 	struct list failed;
 	struct list dests;
 	struct list addrs;
 	struct list timers;
-	struct transport_told told[TRANSPORT_TOLD_MAX];
+	struct transport_log_limit log_limits[TRANSPORT_LOG_LIMIT_MAX];
 	uint8_t plain[FRAME_MAX];
 };
 
@@ -232,8 +232,10 @@ void transport_unref(struct transport *l);
 void transport_need_tick(struct transport *l);
 /* Return true if this message should be logged now. Repeats back off
  * exponentially. */
-bool transport_tell(struct transport *l, const char *who, const char *what);
-bool transport_told_is_due(struct transport_told told[TRANSPORT_TOLD_MAX],
+bool transport_should_log(
+    struct transport *l, const char *who, const char *what);
+bool transport_log_limit_is_due(
+    struct transport_log_limit log_limits[TRANSPORT_LOG_LIMIT_MAX],
     uint64_t what, tally_msec now);
 
 /* --- socket.c: addresses, listening, connecting */
@@ -259,18 +261,18 @@ void transport_conn_take(struct transport_conn *c, int fd);
 void transport_conn_drop_sock(struct transport_sock *s);
 void transport_conn_move(struct transport_conn *c, enum transport_state to);
 /* Begin the handshake. */
-void transport_conn_shake(struct transport_conn *c);
+void transport_conn_handshake(struct transport_conn *c);
 void transport_conn_dirty(struct transport_conn *c);
 void transport_conn_settle(struct transport_conn *c);
 void transport_conn_on_due(struct transport_conn *c);
 /* Close the socket now and defer the callbacks. */
 void transport_conn_kill(struct transport_conn *c, int err, const char *why);
-void transport_conn_bury(struct transport_conn *c);
+void transport_conn_free(struct transport_conn *c);
 /* Return the output buffer. Report appended bytes with transport_conn_added. */
 struct tally_buf *transport_conn_out(struct transport_conn *c);
 void transport_conn_added(struct transport_conn *c, size_t len);
 size_t transport_conn_queued(const struct transport_conn *c);
-void on_link_poll(uv_poll_t *poll, int status, int events);
+void transport_on_poll(uv_poll_t *poll, int status, int events);
 
 /* --- raft_stream.c: streams */
 

@@ -71,7 +71,7 @@ int frame_head_decode(struct tally_bytes in, struct frame_head *out)
 	if (r.bad || r.left || h.len > FRAME_MESSAGE_MAX)
 		return TALLY_ECORRUPT;
 	if (kind == FRAME_REQUEST ? h.err != 0
-				  : kind != FRAME_ANSWER || h.type != 0)
+				  : kind != FRAME_RESPONSE || h.type != 0)
 		return TALLY_ECORRUPT;
 	if (h.err > 0)
 		return TALLY_ECORRUPT;

@@ -34,7 +34,7 @@ int frame_seal(frame_state *tx, struct tally_bytes plain,
 int frame_open(frame_state *rx, struct tally_bytes in, uint8_t out[FRAME_MAX],
     size_t *out_len, size_t *out_used) TALLY_MUST_CHECK;
 
-enum frame_kind { FRAME_REQUEST = 1, FRAME_ANSWER = 2 };
+enum frame_kind { FRAME_REQUEST = 1, FRAME_RESPONSE = 2 };
 
 /* A message is a header frame followed by body frames, all full except the
  * last. */

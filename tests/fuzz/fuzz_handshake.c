@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /*
- * What a peer link reads: the handshake from strangers and from insiders (who
- * can make its MACs right), frames, heads of messages, and messages put
+ * What a peer transport reads: the handshake from strangers and from insiders
+ * (who can make its MACs right), frames, heads of messages, and messages put
  * together from frames, by who asks and by who is asked. The first byte says
  * which.
  */
@@ -165,7 +165,7 @@ static struct transport_conn *fuzz_conn_new(bool is_initiator)
 	list_init(&fuzz_link.failed);
 	(void)pthread_mutex_init(&fuzz_link.lock, NULL);
 	atomic_store(&fuzz_link.refs, 1);
-	c->link = &fuzz_link;
+	c->transport = &fuzz_link;
 	c->state = TRANSPORT_OPEN;
 	c->is_initiator = is_initiator;
 	list_init(&c->dirty);
@@ -177,7 +177,7 @@ static struct transport_conn *fuzz_conn_new(bool is_initiator)
 		    tally_new(struct transport_call_full);
 
 		*call = (struct transport_call_full){
-		    .link = &fuzz_link, .id = i, .cb = on_fuzz_answer};
+		    .transport = &fuzz_link, .id = i, .cb = on_fuzz_answer};
 		list_add_tail(&c->rpc->calls, &call->node);
 		c->rpc->ncalls++;
 	}

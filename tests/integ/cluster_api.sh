@@ -127,7 +127,7 @@ test_first_node_makes_the_secret() {
 	! grep -q "$(cat "$secret")" "$work/n1/log" || fail "the log has the secret"
 	get 1 /db/api/v1/config
 	! grep -q "$(cat "$secret")" "$work/out" || fail "config has the secret"
-	grep -q 'began a new cluster of one .*with --join' "$work/n1/log" ||
+	grep -q 'bootstrapped a new cluster .*and --join' "$work/n1/log" ||
 		fail "it does not say what it is: $(cat "$work/n1/log")"
 	role_is 1 "$(id 1)" voter || fail "$(on 1 member list)"
 	expect_status 0 on 1 set first value
@@ -148,7 +148,7 @@ test_who_may_join() {
 	chmod 600 "$work/bad-secret"
 	expect_status 1 timeout 60 tallyd -D "$work/n8/data" -s "$work/x.sock" \
 		--join "$(address 1)" --secret-file "$work/bad-secret"
-	expect_err "has a state of its own: a node joins with a new data"
+	expect_err "already holds data of its own; join with an empty data"
 
 	# nor with a restored one
 	backup=$(on 1 backup new joins)
@@ -157,7 +157,7 @@ test_who_may_join() {
 	expect_status 1 timeout 60 tallyd -D "$work/x-restored" \
 		-s "$work/x.sock" --join "$(address 1)" \
 		--secret-file "$work/bad-secret"
-	expect_err "has a state of its own: a node joins with a new data"
+	expect_err "already holds data of its own; join with an empty data"
 
 	# a stranger is not let in, says how it is, and can be stopped
 	launch 9 --join "$(address 1)" --secret-file "$work/bad-secret"
@@ -190,7 +190,7 @@ test_join() {
 	done
 	for n in 2 3; do
 		wait_for grep -q \
-			"Successfully joined leader node_id=$(id $n) leader_id=$(id 1)" \
+			"joined the cluster node_id=$(id $n) leader_id=$(id 1)" \
 			"$work/n$n/log"
 		[ ! -e "$work/n$n/data/secret" ] || fail "node $n has made a secret"
 		expect_status 0 on $n get first
@@ -308,7 +308,7 @@ test_members() {
 
 	# also the leader, which hands over first; asked of itself
 	expect_status 0 on "$l" member demote "$(id "$l")"
-	expect_out "node $(id "$l") is a standby now"
+	expect_out "node $(id "$l") is now a standby"
 	wait_for role_is "$l" "$(id "$l")" standby
 	expect_status 0 on "$l" member promote "$(id "$l")"
 	for n in 1 2 3; do
@@ -405,8 +405,8 @@ test_stop_of_the_leader() {
 	done
 	[ $took -lt 5000 ] || fail "the stop took $took ms"
 	again "$l"
-	[ "$(cat "$work"/n?/log | grep -c 'began a new cluster')" -eq 2 ] ||
-		fail "others than nodes 1 and 8 began a new cluster"
+	[ "$(cat "$work"/n?/log | grep -c 'bootstrapped a new cluster')" -eq 2 ] ||
+		fail "others than nodes 1 and 8 bootstrapped a new cluster"
 	for n in $f $g; do
 		while read -r key; do
 			expect_status 0 on "$l" get "$key"

@@ -37,7 +37,7 @@ start 1
 first=$(address 1)
 for n in 2 3; do
 	start "$n" --join "$first"
-	wait_for grep -q 'Successfully joined' "$work/n$n/log"
+	wait_for grep -q 'joined the cluster' "$work/n$n/log"
 done
 for n in 1 2 3; do
 	wait_for sees "$n" '.role == "voter" and .status == "alive"'

@@ -36,7 +36,7 @@ done
 tally doctor -D "$dir" -s "$TALLY_SOCKET" >"$work/out" ||
 	fail "doctor: $(cat "$work/out")"
 has '^OK   the daemon is ready' "$work/out"
-has '^OK   a tallyd uses' "$work/out"
+has '^OK   tallyd is using' "$work/out"
 
 # Hold a lock, as a mount would.
 tally lock held -- sleep 1000 &
@@ -78,7 +78,7 @@ has '"members":\[{"id":"[0-9]*","role":"voter"' "$work/info"
 tally log-info -D "$dir" | grep -Eq '^cluster_id +[0-9a-f]{32}$' ||
 	fail "log-info as text"
 tally doctor -D "$dir" >"$work/out" || fail "doctor: $(cat "$work/out")"
-has '^OK   the store is sound: 5' "$work/out"
+has '^OK   the store is intact: 5' "$work/out"
 has '^OK   the log ' "$work/out"
 
 # A healthy single node needs no recovery.
@@ -142,7 +142,7 @@ fi
 has "member remove $(sed 's/.*"node_id":"\([0-9]*\)".*/\1/' "$dir/node.json")" \
 	"$work/out"
 has "remove $dir and start tallyd with --join" "$work/out"
-has '^FAIL the log is damaged' "$work/out"
+has '^FAIL the log is corrupt' "$work/out"
 if tally recover -D "$dir" --yes >"$work/out" 2>"$work/err"; then
 	fail "a damaged log was recovered"
 fi

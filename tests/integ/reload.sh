@@ -30,7 +30,7 @@ expect_status 1 tally reload
 expect_err 'tally.yaml:2'
 kill -HUP "$daemon_pid"
 says_no() {
-	[ "$(grep -c 'the configuration stays as it was' "$log")" -eq 2 ]
+	[ "$(grep -c 'keeping the previous configuration' "$log")" -eq 2 ]
 }
 wait_for says_no
 expect_status 1 tally set k 123456789012345678901

@@ -484,7 +484,7 @@ static bool answer_parse(struct answer *a, struct peer *p, bool no_body)
 	return true;
 }
 
-bool peer_answer(struct peer *p, bool of_head_request, struct answer *out)
+bool peer_reply(struct peer *p, bool of_head_request, struct answer *out)
 {
 	tally_msec end = tally_clock_mono_ms() + FIX_DEADLINE_MS;
 
@@ -512,7 +512,7 @@ void peer_expect(struct peer *p, int status, const char *body)
 {
 	struct answer a;
 
-	ck_assert_msg(peer_answer(p, false, &a), "closed without an answer");
+	ck_assert_msg(peer_reply(p, false, &a), "closed without an answer");
 	ck_assert_int_eq(a.status, status);
 	tally_buf_u8(&a.body, 0);
 	if (body)

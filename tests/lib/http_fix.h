@@ -92,7 +92,7 @@ struct answer {
 
 /* The next answer, taken out of the input; false: the server has closed and
  * there is none. */
-bool peer_answer(struct peer *p, bool of_head_request, struct answer *out);
+bool peer_reply(struct peer *p, bool of_head_request, struct answer *out);
 void answer_fini(struct answer *a);
 /* Expect this status, and this body unless NULL. */
 void peer_expect(struct peer *p, int status, const char *body);

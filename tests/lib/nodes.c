@@ -220,7 +220,7 @@ static int on_piece(const void *p, size_t len, void *arg)
 	return write(*fd, p, len) == (ssize_t)len ? 0 : TALLY_EIO;
 }
 
-static void on_behind(uint64_t leader_id, uint64_t index, void *arg)
+static void on_need_snapshot(uint64_t leader_id, uint64_t index, void *arg)
 {
 	struct tnode *t = arg;
 	struct tnode *leader = tnode_of(leader_id);
@@ -276,10 +276,10 @@ static int tnode_start_node(
 	    .reserve = t->reserve,
 	    .on_failed = on_failed,
 	    .on_state = on_state,
-	    .link = t->link,
+	    .transport = t->link,
 	    .address = "127.0.0.1:1",
 	    .is_joining = is_joining,
-	    .on_behind = on_behind,
+	    .on_need_snapshot = on_need_snapshot,
 	    .on_forward = on_forward,
 	    .peer_arg = t};
 	struct node *node = NULL;

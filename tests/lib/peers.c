@@ -70,7 +70,7 @@ bool node_leads(struct node *n, uint64_t *out_term)
 	return leads;
 }
 
-void node_hurry(struct node *n)
+void node_announce_now(struct node *n)
 {
 	pthread_mutex_lock(&n->lock);
 	n->hurried++;
@@ -356,10 +356,10 @@ static void peers_start(int i, bool is_joining, const char *const *contacts)
 {
 	struct side *s = &peers[i];
 	char advertise[32];
-	const struct peer_opts po = {.link = s->link,
+	const struct peer_opts po = {.transport = s->link,
 	    .node = &s->node,
 	    .apply = &s->apply,
-	    .copy = &s->copy,
+	    .snapshot = &s->copy,
 	    .id = (uint64_t)i + 1,
 	    .cluster_id = peers_cluster,
 	    .advertise = advertise,

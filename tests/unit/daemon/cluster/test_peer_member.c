@@ -109,7 +109,7 @@ static int join(int at, uint64_t id, bool is_empty, struct msg_joined *out,
 	char address[32];
 	const char *const list[] = {"127.0.0.1:1", address, NULL};
 	char *dir = run_tmpdir();
-	const struct peer_join_opts jo = {.link = l,
+	const struct peer_join_opts jo = {.transport = l,
 	    .id = id,
 	    .is_empty = is_empty,
 	    .advertise = ":999",

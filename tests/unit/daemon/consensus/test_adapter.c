@@ -92,13 +92,13 @@ static void on_recv_vote(struct raft_io *io, struct raft_message *m)
 
 static uint64_t told;
 
-static void on_tell(uint64_t commit_index, void *arg)
+static void on_announce(uint64_t commit_index, void *arg)
 {
 	(void)arg;
 	told = commit_index;
 }
 
-static bool may_have(uint64_t from_id, uint64_t need, void *arg)
+static bool can_accept(uint64_t from_id, uint64_t need, void *arg)
 {
 	(void)arg;
 	ck_assert_uint_eq(from_id, PEER);
@@ -120,8 +120,8 @@ static void open_shim(void)
 	adapter.io.time = on_time;
 	adapter.recv = on_recv;
 	adapter.on_step = on_step;
-	adapter.may_have = may_have;
-	adapter.on_tell = on_tell;
+	adapter.can_accept = can_accept;
+	adapter.on_announce = on_announce;
 	adapter_peer_wrap(&adapter);
 	ngot = nsent = nlost = 0;
 	now = 1;
@@ -322,19 +322,19 @@ START_TEST(it_is_known_who_was_told_what)
 	raft.current_term = TERM;
 	raft.commit_index = PREV + 1;
 	m.append_entries.leader_commit = PREV + 1;
-	ck_assert_uint_eq(adapter_told(&adapter, PEER), 0);
+	ck_assert_uint_eq(adapter_sent_commit(&adapter, PEER), 0);
 	ck_assert_int_eq(adapter.io.send(&adapter.io, &req, &m, on_lost), 0);
-	ck_assert_uint_eq(adapter_told(&adapter, PEER), PREV + 1);
+	ck_assert_uint_eq(adapter_sent_commit(&adapter, PEER), PREV + 1);
 	raft.commit_index = PREV + 2;
-	adapter_tell(&adapter, PEER, PREV + 2);
-	ck_assert_uint_eq(adapter_told(&adapter, PEER), PREV + 2);
+	adapter_announce_commit(&adapter, PEER, PREV + 2);
+	ck_assert_uint_eq(adapter_sent_commit(&adapter, PEER), PREV + 2);
 	ck_assert_uint_eq(ngot, 2);
 	ck_assert_uint_eq(got[1].prev, PREV + 2);
 	ck_assert_uint_eq(got[1].prev_term, TERM);
 	ck_assert_uint_eq(got[1].n, 0);
 	ck_assert_uint_eq(told, PREV + 2);
-	adapter_forget_told(&adapter);
-	ck_assert_uint_eq(adapter_told(&adapter, PEER), 0);
+	adapter_reset_sent_commit(&adapter);
+	ck_assert_uint_eq(adapter_sent_commit(&adapter, PEER), 0);
 	close_shim();
 	raft_free(m.append_entries.entries[0].batch);
 	raft_free(m.append_entries.entries);

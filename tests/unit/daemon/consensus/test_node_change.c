@@ -32,7 +32,7 @@ START_TEST(the_last_voter_stays)
 	    nodes_verb(MSG_REMOVE, 7), TALLY_ENOTFOUND, "no member with id 7");
 	nodes_refused(nodes_assign(7, MSG_ROLE_VOTER), TALLY_ENOTFOUND, "id 7");
 	nodes_refused(nodes_verb(MSG_TRANSFER, 7), TALLY_ENOTFOUND, "id 7");
-	nodes_refused(nodes_verb(MSG_TRANSFER, 1), 0, "leads already");
+	nodes_refused(nodes_verb(MSG_TRANSFER, 1), 0, "is already the leader");
 	m = nodes_verb(MSG_ADD, 0);
 	nodes_refused(m, TALLY_EINVAL, "id and an address");
 }
@@ -44,7 +44,7 @@ START_TEST(who_cannot_be_reached_is_not_promoted)
 
 	nodes_start(0, false);
 	nodes_refused(nodes_verb(MSG_ADD, 2), 0, "added as spare");
-	nodes_refused(nodes_verb(MSG_ADD, 2), 0, "is a spare already");
+	nodes_refused(nodes_verb(MSG_ADD, 2), 0, "is already a spare");
 	ck_assert_int_eq(nodes_role(0, 2), MSG_ROLE_SPARE);
 	nodes_refused(m, TALLY_EMEMBER, "make it a standby first");
 	nodes_refused(nodes_assign(2, MSG_ROLE_STANDBY), 0, "is a standby now");
@@ -179,8 +179,8 @@ START_TEST(the_leader_is_not_removed_under_itself)
 	nodes_start_all(3);
 	leader = nodes_leader(NODES_MAX);
 	err = nodes_change(leader, nodes_verb(MSG_REMOVE, leader + 1));
-	ck_assert_msg(
-	    err == TALLY_EBUSY && strstr(nodes_text(), "being handed over"),
+	ck_assert_msg(err == TALLY_EBUSY &&
+			  strstr(nodes_text(), "transferring leadership"),
 	    "%d: %s", err, nodes_text());
 	nodes_wait(nodes_is_follower, &nodes.n[leader], "follower");
 	(void)nodes_leader(leader);
@@ -216,7 +216,7 @@ START_TEST(changes_come_one_at_a_time)
 	leader = nodes_leader(NODES_MAX);
 	/* a follower changes nothing */
 	ck_assert_int_eq(nodes_change(1 - leader, m), TALLY_ENOQUORUM);
-	ck_assert(strstr(nodes_text(), "does not lead"));
+	ck_assert(strstr(nodes_text(), "is not the leader"));
 }
 END_TEST
 

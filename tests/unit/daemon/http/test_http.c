@@ -166,7 +166,7 @@ static void row_run(struct fix *f, const struct row *r, size_t piece)
 	for (int i = 0; i < 3 && r->statuses[i]; i++) {
 		struct answer a;
 
-		ck_assert_msg(peer_answer(&p, false, &a),
+		ck_assert_msg(peer_reply(&p, false, &a),
 		    "%s: answer %d is missing", r->name, i);
 		ck_assert_msg(a.status == r->statuses[i],
 		    "%s in pieces of %zu: answer %d is %d", r->name, piece, i,
@@ -258,12 +258,12 @@ START_TEST(errors_are_json)
 	peer_expect(
 	    &p, 405, "{\"error\":\"???\\\"\",\"code\":\"TALLY_EMETHOD\"}\n");
 	peer_send_str(&p, "GET /nope HTTP/1.1\r\nHost: x\r\n\r\nGET\r\n\r\n");
-	ck_assert(peer_answer(&p, false, &a));
+	ck_assert(peer_reply(&p, false, &a));
 	ck_assert_str_eq(answer_header(&a, "Content-Type"), "application/json");
 	ck_assert_ptr_nonnull(answer_header(&a, "Date"));
 	ck_assert_ptr_null(answer_header(&a, "Connection"));
 	answer_fini(&a);
-	ck_assert(peer_answer(&p, false, &a));
+	ck_assert(peer_reply(&p, false, &a));
 	ck_assert_int_eq(a.status, 400);
 	ck_assert_str_eq(answer_header(&a, "Connection"), "close");
 	tally_buf_u8(&a.body, 0);
@@ -289,21 +289,21 @@ START_TEST(head_has_no_body)
 	    "HEAD /key HTTP/1.1\r\nHost: x\r\n\r\n" GET "\r\n"
 	    "HEAD /stream?n=3 HTTP/1.1\r\nHost: x\r\n\r\n"
 	    "HEAD /length?n=3 HTTP/1.1\r\nHost: x\r\n\r\n" GET "\r\n");
-	ck_assert(peer_answer(&p, true, &a));
+	ck_assert(peer_reply(&p, true, &a));
 	ck_assert_int_eq(a.status, 200);
 	ck_assert_str_eq(answer_header(&a, "Content-Length"), "5");
 	answer_fini(&a);
 	peer_expect(&p, 200, "value");
 	for (int i = 0; i < 2; i++) {
-		ck_assert(peer_answer(&p, true, &a));
+		ck_assert(peer_reply(&p, true, &a));
 		answer_fini(&a);
 	}
 	peer_expect(&p, 200, "value");
 	/* an error answer behind a HEAD request has its body */
 	peer_send_str(&p, "HEAD /key HTTP/1.1\r\nHost: x\r\n\r\nX\r\n\r\n");
-	ck_assert(peer_answer(&p, true, &a));
+	ck_assert(peer_reply(&p, true, &a));
 	answer_fini(&a);
-	ck_assert(peer_answer(&p, false, &a));
+	ck_assert(peer_reply(&p, false, &a));
 	ck_assert_uint_gt(a.body.len, 0);
 	answer_fini(&a);
 	peer_close(&p);
@@ -602,7 +602,7 @@ START_TEST(memory_may_run_out)
 		for (int i = 0; i < 20; i++)
 			fix_turn(&f);
 		failed = tally_mem_fail_nth(0) >= nth;
-		answered = peer_answer(&p, false, &a);
+		answered = peer_reply(&p, false, &a);
 		if (answered)
 			ck_assert(a.status == 200 || a.status == 503);
 		answer_fini(&a);

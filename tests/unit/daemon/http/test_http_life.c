@@ -52,7 +52,7 @@ static void expect_stream(
 	const char *v;
 	size_t other = 0;
 
-	ck_assert(peer_answer(p, false, &a));
+	ck_assert(peer_reply(p, false, &a));
 	ck_assert_int_eq(a.status, 200);
 	v = answer_header(&a, "Transfer-Encoding");
 	ck_assert_str_eq(v ? v : "", coding);
@@ -130,7 +130,7 @@ START_TEST(broken_stream_is_seen_as_broken)
 	http_stream_end(f.held[0]);
 	peer_expect_eof(&p);
 	ck_assert_ptr_nonnull(memmem(p.in.p, p.in.len, "4\r\npart\r\n", 9));
-	ck_assert(!peer_answer(&p, false, &a)); /* the last chunk is missing */
+	ck_assert(!peer_reply(&p, false, &a)); /* the last chunk is missing */
 	answer_fini(&a);
 	peer_close(&p);
 	ck_assert_uint_eq(f.n_gone, 0);
@@ -156,7 +156,7 @@ START_TEST(wrong_length_breaks_the_connection)
 		if (i)
 			http_stream_send(f.held[0], tally_bytes_str("67"));
 		http_stream_end(f.held[0]);
-		ck_assert(!peer_answer(&p, false, &a));
+		ck_assert(!peer_reply(&p, false, &a));
 		answer_fini(&a);
 		peer_close(&p);
 		http_req_unref(f.held[--f.n_held]);
@@ -243,7 +243,7 @@ static void expect_end(struct fix *f, const char *bytes, int status)
 
 	peer_open(&p, f);
 	peer_send_str(&p, bytes);
-	ck_assert_int_eq(peer_answer(&p, false, &a), status != 0);
+	ck_assert_int_eq(peer_reply(&p, false, &a), status != 0);
 	if (status)
 		ck_assert_int_eq(a.status, status);
 	answer_fini(&a);
@@ -618,7 +618,7 @@ START_TEST(drain_ends_each_connection_its_way)
 	peer_expect(&due, 200, "0 0");
 	peer_expect_eof(&due);
 	peer_send_str(&half, "def");
-	ck_assert(peer_answer(&half, false, &a));
+	ck_assert(peer_reply(&half, false, &a));
 	ck_assert_str_eq(answer_header(&a, "Connection"), "close");
 	answer_fini(&a);
 	peer_expect_eof(&half);

@@ -268,7 +268,7 @@ START_TEST(what_is_never_sent_may_be_tried_again)
 	fix_wait_fini(&w);
 	fix_stop(&b);
 	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), TALLY_EAGAIN);
-	ck_assert(fix_says(&w, "nobody listens there"));
+	ck_assert(fix_says(&w, "connection refused"));
 	fix_wait_fini(&w);
 	fix_stop(&a);
 }
@@ -429,7 +429,7 @@ START_TEST(another_node_at_the_address_is_refused)
 	two();
 	transport_set_address(a.l, 3, b.address);
 	ck_assert_int_eq(fix_call(&a, 3, FIX_ECHO, "x", 1, &w), TALLY_EAGAIN);
-	ck_assert(fix_says(&w, "another node answers at this address"));
+	ck_assert(fix_says(&w, "another node listens at this address"));
 	ck_assert_uint_eq(b.nreqs, 0);
 	fix_wait_fini(&w);
 	transport_open_raft(a.l, 3, b.address, on_fix_open, &w);
@@ -491,7 +491,7 @@ START_TEST(others_are_refused)
 	fix_know(&a, &b);
 	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), TALLY_EAGAIN);
 	ck_assert(fix_says(&w,
-	    "belongs to another cluster; a node comes over only with a new "
+	    "belongs to another cluster; moving a node requires a new "
 	    "data directory and --join"));
 	fix_wait_fini(&w);
 	fix_stop(&a);
@@ -499,7 +499,8 @@ START_TEST(others_are_refused)
 	fix_start_with(&a);
 	fix_know(&a, &b);
 	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), TALLY_EAGAIN);
-	ck_assert(fix_says(&w, "it closes: has it the same secret?"));
+	ck_assert(fix_says(&w, "closed during the handshake; check that both "
+			       "nodes have the same secret"));
 	fix_wait_fini(&w);
 	ck_assert_uint_eq(b.nreqs, 0);
 	two_end();

@@ -98,7 +98,7 @@ START_TEST(half_a_handshake_has_a_deadline)
 	for (int i = 0; i < 3; i++)
 		ck_assert_uint_eq(
 		    fix_read_to_end(fds[i]), i < 2 ? 0 : HANDSHAKE_2_LEN);
-	ck_assert_int_ge(tally_clock_mono_ms() - begin, TRANSPORT_SHAKE_MS);
+	ck_assert_int_ge(tally_clock_mono_ms() - begin, TRANSPORT_HANDSHAKE_MS);
 	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_TIMEOUT), 3);
 	for (int i = 0; i < 3; i++)
 		(void)close(fds[i]);
@@ -118,13 +118,13 @@ START_TEST(a_listener_that_says_nothing)
 	fd = fix_listen(address, sizeof(address));
 	transport_set_address(a.l, 9, address);
 	ck_assert_int_eq(fix_call(&a, 9, FIX_ECHO, "x", 1, &w), TALLY_EAGAIN);
-	ck_assert(fix_says(&w, "the handshake takes long"));
+	ck_assert(fix_says(&w, "the handshake timed out"));
 	fix_wait_fini(&w);
 	/* a deadline of its own */
 	fix_begin(&a, 9, FIX_ECHO, "x", 1, 100, &w);
 	fix_await(&w);
 	ck_assert_int_eq(w.err, TALLY_EAGAIN);
-	ck_assert(fix_says(&w, "no connection came in time"));
+	ck_assert(fix_says(&w, "timed out waiting for a connection"));
 	fix_wait_fini(&w);
 	(void)close(fd);
 	two_end();
@@ -205,17 +205,17 @@ END_TEST
 START_TEST(strangers_are_limited)
 {
 	enum { MORE = 20 };
-	int fds[TRANSPORT_SHAKES_MAX + MORE];
+	int fds[TRANSPORT_HANDSHAKES_MAX + MORE];
 
 	two();
-	for (int i = 0; i < TRANSPORT_SHAKES_MAX + MORE; i++)
+	for (int i = 0; i < TRANSPORT_HANDSHAKES_MAX + MORE; i++)
 		fds[i] = fix_connect(&b);
 	for (int i = 0; i < MORE; i++)
 		ck_assert_uint_eq(fix_read_to_end(fds[i]), 0);
 	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_LIMIT), MORE);
 	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_TIMEOUT), 0);
 	must_work();
-	for (int i = 0; i < TRANSPORT_SHAKES_MAX + MORE; i++)
+	for (int i = 0; i < TRANSPORT_HANDSHAKES_MAX + MORE; i++)
 		(void)close(fds[i]);
 	two_end();
 }
@@ -286,7 +286,7 @@ END_TEST
 START_TEST(bad_frames_close_the_connection)
 {
 	struct frame_head heads[] = {
-	    {.kind = FRAME_ANSWER, .id = 1},
+	    {.kind = FRAME_RESPONSE, .id = 1},
 	    {.kind = FRAME_REQUEST, .len = FRAME_MESSAGE_MAX + 1},
 	    {.kind = (enum frame_kind)3}, {.kind = FRAME_REQUEST, .err = -1},
 	    {.kind = FRAME_REQUEST, .len = 2}, /* and then 3 */
@@ -348,7 +348,7 @@ START_TEST(requests_under_way_are_limited)
 	fix_await_held(&b, TRANSPORT_REQUESTS_MAX);
 	ck_assert_int_eq(
 	    fix_call(&a, 2, FIX_HOLD, "x", 1, &over), TALLY_EAGAIN);
-	ck_assert(fix_says(&over, "too much waits for the peer"));
+	ck_assert(fix_says(&over, "the send queue to the peer is full"));
 	fix_wait_fini(&over);
 	ck_assert_uint_eq(metrics_get(METRIC_LINK_QUEUE_FULL), 1);
 	fix_answer_held(&b);
@@ -439,7 +439,7 @@ START_TEST(waiting_requests_are_limited)
 		    &a, 9, FIX_ECHO, body, TRANSPORT_MESSAGE_MAX, 60000, &w[i]);
 	fix_await(&w[FIT]);
 	ck_assert_int_eq(w[FIT].err, TALLY_EAGAIN);
-	ck_assert(fix_says(&w[FIT], "too much waits for the peer"));
+	ck_assert(fix_says(&w[FIT], "the send queue to the peer is full"));
 	for (unsigned i = 0; i < FIT; i++)
 		ck_assert(!w[i].done);
 	ck_assert_uint_eq(metrics_get(METRIC_LINK_QUEUE_FULL), 1);
@@ -588,7 +588,7 @@ START_TEST(a_stuck_reader_is_given_up)
 	there = b.fds[--b.nfds];
 	(void)fill(there, buf, 1 << 20);
 	(void)close(there);
-	/* raft is gone, the peer does not read: TRANSPORT_SHAKE_MS */
+	/* raft is gone, the peer does not read: TRANSPORT_HANDSHAKE_MS */
 	fix_await_metric(METRIC_LINK_CONNECTIONS, 0);
 	fix_node_close(&n);
 	fix_open(&a, &b, &here, &there);
@@ -605,33 +605,34 @@ END_TEST
 /* Somebody who is refused tries again and again, for days. */
 START_TEST(what_goes_on_is_said_ever_less_often)
 {
-	struct transport_told told[TRANSPORT_TOLD_MAX] = {{0}};
+	struct transport_log_limit told[TRANSPORT_LOG_LIMIT_MAX] = {{0}};
 	const tally_msec step = 250, day = 24 * 3600 * 1000;
 	unsigned first = 0, said = 0;
 
 	for (tally_msec now = 1; now < day; now += step) {
-		bool is_due = transport_told_is_due(told, 7, now);
+		bool is_due = transport_log_limit_is_due(told, 7, now);
 
-		first += is_due && now < 4 * TRANSPORT_TOLD_MS;
+		first += is_due && now < 4 * TRANSPORT_LOG_LIMIT_MS;
 		said += is_due;
-		RUN_MUST(transport_told_is_due(told, 8, now) == is_due);
+		RUN_MUST(transport_log_limit_is_due(told, 8, now) == is_due);
 	}
 	ck_assert_uint_eq(first, 3);
-	ck_assert_int_gt(said, day / TRANSPORT_TOLD_MAX_MS);
-	ck_assert_int_lt(said, day / TRANSPORT_TOLD_MAX_MS + 10);
+	ck_assert_int_gt(said, day / TRANSPORT_LOG_LIMIT_MAX_MS);
+	ck_assert_int_lt(said, day / TRANSPORT_LOG_LIMIT_MAX_MS + 10);
 	/* it had stopped, this is something new */
-	ck_assert(transport_told_is_due(told, 7, 2 * day));
-	ck_assert(
-	    !transport_told_is_due(told, 7, 2 * day + TRANSPORT_TOLD_MS - 1));
-	ck_assert(transport_told_is_due(told, 7, 2 * day + TRANSPORT_TOLD_MS));
+	ck_assert(transport_log_limit_is_due(told, 7, 2 * day));
+	ck_assert(!transport_log_limit_is_due(
+	    told, 7, 2 * day + TRANSPORT_LOG_LIMIT_MS - 1));
+	ck_assert(transport_log_limit_is_due(
+	    told, 7, 2 * day + TRANSPORT_LOG_LIMIT_MS));
 	/* for many, the one that is due first makes room */
-	for (uint64_t i = 100; i < 100 + TRANSPORT_TOLD_MAX; i++)
-		ck_assert(transport_told_is_due(
-		    told, i, 2 * day + TRANSPORT_TOLD_MS + 1 + (int64_t)i));
-	ck_assert(!transport_told_is_due(
-	    told, 101, 2 * day + TRANSPORT_TOLD_MS + 1000));
-	ck_assert(transport_told_is_due(
-	    told, 100, 2 * day + TRANSPORT_TOLD_MS + 1000));
+	for (uint64_t i = 100; i < 100 + TRANSPORT_LOG_LIMIT_MAX; i++)
+		ck_assert(transport_log_limit_is_due(told, i,
+		    2 * day + TRANSPORT_LOG_LIMIT_MS + 1 + (int64_t)i));
+	ck_assert(!transport_log_limit_is_due(
+	    told, 101, 2 * day + TRANSPORT_LOG_LIMIT_MS + 1000));
+	ck_assert(transport_log_limit_is_due(
+	    told, 100, 2 * day + TRANSPORT_LOG_LIMIT_MS + 1000));
 }
 END_TEST
 

@@ -241,10 +241,10 @@ START_TEST(a_list_without_members_says_why)
 	char out[1024];
 
 	print_members("{\"members\":[]}", out, sizeof(out));
-	ck_assert_ptr_nonnull(strstr(out, "none is known yet"));
+	ck_assert_ptr_nonnull(strstr(out, "no members known yet"));
 	print_members(
 	    "{\"self\":\"7\",\"members\":[{\"id\":\"7\"}]}", out, sizeof(out));
-	ck_assert_ptr_null(strstr(out, "none is known yet"));
+	ck_assert_ptr_null(strstr(out, "no members known yet"));
 	ck_assert_ptr_nonnull(strstr(out, "\n* 7 "));
 }
 END_TEST

@@ -215,7 +215,7 @@ END_TEST
 
 START_TEST(heads_are_checked)
 {
-	struct frame_head h = {.kind = FRAME_ANSWER,
+	struct frame_head h = {.kind = FRAME_RESPONSE,
 	    .id = 0x0102030405060708,
 	    .err = TALLY_EMEMBER,
 	    .len = FRAME_MESSAGE_MAX};
@@ -225,7 +225,7 @@ START_TEST(heads_are_checked)
 	frame_head_encode(&h, m);
 	ck_assert_int_eq(
 	    frame_head_decode(tally_bytes(m, FRAME_HEAD_LEN), &got), 0);
-	ck_assert_int_eq(got.kind, FRAME_ANSWER);
+	ck_assert_int_eq(got.kind, FRAME_RESPONSE);
 	ck_assert_uint_eq(got.id, h.id);
 	ck_assert_int_eq(got.err, h.err);
 	ck_assert_uint_eq(got.len, h.len);
@@ -236,12 +236,12 @@ START_TEST(heads_are_checked)
 			    TALLY_ECORRUPT);
 	for (int kind = 0; kind < 256; kind++) {
 		m[0] = (uint8_t)kind;
-		if (kind != FRAME_ANSWER)
+		if (kind != FRAME_RESPONSE)
 			RUN_MUST(
 			    frame_head_decode(tally_bytes(m, FRAME_HEAD_LEN),
 				&got) == TALLY_ECORRUPT);
 	}
-	m[0] = FRAME_ANSWER;
+	m[0] = FRAME_RESPONSE;
 	put_le32(m + 15, FRAME_MESSAGE_MAX + 1);
 	ck_assert_int_eq(
 	    frame_head_decode(tally_bytes(m, FRAME_HEAD_LEN), &got),

@@ -216,7 +216,7 @@ START_TEST(vectors)
 	put_hex(&out, "frame_to_responder", frame.p, frame.len);
 	tally_buf_reset(&frame);
 	ck_assert_int_eq(frame_seal_message(&p.r.tx,
-			     &(struct frame_head){.kind = FRAME_ANSWER,
+			     &(struct frame_head){.kind = FRAME_RESPONSE,
 				 .id = 7,
 				 .err = TALLY_EMEMBER,
 				 .len = 2},
@@ -361,7 +361,7 @@ static void must_refuse(
 START_TEST(other_clusters_are_refused)
 {
 	static const char why[] =
-	    "belongs to another cluster; a node comes over only with a new "
+	    "belongs to another cluster; moving a node requires a new "
 	    "data directory and --join";
 	struct pair p;
 
@@ -400,7 +400,7 @@ START_TEST(ids_are_what_was_asked_for)
 
 	pair_init(&p);
 	must_refuse(&p, HANDSHAKE_CONTROL, id_r + 1,
-	    "another node answers at this address");
+	    "another node listens at this address");
 	p.party[0].id = id_r;
 	must_refuse(&p, HANDSHAKE_CONTROL, 0, "has the same id");
 	must_refuse(&p, HANDSHAKE_CONTROL, id_r, "has the same id");
@@ -419,7 +419,7 @@ START_TEST(ids_are_what_was_asked_for)
 	p.m[1][8] ^= 1;
 	forge(&p, 1);
 	ck_assert_int_eq(pair_3(&p), TALLY_EAUTH);
-	ck_assert_str_eq(p.i.why, "another node answers at this address");
+	ck_assert_str_eq(p.i.why, "another node listens at this address");
 	/* or is the initiator itself, or nobody */
 	for (int zero = 0; zero < 2; zero++) {
 		pair_begin(&p, HANDSHAKE_CONTROL, 0);
@@ -448,7 +448,7 @@ START_TEST(channels_are_known)
 			continue;
 		}
 		RUN_MUST(pair_2(&p) == TALLY_EAUTH);
-		RUN_MUST(strcmp(p.r.why, "asks for no known channel") == 0);
+		RUN_MUST(strcmp(p.r.why, "requested an unknown channel") == 0);
 	}
 }
 END_TEST
