@@ -111,6 +111,11 @@ libdaemon_a_SOURCES = \
 	daemon/transport/transport.c \
 	daemon/transport/transport.h \
 	daemon/transport/transport_priv.h \
+	daemon/util/alarm.c \
+	daemon/util/alarm.h \
+	daemon/util/alarm_table.h \
+	daemon/util/cluster_clock.c \
+	daemon/util/cluster_clock.h \
 	daemon/util/data_dir.c \
 	daemon/util/data_dir.h \
 	daemon/util/disk_space.c \

@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The active alarms of this process. The status exchange sends them to every
+ * member, so they appear in any node's /status, cluster/alarms, metrics and
+ * `tally doctor`. Alarms are not persistent. Any thread.
+ */
+#ifndef TALLY_DAEMON_UTIL_ALARM_H
+#define TALLY_DAEMON_UTIL_ALARM_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+#include "base/err.h"
+
+enum alarm_kind {
+#define X(id, name, action) ALARM_##id,
+#include "daemon/util/alarm_table.h"
+#undef X
+	ALARM_KINDS
+};
+
+enum { ALARM_MESSAGE_MAX = 255 };
+
+/* Raise an alarm and log a warning, or only update the message if it is already
+ * active. The message names the object and the cause. It is truncated, and
+ * reduced to printable ASCII without double quotes or backslashes. */
+void alarm_raise(enum alarm_kind kind, const char *fmt, ...) TALLY_PRINTF(2, 3);
+/* Clear an alarm. Does nothing if it is not active. */
+void alarm_clear(enum alarm_kind kind);
+/* Return true if the alarm is active, and copy its message unless out is NULL.
+ * out holds ALARM_MESSAGE_MAX + 1 bytes. */
+bool alarm_get(enum alarm_kind kind, char *out);
+
+const char *alarm_name(enum alarm_kind kind);
+/* Return the next step for the named alarm, which may come from a newer node.
+ */
+const char *alarm_action(const char *name);
+
+#endif

@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Every kind of alarm: X(id, public name, next step for the operator).
+ * tallyd(8) documents them.
+ */
+/* clang-format off */
+X(DISK_FULL, "disk_full", "free disk space or delete data")
+X(STORE_FULL, "store_full", "delete data or raise max_store_bytes")
+X(DISK_STALLED, "disk_stalled", "check the disk and the kernel log; the node resumes when the disk does")
+X(NO_LEADER, "no_leader", "start or reconnect a majority of the voters")
+X(UNREACHABLE, "unreachable", "start the node or fix the network; if it is gone for good, run `tally member remove`")
+X(PEER_UNREACHABLE, "peer_unreachable", "check the firewall and the advertised address")
+X(LAGGING, "lagging", "check the node's disk, load and network, or raise max_lag_ms")
+X(COPYING, "copying", "wait for the snapshot transfer to finish")
+X(TOO_OLD, "too_old", "upgrade tallyd on this node")
+X(JOIN_STUCK, "join_stuck", "check the node's log, and that it and the leader can connect to each other")
+X(REMOVED, "removed", "stop the node; it can join again with a new data directory and --join")
+X(CLONE, "clone", "stop the copy; a new node needs a new data directory and --join")
+X(OTHER_CLUSTER, "other_cluster", "back up what was written to this node, then start it with a new data directory to join the older cluster")
+X(CLOCK_SKEW, "clock_skew", "synchronize the clocks with NTP")
+X(DIVERGED, "diverged", "check the node's log and hardware")
+X(HASH_MISMATCH, "hash_mismatch", "check the logs of all nodes")
+/* clang-format on */
