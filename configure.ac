@@ -14,16 +14,18 @@ AC_PROG_RANLIB
 AC_PROG_SED
 PKG_PROG_PKG_CONFIG([0.29])
 PKG_CHECK_MODULES([UV], [libuv >= 1.44])
-PKG_CHECK_MODULES([RAFT], [raft >= 0.22], [],
-  [AC_MSG_ERROR([libraft 0.22 or newer is needed: older ones lose committed entries.
-On Debian 12 it is in the backports suite: run contrib/setup as root, which adds
-that suite and installs libraft-dev from it. On Debian 13 install libraft-dev.])])
+dnl Review daemon/consensus/workarounds.c before accepting another version, here
+dnl and in contrib/setup.
+PKG_CHECK_MODULES([RAFT], [raft = 0.22.1], [],
+  [AC_MSG_ERROR([libraft 0.22.1 is required.
+Earlier series can lose committed entries, and TallyFS depends on internals that
+other versions may change. On Debian, run contrib/setup to install it.])])
 PKG_CHECK_MODULES([LMDB], [lmdb >= 0.9.24])
 PKG_CHECK_MODULES([CJSON], [libcjson >= 1.7])
 PKG_CHECK_MODULES([CYAML], [libcyaml >= 1.3 yaml-0.1])
 PKG_CHECK_MODULES([SODIUM], [libsodium >= 1.0.18])
 PKG_CHECK_MODULES([SSL], [libssl >= 3.0 libcrypto >= 3.0])
-dnl it has no pkg-config file
+dnl wslay has no pkg-config file.
 AC_CHECK_HEADER([wslay/wslay.h], [], [AC_MSG_ERROR([wslay is missing (libwslay-dev)])])
 AC_SUBST([WSLAY_LIBS], [-lwslay])
 PKG_CHECK_MODULES([ARCHIVE], [libarchive >= 3.6])
@@ -31,7 +33,7 @@ PKG_CHECK_MODULES([ZSTD], [libzstd >= 1.5])
 PKG_CHECK_MODULES([FUSE], [fuse3 >= 3.14], [have_fuse=yes], [have_fuse=no])
 PKG_CHECK_MODULES([CHECK], [check >= 0.15], [have_check=yes], [have_check=no])
 TALLY_LLHTTP
-AC_ARG_ENABLE([fs], [AS_HELP_STRING([--disable-fs], [leave out the FUSE frontend])], [], [enable_fs=auto])
+AC_ARG_ENABLE([fs], [AS_HELP_STRING([--disable-fs], [do not build the FUSE frontend])], [], [enable_fs=auto])
 AS_CASE([$enable_fs:$have_fuse], [yes:no], [AC_MSG_ERROR([--enable-fs needs fuse3])],
   [auto:*], [enable_fs=$have_fuse])
 AC_SUBST([enable_fs])
@@ -41,7 +43,7 @@ TALLY_WARNINGS
 TALLY_SANITIZERS
 TALLY_FUZZ
 TALLY_DIRS
-# Tests start python3 a thousand times: not through a version manager's wrapper.
+# Tests start python3 very often, so bypass slow version manager wrappers.
 AC_SUBST([python_dir],
   [`python3 -c 'import os, sys; print(os.path.dirname(sys.executable))' 2>/dev/null`])
 AC_CONFIG_FILES([Makefile src/client/tally.pc tests/integ/env.sh])

@@ -1,24 +1,21 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# configure refuses a libraft that loses committed entries, and says where to
-# get another.
+# configure and contrib/setup reject libraft versions that are known to be
+# unsafe or have not been reviewed, and name the version to install.
 set -eu
-dir=$(mktemp -d)
-trap 'rm -rf "$dir"' EXIT
-mkdir "$dir/pc" "$dir/build"
-for version in 0.15.0 0.21.9; do
-	cat >"$dir/pc/raft.pc" <<-EOF
+. "${top_srcdir:?}/tests/integ/lib.sh"
+cd "$work"
+export PKG_CONFIG_PATH="$work${PKG_CONFIG_PATH:+:$PKG_CONFIG_PATH}"
+for version in 0.15.0 0.21.9 0.22.2 1.0.0; do
+	cat >raft.pc <<-EOF
 		Name: raft
-		Description: an old one
+		Description: an unsupported version
 		Version: $version
 		Libs: -lraft
 	EOF
-	cd "$dir/build"
-	if PKG_CONFIG_PATH=$dir/pc "${top_srcdir:?}/configure" --cache-file=/dev/null >out 2>err; then
-		echo "configure took libraft $version"
-		exit 1
-	fi
-	grep -q 'libraft 0.22 or newer' err
-	grep -q 'contrib/setup' err
-	cd /
+	expect_status 1 "$top_srcdir/configure" --config-cache
+	expect_err 'libraft 0.22.1 is required'
+	expect_err contrib/setup
+	expect_status 1 "$top_srcdir/contrib/setup" --check
+	expect_err 'libraft-dev .* 0.22.1'
 done
