@@ -1,21 +1,21 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# What the program knows, the man pages and the completion know too: fields of
-# the configuration with their defaults, options of tallyd.
+# Check that the man pages and shell completion cover every setting, with its
+# default, and every option of tallyd.
 set -eu
 cd "${top_srcdir:?}"
 rc=0
 fields=0
 options=0
 
-# "NAME DEFAULT" of each row of the table; NULL and nothing are left out
+# Print "NAME DEFAULT" for each setting in the table, omitting empty defaults.
 table() {
 	grep -v '^ \*' daemon/conf/conf_table.h | tr '\n' ' ' | sed 's/ X(/\nX(/g' |
 		sed -n 's/^X([A-Z_]*, *"\([a-z_.]*\)", *[a-z_.]*, *[A-Z0-9]*, *\("[^"]*"\|NULL\).*/\1 \2/p' |
 		tr -d '"' | sed 's/ \(NULL\)\{0,1\}$//'
 }
 
-# "NAME DEFAULT" of each field of the page; a default in words is left out
+# Print "NAME DEFAULT" for each documented setting, omitting computed defaults.
 page() {
 	sed -n 's/^\.BR \([a-z_.]*\) " (\(.*\))"$/\1 \2/p' doc/man/tally.yaml.5 |
 		sed 's/^\([a-z_.]*\) .*default \([^ ]*\)$/\1 \2/; t; s/ .*//' |
@@ -45,7 +45,7 @@ while read -r o; do
 done <"$list"
 
 if [ "$fields" -eq 0 ] || [ "$options" -eq 0 ]; then
-	echo "nothing read"
+	echo "found no fields or no options; update the patterns in $0"
 	rc=1
 fi
 echo "$fields fields and $options options read"

@@ -1,8 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# The table of errors in doc/API.md is src/base/err_table.h: name, status and
-# errno, and its text begins with the one of the program. What only a client
-# says (it never comes by HTTP) is not in the document.
+# Check that doc/API.md matches src/base/err_table.h in each error's name, HTTP
+# status, errno and message. Client-side errors are exempt.
 set -eu
 cd "${top_srcdir:?}"
 dir=$(mktemp -d)
@@ -21,11 +20,11 @@ cut -d '|' -f 1-3 "$dir/doc" | sort | diff "$dir/a" - || {
 	rc=1
 }
 while IFS='|' read -r name _ _ text; do
-	said=$(sed -n "s/^$name|.*|//p" "$dir/doc")
-	case $said in
+	documented=$(sed -n "s/^$name|.*|//p" "$dir/doc")
+	case $documented in
 	"$text"*) ;;
 	*)
-		echo "$name is '$text', and in doc/API.md '$said'"
+		echo "$name is '$text', and in doc/API.md '$documented'"
 		rc=1
 		;;
 	esac

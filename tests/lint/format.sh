@@ -1,17 +1,17 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Every C file is as clang-format leaves it. Other versions of it than the one
-# named here break lines elsewhere.
+# Check the formatting of all C files. The version of clang-format is fixed,
+# because other versions break lines differently.
 set -eu
 cd "${top_srcdir:?}"
 version=14
 format=clang-format-$version
 command -v "$format" >/dev/null || {
-	echo "no $format here"
+	echo "$format is not installed"
 	exit 77
 }
 files=$(find src daemon fs tests doc -name '*.[ch]')
 n=$(echo "$files" | grep -c .)
 echo "$n files read"
-# shellcheck disable=SC2086 # names of ours, without blanks
+# shellcheck disable=SC2086 # file names contain no spaces
 "$format" --dry-run -Werror $files

@@ -1,33 +1,68 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Who may include what; the reasons are in doc/ARCHITECTURE.md.
+# Enforce the include rules in the "Source layout" of doc/ARCHITECTURE.md.
 set -eu
 cd "${top_srcdir:?}"
-rc=0
-n=$(find src daemon fs -name '*.[ch]' | wc -l)
-[ "$n" -gt 0 ] || {
-	echo "no file read"
-	exit 1
-}
-only() { # header regex, paths that may include it
-	bad=$(grep -rlE "^#[ ]*include[ ]*[<\"]($1)[>\"]" src daemon fs | grep -vE "$2" || :)
-	[ -z "$bad" ] || {
-		echo "$1 is included in: $bad"
-		rc=1
+
+# shellcheck disable=SC2046 # file names contain no spaces
+awk '
+	# A directory may include only those before it. Files at the top of a
+	# tree come last.
+	function order(tree, names,    list, i, n) {
+		n = split(names, list, " ")
+		for (i = 1; i <= n; i++)
+			rank[tree "/" list[i]] = ++ranks
+		rank[tree] = ++ranks
 	}
-}
-only 'lmdb\.h' '^src/store/'
-only 'raft\.h|raft/.*' '^(daemon/consensus/|src/raftdir/raftdir_recover)'
-only 'uv\.h' '^daemon/'
-# the log's directory, without libraft but in raftdir_recover; `tally recover` and its like
-only 'raftdir/.*' '^src/(raftdir|cli)/'
-only 'yaml\.h|cyaml/.*' '^daemon/conf/file'
-only 'fuse.*\.h' '^fs/'
-# a backup is read from a store and loaded into one; `tally restore` does it offline
-only 'store/.*' '^(src/(store|fsm|backup)|daemon)/'
-only 'fsm/.*' '^(src/fsm|daemon)/'
-only 'backup/.*' '^(src/(backup|cli)|daemon)/'
-only 'blob/.*' '^(src/(blob|backup)|daemon)/'
-only 'client/.*' '^(src/(client|cli)|fs)/'
-echo "$n files read"
-exit $rc
+	function directory(path) {
+		sub("/[^/]*$", "", path)
+		return path
+	}
+	function reject(reason) {
+		print "FAIL: " FILENAME ":" FNR ": " header ": " reason
+		failed = 1
+	}
+	function restrict(headers, users) {
+		if (header ~ "^(" headers ")" && FILENAME !~ "^(" users ")")
+			reject("allowed only in " users)
+	}
+	BEGIN {
+		order("src", "base wire store fsm blob s3 backup audit raftdir client cli")
+		order("daemon", "util metrics conf http transport apply consensus " \
+		    "snapshot cluster blob service api handlers ui")
+		order("fs", "util supervisor rpc core kv blob lock virtual fuse")
+	}
+	!/^# *include *[<"]/ { next }
+	{
+		split($0, part, /[<">]/)
+		header = part[2]
+		restrict("lmdb[.]h", "src/store/")
+		restrict("raft[./]", "daemon/consensus/|src/raftdir/")
+		restrict("uv[.]h", "daemon/")
+		restrict("yaml[.]h", "daemon/conf/")
+		restrict("fuse|fs/", "fs/")
+		restrict("daemon/", "daemon/")
+		restrict("store/", "src/(store|fsm|backup)/|daemon/")
+		restrict("fsm/", "src/fsm/|daemon/")
+		restrict("blob/", "src/(blob|backup)/|daemon/")
+		restrict("raftdir/", "src/(raftdir|cli)/")
+		restrict("client/", "src/(client|cli)/|fs/")
+		restrict("cli/", "src/cli/")
+	}
+	/include *"/ {
+		checked++
+		from = directory(FILENAME)
+		to = directory(header ~ /^(daemon|fs)\// ? header : "src/" header)
+		if (!(from in rank) || !(to in rank))
+			reject("directory is not listed in tests/lint/includes.sh")
+		else if (rank[to] > rank[from])
+			reject(from " may not include " to)
+		else if (from ~ /^(fs|src\/client)/ && to !~ /^(fs|src\/(base|wire|client)$)/)
+			reject(from " may use only base, wire and client from src")
+		else if (header ~ /_priv[.]h$/ && from != to)
+			reject("private to " to)
+	}
+	END {
+		print checked + 0 " includes read"
+		exit failed || !checked
+	}' $(find src daemon fs -name '*.[ch]' | sort)

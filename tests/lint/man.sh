@@ -1,13 +1,13 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Each man page renders without a warning, and documents every option that
-# the program's own help names; each program has a page.
+# Check that each program has a man page that renders without warnings and
+# documents every option in the program's help.
 set -eu
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 cd "${top_srcdir:?}/doc/man"
 command -v groff >/dev/null || {
-	echo "no groff here"
+	echo "groff is not installed"
 	exit 77
 }
 rc=0
@@ -23,7 +23,7 @@ for page in *.[0-9]; do
 	}
 done
 
-# help PROGRAM: all that it says about its use
+# help PROGRAM: print all of its help texts.
 help() {
 	"$1" --help
 	[ "$1" != tally ] || tally help | sed -n 's/^  \([a-z]\+\( [a-z]\+\)\?\) .*/\1/p' |
@@ -36,7 +36,7 @@ help() {
 options=0
 for program in tallyd tally $([ "${enable_fs:?}" = no ] || echo tallyfs); do
 	[ -f "$dir/$program.txt" ] || {
-		echo "no page for $program"
+		echo "no man page for $program"
 		rc=1
 		continue
 	}
@@ -46,7 +46,7 @@ for program in tallyd tally $([ "${enable_fs:?}" = no ] || echo tallyfs); do
 	while read -r option; do
 		options=$((options + 1))
 		grep -qE -e "(^|[^a-z-])$option([^a-z-]|\$)" "$dir/$program.txt" || {
-			echo "the page of $program lacks $option"
+			echo "the man page of $program does not document $option"
 			rc=1
 		}
 	done <"$dir/options"

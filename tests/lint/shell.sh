@@ -1,10 +1,10 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Every shell script, whatever its name, passes shellcheck.
+# Run shellcheck on every shell script.
 set -eu
 cd "${top_srcdir:?}"
 command -v shellcheck >/dev/null || {
-	echo "no shellcheck here"
+	echo "shellcheck is not installed"
 	exit 77
 }
 list=$(mktemp)

@@ -1,8 +1,8 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Each source file names its licence, and no C file or function is too long:
-# over the first limit it is listed, over the second it fails. A function is
-# what stands between a { and a } at the left.
+# Check licence identifiers and the lengths of C files and functions. Exceeding
+# the soft limit is reported; exceeding the hard limit fails. Functions are
+# recognized by braces in the first column.
 set -eu
 cd "${top_srcdir:?}"
 rc=0
@@ -16,30 +16,30 @@ for f in $code $others; do
 	*) sed -n '1{/^#!/q0};1q1' "$f" || continue ;;
 	esac
 	head -n 3 "$f" | grep -q 'SPDX-License-Identifier: Apache-2.0$' || {
-		echo "$f names no licence in its first lines"
+		echo "$f has no SPDX line in its first three lines"
 		rc=1
 	}
 done
 
-# shellcheck disable=SC2086 # names of ours, without blanks
+# shellcheck disable=SC2086 # file names contain no spaces
 awk '
-	function tell(what, n, soft, hard) {
+	function report(what, n, soft, hard) {
 		if (n > soft)
 			print what ": " n " lines"
 		if (n > hard) {
-			print "that is more than " hard
+			print "FAIL: " what " exceeds the limit of " hard " lines"
 			bad = 1
 		}
 	}
 	function end_of_file() {
 		if (file)
-			tell(file, lines, file ~ /\.h$/ ? 200 : 800, 1200)
+			report(file, lines, file ~ /\.h$/ ? 200 : 800, 1200)
 	}
 	FNR == 1 { end_of_file(); file = FILENAME; from = 0 }
 	{ lines = FNR }
 	/^\{/ { from = FNR }
 	/^\}/ && from {
-		tell(FILENAME ":" from, FNR - from - 1, 60, 100)
+		report(FILENAME ":" from, FNR - from - 1, 60, 100)
 		from = 0
 	}
 	END { end_of_file(); exit bad }' $code || rc=1
