@@ -1,4 +1,5 @@
-# TALLY_FLAG(VAR, FLAG): append FLAG to VAR if the compiler takes it (-Werror so that clang refuses too)
+# TALLY_FLAG(VAR, FLAG): append FLAG to VAR if the compiler supports it. clang
+# rejects unknown flags only with -Werror.
 AC_DEFUN([TALLY_FLAG], [AS_VAR_PUSHDEF([ok], [tally_cv_flag_$2])
   AC_CACHE_CHECK([whether $CC accepts $2], [ok], [tally_save=$CFLAGS; CFLAGS="$CFLAGS -Werror $2"
     AC_COMPILE_IFELSE([AC_LANG_PROGRAM()], [AS_VAR_SET([ok], [yes])], [AS_VAR_SET([ok], [no])])
@@ -6,7 +7,7 @@ AC_DEFUN([TALLY_FLAG], [AS_VAR_PUSHDEF([ok], [tally_cv_flag_$2])
   AS_VAR_IF([ok], [yes], [AS_VAR_APPEND([$1], [" $2"])])
   AS_VAR_POPDEF([ok])])
 AC_DEFUN([TALLY_WARNINGS], [
-  AC_ARG_ENABLE([werror], [AS_HELP_STRING([--enable-werror], [warnings are errors])], [], [enable_werror=no])
+  AC_ARG_ENABLE([werror], [AS_HELP_STRING([--enable-werror], [treat warnings as errors])], [], [enable_werror=no])
   m4_foreach_w([F], [-Wall -Wextra -Wpedantic -Wshadow -Wconversion -Wsign-conversion -Wformat=2 -Wvla -Wundef
     -Wstrict-prototypes -Wmissing-prototypes -Wold-style-definition -Wwrite-strings -Wcast-qual -Wcast-align
     -Wswitch-enum -Wimplicit-fallthrough -Wnull-dereference -Wlogical-op -Wduplicated-cond -Wdate-time
@@ -14,7 +15,7 @@ AC_DEFUN([TALLY_WARNINGS], [
   AS_VAR_IF([enable_werror], [yes], [AS_VAR_APPEND([WARN_CFLAGS], [" -Werror"])])
   AC_SUBST([WARN_CFLAGS])])
 AC_DEFUN([TALLY_SANITIZERS], [
-  AC_ARG_ENABLE([sanitizers], [AS_HELP_STRING([--enable-sanitizers@<:@=LIST@:>@], [default: address,undefined])],
+  AC_ARG_ENABLE([sanitizers], [AS_HELP_STRING([--enable-sanitizers@<:@=LIST@:>@], [build with sanitizers (default: address,undefined)])],
     [AS_VAR_IF([enableval], [yes], [enable_sanitizers=address,undefined])], [enable_sanitizers=no])
   AS_VAR_IF([enable_sanitizers], [no], [], [
     SAN_FLAGS="-fsanitize=$enable_sanitizers -fno-sanitize-recover=all -fno-omit-frame-pointer"
@@ -47,9 +48,9 @@ AC_DEFUN([TALLY_LLHTTP], [
   AM_CONDITIONAL([LLHTTP_SOURCE], [test "x$llhttp_from" = xsource])
   AC_SUBST([LLHTTP_SRC])])
 AC_DEFUN([TALLY_DIRS], [
-  # Below another prefix than the system's nothing is written outside of it.
+  # With a custom prefix, install nothing outside that prefix.
   AC_ARG_WITH([systemdsystemunitdir],
-    [AS_HELP_STRING([--with-systemdsystemunitdir=DIR], [unit files: yes (below PREFIX), no, or where])], [],
+    [AS_HELP_STRING([--with-systemdsystemunitdir=DIR], [directory for systemd units, "yes" (under PREFIX) or "no"])], [],
     [AS_CASE([$prefix], [NONE|/usr|/usr/local],
       [PKG_CHECK_VAR([with_systemdsystemunitdir], [systemd], [systemdsystemunitdir], [],
         [with_systemdsystemunitdir=no])], [with_systemdsystemunitdir=yes])])
@@ -58,7 +59,7 @@ AC_DEFUN([TALLY_DIRS], [
   AC_SUBST([systemdsystemunitdir], [$with_systemdsystemunitdir])
   AC_SUBST([pkgconfigdir], ['${libdir}/pkgconfig'])
   AC_ARG_WITH([mounthelperdir], [AS_HELP_STRING([--with-mounthelperdir=DIR],
-    [mount.tallyfs; default: /sbin, where alone mount(8) looks, if PREFIX is /usr/local, else SBINDIR])], [],
+    [directory for mount.tallyfs (default: /sbin if PREFIX is /usr/local, otherwise SBINDIR)])], [],
     [AS_CASE([$prefix], [NONE|/usr/local], [with_mounthelperdir=/sbin], [with_mounthelperdir='${sbindir}'])])
   AC_SUBST([mounthelperdir], [$with_mounthelperdir])
   AC_SUBST([bashcompletiondir], ['${datadir}/bash-completion/completions'])])

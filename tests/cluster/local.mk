@@ -1,4 +1,4 @@
-# Real nodes, each in a network namespace of its own.
+# Cluster tests, with each node in its own network namespace.
 dist_check_SCRIPTS += %D%/chaos.sh %D%/intruder.sh %D%/restart_all.sh \
 	%D%/slow_joiner.sh %D%/stale.sh
 EXTRA_DIST += %D%/lib.sh %D%/intruder.py

@@ -1,7 +1,7 @@
-# What scripts use: built by `make check`, but no tests by themselves.
+# Helper programs for the test scripts.
 check_tools += %D%/writers
 tests_fault_writers_LDADD = $(LIBTALLY)
-# For LD_PRELOAD, so never with the flags of a sanitizer.
+# This library is loaded with LD_PRELOAD, so it is built without sanitizers.
 check_DATA += %D%/inject.so
 EXTRA_DIST += %D%/lib.sh %D%/inject.c
 CLEANFILES += %D%/inject.so
