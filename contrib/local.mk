@@ -3,12 +3,13 @@ dist_bashcompletion_DATA += %D%/completion/tally
 dist_bashcompletion_DATA += %D%/completion/tallyfs
 EXTRA_DIST += %D%/setup %D%/systemd/tallyd.service.in %D%/systemd/tallyfs@.service.in
 EXTRA_DIST += %D%/check %D%/quickstart %D%/rolling-restart %D%/dev/node %D%/dev/cluster %D%/dev/cppcheck.cfg %D%/dev/cppcheck.suppress %D%/dev/valgrind.supp
+EXTRA_DIST += %D%/dev/bare-root %D%/dev/tsan.supp
 if INSTALL_UNITS
 systemdsystemunit_DATA = %D%/systemd/tallyd.service
 if ENABLE_FS
 systemdsystemunit_DATA += %D%/systemd/tallyfs@.service
 endif
-# What systemd reads stands beside its folder of units: lib/systemd/system, lib/sysusers.d, lib/tmpfiles.d.
+# sysusers.d and tmpfiles.d are located relative to lib/systemd/system.
 sysusersdir = $(systemdsystemunitdir)/../../sysusers.d
 dist_sysusers_DATA = %D%/sysusers.d/tally.conf
 tmpfilesdir = $(systemdsystemunitdir)/../../tmpfiles.d

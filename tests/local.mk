@@ -7,6 +7,8 @@ dist_check_SCRIPTS += \
 	tests/guides/entdb.sh \
 	tests/guides/ferritedb.sh \
 	tests/guides/insidb.sh \
+	tests/guides/quickstart.sh \
+	tests/guides/readme.sh \
 	tests/integ/accounts.sh \
 	tests/integ/api.sh \
 	tests/integ/audit.sh \
@@ -34,6 +36,7 @@ dist_check_SCRIPTS += \
 	tests/integ/recover_cluster.sh \
 	tests/integ/reload.sh \
 	tests/integ/routes.sh \
+	tests/integ/runner.sh \
 	tests/integ/secret.sh \
 	tests/integ/snapshots.sh \
 	tests/integ/start.sh \
@@ -48,9 +51,11 @@ dist_check_SCRIPTS += \
 	tests/lint/routes.sh \
 	tests/lint/shell.sh \
 	tests/lint/source.sh \
+	tests/lint/words.sh \
 	$(END)
 EXTRA_DIST += \
 	tests/guides/begin \
+	tests/guides/newcomer \
 	tests/integ/api.py \
 	tests/integ/hostile.py \
 	tests/integ/lib.sh \
@@ -65,7 +70,7 @@ EXTRA_DIST += \
 	tests/integ/tls.py \
 	tests/integ/ws.py \
 	$(END)
-EXTRA_DIST += tests/data
+EXTRA_DIST += tests/data tests/run
 if HAVE_CHECK
 include %D%/unit/local.mk
 include %D%/fuzz/local.mk

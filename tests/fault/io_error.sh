@@ -12,7 +12,7 @@ spawn_daemon() {
 	: >"$work/a/log"
 	# shellcheck disable=SC2086 # options
 	LD_PRELOAD=${top_builddir:?}/tests/fault/inject.so INJECT_FILE=$work/rule \
-		ASAN_OPTIONS=verify_asan_link_order=0:detect_leaks=0 \
+		ASAN_OPTIONS=${ASAN_OPTIONS:-}:verify_asan_link_order=0:detect_leaks=0 \
 		tallyd -c "$work/yaml" -D "$work/a/data" -s "$work/a/sock" \
 		>>"$work/a/log" 2>&1 &
 	daemon_pid=$!

@@ -6,7 +6,7 @@
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
-command -v jq >/dev/null || exit 77
+require jq
 
 port=$(python3 -c '
 import socket
@@ -21,7 +21,7 @@ export TALLY_RAFT_ELECTION_TIMEOUT_MS TALLY_RAFT_HEARTBEAT_MS
 launch_joining() {
 	mkdir -p "$work/n2"
 	LD_PRELOAD=${top_builddir:?}/tests/fault/inject.so INJECT_FILE=$work/rule \
-		ASAN_OPTIONS=verify_asan_link_order=0:detect_leaks=0 \
+		ASAN_OPTIONS=${ASAN_OPTIONS:-}:verify_asan_link_order=0:detect_leaks=0 \
 		tallyd -D "$work/n2/data" -s "$work/n2/sock" \
 		--listen-peer 127.0.0.1:0 --secret-file "$work/secret" \
 		--join "127.0.0.1:$port" >>"$work/n2/log" 2>&1 &

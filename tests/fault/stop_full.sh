@@ -18,7 +18,7 @@ mkdir "$work/a"
 TALLY_SOCKET=$work/a/sock
 export TALLY_SOCKET
 LD_PRELOAD=${top_builddir:?}/tests/fault/inject.so INJECT_FILE=$work/rule \
-	ASAN_OPTIONS=verify_asan_link_order=0:detect_leaks=0 \
+	ASAN_OPTIONS=${ASAN_OPTIONS:-}:verify_asan_link_order=0:detect_leaks=0 \
 	tallyd -D "$work/a/data" -s "$work/a/sock" >>"$work/a/log" 2>&1 &
 daemon_pid=$!
 daemon_pids=$daemon_pid

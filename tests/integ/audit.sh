@@ -5,7 +5,7 @@
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
-command -v jq >/dev/null || exit 77
+require jq
 
 # a start that was refused has left an empty trail: that is no damage
 mkdir -p "$work/node/data/audit"

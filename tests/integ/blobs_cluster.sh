@@ -5,7 +5,7 @@
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
-command -v jq >/dev/null || exit 77
+require jq
 
 make_secret
 TALLY_RAFT_ELECTION_TIMEOUT_MS=500

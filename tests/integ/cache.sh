@@ -5,7 +5,7 @@
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
-command -v jq >/dev/null || exit 77
+require jq
 
 TALLY_CACHE_MAX_BYTES=1M
 TALLY_CACHE_DEFAULT_TTL=1000

@@ -3,7 +3,10 @@
 # A member whose clock is wrong: /cluster says by how much, and doctor warns.
 set -eu
 . "${top_srcdir:?}/tests/integ/lib.sh"
-[ "${enable_sanitizers:?}" = no ] || exit 77 # LD_PRELOAD
+[ "${enable_sanitizers:?}" = no ] || {
+	echo "the preloaded clock library conflicts with sanitizers"
+	exit 77
+}
 
 make_secret
 start_daemon "$work/n1" --listen-peer 127.0.0.1:0 --secret-file "$work/secret"

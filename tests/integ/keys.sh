@@ -5,7 +5,7 @@
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
-command -v jq >/dev/null || exit 77
+require jq
 
 start_daemon "$work/node" --listen-public 127.0.0.1:0
 address=$(sed -n 's/.*listening for HTTP public=\([^ ]*\).*/\1/p' \

@@ -34,6 +34,15 @@ fail() {
 	exit 1
 }
 
+# require PROGRAM...: skip the test unless all of them are installed.
+require() {
+	for required; do
+		command -v "$required" >/dev/null && continue
+		echo "$required is not installed"
+		exit 77
+	done
+}
+
 # wait_for COMMAND...: until it succeeds, for at most two minutes: a machine may
 # be slow and busy.
 wait_for() {

@@ -4,7 +4,7 @@
 # third was: everybody finds everybody.
 set -eu
 . "${top_srcdir:?}/tests/integ/lib.sh"
-command -v jq >/dev/null || exit 77
+require jq
 
 make_secret
 TALLY_RAFT_ELECTION_TIMEOUT_MS=300

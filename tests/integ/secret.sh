@@ -5,7 +5,7 @@
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
-command -v jq >/dev/null || exit 77
+require jq
 
 printf 'raft: {election_timeout_ms: 500, heartbeat_ms: 50}\n' >"$work/tally.yaml"
 read -ra port <<<"$(free_ports 4)"

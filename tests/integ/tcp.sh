@@ -122,7 +122,7 @@ test_gone_at_once() {
 	stop_daemon
 }
 
-command -v curl >/dev/null || exit 77
+require curl
 test_nobody_by_default
 test_roles
 test_sources

@@ -5,7 +5,7 @@
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
-command -v openssl >/dev/null || exit 77
+require openssl
 
 # certificate NAME SERIAL: $work/NAME.pem and .key, signed by itself.
 certificate() {
