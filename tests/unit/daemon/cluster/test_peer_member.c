@@ -579,7 +579,7 @@ static void on_age(void *arg)
 	struct peer_entry *e = peer_find(p, 3);
 
 	if (e)
-		e->heard_ms = e->since_ms -= PEER_FORGET_MS;
+		e->seen_ms = e->since_ms -= PEER_FORGET_MS;
 	atomic_store(&said, e ? 1 : 2);
 }
 

@@ -47,9 +47,9 @@ START_TEST(who_cannot_be_reached_is_not_promoted)
 	nodes_refused(nodes_verb(MSG_ADD, 2), 0, "is already a spare");
 	ck_assert_int_eq(nodes_role(0, 2), MSG_ROLE_SPARE);
 	nodes_refused(m, TALLY_EMEMBER, "make it a standby first");
-	nodes_refused(nodes_assign(2, MSG_ROLE_STANDBY), 0, "is a standby now");
+	nodes_refused(nodes_assign(2, MSG_ROLE_STANDBY), 0, "is now a standby");
 	nodes_refused(
-	    nodes_assign(2, MSG_ROLE_STANDBY), 0, "is a standby already");
+	    nodes_assign(2, MSG_ROLE_STANDBY), 0, "is already a standby");
 	nodes_refused(m, TALLY_EMEMBER, "cannot be reached");
 	nodes_refused(nodes_verb(MSG_ADD, 2), TALLY_EMEMBER, "new id");
 	nodes_refused(
