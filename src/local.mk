@@ -95,6 +95,7 @@ libcore_a_SOURCES = \
 	src/wire/blob.h \
 	src/wire/cmd.c \
 	src/wire/cmd.h \
+	src/wire/cmd_table.h \
 	src/wire/entry.c \
 	src/wire/entry.h \
 	src/wire/event.c \

@@ -10,39 +10,7 @@
 /* Does it need space? Deletes must work when there is none. */
 bool api_op_grows(const struct cmd *op)
 {
-	switch (op->type) {
-	case CMD_DELETE:
-	case CMD_RMDIR:
-	case CMD_EXPIRE:
-	case CMD_LIMITS:
-	case CMD_SESSION_RENEW:
-	case CMD_SESSION_CLOSE:
-	case CMD_SESSION_EXPIRE:
-	case CMD_UNLOCK:
-	case CMD_SLOTS:
-	case CMD_CLEAR:
-		return false;
-	case CMD_TRUNCATE:
-		return op->size > 0;
-	case CMD_SETXATTR:
-		return !(op->flags & CMD_F_REMOVE);
-	case CMD_SET:
-	case CMD_BUMP:
-	case CMD_APPEND:
-	case CMD_WRITE_AT:
-	case CMD_MKDIR:
-	case CMD_RENAME:
-	case CMD_SYMLINK:
-	case CMD_SETATTR:
-	case CMD_TXN:
-	case CMD_COMPARE:
-	case CMD_GET:
-	case CMD_SESSION_OPEN:
-	case CMD_LOCK:
-	case CMD_PUBLISH:
-		break;
-	}
-	return true;
+	return cmd_grows(op);
 }
 
 bool api_in_reach(const struct api_in *in, struct tally_bytes name)

@@ -123,7 +123,7 @@ static void join_body(
 {
 	struct msg_join j = {.id = id,
 	    .is_empty = is_empty,
-	    .format_min = PEER_FORMAT_MIN,
+	    .format_min = CMD_VERSION,
 	    .format_max = CMD_VERSION};
 
 	(void)snprintf(j.address, sizeof(j.address), "%s", advertise);

@@ -76,7 +76,7 @@ static void status_fill(struct peer *p, uint64_t to, struct msg_status *m)
 	    .executed_index = apply_executed(p->opts.apply),
 	    .visible_index = apply_visible(p->opts.apply),
 	    .revision = apply_visible_revision(p->opts.apply),
-	    .format_min = PEER_FORMAT_MIN,
+	    .format_min = CMD_VERSION,
 	    .format_max = CMD_VERSION,
 	    .format = p->format,
 	    .is_ready = status_is_ready(p, &v),

@@ -556,7 +556,7 @@ void api_fs_write(struct api *a, struct http_req *req, const struct api_in *in)
 		op.revision = in->revision;
 	}
 	if (tally_ino_is_chosen(in->new_ino) && api_has_format(a, FS_FORMAT))
-		op.owner = in->new_ino;
+		op.new_ino = in->new_ino;
 	if (op.value.len > a->opts.conf->max_value_size) {
 		api_reply_err(a, req, TALLY_ETOOBIG, NULL);
 		return;

@@ -18,8 +18,7 @@
 enum {
 	LOCK_LEASE_MS = 15000, /* if nothing else is asked for */
 	LOCK_MS_PER_S = 1000,
-	LOCK_FORMAT = 2, /* of log entries, since then they know locks */
-	LOCK_DEADLOCK_FORMAT = 6,
+	LOCK_FORMAT = 2,     /* of log entries, since then they know locks */
 	LOCK_KEY_FORMAT = 6, /* an API key has sessions of its own */
 	LOCK_FILE_PERM = 0644,
 };
@@ -90,7 +89,7 @@ static int lock_body_init(
 	if (!err)
 		err = lock_number(b, "session", &op->session);
 	if (!err)
-		err = lock_number(b, "owner", &op->owner);
+		err = lock_number(b, "owner", &op->lock_owner);
 	if (!err && lock_true(b, "wait"))
 		op->wait = 1;
 	else if (!err && !lock_false(b, "wait"))
@@ -228,7 +227,7 @@ static void fs_lock(struct api *a, struct http_req *req,
     const struct api_in *in, struct cmd *op, enum api_tell tell)
 {
 	op->session = in->session;
-	op->owner = in->owner;
+	op->lock_owner = in->owner;
 	api_lock_range(in, &op->start, &op->end);
 	op->wait = in->wait;
 	op->number = (int64_t)in->pid;
@@ -254,8 +253,6 @@ void api_fs_lock_set(
 		    "with an API key a file is to be named by its path, too");
 		return;
 	}
-	if (in->posix && in->wait && api_has_format(a, LOCK_DEADLOCK_FORMAT))
-		op.flags |= CMD_F_DEADLOCK;
 	fs_lock(a, req, in, &op, API_TELL_LOCK);
 }
 

@@ -21,7 +21,6 @@ enum {
 	WRITE_DEFAULT_PERM = 0644,
 	WRITE_FORMAT = 3, /* of log entries, since then there are spaces */
 	WRITE_PARENT_FORMAT = 4,
-	WRITE_CLOCK_FORMAT = 6,
 };
 
 /* A request whose operation is on its way. */
@@ -202,12 +201,13 @@ void api_fill(struct api *a, const struct api_in *in, struct cmd *op)
 	    api_has_format(a, WRITE_PARENT_FORMAT)) {
 		op->parent = in->parent;
 		if (op->type == CMD_RENAME)
-			op->owner = in->from_parent;
+			op->from_parent = in->from_parent;
 	}
 	op->max_size = a->opts.conf->max_value_size;
-	if (in->space == TALLY_SPACE_CACHE && !op->ttl_ms)
-		op->ttl_ms = (uint64_t)a->opts.conf->cache.default_ttl_s *
-			     WRITE_MS_PER_S;
+	if (in->space == TALLY_SPACE_CACHE)
+		op->default_ttl_ms =
+		    (uint64_t)a->opts.conf->cache.default_ttl_s *
+		    WRITE_MS_PER_S;
 	if (op->type != CMD_SETATTR) {
 		op->uid = in->uid;
 		op->gid = in->gid;
@@ -228,8 +228,6 @@ void api_propose(struct api *a, struct http_req *req, const struct api_in *in,
 	struct api_write *w;
 	int err = 0;
 
-	if (api_has_format(a, WRITE_CLOCK_FORMAT))
-		op->flags |= CMD_F_CLOCK;
 	if (!api_op_can(in, op)) {
 		api_reply_err(a, req, TALLY_EINVAL,
 		    "this request takes no such condition (If-Match, "

@@ -268,6 +268,14 @@ static uint32_t dir_type(enum tally_kind kind)
 		return S_IFREG;
 	case TALLY_KIND_DIR:
 		return S_IFDIR;
+	case TALLY_KIND_FIFO:
+		return S_IFIFO;
+	case TALLY_KIND_SOCKET:
+		return S_IFSOCK;
+	case TALLY_KIND_CHAR:
+		return S_IFCHR;
+	case TALLY_KIND_BLOCK:
+		return S_IFBLK;
 	case TALLY_KIND_SYMLINK:
 		return S_IFLNK;
 	}

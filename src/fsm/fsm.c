@@ -51,17 +51,10 @@ bool fsm_is_local(int err)
 	       err == TALLY_EFULL || err == TALLY_EINTERNAL;
 }
 
-/* Which operations name an entry by a path that must be well formed; the root
- * of a space has attributes too. */
 static int fsm_check_key(const struct cmd *op)
 {
-	if (op->type == CMD_TXN || op->type == CMD_EXPIRE ||
-	    op->type == CMD_LIMITS || op->type == CMD_CLEAR ||
-	    (op->type >= CMD_SESSION_OPEN && op->type <= CMD_SESSION_EXPIRE))
-		return 0;
-	if (op->key.len == 0 &&
-	    (op->type == CMD_SETATTR || op->type == CMD_SETXATTR ||
-		op->type == CMD_LOCK || op->type == CMD_UNLOCK))
+	if (!cmd_has(op->type, CMD_T_PATH) ||
+	    (op->key.len == 0 && cmd_has(op->type, CMD_T_EMPTY_PATH)))
 		return 0;
 	return tally_path_check(op->key);
 }
@@ -83,74 +76,25 @@ static int fsm_op_event(
 
 int fsm_op(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
+	static fsm_op_fn *const functions[] = {
+#define X(type, number, name, function, traits) [type] = fsm_op_##function,
+#include "wire/cmd_table.h"
+#undef X
+	};
 	int err = fsm_check_key(op);
 
 	if (err)
 		return err;
 	if (c->space == TALLY_SPACE_EVENTS)
 		return fsm_op_event(c, op, r);
-	switch (op->type) {
-	case CMD_SET:
-		return fsm_op_set(c, op, r);
-	case CMD_DELETE:
-		return fsm_op_delete(c, op, r);
-	case CMD_BUMP:
-		return fsm_op_bump(c, op, r);
-	case CMD_APPEND:
-	case CMD_WRITE_AT:
-	case CMD_TRUNCATE:
-		return fsm_op_write(c, op, r);
-	case CMD_MKDIR:
-		return fsm_op_mkdir(c, op, r);
-	case CMD_RMDIR:
-		return fsm_op_rmdir(c, op, r);
-	case CMD_RENAME:
-		return fsm_op_rename(c, op, r);
-	case CMD_SYMLINK:
-		return fsm_op_symlink(c, op, r);
-	case CMD_SETATTR:
-		return fsm_op_setattr(c, op, r);
-	case CMD_SETXATTR:
-		return fsm_op_setxattr(c, op, r);
-	case CMD_TXN:
-		return fsm_op_txn(c, op, r);
-	case CMD_EXPIRE:
-		return fsm_op_expire(c, op, r);
-	case CMD_LIMITS:
-		return fsm_op_limits(c, op);
-	case CMD_GET:
-		return fsm_op_get(c, op, r);
-	case CMD_COMPARE:
-		return fsm_op_compare(c, op);
-	case CMD_SESSION_OPEN:
-	case CMD_SESSION_RENEW:
-	case CMD_SESSION_CLOSE:
-	case CMD_SESSION_EXPIRE:
-		return fsm_op_session(c, op, r);
-	case CMD_LOCK:
-		return fsm_op_lock(c, op, r);
-	case CMD_UNLOCK:
-		return fsm_op_unlock(c, op, r);
-	case CMD_SLOTS:
-		return fsm_op_slots(c, op, r);
-	case CMD_CLEAR:
-		return fsm_op_clear(c, op, r);
-	case CMD_PUBLISH:
-		return TALLY_EINVAL;
-	}
-	return TALLY_ECORRUPT;
+	return functions[op->type](c, op, r);
 }
 
 /* Which operations there are on blobs: their bytes are not in the log, so what
  * would edit them is a SET with another list of chunks. */
 static bool fsm_blob_can(const struct cmd *op)
 {
-	static const unsigned ops = 1U << CMD_SET | 1U << CMD_DELETE |
-				    1U << CMD_MKDIR | 1U << CMD_RMDIR |
-				    1U << CMD_RENAME | 1U << CMD_SYMLINK |
-				    1U << CMD_SETATTR | 1U << CMD_SETXATTR;
-
-	return ops & 1U << op->type &&
+	return cmd_has(op->type, CMD_T_BLOBS) &&
 	       !(op->type == CMD_SETATTR && op->mask & CMD_M_SIZE);
 }
 
@@ -161,21 +105,24 @@ static int fsm_scope(struct fsm_ctx *c, const struct cmd *op)
 	if (op->space == TALLY_SPACE_BLOBS && !fsm_blob_can(op))
 		return TALLY_ENOTSUP;
 	c->space = (enum tally_space)op->space;
-	if (op->type == CMD_EXPIRE || op->type == CMD_SESSION_EXPIRE)
+	if (cmd_has(op->type, CMD_T_NO_TENANT))
 		return 0; /* each entry names its own */
 	return fsm_tenant_get(c, op->tenant);
 }
 
 /* One operation with its idempotency key. */
-static int fsm_run(struct fsm_ctx *c, const struct cmd *op,
-    struct tally_bytes encoded, struct cmd_result *r)
+static int fsm_run(
+    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
+	uint8_t request[FSM_IDEM_HASH_LEN];
 	bool found = false;
 	int err = fsm_scope(c, op);
 	const bool remember = !err && op->idem.len;
 
 	if (remember)
-		err = fsm_idem_find(c, op, encoded, r, &found);
+		err = fsm_idem_hash(c, op, request);
+	if (remember && !err)
+		err = fsm_idem_find(c, op, request, r, &found);
 	if (found || fsm_is_local(err))
 		return err;
 	if (!err)
@@ -189,18 +136,17 @@ static int fsm_run(struct fsm_ctx *c, const struct cmd *op,
 	if (!err && r->changed)
 		err = fsm_change_trim(c);
 	if (!err && remember)
-		err = fsm_idem_keep(c, op, encoded, r);
+		err = fsm_idem_keep(c, op, request, r);
 	return err;
 }
 
 /* The state's clock never goes back, for fencing numbers and ages follow it.
  * But when a leader whose clock was wrong has taken it along, times of files
  * are those of the next one. */
-static int64_t fsm_shown(
-    const struct fsm_ctx *c, const struct cmd *op, uint32_t nth)
+static int64_t fsm_shown(const struct fsm_ctx *c, uint32_t nth)
 {
 	bool was_wrong =
-	    (op->flags & CMD_F_CLOCK) &&
+
 	    store_state(c->txn)->clock_ns - c->entry_ns > FSM_CLOCK_BACK_NS;
 
 	return was_wrong ? c->entry_ns + nth : c->now_ns;
@@ -216,7 +162,6 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
 	for (uint32_t i = 0; !err && i < e.nops; i++) {
 		struct store_state *st = store_state(t);
 		struct fsm_ctx c = {.fsm = f, .txn = t, .entry_ns = e.time_ns};
-		const uint8_t *start = e.ops.p;
 		struct cmd_result r;
 		struct cmd op;
 
@@ -225,10 +170,9 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
 		err = cmd_decode(&e.ops, &op);
 		if (err)
 			break;
-		c.shown_ns = fsm_shown(&c, &op, i);
+		c.shown_ns = fsm_shown(&c, i);
 		cmd_result_init(&r);
-		err = fsm_run(
-		    &c, &op, tally_bytes(start, (size_t)(e.ops.p - start)), &r);
+		err = fsm_run(&c, &op, &r);
 		r.time_ns = c.shown_ns;
 		if (err)
 			cmd_result_fini(&r);
@@ -286,12 +230,13 @@ int fsm_cache_bytes(struct store_txn *t, uint64_t *out)
 int64_t fsm_expires(const struct fsm_ctx *c, const struct cmd *op)
 {
 	int64_t now_ms = c->entry_ns / NS_PER_MS;
+	uint64_t ttl_ms = op->ttl_ms ? op->ttl_ms : op->default_ttl_ms;
 
-	if (op->ttl_ms == 0 && c->space == TALLY_SPACE_CACHE)
+	if (ttl_ms == 0 && c->space == TALLY_SPACE_CACHE)
 		return now_ms + (int64_t)FSM_CACHE_AGE_MAX_S * MS_PER_S;
-	if (op->ttl_ms == 0)
+	if (ttl_ms == 0)
 		return 0;
-	if (op->ttl_ms > (uint64_t)(INT64_MAX - now_ms))
+	if (ttl_ms > (uint64_t)(INT64_MAX - now_ms))
 		return INT64_MAX;
-	return now_ms + (int64_t)op->ttl_ms;
+	return now_ms + (int64_t)ttl_ms;
 }

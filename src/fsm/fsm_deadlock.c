@@ -46,10 +46,8 @@ static void deadlock_add(struct deadlock *d, const struct lock_entry *e)
 static void deadlock_add_blockers(struct deadlock *d,
     const struct lock_entry *all, uint32_t n, const struct lock_entry *e)
 {
-	bool has_some = fsm_lock_has_some(all, n, e);
-
 	for (uint32_t i = 0; i < n && d->nsteps++ < DEADLOCK_STEPS; i++)
-		if (fsm_lock_blocks(&all[i], e, has_some))
+		if (all[i].fence && lock_conflicts(&all[i], e))
 			deadlock_add(d, &all[i]);
 }
 

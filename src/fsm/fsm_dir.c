@@ -52,32 +52,58 @@ int fsm_op_rmdir(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	return fsm_remove(c, op->key, &cur, FSM_CHANGE_RMDIR);
 }
 
-int fsm_op_symlink(
-    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+/* Create a symbolic link or special file. */
+static int dir_create(struct fsm_ctx *c, const struct cmd *op, struct entry *e,
+    struct cmd_result *r)
 {
 	bool children = false;
 	struct fsm_entry cur;
-	struct entry e;
 	int err = fsm_load(c, op->key, &cur);
 
+	if (!err)
+		err = fsm_check_parents(c, op->parent, op->key);
+	if (!err)
+		err = fsm_has_children(c, op->key, &children);
 	if (err)
 		return err;
-	if (cur.exists)
+	if (cur.exists || children)
 		return TALLY_EEXIST;
+	e->expires_at_ms = 0;
+	return fsm_store(c, op->key, &cur, e,
+	    e->kind == TALLY_KIND_SYMLINK ? FSM_CHANGE_SYMLINK : FSM_CHANGE_SET,
+	    r);
+}
+
+int fsm_op_symlink(
+    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+{
+	struct entry e;
+
 	if (op->value.len == 0 || memchr(op->value.p, 0, op->value.len))
 		return TALLY_EINVAL;
 	if (op->value.len > LINK_TARGET_MAX)
 		return TALLY_ENAMETOOLONG;
-	err = fsm_check_parents(c, op->parent, op->key);
-	if (!err)
-		err = fsm_has_children(c, op->key, &children);
-	if (err || children)
-		return err ? err : TALLY_EEXIST;
 	fsm_fresh(c, op, TALLY_KIND_SYMLINK, &e);
 	e.mode = LINK_MODE;
 	e.value = op->value;
-	e.expires_at_ms = 0;
-	return fsm_store(c, op->key, &cur, &e, FSM_CHANGE_SYMLINK, r);
+	return dir_create(c, op, &e, r);
+}
+
+int fsm_op_mknod(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+{
+	uint8_t rdev[8];
+	struct entry e;
+
+	if (op->kind < TALLY_KIND_FIFO || op->kind > TALLY_KIND_BLOCK)
+		return TALLY_EINVAL;
+	fsm_fresh(c, op, (enum tally_kind)op->kind, &e);
+	if (tally_kind_is_device(e.kind)) {
+		put_le64(rdev, op->rdev);
+		e.value = tally_bytes(rdev, sizeof(rdev));
+	} else if (op->rdev) {
+		return TALLY_EINVAL;
+	}
+	return dir_create(c, op, &e, r);
 }
 
 /* Load for a change of attributes; a directory that exists only by its

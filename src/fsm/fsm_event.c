@@ -194,8 +194,11 @@ int fsm_op_publish(
 	struct topic t;
 	struct entry e;
 	uint64_t begin;
-	int err = event_load(c, op->key, &dir, &t);
+	int err;
 
+	if (c->space != TALLY_SPACE_EVENTS)
+		return TALLY_EINVAL;
+	err = event_load(c, op->key, &dir, &t);
 	if (err)
 		return err;
 	if (dir.exists && (op->flags & CMD_F_CREATE_ONLY))

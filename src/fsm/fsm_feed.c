@@ -147,42 +147,65 @@ int fsm_change_trim(struct fsm_ctx *c)
 /* 'k' hash -> le64 time, request hash, result; 't' be64 time hash -> nothing.
  */
 enum {
-	IDEM_HASH_LEN = 16,
-	IDEM_KEY_LEN = 1 + IDEM_HASH_LEN,
-	IDEM_TIME_KEY_LEN = 1 + 8 + IDEM_HASH_LEN,
-	IDEM_REC_HEAD_LEN = 8 + IDEM_HASH_LEN,
+	IDEM_KEY_LEN = 1 + FSM_IDEM_HASH_LEN,
+	IDEM_TIME_KEY_LEN = 1 + 8 + FSM_IDEM_HASH_LEN,
+	IDEM_REC_HEAD_LEN = 8 + FSM_IDEM_HASH_LEN,
 };
 
 static void feed_hash(const void *a, size_t alen, const void *b, size_t blen,
-    uint8_t out[IDEM_HASH_LEN])
+    uint8_t out[FSM_IDEM_HASH_LEN])
 {
 	crypto_generichash_state st;
 	uint8_t len[4];
 
-	(void)crypto_generichash_init(&st, NULL, 0, IDEM_HASH_LEN);
+	(void)crypto_generichash_init(&st, NULL, 0, FSM_IDEM_HASH_LEN);
 	put_le32(len, (uint32_t)alen);
 	(void)crypto_generichash_update(&st, len, sizeof(len));
 	(void)crypto_generichash_update(&st, a, alen);
 	(void)crypto_generichash_update(&st, b, blen);
-	(void)crypto_generichash_final(&st, out, IDEM_HASH_LEN);
+	(void)crypto_generichash_final(&st, out, FSM_IDEM_HASH_LEN);
 }
 
-/* Of a request, whichever member of a cluster that is being upgraded has
- * encoded it. */
-static void feed_hash_request(
-    struct tally_bytes encoded, uint8_t out[IDEM_HASH_LEN])
+/* Add op to a request hash, without the fields that depend on the node that
+ * received it. */
+static int feed_hash_cmd(
+    crypto_generichash_state *st, struct cmd op, struct tally_buf *scratch)
 {
-	const uint32_t later = CMD_F_CLOCK | CMD_F_DEADLOCK;
-	crypto_generichash_state st;
-	uint8_t head[4 + 12]; /* its length, and it up to the flags */
+	struct cmd_txn txn = {0};
+	int err = 0;
 
-	put_le32(head, (uint32_t)encoded.len);
-	memcpy(head + 4, encoded.p, 12);
-	put_le32(head + 12, get_le32(encoded.p + 8) & ~later);
-	(void)crypto_generichash_init(&st, NULL, 0, IDEM_HASH_LEN);
-	(void)crypto_generichash_update(&st, head, sizeof(head));
-	(void)crypto_generichash_update(&st, encoded.p + 12, encoded.len - 12);
-	(void)crypto_generichash_final(&st, out, IDEM_HASH_LEN);
+	op.max_size = op.default_ttl_ms = 0;
+	op.caller = (struct cmd_caller){
+	    .uid = op.caller.uid, .prefix = op.caller.prefix};
+	if (op.type == CMD_PUBLISH)
+		op.ttl_ms = op.limit_bytes = op.limit_entries = 0;
+	if (op.type == CMD_TXN) {
+		err = cmd_txn_decode(op.value, &txn);
+		op.value.len -= txn.ops.left;
+	}
+	tally_buf_reset(scratch);
+	cmd_encode(&op, scratch);
+	if (scratch->err)
+		return TALLY_ENOMEM;
+	(void)crypto_generichash_update(st, scratch->p, scratch->len);
+	while (!err && txn.ops.left) {
+		err = cmd_txn_next(&txn.ops, &op);
+		if (!err)
+			err = feed_hash_cmd(st, op, scratch);
+	}
+	return err;
+}
+
+int fsm_idem_hash(
+    struct fsm_ctx *c, const struct cmd *op, uint8_t out[FSM_IDEM_HASH_LEN])
+{
+	crypto_generichash_state st;
+	int err;
+
+	(void)crypto_generichash_init(&st, NULL, 0, FSM_IDEM_HASH_LEN);
+	err = feed_hash_cmd(&st, *op, &c->fsm->record);
+	(void)crypto_generichash_final(&st, out, FSM_IDEM_HASH_LEN);
+	return err;
 }
 
 static void feed_idem_key(const struct cmd *op, uint8_t out[IDEM_KEY_LEN])
@@ -208,7 +231,7 @@ static void feed_idem_time_key(const uint8_t key[IDEM_KEY_LEN], uint64_t time,
 {
 	out[0] = 't';
 	put_be64(out + 1, time);
-	memcpy(out + 9, key + 1, IDEM_HASH_LEN);
+	memcpy(out + 9, key + 1, FSM_IDEM_HASH_LEN);
 }
 
 /* Forget a key that is known. */
@@ -235,9 +258,10 @@ static int feed_idem_drop(
 }
 
 int fsm_idem_find(struct fsm_ctx *c, const struct cmd *op,
-    struct tally_bytes encoded, struct cmd_result *r, bool *out_found)
+    const uint8_t request[FSM_IDEM_HASH_LEN], struct cmd_result *r,
+    bool *out_found)
 {
-	uint8_t key[IDEM_KEY_LEN], hash[IDEM_HASH_LEN];
+	uint8_t key[IDEM_KEY_LEN];
 	struct tally_bytes rec;
 	struct tally_reader in;
 	int err;
@@ -251,9 +275,8 @@ int fsm_idem_find(struct fsm_ctx *c, const struct cmd *op,
 		return TALLY_ECORRUPT;
 	if ((int64_t)get_le64(rec.p) < feed_idem_oldest(c))
 		return feed_idem_drop(c, key, get_le64(rec.p));
-	feed_hash_request(encoded, hash);
 	*out_found = true;
-	if (memcmp(rec.p + 8, hash, sizeof(hash)) != 0) {
+	if (memcmp(rec.p + 8, request, FSM_IDEM_HASH_LEN) != 0) {
 		r->err = TALLY_EINVAL; /* the key belongs to another request */
 		r->revision = store_state(c->txn)->revision;
 		return 0;
@@ -286,7 +309,7 @@ static int feed_idem_trim(struct fsm_ctx *c)
 		time = get_be64(key.p + 1);
 		if (!over && (int64_t)time >= oldest)
 			break;
-		memcpy(k + 1, key.p + 9, IDEM_HASH_LEN);
+		memcpy(k + 1, key.p + 9, FSM_IDEM_HASH_LEN);
 		err = feed_idem_drop(c, k, time);
 	}
 	store_iter_close(it);
@@ -294,7 +317,7 @@ static int feed_idem_trim(struct fsm_ctx *c)
 }
 
 int fsm_idem_keep(struct fsm_ctx *c, const struct cmd *op,
-    struct tally_bytes encoded, const struct cmd_result *r)
+    const uint8_t request[FSM_IDEM_HASH_LEN], const struct cmd_result *r)
 {
 	uint8_t key[IDEM_KEY_LEN], time_key[IDEM_TIME_KEY_LEN];
 	struct store_state *st = store_state(c->txn);
@@ -304,7 +327,7 @@ int fsm_idem_keep(struct fsm_ctx *c, const struct cmd *op,
 
 	feed_idem_key(op, key);
 	put_le64(head, (uint64_t)c->now_ns);
-	feed_hash_request(encoded, head + 8);
+	memcpy(head + 8, request, FSM_IDEM_HASH_LEN);
 	tally_buf_reset(rec);
 	tally_buf_put(rec, head, sizeof(head));
 	cmd_result_encode(r, rec);

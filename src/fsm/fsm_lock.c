@@ -79,32 +79,15 @@ static void lock_grant(struct fsm_ctx *c, struct fsm_locks *l,
 	lock_insert(l, lock_grants(l), out);
 }
 
-bool fsm_lock_has_some(
-    const struct lock_entry *all, uint32_t n, const struct lock_entry *e)
+/* As on Linux, only grants block a request. If waiters did too, a nested shared
+ * lock would deadlock with a writer that is waiting for the outer one. */
+static bool lock_is_blocked(
+    const struct fsm_locks *l, const struct lock_entry *e)
 {
-	bool has_some = false;
-
-	for (uint32_t i = 0; i < n && all[i].fence; i++)
-		has_some |= lock_same_owner(&all[i], e);
-	return has_some;
-}
-
-bool fsm_lock_blocks(
-    const struct lock_entry *other, const struct lock_entry *e, bool has_some)
-{
-	return (other->fence || !has_some) && lock_conflicts(other, e);
-}
-
-/* Who keeps e from being granted, of the first n; NULL if nobody. */
-static const struct lock_entry *lock_blocker(
-    const struct fsm_locks *l, const struct lock_entry *e, uint32_t n)
-{
-	bool has_some = fsm_lock_has_some(l->v, n, e);
-
-	for (uint32_t i = 0; i < n; i++)
-		if (fsm_lock_blocks(&l->v[i], e, has_some))
-			return &l->v[i];
-	return NULL;
+	for (uint32_t i = 0; i < l->n && l->v[i].fence; i++)
+		if (lock_conflicts(&l->v[i], e))
+			return true;
+	return false;
 }
 
 /* Whatever changed: grant every wait that can be. A grant may make another
@@ -120,7 +103,7 @@ static int lock_serve(struct fsm_ctx *c, struct fsm_locks *l)
 		for (uint32_t i = lock_grants(l); !err && i < l->n; i++) {
 			struct lock_entry e = l->v[i];
 
-			if (lock_blocker(l, &e, i))
+			if (lock_is_blocked(l, &e))
 				continue;
 			lock_remove(l, i);
 			lock_grant(c, l, &e, &granted);
@@ -300,7 +283,6 @@ static int lock_create(struct fsm_ctx *c, const struct cmd *op,
 	set.type = CMD_SET;
 	set.flags = CMD_F_CREATE_ONLY;
 	set.ttl_ms = 0;
-	set.owner = 0; /* of the lock; of a SET it is the file's number */
 	set.value = tally_bytes("", 0);
 	err = fsm_op_set(c, &set, r);
 	*out_ino = r->attr.ino;
@@ -313,7 +295,7 @@ static int lock_request(const struct cmd *op, struct lock_entry *out)
 	bool is_range = (op->flags & CMD_F_POSIX) && (op->start || op->end);
 
 	*out = (struct lock_entry){.session = op->session,
-	    .owner = op->owner,
+	    .owner = op->lock_owner,
 	    .start = is_range ? op->start : 0,
 	    .end = is_range ? op->end : LOCK_END,
 	    .wait = op->wait,
@@ -359,13 +341,12 @@ static int lock_check(struct fsm_ctx *c, const struct fsm_locks *l,
 {
 	bool waits = op->flags & CMD_F_WAIT;
 
-	/* who does not want to wait only asks who holds it */
-	*out_now = !lock_blocker(l, e, waits ? l->n : lock_grants(l));
+	*out_now = !lock_is_blocked(l, e);
 	if (!*out_now && !waits)
 		return TALLY_ELOCKED;
 	if (l->n >= FSM_LOCKS_FILE_MAX || held >= FSM_LOCKS_SESSION_MAX)
 		return TALLY_ENOLOCK;
-	return !*out_now && op->flags & CMD_F_DEADLOCK
+	return !*out_now && op->flags & CMD_F_POSIX
 		   ? fsm_lock_check_deadlock(c, l, e)
 		   : 0;
 }

@@ -121,9 +121,6 @@ int fsm_usage_get(struct store_txn *t, uint32_t tenant, struct fsm_usage *out);
  * stored; it comes into being with the first write. */
 int fsm_tenant_get(struct fsm_ctx *c, struct tally_bytes name);
 int fsm_tenant_create(struct fsm_ctx *c);
-int fsm_op_limits(struct fsm_ctx *c, const struct cmd *op);
-int fsm_op_slots(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
-int fsm_op_clear(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
 /* Write c->tenant, which has been created. */
 int fsm_tenant_update(struct fsm_ctx *c);
 /* Count so many events in it, if it may have them. */
@@ -135,38 +132,27 @@ enum { FSM_USAGE_CACHE = 0 };
 
 /* Kept changes and idempotency keys: a bounded step of forgetting. */
 int fsm_change_trim(struct fsm_ctx *c);
+
+enum { FSM_IDEM_HASH_LEN = 16 };
+/* Hash the fields of op that the client chose, to recognize a retry. */
+int fsm_idem_hash(
+    struct fsm_ctx *c, const struct cmd *op, uint8_t out[FSM_IDEM_HASH_LEN]);
+/* Look up, or save, the result for op's idempotency key. */
 int fsm_idem_find(struct fsm_ctx *c, const struct cmd *op,
-    struct tally_bytes encoded, struct cmd_result *r, bool *out_found);
+    const uint8_t request[FSM_IDEM_HASH_LEN], struct cmd_result *r,
+    bool *out_found);
 int fsm_idem_keep(struct fsm_ctx *c, const struct cmd *op,
-    struct tally_bytes encoded, const struct cmd_result *r);
+    const uint8_t request[FSM_IDEM_HASH_LEN], const struct cmd_result *r);
 
 /* Operations: 0 with r filled, a refusal, or a local failure. */
-int fsm_op(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
-int fsm_op_set(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
-int fsm_op_delete(
+typedef int fsm_op_fn(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
-int fsm_op_bump(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
-int fsm_op_write(struct fsm_ctx *c, const struct cmd *op,
-    struct cmd_result *r); /* APPEND, WRITE_AT, TRUNCATE */
-int fsm_op_get(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
-int fsm_op_compare(struct fsm_ctx *c, const struct cmd *op);
-int fsm_op_mkdir(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
-int fsm_op_rmdir(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
-int fsm_op_symlink(
-    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
-int fsm_op_setattr(
-    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
-int fsm_op_setxattr(
-    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
-int fsm_op_rename(
-    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
-int fsm_op_txn(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
-int fsm_op_expire(
-    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
+fsm_op_fn fsm_op;
+#define X(type, number, name, function, traits) fsm_op_fn fsm_op_##function;
+#include "wire/cmd_table.h"
+#undef X
 
 /* fsm_event.c: a topic gets more events, or goes with all of them */
-int fsm_op_publish(
-    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
 int fsm_op_forget(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
 /* The block at path is too old. */
@@ -174,12 +160,6 @@ int fsm_event_expire(struct fsm_ctx *c, struct tally_bytes path);
 
 /* The cache down to op->size bytes: what would expire first goes first. */
 int fsm_op_evict(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
-
-int fsm_op_session(
-    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
-int fsm_op_lock(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
-int fsm_op_unlock(
-    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
 
 /* fsm_session.c, for fsm_lock.c: */
 
@@ -204,13 +184,6 @@ int fsm_lock_count(
 /* fsm_lock.c: take all that a session has of a file. */
 int fsm_lock_drop(
     struct fsm_ctx *c, enum lock_kind kind, uint64_t ino, uint64_t session);
-/* Has the owner of e a grant among the first n of a file? Then only grants are
- * in its way: who waits may be waiting for it. */
-bool fsm_lock_has_some(
-    const struct lock_entry *all, uint32_t n, const struct lock_entry *e);
-/* Does `other`, which came first, keep e from being granted? */
-bool fsm_lock_blocks(
-    const struct lock_entry *other, const struct lock_entry *e, bool has_some);
 /* fsm_deadlock.c: TALLY_EDEADLOCK if `request`, a fcntl lock that would wait
  * behind all of l, would wait for its own owner. l is as it is stored. */
 int fsm_lock_check_deadlock(struct fsm_ctx *c, const struct fsm_locks *l,

@@ -176,8 +176,8 @@ static int rename_check(struct fsm_ctx *c, const struct cmd *op,
 	bool is_dir;
 	int err = tally_path_check(op->key2);
 
-	if (!err && op->owner)
-		err = fsm_check_parents(c, op->owner, op->key);
+	if (!err && op->from_parent)
+		err = fsm_check_parents(c, op->from_parent, op->key);
 	if (!err)
 		err = fsm_load(c, op->key, &from);
 	if (!err)
@@ -292,8 +292,8 @@ static int rename_exchange(
 
 	back.key = op->key2;
 	back.key2 = op->key;
-	back.owner = op->parent;
-	back.parent = op->owner;
+	back.from_parent = op->parent;
+	back.parent = op->from_parent;
 	back.flags = 0;
 	back.ino = 0;
 	err = rename_count(c, op, &a);

@@ -142,11 +142,12 @@ static int tenant_set(struct fsm_tenant *t, const struct cmd *op)
 	return 0;
 }
 
-int fsm_op_limits(struct fsm_ctx *c, const struct cmd *op)
+int fsm_op_limits(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	struct fsm_tenant t = c->tenant;
 	int err = tenant_set(&t, op);
 
+	(void)r;
 	if (!err)
 		err = fsm_tenant_create(c);
 	if (!err)

@@ -72,8 +72,8 @@ static int value_store(struct fsm_ctx *c, const struct cmd *op,
 			e.expires_at_ms = fsm_expires(c, op);
 	} else {
 		fsm_fresh(c, op, TALLY_KIND_FILE, &e);
-		if (tally_ino_is_chosen(op->owner))
-			e.ino = op->owner;
+		if (tally_ino_is_chosen(op->new_ino))
+			e.ino = op->new_ino;
 	}
 	e.value = value;
 	if (c->space == TALLY_SPACE_BLOBS) {
@@ -234,11 +234,13 @@ int fsm_op_get(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	return r->data.err == TALLY_ENOMEM ? TALLY_ENOMEM : r->data.err;
 }
 
-int fsm_op_compare(struct fsm_ctx *c, const struct cmd *op)
+int fsm_op_compare(
+    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	struct fsm_entry cur;
 	int err = fsm_load(c, op->key, &cur);
 
+	(void)r;
 	if (err)
 		return err;
 	if (op->flags & CMD_F_MISSING)

@@ -4,6 +4,7 @@
 #include "wire/attr.h"
 
 #include <inttypes.h>
+#include <sodium.h>
 #include <string.h>
 
 const char *tally_kind_name(enum tally_kind kind)
@@ -15,8 +16,26 @@ const char *tally_kind_name(enum tally_kind kind)
 		return "dir";
 	case TALLY_KIND_SYMLINK:
 		return "symlink";
+	case TALLY_KIND_FIFO:
+		return "fifo";
+	case TALLY_KIND_SOCKET:
+		return "socket";
+	case TALLY_KIND_CHAR:
+		return "char";
+	case TALLY_KIND_BLOCK:
+		return "block";
 	}
 	return "unknown";
+}
+
+uint64_t tally_ino_from_seed(uint64_t seed)
+{
+	const uint64_t base = UINT64_C(1) << 61;
+	uint8_t in[8], hash[16];
+
+	put_le64(in, seed);
+	(void)crypto_generichash(hash, sizeof(hash), in, sizeof(in), NULL, 0);
+	return base | (get_le64(hash) & (base - 1));
 }
 
 void tally_attr_encode(const struct tally_attr *a, uint8_t out[TALLY_ATTR_LEN])
@@ -28,7 +47,7 @@ void tally_attr_encode(const struct tally_attr *a, uint8_t out[TALLY_ATTR_LEN])
 	put_le32(out + 8, a->uid);
 	put_le32(out + 12, a->gid);
 	put_le64(out + 16, a->ino);
-	put_le64(out + 24, a->size);
+	put_le64(out + 24, tally_kind_is_device(a->kind) ? a->rdev : a->size);
 	put_le64(out + 32, a->revision);
 	put_le64(out + 40, a->create_revision);
 	put_le64(out + 48, a->version);
@@ -48,7 +67,7 @@ int tally_attr_decode(struct tally_bytes in, struct tally_attr *out)
 	if (p[0] > TALLY_ATTR_VERSION)
 		return TALLY_EVERSION;
 	if (p[0] != TALLY_ATTR_VERSION || p[1] < TALLY_KIND_FILE ||
-	    p[1] > TALLY_KIND_SYMLINK || get_le32(p + 4) > 07777)
+	    p[1] > TALLY_KIND_BLOCK || get_le32(p + 4) > 07777)
 		return TALLY_EINVAL;
 	*out = (struct tally_attr){
 	    .kind = (enum tally_kind)p[1],
@@ -67,6 +86,10 @@ int tally_attr_decode(struct tally_bytes in, struct tally_attr *out)
 	    .nlink = get_le32(p + 80),
 	    .xattr_bytes = get_le32(p + 84),
 	};
+	if (tally_kind_is_device(out->kind)) {
+		out->rdev = out->size;
+		out->size = 0;
+	}
 	return 0;
 }
 
@@ -130,6 +153,8 @@ void tally_attr_members(const struct tally_attr *a, struct tally_buf *out)
 	    a->revision, a->create_revision, a->version, a->mtime_ns,
 	    a->ctime_ns, a->expires_at_ms,
 	    a->flags & TALLY_ATTR_IMPLICIT ? "true" : "false");
+	if (tally_kind_is_device(a->kind))
+		tally_buf_printf(out, ",\"rdev\":%" PRIu64, a->rdev);
 	if (a->has_atime)
 		tally_buf_printf(out, ",\"atime_ns\":%" PRId64, a->atime_ns);
 }

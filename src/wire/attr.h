@@ -17,6 +17,10 @@ enum tally_kind {
 	TALLY_KIND_FILE = 1, /* a value */
 	TALLY_KIND_DIR = 2,
 	TALLY_KIND_SYMLINK = 3, /* its value is the target */
+	TALLY_KIND_FIFO = 4,
+	TALLY_KIND_SOCKET = 5,
+	TALLY_KIND_CHAR = 6,  /* character device */
+	TALLY_KIND_BLOCK = 7, /* block device */
 };
 
 enum {
@@ -46,6 +50,7 @@ struct tally_attr {
 	 * own. */
 	uint64_t ino;
 	uint64_t size;     /* bytes */
+	uint64_t rdev;     /* device number of a device node */
 	uint64_t revision; /* store revision of the last change; ETag */
 	uint64_t create_revision;
 	uint64_t version; /* changes since creation, 1 = just created */
@@ -55,6 +60,16 @@ struct tally_attr {
 	bool has_atime;
 	int64_t expires_at_ms; /* since 1970; 0 = never */
 };
+
+static inline bool tally_kind_is_device(enum tally_kind kind)
+{
+	return kind == TALLY_KIND_CHAR || kind == TALLY_KIND_BLOCK;
+}
+
+/* Return the inode number of a file created with ino_seed=seed. This lets a
+ * client know the number in advance. It is a hash of the seed so that another
+ * client cannot claim the number after the file has been removed. */
+uint64_t tally_ino_from_seed(uint64_t seed);
 
 /* A number that a client gave a new entry: at random, so that nobody else has
  * it. */

@@ -7,143 +7,184 @@
 
 #include "wire/entry.h"
 
-/* Which optional fields follow an operation's head, in this order. */
-enum cmd_present {
-	CMD_P_OWNER = 1 << 0, /* u32 uid, u32 gid */
-	CMD_P_MODE = 1 << 1,
-	CMD_P_MASK = 1 << 2,
-	CMD_P_TTL = 1 << 3,
-	CMD_P_NUMBER = 1 << 4,
-	CMD_P_SIZE = 1 << 5,
-	CMD_P_MAX_SIZE = 1 << 6,
-	CMD_P_INO = 1 << 7,
-	CMD_P_REVISION = 1 << 8,
-	CMD_P_VERSION = 1 << 9,
-	CMD_P_MTIME = 1 << 10,
-	CMD_P_LIMITS = 1 << 11, /* u64 bytes, u64 entries */
-	CMD_P_TENANT = 1 << 12, /* u8 length */
-	CMD_P_IDEM = 1 << 13,   /* u8 length */
-	CMD_P_KEY = 1 << 14,    /* u16 length */
-	CMD_P_KEY2 = 1 << 15,   /* u16 length */
-	CMD_P_VALUE = 1 << 16,  /* u32 length */
-	CMD_P_OLD = 1 << 17,    /* u32 length */
-	CMD_P_SESSION = 1 << 18,
-	CMD_P_LOCKER = 1 << 19,
-	CMD_P_RANGE = 1 << 20, /* u64 start, u64 end */
-	CMD_P_WAIT = 1 << 21,
-	CMD_P_PARENT = 1 << 22,
-	CMD_P_ALL = (1 << 23) - 1,
+static const struct {
+	const char *name;
+	unsigned traits;
+} cmd_types[] = {
+#define X(type, number, name, function, traits) [type] = {name, traits},
+#include "wire/cmd_table.h"
+#undef X
+};
+
+/* Integers, and byte strings with a length prefix of 8, 16 or 32 bits. */
+enum field_type {
+	FIELD_U32,
+	FIELD_U64,
+	FIELD_BYTES8,
+	FIELD_BYTES16,
+	FIELD_BYTES32
+};
+
+/* The optional fields, in encoding order. Fields that share a presence bit are
+ * encoded together if any of them is nonzero. */
+static const struct field {
+	unsigned bit;
+	enum field_type type;
+	size_t offset;
+} cmd_fields[] = {
+    {0, FIELD_U32, offsetof(struct cmd, uid)},
+    {0, FIELD_U32, offsetof(struct cmd, gid)},
+    {1, FIELD_U32, offsetof(struct cmd, mode)},
+    {2, FIELD_U32, offsetof(struct cmd, mask)},
+    {3, FIELD_U64, offsetof(struct cmd, ttl_ms)},
+    {4, FIELD_U64, offsetof(struct cmd, number)},
+    {5, FIELD_U64, offsetof(struct cmd, size)},
+    {6, FIELD_U64, offsetof(struct cmd, max_size)},
+    {7, FIELD_U64, offsetof(struct cmd, ino)},
+    {8, FIELD_U64, offsetof(struct cmd, revision)},
+    {9, FIELD_U64, offsetof(struct cmd, version)},
+    {10, FIELD_U64, offsetof(struct cmd, mtime_ns)},
+    {11, FIELD_U64, offsetof(struct cmd, limit_bytes)},
+    {11, FIELD_U64, offsetof(struct cmd, limit_entries)},
+    {12, FIELD_BYTES8, offsetof(struct cmd, tenant)},
+    {13, FIELD_BYTES8, offsetof(struct cmd, idem)},
+    {14, FIELD_BYTES16, offsetof(struct cmd, key)},
+    {15, FIELD_BYTES16, offsetof(struct cmd, key2)},
+    {16, FIELD_BYTES32, offsetof(struct cmd, value)},
+    {17, FIELD_BYTES32, offsetof(struct cmd, old)},
+    {18, FIELD_U64, offsetof(struct cmd, session)},
+    {19, FIELD_U64, offsetof(struct cmd, lock_owner)},
+    {20, FIELD_U64, offsetof(struct cmd, start)},
+    {20, FIELD_U64, offsetof(struct cmd, end)},
+    {21, FIELD_U64, offsetof(struct cmd, wait)},
+    {22, FIELD_U64, offsetof(struct cmd, parent)},
+    {22, FIELD_U64, offsetof(struct cmd, from_parent)},
+    {23, FIELD_U64, offsetof(struct cmd, default_ttl_ms)},
+    {24, FIELD_U64, offsetof(struct cmd, new_ino)},
+    {25, FIELD_U64, offsetof(struct cmd, at)},
+    {25, FIELD_U64, offsetof(struct cmd, at2)},
+    {26, FIELD_U32, offsetof(struct cmd, caller.flags)},
+    {26, FIELD_U32, offsetof(struct cmd, caller.uid)},
+    {26, FIELD_U32, offsetof(struct cmd, caller.gid)},
+    {26, FIELD_BYTES16, offsetof(struct cmd, caller.groups)},
+    {26, FIELD_BYTES16, offsetof(struct cmd, caller.prefix)},
+    {27, FIELD_U64, offsetof(struct cmd, fence.session)},
+    {27, FIELD_U64, offsetof(struct cmd, fence.ino)},
+    {27, FIELD_U64, offsetof(struct cmd, fence.number)},
+    {28, FIELD_U32, offsetof(struct cmd, kind)},
+    {28, FIELD_U64, offsetof(struct cmd, rdev)},
+};
+
+enum {
+	CMD_TYPES = sizeof(cmd_types) / sizeof(cmd_types[0]),
+	CMD_FIELDS = sizeof(cmd_fields) / sizeof(cmd_fields[0]),
 };
 
 /* The year 2116: sums of a time and a span do not overflow. */
 static const int64_t CMD_TIME_MAX_NS = (int64_t)1 << 62;
 
-static uint32_t cmd_bit(bool present, enum cmd_present bit)
+const char *cmd_name(enum cmd_type type)
 {
-	return present ? (uint32_t)bit : 0;
+	return cmd_types[type].name;
+}
+
+bool cmd_has(enum cmd_type type, unsigned traits)
+{
+	return cmd_types[type].traits & traits;
+}
+
+static bool cmd_txn_grows(struct tally_bytes value)
+{
+	struct cmd_txn txn;
+	struct cmd op;
+
+	if (cmd_txn_decode(value, &txn))
+		return true;
+	while (txn.ops.left)
+		if (cmd_txn_next(&txn.ops, &op) || cmd_grows(&op))
+			return true;
+	return false;
+}
+
+bool cmd_grows(const struct cmd *c)
+{
+	if (c->type == CMD_TXN)
+		return cmd_txn_grows(c->value);
+	if (c->type == CMD_TRUNCATE)
+		return c->size > 0;
+	return cmd_has(c->type, CMD_T_GROWS) && !(c->flags & CMD_F_REMOVE);
+}
+
+static bool field_is_set(const struct field *f, const struct cmd *c)
+{
+	const void *p = (const char *)c + f->offset;
+
+	if (f->type == FIELD_U32)
+		return *(const uint32_t *)p != 0;
+	if (f->type == FIELD_U64)
+		return *(const uint64_t *)p != 0;
+	return ((const struct tally_bytes *)p)->len != 0;
+}
+
+static void field_encode(
+    const struct field *f, const struct cmd *c, struct tally_buf *out)
+{
+	const void *p = (const char *)c + f->offset;
+	struct tally_bytes bytes;
+
+	if (f->type == FIELD_U32) {
+		tally_buf_le32(out, *(const uint32_t *)p);
+		return;
+	}
+	if (f->type == FIELD_U64) {
+		tally_buf_le64(out, *(const uint64_t *)p);
+		return;
+	}
+	bytes = *(const struct tally_bytes *)p;
+	if (f->type == FIELD_BYTES8) {
+		tally_assert(bytes.len <= UINT8_MAX);
+		tally_buf_u8(out, (uint8_t)bytes.len);
+	} else if (f->type == FIELD_BYTES16) {
+		tally_assert(bytes.len <= UINT16_MAX);
+		tally_buf_le16(out, (uint16_t)bytes.len);
+	} else {
+		tally_buf_le32(out, (uint32_t)bytes.len);
+	}
+	tally_buf_put(out, bytes.p, bytes.len);
+}
+
+static void field_decode(
+    const struct field *f, struct tally_reader *r, struct cmd *c)
+{
+	void *p = (char *)c + f->offset;
+
+	switch (f->type) {
+	case FIELD_U32:
+		*(uint32_t *)p = rd_le32(r);
+		break;
+	case FIELD_U64:
+		*(uint64_t *)p = rd_le64(r);
+		break;
+	case FIELD_BYTES8:
+		*(struct tally_bytes *)p = rd_bytes(r, rd_u8(r));
+		break;
+	case FIELD_BYTES16:
+		*(struct tally_bytes *)p = rd_bytes(r, rd_le16(r));
+		break;
+	case FIELD_BYTES32:
+		*(struct tally_bytes *)p = rd_bytes(r, rd_le32(r));
+		break;
+	}
 }
 
 static uint32_t cmd_present(const struct cmd *c)
 {
-	return cmd_bit(c->uid || c->gid, CMD_P_OWNER) |
-	       cmd_bit(c->mode, CMD_P_MODE) | cmd_bit(c->mask, CMD_P_MASK) |
-	       cmd_bit(c->ttl_ms, CMD_P_TTL) |
-	       cmd_bit(c->number, CMD_P_NUMBER) | cmd_bit(c->size, CMD_P_SIZE) |
-	       cmd_bit(c->max_size, CMD_P_MAX_SIZE) |
-	       cmd_bit(c->ino, CMD_P_INO) |
-	       cmd_bit(c->revision, CMD_P_REVISION) |
-	       cmd_bit(c->version, CMD_P_VERSION) |
-	       cmd_bit(c->mtime_ns, CMD_P_MTIME) |
-	       cmd_bit(c->limit_bytes || c->limit_entries, CMD_P_LIMITS) |
-	       cmd_bit(c->tenant.len, CMD_P_TENANT) |
-	       cmd_bit(c->idem.len, CMD_P_IDEM) |
-	       cmd_bit(c->key.len, CMD_P_KEY) |
-	       cmd_bit(c->key2.len, CMD_P_KEY2) |
-	       cmd_bit(c->value.len, CMD_P_VALUE) |
-	       cmd_bit(c->old.len, CMD_P_OLD) |
-	       cmd_bit(c->session, CMD_P_SESSION) |
-	       cmd_bit(c->owner, CMD_P_LOCKER) |
-	       cmd_bit(c->start || c->end, CMD_P_RANGE) |
-	       cmd_bit(c->wait, CMD_P_WAIT) | cmd_bit(c->parent, CMD_P_PARENT);
-}
+	uint32_t present = 0;
 
-static void cmd_encode_numbers(
-    const struct cmd *c, uint32_t present, struct tally_buf *out)
-{
-	if (present & CMD_P_OWNER) {
-		tally_buf_le32(out, c->uid);
-		tally_buf_le32(out, c->gid);
-	}
-	if (present & CMD_P_MODE)
-		tally_buf_le32(out, c->mode);
-	if (present & CMD_P_MASK)
-		tally_buf_le32(out, c->mask);
-	if (present & CMD_P_TTL)
-		tally_buf_le64(out, c->ttl_ms);
-	if (present & CMD_P_NUMBER)
-		tally_buf_le64(out, (uint64_t)c->number);
-	if (present & CMD_P_SIZE)
-		tally_buf_le64(out, c->size);
-	if (present & CMD_P_MAX_SIZE)
-		tally_buf_le64(out, c->max_size);
-	if (present & CMD_P_INO)
-		tally_buf_le64(out, c->ino);
-	if (present & CMD_P_REVISION)
-		tally_buf_le64(out, c->revision);
-	if (present & CMD_P_VERSION)
-		tally_buf_le64(out, c->version);
-	if (present & CMD_P_MTIME)
-		tally_buf_le64(out, (uint64_t)c->mtime_ns);
-	if (present & CMD_P_LIMITS) {
-		tally_buf_le64(out, c->limit_bytes);
-		tally_buf_le64(out, c->limit_entries);
-	}
-}
-
-static void cmd_encode_bytes(
-    const struct cmd *c, uint32_t present, struct tally_buf *out)
-{
-	if (present & CMD_P_TENANT) {
-		tally_buf_u8(out, (uint8_t)c->tenant.len);
-		tally_buf_put(out, c->tenant.p, c->tenant.len);
-	}
-	if (present & CMD_P_IDEM) {
-		tally_buf_u8(out, (uint8_t)c->idem.len);
-		tally_buf_put(out, c->idem.p, c->idem.len);
-	}
-	if (present & CMD_P_KEY) {
-		tally_buf_le16(out, (uint16_t)c->key.len);
-		tally_buf_put(out, c->key.p, c->key.len);
-	}
-	if (present & CMD_P_KEY2) {
-		tally_buf_le16(out, (uint16_t)c->key2.len);
-		tally_buf_put(out, c->key2.p, c->key2.len);
-	}
-	if (present & CMD_P_VALUE) {
-		tally_buf_le32(out, (uint32_t)c->value.len);
-		tally_buf_put(out, c->value.p, c->value.len);
-	}
-	if (present & CMD_P_OLD) {
-		tally_buf_le32(out, (uint32_t)c->old.len);
-		tally_buf_put(out, c->old.p, c->old.len);
-	}
-}
-
-static void cmd_encode_lock(
-    const struct cmd *c, uint32_t present, struct tally_buf *out)
-{
-	if (present & CMD_P_SESSION)
-		tally_buf_le64(out, c->session);
-	if (present & CMD_P_LOCKER)
-		tally_buf_le64(out, c->owner);
-	if (present & CMD_P_RANGE) {
-		tally_buf_le64(out, c->start);
-		tally_buf_le64(out, c->end);
-	}
-	if (present & CMD_P_WAIT)
-		tally_buf_le64(out, c->wait);
-	if (present & CMD_P_PARENT)
-		tally_buf_le64(out, c->parent);
+	for (size_t i = 0; i < CMD_FIELDS; i++)
+		if (field_is_set(&cmd_fields[i], c))
+			present |= 1U << cmd_fields[i].bit;
+	return present;
 }
 
 void cmd_encode(const struct cmd *c, struct tally_buf *out)
@@ -151,86 +192,17 @@ void cmd_encode(const struct cmd *c, struct tally_buf *out)
 	uint32_t present = cmd_present(c);
 	size_t start = out->len;
 
-	tally_assert(c->tenant.len <= UINT8_MAX && c->idem.len <= UINT8_MAX &&
-		     c->key.len <= UINT16_MAX && c->key2.len <= UINT16_MAX);
 	tally_buf_le32(out, 0); /* length, below */
 	tally_buf_u8(out, (uint8_t)c->type);
 	tally_buf_u8(out, c->space);
 	tally_buf_le16(out, 0);
 	tally_buf_le32(out, c->flags);
 	tally_buf_le32(out, present);
-	cmd_encode_numbers(c, present, out);
-	cmd_encode_bytes(c, present, out);
-	cmd_encode_lock(c, present, out);
+	for (size_t i = 0; i < CMD_FIELDS; i++)
+		if (present & 1U << cmd_fields[i].bit)
+			field_encode(&cmd_fields[i], c, out);
 	if (!out->err)
 		put_le32(out->p + start, (uint32_t)(out->len - start));
-}
-
-static void cmd_decode_numbers(
-    struct tally_reader *r, uint32_t present, struct cmd *c)
-{
-	if (present & CMD_P_OWNER) {
-		c->uid = rd_le32(r);
-		c->gid = rd_le32(r);
-	}
-	if (present & CMD_P_MODE)
-		c->mode = rd_le32(r);
-	if (present & CMD_P_MASK)
-		c->mask = rd_le32(r);
-	if (present & CMD_P_TTL)
-		c->ttl_ms = rd_le64(r);
-	if (present & CMD_P_NUMBER)
-		c->number = (int64_t)rd_le64(r);
-	if (present & CMD_P_SIZE)
-		c->size = rd_le64(r);
-	if (present & CMD_P_MAX_SIZE)
-		c->max_size = rd_le64(r);
-	if (present & CMD_P_INO)
-		c->ino = rd_le64(r);
-	if (present & CMD_P_REVISION)
-		c->revision = rd_le64(r);
-	if (present & CMD_P_VERSION)
-		c->version = rd_le64(r);
-	if (present & CMD_P_MTIME)
-		c->mtime_ns = (int64_t)rd_le64(r);
-	if (present & CMD_P_LIMITS) {
-		c->limit_bytes = rd_le64(r);
-		c->limit_entries = rd_le64(r);
-	}
-}
-
-static void cmd_decode_bytes(
-    struct tally_reader *r, uint32_t present, struct cmd *c)
-{
-	if (present & CMD_P_TENANT)
-		c->tenant = rd_bytes(r, rd_u8(r));
-	if (present & CMD_P_IDEM)
-		c->idem = rd_bytes(r, rd_u8(r));
-	if (present & CMD_P_KEY)
-		c->key = rd_bytes(r, rd_le16(r));
-	if (present & CMD_P_KEY2)
-		c->key2 = rd_bytes(r, rd_le16(r));
-	if (present & CMD_P_VALUE)
-		c->value = rd_bytes(r, rd_le32(r));
-	if (present & CMD_P_OLD)
-		c->old = rd_bytes(r, rd_le32(r));
-}
-
-static void cmd_decode_lock(
-    struct tally_reader *r, uint32_t present, struct cmd *c)
-{
-	if (present & CMD_P_SESSION)
-		c->session = rd_le64(r);
-	if (present & CMD_P_LOCKER)
-		c->owner = rd_le64(r);
-	if (present & CMD_P_RANGE) {
-		c->start = rd_le64(r);
-		c->end = rd_le64(r);
-	}
-	if (present & CMD_P_WAIT)
-		c->wait = rd_le64(r);
-	if (present & CMD_P_PARENT)
-		c->parent = rd_le64(r);
 }
 
 int cmd_decode(struct tally_reader *r, struct cmd *out)
@@ -254,18 +226,18 @@ int cmd_decode(struct tally_reader *r, struct cmd *out)
 	zero = rd_le16(&op);
 	c.flags = rd_le32(&op);
 	present = rd_le32(&op);
-	if (type > CMD_CLEAR || zero || c.flags > CMD_F_ALL ||
-	    present > CMD_P_ALL)
+	if (type >= CMD_TYPES || zero || c.flags > CMD_F_ALL ||
+	    present >> cmd_fields[CMD_FIELDS - 1].bit > 1)
 		return TALLY_EVERSION;
 	if (type < CMD_SET)
 		return TALLY_ECORRUPT;
 	c.type = (enum cmd_type)type;
-	cmd_decode_numbers(&op, present, &c);
-	cmd_decode_bytes(&op, present, &c);
-	cmd_decode_lock(&op, present, &c);
+	for (size_t i = 0; i < CMD_FIELDS; i++)
+		if (present & 1U << cmd_fields[i].bit)
+			field_decode(&cmd_fields[i], &op, &c);
 	if (op.bad || op.left || cmd_present(&c) != present)
 		return TALLY_ECORRUPT; /* zeros are left out */
-	if (c.mask > CMD_M_ALL)
+	if (c.mask > CMD_M_ALL || c.caller.flags > CMD_CALLER_ALL)
 		return TALLY_EVERSION;
 	*out = c;
 	return 0;
@@ -275,51 +247,13 @@ void cmd_entry_begin(
     struct tally_buf *out, uint64_t origin, uint64_t seq, int64_t time_ns)
 {
 	tally_buf_le32(out, CMD_ENTRY_MAGIC);
-	tally_buf_le16(out, 0); /* version, in cmd_entry_end */
+	tally_buf_le16(out, CMD_VERSION);
 	tally_buf_le16(out, 0);
 	tally_buf_le32(out, 0); /* count, in cmd_entry_end */
 	tally_buf_le32(out, 0); /* bytes of operations, likewise */
 	tally_buf_le64(out, origin);
 	tally_buf_le64(out, seq);
 	tally_buf_le64(out, (uint64_t)time_ns);
-}
-
-/* The first version that has this operation: who does not know locks or blobs
- * can read what has none. */
-static uint16_t cmd_op_version(const uint8_t *p)
-{
-	uint32_t flags = get_le32(p + 8), present = get_le32(p + 12);
-
-	if (flags & (CMD_F_DEADLOCK | CMD_F_CLOCK))
-		return 6;
-	if (flags & CMD_F_EXCHANGE)
-		return 5;
-	if ((present & CMD_P_PARENT) ||
-	    (p[4] == CMD_RENAME && (present & CMD_P_LOCKER)) ||
-	    (p[4] == CMD_SYMLINK && p[5] == TALLY_SPACE_BLOBS))
-		return 4;
-	if (p[5] > TALLY_SPACE_KEYS ||
-	    ((p[4] == CMD_SETATTR || p[4] == CMD_LIMITS) &&
-		(present & CMD_P_VALUE)) ||
-	    (p[4] == CMD_LIMITS && flags) ||
-	    (p[4] < CMD_SESSION_OPEN && (present & CMD_P_LOCKER)))
-		return 3;
-	return p[4] >= CMD_SESSION_OPEN && p[4] <= CMD_UNLOCK ? 2 : 1;
-}
-
-static uint16_t cmd_entry_version(const uint8_t *p, size_t len)
-{
-	uint16_t version = 1, one;
-	uint32_t op;
-
-	for (; len >= CMD_OP_HEAD_LEN; p += op, len -= op) {
-		op = get_le32(p);
-		if (op < CMD_OP_HEAD_LEN || op > len)
-			break;
-		one = cmd_op_version(p);
-		version = one > version ? one : version;
-	}
-	return version;
 }
 
 void cmd_entry_end(struct tally_buf *out, uint32_t nops)
@@ -330,8 +264,6 @@ void cmd_entry_end(struct tally_buf *out, uint32_t nops)
 	tally_buf_put(out, zero, (8 - len % 8) % 8);
 	if (out->err)
 		return;
-	put_le16(out->p + 4, cmd_entry_version(out->p + CMD_ENTRY_HEAD_LEN,
-				 len - CMD_ENTRY_HEAD_LEN));
 	put_le32(out->p + 8, nops);
 	put_le32(out->p + 12, (uint32_t)(len - CMD_ENTRY_HEAD_LEN));
 }
@@ -348,7 +280,7 @@ int cmd_entry_decode(struct tally_bytes in, struct cmd_entry *out)
 		return TALLY_ECORRUPT;
 	version = rd_le16(&r);
 	zero = rd_le16(&r);
-	if (!r.bad && (version > CMD_VERSION || zero))
+	if (!r.bad && ((version && version != CMD_VERSION) || zero))
 		return TALLY_EVERSION;
 	e.nops = rd_le32(&r);
 	ops_len = rd_le32(&r);
@@ -356,8 +288,7 @@ int cmd_entry_decode(struct tally_bytes in, struct cmd_entry *out)
 	e.seq = rd_le64(&r);
 	e.time_ns = (int64_t)rd_le64(&r);
 	e.ops = tally_reader(rd_bytes(&r, ops_len).p, ops_len);
-	if (r.bad || version != cmd_entry_version(e.ops.p, ops_len) ||
-	    e.nops > CMD_ENTRY_OPS_MAX || e.time_ns < 0 ||
+	if (r.bad || !version || e.nops > CMD_ENTRY_OPS_MAX || e.time_ns < 0 ||
 	    e.time_ns > CMD_TIME_MAX_NS || in.len % 8 ||
 	    r.left >= sizeof(pad) || memcmp(r.p, pad, r.left) != 0)
 		return TALLY_ECORRUPT;
@@ -387,18 +318,11 @@ int cmd_txn_decode(struct tally_bytes in, struct cmd_txn *out)
 	return 0;
 }
 
-/* Those that do not share its tenant and space, or are none of a client. */
-static bool cmd_is_outside(enum cmd_type type)
-{
-	return type == CMD_TXN || type == CMD_EXPIRE || type == CMD_LIMITS ||
-	       type >= CMD_SESSION_OPEN;
-}
-
 int cmd_txn_next(struct tally_reader *ops, struct cmd *out)
 {
 	int err = cmd_decode(ops, out);
 
-	return !err && cmd_is_outside(out->type) ? TALLY_ECORRUPT : err;
+	return !err && !cmd_has(out->type, CMD_T_IN_TXN) ? TALLY_ECORRUPT : err;
 }
 
 int cmd_txn_check(struct tally_bytes in)

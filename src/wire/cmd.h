@@ -1,12 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Replicated commands: what a log entry holds. One entry packs many
- * operations, which the state machine executes in order. Encode and decode
- * only; doc/FORMAT.md has the byte tables.
+ * Encoding of replicated commands and their results; see doc/FORMAT.md.
  *
- * Time, the proposer's identity, owners and limits are in the entry, put there
- * by the leader: the state machine never asks anybody else.
- */
+ * A log entry holds a batch of commands, which the state machine executes in
+ * order. It also carries everything else that they depend on: the time, the
+ * caller's identity and the configured limits. */
 #ifndef TALLY_WIRE_CMD_H
 #define TALLY_WIRE_CMD_H
 
@@ -16,83 +14,82 @@
 #include "wire/quota.h"
 
 enum {
-	/* The newest that is known: 2 has sessions and locks, 3 blobs, events,
-	 * a cache, times of access and chosen inode numbers. */
-	CMD_VERSION = 6,
+	/* The only supported log format. Formats 1 to 6 were never released. */
+	CMD_VERSION = 7,
 	CMD_RESULT_VERSION = 1,
 	CMD_ENTRY_MAGIC = 0x31454c54, /* "TLE1" */
 	CMD_ENTRY_HEAD_LEN = 40,
 	CMD_OP_HEAD_LEN = 16,
-	CMD_ENTRY_SOFT_MAX = 256 << 10, /* pack up to here */
+	CMD_ENTRY_SOFT_MAX = 256 << 10, /* batching stops at this size */
 	CMD_ENTRY_MAX = 2 << 20,
 	CMD_ENTRY_OPS_MAX = 4096,
-	CMD_IDEM_MAX = 128,  /* bytes of an idempotency key */
-	CMD_TXN_MAX = 128,   /* compares, and operations, of one transaction */
-	CMD_OLD_INLINE = 64, /* a longer old value travels as its hash */
-	CMD_HASH_LEN = 32,   /* BLAKE2b-256 */
+	CMD_RESULT_DATA_MAX = 4 << 20,
+	CMD_IDEM_MAX = 128,   /* bytes in an idempotency key */
+	CMD_TXN_MAX = 128,    /* commands in each list of a transaction */
+	CMD_OLD_INLINE = 64,  /* a longer expected value is sent as a hash */
+	CMD_HASH_LEN = 32,    /* BLAKE2b-256 */
+	CMD_GROUPS_MAX = 256, /* supplementary groups of a caller */
 };
 
-/* Never renumber: these are in logs. */
+/* Properties of a command type, declared in cmd_table.h. */
+enum cmd_trait {
+	CMD_T_PATH = 1 << 0,          /* key is a path */
+	CMD_T_EMPTY_PATH = 1 << 1,    /* the path may be empty */
+	CMD_T_IN_TXN = 1 << 2,        /* allowed in a transaction */
+	CMD_T_BLOBS = 1 << 3,         /* allowed in the blob namespace */
+	CMD_T_GROWS = 1 << 4,         /* may need space; see cmd_grows */
+	CMD_T_NO_TENANT = 1 << 5,     /* applies to all tenants */
+	CMD_T_SESSION = 1 << 6,       /* manages a lock session */
+	CMD_T_IF_MATCH = 1 << 7,      /* honors CMD_F_IF_MATCH */
+	CMD_T_IF_NONE_MATCH = 1 << 8, /* honors CMD_F_CREATE_ONLY */
+
+	/* What it does to the entry, for permission checks. */
+	CMD_T_READS = 1 << 9,
+	CMD_T_WRITES = 1 << 10,
+	CMD_T_CREATES = 1 << 11,
+	CMD_T_REMOVES = 1 << 12,
+
+	/* Common combinations. */
+	CMD_T_VALUE = CMD_T_PATH | CMD_T_IN_TXN | CMD_T_GROWS | CMD_T_IF_MATCH |
+		      CMD_T_WRITES | CMD_T_CREATES,
+	CMD_T_ENTRY = CMD_T_PATH | CMD_T_IN_TXN | CMD_T_BLOBS | CMD_T_IF_MATCH,
+	CMD_T_NEW_ENTRY = CMD_T_PATH | CMD_T_IN_TXN | CMD_T_BLOBS |
+			  CMD_T_GROWS | CMD_T_IF_NONE_MATCH | CMD_T_CREATES,
+};
+
 enum cmd_type {
-	CMD_SET = 1,
-	CMD_DELETE = 2,
-	CMD_BUMP = 3,
-	CMD_APPEND = 4,
-	CMD_WRITE_AT = 5,
-	CMD_TRUNCATE = 6,
-	CMD_MKDIR = 7,
-	CMD_RMDIR = 8,
-	CMD_RENAME = 9,
-	CMD_SYMLINK = 10,
-	CMD_SETATTR = 11,
-	CMD_SETXATTR = 12,
-	CMD_TXN = 13,
-	CMD_EXPIRE = 14,
-	CMD_LIMITS = 15,
-	CMD_COMPARE = 16, /* only in a transaction's compares */
-	CMD_GET = 17,     /* only in a transaction's branches */
-	/* Version 2: */
-	CMD_SESSION_OPEN = 18,
-	CMD_SESSION_RENEW = 19,
-	CMD_SESSION_CLOSE = 20,
-	CMD_SESSION_EXPIRE = 21, /* the leader's: its lease has run out */
-	CMD_LOCK = 22,
-	CMD_UNLOCK = 23,
-	/* Version 3: */
-	CMD_PUBLISH = 24, /* in the space of events: key is the topic, value
-			     whole lines or nothing, limit_* what it keeps */
-	CMD_SLOTS = 25, /* size: subscribers that a node has; key is tenant and
-			   node, limit_entries what all may have */
-	CMD_CLEAR = 26, /* number: so many entries of the tenant go */
+#define X(type, number, name, function, traits) type = (number),
+#include "wire/cmd_table.h"
+#undef X
 };
 
 enum cmd_flags {
-	CMD_F_CREATE_ONLY = 1 << 0,  /* TALLY_EEXIST if there is an entry */
-	CMD_F_MUST_EXIST = 1 << 1,   /* TALLY_ENOTFOUND if there is none */
-	CMD_F_OLD_VALUE = 1 << 2,    /* `old` must equal the value */
-	CMD_F_OLD_HASH = 1 << 3,     /* `old` is the value's BLAKE2b-256 */
-	CMD_F_OLD_REVISION = 1 << 4, /* `revision` must be the entry's */
-	CMD_F_OLD_VERSION = 1 << 5,  /* `version` likewise */
+	CMD_F_CREATE_ONLY = 1 << 0,  /* TALLY_EEXIST if the entry exists */
+	CMD_F_MUST_EXIST = 1 << 1,   /* TALLY_ENOTFOUND if it does not */
+	CMD_F_OLD_VALUE = 1 << 2,    /* old must equal the value */
+	CMD_F_OLD_HASH = 1 << 3,     /* old must equal the value's hash */
+	CMD_F_OLD_REVISION = 1 << 4, /* revision must match */
+	CMD_F_OLD_VERSION = 1 << 5,  /* version must match */
 	CMD_F_IF_MATCH = 1 << 6,     /* as OLD_REVISION, but TALLY_EPRECOND */
-	CMD_F_KEEP_TTL = 1 << 7,     /* SET leaves expires_at as it is */
-	CMD_F_NOREPLACE = 1 << 8,    /* RENAME */
+	CMD_F_KEEP_TTL = 1 << 7,     /* SET: preserve the expiry time */
+	CMD_F_NOREPLACE = 1 << 8,    /* RENAME: the target must not exist */
 	CMD_F_REPLACE_ONLY = 1 << 9, /* SETXATTR: TALLY_ENODATA if missing */
-	CMD_F_REMOVE = 1 << 10,      /* SETXATTR removes; LIMITS: API keys and
-					subscriptions up to now have ended */
-	CMD_F_MISSING = 1 << 11,     /* COMPARE: there must be no entry */
-	CMD_F_HAS_ELSE = 1 << 12,    /* TXN */
-	CMD_F_SHARED = 1 << 13,      /* LOCK: else exclusive */
-	CMD_F_POSIX = 1 << 14,       /* LOCK, UNLOCK: of fcntl, with a range */
-	CMD_F_WAIT = 1 << 15, /* LOCK queues; UNLOCK of a wait: if it waits */
-	CMD_F_EXCHANGE = 1 << 16, /* RENAME, version 5: both change places */
-	CMD_F_DEADLOCK = 1 << 17, /* LOCK, version 6: not if it would wait for
-				     its own owner */
-	CMD_F_CLOCK = 1 << 18,    /* any, version 6: times of entries are the
-				     leader's, also when its clock went back */
-	CMD_F_ALL = (1 << 19) - 1,
+	/* SETXATTR: remove the attribute. LIMITS: revoke all existing API keys
+	 * and subscriptions. */
+	CMD_F_REMOVE = 1 << 10,
+	CMD_F_MISSING = 1 << 11,  /* COMPARE: the entry must not exist */
+	CMD_F_HAS_ELSE = 1 << 12, /* TXN: there is an else branch */
+	CMD_F_SHARED = 1 << 13,   /* LOCK: shared rather than exclusive */
+	CMD_F_POSIX = 1 << 14,    /* LOCK, UNLOCK: fcntl rather than flock */
+	/* LOCK: queue on conflict. UNLOCK: cancel only if still queued. */
+	CMD_F_WAIT = 1 << 15,
+	CMD_F_EXCHANGE = 1 << 16, /* RENAME: swap the two entries */
+	CMD_F_KEEP_DIR = 1 << 17, /* DELETE: do not prune emptied parents */
+	CMD_F_ALL = (1 << 18) - 1,
 };
 
-enum cmd_mask { /* SETATTR */
+/* The attributes that SETATTR changes. */
+enum cmd_mask {
 	CMD_M_MODE = 1 << 0,
 	CMD_M_UID = 1 << 1,
 	CMD_M_GID = 1 << 2,
@@ -102,109 +99,171 @@ enum cmd_mask { /* SETATTR */
 	CMD_M_ALL = (1 << 6) - 1,
 };
 
-/* Decoded operation; bytes point into what was decoded. Fields that an
- * operation does not use are zero and cost nothing when encoded. */
+enum cmd_caller_flags {
+	/* Cannot manage devices or produce set-ID files of other owners. */
+	CMD_CALLER_UNPRIVILEGED = 1 << 0,
+	/* Subject to file modes. */
+	CMD_CALLER_CHECK_MODES = 1 << 1,
+	/* Missing parent directories are stored with the new entry's owner. */
+	CMD_CALLER_OWNS_PARENTS = 1 << 2,
+	/* Regarded as the owner of directories that have no record. */
+	CMD_CALLER_OWNS_STORE = 1 << 3,
+	CMD_CALLER_ALL = (1 << 4) - 1,
+};
+
+/* The user on whose behalf a command runs. All zero is root. */
+struct cmd_caller {
+	uint32_t flags;
+	uint32_t uid;
+	uint32_t gid;
+	struct tally_bytes groups; /* supplementary groups, le32 each */
+	struct tally_bytes prefix; /* of the API key; empty = any path */
+};
+
+/* A lock that must still be held when the command is applied. */
+struct cmd_fence {
+	uint64_t session; /* 0 = the command is not fenced */
+	uint64_t ino;     /* the locked file; 0 = check the session only */
+	uint64_t number;  /* fencing number of the grant; 0 = any grant */
+};
+
+/* A decoded command. Byte strings point into the encoded input. Unused fields
+ * are zero and are not encoded. Commands in a transaction take their tenant,
+ * namespace, caller and fence from the transaction. */
 struct cmd {
 	enum cmd_type type;
 	uint8_t space; /* enum tally_space */
 	uint32_t flags;
+	struct tally_bytes tenant;
+	struct tally_bytes idem; /* idempotency key */
+	struct cmd_caller caller;
+	struct cmd_fence fence;
+
+	struct tally_bytes key;
+	/* RENAME: target. SETXATTR: attribute. SESSION_OPEN: holder's name. */
+	struct tally_bytes key2;
+	uint64_t at;  /* inode that key is relative to; 0 = the root */
+	uint64_t at2; /* RENAME: the same for key2 */
+	/* SYMLINK: target. TXN: see struct cmd_txn. SETATTR: le64 access time.
+	 * LIMITS: pairs of u8 enum quota and le64 limit. */
+	struct tally_bytes value;
+	/* BUMP: increment. WRITE_AT: offset. LOCK: process ID. EXPIRE, CLEAR:
+	 * maximum number of entries. */
+	int64_t number;
+	uint64_t size; /* TRUNCATE, SETATTR: new size; SLOTS: subscribers */
+	uint64_t limit_bytes;   /* LIMITS: quota; PUBLISH: retention */
+	uint64_t limit_entries; /* the same; SLOTS: cluster-wide limit */
+
+	/* Attributes of a new entry, or the new attributes for SETATTR. */
 	uint32_t mask;
 	uint32_t uid;
 	uint32_t gid;
 	uint32_t mode;
-	uint64_t ttl_ms;   /* from the entry's time; 0 = never expires */
-	int64_t number;    /* BUMP: by; WRITE_AT: offset; EXPIRE: most entries;
-			      LOCK: process */
-	uint64_t size;     /* TRUNCATE, SETATTR: new size */
-	uint64_t max_size; /* largest value allowed, as the leader had it */
-	uint64_t ino;      /* TALLY_ESTALE unless the entry's; 0 = any */
+	int64_t mtime_ns;
+	uint64_t ttl_ms;  /* from the log entry's time; 0 = default_ttl_ms */
+	uint64_t new_ino; /* from tally_ino_from_seed; 0 = allocate one */
+	uint32_t kind;    /* MKNOD: enum tally_kind */
+	uint64_t rdev;    /* MKNOD: device number */
+
+	/* Preconditions. A wrong inode number gives TALLY_ESTALE; 0 = any. */
+	uint64_t ino;
+	uint64_t parent;      /* directory of key, or of a RENAME's target */
+	uint64_t from_parent; /* directory of a RENAME's source */
 	uint64_t revision;
 	uint64_t version;
-	int64_t mtime_ns;
-	struct tally_bytes tenant;
-	struct tally_bytes idem;
-	struct tally_bytes key;
-	struct tally_bytes key2;  /* RENAME: to; SETXATTR: name;
-				     SESSION_OPEN: of the holder */
-	struct tally_bytes value; /* SYMLINK: target; TXN: what follows;
-				     SETATTR: the time of access, i64;
-				     LIMITS: u8 enum quota, u64 limit, ... */
 	struct tally_bytes old;
-	uint64_t limit_bytes; /* LIMITS without a value; 0 = none */
-	uint64_t limit_entries;
-	uint64_t session; /* SESSION_*, LOCK, UNLOCK */
-	uint64_t owner;   /* LOCK, UNLOCK: who within the session; SET, APPEND,
-			     WRITE_AT: number of an entry that it makes, or 0 */
-	uint64_t start;   /* and which bytes; 0 and 0 = all */
-	uint64_t end;     /* the last one */
-	uint64_t wait;    /* LOCK: number of the request; UNLOCK: of that */
-	/* Version 4: TALLY_ESTALE unless the directory of what is made or
-	 * removed, and where RENAME puts something, has this number; 0 = any.
-	 * The one that RENAME takes it from is `owner`. */
-	uint64_t parent;
+
+	/* Sessions and locks. */
+	uint64_t session;
+	uint64_t lock_owner; /* distinguishes holders within a session */
+	uint64_t start;      /* first byte; 0 with end 0 = the whole file */
+	uint64_t end;        /* last byte */
+	uint64_t wait;       /* request number, chosen by the client */
+
+	/* Configuration of the proposing node. An idempotent retry may differ
+	 * in these. */
+	uint64_t max_size;       /* largest value allowed */
+	uint64_t default_ttl_ms; /* 0 = never expires */
 };
 
+/* Return the lower-case name of a command type. */
+const char *cmd_name(enum cmd_type type);
+/* Return true if the type has any of the given enum cmd_trait bits. */
+bool cmd_has(enum cmd_type type, unsigned traits);
+/* Return true if c may need space, and so must be refused when the store is
+ * full. A transaction is classified by its contents. */
+bool cmd_grows(const struct cmd *c);
+
+/* Append c to out. Failures are recorded in out->err. */
+void cmd_encode(const struct cmd *c, struct tally_buf *out);
+/* Consume one command from r. Returns 0, TALLY_ECORRUPT, or TALLY_EVERSION for
+ * an unknown type, flag or field. */
+int cmd_decode(struct tally_reader *r, struct cmd *out);
+
+/* A decoded log entry. */
 struct cmd_entry {
-	uint64_t origin; /* node that proposed it */
-	uint64_t seq;    /* its count of proposals */
+	uint64_t origin; /* ID of the proposing node */
+	uint64_t seq;    /* that node's proposal counter */
 	int64_t time_ns; /* leader's clock, 0 to 2^62 */
 	uint32_t nops;
 	struct tally_reader ops;
 };
 
-void cmd_encode(const struct cmd *c, struct tally_buf *out);
-/* One operation from r. 0, TALLY_EVERSION or TALLY_ECORRUPT: types, flags and
- * fields that are not known are refused, never ignored. */
-int cmd_decode(struct tally_reader *r, struct cmd *out);
-
-/* The head; operations are appended with cmd_encode (or copied) and the entry
- * closed with cmd_entry_end, which pads it to a multiple of 8. */
+/* Build a log entry in an empty buffer: call cmd_entry_begin, append encoded
+ * commands, then call cmd_entry_end, which pads to a multiple of 8 bytes. */
 void cmd_entry_begin(
     struct tally_buf *out, uint64_t origin, uint64_t seq, int64_t time_ns);
 void cmd_entry_end(struct tally_buf *out, uint32_t nops);
+/* Decode the header. Returns 0, TALLY_EVERSION or TALLY_ECORRUPT. */
 int cmd_entry_decode(struct tally_bytes in, struct cmd_entry *out);
 
-/* The value of a CMD_TXN: compares, then-branch, else-branch. */
+/* The value of a CMD_TXN. */
 struct cmd_txn {
 	uint32_t ncompare;
 	uint32_t nthen;
 	uint32_t nelse;
-	struct tally_reader ops; /* all of them, in this order */
+	struct tally_reader ops; /* the three lists, in this order */
 };
+
+/* Append a transaction header; the caller appends the commands. */
 void cmd_txn_begin(
     struct tally_buf *out, uint32_t ncompare, uint32_t nthen, uint32_t nelse);
+/* Decode a transaction header. Returns 0 or TALLY_ECORRUPT. */
 int cmd_txn_decode(struct tally_bytes in, struct cmd_txn *out);
-/* The next of them; TALLY_ECORRUPT also if it may not be in a transaction. */
+/* Like cmd_decode, but a type without CMD_T_IN_TXN gives TALLY_ECORRUPT. */
 int cmd_txn_next(struct tally_reader *ops, struct cmd *out);
-/* Is this a whole one, which all can execute? 0, or what the others say. */
+/* Validate a whole transaction. Returns 0, TALLY_EVERSION or TALLY_ECORRUPT. */
 int cmd_txn_check(struct tally_bytes in);
 
-/* What an operation answers. */
+/* The outcome of a command. */
 struct cmd_result {
 	int err;           /* 0 or a TALLY_E code */
-	uint64_t revision; /* store's, after it */
-	bool changed;      /* did it change anything */
+	uint64_t revision; /* store revision after the command */
+	bool changed;
 	bool has_attr;
 	bool has_number;
-	bool succeeded;         /* TXN: which branch */
-	struct tally_attr attr; /* of the entry, or what is left of it */
-	int64_t number;         /* BUMP: new value; EXPIRE: how many */
-	uint64_t usage;         /* TALLY_EQUOTA: what is used and allowed */
-	uint64_t limit;
-	enum quota limited;
-	struct tally_buf data; /* owned: GET: value; TXN: encoded results */
-	/* Not encoded, 0 if not known: when it was, and the revision of the
-	 * entry before it. */
-	int64_t time_ns;
-	uint64_t was_revision;
-};
+	bool succeeded;         /* TXN: compares matched; LOCK: granted */
+	struct tally_attr attr; /* for a removal, the last attributes */
+	int64_t number;         /* BUMP: new value; EXPIRE: entries removed */
+	uint64_t usage;         /* TALLY_EQUOTA: current usage ... */
+	uint64_t limit;         /* ... the limit ... */
+	enum quota limited;     /* ... and which quota it is */
+	/* Owned. GET: the value. TXN: encoded results. LOCK: le64 session and
+	 * inode number. Other commands with at or at2: the resolved key, and
+	 * for RENAME a NUL and the resolved target. */
+	struct tally_buf data;
 
-enum { CMD_RESULT_DATA_MAX = 4 << 20 };
+	/* Not encoded; 0 if unknown. */
+	int64_t time_ns;       /* when the command was applied */
+	uint64_t was_revision; /* the entry's previous revision */
+};
 
 void cmd_result_init(struct cmd_result *r);
 void cmd_result_fini(struct cmd_result *r);
+/* Append r to out. Failures are recorded in out->err. */
 void cmd_result_encode(const struct cmd_result *r, struct tally_buf *out);
-/* Into an initialised r. 0, TALLY_EVERSION, TALLY_ECORRUPT, TALLY_ENOMEM. */
+/* Consume one result into r, which must be initialized. Returns 0,
+ * TALLY_EVERSION, TALLY_ECORRUPT or TALLY_ENOMEM. */
 int cmd_result_decode(struct tally_reader *in, struct cmd_result *r);
 
 #endif

@@ -46,7 +46,7 @@ int entry_decode(struct tally_bytes in, struct entry *out)
 	if (p[0] < ENTRY_VERSION || p[0] > ENTRY_VERSION_BLOB)
 		return p[0] ? TALLY_EVERSION : TALLY_ECORRUPT;
 	xattr_len = get_le32(p + 12);
-	if (p[1] < TALLY_KIND_FILE || p[1] > TALLY_KIND_SYMLINK ||
+	if (p[1] < TALLY_KIND_FILE || p[1] > TALLY_KIND_BLOCK ||
 	    get_le16(p + 2) > 07777 || xattr_len > TALLY_XATTRS_MAX ||
 	    xattr_len > in.len - ENTRY_HEAD_LEN ||
 	    in.len - ENTRY_HEAD_LEN - xattr_len > TALLY_VALUE_HARD_MAX ||
@@ -68,7 +68,8 @@ int entry_decode(struct tally_bytes in, struct entry *out)
 	    .value = {p + ENTRY_HEAD_LEN + xattr_len,
 		in.len - ENTRY_HEAD_LEN - xattr_len},
 	};
-	if (!entry_xattrs_valid(out->xattrs))
+	if (!entry_xattrs_valid(out->xattrs) ||
+	    (tally_kind_is_device(out->kind) && out->value.len != 8))
 		return TALLY_ECORRUPT;
 	return p[0] == ENTRY_VERSION_BLOB ? entry_decode_blob(out) : 0;
 }
@@ -129,6 +130,10 @@ void entry_attr(const struct entry *e, struct tally_attr *out)
 	    .ctime_ns = e->ctime_ns,
 	    .expires_at_ms = e->expires_at_ms,
 	};
+	if (tally_kind_is_device(e->kind)) {
+		out->rdev = get_le64(e->value.p);
+		out->size = 0;
+	}
 	entry_attr_atime(e, out);
 }
 

@@ -70,15 +70,14 @@ static void fuzz_lock(struct tally_buf *b)
 	op.session = FUZZ_SESSION;
 	op.ino = 16;
 	cmd_encode(&op, b);
-	op.owner = 1;
+	op.lock_owner = 1;
 	op.flags = CMD_F_WAIT;
 	op.wait = 1;
 	cmd_encode(&op, b);
-	op.owner = 2;
+	op.lock_owner = 2;
 	op.flags |= CMD_F_POSIX;
 	cmd_encode(&op, b);
-	op.owner = 3;
-	op.flags |= CMD_F_DEADLOCK;
+	op.lock_owner = 3;
 	cmd_encode(&op, b);
 }
 

@@ -162,6 +162,9 @@ static void gen_details(struct gen *g, struct cmd *op)
 	case CMD_LIMITS:
 		gen_limits(g, op);
 		break;
+	case CMD_MKNOD:
+		op->kind = TALLY_KIND_FIFO + gen_below(g, 2);
+		break;
 	case CMD_MKDIR:
 	case CMD_TXN:
 		break;
@@ -220,8 +223,8 @@ void gen_op(struct gen *g, struct cmd *out)
 	    CMD_SET, CMD_SET, CMD_SET, CMD_DELETE, CMD_DELETE, CMD_DELETE,
 	    CMD_BUMP, CMD_APPEND, CMD_WRITE_AT, CMD_TRUNCATE, CMD_MKDIR,
 	    CMD_MKDIR, CMD_RMDIR, CMD_RENAME, CMD_RENAME, CMD_RENAME,
-	    CMD_SYMLINK, CMD_SETATTR, CMD_SETATTR, CMD_SETXATTR, CMD_SETXATTR,
-	    CMD_TXN, CMD_TXN, CMD_EXPIRE, CMD_LIMITS};
+	    CMD_SYMLINK, CMD_MKNOD, CMD_SETATTR, CMD_SETATTR, CMD_SETXATTR,
+	    CMD_SETXATTR, CMD_TXN, CMD_TXN, CMD_EXPIRE, CMD_LIMITS};
 	enum cmd_type type =
 	    types[gen_below(g, sizeof(types) / sizeof(types[0]))];
 
@@ -233,5 +236,4 @@ void gen_op(struct gen *g, struct cmd *out)
 		(void)snprintf(g->idem, sizeof(g->idem), "%u", gen_below(g, 6));
 		out->idem = tally_bytes_str(g->idem);
 	}
-	out->flags |= gen_below(g, 4) ? (uint32_t)CMD_F_CLOCK : 0;
 }

@@ -415,25 +415,30 @@ static int model_rmdir(
 static int model_make(
     struct model *m, const struct cmd *op, struct cmd_result *r)
 {
-	bool dir = op->type == CMD_MKDIR;
+	bool dir = op->type == CMD_MKDIR, link = op->type == CMD_SYMLINK;
 	struct model_node next =
 	    model_fresh(m, op, dir ? TALLY_KIND_DIR : TALLY_KIND_SYMLINK);
 
+	if (link && op->value.len == 0)
+		return TALLY_EINVAL;
 	if (model_find(m, m->tenant, op->key))
 		return TALLY_EEXIST;
-	if (!dir && op->value.len == 0)
-		return TALLY_EINVAL;
 	if (model_below_value(m, op->key))
 		return TALLY_ENOTDIR;
 	if (!dir && model_has_children(m, op->key))
 		return TALLY_EEXIST;
-	if (!dir) {
+	if (op->type == CMD_MKNOD)
+		next.a.kind = (enum tally_kind)op->kind;
+	if (link) {
 		next.a.mode = 0777;
 		next.a.size = op->value.len;
 		memcpy(next.value, op->value.p, op->value.len);
 	}
 	return model_store(m, op->key, NULL, &next,
-	    dir ? FSM_CHANGE_MKDIR : FSM_CHANGE_SYMLINK, r);
+	    dir    ? FSM_CHANGE_MKDIR
+	    : link ? FSM_CHANGE_SYMLINK
+		   : FSM_CHANGE_SET,
+	    r);
 }
 
 /* What setattr and setxattr start from. */
@@ -782,6 +787,7 @@ static int model_op(struct model *m, const struct cmd *op, struct cmd_result *r)
 		return model_delete(m, op, r);
 	case CMD_MKDIR:
 	case CMD_SYMLINK:
+	case CMD_MKNOD:
 		return model_make(m, op, r);
 	case CMD_RMDIR:
 		return model_rmdir(m, op, r);
@@ -809,13 +815,10 @@ static struct model_idem *model_idem_slot(
     struct model *m, const struct cmd *op, uint8_t request[32])
 {
 	struct model_idem *unused = NULL;
-	struct cmd asked = *op;
 	struct tally_buf b;
 
-	/* the node's, not the client's */
-	asked.flags &= ~(uint32_t)CMD_F_CLOCK;
 	tally_buf_init(&b, 1 << 20);
-	cmd_encode(&asked, &b);
+	cmd_encode(op, &b);
 	(void)crypto_generichash(request, 32, b.p, b.len, NULL, 0);
 	tally_buf_fini(&b);
 	for (int i = 0; i < MODEL_IDEM_MAX; i++) {
@@ -842,7 +845,7 @@ void model_run(struct model *m, const struct cmd *op, int64_t entry_ns,
 	m->entry_ns = entry_ns;
 	m->now_ns = entry_ns > m->s.clock_ns ? entry_ns : m->s.clock_ns + 1;
 	m->shown_ns = m->now_ns;
-	if (op->flags & CMD_F_CLOCK && m->s.clock_ns - entry_ns > 60000000000)
+	if (m->s.clock_ns - entry_ns > 60000000000)
 		m->shown_ns = entry_ns + m->nth;
 	m->op_revision = 0;
 	m->tenant = tenant;

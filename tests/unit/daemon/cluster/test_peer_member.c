@@ -658,7 +658,8 @@ END_TEST
 /* A node of a later version, which has the newest format written. */
 START_TEST(a_newer_format_is_noticed)
 {
-	struct msg_status m = {.id = 2, .format_max = 7, .format = 7};
+	struct msg_status m = {
+	    .id = 2, .format_max = CMD_VERSION + 1, .format = CMD_VERSION + 1};
 	struct tally_buf b;
 
 	peers_open(2, -1);
@@ -667,7 +668,7 @@ START_TEST(a_newer_format_is_noticed)
 	tally_buf_init(&b, 4096);
 	msg_status_encode(&m, &b);
 	ck_assert_int_eq(peers_ask(peers[1].link, 1, MSG_STATUS, &b).err, 0);
-	ck_assert_uint_eq(self_of(0).format, 7);
+	ck_assert_uint_eq(self_of(0).format, CMD_VERSION + 1);
 	ck_assert_int_eq(info_of(0, 0).state, PEER_TOO_OLD);
 	PEERS_UNTIL(info_of(1, 0).state == PEER_TOO_OLD);
 }

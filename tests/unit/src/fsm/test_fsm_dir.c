@@ -466,7 +466,7 @@ START_TEST(what_goes_is_in_the_directory_that_was_meant)
 	sub = attr_of("d/sub").ino;
 	for (size_t i = 0; i < sizeof(ops) / sizeof(ops[0]); i++) {
 		uint64_t right = i == 1 ? sub : d, wrong = i == 1 ? d : sub;
-		uint64_t *from = i < 2 ? &ops[i].owner : &ops[i].parent;
+		uint64_t *from = i < 2 ? &ops[i].from_parent : &ops[i].parent;
 
 		*from = wrong;
 		ck_assert_int_eq(tfsm_run(&f, &ops[i]), TALLY_ESTALE);

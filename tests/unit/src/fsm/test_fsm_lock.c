@@ -60,7 +60,7 @@ static int do_flock(uint64_t s, uint64_t owner, uint32_t flags, uint64_t wait)
 	struct cmd op = tfsm_op(CMD_LOCK, "");
 
 	op.session = s;
-	op.owner = owner;
+	op.lock_owner = owner;
 	op.ino = ino;
 	op.flags = flags | (wait ? (uint32_t)CMD_F_WAIT : 0);
 	op.wait = wait;
@@ -72,7 +72,7 @@ static int unflock(uint64_t s, uint64_t owner)
 	struct cmd op = tfsm_op(CMD_UNLOCK, "");
 
 	op.session = s;
-	op.owner = owner;
+	op.lock_owner = owner;
 	op.ino = ino;
 	return run_lock(&op);
 }
@@ -94,7 +94,7 @@ static struct cmd range(
 	struct cmd op = tfsm_op(type, "");
 
 	op.session = s;
-	op.owner = 1;
+	op.lock_owner = 1;
 	op.ino = ino;
 	op.flags = flags | CMD_F_POSIX;
 	op.start = from;
@@ -240,25 +240,32 @@ START_TEST(a_fencing_number_is_not_used_twice)
 }
 END_TEST
 
-START_TEST(who_waits_is_served_in_order)
+START_TEST(waiters_are_served_in_order)
 {
 	uint64_t a = session(), b = session(), c = session();
 
-	ck_assert_int_eq(do_flock(a, 1, CMD_F_SHARED, 0), 0);
+	ck_assert_int_eq(do_flock(a, 1, 0, 0), 0);
 	ck_assert_int_eq(do_flock(b, 1, 0, 1), 0);
-	/* could be had, but somebody came first */
 	ck_assert_int_eq(do_flock(c, 1, CMD_F_SHARED, 1), 0);
 	ck_assert(!f.r.succeeded);
-	ck_assert_str_eq(show(LOCK_FLOCK, a), "s0- wait:?x0- wait:?s0- ");
+	ck_assert_str_eq(show(LOCK_FLOCK, a), "x0- wait:?x0- wait:?s0- ");
 	ck_assert_uint_eq(counts().waits, 2);
 	ck_assert_int_eq(unflock(a, 1), 0);
 	ck_assert_str_eq(show(LOCK_FLOCK, b), "x0- wait:?s0- ");
 	ck_assert_int_eq(unflock(b, 1), 0);
 	ck_assert_str_eq(show(LOCK_FLOCK, c), "s0- ");
-	/* who does not want to wait does not mind the queue */
-	ck_assert_int_eq(do_flock(a, 1, 0, 1), 0);
-	ck_assert_int_eq(do_flock(b, 1, CMD_F_SHARED, 0), 0);
-	ck_assert(f.r.succeeded);
+}
+END_TEST
+
+START_TEST(waiting_writer_does_not_block_readers)
+{
+	uint64_t a = session(), b = session();
+
+	ck_assert_int_eq(do_flock(a, 1, CMD_F_SHARED, 0), 0);
+	ck_assert_int_eq(do_flock(b, 1, 0, 1), 0);
+	ck_assert_int_eq(do_flock(a, 2, CMD_F_SHARED, 1), 0);
+	ck_assert_int_eq(do_flock(a, 3, CMD_F_SHARED, 0), 0);
+	ck_assert_str_eq(show(LOCK_FLOCK, a), "s0- s0- s0- wait:?x0- ");
 }
 END_TEST
 
@@ -496,7 +503,7 @@ START_TEST(names_that_are_made_are_files_of_their_own)
 	struct cmd op = tfsm_op(CMD_LOCK, "a");
 
 	op.session = session();
-	op.owner = 2305843009213693999;
+	op.lock_owner = 2305843009213693999;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	op.key = tally_bytes_str("b");
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
@@ -628,7 +635,7 @@ static struct cmd jam_op(
 {
 	struct cmd op = range(type, j->session[owner % 2], 0, 0, 0);
 
-	op.owner = owner;
+	op.lock_owner = owner;
 	op.ino = j->file[file];
 	return op;
 }
@@ -662,17 +669,17 @@ static unsigned jam_waits(struct jam *j)
 	return n;
 }
 
-/* Everybody who does not wait releases what it has, until nothing changes. True
- * if that helps all of them. */
-static bool jam_drains(struct jam *j)
+/* Repeatedly release the locks of every owner that is not waiting, except
+ * those of "blocked". Return true if no waiters remain. */
+static bool jam_drains(struct jam *j, unsigned blocked)
 {
 	unsigned was = JAM_OWNERS + 1, now = jam_waits(j);
 
-	for (; now && now < was; was = now, now = jam_waits(j)) {
+	for (; now < was; was = now, now = jam_waits(j)) {
 		for (unsigned i = 0; i < JAM_OWNERS * JAM_FILES; i++) {
 			struct cmd op = jam_op(j, CMD_UNLOCK, i / 2, i % 2);
 
-			if (!j->waits[i / 2])
+			if (!j->waits[i / 2] && i / 2 != blocked)
 				ck_assert_int_eq(tfsm_run(&f, &op), 0);
 		}
 	}
@@ -712,8 +719,8 @@ START_TEST(a_wait_that_would_never_end_is_refused)
 		(void)jam_waits(&j);
 		if (j.waits[owner])
 			continue;
-		op.flags |= CMD_F_WAIT | CMD_F_DEADLOCK |
-			    (r >> 3 & 1 ? (uint32_t)CMD_F_SHARED : 0);
+		op.flags |=
+		    CMD_F_WAIT | (r >> 3 & 1 ? (uint32_t)CMD_F_SHARED : 0);
 		op.start = r >> 4 & 3;
 		op.end = op.start + (r >> 6 & 3);
 		op.wait = i;
@@ -722,11 +729,16 @@ START_TEST(a_wait_that_would_never_end_is_refused)
 		if (!err && r >> 20 & 7)
 			continue;
 		if (err) {
+			/* It stays blocked after all other owners have done
+			 * what they can. */
 			refused++;
-			op.flags &= ~(uint32_t)CMD_F_DEADLOCK;
-			ck_assert_int_eq(run_lock(&op), 0);
+			(void)jam_drains(&j, owner);
+			op.flags &= ~(uint32_t)CMD_F_WAIT;
+			op.wait = 0;
+			ck_assert_int_eq(run_lock(&op), TALLY_ELOCKED);
+		} else {
+			ck_assert(jam_drains(&j, JAM_OWNERS));
 		}
-		ck_assert_int_eq(jam_drains(&j), !err);
 		jam_end(&j);
 		jam_begin(&j);
 	}
@@ -744,10 +756,10 @@ static int close_circle(uint64_t s, uint64_t n)
 		bool waits = i > n;
 
 		op = range(CMD_LOCK, s, 0, 0, 0);
-		op.owner = waits ? i - n : i;
-		op.start = op.end = waits ? op.owner % n + 1 : i;
+		op.lock_owner = waits ? i - n : i;
+		op.start = op.end = waits ? op.lock_owner % n + 1 : i;
 		op.wait = waits ? i : 0;
-		op.flags |= waits ? (uint32_t)(CMD_F_WAIT | CMD_F_DEADLOCK) : 0;
+		op.flags |= waits ? (uint32_t)CMD_F_WAIT : 0;
 		if (i == 2 * n)
 			break;
 		ck_assert_int_eq(tfsm_run(&f, &op), 0);
@@ -780,12 +792,11 @@ START_TEST(any_order_of_requests_keeps_the_rules)
 		struct cmd op = range(r % 3 ? CMD_LOCK : CMD_UNLOCK,
 		    s[r >> 8 & 3], 0, r >> 16 & 31, 0);
 
-		op.owner = r >> 24 & 1;
+		op.lock_owner = r >> 24 & 1;
 		op.end = op.start + (r >> 32 & 15);
 		op.flags = (r >> 40 & 1 ? (uint32_t)CMD_F_POSIX : 0) |
 			   (r >> 41 & 1 ? (uint32_t)CMD_F_SHARED : 0) |
-			   (r >> 42 & 1 ? (uint32_t)CMD_F_WAIT : 0) |
-			   (r >> 43 & 1 ? (uint32_t)CMD_F_DEADLOCK : 0);
+			   (r >> 42 & 1 ? (uint32_t)CMD_F_WAIT : 0);
 		op.wait = op.flags & CMD_F_WAIT ? i - (r >> 44 & 3) : 0;
 		if (op.type == CMD_LOCK && op.wait)
 			op.wait = i;
@@ -812,7 +823,8 @@ int main(void)
 	    many_share_it,
 	    a_fencing_number_is_greater_than_all_before,
 	    a_fencing_number_is_not_used_twice,
-	    who_waits_is_served_in_order,
+	    waiters_are_served_in_order,
+	    waiting_writer_does_not_block_readers,
 	    a_wait_is_taken_back,
 	    owners_of_a_session_wait_apart,
 	    files_are_counted_apart,

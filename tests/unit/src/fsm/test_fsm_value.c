@@ -77,14 +77,14 @@ START_TEST(a_new_value_can_have_a_chosen_number)
 	const uint64_t mine = (UINT64_C(1) << 61) + 7;
 	struct cmd op = tfsm_op(CMD_SET, "mine");
 
-	op.owner = mine;
+	op.new_ino = mine;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_uint_eq(f.r.attr.ino, mine);
-	op.owner++; /* it has its number */
+	op.new_ino++; /* it has its number */
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_uint_eq(f.r.attr.ino, mine);
 	op.key = tally_bytes_str("other");
-	op.owner = 5; /* that is not for others to choose */
+	op.new_ino = 5; /* that is not for others to choose */
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_uint_ne(f.r.attr.ino, 5);
 }

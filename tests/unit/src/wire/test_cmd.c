@@ -11,7 +11,7 @@
 
 /* Log entries, operations, transactions and results. */
 
-enum { SAMPLES = 17 };
+enum { SAMPLES = CMD_MKNOD + 1 };
 
 static struct tally_buf b;
 static struct tally_buf txn;
@@ -61,10 +61,26 @@ static struct cmd full(void)
 	c.value = tally_bytes("v\0v", 3);
 	c.old = tally_bytes_str("old");
 	c.session = 0xa1a2a3a4a5a6a7a8;
-	c.owner = 0xb1b2b3b4b5b6b7b8;
+	c.lock_owner = 0xb1b2b3b4b5b6b7b8;
 	c.start = 0xc1c2c3c4c5c6c7c8;
 	c.end = 0xd1d2d3d4d5d6d7d8;
 	c.wait = 0xe1e2e3e4e5e6e7e8;
+	c.parent = 17;
+	c.from_parent = 1;
+	c.default_ttl_ms = 2;
+	c.new_ino = 3;
+	c.at = 4;
+	c.at2 = 5;
+	c.caller.flags = 6;
+	c.caller.uid = 7;
+	c.caller.gid = 8;
+	c.fence.session = 9;
+	c.fence.ino = 10;
+	c.fence.number = 11;
+	c.kind = 12;
+	c.rdev = 13;
+	c.caller.groups = tally_bytes("\1\0\0\0", 4);
+	c.caller.prefix = tally_bytes_str("a/");
 	return c;
 }
 
@@ -73,8 +89,9 @@ static void samples(struct cmd out[SAMPLES])
 {
 	int n = 0;
 
-	for (int type = CMD_SET; type <= CMD_LIMITS; type++)
+	for (int type = CMD_SET; type <= CMD_MKNOD; type++)
 		out[n++] = basic((enum cmd_type)type, "dir/key");
+	out[n] = full();
 	out[0].value = tally_bytes_str("value");
 	out[0].mode = 0644;
 	out[0].ttl_ms = 60000;
@@ -131,11 +148,26 @@ static void same(const struct cmd *x, const struct cmd *y)
 	ck_assert(tally_bytes_eq(x->value, y->value));
 	ck_assert(tally_bytes_eq(x->old, y->old));
 	ck_assert_uint_eq(x->session, y->session);
-	ck_assert_uint_eq(x->owner, y->owner);
+	ck_assert_uint_eq(x->lock_owner, y->lock_owner);
 	ck_assert_uint_eq(x->start, y->start);
 	ck_assert_uint_eq(x->end, y->end);
 	ck_assert_uint_eq(x->wait, y->wait);
 	ck_assert_uint_eq(x->parent, y->parent);
+	ck_assert_uint_eq(x->from_parent, y->from_parent);
+	ck_assert_uint_eq(x->default_ttl_ms, y->default_ttl_ms);
+	ck_assert_uint_eq(x->new_ino, y->new_ino);
+	ck_assert_uint_eq(x->at, y->at);
+	ck_assert_uint_eq(x->at2, y->at2);
+	ck_assert_uint_eq(x->caller.flags, y->caller.flags);
+	ck_assert_uint_eq(x->caller.uid, y->caller.uid);
+	ck_assert_uint_eq(x->caller.gid, y->caller.gid);
+	ck_assert_uint_eq(x->fence.session, y->fence.session);
+	ck_assert_uint_eq(x->fence.ino, y->fence.ino);
+	ck_assert_uint_eq(x->fence.number, y->fence.number);
+	ck_assert_uint_eq(x->kind, y->kind);
+	ck_assert_uint_eq(x->rdev, y->rdev);
+	ck_assert(tally_bytes_eq(x->caller.groups, y->caller.groups));
+	ck_assert(tally_bytes_eq(x->caller.prefix, y->caller.prefix));
 }
 
 static int decode(struct cmd *out)
@@ -232,12 +264,11 @@ START_TEST(newer_types_flags_and_fields_are_refused)
 
 	cmd_encode(&c, &b);
 	ck_assert_int_eq(decode_with(4, 0), TALLY_ECORRUPT);
-	ck_assert_int_eq(decode_with(4, CMD_CLEAR + 1), TALLY_EVERSION);
+	ck_assert_int_eq(decode_with(4, 0xff), TALLY_EVERSION);
 	ck_assert_int_eq(decode_with(6, 1), TALLY_EVERSION);
-	ck_assert_int_eq(decode_with(10, 8), TALLY_EVERSION);
+	ck_assert_int_eq(decode_with(10, 0x80), TALLY_EVERSION);
 	ck_assert_int_eq(decode_with(11, 0x80), TALLY_EVERSION);
-	ck_assert_int_eq(decode_with(14, 0xff), TALLY_EVERSION);
-	ck_assert_int_eq(decode_with(15, 1), TALLY_EVERSION);
+	ck_assert_int_eq(decode_with(15, 0x80), TALLY_EVERSION);
 	/* owner 8 bytes, mode 4, then the mask */
 	ck_assert_uint_eq(b.p[CMD_OP_HEAD_LEN + 12], c.mask);
 	ck_assert_int_eq(
@@ -269,7 +300,7 @@ START_TEST(a_log_entry_is_as_documented)
 
 	encode_samples(&n);
 	ck_assert_uint_eq(b.len % 8, 0);
-	run_golden("log-1.bin", b.p, b.len);
+	run_golden("log-7.bin", b.p, b.len);
 	ck_assert_int_eq(cmd_entry_decode(tally_buf_bytes(&b), &e), 0);
 	ck_assert_uint_eq(e.origin, 0x0102030405060708);
 	ck_assert_uint_eq(e.seq, 0x1112131415161718);
@@ -282,193 +313,6 @@ START_TEST(a_log_entry_is_as_documented)
 		same(&ops[i], &d);
 	}
 	ck_assert_uint_eq(e.ops.left, 0);
-}
-END_TEST
-
-/* Version 2: sessions and locks. */
-START_TEST(a_log_entry_with_locks_is_as_documented)
-{
-	enum { LOCKS = CMD_UNLOCK - CMD_SESSION_OPEN + 1 };
-	struct cmd ops[LOCKS], d;
-	struct cmd_entry e;
-
-	for (int i = 0; i < LOCKS; i++) {
-		ops[i] = basic((enum cmd_type)(CMD_SESSION_OPEN + i), "");
-		ops[i].session = 1795260720123456789;
-	}
-	ops[0].session = 0;
-	ops[0].ttl_ms = 15000;
-	ops[0].key2 = tally_bytes_str("host /mnt");
-	ops[3].tenant.len = 0;
-	ops[3].version = 3;
-	ops[4].key = tally_bytes_str("cron/nightly");
-	ops[4].flags = CMD_F_POSIX | CMD_F_SHARED | CMD_F_WAIT;
-	ops[4].number = 4711;
-	ops[5].ino = 16;
-	for (int i = 4; i < LOCKS; i++) {
-		ops[i].owner = 0x0102030405060708;
-		ops[i].start = 4096;
-		ops[i].end = 8191;
-		ops[i].wait = 5;
-	}
-	cmd_entry_begin(&b, 1, 2, 1795260720123456789);
-	for (int i = 0; i < LOCKS; i++)
-		cmd_encode(&ops[i], &b);
-	cmd_entry_end(&b, LOCKS);
-	run_golden("log-2.bin", b.p, b.len);
-	ck_assert_uint_eq(get_le16(b.p + 4), 2);
-	ck_assert_int_eq(cmd_entry_decode(tally_buf_bytes(&b), &e), 0);
-	for (int i = 0; i < LOCKS; i++) {
-		ck_assert_int_eq(cmd_decode(&e.ops, &d), 0);
-		same(&ops[i], &d);
-	}
-	/* a reader of version 1 must not take it */
-	put_le16(b.p + 4, 1);
-	ck_assert_int_eq(
-	    cmd_entry_decode(tally_buf_bytes(&b), &e), TALLY_ECORRUPT);
-}
-END_TEST
-
-/* Version 3: blobs. Whoever does not know them must not take the entry. */
-START_TEST(a_log_entry_with_a_blob_is_as_documented)
-{
-	uint8_t hashes[2 * BLOB_HASH_LEN];
-	struct blob_list l = {BLOB_CHUNK + 1, 2, hashes};
-	struct cmd op = basic(CMD_SET, "images/root.img"), d;
-	struct cmd_entry e;
-
-	memset(hashes, 0xa1, sizeof(hashes));
-	blob_list_encode(&l, &txn);
-	op.space = TALLY_SPACE_BLOBS;
-	op.value = tally_buf_bytes(&txn);
-	cmd_entry_begin(&b, 1, 2, 1795260720123456789);
-	cmd_encode(&op, &b);
-	cmd_entry_end(&b, 1);
-	run_golden("log-3.bin", b.p, b.len);
-	ck_assert_uint_eq(get_le16(b.p + 4), 3);
-	ck_assert_int_eq(cmd_entry_decode(tally_buf_bytes(&b), &e), 0);
-	ck_assert_int_eq(cmd_decode(&e.ops, &d), 0);
-	same(&op, &d);
-	put_le16(b.p + 4, 1);
-	ck_assert_int_eq(
-	    cmd_entry_decode(tally_buf_bytes(&b), &e), TALLY_ECORRUPT);
-}
-END_TEST
-
-START_TEST(a_time_of_access_has_its_version)
-{
-	struct cmd op = basic(CMD_SETATTR, "k"), d;
-	uint8_t time[8];
-	struct cmd_entry e;
-
-	put_le64(time, 1795260720123456789);
-	op.value = tally_bytes(time, sizeof(time));
-	cmd_entry_begin(&b, 1, 2, 1795260720123456789);
-	cmd_encode(&op, &b);
-	cmd_entry_end(&b, 1);
-	run_golden("log-3-atime.bin", b.p, b.len);
-	ck_assert_uint_eq(get_le16(b.p + 4), 3);
-	ck_assert_int_eq(cmd_entry_decode(tally_buf_bytes(&b), &e), 0);
-	ck_assert_int_eq(cmd_decode(&e.ops, &d), 0);
-	same(&op, &d);
-}
-END_TEST
-
-START_TEST(a_directory_by_its_number_has_its_version)
-{
-	struct cmd op = basic(CMD_MKDIR, "a/b"), d;
-	struct cmd_entry e;
-
-	op.parent = 17;
-	cmd_entry_begin(&b, 1, 2, 1795260720123456789);
-	cmd_encode(&op, &b);
-	cmd_entry_end(&b, 1);
-	run_golden("log-4.bin", b.p, b.len);
-	ck_assert_uint_eq(get_le16(b.p + 4), 4);
-	ck_assert_int_eq(cmd_entry_decode(tally_buf_bytes(&b), &e), 0);
-	ck_assert_int_eq(cmd_decode(&e.ops, &d), 0);
-	same(&op, &d);
-	put_le16(b.p + 4, 3);
-	ck_assert_int_eq(
-	    cmd_entry_decode(tally_buf_bytes(&b), &e), TALLY_ECORRUPT);
-}
-END_TEST
-
-/* Also behind one that an older version could read. */
-START_TEST(an_exchange_has_its_version)
-{
-	struct cmd op = basic(CMD_RENAME, "a"), d;
-	struct cmd_entry e;
-
-	op.key2 = tally_bytes_str("b");
-	op.parent = 17;
-	cmd_entry_begin(&b, 1, 2, 1795260720123456789);
-	cmd_encode(&op, &b);
-	op.flags = CMD_F_EXCHANGE;
-	cmd_encode(&op, &b);
-	cmd_entry_end(&b, 2);
-	run_golden("log-5.bin", b.p, b.len);
-	ck_assert_uint_eq(get_le16(b.p + 4), 5);
-	ck_assert_int_eq(cmd_entry_decode(tally_buf_bytes(&b), &e), 0);
-	ck_assert_int_eq(cmd_decode(&e.ops, &d), 0);
-	ck_assert_int_eq(cmd_decode(&e.ops, &d), 0);
-	same(&op, &d);
-	put_le16(b.p + 4, 4);
-	ck_assert_int_eq(
-	    cmd_entry_decode(tally_buf_bytes(&b), &e), TALLY_ECORRUPT);
-}
-END_TEST
-
-START_TEST(a_lock_that_minds_deadlocks_has_its_version)
-{
-	struct cmd op = basic(CMD_LOCK, "a"), d;
-	struct cmd_entry e;
-
-	op.session = 17;
-	op.wait = 18;
-	op.flags = CMD_F_POSIX | CMD_F_WAIT | CMD_F_DEADLOCK;
-	cmd_entry_begin(&b, 1, 2, 1795260720123456789);
-	cmd_encode(&op, &b);
-	cmd_entry_end(&b, 1);
-	run_golden("log-6.bin", b.p, b.len);
-	ck_assert_uint_eq(get_le16(b.p + 4), 6);
-	ck_assert_int_eq(cmd_entry_decode(tally_buf_bytes(&b), &e), 0);
-	ck_assert_int_eq(cmd_decode(&e.ops, &d), 0);
-	same(&op, &d);
-}
-END_TEST
-
-START_TEST(a_link_among_blobs_has_the_same)
-{
-	struct cmd op = basic(CMD_SYMLINK, "a/b");
-
-	op.space = TALLY_SPACE_BLOBS;
-	op.value = tally_bytes_str("c");
-	cmd_entry_begin(&b, 1, 2, 1795260720123456789);
-	cmd_encode(&op, &b);
-	cmd_entry_end(&b, 1);
-	ck_assert_uint_eq(get_le16(b.p + 4), 4);
-}
-END_TEST
-
-START_TEST(events_have_their_version)
-{
-	struct cmd op = basic(CMD_PUBLISH, "topic"), d;
-	struct cmd_entry e;
-
-	op.space = TALLY_SPACE_EVENTS;
-	op.value = tally_bytes_str("one\ntwo\n");
-	op.ttl_ms = 1000;
-	op.limit_bytes = 5;
-	op.limit_entries = 6;
-	cmd_entry_begin(&b, 1, 2, 1795260720123456789);
-	cmd_encode(&op, &b);
-	cmd_entry_end(&b, 1);
-	run_golden("log-3-event.bin", b.p, b.len);
-	ck_assert_uint_eq(get_le16(b.p + 4), 3);
-	ck_assert_int_eq(cmd_entry_decode(tally_buf_bytes(&b), &e), 0);
-	ck_assert_int_eq(cmd_decode(&e.ops, &d), 0);
-	same(&op, &d);
 }
 END_TEST
 
@@ -509,6 +353,7 @@ START_TEST(a_damaged_log_entry_is_refused)
 	ck_assert_int_eq(entry_with(0, 0), TALLY_ECORRUPT);
 	ck_assert_int_eq(entry_with(4, 0), TALLY_ECORRUPT);
 	ck_assert_int_eq(entry_with(4, CMD_VERSION + 1), TALLY_EVERSION);
+	ck_assert_int_eq(entry_with(4, CMD_VERSION - 1), TALLY_EVERSION);
 	ck_assert_int_eq(entry_with(6, 1), TALLY_EVERSION);
 	ck_assert_int_eq(entry_with(10, 1), TALLY_ECORRUPT);
 	ck_assert_int_eq(entry_with(15, 1), TALLY_ECORRUPT);
@@ -704,13 +549,7 @@ int main(void)
 	    a_field_that_is_zero_is_damaged,
 	    newer_types_flags_and_fields_are_refused,
 	    a_log_entry_is_as_documented,
-	    a_log_entry_with_locks_is_as_documented,
-	    a_log_entry_with_a_blob_is_as_documented,
-	    a_time_of_access_has_its_version,
-	    a_directory_by_its_number_has_its_version,
-	    an_exchange_has_its_version,
-	    a_lock_that_minds_deadlocks_has_its_version,
-	    a_link_among_blobs_has_the_same, events_have_their_version,
+
 	    an_empty_log_entry_reads_back, a_damaged_log_entry_is_refused,
 	    an_entry_has_so_many_operations, padding_is_zero,
 	    a_transaction_reads_back, a_result_is_as_documented,

@@ -120,7 +120,7 @@ START_TEST(what_no_encoder_wrote_is_damaged)
 	ck_assert_int_eq(
 	    decode_with(0, ENTRY_VERSION_BLOB + 1), TALLY_EVERSION);
 	ck_assert_int_eq(decode_with(1, 0), TALLY_ECORRUPT);
-	ck_assert_int_eq(decode_with(1, 4), TALLY_ECORRUPT);
+	ck_assert_int_eq(decode_with(1, 8), TALLY_ECORRUPT);
 	ck_assert_int_eq(decode_with(3, 0x10), TALLY_ECORRUPT);
 	ck_assert_int_eq(decode_with(12, 200), TALLY_ECORRUPT);
 	ck_assert_int_eq(decode_with(14, 1), TALLY_ECORRUPT);
@@ -226,7 +226,7 @@ START_TEST(a_damaged_attribute_block_is_refused)
 	ck_assert_int_eq(
 	    tally_attr_decode(tally_bytes(raw, 88), &a), TALLY_EINVAL);
 	raw[0] = TALLY_ATTR_VERSION;
-	raw[1] = 4;
+	raw[1] = TALLY_KIND_BLOCK + 1;
 	ck_assert_int_eq(
 	    tally_attr_decode(tally_bytes(raw, 88), &a), TALLY_EINVAL);
 	raw[1] = 0;

@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The table of replicated commands:
+ *
+ *     X(type, number, name, function, traits)
+ *
+ * Numbers are stored in the log and must never change. The state machine
+ * executes a command by calling fsm_op_<function>. See enum cmd_trait for the
+ * traits. To add a command, add a row, write the function and describe it in
+ * doc/FORMAT.md. */
+/* clang-format off */
+X(CMD_SET, 1, "set", set, CMD_T_VALUE | CMD_T_IF_NONE_MATCH | CMD_T_BLOBS)
+X(CMD_DELETE, 2, "delete", delete, CMD_T_ENTRY | CMD_T_REMOVES)
+X(CMD_BUMP, 3, "bump", bump, CMD_T_VALUE | CMD_T_IF_NONE_MATCH | CMD_T_READS)
+X(CMD_APPEND, 4, "append", write, CMD_T_VALUE | CMD_T_IF_NONE_MATCH)
+X(CMD_WRITE_AT, 5, "write", write, CMD_T_VALUE | CMD_T_IF_NONE_MATCH)
+X(CMD_TRUNCATE, 6, "truncate", write, CMD_T_VALUE)
+X(CMD_MKDIR, 7, "mkdir", mkdir, CMD_T_NEW_ENTRY)
+X(CMD_RMDIR, 8, "rmdir", rmdir, CMD_T_ENTRY | CMD_T_REMOVES)
+X(CMD_RENAME, 9, "rename", rename, CMD_T_ENTRY | CMD_T_REMOVES | CMD_T_GROWS)
+X(CMD_SYMLINK, 10, "symlink", symlink, CMD_T_NEW_ENTRY)
+X(CMD_SETATTR, 11, "setattr", setattr,
+    CMD_T_ENTRY | CMD_T_EMPTY_PATH | CMD_T_GROWS)
+X(CMD_SETXATTR, 12, "setxattr", setxattr,
+    CMD_T_ENTRY | CMD_T_EMPTY_PATH | CMD_T_GROWS | CMD_T_WRITES)
+X(CMD_TXN, 13, "txn", txn, 0)
+X(CMD_EXPIRE, 14, "expire", expire, CMD_T_NO_TENANT)
+X(CMD_LIMITS, 15, "limits", limits, 0)
+X(CMD_COMPARE, 16, "compare", compare, CMD_T_PATH | CMD_T_IN_TXN)
+X(CMD_GET, 17, "get", get, CMD_T_PATH | CMD_T_IN_TXN | CMD_T_READS)
+X(CMD_SESSION_OPEN, 18, "session_open", session, CMD_T_SESSION | CMD_T_GROWS)
+X(CMD_SESSION_RENEW, 19, "session_renew", session, CMD_T_SESSION)
+X(CMD_SESSION_CLOSE, 20, "session_close", session, CMD_T_SESSION)
+X(CMD_SESSION_EXPIRE, 21, "session_expire", session,
+    CMD_T_SESSION | CMD_T_NO_TENANT)
+X(CMD_LOCK, 22, "lock", lock, CMD_T_PATH | CMD_T_EMPTY_PATH | CMD_T_BLOBS |
+    CMD_T_GROWS | CMD_T_READS | CMD_T_CREATES)
+X(CMD_UNLOCK, 23, "unlock", unlock, CMD_T_PATH | CMD_T_EMPTY_PATH | CMD_T_BLOBS)
+X(CMD_PUBLISH, 24, "publish", publish,
+    CMD_T_PATH | CMD_T_GROWS | CMD_T_WRITES | CMD_T_CREATES)
+X(CMD_SLOTS, 25, "slots", slots, CMD_T_PATH)
+X(CMD_CLEAR, 26, "clear", clear, 0)
+X(CMD_MKNOD, 27, "mknod", mknod, CMD_T_NEW_ENTRY)
+/* clang-format on */
