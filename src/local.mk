@@ -78,15 +78,21 @@ libcore_a_SOURCES = \
 	src/raftdir/raftdir_priv.h \
 	src/raftdir/raftdir_recover.c \
 	src/raftdir/raftdir_segment.c \
+	src/store/page_reader.c \
+	src/store/page_reader.h \
 	src/store/state_hash.c \
 	src/store/state_hash.h \
 	src/store/store.c \
 	src/store/store.h \
+	src/store/store_compact.c \
 	src/store/store_load.c \
 	src/store/store_priv.h \
+	src/store/store_record.c \
 	src/store/store_revision_jump.c \
+	src/store/store_scrub.c \
 	src/store/store_swap.c \
 	src/store/store_txn.c \
+	src/store/store_verify.c \
 	src/wire/api_key.c \
 	src/wire/api_key.h \
 	src/wire/attr.c \
@@ -123,7 +129,7 @@ libcore_a_SOURCES = \
 	src/wire/topic.c \
 	src/wire/topic.h \
 	$(END)
-storage_ldadd = libcore.a libbase.a $(RAFT_LIBS) $(UV_LIBS) $(LMDB_LIBS) $(ARCHIVE_LIBS) \
+storage_ldadd = libcore.a libbase.a $(RAFT_LIBS) $(UV_LIBS) $(LMDB_LIBS) $(XXHASH_LIBS) $(ARCHIVE_LIBS) \
 	$(ZSTD_LIBS) $(SODIUM_LIBS) $(CJSON_LIBS) -lm
 libcli_a_SOURCES = \
 	src/cli/args.c \

@@ -381,11 +381,12 @@ static int check_publish(struct snapshot *c, int fd)
 	char *part = data_dir_path(c->new_dir, "part");
 	char *id = data_dir_path(c->new_dir, "part.id");
 	char *data = data_dir_path(c->new_dir, "data.mdb");
-	int err;
+	struct store_state state;
+	int err = store_copy_state(c->opts.store, part, &state);
 
-	if (fsync(fd) < 0 || rename(part, data) < 0)
+	if (!err && (fsync(fd) < 0 || rename(part, data) < 0))
 		err = tally_err_from_errno(errno);
-	else
+	if (!err)
 		err = tally_file_sync_dir(c->new_dir);
 	(void)unlink(id);
 	free(part);

@@ -42,6 +42,12 @@ void state_hash_sub(struct state_hash *h, unsigned db, struct tally_bytes key,
 		h->lane[i] -= get_le64(d + 8 * i);
 }
 
+void state_hash_merge(struct state_hash *h, const struct state_hash *other)
+{
+	for (int i = 0; i < 4; i++)
+		h->lane[i] += other->lane[i];
+}
+
 bool state_hash_eq(const struct state_hash *a, const struct state_hash *b)
 {
 	return memcmp(a->lane, b->lane, sizeof(a->lane)) == 0;

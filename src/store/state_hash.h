@@ -29,6 +29,8 @@ void state_hash_add(struct state_hash *h, unsigned db, struct tally_bytes key,
     struct tally_bytes value);
 void state_hash_sub(struct state_hash *h, unsigned db, struct tally_bytes key,
     struct tally_bytes value);
+/* Add all records of other to h. */
+void state_hash_merge(struct state_hash *h, const struct state_hash *other);
 bool state_hash_eq(const struct state_hash *a, const struct state_hash *b);
 void state_hash_hex(const struct state_hash *h, char out[STATE_HASH_HEX_LEN]);
 

@@ -15,8 +15,9 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/file.h"
 
-static const char *const store_names[STORE_DB_COUNT] = {
+const char *const store_names[STORE_DB_COUNT] = {
     [STORE_ENTRY] = "node.0",
     [STORE_TENANT] = "tenant",
     [STORE_USAGE] = "usage",
@@ -27,10 +28,62 @@ static const char *const store_names[STORE_DB_COUNT] = {
     [STORE_LOCK] = "lock",
 };
 
-enum { STORE_FIRST_INO = 16, STORE_FIRST_TENANT = 1 };
+enum {
+	STORE_FIRST_INO = 16,
+	STORE_FIRST_TENANT = 1,
+	STORE_MAP_SLACK = 256 << 20,
+};
+
+_Thread_local volatile sig_atomic_t store_is_in_lmdb;
+static void (*corruption_handler)(const char *reason);
+
+void store_on_corruption(void (*fn)(const char *reason))
+{
+	corruption_handler = fn;
+}
+
+void store_report_corruption(const char *reason)
+{
+	tally_log(TALLY_LOG_ERROR, "store is corrupt", F_STR("reason", reason),
+	    F_END);
+	if (corruption_handler)
+		corruption_handler(reason);
+}
+
+/* Describe a code that indicates corruption, or return NULL. */
+static const char *corruption_text(int mdb)
+{
+	switch (mdb) {
+	case STORE_BAD_CHECKSUM:
+		return "record checksum mismatch";
+	case STORE_BAD_ORDER:
+		return "keys out of order";
+	case STORE_BAD_HASH:
+		return "the records do not match the state hash";
+	case STORE_ROLLED_BACK:
+		return "the file was overwritten with an older version";
+	case MDB_BAD_DBI:
+	case MDB_CORRUPTED:
+	case MDB_CURSOR_FULL:
+	case MDB_INCOMPATIBLE:
+	case MDB_INVALID:
+	case MDB_PAGE_FULL:
+	case MDB_PAGE_NOTFOUND:
+		return mdb_strerror(mdb);
+	default:
+		return NULL;
+	}
+}
 
 int store_err(int mdb, const char *what)
 {
+	const char *corruption = corruption_text(mdb);
+
+	store_is_in_lmdb = false;
+	if (corruption) {
+		store_report_corruption(corruption);
+		return TALLY_ECORRUPT;
+	}
 	switch (mdb) {
 	case 0:
 		return 0;
@@ -43,13 +96,8 @@ int store_err(int mdb, const char *what)
 		return TALLY_EFULL; /* logged by the caller, which retries */
 	case ENOMEM:
 		return TALLY_ENOMEM;
-	case MDB_CORRUPTED:
-	case MDB_PAGE_NOTFOUND:
-	case MDB_INVALID:
-		tally_log(TALLY_LOG_ERROR, "store is corrupt",
-		    F_STR("what", what), F_STR("reason", mdb_strerror(mdb)),
-		    F_END);
-		return TALLY_ECORRUPT;
+	case MDB_KEYEXIST:
+		return TALLY_EEXIST;
 	case MDB_VERSION_MISMATCH:
 		return TALLY_EVERSION;
 	default:
@@ -58,27 +106,6 @@ int store_err(int mdb, const char *what)
 		    F_END);
 		return TALLY_EIO;
 	}
-}
-
-int store_meta_get(
-    MDB_txn *txn, MDB_dbi meta, const char *key, struct tally_bytes *out)
-{
-	MDB_val k = store_val(tally_bytes_str(key));
-	MDB_val v;
-	int rc = mdb_get(txn, meta, &k, &v);
-
-	if (rc == 0)
-		*out = store_bytes(v);
-	return store_err(rc, key);
-}
-
-int store_meta_put(
-    MDB_txn *txn, MDB_dbi meta, const char *key, struct tally_bytes value)
-{
-	MDB_val k = store_val(tally_bytes_str(key));
-	MDB_val v = store_val(value);
-
-	return store_err(mdb_put(txn, meta, &k, &v, 0), key);
 }
 
 void store_state_encode(
@@ -95,7 +122,7 @@ void store_state_encode(
 	put_le64(out + 64, s->change_bytes);
 	put_le64(out + 72, s->idem_count);
 	put_le32(out + 80, s->next_tenant);
-	put_le32(out + 84, s->gen);
+	put_le32(out + 84, 0); /* reserved */
 	for (int i = 0; i < 4; i++)
 		put_le64(out + 88 + 8 * i, s->hash.lane[i]);
 	put_le64(out + 120, s->idem_bytes);
@@ -120,98 +147,94 @@ int store_state_decode(struct tally_bytes in, struct store_state *out)
 	    .idem_count = get_le64(p + 72),
 	    .idem_bytes = get_le64(p + 120),
 	    .next_tenant = get_le32(p + 80),
-	    .gen = get_le32(p + 84),
 	};
 	for (int i = 0; i < 4; i++)
 		out->hash.lane[i] = get_le64(p + 88 + 8 * i);
 	return 0;
 }
 
+/* The "state" record holds the counters and then struct store_integrity. */
+enum { INTEGRITY_LEN = 57 }; /* without the scrub's key */
+
 int store_state_write(struct store_txn *t)
 {
-	uint8_t raw[STORE_STATE_LEN];
+	uint8_t raw[STORE_STATE_LEN + INTEGRITY_LEN + STORE_KEY_MAX];
+	const struct store_scrub *scrub = &t->integrity.scrub;
+	uint8_t *p = raw + STORE_STATE_LEN;
 
 	store_state_encode(&t->state, raw);
-	return store_meta_put(
-	    t->txn, t->env->meta, "state", tally_bytes(raw, sizeof(raw)));
+	put_le64(p, ++t->integrity.commits);
+	put_le64(p + 8, t->integrity.sum);
+	put_le64(p + 16, scrub->sum);
+	for (int i = 0; i < 4; i++)
+		put_le64(p + 24 + 8 * i, scrub->hash.lane[i]);
+	p[56] = (uint8_t)scrub->db;
+	memcpy(p + INTEGRITY_LEN, scrub->key, scrub->key_len);
+	return store_meta_put(t->txn, t->env->meta, "state",
+	    tally_bytes(raw, STORE_STATE_LEN + INTEGRITY_LEN + scrub->key_len));
+}
+
+int store_state_parse(struct tally_bytes raw, struct store_state *state,
+    struct store_integrity *out)
+{
+	struct tally_reader r = tally_reader(raw.p, raw.len);
+
+	(void)rd_bytes(&r, STORE_STATE_LEN);
+	out->commits = rd_le64(&r);
+	out->sum = rd_le64(&r);
+	out->scrub.sum = rd_le64(&r);
+	for (int i = 0; i < 4; i++)
+		out->scrub.hash.lane[i] = rd_le64(&r);
+	out->scrub.db = rd_u8(&r);
+	if (r.bad || r.left > STORE_KEY_MAX)
+		return TALLY_ECORRUPT;
+	memcpy(out->scrub.key, r.p, r.left);
+	out->scrub.key_len = r.left;
+	return store_state_decode(tally_bytes(raw.p, STORE_STATE_LEN), state);
 }
 
 static int env_create(struct store_env *e, MDB_txn *txn)
 {
 	struct store_txn t = {.env = e, .txn = txn, .is_write = true};
 	uint8_t *id = e->store->cluster_id;
-	uint8_t format[4];
+	uint8_t format[8];
+	MDB_val k = store_val(tally_bytes_str("format"));
+	MDB_val v = {sizeof(format), format};
 	int err;
 
 	put_le32(format, STORE_FORMAT);
+	put_le32(format + 4, ~(uint32_t)STORE_FORMAT);
 	randombytes_buf(id, STORE_CLUSTER_ID_LEN);
 	t.state.next_ino = STORE_FIRST_INO;
 	t.state.next_tenant = STORE_FIRST_TENANT;
-	err = store_meta_put(
-	    txn, e->meta, "format", tally_bytes(format, sizeof(format)));
+	err = STORE_CALL(mdb_put(txn, e->meta, &k, &v, 0), "format");
 	if (!err)
 		err = store_meta_put(txn, e->meta, "cluster_id",
 		    tally_bytes(id, STORE_CLUSTER_ID_LEN));
 	return err ? err : store_state_write(&t);
 }
 
-/* The first environment defines the cluster id; snapshots must match it. */
-static int env_check_cluster(struct store_env *e, struct tally_bytes id)
-{
-	struct store *s = e->store;
-
-	if (id.len != sizeof(s->cluster_id))
-		return TALLY_ECORRUPT;
-	if (s->env && memcmp(s->cluster_id, id.p, id.len) != 0)
-		return TALLY_ECORRUPT;
-	if (!s->env)
-		memcpy(s->cluster_id, id.p, id.len);
-	return 0;
-}
-
-static int env_check(
-    struct store_env *e, MDB_txn *txn, struct tally_errmsg *msg)
-{
-	struct tally_bytes format = {0}, id = {0};
-	int err;
-
-	err = store_meta_get(txn, e->meta, "format", &format);
-	if (err == TALLY_ENOTFOUND && !e->store->env)
-		return env_create(e, txn);
-	if (err)
-		return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
-	if (format.len != 4 || get_le32(format.p) == 0)
-		return TALLY_ECORRUPT;
-	if (get_le32(format.p) > STORE_FORMAT)
-		return tally_fail(msg, TALLY_EVERSION,
-		    "its format is newer than this program knows (%d): use the "
-		    "tallyd that wrote it",
-		    STORE_FORMAT);
-	err = store_meta_get(txn, e->meta, "cluster_id", &id);
-	return err ? TALLY_ECORRUPT : env_check_cluster(e, id);
-}
-
-static int env_open_dbs(struct store_env *e, struct tally_errmsg *msg)
+static int env_open_dbs(struct store_env *e, bool is_new)
 {
 	MDB_txn *txn;
 	int err;
 
-	err = store_err(mdb_txn_begin(e->mdb, NULL, 0, &txn), "begin");
+	err = STORE_CALL(mdb_txn_begin(e->mdb, NULL, 0, &txn), "begin");
 	if (err)
 		return err;
 	err =
-	    store_err(mdb_dbi_open(txn, "meta", MDB_CREATE, &e->meta), "meta");
+	    STORE_CALL(mdb_dbi_open(txn, "meta", MDB_CREATE, &e->meta), "meta");
 	for (int i = 0; !err && i < STORE_DB_COUNT; i++)
-		err = store_err(
+		err = STORE_CALL(
 		    mdb_dbi_open(txn, store_names[i], MDB_CREATE, &e->dbi[i]),
 		    store_names[i]);
-	if (!err)
-		err = env_check(e, txn, msg);
+	if (!err && is_new)
+		err = env_create(e, txn);
 	if (err) {
 		mdb_txn_abort(txn);
 		return err;
 	}
-	return store_err(mdb_txn_commit(txn), "create");
+	return STORE_CALL(mdb_txn_commit(txn), "create");
 }
 
 /* Open the environment with its reader table in memory. LMDB updates lock.mdb
@@ -241,11 +264,16 @@ static int env_open_readers(MDB_env *mdb, const char *dir, unsigned flags)
 static int env_open_mdb(struct store_env *e, const char *dir)
 {
 	const struct store_opts *opts = &e->store->opts;
-	uint64_t map = opts->map_bytes ? opts->map_bytes : 32ULL << 30;
+	uint64_t map = opts->map_bytes;
+	struct stat st;
 	unsigned flags = MDB_NOTLS | MDB_NORDAHEAD;
 	int dead;
 	int rc;
 
+	if (!map)
+		map =
+		    STORE_MAP_SLACK +
+		    (stat(e->store->path, &st) ? 0 : 2 * (uint64_t)st.st_size);
 	flags |= opts->nosync ? MDB_NOSYNC : MDB_NOMETASYNC;
 	rc = mdb_env_create(&e->mdb);
 	if (rc == 0)
@@ -261,8 +289,8 @@ static int env_open_mdb(struct store_env *e, const char *dir)
 	return store_err(rc, dir);
 }
 
-int store_env_open(struct store *s, const char *dir, struct store_env **out,
-    struct tally_errmsg *msg)
+int store_env_open(
+    struct store *s, const char *dir, bool is_new, struct store_env **out)
 {
 	struct store_env *e = tally_new(struct store_env);
 	int err;
@@ -272,7 +300,7 @@ int store_env_open(struct store *s, const char *dir, struct store_env **out,
 	list_init(&e->idle);
 	err = env_open_mdb(e, dir);
 	if (!err)
-		err = env_open_dbs(e, msg);
+		err = env_open_dbs(e, is_new);
 	if (err) {
 		store_env_free(e);
 		return err;
@@ -334,38 +362,68 @@ void store_env_unref(struct store_env *e)
 	(void)pthread_attr_destroy(&attr);
 }
 
+static int store_create(struct store *s)
+{
+	int err;
+
+	if (mkdir(s->dir, 0700) < 0 && errno != EEXIST)
+		return tally_err_from_errno(errno);
+	err = store_env_open(s, s->dir, true, &s->env);
+	if (err || s->opts.nosync)
+		return err;
+	err = store_sync(s);
+	return err ? err : tally_file_sync_dir(s->dir);
+}
+
+static int store_attach(struct store *s, struct tally_errmsg *msg)
+{
+	struct store_info info;
+	int err = store_verify(s->path, false, &info, msg);
+
+	if (err && (err != TALLY_ENOTFOUND || !s->opts.create))
+		return err;
+	store_swap_clean(s->dir, STORE_NEW_DIR);
+	store_swap_clean(s->dir, STORE_COMPACT_DIR);
+	memcpy(s->cluster_id, info.cluster_id, sizeof(s->cluster_id));
+	err = err ? store_create(s) : store_env_open(s, s->dir, false, &s->env);
+	if (err)
+		return tally_fail(msg, err, "cannot open the store %s: %s",
+		    s->path, tally_err_text(err));
+	if (msg)
+		msg->text[0] = '\0';
+	return 0;
+}
+
 int store_open(const char *dir, const struct store_opts *opts,
     struct store **out, struct tally_errmsg *msg)
 {
 	struct store *s = tally_new(struct store);
-	char file[4096];
-	struct stat st;
-	int err = 0;
+	int err;
 
 	s->dir = tally_strdup(dir);
+	(void)snprintf(s->path, sizeof(s->path), "%s/data.mdb", dir);
 	s->opts = *opts;
 	(void)pthread_mutex_init(&s->lock, NULL);
 	(void)pthread_cond_init(&s->closed, NULL);
-	(void)snprintf(file, sizeof(file), "%s/data.mdb", dir);
-	if (stat(file, &st) < 0 && !opts->create)
-		err = TALLY_ENOTFOUND;
-	if (!err && opts->create && mkdir(dir, 0700) < 0 && errno != EEXIST)
-		err = tally_err_from_errno(errno);
-	if (msg)
-		msg->text[0] = '\0';
-	if (!err) {
-		store_swap_clean(dir);
-		err = store_env_open(s, dir, &s->env, msg);
-	}
+	err = store_attach(s, msg);
 	if (err) {
-		if (msg && !msg->text[0])
-			(void)tally_fail(msg, err, "%s", tally_err_text(err));
-		tally_fail_prefix(msg, "cannot open the store %s", file);
 		store_close(s);
 		return err;
 	}
 	*out = s;
 	return 0;
+}
+
+bool store_is_unlinked(struct store *s)
+{
+	struct store_env *e = store_env_ref(s);
+	struct stat st;
+	int fd;
+	bool is_unlinked = !mdb_env_get_fd(e->mdb, &fd) && !fstat(fd, &st) &&
+			   st.st_nlink == 0 && !e->is_replaced;
+
+	store_env_unref(e);
+	return is_unlinked;
 }
 
 void store_close(struct store *s)
@@ -409,7 +467,7 @@ uint64_t store_live_bytes(struct store_txn *t)
 	MDB_stat st = {0};
 
 	for (MDB_dbi i = FREE_DBI; i <= MAIN_DBI + STORE_DB_COUNT + 1; i++)
-		if (mdb_stat(t->txn, i, &st) == 0)
+		if (!STORE_CALL(mdb_stat(t->txn, i, &st), "stat"))
 			pages += st.ms_branch_pages + st.ms_leaf_pages +
 				 st.ms_overflow_pages;
 	return pages * st.ms_psize;
@@ -428,7 +486,7 @@ uint64_t store_map_bytes(struct store *s)
 int store_sync(struct store *s)
 {
 	struct store_env *e = store_env_ref(s);
-	int err = store_err(mdb_env_sync(e->mdb, 1), "sync");
+	int err = STORE_CALL(mdb_env_sync(e->mdb, 1), "sync");
 
 	store_env_unref(e);
 	return err;

@@ -18,13 +18,14 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <signal.h>
 
 #include "base/bytes.h"
 #include "base/err.h"
 #include "store/state_hash.h"
 
 enum {
-	STORE_FORMAT = 1,
+	STORE_FORMAT = 2,
 	STORE_CLUSTER_ID_LEN = 16,
 	STORE_KEY_MAX = 511, /* LMDB's limit */
 	STORE_READERS_MAX = 126,
@@ -58,7 +59,6 @@ struct store_state {
 	uint64_t idem_count;
 	uint64_t idem_bytes;
 	uint32_t next_tenant;
-	uint32_t gen; /* which node.<gen> is current */
 	struct state_hash hash;
 };
 
@@ -72,7 +72,7 @@ struct store_txn;
 struct store_iter;
 
 struct store_opts {
-	uint64_t map_bytes; /* address space to reserve; 0 = 32 GiB */
+	uint64_t map_bytes; /* address space; 0 = based on the file size */
 	bool create;        /* create the store if it does not exist */
 	bool nosync;        /* commits are not durable until store_sync */
 };
@@ -93,7 +93,55 @@ uint64_t store_live_bytes(struct store_txn *t);
 /* Make every finished commit durable. */
 int store_sync(struct store *s) TALLY_MUST_CHECK;
 
+/* --- integrity
+ *
+ * Every record has a checksum. A function that encounters a bad record or page
+ * fails with TALLY_ECORRUPT and calls store_report_corruption. */
+
+struct store_info {
+	struct store_state state;
+	uint8_t cluster_id[STORE_CLUSTER_ID_LEN];
+};
+
+/* Check the metadata of a store file that is not being written and, if is_full,
+ * all pages, all records and the state hash. Safe on any input. Fails with
+ * TALLY_ECORRUPT only for a proven defect; otherwise with TALLY_ENOTFOUND
+ * (missing or empty), TALLY_EVERSION or a system error. */
+int store_verify(const char *path, bool is_full, struct store_info *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Set the process-wide corruption handler, before starting any thread. */
+void store_on_corruption(void (*fn)(const char *reason));
+/* Log reason, a static string, and pass it to the handler. Any thread. */
+void store_report_corruption(const char *reason);
+/* Set while this thread runs LMDB, which may crash on a corrupt page. */
+extern _Thread_local volatile sig_atomic_t store_is_in_lmdb;
+/* Return whether another process has deleted or replaced the open file. */
+bool store_is_unlinked(struct store *s);
+
+struct store_scrub_result {
+	uint64_t records;
+	uint64_t bytes;
+	bool is_complete; /* the pass has ended and the state hash matches */
+};
+
+/* Verify about max_bytes of records after the scrub cursor, and advance it.
+ * Committing t persists the cursor. */
+int store_scrub_step(struct store_txn *t, uint64_t max_bytes,
+    struct store_scrub_result *out) TALLY_MUST_CHECK;
+/* Start a new pass. */
+void store_scrub_rewind(struct store_txn *t);
+/* Return the number of records in a full pass. */
+uint64_t store_record_count(struct store_txn *t);
+
 /* --- snapshots */
+
+/* Write a compacted, verified and synced copy of the store to path. */
+int store_save(struct store *s, const char *path) TALLY_MUST_CHECK;
+/* Replace the file with such a copy. Writer thread only, between transactions.
+ * Fails with TALLY_EFULL if the live pages do not fit into the free space of
+ * the disk and the file, or with TALLY_EBUSY if a long reader pins the latter.
+ * After TALLY_EIO the process must exit. */
+int store_compact(struct store *s) TALLY_MUST_CHECK;
 
 /* Stream the last committed state to fn in the format of data.mdb. A nonzero
  * result of fn aborts the copy and is returned. Readers and the writer
@@ -103,7 +151,7 @@ int store_sync(struct store *s) TALLY_MUST_CHECK;
 typedef int (*store_copy_fn)(const void *p, size_t len, void *arg);
 int store_copy(struct store *s, bool is_compact, store_copy_fn fn,
     void *arg) TALLY_MUST_CHECK;
-/* Read the counters of the snapshot file at path. Fails with TALLY_ECORRUPT if
+/* Verify a snapshot file and read its counters. Fails with TALLY_ECORRUPT if
  * it is invalid or belongs to another cluster than s. */
 int store_copy_state(struct store *s, const char *path,
     struct store_state *out) TALLY_MUST_CHECK;
@@ -164,7 +212,7 @@ int store_put(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes value, struct tally_bytes old) TALLY_MUST_CHECK;
 int store_del(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes old) TALLY_MUST_CHECK;
-/* Insert a key that sorts after all others (unhashed databases only). */
+/* Insert a key that sorts after all others, or fail with TALLY_ECORRUPT. */
 int store_append(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes value) TALLY_MUST_CHECK;
 

@@ -75,20 +75,6 @@ static int load_count(struct store_load *l)
 	return err;
 }
 
-static int load_append(struct store_load *l, enum store_db db,
-    struct tally_bytes key, struct tally_bytes value)
-{
-	MDB_val k = store_val(key);
-	MDB_val v = store_val(value);
-	int rc = mdb_put(l->txn->txn, l->txn->env->dbi[db], &k, &v, MDB_APPEND);
-
-	if (rc == MDB_KEYEXIST)
-		return TALLY_ECORRUPT; /* not in ascending order */
-	state_hash_add(&l->txn->state.hash, db, key, value);
-	l->txn->dirty += key.len + value.len;
-	return store_err(rc, "load");
-}
-
 /* Decode an entry, rejecting any that the state machine cannot produce. */
 static int load_decode(
     struct tally_bytes key, struct tally_bytes value, struct entry *e)
@@ -120,7 +106,7 @@ static int load_node(
 
 	err = load_decode(key, value, &e);
 	if (!err)
-		err = load_append(l, STORE_ENTRY, key, value);
+		err = store_append(l->txn, STORE_ENTRY, key, value);
 	if (err)
 		return err;
 	tenant = get_be32(key.p + 1);
@@ -152,7 +138,7 @@ int store_load_put(struct store_load *l, enum store_db db,
 	else if (tally_path_check_tenant(key))
 		err = TALLY_ECORRUPT;
 	else
-		err = load_append(l, db, key, value);
+		err = store_append(l->txn, db, key, value);
 	if (err || store_dirty_bytes(l->txn) < STORE_TXN_SOFT_MAX)
 		return err;
 	err = store_commit(l->txn);

@@ -7,9 +7,44 @@
 
 #include <lmdb.h>
 #include <pthread.h>
+#include <limits.h>
 
 #include "base/list.h"
 #include "store/store.h"
+#include "store/page_reader.h"
+
+#define STORE_COMPACT_DIR "compact"
+
+enum {
+	STORE_CHECKSUM_LEN = 8, /* precedes every value */
+	STORE_META = 255,       /* number of the meta database in checksums */
+};
+
+/* Further corruption codes for store_err, outside the range of LMDB's. */
+enum {
+	STORE_BAD_CHECKSUM = -31000,
+	STORE_BAD_ORDER,
+	STORE_BAD_HASH,
+	STORE_ROLLED_BACK,
+};
+
+extern const char *const store_names[STORE_DB_COUNT];
+
+/* The scrub's cursor, and the totals of the records up to and including it. */
+struct store_scrub {
+	enum store_db db;
+	size_t key_len;
+	uint8_t key[STORE_KEY_MAX];
+	uint64_t sum;
+	struct state_hash hash;
+};
+
+/* Node-local counters that are committed with struct store_state. */
+struct store_integrity {
+	uint64_t commits;
+	uint64_t sum; /* of the checksums in all databases but meta */
+	struct store_scrub scrub;
+};
 
 /* One LMDB environment, referenced by the store (until store_swap replaces it)
  * and by each of its transactions. */
@@ -18,12 +53,15 @@ struct store_env {
 	MDB_env *mdb;
 	MDB_dbi dbi[STORE_DB_COUNT];
 	MDB_dbi meta;
+	_Atomic uint64_t commits; /* as of the last commit by this process */
+	_Atomic bool is_replaced;
 	unsigned refs;    /* protected by store.lock */
 	struct list idle; /* reset transactions; protected by store.lock */
 };
 
 struct store {
 	char *dir;
+	char path[PATH_MAX]; /* of data.mdb */
 	struct store_opts opts;
 	uint8_t cluster_id[STORE_CLUSTER_ID_LEN];
 	pthread_mutex_t lock;
@@ -44,30 +82,66 @@ struct store_txn {
 	size_t dirty;
 	struct store_state state;
 	struct store_state saved; /* at the savepoint */
+	struct store_integrity integrity;
+	struct store_integrity saved_integrity;
 };
 
-struct store_iter {
-	struct store_txn *txn;
-	MDB_cursor *cursor;
+/* A store file as seen by the page reader. */
+struct store_file {
+	struct page_reader reader;
+	struct page_tree meta;
+	struct page_tree trees[STORE_DB_COUNT];
+	uint32_t format; /* 0 if unreadable */
+	bool has_cluster_id;
+	struct store_info info;
+	struct store_integrity integrity; /* zero if unreadable */
 };
 
-/* Open and validate the environment in dir. The caller installs or frees it. */
-int store_env_open(struct store *s, const char *dir, struct store_env **out,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Read the catalog and metadata; see page_reader_open. Also fails with
+ * TALLY_EVERSION. The caller closes f->reader in any case. */
+int store_file_open(
+    struct store_file *f, const char *path, bool use_previous) TALLY_MUST_CHECK;
+/* Read one record of the meta database into a struct store_file. */
+void store_file_on_meta(const struct page_record *record, void *file);
+/* Verify all pages and records, and the state hash. */
+int store_file_verify(struct store_file *f) TALLY_MUST_CHECK;
+
+/* The low half of a checksum covers db, key and the value's length, so a key
+ * can be checked without reading its value. raw includes the checksum. */
+uint64_t store_checksum(
+    unsigned db, struct tally_bytes key, struct tally_bytes value);
+bool store_key_is_valid(
+    unsigned db, struct tally_bytes key, struct tally_bytes raw);
+bool store_record_is_valid(
+    unsigned db, struct tally_bytes key, struct tally_bytes raw);
+/* Compare in LMDB's key order. */
+int store_key_compare(struct tally_bytes a, struct tally_bytes b);
+bool store_scrub_has_passed(
+    const struct store_scrub *s, enum store_db db, struct tally_bytes key);
+
+/* Open or create the environment in dir. The caller installs or frees it. */
+int store_env_open(struct store *s, const char *dir, bool is_new,
+    struct store_env **out) TALLY_MUST_CHECK;
 void store_env_free(struct store_env *e);
 /* Acquire or release a reference to the current environment. */
 struct store_env *store_env_ref(struct store *s);
 void store_env_unref(struct store_env *e);
 /* Remove the files of an interrupted store_swap. */
-void store_swap_clean(const char *dir);
+void store_swap_clean(const char *dir, const char *staging);
+/* Replace the store with dir/data.mdb. TALLY_EIO is fatal. */
+int store_install(struct store *s, const char *dir) TALLY_MUST_CHECK;
 
 /* Translate an LMDB error code, and log it if it is unexpected. */
 int store_err(int mdb, const char *what);
+/* Evaluate an LMDB call with store_is_in_lmdb set, and translate its result. */
+#define STORE_CALL(call, what) (store_is_in_lmdb = true, store_err(call, what))
 int store_meta_get(
     MDB_txn *txn, MDB_dbi meta, const char *key, struct tally_bytes *out);
 int store_meta_put(
     MDB_txn *txn, MDB_dbi meta, const char *key, struct tally_bytes value);
 int store_state_write(struct store_txn *t);
+int store_state_parse(struct tally_bytes raw, struct store_state *state,
+    struct store_integrity *out);
 /* Advance revisions and event positions past any that clients may have seen,
  * and clear the change feed. If parts is not NULL, intermediate commits to that
  * store are allowed; *t is then replaced, or NULL after a failure. */
@@ -90,6 +164,12 @@ static inline MDB_val store_val(struct tally_bytes b)
 static inline struct tally_bytes store_bytes(MDB_val v)
 {
 	return tally_bytes(v.mv_data, v.mv_size);
+}
+
+static inline struct tally_bytes store_payload(struct tally_bytes raw)
+{
+	return tally_bytes(
+	    raw.p + STORE_CHECKSUM_LEN, raw.len - STORE_CHECKSUM_LEN);
 }
 
 static inline bool store_db_hashed(enum store_db db)

@@ -149,11 +149,15 @@ static int jump_events(struct jump *s)
 /* Clear the change feed, so that no watcher resumes across the jump. */
 static int jump_feed(struct store_txn *t)
 {
-	struct store_state *st = store_state(t);
-	int rc = mdb_drop(t->txn, t->env->dbi[STORE_CHANGE], 0);
+	struct tally_bytes key, value;
+	struct store_iter *it = NULL;
+	int err = store_iter_open(t, STORE_CHANGE, &it);
 
-	st->change_count = st->change_bytes = 0;
-	return store_err(rc, "clear the change feed");
+	while (!err && !(err = store_iter_first(it, &key, &value)))
+		err = store_iter_del(it);
+	store_iter_close(it);
+	t->state.change_count = t->state.change_bytes = 0;
+	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
 int store_revision_jump(struct store_txn **t, struct store *parts)

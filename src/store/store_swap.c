@@ -38,7 +38,9 @@ static void *swap_copy_main(void *arg)
 	(void)sigemptyset(&set);
 	(void)sigaddset(&set, SIGPIPE);
 	(void)pthread_sigmask(SIG_BLOCK, &set, NULL);
+	store_is_in_lmdb = true;
 	c->rc = mdb_env_copyfd2(c->mdb, c->fd, c->flags);
+	store_is_in_lmdb = false;
 	(void)close(c->fd);
 	return NULL;
 }
@@ -93,67 +95,24 @@ int store_copy(struct store *s, bool is_compact, store_copy_fn fn, void *arg)
 
 /* --- inspecting a snapshot */
 
-static int swap_read_meta(
-    struct store *s, MDB_txn *txn, struct store_state *out)
+static int swap_inspect(
+    struct store *s, const char *path, bool is_full, struct store_state *out)
 {
-	struct tally_bytes format = {0}, id = {0}, state = {0};
-	MDB_dbi meta;
-	int err = store_err(mdb_dbi_open(txn, "meta", 0, &meta), "meta");
+	struct store_info info;
+	int err = store_verify(path, is_full, &info, NULL);
 
-	if (!err)
-		err = store_meta_get(txn, meta, "format", &format);
-	if (!err)
-		err = store_meta_get(txn, meta, "cluster_id", &id);
-	if (!err)
-		err = store_meta_get(txn, meta, "state", &state);
-	if (err)
+	if (err == TALLY_ENOTFOUND && access(path, F_OK) == 0)
+		return TALLY_ECORRUPT; /* empty */
+	if (!err &&
+	    memcmp(info.cluster_id, s->cluster_id, sizeof(s->cluster_id)) != 0)
 		return TALLY_ECORRUPT;
-	if (format.len != 4 || get_le32(format.p) == 0 ||
-	    !tally_bytes_eq(
-		id, tally_bytes(s->cluster_id, sizeof(s->cluster_id))))
-		return TALLY_ECORRUPT;
-	if (get_le32(format.p) > STORE_FORMAT)
-		return TALLY_EVERSION;
-	return store_state_decode(state, out);
-}
-
-/* Reading a page beyond the end of the file would raise SIGBUS. */
-static int swap_check_size(MDB_env *mdb, const char *path)
-{
-	MDB_envinfo info;
-	struct stat st;
-	MDB_stat ms;
-
-	if (mdb_env_info(mdb, &info) || mdb_env_stat(mdb, &ms) ||
-	    stat(path, &st) < 0)
-		return TALLY_ECORRUPT;
-	return (uint64_t)st.st_size < (info.me_last_pgno + 1) * ms.ms_psize
-		   ? TALLY_ECORRUPT
-		   : 0;
+	*out = info.state;
+	return err;
 }
 
 int store_copy_state(struct store *s, const char *path, struct store_state *out)
 {
-	unsigned flags = MDB_RDONLY | MDB_NOSUBDIR | MDB_NOLOCK | MDB_NOTLS;
-	MDB_env *mdb = NULL;
-	MDB_txn *txn;
-	int err = TALLY_ECORRUPT;
-
-	if (access(path, R_OK) < 0)
-		return tally_err_from_errno(errno);
-	if (mdb_env_create(&mdb))
-		return TALLY_ENOMEM;
-	if (mdb_env_set_maxdbs(mdb, 1) == 0 &&
-	    mdb_env_open(mdb, path, flags, 0) == 0)
-		err = swap_check_size(mdb, path);
-	if (!err && mdb_txn_begin(mdb, NULL, MDB_RDONLY, &txn))
-		err = TALLY_ECORRUPT;
-	if (!err) {
-		err = swap_read_meta(s, txn, out);
-		mdb_txn_abort(txn);
-	}
-	mdb_env_close(mdb);
-	return err;
+	return swap_inspect(s, path, true, out);
 }
 
 /* --- installing a snapshot */
@@ -167,15 +126,14 @@ static char *swap_path(const char *dir, const char *name)
 	return p;
 }
 
-void store_swap_clean(const char *dir)
+void store_swap_clean(const char *dir, const char *staging)
 {
-	char *data = swap_path(dir, STORE_NEW_DIR "/data.mdb");
-	char *lock = swap_path(dir, STORE_NEW_DIR "/lock.mdb");
+	char path[PATH_MAX];
 
-	(void)unlink(data);
-	(void)unlink(lock);
-	free(data);
-	free(lock);
+	(void)snprintf(path, sizeof(path), "%s/%s/data.mdb", dir, staging);
+	(void)unlink(path);
+	(void)snprintf(path, sizeof(path), "%s/%s/lock.mdb", dir, staging);
+	(void)unlink(path);
 }
 
 static int swap_rename(struct store *s, const char *dir, const char *name)
@@ -224,33 +182,40 @@ static void swap_publish(struct store *s, struct store_env *e)
 	store_env_unref(old);
 }
 
+int store_install(struct store *s, const char *dir)
+{
+	struct store_env *e;
+	int err = store_env_open(s, dir, false, &e);
+
+	if (err) /* not fatal, e.g. EMFILE */
+		return err == TALLY_EIO ? TALLY_EAGAIN : err;
+	s->env->is_replaced = true;
+	err = swap_files(s, dir);
+	if (err) {
+		s->env->is_replaced = false;
+		store_env_free(e);
+		return err;
+	}
+	swap_publish(s, e);
+	return 0;
+}
+
 int store_swap(struct store *s, uint64_t index, struct tally_errmsg *msg)
 {
 	char *dir = swap_path(s->dir, STORE_NEW_DIR);
 	char *file = swap_path(dir, "data.mdb");
-	struct store_env *e = NULL;
 	struct store_state st;
-	int err;
+	int err = swap_inspect(s, file, false, &st);
 
-	if (msg)
-		msg->text[0] = '\0';
-	err = store_copy_state(s, file, &st);
-	if (!err && st.applied_index <= index)
-		err = TALLY_ESTALE;
+	if (err == TALLY_EIO)
+		err = TALLY_EAGAIN;
 	if (!err)
-		err = store_env_open(s, dir, &e, msg);
-	if (err == TALLY_EIO) /* not fatal, e.g. EMFILE */
-		err = TALLY_ECORRUPT;
-	if (!err)
-		err = swap_files(s, dir);
-	if (!err)
-		swap_publish(s, e);
-	else if (e)
-		store_env_free(e);
-	if (err && err != TALLY_EIO)
-		store_swap_clean(s->dir);
-	if (err && msg && !msg->text[0])
+		err = st.applied_index <= index ? TALLY_ESTALE
+						: store_install(s, dir);
+	if (err) {
+		store_swap_clean(s->dir, STORE_NEW_DIR);
 		(void)tally_fail(msg, err, "%s: %s", file, tally_err_text(err));
+	}
 	free(dir);
 	free(file);
 	return err;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Transactions, record access and cursors. */
+/* Transactions and savepoints. */
 #include <config.h>
 
 #include "store/store_priv.h"
@@ -9,32 +9,36 @@
 
 #include "base/mem.h"
 
-/* Estimated page overhead of modifying one record, in bytes. */
-enum { TXN_DIRTY_PER_CHANGE = 256 };
-
-static int txn_load_state(struct store_txn *t)
+/* commits is the environment's count from before the transaction began. */
+static int txn_load_state(struct store_txn *t, uint64_t commits)
 {
 	struct tally_bytes raw;
 	int err = store_meta_get(t->txn, t->env->meta, "state", &raw);
 
-	if (err)
-		return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
-	return store_state_decode(raw, &t->state);
+	if (err && err != TALLY_ENOTFOUND)
+		return err;
+	if (err || store_state_parse(raw, &t->state, &t->integrity))
+		return store_err(MDB_CORRUPTED, "state");
+	return t->integrity.commits < commits
+		   ? store_err(STORE_ROLLED_BACK, "state")
+		   : 0;
 }
 
 static int txn_begin(struct store *s, bool is_write, struct store_txn **out)
 {
 	struct store_txn *t = tally_new(struct store_txn);
 	unsigned flags = is_write ? 0 : MDB_RDONLY;
+	uint64_t commits;
 	int err;
 
 	t->store = s;
 	t->is_write = is_write;
 	t->env = store_env_ref(s);
-	err = store_err(
+	commits = t->env->commits;
+	err = STORE_CALL(
 	    mdb_txn_begin(t->env->mdb, NULL, flags, &t->txn), "begin");
 	if (!err)
-		err = txn_load_state(t);
+		err = txn_load_state(t, commits);
 	if (err) {
 		store_abort(t);
 		return err;
@@ -75,7 +79,9 @@ int store_commit(struct store_txn *t)
 		store_abort(t);
 		return err;
 	}
-	err = store_err(txn_commit_mdb(t->txn), "commit");
+	err = STORE_CALL(txn_commit_mdb(t->txn), "commit");
+	if (!err)
+		t->env->commits = t->integrity.commits;
 	store_env_unref(t->env);
 	free(t);
 	return err;
@@ -142,7 +148,7 @@ void store_reset(struct store_txn *t)
 int store_renew(struct store_txn *t)
 {
 	struct store *s = t->store;
-	int rc;
+	uint64_t commits;
 	int err;
 
 	pthread_mutex_lock(&s->lock);
@@ -154,17 +160,15 @@ int store_renew(struct store_txn *t)
 		t->env->refs++;
 	}
 	pthread_mutex_unlock(&s->lock);
-	rc = t->txn ? mdb_txn_renew(t->txn)
-		    : mdb_txn_begin(t->env->mdb, NULL, MDB_RDONLY, &t->txn);
-	err = store_err(rc, "renew");
+	commits = t->env->commits;
+	err = STORE_CALL(
+	    t->txn ? mdb_txn_renew(t->txn)
+		   : mdb_txn_begin(t->env->mdb, NULL, MDB_RDONLY, &t->txn),
+	    "renew");
 	if (!err)
-		err = txn_load_state(t);
-	if (!err)
-		return 0;
-	if (rc)
+		err = txn_load_state(t, commits);
+	if (err)
 		txn_leave(t);
-	else
-		store_reset(t);
 	return err;
 }
 
@@ -174,7 +178,7 @@ int store_savepoint(struct store_txn *t)
 	int err;
 
 	tally_assert(t->is_write && !t->parent);
-	err = store_err(
+	err = STORE_CALL(
 	    mdb_txn_begin(t->env->mdb, t->txn, 0, &child), "savepoint");
 	if (err) {
 		t->err = err;
@@ -183,6 +187,7 @@ int store_savepoint(struct store_txn *t)
 	t->parent = t->txn;
 	t->txn = child;
 	t->saved = t->state;
+	t->saved_integrity = t->integrity;
 	return 0;
 }
 
@@ -191,7 +196,7 @@ int store_release(struct store_txn *t)
 	int err;
 
 	tally_assert(t->parent);
-	err = store_err(mdb_txn_commit(t->txn), "release");
+	err = STORE_CALL(mdb_txn_commit(t->txn), "release");
 	t->txn = t->parent;
 	t->parent = NULL;
 	if (err)
@@ -206,6 +211,7 @@ void store_rollback(struct store_txn *t)
 	t->txn = t->parent;
 	t->parent = NULL;
 	t->state = t->saved;
+	t->integrity = t->saved_integrity;
 }
 
 struct store_state *store_state(struct store_txn *t)
@@ -216,139 +222,4 @@ struct store_state *store_state(struct store_txn *t)
 size_t store_dirty_bytes(const struct store_txn *t)
 {
 	return t->dirty;
-}
-
-/* Record a storage error, which dooms the transaction. */
-static int txn_fail(struct store_txn *t, int err)
-{
-	if (err && err != TALLY_ENOTFOUND && !t->err)
-		t->err = err;
-	return err;
-}
-
-int store_get(struct store_txn *t, enum store_db db, struct tally_bytes key,
-    struct tally_bytes *out)
-{
-	MDB_val k = store_val(key);
-	MDB_val v;
-	int rc = mdb_get(t->txn, t->env->dbi[db], &k, &v);
-
-	if (rc == 0)
-		*out = store_bytes(v);
-	return txn_fail(t, store_err(rc, "get"));
-}
-
-int store_put(struct store_txn *t, enum store_db db, struct tally_bytes key,
-    struct tally_bytes value, struct tally_bytes old)
-{
-	MDB_val k = store_val(key);
-	MDB_val v = store_val(value);
-
-	if (store_db_hashed(db)) {
-		if (old.p)
-			state_hash_sub(&t->state.hash, db, key, old);
-		state_hash_add(&t->state.hash, db, key, value);
-	}
-	t->dirty += key.len + value.len + TXN_DIRTY_PER_CHANGE;
-	return txn_fail(
-	    t, store_err(mdb_put(t->txn, t->env->dbi[db], &k, &v, 0), "put"));
-}
-
-int store_del(struct store_txn *t, enum store_db db, struct tally_bytes key,
-    struct tally_bytes old)
-{
-	MDB_val k = store_val(key);
-
-	if (store_db_hashed(db))
-		state_hash_sub(&t->state.hash, db, key, old);
-	t->dirty += key.len + TXN_DIRTY_PER_CHANGE;
-	return txn_fail(
-	    t, store_err(mdb_del(t->txn, t->env->dbi[db], &k, NULL), "del"));
-}
-
-int store_append(struct store_txn *t, enum store_db db, struct tally_bytes key,
-    struct tally_bytes value)
-{
-	MDB_val k = store_val(key);
-	MDB_val v = store_val(value);
-	int rc = mdb_put(t->txn, t->env->dbi[db], &k, &v, MDB_APPEND);
-
-	tally_assert(!store_db_hashed(db));
-	t->dirty += key.len + value.len + TXN_DIRTY_PER_CHANGE;
-	return txn_fail(t, store_err(rc, "append"));
-}
-
-int store_iter_open(
-    struct store_txn *t, enum store_db db, struct store_iter **out)
-{
-	struct store_iter *it = tally_new(struct store_iter);
-	int rc = mdb_cursor_open(t->txn, t->env->dbi[db], &it->cursor);
-
-	if (rc) {
-		free(it);
-		return txn_fail(t, store_err(rc, "cursor"));
-	}
-	it->txn = t;
-	*out = it;
-	return 0;
-}
-
-void store_iter_close(struct store_iter *it)
-{
-	if (!it)
-		return;
-	mdb_cursor_close(it->cursor);
-	free(it);
-}
-
-static int txn_cursor(struct store_iter *it, MDB_val *k, MDB_cursor_op op,
-    struct tally_bytes *out_key, struct tally_bytes *out_value)
-{
-	MDB_val v;
-	int rc = mdb_cursor_get(it->cursor, k, &v, op);
-
-	if (rc == 0) {
-		*out_key = store_bytes(*k);
-		*out_value = store_bytes(v);
-	}
-	return txn_fail(it->txn, store_err(rc, "cursor"));
-}
-
-int store_iter_seek(struct store_iter *it, struct tally_bytes key,
-    struct tally_bytes *out_key, struct tally_bytes *out_value)
-{
-	MDB_val k = store_val(key);
-
-	return txn_cursor(it, &k, MDB_SET_RANGE, out_key, out_value);
-}
-
-int store_iter_first(struct store_iter *it, struct tally_bytes *out_key,
-    struct tally_bytes *out_value)
-{
-	MDB_val k;
-
-	return txn_cursor(it, &k, MDB_FIRST, out_key, out_value);
-}
-
-int store_iter_next(struct store_iter *it, struct tally_bytes *out_key,
-    struct tally_bytes *out_value)
-{
-	MDB_val k;
-
-	return txn_cursor(it, &k, MDB_NEXT, out_key, out_value);
-}
-
-int store_iter_prev(struct store_iter *it, struct tally_bytes *out_key,
-    struct tally_bytes *out_value)
-{
-	MDB_val k;
-
-	return txn_cursor(it, &k, MDB_PREV, out_key, out_value);
-}
-
-int store_iter_del(struct store_iter *it)
-{
-	it->txn->dirty += TXN_DIRTY_PER_CHANGE;
-	return txn_fail(
-	    it->txn, store_err(mdb_cursor_del(it->cursor, 0), "delete"));
 }

@@ -122,10 +122,10 @@ newer_format() {
 import sys
 p = sys.argv[1]
 b = open(p, "rb").read()
-old = b"format" + (1).to_bytes(4, "little")
+old = b"format" + bytes([2, 0, 0, 0, 255 - 2])
 if old not in b:
     sys.exit("no format in " + p)
-open(p, "wb").write(b.replace(old, b"format" + (9).to_bytes(4, "little")))
+open(p, "wb").write(b.replace(old, b"format" + bytes([9, 0, 0, 0, 255 - 9])))
 EOF
 }
 
@@ -142,9 +142,11 @@ test_damage() {
 	stop_daemon
 	with_damage node.json 'node.json was written by a newer tallyd' \
 		write_json '{"format":2,"node_id":"1"}'
+	with_damage state/data.mdb 'format 1 is older .* backup .*tally restore' \
+		cp "$top_srcdir/tests/data/store-1.mdb"
 	with_damage state/data.mdb 'cannot open the store .*data.mdb: .*newer' \
 		newer_format
-	with_damage state/data.mdb 'cannot open the store .*data.mdb: ' \
+	with_damage state/data.mdb 'the store .*data.mdb is corrupt: ' \
 		flip_start
 	first=$(basename "$(find "$work/one/data/raft" -name '0*' | sort |
 		head -n 1)")

@@ -160,7 +160,6 @@ START_TEST(a_state_block_is_as_documented)
 	    .idem_count = 0x8182838485868788,
 	    .idem_bytes = 0x9192939495969798,
 	    .next_tenant = 0xa1a2a3a4,
-	    .gen = 0xb1b2b3b4,
 	    .hash = {{1, 2, 3, 0xc1c2c3c4c5c6c7c8}}};
 	uint8_t raw[STORE_STATE_LEN], again[STORE_STATE_LEN];
 	struct store_state d;
@@ -389,10 +388,10 @@ START_TEST(the_first_failure_sticks)
 	put(t, STORE_CHANGE, "b", "1");
 	ck_assert_int_eq(store_append(t, STORE_CHANGE, tally_bytes_str("a"),
 			     tally_bytes_str("0")),
-	    TALLY_EIO);
+	    TALLY_ECORRUPT);
 	ck_assert_int_eq(
 	    store_get(t, STORE_CHANGE, tally_bytes_str("b"), &v), 0);
-	ck_assert_int_eq(store_commit(t), TALLY_EIO);
+	ck_assert_int_eq(store_commit(t), TALLY_ECORRUPT);
 	t = begin_read();
 	ck_assert(!has(t, STORE_CHANGE, "b", "1"));
 	store_abort(t);
@@ -408,9 +407,9 @@ START_TEST(a_failure_within_a_savepoint_sticks)
 	put(t, STORE_CHANGE, "b", "1");
 	ck_assert_int_eq(store_append(t, STORE_CHANGE, tally_bytes_str("a"),
 			     tally_bytes_str("0")),
-	    TALLY_EIO);
+	    TALLY_ECORRUPT);
 	store_rollback(t);
-	ck_assert_int_eq(store_commit(t), TALLY_EIO);
+	ck_assert_int_eq(store_commit(t), TALLY_ECORRUPT);
 }
 END_TEST
 
@@ -515,8 +514,10 @@ static void write_meta(const char *key, const void *p, size_t len)
 
 START_TEST(a_newer_format_is_refused_by_name)
 {
-	static const uint8_t newer[] = {STORE_FORMAT + 1, 0, 0, 0};
-	static const uint8_t now[] = {STORE_FORMAT, 0, 0, 0};
+	static const uint8_t newer[] = {
+	    STORE_FORMAT + 1, 0, 0, 0, 254 - STORE_FORMAT, 255, 255, 255};
+	static const uint8_t now[] = {
+	    STORE_FORMAT, 0, 0, 0, 255 - STORE_FORMAT, 255, 255, 255};
 	struct tally_errmsg msg;
 
 	write_meta("format", newer, sizeof(newer));
@@ -530,10 +531,10 @@ END_TEST
 
 START_TEST(a_damaged_meta_record_is_refused)
 {
-	static const uint8_t now[] = {STORE_FORMAT, 0, 0, 0};
+	static const uint8_t now[] = {
+	    STORE_FORMAT, 0, 0, 0, 255 - STORE_FORMAT, 255, 255, 255};
 	static const uint8_t zero[STORE_STATE_LEN];
 	struct tally_errmsg msg;
-	struct store_txn *t;
 
 	write_meta("format", zero, sizeof(now));
 	ck_assert_int_eq(try_open(64 << 20, &msg), TALLY_ECORRUPT);
@@ -543,15 +544,13 @@ START_TEST(a_damaged_meta_record_is_refused)
 	write_meta("cluster_id", zero, 15);
 	ck_assert_int_eq(try_open(64 << 20, &msg), TALLY_ECORRUPT);
 	ck_assert_ptr_nonnull(strstr(msg.text, dir));
-	ck_assert_ptr_nonnull(strstr(msg.text, tally_err_text(TALLY_ECORRUPT)));
-	write_meta("cluster_id", zero, 16);
+	ck_assert_ptr_nonnull(strstr(msg.text, "is corrupt"));
+	on_close();
+	on_open();
 	write_meta("state", zero, STORE_STATE_LEN - 1);
-	ck_assert_int_eq(try_open(64 << 20, &msg), 0);
-	ck_assert_int_eq(store_begin_read(s, &t), TALLY_ECORRUPT);
-	ck_assert_int_eq(store_begin_write(s, &t), TALLY_ECORRUPT);
+	ck_assert_int_eq(try_open(64 << 20, &msg), TALLY_ECORRUPT);
 	write_meta("state", NULL, 0);
-	ck_assert_int_eq(try_open(64 << 20, &msg), 0);
-	ck_assert_int_eq(store_begin_read(s, &t), TALLY_ECORRUPT);
+	ck_assert_int_eq(try_open(64 << 20, &msg), TALLY_ECORRUPT);
 }
 END_TEST
 

@@ -353,7 +353,7 @@ END_TEST
 
 /* --- golden file */
 
-static const char old_store[] = TEST_DATA "/store-1.mdb";
+static const char old_store[] = TEST_DATA "/store-2.mdb";
 
 /* With TALLY_GOLDEN=write: make the file that later programs must open. */
 static void write_old_store(void)
@@ -411,7 +411,7 @@ START_TEST(golden_store_is_usable)
 	ck_assert_uint_eq(old.entries, fresh.entries);
 	ck_assert(state_hash_eq(&old.hash, &fresh.hash));
 	ck_assert(tfsm_has(&f, "a/b/c", "value"));
-	ck_assert_str_eq(tfsm_changes(&f, 6), "attr a-b;attr ;");
+	ck_assert_str_eq(tfsm_changes(&f, 6), "attr a-b;attr ;attr ;");
 	ck_assert_int_eq(tfsm_set(&f, "a/b/c", "new"), 0);
 	tfsm_audit(&f);
 }

@@ -1,0 +1,143 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Compaction: replacing the store file with a copy that has no free pages. */
+#include <config.h>
+
+#include "store/store_priv.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <poll.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+enum {
+	COMPACT_SLACK_BYTES = 256 << 10,
+	COMPACT_READER_POLLS = 200,
+	COMPACT_POLL_MS = 10,
+};
+
+static bool has_space(const struct store *s, uint64_t bytes)
+{
+	struct statvfs v;
+
+	return statvfs(s->dir, &v) < 0 ||
+	       (uint64_t)v.f_bavail * v.f_frsize >= bytes + COMPACT_SLACK_BYTES;
+}
+
+/* Fail for a line of LMDB's reader table that shows an old snapshot. */
+static int on_reader(const char *line, void *arg)
+{
+	const MDB_envinfo *info = arg;
+	size_t commit;
+
+	return sscanf(line, "%*d %*x %zu", &commit) == 1 &&
+		       commit < info->me_last_txnid
+		   ? -1
+		   : 0;
+}
+
+static int await_old_readers(struct store *s)
+{
+	MDB_envinfo info;
+	int err = STORE_CALL(mdb_env_info(s->env->mdb, &info), "info");
+
+	for (int i = 0;
+	     !err && mdb_reader_list(s->env->mdb, on_reader, &info) < 0; i++) {
+		if (i == COMPACT_READER_POLLS)
+			return TALLY_EBUSY;
+		(void)poll(NULL, 0, COMPACT_POLL_MS);
+	}
+	return err;
+}
+
+/* Make space for the copy by deallocating the free pages of the original. This
+ * is safe once the last commit is durable, no reader sees an earlier one, and
+ * the free list is verified. */
+static int punch_free_pages(struct store *s)
+{
+	struct store_file f;
+	const struct page_reader *r = &f.reader;
+	int fd = -1, err = store_file_open(&f, s->path, false);
+
+	if (!err)
+		err = store_file_verify(&f);
+	if (!err)
+		err = await_old_readers(s);
+	(void)mdb_env_get_fd(s->env->mdb, &fd);
+	for (size_t first = 0, end; !err && first < r->file_pages;
+	     first = end + 1) {
+		for (end = first;
+		     end < r->file_pages && r->use[end] == PAGE_FREE;)
+			end++;
+		if (end > first &&
+		    fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
+			(off_t)(first * r->page_size),
+			(off_t)((end - first) * r->page_size)) < 0)
+			break;
+	}
+	page_reader_close(&f.reader);
+	return err;
+}
+
+static int on_bytes(const void *p, size_t len, void *file)
+{
+	return fwrite(p, 1, len, file) == len ? 0 : tally_err_from_errno(errno);
+}
+
+int store_save(struct store *s, const char *path)
+{
+	int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+	FILE *file = fd < 0 ? NULL : fdopen(fd, "w");
+	struct store_info info;
+	int err = file ? store_copy(s, true, on_bytes, file)
+		       : tally_err_from_errno(errno);
+
+	if (!err && (fflush(file) || fsync(fd) < 0))
+		err = tally_err_from_errno(errno);
+	if (file)
+		(void)fclose(file);
+	else if (fd >= 0)
+		(void)close(fd);
+	if (!err)
+		err = store_verify(path, true, &info, NULL);
+	if (err)
+		(void)unlink(path);
+	return err;
+}
+
+int store_compact(struct store *s)
+{
+	char dir[PATH_MAX], path[PATH_MAX];
+	struct store_txn *t;
+	uint64_t live;
+	int err = store_sync(s);
+
+	if (!err)
+		err = store_begin_read(s, &t);
+	if (err)
+		return err;
+	live = store_live_bytes(t);
+	store_abort(t);
+	if (!has_space(s, live))
+		err = punch_free_pages(s);
+	if (!err && !has_space(s, live))
+		err = TALLY_EFULL;
+	(void)snprintf(dir, sizeof(dir), "%s/" STORE_COMPACT_DIR, s->dir);
+	(void)snprintf(
+	    path, sizeof(path), "%s/" STORE_COMPACT_DIR "/data.mdb", s->dir);
+	if (!err && mkdir(dir, 0700) < 0 && errno != EEXIST)
+		err = tally_err_from_errno(errno);
+	if (!err)
+		err = store_save(s, path);
+	if (err == TALLY_ECORRUPT)
+		store_report_corruption(
+		    "verification failed during compaction");
+	if (err)
+		return err == TALLY_EIO ? TALLY_EAGAIN : err;
+	err = store_install(s, dir);
+	store_swap_clean(s->dir, STORE_COMPACT_DIR);
+	return err;
+}

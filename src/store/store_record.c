@@ -1,0 +1,350 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Checksummed record access and cursors.
+ *
+ * A checksum alone cannot prove that a key is absent, because a corrupt key
+ * misdirects the search. Every miss is therefore confirmed by two intact
+ * neighbours that enclose the key. */
+#include <config.h>
+
+#include "store/store_priv.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <xxhash.h>
+
+#include "base/mem.h"
+
+/* Estimated page overhead of modifying one record, in bytes. */
+enum { RECORD_DIRTY_BYTES = 256 };
+
+struct store_iter {
+	struct store_txn *txn;
+	MDB_cursor *cursor;
+	enum store_db db;
+	struct tally_bytes key; /* current key; tracked for readers only */
+};
+
+/* --- checksums */
+
+static uint64_t key_hash(unsigned db, struct tally_bytes key, size_t value_len)
+{
+	return XXH3_64bits_withSeed(
+	    key.p, key.len, (uint64_t)value_len << 8 | db);
+}
+
+uint64_t store_checksum(
+    unsigned db, struct tally_bytes key, struct tally_bytes value)
+{
+	return key_hash(db, key, value.len) ^ XXH3_64bits(value.p, value.len)
+						  << 32;
+}
+
+bool store_key_is_valid(
+    unsigned db, struct tally_bytes key, struct tally_bytes raw)
+{
+	return key.len <= STORE_KEY_MAX && raw.len >= STORE_CHECKSUM_LEN &&
+	       get_le32(raw.p) ==
+		   (uint32_t)key_hash(db, key, raw.len - STORE_CHECKSUM_LEN);
+}
+
+bool store_record_is_valid(
+    unsigned db, struct tally_bytes key, struct tally_bytes raw)
+{
+	/* The key check covers the length, so it must come first. */
+	return store_key_is_valid(db, key, raw) &&
+	       get_le64(raw.p) == store_checksum(db, key, store_payload(raw));
+}
+
+int store_key_compare(struct tally_bytes a, struct tally_bytes b)
+{
+	size_t len = a.len < b.len ? a.len : b.len;
+	int order = len ? memcmp(a.p, b.p, len) : 0;
+
+	return order ? order : (a.len > b.len) - (a.len < b.len);
+}
+
+/* --- verified LMDB operations; these return LMDB codes */
+
+static int raw_get(MDB_txn *txn, MDB_dbi dbi, unsigned db,
+    struct tally_bytes key, struct tally_bytes *out)
+{
+	MDB_val k = store_val(key), v;
+	int rc = mdb_get(txn, dbi, &k, &v);
+
+	if (rc)
+		return rc;
+	if (!store_record_is_valid(db, key, store_bytes(v)))
+		return STORE_BAD_CHECKSUM;
+	*out = store_payload(store_bytes(v));
+	return 0;
+}
+
+static int raw_put(MDB_txn *txn, MDB_dbi dbi, struct tally_bytes key,
+    struct tally_bytes value, uint64_t checksum, unsigned flags)
+{
+	MDB_val k = store_val(key);
+	MDB_val v = {.mv_size = STORE_CHECKSUM_LEN + value.len};
+	int rc = mdb_put(txn, dbi, &k, &v, flags | MDB_RESERVE);
+
+	if (rc)
+		return rc;
+	if (value.len)
+		memmove((uint8_t *)v.mv_data + STORE_CHECKSUM_LEN, value.p,
+		    value.len);
+	put_le64(v.mv_data, checksum);
+	return 0;
+}
+
+/* Move the cursor and check that it finds either nothing or an intact key
+ * that sorts before (side -1) or after (side 1) key. */
+static int raw_neighbour(MDB_cursor *cursor, unsigned db,
+    struct tally_bytes key, MDB_cursor_op op, int side)
+{
+	MDB_val k = store_val(key), v;
+	int rc = mdb_cursor_get(cursor, &k, &v, op);
+
+	if (rc)
+		return rc;
+	if (!store_key_is_valid(db, store_bytes(k), store_bytes(v)))
+		return STORE_BAD_CHECKSUM;
+	return side * store_key_compare(store_bytes(k), key) > 0
+		   ? 0
+		   : STORE_BAD_ORDER;
+}
+
+/* Return MDB_NOTFOUND if the absence of key is confirmed. */
+static int raw_confirm_miss(
+    struct store_txn *t, enum store_db db, struct tally_bytes key)
+{
+	MDB_cursor *cursor;
+	int rc = mdb_cursor_open(t->txn, t->env->dbi[db], &cursor);
+
+	if (rc)
+		return rc;
+	rc = raw_neighbour(cursor, db, key, MDB_SET_RANGE, 1);
+	if (rc == 0 || rc == MDB_NOTFOUND)
+		rc = raw_neighbour(
+		    cursor, db, key, rc ? MDB_LAST : MDB_PREV, -1);
+	mdb_cursor_close(cursor);
+	return rc ? rc : MDB_NOTFOUND;
+}
+
+static int raw_move(struct store_iter *it, MDB_val k, MDB_cursor_op op,
+    struct tally_bytes *out_key, struct tally_bytes *out_value)
+{
+	struct tally_bytes previous = it->key;
+	MDB_val v;
+	int rc = mdb_cursor_get(it->cursor, &k, &v, op);
+
+	it->key.len = 0;
+	if (rc)
+		return rc;
+	if (!store_record_is_valid(it->db, store_bytes(k), store_bytes(v)))
+		return STORE_BAD_CHECKSUM;
+	if (op == MDB_NEXT && store_key_compare(previous, store_bytes(k)) >= 0)
+		return STORE_BAD_ORDER;
+	*out_key = store_bytes(k);
+	*out_value = store_payload(store_bytes(v));
+	if (!it->txn->is_write)
+		it->key = *out_key;
+	return 0;
+}
+
+/* --- metadata */
+
+int store_meta_get(
+    MDB_txn *txn, MDB_dbi meta, const char *key, struct tally_bytes *out)
+{
+	return STORE_CALL(
+	    raw_get(txn, meta, STORE_META, tally_bytes_str(key), out), key);
+}
+
+int store_meta_put(
+    MDB_txn *txn, MDB_dbi meta, const char *key, struct tally_bytes value)
+{
+	struct tally_bytes k = tally_bytes_str(key);
+
+	return STORE_CALL(raw_put(txn, meta, k, value,
+			      store_checksum(STORE_META, k, value), 0),
+	    key);
+}
+
+/* --- records */
+
+/* Record a storage error, which dooms the transaction. */
+static int record_fail(struct store_txn *t, int err)
+{
+	if (err && err != TALLY_ENOTFOUND && !t->err)
+		t->err = err;
+	return err;
+}
+
+/* Add a record (sign 1) to the running totals, or remove it (sign -1). */
+static void record_account(struct store_txn *t, enum store_db db,
+    struct tally_bytes key, struct tally_bytes value, uint64_t checksum,
+    int sign)
+{
+	struct store_integrity *in = &t->integrity;
+	struct state_hash delta = {{0}};
+
+	if (store_db_hashed(db))
+		(sign > 0 ? state_hash_add : state_hash_sub)(
+		    &delta, db, key, value);
+	if (sign < 0)
+		checksum = -checksum;
+	state_hash_merge(&t->state.hash, &delta);
+	in->sum += checksum;
+	if (store_scrub_has_passed(&in->scrub, db, key)) {
+		state_hash_merge(&in->scrub.hash, &delta);
+		in->scrub.sum += checksum;
+	}
+}
+
+static int record_write(struct store_txn *t, enum store_db db,
+    struct tally_bytes key, struct tally_bytes value, unsigned flags)
+{
+	uint64_t checksum = store_checksum(db, key, value);
+
+	record_account(t, db, key, value, checksum, 1);
+	t->dirty += key.len + value.len + RECORD_DIRTY_BYTES;
+	return record_fail(t, STORE_CALL(raw_put(t->txn, t->env->dbi[db], key,
+					     value, checksum, flags),
+				  "put"));
+}
+
+int store_get(struct store_txn *t, enum store_db db, struct tally_bytes key,
+    struct tally_bytes *out)
+{
+	int err =
+	    STORE_CALL(raw_get(t->txn, t->env->dbi[db], db, key, out), "get");
+
+	if (err == TALLY_ENOTFOUND)
+		err = STORE_CALL(raw_confirm_miss(t, db, key), "get");
+	return record_fail(t, err);
+}
+
+int store_put(struct store_txn *t, enum store_db db, struct tally_bytes key,
+    struct tally_bytes value, struct tally_bytes old)
+{
+	int err = 0;
+
+	if (!store_db_hashed(db))
+		err = STORE_CALL(
+		    raw_get(t->txn, t->env->dbi[db], db, key, &old), "put");
+	if (err && err != TALLY_ENOTFOUND)
+		return record_fail(t, err);
+	if (!err && old.p)
+		record_account(
+		    t, db, key, old, store_checksum(db, key, old), -1);
+	return record_write(t, db, key, value, 0);
+}
+
+int store_del(struct store_txn *t, enum store_db db, struct tally_bytes key,
+    struct tally_bytes old)
+{
+	MDB_val k = store_val(key);
+	int err = store_db_hashed(db) ? 0 : store_get(t, db, key, &old);
+
+	if (err)
+		return err;
+	record_account(t, db, key, old, store_checksum(db, key, old), -1);
+	t->dirty += key.len + RECORD_DIRTY_BYTES;
+	return record_fail(t,
+	    STORE_CALL(mdb_del(t->txn, t->env->dbi[db], &k, NULL), "delete"));
+}
+
+int store_append(struct store_txn *t, enum store_db db, struct tally_bytes key,
+    struct tally_bytes value)
+{
+	int err = record_write(t, db, key, value, MDB_APPEND);
+
+	/* Either the caller's order or the last stored key is wrong. */
+	if (err == TALLY_EEXIST) {
+		(void)!store_get(t, db, key, &value);
+		err = t->err = TALLY_ECORRUPT;
+	}
+	return err;
+}
+
+/* --- cursors */
+
+int store_iter_open(
+    struct store_txn *t, enum store_db db, struct store_iter **out)
+{
+	MDB_cursor *cursor;
+	int err = STORE_CALL(
+	    mdb_cursor_open(t->txn, t->env->dbi[db], &cursor), "cursor");
+
+	if (err)
+		return record_fail(t, err);
+	*out = tally_new(struct store_iter);
+	**out = (struct store_iter){.txn = t, .cursor = cursor, .db = db};
+	return 0;
+}
+
+void store_iter_close(struct store_iter *it)
+{
+	if (!it)
+		return;
+	mdb_cursor_close(it->cursor);
+	free(it);
+}
+
+static int iter_move(struct store_iter *it, MDB_cursor_op op,
+    struct tally_bytes *out_key, struct tally_bytes *out_value)
+{
+	MDB_val none = {0};
+
+	return record_fail(it->txn,
+	    STORE_CALL(raw_move(it, none, op, out_key, out_value), "cursor"));
+}
+
+int store_iter_seek(struct store_iter *it, struct tally_bytes key,
+    struct tally_bytes *out_key, struct tally_bytes *out_value)
+{
+	int err = STORE_CALL(
+	    raw_move(it, store_val(key), MDB_SET_RANGE, out_key, out_value),
+	    "seek");
+
+	if (err == TALLY_ENOTFOUND ||
+	    (!err && !tally_bytes_eq(key, *out_key))) {
+		int miss =
+		    STORE_CALL(raw_confirm_miss(it->txn, it->db, key), "seek");
+
+		if (miss != TALLY_ENOTFOUND)
+			err = miss;
+	}
+	return record_fail(it->txn, err);
+}
+
+int store_iter_first(struct store_iter *it, struct tally_bytes *out_key,
+    struct tally_bytes *out_value)
+{
+	return iter_move(it, MDB_FIRST, out_key, out_value);
+}
+
+int store_iter_next(struct store_iter *it, struct tally_bytes *out_key,
+    struct tally_bytes *out_value)
+{
+	return iter_move(it, MDB_NEXT, out_key, out_value);
+}
+
+int store_iter_prev(struct store_iter *it, struct tally_bytes *out_key,
+    struct tally_bytes *out_value)
+{
+	return iter_move(it, MDB_PREV, out_key, out_value);
+}
+
+int store_iter_del(struct store_iter *it)
+{
+	struct tally_bytes key = {0}, value = {0};
+	int err = iter_move(it, MDB_GET_CURRENT, &key, &value);
+
+	if (err)
+		return err;
+	record_account(it->txn, it->db, key, value,
+	    store_checksum(it->db, key, value), -1);
+	it->txn->dirty += RECORD_DIRTY_BYTES;
+	return record_fail(
+	    it->txn, STORE_CALL(mdb_cursor_del(it->cursor, 0), "delete"));
+}

@@ -1,0 +1,164 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Verification of a store file without mapping it. */
+#include <config.h>
+
+#include "store/store_priv.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+/* Recomputed totals. */
+struct totals {
+	struct page_reader *reader;
+	enum store_db db;
+	struct state_hash hash;
+	uint64_t sum;
+};
+
+static bool key_is(const struct page_record *record, const char *name)
+{
+	return tally_bytes_eq(record->key, tally_bytes_str(name));
+}
+
+static void on_catalog(const struct page_record *record, void *arg)
+{
+	struct store_file *f = arg;
+	struct page_tree *tree = key_is(record, "meta") ? &f->meta : NULL;
+
+	for (int db = 0; db < STORE_DB_COUNT; db++)
+		if (key_is(record, store_names[db]))
+			tree = &f->trees[db];
+	if (tree && record->value.len == sizeof(*tree))
+		memcpy(tree, record->value.p, sizeof(*tree));
+	else
+		page_reader_defect(
+		    &f->reader, record->offset, "unknown database");
+}
+
+/* The number is followed by its complement, so that a bit error is not taken
+ * for another format. Format 1 had no complement. Returns 0 if invalid. */
+static uint32_t decode_format(struct tally_bytes raw)
+{
+	if (raw.len == 4 && get_le32(raw.p) == 1)
+		return 1;
+	return raw.len == 8 && get_le32(raw.p) == ~get_le32(raw.p + 4)
+		   ? get_le32(raw.p)
+		   : 0;
+}
+
+void store_file_on_meta(const struct page_record *record, void *file)
+{
+	struct store_file *f = file;
+	struct store_integrity integrity;
+	struct store_state state;
+	struct tally_bytes value;
+
+	if (key_is(record, "format")) {
+		f->format = decode_format(record->value);
+		return;
+	}
+	if (!store_record_is_valid(STORE_META, record->key, record->value)) {
+		page_reader_defect(
+		    &f->reader, record->offset, "checksum mismatch");
+		return;
+	}
+	value = store_payload(record->value);
+	if (key_is(record, "cluster_id") && value.len == STORE_CLUSTER_ID_LEN) {
+		memcpy(f->info.cluster_id, value.p, value.len);
+		f->has_cluster_id = true;
+	} else if (key_is(record, "state") &&
+		   !store_state_parse(value, &state, &integrity) &&
+		   integrity.commits > f->integrity.commits) {
+		f->info.state = state;
+		f->integrity = integrity;
+	}
+}
+
+int store_file_open(struct store_file *f, const char *path, bool use_previous)
+{
+	struct page_reader *r = &f->reader;
+	int err;
+
+	*f = (struct store_file){0};
+	for (int db = 0; db < STORE_DB_COUNT; db++)
+		f->trees[db].root = SIZE_MAX;
+	err = page_reader_open(r, path, use_previous);
+	if (err || r->is_new)
+		return err ? err : TALLY_ENOTFOUND;
+	page_reader_walk(r, &r->catalog, on_catalog, f);
+	page_reader_walk(r, &f->meta, store_file_on_meta, f);
+	if (f->format && f->format != STORE_FORMAT)
+		return TALLY_EVERSION;
+	if (!f->format || !f->has_cluster_id || !f->integrity.commits)
+		page_reader_defect(r, 0, "incomplete metadata");
+	return r->err;
+}
+
+static void on_record(const struct page_record *record, void *arg)
+{
+	struct totals *t = arg;
+
+	if (!store_record_is_valid(t->db, record->key, record->value)) {
+		page_reader_defect(
+		    t->reader, record->offset, "checksum mismatch");
+		return;
+	}
+	t->sum += get_le64(record->value.p);
+	if (store_db_hashed(t->db))
+		state_hash_add(
+		    &t->hash, t->db, record->key, store_payload(record->value));
+}
+
+int store_file_verify(struct store_file *f)
+{
+	struct page_reader *r = &f->reader;
+	struct totals t = {.reader = r};
+
+	for (t.db = 0; t.db < STORE_DB_COUNT; t.db++)
+		page_reader_walk(r, &f->trees[t.db], on_record, &t);
+	(void)page_reader_walk_free(r);
+	if (t.sum != f->integrity.sum ||
+	    !state_hash_eq(&t.hash, &f->info.state.hash))
+		page_reader_defect(r, 0, "state hash mismatch");
+	if (r->err)
+		return r->err;
+	return r->defects ? TALLY_ECORRUPT : 0;
+}
+
+static int verify_fail(const struct store_file *f, const char *path, int err,
+    struct tally_errmsg *msg)
+{
+	if (err == TALLY_ECORRUPT)
+		return tally_fail(msg, err, "the store %s is corrupt: %s", path,
+		    f->reader.first_defect.text);
+	if (err != TALLY_EVERSION)
+		return tally_fail(msg, err, "cannot open the store %s: %s",
+		    path,
+		    err == TALLY_ENOTFOUND ? "the file is missing or empty"
+					   : tally_err_text(err));
+	return tally_fail(msg, err,
+	    "cannot open the store %s: its format %" PRIu32
+	    " is %s than the supported format %d; %s",
+	    path, f->format, f->format > STORE_FORMAT ? "newer" : "older",
+	    STORE_FORMAT,
+	    f->format > STORE_FORMAT
+		? "use the version that wrote it"
+		: "create a backup with the version that wrote it, and load "
+		  "that into a new data directory with `tally restore`");
+}
+
+int store_verify(const char *path, bool is_full, struct store_info *out,
+    struct tally_errmsg *msg)
+{
+	struct store_file f;
+	int err = store_file_open(&f, path, false);
+
+	if (!err && f.reader.defects)
+		err = TALLY_ECORRUPT;
+	/* A short file is valid only if the missing pages are free. */
+	if (!err && (is_full || f.reader.file_pages < f.reader.allocated_pages))
+		err = store_file_verify(&f);
+	*out = f.info;
+	page_reader_close(&f.reader);
+	return err ? verify_fail(&f, path, err, msg) : 0;
+}
