@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Appends to and rotates the audit trail. */
 #include <config.h>
 
 #include "audit/audit.h"
@@ -8,7 +9,6 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <pthread.h>
-#include <signal.h>
 #include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -21,43 +21,42 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "wire/text.h"
+#include "base/thread.h"
 
 enum {
-	AUDIT_WAITING_MAX = 16 << 20, /* bytes of lines for a disk that hangs */
-	AUDIT_GATHER = 1 << 16,
-	AUDIT_WAIT_MS = 100, /* before less than that is written */
-	AUDIT_MS_PER_S = 1000,
-	AUDIT_NS_PER_MS = 1000000,
+	AUDIT_WAITING_MAX = 16 << 20, /* bytes buffered if the disk stalls */
+	AUDIT_BATCH_BYTES = 1 << 16,
+	AUDIT_WAIT_MS = 100, /* maximum delay of a partial batch */
 };
 
 struct audit {
 	char *dir;
 	uint64_t max_bytes;
 	uint64_t min_free_bytes;
-	/* of who writes lines */
-	uint64_t size;  /* of the present file, with what is gathered */
-	uint64_t first; /* its first n */
-	uint64_t n;     /* of the last line */
+	/* Owned by the producer. */
+	uint64_t size;  /* current file, including buffered lines */
+	uint64_t first; /* sequence number of its first line */
+	uint64_t n;     /* last sequence number */
 	uint8_t chain[AUDIT_HASH_LEN];
-	struct tally_buf line; /* the one that is being made */
+	struct tally_buf line; /* line under construction */
 
-	pthread_t thread; /* what has to do with the disk, which may hang */
+	pthread_t thread; /* writer; owns fd and is_failing */
 	bool started;
 	int fd;
 	bool is_failing;
 
-	pthread_mutex_t lock; /* of what follows */
+	pthread_mutex_t lock; /* protects the fields below */
 	pthread_cond_t wake;
-	struct tally_buf out; /* whole lines */
-	size_t cut;           /* from here on in another file; 0: all in this */
-	uint64_t cut_first;   /* of the file that ends there */
+	struct tally_buf out; /* complete lines */
+	size_t cut;           /* rotate at this offset in out; 0 = none */
+	uint64_t cut_first;   /* first line of the file to rotate */
 	bool stop;
 };
 
-/* --- the thread */
+/* --- Writer thread */
 
-/* Not to stop for: what matters more than the trail is the service. But the log
- * tells, and so does audit_verify. */
+/* Log a write failure once. The node continues to serve, and audit_verify()
+ * reports the gap. */
 static void audit_fail(struct audit *a, const char *what, int sys)
 {
 	if (!a->is_failing)
@@ -66,7 +65,7 @@ static void audit_fail(struct audit *a, const char *what, int sys)
 	a->is_failing = true;
 }
 
-/* The oldest files go when all together are too large. */
+/* Delete the oldest files until the total is at most max_bytes. */
 static void audit_trim(struct audit *a, uint64_t max_bytes)
 {
 	uint64_t *files = NULL, all = 0;
@@ -86,7 +85,7 @@ static void audit_trim(struct audit *a, uint64_t max_bytes)
 	free(files);
 }
 
-/* What is left belongs to those who delete something to make room. */
+/* The last free space is reserved for delete operations. */
 static bool audit_is_low(const struct audit *a)
 {
 	struct statvfs st;
@@ -131,34 +130,31 @@ static void audit_write(struct audit *a, const uint8_t *p, size_t len)
 	}
 }
 
-static void audit_next_file(struct audit *a, uint64_t first)
+static void audit_rotate(struct audit *a, uint64_t first)
 {
 	char from[AUDIT_PATH_MAX], to[AUDIT_PATH_MAX];
 
 	audit_path(a->dir, UINT64_MAX, from);
 	audit_path(a->dir, first, to);
 	if (fdatasync(a->fd) < 0 || rename(from, to) < 0)
-		audit_fail(a, "next file", errno);
+		audit_fail(a, "rotate", errno);
 	(void)close(a->fd);
 	if (audit_open_file(a))
 		audit_fail(a, "open", errno);
 	audit_trim(a, a->max_bytes);
 }
 
-/* Until there is enough to write, or it has waited for long enough. */
+/* Wait for a full batch, the batch timeout or shutdown. */
 static void audit_wait(struct audit *a)
 {
-	struct timespec end;
-	tally_msec until;
-	int rc = 0;
+	tally_nsec until;
 
 	while (!a->out.len && !a->stop)
 		(void)pthread_cond_wait(&a->wake, &a->lock);
-	until = tally_clock_mono_ms() + AUDIT_WAIT_MS;
-	end.tv_sec = until / AUDIT_MS_PER_S;
-	end.tv_nsec = until % AUDIT_MS_PER_S * AUDIT_NS_PER_MS;
-	while (!a->stop && a->out.len < AUDIT_GATHER && rc != ETIMEDOUT)
-		rc = pthread_cond_timedwait(&a->wake, &a->lock, &end);
+	until = tally_clock_mono_ns() + AUDIT_WAIT_MS * NS_PER_MS;
+	while (!a->stop && a->out.len < AUDIT_BATCH_BYTES)
+		if (!tally_cond_wait_until(&a->wake, &a->lock, until))
+			break;
 }
 
 static void *audit_main(void *arg)
@@ -181,7 +177,7 @@ static void *audit_main(void *arg)
 		(void)pthread_mutex_unlock(&a->lock);
 		audit_write(a, out.p, cut ? cut : out.len);
 		if (cut) {
-			audit_next_file(a, first);
+			audit_rotate(a, first);
 			audit_write(a, out.p + cut, out.len - cut);
 		}
 		tally_buf_fini(&out);
@@ -190,18 +186,7 @@ static void *audit_main(void *arg)
 	return NULL;
 }
 
-static int audit_start(struct audit *a)
-{
-	sigset_t all, old;
-
-	(void)sigfillset(&all);
-	(void)pthread_sigmask(SIG_BLOCK, &all, &old);
-	a->started = pthread_create(&a->thread, NULL, audit_main, a) == 0;
-	(void)pthread_sigmask(SIG_SETMASK, &old, NULL);
-	return a->started ? 0 : TALLY_ENOMEM;
-}
-
-/* --- lines */
+/* --- Producer */
 
 struct tally_buf *audit_begin(struct audit *a, const char *event)
 {
@@ -220,7 +205,7 @@ static void audit_put(struct audit *a, bool is_first)
 	char hex[AUDIT_HEX_LEN + 1];
 	size_t before;
 
-	audit_link(a->chain, tally_buf_bytes(&a->line), a->chain);
+	audit_chain_hash(a->chain, tally_buf_bytes(&a->line), a->chain);
 	(void)sodium_bin2hex(hex, sizeof(hex), a->chain, sizeof(a->chain));
 	a->n++;
 	a->size += a->line.len + sizeof(AUDIT_CHAIN) + AUDIT_HEX_LEN + 2;
@@ -232,17 +217,17 @@ static void audit_put(struct audit *a, bool is_first)
 	}
 	tally_buf_put(&a->out, a->line.p, a->line.len);
 	tally_buf_printf(&a->out, AUDIT_CHAIN "%s\"}\n", hex);
-	if (a->out.err) { /* the disk hangs: the line is missing */
+	if (a->out.err) { /* buffer full: drop the line */
 		a->out.len = before;
 		a->out.err = 0;
 	}
-	/* not for each line: waking a thread costs more than making one */
-	if (!before || a->out.len >= AUDIT_GATHER)
+	/* Waking the writer costs more than formatting a line, so batch. */
+	if (!before || a->out.len >= AUDIT_BATCH_BYTES)
 		(void)pthread_cond_signal(&a->wake);
 	(void)pthread_mutex_unlock(&a->lock);
 }
 
-/* The first line of a file says what comes before it. */
+/* Start a file with a header that repeats the previous chain hash. */
 static void audit_head(struct audit *a, bool is_next)
 {
 	char hex[AUDIT_HEX_LEN + 1];
@@ -267,8 +252,8 @@ static bool audit_is_full(struct audit *a)
 
 void audit_end(struct audit *a)
 {
-	if (a->line.err) /* too long to be one: names are limited */
-		tally_log(TALLY_LOG_ERROR, "a line of the audit trail is lost",
+	if (a->line.err) /* should not happen: names are bounded */
+		tally_log(TALLY_LOG_ERROR, "audit record dropped",
 		    F_ERR(a->line.err), F_END);
 	else
 		audit_put(a, false);
@@ -276,15 +261,15 @@ void audit_end(struct audit *a)
 		audit_head(a, true);
 }
 
-/* --- life */
+/* --- Startup and shutdown */
 
-/* The last line of the present file, and where it ends. What is behind it was
- * being written when the node died. */
+/* Find the last complete line and its end offset. Any bytes after it are a torn
+ * write. */
 static bool audit_last(int fd, uint64_t size, struct audit_line *out,
-    uint64_t *out_end, struct tally_buf *room)
+    uint64_t *out_end, struct tally_buf *scratch)
 {
 	size_t len = size < 2 * AUDIT_LINE_MAX ? size : 2 * AUDIT_LINE_MAX;
-	uint8_t *p = tally_buf_room(room, len), *end, *begin;
+	uint8_t *p = tally_buf_room(scratch, len), *end, *begin;
 
 	if (!p || pread(fd, p, len, (off_t)(size - len)) != (ssize_t)len)
 		return false;
@@ -297,15 +282,15 @@ static bool audit_last(int fd, uint64_t size, struct audit_line *out,
 	return audit_parse(tally_bytes(begin, (size_t)(end - begin)), out);
 }
 
-/* n of the first one: the file is named by it later. */
-static uint64_t audit_first(int fd, struct tally_buf *room)
+/* Return the first line's sequence number, which names the rotated file. */
+static uint64_t audit_first(int fd, struct tally_buf *scratch)
 {
 	struct audit_line first = {0};
 	uint8_t *p, *end;
 	ssize_t len;
 
-	tally_buf_reset(room);
-	p = tally_buf_room(room, AUDIT_LINE_MAX);
+	tally_buf_reset(scratch);
+	p = tally_buf_room(scratch, AUDIT_LINE_MAX);
 	len = p ? pread(fd, p, AUDIT_LINE_MAX, 0) : 0;
 	end = len > 0 ? memchr(p, '\n', (size_t)len) : NULL;
 	return end && audit_parse(tally_bytes(p, (size_t)(end - p)), &first)
@@ -313,14 +298,14 @@ static uint64_t audit_first(int fd, struct tally_buf *room)
 		   : 0;
 }
 
-/* There is no line in the present file: it was just made. The chain goes on
- * from the last one of those before, if there are any. */
-static void audit_go_on_behind(struct audit *a)
+/* The current file is empty: resume the chain from the newest rotated file, if
+ * any. */
+static void audit_resume_rotated(struct audit *a)
 {
 	uint64_t *files = NULL, end;
 	char path[AUDIT_PATH_MAX];
 	struct audit_line last;
-	struct tally_buf room;
+	struct tally_buf scratch;
 	struct stat st;
 	size_t n = 0;
 	int fd;
@@ -331,28 +316,28 @@ static void audit_go_on_behind(struct audit *a)
 		n--;
 	if (n) {
 		audit_path(a->dir, files[n - 1], path);
-		tally_buf_init(&room, 2 * AUDIT_LINE_MAX);
+		tally_buf_init(&scratch, 2 * AUDIT_LINE_MAX);
 		fd = open(path, O_RDONLY | O_CLOEXEC);
 		if (fd >= 0 && fstat(fd, &st) == 0 &&
-		    audit_last(fd, (uint64_t)st.st_size, &last, &end, &room)) {
+		    audit_last(
+			fd, (uint64_t)st.st_size, &last, &end, &scratch)) {
 			a->n = last.n;
 			memcpy(a->chain, last.chain, sizeof(a->chain));
-		} else { /* behind all that there were */
-			a->n =
-			    (uint64_t)(tally_clock_real_ns() / AUDIT_NS_PER_MS);
+		} else { /* Skip past all earlier sequence numbers. */
+			a->n = (uint64_t)(tally_clock_real_ns() / NS_PER_MS);
 		}
 		if (fd >= 0)
 			(void)close(fd);
-		tally_buf_fini(&room);
+		tally_buf_fini(&scratch);
 	}
 	free(files);
 }
 
-static int audit_go_on(struct audit *a, struct tally_errmsg *msg)
+static int audit_resume(struct audit *a, struct tally_errmsg *msg)
 {
 	char path[AUDIT_PATH_MAX], aside[AUDIT_PATH_MAX + 8];
 	struct audit_line last;
-	struct tally_buf room;
+	struct tally_buf scratch;
 	struct stat st;
 	uint64_t end = 0;
 	int fd, err = 0;
@@ -364,14 +349,14 @@ static int audit_go_on(struct audit *a, struct tally_errmsg *msg)
 	if (fd < 0 || (fstat(fd, &st) == 0 && st.st_size == 0)) {
 		if (fd >= 0)
 			(void)close(fd);
-		audit_go_on_behind(a);
+		audit_resume_rotated(a);
 		return 0;
 	}
-	tally_buf_init(&room, 2 * AUDIT_LINE_MAX);
+	tally_buf_init(&scratch, 2 * AUDIT_LINE_MAX);
 	if (fstat(fd, &st) == 0 &&
-	    audit_last(fd, (uint64_t)st.st_size, &last, &end, &room)) {
+	    audit_last(fd, (uint64_t)st.st_size, &last, &end, &scratch)) {
 		a->n = last.n;
-		a->first = audit_first(fd, &room);
+		a->first = audit_first(fd, &scratch);
 		memcpy(a->chain, last.chain, sizeof(a->chain));
 		a->size = end;
 		if (ftruncate(fd, (off_t)end) < 0)
@@ -379,14 +364,14 @@ static int audit_go_on(struct audit *a, struct tally_errmsg *msg)
 	} else {
 		(void)snprintf(aside, sizeof(aside), "%s.damaged", path);
 		tally_log(TALLY_LOG_ERROR,
-		    "the audit trail is damaged, and begins anew",
-		    F_STR("kept", aside), F_END);
+		    "audit trail is corrupt; starting a new one",
+		    F_STR("saved_as", aside), F_END);
 		if (rename(path, aside) < 0)
 			err = TALLY_EIO;
-		/* behind all that there were */
-		a->n = (uint64_t)(tally_clock_real_ns() / AUDIT_NS_PER_MS);
+		/* Skip past all earlier sequence numbers. */
+		a->n = (uint64_t)(tally_clock_real_ns() / NS_PER_MS);
 	}
-	tally_buf_fini(&room);
+	tally_buf_fini(&scratch);
 	(void)close(fd);
 	return err ? tally_fail(msg, err, "%s: %s", path, strerror(errno)) : 0;
 }
@@ -395,7 +380,6 @@ int audit_open(const char *dir, uint64_t max_bytes, uint64_t min_free_bytes,
     struct audit **out, struct tally_errmsg *msg)
 {
 	struct audit *a = tally_new(struct audit);
-	pthread_condattr_t attr;
 	int err = 0;
 
 	a->fd = -1;
@@ -403,21 +387,19 @@ int audit_open(const char *dir, uint64_t max_bytes, uint64_t min_free_bytes,
 	a->max_bytes = max_bytes;
 	a->min_free_bytes = min_free_bytes;
 	(void)pthread_mutex_init(&a->lock, NULL);
-	(void)pthread_condattr_init(&attr);
-	(void)pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-	(void)pthread_cond_init(&a->wake, &attr);
-	(void)pthread_condattr_destroy(&attr);
+	tally_cond_init(&a->wake);
 	tally_buf_init(&a->out, AUDIT_WAITING_MAX);
 	tally_buf_init(
 	    &a->line, AUDIT_LINE_MAX - sizeof(AUDIT_CHAIN) - AUDIT_HEX_LEN - 3);
 	if (mkdir(dir, 0700) < 0 && errno != EEXIST)
 		err = TALLY_EIO;
 	if (!err)
-		err = audit_go_on(a, msg);
+		err = audit_resume(a, msg);
 	if (!err)
 		err = audit_open_file(a);
 	if (!err)
-		err = audit_start(a);
+		err = tally_thread_start(&a->thread, "audit", audit_main, a);
+	a->started = !err;
 	if (err) {
 		audit_close(a);
 		return *msg->text ? err

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * What writing and reading the trail have in common.
+ * Helpers shared by the audit writer and verifier.
  */
 #ifndef TALLY_AUDIT_AUDIT_PRIV_H
 #define TALLY_AUDIT_AUDIT_PRIV_H
@@ -9,21 +9,22 @@
 
 enum { AUDIT_PATH_MAX = 1100, AUDIT_HEX_LEN = 2 * AUDIT_HASH_LEN };
 
-#define AUDIT_PRESENT "audit.log"
+#define AUDIT_CURRENT "audit.log"
 #define AUDIT_CHAIN ",\"chain\":\""
 
-/* `line` without its chain. */
-void audit_link(const uint8_t before[AUDIT_HASH_LEN], struct tally_bytes line,
-    uint8_t out[AUDIT_HASH_LEN]);
-/* The parts of a whole line, without its end. False: it is none. */
+/* Compute the next chain hash. line excludes its "chain" member. */
+void audit_chain_hash(const uint8_t before[AUDIT_HASH_LEN],
+    struct tally_bytes line, uint8_t out[AUDIT_HASH_LEN]);
+/* A parsed line. audit_parse() takes it without the newline and returns false
+ * if it is malformed. */
 struct audit_line {
 	uint64_t n;
-	struct tally_bytes body; /* what was hashed */
+	struct tally_bytes body; /* the hashed prefix */
 	uint8_t chain[AUDIT_HASH_LEN];
 };
 bool audit_parse(struct tally_bytes line, struct audit_line *out);
-/* The files, oldest first: first n of each, the present one as UINT64_MAX if it
- * is there. free() it. */
+/* List the files by first sequence number, oldest first; UINT64_MAX denotes the
+ * current file. The caller frees *out. */
 int audit_files(const char *dir, uint64_t **out, size_t *out_n);
 void audit_path(const char *dir, uint64_t first, char out[AUDIT_PATH_MAX]);
 

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Parses the audit trail and verifies its hash chain. */
 #include <config.h>
 
 #include "audit/audit_priv.h"
@@ -13,8 +14,8 @@
 
 #include "base/mem.h"
 
-void audit_link(const uint8_t before[AUDIT_HASH_LEN], struct tally_bytes line,
-    uint8_t out[AUDIT_HASH_LEN])
+void audit_chain_hash(const uint8_t before[AUDIT_HASH_LEN],
+    struct tally_bytes line, uint8_t out[AUDIT_HASH_LEN])
 {
 	crypto_generichash_state st;
 
@@ -55,7 +56,7 @@ bool audit_parse(struct tally_bytes line, struct audit_line *out)
 void audit_path(const char *dir, uint64_t first, char out[AUDIT_PATH_MAX])
 {
 	if (first == UINT64_MAX)
-		(void)snprintf(out, AUDIT_PATH_MAX, "%s/" AUDIT_PRESENT, dir);
+		(void)snprintf(out, AUDIT_PATH_MAX, "%s/" AUDIT_CURRENT, dir);
 	else
 		(void)snprintf(out, AUDIT_PATH_MAX, "%s/audit.%" PRIu64 ".log",
 		    dir, first);
@@ -81,7 +82,7 @@ int audit_files(const char *dir, uint64_t **out, size_t *out_n)
 		uint64_t first = UINT64_MAX;
 		int end = 0;
 
-		if (strcmp(e->d_name, AUDIT_PRESENT) != 0 &&
+		if (strcmp(e->d_name, AUDIT_CURRENT) != 0 &&
 		    (sscanf(e->d_name, "audit.%" SCNu64 ".log%n", &first,
 			 &end) != 1 ||
 			!end || e->d_name[end]))
@@ -95,15 +96,13 @@ int audit_files(const char *dir, uint64_t **out, size_t *out_n)
 	return 0;
 }
 
-/* --- all of it */
-
-struct audit_reading {
+struct audit_verifier {
 	uint8_t chain[AUDIT_HASH_LEN];
-	uint64_t n; /* 0: the next line is the first of all */
+	uint64_t n; /* last sequence number; 0 at the start */
 	struct audit_report *report;
 };
 
-/* A member of the line that ends with the next quote. */
+/* Return the text between name and the next quote. */
 static struct tally_bytes audit_member(
     struct tally_bytes line, const char *name)
 {
@@ -117,24 +116,24 @@ static struct tally_bytes audit_member(
 	return tally_bytes(p, end ? (size_t)(end - p) : 0);
 }
 
-/* Why it does not follow, or NULL. The first line of all says itself what was
- * before it. */
-static const char *audit_follow(
-    struct audit_reading *r, struct tally_bytes text)
+/* Verify one line against the chain. Returns NULL or the reason for failure.
+ * The oldest line supplies the initial chain value. */
+static const char *audit_verify_line(
+    struct audit_verifier *r, struct tally_bytes text)
 {
 	struct audit_line line;
 	struct tally_bytes before, when;
 	uint8_t chain[AUDIT_HASH_LEN];
 
 	if (!audit_parse(text, &line))
-		return "this is no line of the trail";
+		return "malformed audit record";
 	before = audit_member(line.body, ",\"event\":\"file\",\"before\":\"");
 	if (!r->n &&
 	    (before.len != AUDIT_HEX_LEN || !audit_unhex(before.p, r->chain)))
-		return "the file does not begin as one";
+		return "file header is missing";
 	if (r->n && line.n != r->n + 1)
 		return "lines are missing before this one";
-	audit_link(r->chain, line.body, chain);
+	audit_chain_hash(r->chain, line.body, chain);
 	if (memcmp(chain, line.chain, sizeof(chain)) != 0)
 		return "this line, or the one before it, was changed";
 	memcpy(r->chain, chain, sizeof(chain));
@@ -151,7 +150,7 @@ static const char *audit_follow(
 }
 
 static int audit_read_file(
-    struct audit_reading *r, const char *path, struct tally_errmsg *msg)
+    struct audit_verifier *r, const char *path, struct tally_errmsg *msg)
 {
 	FILE *f = fopen(path, "re");
 	const char *why = NULL;
@@ -166,8 +165,8 @@ static int audit_read_file(
 	while (!why && (len = getline(&text, &size, f)) > 0) {
 		at++;
 		if (text[len - 1] != '\n')
-			break; /* it is being written */
-		why = audit_follow(r, tally_bytes(text, (size_t)len - 1));
+			break; /* write in progress */
+		why = audit_verify_line(r, tally_bytes(text, (size_t)len - 1));
 	}
 	free(text);
 	(void)fclose(f);
@@ -178,7 +177,7 @@ static int audit_read_file(
 int audit_verify(
     const char *dir, struct audit_report *out, struct tally_errmsg *msg)
 {
-	struct audit_reading r = {.report = out};
+	struct audit_verifier r = {.report = out};
 	char path[AUDIT_PATH_MAX];
 	uint64_t *files;
 	size_t n;
@@ -187,7 +186,7 @@ int audit_verify(
 	if (err || !n) {
 		free(files);
 		return tally_fail(
-		    msg, TALLY_ENOTFOUND, "there is no audit trail in %s", dir);
+		    msg, TALLY_ENOTFOUND, "no audit trail in %s", dir);
 	}
 	for (size_t i = 0; !err && i < n; i++) {
 		audit_path(dir, files[i], path);

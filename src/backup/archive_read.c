@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Reads and validates backup files part by part. */
 #include <config.h>
 
 #include "backup/archive_read.h"
@@ -15,14 +16,15 @@
 
 #include "backup/io.h"
 #include "base/mem.h"
+#include "base/thread.h"
 
-/* Bytes that grow and are not kept when they do. */
-struct reader_space {
+/* A scratch buffer; growing it discards the contents. */
+struct reader_buffer {
 	uint8_t *p;
 	size_t cap;
 };
 
-enum { READER_SLOTS = 2 /* parts in memory: one read, one made ready */ };
+enum { READER_SLOTS = 2 /* current and prefetched part */ };
 
 struct backup_reader {
 	crypto_generichash_state data_hash; /* of the parts read so far */
@@ -34,9 +36,9 @@ struct backup_reader {
 	size_t part_count;
 	struct backup_manifest m;
 	ZSTD_DCtx *zstd;
-	struct reader_space stored;
-	struct reader_space raw[READER_SLOTS];
-	/* Of the walk: totals, and the key that the next one must follow. */
+	struct reader_buffer stored;
+	struct reader_buffer raw[READER_SLOTS];
+	/* Running totals, and the previous key for the order check. */
 	uint64_t entries;
 	uint64_t bytes;
 	uint8_t last[BACKUP_KEY_MAX];
@@ -46,14 +48,14 @@ struct backup_reader {
 static int reader_no_index(struct tally_errmsg *msg)
 {
 	return tally_fail(
-	    msg, TALLY_ECORRUPT, "index is damaged or the file is truncated");
+	    msg, TALLY_ECORRUPT, "index is corrupt or the file is truncated");
 }
 
-static int reader_damaged(
+static int reader_corrupt(
     struct tally_errmsg *msg, const char *part, const char *why)
 {
 	return tally_fail(
-	    msg, TALLY_ECORRUPT, "part %s is damaged: %s", part, why);
+	    msg, TALLY_ECORRUPT, "part %s is corrupt: %s", part, why);
 }
 
 static int reader_no_memory(struct tally_errmsg *msg)
@@ -62,8 +64,8 @@ static int reader_no_memory(struct tally_errmsg *msg)
 	    msg, TALLY_ENOMEM, "%s", tally_err_text(TALLY_ENOMEM));
 }
 
-static int reader_room(
-    struct reader_space *s, size_t len, struct tally_errmsg *msg)
+static int reader_reserve(
+    struct reader_buffer *s, size_t len, struct tally_errmsg *msg)
 {
 	if (len <= s->cap)
 		return 0;
@@ -76,33 +78,31 @@ static int reader_room(
 	return 0;
 }
 
-/* ---- One part ---- */
-
-/* The compressed bytes of a part are in r->stored, and are the right ones. */
+/* Read a compressed part into r->stored and verify its hash. */
 static int reader_load(struct backup_reader *r, const struct backup_part *p,
     struct tally_errmsg *msg)
 {
 	uint8_t hash[BACKUP_HASH_LEN];
 	size_t len = (size_t)p->length;
-	int rc = reader_room(&r->stored, len, msg);
+	int rc = reader_reserve(&r->stored, len, msg);
 
 	if (rc)
 		return rc;
 	rc =
 	    backup_io_read_at(r->fd, p->offset, r->stored.p, len, r->path, msg);
 	if (rc == TALLY_ECORRUPT)
-		return reader_damaged(msg, p->name, "the file ends in it");
+		return reader_corrupt(msg, p->name, "unexpected end of file");
 	if (rc)
 		return rc;
 	(void)crypto_generichash(hash, sizeof(hash), r->stored.p, len, NULL, 0);
 	if (memcmp(hash, p->hash, sizeof(hash)) != 0)
-		return reader_damaged(msg, p->name, "its hash differs");
+		return reader_corrupt(msg, p->name, "hash mismatch");
 	return 0;
 }
 
-/* Load, decompress into raw, and find the content there. */
+/* Load part i, decompress it into raw and locate the tar member's content. */
 static int reader_part(struct backup_reader *r, size_t i,
-    struct reader_space *raw, struct tally_bytes *out_content,
+    struct reader_buffer *raw, struct tally_bytes *out_content,
     struct tally_errmsg *msg)
 {
 	const struct backup_part *p = &r->parts[i];
@@ -111,22 +111,21 @@ static int reader_part(struct backup_reader *r, size_t i,
 	int rc = reader_load(r, p, msg);
 
 	if (rc == 0)
-		rc = reader_room(raw, (size_t)p->raw_length, msg);
+		rc = reader_reserve(raw, (size_t)p->raw_length, msg);
 	if (rc)
 		return rc;
 	n = ZSTD_decompressDCtx(r->zstd, raw->p, (size_t)p->raw_length,
 	    r->stored.p, (size_t)p->length);
 	if (ZSTD_isError(n))
-		return reader_damaged(msg, p->name, ZSTD_getErrorName(n));
+		return reader_corrupt(msg, p->name, ZSTD_getErrorName(n));
 	if (n != p->raw_length)
-		return reader_damaged(msg, p->name, "it is too short");
+		return reader_corrupt(
+		    msg, p->name, "decompressed size mismatch");
 	if (backup_part_content(
 		tally_bytes(raw->p, n), p->name, last, out_content) != 0)
-		return reader_damaged(msg, p->name, "its tar header is wrong");
+		return reader_corrupt(msg, p->name, "invalid tar header");
 	return 0;
 }
-
-/* ---- Opening ---- */
 
 static int reader_open_file(struct backup_reader *r, struct tally_errmsg *msg)
 {
@@ -157,7 +156,7 @@ static int reader_open_index(struct backup_reader *r, struct tally_errmsg *msg)
 		return rc;
 	if (backup_index_find(trailer, r->size, &r->index_len) != 0)
 		return reader_no_index(msg);
-	rc = reader_room(&r->stored, r->index_len, msg);
+	rc = reader_reserve(&r->stored, r->index_len, msg);
 	if (rc)
 		return rc;
 	at = r->size - r->index_len;
@@ -175,7 +174,7 @@ static int reader_open_index(struct backup_reader *r, struct tally_errmsg *msg)
 	return rc ? reader_no_index(msg) : 0;
 }
 
-/* The manifest and the index tell of the same parts. */
+/* Check that the manifest and the index describe the same parts. */
 static int reader_compare(
     const struct backup_reader *r, struct tally_errmsg *msg)
 {
@@ -195,8 +194,8 @@ static int reader_compare(
 	same = same && r->m.bytes <= raw;
 	return same && r->m.state == BACKUP_COMPLETE
 		   ? 0
-		   : reader_damaged(msg, BACKUP_MANIFEST_NAME,
-			 "it does not fit the index");
+		   : reader_corrupt(
+			 msg, BACKUP_MANIFEST_NAME, "does not match the index");
 }
 
 static int reader_open_manifest(
@@ -210,12 +209,11 @@ static int reader_open_manifest(
 	if (rc)
 		return rc;
 	if (content.len > limit)
-		return reader_damaged(
-		    msg, BACKUP_MANIFEST_NAME, "it is too long");
+		return reader_corrupt(msg, BACKUP_MANIFEST_NAME, "too large");
 	rc = backup_manifest_decode(content, &r->m, msg);
 	if (rc) {
 		tally_fail_prefix(msg, "part %s is %s", BACKUP_MANIFEST_NAME,
-		    rc == TALLY_ECORRUPT ? "damaged" : "not readable");
+		    rc == TALLY_ECORRUPT ? "corrupt" : "not readable");
 		return rc;
 	}
 	return reader_compare(r, msg);
@@ -273,12 +271,11 @@ uint64_t backup_reader_size(const struct backup_reader *r)
 	return r->size;
 }
 
-/* ---- Reading on ---- */
-
-/* What on_record said goes to *out_said, damage is the result. */
+/* Returns TALLY_ECORRUPT for invalid records. An error from on_record is stored
+ * in *out_cb_err instead. */
 static int reader_records(struct backup_reader *r, const struct backup_part *p,
     struct tally_bytes content, backup_record_fn on_record, void *arg,
-    int *out_said)
+    int *out_cb_err)
 {
 	struct tally_reader in = tally_reader(content.p, content.len);
 	struct tally_bytes last = tally_bytes(r->last, r->last_len);
@@ -288,12 +285,12 @@ static int reader_records(struct backup_reader *r, const struct backup_part *p,
 	for (; in.left; n++) {
 		if (backup_part_next(&in, &key, &value) != 0)
 			return TALLY_ECORRUPT;
-		if (last.len && !backup_part_before(last, key))
+		if (last.len && tally_bytes_cmp(last, key) >= 0)
 			return TALLY_ECORRUPT;
 		last = key;
 		r->bytes += key.len + value.len;
-		*out_said = on_record ? on_record(p->db, key, value, arg) : 0;
-		if (*out_said)
+		*out_cb_err = on_record ? on_record(p->db, key, value, arg) : 0;
+		if (*out_cb_err)
 			return 0;
 	}
 	if (strcmp(p->db, BACKUP_MAIN_DB) == 0)
@@ -305,18 +302,18 @@ static int reader_records(struct backup_reader *r, const struct backup_part *p,
 
 static int reader_take_part(struct backup_reader *r, size_t i,
     struct tally_bytes content, backup_record_fn on_record, void *arg,
-    int *out_said, struct tally_errmsg *msg)
+    int *out_cb_err, struct tally_errmsg *msg)
 {
 	const struct backup_part *p = &r->m.parts[i];
 
 	if (i == 0 || strcmp(p->db, r->m.parts[i - 1].db) != 0)
 		r->last_len = 0;
-	if (reader_records(r, p, content, on_record, arg, out_said) != 0)
-		return reader_damaged(msg, p->name, "its records are wrong");
+	if (reader_records(r, p, content, on_record, arg, out_cb_err) != 0)
+		return reader_corrupt(msg, p->name, "invalid records");
 	return 0;
 }
 
-/* Between two parts: tell how far we are, and may we go on? */
+/* Publish progress and check for cancellation. */
 static int reader_tick(const struct backup_reader *r, uint64_t bytes,
     struct backup_progress *progress, struct tally_errmsg *msg)
 {
@@ -329,7 +326,7 @@ static int reader_tick(const struct backup_reader *r, uint64_t bytes,
 	return 0;
 }
 
-/* ---- Making the next part ready while one is read ---- */
+/* ---- Prefetch thread ---- */
 
 struct reader_slot {
 	struct tally_bytes content;
@@ -337,20 +334,20 @@ struct reader_slot {
 	struct tally_errmsg msg;
 };
 
-/* While the thread runs, r->stored, r->zstd, r->data_hash and the slots that
- * are not filled are its own. */
-struct reader_ahead {
+/* While it runs, the prefetch thread owns r->stored, r->zstd, r->data_hash and
+ * the unfilled slots. */
+struct prefetch {
 	struct backup_reader *r;
 	pthread_t thread;
-	pthread_mutex_t lock; /* of the rest */
+	pthread_mutex_t lock; /* protects the fields below */
 	pthread_cond_t changed;
-	size_t filled; /* parts made ready so far, in order */
-	size_t taken;  /* and read */
+	size_t filled; /* parts prefetched */
+	size_t taken;  /* parts consumed */
 	bool stop;
 	struct reader_slot slots[READER_SLOTS];
 };
 
-static bool ahead_wait_room(struct reader_ahead *a, size_t i)
+static bool prefetch_wait_slot(struct prefetch *a, size_t i)
 {
 	bool stop;
 
@@ -362,7 +359,7 @@ static bool ahead_wait_room(struct reader_ahead *a, size_t i)
 	return !stop;
 }
 
-static void ahead_filled(struct reader_ahead *a, size_t n)
+static void prefetch_publish(struct prefetch *a, size_t n)
 {
 	(void)pthread_mutex_lock(&a->lock);
 	a->filled = n;
@@ -370,31 +367,31 @@ static void ahead_filled(struct reader_ahead *a, size_t n)
 	(void)pthread_mutex_unlock(&a->lock);
 }
 
-static void *ahead_main(void *arg)
+static void *prefetch_main(void *arg)
 {
-	struct reader_ahead *a = arg;
+	struct prefetch *a = arg;
 	struct backup_reader *r = a->r;
 
 	for (size_t i = 0; i < r->m.part_count; i++) {
 		struct reader_slot *s = &a->slots[i % READER_SLOTS];
 
-		if (!ahead_wait_room(a, i))
+		if (!prefetch_wait_slot(a, i))
 			break;
 		s->rc = reader_part(
 		    r, i, &r->raw[i % READER_SLOTS], &s->content, &s->msg);
 		if (s->rc == 0)
 			(void)crypto_generichash_update(&r->data_hash,
 			    r->stored.p, (size_t)r->parts[i].length);
-		ahead_filled(a, i + 1);
+		prefetch_publish(a, i + 1);
 		if (s->rc)
 			break;
 	}
 	return NULL;
 }
 
-/* Memory first, so that the thread has none to ask for. */
-static int ahead_start(
-    struct reader_ahead *a, struct backup_reader *r, struct tally_errmsg *msg)
+/* Allocate all buffers up front, then start the prefetch thread. */
+static int prefetch_start(
+    struct prefetch *a, struct backup_reader *r, struct tally_errmsg *msg)
 {
 	uint64_t stored = 0, raw = 0;
 	int rc;
@@ -405,22 +402,19 @@ static int ahead_start(
 		if (raw < r->parts[i].raw_length)
 			raw = r->parts[i].raw_length;
 	}
-	rc = reader_room(&r->stored, (size_t)stored, msg);
+	rc = reader_reserve(&r->stored, (size_t)stored, msg);
 	for (size_t i = 0; rc == 0 && i < READER_SLOTS; i++)
-		rc = reader_room(&r->raw[i], (size_t)raw, msg);
+		rc = reader_reserve(&r->raw[i], (size_t)raw, msg);
 	if (rc)
 		return rc;
-	*a = (struct reader_ahead){.r = r,
+	*a = (struct prefetch){.r = r,
 	    .lock = PTHREAD_MUTEX_INITIALIZER,
 	    .changed = PTHREAD_COND_INITIALIZER};
-	rc = pthread_create(&a->thread, NULL, ahead_main, a);
-	if (rc)
-		return tally_fail(msg, tally_err_from_errno(rc),
-		    "cannot start a thread: %s", strerror(rc));
-	return 0;
+	rc = tally_thread_start(&a->thread, "backup-read", prefetch_main, a);
+	return rc ? tally_fail(msg, rc, "cannot start the prefetch thread") : 0;
 }
 
-static void ahead_stop(struct reader_ahead *a)
+static void prefetch_stop(struct prefetch *a)
 {
 	(void)pthread_mutex_lock(&a->lock);
 	a->stop = true;
@@ -431,9 +425,8 @@ static void ahead_stop(struct reader_ahead *a)
 	(void)pthread_mutex_destroy(&a->lock);
 }
 
-/* Part i, when it is ready; its bytes are there until the next one is asked
- * for. */
-static int ahead_next(struct reader_ahead *a, size_t i,
+/* Wait for part i. Its content is valid until the next call. */
+static int prefetch_next(struct prefetch *a, size_t i,
     struct tally_bytes *out_content, struct tally_errmsg *msg)
 {
 	const struct reader_slot *s = &a->slots[i % READER_SLOTS];
@@ -450,47 +443,47 @@ static int ahead_next(struct reader_ahead *a, size_t i,
 	return 0;
 }
 
-static int reader_run(struct backup_reader *r, struct reader_ahead *a,
+static int reader_run(struct backup_reader *r, struct prefetch *a,
     struct backup_progress *progress, backup_record_fn on_record, void *arg,
-    int *out_said, struct tally_errmsg *msg)
+    int *out_cb_err, struct tally_errmsg *msg)
 {
 	struct tally_bytes content = {NULL, 0};
 	int rc = 0;
 
 	for (size_t i = 0; rc == 0 && i < r->m.part_count; i++) {
-		rc = ahead_next(a, i, &content, msg);
+		rc = prefetch_next(a, i, &content, msg);
 		if (rc == 0)
 			rc = reader_take_part(
-			    r, i, content, on_record, arg, out_said, msg);
-		if (rc || *out_said)
+			    r, i, content, on_record, arg, out_cb_err, msg);
+		if (rc || *out_cb_err)
 			return rc;
 		rc = reader_tick(r, r->parts[i + 1].offset, progress, msg);
 	}
 	if (rc == 0 && (r->entries != r->m.entries || r->bytes != r->m.bytes))
-		rc = reader_damaged(
-		    msg, BACKUP_MANIFEST_NAME, "it counts other records");
+		rc = reader_corrupt(
+		    msg, BACKUP_MANIFEST_NAME, "record count mismatch");
 	return rc;
 }
 
 int backup_reader_run(struct backup_reader *r, struct backup_progress *progress,
     backup_record_fn on_record, void *arg, struct tally_errmsg *msg)
 {
-	struct reader_ahead a;
-	int said = 0;
+	struct prefetch a;
+	int cb_err = 0;
 	int rc;
 
 	rc = crypto_generichash_init(&r->data_hash, NULL, 0, BACKUP_HASH_LEN);
 	tally_assert(rc == 0 && r->entries == 0);
 	if (progress)
 		backup_progress_set(&progress->entries_total, r->m.entries);
-	rc = ahead_start(&a, r, msg);
+	rc = prefetch_start(&a, r, msg);
 	if (rc == 0) {
-		rc = reader_run(r, &a, progress, on_record, arg, &said, msg);
-		ahead_stop(&a);
+		rc = reader_run(r, &a, progress, on_record, arg, &cb_err, msg);
+		prefetch_stop(&a);
 	}
 	if (rc)
 		tally_fail_prefix(msg, "%s", r->path);
-	return rc ? rc : said;
+	return rc ? rc : cb_err;
 }
 
 int backup_reader_data_hash(struct backup_reader *r,
@@ -503,7 +496,7 @@ int backup_reader_data_hash(struct backup_reader *r,
 	if (rc == 0) {
 		(void)crypto_generichash_update(
 		    &r->data_hash, r->stored.p, (size_t)p->length);
-		rc = reader_room(&r->stored, r->index_len, msg);
+		rc = reader_reserve(&r->stored, r->index_len, msg);
 	}
 	if (rc == 0)
 		rc = backup_io_read_at(

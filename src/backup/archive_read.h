@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Reads one backup's data file, which may come from anywhere: the index first,
- * then one part at a time, each hashed before a byte of it is handed out.
- * Damage is TALLY_ECORRUPT with a text that names the part; a file of a newer
- * format is TALLY_EVERSION. Memory: one part compressed, and two not: while one
- * is read, a thread makes the next one ready.
+ * Reader for untrusted backup files. Each part's hash is verified before its
+ * records are delivered. Errors are TALLY_ECORRUPT, with a message naming the
+ * part, or TALLY_EVERSION. A helper thread prefetches the next part, so one
+ * compressed and two decompressed parts are in memory.
  */
 #ifndef TALLY_BACKUP_ARCHIVE_READ_H
 #define TALLY_BACKUP_ARCHIVE_READ_H
@@ -15,23 +14,23 @@
 
 struct backup_reader;
 
-/* Index and manifest are checked when this returns 0. */
+/* Open a backup file and validate its index and manifest. */
 int backup_reader_open(const char *path, struct backup_reader **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* May be NULL. */
+/* Free the reader. r may be NULL. */
 void backup_reader_close(struct backup_reader *r);
-/* Belongs to r; size and data_hash are 0. */
+/* Return the embedded manifest, owned by r. Its size and data_hash are zero. */
 const struct backup_manifest *backup_reader_manifest(
     const struct backup_reader *r);
 uint64_t backup_reader_size(const struct backup_reader *r);
 
-/* All records of all parts, in order; also checks that they are in order and as
- * many as the manifest says. Once only. progress may be NULL. An error that
- * on_record returns is returned as it is, and msg is left alone. */
+/* Call on_record for every record, checking key order and counts. Call at most
+ * once per reader. progress may be NULL. An error from on_record is returned
+ * without changing msg. */
 int backup_reader_run(struct backup_reader *r, struct backup_progress *progress,
     backup_record_fn on_record, void *arg,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* After a run that returned 0: the hash of the whole file as it was read. */
+/* Return the hash of the whole file after a successful backup_reader_run(). */
 int backup_reader_data_hash(struct backup_reader *r,
     uint8_t out[BACKUP_HASH_LEN], struct tally_errmsg *msg) TALLY_MUST_CHECK;
 

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Writes backups as a tar archive with one zstd frame per member. */
 #include <config.h>
 
 #include "backup/archive_write.h"
@@ -19,7 +20,7 @@
 #include "backup/part.h"
 #include "base/mem.h"
 
-enum { WRITER_OUT_LEN = 1 << 20 /* compressed bytes held back */ };
+enum { WRITER_OUT_LEN = 1 << 20 /* output buffer, bytes */ };
 
 struct backup_writer {
 	/* Two running hashes: of the frame being written, and of the file. */
@@ -28,25 +29,25 @@ struct backup_writer {
 	struct backup_manifest m;
 	struct backup_writer_opts opts;
 	char *dir;
-	struct backup_path tmp;  /* dir/.tmp-<id> */
-	struct backup_path home; /* dir/<id> */
-	struct backup_path data; /* the file, where it is now */
+	struct backup_path tmp;    /* dir/.tmp-<id> */
+	struct backup_path target; /* dir/<id> */
+	struct backup_path data;   /* tmp/data */
 	bool published;
 	int fd;
 	struct archive *tar;
 	ZSTD_CCtx *zstd;
 	struct tally_buf raw; /* records of the part being filled */
 	uint64_t part_entries;
-	struct backup_database *db; /* of m, where records go now */
-	bool counts;                /* are its records entries? */
-	size_t last_at;  /* where the last key is in raw, also after a reset */
-	size_t last_len; /* 0: no key in this database yet */
-	uint8_t *out;    /* compressed, not written yet */
+	struct backup_database *db; /* current database, in m */
+	bool counts;                /* db counts towards m.entries */
+	size_t last_at;             /* previous key in raw; survives a reset */
+	size_t last_len;            /* 0: no key in this database yet */
+	uint8_t *out;               /* compressed, not written yet */
 	size_t out_len;
 	uint64_t raw_done; /* bytes of the frame before compression */
 	uint64_t written;
-	size_t part_cap; /* of m.parts */
-	int err;         /* the first failure, and its text */
+	size_t part_cap; /* capacity of m.parts */
+	int err;         /* first error */
 	struct tally_errmsg msg;
 };
 
@@ -56,8 +57,6 @@ static int writer_fail(struct backup_writer *w, int err, const char *what)
 		w->err = tally_fail(&w->msg, err, "%s: %s", w->data.s, what);
 	return w->err;
 }
-
-/* ---- Compressed bytes ---- */
 
 static int writer_write(struct backup_writer *w, struct tally_bytes data)
 {
@@ -101,8 +100,6 @@ static int writer_compress(
 	return 0;
 }
 
-/* ---- Frames ---- */
-
 static void writer_begin_frame(struct backup_writer *w)
 {
 	int rc =
@@ -112,7 +109,7 @@ static void writer_begin_frame(struct backup_writer *w)
 	w->raw_done = 0;
 }
 
-/* What has been compressed since writer_begin_frame is part *p. */
+/* Finish the zstd frame and record its length and hash in *p. */
 static int writer_end_frame(struct backup_writer *w, struct backup_part *p)
 {
 	uint64_t start = p->offset;
@@ -123,15 +120,15 @@ static int writer_end_frame(struct backup_writer *w, struct backup_part *p)
 	p->length = w->written - start;
 	p->raw_length = w->raw_done;
 	(void)crypto_generichash_final(&w->part_hash, p->hash, BACKUP_HASH_LEN);
-	/* Start the disk early: the fsync at the end, and those of the log
-	 * meanwhile, then have less to wait for. A failure shows there. */
+	/* Start writeback now to shorten the final fsync and concurrent Raft
+	 * log syncs. The final fsync reports any error. */
 	(void)sync_file_range(
 	    w->fd, (off_t)start, (off_t)p->length, SYNC_FILE_RANGE_WRITE);
 	return 0;
 }
 
-/* Never fails for libarchive, which then would not free what it holds (3.6.2):
- * the failure is in w->err, and later bytes go nowhere. */
+/* Always reports success, because libarchive 3.6.2 leaks after a failed write.
+ * The error is stored in w->err and further output is discarded. */
 static ssize_t writer_on_tar(
     struct archive *a, void *arg, const void *p, size_t len)
 {
@@ -150,7 +147,7 @@ static int writer_tar_failed(struct backup_writer *w)
 	return writer_fail(w, TALLY_EINTERNAL, what ? what : "tar failed");
 }
 
-/* One member of the tar; libarchive hands us its bytes in writer_on_tar. */
+/* Write one tar member; libarchive passes the output to writer_on_tar(). */
 static int writer_member(
     struct backup_writer *w, const char *name, struct tally_bytes content)
 {
@@ -177,8 +174,8 @@ static int writer_open_tar(struct backup_writer *w)
 {
 	w->tar = archive_write_new();
 	tally_assert(w->tar);
-	/* Without blocking, what one call writes comes before it returns, and
-	 * a frame can end where a member ends. */
+	/* Disable tar blocking so that output is unbuffered and each frame can
+	 * end at a member boundary. */
 	if (archive_write_set_format_pax_restricted(w->tar) != ARCHIVE_OK ||
 	    archive_write_set_bytes_per_block(w->tar, 0) != ARCHIVE_OK ||
 	    archive_write_set_bytes_in_last_block(w->tar, 1) != ARCHIVE_OK ||
@@ -203,14 +200,12 @@ static int writer_open_zstd(struct backup_writer *w)
 		rc = ZSTD_CCtx_setParameter(w->zstd, ZSTD_c_checksumFlag, 1);
 	if (ZSTD_isError(rc))
 		return writer_fail(w, TALLY_EINVAL, ZSTD_getErrorName(rc));
-	/* A libzstd without threads refuses this, and works all the same. */
+	/* Fails harmlessly if libzstd was built without threads. */
 	if (w->opts.workers > 0)
 		(void)ZSTD_CCtx_setParameter(
 		    w->zstd, ZSTD_c_nbWorkers, w->opts.workers);
 	return 0;
 }
-
-/* ---- The folder ---- */
 
 static int writer_put_status(struct backup_writer *w, enum backup_state state,
     const char *why, bool durable, struct tally_errmsg *msg)
@@ -242,17 +237,18 @@ static int writer_open_dir(struct backup_writer *w, const char *dir)
 
 	(void)snprintf(name, sizeof(name), ".tmp-%s", w->m.id);
 	w->dir = tally_strdup(dir);
-	rc = backup_io_join(dir, w->m.id, &w->home, &w->msg);
+	rc = backup_io_join(dir, w->m.id, &w->target, &w->msg);
 	if (rc == 0)
 		rc = backup_io_join(dir, name, &w->tmp, &w->msg);
 	if (rc == 0)
 		rc = backup_io_join(w->tmp.s, "data", &w->data, &w->msg);
-	if (rc == 0 && access(w->home.s, F_OK) == 0)
-		rc = tally_fail(&w->msg, TALLY_EEXIST, "%s exists", w->home.s);
+	if (rc == 0 && access(w->target.s, F_OK) == 0)
+		rc =
+		    tally_fail(&w->msg, TALLY_EEXIST, "%s exists", w->target.s);
 	if (rc == 0)
 		rc = backup_io_mkdir(w->tmp.s, &w->msg);
 	if (rc)
-		w->tmp.s[0] = '\0'; /* not ours to remove */
+		w->tmp.s[0] = '\0'; /* abort must not remove it */
 	if (rc == 0)
 		rc = writer_put_status(w, BACKUP_RUNNING, "", false, &w->msg);
 	if (rc == 0)
@@ -266,7 +262,7 @@ static void writer_free(struct backup_writer *w)
 	if (w->fd >= 0)
 		(void)close(w->fd);
 	if (w->err == 0)
-		w->err = TALLY_EINTR; /* write no end of an open archive */
+		w->err = TALLY_EINTR; /* discard the tar trailer */
 	(void)archive_write_free(w->tar);
 	(void)ZSTD_freeCCtx(w->zstd);
 	tally_buf_fini(&w->raw);
@@ -275,8 +271,6 @@ static void writer_free(struct backup_writer *w)
 	free(w->dir);
 	free(w);
 }
-
-/* ---- What callers see ---- */
 
 static void writer_init(struct backup_writer *w,
     const struct backup_manifest *base, const struct backup_writer_opts *opts)
@@ -298,7 +292,7 @@ static void writer_init(struct backup_writer *w,
 		backup_progress_set(
 		    &w->opts.progress->entries_total, w->opts.entries_total);
 	w->fd = -1;
-	/* One record may be larger than a part is meant to be. */
+	/* A single record may exceed the target part size. */
 	tally_buf_init(&w->raw, w->opts.part_bytes + BACKUP_RECORD_HEAD +
 				    BACKUP_KEY_MAX + BACKUP_VALUE_MAX);
 }
@@ -332,7 +326,7 @@ int backup_writer_open(const char *dir, const struct backup_manifest *base,
 	return 0;
 }
 
-/* A part behind those of m.parts, not counted yet. */
+/* Reserve the next element of m.parts without incrementing part_count. */
 static struct backup_part *writer_new_part(struct backup_writer *w)
 {
 	size_t n = w->m.part_count;
@@ -346,8 +340,8 @@ static struct backup_part *writer_new_part(struct backup_writer *w)
 	return &w->m.parts[n];
 }
 
-/* For a part that does not get smaller. */
-static bool writer_has_room(const struct backup_writer *w)
+/* Assumes that the pending part is incompressible. */
+static bool writer_has_space(const struct backup_writer *w)
 {
 	struct statvfs v;
 
@@ -363,7 +357,7 @@ static int writer_flush(struct backup_writer *w)
 
 	if (w->err || w->raw.len == 0)
 		return w->err;
-	if (!writer_has_room(w))
+	if (!writer_has_space(w))
 		return writer_fail(w, TALLY_EFULL,
 		    "the disk would have less than min_free_bytes left");
 	if (backup_progress_cancelled(w->opts.progress))
@@ -407,10 +401,10 @@ static int writer_check(
 		return writer_fail(
 		    w, TALLY_ETOOBIG, "a record is too large for a backup");
 	if (w->last_len &&
-	    !backup_part_before(
-		tally_bytes(w->raw.p + w->last_at, w->last_len), key))
+	    tally_bytes_cmp(
+		tally_bytes(w->raw.p + w->last_at, w->last_len), key) >= 0)
 		return writer_fail(
-		    w, TALLY_ECORRUPT, "the store is not in order");
+		    w, TALLY_ECORRUPT, "store keys are not in order");
 	return 0;
 }
 
@@ -456,7 +450,7 @@ const char *backup_writer_data_path(const struct backup_writer *w)
 	return w->data.s;
 }
 
-/* The last member, the end of the tar, and the index. */
+/* Write the manifest member, the tar trailer and the index. */
 static int writer_put_end(struct backup_writer *w)
 {
 	struct backup_part *p = writer_new_part(w);
@@ -487,7 +481,7 @@ out:
 	return w->err;
 }
 
-/* The manifest beside the data, which knows the data's size and hash. */
+/* Write the external manifest, which adds the data file's size and hash. */
 static int writer_put_manifest(struct backup_writer *w)
 {
 	struct tally_buf b;
@@ -534,7 +528,7 @@ int backup_writer_publish(struct backup_writer *w, struct tally_errmsg *msg)
 	int rc;
 
 	tally_assert(w->m.size && w->err == 0);
-	rc = backup_io_rename(w->tmp.s, w->home.s, msg);
+	rc = backup_io_rename(w->tmp.s, w->target.s, msg);
 	if (rc)
 		return rc;
 	w->published = true;
@@ -553,11 +547,11 @@ void backup_writer_abort(struct backup_writer *w, const char *why)
 
 	if (!w)
 		return;
-	/* A backup that could not be made durable is taken back. */
+	/* Undo a rename that could not be made durable. */
 	if (w->published)
-		(void)rename(w->home.s, w->tmp.s);
+		(void)rename(w->target.s, w->tmp.s);
 	if (w->tmp.s[0]) {
-		/* The data first: its space may be what the status needs. */
+		/* Remove the data first to free space for the status file. */
 		for (size_t i = 0; i < sizeof(names) / sizeof(*names); i++)
 			if (backup_io_join(w->tmp.s, names[i], &p, NULL) == 0)
 				(void)unlink(p.s);

@@ -1,14 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Writes one backup: records go in, in order, and DIR/<id>/{data,manifest.json,
- * status} comes out. Until backup_writer_publish everything is in
- * DIR/.tmp-<id>/, so nothing unfinished ever looks like a backup.
+ * Backup writer: turns sorted records into
+ * DIR/<id>/{data,manifest.json,status}. The files stay in DIR/.tmp-<id>/ until
+ * they are published. Call order:
  *
- *	open, (begin_db, put...)..., finish, [verify], publish
+ *     open, (begin_db, put...)..., finish, [verify], publish
  *
- * and after any failure abort. One thread uses a writer; the progress may be
- * read by others. Memory: a part before compression (16 MiB), what zstd needs
- * for its workers, and 1 MiB.
+ * Call abort after any failure. A writer is used by one thread and buffers one
+ * uncompressed part (16 MiB) plus zstd's state.
  */
 #ifndef TALLY_BACKUP_ARCHIVE_WRITE_H
 #define TALLY_BACKUP_ARCHIVE_WRITE_H
@@ -19,47 +18,47 @@
 
 struct backup_writer;
 
-/* 0 means the default, which is in brackets. */
+/* Zero selects the default given in parentheses. */
 struct backup_writer_opts {
-	int level;   /* of zstd (BACKUP_LEVEL) */
-	int workers; /* threads that compress, < 0: none (BACKUP_WORKERS) */
-	size_t part_bytes;       /* of records in a part (BACKUP_PART_TARGET) */
-	uint64_t entries_total;  /* expected, for the progress */
-	uint64_t min_free_bytes; /* on the disk: with less TALLY_EFULL */
+	int level;   /* zstd level (BACKUP_LEVEL) */
+	int workers; /* compression threads, < 0 for none (BACKUP_WORKERS) */
+	size_t part_bytes;       /* target part size (BACKUP_PART_TARGET) */
+	uint64_t entries_total;  /* for progress reporting */
+	uint64_t min_free_bytes; /* fail with TALLY_EFULL below this */
 	struct backup_progress *progress; /* may be NULL; outlives the writer */
 };
 
 enum { BACKUP_LEVEL = 1, BACKUP_WORKERS = 2 };
 
-/* Of base, which is copied, the fields id, label, created, cluster_id,
- * state_hash, revision, index and term count; opts may be NULL. 0, or
- * TALLY_EINVAL (base), TALLY_EEXIST (the id), TALLY_EFULL, TALLY_EIO. */
+/* Start a backup in dir, copying its identity, counters and log position from
+ * base. opts may be NULL. Errors: TALLY_EINVAL (invalid base), TALLY_EEXIST (id
+ * in use), TALLY_EFULL, TALLY_EIO. */
 int backup_writer_open(const char *dir, const struct backup_manifest *base,
     const struct backup_writer_opts *opts, struct backup_writer **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* The records that follow belong to this database. */
+/* Start a database; subsequent records belong to it. */
 int backup_writer_begin_db(
     struct backup_writer *w, const char *name) TALLY_MUST_CHECK;
-/* Keys rise strictly within a database: TALLY_ECORRUPT for one that does not,
- * since it comes from a store that sorts; TALLY_ETOOBIG over BACKUP_KEY_MAX or
- * BACKUP_VALUE_MAX; what writing a part gives. The first failure sticks. */
+/* Append a record. Returns TALLY_ECORRUPT unless keys strictly increase within
+ * the database, TALLY_ETOOBIG above BACKUP_KEY_MAX or BACKUP_VALUE_MAX, or an
+ * I/O error. After an error all further calls fail. */
 int backup_writer_put(struct backup_writer *w, struct tally_bytes key,
     struct tally_bytes value) TALLY_MUST_CHECK;
-/* The text of the first failure. */
+/* Return the message of the first error. */
 const char *backup_writer_error(const struct backup_writer *w);
-/* Manifest, index, fsync of everything. The manifest (with size and data_hash)
- * belongs to w and lives as long as it does; out_m may be NULL. */
+/* Write the manifest and index and sync all files. *out_m, if requested, is the
+ * external manifest and is owned by w. */
 int backup_writer_finish(struct backup_writer *w,
     const struct backup_manifest **out_m,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* The data file where it lies now, to be verified before it is published. */
+/* Return the temporary path of the data file, for verification. */
 const char *backup_writer_data_path(const struct backup_writer *w);
-/* Give a finished backup its name, durably, and free w. On failure w is still
- * there, to be aborted. */
+/* Durably rename a finished backup into place and free w. On failure the caller
+ * must abort w. */
 int backup_writer_publish(
     struct backup_writer *w, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Remove all but a status that says failed and why, and free w, which may be
- * NULL. */
+/* Delete the partial backup, record why in its status file, and free w. w may
+ * be NULL. */
 void backup_writer_abort(struct backup_writer *w, const char *why);
 
 #endif

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Matches a backup's chunks against its blob entries. */
 #include <config.h>
 
 #include "backup/blobs.h"
@@ -27,7 +28,7 @@ int backup_blobs_record(
 
 	if (key.len == 0 || key.p[0] != TALLY_SPACE_BLOBS)
 		return 0;
-	/* whether records are sound is for the state hash and the store */
+	/* Corrupt records are detected by the state hash and the store. */
 	if (entry_decode(value, &e) || !e.is_blob ||
 	    blob_list_decode(e.value, &l))
 		return 0;

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Chunks of blobs in a backup: a database behind the others, whose keys are
- * their hashes. It has exactly those that the records before it name, each
- * once.
+ * Tracks the blob chunks that a backup must contain. Chunks form the last
+ * database, keyed by hash; every referenced chunk appears exactly once.
  */
 #ifndef TALLY_BACKUP_BLOBS_H
 #define TALLY_BACKUP_BLOBS_H
@@ -14,7 +13,7 @@
 #define BACKUP_CHUNK_DB "chunk"
 
 struct backup_blobs {
-	struct tally_buf hashes; /* named by records; sorted by begin */
+	struct tally_buf hashes; /* referenced chunks */
 	size_t count;
 	size_t seen;
 	bool has_begun;
@@ -22,15 +21,16 @@ struct backup_blobs {
 
 void backup_blobs_init(struct backup_blobs *b);
 void backup_blobs_fini(struct backup_blobs *b);
-/* A record of the node database: remember what it names. */
+/* Collect the chunk hashes that an entry record references. */
 int backup_blobs_record(struct backup_blobs *b, struct tally_bytes key,
     struct tally_bytes value) TALLY_MUST_CHECK;
-/* There are no more records. Idempotent. */
+/* Sort and deduplicate the hashes after the last entry. Idempotent. */
 void backup_blobs_begin(struct backup_blobs *b);
-/* Is this the next chunk, and whole? 0 or TALLY_ECORRUPT. */
+/* Check that this is the next expected chunk and matches its hash. Returns 0 or
+ * TALLY_ECORRUPT. */
 int backup_blobs_chunk(struct backup_blobs *b, struct tally_bytes key,
     struct tally_bytes value) TALLY_MUST_CHECK;
-/* Were all of them there? */
+/* Return true if every referenced chunk was seen. */
 bool backup_blobs_complete(struct backup_blobs *b);
 
 #endif

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Manages the directory of backups. */
 #include <config.h>
 
 #include "backup/catalog.h"
@@ -15,6 +16,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/file.h"
 
 enum {
 	CATALOG_TIME_LEN = 16,     /* 20261121T113200Z */
@@ -24,8 +26,6 @@ enum {
 
 #define CATALOG_TMP ".tmp-"
 #define CATALOG_TRASH ".trash-"
-
-/* ---- Ids ---- */
 
 bool backup_id_valid(const char *id)
 {
@@ -50,7 +50,7 @@ static void catalog_time(time_t t, char out[CATALOG_TIME_LEN + 1])
 		memcpy(out, "00000000T000000Z", CATALOG_TIME_LEN + 1);
 }
 
-/* The least id after last that is not before now. */
+/* Compute the smallest id after last whose time is not before now. */
 static void catalog_next_id(
     const char *last, time_t now, char out[BACKUP_ID_LEN + 1])
 {
@@ -75,18 +75,7 @@ static void catalog_next_id(
 	    out, BACKUP_ID_LEN + 1, "%s-%06lu", stamp, seq % CATALOG_SEQ_END);
 }
 
-/* ---- The directory ---- */
-
-static int catalog_err(
-    struct tally_errmsg *msg, const char *verb, const char *path)
-{
-	int sys = errno;
-
-	return tally_fail(msg, tally_err_from_errno(sys), "cannot %s %s: %s",
-	    verb, path, strerror(sys));
-}
-
-/* One name at a time; a non-zero answer ends the scan. */
+/* Called for each directory entry; a nonzero result stops the scan. */
 typedef int (*catalog_name_fn)(
     const char *dir, const char *name, void *arg, struct tally_errmsg *msg);
 
@@ -98,19 +87,19 @@ static int catalog_scan(const char *dir, catalog_name_fn on_name, void *arg,
 	int rc = 0;
 
 	if (!d)
-		return catalog_err(msg, "open", dir);
+		return tally_fail_errno(msg, "open", dir);
 	errno = 0;
 	while (rc == 0 && (e = readdir(d)) != NULL) {
 		rc = on_name(dir, e->d_name, arg, msg);
 		errno = 0;
 	}
 	if (rc == 0 && errno)
-		rc = catalog_err(msg, "read", dir);
+		rc = tally_fail_errno(msg, "read", dir);
 	(void)closedir(d);
 	return rc;
 }
 
-/* The id behind prefix, or NULL. */
+/* Return the id that follows prefix in name, or NULL. */
 static const char *catalog_id_of(const char *name, const char *prefix)
 {
 	size_t len = strlen(prefix);
@@ -137,11 +126,9 @@ static int catalog_on_leftover(
 int backup_catalog_prepare(const char *dir, struct tally_errmsg *msg)
 {
 	if (mkdir(dir, 0700) != 0 && errno != EEXIST)
-		return catalog_err(msg, "create", dir);
+		return tally_fail_errno(msg, "create", dir);
 	return catalog_scan(dir, catalog_on_leftover, NULL, msg);
 }
-
-/* ---- The list ---- */
 
 struct catalog_list {
 	struct backup_entry *p;
@@ -230,14 +217,14 @@ int backup_catalog_find(const char *dir, const char *name,
 			found = true;
 		}
 	free(list);
-	return found ? 0
-		     : tally_fail(
-			   msg, TALLY_ENOTFOUND, "no backup \"%.64s\"", name);
+	return found
+		   ? 0
+		   : tally_fail(msg, TALLY_ENOTFOUND,
+			 "backup \"%.64s\" not found; see `tally backup list`",
+			 name);
 }
 
-/* ---- The documents ---- */
-
-static int catalog_folder(const char *dir, const struct backup_entry *e,
+static int catalog_entry_dir(const char *dir, const struct backup_entry *e,
     struct backup_path *out, struct tally_errmsg *msg)
 {
 	char name[BACKUP_ID_LEN + sizeof(CATALOG_TMP)];
@@ -251,7 +238,7 @@ int backup_catalog_path(const char *dir, const struct backup_entry *e,
     const char *file, struct backup_path *out, struct tally_errmsg *msg)
 {
 	struct backup_path p;
-	int rc = catalog_folder(dir, e, &p, msg);
+	int rc = catalog_entry_dir(dir, e, &p, msg);
 
 	return rc ? rc : backup_io_join(p.s, file, out, msg);
 }
@@ -266,11 +253,11 @@ int backup_catalog_manifest(const char *dir, const struct backup_entry *e,
 	if (rc)
 		return rc;
 	tally_buf_init(&b, BACKUP_PART_RAW_MAX);
-	rc = backup_io_get_file(p.s, &b, msg);
+	rc = tally_file_get(p.s, &b, msg);
 	if (rc == 0) {
 		rc = backup_manifest_decode(tally_buf_bytes(&b), out, msg);
 		if (rc)
-			tally_fail_prefix(msg, "%s is damaged", p.s);
+			tally_fail_prefix(msg, "%s is corrupt", p.s);
 	}
 	tally_buf_fini(&b);
 	return rc;
@@ -286,24 +273,22 @@ int backup_catalog_status(const char *dir, const struct backup_entry *e,
 	if (rc)
 		return rc;
 	tally_buf_init(&b, BACKUP_STATUS_MAX);
-	rc = backup_io_get_file(p.s, &b, msg);
+	rc = tally_file_get(p.s, &b, msg);
 	if (rc == 0) {
 		rc = backup_status_decode(tally_buf_bytes(&b), out, msg);
 		if (rc)
-			tally_fail_prefix(msg, "%s is damaged", p.s);
+			tally_fail_prefix(msg, "%s is corrupt", p.s);
 	}
 	tally_buf_fini(&b);
 	return rc;
 }
-
-/* ---- Deleting ---- */
 
 int backup_catalog_delete(
     const char *dir, const struct backup_entry *e, struct tally_errmsg *msg)
 {
 	char name[BACKUP_ID_LEN + sizeof(CATALOG_TRASH)];
 	struct backup_path from, to;
-	int rc = catalog_folder(dir, e, &from, msg);
+	int rc = catalog_entry_dir(dir, e, &from, msg);
 
 	(void)snprintf(name, sizeof(name), CATALOG_TRASH "%s", e->id);
 	if (rc == 0)
@@ -319,7 +304,7 @@ int backup_catalog_delete(
 	return rc ? rc : backup_io_remove_tree(to.s, msg);
 }
 
-/* Delete the oldest in this state but for keep. */
+/* Delete all but the newest `keep` backups in this state. */
 static int catalog_trim(const char *dir, enum backup_state state, size_t keep,
     size_t *out_deleted, struct tally_errmsg *msg)
 {
@@ -352,9 +337,7 @@ int backup_catalog_retain(
 	return catalog_trim(dir, BACKUP_COMPLETE, keep, out_deleted, msg);
 }
 
-/* ---- New ids ---- */
-
-/* The greatest id in last and among the directory's names. */
+/* Track the greatest id in arg. */
 static int catalog_on_greatest(
     const char *dir, const char *name, void *arg, struct tally_errmsg *msg)
 {
@@ -372,8 +355,8 @@ static int catalog_on_greatest(
 	return 0;
 }
 
-/* Under a lock on .last-id, whose content is replaced in place: one small
- * write, and if a crash tears it the names in the directory still count. */
+/* The caller holds the lock on .last-id. The file is overwritten in place;
+ * after a torn write, the directory names still provide a lower bound. */
 static int catalog_new_id(int fd, const char *dir, const char *path,
     tally_nsec now_ns, char out[BACKUP_ID_LEN + 1], struct tally_errmsg *msg)
 {
@@ -382,13 +365,13 @@ static int catalog_new_id(int fd, const char *dir, const char *path,
 	int rc;
 
 	if (n < 0)
-		return catalog_err(msg, "read", path);
+		return tally_fail_errno(msg, "read", path);
 	if (!backup_id_valid(last))
 		last[0] = '\0';
 	rc = catalog_scan(dir, catalog_on_greatest, last, msg);
 	if (rc)
 		return rc;
-	catalog_next_id(last, (time_t)(now_ns / 1000000000), out);
+	catalog_next_id(last, (time_t)(now_ns / NS_PER_S), out);
 	rc = backup_io_write(fd, tally_bytes(out, BACKUP_ID_LEN), path, msg);
 	return rc ? rc : backup_io_sync(fd, path, msg);
 }
@@ -408,9 +391,9 @@ int backup_catalog_new_id(const char *dir, tally_nsec now_ns,
 		return rc;
 	fd = open(p.s, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
 	if (fd < 0)
-		return catalog_err(msg, "open", p.s);
+		return tally_fail_errno(msg, "open", p.s);
 	if (flock(fd, LOCK_EX) != 0)
-		rc = catalog_err(msg, "lock", p.s);
+		rc = tally_fail_errno(msg, "lock", p.s);
 	else
 		rc = catalog_new_id(fd, dir, p.s, now_ns, out, msg);
 	(void)close(fd);

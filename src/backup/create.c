@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Copies a store snapshot and its chunks into a verified backup. */
 #include <config.h>
 
 #include "backup/create.h"
@@ -20,20 +21,20 @@ _Static_assert(2 * STORE_STATE_LEN <= (int)BACKUP_COUNTERS_MAX, "counters");
 _Static_assert(STATE_HASH_HEX_LEN <= (int)BACKUP_STATE_HASH_MAX, "hash");
 _Static_assert(2 * STORE_CLUSTER_ID_LEN <= (int)BACKUP_CLUSTER_ID_MAX, "id");
 
-static int take_base(struct store *s, const struct store_state *st,
-    const struct backup_take *how, struct backup_manifest *out,
+static int create_manifest(struct store *s, const struct store_state *st,
+    const struct backup_take *params, struct backup_manifest *out,
     struct tally_errmsg *msg)
 {
 	struct backup_manifest m = {.parts = NULL};
 	uint8_t counters[STORE_STATE_LEN];
 
-	if (strlen(how->id) >= sizeof(m.id) ||
-	    strlen(how->label) >= sizeof(m.label))
+	if (strlen(params->id) >= sizeof(m.id) ||
+	    strlen(params->label) >= sizeof(m.label))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "the label is longer than %d bytes", BACKUP_LABEL_MAX);
-	(void)snprintf(m.id, sizeof(m.id), "%s", how->id);
-	(void)snprintf(m.label, sizeof(m.label), "%s", how->label);
-	tally_clock_rfc3339(how->created_ns, m.created);
+	(void)snprintf(m.id, sizeof(m.id), "%s", params->id);
+	(void)snprintf(m.label, sizeof(m.label), "%s", params->label);
+	tally_clock_rfc3339(params->created_ns, m.created);
 	(void)sodium_bin2hex(m.cluster_id, sizeof(m.cluster_id),
 	    store_cluster_id(s), STORE_CLUSTER_ID_LEN);
 	store_state_encode(st, counters);
@@ -47,14 +48,14 @@ static int take_base(struct store *s, const struct store_state *st,
 	return 0;
 }
 
-static bool take_is_cached(enum store_db db, struct tally_bytes key)
+static bool is_cache_record(enum store_db db, struct tally_bytes key)
 {
 	return db == STORE_ENTRY && key.len && key.p[0] == TALLY_SPACE_CACHE;
 }
 
-/* Take what is in db from `low` on out of the counters; of STORE_ENTRY, the
- * cache. */
-static int take_out(struct store_txn *txn, enum store_db db,
+/* Subtract the records of db, starting at key low, from the counters and hash
+ * in st. For STORE_ENTRY, only cache records are subtracted. */
+static int subtract_records(struct store_txn *txn, enum store_db db,
     struct tally_bytes low, struct store_state *st)
 {
 	struct tally_bytes key, value;
@@ -64,7 +65,7 @@ static int take_out(struct store_txn *txn, enum store_db db,
 	if (err)
 		return err;
 	err = store_iter_seek(it, low, &key, &value);
-	while (!err && (db != STORE_ENTRY || take_is_cached(db, key))) {
+	while (!err && (db != STORE_ENTRY || is_cache_record(db, key))) {
 		state_hash_sub(&st->hash, db, key, value);
 		if (db == STORE_ENTRY) {
 			st->entries--;
@@ -76,23 +77,25 @@ static int take_out(struct store_txn *txn, enum store_db db,
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-/* The state without what stays behind: the cache, and locks, for nobody who has
- * one is there when a backup is restored. */
-static int take_state(struct store_txn *txn, struct store_state *out)
+/* Compute the store state without the cache, sessions and locks, which are not
+ * backed up. */
+static int compute_state(struct store_txn *txn, struct store_state *out)
 {
 	static const uint8_t first = 0, cache = TALLY_SPACE_CACHE;
 	int err;
 
 	*out = *store_state(txn);
-	err = take_out(txn, STORE_LEASE, tally_bytes(&first, 1), out);
+	err = subtract_records(txn, STORE_LEASE, tally_bytes(&first, 1), out);
 	if (!err)
-		err = take_out(txn, STORE_LOCK, tally_bytes(&first, 1), out);
+		err = subtract_records(
+		    txn, STORE_LOCK, tally_bytes(&first, 1), out);
 	if (!err)
-		err = take_out(txn, STORE_ENTRY, tally_bytes(&cache, 1), out);
+		err = subtract_records(
+		    txn, STORE_ENTRY, tally_bytes(&cache, 1), out);
 	return err;
 }
 
-static int take_db(struct store_txn *txn, const struct backup_db *row,
+static int write_db(struct store_txn *txn, const struct backup_db *row,
     struct backup_writer *w, struct backup_blobs *blobs,
     struct tally_errmsg *msg)
 {
@@ -108,7 +111,7 @@ static int take_db(struct store_txn *txn, const struct backup_db *row,
 		    msg, rc, "cannot read the store: %s", tally_err_text(rc));
 	rc = store_iter_first(it, &key, &value);
 	while (rc == 0) {
-		if (take_is_cached(row->db, key)) {
+		if (is_cache_record(row->db, key)) {
 			rc = store_iter_next(it, &key, &value);
 			continue;
 		}
@@ -130,14 +133,15 @@ static int take_db(struct store_txn *txn, const struct backup_db *row,
 	return 0;
 }
 
-/* All records of one read transaction. *out_w is the caller's to abort also
- * when this fails, unless it is NULL. */
-static int take_records(struct store *s, const struct backup_take *how,
+/* Write all records from one read transaction. On failure the caller must abort
+ * *out_w. */
+static int write_records(struct store *s, const struct backup_take *params,
     struct backup_writer **out_w, struct backup_blobs *blobs,
     struct tally_errmsg *msg)
 {
 	struct backup_writer_opts opts = {
-	    .min_free_bytes = how->min_free_bytes, .progress = how->progress};
+	    .min_free_bytes = params->min_free_bytes,
+	    .progress = params->progress};
 	struct backup_manifest base;
 	struct store_state state;
 	struct store_txn *txn;
@@ -146,24 +150,25 @@ static int take_records(struct store *s, const struct backup_take *how,
 	if (rc)
 		return tally_fail(
 		    msg, rc, "cannot read the store: %s", tally_err_text(rc));
-	rc = take_state(txn, &state);
+	rc = compute_state(txn, &state);
 	if (rc)
 		(void)tally_fail(
 		    msg, rc, "cannot read the store: %s", tally_err_text(rc));
 	opts.entries_total = state.entries;
 	if (rc == 0)
-		rc = take_base(s, &state, how, &base, msg);
+		rc = create_manifest(s, &state, params, &base, msg);
 	if (rc == 0)
-		rc = backup_writer_open(how->dir, &base, &opts, out_w, msg);
+		rc = backup_writer_open(params->dir, &base, &opts, out_w, msg);
 	for (size_t i = 0; rc == 0 && i < BACKUP_DB_COUNT; i++)
-		rc = take_db(txn, &backup_dbs[i], *out_w, blobs, msg);
+		rc = write_db(txn, &backup_dbs[i], *out_w, blobs, msg);
 	store_abort(txn);
 	return rc;
 }
 
-/* What the records name; writes go on meanwhile, and nothing is collected. */
-static int take_chunks(const struct backup_take *how, struct backup_writer *w,
-    struct backup_blobs *blobs, struct tally_errmsg *msg)
+/* Write the referenced chunks. Garbage collection must be suspended. */
+static int write_chunks(const struct backup_take *params,
+    struct backup_writer *w, struct backup_blobs *blobs,
+    struct tally_errmsg *msg)
 {
 	uint8_t *buf = NULL;
 	int rc = 0;
@@ -171,10 +176,11 @@ static int take_chunks(const struct backup_take *how, struct backup_writer *w,
 	backup_blobs_begin(blobs);
 	if (blobs->count == 0)
 		return 0;
-	if (how->on_chunk)
+	if (params->on_chunk)
 		buf = tally_try_alloc(BLOB_CHUNK);
 	if (!buf)
-		return tally_fail(msg, TALLY_ENOMEM, "no memory for blobs");
+		return tally_fail(
+		    msg, TALLY_ENOMEM, "cannot allocate a chunk buffer");
 	if (backup_writer_begin_db(w, BACKUP_CHUNK_DB))
 		rc = tally_fail(msg, TALLY_EIO, "%s", backup_writer_error(w));
 	for (size_t i = 0; rc == 0 && i < blobs->count; i++) {
@@ -182,12 +188,12 @@ static int take_chunks(const struct backup_take *how, struct backup_writer *w,
 		char hex[BLOB_HEX_LEN + 1];
 		uint32_t len = 0;
 
-		rc = how->on_chunk(hash, buf, &len, how->arg);
+		rc = params->on_chunk(hash, buf, &len, params->arg);
 		if (rc) {
 			blob_hex(hash, hex);
 			(void)tally_fail(msg, rc,
-			    "chunk %s of a blob cannot be had whole: %s; "
-			    "`tally blob verify KEY` finds whose it is",
+			    "cannot read blob chunk %s: %s; run `tally blob "
+			    "verify KEY` to find the affected blob",
 			    hex, tally_err_text(rc));
 			break;
 		}
@@ -200,8 +206,8 @@ static int take_chunks(const struct backup_take *how, struct backup_writer *w,
 	return rc;
 }
 
-/* A copy that outlives the writer. */
-static void take_result(
+/* Deep-copy the manifest so that it outlives the writer. */
+static void copy_manifest(
     const struct backup_manifest *m, struct backup_manifest *out)
 {
 	size_t len = m->part_count * sizeof(*m->parts);
@@ -212,7 +218,7 @@ static void take_result(
 		memcpy(out->parts, m->parts, len);
 }
 
-int backup_take(struct store *s, const struct backup_take *how,
+int backup_take(struct store *s, const struct backup_take *params,
     struct backup_manifest *out_m, struct tally_errmsg *msg)
 {
 	const struct backup_manifest *m;
@@ -225,19 +231,19 @@ int backup_take(struct store *s, const struct backup_take *how,
 	int rc;
 
 	backup_blobs_init(&blobs);
-	rc = take_records(s, how, &w, &blobs, &text);
+	rc = write_records(s, params, &w, &blobs, &text);
 	if (rc == 0)
-		rc = take_chunks(how, w, &blobs, &text);
+		rc = write_chunks(params, w, &blobs, &text);
 	backup_blobs_fini(&blobs);
-	if (how->progress)
-		verifying.cancel = how->progress->cancel;
+	if (params->progress)
+		verifying.cancel = params->progress->cancel;
 	if (rc == 0)
 		rc = backup_writer_finish(w, &m, &text);
 	if (rc == 0)
 		rc = backup_verify(
 		    backup_writer_data_path(w), m, &verifying, &v, &text);
 	if (rc == 0) {
-		take_result(m, &result);
+		copy_manifest(m, &result);
 		rc = backup_writer_publish(w, &text);
 	}
 	if (rc) {

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Maps store databases to their names in a backup. */
 #include <config.h>
 
 #include "backup/db.h"

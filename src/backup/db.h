@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Which databases of the store are in a backup, and what they are called
- * there. The others are derived, or belong to one node only.
+ * The store databases included in a backup, and their archive names. The others
+ * are derived or transient.
  */
 #ifndef TALLY_BACKUP_DB_H
 #define TALLY_BACKUP_DB_H
@@ -16,7 +16,7 @@ struct backup_db {
 enum { BACKUP_DB_COUNT = 2 };
 /* In the order in which they are written. */
 extern const struct backup_db backup_dbs[BACKUP_DB_COUNT];
-/* The row of a name, or NULL. */
+/* Look up a database by archive name; NULL if unknown. */
 const struct backup_db *backup_db_find(const char *name);
 
 #endif

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Encodes and decodes the backup index. */
 #include <config.h>
 
 #include "backup/index.h"
@@ -84,7 +85,7 @@ int backup_index_find(const uint8_t trailer[BACKUP_TRAILER_LEN],
 	return 0;
 }
 
-/* The next entry; false for one that no encoder wrote. */
+/* Decode the next index entry; returns false if it is invalid. */
 static bool index_read_part(
     struct tally_reader *r, const char *name, struct backup_part *out)
 {
@@ -123,7 +124,7 @@ static int index_read_parts(struct tally_reader *r, uint64_t frame_offset,
 	return r->left == 0 && at == frame_offset ? 0 : TALLY_ECORRUPT;
 }
 
-/* Frame, hash and version; then *r stands at the first entry. */
+/* Validate framing, hash and version, and position *r at the first entry. */
 static int index_open(
     struct tally_bytes frame, struct tally_reader *r, size_t *out_n)
 {

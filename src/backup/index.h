@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The index at the end of a backup's data file: a zstd skippable frame that
- * names every part with its place and hash, and ends in its own hash. Encode
- * and decode only; doc/FORMAT.md ("Backup files") has the byte table.
- *
- * Part: one zstd frame of the data file, holding one member of the tar.
+ * The index that ends a backup file: a zstd skippable frame with the offset and
+ * hash of every part, followed by its own hash. A part is one zstd frame
+ * holding one tar member. See "Backup files" in doc/FORMAT.md.
  */
 #ifndef TALLY_BACKUP_INDEX_H
 #define TALLY_BACKUP_INDEX_H
@@ -22,7 +20,7 @@
 enum {
 	BACKUP_INDEX_VERSION = 1,
 	BACKUP_HASH_LEN = 32,     /* BLAKE2b-256 */
-	BACKUP_NAME_SIZE = 32,    /* of parts and databases, with the NUL */
+	BACKUP_NAME_SIZE = 32,    /* part or database name, with NUL */
 	BACKUP_TRAILER_LEN = 44,  /* the fixed end of the index */
 	BACKUP_PARTS_MAX = 65536, /* 1 TiB of records */
 	/* Bytes of a part before and after compression. */
@@ -40,21 +38,20 @@ struct backup_part {
 	uint8_t hash[BACKUP_HASH_LEN]; /* of the compressed bytes */
 };
 
-/* The name of record part i into out. */
+/* Format the name of record part i. */
 void backup_index_name(size_t i, char out[BACKUP_NAME_SIZE]);
 
-/* The whole frame of these parts, the last of them the manifest, appended. */
+/* Append the index frame for n parts, the last of which is the manifest. */
 void backup_index_encode(
     const struct backup_part *parts, size_t n, struct tally_buf *out);
 
-/* Length of the frame that ends in these last bytes of a file of file_size
- * bytes: 0 or TALLY_ECORRUPT. */
+/* Get the length of the index frame from the file's trailer. Returns 0 or
+ * TALLY_ECORRUPT. */
 int backup_index_find(const uint8_t trailer[BACKUP_TRAILER_LEN],
     uint64_t file_size, size_t *out_len) TALLY_MUST_CHECK;
-/* Checks everything that can be checked without the parts: its hash, that they
- * follow each other without a gap up to the frame at frame_offset, names and
- * limits. The caller frees *out_parts. 0, TALLY_ECORRUPT, TALLY_EVERSION or
- * TALLY_ENOMEM. */
+/* Decode the index and validate its hash, names and limits. The parts must be
+ * contiguous and end at frame_offset. The caller frees *out_parts. Errors:
+ * TALLY_ECORRUPT, TALLY_EVERSION, TALLY_ENOMEM. */
 int backup_index_decode(struct tally_bytes frame, uint64_t frame_offset,
     struct backup_part **out_parts, size_t *out_n) TALLY_MUST_CHECK;
 

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* File operations for backups, with fault injection. */
 #include <config.h>
 
 #include "backup/io.h"
@@ -26,7 +27,7 @@ unsigned long backup_io_fail_nth(unsigned long nth, int sys)
 	return calls;
 }
 
-/* Asked before each call that changes the disk. */
+/* Fault injection point for system calls that modify the disk. */
 static bool io_must_fail(void)
 {
 	io_calls++;
@@ -34,15 +35,6 @@ static bool io_must_fail(void)
 		return false;
 	errno = io_fail_errno;
 	return true;
-}
-
-/* The text for errno; what the file is for is in its name. */
-static int io_err(struct tally_errmsg *msg, const char *verb, const char *path)
-{
-	int sys = errno;
-
-	return tally_fail(msg, tally_err_from_errno(sys), "cannot %s %s: %s",
-	    verb, path, strerror(sys));
 }
 
 int backup_io_join(const char *dir, const char *name, struct backup_path *out,
@@ -60,7 +52,7 @@ int backup_io_join(const char *dir, const char *name, struct backup_path *out,
 int backup_io_mkdir(const char *path, struct tally_errmsg *msg)
 {
 	if (io_must_fail() || mkdir(path, 0700) != 0)
-		return io_err(msg, "create", path);
+		return tally_fail_errno(msg, "create", path);
 	return 0;
 }
 
@@ -71,7 +63,7 @@ int backup_io_create(const char *path, int *out_fd, struct tally_errmsg *msg)
 	if (!io_must_fail())
 		fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	if (fd < 0)
-		return io_err(msg, "create", path);
+		return tally_fail_errno(msg, "create", path);
 	*out_fd = fd;
 	return 0;
 }
@@ -85,7 +77,7 @@ int backup_io_write(
 		if (n < 0 && errno == EINTR)
 			continue;
 		if (n < 0)
-			return io_err(msg, "write", path);
+			return tally_fail_errno(msg, "write", path);
 		data.p += n;
 		data.len -= (size_t)n;
 	}
@@ -95,7 +87,7 @@ int backup_io_write(
 int backup_io_sync(int fd, const char *path, struct tally_errmsg *msg)
 {
 	if (io_must_fail() || fsync(fd) != 0)
-		return io_err(msg, "fsync", path);
+		return tally_fail_errno(msg, "fsync", path);
 	return 0;
 }
 
@@ -105,7 +97,7 @@ int backup_io_sync_dir(const char *path, struct tally_errmsg *msg)
 	int rc;
 
 	if (fd < 0)
-		return io_err(msg, "open", path);
+		return tally_fail_errno(msg, "open", path);
 	rc = backup_io_sync(fd, path, msg);
 	(void)close(fd);
 	return rc;
@@ -114,7 +106,7 @@ int backup_io_sync_dir(const char *path, struct tally_errmsg *msg)
 int backup_io_rename(const char *from, const char *to, struct tally_errmsg *msg)
 {
 	if (io_must_fail() || rename(from, to) != 0)
-		return io_err(msg, "rename", from);
+		return tally_fail_errno(msg, "rename", from);
 	return 0;
 }
 
@@ -133,7 +125,7 @@ static int io_empty_dir(const char *path, DIR *d, struct tally_errmsg *msg)
 		if (unlinkat(dirfd(d), e->d_name, 0) == 0 || errno == ENOENT)
 			continue;
 		if (errno != EISDIR && errno != EPERM)
-			return io_err(msg, "remove", p.s);
+			return tally_fail_errno(msg, "remove", p.s);
 		rc = backup_io_remove_tree(p.s, msg);
 		if (rc)
 			return rc;
@@ -149,11 +141,11 @@ int backup_io_remove_tree(const char *path, struct tally_errmsg *msg)
 	if (!d && errno == ENOENT)
 		return 0;
 	if (!d)
-		return io_err(msg, "open", path);
+		return tally_fail_errno(msg, "open", path);
 	rc = io_empty_dir(path, d, msg);
 	(void)closedir(d);
 	if (rc == 0 && rmdir(path) != 0 && errno != ENOENT)
-		rc = io_err(msg, "remove", path);
+		rc = tally_fail_errno(msg, "remove", path);
 	return rc;
 }
 
@@ -185,53 +177,6 @@ int backup_io_put_file(const char *dir, const char *name,
 	return rc;
 }
 
-static int io_read_all(
-    int fd, const char *path, struct tally_buf *out, struct tally_errmsg *msg)
-{
-	enum { STEP = 64 << 10 };
-	ssize_t n;
-
-	for (;;) {
-		size_t left = out->limit - out->len;
-		uint8_t extra;
-		void *p = &extra;
-		size_t want = 1; /* is there more than the limit? */
-
-		if (left) {
-			want = left < STEP ? left : STEP;
-			p = tally_buf_room(out, want);
-			if (!p)
-				return tally_fail(msg, out->err,
-				    "cannot read %s: %s", path,
-				    tally_err_text(out->err));
-		}
-		n = read(fd, p, want);
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n < 0)
-			return io_err(msg, "read", path);
-		if (n == 0)
-			return 0;
-		if (left == 0)
-			return tally_fail(
-			    msg, TALLY_ETOOBIG, "%s is too large", path);
-		out->len += (size_t)n;
-	}
-}
-
-int backup_io_get_file(
-    const char *path, struct tally_buf *out, struct tally_errmsg *msg)
-{
-	int fd = open(path, O_RDONLY | O_CLOEXEC);
-	int rc;
-
-	if (fd < 0)
-		return io_err(msg, "open", path);
-	rc = io_read_all(fd, path, out, msg);
-	(void)close(fd);
-	return rc;
-}
-
 int backup_io_read_at(int fd, uint64_t offset, void *p, size_t len,
     const char *path, struct tally_errmsg *msg)
 {
@@ -243,7 +188,7 @@ int backup_io_read_at(int fd, uint64_t offset, void *p, size_t len,
 		if (n < 0 && errno == EINTR)
 			continue;
 		if (n < 0)
-			return io_err(msg, "read", path);
+			return tally_fail_errno(msg, "read", path);
 		if (n == 0)
 			return tally_fail(msg, TALLY_ECORRUPT,
 			    "%s ends before byte %" PRIu64, path, offset);

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Encodes and decodes backup manifests and status files. */
 #include <config.h>
 
 #include "backup/manifest.h"
@@ -18,11 +19,6 @@ static const char *const state_names[] = {
     [BACKUP_FAILED] = "failed",
 };
 
-static const char *manifest_state_name(enum backup_state state)
-{
-	return state_names[state];
-}
-
 void backup_manifest_fini(struct backup_manifest *m)
 {
 	free(m->parts);
@@ -30,7 +26,6 @@ void backup_manifest_fini(struct backup_manifest *m)
 	m->part_count = 0;
 }
 
-/* Every character of s is one of these. */
 static bool manifest_only(const char *s, const char *allowed)
 {
 	return s[strspn(s, allowed)] == '\0';
@@ -60,23 +55,23 @@ int backup_manifest_check(
 		    "the label must be UTF-8 without control characters");
 	if (strlen(m->id) != BACKUP_ID_LEN ||
 	    !manifest_only(m->id, MANIFEST_DIGITS "TZ-"))
-		return tally_fail(msg, TALLY_EINVAL, "bad backup id");
+		return tally_fail(msg, TALLY_EINVAL, "invalid backup id");
 	if (!*m->created || !manifest_only(m->created, MANIFEST_DIGITS "TZ:.-"))
-		return tally_fail(msg, TALLY_EINVAL, "bad time of creation");
+		return tally_fail(msg, TALLY_EINVAL, "invalid creation time");
 	if (!manifest_name_ok(m->cluster_id))
-		return tally_fail(msg, TALLY_EINVAL, "bad cluster id");
+		return tally_fail(msg, TALLY_EINVAL, "invalid cluster id");
 	if (!*m->state_hash ||
 	    !manifest_only(m->state_hash, MANIFEST_DIGITS "abcdef"))
-		return tally_fail(msg, TALLY_EINVAL, "bad state hash");
+		return tally_fail(msg, TALLY_EINVAL, "invalid state hash");
 	if (!manifest_only(m->counters, MANIFEST_DIGITS "abcdef"))
-		return tally_fail(msg, TALLY_EINVAL, "bad counters");
+		return tally_fail(msg, TALLY_EINVAL, "invalid counters");
 	if (m->revision > BACKUP_NUMBER_MAX || m->index > BACKUP_NUMBER_MAX ||
 	    m->term > BACKUP_NUMBER_MAX)
 		return tally_fail(msg, TALLY_EINVAL, "number too large");
 	return 0;
 }
 
-/* ---- To text ---- */
+/* ---- Encoding ---- */
 
 static void manifest_put_str(
     struct tally_buf *out, const char *name, const char *value)
@@ -85,8 +80,7 @@ static void manifest_put_str(
 	tally_json_string(out, tally_bytes_str(value));
 }
 
-/* An error's text may hold a path of any bytes, or be cut within a character.
- */
+/* Error messages may be invalid UTF-8: they contain paths and get truncated. */
 static void manifest_put_text(
     struct tally_buf *out, const char *name, const char *value)
 {
@@ -153,7 +147,7 @@ void backup_manifest_encode(
 	tally_buf_str(out, ",\n  ");
 	manifest_put_str(out, "label", m->label);
 	tally_buf_str(out, ",\n  ");
-	manifest_put_str(out, "state", manifest_state_name(m->state));
+	manifest_put_str(out, "state", state_names[m->state]);
 	tally_buf_str(out, ",\n  ");
 	manifest_put_str(out, "created", m->created);
 	tally_buf_printf(out,
@@ -191,7 +185,7 @@ void backup_status_encode(const struct backup_status *s, struct tally_buf *out)
 	tally_buf_str(out, "{");
 	manifest_put_str(out, "id", s->id);
 	tally_buf_str(out, ", ");
-	manifest_put_str(out, "state", manifest_state_name(s->state));
+	manifest_put_str(out, "state", state_names[s->state]);
 	tally_buf_printf(out,
 	    ", \"entries_done\": %" PRIu64 ", \"entries_total\": %" PRIu64
 	    ", \"bytes_written\": %" PRIu64 ", \"percent\": %" PRIu64 ", ",
@@ -203,7 +197,7 @@ void backup_status_encode(const struct backup_status *s, struct tally_buf *out)
 	tally_buf_str(out, "}\n");
 }
 
-/* ---- From text ---- */
+/* ---- Decoding ---- */
 
 static int manifest_bad(struct tally_errmsg *msg, const char *field)
 {
@@ -211,7 +205,7 @@ static int manifest_bad(struct tally_errmsg *msg, const char *field)
 	    msg, TALLY_ECORRUPT, "\"%s\" is missing or not valid", field);
 }
 
-/* One JSON object and nothing behind it. The caller deletes *out. */
+/* Parse exactly one JSON object. The caller deletes *out. */
 static int manifest_parse(
     struct tally_bytes in, cJSON **out, struct tally_errmsg *msg)
 {
@@ -290,7 +284,7 @@ static int manifest_get_state(
 	return manifest_bad(msg, "state");
 }
 
-/* Is there one of this name before d? */
+/* Return true if an earlier database has the same name as d. */
 static bool manifest_has_db(
     const struct backup_manifest *m, const struct backup_database *d)
 {
@@ -374,7 +368,7 @@ static int manifest_get_parts(
 	return 0;
 }
 
-/* The parts hold the databases, in their order, with as many entries. */
+/* Check that the parts match the databases in order and entry counts. */
 static int manifest_check_parts(
     const struct backup_manifest *m, struct tally_errmsg *msg)
 {

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Parses the tar header and records of a backup part. */
 #include <config.h>
 
 #include "backup/part.h"
@@ -77,11 +78,4 @@ int backup_part_next(struct tally_reader *r, struct tally_bytes *out_key,
 	*out_key = key;
 	*out_value = value;
 	return 0;
-}
-
-bool backup_part_before(struct tally_bytes a, struct tally_bytes b)
-{
-	int cmp = memcmp(a.p, b.p, a.len < b.len ? a.len : b.len);
-
-	return cmp < 0 || (cmp == 0 && a.len < b.len);
 }

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * What is inside one part of a backup once it is decompressed: a member of the
- * tar, and in it records one behind the other. Decode only, of bytes that
- * nobody vouches for.
+ * Decoding of one decompressed, untrusted backup part: a tar member that holds
+ * a sequence of records.
  */
 #ifndef TALLY_BACKUP_PART_H
 #define TALLY_BACKUP_PART_H
@@ -18,23 +17,21 @@ enum {
 	BACKUP_RECORD_HEAD = 8, /* u32 length of key, u32 length of value */
 	BACKUP_KEY_MAX = 1024,
 	BACKUP_VALUE_MAX = 16 << 20,
-	/* A part is closed before its records grow over this. */
+	/* A new part starts when the records would exceed this size. */
 	BACKUP_PART_TARGET = 16 << 20,
 };
 
-/* One record. The bytes are valid during the call. A non-zero answer ends the
- * walk and is its result. */
+/* Receives one record, valid only during the call. A nonzero result stops the
+ * iteration and is returned to its caller. */
 typedef int (*backup_record_fn)(const char *db, struct tally_bytes key,
     struct tally_bytes value, void *arg);
 
-/* The content of the one member, called name, in these bytes; the archive's end
- * follows it in the last part. 0 or TALLY_ECORRUPT. */
+/* Locate the content of the tar member `name` in raw. The last part also holds
+ * the tar trailer. Returns 0 or TALLY_ECORRUPT. */
 int backup_part_content(struct tally_bytes raw, const char *name, bool last,
     struct tally_bytes *out_content) TALLY_MUST_CHECK;
-/* Take the next record off. 0 or TALLY_ECORRUPT; at the end r->left is 0. */
+/* Decode the next record while r->left > 0. Returns 0 or TALLY_ECORRUPT. */
 int backup_part_next(struct tally_reader *r, struct tally_bytes *out_key,
     struct tally_bytes *out_value) TALLY_MUST_CHECK;
-/* Is a before b in a database? */
-bool backup_part_before(struct tally_bytes a, struct tally_bytes b);
 
 #endif

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Inspects a store while the daemon is stopped. */
 #include <config.h>
 
 #include "backup/peek.h"
@@ -10,7 +11,7 @@
 
 enum { PEEK_MAP_MORE = 1 << 30 };
 
-/* Adds up a database. */
+/* Add every record of db to the hash and the totals. */
 static int peek_sum(struct store_txn *t, enum store_db db,
     struct state_hash *hash, uint64_t *entries, uint64_t *bytes)
 {
@@ -88,7 +89,7 @@ int peek_put_cluster_id(const char *state_dir,
 	int err;
 
 	(void)snprintf(path, sizeof(path), "%s/data.mdb", state_dir);
-	if (stat(path, &st) == 0) /* a large one must be able to grow, too */
+	if (stat(path, &st) == 0) /* leave space to grow */
 		opts.map_bytes = (uint64_t)st.st_size + PEEK_MAP_MORE;
 	err = store_open(state_dir, &opts, &s, msg);
 	if (err)

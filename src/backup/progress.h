@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * How far a backup, verification or restore is: the thread that works writes
- * the counters, any other may read them, and set what cancel points to, at any
- * time.
+ * Progress of a backup, verification or restore. The worker updates the
+ * counters; any thread may read them or request cancellation.
  */
 #ifndef TALLY_BACKUP_PROGRESS_H
 #define TALLY_BACKUP_PROGRESS_H
@@ -16,7 +15,7 @@ struct backup_progress {
 	_Atomic uint64_t entries_done;
 	_Atomic uint64_t entries_total;
 	_Atomic uint64_t bytes_done; /* of the data file */
-	/* May be NULL; seen at the end of each part: TALLY_EINTR. */
+	/* Optional. Checked after each part; causes TALLY_EINTR. */
 	const atomic_bool *cancel;
 };
 

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Builds a data directory from a backup. */
 #include <config.h>
 
 #include "backup/restore.h"
@@ -16,20 +17,11 @@
 #include "backup/io.h"
 #include "blob/chunk.h"
 
-/* Address space for so many times the bytes of the records: pages are not
- * full, and the databases that are derived come on top. */
+/* Map size per record byte, allowing for partly filled pages and derived
+ * databases. */
 enum { RESTORE_MAP_FACTOR = 8 };
 #define RESTORE_BLOBS "blobs"
 #define RESTORE_MAP_MIN ((uint64_t)32 << 30)
-
-static int restore_err(
-    struct tally_errmsg *msg, const char *verb, const char *path)
-{
-	int sys = errno;
-
-	return tally_fail(msg, tally_err_from_errno(sys), "cannot %s %s: %s",
-	    verb, path, strerror(sys));
-}
 
 static int restore_check_empty(
     const char *data_dir, DIR *d, struct tally_errmsg *msg)
@@ -45,25 +37,25 @@ static int restore_check_empty(
 			    data_dir, data_dir, RESTORE_TMP);
 		if (strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0)
 			return tally_fail(msg, TALLY_ENOTEMPTY,
-			    "%s is not empty: there is %s; restore into a new "
+			    "%s is not empty (contains %s); restore into a new "
 			    "directory",
 			    data_dir, e->d_name);
 		errno = 0;
 	}
-	return errno ? restore_err(msg, "read", data_dir) : 0;
+	return errno ? tally_fail_errno(msg, "read", data_dir) : 0;
 }
 
-/* Made if missing, and empty. */
+/* Create data_dir if needed and check that it is empty. */
 static int restore_prepare(const char *data_dir, struct tally_errmsg *msg)
 {
 	DIR *d;
 	int rc;
 
 	if (mkdir(data_dir, 0700) != 0 && errno != EEXIST)
-		return restore_err(msg, "create", data_dir);
+		return tally_fail_errno(msg, "create", data_dir);
 	d = opendir(data_dir);
 	if (!d)
-		return restore_err(msg, "open", data_dir);
+		return tally_fail_errno(msg, "open", data_dir);
 	rc = restore_check_empty(data_dir, d, msg);
 	(void)closedir(d);
 	return rc;
@@ -71,9 +63,9 @@ static int restore_prepare(const char *data_dir, struct tally_errmsg *msg)
 
 struct restore_load {
 	struct store_load *load;
-	bool unknown; /* a database that we do not know */
+	bool unknown; /* an unknown database was found */
 	struct backup_blobs blobs;
-	struct backup_path dir; /* of the chunks, made with the first one */
+	struct backup_path dir; /* chunk directory, created on demand */
 	struct chunks *chunks;
 };
 
@@ -120,7 +112,7 @@ static int restore_records(struct backup_reader *r, const char *tmp,
 	rc = backup_reader_run(r, progress, restore_on_record, &l, &text);
 	if (rc == 0 && !backup_blobs_complete(&l.blobs))
 		rc = tally_fail(
-		    &text, TALLY_ECORRUPT, "chunks of blobs are missing");
+		    &text, TALLY_ECORRUPT, "blob chunks are missing");
 	backup_blobs_fini(&l.blobs);
 	chunks_close(l.chunks);
 	if (rc == 0)
@@ -129,11 +121,11 @@ static int restore_records(struct backup_reader *r, const char *tmp,
 		return tally_fail(msg, rc, "%s", text.text);
 	if (l.unknown)
 		return tally_fail(msg, rc,
-		    "the backup holds a database that this program does not "
-		    "know");
+		    "the backup contains an unknown database; use a newer "
+		    "version of tally");
 	if (rc == TALLY_ECORRUPT || rc == TALLY_EVERSION)
 		return tally_fail(msg, rc,
-		    "the backup holds a record that the store refuses: %s",
+		    "the backup contains an invalid record: %s",
 		    tally_err_text(rc));
 	return tally_fail(
 	    msg, rc, "cannot write %s: %s", tmp, tally_err_text(rc));
@@ -152,12 +144,12 @@ static int restore_counters(const struct backup_manifest *m,
 		rc = store_state_decode(tally_bytes(raw, sizeof(raw)), out);
 	if (rc)
 		return tally_fail(msg, rc,
-		    "part %s is damaged: \"counters\" is not valid",
+		    "part %s is corrupt: \"counters\" is not valid",
 		    BACKUP_MANIFEST_NAME);
 	return 0;
 }
 
-/* Load everything into the folder tmp; nothing is left open. */
+/* Build and close a complete store in the directory tmp. */
 static int restore_build(struct backup_reader *r, const char *tmp,
     struct backup_progress *progress, struct restore_result *out,
     struct tally_errmsg *msg)
@@ -188,13 +180,13 @@ static int restore_build(struct backup_reader *r, const char *tmp,
 	state_hash_hex(&hash, out->state_hash);
 	if (strcmp(out->state_hash, m->state_hash) != 0)
 		return tally_fail(msg, TALLY_ECORRUPT,
-		    "the restored state has the hash %s, the manifest says %s",
+		    "the restored state has the hash %s, expected %s",
 		    out->state_hash, m->state_hash);
 	return 0;
 }
 
-/* Chunks have a folder beside the store; from here on it is a data directory.
- */
+/* Move the chunks and then the store into place. The last rename commits the
+ * restore. */
 static int restore_publish(const char *data_dir, const char *tmp,
     const char *state, struct tally_errmsg *msg)
 {

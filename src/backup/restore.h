@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Makes a new data directory from a backup's data file, with no daemon running.
- * The store is built in DATA_DIR/state.tmp and renamed to DATA_DIR/state when
- * it is complete, durable and has the state hash that the manifest promises: a
- * directory without state/ is not a restored one.
+ * Offline restore into a new data directory. The store is built in
+ * DATA_DIR/state.tmp and renamed to DATA_DIR/state once it is durable and
+ * matches the manifest's state hash.
  */
 #ifndef TALLY_BACKUP_RESTORE_H
 #define TALLY_BACKUP_RESTORE_H
@@ -23,8 +22,9 @@ struct restore_result {
 	uint64_t bytes;
 };
 
-/* data_dir is made if it is missing; if anything is in it, TALLY_ENOTEMPTY and
- * what. After a failure it is as empty as before. progress may be NULL. */
+/* Restore the backup file `from` into data_dir, creating it if needed. Returns
+ * TALLY_ENOTEMPTY unless it is empty. A failed restore leaves no files.
+ * progress may be NULL. */
 int restore_run(const char *from, const char *data_dir,
     struct backup_progress *progress, struct restore_result *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

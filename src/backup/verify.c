@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Verifies a backup against its manifest. */
 #include <config.h>
 
 #include "backup/verify.h"
@@ -12,14 +13,13 @@
 #include <string.h>
 #include <unistd.h>
 
-/* Forget what memory holds of the file, so that the disk is read. What is not
- * written back yet stays. */
+/* Evict the file's clean pages so that verification reads the disk. */
 static void verify_uncache(const char *path)
 {
 	int fd = open(path, O_RDONLY | O_CLOEXEC);
 
 	if (fd < 0)
-		return; /* the reader will say why */
+		return; /* backup_reader_open() reports the error */
 	(void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
 	(void)close(fd);
 }
@@ -61,21 +61,22 @@ static int verify_records(struct backup_reader *r, const char *path,
 	backup_blobs_fini(&v.blobs);
 	if (rc == TALLY_EVERSION)
 		return tally_fail(msg, rc,
-		    "%s: holds a database that this program does not know",
+		    "%s: contains an unknown database; use a newer version of "
+		    "tally",
 		    path);
 	if (rc == TALLY_ECORRUPT && !*text.text)
 		return tally_fail(
-		    msg, rc, "%s: a blob's record or chunk is damaged", path);
+		    msg, rc, "%s: a blob record or chunk is corrupt", path);
 	if (rc)
 		return tally_fail(msg, rc, "%s", text.text);
 	if (!has_blobs)
-		return tally_fail(msg, TALLY_ECORRUPT,
-		    "%s: chunks of blobs are missing", path);
+		return tally_fail(
+		    msg, TALLY_ECORRUPT, "%s: blob chunks are missing", path);
 	state_hash_hex(&v.hash, hex);
 	if (strcmp(hex, m->state_hash) != 0)
 		return tally_fail(msg, TALLY_ECORRUPT,
-		    "%s: part %s is damaged, or the store was: the records "
-		    "have the state hash %s, it says %s",
+		    "%s: part %s or the source store is corrupt: the records "
+		    "have the state hash %s, expected %s",
 		    path, BACKUP_MANIFEST_NAME, hex, m->state_hash);
 	return 0;
 }
@@ -88,7 +89,7 @@ static int verify_outer(const struct backup_reader *r,
 	    outer->size != v->size ||
 	    memcmp(outer->data_hash, v->data_hash, BACKUP_HASH_LEN) != 0)
 		return tally_fail(msg, TALLY_ECORRUPT,
-		    "manifest.json beside the data is damaged, or is of "
+		    "the external manifest.json is corrupt or belongs to "
 		    "another backup");
 	return 0;
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Is a backup whole? Reads every byte from the disk: index, hashes, tar, order
- * and number of the records, and the hash of the state they make.
+ * Backup verification: reads the whole file and checks the index, part hashes,
+ * tar headers, record order and counts, and the state hash.
  */
 #ifndef TALLY_BACKUP_VERIFY_H
 #define TALLY_BACKUP_VERIFY_H
@@ -12,19 +12,19 @@
 struct backup_verify_result {
 	char id[BACKUP_ID_LEN + 1];
 	uint64_t revision;
-	uint64_t parts; /* with the manifest */
+	uint64_t parts; /* including the manifest */
 	uint64_t entries;
 	uint64_t bytes; /* of keys and values */
 	uint64_t size;  /* of the file */
 	uint8_t data_hash[BACKUP_HASH_LEN];
 };
 
-/* path is a data file. outer, which may be NULL, is the manifest beside it,
- * and must say the same. On damage TALLY_ECORRUPT and a text with the part. */
+/* Verify the data file at path and, unless outer is NULL, that it matches this
+ * external manifest. Blocks. TALLY_ECORRUPT names the affected part in msg. */
 int backup_verify(const char *path, const struct backup_manifest *outer,
     struct backup_progress *progress, struct backup_verify_result *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* {"ok":true,...}, one line. */
+/* Append the result as one line of JSON: {"ok":true,...}. */
 void backup_verify_json(
     const struct backup_verify_result *v, struct tally_buf *out);
 

@@ -120,6 +120,15 @@ int tally_fail(struct tally_errmsg *msg, int err, const char *fmt, ...)
 	return err;
 }
 
+int tally_fail_errno(
+    struct tally_errmsg *msg, const char *verb, const char *path)
+{
+	int sys = errno;
+
+	return tally_fail(msg, tally_err_from_errno(sys), "cannot %s %s: %s",
+	    verb, path, strerror(sys));
+}
+
 void tally_fail_prefix(struct tally_errmsg *msg, const char *fmt, ...)
 {
 	char old[sizeof(msg->text)];

@@ -37,6 +37,9 @@ int tally_err_from_errno(int sys);
 /* Format a message into msg, which may be NULL, and return err. */
 int tally_fail(struct tally_errmsg *msg, int err, const char *fmt, ...)
     TALLY_PRINTF(3, 4);
+/* Format "cannot VERB PATH: reason" from errno and return its error code. */
+int tally_fail_errno(
+    struct tally_errmsg *msg, const char *verb, const char *path);
 /* Prepend "context: " to the message. msg may be NULL. */
 void tally_fail_prefix(struct tally_errmsg *msg, const char *fmt, ...)
     TALLY_PRINTF(2, 3);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Atomic file replacement. */
+/* Whole-file reads and atomic replacement. */
 #include <config.h>
 
 #include "base/file.h"
@@ -10,6 +10,31 @@
 #include <stdbool.h>
 #include <stdio.h>
 #include <unistd.h>
+
+int tally_file_get(
+    const char *path, struct tally_buf *out, struct tally_errmsg *msg)
+{
+	int fd = open(path, O_RDONLY | O_CLOEXEC);
+	char block[4096];
+	int err = 0;
+	ssize_t n;
+
+	if (fd < 0)
+		return tally_fail_errno(msg, "open", path);
+	while (!err && !out->err && (n = read(fd, block, sizeof(block))) != 0) {
+		if (n > 0)
+			tally_buf_put(out, block, (size_t)n);
+		else if (errno != EINTR)
+			err = tally_fail_errno(msg, "read", path);
+	}
+	(void)close(fd);
+	if (out->err == TALLY_ETOOBIG)
+		return tally_fail(msg, out->err, "%s: larger than %zu bytes",
+		    path, out->limit);
+	if (out->err)
+		return tally_fail(msg, out->err, "%s: out of memory", path);
+	return err;
+}
 
 static int file_write(const char *path, struct tally_bytes data)
 {

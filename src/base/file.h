@@ -1,13 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Atomic, durable replacement of small files.
+ * Reading and atomically replacing small files.
  */
 #ifndef TALLY_BASE_FILE_H
 #define TALLY_BASE_FILE_H
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "base/buf.h"
 
+/* Append the contents of path to out. Blocks. Returns TALLY_ENOTFOUND if the
+ * file is missing and TALLY_ETOOBIG if it exceeds the buffer's limit. */
+int tally_file_get(const char *path, struct tally_buf *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Atomically replace dir/name with data (mode 0600) and sync it. Blocks. On
  * error the old contents remain, unless only the final directory sync failed;
  * dir/name.tmp may be left over. */

@@ -150,7 +150,7 @@ START_TEST(a_backup_survives_each_failing_allocation)
 END_TEST
 
 /* Make the kernel fail a write in the middle of the data. */
-START_TEST(a_backup_that_hits_a_file_size_limit_is_gone)
+START_TEST(file_size_limit_aborts_backup)
 {
 	struct rlimit old, small;
 	struct bak_set set;
@@ -264,8 +264,7 @@ int main(void)
 {
 	const TTest *tests[] = {a_backup_survives_each_failing_call,
 	    a_backup_survives_each_failing_allocation,
-	    a_backup_that_hits_a_file_size_limit_is_gone,
-	    a_restore_survives_each_failing_call,
+	    file_size_limit_aborts_backup, a_restore_survives_each_failing_call,
 	    a_restore_onto_a_full_disk_leaves_nothing};
 
 	return RUN_TESTS("backup_faults", tests);

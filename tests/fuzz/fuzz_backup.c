@@ -19,7 +19,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 enum { FUZZ_MAX = 1 << 20 };
 
-/* ---- The inner parsers: what they take, they give back ---- */
+/* ---- Individual parsers: accepted input must round-trip ---- */
 
 static void fuzz_rehash(uint8_t *p, size_t len)
 {
@@ -28,7 +28,7 @@ static void fuzz_rehash(uint8_t *p, size_t len)
 		    BACKUP_HASH_LEN, p, len - BACKUP_HASH_LEN, NULL, 0);
 }
 
-/* u32 where the index begins, the index. */
+/* Input: a u32 index offset followed by the index. */
 static void fuzz_index(uint8_t *p, size_t len)
 {
 	struct backup_part *parts;
@@ -117,7 +117,7 @@ static void fuzz_tar(uint8_t *p, size_t len)
 
 /* ---- A whole file ---- */
 
-/* Give the index the hashes of the parts as they are now. */
+/* Recompute the part hashes in the index. */
 static void fuzz_sign(struct tally_buf *b)
 {
 	const size_t tail = BACKUP_TRAILER_LEN;
@@ -170,7 +170,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (size < 1 || size > FUZZ_MAX)
 		return 0;
 	len = size - 1;
-	p = malloc(len ? len : 1); /* its own size, and to be changed */
+	p = malloc(len ? len : 1); /* exact-size, mutable copy */
 	tally_assert(p);
 	memcpy(p, data + 1, len);
 	switch (data[0]) {

@@ -1,13 +1,12 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Backups of a working node: taken while writers run, verified, damaged,
-# restored into a new node that has the same state and goes on; retention; and
-# a kill in the middle leaves nothing that looks complete.
+# Online backups: concurrent writes, verification, corruption, restore,
+# retention, and crashes during a backup.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
 
-# field NAME FILE: of a JSON document, a string or a number.
+# field NAME FILE: print a member of a JSON document.
 field() {
 	python3 -c 'import json, sys
 print(json.load(open(sys.argv[2]))[sys.argv[1]])' "$1" "$2"
@@ -17,7 +16,7 @@ has_many() {
 	[ "$(tally ls -r slot/ --limit 300 | wc -l)" -ge 200 ]
 }
 
-# The newest backup is in $id, its manifest in $work/manifest.
+# Create a backup; sets $id and $data and writes $work/manifest.
 take() {
 	expect_status 0 tally backup new "$1"
 	id=$(cat "$work/out")
@@ -49,7 +48,7 @@ test_while_writing() {
 	wait_for has_many
 	take busy
 	expect_status 0 tally backup verify "$id"
-	# a second one at the same time is refused
+	# A concurrent backup is rejected.
 	wait_for second_is_refused
 	grep -q TALLY_EBUSY "$work/second" || fail "$(cat "$work/second")"
 	stop_writers
@@ -78,7 +77,7 @@ test_archive() {
 	tail -c +101 "$data" | head -c 100 | cmp - "$work/piece" ||
 		fail "a range of data differs"
 	[ "$(field size "$work/manifest")" -eq "$(stat -c %s "$data")" ] ||
-		fail "another size than the manifest says"
+		fail "size differs from the manifest"
 	[ "$(field state_hash "$work/manifest")" = "$(state_hash)" ] ||
 		fail "the backup has another state hash"
 }
@@ -104,14 +103,14 @@ test_restore() {
 	fi
 	restore_to r "$work/copy"
 	start_daemon "$work/r"
-	[ "$(state_hash)" = "$old_hash" ] || fail "restored to another state"
+	[ "$(state_hash)" = "$old_hash" ] || fail "restored state hash differs"
 	tally ls -r '' --limit 100000 | cmp - "$work/old" ||
-		fail "restored other entries"
+		fail "restored keys differ"
 	tally get slot/0/1 >"$work/new-value" || :
-	cmp "$work/new-value" "$work/old-value" || fail "restored another value"
+	cmp "$work/new-value" "$work/old-value" || fail "restored value differs"
 	[ "$(revision)" -gt "$old_revision" ] ||
 		fail "the revision went from $old_revision to $(revision)"
-	# it lives on, also through a restart
+	# The restored node accepts writes and survives a crash.
 	tally set after restore
 	expect_status 0 tally get after
 	take_hash=$(state_hash)
@@ -123,23 +122,23 @@ test_restore() {
 	start_daemon "$work/a"
 }
 
-# damaged NAME COMMAND...: a copy changed by the command is refused, by name of
-# the part.
-damaged() {
-	damaged_part=$1
+# expect_corrupt PART COMMAND...: after COMMAND modifies a copy, restore and
+# verify must fail and name PART.
+expect_corrupt() {
+	corrupt_part=$1
 	shift
-	cp "$work/copy" "$work/damaged"
-	"$@" "$work/damaged"
-	expect_status 1 tally restore --from "$work/damaged" \
+	cp "$work/copy" "$work/corrupt"
+	"$@" "$work/corrupt"
+	expect_status 1 tally restore --from "$work/corrupt" \
 		--data-dir "$work/never"
-	expect_err "$damaged_part"
-	[ ! -e "$work/never/state" ] || fail "a damaged backup was restored"
-	cp "$work/damaged" "$data"
+	expect_err "$corrupt_part"
+	[ ! -e "$work/never/state" ] || fail "a corrupt backup was restored"
+	cp "$work/corrupt" "$data"
 	expect_status 1 tally backup verify "$id"
-	expect_err "$damaged_part"
+	expect_err "$corrupt_part"
 }
 
-# flip OFFSET FILE: another byte there.
+# flip OFFSET FILE: invert one bit.
 flip() {
 	python3 -c 'import sys
 f = open(sys.argv[2], "r+b")
@@ -154,7 +153,7 @@ cut() {
 	truncate -s "$1" "$2"
 }
 
-test_damage() {
+test_corruption() {
 	size=$(stat -c %s "$work/copy")
 	python3 -c 'import json, sys
 for p in json.load(open(sys.argv[1]))["parts"]:
@@ -162,11 +161,11 @@ for p in json.load(open(sys.argv[1]))["parts"]:
 		>"$work/parts"
 	[ -s "$work/parts" ] || fail "no parts in the manifest"
 	while read -r name middle; do
-		damaged "$name" flip "$middle"
+		expect_corrupt "$name" flip "$middle"
 	done <"$work/parts"
-	damaged . cut $((size / 2))
-	damaged . cut $((size - 1))
-	damaged . cut 0
+	expect_corrupt . cut $((size / 2))
+	expect_corrupt . cut $((size - 1))
+	expect_corrupt . cut 0
 	cp "$work/copy" "$data"
 	expect_status 0 tally backup verify "$id"
 }
@@ -175,7 +174,7 @@ is_held() {
 	! tally lock held -n -- true
 }
 
-# Locks, as of any mount, are no part of a backup.
+# Locks are not included in backups.
 test_with_a_lock() {
 	tally lock held -- sleep 1000 &
 	holder=$!
@@ -188,9 +187,9 @@ test_with_a_lock() {
 	expect_status 0 tally restore --from "$data" --data-dir "$work/locked"
 }
 
-test_delete_and_keep() {
+test_delete_and_retention() {
 	expect_status 0 tally backup delete "$id"
-	[ ! -e "$work/a/data/backups/$id" ] || fail "it is still there"
+	[ ! -e "$work/a/data/backups/$id" ] || fail "the deleted backup still exists"
 	expect_status 1 tally backup verify "$id"
 	stop_daemon
 	printf 'backup:\n  keep: 2\n' >"$work/keep.yaml"
@@ -207,7 +206,7 @@ test_delete_and_keep() {
 	stop_daemon
 }
 
-# A node that nobody reads commits for readers seldom.
+# Without readers, store commits are delayed; backups must still be current.
 test_has_the_latest() {
 	start_daemon "$work/a"
 	for i in 1 2 3; do
@@ -229,7 +228,7 @@ backup_began() {
 	[ -n "$(find "$work/a/data/backups" -maxdepth 1 -name '.tmp-*')" ]
 }
 
-# Killed in the middle, many times: what is listed as complete verifies.
+# An interrupted backup is never listed as complete.
 test_kill() {
 	start_daemon "$work/a"
 	before=$(tally backup list | grep -c ' complete ')
@@ -260,8 +259,8 @@ start_daemon "$work/a"
 test_while_writing
 test_archive
 test_restore
-test_damage
+test_corruption
 test_with_a_lock
-test_delete_and_keep
+test_delete_and_retention
 test_has_the_latest
 test_kill

@@ -27,7 +27,7 @@ static void on_close(void)
 	free(dir);
 }
 
-/* So many lines, as one process writes them. */
+/* Open the trail, write n lines and close it. */
 static void write_lines(unsigned n, uint64_t max_bytes)
 {
 	struct audit *a;
@@ -40,7 +40,7 @@ static void write_lines(unsigned n, uint64_t max_bytes)
 	audit_close(a);
 }
 
-/* 0, or what is wrong. */
+/* Return the result of audit_verify(), checking the range on success. */
 static int verify(uint64_t first, uint64_t last)
 {
 	struct audit_report r = {0};
@@ -59,7 +59,7 @@ static void present(char out[256])
 	(void)snprintf(out, 256, "%s/audit.log", dir);
 }
 
-/* The present file with this put in place of that. */
+/* Replace a substring in the current file. */
 static void forge(const char *that, const char *this)
 {
 	char path[256], text[65536];
@@ -81,17 +81,17 @@ static void forge(const char *that, const char *this)
 	(void)close(fd);
 }
 
-START_TEST(lines_follow_each_other)
+START_TEST(chain_continues_after_reopen)
 {
 	ck_assert_int_eq(verify(0, 0), TALLY_ENOTFOUND);
 	write_lines(3, 1 << 20);
-	ck_assert_int_eq(verify(1, 4), 0); /* and the first of the file */
+	ck_assert_int_eq(verify(1, 4), 0); /* includes the header */
 	write_lines(2, 1 << 20);
 	ck_assert_int_eq(verify(1, 6), 0);
 }
 END_TEST
 
-START_TEST(what_is_changed_shows)
+START_TEST(tampering_is_detected)
 {
 	write_lines(5, 1 << 20);
 	forge("\"i\":3", "\"i\":7");
@@ -106,7 +106,7 @@ START_TEST(what_is_changed_shows)
 }
 END_TEST
 
-START_TEST(half_a_line_is_nobodys)
+START_TEST(torn_line_is_discarded)
 {
 	char path[256];
 	int fd;
@@ -122,7 +122,7 @@ START_TEST(half_a_line_is_nobodys)
 }
 END_TEST
 
-START_TEST(a_damaged_end_is_put_aside)
+START_TEST(corrupt_file_is_renamed)
 {
 	write_lines(2, 1 << 20);
 	forge("\"}\n", "\"?\n");
@@ -144,7 +144,7 @@ static unsigned count_files(void)
 	return n - 2;
 }
 
-START_TEST(old_files_go)
+START_TEST(old_files_are_deleted)
 {
 	struct audit_report r = {0};
 
@@ -158,7 +158,7 @@ START_TEST(old_files_go)
 }
 END_TEST
 
-START_TEST(a_full_disk_is_left_alone)
+START_TEST(full_disk_stops_writes)
 {
 	struct audit *a;
 
@@ -175,9 +175,10 @@ END_TEST
 
 int main(void)
 {
-	const TTest *tests[] = {lines_follow_each_other, what_is_changed_shows,
-	    half_a_line_is_nobodys, a_damaged_end_is_put_aside, old_files_go,
-	    a_full_disk_is_left_alone};
+	const TTest *tests[] = {chain_continues_after_reopen,
+	    tampering_is_detected, torn_line_is_discarded,
+	    corrupt_file_is_renamed, old_files_are_deleted,
+	    full_disk_stops_writes};
 
 	return RUN_TESTS_WITHIN("audit", on_open, on_close, tests);
 }

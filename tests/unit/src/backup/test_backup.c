@@ -60,7 +60,7 @@ static size_t round_trip(
 	return parts;
 }
 
-START_TEST(records_come_back_as_they_went)
+START_TEST(records_round_trip)
 {
 	struct backup_writer_opts opts = {.part_bytes = 4096, .workers = -1};
 	struct bak_set s;
@@ -75,14 +75,14 @@ START_TEST(records_come_back_as_they_went)
 }
 END_TEST
 
-START_TEST(large_and_empty_values_come_back)
+START_TEST(large_and_empty_values_round_trip)
 {
 	struct backup_writer_opts opts = {.part_bytes = 64 << 10};
 	struct bak_set s;
 
 	bak_set_init(&s, 1, 1, 40, 100);
 	bak_set_value(&s, 0, 0);
-	bak_set_value(&s, 7, 1 << 20); /* larger than a part is to be */
+	bak_set_value(&s, 7, 1 << 20); /* exceeds the target part size */
 	bak_set_value(&s, 8, 0);
 	bak_set_value(&s, 9, BACKUP_VALUE_MAX);
 	bak_set_value(&s, 40, 1 << 20);
@@ -91,7 +91,7 @@ START_TEST(large_and_empty_values_come_back)
 }
 END_TEST
 
-START_TEST(nothing_comes_back_as_nothing)
+START_TEST(empty_backup_round_trips)
 {
 	struct bak_set s;
 
@@ -101,14 +101,14 @@ START_TEST(nothing_comes_back_as_nothing)
 }
 END_TEST
 
-/* ---- What the writer refuses ---- */
+/* ---- Invalid writer input ---- */
 
 static int put_str(struct backup_writer *w, const char *key)
 {
 	return backup_writer_put(w, tally_bytes_str(key), tally_bytes_str("v"));
 }
 
-START_TEST(writer_refuses_disorder_and_remembers)
+START_TEST(unsorted_key_error_is_sticky)
 {
 	struct bak_set none = {.n = 0};
 	char *dir = run_tmpdir();
@@ -127,7 +127,7 @@ START_TEST(writer_refuses_disorder_and_remembers)
 }
 END_TEST
 
-START_TEST(order_starts_again_with_a_database_not_with_a_part)
+START_TEST(key_order_is_per_database)
 {
 	struct backup_writer_opts opts = {.part_bytes = 8 + 2 + 1};
 	struct bak_set none = {.n = 0};
@@ -137,7 +137,7 @@ START_TEST(order_starts_again_with_a_database_not_with_a_part)
 
 	ck_assert_int_eq(bak_fill(dir, &none, BAK_ID, &opts, &w, &msg), 0);
 	ck_assert_int_eq(put_str(w, "bb"), 0);
-	ck_assert_int_eq(put_str(w, "cc"), 0); /* a part of its own */
+	ck_assert_int_eq(put_str(w, "cc"), 0); /* one record per part */
 	ck_assert_int_eq(backup_writer_begin_db(w, "other"), 0);
 	ck_assert_int_eq(put_str(w, "aa"), 0);
 	ck_assert_int_eq(put_str(w, "bb"), 0);
@@ -148,7 +148,7 @@ START_TEST(order_starts_again_with_a_database_not_with_a_part)
 }
 END_TEST
 
-START_TEST(writer_refuses_what_no_reader_would_take)
+START_TEST(writer_rejects_oversized_records)
 {
 	static uint8_t big[BACKUP_VALUE_MAX + 1];
 	const struct tally_bytes sizes[][2] = {
@@ -251,11 +251,11 @@ START_TEST(a_cancelled_backup_leaves_a_status)
 }
 END_TEST
 
-/* ---- Damage ---- */
+/* ---- Corruption ---- */
 
 struct small {
 	char *dir;
-	struct backup_path path; /* a copy that is damaged again and again */
+	struct backup_path path; /* scratch copy to corrupt */
 	struct backup_part *parts;
 	size_t part_count;
 	uint8_t *bytes;
@@ -297,7 +297,7 @@ static void small_fini(struct small *f)
 	free(f->dir);
 }
 
-static void expect_damage(
+static void expect_corrupt(
     const struct small *f, const uint8_t *p, size_t len, const char *text)
 {
 	struct backup_verify_result v;
@@ -311,7 +311,7 @@ static void expect_damage(
 	ck_assert_ptr_nonnull(strstr(msg.text, f->path.s));
 }
 
-static const char index_text[] = "index is damaged or the file is truncated";
+static const char index_text[] = "index is corrupt or the file is truncated";
 
 START_TEST(every_flipped_byte_is_refused_by_name)
 {
@@ -328,9 +328,9 @@ START_TEST(every_flipped_byte_is_refused_by_name)
 			if (i >= f.parts[k].offset &&
 			    i < f.parts[k].offset + f.parts[k].length)
 				(void)snprintf(text, sizeof(text),
-				    "part %s is damaged", f.parts[k].name);
+				    "part %s is corrupt", f.parts[k].name);
 		f.bytes[i] ^= flip;
-		expect_damage(&f, f.bytes, f.len, text);
+		expect_corrupt(&f, f.bytes, f.len, text);
 		f.bytes[i] ^= flip;
 	}
 	small_fini(&f);
@@ -343,7 +343,7 @@ START_TEST(every_truncation_is_refused)
 
 	small_init(&f);
 	for (size_t len = 0; len < f.len; len++)
-		expect_damage(&f, f.bytes, len, index_text);
+		expect_corrupt(&f, f.bytes, len, index_text);
 	small_fini(&f);
 }
 END_TEST
@@ -356,18 +356,18 @@ START_TEST(more_bytes_than_the_index_names_are_refused)
 	small_init(&f);
 	more = tally_alloc(2 * f.len);
 	memcpy(more, f.bytes, f.len);
-	expect_damage(&f, more, f.len + 1, index_text);
-	expect_damage(&f, more, 2 * f.len, index_text);
-	memcpy(more + 7, f.bytes, f.len); /* before it */
-	expect_damage(&f, more, f.len + 7, index_text);
-	memcpy(more + f.len, f.bytes, f.len); /* twice */
-	expect_damage(&f, more, 2 * f.len, index_text);
+	expect_corrupt(&f, more, f.len + 1, index_text);
+	expect_corrupt(&f, more, 2 * f.len, index_text);
+	memcpy(more + 7, f.bytes, f.len); /* prepended */
+	expect_corrupt(&f, more, f.len + 7, index_text);
+	memcpy(more + f.len, f.bytes, f.len); /* duplicated */
+	expect_corrupt(&f, more, 2 * f.len, index_text);
 	free(more);
 	small_fini(&f);
 }
 END_TEST
 
-START_TEST(a_manifest_beside_of_another_backup_is_refused)
+START_TEST(mismatched_external_manifest_is_refused)
 {
 	struct backup_verify_result v;
 	struct backup_manifest m;
@@ -389,13 +389,13 @@ START_TEST(a_manifest_beside_of_another_backup_is_refused)
 	m.revision++;
 	ck_assert_int_eq(
 	    backup_verify(p.s, &m, NULL, &v, &msg), TALLY_ECORRUPT);
-	ck_assert_ptr_nonnull(strstr(msg.text, "manifest.json beside"));
+	ck_assert_ptr_nonnull(strstr(msg.text, "external manifest.json"));
 	backup_manifest_fini(&m);
 	small_fini(&f);
 }
 END_TEST
 
-START_TEST(what_is_no_backup_is_refused)
+START_TEST(other_files_are_refused)
 {
 	struct backup_reader *r;
 	struct tally_errmsg msg;
@@ -411,9 +411,9 @@ START_TEST(what_is_no_backup_is_refused)
 }
 END_TEST
 
-/* ---- The outside of the format ---- */
+/* ---- Format compatibility ---- */
 
-START_TEST(tar_opens_it)
+START_TEST(tar_extracts_backup)
 {
 	struct small f;
 	char cmd[600], list[600] = "";
@@ -439,7 +439,7 @@ START_TEST(tar_opens_it)
 }
 END_TEST
 
-START_TEST(index_is_as_it_always_was)
+START_TEST(index_matches_golden_file)
 {
 	struct backup_part parts[3] = {
 	    {.name = "records/000000", .length = 1000, .raw_length = 4096},
@@ -481,7 +481,7 @@ START_TEST(an_old_file_still_opens)
 	struct small f;
 	char *dir;
 
-	small_init(&f); /* the same records as when the file was made */
+	small_init(&f); /* The golden file was generated from these records. */
 	dir = getenv("TALLY_GOLDEN");
 	if (dir && strcmp(dir, "write") == 0)
 		bak_spill(path, f.bytes, f.len);
@@ -494,7 +494,7 @@ START_TEST(an_old_file_still_opens)
 }
 END_TEST
 
-START_TEST(counters_can_be_read_meanwhile)
+START_TEST(progress_is_readable_concurrently)
 {
 	struct backup_progress progress = {.cancel = NULL};
 	struct backup_writer_opts opts = {
@@ -531,18 +531,16 @@ END_TEST
 
 int main(void)
 {
-	const TTest *tests[] = {records_come_back_as_they_went,
-	    large_and_empty_values_come_back, nothing_comes_back_as_nothing,
-	    writer_refuses_disorder_and_remembers,
-	    order_starts_again_with_a_database_not_with_a_part,
-	    writer_refuses_what_no_reader_would_take, writer_refuses_bad_fields,
+	const TTest *tests[] = {records_round_trip,
+	    large_and_empty_values_round_trip, empty_backup_round_trips,
+	    unsorted_key_error_is_sticky, key_order_is_per_database,
+	    writer_rejects_oversized_records, writer_refuses_bad_fields,
 	    an_id_is_used_once, a_cancelled_backup_leaves_a_status,
 	    every_flipped_byte_is_refused_by_name, every_truncation_is_refused,
 	    more_bytes_than_the_index_names_are_refused,
-	    a_manifest_beside_of_another_backup_is_refused,
-	    what_is_no_backup_is_refused, tar_opens_it,
-	    index_is_as_it_always_was, an_old_file_still_opens,
-	    counters_can_be_read_meanwhile};
+	    mismatched_external_manifest_is_refused, other_files_are_refused,
+	    tar_extracts_backup, index_matches_golden_file,
+	    an_old_file_still_opens, progress_is_readable_concurrently};
 
 	return RUN_TESTS("backup", tests);
 }

@@ -17,11 +17,11 @@
 #include "backup/verify.h"
 #include "base/mem.h"
 
-/* ---- A forger ---- */
+/* ---- Crafted backup files ---- */
 
 enum { FORGE_PARTS = 2, FORGE_RAW = 64 << 10 };
 
-/* One record part and the manifest, before compression, to be changed. */
+/* One uncompressed record part and a manifest, for tests to modify. */
 struct forge {
 	uint8_t raw[FORGE_PARTS][FORGE_RAW];
 	size_t len[FORGE_PARTS];
@@ -109,7 +109,7 @@ static void forge_fini(struct forge *f)
 	free(f->dir);
 }
 
-/* Compress part i behind what is there, and note where. */
+/* Append part i, compressed, and record its position. */
 static void forge_pack(struct forge *f, size_t i, struct tally_buf *file)
 {
 	struct backup_part *p = &f->parts[i];
@@ -127,7 +127,7 @@ static void forge_pack(struct forge *f, size_t i, struct tally_buf *file)
 	file->len += n;
 }
 
-/* text NULL: the manifest of f->m. Write the file and verify it. */
+/* Write and verify the file. If text is NULL, the manifest is f->m. */
 static int forge_verify(
     struct forge *f, const char *text, struct tally_errmsg *msg)
 {
@@ -165,11 +165,11 @@ static void forge_expect(struct forge *f, const char *text)
 	forge_fini(f);
 }
 
-START_TEST(the_forger_can_write)
+START_TEST(crafted_file_is_well_formed)
 {
 	struct forge f;
 
-	/* All is well but the hash of the state, which is checked last. */
+	/* Only the state hash, which is checked last, is wrong. */
 	forge_init(&f);
 	forge_expect(&f, "the records have the state hash");
 }
@@ -185,13 +185,13 @@ START_TEST(records_out_of_order_are_refused)
 	forge_record(&b, "b", "one");
 	forge_record(&b, "a", "two");
 	forge_records(&f, &b);
-	forge_expect(&f, "part records/000000 is damaged: its records");
+	forge_expect(&f, "part records/000000 is corrupt: invalid records");
 	tally_buf_reset(&b);
 	forge_init(&f);
 	forge_record(&b, "a", "one");
 	forge_record(&b, "a", "two");
 	forge_records(&f, &b);
-	forge_expect(&f, "part records/000000 is damaged: its records");
+	forge_expect(&f, "part records/000000 is corrupt: invalid records");
 	tally_buf_fini(&b);
 }
 END_TEST
@@ -214,28 +214,29 @@ START_TEST(records_that_do_not_fit_are_refused)
 		if (i == 1)
 			forge_record(&b, "a", "one");
 		forge_records(&f, &b);
-		forge_expect(&f, "part records/000000 is damaged: its records");
+		forge_expect(
+		    &f, "part records/000000 is corrupt: invalid records");
 	}
 	tally_buf_fini(&b);
 }
 END_TEST
 
-START_TEST(other_counts_are_refused)
+START_TEST(wrong_counts_are_refused)
 {
 	struct forge f;
 
 	forge_init(&f);
 	f.parts[0].entries = f.m.databases[0].entries = f.m.entries = 3;
-	forge_expect(&f, "part records/000000 is damaged: its records");
+	forge_expect(&f, "part records/000000 is corrupt: invalid records");
 	forge_init(&f);
 	f.m.bytes = 9;
-	forge_expect(&f, "part manifest.json is damaged: it counts");
+	forge_expect(&f, "part manifest.json is corrupt: record count");
 	forge_init(&f);
 	f.m.entries = 3;
-	forge_expect(&f, "part manifest.json is damaged");
+	forge_expect(&f, "part manifest.json is corrupt");
 	forge_init(&f);
 	f.m.bytes = (uint64_t)1 << 50;
-	forge_expect(&f, "part manifest.json is damaged: it does not fit");
+	forge_expect(&f, "part manifest.json is corrupt: does not match");
 }
 END_TEST
 
@@ -250,7 +251,7 @@ START_TEST(an_empty_part_is_refused)
 	forge_records(&f, &b);
 	f.parts[0].entries = f.m.databases[0].entries = f.m.entries = 0;
 	f.m.bytes = 0;
-	forge_expect(&f, "part records/000000 is damaged: its records");
+	forge_expect(&f, "part records/000000 is corrupt: invalid records");
 	tally_buf_fini(&b);
 }
 END_TEST
@@ -262,7 +263,7 @@ START_TEST(a_wrong_tar_header_is_refused)
 	for (int i = 0; i < 6; i++) {
 		forge_init(&f);
 		if (i == 0)
-			f.raw[0][100] ^= 1; /* only the sum is wrong */
+			f.raw[0][100] ^= 1; /* bad checksum only */
 		if (i == 1)
 			memcpy(f.raw[0], "../../etc/x", 12);
 		if (i == 2)
@@ -276,7 +277,7 @@ START_TEST(a_wrong_tar_header_is_refused)
 		if (i > 0)
 			forge_sum(f.raw[0]);
 		forge_expect(
-		    &f, "part records/000000 is damaged: its tar header");
+		    &f, "part records/000000 is corrupt: invalid tar header");
 	}
 }
 END_TEST
@@ -291,12 +292,12 @@ START_TEST(an_unknown_database_is_refused)
 	memcpy(f.parts[0].db, "nodf", 5);
 	f.m.entries = 0;
 	ck_assert_int_eq(forge_verify(&f, NULL, &msg), TALLY_EVERSION);
-	ck_assert_ptr_nonnull(strstr(msg.text, "does not know"));
+	ck_assert_ptr_nonnull(strstr(msg.text, "unknown database"));
 	forge_fini(&f);
 }
 END_TEST
 
-/* ---- The documents ---- */
+/* ---- Manifest and status ---- */
 
 #define HASH64                                                                 \
 	"0000000000000000000000000000000000000000000000000000000000000000"
@@ -321,7 +322,7 @@ static int decode_manifest(const char *text)
 	return rc;
 }
 
-START_TEST(manifests_that_say_nonsense_are_refused)
+START_TEST(invalid_manifests_are_refused)
 {
 	const char *bad[] = {
 	    "",
@@ -369,7 +370,7 @@ START_TEST(manifests_that_say_nonsense_are_refused)
 }
 END_TEST
 
-START_TEST(a_manifest_without_memory_is_not_read)
+START_TEST(manifest_decode_handles_enomem)
 {
 	const char *text = HEAD "\"entries\":0,\"databases\":[],\"parts\":[]}";
 
@@ -379,7 +380,7 @@ START_TEST(a_manifest_without_memory_is_not_read)
 }
 END_TEST
 
-START_TEST(a_damaged_manifest_part_is_named)
+START_TEST(corrupt_manifest_part_is_named)
 {
 	struct tally_errmsg msg = {.text = ""};
 	struct forge f;
@@ -407,7 +408,7 @@ START_TEST(a_manifest_that_is_too_long_is_refused)
 	memset(text, ' ', len);
 	forge_init(&f);
 	ck_assert_int_eq(forge_verify(&f, text, &msg), TALLY_ECORRUPT);
-	ck_assert_ptr_nonnull(strstr(msg.text, "it is too long"));
+	ck_assert_ptr_nonnull(strstr(msg.text, "too large"));
 	forge_fini(&f);
 	free(text);
 }
@@ -446,7 +447,7 @@ END_TEST
 
 /* ---- The index ---- */
 
-/* Encode, change one thing, hash again, decode. */
+/* Encode an index, modify one byte, rehash and decode it. */
 static int index_with(size_t at, uint8_t xor, size_t n)
 {
 	struct backup_part parts[3] = {
@@ -477,7 +478,7 @@ static int index_with(size_t at, uint8_t xor, size_t n)
 	return rc;
 }
 
-START_TEST(an_index_that_says_nonsense_is_refused)
+START_TEST(invalid_index_is_refused)
 {
 	ck_assert_int_eq(index_with(0, 0, 3), 0);
 	ck_assert_int_eq(index_with(8, 3, 3), TALLY_EVERSION);  /* version 2 */
@@ -498,16 +499,14 @@ END_TEST
 
 int main(void)
 {
-	const TTest *tests[] = {the_forger_can_write,
+	const TTest *tests[] = {crafted_file_is_well_formed,
 	    records_out_of_order_are_refused,
-	    records_that_do_not_fit_are_refused, other_counts_are_refused,
+	    records_that_do_not_fit_are_refused, wrong_counts_are_refused,
 	    an_empty_part_is_refused, a_wrong_tar_header_is_refused,
-	    an_unknown_database_is_refused,
-	    manifests_that_say_nonsense_are_refused,
-	    a_manifest_without_memory_is_not_read,
-	    a_damaged_manifest_part_is_named,
+	    an_unknown_database_is_refused, invalid_manifests_are_refused,
+	    manifest_decode_handles_enomem, corrupt_manifest_part_is_named,
 	    a_manifest_that_is_too_long_is_refused, a_status_reads_back,
-	    an_index_that_says_nonsense_is_refused};
+	    invalid_index_is_refused};
 
 	return RUN_TESTS("backup_parse", tests);
 }

@@ -21,7 +21,7 @@ static void make(const char *dir, const char *id)
 	ck_assert_int_eq(bak_make(dir, &none, id, NULL, &msg), 0);
 }
 
-/* A backup that failed. */
+/* Create a failed backup. */
 static void make_failed(const char *dir, const char *id)
 {
 	struct bak_set none = {.n = 0};
@@ -29,7 +29,7 @@ static void make_failed(const char *dir, const char *id)
 	struct tally_errmsg msg;
 
 	ck_assert_int_eq(bak_fill(dir, &none, id, NULL, &w, &msg), 0);
-	backup_writer_abort(w, "no luck");
+	backup_writer_abort(w, "test failure");
 }
 
 static size_t count(const char *dir, enum backup_state state)
@@ -45,7 +45,7 @@ static size_t count(const char *dir, enum backup_state state)
 	return have;
 }
 
-START_TEST(ids_have_one_shape)
+START_TEST(id_syntax_is_validated)
 {
 	const char *bad[] = {"", "latest", "20261121T113200Z-00001",
 	    "20261121T113200Z-0000012", "20261121T113200Z_000001",
@@ -58,7 +58,7 @@ START_TEST(ids_have_one_shape)
 }
 END_TEST
 
-START_TEST(ids_always_rise)
+START_TEST(ids_increase)
 {
 	char *dir = run_tmpdir();
 	struct tally_errmsg msg;
@@ -76,7 +76,7 @@ START_TEST(ids_always_rise)
 	ck_assert_int_eq(
 	    backup_catalog_new_id(dir, now + 1000000000, b, &msg), 0);
 	ck_assert_str_eq(b, "20261121T113201Z-000004");
-	/* somebody copied a newer one in, and the file is lost or torn */
+	/* A newer backup was copied in, and .last-id is missing or torn. */
 	make(dir, "20261122T000000Z-000100");
 	ck_assert_int_eq(backup_io_join(dir, ".last-id", &p, &msg), 0);
 	bak_spill(p.s, "2026", 4);
@@ -87,7 +87,7 @@ START_TEST(ids_always_rise)
 }
 END_TEST
 
-START_TEST(ids_rise_when_the_number_ends)
+START_TEST(ids_increase_after_wraparound)
 {
 	char *dir = run_tmpdir();
 	char id[BACKUP_ID_LEN + 1];
@@ -101,7 +101,7 @@ START_TEST(ids_rise_when_the_number_ends)
 }
 END_TEST
 
-START_TEST(an_id_of_a_deleted_backup_is_not_given_again)
+START_TEST(ids_are_not_reused)
 {
 	char *dir = run_tmpdir();
 	char id[BACKUP_ID_LEN + 1], next[BACKUP_ID_LEN + 1];
@@ -163,7 +163,7 @@ START_TEST(a_running_backup_is_not_deleted)
 	ck_assert_int_eq(bak_fill(dir, &none, BAK_ID, NULL, &w, &msg), 0);
 	ck_assert_int_eq(backup_catalog_find(dir, BAK_ID, &e, &msg), 0);
 	ck_assert_int_eq(backup_catalog_delete(dir, &e, &msg), TALLY_EBUSY);
-	backup_writer_abort(w, "no luck");
+	backup_writer_abort(w, "test failure");
 	ck_assert_int_eq(backup_catalog_find(dir, BAK_ID, &e, &msg), 0);
 	ck_assert_int_eq(backup_catalog_delete(dir, &e, &msg), 0);
 	ck_assert_uint_eq(count(dir, BACKUP_FAILED), 0);
@@ -200,7 +200,7 @@ START_TEST(start_removes_what_a_crash_left)
 	ck_assert_uint_eq(count(sub.s, BACKUP_COMPLETE), 1);
 	ck_assert_uint_eq(count(sub.s, BACKUP_RUNNING), 0);
 	ck_assert_int_ne(access(trash.s, F_OK), 0);
-	backup_writer_abort(w, "its folder is gone");
+	backup_writer_abort(w, "directory removed");
 	ck_assert_uint_eq(count(sub.s, BACKUP_FAILED), 0);
 	run_rmtree(dir);
 	free(dir);
@@ -232,7 +232,7 @@ START_TEST(retention_keeps_the_newest)
 }
 END_TEST
 
-START_TEST(failed_ones_do_not_pile_up)
+START_TEST(failed_backups_are_pruned)
 {
 	char *dir = run_tmpdir();
 	struct tally_errmsg msg;
@@ -251,12 +251,11 @@ END_TEST
 
 int main(void)
 {
-	const TTest *tests[] = {ids_have_one_shape, ids_always_rise,
-	    ids_rise_when_the_number_ends,
-	    an_id_of_a_deleted_backup_is_not_given_again,
+	const TTest *tests[] = {id_syntax_is_validated, ids_increase,
+	    ids_increase_after_wraparound, ids_are_not_reused,
 	    list_is_oldest_first_and_latest_is_complete,
 	    a_running_backup_is_not_deleted, start_removes_what_a_crash_left,
-	    retention_keeps_the_newest, failed_ones_do_not_pile_up};
+	    retention_keeps_the_newest, failed_backups_are_pruned};
 
 	return RUN_TESTS("catalog", tests);
 }

@@ -18,7 +18,7 @@
 #include "backup/restore.h"
 #include "backup/create.h"
 
-/* A store with 1000 entries and a folder for backups; none taken yet. */
+/* A store with 1000 entries and an empty backup directory. */
 struct world {
 	char *dir;
 	struct backup_path store_dir, backups, data, target;
@@ -47,7 +47,7 @@ static void world_fini(struct world *w)
 	free(w->dir);
 }
 
-/* Take one; w->data is its data file. */
+/* Create a backup and store its path in w->data. */
 static void world_take(struct world *w, struct backup_manifest *out)
 {
 	struct backup_take how = {.dir = w->backups.s,
@@ -100,7 +100,7 @@ START_TEST(a_restored_store_has_the_same_state)
 	ck_assert_str_eq(after, before);
 	bakstore_hash_records(s, after);
 	ck_assert_str_eq(after, before);
-	/* a new cluster, whose revisions nobody can take for old ones */
+	/* The cluster id is new and revisions do not overlap the old ones. */
 	ck_assert_mem_ne(store_cluster_id(s), store_cluster_id(w.store),
 	    STORE_CLUSTER_ID_LEN);
 	ck_assert_int_eq(store_begin_read(s, &t), 0);
@@ -113,7 +113,7 @@ START_TEST(a_restored_store_has_the_same_state)
 }
 END_TEST
 
-/* ---- While writes go on ---- */
+/* ---- Concurrent writes ---- */
 
 struct writer {
 	struct store *store;
@@ -142,7 +142,7 @@ static int on_same(
 	struct tally_buf *first = arg;
 
 	if (strcmp(db, "node") != 0 || memcmp(key.p + 5, "k/000003", 8) >= 0)
-		return 0; /* a tenant, or an entry that nobody changes */
+		return 0; /* a tenant or an unmodified entry */
 	if (first->len == 0)
 		tally_buf_put(first, value.p + 72, value.len - 72);
 	ck_assert(tally_bytes_eq(
@@ -150,7 +150,7 @@ static int on_same(
 	return 0;
 }
 
-START_TEST(a_backup_is_one_revision_while_writes_go_on)
+START_TEST(backup_is_consistent_under_writes)
 {
 	struct writer writer = {.stop = false};
 	struct backup_manifest m;
@@ -184,9 +184,9 @@ START_TEST(a_backup_is_one_revision_while_writes_go_on)
 }
 END_TEST
 
-/* ---- Refused ---- */
+/* ---- Rejected restores ---- */
 
-/* 1 if path/name is there. */
+/* Return true if path/name exists. */
 static bool has(const char *path, const char *name)
 {
 	struct tally_errmsg msg;
@@ -212,10 +212,10 @@ START_TEST(a_directory_in_use_is_refused_by_name)
 	ck_assert_int_eq(backup_io_mkdir(p.s, &msg), 0);
 	ck_assert_int_eq(restore_run(w.data.s, w.target.s, NULL, &res, &msg),
 	    TALLY_ENOTEMPTY);
-	ck_assert_ptr_nonnull(strstr(msg.text, "there is raft"));
+	ck_assert_ptr_nonnull(strstr(msg.text, "contains raft"));
 	ck_assert(!has(w.target.s, RESTORE_TMP));
 	ck_assert_int_eq(rmdir(p.s), 0);
-	/* a restore was killed here */
+	/* Simulate an interrupted restore. */
 	ck_assert_int_eq(backup_io_join(w.target.s, RESTORE_TMP, &p, &msg), 0);
 	ck_assert_int_eq(backup_io_mkdir(p.s, &msg), 0);
 	ck_assert_int_eq(restore_run(w.data.s, w.target.s, NULL, &res, &msg),
@@ -230,7 +230,7 @@ START_TEST(a_directory_in_use_is_refused_by_name)
 }
 END_TEST
 
-START_TEST(a_damaged_backup_restores_nothing)
+START_TEST(corrupt_backup_restores_nothing)
 {
 	struct backup_manifest m;
 	struct restore_result res;
@@ -262,7 +262,7 @@ START_TEST(a_damaged_backup_restores_nothing)
 }
 END_TEST
 
-START_TEST(records_that_are_no_entries_are_refused)
+START_TEST(invalid_entries_are_refused)
 {
 	struct restore_result res;
 	struct tally_errmsg msg;
@@ -270,7 +270,7 @@ START_TEST(records_that_are_no_entries_are_refused)
 	struct bak_set s;
 	struct world w;
 
-	/* a whole backup, but of made-up records and counters */
+	/* A well-formed archive with invalid records and counters. */
 	world_init(&w);
 	bak_set_init(&s, 1, 1, 20, 100);
 	ck_assert_int_eq(bak_make(w.backups.s, &s, BAK_ID, NULL, &msg), 0);
@@ -297,7 +297,7 @@ static int on_copy(
 	return rc ? rc : backup_writer_put(arg, key, value);
 }
 
-START_TEST(a_state_hash_that_is_not_reached_is_refused)
+START_TEST(state_hash_mismatch_is_refused)
 {
 	struct backup_manifest m;
 	struct restore_result res;
@@ -307,7 +307,7 @@ START_TEST(a_state_hash_that_is_not_reached_is_refused)
 	struct backup_path p;
 	struct world w;
 
-	/* a copy of a good backup that promises another state */
+	/* A valid backup whose manifest has a different state hash. */
 	world_init(&w);
 	world_take(&w, &m);
 	m.state_hash[0] = m.state_hash[0] == '0' ? '1' : '0';
@@ -353,7 +353,7 @@ START_TEST(a_cancelled_restore_leaves_nothing)
 }
 END_TEST
 
-START_TEST(a_store_that_lies_about_its_hash_is_not_backed_up)
+START_TEST(corrupt_store_is_not_backed_up)
 {
 	struct backup_take how = {.label = "x", .id = BAK_ID};
 	struct backup_manifest m;
@@ -373,7 +373,7 @@ START_TEST(a_store_that_lies_about_its_hash_is_not_backed_up)
 }
 END_TEST
 
-START_TEST(a_label_that_cannot_be_is_refused)
+START_TEST(invalid_label_is_refused)
 {
 	char label[BACKUP_LABEL_MAX + 2];
 	struct backup_take how = {.label = label, .id = BAK_ID};
@@ -396,14 +396,11 @@ END_TEST
 int main(void)
 {
 	const TTest *tests[] = {a_restored_store_has_the_same_state,
-	    a_backup_is_one_revision_while_writes_go_on,
+	    backup_is_consistent_under_writes,
 	    a_directory_in_use_is_refused_by_name,
-	    a_damaged_backup_restores_nothing,
-	    records_that_are_no_entries_are_refused,
-	    a_state_hash_that_is_not_reached_is_refused,
-	    a_cancelled_restore_leaves_nothing,
-	    a_store_that_lies_about_its_hash_is_not_backed_up,
-	    a_label_that_cannot_be_is_refused};
+	    corrupt_backup_restores_nothing, invalid_entries_are_refused,
+	    state_hash_mismatch_is_refused, a_cancelled_restore_leaves_nothing,
+	    corrupt_store_is_not_backed_up, invalid_label_is_refused};
 
 	return RUN_TESTS("restore", tests);
 }
