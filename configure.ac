@@ -23,7 +23,7 @@ other versions may change. On Debian, run contrib/setup to install it.])])
 PKG_CHECK_MODULES([LMDB], [lmdb >= 0.9.24])
 PKG_CHECK_MODULES([XXHASH], [libxxhash >= 0.8])
 PKG_CHECK_MODULES([CJSON], [libcjson >= 1.7])
-PKG_CHECK_MODULES([CYAML], [libcyaml >= 1.3 yaml-0.1])
+PKG_CHECK_MODULES([YAML], [yaml-0.1])
 PKG_CHECK_MODULES([SODIUM], [libsodium >= 1.0.18])
 PKG_CHECK_MODULES([SSL], [libssl >= 3.0 libcrypto >= 3.0])
 dnl wslay has no pkg-config file.

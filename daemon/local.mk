@@ -133,4 +133,4 @@ libdaemon_a_SOURCES = \
 	$(END)
 sbin_PROGRAMS += tallyd
 tallyd_SOURCES = daemon/main.c
-tallyd_LDADD = libdaemon.a $(storage_ldadd) $(LLHTTP_LIB) $(CYAML_LIBS) $(SSL_LIBS) $(WSLAY_LIBS)
+tallyd_LDADD = libdaemon.a $(storage_ldadd) $(LLHTTP_LIB) $(YAML_LIBS) $(SSL_LIBS) $(WSLAY_LIBS)

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Merges options, environment, file and defaults into a configuration. */
 #include <config.h>
 
 #include "daemon/conf/conf.h"
@@ -19,15 +20,10 @@
 enum {
 	CONF_PATH_MAX = 1024,
 	CONF_SPIN_DEFAULT = 20,
-	CONF_OPT_NODE_ID = 256,
-	CONF_OPT_LISTEN_PUBLIC,
-	CONF_OPT_LISTEN_PRIVATE,
-	CONF_OPT_LISTEN_PEER,
-	CONF_OPT_ADVERTISE,
-	CONF_OPT_JOIN,
-	CONF_OPT_SECRET_FILE,
-	CONF_OPT_CHECK,
+	/* getopt_long() codes; CONF_OPT_FIELD + id sets that field. */
+	CONF_OPT_CHECK = 256,
 	CONF_OPT_VERSION,
+	CONF_OPT_FIELD,
 };
 
 static const char conf_default_file[] = SYSCONFDIR "/tally/tally.yaml";
@@ -36,47 +32,52 @@ static const char conf_default_peer[] = "0.0.0.0:8082";
 
 static const char conf_usage[] =
     "usage: tallyd [OPTION]...\n"
-    "The daemon of TallyFS. Stays in the foreground; see tallyd(8).\n"
+    "Run a TallyFS node in the foreground. See tallyd(8).\n"
     "\n"
-    "  -c, --config FILE    configuration, see tally.yaml(5)\n"
-    "  -D, --data-dir DIR   where the data is\n"
-    "  -s, --socket PATH    the socket to serve\n"
-    "      --node-id ID     number of this node, 0 = its own choice\n"
-    "      --listen-public ADDR:PORT  serve HTTP there, too\n"
-    "      --listen-private ADDR:PORT  the same with admin routes\n"
-    "      --listen-peer ADDR:PORT  where other nodes reach this one\n"
-    "      --advertise HOST:PORT    what it tells them, if that is another\n"
-    "      --join ADDR[,ADDR]       be a node of the cluster that these are "
-    "in\n"
-    "      --secret-file FILE       the secret that all its nodes know\n"
-    "      --check-config   show what is effective and from where, and exit\n"
-    "      --version        show the version and exit\n"
-    "  -h, --help           show this and exit\n";
+    "  -c, --config FILE               configuration file; see tally.yaml(5)\n"
+    "  -D, --data-dir DIR              data directory\n"
+    "  -s, --socket PATH               Unix socket for local clients\n"
+    "      --node-id ID                node id (default: stored or random)\n"
+    "      --listen-public ADDR:PORT   serve HTTP without admin routes\n"
+    "      --listen-private ADDR:PORT  serve HTTP with admin routes\n"
+    "      --listen-peer ADDR:PORT     accept connections from other nodes\n"
+    "      --advertise HOST:PORT       peer address to announce\n"
+    "      --join ADDR[,ADDR]          join the cluster of these nodes\n"
+    "      --secret-file FILE          read the cluster secret from FILE\n"
+    "      --check-config              validate and print the configuration\n"
+    "      --version                   print the version and exit\n"
+    "  -h, --help                      print this help and exit\n";
 
-static const char *const conf_flag_names[CONF_FIELDS] = {
-    [CONF_DATA_DIR] = "--data-dir",
-    [CONF_SOCKET] = "--socket",
-    [CONF_NODE_ID] = "--node-id",
-    [CONF_LISTEN_PUBLIC] = "--listen-public",
-    [CONF_LISTEN_PRIVATE] = "--listen-private",
-    [CONF_LISTEN_PEER] = "--listen-peer",
-    [CONF_ADVERTISE] = "--advertise",
-    [CONF_JOIN] = "--join",
-    [CONF_INSTANCE_SECRET_FILE] = "--secret-file",
+static const struct option conf_options[] = {
+    {"config", required_argument, NULL, 'c'},
+    {"data-dir", required_argument, NULL, CONF_OPT_FIELD + CONF_DATA_DIR},
+    {"socket", required_argument, NULL, CONF_OPT_FIELD + CONF_SOCKET},
+    {"node-id", required_argument, NULL, CONF_OPT_FIELD + CONF_NODE_ID},
+    {"listen-public", required_argument, NULL,
+	CONF_OPT_FIELD + CONF_LISTEN_PUBLIC},
+    {"listen-private", required_argument, NULL,
+	CONF_OPT_FIELD + CONF_LISTEN_PRIVATE},
+    {"listen-peer", required_argument, NULL, CONF_OPT_FIELD + CONF_LISTEN_PEER},
+    {"advertise", required_argument, NULL, CONF_OPT_FIELD + CONF_ADVERTISE},
+    {"join", required_argument, NULL, CONF_OPT_FIELD + CONF_JOIN},
+    {"secret-file", required_argument, NULL,
+	CONF_OPT_FIELD + CONF_INSTANCE_SECRET_FILE},
+    {"check-config", no_argument, NULL, CONF_OPT_CHECK},
+    {"version", no_argument, NULL, CONF_OPT_VERSION},
+    {"help", no_argument, NULL, 'h'},
+    {NULL, 0, NULL, 0},
 };
 
-/* What the command line says. */
+/* The parsed command line. */
 struct conf_flags {
 	const char *file;
 	const char *value[CONF_FIELDS];
-	bool check;
-	bool version;
-	bool help;
+	int action; /* CONF_OPT_CHECK, CONF_OPT_VERSION, 'h', or 0 to run */
 };
 
 struct conf_input {
 	struct conf_flags flags;
-	char path[CONF_PATH_MAX]; /* of the file; empty = there is none */
+	char path[CONF_PATH_MAX]; /* configuration file; empty if none */
 	struct conf_file file;
 };
 
@@ -87,96 +88,77 @@ static int conf_usage_fail(
 	    msg, TALLY_EINVAL, "%s '%.64s', see tallyd --help", what, arg);
 }
 
-static int conf_parse_flag(
-    struct conf_flags *f, int opt, struct tally_errmsg *msg, char **argv)
+static const char *conf_option_name(int opt)
 {
-	switch (opt) {
-	case 'c':
-		f->file = optarg;
+	const struct option *o = conf_options;
+
+	while (o->name && o->val != opt)
+		o++;
+	return o->name;
+}
+
+static int conf_parse_flag(
+    struct conf_flags *f, int opt, struct tally_errmsg *msg)
+{
+	const char **value;
+
+	if (opt == 'h' || opt == CONF_OPT_CHECK || opt == CONF_OPT_VERSION) {
+		if (f->action && f->action != opt)
+			return tally_fail(msg, TALLY_EINVAL,
+			    "--%s conflicts with --%s", conf_option_name(opt),
+			    conf_option_name(f->action));
+		f->action = opt;
 		return 0;
-	case 'D':
-		f->value[CONF_DATA_DIR] = optarg;
-		return 0;
-	case 's':
-		f->value[CONF_SOCKET] = optarg;
-		return 0;
-	case CONF_OPT_NODE_ID:
-		f->value[CONF_NODE_ID] = optarg;
-		return 0;
-	case CONF_OPT_LISTEN_PUBLIC:
-		f->value[CONF_LISTEN_PUBLIC] = optarg;
-		return 0;
-	case CONF_OPT_LISTEN_PRIVATE:
-		f->value[CONF_LISTEN_PRIVATE] = optarg;
-		return 0;
-	case CONF_OPT_LISTEN_PEER:
-		f->value[CONF_LISTEN_PEER] = optarg;
-		return 0;
-	case CONF_OPT_ADVERTISE:
-		f->value[CONF_ADVERTISE] = optarg;
-		return 0;
-	case CONF_OPT_JOIN:
-		f->value[CONF_JOIN] = optarg;
-		return 0;
-	case CONF_OPT_SECRET_FILE:
-		f->value[CONF_INSTANCE_SECRET_FILE] = optarg;
-		return 0;
-	case CONF_OPT_CHECK:
-		f->check = true;
-		return 0;
-	case CONF_OPT_VERSION:
-		f->version = true;
-		return 0;
-	case 'h':
-		f->help = true;
-		return 0;
-	case ':':
-		return conf_usage_fail(
-		    msg, "there is nothing behind", argv[optind - 1]);
-	default:
-		return conf_usage_fail(msg, "unknown option", argv[optind - 1]);
 	}
+	if (opt == 'D')
+		opt = CONF_OPT_FIELD + CONF_DATA_DIR;
+	else if (opt == 's')
+		opt = CONF_OPT_FIELD + CONF_SOCKET;
+	else if (opt == 'c' && !*optarg)
+		return tally_fail(
+		    msg, TALLY_EINVAL, "--config: must not be empty");
+	value = opt == 'c' ? &f->file : &f->value[opt - CONF_OPT_FIELD];
+	if (*value && strcmp(*value, optarg) != 0)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "--%s is given twice, as '%s' and '%s'",
+		    conf_option_name(opt), *value, optarg);
+	*value = optarg;
+	return 0;
 }
 
 static int conf_parse_flags(
     int argc, char **argv, struct conf_flags *out, struct tally_errmsg *msg)
 {
-	static const struct option options[] = {
-	    {"config", required_argument, NULL, 'c'},
-	    {"data-dir", required_argument, NULL, 'D'},
-	    {"socket", required_argument, NULL, 's'},
-	    {"node-id", required_argument, NULL, CONF_OPT_NODE_ID},
-	    {"listen-public", required_argument, NULL, CONF_OPT_LISTEN_PUBLIC},
-	    {"listen-private", required_argument, NULL,
-		CONF_OPT_LISTEN_PRIVATE},
-	    {"listen-peer", required_argument, NULL, CONF_OPT_LISTEN_PEER},
-	    {"advertise", required_argument, NULL, CONF_OPT_ADVERTISE},
-	    {"join", required_argument, NULL, CONF_OPT_JOIN},
-	    {"secret-file", required_argument, NULL, CONF_OPT_SECRET_FILE},
-	    {"check-config", no_argument, NULL, CONF_OPT_CHECK},
-	    {"version", no_argument, NULL, CONF_OPT_VERSION},
-	    {"help", no_argument, NULL, 'h'},
-	    {NULL, 0, NULL, 0},
-	};
 	int opt, err;
 
 	*out = (struct conf_flags){0};
 	opterr = 0;
-	optind = 0; /* begin anew (glibc) */
+	optind = 0; /* restart the scan (glibc) */
 	for (;;) {
-		opt = getopt_long(argc, argv, ":c:D:s:h", options, NULL);
+		opt = getopt_long(argc, argv, ":c:D:s:h", conf_options, NULL);
 		if (opt < 0)
 			break;
-		err = conf_parse_flag(out, opt, msg, argv);
+		if (opt == ':')
+			return conf_usage_fail(
+			    msg, "missing argument for", argv[optind - 1]);
+		if (opt == '?') {
+			char letter[] = {'-', (char)optopt, '\0'};
+			bool is_short = optopt && !conf_option_name(optopt);
+
+			return conf_usage_fail(msg, "unknown option",
+			    is_short ? letter : argv[optind - 1]);
+		}
+		err = conf_parse_flag(out, opt, msg);
 		if (err)
 			return err;
 	}
 	if (optind < argc)
-		return conf_usage_fail(msg, "unknown argument", argv[optind]);
+		return conf_usage_fail(
+		    msg, "unexpected argument", argv[optind]);
 	return 0;
 }
 
-/* An absolute path of the environment, else NULL. */
+/* Return the variable's value if it is an absolute path, otherwise NULL. */
 static const char *conf_env_dir(const char *name)
 {
 	const char *dir = getenv(name);
@@ -184,8 +166,8 @@ static const char *conf_env_dir(const char *name)
 	return dir && *dir == '/' ? dir : NULL;
 }
 
-/* The file to read: named, of the service manager, or root's; *out is empty
- * if there is none. */
+/* Choose the configuration file: --config, the service manager's, or root's
+ * default. out is empty if there is none. */
 static int conf_find_file(
     const char *named, char out[CONF_PATH_MAX], struct tally_errmsg *msg)
 {
@@ -201,20 +183,20 @@ static int conf_find_file(
 		n = snprintf(out, CONF_PATH_MAX, "%s", conf_default_file);
 	if (n >= CONF_PATH_MAX)
 		return tally_fail(msg, TALLY_ENAMETOOLONG,
-		    "the name of the configuration file is too long");
+		    "configuration file path is too long");
 	if (!named && n > 0 && access(out, F_OK) != 0 && errno == ENOENT)
 		*out = 0;
 	return 0;
 }
 
-/* Say which input a message is about. */
-static void conf_blame(const struct conf_input *in, enum conf_id id,
+/* Prefix msg with the origin of the setting. */
+static void conf_prefix_origin(const struct conf_input *in, enum conf_id id,
     enum conf_source source, struct tally_errmsg *msg)
 {
 	switch (source) {
 	case CONF_FROM_DEFAULT:
 		tally_fail_prefix(
-		    msg, "the default of %s", conf_fields[id].name);
+		    msg, "default value of %s", conf_fields[id].name);
 		return;
 	case CONF_FROM_FILE:
 		tally_fail_prefix(msg, "%s:%u: %s", in->path, in->file.line[id],
@@ -224,7 +206,8 @@ static void conf_blame(const struct conf_input *in, enum conf_id id,
 		tally_fail_prefix(msg, "%s", conf_fields[id].env);
 		return;
 	case CONF_FROM_FLAG:
-		tally_fail_prefix(msg, "%s", conf_flag_names[id]);
+		tally_fail_prefix(
+		    msg, "--%s", conf_option_name(CONF_OPT_FIELD + (int)id));
 		return;
 	case CONF_FROM_REQUEST:
 		tally_fail_prefix(msg, "%s", conf_fields[id].name);
@@ -232,8 +215,8 @@ static void conf_blame(const struct conf_input *in, enum conf_id id,
 	}
 }
 
-/* What a source says of a field; NULL = nothing. */
-static const char *conf_said(
+/* Return the value that source provides for a field, or NULL. */
+static const char *conf_lookup(
     const struct conf_input *in, enum conf_id id, enum conf_source source)
 {
 	const char *env;
@@ -259,18 +242,18 @@ static int conf_apply(struct conf *c, const struct conf_input *in,
 {
 	for (int i = 0; i < CONF_FIELDS; i++) {
 		enum conf_id id = (enum conf_id)i;
-		const char *value = conf_said(in, id, source);
+		const char *value = conf_lookup(in, id, source);
 		int err = value ? conf_set(c, id, value, source, msg) : 0;
 
 		if (err) {
-			conf_blame(in, id, source, msg);
+			conf_prefix_origin(in, id, source, msg);
 			return err;
 		}
 	}
 	return 0;
 }
 
-/* dir/name as the default of a field that has none yet. */
+/* Default a field to the concatenation of dir and name. */
 static int conf_fill_path(struct conf *c, enum conf_id id, const char *dir,
     const char *name, struct tally_errmsg *msg)
 {
@@ -279,11 +262,11 @@ static int conf_fill_path(struct conf *c, enum conf_id id, const char *dir,
 
 	if (snprintf(path, sizeof(path), "%s%s", dir, name) >=
 	    (int)sizeof(path))
-		err = tally_fail(msg, TALLY_EINVAL, "is too long");
+		err = tally_fail(msg, TALLY_EINVAL, "path is too long");
 	else
 		err = conf_set(c, id, path, CONF_FROM_DEFAULT, msg);
 	if (err)
-		conf_blame(NULL, id, CONF_FROM_DEFAULT, msg);
+		conf_prefix_origin(NULL, id, CONF_FROM_DEFAULT, msg);
 	return err;
 }
 
@@ -304,7 +287,7 @@ static int conf_fill_data_dir(struct conf *c, struct tally_errmsg *msg)
 		return conf_fill_path(
 		    c, CONF_DATA_DIR, dir, "/.local/share/tally", msg);
 	return tally_fail(msg, TALLY_EINVAL,
-	    "neither XDG_DATA_HOME nor HOME is set: name the data directory "
+	    "neither XDG_DATA_HOME nor HOME is set: specify the data directory "
 	    "with -D");
 }
 
@@ -322,10 +305,10 @@ static int conf_fill_socket(struct conf *c, struct tally_errmsg *msg)
 		return conf_fill_path(
 		    c, CONF_SOCKET, dir, "/tally/tally.sock", msg);
 	return tally_fail(msg, TALLY_EINVAL,
-	    "XDG_RUNTIME_DIR is not set: name the socket with -s");
+	    "XDG_RUNTIME_DIR is not set: specify the socket with -s");
 }
 
-/* A group by name or number. */
+/* Resolve a group name or number. */
 static int conf_find_group(const char *name, gid_t *out_gid)
 {
 	const struct group *g = getgrnam(name);
@@ -358,12 +341,13 @@ static int conf_fill_group(
 	if (conf_find_group(c->socket_group, &c->socket_gid) == 0)
 		return 0;
 	(void)tally_fail(
-	    msg, TALLY_EINVAL, "there is no group '%s'", c->socket_group);
-	conf_blame(in, CONF_SOCKET_GROUP, c->source[CONF_SOCKET_GROUP], msg);
+	    msg, TALLY_EINVAL, "unknown group '%s'", c->socket_group);
+	conf_prefix_origin(
+	    in, CONF_SOCKET_GROUP, c->source[CONF_SOCKET_GROUP], msg);
 	return TALLY_EINVAL;
 }
 
-/* Polling takes time from the others if there is only one processor. */
+/* On a single CPU, busy polling only delays other threads. */
 static unsigned conf_default_spin(void)
 {
 	cpu_set_t cpus;
@@ -397,7 +381,6 @@ static int conf_fill(
 	return err;
 }
 
-/* Fields of a cluster that do not go together. */
 static int conf_check_peers(
     const struct conf *c, const struct conf_input *in, struct tally_errmsg *msg)
 {
@@ -412,13 +395,13 @@ static int conf_check_peers(
 	else
 		return 0;
 	(void)tally_fail(msg, TALLY_EINVAL,
-	    "needs listen.peer, the address where other nodes reach this one");
-	conf_blame(in, id, c->source[id], msg);
+	    "requires listen.peer, the address for peer connections");
+	conf_prefix_origin(in, id, c->source[id], msg);
 	return TALLY_EINVAL;
 }
 
-/* Certificate and key are read here, so that wrong ones stop a start, and
- * change nothing when the configuration is read again. */
+/* Load the TLS files now, so that invalid ones fail a start or reload before
+ * anything changes. */
 static int conf_check_tls(
     const struct conf *c, const struct conf_input *in, struct tally_errmsg *msg)
 {
@@ -429,17 +412,17 @@ static int conf_check_tls(
 	if (!*c->tls.cert && !*c->tls.key)
 		return 0;
 	if (!*c->tls.cert || !*c->tls.key)
-		err = tally_fail(
-		    msg, TALLY_EINVAL, "tls.cert and tls.key go together");
+		err = tally_fail(msg, TALLY_EINVAL,
+		    "tls.cert and tls.key must be set together");
 	else
 		err = tls_keys_load(c->tls.cert, c->tls.key, &keys, msg);
 	tls_keys_free(keys);
 	if (err)
-		conf_blame(in, id, c->source[id], msg);
+		conf_prefix_origin(in, id, c->source[id], msg);
 	return err ? TALLY_EINVAL : 0;
 }
 
-/* What no field can say alone. */
+/* Check constraints between fields. */
 static int conf_check(
     const struct conf *c, const struct conf_input *in, struct tally_errmsg *msg)
 {
@@ -458,11 +441,11 @@ static int conf_check(
 	    "heartbeat_ms (%u) must be at most half of election_timeout_ms "
 	    "(%u)",
 	    c->raft.heartbeat_ms, c->raft.election_timeout_ms);
-	conf_blame(in, id, c->source[id], msg);
+	conf_prefix_origin(in, id, c->source[id], msg);
 	return TALLY_EINVAL;
 }
 
-static int conf_gather(
+static int conf_load(
     struct conf *c, struct conf_input *in, struct tally_errmsg *msg)
 {
 	int err = conf_find_file(in->flags.file, in->path, msg);
@@ -500,13 +483,13 @@ enum conf_action conf_from_args(
 	*out = (struct conf){0};
 	if (conf_parse_flags(argc, argv, &in.flags, msg))
 		return CONF_EXIT_USAGE;
-	if (in.flags.help)
+	if (in.flags.action == 'h')
 		(void)fputs(conf_usage, stdout);
-	else if (in.flags.version)
+	else if (in.flags.action == CONF_OPT_VERSION)
 		(void)puts("tallyd " PACKAGE_VERSION);
-	else if (conf_gather(out, &in, msg))
+	else if (conf_load(out, &in, msg))
 		action = CONF_EXIT_USAGE;
-	else if (in.flags.check)
+	else if (in.flags.action == CONF_OPT_CHECK)
 		conf_show(out);
 	else
 		action = CONF_RUN;
@@ -516,7 +499,7 @@ enum conf_action conf_from_args(
 
 void conf_forget_secret(struct conf *c)
 {
-	/* the compiler must not leave it out before a free */
+	/* volatile prevents dead store elimination before free(). */
 	volatile char *p = c->instance_secret;
 
 	while (p && *p)

@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The configuration of tallyd: flags beat environment (TALLY_...) beat file
- * beat defaults. Read at start, before there are threads; conf_reload changes
- * some later, which only H reads. conf_table.h lists the fields, tally.yaml(5)
- * explains them.
+ * The configuration of tallyd; see tally.yaml(5) and base/conf_table.h.
+ * Precedence, highest first: options, environment, file, defaults. Reloadable
+ * fields may be read only on the API thread.
  */
 #ifndef TALLY_DAEMON_CONF_CONF_H
 #define TALLY_DAEMON_CONF_CONF_H
@@ -17,8 +16,8 @@
 #include "base/log.h"
 #include "daemon/util/rate.h"
 
-/* What peers of the socket may do; root and the daemon's own user may do
- * everything. Each includes those before it. */
+/* Client roles; each includes the preceding ones. Root and the daemon's own
+ * user are always administrators on the Unix socket. */
 enum conf_role {
 	CONF_ROLE_NONE,
 	CONF_ROLE_READONLY,
@@ -31,7 +30,7 @@ enum conf_source {
 	CONF_FROM_FILE,
 	CONF_FROM_ENV,
 	CONF_FROM_FLAG,
-	CONF_FROM_REQUEST, /* until it is read again */
+	CONF_FROM_REQUEST, /* until the next reload */
 };
 
 enum conf_id {
@@ -41,31 +40,30 @@ enum conf_id {
 	CONF_FIELDS
 };
 
-/* Strings are owned by the struct and never NULL after conf_from_args has said
- * CONF_RUN. */
+/* Strings are owned by the struct. Settings are never NULL once loaded. */
 struct conf {
-	uint64_t node_id; /* 0 = the one of DATA_DIR/node.json, or a new one */
+	uint64_t node_id; /* 0 = from DATA_DIR/node.json, or random */
 	char *data_dir;
 	char *socket;
 	mode_t socket_mode;
-	char *socket_group; /* name or number; "" = as it comes */
-	gid_t socket_gid;   /* of socket_group; (gid_t)-1 = as it comes */
+	char *socket_group; /* name or number; "" = unchanged */
+	gid_t socket_gid;   /* resolved; (gid_t)-1 = unchanged */
 	enum conf_role socket_role;
-	enum conf_role public_role; /* of who comes over TCP */
+	enum conf_role public_role; /* TCP clients without an API key */
 	struct {
-		char *public;  /* ADDR:PORT of HTTP; "" = no TCP */
-		char *private; /* the same, for admin routes, too */
-		char *allow;   /* who may connect to these; "" = all */
-		char *proxies; /* whose word on that is taken */
+		char *public;  /* HTTP ADDR:PORT; "" = disabled */
+		char *private; /* likewise, including admin routes */
+		char *allow;   /* permitted client ranges; "" = all */
+		char *proxies; /* trusted for X-Forwarded-For */
 		char *peer;    /* ADDR:PORT; "" = this node has no peers */
 	} listen;
 	struct { /* files; "" = no TLS */
 		char *cert;
 		char *key;
 	} tls;
-	char *advertise;       /* HOST:PORT; "" = worked out at start */
+	char *advertise;       /* HOST:PORT; "" = from listen.peer */
 	char *join;            /* HOST:PORT,HOST:PORT; "" = no other node */
-	char *instance_secret; /* "" = in a file; stars once it was taken */
+	char *instance_secret; /* "" = use a file; erased after use */
 	char *instance_secret_file; /* "" = DATA_DIR/secret */
 	struct {
 		unsigned election_timeout_ms;
@@ -83,15 +81,15 @@ struct conf {
 		unsigned keep; /* complete backups; 0 = all */
 	} backup;
 	struct {
-		unsigned grace_s; /* before an unused chunk is removed */
-		unsigned scrub_s; /* in which all are read once; 0 = never */
+		unsigned grace_s; /* retention of unreferenced chunks */
+		unsigned scrub_s; /* scrub period; 0 = disabled */
 	} blobs;
 	struct {
 		uint64_t max_bytes;
 		unsigned default_ttl_s;
 		unsigned keys_s; /* no effect, see tally.yaml(5) */
 	} cache;
-	struct { /* what a topic keeps; 0 = no limit */
+	struct { /* retention per topic; 0 = unlimited */
 		unsigned max_count;
 		uint64_t max_bytes;
 		unsigned max_age_s;
@@ -99,17 +97,17 @@ struct conf {
 	struct { /* watches and subscriptions */
 		unsigned max_connections;
 	} sessions;
-	struct { /* of each client that comes by TCP; limit 0 = none */
+	struct { /* per TCP client; limit 0 = unlimited */
 		struct rate_limit values;
 		struct rate_limit cache;
 		struct rate_limit events;
 		struct rate_limit blobs;
 		struct rate_limit system;
-		struct rate_limit others; /* for those that have none */
+		struct rate_limit others; /* default for unset categories */
 	} rate_limiters;
 	struct {
-		uint64_t max_bytes; /* 0 = no trail */
-		bool changes;       /* of values and blobs, too */
+		uint64_t max_bytes; /* 0 = auditing disabled */
+		bool changes;       /* also audit values and blobs */
 	} audit;
 	unsigned drain_timeout_s;
 	unsigned max_conns;
@@ -126,33 +124,33 @@ struct conf {
 
 enum conf_action {
 	CONF_RUN,
-	CONF_EXIT_OK,    /* --help, --version, --check-config: all is said */
-	CONF_EXIT_USAGE, /* msg says what is wrong: exit status 2 */
+	CONF_EXIT_OK,    /* output was printed; exit with status 0 */
+	CONF_EXIT_USAGE, /* print msg and exit with status 2 */
 };
 
-/* Read everything. *out need not be initialized; conf_fini is due in any
- * case. */
+/* Load the configuration from all sources into *out. Call conf_fini() whatever
+ * the result. */
 enum conf_action conf_from_args(int argc, char **argv, struct conf *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void conf_fini(struct conf *c);
-/* Read everything again, args as at the start, and take over what may change
- * while the daemon runs. Appends {"changed":[fields],"needs_restart":[fields]}.
- * TALLY_EINVAL: msg says what is wrong, and c is as before. On H. */
+/* Reload using the original arguments and apply the reloadable fields. Appends
+ * {"changed":[fields],"needs_restart":[fields]} to out. On TALLY_EINVAL, c is
+ * unchanged. API thread only. */
 int conf_reload(struct conf *c, int argc, char **argv, struct tally_buf *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Another value for one field, until all is read again: TALLY_EINVAL if there
- * is no such field, it may not change now, or the text is none for it. On H. */
+/* Override one field until the next reload. Returns TALLY_EINVAL if it is
+ * unknown or not reloadable, or text is invalid. API thread only. */
 int conf_change(struct conf *c, const char *name, const char *text,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Overwrite the secret's text when its key has been made. */
+/* Erase instance_secret once the key has been derived. */
 void conf_forget_secret(struct conf *c);
-/* join as an array that ends with NULL; free() it. Pointers into it. */
+/* Split c->join into a NULL-terminated array. A single free() releases it. */
 char **conf_join_list(const struct conf *c);
 
 const char *conf_role_name(enum conf_role role);
 /* Append {"data_dir":{"value":"...","source":"default"},...}. */
 void conf_render_json(const struct conf *c, struct tally_buf *out);
-/* Append the same as a configuration file, sources as comments. */
+/* Append the configuration as YAML, with each value's source in a comment. */
 void conf_render_yaml(const struct conf *c, struct tally_buf *out);
 
 #endif

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Between the files of the configuration: conf.c puts the sources together,
- * file.c reads YAML, value.c knows the fields and their kinds.
+ * Configuration internals: field metadata and the parsed YAML file.
  */
 #ifndef TALLY_DAEMON_CONF_CONF_PRIV_H
 #define TALLY_DAEMON_CONF_CONF_PRIV_H
@@ -19,10 +18,10 @@ enum conf_kind {
 	CONF_KIND_U64,
 	CONF_KIND_SIZE, /* uint64_t, with K, M, G, T */
 	CONF_KIND_STR,
-	CONF_KIND_SECRET, /* char *, shown as stars */
+	CONF_KIND_SECRET, /* char *, masked in output */
 	CONF_KIND_ADDR,   /* char *, HOST:PORT or empty */
-	CONF_KIND_ADDRS,  /* char *, several with commas; a list in the file */
-	CONF_KIND_NETS,   /* char *, ranges of addresses; a list in the file */
+	CONF_KIND_ADDRS,  /* char *, comma-separated; a list in YAML */
+	CONF_KIND_NETS,   /* char *, CIDR ranges; a list in YAML */
 	CONF_KIND_MODE,
 	CONF_KIND_ROLE,
 	CONF_KIND_BOOL, /* no or yes */
@@ -43,7 +42,7 @@ struct conf_field {
 
 extern const struct conf_field conf_fields[CONF_FIELDS];
 
-/* Is the member a char * of its own? */
+/* Return true if fields of this kind are owned strings. */
 static inline bool conf_is_text(enum conf_kind kind)
 {
 	return kind >= CONF_KIND_STR && kind <= CONF_KIND_NETS;
@@ -54,21 +53,22 @@ static inline bool conf_is_list(enum conf_kind kind)
 	return kind == CONF_KIND_ADDRS || kind == CONF_KIND_NETS;
 }
 
-/* Parse text into the field; msg says what it must be. */
+/* Parse text into a field. On TALLY_EINVAL, msg describes the valid values. */
 int conf_set(struct conf *c, enum conf_id id, const char *text,
     enum conf_source source, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-/* Append the value as one would write it, without quotes; of a secret stars. */
+/* Append the unquoted value of a field. Secrets are masked. */
 void conf_text(const struct conf *c, enum conf_id id, struct tally_buf *out);
 
-/* What a file says. */
+/* The values in a configuration file. */
 struct conf_file {
-	/* ${NAME} replaced, elements of a list with commas; NULL = not there */
+	/* With ${NAME} expanded and lists joined by commas; NULL if unset. */
 	char *value[CONF_FIELDS];
-	unsigned line[CONF_FIELDS]; /* from 1; 0 = not there */
+	unsigned line[CONF_FIELDS]; /* 1-based; 0 if absent */
 };
 
-/* name is for messages. conf_file_fini is due in any case. */
+/* Parse YAML text; name is used in messages. Call conf_file_fini() even after a
+ * failure. */
 int conf_file_parse(struct tally_bytes text, const char *name,
     struct conf_file *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 int conf_file_read(const char *path, struct conf_file *out,

@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Every field of the configuration once, as in tally.yaml(5). The environment
- * variable of a field is TALLY_ and its id.
+ * The settings of tallyd, documented in tally.yaml(5). Each can also be set by
+ * the environment variable TALLY_<id>.
  *
- *	X(id, name, member of struct conf, kind, default, min, max)
+ *     X(id, name, member of struct conf, kind, default, min, max)
  *
- * A default of NULL is worked out from the machine (conf_fill). min and max
- * bound the number, of strings the length, of addresses the port. Fields of a
- * section stand together.
+ * A NULL default is computed by conf_fill(). min and max bound a number, a
+ * string's length or an address's port. Fields of a section must be adjacent.
  */
 X(NODE_ID, "node_id", node_id, U64, "0", 0, UINT64_MAX)
 X(DATA_DIR, "data_dir", data_dir, STR, NULL, 1, 800)

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Applies configuration changes at run time. */
 #include <config.h>
 
 #include "daemon/conf/conf_priv.h"
@@ -7,28 +8,30 @@
 
 #include "wire/text.h"
 
-/* What H looks up each time that it needs it. All else was handed out at the
- * start. */
-static const enum conf_id conf_live[] = {CONF_SOCKET_ROLE, CONF_PUBLIC_ROLE,
-    CONF_AUDIT_CHANGES, CONF_LISTEN_ALLOW, CONF_LISTEN_PROXIES, CONF_TLS_CERT,
-    CONF_TLS_KEY, CONF_LOG_LEVEL, CONF_LOG_FORMAT, CONF_CACHE_DEFAULT_TTL,
-    CONF_EVENTS_MAX_COUNT, CONF_EVENTS_MAX_BYTES, CONF_EVENTS_MAX_AGE,
-    CONF_RATE_LIMITERS_VALUES, CONF_RATE_LIMITERS_CACHE,
-    CONF_RATE_LIMITERS_EVENTS, CONF_RATE_LIMITERS_BLOBS,
-    CONF_RATE_LIMITERS_SYSTEM, CONF_RATE_LIMITERS_DEFAULT, CONF_DRAIN_TIMEOUT,
-    CONF_MAX_VALUE_SIZE, CONF_MAX_BLOB_SIZE, CONF_SESSIONS_MAX_CONNECTIONS};
+/* Reloadable fields: the API thread reads these on every use. All others are
+ * copied at startup. */
+static const enum conf_id conf_reloadable[] = {CONF_SOCKET_ROLE,
+    CONF_PUBLIC_ROLE, CONF_AUDIT_CHANGES, CONF_LISTEN_ALLOW,
+    CONF_LISTEN_PROXIES, CONF_TLS_CERT, CONF_TLS_KEY, CONF_LOG_LEVEL,
+    CONF_LOG_FORMAT, CONF_CACHE_DEFAULT_TTL, CONF_EVENTS_MAX_COUNT,
+    CONF_EVENTS_MAX_BYTES, CONF_EVENTS_MAX_AGE, CONF_RATE_LIMITERS_VALUES,
+    CONF_RATE_LIMITERS_CACHE, CONF_RATE_LIMITERS_EVENTS,
+    CONF_RATE_LIMITERS_BLOBS, CONF_RATE_LIMITERS_SYSTEM,
+    CONF_RATE_LIMITERS_DEFAULT, CONF_DRAIN_TIMEOUT, CONF_MAX_VALUE_SIZE,
+    CONF_MAX_BLOB_SIZE, CONF_SESSIONS_MAX_CONNECTIONS};
 
-static bool conf_is_live(enum conf_id id)
+static bool conf_is_reloadable(enum conf_id id)
 {
-	for (size_t i = 0; i < sizeof(conf_live) / sizeof(*conf_live); i++)
-		if (conf_live[i] == id)
+	for (size_t i = 0;
+	     i < sizeof(conf_reloadable) / sizeof(*conf_reloadable); i++)
+		if (conf_reloadable[i] == id)
 			return true;
 	return false;
 }
 
-/* Take a field over from `now` if it is another and may change. Returns whether
- * it is another. */
-static bool conf_take(struct conf *c, const struct conf *now, enum conf_id id)
+/* Copy a field from `now` if it is reloadable. Returns true if the two values
+ * differed. */
+static bool conf_update(struct conf *c, const struct conf *now, enum conf_id id)
 {
 	struct tally_errmsg nothing;
 	struct tally_buf was, is;
@@ -40,7 +43,7 @@ static bool conf_take(struct conf *c, const struct conf *now, enum conf_id id)
 	conf_text(now, id, &is);
 	differs = !tally_bytes_eq(tally_buf_bytes(&was), tally_buf_bytes(&is));
 	tally_buf_u8(&is, 0);
-	if (differs && conf_is_live(id))
+	if (differs && conf_is_reloadable(id))
 		tally_assert(conf_set(c, id, (const char *)is.p,
 				 now->source[id], &nothing) == 0);
 	tally_buf_fini(&was);
@@ -63,9 +66,9 @@ int conf_reload(struct conf *c, int argc, char **argv, struct tally_buf *out,
 	tally_buf_str(out, "{\"changed\":[");
 	for (int i = 0; i < CONF_FIELDS; i++) {
 		enum conf_id id = (enum conf_id)i;
-		struct tally_buf *list = conf_is_live(id) ? out : &later;
+		struct tally_buf *list = conf_is_reloadable(id) ? out : &later;
 
-		if (!conf_take(c, &now, id))
+		if (!conf_update(c, &now, id))
 			continue;
 		if (list->len && list->p[list->len - 1] == '"')
 			tally_buf_str(list, ",");
@@ -86,13 +89,14 @@ int conf_change(struct conf *c, const char *name, const char *text,
 	for (int i = 0; i < CONF_FIELDS; i++) {
 		if (strcmp(conf_fields[i].name, name) != 0)
 			continue;
-		if (!conf_is_live((enum conf_id)i))
+		if (!conf_is_reloadable((enum conf_id)i))
 			return tally_fail(msg, TALLY_EINVAL,
-			    "%s needs a restart: write it to the configuration",
+			    "%s needs a restart: set it in the configuration "
+			    "file",
 			    name);
 		return conf_set(
 		    c, (enum conf_id)i, text, CONF_FROM_REQUEST, msg);
 	}
-	return tally_fail(msg, TALLY_EINVAL,
-	    "there is no field %s: tally config shows them", name);
+	return tally_fail(
+	    msg, TALLY_EINVAL, "unknown field '%s'; see `tally config`", name);
 }

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Loads or generates the cluster secret. */
 #include <config.h>
 
 #include "daemon/conf/secret.h"
@@ -19,16 +20,15 @@
 
 enum { SECRET_PATH_MAX = 1024 };
 
-static const char secret_how[] =
-    "a secret is at least 32 characters that cannot be guessed: "
-    "(umask 077; openssl rand -hex 32 >FILE) makes one";
+static const char secret_hint[] = "generate one of at least 32 characters with "
+				  "(umask 077; openssl rand -hex 32 >FILE)";
 
 static bool secret_is_blank(char c)
 {
 	return c == ' ' || c == '\t' || c == '\n' || c == '\r';
 }
 
-/* The key of a text without the blanks around it. */
+/* Derive the key from text, ignoring surrounding whitespace. */
 static int secret_derive(const char *text, size_t len, const char *where,
     uint8_t key[SECRET_LEN], struct tally_errmsg *msg)
 {
@@ -41,7 +41,7 @@ static int secret_derive(const char *text, size_t len, const char *where,
 	if (len < SECRET_TEXT_MIN)
 		return tally_fail(msg, TALLY_EINVAL,
 		    "the secret in %s has only %zu characters: %s", where, len,
-		    secret_how);
+		    secret_hint);
 	if (len > SECRET_TEXT_MAX)
 		return tally_fail(msg, TALLY_EINVAL,
 		    "the secret in %s has more than %d characters", where,
@@ -56,12 +56,12 @@ static int secret_check_mode(int fd, const char *path, struct tally_errmsg *msg)
 	struct stat st;
 
 	if (fstat(fd, &st) < 0)
-		return tally_fail(msg, tally_err_from_errno(errno),
-		    "cannot stat %s: %s", path, strerror(errno));
+		return tally_fail_errno(msg, "stat", path);
 	if (st.st_mode & (S_IRWXG | S_IRWXO))
 		return tally_fail(msg, TALLY_EPERM,
-		    "%s can be read by others (mode %04o): chmod 600 it", path,
-		    st.st_mode & 07777U);
+		    "%s is accessible to other users (mode %04o): use chmod "
+		    "600, or 640 with the daemon's group",
+		    path, st.st_mode & 07777U);
 	return 0;
 }
 
@@ -69,7 +69,7 @@ static int secret_check_mode(int fd, const char *path, struct tally_errmsg *msg)
 static int secret_read(
     const char *path, uint8_t key[SECRET_LEN], struct tally_errmsg *msg)
 {
-	/* room for blanks, and to see that there is too much */
+	/* Oversized to allow for whitespace and to detect a long secret. */
 	char text[2 * SECRET_TEXT_MAX];
 	size_t len = 0;
 	ssize_t n = 1;
@@ -79,16 +79,14 @@ static int secret_read(
 	if (fd < 0 && errno == ENOENT)
 		return TALLY_ENOTFOUND;
 	if (fd < 0)
-		return tally_fail(msg, tally_err_from_errno(errno),
-		    "cannot open %s: %s", path, strerror(errno));
+		return tally_fail_errno(msg, "open", path);
 	err = secret_check_mode(fd, path, msg);
 	while (!err && n > 0 && len < sizeof(text)) {
 		n = read(fd, text + len, sizeof(text) - len);
 		len += n > 0 ? (size_t)n : 0;
 	}
 	if (!err && n < 0)
-		err = tally_fail(msg, tally_err_from_errno(errno),
-		    "cannot read %s: %s", path, strerror(errno));
+		err = tally_fail_errno(msg, "read", path);
 	if (!err)
 		err = secret_derive(text, len, path, key, msg);
 	sodium_memzero(text, sizeof(text));
@@ -96,7 +94,7 @@ static int secret_read(
 	return err;
 }
 
-/* A new secret in path, complete and durable or not there. */
+/* Generate a secret and store it atomically. */
 static int secret_create(
     const char *dir, const char *path, struct tally_errmsg *msg)
 {
@@ -114,7 +112,7 @@ static int secret_create(
 		return tally_fail(
 		    msg, err, "cannot write %s: %s", path, tally_err_text(err));
 	tally_log(TALLY_LOG_INFO,
-	    "made a secret, which other nodes need to join",
+	    "generated the cluster secret; copy it to nodes that join",
 	    F_STR("file", path), F_END);
 	return 0;
 }
@@ -128,14 +126,15 @@ static int secret_from_file(const struct secret_opts *opts,
 	if (*opts->file) {
 		err = secret_read(opts->file, key, msg);
 		return err == TALLY_ENOTFOUND
-			   ? tally_fail(msg, err, "there is no %s: %s",
-				 opts->file, secret_how)
+			   ? tally_fail(msg, err,
+				 "secret file %s does not exist: %s",
+				 opts->file, secret_hint)
 			   : err;
 	}
 	if (snprintf(path, sizeof(path), "%s/secret", opts->data_dir) >=
 	    (int)sizeof(path))
-		return tally_fail(msg, TALLY_ENAMETOOLONG,
-		    "the name of the data directory is too long");
+		return tally_fail(
+		    msg, TALLY_ENAMETOOLONG, "data directory path is too long");
 	err = secret_read(path, key, msg);
 	if (err == TALLY_ENOTFOUND && opts->may_create) {
 		err = secret_create(opts->data_dir, path, msg);
@@ -143,14 +142,14 @@ static int secret_from_file(const struct secret_opts *opts,
 	}
 	return err == TALLY_ENOTFOUND
 		   ? tally_fail(msg, err,
-			 "a node of a cluster needs its secret: copy "
-			 "DATA_DIR/secret of the first node, and name the copy "
-			 "with --secret-file (or put it at %s)",
+			 "the cluster secret is missing: copy DATA_DIR/secret "
+			 "from the first node and pass it with --secret-file, "
+			 "or store it as %s",
 			 path)
 		   : err;
 }
 
-/* For a secret: memory that is neither swapped nor dumped. */
+/* Allocate key memory that is excluded from swap and core dumps. */
 static uint8_t *secret_alloc(void)
 {
 	uint8_t *key = tally_alloc(SECRET_LEN);
@@ -194,8 +193,8 @@ int secret_load_old(
 	if (snprintf(path, sizeof(path), "%s%s.old",
 		*opts->file ? opts->file : opts->data_dir,
 		*opts->file ? "" : "/secret") >= (int)sizeof(path))
-		return tally_fail(msg, TALLY_ENAMETOOLONG,
-		    "the name of the secret's file is too long");
+		return tally_fail(
+		    msg, TALLY_ENAMETOOLONG, "secret file path is too long");
 	key = secret_alloc();
 	err = secret_read(path, key, msg);
 	if (err) {
@@ -203,8 +202,8 @@ int secret_load_old(
 		return err == TALLY_ENOTFOUND ? 0 : err;
 	}
 	tally_log(TALLY_LOG_WARN,
-	    "nodes with the old secret are served, too: remove its file when "
-	    "all have the new one",
+	    "the previous secret is still accepted; remove its file once all "
+	    "nodes use the new one",
 	    F_STR("file", path), F_END);
 	*out_key = key;
 	return 0;
@@ -214,6 +213,6 @@ void secret_free(uint8_t *key)
 {
 	if (!key)
 		return;
-	(void)sodium_munlock(key, SECRET_LEN); /* wipes it, too */
+	(void)sodium_munlock(key, SECRET_LEN); /* also zeroes the key */
 	free(key);
 }

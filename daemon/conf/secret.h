@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The instance secret: what all nodes of a cluster know and nobody else. It is
- * a text of at least SECRET_TEXT_MIN characters in the configuration or in a
- * file; the key that peer links use is its BLAKE2b-256. From the moment that
- * it is read the process leaves no core dumps, and the key is never swapped if
- * that can be had.
+ * The cluster secret, given in the configuration or in a file. The peer
+ * transport key is its BLAKE2b-256 hash. Loading it disables core dumps and, if
+ * possible, locks the key in memory.
  */
 #ifndef TALLY_DAEMON_CONF_SECRET_H
 #define TALLY_DAEMON_CONF_SECRET_H
@@ -17,17 +15,17 @@
 enum { SECRET_LEN = 32, SECRET_TEXT_MIN = 32, SECRET_TEXT_MAX = 1024 };
 
 struct secret_opts {
-	const char *text; /* from the configuration, "" = in a file */
+	const char *text; /* the secret itself; "" = read a file */
 	const char *file; /* "" = data_dir/secret */
 	const char *data_dir;
-	bool may_create; /* data_dir/secret, if it is not there */
+	bool may_create; /* generate data_dir/secret if missing */
 };
 
-/* *out_key has SECRET_LEN bytes; give it to secret_free. */
+/* Load the secret and derive a key of SECRET_LEN bytes. Release *out_key with
+ * secret_free(). Returns TALLY_ENOTFOUND if the file is missing. */
 int secret_load(const struct secret_opts *opts, uint8_t **out_key,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* The one before, from the same file with ".old" behind its name: NULL if there
- * is none. */
+/* Load the previous secret from FILE.old. *out_key is NULL if there is none. */
 int secret_load_old(const struct secret_opts *opts, uint8_t **out_key,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void secret_free(uint8_t *key);

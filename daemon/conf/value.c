@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Parses and formats configuration values. */
 #include <config.h>
 
 #include "daemon/conf/conf.h"
@@ -14,7 +15,7 @@
 #include "wire/text.h"
 
 enum {
-	CONF_SHOWN = 64, /* bytes of a bad value that a message repeats */
+	CONF_SHOWN = 64, /* bytes of an invalid value to quote */
 	CONF_ADDRESS_MAX = 255,
 };
 
@@ -44,12 +45,7 @@ const char *conf_role_name(enum conf_role role)
 	return conf_roles[role];
 }
 
-static const char *conf_source_name(enum conf_source source)
-{
-	return conf_sources[source];
-}
-
-/* The words of an enum, in its order; none for other kinds. */
+/* Return the keywords of an enumerated kind, or an empty list. */
 static struct conf_words conf_kind_words(enum conf_kind kind)
 {
 	switch (kind) {
@@ -87,7 +83,7 @@ static const void *conf_at_const(const struct conf *c, enum conf_id id)
 	return (const char *)c + conf_fields[id].offset;
 }
 
-/* Of the letter behind a time; 0: it is none. */
+/* Return the seconds in a duration unit, or 0 if it is unknown. */
 static uint64_t conf_seconds(char unit)
 {
 	return unit == 's'   ? 1
@@ -97,8 +93,8 @@ static uint64_t conf_seconds(char unit)
 			     : 0;
 }
 
-/* Decimal (or octal) digits only, then for sizes one of K, M, G, T, for times
- * one of s, m, h, d. */
+/* Parse an unsigned number (octal for modes), with an optional K, M, G or T for
+ * sizes and s, m, h or d for durations. */
 static bool conf_parse_number(
     const struct conf_field *f, const char *text, uint64_t *out_v)
 {
@@ -146,7 +142,7 @@ static int conf_set_number(
 			? "must be a size from %" PRIu64 " to %" PRIu64
 			  " (K, M, G, T may follow), not '%.*s'"
 		    : f->kind == CONF_KIND_TIME
-			? "must be a time from %" PRIu64 " to %" PRIu64
+			? "must be a duration from %" PRIu64 " to %" PRIu64
 			  " seconds (s, m, h, d may follow), not '%.*s'"
 			: "must be a number from %" PRIu64 " to %" PRIu64
 			  ", not '%.*s'",
@@ -160,7 +156,7 @@ static int conf_set_number(
 	return 0;
 }
 
-/* "LIMIT/BURST", the second half may be missing. */
+/* Parse "LIMIT[/BURST]". */
 static int conf_set_rate(
     struct conf *c, enum conf_id id, const char *text, struct tally_errmsg *msg)
 {
@@ -168,12 +164,12 @@ static int conf_set_rate(
 	size_t len = strcspn(text, "/");
 	char *limit = tally_memdup(text, len);
 	uint64_t v = 0, burst = 0;
-	bool is_good =
+	bool is_valid =
 	    conf_parse_number(f, limit, &v) &&
 	    (!text[len] || conf_parse_number(f, text + len + 1, &burst));
 
 	free(limit);
-	if (!is_good)
+	if (!is_valid)
 		return tally_fail(msg, TALLY_EINVAL,
 		    "must be {limit: N, burst: N}, or N/N, with numbers from "
 		    "%" PRIu64 " to %" PRIu64 ", not '%.*s'",
@@ -233,7 +229,7 @@ static int conf_set_str(
 	return 0;
 }
 
-/* HOST:PORT, with the host in brackets if it has a colon itself. */
+/* Validate HOST:PORT or [IPV6]:PORT. */
 static bool conf_is_address(
     const struct conf_field *f, const char *text, size_t len)
 {
@@ -256,7 +252,7 @@ static bool conf_is_address(
 	       port >= f->min && port <= f->max;
 }
 
-/* One address, or for a list those between commas; none is fine. */
+/* Set an address or a comma-separated list of them; either may be empty. */
 static int conf_set_address(
     struct conf *c, enum conf_id id, const char *text, struct tally_errmsg *msg)
 {
@@ -272,7 +268,7 @@ static int conf_set_address(
 			    "must be %s, with a port from %" PRIu64
 			    " to %" PRIu64 ", not '%.*s'",
 			    f->kind == CONF_KIND_ADDRS
-				? "addresses HOST:PORT with commas between them"
+				? "a comma-separated list of HOST:PORT"
 				: "an address HOST:PORT",
 			    f->min, f->max, CONF_SHOWN, text);
 		p += len;
@@ -290,24 +286,24 @@ static int conf_set_nets(
 
 	if (!net_list_ok(text))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "must be addresses or ranges of them (10.0.0.0/8, fd00::/8)"
-		    " with commas between them, not '%.*s'",
+		    "must be a comma-separated list of addresses or CIDR "
+		    "ranges (10.0.0.0/8, fd00::/8), not '%.*s'",
 		    CONF_SHOWN, text);
 	free(*at);
 	*at = tally_strdup(text);
 	return 0;
 }
 
-/* So that messages, answers and YAML can repeat any value as it is: UTF-8, and
- * none of what YAML 1.1 does not count as printable or takes for the end of a
- * line, the C1 control characters among them (C2 80 to C2 9F). */
+/* Check that text can be echoed verbatim in messages and YAML: valid UTF-8
+ * without anything that YAML 1.1 treats as unprintable or as a line break,
+ * including C1 controls (C2 80 to C2 9F). */
 static bool conf_is_plain(const char *text)
 {
 	static const char *const odd[] = {
 	    "\xe2\x80\xa8", /* line separator */
 	    "\xe2\x80\xa9", /* paragraph separator */
 	    "\xef\xbb\xbf", /* byte order mark */
-	    "\xef\xbf\xbe", /* U+FFFE and U+FFFF: no characters */
+	    "\xef\xbf\xbe", /* noncharacters U+FFFE and U+FFFF */
 	    "\xef\xbf\xbf",
 	};
 
@@ -402,7 +398,7 @@ void conf_text(const struct conf *c, enum conf_id id, struct tally_buf *out)
 	}
 }
 
-/* The elements of a list as a JSON array. */
+/* Append a comma-separated list as a JSON array. */
 static void conf_put_list(const char *list, struct tally_buf *out)
 {
 	tally_buf_str(out, "[");
@@ -417,7 +413,7 @@ static void conf_put_list(const char *list, struct tally_buf *out)
 	tally_buf_str(out, "]");
 }
 
-/* The value as JSON, which is YAML too. */
+/* Append a field's value as JSON, which is also valid YAML. */
 static void conf_put_value(
     const struct conf *c, enum conf_id id, struct tally_buf *out)
 {
@@ -453,7 +449,7 @@ void conf_render_json(const struct conf *c, struct tally_buf *out)
 		    conf_fields[i].name);
 		conf_put_value(c, (enum conf_id)i, out);
 		tally_buf_printf(
-		    out, ",\"source\":\"%s\"}", conf_source_name(c->source[i]));
+		    out, ",\"source\":\"%s\"}", conf_sources[c->source[i]]);
 	}
 	tally_buf_str(out, "}\n");
 }
@@ -477,7 +473,6 @@ void conf_render_yaml(const struct conf *c, struct tally_buf *out)
 		tally_buf_printf(
 		    out, "%s%s: ", dot ? "  " : "", dot ? dot + 1 : name);
 		conf_put_value(c, (enum conf_id)i, out);
-		tally_buf_printf(
-		    out, " # %s\n", conf_source_name(c->source[i]));
+		tally_buf_printf(out, " # %s\n", conf_sources[c->source[i]]);
 	}
 }

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Stores and samples metrics. */
 #include <config.h>
 
 #include "daemon/metrics/metrics.h"
@@ -17,8 +18,8 @@
 #include <unistd.h>
 
 enum {
-	METRICS_LINE = 64,   /* bytes of a cache line: no false sharing */
-	METRICS_RING = 3661, /* one hour of seconds behind any whole minute */
+	METRICS_LINE = 64,   /* cache line size; avoids false sharing */
+	METRICS_RING = 3661, /* one hour before any minute boundary */
 	METRICS_JITTER_MS = 500,
 };
 
@@ -34,7 +35,7 @@ struct metrics_hist {
 static struct metrics_cell metrics_cells[METRICS_N];
 static struct metrics_hist metrics_hists[METRICS_H_N];
 
-/* H's. */
+/* API thread only. */
 static struct metrics_sample metrics_ring[METRICS_RING];
 static uint64_t metrics_ring_seq;
 
@@ -66,13 +67,13 @@ static const char *const metrics_categories[METRICS_CATEGORIES] = {
 
 _Static_assert(METRICS_BOUNDS_N(metrics_bounds_latency) < METRICS_BUCKETS_MAX &&
 		   METRICS_BOUNDS_N(metrics_bounds_group) < METRICS_BUCKETS_MAX,
-    "one more bucket for what is over the last bound");
+    "the +Inf bucket must fit");
 _Static_assert((int)METRIC_OPS_SYSTEM - (int)METRIC_OPS_VALUES ==
 		   (int)METRICS_SYSTEM - (int)METRICS_VALUES,
-    "metrics_ops counts on the order of the table");
+    "operation counters must be in category order");
 _Static_assert((int)METRIC_RATE_SYSTEM - (int)METRIC_RATE_VALUES ==
 		   (int)METRICS_SYSTEM - (int)METRICS_VALUES,
-    "and so does who counts refusals");
+    "rate limit counters must be in category order");
 
 void metrics_init(tally_nsec real_ns)
 {
@@ -149,8 +150,8 @@ static uint64_t metrics_resident_bytes(void)
 	return pages * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
-/* From Linux 6.2 on the size of the folder is their number. Counting them, as
- * on older ones, does not touch a disk either. */
+/* Since Linux 6.2, the size of /proc/self/fd is the descriptor count. Older
+ * kernels require a scan, which does no disk I/O. */
 static uint64_t metrics_open_fds(void)
 {
 	const char *path = "/proc/self/fd";
@@ -166,10 +167,11 @@ static uint64_t metrics_open_fds(void)
 	for (const struct dirent *e = readdir(d); e; e = readdir(d))
 		n += e->d_name[0] != '.';
 	(void)closedir(d);
-	return n - 1; /* without the one of opendir */
+	return n - 1; /* exclude opendir's descriptor */
 }
 
-/* Blocks of 512 bytes; /proc/self/io is root's when the process has secrets. */
+/* Uses getrusage(2), in 512-byte blocks, because a non-dumpable process cannot
+ * read /proc/self/io. */
 static void metrics_disk_io(void)
 {
 	struct rusage u;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Between metrics.c, which keeps the numbers, and render.c.
+ * Internals shared by metric storage and rendering.
  */
 #ifndef TALLY_DAEMON_METRICS_METRICS_PRIV_H
 #define TALLY_DAEMON_METRICS_METRICS_PRIV_H
@@ -14,7 +14,7 @@ enum metrics_type {
 	METRICS_GAUGE_NS,
 };
 
-/* Upper bounds, inclusive; the bucket behind the last is +Inf. */
+/* Inclusive upper bounds, followed by an implicit +Inf bucket. */
 struct metrics_bounds {
 	const uint64_t *upto;
 	size_t n;
@@ -23,16 +23,17 @@ struct metrics_bounds {
 
 extern const struct metrics_bounds metrics_hist_bounds[METRICS_H_N];
 
-/* One second of the past. */
+/* A once-per-second sample of the operation counters. */
 struct metrics_sample {
 	tally_msec mono_ms;
 	tally_nsec real_ns;
 	uint64_t ops[METRICS_CATEGORIES];
 };
 
-/* How many samples were ever taken; the newest is this less one. */
+/* Return the number of samples taken, which is the next sequence number. */
 uint64_t metrics_samples(void);
-/* NULL if it is too old or not there yet. Valid until the next tick. */
+/* Return a sample, valid until the next tick, or NULL if it is not in the
+ * ring. */
 const struct metrics_sample *metrics_sample_at(uint64_t seq);
 
 #endif

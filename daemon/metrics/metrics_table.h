@@ -1,12 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Every metric once. The enums, the Prometheus text, the JSON document and the
- * tests come from here. Rows of one family stand together and repeat its help;
- * a label is one name and one value.
+ * The metric table. Rows of a family must be adjacent and share their help
+ * text. The _NS types store nanoseconds and are rendered as seconds.
  *
- *	X(id, type, family, label, value, help)  counters and gauges; the _NS
- *		types hold nanoseconds and are shown in seconds
- *	H(id, buckets, family, label, value, help)  histograms
+ *     X(id, type, family, label, value, help)     counters and gauges
+ *     H(id, buckets, family, label, value, help)  histograms
  */
 #ifndef X
 #define X(id, type, family, label, value, help)
@@ -26,7 +24,7 @@ X(OPS_BLOBS, COUNTER, "tally_ops_total", "category", "blobs", M_OPS)
 X(OPS_SYSTEM, COUNTER, "tally_ops_total", "category", "system", M_OPS)
 #undef M_OPS
 
-#define M_REQ "HTTP requests answered, by class of status."
+#define M_REQ "HTTP responses, by status class."
 X(HTTP_1XX, COUNTER, "tally_http_requests_total", "code", "1xx", M_REQ)
 X(HTTP_2XX, COUNTER, "tally_http_requests_total", "code", "2xx", M_REQ)
 X(HTTP_3XX, COUNTER, "tally_http_requests_total", "code", "3xx", M_REQ)
@@ -62,84 +60,84 @@ X(RAFT_ELECTIONS, COUNTER, "tally_raft_elections_total", NULL, NULL,
 X(RAFT_SNAPSHOTS, COUNTER, "tally_raft_snapshots_total", NULL, NULL,
     "Snapshots taken.")
 X(RAFT_PINNED_LOG_LIMIT, GAUGE, "tally_raft_pinned_log_limit_bytes", NULL, NULL,
-    "What the log may grow to while a copy is fetched; 0: none is.")
+    "Log size limit during a snapshot transfer; 0 if none is active.")
 X(RAFT_PINS_BROKEN, COUNTER, "tally_raft_pins_broken_total", NULL, NULL,
-    "Snapshots taken while a copy was fetched, for the log had grown too long.")
+    "Log compactions forced by the size limit during a snapshot transfer.")
 X(RAFT_MEMBERS, GAUGE, "tally_raft_members", NULL, NULL,
-    "Members of the cluster, as this node knows it.")
+    "Cluster members in this node's configuration.")
 X(RAFT_VOTERS, GAUGE, "tally_raft_voters", NULL, NULL,
-    "Members that vote, as this node knows it.")
+    "Voters in this node's configuration.")
 X(RAFT_DROPPED, COUNTER, "tally_raft_dropped_total", NULL, NULL,
-    "Messages to followers dropped because too much waits for them.")
+    "Messages to followers dropped because the send queue was full.")
 
 X(LINK_CONNECTIONS, GAUGE, "tally_link_connections", NULL, NULL,
     "Open connections to and from other nodes.")
-#define M_SHAKE "Handshakes with other nodes, by result."
+#define M_HANDSHAKE "Handshakes with other nodes, by result."
 X(LINK_SHAKES_OK, COUNTER, "tally_link_handshakes_total", "result", "ok",
-    M_SHAKE)
+    M_HANDSHAKE)
 X(LINK_SHAKES_FAILED, COUNTER, "tally_link_handshakes_total", "result",
-    "failed", M_SHAKE)
+    "failed", M_HANDSHAKE)
 X(LINK_SHAKES_TIMEOUT, COUNTER, "tally_link_handshakes_total", "result",
-    "timeout", M_SHAKE)
+    "timeout", M_HANDSHAKE)
 X(LINK_SHAKES_LIMIT, COUNTER, "tally_link_handshakes_total", "result", "limit",
-    M_SHAKE)
+    M_HANDSHAKE)
 X(LINK_SHAKES_VERSION, COUNTER, "tally_link_handshakes_total", "result",
-    "version", M_SHAKE)
-#undef M_SHAKE
+    "version", M_HANDSHAKE)
+#undef M_HANDSHAKE
 X(LINK_BYTES_RECEIVED, COUNTER, "tally_link_bytes_received_total", NULL, NULL,
     "Bytes read from other nodes.")
 X(LINK_BYTES_SENT, COUNTER, "tally_link_bytes_sent_total", NULL, NULL,
     "Bytes written to other nodes.")
 X(LINK_QUEUE_FULL, COUNTER, "tally_link_queue_full_total", NULL, NULL,
-    "Requests and answers between nodes given up because a queue was full.")
+    "Peer messages dropped because a queue was full.")
 
 X(READ_INDEX_ROUNDS, COUNTER, "tally_read_index_rounds_total", NULL, NULL,
-    "Questions whether the leader still leads.")
-#define M_RI "Linearizable reads that asked for an index, by result."
+    "ReadIndex leadership confirmation rounds.")
+#define M_RI "ReadIndex requests for linearizable reads, by result."
 X(READ_INDEX_SERVED, COUNTER, "tally_read_index_total", "result", "ok", M_RI)
 X(READ_INDEX_FAILED, COUNTER, "tally_read_index_total", "result", "failed",
     M_RI)
 #undef M_RI
 X(FORWARD_MESSAGES, COUNTER, "tally_forward_messages_total", NULL, NULL,
-    "Messages with operations sent to the leader.")
-#define M_FWD "Operations sent to the leader, by what became of them."
+    "Operation batches forwarded to the leader.")
+#define M_FWD "Operations forwarded to the leader, by result."
 X(FORWARD_DONE, COUNTER, "tally_forwarded_total", "result", "done", M_FWD)
 X(FORWARD_AGAIN, COUNTER, "tally_forwarded_total", "result", "again", M_FWD)
 X(FORWARD_UNKNOWN, COUNTER, "tally_forwarded_total", "result", "unknown", M_FWD)
 #undef M_FWD
 X(FORWARD_TAKEN, COUNTER, "tally_forward_taken_total", NULL, NULL,
-    "Operations taken from other nodes, to be executed.")
+    "Forwarded operations received from other nodes.")
 X(HASH_MISMATCHES, COUNTER, "tally_state_hash_mismatches_total", NULL, NULL,
-    "Times that another node had a different state at the same index.")
+    "State hash mismatches with a peer at the same log index.")
 X(DIVERGED, GAUGE, "tally_diverged", NULL, NULL,
-    "1 if this node's state differs from the others' and it serves nothing.")
+    "1 if this node has diverged from its peers and stopped serving.")
 
 X(FSM_APPLIED_INDEX, GAUGE, "tally_fsm_applied_index", NULL, NULL,
     "Last log index executed by the state machine.")
 X(FSM_VISIBLE_INDEX, GAUGE, "tally_fsm_visible_index", NULL, NULL,
-    "Last log index whose effects readers see.")
+    "Last log index visible to readers.")
 X(FSM_QUEUE_ENTRIES, GAUGE, "tally_fsm_queue_entries", NULL, NULL,
-    "Committed log entries that wait for the state machine.")
+    "Committed log entries waiting to be applied.")
 X(FSM_COMMITS, COUNTER, "tally_fsm_commits_total", NULL, NULL,
     "Transactions committed to the store.")
 X(FSM_REDO, COUNTER, "tally_fsm_redo_total", NULL, NULL,
-    "Groups of operations executed again after the store was full.")
+    "Batches reapplied after the store ran out of space.")
 
 X(STORE_USED_BYTES, GAUGE, "tally_store_used_bytes", NULL, NULL,
     "Bytes of the store in use.")
 X(STORE_MAP_BYTES, GAUGE, "tally_store_map_bytes", NULL, NULL,
-    "Bytes that the store may use before its map grows.")
+    "Current size of the store's memory map.")
 X(STORE_MAX_BYTES, GAUGE, "tally_store_max_bytes", NULL, NULL,
-    "Bytes that the store may ever use (max_store_bytes).")
+    "Store size limit (max_store_bytes).")
 X(STORE_ENTRIES, GAUGE, "tally_store_entries", NULL, NULL,
     "Entries in the store.")
 X(STORE_REVISION, GAUGE, "tally_store_revision", NULL, NULL,
     "Revision of the last change.")
 
 X(AUTH_FAILURES, COUNTER, "tally_auth_failures_total", NULL, NULL,
-    "Requests with an API key that is not, or no longer, good.")
+    "Requests with an invalid, expired or revoked API key.")
 /* In the order of enum metrics_category. */
-#define M_RATE "Requests refused because their client has made too many."
+#define M_RATE "Requests rejected by a rate limit, by category."
 X(RATE_VALUES, COUNTER, "tally_rate_limited_total", "category", "values",
     M_RATE)
 X(RATE_CACHE, COUNTER, "tally_rate_limited_total", "category", "cache", M_RATE)
@@ -153,19 +151,18 @@ X(RATE_SYSTEM, COUNTER, "tally_rate_limited_total", "category", "system",
 #undef M_RATE
 X(CACHE_BYTES, GAUGE, "tally_cache_bytes", NULL, NULL,
     "Bytes of keys and values in the cache.")
-X(CACHE_HITS, COUNTER, "tally_cache_hits_total", NULL, NULL,
-    "Reads of the cache that found a value.")
+X(CACHE_HITS, COUNTER, "tally_cache_hits_total", NULL, NULL, "Cache hits.")
 X(CACHE_MISSES, COUNTER, "tally_cache_misses_total", NULL, NULL,
-    "Reads of the cache that found none.")
+    "Cache misses.")
 X(CACHE_EVICTED, COUNTER, "tally_cache_evictions_total", NULL, NULL,
-    "Entries of the cache that went for room (told by the leader).")
+    "Cache entries evicted to free space, counted on the leader.")
 
 X(DISK_FREE_BYTES, GAUGE, "tally_disk_free_bytes", NULL, NULL,
     "Free bytes of the file system with the data directory.")
 X(DISK_RESERVE_BYTES, GAUGE, "tally_disk_reserve_bytes", NULL, NULL,
-    "Below this much free disk growing writes are refused (min_free_bytes).")
+    "Free space below which the store stops growing (min_free_bytes).")
 
-#define M_REF "Requests refused for a limit, by reason."
+#define M_REF "Requests rejected by a limit, by reason."
 X(REFUSED_FULL, COUNTER, "tally_refused_total", "reason", "full", M_REF)
 X(REFUSED_QUOTA, COUNTER, "tally_refused_total", "reason", "quota", M_REF)
 X(REFUSED_BUSY, COUNTER, "tally_refused_total", "reason", "busy", M_REF)
@@ -182,72 +179,72 @@ X(WATCH_STREAMS, GAUGE, "tally_watch_streams", NULL, NULL,
 X(WATCH_LAGGED, COUNTER, "tally_watch_lagged_total", NULL, NULL,
     "Watch streams ended because their reader was too slow.")
 X(LOCK_SESSIONS, GAUGE, "tally_lock_sessions", NULL, NULL,
-    "Sessions that hold locks, or may.")
+    "Open lock sessions.")
 X(LOCKS_HELD, GAUGE, "tally_locks_held", NULL, NULL, "Locks that are held.")
 X(LOCK_WAITS, GAUGE, "tally_lock_waits", NULL, NULL,
     "Requests that wait for a lock.")
 X(LOCK_POLLS, GAUGE, "tally_lock_polls", NULL, NULL,
-    "Clients that wait here to hear of their locks.")
+    "Clients polling this node for lock notifications.")
 X(LEASES_EXPIRED, COUNTER, "tally_leases_expired_total", NULL, NULL,
-    "Sessions that this node, as the leader, ended since they were not "
-    "renewed.")
+    "Sessions expired by this node as leader.")
 X(CHANGES_KEPT, GAUGE, "tally_changes_kept", NULL, NULL,
-    "Changes kept for watches to begin from.")
+    "Changes retained for resuming watches.")
 
 X(COPIES_MADE, COUNTER, "tally_copies_made_total", NULL, NULL,
-    "Copies of the state made for other nodes.")
+    "Snapshots prepared for transfer to other nodes.")
 X(COPIES_FETCHED, COUNTER, "tally_copies_fetched_total", NULL, NULL,
-    "Copies of another node's state fetched and put to use.")
+    "Snapshots received and installed.")
 X(COPIES_FAILED, COUNTER, "tally_copies_failed_total", NULL, NULL,
-    "Copies of the state that could not be made or fetched.")
+    "Failed snapshot transfers.")
 X(COPY_SENT_BYTES, COUNTER, "tally_copy_sent_bytes_total", NULL, NULL,
-    "Bytes of copies of the state sent to other nodes.")
+    "Snapshot bytes sent.")
 X(COPY_RECEIVED_BYTES, COUNTER, "tally_copy_received_bytes_total", NULL, NULL,
-    "Bytes of copies of the state received.")
+    "Snapshot bytes received.")
 
 X(BLOB_CHUNKS, GAUGE, "tally_blob_chunks", NULL, NULL,
-    "Chunks of blobs on this node's disk.")
-X(BLOB_BYTES, GAUGE, "tally_blob_bytes", NULL, NULL, "Their bytes.")
+    "Blob chunks stored on this node.")
+X(BLOB_BYTES, GAUGE, "tally_blob_bytes", NULL, NULL,
+    "Bytes of blob chunks stored on this node.")
 X(BLOB_MISSING, GAUGE, "tally_blob_missing", NULL, NULL,
-    "Chunks that this node should have and has not (yet).")
+    "Referenced chunks missing from this node.")
 X(BLOB_FETCHED, COUNTER, "tally_blob_fetched_total", NULL, NULL,
     "Chunks fetched from other nodes.")
 X(BLOB_COLLECTED, COUNTER, "tally_blob_collected_total", NULL, NULL,
     "Chunks removed because no blob referred to them.")
 X(BLOB_SCRUBBED, COUNTER, "tally_blob_scrubbed_total", NULL, NULL,
-    "Chunks read again to see that they are whole.")
+    "Chunks verified by scrubbing.")
 X(BLOB_CORRUPT, COUNTER, "tally_blob_corrupt_total", NULL, NULL,
-    "Chunks found damaged.")
+    "Corrupt chunks detected.")
 X(BLOB_REPAIRED, COUNTER, "tally_blob_repaired_total", NULL, NULL,
-    "Damaged chunks replaced by another node's.")
+    "Corrupt chunks repaired from another node.")
 
 #define M_BAK "Backups taken, by result."
 X(BACKUP_OK, COUNTER, "tally_backup_total", "result", "ok", M_BAK)
 X(BACKUP_FAILED, COUNTER, "tally_backup_total", "result", "failed", M_BAK)
 #undef M_BAK
 X(BACKUP_LAST_SUCCESS, GAUGE_NS, "tally_backup_last_success_timestamp_seconds",
-    NULL, NULL, "When the last complete backup was finished; 0 if never.")
+    NULL, NULL, "Unix time of the last successful backup; 0 if none.")
 X(BACKUP_LAST_DURATION, GAUGE_NS, "tally_backup_last_duration_seconds", NULL,
-    NULL, "How long the last complete backup took.")
+    NULL, "Duration of the last successful backup.")
 X(BACKUP_LAST_SIZE, GAUGE, "tally_backup_last_size_bytes", NULL, NULL,
     "Size of the last complete backup.")
 
 X(PROCESS_RESIDENT_MEMORY, GAUGE, "process_resident_memory_bytes", NULL, NULL,
     "Resident memory.")
 X(PROCESS_CPU, COUNTER_NS, "process_cpu_seconds_total", NULL, NULL,
-    "Processor time used, of user and system together.")
+    "Total user and system CPU time.")
 X(PROCESS_OPEN_FDS, GAUGE, "process_open_fds", NULL, NULL,
     "Open file descriptors.")
 X(PROCESS_READ_BYTES, COUNTER, "process_io_read_bytes_total", NULL, NULL,
-    "Bytes that were read from disks.")
+    "Bytes read from disk.")
 X(PROCESS_WRITTEN_BYTES, COUNTER, "process_io_written_bytes_total", NULL, NULL,
-    "Bytes that were written to disks.")
+    "Bytes written to disk.")
 X(PROCESS_START_TIME, GAUGE_NS, "process_start_time_seconds", NULL, NULL,
-    "When the process was started, since 1970.")
+    "Unix time at which the process started.")
 X(BUILD_INFO, GAUGE, "tally_build_info", "version", PACKAGE_VERSION,
     "Always 1; the version is the label.")
 
-#define M_DUR "From the last byte of a request to its whole answer."
+#define M_DUR "Time from receiving a request to completing its response."
 H(REQUEST_READ, LATENCY, "tally_request_duration_seconds", "op", "read", M_DUR)
 H(REQUEST_WRITE, LATENCY, "tally_request_duration_seconds", "op", "write",
     M_DUR)
@@ -258,9 +255,9 @@ H(REQUEST_OTHER, LATENCY, "tally_request_duration_seconds", "op", "other",
     M_DUR)
 #undef M_DUR
 H(RAFT_APPEND, LATENCY, "tally_raft_append_duration_seconds", NULL, NULL,
-    "Durable writes to the raft log.")
+    "Duration of durable Raft log writes.")
 H(FSM_COMMIT, LATENCY, "tally_fsm_commit_duration_seconds", NULL, NULL,
-    "Commits of the store.")
+    "Duration of store commits.")
 H(FSM_COMMIT_OPS, GROUP, "tally_fsm_commit_ops", NULL, NULL,
     "Operations in one commit of the store.")
 

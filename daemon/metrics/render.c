@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Renders metrics as Prometheus text, JSON and CSV. */
 #include <config.h>
 
 #include "daemon/metrics/metrics.h"
@@ -9,14 +10,14 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { RENDER_NS_PER_S = 1000000000, RENDER_ROWS = 60 };
+enum { RENDER_ROWS = 60 };
 
 struct render_name {
 	const char *family;
 	const char *label; /* NULL = none */
 	const char *value;
 	const char *help;
-	enum metrics_type type; /* of histograms: not used */
+	enum metrics_type type; /* unused for histograms */
 };
 
 static const struct render_name render_names[METRICS_N] = {
@@ -31,8 +32,7 @@ static const struct render_name render_hist_names[METRICS_H_N] = {
 #include "daemon/metrics/metrics_table.h"
 };
 
-/* Text of HELP and of a label's value: a backslash and a line end are escaped,
- * in a label the quote too. */
+/* Escape backslashes and newlines and, in label values, quotes. */
 static void render_escaped(struct tally_buf *out, const char *s, bool is_label)
 {
 	for (; *s; s++) {
@@ -46,7 +46,7 @@ static void render_escaped(struct tally_buf *out, const char *s, bool is_label)
 	}
 }
 
-/* HELP and TYPE, once a family: when the row before is of another one. */
+/* Emit HELP and TYPE before the first row of each family. */
 static void render_family(struct tally_buf *out, const struct render_name *n,
     const struct render_name *first, const char *type)
 {
@@ -80,8 +80,8 @@ static void render_series(struct tally_buf *out, const struct render_name *n,
 static void render_number(struct tally_buf *out, uint64_t v, bool is_ns)
 {
 	if (is_ns)
-		tally_buf_printf(out, "%" PRIu64 ".%09" PRIu64,
-		    v / RENDER_NS_PER_S, v % RENDER_NS_PER_S);
+		tally_buf_printf(
+		    out, "%" PRIu64 ".%09" PRIu64, v / NS_PER_S, v % NS_PER_S);
 	else
 		tally_buf_printf(out, "%" PRIu64, v);
 }
@@ -99,8 +99,8 @@ static void render_hist(struct tally_buf *out, enum metric_hist h)
 		double bound = (double)b->upto[i];
 
 		upto += v.counts[i];
-		(void)snprintf(le, sizeof(le), "%g",
-		    b->is_ns ? bound / RENDER_NS_PER_S : bound);
+		(void)snprintf(
+		    le, sizeof(le), "%g", b->is_ns ? bound / NS_PER_S : bound);
 		render_series(out, n, "_bucket", le);
 		tally_buf_printf(out, "%" PRIu64 "\n", upto);
 	}
@@ -143,9 +143,8 @@ void metrics_render_prometheus(struct tally_buf *out)
 	}
 }
 
-/* The value below which this part of all observations is: straight between the
- * bounds of its bucket (its upper bound for whole numbers), and never over the
- * last bound. */
+/* Estimate a quantile by linear interpolation within its bucket, capped at the
+ * last bound. Integer histograms use the bucket's upper bound. */
 static double render_quantile(const struct metrics_bounds *b,
     const struct metrics_hist_view *v, double part)
 {
@@ -182,13 +181,13 @@ static void render_hist_json(struct tally_buf *out, enum metric_hist h)
 		double q = render_quantile(b, &v, quantiles[i].part);
 
 		tally_buf_printf(out, ",\"%s\":%.6g", quantiles[i].name,
-		    b->is_ns ? q / RENDER_NS_PER_S : q);
+		    b->is_ns ? q / NS_PER_S : q);
 	}
 	tally_buf_u8(out, '}');
 }
 
-/* "family_value": where there is no label, "family":. Names and values of the
- * table need no escapes. */
+/* Append the key "family_value", or "family" if there is no label. Table names
+ * need no escaping. */
 static void render_json_name(struct tally_buf *out, const struct render_name *n)
 {
 	tally_buf_printf(out, ",\n\"%s%s%s\":", n->family, n->label ? "_" : "",
@@ -201,7 +200,7 @@ void metrics_render_json(struct tally_buf *out)
 	tally_buf_str(out, "{\"version\":\"" PACKAGE_VERSION "\"");
 	for (int i = 0; i < METRICS_N; i++) {
 		if (i == METRIC_BUILD_INFO)
-			continue; /* the version is in front */
+			continue; /* already emitted as the version */
 		render_json_name(out, &render_names[i]);
 		render_number(out, metrics_get((enum metric)i),
 		    render_is_ns(&render_names[i]));
@@ -254,8 +253,8 @@ static void render_row(struct tally_buf *out, const struct metrics_sample *from,
 	tally_buf_u8(out, '\n');
 }
 
-/* Rows end at samples whose number is a multiple of the step, so that a row
- * stays what it is until it falls out of the window. */
+/* Rows are aligned to multiples of the step, so they are stable between
+ * calls. */
 void metrics_render_history(struct tally_buf *out, enum metrics_window w)
 {
 	static const unsigned steps[] = {1, 5, 60};

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Creates and locks the data directory. */
 #include <config.h>
 
 #include <dirent.h>
@@ -18,8 +19,8 @@
 #include "daemon/util/data_dir.h"
 
 enum {
-	DATA_DIR_LOCK_MS = 2000, /* for the lock of one that has just stopped */
-	DATA_DIR_ASK_MS = 20,
+	DATA_DIR_LOCK_MS = 2000, /* wait for a previous daemon to exit */
+	DATA_DIR_RETRY_MS = 20,
 };
 
 char *data_dir_path(const char *dir, const char *name)
@@ -31,7 +32,7 @@ char *data_dir_path(const char *dir, const char *name)
 	return p;
 }
 
-/* mkdir -p, the last one for its owner only. */
+/* Like mkdir -p; mode applies to the last component only. */
 static int data_dir_mkdir(
     const char *path, mode_t mode, struct tally_errmsg *msg)
 {
@@ -54,7 +55,7 @@ static int data_dir_mkdir(
 		   : 0;
 }
 
-/* Only the last folder: a path with a typing error must not be made. */
+/* Create only the last component, so that a mistyped path is reported. */
 static int data_dir_socket(const char *socket, struct tally_errmsg *msg)
 {
 	char *dir = tally_strdup(socket);
@@ -67,15 +68,15 @@ static int data_dir_socket(const char *socket, struct tally_errmsg *msg)
 			err = tally_fail(msg, tally_err_from_errno(errno),
 			    "cannot create %s for the socket: %s%s", dir,
 			    strerror(errno),
-			    errno == ENOENT
-				? "; only the last folder of its path is made"
-				: "");
+			    errno == ENOENT ? "; only the last directory of "
+					      "the path is created"
+					    : "");
 	}
 	free(dir);
 	return err;
 }
 
-/* The one before us may still be at its end, though it has said so. */
+/* Retries briefly, because the previous daemon may still be exiting. */
 static int data_dir_lock(const char *dir, int *out_fd, struct tally_errmsg *msg)
 {
 	tally_msec until = tally_clock_mono_ms() + DATA_DIR_LOCK_MS;
@@ -89,7 +90,7 @@ static int data_dir_lock(const char *dir, int *out_fd, struct tally_errmsg *msg)
 		if (errno != EWOULDBLOCK || tally_clock_mono_ms() >= until)
 			sys = errno;
 		else
-			(void)poll(NULL, 0, DATA_DIR_ASK_MS);
+			(void)poll(NULL, 0, DATA_DIR_RETRY_MS);
 	}
 	if (sys)
 		(void)tally_fail(msg, TALLY_EBUSY, "cannot lock %s: %s", lock,
@@ -110,26 +111,26 @@ int data_dir_open(const char *dir, const char *socket, int *out_lock_fd,
 	return err ? err : data_dir_lock(dir, out_lock_fd, msg);
 }
 
-/* A restore that was cut off must not be taken for an empty directory, and a
- * recover not for a member of the old cluster. */
+/* An interrupted restore must not pass for an empty directory, nor an
+ * interrupted recovery for a member of the old cluster. */
 int data_dir_check(const char *dir, struct tally_errmsg *msg)
 {
-	char *half = data_dir_path(dir, RESTORE_TMP);
-	char *alone = data_dir_path(dir, "RECOVERING");
+	char *restoring = data_dir_path(dir, RESTORE_TMP);
+	char *recovering = data_dir_path(dir, "RECOVERING");
 	int err = 0;
 
-	if (access(half, F_OK) == 0)
+	if (access(restoring, F_OK) == 0)
 		err = tally_fail(msg, TALLY_ECORRUPT,
 		    "a restore into %s did not finish: remove %s and run it "
 		    "again",
-		    dir, half);
-	else if (access(alone, F_OK) == 0)
+		    dir, restoring);
+	else if (access(recovering, F_OK) == 0)
 		err = tally_fail(msg, TALLY_ECORRUPT,
 		    "a recover did not finish: run `tally recover -D %s "
 		    "--yes` again",
 		    dir);
-	free(half);
-	free(alone);
+	free(restoring);
+	free(recovering);
 	return err;
 }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The directory that a daemon has for itself, and the folder of its socket.
+ * Creation, locking and validation of the data directory.
  */
 #ifndef TALLY_DAEMON_UTIL_DATA_DIR_H
 #define TALLY_DAEMON_UTIL_DATA_DIR_H
@@ -9,15 +9,15 @@
 
 #include "base/err.h"
 
-/* DIR/NAME; the caller frees it. */
+/* Return "dir/name". The caller frees it. */
 char *data_dir_path(const char *dir, const char *name);
-/* Makes both folders where they are missing, and locks dir until *out_lock_fd
- * is closed. TALLY_EBUSY: another daemon has it. */
+/* Create dir and the socket's directory if needed, and lock dir until
+ * *out_lock_fd is closed. Returns TALLY_EBUSY if it cannot be locked. */
 int data_dir_open(const char *dir, const char *socket, int *out_lock_fd,
     struct tally_errmsg *msg);
-/* TALLY_ECORRUPT: a restore or a recover into it did not finish. */
+/* Return TALLY_ECORRUPT if a restore or recovery of dir was interrupted. */
 int data_dir_check(const char *dir, struct tally_errmsg *msg);
-/* A folder that is not there is empty, too. */
+/* Return true if the directory is empty or does not exist. */
 bool data_dir_is_empty(const char *path);
 
 #endif

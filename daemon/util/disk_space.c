@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Disk-full detection with hysteresis. */
 #include <config.h>
 
 #include "daemon/util/disk_space.h"
@@ -9,24 +10,24 @@
 #include <sys/stat.h>
 
 enum {
-	SPACE_BLOCK = 512, /* of st_blocks, stat(2) */
-	SPACE_MARGIN = 64, /* that part of need more ends it */
-	SPACE_MANY = 2,    /* times need: there are large pieces, too */
+	SPACE_BLOCK = 512, /* unit of st_blocks, see stat(2) */
+	SPACE_MARGIN = 64, /* hysteresis is need / SPACE_MARGIN */
+	SPACE_MANY = 2,    /* above this * need, ignore fragmentation */
 };
 
 void disk_space_update(
     struct disk_space *s, uint64_t need, const struct disk_space_now *now)
 {
-	uint64_t quarter = need / 4, room = now->free + now->log;
+	uint64_t quarter = need / 4, avail = now->free + now->log;
 	uint64_t margin = s->is_full ? need / SPACE_MARGIN : 0;
 
-	room -= MIN(room, DISK_SPACE_LOG_BYTES);
-	if (room >= need) {
+	avail -= MIN(avail, DISK_SPACE_LOG_BYTES);
+	if (avail >= need) {
 		s->max_live = 0;
-	} else if (s->max_live ? room + quarter <= s->low_room
-			       : room < 3 * quarter) {
+	} else if (s->max_live ? avail + quarter <= s->low_avail
+			       : avail < 3 * quarter) {
 		s->max_live = now->live;
-		s->low_room = room;
+		s->low_avail = avail;
 	}
 	if (now->free < quarter)
 		s->is_full = true;
@@ -34,7 +35,7 @@ void disk_space_update(
 		s->is_full = now->live + margin >= s->max_live &&
 			     now->reusable < SPACE_MANY * need;
 	else
-		s->is_full = room + now->reusable < need + margin;
+		s->is_full = avail + now->reusable < need + margin;
 }
 
 uint64_t disk_space_of_files(const char *dir)

@@ -1,14 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Is the disk full? Room is taken and given back all the time without anybody
- * writing or deleting, so free bytes alone would say yes and no by turns.
+ * Decides whether the disk is full. A plain free-space threshold would flap,
+ * for two reasons.
  *
- * - The log makes segments before it needs them, and removes many at once: what
- *   counts is what is free when it has all that it wants.
- * - The store's file never shrinks: room that deletes have made is inside it,
- *   and counts. But that is in pieces, and what does not fit into one makes the
- *   file grow: so when little is left outside, no more is taken in than is
- *   deleted from then on; and again when there is a good deal less.
+ * The Raft log preallocates segments and deletes them in batches, so it is
+ * charged a fixed size.
+ *
+ * The store file never shrinks. Its free pages count as available, but they are
+ * fragmented and a large value may still grow the file. When space runs low,
+ * live data is therefore capped at its current size; the cap is reset after
+ * each further substantial drop.
  */
 #ifndef TALLY_DAEMON_UTIL_DISK_SPACE_H
 #define TALLY_DAEMON_UTIL_DISK_SPACE_H
@@ -17,32 +18,32 @@
 #include <stdint.h>
 
 enum {
-	/* Of a log that is cut as soon as it can be: one segment in use, two
-	 * made before, and what followers may still need. */
+	/* Size of a promptly compacted log: one active segment, two
+	 * preallocated, and one retained for followers. */
 	DISK_SPACE_LOG_BYTES = 4 * 8 << 20,
 };
 
-/* All in bytes. */
+/* A measurement, in bytes. */
 struct disk_space_now {
-	uint64_t free;     /* on the disk */
-	uint64_t log;      /* what the log's files take */
-	uint64_t live;     /* of the store's file, in use */
-	uint64_t reusable; /* the rest of it */
+	uint64_t free;     /* free in the file system */
+	uint64_t log;      /* used by the Raft log */
+	uint64_t live;     /* used pages in the store file */
+	uint64_t reusable; /* free pages in the store file */
 };
 
-/* All 0 at first. */
+/* Initialize to zero. */
 struct disk_space {
-	uint64_t max_live; /* 0: not low */
-	uint64_t low_room; /* what was left outside when that was noted */
+	uint64_t max_live;  /* cap on live bytes; 0 = none */
+	uint64_t low_avail; /* available bytes when the cap was set */
 	bool is_full;
 };
 
-/* Sets s->is_full. need: what is to be left free; the last quarter of it is for
- * the log and for what is under way. */
+/* Update s->is_full. need is the number of bytes to leave free; its last
+ * quarter is reserved for the log and in-flight writes. */
 void disk_space_update(
     struct disk_space *s, uint64_t need, const struct disk_space_now *now);
 
-/* What the files in dir take on the disk; 0 if it cannot be read. */
+/* Return the disk usage of the files in dir in bytes, or 0 on error. */
 uint64_t disk_space_of_files(const char *dir);
 
 #endif

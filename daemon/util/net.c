@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Parses and matches IP address ranges. */
 #include <config.h>
 
 #include "daemon/util/net.h"
@@ -6,16 +7,16 @@
 #include <arpa/inet.h>
 #include <string.h>
 
-enum { NET_FOUR_AT = 12, NET_FOUR_BITS = 96, NET_BITS = 128 };
+enum { NET_V4_OFFSET = 12, NET_V4_PREFIX_BITS = 96, NET_BITS = 128 };
 
-static const uint8_t net_four[NET_FOUR_AT] = {[10] = 0xff, 0xff};
+static const uint8_t net_v4_prefix[NET_V4_OFFSET] = {[10] = 0xff, 0xff};
 
 struct net_range {
 	uint8_t address[NET_LEN];
-	unsigned bits; /* from the first one on, that must be equal */
+	unsigned bits; /* prefix length */
 };
 
-/* out_bits: how many it has itself. */
+/* Parse an address; *out_bits is 32 for IPv4 and 128 for IPv6. */
 static bool net_read(
     struct tally_bytes text, uint8_t out[NET_LEN], unsigned *out_bits)
 {
@@ -25,9 +26,9 @@ static bool net_read(
 		return false;
 	memcpy(s, text.p, text.len);
 	s[text.len] = '\0';
-	memcpy(out, net_four, sizeof(net_four));
-	*out_bits = NET_BITS - NET_FOUR_BITS;
-	if (inet_pton(AF_INET, s, out + NET_FOUR_AT) == 1)
+	memcpy(out, net_v4_prefix, sizeof(net_v4_prefix));
+	*out_bits = NET_BITS - NET_V4_PREFIX_BITS;
+	if (inet_pton(AF_INET, s, out + NET_V4_OFFSET) == 1)
 		return true;
 	*out_bits = NET_BITS;
 	return inet_pton(AF_INET6, s, out) == 1;
@@ -44,9 +45,9 @@ static bool net_read_range(struct tally_bytes text, struct net_range *out)
 {
 	const uint8_t *slash = memchr(text.p, '/', text.len);
 	size_t len = slash ? (size_t)(slash - text.p) : text.len;
-	unsigned most, bits = 0;
+	unsigned max_bits, bits = 0;
 
-	if (!net_read(tally_bytes(text.p, len), out->address, &most))
+	if (!net_read(tally_bytes(text.p, len), out->address, &max_bits))
 		return false;
 	out->bits = NET_BITS;
 	if (!slash)
@@ -58,8 +59,8 @@ static bool net_read_range(struct tally_bytes text, struct net_range *out)
 			return false;
 		bits = bits * 10 + (unsigned)(text.p[i] - '0');
 	}
-	out->bits = NET_BITS - most + bits;
-	return bits <= most;
+	out->bits = NET_BITS - max_bits + bits;
+	return bits <= max_bits;
 }
 
 static bool net_is_in(const struct net_range *r, const uint8_t address[NET_LEN])
@@ -71,7 +72,7 @@ static bool net_is_in(const struct net_range *r, const uint8_t address[NET_LEN])
 	       (!rest || !((r->address[whole] ^ address[whole]) & mask));
 }
 
-/* The next one of the list; *list is behind it then. */
+/* Return the next comma-separated item and advance *list. */
 static struct tally_bytes net_next(const char **list)
 {
 	struct tally_bytes text = tally_bytes(*list, strcspn(*list, ","));
@@ -104,8 +105,8 @@ bool net_list_has(const char *list, const uint8_t address[NET_LEN])
 
 void net_text(const uint8_t address[NET_LEN], char out[NET_TEXT_MAX])
 {
-	bool is_four = memcmp(address, net_four, sizeof(net_four)) == 0;
+	bool is_v4 = memcmp(address, net_v4_prefix, sizeof(net_v4_prefix)) == 0;
 
-	(void)inet_ntop(is_four ? AF_INET : AF_INET6,
-	    is_four ? address + NET_FOUR_AT : address, out, NET_TEXT_MAX);
+	(void)inet_ntop(is_v4 ? AF_INET : AF_INET6,
+	    is_v4 ? address + NET_V4_OFFSET : address, out, NET_TEXT_MAX);
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Ranges of addresses as people write them: "10.0.0.0/8,192.0.2.7,fd00::/8"
- * (RFC 4632, RFC 4291). Addresses are of IPv6; one of IPv4 is ::ffff:a.b.c.d.
+ * Lists of CIDR ranges, such as "10.0.0.0/8,192.0.2.7,fd00::/8" (RFC 4632, RFC
+ * 4291). IPv4 addresses are stored mapped, as ::ffff:a.b.c.d.
  */
 #ifndef TALLY_DAEMON_UTIL_NET_H
 #define TALLY_DAEMON_UTIL_NET_H
@@ -13,13 +13,13 @@
 
 enum { NET_LEN = 16, NET_TEXT_MAX = 64 };
 
-/* A single address. */
+/* Parse a single address; returns false if it is malformed. */
 bool net_parse(struct tally_bytes text, uint8_t out[NET_LEN]);
-/* Is it a list of these, or empty? */
+/* Return true if list is well-formed or empty. */
 bool net_list_ok(const char *list);
-/* Is the address in one of the ranges? Not in an empty list. */
+/* Return true if any range in list contains address. */
 bool net_list_has(const char *list, const uint8_t address[NET_LEN]);
-/* "192.0.2.7" or "2001:db8::1". */
+/* Format as "192.0.2.7" or "2001:db8::1". */
 void net_text(const uint8_t address[NET_LEN], char out[NET_TEXT_MAX]);
 
 #endif

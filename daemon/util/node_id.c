@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Reads and creates node.json. */
 #include <config.h>
 
 #include "daemon/util/node_id.h"
 
 #include <cjson/cJSON.h>
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -14,8 +14,10 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <limits.h>
 
 #include "base/file.h"
+#include "daemon/util/data_dir.h"
 
 enum { NODE_ID_FILE_MAX = 4096, NODE_ID_FORMAT = 1 };
 
@@ -31,10 +33,8 @@ static int node_id_read(
 	int fd = open(path, O_RDONLY | O_CLOEXEC);
 
 	if (fd < 0)
-		return errno == ENOENT
-			   ? TALLY_ENOTFOUND
-			   : tally_fail(msg, tally_err_from_errno(errno),
-				 "cannot open %s: %s", path, strerror(errno));
+		return errno == ENOENT ? TALLY_ENOTFOUND
+				       : tally_fail_errno(msg, "open", path);
 	n = read(fd, text, sizeof(text) - 1);
 	(void)close(fd);
 	text[n < 0 ? 0 : n] = '\0';
@@ -49,14 +49,13 @@ static int node_id_read(
 		    "%s was written by a newer tallyd", path);
 	if (*out == 0)
 		return tally_fail(msg, TALLY_ECORRUPT,
-		    "%s holds no node_id: put back the file, or start with a "
-		    "new data directory",
+		    "%s has no valid node_id: restore the file or use a new "
+		    "data directory",
 		    path);
 	return 0;
 }
 
-static int node_id_write(
-    const char *dir, const char *path, uint64_t id, struct tally_errmsg *msg)
+static int node_id_write(const char *dir, uint64_t id, struct tally_errmsg *msg)
 {
 	char text[128];
 	int n = snprintf(text, sizeof(text),
@@ -65,55 +64,49 @@ static int node_id_write(
 	int err =
 	    tally_file_put(dir, "node.json", tally_bytes(text, (size_t)n));
 
-	return err ? tally_fail(msg, err, "cannot write %s: %s", path,
+	return err ? tally_fail(msg, err, "cannot write %s/node.json: %s", dir,
 			 tally_err_text(err))
 		   : 0;
 }
 
-/* Its votes and what it acknowledged are the old id's. */
-static bool node_id_has_log(const char *data_dir)
-{
-	char path[NODE_ID_FILE_MAX];
-	const struct dirent *e;
-	bool has = false;
-	DIR *dir;
-
-	(void)snprintf(path, sizeof(path), "%s/raft", data_dir);
-	dir = opendir(path);
-	while (dir && !has && (e = readdir(dir)))
-		has = e->d_name[0] != '.';
-	if (dir)
-		(void)closedir(dir);
-	return has;
-}
-
-int node_id_load(const char *data_dir, uint64_t wanted, uint64_t *out,
+int node_id_check(const char *data_dir, uint64_t wanted, uint64_t *out,
     struct tally_errmsg *msg)
 {
-	char path[NODE_ID_FILE_MAX];
+	char path[PATH_MAX], raft_dir[PATH_MAX];
 	int err;
 
 	(void)snprintf(path, sizeof(path), "%s/node.json", data_dir);
 	err = node_id_read(path, out, msg);
 	if (err == 0 && wanted && wanted != *out)
 		return tally_fail(msg, TALLY_EINVAL,
-		    "node_id is %" PRIu64 ", but %s says %" PRIu64
-		    ": a node keeps its id as long as it keeps its data",
+		    "node_id is %" PRIu64 ", but %s contains %" PRIu64
+		    ": remove the setting or use a new data directory",
 		    wanted, path, *out);
 	if (err != TALLY_ENOTFOUND)
 		return err;
-	if (node_id_has_log(data_dir))
+	(void)snprintf(raft_dir, sizeof(raft_dir), "%s/raft", data_dir);
+	if (!data_dir_is_empty(raft_dir))
 		return tally_fail(msg, TALLY_ECORRUPT,
-		    "%s is gone, but %s/raft holds a log: put back the file "
-		    "({\"format\":%d,\"node_id\":\"ID\"}, with the id that "
-		    "this "
-		    "node had), or start with a new data directory and --join "
-		    "the others, or restore a backup",
+		    "%s is missing, but %s/raft holds a log: recreate the file "
+		    "({\"format\":%d,\"node_id\":\"ID\"} with this node's "
+		    "previous id), rejoin with a new data directory and "
+		    "--join, or restore a backup",
 		    path, data_dir, NODE_ID_FORMAT);
+	*out = 0;
+	return 0;
+}
+
+int node_id_load(const char *data_dir, uint64_t wanted, uint64_t *out,
+    struct tally_errmsg *msg)
+{
+	int err = node_id_check(data_dir, wanted, out, msg);
+
+	if (err || *out)
+		return err;
 	*out = wanted;
 	while (*out == 0) {
 		randombytes_buf(out, sizeof(*out));
 		*out &= node_id_max;
 	}
-	return node_id_write(data_dir, path, *out, msg);
+	return node_id_write(data_dir, *out, msg);
 }

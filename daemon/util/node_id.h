@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Who this node is: DATA_DIR/node.json, chosen at the first start and kept for
- * the life of the data directory.
+ * The node id, stored in DATA_DIR/node.json at the first start. It never
+ * changes, because the votes and entries in the Raft log belong to it.
  */
 #ifndef TALLY_DAEMON_UTIL_NODE_ID_H
 #define TALLY_DAEMON_UTIL_NODE_ID_H
@@ -10,8 +10,13 @@
 
 #include "base/err.h"
 
-/* wanted 0: what is there, or a new random id. Another id than the one that is
- * there is refused: a node keeps its id as long as it keeps its raft log. */
+/* Read the stored id without modifying anything; *out is 0 in a new directory.
+ * Fails if a nonzero wanted differs from it, or a Raft log exists without it.
+ */
+int node_id_check(const char *data_dir, uint64_t wanted, uint64_t *out,
+    struct tally_errmsg *msg);
+/* Load the node id. In a new directory, store wanted, or a random id if wanted
+ * is 0. Fails like node_id_check(). */
 int node_id_load(const char *data_dir, uint64_t wanted, uint64_t *out,
     struct tally_errmsg *msg);
 

@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Token buckets: so many requests a second of each client, and a burst now and
- * then. A bucket is one number, the time at which it is full again (the
- * "theoretical arrival time" of GCRA, ITU-T I.371), so nothing has to be done
- * while nobody asks. There is room for so many buckets; where it is not enough
- * the one that is nearest to being full is forgotten.
+ * Per-client token buckets. Each stores only the time at which it will be full
+ * (the theoretical arrival time of GCRA, ITU-T I.371), so no timer is needed.
+ * The table is set-associative and evicts the fullest bucket. Not thread-safe.
  */
 #ifndef TALLY_DAEMON_UTIL_RATE_H
 #define TALLY_DAEMON_UTIL_RATE_H
@@ -14,7 +12,7 @@
 
 enum {
 	RATE_WHO_LEN = 16,
-	RATE_SETS = 4096, /* of RATE_WAYS buckets */
+	RATE_SETS = 4096, /* each holds RATE_WAYS buckets */
 	RATE_WAYS = 4,
 };
 
@@ -23,15 +21,16 @@ struct rate *rate_new(void);
 void rate_free(struct rate *r);
 
 struct rate_limit {
-	unsigned limit; /* a second, not 0 */
-	unsigned burst; /* at once; 0: as many as limit */
+	unsigned limit; /* requests per second; nonzero */
+	unsigned burst; /* bucket size; 0 = same as limit */
 };
 struct rate_answer {
-	unsigned left;   /* more that it might ask now */
-	unsigned wait_s; /* if it may not: until it may, rounded up */
+	unsigned left;   /* remaining tokens */
+	unsigned wait_s; /* retry delay if rejected, rounded up */
 };
-/* May this client ask one thing more of this kind? */
-bool rate_take(struct rate *r, const uint8_t who[RATE_WHO_LEN], unsigned kind,
-    const struct rate_limit *l, int64_t now_ns, struct rate_answer *out);
+/* Take a token from the bucket for (client, kind); false if it is empty. */
+bool rate_take(struct rate *r, const uint8_t client[RATE_WHO_LEN],
+    unsigned kind, const struct rate_limit *l, int64_t now_ns,
+    struct rate_answer *out);
 
 #endif

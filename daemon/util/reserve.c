@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Allocates and releases the ballast file. */
 #include <config.h>
 
 #include "daemon/util/reserve.h"
@@ -15,9 +16,10 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "daemon/util/data_dir.h"
 
-/* What is left of it when it is given up, for a start on a disk that others
- * have filled to the last byte. */
+/* Bytes retained after a release, so that the daemon can start on a completely
+ * full disk. */
 enum { RESERVE_LAST = 64 << 10 };
 
 struct reserve {
@@ -42,7 +44,7 @@ static uint64_t reserve_last(const struct reserve *r)
 	return MIN(r->bytes, RESERVE_LAST);
 }
 
-/* With the lock held. Failure is no harm: it is tried again. */
+/* Resize the file, with the lock held. The next check retries a failure. */
 static void reserve_set(struct reserve *r, uint64_t bytes)
 {
 	int fd = open(r->path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
@@ -59,12 +61,10 @@ static void reserve_set(struct reserve *r, uint64_t bytes)
 struct reserve *reserve_new(const char *data_dir, uint64_t bytes)
 {
 	struct reserve *r = tally_new(struct reserve);
-	size_t len = strlen(data_dir) + sizeof("/reserve");
 	struct stat st;
 
 	r->dir = tally_strdup(data_dir);
-	r->path = tally_alloc(len);
-	(void)snprintf(r->path, len, "%s/reserve", data_dir);
+	r->path = data_dir_path(data_dir, "reserve");
 	r->bytes = bytes;
 	(void)pthread_mutex_init(&r->lock, NULL);
 	if (stat(r->path, &st) == 0)
@@ -95,7 +95,7 @@ void reserve_release(struct reserve *r)
 		reserve_set(r, reserve_last(r));
 	if (r->held < held)
 		tally_log(TALLY_LOG_WARN,
-		    "disk nearly full, the reserve is given up",
+		    "disk nearly full, releasing reserved space",
 		    F_STR("file", r->path), F_U64("bytes", held), F_END);
 	pthread_mutex_unlock(&r->lock);
 }

@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * A file that only takes up space: DATA_DIR/reserve. When the disk is full it
- * is given up, so that committed operations can still be written and deletes go
- * on; when there is space it is made anew. A little stays until a start finds
- * nothing else: that needs a few blocks before it can make room.
+ * DATA_DIR/reserve, a ballast file. It is released when the disk fills, so that
+ * committed operations and deletes can still be written, and reallocated when
+ * space returns.
  */
 #ifndef TALLY_DAEMON_UTIL_RESERVE_H
 #define TALLY_DAEMON_UTIL_RESERVE_H
@@ -13,14 +12,14 @@
 
 struct reserve;
 
-/* A reserve of bytes; made now if there is room for three times that. */
+/* Create a reserve, allocating it now if three times its size is free. */
 struct reserve *reserve_new(const char *data_dir, uint64_t bytes);
 void reserve_free(struct reserve *r);
-/* Any thread. */
+/* Release the reserved space. Thread-safe. */
 void reserve_release(struct reserve *r);
-/* Free bytes for us on that file system; makes the reserve anew when there is
- * plenty (and may_make), gives it up when there is nearly nothing. One thread
- * at a time. */
+/* Return the free bytes in the file system. Releases the reserve if space is
+ * low, or reallocates it if may_make and space is ample. Calls must not
+ * overlap. */
 uint64_t reserve_check(struct reserve *r, bool may_make);
 
 #endif

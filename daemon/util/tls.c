@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* TLS over OpenSSL memory BIOs. */
 #include <config.h>
 
 #include "daemon/util/tls.h"
@@ -11,26 +12,26 @@
 #include "base/mem.h"
 
 struct tls {
-	SSL *ssl; /* owns both ends */
+	SSL *ssl; /* owns both BIOs */
 	BIO *in;  /* from the peer */
-	BIO *out; /* to it */
+	BIO *out; /* to the peer */
 	bool is_ended;
-	bool is_fed; /* something has come in */
+	bool is_fed; /* input has been received */
 };
 
-enum { TLS_SLICE = 1 << 16 }; /* what the BIOs hold, they never give back */
+enum { TLS_SLICE = 1 << 16 }; /* memory BIOs never shrink */
 
 static int tls_fail(struct tally_errmsg *msg, const char *path)
 {
-	/* what the others follow from */
+	/* The first queued error is the root cause. */
 	unsigned long first = ERR_peek_error();
 	const char *why = ERR_SYSTEM_ERROR(first)
 			      ? strerror(ERR_GET_REASON(first))
 			      : ERR_reason_error_string(ERR_peek_last_error());
 
 	ERR_clear_error();
-	return tally_fail(msg, TALLY_EINVAL, "%s: %s", path,
-	    why ? why : "is not what it should be");
+	return tally_fail(
+	    msg, TALLY_EINVAL, "%s: %s", path, why ? why : "invalid PEM file");
 }
 
 int tls_keys_load(const char *cert, const char *key, struct tls_keys **out,
@@ -45,7 +46,7 @@ int tls_keys_load(const char *cert, const char *key, struct tls_keys **out,
 	(void)SSL_CTX_set_min_proto_version(ctx, TLS1_2_VERSION);
 	(void)SSL_CTX_set_options(ctx, SSL_OP_NO_RENEGOTIATION);
 	(void)SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS);
-	/* who sends a long body at once would not read them */
+	/* A client busy sending a large body would not read session tickets. */
 	(void)SSL_CTX_set_num_tickets(ctx, 0);
 	if (SSL_CTX_use_certificate_chain_file(ctx, cert) != 1)
 		err = tls_fail(msg, cert);
@@ -110,7 +111,7 @@ int tls_feed(struct tls *t, struct tally_bytes wire)
 {
 	tally_assert(wire.len <= INT_MAX);
 	t->is_fed = true;
-	/* nobody reads what comes after the end */
+	/* Discard input after close_notify. */
 	if (SSL_get_shutdown(t->ssl) & SSL_RECEIVED_SHUTDOWN)
 		return 0;
 	return BIO_write(t->in, wire.p, (int)wire.len) == (int)wire.len
@@ -134,7 +135,7 @@ int tls_open(struct tls *t, uint8_t *buf, size_t size, size_t *out_len)
 		   : TALLY_EINVAL;
 }
 
-/* What is to go out. */
+/* Move pending ciphertext to wire. */
 static int tls_take(struct tls *t, struct tally_buf *wire)
 {
 	size_t wait = BIO_ctrl_pending(t->out), n;
@@ -159,7 +160,7 @@ int tls_seal(struct tls *t, struct tally_buf *plain, struct tally_buf *wire)
 
 		if (len > TLS_SLICE)
 			len = TLS_SLICE;
-		/* into memory: all of it, or there is none */
+		/* Writes to a memory BIO are never partial. */
 		if (SSL_write_ex(t->ssl, plain->p + at, len, &n) != 1)
 			return TALLY_EIO;
 		at += len;

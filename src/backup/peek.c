@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Inspects a store while the daemon is stopped. */
 #include <config.h>
 
 #include "backup/peek.h"
@@ -11,7 +10,7 @@
 
 enum { PEEK_MAP_MORE = 1 << 30 };
 
-/* Add every record of db to the hash and the totals. */
+/* Adds up a database. */
 static int peek_sum(struct store_txn *t, enum store_db db,
     struct state_hash *hash, uint64_t *entries, uint64_t *bytes)
 {
@@ -89,7 +88,7 @@ int peek_put_cluster_id(const char *state_dir,
 	int err;
 
 	(void)snprintf(path, sizeof(path), "%s/data.mdb", state_dir);
-	if (stat(path, &st) == 0) /* leave space to grow */
+	if (stat(path, &st) == 0) /* a large one must be able to grow, too */
 		opts.map_bytes = (uint64_t)st.st_size + PEEK_MAP_MORE;
 	err = store_open(state_dir, &opts, &s, msg);
 	if (err)

@@ -33,7 +33,7 @@ wait "$daemon_pid" || stop_status=$?
 forget "$daemon_pid"
 [ "$stop_status" -eq 0 ] || fail "left with $stop_status"
 # The reserve is released once and not recreated while the disk is full.
-[ "$(grep -c 'the reserve is given up' "$work/a/log")" -eq 1 ] ||
+[ "$(grep -c 'releasing reserved space' "$work/a/log")" -eq 1 ] ||
 	fail "the reserve came back while the disk was full"
 start_daemon "$work/a"
 expect_status 0 tally get a

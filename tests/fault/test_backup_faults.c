@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// A backup or a restore in which the Nth write, fsync, rename or allocation
-// fails, for N = 1, 2, ... until it passes: what is left never looks whole.
+/* Fails each write, fsync, rename and allocation of a backup or restore in
+ * turn. A partial result must never appear complete. */
 #include <config.h>
 
 #include "lib/bak.h"

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// What a backup's bytes can do to its reader. The first byte says which parser
-// gets the rest; hashes are made right first, since a forger would do that.
+/* Fuzzes the backup parsers; the first byte selects one. Hashes are
+ * recomputed first, as an attacker would do. */
 #include <config.h>
 
 #include <sodium.h>

@@ -1,9 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * A configuration file is refused with a message that names it, or every value
- * in it has a line, is a value of its field or refused with a reason, and what
- * is shown of it reads back.
- */
+/* Fuzzes the configuration parser. Errors must name the file, every value must
+ * have a line number, and accepted configurations must round-trip through
+ * YAML. */
 #include <config.h>
 
 #include "daemon/conf/conf.h"
@@ -19,7 +17,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 static const char fuzz_name[] = "fuzz.yaml";
 
-/* As conf_from_args leaves it, but for files. */
+/* Apply the defaults without accessing the file system. */
 static void fuzz_defaults(struct conf *c)
 {
 	*c = (struct conf){0};
@@ -48,7 +46,7 @@ static void fuzz_apply(struct conf *c, const struct conf_file *f)
 	}
 }
 
-/* "${" in a value would be replaced when it is read again. */
+/* A value containing "${" would be expanded again and cannot round-trip. */
 static bool fuzz_is_final(const struct tally_buf *b)
 {
 	return !memmem(b->p, b->len, "${", 2);

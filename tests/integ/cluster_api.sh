@@ -136,7 +136,7 @@ test_first_node_makes_the_secret() {
 test_who_may_join() {
 	expect_status 1 timeout 60 tallyd -D "$work/x" -s "$work/x.sock" \
 		--join "$(address 1)" --listen-peer 127.0.0.1:0
-	expect_err "needs its secret: copy DATA_DIR/secret"
+	expect_err "cluster secret is missing: copy DATA_DIR/secret"
 	head -c 32 /dev/zero | tr '\0' x >"$work/bad-secret"
 	expect_status 1 timeout 60 tallyd -D "$work/x" -s "$work/x.sock" \
 		--join "$(address 1)" --secret-file "$work/bad-secret"
@@ -340,7 +340,7 @@ test_quorum_is_kept() {
 	if [ $g -ne 1 ]; then # which would not be let in with one of its own
 		expect_status 1 timeout 60 tallyd -D "$work/n$g/data" \
 			-s "$work/n$g/sock" --listen-peer 127.0.0.1:0
-		expect_err "needs its secret"
+		expect_err "cluster secret is missing"
 	fi
 	wait_for silent "$l" "$(id $g)"
 	wait_for unreachable "$l" "$(id $g)"

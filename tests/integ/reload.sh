@@ -1,7 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# The configuration is read again: what can change does, what cannot is named,
-# and a wrong one changes nothing.
+# Reload applies reloadable fields, lists those that need a restart, and changes
+# nothing if the file is invalid.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
@@ -24,7 +24,7 @@ printf '%s\n' 'changed          log.level' 'changed          max_value_size' \
 expect_status 0 tally set k 12345678901
 grep -q ' debug ' "$log" || fail "the level of the log is the old one"
 
-# a signal does the same; what is wrong is told with its line
+# Errors include the line number. SIGHUP also reloads.
 printf '%s\n' 'max_value_size: 30' 'max_conns: many' >"$yaml"
 expect_status 1 tally reload
 expect_err 'tally.yaml:2'

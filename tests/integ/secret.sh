@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# The secret of a cluster is changed node by node, while it serves; who has only
-# the old one is nobody in the end.
+# Rotate the cluster secret node by node while serving. Afterwards the old
+# secret is rejected.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
@@ -32,8 +32,8 @@ are_three() {
 }
 wait_for are_three
 
-# again N: as its service manager does it; writes go on meanwhile
-again() {
+# restart_node N: restart gracefully, checking that writes continue.
+restart_node() {
 	kill "${pids[$1]}"
 	wait "${pids[$1]}" || fail "node $1 ended with $?"
 	forget "${pids[$1]}"
@@ -47,15 +47,15 @@ make_secret
 for n in 0 1 2; do
 	mv "$work/secret$n" "$work/secret$n.old"
 	cp -p "$work/secret" "$work/secret$n"
-	again "$n"
+	restart_node "$n"
 done
-grep -q 'remove its file' "$work/n0/log" || fail "nobody says that the old one is good"
+grep -q 'remove its file' "$work/n0/log" || fail "no warning about the old secret"
 for n in 0 1 2; do
 	rm "$work/secret$n.old"
-	again "$n"
+	restart_node "$n"
 done
 
-# --- a node that has slept through it
+# A node with only the old secret cannot join.
 tallyd -D "$work/n3/data" -s "$work/n3sock" --listen-peer "127.0.0.1:${port[3]}" \
 	--secret-file "$work/secret3" --join "127.0.0.1:${port[0]}" >"$work/late" 2>&1 &
 daemon_pids="$daemon_pids $!"

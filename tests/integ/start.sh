@@ -1,13 +1,12 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Starts that must not succeed say why and leave with the status that
-# tallyd(8) gives; those that must succeed make what is missing, with the
-# right modes.
+# Startup: error messages and exit codes as in tallyd(8), and the creation of
+# missing directories with the right modes.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
 
-# refused STATUS PATTERN OPTION...: tallyd with these does not start.
+# refused STATUS PATTERN OPTION...: tallyd must fail to start.
 refused() {
 	refused_status=$1
 	refused_why=$2
@@ -24,8 +23,8 @@ expect_mode() {
 	[ "$(mode_of "$2")" = "$1" ] || fail "$2 has mode $(mode_of "$2"), not $1"
 }
 
-# All that is missing is made; only its owner may look at the data.
-test_makes_folders() {
+# Missing directories are created, and only the owner can access the data.
+test_creates_directories() {
 	mkdir "$work/new"
 	TALLY_SOCKET=$work/new/run/tally/sock
 	export TALLY_SOCKET
@@ -47,13 +46,13 @@ test_makes_folders() {
 	expect_mode 755 "$work/new/run/tally"
 	expect_mode 660 "$TALLY_SOCKET"
 	find "$data" -perm /077 ! -type l >"$work/open"
-	[ ! -s "$work/open" ] || fail "others may look at $(cat "$work/open")"
+	[ ! -s "$work/open" ] || fail "other users can access $(cat "$work/open")"
 	tally set a 1
 	stop_daemon
 	[ ! -e "$TALLY_SOCKET" ] || fail "the socket is still there"
 }
 
-test_one_at_a_time() {
+test_exclusive_use() {
 	start_daemon "$work/one"
 	refused 1 "LOCK: another tallyd uses this data directory" \
 		-D "$work/one/data" -s "$work/one/other"
@@ -67,21 +66,21 @@ test_one_at_a_time() {
 	expect_status 0 tally get still
 	expect_out here
 	stop_daemon
-	refused 1 "node_id is 7, but .*node.json says $id" \
+	refused 1 "node_id is 7, but .*node.json contains $id" \
 		-D "$work/one/data" -s "$work/one/sock" --node-id 7
 	: >"$work/one/file"
-	# told late, with all threads at work: often, for what is rare
+	# Repeat to expose races in the exit path.
 	tries=0
 	while [ "$tries" -lt 20 ]; do
 		refused 1 "$work/one/file is not a socket" \
 			-D "$work/one/data" -s "$work/one/file"
 		tries=$((tries + 1))
 	done
-	[ -f "$work/one/file" ] || fail "somebody's file was removed"
+	[ -f "$work/one/file" ] || fail "an unrelated file was removed"
 }
 
-# The lock of one that has just stopped is waited for.
-test_lock_of_the_last_one() {
+# Startup waits for an exiting daemon to release the lock.
+test_waits_for_lock() {
 	mkdir -p "$work/locked/data"
 	sh -c 'flock 9 && : >"$1" && exec sleep 1' sh "$work/locked/has" \
 		9>"$work/locked/data/LOCK" &
@@ -94,9 +93,9 @@ test_lock_of_the_last_one() {
 	stop_daemon
 }
 
-# with_damage FILE PATTERN COMMAND...: a copy of $work/one whose FILE the
-# command has changed does not start.
-with_damage() {
+# with_corrupt FILE PATTERN COMMAND...: a copy of $work/one must not start after
+# COMMAND modifies FILE.
+with_corrupt() {
 	damage_file=$1
 	damage_why=$2
 	shift 2
@@ -116,7 +115,7 @@ flip_start() {
 		2>/dev/null
 }
 
-# The format in the store's records: the number behind its name.
+# Raise the format version in the store's metadata.
 newer_format() {
 	python3 - "$1" <<'EOF'
 import sys
@@ -129,10 +128,10 @@ open(p, "wb").write(b.replace(old, b"format" + bytes([9, 0, 0, 0, 255 - 9])))
 EOF
 }
 
-test_damage() {
-	with_damage node.json 'node.json holds no node_id' write_json '{}'
-	with_damage node.json 'node.json holds no node_id' write_json 'x{'
-	with_damage node.json 'node.json is gone, but .*/raft holds a log: put' rm
+test_corruption() {
+	with_corrupt node.json 'node.json has no valid node_id' write_json '{}'
+	with_corrupt node.json 'node.json has no valid node_id' write_json 'x{'
+	with_corrupt node.json 'node.json is missing, but .*/raft holds a log' rm
 	[ ! -e "$work/damaged/data/node.json" ] || fail "it has a new id"
 	write_json "{\"format\":1,\"node_id\":\"$id\"}" \
 		"$work/damaged/data/node.json"
@@ -140,17 +139,17 @@ test_damage() {
 	expect_status 0 tally get still
 	expect_out here
 	stop_daemon
-	with_damage node.json 'node.json was written by a newer tallyd' \
+	with_corrupt node.json 'node.json was written by a newer tallyd' \
 		write_json '{"format":2,"node_id":"1"}'
-	with_damage state/data.mdb 'format 1 is older .* backup .*tally restore' \
+	with_corrupt state/data.mdb 'format 1 is older .* backup .*tally restore' \
 		cp "$top_srcdir/tests/data/store-1.mdb"
-	with_damage state/data.mdb 'cannot open the store .*data.mdb: .*newer' \
+	with_corrupt state/data.mdb 'cannot open the store .*data.mdb: .*newer' \
 		newer_format
-	with_damage state/data.mdb 'the store .*data.mdb is corrupt: ' \
+	with_corrupt state/data.mdb 'the store .*data.mdb is corrupt: ' \
 		flip_start
 	first=$(basename "$(find "$work/one/data/raft" -name '0*' | sort |
 		head -n 1)")
-	with_damage "raft/$first" 'raft log .*/raft: ' flip_start
+	with_corrupt "raft/$first" 'raft log .*/raft: ' flip_start
 }
 
 test_usage() {
@@ -165,8 +164,8 @@ test_usage() {
 		-D "$work/plain/data" -s "$work/sock"
 }
 
-test_makes_folders
-test_one_at_a_time
-test_lock_of_the_last_one
-test_damage
+test_creates_directories
+test_exclusive_use
+test_waits_for_lock
+test_corruption
 test_usage

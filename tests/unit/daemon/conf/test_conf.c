@@ -14,7 +14,7 @@
 
 #include "base/mem.h"
 
-/* Where values come from, what is shown of them, and the command line. */
+/* Tests of configuration precedence, rendering and command-line parsing. */
 
 enum { NOBODY = 65534 };
 
@@ -53,7 +53,7 @@ START_TEST(defaults_are_the_documented_ones)
 }
 END_TEST
 
-START_TEST(flags_beat_environment_beats_file)
+START_TEST(sources_follow_precedence)
 {
 	struct tally_errmsg msg;
 	struct conf c;
@@ -110,10 +110,9 @@ START_TEST(usage_errors_name_the_argument)
 	} rows[] = {
 	    {"--nonsense", "unknown option '--nonsense', see tallyd --help"},
 	    {"-x", "unknown option '-x', see tallyd --help"},
-	    {"start", "unknown argument 'start', see tallyd --help"},
-	    {"-D", "there is nothing behind '-D', see tallyd --help"},
-	    {"--socket", "there is nothing behind '--socket', see tallyd "
-			 "--help"},
+	    {"start", "unexpected argument 'start', see tallyd --help"},
+	    {"-D", "missing argument for '-D', see tallyd --help"},
+	    {"--socket", "missing argument for '--socket', see tallyd --help"},
 	};
 	struct tally_errmsg msg;
 	struct conf c;
@@ -127,14 +126,15 @@ START_TEST(usage_errors_name_the_argument)
 }
 END_TEST
 
-START_TEST(a_named_file_must_be_there)
+START_TEST(explicit_file_must_exist)
 {
 	struct tally_errmsg msg;
 	struct conf c;
 
 	ck_assert_int_eq(
 	    fix_from(ARGS("-c", "/nonexistent/x"), &c, &msg), CONF_EXIT_USAGE);
-	ck_assert_str_eq(msg.text, "/nonexistent/x: No such file or directory");
+	ck_assert_str_eq(
+	    msg.text, "cannot open /nonexistent/x: No such file or directory");
 	conf_fini(&c);
 	ck_assert_int_eq(
 	    fix_from(ARGS("-c", fix_dir), &c, &msg), CONF_EXIT_USAGE);
@@ -143,7 +143,7 @@ START_TEST(a_named_file_must_be_there)
 }
 END_TEST
 
-START_TEST(a_service_manager_gives_folders)
+START_TEST(service_directories_are_used)
 {
 	struct tally_errmsg msg;
 	struct conf c;
@@ -173,7 +173,7 @@ static void check_user_paths(void)
 
 	ck_assert_int_eq(fix_from(NO_ARGS, &c, &msg), CONF_EXIT_USAGE);
 	ck_assert_str_eq(
-	    msg.text, "XDG_RUNTIME_DIR is not set: name the socket with -s");
+	    msg.text, "XDG_RUNTIME_DIR is not set: specify the socket with -s");
 	conf_fini(&c);
 	(void)setenv("XDG_RUNTIME_DIR", "/run/user/7", 1);
 	(void)setenv("HOME", "/home/u", 1);
@@ -192,13 +192,13 @@ static void check_user_paths(void)
 	(void)unsetenv("HOME");
 	ck_assert_int_eq(fix_from(NO_ARGS, &c, &msg), CONF_EXIT_USAGE);
 	ck_assert_str_eq(msg.text, "neither XDG_DATA_HOME nor HOME is set: "
-				   "name the data directory with -D");
+				   "specify the data directory with -D");
 	conf_fini(&c);
 	(void)unsetenv("XDG_RUNTIME_DIR");
 	(void)unsetenv("XDG_DATA_HOME");
 }
 
-START_TEST(paths_depend_on_who_runs_it)
+START_TEST(default_paths_depend_on_user)
 {
 	char *home = tally_strdup(getenv("HOME") ? getenv("HOME") : "/");
 	struct tally_errmsg msg;
@@ -266,7 +266,7 @@ START_TEST(json_gives_values_and_sources)
 }
 END_TEST
 
-START_TEST(yaml_reads_back_as_the_same)
+START_TEST(yaml_round_trips)
 {
 	struct tally_errmsg msg;
 	struct tally_buf a, b;
@@ -299,7 +299,7 @@ START_TEST(yaml_reads_back_as_the_same)
 }
 END_TEST
 
-START_TEST(a_list_may_come_from_anywhere)
+START_TEST(lists_parse_from_all_sources)
 {
 	struct tally_errmsg msg;
 	struct conf c;
@@ -368,7 +368,7 @@ START_TEST(a_secret_is_never_shown)
 }
 END_TEST
 
-/* What conf_from_args prints for these arguments; it must be content. */
+/* Capture the output for these arguments, which must be valid. */
 static char *printed(const char *const *args)
 {
 	static char text[CONF_FILE_MAX];
@@ -391,7 +391,7 @@ static char *printed(const char *const *args)
 	return text;
 }
 
-START_TEST(what_is_asked_for_is_printed)
+START_TEST(informational_options_print)
 {
 	char want[400];
 	char *text;
@@ -422,12 +422,12 @@ END_TEST
 int main(void)
 {
 	const TTest *tests[] = {defaults_are_the_documented_ones,
-	    flags_beat_environment_beats_file,
-	    bad_environment_and_flags_are_named, usage_errors_name_the_argument,
-	    a_named_file_must_be_there, a_service_manager_gives_folders,
-	    paths_depend_on_who_runs_it, json_gives_values_and_sources,
-	    yaml_reads_back_as_the_same, a_list_may_come_from_anywhere,
-	    a_secret_is_never_shown, what_is_asked_for_is_printed};
+	    sources_follow_precedence, bad_environment_and_flags_are_named,
+	    usage_errors_name_the_argument, explicit_file_must_exist,
+	    service_directories_are_used, default_paths_depend_on_user,
+	    json_gives_values_and_sources, yaml_round_trips,
+	    lists_parse_from_all_sources, a_secret_is_never_shown,
+	    informational_options_print};
 
 	return RUN_TESTS_WITHIN("conf", fix_open, fix_close, tests);
 }

@@ -11,7 +11,7 @@
 
 #include "base/mem.h"
 
-/* What a file may say, and how it is told what it may not. */
+/* Tests of configuration file parsing and its error messages. */
 
 static void check_own(const struct conf *c)
 {
@@ -128,7 +128,7 @@ START_TEST(a_file_sets_every_field)
 	ck_assert_msg(fix_from(ARGS("-c", fix_file), &c, &msg) == CONF_RUN,
 	    "%s", msg.text);
 	for (int i = 0; i < CONF_FIELDS; i++)
-		if (i != CONF_TLS_CERT && i != CONF_TLS_KEY) /* are read */
+		if (i != CONF_TLS_CERT && i != CONF_TLS_KEY) /* need files */
 			ck_assert_int_eq(c.source[i], CONF_FROM_FILE);
 	check_own(&c);
 	check_parts(&c);
@@ -136,7 +136,7 @@ START_TEST(a_file_sets_every_field)
 }
 END_TEST
 
-START_TEST(empty_and_null_values_are_as_none)
+START_TEST(empty_and_null_values_are_unset)
 {
 	struct tally_errmsg msg;
 	struct conf c;
@@ -180,7 +180,7 @@ START_TEST(variables_are_replaced_in_files)
 	conf_fini(&c);
 	(void)unsetenv("T_2");
 	fix_refuses("spin_us: 1\n\nmax_conns: ${T_2}\n",
-	    ":3: max_conns: the environment has no variable 'T_2'");
+	    ":3: max_conns: environment variable 'T_2' is not set");
 	fix_refuses("max_conns: ${T_2\n",
 	    ":1: max_conns: '${' must be followed by the name of an "
 	    "environment variable and '}'");
@@ -212,11 +212,11 @@ END_TEST
 START_TEST(wrong_shapes_are_refused_by_line)
 {
 	fix_refuses("spin_us: 1\nspin_us: 1\n",
-	    ":2: 'spin_us' is here again, it was on line 1");
+	    ":2: duplicate 'spin_us', first set on line 1");
 	fix_refuses("raft: {}\nlog: {}\nraft: {}\n",
-	    ":3: 'raft' is here again, it was on line 1");
+	    ":3: duplicate 'raft', first set on line 1");
 	fix_refuses("log: {level: info,\n  level: info}\n",
-	    ":2: 'log.level' is here again, it was on line 1");
+	    ":2: duplicate 'log.level', first set on line 1");
 	fix_refuses("spin_us:\n  - 1\n",
 	    ":2: 'spin_us' must be one plain value of at most 4096 bytes");
 	fix_refuses("spin_us: {a: 1}\n",
@@ -225,20 +225,20 @@ START_TEST(wrong_shapes_are_refused_by_line)
 	    ":2: 'max_conns' must be one plain value of at most 4096 bytes");
 	fix_refuses("socket: \"a\\0b\"\n",
 	    ":1: 'socket' must be one plain value of at most 4096 bytes");
-	fix_refuses("raft: 5\n",
-	    ":1: 'raft' is a section: its fields go below it, indented");
+	fix_refuses(
+	    "raft: 5\n", ":1: 'raft' is a section: indent its fields below it");
 	fix_refuses("raft: [5]\n",
-	    ":1: 'raft' is a section: its fields go below it, indented");
+	    ":1: 'raft' is a section: indent its fields below it");
 	fix_refuses("join: a:1\n", ":1: 'join' must be a list: [a, b]");
 	fix_refuses("join: {a: 1}\n", ":1: 'join' must be a list: [a, b]");
 	fix_refuses("join:\n- a:1\n- [b]\n",
 	    ":3: each element of 'join' must be one plain value of at most "
 	    "4096 bytes");
 	fix_refuses("join: [a:1\n", ":2: did not find expected ',' or ']'");
-	fix_refuses("- a\n", ":1: must be lines of 'field: value'");
-	fix_refuses("hello\n", ":1: must be lines of 'field: value'");
-	fix_refuses(
-	    "spin_us: 1\n---\nspin_us: 2\n", ":2: there must be one document");
+	fix_refuses("- a\n", ":1: expected 'field: value' lines");
+	fix_refuses("hello\n", ":1: expected 'field: value' lines");
+	fix_refuses("spin_us: 1\n---\nspin_us: 2\n",
+	    ":2: only one YAML document is allowed");
 }
 END_TEST
 
@@ -296,9 +296,9 @@ START_TEST(bad_values_are_refused_by_line)
 	    ":1: socket_role: must be one of none, readonly, readwrite, admin, "
 	    "not 'root'");
 	fix_refuses("socket_group: no-such-group-here\n",
-	    ":1: socket_group: there is no group 'no-such-group-here'");
+	    ":1: socket_group: unknown group 'no-such-group-here'");
 	fix_refuses("socket_group: 4294967295\n",
-	    ":1: socket_group: there is no group '4294967295'");
+	    ":1: socket_group: unknown group '4294967295'");
 	fix_refuses("data_dir: \"a\\nb\"\n",
 	    ":1: data_dir: must be UTF-8 without control characters");
 	fix_refuses("data_dir: \"a\\Nb\"\n",
@@ -314,7 +314,7 @@ START_TEST(bad_values_are_refused_by_line)
 }
 END_TEST
 
-START_TEST(long_things_are_refused)
+START_TEST(oversized_input_is_refused)
 {
 	char text[CONF_FILE_MAX + 8];
 	struct tally_errmsg msg;
@@ -352,17 +352,16 @@ START_TEST(bad_addresses_are_refused)
 
 		(void)snprintf(text, sizeof(text), "join: ['%s']\n", bad[i]);
 		(void)snprintf(want, sizeof(want),
-		    ":1: join: must be addresses HOST:PORT with commas between "
-		    "them, with a port from 1 to 65535, not '%s'",
+		    ":1: join: must be a comma-separated list of HOST:PORT, "
+		    "with a port from 1 to 65535, not '%s'",
 		    bad[i]);
 		fix_refuses(text, want);
 	}
 	fix_refuses("listen: {peer: 'a'}\n",
 	    ":1: listen.peer: must be an address HOST:PORT, with a port from 0 "
 	    "to 65535, not 'a'");
-	fix_refuses("advertise: a:1\n",
-	    ":1: advertise: needs listen.peer, the address where other nodes "
-	    "reach this one");
+	fix_refuses("advertise: a:1\n", ":1: advertise: requires listen.peer, "
+					"the address for peer connections");
 }
 END_TEST
 
@@ -393,10 +392,10 @@ END_TEST
 int main(void)
 {
 	const TTest *tests[] = {a_file_sets_every_field,
-	    empty_and_null_values_are_as_none, variables_are_replaced_in_files,
+	    empty_and_null_values_are_unset, variables_are_replaced_in_files,
 	    unknown_names_are_refused_by_line, wrong_shapes_are_refused_by_line,
 	    bad_syntax_is_refused_by_line, bad_values_are_refused_by_line,
-	    long_things_are_refused, bad_addresses_are_refused,
+	    oversized_input_is_refused, bad_addresses_are_refused,
 	    no_memory_is_an_error};
 
 	return RUN_TESTS_WITHIN("conf_file", fix_open, fix_close, tests);

@@ -75,13 +75,13 @@ START_TEST(the_key_is_a_hash_of_the_trimmed_text)
 	ck_assert_int_eq(load("", path, false, &key), 0);
 	expect_key_of(text, key);
 	secret_free(key);
-	ck_assert_int_eq(load("", "", false, &key), 0); /* the default place */
+	ck_assert_int_eq(load("", "", false, &key), 0); /* default path */
 	expect_key_of(text, key);
 	secret_free(key);
 }
 END_TEST
 
-START_TEST(no_core_dump_has_it)
+START_TEST(core_dumps_are_disabled)
 {
 	uint8_t *key = NULL;
 
@@ -92,7 +92,7 @@ START_TEST(no_core_dump_has_it)
 }
 END_TEST
 
-START_TEST(a_short_or_long_one_is_refused)
+START_TEST(invalid_length_is_refused)
 {
 	char text[2 * SECRET_TEXT_MAX + 2] = "";
 	uint8_t *key = NULL;
@@ -132,7 +132,7 @@ START_TEST(a_file_that_others_can_read_is_refused)
 }
 END_TEST
 
-START_TEST(the_first_node_makes_one_once)
+START_TEST(secret_is_generated_once)
 {
 	uint8_t *a = NULL, *b = NULL;
 	struct stat st;
@@ -159,7 +159,7 @@ START_TEST(the_first_node_makes_one_once)
 }
 END_TEST
 
-START_TEST(who_joins_is_told_what_to_do)
+START_TEST(missing_secret_error_has_hint)
 {
 	uint8_t *key = NULL;
 	struct stat st;
@@ -169,12 +169,12 @@ START_TEST(who_joins_is_told_what_to_do)
 	ck_assert_ptr_nonnull(strstr(msg.text, path));
 	ck_assert_int_lt(stat(path, &st), 0);
 	ck_assert_int_eq(load("", "/nowhere/s", true, &key), TALLY_ENOTFOUND);
-	ck_assert_ptr_nonnull(strstr(msg.text, "there is no /nowhere/s"));
+	ck_assert_ptr_nonnull(strstr(msg.text, "/nowhere/s does not exist"));
 	ck_assert_ptr_null(key);
 }
 END_TEST
 
-START_TEST(a_folder_that_cannot_be_written_is_told)
+START_TEST(unwritable_directory_is_reported)
 {
 	uint8_t *key = NULL;
 	char *keep = dir;
@@ -190,10 +190,9 @@ END_TEST
 int main(void)
 {
 	const TTest *tests[] = {the_key_is_a_hash_of_the_trimmed_text,
-	    no_core_dump_has_it, a_short_or_long_one_is_refused,
-	    a_file_that_others_can_read_is_refused,
-	    the_first_node_makes_one_once, who_joins_is_told_what_to_do,
-	    a_folder_that_cannot_be_written_is_told};
+	    core_dumps_are_disabled, invalid_length_is_refused,
+	    a_file_that_others_can_read_is_refused, secret_is_generated_once,
+	    missing_secret_error_has_hint, unwritable_directory_is_reported};
 
 	return RUN_TESTS_WITHIN("secret", set_up, tear_down, tests);
 }

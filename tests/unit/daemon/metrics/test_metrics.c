@@ -18,7 +18,7 @@ enum { THREADS = 4, PER_THREAD = 20000, OUT_MAX = 1 << 20 };
 
 static const tally_nsec when = 1700000000000000000; /* 2023-11-14T22:13:20Z */
 
-/* The text that a renderer gives; free() it. */
+/* Return the rendered text. The caller frees it. */
 static char *take(struct tally_buf *b)
 {
 	size_t len;
@@ -73,7 +73,7 @@ static size_t lines_in(const char *text)
 	return n;
 }
 
-/* One tick a second from `from` on, n of them, with ops more each second. */
+/* Simulate n seconds starting at `from`, with ops operations in each. */
 static void tick(int from, int n, uint64_t ops)
 {
 	for (int i = from; i < from + n; i++) {
@@ -84,7 +84,7 @@ static void tick(int from, int n, uint64_t ops)
 	}
 }
 
-/* --- a reader of the text format, strict where promtool is */
+/* --- A Prometheus text parser, as strict as promtool */
 
 struct prom {
 	char family[128]; /* of the last TYPE */
@@ -92,7 +92,7 @@ struct prom {
 	char seen[128][128]; /* families */
 	size_t families;
 	size_t samples;
-	double upto; /* the bucket before, of this series */
+	double upto; /* previous bucket of this series */
 };
 
 static const char *prom_name(const char *p, char out[128])
@@ -108,7 +108,7 @@ static const char *prom_name(const char *p, char out[128])
 	return p;
 }
 
-/* {name="value",...}; behind it is returned. */
+/* Parse {name="value",...} and return the position after it. */
 static const char *prom_labels(const char *p, bool *out_le)
 {
 	char name[128];
@@ -299,7 +299,7 @@ START_TEST(quantiles_lie_in_their_bucket)
 }
 END_TEST
 
-START_TEST(an_observation_on_a_bound_is_below_it)
+START_TEST(bucket_bounds_are_inclusive)
 {
 	struct metrics_hist_view v;
 
@@ -387,7 +387,8 @@ START_TEST(rates_survive_uneven_ticks)
 	metrics_init(when);
 	metrics_tick(0, when);
 	metrics_ops(METRICS_VALUES, 50);
-	metrics_tick(990, when); /* a little early still is one second */
+	metrics_tick(
+	    990, when); /* A slightly early tick still counts as one second. */
 	metrics_ops(METRICS_VALUES, 500);
 	metrics_tick(10990, when);
 	ck_assert(metrics_rate(METRICS_VALUES, 1) == 50);
@@ -396,7 +397,7 @@ START_TEST(rates_survive_uneven_ticks)
 }
 END_TEST
 
-START_TEST(history_has_a_row_a_step)
+START_TEST(history_has_one_row_per_step)
 {
 	char *text;
 
@@ -431,7 +432,7 @@ START_TEST(history_keeps_one_hour)
 	char *text;
 
 	metrics_init(when);
-	tick(0, 4200, 3); /* 70 minutes: the ring has gone round */
+	tick(0, 4200, 3); /* 70 minutes: the ring has wrapped. */
 	for (int w = METRICS_1M; w <= METRICS_1H; w++) {
 		text = history_of((enum metrics_window)w);
 		ck_assert_uint_eq(lines_in(text), 61);
@@ -445,7 +446,7 @@ START_TEST(history_keeps_one_hour)
 }
 END_TEST
 
-START_TEST(ops_is_one_number_and_a_line_end)
+START_TEST(ops_renders_one_line)
 {
 	struct tally_buf b;
 	char *text;
@@ -484,7 +485,7 @@ START_TEST(names_parse)
 }
 END_TEST
 
-START_TEST(a_full_buffer_is_an_error_not_a_cut)
+START_TEST(full_buffer_is_an_error)
 {
 	struct tally_buf b;
 
@@ -500,12 +501,11 @@ int main(void)
 {
 	const TTest *tests[] = {prometheus_text_parses_line_by_line,
 	    json_names_every_metric, open_fds_counts_descriptors,
-	    quantiles_lie_in_their_bucket,
-	    an_observation_on_a_bound_is_below_it, threads_lose_no_count,
-	    rates_follow_the_load, rates_survive_uneven_ticks,
-	    history_has_a_row_a_step, history_keeps_one_hour,
-	    ops_is_one_number_and_a_line_end, names_parse,
-	    a_full_buffer_is_an_error_not_a_cut};
+	    quantiles_lie_in_their_bucket, bucket_bounds_are_inclusive,
+	    threads_lose_no_count, rates_follow_the_load,
+	    rates_survive_uneven_ticks, history_has_one_row_per_step,
+	    history_keeps_one_hour, ops_renders_one_line, names_parse,
+	    full_buffer_is_an_error};
 
 	return RUN_TESTS("metrics", tests);
 }

@@ -23,7 +23,7 @@ static bool is_full(void)
 	return space.is_full;
 }
 
-/* n bytes more in the store; what does not fit into pieces makes it grow. */
+/* Store n bytes, growing the file unless they fit in free pages. */
 static void put(uint64_t n, bool fits)
 {
 	now.live += n;
@@ -39,7 +39,7 @@ static void drop(uint64_t n)
 	now.reusable += n;
 }
 
-/* What the log makes, or, negative, removes. */
+/* Grow the log by n bytes, or shrink it if n is negative. */
 static void turn_log(int64_t n)
 {
 	now.log += (uint64_t)n;
@@ -66,7 +66,7 @@ static void must_be(bool full)
 	}
 }
 
-START_TEST(the_log_changes_nothing)
+START_TEST(log_churn_does_not_flap)
 {
 	begin();
 	must_be(false);
@@ -76,11 +76,11 @@ START_TEST(the_log_changes_nothing)
 }
 END_TEST
 
-START_TEST(what_is_deleted_can_be_written)
+START_TEST(deleted_space_is_reusable)
 {
 	begin();
 	fill(false);
-	drop(1000); /* not worth it */
+	drop(1000); /* within the hysteresis */
 	must_be(true);
 	drop(20 * MB);
 	must_be(false);
@@ -90,8 +90,8 @@ START_TEST(what_is_deleted_can_be_written)
 }
 END_TEST
 
-/* Nothing fits: the store's file grows, until that ends. */
-START_TEST(pieces_do_not_eat_the_rest)
+/* Fragmentation grows the store file, but only up to a bound. */
+START_TEST(fragmentation_is_bounded)
 {
 	begin();
 	fill(false);
@@ -106,7 +106,7 @@ START_TEST(pieces_do_not_eat_the_rest)
 }
 END_TEST
 
-START_TEST(others_can_take_and_give)
+START_TEST(external_usage_is_tracked)
 {
 	begin();
 	fill(false);
@@ -118,7 +118,7 @@ START_TEST(others_can_take_and_give)
 	must_be(false);
 	now.free = 0;
 	ck_assert(is_full());
-	/* what the log gives back is not for what was deleted before */
+	/* Space freed by the log does not raise the cap. */
 	now.log -= 8 * MB;
 	now.free = 8 * MB;
 	ck_assert(is_full());
@@ -130,8 +130,8 @@ START_TEST(others_can_take_and_give)
 }
 END_TEST
 
-/* A node that begins again on a disk that is low does not know what it was. */
-START_TEST(much_that_is_free_inside_is_used)
+/* After a restart on a nearly full disk, the previous cap is unknown. */
+START_TEST(free_pages_count_after_restart)
 {
 	begin();
 	now.free = NEED / 2;
@@ -144,9 +144,9 @@ END_TEST
 
 int main(void)
 {
-	const TTest *tests[] = {the_log_changes_nothing,
-	    what_is_deleted_can_be_written, pieces_do_not_eat_the_rest,
-	    others_can_take_and_give, much_that_is_free_inside_is_used};
+	const TTest *tests[] = {log_churn_does_not_flap,
+	    deleted_space_is_reusable, fragmentation_is_bounded,
+	    external_usage_is_tracked, free_pages_count_after_restart};
 
 	return RUN_TESTS("space", tests);
 }

@@ -14,7 +14,7 @@ static bool has(const char *list, const char *address)
 	return net_list_has(list, a);
 }
 
-START_TEST(ranges_have_their_addresses)
+START_TEST(ranges_match_addresses)
 {
 	static const char list[] =
 	    "10.0.0.0/8,192.0.2.7,192.0.2.128/25,fd00::/9";
@@ -35,7 +35,7 @@ START_TEST(ranges_have_their_addresses)
 }
 END_TEST
 
-START_TEST(odd_lists_are_refused)
+START_TEST(malformed_lists_are_refused)
 {
 	static const char *const odd[] = {"10.0.0.0/33", "10.0.0/8", "::/129",
 	    "a", "10.0.0.1/", "10.0.0.1/1x", "10.0.0.1/0008", "10.0.0.1 ",
@@ -50,7 +50,7 @@ START_TEST(odd_lists_are_refused)
 }
 END_TEST
 
-START_TEST(addresses_are_written_as_people_do)
+START_TEST(addresses_are_formatted)
 {
 	static const char *const texts[] = {"192.0.2.7", "2001:db8::1", "::"};
 	char text[NET_TEXT_MAX];
@@ -66,8 +66,8 @@ END_TEST
 
 int main(void)
 {
-	const TTest *tests[] = {ranges_have_their_addresses,
-	    odd_lists_are_refused, addresses_are_written_as_people_do};
+	const TTest *tests[] = {ranges_match_addresses,
+	    malformed_lists_are_refused, addresses_are_formatted};
 
 	return RUN_TESTS("net", tests);
 }

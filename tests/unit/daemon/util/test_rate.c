@@ -11,7 +11,7 @@ static struct rate *r;
 static struct rate_answer is;
 static const uint8_t me[RATE_WHO_LEN] = {1}, you[RATE_WHO_LEN] = {2};
 
-START_TEST(a_burst_and_then_so_many_a_second)
+START_TEST(burst_then_steady_rate)
 {
 	const struct rate_limit l = {.limit = 2, .burst = 3};
 	int64_t now = 5 * (int64_t)S;
@@ -23,13 +23,13 @@ START_TEST(a_burst_and_then_so_many_a_second)
 	}
 	ck_assert(!rate_take(r, me, 0, &l, now, &is));
 	ck_assert_uint_eq(is.wait_s, 1);
-	/* others, and other kinds, have their own */
+	/* Other clients and kinds have separate buckets. */
 	ck_assert(rate_take(r, you, 0, &l, now, &is));
 	ck_assert(rate_take(r, me, 1, &l, now, &is));
 	now += S / 2;
 	ck_assert(rate_take(r, me, 0, &l, now, &is));
 	ck_assert(!rate_take(r, me, 0, &l, now, &is));
-	/* it is full again, and not more than full */
+	/* Refilling stops at the burst size. */
 	now += 100 * (int64_t)S;
 	for (int i = 0; i < 3; i++)
 		ck_assert(rate_take(r, me, 0, &l, now, &is));
@@ -38,7 +38,7 @@ START_TEST(a_burst_and_then_so_many_a_second)
 }
 END_TEST
 
-START_TEST(another_limit_holds_at_once)
+START_TEST(new_limit_applies_immediately)
 {
 	const struct rate_limit high = {.limit = 1000}, low = {.limit = 1};
 
@@ -55,7 +55,7 @@ START_TEST(another_limit_holds_at_once)
 END_TEST
 
 /* There are more clients than buckets. */
-START_TEST(who_asks_much_is_not_forgotten)
+START_TEST(busy_client_is_not_evicted)
 {
 	const struct rate_limit slow = {.limit = 1, .burst = 10};
 	const struct rate_limit fast = {.limit = 100};
@@ -77,8 +77,8 @@ END_TEST
 
 int main(void)
 {
-	const TTest *tests[] = {a_burst_and_then_so_many_a_second,
-	    another_limit_holds_at_once, who_asks_much_is_not_forgotten};
+	const TTest *tests[] = {burst_then_steady_rate,
+	    new_limit_applies_immediately, busy_client_is_not_evicted};
 
 	return RUN_TESTS("rate", tests);
 }

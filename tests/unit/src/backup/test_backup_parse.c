@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// Backups that are whole, hashes and all, but say what no writer would: what
-// a reader makes of somebody's forgery.
+/* Crafted backups with valid hashes and invalid contents. */
 #include <config.h>
 
 #include "lib/bak.h"

@@ -249,7 +249,7 @@ START_TEST(corrupt_backup_restores_nothing)
 		ck_assert_int_eq(
 		    restore_run(w.data.s, w.target.s, NULL, &res, &msg),
 		    TALLY_ECORRUPT);
-		ck_assert_ptr_nonnull(strstr(msg.text, "damaged"));
+		ck_assert_ptr_nonnull(strstr(msg.text, "corrupt"));
 		ck_assert(!has(w.target.s, RESTORE_TMP));
 		ck_assert(!has(w.target.s, RESTORE_STATE));
 		bytes[at] ^= 0x10;
