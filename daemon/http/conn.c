@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// One connection: its states, what comes in, deadlines, and how it ends.
+/* The connection state machine: input, deadlines and shutdown. */
 #include <config.h>
 
 #include "daemon/http/http_priv.h"
@@ -32,7 +31,7 @@ static const struct {
     [HTTP_CONN_CLOSED] = {"closed", 0},
 };
 
-/* --- life */
+/* --- Lifecycle */
 
 static void conn_arm(struct http_conn *c, unsigned ms)
 {
@@ -64,11 +63,11 @@ static void http_conn_move(struct http_conn *c, enum http_conn_state to)
 	case HTTP_CONN_LINGER:
 		conn_arm(c, HTTP_LINGER_MS);
 		break;
-	case HTTP_CONN_LAST: /* the write has one, if there can be any */
+	case HTTP_CONN_LAST: /* writes have their own deadline */
 		conn_arm(
 		    c, c->tls && !tls_is_ready(c->tls) ? opts->header_ms : 0);
 		break;
-	case HTTP_CONN_WAIT: /* the handler has deadlines of its own */
+	case HTTP_CONN_WAIT: /* the handler sets its own deadlines */
 	case HTTP_CONN_CLOSED:
 		conn_arm(c, 0);
 		break;
@@ -83,7 +82,7 @@ struct http_conn *http_conn_new(struct http_server *s, bool is_tcp)
 	c->id = ++s->last_id;
 	list_add_tail(&s->conns, &c->node);
 	list_init(&c->dirty);
-	tally_buf_init(&c->kept, SIZE_MAX);
+	tally_buf_init(&c->input, SIZE_MAX);
 	tally_buf_init(&c->out, SIZE_MAX);
 	tally_buf_init(&c->wire, SIZE_MAX);
 	tally_buf_init(&c->writing, SIZE_MAX);
@@ -106,14 +105,14 @@ static void on_closed(uv_handle_t *h)
 
 	list_del(&c->node);
 	list_del(&c->dirty);
-	tally_buf_fini(&c->kept);
+	tally_buf_fini(&c->input);
 	tally_buf_fini(&c->out);
 	tally_buf_fini(&c->wire);
 	tally_buf_fini(&c->writing);
 	tls_free(c->tls);
 	free(c);
 	s->stats.conns--;
-	http_server_conn_gone(s);
+	http_server_conn_closed(s);
 }
 
 void http_conn_close(struct http_conn *c)
@@ -123,7 +122,7 @@ void http_conn_close(struct http_conn *c)
 	http_conn_move(c, HTTP_CONN_CLOSED);
 	c->write_due_ms = 0;
 	uv_close(&c->h.handle, on_closed);
-	http_req_lose(c);
+	http_req_detach(c);
 }
 
 void http_conn_dirty(struct http_conn *c)
@@ -134,34 +133,35 @@ void http_conn_dirty(struct http_conn *c)
 	http_server_wake(c->server);
 }
 
-/* --- requests */
+/* --- Requests */
 
-/* No more requests: what is queued goes out, then the end. */
+/* Stop reading requests; close once the queued output is written. */
 static void conn_end(struct http_conn *c)
 {
-	tally_buf_fini(&c->kept);
-	c->kept_at = 0;
+	tally_buf_fini(&c->input);
+	c->input_at = 0;
 	http_conn_move(c, HTTP_CONN_LAST);
 }
 
 void http_conn_fail(struct http_conn *c, int err, const char *text)
 {
-	enum http_answer answer = c->req ? c->req->answer : HTTP_ANSWER_NONE;
+	enum http_response_state response =
+	    c->req ? c->req->response : HTTP_RESPONSE_NONE;
 
-	if (answer == HTTP_ANSWER_STREAM) {
+	if (response == HTTP_RESPONSE_STREAM) {
 		http_conn_close(c);
 		return;
 	}
 	c->close = true;
 	if (c->state != HTTP_CONN_BODY)
-		c->is_head = false; /* of the request before */
-	if (answer == HTTP_ANSWER_NONE)
+		c->is_head = false; /* stale from the previous request */
+	if (response == HTTP_RESPONSE_NONE)
 		http_out_error(c, err, text, NULL);
 	conn_end(c);
-	http_req_lose(c);
+	http_req_detach(c);
 }
 
-/* Too much is announced: whoever waits for the body has nothing to wait for. */
+/* Reject an oversized Content-Length and notify a handler awaiting the body. */
 static void conn_refuse_body(struct http_conn *c, struct http_req *req)
 {
 	void (*on_gone)(struct http_req *, void *) = req->on_gone;
@@ -173,7 +173,7 @@ static void conn_refuse_body(struct http_conn *c, struct http_req *req)
 		on_gone(req, req->gone_arg);
 }
 
-/* Call the handler; it may do anything to the connection. */
+/* The handler may respond or close the connection. */
 static void conn_call_head(struct http_conn *c)
 {
 	struct http_req *req = http_req_ref(c->req);
@@ -182,7 +182,7 @@ static void conn_call_head(struct http_conn *c)
 	s->stats.requests++;
 	req->number = ++s->last_number;
 	c->body_max = s->opts.on_head(req, s->opts.arg);
-	if (req->answer == HTTP_ANSWER_NONE && c->length > c->body_max)
+	if (req->response == HTTP_RESPONSE_NONE && c->length > c->body_max)
 		conn_refuse_body(c, req);
 	http_req_unref(req);
 }
@@ -192,21 +192,21 @@ static void conn_call_request(struct http_conn *c)
 	struct http_req *req = http_req_ref(c->req);
 
 	c->server->opts.on_request(req, c->server->opts.arg);
-	http_req_forget(req);
+	http_req_release_input(req);
 	http_req_unref(req);
 }
 
-/* Go on behind a complete answer. */
+/* Advance to the next request once the response is complete. */
 static void conn_next(struct http_conn *c)
 {
 	bool over = c->state == HTTP_CONN_BODY && c->close;
 
-	if (!c->req || c->req->answer != HTTP_ANSWER_DONE)
+	if (!c->req || c->req->response != HTTP_RESPONSE_DONE)
 		return;
 	if (c->state != HTTP_CONN_WAIT && !over)
-		return; /* the rest of its body is still to be skipped */
+		return; /* the rest of the body must be skipped first */
 	if (c->req->refs > 1)
-		http_req_lose(c);
+		http_req_detach(c);
 	else
 		http_req_reset(c->req);
 	if (c->close)
@@ -215,31 +215,32 @@ static void conn_next(struct http_conn *c)
 		http_conn_move(c, HTTP_CONN_IDLE);
 }
 
-/* The request is whole. */
+/* Pass a complete request to the handler. */
 static void conn_deliver(struct http_conn *c)
 {
 	http_conn_move(c, HTTP_CONN_WAIT);
-	if (c->req->answer == HTTP_ANSWER_NONE)
+	if (c->req->response == HTTP_RESPONSE_NONE)
 		conn_call_request(c);
 	if (c->state == HTTP_CONN_WAIT)
 		conn_next(c);
 }
 
-/* --- input */
+/* --- Input */
 
 static bool conn_is_upgraded(const struct http_conn *c)
 {
 	return c->req && c->req->is_upgraded &&
-	       c->req->answer == HTTP_ANSWER_STREAM;
+	       c->req->response == HTTP_RESPONSE_STREAM;
 }
 
-static size_t conn_kept(const struct http_conn *c)
+static size_t conn_buffered(const struct http_conn *c)
 {
-	return c->kept.len - c->kept_at;
+	return c->input.len - c->input_at;
 }
 
-/* A head, if it is there. Returns the bytes used; 0: more are needed. */
-static size_t conn_take_head(struct http_conn *c, const uint8_t *p, size_t len)
+/* Parse a request head. Returns the bytes consumed, or 0 if it is
+ * incomplete. */
+static size_t conn_parse_head(struct http_conn *c, const uint8_t *p, size_t len)
 {
 	ssize_t n = http_parse_scan(p, len, &c->scanned);
 	const char *text = NULL;
@@ -269,14 +270,14 @@ static size_t conn_take_head(struct http_conn *c, const uint8_t *p, size_t len)
 		return len;
 	}
 	http_server_active(c->server);
-	if (!c->is_whole)
+	if (!c->is_complete)
 		http_conn_move(c, HTTP_CONN_BODY);
 	conn_call_head(c);
 	if (c->state == HTTP_CONN_CLOSED)
 		return len;
-	if (c->is_whole)
+	if (c->is_complete)
 		conn_deliver(c);
-	else if (c->req->answer == HTTP_ANSWER_NONE && c->expects &&
+	else if (c->req->response == HTTP_RESPONSE_NONE && c->expects &&
 		 len == (size_t)n)
 		http_out_continue(c);
 	else
@@ -284,7 +285,7 @@ static size_t conn_take_head(struct http_conn *c, const uint8_t *p, size_t len)
 	return (size_t)n;
 }
 
-static size_t conn_take_body(struct http_conn *c, const uint8_t *p, size_t len)
+static size_t conn_parse_body(struct http_conn *c, const uint8_t *p, size_t len)
 {
 	const char *text = NULL;
 	size_t used = 0;
@@ -298,13 +299,14 @@ static size_t conn_take_body(struct http_conn *c, const uint8_t *p, size_t len)
 		c->step = 0;
 		conn_arm(c, c->server->opts.io_ms);
 	}
-	if (c->is_whole)
+	if (c->is_complete)
 		conn_deliver(c);
 	return used;
 }
 
-/* Behind a request: the next one, or another protocol. */
-static size_t conn_take_other(struct http_conn *c, const uint8_t *p, size_t len)
+/* Deliver input to an upgraded protocol. Pipelined requests have to wait. */
+static size_t conn_parse_upgraded(
+    struct http_conn *c, const uint8_t *p, size_t len)
 {
 	struct http_req *req = c->req;
 
@@ -317,7 +319,7 @@ static size_t conn_take_other(struct http_conn *c, const uint8_t *p, size_t len)
 }
 
 /* Parse as far as the state allows. Returns the bytes used. */
-static size_t conn_take(struct http_conn *c, const uint8_t *p, size_t len)
+static size_t conn_parse(struct http_conn *c, const uint8_t *p, size_t len)
 {
 	size_t at = 0, n = 1;
 
@@ -327,14 +329,14 @@ static size_t conn_take(struct http_conn *c, const uint8_t *p, size_t len)
 		case HTTP_CONN_IDLE:
 		case HTTP_CONN_HEAD:
 			n = http_out_queued(c) < HTTP_QUEUE_MAX
-				? conn_take_head(c, p + at, len - at)
+				? conn_parse_head(c, p + at, len - at)
 				: 0;
 			break;
 		case HTTP_CONN_BODY:
-			n = conn_take_body(c, p + at, len - at);
+			n = conn_parse_body(c, p + at, len - at);
 			break;
 		case HTTP_CONN_WAIT:
-			n = conn_take_other(c, p + at, len - at);
+			n = conn_parse_upgraded(c, p + at, len - at);
 			break;
 		case HTTP_CONN_LAST:
 		case HTTP_CONN_LINGER:
@@ -343,68 +345,66 @@ static size_t conn_take(struct http_conn *c, const uint8_t *p, size_t len)
 		}
 		at += n;
 	}
-	if (c->state == HTTP_CONN_BODY && c->req->answer == HTTP_ANSWER_NONE &&
-	    http_req_keep(c->req))
+	if (c->state == HTTP_CONN_BODY &&
+	    c->req->response == HTTP_RESPONSE_NONE &&
+	    http_req_copy_input(c->req))
 		http_conn_fail(c, TALLY_ENOMEM, NULL);
 	return at;
 }
 
-/* Keep what could not be used yet. */
-static void conn_keep(struct http_conn *c, const uint8_t *p, size_t len)
+/* Buffer unconsumed input. */
+static void conn_buffer(struct http_conn *c, const uint8_t *p, size_t len)
 {
 	if (len == 0 || c->state >= HTTP_CONN_LAST)
 		return;
-	if (c->kept_at)
-		tally_buf_drop(&c->kept, c->kept_at);
-	c->kept_at = 0;
-	tally_buf_put(&c->kept, p, len);
-	if (c->kept.err)
+	if (c->input_at)
+		tally_buf_drop(&c->input, c->input_at);
+	c->input_at = 0;
+	tally_buf_put(&c->input, p, len);
+	if (c->input.err)
 		http_conn_fail(c, TALLY_ENOMEM, NULL);
 }
 
-static void conn_take_kept(struct http_conn *c)
+static void conn_parse_buffered(struct http_conn *c)
 {
 	size_t n;
 
-	if (conn_kept(c) == 0 || c->is_stuck)
+	if (conn_buffered(c) == 0 || c->is_stuck)
 		return;
-	n = conn_take(c, c->kept.p + c->kept_at, conn_kept(c));
+	n = conn_parse(c, c->input.p + c->input_at, conn_buffered(c));
 	if (c->state == HTTP_CONN_CLOSED || c->state == HTTP_CONN_LAST)
 		return;
-	c->kept_at += n;
-	if (conn_kept(c))
+	c->input_at += n;
+	if (conn_buffered(c))
 		return;
-	c->kept_at = 0;
-	tally_buf_reset(&c->kept);
-	if (c->kept.cap > HTTP_REST_CAP)
-		tally_buf_fini(&c->kept);
+	c->input_at = 0;
+	http_buf_recycle(&c->input);
 }
 
-/* Take what came in; p is overwritten by the next read. */
+/* Process received bytes. The next read overwrites p. */
 static void conn_input(struct http_conn *c, const uint8_t *p, size_t len)
 {
 	size_t n = 0;
 
 	c->in_settle = true;
-	if (conn_kept(c))
-		c->is_stuck = false; /* now there is more of it */
+	if (conn_buffered(c))
+		c->is_stuck = false; /* the partial head has grown */
 	else
-		n = conn_take(c, p, len);
-	conn_keep(c, p + n, len - n);
+		n = conn_parse(c, p, len);
+	conn_buffer(c, p + n, len - n);
 	c->in_settle = false;
 }
 
-/* Who speaks HTTP to a port that speaks TLS is told so: a handshake begins with
- * another byte than any method. */
+/* Detect plain HTTP on a TLS port: a handshake never starts with a letter. */
 static bool conn_is_plain(const struct http_conn *c, const uint8_t *p)
 {
 	return c->state == HTTP_CONN_IDLE && tls_is_new(c->tls) && *p >= 'A' &&
 	       *p <= 'Z';
 }
 
-static void conn_open_input(struct http_conn *c, const uint8_t *p, size_t len)
+static void conn_tls_input(struct http_conn *c, const uint8_t *p, size_t len)
 {
-	uint8_t *buf = c->server->open_buf;
+	uint8_t *buf = c->server->plain_buf;
 	size_t n = 1;
 	int err;
 
@@ -412,7 +412,7 @@ static void conn_open_input(struct http_conn *c, const uint8_t *p, size_t len)
 		tls_free(c->tls);
 		c->tls = NULL;
 		http_conn_fail(c, TALLY_EINVAL,
-		    "this port speaks TLS: say https:// in place of http://");
+		    "this port requires TLS: use https:// instead of http://");
 		return;
 	}
 	err = tls_feed(c->tls, tally_bytes(p, len));
@@ -434,10 +434,10 @@ static void on_alloc(uv_handle_t *h, size_t size, uv_buf_t *out)
 	(void)size;
 	*out = uv_buf_init((char *)c->server->read_buf, HTTP_READ_BUF);
 	if (c->state == HTTP_CONN_WAIT)
-		out->len = HTTP_PIPELINE_MAX - conn_kept(c);
+		out->len = HTTP_PIPELINE_MAX - conn_buffered(c);
 }
 
-/* Which of these events the socket has now (POLLHUP, POLLERR always). */
+/* Return the socket's pending poll(2) events without waiting. */
 static int conn_poll(const struct http_conn *c, short events)
 {
 	struct pollfd p = {.fd = c->fd, .events = events};
@@ -451,17 +451,17 @@ static void conn_eof(struct http_conn *c)
 	switch (c->state) {
 	case HTTP_CONN_WAIT:
 	case HTTP_CONN_LAST:
-		/* it may still read, unless that side is closed too */
+		/* A half-closed client can still read the response. */
 		if (conn_is_upgraded(c) ||
 		    (conn_poll(c, 0) & (POLLHUP | POLLERR)))
 			http_conn_close(c);
 		break;
-	case HTTP_CONN_IDLE: /* what is queued goes out */
+	case HTTP_CONN_IDLE: /* flush queued output first */
 	case HTTP_CONN_HEAD:
 		break;
 	case HTTP_CONN_BODY:
 		conn_end(c);
-		http_req_lose(c);
+		http_req_detach(c);
 		break;
 	case HTTP_CONN_LINGER:
 	case HTTP_CONN_CLOSED:
@@ -470,7 +470,7 @@ static void conn_eof(struct http_conn *c)
 	}
 }
 
-/* --- after anything has happened */
+/* --- Event processing */
 
 static bool conn_wants_input(const struct http_conn *c)
 {
@@ -482,8 +482,8 @@ static bool conn_wants_input(const struct http_conn *c)
 		return http_out_queued(c) < HTTP_QUEUE_MAX;
 	case HTTP_CONN_BODY:
 		return !c->is_paused;
-	case HTTP_CONN_WAIT: /* what it says may have an answer at once */
-		return conn_kept(c) < HTTP_PIPELINE_MAX &&
+	case HTTP_CONN_WAIT: /* upgraded input can generate output */
+		return conn_buffered(c) < HTTP_PIPELINE_MAX &&
 		       (!conn_is_upgraded(c) ||
 			   http_out_queued(c) < HTTP_QUEUE_MAX);
 	case HTTP_CONN_LAST: /* discard: the peer may write before it reads */
@@ -522,14 +522,14 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buf)
 		http_conn_close(c);
 	} else {
 		c->server->stats.bytes_in += (uint64_t)n;
-		(c->tls ? conn_open_input : conn_input)(
+		(c->tls ? conn_tls_input : conn_input)(
 		    c, (const uint8_t *)buf->base, (size_t)n);
 	}
 	if (c->state == HTTP_CONN_CLOSED)
 		return;
 	conn_read(c);
-	/* not at once: many peers that wrote get their answers in a row, for
-	 * fewer changes between us and them */
+	/* Defer the flush: batching responses across connections saves context
+	 * switches. */
 	http_conn_dirty(c);
 }
 
@@ -545,16 +545,16 @@ void http_req_pause(struct http_req *req, bool is_paused)
 	http_conn_dirty(c);
 }
 
-/* The steps of ending, once all is written. */
+/* Advance the shutdown sequence once all output is written. */
 static void conn_finish(struct http_conn *c)
 {
 	if (c->is_eof &&
 	    (c->state == HTTP_CONN_IDLE || c->state == HTTP_CONN_HEAD) &&
-	    (conn_kept(c) == 0 || c->is_stuck))
+	    (conn_buffered(c) == 0 || c->is_stuck))
 		conn_end(c);
 	if (c->state != HTTP_CONN_LAST || http_out_queued(c))
 		return;
-	if (c->tls && tls_end(c->tls)) { /* one word more */
+	if (c->tls && tls_end(c->tls)) { /* send close_notify */
 		http_out_flush(c);
 		if (c->state == HTTP_CONN_CLOSED || http_out_queued(c))
 			return;
@@ -565,13 +565,13 @@ static void conn_finish(struct http_conn *c)
 		http_conn_move(c, HTTP_CONN_LINGER);
 }
 
-/* A stream whose queue is empty may send more. */
-static void conn_tell_writable(struct http_conn *c)
+/* Notify a stream that its output queue is empty. */
+static void conn_notify_writable(struct http_conn *c)
 {
 	struct http_req *req = c->req;
 
-	if (!req || req->answer != HTTP_ANSWER_STREAM || !req->on_writable ||
-	    !req->wants_writable || http_out_queued(c))
+	if (!req || req->response != HTTP_RESPONSE_STREAM ||
+	    !req->on_writable || !req->wants_writable || http_out_queued(c))
 		return;
 	req->wants_writable = false;
 	(void)http_req_ref(req);
@@ -587,24 +587,24 @@ void http_conn_settle(struct http_conn *c)
 	do {
 		c->in_settle = true;
 		conn_next(c);
-		conn_take_kept(c);
-		conn_next(c); /* that may have ended a stream */
+		conn_parse_buffered(c);
+		conn_next(c); /* the input may have ended a stream */
 		c->in_settle = false;
 		if (c->state != HTTP_CONN_CLOSED)
 			http_out_flush(c);
 		if (c->state == HTTP_CONN_CLOSED)
 			return;
-		/* again if only the full queue was in the way */
-	} while (c->state == HTTP_CONN_IDLE && conn_kept(c) && !c->is_stuck &&
-		 http_out_queued(c) < HTTP_QUEUE_MAX);
+		/* Repeat if parsing stopped only because the queue was full. */
+	} while (c->state == HTTP_CONN_IDLE && conn_buffered(c) &&
+		 !c->is_stuck && http_out_queued(c) < HTTP_QUEUE_MAX);
 	conn_finish(c);
 	conn_read(c);
-	conn_tell_writable(c);
+	conn_notify_writable(c);
 }
 
-/* --- deadlines, drain, start */
+/* --- Deadlines, drain and startup */
 
-/* The peer takes no bytes: give up, unless it has taken some. */
+/* Close the connection if a pending write has made no progress. */
 static void conn_check_write(struct http_conn *c)
 {
 	size_t left = uv_stream_get_write_queue_size(&c->h.stream);
@@ -622,7 +622,7 @@ void http_conn_on_deadline(struct http_conn *c)
 {
 	uint64_t now = uv_now(c->server->opts.loop);
 	bool is_late = c->due_ms && c->due_ms <= now;
-	bool was_spared = c->due_ms == c->spared_ms;
+	bool was_extended = c->due_ms == c->extended_ms;
 
 	if (c->write_due_ms && c->write_due_ms <= now)
 		conn_check_write(c);
@@ -637,10 +637,10 @@ void http_conn_on_deadline(struct http_conn *c)
 		http_conn_settle(c);
 		break;
 	case HTTP_CONN_IDLE:
-		/* what has come is read in this turn of the loop; once, for it
-		 * may be no request */
-		if (!was_spared && (conn_poll(c, POLLIN) & POLLIN))
-			c->due_ms = c->spared_ms = now + 1;
+		/* Let this loop iteration read pending input, but only once,
+		 * since it may not be a request. */
+		if (!was_extended && (conn_poll(c, POLLIN) & POLLIN))
+			c->due_ms = c->extended_ms = now + 1;
 		else
 			http_conn_close(c);
 		break;
@@ -658,18 +658,18 @@ void http_conn_on_drain(struct http_conn *c)
 	c->close = true;
 	switch (c->state) {
 	case HTTP_CONN_IDLE:
-		/* unless a request is on its way already */
-		if (conn_kept(c) == 0 && http_out_queued(c) == 0 &&
+		/* Close unless a request is already arriving. */
+		if (conn_buffered(c) == 0 && http_out_queued(c) == 0 &&
 		    !(conn_poll(c, POLLIN) & POLLIN))
 			http_conn_close(c);
 		break;
 	case HTTP_CONN_WAIT:
-		if (c->req->answer != HTTP_ANSWER_STREAM ||
+		if (c->req->response != HTTP_RESPONSE_STREAM ||
 		    !(c->req->is_chunked || c->req->is_upgraded))
 			break;
 		http_out_end_chunks(c);
 		conn_end(c);
-		http_req_lose(c);
+		http_req_detach(c);
 		break;
 	case HTTP_CONN_HEAD:
 	case HTTP_CONN_BODY:
@@ -681,7 +681,7 @@ void http_conn_on_drain(struct http_conn *c)
 	http_conn_settle(c);
 }
 
-/* False: it has gone already. */
+/* Record the client's address; returns false if it has disconnected. */
 static bool conn_locate(struct http_conn *c)
 {
 	struct sockaddr_storage at;
@@ -700,7 +700,7 @@ static bool conn_locate(struct http_conn *c)
 	return true;
 }
 
-/* Linux answers SO_PEERCRED on any socket, so it is asked on Unix ones only. */
+/* SO_PEERCRED succeeds on any Linux socket but is valid only on Unix ones. */
 static void conn_identify(struct http_conn *c)
 {
 	struct ucred cred;
@@ -712,7 +712,7 @@ static void conn_identify(struct http_conn *c)
 	if (c->is_tcp) {
 		(void)uv_tcp_nodelay(&c->h.tcp, 1);
 		(void)uv_tcp_keepalive(&c->h.tcp, 1, HTTP_KEEPALIVE_S);
-		/* also while something is on its way, which is never read */
+		/* Keepalive does not cover unacknowledged data. */
 		(void)setsockopt(c->fd, IPPROTO_TCP, TCP_USER_TIMEOUT,
 		    &c->server->opts.io_ms, sizeof(c->server->opts.io_ms));
 	} else if (getsockopt(c->fd, SOL_SOCKET, SO_PEERCRED, &cred, &len) ==

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// The server: its handles on the loop, deadlines, spinning, drain.
+/* The server: event loop handles, deadline timer, busy polling and drain. */
 #include <config.h>
 
 #include "daemon/http/http_priv.h"
@@ -13,7 +12,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 
-/* --- the loop's phases */
+/* --- Event loop phases */
 
 /* While this handle is active the loop polls without sleeping. */
 static void on_idle(uv_idle_t *h)
@@ -45,9 +44,8 @@ void http_server_active(struct http_server *s)
 	http_server_wake(s);
 }
 
-/* After the poll: what the handlers' answers have started. Connections that
- * become dirty meanwhile wait for the next turn, so that none can keep the
- * loop for itself. */
+/* Process dirty connections after polling. Those that become dirty again wait
+ * for the next iteration, so none can starve the loop. */
 static void on_check(uv_check_t *h)
 {
 	struct http_server *s = h->data;
@@ -77,7 +75,7 @@ static void on_tick(uv_timer_t *t)
 	}
 	if (next == UINT64_MAX)
 		return;
-	least = now + HTTP_TICK_LEAST_MS;
+	least = now + HTTP_TICK_MIN_MS;
 	http_server_tick_by(s, next < least ? least : next);
 }
 
@@ -108,7 +106,7 @@ const char *http_server_date(struct http_server *s)
 	return s->date;
 }
 
-/* --- drain */
+/* --- Drain */
 
 static void server_handle_closed(struct http_server *s)
 {
@@ -126,8 +124,8 @@ static void server_close_handle(uv_handle_t *h)
 	uv_close(h, on_handle_closed);
 }
 
-/* Close the server's own handles when the last connection has gone. */
-void http_server_conn_gone(struct http_server *s)
+/* Finish a drain once the last connection has closed. */
+void http_server_conn_closed(struct http_server *s)
 {
 	if (!s->is_soft_done || s->is_closing || !list_empty(&s->conns))
 		return;
@@ -138,7 +136,8 @@ void http_server_conn_gone(struct http_server *s)
 	server_close_handle((uv_handle_t *)&s->idle);
 }
 
-/* First the polite part, then, hard_ms later, the end. */
+/* The first call closes connections gracefully; the second, after hard_ms,
+ * forcibly. */
 static void on_drain(uv_timer_t *t)
 {
 	struct http_server *s = t->data;
@@ -156,7 +155,7 @@ static void on_drain(uv_timer_t *t)
 	}
 	if (!is_hard)
 		(void)uv_timer_start(t, on_drain, s->hard_ms, 0);
-	http_server_conn_gone(s);
+	http_server_conn_closed(s);
 }
 
 void http_server_drain(struct http_server *s, unsigned hard_ms,
@@ -180,7 +179,7 @@ bool http_server_draining(const struct http_server *s)
 	return s->is_draining;
 }
 
-/* --- life */
+/* --- Lifecycle */
 
 static unsigned server_or(unsigned value, unsigned otherwise)
 {
@@ -193,7 +192,7 @@ int http_server_new(const struct http_opts *opts, struct http_server **out)
 
 	tally_assert(opts->loop && opts->on_head && opts->on_request);
 	randombytes_buf(&s->last_number, sizeof(s->last_number));
-	/* a peer that closes must not end the process */
+	/* Writing to a closed socket must not kill the process. */
 	(void)signal(SIGPIPE, SIG_IGN);
 	s->opts = *opts;
 	s->opts.header_ms = server_or(opts->header_ms, 10000);

@@ -1,15 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * HTTP/1.1 connections on a libuv loop: llhttp parses, this file owns the
- * connection state machine, limits, deadlines, pipelining and drain. It knows
- * no route. Everything here belongs to the loop's thread (H). No handler is
- * called from inside a function below: what an answer starts comes later in
- * the same turn of the loop.
+ * An HTTP/1.1 server on libuv and llhttp, with limits, deadlines, pipelining
+ * and draining. Routing is left to the caller. API thread only. These functions
+ * never invoke a callback synchronously.
  *
- * A request is delivered once, complete with its body, to on_request. The
- * handler answers at once or later (http_req_ref keeps the memory), exactly
- * once: http_reply, or http_stream_begin ... http_stream_end. If the peer goes
- * away first, on_gone is called once and every later call is a no-op.
+ * Each request is passed to on_request once, with its body. The handler
+ * responds exactly once, with http_reply() or a stream; to respond later it
+ * takes a reference. If the client disconnects first, on_gone is called once
+ * and further calls on the request do nothing.
  */
 #ifndef TALLY_DAEMON_HTTP_HTTP_H
 #define TALLY_DAEMON_HTTP_HTTP_H
@@ -27,7 +25,7 @@
 enum {
 	HTTP_HEAD_MAX = 16384,  /* bytes of request line and headers: 431 */
 	HTTP_HEADERS_MAX = 100, /* header fields: 431 */
-	/* unread bytes kept while an answer is due */
+	/* Pipelined input buffered while a response is pending. */
 	HTTP_PIPELINE_MAX = 65536,
 };
 
@@ -44,39 +42,38 @@ struct http_server;
 struct http_req;
 struct tls_keys;
 
-/* Who is at the other end: SO_PEERCRED of a Unix socket; nobody is known who
- * comes over TCP (uid and gid of nobody). */
+/* The client's identity: SO_PEERCRED on a Unix socket, uid and gid 65534 on
+ * TCP. */
 struct http_peer {
 	bool is_unix;
-	bool is_private; /* it came by a private listener */
+	bool is_private; /* accepted by the private listener */
 	uid_t uid;
 	gid_t gid;
 	pid_t pid;
-	uint8_t address[16]; /* of who came by TCP, as one of IPv6 */
+	uint8_t address[16]; /* TCP only; IPv4 is mapped to IPv6 */
 };
 
 struct http_opts {
 	uv_loop_t *loop;
 	/* Limits; 0 = the default in brackets. */
-	unsigned header_ms;  /* whole head within this [10,000] */
-	unsigned idle_ms;    /* between requests [3,600,000]: a mount's
-				connections may rest for long */
-	unsigned io_ms;      /* at least 4 KiB of body per this [30,000] */
-	unsigned max_conns;  /* [1024]; over it a connection gets 503 */
-	unsigned queued_max; /* bytes that wait for peers to read them
-				[512 MiB]; over it a large answer is 503 */
+	unsigned header_ms; /* deadline for the request head [10,000] */
+	unsigned idle_ms;   /* idle time between requests [3,600,000] */
+	unsigned io_ms;     /* deadline per 4 KiB of body [30,000] */
+	unsigned max_conns; /* further connections get 503 [1024] */
+	unsigned
+	    queued_max;   /* unsent bytes before large GETs get 503 [512 MiB] */
 	unsigned spin_us; /* poll this long after a request before sleeping */
-	/* May who comes by TCP connect at all? NULL: everybody. */
+	/* Optional filter for new TCP connections. */
 	bool (*may_connect)(const struct http_peer *peer, void *arg);
-	/* Largest body that this request may have, asked when its head is
-	 * there (method, path, query, headers valid); more is 413. A handler
-	 * may refuse early by http_reply and return 0. */
+	/* Called when the head has been parsed. Returns the maximum body size;
+	 * a larger body gets 413. May reject the request by responding and
+	 * returning 0. */
 	size_t (*on_head)(struct http_req *req, void *arg);
 	void (*on_request)(struct http_req *req, void *arg);
 	void *arg;
 };
 
-/* Counters, for metrics; read on the loop's thread. */
+/* Counters for metrics. */
 struct http_stats {
 	uint64_t accepted;
 	uint64_t refused; /* over max_conns */
@@ -84,121 +81,119 @@ struct http_stats {
 	uint64_t errors_4xx;
 	uint64_t errors_5xx;
 	uint64_t timeouts;
-	uint64_t tls_failures; /* handshakes, and what was broken after */
+	uint64_t tls_failures; /* handshake and protocol errors */
 	uint64_t bytes_in;
 	uint64_t bytes_out;
 	unsigned conns;
 };
 
-/* Copies opts. From here on the process ignores SIGPIPE. */
+/* Create a server, copying opts. Makes the process ignore SIGPIPE. */
 int http_server_new(const struct http_opts *opts, struct http_server **out);
-/* Bind and listen; the path's length is checked (libuv would cut it). A stale
- * socket file is replaced, a live one refused (TALLY_EEXIST). mode as chmod;
- * gid (gid_t)-1 = unchanged. */
+/* Listen on a Unix socket with the given mode and group ((gid_t)-1 leaves it
+ * unchanged). Replaces a stale socket file; returns TALLY_EEXIST for a live one
+ * or another file type. */
 int http_server_listen_unix(struct http_server *s, const char *path,
     mode_t mode, gid_t gid, struct tally_errmsg *msg);
-/* ADDR:PORT, [ADDR]:PORT or a name for ADDR; port 0 = any that is free. Logs
- * the address that it got. */
+/* Listen on HOST:PORT or [ADDR]:PORT and log the bound address. Port 0 selects
+ * a free port. */
 int http_server_listen_tcp(struct http_server *s, const char *address,
     bool is_private, struct tally_errmsg *msg);
-/* Connections over TCP speak TLS from now on, with these keys, which are the
- * server's then. Those that stand go on. */
+/* Use TLS for new TCP connections. Takes ownership of keys. */
 void http_server_set_tls(struct http_server *s, struct tls_keys *keys);
-/* Stop accepting; idle connections close, others after their answer; chunked
- * streams get their last chunk and then on_gone, those with a length go on;
- * after hard_ms everything is closed. on_drained is called once,
- * from the loop, when nothing is left; then http_server_free is allowed. */
+/* Stop accepting and close each connection after its current response. Chunked
+ * streams are terminated and get on_gone; fixed-length ones continue. After
+ * hard_ms, all connections are closed. Then on_drained is called once, after
+ * which the server may be freed. */
 void http_server_drain(struct http_server *s, unsigned hard_ms,
     void (*on_drained)(void *arg), void *arg);
 void http_server_free(struct http_server *s);
 const struct http_stats *http_server_stats(const struct http_server *s);
 bool http_server_draining(const struct http_server *s);
 
-/* All of these are valid until the handler returns; copy what you keep. */
+/* Request accessors. Returned bytes are valid until the handler returns. */
 enum http_method http_req_method(const struct http_req *req);
-/* Before the '?', still percent-encoded. */
+/* The path, still percent-encoded. */
 struct tally_bytes http_req_path(const struct http_req *req);
-/* Behind the '?', empty if there is none. */
+/* The query string without '?'; may be empty. */
 struct tally_bytes http_req_query(const struct http_req *req);
-/* Value without surrounding blanks; .p is NULL if there is no such header.
- * Names compare without case. */
+/* The trimmed value of the first header with this case-insensitive name; .p is
+ * NULL if there is none. */
 struct tally_bytes http_req_header(
     const struct http_req *req, const char *name);
-/* The last of several: what a proxy added. */
+/* Likewise for the last such header, which the nearest proxy added. */
 struct tally_bytes http_req_header_last(
     const struct http_req *req, const char *name);
-/* No other request has it, also after a restart. */
+/* A request id, counted from a random start. */
 uint64_t http_req_number(const struct http_req *req);
 struct tally_bytes http_req_body(const struct http_req *req);
-/* From on_head: do not gather the body, but give each piece of it to on_body as
- * it comes; on_request follows as ever, with an empty body. What on_head
- * returns is the most that it may have. */
+/* Stream the body to on_body instead of buffering it. Call from on_head, whose
+ * size limit still applies. on_request follows with an empty body. */
 void http_req_take_body(struct http_req *req,
     void (*on_body)(struct http_req *req, struct tally_bytes part, void *arg),
     void *arg);
-/* The arg of that; NULL: the body was gathered. */
+/* Return the arg registered with on_body, or NULL if the body was buffered. */
 void *http_req_taker(const struct http_req *req);
-/* Read no more of the body until it is called with false; what has been read
- * already (64 KiB at most) still comes. */
+/* Pause or resume reading the body. Up to 64 KiB that were already read are
+ * still delivered. */
 void http_req_pause(struct http_req *req, bool is_paused);
 const struct http_peer *http_req_peer(const struct http_req *req);
 
-/* Keep req valid beyond the handler; both on the loop's thread. */
+/* Take a reference so that req outlives the handler. */
 struct http_req *http_req_ref(struct http_req *req);
 void http_req_unref(struct http_req *req);
-/* Was it answered, or has the peer gone away? Then on_gone is not called. */
+/* Return true if req is detached from its connection, after the response or a
+ * disconnect. on_gone will not be called then. */
 bool http_req_is_over(const struct http_req *req);
-/* Called once if the peer goes away before the answer is complete. */
+/* Register a callback for a disconnect before the response is complete. */
 void http_req_on_gone(struct http_req *req,
     void (*on_gone)(struct http_req *req, void *arg), void *arg);
 
-/* More header lines for the answer, whatever it will be; each closed by CR LF.
- * At most HTTP_NOTE_MAX bytes in all: what does not fit is left out. */
+/* Add CRLF-terminated header lines to the eventual response. Lines beyond
+ * HTTP_NOTE_MAX bytes in total are dropped. */
 enum { HTTP_NOTE_MAX = 255 };
 void http_req_note(struct http_req *req, const char *lines);
-/* A whole answer. extra: header lines, each closed by CR LF, or NULL. Copies.
- */
+/* Send a complete response, copying the arguments. extra holds CRLF-terminated
+ * header lines, or is NULL. */
 void http_reply(struct http_req *req, int status, const char *type,
     const char *extra, struct tally_bytes body);
-/* The error table's answer: status, {"error","code"}. text may be NULL. */
+/* Respond with err's status and {"error","code"}. text may be NULL. */
 void http_reply_err(
     struct http_req *req, int err, const char *text, const char *extra);
 
-/* A streamed answer; length -1 = chunked. */
+/* Start a streamed response; length -1 selects chunked encoding. */
 void http_stream_begin(struct http_req *req, int status, const char *type,
     const char *extra, int64_t length);
-/* A streamed answer to a request that asked for another protocol (RFC 9110
- * 7.8): 101, then bytes as they are in both directions. on_bytes gets what the
- * peer says; the connection ends with the answer. extra says what it is. */
+/* Switch protocols with status 101 and the headers in extra (RFC 9110, section
+ * 7.8). on_bytes receives raw input and http_stream_send() writes raw output.
+ * Ending the stream closes the connection. */
 void http_upgrade(struct http_req *req, const char *extra,
     void (*on_bytes)(struct http_req *req, struct tally_bytes part, void *arg),
     void *arg);
 void http_stream_send(struct http_req *req, struct tally_bytes part);
 /* Bytes accepted but not yet written to the socket. */
 size_t http_stream_queued(const struct http_req *req);
-/* Call on_writable whenever the queue is empty and something was sent since
- * the last call; the first time soon after this call. */
+/* Call on_writable soon, and again each time sent data has been flushed. */
 void http_stream_on_writable(struct http_req *req,
     void (*on_writable)(struct http_req *req, void *arg), void *arg);
 void http_stream_end(struct http_req *req);
-/* Break the connection: the only honest end of a stream that failed. */
+/* Close the connection, so the client cannot mistake a failed stream for a
+ * complete one. */
 void http_stream_abort(struct http_req *req);
 
-/* --- text helpers, no state */
+/* --- Stateless parsing helpers */
 
 const char *http_method_name(enum http_method method);
-/* Decode percent-escapes and append; TALLY_EINVAL for a bad escape. '+' is a
- * blank only when plus_is_blank. */
+/* Percent-decode in and append it to out; TALLY_EINVAL for an invalid escape.
+ * If plus_is_blank, '+' decodes to a space. */
 int http_unescape(
     struct tally_bytes in, bool plus_is_blank, struct tally_buf *out);
-/* Value of name in a query, decoded ('+' is a blank, as forms have it) and
- * appended to out. Returns 0, TALLY_ENOTFOUND or TALLY_EINVAL. The first of
- * several counts. */
+/* Append the form-decoded value of the first query parameter called name.
+ * Returns 0, TALLY_ENOTFOUND or TALLY_EINVAL. */
 int http_query_get(
     struct tally_bytes query, const char *name, struct tally_buf *out);
-/* One byte range (RFC 9110 14.1.2) of a thing of size bytes. Returns 0 with
- * first and count, TALLY_ENOTFOUND if there is no usable Range header,
- * TALLY_ERANGE if it cannot be satisfied. */
+/* Resolve a single byte range (RFC 9110, section 14.1.2) against size. Returns
+ * TALLY_ENOTFOUND if the header is absent or unusable and TALLY_ERANGE if the
+ * range is unsatisfiable. */
 int http_range(struct tally_bytes header, uint64_t size, uint64_t *out_first,
     uint64_t *out_count);
 

@@ -1,16 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * What the files of the HTTP layer share: server, connection and request.
- * Everything belongs to the loop's thread. No handler is ever called from
- * inside a function that a handler called: what an answer starts (writing,
- * the next pipelined request) is done by http_conn_settle, which runs at the
- * end of a read or write callback, or from the loop's check phase for the
- * connections on the server's dirty list.
+ * Internal server, connection and request state. API thread only.
  *
- * Glossary. kept: bytes read but not yet parsed. queue: bytes of answers not
- * yet written. whole: the request's last byte has been parsed. linger: our
- * side is shut, the peer's bytes are discarded until it closes, so that no
- * reset eats the answer.
+ * Handlers are never reentered. The work that follows a response (flushing it,
+ * parsing the next pipelined request) is deferred to http_conn_settle(), which
+ * runs from I/O callbacks or the loop's check phase.
+ *
+ * Connections close by lingering (RFC 9112, section 9.6): after shutdown(2),
+ * input is discarded until the client closes, so that a reset cannot destroy
+ * the response.
  */
 #ifndef TALLY_DAEMON_HTTP_HTTP_PRIV_H
 #define TALLY_DAEMON_HTTP_HTTP_PRIV_H
@@ -23,34 +21,37 @@
 #include "daemon/util/tls.h"
 
 enum {
-	HTTP_READ_BUF = 65536,  /* one per server: reads are synchronous */
-	HTTP_QUEUE_MAX = 65536, /* over it no further request is parsed */
-	HTTP_LARGE = 1 << 18,   /* an answer that queued_max is for */
-	HTTP_REST_CAP = 16384,  /* larger buffers are freed after use */
-	HTTP_SKIP_MAX = 65536,  /* of a refused body, read to keep alive */
-	HTTP_BODY_STEP = 4096,  /* of body in io_ms, else 408 */
-	HTTP_REFUSE_MAX = 64,   /* connections over max_conns to answer 503 */
-	HTTP_LINGER_MS = 2000,  /* most of a lingering close */
-	HTTP_NOBODY = 65534,    /* uid and gid of who is not known */
-	HTTP_KEEPALIVE_S = 60,  /* of TCP: a peer that is gone is noticed */
-	HTTP_TICK_LEAST_MS =
-	    10, /* deadlines are looked at this often at most */
+	HTTP_READ_BUF = 65536,    /* one per server: reads are synchronous */
+	HTTP_QUEUE_MAX = 65536,   /* unsent bytes at which parsing pauses */
+	HTTP_LARGE = 1 << 18,     /* minimum size subject to queued_max */
+	HTTP_RECYCLE_MAX = 16384, /* larger buffers are freed after use */
+	HTTP_SKIP_MAX = 65536,    /* largest rejected body to skip */
+	HTTP_BODY_STEP = 4096,    /* body bytes required per io_ms */
+	HTTP_REFUSE_MAX = 64,     /* excess connections that get a 503 */
+	HTTP_LINGER_MS = 2000,    /* lingering close timeout */
+	HTTP_NOBODY = 65534,      /* uid and gid of TCP clients */
+	HTTP_KEEPALIVE_S = 60,    /* TCP keepalive idle time */
+	HTTP_TICK_MIN_MS = 10,    /* timer resolution */
 };
 
 enum http_conn_state {
-	HTTP_CONN_IDLE,   /* nothing of a request is there */
-	HTTP_CONN_HEAD,   /* part of a head is kept */
-	HTTP_CONN_BODY,   /* on_head was asked, the body is coming */
-	HTTP_CONN_WAIT,   /* the request is whole, its answer is due */
-	HTTP_CONN_LAST,   /* the last answer is complete: only write */
-	HTTP_CONN_LINGER, /* all is written, our side is shut */
+	HTTP_CONN_IDLE,   /* between requests */
+	HTTP_CONN_HEAD,   /* reading the head */
+	HTTP_CONN_BODY,   /* reading the body */
+	HTTP_CONN_WAIT,   /* waiting for the response */
+	HTTP_CONN_LAST,   /* flushing the final response */
+	HTTP_CONN_LINGER, /* write side shut down */
 	HTTP_CONN_CLOSED, /* uv_close was called */
 };
 
-enum http_answer { HTTP_ANSWER_NONE, HTTP_ANSWER_STREAM, HTTP_ANSWER_DONE };
+enum http_response_state {
+	HTTP_RESPONSE_NONE,
+	HTTP_RESPONSE_STREAM,
+	HTTP_RESPONSE_DONE
+};
 
 struct http_span {
-	uint16_t at; /* from http_req.head; a head is at most HTTP_HEAD_MAX */
+	uint16_t at; /* offset from http_req.head */
 	uint16_t len;
 };
 
@@ -60,17 +61,17 @@ struct http_field {
 };
 
 struct http_req {
-	struct http_conn *conn; /* NULL: answered or lost, calls do nothing */
+	struct http_conn *conn; /* NULL once detached */
 	unsigned refs;
 	uint64_t number;
 	enum http_method method;
-	enum http_answer answer;
-	bool is_chunked;       /* the streamed answer */
-	bool is_upgraded;      /* on_body gets what comes behind the request */
+	enum http_response_state response;
+	bool is_chunked;       /* the response is chunked */
+	bool is_upgraded;      /* on_body receives all further input */
 	bool wants_writable;   /* something was queued since on_writable */
-	int64_t answer_left;   /* bytes of a streamed answer with a length */
+	int64_t response_left; /* remaining Content-Length */
 	struct http_peer peer; /* survives the connection */
-	char note[HTTP_NOTE_MAX + 1]; /* for the head of the answer */
+	char headers[HTTP_NOTE_MAX + 1]; /* extra response headers */
 	void (*on_gone)(struct http_req *req, void *arg);
 	void *gone_arg;
 	void (*on_writable)(struct http_req *req, void *arg);
@@ -82,8 +83,8 @@ struct http_req {
 	const uint8_t *head; /* NULL outside of the handler */
 	size_t head_len;
 	struct tally_bytes body;
-	size_t taken; /* of the body, whether it is gathered or not */
-	struct tally_buf head_copy; /* used when a body comes in later reads */
+	size_t taken;               /* body bytes received */
+	struct tally_buf head_copy; /* for requests that span several reads */
 	struct tally_buf body_copy;
 	struct http_span path;
 	struct http_span query;
@@ -101,52 +102,52 @@ union http_handle {
 
 struct http_conn {
 	union http_handle h;
-	int fd; /* of h, for what libuv has no call for */
+	int fd; /* h's descriptor, for direct system calls */
 	struct http_server *server;
 	struct list node;  /* server->conns */
-	struct list dirty; /* server->dirty, or alone */
+	struct list dirty; /* server->dirty, or unlinked */
 	uint64_t id;       /* for the log */
 	struct http_peer peer;
 	enum http_conn_state state;
-	uint64_t due_ms;       /* of the reading side; 0 = none */
-	uint64_t spared_ms;    /* a due_ms that was put off already */
-	uint64_t write_due_ms; /* of the write under way; 0 = none */
-	size_t write_left;     /* what it had left when that was set */
+	uint64_t due_ms;       /* read deadline; 0 = none */
+	uint64_t extended_ms;  /* due_ms after its one extension */
+	uint64_t write_due_ms; /* write deadline; 0 = none */
+	size_t write_left;     /* unsent bytes when it was set */
 
 	llhttp_t parser;
-	struct http_req *req; /* the current one, or a free one, or NULL */
-	struct tally_buf kept;
-	size_t kept_at;  /* bytes of kept already used */
+	struct http_req *req; /* current or reusable; may be NULL */
+	struct tally_buf input;
+	size_t input_at; /* bytes of input already consumed */
 	size_t scanned;  /* bytes of the partial head already checked */
-	size_t body_max; /* what on_head allowed */
+	size_t body_max; /* limit returned by on_head */
 	size_t step;     /* body bytes since the deadline was set */
 	uint64_t length; /* Content-Length of the request */
 
-	struct tls *tls;          /* NULL: as it is */
-	struct tally_buf out;     /* answers, gathered */
-	struct tally_buf wire;    /* the same as TLS has it */
-	struct tally_buf writing; /* under way in write */
+	struct tls *tls;          /* NULL for plain HTTP */
+	struct tally_buf out;     /* buffered responses */
+	struct tally_buf wire;    /* encrypted output */
+	struct tally_buf writing; /* owned by the pending write */
 	uv_write_t write;
 
-	int fault; /* why a callback of the parser refused */
+	int fault; /* error from a parser callback */
 	const char *fault_text;
 
-	/* of the request, from its head */
+	/* Current request. */
 	bool is_head;
-	bool is_old; /* HTTP/1.0 */
+	bool is_http10; /* HTTP/1.0 */
 	bool is_chunked;
 	bool expects; /* 100-continue */
 	bool has_head;
-	bool is_whole;
-	/* of the connection */
+	bool is_complete;
+	/* Connection. */
 	bool is_tcp;
-	bool is_private; /* of the listener */
-	bool close;      /* after this answer */
-	bool is_stuck;   /* kept is a partial head: more input is needed */
-	bool is_eof;     /* the peer sends nothing more */
+	bool is_private; /* inherited from the listener */
+	bool close;      /* close after this response */
+	bool is_stuck;   /* input holds only a partial head */
+	bool is_eof;     /* the client closed its write side */
 	bool is_reading; /* uv_read_start is on */
-	bool is_paused;  /* the handler cannot take more of the body now */
-	bool in_settle;  /* what an answer starts will happen anyway */
+	bool is_paused;  /* see http_req_pause() */
+	bool in_settle;  /* settling is already under way */
 };
 
 struct http_server {
@@ -158,7 +159,7 @@ struct http_server {
 	struct list dirty;    /* connections to settle in the check phase */
 	struct tls_keys *tls; /* NULL: none */
 	uint64_t last_id;
-	uint64_t last_number; /* of a request */
+	uint64_t last_number; /* last request id */
 
 	uv_timer_t tick; /* at the nearest deadline */
 	uint64_t tick_at_ms;
@@ -167,10 +168,10 @@ struct http_server {
 	uv_idle_t idle; /* active = the loop does not sleep */
 	bool is_idle_on;
 	uint64_t active_ns; /* time of the last request */
-	unsigned n_handles; /* of the server, not yet closed */
+	unsigned n_handles; /* open libuv handles */
 
 	bool is_draining;
-	bool is_soft_done; /* drain: the polite part */
+	bool is_soft_done; /* graceful phase has run */
 	bool is_closing;   /* drain: own handles are being closed */
 	unsigned hard_ms;
 	void (*on_drained)(void *arg);
@@ -179,7 +180,7 @@ struct http_server {
 	char date[48]; /* header line */
 	uint64_t date_until_ms;
 	uint8_t read_buf[HTTP_READ_BUF];
-	uint8_t open_buf[HTTP_READ_BUF]; /* what TLS made of it */
+	uint8_t plain_buf[HTTP_READ_BUF]; /* decrypted input */
 };
 
 struct http_listener {
@@ -187,18 +188,18 @@ struct http_listener {
 	struct http_server *server;
 	struct list node;
 	bool is_private;
-	char *path; /* of a Unix socket; NULL: TCP */
-	ino_t ino;  /* of the socket file that we made */
+	char *path; /* Unix socket path; NULL for TCP */
+	ino_t ino;  /* identifies our socket file */
 	void (*on_closed)(struct http_server *s);
 };
 
 /* http.c */
 /* Make the loop pass through the check phase without sleeping. */
 void http_server_wake(struct http_server *s);
-/* A request has come: time to spin from here. */
+/* Restart the busy-polling period after a request. */
 void http_server_active(struct http_server *s);
 void http_server_tick_by(struct http_server *s, uint64_t due_ms);
-void http_server_conn_gone(struct http_server *s);
+void http_server_conn_closed(struct http_server *s);
 const char *http_server_date(struct http_server *s);
 
 /* listen.c */
@@ -209,51 +210,54 @@ void http_listener_close(
 
 /* conn.c */
 struct http_conn *http_conn_new(struct http_server *s, bool is_tcp);
-/* The handle is connected: find out who it is and read. */
+/* Identify the client of an accepted connection and start reading. */
 void http_conn_start(struct http_conn *c);
-/* Have c settled before the loop sleeps. */
+/* Schedule http_conn_settle() before the loop sleeps. */
 void http_conn_dirty(struct http_conn *c);
 void http_conn_settle(struct http_conn *c);
-/* Refuse: an error answer if none has begun, and close. */
+/* Send an error, unless a response has started, and close the connection. */
 void http_conn_fail(struct http_conn *c, int err, const char *text);
-/* At once; a request that is due is lost. */
+/* Close immediately, abandoning any pending request. */
 void http_conn_close(struct http_conn *c);
 void http_conn_on_deadline(struct http_conn *c);
 void http_conn_on_drain(struct http_conn *c);
 
 /* parse.c */
 void http_parse_setup(llhttp_settings_t *settings);
-/* Length of the head at p, 0 if it is not whole, -1 if it is malformed. What
- * llhttp lets pass is found here: lone CR or LF, NUL, folded lines. */
+/* Return the length of the head at p, 0 if incomplete, or -1 if malformed.
+ * Rejects what llhttp 8.1 tolerates: bare CR or LF, NUL and folded lines. */
 ssize_t http_parse_scan(const uint8_t *p, size_t len, size_t *scanned);
-/* One whole head, or bytes of a body. Returns 0 or TALLY_E with out_text. */
+/* Parse a complete head, or a prefix of the given body bytes. On error,
+ * *out_text is a static description. */
 int http_parse_head(
     struct http_conn *c, const uint8_t *p, size_t len, const char **out_text);
 int http_parse_body(struct http_conn *c, const uint8_t *p, size_t len,
     size_t *out_used, const char **out_text);
 
 /* request.c */
+/* Empty b, freeing its memory if it has grown large. */
+void http_buf_recycle(struct tally_buf *b);
 struct http_req *http_req_new(struct http_conn *c);
-/* Ready for the next request. */
+/* Prepare req for reuse. */
 void http_req_reset(struct http_req *req);
 int http_req_add_body(
     struct http_req *req, const uint8_t *p, size_t len, size_t max);
-/* Copy what points into the input, which is about to be overwritten. */
-int http_req_keep(struct http_req *req);
-/* The handler has returned: what it was given is no longer valid. */
-void http_req_forget(struct http_req *req);
-/* Cut the current request off its connection; tell a handler that waits. */
-void http_req_lose(struct http_conn *c);
+/* Copy the head and body out of the read buffer before it is overwritten. */
+int http_req_copy_input(struct http_req *req);
+/* Invalidate the head and body after the handler returns. */
+void http_req_release_input(struct http_req *req);
+/* Detach the current request, calling on_gone if its response is incomplete. */
+void http_req_detach(struct http_conn *c);
 
 /* response.c */
-/* Bytes queued: gathered and under way. */
+/* Return the number of unsent bytes. */
 size_t http_out_queued(const struct http_conn *c);
 void http_out_flush(struct http_conn *c);
-/* An error answer that needs no request. */
+/* Queue an error response; works without a parsed request. */
 void http_out_error(
     struct http_conn *c, int err, const char *text, const char *extra);
 void http_out_continue(struct http_conn *c);
-/* Last chunk of a chunked answer, or nothing if it is not one. */
+/* Queue the last chunk if the response is chunked. */
 void http_out_end_chunks(struct http_conn *c);
 
 /* text.c */

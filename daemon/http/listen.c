@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// Listening sockets: a Unix socket's file, TCP addresses, and accepting.
+/* Unix and TCP listeners. */
 #include <config.h>
 
 #include "daemon/http/http_priv.h"
@@ -29,7 +28,7 @@ static int listen_fail(
 	    what, strerror(sys));
 }
 
-/* Is somebody listening there? 0 no, 1 yes, or TALLY_E. */
+/* Return 1 if a process is listening on path, 0 if not, or an error. */
 static int listen_probe(const char *path, struct tally_errmsg *msg)
 {
 	struct sockaddr_un addr = {.sun_family = AF_UNIX};
@@ -37,20 +36,19 @@ static int listen_probe(const char *path, struct tally_errmsg *msg)
 	int rc;
 
 	if (fd < 0)
-		return listen_fail(msg, path, "cannot make a socket");
+		return listen_fail(msg, path, "cannot create a socket");
 	memcpy(addr.sun_path, path, strlen(path) + 1);
 	if (connect(fd, (const struct sockaddr *)&addr, sizeof(addr)) == 0 ||
 	    errno == EAGAIN)
-		rc = 1; /* EAGAIN: its queue is full */
+		rc = 1; /* EAGAIN means a full backlog */
 	else if (errno == ECONNREFUSED || errno == ENOENT)
 		rc = 0;
 	else
-		rc = listen_fail(msg, path, "cannot find out who uses it");
+		rc = listen_fail(msg, path, "cannot probe the socket");
 	(void)close(fd);
 	return rc;
 }
 
-/* Remove the socket file of a process that is gone; nothing else. */
 static int listen_clear(const char *path, struct tally_errmsg *msg)
 {
 	struct stat st;
@@ -59,7 +57,7 @@ static int listen_clear(const char *path, struct tally_errmsg *msg)
 	if (lstat(path, &st) != 0) {
 		if (errno == ENOENT)
 			return 0;
-		return listen_fail(msg, path, "cannot look at it");
+		return listen_fail(msg, path, "cannot stat");
 	}
 	if (!S_ISSOCK(st.st_mode))
 		return tally_fail(msg, TALLY_EEXIST,
@@ -76,17 +74,17 @@ static int listen_clear(const char *path, struct tally_errmsg *msg)
 	return 0;
 }
 
-/* A connection over the limit is told so, up to a second limit. */
+/* Connections above the limit get 503, up to HTTP_REFUSE_MAX of them. */
 static void listen_begin(struct http_conn *c)
 {
 	struct http_server *s = c->server;
-	unsigned most = s->opts.max_conns;
+	unsigned limit = s->opts.max_conns;
 
-	if (c->is_tcp) /* nobody from elsewhere shuts out those on this host */
-		most -= most / 8;
+	if (c->is_tcp) /* reserve a share for local clients */
+		limit -= limit / 8;
 	s->stats.accepted++;
 	http_conn_start(c);
-	if (c->state == HTTP_CONN_CLOSED) /* it is gone already */
+	if (c->state == HTTP_CONN_CLOSED) /* already disconnected */
 		return;
 	if (c->is_tcp && s->opts.may_connect &&
 	    !s->opts.may_connect(&c->peer, s->opts.arg)) {
@@ -94,10 +92,10 @@ static void listen_begin(struct http_conn *c)
 		http_conn_close(c);
 		return;
 	}
-	if (s->stats.conns <= most)
+	if (s->stats.conns <= limit)
 		return;
 	s->stats.refused++;
-	if (s->stats.conns > most + HTTP_REFUSE_MAX) {
+	if (s->stats.conns > limit + HTTP_REFUSE_MAX) {
 		http_conn_close(c);
 		return;
 	}
@@ -135,7 +133,7 @@ static int listen_bind(const char *path, int *out_fd, struct tally_errmsg *msg)
 	int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 
 	if (fd < 0)
-		return listen_fail(msg, path, "cannot make a socket");
+		return listen_fail(msg, path, "cannot create a socket");
 	memcpy(addr.sun_path, path, strlen(path) + 1);
 	if (bind(fd, (const struct sockaddr *)&addr, sizeof(addr)) != 0) {
 		int rc = listen_fail(msg, path, "cannot bind");
@@ -147,7 +145,7 @@ static int listen_bind(const char *path, int *out_fd, struct tally_errmsg *msg)
 	return 0;
 }
 
-/* Nobody can connect before uv_listen: then the rights are as they shall be. */
+/* Set the permissions before listening, while no client can connect. */
 static int listen_open(
     struct http_listener *l, mode_t mode, gid_t gid, struct tally_errmsg *msg)
 {
@@ -159,7 +157,7 @@ static int listen_open(
 	if (chmod(l->path, mode) != 0)
 		return listen_fail(msg, l->path, "cannot change the mode");
 	if (lstat(l->path, &st) != 0)
-		return listen_fail(msg, l->path, "cannot look at it");
+		return listen_fail(msg, l->path, "cannot stat");
 	l->ino = st.st_ino;
 	rc = uv_listen(&l->h.stream, LISTEN_BACKLOG, on_connection);
 	if (rc) {
@@ -184,7 +182,7 @@ void http_listener_close(
 {
 	struct stat st;
 
-	/* only our own file: another process may have taken its place */
+	/* Another process may have replaced the file. */
 	if (l->path && lstat(l->path, &st) == 0 && st.st_ino == l->ino)
 		(void)unlink(l->path);
 	l->on_closed = on_closed;
@@ -195,12 +193,12 @@ int http_server_listen_unix(struct http_server *s, const char *path,
     mode_t mode, gid_t gid, struct tally_errmsg *msg)
 {
 	struct http_listener *l;
-	size_t most = sizeof(((struct sockaddr_un *)0)->sun_path) - 1;
+	size_t limit = sizeof(((struct sockaddr_un *)0)->sun_path) - 1;
 	int rc, fd = -1;
 
-	if (*path == '\0' || strlen(path) > most)
+	if (*path == '\0' || strlen(path) > limit)
 		return tally_fail(msg, TALLY_ENAMETOOLONG,
-		    "%s: a socket path has 1 to %zu bytes", path, most);
+		    "%s: a socket path must have 1 to %zu bytes", path, limit);
 	rc = listen_clear(path, msg);
 	if (rc == 0)
 		rc = listen_bind(path, &fd, msg);
@@ -224,7 +222,6 @@ int http_server_listen_unix(struct http_server *s, const char *path,
 
 /* --- TCP */
 
-/* What getaddrinfo makes of HOST:PORT; freeaddrinfo() it. */
 static int listen_resolve(
     const char *address, struct addrinfo **out, struct tally_errmsg *msg)
 {
@@ -242,7 +239,7 @@ static int listen_resolve(
 	}
 	if (len == 0 || len >= sizeof(host))
 		return tally_fail(
-		    msg, TALLY_EINVAL, "%s: an address is HOST:PORT", address);
+		    msg, TALLY_EINVAL, "%s: expected HOST:PORT", address);
 	memcpy(host, address, len);
 	host[len] = '\0';
 	rc = getaddrinfo(host, colon + 1, &hints, out);

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// llhttp's callbacks, and the checks of a head that llhttp 8.1 leaves out. A
-// head is given to llhttp whole, so each of its items comes in one piece and
-// is kept as a span; trailers are checked by llhttp and then ignored.
+/* llhttp callbacks and the checks that llhttp 8.1 omits. A head is parsed in
+ * one call, so its items are stored as spans. Trailers are validated and
+ * discarded. */
 #include <config.h>
 
 #include "daemon/http/http_priv.h"
@@ -10,7 +9,7 @@
 #include <string.h>
 #include <strings.h>
 
-/* What a callback of llhttp answers to end the parsing. */
+/* Record an error and return the value that stops llhttp. */
 static int parse_refuse(struct http_conn *c, int err, const char *text)
 {
 	c->fault = err;
@@ -27,7 +26,7 @@ ssize_t http_parse_scan(const uint8_t *p, size_t len, size_t *scanned)
 			continue;
 		if (p[i] != '\r')
 			return -1;
-		/* wait for the byte behind the line's end, it may fold it */
+		/* Look ahead for LF and for a folded line. */
 		if (len - i < 2)
 			break;
 		if (p[i + 1] != '\n')
@@ -56,7 +55,7 @@ static struct http_span parse_span(
 	    (uint16_t)((const uint8_t *)at - req->head), (uint16_t)len};
 }
 
-/* Origin or absolute form to path and query. */
+/* Split an origin-form or absolute-form target into path and query. */
 static bool parse_target(
     struct http_req *req, const char *at, size_t len, bool is_connect)
 {
@@ -130,7 +129,7 @@ static bool parse_is(struct tally_bytes v, const char *text)
 	       strncasecmp((const char *)v.p, text, v.len) == 0;
 }
 
-/* How often a field is there. */
+/* Count the header fields called name. */
 static unsigned parse_count(const struct http_req *req, const char *name)
 {
 	unsigned n = 0;
@@ -143,18 +142,18 @@ static unsigned parse_count(const struct http_req *req, const char *name)
 	return n;
 }
 
-/* Rules between several fields. */
+/* Validate Host and Transfer-Encoding. */
 static int parse_check_fields(struct http_conn *c)
 {
 	static const char coding[] = "transfer-encoding";
 	unsigned n_codings = parse_count(c->req, coding);
 
-	if (!c->is_old && parse_count(c->req, "host") != 1)
+	if (!c->is_http10 && parse_count(c->req, "host") != 1)
 		return parse_refuse(
 		    c, TALLY_EINVAL, "exactly one Host header field is needed");
 	if (n_codings == 0)
 		return 0;
-	if (c->is_old || n_codings > 1 ||
+	if (c->is_http10 || n_codings > 1 ||
 	    !parse_is(http_req_header(c->req, coding), "chunked"))
 		return parse_refuse(c, TALLY_ENOTSUP,
 		    "the only supported transfer coding is \"chunked\"");
@@ -184,7 +183,7 @@ static int on_headers_complete(llhttp_t *p)
 	struct http_conn *c = p->data;
 
 	c->has_head = true;
-	c->is_old = p->http_major == 1 && p->http_minor == 0;
+	c->is_http10 = p->http_major == 1 && p->http_minor == 0;
 	if (p->http_major != 1 || p->http_minor > 1)
 		return parse_refuse(c, TALLY_EINVAL,
 		    "the only supported versions are HTTP/1.1 and HTTP/1.0");
@@ -197,18 +196,19 @@ static int on_headers_complete(llhttp_t *p)
 	/* what follows a CONNECT is not HTTP */
 	if (!llhttp_should_keep_alive(p) || p->method == HTTP_CONNECT)
 		c->close = true;
-	c->expects = !c->is_old && parse_is(http_req_header(c->req, "expect"),
-				       "100-continue");
-	p->upgrade = 0; /* an upgrade is not taken up: plain HTTP goes on */
+	c->expects =
+	    !c->is_http10 &&
+	    parse_is(http_req_header(c->req, "expect"), "100-continue");
+	p->upgrade = 0; /* continue parsing as HTTP */
 	return 0;
 }
 
-/* Refuse a chunk that is too large before its bytes come. */
+/* Reject an oversized chunk before reading its data. */
 static int on_chunk_header(llhttp_t *p)
 {
 	struct http_conn *c = p->data;
 
-	if (c->req->answer == HTTP_ANSWER_NONE &&
+	if (c->req->response == HTTP_RESPONSE_NONE &&
 	    p->content_length > c->body_max - c->req->taken)
 		return parse_refuse(
 		    c, TALLY_ETOOBIG, tally_err_text(TALLY_ETOOBIG));
@@ -221,7 +221,7 @@ static int on_body(llhttp_t *p, const char *at, size_t len)
 	int rc = 0;
 
 	c->step += len;
-	if (c->req->answer == HTTP_ANSWER_NONE)
+	if (c->req->response == HTTP_RESPONSE_NONE)
 		rc = http_req_add_body(
 		    c->req, (const uint8_t *)at, len, c->body_max);
 	return rc ? parse_refuse(c, rc, tally_err_text(rc)) : 0;
@@ -229,7 +229,7 @@ static int on_body(llhttp_t *p, const char *at, size_t len)
 
 static int on_message_complete(llhttp_t *p)
 {
-	((struct http_conn *)p->data)->is_whole = true;
+	((struct http_conn *)p->data)->is_complete = true;
 	return HPE_PAUSED;
 }
 
@@ -246,11 +246,11 @@ void http_parse_setup(llhttp_settings_t *settings)
 	settings->on_message_complete = on_message_complete;
 }
 
-/* What came of llhttp_execute: 0, or an error with its text. */
+/* Translate the result of llhttp_execute(). */
 static int parse_result(
     struct http_conn *c, enum llhttp_errno rc, const char **out_text)
 {
-	if (rc == HPE_OK || (rc == HPE_PAUSED && c->is_whole))
+	if (rc == HPE_OK || (rc == HPE_PAUSED && c->is_complete))
 		return 0;
 	*out_text =
 	    c->fault ? c->fault_text : llhttp_get_error_reason(&c->parser);
@@ -266,8 +266,8 @@ int http_parse_head(
 
 	c->req->head = p;
 	c->req->head_len = len;
-	c->has_head = c->is_whole = false;
-	c->is_head = c->is_old = false;
+	c->has_head = c->is_complete = false;
+	c->is_head = c->is_http10 = false;
 	c->fault = 0;
 	c->step = 0;
 	llhttp_reset(&c->parser);
@@ -275,9 +275,10 @@ int http_parse_head(
 	err = parse_result(c, rc, out_text);
 	if (err)
 		return err;
-	/* both must see the same end: else requests could be smuggled */
+	/* llhttp and the scanner must agree on the end of the head, or requests
+	 * could be smuggled. */
 	if (!c->has_head ||
-	    (c->is_whole && llhttp_get_error_pos(&c->parser) != at + len)) {
+	    (c->is_complete && llhttp_get_error_pos(&c->parser) != at + len)) {
 		*out_text = "malformed request";
 		return TALLY_EINVAL;
 	}
@@ -291,7 +292,7 @@ int http_parse_body(struct http_conn *c, const uint8_t *p, size_t len,
 	enum llhttp_errno rc = llhttp_execute(&c->parser, at, len);
 
 	*out_used = len;
-	if (c->is_whole)
+	if (c->is_complete)
 		*out_used = (size_t)(llhttp_get_error_pos(&c->parser) - at);
 	return parse_result(c, rc, out_text);
 }

@@ -1,9 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// The request object: what a handler may ask of it, its body, its life. Head
-// and body point into the input as long as they can; only a request that comes
-// in several reads is copied. A connection uses one object again and again
-// unless a handler still holds a reference.
+/* The request object. Head and body point into the read buffer unless the
+ * request spans several reads. A connection reuses the object unless a
+ * handler holds a reference. */
 #include <config.h>
 
 #include "daemon/http/http_priv.h"
@@ -26,27 +24,27 @@ struct http_req *http_req_new(struct http_conn *c)
 	return req;
 }
 
-static void req_rest(struct tally_buf *b)
+void http_buf_recycle(struct tally_buf *b)
 {
 	tally_buf_reset(b);
-	if (b->cap > HTTP_REST_CAP)
+	if (b->cap > HTTP_RECYCLE_MAX)
 		tally_buf_fini(b);
 }
 
-void http_req_forget(struct http_req *req)
+void http_req_release_input(struct http_req *req)
 {
 	req->head = NULL;
 	req->n_fields = 0;
 	req->path = req->query = (struct http_span){0, 0};
 	req->body = (struct tally_bytes){NULL, 0};
-	req_rest(&req->head_copy);
-	req_rest(&req->body_copy);
+	http_buf_recycle(&req->head_copy);
+	http_buf_recycle(&req->body_copy);
 }
 
 void http_req_reset(struct http_req *req)
 {
-	http_req_forget(req);
-	req->answer = HTTP_ANSWER_NONE;
+	http_req_release_input(req);
+	req->response = HTTP_RESPONSE_NONE;
 	req->is_chunked = false;
 	req->wants_writable = false;
 	req->on_gone = NULL;
@@ -54,17 +52,17 @@ void http_req_reset(struct http_req *req)
 	req->on_body = NULL;
 	req->body_arg = NULL;
 	req->taken = 0;
-	req->note[0] = '\0';
+	req->headers[0] = '\0';
 }
 
 void http_req_note(struct http_req *req, const char *lines)
 {
-	size_t has = strlen(req->note);
+	size_t has = strlen(req->headers);
 
-	if (!strstr(req->note, lines) &&
-	    has + strlen(lines) < sizeof(req->note))
-		(void)snprintf(
-		    req->note + has, sizeof(req->note) - has, "%s", lines);
+	if (!strstr(req->headers, lines) &&
+	    has + strlen(lines) < sizeof(req->headers))
+		(void)snprintf(req->headers + has, sizeof(req->headers) - has,
+		    "%s", lines);
 }
 
 struct http_req *http_req_ref(struct http_req *req)
@@ -83,7 +81,7 @@ void http_req_unref(struct http_req *req)
 	free(req);
 }
 
-void http_req_lose(struct http_conn *c)
+void http_req_detach(struct http_conn *c)
 {
 	struct http_req *req = c->req;
 
@@ -91,7 +89,7 @@ void http_req_lose(struct http_conn *c)
 		return;
 	c->req = NULL;
 	req->conn = NULL;
-	if (req->on_gone && req->answer != HTTP_ANSWER_DONE)
+	if (req->on_gone && req->response != HTTP_RESPONSE_DONE)
 		req->on_gone(req, req->gone_arg);
 	http_req_unref(req);
 }
@@ -133,7 +131,7 @@ int http_req_add_body(
 		req->on_body(req, tally_bytes(p, len), req->body_arg);
 		return 0;
 	}
-	if (req->body.len == 0) { /* perhaps all of it: then never copied */
+	if (req->body.len == 0) { /* avoid copying a single-piece body */
 		req->body = tally_bytes(p, len);
 		return 0;
 	}
@@ -144,7 +142,7 @@ int http_req_add_body(
 	return copy->err;
 }
 
-int http_req_keep(struct http_req *req)
+int http_req_copy_input(struct http_req *req)
 {
 	struct tally_buf *head = &req->head_copy, *body = &req->body_copy;
 

@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// Answers: heads, whole bodies, streams, and writing them. Everything is
-// gathered in conn->out; a flush first tries to write at once and hands only
-// what the socket does not take to uv_write, one at a time.
+/* Response formatting and output. A flush writes conn->out directly and
+ * passes any remainder to a single uv_write(). */
 #include <config.h>
 
 #include "daemon/http/http_priv.h"
@@ -25,7 +23,7 @@ size_t http_out_queued(const struct http_conn *c)
 	return c->out.len + uv_stream_get_write_queue_size(&c->h.stream);
 }
 
-/* --- heads */
+/* --- Response heads */
 
 static uint8_t *out_put(uint8_t *q, const char *s, size_t len)
 {
@@ -55,11 +53,11 @@ static void out_count(struct http_conn *c, int status)
 		stats->errors_4xx++;
 }
 
-/* Do not wait for a body that nobody wants: a large or unknown one, or one
- * that the client may never send. */
+/* Close rather than skip an unwanted body that is large, has an unknown length,
+ * or may never be sent. */
 static void out_decide_close(struct http_conn *c)
 {
-	if (!c->is_whole &&
+	if (!c->is_complete &&
 	    (c->is_chunked || c->expects || c->length > HTTP_SKIP_MAX))
 		c->close = true;
 	if (c->server->is_draining)
@@ -71,19 +69,20 @@ static bool out_has_length(int status)
 	return status >= 200 && status != 204 && status != 304;
 }
 
-/* length -1: chunked, or up to the end of the connection in HTTP/1.0. */
+/* length -1 means chunked, or close-delimited in HTTP/1.0. */
 static void out_head(struct http_conn *c, int status, const char *type,
     const char *extra, int64_t length)
 {
-	static const size_t most = 256; /* all but type and extra */
+	static const size_t limit = 256; /* status line and standard headers */
 	const char *line = http_status_line(status);
 	const char *date = http_server_date(c->server);
 	size_t n_type = type ? strlen(type) : 0;
 	size_t n_extra = extra ? strlen(extra) : 0;
-	size_t n_note = c->req ? strlen(c->req->note) : 0;
-	uint8_t *q = tally_buf_room(&c->out, most + n_type + n_extra + n_note);
+	size_t n_headers = c->req ? strlen(c->req->headers) : 0;
+	uint8_t *q =
+	    tally_buf_room(&c->out, limit + n_type + n_extra + n_headers);
 
-	if (length < 0 && c->is_old)
+	if (length < 0 && c->is_http10)
 		c->close = true;
 	out_decide_close(c);
 	out_count(c, status);
@@ -100,24 +99,24 @@ static void out_head(struct http_conn *c, int status, const char *type,
 		q = OUT_LIT(q, "Content-Length: ");
 		q = out_number(q, (uint64_t)length);
 		q = OUT_LIT(q, "\r\n");
-	} else if (length < 0 && !c->is_old) {
+	} else if (length < 0 && !c->is_http10) {
 		q = OUT_LIT(q, "Transfer-Encoding: chunked\r\n");
 	}
 	if (c->close)
 		q = OUT_LIT(q, "Connection: close\r\n");
-	else if (c->is_old)
+	else if (c->is_http10)
 		q = OUT_LIT(q, "Connection: keep-alive\r\n");
 	if (n_extra)
 		q = out_put(q, extra, n_extra);
-	if (n_note)
-		q = out_put(q, c->req->note, n_note);
+	if (n_headers)
+		q = out_put(q, c->req->headers, n_headers);
 	q = OUT_LIT(q, "\r\n");
 	c->out.len = (size_t)(q - c->out.p);
 }
 
-/* --- whole answers */
+/* --- Complete responses */
 
-static void out_whole(struct http_conn *c, int status, const char *type,
+static void out_response(struct http_conn *c, int status, const char *type,
     const char *extra, struct tally_bytes body)
 {
 	out_head(c, status, type, extra, (int64_t)body.len);
@@ -125,7 +124,7 @@ static void out_whole(struct http_conn *c, int status, const char *type,
 		tally_buf_put(&c->out, body.p, body.len);
 }
 
-/* A text may quote what a client sent: without UTF-8 it is cut to ASCII. */
+/* Messages may quote client input; reduce invalid UTF-8 to ASCII. */
 static void out_text(struct tally_buf *b, const char *text)
 {
 	struct tally_bytes s = tally_bytes_str(text);
@@ -154,7 +153,7 @@ void http_out_error(
 	tally_buf_printf(&body, ",\"code\":\"%s\"}\n", tally_err_name(err));
 	if (body.err)
 		tally_buf_fini(&body);
-	out_whole(
+	out_response(
 	    c, tally_err_http(err), json_type, extra, tally_buf_bytes(&body));
 	tally_buf_fini(&body);
 }
@@ -164,21 +163,21 @@ void http_out_continue(struct http_conn *c)
 	tally_buf_str(&c->out, "HTTP/1.1 100 Continue\r\n\r\n");
 }
 
-/* The connection of a request that may still be answered, else NULL. */
+/* Return the connection if the response is in the expected state, else NULL. */
 static struct http_conn *out_open(
-    struct http_req *req, enum http_answer expected)
+    struct http_req *req, enum http_response_state expected)
 {
-	return req->answer == expected ? req->conn : NULL;
+	return req->response == expected ? req->conn : NULL;
 }
 
 static void out_done(struct http_req *req)
 {
-	req->answer = HTTP_ANSWER_DONE;
-	http_req_pause(req, false); /* what is left of the body is skipped */
+	req->response = HTTP_RESPONSE_DONE;
+	http_req_pause(req, false); /* skip the rest of the body */
 	http_conn_dirty(req->conn);
 }
 
-static bool out_is_too_much(struct http_server *s, size_t len)
+static bool out_exceeds_limit(struct http_server *s, size_t len)
 {
 	if (len < HTTP_LARGE)
 		return false;
@@ -192,24 +191,24 @@ static bool out_is_too_much(struct http_server *s, size_t len)
 void http_reply(struct http_req *req, int status, const char *type,
     const char *extra, struct tally_bytes body)
 {
-	struct http_conn *c = out_open(req, HTTP_ANSWER_NONE);
+	struct http_conn *c = out_open(req, HTTP_RESPONSE_NONE);
 
 	if (!c)
 		return;
-	if (req->method == HTTP_M_GET && /* what was done must be said */
-	    out_is_too_much(c->server, body.len)) {
+	if (req->method == HTTP_M_GET && /* never hide a write's result */
+	    out_exceeds_limit(c->server, body.len)) {
 		http_reply_err(req, TALLY_EBUSY,
-		    "too many large answers wait to be read: try again", NULL);
+		    "too many large responses are pending: try again", NULL);
 		return;
 	}
-	out_whole(c, status, type, extra, body);
+	out_response(c, status, type, extra, body);
 	out_done(req);
 }
 
 void http_reply_err(
     struct http_req *req, int err, const char *text, const char *extra)
 {
-	struct http_conn *c = out_open(req, HTTP_ANSWER_NONE);
+	struct http_conn *c = out_open(req, HTTP_RESPONSE_NONE);
 
 	if (!c)
 		return;
@@ -217,19 +216,19 @@ void http_reply_err(
 	out_done(req);
 }
 
-/* --- streams */
+/* --- Streams */
 
 void http_stream_begin(struct http_req *req, int status, const char *type,
     const char *extra, int64_t length)
 {
-	struct http_conn *c = out_open(req, HTTP_ANSWER_NONE);
+	struct http_conn *c = out_open(req, HTTP_RESPONSE_NONE);
 
 	if (!c)
 		return;
 	out_head(c, status, type, extra, length);
-	req->answer = HTTP_ANSWER_STREAM;
-	req->is_chunked = length < 0 && !c->is_old;
-	req->answer_left = length;
+	req->response = HTTP_RESPONSE_STREAM;
+	req->is_chunked = length < 0 && !c->is_http10;
+	req->response_left = length;
 	http_conn_dirty(c);
 }
 
@@ -237,14 +236,14 @@ void http_upgrade(struct http_req *req, const char *extra,
     void (*on_bytes)(struct http_req *req, struct tally_bytes part, void *arg),
     void *arg)
 {
-	struct http_conn *c = out_open(req, HTTP_ANSWER_NONE);
+	struct http_conn *c = out_open(req, HTTP_RESPONSE_NONE);
 
 	if (!c)
 		return;
 	out_head(c, 101, NULL, extra, 0);
 	c->close = true;
-	req->answer = HTTP_ANSWER_STREAM;
-	req->answer_left = -1;
+	req->response = HTTP_RESPONSE_STREAM;
+	req->response_left = -1;
 	req->is_chunked = false;
 	req->is_upgraded = true;
 	req->on_body = on_bytes;
@@ -264,20 +263,20 @@ static void out_part(
 
 void http_stream_send(struct http_req *req, struct tally_bytes part)
 {
-	struct http_conn *c = out_open(req, HTTP_ANSWER_STREAM);
+	struct http_conn *c = out_open(req, HTTP_RESPONSE_STREAM);
 	int64_t len = (int64_t)part.len;
 
 	if (!c || part.len == 0)
 		return;
-	if (req->answer_left >= 0) {
-		if (len > req->answer_left) {
+	if (req->response_left >= 0) {
+		if (len > req->response_left) {
 			tally_log(TALLY_LOG_ERROR,
-			    "answer is longer than its length",
+			    "response exceeds its Content-Length",
 			    F_U64("conn", c->id), F_END);
 			http_stream_abort(req);
 			return;
 		}
-		req->answer_left -= len;
+		req->response_left -= len;
 	}
 	if (!c->is_head)
 		out_part(c, part, req->is_chunked);
@@ -309,13 +308,14 @@ void http_out_end_chunks(struct http_conn *c)
 
 void http_stream_end(struct http_req *req)
 {
-	struct http_conn *c = out_open(req, HTTP_ANSWER_STREAM);
+	struct http_conn *c = out_open(req, HTTP_RESPONSE_STREAM);
 
 	if (!c)
 		return;
-	if (req->answer_left > 0 && !c->is_head) {
-		tally_log(TALLY_LOG_ERROR, "answer is shorter than its length",
-		    F_U64("conn", c->id), F_I64("missing", req->answer_left),
+	if (req->response_left > 0 && !c->is_head) {
+		tally_log(TALLY_LOG_ERROR,
+		    "response is shorter than its Content-Length",
+		    F_U64("conn", c->id), F_I64("missing", req->response_left),
 		    F_END);
 		http_stream_abort(req);
 		return;
@@ -326,27 +326,20 @@ void http_stream_end(struct http_req *req)
 
 void http_stream_abort(struct http_req *req)
 {
-	if (!req->conn || req->answer == HTTP_ANSWER_DONE)
+	if (!req->conn || req->response == HTTP_RESPONSE_DONE)
 		return;
-	req->answer = HTTP_ANSWER_DONE; /* the handler knows: no on_gone */
+	req->response = HTTP_RESPONSE_DONE; /* suppresses on_gone */
 	http_conn_close(req->conn);
 }
 
-/* --- writing */
-
-static void out_release(struct tally_buf *b)
-{
-	tally_buf_reset(b);
-	if (b->cap > HTTP_REST_CAP)
-		tally_buf_fini(b);
-}
+/* --- Socket output */
 
 static void on_write(uv_write_t *w, int status)
 {
 	struct http_conn *c = w->data;
 
 	c->write_due_ms = 0;
-	out_release(&c->writing);
+	http_buf_recycle(&c->writing);
 	if (c->state == HTTP_CONN_CLOSED)
 		return;
 	if (status < 0)
@@ -355,7 +348,7 @@ static void on_write(uv_write_t *w, int status)
 		http_conn_settle(c);
 }
 
-/* Give what is left of `from`, from the byte at, to libuv. */
+/* Write the rest of `from`, starting at offset at, asynchronously. */
 static void out_start_write(
     struct http_conn *c, struct tally_buf *from, size_t at)
 {
@@ -368,7 +361,7 @@ static void out_start_write(
 	buf.len = c->writing.len - at;
 	c->write.data = c;
 	if (uv_write(&c->write, &c->h.stream, &buf, 1, on_write)) {
-		out_release(&c->writing);
+		http_buf_recycle(&c->writing);
 		http_conn_close(c);
 		return;
 	}
@@ -377,7 +370,7 @@ static void out_start_write(
 	http_server_tick_by(c->server, c->write_due_ms);
 }
 
-/* Write at once what the socket takes (uv_try_write can do no send()). */
+/* Try a nonblocking write. uv_try_write() cannot pass send(2) flags. */
 static ssize_t out_try(const struct http_conn *c, const struct tally_buf *from)
 {
 	ssize_t n =
@@ -398,9 +391,9 @@ void http_out_flush(struct http_conn *c)
 	if (c->tls && !c->out.err && tls_seal(c->tls, &c->out, &c->wire))
 		c->out.err = TALLY_ENOMEM;
 	if (c->tls && !c->out.err && !c->out.len)
-		out_release(&c->out);
+		http_buf_recycle(&c->out);
 	if (c->out.err || from->err) {
-		tally_log(TALLY_LOG_ERROR, "no memory for an answer",
+		tally_log(TALLY_LOG_ERROR, "cannot allocate a response",
 		    F_U64("conn", c->id), F_END);
 		http_conn_close(c);
 		return;
@@ -414,7 +407,7 @@ void http_out_flush(struct http_conn *c)
 	}
 	c->server->stats.bytes_out += from->len;
 	if ((size_t)n == from->len)
-		out_release(from);
+		http_buf_recycle(from);
 	else
 		out_start_write(c, from, (size_t)n);
 }

@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// Text of HTTP without any state: percent-escapes, queries, byte ranges and
-// status lines. All input is from outside: checked, refused.
+/* Stateless helpers: percent-decoding, queries, ranges and status lines. */
 #include <config.h>
 
 #include "daemon/http/http_priv.h"
@@ -17,7 +15,7 @@ static int text_hex(uint8_t c)
 	return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
 }
 
-/* Bytes behind the escapes; TALLY_EINVAL for half an escape. */
+/* Compute the decoded length; TALLY_EINVAL for a truncated escape. */
 static int text_plain_len(struct tally_bytes in, size_t *out)
 {
 	size_t len = 0;
@@ -73,7 +71,7 @@ int http_unescape(
 	return 0;
 }
 
-/* The part up to sep; in becomes what is behind it. */
+/* Return the text before sep and advance *in past the separator. */
 static struct tally_bytes text_cut(struct tally_bytes *in, int sep)
 {
 	const uint8_t *q = in->len ? memchr(in->p, sep, in->len) : NULL;
@@ -108,7 +106,7 @@ int http_query_get(
 	return TALLY_ENOTFOUND;
 }
 
-/* Decimal digits at *at; too large a number is the largest. */
+/* Parse a decimal number at *at, saturating on overflow. */
 static bool text_number(struct tally_bytes in, size_t *at, uint64_t *out)
 {
 	size_t from = *at;
@@ -138,11 +136,11 @@ int http_range(struct tally_bytes header, uint64_t size, uint64_t *out_first,
 	if (at == header.len || header.p[at++] != '-')
 		return TALLY_ENOTFOUND;
 	has_last = text_number(header, &at, &last);
-	/* several ranges, or garbage: a server may send the whole thing */
+	/* A server may ignore multiple or malformed ranges. */
 	if (at != header.len || (!has_first && !has_last) ||
 	    (has_first && has_last && last < first))
 		return TALLY_ENOTFOUND;
-	if (!has_first) { /* the last `last` bytes */
+	if (!has_first) { /* suffix range */
 		if (last == 0 || size == 0)
 			return TALLY_ERANGE;
 		first = last < size ? size - last : 0;

@@ -18,14 +18,14 @@ enum { WS_VERSION = 13, WS_SHA1_LEN = 20, WS_HEADERS_MAX = 1024 };
 struct ws {
 	wslay_event_context_ptr ctx;
 	struct http_req *req;
-	struct tally_bytes in; /* what wslay has not read yet */
+	struct tally_bytes in; /* input not yet consumed by wslay */
 	void (*on_end)(void *arg);
 	void *arg;
 };
 
-/* --- the handshake */
+/* --- Handshake */
 
-/* Is one of the words between commas this one? */
+/* Return true if the comma-separated list contains word. */
 static bool ws_has_word(struct tally_bytes list, const char *word)
 {
 	size_t len = strlen(word);
@@ -64,8 +64,8 @@ void ws_read_head(const struct http_req *req, struct ws_ask *out)
 		memcpy(out->key, key.p, WS_KEY_LEN);
 }
 
-/* RFC 6455 4.2.2: the key's hash proves that this is no other protocol. */
-static int ws_answer_key(const uint8_t key[WS_KEY_LEN], struct tally_buf *out)
+/* Compute Sec-WebSocket-Accept (RFC 6455, section 4.2.2). */
+static int ws_accept_key(const uint8_t key[WS_KEY_LEN], struct tally_buf *out)
 {
 	static const char guid[] = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 	char text[WS_KEY_LEN + sizeof(guid)];
@@ -79,7 +79,7 @@ static int ws_answer_key(const uint8_t key[WS_KEY_LEN], struct tally_buf *out)
 	return out->err;
 }
 
-/* --- between wslay and the connection */
+/* --- wslay I/O callbacks */
 
 static ssize_t on_ws_recv(
     wslay_event_context_ptr ctx, uint8_t *buf, size_t len, int flags, void *arg)
@@ -109,7 +109,7 @@ static ssize_t on_ws_send(wslay_event_context_ptr ctx, const uint8_t *p,
 	return (ssize_t)len;
 }
 
-/* The last thing that is done with ws: it may be freed. */
+/* on_end may free ws, so it must be called last. */
 static void on_bytes(struct http_req *req, struct tally_bytes part, void *arg)
 {
 	struct ws *ws = arg;
@@ -118,7 +118,7 @@ static void on_bytes(struct http_req *req, struct tally_bytes part, void *arg)
 	ws->in = part;
 	is_bad =
 	    wslay_event_recv(ws->ctx) != 0 || wslay_event_send(ws->ctx) != 0;
-	/* wslay reads no more behind a violation of the protocol */
+	/* wslay stops reading after a protocol violation. */
 	if (!is_bad && !wslay_event_get_close_received(ws->ctx) &&
 	    wslay_event_get_read_enabled(ws->ctx))
 		return;
@@ -126,8 +126,8 @@ static void on_bytes(struct http_req *req, struct tally_bytes part, void *arg)
 	ws->on_end(ws->arg);
 }
 
-int ws_accept(struct http_req *req, const struct ws_ask *ask, const char *extra,
-    void (*on_end)(void *arg), void *arg, struct ws **out,
+int ws_accept(struct http_req *req, const struct ws_ask *handshake,
+    const char *extra, void (*on_end)(void *arg), void *arg, struct ws **out,
     struct tally_errmsg *msg)
 {
 	static const struct wslay_event_callbacks callbacks = {
@@ -136,7 +136,7 @@ int ws_accept(struct http_req *req, const struct ws_ask *ask, const char *extra,
 	struct ws *ws;
 	int err;
 
-	if (!ask->is_good)
+	if (!handshake->is_good)
 		return tally_fail(msg, TALLY_EINVAL,
 		    "a WebSocket needs Sec-WebSocket-Version: %d and a key of "
 		    "16 bytes",
@@ -146,7 +146,7 @@ int ws_accept(struct http_req *req, const struct ws_ask *ask, const char *extra,
 	    "%sUpgrade: websocket\r\nConnection: Upgrade\r\n"
 	    "Sec-WebSocket-Accept: ",
 	    extra);
-	err = ws_answer_key(ask->key, &headers);
+	err = ws_accept_key(handshake->key, &headers);
 	tally_buf_str(&headers, "\r\n");
 	tally_buf_u8(&headers, 0);
 	ws = tally_new(struct ws);
@@ -167,7 +167,7 @@ int ws_accept(struct http_req *req, const struct ws_ask *ask, const char *extra,
 	return err;
 }
 
-/* --- telling */
+/* --- Sending */
 
 static void ws_put(struct ws *ws, uint8_t opcode, struct tally_bytes text)
 {

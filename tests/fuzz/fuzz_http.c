@@ -1,10 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// One connection of the HTTP layer over a socketpair. The first four bytes are
-// the seed of everything that is not input: where the input is split, how and
-// when the handler answers, what the peer reads, what is late, how it ends.
-// Whatever comes, the answers must be readable for llhttp, in order and not
-// more than requests, and nothing may be left over.
+/* Fuzzes one HTTP connection. The first four bytes seed input splitting,
+ * handler behaviour, timeouts and shutdown. Responses must be well-formed,
+ * ordered and no more numerous than requests, and nothing may leak. */
 #include <config.h>
 
 #include "daemon/http/http_priv.h"
@@ -27,7 +24,7 @@ static struct fuzz {
 	bool is_drained;
 	struct http_req *due[FUZZ_REQS];
 	unsigned n_due;
-	bool is_head[FUZZ_REQS]; /* of the requests, in order */
+	bool is_head[FUZZ_REQS]; /* per request, in order */
 	unsigned n_heads;
 	unsigned n_answers;
 	llhttp_t answers;
@@ -48,9 +45,9 @@ static unsigned fuzz_below(unsigned n)
 
 static struct tally_bytes fuzz_part(void)
 {
-	static const unsigned most[] = {1, 10, 3000, FUZZ_PART_MAX};
+	static const unsigned limit[] = {1, 10, 3000, FUZZ_PART_MAX};
 
-	return tally_bytes(fuzz.part, fuzz_below(most[fuzz_below(4)]));
+	return tally_bytes(fuzz.part, fuzz_below(limit[fuzz_below(4)]));
 }
 
 /* --- the handler */
@@ -83,8 +80,8 @@ static void on_writable(struct http_req *req, void *arg)
 		http_stream_end(req);
 }
 
-/* A step of an answer; it may stay open. */
-static void fuzz_answer(struct http_req *req)
+/* Advance a response by one step; it may remain open. */
+static void fuzz_respond(struct http_req *req)
 {
 	struct tally_bytes part = fuzz_part();
 
@@ -148,17 +145,17 @@ static void fuzz_hold(struct http_req *req)
 
 static size_t on_head(struct http_req *req, void *arg)
 {
-	static const size_t most[] = {0, 10, 1000, 1000000};
+	static const size_t limit[] = {0, 10, 1000, 1000000};
 
 	(void)arg;
 	tally_assert(fuzz.n_heads < FUZZ_REQS);
 	fuzz.is_head[fuzz.n_heads++] = http_req_method(req) == HTTP_M_HEAD;
 	fuzz_look(req);
 	if (fuzz_below(8) == 0)
-		fuzz_answer(req);
-	if (req->answer == HTTP_ANSWER_STREAM)
+		fuzz_respond(req);
+	if (req->response == HTTP_RESPONSE_STREAM)
 		fuzz_hold(req);
-	return most[fuzz_below(4)];
+	return limit[fuzz_below(4)];
 }
 
 static void on_request(struct http_req *req, void *arg)
@@ -166,13 +163,13 @@ static void on_request(struct http_req *req, void *arg)
 	(void)arg;
 	fuzz_look(req);
 	if (fuzz_below(3))
-		fuzz_answer(req);
-	fuzz_hold(req); /* an answer that was begun must be ended later */
+		fuzz_respond(req);
+	fuzz_hold(req); /* A started response must be finished later. */
 }
 
 /* --- the peer */
 
-static int on_answer_head(llhttp_t *p)
+static int on_response_head(llhttp_t *p)
 {
 	if (p->status_code == 100)
 		return 0;
@@ -202,15 +199,15 @@ static void fuzz_step(void)
 
 		if (fuzz_below(64))
 			continue;
-		c->due_ms = c->due_ms ? 1 : 0; /* late */
+		c->due_ms = c->due_ms ? 1 : 0; /* expire now */
 		c->write_due_ms = c->write_due_ms ? 1 : 0;
 		http_conn_on_deadline(c);
 	}
 	if (fuzz.n_due && fuzz_below(2)) {
 		unsigned i = fuzz_below(fuzz.n_due);
 
-		fuzz_answer(fuzz.due[i]);
-		if (fuzz.due[i]->answer == HTTP_ANSWER_DONE)
+		fuzz_respond(fuzz.due[i]);
+		if (fuzz.due[i]->response == HTTP_RESPONSE_DONE)
 			fuzz_drop(i);
 	}
 	if (fuzz_below(3))
@@ -220,11 +217,11 @@ static void fuzz_step(void)
 
 static void fuzz_send(const uint8_t *data, size_t size)
 {
-	static const unsigned most[] = {1, 3, 100, 100000};
+	static const unsigned limit[] = {1, 3, 100, 100000};
 	unsigned turns = 0;
 
 	while (size && turns++ < FUZZ_TURNS_MAX) {
-		size_t n = 1 + fuzz_below(most[fuzz_below(4)]);
+		size_t n = 1 + fuzz_below(limit[fuzz_below(4)]);
 		ssize_t sent = send(fuzz.fd, data, n < size ? n : size,
 		    MSG_NOSIGNAL | MSG_DONTWAIT);
 
@@ -257,7 +254,7 @@ static void fuzz_begin(void)
 	if (!fuzz.has_loop) {
 		tally_assert(uv_loop_init(&fuzz.loop) == 0);
 		llhttp_settings_init(&fuzz.settings);
-		fuzz.settings.on_headers_complete = on_answer_head;
+		fuzz.settings.on_headers_complete = on_response_head;
 		memset(fuzz.part, 'x', sizeof(fuzz.part));
 		fuzz.has_loop = true;
 	}
@@ -287,9 +284,10 @@ static void fuzz_end(void)
 	    fuzz.server, fuzz_below(2) ? 0 : 60000, on_drained, NULL);
 	while (!fuzz.is_drained) {
 		fuzz_step();
-		if (turns++ == 100) { /* a peer that reads to the end... */
+		if (turns++ ==
+		    100) { /* The client either reads to the end... */
 			(void)shutdown(fuzz.fd, SHUT_WR);
-		} else if (turns == 1000) { /* ...or vanishes */
+		} else if (turns == 1000) { /* ...or disconnects. */
 			(void)close(fuzz.fd);
 			fuzz.fd = -1;
 		}

@@ -1,10 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * What a peer says on a WebSocket, behind a good handshake: in pieces of any
- * size, while we tell and ping, and close first or last. What comes back must
- * be whole frames without a mask, none behind a close, and nothing may be left
- * over. The first byte of the input is the seed of all that is not input.
- */
+/* Fuzzes WebSocket input after a valid handshake, while the server sends, pings
+ * and closes. The output must be complete unmasked frames, with none after a
+ * close, and nothing may leak. The first byte seeds the random choices. */
 #include <config.h>
 
 #include "daemon/http/websocket.h"
@@ -30,7 +27,7 @@ static struct fuzz {
 	uint64_t seed;
 	int fd;
 	bool is_drained;
-	struct tally_buf out; /* what the peer has read */
+	struct tally_buf out; /* output received by the client */
 } fuzz;
 
 static unsigned fuzz_below(unsigned n)
@@ -39,7 +36,7 @@ static unsigned fuzz_below(unsigned n)
 	return (unsigned)(fuzz.seed >> 33) % n;
 }
 
-/* --- our side */
+/* --- the server */
 
 static void fuzz_forget(void)
 {
@@ -75,13 +72,13 @@ static size_t on_head(struct http_req *req, void *arg)
 static void on_request(struct http_req *req, void *arg)
 {
 	struct tally_errmsg msg = {""};
-	struct ws_ask ask;
+	struct ws_ask handshake;
 
 	(void)arg;
-	ws_read_head(req, &ask);
-	tally_assert(ask.is_asked && ask.is_good);
+	ws_read_head(req, &handshake);
+	tally_assert(handshake.is_asked && handshake.is_good);
 	tally_assert(
-	    ws_accept(req, &ask, "", on_end, NULL, &fuzz.ws, &msg) == 0);
+	    ws_accept(req, &handshake, "", on_end, NULL, &fuzz.ws, &msg) == 0);
 	fuzz.req = http_req_ref(req);
 	http_req_on_gone(req, on_gone, NULL);
 }

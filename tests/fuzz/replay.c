@@ -1,9 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// The main of a fuzz target in `make check`: every file of its corpus
-// (tests/data/fuzz/NAME for fuzz_NAME), then $TALLY_FUZZ_RUNS (default 2000)
-// mutations of them. With arguments: only these files, as they are. A failure
-// repeats with the TALLY_SEED that is printed.
+/* Runs fuzz_NAME without libFuzzer: each file in tests/data/fuzz/NAME, then
+ * $TALLY_FUZZ_RUNS (default 2000) mutations. With arguments, runs only those
+ * files. Set TALLY_SEED to the printed seed to reproduce a failure. */
 #include <config.h>
 
 #include "lib/run.h"
@@ -76,7 +74,7 @@ static size_t replay_below(uint64_t *seed, size_t n)
 	return n ? run_rand(seed) % n : 0;
 }
 
-/* One small change. */
+/* Apply one random mutation. */
 static void replay_mutate(struct tally_buf *b, uint64_t *seed)
 {
 	static const char *const bits[] = {"\r\n", "\n", "\0", "0", "-1", "{",
@@ -95,12 +93,12 @@ static void replay_mutate(struct tally_buf *b, uint64_t *seed)
 		if (left)
 			b->p[at] ^= (uint8_t)(1u << replay_below(seed, 8));
 		return;
-	case 2: /* cut out */
+	case 2: /* delete */
 		len = len < left ? len : left;
 		memmove(b->p + at, b->p + at + len, left - len);
 		b->len -= len;
 		return;
-	case 3: /* put in */
+	case 3: /* insert */
 		bit = bits[replay_below(seed, sizeof(bits) / sizeof(bits[0]))];
 		len = *bit ? strlen(bit) : 1;
 		if (!tally_buf_room(b, len))
@@ -109,7 +107,7 @@ static void replay_mutate(struct tally_buf *b, uint64_t *seed)
 		memcpy(b->p + at, bit, len);
 		b->len += len;
 		return;
-	default: /* go on as another file does */
+	default: /* splice with another file */
 		other = &replay_files[replay_below(seed, n_replay_files)];
 		len = replay_below(seed, other->len + 1);
 		b->len = at;
@@ -135,7 +133,7 @@ static void replay_mutations(size_t runs)
 		tally_buf_put(&b, from->p, from->len);
 		while (changes--)
 			replay_mutate(&b, &seed);
-		/* its own size, so that a read behind the end is seen */
+		/* An exact-size copy lets sanitizers detect overreads. */
 		exact = malloc(b.len ? b.len : 1);
 		if (!exact)
 			abort();

@@ -1,13 +1,13 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# TLS on TCP, for curl, tally and a mount; certificates that are renewed; who may
-# connect, and what is served on the private listener only.
+# HTTPS with curl, tally and a mount: certificate renewal, address filtering and
+# the private listener.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
 require openssl
 
-# certificate NAME SERIAL: $work/NAME.pem and .key, signed by itself.
+# certificate NAME SERIAL: create a self-signed $work/NAME.pem and .key.
 certificate() {
 	openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 \
 		-subj /CN=tally -addext 'subjectAltName=DNS:localhost,IP:127.0.0.1' \
@@ -40,8 +40,8 @@ private=https://localhost:$(port private)
 key=$(tally key create --role admin all)
 echo "$key" >"$work/apikey"
 
-# answers STATUS CURL_ARGUMENT...
-answers() {
+# expect_http STATUS CURL_ARGUMENT...
+expect_http() {
 	want=$1
 	shift
 	is=$(curl -sS --max-time 20 --cacert "$work/cert.pem" -H "Authorization: Bearer $key" \
@@ -49,12 +49,12 @@ answers() {
 	[ "$is" = "$want" ] || fail "$*: $is, not $want: $(cat "$work/answer" "$work/err")"
 }
 
-# --- both directions, large and small, and a stream
-answers 200 "$public/db/api/v1/set" -d '{"key":"a","value":"1"}'
-answers 200 "$public/db/api/v1/get?key=a"
+# --- Small, large and streamed bodies in both directions
+expect_http 200 "$public/db/api/v1/set" -d '{"key":"a","value":"1"}'
+expect_http 200 "$public/db/api/v1/get?key=a"
 head -c 9000000 /dev/urandom >"$work/big"
-answers 200 -T "$work/big" "$public/db/api/v1/blob/set?key=big"
-answers 200 "$public/db/api/v1/blob/get?key=big"
+expect_http 200 -T "$work/big" "$public/db/api/v1/blob/set?key=big"
+expect_http 200 "$public/db/api/v1/blob/get?key=big"
 cmp "$work/big" "$work/answer" || fail "a blob differs"
 curl -sSN --cacert "$work/cert.pem" -H "Authorization: Bearer $key" \
 	"$public/db/api/v1/watch?prefix=w&progress=100" >"$work/watch" &
@@ -68,7 +68,7 @@ wait "$watch" || :
 python3 -B "$top_srcdir/tests/integ/tls.py" "$(port public)" "$daemon_pid" ||
 	fail "tls.py"
 
-# --- who says http:// is told; who does not know the certificate says so
+# --- Plain HTTP and untrusted certificates give clear errors
 is=$(curl -sS "http${public#https}/db/api/v1/get?key=a")
 [[ $is = *https://* ]] || fail "in clear: $is"
 if curl -sS "$public/healthz" >"$work/out" 2>&1; then
@@ -92,21 +92,21 @@ if env -u TALLY_SOCKET TALLY_URL="$public" TALLY_CA="$work/new.pem" \
 fi
 grep -q 'certificate verification failed' "$work/err" || fail "said $(cat "$work/err")"
 
-# --- the private listener has what the public one has not
-answers 403 "$public/db/api/v1/admin/api/list"
+# --- Admin routes are served only on the private listener
+expect_http 403 "$public/db/api/v1/admin/api/list"
 grep -q listen.private "$work/answer" || fail "said $(cat "$work/answer")"
-answers 200 "$private/db/api/v1/admin/api/list"
+expect_http 200 "$private/db/api/v1/admin/api/list"
 
-# --- every request has a number, its client's or ours
+# --- Every request has an id, supplied by the client or generated
 grep -qi '^x-request-id: [0-9a-f]\{16\}' "$work/head" || fail "no number"
-answers 200 -H 'X-Request-Id: job-17' "$public/db/api/v1/get?key=a"
+expect_http 200 -H 'X-Request-Id: job-17' "$public/db/api/v1/get?key=a"
 grep -qi '^x-request-id: job-17' "$work/head" || fail "another number"
-answers 200 -H 'X-Request-Id: job 17' "$public/db/api/v1/get?key=a"
+expect_http 200 -H 'X-Request-Id: job 17' "$public/db/api/v1/get?key=a"
 if grep -qi '^x-request-id: job' "$work/head"; then
 	fail "a bad number"
 fi
 
-# --- a renewed certificate is used at once, a broken one is not
+# --- Reload applies a renewed certificate and rejects an invalid one
 serial() {
 	openssl s_client -connect "${public#https://}" </dev/null 2>/dev/null |
 		openssl x509 -noout -serial
@@ -120,19 +120,19 @@ cp "$work/new.key" "$work/cert.key"
 tally reload
 [ "$(serial)" = serial=08 ] || fail "after the new one: $(serial)"
 
-# --- addresses
+# --- Address filtering
 configure '192.0.2.0/24, "::1"' ''
 tally reload
-answers 000 "$public/db/api/v1/get?key=a"
+expect_http 000 "$public/db/api/v1/get?key=a"
 grep -q 'connection refused: the address is not in listen.allow' "$work/node/log" ||
 	fail "the log does not tell"
 configure '127.0.0.0/8, 198.51.100.7' '127.0.0.1, 198.51.100.0/30'
 tally reload
-answers 200 "$public/db/api/v1/get?key=a"
-answers 403 -H 'X-Forwarded-For: 203.0.113.5' "$public/db/api/v1/get?key=a"
-answers 200 -H 'X-Forwarded-For: 203.0.113.5, 198.51.100.7, 198.51.100.1' \
+expect_http 200 "$public/db/api/v1/get?key=a"
+expect_http 403 -H 'X-Forwarded-For: 203.0.113.5' "$public/db/api/v1/get?key=a"
+expect_http 200 -H 'X-Forwarded-For: 203.0.113.5, 198.51.100.7, 198.51.100.1' \
 	"$public/db/api/v1/get?key=a"
-answers 403 -H 'X-Forwarded-For: 198.51.100.7' -H 'X-Forwarded-For: 203.0.113.5' \
+expect_http 403 -H 'X-Forwarded-For: 198.51.100.7' -H 'X-Forwarded-For: 203.0.113.5' \
 	"$public/db/api/v1/get?key=a"
 stop_daemon
 

@@ -401,9 +401,9 @@ void peer_expect_eof(struct peer *p)
 	}
 }
 
-/* --- answers */
+/* --- responses */
 
-const char *answer_header(const struct answer *a, const char *name)
+const char *response_header(const struct response *a, const char *name)
 {
 	static char value[200];
 	const char *at = (const char *)a->head.p;
@@ -420,9 +420,9 @@ const char *answer_header(const struct answer *a, const char *name)
 	return NULL;
 }
 
-/* Whole chunks to the body; true: the last one was there. *at moves on. */
-static bool answer_chunks(
-    struct answer *a, const struct tally_buf *in, size_t *at)
+/* Decode complete chunks and advance *at; returns true after the last one. */
+static bool response_chunks(
+    struct response *a, const struct tally_buf *in, size_t *at)
 {
 	for (;;) {
 		const char *p = (const char *)in->p + *at;
@@ -444,8 +444,8 @@ static bool answer_chunks(
 	}
 }
 
-/* Take one whole answer out of the input. */
-static bool answer_parse(struct answer *a, struct peer *p, bool no_body)
+/* Consume one complete response from the input. */
+static bool response_parse(struct response *a, struct peer *p, bool no_body)
 {
 	const uint8_t *end;
 	const char *length, *coding;
@@ -461,20 +461,20 @@ static bool answer_parse(struct answer *a, struct peer *p, bool no_body)
 	tally_buf_u8(&a->head, 0);
 	ck_assert_int_eq(
 	    sscanf((char *)a->head.p, "HTTP/1.1 %d ", &a->status), 1);
-	length = answer_header(a, "Content-Length");
+	length = response_header(a, "Content-Length");
 	n = length ? strtoul(length, NULL, 10) : 0;
-	coding = answer_header(a, "Transfer-Encoding");
+	coding = response_header(a, "Transfer-Encoding");
 	if (no_body || a->status < 200 || a->status == 204 ||
 	    a->status == 304) {
 		n = 0;
 	} else if (coding) {
-		if (!answer_chunks(a, &p->in, &at))
+		if (!response_chunks(a, &p->in, &at))
 			return false;
 	} else if (length) {
 		if (p->in.len - at < n)
 			return false;
 		tally_buf_put(&a->body, p->in.p + at, n);
-	} else { /* up to the end */
+	} else { /* close-delimited */
 		if (!p->is_eof)
 			return false;
 		n = p->in.len - at;
@@ -484,7 +484,7 @@ static bool answer_parse(struct answer *a, struct peer *p, bool no_body)
 	return true;
 }
 
-bool peer_reply(struct peer *p, bool of_head_request, struct answer *out)
+bool peer_reply(struct peer *p, bool of_head_request, struct response *out)
 {
 	tally_msec end = tally_clock_mono_ms() + FIX_DEADLINE_MS;
 
@@ -492,7 +492,7 @@ bool peer_reply(struct peer *p, bool of_head_request, struct answer *out)
 	tally_buf_init(&out->body, SIZE_MAX);
 	for (;;) {
 		peer_read(p);
-		if (answer_parse(out, p, of_head_request))
+		if (response_parse(out, p, of_head_request))
 			return true;
 		if (p->is_eof)
 			return false;
@@ -502,7 +502,7 @@ bool peer_reply(struct peer *p, bool of_head_request, struct answer *out)
 	}
 }
 
-void answer_fini(struct answer *a)
+void response_fini(struct response *a)
 {
 	tally_buf_fini(&a->head);
 	tally_buf_fini(&a->body);
@@ -510,12 +510,12 @@ void answer_fini(struct answer *a)
 
 void peer_expect(struct peer *p, int status, const char *body)
 {
-	struct answer a;
+	struct response a;
 
 	ck_assert_msg(peer_reply(p, false, &a), "closed without an answer");
 	ck_assert_int_eq(a.status, status);
 	tally_buf_u8(&a.body, 0);
 	if (body)
 		ck_assert_str_eq((char *)a.body.p, body);
-	answer_fini(&a);
+	response_fini(&a);
 }

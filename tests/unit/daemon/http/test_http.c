@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// What goes in and what comes out: every request of the list is answered the
-// same whether it comes whole, in pieces or byte by byte.
+/* Request parsing and responses, which must not depend on how the input is
+ * split. */
 #include <config.h>
 
 #include "lib/http_fix.h"
@@ -77,7 +76,7 @@ static const struct row {
     {"length 2^64+5", PUT "Content-Length: 18446744073709551621\r\n\r\nabcde",
 	0, {400}, END_CLOSED},
     {"empty length", PUT "Content-Length: \r\n\r\nabcde", 0, {400}, END_CLOSED},
-    {"length with a blank behind", PUT "Content-Length: 5 \r\n\r\nabcde", 0,
+    {"length with trailing space", PUT "Content-Length: 5 \r\n\r\nabcde", 0,
 	{200}, END_OPEN},
     {"coding xchunked", PUT "Transfer-Encoding: xchunked\r\n\r\n0\r\n\r\n", 0,
 	{400}, END_CLOSED},
@@ -148,7 +147,7 @@ static const struct row {
 	0, {404}, END_CLOSED},
     {"the second is malformed", GET "\r\nGET /\x7f HTTP/1.1\r\n\r\n", 0,
 	{200, 400}, END_CLOSED},
-    {"the third is malformed behind an answer to come",
+    {"the third is malformed after a pending response",
 	PUT "\r\n" PUT "\r\nGET\r\n\r\n", 0, {200, 200, 400}, END_CLOSED},
 };
 
@@ -164,14 +163,14 @@ static void row_run(struct fix *f, const struct row *r, size_t piece)
 	else
 		peer_send(&p, r->bytes, len);
 	for (int i = 0; i < 3 && r->statuses[i]; i++) {
-		struct answer a;
+		struct response a;
 
 		ck_assert_msg(peer_reply(&p, false, &a),
 		    "%s: answer %d is missing", r->name, i);
 		ck_assert_msg(a.status == r->statuses[i],
 		    "%s in pieces of %zu: answer %d is %d", r->name, piece, i,
 		    a.status);
-		answer_fini(&a);
+		response_fini(&a);
 	}
 	if (r->end == END_CLOSED) {
 		peer_expect_eof(&p);
@@ -183,7 +182,7 @@ static void row_run(struct fix *f, const struct row *r, size_t piece)
 	peer_close(&p);
 }
 
-START_TEST(every_request_gets_its_answer)
+START_TEST(requests_get_expected_status)
 {
 	static const size_t pieces[] = {0, 1, 7};
 	struct fix f;
@@ -196,7 +195,7 @@ START_TEST(every_request_gets_its_answer)
 }
 END_TEST
 
-/* The head of a request with n more fields, and filler of so many bytes. */
+/* Build a request head with n extra fields and `filler` bytes of padding. */
 static char *make_head(unsigned n, size_t filler)
 {
 	struct tally_buf b;
@@ -246,7 +245,7 @@ START_TEST(errors_are_json)
 {
 	struct fix f;
 	struct peer p;
-	struct answer a;
+	struct response a;
 
 	fix_open(&f, NULL);
 	peer_open(&p, &f);
@@ -259,16 +258,17 @@ START_TEST(errors_are_json)
 	    &p, 405, "{\"error\":\"???\\\"\",\"code\":\"TALLY_EMETHOD\"}\n");
 	peer_send_str(&p, "GET /nope HTTP/1.1\r\nHost: x\r\n\r\nGET\r\n\r\n");
 	ck_assert(peer_reply(&p, false, &a));
-	ck_assert_str_eq(answer_header(&a, "Content-Type"), "application/json");
-	ck_assert_ptr_nonnull(answer_header(&a, "Date"));
-	ck_assert_ptr_null(answer_header(&a, "Connection"));
-	answer_fini(&a);
+	ck_assert_str_eq(
+	    response_header(&a, "Content-Type"), "application/json");
+	ck_assert_ptr_nonnull(response_header(&a, "Date"));
+	ck_assert_ptr_null(response_header(&a, "Connection"));
+	response_fini(&a);
 	ck_assert(peer_reply(&p, false, &a));
 	ck_assert_int_eq(a.status, 400);
-	ck_assert_str_eq(answer_header(&a, "Connection"), "close");
+	ck_assert_str_eq(response_header(&a, "Connection"), "close");
 	tally_buf_u8(&a.body, 0);
 	ck_assert_ptr_nonnull(strstr((char *)a.body.p, "\"TALLY_EINVAL\"}"));
-	answer_fini(&a);
+	response_fini(&a);
 	peer_expect_eof(&p);
 	peer_close(&p);
 	ck_assert_uint_eq(http_server_stats(f.server)->errors_4xx, 4);
@@ -281,7 +281,7 @@ START_TEST(head_has_no_body)
 {
 	struct fix f;
 	struct peer p;
-	struct answer a;
+	struct response a;
 
 	fix_open(&f, NULL);
 	peer_open(&p, &f);
@@ -291,21 +291,21 @@ START_TEST(head_has_no_body)
 	    "HEAD /length?n=3 HTTP/1.1\r\nHost: x\r\n\r\n" GET "\r\n");
 	ck_assert(peer_reply(&p, true, &a));
 	ck_assert_int_eq(a.status, 200);
-	ck_assert_str_eq(answer_header(&a, "Content-Length"), "5");
-	answer_fini(&a);
+	ck_assert_str_eq(response_header(&a, "Content-Length"), "5");
+	response_fini(&a);
 	peer_expect(&p, 200, "value");
 	for (int i = 0; i < 2; i++) {
 		ck_assert(peer_reply(&p, true, &a));
-		answer_fini(&a);
+		response_fini(&a);
 	}
 	peer_expect(&p, 200, "value");
-	/* an error answer behind a HEAD request has its body */
+	/* An error response that follows a HEAD request has a body. */
 	peer_send_str(&p, "HEAD /key HTTP/1.1\r\nHost: x\r\n\r\nX\r\n\r\n");
 	ck_assert(peer_reply(&p, true, &a));
-	answer_fini(&a);
+	response_fini(&a);
 	ck_assert(peer_reply(&p, false, &a));
 	ck_assert_uint_gt(a.body.len, 0);
-	answer_fini(&a);
+	response_fini(&a);
 	peer_close(&p);
 	fix_close(&f);
 }
@@ -393,7 +393,7 @@ START_TEST(unread_input_is_bounded)
 	peer_send_str(&p, "GET /hold HTTP/1.1\r\nHost: x\r\n\r\n");
 	while (f.n_held == 0)
 		fix_turn(&f);
-	/* all that goes in is what is kept and what the socket holds */
+	/* Input is bounded by the pipeline buffer plus the socket buffer. */
 	for (int turns = 0; turns < 50; turns++) {
 		const char *at = get + sent % strlen(get);
 		ssize_t n = send(p.fd, at, strlen(at), MSG_NOSIGNAL);
@@ -419,7 +419,7 @@ START_TEST(unread_input_is_bounded)
 }
 END_TEST
 
-START_TEST(bodies_come_whole)
+START_TEST(bodies_are_reassembled)
 {
 	static const size_t sizes[] = {1, 4095, 30000, FIX_BODY_MAX};
 	struct fix f;
@@ -491,7 +491,7 @@ START_TEST(large_bodies_are_refused)
 }
 END_TEST
 
-START_TEST(expectation_is_answered)
+START_TEST(expect_continue_is_handled)
 {
 	struct fix f;
 	struct peer p;
@@ -503,11 +503,12 @@ START_TEST(expectation_is_answered)
 	peer_expect(&p, 100, NULL);
 	peer_send_str(&p, "abc");
 	peer_expect(&p, 200, "3 96354");
-	/* the body is already there: no 100 */
+	/* No 100 Continue if the body has already arrived. */
 	peer_send_str(
 	    &p, PUT "Expect: 100-continue\r\nContent-Length: 3\r\n\r\nabc");
 	peer_expect(&p, 200, "3 96354");
-	/* refused: no 100, and the body is not waited for */
+	/* A rejected request gets no 100 Continue and does not wait for the
+	 * body. */
 	peer_send_str(&p, "PUT /refuse HTTP/1.1\r\nHost: x\r\n"
 			  "Expect: 100-continue\r\nContent-Length: 9\r\n\r\n");
 	peer_expect(&p, 404, NULL);
@@ -523,7 +524,7 @@ START_TEST(expectation_is_answered)
 }
 END_TEST
 
-START_TEST(half_closed_peer_gets_its_answers)
+START_TEST(half_closed_client_gets_responses)
 {
 	struct fix f;
 	struct peer p;
@@ -538,7 +539,7 @@ START_TEST(half_closed_peer_gets_its_answers)
 	peer_expect(&p, 200, "value");
 	peer_expect_eof(&p);
 	peer_close(&p);
-	/* in the middle of a request there is nothing to answer */
+	/* An incomplete request gets no response. */
 	peer_open(&p, &f);
 	peer_send_str(&p, GET "\r\n" PUT "Content-Length: 3\r\n\r\nab");
 	ck_assert_int_eq(shutdown(p.fd, SHUT_WR), 0);
@@ -589,12 +590,13 @@ START_TEST(memory_may_run_out)
 
 	fix_open(&f, NULL);
 	for (nth = 1; failed; nth++) {
-		struct answer a;
+		struct response a;
 		bool answered;
 
 		peer_open(&p, &f);
 		peer_open(&other, &f);
-		(void)tally_buf_room(&p.in, 1 << 20); /* ours must not fail */
+		(void)tally_buf_room(
+		    &p.in, 1 << 20); /* the test's own buffer */
 		(void)tally_mem_fail_nth(nth);
 		peer_send_slowly(&p, PUT, strlen(PUT), 10);
 		peer_send_str(&p, "Content-Length: 30000\r\n\r\n");
@@ -605,7 +607,7 @@ START_TEST(memory_may_run_out)
 		answered = peer_reply(&p, false, &a);
 		if (answered)
 			ck_assert(a.status == 200 || a.status == 503);
-		answer_fini(&a);
+		response_fini(&a);
 		peer_send_str(&other, GET "\r\n");
 		peer_expect(&other, 200, "value");
 		peer_close(&other);
@@ -618,13 +620,12 @@ END_TEST
 
 int main(void)
 {
-	const TTest *tests[] = {every_request_gets_its_answer,
-	    heads_have_limits, errors_are_json, head_has_no_body,
-	    handler_sees_the_request, pipelined_requests_keep_their_order,
-	    unread_input_is_bounded, bodies_come_whole,
-	    large_bodies_are_refused, expectation_is_answered,
-	    half_closed_peer_gets_its_answers, aborted_requests_leave_nothing,
-	    memory_may_run_out};
+	const TTest *tests[] = {requests_get_expected_status, heads_have_limits,
+	    errors_are_json, head_has_no_body, handler_sees_the_request,
+	    pipelined_requests_keep_their_order, unread_input_is_bounded,
+	    bodies_are_reassembled, large_bodies_are_refused,
+	    expect_continue_is_handled, half_closed_client_gets_responses,
+	    aborted_requests_leave_nothing, memory_may_run_out};
 
 	return RUN_TESTS("http", tests);
 }

@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// What takes time: streams, peers that vanish, deadlines, limits, drain, and
-// the socket file.
+/* Connection lifecycle: streams, disconnects, deadlines, limits and drain. */
 #include <config.h>
 
 #include "lib/http_fix.h"
@@ -26,7 +24,7 @@
 #define HOLD "GET /hold HTTP/1.1\r\nHost: x\r\n\r\n"
 #define FEED "GET /feed HTTP/1.1\r\nHost: x\r\n\r\n"
 
-/* Run the loop until *n is at least this. */
+/* Run the loop until *n reaches the given value. */
 static void until(struct fix *f, const unsigned *n, unsigned least)
 {
 	tally_msec end = tally_clock_mono_ms() + FIX_DEADLINE_MS;
@@ -48,25 +46,25 @@ static void turns(struct fix *f, int n)
 static void expect_stream(
     struct peer *p, const char *coding, const char *length)
 {
-	struct answer a;
+	struct response a;
 	const char *v;
 	size_t other = 0;
 
 	ck_assert(peer_reply(p, false, &a));
 	ck_assert_int_eq(a.status, 200);
-	v = answer_header(&a, "Transfer-Encoding");
+	v = response_header(&a, "Transfer-Encoding");
 	ck_assert_str_eq(v ? v : "", coding);
-	v = answer_header(&a, "Content-Length");
+	v = response_header(&a, "Content-Length");
 	ck_assert_str_eq(v ? v : "", length);
-	ck_assert_str_eq(answer_header(&a, "X-Extra"), "1");
+	ck_assert_str_eq(response_header(&a, "X-Extra"), "1");
 	ck_assert_uint_eq(a.body.len, 40 * FIX_PART);
 	for (size_t i = 0; i < a.body.len; i++)
 		other += a.body.p[i] != 's';
 	ck_assert_uint_eq(other, 0);
-	answer_fini(&a);
+	response_fini(&a);
 }
 
-START_TEST(streams_are_sent_as_they_are_taken)
+START_TEST(streams_apply_backpressure)
 {
 	struct fix f;
 	struct peer p;
@@ -82,7 +80,7 @@ START_TEST(streams_are_sent_as_they_are_taken)
 	expect_stream(&p, "", "400000");
 	peer_expect(&p, 200, "value");
 	ck_assert_uint_eq(f.n_writable, 2 * 41);
-	/* never more than the part and its frame is queued */
+	/* At most one part and its framing are queued. */
 	ck_assert_uint_le(f.most_queued, FIX_PART + 20);
 	peer_send_str(&p, "GET /stream?n=40 HTTP/1.0\r\n\r\n");
 	expect_stream(&p, "", "");
@@ -105,7 +103,7 @@ START_TEST(stream_that_is_not_read_waits)
 		before = f.n_writable;
 		turns(&f, 20);
 	} while (f.n_writable != before);
-	ck_assert_uint_lt(f.n_writable, 200); /* what the socket holds */
+	ck_assert_uint_lt(f.n_writable, 200); /* socket buffer */
 	peer_close(&p);
 	until(&f, &f.n_gone, 1);
 	fix_close(&f);
@@ -117,7 +115,7 @@ START_TEST(broken_stream_is_seen_as_broken)
 {
 	struct fix f;
 	struct peer p;
-	struct answer a;
+	struct response a;
 
 	fix_open(&f, NULL);
 	peer_open(&p, &f);
@@ -131,7 +129,7 @@ START_TEST(broken_stream_is_seen_as_broken)
 	peer_expect_eof(&p);
 	ck_assert_ptr_nonnull(memmem(p.in.p, p.in.len, "4\r\npart\r\n", 9));
 	ck_assert(!peer_reply(&p, false, &a)); /* the last chunk is missing */
-	answer_fini(&a);
+	response_fini(&a);
 	peer_close(&p);
 	ck_assert_uint_eq(f.n_gone, 0);
 	http_req_unref(f.held[--f.n_held]);
@@ -139,12 +137,12 @@ START_TEST(broken_stream_is_seen_as_broken)
 }
 END_TEST
 
-/* A handler's wrong length must not look like a whole answer. */
+/* A wrong Content-Length must not look like a complete response. */
 START_TEST(wrong_length_breaks_the_connection)
 {
 	struct fix f;
 	struct peer p;
-	struct answer a;
+	struct response a;
 
 	fix_open(&f, NULL);
 	for (int i = 0; i < 2; i++) {
@@ -157,7 +155,7 @@ START_TEST(wrong_length_breaks_the_connection)
 			http_stream_send(f.held[0], tally_bytes_str("67"));
 		http_stream_end(f.held[0]);
 		ck_assert(!peer_reply(&p, false, &a));
-		answer_fini(&a);
+		response_fini(&a);
 		peer_close(&p);
 		http_req_unref(f.held[--f.n_held]);
 	}
@@ -165,9 +163,9 @@ START_TEST(wrong_length_breaks_the_connection)
 }
 END_TEST
 
-/* --- peers that vanish */
+/* --- disconnects */
 
-START_TEST(gone_is_told_once)
+START_TEST(disconnect_is_reported_once)
 {
 	struct fix f;
 	struct peer p;
@@ -184,7 +182,7 @@ START_TEST(gone_is_told_once)
 	until(&f, &f.n_held, 1);
 	peer_close(&p);
 	until(&f, &f.n_gone, 2);
-	/* nobody is told about a request that was answered */
+	/* on_gone is not called after a complete response. */
 	peer_open(&p, &f);
 	peer_send_str(&p, HOLD);
 	until(&f, &f.n_held, 1);
@@ -196,7 +194,7 @@ START_TEST(gone_is_told_once)
 }
 END_TEST
 
-START_TEST(a_refused_peer_may_be_gone)
+START_TEST(rejected_client_may_disconnect)
 {
 	static const char garbage[] = "\0garbage\r\n\r\n";
 	struct fix f;
@@ -217,7 +215,7 @@ START_TEST(a_refused_peer_may_be_gone)
 }
 END_TEST
 
-START_TEST(answer_to_a_lost_peer_is_dropped)
+START_TEST(response_after_disconnect_is_dropped)
 {
 	struct fix f;
 	struct peer p;
@@ -235,18 +233,18 @@ END_TEST
 
 /* --- deadlines */
 
-/* Send this, wait; expect the status (0: none) and the end. */
+/* Send text, then expect the status (0 for none) and a close. */
 static void expect_end(struct fix *f, const char *bytes, int status)
 {
 	struct peer p;
-	struct answer a;
+	struct response a;
 
 	peer_open(&p, f);
 	peer_send_str(&p, bytes);
 	ck_assert_int_eq(peer_reply(&p, false, &a), status != 0);
 	if (status)
 		ck_assert_int_eq(a.status, status);
-	answer_fini(&a);
+	response_fini(&a);
 	peer_expect_eof(&p);
 	peer_close(&p);
 }
@@ -267,7 +265,7 @@ START_TEST(slow_peers_are_cut_off)
 }
 END_TEST
 
-START_TEST(dripping_does_not_help)
+START_TEST(trickled_input_times_out)
 {
 	const struct http_opts opts = {.header_ms = 50, .io_ms = 50};
 	static const char *const starts[] = {
@@ -294,7 +292,7 @@ START_TEST(dripping_does_not_help)
 }
 END_TEST
 
-START_TEST(resting_connections_end_after_idle_ms)
+START_TEST(idle_connections_time_out)
 {
 	const struct http_opts opts = {.idle_ms = 60};
 	struct fix f;
@@ -303,7 +301,7 @@ START_TEST(resting_connections_end_after_idle_ms)
 
 	fix_open(&f, &opts);
 	peer_open(&p, &f);
-	start = tally_clock_mono_ms(); /* it rests after that */
+	start = tally_clock_mono_ms(); /* The connection is idle afterwards. */
 	peer_send_str(&p, GET "\r\n");
 	peer_expect(&p, 200, "value");
 	peer_expect_eof(&p);
@@ -314,8 +312,8 @@ START_TEST(resting_connections_end_after_idle_ms)
 }
 END_TEST
 
-/* The loop's timers come before its reads. */
-START_TEST(a_request_that_came_in_time_is_read_however_late)
+/* libuv runs timers before reads. */
+START_TEST(pending_input_defers_idle_timeout)
 {
 	const struct http_opts opts = {.header_ms = 10};
 	struct fix f;
@@ -323,15 +321,15 @@ START_TEST(a_request_that_came_in_time_is_read_however_late)
 
 	fix_open(&f, &opts);
 	peer_open(&p, &f);
-	peer_send_str(&p, GET "\r\n"); /* one turn: it is accepted */
-	(void)poll(NULL, 0, 200);      /* the server is held up */
+	peer_send_str(&p, GET "\r\n"); /* accept the connection */
+	(void)poll(NULL, 0, 200);      /* stall the server */
 	peer_expect(&p, 200, "value");
 	peer_close(&p);
 	fix_close(&f);
 }
 END_TEST
 
-START_TEST(empty_lines_are_no_such_request)
+START_TEST(empty_lines_do_not_defer_timeout)
 {
 	const struct http_opts opts = {.header_ms = 10};
 	tally_msec end = tally_clock_mono_ms() + FIX_DEADLINE_MS;
@@ -350,7 +348,7 @@ START_TEST(empty_lines_are_no_such_request)
 }
 END_TEST
 
-START_TEST(pending_answers_have_no_deadline_here)
+START_TEST(pending_responses_do_not_time_out)
 {
 	const struct http_opts opts = {
 	    .header_ms = 10, .idle_ms = 10, .io_ms = 10};
@@ -372,9 +370,9 @@ START_TEST(pending_answers_have_no_deadline_here)
 }
 END_TEST
 
-/* More than is ever gathered, at the speed of the handler: while it rests, only
- * what had been read already comes. */
-START_TEST(a_body_is_taken_as_it_comes)
+/* A large body streams at the handler's pace; while paused, only data that was
+ * already read arrives. */
+START_TEST(request_body_is_streamed)
 {
 	const size_t len = 1 << 20;
 	uint8_t *body = tally_alloc(len);
@@ -388,19 +386,19 @@ START_TEST(a_body_is_taken_as_it_comes)
 	peer_send(&p, body, len);
 	peer_expect(&p, 200, "1048576");
 	ck_assert_uint_le(f.taken_paused, HTTP_PIPELINE_MAX);
-	/* chunked; and the next request is one like any other */
+	/* A chunked body, followed by an ordinary request. */
 	peer_send_str(&p, "PUT /take HTTP/1.1\r\nHost: x\r\n"
 			  "Transfer-Encoding: chunked\r\n\r\n"
 			  "3\r\nabc\r\n2\r\nde\r\n0\r\n\r\n" GET "\r\n");
 	peer_expect(&p, 200, "5");
 	peer_expect(&p, 200, "value");
-	/* too much is refused before it comes */
+	/* An oversized body is rejected before it is sent. */
 	peer_send_str(&p, "PUT /take HTTP/1.1\r\nHost: x\r\n"
 			  "Content-Length: 4194305\r\n\r\n");
 	peer_expect(&p, 413, NULL);
 	ck_assert_uint_eq(f.n_gone, 1);
 	peer_close(&p);
-	/* so is a chunk, whose fellows have been taken already */
+	/* So is an oversized chunk after accepted ones. */
 	peer_open(&p, &f);
 	peer_send_str(&p, "PUT /take HTTP/1.1\r\nHost: x\r\n"
 			  "Transfer-Encoding: chunked\r\n\r\n");
@@ -445,7 +443,7 @@ END_TEST
 
 START_TEST(peer_that_reads_slowly_gets_everything)
 {
-	/* for longer than that in all, but never without reading for so long */
+	/* The transfer takes longer than io_ms, but no single pause does. */
 	const struct http_opts opts = {.io_ms = 1500};
 	tally_msec start = tally_clock_mono_ms();
 	struct fix f;
@@ -508,7 +506,7 @@ START_TEST(connections_over_the_limit_get_503)
 }
 END_TEST
 
-START_TEST(large_answers_wait_only_up_to_a_limit)
+START_TEST(queued_responses_are_bounded)
 {
 	const struct http_opts opts = {.queued_max = 5000000};
 	struct fix f;
@@ -533,7 +531,7 @@ START_TEST(large_answers_wait_only_up_to_a_limit)
 }
 END_TEST
 
-START_TEST(answers_nobody_reads_stop_the_parsing)
+START_TEST(unread_responses_pause_parsing)
 {
 	static const char big[] =
 	    "GET /big?size=50000 HTTP/1.1\r\nHost: x\r\n\r\n";
@@ -587,11 +585,11 @@ END_TEST
 
 /* --- drain */
 
-START_TEST(drain_ends_each_connection_its_way)
+START_TEST(drain_handles_each_state)
 {
 	struct fix f;
 	struct peer idle, half, due, held, feed, late;
-	struct answer a;
+	struct response a;
 
 	fix_open(&f, NULL);
 	peer_open(&idle, &f);
@@ -619,8 +617,8 @@ START_TEST(drain_ends_each_connection_its_way)
 	peer_expect_eof(&due);
 	peer_send_str(&half, "def");
 	ck_assert(peer_reply(&half, false, &a));
-	ck_assert_str_eq(answer_header(&a, "Connection"), "close");
-	answer_fini(&a);
+	ck_assert_str_eq(response_header(&a, "Connection"), "close");
+	response_fini(&a);
 	peer_expect_eof(&half);
 	late.fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
 	ck_assert_int_ne(access(f.path, F_OK), 0);
@@ -628,7 +626,7 @@ START_TEST(drain_ends_each_connection_its_way)
 	ck_assert_uint_eq(f.n_drained, 0);
 	fix_release(&f);
 	peer_expect(&held, 200, "held");
-	peer_expect_eof(&held); /* the second is not begun */
+	peer_expect_eof(&held); /* the pipelined request is dropped */
 	peer_close(&idle);
 	peer_close(&half);
 	peer_close(&due);
@@ -639,7 +637,7 @@ START_TEST(drain_ends_each_connection_its_way)
 }
 END_TEST
 
-START_TEST(drain_is_hard_in_the_end)
+START_TEST(drain_timeout_closes_connections)
 {
 	struct fix f;
 	struct peer held, half;
@@ -703,7 +701,7 @@ START_TEST(socket_file_is_taken_over_only_if_stale)
 	    http_server_listen_unix(f.server, path, 0660, (gid_t)-1, &msg),
 	    TALLY_EEXIST);
 	ck_assert_int_eq(stat(path, &st), 0);
-	/* names that libuv would cut, and places that are not there */
+	/* Overlong paths and missing directories. */
 	memset(longest, 'a', sizeof(longest) - 1);
 	longest[sizeof(longest) - 1] = '\0';
 	ck_assert_int_eq(
@@ -719,21 +717,19 @@ END_TEST
 
 int main(void)
 {
-	const TTest *tests[] = {streams_are_sent_as_they_are_taken,
+	const TTest *tests[] = {streams_apply_backpressure,
 	    stream_that_is_not_read_waits, broken_stream_is_seen_as_broken,
-	    wrong_length_breaks_the_connection, gone_is_told_once,
-	    a_refused_peer_may_be_gone, answer_to_a_lost_peer_is_dropped,
-	    slow_peers_are_cut_off, dripping_does_not_help,
-	    resting_connections_end_after_idle_ms,
-	    a_request_that_came_in_time_is_read_however_late,
-	    empty_lines_are_no_such_request,
-	    pending_answers_have_no_deadline_here, a_body_is_taken_as_it_comes,
+	    wrong_length_breaks_the_connection, disconnect_is_reported_once,
+	    rejected_client_may_disconnect,
+	    response_after_disconnect_is_dropped, slow_peers_are_cut_off,
+	    trickled_input_times_out, idle_connections_time_out,
+	    pending_input_defers_idle_timeout, empty_lines_do_not_defer_timeout,
+	    pending_responses_do_not_time_out, request_body_is_streamed,
 	    peer_that_does_not_read_is_cut_off,
 	    peer_that_reads_slowly_gets_everything,
-	    large_answers_wait_only_up_to_a_limit,
-	    connections_over_the_limit_get_503,
-	    answers_nobody_reads_stop_the_parsing, loop_spins_and_then_sleeps,
-	    drain_ends_each_connection_its_way, drain_is_hard_in_the_end,
+	    queued_responses_are_bounded, connections_over_the_limit_get_503,
+	    unread_responses_pause_parsing, loop_spins_and_then_sleeps,
+	    drain_handles_each_state, drain_timeout_closes_connections,
 	    socket_file_is_taken_over_only_if_stale};
 
 	return RUN_TESTS("http_life", tests);

@@ -48,7 +48,7 @@ START_TEST(escapes_are_decoded)
 	tally_buf_fini(&b);
 	tally_buf_init(&b, 2);
 	ck_assert_int_eq(http_unescape(B("abc"), false, &b), TALLY_ETOOBIG);
-	tally_buf_reset(&b); /* it is what stands behind the escapes */
+	tally_buf_reset(&b); /* applies to the decoded size */
 	ck_assert_int_eq(http_unescape(B("%01%02"), false, &b), 0);
 	tally_buf_fini(&b);
 }
@@ -89,7 +89,7 @@ START_TEST(query_gives_the_first_value)
 }
 END_TEST
 
-START_TEST(range_of_a_thing)
+START_TEST(ranges_are_resolved)
 {
 	static const struct {
 		const char *header;
@@ -135,8 +135,8 @@ END_TEST
 
 int main(void)
 {
-	const TTest *tests[] = {
-	    escapes_are_decoded, query_gives_the_first_value, range_of_a_thing};
+	const TTest *tests[] = {escapes_are_decoded,
+	    query_gives_the_first_value, ranges_are_resolved};
 
 	return RUN_TESTS("http_text", tests);
 }
