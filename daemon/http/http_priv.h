@@ -50,6 +50,14 @@ enum http_response_state {
 	HTTP_RESPONSE_DONE
 };
 
+/* Position in a chunked request body (RFC 9112, section 7.1). */
+enum http_chunk_state {
+	HTTP_CHUNK_SIZE,
+	HTTP_CHUNK_EXTENSION,
+	HTTP_CHUNK_DATA, /* chunk_left bytes, then CRLF */
+	HTTP_CHUNK_TRAILER,
+};
+
 struct http_span {
 	uint16_t at; /* offset from http_req.head */
 	uint16_t len;
@@ -137,6 +145,9 @@ struct http_conn {
 	bool is_http10; /* HTTP/1.0 */
 	bool is_chunked;
 	bool expects; /* 100-continue */
+	enum http_chunk_state chunk_state;
+	uint64_t chunk_left;
+	uint8_t chunk_prev; /* previous framing byte */
 	bool has_head;
 	bool is_complete;
 	/* Connection. */

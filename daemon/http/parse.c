@@ -8,6 +8,8 @@
 
 #include <string.h>
 #include <strings.h>
+#include <ctype.h>
+#include <sys/param.h>
 
 /* Record an error and return the value that stops llhttp. */
 static int parse_refuse(struct http_conn *c, int err, const char *text)
@@ -208,6 +210,8 @@ static int on_chunk_header(llhttp_t *p)
 {
 	struct http_conn *c = p->data;
 
+	c->chunk_left = p->content_length;
+	c->chunk_state = c->chunk_left ? HTTP_CHUNK_DATA : HTTP_CHUNK_TRAILER;
 	if (c->req->response == HTTP_RESPONSE_NONE &&
 	    p->content_length > c->body_max - c->req->taken)
 		return parse_refuse(
@@ -270,6 +274,8 @@ int http_parse_head(
 	c->is_head = c->is_http10 = false;
 	c->fault = 0;
 	c->step = 0;
+	c->chunk_state = HTTP_CHUNK_SIZE;
+	c->chunk_prev = 0;
 	llhttp_reset(&c->parser);
 	rc = llhttp_execute(&c->parser, at, len);
 	err = parse_result(c, rc, out_text);
@@ -285,12 +291,51 @@ int http_parse_head(
 	return 0;
 }
 
+/* Validate one byte of chunk framing before llhttp sees it. llhttp 8.1 accepts
+ * any bytes in place of CRLF, which allows request smuggling through a proxy.
+ * Its strict build is no remedy: it also rejects UTF-8 in request targets. */
+static bool parse_chunk_framing(struct http_conn *c, uint8_t byte)
+{
+	uint8_t prev = c->chunk_prev;
+	bool is_eol = byte == '\r' || byte == '\n';
+
+	c->chunk_prev = byte;
+	if ((prev == '\r') != (byte == '\n'))
+		return false;
+	switch (c->chunk_state) {
+	case HTTP_CHUNK_SIZE:
+		if (byte == ';')
+			c->chunk_state = HTTP_CHUNK_EXTENSION;
+		return is_eol || byte == ';' || isxdigit(byte);
+	case HTTP_CHUNK_EXTENSION: /* no line break in a quoted string */
+		return prev != '\n';
+	case HTTP_CHUNK_DATA:
+		if (byte == '\n')
+			c->chunk_state = HTTP_CHUNK_SIZE;
+		return is_eol;
+	case HTTP_CHUNK_TRAILER: /* no folded lines */
+		return prev != '\n' || !isblank(byte);
+	}
+	return false;
+}
+
 int http_parse_body(struct http_conn *c, const uint8_t *p, size_t len,
     size_t *out_used, const char **out_text)
 {
 	const char *at = (const char *)p;
-	enum llhttp_errno rc = llhttp_execute(&c->parser, at, len);
+	enum llhttp_errno rc;
 
+	if (c->chunk_left) {
+		len = MIN(len, c->chunk_left);
+		c->chunk_left -= len;
+	} else if (c->is_chunked) {
+		len = 1;
+		if (!parse_chunk_framing(c, *p)) {
+			*out_text = "malformed chunk framing";
+			return TALLY_EINVAL;
+		}
+	}
+	rc = llhttp_execute(&c->parser, at, len);
 	*out_used = len;
 	if (c->is_complete)
 		*out_used = (size_t)(llhttp_get_error_pos(&c->parser) - at);
