@@ -361,7 +361,7 @@ static void on_part(struct http_req *req, struct tally_bytes part, void *arg)
 	if (!u->form) {
 		on_file(part, u);
 	} else if (multipart_feed(u->form, part, on_file, u)) {
-		upload_fail(u, TALLY_EINVAL, "the body is not a form");
+		upload_fail(u, TALLY_EINVAL, u->form->error.text);
 		return;
 	}
 	upload_go_on(u);

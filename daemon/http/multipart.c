@@ -1,150 +1,158 @@
 // SPDX-License-Identifier: Apache-2.0
+/* The multipart/form-data state machine. */
 #include <config.h>
 
 #include "daemon/http/multipart.h"
 
-#include <string.h>
 #include <strings.h>
+#include <sys/param.h>
 
-static const char form_type[] = "multipart/form-data";
-
-/* The value behind name= up to ';' or a line's end, without quotes; .p is NULL
- * if it is not there. */
-static struct tally_bytes form_value(struct tally_bytes in, const char *name)
+static bool starts_with(const uint8_t *p, const uint8_t *end, const char *s)
 {
-	const uint8_t *p = memmem(in.p, in.len, name, strlen(name));
-	const uint8_t *end = in.p + in.len, *q;
-	uint8_t stop = ';';
+	return (size_t)(end - p) >= strlen(s) &&
+	       strncasecmp((const char *)p, s, strlen(s)) == 0;
+}
 
-	if (!p)
+/* Return the unquoted value of a header parameter; name includes the '='. The
+ * result's .p is NULL if the parameter is absent. */
+static struct tally_bytes parameter(struct tally_bytes in, const char *name)
+{
+	const uint8_t *p = in.p, *end = in.p + in.len, *q;
+	bool is_quoted = false, is_found = false;
+
+	for (; p < end && !is_found; p++) {
+		is_quoted ^= *p == '"';
+		is_found = !is_quoted && (*p == ';' || *p == ' ') &&
+			   starts_with(p + 1, end, name);
+	}
+	if (!is_found)
 		return tally_bytes(NULL, 0);
 	p += strlen(name);
-	if (p < end && *p == '"') {
-		stop = '"';
-		p++;
-	}
-	for (q = p; q < end && *q != stop && *q != '\r'; q++)
-		;
+	is_quoted = p < end && *p == '"';
+	p += is_quoted;
+	for (q = p; q < end && *q != (is_quoted ? '"' : ';') && *q != '\r'; q++)
+		continue;
 	return tally_bytes(p, (size_t)(q - p));
 }
 
 bool multipart_init(struct multipart *f, struct tally_bytes type)
 {
-	struct tally_bytes b;
+	struct tally_bytes boundary;
 
-	*f = (struct multipart){.state = MULTIPART_SEEK};
-	if (type.len < sizeof(form_type) ||
-	    strncasecmp(
-		(const char *)type.p, form_type, sizeof(form_type) - 1) != 0)
+	*f = (struct multipart){.state = MULTIPART_PREAMBLE};
+	if (!type.len ||
+	    !starts_with(type.p, type.p + type.len, "multipart/form-data"))
 		return false;
-	b = form_value(type, "boundary=");
-	if (b.len == 0 || b.len > MULTIPART_BOUNDARY_MAX)
-		return false;
-	memcpy(f->mark, "\r\n--", 4);
-	memcpy(f->mark + 4, b.p, b.len);
-	f->mark_len = 4 + b.len;
-	tally_buf_init(&f->held, SIZE_MAX);
+	boundary = parameter(type, "boundary=");
+	if (boundary.len && boundary.len <= MULTIPART_BOUNDARY_MAX) {
+		memcpy(f->delimiter, "\r\n--", 4);
+		memcpy(f->delimiter + 4, boundary.p, boundary.len);
+		f->delimiter_len = 4 + boundary.len;
+	}
+	tally_buf_init(&f->input, SIZE_MAX);
 	tally_buf_init(&f->key, TALLY_PATH_MAX);
-	tally_buf_str(&f->held, "\r\n"); /* the first mark has none before it */
+	tally_buf_str(&f->input, "\r\n"); /* the first delimiter may lack it */
 	return true;
 }
 
 void multipart_fini(struct multipart *f)
 {
-	tally_buf_fini(&f->held);
+	tally_buf_fini(&f->input);
 	tally_buf_fini(&f->key);
 }
 
-/* name="key", name="blob"; filename="..." */
-static enum multipart_part form_which(
-    struct multipart *f, struct tally_bytes head)
+static int begin_part(struct multipart *f, struct tally_bytes head)
 {
-	struct tally_bytes name = form_value(head, " name=");
+	struct tally_bytes name = parameter(head, "name=");
+	const char *problem = "is unknown";
 
-	if (form_value(head, "filename=").p ||
-	    tally_bytes_eq(name, tally_bytes_str("blob"))) {
+	if (!name.p)
+		return tally_fail(
+		    &f->error, TALLY_EINVAL, "form field has no name");
+	if (tally_bytes_eq(name, tally_bytes_str("key"))) {
+		problem = f->has_key ? "is repeated" : NULL;
+		f->has_key = true;
+		f->state = MULTIPART_KEY;
+	} else if (tally_bytes_eq(name, tally_bytes_str("blob")) ||
+		   parameter(head, "filename=").p) {
+		problem = f->has_file ? "is a second file" : NULL;
 		f->has_file = true;
-		return MULTIPART_FILE;
+		f->state = MULTIPART_FILE;
 	}
-	return tally_bytes_eq(name, tally_bytes_str("key")) ? MULTIPART_KEY
-							    : MULTIPART_OTHER;
+	if (!problem)
+		return 0;
+	return tally_fail(&f->error, TALLY_EINVAL,
+	    "form field \"%.*s\" %s: send one \"key\" and one \"blob\"",
+	    (int)MIN(name.len, 64), (const char *)name.p, problem);
 }
 
-/* What of held belongs to the present part, and whether that is all of it. */
-static size_t form_take(struct multipart *f, bool *out_ends)
-{
-	const uint8_t *p = memmem(f->held.p, f->held.len, f->mark, f->mark_len);
-
-	*out_ends = p != NULL;
-	if (p)
-		return (size_t)(p - f->held.p);
-	return f->held.len < f->mark_len ? 0 : f->held.len - f->mark_len + 1;
-}
-
-/* One step: bytes of held that are done with; 0: more are needed. */
-static int form_step(struct multipart *f, size_t *out_done,
+/* Parse a prefix of the input. *out_used stays 0 if more input is needed. */
+static int parse_step(struct multipart *f, size_t *out_used,
     void (*on_file)(struct tally_bytes part, void *arg), void *arg)
 {
-	const uint8_t *p = f->held.p;
-	bool ends = false;
-	size_t n = 0;
+	const uint8_t *p = f->input.p, *end;
+	size_t len = f->input.len;
 
 	switch (f->state) {
-	case MULTIPART_SEEK:
-	case MULTIPART_BODY:
-		n = form_take(f, &ends);
-		if (f->state == MULTIPART_BODY && n &&
-		    f->part == MULTIPART_FILE)
-			on_file(tally_bytes(p, n), arg);
-		if (f->state == MULTIPART_BODY && f->part == MULTIPART_KEY)
-			tally_buf_put(&f->key, p, n);
-		if (ends) {
-			n += f->mark_len;
-			f->state = MULTIPART_BETWEEN;
-		}
+	case MULTIPART_PREAMBLE:
+	case MULTIPART_KEY:
+	case MULTIPART_FILE:
+		/* Hold back a tail that could be the start of a delimiter. */
+		end = memmem(p, len, f->delimiter, f->delimiter_len);
+		len = end ? (size_t)(end - p)
+			  : len - MIN(len, f->delimiter_len - 1);
+		if (f->state == MULTIPART_FILE && len)
+			on_file(tally_bytes(p, len), arg);
+		if (f->state == MULTIPART_KEY)
+			tally_buf_put(&f->key, p, len);
+		if (f->key.err)
+			return tally_fail(&f->error, TALLY_EINVAL,
+			    "form field \"key\" is too long");
+		if (end)
+			f->state = MULTIPART_BOUNDARY;
+		*out_used = end ? len + f->delimiter_len : len;
 		break;
-	case MULTIPART_BETWEEN:
-		if (f->held.len < 2)
+	case MULTIPART_BOUNDARY:
+		if (len < 2)
 			break;
-		n = 2;
-		if (memcmp(p, "--", 2) == 0)
-			f->state = MULTIPART_END;
-		else if (memcmp(p, "\r\n", 2) == 0)
-			f->state = MULTIPART_HEAD;
-		else
-			return TALLY_EINVAL;
+		if (memcmp(p, "--", 2) != 0 && memcmp(p, "\r\n", 2) != 0)
+			return tally_fail(&f->error, TALLY_EINVAL,
+			    "malformed multipart boundary");
+		f->state = *p == '-' ? MULTIPART_END : MULTIPART_HEAD;
+		*out_used = 2;
 		break;
 	case MULTIPART_HEAD:
-		p = memmem(p, f->held.len, "\r\n\r\n", 4);
-		if (!p && f->held.len > MULTIPART_HEAD_MAX)
-			return TALLY_EINVAL;
-		if (!p)
+		end = memmem(p, MIN(len, MULTIPART_HEAD_MAX), "\r\n\r\n", 4);
+		if (!end && len >= MULTIPART_HEAD_MAX)
+			return tally_fail(&f->error, TALLY_EINVAL,
+			    "multipart headers are too large");
+		if (!end)
 			break;
-		n = (size_t)(p - f->held.p);
-		f->part = form_which(f, tally_bytes(f->held.p, n));
-		/* an empty part ends with the line that ends its head */
-		n += 4;
-		f->state = MULTIPART_BODY;
-		break;
-	case MULTIPART_END: /* what follows means nothing */
-		n = f->held.len;
+		*out_used = (size_t)(end - p) + 4;
+		return begin_part(f, tally_bytes(p, *out_used));
+	case MULTIPART_END: /* discard the epilogue (RFC 2046, section 5.1.1) */
+		*out_used = len;
 		break;
 	}
-	*out_done = n;
-	return f->key.err ? TALLY_EINVAL : 0;
+	return 0;
 }
 
 int multipart_feed(struct multipart *f, struct tally_bytes in,
     void (*on_file)(struct tally_bytes part, void *arg), void *arg)
 {
-	size_t done = 1;
-	int err = 0;
+	size_t used;
+	int err;
 
-	tally_buf_put(&f->held, in.p, in.len);
-	while (!err && done && f->held.len && !f->held.err) {
-		err = form_step(f, &done, on_file, arg);
-		if (!err)
-			tally_buf_drop(&f->held, done);
-	}
-	return err ? err : f->held.err;
+	if (!f->delimiter_len)
+		return tally_fail(&f->error, TALLY_EINVAL,
+		    "Content-Type has no valid multipart boundary");
+	tally_buf_put(&f->input, in.p, in.len);
+	if (f->input.err)
+		return tally_fail(&f->error, f->input.err, "out of memory");
+	do {
+		used = 0;
+		err = parse_step(f, &used, on_file, arg);
+		tally_buf_drop(&f->input, used);
+	} while (!err && used);
+	return err;
 }

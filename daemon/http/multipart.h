@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * A form with a file (multipart/form-data, RFC 7578) as it comes: the field
- * "key", and the bytes of the part that has a file name or is called "blob".
- * Other fields are skipped. Bytes in, bytes out, no I/O.
+ * A streaming parser for blob uploads in multipart/form-data (RFC 7578). A form
+ * has one field "key" and one file: a part named "blob" or with a file name.
+ * Any other or repeated part is an error.
  */
 #ifndef TALLY_DAEMON_HTTP_MULTIPART_H
 #define TALLY_DAEMON_HTTP_MULTIPART_H
@@ -10,37 +10,39 @@
 #include <stdbool.h>
 
 #include "base/buf.h"
-#include "base/bytes.h"
 #include "wire/path.h"
 
 enum {
 	MULTIPART_BOUNDARY_MAX = 70,
-	MULTIPART_HEAD_MAX = 8192, /* of one part */
+	MULTIPART_HEAD_MAX = 8192, /* header bytes per part */
 };
 
 enum multipart_state {
-	MULTIPART_SEEK,
-	MULTIPART_BETWEEN,
+	MULTIPART_PREAMBLE,
+	MULTIPART_BOUNDARY, /* just after a delimiter */
 	MULTIPART_HEAD,
-	MULTIPART_BODY,
+	MULTIPART_KEY,
+	MULTIPART_FILE,
 	MULTIPART_END
 };
-enum multipart_part { MULTIPART_OTHER, MULTIPART_KEY, MULTIPART_FILE };
 
 struct multipart {
 	enum multipart_state state;
-	enum multipart_part part;
-	char mark[MULTIPART_BOUNDARY_MAX + 5]; /* what ends a part */
-	size_t mark_len;
-	struct tally_buf held; /* not understood yet */
+	char delimiter[MULTIPART_BOUNDARY_MAX + 4];
+	size_t delimiter_len;   /* 0 if the boundary is invalid */
+	struct tally_buf input; /* not yet parsed */
 	struct tally_buf key;
+	bool has_key;
 	bool has_file;
+	struct tally_errmsg error;
 };
 
-/* type: of the whole body. False: it is no such form. */
+/* Start parsing a body with this Content-Type. Returns false if the type is not
+ * multipart/form-data; otherwise the caller must call multipart_fini(). */
 bool multipart_init(struct multipart *f, struct tally_bytes type);
 void multipart_fini(struct multipart *f);
-/* on_file gets the file's bytes. TALLY_EINVAL for what is no form. */
+/* Parse more of the body, passing file contents to on_file. The form is
+ * complete in state MULTIPART_END. On failure, f->error holds the message. */
 int multipart_feed(struct multipart *f, struct tally_bytes in,
     void (*on_file)(struct tally_bytes part, void *arg),
     void *arg) TALLY_MUST_CHECK;

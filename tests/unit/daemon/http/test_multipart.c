@@ -7,14 +7,14 @@
 
 #include "lib/run.h"
 
-/* Forms with a file, in pieces of any length. */
+/* Tests of the multipart/form-data parser. */
 
 #define TYPE "multipart/form-data; boundary=xYz"
 #define PART(head) "--xYz\r\nContent-Disposition: form-data; " head "\r\n\r\n"
 
-#define END "\r\n--xYz--\r\nbehind\r\n--xYz\r\n"
+#define END "\r\n--xYz--\r\nepilogue\r\n--xYz\r\n"
 
-/* Much like the mark, and not it. */
+/* Near misses of the delimiter. */
 static const char content[] = "\r\n--xY\r\n\r\n--xy\r\n-";
 static char form[512];
 static struct tally_buf file;
@@ -39,11 +39,10 @@ static int feed(const char *text, size_t len, size_t piece)
 	return err;
 }
 
-START_TEST(a_form_is_read_in_any_pieces)
+START_TEST(form_parses_in_any_split)
 {
-	size_t len = (size_t)snprintf(form, sizeof(form), "%s%s%s%s%s%s%s%s",
-	    "before\r\n", PART("name=\"other\""), "no\r\n",
-	    PART("name=\"key\""), "a/b\r\n",
+	size_t len = (size_t)snprintf(form, sizeof(form), "%s%s%s%s%s%s",
+	    "before\r\n", PART("name=\"key\""), "a/b\r\n",
 	    PART("name=\"blob\"; filename=\"key\""), content, END);
 
 	for (size_t piece = 1; piece <= len; piece++) {
@@ -60,20 +59,24 @@ START_TEST(a_form_is_read_in_any_pieces)
 }
 END_TEST
 
-START_TEST(what_is_no_form_is_refused)
+START_TEST(malformed_form_is_refused)
 {
 	static const char odd[] = "--xYzz";
 
 	ck_assert(!multipart_init(&f, tally_bytes_str("application/json")));
-	ck_assert(!multipart_init(&f, tally_bytes_str("multipart/form-data")));
+	ck_assert(multipart_init(&f, tally_bytes_str("multipart/form-data")));
+	ck_assert_int_eq(
+	    multipart_feed(&f, tally_bytes_str("x"), on_file, NULL),
+	    TALLY_EINVAL);
+	multipart_fini(&f);
 	ck_assert(!multipart_init(&f, tally_bytes(NULL, 0)));
-	ck_assert_int_eq(feed(odd, sizeof(odd) - 1, 3), 0); /* not yet */
+	ck_assert_int_eq(feed(odd, sizeof(odd) - 1, 3), 0); /* incomplete */
 	ck_assert_int_eq(
 	    multipart_feed(&f, tally_bytes_str("z"), on_file, NULL),
 	    TALLY_EINVAL);
 	multipart_fini(&f);
 	tally_buf_fini(&file);
-	/* a key that is longer than any */
+	/* An overlong key. */
 	ck_assert_int_eq(
 	    feed(PART("name=\"key\""), sizeof(PART("name=\"key\"")) - 1, 1000),
 	    0);
@@ -87,10 +90,32 @@ START_TEST(what_is_no_form_is_refused)
 }
 END_TEST
 
+START_TEST(surplus_fields_are_refused)
+{
+	static const char *const rows[][2] = {
+	    {PART("name=blob"), "\"blob\" is a second file"},
+	    {PART("filename=\"a name=key\"; name=f"), "\"f\" is a second file"},
+	    {PART("name=\"key\""), "\"key\" is repeated"},
+	    {PART("name=\"ttl\""), "\"ttl\" is unknown"},
+	    {PART("x=y"), "has no name"},
+	};
+
+	for (size_t i = 0; i < sizeof(rows) / sizeof(*rows); i++) {
+		(void)snprintf(form, sizeof(form), "%sk\r\n%s1\r\n%s2" END,
+		    PART("name=key"), PART("name=blob"), rows[i][0]);
+		ck_assert_int_eq(feed(form, strlen(form), 7), TALLY_EINVAL);
+		ck_assert_ptr_nonnull(strstr(f.error.text, rows[i][1]));
+		ck_assert_uint_eq(file.len, 1);
+		multipart_fini(&f);
+		tally_buf_fini(&file);
+	}
+}
+END_TEST
+
 int main(void)
 {
-	const TTest *const tests[] = {
-	    a_form_is_read_in_any_pieces, what_is_no_form_is_refused};
+	const TTest *const tests[] = {form_parses_in_any_split,
+	    malformed_form_is_refused, surplus_fields_are_refused};
 
 	return RUN_TESTS("form", tests);
 }
