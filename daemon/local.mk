@@ -41,7 +41,6 @@ libdaemon_a_SOURCES = \
 	daemon/conf/conf.c \
 	daemon/conf/conf.h \
 	daemon/conf/conf_priv.h \
-	daemon/conf/conf_table.h \
 	daemon/conf/file.c \
 	daemon/conf/reload.c \
 	daemon/conf/secret.c \

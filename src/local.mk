@@ -5,6 +5,7 @@ libbase_a_SOURCES = \
 	src/base/bytes.h \
 	src/base/clock.c \
 	src/base/clock.h \
+	src/base/conf_table.h \
 	src/base/err.c \
 	src/base/err.h \
 	src/base/err_table.h \

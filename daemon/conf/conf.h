@@ -35,7 +35,7 @@ enum conf_source {
 
 enum conf_id {
 #define X(id, name, member, kind, def, min, max) CONF_##id,
-#include "daemon/conf/conf_table.h"
+#include "base/conf_table.h"
 #undef X
 	CONF_FIELDS
 };

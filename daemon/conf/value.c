@@ -23,7 +23,7 @@ const struct conf_field conf_fields[CONF_FIELDS] = {
 #define X(id, name, member, kind, def, min, max)                               \
 	{name, "TALLY_" #id, CONF_KIND_##kind, offsetof(struct conf, member),  \
 	    def, min, max},
-#include "daemon/conf/conf_table.h"
+#include "base/conf_table.h"
 #undef X
 };
 

@@ -10,7 +10,7 @@ options=0
 
 # Print "NAME DEFAULT" for each setting in the table, omitting empty defaults.
 table() {
-	grep -v '^ \*' daemon/conf/conf_table.h | tr '\n' ' ' | sed 's/ X(/\nX(/g' |
+	grep -v '^ \*' src/base/conf_table.h | tr '\n' ' ' | sed 's/ X(/\nX(/g' |
 		sed -n 's/^X([A-Z_]*, *"\([a-z_.]*\)", *[a-z_.]*, *[A-Z0-9]*, *\("[^"]*"\|NULL\).*/\1 \2/p' |
 		tr -d '"' | sed 's/ \(NULL\)\{0,1\}$//'
 }
@@ -27,7 +27,7 @@ trap 'rm -f "$list"' EXIT
 table | sort >"$list"
 fields=$(wc -l <"$list")
 page | sort | diff "$list" - || {
-	echo "daemon/conf/conf_table.h (<) and doc/man/tally.yaml.5 (>) differ"
+	echo "src/base/conf_table.h (<) and doc/man/tally.yaml.5 (>) differ"
 	rc=1
 }
 
