@@ -97,6 +97,8 @@ libdaemon_a_SOURCES = \
 	daemon/metrics/render.c \
 	daemon/service/lease.c \
 	daemon/service/lease.h \
+	daemon/service/preflight.c \
+	daemon/service/preflight.h \
 	daemon/snapshot/client.c \
 	daemon/snapshot/server.c \
 	daemon/snapshot/snapshot.c \

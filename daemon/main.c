@@ -35,6 +35,9 @@
 #include "daemon/cluster/peer.h"
 #include "daemon/util/reserve.h"
 #include "daemon/conf/secret.h"
+#include "base/env.h"
+#include "daemon/service/preflight.h"
+#include "raftdir/raftdir.h"
 
 enum {
 	EXIT_CANNOT = 1,
@@ -52,6 +55,7 @@ struct daemon {
 	uv_signal_t sigterm;
 	uv_signal_t sigint;
 	uv_signal_t sighup;
+	bool check_only; /* --check-config */
 	int argc;
 	char **argv;
 	uv_async_t joined; /* signalled by the join thread */
@@ -303,13 +307,24 @@ static void main_wait_for_secret(const char *file)
 		uv_sleep(MAIN_SECRET_POLL_MS);
 }
 
-static int main_transport(struct daemon *d, struct tally_errmsg *msg)
+static int main_load_secrets(struct daemon *d, struct tally_errmsg *msg)
 {
-	static const uint8_t guest[MSG_CLUSTER_LEN];
 	struct secret_opts so = {.text = d->conf.instance_secret,
 	    .file = d->conf.instance_secret_file,
 	    .data_dir = d->conf.data_dir,
+	    .check_only = d->check_only,
 	    .may_create = !*d->conf.join && !peer_has_joined(d->conf.data_dir)};
+	int err = secret_load(&so, &d->secret, msg);
+
+	if (!err)
+		err = secret_load_old(&so, &d->old_secret, msg);
+	conf_forget_secret(&d->conf);
+	return err;
+}
+
+static int main_transport(struct daemon *d, struct tally_errmsg *msg)
+{
+	static const uint8_t guest[MSG_CLUSTER_LEN];
 	struct transport_opts lo = {
 	    .cluster = d->is_guest ? guest : store_cluster_id(d->store),
 	    .id = d->node_id,
@@ -317,11 +332,8 @@ static int main_transport(struct daemon *d, struct tally_errmsg *msg)
 	    .on_raft = on_peer_raft,
 	    .on_request = on_peer_request,
 	    .arg = d};
-	int err = secret_load(&so, &d->secret, msg);
+	int err = main_load_secrets(d, msg);
 
-	if (!err)
-		err = secret_load_old(&so, &d->old_secret, msg);
-	conf_forget_secret(&d->conf);
 	if (err)
 		return err;
 	lo.secret = d->secret;
@@ -338,7 +350,7 @@ static bool main_has_state(struct daemon *d)
 	struct store_txn *t;
 	bool has;
 
-	if (store_begin_read(d->store, &t))
+	if (!d->store || store_begin_read(d->store, &t))
 		return false;
 	has = store_state(t)->applied_index || store_state(t)->revision;
 	store_abort(t);
@@ -617,7 +629,7 @@ static int main_start(struct daemon *d, struct tally_errmsg *msg)
 		err = node_id_load(
 		    d->conf.data_dir, d->conf.node_id, &d->node_id, msg);
 	if (!err)
-		err = data_dir_check(d->conf.data_dir, msg);
+		err = preflight_check(&d->conf, true, msg);
 	if (!err)
 		err = main_store(d, msg);
 	if (!err && *d->conf.listen.peer)
@@ -636,6 +648,55 @@ static int main_start(struct daemon *d, struct tally_errmsg *msg)
 	if (!err && d->is_guest)
 		err = main_join(d, msg);
 	return err;
+}
+
+/* Open the store and scan the Raft log, if they exist. */
+static int main_check_data(struct daemon *d, struct tally_errmsg *msg)
+{
+	const struct store_opts opts = {.create = false};
+	struct raftdir log = {0};
+	int err = store_open(d->state_dir, &opts, &d->store, msg);
+
+	if (!err || err == TALLY_ENOTFOUND)
+		err = raftdir_scan(d->raft_dir, NULL, NULL, &log, msg);
+	if (err && err != TALLY_ENOTFOUND)
+		return err;
+	if (log.state == RAFTDIR_DAMAGED)
+		return tally_fail(msg, TALLY_ECORRUPT, "raft log %s: %s: %s",
+		    d->raft_dir, log.file, log.why);
+	if (!log.last_index && !*d->conf.join)
+		return node_check_not_joining(d->conf.data_dir, msg);
+	return 0;
+}
+
+/* Run the checks of main_start() without creating anything, and return the exit
+ * status of --check-config. */
+static int main_check(struct daemon *d, struct tally_errmsg *msg)
+{
+	const struct conf *c = &d->conf;
+	int err = data_dir_try_lock(c->data_dir, msg);
+	bool is_running = err == TALLY_EBUSY;
+
+	if (!err || is_running)
+		err = preflight_check(c, is_running, msg);
+	if (!err)
+		err = node_id_check(c->data_dir, c->node_id, &d->node_id, msg);
+	if (!err && !is_running)
+		err = main_check_data(d, msg);
+	if (!err && *c->listen.peer)
+		err = main_plan(d, msg);
+	if (!err && *c->listen.peer)
+		err = main_load_secrets(d, msg);
+	store_close(d->store);
+	if (err) {
+		(void)fprintf(stderr, "tallyd: %s\n", msg->text);
+		return EXIT_CANNOT;
+	}
+	conf_print(c);
+	if (is_running)
+		(void)puts("# not checked while tallyd is running: store, Raft "
+			   "log, addresses in use");
+	return 0;
 }
 
 static void main_limits(void)
@@ -686,6 +747,9 @@ int main(int argc, char **argv)
 	switch (conf_from_args(argc, argv, &d.conf, &msg)) {
 	case CONF_RUN:
 		break;
+	case CONF_CHECK:
+		d.check_only = true;
+		break;
 	case CONF_EXIT_OK:
 		conf_fini(&d.conf);
 		return 0;
@@ -701,10 +765,14 @@ int main(int argc, char **argv)
 	d.argv = argv;
 	main_limits();
 	tally_log_setup(d.conf.log.level, d.conf.log.format);
+	tally_env_warn_unknown(NULL);
+	conf_warn_unused(&d.conf);
 	metrics_init(tally_clock_real_ns());
 	d.loop = uv_default_loop();
 	d.state_dir = data_dir_path(d.conf.data_dir, "state");
 	d.raft_dir = data_dir_path(d.conf.data_dir, "raft");
+	if (d.check_only)
+		return main_check(&d, &msg);
 	if (*d.conf.join && *d.conf.instance_secret_file)
 		main_wait_for_secret(d.conf.instance_secret_file);
 	main_signals(&d);

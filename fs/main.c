@@ -42,6 +42,7 @@
 #include "fs/virtual/render.h"
 #include "fs/util/tree.h"
 #include "fs/virtual/watch.h"
+#include "base/env.h"
 
 enum { MAIN_MOUNT_LINE = 16384 };
 
@@ -368,6 +369,7 @@ int main(int argc, char **argv)
 	bool is_mounted;
 	int status = 0, left, err = options_parse(argc, argv, &opts);
 
+	tally_env_warn_unknown("tallyfs");
 	if (err)
 		status = opts.usage_status;
 	if (err || opts.done)

@@ -6,6 +6,8 @@ libbase_a_SOURCES = \
 	src/base/clock.c \
 	src/base/clock.h \
 	src/base/conf_table.h \
+	src/base/env.c \
+	src/base/env.h \
 	src/base/err.c \
 	src/base/err.h \
 	src/base/err_table.h \

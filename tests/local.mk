@@ -18,6 +18,7 @@ dist_check_SCRIPTS += \
 	tests/integ/blobs_cluster.sh \
 	tests/integ/blobs_leave.sh \
 	tests/integ/cache.sh \
+	tests/integ/check_config.sh \
 	tests/integ/clocks.sh \
 	tests/integ/cluster_api.sh \
 	tests/integ/configure.sh \

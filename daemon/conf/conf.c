@@ -463,7 +463,37 @@ static int conf_load(
 	return err;
 }
 
-static void conf_show(const struct conf *c)
+static void conf_warn_if(bool is_set, enum conf_id id, const char *reason)
+{
+	if (is_set)
+		tally_log(TALLY_LOG_WARN, "setting has no effect",
+		    F_STR("field", conf_fields[id].name),
+		    F_STR("reason", reason), F_END);
+}
+
+void conf_warn_unused(const struct conf *c)
+{
+	static const char no_tcp[] = "no HTTP listener is configured";
+	static const char no_peer[] = "listen.peer is not set";
+
+	conf_warn_if(
+	    c->cache.keys_s, CONF_CACHE_KEYS, "API keys are never cached");
+	if (!*c->listen.public && !*c->listen.private) {
+		conf_warn_if(*c->tls.cert, CONF_TLS_CERT, no_tcp);
+		conf_warn_if(*c->listen.allow, CONF_LISTEN_ALLOW, no_tcp);
+		conf_warn_if(*c->listen.proxies, CONF_LISTEN_PROXIES, no_tcp);
+		conf_warn_if(
+		    c->public_role != CONF_ROLE_NONE, CONF_PUBLIC_ROLE, no_tcp);
+	}
+	if (!*c->listen.peer) {
+		conf_warn_if(
+		    *c->instance_secret, CONF_INSTANCE_SECRET, no_peer);
+		conf_warn_if(*c->instance_secret_file,
+		    CONF_INSTANCE_SECRET_FILE, no_peer);
+	}
+}
+
+void conf_print(const struct conf *c)
 {
 	struct tally_buf b;
 
@@ -490,7 +520,7 @@ enum conf_action conf_from_args(
 	else if (conf_load(out, &in, msg))
 		action = CONF_EXIT_USAGE;
 	else if (in.flags.action == CONF_OPT_CHECK)
-		conf_show(out);
+		action = CONF_CHECK;
 	else
 		action = CONF_RUN;
 	conf_file_fini(&in.file);

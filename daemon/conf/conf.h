@@ -124,6 +124,7 @@ struct conf {
 
 enum conf_action {
 	CONF_RUN,
+	CONF_CHECK,      /* --check-config */
 	CONF_EXIT_OK,    /* output was printed; exit with status 0 */
 	CONF_EXIT_USAGE, /* print msg and exit with status 2 */
 };
@@ -133,6 +134,10 @@ enum conf_action {
 enum conf_action conf_from_args(int argc, char **argv, struct conf *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void conf_fini(struct conf *c);
+/* Print the configuration to standard output as YAML. */
+void conf_print(const struct conf *c);
+/* Log a warning for each setting that has no effect. */
+void conf_warn_unused(const struct conf *c);
 /* Reload using the original arguments and apply the reloadable fields. Appends
  * {"changed":[fields],"needs_restart":[fields]} to out. On TALLY_EINVAL, c is
  * unchanged. API thread only. */

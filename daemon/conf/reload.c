@@ -62,6 +62,7 @@ int conf_reload(struct conf *c, int argc, char **argv, struct tally_buf *out,
 		conf_fini(&now);
 		return TALLY_EINVAL;
 	}
+	conf_warn_unused(&now);
 	tally_buf_init(&later, CONF_FILE_MAX);
 	tally_buf_str(out, "{\"changed\":[");
 	for (int i = 0; i < CONF_FIELDS; i++) {

@@ -137,6 +137,8 @@ static int secret_from_file(const struct secret_opts *opts,
 		    msg, TALLY_ENAMETOOLONG, "data directory path is too long");
 	err = secret_read(path, key, msg);
 	if (err == TALLY_ENOTFOUND && opts->may_create) {
+		if (opts->check_only)
+			return 0;
 		err = secret_create(opts->data_dir, path, msg);
 		return err ? err : secret_read(path, key, msg);
 	}
@@ -168,7 +170,11 @@ int secret_load(
 	uint8_t *key = secret_alloc();
 	int err;
 
-	if (*opts->text)
+	if (*opts->text && *opts->file)
+		err = tally_fail(msg, TALLY_EINVAL,
+		    "instance_secret and instance_secret_file are both set: "
+		    "remove one");
+	else if (*opts->text)
 		err = secret_derive(opts->text, strlen(opts->text),
 		    "the configuration", key, msg);
 	else

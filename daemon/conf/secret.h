@@ -19,6 +19,7 @@ struct secret_opts {
 	const char *file; /* "" = data_dir/secret */
 	const char *data_dir;
 	bool may_create; /* generate data_dir/secret if missing */
+	bool check_only; /* succeed without generating it */
 };
 
 /* Load the secret and derive a key of SECRET_LEN bytes. Release *out_key with

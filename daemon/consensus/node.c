@@ -379,15 +379,26 @@ static void node_set_raft(struct node *n)
 	raft_set_max_catch_up_round_duration(&n->raft, NODE_CATCH_UP_MS);
 }
 
+int node_check_not_joining(const char *data_dir, struct tally_errmsg *msg)
+{
+	char path[PATH_MAX];
+
+	(void)snprintf(path, sizeof(path), "%s/joining", data_dir);
+	if (access(path, F_OK) < 0)
+		return 0;
+	return tally_fail(msg, TALLY_EMEMBER,
+	    "%s belongs to a node that has not finished joining a "
+	    "cluster; start it with --join, or with a new data "
+	    "directory",
+	    data_dir);
+}
+
 /* DIR/joining exists until a joining node first starts with a log. It prevents
  * a start without --join from bootstrapping a second cluster with the same
  * cluster id. */
 static bool node_was_joining(const struct node *n)
 {
-	char path[PATH_MAX];
-
-	(void)snprintf(path, sizeof(path), "%s/joining", n->opts.data_dir);
-	return access(path, F_OK) == 0;
+	return node_check_not_joining(n->opts.data_dir, NULL) != 0;
 }
 
 static int node_set_joining(
@@ -417,11 +428,7 @@ static int node_check_log(struct node *n, struct tally_errmsg *msg)
 	if (n->opts.is_joining)
 		return was_joining ? 0 : node_set_joining(n, true, msg);
 	if (was_joining)
-		return tally_fail(msg, TALLY_EMEMBER,
-		    "%s belongs to a node that has not finished joining a "
-		    "cluster; start it with --join, or with a new data "
-		    "directory",
-		    n->opts.data_dir);
+		return node_check_not_joining(n->opts.data_dir, msg);
 	return tally_fail(msg, TALLY_ECORRUPT,
 	    "raft log %s is empty, but the store is not: the log was lost; "
 	    "restore a backup into a new data directory",

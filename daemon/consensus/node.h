@@ -76,6 +76,9 @@ struct node_opts {
  * is copied, but its pointers must outlive the node. */
 int node_start(
     const struct node_opts *opts, struct node **out, struct tally_errmsg *msg);
+/* Return TALLY_EMEMBER if data_dir belongs to a node whose join is unfinished.
+ */
+int node_check_not_joining(const char *data_dir, struct tally_errmsg *msg);
 /* Stop and join the thread. The log is durable and needs no shutdown. */
 void node_stop(struct node *n);
 

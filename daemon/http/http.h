@@ -98,6 +98,13 @@ int http_server_listen_unix(struct http_server *s, const char *path,
  * a free port. */
 int http_server_listen_tcp(struct http_server *s, const char *address,
     bool is_private, struct tally_errmsg *msg);
+/* Check that path is unused or a stale socket; with allow_in_use, any socket.
+ * Returns TALLY_EEXIST otherwise. */
+int http_check_unix(
+    const char *path, bool allow_in_use, struct tally_errmsg *msg);
+/* Resolve a listening address. Blocks. Release *out with freeaddrinfo(). */
+int http_resolve(
+    const char *address, struct addrinfo **out, struct tally_errmsg *msg);
 /* Use TLS for new TCP connections. Takes ownership of keys. */
 void http_server_set_tls(struct http_server *s, struct tls_keys *keys);
 /* Stop accepting and close each connection after its current response. Chunked

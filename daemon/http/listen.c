@@ -49,7 +49,8 @@ static int listen_probe(const char *path, struct tally_errmsg *msg)
 	return rc;
 }
 
-static int listen_clear(const char *path, struct tally_errmsg *msg)
+int http_check_unix(
+    const char *path, bool allow_in_use, struct tally_errmsg *msg)
 {
 	struct stat st;
 	int rc;
@@ -63,14 +64,12 @@ static int listen_clear(const char *path, struct tally_errmsg *msg)
 		return tally_fail(msg, TALLY_EEXIST,
 		    "%s is not a socket: move it away or choose another path",
 		    path);
-	rc = listen_probe(path, msg);
+	rc = allow_in_use ? 0 : listen_probe(path, msg);
 	if (rc < 0)
 		return rc;
 	if (rc == 1)
 		return tally_fail(msg, TALLY_EEXIST,
 		    "%s: another process is listening there", path);
-	if (unlink(path) != 0 && errno != ENOENT)
-		return listen_fail(msg, path, "cannot remove the stale socket");
 	return 0;
 }
 
@@ -199,7 +198,9 @@ int http_server_listen_unix(struct http_server *s, const char *path,
 	if (*path == '\0' || strlen(path) > limit)
 		return tally_fail(msg, TALLY_ENAMETOOLONG,
 		    "%s: a socket path must have 1 to %zu bytes", path, limit);
-	rc = listen_clear(path, msg);
+	rc = http_check_unix(path, false, msg);
+	if (rc == 0 && unlink(path) != 0 && errno != ENOENT)
+		rc = listen_fail(msg, path, "cannot remove the stale socket");
 	if (rc == 0)
 		rc = listen_bind(path, &fd, msg);
 	if (rc)
@@ -222,7 +223,7 @@ int http_server_listen_unix(struct http_server *s, const char *path,
 
 /* --- TCP */
 
-static int listen_resolve(
+int http_resolve(
     const char *address, struct addrinfo **out, struct tally_errmsg *msg)
 {
 	const struct addrinfo hints = {.ai_family = AF_UNSPEC,
@@ -271,7 +272,7 @@ int http_server_listen_tcp(struct http_server *s, const char *address,
 {
 	struct http_listener *l;
 	struct addrinfo *ai = NULL;
-	int rc = listen_resolve(address, &ai, msg);
+	int rc = http_resolve(address, &ai, msg);
 
 	if (rc)
 		return rc;

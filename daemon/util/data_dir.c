@@ -101,6 +101,22 @@ static int data_dir_lock(const char *dir, int *out_fd, struct tally_errmsg *msg)
 	return sys ? TALLY_EBUSY : 0;
 }
 
+int data_dir_try_lock(const char *dir, struct tally_errmsg *msg)
+{
+	char *lock = data_dir_path(dir, "LOCK");
+	int fd = open(lock, O_RDWR | O_CLOEXEC);
+	int err = 0;
+
+	if (fd < 0 && errno != ENOENT)
+		err = tally_fail_errno(msg, "lock", lock);
+	if (fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) < 0) {
+		err = TALLY_EBUSY;
+		(void)close(fd);
+	}
+	free(lock);
+	return err;
+}
+
 int data_dir_open(const char *dir, const char *socket, int *out_lock_fd,
     struct tally_errmsg *msg)
 {

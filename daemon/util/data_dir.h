@@ -15,6 +15,9 @@ char *data_dir_path(const char *dir, const char *name);
  * *out_lock_fd is closed. Returns TALLY_EBUSY if it cannot be locked. */
 int data_dir_open(const char *dir, const char *socket, int *out_lock_fd,
     struct tally_errmsg *msg);
+/* Lock dir until the process exits, without waiting or creating anything. A
+ * missing lock file is not an error. Returns TALLY_EBUSY if dir is in use. */
+int data_dir_try_lock(const char *dir, struct tally_errmsg *msg);
 /* Return TALLY_ECORRUPT if a restore or recovery of dir was interrupted. */
 int data_dir_check(const char *dir, struct tally_errmsg *msg);
 /* Return true if the directory is empty or does not exist. */

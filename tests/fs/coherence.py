@@ -19,7 +19,7 @@ import time
 import traceback
 
 DEADLINE = 20
-SECONDS = float(os.environ.get("TALLY_SECONDS") or 3)
+SECONDS = float(os.environ.get("TEST_SECONDS") or 3)
 
 
 class Http(http.client.HTTPConnection):

@@ -3,7 +3,7 @@
 # Two mounts on two nodes of a cluster, with everything kept that may be: a
 # change through either, or by HTTP on the third node, is seen through both, and
 # what a mount did it sees itself at once. A mount whose node dies or hangs shows
-# nothing that is out of date. TALLY_SECONDS makes it longer.
+# nothing that is out of date. TEST_SECONDS makes it longer.
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
 

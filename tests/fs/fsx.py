@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 # fsx.py FILE: random reads, writes, cuts and mappings of one file, through
 # descriptors that are opened and closed meanwhile, must give what the same gives
-# in memory. TALLY_SEED repeats a run, TALLY_STEPS makes it longer.
+# in memory. TEST_SEED repeats a run, TEST_STEPS makes it longer.
 import errno, mmap, os, random, sys, time
 
 path = sys.argv[1]
-seed = int(os.environ.get("TALLY_SEED") or time.time())
-steps = int(os.environ.get("TALLY_STEPS") or 1200)
-print("TALLY_SEED=%d" % seed)
+seed = int(os.environ.get("TEST_SEED") or time.time())
+steps = int(os.environ.get("TEST_STEPS") or 1200)
+print("TEST_SEED=%d" % seed)
 rnd = random.Random(seed)
 MOST = 300000
 is_there = bytearray()  # what the file must hold

@@ -1,8 +1,8 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
 # Random operations on the mount and on an ordinary folder must have the same
-# results and leave the same tree. Prints its seed; TALLY_SEED repeats a run,
-# TALLY_STEPS makes it longer.
+# results and leave the same tree. Prints its seed; TEST_SEED repeats a run,
+# TEST_STEPS makes it longer.
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
 
@@ -14,9 +14,9 @@ cat >"$work/model.py" <<'END'
 import errno, os, random, stat, sys, time
 
 plain, mount = sys.argv[1:3]
-seed = int(os.environ.get("TALLY_SEED") or time.time())
-steps = int(os.environ.get("TALLY_STEPS") or 1500)
-print("TALLY_SEED=%d" % seed)
+seed = int(os.environ.get("TEST_SEED") or time.time())
+steps = int(os.environ.get("TEST_STEPS") or 1500)
+print("TEST_SEED=%d" % seed)
 rnd = random.Random(seed)
 names = ["a", "b", "c", "d"]
 handles = []  # (name, flags, fd of plain, fd of mount)

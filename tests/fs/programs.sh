@@ -88,7 +88,7 @@ import errno, os, random, shutil, sys
 
 os.mkdir(sys.argv[1])
 os.chdir(sys.argv[1])
-seed = int(os.environ.get("TALLY_SEED") or 1)
+seed = int(os.environ.get("TEST_SEED") or 1)
 usual = {errno.ENOENT, errno.EEXIST, errno.ENOTDIR, errno.EISDIR,
          errno.ENOTEMPTY, errno.EINVAL, errno.ELOOP}
 if len(sys.argv) > 2:  # directories are on the move: doc/SEMANTICS.md

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Runs fuzz_NAME without libFuzzer: each file in tests/data/fuzz/NAME, then
- * $TALLY_FUZZ_RUNS (default 2000) mutations. With arguments, runs only those
- * files. Set TALLY_SEED to the printed seed to reproduce a failure. */
+ * $TEST_FUZZ_RUNS (default 2000) mutations. With arguments, runs only those
+ * files. Set TEST_SEED to the printed seed to reproduce a failure. */
 #include <config.h>
 
 #include "lib/run.h"
@@ -146,7 +146,7 @@ static void replay_mutations(size_t runs)
 
 int main(int argc, char **argv)
 {
-	const char *env = getenv("TALLY_FUZZ_RUNS");
+	const char *env = getenv("TEST_FUZZ_RUNS");
 	size_t runs = env ? strtoul(env, NULL, 10) : REPLAY_RUNS;
 
 	for (int i = 1; i < argc; i++)

@@ -69,13 +69,17 @@ test_exclusive_use() {
 	refused 1 "node_id is 7, but .*node.json contains $id" \
 		-D "$work/one/data" -s "$work/one/sock" --node-id 7
 	: >"$work/one/file"
-	# Repeat to expose races in the exit path.
+	refused 1 "$work/one/file is not a socket" \
+		-D "$work/one/data" -s "$work/one/file"
+	# This fails after all threads have started; repeat it to expose races.
+	start_daemon "$work/two"
 	tries=0
 	while [ "$tries" -lt 20 ]; do
-		refused 1 "$work/one/file is not a socket" \
-			-D "$work/one/data" -s "$work/one/file"
+		refused 1 "another process is listening" \
+			-D "$work/one/data" -s "$work/two/sock"
 		tries=$((tries + 1))
 	done
+	stop_daemon
 	[ -f "$work/one/file" ] || fail "an unrelated file was removed"
 }
 
@@ -102,6 +106,8 @@ with_corrupt() {
 	rm -rf "$work/damaged"
 	cp -r "$work/one" "$work/damaged"
 	"$@" "$work/damaged/data/$damage_file"
+	refused 1 "$damage_why" --check-config \
+		-D "$work/damaged/data" -s "$work/damaged/sock"
 	refused 1 "$damage_why" \
 		-D "$work/damaged/data" -s "$work/damaged/sock"
 }

@@ -62,7 +62,7 @@ void run_rmtree(const char *path)
 
 void run_golden(const char *name, const void *p, size_t len)
 {
-	const char *mode = getenv("TALLY_GOLDEN");
+	const char *mode = getenv("TEST_GOLDEN");
 	char path[512];
 	char *old;
 	size_t n;
@@ -100,11 +100,11 @@ uint64_t run_rand(uint64_t *state)
 
 uint64_t run_seed(void)
 {
-	const char *s = getenv("TALLY_SEED");
+	const char *s = getenv("TEST_SEED");
 	uint64_t seed = s ? strtoull(s, NULL, 0) : (uint64_t)time(NULL);
 
 	if (seed == 0)
 		seed = 1;
-	(void)printf("TALLY_SEED=%" PRIu64 "\n", seed);
+	(void)printf("TEST_SEED=%" PRIu64 "\n", seed);
 	return seed;
 }

@@ -38,12 +38,12 @@ int run_tests_within(const char *name, void (*open)(void), void (*close)(void),
 char *run_tmpdir(void);
 void run_rmtree(const char *path);
 
-/* Compare bytes with tests/data/NAME; with TALLY_GOLDEN=write, write it. */
+/* Compare bytes with tests/data/NAME; with TEST_GOLDEN=write, write it. */
 void run_golden(const char *name, const void *p, size_t len);
 
 /* xorshift64*; the same seed gives the same numbers. */
 uint64_t run_rand(uint64_t *state);
-/* $TALLY_SEED or the clock; prints it, so that a failure can be replayed. */
+/* $TEST_SEED or the clock; prints it, so that a failure can be replayed. */
 uint64_t run_seed(void);
 
 #endif

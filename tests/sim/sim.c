@@ -121,7 +121,7 @@ static void sim_settings(unsigned i)
 
 	*t = (struct raft_tracer){
 	    .version = 2, .impl = &sim->nodes[i], .emit = on_trace};
-	r->tracer = getenv("TALLY_SIM_TRACE") ? t : NULL;
+	r->tracer = getenv("TEST_SIM_TRACE") ? t : NULL;
 	raft_set_pre_vote(r, true);
 	raft_set_snapshot_threshold(r, 4 + gen_below(&sim->gen, 60));
 	raft_set_snapshot_trailing(r, 1 + gen_below(&sim->gen, 20));

@@ -39,7 +39,7 @@ struct sim_stats {
 	uint64_t elections;
 };
 
-/* $TALLY_SIM_TRACE: libraft tells what it does. NULL, or what went wrong
+/* $TEST_SIM_TRACE: libraft tells what it does. NULL, or what went wrong
  * (static memory); stats are added up. */
 const char *sim_run(uint64_t seed, enum sim_flaw flaw, struct sim_stats *stats);
 

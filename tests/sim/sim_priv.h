@@ -55,7 +55,7 @@ struct sim_client {
 struct sim_node {
 	unsigned index;
 	struct raft_fsm vtable;
-	struct raft_tracer tracer; /* with $TALLY_SIM_TRACE */
+	struct raft_tracer tracer; /* with $TEST_SIM_TRACE */
 	char *dir;
 	struct store *store;
 	struct fsm *fsm;

@@ -15,8 +15,8 @@
 #include "sim/sim.h"
 
 /* Each seed has a process of its own, so that one that ends by a signal is
- * named, too. $TALLY_SIM_SEEDS says how many there are, $TALLY_SIM_SEED replays
- * one, with $TALLY_SIM_TRACE=1 libraft tells what it does. */
+ * named, too. $TEST_SIM_SEEDS says how many there are, $TEST_SIM_SEED replays
+ * one, with $TEST_SIM_TRACE=1 libraft tells what it does. */
 
 enum { SEEDS = 200, FLAW_SEEDS = 100, AT_ONCE = 2, SEED_TIME_S = 120 };
 
@@ -93,8 +93,8 @@ static uint64_t run_seeds(uint64_t first, uint64_t n, enum sim_flaw flaw)
 
 START_TEST(no_seed_breaks_a_promise)
 {
-	const char *count = getenv("TALLY_SIM_SEEDS");
-	const char *one = getenv("TALLY_SIM_SEED");
+	const char *count = getenv("TEST_SIM_SEEDS");
+	const char *one = getenv("TEST_SIM_SEED");
 	uint64_t n = count ? strtoull(count, NULL, 10) : SEEDS;
 	uint64_t seed = one ? strtoull(one, NULL, 10) : run_seed() << 20;
 	uint64_t failed;
@@ -112,7 +112,7 @@ START_TEST(no_seed_breaks_a_promise)
 	    n, all.entries, all.acks, all.repeats, all.reads, all.crashes,
 	    all.snapshots, all.copies, all.changes, all.elections);
 	RUN_MUST_MSG(!failed,
-	    "TALLY_SIM_SEED=%" PRIu64 " tests/sim/test_sim replays it", failed);
+	    "TEST_SIM_SEED=%" PRIu64 " tests/sim/test_sim replays it", failed);
 	if (n < SEEDS)
 		return;
 	/* Something has happened. */
@@ -126,7 +126,7 @@ END_TEST
 /* What is broken on purpose does not stay hidden for long. */
 static void find(enum sim_flaw flaw)
 {
-	if (getenv("TALLY_SIM_SEEDS") || getenv("TALLY_SIM_SEED"))
+	if (getenv("TEST_SIM_SEEDS") || getenv("TEST_SIM_SEED"))
 		return; /* somebody looks for something else */
 	ck_assert_uint_ne(run_seeds(1, FLAW_SEEDS, flaw), 0);
 }

@@ -375,12 +375,17 @@ static char *printed(const char *const *args)
 	struct tally_errmsg msg;
 	int keep = dup(STDOUT_FILENO);
 	FILE *f = tmpfile();
+	enum conf_action action;
 	struct conf c;
 
 	ck_assert_ptr_nonnull(f);
 	(void)fflush(stdout);
 	ck_assert_int_ge(dup2(fileno(f), STDOUT_FILENO), 0);
-	ck_assert_int_eq(fix_from(args, &c, &msg), CONF_EXIT_OK);
+	action = fix_from(args, &c, &msg);
+	if (action == CONF_CHECK)
+		conf_print(&c);
+	else
+		ck_assert_int_eq(action, CONF_EXIT_OK);
 	conf_fini(&c);
 	(void)fflush(stdout);
 	ck_assert_int_ge(dup2(keep, STDOUT_FILENO), 0);

@@ -482,7 +482,7 @@ START_TEST(an_old_file_still_opens)
 	char *dir;
 
 	small_init(&f); /* The golden file was generated from these records. */
-	dir = getenv("TALLY_GOLDEN");
+	dir = getenv("TEST_GOLDEN");
 	if (dir && strcmp(dir, "write") == 0)
 		bak_spill(path, f.bytes, f.len);
 	ck_assert_msg(

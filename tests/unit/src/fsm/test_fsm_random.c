@@ -176,7 +176,7 @@ static void run_sequence(uint64_t seed)
 	tally_buf_init(&want_changes, 1 << 20);
 	for (int i = 0; i < LENGTH; i++) {
 		(void)snprintf(where, sizeof(where),
-		    "TALLY_SEED=%" PRIu64 ", entry %d", seed, i);
+		    "TEST_SEED=%" PRIu64 ", entry %d", seed, i);
 		run_entry(where);
 		if (i % 30 == 29)
 			same_content();
@@ -187,7 +187,7 @@ static void run_sequence(uint64_t seed)
 	tfsm_close(&f);
 }
 
-/* $TALLY_SEED runs that one sequence first. */
+/* $TEST_SEED runs that one sequence first. */
 START_TEST(random_sequences_do_what_the_model_does)
 {
 	uint64_t seed = run_seed();

@@ -355,7 +355,7 @@ END_TEST
 
 static const char old_store[] = TEST_DATA "/store-2.mdb";
 
-/* With TALLY_GOLDEN=write: make the file that later programs must open. */
+/* With TEST_GOLDEN=write: make the file that later programs must open. */
 static void write_old_store(void)
 {
 	MDB_env *env;
@@ -388,7 +388,7 @@ static void snapshot_file(const char *from, const char *to)
 
 START_TEST(golden_store_is_usable)
 {
-	const char *mode = getenv("TALLY_GOLDEN");
+	const char *mode = getenv("TEST_GOLDEN");
 	struct store_state fresh, old;
 	char path[600];
 

@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The list of TALLY_* environment variables. */
+#include <config.h>
+
+#include "base/env.h"
+
+#include <stdbool.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/log.h"
+
+/* The programs often share an environment, so each accepts all of these. */
+static const char *const env_known[] = {
+    "TALLY_CA",
+    "TALLY_KEY",
+    "TALLY_LOCK",
+    "TALLY_LOCK_FENCE",
+    "TALLY_TENANT",
+    "TALLY_URL",
+#define X(id, ...) "TALLY_" #id,
+#include "base/conf_table.h"
+#undef X
+};
+
+static bool env_is_known(const char *name)
+{
+	for (size_t i = 0; i < sizeof(env_known) / sizeof(*env_known); i++)
+		if (strcmp(name, env_known[i]) == 0)
+			return true;
+	return false;
+}
+
+void tally_env_warn_unknown(const char *program)
+{
+	static const char text[] = "ignoring unknown environment variable";
+	char name[128];
+
+	for (char **var = environ; *var; var++) {
+		if (strncmp(*var, "TALLY_", strlen("TALLY_")) != 0)
+			continue;
+		(void)snprintf(
+		    name, sizeof(name), "%.*s", (int)strcspn(*var, "="), *var);
+		if (env_is_known(name))
+			continue;
+		if (program)
+			(void)fprintf(stderr, "%s: warning: %s %s\n", program,
+			    text, name);
+		else
+			tally_log(
+			    TALLY_LOG_WARN, text, F_STR("name", name), F_END);
+	}
+}

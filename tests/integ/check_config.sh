@@ -1,0 +1,132 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# --check-config rejects what a start rejects, and no setting is silently ignored.
+set -eu
+# shellcheck source=tests/integ/lib.sh
+. "${top_srcdir:?}/tests/integ/lib.sh"
+
+data=$work/node/data
+peer='listen: {peer: "127.0.0.1:0"}'
+port=$(free_ports 1)
+as_user=
+cp "$(command -v tallyd)" "$work/tallyd" # reachable for another user
+
+# configure YAML_LINE...
+configure() {
+	printf '%s\n' "data_dir: $data" "$@" >"$work/c.yaml"
+	grep -q '^socket:' "$work/c.yaml" ||
+		echo "socket: ${data%/*}/sock" >>"$work/c.yaml"
+}
+
+# run STATUS OPTION...
+run() {
+	wanted=$1
+	shift
+	# shellcheck disable=SC2086 # a command prefix
+	expect_status "$wanted" env -u TALLY_SOCKET timeout 60 $as_user \
+		"$work/tallyd" -c "$work/c.yaml" "$@"
+}
+
+accepts() {
+	configure "$@"
+	run 0 --check-config
+}
+
+# rejects PATTERN YAML_LINE...: both the check and a start fail with PATTERN.
+rejects() {
+	pattern=$1
+	shift
+	configure "$@"
+	run 1 --check-config
+	expect_err "$pattern"
+	expect_out ''
+	run 1
+	expect_err "$pattern"
+}
+
+test_creates_nothing() {
+	accepts "$peer" 'events: {max_age: 30d}'
+	grep -q 'max_age: 2592000 ' "$work/out" || fail "30d was not converted"
+	[ ! -s "$work/err" ] || fail "unexpected warning: $(cat "$work/err")"
+	[ ! -e "$work/node" ] || fail "the check created a directory"
+}
+
+test_secret() {
+	make_secret
+	rejects 'only 5 characters' "$peer" 'instance_secret: short'
+	rejects 'does not exist' "$peer" "instance_secret_file: $work/none"
+	rejects 'secret is missing' "$peer" "join: ['127.0.0.1:$port']"
+	rejects 'both set' "$peer" "instance_secret_file: $work/secret" \
+		"instance_secret: $(cat "$work/secret")"
+	install -m 644 "$work/secret" "$work/secret.old"
+	rejects 'old is accessible' "$peer" "instance_secret_file: $work/secret"
+}
+
+test_paths_and_addresses() {
+	rejects 'is not a socket' "socket: $work/c.yaml"
+	rejects 'No such file' "socket: $work/a/b/sock"
+	rejects 'backup.dir .*No such file' "backup: {dir: $work/a/b}"
+	rejects 'backup.dir .*Not a directory' "backup: {dir: $work/c.yaml}"
+	rejects 'listen.peer: cannot listen' 'listen: {peer: "203.0.113.77:0"}'
+	rejects 'both use port' \
+		"listen: {public: '127.0.0.1:$port', peer: '127.0.0.1:$port'}"
+}
+
+test_running_daemon() {
+	start_daemon "$work/node" --listen-public "127.0.0.1:$port"
+	tally set k v
+	accepts "listen: {public: '127.0.0.1:$port'}"
+	data=$work/other/data
+	rejects 'already in use' "listen: {public: '127.0.0.1:$port'}"
+	rejects 'another process' "socket: $TALLY_SOCKET"
+	data=$work/node/data
+	stop_daemon
+}
+
+test_data_directory() {
+	accepts
+	rejects 'node_id is 7' 'node_id: 7'
+	rejects 'data of its own' "$peer" "join: ['127.0.0.1:$port']" \
+		"instance_secret: $(cat "$work/secret")"
+	mkdir "$data/state.tmp"
+	rejects 'restore .* did not finish'
+	rmdir "$data/state.tmp"
+}
+
+test_permissions() {
+	[ "$(id -u)" -ne 0 ] ||
+		as_user='setpriv --reuid 65534 --regid 65534 --clear-groups'
+	chmod 755 "$work"
+	mkdir -m 555 "$work/user"
+	data=$work/user/data
+	rejects 'Permission denied'
+	chmod 777 "$work/user"
+	accepts
+	rejects 'not a member' 'socket_group: 54321'
+	as_user=
+}
+
+test_warnings_and_conflicts() {
+	accepts 'cache: {keys: 5m}' 'public_role: admin'
+	expect_err 'no effect.*cache.keys'
+	expect_err 'no effect.*public_role'
+	run 2 --node-id 1 --node-id 2
+	expect_err 'node-id is given twice'
+	run 2 --check-config --version
+	expect_err 'conflicts with'
+
+	export TALLY_MAX_CONN=hidden TALLY_MAX_CONNS=9 TALLY_TENANT=t
+	accepts
+	expect_err 'unknown environment variable.*TALLY_MAX_CONN$'
+	expect_status 0 tally --version
+	expect_err 'unknown environment variable TALLY_MAX_CONN$'
+	[ "$(wc -l <"$work/err")" -eq 1 ] || fail "warned about a valid variable"
+}
+
+test_creates_nothing
+test_secret
+test_paths_and_addresses
+test_running_daemon
+test_data_directory
+test_permissions
+test_warnings_and_conflicts
