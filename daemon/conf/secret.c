@@ -53,11 +53,15 @@ static int secret_derive(const char *text, size_t len, const char *where,
 
 static int secret_check_mode(int fd, const char *path, struct tally_errmsg *msg)
 {
+	mode_t forbidden = S_IRWXG | S_IRWXO;
 	struct stat st;
 
 	if (fstat(fd, &st) < 0)
 		return tally_fail_errno(msg, "stat", path);
-	if (st.st_mode & (S_IRWXG | S_IRWXO))
+	/* Container platforms mount secrets as root:GROUP with mode 0440. */
+	if (st.st_gid == getegid() || group_member(st.st_gid))
+		forbidden &= ~(mode_t)S_IRGRP;
+	if (st.st_mode & forbidden)
 		return tally_fail(msg, TALLY_EPERM,
 		    "%s is accessible to other users (mode %04o): use chmod "
 		    "600, or 640 with the daemon's group",

@@ -324,7 +324,8 @@ int conf_set(struct conf *c, enum conf_id id, const char *text,
 	enum conf_kind kind = conf_fields[id].kind;
 	int err;
 
-	if (!conf_is_plain(text))
+	/* Secrets are never echoed, and may span several lines. */
+	if (kind != CONF_KIND_SECRET && !conf_is_plain(text))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "must be UTF-8 without control characters");
 	if (kind == CONF_KIND_STR || kind == CONF_KIND_SECRET)

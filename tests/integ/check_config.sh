@@ -52,6 +52,11 @@ test_creates_nothing() {
 }
 
 test_secret() {
+	(
+		TALLY_INSTANCE_SECRET=$(head -c 64 /dev/urandom | base64 -w 64)
+		export TALLY_INSTANCE_SECRET
+		accepts "$peer"
+	)
 	make_secret
 	rejects 'only 5 characters' "$peer" 'instance_secret: short'
 	rejects 'does not exist' "$peer" "instance_secret_file: $work/none"

@@ -120,7 +120,7 @@ END_TEST
 
 START_TEST(a_file_that_others_can_read_is_refused)
 {
-	static const mode_t bad[] = {0640, 0604, 0660, 0606, 0611};
+	static const mode_t bad[] = {0650, 0604, 0660, 0606, 0611};
 	uint8_t *key = NULL;
 
 	for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
@@ -187,12 +187,26 @@ START_TEST(unwritable_directory_is_reported)
 }
 END_TEST
 
+START_TEST(only_the_daemons_group_may_read)
+{
+	uint8_t *key = NULL;
+
+	write_file("0123456789abcdef\n0123456789abcdef\n", 0440);
+	ck_assert_int_eq(load("", path, false, &key), 0);
+	expect_key_of("0123456789abcdef\n0123456789abcdef", key);
+	secret_free(key);
+	if (chown(path, (uid_t)-1, 54321) == 0) /* requires root */
+		ck_assert_int_eq(load("", path, false, &key), TALLY_EPERM);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *tests[] = {the_key_is_a_hash_of_the_trimmed_text,
 	    core_dumps_are_disabled, invalid_length_is_refused,
 	    a_file_that_others_can_read_is_refused, secret_is_generated_once,
-	    missing_secret_error_has_hint, unwritable_directory_is_reported};
+	    missing_secret_error_has_hint, unwritable_directory_is_reported,
+	    only_the_daemons_group_may_read};
 
 	return RUN_TESTS_WITHIN("secret", set_up, tear_down, tests);
 }
