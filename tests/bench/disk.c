@@ -1,11 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * The floor: how often a second this disk makes a 4 KiB block durable, with
- * O_DIRECT and fdatasync, one after the other.
+/* Measure the disk's baseline: sequential 4 KiB writes with O_DIRECT, each
+ * followed by fdatasync.
  *
  * usage: disk FILE SECONDS
- * prints: writes/s p50_us p99_us 0
- */
+ * output: writes/s p50_us p99_us 0 */
 #include <config.h>
 
 #include <errno.h>

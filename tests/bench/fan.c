@@ -1,13 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * Fan-out for benchmarks: COUNT subscribers of one topic, then events, one
- * after the other, each sent when all have had the one before.
+/* Measure event fan-out to COUNT subscribers of one topic. Each event is
+ * published after all subscribers have received the previous one.
  *
  * usage: fan ADDRESS tally|redis COUNT EVENTS PID
- * PID: of the server, whose memory is looked at before and after they come.
- * prints: how long until the first, half and all of them have an event, median
- * in microseconds, and KiB of memory for each that waits.
- */
+ * output: median microseconds until the first, half and all of the subscribers
+ * have an event, and KiB per subscriber in the server process PID */
 #include <config.h>
 
 #include "bench/proto.h"
@@ -25,22 +22,22 @@
 
 enum { FAN_EVENTS = 512, FAN_IN = 4096, FAN_WAIT_MS = 30000 };
 
-/* What is said, and how an event is known in what comes back. */
-struct fan_words {
+/* The requests of a protocol, and the markers expected in its responses. */
+struct fan_protocol {
 	const char *subscribe;
-	const char *is_in; /* what says that it has begun */
+	const char *is_in; /* confirms the subscription */
 	const char *publish;
 	const char *event;
 };
 
-static const struct fan_words fan_tally = {
+static const struct fan_protocol fan_tally = {
     "GET /db/api/v1/events/subscribe?topic=fan&progress=10000 HTTP/1.1\r\n"
     "Host: x\r\n\r\n",
     "progress",
     "POST /db/api/v1/events HTTP/1.1\r\nHost: x\r\n"
     "Content-Length: 26\r\n\r\n{\"topic\":\"fan\",\"data\":\"!\"}",
     "\"data\":\"!\""};
-static const struct fan_words fan_redis = {
+static const struct fan_protocol fan_redis = {
     "SUBSCRIBE fan\r\n", "subscribe", "PUBLISH fan !\r\n", "message"};
 
 static _Noreturn void fan_die(const char *what)
@@ -66,8 +63,8 @@ static long fan_rss_kib(const char *pid)
 	return kib;
 }
 
-/* Until so many have had what contains `want`: when the first, half and all of
- * them had it. */
+/* Wait until all subscribers have received `want`, and record when the first,
+ * half and all of them did. */
 static void fan_wait(
     int epoll, unsigned count, const char *want, int64_t when_ns[3])
 {
@@ -79,7 +76,7 @@ static void fan_wait(
 		int n = epoll_wait(epoll, events, FAN_EVENTS, FAN_WAIT_MS);
 
 		if (n <= 0)
-			fan_die("not everybody had it in time");
+			fan_die("timed out waiting for subscribers");
 		for (int i = 0; i < n; i++) {
 			ssize_t len = read(events[i].data.fd, in, FAN_IN);
 
@@ -98,14 +95,14 @@ static void fan_wait(
 	when_ns[2] = tally_clock_mono_ns();
 }
 
-static void fan_say(int fd, const char *text)
+static void fan_send(int fd, const char *text)
 {
 	if (write(fd, text, strlen(text)) != (ssize_t)strlen(text))
 		fan_die("write");
 }
 
-static void fan_open(
-    const char *address, const struct fan_words *w, int epoll, unsigned count)
+static void fan_open(const char *address, const struct fan_protocol *w,
+    int epoll, unsigned count)
 {
 	int64_t when_ns[3];
 
@@ -116,7 +113,7 @@ static void fan_open(
 		if (e.data.fd < 0)
 			fan_die(address);
 		(void)epoll_ctl(epoll, EPOLL_CTL_ADD, e.data.fd, &e);
-		fan_say(e.data.fd, w->subscribe);
+		fan_send(e.data.fd, w->subscribe);
 	}
 	fan_wait(epoll, count, w->is_in, when_ns);
 }
@@ -128,8 +125,8 @@ static int fan_compare(const void *a, const void *b)
 	return (*x > *y) - (*x < *y);
 }
 
-static void fan_run(const char *address, const struct fan_words *w, int epoll,
-    unsigned count, unsigned nevents)
+static void fan_run(const char *address, const struct fan_protocol *w,
+    int epoll, unsigned count, unsigned nevents)
 {
 	int64_t *took[3];
 	int fd = proto_connect(address, false);
@@ -142,10 +139,10 @@ static void fan_run(const char *address, const struct fan_words *w, int epoll,
 	for (unsigned i = 0; i < nevents; i++) {
 		int64_t when_ns[3], begin = tally_clock_mono_ns();
 
-		fan_say(fd, w->publish);
+		fan_send(fd, w->publish);
 		fan_wait(epoll, count, w->event, when_ns);
 		if (read(fd, answer, sizeof(answer)) <= 0)
-			fan_die("no answer");
+			fan_die("no response");
 		for (int k = 0; k < 3; k++)
 			took[k][i] = (when_ns[k] - begin) / 1000;
 	}
@@ -159,7 +156,7 @@ static void fan_run(const char *address, const struct fan_words *w, int epoll,
 
 int main(int argc, char **argv)
 {
-	const struct fan_words *w;
+	const struct fan_protocol *w;
 	struct rlimit files;
 	unsigned count, nevents;
 	long before, after;

@@ -1,14 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * Times file operations below a directory, for so many seconds: what a mount
- * costs beside another file system.
+/* Measure the rate of a file operation in a directory.
  *
  * usage: fsops DIR OPERATION SECONDS [THREADS]
- *   OPERATION: stat, read, readdir (of 10,000), create, create_excl,
- *   create_fsync, create_calls; first_stat, first_read, first_readdir: of each
- *   file once, which are there since one of the others ran
- * prints: operations per second
- */
+ * output: operations per second
+ *
+ * OPERATION is stat, read, readdir (10,000 entries), create, create_excl,
+ * create_fsync or create_calls. first_stat, first_read and first_readdir access
+ * each file of an earlier run exactly once. */
 #include <config.h>
 
 #include <dirent.h>
@@ -35,7 +33,7 @@ enum {
 struct fsops {
 	const char *dir, *op;
 	void (*run)(const char *dir, unsigned i);
-	unsigned most; /* operations of all threads; 0: until time is up */
+	unsigned limit; /* total operations, or 0 for a timed run */
 	unsigned threads;
 	double seconds;
 };
@@ -43,7 +41,7 @@ struct fsops {
 struct fsops_thread {
 	const struct fsops *f;
 	pthread_t id;
-	unsigned first, done; /* of first, first + threads, ... */
+	unsigned first, done; /* first file index; operations completed */
 };
 
 static _Noreturn void fsops_die(const char *what)
@@ -97,7 +95,7 @@ static void fsops_create_fsync(const char *dir, unsigned i)
 	fsops_write(fsops_path(path, dir, "new", i), O_TRUNC, true);
 }
 
-/* The calls of tar for one file, each on disk before the next. */
+/* Make the system calls that tar uses to extract a file, syncing after each. */
 static void fsops_create_calls(const char *dir, unsigned i)
 {
 	char path[FSOPS_PATH], data[FSOPS_LEN] = "x";
@@ -167,7 +165,7 @@ static void *fsops_run(void *arg)
 	int64_t until = tally_clock_mono_ns() + (int64_t)(f->seconds * 1e9);
 
 	for (unsigned i = t->first;
-	     f->most ? i < f->most : tally_clock_mono_ns() < until;
+	     f->limit ? i < f->most : tally_clock_mono_ns() < until;
 	     i += f->threads, t->done++)
 		f->run(f->dir, i);
 	return NULL;
@@ -190,7 +188,7 @@ static bool fsops_find(struct fsops *f)
 	for (size_t i = 0; i < sizeof(ops) / sizeof(ops[0]); i++) {
 		if (strcmp(name, ops[i].name) == 0) {
 			f->run = ops[i].run;
-			f->most = first ? ops[i].count : 0;
+			f->limit = first ? ops[i].count : 0;
 			return !first || ops[i].count;
 		}
 	}
@@ -228,7 +226,7 @@ int main(int argc, char **argv)
 		    stderr, "usage: fsops DIR OPERATION SECONDS [THREADS]\n");
 		return 2;
 	}
-	if (!f.most)
+	if (!f.limit)
 		fsops_prepare(&f);
 	start = tally_clock_mono_ns();
 	for (unsigned i = 0; i < f.threads; i++) {

@@ -1,14 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * How long a cluster takes no writes: a client that keeps one write under way
- * at each node, gives each try 100 ms, and tries again. It ends with its
- * standard input, at the earliest after SETTLE ms of success.
+/* Measure the longest write outage of a cluster. One write is in flight per
+ * node, and is retried after 100 ms. The run ends once standard input is closed
+ * and writes have succeeded for SETTLE milliseconds.
  *
  * usage: gap ADDRESS,ADDRESS... tally|etcd SETTLE
- * prints: the longest time between two writes that succeeded, in ms, how many
- * did, and how many tries failed. Before that, a line "ready" when the first
- * has succeeded.
- */
+ * output: "ready" after the first success; then the longest gap in
+ * milliseconds, and the numbers of successes and failures */
 #include <config.h>
 
 #include "bench/proto.h"
@@ -31,8 +28,8 @@ enum { GAP_NODES = 3, GAP_TRY_MS = 100, GAP_PAUSE_MS = 5 };
 struct gap_node {
 	struct proto_conn c;
 	char address[256];
-	bool is_new;  /* the connection does not stand yet */
-	bool is_sent; /* a write is under way */
+	bool is_new;  /* connect() is in progress */
+	bool is_sent; /* a write is in flight */
 	tally_msec due_ms;
 };
 
@@ -46,7 +43,7 @@ struct gap {
 	uint64_t key;
 };
 
-static void gap_shut(struct gap *g, struct gap_node *n)
+static void gap_close(struct gap *g, struct gap_node *n)
 {
 	if (n->c.fd >= 0)
 		(void)close(n->c.fd);
@@ -65,7 +62,7 @@ static void gap_send(struct gap *g, struct gap_node *n)
 	    g->proto->request(&n->c, PROTO_SET, g->key++ % 1000, out, &id);
 
 	if (send(n->c.fd, out, len, MSG_NOSIGNAL) != (ssize_t)len) {
-		gap_shut(g, n);
+		gap_close(g, n);
 		return;
 	}
 	n->is_sent = true;
@@ -78,14 +75,14 @@ static void gap_open(struct gap *g, struct gap_node *n)
 	n->is_new = true;
 	n->due_ms = tally_clock_mono_ms() + GAP_TRY_MS;
 	if (n->c.fd < 0)
-		gap_shut(g, n);
+		gap_close(g, n);
 }
 
 static void gap_begin(struct gap *g, struct gap_node *n)
 {
 	n->is_new = false;
 	if (g->proto->greet && !g->proto->greet(&n->c))
-		gap_shut(g, n);
+		gap_close(g, n);
 	else
 		gap_send(g, n);
 }
@@ -112,7 +109,7 @@ static void gap_read(struct gap *g, struct gap_node *n)
 	bool ok;
 
 	if (got <= 0) {
-		gap_shut(g, n);
+		gap_close(g, n);
 		return;
 	}
 	n->c.in_len += (size_t)got;
@@ -128,13 +125,13 @@ static void gap_read(struct gap *g, struct gap_node *n)
 	}
 }
 
-/* What is due at a node. */
+/* Handle a node's timeout or retry. */
 static void gap_tick(struct gap *g, struct gap_node *n)
 {
 	if (tally_clock_mono_ms() < n->due_ms)
 		return;
 	if (n->is_sent || n->is_new)
-		gap_shut(g, n);
+		gap_close(g, n);
 	else if (n->c.fd < 0)
 		gap_open(g, n);
 	else
@@ -162,7 +159,7 @@ static void gap_run(struct gap *g, tally_msec settle_ms)
 				gap_read(g, &g->node[i]);
 		if (p[GAP_NODES].revents)
 			ended_ms = tally_clock_mono_ms();
-		/* the last success is new, and goes on */
+		/* Stop only while writes are succeeding. */
 		if (ended_ms && g->ok &&
 		    tally_clock_mono_ms() - ended_ms >= settle_ms &&
 		    g->last_ns / 1000000 + GAP_TRY_MS >= tally_clock_mono_ms())

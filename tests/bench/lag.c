@@ -1,12 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * Replication lag as a client sees it: write at one node, and when that is
- * acknowledged ask another for its local state of at least that revision.
+/* Measure replication lag: the time from the acknowledgement of a write on one
+ * node until a local read on another node returns it, including one round trip.
  *
  * usage: lag WRITE-SOURCE READ-SOURCE SECONDS
- * prints: samples p50_us p99_us max_us of the time from acknowledgement to
- * answer, which contains one round trip
- */
+ * output: samples p50_us p99_us max_us */
 #include <config.h>
 
 #include <inttypes.h>
@@ -50,7 +47,7 @@ static uint32_t lag_once(struct tally *to, struct tally *from, uint64_t n)
 	if (tally_get(from, tally_bytes_str("bench/lag"), &out, NULL, &msg))
 		lag_die(msg.text);
 	if (!tally_bytes_eq(tally_buf_bytes(&out), tally_bytes_str(value)))
-		lag_die("an old value was read");
+		lag_die("read a stale value");
 	tally_buf_fini(&out);
 	return (uint32_t)((tally_clock_mono_ns() - acked) / 1000);
 }
@@ -77,7 +74,7 @@ int main(int argc, char **argv)
 		n++;
 	}
 	if (n == 0)
-		lag_die("no time");
+		lag_die("no samples; increase SECONDS");
 	qsort(us, n, sizeof(*us), lag_compare);
 	(void)printf(
 	    "%zu %u %u %u\n", n, us[n / 2], us[n * 99 / 100], us[n - 1]);

@@ -1,15 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * A load generator for benchmarks: N clients, each with one request under way,
- * from one thread, over N connections that are spread over the addresses. With
- * WIDTH clients to a connection, where the protocol can (etcd). fill sets COUNT
- * keys, PROTO_BATCH of them with each request.
+/* A single-threaded load generator. Each client has one request in flight, and
+ * connections are distributed over the addresses.
  *
  * usage: load ADDRESS[,ADDRESS...] tally|redis|etcd OPERATION CLIENTS
- *        SECONDS|COUNT KEYS [WIDTH]
- * OPERATION: set get local fill, not etcd also cacheset cacheget publish
- * prints: ops/s p50_us p99_us errors
- */
+ * SECONDS|COUNT KEYS [WIDTH]
+ * output: ops/s p50_us p99_us errors
+ *
+ * OPERATION is set, get, local, fill or, except for etcd, cacheset, cacheget or
+ * publish. fill writes COUNT keys in batches of PROTO_BATCH. With etcd, WIDTH
+ * clients share each connection. */
 #include <config.h>
 
 #include "bench/proto.h"
@@ -27,7 +26,7 @@
 
 enum { LOAD_EVENTS = 256, LOAD_CLIENTS_MAX = 4096, LOAD_WIDTH_MAX = 256 };
 
-/* One client: a request under way on its connection. */
+/* A client and its request in flight. */
 struct load_client {
 	int64_t start_ns;
 	uint32_t id;
@@ -37,9 +36,9 @@ struct load {
 	const char *addresses;
 	const struct proto *proto;
 	enum proto_op op;
-	bool is_fill; /* each key once, in order, until count requests */
+	bool is_fill; /* write each key once, in order */
 	unsigned clients;
-	unsigned width; /* clients of one connection */
+	unsigned width; /* clients per connection */
 	double seconds;
 	uint64_t count;
 	uint64_t keys;
@@ -118,8 +117,8 @@ static void load_open(struct load *l, int epoll)
 	}
 }
 
-/* Whose answer is it? l->clients: nobody's. etcd may reset a stream that it has
- * answered. */
+/* Return the client that a response belongs to, or l->clients if there is none:
+ * etcd may reset a stream after responding. */
 static unsigned load_find(
     const struct load *l, unsigned conn, uint32_t id, bool is_answer)
 {
@@ -129,7 +128,7 @@ static unsigned load_find(
 	if (!is_answer)
 		return l->clients;
 	errno = EPROTO;
-	load_die("an answer to nothing");
+	load_die("unexpected response");
 }
 
 static void load_event(struct load *l, unsigned conn)
@@ -178,7 +177,7 @@ static void load_run(struct load *l)
 	}
 	seconds = (double)(tally_clock_mono_ns() - start) / 1e9;
 	if (l->done == 0)
-		load_die("nothing was done");
+		load_die("no request completed");
 	qsort(l->latency_us, l->done, sizeof(*l->latency_us), load_compare);
 	(void)printf("%.0f %u %u %" PRIu64 "\n", (double)l->done / seconds,
 	    l->latency_us[l->done / 2], l->latency_us[l->done * 99 / 100],

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* The HTTP and Redis protocols, and connection handling for all protocols. */
 #include <config.h>
 
 #include "bench/proto.h"
@@ -47,7 +48,7 @@ static size_t proto_http_fill(uint64_t key, char out[PROTO_REQUEST_MAX])
 	    len + 2, body);
 }
 
-/* BENCH_KEY: an API key that every request brings. */
+/* If BENCH_KEY is set, every request carries it as the API key. */
 static size_t proto_http_request(struct proto_conn *c, enum proto_op op,
     uint64_t key, uint8_t out[PROTO_REQUEST_MAX], uint32_t *out_id)
 {
@@ -160,7 +161,7 @@ static bool proto_redis_take(
 	return true;
 }
 
-/* --- which one, and where */
+/* --- Protocol selection and connections */
 
 const struct proto *proto_find(const char *name)
 {

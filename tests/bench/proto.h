@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The protocols that the load generators speak: our HTTP, Redis', and etcd's
- * gRPC, so that all are measured with the same client. Requests are small and
- * fit a socket's buffer, so connections block when they write.
+ * Client protocols for TallyFS, Redis and etcd, so that one load generator
+ * measures all three. Writes are blocking, because requests fit in the socket
+ * buffer.
  */
 #ifndef TALLY_BENCH_PROTO_H
 #define TALLY_BENCH_PROTO_H
@@ -15,58 +15,59 @@
 enum {
 	PROTO_VALUE_LEN = 100,
 	PROTO_REQUEST_MAX = 65536,
-	PROTO_BATCH = 100, /* keys of PROTO_FILL */
-	PROTO_IN = 65536,  /* unread bytes of answers */
+	PROTO_BATCH = 100, /* keys per PROTO_FILL request */
+	PROTO_IN = 65536,  /* size of the response buffer */
 	PROTO_STREAMS = 1024,
 };
 
 enum proto_op {
 	PROTO_SET,
-	PROTO_GET,   /* linearizable, where there is a choice */
-	PROTO_LOCAL, /* what this node has */
-	PROTO_FILL,  /* set PROTO_BATCH keys from this one on, in one step */
+	PROTO_GET,   /* linearizable, if supported */
+	PROTO_LOCAL, /* read the node's local state */
+	PROTO_FILL,  /* set PROTO_BATCH consecutive keys */
 	PROTO_CACHE_SET,
 	PROTO_CACHE_GET,
-	PROTO_PUBLISH, /* an event that is kept */
+	PROTO_PUBLISH, /* publish a persistent event */
 	PROTO_OPS
 };
 
 struct proto_conn {
 	int fd;
-	struct ssl_st *tls; /* OpenSSL's; NULL: none */
+	struct ssl_st *tls; /* OpenSSL connection, or NULL */
 	uint8_t in[PROTO_IN];
 	size_t in_len;
-	uint32_t stream;              /* of HTTP/2: the last one */
-	uint32_t bytes;               /* taken since the window was widened */
-	uint32_t data[PROTO_STREAMS]; /* streams that had a message */
+	uint32_t stream;              /* last HTTP/2 stream ID */
+	uint32_t bytes;               /* received since WINDOW_UPDATE */
+	uint32_t data[PROTO_STREAMS]; /* streams that received a message */
 };
 
 struct proto {
 	const char *name;
-	bool is_wide; /* many requests may be under way on one connection */
-	/* What comes before the first request, or NULL. False: it broke. */
+	bool is_wide; /* supports concurrent requests per connection */
+	/* Optional: send the connection preface. Returns false on error. */
 	bool (*greet)(struct proto_conn *c);
-	/* Writes a request to out, returns its length; id: what its answer
-	 * will be known by. */
+	/* Encode a request into out and return its length. The ID identifies
+	 * its response. */
 	size_t (*request)(struct proto_conn *c, enum proto_op op, uint64_t key,
 	    uint8_t out[PROTO_REQUEST_MAX], uint32_t *out_id);
-	/* Take one answer out of what is there; false: it is not whole. */
+	/* Consume one response. Returns false if it is incomplete. */
 	bool (*take)(struct proto_conn *c, uint32_t *out_id, bool *out_ok);
 };
 
-/* NULL if there is none of that name. */
+/* Return the named protocol, or NULL. */
 const struct proto *proto_find(const char *name);
-/* A path or HOST:PORT; -1 with errno. is_nonblocking: it may not stand yet. */
+/* Connect to a socket path or HOST:PORT. Returns a descriptor, or -1 with errno
+ * set. A nonblocking connection may still be in progress. */
 int proto_connect(const char *address, bool is_nonblocking);
-/* The same for c, with TLS if the address begins with "tls:" (whatever the
- * certificate says). False with errno. */
+/* Connect c. The prefix "tls:" selects TLS without certificate verification.
+ * Returns false with errno set on error. */
 bool proto_open(struct proto_conn *c, const char *address);
 bool proto_write(struct proto_conn *c, const void *p, size_t len);
-/* As read(2); with TLS all that has come. */
+/* Append available input to c->in. Returns as read(2) does. */
 ssize_t proto_read(struct proto_conn *c);
-/* The nth of a list with commas, from 0, round and round. */
+/* Copy element n, modulo the length, of a comma-separated list. */
 void proto_address(const char *list, unsigned n, char out[256]);
-/* Forget the first bytes of c->in. */
+/* Discard the first len bytes of c->in. */
 void proto_drop(struct proto_conn *c, size_t len);
 extern const char proto_value[PROTO_VALUE_LEN + 1];
 

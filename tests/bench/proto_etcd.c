@@ -1,14 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * etcd's v3 API: gRPC, of which a client that asks for one thing at a time
- * needs little. Headers are sent without compression and received without being
- * read: an answer with a message is a success, one that has only trailers is a
- * failure. Written here because etcdctl measures itself, the JSON gateway costs
- * etcd extra, and a client in another language would take processor time that
- * etcd needs on the same machine.
+/* A minimal gRPC client for etcd's v3 API (HTTP/2, RFC 9113; HPACK, RFC 7541).
+ * Request headers are uncompressed and response headers are ignored. A response
+ * with a message is a success, and one with only trailers is a failure.
  *
- * Glossary. RFC 9113: frame, stream, window; RFC 7541: how headers are encoded.
- */
+ * etcdctl, the JSON gateway or a heavier client would take processor time from
+ * etcd and bias the comparison. */
 #include <config.h>
 
 #include "bench/proto.h"
@@ -33,7 +29,7 @@ enum {
 	ETCD_WINDOW = 1 << 30,
 };
 
-/* Bytes that are being put together. */
+/* An output buffer. */
 struct etcd_out {
 	uint8_t *p;
 	size_t len;
@@ -56,7 +52,7 @@ static void etcd_bytes(struct etcd_out *o, const char *p, size_t len)
 	o->len += len;
 }
 
-/* Of a message, as protobuf has it: in seven bits at a time. */
+/* Append a length as a protobuf varint. */
 static void etcd_len(struct etcd_out *o, size_t len)
 {
 	for (; len > 0x7f; len >>= 7)
@@ -64,14 +60,15 @@ static void etcd_len(struct etcd_out *o, size_t len)
 	etcd_u8(o, (unsigned)len);
 }
 
-/* Length and bytes, as both encodings have it for less than 127. */
+/* Append a string shorter than 127 bytes; HPACK and protobuf encode it
+ * alike. */
 static void etcd_text(struct etcd_out *o, const char *text)
 {
 	etcd_u8(o, (unsigned)strlen(text));
 	etcd_bytes(o, text, strlen(text));
 }
 
-/* Begin a frame; its length follows in etcd_frame_end. */
+/* Begin a frame. etcd_frame_end fills in its length. */
 static size_t etcd_frame(
     struct etcd_out *o, unsigned type, unsigned flags, uint32_t stream)
 {
@@ -100,7 +97,7 @@ static bool etcd_send(struct proto_conn *c, const struct etcd_out *o)
 	return send(c->fd, o->p, o->len, MSG_NOSIGNAL) == (ssize_t)o->len;
 }
 
-static void etcd_widen(struct etcd_out *o, uint32_t by)
+static void etcd_window_update(struct etcd_out *o, uint32_t by)
 {
 	size_t at = etcd_frame(o, ETCD_WINDOW_UPDATE, 0, 0);
 
@@ -121,7 +118,7 @@ static bool etcd_greet(struct proto_conn *c)
 	etcd_u8(&o, 4); /* SETTINGS_INITIAL_WINDOW_SIZE */
 	etcd_u32(&o, ETCD_WINDOW);
 	etcd_frame_end(&o, at);
-	etcd_widen(&o, ETCD_WINDOW);
+	etcd_window_update(&o, ETCD_WINDOW);
 	return etcd_send(c, &o);
 }
 
@@ -138,7 +135,7 @@ static void etcd_put_headers(
 					: "/etcdserverpb.KV/Range");
 	etcd_u8(o, 0x01); /* :authority */
 	etcd_text(o, "etcd");
-	etcd_u8(o, 0x0f); /* content-type, the 31st */
+	etcd_u8(o, 0x0f); /* content-type, static index 31 */
 	etcd_u8(o, 31 - 15);
 	etcd_text(o, "application/grpc");
 	etcd_u8(o, 0x00);
@@ -163,7 +160,7 @@ static void etcd_put(struct etcd_out *o, enum proto_op op, uint64_t key)
 	}
 }
 
-/* In each success (2) a put (2). */
+/* Append a TxnRequest whose success list (field 2) consists of puts. */
 static void etcd_fill(struct etcd_out *o, uint64_t key)
 {
 	uint8_t bytes[256];
@@ -204,7 +201,7 @@ static size_t etcd_request(struct proto_conn *c, enum proto_op op, uint64_t key,
 	return o.len;
 }
 
-/* A settings or ping frame is answered with an empty or the same one. */
+/* Acknowledge a SETTINGS or PING frame. */
 static void etcd_acknowledge(struct proto_conn *c, unsigned type, size_t len)
 {
 	uint8_t bytes[64];
@@ -220,7 +217,7 @@ static void etcd_acknowledge(struct proto_conn *c, unsigned type, size_t len)
 	(void)etcd_send(c, &o);
 }
 
-/* Bytes of data count against the window of the connection. */
+/* Account for received data in the connection's flow-control window. */
 static void etcd_count(struct proto_conn *c, size_t len)
 {
 	uint8_t bytes[32];
@@ -229,12 +226,12 @@ static void etcd_count(struct proto_conn *c, size_t len)
 	c->bytes += (uint32_t)len;
 	if (c->bytes < ETCD_WINDOW / 2)
 		return;
-	etcd_widen(&o, c->bytes);
+	etcd_window_update(&o, c->bytes);
 	c->bytes = 0;
 	(void)etcd_send(c, &o);
 }
 
-/* The frame at the head of c->in; true: it ends an answer. */
+/* Process the first frame in c->in. Returns true if it completes a response. */
 static bool etcd_frame_in(
     struct proto_conn *c, size_t len, uint32_t *out_id, bool *out_ok)
 {
