@@ -11,26 +11,26 @@ admin=https://${private[0]}
 ADMIN_TOKEN=$ROOT_KEY
 
 # --- monitoring
-differs 'curl http://localhost:9090/metrics | grep applier_lag' \
+equivalent 'curl http://localhost:9090/metrics | grep applier_lag' \
 	'`lag_ms` and `lag_entries` of each member in /cluster' '^[0-9]+$' \
 	'curl -sSf -H "Authorization: Bearer $ADMIN_TOKEN" "$admin/cluster" | jq "[.members[].lag_ms] | max | if . < 0 then 0 else . end"'
-differs 'entdb_request_duration_seconds' '`tally_request_duration_seconds`' _bucket \
+equivalent 'entdb_request_duration_seconds' '`tally_request_duration_seconds`' _bucket \
 	'curl -sSf -H "Authorization: Bearer $ADMIN_TOKEN" "$admin/metrics" | grep ^tally_request_duration_seconds'
-works ok 'curl "https://${public[0]}/health"'
-differs 'ENTDB_LOG_LEVEL=DEBUG ENTDB_LOG_FORMAT=json' '`TALLY_LOG_LEVEL=debug TALLY_LOG_FORMAT=json`' '"level":"info"' \
+verbatim ok 'curl "https://${public[0]}/health"'
+equivalent 'ENTDB_LOG_LEVEL=DEBUG ENTDB_LOG_FORMAT=json' '`TALLY_LOG_LEVEL=debug TALLY_LOG_FORMAT=json`' '"level":"info"' \
 	'(TALLY_LOG_FORMAT=json TALLY_LOG_LEVEL=debug timeout 150 tallyd -D "$work/log1" -s "$work/lsock" 2>"$work/json" & wait_for grep ready "$work/json"; kill $!; wait); grep ready "$work/json"'
 
 # --- transactions
-works '"succeeded":true' 'curl -sSf -H "Authorization: Bearer $API_KEY" -d "{\"then\":[{\"op\":\"set\",\"key\":\"a\",\"value\":\"1\"}]}" "https://${public[0]}/v1/atomic"'
+partial 'POST /v1/atomic' 'the URL is the same, but the body is a TallyFS transaction' '"succeeded":true' \
+	'curl -sSf -H "Authorization: Bearer $API_KEY" -d "{\"then\":[{\"op\":\"set\",\"key\":\"a\",\"value\":\"1\"}]}" "https://${public[0]}/v1/atomic"'
 
 # --- backup
-works '"complete"' 'curl -sSf -X POST "$admin/admin/snapshot" -H "Authorization: Bearer $ADMIN_TOKEN"'
-differs 'python -m dbaas.entdb_server.tools.restore list-snapshots' '`tally backup list`' '^[0-9]' 'tally backup list'
-differs 'python -m dbaas.entdb_server.tools.restore from-snapshot --output-dir DIR' \
-	'`tally restore`, for all tenants together' '' \
-	'tally restore --from "$(ls -d "$work"/node0/data/backups/2*/data | head -n 1)" --data-dir "$work/restored"'
-differs 'python -m dbaas.entdb_server.tools.restore verify' '`tally backup verify`' '' 'tally backup verify latest'
-absent 'restore --target-time, replay-archive' \
-	'not yet: a backup is of one moment, and there is no archive between two'
-absent 'aws ecs update-service, kafka-topics.sh, PRAGMA cache_size' 'there is no Kafka and no SQLite to look after'
-absent 'schema_cli diff' 'values have no schema'
+verbatim '"complete"' 'curl -sSf -X POST "$admin/admin/snapshot" -H "Authorization: Bearer $ADMIN_TOKEN"'
+equivalent 'python -m dbaas.entdb_server.tools.restore list-snapshots' '`tally backup list`' '^[0-9]' 'tally backup list'
+partial 'python -m dbaas.entdb_server.tools.restore from-snapshot --output-dir DIR' \
+	'`tally restore` cannot select a tenant' '^1$' 'restore_and_get a'
+equivalent 'python -m dbaas.entdb_server.tools.restore verify' '`tally backup verify`' '^true$' \
+	'tally --json backup verify latest | jq .ok'
+missing 'restore --target-time, replay-archive' 'there is no point-in-time recovery'
+not_applicable 'aws ecs update-service, kafka-topics.sh, PRAGMA cache_size' 'TallyFS uses neither Kafka nor SQLite'
+not_applicable 'schema_cli diff' 'values have no schema'

@@ -16,11 +16,11 @@ root="Authorization: Bearer $ROOT_KEY"
 # --- internal interfaces
 head -c 100000 /dev/urandom >"$work/blob"
 guide_run '"revision"' 'curl -sS -H "$auth" -F key=logo -F blob=@"$work/blob" "$api/blob/set"'
-works '' 'curl -sSf -X POST -H "$root" -o "$work/copy" "https://${private[1]}/db/internal/v1/blob/download?key=logo" && cmp "$work/blob" "$work/copy"'
-absent 'POST /db/internal/v1/subscriptions/{request,release}_slot' \
-	'nodes count subscribers by entries of the log that expire with the node; nobody has to release one'
+verbatim identical 'curl -sSf -X POST -H "$root" -o "$work/copy" "https://${private[1]}/db/internal/v1/blob/download?key=logo" && diff -s "$work/blob" "$work/copy"'
+not_applicable 'POST /db/internal/v1/subscriptions/{request,release}_slot' \
+	'subscriber slots are managed automatically'
 
-# --- compare and swap: the counter of the guide, three clients at once
+# --- compare and swap: the guide's counter, with three concurrent clients
 counter() {
 	local n=0 attempts=0 code current
 	while [ "$n" -lt 5 ] && [ "$attempts" -lt 1000 ]; do
@@ -47,60 +47,61 @@ counters() {
 	for i in $pids; do wait "$i" || return 1; done
 	curl -sS -H "$auth" "$api/get?key=counter"
 }
-differs 'POST /db/api/v1/cas, as in incrementCounter()' \
-	'a key that is not there is 412, not 0: `setnx` first, or `bump`' '"15"' counters
-works '"revision"' 'curl -sS -H "$auth" -d "{\"key\":\"hit\",\"value\":\"1\"}" "$api/cache/set" && curl -sSf -H "$auth" -d "{\"key\":\"hit\",\"old_value\":\"1\",\"new_value\":\"2\"}" "$api/cache/cas"'
+equivalent 'POST /db/api/v1/cas, as in incrementCounter()' \
+	'a missing key returns 412; use `setnx` first, or `bump`' '"15"' counters
+verbatim '"revision"' 'curl -sS -H "$auth" -d "{\"key\":\"hit\",\"value\":\"1\"}" "$api/cache/set" && curl -sSf -H "$auth" -d "{\"key\":\"hit\",\"old_value\":\"1\",\"new_value\":\"2\"}" "$api/cache/cas"'
 
-# --- the lock of the guide
-works '"revision"' 'curl -sSf -H "$auth" -d "{\"key\":\"lock:resource:456\",\"value\":\"me\"}" "$api/setnx"'
-works '409' 'curl -sS -w "%{http_code}" -H "$auth" -d "{\"key\":\"lock:resource:456\",\"value\":\"you\"}" "$api/setnx"'
-works '"revision"' 'curl -sSf -H "$auth" -d "{\"key\":\"lock:resource:456\",\"old_value\":\"me\",\"new_value\":\"\"}" "$api/cas"'
-works '"revision"' 'curl -sSf -X DELETE -H "$auth" -d "{\"key\":\"lock:resource:456\"}" "$api/delete"'
-works '"revision"' 'curl -sSf -H "$auth" -d "{\"key\":\"l\",\"value\":\"1\"}" "$api/cache/setnx"'
-works '"data":"5"' 'curl -sSf -H "$auth" -d "{\"key\":\"bumped\",\"value\":\"5\"}" "$api/bump"'
-works '"data":"0"' 'curl -sSf -H "$auth" -d "{\"key\":\"bumped\",\"value\":\"-9\"}" "$api/bump"'
+# --- the guide's lock recipe
+verbatim '"revision"' 'curl -sSf -H "$auth" -d "{\"key\":\"lock:resource:456\",\"value\":\"me\"}" "$api/setnx"'
+verbatim '409' 'curl -sS -w "%{http_code}" -H "$auth" -d "{\"key\":\"lock:resource:456\",\"value\":\"you\"}" "$api/setnx"'
+verbatim '"revision"' 'curl -sSf -H "$auth" -d "{\"key\":\"lock:resource:456\",\"old_value\":\"me\",\"new_value\":\"\"}" "$api/cas"'
+verbatim '"revision"' 'curl -sSf -X DELETE -H "$auth" -d "{\"key\":\"lock:resource:456\"}" "$api/delete"'
+verbatim '"revision"' 'curl -sSf -H "$auth" -d "{\"key\":\"l\",\"value\":\"1\"}" "$api/cache/setnx"'
+verbatim '"data":"5"' 'curl -sSf -H "$auth" -d "{\"key\":\"bumped\",\"value\":\"5\"}" "$api/bump"'
+verbatim '"data":"0"' 'curl -sSf -H "$auth" -d "{\"key\":\"bumped\",\"value\":\"-9\"}" "$api/bump"'
 
 # --- monitoring and the log
-works '"op_vs"' 'curl -sSf -H "$root" "https://${private[0]}/db/api/v1/admin/metrics/ops"'
-works '"node-badge-id"' 'curl -sSf -H "$auth" "https://${public[1]}/db/api/v1/ping"'
+verbatim '"op_vs"' 'curl -sSf -H "$root" "https://${private[0]}/db/api/v1/admin/metrics/ops"'
+verbatim '"node-badge-id"' 'curl -sSf -H "$auth" "https://${public[1]}/db/api/v1/ping"'
 curl -sS -o "$work/out" -H 'Authorization: Bearer insi_abc123' "$api/ping"
-works 'remote_addr=127.0.0.1' 'grep "Token validation failed during ping" "$work/node0/log"'
-works 'leader_id=' 'grep "Successfully joined leader" "$work/node1/log"'
-works 'node_id=' 'grep "Auto-join completed" "$work/node1/log"'
-works 'key=' 'grep "FSM applied set_value" "$work/node0/log"'
-works 'key=lock:resource:456 error="key already exists"' 'grep "TKV SetNX failed for valuesDb" "$work/node0/log"'
-differs 'echo "insi_abc123" | base64 -d' 'a key says nothing; `tally key show` tells what it is' \
+equivalent 'grep "Token validation failed"' 'failed authentication is logged as a warning' \
+	'remote_addr=127.0.0.1' 'grep " warn.* failed" "$work/node0/log"'
+equivalent 'grep "Successfully joined leader"' 'the message is `joined the cluster`' \
+	'node_id=.*leader_id=' 'grep "joined the cluster" "$work/node1/log"'
+not_applicable 'grep "FSM applied set_value", "TKV SetNX failed"' 'debug messages of InsiDB internals'
+equivalent 'echo "insi_abc123" | base64 -d' 'API keys are opaque; use `tally key show`' \
 	'^role +readwrite' 'tally key show "$API_KEY"'
-works '"max_limits"' 'curl -sSf -H "Authorization: Bearer $API_KEY" "$api/limits"'
-differs 'curl -v -H "Authorization: Bearer $API_KEY" https://cluster:8080/db/api/v1/set' \
-	'a GET of `set` is 405; every answer to a good request has the headers' 'X-RateLimit-Limit: 1000' \
+verbatim '"max_limits"' 'curl -sSf -H "Authorization: Bearer $API_KEY" "$api/limits"'
+equivalent 'curl -v -H "Authorization: Bearer $API_KEY" https://cluster:8080/db/api/v1/set' \
+	'`set` requires POST' 'X-RateLimit-Limit: 1000' \
 	'curl -v -H "Authorization: Bearer $API_KEY" -d "{\"key\":\"a\",\"value\":\"1\"}" "$api/set"'
 limited() {
 	seq 4000 | sed "s|.*|url = \"$api/get?key=a\"|" |
 		curl -sS -H "$auth" -K - -o "$work/out" --parallel --parallel-max 20 2>/dev/null
-	grep 'Rate limit exceeded' "$work/node0/log"
+	grep -i 'rate limit' "$work/node0/log"
 }
 guide_run revision 'curl -sS --unix-socket "$TALLY_SOCKET" -d "{\"tenant\":\"default\",\"limits\":{\"rate_per_second_data_limit\":20}}" http://tally/db/api/v1/admin/limits/set'
-works 'category=values path=/db/api/v1/get remote_addr=127.0.0.1' limited
+equivalent 'grep "Rate limit exceeded"' 'the log names the category, path and client' \
+	'category=values path=/db/api/v1/get remote_addr=127.0.0.1' limited
 guide_run revision 'curl -sS --unix-socket "$TALLY_SOCKET" -d "{\"tenant\":\"default\",\"limits\":{\"rate_per_second_data_limit\":0}}" http://tally/db/api/v1/admin/limits/set'
 
 # --- backup and recovery
-differs 'systemctl stop insid; tar -czf backup-node.tar.gz /var/lib/insid/node/' \
-	'nothing is stopped: a backup is consistent, verified, and a tar file' 'manifest.json' \
+equivalent 'systemctl stop insid; tar -czf backup-node.tar.gz /var/lib/insid/node/' \
+	'`tally backup new` creates a tar file while the node runs' 'manifest.json' \
 	'tally backup new nightly && curl -sS -H "$root" -o "$work/backup.tar" "https://${private[0]}/db/api/v1/backups/latest/data" && tar -tf "$work/backup.tar"'
 guide_stop 2
 rm -rf "$work/node2/data"
-wait_for guide_find_gone
-guide_run '' 'tally member remove "$gone" --force'
+wait_for guide_find_unreachable
+tally member remove "$unreachable" --force >/dev/null
 guide_start 2
 wait_for guide_has_three
-differs 'tar -xzf backup-node1.tar.gz -C /var/lib/insid/; systemctl start insid@node1' \
-	'without a backup: `tally member remove` the old one, and an empty node gets all from the others' \
+equivalent 'tar -xzf backup-node1.tar.gz -C /var/lib/insid/; systemctl start insid@node1' \
+	'run `tally member remove`, then join with an empty data directory' \
 	'"data":"15"' 'curl -sSf --unix-socket "${sockets[2]}" "http://tally/db/api/v1/get?key=counter"'
 
 # --- security
-works '"revision"' 'curl -sSf -X POST -H "Authorization: Bearer $ROOT_KEY" "https://${private[0]}/db/api/v1/admin/api/delete" -d "{\"api_key\": \"$API_KEY\"}"'
+verbatim '"revision"' 'curl -sSf -X POST -H "Authorization: Bearer $ROOT_KEY" "https://${private[0]}/db/api/v1/admin/api/delete" -d "{\"api_key\": \"$API_KEY\"}"'
 guide_run 401 'curl -sS -o "$work/out" -w "%{http_code}" -H "$auth" "$api/get?key=a"'
-differs 'rotate the instance secret: all existing API keys will be invalidated' \
-	'`tally key revoke all` ends them at once, without a restart' 401 \
+equivalent 'rotate the instance secret: all existing API keys will be invalidated' \
+	'`tally key revoke all` takes effect without a restart' 401 \
 	'tally -s "${sockets[0]}" key revoke all && curl -sS -w "%{http_code}" -H "$root" "$api/get?key=a"'
