@@ -97,9 +97,12 @@ static void load_finish(struct load *l, int64_t start_ns, bool ok)
 
 static bool load_over(const struct load *l, int64_t start_ns)
 {
+	const double first_response_s = 30;
+	double elapsed_s = (double)(tally_clock_mono_ns() - start_ns) / 1e9;
+
 	if (l->is_fill)
 		return l->done >= l->count;
-	return (double)(tally_clock_mono_ns() - start_ns) / 1e9 >= l->seconds;
+	return elapsed_s >= (l->done ? l->seconds : first_response_s);
 }
 
 static void load_open(struct load *l, int epoll)
