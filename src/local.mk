@@ -60,12 +60,15 @@ libcore_a_SOURCES = \
 	src/blob/chunk.h \
 	src/fsm/fsm.c \
 	src/fsm/fsm.h \
+	src/fsm/fsm_access.c \
 	src/fsm/fsm_deadlock.c \
 	src/fsm/fsm_dir.c \
 	src/fsm/fsm_entry.c \
 	src/fsm/fsm_event.c \
+	src/fsm/fsm_expire.c \
 	src/fsm/fsm_feed.c \
 	src/fsm/fsm_lock.c \
+	src/fsm/fsm_parents.c \
 	src/fsm/fsm_priv.h \
 	src/fsm/fsm_rename.c \
 	src/fsm/fsm_session.c \

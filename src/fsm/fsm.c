@@ -5,9 +5,9 @@
 
 #include <stdlib.h>
 
+#include "base/clock.h"
 #include "base/mem.h"
 #include "wire/path.h"
-#include "base/clock.h"
 
 enum {
 	/* An entry, or an answer that is kept: the largest that either can be.
@@ -74,7 +74,8 @@ static int fsm_op_event(
 	return op->type == CMD_DELETE ? fsm_op_forget(c, op, r) : TALLY_ENOTSUP;
 }
 
-int fsm_op(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+static int fsm_execute(
+    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	static fsm_op_fn *const functions[] = {
 #define X(type, number, name, function, traits) [type] = fsm_op_##function,
@@ -83,11 +84,59 @@ int fsm_op(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	};
 	int err = fsm_check_key(op);
 
+	if (!err)
+		err = fsm_check_access(c, op);
 	if (err)
 		return err;
 	if (c->space == TALLY_SPACE_EVENTS)
 		return fsm_op_event(c, op, r);
 	return functions[op->type](c, op, r);
+}
+
+struct query_scope fsm_query_scope(const struct fsm_ctx *c)
+{
+	return (struct query_scope){.space = c->space, .tenant = c->tenant.id};
+}
+
+/* Execute a command whose paths are relative to inodes. */
+static int fsm_execute_at(
+    struct fsm_ctx *c, struct cmd op, struct cmd_result *r)
+{
+	const struct query_scope s = fsm_query_scope(c);
+	uint8_t key[TALLY_PATH_MAX], key2[TALLY_PATH_MAX];
+	int err = query_resolve(c->txn, &s, op.at, key, &op.key);
+
+	if (!err)
+		err = query_resolve(c->txn, &s, op.at2, key2, &op.key2);
+	if (!err)
+		err = fsm_execute(c, &op, r);
+	if (err || !r || r->data.len || op.type == CMD_GET)
+		return err;
+	/* The audit log needs the paths. */
+	tally_buf_put(&r->data, op.key.p, op.key.len);
+	if (op.type == CMD_RENAME) {
+		tally_buf_u8(&r->data, 0);
+		tally_buf_put(&r->data, op.key2.p, op.key2.len);
+	}
+	return r->data.err;
+}
+
+int fsm_op(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+{
+	return op->at || op->at2 ? fsm_execute_at(c, *op, r)
+				 : fsm_execute(c, op, r);
+}
+
+/* Finish the current revision, if any. The next change starts a new one. */
+static int fsm_end_revision(struct fsm_ctx *c)
+{
+	int err = fsm_usage_flush(c);
+
+	if (!err && c->revision)
+		err = fsm_change_trim(c);
+	c->revision = 0;
+	c->changes = 0;
+	return err;
 }
 
 /* Which operations there are on blobs: their bytes are not in the log, so what
@@ -105,6 +154,7 @@ static int fsm_scope(struct fsm_ctx *c, const struct cmd *op)
 	if (op->space == TALLY_SPACE_BLOBS && !fsm_blob_can(op))
 		return TALLY_ENOTSUP;
 	c->space = (enum tally_space)op->space;
+	c->caller = op->caller;
 	if (cmd_has(op->type, CMD_T_NO_TENANT))
 		return 0; /* each entry names its own */
 	return fsm_tenant_get(c, op->tenant);
@@ -125,6 +175,13 @@ static int fsm_run(
 		err = fsm_idem_find(c, op, request, r, &found);
 	if (found || fsm_is_local(err))
 		return err;
+	if (!err && op->fence.session)
+		err = fsm_check_fence(c, &op->fence);
+	if (!err && c->fsm->has_expired) {
+		err = fsm_expire_targets(c, op);
+		if (!err)
+			err = fsm_end_revision(c);
+	}
 	if (!err)
 		err = fsm_op(c, op, r);
 	if (fsm_is_local(err))
@@ -132,9 +189,7 @@ static int fsm_run(
 	r->err = err;
 	r->changed = c->revision != 0;
 	r->revision = store_state(c->txn)->revision;
-	err = fsm_usage_flush(c);
-	if (!err && r->changed)
-		err = fsm_change_trim(c);
+	err = fsm_end_revision(c);
 	if (!err && remember)
 		err = fsm_idem_keep(c, op, request, r);
 	return err;
@@ -155,9 +210,15 @@ static int64_t fsm_shown(const struct fsm_ctx *c, uint32_t nth)
 int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
     fsm_result_fn on_result, void *arg)
 {
+	int64_t expiry_ms = 0;
 	struct cmd_entry e;
 	int err = cmd_entry_decode(entry, &e);
 
+	if (!err)
+		err = fsm_next_expiry(t, &expiry_ms);
+	if (err)
+		return err;
+	f->has_expired = expiry_ms && expiry_ms <= e.time_ns / NS_PER_MS;
 	f->oldest_ns = 0;
 	for (uint32_t i = 0; !err && i < e.nops; i++) {
 		struct store_state *st = store_state(t);

@@ -34,7 +34,8 @@ enum {
 	FSM_LOCKS_CAP = 2 * FSM_LOCKS_FILE_MAX + 2,
 	FSM_LEASE_MIN_MS = 1000,
 	FSM_LEASE_MAX_MS = 300000,
-	FSM_INLINE_INO_BIT = 62, /* inode numbers of implicit directories */
+	FSM_IMPLICIT_MODE = 0755, /* mode of an implicit directory */
+	FSM_INLINE_INO_BIT = 62,  /* inode numbers of implicit directories */
 };
 
 /* More than clocks of nodes differ, or change of their own. */
@@ -49,6 +50,13 @@ void fsm_free(struct fsm *f);
 typedef void (*fsm_touch_fn)(
     struct tally_bytes key, uint64_t revision, void *arg);
 void fsm_on_touch(struct fsm *f, fsm_touch_fn fn, void *arg);
+
+/* The callback also receives two pseudo-keys per inode: one when the entry
+ * changes in any way, the other only when it is renamed or removed. */
+enum fsm_inode_event { FSM_INODE_CHANGED = 0xfe, FSM_INODE_MOVED = 0xff };
+enum { FSM_INODE_EVENT_LEN = 13 };
+struct tally_bytes fsm_inode_event_key(uint8_t buf[FSM_INODE_EVENT_LEN],
+    enum fsm_inode_event event, uint32_t tenant, uint64_t ino);
 
 /* Called once for each operation, in order; the result is the callee's to
  * keep: it must call cmd_result_fini. */

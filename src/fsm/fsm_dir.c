@@ -7,7 +7,7 @@
 
 /* Directories, links and attributes. */
 
-enum { DIR_IMPLICIT_MODE = 0755, LINK_MODE = 0777, LINK_TARGET_MAX = 4095 };
+enum { LINK_MODE = 0777, LINK_TARGET_MAX = 4095 };
 
 int fsm_op_mkdir(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
@@ -24,7 +24,7 @@ int fsm_op_mkdir(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 		return err;
 	fsm_fresh(c, op, TALLY_KIND_DIR, &e);
 	e.expires_at_ms = 0;
-	return fsm_store(c, op->key, &cur, &e, FSM_CHANGE_MKDIR, r);
+	return fsm_create(c, op, &e, FSM_CHANGE_MKDIR, r);
 }
 
 int fsm_op_rmdir(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
@@ -69,7 +69,7 @@ static int dir_create(struct fsm_ctx *c, const struct cmd *op, struct entry *e,
 	if (cur.exists || children)
 		return TALLY_EEXIST;
 	e->expires_at_ms = 0;
-	return fsm_store(c, op->key, &cur, e,
+	return fsm_create(c, op, e,
 	    e->kind == TALLY_KIND_SYMLINK ? FSM_CHANGE_SYMLINK : FSM_CHANGE_SET,
 	    r);
 }
@@ -112,13 +112,14 @@ static int dir_load_any(struct fsm_ctx *c, const struct cmd *op,
     struct fsm_entry *cur, struct entry *e)
 {
 	bool children = op->key.len == 0;
-	struct cmd fresh = {.mode = DIR_IMPLICIT_MODE};
+	struct cmd fresh = {.mode = FSM_IMPLICIT_MODE};
 	int err = fsm_load(c, op->key, cur);
 
 	if (err)
 		return err;
 	if (cur->exists) {
 		*e = cur->e;
+		e->is_automatic = false;
 		return fsm_check_old(op, cur);
 	}
 	if (!children)
@@ -128,6 +129,10 @@ static int dir_load_any(struct fsm_ctx *c, const struct cmd *op,
 	if (op->ino && op->key.len &&
 	    op->ino != fsm_implicit_ino(c->space, c->tenant.id, op->key))
 		return TALLY_ESTALE;
+	if (c->caller.flags & CMD_CALLER_OWNS_STORE) {
+		fresh.uid = c->caller.uid;
+		fresh.gid = c->caller.gid;
+	}
 	fsm_fresh(c, &fresh, TALLY_KIND_DIR, e);
 	return 0;
 }
@@ -194,6 +199,8 @@ int fsm_op_setattr(
 		err = dir_set_atime(op, &e, &xattrs);
 	if (err)
 		goto out;
+	if (op->mask & (CMD_M_SIZE | CMD_M_UID | CMD_M_GID))
+		fsm_drop_setid(c, &e);
 	if (op->mask & CMD_M_MODE)
 		e.mode = op->mode & 07777;
 	if (op->mask & CMD_M_UID)
@@ -204,7 +211,10 @@ int fsm_op_setattr(
 		e.mtime_ns = op->mtime_ns;
 	if (op->mask & CMD_M_TTL)
 		e.expires_at_ms = fsm_expires(c, op);
-	err = fsm_store(c, op->key, &cur, &e, kind, r);
+	if (op->mask & (CMD_M_MODE | CMD_M_UID | CMD_M_GID))
+		err = fsm_check_privilege(c, &e);
+	if (!err)
+		err = fsm_store(c, op->key, &cur, &e, kind, r);
 out:
 	tally_buf_fini(&xattrs);
 	return err;

@@ -27,7 +27,8 @@ int fsm_load(struct fsm_ctx *c, struct tally_bytes path, struct fsm_entry *out)
 	return entry_decode(out->raw, &out->e);
 }
 
-int fsm_has_children(struct fsm_ctx *c, struct tally_bytes path, bool *out)
+int fsm_first_child(
+    struct fsm_ctx *c, struct tally_bytes path, struct tally_bytes *out)
 {
 	uint8_t buf[ENTRY_KEY_MAX + 1];
 	struct tally_bytes low, key, value;
@@ -40,8 +41,20 @@ int fsm_has_children(struct fsm_ctx *c, struct tally_bytes path, bool *out)
 	if (err)
 		return err;
 	err = store_iter_seek(it, low, &key, &value);
-	*out = !err && key.len >= low.len && memcmp(key.p, low.p, low.len) == 0;
+	if (!err && (key.len < low.len || memcmp(key.p, low.p, low.len) != 0))
+		err = TALLY_ENOTFOUND;
+	if (!err)
+		*out = entry_key_path(key);
 	store_iter_close(it);
+	return err;
+}
+
+int fsm_has_children(struct fsm_ctx *c, struct tally_bytes path, bool *out)
+{
+	struct tally_bytes child;
+	int err = fsm_first_child(c, path, &child);
+
+	*out = !err;
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
@@ -186,20 +199,31 @@ int fsm_check_quota(
 						     : 0;
 }
 
+int fsm_check_growth(
+    struct fsm_ctx *c, uint64_t bytes, uint64_t entries, struct cmd_result *r)
+{
+	const uint64_t max = c->tenant.max[QUOTA_ENTRIES];
+	int err = fsm_check_quota(c, 0, bytes, r);
+
+	if (!err)
+		err = node_usage_load(c);
+	if (!err && max && c->usage.used[QUOTA_ENTRIES] + entries > max)
+		err = node_refuse(c, QUOTA_ENTRIES, r);
+	return err;
+}
+
 /* The quota is checked where it is counted: concurrency cannot overrun it. */
 static int node_charge(struct fsm_ctx *c, uint64_t was, uint64_t is,
     bool is_new, struct cmd_result *r)
 {
-	int err = fsm_check_quota(c, was, is, r);
+	int err = is_new ? fsm_check_growth(c, is, 1, r)
+			 : fsm_check_quota(c, was, is, r);
 
 	if (err || (was == is && !is_new)) /* most writes: nothing to count */
 		return err;
 	err = node_usage_load(c);
 	if (err)
 		return err;
-	if (is_new && c->tenant.max[QUOTA_ENTRIES] &&
-	    c->usage.used[QUOTA_ENTRIES] >= c->tenant.max[QUOTA_ENTRIES])
-		return node_refuse(c, QUOTA_ENTRIES, r);
 	node_count(c, was, -1);
 	node_count(c, is, 1);
 	c->usage.used[QUOTA_ENTRIES] += is_new ? 1 : 0;
@@ -235,9 +259,55 @@ static void node_touched(struct fsm_ctx *c, struct tally_bytes key)
 		    c->fsm->touch_arg);
 }
 
+struct tally_bytes fsm_inode_event_key(uint8_t buf[FSM_INODE_EVENT_LEN],
+    enum fsm_inode_event event, uint32_t tenant, uint64_t ino)
+{
+	buf[0] = (uint8_t)event;
+	put_be32(buf + 1, tenant);
+	put_be64(buf + 5, ino);
+	return tally_bytes(buf, FSM_INODE_EVENT_LEN);
+}
+
+static void inode_touched(
+    struct fsm_ctx *c, enum fsm_inode_event event, uint64_t ino)
+{
+	uint8_t buf[FSM_INODE_EVENT_LEN];
+
+	node_touched(c, fsm_inode_event_key(buf, event, c->tenant.id, ino));
+}
+
+/* Events cannot be addressed by inode number, so they are not indexed. */
+static int inode_index(
+    struct fsm_ctx *c, struct tally_bytes key, uint64_t ino, bool add)
+{
+	const struct tally_bytes none = {NULL, 0};
+	uint8_t buf[ENTRY_INODE_KEY_LEN];
+	struct tally_bytes number = entry_inode_key(buf, ino);
+	int err;
+
+	if (c->space == TALLY_SPACE_EVENTS)
+		return 0;
+	if (add)
+		return store_put(c->txn, STORE_INODE, number, key, none);
+	err = store_del(c->txn, STORE_INODE, number, none);
+	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
+}
+
+int fsm_check_ino_unused(struct fsm_ctx *c, uint64_t ino)
+{
+	uint8_t buf[ENTRY_INODE_KEY_LEN];
+	struct tally_bytes key;
+	int err =
+	    store_get(c->txn, STORE_INODE, entry_inode_key(buf, ino), &key);
+
+	if (err == TALLY_ENOTFOUND)
+		return 0;
+	return err ? err : TALLY_EEXIST;
+}
+
 /* Write the record in fsm->record over what cur says is there. */
 static int node_put(struct fsm_ctx *c, struct tally_bytes key,
-    const struct fsm_entry *cur, int64_t expires_at_ms)
+    const struct fsm_entry *cur, const struct entry *e)
 {
 	struct store_state *st = store_state(c->txn);
 	int64_t was_ms = cur->exists ? cur->e.expires_at_ms : 0;
@@ -248,15 +318,18 @@ static int node_put(struct fsm_ctx *c, struct tally_bytes key,
 	if (c->fsm->record.err)
 		return c->fsm->record.err == TALLY_ENOMEM ? TALLY_ENOMEM
 							  : TALLY_EINTERNAL;
+	inode_touched(c, FSM_INODE_CHANGED, e->ino);
 	node_touched(c, key);
 	err = store_put(c->txn, STORE_ENTRY, key, record,
 	    cur->exists ? cur->raw : tally_bytes(NULL, 0));
 	st->bytes = st->bytes - was_len + key.len + record.len;
 	st->entries += cur->exists ? 0 : 1;
-	if (!err && was_ms != expires_at_ms) {
+	if (!err && !cur->exists)
+		err = inode_index(c, key, e->ino, true);
+	if (!err && was_ms != e->expires_at_ms) {
 		err = node_expiry(c, key, was_ms, false);
 		if (!err)
-			err = node_expiry(c, key, expires_at_ms, true);
+			err = node_expiry(c, key, e->expires_at_ms, true);
 	}
 	return err;
 }
@@ -288,7 +361,7 @@ int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
 	entry_encode(e, &c->fsm->record);
 	fsm_result_entry(r, e);
 	r->was_revision = cur->exists ? cur->e.revision : 0;
-	err = node_put(c, node_key(c, buf, path), cur, e->expires_at_ms);
+	err = node_put(c, node_key(c, buf, path), cur, e);
 	if (!err)
 		err = fsm_change_put(c, kind, path, tally_bytes(NULL, 0), e);
 	if (!err && !cur->exists)
@@ -313,7 +386,11 @@ static int node_del(
 	st->entries--;
 	st->bytes -= key.len + cur->raw.len;
 	node_touched(c, key);
+	inode_touched(c, FSM_INODE_CHANGED, cur->e.ino);
+	inode_touched(c, FSM_INODE_MOVED, cur->e.ino);
 	err = store_del(c->txn, STORE_ENTRY, key, cur->raw);
+	if (!err)
+		err = inode_index(c, key, cur->e.ino, false);
 	return err ? err : node_expiry(c, key, was_ms, false);
 }
 
@@ -346,7 +423,7 @@ int fsm_move(struct fsm_ctx *c, struct tally_bytes from, struct tally_bytes to,
 		return err;
 	node_count(c, entry_charge(to.len, e), 1);
 	c->usage.used[QUOTA_ENTRIES]++;
-	return node_put(c, node_key(c, buf, to), &none, e->expires_at_ms);
+	return node_put(c, node_key(c, buf, to), &none, e);
 }
 
 int fsm_touch_parent(struct fsm_ctx *c, struct tally_bytes path)
@@ -366,7 +443,7 @@ int fsm_touch_parent(struct fsm_ctx *c, struct tally_bytes path)
 	e.mtime_ns = e.ctime_ns = c->shown_ns;
 	tally_buf_reset(&c->fsm->record);
 	entry_encode(&e, &c->fsm->record);
-	return node_put(c, node_key(c, buf, path), &dir, e.expires_at_ms);
+	return node_put(c, node_key(c, buf, path), &dir, &e);
 }
 
 int fsm_check_old(const struct cmd *op, const struct fsm_entry *cur)

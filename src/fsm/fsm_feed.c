@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include <config.h>
 
+#include "base/clock.h"
 #include "fsm/fsm_priv.h"
 
 #include <sodium.h>
@@ -16,7 +17,6 @@ enum {
 	CHANGE_MAX = CHANGE_HEAD_LEN + 2 * (2 + TALLY_PATH_MAX),
 	TRIM_MORE = 2,      /* forget faster than remember */
 	TRIM_IDEM_STEP = 4, /* old ones, at most this many a step */
-	FEED_NS_PER_S = 1000000000,
 };
 
 int fsm_change_put(struct fsm_ctx *c, enum fsm_change_kind kind,
@@ -104,8 +104,7 @@ static bool feed_is_due(struct fsm_ctx *c, int64_t time_ns)
 
 	return st->change_count > FSM_CHANGES_MAX ||
 	       st->change_bytes > FSM_CHANGE_BYTES_MAX ||
-	       time_ns / FEED_NS_PER_S + FSM_CHANGE_AGE_MAX_S <
-		   c->now_ns / FEED_NS_PER_S;
+	       time_ns / NS_PER_S + FSM_CHANGE_AGE_MAX_S < c->now_ns / NS_PER_S;
 }
 
 static bool feed_trim_due(
@@ -223,7 +222,7 @@ static uint64_t feed_idem_bytes(size_t record_len)
 
 static int64_t feed_idem_oldest(const struct fsm_ctx *c)
 {
-	return c->now_ns - (int64_t)FSM_IDEM_AGE_MAX_S * FEED_NS_PER_S;
+	return c->now_ns - (int64_t)FSM_IDEM_AGE_MAX_S * NS_PER_S;
 }
 
 static void feed_idem_time_key(const uint8_t key[IDEM_KEY_LEN], uint64_t time,

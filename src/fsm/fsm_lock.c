@@ -241,6 +241,28 @@ int fsm_lock_drop(
 	return err ? err : lock_save(c, l);
 }
 
+int fsm_check_fence(struct fsm_ctx *c, const struct cmd_fence *fence)
+{
+	struct lock_session s;
+	struct fsm_locks *l;
+	int err = query_session(c->txn, fence->session, &s);
+
+	if (!err && s.tenant != c->tenant.id)
+		err = TALLY_ESESSION;
+	if (err || !fence->ino)
+		return err;
+	for (enum lock_kind kind = LOCK_FLOCK; kind <= LOCK_POSIX; kind++) {
+		err = lock_load(c, kind, fence->ino, &l);
+		if (err)
+			return err;
+		for (uint32_t i = 0; i < l->n && l->v[i].fence; i++)
+			if (l->v[i].session == fence->session &&
+			    (!fence->number || l->v[i].fence == fence->number))
+				return 0;
+	}
+	return TALLY_ESESSION;
+}
+
 /* --- operations */
 
 /* The file by its number, or by its path. A path may be a file that does not

@@ -9,6 +9,7 @@
 
 #include "fsm/fsm.h"
 #include "fsm/query.h"
+#include "fsm/query.h"
 #include "wire/entry.h"
 #include "wire/lock.h"
 
@@ -48,6 +49,7 @@ struct fsm {
 	struct tally_buf value;  /* scratch for a value being made */
 	struct fsm_locks locks;
 	uint64_t lock_events;
+	bool has_expired; /* some entry is overdue at this log entry's time */
 	fsm_touch_fn on_touch; /* NULL: nobody asks */
 	void *touch_arg;
 	int64_t oldest_ns; /* a change kept is no older; 0 = not known. Of one
@@ -66,6 +68,7 @@ struct fsm_ctx {
 	enum tally_space space;
 	struct fsm_tenant tenant;
 	struct tally_bytes tenant_name;
+	struct cmd_caller caller;
 	struct fsm_usage usage;
 	bool usage_loaded;
 	bool usage_dirty;
@@ -86,6 +89,10 @@ bool fsm_is_local(int err);
 int fsm_load(struct fsm_ctx *c, struct tally_bytes path, struct fsm_entry *out);
 /* Is there anything below path/ ? (Nobody asks about the root.) */
 int fsm_has_children(struct fsm_ctx *c, struct tally_bytes path, bool *out);
+/* Find the first path below path, valid until the next change, or return
+ * TALLY_ENOTFOUND. */
+int fsm_first_child(
+    struct fsm_ctx *c, struct tally_bytes path, struct tally_bytes *out);
 /* TALLY_ENOTDIR if something above path is not a directory, TALLY_ESTALE if it
  * is not in the one with this inode number; 0 = any. */
 int fsm_check_parents(struct fsm_ctx *c, uint64_t ino, struct tally_bytes path);
@@ -155,11 +162,6 @@ fsm_op_fn fsm_op;
 /* fsm_event.c: a topic gets more events, or goes with all of them */
 int fsm_op_forget(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
-/* The block at path is too old. */
-int fsm_event_expire(struct fsm_ctx *c, struct tally_bytes path);
-
-/* The cache down to op->size bytes: what would expire first goes first. */
-int fsm_op_evict(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
 
 /* fsm_session.c, for fsm_lock.c: */
 
@@ -202,5 +204,40 @@ void fsm_result_entry(struct cmd_result *r, const struct entry *e);
 /* Inode number of a directory that exists only by its content. */
 uint64_t fsm_implicit_ino(
     enum tally_space space, uint32_t tenant, struct tally_bytes path);
+
+/* The command's namespace and tenant, for use with query.h. */
+struct query_scope fsm_query_scope(const struct fsm_ctx *c);
+/* Check the quota for this many additional bytes and entries. */
+int fsm_check_growth(
+    struct fsm_ctx *c, uint64_t bytes, uint64_t entries, struct cmd_result *r);
+/* Return TALLY_EEXIST if any entry has this inode number. */
+int fsm_check_ino_unused(struct fsm_ctx *c, uint64_t ino);
+/* Return TALLY_ESESSION unless the lock that the fence names is held. */
+int fsm_check_fence(struct fsm_ctx *c, const struct cmd_fence *fence);
+/* Remove the expired entries that op would otherwise see. */
+int fsm_expire_targets(struct fsm_ctx *c, const struct cmd *op);
+/* Remove the expired event block at path. */
+int fsm_event_expire(struct fsm_ctx *c, struct tally_bytes path);
+
+/* Check the caller's prefix and file modes for a command with resolved paths.
+ * Refuses with TALLY_EPERM or TALLY_EACCES. */
+int fsm_check_access(struct fsm_ctx *c, const struct cmd *op);
+/* Return TALLY_EPERM if an unprivileged caller would produce e, and e is a
+ * device or a set-ID file of another user or group. */
+int fsm_check_privilege(const struct fsm_ctx *c, const struct entry *e);
+/* Clear the set-ID bits of a file if the caller is unprivileged. */
+void fsm_drop_setid(const struct fsm_ctx *c, struct entry *e);
+
+/* Store e as a new entry at op->key, with its missing parents if the caller
+ * has CMD_CALLER_OWNS_PARENTS. A refusal changes nothing. */
+int fsm_create(struct fsm_ctx *c, const struct cmd *op, struct entry *e,
+    enum fsm_change_kind kind, struct cmd_result *r);
+/* Likewise store the parents of a rename's target, if the quota also allows
+ * more_bytes for the rename itself. */
+int fsm_create_target_parents(struct fsm_ctx *c, const struct cmd *op,
+    uint64_t more_bytes, struct cmd_result *r);
+/* Remove an entry and the automatic directories that it leaves empty. */
+int fsm_remove_and_prune(struct fsm_ctx *c, struct tally_bytes path,
+    const struct fsm_entry *cur, enum fsm_change_kind kind);
 
 #endif

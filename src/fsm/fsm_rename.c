@@ -204,11 +204,16 @@ static int rename_check(struct fsm_ctx *c, const struct cmd *op,
 static int rename_one(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
+	size_t longer =
+	    op->key2.len > op->key.len ? op->key2.len - op->key.len : 0;
 	struct rename_list l = {0};
 	int err;
 
 	tally_buf_init(&l.paths, RENAME_LIST_MAX);
 	err = rename_check(c, op, &l, r);
+	if (!err && !(op->flags & CMD_F_EXCHANGE))
+		err =
+		    fsm_create_target_parents(c, op, (l.count + 1) * longer, r);
 	if (!err && !tally_bytes_eq(op->key, op->key2))
 		err = rename_do(c, op, &l, r);
 	tally_buf_fini(&l.paths);
@@ -294,7 +299,7 @@ static int rename_exchange(
 	back.key2 = op->key;
 	back.from_parent = op->parent;
 	back.parent = op->from_parent;
-	back.flags = 0;
+	back.flags = CMD_F_EXCHANGE;
 	back.ino = 0;
 	err = rename_count(c, op, &a);
 	if (!err)

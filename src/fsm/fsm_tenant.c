@@ -187,8 +187,7 @@ int fsm_tenant_events(struct fsm_ctx *c, uint64_t n, struct cmd_result *r)
  * number of them. It expires unless the node goes on telling. */
 int fsm_op_slots(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
-	const struct query_scope all = {
-	    .space = c->space, .tenant = c->tenant.id};
+	const struct query_scope all = fsm_query_scope(c);
 	const struct tally_bytes tenant = {
 	    op->key.p, tally_path_parent(op->key)};
 	struct cmd set = *op;

@@ -62,12 +62,14 @@ static int value_store(struct fsm_ctx *c, const struct cmd *op,
 {
 	struct blob_list list;
 	struct entry e;
+	int err;
 
 	if (c->space != TALLY_SPACE_BLOBS && value.len > fsm_max_size(op))
 		return TALLY_ETOOBIG;
 	if (cur->exists) {
 		e = cur->e;
 		e.mtime_ns = c->shown_ns;
+		fsm_drop_setid(c, &e);
 		if (!keep_ttl)
 			e.expires_at_ms = fsm_expires(c, op);
 	} else {
@@ -82,7 +84,10 @@ static int value_store(struct fsm_ctx *c, const struct cmd *op,
 		e.is_blob = true;
 		e.blob_size = list.size;
 	}
-	return fsm_store(c, op->key, cur, &e, FSM_CHANGE_SET, r);
+	if (cur->exists)
+		return fsm_store(c, op->key, cur, &e, FSM_CHANGE_SET, r);
+	err = e.ino ? fsm_check_ino_unused(c, e.ino) : 0;
+	return err ? err : fsm_create(c, op, &e, FSM_CHANGE_SET, r);
 }
 
 int fsm_op_set(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
@@ -120,7 +125,9 @@ int fsm_op_delete(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 		return TALLY_EISDIR;
 	fsm_result_entry(r, &cur.e);
 	r->was_revision = cur.e.revision;
-	return fsm_remove(c, op->key, &cur, FSM_CHANGE_DELETE);
+	if (op->flags & CMD_F_KEEP_DIR)
+		return fsm_remove(c, op->key, &cur, FSM_CHANGE_DELETE);
+	return fsm_remove_and_prune(c, op->key, &cur, FSM_CHANGE_DELETE);
 }
 
 /* A decimal integer, with at most one line end behind it (echo writes one). */
@@ -249,113 +256,4 @@ int fsm_op_compare(
 		return TALLY_ECOMPARE;
 	err = fsm_check_old(op, &cur);
 	return err == TALLY_ENOKEY ? TALLY_ECOMPARE : err;
-}
-
-/* Where a key of the expiry index leads: its space, tenant and path, in buf. */
-static int value_follow(struct fsm_ctx *c, struct tally_bytes key, uint8_t *buf,
-    struct tally_bytes *out_path)
-{
-	uint32_t tenant = get_be32(key.p + 9);
-	int err;
-
-	c->space = (enum tally_space)key.p[8];
-	*out_path = entry_key_path(tally_bytes(key.p + 8, key.len - 8));
-	memcpy(buf, out_path->p, out_path->len);
-	out_path->p = buf;
-	if (tenant == c->tenant.id)
-		return 0;
-	err = fsm_usage_flush(c);
-	c->usage_loaded = false;
-	c->tenant = (struct fsm_tenant){.id = tenant};
-	return err;
-}
-
-/* The first entry of the index from `low` on, if it expires by then: its path,
- * in buf, and where it is. */
-static int value_first(struct fsm_ctx *c, uint64_t low, int64_t by_ms,
-    uint8_t *buf, struct tally_bytes *out_path)
-{
-	struct tally_bytes key, value;
-	struct store_iter *it;
-	const uint8_t from = (uint8_t)(low >> 56);
-	int err = store_iter_open(c->txn, STORE_EXPIRY, &it);
-
-	if (err)
-		return err;
-	err = store_iter_seek(it, tally_bytes(&from, 1), &key, &value);
-	if (!err &&
-	    (key.len < 8 + ENTRY_KEY_HEAD_LEN || key.len > 8 + ENTRY_KEY_MAX))
-		err = TALLY_ECORRUPT;
-	if (!err && ((get_be64(key.p) & FSM_EXPIRY_CACHE) != low ||
-			(int64_t)(get_be64(key.p) & ~FSM_EXPIRY_CACHE) > by_ms))
-		err = TALLY_ENOTFOUND;
-	if (!err)
-		err = value_follow(c, key, buf, out_path);
-	store_iter_close(it);
-	return err;
-}
-
-static int value_due(
-    struct fsm_ctx *c, uint8_t *buf, struct tally_bytes *out_path)
-{
-	const int64_t now_ms = c->entry_ns / 1000000;
-	int err = value_first(c, 0, now_ms, buf, out_path);
-
-	return err == TALLY_ENOTFOUND
-		   ? value_first(c, FSM_EXPIRY_CACHE, now_ms, buf, out_path)
-		   : err;
-}
-
-int fsm_op_evict(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
-{
-	uint8_t buf[TALLY_PATH_MAX];
-	struct tally_bytes path;
-	struct fsm_usage cache;
-	struct fsm_entry cur;
-	int err = fsm_usage_get(c->txn, FSM_USAGE_CACHE, &cache);
-
-	r->has_number = true;
-	while (!err && r->number < op->number &&
-	       cache.used[QUOTA_BYTES] > op->size) {
-		err = value_first(c, FSM_EXPIRY_CACHE, INT64_MAX, buf, &path);
-		if (!err)
-			err = fsm_load(c, path, &cur);
-		if (!err && !cur.exists)
-			err = TALLY_ECORRUPT; /* index without its entry */
-		if (err)
-			break;
-		cache.used[QUOTA_BYTES] -= entry_charge(path.len, &cur.e);
-		err = fsm_remove(c, path, &cur, FSM_CHANGE_EXPIRE);
-		r->number++;
-	}
-	return err == TALLY_ENOTFOUND ? 0 : err;
-}
-
-int fsm_op_expire(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
-{
-	uint8_t buf[TALLY_PATH_MAX];
-	struct tally_bytes path;
-	struct fsm_entry cur;
-	int err;
-
-	if (op->space == TALLY_SPACE_CACHE)
-		return fsm_op_evict(c, op, r);
-	r->has_number = true;
-	while (r->number < op->number) {
-		err = value_due(c, buf, &path);
-		if (err)
-			return err == TALLY_ENOTFOUND ? 0 : err;
-		err = fsm_load(c, path, &cur);
-		if (!err && !cur.exists)
-			err = TALLY_ECORRUPT; /* index without its entry */
-		if (!err)
-			err =
-			    c->space == TALLY_SPACE_EVENTS
-				? fsm_event_expire(c, path)
-				: fsm_remove(c, path, &cur, FSM_CHANGE_EXPIRE);
-		if (err)
-			return err;
-		r->number++;
-	}
-	return 0;
 }

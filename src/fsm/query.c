@@ -9,7 +9,6 @@
 #include "wire/path.h"
 
 enum {
-	QUERY_DIR_MODE = 0755,
 	QUERY_TRACE_MAX = 8, /* walks through the changes for one entry */
 };
 
@@ -68,7 +67,45 @@ int query_entry(struct store_txn *t, const struct query_scope *s,
 		return TALLY_ENAMETOOLONG;
 	err = store_get(
 	    t, STORE_ENTRY, entry_key(buf, s->space, s->tenant, path), &raw);
-	return err ? err : entry_decode(raw, out);
+	if (!err)
+		err = entry_decode(raw, out);
+	return !err && entry_is_expired(out, s->now_ms) ? TALLY_ENOTFOUND : err;
+}
+
+int query_resolve(struct store_txn *t, const struct query_scope *s, uint64_t at,
+    uint8_t buf[TALLY_PATH_MAX], struct tally_bytes *path)
+{
+	uint8_t number[ENTRY_INODE_KEY_LEN];
+	struct tally_bytes key, base;
+	struct entry e;
+	size_t offset;
+	int err;
+
+	if (!at)
+		return 0;
+	err = store_get(t, STORE_INODE, entry_inode_key(number, at), &key);
+	if (err)
+		return err == TALLY_ENOTFOUND ? TALLY_ESTALE : err;
+	if (key.len < ENTRY_KEY_HEAD_LEN || key.len > ENTRY_KEY_MAX)
+		return TALLY_ECORRUPT;
+	if (key.p[0] != s->space || get_be32(key.p + 1) != s->tenant)
+		return TALLY_ESTALE;
+	base = entry_key_path(key);
+	err = query_entry(t, s, base, &e);
+	if (err)
+		return err == TALLY_ENOTFOUND ? TALLY_ESTALE : err;
+	if (e.ino != at)
+		return TALLY_ECORRUPT;
+	offset = base.len + (base.len && path->len);
+	if (offset + path->len > TALLY_PATH_MAX)
+		return TALLY_ENAMETOOLONG;
+	if (path->len)
+		memmove(buf + offset, path->p, path->len);
+	memcpy(buf, base.p, base.len);
+	if (offset > base.len)
+		buf[base.len] = '/';
+	*path = tally_bytes(buf, offset + path->len);
+	return 0;
 }
 
 static void query_implicit(const struct query_scope *s, struct tally_bytes path,
@@ -77,7 +114,9 @@ static void query_implicit(const struct query_scope *s, struct tally_bytes path,
 	*out = (struct tally_attr){
 	    .kind = TALLY_KIND_DIR,
 	    .flags = TALLY_ATTR_IMPLICIT,
-	    .mode = QUERY_DIR_MODE,
+	    .mode = FSM_IMPLICIT_MODE,
+	    .uid = s->dir_uid,
+	    .gid = s->dir_gid,
 	    .nlink = 1,
 	    .ino = fsm_implicit_ino(s->space, s->tenant, path),
 	    .revision = first->create_revision,
@@ -98,30 +137,19 @@ static void query_root(
 	query_implicit(s, tally_bytes(NULL, 0), &e, out);
 }
 
-int query_stat(struct store_txn *t, const struct query_scope *s,
+static int query_stat_implicit(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes path, struct tally_attr *out)
 {
 	uint8_t buf[ENTRY_KEY_MAX + 1];
-	struct tally_bytes low, key, value;
+	struct tally_bytes low = entry_key(buf, s->space, s->tenant, path);
+	struct tally_bytes key, value;
 	struct store_iter *it;
 	struct entry e;
-	int err = query_entry(t, s, path, &e);
+	int err = store_iter_open(t, STORE_ENTRY, &it);
 
-	if (!err) {
-		entry_attr(&e, out);
-		return 0;
-	}
-	if (err != TALLY_ENOTFOUND)
-		return err;
-	if (path.len == 0) {
-		query_root(t, s, out);
-		return 0;
-	}
-	low = entry_key(buf, s->space, s->tenant, path);
-	buf[low.len++] = '/';
-	err = store_iter_open(t, STORE_ENTRY, &it);
 	if (err)
 		return err;
+	buf[low.len++] = '/';
 	err = store_iter_seek(it, low, &key, &value);
 	if (!err && (key.len <= low.len || memcmp(key.p, low.p, low.len) != 0))
 		err = TALLY_ENOTFOUND;
@@ -133,6 +161,22 @@ int query_stat(struct store_txn *t, const struct query_scope *s,
 	return err;
 }
 
+int query_stat(struct store_txn *t, const struct query_scope *s,
+    struct tally_bytes path, struct tally_attr *out)
+{
+	struct entry e;
+	int err = query_entry(t, s, path, &e);
+
+	if (!err)
+		entry_attr(&e, out);
+	if (err != TALLY_ENOTFOUND)
+		return err;
+	if (path.len)
+		return query_stat_implicit(t, s, path, out);
+	query_root(t, s, out);
+	return 0;
+}
+
 /* A walk over the children of one directory. */
 struct query_walk {
 	struct store_txn *txn;
@@ -141,22 +185,27 @@ struct query_walk {
 	uint8_t low[ENTRY_KEY_MAX + 2]; /* key of the directory and '/' */
 	size_t low_len;
 	uint8_t seek[STORE_KEY_MAX]; /* where to go on */
+	struct tally_bytes last;     /* all names up to this one are done */
 	query_child_fn on_child;
 	void *arg;
 };
 
-/* A name that has something below it and no record of its own here: tell of it
- * as an implicit directory, unless its record comes elsewhere. */
-static int query_subdir(struct query_walk *w, struct tally_bytes name,
-    struct tally_bytes path, const struct entry *first)
+/* Report a child that has no record, if there are entries below it. Its name
+ * is the first len bytes of the name in key. */
+static int query_subdir(
+    struct query_walk *w, struct tally_bytes key, size_t len)
 {
+	struct tally_bytes name = {key.p + w->low_len, len};
 	struct tally_attr a;
-	struct entry e;
-	int err = query_entry(w->txn, w->scope, path, &e);
+	int err;
 
-	if (err != TALLY_ENOTFOUND)
-		return err; /* 0: its own record was, or will be, told */
-	query_implicit(w->scope, path, first, &a);
+	if (tally_bytes_cmp(name, w->last) <= 0)
+		return 0;
+	w->last = name;
+	key.len = w->low_len + len;
+	err = query_stat_implicit(w->txn, w->scope, entry_key_path(key), &a);
+	if (err)
+		return err == TALLY_ENOTFOUND ? 0 : err;
 	return w->on_child(name, &a, w->arg);
 }
 
@@ -171,18 +220,26 @@ static int query_step(struct query_walk *w, struct tally_bytes key,
 	int err = entry_decode(value, &e);
 
 	out_next->p = NULL;
+	if (slash)
+		name.len = (size_t)(slash - name.p);
+	/* The key "a/x" sorts after "a-1", but the name "a" must come first.
+	 * Its position then does not depend on whether it has a record. */
+	for (size_t i = 1; !err && i < name.len; i++)
+		if (name.p[i] < '/')
+			err = query_subdir(w, key, i);
 	if (err)
 		return err;
 	if (!slash) {
+		w->last = name;
+		if (entry_is_expired(&e, w->scope->now_ms))
+			return 0;
 		entry_attr(&e, &a);
 		return w->on_child(name, &a, w->arg);
 	}
-	name.len = (size_t)(slash - name.p);
 	memcpy(w->seek, key.p, w->low_len + name.len);
 	w->seek[w->low_len + name.len] = '/' + 1;
 	*out_next = tally_bytes(w->seek, w->low_len + name.len + 1);
-	return query_subdir(w, name,
-	    entry_key_path(tally_bytes(key.p, w->low_len + name.len)), &e);
+	return query_subdir(w, key, name.len);
 }
 
 static int query_walk(struct query_walk *w, struct tally_bytes from)
@@ -227,13 +284,13 @@ int query_list(struct store_txn *t, const struct query_scope *s,
 		w.low[w.low_len++] = '/';
 	memcpy(w.seek, w.low, w.low_len);
 	len = w.low_len;
+	if (after.len && after.p[after.len - 1] == '/')
+		after.len--;
+	w.last = after;
 	if (after.len) {
 		memcpy(w.seek + len, after.p, after.len);
 		len += after.len;
-		if (w.seek[len - 1] == '/')
-			w.seek[len - 1] = '/' + 1;
-		else
-			w.seek[len++] = 0;
+		w.seek[len++] = 0;
 	} else {
 		w.seek[len++] = 1; /* past the root's own record */
 	}
@@ -243,8 +300,9 @@ int query_list(struct store_txn *t, const struct query_scope *s,
 }
 
 /* All that begins with low, from a key on. */
-static int query_prefix_walk(struct store_iter *it, struct tally_bytes low,
-    struct tally_bytes from, query_entry_fn on_entry, void *arg)
+static int query_prefix_walk(struct store_iter *it, int64_t now_ms,
+    struct tally_bytes low, struct tally_bytes from, query_entry_fn on_entry,
+    void *arg)
 {
 	struct tally_bytes key, value;
 	struct entry e;
@@ -254,7 +312,8 @@ static int query_prefix_walk(struct store_iter *it, struct tally_bytes low,
 	    !err && key.len >= low.len && memcmp(key.p, low.p, low.len) == 0) {
 		int stop = entry_decode(value, &e);
 
-		if (!stop && e.kind != TALLY_KIND_DIR)
+		if (!stop && e.kind != TALLY_KIND_DIR &&
+		    !entry_is_expired(&e, now_ms))
 			stop = on_entry(entry_key_path(key), &e, arg);
 		if (stop)
 			return stop;
@@ -282,7 +341,7 @@ int query_prefix(struct store_txn *t, const struct query_scope *s,
 	err = store_iter_open(t, STORE_ENTRY, &it);
 	if (err)
 		return err;
-	err = query_prefix_walk(it, low, from, on_entry, arg);
+	err = query_prefix_walk(it, s->now_ms, low, from, on_entry, arg);
 	store_iter_close(it);
 	return err;
 }

@@ -22,6 +22,11 @@ struct query_scope {
 	uint64_t max[QUOTAS]; /* limits of the tenant, 0 = none */
 	uint64_t ended; /* API keys and subscriptions from before this revision
 			   are good for nothing */
+
+	/* Zero after query_scope; the caller may set them. */
+	int64_t now_ms;   /* hide entries that have expired by this time */
+	uint32_t dir_uid; /* owner to report for directories without a record */
+	uint32_t dir_gid;
 };
 
 struct query_limits {
@@ -37,6 +42,19 @@ int query_entry(struct store_txn *t, const struct query_scope *s,
 /* Also implicit directories and the root (empty path). */
 int query_stat(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes path, struct tally_attr *out) TALLY_MUST_CHECK;
+/* Replace *path, which is relative to the entry with inode number "at", by the
+ * full path, built in buf. buf may be where *path is. Does nothing if at is 0.
+ * Returns TALLY_ESTALE if the scope has no such inode, or TALLY_ENAMETOOLONG.
+ */
+int query_resolve(struct store_txn *t, const struct query_scope *s, uint64_t at,
+    uint8_t buf[TALLY_PATH_MAX], struct tally_bytes *path) TALLY_MUST_CHECK;
+
+enum { QUERY_SEARCH = 1, QUERY_WRITE = 2, QUERY_READ = 4 };
+/* Like access(2), for a caller with CMD_CALLER_CHECK_MODES: returns 0,
+ * TALLY_EACCES or TALLY_ENOTFOUND. Returns 0 for any other caller. */
+int query_access(struct store_txn *t, const struct query_scope *s,
+    const struct cmd_caller *caller, struct tally_bytes path,
+    unsigned want) TALLY_MUST_CHECK;
 /* Non-zero from a callback ends the walk and is returned. */
 typedef int (*query_child_fn)(
     struct tally_bytes name, const struct tally_attr *attr, void *arg);

@@ -26,6 +26,7 @@ const char *const store_names[STORE_DB_COUNT] = {
     [STORE_IDEM] = "idem",
     [STORE_LEASE] = "lease",
     [STORE_LOCK] = "lock",
+    [STORE_INODE] = "inode",
 };
 
 enum {

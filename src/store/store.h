@@ -42,6 +42,7 @@ enum store_db {
 	STORE_IDEM,   /* idempotency records and their time index */
 	STORE_LEASE,  /* sessions and their locks; in the state hash */
 	STORE_LOCK,   /* kind, ino -> locks and waits; in the state hash */
+	STORE_INODE,  /* inode number -> entry key, except for events */
 	STORE_DB_COUNT,
 };
 

@@ -17,6 +17,8 @@ struct store_load {
 	uint32_t tenant; /* tenant being counted; 0 = none yet */
 	uint64_t tenant_bytes;
 	uint64_t tenant_entries;
+	/* Entries whose inode number was taken: le16 length and key. */
+	struct tally_buf duplicates;
 };
 
 /* A store counts as used even if all its entries have been deleted. */
@@ -46,6 +48,7 @@ int store_load_begin(const char *dir, uint64_t map_bytes,
 		store_load_abort(l);
 		return err;
 	}
+	tally_buf_init(&l->duplicates, UINT32_MAX);
 	*out = l;
 	return 0;
 }
@@ -95,6 +98,51 @@ static int load_decode(
 	return err;
 }
 
+/* Add an entry to the inode index, or record it as a duplicate. */
+static int load_index(
+    struct store_load *l, struct tally_bytes key, uint64_t ino)
+{
+	uint8_t buf[ENTRY_INODE_KEY_LEN];
+	struct tally_bytes number = entry_inode_key(buf, ino), old;
+	int err = store_get(l->txn, STORE_INODE, number, &old);
+
+	if (err == TALLY_ENOTFOUND)
+		return store_put(
+		    l->txn, STORE_INODE, number, key, tally_bytes(NULL, 0));
+	if (err)
+		return err;
+	tally_buf_le16(&l->duplicates, (uint16_t)key.len);
+	tally_buf_put(&l->duplicates, key.p, key.len);
+	return l->duplicates.err;
+}
+
+/* Give an entry a new inode number. Backups made before numbers were enforced
+ * to be unique can contain duplicates. */
+static int load_renumber(struct store_load *l, struct tally_bytes key)
+{
+	uint8_t buf[ENTRY_INODE_KEY_LEN];
+	struct tally_buf record;
+	struct tally_bytes old;
+	struct entry e;
+	int err = store_get(l->txn, STORE_ENTRY, key, &old);
+
+	if (!err)
+		err = entry_decode(old, &e);
+	if (err)
+		return err;
+	e.ino = store_state(l->txn)->next_ino++;
+	tally_buf_init(&record, old.len);
+	entry_encode(&e, &record);
+	err = record.err;
+	if (!err)
+		err = store_put(
+		    l->txn, STORE_ENTRY, key, tally_buf_bytes(&record), old);
+	tally_buf_fini(&record);
+	return err ? err
+		   : store_put(l->txn, STORE_INODE, entry_inode_key(buf, e.ino),
+			 key, tally_bytes(NULL, 0));
+}
+
 static int load_node(
     struct store_load *l, struct tally_bytes key, struct tally_bytes value)
 {
@@ -107,6 +155,8 @@ static int load_node(
 	err = load_decode(key, value, &e);
 	if (!err)
 		err = store_append(l->txn, STORE_ENTRY, key, value);
+	if (!err && key.p[0] != TALLY_SPACE_EVENTS)
+		err = load_index(l, key, e.ino);
 	if (err)
 		return err;
 	tenant = get_be32(key.p + 1);
@@ -150,6 +200,8 @@ int store_load_finish(struct store_load *l, const struct store_state *saved,
     struct state_hash *out_hash)
 {
 	struct store_state *st = store_state(l->txn);
+	struct tally_reader dups =
+	    tally_reader(l->duplicates.p, l->duplicates.len);
 	int err;
 
 	*out_hash = st->hash;
@@ -158,6 +210,8 @@ int store_load_finish(struct store_load *l, const struct store_state *saved,
 	st->next_tenant = saved->next_tenant;
 	st->clock_ns = saved->clock_ns;
 	err = load_count(l);
+	while (!err && dups.left)
+		err = load_renumber(l, rd_bytes(&dups, rd_le16(&dups)));
 	if (!err)
 		err = store_revision_jump(&l->txn, l->store);
 	if (!err) {
@@ -176,5 +230,6 @@ void store_load_abort(struct store_load *l)
 		return;
 	store_abort(l->txn);
 	store_close(l->store);
+	tally_buf_fini(&l->duplicates);
 	free(l);
 }

@@ -5,7 +5,8 @@
 
 #include <string.h>
 
-enum { XATTR_HEAD_LEN = 3 }; /* u8 name length, u16 value length */
+enum { MODE_AUTOMATIC = 1 << 15 }; /* flag in the mode field */
+enum { XATTR_HEAD_LEN = 3 };       /* u8 name length, u16 value length */
 
 /* Whole pairs, names not empty and ascending. */
 static bool entry_xattrs_valid(struct tally_bytes block)
@@ -47,14 +48,16 @@ int entry_decode(struct tally_bytes in, struct entry *out)
 		return p[0] ? TALLY_EVERSION : TALLY_ECORRUPT;
 	xattr_len = get_le32(p + 12);
 	if (p[1] < TALLY_KIND_FILE || p[1] > TALLY_KIND_BLOCK ||
-	    get_le16(p + 2) > 07777 || xattr_len > TALLY_XATTRS_MAX ||
+	    (get_le16(p + 2) & ~MODE_AUTOMATIC) > 07777 ||
+	    xattr_len > TALLY_XATTRS_MAX ||
 	    xattr_len > in.len - ENTRY_HEAD_LEN ||
 	    in.len - ENTRY_HEAD_LEN - xattr_len > TALLY_VALUE_HARD_MAX ||
 	    (int64_t)get_le64(p + 64) < 0)
 		return TALLY_ECORRUPT;
 	*out = (struct entry){
 	    .kind = (enum tally_kind)p[1],
-	    .mode = get_le16(p + 2),
+	    .mode = get_le16(p + 2) & 07777U,
+	    .is_automatic = get_le16(p + 2) & MODE_AUTOMATIC,
 	    .uid = get_le32(p + 4),
 	    .gid = get_le32(p + 8),
 	    .ino = get_le64(p + 16),
@@ -82,7 +85,8 @@ void entry_encode(const struct entry *e, struct tally_buf *out)
 		return;
 	p[0] = e->is_blob ? ENTRY_VERSION_BLOB : ENTRY_VERSION;
 	p[1] = (uint8_t)e->kind;
-	put_le16(p + 2, (uint16_t)e->mode);
+	put_le16(p + 2,
+	    (uint16_t)(e->is_automatic ? e->mode | MODE_AUTOMATIC : e->mode));
 	put_le32(p + 4, e->uid);
 	put_le32(p + 8, e->gid);
 	put_le32(p + 12, (uint32_t)e->xattrs.len);
@@ -154,6 +158,13 @@ struct tally_bytes entry_key_path(struct tally_bytes key)
 		return tally_bytes(key.p, 0);
 	return tally_bytes(
 	    key.p + ENTRY_KEY_HEAD_LEN, key.len - ENTRY_KEY_HEAD_LEN);
+}
+
+struct tally_bytes entry_inode_key(
+    uint8_t buf[ENTRY_INODE_KEY_LEN], uint64_t ino)
+{
+	put_be64(buf, ino);
+	return tally_bytes(buf, ENTRY_INODE_KEY_LEN);
 }
 
 bool entry_xattr_next(struct tally_bytes block, size_t *pos,

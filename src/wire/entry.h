@@ -29,6 +29,7 @@ enum tally_space {
 enum {
 	ENTRY_KEY_HEAD_LEN = 5, /* space, tenant */
 	ENTRY_KEY_MAX = ENTRY_KEY_HEAD_LEN + TALLY_PATH_MAX,
+	ENTRY_INODE_KEY_LEN = 8,
 };
 
 struct entry {
@@ -45,6 +46,7 @@ struct entry {
 	int64_t expires_at_ms;
 	struct tally_bytes xattrs; /* encoded block */
 	struct tally_bytes value;  /* or the target of a link */
+	bool is_automatic;  /* a directory that is removed with its last key */
 	bool is_blob;       /* value is an encoded struct blob_list ... */
 	uint64_t blob_size; /* ... of a blob with so many bytes */
 };
@@ -57,6 +59,11 @@ void entry_attr(const struct entry *e, struct tally_attr *out);
 static inline uint64_t entry_size(const struct entry *e)
 {
 	return e->is_blob ? e->blob_size : e->value.len;
+}
+
+static inline bool entry_is_expired(const struct entry *e, int64_t now_ms)
+{
+	return e->expires_at_ms && e->expires_at_ms <= now_ms;
 }
 /* Bytes that an entry counts against its tenant's quota: path, value, xattrs.
  * A blob counts in full, also if others have the same chunks. */
@@ -71,6 +78,9 @@ struct tally_bytes entry_key(uint8_t *buf, enum tally_space space,
     uint32_t tenant, struct tally_bytes path);
 /* The path in such a key; empty bytes if it is too short to be one. */
 struct tally_bytes entry_key_path(struct tally_bytes key);
+/* Build the key of the inode index in buf. */
+struct tally_bytes entry_inode_key(
+    uint8_t buf[ENTRY_INODE_KEY_LEN], uint64_t ino);
 
 /* Extended attributes: name and value pairs, ascending by name. Those of users
  * begin with "user."; ENTRY_ATIME holds the time of access in nanoseconds, i64,

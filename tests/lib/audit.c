@@ -28,6 +28,7 @@ struct audit {
 	struct store_state is; /* counted, to be compared with the store's */
 	struct tally_buf inos;
 	uint64_t with_expiry;
+	uint64_t indexed;
 	uint64_t idem_times;
 	struct tally_buf usage;   /* counted: as the records, by tenant */
 	struct lock_counts locks; /* counted */
@@ -111,6 +112,29 @@ static const char *audit_expiry_of(
 		   : NULL;
 }
 
+static const char *audit_indexed(
+    struct audit *a, struct tally_bytes key, uint64_t ino)
+{
+	uint8_t buf[ENTRY_INODE_KEY_LEN];
+	struct tally_bytes found;
+
+	if (key.p[0] == TALLY_SPACE_EVENTS)
+		return NULL;
+	a->indexed++;
+	if (store_get(a->txn, STORE_INODE, entry_inode_key(buf, ino), &found) ||
+	    !tally_bytes_eq(found, key))
+		return "an entry is missing from the inode index";
+	return NULL;
+}
+
+static const char *audit_inode(
+    struct audit *a, struct tally_bytes key, struct tally_bytes value)
+{
+	(void)key;
+	(void)value;
+	return a->indexed-- ? NULL : "the inode index has a stale record";
+}
+
 static const char *audit_node(
     struct audit *a, struct tally_bytes key, struct tally_bytes value)
 {
@@ -143,6 +167,7 @@ static const char *audit_node(
 	a->is.bytes += key.len + value.len;
 	state_hash_add(&a->is.hash, STORE_ENTRY, key, value);
 	tally_buf_le64(&a->inos, e.ino);
+	wrong = audit_indexed(a, key, e.ino);
 	if (!wrong)
 		wrong = audit_parents(a, key);
 	return wrong ? wrong : audit_expiry_of(a, key, &e);
@@ -377,6 +402,8 @@ static const char *audit_all(struct audit *a)
 		wrong = "usage counts entries that are not there";
 	if (!wrong)
 		wrong = audit_each(a, STORE_EXPIRY, audit_expiry);
+	if (!wrong)
+		wrong = audit_each(a, STORE_INODE, audit_inode);
 	if (!wrong)
 		wrong = audit_each(a, STORE_TENANT, audit_tenant);
 	if (!wrong)

@@ -181,19 +181,47 @@ static void gen_details(struct gen *g, struct cmd *op)
 	}
 }
 
+/* Address the entry by its own inode number or by its directory's. */
+static void gen_at(struct gen *g, struct cmd *op)
+{
+	struct tally_attr a = {.ino = 16 + gen_below(g, 50)};
+	struct cmd base = *op;
+	size_t skip;
+
+	if (gen_below(g, 2))
+		base.key.len = tally_path_parent(op->key);
+	if (g->peek)
+		(void)g->peek(&base, &a, g->arg);
+	skip = base.key.len + (base.key.len && base.key.len < op->key.len);
+	op->at = a.ino;
+	op->key = tally_bytes(op->key.p + skip, op->key.len - skip);
+}
+
+static void gen_caller(struct gen *g, struct cmd *op)
+{
+	if (op->type != CMD_SET && op->type != CMD_BUMP &&
+	    op->type != CMD_APPEND && op->type != CMD_DELETE)
+		return;
+	op->caller.flags = CMD_CALLER_CHECK_MODES;
+	op->caller.uid = 1 + gen_below(g, 2);
+	op->caller.gid = gen_below(g, 3);
+}
+
 static void gen_simple(struct gen *g, enum cmd_type type, struct cmd *op)
 {
 	*op = (struct cmd){
 	    .type = type,
 	    .space = TALLY_SPACE_KEYS,
 	    .tenant = tally_bytes_str(gen_below(g, 8) ? "default" : "other"),
-	    .mode = gen_below(g, 2) ? 0644 : 0600,
+	    .mode = gen_below(g, 01000),
 	    .uid = gen_below(g, 3),
 	    .gid = gen_below(g, 3),
 	    .max_size = GEN_VALUE_MAX,
 	};
 	op->key = gen_path(g, g->key);
 	gen_details(g, op);
+	if (cmd_has(type, CMD_T_PATH) && gen_below(g, 6) == 0)
+		gen_at(g, op);
 }
 
 static void gen_txn(struct gen *g, struct cmd *op)
@@ -232,6 +260,8 @@ void gen_op(struct gen *g, struct cmd *out)
 		gen_txn(g, out);
 	else
 		gen_simple(g, type, out);
+	if (gen_below(g, 5) == 0)
+		gen_caller(g, out);
 	if (gen_below(g, 16) == 0) {
 		(void)snprintf(g->idem, sizeof(g->idem), "%u", gen_below(g, 6));
 		out->idem = tally_bytes_str(g->idem);

@@ -524,7 +524,7 @@ static void model_undo(struct model *m)
 {
 	m->s = m->saved;
 	m->op_revision = 0;
-	tally_buf_reset(&m->changes);
+	m->changes.len = m->changes_start;
 }
 
 static int model_rename_check(struct model *m, const struct cmd *op,
@@ -743,7 +743,7 @@ static int model_txn(
 	for (uint32_t i = 0; i < t.ncompare; i++) {
 		RUN_MUST(cmd_decode(&t.ops, &inner) == 0);
 		if (met && !err)
-			err = model_compare(m, &inner);
+			err = model_op(m, &inner, NULL);
 		if (err == TALLY_ECOMPARE) {
 			met = false;
 			err = 0;
@@ -774,7 +774,8 @@ static int model_txn(
 	return err;
 }
 
-static int model_op(struct model *m, const struct cmd *op, struct cmd_result *r)
+static int model_execute(
+    struct model *m, const struct cmd *op, struct cmd_result *r)
 {
 	switch ((int)op->type) { /* it knows no locks */
 	case CMD_SET:
@@ -805,10 +806,132 @@ static int model_op(struct model *m, const struct cmd *op, struct cmd_result *r)
 	case CMD_LIMITS:
 		return model_limits(m, op);
 	case CMD_COMPARE:
+		return model_compare(m, op);
 	case CMD_GET:
 		break;
 	}
 	ck_abort_msg("an operation that gen does not make");
+}
+
+/* Rewrite op->key, which is relative to op->at, as a full path in buf. */
+static int model_resolve(
+    struct model *m, struct cmd *op, char buf[2 * TALLY_PATH_MAX])
+{
+	for (int i = 0; op->at && i < MODEL_NODES_MAX; i++) {
+		const struct model_node *n = &m->s.nodes[i];
+
+		if (!n->used || n->tenant != m->tenant || n->a.ino != op->at)
+			continue;
+		(void)snprintf(buf, 2 * TALLY_PATH_MAX, "%s%s%.*s", n->path,
+		    *n->path && op->key.len ? "/" : "", (int)op->key.len,
+		    op->key.len ? (const char *)op->key.p : "");
+		op->key = tally_bytes_str(buf);
+		return 0;
+	}
+	return op->at ? TALLY_ESTALE : 0;
+}
+
+/* Return true if the caller has a permission bit (4, 2 or 1) on n. NULL is a
+ * directory without a record. */
+static bool model_allows(
+    const struct model *m, const struct model_node *n, unsigned bit)
+{
+	if (!n)
+		return bit != 2;
+	if (n->a.uid == m->caller.uid)
+		return n->a.mode & bit * 0100;
+	return n->a.mode & (n->a.gid == m->caller.gid ? bit * 010 : bit);
+}
+
+/* File modes, for SET, BUMP, APPEND and DELETE. */
+static int model_access(struct model *m, const struct cmd *op)
+{
+	const struct model_node *n = model_find(m, m->tenant, op->key), *dir;
+	const bool deletes = op->type == CMD_DELETE;
+	struct tally_bytes up = op->key;
+
+	for (int i = 0; i < MODEL_NODES_MAX; i++) {
+		dir = &m->s.nodes[i];
+		if (dir->used && dir->tenant == m->tenant &&
+		    dir->a.kind == TALLY_KIND_DIR &&
+		    tally_path_under(op->key, tally_bytes_str(dir->path)) &&
+		    !model_allows(m, dir, 1))
+			return TALLY_EACCES;
+	}
+	do
+		up.len = tally_path_parent(up);
+	while (up.len && !model_count(m, up));
+	dir = model_find(m, m->tenant, up);
+	if (!model_count(m, op->key)) {
+		if (deletes || (op->flags & CMD_F_MUST_EXIST))
+			return 0;
+		if (model_below_value(m, op->key))
+			return TALLY_ENOTDIR;
+		return model_allows(m, dir, 2) ? 0 : TALLY_EACCES;
+	}
+	if (!deletes && (op->flags & CMD_F_CREATE_ONLY))
+		return TALLY_EEXIST;
+	if ((op->type == CMD_BUMP || (op->flags & CMD_F_OLD_VALUE)) &&
+	    !model_allows(m, n, 4))
+		return TALLY_EACCES;
+	return model_allows(m, deletes ? dir : n, 2) ? 0 : TALLY_EACCES;
+}
+
+static int model_op(struct model *m, const struct cmd *op, struct cmd_result *r)
+{
+	char buf[2 * TALLY_PATH_MAX];
+	struct cmd full = *op;
+	int err = model_resolve(m, &full, buf);
+
+	if (!err && op->at && !full.key.len && op->type != CMD_SETATTR &&
+	    op->type != CMD_SETXATTR)
+		err = TALLY_EINVAL;
+	if (!err && (m->caller.flags & CMD_CALLER_CHECK_MODES))
+		err = model_access(m, &full);
+	return err ? err : model_execute(m, &full, r);
+}
+
+static bool model_expire_node(struct model *m, struct model_node *n)
+{
+	if (!n || !n->a.expires_at_ms ||
+	    n->a.expires_at_ms > m->entry_ns / 1000000)
+		return false;
+	model_remove(m, n, FSM_CHANGE_EXPIRE);
+	return true;
+}
+
+static void model_expire_path(struct model *m, struct tally_bytes path)
+{
+	struct model_node *first;
+
+	do {
+		first = NULL;
+		for (int i = 0; path.len && i < MODEL_NODES_MAX; i++)
+			if (model_is_below(m, i, path) &&
+			    (!first ||
+				strcmp(m->s.nodes[i].path, first->path) < 0))
+				first = &m->s.nodes[i];
+	} while (model_expire_node(m, first));
+	for (; path.len; path.len = tally_path_parent(path))
+		(void)model_expire_node(m, model_find(m, m->tenant, path));
+}
+
+/* No command sees an expired entry. */
+static void model_expire_targets(struct model *m, struct cmd op)
+{
+	char buf[2 * TALLY_PATH_MAX];
+	struct cmd_txn t;
+
+	if (op.type == CMD_TXN) {
+		RUN_MUST(cmd_txn_decode(op.value, &t) == 0);
+		while (cmd_decode(&t.ops, &op) == 0)
+			model_expire_targets(m, op);
+		return;
+	}
+	if (cmd_has(op.type, CMD_T_PATH) && !model_resolve(m, &op, buf))
+		model_expire_path(m, op.key);
+	if (op.type == CMD_RENAME)
+		model_expire_path(m, op.key2);
 }
 
 static struct model_idem *model_idem_slot(
@@ -859,6 +982,10 @@ void model_run(struct model *m, const struct cmd *op, int64_t entry_ns,
 			    .err = TALLY_EINVAL, .revision = m->s.revision};
 		return;
 	}
+	model_expire_targets(m, *op);
+	m->op_revision = 0;
+	m->changes_start = m->changes.len;
+	m->caller = op->caller;
 	r->err = model_op(m, op, r);
 	r->changed = m->op_revision != 0;
 	r->revision = m->s.revision;

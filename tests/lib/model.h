@@ -64,6 +64,8 @@ struct model {
 	int64_t shown_ns;
 	uint32_t nth; /* of the entry's operations, the caller's to set */
 	uint64_t op_revision;
+	size_t changes_start; /* where its changes begin, after expiries */
+	struct cmd_caller caller;
 	uint8_t tenant;
 };
 

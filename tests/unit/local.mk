@@ -70,6 +70,7 @@ check_PROGRAMS += \
 	tests/unit/src/client/test_client \
 	tests/unit/src/client/test_client_calls \
 	tests/unit/src/client/test_client_sources \
+	tests/unit/src/fsm/test_fsm_access \
 	tests/unit/src/fsm/test_fsm_blob \
 	tests/unit/src/fsm/test_fsm_cache \
 	tests/unit/src/fsm/test_fsm_dir \

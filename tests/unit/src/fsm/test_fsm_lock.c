@@ -203,6 +203,38 @@ START_TEST(many_share_it)
 }
 END_TEST
 
+static int fenced_set(struct cmd_fence by, const char *value)
+{
+	struct cmd op = tfsm_op_value(CMD_SET, "data", value);
+
+	op.fence = by;
+	op.idem = op.value;
+	return tfsm_run(&f, &op);
+}
+
+START_TEST(fenced_write_needs_its_lock)
+{
+	uint64_t a = session(), b = session();
+	struct cmd_fence grant = {a, ino, 0}, any = grant, alive = {a, 0, 0};
+
+	ck_assert_int_eq(do_flock(a, 1, 0, 0), 0);
+	grant.number = fence();
+	ck_assert_int_eq(fenced_set(grant, "held"), 0);
+	ck_assert_int_eq(unflock(a, 1), 0);
+	ck_assert_int_eq(fenced_set(grant, "held"), 0); /* a retry */
+	ck_assert_int_eq(do_flock(b, 1, 0, 0), 0);
+	ck_assert_int_eq(do_flock(a, 1, 0, 1), 0);
+	ck_assert_int_eq(fenced_set(any, "waiting"), TALLY_ESESSION);
+	ck_assert_int_eq(unflock(b, 1), 0);
+	ck_assert_int_eq(fenced_set(grant, "old grant"), TALLY_ESESSION);
+	ck_assert_int_eq(fenced_set(any, "new grant"), 0);
+	ck_assert_int_eq(fenced_set(alive, "session"), 0);
+	ck_assert_int_eq(end(CMD_SESSION_EXPIRE, a), 0);
+	ck_assert_int_eq(fenced_set(alive, "late"), TALLY_ESESSION);
+	ck_assert(tfsm_has(&f, "data", "session"));
+}
+END_TEST
+
 START_TEST(a_fencing_number_is_greater_than_all_before)
 {
 	uint64_t a = session(), b = session(), first;
@@ -821,6 +853,7 @@ int main(void)
 	const TTest *const tests[] = {
 	    one_holds_it_exclusively,
 	    many_share_it,
+	    fenced_write_needs_its_lock,
 	    a_fencing_number_is_greater_than_all_before,
 	    a_fencing_number_is_not_used_twice,
 	    waiters_are_served_in_order,

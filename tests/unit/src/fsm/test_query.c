@@ -153,13 +153,13 @@ START_TEST(a_list_names_each_child_once)
 	    "d/a/b-", "d-", "d0", "d/z/1", "d/z-"};
 
 	set_all(keys, sizeof(keys) / sizeof(keys[0]));
-	list_is("d", "a-b;a/;a0;z-;z/;");
-	list_is("", "d-;d/;d0;");
+	list_is("d", "a/;a-b;a0;z/;z-;");
+	list_is("", "d/;d-;d0;");
 	list_is("d/a", "b;b-;c/;");
 	ck_assert_int_eq(tfsm_do(&f, CMD_MKDIR, "d/a"), 0);
-	list_is("d", "a;a-b;a0;z-;z/;");
+	list_is("d", "a;a-b;a0;z/;z-;");
 	ck_assert_int_eq(tfsm_do(&f, CMD_MKDIR, "d/empty"), 0);
-	list_is("d", "a;a-b;a0;empty;z-;z/;");
+	list_is("d", "a;a-b;a0;empty;z/;z-;");
 	list_is("d/empty", "");
 }
 END_TEST
@@ -229,9 +229,9 @@ START_TEST(any_position_is_a_place_to_go_on)
 		const char *after;
 		const char *want;
 	} table[] = {{"", "a/;b;b-x;c/;d;"}, {"A", "a/;b;b-x;c/;d;"},
-	    {"a", "a/;b;b-x;c/;d;"}, {"a/", "b;b-x;c/;d;"},
-	    {"a0", "b;b-x;c/;d;"}, {"b", "b-x;c/;d;"}, {"b/", "c/;d;"},
-	    {"b-", "b-x;c/;d;"}, {"d", ""}, {"d/", ""}, {"\xff", ""}};
+	    {"a", "b;b-x;c/;d;"}, {"a/", "b;b-x;c/;d;"}, {"a0", "b;b-x;c/;d;"},
+	    {"b", "b-x;c/;d;"}, {"b/", "b-x;c/;d;"}, {"b-", "b-x;c/;d;"},
+	    {"d", ""}, {"d/", ""}, {"\xff", ""}};
 
 	set_all(keys, sizeof(keys) / sizeof(keys[0]));
 	begin_read();
@@ -288,6 +288,26 @@ START_TEST(paths_that_cannot_be_are_refused)
 }
 END_TEST
 
+START_TEST(expired_entries_are_hidden_before_the_sweep)
+{
+	struct cmd op = tfsm_op(CMD_SET, "a");
+	struct page p = page_init(-1);
+	struct entry e;
+
+	op.ttl_ms = 1000;
+	ck_assert_int_eq(tfsm_run(&f, &op), 0);
+	begin_read();
+	scope.now_ms = f.r.attr.expires_at_ms - 1;
+	ck_assert_int_eq(query_entry(t, &scope, op.key, &e), 0);
+	scope.now_ms++;
+	ck_assert_int_eq(query_entry(t, &scope, op.key, &e), TALLY_ENOTFOUND);
+	ck_assert_int_eq(do_list("", "", &p), 0);
+	ck_assert_int_eq(do_prefix("", "", &p), 0);
+	ck_assert_str_eq(page_text(&p), "");
+	tally_buf_fini(&p.text);
+}
+END_TEST
+
 START_TEST(a_prefix_is_of_bytes)
 {
 	static const char *const keys[] = {"a", "ab", "b/1", "b/2", "b-", "c"};
@@ -340,7 +360,10 @@ static void list_by_keys(const char *const *keys, size_t n, struct page *out)
 
 static int key_cmp(const void *a, const void *b)
 {
-	return strcmp(*(const char *const *)a, *(const char *const *)b);
+	const char *x = *(const char *const *)a, *y = *(const char *const *)b;
+
+	return tally_bytes_cmp(
+	    tally_bytes(x, strcspn(x, "/")), tally_bytes(y, strcspn(y, "/")));
 }
 
 START_TEST(lists_of_random_trees_are_right)
@@ -588,7 +611,8 @@ int main(void)
 	    a_list_needs_a_directory, an_empty_root_lists_nothing,
 	    a_list_takes_the_longest_names, any_position_is_a_place_to_go_on,
 	    what_a_callback_returns_ends_the_walk,
-	    paths_that_cannot_be_are_refused, a_prefix_is_of_bytes,
+	    paths_that_cannot_be_are_refused,
+	    expired_entries_are_hidden_before_the_sweep, a_prefix_is_of_bytes,
 	    a_prefix_goes_on_behind_any_key, lists_of_random_trees_are_right,
 	    a_damaged_tenant_or_usage_record_is_refused,
 	    a_change_record_is_as_documented,

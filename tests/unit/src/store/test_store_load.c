@@ -273,6 +273,7 @@ START_TEST(a_large_state_loads_in_parts)
 	e.value = tally_bytes(big, sizeof(big));
 	for (uint64_t i = 0; i < n; i++) {
 		(void)snprintf(path, sizeof(path), "k%03u", (unsigned)i);
+		e.ino = 16 + i;
 		ck_assert_int_eq(load_node(path, 1, &e), 0);
 	}
 	finish(&h);
@@ -281,6 +282,25 @@ START_TEST(a_large_state_loads_in_parts)
 	ck_assert_uint_eq(store_state(t)->entries, n);
 	ck_assert(state_hash_eq(&store_state(t)->hash, &h));
 	store_abort(t);
+	store_close(s);
+}
+END_TEST
+
+START_TEST(duplicate_inode_numbers_are_replaced)
+{
+	struct entry e = {.kind = TALLY_KIND_FILE,
+	    .version = 1,
+	    .ino = tally_ino_from_seed(1)};
+	struct state_hash h;
+	struct store *s;
+
+	fill();
+	ck_assert_int_eq(load_node("a", 1, &e), 0);
+	ck_assert_int_eq(load_node("b", 1, &e), 0);
+	ck_assert_int_eq(load_node("a", 2, &e), 0);
+	finish(&h);
+	s = open_loaded();
+	ck_assert_pstr_eq(audit_store(s), NULL);
 	store_close(s);
 }
 END_TEST
@@ -422,8 +442,9 @@ int main(void)
 	const TTest *tests[] = {a_loaded_store_has_the_same_hash,
 	    event_positions_are_not_reused, loaded_store_accepts_writes,
 	    an_empty_state_loads, a_large_state_loads_in_parts,
-	    records_must_ascend, malformed_records_are_refused,
-	    a_used_directory_is_refused, golden_store_is_usable};
+	    duplicate_inode_numbers_are_replaced, records_must_ascend,
+	    malformed_records_are_refused, a_used_directory_is_refused,
+	    golden_store_is_usable};
 
 	return RUN_TESTS_WITHIN("store_load", on_open, on_close, tests);
 }

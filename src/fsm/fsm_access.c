@@ -1,0 +1,215 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Permission checks, following path_resolution(7) and inode(7). Writes are
+ * checked when they are applied, so no chmod or rename can come in between. */
+#include <config.h>
+
+#include <string.h>
+#include <sys/stat.h>
+
+#include "fsm/fsm_priv.h"
+#include "fsm/query.h"
+
+static bool access_in_group(const struct cmd_caller *caller, uint32_t gid)
+{
+	for (size_t i = 0; i + 4 <= caller->groups.len; i += 4)
+		if (get_le32(caller->groups.p + i) == gid)
+			return true;
+	return caller->gid == gid;
+}
+
+static int access_check_mode(
+    const struct cmd_caller *caller, const struct tally_attr *a, unsigned want)
+{
+	unsigned granted = a->mode;
+
+	if (a->uid == caller->uid)
+		granted >>= 6;
+	else if (access_in_group(caller, a->gid))
+		granted >>= 3;
+	return (granted & want) == want ? 0 : TALLY_EACCES;
+}
+
+struct lookup {
+	struct tally_attr dir; /* the deepest ancestor that exists */
+	struct tally_attr entry;
+	bool exists;
+};
+
+/* Walk from the root to path, requiring search permission on the way. */
+static int access_lookup(struct store_txn *t, const struct query_scope *s,
+    const struct cmd_caller *caller, struct tally_bytes path,
+    struct lookup *out)
+{
+	int err;
+
+	*out = (struct lookup){0};
+	err = query_stat(t, s, tally_bytes(path.p, 0), &out->entry);
+	for (size_t len = 1; !err && len <= path.len; len++) {
+		if (len < path.len && path.p[len] != '/')
+			continue;
+		out->dir = out->entry;
+		if (out->dir.kind != TALLY_KIND_DIR)
+			return 0;
+		err = access_check_mode(caller, &out->dir, QUERY_SEARCH);
+		if (!err)
+			err = query_stat(
+			    t, s, tally_bytes(path.p, len), &out->entry);
+	}
+	out->exists = !err;
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+int query_access(struct store_txn *t, const struct query_scope *s,
+    const struct cmd_caller *caller, struct tally_bytes path, unsigned want)
+{
+	struct lookup l;
+	int err;
+
+	if (!(caller->flags & CMD_CALLER_CHECK_MODES))
+		return 0;
+	err = access_lookup(t, s, caller, path, &l);
+	if (err)
+		return err;
+	return l.exists ? access_check_mode(caller, &l.entry, want)
+			: TALLY_ENOTFOUND;
+}
+
+/* Check that the caller may add, remove or replace the name. */
+static int access_check_name(
+    const struct cmd_caller *caller, const struct lookup *l)
+{
+	int err;
+
+	if (l->dir.kind != TALLY_KIND_DIR)
+		return TALLY_ENOTDIR;
+	err = access_check_mode(caller, &l->dir, QUERY_WRITE);
+	if (!err && l->exists && (l->dir.mode & S_ISVTX) &&
+	    l->dir.uid != caller->uid && l->entry.uid != caller->uid)
+		err = TALLY_EPERM;
+	return err;
+}
+
+static int access_check_rename(
+    struct fsm_ctx *c, const struct cmd *op, const struct lookup *from)
+{
+	const struct query_scope s = fsm_query_scope(c);
+	struct lookup to;
+	int err = tally_path_check(op->key2);
+
+	if (!err)
+		err = access_lookup(c->txn, &s, &c->caller, op->key2, &to);
+	if (!err)
+		err = access_check_name(&c->caller, &to);
+	if (err || from->dir.ino == to.dir.ino)
+		return err;
+	/* A directory that changes its parent must be writable (rename(2)). */
+	if (from->entry.kind == TALLY_KIND_DIR)
+		err = access_check_mode(&c->caller, &from->entry, QUERY_WRITE);
+	if (!err && (op->flags & CMD_F_EXCHANGE) && to.exists &&
+	    to.entry.kind == TALLY_KIND_DIR)
+		err = access_check_mode(&c->caller, &to.entry, QUERY_WRITE);
+	return err;
+}
+
+static int access_check_setattr(const struct cmd_caller *caller,
+    const struct cmd *op, const struct tally_attr *a)
+{
+	const bool is_owner = a->uid == caller->uid;
+
+	if (!is_owner && (op->mask & (CMD_M_MODE | CMD_M_UID | CMD_M_GID)))
+		return TALLY_EPERM;
+	if ((op->mask & CMD_M_UID) && op->uid != a->uid)
+		return TALLY_EPERM;
+	if ((op->mask & CMD_M_GID) && op->gid != a->gid &&
+	    !access_in_group(caller, op->gid))
+		return TALLY_EPERM;
+	if (is_owner && !(op->mask & (CMD_M_SIZE | CMD_M_TTL)))
+		return 0;
+	return access_check_mode(caller, a, QUERY_WRITE);
+}
+
+static int access_check_modes(struct fsm_ctx *c, const struct cmd *op)
+{
+	const struct query_scope s = fsm_query_scope(c);
+	const bool creates = cmd_has(op->type, CMD_T_CREATES);
+	unsigned want = 0;
+	struct lookup l;
+	int err = access_lookup(c->txn, &s, &c->caller, op->key, &l);
+
+	if (err)
+		return err;
+	if (!l.exists)
+		return creates && !(op->flags & CMD_F_MUST_EXIST)
+			   ? access_check_name(&c->caller, &l)
+			   : 0;
+	/* MKDIR would otherwise take over an implicit directory. */
+	if (op->type == CMD_MKDIR ||
+	    (creates && (op->flags & CMD_F_CREATE_ONLY)))
+		return TALLY_EEXIST;
+	if (cmd_has(op->type, CMD_T_READS) ||
+	    (op->flags & (CMD_F_OLD_VALUE | CMD_F_OLD_HASH)))
+		want |= QUERY_READ;
+	if (cmd_has(op->type, CMD_T_WRITES))
+		want |= QUERY_WRITE;
+	err = access_check_mode(&c->caller, &l.entry, want);
+	if (!err && cmd_has(op->type, CMD_T_REMOVES))
+		err = access_check_name(&c->caller, &l);
+	if (!err && op->type == CMD_RENAME)
+		err = access_check_rename(c, op, &l);
+	if (!err && op->type == CMD_SETATTR)
+		err = access_check_setattr(&c->caller, op, &l.entry);
+	return err;
+}
+
+static bool access_has_prefix(
+    struct tally_bytes path, struct tally_bytes prefix)
+{
+	return path.len >= prefix.len &&
+	       memcmp(path.p, prefix.p, prefix.len) == 0;
+}
+
+static bool access_in_scope(const struct cmd *op, struct tally_bytes prefix)
+{
+	/* A session may always release its own locks. */
+	if (op->type == CMD_UNLOCK && !op->key.len)
+		return true;
+	/* A key for "app/" may create the directory "app". */
+	if (op->type == CMD_MKDIR && op->key.len + 1 == prefix.len &&
+	    prefix.p[op->key.len] == '/')
+		return access_has_prefix(prefix, op->key);
+	return access_has_prefix(op->key, prefix) &&
+	       (op->type != CMD_RENAME || access_has_prefix(op->key2, prefix));
+}
+
+int fsm_check_access(struct fsm_ctx *c, const struct cmd *op)
+{
+	if (!cmd_has(op->type, CMD_T_PATH))
+		return 0;
+	if (c->caller.prefix.len && !access_in_scope(op, c->caller.prefix))
+		return TALLY_EPERM;
+	return c->caller.flags & CMD_CALLER_CHECK_MODES
+		   ? access_check_modes(c, op)
+		   : 0;
+}
+
+int fsm_check_privilege(const struct fsm_ctx *c, const struct entry *e)
+{
+	if (!(c->caller.flags & CMD_CALLER_UNPRIVILEGED))
+		return 0;
+	if (tally_kind_is_device(e->kind))
+		return TALLY_EPERM;
+	if (e->kind != TALLY_KIND_FILE)
+		return 0;
+	if ((e->mode & S_ISUID) && e->uid != c->caller.uid)
+		return TALLY_EPERM;
+	return (e->mode & S_ISGID) && !access_in_group(&c->caller, e->gid)
+		   ? TALLY_EPERM
+		   : 0;
+}
+
+void fsm_drop_setid(const struct fsm_ctx *c, struct entry *e)
+{
+	if ((c->caller.flags & CMD_CALLER_UNPRIVILEGED) &&
+	    e->kind == TALLY_KIND_FILE)
+		e->mode &= ~(uint32_t)(S_ISUID | S_ISGID);
+}

@@ -1,0 +1,207 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Removal of expired entries and cache eviction. The leader sweeps in bounded
+ * batches, so a command may have to remove its own expired targets first. */
+#include <config.h>
+
+#include <string.h>
+
+#include "base/clock.h"
+#include "fsm/fsm_priv.h"
+
+enum { EXPIRE_CHILDREN_MAX = 10000 }; /* removed for one path */
+
+/* Where a key of the expiry index leads: its space, tenant and path, in buf. */
+static int expire_follow(struct fsm_ctx *c, struct tally_bytes key,
+    uint8_t *buf, struct tally_bytes *out_path)
+{
+	uint32_t tenant = get_be32(key.p + 9);
+	int err;
+
+	c->space = (enum tally_space)key.p[8];
+	*out_path = entry_key_path(tally_bytes(key.p + 8, key.len - 8));
+	memcpy(buf, out_path->p, out_path->len);
+	out_path->p = buf;
+	if (tenant == c->tenant.id)
+		return 0;
+	err = fsm_usage_flush(c);
+	c->usage_loaded = false;
+	c->tenant = (struct fsm_tenant){.id = tenant};
+	return err;
+}
+
+/* The first entry of the index from `low` on, if it expires by then: its path,
+ * in buf, and where it is. */
+static int expire_first(struct fsm_ctx *c, uint64_t low, int64_t by_ms,
+    uint8_t *buf, struct tally_bytes *out_path)
+{
+	struct tally_bytes key, value;
+	struct store_iter *it;
+	const uint8_t from = (uint8_t)(low >> 56);
+	int err = store_iter_open(c->txn, STORE_EXPIRY, &it);
+
+	if (err)
+		return err;
+	err = store_iter_seek(it, tally_bytes(&from, 1), &key, &value);
+	if (!err &&
+	    (key.len < 8 + ENTRY_KEY_HEAD_LEN || key.len > 8 + ENTRY_KEY_MAX))
+		err = TALLY_ECORRUPT;
+	if (!err && ((get_be64(key.p) & FSM_EXPIRY_CACHE) != low ||
+			(int64_t)(get_be64(key.p) & ~FSM_EXPIRY_CACHE) > by_ms))
+		err = TALLY_ENOTFOUND;
+	if (!err)
+		err = expire_follow(c, key, buf, out_path);
+	store_iter_close(it);
+	return err;
+}
+
+static int expire_due(
+    struct fsm_ctx *c, uint8_t *buf, struct tally_bytes *out_path)
+{
+	const int64_t now_ms = c->entry_ns / NS_PER_MS;
+	int err = expire_first(c, 0, now_ms, buf, out_path);
+
+	return err == TALLY_ENOTFOUND
+		   ? expire_first(c, FSM_EXPIRY_CACHE, now_ms, buf, out_path)
+		   : err;
+}
+
+/* Shrink the cache to op->size bytes, in order of expiry. */
+static int expire_evict(
+    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+{
+	uint8_t buf[TALLY_PATH_MAX];
+	struct tally_bytes path;
+	struct fsm_usage cache;
+	struct fsm_entry cur;
+	int err = fsm_usage_get(c->txn, FSM_USAGE_CACHE, &cache);
+
+	r->has_number = true;
+	while (!err && r->number < op->number &&
+	       cache.used[QUOTA_BYTES] > op->size) {
+		err = expire_first(c, FSM_EXPIRY_CACHE, INT64_MAX, buf, &path);
+		if (!err)
+			err = fsm_load(c, path, &cur);
+		if (!err && !cur.exists)
+			err = TALLY_ECORRUPT; /* index without its entry */
+		if (err)
+			break;
+		cache.used[QUOTA_BYTES] -= entry_charge(path.len, &cur.e);
+		err = fsm_remove_and_prune(c, path, &cur, FSM_CHANGE_EXPIRE);
+		r->number++;
+	}
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+int fsm_op_expire(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+{
+	uint8_t buf[TALLY_PATH_MAX];
+	struct tally_bytes path;
+	struct fsm_entry cur;
+	int err;
+
+	if (op->space == TALLY_SPACE_CACHE)
+		return expire_evict(c, op, r);
+	r->has_number = true;
+	while (r->number < op->number) {
+		err = expire_due(c, buf, &path);
+		if (err)
+			return err == TALLY_ENOTFOUND ? 0 : err;
+		err = fsm_load(c, path, &cur);
+		if (!err && !cur.exists)
+			err = TALLY_ECORRUPT; /* index without its entry */
+		if (!err)
+			err = c->space == TALLY_SPACE_EVENTS
+				  ? fsm_event_expire(c, path)
+				  : fsm_remove_and_prune(
+					c, path, &cur, FSM_CHANGE_EXPIRE);
+		if (err)
+			return err;
+		r->number++;
+	}
+	return 0;
+}
+
+/* Remove the entry at path if it has expired, or return TALLY_ENOTFOUND. */
+static int expire_one(
+    struct fsm_ctx *c, const struct cmd *op, struct tally_bytes path)
+{
+	struct fsm_entry cur;
+	int err = fsm_load(c, path, &cur);
+
+	if (err)
+		return err;
+	if (!cur.exists || !entry_is_expired(&cur.e, c->entry_ns / NS_PER_MS))
+		return TALLY_ENOTFOUND;
+	/* Do not prune a directory that the command refers to. */
+	if (op->at || op->at2 || op->parent || op->type == CMD_RMDIR)
+		return fsm_remove(c, path, &cur, FSM_CHANGE_EXPIRE);
+	return fsm_remove_and_prune(c, path, &cur, FSM_CHANGE_EXPIRE);
+}
+
+/* Remove expired entries below dir up to the first live one, so that a
+ * directory that is listed as empty is empty. */
+static int expire_children(
+    struct fsm_ctx *c, const struct cmd *op, struct tally_bytes dir)
+{
+	uint8_t buf[TALLY_PATH_MAX];
+	struct tally_bytes child;
+	int err = 0;
+
+	for (int i = 0; !err && i < EXPIRE_CHILDREN_MAX; i++) {
+		err = fsm_first_child(c, dir, &child);
+		if (err)
+			break;
+		memcpy(buf, child.p, child.len);
+		err = expire_one(c, op, tally_bytes(buf, child.len));
+	}
+	return err;
+}
+
+/* Returns local failures only; the command itself reports a bad path. */
+static int expire_path(struct fsm_ctx *c, const struct cmd *op, uint64_t at,
+    struct tally_bytes path)
+{
+	const struct query_scope s = fsm_query_scope(c);
+	uint8_t buf[TALLY_PATH_MAX];
+	int err = query_resolve(c->txn, &s, at, buf, &path);
+
+	if (!err && !tally_path_check(path)) {
+		err = expire_children(c, op, path);
+		for (; path.len && !fsm_is_local(err);
+		     path.len = tally_path_parent(path))
+			err = expire_one(c, op, path);
+	}
+	return fsm_is_local(err) ? err : 0;
+}
+
+static int expire_txn_targets(struct fsm_ctx *c, struct tally_bytes value)
+{
+	struct cmd_txn txn;
+	struct cmd op;
+	int err = cmd_txn_decode(value, &txn);
+
+	while (!err && txn.ops.left) {
+		err = cmd_txn_next(&txn.ops, &op);
+		if (!err)
+			err = fsm_expire_targets(c, &op);
+	}
+	return err;
+}
+
+int fsm_expire_targets(struct fsm_ctx *c, const struct cmd *op)
+{
+	int err;
+
+	if (c->space == TALLY_SPACE_EVENTS)
+		return 0;
+	if (op->type == CMD_TXN) {
+		err = cmd_txn_check(op->value);
+		return err ? err : expire_txn_targets(c, op->value);
+	}
+	if (!cmd_has(op->type, CMD_T_PATH))
+		return 0;
+	err = expire_path(c, op, op->at, op->key);
+	if (!err && op->type == CMD_RENAME)
+		err = expire_path(c, op, op->at2, op->key2);
+	return err;
+}

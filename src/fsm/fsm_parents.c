@@ -1,0 +1,126 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Creation of entries and of their missing parent directories.
+ *
+ * An implicit directory normally has no record and belongs to root. For an
+ * ordinary user it is stored, so that it has an owner, and marked is_automatic,
+ * so that it still disappears with its last key. */
+#include <config.h>
+
+#include <sys/stat.h>
+
+#include "fsm/fsm_priv.h"
+#include "fsm/query.h"
+
+/* The missing ancestors of a path. */
+struct parents {
+	struct tally_attr base; /* the deepest ancestor that exists */
+	size_t base_len;        /* length of its path */
+	uint64_t count;
+	uint64_t bytes; /* what they would add to the tenant's usage */
+};
+
+static int parents_find(
+    struct fsm_ctx *c, struct tally_bytes path, struct parents *out)
+{
+	const struct query_scope s = fsm_query_scope(c);
+
+	*out = (struct parents){0};
+	if (!(c->caller.flags & CMD_CALLER_OWNS_PARENTS))
+		return 0;
+	for (;;) {
+		int err;
+
+		out->base_len = path.len = tally_path_parent(path);
+		err = query_stat(c->txn, &s, path, &out->base);
+		if (err != TALLY_ENOTFOUND)
+			return err;
+		out->count++;
+		out->bytes += path.len;
+	}
+}
+
+/* Apply the rule for set-group-ID directories (inode(7)). */
+static void parents_inherit(const struct parents *p, struct entry *e)
+{
+	if (!(p->base.mode & S_ISGID))
+		return;
+	e->gid = p->base.gid;
+	if (e->kind == TALLY_KIND_DIR)
+		e->mode |= S_ISGID;
+}
+
+static int parents_store(struct fsm_ctx *c, const struct cmd *op,
+    struct tally_bytes path, const struct parents *p)
+{
+	const struct fsm_entry none = {0};
+	int err = 0;
+
+	for (size_t len = p->base_len + 1; !err && len < path.len; len++) {
+		struct cmd_result unused;
+		struct entry e;
+
+		if (path.p[len] != '/')
+			continue;
+		fsm_fresh(c, op, TALLY_KIND_DIR, &e);
+		e.mode = FSM_IMPLICIT_MODE;
+		e.expires_at_ms = 0;
+		e.is_automatic = true;
+		parents_inherit(p, &e);
+		err = fsm_store(c, tally_bytes(path.p, len), &none, &e,
+		    FSM_CHANGE_MKDIR, &unused);
+	}
+	return err;
+}
+
+int fsm_create(struct fsm_ctx *c, const struct cmd *op, struct entry *e,
+    enum fsm_change_kind kind, struct cmd_result *r)
+{
+	const struct fsm_entry none = {0};
+	struct parents p;
+	int err = parents_find(c, op->key, &p);
+
+	if (err)
+		return err;
+	parents_inherit(&p, e);
+	err = fsm_check_privilege(c, e);
+	if (!err && p.count)
+		err = fsm_check_growth(
+		    c, p.bytes + entry_charge(op->key.len, e), p.count + 1, r);
+	if (!err && p.count)
+		err = parents_store(c, op, op->key, &p);
+	return err ? err : fsm_store(c, op->key, &none, e, kind, r);
+}
+
+int fsm_create_target_parents(struct fsm_ctx *c, const struct cmd *op,
+    uint64_t more_bytes, struct cmd_result *r)
+{
+	struct parents p;
+	int err = parents_find(c, op->key2, &p);
+
+	if (err || !p.count)
+		return err;
+	err = fsm_check_growth(c, p.bytes + more_bytes, p.count, r);
+	return err ? err : parents_store(c, op, op->key2, &p);
+}
+
+int fsm_remove_and_prune(struct fsm_ctx *c, struct tally_bytes path,
+    const struct fsm_entry *cur, enum fsm_change_kind kind)
+{
+	int err = fsm_remove(c, path, cur, kind);
+
+	while (!err && (path.len = tally_path_parent(path))) {
+		struct fsm_entry dir;
+		bool children;
+
+		err = fsm_load(c, path, &dir);
+		if (err || !dir.exists)
+			continue;
+		if (!dir.e.is_automatic)
+			break;
+		err = fsm_has_children(c, path, &children);
+		if (err || children)
+			break;
+		err = fsm_remove(c, path, &dir, FSM_CHANGE_RMDIR);
+	}
+	return err;
+}
