@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Application of log entries and dispatch of their commands. */
 #include <config.h>
 
 #include "fsm/fsm_priv.h"
@@ -10,8 +11,7 @@
 #include "wire/path.h"
 
 enum {
-	/* An entry, or an answer that is kept: the largest that either can be.
-	 */
+	/* Large enough for any entry, command or saved result. */
 	FSM_RECORD_MAX = CMD_RESULT_DATA_MAX + 4096,
 };
 
@@ -59,7 +59,7 @@ static int fsm_check_key(const struct cmd *op)
 	return tally_path_check(op->key);
 }
 
-/* Topics are made, and trimmed, by what is published. */
+/* Dispatch the few commands that apply to topics. */
 static int fsm_op_event(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
@@ -71,7 +71,8 @@ static int fsm_op_event(
 		return fsm_op_publish(c, op, r);
 	if (op->type == CMD_SETATTR && !(op->mask & (CMD_M_SIZE | CMD_M_TTL)))
 		return fsm_op_setattr(c, op, r);
-	return op->type == CMD_DELETE ? fsm_op_forget(c, op, r) : TALLY_ENOTSUP;
+	return op->type == CMD_DELETE ? fsm_delete_topic(c, op, r)
+				      : TALLY_ENOTSUP;
 }
 
 static int fsm_execute(
@@ -139,9 +140,9 @@ static int fsm_end_revision(struct fsm_ctx *c)
 	return err;
 }
 
-/* Which operations there are on blobs: their bytes are not in the log, so what
- * would edit them is a SET with another list of chunks. */
-static bool fsm_blob_can(const struct cmd *op)
+/* Blob contents are not in the log, so they can only be changed by setting a
+ * new chunk list. */
+static bool fsm_blob_supports(const struct cmd *op)
 {
 	return cmd_has(op->type, CMD_T_BLOBS) &&
 	       !(op->type == CMD_SETATTR && op->mask & CMD_M_SIZE);
@@ -151,27 +152,27 @@ static int fsm_scope(struct fsm_ctx *c, const struct cmd *op)
 {
 	if (op->space < TALLY_SPACE_KEYS || op->space > TALLY_SPACE_AUTH)
 		return TALLY_EINVAL;
-	if (op->space == TALLY_SPACE_BLOBS && !fsm_blob_can(op))
+	if (op->space == TALLY_SPACE_BLOBS && !fsm_blob_supports(op))
 		return TALLY_ENOTSUP;
 	c->space = (enum tally_space)op->space;
 	c->caller = op->caller;
 	if (cmd_has(op->type, CMD_T_NO_TENANT))
-		return 0; /* each entry names its own */
+		return 0;
 	return fsm_tenant_get(c, op->tenant);
 }
 
-/* One operation with its idempotency key. */
+/* Execute a command, or return its saved result if it is a retry. */
 static int fsm_run(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	uint8_t request[FSM_IDEM_HASH_LEN];
 	bool found = false;
 	int err = fsm_scope(c, op);
-	const bool remember = !err && op->idem.len;
+	const bool idempotent = !err && op->idem.len;
 
-	if (remember)
+	if (idempotent)
 		err = fsm_idem_hash(c, op, request);
-	if (remember && !err)
+	if (idempotent && !err)
 		err = fsm_idem_find(c, op, request, r, &found);
 	if (found || fsm_is_local(err))
 		return err;
@@ -190,15 +191,15 @@ static int fsm_run(
 	r->changed = c->revision != 0;
 	r->revision = store_state(c->txn)->revision;
 	err = fsm_end_revision(c);
-	if (!err && remember)
-		err = fsm_idem_keep(c, op, request, r);
+	if (!err && idempotent)
+		err = fsm_idem_save(c, op, request, r);
 	return err;
 }
 
-/* The state's clock never goes back, for fencing numbers and ages follow it.
- * But when a leader whose clock was wrong has taken it along, times of files
- * are those of the next one. */
-static int64_t fsm_shown(const struct fsm_ctx *c, uint32_t nth)
+/* Choose the time for mtime and ctime. The state clock never goes back, because
+ * fencing numbers depend on it. If a leader with a wrong clock has pushed it
+ * far ahead, use the current leader's time instead. */
+static int64_t fsm_file_time(const struct fsm_ctx *c, uint32_t nth)
 {
 	bool was_wrong =
 
@@ -231,21 +232,20 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
 		err = cmd_decode(&e.ops, &op);
 		if (err)
 			break;
-		c.shown_ns = fsm_shown(&c, i);
+		c.file_time_ns = fsm_file_time(&c, i);
 		cmd_result_init(&r);
 		err = fsm_run(&c, &op, &r);
-		r.time_ns = c.shown_ns;
+		r.time_ns = c.file_time_ns;
 		if (err)
 			cmd_result_fini(&r);
 		else
 			on_result(i, &r, arg);
 	}
-	/* More operations than it says are none that it should have. */
+	/* The entry must not hold more commands than it declares. */
 	return !err && e.ops.left ? TALLY_ECORRUPT : err;
 }
 
-/* The first of the index from `low` on; *out_ms stays as it is if there is none
- * that is earlier. */
+/* Lower *out_ms to the first expiry time at or after index position low. */
 static int fsm_first_expiry(
     struct store_iter *it, uint64_t low, int64_t *out_ms)
 {

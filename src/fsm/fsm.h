@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The replicated state machine: executes log entries against the store. A
- * function of its arguments and the store only: same log, same state, byte for
- * byte, on every node. No clock, no random, no thread of its own.
+ * The replicated state machine, which applies log entries to the store. It is
+ * deterministic: the same log yields the same bytes on every node. An instance
+ * must be used by one thread at a time.
  *
- * Two kinds of failure: an operation refused by the rules puts its code into
- * its result, the same on every node, and fsm_apply returns 0. A local failure
- * (I/O, damage) is fsm_apply's return value: the caller must not guess.
+ * A refused command has the same error in its result on every node, and
+ * fsm_apply returns 0. A local failure, such as an I/O error or corruption, is
+ * returned by fsm_apply, and the transaction must be aborted.
  */
 #ifndef TALLY_FSM_FSM_H
 #define TALLY_FSM_FSM_H
@@ -15,38 +15,38 @@
 #include "store/store.h"
 #include "wire/cmd.h"
 
-/* Part of the replicated state's meaning: every node must have the same. */
+/* These limits affect the replicated state and must be equal on all nodes. */
 enum {
-	FSM_CHANGES_MAX = 200000,         /* kept change records */
-	FSM_CHANGE_BYTES_MAX = 64 << 20,  /* their bytes */
-	FSM_CHANGE_AGE_MAX_S = 24 * 3600, /* and their age */
-	FSM_IDEM_MAX = 1000000,           /* kept idempotency keys */
-	FSM_IDEM_BYTES_MAX = 256 << 20,   /* with their answers */
+	FSM_CHANGES_MAX = 200000, /* retained change records */
+	FSM_CHANGE_BYTES_MAX = 64 << 20,
+	FSM_CHANGE_AGE_MAX_S = 24 * 3600,
+	FSM_IDEM_MAX = 1000000, /* retained idempotency records */
+	FSM_IDEM_BYTES_MAX = 256 << 20,
 	FSM_IDEM_AGE_MAX_S = 24 * 3600,
-	FSM_CACHE_AGE_MAX_S = 30 * 24 * 3600, /* of what is given no ttl */
-	FSM_RENAME_ENTRIES_MAX = 100000,      /* more: TALLY_EXDEV */
+	FSM_CACHE_AGE_MAX_S = 30 * 24 * 3600, /* if no TTL is given */
+	FSM_RENAME_ENTRIES_MAX = 100000,      /* above: TALLY_EXDEV */
 	FSM_RENAME_BYTES_MAX = 64 << 20,
 	FSM_TENANTS_MAX = 65536,
-	FSM_SESSIONS_MAX = 10000,     /* of locks; more: TALLY_ENOLOCK */
-	FSM_LOCKS_SESSION_MAX = 4096, /* grants and waits of one session */
-	FSM_LOCKS_FILE_MAX = 1024,    /* and of one file */
-	/* Grants may split others: never more than one more for each wait. */
+	FSM_SESSIONS_MAX = 10000,     /* above: TALLY_ENOLOCK */
+	FSM_LOCKS_SESSION_MAX = 4096, /* grants and waits per session */
+	FSM_LOCKS_FILE_MAX = 1024,    /* grants and waits per file */
+	/* Granting a wait can split one existing grant in two. */
 	FSM_LOCKS_CAP = 2 * FSM_LOCKS_FILE_MAX + 2,
 	FSM_LEASE_MIN_MS = 1000,
 	FSM_LEASE_MAX_MS = 300000,
-	FSM_IMPLICIT_MODE = 0755, /* mode of an implicit directory */
-	FSM_INLINE_INO_BIT = 62,  /* inode numbers of implicit directories */
+	FSM_IMPLICIT_MODE = 0755,  /* mode of an implicit directory */
+	FSM_IMPLICIT_INO_BIT = 62, /* inode numbers of implicit directories */
 };
 
-/* More than clocks of nodes differ, or change of their own. */
+/* A clock difference that is too large to be ordinary skew. */
 static const int64_t FSM_CLOCK_BACK_NS = INT64_C(60000000000);
 
 struct fsm;
 
 struct fsm *fsm_new(void);
 void fsm_free(struct fsm *f);
-/* fn is called for the key of each entry (entry_key) that is written or
- * removed, before fsm_apply returns. What is read at this revision has it. */
+/* Register a callback that fsm_apply calls with the database key of each entry
+ * that it writes or removes, and the revision of that change. */
 typedef void (*fsm_touch_fn)(
     struct tally_bytes key, uint64_t revision, void *arg);
 void fsm_on_touch(struct fsm *f, fsm_touch_fn fn, void *arg);
@@ -58,29 +58,30 @@ enum { FSM_INODE_EVENT_LEN = 13 };
 struct tally_bytes fsm_inode_event_key(uint8_t buf[FSM_INODE_EVENT_LEN],
     enum fsm_inode_event event, uint32_t tenant, uint64_t ino);
 
-/* Called once for each operation, in order; the result is the callee's to
- * keep: it must call cmd_result_fini. */
+/* Called once per command, in order. The callee takes ownership of the result
+ * and must call cmd_result_fini. */
 typedef void (*fsm_result_fn)(uint32_t op, struct cmd_result *r, void *arg);
 
-/* Execute a log entry within t. Nothing is remembered between calls but what
- * the store holds, so after store_abort the same entries give the same again.
- */
+/* Apply a log entry within the write transaction t. Returns 0 or a local
+ * failure. All state is in the store, so after store_abort the same entries can
+ * be applied again with the same results. */
 int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
     fsm_result_fn on_result, void *arg) TALLY_MUST_CHECK;
 
-/* Rises when one who waits for a lock is granted it, or a session ends: who
- * waits for such a thing should look. Not part of the state. */
+/* Return a local counter that increases whenever a wait is granted or a session
+ * ends. */
 uint64_t fsm_lock_events(const struct fsm *f);
 
-/* The expiry index has the cache behind all else: its times have this bit. */
+/* Set in the expiry index keys of cache entries, so that they sort last. */
 static const uint64_t FSM_EXPIRY_CACHE = (uint64_t)1 << 63;
-/* When the next entry expires: milliseconds since 1970, 0 = never. */
+/* Get the earliest expiry time in milliseconds since 1970, or 0 if none. */
 int fsm_next_expiry(struct store_txn *t, int64_t *out_ms) TALLY_MUST_CHECK;
 
-/* What the cache counts against quotas, of all tenants. */
+/* Get the size of the cache namespace over all tenants, as charged to
+ * quotas. */
 int fsm_cache_bytes(struct store_txn *t, uint64_t *out) TALLY_MUST_CHECK;
 
-/* --- change records, as the feed reads them */
+/* --- change feed records */
 
 enum fsm_change_kind {
 	FSM_CHANGE_SET = 1,

@@ -1,4 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Deadlock detection for fcntl locks: a breadth-first search of the wait-for
+ * graph, from the holders that block a request back to its owner. The search
+ * limits are fixed, so every node reaches the same result. If they are
+ * exceeded, no deadlock is reported. */
 #include <config.h>
 
 #include "fsm/fsm_priv.h"
@@ -8,16 +12,10 @@
 
 #include "base/mem.h"
 
-/* Would a wait for a fcntl lock never end? Who waits for whom is a graph: from
- * each owner that waits to those in its way. It is searched breadth first, from
- * those in the way of the new request, for its own owner. Nothing but the state
- * is looked at, and the limits are part of the rule, so every node finds the
- * same. */
-
 enum {
-	DEADLOCK_OWNERS = 64,    /* that are looked at; beyond: no deadlock */
-	DEADLOCK_FILES = 256,    /* whose locks are read */
-	DEADLOCK_STEPS = 100000, /* locks that are compared with a wait */
+	DEADLOCK_OWNERS = 64,    /* owners visited */
+	DEADLOCK_FILES = 256,    /* lock records read */
+	DEADLOCK_STEPS = 100000, /* lock comparisons */
 };
 
 struct deadlock {
@@ -28,7 +26,7 @@ struct deadlock {
 	uint32_t nfiles;
 	uint32_t nsteps;
 	bool found;
-	struct lock_entry file[FSM_LOCKS_CAP]; /* the one that was read last */
+	struct lock_entry file[FSM_LOCKS_CAP]; /* the record being examined */
 	uint32_t n;
 };
 
@@ -42,7 +40,7 @@ static void deadlock_add(struct deadlock *d, const struct lock_entry *e)
 		d->owners[d->nowners++] = *e;
 }
 
-/* Everybody in the way of e, which waits behind the first n. */
+/* Enqueue the holders among the first n entries that block e. */
 static void deadlock_add_blockers(struct deadlock *d,
     const struct lock_entry *all, uint32_t n, const struct lock_entry *e)
 {
@@ -51,7 +49,7 @@ static void deadlock_add_blockers(struct deadlock *d,
 			deadlock_add(d, &all[i]);
 }
 
-/* Those that owner waits for in one file. */
+/* Enqueue the holders that block owner in one file. */
 static int deadlock_file(
     struct deadlock *d, uint64_t ino, const struct lock_entry *owner)
 {
@@ -70,7 +68,7 @@ static int deadlock_file(
 	return err;
 }
 
-/* Those that owner waits for, in all files that its session has. */
+/* Do the same for every file on which the owner's session has locks. */
 static int deadlock_owner(struct deadlock *d, const struct lock_entry *owner)
 {
 	uint8_t low[LOCK_HELD_KEY_LEN];

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Commands for directories, links, special files and attributes. */
 #include <config.h>
 
 #include "fsm/fsm_priv.h"
 
 #include <string.h>
-
-/* Directories, links and attributes. */
 
 enum { LINK_MODE = 0777, LINK_TARGET_MAX = 4095 };
 
@@ -22,7 +21,7 @@ int fsm_op_mkdir(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	err = fsm_check_parents(c, op->parent, op->key);
 	if (err)
 		return err;
-	fsm_fresh(c, op, TALLY_KIND_DIR, &e);
+	fsm_entry_init(c, op, TALLY_KIND_DIR, &e);
 	e.expires_at_ms = 0;
 	return fsm_create(c, op, &e, FSM_CHANGE_MKDIR, r);
 }
@@ -83,7 +82,7 @@ int fsm_op_symlink(
 		return TALLY_EINVAL;
 	if (op->value.len > LINK_TARGET_MAX)
 		return TALLY_ENAMETOOLONG;
-	fsm_fresh(c, op, TALLY_KIND_SYMLINK, &e);
+	fsm_entry_init(c, op, TALLY_KIND_SYMLINK, &e);
 	e.mode = LINK_MODE;
 	e.value = op->value;
 	return dir_create(c, op, &e, r);
@@ -96,7 +95,7 @@ int fsm_op_mknod(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 
 	if (op->kind < TALLY_KIND_FIFO || op->kind > TALLY_KIND_BLOCK)
 		return TALLY_EINVAL;
-	fsm_fresh(c, op, (enum tally_kind)op->kind, &e);
+	fsm_entry_init(c, op, (enum tally_kind)op->kind, &e);
 	if (tally_kind_is_device(e.kind)) {
 		put_le64(rdev, op->rdev);
 		e.value = tally_bytes(rdev, sizeof(rdev));
@@ -106,8 +105,8 @@ int fsm_op_mknod(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	return dir_create(c, op, &e, r);
 }
 
-/* Load for a change of attributes; a directory that exists only by its
- * content, or the root, is given an entry of its own in *e. */
+/* Load an entry into *e to change its attributes. An implicit directory becomes
+ * explicit. */
 static int dir_load_any(struct fsm_ctx *c, const struct cmd *op,
     struct fsm_entry *cur, struct entry *e)
 {
@@ -133,11 +132,11 @@ static int dir_load_any(struct fsm_ctx *c, const struct cmd *op,
 		fresh.uid = c->caller.uid;
 		fresh.gid = c->caller.gid;
 	}
-	fsm_fresh(c, &fresh, TALLY_KIND_DIR, e);
+	fsm_entry_init(c, &fresh, TALLY_KIND_DIR, e);
 	return 0;
 }
 
-/* The value cut or filled with zeros to op->size. */
+/* Truncate or zero-extend the value to op->size. */
 static int dir_resize(struct fsm_ctx *c, const struct cmd *op, struct entry *e)
 {
 	struct tally_buf *v = &c->fsm->value;
@@ -159,12 +158,12 @@ static int dir_resize(struct fsm_ctx *c, const struct cmd *op, struct entry *e)
 	memset(p + keep, 0, (size_t)op->size - keep);
 	v->len = (size_t)op->size;
 	e->value = tally_buf_bytes(v);
-	e->mtime_ns = c->shown_ns;
+	e->mtime_ns = c->file_time_ns;
 	return 0;
 }
 
-/* The attributes of e with the time of access that op gives, in block. Where
- * they leave no room for it, it is not kept. */
+/* Set the access time, building e's new extended attributes in block. It is
+ * dropped if user attributes leave no space for it. */
 static int dir_set_atime(
     const struct cmd *op, struct entry *e, struct tally_buf *block)
 {

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Primitives that store entries and maintain usage and indexes. */
 #include <config.h>
 
 #include "fsm/fsm_priv.h"
@@ -8,7 +9,7 @@
 
 #include "wire/path.h"
 
-static struct tally_bytes node_key(
+static struct tally_bytes record_key(
     struct fsm_ctx *c, uint8_t *buf, struct tally_bytes path)
 {
 	return entry_key(buf, c->space, c->tenant.id, path);
@@ -20,7 +21,8 @@ int fsm_load(struct fsm_ctx *c, struct tally_bytes path, struct fsm_entry *out)
 	int err;
 
 	*out = (struct fsm_entry){0};
-	err = store_get(c->txn, STORE_ENTRY, node_key(c, buf, path), &out->raw);
+	err =
+	    store_get(c->txn, STORE_ENTRY, record_key(c, buf, path), &out->raw);
 	if (err)
 		return err == TALLY_ENOTFOUND ? 0 : err;
 	out->exists = true;
@@ -35,7 +37,7 @@ int fsm_first_child(
 	struct store_iter *it;
 	int err;
 
-	low = node_key(c, buf, path);
+	low = record_key(c, buf, path);
 	buf[low.len++] = '/';
 	err = store_iter_open(c->txn, STORE_ENTRY, &it);
 	if (err)
@@ -108,12 +110,12 @@ int fsm_usage_get(struct store_txn *t, uint32_t tenant, struct fsm_usage *out)
 		return err == TALLY_ENOTFOUND ? 0 : err;
 	r = tally_reader(raw.p, raw.len);
 	for (int i = 0; i <= QUOTA_CACHE; i++)
-		if (i < QUOTA_CACHE || r.left) /* there was no cache at first */
+		if (i < QUOTA_CACHE || r.left) /* cache usage is optional */
 			out->used[i] = rd_le64(&r);
 	return r.bad || r.left ? TALLY_ECORRUPT : 0;
 }
 
-static int node_usage_load(struct fsm_ctx *c)
+static int usage_load(struct fsm_ctx *c)
 {
 	int err;
 
@@ -124,7 +126,7 @@ static int node_usage_load(struct fsm_ctx *c)
 	return err;
 }
 
-static int node_usage_put(
+static int usage_put(
     struct fsm_ctx *c, uint32_t tenant, const struct fsm_usage *u)
 {
 	uint8_t key[4], value[USAGE_LEN];
@@ -132,7 +134,7 @@ static int node_usage_put(
 	put_be32(key, tenant);
 	for (int i = 0; i <= QUOTA_CACHE; i++)
 		put_le64(value + 8 * (size_t)i, u->used[i]);
-	/* as before there was a cache, until there is one */
+	/* Cache usage is omitted when it is zero. */
 	return store_put(c->txn, STORE_USAGE, tally_bytes(key, sizeof(key)),
 	    tally_bytes(
 		value, u->used[QUOTA_CACHE] ? sizeof(value) : USAGE_1_LEN),
@@ -145,36 +147,35 @@ int fsm_usage_flush(struct fsm_ctx *c)
 	int err = 0;
 
 	if (c->usage_dirty)
-		err = node_usage_put(c, c->tenant.id, &c->usage);
+		err = usage_put(c, c->tenant.id, &c->usage);
 	c->usage_dirty = false;
 	if (err || !c->cached)
 		return err;
 	err = fsm_usage_get(c->txn, FSM_USAGE_CACHE, &cache);
 	cache.used[QUOTA_BYTES] += (uint64_t)c->cached;
 	c->cached = 0;
-	return err ? err : node_usage_put(c, FSM_USAGE_CACHE, &cache);
+	return err ? err : usage_put(c, FSM_USAGE_CACHE, &cache);
 }
 
-/* What its bytes count for. */
-static enum quota node_quota(const struct fsm_ctx *c)
+/* Return the quota that this namespace's bytes are charged to. */
+static enum quota usage_quota(const struct fsm_ctx *c)
 {
 	return c->space == TALLY_SPACE_CACHE ? QUOTA_CACHE : QUOTA_BYTES;
 }
 
-/* An entry of so many bytes comes, or goes. */
-static void node_count(struct fsm_ctx *c, uint64_t bytes, int sign)
+/* Add (sign 1) or subtract (sign -1) bytes of usage. */
+static void usage_add(struct fsm_ctx *c, uint64_t bytes, int sign)
 {
 	int64_t change = sign * (int64_t)bytes;
-	uint64_t *used = &c->usage.used[node_quota(c)];
+	uint64_t *used = &c->usage.used[usage_quota(c)];
 
-	/* the cache was counted with all else before it had a limit */
 	*used = sign < 0 && *used < bytes ? 0 : *used + (uint64_t)change;
 	c->usage_dirty = true;
 	if (c->space == TALLY_SPACE_CACHE)
 		c->cached += change;
 }
 
-static int node_refuse(
+static int usage_refuse(
     const struct fsm_ctx *c, enum quota which, struct cmd_result *r)
 {
 	r->usage = c->usage.used[which];
@@ -186,16 +187,16 @@ static int node_refuse(
 int fsm_check_quota(
     struct fsm_ctx *c, uint64_t was, uint64_t is, struct cmd_result *r)
 {
-	const enum quota which = node_quota(c);
+	const enum quota which = usage_quota(c);
 	const uint64_t max = c->tenant.max[which];
 	int err;
 
 	if (is <= was || !max)
 		return 0;
-	err = node_usage_load(c);
+	err = usage_load(c);
 	if (err)
 		return err;
-	return c->usage.used[which] - was + is > max ? node_refuse(c, which, r)
+	return c->usage.used[which] - was + is > max ? usage_refuse(c, which, r)
 						     : 0;
 }
 
@@ -206,31 +207,31 @@ int fsm_check_growth(
 	int err = fsm_check_quota(c, 0, bytes, r);
 
 	if (!err)
-		err = node_usage_load(c);
+		err = usage_load(c);
 	if (!err && max && c->usage.used[QUOTA_ENTRIES] + entries > max)
-		err = node_refuse(c, QUOTA_ENTRIES, r);
+		err = usage_refuse(c, QUOTA_ENTRIES, r);
 	return err;
 }
 
-/* The quota is checked where it is counted: concurrency cannot overrun it. */
-static int node_charge(struct fsm_ctx *c, uint64_t was, uint64_t is,
+/* Check and update usage together, so concurrent writers cannot exceed it. */
+static int usage_charge(struct fsm_ctx *c, uint64_t was, uint64_t is,
     bool is_new, struct cmd_result *r)
 {
 	int err = is_new ? fsm_check_growth(c, is, 1, r)
 			 : fsm_check_quota(c, was, is, r);
 
-	if (err || (was == is && !is_new)) /* most writes: nothing to count */
+	if (err || (was == is && !is_new)) /* the common case */
 		return err;
-	err = node_usage_load(c);
+	err = usage_load(c);
 	if (err)
 		return err;
-	node_count(c, was, -1);
-	node_count(c, is, 1);
+	usage_add(c, was, -1);
+	usage_add(c, is, 1);
 	c->usage.used[QUOTA_ENTRIES] += is_new ? 1 : 0;
 	return 0;
 }
 
-static int node_expiry(
+static int expiry_index(
     struct fsm_ctx *c, struct tally_bytes key, int64_t ms, bool add)
 {
 	const struct tally_bytes none = {NULL, 0};
@@ -250,7 +251,7 @@ static int node_expiry(
 	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
 }
 
-static void node_touched(struct fsm_ctx *c, struct tally_bytes key)
+static void record_touched(struct fsm_ctx *c, struct tally_bytes key)
 {
 	if (c->fsm->on_touch)
 		c->fsm->on_touch(key,
@@ -273,7 +274,7 @@ static void inode_touched(
 {
 	uint8_t buf[FSM_INODE_EVENT_LEN];
 
-	node_touched(c, fsm_inode_event_key(buf, event, c->tenant.id, ino));
+	record_touched(c, fsm_inode_event_key(buf, event, c->tenant.id, ino));
 }
 
 /* Events cannot be addressed by inode number, so they are not indexed. */
@@ -305,8 +306,8 @@ int fsm_check_ino_unused(struct fsm_ctx *c, uint64_t ino)
 	return err ? err : TALLY_EEXIST;
 }
 
-/* Write the record in fsm->record over what cur says is there. */
-static int node_put(struct fsm_ctx *c, struct tally_bytes key,
+/* Replace cur with fsm->record, the encoding of e, and update the indexes. */
+static int record_put(struct fsm_ctx *c, struct tally_bytes key,
     const struct fsm_entry *cur, const struct entry *e)
 {
 	struct store_state *st = store_state(c->txn);
@@ -319,7 +320,7 @@ static int node_put(struct fsm_ctx *c, struct tally_bytes key,
 		return c->fsm->record.err == TALLY_ENOMEM ? TALLY_ENOMEM
 							  : TALLY_EINTERNAL;
 	inode_touched(c, FSM_INODE_CHANGED, e->ino);
-	node_touched(c, key);
+	record_touched(c, key);
 	err = store_put(c->txn, STORE_ENTRY, key, record,
 	    cur->exists ? cur->raw : tally_bytes(NULL, 0));
 	st->bytes = st->bytes - was_len + key.len + record.len;
@@ -327,9 +328,9 @@ static int node_put(struct fsm_ctx *c, struct tally_bytes key,
 	if (!err && !cur->exists)
 		err = inode_index(c, key, e->ino, true);
 	if (!err && was_ms != e->expires_at_ms) {
-		err = node_expiry(c, key, was_ms, false);
+		err = expiry_index(c, key, was_ms, false);
 		if (!err)
-			err = node_expiry(c, key, e->expires_at_ms, true);
+			err = expiry_index(c, key, e->expires_at_ms, true);
 	}
 	return err;
 }
@@ -343,14 +344,14 @@ int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
 
 	if (err)
 		return err;
-	err = node_charge(c, cur->exists ? entry_charge(path.len, &cur->e) : 0,
+	err = usage_charge(c, cur->exists ? entry_charge(path.len, &cur->e) : 0,
 	    entry_charge(path.len, e), !cur->exists, r);
 	if (!err)
 		err = fsm_touch(c);
 	if (err)
 		return err;
 	e->revision = c->revision;
-	e->ctime_ns = c->shown_ns;
+	e->ctime_ns = c->file_time_ns;
 	e->version = cur->exists ? cur->e.version + 1 : 1;
 	if (!cur->exists) {
 		e->create_revision = c->revision;
@@ -361,7 +362,7 @@ int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
 	entry_encode(e, &c->fsm->record);
 	fsm_result_entry(r, e);
 	r->was_revision = cur->exists ? cur->e.revision : 0;
-	err = node_put(c, node_key(c, buf, path), cur, e);
+	err = record_put(c, record_key(c, buf, path), cur, e);
 	if (!err)
 		err = fsm_change_put(c, kind, path, tally_bytes(NULL, 0), e);
 	if (!err && !cur->exists)
@@ -369,39 +370,40 @@ int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
 	return err;
 }
 
-/* Take a record out of every place that knows it; no change record. */
-static int node_del(
+/* Remove a record from the store, indexes and counters, without adding to the
+ * change feed. */
+static int record_del(
     struct fsm_ctx *c, struct tally_bytes path, const struct fsm_entry *cur)
 {
 	struct store_state *st = store_state(c->txn);
 	uint8_t buf[ENTRY_KEY_MAX];
-	struct tally_bytes key = node_key(c, buf, path);
+	struct tally_bytes key = record_key(c, buf, path);
 	int64_t was_ms = cur->e.expires_at_ms;
-	int err = node_usage_load(c);
+	int err = usage_load(c);
 
 	if (err)
 		return err;
-	node_count(c, entry_charge(path.len, &cur->e), -1);
+	usage_add(c, entry_charge(path.len, &cur->e), -1);
 	c->usage.used[QUOTA_ENTRIES]--;
 	st->entries--;
 	st->bytes -= key.len + cur->raw.len;
-	node_touched(c, key);
+	record_touched(c, key);
 	inode_touched(c, FSM_INODE_CHANGED, cur->e.ino);
 	inode_touched(c, FSM_INODE_MOVED, cur->e.ino);
 	err = store_del(c->txn, STORE_ENTRY, key, cur->raw);
 	if (!err)
 		err = inode_index(c, key, cur->e.ino, false);
-	return err ? err : node_expiry(c, key, was_ms, false);
+	return err ? err : expiry_index(c, key, was_ms, false);
 }
 
 int fsm_remove(struct fsm_ctx *c, struct tally_bytes path,
     const struct fsm_entry *cur, enum fsm_change_kind kind)
 {
-	struct entry e = cur->e; /* numbers only: its bytes go away */
+	struct entry e = cur->e; /* its pointers become invalid below */
 	int err = fsm_touch(c);
 
 	if (!err)
-		err = node_del(c, path, cur);
+		err = record_del(c, path, cur);
 	if (!err)
 		err = fsm_change_put(c, kind, path, tally_bytes(NULL, 0), &e);
 	return err ? err : fsm_touch_parent(c, path);
@@ -418,12 +420,12 @@ int fsm_move(struct fsm_ctx *c, struct tally_bytes from, struct tally_bytes to,
 		return err;
 	tally_buf_reset(&c->fsm->record);
 	entry_encode(e, &c->fsm->record);
-	err = node_del(c, from, cur);
+	err = record_del(c, from, cur);
 	if (err)
 		return err;
-	node_count(c, entry_charge(to.len, e), 1);
+	usage_add(c, entry_charge(to.len, e), 1);
 	c->usage.used[QUOTA_ENTRIES]++;
-	return node_put(c, node_key(c, buf, to), &none, e);
+	return record_put(c, record_key(c, buf, to), &none, e);
 }
 
 int fsm_touch_parent(struct fsm_ctx *c, struct tally_bytes path)
@@ -440,10 +442,10 @@ int fsm_touch_parent(struct fsm_ctx *c, struct tally_bytes path)
 	if (err || !dir.exists || dir.e.kind != TALLY_KIND_DIR)
 		return err;
 	e = dir.e;
-	e.mtime_ns = e.ctime_ns = c->shown_ns;
+	e.mtime_ns = e.ctime_ns = c->file_time_ns;
 	tally_buf_reset(&c->fsm->record);
 	entry_encode(&e, &c->fsm->record);
-	return node_put(c, node_key(c, buf, path), &dir, &e);
+	return record_put(c, record_key(c, buf, path), &dir, &e);
 }
 
 int fsm_check_old(const struct cmd *op, const struct fsm_entry *cur)
@@ -476,15 +478,15 @@ int fsm_check_old(const struct cmd *op, const struct fsm_entry *cur)
 		   : TALLY_ECOMPARE;
 }
 
-void fsm_fresh(struct fsm_ctx *c, const struct cmd *op, enum tally_kind kind,
-    struct entry *out)
+void fsm_entry_init(struct fsm_ctx *c, const struct cmd *op,
+    enum tally_kind kind, struct entry *out)
 {
 	*out = (struct entry){
 	    .kind = kind,
 	    .mode = op->mode & 07777,
 	    .uid = op->uid,
 	    .gid = op->gid,
-	    .mtime_ns = c->shown_ns,
+	    .mtime_ns = c->file_time_ns,
 	    .expires_at_ms = fsm_expires(c, op),
 	};
 }
@@ -501,7 +503,7 @@ uint64_t fsm_implicit_ino(
 	uint8_t buf[ENTRY_KEY_MAX];
 	uint8_t hash[16];
 	struct tally_bytes key = entry_key(buf, space, tenant, path);
-	const uint64_t bit = 1ULL << FSM_INLINE_INO_BIT;
+	const uint64_t bit = 1ULL << FSM_IMPLICIT_INO_BIT;
 
 	(void)crypto_generichash(hash, sizeof(hash), key.p, key.len, NULL, 0);
 	return bit | (get_le64(hash) & (bit - 1));

@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Commands for event topics. Publishing appends a block and discards the oldest
+ * blocks beyond the retention limits. See wire/topic.h. */
 #include <config.h>
 
 #include "fsm/fsm_priv.h"
@@ -7,12 +9,9 @@
 
 #include "wire/topic.h"
 
-/* Events: an operation adds a block of lines to the end of a topic, and takes
- * old ones off its beginning. wire/topic.h says how they are stored. */
-
 enum { EVENT_NS_PER_POSITION = 1000 };
 
-/* Where the root of the space says that no new topic may begin earlier. */
+/* Get the lowest position for a new topic, which is stored in the root. */
 static int event_floor(struct fsm_ctx *c, struct fsm_entry *root, uint64_t *out)
 {
 	int err = fsm_load(c, tally_bytes(NULL, 0), root);
@@ -26,8 +25,8 @@ static int event_floor(struct fsm_ctx *c, struct fsm_entry *root, uint64_t *out)
 	return 0;
 }
 
-/* A topic that is new begins where no earlier one of its name has been: at the
- * time in microseconds, or behind the floor. */
+/* Load a topic. To avoid reusing positions, a new topic starts at the time in
+ * microseconds or at the floor, whichever is greater. */
 static int event_load(struct fsm_ctx *c, struct tally_bytes name,
     struct fsm_entry *dir, struct topic *out)
 {
@@ -49,8 +48,8 @@ static int event_load(struct fsm_ctx *c, struct tally_bytes name,
 					     : TALLY_ECORRUPT;
 }
 
-/* A directory with this value. No quota refuses it: what it is about is there
- * already. */
+/* Store a directory with a value. Quotas do not apply, because it describes
+ * changes that have already been made. */
 static int event_put_dir(struct fsm_ctx *c, const struct cmd *op,
     struct tally_bytes name, const struct fsm_entry *dir,
     struct tally_bytes value)
@@ -63,9 +62,9 @@ static int event_put_dir(struct fsm_ctx *c, const struct cmd *op,
 	if (dir->exists)
 		e = dir->e;
 	else
-		fsm_fresh(c, op, TALLY_KIND_DIR, &e);
+		fsm_entry_init(c, op, TALLY_KIND_DIR, &e);
 	e.value = value;
-	e.mtime_ns = c->shown_ns;
+	e.mtime_ns = c->file_time_ns;
 	e.expires_at_ms = 0;
 	memset(c->tenant.max, 0, sizeof(c->tenant.max));
 	err = fsm_store(c, name, dir, &e, FSM_CHANGE_ATTR, &unused);
@@ -73,7 +72,7 @@ static int event_put_dir(struct fsm_ctx *c, const struct cmd *op,
 	return err;
 }
 
-static int event_keep(struct fsm_ctx *c, const struct cmd *op,
+static int event_save_topic(struct fsm_ctx *c, const struct cmd *op,
     struct tally_bytes name, const struct topic *t)
 {
 	uint8_t value[TOPIC_LEN];
@@ -86,8 +85,8 @@ static int event_keep(struct fsm_ctx *c, const struct cmd *op,
 			 c, op, name, &dir, tally_bytes(value, sizeof(value)));
 }
 
-/* A topic that ended there is gone. Seldom is that ahead of the time: one byte
- * a microsecond is a lot. */
+/* Record the end of a deleted topic if it is ahead of the clock, which takes
+ * more than one byte per microsecond. */
 static int event_raise_floor(
     struct fsm_ctx *c, const struct cmd *op, uint64_t end)
 {
@@ -106,7 +105,7 @@ static int event_raise_floor(
 	    tally_bytes(value, sizeof(value)));
 }
 
-/* The oldest block: its path, in buf. */
+/* Build the path of the oldest block in buf. */
 static int event_oldest(struct fsm_ctx *c, struct tally_bytes name,
     uint8_t buf[TOPIC_PATH_MAX], struct tally_bytes *out)
 {
@@ -144,7 +143,7 @@ static int event_drop(struct fsm_ctx *c, struct tally_bytes path,
 	return fsm_remove(c, path, &cur, kind);
 }
 
-/* Down to the limits, but never the newest block. */
+/* Enforce the retention limits, but never drop the newest block. */
 static int event_trim(
     struct fsm_ctx *c, const struct cmd *op, uint64_t newest, struct topic *t)
 {
@@ -170,7 +169,7 @@ static int event_trim(
 	}
 }
 
-/* One without events, if the quota allows an entry more. */
+/* Create an empty topic. */
 static int event_new(struct fsm_ctx *c, const struct cmd *op,
     const struct topic *t, struct cmd_result *r)
 {
@@ -178,7 +177,7 @@ static int event_new(struct fsm_ctx *c, const struct cmd *op,
 	uint8_t value[TOPIC_LEN];
 	struct entry e;
 
-	fsm_fresh(c, op, TALLY_KIND_DIR, &e);
+	fsm_entry_init(c, op, TALLY_KIND_DIR, &e);
 	topic_encode(t, value);
 	e.value = tally_bytes(value, sizeof(value));
 	e.expires_at_ms = 0;
@@ -213,7 +212,7 @@ int fsm_op_publish(
 	if (err)
 		return err;
 	begin = t.end;
-	fsm_fresh(c, op, TALLY_KIND_FILE, &e);
+	fsm_entry_init(c, op, TALLY_KIND_FILE, &e);
 	e.value = op->value;
 	err = fsm_store(
 	    c, topic_block(buf, op->key, begin), &none, &e, FSM_CHANGE_SET, r);
@@ -226,7 +225,7 @@ int fsm_op_publish(
 	err = fsm_tenant_update(c);
 	if (!err)
 		err = event_trim(c, op, begin, &t);
-	return err ? err : event_keep(c, op, op->key, &t);
+	return err ? err : event_save_topic(c, op, op->key, &t);
 }
 
 int fsm_event_expire(struct fsm_ctx *c, struct tally_bytes path)
@@ -239,10 +238,11 @@ int fsm_event_expire(struct fsm_ctx *c, struct tally_bytes path)
 
 	if (!err)
 		err = event_drop(c, path, FSM_CHANGE_EXPIRE, &t);
-	return err ? err : event_keep(c, &none, name, &t);
+	return err ? err : event_save_topic(c, &none, name, &t);
 }
 
-int fsm_op_forget(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+int fsm_delete_topic(
+    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	uint8_t buf[TOPIC_PATH_MAX];
 	struct tally_bytes path;

@@ -10,7 +10,8 @@
 
 enum { EXPIRE_CHILDREN_MAX = 10000 }; /* removed for one path */
 
-/* Where a key of the expiry index leads: its space, tenant and path, in buf. */
+/* Switch c to the namespace and tenant of an expiry index key, and copy its
+ * path to buf. */
 static int expire_follow(struct fsm_ctx *c, struct tally_bytes key,
     uint8_t *buf, struct tally_bytes *out_path)
 {
@@ -29,8 +30,8 @@ static int expire_follow(struct fsm_ctx *c, struct tally_bytes key,
 	return err;
 }
 
-/* The first entry of the index from `low` on, if it expires by then: its path,
- * in buf, and where it is. */
+/* Select the first entry in the part of the index that starts at low, if it
+ * expires by by_ms. */
 static int expire_first(struct fsm_ctx *c, uint64_t low, int64_t by_ms,
     uint8_t *buf, struct tally_bytes *out_path)
 {

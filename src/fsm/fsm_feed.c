@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* The change feed and idempotency records. */
 #include <config.h>
 
 #include "base/clock.h"
@@ -9,14 +10,12 @@
 
 #include "wire/path.h"
 
-/* The change feed, and what is remembered of idempotency keys. */
-
 enum {
 	CHANGE_VERSION = 1,
 	CHANGE_HEAD_LEN = 32,
 	CHANGE_MAX = CHANGE_HEAD_LEN + 2 * (2 + TALLY_PATH_MAX),
-	TRIM_MORE = 2,      /* forget faster than remember */
-	TRIM_IDEM_STEP = 4, /* old ones, at most this many a step */
+	TRIM_MORE = 2,      /* trim faster than records are added */
+	TRIM_IDEM_STEP = 4, /* aged records removed per command */
 };
 
 int fsm_change_put(struct fsm_ctx *c, enum fsm_change_kind kind,
@@ -27,7 +26,7 @@ int fsm_change_put(struct fsm_ctx *c, enum fsm_change_kind kind,
 	uint8_t rec[CHANGE_MAX];
 	size_t len = CHANGE_HEAD_LEN;
 
-	/* that something was published is enough */
+	/* One record per revision is enough to wake subscribers. */
 	if (c->space == TALLY_SPACE_EVENTS && c->changes)
 		return 0;
 	put_be64(key, c->revision);
@@ -97,7 +96,7 @@ const char *fsm_change_name(enum fsm_change_kind kind)
 	return names[kind];
 }
 
-/* Is a change of that time to be forgotten? */
+/* Return true if the oldest change, made at time_ns, should be discarded. */
 static bool feed_is_due(struct fsm_ctx *c, int64_t time_ns)
 {
 	const struct store_state *st = store_state(c->txn);
@@ -112,7 +111,7 @@ static bool feed_trim_due(
 {
 	struct fsm_change old;
 
-	/* what cannot be read goes when there are too many */
+	/* An unreadable record is subject to the size limits only. */
 	if (fsm_change_decode(key, value, &old))
 		return feed_is_due(c, c->now_ns);
 	c->fsm->oldest_ns = old.time_ns;
@@ -214,7 +213,7 @@ static void feed_idem_key(const struct cmd *op, uint8_t out[IDEM_KEY_LEN])
 	    op->tenant.p, op->tenant.len, op->idem.p, op->idem.len, out + 1);
 }
 
-/* What a key costs: its record and its place in time. */
+/* Return the size of a record together with its time index entry. */
 static uint64_t feed_idem_bytes(size_t record_len)
 {
 	return IDEM_KEY_LEN + record_len + IDEM_TIME_KEY_LEN;
@@ -233,7 +232,7 @@ static void feed_idem_time_key(const uint8_t key[IDEM_KEY_LEN], uint64_t time,
 	memcpy(out + 9, key + 1, FSM_IDEM_HASH_LEN);
 }
 
-/* Forget a key that is known. */
+/* Remove an existing idempotency record. */
 static int feed_idem_drop(
     struct fsm_ctx *c, const uint8_t key[IDEM_KEY_LEN], uint64_t time)
 {
@@ -285,7 +284,8 @@ int fsm_idem_find(struct fsm_ctx *c, const struct cmd *op,
 	return cmd_result_decode(&in, r);
 }
 
-/* Down to the limits at once; what is only old goes a few at a time. */
+/* Enforce the size limits at once, and the age limit a few records at a
+ * time. */
 static int feed_idem_trim(struct fsm_ctx *c)
 {
 	const int64_t oldest = feed_idem_oldest(c);
@@ -315,7 +315,7 @@ static int feed_idem_trim(struct fsm_ctx *c)
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-int fsm_idem_keep(struct fsm_ctx *c, const struct cmd *op,
+int fsm_idem_save(struct fsm_ctx *c, const struct cmd *op,
     const uint8_t request[FSM_IDEM_HASH_LEN], const struct cmd_result *r)
 {
 	uint8_t key[IDEM_KEY_LEN], time_key[IDEM_TIME_KEY_LEN];

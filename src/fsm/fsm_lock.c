@@ -1,14 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
+/* File locks. A file's record lists its grants, followed by waiting requests in
+ * arrival order. A wait is granted by the command that unblocks it, so all
+ * nodes agree on the order. */
 #include <config.h>
 
 #include "fsm/fsm_priv.h"
 
 #include <stdlib.h>
 #include <string.h>
-
-/* Locks of one file: grants, and behind them, in the order of their coming,
- * the requests that wait. A wait becomes a grant in the operation that makes it
- * possible, so who comes first is served first on every node alike. */
 
 /* --- the list in memory */
 
@@ -36,8 +35,8 @@ static uint32_t lock_grants(const struct fsm_locks *l)
 	return n;
 }
 
-/* Take the range of e out of what its owner holds. What is of the same type and
- * touches it is joined to e instead. */
+/* Remove e's range from its owner's grants. Unless unlocking, merge adjacent
+ * and overlapping grants of the same type into e. */
 static void lock_carve(
     struct fsm_locks *l, struct lock_entry *e, bool is_unlock)
 {
@@ -90,8 +89,8 @@ static bool lock_is_blocked(
 	return false;
 }
 
-/* Whatever changed: grant every wait that can be. A grant may make another
- * possible (one that turns an exclusive lock into a shared one). */
+/* Grant every unblocked wait. Restart after each grant, because a downgrade to
+ * a shared lock can unblock an earlier wait. */
 static int lock_serve(struct fsm_ctx *c, struct fsm_locks *l)
 {
 	struct lock_entry granted;
@@ -128,19 +127,19 @@ static int lock_load(struct fsm_ctx *c, enum lock_kind kind, uint64_t ino,
 
 	l->kind = kind;
 	l->ino = ino;
-	l->n = l->nwas = l->waits_were = 0;
+	l->n = l->old_n = l->old_waits = 0;
 	*out = l;
 	err = store_get(c->txn, STORE_LOCK, lock_key(key, kind, ino), &raw);
 	if (err)
 		return err == TALLY_ENOTFOUND ? 0 : err;
 	err = lock_entries_decode(raw, l->v, FSM_LOCKS_CAP, &l->n);
 	for (uint32_t i = 0; !err && i < l->n; i++)
-		l->was[l->nwas++] = l->v[i].session;
-	l->waits_were = l->n - lock_grants(l);
+		l->was[l->old_n++] = l->v[i].session;
+	l->old_waits = l->n - lock_grants(l);
 	return err;
 }
 
-static int lock_note_held(
+static int lock_update_held(
     struct fsm_ctx *c, const struct fsm_locks *l, uint64_t session, int64_t by)
 {
 	uint8_t key[LOCK_HELD_KEY_LEN], value[4];
@@ -171,29 +170,29 @@ static int lock_cmp_ids(const void *a, const void *b)
 	return (*x > *y) - (*x < *y);
 }
 
-/* What each session has of this file, where it is more or less than it was. */
-static int lock_note_all(struct fsm_ctx *c, struct fsm_locks *l)
+/* Update the per-session lock counts that have changed since lock_load. */
+static int lock_update_sessions(struct fsm_ctx *c, struct fsm_locks *l)
 {
 	uint32_t w = 0, i = 0;
 	int err = 0;
 
 	for (uint32_t k = 0; k < l->n; k++)
 		l->is[k] = l->v[k].session;
-	qsort(l->was, l->nwas, sizeof(l->was[0]), lock_cmp_ids);
+	qsort(l->was, l->old_n, sizeof(l->was[0]), lock_cmp_ids);
 	qsort(l->is, l->n, sizeof(l->is[0]), lock_cmp_ids);
-	while (!err && (w < l->nwas || i < l->n)) {
+	while (!err && (w < l->old_n || i < l->n)) {
 		uint64_t session =
-		    i == l->n || (w < l->nwas && l->was[w] < l->is[i])
+		    i == l->n || (w < l->old_n && l->was[w] < l->is[i])
 			? l->was[w]
 			: l->is[i];
 		int64_t by = 0;
 
-		for (; w < l->nwas && l->was[w] == session; w++)
+		for (; w < l->old_n && l->was[w] == session; w++)
 			by--;
 		for (; i < l->n && l->is[i] == session; i++)
 			by++;
 		if (by)
-			err = lock_note_held(c, l, session, by);
+			err = lock_update_held(c, l, session, by);
 	}
 	return err;
 }
@@ -202,19 +201,19 @@ static int lock_save(struct fsm_ctx *c, struct fsm_locks *l)
 {
 	struct tally_buf *rec = &c->fsm->record;
 	int64_t waits = (int64_t)l->n - lock_grants(l);
-	int64_t were = l->waits_were;
+	int64_t old_waits = l->old_waits;
 	uint8_t buf[LOCK_KEY_LEN];
 	struct tally_bytes key = lock_key(buf, l->kind, l->ino);
-	int err = lock_note_all(c, l);
+	int err = lock_update_sessions(c, l);
 
 	if (!err)
 		err = fsm_lock_count(c, 0,
-		    ((int64_t)l->n - waits) - ((int64_t)l->nwas - were),
-		    waits - were);
+		    ((int64_t)l->n - waits) - ((int64_t)l->old_n - old_waits),
+		    waits - old_waits);
 	if (err)
 		return err;
 	if (l->n == 0)
-		return l->nwas ? fsm_record_del(c, STORE_LOCK, key) : 0;
+		return l->old_n ? fsm_record_del(c, STORE_LOCK, key) : 0;
 	tally_buf_reset(rec);
 	lock_entries_encode(l->v, l->n, rec);
 	return rec->err
@@ -231,7 +230,7 @@ int fsm_lock_drop(
 	if (err)
 		return err;
 	if (!l->n)
-		return TALLY_ECORRUPT; /* the session says that it has some */
+		return TALLY_ECORRUPT; /* the session lists this file */
 	for (uint32_t i = 0; i < l->n;)
 		if (l->v[i].session == session)
 			lock_remove(l, i);
@@ -265,15 +264,15 @@ int fsm_check_fence(struct fsm_ctx *c, const struct cmd_fence *fence)
 
 /* --- operations */
 
-/* The file by its number, or by its path. A path may be a file that does not
- * exist: *out_ino is 0 then. */
+/* Find the file by path or inode number. *out_ino is 0 if it has to be
+ * created. */
 static int lock_find(struct fsm_ctx *c, const struct cmd *op, uint64_t *out_ino)
 {
 	struct fsm_entry node;
 	int err;
 
 	*out_ino = op->ino;
-	if (!op->key.len) /* numbers that were given to entries only */
+	if (!op->key.len) /* an unlinked file can still be locked */
 		return tally_ino_is_chosen(op->ino) ||
 			       (op->ino &&
 				   op->ino < store_state(c->txn)->next_ino)
@@ -295,7 +294,7 @@ static int lock_find(struct fsm_ctx *c, const struct cmd *op, uint64_t *out_ino)
 	return 0;
 }
 
-/* An empty file, as flock(1) makes one. */
+/* Create an empty file, as flock(1) does. */
 static int lock_create(struct fsm_ctx *c, const struct cmd *op,
     struct cmd_result *r, uint64_t *out_ino)
 {
@@ -329,7 +328,7 @@ static int lock_request(const struct cmd *op, struct lock_entry *out)
 	return 0;
 }
 
-static void lock_tell(struct cmd_result *r, const struct lock_entry *e,
+static void lock_set_result(struct cmd_result *r, const struct lock_entry *e,
     uint64_t session, uint64_t ino)
 {
 	r->succeeded = e->fence != 0;
@@ -340,8 +339,8 @@ static void lock_tell(struct cmd_result *r, const struct lock_entry *e,
 	tally_buf_le64(&r->data, ino);
 }
 
-/* Has its owner that already, or is the same request waiting? */
-static const struct lock_entry *lock_known(
+/* Find a grant that already covers e, or an identical queued request. */
+static const struct lock_entry *lock_find_existing(
     const struct fsm_locks *l, const struct lock_entry *e)
 {
 	for (uint32_t i = 0; i < l->n; i++) {
@@ -356,7 +355,8 @@ static const struct lock_entry *lock_known(
 	return NULL;
 }
 
-/* Can it be had now? Then nothing of it has been stored yet. */
+/* Decide, without changing anything, whether to grant (*out_now), queue or
+ * refuse a request. */
 static int lock_check(struct fsm_ctx *c, const struct fsm_locks *l,
     const struct lock_entry *e, const struct cmd *op, uint32_t held,
     bool *out_now)
@@ -382,12 +382,12 @@ static int lock_put(struct fsm_ctx *c, const struct cmd *op,
 	if (now) {
 		lock_grant(c, l, &request, e);
 	} else {
-		/* flock(2): a lock that is to change its type is given up */
+		/* Conversion first releases the old lock; see flock(2). */
 		if (!(op->flags & CMD_F_POSIX))
 			lock_carve(l, &request, true);
 		lock_insert(l, l->n, e);
 	}
-	/* what was given up may be what others, or this one, wait for */
+	/* A release or downgrade may have unblocked waiters. */
 	err = lock_serve(c, l);
 	for (uint32_t i = 0; !err && !now && i < l->n; i++)
 		if (l->v[i].session == e->session && l->v[i].wait == e->wait)
@@ -395,7 +395,7 @@ static int lock_put(struct fsm_ctx *c, const struct cmd *op,
 	return err ? err : lock_save(c, l);
 }
 
-/* What op asks for, and the locks that its file has. ino 0: there is none. */
+/* Parse the request and load its file's locks. */
 static int lock_begin(struct fsm_ctx *c, const struct cmd *op,
     struct lock_entry *e, uint64_t *out_ino, struct fsm_locks **out)
 {
@@ -425,9 +425,9 @@ int fsm_op_lock(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 		err = lock_begin(c, op, &e, &ino, &l);
 	if (err)
 		return err;
-	known = op->session ? lock_known(l, &e) : NULL;
+	known = op->session ? lock_find_existing(l, &e) : NULL;
 	if (known) {
-		lock_tell(r, known, op->session, ino);
+		lock_set_result(r, known, op->session, ino);
 		return 0;
 	}
 	err = lock_check(c, l, &e, op, s.s.held, &now);
@@ -438,12 +438,12 @@ int fsm_op_lock(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	if (!err)
 		err = lock_put(c, op, l, &e, now);
 	if (!err)
-		lock_tell(r, &e, e.session, l->ino);
+		lock_set_result(r, &e, e.session, l->ino);
 	return err;
 }
 
-/* A request is taken back: it does not wait any more. One that was granted
- * meanwhile is undone, or only told of (CMD_F_WAIT). */
+/* Cancel a request. If it has been granted meanwhile, release it, or with
+ * CMD_F_WAIT report the grant. Returns true if l changed. */
 static bool lock_cancel(
     struct fsm_locks *l, const struct cmd *op, struct cmd_result *r)
 {
@@ -453,7 +453,7 @@ static bool lock_cancel(
 		if (e->session != op->session || e->wait != op->wait)
 			continue;
 		if (e->fence && (op->flags & CMD_F_WAIT)) {
-			lock_tell(r, e, op->session, l->ino);
+			lock_set_result(r, e, op->session, l->ino);
 			return false;
 		}
 		lock_remove(l, i);
@@ -476,7 +476,7 @@ int fsm_op_unlock(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 		return err;
 	if (op->wait && !lock_cancel(l, op, r))
 		return 0;
-	/* a hole makes one more, and so may every wait when it is granted */
+	/* Unlocking can split a grant, and so can granting each wait. */
 	if (!op->wait && 2 * l->n - lock_grants(l) >= FSM_LOCKS_CAP)
 		return TALLY_ENOLOCK;
 	if (!op->wait)

@@ -61,7 +61,7 @@ static int parents_store(struct fsm_ctx *c, const struct cmd *op,
 
 		if (path.p[len] != '/')
 			continue;
-		fsm_fresh(c, op, TALLY_KIND_DIR, &e);
+		fsm_entry_init(c, op, TALLY_KIND_DIR, &e);
 		e.mode = FSM_IMPLICIT_MODE;
 		e.expires_at_ms = 0;
 		e.is_automatic = true;

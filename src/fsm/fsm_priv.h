@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * For the files of src/fsm only: the context of one operation, and the few
- * primitives through which every change goes, so that quota, feed, expiry,
- * counters and hash can never disagree with the records.
+ * Internals of the state machine. Every change goes through the primitives
+ * declared here, so that usage, indexes, the change feed and the state hash
+ * stay consistent with the records.
  */
 #ifndef TALLY_FSM_FSM_PRIV_H
 #define TALLY_FSM_FSM_PRIV_H
@@ -16,25 +16,24 @@
 struct fsm_tenant {
 	uint32_t id;
 	uint64_t max[QUOTAS]; /* 0 = no limit */
-	uint64_t events;      /* published since ... */
-	int64_t events_ns;    /* ... that time */
-	uint64_t ended;       /* keys and subscriptions from before this
-				 revision are good for nothing */
+	uint64_t events;      /* published in the current 24-hour window */
+	int64_t events_ns;    /* start of that window */
+	uint64_t ended;       /* older API keys and subscriptions are revoked */
 };
 
 struct fsm_usage {
 	uint64_t used[QUOTA_CACHE + 1];
 };
 
-/* Locks of one file, while an operation works on them. */
+/* Working copy of one file's locks. */
 struct fsm_locks {
 	enum lock_kind kind;
 	uint64_t ino;
 	uint32_t n;
 	struct lock_entry v[FSM_LOCKS_CAP];
-	uint32_t nwas; /* when they were loaded */
-	uint32_t waits_were;
-	uint64_t was[FSM_LOCKS_CAP]; /* sessions */
+	uint32_t old_n; /* n when loaded */
+	uint32_t old_waits;
+	uint64_t was[FSM_LOCKS_CAP]; /* session IDs before and after */
 	uint64_t is[FSM_LOCKS_CAP];
 };
 
@@ -46,25 +45,24 @@ struct fsm_session {
 
 struct fsm {
 	struct tally_buf record; /* scratch for the record being written */
-	struct tally_buf value;  /* scratch for a value being made */
+	struct tally_buf value;  /* scratch for a new value */
 	struct fsm_locks locks;
 	uint64_t lock_events;
 	bool has_expired; /* some entry is overdue at this log entry's time */
-	fsm_touch_fn on_touch; /* NULL: nobody asks */
+	fsm_touch_fn on_touch; /* may be NULL */
 	void *touch_arg;
-	int64_t oldest_ns; /* a change kept is no older; 0 = not known. Of one
-			      log entry: the next may meet another store */
+	int64_t oldest_ns; /* lower bound of change times; 0 = unknown */
 };
 
-/* One operation, or one transaction of several. */
+/* The context of one command or transaction. */
 struct fsm_ctx {
 	struct fsm *fsm;
 	struct store_txn *txn;
-	int64_t entry_ns;  /* leader's clock in the entry */
-	int64_t now_ns;    /* strictly rising */
-	int64_t shown_ns;  /* of entries: the same, unless CMD_F_CLOCK */
-	uint64_t revision; /* of what this changes; 0 until the first change */
-	uint32_t changes;  /* change records written under revision */
+	int64_t entry_ns;     /* leader's clock in the entry */
+	int64_t now_ns;       /* strictly increasing */
+	int64_t file_time_ns; /* for mtime and ctime */
+	uint64_t revision;    /* 0 until the first change */
+	uint32_t changes;     /* change records written under revision */
 	enum tally_space space;
 	struct fsm_tenant tenant;
 	struct tally_bytes tenant_name;
@@ -72,72 +70,70 @@ struct fsm_ctx {
 	struct fsm_usage usage;
 	bool usage_loaded;
 	bool usage_dirty;
-	int64_t cached; /* bytes that the cache has more than is stored */
+	int64_t cached; /* change in cache size not yet stored */
 };
 
-/* An entry as found. */
+/* The result of a lookup. */
 struct fsm_entry {
 	bool exists;
 	struct entry e;         /* valid until the next change */
 	struct tally_bytes raw; /* record as stored, likewise */
 };
 
-/* Local failures of the functions below are returned as codes that
- * fsm_is_local tells from refusals. */
+/* Return true if err is a local failure rather than a deterministic refusal.
+ * The functions below return both kinds. */
 bool fsm_is_local(int err);
 
 int fsm_load(struct fsm_ctx *c, struct tally_bytes path, struct fsm_entry *out);
-/* Is there anything below path/ ? (Nobody asks about the root.) */
+/* Check whether there are entries below path, which must not be the root. */
 int fsm_has_children(struct fsm_ctx *c, struct tally_bytes path, bool *out);
 /* Find the first path below path, valid until the next change, or return
  * TALLY_ENOTFOUND. */
 int fsm_first_child(
     struct fsm_ctx *c, struct tally_bytes path, struct tally_bytes *out);
-/* TALLY_ENOTDIR if something above path is not a directory, TALLY_ESTALE if it
- * is not in the one with this inode number; 0 = any. */
+/* Return TALLY_ENOTDIR if an ancestor of path is not a directory, or
+ * TALLY_ESTALE if ino is neither 0 nor the parent's inode number. */
 int fsm_check_parents(struct fsm_ctx *c, uint64_t ino, struct tally_bytes path);
 
-/* The state's clock is no earlier than the operation. It may be later: fencing
- * numbers are times, too (fsm_fence). */
+/* Advance the state clock to at least the command's time. */
 void fsm_clock(struct fsm_ctx *c);
-/* Take the operation's revision and time; call before the first change. */
+/* Allocate the command's revision. Call before the first change. */
 int fsm_touch(struct fsm_ctx *c);
-/* Write e (revision, version and ctime are set here) over old. Checks the
- * quota when it grows. cur gives the record now stored, or !exists. */
+/* Replace cur, which need not exist, with e. Checks the quota, sets revision,
+ * version and ctime, and records the change. */
 int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
     const struct fsm_entry *cur, struct entry *e, enum fsm_change_kind kind,
     struct cmd_result *r);
 int fsm_remove(struct fsm_ctx *c, struct tally_bytes path,
     const struct fsm_entry *cur, enum fsm_change_kind kind);
-/* May what costs `was` bytes come to cost `is`? Fills r for TALLY_EQUOTA. */
+/* Check that a charge may go from was to is bytes. On TALLY_EQUOTA, fills in
+ * the details in r. */
 int fsm_check_quota(
     struct fsm_ctx *c, uint64_t was, uint64_t is, struct cmd_result *r);
-/* Move a record as it is (rename of what lies below a directory), without a
- * look at the quota. */
+/* Move a record without checking the quota or recording a change. */
 int fsm_move(struct fsm_ctx *c, struct tally_bytes from, struct tally_bytes to,
     const struct fsm_entry *cur, struct entry *e);
 int fsm_change_put(struct fsm_ctx *c, enum fsm_change_kind kind,
     struct tally_bytes path, struct tally_bytes from, const struct entry *e);
-/* Times of an explicit parent directory follow what happens in it. */
+/* Update the times of path's parent, if it has a record. */
 int fsm_touch_parent(struct fsm_ctx *c, struct tally_bytes path);
 
-/* Records as stored: TALLY_ECORRUPT or TALLY_EVERSION if they are none. */
+/* Decode stored records. Returns 0, TALLY_ECORRUPT or TALLY_EVERSION. */
 int fsm_tenant_decode(struct tally_bytes rec, struct fsm_tenant *out);
 int fsm_usage_get(struct store_txn *t, uint32_t tenant, struct fsm_usage *out);
-/* A tenant that nobody has written to has id 0, under which nothing is
- * stored; it comes into being with the first write. */
+/* Load c->tenant. An unknown tenant has ID 0 and no entries; it is created by
+ * its first write. */
 int fsm_tenant_get(struct fsm_ctx *c, struct tally_bytes name);
 int fsm_tenant_create(struct fsm_ctx *c);
-/* Write c->tenant, which has been created. */
+/* Store c->tenant, which must exist. */
 int fsm_tenant_update(struct fsm_ctx *c);
-/* Count so many events in it, if it may have them. */
+/* Charge n events to c->tenant, or return TALLY_EQUOTA. */
 int fsm_tenant_events(struct fsm_ctx *c, uint64_t n, struct cmd_result *r);
 int fsm_usage_flush(struct fsm_ctx *c);
-/* What the cache has of all tenants, as bytes: its record has the number of
- * none. */
+/* The unused tenant ID under which the total cache size is stored. */
 enum { FSM_USAGE_CACHE = 0 };
 
-/* Kept changes and idempotency keys: a bounded step of forgetting. */
+/* Discard a bounded number of old change records. */
 int fsm_change_trim(struct fsm_ctx *c);
 
 enum { FSM_IDEM_HASH_LEN = 16 };
@@ -148,10 +144,12 @@ int fsm_idem_hash(
 int fsm_idem_find(struct fsm_ctx *c, const struct cmd *op,
     const uint8_t request[FSM_IDEM_HASH_LEN], struct cmd_result *r,
     bool *out_found);
-int fsm_idem_keep(struct fsm_ctx *c, const struct cmd *op,
+int fsm_idem_save(struct fsm_ctx *c, const struct cmd *op,
     const uint8_t request[FSM_IDEM_HASH_LEN], const struct cmd_result *r);
 
-/* Operations: 0 with r filled, a refusal, or a local failure. */
+/* Commands return 0 with r filled in, a refusal, or a local failure. A refused
+ * command changes nothing. fsm_op resolves paths, checks access and
+ * dispatches. */
 typedef int fsm_op_fn(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
 fsm_op_fn fsm_op;
@@ -159,49 +157,46 @@ fsm_op_fn fsm_op;
 #include "wire/cmd_table.h"
 #undef X
 
-/* fsm_event.c: a topic gets more events, or goes with all of them */
-int fsm_op_forget(
+/* Delete a topic with all its events. */
+int fsm_delete_topic(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
-
-/* fsm_session.c, for fsm_lock.c: */
 
 /* Write or remove a record of a hashed database. */
 int fsm_record_put(struct fsm_ctx *c, enum store_db db, struct tally_bytes key,
     struct tally_bytes value);
 int fsm_record_del(struct fsm_ctx *c, enum store_db db, struct tally_bytes key);
-/* A number greater than all before it, also after a restore: it is the time in
- * nanoseconds, by the state's own clock. */
+/* Return a new fencing number. It is the state clock in nanoseconds, so it also
+ * increases across a restore. */
 uint64_t fsm_fence(struct fsm_ctx *c);
-/* The session of op: TALLY_ESESSION, or TALLY_EPERM if it is of another user.
- */
+/* Load op's session. Returns TALLY_ESESSION if it has ended, or TALLY_EPERM if
+ * it belongs to another user. */
 int fsm_session_load(
     struct fsm_ctx *c, const struct cmd *op, struct fsm_session *out);
-/* May op open one? Then do. */
+/* Check that op may open a session; fsm_session_new then opens it. */
 int fsm_session_check_new(struct fsm_ctx *c, const struct cmd *op);
 int fsm_session_new(struct fsm_ctx *c, const struct cmd *op, uint64_t *out_id);
 int fsm_session_adjust(
     struct fsm_ctx *c, uint64_t id, int64_t held, uint64_t grants);
 int fsm_lock_count(
     struct fsm_ctx *c, int64_t sessions, int64_t locks, int64_t waits);
-/* fsm_lock.c: take all that a session has of a file. */
+/* Remove a session's grants and waits on one file. */
 int fsm_lock_drop(
     struct fsm_ctx *c, enum lock_kind kind, uint64_t ino, uint64_t session);
-/* fsm_deadlock.c: TALLY_EDEADLOCK if `request`, a fcntl lock that would wait
- * behind all of l, would wait for its own owner. l is as it is stored. */
+/* Return TALLY_EDEADLOCK if queuing the fcntl request would close a cycle. l
+ * must match the stored record. */
 int fsm_lock_check_deadlock(struct fsm_ctx *c, const struct fsm_locks *l,
     const struct lock_entry *request);
 
-/* Largest value that the operation may make: the leader's limit, and never
- * more than a record can hold. */
+/* Return the value size limit for op, capped at TALLY_VALUE_HARD_MAX. */
 uint64_t fsm_max_size(const struct cmd *op);
-/* Preconditions that name an entry: ino, If-Match, old value/revision. */
+/* Check op's preconditions: inode number, revision, version and old value. */
 int fsm_check_old(const struct cmd *op, const struct fsm_entry *cur);
-/* A new entry with the operation's owner and mode, not yet stored. */
-void fsm_fresh(struct fsm_ctx *c, const struct cmd *op, enum tally_kind kind,
-    struct entry *out);
+/* Initialize a new entry with op's owner, mode and TTL. */
+void fsm_entry_init(struct fsm_ctx *c, const struct cmd *op,
+    enum tally_kind kind, struct entry *out);
 int64_t fsm_expires(const struct fsm_ctx *c, const struct cmd *op);
 void fsm_result_entry(struct cmd_result *r, const struct entry *e);
-/* Inode number of a directory that exists only by its content. */
+/* Return the inode number of a directory without a record. */
 uint64_t fsm_implicit_ino(
     enum tally_space space, uint32_t tenant, struct tally_bytes path);
 

@@ -1,4 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Atomic rename of files and directory trees. Descendants retain their inode
+ * numbers, times and revisions. Only the named entry gets a new revision, and a
+ * single change record covers the tree. */
 #include <config.h>
 
 #include "fsm/fsm_priv.h"
@@ -8,10 +11,6 @@
 
 #include "base/mem.h"
 #include "wire/path.h"
-
-/* Rename: one step for a file and for a whole directory. What lies below a
- * directory keeps its records (number, times, revision); only the entry that
- * was named gets a new revision, and one change record stands for all. */
 
 /* Paths below the directory, each as u16 length and bytes. */
 struct rename_list {
@@ -61,7 +60,7 @@ static int rename_collect(
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-/* Where does it go: may it, and must something empty make room. */
+/* Load the target and check that it can be created or replaced. */
 static int rename_target(
     struct fsm_ctx *c, const struct cmd *op, bool is_dir, struct fsm_entry *to)
 {
@@ -112,7 +111,7 @@ static int rename_children(
 	return err;
 }
 
-/* The entry itself, if it has a record; an implicit directory has none. */
+/* Move the entry's own record. An implicit directory has none. */
 static int rename_self(struct fsm_ctx *c, const struct cmd *op,
     struct cmd_result *r, struct entry *out)
 {
@@ -128,7 +127,7 @@ static int rename_self(struct fsm_ctx *c, const struct cmd *op,
 	*out = cur.e;
 	out->revision = c->revision;
 	out->version++;
-	out->ctime_ns = c->shown_ns;
+	out->ctime_ns = c->file_time_ns;
 	fsm_result_entry(r, out);
 	return fsm_move(c, op->key, op->key2, &cur, out);
 }
@@ -158,7 +157,7 @@ static int rename_do(struct fsm_ctx *c, const struct cmd *op,
 	return err ? err : fsm_touch_parent(c, op->key2);
 }
 
-/* Longer paths cost more; what is replaced makes room. */
+/* Charge for longer paths, and credit a replaced target. */
 static int rename_quota(struct fsm_ctx *c, const struct cmd *op, uint64_t count,
     const struct fsm_entry *to, struct cmd_result *r)
 {
@@ -220,9 +219,9 @@ static int rename_one(
 	return err;
 }
 
-/* Where the first of two waits that change places: beside the other one, as
- * nothing that is there. It is seen in the feed alone. */
-static int rename_aside(
+/* Find an unused name next to path, as the temporary name for an exchange. It
+ * is visible only in the change feed. */
+static int rename_temp_name(
     struct fsm_ctx *c, struct tally_bytes path, struct tally_buf *out)
 {
 	size_t dir = tally_path_parent(path);
@@ -243,7 +242,7 @@ static int rename_aside(
 	return err;
 }
 
-/* How many records have the name of op->key in their path? */
+/* Count the records at and below op->key. */
 static int rename_count(struct fsm_ctx *c, const struct cmd *op, uint64_t *out)
 {
 	struct rename_list l = {0};
@@ -259,19 +258,18 @@ static int rename_count(struct fsm_ctx *c, const struct cmd *op, uint64_t *out)
 	return err;
 }
 
-/* There, back and aside. What r tells at the end is of the entry that was at
- * there->key. */
+/* Exchange by three renames. r describes the entry that was at there->key. */
 static int rename_steps(struct fsm_ctx *c, const struct cmd *there,
     const struct cmd *back, struct cmd_result *r)
 {
 	struct cmd away = *there, last = *back;
-	struct tally_buf aside;
+	struct tally_buf temp;
 	uint64_t was;
 	int err;
 
-	tally_buf_init(&aside, TALLY_PATH_MAX);
-	err = rename_aside(c, there->key2, &aside);
-	away.key2 = last.key = tally_buf_bytes(&aside);
+	tally_buf_init(&temp, TALLY_PATH_MAX);
+	err = rename_temp_name(c, there->key2, &temp);
+	away.key2 = last.key = tally_buf_bytes(&temp);
 	last.key2 = there->key2;
 	last.parent = there->parent;
 	if (!err)
@@ -283,7 +281,7 @@ static int rename_steps(struct fsm_ctx *c, const struct cmd *there,
 	if (!err)
 		err = rename_one(c, &last, r);
 	r->was_revision = was;
-	tally_buf_fini(&aside);
+	tally_buf_fini(&temp);
 	return err;
 }
 
@@ -307,10 +305,10 @@ static int rename_exchange(
 	if (!err)
 		full = fsm_check_quota(c, a * op->key.len + b * op->key2.len,
 		    a * op->key2.len + b * op->key.len, r);
-	/* what else is wrong the steps will say */
+	/* The renames report any other refusal. */
 	if (fsm_is_local(err) || fsm_is_local(full))
 		return err ? err : full;
-	memset(c->tenant.max, 0, sizeof(c->tenant.max)); /* of the way there */
+	memset(c->tenant.max, 0, sizeof(c->tenant.max)); /* checked above */
 	err = rename_steps(c, op, &back, r);
 	c->tenant = tenant;
 	return err ? err : full;

@@ -1,14 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Lock sessions. The leader times leases (daemon/service/lease.h) and proposes
+ * their expiry. The proposal carries the renewal count, so a renewal that
+ * precedes it in the log cancels it. */
 #include <config.h>
 
 #include "fsm/fsm_priv.h"
 
 #include <string.h>
-
-/* Sessions: what locks hang on. How long a session lives is not decided here:
- * the leader measures, and proposes the end of the one whose lease has run out
- * (daemon/service/lease.h), naming the last renewal that it knows of, so that a renewal
- * which came first in the log wins. */
 
 int fsm_record_put(struct fsm_ctx *c, enum store_db db, struct tally_bytes key,
     struct tally_bytes value)
@@ -52,14 +50,14 @@ static int session_write(struct fsm_ctx *c, const struct lock_session *s)
 	    c, STORE_LEASE, lock_session_key(key, s->id), tally_buf_bytes(rec));
 }
 
-/* The name is copied: records move when others are written. */
+/* Copy the name, because any write invalidates pointers into the store. */
 static int session_read(struct fsm_ctx *c, uint64_t id, struct fsm_session *out)
 {
 	uint8_t key[LOCK_SESSION_KEY_LEN];
 	struct tally_bytes raw = {0};
 	int err = TALLY_ENOTFOUND;
 
-	if (id) /* under 0 are the counts */
+	if (id) /* ID 0 holds the counts */
 		err = store_get(
 		    c->txn, STORE_LEASE, lock_session_key(key, id), &raw);
 	if (!err)
@@ -147,7 +145,7 @@ int fsm_session_new(struct fsm_ctx *c, const struct cmd *op, uint64_t *out_id)
 	return err ? err : fsm_lock_count(c, 1, 0, 0);
 }
 
-/* The first file of which it has something. TALLY_ENOTFOUND: of none. */
+/* Find the first file on which the session has locks, or TALLY_ENOTFOUND. */
 static int session_first_held(
     struct fsm_ctx *c, uint64_t id, enum lock_kind *out_kind, uint64_t *out_ino)
 {
@@ -159,7 +157,7 @@ static int session_first_held(
 	if (err)
 		return err;
 	err = store_iter_seek(it, lock_session_key(low, id), &key, &value);
-	if (!err) /* behind the session itself */
+	if (!err) /* skip the session record */
 		err = store_iter_next(it, &key, &value);
 	if (!err && (key.len != LOCK_HELD_KEY_LEN ||
 			memcmp(key.p, low, sizeof(low)) != 0))
@@ -172,8 +170,7 @@ static int session_first_held(
 	return err;
 }
 
-/* Its locks first: those who waited for them get them, in the order of the
- * files. */
+/* Release the session's locks, granting them to waiters, and remove it. */
 static int session_end(struct fsm_ctx *c, uint64_t id)
 {
 	uint8_t key[LOCK_SESSION_KEY_LEN];

@@ -7,9 +7,7 @@
 
 #include "wire/path.h"
 
-/* Record of a tenant: u8 version, u8[3] 0, u32 id, u64 max bytes, u64 max
- * entries; in the second version the other limits, u64 events that were
- * published since i64 time, u64 revision before which all has ended. */
+/* Tenant records (see doc/FORMAT.md), their limits, and clearing a tenant. */
 enum {
 	TENANT_VERSION = 2,
 	TENANT_1_LEN = 24,
@@ -105,8 +103,8 @@ int fsm_tenant_update(struct fsm_ctx *c)
 
 /* --- limits */
 
-/* Each revision has a change in the feed, or its readers would take it for
- * one that is no longer kept: limits are a change of the root's attributes. */
+/* Record new limits as an attribute change of the root. Every revision needs a
+ * change record, or watchers would conclude that they had missed it. */
 static int tenant_change(struct fsm_ctx *c)
 {
 	const struct tally_bytes root = {NULL, 0};
@@ -122,7 +120,8 @@ static int tenant_change(struct fsm_ctx *c)
 	return fsm_change_put(c, FSM_CHANGE_ATTR, root, root, &node.e);
 }
 
-/* Those that are named; an operation of the first version has two. */
+/* Set the limits listed in op->value, or without a list the byte and entry
+ * limits. */
 static int tenant_set(struct fsm_tenant *t, const struct cmd *op)
 {
 	struct tally_reader r = tally_reader(op->value.p, op->value.len);
@@ -162,7 +161,7 @@ int fsm_op_limits(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	return err ? err : fsm_tenant_update(c);
 }
 
-/* --- what is counted here */
+/* --- event and subscriber quotas */
 
 int fsm_tenant_events(struct fsm_ctx *c, uint64_t n, struct cmd_result *r)
 {
@@ -183,8 +182,8 @@ int fsm_tenant_events(struct fsm_ctx *c, uint64_t n, struct cmd_result *r)
 	return 0;
 }
 
-/* An entry for each node that has subscribers of a tenant, below its name: the
- * number of them. It expires unless the node goes on telling. */
+/* Store one node's subscriber count under TENANT/NODE. The entry expires unless
+ * the node refreshes it. */
 int fsm_op_slots(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	const struct query_scope all = fsm_query_scope(c);
@@ -216,10 +215,10 @@ int fsm_op_slots(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	return fsm_op_set(c, &set, r);
 }
 
-/* --- the end of one */
+/* --- clearing a tenant */
 
-/* The first entry of the space but its root, which stays: the positions of
- * events must not come again. */
+/* Find the first entry after the root. The root is retained because it holds
+ * the floor for event positions. */
 static int tenant_first(
     struct fsm_ctx *c, uint8_t buf[TALLY_PATH_MAX], struct tally_bytes *out)
 {
@@ -247,21 +246,21 @@ static int tenant_first(
 static int tenant_clear_one(struct fsm_ctx *c, const struct cmd *op)
 {
 	uint8_t buf[TALLY_PATH_MAX];
-	struct cmd forget = *op;
+	struct cmd removal = *op;
 	struct cmd_result unused = {0};
 	struct fsm_entry cur;
-	int err = tenant_first(c, buf, &forget.key);
+	int err = tenant_first(c, buf, &removal.key);
 
 	if (err)
 		return err;
 	if (c->space == TALLY_SPACE_EVENTS)
-		return fsm_op_forget(c, &forget, &unused);
-	err = fsm_load(c, forget.key, &cur);
-	return err ? err : fsm_remove(c, forget.key, &cur, FSM_CHANGE_DELETE);
+		return fsm_delete_topic(c, &removal, &unused);
+	err = fsm_load(c, removal.key, &cur);
+	return err ? err : fsm_remove(c, removal.key, &cur, FSM_CHANGE_DELETE);
 }
 
-/* A directory may go before what is in it: then that has an implicit one. A
- * topic may have a hundred thousand events: it is the last of its step. */
+/* A directory that is removed before its contents becomes implicit. A topic can
+ * be very large, so it ends the batch. */
 int fsm_op_clear(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	static const enum tally_space spaces[] = {TALLY_SPACE_KEYS,

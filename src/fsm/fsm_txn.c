@@ -1,10 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Transactions. The chosen branch is applied atomically, in one revision. */
 #include <config.h>
 
 #include "fsm/fsm_priv.h"
-
-/* Guarded transactions: all of the chosen branch or nothing, in one revision.
- */
 
 static int txn_compare(struct fsm_ctx *c, struct cmd_txn *t, bool *out_met)
 {
@@ -50,7 +48,7 @@ static int txn_branch(struct fsm_ctx *c, struct cmd_txn *t, uint32_t skip,
 			r->limit = one.limit;
 			r->limited = one.limited;
 		}
-		/* A read that found nothing is an answer, not a failure. */
+		/* A failed read does not abort the transaction. */
 		if (op.type == CMD_GET && !fsm_is_local(err) &&
 		    err != TALLY_ETOOBIG)
 			err = 0;

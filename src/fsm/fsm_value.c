@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Operations on values. Each checks everything before it changes anything. */
 #include <config.h>
 
 #include "fsm/fsm_priv.h"
@@ -8,8 +9,6 @@
 #include <stdio.h>
 #include <string.h>
 
-/* Operations on values. Each checks everything before it changes anything. */
-
 uint64_t fsm_max_size(const struct cmd *op)
 {
 	return op->max_size && op->max_size < TALLY_VALUE_HARD_MAX
@@ -17,7 +16,7 @@ uint64_t fsm_max_size(const struct cmd *op)
 		   : TALLY_VALUE_HARD_MAX;
 }
 
-/* A value where cur is, or may come to be: 0, or why not. */
+/* Check that a value can be stored at op->key. */
 static int value_target(
     struct fsm_ctx *c, const struct cmd *op, const struct fsm_entry *cur)
 {
@@ -55,7 +54,7 @@ static int value_load(
 	return err ? err : value_target(c, op, cur);
 }
 
-/* Store a new value, keeping what else the entry has. */
+/* Store a new value, preserving the entry's other attributes. */
 static int value_store(struct fsm_ctx *c, const struct cmd *op,
     const struct fsm_entry *cur, struct tally_bytes value, bool keep_ttl,
     struct cmd_result *r)
@@ -68,12 +67,12 @@ static int value_store(struct fsm_ctx *c, const struct cmd *op,
 		return TALLY_ETOOBIG;
 	if (cur->exists) {
 		e = cur->e;
-		e.mtime_ns = c->shown_ns;
+		e.mtime_ns = c->file_time_ns;
 		fsm_drop_setid(c, &e);
 		if (!keep_ttl)
 			e.expires_at_ms = fsm_expires(c, op);
 	} else {
-		fsm_fresh(c, op, TALLY_KIND_FILE, &e);
+		fsm_entry_init(c, op, TALLY_KIND_FILE, &e);
 		if (tally_ino_is_chosen(op->new_ino))
 			e.ino = op->new_ino;
 	}
@@ -130,7 +129,7 @@ int fsm_op_delete(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	return fsm_remove_and_prune(c, op->key, &cur, FSM_CHANGE_DELETE);
 }
 
-/* A decimal integer, with at most one line end behind it (echo writes one). */
+/* Parse a decimal integer, allowing the trailing newline that echo writes. */
 static int value_parse(struct tally_bytes v, int64_t *out)
 {
 	char text[24];
@@ -172,7 +171,7 @@ int fsm_op_bump(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	return value_store(c, op, &cur, tally_bytes_str(text), true, r);
 }
 
-/* The value that APPEND, WRITE_AT or TRUNCATE makes of old. */
+/* Build the result of applying APPEND, WRITE_AT or TRUNCATE to old. */
 static int value_edit(const struct cmd *op, struct tally_bytes old,
     uint64_t size, struct tally_buf *out)
 {

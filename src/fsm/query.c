@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Queries on entries, directories, tenants and the change feed. */
 #include <config.h>
 
 #include "fsm/query.h"
@@ -127,7 +128,7 @@ static void query_implicit(const struct query_scope *s, struct tally_bytes path,
 	};
 }
 
-/* The root of a space is always there. */
+/* The root of a namespace always exists. */
 static void query_root(
     struct store_txn *t, const struct query_scope *s, struct tally_attr *out)
 {
@@ -184,7 +185,7 @@ struct query_walk {
 	struct store_iter *it;
 	uint8_t low[ENTRY_KEY_MAX + 2]; /* key of the directory and '/' */
 	size_t low_len;
-	uint8_t seek[STORE_KEY_MAX]; /* where to go on */
+	uint8_t seek[STORE_KEY_MAX]; /* the next key to seek to */
 	struct tally_bytes last;     /* all names up to this one are done */
 	query_child_fn on_child;
 	void *arg;
@@ -209,7 +210,7 @@ static int query_subdir(
 	return w->on_child(name, &a, w->arg);
 }
 
-/* One key below the directory: tell of it, and say where to go on. */
+/* Report the child that key belongs to. Set *out_next to skip a subtree. */
 static int query_step(struct query_walk *w, struct tally_bytes key,
     struct tally_bytes value, struct tally_bytes *out_next)
 {
@@ -299,7 +300,7 @@ int query_list(struct store_txn *t, const struct query_scope *s,
 	return err;
 }
 
-/* All that begins with low, from a key on. */
+/* Visit the keys with prefix low, starting at from. */
 static int query_prefix_walk(struct store_iter *it, int64_t now_ms,
     struct tally_bytes low, struct tally_bytes from, query_entry_fn on_entry,
     void *arg)
@@ -369,7 +370,7 @@ int query_slots(struct store_txn *t, const struct query_scope *s,
 	    tally_bytes(NULL, 0), on_slots, out);
 }
 
-/* A revision may have been forgotten in part: then it is not kept. */
+/* A partly discarded revision does not count as retained. */
 static int query_oldest(
     struct store_iter *it, uint64_t revision, uint64_t *out_oldest)
 {

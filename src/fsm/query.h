@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The read side: what a node answers from one read transaction. Bytes in the
- * answers point into the database and live as long as the transaction.
+ * Queries on the replicated state. They run on the thread that owns the
+ * transaction. Returned strings point into the store and are valid until it
+ * ends. Functions return 0, TALLY_ENOTFOUND or a store error unless noted. A
+ * nonzero result from a callback stops the iteration and is returned.
  */
 #ifndef TALLY_FSM_QUERY_H
 #define TALLY_FSM_QUERY_H
@@ -15,13 +17,13 @@
 #include "wire/lock.h"
 #include "wire/quota.h"
 
-/* Where a request looks. An unknown tenant has id 0 and is empty. */
+/* The namespace and tenant of a query. An unknown tenant has ID 0 and is
+ * empty. */
 struct query_scope {
 	enum tally_space space;
 	uint32_t tenant;
 	uint64_t max[QUOTAS]; /* limits of the tenant, 0 = none */
-	uint64_t ended; /* API keys and subscriptions from before this revision
-			   are good for nothing */
+	uint64_t ended;       /* older API keys and subscriptions are revoked */
 
 	/* Zero after query_scope; the caller may set them. */
 	int64_t now_ms;   /* hide entries that have expired by this time */
@@ -30,16 +32,17 @@ struct query_scope {
 };
 
 struct query_limits {
-	uint64_t used[QUOTAS]; /* of subscribers and rates 0 */
+	uint64_t used[QUOTAS]; /* 0 for subscribers and rates */
 	uint64_t max[QUOTAS];  /* 0 = no limit */
 };
 
 int query_scope(struct store_txn *t, enum tally_space space,
     struct tally_bytes tenant, struct query_scope *out) TALLY_MUST_CHECK;
-/* Stored entries only. */
+/* Get the record at path. */
 int query_entry(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes path, struct entry *out) TALLY_MUST_CHECK;
-/* Also implicit directories and the root (empty path). */
+/* Get the attributes of path, which may also be an implicit directory or the
+ * root (the empty path). */
 int query_stat(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes path, struct tally_attr *out) TALLY_MUST_CHECK;
 /* Replace *path, which is relative to the entry with inode number "at", by the
@@ -55,22 +58,22 @@ enum { QUERY_SEARCH = 1, QUERY_WRITE = 2, QUERY_READ = 4 };
 int query_access(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path,
     unsigned want) TALLY_MUST_CHECK;
-/* Non-zero from a callback ends the walk and is returned. */
 typedef int (*query_child_fn)(
     struct tally_bytes name, const struct tally_attr *attr, void *arg);
-/* The children of a directory after the position `after` (API.md, fs/list). */
+/* Visit the children of dir whose names sort after "after", in name order. */
 int query_list(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes dir, struct tally_bytes after, query_child_fn on_child,
     void *arg) TALLY_MUST_CHECK;
 typedef int (*query_entry_fn)(
     struct tally_bytes path, const struct entry *e, void *arg);
-/* Values and links whose path begins with prefix, after the path `after`. */
+/* Visit the non-directories whose paths start with prefix and sort after
+ * "after". */
 int query_prefix(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes prefix, struct tally_bytes after,
     query_entry_fn on_entry, void *arg) TALLY_MUST_CHECK;
 typedef int (*query_change_fn)(const struct fsm_change *c, void *arg);
-/* Changes of revisions above from; TALLY_ERANGE with *out_oldest if some of
- * them are no longer kept. */
+/* Visit the changes after revision from. Returns TALLY_ERANGE if some have been
+ * discarded; *out_oldest is the oldest retained revision. */
 int query_changes(struct store_txn *t, uint64_t from, uint64_t *out_oldest,
     query_change_fn on_change, void *arg) TALLY_MUST_CHECK;
 /* Where is the entry with this number, which was at *path at revision from?
@@ -80,25 +83,23 @@ int query_trace(struct store_txn *t, const struct query_scope *s, uint64_t from,
     uint64_t ino, struct tally_buf *path) TALLY_MUST_CHECK;
 /* A topic of events, positions as in topic.h. */
 struct query_topic {
-	uint64_t begin;  /* of the oldest event that is kept */
-	uint64_t end;    /* behind the newest */
-	uint64_t events; /* kept */
+	uint64_t begin;  /* start of the oldest retained event */
+	uint64_t end;    /* end of the newest */
+	uint64_t events; /* number retained */
 	struct tally_attr attr;
 };
 int query_topic(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes name, struct query_topic *out) TALLY_MUST_CHECK;
-/* Its blocks that have anything behind the position `from`; what on_block
- * returns but 0 ends the walk and is returned. */
+/* Visit the blocks of a topic that end after position from. */
 typedef int (*query_event_fn)(
     uint64_t begin, const struct entry *block, void *arg);
 int query_events(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes name, uint64_t from, query_event_fn on_block,
     void *arg) TALLY_MUST_CHECK;
-/* Locks. Of the functions with a callback, what it returns but 0 ends them and
- * is returned. */
+/* Get the total numbers of sessions, grants and waits. */
 int query_lock_counts(
     struct store_txn *t, struct lock_counts *out) TALLY_MUST_CHECK;
-/* TALLY_ESESSION if there is none (any more). */
+/* Get a session. Returns TALLY_ESESSION if it does not exist. */
 int query_session(struct store_txn *t, uint64_t id,
     struct lock_session *out) TALLY_MUST_CHECK;
 int query_sessions(struct store_txn *t,
@@ -110,17 +111,18 @@ int query_locks(struct store_txn *t, enum lock_kind kind, uint64_t ino,
     query_lock_fn on_lock, void *arg) TALLY_MUST_CHECK;
 int query_session_locks(struct store_txn *t, uint64_t id, query_lock_fn on_lock,
     void *arg) TALLY_MUST_CHECK;
-/* Who keeps want from being granted, the first in the file. TALLY_ENOTFOUND:
- * nobody. */
+/* Find the grant with the lowest offset that conflicts with want, as F_GETLK
+ * does. */
 int query_lock_test(struct store_txn *t, enum lock_kind kind, uint64_t ino,
     const struct lock_entry *want, struct lock_entry *out) TALLY_MUST_CHECK;
-/* The newest fencing number of those who hold it; TALLY_ENODATA: nobody. */
+/* Get the highest fencing number among a file's holders. Returns TALLY_ENODATA
+ * if it is not locked. */
 int query_fence(
     struct store_txn *t, uint64_t ino, uint64_t *out) TALLY_MUST_CHECK;
 int query_limits(struct store_txn *t, struct tally_bytes tenant,
     struct query_limits *out) TALLY_MUST_CHECK;
-/* How many subscribers of a tenant all nodes have told of; s: where they do
- * that. */
+/* Sum a tenant's subscribers over all nodes. s is the scope in which the counts
+ * are stored. */
 int query_slots(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes tenant, uint64_t *out) TALLY_MUST_CHECK;
 

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Queries on event topics. */
 #include <config.h>
 
 #include "fsm/query.h"
@@ -7,17 +8,17 @@
 
 #include "wire/topic.h"
 
-/* The blocks of one topic. */
+/* A cursor over the blocks of one topic. */
 struct event_walk {
 	struct store_iter *it;
 	uint8_t low[ENTRY_KEY_MAX]; /* key of the block to seek */
 	size_t len;
-	/* where it stands, if that is a block of the topic */
+	/* The current block. */
 	uint64_t begin;
 	struct entry e;
 };
 
-/* What a step of the cursor has found: TALLY_ENOTFOUND if it is no block of the
+/* Decode the result of a cursor move. Returns TALLY_ENOTFOUND outside the
  * topic. */
 static int event_found(struct event_walk *w, int err, struct tally_bytes key,
     struct tally_bytes value)
@@ -83,7 +84,7 @@ int query_events(struct store_txn *t, const struct query_scope *s,
 	if (!w.it)
 		return err;
 	if (err == TALLY_ENOTFOUND || (!err && w.begin > from)) {
-		/* it may be in the middle of the block before */
+		/* The position may be inside the previous block. */
 		err = store_iter_prev(w.it, &key, &value);
 		err = event_found(&w, err, key, value);
 		if (err == TALLY_ENOTFOUND ||

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Queries on sessions and locks. */
 #include <config.h>
 
 #include "fsm/query.h"
@@ -48,7 +49,7 @@ int query_sessions(struct store_txn *t,
 
 	if (err)
 		return err;
-	while (!err && s.id < UINT64_MAX) { /* over what each one holds */
+	while (!err && s.id < UINT64_MAX) { /* seek past the per-file counts */
 		err = store_iter_seek(
 		    it, lock_session_key(low, s.id + 1), &key, &value);
 		if (!err)
@@ -79,7 +80,7 @@ int query_locks(struct store_txn *t, enum lock_kind kind, uint64_t ino,
 	return err;
 }
 
-/* Those of one session. */
+/* A filter for the locks of one session. */
 struct query_own {
 	uint64_t session;
 	query_lock_fn on_lock;

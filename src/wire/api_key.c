@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Encoding of API keys and their records. */
 #include <config.h>
 
 #include "wire/api_key.h"
@@ -9,8 +10,6 @@
 #include <strings.h>
 
 static const char key_begin[] = "tally_";
-
-/* --- the key */
 
 static struct tally_bytes key_trim(struct tally_bytes v)
 {
@@ -40,7 +39,7 @@ bool apikey_parse(struct tally_bytes v, uint8_t raw[APIKEY_RAW_LEN])
 		sodium_base64_VARIANT_URLSAFE_NO_PADDING) != 0 ||
 	    len != APIKEY_RAW_LEN)
 		return false;
-	/* libsodium takes some bytes above 127 for letters */
+	/* libsodium accepts some bytes above 127 as letters. */
 	apikey_text(raw, again);
 	return memcmp(again, text, v.len) == 0;
 }
@@ -53,8 +52,6 @@ void apikey_text(const uint8_t raw[APIKEY_RAW_LEN], char out[APIKEY_TEXT_MAX])
 	(void)sodium_bin2base64(out + begin, APIKEY_TEXT_MAX - begin, raw,
 	    APIKEY_RAW_LEN, sodium_base64_VARIANT_URLSAFE_NO_PADDING);
 }
-
-/* --- its record */
 
 static void key_put(struct tally_bytes v, struct tally_buf *out)
 {

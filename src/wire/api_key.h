@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * API keys: "tally_" and, in base64, a number and a secret. The record of one
- * says who may do what with it; the key itself is nowhere. Encode and decode
- * only; doc/FORMAT.md has the byte table.
+ * Encoding of API keys and their records; see doc/FORMAT.md. A key is "tally_"
+ * followed by an ID and a secret in base64. The record holds the key's rights
+ * and only a hash of the secret.
  */
 #ifndef TALLY_WIRE_API_KEY_H
 #define TALLY_WIRE_API_KEY_H
@@ -34,23 +34,22 @@ struct apikey_record {
 	enum apikey_role role;
 	uint8_t hash[APIKEY_HASH_LEN];
 	struct tally_bytes tenant;
-	struct tally_bytes prefix; /* of the names that it may use */
-	struct tally_bytes name;   /* for people */
+	struct tally_bytes prefix; /* paths must start with this */
+	struct tally_bytes name;   /* a label for display */
 	/* Version 2: */
 	uint8_t
-	    parent[APIKEY_ID_LEN]; /* an alias of this key, whose role, tenant,
-				   prefix and addresses it has; 0: is none */
-	struct tally_bytes allow;  /* addresses, as net.h has them; empty: all
-				    */
+	    parent[APIKEY_ID_LEN]; /* key that this is an alias of, or zeros */
+	struct tally_bytes allow;  /* client addresses (net.h); empty = any */
 };
 
-/* The text of a key, also with blanks or the word that precedes it in a header.
- */
+/* Parse a key into its ID and secret, ignoring surrounding white space and a
+ * leading "Bearer". Returns false if it is malformed. */
 bool apikey_parse(struct tally_bytes text, uint8_t raw[APIKEY_RAW_LEN]);
 void apikey_text(const uint8_t raw[APIKEY_RAW_LEN], char out[APIKEY_TEXT_MAX]);
 
 void apikey_record_encode(const struct apikey_record *k, struct tally_buf *out);
-/* Bytes in out point into in. 0, TALLY_EVERSION or TALLY_ECORRUPT. */
+/* Decode a record; strings in out point into in. Returns 0, TALLY_EVERSION or
+ * TALLY_ECORRUPT. */
 int apikey_record_decode(
     struct tally_bytes in, struct apikey_record *out) TALLY_MUST_CHECK;
 

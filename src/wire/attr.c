@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Binary and JSON encodings of entry attributes. */
 #include <config.h>
 
 #include "wire/attr.h"

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * What stat(2) tells about an entry, as it travels between daemon and clients:
- * a fixed little-endian block for programs (Accept: application/octet-stream)
- * and one JSON object for people. doc/FORMAT.md has the byte table.
+ * The attributes of an entry as sent to clients, either as a binary block (see
+ * doc/FORMAT.md) or as a JSON object.
  */
 #ifndef TALLY_WIRE_ATTR_H
 #define TALLY_WIRE_ATTR_H
@@ -26,14 +25,14 @@ enum tally_kind {
 enum {
 	TALLY_ATTR_VERSION = 1,
 	TALLY_ATTR_LEN = 88,          /* bytes of the encoded block */
-	TALLY_ATTR_VERSION_ATIME = 2, /* 8 bytes more: the time of access */
+	TALLY_ATTR_VERSION_ATIME = 2, /* followed by an 8-byte access time */
 };
 
 enum tally_attr_flags {
-	TALLY_ATTR_IMPLICIT = 1, /* directory that exists only by its content */
+	TALLY_ATTR_IMPLICIT = 1, /* a directory without a record */
 };
 
-/* In the length of a name that fs/list gives: the value follows the name. */
+/* Set in a name length in fs/list output if the value follows the name. */
 enum { TALLY_LIST_VALUE = 1 << 15 };
 
 struct tally_attr {
@@ -42,21 +41,20 @@ struct tally_attr {
 	uint32_t mode; /* permission bits only (07777) */
 	uint32_t uid;
 	uint32_t gid;
-	uint32_t nlink;       /* 1 */
-	uint32_t xattr_bytes; /* 0: no user xattrs, so nobody needs to ask */
-	/* Same on every node, never reused. Stored entries: below 2^62, from
-	 * 2^61 on chosen by whoever made it (tally_ino_is_chosen); implicit
-	 * directories: 2^62 to 2^63; from 2^63 on free for a client's
-	 * own. */
+	uint32_t nlink;       /* always 1 */
+	uint32_t xattr_bytes; /* 0 = no user extended attributes */
+	/* Unique and the same on every node. Allocated numbers are below 2^61,
+	 * seeded ones below 2^62, and those of implicit directories below 2^63.
+	 * Clients may use the rest privately. */
 	uint64_t ino;
 	uint64_t size;     /* bytes */
 	uint64_t rdev;     /* device number of a device node */
 	uint64_t revision; /* store revision of the last change; ETag */
 	uint64_t create_revision;
 	uint64_t version; /* changes since creation, 1 = just created */
-	int64_t mtime_ns; /* leader's clock, strictly rising per entry */
+	int64_t mtime_ns; /* from the leader's clock */
 	int64_t ctime_ns;
-	int64_t atime_ns; /* as it was set, if it was; else it is the mtime */
+	int64_t atime_ns; /* valid if has_atime; otherwise use mtime_ns */
 	bool has_atime;
 	int64_t expires_at_ms; /* since 1970; 0 = never */
 };
@@ -71,24 +69,22 @@ static inline bool tally_kind_is_device(enum tally_kind kind)
  * client cannot claim the number after the file has been removed. */
 uint64_t tally_ino_from_seed(uint64_t seed);
 
-/* A number that a client gave a new entry: at random, so that nobody else has
- * it. */
+/* Return true if ino is in the range of tally_ino_from_seed. */
 static inline bool tally_ino_is_chosen(uint64_t ino)
 {
 	return ino >> 61 == 1;
 }
 
-/* Append the block; only one with a time of access has version 2. */
+/* Append the binary block, using version 2 only if there is an access time. */
 void tally_attr_put(const struct tally_attr *a, struct tally_buf *out);
-/* The next block of r. 0, TALLY_EVERSION for a newer version byte, TALLY_EINVAL
- * for anything else that no encoder wrote. */
+/* Consume one block from r. Returns 0, TALLY_EVERSION or TALLY_EINVAL. */
 int tally_attr_take(struct tally_reader *r, struct tally_attr *out);
-/* The same for version 1 alone. */
+/* Encode or decode a version 1 block, which has no access time. */
 void tally_attr_encode(const struct tally_attr *a, uint8_t out[TALLY_ATTR_LEN]);
 int tally_attr_decode(struct tally_bytes in, struct tally_attr *out);
-/* One JSON object without a line end. */
+/* Append a JSON object, without a newline. */
 void tally_attr_json(const struct tally_attr *a, struct tally_buf *out);
-/* The same without the braces. */
+/* Append the members of that object, without the braces. */
 void tally_attr_members(const struct tally_attr *a, struct tally_buf *out);
 const char *tally_kind_name(enum tally_kind kind);
 

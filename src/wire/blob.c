@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Encoding of chunk lists and chunk hashes. */
 #include <config.h>
 
 #include "wire/blob.h"

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * What a blob's record holds in place of a value: its size and the hashes of
- * its chunks. The bytes are in files (blob/chunk.h). Encode and decode only.
- * doc/FORMAT.md has the byte table.
+ * Encoding of a blob's chunk list, which is stored in place of a value; see
+ * doc/FORMAT.md. The chunks themselves are files (blob/chunk.h).
  */
 #ifndef TALLY_WIRE_BLOB_H
 #define TALLY_WIRE_BLOB_H
@@ -28,13 +27,13 @@ struct blob_list {
 	const uint8_t *hashes; /* n * BLOB_HASH_LEN */
 };
 
-/* How many chunks a blob of this size has. */
+/* Return the number of chunks in a blob of size bytes. */
 static inline uint64_t blob_chunks(uint64_t size)
 {
 	return size / BLOB_CHUNK + (size % BLOB_CHUNK != 0);
 }
 
-/* Bytes of the chunk with this number. */
+/* Return the length in bytes of chunk i. */
 static inline uint32_t blob_chunk_len(uint64_t size, uint64_t i)
 {
 	uint64_t left = size - i * BLOB_CHUNK;
@@ -43,12 +42,13 @@ static inline uint32_t blob_chunk_len(uint64_t size, uint64_t i)
 }
 
 void blob_list_encode(const struct blob_list *l, struct tally_buf *out);
-/* The hashes point into in. 0, TALLY_EVERSION or TALLY_ECORRUPT. */
+/* Decode a list; the hashes point into in. Returns 0, TALLY_EVERSION or
+ * TALLY_ECORRUPT. */
 int blob_list_decode(
     struct tally_bytes in, struct blob_list *out) TALLY_MUST_CHECK;
 
 void blob_hex(const uint8_t hash[BLOB_HASH_LEN], char out[BLOB_HEX_LEN + 1]);
-/* Lower case only; false if it is no hash. */
+/* Parse a lower-case hexadecimal hash. Returns false if it is malformed. */
 bool blob_unhex(struct tally_bytes hex, uint8_t out[BLOB_HASH_LEN]);
 
 #endif

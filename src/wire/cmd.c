@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Encoding of log entries, commands and results. */
 #include <config.h>
 
 #include "wire/cmd.h"
@@ -80,7 +81,7 @@ enum {
 	CMD_FIELDS = sizeof(cmd_fields) / sizeof(cmd_fields[0]),
 };
 
-/* The year 2116: sums of a time and a span do not overflow. */
+/* The year 2116. The bound prevents overflow when a duration is added. */
 static const int64_t CMD_TIME_MAX_NS = (int64_t)1 << 62;
 
 const char *cmd_name(enum cmd_type type)
@@ -192,7 +193,7 @@ void cmd_encode(const struct cmd *c, struct tally_buf *out)
 	uint32_t present = cmd_present(c);
 	size_t start = out->len;
 
-	tally_buf_le32(out, 0); /* length, below */
+	tally_buf_le32(out, 0); /* length, filled in below */
 	tally_buf_u8(out, (uint8_t)c->type);
 	tally_buf_u8(out, c->space);
 	tally_buf_le16(out, 0);
@@ -236,7 +237,7 @@ int cmd_decode(struct tally_reader *r, struct cmd *out)
 		if (present & 1U << cmd_fields[i].bit)
 			field_decode(&cmd_fields[i], &op, &c);
 	if (op.bad || op.left || cmd_present(&c) != present)
-		return TALLY_ECORRUPT; /* zeros are left out */
+		return TALLY_ECORRUPT; /* zero fields must be omitted */
 	if (c.mask > CMD_M_ALL || c.caller.flags > CMD_CALLER_ALL)
 		return TALLY_EVERSION;
 	*out = c;
@@ -249,8 +250,8 @@ void cmd_entry_begin(
 	tally_buf_le32(out, CMD_ENTRY_MAGIC);
 	tally_buf_le16(out, CMD_VERSION);
 	tally_buf_le16(out, 0);
-	tally_buf_le32(out, 0); /* count, in cmd_entry_end */
-	tally_buf_le32(out, 0); /* bytes of operations, likewise */
+	tally_buf_le32(out, 0); /* count, set by cmd_entry_end */
+	tally_buf_le32(out, 0); /* length, set by cmd_entry_end */
 	tally_buf_le64(out, origin);
 	tally_buf_le64(out, seq);
 	tally_buf_le64(out, (uint64_t)time_ns);
@@ -345,9 +346,9 @@ enum cmd_result_flags {
 	RESULT_ATTR = 1 << 1,
 	RESULT_NUMBER = 1 << 2,
 	RESULT_SUCCEEDED = 1 << 3,
-	RESULT_LIMITED_1 = 1 << 4, /* the lowest bit of enum quota, ... */
+	RESULT_LIMITED_1 = 1 << 4, /* bit 0 of enum quota */
 	RESULT_DATA = 1 << 5,
-	RESULT_LIMITED_2 = 6, /* ... and where the other two begin */
+	RESULT_LIMITED_2 = 6, /* shift for its other two bits */
 };
 
 void cmd_result_init(struct cmd_result *r)

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Encoding of entries, their keys and their extended attributes. */
 #include <config.h>
 
 #include "wire/entry.h"
@@ -8,7 +9,7 @@
 enum { MODE_AUTOMATIC = 1 << 15 }; /* flag in the mode field */
 enum { XATTR_HEAD_LEN = 3 };       /* u8 name length, u16 value length */
 
-/* Whole pairs, names not empty and ascending. */
+/* Check that all pairs are complete and names are nonempty and ascending. */
 static bool entry_xattrs_valid(struct tally_bytes block)
 {
 	struct tally_bytes last = {NULL, 0};
@@ -102,7 +103,7 @@ void entry_encode(const struct entry *e, struct tally_buf *out)
 	tally_buf_put(out, e->value.p, e->value.len);
 }
 
-/* It is nobody's business but ours that this is in the same block. */
+/* The access time is stored as an extended attribute hidden from clients. */
 static void entry_attr_atime(const struct entry *e, struct tally_attr *out)
 {
 	struct tally_bytes v;

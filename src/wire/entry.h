@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * A stored entry: the record that the database holds under space, tenant and
- * path. Encode and decode only. doc/FORMAT.md has the byte table.
+ * Encoding of entries, the records stored under a namespace, tenant and path;
+ * see doc/FORMAT.md.
  */
 #ifndef TALLY_WIRE_ENTRY_H
 #define TALLY_WIRE_ENTRY_H
@@ -20,7 +20,7 @@ enum {
 
 enum tally_space {
 	TALLY_SPACE_KEYS = 1,
-	TALLY_SPACE_CACHE = 2, /* keys that may go when there is no room */
+	TALLY_SPACE_CACHE = 2, /* keys that may be evicted */
 	TALLY_SPACE_BLOBS = 3,
 	TALLY_SPACE_EVENTS = 4, /* see topic.h */
 	TALLY_SPACE_AUTH = 5,   /* see api_key.h */
@@ -45,15 +45,16 @@ struct entry {
 	int64_t ctime_ns;
 	int64_t expires_at_ms;
 	struct tally_bytes xattrs; /* encoded block */
-	struct tally_bytes value;  /* or the target of a link */
+	struct tally_bytes value;  /* or link target, or le64 device number */
 	bool is_automatic;  /* a directory that is removed with its last key */
-	bool is_blob;       /* value is an encoded struct blob_list ... */
-	uint64_t blob_size; /* ... of a blob with so many bytes */
+	bool is_blob;       /* value is an encoded struct blob_list */
+	uint64_t blob_size; /* in bytes */
 };
 
-/* Pointers in out go into in. 0, TALLY_EVERSION or TALLY_ECORRUPT. */
+/* Decode a record; strings in out point into in. Returns 0, TALLY_EVERSION or
+ * TALLY_ECORRUPT. */
 int entry_decode(struct tally_bytes in, struct entry *out);
-/* Appends the record. */
+/* Append the record to out. */
 void entry_encode(const struct entry *e, struct tally_buf *out);
 void entry_attr(const struct entry *e, struct tally_attr *out);
 static inline uint64_t entry_size(const struct entry *e)
@@ -65,35 +66,36 @@ static inline bool entry_is_expired(const struct entry *e, int64_t now_ms)
 {
 	return e->expires_at_ms && e->expires_at_ms <= now_ms;
 }
-/* Bytes that an entry counts against its tenant's quota: path, value, xattrs.
- * A blob counts in full, also if others have the same chunks. */
+/* Return the bytes charged to the tenant's quota for an entry. A blob is
+ * charged in full even if it shares chunks. */
 static inline uint64_t entry_charge(size_t path_len, const struct entry *e)
 {
 	return path_len + e->xattrs.len + entry_size(e);
 }
 
-/* Database key of a path; buf has room for ENTRY_KEY_MAX bytes. An empty path
- * is the root directory of the space. */
+/* Build the database key of a path in buf, which must hold ENTRY_KEY_MAX bytes.
+ * The empty path is the root directory of the namespace. */
 struct tally_bytes entry_key(uint8_t *buf, enum tally_space space,
     uint32_t tenant, struct tally_bytes path);
-/* The path in such a key; empty bytes if it is too short to be one. */
+/* Return the path in a database key, or an empty one if the key is too
+ * short. */
 struct tally_bytes entry_key_path(struct tally_bytes key);
 /* Build the key of the inode index in buf. */
 struct tally_bytes entry_inode_key(
     uint8_t buf[ENTRY_INODE_KEY_LEN], uint64_t ino);
 
-/* Extended attributes: name and value pairs, ascending by name. Those of users
- * begin with "user."; ENTRY_ATIME holds the time of access in nanoseconds, i64,
- * if that was set. */
+/* Extended attributes are name and value pairs sorted by name. User attributes
+ * start with "user."; ENTRY_ATIME holds the access time, if set, as le64
+ * nanoseconds. */
 static const struct tally_bytes ENTRY_ATIME = {(const uint8_t *)"atime", 5};
 int entry_xattr_get(struct tally_bytes block, struct tally_bytes name,
     struct tally_bytes *out_value);
-/* Step through; *pos starts at 0. False at the end. */
+/* Iterate over a block, starting with *pos = 0. Returns false at the end. */
 bool entry_xattr_next(struct tally_bytes block, size_t *pos,
     struct tally_bytes *out_name, struct tally_bytes *out_value);
-/* Append to out the block with name set to value, or without name if value.p
- * is NULL. 0, TALLY_ENODATA (nothing to remove), TALLY_ETOOBIG or TALLY_ENOMEM;
- * on failure out is as before. */
+/* Append a copy of block to out, with name set to value, or removed if value.p
+ * is NULL. Returns 0, TALLY_ENODATA (nothing to remove), TALLY_ETOOBIG or
+ * TALLY_ENOMEM. On failure out is unchanged. */
 int entry_xattr_set(struct tally_bytes block, struct tally_bytes name,
     struct tally_bytes value, struct tally_buf *out);
 

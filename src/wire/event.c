@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Encoding of binary watch events. */
 #include <config.h>
 
 #include "wire/event.h"

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* A validating JSON scanner that copies values verbatim. */
 #include <config.h>
 
 #include "wire/json.h"
@@ -8,10 +9,10 @@
 struct json {
 	const uint8_t *p;
 	const uint8_t *end;
-	struct tally_buf *out; /* NULL: only look */
+	struct tally_buf *out; /* NULL = validate only */
 };
 
-static void json_blanks(struct json *j)
+static void json_skip_space(struct json *j)
 {
 	while (j->p < j->end && (*j->p == ' ' || *j->p == '\t' ||
 				    *j->p == '\n' || *j->p == '\r'))
@@ -23,8 +24,8 @@ static bool json_is(const struct json *j, char c)
 	return j->p < j->end && *j->p == (uint8_t)c;
 }
 
-/* All from `from` on belongs to the value. */
-static bool json_keep(struct json *j, const uint8_t *from)
+/* Copy the input between from and the current position to the output. */
+static bool json_emit(struct json *j, const uint8_t *from)
 {
 	if (j->out)
 		tally_buf_put(j->out, from, (size_t)(j->p - from));
@@ -36,7 +37,7 @@ static bool json_char(struct json *j, char c)
 	if (!json_is(j, c))
 		return false;
 	j->p++;
-	return json_keep(j, j->p - 1);
+	return json_emit(j, j->p - 1);
 }
 
 static bool json_escape(struct json *j)
@@ -68,7 +69,7 @@ static bool json_string(struct json *j)
 	if (j->p == j->end)
 		return false;
 	j->p++;
-	return json_keep(j, from);
+	return json_emit(j, from);
 }
 
 static bool json_digits(struct json *j)
@@ -86,7 +87,7 @@ static bool json_number(struct json *j)
 
 	j->p += json_is(j, '-');
 	if (json_is(j, '0'))
-		j->p++; /* and no digit behind it */
+		j->p++; /* no digit may follow a leading zero */
 	else if (!json_digits(j))
 		return false;
 	if (json_is(j, '.')) {
@@ -100,7 +101,7 @@ static bool json_number(struct json *j)
 		if (!json_digits(j))
 			return false;
 	}
-	return json_keep(j, from);
+	return json_emit(j, from);
 }
 
 static bool json_word(struct json *j, const char *word)
@@ -111,40 +112,40 @@ static bool json_word(struct json *j, const char *word)
 	if ((size_t)(j->end - j->p) < len || memcmp(j->p, word, len) != 0)
 		return false;
 	j->p += len;
-	return json_keep(j, from);
+	return json_emit(j, from);
 }
 
 static bool json_value(struct json *j, unsigned depth);
 
-/* An array, or an object whose values have names. */
+/* Parse an array or an object. */
 static bool json_list(struct json *j, char close, unsigned depth)
 {
 	if (depth == TALLY_JSON_DEPTH_MAX)
 		return false;
 	j->p++;
-	(void)json_keep(j, j->p - 1);
-	json_blanks(j);
+	(void)json_emit(j, j->p - 1);
+	json_skip_space(j);
 	if (json_char(j, close))
 		return true;
 	do {
-		json_blanks(j);
+		json_skip_space(j);
 		if (close == '}') {
 			if (!json_string(j))
 				return false;
-			json_blanks(j);
+			json_skip_space(j);
 			if (!json_char(j, ':'))
 				return false;
 		}
 		if (!json_value(j, depth + 1))
 			return false;
-		json_blanks(j);
+		json_skip_space(j);
 	} while (json_char(j, ','));
 	return json_char(j, close);
 }
 
 static bool json_value(struct json *j, unsigned depth)
 {
-	json_blanks(j);
+	json_skip_space(j);
 	if (j->p == j->end)
 		return false;
 	switch (*j->p) {
@@ -181,33 +182,33 @@ int tally_json_find(
 	struct json j = {in.p, in.p + in.len, NULL};
 	int err = TALLY_ENOTFOUND;
 
-	json_blanks(&j);
+	json_skip_space(&j);
 	if (!json_char(&j, '{'))
 		return TALLY_EINVAL;
-	json_blanks(&j);
+	json_skip_space(&j);
 	while (!json_is(&j, '}')) {
 		const uint8_t *key = j.p + 1;
-		bool is_it;
+		bool matches;
 
 		if (!json_string(&j))
 			return TALLY_EINVAL;
-		is_it = err && tally_bytes_eq(tally_bytes_str(name),
-				   tally_bytes(key, (size_t)(j.p - key) - 1));
-		json_blanks(&j);
+		matches = err && tally_bytes_eq(tally_bytes_str(name),
+				     tally_bytes(key, (size_t)(j.p - key) - 1));
+		json_skip_space(&j);
 		j.out = NULL;
 		if (!json_char(&j, ':'))
 			return TALLY_EINVAL;
-		j.out = is_it ? out : NULL;
-		/* a member may be as deep as what is taken alone */
+		j.out = matches ? out : NULL;
+		/* The enclosing object does not count toward the depth. */
 		if (!json_value(&j, 0))
 			return TALLY_EINVAL;
 		j.out = NULL;
-		if (is_it)
+		if (matches)
 			err = 0;
-		json_blanks(&j);
+		json_skip_space(&j);
 		if (!json_char(&j, ',') && !json_is(&j, '}'))
 			return TALLY_EINVAL;
-		json_blanks(&j);
+		json_skip_space(&j);
 	}
 	return err ? err : out->err;
 }

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * JSON as text: checked to the letter (RFC 8259) and copied without a change of
- * any value, where building it anew would round large numbers. What is not
- * UTF-8 is for tally_utf8_valid to find.
+ * Strict validation (RFC 8259) and verbatim copying of JSON text. Parsing and
+ * printing it would round large numbers. UTF-8 must be checked separately with
+ * tally_utf8_valid.
  */
 #ifndef TALLY_WIRE_JSON_H
 #define TALLY_WIRE_JSON_H
@@ -14,13 +14,13 @@
 
 enum { TALLY_JSON_DEPTH_MAX = 128 };
 
-/* Take one value, and blanks before it, off the front of *in; it is appended to
- * out (may be NULL) without the blanks between its parts. False: there is none,
- * and *in and out are of no use. */
+/* Consume one value from *in and append it, without insignificant white space,
+ * to out (which may be NULL). Returns false on a syntax error, leaving *in and
+ * out unspecified. */
 bool tally_json_take(struct tally_bytes *in, struct tally_buf *out);
-/* Append the first member of that name of the object that `in` is, likewise.
- * TALLY_ENOTFOUND if it has none, TALLY_EINVAL if it is no object, or out's
- * error. Names are compared as they are written. */
+/* Append the value of the first member called name in the object in. Names are
+ * compared without unescaping. Returns 0, TALLY_ENOTFOUND, TALLY_EINVAL if in
+ * is not an object, or out->err. */
 int tally_json_find(struct tally_bytes in, const char *name,
     struct tally_buf *out) TALLY_MUST_CHECK;
 

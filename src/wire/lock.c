@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Encoding of session and lock records. */
 #include <config.h>
 
 #include "wire/lock.h"
@@ -29,7 +30,7 @@ struct tally_bytes lock_key(
 	return tally_bytes(buf, LOCK_KEY_LEN);
 }
 
-/* u8 version, u8[3] zeros: what each record begins with. */
+/* Every record starts with a version byte and three zeros. */
 static void lock_put_head(struct tally_buf *out)
 {
 	tally_buf_le32(out, LOCK_VERSION);
@@ -99,7 +100,7 @@ void lock_entries_encode(
 	}
 }
 
-/* Grants come first: 0, or ECORRUPT. */
+/* A grant that follows a waiter is corrupt. */
 static int lock_entry_decode(
     struct tally_reader *r, bool is_after_wait, struct lock_entry *e)
 {

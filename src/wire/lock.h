@@ -1,12 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Records of locks: sessions, and who holds and waits for a file. Encode and
- * decode only. doc/FORMAT.md has the byte tables.
+ * Encoding of session and lock records; see doc/FORMAT.md.
  *
- * session  what locks hang on: one mount, one `tally lock`. It lives as long
- *          as its lease is renewed.
- * grant    a lock that is held; it has a fencing number.
- * wait     a request that queues for one, behind all grants of its record.
+ * A session owns the locks of one client and lasts as long as its lease is
+ * renewed. A grant is a held lock and has a fencing number. A wait is a queued
+ * request; waits follow the grants in a file's record.
  */
 #ifndef TALLY_WIRE_LOCK_H
 #define TALLY_WIRE_LOCK_H
@@ -25,7 +23,7 @@ enum {
 	LOCK_ENTRY_LEN = 56,
 };
 
-static const uint64_t LOCK_END = INT64_MAX; /* the last byte there can be */
+static const uint64_t LOCK_END = INT64_MAX; /* largest byte offset */
 
 enum lock_kind { LOCK_FLOCK = 1, LOCK_POSIX = 2 };
 enum lock_type { LOCK_SHARED = 1, LOCK_EXCLUSIVE = 2 };
@@ -33,22 +31,22 @@ enum lock_type { LOCK_SHARED = 1, LOCK_EXCLUSIVE = 2 };
 struct lock_session {
 	uint64_t id;
 	uint32_t ttl_ms;
-	uint32_t uid;    /* whose it is */
-	uint32_t tenant; /* number */
+	uint32_t uid;    /* owner */
+	uint32_t tenant; /* tenant ID */
 	uint32_t held;   /* grants and waits */
 	uint64_t renewals;
-	uint64_t grants; /* ever made to one that waited */
+	uint64_t grants; /* number of waits granted so far */
 	int64_t opened_ns;
-	struct tally_bytes name; /* for people */
+	struct tally_bytes name; /* a label for display */
 };
 
 struct lock_entry {
 	uint64_t session;
 	uint64_t owner;
 	uint64_t start;
-	uint64_t end;   /* included */
-	uint64_t fence; /* 0: it waits */
-	uint64_t wait;  /* number of the request, given by its session */
+	uint64_t end;   /* inclusive */
+	uint64_t fence; /* 0 = waiting */
+	uint64_t wait;  /* request number, chosen by the client */
 	uint32_t pid;
 	enum lock_type type;
 };
@@ -59,8 +57,9 @@ struct lock_counts {
 	uint64_t waits;
 };
 
-/* Keys in STORE_LEASE: a session; what it has of one file (u32 how many); and
- * the counts, under the session that never is. And in STORE_LOCK. */
+/* Build database keys in buf. STORE_LEASE holds sessions (with the global
+ * counts under session 0) and a le32 lock count per session and file.
+ * STORE_LOCK holds the locks of each file. */
 struct tally_bytes lock_session_key(
     uint8_t buf[LOCK_SESSION_KEY_LEN], uint64_t session);
 struct tally_bytes lock_held_key(uint8_t buf[LOCK_HELD_KEY_LEN],
@@ -68,13 +67,14 @@ struct tally_bytes lock_held_key(uint8_t buf[LOCK_HELD_KEY_LEN],
 struct tally_bytes lock_key(
     uint8_t buf[LOCK_KEY_LEN], enum lock_kind kind, uint64_t ino);
 
-/* Decoders: 0, TALLY_EVERSION or TALLY_ECORRUPT; bytes point into in. */
+/* Encoders append to out. Decoders return 0, TALLY_EVERSION or TALLY_ECORRUPT;
+ * decoded strings point into in. */
 void lock_session_encode(const struct lock_session *s, struct tally_buf *out);
 int lock_session_decode(struct tally_bytes key, struct tally_bytes in,
     struct lock_session *out) TALLY_MUST_CHECK;
 void lock_entries_encode(
     const struct lock_entry *e, uint32_t n, struct tally_buf *out);
-/* Into out[0..max-1]. */
+/* Decode at most max entries into out. */
 int lock_entries_decode(struct tally_bytes in, struct lock_entry *out,
     uint32_t max, uint32_t *out_n) TALLY_MUST_CHECK;
 void lock_counts_encode(const struct lock_counts *c, struct tally_buf *out);

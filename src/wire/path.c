@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Validation and comparison of paths. */
 #include <config.h>
 
 #include "wire/path.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The grammar of names: a key is a relative path, so the mount and the socket
- * agree by construction. Any byte is allowed but NUL; '/' separates.
+ * Validation of paths and names. A key is a relative path, so every key can be
+ * reached through the mount. It may contain any byte except NUL.
  */
 #ifndef TALLY_WIRE_PATH_H
 #define TALLY_WIRE_PATH_H
@@ -16,22 +16,23 @@ enum {
 	TALLY_NAME_MAX = 255,  /* bytes of one component */
 	TALLY_TENANT_MAX = 64, /* bytes of a tenant's name */
 	TALLY_XATTR_NAME_MAX = 255,
-	TALLY_XATTRS_MAX = 4096,   /* names and values of one entry together */
+	TALLY_XATTRS_MAX = 4096,   /* total bytes per entry */
 	TALLY_VALUE_MAX = 1 << 20, /* default of max_value_size */
-	/* Most that max_value_size may be: a log entry is at most 2 MiB. */
+	/* Upper bound of max_value_size; a value must fit in a log entry. */
 	TALLY_VALUE_HARD_MAX = (2 << 20) - (64 << 10),
 };
 
-/* 0, TALLY_EINVAL (empty, NUL, empty component, "." or "..") or
- * TALLY_ENAMETOOLONG. */
+/* Validate a path. Returns 0, TALLY_ENAMETOOLONG, or TALLY_EINVAL if it has a
+ * NUL or a component that is empty, "." or "..". */
 int tally_path_check(struct tally_bytes path);
-/* One component: as above, and no '/'. */
+/* Likewise validate a single component. */
 int tally_path_check_name(struct tally_bytes name);
-/* Letters, digits, '.', '_' and '-', 1 to TALLY_TENANT_MAX, not leading '.'. */
+/* Likewise validate a tenant name: 1 to TALLY_TENANT_MAX letters, digits, '.',
+ * '_' or '-', not starting with '.'. */
 int tally_path_check_tenant(struct tally_bytes name);
-/* Length of the parent's path, 0 when the parent is the root. */
+/* Return the length of the parent's path; 0 if the parent is the root. */
 size_t tally_path_parent(struct tally_bytes path);
-/* Is path inside dir (dir itself is not; an empty dir is the root)? */
+/* Return true if path is strictly below dir. An empty dir is the root. */
 bool tally_path_under(struct tally_bytes path, struct tally_bytes dir);
 
 #endif

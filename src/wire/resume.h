@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Going on with a stream of changes that was cut. Those of one transaction have
- * one revision, and a stream begins behind a revision: so it begins with all of
- * the last one again, and as many as were read are passed over.
+ * Resumption of an interrupted change stream. The changes of a transaction
+ * share a revision, and streams start only between revisions, so the client
+ * requests the last revision again and skips the changes it already has.
  */
 #ifndef TALLY_WIRE_RESUME_H
 #define TALLY_WIRE_RESUME_H
@@ -10,20 +10,20 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* All zero: nothing was read. */
+/* Initialize to zero. */
 struct tally_resume {
 	uint64_t revision; /* of the last change */
-	unsigned read;     /* changes of that revision */
-	unsigned again;    /* of these, that come once more */
+	unsigned read;     /* changes received with that revision */
+	unsigned again;    /* duplicates still to skip */
 };
 
-/* A stream begins behind this revision. */
+/* Record that a new stream starts after revision from. */
 static inline void tally_resume_begin(struct tally_resume *r, uint64_t from)
 {
 	r->again = from + 1 == r->revision ? r->read : 0;
 }
 
-/* A change came: was it read before the stream was cut? */
+/* Count a received change. Returns true if it is a duplicate. */
 static inline bool tally_resume_had(struct tally_resume *r, uint64_t revision)
 {
 	if (revision != r->revision)

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* UTF-8 validation, base64 and JSON string output. */
 #include <config.h>
 
 #include "wire/text.h"
@@ -7,9 +8,9 @@
 
 #include <string.h>
 
-/* Length of the character at p, 0 if it is none. The first continuation byte
- * has a range of its own where overlong forms, surrogates or numbers over
- * U+10FFFF would begin. */
+/* Return the length of the character at p, or 0 if it is invalid. Restricting
+ * the second byte excludes overlong forms, surrogates and values above
+ * U+10FFFF. */
 static size_t text_utf8_len(const uint8_t *p, size_t left)
 {
 	uint8_t low = 0x80, high = 0xbf;
@@ -55,38 +56,37 @@ bool tally_json_can(struct tally_bytes s)
 
 void tally_base64_encode(struct tally_bytes in, struct tally_buf *out)
 {
-	size_t room =
+	size_t capacity =
 	    sodium_base64_encoded_len(in.len, sodium_base64_VARIANT_ORIGINAL);
-	uint8_t *p = tally_buf_room(out, room);
+	uint8_t *p = tally_buf_room(out, capacity);
 
 	if (!p)
 		return;
 	(void)sodium_bin2base64(
-	    (char *)p, room, in.p, in.len, sodium_base64_VARIANT_ORIGINAL);
-	out->len += room - 1; /* the NUL behind it does not count */
+	    (char *)p, capacity, in.p, in.len, sodium_base64_VARIANT_ORIGINAL);
+	out->len += capacity - 1; /* exclude the terminating NUL */
 }
 
 int tally_base64_decode(struct tally_bytes in, struct tally_buf *out)
 {
-	size_t room = in.len / 4 * 3;
+	size_t capacity = in.len / 4 * 3;
 	uint8_t *p;
 	size_t len;
 
 	if (in.len % 4 != 0)
 		return TALLY_EINVAL;
 	for (size_t i = 1; i <= 2 && i < in.len; i++)
-		room -= in.p[in.len - i] == '=';
-	p = tally_buf_room(out, room);
+		capacity -= in.p[in.len - i] == '=';
+	p = tally_buf_room(out, capacity);
 	if (!p)
 		return out->err;
-	if (sodium_base642bin(p, room, (const char *)in.p, in.len, NULL, &len,
-		NULL, sodium_base64_VARIANT_ORIGINAL) != 0)
+	if (sodium_base642bin(p, capacity, (const char *)in.p, in.len, NULL,
+		&len, NULL, sodium_base64_VARIANT_ORIGINAL) != 0)
 		return TALLY_EINVAL;
 	out->len += len;
 	return 0;
 }
 
-/* One character that may not stand as it is. */
 static void text_json_escape(struct tally_buf *out, uint8_t c)
 {
 	static const char from[] = "\"\\\b\f\n\r\t";

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Bytes inside JSON: what is UTF-8 becomes a string, everything else travels as
- * base64. Used by the daemon for answers and by clients for requests.
+ * Representation of arbitrary bytes in JSON: as a string if they are UTF-8, and
+ * as base64 otherwise.
  */
 #ifndef TALLY_WIRE_TEXT_H
 #define TALLY_WIRE_TEXT_H
@@ -12,21 +12,20 @@
 #include "base/bytes.h"
 #include "base/err.h"
 
-/* UTF-8 by RFC 3629: no overlong forms, no surrogates, up to U+10FFFF. */
+/* Return true if s is valid UTF-8 (RFC 3629). */
 bool tally_utf8_valid(struct tally_bytes s);
-/* May it be a JSON string? UTF-8 without a NUL (which the API refuses, because
- * so many readers of JSON cut there). */
+/* Return true if s can be sent as a JSON string: it is UTF-8 and has no NUL, at
+ * which many parsers truncate. */
 bool tally_json_can(struct tally_bytes s);
 
-/* RFC 4648 section 4, with padding; appended. */
+/* Append in as padded base64 (RFC 4648, section 4). */
 void tally_base64_encode(struct tally_bytes in, struct tally_buf *out);
-/* The same alphabet, padding required, nothing else between; appended. Returns
- * 0, TALLY_EINVAL, or the buffer's error; on failure out is as before. */
+/* Decode padded base64 without white space and append it. Returns 0,
+ * TALLY_EINVAL or out->err. On failure out is unchanged. */
 int tally_base64_decode(
     struct tally_bytes in, struct tally_buf *out) TALLY_MUST_CHECK;
 
-/* Append s as a JSON string with its quotes. s must be valid UTF-8, else the
- * answer is not JSON: ask tally_utf8_valid, or use tally_json_member. */
+/* Append s, which must be valid UTF-8, as a quoted JSON string. */
 void tally_json_string(struct tally_buf *out, struct tally_bytes s);
 /* Append "name":"value", or "name_base64":"..." when value cannot be a JSON
  * string. name needs no escapes. */

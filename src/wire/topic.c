@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Encoding of topics and event block names. */
 #include <config.h>
 
 #include "wire/topic.h"

@@ -1,15 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * How events are stored: names and records. Encode and decode only.
- * doc/FORMAT.md has the byte table.
+ * Encoding of event topics; see doc/FORMAT.md.
  *
- * topic     a log of lines, one line an event. It has a directory, in the space
- *           of events, whose value is a struct topic.
- * position  a byte in this log. Positions never fall, also if a topic is
- *           deleted and comes again; an event's sequence number is the position
- *           behind it.
- * block     what one operation has published: an entry below the topic, whose
- *           name is the position at which it begins.
+ * A topic is a log with one event per line. It is stored as a directory whose
+ * value is a struct topic. A position is a byte offset in the log; positions
+ * are never reused, even if the topic is deleted and recreated. An event's
+ * sequence number is the position of its end. A block holds the events of one
+ * command and is named after its starting position.
  */
 #ifndef TALLY_WIRE_TOPIC_H
 #define TALLY_WIRE_TOPIC_H
@@ -24,18 +21,18 @@ enum {
 };
 
 struct topic {
-	uint64_t end;    /* the position behind the newest event */
-	uint64_t events; /* that are kept */
+	uint64_t end;    /* position after the newest event */
+	uint64_t events; /* number retained */
 };
 
 void topic_encode(const struct topic *t, uint8_t out[TOPIC_LEN]);
 int topic_decode(struct tally_bytes in, struct topic *out) TALLY_MUST_CHECK;
-/* Path of the block that begins at a position; buf has room for it. */
+/* Build in buf the path of the block that starts at position. */
 struct tally_bytes topic_block(
     uint8_t buf[TOPIC_PATH_MAX], struct tally_bytes topic, uint64_t position);
-/* The position in such a path; TALLY_ECORRUPT if it is none. */
+/* Extract the position from a block's path. Returns 0 or TALLY_ECORRUPT. */
 int topic_block_begin(struct tally_bytes path, uint64_t *out) TALLY_MUST_CHECK;
-/* Events in a block's value. */
+/* Count the events in a block. */
 uint64_t topic_count(struct tally_bytes lines);
 
 #endif

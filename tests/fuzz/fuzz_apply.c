@@ -1,9 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * A store with some content takes any bytes as a log entry: it refuses them,
- * or executes them so that counters, indexes and state hash equal a recount.
- * Input that is no entry is taken as one byte of time and then operations.
- */
+/* Apply arbitrary log entries to a populated store and check its invariants.
+ * Input that is not a log entry is read as one byte of time followed by
+ * commands. */
 #include <config.h>
 
 #include "fsm/fsm.h"
@@ -56,8 +54,7 @@ static void fuzz_put(struct tally_buf *b, enum cmd_type type, const char *key,
 	cmd_encode(&op, b);
 }
 
-/* A session, whose number is the time of the entry's seventh change, with a
- * lock of "a/b" (inode 16). */
+/* Open session FUZZ_SESSION and lock "a/b" (inode 16). */
 static void fuzz_lock(struct tally_buf *b)
 {
 	struct cmd op = {.type = CMD_SESSION_OPEN,
@@ -100,7 +97,7 @@ static void fuzz_fill(struct store_txn *t)
 	tally_buf_fini(&b);
 }
 
-/* The files are removed at once: the open store needs their names no more. */
+/* Open the store and unlink its files, so that nothing is left behind. */
 static void fuzz_open(void)
 {
 	struct store_opts opts = {
@@ -139,7 +136,7 @@ static void fuzz_apply(struct store_txn *t, struct tally_bytes entry)
 		tally_panic(__FILE__, __LINE__, wrong);
 }
 
-/* Operations, as many as there are, in an entry. */
+/* Wrap all decodable commands in a log entry. */
 static void fuzz_pack(const uint8_t *data, size_t size, struct tally_buf *out)
 {
 	struct tally_reader r = tally_reader(data, size);

@@ -1,8 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * What a log may hold: any bytes are refused, or decode to what encodes to the
- * same bytes again.
- */
+/* Log entries, commands and results must be rejected or round-trip exactly. */
 #include <config.h>
 
 #include "wire/cmd.h"
@@ -30,7 +27,7 @@ static void fuzz_op(const struct cmd *op, const uint8_t *p, size_t len)
 	fuzz_same(&b, p, len);
 }
 
-/* All operations of r; returns how many there are. */
+/* Check the commands in r and return their number. */
 static uint32_t fuzz_ops(struct tally_reader *r, uint32_t most)
 {
 	struct cmd_txn t;

@@ -1,9 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * Records, attribute blocks, change records and events: any bytes are refused,
- * or decode to what encodes to the same bytes again; extended attributes stay
- * sorted whatever is set and removed.
- */
+/* Entries, attributes, change records and events must be rejected or round-trip
+ * exactly. Extended attributes must stay sorted. */
 #include <config.h>
 
 #include "wire/entry.h"
@@ -60,7 +57,7 @@ static void fuzz_event(struct tally_bytes in)
 	tally_buf_fini(&b);
 }
 
-/* The bytes as a list of names and values to set, or to remove. */
+/* Interpret the input as attributes to set or remove. */
 static void fuzz_xattrs(struct tally_bytes in)
 {
 	struct tally_reader r = tally_reader(in.p, in.len);
@@ -94,7 +91,7 @@ static void fuzz_xattrs(struct tally_bytes in)
 		tally_assert(remove ? err == TALLY_ENODATA
 				    : !err && tally_bytes_eq(got, value));
 	}
-	/* A record takes it: whole pairs, in order. */
+	/* The block must be valid in a record. */
 	tally_assert(block.len <= TALLY_XATTRS_MAX);
 	entry_encode(&(struct entry){.kind = TALLY_KIND_FILE,
 			 .xattrs = tally_buf_bytes(&block)},
@@ -125,7 +122,7 @@ static void fuzz_same(struct tally_buf *b, struct tally_bytes in)
 	tally_buf_reset(b);
 }
 
-/* Locks: what is taken encodes to the same bytes. */
+/* Accepted lock records must round-trip. */
 static void fuzz_locks(struct tally_bytes in)
 {
 	static const uint8_t key[LOCK_SESSION_KEY_LEN] = {1};

@@ -1,9 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * JSON of a request's body: what is taken as text is taken the same once more,
- * without blanks; and the members that handlers ask for are what was written,
- * or refused.
- */
+/* JSON request bodies: compaction must be idempotent, and members must be
+ * extracted exactly or rejected. */
 #include <config.h>
 
 #include "daemon/api/api_priv.h"

@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * API keys as clients send them, and their records: refused, or the same again.
- */
+/* API keys and their records must be rejected or round-trip. */
 #include <config.h>
 
 #include "wire/api_key.h"
@@ -35,7 +33,7 @@ static void fuzz_record(struct tally_bytes in)
 		return;
 	tally_buf_init(&b, FUZZ_MAX);
 	apikey_record_encode(&k, &b);
-	/* the second version may say what the first one has no words for */
+	/* A version 2 record may be re-encoded as version 1. */
 	tally_assert(tally_bytes_eq(tally_buf_bytes(&b), in) ||
 		     (in.p[0] == APIKEY_VERSION && !k.allow.len &&
 			 memcmp(k.parent, none, sizeof(none)) == 0));

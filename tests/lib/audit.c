@@ -18,7 +18,7 @@ enum {
 	AUDIT_USAGE_LEN = 24,
 	AUDIT_USAGE_1_LEN = 16, /* without a cache */
 	AUDIT_INO_BYTES = 8,
-	AUDIT_TENANT_LEN = 24, /* or, with more limits, ... */
+	AUDIT_TENANT_LEN = 24, /* version 1 */
 	AUDIT_TENANT_2_LEN = 88,
 	AUDIT_IDEM_K_LEN = 17
 };
@@ -32,7 +32,7 @@ struct audit {
 	uint64_t idem_times;
 	struct tally_buf usage;   /* counted: as the records, by tenant */
 	struct lock_counts locks; /* counted */
-	uint64_t held;            /* by sessions, less what files have */
+	uint64_t held;            /* session totals minus file totals */
 	uint64_t session;         /* whose files are being counted */
 	uint32_t session_held;
 };
@@ -88,7 +88,7 @@ static const char *audit_parents(struct audit *a, struct tally_bytes key)
 			return "a parent cannot be read";
 		if (!err && (entry_decode(raw, &e) || //
 				e.kind != TALLY_KIND_DIR))
-			return "something lies below a value";
+			return "an entry is below a non-directory";
 	}
 	return NULL;
 }
@@ -157,10 +157,10 @@ static const char *audit_node(
 		return "a record is ahead of the counters";
 	tenant = get_be32(key.p + 1);
 	if (tenant == 0 || tenant >= st->next_tenant)
-		return "a tenant's number was never given";
+		return "a tenant ID was never allocated";
 	audit_usage_add(a, tenant, key.p[0] == TALLY_SPACE_CACHE,
 	    entry_charge(path.len, &e));
-	if (key.p[0] == TALLY_SPACE_CACHE) /* of all tenants, without count */
+	if (key.p[0] == TALLY_SPACE_CACHE) /* total over all tenants */
 		put_le64(a->usage.p,
 		    get_le64(a->usage.p) + entry_charge(path.len, &e));
 	a->is.entries++;
@@ -190,7 +190,7 @@ static const char *audit_tenant(
 	    (value.len != AUDIT_TENANT_LEN && value.len != AUDIT_TENANT_2_LEN))
 		return "a tenant's record is malformed";
 	if (get_le32(value.p + 4) >= store_state(a->txn)->next_tenant)
-		return "a tenant's number was never given";
+		return "a tenant ID was never allocated";
 	state_hash_add(&a->is.hash, STORE_TENANT, key, value);
 	return NULL;
 }
@@ -259,7 +259,7 @@ static const char *audit_session_end(struct audit *a)
 		return "a session cannot be read";
 	return s.held == a->session_held
 		   ? NULL
-		   : "what a session has differs from a recount";
+		   : "a session's lock count differs from a recount";
 }
 
 static const char *audit_lease(
@@ -284,13 +284,13 @@ static const char *audit_lease(
 	}
 	if (key.len != LOCK_HELD_KEY_LEN || get_be64(key.p) != a->session ||
 	    value.len != 4 || get_le32(value.p) == 0)
-		return "what a session has of a file is malformed";
+		return "a per-file lock count is malformed";
 	a->session_held += get_le32(value.p);
 	a->held += get_le32(value.p);
 	return NULL;
 }
 
-/* No two grants conflict, and of each session there are as many as it says. */
+/* Check that no grants conflict and that per-session counts are correct. */
 static const char *audit_grants(struct audit *a, struct tally_bytes key,
     const struct lock_entry *e, uint32_t n)
 {
@@ -311,7 +311,7 @@ static const char *audit_grants(struct audit *a, struct tally_bytes key,
 			    (enum lock_kind)key.p[0], get_be64(key.p + 1)),
 			&raw) ||
 		    raw.len != 4 || get_le32(raw.p) != own)
-			return "a session does not know of its locks";
+			return "a per-file lock count is missing or wrong";
 		a->locks.locks += e[i].fence != 0;
 		a->locks.waits += e[i].fence == 0;
 		a->held--;

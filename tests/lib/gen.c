@@ -53,7 +53,7 @@ static struct tally_bytes gen_value(struct gen *g)
 	return tally_bytes(g->value, n);
 }
 
-/* What the entry must be: mostly as it is, if somebody tells. */
+/* Add preconditions, which mostly hold if g->peek is set. */
 static void gen_compares(struct gen *g, struct cmd *op)
 {
 	static const char *const words[] = {"", "0", "1", "x"};
@@ -107,7 +107,7 @@ static void gen_limits(struct gen *g, struct cmd *op)
 	op->limit_entries = gen_below(g, 2) ? 5 + gen_below(g, 20) : 0;
 }
 
-/* What the type needs beside key, owner and mode. */
+/* Fill in the type-specific fields. */
 static void gen_details(struct gen *g, struct cmd *op)
 {
 	switch (op->type) {
@@ -168,13 +168,13 @@ static void gen_details(struct gen *g, struct cmd *op)
 	case CMD_MKDIR:
 	case CMD_TXN:
 		break;
-	case CMD_SESSION_OPEN: /* model.h knows no locks: test_fsm_lock.c */
+	case CMD_SESSION_OPEN: /* covered by test_fsm_lock.c */
 	case CMD_SESSION_RENEW:
 	case CMD_SESSION_CLOSE:
 	case CMD_SESSION_EXPIRE:
 	case CMD_LOCK:
 	case CMD_UNLOCK:
-	case CMD_PUBLISH: /* nor topics: test_fsm_event.c */
+	case CMD_PUBLISH: /* covered by test_fsm_event.c */
 	case CMD_SLOTS:
 	case CMD_CLEAR:
 		break;

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Random operations over few names, so that they meet each other: every type,
- * most flags, two tenants, transactions, idempotency keys. The same seed gives
- * the same operations.
+ * A deterministic generator of random commands. It uses few names, so that
+ * commands interact, and covers most types and flags, two tenants, callers,
+ * transactions and idempotency keys.
  */
 #ifndef TALLY_TESTS_GEN_H
 #define TALLY_TESTS_GEN_H
@@ -11,8 +11,8 @@
 
 enum { GEN_VALUE_MAX = 40, GEN_PATH_MAX = 16 };
 
-/* What is stored under a key now, so that a compare can succeed: revision,
- * version, ino; false if there is nothing. */
+/* Get the current attributes of op's key, so that preconditions can be made to
+ * hold. Returns false if it does not exist. */
 typedef bool (*gen_peek_fn)(
     const struct cmd *op, struct tally_attr *out, void *arg);
 

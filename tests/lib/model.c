@@ -154,7 +154,7 @@ static void model_touch_parent(struct model *m, struct tally_bytes path)
 	path.len = tally_path_parent(path);
 	n = model_find(m, m->tenant, path);
 	if (n && n->a.kind == TALLY_KIND_DIR)
-		n->a.mtime_ns = n->a.ctime_ns = m->shown_ns;
+		n->a.mtime_ns = n->a.ctime_ns = m->file_time_ns;
 }
 
 static void model_tenant_create(struct model *m)
@@ -163,7 +163,7 @@ static void model_tenant_create(struct model *m)
 		m->s.tenant_id[m->tenant] = m->s.next_tenant++;
 }
 
-/* Put next in the place of cur (NULL: a new one). */
+/* Replace cur with next, or add next if cur is NULL. */
 static int model_store(struct model *m, struct tally_bytes path,
     struct model_node *cur, struct model_node *next, enum fsm_change_kind kind,
     struct cmd_result *r)
@@ -183,7 +183,7 @@ static int model_store(struct model *m, struct tally_bytes path,
 	model_tenant_create(m);
 	model_touch(m);
 	next->a.revision = m->op_revision;
-	next->a.ctime_ns = m->shown_ns;
+	next->a.ctime_ns = m->file_time_ns;
 	next->a.version = cur ? cur->a.version + 1 : 1;
 	next->a.nlink = 1;
 	if (is_new) {
@@ -243,7 +243,7 @@ static int model_check_old(const struct cmd *op, const struct model_node *n)
 		   : TALLY_ECOMPARE;
 }
 
-/* May there be a value at the key? */
+/* Check that a value can be stored at the key. */
 static int model_value_target(
     struct model *m, const struct cmd *op, const struct model_node *n)
 {
@@ -282,7 +282,7 @@ static struct model_node model_fresh(
 				   .mode = op->mode,
 				   .uid = op->uid,
 				   .gid = op->gid,
-				   .mtime_ns = m->shown_ns}};
+				   .mtime_ns = m->file_time_ns}};
 
 	return n;
 }
@@ -295,7 +295,7 @@ static int model_put_value(struct model *m, const struct cmd *op,
 
 	if (len > op->max_size)
 		return TALLY_ETOOBIG;
-	next.a.mtime_ns = m->shown_ns;
+	next.a.mtime_ns = m->file_time_ns;
 	if (!n || !keep_ttl)
 		next.a.expires_at_ms = model_expires(m, op);
 	if (len)
@@ -441,7 +441,7 @@ static int model_make(
 	    r);
 }
 
-/* What setattr and setxattr start from. */
+/* Load the entry for SETATTR or SETXATTR. */
 static int model_any(struct model *m, const struct cmd *op,
     struct model_node **cur, struct model_node *next)
 {
@@ -476,7 +476,7 @@ static int model_setattr(
 			memset(next.value + next.a.size, 0,
 			    op->size - next.a.size);
 		next.a.size = op->size;
-		next.a.mtime_ns = m->shown_ns;
+		next.a.mtime_ns = m->file_time_ns;
 	}
 	if (op->mask & CMD_M_MODE)
 		next.a.mode = op->mode;
@@ -603,7 +603,7 @@ static int model_rename(
 	if (from) {
 		from->a.revision = m->op_revision;
 		from->a.version++;
-		from->a.ctime_ns = m->shown_ns;
+		from->a.ctime_ns = m->file_time_ns;
 		r->has_attr = true;
 		r->attr = from->a;
 		model_move(from, op->key, op->key2);
@@ -624,13 +624,13 @@ static int64_t model_count(struct model *m, struct tally_bytes path)
 	return n;
 }
 
-/* By a name beside the second that nobody has. */
+/* Exchange through an unused name next to the target. */
 static int model_exchange(
     struct model *m, const struct cmd *op, struct cmd_result *r)
 {
 	struct cmd a = *op, b = *op;
 	size_t dir = tally_path_parent(op->key2);
-	char aside[TALLY_PATH_MAX + 8];
+	char temp[TALLY_PATH_MAX + 8];
 	uint64_t max = m->s.max_bytes[m->tenant];
 	int err, full;
 
@@ -645,9 +645,9 @@ static int model_exchange(
 	for (int i = 0; i == 0 || model_find(m, m->tenant, a.key2) ||
 			model_has_children(m, a.key2);
 	     i++) {
-		(void)snprintf(aside, sizeof(aside), "%.*s%s.%d", (int)dir,
+		(void)snprintf(temp, sizeof(temp), "%.*s%s.%d", (int)dir,
 		    (const char *)op->key2.p, dir ? "/" : "", i);
-		a.key2 = tally_bytes_str(aside);
+		a.key2 = tally_bytes_str(temp);
 	}
 	m->saved = m->s;
 	m->s.max_bytes[m->tenant] = 0;
@@ -777,7 +777,7 @@ static int model_txn(
 static int model_execute(
     struct model *m, const struct cmd *op, struct cmd_result *r)
 {
-	switch ((int)op->type) { /* it knows no locks */
+	switch ((int)op->type) { /* locks are not modeled */
 	case CMD_SET:
 	case CMD_BUMP:
 	case CMD_APPEND:
@@ -810,7 +810,7 @@ static int model_execute(
 	case CMD_GET:
 		break;
 	}
-	ck_abort_msg("an operation that gen does not make");
+	ck_abort_msg("the model does not support this command");
 }
 
 /* Rewrite op->key, which is relative to op->at, as a full path in buf. */
@@ -967,9 +967,9 @@ void model_run(struct model *m, const struct cmd *op, int64_t entry_ns,
 	*r = (struct cmd_result){0};
 	m->entry_ns = entry_ns;
 	m->now_ns = entry_ns > m->s.clock_ns ? entry_ns : m->s.clock_ns + 1;
-	m->shown_ns = m->now_ns;
+	m->file_time_ns = m->now_ns;
 	if (m->s.clock_ns - entry_ns > 60000000000)
-		m->shown_ns = entry_ns + m->nth;
+		m->file_time_ns = entry_ns + m->nth;
 	m->op_revision = 0;
 	m->tenant = tenant;
 	tally_buf_reset(&m->changes);

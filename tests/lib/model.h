@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * What the state machine must do, written down a second time: plain arrays,
- * every question answered by a scan. For operations of lib/gen.
+ * A reference model of the state machine for the commands of lib/gen.h,
+ * implemented with plain arrays and linear scans.
  */
 #ifndef TALLY_TESTS_MODEL_H
 #define TALLY_TESTS_MODEL_H
@@ -41,13 +41,13 @@ struct model_idem {
 	struct cmd_result r; /* without data */
 };
 
-/* What may be undone: everything but the answers kept for retries. */
+/* The state that a failed transaction rolls back. */
 struct model_state {
 	struct model_node nodes[MODEL_NODES_MAX];
 	uint64_t revision;
 	uint64_t next_ino;
 	int64_t clock_ns;
-	uint32_t tenant_id[MODEL_TENANTS]; /* 0 = not yet there */
+	uint32_t tenant_id[MODEL_TENANTS]; /* 0 = not yet created */
 	uint32_t next_tenant;
 	uint64_t max_bytes[MODEL_TENANTS];
 	uint64_t max_entries[MODEL_TENANTS];
@@ -58,11 +58,11 @@ struct model {
 	struct model_state saved;
 	struct model_idem idem[MODEL_IDEM_MAX];
 	struct tally_buf changes; /* of the last operation, "set a/b;" */
-	/* of the operation that runs */
+	/* The current command. */
 	int64_t entry_ns;
 	int64_t now_ns;
-	int64_t shown_ns;
-	uint32_t nth; /* of the entry's operations, the caller's to set */
+	int64_t file_time_ns;
+	uint32_t nth; /* position in the log entry; set by the caller */
 	uint64_t op_revision;
 	size_t changes_start; /* where its changes begin, after expiries */
 	struct cmd_caller caller;
@@ -71,13 +71,13 @@ struct model {
 
 struct model *model_new(void);
 void model_free(struct model *m);
-/* Execute; r has no data, and attr only where has_attr says so. */
+/* Execute a command. r->data is not filled in. */
 void model_run(struct model *m, const struct cmd *op, int64_t entry_ns,
     struct cmd_result *r);
 /* The node at a path, or NULL. */
 struct model_node *model_find(
     struct model *m, uint8_t tenant, struct tally_bytes path);
-/* For gen: what is stored under the key of an operation. */
+/* A gen_peek_fn. */
 bool model_peek(const struct cmd *op, struct tally_attr *out, void *m);
 uint8_t model_tenant(struct tally_bytes name);
 

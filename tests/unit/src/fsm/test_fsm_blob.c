@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
+/* The blob namespace, whose values are chunk lists. */
 #include <config.h>
 
 #include "lib/fsm.h"
 #include "lib/run.h"
 
 #include <string.h>
-
-/* Records of blobs: a space of their own, whose values are lists of chunks. */
 
 enum { CHUNKS = 3 };
 
@@ -44,7 +43,7 @@ static int set(const char *key, uint64_t size)
 	tally_buf_reset(&list);
 	blob_list_encode(&l, &list);
 	op.value = tally_buf_bytes(&list);
-	op.max_size = 1; /* of values only */
+	op.max_size = 1; /* does not apply to blobs */
 	return tfsm_run(&f, &op);
 }
 
@@ -69,7 +68,7 @@ START_TEST(a_blob_has_its_own_size)
 }
 END_TEST
 
-START_TEST(keys_and_blobs_do_not_meet)
+START_TEST(keys_and_blobs_are_separate)
 {
 	struct tally_attr a;
 
@@ -97,8 +96,7 @@ START_TEST(a_blob_is_named_like_a_key)
 }
 END_TEST
 
-/* Nothing but a list of chunks is a blob, whoever proposed it. */
-START_TEST(what_is_no_list_is_refused)
+START_TEST(invalid_chunk_list_is_refused)
 {
 	struct cmd op = blob_op(CMD_SET, "a");
 	struct cmd size = blob_op(CMD_SETATTR, "b");
@@ -118,7 +116,7 @@ START_TEST(what_is_no_list_is_refused)
 }
 END_TEST
 
-START_TEST(a_link_among_blobs_is_no_blob)
+START_TEST(symlink_has_no_chunk_list)
 {
 	struct cmd op = blob_op(CMD_SYMLINK, "link");
 
@@ -132,7 +130,7 @@ START_TEST(a_link_among_blobs_is_no_blob)
 }
 END_TEST
 
-START_TEST(quotas_count_what_blobs_have)
+START_TEST(quota_counts_blob_size)
 {
 	struct cmd op = tfsm_op(CMD_LIMITS, "");
 
@@ -171,9 +169,9 @@ END_TEST
 int main(void)
 {
 	const TTest *const tests[] = {a_blob_has_its_own_size,
-	    keys_and_blobs_do_not_meet, a_blob_is_named_like_a_key,
-	    what_is_no_list_is_refused, a_link_among_blobs_is_no_blob,
-	    quotas_count_what_blobs_have, a_list_is_checked};
+	    keys_and_blobs_are_separate, a_blob_is_named_like_a_key,
+	    invalid_chunk_list_is_refused, symlink_has_no_chunk_list,
+	    quota_counts_blob_size, a_list_is_checked};
 
 	return RUN_TESTS_WITHIN("fsm_blob", on_open, on_close, tests);
 }

@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
+/* The cache namespace and eviction. */
 #include <config.h>
 
 #include "lib/fsm.h"
 #include "lib/run.h"
 
 #include <string.h>
-
-/* The cache: apart from the keys, and what goes when there is no room. */
 
 static struct tfsm f;
 
@@ -58,7 +57,7 @@ static int64_t evict(uint64_t keep)
 	return f.r.number;
 }
 
-START_TEST(what_would_expire_first_makes_room)
+START_TEST(eviction_follows_expiry_order)
 {
 	struct cmd brief = tfsm_op_value(CMD_SET, "brief", "1");
 
@@ -74,7 +73,7 @@ START_TEST(what_would_expire_first_makes_room)
 	ck_assert(is_cached("a", "1") && !is_cached("a", "3"));
 	ck_assert_int_eq(evict(0), 1);
 	ck_assert_int_eq(evict(0), 0);
-	ck_assert(tfsm_has(&f, "brief", "1")); /* keys are nobody's room */
+	ck_assert(tfsm_has(&f, "brief", "1")); /* keys are never evicted */
 }
 END_TEST
 
@@ -93,7 +92,7 @@ START_TEST(everything_expires)
 }
 END_TEST
 
-/* What is taken back counts for nothing, and a rename for the new name. */
+/* A rollback is not charged, and a rename is charged for the new name. */
 START_TEST(bytes_are_counted_once)
 {
 	struct cmd set = tfsm_op_value(CMD_SET, "x", "12345678");
@@ -114,7 +113,7 @@ END_TEST
 
 int main(void)
 {
-	const TTest *const tests[] = {what_would_expire_first_makes_room,
+	const TTest *const tests[] = {eviction_follows_expiry_order,
 	    everything_expires, bytes_are_counted_once};
 
 	return RUN_TESTS_WITHIN("fsm_cache", on_open, on_close, tests);

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Directories, links, attributes and the shape of the tree. */
 #include <config.h>
 
 #include "lib/fsm.h"
@@ -8,8 +9,6 @@
 #include <string.h>
 
 #include "wire/path.h"
-
-/* Directories, links, attributes, and who may lie under whom. */
 
 static struct tfsm f;
 
@@ -80,7 +79,6 @@ static bool has_xattr(const char *key, const char *name, const char *value)
 	return has;
 }
 
-/* Each way to write below a value is refused. */
 START_TEST(nothing_lies_below_a_value)
 {
 	static const enum cmd_type types[] = {CMD_SET, CMD_BUMP, CMD_APPEND,
@@ -103,7 +101,6 @@ START_TEST(nothing_lies_below_a_value)
 }
 END_TEST
 
-/* Each way to make a value where a directory is is refused. */
 START_TEST(nothing_replaces_a_directory)
 {
 	static const enum cmd_type types[] = {CMD_SET, CMD_BUMP, CMD_APPEND,
@@ -127,7 +124,7 @@ START_TEST(nothing_replaces_a_directory)
 }
 END_TEST
 
-/* "a-b" and "a0" sort before and behind "a/": neither is below "a". */
+/* "a-b" and "a0" sort before and after "a/"; neither is below "a". */
 START_TEST(neighbours_are_not_children)
 {
 	ck_assert_int_eq(tfsm_set(&f, "a-b", "1"), 0);
@@ -191,7 +188,7 @@ START_TEST(rmdir_removes_empty_directories_only)
 }
 END_TEST
 
-START_TEST(explicit_parents_follow_in_time)
+START_TEST(parent_times_are_updated)
 {
 	struct tally_attr before, after;
 
@@ -258,7 +255,7 @@ START_TEST(symlinks_hold_any_target)
 }
 END_TEST
 
-START_TEST(setattr_changes_what_the_mask_says)
+START_TEST(setattr_honors_the_mask)
 {
 	struct cmd op = tfsm_op(CMD_SETATTR, "k");
 	struct tally_attr a;
@@ -296,7 +293,7 @@ START_TEST(setattr_changes_what_the_mask_says)
 }
 END_TEST
 
-START_TEST(a_time_of_access_stays_until_it_is_set_again)
+START_TEST(atime_changes_only_when_set)
 {
 	struct cmd op = tfsm_op(CMD_SETATTR, "k");
 	uint8_t time[8];
@@ -417,8 +414,7 @@ START_TEST(xattrs_have_limits)
 }
 END_TEST
 
-/* Whoever has found a directory makes nothing where another one is by now. */
-START_TEST(a_new_entry_is_in_the_directory_that_was_meant)
+START_TEST(creation_checks_parent_inode)
 {
 	struct cmd ops[] = {tfsm_op_value(CMD_SET, "d/new", "1"),
 	    tfsm_op(CMD_MKDIR, "d/new"),
@@ -451,8 +447,7 @@ START_TEST(a_new_entry_is_in_the_directory_that_was_meant)
 }
 END_TEST
 
-/* Nor does whoever has found one take anything out of another. */
-START_TEST(what_goes_is_in_the_directory_that_was_meant)
+START_TEST(removal_checks_parent_inode)
 {
 	struct cmd ops[] = {tfsm_op_rename("d/k", "d/sub/k"),
 	    tfsm_op_rename("d/sub/k", "d/k"), tfsm_op(CMD_DELETE, "d/k"),
@@ -479,15 +474,14 @@ END_TEST
 int main(void)
 {
 	const TTest *tests[] = {nothing_lies_below_a_value,
-	    a_new_entry_is_in_the_directory_that_was_meant,
-	    what_goes_is_in_the_directory_that_was_meant,
+	    creation_checks_parent_inode, removal_checks_parent_inode,
 	    nothing_replaces_a_directory, neighbours_are_not_children,
 	    implicit_directories_live_with_their_content,
 	    explicit_directories_stay, rmdir_removes_empty_directories_only,
-	    explicit_parents_follow_in_time, the_root_takes_attributes,
-	    symlinks_hold_any_target, setattr_changes_what_the_mask_says,
-	    a_time_of_access_stays_until_it_is_set_again,
-	    setattr_resizes_values_only, attributes_make_a_directory_explicit,
+	    parent_times_are_updated, the_root_takes_attributes,
+	    symlinks_hold_any_target, setattr_honors_the_mask,
+	    atime_changes_only_when_set, setattr_resizes_values_only,
+	    attributes_make_a_directory_explicit,
 	    xattrs_are_set_replaced_and_removed, xattrs_have_limits};
 
 	return RUN_TESTS_WITHIN("fsm_dir", on_open, on_close, tests);

@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Publishing, retaining and reading events. */
 #include <config.h>
 
 #include "lib/fsm.h"
 #include "lib/run.h"
 
 #include <string.h>
-
-/* Topics: what is published, kept, and read from a position. */
 
 static struct tfsm f;
 
@@ -65,7 +64,7 @@ static struct store_txn *look(struct query_scope *scope)
 	return t;
 }
 
-/* The blocks that have something behind a position. */
+/* Compare the blocks that end after a position. */
 static bool has_from(const char *topic, uint64_t from, const char *lines)
 {
 	struct query_scope scope;
@@ -119,7 +118,7 @@ START_TEST(events_come_back_in_order)
 }
 END_TEST
 
-START_TEST(what_is_no_event_is_refused)
+START_TEST(invalid_event_is_refused)
 {
 	struct cmd keys = tfsm_op_value(CMD_PUBLISH, "t", "x\n");
 	struct cmd big = event_op(CMD_PUBLISH, "t", "12345\n");
@@ -154,7 +153,7 @@ START_TEST(a_topic_may_have_no_events)
 }
 END_TEST
 
-START_TEST(old_events_make_room)
+START_TEST(retention_drops_old_events)
 {
 	struct cmd op = event_op(CMD_PUBLISH, "t", "d\ne\n");
 
@@ -176,7 +175,7 @@ START_TEST(old_events_make_room)
 }
 END_TEST
 
-START_TEST(events_have_an_age)
+START_TEST(events_expire)
 {
 	struct cmd op = event_op(CMD_PUBLISH, "t", "a\n");
 	struct cmd expire = {.type = CMD_EXPIRE, .space = 1, .number = 10};
@@ -195,12 +194,12 @@ START_TEST(events_have_an_age)
 	tfsm_sleep_ms(&f, 5000);
 	ck_assert_int_eq(tfsm_run(&f, &expire), 0);
 	ck_assert_uint_eq(topic_of("t").events, 0);
-	ck_assert_uint_eq(topic_of("t").begin, end); /* and it goes on there */
+	ck_assert_uint_eq(topic_of("t").begin, end); /* Positions continue. */
 	ck_assert_uint_eq(topic_of("t").end, end);
 }
 END_TEST
 
-START_TEST(a_topic_goes_and_never_repeats_a_position)
+START_TEST(recreated_topic_has_new_positions)
 {
 	uint64_t end;
 
@@ -217,8 +216,8 @@ START_TEST(a_topic_goes_and_never_repeats_a_position)
 }
 END_TEST
 
-/* More bytes than microseconds since it began. */
-START_TEST(nor_does_a_large_one)
+/* The topic's position is ahead of the clock. */
+START_TEST(recreated_large_topic_has_new_positions)
 {
 	static char lines[100001];
 	struct cmd match = event_op(CMD_DELETE, "t", "");
@@ -255,10 +254,10 @@ END_TEST
 int main(void)
 {
 	const TTest *const tests[] = {events_come_back_in_order,
-	    what_is_no_event_is_refused, old_events_make_room,
-	    a_topic_may_have_no_events, events_have_an_age,
-	    a_topic_goes_and_never_repeats_a_position, nor_does_a_large_one,
-	    a_quota_holds};
+	    invalid_event_is_refused, retention_drops_old_events,
+	    a_topic_may_have_no_events, events_expire,
+	    recreated_topic_has_new_positions,
+	    recreated_large_topic_has_new_positions, a_quota_holds};
 
 	return RUN_TESTS_WITHIN("fsm_event", on_open, on_close, tests);
 }

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Tenants, quotas, expiry and change feed retention. */
 #include <config.h>
 
 #include "lib/fsm.h"
@@ -9,8 +10,6 @@
 #include <string.h>
 
 #include "wire/path.h"
-
-/* Tenants and quotas, what expires, and how long changes are kept. */
 
 static struct tfsm f;
 
@@ -115,8 +114,7 @@ START_TEST(entries_are_counted_and_given_back)
 }
 END_TEST
 
-/* Whoever is over a limit that was lowered can shrink, not grow. */
-START_TEST(a_lowered_limit_lets_shrink)
+START_TEST(tenant_over_quota_can_shrink)
 {
 	struct cmd xattr = tfsm_op_value(CMD_SETXATTR, "k", "");
 
@@ -133,8 +131,7 @@ START_TEST(a_lowered_limit_lets_shrink)
 }
 END_TEST
 
-/* Nodes compare state hashes at the same revision: whatever moves the hash
- * must take a revision. */
+/* Nodes compare hashes by revision, so a hash change needs a new revision. */
 START_TEST(limits_take_a_revision)
 {
 	struct store_state before = tfsm_state(&f), after;
@@ -146,7 +143,7 @@ START_TEST(limits_take_a_revision)
 	ck_assert_uint_eq(after.revision, 1);
 	ck_assert_uint_eq(f.r.revision, 1);
 	ck_assert_int_gt(after.clock_ns, before.clock_ns);
-	/* a watch from 0 must not miss it, nor believe that it did */
+	/* A watch from revision 0 must see no gap. */
 	ck_assert_int_eq(tfsm_set(&f, "k", ""), 0);
 	ck_assert_str_eq(tfsm_changes(&f, 0), "attr ;set k;");
 }
@@ -181,7 +178,7 @@ START_TEST(tenants_do_not_see_each_other)
 }
 END_TEST
 
-START_TEST(there_are_only_so_many_tenants)
+START_TEST(tenant_count_is_limited)
 {
 	struct cmd op = tfsm_op_value(CMD_SET, "k", "v");
 	struct store_txn *t;
@@ -236,7 +233,7 @@ START_TEST(the_longest_path_expires)
 }
 END_TEST
 
-START_TEST(expiry_takes_so_many_at_once)
+START_TEST(expiry_batch_is_limited)
 {
 	char key[8];
 
@@ -267,7 +264,7 @@ START_TEST(expiry_counts_for_each_tenant)
 }
 END_TEST
 
-START_TEST(what_was_renewed_does_not_expire)
+START_TEST(renewed_entry_does_not_expire)
 {
 	struct cmd op = tfsm_op(CMD_SETATTR, "b");
 
@@ -287,8 +284,8 @@ START_TEST(what_was_renewed_does_not_expire)
 }
 END_TEST
 
-/* Take the first record of the expiry index out, and put another one in. */
-static void damage_expiry(struct tally_bytes other)
+/* Replace the first record of the expiry index. */
+static void corrupt_expiry(struct tally_bytes other)
 {
 	const struct tally_bytes none = {NULL, 0};
 	struct tally_bytes key, value;
@@ -311,8 +308,8 @@ static int apply_one(struct cmd op)
 	return tfsm_apply(&f, tfsm_pack(&f, &op, 1), 1, NULL);
 }
 
-/* Damage is never taken for an answer of the rules. */
-START_TEST(a_damaged_expiry_index_is_a_local_failure)
+/* Corruption must not be reported as an ordinary refusal. */
+START_TEST(a_corrupt_expiry_index_is_a_local_failure)
 {
 	static const uint8_t missing[] = {
 	    0, 0, 0, 0, 0, 0, 0, 1, 1, 0, 0, 0, 1, 'm'};
@@ -322,15 +319,15 @@ START_TEST(a_damaged_expiry_index_is_a_local_failure)
 
 	expire.number = 10;
 	ck_assert_int_eq(do_set_ttl("k", "default", 10), 0);
-	damage_expiry(tally_bytes(NULL, 0));
+	corrupt_expiry(tally_bytes(NULL, 0));
 	ck_assert_int_eq(apply_one(tfsm_op(CMD_DELETE, "k")), TALLY_ECORRUPT);
 	ck_assert_int_eq(
 	    apply_one(tfsm_op_value(CMD_SET, "k", "v")), TALLY_ECORRUPT);
 	ck_assert(tfsm_has(&f, "k", "v"));
 	ck_assert_int_eq(do_set_ttl("l", "default", 10), 0);
-	damage_expiry(tally_bytes(missing, sizeof(missing)));
+	corrupt_expiry(tally_bytes(missing, sizeof(missing)));
 	ck_assert_int_eq(apply_one(expire), TALLY_ECORRUPT);
-	damage_expiry(tally_bytes(missing, 4));
+	corrupt_expiry(tally_bytes(missing, 4));
 	ck_assert_int_eq(apply_one(expire), TALLY_ECORRUPT);
 	ck_assert_int_eq(store_begin_read(f.store, &t), 0);
 	ck_assert_int_eq(fsm_next_expiry(t, &ms), TALLY_ECORRUPT);
@@ -350,7 +347,7 @@ static void set_counters(uint64_t count, uint64_t bytes)
 	ck_assert_int_eq(store_commit(t), 0);
 }
 
-START_TEST(old_changes_go_when_there_are_too_many)
+START_TEST(feed_is_trimmed_by_count)
 {
 	struct store_state st;
 
@@ -363,7 +360,7 @@ START_TEST(old_changes_go_when_there_are_too_many)
 	ck_assert_int_eq(tfsm_set(&f, "k", "v"), 0);
 	ck_assert_uint_eq(tfsm_state(&f).change_count, FSM_CHANGES_MAX);
 	ck_assert_uint_eq(oldest_change(), 2);
-	/* More than there should be: it shrinks step by step. */
+	/* An oversized feed shrinks gradually. */
 	set_counters(FSM_CHANGES_MAX + 5, st.change_bytes);
 	ck_assert_int_eq(tfsm_set(&f, "k", "v"), 0);
 	ck_assert_uint_eq(tfsm_state(&f).change_count, FSM_CHANGES_MAX + 3);
@@ -374,7 +371,7 @@ START_TEST(old_changes_go_when_there_are_too_many)
 }
 END_TEST
 
-START_TEST(old_changes_go_when_they_are_too_large)
+START_TEST(feed_is_trimmed_by_size)
 {
 	struct store_state st;
 	uint64_t one;
@@ -392,7 +389,7 @@ START_TEST(old_changes_go_when_they_are_too_large)
 }
 END_TEST
 
-START_TEST(old_changes_go_after_a_day)
+START_TEST(feed_is_trimmed_by_age)
 {
 	for (int i = 0; i < 5; i++)
 		ck_assert_int_eq(tfsm_set(&f, "k", "v"), 0);
@@ -407,8 +404,7 @@ START_TEST(old_changes_go_after_a_day)
 }
 END_TEST
 
-/* A revision of which only a part is kept counts as not kept. */
-START_TEST(a_revision_kept_in_part_is_not_kept)
+START_TEST(partly_trimmed_revision_is_unavailable)
 {
 	struct cmd ops[4];
 	static const char *const keys[] = {"a", "b", "c", "d"};
@@ -503,7 +499,7 @@ START_TEST(events_are_counted_for_a_day)
 }
 END_TEST
 
-/* So many subscribers at a node, of at most 5. */
+/* Set a node's subscriber count, with a limit of 5. */
 static int do_slots(const char *key, uint64_t n)
 {
 	struct cmd op = tfsm_op(CMD_SLOTS, key);
@@ -541,7 +537,7 @@ START_TEST(subscribers_of_all_nodes_count_together)
 }
 END_TEST
 
-START_TEST(all_that_a_tenant_has_goes)
+START_TEST(clear_removes_all_entries)
 {
 	struct cmd cached = tfsm_op_value(CMD_SET, "c", "1");
 	struct cmd clear = tfsm_op(CMD_CLEAR, "");
@@ -569,7 +565,7 @@ START_TEST(all_that_a_tenant_has_goes)
 }
 END_TEST
 
-START_TEST(what_was_before_can_end)
+START_TEST(revocation_records_its_revision)
 {
 	struct cmd op = tfsm_op(CMD_LIMITS, "");
 	struct query_scope scope;
@@ -591,19 +587,17 @@ END_TEST
 int main(void)
 {
 	const TTest *tests[] = {bytes_are_charged_and_given_back,
-	    entries_are_counted_and_given_back, a_lowered_limit_lets_shrink,
+	    entries_are_counted_and_given_back, tenant_over_quota_can_shrink,
 	    limits_take_a_revision, tenants_do_not_see_each_other,
-	    there_are_only_so_many_tenants,
-	    entries_expire_in_order_and_not_early, the_longest_path_expires,
-	    expiry_takes_so_many_at_once, expiry_counts_for_each_tenant,
-	    what_was_renewed_does_not_expire,
-	    a_damaged_expiry_index_is_a_local_failure,
-	    old_changes_go_when_there_are_too_many,
-	    old_changes_go_when_they_are_too_large, old_changes_go_after_a_day,
-	    a_revision_kept_in_part_is_not_kept, each_limit_is_set_alone,
+	    tenant_count_is_limited, entries_expire_in_order_and_not_early,
+	    the_longest_path_expires, expiry_batch_is_limited,
+	    expiry_counts_for_each_tenant, renewed_entry_does_not_expire,
+	    a_corrupt_expiry_index_is_a_local_failure, feed_is_trimmed_by_count,
+	    feed_is_trimmed_by_size, feed_is_trimmed_by_age,
+	    partly_trimmed_revision_is_unavailable, each_limit_is_set_alone,
 	    the_cache_has_a_limit_of_its_own, events_are_counted_for_a_day,
-	    subscribers_of_all_nodes_count_together, all_that_a_tenant_has_goes,
-	    what_was_before_can_end};
+	    subscribers_of_all_nodes_count_together, clear_removes_all_entries,
+	    revocation_records_its_revision};
 
 	return RUN_TESTS_WITHIN("fsm_limits", on_open, on_close, tests);
 }

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Sessions, locks and fences. */
 #include <config.h>
 
 #include "lib/fsm.h"
@@ -9,8 +10,6 @@
 #include <string.h>
 
 #include "wire/lock.h"
-
-/* Sessions, and the locks that hang on them. */
 
 static struct tfsm f;
 static uint64_t ino; /* of the file "f" */
@@ -173,7 +172,7 @@ static uint64_t fence(void)
 	return n;
 }
 
-START_TEST(one_holds_it_exclusively)
+START_TEST(exclusive_lock_has_one_holder)
 {
 	uint64_t a = session(), b = session();
 
@@ -191,7 +190,7 @@ START_TEST(one_holds_it_exclusively)
 }
 END_TEST
 
-START_TEST(many_share_it)
+START_TEST(shared_lock_has_many_holders)
 {
 	uint64_t a = session(), b = session();
 
@@ -245,18 +244,18 @@ START_TEST(a_fencing_number_is_greater_than_all_before)
 	first = (uint64_t)f.r.number;
 	ck_assert_uint_gt(first, b);
 	ck_assert_uint_eq(fence(), first);
-	/* the same again is the same lock */
+	/* Repeating the request returns the same grant. */
 	ck_assert_int_eq(do_flock(a, 1, 0, 0), 0);
 	ck_assert_uint_eq((uint64_t)f.r.number, first);
 	ck_assert_int_eq(do_flock(b, 1, 0, 7), 0);
 	ck_assert(!f.r.succeeded && !f.r.has_number);
-	f.now_ns = TFSM_START_NS; /* another leader, whose clock is late */
+	f.now_ns = TFSM_START_NS; /* a new leader with a slow clock */
 	ck_assert_int_eq(unflock(a, 1), 0);
 	ck_assert_uint_gt(fence(), first);
 }
 END_TEST
 
-/* Also if a leader whose clock is late has written in between. */
+/* A leader with a slow clock writes in between. */
 START_TEST(a_fencing_number_is_not_used_twice)
 {
 	uint64_t a = session(), first;
@@ -301,20 +300,20 @@ START_TEST(waiting_writer_does_not_block_readers)
 }
 END_TEST
 
-START_TEST(a_wait_is_taken_back)
+START_TEST(wait_can_be_cancelled)
 {
 	uint64_t a = session(), b = session(), events;
 
 	ck_assert_int_eq(do_flock(a, 1, 0, 0), 0);
 	ck_assert_int_eq(do_flock(b, 1, 0, 5), 0);
-	ck_assert_int_eq(do_flock(b, 1, 0, 5), 0); /* asked twice */
+	ck_assert_int_eq(do_flock(b, 1, 0, 5), 0); /* a retry */
 	ck_assert_uint_eq(counts().waits, 1);
 	ck_assert_int_eq(do_cancel(b, 6, CMD_F_WAIT), 0);
 	ck_assert_uint_eq(counts().waits, 1);
 	ck_assert_int_eq(do_cancel(b, 5, CMD_F_WAIT), 0);
 	ck_assert(!f.r.succeeded);
 	ck_assert_uint_eq(counts().waits, 0);
-	/* it had been granted: told of, or undone */
+	/* Cancelling a granted wait reports or releases the grant. */
 	ck_assert_int_eq(do_flock(b, 1, 0, 6), 0);
 	events = fsm_lock_events(f.fsm);
 	ck_assert_int_eq(unflock(a, 1), 0);
@@ -326,8 +325,7 @@ START_TEST(a_wait_is_taken_back)
 }
 END_TEST
 
-/* One connection of a client may ask for many. */
-START_TEST(owners_of_a_session_wait_apart)
+START_TEST(owners_wait_independently)
 {
 	uint64_t a = session(), b = session();
 
@@ -338,8 +336,7 @@ START_TEST(owners_of_a_session_wait_apart)
 }
 END_TEST
 
-/* What one file has waiting is not counted for the next. */
-START_TEST(files_are_counted_apart)
+START_TEST(waits_are_counted_per_file)
 {
 	uint64_t a = session(), b = session();
 
@@ -361,11 +358,11 @@ START_TEST(flock_changes_its_type)
 	ck_assert_int_eq(do_flock(a, 1, CMD_F_SHARED, 0), 0);
 	ck_assert_str_eq(show(LOCK_FLOCK, a), "s0- ");
 	ck_assert_int_eq(do_flock(b, 1, CMD_F_SHARED, 0), 0);
-	/* without waiting it keeps what it has */
+	/* A failed non-blocking conversion retains the old lock. */
 	ck_assert_int_eq(do_flock(a, 1, 0, 0), TALLY_ELOCKED);
 	ck_assert_str_eq(show(LOCK_FLOCK, a), "s0- ?s0- ");
-	/* two that both want more: the first gives up what it has, the second
-	 * is then alone and does not wait behind it */
+	/* Both upgrade. The first releases its shared lock to wait, so the
+	 * second succeeds at once. */
 	ck_assert_int_eq(do_flock(a, 1, 0, 1), 0);
 	ck_assert_str_eq(show(LOCK_FLOCK, a), "?s0- wait:x0- ");
 	ck_assert_int_eq(do_flock(b, 1, 0, 1), 0);
@@ -420,12 +417,12 @@ START_TEST(a_range_waits_for_what_it_overlaps)
 	op.wait = 1;
 	ck_assert_int_eq(run_lock(&op), 0);
 	ck_assert(!f.r.succeeded);
-	/* behind the one that waits for these bytes, not for others */
+	/* Only a conflicting grant blocks a range. */
 	op = range(CMD_LOCK, c, CMD_F_WAIT, 30, 40);
 	op.wait = 1;
 	ck_assert_int_eq(run_lock(&op), 0);
 	ck_assert(f.r.succeeded);
-	/* it has what b waits for: it must not wait behind b */
+	/* A holder does not queue after its own waiter. */
 	op = range(CMD_LOCK, a, CMD_F_WAIT, 10, 15);
 	op.wait = 1;
 	ck_assert_int_eq(run_lock(&op), 0);
@@ -477,7 +474,7 @@ START_TEST(a_renewal_that_came_first_wins)
 }
 END_TEST
 
-START_TEST(a_session_is_of_its_tenant_and_user)
+START_TEST(session_is_bound_to_tenant_and_user)
 {
 	struct cmd op = tfsm_op(CMD_SESSION_OPEN, "");
 	uint64_t id;
@@ -501,7 +498,7 @@ START_TEST(a_session_is_of_its_tenant_and_user)
 }
 END_TEST
 
-START_TEST(a_name_stands_for_its_file)
+START_TEST(lock_by_path_locks_the_inode)
 {
 	struct cmd op = tfsm_op(CMD_LOCK, "cron/nightly");
 	struct tally_attr attr;
@@ -509,7 +506,7 @@ START_TEST(a_name_stands_for_its_file)
 
 	op.ttl_ms = 5000;
 	op.number = 42;
-	ck_assert_int_eq(tfsm_run(&f, &op), 0); /* a session of its own */
+	ck_assert_int_eq(tfsm_run(&f, &op), 0); /* A session was opened. */
 	ck_assert_uint_eq(f.r.data.len, 16);
 	s = get_le64(f.r.data.p);
 	ino = get_le64(f.r.data.p + 8);
@@ -518,7 +515,7 @@ START_TEST(a_name_stands_for_its_file)
 	ck_assert_uint_eq(attr.ino, ino);
 	ck_assert_str_eq(show(LOCK_FLOCK, s), "x0- ");
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ELOCKED);
-	ck_assert_uint_eq(counts().sessions, 1); /* none for nothing */
+	ck_assert_uint_eq(counts().sessions, 1); /* no session leaks */
 	ck_assert_int_eq(tfsm_rename(&f, "cron/nightly", "n"), 0);
 	op.key = tally_bytes_str("n");
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ELOCKED);
@@ -529,8 +526,8 @@ START_TEST(a_name_stands_for_its_file)
 }
 END_TEST
 
-/* The owner is a number of the client's choice, and no file's. */
-START_TEST(names_that_are_made_are_files_of_their_own)
+/* The lock owner must not be used as an inode number. */
+START_TEST(new_lock_files_have_distinct_inodes)
 {
 	struct cmd op = tfsm_op(CMD_LOCK, "a");
 
@@ -575,7 +572,7 @@ START_TEST(only_values_are_locked)
 }
 END_TEST
 
-START_TEST(a_file_has_so_many_locks)
+START_TEST(locks_per_file_are_limited)
 {
 	uint64_t a = session(), b = session();
 	struct cmd *ops = calloc(FSM_LOCKS_FILE_MAX, sizeof(*ops));
@@ -589,7 +586,7 @@ START_TEST(a_file_has_so_many_locks)
 	ck_assert_uint_eq(counts().locks, FSM_LOCKS_FILE_MAX);
 	ck_assert_int_eq(do_range(b, 0, 8, 8), TALLY_ENOLOCK);
 	ck_assert_int_eq(do_flock(b, 1, 0, 0), 0);
-	/* holes go further, but not for ever */
+	/* Splitting may exceed the limit, up to a hard cap. */
 	for (uint32_t i = 0; i < FSM_LOCKS_FILE_MAX; i++)
 		ops[i] = range(CMD_UNLOCK, a, 0, 10 * i + 2, 10 * i + 2);
 	ck_assert_int_eq(tfsm_apply(&f, tfsm_pack(&f, ops, FSM_LOCKS_FILE_MAX),
@@ -603,7 +600,7 @@ START_TEST(a_file_has_so_many_locks)
 }
 END_TEST
 
-START_TEST(a_session_has_so_many_locks)
+START_TEST(locks_per_session_are_limited)
 {
 	uint64_t a = session();
 	enum { STEP = 1024 };
@@ -618,7 +615,7 @@ START_TEST(a_session_has_so_many_locks)
 			ops[i] = range(CMD_LOCK, a, 0, 3 * i, 3 * i);
 			ops[i].ino = f.r.attr.ino;
 		}
-		ops[0].end = 1; /* 0 and 0 would be all */
+		ops[0].end = 1; /* 0-0 means the whole file */
 		ck_assert_int_eq(
 		    tfsm_apply(&f, tfsm_pack(&f, ops, STEP), STEP, NULL), 0);
 	}
@@ -630,7 +627,7 @@ START_TEST(a_session_has_so_many_locks)
 }
 END_TEST
 
-START_TEST(there_are_so_many_sessions)
+START_TEST(session_count_is_limited)
 {
 	struct cmd *ops = calloc(FSM_SESSIONS_MAX, sizeof(*ops));
 	struct cmd op = tfsm_op(CMD_SESSION_OPEN, "");
@@ -653,7 +650,7 @@ START_TEST(there_are_so_many_sessions)
 }
 END_TEST
 
-/* Owners that want ranges of the same files. */
+/* Owners that compete for ranges of the same files. */
 enum { JAM_OWNERS = 4, JAM_FILES = 2 };
 
 struct jam {
@@ -684,7 +681,7 @@ static int on_waits(
 	return 0;
 }
 
-/* Who still waits? */
+/* Update j->waits and return the number of waiters. */
 static unsigned jam_waits(struct jam *j)
 {
 	struct store_txn *t;
@@ -731,9 +728,8 @@ static void jam_end(struct jam *j)
 	ck_assert_uint_eq(jam_waits(j), 0);
 }
 
-/* At random: what is refused would have waited forever, and what is let in
- * does not. */
-START_TEST(a_wait_that_would_never_end_is_refused)
+/* Random requests are refused exactly when they would deadlock. */
+START_TEST(deadlock_is_refused)
 {
 	uint64_t seed = run_seed();
 	struct jam j = {.file = {ino}};
@@ -779,8 +775,8 @@ START_TEST(a_wait_that_would_never_end_is_refused)
 }
 END_TEST
 
-/* Each has a byte and waits for the next one's; the last wants the first's. */
-static int close_circle(uint64_t s, uint64_t n)
+/* Build a cycle: each owner holds one byte and waits for the next. */
+static int close_cycle(uint64_t s, uint64_t n)
 {
 	struct cmd op;
 
@@ -799,21 +795,20 @@ static int close_circle(uint64_t s, uint64_t n)
 	return run_lock(&op);
 }
 
-START_TEST(a_circle_is_seen_through_so_many)
+START_TEST(deadlock_search_is_bounded)
 {
 	uint64_t s = session();
 
-	ck_assert_int_eq(close_circle(s, 65), TALLY_EDEADLOCK);
+	ck_assert_int_eq(close_cycle(s, 65), TALLY_EDEADLOCK);
 	ck_assert_int_eq(end(CMD_SESSION_CLOSE, s), 0);
 	s = session();
-	ck_assert_int_eq(close_circle(s, 66), 0);
+	ck_assert_int_eq(close_cycle(s, 66), 0);
 	ck_assert_uint_eq(counts().waits, 66);
 }
 END_TEST
 
-/* Requests of all kinds: after each one the audit holds, which knows that no
- * two grants conflict. At the end nothing is left. */
-START_TEST(any_order_of_requests_keeps_the_rules)
+/* Grants never conflict, and closing the sessions removes all locks. */
+START_TEST(random_requests_preserve_invariants)
 {
 	uint64_t seed = run_seed(), s[4];
 
@@ -851,32 +846,32 @@ END_TEST
 int main(void)
 {
 	const TTest *const tests[] = {
-	    one_holds_it_exclusively,
-	    many_share_it,
+	    exclusive_lock_has_one_holder,
+	    shared_lock_has_many_holders,
 	    fenced_write_needs_its_lock,
 	    a_fencing_number_is_greater_than_all_before,
 	    a_fencing_number_is_not_used_twice,
 	    waiters_are_served_in_order,
 	    waiting_writer_does_not_block_readers,
-	    a_wait_is_taken_back,
-	    owners_of_a_session_wait_apart,
-	    files_are_counted_apart,
+	    wait_can_be_cancelled,
+	    owners_wait_independently,
+	    waits_are_counted_per_file,
 	    flock_changes_its_type,
 	    flock_and_fcntl_do_not_see_each_other,
 	    ranges_are_split_and_joined,
 	    a_range_waits_for_what_it_overlaps,
 	    the_end_of_a_session_frees_all,
 	    a_renewal_that_came_first_wins,
-	    a_session_is_of_its_tenant_and_user,
-	    a_name_stands_for_its_file,
-	    names_that_are_made_are_files_of_their_own,
+	    session_is_bound_to_tenant_and_user,
+	    lock_by_path_locks_the_inode,
+	    new_lock_files_have_distinct_inodes,
 	    only_values_are_locked,
-	    a_file_has_so_many_locks,
-	    a_session_has_so_many_locks,
-	    there_are_so_many_sessions,
-	    a_wait_that_would_never_end_is_refused,
-	    a_circle_is_seen_through_so_many,
-	    any_order_of_requests_keeps_the_rules,
+	    locks_per_file_are_limited,
+	    locks_per_session_are_limited,
+	    session_count_is_limited,
+	    deadlock_is_refused,
+	    deadlock_search_is_bounded,
+	    random_requests_preserve_invariants,
 	};
 
 	return RUN_TESTS_WITHIN("fsm_lock", on_open, on_close, tests);

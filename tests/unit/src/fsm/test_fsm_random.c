@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Compare results, changes and contents with the reference model over random
+ * command sequences. */
 #include <config.h>
 
 #include "lib/fsm.h"
@@ -11,9 +13,6 @@
 #include <string.h>
 
 #include "lib/audit.h"
-
-/* Random sequences against the model of lib/model: every answer, every
- * change, and in the end every entry. */
 
 enum { SEQUENCES = 200, LENGTH = 300, BATCH_MAX = 4 };
 static const int64_t JUMP_NS = 600000000000;
@@ -54,8 +53,7 @@ static void apply(struct store_txn *t, struct tally_bytes entry, char *where)
 	RUN_MUST(fsm_apply(f.fsm, t, entry, on_result, where) == 0);
 }
 
-/* One entry of some operations; sometimes it is executed twice, the first time
- * in a transaction that is thrown away. */
+/* Apply one random log entry, sometimes after an aborted first attempt. */
 static void run_entry(char *where)
 {
 	uint32_t n = 1 + gen_below(&g, BATCH_MAX);
@@ -95,7 +93,7 @@ static void run_entry(char *where)
 	RUN_MUST(store_commit(t) == 0);
 	f.now_ns += (int64_t)gen_below(&g, 12) * TFSM_TICK_NS;
 	f.now_ns -= gen_below(&g, 20) ? 0 : 5 * TFSM_TICK_NS;
-	if (gen_below(&g, 50) == 0) { /* a clock that is wrong, or set */
+	if (gen_below(&g, 50) == 0) { /* step the clock */
 		f.now_ns += is_ahead ? -JUMP_NS : JUMP_NS;
 		is_ahead = !is_ahead;
 	}
@@ -130,7 +128,7 @@ static void same_entry(const struct model_node *n, const struct entry *e)
 	}
 }
 
-/* All that the model has is in the store; and the counts agree. */
+/* Compare the store's entries and counters with the model. */
 static void same_content(void)
 {
 	static const char *const names[] = {"default", "other"};

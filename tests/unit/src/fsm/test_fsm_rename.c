@@ -46,7 +46,7 @@ static int do_rename(const char *from, const char *to, uint32_t flags)
 	return tfsm_run(&f, &op);
 }
 
-START_TEST(a_file_keeps_its_number)
+START_TEST(rename_preserves_inode_number)
 {
 	struct tally_attr was, is;
 
@@ -110,7 +110,7 @@ START_TEST(to_its_own_name_changes_nothing)
 }
 END_TEST
 
-START_TEST(nothing_goes_into_itself)
+START_TEST(rename_into_itself_is_refused)
 {
 	ck_assert_int_eq(tfsm_do(&f, CMD_MKDIR, "a"), 0);
 	ck_assert_int_eq(tfsm_rename(&f, "a", "a/b"), TALLY_EINVAL);
@@ -190,7 +190,7 @@ START_TEST(an_implicit_directory_is_checked_by_number)
 }
 END_TEST
 
-START_TEST(both_parents_follow_in_time)
+START_TEST(both_parent_times_are_updated)
 {
 	ck_assert_int_eq(tfsm_do(&f, CMD_MKDIR, "a"), 0);
 	ck_assert_int_eq(tfsm_do(&f, CMD_MKDIR, "b"), 0);
@@ -201,7 +201,7 @@ START_TEST(both_parents_follow_in_time)
 }
 END_TEST
 
-START_TEST(what_expires_goes_on_expiring)
+START_TEST(rename_preserves_expiry)
 {
 	struct cmd op = tfsm_op_value(CMD_SET, "d/t", "1");
 	struct cmd expire = tfsm_op(CMD_EXPIRE, "");
@@ -222,7 +222,7 @@ START_TEST(what_expires_goes_on_expiring)
 }
 END_TEST
 
-START_TEST(longer_names_have_a_limit_also_below)
+START_TEST(path_limit_applies_to_descendants)
 {
 	char to[TALLY_PATH_MAX + 1];
 
@@ -255,7 +255,7 @@ START_TEST(a_rename_cannot_overrun_the_quota)
 	ck_assert_uint_eq(tfsm_usage(&f).used[QUOTA_BYTES], 16);
 	ck_assert_int_eq(tfsm_rename(&f, "dd/x", "dd/xx"), 0);
 	ck_assert_int_eq(tfsm_rename(&f, "dd/xx", "dd/xxx"), TALLY_EQUOTA);
-	/* What is replaced makes room. */
+	/* A replaced target is credited. */
 	ck_assert_int_eq(tfsm_rename(&f, "dd/y", "dd/xx"), 0);
 	ck_assert_uint_eq(tfsm_usage(&f).used[QUOTA_BYTES], 9);
 	op.limit_bytes = 1;
@@ -265,7 +265,7 @@ START_TEST(a_rename_cannot_overrun_the_quota)
 }
 END_TEST
 
-/* n entries d/000000.. in entries of many operations. */
+/* Create n entries, starting with d/000000, in batches. */
 static void make_many(uint32_t n)
 {
 	enum { BATCH = 2000 };
@@ -320,7 +320,7 @@ START_TEST(a_tree_of_64_mebibytes_is_too_much)
 }
 END_TEST
 
-START_TEST(two_change_places)
+START_TEST(exchange_swaps_files)
 {
 	struct tally_attr a, b;
 
@@ -341,7 +341,7 @@ START_TEST(two_change_places)
 }
 END_TEST
 
-START_TEST(trees_and_files_change_places)
+START_TEST(exchange_swaps_trees_and_files)
 {
 	ck_assert_int_eq(tfsm_set(&f, "a/x/1", "1"), 0);
 	ck_assert_int_eq(tfsm_set(&f, "a/2", "2"), 0);
@@ -355,7 +355,7 @@ START_TEST(trees_and_files_change_places)
 }
 END_TEST
 
-START_TEST(an_exchange_that_cannot_be_changes_nothing)
+START_TEST(refused_exchange_changes_nothing)
 {
 	ck_assert_int_eq(tfsm_set(&f, "a/b", "1"), 0);
 	ck_assert_int_eq(tfsm_set(&f, "c", "2"), 0);
@@ -375,20 +375,19 @@ END_TEST
 
 int main(void)
 {
-	const TTest *tests[] = {a_file_keeps_its_number,
+	const TTest *tests[] = {rename_preserves_inode_number,
 	    a_file_replaces_a_value_in_one_revision,
 	    noreplace_sees_implicit_directories, a_missing_source_is_not_found,
-	    to_its_own_name_changes_nothing, nothing_goes_into_itself,
+	    to_its_own_name_changes_nothing, rename_into_itself_is_refused,
 	    an_explicit_tree_moves_whole, an_implicit_tree_moves_whole,
 	    a_directory_replaces_an_empty_one_only,
 	    an_implicit_directory_is_checked_by_number,
-	    both_parents_follow_in_time, what_expires_goes_on_expiring,
-	    longer_names_have_a_limit_also_below,
+	    both_parent_times_are_updated, rename_preserves_expiry,
+	    path_limit_applies_to_descendants,
 	    a_rename_cannot_overrun_the_quota,
 	    a_tree_of_100000_moves_and_not_one_more,
-	    a_tree_of_64_mebibytes_is_too_much, two_change_places,
-	    trees_and_files_change_places,
-	    an_exchange_that_cannot_be_changes_nothing};
+	    a_tree_of_64_mebibytes_is_too_much, exchange_swaps_files,
+	    exchange_swaps_trees_and_files, refused_exchange_changes_nothing};
 
 	return RUN_TESTS_WITHIN("fsm_rename", on_open, on_close, tests);
 }

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Transactions and idempotent retries. */
 #include <config.h>
 
 #include "lib/fsm.h"
@@ -9,8 +10,6 @@
 #include <string.h>
 
 #include "lib/audit.h"
-
-/* Transactions, and what makes a retry safe. */
 
 static struct tfsm f;
 
@@ -105,7 +104,7 @@ START_TEST(an_empty_branch_does_nothing)
 }
 END_TEST
 
-START_TEST(compares_look_at_existence_revision_and_version)
+START_TEST(compares_check_existence_revision_and_version)
 {
 	struct cmd op = tfsm_op(CMD_COMPARE, "k");
 	struct tfsm_branch one = {&op, 1};
@@ -194,7 +193,7 @@ START_TEST(a_refusal_undoes_everything)
 	ck_assert_int_eq(tfsm_do(&f, CMD_DELETE, "x"), 0);
 	ck_assert_str_eq(tfsm_changes(&f, 3), "set x;delete x;");
 	ck_assert(tfsm_has(&f, "old", "0") && tfsm_has(&f, "from", "0"));
-	/* But for the index, the store is the same, byte for byte. */
+	/* The store is identical except for the applied index. */
 	tfsm_close(&f);
 	tfsm_open(&f);
 	ck_assert_int_eq(tfsm_set(&f, "old", "0"), 0);
@@ -202,7 +201,7 @@ START_TEST(a_refusal_undoes_everything)
 	ck_assert_int_eq(tfsm_set(&f, "from", "0"), 0);
 	audit_digest(f.store, after);
 	ck_assert_mem_eq(before, after, sizeof(before));
-	f.index--; /* the refused one must not even move the clock */
+	f.index--; /* A refused transaction must not advance the clock. */
 	ck_assert_int_eq(do_txn(none, BRANCH(ops), none), TALLY_EEXIST);
 	audit_digest(f.store, after);
 	ck_assert_mem_eq(before, after, sizeof(before));
@@ -244,7 +243,7 @@ START_TEST(the_quota_holds_inside)
 }
 END_TEST
 
-START_TEST(an_answer_that_is_too_large_is_refused)
+START_TEST(oversized_result_is_refused)
 {
 	struct cmd big = tfsm_op(CMD_TRUNCATE, "big");
 	struct cmd gets[] = {tfsm_op(CMD_GET, "big"), tfsm_op(CMD_GET, "big"),
@@ -258,7 +257,7 @@ START_TEST(an_answer_that_is_too_large_is_refused)
 }
 END_TEST
 
-/* The API does not make these: they are damage, and undo what was done. */
+/* The API never produces these, so they indicate corruption. */
 START_TEST(a_malformed_transaction_is_a_local_failure)
 {
 	struct cmd set = tfsm_op_value(CMD_SET, "k", "v");
@@ -283,7 +282,7 @@ START_TEST(a_malformed_transaction_is_a_local_failure)
 }
 END_TEST
 
-START_TEST(a_retry_gets_the_first_answer)
+START_TEST(a_retry_gets_the_first_result)
 {
 	struct cmd op = with_idem(tfsm_op(CMD_BUMP, "n"), "retry me");
 	struct cmd_result first;
@@ -335,8 +334,7 @@ START_TEST(a_retry_of_a_transaction_gets_its_results)
 }
 END_TEST
 
-/* Answers are kept up to the largest that there can be. */
-START_TEST(a_retry_of_a_large_answer_works)
+START_TEST(a_retry_gets_a_large_result)
 {
 	struct cmd big = tfsm_op(CMD_TRUNCATE, "big");
 	struct cmd gets[] = {tfsm_op(CMD_GET, "big"), tfsm_op(CMD_GET, "big"),
@@ -371,7 +369,7 @@ START_TEST(another_request_under_the_same_key_is_refused)
 }
 END_TEST
 
-/* What does not even name a space cannot touch what is remembered. */
+/* A command with an invalid namespace leaves no idempotency record. */
 START_TEST(a_malformed_request_is_not_remembered)
 {
 	struct cmd op = with_idem(tfsm_op_value(CMD_SET, "k", "1"), "id");
@@ -387,7 +385,7 @@ START_TEST(a_malformed_request_is_not_remembered)
 }
 END_TEST
 
-START_TEST(keys_are_forgotten_after_a_day)
+START_TEST(idempotency_records_expire)
 {
 	struct cmd op = with_idem(tfsm_op(CMD_BUMP, "n"), "id");
 	struct cmd other = with_idem(tfsm_op(CMD_BUMP, "m"), "id");
@@ -416,7 +414,7 @@ static void set_idem_count(uint64_t n)
 	ck_assert_int_eq(store_commit(t), 0);
 }
 
-START_TEST(the_oldest_keys_go_when_there_are_too_many)
+START_TEST(idempotency_records_are_trimmed_by_count)
 {
 	char id[2] = "a";
 	struct cmd op = tfsm_op(CMD_BUMP, "n");
@@ -426,7 +424,7 @@ START_TEST(the_oldest_keys_go_when_there_are_too_many)
 		op = with_idem(op, id);
 		ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	}
-	/* As if there were a million: the next one makes room for itself. */
+	/* Simulate a full table; the next record evicts the oldest. */
 	set_idem_count(FSM_IDEM_MAX + 1);
 	op = with_idem(op, "new");
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
@@ -435,10 +433,10 @@ START_TEST(the_oldest_keys_go_when_there_are_too_many)
 	tfsm_audit(&f);
 	op = with_idem(op, "c");
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
-	ck_assert(tfsm_has(&f, "n", "7")); /* known */
+	ck_assert(tfsm_has(&f, "n", "7")); /* retained */
 	op = with_idem(op, "b");
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
-	ck_assert(tfsm_has(&f, "n", "8")); /* forgotten */
+	ck_assert(tfsm_has(&f, "n", "8")); /* evicted */
 }
 END_TEST
 
@@ -451,8 +449,8 @@ static void add_idem_bytes(uint64_t n)
 	ck_assert_int_eq(store_commit(t), 0);
 }
 
-/* A large answer may push out very many small ones at once. */
-START_TEST(the_oldest_keys_go_when_they_are_too_large)
+/* One large result can evict many small ones. */
+START_TEST(idempotency_records_are_trimmed_by_size)
 {
 	enum { KEYS = 4000 };
 	static struct cmd ops[KEYS];
@@ -470,7 +468,7 @@ START_TEST(the_oldest_keys_go_when_they_are_too_large)
 	st = tfsm_state(&f);
 	ck_assert_uint_eq(st.idem_count, KEYS);
 	tfsm_audit(&f);
-	/* As if there were so much that only a quarter can stay. */
+	/* Simulate a size at which only a quarter can stay. */
 	pretend = FSM_IDEM_BYTES_MAX - st.idem_bytes / 4;
 	add_idem_bytes(pretend);
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
@@ -480,7 +478,7 @@ START_TEST(the_oldest_keys_go_when_they_are_too_large)
 	ck_assert_uint_ge(st.idem_count, KEYS / 4 - 3);
 	ck_assert_uint_le(st.idem_count, KEYS / 4 + 1);
 	tfsm_audit(&f);
-	/* the newest are known, the oldest are not */
+	/* Only the newest are retained. */
 	ops[0] = with_idem(tfsm_op_value(CMD_SET, "k", "v"), "3999");
 	ck_assert_int_eq(tfsm_run(&f, &ops[0]), TALLY_EINVAL);
 	ops[0] = with_idem(ops[0], "0");
@@ -492,19 +490,18 @@ int main(void)
 {
 	const TTest *tests[] = {then_or_else_by_the_compares,
 	    an_empty_branch_does_nothing,
-	    compares_look_at_existence_revision_and_version,
+	    compares_check_existence_revision_and_version,
 	    all_operations_share_one_revision, a_refusal_undoes_everything,
 	    a_refusal_undoes_a_new_tenant, the_quota_holds_inside,
-	    an_answer_that_is_too_large_is_refused,
+	    oversized_result_is_refused,
 	    a_malformed_transaction_is_a_local_failure,
-	    a_retry_gets_the_first_answer, a_retry_gets_the_first_refusal,
+	    a_retry_gets_the_first_result, a_retry_gets_the_first_refusal,
 	    a_retry_of_a_transaction_gets_its_results,
-	    a_retry_of_a_large_answer_works,
+	    a_retry_gets_a_large_result,
 	    another_request_under_the_same_key_is_refused,
-	    a_malformed_request_is_not_remembered,
-	    keys_are_forgotten_after_a_day,
-	    the_oldest_keys_go_when_there_are_too_many,
-	    the_oldest_keys_go_when_they_are_too_large};
+	    a_malformed_request_is_not_remembered, idempotency_records_expire,
+	    idempotency_records_are_trimmed_by_count,
+	    idempotency_records_are_trimmed_by_size};
 
 	return RUN_TESTS_WITHIN("fsm_txn", on_open, on_close, tests);
 }

@@ -80,11 +80,11 @@ START_TEST(a_new_value_can_have_a_chosen_number)
 	op.new_ino = mine;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_uint_eq(f.r.attr.ino, mine);
-	op.new_ino++; /* it has its number */
+	op.new_ino++; /* ignored for an existing entry */
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_uint_eq(f.r.attr.ino, mine);
 	op.key = tally_bytes_str("other");
-	op.new_ino = 5; /* that is not for others to choose */
+	op.new_ino = 5; /* outside the range for seeded numbers */
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_uint_ne(f.r.attr.ino, 5);
 }
@@ -103,7 +103,7 @@ START_TEST(set_creates_and_replaces)
 }
 END_TEST
 
-START_TEST(set_keeps_owner_and_mode_of_what_is_there)
+START_TEST(set_preserves_owner_and_mode)
 {
 	struct cmd op = tfsm_op_value(CMD_SET, "k", "1");
 	struct tally_attr a;
@@ -120,7 +120,7 @@ START_TEST(set_keeps_owner_and_mode_of_what_is_there)
 }
 END_TEST
 
-START_TEST(set_takes_the_kinds_of_bytes_there_are)
+START_TEST(set_accepts_arbitrary_bytes)
 {
 	static const uint8_t raw[] = {0, 1, 255, '/', 0};
 	struct cmd op = tfsm_op(CMD_SET, "\xff\x01 odd \n name");
@@ -154,7 +154,7 @@ START_TEST(set_refuses_malformed_paths)
 }
 END_TEST
 
-START_TEST(set_refuses_what_names_no_tenant_or_space)
+START_TEST(set_refuses_bad_tenant_or_namespace)
 {
 	struct cmd op = tfsm_op_value(CMD_SET, "k", "v");
 
@@ -180,7 +180,7 @@ START_TEST(setnx_refuses_what_exists)
 }
 END_TEST
 
-START_TEST(set_may_ask_that_it_exists)
+START_TEST(set_can_require_existence)
 {
 	ck_assert_int_eq(do_set("k", "1", CMD_F_MUST_EXIST), TALLY_ENOTFOUND);
 	ck_assert_int_eq(tfsm_set(&f, "k", "1"), 0);
@@ -252,7 +252,7 @@ START_TEST(if_match_has_an_error_of_its_own)
 }
 END_TEST
 
-START_TEST(an_entry_named_by_number_must_be_that_one)
+START_TEST(inode_precondition_is_checked)
 {
 	struct cmd op = tfsm_op_value(CMD_SET, "k", "v");
 
@@ -274,7 +274,7 @@ START_TEST(an_entry_named_by_number_must_be_that_one)
 }
 END_TEST
 
-START_TEST(delete_tells_what_is_gone)
+START_TEST(delete_returns_old_attributes)
 {
 	struct cmd op = tfsm_op(CMD_DELETE, "k");
 	uint64_t ino;
@@ -326,7 +326,7 @@ START_TEST(bump_counts)
 }
 END_TEST
 
-START_TEST(bump_reads_what_people_write)
+START_TEST(bump_accepts_signs_and_newlines)
 {
 	static const char *const good[] = {
 	    "41\n", "+41", "041", "41", "00000000000000000000041"};
@@ -435,8 +435,8 @@ START_TEST(values_have_a_largest_size)
 }
 END_TEST
 
-/* Without a limit from the leader there is still the hard one: a record must
- * always fit, also with all attributes that an entry can have. */
+/* The hard limit applies even without a configured one, and leaves space for
+ * extended attributes. */
 START_TEST(values_have_a_hard_limit)
 {
 	struct cmd grow = tfsm_op(CMD_TRUNCATE, "k");
@@ -568,13 +568,14 @@ START_TEST(operations_of_one_entry_see_each_other)
 }
 END_TEST
 
-START_TEST(a_damaged_entry_is_a_local_failure)
+START_TEST(a_corrupt_entry_is_a_local_failure)
 {
 	struct cmd ops[] = {
 	    tfsm_op_value(CMD_SET, "a", "1"), tfsm_op_value(CMD_SET, "b", "2")};
 	struct tally_bytes entry = tfsm_pack(&f, ops, 2);
 
-	/* One more operation than it has, one less, and a newer one. */
+	/* A count that is too high, one that is too low, and a newer
+	 * version. */
 	put_le32(f.buf.p + 8, 3);
 	ck_assert_int_eq(tfsm_apply(&f, entry, 3, NULL), TALLY_ECORRUPT);
 	put_le32(f.buf.p + 8, 1);
@@ -594,23 +595,24 @@ END_TEST
 int main(void)
 {
 	const TTest *tests[] = {a_new_value_can_have_a_chosen_number,
-	    set_creates_and_replaces, set_keeps_owner_and_mode_of_what_is_there,
-	    set_takes_the_kinds_of_bytes_there_are, set_refuses_malformed_paths,
-	    set_refuses_what_names_no_tenant_or_space,
-	    setnx_refuses_what_exists, set_may_ask_that_it_exists,
-	    cas_compares_the_value, cas_compares_a_hash_of_a_long_value,
+	    set_creates_and_replaces, set_preserves_owner_and_mode,
+	    set_accepts_arbitrary_bytes, set_refuses_malformed_paths,
+	    set_refuses_bad_tenant_or_namespace, setnx_refuses_what_exists,
+	    set_can_require_existence, cas_compares_the_value,
+	    cas_compares_a_hash_of_a_long_value,
 	    cas_compares_revision_and_version, if_match_has_an_error_of_its_own,
-	    an_entry_named_by_number_must_be_that_one,
-	    delete_tells_what_is_gone, cad_deletes_on_a_match_only, bump_counts,
-	    bump_reads_what_people_write, bump_works_up_to_the_largest_number,
-	    append_makes_and_grows, write_at_overwrites_extends_and_fills,
+	    inode_precondition_is_checked, delete_returns_old_attributes,
+	    cad_deletes_on_a_match_only, bump_counts,
+	    bump_accepts_signs_and_newlines,
+	    bump_works_up_to_the_largest_number, append_makes_and_grows,
+	    write_at_overwrites_extends_and_fills,
 	    truncate_cuts_and_fills_with_zeros, values_have_a_largest_size,
 	    values_have_a_hard_limit, ttl_is_set_kept_and_cleared,
 	    revision_and_version_rise_by_one,
 	    inode_numbers_are_never_used_again,
 	    times_rise_strictly_also_when_the_clock_does_not,
 	    operations_of_one_entry_see_each_other,
-	    a_damaged_entry_is_a_local_failure};
+	    a_corrupt_entry_is_a_local_failure};
 
 	return RUN_TESTS_WITHIN("fsm_value", on_open, on_close, tests);
 }

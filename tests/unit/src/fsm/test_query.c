@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Queries on the replicated state. */
 #include <config.h>
 
 #include "lib/fsm.h"
@@ -9,8 +10,6 @@
 #include <string.h>
 
 #include "wire/path.h"
-
-/* What a node answers from one read transaction. */
 
 static struct tfsm f;
 static struct store_txn *t;
@@ -42,12 +41,12 @@ static void on_close(void)
 	tfsm_close(&f);
 }
 
-/* Names as text, with '/' behind implicit directories and ';' behind all. */
+/* A listing as text. Names end in ';', or in "/;" for implicit directories. */
 struct page {
 	struct tally_buf text;
-	char last[TALLY_NAME_MAX + 2]; /* as fs/list takes it for `after` */
+	char last[TALLY_NAME_MAX + 2]; /* the pagination cursor */
 	int most;
-	int stop; /* what the callback returns when there are most */
+	int stop; /* returned by the callback when the page is full */
 };
 
 static struct page page_init(int most)
@@ -213,7 +212,7 @@ START_TEST(a_list_takes_the_longest_names)
 	(void)snprintf(
 	    want, sizeof(want), "%s/;%.*s/;", dir, TALLY_NAME_MAX, key);
 	list_is("", want);
-	/* and behind it */
+	/* Continue after it. */
 	(void)snprintf(dir, sizeof(dir), "%.*s/", TALLY_NAME_MAX, key);
 	ck_assert_int_eq(do_list("", dir, &p), 0);
 	ck_assert_str_eq(page_text(&p), "");
@@ -221,7 +220,7 @@ START_TEST(a_list_takes_the_longest_names)
 }
 END_TEST
 
-START_TEST(any_position_is_a_place_to_go_on)
+START_TEST(list_resumes_after_any_name)
 {
 	static const char *const keys[] = {
 	    "d/a/1", "d/b", "d/b-x", "d/c/1", "d/d"};
@@ -245,7 +244,7 @@ START_TEST(any_position_is_a_place_to_go_on)
 }
 END_TEST
 
-START_TEST(what_a_callback_returns_ends_the_walk)
+START_TEST(callback_can_stop_iteration)
 {
 	struct page p = page_init(0);
 
@@ -262,7 +261,7 @@ START_TEST(what_a_callback_returns_ends_the_walk)
 }
 END_TEST
 
-START_TEST(paths_that_cannot_be_are_refused)
+START_TEST(overlong_paths_are_refused)
 {
 	char path[TALLY_PATH_MAX + 2];
 	struct page p = page_init(-1);
@@ -308,7 +307,7 @@ START_TEST(expired_entries_are_hidden_before_the_sweep)
 }
 END_TEST
 
-START_TEST(a_prefix_is_of_bytes)
+START_TEST(prefix_matches_bytes)
 {
 	static const char *const keys[] = {"a", "ab", "b/1", "b/2", "b-", "c"};
 
@@ -323,7 +322,7 @@ START_TEST(a_prefix_is_of_bytes)
 }
 END_TEST
 
-START_TEST(a_prefix_goes_on_behind_any_key)
+START_TEST(prefix_scan_resumes_after_any_key)
 {
 	static const char *const keys[] = {"a", "ab", "b/1", "b/2", "c"};
 
@@ -333,13 +332,13 @@ START_TEST(a_prefix_goes_on_behind_any_key)
 	prefix_is("b", "b/1", "b/2;");
 	prefix_is("b", "b/2", "");
 	prefix_is("b", "c", "");
-	/* also behind one that sorts before the prefix */
+	/* The cursor may sort before the prefix. */
 	prefix_is("b", "a", "b/1;b/2;");
 	prefix_is("b/", "b", "b/1;b/2;");
 }
 END_TEST
 
-/* Random trees of few names: compare with what the keys themselves say. */
+/* Compute the expected listing from sorted keys. */
 static void list_by_keys(const char *const *keys, size_t n, struct page *out)
 {
 	const char *last = "";
@@ -398,7 +397,7 @@ START_TEST(lists_of_random_trees_are_right)
 }
 END_TEST
 
-START_TEST(a_damaged_tenant_or_usage_record_is_refused)
+START_TEST(a_corrupt_tenant_or_usage_record_is_refused)
 {
 	struct tally_bytes name = tally_bytes_str("default");
 	struct query_limits l;
@@ -466,7 +465,7 @@ START_TEST(a_change_record_is_as_documented)
 }
 END_TEST
 
-START_TEST(a_damaged_change_record_is_refused)
+START_TEST(a_corrupt_change_record_is_refused)
 {
 	struct tally_bytes key, value;
 	struct fsm_change c;
@@ -538,7 +537,7 @@ START_TEST(changes_come_from_any_revision)
 }
 END_TEST
 
-START_TEST(changes_that_are_gone_are_out_of_range)
+START_TEST(trimmed_changes_are_out_of_range)
 {
 	static const char *const keys[] = {"a", "b", "c"};
 	struct store_txn *w;
@@ -609,15 +608,14 @@ int main(void)
 {
 	const TTest *tests[] = {a_list_names_each_child_once,
 	    a_list_needs_a_directory, an_empty_root_lists_nothing,
-	    a_list_takes_the_longest_names, any_position_is_a_place_to_go_on,
-	    what_a_callback_returns_ends_the_walk,
-	    paths_that_cannot_be_are_refused,
-	    expired_entries_are_hidden_before_the_sweep, a_prefix_is_of_bytes,
-	    a_prefix_goes_on_behind_any_key, lists_of_random_trees_are_right,
-	    a_damaged_tenant_or_usage_record_is_refused,
+	    a_list_takes_the_longest_names, list_resumes_after_any_name,
+	    callback_can_stop_iteration, overlong_paths_are_refused,
+	    expired_entries_are_hidden_before_the_sweep, prefix_matches_bytes,
+	    prefix_scan_resumes_after_any_key, lists_of_random_trees_are_right,
+	    a_corrupt_tenant_or_usage_record_is_refused,
 	    a_change_record_is_as_documented,
-	    a_damaged_change_record_is_refused, changes_come_from_any_revision,
-	    changes_that_are_gone_are_out_of_range, an_entry_is_traced};
+	    a_corrupt_change_record_is_refused, changes_come_from_any_revision,
+	    trimmed_changes_are_out_of_range, an_entry_is_traced};
 
 	return RUN_TESTS_WITHIN("query", on_open, on_close, tests);
 }

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Log entries, operations, transactions and results. */
 #include <config.h>
 
 #include "wire/cmd.h"
@@ -8,8 +9,6 @@
 
 #include "lib/run.h"
 #include "wire/entry.h"
-
-/* Log entries, operations, transactions and results. */
 
 enum { SAMPLES = CMD_MKNOD + 1 };
 
@@ -36,7 +35,7 @@ static struct cmd basic(enum cmd_type type, const char *key)
 	    .key = tally_bytes_str(key)};
 }
 
-/* Every field has a value of its own. */
+/* Return a command with every field set. */
 static struct cmd full(void)
 {
 	struct cmd c = basic(CMD_SET, "a/key");
@@ -84,7 +83,7 @@ static struct cmd full(void)
 	return c;
 }
 
-/* One of each type, as the API would make them. */
+/* Build one command of each type, and one with every field. */
 static void samples(struct cmd out[SAMPLES])
 {
 	int n = 0;
@@ -196,7 +195,7 @@ START_TEST(an_operation_reads_back)
 }
 END_TEST
 
-START_TEST(all_known_flags_are_taken)
+START_TEST(all_known_flags_are_accepted)
 {
 	struct cmd c = full(), d;
 
@@ -208,7 +207,7 @@ START_TEST(all_known_flags_are_taken)
 }
 END_TEST
 
-START_TEST(a_short_operation_is_damaged)
+START_TEST(a_short_operation_is_corrupt)
 {
 	struct cmd c = full(), d;
 
@@ -217,7 +216,7 @@ START_TEST(a_short_operation_is_damaged)
 		struct tally_reader r = tally_reader(b.p, n);
 
 		ck_assert_int_eq(cmd_decode(&r, &d), TALLY_ECORRUPT);
-		/* also when its length says so */
+		/* Also with a matching length field. */
 		put_le32(b.p, (uint32_t)n);
 		r = tally_reader(b.p, n);
 		if (n >= 4)
@@ -230,8 +229,8 @@ START_TEST(a_short_operation_is_damaged)
 }
 END_TEST
 
-/* One way to write an operation: what is zero is left out. */
-START_TEST(a_field_that_is_zero_is_damaged)
+/* The encoding is canonical: zero fields are omitted. */
+START_TEST(a_field_that_is_zero_is_corrupt)
 {
 	struct cmd c = full(), d;
 
@@ -256,8 +255,7 @@ static int decode_with(size_t at, uint8_t byte)
 	return err;
 }
 
-/* What a newer node may mean by them cannot be guessed: two nodes would do
- * different things. */
+/* Ignoring them would make nodes diverge. */
 START_TEST(newer_types_flags_and_fields_are_refused)
 {
 	struct cmd c = full();
@@ -341,7 +339,7 @@ static int entry_with(size_t at, uint8_t byte)
 	return err;
 }
 
-START_TEST(a_damaged_log_entry_is_refused)
+START_TEST(a_corrupt_log_entry_is_refused)
 {
 	struct cmd_entry e;
 	uint32_t n;
@@ -357,7 +355,7 @@ START_TEST(a_damaged_log_entry_is_refused)
 	ck_assert_int_eq(entry_with(6, 1), TALLY_EVERSION);
 	ck_assert_int_eq(entry_with(10, 1), TALLY_ECORRUPT);
 	ck_assert_int_eq(entry_with(15, 1), TALLY_ECORRUPT);
-	/* times before 1970 and after 2116: arithmetic on them would not fit */
+	/* Times before 1970 or after 2116 could overflow. */
 	ck_assert_int_eq(entry_with(39, 0x80), TALLY_ECORRUPT);
 	ck_assert_int_eq(entry_with(39, 0x40), TALLY_ECORRUPT);
 	/* padding is less than 8 bytes, and zero */
@@ -367,7 +365,7 @@ START_TEST(a_damaged_log_entry_is_refused)
 }
 END_TEST
 
-START_TEST(an_entry_has_so_many_operations)
+START_TEST(commands_per_entry_are_limited)
 {
 	struct cmd_entry e;
 
@@ -490,7 +488,7 @@ START_TEST(a_result_is_as_documented)
 }
 END_TEST
 
-START_TEST(a_damaged_result_is_refused)
+START_TEST(a_corrupt_result_is_refused)
 {
 	struct cmd_result r, d;
 	struct tally_reader in;
@@ -517,7 +515,7 @@ START_TEST(a_damaged_result_is_refused)
 }
 END_TEST
 
-START_TEST(a_result_that_is_too_large_is_damaged)
+START_TEST(a_result_that_is_too_large_is_corrupt)
 {
 	static uint8_t zero[1 << 20];
 	struct cmd_result r;
@@ -545,15 +543,15 @@ END_TEST
 int main(void)
 {
 	const TTest *tests[] = {an_operation_reads_back,
-	    all_known_flags_are_taken, a_short_operation_is_damaged,
-	    a_field_that_is_zero_is_damaged,
+	    all_known_flags_are_accepted, a_short_operation_is_corrupt,
+	    a_field_that_is_zero_is_corrupt,
 	    newer_types_flags_and_fields_are_refused,
 	    a_log_entry_is_as_documented,
 
-	    an_empty_log_entry_reads_back, a_damaged_log_entry_is_refused,
-	    an_entry_has_so_many_operations, padding_is_zero,
+	    an_empty_log_entry_reads_back, a_corrupt_log_entry_is_refused,
+	    commands_per_entry_are_limited, padding_is_zero,
 	    a_transaction_reads_back, a_result_is_as_documented,
-	    a_damaged_result_is_refused, a_result_that_is_too_large_is_damaged};
+	    a_corrupt_result_is_refused, a_result_that_is_too_large_is_corrupt};
 
 	return RUN_TESTS_WITHIN("cmd", on_open, on_close, tests);
 }

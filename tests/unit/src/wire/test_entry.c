@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Stored entries, attribute blocks, events, database keys. */
 #include <config.h>
 
 #include "wire/entry.h"
@@ -10,8 +11,6 @@
 #include "lib/run.h"
 #include "wire/event.h"
 #include "wire/api_key.h"
-
-/* Stored entries, attribute blocks, events, database keys. */
 
 static struct tally_buf b;
 
@@ -85,7 +84,7 @@ START_TEST(a_record_reads_back)
 }
 END_TEST
 
-START_TEST(a_short_record_is_damaged)
+START_TEST(a_short_record_is_corrupt)
 {
 	struct entry e = sample(), d;
 
@@ -98,7 +97,7 @@ START_TEST(a_short_record_is_damaged)
 }
 END_TEST
 
-/* Set one byte, see what the decoder says, and set it back. */
+/* Decode with one byte temporarily changed. */
 static int decode_with(size_t at, uint8_t byte)
 {
 	uint8_t was = b.p[at];
@@ -111,7 +110,7 @@ static int decode_with(size_t at, uint8_t byte)
 	return err;
 }
 
-START_TEST(what_no_encoder_wrote_is_damaged)
+START_TEST(invalid_fields_are_corrupt)
 {
 	struct entry e = sample();
 
@@ -135,7 +134,7 @@ START_TEST(what_no_encoder_wrote_is_damaged)
 }
 END_TEST
 
-START_TEST(a_value_beyond_the_hard_limit_is_damaged)
+START_TEST(a_value_beyond_the_hard_limit_is_corrupt)
 {
 	struct entry e = sample(), d;
 	uint8_t *big = calloc(1, TALLY_VALUE_HARD_MAX + 1);
@@ -173,7 +172,7 @@ START_TEST(an_attribute_block_is_as_documented)
 }
 END_TEST
 
-START_TEST(a_time_of_access_makes_the_block_longer)
+START_TEST(atime_extends_the_block)
 {
 	struct entry e = sample();
 	struct tally_attr a, d;
@@ -208,7 +207,7 @@ START_TEST(a_time_of_access_makes_the_block_longer)
 }
 END_TEST
 
-START_TEST(a_damaged_attribute_block_is_refused)
+START_TEST(a_corrupt_attribute_block_is_refused)
 {
 	struct entry e = sample();
 	uint8_t raw[TALLY_ATTR_LEN];
@@ -239,7 +238,7 @@ START_TEST(a_damaged_attribute_block_is_refused)
 }
 END_TEST
 
-START_TEST(attributes_have_a_form_for_people)
+START_TEST(attributes_encode_as_json)
 {
 	struct entry e = sample();
 	struct tally_attr a;
@@ -365,7 +364,7 @@ START_TEST(xattrs_are_appended)
 }
 END_TEST
 
-START_TEST(xattrs_fill_their_room_exactly)
+START_TEST(xattrs_can_reach_their_limit)
 {
 	char *big = calloc(1, TALLY_XATTRS_MAX + 2);
 
@@ -414,7 +413,7 @@ START_TEST(an_event_is_as_documented)
 }
 END_TEST
 
-START_TEST(a_part_of_an_event_is_none)
+START_TEST(partial_event_is_not_consumed)
 {
 	struct tally_event e = event(), d;
 	size_t len;
@@ -429,7 +428,7 @@ START_TEST(a_part_of_an_event_is_none)
 }
 END_TEST
 
-START_TEST(a_damaged_event_is_refused)
+START_TEST(a_corrupt_event_is_refused)
 {
 	static const struct {
 		size_t at;
@@ -529,16 +528,14 @@ END_TEST
 int main(void)
 {
 	const TTest *tests[] = {a_record_is_as_documented, a_record_reads_back,
-	    a_short_record_is_damaged, what_no_encoder_wrote_is_damaged,
-	    a_value_beyond_the_hard_limit_is_damaged,
-	    an_attribute_block_is_as_documented,
-	    a_time_of_access_makes_the_block_longer,
-	    a_damaged_attribute_block_is_refused,
-	    attributes_have_a_form_for_people,
+	    a_short_record_is_corrupt, invalid_fields_are_corrupt,
+	    a_value_beyond_the_hard_limit_is_corrupt,
+	    an_attribute_block_is_as_documented, atime_extends_the_block,
+	    a_corrupt_attribute_block_is_refused, attributes_encode_as_json,
 	    keys_sort_by_space_tenant_and_path, xattrs_stay_in_order,
 	    xattrs_are_removed, xattrs_are_appended,
-	    xattrs_fill_their_room_exactly, an_event_is_as_documented,
-	    a_part_of_an_event_is_none, a_damaged_event_is_refused,
+	    xattrs_can_reach_their_limit, an_event_is_as_documented,
+	    partial_event_is_not_consumed, a_corrupt_event_is_refused,
 	    a_key_is_as_documented, an_alias_is_as_documented,
 	    the_text_of_a_key_reads_back};
 

@@ -19,7 +19,7 @@ static void on_close(void)
 	tally_buf_fini(&out);
 }
 
-/* Is text one value, and this one without blanks? NULL: it is none. */
+/* Check the compacted form of text; NULL expects a syntax error. */
 static bool takes(const char *text, const char *want)
 {
 	struct tally_bytes in = tally_bytes_str(text);
@@ -46,7 +46,7 @@ START_TEST(values_stay_as_they_are)
 }
 END_TEST
 
-START_TEST(what_is_no_json_is_not_taken)
+START_TEST(invalid_json_is_rejected)
 {
 	static const char *const bad[] = {"", " ", "0042", "01", "1.", ".5",
 	    "+1", "1e", "-", "tru", "nul", "truex", "'a'", "\"a", "\"\n\"",
@@ -101,7 +101,7 @@ END_TEST
 int main(void)
 {
 	const TTest *const tests[] = {values_stay_as_they_are,
-	    what_is_no_json_is_not_taken, depth_has_a_limit, a_member_is_found};
+	    invalid_json_is_rejected, depth_has_a_limit, a_member_is_found};
 
 	return RUN_TESTS_WITHIN("json", on_open, on_close, tests);
 }

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Records of sessions and locks. */
 #include <config.h>
 
 #include "wire/lock.h"
@@ -7,8 +8,6 @@
 #include <string.h>
 
 #include "lib/run.h"
-
-/* Records of sessions and locks. */
 
 static struct tally_buf b;
 
@@ -107,7 +106,7 @@ START_TEST(locks_are_as_documented)
 	    lock_entries_decode(tally_buf_bytes(&b), d, 1, &n), TALLY_ECORRUPT);
 	ck_assert_int_eq(entries_with(0, LOCK_VERSION + 1), TALLY_EVERSION);
 	ck_assert_int_eq(entries_with(1, 1), TALLY_EVERSION);
-	/* no such type; the end before the start; a grant behind a wait */
+	/* A bad type, an inverted range, and a grant after a wait. */
 	ck_assert_int_eq(entries_with(LOCK_HEAD_LEN + 52, 3), TALLY_ECORRUPT);
 	ck_assert_int_eq(entries_with(LOCK_HEAD_LEN + LOCK_ENTRY_LEN + 16, 6),
 	    TALLY_ECORRUPT);
@@ -139,7 +138,7 @@ static struct lock_entry held(
 	    .session = session, .start = start, .end = end, .type = type};
 }
 
-START_TEST(others_conflict_where_they_overlap)
+START_TEST(overlapping_locks_conflict)
 {
 	struct lock_entry a = held(1, 10, 19, LOCK_EXCLUSIVE);
 	struct lock_entry s = held(1, 10, 19, LOCK_SHARED);
@@ -163,7 +162,7 @@ int main(void)
 {
 	const TTest *tests[] = {a_session_is_as_documented,
 	    locks_are_as_documented, counts_read_back,
-	    others_conflict_where_they_overlap};
+	    overlapping_locks_conflict};
 
 	return RUN_TESTS_WITHIN("lock", on_open, on_close, tests);
 }
