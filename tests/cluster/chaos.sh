@@ -1,8 +1,8 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Three nodes, one fault after the other, and clients on all of them all the
-# time. What is promised, whatever happens to a minority and, for what is on
-# disk, to all:
+# Inject a sequence of faults into three nodes under continuous client load.
+# These guarantees must survive any failure of a minority, and durability must
+# also survive a crash of all nodes:
 #	- writes and linearizable reads, at any node, are linearizable
 #	- no acknowledged write is lost, none is done twice
 #	- "not done" (503) was not done
@@ -13,10 +13,9 @@
 #	  hold the same state
 #	- no node ends by itself, but one with a damaged log does not start, and
 #	  says which file it is; it comes back as a new member
-#
-# usage: chaos.sh [ROUNDS] [SEED], or TEST_ROUNDS and TEST_SEED; default 20
-# rounds. The same seed gives the same faults in the same order. Each kind comes
-# once in 20 rounds. CHAOS_FAULTS="kill_all ..." are the only kinds if set.
+# usage: chaos.sh [ROUNDS] [SEED] (or TEST_ROUNDS and TEST_SEED). The seed
+# determines the fault sequence; each kind occurs once in the default 20 rounds.
+# CHAOS_FAULTS="kill_all ..." restricts the kinds.
 set -eu
 rounds=${1:-${TEST_ROUNDS:-20}}
 seed=${2:-${TEST_SEED:-$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')}}
@@ -31,7 +30,7 @@ one_way_follower cut_pair bad_network clock_jump full_disk full_disk_leader \
 transfer join_remove damage restart_leader}
 rounds_of_lap=5
 
-# Lines of: fault, three random numbers below 1000.
+# Print one line per round: a fault and three random numbers below 1000.
 schedule() {
 	awk -v seed="$seed" -v n="$rounds" -v faults="$faults" 'BEGIN {
 		srand(seed)
@@ -50,7 +49,7 @@ schedule() {
 	}'
 }
 
-# A small disk of its own for node 3, if there can be one.
+# Give node 3 a small file system, if possible.
 make_disk() {
 	truncate -s 256M "$work/image"
 	mkfs.ext4 -q -m 0 "$work/image"
@@ -63,12 +62,12 @@ make_disk() {
 	ln -s "$work/disk/data" "$work/n3/data"
 }
 
-# wipe N: it has lost everything
+# wipe N: delete the node's data.
 wipe() {
 	find "$work/n$1/data/" -mindepth 1 -delete
 }
 
-# pause MILLISECONDS: the time that a fault lasts, not a wait for something
+# pause MILLISECONDS: the duration of a fault.
 pause() {
 	sleep "$(awk -v ms="$1" 'BEGIN { print ms / 1000 }')"
 }
@@ -78,7 +77,7 @@ dwell() {
 	pause $((300 + r1 * 3 / 2))
 }
 
-# serve N...: one of these takes a write
+# serve N...: one of these nodes accepts a write.
 serve() {
 	for n in "$@"; do
 		on "$n" set "chaos/$round" alive && return
@@ -86,15 +85,15 @@ serve() {
 	return 1
 }
 
-# The other nodes than N do.
+# A node other than N accepts a write.
 others_serve() {
 	# shellcheck disable=SC2046 # a list of numbers
 	wait_for serve $(seq 1 3 | grep -vx "$1")
 }
 
-# --- faults: each ends what it began
+# --- Faults; each function also repairs its fault
 
-# The leader, $leader, and one of the others, $a.
+# Set $leader, and $a to one of the followers.
 choose() {
 	wait_leader
 	a=$(((leader + r2 % 2) % 3 + 1))
@@ -153,7 +152,7 @@ fault_stop_follower() {
 	freeze "$a"
 }
 
-# net_fault CUT N: the others do without N
+# net_fault CUT N: the other nodes must serve without N.
 net_fault() {
 	"$1" "$2"
 	dwell
@@ -185,7 +184,7 @@ fault_one_way_follower() {
 	fi
 }
 
-# The leader and one follower do not hear each other, the third hears both.
+# Partition the leader from one follower; the third node reaches both.
 fault_cut_pair() {
 	net "$leader" "$a" 0 0 100 0
 	net "$a" "$leader" 0 0 100 0
@@ -200,7 +199,7 @@ fault_bad_network() {
 	net_heal
 }
 
-# Hours, days or years, back or forth, and back again.
+# Shift a clock by hours, days or years, then restore it.
 fault_clock_jump() {
 	for n in $((r2 % 3 + 1)) $((r3 % 3 + 1)); do
 		echo "clock $(((r1 - 500) * (r3 + 1) * 600))" >"$work/n$n/inject.new"
@@ -216,7 +215,7 @@ node_leads() {
 		on_timeout=10 on "$leader" leader transfer "$(node_id "$1")"
 }
 
-# Everybody's writes go through it.
+# Fill the leader's disk, which all writes pass through.
 fault_full_disk_leader() {
 	wait_for are_healthy 1 2 3
 	wait_for node_leads 3
@@ -247,7 +246,7 @@ is_voter() {
 			.role == \"voter\" and .status == \"alive\")"
 }
 
-# remove N: is it no member any more?
+# remove N: succeed once N is no longer a member.
 remove() {
 	wait_leader
 	on_timeout=10 on "$leader" member remove "$(cat "$work/n$1/id")" || :
@@ -266,11 +265,11 @@ fault_join_remove() {
 	wipe 4
 }
 
-# Its log is damaged where it cannot be the end of what was being written.
+# Corrupt the log at a position that cannot be a torn write.
 fault_damage() {
 	wait_for are_healthy 1 2 3
 	choose
-	# a start closes what the run before has written
+	# A restart closes the open segments.
 	end_well "$a"
 	launch "$a"
 	wait_for is_ready "$a"
@@ -285,13 +284,13 @@ fault_damage() {
 	damaged_pid=$(pid_of "$a")
 	wait_for is_gone "$damaged_pid"
 	end "$a" KILL
-	[ "$end_status" -ne 0 ] || fail "node $a left with 0 and a damaged log"
+	[ "$end_status" -ne 0 ] || fail "node $a exited with 0 and a corrupt log"
 	tail -n 20 "$work/n$a/log" | grep -q "${segment##*/}" ||
-		fail "node $a does not say that $segment is damaged"
+		fail "node $a does not say that $segment is corrupt"
 	wait_for remove "$a"
 	wipe "$a"
 	launch_joining "$a"
-	# until it is a voter, one of the others is no minority
+	# Until it is a voter again, no other node may fail.
 	wait_for are_healthy 1 2 3
 }
 
@@ -303,7 +302,7 @@ is_gone() {
 
 all_alive() {
 	for n in 1 2 3; do
-		is_alive "$n" || fail "node $n has ended by itself:
+		is_alive "$n" || fail "node $n exited unexpectedly:
 $(tail -n 5 "$work/n$n/log")"
 	done
 }
@@ -339,7 +338,7 @@ while read -r fault r1 r2 r3; do
 	echo "round $round: $fault $r1 $r2 $r3, leader $leader"
 	"fault_$fault"
 	all_alive
-	# sometimes the next one comes before they have recovered
+	# Sometimes start the next fault before recovery is complete.
 	[ "$r3" -lt 300 ] || wait_for are_healthy 1 2 3
 	[ $((round % rounds_of_lap)) -ne 0 ] || lap_end
 done <"$work/schedule"

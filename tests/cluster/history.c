@@ -1,24 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * usage: history [OPTION...] HISTORY ACKED SOCKET...
- *        history --verify ACKED SOCKET...
+/* Runs concurrent clients against a cluster and records their operations.
  *
- * Clients on all nodes, each with one request under way, until the time is
- * over or SIGTERM. A client begins at a node of its own and goes to the next
- * one when it gets no answer. HISTORY is what lincheck reads; to ACKED go the
- * keys that must be kept, and --verify looks for them on each node. What a
- * client can tell by itself (history_session.c) is checked at once. Exit
- * status 1: a promise was broken.
+ *     history [OPTION...] HISTORY ACKED SOCKET...
+ *     history --verify ACKED SOCKET...
  *
- *	-p PREFIX     of all keys; new for each run on the same store
- *	-c CLIENTS    default 12
- *	-t SECONDS    default 0: until SIGTERM
- *	-d MS         without an answer, an outcome is unknown; default 3000
- *	-b MS         reads that are at most so old, too; default 0: none
- *	-u US         pause between the operations of a client; default 0
- *	-s SEED
- *	-l            read with consistency=local, which breaks the history
- */
+ * Each client has one request in flight and moves to the next node after a
+ * failure. HISTORY is the input for lincheck. ACKED lists acknowledged keys,
+ * which --verify looks up on every node. Session guarantees are checked
+ * immediately. Exits with status 1 on a violation.
+ *
+ *     -p PREFIX   key prefix; use a new one for each run on a store
+ *     -c CLIENTS  default 12
+ *     -t SECONDS  default 0: run until SIGTERM
+ *     -d MS       request timeout; default 3000
+ *     -b MS       also issue reads with this staleness bound
+ *     -u US       pause between a client's operations
+ *     -s SEED     random seed
+ *     -l          read with consistency=local (not linearizable) */
 #include <config.h>
 
 #include <getopt.h>

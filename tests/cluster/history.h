@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Clients that record what they asked and what they were told. Shared by the
- * files of the program `history`; history.c says what it does.
+ * Declarations shared by the files of the `history` program; see history.c.
  */
 #ifndef TALLY_TESTS_CLUSTER_HISTORY_H
 #define TALLY_TESTS_CLUSTER_HISTORY_H
@@ -17,18 +16,18 @@
 enum {
 	HISTORY_NODES_MAX = 16,
 	HISTORY_CLIENTS_MAX = 64,
-	HISTORY_GROUPS = 4,    /* of keys, at a time */
-	HISTORY_KEYS = 3,      /* of a group: what a transaction may touch */
-	HISTORY_ERA_MS = 2000, /* then all go on with new keys */
-	HISTORY_ACKS = 512, /* remembered of each client, for bounded reads */
+	HISTORY_GROUPS = 4,      /* concurrent key groups */
+	HISTORY_KEYS = 3,        /* keys per group */
+	HISTORY_ERA_MS = 2000,   /* interval for switching to new keys */
+	HISTORY_ACKS = 512,      /* retained per client, for bounded reads */
 	HISTORY_PAUSE_US = 5000, /* after a failure */
 };
 
-/* No such key, and nobody knows. */
+/* Values for a missing key and an unknown result. */
 #define HISTORY_MISSING ((int64_t)-1)
 #define HISTORY_UNKNOWN ((int64_t)-2)
 
-/* When a client was told that its own key holds this serial number. */
+/* The time at which a write to a client's own key was acknowledged. */
 struct history_ack {
 	int64_t at_ns;
 	uint64_t serial;
@@ -40,11 +39,11 @@ struct history_client {
 	unsigned id;
 	uint64_t random;
 	unsigned node;     /* index into h->socket */
-	struct talk talk;  /* to this node */
-	struct talk other; /* to any, for reads of a session */
-	struct talk_answer answer;
+	struct talk talk;  /* current node */
+	struct talk other; /* any node, for session reads */
+	struct talk_response answer;
 	uint64_t ops;
-	uint64_t serial; /* for values that are nobody else's */
+	uint64_t serial; /* generates unique values */
 	int64_t era;
 	int64_t last[HISTORY_GROUPS][HISTORY_KEYS]; /* values, as last seen */
 
@@ -52,11 +51,11 @@ struct history_client {
 	uint64_t local_revision;   /* of the last local read ... */
 	unsigned local_connection; /* ... on this connection of talk */
 	uint64_t own_sent, own_acked;
-	pthread_mutex_t lock; /* of what others read: */
-	unsigned own_key;     /* a new one when an old write may still come */
+	pthread_mutex_t lock; /* protects the fields below */
+	unsigned own_key;     /* replaced after an unknown outcome */
 	struct history_ack acks[HISTORY_ACKS];
 	uint64_t nacks;
-	uint64_t kept; /* number of its next key that must be kept */
+	uint64_t kept; /* next write-once key */
 };
 
 struct history {
@@ -64,7 +63,7 @@ struct history {
 	unsigned nclients;
 	unsigned seconds; /* 0 = until SIGTERM */
 	unsigned deadline_ms;
-	unsigned retry_ms;   /* go on with an idempotency key for so long */
+	unsigned retry_ms;   /* retry period with an idempotency key */
 	unsigned bounded_ms; /* 0 = no such reads */
 	unsigned pause_us;
 	uint64_t seed;
@@ -72,7 +71,7 @@ struct history {
 	const char *socket[HISTORY_NODES_MAX];
 	unsigned nsockets;
 	FILE *out;   /* the history */
-	FILE *acked; /* keys that must be kept */
+	FILE *acked; /* acknowledged keys */
 	int64_t start_ns;
 	struct history_client client[HISTORY_CLIENTS_MAX];
 	atomic_ulong ok, unknown, failed, local_reads, bounded_reads, broken;
@@ -81,9 +80,9 @@ struct history {
 /* --- history_call.c */
 
 enum history_fate {
-	HISTORY_DONE,     /* there is an answer */
-	HISTORY_NOT_DONE, /* certainly */
-	HISTORY_LOST,     /* nobody knows */
+	HISTORY_DONE,     /* got a response */
+	HISTORY_NOT_DONE, /* definitely not applied */
+	HISTORY_LOST,     /* outcome unknown */
 };
 
 struct history_call {
@@ -91,7 +90,7 @@ struct history_call {
 	char target[256];
 	char body[1024];
 	bool is_write;
-	bool may_repeat; /* with an idempotency key, until there is an answer */
+	bool may_repeat; /* retry with an idempotency key */
 	/* out */
 	int status;
 	int64_t begin_ns, end_ns;
@@ -100,10 +99,10 @@ struct history_call {
 
 enum history_fate history_call(
     struct history_client *c, struct history_call *call);
-/* One line of the history; op is what lin_read.c calls OPERATION. */
+/* Append one history line; op is an OPERATION as defined in lin_read.c. */
 void history_record(struct history_client *c, const struct history_call *call,
     enum history_fate fate);
-/* A promise that was broken. */
+/* Report a violated guarantee. */
 void history_broken(struct history_client *c, const char *fmt, ...)
     TALLY_PRINTF(2, 3);
 uint64_t history_random(struct history_client *c, uint64_t below);
@@ -120,7 +119,7 @@ void history_own_write(struct history_client *c);
 void history_local_read(struct history_client *c);
 void history_bounded_read(struct history_client *c);
 void history_keep(struct history_client *c);
-/* Does each node have each key of the file? Number of those that do not. */
+/* Check the acknowledged keys on every node; returns the number of failures. */
 unsigned long history_verify(const struct history *h, const char *path);
 
 #endif

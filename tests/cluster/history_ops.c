@@ -1,9 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * The operations whose history is checked. All are on keys of one group, which
- * a transaction ties together; each era has new ones, so that what has to be
- * searched stays small.
- */
+/* The operations checked for linearizability. Each touches one key group, and
+ * the keys change periodically to bound the search. */
 #include <config.h>
 
 #include <inttypes.h>
@@ -28,7 +25,7 @@ static struct history_key history_key(
 	return key;
 }
 
-/* Nobody else's, and far from everybody else's, as bump adds to it. */
+/* Return a unique value, spaced so that bumps cannot cause collisions. */
 static int64_t history_value(struct history_client *c)
 {
 	return (int64_t)(++c->serial * c->h->nclients + c->id) * 1000;
@@ -44,7 +41,7 @@ static const char *history_text(int64_t value, char out[32])
 	return out;
 }
 
-/* A call of "POST /db/api/v1/VERB"; half of them can be repeated. */
+/* POST to /db/api/v1/VERB, with an idempotency key half of the time. */
 static void history_post(
     struct history_client *c, struct history_call *call, const char *verb)
 {
@@ -72,7 +69,7 @@ static void history_get(struct history_client *c, unsigned group)
 					       : HISTORY_MISSING;
 	(void)snprintf(call.op, sizeof(call.op), "get %s %s", key.name,
 	    fate == HISTORY_DONE ? history_text(*key.last, value) : "?");
-	/* what was not read tells nothing */
+	/* a failed read constrains nothing */
 	history_record(
 	    c, &call, fate == HISTORY_DONE ? fate : HISTORY_NOT_DONE);
 }
@@ -166,7 +163,7 @@ static void history_cas(struct history_client *c, unsigned group)
 	history_record(c, &call, fate);
 }
 
-/* What the compare, the set and the bump of a transaction are about. */
+/* The operands of a transaction's compare, set and bump. */
 struct history_txn {
 	struct history_key key[3];
 	int64_t old, value, by;
@@ -197,7 +194,7 @@ static void history_txn_body(
 	(void)strcat(call->body, "}");
 }
 
-/* The values that the answer tells, in the order of the steps. */
+/* Format a transaction with the results from its response. */
 static void history_txn_op(struct history_client *c, struct history_txn *t,
     bool has_else, enum history_fate fate, struct history_call *call)
 {
@@ -252,7 +249,7 @@ static void history_txn(struct history_client *c, unsigned group)
 	history_record(c, &call, fate);
 }
 
-/* New keys, and back to its own node. */
+/* Switch to new keys and return to the client's initial node. */
 static void history_next_era(struct history_client *c, int64_t era)
 {
 	c->era = era;

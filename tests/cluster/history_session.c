@@ -1,12 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * What is promised beside linearizability. Each client has a key that only it
- * writes, with rising serial numbers, and reads it with consistency=local at
- * any node: with min_revision it must see its own last write, and on one
- * connection revisions never fall. Others read it with bounded staleness. And
- * there are keys that are written once: what was acknowledged must be there at
- * the end, on each node.
- */
+/* Checks session guarantees and durability. Each client writes increasing
+ * serial numbers to its own key. Local reads with min_revision must see its
+ * last write, revisions on one connection must not decrease, and other clients'
+ * reads must respect their staleness bound. Acknowledged write-once keys must
+ * exist on every node at the end. */
 #include <config.h>
 
 #include <inttypes.h>
@@ -23,9 +20,9 @@ enum {
 	HISTORY_VERIFY_MS = 30000,
 };
 
-/* --- the own key */
+/* --- Per-client keys */
 
-/* By its owner, or with its lock held. */
+/* Call on the owner's thread or with its lock held. */
 static void history_own_key(const struct history_client *owner, char out[64])
 {
 	(void)snprintf(out, 64, "own/%s/%u/%u", owner->h->prefix, owner->id,
@@ -59,7 +56,7 @@ void history_own_write(struct history_client *c)
 	(void)pthread_mutex_unlock(&c->lock);
 }
 
-/* GET somebody's key; status. */
+/* Read a client's key and return the HTTP status. */
 static int history_read_own(struct history_client *c, struct talk *t,
     const char *key, const char *consistency)
 {
@@ -124,8 +121,7 @@ void history_local_read(struct history_client *c)
 	c->local_revision = c->answer.revision;
 }
 
-/* The key of owner, and the newest that was acknowledged by then; 0 = not
- * known. */
+/* Get owner's key and the last serial acknowledged by that time, or 0. */
 static uint64_t history_acked_by(
     struct history_client *owner, int64_t at_ns, char key[64])
 {
@@ -169,7 +165,7 @@ void history_bounded_read(struct history_client *c)
 		    c->h->bounded_ms, value, least, owner->id);
 }
 
-/* --- keys that must be kept */
+/* --- Write-once keys */
 
 void history_keep(struct history_client *c)
 {
@@ -234,7 +230,8 @@ static bool history_read_acked(const char *path, struct history_keys *out)
 	return true;
 }
 
-/* The pairs of one page whose key and value agree; false at the last one. */
+/* Collect a page's keys that have the expected value; false on the last
+ * page. */
 static bool history_add_page(const char *body, struct history_keys *out)
 {
 	static const char key[] = "{\"key\":\"", value[] = "\",\"value\":\"";
@@ -253,10 +250,10 @@ static bool history_add_page(const char *body, struct history_keys *out)
 	return strstr(body, "\"more\":true") != NULL;
 }
 
-/* What this node itself has, when it has all that the cluster had by now. */
+/* List a node's local keys once it has caught up with the cluster. */
 static bool history_list(const char *path, struct history_keys *out)
 {
-	struct talk_answer a = {0};
+	struct talk_response a = {0};
 	char target[512];
 	struct talk_request r = {.method = "GET",
 	    .target = target,

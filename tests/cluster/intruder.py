@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """usage: intruder.py ADDRESS PORT RECORD SECONDS
 
-Somebody on the network who does not know the instance secret: sends garbage,
-sends what was recorded (RECORD, as `wire` writes it) once more, and opens
-connections on which nothing comes. Says what it has learned; exit status 1 if
-that is more than the one answer to a recorded first message."""
+An attacker without the cluster secret: sends garbage, replays RECORD (written
+by `wire`) and opens idle connections. Fails if the node sends more than its
+single response to a replayed first message."""
 import os
 import socket
 import struct
@@ -34,7 +33,7 @@ def streams(path, port):
 
 
 def say(address, data):
-    """What is answered until the other end closes."""
+    """Return all bytes received until the peer closes."""
     s = socket.create_connection(address, 5)
     s.settimeout(15)
     got = b""

@@ -1,21 +1,20 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Somebody without the instance secret on the peer ports, who has recorded what
-# the nodes said to each other: learns nothing from garbage, replays and torn
-# messages, and does not disturb the cluster: nobody is elected anew, clients
-# go on without a failure, and what they see is linearizable.
+# An attacker without the cluster secret sends garbage, replays and truncated
+# messages to the peer ports. It must learn nothing and cause no election,
+# client failure or linearizability violation.
 set -eu
 # shellcheck source=tests/cluster/lib.sh
 . "${top_srcdir:?}/tests/cluster/lib.sh"
 cluster_require
 
-# A busy machine is no intruder's work.
+# Avoid elections caused by machine load.
 # shellcheck disable=SC2034 # read by cluster_begin
 election_ms=2000
 cluster_begin 4
 echo "record $work/record" >&7
 cluster_start 1 2 3
-# whole connections of all three to each other: that is enough
+# All pairwise connections have been recorded.
 echo "record /dev/null" >&7
 wait_leader
 term=$(of "$leader" .term)

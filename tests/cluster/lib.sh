@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 # shellcheck shell=sh
-# What scripts with a cluster of real nodes share. Source it first:
+# Helpers for tests with a cluster of real nodes. Source this first:
 #	. "${top_srcdir:?}/tests/cluster/lib.sh"
-# Node N has the network namespace $net-N, in it the address 10.77.0.N, and the
-# folder $work/nN: data/, sock, log, pid. wire (wire.c) carries their packets.
-# All of it is gone when the script ends; the machine's own network is not
-# touched. Skipped (77) where one may not make network namespaces.
+# Node N has the network namespace $net-N, the address 10.77.0.N and the
+# directory $work/nN (data/, sock, log, pid). wire.c forwards the packets.
+# Everything is removed on exit, and the host's network is untouched. The test
+# is skipped if namespaces cannot be created.
 
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
@@ -32,8 +32,7 @@ cluster_end() {
 	cleanup "$cluster_status"
 }
 
-# What a run leaves behind if CLUSTER_KEEP names a folder: logs, data and, if
-# it has failed, the history.
+# Save logs, data and a failed run's history in the directory $CLUSTER_KEEP.
 cluster_keep() {
 	[ -n "${CLUSTER_KEEP:-}" ] || return 0
 	mkdir -p "$CLUSTER_KEEP"
@@ -58,7 +57,7 @@ cluster_require() {
 
 # --- the network
 
-# net_begin NODES SEED: namespaces, and what carries packets between them
+# net_begin NODES SEED: create the namespaces and start the forwarder.
 net_begin() {
 	set -- "$2" $(seq 1 "$1")
 	net_seed=$1
@@ -88,7 +87,7 @@ net_heal() {
 	net 0 0 0 0 0 0
 }
 
-# Packets of N are lost: those it sends, those for it, or both.
+# Drop N's outgoing packets, incoming packets, or both.
 net_mute() {
 	net "$1" 0 0 0 100 0
 }
@@ -104,8 +103,7 @@ net_isolate() {
 
 # --- nodes
 
-# cluster_begin NODES [LINE...]: a network for so many, and what their
-# configuration says
+# cluster_begin NODES [LINE...]: set up the network and the configuration.
 cluster_begin() {
 	cluster_nodes=$1
 	shift
@@ -137,7 +135,7 @@ is_alive() {
 	[ -s "$work/n$1/pid" ] && kill -0 "$(pid_of "$1")" 2>/dev/null
 }
 
-# The addresses of all others that are or were members.
+# Print the addresses of all other current or former members.
 others() {
 	for n in $(seq 1 "$cluster_nodes"); do
 		[ "$n" -eq "$1" ] || printf '%s10.77.0.%s:8082' "${sep:-}" "$n"
@@ -146,7 +144,7 @@ others() {
 	sep=
 }
 
-# launch N [OPTION...]: does not wait for it
+# launch N [OPTION...]: start a node without waiting.
 launch() {
 	node=$1
 	shift
@@ -159,12 +157,12 @@ launch() {
 	daemon_pids="$daemon_pids $!"
 }
 
-# One that has no data, and those of whom it can learn who leads.
+# Start an empty node that joins the others.
 launch_joining() {
 	launch "$1" --join "$(others "$1")"
 }
 
-# end N SIGNAL: returns when it has gone; its status is $end_status.
+# end N SIGNAL: wait for the node to exit and set $end_status.
 end() {
 	end_pid=$(pid_of "$1")
 	kill -"$2" "$end_pid" 2>/dev/null || :
@@ -174,13 +172,13 @@ end() {
 	: >"$work/n$1/pid"
 }
 
-# As a service manager does it: it must leave with 0.
+# Stop a node gracefully; it must exit with status 0.
 end_well() {
 	end "$1" TERM
-	[ "$end_status" -eq 0 ] || fail "node $1 left with status $end_status"
+	[ "$end_status" -eq 0 ] || fail "node $1 exited with status $end_status"
 }
 
-# --- what nodes say
+# --- Node status
 
 # on N COMMAND...: tally at that node
 on() {
@@ -209,8 +207,7 @@ node_id() {
 	jq -r .node_id "$work/n$1/data/node.json"
 }
 
-# The node that leads in the highest term, of all that answer; says nothing if
-# there is none.
+# Print the leader with the highest term, or nothing if there is none.
 find_leader() {
 	for n in $(seq 1 "$cluster_nodes"); do
 		[ -S "$(sock "$n")" ] || continue
@@ -227,7 +224,7 @@ wait_leader() {
 	wait_for has_leader
 }
 
-# Every one of these is a voter that the others find healthy.
+# Succeed if all of these nodes are healthy voters.
 are_healthy() {
 	are_ready "$@" && has_leader &&
 		curl -s --max-time 2 --unix-socket "$(sock "$leader")" \
@@ -238,7 +235,7 @@ are_healthy() {
 		[ "$(jq '.members | length' "$work/members")" -eq $# ]
 }
 
-# Executed by all of these, and the same on each: index, revision, state hash.
+# Succeed if these nodes have the same index, revision and state hash.
 is_same() {
 	same=$(for n in "$@"; do
 		of "$n" '"\(.visible_index) \(.revision) \(.state_hash)"' ||
@@ -247,13 +244,13 @@ is_same() {
 	[ "$(echo "$same" | wc -l)" -eq 1 ]
 }
 
-# converge N...: all of them healthy, and with one state
+# converge N...: wait until the nodes are healthy and identical.
 converge() {
 	wait_for are_healthy "$@"
 	wait_for is_same "$@"
 }
 
-# cluster_start N...: the first one begins, the others join.
+# cluster_start N...: bootstrap the first node and join the others.
 cluster_start() {
 	launch "$1"
 	first=$1
@@ -286,14 +283,14 @@ clients_begin() {
 	daemon_pids="$daemon_pids $clients_pid"
 }
 
-# They check what a client can tell by itself.
+# Stop the clients, which check their session guarantees.
 clients_end() {
 	kill -TERM "$clients_pid"
 	clients_status=0
 	wait "$clients_pid" || clients_status=$?
 	forget "$clients_pid"
 	cat "$work/clients-$clients"
-	[ "$clients_status" -eq 0 ] || fail "clients saw a broken promise"
+	[ "$clients_status" -eq 0 ] || fail "clients saw a consistency violation"
 }
 
 is_linearizable() {

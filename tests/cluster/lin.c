@@ -13,7 +13,7 @@ enum {
 };
 
 struct lin_state {
-	uint64_t revision; /* of the last change that told it */
+	uint64_t revision; /* last reported revision */
 	int64_t value[LIN_KEYS_MAX];
 };
 
@@ -25,7 +25,7 @@ bool lin_is_read(const struct lin_op *op)
 	return true;
 }
 
-/* --- what an operation does to a state */
+/* --- The sequential model */
 
 static int64_t lin_bumped(int64_t value, int64_t by)
 {
@@ -34,7 +34,7 @@ static int64_t lin_bumped(int64_t value, int64_t by)
 	return sum < 0 ? 0 : sum;
 }
 
-/* Do these steps, whatever they answer. */
+/* Apply steps without checking their results. */
 static void lin_do(struct lin_state *s, const struct lin_step *step, unsigned n)
 {
 	for (unsigned i = 0; i < n; i++) {
@@ -49,7 +49,7 @@ static void lin_do(struct lin_state *s, const struct lin_step *step, unsigned n)
 	}
 }
 
-/* Nobody knows whether these were done. */
+/* Mark the keys that these steps may have changed as unknown. */
 static void lin_blur(
     struct lin_state *s, const struct lin_step *step, unsigned n)
 {
@@ -58,7 +58,7 @@ static void lin_blur(
 			s->value[step[i].key] = LIN_ANY;
 }
 
-/* Do these steps, if they answer what they did. */
+/* Apply steps if their results match the recorded ones. */
 static bool lin_do_seen(
     struct lin_state *s, const struct lin_step *step, unsigned n)
 {
@@ -119,7 +119,7 @@ static void lin_do_unknown(struct lin_state *s, const struct lin_op *op)
 	}
 }
 
-/* Could op, now, have had this outcome? Then *s is what it is after. */
+/* If op can have this outcome in state *s, update *s and return true. */
 static bool lin_step_outcome(struct lin_state *s, const struct lin_op *op)
 {
 	const struct lin_step *then = op->step + op->ncompare;
@@ -170,10 +170,10 @@ static bool lin_step(const struct lin_state *before, const struct lin_op *op,
 	return true;
 }
 
-/* --- what was tried */
+/* --- Memoization */
 
 struct lin_memory {
-	uint64_t *slot; /* 0 = free, else 1 + the place in bytes */
+	uint64_t *slot; /* 0 = free, else 1 + offset in bytes */
 	size_t nslots;  /* a power of two */
 	size_t used;
 	uint8_t *bytes; /* each: u32 length, then the key */
@@ -227,7 +227,7 @@ static void lin_memory_grow(struct lin_memory *m)
 	free(old.slot);
 }
 
-/* False if it is there already. */
+/* Insert a key; returns false if it is already present. */
 static bool lin_memory_add(struct lin_memory *m, const uint8_t *key, size_t len)
 {
 	uint32_t n = (uint32_t)len;
@@ -252,9 +252,9 @@ static bool lin_memory_add(struct lin_memory *m, const uint8_t *key, size_t len)
 
 /* --- the search */
 
-/* A beginning or an end. Operation i begins at event 1 + 2i and ends at 2 + 2i.
- * There are two lists, both ordered by time: of what has an end, from event 0,
- * and of beginnings of what has none, from event 2 * nops + 1. */
+/* An invocation or response. Operation i has events 1 + 2i and 2 + 2i. There
+ * are two time-ordered lists: completed operations, headed by event 0, and
+ * invocations with unknown outcomes, headed by event 2 * nops + 1. */
 struct lin_event {
 	int64_t at_ns;
 	bool is_end;
@@ -266,19 +266,19 @@ struct lin_event {
 struct lin_search {
 	const struct lin_op **op;
 	size_t nops;
-	size_t nknown; /* that must have a place and have none yet */
+	size_t nknown; /* completed operations not yet linearized */
 	size_t nkeys;
 	struct lin_event *event;
-	size_t *trail;            /* what has a place, in this order */
-	struct lin_state *before; /* of each of the trail */
+	size_t *trail;            /* the linearization so far */
+	struct lin_state *before; /* state before each trail entry */
 	size_t depth;
 	struct lin_state now;
-	uint64_t *done;         /* which have a place; known ones, by number */
-	uint64_t *guessed;      /* the same of unknown ones */
-	size_t *bit;            /* of each operation in one of the two */
+	uint64_t *done;         /* bitmap of linearized known operations */
+	uint64_t *guessed;      /* likewise for unknown outcomes */
+	size_t *bit;            /* each operation's bitmap position */
 	size_t ndone, nguessed; /* words */
 	struct lin_memory memory;
-	uint8_t *key; /* room for one */
+	uint8_t *key; /* scratch buffer */
 };
 
 static int lin_event_cmp(const void *a, const void *b)
@@ -290,7 +290,7 @@ static int lin_event_cmp(const void *a, const void *b)
 	return x->is_end - y->is_end;
 }
 
-/* Which operations are of this window, and what is known of them there. */
+/* Select the operations in the window and their outcomes within it. */
 static void lin_search_choose(struct lin_search *s,
     const struct lin_op *const *ops, size_t n, struct lin_window w,
     struct lin_op *copies)
@@ -399,8 +399,7 @@ static void lin_search_mark(struct lin_search *s, size_t op, bool is_placed)
 		s->nknown += is_placed ? (size_t)-1 : 1;
 }
 
-/* State and what has a place; words in which all have, or none, are told by
- * their count. */
+/* Encode the state and the linearized set, compressing full and empty words. */
 static size_t lin_search_key(struct lin_search *s, const struct lin_state *now)
 {
 	size_t first = 0, end = s->ndone;
@@ -448,8 +447,9 @@ static bool lin_shares_key(const struct lin_op *a, const struct lin_op *b)
 	return false;
 }
 
-/* The last one placed is a guess. It was one for nothing if op fits without it
- * just as well, or can as well come first: that has been tried, or will be. */
+/* The last linearized operation has an unknown outcome. That choice is
+ * redundant if op also fits without it or before it; other branches cover those
+ * orders. */
 static bool lin_search_is_idle(
     const struct lin_search *s, size_t op, const struct lin_state *after)
 {
@@ -470,7 +470,7 @@ static bool lin_search_is_idle(
 	       (next->outcome != LIN_UNKNOWN || op < last);
 }
 
-/* Give op the next place, if it fits and was not tried there before. */
+/* Linearize op next, if it is valid and the result has not been visited. */
 static bool lin_search_place(struct lin_search *s, size_t op)
 {
 	struct lin_state after;
@@ -492,7 +492,7 @@ static bool lin_search_place(struct lin_search *s, size_t op)
 	return true;
 }
 
-/* Take the last one's place away; returns its operation. */
+/* Backtrack one step and return the removed operation. */
 static size_t lin_search_back(struct lin_search *s)
 {
 	size_t op = s->trail[--s->depth];
@@ -505,9 +505,8 @@ static size_t lin_search_back(struct lin_search *s)
 	return op;
 }
 
-/* Which beginning is to be tried behind this one: first all those that no end
- * of another forbids, then, as late as can be, what nobody knows of. 0 = none
- * is left. */
+/* Return the next candidate invocation, or 0: first those that no pending
+ * response precedes, then those with unknown outcomes. */
 static size_t lin_search_after(const struct lin_search *s, size_t at)
 {
 	size_t next, end = s->event[0].next;

@@ -1,19 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * Reads a history: a line for each operation, with
+/* Parses a history, which has one line per operation:
  *
- *	CLIENT NUMBER BEGIN_NS END_NS ok|fail|unknown REVISION OPERATION
+ *     CLIENT NUMBER BEGIN_NS END_NS ok|fail|unknown REVISION OPERATION
  *
- * REVISION 0 = not told. "fail" was certainly not done. V is a number, or -
- * for "no such key"; ? stands for an answer that nobody knows. OPERATION is
+ * REVISION is 0 if not reported. "fail" means definitely not applied. V is a
+ * number, - for a missing key, or ? for an unknown result. OPERATION is one of:
  *
- *	get K V      set K V      delete K      bump K N V
- *	setnx K V done|exists
- *	cas K OLD NEW done|differs|missing
- *	txn yes|no|refused if K:V... then STEP... else STEP...
+ *     get K V, set K V, delete K, bump K N V
+ *     setnx K V done|exists
+ *     cas K OLD NEW done|differs|missing
+ *     txn yes|no|refused if K:V... then STEP... else STEP...
  *
- * and STEP is get:K:V, set:K:V, delete:K or bump:K:N:V.
- */
+ * STEP is get:K:V, set:K:V, delete:K or bump:K:N:V. */
 #include <config.h>
 
 #include <search.h>
@@ -25,7 +23,7 @@
 
 enum { LIN_WORDS_MAX = 40, LIN_TEXT_MAX = 1 << 30 };
 
-/* --- keys, and which belong together */
+/* --- Keys and partitions */
 
 struct lin_name {
 	char text[LIN_KEY_MAX + 1];
@@ -35,7 +33,7 @@ struct lin_name {
 struct lin_names {
 	void *tree;
 	struct lin_name **name; /* by number */
-	size_t *with;           /* of the same part; itself: its first */
+	size_t *with;           /* union-find parent */
 	size_t n, cap;
 };
 
@@ -122,7 +120,7 @@ static struct lin_step *lin_add_step(struct lin_op *op, uint8_t *count)
 	return &op->step[n];
 }
 
-/* "get:K:V" and so on; of a compare "K:V". */
+/* Parse a step such as "get:K:V", or a compare "K:V". */
 static int lin_read_step(
     struct lin_names *names, struct lin_op *op, uint8_t *count, char *word)
 {
@@ -194,7 +192,7 @@ static int lin_read_txn(
 	return err;
 }
 
-/* A list of one step, with a compare before it or not. */
+/* Parse a single-step operation with an optional compare. */
 static int lin_read_simple(
     struct lin_names *names, struct lin_op *op, char **word, size_t n)
 {
@@ -223,7 +221,7 @@ static int lin_read_simple(
 	return lin_read_step(names, op, &op->nthen, text);
 }
 
-/* The words behind the first six. */
+/* Parse OPERATION. */
 static int lin_read_operation(struct lin_names *names, struct lin_op *op,
     bool is_known, char **word, size_t n)
 {
@@ -250,7 +248,7 @@ static int lin_read_operation(struct lin_names *names, struct lin_op *op,
 	return err;
 }
 
-/* 0; *out_failed: it was not done, and is no operation at all. */
+/* Parse one line. *out_failed marks an operation that was not applied. */
 static int lin_read_line(
     struct lin_names *names, struct lin_op *op, char *line, bool *out_failed)
 {
@@ -280,7 +278,7 @@ static int lin_read_line(
 		   : lin_read_operation(names, op, is_known, word + 6, n - 6);
 }
 
-/* --- all of it */
+/* --- The whole file */
 
 static int lin_read_text(FILE *f, char **out)
 {
@@ -336,7 +334,7 @@ static int lin_begin_cmp(const void *a, const void *b)
 	return (x->begin_ns > y->begin_ns) - (x->begin_ns < y->begin_ns);
 }
 
-/* Numbers of keys become those of their part. */
+/* Renumber the keys within each partition. */
 static int lin_read_keys(struct lin_history *h, const struct lin_names *names,
     const size_t *part_of, size_t *number, struct tally_errmsg *msg)
 {

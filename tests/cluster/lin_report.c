@@ -1,10 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * A broken history of thousands of operations tells nobody anything. What is
- * left out here cannot have been the reason: what comes after the first answer
- * that has no place; what had ended before, if the rest is broken from whatever
- * state it began with; reads, one after the other; other keys.
- */
+/* Shrinks a non-linearizable history to a readable counterexample by dropping
+ * later operations, irrelevant earlier ones, reads and unrelated keys. */
 #include <config.h>
 
 #include <stdlib.h>
@@ -14,7 +10,7 @@
 #include "cluster/lin.h"
 
 enum {
-	LIN_DROP_MAX = 200, /* with more than that, do not look at each */
+	LIN_DROP_MAX = 200, /* limit for one-by-one shrinking */
 };
 
 static int lin_time_cmp(const void *a, const void *b)
@@ -30,7 +26,7 @@ static bool lin_is_broken(
 	return lin_check(ops, n, w) == LIN_BROKEN;
 }
 
-/* The shortest window that is broken. */
+/* Find the shortest non-linearizable window. */
 static struct lin_window lin_shrink_window(
     const struct lin_op *const *ops, size_t n)
 {
@@ -41,7 +37,7 @@ static struct lin_window lin_shrink_window(
 	for (size_t i = 0; i < n; i++)
 		end[i] = ops[i]->end_ns;
 	qsort(end, n, sizeof(*end), lin_time_cmp);
-	for (hi = n; lo < hi;) { /* the first end that is too much */
+	for (hi = n; lo < hi;) { /* earliest failing end */
 		mid = lo + (hi - lo) / 2;
 		try = (struct lin_window){INT64_MIN, end[mid]};
 		if (lin_is_broken(ops, n, try)) {
@@ -51,7 +47,7 @@ static struct lin_window lin_shrink_window(
 			lo = mid + 1;
 		}
 	}
-	for (lo = 0; lo < hi;) { /* the last end that can be forgotten */
+	for (lo = 0; lo < hi;) { /* latest failing start */
 		mid = lo + (hi - lo) / 2;
 		try = (struct lin_window){end[mid] + 1, w.to_ns};
 		if (lin_is_broken(ops, n, try)) {
@@ -71,7 +67,7 @@ static bool lin_changes_nothing(const struct lin_op *op)
 	       lin_is_read(op);
 }
 
-/* Leave out what changes nothing, one after the other. */
+/* Drop each read that the violation does not depend on. */
 static size_t lin_drop_reads(
     const struct lin_op **op, size_t n, struct lin_window w)
 {
@@ -101,8 +97,7 @@ static uint64_t lin_keys(const struct lin_op *op)
 	return keys;
 }
 
-/* Leave out what nothing ties to the operation that has no place, the one that
- * ended last. */
+/* Drop operations unrelated to the one that completed last. */
 static size_t lin_drop_keys(
     const struct lin_op **op, size_t n, struct lin_window w)
 {
@@ -169,9 +164,9 @@ void lin_explain(const struct lin_part *part, FILE *out)
 	    "these answers.\n%s\n    begin ms       end ms\n",
 	    n, part->nops,
 	    w.from_ns == INT64_MIN
-		? "At first there is no key."
-		: "Whatever the keys held at first; what began before and "
-		  "what ended later may have happened or not.");
+		? "Initially no key exists."
+		: "Initial values are arbitrary; operations that overlap the "
+		  "window's edges may or may not have taken effect.");
 	for (size_t i = 0; i < n; i++)
 		lin_print(kept[i], w, kept[0]->begin_ns, out);
 	free(kept);

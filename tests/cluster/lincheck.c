@@ -1,11 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * usage: lincheck FILE...
+/* usage: lincheck FILE...
  *
- * Is the history of each file (lin_read.c has the format) linearizable? Exit
- * status 0: yes; 1: no, and the smallest part that shows it is printed; 2: not
- * readable, or too much to search.
- */
+ * Checks histories (see lin_read.c) for linearizability. Exits with 0 on
+ * success, 1 after printing a counterexample, or 2 if a file is unreadable or
+ * too large to search. */
 #include <config.h>
 
 #include <stdio.h>

@@ -1,15 +1,14 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# All nodes are killed before any of them has noted that it has joined, and
-# start again as they were started: each of them has a log, so they need nobody
-# to take them in, and nothing that was acknowledged is missing.
+# Kill all nodes before they record that they have joined. After a restart they
+# must recover from their logs, without a new admission or any data loss.
 set -eu
 # shellcheck source=tests/cluster/lib.sh
 . "${top_srcdir:?}/tests/cluster/lib.sh"
 cluster_require
 on_timeout=30
 
-# forget_join N: what a kill at that moment leaves
+# forget_join N: simulate a crash before the join was recorded.
 forget_join() {
 	jq '.joined = false' "$work/n$1/data/peers" >"$work/peers"
 	mv "$work/peers" "$work/n$1/data/peers"

@@ -1,7 +1,6 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# A node behind a link that is far slower than its leader's disk becomes a voter
-# while clients never pause, and they go on meanwhile.
+# A node on a slow network becomes a voter under continuous client load.
 set -eu
 # shellcheck source=tests/cluster/lib.sh
 . "${top_srcdir:?}/tests/cluster/lib.sh"

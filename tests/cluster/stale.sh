@@ -1,22 +1,20 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# The checker sees a broken read path: clients read with consistency=local,
-# which promises less, from a node that is cut off, and their history must be
-# found not linearizable. The same with linearizable reads is linearizable; and
-# local reads keep to what they do promise.
+# Validate the checker: local reads from a partitioned node must be found
+# non-linearizable while meeting their own guarantees. The same run with
+# linearizable reads must pass.
 set -eu
 # shellcheck source=tests/cluster/lib.sh
 . "${top_srcdir:?}/tests/cluster/lib.sh"
 cluster_require
 
-# is_stale N: the leader is so many changes ahead of it
+# is_stale N: succeed if N lags well behind the leader.
 is_stale() {
 	there=$(of "$leader" .revision) && here=$(of "$1" .revision) &&
 		[ "$there" -gt $((here + 100)) ]
 }
 
-# Everybody reads and writes while one of the followers is cut off, until what
-# it answers is old.
+# Run clients with one follower partitioned until its data is stale.
 rounds() {
 	for n in 1 2 3; do
 		wait_leader
@@ -37,7 +35,7 @@ status=0
 is_linearizable local >"$work/said" || status=$?
 cat "$work/said"
 [ "$status" -eq 1 ] || fail "stale reads were not found"
-grep -q 'NOT LINEARIZABLE' "$work/said" || fail "it does not say what is wrong"
+grep -q 'NOT LINEARIZABLE' "$work/said" || fail "no counterexample was printed"
 grep -q 'client.*get' "$work/said" || fail "it shows no read"
 
 clients_begin strict -c 9 -u 500 -d 500 -- 1 2 3

@@ -49,7 +49,7 @@ static bool talk_connect(struct talk *t)
 		return false;
 	memcpy(a.sun_path, t->path, strlen(t->path) + 1);
 	t->fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-	/* a full backlog is EAGAIN: as good as nobody there */
+	/* Treat a full backlog (EAGAIN) as a failed connection. */
 	if (t->fd >= 0 &&
 	    connect(t->fd, (const struct sockaddr *)&a, sizeof(a)) == 0) {
 		t->connections++;
@@ -59,7 +59,7 @@ static bool talk_connect(struct talk *t)
 	return false;
 }
 
-/* 0, or TALK_NOT_SENT if not a byte of it has gone. */
+/* Returns TALK_NOT_SENT if no byte was written. */
 static int talk_send(struct talk *t, struct tally_bytes b, tally_msec deadline)
 {
 	size_t sent = 0;
@@ -79,7 +79,7 @@ static int talk_send(struct talk *t, struct tally_bytes b, tally_msec deadline)
 	return sent ? TALK_LOST : TALK_NOT_SENT;
 }
 
-/* More bytes at the end of buf. */
+/* Append received bytes to buf. */
 static bool talk_receive(
     struct talk *t, struct tally_buf *buf, tally_msec deadline)
 {
@@ -111,9 +111,9 @@ static uint64_t talk_header(const char *head, const char *name, uint64_t none)
 	return none;
 }
 
-/* The answer in a->body: head and body, then only the body. */
-static int talk_answer(
-    struct talk *t, struct talk_answer *a, tally_msec deadline)
+/* Read the response into a->body and strip its head. */
+static int talk_response(
+    struct talk *t, struct talk_response *a, tally_msec deadline)
 {
 	struct tally_buf *b = &a->body;
 	uint64_t length;
@@ -143,7 +143,7 @@ static int talk_answer(
 	return b->err || b->len != length + 1 ? TALK_LOST : status;
 }
 
-int talk(struct talk *t, const struct talk_request *r, struct talk_answer *a)
+int talk(struct talk *t, const struct talk_request *r, struct talk_response *a)
 {
 	tally_msec deadline = tally_clock_mono_ms() + r->deadline_ms;
 	struct tally_buf out;
@@ -160,7 +160,7 @@ int talk(struct talk *t, const struct talk_request *r, struct talk_answer *a)
 	rc = out.err ? TALK_NOT_SENT
 		     : talk_send(t, tally_buf_bytes(&out), deadline);
 	if (rc == 0)
-		rc = talk_answer(t, a, deadline);
+		rc = talk_response(t, a, deadline);
 	tally_buf_fini(&out);
 	if (rc < 0)
 		talk_close(t);

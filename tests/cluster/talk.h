@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * One HTTP request at a time over a node's Unix socket, with a deadline that
- * holds whatever the node does. Not libtally: that repeats, waits and fails
- * over by itself, and a history needs to know what was sent when.
+ * A minimal HTTP client with a hard deadline. libtally retries and fails over,
+ * which would hide when each request was sent.
  */
 #ifndef TALLY_TESTS_CLUSTER_TALK_H
 #define TALLY_TESTS_CLUSTER_TALK_H
@@ -16,14 +15,14 @@ enum { TALK_HEAD_MAX = 8192 };
 
 /* Instead of an HTTP status. */
 enum {
-	TALK_NOT_SENT = -1, /* nobody there */
-	TALK_LOST = -2,     /* sent, at least in part, and not answered */
+	TALK_NOT_SENT = -1, /* connection failed */
+	TALK_LOST = -2,     /* sent, but no response */
 };
 
 struct talk {
 	const char *path;
 	int fd;               /* -1 = not connected */
-	unsigned connections; /* how many there have been */
+	unsigned connections; /* connections opened so far */
 };
 
 struct talk_request {
@@ -34,15 +33,15 @@ struct talk_request {
 	unsigned deadline_ms;
 };
 
-struct talk_answer {
+struct talk_response {
 	uint64_t revision;
-	struct tally_buf body; /* a NUL behind it */
+	struct tally_buf body; /* NUL-terminated */
 };
 
 void talk_init(struct talk *t, const char *path);
 void talk_close(struct talk *t);
-/* Status of the answer, or one of the above. a->body must be initialized; its
- * limit is that of an answer. */
-int talk(struct talk *t, const struct talk_request *r, struct talk_answer *a);
+/* Send a request and return its HTTP status or a TALK_* code. a->body must be
+ * initialized and limits the response size. */
+int talk(struct talk *t, const struct talk_request *r, struct talk_response *a);
 
 #endif

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Histories made by hand: the checker says what they are. */
+/* Tests of the linearizability checker on hand-written and random histories. */
 #include <config.h>
 
 #include <stdio.h>
@@ -42,7 +42,7 @@ static enum lin_verdict verdict_of(const char *text)
 #define IS_OK(text) ck_assert_int_eq(verdict_of(text), LIN_OK)
 #define IS_BROKEN(text) ck_assert_int_eq(verdict_of(text), LIN_BROKEN)
 
-START_TEST(one_after_the_other)
+START_TEST(sequential_history_passes)
 {
 	IS_OK("1 1 0 1 ok 0 get k -\n1 2 2 3 ok 1 set k 5\n"
 	      "2 1 4 5 ok 0 get k 5\n2 2 6 7 ok 2 delete k\n"
@@ -72,20 +72,20 @@ START_TEST(a_lost_write_is_found)
 }
 END_TEST
 
-START_TEST(a_value_from_nowhere_is_found)
+START_TEST(unwritten_value_is_found)
 {
 	IS_BROKEN("1 1 0 1 ok 0 set k 5\n2 1 4 5 ok 0 get k 7\n");
 }
 END_TEST
 
-START_TEST(what_failed_was_not_done)
+START_TEST(failed_operation_has_no_effect)
 {
 	IS_OK("1 1 0 1 fail 0 set k 5\n2 1 4 5 ok 0 get k -\n");
 	IS_BROKEN("1 1 0 1 fail 0 set k 5\n2 1 4 5 ok 0 get k 5\n");
 }
 END_TEST
 
-START_TEST(what_is_unknown_may_happen_late_or_never)
+START_TEST(unknown_outcome_applies_late_or_never)
 {
 	IS_OK("1 1 0 1 unknown 0 set k 5\n2 1 4 5 ok 0 get k -\n"
 	      "2 2 6 7 ok 0 get k -\n");
@@ -97,7 +97,7 @@ START_TEST(what_is_unknown_may_happen_late_or_never)
 }
 END_TEST
 
-START_TEST(what_is_unknown_happens_at_most_once)
+START_TEST(unknown_outcome_applies_at_most_once)
 {
 	IS_OK("1 1 0 1 unknown 0 bump k 1 ?\n2 1 4 5 ok 0 get k 1\n");
 	IS_BROKEN("1 1 0 1 unknown 0 bump k 1 ?\n2 1 4 5 ok 0 get k 1\n"
@@ -151,7 +151,7 @@ START_TEST(a_transaction_is_one_step)
 }
 END_TEST
 
-START_TEST(an_unknown_transaction_happens_whole)
+START_TEST(unknown_transaction_is_atomic)
 {
 	static const char begin[] = "1 1 0 1 unknown 0 txn ? if a:- then "
 				    "set:a:1 set:b:1 else set:b:9\n";
@@ -194,7 +194,7 @@ START_TEST(keys_are_independent_unless_tied)
 }
 END_TEST
 
-/* A single-threaded run of everything, with operations that overlap. */
+/* Generate a sequential run whose recorded intervals overlap. */
 static size_t long_history(char *out, size_t cap, unsigned nops)
 {
 	uint64_t random = run_seed();
@@ -203,7 +203,7 @@ static size_t long_history(char *out, size_t cap, unsigned nops)
 
 	for (unsigned i = 0; i < nops; i++) {
 		unsigned client = (unsigned)(run_rand(&random) % 8);
-		/* each takes its place at 10 i */
+		/* Operation i takes effect at time 10 * i. */
 		long begin = 10l * i - (long)(run_rand(&random) % 40);
 		long end = 10l * i + (long)(run_rand(&random) % 40);
 		bool is_unknown = run_rand(&random) % 200 == 0;
@@ -221,7 +221,7 @@ static size_t long_history(char *out, size_t cap, unsigned nops)
 	return len;
 }
 
-START_TEST(a_long_one_does_not_take_long)
+START_TEST(long_history_is_tractable)
 {
 	enum { CAP = 1 << 20 };
 	char *text = tally_alloc(CAP);
@@ -265,8 +265,8 @@ START_TEST(the_smallest_part_is_shown)
 }
 END_TEST
 
-/* What it was told to leave out cannot make a good history a broken one. */
-START_TEST(no_window_of_a_good_one_is_broken)
+/* Restricting the window never makes a valid history fail. */
+START_TEST(windows_of_valid_history_pass)
 {
 	enum { CAP = 1 << 16 };
 	char *text = tally_alloc(CAP);
@@ -285,11 +285,11 @@ START_TEST(no_window_of_a_good_one_is_broken)
 }
 END_TEST
 
-/* --- against a search that tries everything, on a model of its own */
+/* --- Comparison with a brute-force search on an independent model */
 
 enum { SMALL_OPS = 6, SMALL_KEYS = 2 };
 
-/* Does this list of steps fit? Then *v is what the keys hold after. */
+/* If the steps are valid, apply them to *v. */
 static bool small_steps(
     int64_t *v, const struct lin_step *step, unsigned n, bool is_known)
 {
@@ -360,7 +360,7 @@ static const char *small_word(uint64_t *random, const char *const *words)
 	return words[run_rand(random) % n];
 }
 
-/* One operation at random, with an answer at random. */
+/* Generate a random operation with a random result. */
 static void small_op(uint64_t *random, bool is_known, char out[256])
 {
 	static const char *const values[] = {"-", "1", "2", NULL};
@@ -432,7 +432,7 @@ static void small_history(uint64_t *random, char *out, size_t cap)
 	RUN_MUST(len < cap);
 }
 
-START_TEST(it_says_what_trying_everything_says)
+START_TEST(matches_brute_force)
 {
 	static const int64_t none[SMALL_KEYS] = {LIN_MISSING, LIN_MISSING};
 	uint64_t random = run_seed();
@@ -464,7 +464,7 @@ START_TEST(it_says_what_trying_everything_says)
 }
 END_TEST
 
-START_TEST(what_is_no_history_is_refused)
+START_TEST(malformed_history_is_refused)
 {
 	static const char *const bad[] = {"1 1 0 1 ok 0 get k\n",
 	    "1 1 0 1 ok 0 set k x\n", "1 1 5 1 ok 0 set k 1\n",
@@ -488,8 +488,7 @@ START_TEST(what_is_no_history_is_refused)
 }
 END_TEST
 
-/* Recorded from three nodes of which one, cut off, answered reads from its own
- * state. */
+/* Recorded from three nodes while a partitioned one served local reads. */
 START_TEST(a_recorded_broken_read_path_is_found)
 {
 	FILE *f = fopen(TEST_DATA "/history-stale", "re");
@@ -511,26 +510,26 @@ END_TEST
 int main(void)
 {
 	const TTest *const tests[] = {
-	    one_after_the_other,
+	    sequential_history_passes,
 	    a_stale_read_is_found,
 	    a_concurrent_read_may_see_either,
 	    a_lost_write_is_found,
-	    a_value_from_nowhere_is_found,
-	    what_failed_was_not_done,
-	    what_is_unknown_may_happen_late_or_never,
-	    what_is_unknown_happens_at_most_once,
+	    unwritten_value_is_found,
+	    failed_operation_has_no_effect,
+	    unknown_outcome_applies_late_or_never,
+	    unknown_outcome_applies_at_most_once,
 	    bumps_count_each,
 	    compare_and_swap,
 	    only_one_creates,
 	    a_transaction_is_one_step,
-	    an_unknown_transaction_happens_whole,
+	    unknown_transaction_is_atomic,
 	    revisions_grow_in_the_order_of_changes,
 	    keys_are_independent_unless_tied,
-	    a_long_one_does_not_take_long,
+	    long_history_is_tractable,
 	    the_smallest_part_is_shown,
-	    no_window_of_a_good_one_is_broken,
-	    it_says_what_trying_everything_says,
-	    what_is_no_history_is_refused,
+	    windows_of_valid_history_pass,
+	    matches_brute_force,
+	    malformed_history_is_refused,
 	    a_recorded_broken_read_path_is_found,
 	};
 

@@ -1,18 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * usage: wire [-s SEED] NETNS...
+/* usage: wire [-s SEED] NETNS...
  *
- * The network between network namespaces, in one process: packets that go into
- * the device `tally0` of the Nth namespace, or come for the address that ends
- * in N. Not tc netem: few kernels of virtual machines have that, and here a
- * direction is cut at one moment. Standard input has rules, one a line:
+ * Forwards packets between the tally0 devices of network namespaces; the Nth
+ * has the address ending in N. Unlike tc-netem, it works on minimal kernels and
+ * cuts a direction instantly. It runs until the end of standard input, which
+ * holds one rule per line:
  *
- *	FROM TO DELAY_MS JITTER_MS LOSS_PERCENT DUPLICATE_PERCENT
+ *     FROM TO DELAY_MS JITTER_MS LOSS_PERCENT DUPLICATE_PERCENT
  *
- * of packets from one number to another, 0 = all. What is delayed by different
- * times comes out of order. "record PATH" writes all packets that pass to a
- * file from then on, each behind its length of two bytes. Ends with its input.
- */
+ * 0 matches all nodes, and jitter reorders packets. "record PATH" writes
+ * subsequent packets to a file, each after a two-byte length. */
 #include <config.h>
 
 #include <errno.h>
@@ -46,7 +43,7 @@ struct wire_rule {
 
 struct wire_packet {
 	int64_t due_ns;
-	uint64_t number; /* order of those that are due at the same time */
+	uint64_t number; /* breaks ties between due times */
 	int fd;
 	size_t len;
 	uint8_t *p;
@@ -78,7 +75,7 @@ static unsigned wire_random(struct wire *w, unsigned below)
 	return (unsigned)((w->random * 0x2545f4914f6cdd1du >> 33) % below);
 }
 
-/* The device of a namespace; this process goes there and stays. */
+/* Enter a namespace and open its device. */
 static int wire_attach(const char *name)
 {
 	struct ifreq req = {.ifr_flags = IFF_TUN | IFF_NO_PI};
@@ -95,11 +92,11 @@ static int wire_attach(const char *name)
 		wire_die("cannot open", "/dev/net/tun");
 	memcpy(req.ifr_name, "tally0", sizeof("tally0"));
 	if (ioctl(fd, TUNSETIFF, &req))
-		wire_die("cannot have tally0 of", name);
+		wire_die("cannot attach to tally0 in", name);
 	return fd;
 }
 
-/* --- the heap of what is delayed */
+/* --- Heap of delayed packets */
 
 static bool wire_is_before(
     const struct wire_packet *a, const struct wire_packet *b)
@@ -150,7 +147,7 @@ static struct wire_packet wire_next(struct wire *w)
 
 /* --- packets */
 
-/* A full queue loses what comes, as on a real wire. */
+/* A full queue drops the packet, like a real network. */
 static void wire_put(const struct wire_packet *p)
 {
 	ssize_t n = write(p->fd, p->p, p->len);
@@ -202,7 +199,7 @@ static void wire_take(struct wire *w, size_t from)
 		wire_send(w, rule, &p);
 }
 
-/* What is due by now; returns for how many milliseconds nothing is. */
+/* Deliver due packets; returns the milliseconds until the next one. */
 static int wire_deliver(struct wire *w)
 {
 	int64_t now = tally_clock_mono_ns();
@@ -235,7 +232,7 @@ static void wire_command(struct wire *w, const char *line)
 	}
 	if (sscanf(line, "%u %u %u %u %u %u", &from, &to, &r.delay_ms,
 		&r.jitter_ms, &r.loss, &r.duplicate) != 6) {
-		(void)fprintf(stderr, "wire: no rule: %s\n", line);
+		(void)fprintf(stderr, "wire: invalid rule: %s\n", line);
 		exit(2);
 	}
 	for (unsigned a = 0; a < w->ends; a++)

@@ -1,6 +1,6 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# A member whose clock is wrong: /cluster says by how much, and doctor warns.
+# /cluster reports a member's clock offset, and doctor warns about it.
 set -eu
 . "${top_srcdir:?}/tests/integ/lib.sh"
 [ "${enable_sanitizers:?}" = no ] || {

@@ -1,8 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# A cluster of three on this machine, through all its doors: joining by address
-# and secret, writes and reads at any node, members, leadership, and what a
-# stopped, wiped or removed node does.
+# A three-node cluster through the CLI and HTTP: joining, reads and writes on
+# any node, membership, leadership, and stopped, wiped or removed nodes.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
@@ -38,7 +37,7 @@ get() {
 		-w '%{http_code}' --unix-socket "$sock" "$@" "http://tally$route") || :
 }
 
-# expect STATUS PATTERN: of the last get
+# expect STATUS PATTERN: check the last response.
 expect() {
 	[ "$status" = "$1" ] || fail "$route: $status, not $1: $(cat "$work/out")"
 	grep -q -- "$2" "$work/out" ||
@@ -79,7 +78,7 @@ role_is() {
 	on "$1" member list | grep -qE "^[ *] $2 +$3 "
 }
 
-# healthy N COUNT: node N sees so many healthy voters
+# healthy N COUNT: node N reports COUNT healthy voters.
 healthy() {
 	[ "$(on "$1" member list | grep -cE '^[ *] [0-9]+ +voter +[a-z]+ +alive ')" -eq "$2" ]
 }
@@ -94,14 +93,14 @@ one_leads() {
 	[ "$(leader "$@" | wc -l)" -eq 1 ]
 }
 
-# end N: as a service manager does; it must leave with 0
+# end N: stop gracefully; the exit status must be 0.
 end() {
 	pid=$(cat "$work/n$1/pid")
 	kill -TERM "$pid"
 	status=0
 	wait "$pid" || status=$?
 	forget "$pid"
-	[ "$status" -eq 0 ] || fail "node $1 left with $status"
+	[ "$status" -eq 0 ] || fail "node $1 exited with $status"
 }
 
 kill_node() {
@@ -128,7 +127,7 @@ test_first_node_makes_the_secret() {
 	get 1 /db/api/v1/config
 	! grep -q "$(cat "$secret")" "$work/out" || fail "config has the secret"
 	grep -q 'bootstrapped a new cluster .*and --join' "$work/n1/log" ||
-		fail "it does not say what it is: $(cat "$work/n1/log")"
+		fail "missing log message: $(cat "$work/n1/log")"
 	role_is 1 "$(id 1)" voter || fail "$(on 1 member list)"
 	expect_status 0 on 1 set first value
 }
@@ -142,7 +141,7 @@ test_who_may_join() {
 		--join "$(address 1)" --secret-file "$work/bad-secret"
 	expect_err "chmod 600"
 
-	# nor with a state of its own
+	# A node with existing data cannot join.
 	start_daemon "$work/n8"
 	stop_daemon
 	chmod 600 "$work/bad-secret"
@@ -150,7 +149,7 @@ test_who_may_join() {
 		--join "$(address 1)" --secret-file "$work/bad-secret"
 	expect_err "already holds data of its own; join with an empty data"
 
-	# nor with a restored one
+	# Neither can a restored node.
 	backup=$(on 1 backup new joins)
 	expect_status 0 tally restore -D "$work/x-restored" \
 		--from "$work/n1/data/backups/$backup/data"
@@ -159,7 +158,8 @@ test_who_may_join() {
 		--secret-file "$work/bad-secret"
 	expect_err "already holds data of its own; join with an empty data"
 
-	# a stranger is not let in, says how it is, and can be stopped
+	# A node with the wrong secret is rejected, reports why, and can be
+	# stopped.
 	launch 9 --join "$(address 1)" --secret-file "$work/bad-secret"
 	wait_for on 9 --timeout 1 ping
 	get 9 /health
@@ -174,7 +174,7 @@ test_who_may_join() {
 	expect_status 0 on 9 status
 	end 9
 	[ ! -e "$work/n9/sock" ] || fail "the socket is still there"
-	[ "$(on 1 member list | wc -l)" -eq 2 ] || fail "a stranger is a member"
+	[ "$(on 1 member list | wc -l)" -eq 2 ] || fail "an unauthenticated node is a member"
 }
 
 test_join() {
@@ -206,7 +206,7 @@ test_any_node_takes_any_request() {
 		etag=$(header ETag)
 		revision=$(header X-Tally-Revision)
 		[ "$etag" = "\"$revision\"" ] || fail "ETag $etag, revision $revision"
-		# every node sees it at once, and a repetition does nothing
+		# The write is visible on every node, and a retry has no effect.
 		for m in 1 2 3; do
 			get $m "/db/api/v1/get?key=at$n"
 			expect 200 "\"v$n\""
@@ -306,7 +306,7 @@ test_members() {
 	wait_for role_is "$l" "$(id $f)" voter
 	wait_for field_is "$l" failures_tolerated 1
 
-	# also the leader, which hands over first; asked of itself
+	# The leader can demote itself by transferring leadership first.
 	expect_status 0 on "$l" member demote "$(id "$l")"
 	expect_out "node $(id "$l") is now a standby"
 	wait_for role_is "$l" "$(id "$l")" standby
@@ -324,20 +324,20 @@ unreachable() { # N ID
 	on "$1" member list | grep -qE "^[ *] $2 .* unreachable "
 }
 
-silent() { # N ID: node N has not heard of it for a second
+silent() { # N ID: node N has had no contact with it for a second
 	get "$1" /cluster
 	ms=$(tr '{' '\n' <"$work/out" |
 		sed -n "/^\"id\":\"$2\"/s/.*\"last_contact_ms\":\([0-9]*\).*/\1/p")
 	[ "${ms:-0}" -gt 1000 ]
 }
 
-# With one of three down, no other voter may go.
+# With one of three voters down, no other voter may be removed.
 test_quorum_is_kept() {
 	l=$(leader 1 2 3)
 	f=$((l % 3 + 1))
 	g=$((f % 3 + 1))
 	kill_node $g
-	if [ $g -ne 1 ]; then # which would not be let in with one of its own
+	if [ $g -ne 1 ]; then # it needs the shared secret
 		expect_status 1 timeout 60 tallyd -D "$work/n$g/data" \
 			-s "$work/n$g/sock" --listen-peer 127.0.0.1:0
 		expect_err "cluster secret is missing"
@@ -359,7 +359,7 @@ test_quorum_is_kept() {
 	expect_out one-down
 }
 
-# A node that has lost the others knows it.
+# A node reports that it has lost the quorum.
 test_alone() {
 	wait_for one_leads 1 2 3
 	l=$(leader 1 2 3)
@@ -381,7 +381,7 @@ has_no_leader() { # N
 	on "$1" cluster | grep -qE '^leader +none$'
 }
 
-# Writers at the other nodes notice nothing of a leader that is stopped.
+# Stopping the leader fails no writes on the other nodes.
 test_stop_of_the_leader() {
 	wait_for one_leads 1 2 3
 	l=$(leader 1 2 3)
@@ -450,7 +450,7 @@ test_rolling_restart() {
 			[ -e "$work/n$n/please" ] || continue
 			rm "$work/n$n/please"
 			pid=$(cat "$work/n$n/pid")
-			wait "$pid" || fail "node $n left with $?"
+			wait "$pid" || fail "node $n exited with $?"
 			forget "$pid"
 			launch $n
 			restarts=$((restarts + 1))
@@ -462,7 +462,7 @@ test_rolling_restart() {
 	[ $restarts -eq 3 ] || fail "$restarts restarts: $(cat "$work/rolling")"
 }
 
-# A node without its log must not come back as the one it was.
+# A node that lost its log must not rejoin under its old id.
 test_wiped_node() {
 	wait_for one_leads 1 2 3
 	l=$(leader 1 2 3)
@@ -474,7 +474,7 @@ test_wiped_node() {
 		-s "$work/n$f/sock" --listen-peer 127.0.0.1:0
 	expect_err "has lost its log"
 	rm -r "$work/n$f/data"
-	# also not if somebody knows its number
+	# Not even with an explicit --node-id.
 	expect_status 1 timeout 60 tallyd -D "$work/n$f/data" --node-id "$old" \
 		-s "$work/n$f/sock" --listen-peer 127.0.0.1:0 \
 		--join "$(address "$l")" --secret-file "$work/secret"
@@ -499,8 +499,8 @@ no_streams() {
 	grep -q '^tally_watch_streams 0$' "$work/out"
 }
 
-# Streams wait for the leader to be confirmed before they begin: then they are
-# what was asked for, and who has gone meanwhile leaves none behind.
+# Streams start after the read barrier. They must retain their request
+# parameters across it, and a disconnect during it must not leak a stream.
 test_streams() {
 	wait_for one_leads 1 2 3
 	l=$(leader 1 2 3)

@@ -1,8 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# The command line with the nodes of a cluster as its sources: a write is done
-# once, with an id or without, whichever node dies or hangs, what was written is read at the
-# next node, and a watch goes on there without a gap.
+# CLI failover when a node dies or hangs: writes apply exactly once, with or
+# without --id; reads see them on the next node; watches resume without gaps.
 set -eu
 . "${top_srcdir:?}/tests/integ/lib.sh"
 require jq
@@ -33,7 +32,7 @@ for port; do
 done
 TALLY_SOCKET=$work/n1/sock,$work/n2/sock,$work/n3/sock
 
-changes() { # at least so many were seen
+changes() { # minimum number of changes seen
 	[ "$(wc -l <"$work/watched")" -ge "$1" ]
 }
 

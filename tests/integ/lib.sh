@@ -1,15 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 # shellcheck shell=sh
-# What scripts with a real daemon share. Source it first:
+# Helpers for tests that run a real daemon. Source this first:
 #	. "${top_srcdir:?}/tests/integ/lib.sh"
-# $work is a folder of the script's own; it and every process in $daemon_pids
-# are gone when the script ends.
+# On exit, the temporary directory $work is removed and every process in
+# $daemon_pids is killed.
 
 work=$(mktemp -d "${TMPDIR:-/tmp}/tally-integ-XXXXXX")
 daemon_pids=
 unset TALLY_SOCKET TALLY_URL TALLY_KEY TALLY_TENANT
 
-# cleanup [STATUS]: what the trap does; it leaves with this status.
+# cleanup [STATUS]: the exit trap.
 cleanup() {
 	status=${1:-$?}
 	trap - EXIT
@@ -43,12 +43,11 @@ require() {
 	done
 }
 
-# wait_for COMMAND...: until it succeeds, for at most two minutes: a machine may
-# be slow and busy.
+# wait_for COMMAND...: retry until it succeeds, for up to two minutes.
 wait_for() {
 	deadline=$(($(date +%s) + 120))
 	until "$@" >/dev/null 2>&1; do
-		[ "$(date +%s)" -lt "$deadline" ] || fail "waited in vain for: $*"
+		[ "$(date +%s)" -lt "$deadline" ] || fail "timed out waiting for: $*"
 		sleep 0.02
 	done
 }
@@ -57,9 +56,8 @@ daemon_is_ready() {
 	kill -0 "$daemon_pid" && tally --timeout 1 health
 }
 
-# start_daemon DIR [OPTION...]: data in DIR/data, messages in DIR/log, socket
-# DIR/sock (which TALLY_SOCKET names from then on). Returns when it is ready;
-# its process is $daemon_pid.
+# start_daemon DIR [OPTION...]: start tallyd with DIR/data, DIR/log and
+# DIR/sock, and wait until it is ready. Sets TALLY_SOCKET and $daemon_pid.
 start_daemon() {
 	daemon_dir=$1
 	shift
@@ -73,23 +71,23 @@ start_daemon() {
 	wait_for daemon_is_ready
 }
 
-# forget PID: it is gone, so its number may be somebody else's.
+# forget PID: stop tracking an exited process, whose pid may be reused.
 forget() {
 	daemon_pids=$(echo " $daemon_pids " | sed "s/ $1 / /")
 }
 
-# Ends the last one as a service manager does; it must leave with 0.
+# Stop $daemon_pid gracefully; it must exit with status 0.
 stop_daemon() {
 	kill -TERM "$daemon_pid"
 	daemon_status=0
 	wait "$daemon_pid" || daemon_status=$?
 	forget "$daemon_pid"
 	[ "$daemon_status" -eq 0 ] ||
-		fail "tallyd left with status $daemon_status"
+		fail "tallyd exited with status $daemon_status"
 }
 
-# start_writers SEED THREADS: clients of $TALLY_SOCKET that know what must be
-# there (tests/fault/writers.c); their process is $writers_pid.
+# start_writers SEED THREADS: start self-verifying clients
+# (tests/fault/writers.c) on $TALLY_SOCKET. Sets $writers_pid.
 start_writers() {
 	"${top_builddir:?}/tests/fault/writers" "$TALLY_SOCKET" "$1" "$2" \
 		>"$work/writers" 2>&1 &
@@ -97,18 +95,17 @@ start_writers() {
 	daemon_pids="$daemon_pids $writers_pid"
 }
 
-# They read everything once more.
+# Stop the writers, which verify all their data before exiting.
 stop_writers() {
 	kill -TERM "$writers_pid" 2>/dev/null || :
 	writers_status=0
 	wait "$writers_pid" || writers_status=$?
 	forget "$writers_pid"
 	cat "$work/writers"
-	[ "$writers_status" -eq 0 ] || fail "the writers found damage"
+	[ "$writers_status" -eq 0 ] || fail "the writers found corrupt data"
 }
 
-# free_ports N: so many of 127.0.0.1, below those that the kernel gives to
-# others meanwhile.
+# free_ports N: print N free loopback ports below the ephemeral range.
 free_ports() {
 	python3 -c '
 import random, socket, sys
@@ -123,37 +120,37 @@ while len(held) < int(sys.argv[1]):
 print(*(s.getsockname()[1] for s in held))' "$1"
 }
 
-# The cluster's secret, in $work/secret.
+# Generate a cluster secret in $work/secret.
 make_secret() {
 	(umask 077 && head -c 32 /dev/urandom | od -An -tx1 | tr -d ' \n' \
 		>"$work/secret")
 }
 
-# Ends the last one as a power failure does.
+# Crash $daemon_pid with SIGKILL.
 kill_daemon() {
 	kill -KILL "$daemon_pid"
 	wait "$daemon_pid" 2>/dev/null || :
 	forget "$daemon_pid"
 }
 
-# expect_status N COMMAND...: with this exit status and no other. Its output
-# is in $work/out and $work/err.
+# expect_status N COMMAND...: require exit status N. The output is saved in
+# $work/out and $work/err.
 expect_status() {
 	expected=$1
 	shift
 	status=0
 	"$@" >"$work/out" 2>"$work/err" || status=$?
 	[ "$status" -eq "$expected" ] ||
-		fail "$* left with $status, not $expected: $(cat "$work/err")"
+		fail "$* exited with $status, not $expected: $(cat "$work/err")"
 }
 
-# expect_out TEXT: what the last expect_status printed.
+# expect_out TEXT: check the output of the last expect_status.
 expect_out() {
 	[ "$(cat "$work/out")" = "$1" ] ||
 		fail "printed '$(cat "$work/out")', not '$1'"
 }
 
-# expect_err PATTERN (grep -E): what it said on standard error.
+# expect_err PATTERN: match its standard error with grep -E.
 expect_err() {
-	grep -qE -- "$1" "$work/err" || fail "said '$(cat "$work/err")', not $1"
+	grep -qE -- "$1" "$work/err" || fail "stderr was '$(cat "$work/err")', not $1"
 }

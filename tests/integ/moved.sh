@@ -1,7 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Two of three nodes come back at other ports at once and know only where the
-# third was: everybody finds everybody.
+# Two of three nodes restart on new ports at once and rediscover each other
+# through the third.
 set -eu
 . "${top_srcdir:?}/tests/integ/lib.sh"
 require jq
@@ -11,12 +11,12 @@ TALLY_RAFT_ELECTION_TIMEOUT_MS=300
 TALLY_RAFT_HEARTBEAT_MS=50
 export TALLY_RAFT_ELECTION_TIMEOUT_MS TALLY_RAFT_HEARTBEAT_MS
 
-# address N: where it listened when it was started last
+# address N: print the node's current peer address.
 address() {
 	sed -n 's/.*peer link listening address=//p' "$work/n$1/log" | tail -n 1
 }
 
-# sees N FILTER: at node N that is true of the members
+# sees N FILTER: the filter holds for node N's member list.
 sees() {
 	curl -sf --max-time 2 --unix-socket "$work/n$1/sock" \
 		http://tally/cluster | jq -e "[.members[] | select($2)] |
@@ -54,7 +54,7 @@ for n in 1 2 3; do
 done
 [ "$(address 2) $(address 3)" != "$was" ] || fail "they have not moved"
 
-# and so they can do without the third
+# The two now form a quorum without the third.
 daemon_pid=$pid1
 kill_daemon
 wait_for tally -s "$work/n2/sock" set a 1

@@ -32,21 +32,21 @@ struct transport {
 	uint64_t id;
 	bool is_cut;
 	bool is_guest;
-	bool is_stopped; /* what is queued still runs */
+	bool is_stopped; /* queued work still runs */
 	bool is_done;    /* its thread has ended */
 	fake_transport_request_fn on_request;
 	void *arg;
 	pthread_t thread;
 	struct list works;
-	struct list calls; /* not yet answered */
+	struct list calls; /* awaiting a response */
 	struct fake_timer timers[FAKE_TIMERS];
 	unsigned ntimers;
 };
 
-/* A request and its answer; both ends hold it. */
+/* A request and its response, referenced by both ends. */
 struct fake_call {
 	struct transport_req req; /* at the peer */
-	struct list node;         /* in from->calls until it is answered */
+	struct list node;         /* in from->calls until complete */
 	unsigned refs;
 	struct transport *from, *to;
 	transport_reply_fn cb;
@@ -86,7 +86,7 @@ static void transport_push(
 	pthread_cond_broadcast(&wake);
 }
 
-/* Under the lock, and without it around fn. */
+/* Called with the lock held; releases it around each callback. */
 static int64_t link_run_timers(struct transport *l)
 {
 	int64_t next = INT64_MAX;
@@ -209,7 +209,7 @@ static void on_arrive(void *arg)
 	k->to->on_request(&k->req, k->to->arg);
 }
 
-/* Under the lock: the caller's part ends. */
+/* Complete the caller's side, with the lock held. */
 static void link_end_call(struct fake_call *k, int err)
 {
 	if (list_empty(&k->node))

@@ -26,8 +26,7 @@ enum { NODES_MIB = 1 << 20, NODES_PIN_MS = 500, NODES_POOL = 4 };
 
 struct nodes nodes;
 
-/* Nodes that were stopped: raft's memory stays where it is, as at the end of a
- * process, but can be reached. */
+/* Stopped nodes are never freed; these references satisfy leak checkers. */
 static struct node *gone[64];
 static unsigned ngone;
 
@@ -98,7 +97,7 @@ static void on_results(struct proposal_batch *b, void *arg)
 	free(b);
 }
 
-/* One that was passed on to another node. */
+/* A forwarded proposal. */
 struct tforward {
 	struct proposal p;
 	struct proposal *orig;
@@ -202,7 +201,7 @@ int nodes_set(unsigned i, const char *key, const char *value)
 	return nodes_finish(nodes_begin(i, key, value));
 }
 
-/* --- copies */
+/* --- snapshot transfer */
 
 static void on_swapped(int err, uint64_t index, void *arg)
 {
@@ -251,7 +250,7 @@ static void on_state(void *arg)
 	(void)arg;
 }
 
-/* On F, in the middle of a commit. */
+/* Runs on the apply thread during a commit. */
 static void on_visible(void *arg)
 {
 	(void)arg;
@@ -334,8 +333,7 @@ static void on_pool(uv_work_t *w)
 	(void)pthread_barrier_wait(w->data);
 }
 
-/* When each thread of libuv's pool waits for the others, nothing that a node
- * has left there is still being done. */
+/* Drain libuv's pool by making all of its threads meet at a barrier. */
 static void nodes_drain_pool(void)
 {
 	uv_work_t work[NODES_POOL];
@@ -536,7 +534,7 @@ void nodes_start_all(unsigned count)
 		m.role = MSG_ROLE_STANDBY;
 		ck_assert_msg(nodes_must_change(m) == 0, "%s", nodes_text());
 		m.role = MSG_ROLE_VOTER;
-		do { /* until it has been heard of */
+		do { /* until the leader has contact */
 			(void)nodes_must_change(m);
 		} while (change.err == TALLY_EMEMBER &&
 			 strstr(change.text, "cannot be reached"));

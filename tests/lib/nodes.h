@@ -1,11 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Several nodes in one process, for tests of daemon/consensus/node.h: each with
- * a store, a state machine thread and raft of its own, and between them links
- * that the test can cut: real ones (nodes_tcp.c), or socketpairs in their
- * place, which are gone at once when they are cut (nodes_pipe.c). Operations
- * that a node does not lead, and copies, do without a network. Whatever waits
- * here does so for NODES_DEADLINE_MS, then the test has failed.
+ * Several complete Raft nodes in one process, for testing
+ * daemon/consensus/node.h. They are connected by TCP (nodes_tcp.c) or socket
+ * pairs (nodes_pipe.c), which tests can cut. Forwarding and snapshot transfer
+ * bypass the network. Every wait fails the test after NODES_DEADLINE_MS.
  */
 #ifndef TALLY_TESTS_NODES_H
 #define TALLY_TESTS_NODES_H
@@ -23,8 +21,8 @@ enum {
 	NODES_DEADLINE_MS = 30000,
 	NODES_HEARTBEAT_MS = 30,
 	/* election timeouts: */
-	NODES_CALM_MS = 2000,    /* a busy machine deposes nobody */
-	NODES_ELECTION_MS = 300, /* of tests that wait for it, whoever leads */
+	NODES_CALM_MS = 2000,    /* avoids elections under load */
+	NODES_ELECTION_MS = 300, /* for tests that wait for an election */
 };
 
 struct transport;
@@ -48,26 +46,26 @@ struct tnode {
 
 struct nodes {
 	struct tnode n[NODES_MAX];
-	unsigned election_ms; /* of what is started from now on */
+	unsigned election_ms; /* for nodes started later */
 	unsigned heartbeat_ms;
 	unsigned snapshot_entries;
 	uint64_t snapshot_log_bytes;
 	uint64_t pinned_log_bytes;
-	unsigned pin_ms;            /* of who serves a copy */
-	_Atomic unsigned commit_ms; /* that a commit to a store takes longer */
+	unsigned pin_ms;            /* when serving a snapshot */
+	_Atomic unsigned commit_ms; /* extra delay per store commit */
 };
 
 extern struct nodes nodes;
 
 void nodes_open(void);
 void nodes_close(void);
-/* Node i (its id is i + 1): the first cluster of one, or one to be taken in. */
+/* Start node i (id i + 1), bootstrapping a cluster unless is_joining. */
 void nodes_start(unsigned i, bool is_joining);
-/* What node_start says; the process is to end if it fails. */
+/* Return the result of node_start(). The process must exit after a failure. */
 int nodes_try_start(unsigned i, bool is_joining, struct tally_errmsg *msg);
-/* As if its process had ended; may be started again. */
+/* Stop node i; it can be restarted. */
 void nodes_stop(unsigned i);
-/* No messages from or to it. */
+/* Block or unblock all messages to and from node i. */
 void nodes_cut(unsigned i, bool is_cut);
 /* Start nodes 0 to count-1 as a cluster of voters. */
 void nodes_start_all(unsigned count);
@@ -75,35 +73,36 @@ void nodes_start_all(unsigned count);
 unsigned nodes_leader(unsigned but);
 /* Node 0, or 1 if that leads. */
 unsigned nodes_follower_of(unsigned leader);
-/* For nodes_wait, of a struct tnode: does it not lead? */
+/* A nodes_wait() condition on a struct tnode. */
 bool nodes_is_follower(void *arg);
 
-/* Set key to value at node i; what the proposal ended with, or the result. */
+/* Set a key through node i and return the proposal's error or result. */
 int nodes_set(unsigned i, const char *key, const char *value);
-/* Without waiting; nodes_finish gives what it ended with. */
+/* Asynchronous variant; nodes_finish() returns the result. */
 struct tset;
 struct tset *nodes_begin(unsigned i, const char *key, const char *value);
 int nodes_finish(struct tset *s);
-/* Until it is set: a leadership that comes and goes is tried again. */
+/* Set a key, retrying across leader changes. */
 void nodes_must_set(unsigned i, const char *key, const char *value);
-/* So many keys of node i's own. */
+/* Set count keys specific to node i. */
 void nodes_must_set_many(unsigned i, unsigned count);
-/* A change at node i; text stays until the next one. */
+/* Request a membership change at node i. Its message is valid until the
+ * next. */
 int nodes_change(unsigned i, struct msg_member m);
 const char *nodes_text(void);
-/* The same, asked again while it is TALLY_EBUSY, at whoever leads. */
+/* Likewise at the current leader, retrying on TALLY_EBUSY. */
 int nodes_must_change(struct msg_member m);
-/* It ends with err, and this is in what it says. */
+/* Assert that the change returns err and a message containing the text. */
 void nodes_refused(struct msg_member m, int err, const char *text);
-/* Changes to ask for; what has an address has one where nobody is. */
+/* Build membership requests. Their addresses have no listener. */
 struct msg_member nodes_verb(enum msg_verb v, uint64_t id);
 struct msg_member nodes_assign(uint64_t id, enum msg_role role);
-/* All that are up have the same state, of this revision or a later one. */
+/* Wait until all running nodes have the same state, at revision or later. */
 void nodes_same(uint64_t revision);
 enum msg_role nodes_role(unsigned at, uint64_t id);
 /* Wait until cond(arg). */
 void nodes_wait(bool (*cond)(void *arg), void *arg, const char *what);
-/* Can messages pass between them? */
+/* Return true if the two nodes are connected. */
 bool nodes_is_open(uint64_t a, uint64_t b);
 
 /* --- nodes_tcp.c or nodes_pipe.c */

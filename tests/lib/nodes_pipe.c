@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* A link that is nothing but socketpairs within the process. */
+/* A transport made of socket pairs. */
 #include <config.h>
 
 #include "lib/nodes.h"
@@ -19,7 +19,7 @@ struct transport {
 	uint64_t id;
 };
 
-/* Every stream there is, to be cut. */
+/* All open streams, so that they can be cut. */
 static struct {
 	pthread_mutex_t lock;
 	struct {

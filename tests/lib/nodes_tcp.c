@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Real links over 127.0.0.1. One that is cut is told wrong addresses, and so
- * are the others about it. */
+/* The real transport on loopback. Partitions are simulated with wrong
+ * addresses. */
 #include <config.h>
 
 #include "lib/nodes.h"

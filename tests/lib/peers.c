@@ -35,7 +35,7 @@ void peers_nap(int64_t end_ms, const char *what)
 
 int64_t peers_since_ms;
 
-/* --- the node, as peers see it */
+/* --- Fake node */
 
 void node_view(struct node *n, struct node_view *out)
 {
@@ -188,7 +188,7 @@ void snapshot_refuse(struct snapshot *c, bool is_wrong)
 	atomic_store(&c->is_refused, is_wrong);
 }
 
-/* --- what the test says */
+/* --- Test controls */
 
 static struct node *peers_lock(int i)
 {
@@ -380,7 +380,7 @@ static void peers_start(int i, bool is_joining, const char *const *contacts)
 	atomic_store(&s->peer, p);
 }
 
-/* Whom side i finds where the configuration says. */
+/* Return true if side i has the correct address of side k. */
 typedef bool (*peers_knows_fn)(int i, int k);
 
 static bool peers_knows_all(int i, int k)
@@ -529,7 +529,7 @@ void peers_close(void)
 	}
 }
 
-/* --- asking */
+/* --- Requests */
 
 struct peers_index {
 	_Atomic bool is_done;

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Peers over real links on 127.0.0.1, each with a node, a state machine and a
- * fetcher of copies that do what the test says: this file's node_*, apply_* and
- * copy_* take the place of the real ones. Side i has id i + 1.
+ * Cluster services on real loopback transports, with scripted replacements for
+ * the node_*, apply_* and snapshot_* functions. Side i has id i + 1.
  */
 #ifndef TALLY_TESTS_PEERS_H
 #define TALLY_TESTS_PEERS_H
@@ -21,27 +20,27 @@ struct node {
 	pthread_cond_t changed;
 	struct node_view view;
 	bool leads;
-	bool is_flickering; /* leads each other time it is asked */
+	bool is_flickering; /* reports leadership on alternate calls */
 	unsigned nasked;
 	struct node_member members[MSG_MEMBERS_MAX];
 	size_t nmembers;
 	uint64_t leaving;
-	/* node_term waits while it is set, and counts who waits */
+	/* While set, node_term() blocks and counts its waiters. */
 	bool is_gated;
 	unsigned at_gate;
 	_Atomic unsigned hurried;
-	/* proposals: what node_propose does with them */
+	/* Behaviour of node_propose(). */
 	int refuse;            /* returned for each */
 	unsigned refuse_every; /* TALLY_EFULL for each nth; 0 = none */
-	bool is_keeping;       /* do not end them yet */
-	bool is_deposed;       /* end them with TALLY_ENOQUORUM */
+	bool is_keeping;       /* leave proposals pending */
+	bool is_deposed;       /* fail them with TALLY_ENOQUORUM */
 	size_t data_len;       /* of their results */
-	struct list kept;      /* direct ones, if is_keeping */
+	struct list kept;      /* pending direct proposals */
 	_Atomic unsigned nkept;
-	struct list again; /* those of this node, handed back */
+	struct list again; /* local proposals returned for retry */
 	_Atomic unsigned nagain;
 	_Atomic unsigned nproposed;
-	/* changes: the last one, and how it ends */
+	/* The last membership change and its scripted result. */
 	struct msg_member change;
 	_Atomic unsigned nchanges;
 	int change_err;
@@ -57,7 +56,7 @@ struct apply {
 };
 
 struct snapshot {
-	_Atomic bool is_refused; /* what snapshot_refuse has said last */
+	_Atomic bool is_refused; /* last snapshot_refuse() argument */
 };
 
 struct side {
@@ -68,9 +67,9 @@ struct side {
 	struct snapshot copy;
 	struct peer *_Atomic peer;
 	_Atomic unsigned states;  /* calls of on_state */
-	_Atomic unsigned failed;  /* proposals that ended so */
+	_Atomic unsigned failed;  /* failed proposals */
 	_Atomic int failed_err;   /* of the last one */
-	_Atomic unsigned results; /* proposals with one */
+	_Atomic unsigned results; /* completed proposals */
 	_Atomic uint64_t results_sum;
 };
 
@@ -78,23 +77,21 @@ extern struct side peers[PEERS_MAX];
 extern const uint8_t peers_cluster[16];
 extern const uint8_t peers_secret[32];
 
-/* Links and nodes of n sides: all voters, the first leads in term 1, index 10
- * is committed everywhere. joining: that side has yet to become a voter; -1 =
- * none. */
+/* Start n voters with index 10 committed; the first leads in term 1. joining is
+ * the side that is not yet a voter, or -1. */
 void peers_open(int n, int joining);
-/* The same, without a leader, and nobody knows where the others are, but for
- * contacts, of which one is of no use. */
+/* Likewise without a leader or member addresses. Only the contacts are known,
+ * and one of them is unreachable. */
 void peers_open_lost(int n);
-/* The same without contacts, but each knows where the one before it is. */
+/* Likewise without contacts; each side knows its predecessor's address. */
 void peers_open_chain(int n);
-/* The last one is a spare that the others have removed, and knows nobody but
- * contacts. */
+/* The last side is a removed spare that knows only its contacts. */
 void peers_open_removed(int n);
-/* Until each hears each of the first n. */
+/* Wait until every side has contact with the first n. */
 void peers_meet(int n);
-/* What is still open. */
+/* Close all remaining sides. */
 void peers_close(void);
-/* Its end of all connections; what it holds ends. */
+/* Disconnect side i and end its pending requests. */
 void peers_cut(int i);
 
 void peers_lead(int i, uint64_t term, int n);
@@ -103,7 +100,7 @@ void peers_commit(int i, uint64_t index);
 void peers_apply(int i, uint64_t index);
 void peers_hash(int i, uint64_t index, uint64_t hash);
 void peers_gate(int i, bool is_closed);
-/* Something else that the node of side i does or says. */
+/* Set a field of side i's fake node. */
 #define PEERS_SET(i, field, value)                                             \
 	do {                                                                   \
 		struct node *peers_node_ = &peers[i].node;                     \
@@ -112,7 +109,7 @@ void peers_gate(int i, bool is_closed);
 		pthread_mutex_unlock(&peers_node_->lock);                      \
 	} while (0)
 struct msg_member peers_change(int i); /* the last one */
-/* Until so many wait at the gate. */
+/* Wait until n callers are blocked in node_term(). */
 void peers_at_gate(int i, unsigned n);
 
 /* Wait for a condition, at most PEERS_WAIT_MS. */
@@ -125,24 +122,24 @@ void peers_at_gate(int i, unsigned n);
 int64_t peers_end(void);
 void peers_nap(int64_t end_ms, const char *what);
 
-/* A read index, waited for. */
+/* Request a read index and wait for it. */
 int peers_read(int i, uint64_t *out_index);
-/* Any request, from any link; frees body. id 0: the first side, whoever it is.
- */
+/* Send a raw request and free body. id 0 addresses the first side without
+ * checking its id. */
 struct peers_answer {
 	_Atomic bool is_done;
 	int err;
 	char text[MSG_TEXT_MAX + 1];
-	uint8_t bytes[MSG_STATUS_MAX]; /* as they came, at most so many */
+	uint8_t bytes[MSG_STATUS_MAX]; /* raw response, possibly truncated */
 	size_t len;
 };
 struct peers_answer peers_ask(struct transport *l, uint64_t id,
     enum msg_type type, struct tally_buf *body);
-/* Since when what is sent has waited; 0: it begins now. */
+/* Start time given to new proposals; 0 means now. */
 extern int64_t peers_since_ms;
-/* A proposal of side i on its way to side to: n of them. */
+/* Forward n proposals from side i to side `to`. */
 void peers_send(int i, int to, unsigned n, enum cmd_type type);
-/* End what side i has kept; err or 0. */
+/* Complete side i's pending proposals with err. */
 void peers_end_kept(int i, int err);
 
 #endif

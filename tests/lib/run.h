@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * What every unit test program shares: running a suite, a temp folder that
- * goes away, golden files, a seeded random source that prints its seed.
+ * Unit test support: suite runner, temporary directories, golden files and
+ * reproducible random numbers.
  */
 #ifndef TALLY_TESTS_RUN_H
 #define TALLY_TESTS_RUN_H
@@ -10,7 +10,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* Run one suite with one case made of these tests; the exit status of main. */
+/* Run the tests as one suite and return the exit status for main(). */
 int run_tests(const char *name, const TTest *const *tests, size_t n);
 #define RUN_TESTS(name, tests)                                                 \
 	run_tests(name, tests, sizeof(tests) / sizeof((tests)[0]))
@@ -21,8 +21,7 @@ int run_tests_within(const char *name, void (*open)(void), void (*close)(void),
 	run_tests_within(                                                      \
 	    name, open, close, tests, sizeof(tests) / sizeof((tests)[0]))
 
-/* As ck_assert, for loops: libcheck writes each assertion that holds to a
- * file. */
+/* A cheap ck_assert() for loops; libcheck logs every passing assertion. */
 #define RUN_MUST(cond)                                                         \
 	do {                                                                   \
 		if (!(cond))                                                   \
@@ -34,7 +33,7 @@ int run_tests_within(const char *name, void (*open)(void), void (*close)(void),
 			ck_abort_msg(__VA_ARGS__);                             \
 	} while (0)
 
-/* A new empty folder below $TMPDIR; free() the path after run_rmtree(). */
+/* Create a directory under $TMPDIR. Call run_rmtree(), then free() the path. */
 char *run_tmpdir(void);
 void run_rmtree(const char *path);
 

@@ -54,7 +54,7 @@ void fix_until(bool (*cond)(void *arg), void *arg, const char *what)
 	ck_assert_msg(rc == 0, "%s: did not happen in time", what);
 }
 
-/* --- callbacks, on P */
+/* --- Peer thread callbacks */
 
 static void on_fix_raft(uint64_t peer_id, int fd, void *arg)
 {
@@ -71,7 +71,7 @@ static void on_fix_raft(uint64_t peer_id, int fd, void *arg)
 static void on_fix_request(struct transport_req *r, void *arg)
 {
 	struct fix_end *e = arg;
-	uint16_t type = r->type; /* r is free when it is answered */
+	uint16_t type = r->type; /* replying frees r */
 
 	fix_lock();
 	e->nreqs++;
@@ -90,7 +90,7 @@ static void on_fix_request(struct transport_req *r, void *arg)
 		transport_reply(r, TALLY_EMEMBER, tally_bytes_str("not so"));
 }
 
-/* --- ends */
+/* --- Endpoints */
 
 void fix_start_with(struct fix_end *e)
 {
@@ -128,7 +128,7 @@ void fix_stop(struct fix_end *e)
 		if (e->fds[i] >= 0)
 			(void)close(e->fds[i]);
 	e->nfds = 0;
-	/* the link is gone, and what it gave away is still valid */
+	/* Held requests remain valid after the transport stops. */
 	fix_answer_held(e);
 }
 
@@ -295,7 +295,7 @@ void fix_open(
 	fix_unlock();
 }
 
-/* --- strangers */
+/* --- Unauthenticated connections */
 
 void fix_connect_with(int fd, const struct fix_end *e)
 {
@@ -404,7 +404,7 @@ unsigned fix_count_fds(void)
 	return n;
 }
 
-/* --- a node without a link */
+/* --- A hand-driven peer */
 
 size_t fix_node_begin(struct fix_node *n, const struct fix_end *e, uint64_t id,
     enum handshake_channel channel, uint8_t last[HANDSHAKE_MESSAGE_MAX])

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Links in one process, over 127.0.0.1: what arrived at each, and how to wait
- * for it. One lock for all; every wait has a deadline.
+ * Transport test fixture: loopback endpoints that record what they receive. One
+ * lock protects all of them, and every wait has a deadline.
  */
 #ifndef TALLY_TESTS_LIB_TRANSPORT_FIX_H
 #define TALLY_TESTS_LIB_TRANSPORT_FIX_H
@@ -14,10 +14,10 @@
 
 enum { FIX_FDS_MAX = 64, FIX_HELD_MAX = 8192, FIX_WAIT_S = 60 };
 
-/* Types of requests, and what becomes of them. */
+/* Request types and how the fixture handles them. */
 enum fix_type {
-	FIX_ECHO = 1,  /* the same bytes, at once */
-	FIX_HOLD = 2,  /* kept in held until the test answers */
+	FIX_ECHO = 1,  /* echoed immediately */
+	FIX_HOLD = 2,  /* held until the test replies */
 	FIX_REFUSE = 3 /* TALLY_EMEMBER and a text */
 };
 
@@ -38,7 +38,7 @@ struct fix_end {
 	char last_from[TRANSPORT_ADDRESS_MAX];
 };
 
-/* What a call or an opened stream came to. */
+/* The result of a call or of opening a stream. */
 struct fix_wait {
 	bool done;
 	int err; /* or the descriptor */
@@ -50,58 +50,58 @@ struct fix_wait {
 extern uint8_t fix_secret[32];
 extern uint8_t fix_cluster[16];
 
-/* A link with this id that listens on port ("127.0.0.1:0" if 0). */
+/* Start an endpoint with this id; port 0 selects a free port. */
 void fix_start(struct fix_end *e, uint64_t id, unsigned port);
-/* The same with everything in e->opts that is set; id must be. */
+/* Start an endpoint from e->opts, in which only id is required. */
 void fix_start_with(struct fix_end *e);
 void fix_stop(struct fix_end *e);
-/* e knows where to find peer. */
+/* Give e the address of peer. */
 void fix_know(struct fix_end *e, const struct fix_end *peer);
 
-/* Two that know each other, 1 and 2. */
+/* Start endpoints 1 and 2 and exchange their addresses. */
 void fix_two(struct fix_end *a, struct fix_end *b);
 void fix_two_end(struct fix_end *a, struct fix_end *b);
 
 void fix_lock(void);
 void fix_unlock(void);
 void fix_wake(void);
-/* Until cond(arg), which is called under the lock. */
+/* Wait for cond(arg), which is evaluated under the lock. */
 void fix_until(bool (*cond)(void *arg), void *arg, const char *what);
 
 void on_fix_answer(int err, struct tally_bytes body, void *wait);
 void on_fix_open(int fd_or_err, void *wait);
 void fix_await(struct fix_wait *w);
 void fix_wait_fini(struct fix_wait *w);
-/* A call that goes on; *w is set when it ends. */
+/* Start a call; *w is set on completion. */
 void fix_begin(struct fix_end *e, uint64_t id, uint16_t type, const void *body,
     size_t len, unsigned timeout_ms, struct fix_wait *w);
-/* Is the answer this text? */
+/* Return true if the response equals text. */
 bool fix_says(const struct fix_wait *w, const char *text);
-/* A whole call; its error, and the answer in *w (fix_wait_fini). */
+/* Make a call and return its error. Release *w with fix_wait_fini(). */
 int fix_call(struct fix_end *e, uint64_t id, uint16_t type, const void *body,
     size_t len, struct fix_wait *w);
-/* A stream from e to peer: both ends. */
+/* Open a stream from e to peer and return both descriptors. */
 void fix_open(
     struct fix_end *e, struct fix_end *peer, int *out_here, int *out_there);
-/* Until P has done what it was given before. */
+/* Wait until the peer thread has processed its queue. */
 void fix_settle(struct fix_end *e);
 void fix_await_held(struct fix_end *e, unsigned n);
 void fix_await_fds(struct fix_end *e, unsigned n);
-/* Answer what is held with its own bytes: all, or the last. */
+/* Echo all held requests, or only the last. */
 void fix_answer_held(struct fix_end *e);
 bool fix_answer_one(struct fix_end *e);
-/* Until a metric has this value (polled). */
+/* Poll until a metric has this value. */
 void fix_await_metric(enum metric m, uint64_t value);
 
-/* Many descriptors may be open from here on. */
+/* Raise the descriptor limit. */
 void fix_many_fds(void);
 unsigned fix_count_fds(void);
 /* A plain connection to e's port. */
 int fix_connect(const struct fix_end *e);
 void fix_connect_with(int fd, const struct fix_end *e);
-/* A listener that nobody serves, and its address. */
+/* Create a listener that never accepts, and report its address. */
 int fix_listen(char *address, size_t size);
-/* The same as a node that knows the secret, without a link. */
+/* An authenticated connection that the test drives by hand. */
 struct fix_node {
 	int fd;
 	struct handshake_keys keys;
@@ -109,18 +109,18 @@ struct fix_node {
 };
 void fix_node_open(struct fix_node *n, const struct fix_end *e, uint64_t id,
     enum handshake_channel channel);
-/* The same but for the last message of the handshake: it is in last, and this
- * is its length. */
+/* Start a handshake, but store its final message in last and return its
+ * length. */
 size_t fix_node_begin(struct fix_node *n, const struct fix_end *e, uint64_t id,
     enum handshake_channel channel, uint8_t last[HANDSHAKE_MESSAGE_MAX]);
 void fix_node_close(struct fix_node *n);
 void fix_write(int fd, const void *p, size_t len);
 void fix_read(int fd, void *p, size_t len);
-/* Send a request, wait for an answer and forget it. */
+/* Send a request; receive and discard a response. */
 void fix_node_ask(struct fix_node *n, uint16_t type, uint64_t id,
     const void *body, size_t len);
 void fix_node_take_answer(struct fix_node *n, struct frame_head *out);
-/* Until the peer has closed; how many bytes came before. */
+/* Read until end of file and return the byte count. */
 size_t fix_read_to_end(int fd);
 
 #endif

@@ -40,7 +40,7 @@ bool sim_is_well(unsigned i)
 	return simio_is_well(&sim->io, i);
 }
 
-/* For gen: what the proposer's store has. */
+/* Look up an entry in the proposer's store for the operation generator. */
 static bool sim_peek(const struct cmd *op, struct tally_attr *out, void *arg)
 {
 	struct sim_node *n = &sim->nodes[sim->proposer];
@@ -70,7 +70,7 @@ static void on_barrier(struct raft_barrier *req, int status)
 	free(req);
 }
 
-/* After everything that a server has done, as adapter and node do. */
+/* Runs after every server step, mirroring the daemon. */
 static void on_step(unsigned i)
 {
 	struct sim_node *n = &sim->nodes[i];
@@ -102,7 +102,7 @@ static bool sim_leads(unsigned i)
 	       sim->nodes[i].ready_term == raft_current_term(r);
 }
 
-/* --- what happens to the cluster */
+/* --- Fault injection */
 
 static void on_trace(struct raft_tracer *t, int type, const void *info)
 {
@@ -170,7 +170,7 @@ static void sim_cut(unsigned i, unsigned j, uint32_t what)
 		sim->io.cut[i][j] = sim->io.cut[j][i] = false;
 }
 
-/* Alone, both ways or only that it hears. */
+/* Isolate a node in one or both directions. */
 static void sim_isolate(unsigned i, bool is_deaf)
 {
 	for (unsigned j = 0; j < SIM_NODES; j++) {
@@ -215,9 +215,8 @@ static unsigned sim_voters(const struct raft_configuration *c)
 	return n;
 }
 
-/* A node votes only if it knows itself to be a voter: before a change all
- * voters have the change before it, or the next leader may lack votes that it
- * cannot get any more. */
+/* A node votes only if it knows that it is a voter. All voters must therefore
+ * have the previous change first, or an election could become impossible. */
 static bool sim_may_change(struct raft *r)
 {
 	const struct raft_configuration *c = &r->configuration;
@@ -285,14 +284,14 @@ static void sim_transfer(unsigned leader)
 
 /* --- one seed */
 
-/* The fixture's random election timeouts stay as they are. */
+/* Redraw the election timeout, which the fixture never changes. */
 static void sim_roll(unsigned i)
 {
 	raft_fixture_set_randomized_election_timeout(
 	    &sim->raft, i, 1000 + gen_below(&sim->gen, 999));
 }
 
-/* Half of the time all others are well, so that they go on without it. */
+/* Half of the time, the other nodes are healthy and make progress. */
 static void sim_hang(unsigned i)
 {
 	if (gen_below(&sim->gen, 2))
@@ -305,7 +304,7 @@ static void sim_trouble(unsigned i, unsigned j, uint32_t what)
 	struct gen *g = &sim->gen;
 	struct simio_server *s;
 
-	if (gen_below(g, 3) == 0) /* it hurts most */
+	if (gen_below(g, 3) == 0) /* the worst case */
 		for (unsigned k = 0; k < SIM_NODES; k++)
 			i = sim_leads(k) ? k : i;
 	s = &sim->io.servers[i];
@@ -346,7 +345,7 @@ static void sim_steps(uint32_t n)
 	}
 }
 
-/* Nothing lasts. */
+/* Repair faults over time. */
 static void sim_recover(void)
 {
 	for (unsigned i = 0; i < SIM_NODES; i++) {
@@ -416,8 +415,8 @@ static void sim_found(uint64_t seed, enum sim_flaw flaw)
 	for (unsigned i = 0; i < SIM_NODES; i++) {
 		if (i < founders)
 			tally_assert(raft_bootstrap(sim_raft(i), &conf) == 0);
-		/* The fixture copies the log of a leader that hears from all;
-		 * it is not to believe in one. */
+		/* The fixture copies a stable leader's log; prevent it from
+		 * detecting one. */
 		for (unsigned j = 0; j < SIM_NODES; j++)
 			if (i != j)
 				raft_fixture_saturate(&sim->raft, i, j);
@@ -428,7 +427,7 @@ static void sim_found(uint64_t seed, enum sim_flaw flaw)
 		simio_up(&sim->io, i);
 }
 
-/* Have all members executed all that the leader has? */
+/* Return true if all members have applied the leader's whole log. */
 static bool sim_settled(void)
 {
 	const struct raft_configuration *c;
@@ -503,7 +502,7 @@ static void sim_settle(void)
 		sim_steps(10);
 		if (gen_below(&sim->gen, 20) == 0)
 			sim_roll(gen_below(&sim->gen, SIM_NODES));
-		SIM_CHECK(sim_now() < end, "it does not settle");
+		SIM_CHECK(sim_now() < end, "the cluster does not converge");
 	}
 }
 

@@ -1,28 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * A simulated cluster: libraft on simio, real stores and state machines used
- * as the daemon uses them, clients that repeat what was not answered. One seed
- * decides everything that happens. What is promised and checked all the time:
+ * A deterministic cluster simulation: libraft on simio, real stores and state
+ * machines, and retrying clients, all driven by one seed. Invariants:
  *
- * - The same entry at the same index everywhere, and the same answers, and the
- *   same state hash after it.
- * - An operation that was answered is in the state, once, however often its
- *   client had to repeat it; refused is refused.
- * - A read that a majority confirmed sees all that was answered before it.
- * - At the end all stores are equal byte for byte to one that executes the log
- *   from its beginning, and each answer is the one of tests/lib/model.
+ * - All nodes have the same entry, results and state hash at each index.
+ * - An acknowledged operation is applied exactly once, a rejected one never.
+ * - A read confirmed by a majority sees all earlier acknowledged writes.
+ * - Finally, all stores equal a replay of the log, and all results match
+ * tests/lib/model.
  */
 #ifndef TALLY_TESTS_SIM_H
 #define TALLY_TESTS_SIM_H
 
 #include <stdint.h>
 
-/* What is broken on purpose, to see that it is found. */
+/* Deliberate defects that the invariants must detect. */
 enum sim_flaw {
 	SIM_SOUND,
 	SIM_SKIPS_ENTRY,  /* a node leaves out one entry */
 	SIM_FORGETS_IDEM, /* idempotency keys get lost */
-	SIM_READS_ALONE,  /* a leader asks nobody before a read */
+	SIM_READS_ALONE,  /* a leader reads without a quorum check */
 	SIM_FLAWS,
 };
 
@@ -34,13 +31,13 @@ struct sim_stats {
 	uint64_t reads;
 	uint64_t crashes;
 	uint64_t snapshots;
-	uint64_t copies;  /* of the state, to nodes that were behind */
-	uint64_t changes; /* of the members */
+	uint64_t copies;  /* snapshot transfers */
+	uint64_t changes; /* membership changes */
 	uint64_t elections;
 };
 
-/* $TEST_SIM_TRACE: libraft tells what it does. NULL, or what went wrong
- * (static memory); stats are added up. */
+/* Run one seed and add to stats. Returns NULL or a static failure message.
+ * $TEST_SIM_TRACE enables libraft tracing. */
 const char *sim_run(uint64_t seed, enum sim_flaw flaw, struct sim_stats *stats);
 
 #endif

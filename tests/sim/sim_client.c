@@ -11,11 +11,8 @@
 #include "fsm/query.h"
 #include "wire/entry.h"
 
-/*
- * A client has one operation after the other: it adds one to its counter, or
- * makes a key that must not be there yet. Without an answer it proposes the
- * same again, with the same idempotency key, wherever there is a leader.
- */
+/* Each client sequentially increments its counter or creates a new key. Without
+ * a response it retries at the current leader with the same idempotency key. */
 
 static bool client_is_bump(unsigned number)
 {
@@ -62,7 +59,7 @@ void client_answer(
     struct sim_client *c, unsigned number, const struct cmd_result *r)
 {
 	if (number != c->number)
-		return; /* it has the answer from another proposal */
+		return; /* already completed by another proposal */
 	if (r->err == 0 && client_is_bump(number))
 		SIM_CHECK(r->number == (int64_t)++c->bumps,
 		    "client %u: its operation %u was done more than once",
@@ -71,8 +68,8 @@ void client_answer(
 		c->is_created[number] = true;
 	else
 		SIM_CHECK(r->err == TALLY_EQUOTA,
-		    "client %u: its operation %u is answered with %s", c->id,
-		    number, tally_err_name(r->err));
+		    "client %u: operation %u failed with %s", c->id, number,
+		    tally_err_name(r->err));
 	c->number++;
 	c->is_busy = c->is_repeat = false;
 	sim->stats.acks++;
@@ -132,8 +129,9 @@ void client_check(struct store_txn *t)
 			client_key(key, i, k);
 			SIM_CHECK(
 			    (client_count(t, key) >= 0) == c->is_created[k],
-			    "client %u: %s was answered, and is not so", i,
-			    key);
+			    "client %u: the state contradicts the result for "
+			    "%s",
+			    i, key);
 		}
 	}
 }
@@ -154,7 +152,7 @@ static void on_applied(struct raft_apply *req, int status, void *result)
 	free(b);
 }
 
-/* Random operations, and one of a client among them. */
+/* Batch one client operation with random ones. */
 static uint32_t propose_pack(
     struct sim_batch *b, uint32_t n_random, struct tally_buf *out)
 {
@@ -221,8 +219,7 @@ void sim_propose(struct sim_node *n, uint32_t n_random)
 
 /* --- reads */
 
-/* Reads and questions about the term are answered by other threads than
- * libraft's: also while that hangs. */
+/* Reads and term queries are served even while the Raft thread hangs. */
 static bool read_is_alive(unsigned i)
 {
 	return sim->io.servers[i].is_up && !sim->io.servers[i].is_frozen;
@@ -258,7 +255,7 @@ static void read_begin(unsigned i)
 	sim->read.said[i] = true;
 }
 
-/* Ask one more, at another moment than the others. */
+/* Query one more node; each is queried at a different time. */
 void read_event(void)
 {
 	struct sim_read *rd = &sim->read;
@@ -280,7 +277,7 @@ void read_event(void)
 	if (sim->flaw != SIM_READS_ALONE && !read_has_majority(rd))
 		return;
 	SIM_CHECK(rd->index >= rd->need,
-	    "a read in term %llu sees %llu, but %llu was answered before",
+	    "a read in term %llu sees %llu, but %llu was already acknowledged",
 	    rd->term, (unsigned long long)rd->index,
 	    (unsigned long long)rd->need);
 	rd->is_open = false;

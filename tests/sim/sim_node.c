@@ -16,10 +16,10 @@
 #include "lib/model.h"
 #include "lib/run.h"
 
-/* What is executed now, and for whom. */
+/* Context of the entry being applied. */
 struct sim_run {
 	crypto_generichash_state answers;
-	struct sim_batch *batch; /* who waits for the answers, or NULL */
+	struct sim_batch *batch; /* the waiting proposal, or NULL */
 	struct cmd_result *want; /* the model's, or NULL */
 	uint64_t index;
 };
@@ -63,8 +63,8 @@ static void node_file(const struct sim_node *n, char out[512])
 	(void)snprintf(out, 512, "%s/data.mdb", n->dir);
 }
 
-/* LMDB has two meta pages and writes them in turns, and with MDB_NOMETASYNC a
- * power cut may undo the last one: then it is as the other. */
+/* Simulate a power failure under MDB_NOMETASYNC, which may undo the last write
+ * to LMDB's two alternating meta pages. */
 static void node_undo_commit(const struct sim_node *n)
 {
 	enum { TXNID_AT = 144, PGNO_LEN = 8 }; /* of the meta page, LMDB 0.9 */
@@ -100,7 +100,7 @@ void node_crash(struct sim_node *n, bool is_cut)
 	n->seq = 0;
 }
 
-/* --- copies of the state */
+/* --- Snapshot transfer */
 
 static void node_copy_file(const struct sim_node *from, struct sim_node *to)
 {
@@ -121,7 +121,7 @@ static void node_copy_file(const struct sim_node *from, struct sim_node *to)
 	(void)close(out);
 }
 
-/* The copy has come: go on with it, if it is newer than what is here. */
+/* Install the fetched snapshot if it is newer than the local store. */
 void node_fetch(struct sim_node *n)
 {
 	struct sim_node *from = &sim->nodes[n->fetch_from];
@@ -144,8 +144,7 @@ void node_fetch(struct sim_node *n)
 	sim->stats.copies++;
 }
 
-/* As the daemon does: the state is fetched first, then libraft may install a
- * snapshot that says nothing new. */
+/* As in the daemon, fetch the store before libraft installs the snapshot. */
 bool node_on_install(unsigned to, unsigned from, raft_index index)
 {
 	struct sim_node *n = &sim->nodes[to];
@@ -176,7 +175,7 @@ static void same_as_model(
 		      r->succeeded == w->succeeded &&
 		      r->has_attr == w->has_attr && r->number == w->number &&
 		      r->usage == w->usage && r->limit == w->limit,
-	    "entry %" PRIu64 ": answers %s, the model %s", index,
+	    "entry %" PRIu64 ": result %s, the model has %s", index,
 	    tally_err_name(r->err), tally_err_name(w->err));
 	if (!w->has_attr)
 		return;
@@ -219,9 +218,10 @@ static void node_compare(
 			sim->last = index;
 	}
 	SIM_CHECK(memcmp(e->answers, answers, sizeof(e->answers)) == 0,
-	    "node %u: other answers to entry %" PRIu64, n->index + 1, index);
+	    "node %u: different results for entry %" PRIu64, n->index + 1,
+	    index);
 	SIM_CHECK(memcmp(&e->hash, hash, sizeof(*hash)) == 0,
-	    "node %u: another state hash after entry %" PRIu64, n->index + 1,
+	    "node %u: different state hash after entry %" PRIu64, n->index + 1,
 	    index);
 }
 
@@ -245,7 +245,7 @@ static void node_execute(
 	node_compare(n, index, answers);
 }
 
-/* --- what libraft calls */
+/* --- libraft callbacks */
 
 static struct sim_batch *node_batch(struct sim_node *n, uint64_t seq)
 {
@@ -278,7 +278,7 @@ static int on_apply(
 		e->len = buf->len;
 	}
 	SIM_CHECK(e->len == buf->len && memcmp(e->p, buf->base, e->len) == 0,
-	    "node %u has another entry %" PRIu64, n->index + 1, index);
+	    "node %u has a different entry %" PRIu64, n->index + 1, index);
 	if (index <= n->applied)
 		return 0;
 	tally_assert(
@@ -300,8 +300,8 @@ static int on_snapshot(
 	uint64_t index = raft_last_applied(sim_raft(n->index));
 	uint8_t *d;
 
-	/* libraft may take an older configuration into it while one is not
-	 * committed. */
+	/* While a configuration is uncommitted, libraft may snapshot an older
+	 * one. */
 	if (sim->io.servers[n->index].is_frozen ||
 	    n->pinned_until > sim_now() ||
 	    sim_raft(n->index)->configuration_uncommitted_index)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * For the files of tests/sim only: the cluster, its nodes and clients.
+ * Internal simulator state: the cluster, its nodes and its clients.
  */
 #ifndef TALLY_TESTS_SIM_PRIV_H
 #define TALLY_TESTS_SIM_PRIV_H
@@ -18,7 +18,7 @@
 
 enum {
 	SIM_NODES = SIMIO_SERVERS_MAX,
-	SIM_FOUNDERS_MAX = 3, /* members from the beginning, or one */
+	SIM_FOUNDERS_MAX = 3, /* initial members, unless starting with one */
 	SIM_CLIENTS = 4,
 	SIM_CLIENT_OPS_MAX = 60,
 	SIM_STEPS = 600,
@@ -30,14 +30,14 @@ enum {
 	SIM_NS_PER_MS = 1000000,
 };
 
-/* One log entry on its way: as struct proposal_batch of the daemon. */
+/* A proposed log entry, like the daemon's struct proposal_batch. */
 struct sim_batch {
 	struct list node;
 	struct raft_apply req;
 	struct sim_node *owner;
 	uint64_t seq;
-	struct sim_client *client; /* who has an operation in it, or NULL */
-	uint32_t client_op;        /* which one */
+	struct sim_client *client; /* the waiting client, or NULL */
+	uint32_t client_op;        /* its position in the batch */
 	unsigned client_number;
 };
 
@@ -46,7 +46,7 @@ struct sim_client {
 	unsigned number; /* of its next operation */
 	unsigned bumps;  /* how many were done */
 	bool is_created[SIM_CLIENT_OPS_MAX];
-	bool is_busy; /* waits for an answer */
+	bool is_busy; /* awaiting a response */
 	bool is_repeat;
 	char key[16];
 	char idem[12];
@@ -63,14 +63,14 @@ struct sim_node {
 	uint64_t applied;      /* of the store, with the open group */
 	bool may_lose_commit;  /* the newest is not synced */
 	int64_t skew_ms;       /* of its clock */
-	uint64_t seq;          /* begins anew with each start, as in tallyd */
+	uint64_t seq;          /* reset on restart, as in tallyd */
 	struct list batches;
 	raft_term barrier_term;
 	raft_term ready_term;
-	bool is_fetching; /* a copy of another's store */
+	bool is_fetching; /* snapshot transfer */
 	unsigned fetch_from;
 	raft_time fetch_due;
-	raft_time pinned_until; /* no snapshot while it is copied from */
+	raft_time pinned_until; /* no compaction during a transfer */
 	unsigned executed;
 };
 
@@ -88,8 +88,8 @@ struct sim_read {
 	bool is_open;
 	unsigned node;
 	raft_term term;
-	uint64_t index; /* what it will see */
-	uint64_t need;  /* what it has to see */
+	uint64_t index; /* read index */
+	uint64_t need;  /* minimum correct index */
 	bool said[SIM_NODES];
 };
 
@@ -103,8 +103,8 @@ struct sim {
 	struct sim_client clients[SIM_CLIENTS];
 	struct sim_entry log[SIM_ENTRIES_MAX];
 	uint64_t last;     /* highest index executed anywhere */
-	uint64_t acked;    /* highest index of an answered operation */
-	unsigned proposer; /* whose store gen looks into */
+	uint64_t acked;    /* highest acknowledged index */
+	unsigned proposer; /* node read by the generator */
 	struct sim_read read;
 	struct sim_stats stats;
 	char wrong[256];
@@ -112,7 +112,7 @@ struct sim {
 
 extern struct sim *sim;
 
-/* The first thing that is wrong counts. */
+/* Record a violation; only the first is reported. */
 void sim_wrong(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 #define SIM_CHECK(cond, ...)                                                   \
 	do {                                                                   \
@@ -128,26 +128,26 @@ bool sim_is_well(unsigned i);
 void node_init(struct sim_node *n, unsigned index);
 void node_fini(struct sim_node *n);
 void node_open(struct sim_node *n);
-/* The store as a crash leaves it, after a power cut if is_cut. */
+/* Crash the node; is_cut simulates a power failure. */
 void node_crash(struct sim_node *n, bool is_cut);
 void node_commit(struct sim_node *n);
 void node_fetch(struct sim_node *n);
 bool node_on_install(unsigned to, unsigned from, raft_index index);
-/* A fresh store executes the log, next to the model; its digest. */
+/* Replay the log into a new store and the model, and return the digest. */
 void node_replay(uint8_t out[AUDIT_DIGEST_LEN]);
-/* With the same applied index in all, which else may differ. */
+/* Digest a store after normalizing its applied index. */
 void node_digest(struct sim_node *n, uint8_t out[AUDIT_DIGEST_LEN]);
 
 /* sim_client.c */
 void client_init(struct sim_client *c, unsigned id);
-/* Its next operation; the bytes live as long as c does not change. */
+/* Build the client's next operation, valid until c changes. */
 void client_op(struct sim_client *c, struct cmd *out);
 void client_answer(
     struct sim_client *c, unsigned number, const struct cmd_result *r);
-/* Is its operation of that number still waited for? */
+/* Report an unknown outcome for the operation with this number. */
 void client_unknown(struct sim_client *c, unsigned number);
 struct sim_client *client_idle(bool only_open);
-/* At the end: what was answered is there. */
+/* Check that all acknowledged operations are in the store. */
 void client_check(struct store_txn *t);
 void sim_propose(struct sim_node *n, uint32_t n_random);
 void read_event(void);

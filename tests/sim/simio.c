@@ -17,7 +17,7 @@ enum simop_kind {
 	SIMOP_SENT
 };
 
-/* Something that the server waits for. */
+/* A pending asynchronous operation. */
 struct simop {
 	struct list node;
 	enum simop_kind kind;
@@ -56,7 +56,7 @@ static struct simio_server *simio_of(struct raft_io *io)
 	for (unsigned i = 0; i < the_net->n; i++)
 		if (the_net->servers[i].io == io)
 			return &the_net->servers[i];
-	ck_abort_msg("a server that nobody added");
+	ck_abort_msg("unknown server");
 }
 
 static raft_time simio_now(const struct simio *s)
@@ -89,7 +89,7 @@ static size_t simio_padded(size_t len)
 	return (len + 7) & ~(size_t)7;
 }
 
-/* All entries in one batch, as libraft wants it. */
+/* Copy entries into a single batch, as libraft requires. */
 static struct raft_entry *simio_copy_entries(
     const struct raft_entry *src, unsigned n)
 {
@@ -178,7 +178,7 @@ static void disk_put(
 	simio_snapshot_free(&d->snapshot);
 	d->snapshot = *s;
 	s->index = 0;
-	if (trailing == 0) { /* from the leader: nothing before it counts */
+	if (trailing == 0) { /* an installed snapshot replaces the log */
 		disk_cut_tail(d, 0);
 		d->first = d->snapshot.index + 1;
 	} else if (d->snapshot.index > trailing) {
@@ -220,7 +220,7 @@ static struct raft_snapshot *simio_snapshot(const struct simio_snapshot *s)
 	return out;
 }
 
-/* Tell libraft; frees op. */
+/* Invoke libraft's callback and free op. */
 static void simop_end(struct simio_server *s, struct simop *op, int status)
 {
 	list_del(&op->node);
@@ -231,7 +231,7 @@ static void simop_end(struct simio_server *s, struct simop *op, int status)
 	case SIMOP_PUT:
 		op->cb.put(op->req.put, status);
 		break;
-	case SIMOP_GET: /* libraft cannot hear that it failed */
+	case SIMOP_GET: /* libraft cannot handle a failure here */
 		s->loaded = s->disk.snapshot.term;
 		op->cb.get(op->req.get, simio_snapshot(&s->disk.snapshot), 0);
 		break;
@@ -267,7 +267,7 @@ static struct simop *simop_new(struct simio_server *s, enum simop_kind kind)
 	return op;
 }
 
-/* Of what waits, some from the beginning is written still. */
+/* Complete only a prefix of the pending writes. */
 static void simio_freeze(struct simio_server *s)
 {
 	if (s->is_frozen)
@@ -289,7 +289,7 @@ static void simio_freeze(struct simio_server *s)
 	}
 }
 
-/* Before each write: is it still to be done? */
+/* Crash point before each write; returns false if the server has died. */
 static bool simio_may_write(struct simio_server *s)
 {
 	if (s->freeze_in && --s->freeze_in == 0)
@@ -324,7 +324,7 @@ static bool conf_is_alone(const struct raft_configuration *c, raft_id id)
 	return votes;
 }
 
-/* Is this the only voter, by the last configuration that it has? */
+/* Return true if this is the only voter in its latest configuration. */
 static bool disk_is_alone(const struct simio_disk *d, raft_id id)
 {
 	struct raft_configuration c;
@@ -349,9 +349,9 @@ static int io_load(struct raft_io *io, raft_term *term, raft_id *vote,
 	struct simio_server *s = simio_of(io);
 	struct simio_disk *d = &s->disk;
 
-	/* As the adapter does: libraft 0.22.1 makes a single voter the leader
-	 * of the term in which it was one before, and its followers may have
-	 * entries of that time that it has lost. */
+	/* Mirrors the adapter: libraft 0.22.1 lets a sole voter lead its
+	 * previous term again, although followers may hold entries of that term
+	 * that it has lost. */
 	if (disk_is_alone(d, s->index + 1)) {
 		d->term++;
 		d->vote = 0;
@@ -494,16 +494,15 @@ static void simio_transmit(
 		    simio_copy_entries(message->append_entries.entries,
 			message->append_entries.n_entries);
 	if (m->m.type == RAFT_INSTALL_SNAPSHOT) {
-		/* As the adapter does: if a newer one was loaded than libraft
-		 * 0.22.1 meant to, it sends the old one's term with it. */
+		/* Mirrors the adapter: if a newer snapshot was loaded than
+		 * intended, libraft 0.22.1 sends the older one's term. */
 		p->last_term = s->loaded;
 		simio_copy_conf(&message->install_snapshot.conf, &p->conf);
 		p->data.base = simio_alloc(p->data.len);
 		memcpy(p->data.base, message->install_snapshot.data.base,
 		    p->data.len);
 	}
-	/* As the adapter does: a refusal before the vote tells the real term.
-	 */
+	/* Mirrors the adapter: a pre-vote rejection carries the real term. */
 	if (m->m.type == RAFT_REQUEST_VOTE_RESULT &&
 	    m->m.request_vote_result.pre_vote &&
 	    !m->m.request_vote_result.vote_granted &&
@@ -566,7 +565,7 @@ static void simio_work(struct simio_server *s)
 				continue;
 			simop_do(s, simop_of(i));
 			simop_end(s, simop_of(i), 0);
-			again = true; /* the list may be another now */
+			again = true; /* the list may have changed */
 			break;
 		}
 	}
@@ -580,7 +579,7 @@ static void simio_work(struct simio_server *s)
 	s->net->on_step(s->index);
 }
 
-/* Entries from to to-1 as a message of their own. */
+/* Deliver entries [from, to) as a separate message. */
 static void simio_recv_piece(struct simio_server *to,
     const struct raft_message *m, unsigned from, unsigned end)
 {
@@ -596,9 +595,9 @@ static void simio_recv_piece(struct simio_server *to,
 	to->recv(to->io, &piece);
 }
 
-/* What the adapter keeps away from libraft 0.22.1: it takes the index of the
- * first entry of a message for that of a membership change in it; and entries
- * from the first one on, that a snapshot has replaced here, for new ones. */
+/* Mirrors two libraft 0.22.1 workarounds: it assigns a membership change the
+ * index of the message's first entry, and it treats already compacted entries
+ * from index 1 as new. */
 static void simio_recv_entries(struct simio_server *to, struct raft_message *m)
 {
 	const struct raft_trail *t = &((struct raft *)to->io->data)->trail;
@@ -627,8 +626,8 @@ static void simio_recv_entries(struct simio_server *to, struct raft_message *m)
 	simio_free_entries(a->entries);
 }
 
-/* As the adapter does: who has not yet been told that it is a voter votes, too,
- * if it has not heard of a leader. */
+/* Mirrors the adapter: a node that has not learned of its promotion still votes
+ * if it has no leader. */
 static void simio_recv_vote(struct simio_server *to, struct raft_message *m)
 {
 	struct raft *r = to->io->data;
@@ -673,7 +672,7 @@ static void simio_deliver(struct simio *s, struct simio_message *m)
 	else if (m->m.type == RAFT_REQUEST_VOTE)
 		simio_recv_vote(to, &m->m);
 	else
-		to->recv(to->io, &m->m); /* takes what m->m points to */
+		to->recv(to->io, &m->m); /* takes ownership of the payload */
 	free(m);
 	s->on_step(to->index);
 }
@@ -692,7 +691,7 @@ static struct simio_message *simio_due(struct simio *s)
 	return NULL;
 }
 
-/* Called by the fixture for its first server, which stands for all. */
+/* The fixture ticks its first server, which drives all of them. */
 static void on_tick(struct raft_io *io)
 {
 	struct simio *s = the_net;

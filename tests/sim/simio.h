@@ -1,12 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * A disk and a network for the servers of raft_fixture, which has some of its
- * own, but there a killed server keeps what it had in memory. Here writes take
- * their time and are done in order, and a crash leaves on the disk what was
- * done, and of the rest a part of its beginning. Messages are delayed and
- * lost, but stay in order, as libraft expects; links are cut in one direction
- * or both; a server can hang, and can die at any one of its writes. All by one
- * seed.
+ * A seeded disk and network for raft_fixture, whose own I/O preserves a killed
+ * server's memory. Writes are delayed and ordered; a crash retains the
+ * completed ones and a prefix of the rest. Messages are delayed or lost, but
+ * not reordered. Connections can be cut in either direction, and a server can
+ * hang or die at any write.
  */
 #ifndef TALLY_TESTS_SIMIO_H
 #define TALLY_TESTS_SIMIO_H
@@ -30,7 +28,7 @@ struct simio_snapshot {
 	size_t len;
 };
 
-/* What a crash leaves. */
+/* State that survives a crash. */
 struct simio_disk {
 	raft_term term;
 	raft_id vote;
@@ -45,21 +43,21 @@ struct simio_server {
 	struct simio *net;
 	unsigned index;
 	struct simio_disk disk;
-	struct list ops; /* what the disk and the network have to do */
+	struct list ops; /* pending I/O */
 	raft_io_tick_cb tick;
 	raft_io_recv_cb recv;
 	raft_time next_tick;
 	raft_time hang_until;
 	unsigned disk_ms;
 	unsigned net_ms;
-	unsigned loss;        /* messages of 100 that it sends are lost */
-	unsigned freeze_in;   /* it dies at this write from now; 0: never */
-	raft_time heard;      /* of a leader */
-	raft_term voted_term; /* when it last voted, */
-	raft_id voted_for;    /* and for whom */
+	unsigned loss;        /* percentage of sent messages dropped */
+	unsigned freeze_in;   /* writes until a crash; 0 = never */
+	raft_time heard;      /* last leader contact */
+	raft_term voted_term; /* term of the last vote */
+	raft_id voted_for;    /* its candidate */
 	raft_term loaded;     /* term of the snapshot that was read last */
 	bool is_up;
-	bool is_frozen; /* dead, but libraft has not been told */
+	bool is_frozen; /* crashed, but libraft is still open */
 };
 
 struct simio {
@@ -69,9 +67,9 @@ struct simio {
 	struct simio_server servers[SIMIO_SERVERS_MAX];
 	struct list messages;
 	bool cut[SIMIO_SERVERS_MAX][SIMIO_SERVERS_MAX]; /* from, to */
-	/* A server is about to be told to install a snapshot: may it? */
+	/* Decide whether an InstallSnapshot message may be delivered. */
 	bool (*on_install)(unsigned to, unsigned from, raft_index index);
-	/* A server has done something. */
+	/* Called after each server step. */
 	void (*on_step)(unsigned server);
 };
 
@@ -81,9 +79,9 @@ void simio_fini(struct simio *s);
 void simio_add(struct simio *s);
 /* libraft has been started (again). */
 void simio_up(struct simio *s, unsigned i);
-/* What it had not written is lost; then raft_close may be called. */
+/* Discard unwritten data. raft_close() may be called afterwards. */
 void simio_crash(struct simio *s, unsigned i);
-/* May it be spoken to? */
+/* Return true if the server is running and responsive. */
 bool simio_is_well(const struct simio *s, unsigned i);
 
 #endif

@@ -14,9 +14,9 @@
 
 #include "sim/sim.h"
 
-/* Each seed has a process of its own, so that one that ends by a signal is
- * named, too. $TEST_SIM_SEEDS says how many there are, $TEST_SIM_SEED replays
- * one, with $TEST_SIM_TRACE=1 libraft tells what it does. */
+/* Each seed runs in its own process, so that a crash identifies it.
+ * $TEST_SIM_SEEDS sets the count, $TEST_SIM_SEED replays one, and
+ * $TEST_SIM_TRACE=1 enables libraft tracing. */
 
 enum { SEEDS = 200, FLAW_SEEDS = 100, AT_ONCE = 2, SEED_TIME_S = 120 };
 
@@ -91,7 +91,7 @@ static uint64_t run_seeds(uint64_t first, uint64_t n, enum sim_flaw flaw)
 	return failed;
 }
 
-START_TEST(no_seed_breaks_a_promise)
+START_TEST(invariants_hold)
 {
 	const char *count = getenv("TEST_SIM_SEEDS");
 	const char *one = getenv("TEST_SIM_SEED");
@@ -115,7 +115,7 @@ START_TEST(no_seed_breaks_a_promise)
 	    "TEST_SIM_SEED=%" PRIu64 " tests/sim/test_sim replays it", failed);
 	if (n < SEEDS)
 		return;
-	/* Something has happened. */
+	/* Guard against a run that exercised nothing. */
 	ck_assert_uint_gt(all.acks, 10 * n);
 	ck_assert_uint_gt(all.crashes, 5 * n);
 	ck_assert_uint_gt(all.snapshots, 5 * n);
@@ -123,11 +123,11 @@ START_TEST(no_seed_breaks_a_promise)
 }
 END_TEST
 
-/* What is broken on purpose does not stay hidden for long. */
+/* An injected defect must be detected within FLAW_SEEDS seeds. */
 static void find(enum sim_flaw flaw)
 {
 	if (getenv("TEST_SIM_SEEDS") || getenv("TEST_SIM_SEED"))
-		return; /* somebody looks for something else */
+		return; /* a specific run was requested */
 	ck_assert_uint_ne(run_seeds(1, FLAW_SEEDS, flaw), 0);
 }
 
@@ -143,7 +143,7 @@ START_TEST(an_operation_done_twice_is_found)
 }
 END_TEST
 
-START_TEST(a_read_of_a_leader_of_the_past_is_found)
+START_TEST(deposed_leader_read_is_found)
 {
 	find(SIM_READS_ALONE);
 }
@@ -151,9 +151,8 @@ END_TEST
 
 int main(void)
 {
-	const TTest *tests[] = {no_seed_breaks_a_promise,
-	    a_skipped_entry_is_found, an_operation_done_twice_is_found,
-	    a_read_of_a_leader_of_the_past_is_found};
+	const TTest *tests[] = {invariants_hold, a_skipped_entry_is_found,
+	    an_operation_done_twice_is_found, deposed_leader_read_is_found};
 
 	return RUN_TESTS_WITHIN("sim", open_stats, close_stats, tests);
 }

@@ -8,7 +8,7 @@
 #include "lib/run.h"
 #include "daemon/metrics/metrics.h"
 
-/* What nodes say to each other: real links, nodes that the test leads. */
+/* ReadIndex and forwarding, with real transports and scripted nodes. */
 
 enum { MANY = 100 };
 
@@ -34,7 +34,7 @@ START_TEST(each_node_gives_a_read_index)
 END_TEST
 
 /* A follower's state may be ahead of the leader's, up to what is committed. */
-START_TEST(what_is_committed_must_be_seen)
+START_TEST(read_index_covers_commit_index)
 {
 	uint64_t index;
 
@@ -45,7 +45,7 @@ START_TEST(what_is_committed_must_be_seen)
 	ck_assert_uint_eq(index, 12);
 	ck_assert_int_eq(peers_read(0, &index), 0);
 	ck_assert_uint_eq(index, 12);
-	/* published by R a little later than it was executed */
+	/* The Raft thread publishes the index slightly after it is applied. */
 	peers_apply(0, 13);
 	ck_assert_int_eq(peers_read(0, &index), 0);
 	ck_assert_uint_eq(index, 13);
@@ -68,7 +68,7 @@ START_TEST(one_voter_is_a_majority_of_one)
 }
 END_TEST
 
-START_TEST(a_minority_gives_none)
+START_TEST(minority_has_no_read_index)
 {
 	uint64_t index;
 
@@ -121,7 +121,7 @@ START_TEST(half_is_no_majority)
 }
 END_TEST
 
-START_TEST(who_was_deposed_gives_none)
+START_TEST(deposed_leader_has_no_read_index)
 {
 	uint64_t index;
 
@@ -130,14 +130,14 @@ START_TEST(who_was_deposed_gives_none)
 	peers_set_term(1, 2);
 	peers_set_term(2, 2);
 	ck_assert_int_eq(peers_read(0, &index), TALLY_EAGAIN);
-	/* who asks it cannot confirm it, nor can the third */
+	/* Neither the requester nor the third node can confirm it. */
 	ck_assert_int_eq(peers_read(1, &index), TALLY_EAGAIN);
 	peers_set_term(2, 1);
 	ck_assert_int_eq(peers_read(0, &index), 0);
 }
 END_TEST
 
-START_TEST(a_leader_without_its_barrier_gives_none)
+START_TEST(read_index_requires_barrier)
 {
 	uint64_t index;
 
@@ -149,7 +149,7 @@ START_TEST(a_leader_without_its_barrier_gives_none)
 }
 END_TEST
 
-/* Confirmations of others are worth nothing if the leader has stepped down. */
+/* Confirmations are void if the leader has stepped down. */
 START_TEST(the_leader_must_lead_at_the_end)
 {
 	uint64_t index;
@@ -159,7 +159,7 @@ START_TEST(the_leader_must_lead_at_the_end)
 	for (int i = 1; i < 3; i++) {
 		PEERS_SET(i, view.leader_id, 0);
 	}
-	/* nobody asks it but itself: twice a round */
+	/* Only the leader checks its term, twice per round. */
 	ck_assert_int_eq(peers_read(1, &index), TALLY_EAGAIN);
 	ck_assert_int_eq(peers_read(2, &index), TALLY_EAGAIN);
 	ck_assert_int_eq(peers_read(0, &index), 0);
@@ -180,7 +180,7 @@ static void on_one_of_many(int err, uint64_t index, void *arg)
 	atomic_fetch_add(&many_done, 1);
 }
 
-START_TEST(one_round_serves_all_that_came_before_it)
+START_TEST(round_serves_earlier_requests)
 {
 	uint64_t rounds;
 
@@ -192,7 +192,8 @@ START_TEST(one_round_serves_all_that_came_before_it)
 	peers_at_gate(2, 1);
 	rounds = metrics_get(METRIC_READ_INDEX_ROUNDS);
 	PEERS_UNTIL(metrics_get(METRIC_READ_INDEX_ROUNDS) > rounds);
-	/* it is under way: who comes now must not be told of its index */
+	/* A request that arrives during a round must not use that round's
+	 * index. */
 	rounds = metrics_get(METRIC_READ_INDEX_ROUNDS);
 	peers_commit(0, 20);
 	atomic_store(&many_least, 20);
@@ -207,7 +208,7 @@ START_TEST(one_round_serves_all_that_came_before_it)
 }
 END_TEST
 
-START_TEST(freshness_counts_from_the_question)
+START_TEST(freshness_counts_from_request)
 {
 	struct peer_self self;
 	int64_t start = tally_clock_mono_ms(), was;
@@ -217,7 +218,7 @@ START_TEST(freshness_counts_from_the_question)
 		PEERS_UNTIL(peer_fresh_since(peers[i].peer) >= start);
 	peer_self(peers[1].peer, &self);
 	ck_assert_int_ge(self.staleness_ms, 0);
-	/* nothing new is seen here until what is committed is visible */
+	/* Freshness advances only when the committed index is visible. */
 	peers_commit(0, 30);
 	PEERS_UNTIL(peers[0].node.hurried > 1);
 	was = peer_fresh_since(peers[1].peer);
@@ -230,7 +231,7 @@ END_TEST
 
 /* --- forwarding */
 
-START_TEST(forwarded_operations_come_back)
+START_TEST(forwarded_operations_complete)
 {
 	uint64_t messages;
 
@@ -247,8 +248,8 @@ START_TEST(forwarded_operations_come_back)
 }
 END_TEST
 
-/* Each may answer with megabytes. */
-START_TEST(transactions_travel_alone)
+/* Each result may be megabytes long. */
+START_TEST(transactions_are_not_batched)
 {
 	enum { LEN = 3 << 20 };
 
@@ -262,7 +263,7 @@ START_TEST(transactions_travel_alone)
 }
 END_TEST
 
-START_TEST(what_was_done_but_cannot_be_told_is_unknown)
+START_TEST(undeliverable_result_is_unknown)
 {
 	enum { LEN = 1 << 20 };
 
@@ -278,7 +279,7 @@ START_TEST(what_was_done_but_cannot_be_told_is_unknown)
 }
 END_TEST
 
-START_TEST(a_refusal_is_that_operations_error)
+START_TEST(rejection_is_per_operation)
 {
 	peers_open(2, -1);
 	peers_meet(2);
@@ -290,7 +291,7 @@ START_TEST(a_refusal_is_that_operations_error)
 }
 END_TEST
 
-/* All of them with the node again, and how long they have waited with them. */
+/* Check that n proposals were returned for retry with their start times. */
 static void check_again(int i, unsigned n)
 {
 	PEERS_UNTIL(peers[i].node.nagain == n);
@@ -305,7 +306,7 @@ static void check_again(int i, unsigned n)
 	ck_assert_uint_eq(atomic_load(&peers[i].failed), 0);
 }
 
-START_TEST(who_does_not_lead_takes_nothing)
+START_TEST(follower_rejects_forwards)
 {
 	peers_open(3, -1);
 	peers_meet(3);
@@ -315,7 +316,7 @@ START_TEST(who_does_not_lead_takes_nothing)
 }
 END_TEST
 
-START_TEST(who_has_just_been_deposed_hands_back)
+START_TEST(deposed_leader_returns_forwards)
 {
 	peers_open(2, -1);
 	peers_meet(2);
@@ -325,7 +326,7 @@ START_TEST(who_has_just_been_deposed_hands_back)
 }
 END_TEST
 
-START_TEST(a_leader_that_cannot_be_reached_has_done_nothing)
+START_TEST(unreachable_leader_allows_retry)
 {
 	peers_open(2, -1);
 	peers_meet(2);
@@ -336,7 +337,7 @@ START_TEST(a_leader_that_cannot_be_reached_has_done_nothing)
 }
 END_TEST
 
-START_TEST(who_has_waited_for_too_long_hears_that_nothing_was_done)
+START_TEST(expired_forward_is_not_applied)
 {
 	peers_open(2, -1);
 	peers_meet(2);
@@ -365,8 +366,8 @@ START_TEST(a_lost_connection_leaves_it_unknown)
 }
 END_TEST
 
-/* It was cut off, and the others have gone on. */
-START_TEST(nobody_waits_for_an_old_leader)
+/* The leader is partitioned, and another has been elected. */
+START_TEST(leader_change_ends_forwards)
 {
 	peers_open(3, -1);
 	peers_meet(3);
@@ -390,7 +391,7 @@ START_TEST(nothing_is_lost_at_a_stop)
 	PEERS_SET(0, is_keeping, true);
 	peers_send(1, 0, 10, CMD_SET);
 	PEERS_UNTIL(peers[0].node.nkept == 10);
-	peers_send(1, 2, 10, CMD_SET); /* nobody is there */
+	peers_send(1, 2, 10, CMD_SET); /* no listener */
 	peer_stop(peers[1].peer);
 	ck_assert_uint_eq(
 	    atomic_load(&peers[1].failed) + peers[1].node.nagain, 10);
@@ -399,7 +400,7 @@ START_TEST(nothing_is_lost_at_a_stop)
 	peers_cut(1);
 	ck_assert_uint_eq(
 	    atomic_load(&peers[1].failed) + peers[1].node.nagain, 30);
-	/* whoever ends what was taken, answers nobody */
+	/* Completing accepted proposals after the stop sends no response. */
 	peers_end_kept(0, 0);
 }
 END_TEST
@@ -431,26 +432,26 @@ int main(void)
 {
 	const TTest *const tests[] = {
 	    each_node_gives_a_read_index,
-	    what_is_committed_must_be_seen,
+	    read_index_covers_commit_index,
 	    one_voter_is_a_majority_of_one,
-	    a_minority_gives_none,
+	    minority_has_no_read_index,
 	    five_voters_need_three,
 	    half_is_no_majority,
-	    who_was_deposed_gives_none,
-	    a_leader_without_its_barrier_gives_none,
+	    deposed_leader_has_no_read_index,
+	    read_index_requires_barrier,
 	    the_leader_must_lead_at_the_end,
-	    one_round_serves_all_that_came_before_it,
-	    freshness_counts_from_the_question,
-	    forwarded_operations_come_back,
-	    transactions_travel_alone,
-	    what_was_done_but_cannot_be_told_is_unknown,
-	    a_refusal_is_that_operations_error,
-	    who_does_not_lead_takes_nothing,
-	    who_has_just_been_deposed_hands_back,
-	    a_leader_that_cannot_be_reached_has_done_nothing,
-	    who_has_waited_for_too_long_hears_that_nothing_was_done,
+	    round_serves_earlier_requests,
+	    freshness_counts_from_request,
+	    forwarded_operations_complete,
+	    transactions_are_not_batched,
+	    undeliverable_result_is_unknown,
+	    rejection_is_per_operation,
+	    follower_rejects_forwards,
+	    deposed_leader_returns_forwards,
+	    unreachable_leader_allows_retry,
+	    expired_forward_is_not_applied,
 	    a_lost_connection_leaves_it_unknown,
-	    nobody_waits_for_an_old_leader,
+	    leader_change_ends_forwards,
 	    nothing_is_lost_at_a_stop,
 	    operations_of_peers_are_checked,
 	};

@@ -14,7 +14,7 @@
 #include "daemon/metrics/metrics.h"
 #include "daemon/cluster/peer_priv.h"
 
-/* Membership, joining, and what is known of the members. */
+/* Membership changes, joining and member status. */
 
 static void on_open(void)
 {
@@ -136,7 +136,8 @@ START_TEST(a_new_node_is_added_as_a_spare)
 
 	peers_open(2, -1);
 	peers_meet(2);
-	for (int at = 0; at < 2; at++) { /* the second one asks the first */
+	for (int at = 0; at < 2;
+	     at++) { /* the follower forwards to the leader */
 		ck_assert_int_eq(join(at, 9, true, &j, &msg), 0);
 		ck_assert_mem_eq(j.cluster, peers_cluster, 16);
 		ck_assert_uint_eq(j.leader_id, 1);
@@ -162,7 +163,7 @@ START_TEST(a_wiped_member_is_refused)
 	    "node 3 is a member already and its log is gone: remove it (tally "
 	    "member remove 3), clear the data directory and join under a new "
 	    "id"));
-	/* with its log, or as a spare, it is known */
+	/* A known id is accepted if the node has its log or is a spare. */
 	ck_assert_int_eq(join(1, 3, false, &j, &msg), 0);
 	PEERS_SET(0, members[2].role, MSG_ROLE_SPARE);
 	ck_assert_int_eq(join(1, 3, true, &j, &msg), 0);
@@ -170,7 +171,7 @@ START_TEST(a_wiped_member_is_refused)
 }
 END_TEST
 
-START_TEST(a_refused_addition_is_told)
+START_TEST(rejected_join_is_reported)
 {
 	static struct msg_joined j;
 	struct tally_errmsg msg;
@@ -184,7 +185,7 @@ START_TEST(a_refused_addition_is_told)
 }
 END_TEST
 
-START_TEST(a_node_that_is_too_old_is_told_so)
+START_TEST(old_version_is_rejected)
 {
 	struct msg_join m = {.id = 9, .format_max = 0, .version = "0.0.1"};
 	struct transport *l;
@@ -245,7 +246,7 @@ static bool has_asked(enum msg_role role)
 	return has;
 }
 
-START_TEST(a_spare_becomes_a_voter_when_it_is_near)
+START_TEST(caught_up_spare_is_promoted)
 {
 	peers_open(3, 2);
 	peers_apply(2, 0);
@@ -266,7 +267,7 @@ START_TEST(a_spare_becomes_a_voter_when_it_is_near)
 	set_role(2, MSG_ROLE_VOTER);
 	PEERS_UNTIL(!is_joining(2));
 	PEERS_UNTIL(peer_has_joined(peers[2].dir));
-	/* for ever: operators may have their reasons */
+	/* A later demotion by the operator is not undone. */
 	set_role(2, MSG_ROLE_STANDBY);
 	ck_assert(!is_joining(2));
 }
@@ -279,7 +280,7 @@ static bool has_asked_in(uint64_t id)
 	return m.verb == MSG_ADD && m.id == id;
 }
 
-START_TEST(a_spare_that_was_taken_out_asks_again)
+START_TEST(removed_spare_rejoins)
 {
 	struct peer_self self;
 
@@ -287,7 +288,7 @@ START_TEST(a_spare_that_was_taken_out_asks_again)
 	PEERS_UNTIL(has_asked_in(3));
 	peer_self(peers[2].peer, &self);
 	ck_assert(self.is_joining && !self.is_removed);
-	/* it is in again; and then it was more than a spare */
+	/* Readmitted, then promoted beyond spare. */
 	PEERS_SET(0, members[2].role, MSG_ROLE_SPARE);
 	PEERS_SET(0, nmembers, 3);
 	PEERS_UNTIL(has_asked(MSG_ROLE_STANDBY));
@@ -299,9 +300,9 @@ START_TEST(a_spare_that_was_taken_out_asks_again)
 }
 END_TEST
 
-/* It was never taken in, but must not come back without its log or secret as if
- * it had nothing to do with the others. */
-START_TEST(who_began_a_cluster_notes_it)
+/* The bootstrap node never joins, but must still be recognized as a member if
+ * it loses its log or secret. */
+START_TEST(bootstrap_node_records_membership)
 {
 	char path[4096];
 
@@ -316,7 +317,7 @@ START_TEST(who_began_a_cluster_notes_it)
 }
 END_TEST
 
-/* --- what is told of the members */
+/* --- member status */
 
 static struct peer_info info_of(int of, int at)
 {
@@ -356,12 +357,12 @@ START_TEST(members_are_described)
 }
 END_TEST
 
-/* It was the last one that was heard to lead. */
-START_TEST(who_is_not_heard_is_not_shown_to_lead)
+/* The silent node was the last known leader. */
+START_TEST(silent_node_is_not_shown_as_leader)
 {
 	peers_open(2, -1);
 	peers_meet(2);
-	PEERS_SET(1, view.leader_id, 0); /* as a spare: raft says nothing */
+	PEERS_SET(1, view.leader_id, 0); /* a spare gets no Raft traffic */
 	PEERS_UNTIL(info_of(0, 1).is_leader);
 	peers_cut(0);
 	PEERS_UNTIL(!info_of(0, 1).is_leader);
@@ -388,7 +389,7 @@ START_TEST(members_have_metrics)
 }
 END_TEST
 
-/* What a node says of itself is better than what was configured. */
+/* A node's advertised address overrides the configured one. */
 START_TEST(addresses_are_learned)
 {
 	char right[64];
@@ -406,7 +407,7 @@ START_TEST(addresses_are_learned)
 }
 END_TEST
 
-START_TEST(who_has_moved_is_found_by_contacts)
+START_TEST(moved_node_is_found_by_contacts)
 {
 	peers_open_lost(3);
 	peers_meet(3);
@@ -416,15 +417,15 @@ START_TEST(who_has_moved_is_found_by_contacts)
 }
 END_TEST
 
-START_TEST(who_has_moved_is_found_by_others)
+START_TEST(moved_node_is_found_by_gossip)
 {
 	peers_open_chain(4);
 	peers_meet(4);
 }
 END_TEST
 
-/* Says that side 2 is there, and what of it comes back. */
-static struct msg_status tell_place(
+/* Gossip an address for side 2 and return the response. */
+static struct msg_status gossip_address(
     uint64_t id, const char *own, uint64_t stamp, const char *address)
 {
 	static struct msg_status m;
@@ -443,7 +444,7 @@ static struct msg_status tell_place(
 	return m;
 }
 
-START_TEST(hearsay_counts_if_it_is_newer_and_needed)
+START_TEST(gossip_applies_if_newer_and_needed)
 {
 	char was[MSG_ADDRESS_MAX + 1];
 	int64_t now;
@@ -452,31 +453,31 @@ START_TEST(hearsay_counts_if_it_is_newer_and_needed)
 	peers_meet(3);
 	PEERS_UNTIL(strcmp(info_of(2, 0).address, info_of(2, 1).address) == 0);
 	memcpy(was, info_of(2, 0).address, sizeof(was));
-	(void)tell_place(2, ":1", UINT64_MAX - 1, "127.0.0.1:2");
-	ck_assert_str_eq(info_of(2, 0).address, was); /* it is heard */
+	(void)gossip_address(2, ":1", UINT64_MAX - 1, "127.0.0.1:2");
+	ck_assert_str_eq(info_of(2, 0).address, was); /* in direct contact */
 	peers_cut(2);
 	now = tally_clock_mono_ms();
 	PEERS_UNTIL(info_of(2, 0).state == PEER_UNREACHABLE &&
 		    tally_clock_mono_ms() - now > PEER_LOST_MS);
-	(void)tell_place(2, ":1", 1, "127.0.0.1:2");
+	(void)gossip_address(2, ":1", 1, "127.0.0.1:2");
 	ck_assert_str_eq(info_of(2, 0).address, was); /* older */
-	(void)tell_place(2, ":1", UINT64_MAX - 1, "127.0.0.1:2");
+	(void)gossip_address(2, ":1", UINT64_MAX - 1, "127.0.0.1:2");
 	ck_assert_str_eq(info_of(2, 0).address, "127.0.0.1:2");
 }
 END_TEST
 
-START_TEST(nobody_elsewhere_is_told_of_127_0_0_1)
+START_TEST(loopback_is_not_gossiped)
 {
 	struct msg_status m;
 
 	peers_open(3, -1);
 	peers_meet(3);
-	PEERS_UNTIL(tell_place(2, "127.0.0.1:1", 0, "").nplaces == 1);
-	m = tell_place(2, "127.0.0.1:1", 0, "");
+	PEERS_UNTIL(gossip_address(2, "127.0.0.1:1", 0, "").nplaces == 1);
+	m = gossip_address(2, "127.0.0.1:1", 0, "");
 	ck_assert_uint_eq(m.places[0].id, 3);
 	ck_assert_str_eq(m.places[0].address, info_of(2, 0).address);
 	ck_assert_uint_gt(m.places[0].stamp, 0);
-	m = tell_place(2, "192.0.2.1:1", 0, "");
+	m = gossip_address(2, "192.0.2.1:1", 0, "");
 	ck_assert_uint_eq(m.nplaces, 0);
 }
 END_TEST
@@ -489,7 +490,7 @@ static struct peer_self self_of(int i)
 	return self;
 }
 
-START_TEST(who_differs_from_most_is_out)
+START_TEST(diverged_minority_stops_serving)
 {
 	peers_open(3, -1);
 	for (int i = 0; i < 3; i++)
@@ -501,12 +502,12 @@ START_TEST(who_differs_from_most_is_out)
 	PEERS_UNTIL(self_of(1).hash_mismatch);
 	PEERS_UNTIL(self_of(2).hash_mismatch);
 	ck_assert(!self_of(1).is_diverged && !self_of(2).is_diverged);
-	/* nobody shall get its state */
+	/* It must not serve snapshots. */
 	PEERS_UNTIL(atomic_load(&peers[0].copy.is_refused));
 	ck_assert(!atomic_load(&peers[1].copy.is_refused));
 	PEERS_UNTIL(info_of(0, 1).state == PEER_DIVERGED);
 	ck_assert_uint_gt(metrics_get(METRIC_HASH_MISMATCHES), 0);
-	/* it led: somebody else must */
+	/* It was the leader and must step down. */
 	PEERS_UNTIL(peers_change(0).verb == MSG_TRANSFER);
 	peers_send(1, 0, 3, CMD_SET);
 	PEERS_UNTIL(peers[1].node.nagain == 3);
@@ -518,7 +519,7 @@ START_TEST(who_differs_from_most_is_out)
 }
 END_TEST
 
-START_TEST(of_two_the_leader_goes_on)
+START_TEST(leader_wins_two_node_divergence)
 {
 	peers_open(2, -1);
 	for (int i = 0; i < 2; i++)
@@ -529,7 +530,7 @@ START_TEST(of_two_the_leader_goes_on)
 }
 END_TEST
 
-START_TEST(of_two_halves_the_leaders_goes_on)
+START_TEST(leader_breaks_divergence_tie)
 {
 	int64_t start;
 
@@ -540,7 +541,7 @@ START_TEST(of_two_halves_the_leaders_goes_on)
 		PEERS_UNTIL(self_of(i).is_diverged);
 	for (int i = 0; i < 2; i++)
 		PEERS_UNTIL(self_of(i).hash_mismatch);
-	/* it does not become right by leading */
+	/* Becoming leader does not clear the divergence. */
 	peers_lead(2, 2, 4);
 	start = tally_clock_mono_ms();
 	PEERS_UNTIL(peers_change(2).verb == MSG_TRANSFER);
@@ -550,7 +551,7 @@ START_TEST(of_two_halves_the_leaders_goes_on)
 }
 END_TEST
 
-START_TEST(if_all_differ_nobody_serves)
+START_TEST(total_divergence_stops_all)
 {
 	peers_open(3, -1);
 	for (int i = 0; i < 3; i++)
@@ -560,7 +561,7 @@ START_TEST(if_all_differ_nobody_serves)
 }
 END_TEST
 
-START_TEST(who_is_no_member_any_more_is_told)
+START_TEST(removed_member_is_notified)
 {
 	peers_open(3, -1);
 	peers_meet(3);
@@ -572,7 +573,7 @@ END_TEST
 
 static _Atomic int said; /* 0: not yet, 1: known, 2: not known */
 
-/* P: as if it had been silent for long. */
+/* Simulate a long silence, on the peer thread. */
 static void on_age(void *arg)
 {
 	struct peer *p = arg;
@@ -600,7 +601,7 @@ static void on_call(int err, struct tally_bytes body, void *arg)
 	atomic_store(&t->is_done, true);
 }
 
-START_TEST(who_is_gone_is_forgotten)
+START_TEST(removed_member_is_forgotten)
 {
 	struct told t = {.is_done = false};
 	const struct transport_call c = {.id = 3,
@@ -614,7 +615,7 @@ START_TEST(who_is_gone_is_forgotten)
 	peers_cut(2);
 	PEERS_SET(0, nmembers, 2);
 	PEERS_UNTIL(!is_known(0));
-	/* nobody tries to connect there any more */
+	/* No further connections are attempted. */
 	transport_call(peers[0].link, &c);
 	PEERS_UNTIL(atomic_load(&t.is_done));
 	ck_assert_int_eq(t.err, TALLY_EAGAIN);
@@ -622,8 +623,8 @@ START_TEST(who_is_gone_is_forgotten)
 }
 END_TEST
 
-/* A removal that is not committed may be taken back. */
-START_TEST(who_may_still_be_a_member_is_not_told)
+/* An uncommitted removal may be rolled back. */
+START_TEST(uncommitted_removal_is_not_announced)
 {
 	peers_open(3, -1);
 	peers_meet(3);
@@ -637,9 +638,9 @@ START_TEST(who_may_still_be_a_member_is_not_told)
 }
 END_TEST
 
-/* A node that joins does not know yet who the members are, and that one of them
- * may be of an older version. */
-START_TEST(only_the_leader_says_what_is_written)
+/* A joining node does not know the members yet, and one may run an older
+ * version. */
+START_TEST(only_leader_selects_format)
 {
 	int64_t end;
 
@@ -655,7 +656,7 @@ START_TEST(only_the_leader_says_what_is_written)
 }
 END_TEST
 
-/* A node of a later version, which has the newest format written. */
+/* A newer node has enabled a newer format. */
 START_TEST(a_newer_format_is_noticed)
 {
 	struct msg_status m = {
@@ -674,7 +675,7 @@ START_TEST(a_newer_format_is_noticed)
 }
 END_TEST
 
-START_TEST(a_damaged_list_of_peers_is_ignored)
+START_TEST(corrupt_peer_file_is_ignored)
 {
 	static const char *const bad[] = {"", "{", "[]", "{\"format\":9}",
 	    "{\"format\":1,\"joined\":\"yes\",\"peers\":[1,{\"id\":3}]}"};
@@ -703,30 +704,30 @@ int main(void)
 	    without_a_leader_nothing_is_changed,
 	    a_new_node_is_added_as_a_spare,
 	    a_wiped_member_is_refused,
-	    a_refused_addition_is_told,
-	    a_node_that_is_too_old_is_told_so,
+	    rejected_join_is_reported,
+	    old_version_is_rejected,
 	    a_guest_may_only_join,
-	    a_spare_becomes_a_voter_when_it_is_near,
-	    a_spare_that_was_taken_out_asks_again,
-	    who_began_a_cluster_notes_it,
+	    caught_up_spare_is_promoted,
+	    removed_spare_rejoins,
+	    bootstrap_node_records_membership,
 	    members_are_described,
-	    who_is_not_heard_is_not_shown_to_lead,
+	    silent_node_is_not_shown_as_leader,
 	    members_have_metrics,
 	    addresses_are_learned,
-	    who_has_moved_is_found_by_contacts,
-	    who_has_moved_is_found_by_others,
-	    hearsay_counts_if_it_is_newer_and_needed,
-	    nobody_elsewhere_is_told_of_127_0_0_1,
-	    who_differs_from_most_is_out,
-	    of_two_the_leader_goes_on,
-	    of_two_halves_the_leaders_goes_on,
-	    if_all_differ_nobody_serves,
-	    who_is_no_member_any_more_is_told,
-	    who_is_gone_is_forgotten,
-	    who_may_still_be_a_member_is_not_told,
+	    moved_node_is_found_by_contacts,
+	    moved_node_is_found_by_gossip,
+	    gossip_applies_if_newer_and_needed,
+	    loopback_is_not_gossiped,
+	    diverged_minority_stops_serving,
+	    leader_wins_two_node_divergence,
+	    leader_breaks_divergence_tie,
+	    total_divergence_stops_all,
+	    removed_member_is_notified,
+	    removed_member_is_forgotten,
+	    uncommitted_removal_is_not_announced,
 	    a_newer_format_is_noticed,
-	    only_the_leader_says_what_is_written,
-	    a_damaged_list_of_peers_is_ignored,
+	    only_leader_selects_format,
+	    corrupt_peer_file_is_ignored,
 	};
 
 	return RUN_TESTS_WITHIN("peer_member", on_open, peers_close, tests);

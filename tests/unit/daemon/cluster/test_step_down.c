@@ -9,7 +9,7 @@
 #include "daemon/metrics/metrics.h"
 #include "daemon/cluster/peer_priv.h"
 
-/* A leader whose disk is full gives leadership to a voter with room. */
+/* A leader with a full disk transfers leadership to a voter with free space. */
 
 enum { SIDES = 4, LONG_MS = 1500 };
 
@@ -20,7 +20,7 @@ static void on_open(void)
 	peers_meet(SIDES);
 }
 
-/* What a side knows, looked at on its P. */
+/* A side's state, sampled on its peer thread. */
 struct look {
 	_Atomic bool is_done;
 	struct peer *peer;
@@ -50,7 +50,8 @@ static const struct look *look(int at, int of)
 	return &l;
 }
 
-/* It knows that it is full, and has for so long that it would have acted. */
+/* Return true once the disk has been full long enough to trigger a
+ * step-down. */
 static bool is_full_for_long(int i)
 {
 	int64_t since = look(i, 0)->full_ms;
@@ -65,7 +66,7 @@ static bool is_given_to(int i)
 	return m.verb == MSG_TRANSFER && m.id == (uint64_t)i + 1;
 }
 
-START_TEST(the_furthest_is_given_it)
+START_TEST(most_current_voter_is_chosen)
 {
 	static const uint64_t index[SIDES] = {0, 20, 40, 30};
 
@@ -76,19 +77,19 @@ START_TEST(the_furthest_is_given_it)
 	}
 	PEERS_SET(0, view.disk_full, true);
 	PEERS_UNTIL(is_given_to(2));
-	/* it did not take it, and is gone */
+	/* The target fails before taking over. */
 	peers_cut(2);
 	PEERS_UNTIL(is_given_to(3));
 }
 END_TEST
 
-START_TEST(only_who_could_serve_is_given_it)
+START_TEST(target_must_be_able_to_serve)
 {
 	for (int i = 0; i < SIDES; i++)
 		PEERS_SET(i, members[1].role, MSG_ROLE_STANDBY);
 	PEERS_SET(2, view.disk_full, true);
 	PEERS_UNTIL(look(0, 2)->status.is_full);
-	/* what is committed is not visible at the third */
+	/* The third node has not applied the committed index. */
 	peers_commit(0, 11);
 	peers_apply(0, 11);
 	peers_apply(1, 11);
@@ -103,9 +104,8 @@ START_TEST(only_who_could_serve_is_given_it)
 }
 END_TEST
 
-/* It took over with a full disk: then nobody is ready, and somebody must go on.
- */
-START_TEST(who_cannot_begin_to_lead_gives_it)
+/* A leader elected with a full disk never becomes ready and must step down. */
+START_TEST(unready_leader_steps_down)
 {
 	PEERS_SET(0, view.ready, false);
 	peers_commit(0, 11);
@@ -116,7 +116,7 @@ START_TEST(who_cannot_begin_to_lead_gives_it)
 }
 END_TEST
 
-START_TEST(only_the_leader_gives_it)
+START_TEST(only_leader_steps_down)
 {
 	PEERS_SET(1, view.disk_full, true);
 	PEERS_UNTIL(look(0, 1)->status.is_full);
@@ -127,7 +127,7 @@ START_TEST(only_the_leader_gives_it)
 }
 END_TEST
 
-START_TEST(room_again_is_noticed)
+START_TEST(freed_space_is_noticed)
 {
 	PEERS_SET(0, view.disk_full, true);
 	PEERS_UNTIL(look(0, 1)->full_ms);
@@ -139,11 +139,11 @@ END_TEST
 int main(void)
 {
 	const TTest *const tests[] = {
-	    the_furthest_is_given_it,
-	    only_who_could_serve_is_given_it,
-	    who_cannot_begin_to_lead_gives_it,
-	    only_the_leader_gives_it,
-	    room_again_is_noticed,
+	    most_current_voter_is_chosen,
+	    target_must_be_able_to_serve,
+	    unready_leader_steps_down,
+	    only_leader_steps_down,
+	    freed_space_is_noticed,
 	};
 
 	return RUN_TESTS_WITHIN("peer_yield", on_open, peers_close, tests);

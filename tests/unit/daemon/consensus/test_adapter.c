@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* What lies between libraft and its peers, without either. */
+/* Tests of the raft_io adapter in isolation from libraft and the network. */
 #include <config.h>
 
 #include <pthread.h>
@@ -14,7 +14,7 @@
 
 enum { TERM = 3, PREV = 7, PEER = 2, GOT_MAX = 16, ENTRY_LEN = 8 };
 
-/* What libraft was given, or what was sent in its name. */
+/* Messages delivered to libraft or sent on its behalf. */
 static struct {
 	uint64_t prev, prev_term, commit;
 	unsigned n;
@@ -47,7 +47,7 @@ static void take(const struct raft_message *m)
 	ngot++;
 }
 
-/* As libraft does with what it keeps nothing of. */
+/* Free the message, as libraft does when it retains nothing. */
 static void on_recv(struct raft_io *io, struct raft_message *m)
 {
 	(void)io;
@@ -181,7 +181,7 @@ static void piece_is(unsigned i, uint64_t prev, const char *text)
 		ck_assert_int_eq(got[i].text[k][0], text[k]);
 }
 
-START_TEST(entries_without_a_configuration_come_as_they_are)
+START_TEST(plain_entries_pass_through)
 {
 	recv_types("ooo");
 	ck_assert_uint_eq(ngot, 1);
@@ -189,7 +189,7 @@ START_TEST(entries_without_a_configuration_come_as_they_are)
 }
 END_TEST
 
-START_TEST(a_configuration_is_the_first_of_its_piece)
+START_TEST(configuration_starts_a_message)
 {
 	recv_types("ooCoC");
 	ck_assert_uint_eq(ngot, 3);
@@ -201,8 +201,8 @@ START_TEST(a_configuration_is_the_first_of_its_piece)
 }
 END_TEST
 
-/* So that the one before it is committed first. */
-START_TEST(before_a_configuration_comes_what_is_committed)
+/* The previous configuration must be committed first. */
+START_TEST(commit_index_precedes_configuration)
 {
 	recv_types("Co");
 	ck_assert_uint_eq(ngot, 2);
@@ -211,7 +211,7 @@ START_TEST(before_a_configuration_comes_what_is_committed)
 }
 END_TEST
 
-START_TEST(who_lacks_the_state_gets_no_entries)
+START_TEST(entries_wait_for_store)
 {
 	may = false;
 	recv_types("oCo");
@@ -233,7 +233,7 @@ static struct raft_message snapshot(uint64_t index)
 	return m;
 }
 
-START_TEST(a_snapshot_comes_when_the_state_is_there)
+START_TEST(snapshot_waits_for_store)
 {
 	struct raft_message m = snapshot(100);
 
@@ -241,7 +241,7 @@ START_TEST(a_snapshot_comes_when_the_state_is_there)
 	adapter_recv(&adapter.io, &m);
 	ck_assert_uint_eq(asked, 100);
 	ck_assert_uint_eq(ngot, 0);
-	/* nor while one is taken here */
+	/* Nor while a local snapshot is in progress. */
 	may = true;
 	raft.legacy.snapshot_taking = true;
 	m = snapshot(100);
@@ -255,7 +255,7 @@ START_TEST(a_snapshot_comes_when_the_state_is_there)
 }
 END_TEST
 
-START_TEST(what_waits_for_one_peer_has_a_limit)
+START_TEST(send_queue_is_bounded)
 {
 	static char large[ADAPTER_QUEUE_MAX / 2];
 	struct raft_io_send reqs[4];
@@ -267,12 +267,12 @@ START_TEST(what_waits_for_one_peer_has_a_limit)
 		    adapter.io.send(&adapter.io, &reqs[i], &m, on_lost), 0);
 	ck_assert_uint_eq(nsent, 2);
 	ck_assert_uint_eq(nlost, 2);
-	/* another one has its own */
+	/* The limit is per peer. */
 	m.server_id = PEER + 1;
 	ck_assert_int_eq(
 	    adapter.io.send(&adapter.io, &reqs[0], &m, on_lost), 0);
 	ck_assert_uint_eq(nsent, 3);
-	/* and there is room when the first has been written */
+	/* Completing the first write frees space. */
 	m.server_id = PEER;
 	sent_cb(sent[0], 0);
 	sent[0] = sent[--nsent];
@@ -285,7 +285,7 @@ START_TEST(what_waits_for_one_peer_has_a_limit)
 }
 END_TEST
 
-START_TEST(who_has_no_say_in_a_change_gets_it_when_it_is_committed)
+START_TEST(nonvoter_gets_only_committed_changes)
 {
 	struct raft_server server = {.id = PEER, .role = RAFT_STANDBY};
 	struct raft_message m = message("oo");
@@ -295,10 +295,10 @@ START_TEST(who_has_no_say_in_a_change_gets_it_when_it_is_committed)
 	raft.configuration_uncommitted_index = PREV + 2;
 	ck_assert_int_eq(adapter.io.send(&adapter.io, &req, &m, on_lost), 0);
 	ck_assert_uint_eq(nlost, 1);
-	/* what is before it comes */
+	/* Earlier entries are sent. */
 	raft.configuration_uncommitted_index = PREV + 3;
 	ck_assert_int_eq(adapter.io.send(&adapter.io, &req, &m, on_lost), 0);
-	/* and a voter gets all */
+	/* A voter receives all entries. */
 	raft.configuration_uncommitted_index = PREV + 2;
 	server.role = RAFT_VOTER;
 	ck_assert_int_eq(adapter.io.send(&adapter.io, &req, &m, on_lost), 0);
@@ -314,7 +314,7 @@ START_TEST(who_has_no_say_in_a_change_gets_it_when_it_is_committed)
 }
 END_TEST
 
-START_TEST(it_is_known_who_was_told_what)
+START_TEST(sent_state_is_tracked_per_peer)
 {
 	struct raft_message m = message("oo");
 	struct raft_io_send req;
@@ -341,7 +341,6 @@ START_TEST(it_is_known_who_was_told_what)
 }
 END_TEST
 
-/* Strangers come and go; what is being written to is not forgotten. */
 static bool may_vote(enum raft_state state, raft_time at)
 {
 	struct raft_message m = {.type = RAFT_REQUEST_VOTE, .server_id = PEER};
@@ -352,7 +351,7 @@ static bool may_vote(enum raft_state state, raft_time at)
 	return is_vote_free;
 }
 
-START_TEST(a_silent_leader_keeps_nobody_from_voting)
+START_TEST(silent_leader_does_not_block_votes)
 {
 	raft.election_timeout = 100;
 	adapter.heard = 1000;
@@ -363,7 +362,7 @@ START_TEST(a_silent_leader_keeps_nobody_from_voting)
 }
 END_TEST
 
-/* --- what libraft says */
+/* --- libraft trace messages */
 
 static void trace(const char *text)
 {
@@ -382,7 +381,7 @@ static void on_vote(struct raft_io_send *req, int status)
 	nvotes += status == RAFT_IOERR;
 }
 
-/* The peer has started anew: the first write to the old stream fails. */
+/* The peer has restarted, so the first write to the old stream fails. */
 START_TEST(a_lost_vote_is_sent_again_once)
 {
 	const enum raft_message_type types[] = {
@@ -435,7 +434,7 @@ END_TEST
 static char line[] = "set uv->append_next_index 7";
 static _Atomic bool is_over;
 
-/* As another thread that is in the same line of libraft. */
+/* Simulate another thread writing the same libraft trace buffer. */
 static void *rewrite(void *arg)
 {
 	volatile char *p = line;
@@ -447,7 +446,7 @@ static void *rewrite(void *arg)
 	return arg;
 }
 
-START_TEST(a_text_that_is_being_written_is_none)
+START_TEST(torn_trace_is_ignored)
 {
 	pthread_t other;
 
@@ -461,7 +460,7 @@ START_TEST(a_text_that_is_being_written_is_none)
 }
 END_TEST
 
-START_TEST(the_table_of_peers_holds_the_last_ones)
+START_TEST(peer_table_retains_recent_peers)
 {
 	struct raft_message m = message("o");
 	struct raft_io_send req;
@@ -477,7 +476,7 @@ START_TEST(the_table_of_peers_holds_the_last_ones)
 }
 END_TEST
 
-START_TEST(what_is_left_of_an_older_stream_is_lost)
+START_TEST(old_stream_data_is_dropped)
 {
 	struct raft_message old = message("o");
 	struct raft_message snap = snapshot(1);
@@ -499,20 +498,20 @@ END_TEST
 int main(void)
 {
 	const TTest *const tests[] = {
-	    entries_without_a_configuration_come_as_they_are,
-	    a_configuration_is_the_first_of_its_piece,
-	    before_a_configuration_comes_what_is_committed,
-	    who_lacks_the_state_gets_no_entries,
-	    a_snapshot_comes_when_the_state_is_there,
-	    what_waits_for_one_peer_has_a_limit,
-	    who_has_no_say_in_a_change_gets_it_when_it_is_committed,
-	    it_is_known_who_was_told_what,
-	    the_table_of_peers_holds_the_last_ones,
-	    what_is_left_of_an_older_stream_is_lost,
-	    a_silent_leader_keeps_nobody_from_voting,
+	    plain_entries_pass_through,
+	    configuration_starts_a_message,
+	    commit_index_precedes_configuration,
+	    entries_wait_for_store,
+	    snapshot_waits_for_store,
+	    send_queue_is_bounded,
+	    nonvoter_gets_only_committed_changes,
+	    sent_state_is_tracked_per_peer,
+	    peer_table_retains_recent_peers,
+	    old_stream_data_is_dropped,
+	    silent_leader_does_not_block_votes,
 	    a_lost_vote_is_sent_again_once,
 	    a_failed_write_ends_the_process,
-	    a_text_that_is_being_written_is_none,
+	    torn_trace_is_ignored,
 	};
 
 	return RUN_TESTS_WITHIN("shim", open_shim, NULL, tests);

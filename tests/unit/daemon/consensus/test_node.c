@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Several raft nodes: what they promise each other and their callers. */
+/* Multi-node Raft tests: elections, replication and log compaction. */
 #include <config.h>
 
 #include "lib/nodes.h"
@@ -60,7 +60,7 @@ START_TEST(three_nodes_hold_the_same_state)
 END_TEST
 
 /* An empty store is not built from the log, see fsm.c. */
-START_TEST(who_joins_begins_with_a_copy)
+START_TEST(joiner_starts_from_snapshot)
 {
 	nodes_start_all(2);
 	ck_assert_uint_ge(atomic_load(&nodes.n[1].copies), 1);
@@ -88,7 +88,7 @@ static bool is_short(void *node)
 	       ms <= nodes.election_ms * 3 / 2 + nodes.heartbeat_ms;
 }
 
-/* What libraft draws is longer in two of five cases, and is kept. */
+/* libraft's own timeout is longer in two of five cases and is not redrawn. */
 START_TEST(followers_draw_short_timeouts_for_each_term)
 {
 	unsigned leader, follower;
@@ -114,8 +114,8 @@ static void on_drawn_long(struct node *n, struct node_task *t)
 	free(t);
 }
 
-/* As libraft does within a term, when the time is over of one that may not
- * stand: it is no voter yet, or its disk is behind. */
+/* libraft redraws within a term when a node times out but cannot campaign,
+ * because it is not a voter or its disk lags. */
 START_TEST(a_timeout_that_libraft_draws_later_is_not_kept)
 {
 	struct node_task *t = tally_new(struct node_task);
@@ -158,7 +158,7 @@ static bool is_set(void *arg)
 	return atomic_load((_Atomic bool *)arg);
 }
 
-START_TEST(who_leaves_hands_over_first)
+START_TEST(stopping_leader_transfers_first)
 {
 	static _Atomic bool left;
 	unsigned leader;
@@ -170,7 +170,7 @@ START_TEST(who_leaves_hands_over_first)
 	nodes_wait(is_set, &left, "answer to a leave");
 	nodes_wait(nodes_is_follower, &nodes.n[leader], "follower");
 	(void)nodes_leader(leader);
-	/* who does not lead has nothing to hand over */
+	/* A follower has no leadership to transfer. */
 	atomic_store(&left, false);
 	node_leave(nodes.n[leader].node, on_left, &left);
 	nodes_wait(is_set, &left, "answer to a leave");
@@ -191,14 +191,14 @@ START_TEST(a_dead_leader_is_followed_by_another)
 		if (i != leader)
 			nodes_must_set(i, "last", "1");
 	nodes_same(42);
-	/* what was there is there when it comes back */
+	/* The data survives a restart. */
 	nodes_start(leader, false);
 	nodes_must_set(leader, "back", "1");
 	nodes_same(43);
 }
 END_TEST
 
-START_TEST(a_cut_off_leader_stops_to_lead)
+START_TEST(partitioned_leader_steps_down)
 {
 	unsigned leader, other;
 	struct tset *lost;
@@ -237,7 +237,7 @@ static bool is_disk_full(void *node)
 	return v.disk_full;
 }
 
-/* Also where the disk is full: another node may have room, if one leads. */
+/* Also with a full disk: the next leader may have free space. */
 START_TEST(without_a_quorum_writes_end_in_time)
 {
 	struct node_task *fill = tally_new(struct node_task);
@@ -284,8 +284,8 @@ static void on_direct_done(struct proposal *p)
 	atomic_store((_Atomic bool *)p->arg, true);
 }
 
-/* Who passed it on knows better by now who leads. */
-START_TEST(what_was_passed_on_is_not_passed_on_again)
+/* The forwarding node has newer information about the leader. */
+START_TEST(proposals_are_forwarded_once)
 {
 	static _Atomic bool done;
 	struct proposal p = {
@@ -311,12 +311,12 @@ END_TEST
 
 /* --- catching up */
 
-START_TEST(who_was_away_for_long_gets_a_copy)
+START_TEST(lagging_node_gets_snapshot)
 {
 	unsigned leader, away, copies;
 
 	nodes.snapshot_entries = 64;
-	nodes.pin_ms = 1; /* those of the joins must not keep the log */
+	nodes.pin_ms = 1; /* the joins must not pin the log */
 	nodes_start_all(3);
 	leader = nodes_leader(NODES_MAX);
 	away = nodes_follower_of(leader);
@@ -333,8 +333,8 @@ START_TEST(who_was_away_for_long_gets_a_copy)
 }
 END_TEST
 
-/* libraft alone loses a configuration that a follower learns among other
- * entries, as soon as a snapshot stands for them (adapter_peer.c). */
+/* Without the adapter, libraft loses a configuration received among other
+ * entries once a snapshot covers them (adapter_peer.c). */
 START_TEST(a_configuration_among_other_entries_is_kept)
 {
 	unsigned leader, away;
@@ -376,8 +376,8 @@ START_TEST(a_restart_keeps_the_configuration)
 }
 END_TEST
 
-/* Whoever serves a copy keeps the log behind it. */
-START_TEST(a_pinned_log_is_not_cut)
+/* A node serving a snapshot retains the log after it. */
+START_TEST(pinned_log_is_not_compacted)
 {
 	nodes.snapshot_entries = 64;
 	nodes_start(0, false);
@@ -397,7 +397,7 @@ static bool has_snapshot(void *arg)
 	return metrics_get(METRIC_RAFT_SNAPSHOTS) > 0;
 }
 
-/* Write until the log is cut, which takes the disk so long. */
+/* Write until the log is compacted, with commits delayed by commit_ms. */
 static void write_slowly(unsigned commit_ms)
 {
 	static char value[8192];
@@ -421,7 +421,7 @@ START_TEST(a_slow_disk_gets_more_time_for_a_snapshot)
 }
 END_TEST
 
-/* R waits for longer than others like it, once. */
+/* The Raft thread exceeds its usual wait once. */
 START_TEST(a_very_slow_disk_does_not_let_the_log_grow)
 {
 	write_slowly(NODES_ELECTION_MS);
@@ -457,7 +457,7 @@ static void wait_limit(uint64_t bytes)
 	nodes_wait(is_limit, &bytes, "the limit of a pinned log");
 }
 
-/* Write until the log is cut; how many writes of 1000 bytes it took. */
+/* Return the number of 1000-byte writes until the log is compacted. */
 static unsigned write_until_cut(void)
 {
 	uint64_t before = metrics_get(METRIC_RAFT_SNAPSHOTS);
@@ -473,8 +473,7 @@ static unsigned write_until_cut(void)
 	return n;
 }
 
-/* Else a copy would be too late again and again, if much is written while it
- * is fetched. */
+/* Otherwise, under heavy load, every transfer would finish too late. */
 START_TEST(a_pinned_log_may_grow_more_each_time)
 {
 	const uint64_t first = NODE_PINNED_LOG_FACTOR * 8192;
@@ -482,7 +481,7 @@ START_TEST(a_pinned_log_may_grow_more_each_time)
 
 	nodes.snapshot_entries = 64;
 	nodes.snapshot_log_bytes = 8192;
-	nodes.pinned_log_bytes = 3 * first; /* no power of two */
+	nodes.pinned_log_bytes = 3 * first; /* not a power of two */
 	nodes_start(0, false);
 	(void)nodes_leader(NODES_MAX);
 	n = nodes.n[0].node;
@@ -495,11 +494,11 @@ START_TEST(a_pinned_log_may_grow_more_each_time)
 	ck_assert_uint_ge(write_until_cut(), 2 * first / 1200);
 	wait_limit(3 * first);
 	ck_assert_uint_ge(write_until_cut(), 3 * first / 1200);
-	/* no more than that */
+	/* The limit is capped. */
 	(void)write_until_cut();
 	ck_assert_uint_eq(pinned_limit(), 3 * first);
 	ck_assert_uint_eq(metrics_get(METRIC_RAFT_PINS_BROKEN), 4);
-	/* it is forgotten when nobody fetches one any more */
+	/* The limit resets when no transfer is active. */
 	atomic_store(&n->pinned_until_ms, 0);
 	wait_limit(0);
 	node_pin(n, NODES_DEADLINE_MS);
@@ -509,7 +508,7 @@ END_TEST
 
 struct tick_task {
 	struct node_task task;
-	uint64_t id; /* this follower has come nearer since the last tick */
+	uint64_t id; /* follower that advanced since the last tick */
 	_Atomic int64_t until_ms;
 };
 
@@ -542,7 +541,7 @@ static int64_t pinned_for(struct node *n, uint64_t id)
 
 static bool is_behind(void *arg)
 {
-	const unsigned *where = arg; /* the leader, and who is behind */
+	const unsigned *where = arg; /* the leader and the lagging node */
 	struct node_member m[MSG_MEMBERS_MAX];
 	size_t count = node_members(nodes.n[where[0]].node, m, MSG_MEMBERS_MAX);
 	uint64_t most = 0, its = 0;
@@ -559,7 +558,7 @@ static bool is_behind(void *arg)
 	return its && its < most && lag_ms > NODES_ELECTION_MS;
 }
 
-/* Who has swapped in a copy still has to read the log behind it. */
+/* After installing a snapshot, a follower still needs the subsequent log. */
 START_TEST(a_log_that_is_being_read_stays_pinned)
 {
 	unsigned where[3];
@@ -594,7 +593,7 @@ static bool is_level(void *arg)
 	return is;
 }
 
-START_TEST(the_leader_knows_who_is_behind)
+START_TEST(leader_tracks_follower_lag)
 {
 	unsigned where[2];
 
@@ -614,17 +613,16 @@ START_TEST(the_leader_knows_who_is_behind)
 }
 END_TEST
 
-/* A start without --join must not begin another cluster of that name. */
-/* Done on R, behind what was proposed before. */
-struct room_task {
+/* Runs on the Raft thread after earlier proposals. */
+struct space_task {
 	struct node_task task;
-	unsigned short kib;    /* of log that raft is to want from now on */
-	_Atomic int *out_full; /* not NULL: is the disk, after one more try? */
+	unsigned short kib;    /* log space that libraft should require */
+	_Atomic int *out_full; /* optional: disk state after a retry */
 };
 
 static void on_room(struct node *n, struct node_task *t)
 {
-	struct room_task *r = list_of(&t->node, struct room_task, task.node);
+	struct space_task *r = list_of(&t->node, struct space_task, task.node);
 
 	if (r->out_full) {
 		node_pump(n);
@@ -636,7 +634,7 @@ static void on_room(struct node *n, struct node_task *t)
 
 static void want_room(unsigned short kib, _Atomic int *out_full)
 {
-	struct room_task *r = tally_new(struct room_task);
+	struct space_task *r = tally_new(struct space_task);
 
 	r->task.run = on_room;
 	r->kib = kib;
@@ -654,8 +652,8 @@ static bool is_not_full(void *node)
 	return !is_disk_full(node);
 }
 
-/* libraft refuses entries while it makes segments, too. */
-START_TEST(a_log_without_room_is_a_full_disk_when_it_lasts)
+/* libraft also rejects entries briefly while it allocates segments. */
+START_TEST(persistent_nospace_means_full_disk)
 {
 	static _Atomic int full;
 	struct proposal more = {.grows = true};
@@ -681,7 +679,7 @@ START_TEST(a_log_without_room_is_a_full_disk_when_it_lasts)
 }
 END_TEST
 
-START_TEST(who_was_to_join_does_not_begin_a_cluster)
+START_TEST(unfinished_joiner_does_not_bootstrap)
 {
 	struct tally_errmsg msg = {""};
 	int status = -1;
@@ -691,7 +689,7 @@ START_TEST(who_was_to_join_does_not_begin_a_cluster)
 	(void)nodes_leader(NODES_MAX);
 	nodes_start(1, true);
 	nodes_stop(1);
-	pid = fork(); /* a start that failed is the end of a process */
+	pid = fork(); /* A failed start requires the process to exit. */
 	if (pid == 0)
 		_exit(nodes_try_start(1, false, &msg) == TALLY_EMEMBER &&
 			      strstr(msg.text, "--join")
@@ -713,8 +711,8 @@ static bool knows_commit(void *arg)
 	return knows;
 }
 
-/* Without the next heartbeat, which is long in coming. */
-START_TEST(followers_learn_soon_what_is_committed)
+/* Followers must not have to wait for the next heartbeat. */
+START_TEST(commit_index_is_announced)
 {
 	enum { ROUNDS = 20, HEARTBEAT_MS = 500 };
 	int64_t sum_us = 0;
@@ -743,26 +741,23 @@ END_TEST
 int main(void)
 {
 	const TTest *const tests[] = {one_node_leads_and_executes,
-	    three_nodes_hold_the_same_state, who_joins_begins_with_a_copy,
+	    three_nodes_hold_the_same_state, joiner_starts_from_snapshot,
 	    followers_draw_short_timeouts_for_each_term,
 	    a_timeout_that_libraft_draws_later_is_not_kept,
-	    leadership_can_be_handed_over, who_leaves_hands_over_first,
-	    a_dead_leader_is_followed_by_another,
-	    a_cut_off_leader_stops_to_lead, without_a_quorum_writes_end_in_time,
-	    writes_wait_while_there_is_no_leader,
-	    what_was_passed_on_is_not_passed_on_again,
-	    who_was_away_for_long_gets_a_copy, a_pinned_log_is_not_cut,
+	    leadership_can_be_handed_over, stopping_leader_transfers_first,
+	    a_dead_leader_is_followed_by_another, partitioned_leader_steps_down,
+	    without_a_quorum_writes_end_in_time,
+	    writes_wait_while_there_is_no_leader, proposals_are_forwarded_once,
+	    lagging_node_gets_snapshot, pinned_log_is_not_compacted,
 	    a_slow_disk_gets_more_time_for_a_snapshot,
 	    a_very_slow_disk_does_not_let_the_log_grow,
 	    an_idle_node_takes_its_snapshot_however_slow_the_disk_is,
 	    a_pinned_log_may_grow_more_each_time,
-	    a_log_that_is_being_read_stays_pinned,
-	    the_leader_knows_who_is_behind,
-	    a_log_without_room_is_a_full_disk_when_it_lasts,
-	    who_was_to_join_does_not_begin_a_cluster,
+	    a_log_that_is_being_read_stays_pinned, leader_tracks_follower_lag,
+	    persistent_nospace_means_full_disk,
+	    unfinished_joiner_does_not_bootstrap,
 	    a_configuration_among_other_entries_is_kept,
-	    a_restart_keeps_the_configuration,
-	    followers_learn_soon_what_is_committed};
+	    a_restart_keeps_the_configuration, commit_index_is_announced};
 
 	return RUN_TESTS_WITHIN(NODES_NAME, nodes_open, nodes_close, tests);
 }

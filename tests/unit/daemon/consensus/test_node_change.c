@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Several raft nodes: changes of who is a member, and what is refused. */
+/* Multi-node tests of membership changes and their safety checks. */
 #include <config.h>
 
 #include "lib/nodes.h"
@@ -38,7 +38,7 @@ START_TEST(the_last_voter_stays)
 }
 END_TEST
 
-START_TEST(who_cannot_be_reached_is_not_promoted)
+START_TEST(unreachable_node_is_not_promoted)
 {
 	struct msg_member m = nodes_assign(2, MSG_ROLE_VOTER);
 
@@ -68,7 +68,7 @@ START_TEST(a_lost_quorum_is_refused)
 	leader = nodes_leader(NODES_MAX);
 	dead = nodes_follower_of(leader);
 	other = 3 - leader - dead;
-	/* of two voters one is needed too many */
+	/* Two remaining voters, one of them dead, would have no quorum. */
 	nodes_stop(dead);
 	do {
 		(void)nodes_must_change(nodes_verb(MSG_TRANSFER, dead + 1));
@@ -79,13 +79,13 @@ START_TEST(a_lost_quorum_is_refused)
 	    nodes_verb(MSG_REMOVE, other + 1), TALLY_EMEMBER, "quorum");
 	nodes_refused(
 	    nodes_assign(other + 1, MSG_ROLE_STANDBY), TALLY_EMEMBER, "quorum");
-	/* and the leader does not even hand over */
+	/* The leader does not start a transfer either. */
 	nodes_refused(
 	    nodes_verb(MSG_REMOVE, leader + 1), TALLY_EMEMBER, "quorum");
 	nodes_refused(nodes_assign(leader + 1, MSG_ROLE_STANDBY), TALLY_EMEMBER,
 	    "quorum");
 	ck_assert_uint_eq(nodes_leader(NODES_MAX), leader);
-	/* but the dead one may go */
+	/* The dead voter can be removed. */
 	nodes_refused(nodes_verb(MSG_REMOVE, dead + 1), 0, "removed");
 	nodes_must_set(leader, "a", "1");
 	nodes_refused(nodes_verb(MSG_REMOVE, other + 1), 0, "removed");
@@ -102,7 +102,7 @@ static bool is_nobody_leaving(void *arg)
 	return true;
 }
 
-/* Before its silence can be noticed. */
+/* The request arrives before failure detection. */
 START_TEST(a_voter_that_died_just_now_does_not_count)
 {
 	unsigned leader, dead, other;
@@ -131,7 +131,7 @@ START_TEST(a_voter_that_died_just_now_does_not_count)
 }
 END_TEST
 
-START_TEST(a_removal_is_none_until_it_is_committed)
+START_TEST(removal_waits_for_commit)
 {
 	unsigned leader, first, second;
 	struct msg_member m;
@@ -153,7 +153,7 @@ START_TEST(a_removal_is_none_until_it_is_committed)
 }
 END_TEST
 
-START_TEST(a_transfer_that_nobody_takes_ends)
+START_TEST(failed_transfer_times_out)
 {
 	unsigned leader;
 
@@ -170,8 +170,9 @@ START_TEST(a_transfer_that_nobody_takes_ends)
 }
 END_TEST
 
-/* Neither it nor its heir has to wait for who answers a moment later. */
-START_TEST(the_leader_is_not_removed_under_itself)
+/* Neither the old nor the new leader has to wait for a slightly slower
+ * voter. */
+START_TEST(leader_transfers_before_removal)
 {
 	unsigned leader;
 	int err;
@@ -189,7 +190,7 @@ START_TEST(the_leader_is_not_removed_under_itself)
 }
 END_TEST
 
-/* They go into files, messages and logs of all members. */
+/* Addresses appear in every member's files, messages and logs. */
 START_TEST(addresses_are_checked)
 {
 	static const char *const bad[] = {"", "host", ":1", "host:", "a b:1",
@@ -223,12 +224,10 @@ END_TEST
 int main(void)
 {
 	const TTest *const tests[] = {the_last_voter_stays,
-	    who_cannot_be_reached_is_not_promoted, a_lost_quorum_is_refused,
-	    a_voter_that_died_just_now_does_not_count,
-	    a_removal_is_none_until_it_is_committed,
-	    a_transfer_that_nobody_takes_ends,
-	    the_leader_is_not_removed_under_itself, addresses_are_checked,
-	    changes_come_one_at_a_time};
+	    unreachable_node_is_not_promoted, a_lost_quorum_is_refused,
+	    a_voter_that_died_just_now_does_not_count, removal_waits_for_commit,
+	    failed_transfer_times_out, leader_transfers_before_removal,
+	    addresses_are_checked, changes_come_one_at_a_time};
 
 	return RUN_TESTS_WITHIN(NODES_NAME, nodes_open, nodes_close, tests);
 }

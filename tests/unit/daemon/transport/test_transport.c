@@ -1,8 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// Links between two and three nodes: requests, answers, what is lost and found
-// again. Streams: test_transport_stream.c; limits and strangers:
-// test_transport_limits.c.
+/* Peer transport: requests, responses, failures and reconnection. */
 #include <config.h>
 
 #include "daemon/transport/transport.h"
@@ -32,7 +29,7 @@ static void two_end(void)
 	fix_two_end(&a, &b);
 }
 
-/* --- requests and answers */
+/* --- requests and responses */
 
 START_TEST(calls_both_ways)
 {
@@ -70,7 +67,7 @@ START_TEST(three_nodes_call_each_other)
 		struct fix_end *from = all[i / 3], *to = all[i % 3];
 		int err = fix_call(from, to->id, FIX_ECHO, &i, sizeof(i), &w);
 
-		/* nobody is a peer of itself */
+		/* A node cannot call itself. */
 		ck_assert_int_eq(err, from == to ? TALLY_EAGAIN : 0);
 		if (from != to)
 			ck_assert_uint_eq(to->last_peer, from->id);
@@ -83,7 +80,7 @@ END_TEST
 
 enum { MANY = 1000 };
 
-/* Answers in another order, from another thread, each to its own question. */
+/* Out-of-order responses from another thread match their requests. */
 START_TEST(many_are_in_flight)
 {
 	struct fix_wait *w = calloc(MANY, sizeof(*w));
@@ -137,7 +134,7 @@ START_TEST(large_bodies)
 	    fix_call(&a, 2, FIX_ECHO, body, TRANSPORT_MESSAGE_MAX + 1, &w),
 	    TALLY_ETOOBIG);
 	fix_wait_fini(&w);
-	/* an answer that is too large becomes an error */
+	/* An oversized response becomes an error. */
 	fix_begin(&a, 2, FIX_HOLD, "?", 1, 60000, &w);
 	fix_await_held(&b, 1);
 	transport_reply(
@@ -172,7 +169,7 @@ static void on_chain(int err, struct tally_bytes body, void *arg)
 				  .arg = ch});
 }
 
-START_TEST(an_answer_may_lead_to_the_next_call)
+START_TEST(callback_may_start_a_call)
 {
 	struct chain ch = {.left = 100};
 
@@ -203,9 +200,9 @@ START_TEST(names_are_looked_up)
 }
 END_TEST
 
-/* --- what fails */
+/* --- failures */
 
-/* So that a short deadline is not used up by the handshake. */
+/* Connect first, so that the handshake does not consume a short deadline. */
 static void two_connected(void)
 {
 	struct fix_wait w;
@@ -215,7 +212,7 @@ static void two_connected(void)
 	fix_wait_fini(&w);
 }
 
-START_TEST(a_late_answer_is_unknown)
+START_TEST(late_response_is_unknown)
 {
 	struct fix_wait w;
 
@@ -226,7 +223,7 @@ START_TEST(a_late_answer_is_unknown)
 	fix_await_held(&b, 1);
 	fix_answer_held(&b);
 	fix_wait_fini(&w);
-	/* the connection is as good as before */
+	/* The connection remains usable. */
 	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "next", 4, &w), 0);
 	ck_assert(fix_says(&w, "next"));
 	ck_assert_uint_eq(w.times, 1);
@@ -235,8 +232,8 @@ START_TEST(a_late_answer_is_unknown)
 }
 END_TEST
 
-/* The same for an answer in many frames, of which none is kept. */
-START_TEST(a_late_large_answer_is_skipped)
+/* Likewise for a multi-frame response, which must not be buffered. */
+START_TEST(late_large_response_is_skipped)
 {
 	uint8_t *body = calloc(1, TRANSPORT_MESSAGE_MAX);
 	struct fix_wait w;
@@ -258,7 +255,7 @@ START_TEST(a_late_large_answer_is_skipped)
 }
 END_TEST
 
-START_TEST(what_is_never_sent_may_be_tried_again)
+START_TEST(unsent_call_is_retryable)
 {
 	struct fix_wait w;
 
@@ -391,8 +388,8 @@ static unsigned long set_fault(struct fix_end *e, unsigned long nth)
 	return f.calls;
 }
 
-/* The nth allocation of either P fails: the call does, or not, and the next one
- * is as if nothing had been. */
+/* Fail the nth allocation on either peer thread. The call may fail, but the
+ * next one must succeed. */
 START_TEST(memory_runs_out)
 {
 	static uint8_t body[3 * TRANSPORT_FRAME_MAX];
@@ -420,7 +417,7 @@ START_TEST(memory_runs_out)
 }
 END_TEST
 
-/* --- who is who */
+/* --- peer identity */
 
 START_TEST(another_node_at_the_address_is_refused)
 {
@@ -437,7 +434,7 @@ START_TEST(another_node_at_the_address_is_refused)
 	ck_assert_int_eq(w.err, TALLY_EAUTH);
 	ck_assert_uint_eq(b.nfds, 0);
 	fix_wait_fini(&w);
-	/* whoever is there */
+	/* Accept any node id. */
 	transport_call(a.l, &(struct transport_call){.address = b.address,
 				.type = FIX_ECHO,
 				.body = tally_bytes("x", 1),
@@ -479,7 +476,7 @@ START_TEST(a_guest_becomes_a_member)
 }
 END_TEST
 
-START_TEST(others_are_refused)
+START_TEST(foreign_nodes_are_refused)
 {
 	static const uint8_t cluster[16] = "another cluster";
 	static const uint8_t secret[32] = "another secret";
@@ -507,7 +504,7 @@ START_TEST(others_are_refused)
 }
 END_TEST
 
-/* --- posts, timers, and the end */
+/* --- posts, timers and shutdown */
 
 struct order {
 	unsigned next;
@@ -558,7 +555,7 @@ START_TEST(posts_run_in_order_and_timers_tick)
 }
 END_TEST
 
-/* With what libuv keeps for the process. */
+/* Count descriptors, including libuv's process-wide ones. */
 static unsigned fds_at_rest(void)
 {
 	two();
@@ -576,7 +573,7 @@ static void on_storm_post(void *arg)
 	(void)arg;
 }
 
-/* Goes on while the link stops, and after. */
+/* Continues during and after the transport's shutdown. */
 static void *storm_main(void *arg)
 {
 	struct storm *s = arg;
@@ -599,8 +596,8 @@ static bool storm_is_over(void *arg)
 	return true;
 }
 
-/* Calls that are sent, that wait, that come meanwhile; streams with bytes in
- * them, and half open ones; timers. Each callback runs once. */
+/* Stop with sent, queued and concurrent calls, active and half-open streams,
+ * and timers. Each callback runs once. */
 START_TEST(a_stop_ends_everything)
 {
 	struct storm *s = calloc(1, sizeof(*s));
@@ -613,7 +610,7 @@ START_TEST(a_stop_ends_everything)
 	ck_assert_ptr_nonnull(s);
 	fds = fds_at_rest();
 	two();
-	/* one that accepts and says nothing, and one that is not there */
+	/* One silent listener and one missing peer. */
 	deaf = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
 	ck_assert_int_eq(listen(deaf, 8), 0);
 	fix_start(&c, 3, 0);
@@ -654,7 +651,7 @@ START_TEST(a_stop_ends_everything)
 }
 END_TEST
 
-START_TEST(a_link_that_cannot_listen)
+START_TEST(listen_failure_is_reported)
 {
 	struct transport_opts o = {
 	    .secret = fix_secret, .cluster = fix_cluster, .id = 5};
@@ -685,11 +682,11 @@ int main(void)
 	    three_nodes_call_each_other,
 	    many_are_in_flight,
 	    large_bodies,
-	    an_answer_may_lead_to_the_next_call,
+	    callback_may_start_a_call,
 	    names_are_looked_up,
-	    a_late_answer_is_unknown,
-	    a_late_large_answer_is_skipped,
-	    what_is_never_sent_may_be_tried_again,
+	    late_response_is_unknown,
+	    late_large_response_is_skipped,
+	    unsent_call_is_retryable,
 	    addresses_are_checked,
 	    a_lost_connection_ends_its_calls,
 	    a_peer_that_comes_back_is_found,
@@ -697,10 +694,10 @@ int main(void)
 	    memory_runs_out,
 	    another_node_at_the_address_is_refused,
 	    a_guest_becomes_a_member,
-	    others_are_refused,
+	    foreign_nodes_are_refused,
 	    posts_run_in_order_and_timers_tick,
 	    a_stop_ends_everything,
-	    a_link_that_cannot_listen,
+	    listen_failure_is_reported,
 	};
 
 	return RUN_TESTS("link", tests);

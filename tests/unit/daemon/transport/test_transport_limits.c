@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// Links and who means them no good: strangers, and each limit of transport.h
-// reached.
+/* Peer transport: hostile connections and resource limits. */
 #include <config.h>
 
 #include "daemon/transport/transport.h"
@@ -34,7 +32,7 @@ static void two_end(void)
 	fix_two_end(&a, &b);
 }
 
-/* The link goes on as if nothing had been. */
+/* Assert that the transport still works. */
 static void must_work(void)
 {
 	struct fix_wait w;
@@ -44,7 +42,7 @@ static void must_work(void)
 	fix_wait_fini(&w);
 }
 
-/* --- strangers */
+/* --- unauthenticated connections */
 
 START_TEST(garbage_gets_no_byte)
 {
@@ -72,8 +70,7 @@ START_TEST(garbage_gets_no_byte)
 }
 END_TEST
 
-/* Nothing, a part of the first message, and the first one only, by somebody
- * who has recorded it. */
+/* Send nothing, part of a recorded first message, or only that message. */
 START_TEST(half_a_handshake_has_a_deadline)
 {
 	struct handshake_keys keys;
@@ -107,8 +104,8 @@ START_TEST(half_a_handshake_has_a_deadline)
 }
 END_TEST
 
-/* The same for those that we connect to. */
-START_TEST(a_listener_that_says_nothing)
+/* Outgoing handshakes time out too. */
+START_TEST(silent_listener_times_out)
 {
 	struct fix_wait w;
 	char address[64];
@@ -131,7 +128,7 @@ START_TEST(a_listener_that_says_nothing)
 }
 END_TEST
 
-START_TEST(a_recorded_conversation_is_refused)
+START_TEST(replay_is_refused)
 {
 	struct handshake_keys keys;
 	struct handshake_party self = {.keys = &keys, .id = 7};
@@ -172,7 +169,7 @@ START_TEST(a_recorded_conversation_is_refused)
 }
 END_TEST
 
-START_TEST(another_version_is_told)
+START_TEST(version_mismatch_is_reported)
 {
 	struct handshake_keys keys;
 	struct handshake_party self = {.keys = &keys, .id = 7};
@@ -201,8 +198,9 @@ START_TEST(another_version_is_told)
 }
 END_TEST
 
-/* More strangers than there may be: the oldest go, and members come in. */
-START_TEST(strangers_are_limited)
+/* At the limit, the oldest handshakes are dropped so that members can
+ * connect. */
+START_TEST(handshakes_are_limited)
 {
 	enum { MORE = 20 };
 	int fds[TRANSPORT_HANDSHAKES_MAX + MORE];
@@ -230,7 +228,7 @@ START_TEST(connections_are_limited)
 	two();
 	for (unsigned i = 0; i <= TRANSPORT_CONNS_MAX; i++)
 		fix_node_open(&n[i], &b, 100 + i, HANDSHAKE_CONTROL);
-	/* the last has done its part, and is closed */
+	/* The last connection completes its handshake and is closed. */
 	ck_assert_uint_eq(fix_read_to_end(n[TRANSPORT_CONNS_MAX].fd), 0);
 	ck_assert_uint_eq(
 	    metrics_get(METRIC_LINK_CONNECTIONS), TRANSPORT_CONNS_MAX);
@@ -246,7 +244,7 @@ START_TEST(connections_are_limited)
 }
 END_TEST
 
-/* No descriptor is left for who connects: it waits until there is one. */
+/* Without a free descriptor, a new connection waits. */
 START_TEST(descriptors_run_out)
 {
 	int filler[64], fd, n = 0;
@@ -264,14 +262,14 @@ START_TEST(descriptors_run_out)
 		n++;
 	fix_connect_with(fd, &b);
 	fix_settle(&b);
-	/* those that are connected go on */
+	/* Existing connections still work. */
 	must_work();
 	fix_write(fd, "x", 1);
 	while (n > 0)
 		(void)close(filler[--n]);
 	ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &r), 0);
-	/* it is served, until the deadline (valgrind closes it before), and so
-	 * are others */
+	/* It is accepted until its deadline (earlier under valgrind), as are
+	 * later ones. */
 	fix_node_open(&node, &b, 7, HANDSHAKE_CONTROL);
 	ck_assert_uint_eq(fix_read_to_end(fd), 0);
 	fix_node_close(&node);
@@ -280,9 +278,9 @@ START_TEST(descriptors_run_out)
 }
 END_TEST
 
-/* --- members that are broken */
+/* --- misbehaving members */
 
-/* What an authenticated peer may send that is no frame, or no message. */
+/* Malformed frames and messages from an authenticated peer. */
 START_TEST(bad_frames_close_the_connection)
 {
 	struct frame_head heads[] = {
@@ -363,7 +361,7 @@ START_TEST(requests_under_way_are_limited)
 }
 END_TEST
 
-/* A peer that asks for more than may be unanswered is not read. */
+/* Reading pauses when a peer has too many outstanding requests. */
 START_TEST(requests_of_a_peer_are_limited)
 {
 	struct frame_head h;
@@ -374,7 +372,7 @@ START_TEST(requests_of_a_peer_are_limited)
 	for (unsigned i = 0; i <= TRANSPORT_REQUESTS_MAX; i++)
 		fix_node_ask(&n, FIX_HOLD, i, &i, sizeof(i));
 	fix_await_held(&b, TRANSPORT_REQUESTS_MAX);
-	must_work(); /* b has been round its loop */
+	must_work(); /* b has run a loop iteration */
 	ck_assert_uint_eq(b.nheld, TRANSPORT_REQUESTS_MAX);
 	fix_answer_one(&b);
 	fix_await_held(&b, TRANSPORT_REQUESTS_MAX);
@@ -395,7 +393,7 @@ START_TEST(bytes_of_a_peer_are_limited)
 
 	ck_assert_ptr_nonnull(body);
 	two();
-	/* one by one: with their frames they are more than may wait at a */
+	/* Send sequentially: with framing, they exceed a's queue limit. */
 	for (unsigned i = 0; i < FIT; i++) {
 		fix_begin(&a, 2, FIX_HOLD, body, BODY, 60000, &w[i]);
 		fix_await_held(&b, i + 1);
@@ -418,7 +416,7 @@ START_TEST(bytes_of_a_peer_are_limited)
 }
 END_TEST
 
-/* What waits for a connection is limited, too. */
+/* Requests queued for a connection are limited too. */
 START_TEST(waiting_requests_are_limited)
 {
 	enum { FIT = TRANSPORT_QUEUE_MAX / TRANSPORT_MESSAGE_MAX };
@@ -463,8 +461,8 @@ START_TEST(waiting_requests_are_limited)
 }
 END_TEST
 
-/* A peer that asks and does not read the answers is closed. */
-START_TEST(unread_answers_are_limited)
+/* A peer that does not read its responses is disconnected. */
+START_TEST(unread_responses_are_limited)
 {
 	enum { ASKED = 8 };
 	uint8_t *body = calloc(1, TRANSPORT_MESSAGE_MAX);
@@ -488,8 +486,8 @@ START_TEST(unread_answers_are_limited)
 }
 END_TEST
 
-/* A request that was not whole at the peer was not done there. */
-START_TEST(what_did_not_leave_may_be_tried_again)
+/* An incompletely sent request cannot have been executed. */
+START_TEST(partly_sent_call_is_retryable)
 {
 	enum { BODY = 4 << 20, TAKEN = TRANSPORT_QUEUE_MAX / BODY, N = 24 };
 	uint8_t *body = calloc(1, BODY);
@@ -499,13 +497,13 @@ START_TEST(what_did_not_leave_may_be_tried_again)
 	ck_assert_ptr_nonnull(body);
 	two();
 	must_work();
-	/* b takes four and reads no further: the rest is in the kernel, and
-	 * when that has no more room, here, until that is full, too */
+	/* b stops reading after four; the rest fill the socket buffer and then
+	 * the local queue. */
 	do {
 		ck_assert_uint_lt(n, N);
 		fix_begin(&a, 2, FIX_HOLD, body, BODY, 60000, &w[n]);
 		fix_settle(&a);
-		fix_settle(&a); /* a refusal is told behind the first */
+		fix_settle(&a); /* a rejection is reported after the first */
 		if (n < TAKEN)
 			fix_await_held(&b, n + 1);
 	} while (!w[n++].done);
@@ -518,7 +516,7 @@ START_TEST(what_did_not_leave_may_be_tried_again)
 	}
 	ck_assert_uint_eq(again + unknown, n);
 	ck_assert_uint_ge(unknown, TAKEN);
-	ck_assert_uint_ge(again, 2); /* the last one, and what waited here */
+	ck_assert_uint_ge(again, 2); /* the last and the queued ones */
 	fix_stop(&a);
 	free(body);
 }
@@ -528,7 +526,7 @@ END_TEST
 
 enum { SLOW_MOST = 64 << 20 };
 
-/* Write until nothing moves any more; how much went. */
+/* Write until blocked and return the byte count. */
 static size_t fill(int fd, const uint8_t *buf, size_t len)
 {
 	struct pollfd p = {.fd = fd, .events = POLLOUT};
@@ -553,16 +551,16 @@ START_TEST(a_slow_reader_holds_the_writer_back)
 	two();
 	fix_open(&a, &b, &here, &there);
 	sent = fill(here, buf, 1 << 20);
-	/* what the kernel keeps, and TRANSPORT_PUMP_MAX */
+	/* Socket buffers plus TRANSPORT_PUMP_MAX. */
 	ck_assert_uint_lt(sent, SLOW_MOST / 2);
-	must_work(); /* nobody else waits for it */
+	must_work(); /* other traffic is unaffected */
 	for (size_t left = sent; left;) {
 		size_t n = left < 1 << 20 ? left : 1 << 20;
 
 		fix_read(there, buf, n);
 		left -= n;
 	}
-	/* and it moves again */
+	/* The stream resumes. */
 	fix_write(here, "end", 3);
 	fix_read(there, buf, 3);
 	ck_assert(memcmp(buf, "end", 3) == 0);
@@ -573,7 +571,7 @@ START_TEST(a_slow_reader_holds_the_writer_back)
 }
 END_TEST
 
-/* One that never reads again does not keep the stream open for ever. */
+/* A stream whose reader is stuck is eventually closed. */
 START_TEST(a_stuck_reader_is_given_up)
 {
 	uint8_t *buf = calloc(1, 1 << 20);
@@ -588,7 +586,7 @@ START_TEST(a_stuck_reader_is_given_up)
 	there = b.fds[--b.nfds];
 	(void)fill(there, buf, 1 << 20);
 	(void)close(there);
-	/* raft is gone, the peer does not read: TRANSPORT_HANDSHAKE_MS */
+	/* Raft has closed its end; the timeout is TRANSPORT_HANDSHAKE_MS. */
 	fix_await_metric(METRIC_LINK_CONNECTIONS, 0);
 	fix_node_close(&n);
 	fix_open(&a, &b, &here, &there);
@@ -602,8 +600,8 @@ END_TEST
 
 /* --- the log */
 
-/* Somebody who is refused tries again and again, for days. */
-START_TEST(what_goes_on_is_said_ever_less_often)
+/* A rejected peer retries for days. */
+START_TEST(repeated_log_lines_back_off)
 {
 	struct transport_log_limit told[TRANSPORT_LOG_LIMIT_MAX] = {{0}};
 	const tally_msec step = 250, day = 24 * 3600 * 1000;
@@ -619,13 +617,13 @@ START_TEST(what_goes_on_is_said_ever_less_often)
 	ck_assert_uint_eq(first, 3);
 	ck_assert_int_gt(said, day / TRANSPORT_LOG_LIMIT_MAX_MS);
 	ck_assert_int_lt(said, day / TRANSPORT_LOG_LIMIT_MAX_MS + 10);
-	/* it had stopped, this is something new */
+	/* After a quiet period, the backoff resets. */
 	ck_assert(transport_log_limit_is_due(told, 7, 2 * day));
 	ck_assert(!transport_log_limit_is_due(
 	    told, 7, 2 * day + TRANSPORT_LOG_LIMIT_MS - 1));
 	ck_assert(transport_log_limit_is_due(
 	    told, 7, 2 * day + TRANSPORT_LOG_LIMIT_MS));
-	/* for many, the one that is due first makes room */
+	/* A full table evicts the entry that is due first. */
 	for (uint64_t i = 100; i < 100 + TRANSPORT_LOG_LIMIT_MAX; i++)
 		ck_assert(transport_log_limit_is_due(told, i,
 		    2 * day + TRANSPORT_LOG_LIMIT_MS + 1 + (int64_t)i));
@@ -641,10 +639,10 @@ int main(void)
 	const TTest *const tests[] = {
 	    garbage_gets_no_byte,
 	    half_a_handshake_has_a_deadline,
-	    a_listener_that_says_nothing,
-	    a_recorded_conversation_is_refused,
-	    another_version_is_told,
-	    strangers_are_limited,
+	    silent_listener_times_out,
+	    replay_is_refused,
+	    version_mismatch_is_reported,
+	    handshakes_are_limited,
 	    connections_are_limited,
 	    descriptors_run_out,
 	    bad_frames_close_the_connection,
@@ -652,11 +650,11 @@ int main(void)
 	    requests_of_a_peer_are_limited,
 	    bytes_of_a_peer_are_limited,
 	    waiting_requests_are_limited,
-	    unread_answers_are_limited,
-	    what_did_not_leave_may_be_tried_again,
+	    unread_responses_are_limited,
+	    partly_sent_call_is_retryable,
 	    a_slow_reader_holds_the_writer_back,
 	    a_stuck_reader_is_given_up,
-	    what_goes_on_is_said_ever_less_often,
+	    repeated_log_lines_back_off,
 	};
 
 	return RUN_TESTS("link_limits", tests);

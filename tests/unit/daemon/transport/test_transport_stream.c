@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// Streams for raft between two links: what goes in comes out, and ends as it
-// should. A slow reader: test_transport_limits.c.
+/* Raft streams over the peer transport: delivery and shutdown. */
 #include <config.h>
 
 #include "daemon/transport/transport.h"
@@ -50,7 +48,7 @@ START_TEST(a_stream_carries_bytes_and_ends)
 }
 END_TEST
 
-/* What was written before the end arrives, however slow the other side is. */
+/* Data written before the close is delivered even to a slow reader. */
 START_TEST(a_stream_is_emptied_before_it_ends)
 {
 	int here, there;
@@ -71,7 +69,7 @@ START_TEST(a_stream_is_emptied_before_it_ends)
 }
 END_TEST
 
-START_TEST(a_stream_ends_with_its_link)
+START_TEST(stream_ends_with_transport)
 {
 	int here, there;
 
@@ -107,8 +105,7 @@ START_TEST(a_stream_that_cannot_be_opened)
 }
 END_TEST
 
-/* The last message of its handshake was lost and sent again; meanwhile its peer
- * has started anew. */
+/* The final handshake message is delayed until after the peer has restarted. */
 START_TEST(a_stream_that_opens_after_a_newer_one_ends)
 {
 	uint8_t last[HANDSHAKE_MESSAGE_MAX];
@@ -117,13 +114,13 @@ START_TEST(a_stream_that_opens_after_a_newer_one_ends)
 	size_t len;
 
 	two();
-	/* one of our own does not count */
+	/* An outgoing stream does not supersede it. */
 	len = fix_node_begin(&old, &b, a.id, HANDSHAKE_RAFT, last);
 	fix_open(&b, &a, &here, &there);
 	fix_write(old.fd, last, len);
 	fix_await_fds(&b, 1);
 	fix_node_close(&old);
-	/* nor one of another peer */
+	/* Neither does a stream from another peer. */
 	len = fix_node_begin(&old, &b, a.id, HANDSHAKE_RAFT, last);
 	fix_node_open(&new, &b, 3, HANDSHAKE_RAFT);
 	fix_await_fds(&b, 2);
@@ -154,7 +151,7 @@ struct flow {
 	bool ok;
 };
 
-/* The same bytes at both ends, in pieces of any size. */
+/* Generate the same byte sequence at both ends, independent of chunking. */
 static void flow_fill(uint64_t *state, uint8_t *p, size_t len)
 {
 	for (size_t i = 0; i < len; i += 8) {
@@ -199,7 +196,7 @@ static void *flow_read(void *arg)
 	return NULL;
 }
 
-START_TEST(streams_carry_much_in_both_directions)
+START_TEST(streams_carry_bulk_data_both_ways)
 {
 	struct flow flows[4];
 	pthread_t threads[4];
@@ -228,10 +225,10 @@ int main(void)
 	const TTest *const tests[] = {
 	    a_stream_carries_bytes_and_ends,
 	    a_stream_is_emptied_before_it_ends,
-	    a_stream_ends_with_its_link,
+	    stream_ends_with_transport,
 	    a_stream_that_cannot_be_opened,
 	    a_stream_that_opens_after_a_newer_one_ends,
-	    streams_carry_much_in_both_directions,
+	    streams_carry_bulk_data_both_ways,
 	};
 
 	return RUN_TESTS("link_stream", tests);
