@@ -4,15 +4,14 @@
 # These guarantees must survive any failure of a minority, and durability must
 # also survive a crash of all nodes:
 #	- writes and linearizable reads, at any node, are linearizable
-#	- no acknowledged write is lost, none is done twice
-#	- "not done" (503) was not done
-#	- a local read with min_revision sees its client's own writes; revisions
-#	  never fall on one connection; a bounded read is as new as it says
-#	- while a majority can talk to each other, it takes writes
-#	- when the faults are over all nodes are healthy again, without help, and
-#	  hold the same state
-#	- no node ends by itself, but one with a damaged log does not start, and
-#	  says which file it is; it comes back as a new member
+#	- acknowledged writes are applied exactly once, rejected ones (503) never
+#	- local reads with min_revision see the client's own writes, revisions on
+#	  a connection never decrease, and staleness bounds hold
+#	- a connected majority accepts writes
+#	- after the faults, all nodes recover unaided and converge
+#	- no node exits, except that one with a corrupt log refuses to start,
+#	  names the file, and rejoins as a new member
+#
 # usage: chaos.sh [ROUNDS] [SEED] (or TEST_ROUNDS and TEST_SEED). The seed
 # determines the fault sequence; each kind occurs once in the default 20 rounds.
 # CHAOS_FAULTS="kill_all ..." restricts the kinds.

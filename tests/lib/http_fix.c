@@ -69,7 +69,7 @@ static void on_gone(struct http_req *req, void *arg)
 	if (i == f->n_held)
 		return;
 	f->held[i] = f->held[--f->n_held];
-	fix_reply(req, "in vain"); /* must be harmless */
+	fix_reply(req, "ignored"); /* must be harmless */
 	http_stream_end(req);
 	http_stream_abort(req);
 	ck_assert_uint_eq(http_stream_queued(req), 0);

@@ -19,7 +19,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 
-uint8_t fix_secret[32] = "a secret that everybody knows...";
+uint8_t fix_secret[32] = "a secret shared by all the tests";
 uint8_t fix_cluster[16] = "one cluster here";
 
 static pthread_mutex_t fix_mutex = PTHREAD_MUTEX_INITIALIZER;

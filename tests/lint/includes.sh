@@ -45,7 +45,7 @@ awk '
 		restrict("store/", "src/(store|fsm|backup)/|daemon/")
 		restrict("fsm/", "src/fsm/|daemon/")
 		restrict("blob/", "src/(blob|backup)/|daemon/")
-		restrict("raftdir/", "src/(raftdir|cli)/")
+		restrict("raftdir/", "src/(raftdir|cli)/|daemon/main[.]c")
 		restrict("client/", "src/(client|cli)/|fs/")
 		restrict("cli/", "src/cli/")
 	}

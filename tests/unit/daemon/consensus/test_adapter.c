@@ -112,7 +112,7 @@ static void on_lost(struct raft_io_send *req, int status)
 	nlost += status == RAFT_NOCONNECTION;
 }
 
-static void open_shim(void)
+static void open_adapter(void)
 {
 	memset(&adapter, 0, sizeof(adapter));
 	adapter.raft = &raft;
@@ -128,7 +128,7 @@ static void open_shim(void)
 	may = true;
 }
 
-static void close_shim(void)
+static void close_adapter(void)
 {
 	for (unsigned i = 0; i < nsent; i++)
 		sent_cb(sent[i], 0);
@@ -279,7 +279,7 @@ START_TEST(send_queue_is_bounded)
 	ck_assert_int_eq(
 	    adapter.io.send(&adapter.io, &reqs[1], &m, on_lost), 0);
 	ck_assert_uint_eq(nlost, 2);
-	close_shim();
+	close_adapter();
 	raft_free(m.append_entries.entries[0].batch);
 	raft_free(m.append_entries.entries);
 }
@@ -308,7 +308,7 @@ START_TEST(nonvoter_gets_only_committed_changes)
 	ck_assert_uint_eq(nsent, 3);
 	ck_assert_uint_eq(nlost, 1);
 	raft.configuration = (struct raft_configuration){0};
-	close_shim();
+	close_adapter();
 	raft_free(m.append_entries.entries[0].batch);
 	raft_free(m.append_entries.entries);
 }
@@ -335,7 +335,7 @@ START_TEST(sent_state_is_tracked_per_peer)
 	ck_assert_uint_eq(told, PREV + 2);
 	adapter_reset_sent_commit(&adapter);
 	ck_assert_uint_eq(adapter_sent_commit(&adapter, PEER), 0);
-	close_shim();
+	close_adapter();
 	raft_free(m.append_entries.entries[0].batch);
 	raft_free(m.append_entries.entries);
 }
@@ -354,7 +354,7 @@ static bool may_vote(enum raft_state state, raft_time at)
 START_TEST(silent_leader_does_not_block_votes)
 {
 	raft.election_timeout = 100;
-	adapter.heard = 1000;
+	adapter.leader_seen = 1000;
 	adapter.recv = on_recv_vote;
 	ck_assert(!may_vote(RAFT_FOLLOWER, 1099));
 	ck_assert(may_vote(RAFT_FOLLOWER, 1100));
@@ -391,7 +391,7 @@ START_TEST(a_lost_vote_is_sent_again_once)
 		struct raft_message m = {.type = types[i], .server_id = PEER};
 		struct raft_io_send req;
 
-		open_shim();
+		open_adapter();
 		nvotes = 0;
 		ck_assert_int_eq(
 		    adapter.io.send(&adapter.io, &req, &m, on_vote), 0);
@@ -469,7 +469,7 @@ START_TEST(peer_table_retains_recent_peers)
 	for (uint64_t id = 10; id < 10 + 2 * ADAPTER_PEERS_MAX; id++)
 		ck_assert_ptr_nonnull(adapter_peer(&adapter, id));
 	ck_assert_uint_gt(adapter_peer(&adapter, PEER)->queued_bytes, 0);
-	close_shim();
+	close_adapter();
 	ck_assert_uint_eq(adapter_peer(&adapter, PEER)->queued_bytes, 0);
 	raft_free(m.append_entries.entries[0].batch);
 	raft_free(m.append_entries.entries);
@@ -514,5 +514,5 @@ int main(void)
 	    torn_trace_is_ignored,
 	};
 
-	return RUN_TESTS_WITHIN("shim", open_shim, NULL, tests);
+	return RUN_TESTS_WITHIN("adapter", open_adapter, NULL, tests);
 }

@@ -124,7 +124,7 @@ START_TEST(broken_stream_is_seen_as_broken)
 	http_stream_send(f.held[0], tally_bytes_str("part"));
 	turns(&f, 5);
 	http_stream_abort(f.held[0]);
-	http_stream_send(f.held[0], tally_bytes_str("in vain"));
+	http_stream_send(f.held[0], tally_bytes_str("ignored"));
 	http_stream_end(f.held[0]);
 	peer_expect_eof(&p);
 	ck_assert_ptr_nonnull(memmem(p.in.p, p.in.len, "4\r\npart\r\n", 9));
