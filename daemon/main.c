@@ -655,6 +655,7 @@ static int main_check_data(struct daemon *d, struct tally_errmsg *msg)
 {
 	const struct store_opts opts = {.create = false};
 	struct raftdir log = {0};
+	struct store_txn *txn;
 	int err = store_open(d->state_dir, &opts, &d->store, msg);
 
 	if (!err || err == TALLY_ENOTFOUND)
@@ -664,9 +665,18 @@ static int main_check_data(struct daemon *d, struct tally_errmsg *msg)
 	if (log.state == RAFTDIR_DAMAGED)
 		return tally_fail(msg, TALLY_ECORRUPT, "raft log %s: %s: %s",
 		    d->raft_dir, log.file, log.why);
-	if (!log.last_index && !*d->conf.join)
-		return node_check_not_joining(d->conf.data_dir, msg);
-	return 0;
+	if (log.last_index || *d->conf.join)
+		return 0;
+	err = node_check_not_joining(d->conf.data_dir, msg);
+	if (!err && d->store && store_begin_read(d->store, &txn) == 0) {
+		if (store_state(txn)->applied_index)
+			err = tally_fail(msg, TALLY_ECORRUPT,
+			    "raft log %s was lost; restore a backup into a new "
+			    "data directory",
+			    d->raft_dir);
+		store_abort(txn);
+	}
+	return err;
 }
 
 /* Run the checks of main_start() without creating anything, and return the exit

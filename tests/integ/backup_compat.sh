@@ -76,6 +76,7 @@ check_events_and_blobs() {
 restore_and_check() {
 	mkdir "$2"
 	expect_status 0 tally restore --from "$1" --data-dir "$2/data"
+	expect_status 0 tallyd -D "$2/data" -s "$2/sock" --check-config
 	port=$(free_ports 1)
 	start_daemon "$2" --listen-public "127.0.0.1:$port"
 	check_values

@@ -45,7 +45,7 @@ test_http() {
 	printf 'x\r\n--\r\n\r\n--------' >"$work/odd"
 	cat "$work/file" >>"$work/odd"
 	printf '\r\n-' >>"$work/odd"
-	api -F key=form/odd -F more=1 -F "blob=@$work/odd" "$route/set" \
+	api -F key=form/odd -F "blob=@$work/odd" "$route/set" \
 		>"$work/out"
 	grep -q revision "$work/out" || fail "form: $(cat "$work/out")"
 	api "$route/get?key=form/odd" | cmp - "$work/odd"

@@ -96,6 +96,9 @@ test_data_directory() {
 	mkdir "$data/state.tmp"
 	rejects 'restore .* did not finish'
 	rmdir "$data/state.tmp"
+	rm -r "$data/raft"
+	run 1 --check-config
+	expect_err 'raft log .* was lost'
 }
 
 test_permissions() {
