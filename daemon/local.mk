@@ -24,6 +24,12 @@ libdaemon_a_SOURCES = \
 	daemon/blob/blob_priv.h \
 	daemon/blob/maintenance.c \
 	daemon/blob/replication.c \
+	daemon/cluster/admission.c \
+	daemon/cluster/clock.c \
+	daemon/cluster/discovery.c \
+	daemon/cluster/discovery.h \
+	daemon/cluster/health.c \
+	daemon/cluster/identity.c \
 	daemon/cluster/contact.c \
 	daemon/cluster/divergence.c \
 	daemon/cluster/forward.c \
@@ -121,6 +127,10 @@ libdaemon_a_SOURCES = \
 	daemon/util/data_dir.h \
 	daemon/util/disk_space.c \
 	daemon/util/disk_space.h \
+	daemon/util/disk_watch.c \
+	daemon/util/disk_watch.h \
+	daemon/util/fd_limit.c \
+	daemon/util/fd_limit.h \
 	daemon/util/net.c \
 	daemon/util/net.h \
 	daemon/util/node_id.c \

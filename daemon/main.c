@@ -15,9 +15,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/resource.h>
+
 #include <unistd.h>
 #include <errno.h>
+#include <limits.h>
 
 #include "daemon/api/api.h"
 #include "base/clock.h"
@@ -38,6 +39,11 @@
 #include "base/env.h"
 #include "daemon/service/preflight.h"
 #include "raftdir/raftdir.h"
+#include "daemon/cluster/discovery.h"
+#include "daemon/cluster/peer_file.h"
+#include "daemon/util/cluster_clock.h"
+#include "daemon/util/disk_watch.h"
+#include "daemon/util/fd_limit.h"
 
 enum {
 	EXIT_CANNOT = 1,
@@ -64,6 +70,7 @@ struct daemon {
 	char *raft_dir;
 	int lock_fd;
 	uint64_t node_id;
+	char name[MSG_NAME_MAX + 1];
 	struct reserve *reserve;
 	struct store *store;
 	struct apply *apply;
@@ -79,10 +86,12 @@ struct daemon {
 	struct transport *link;
 	char advertise[TRANSPORT_ADDRESS_MAX];
 	bool is_joining; /* has not reached its final role yet */
-	bool is_guest;   /* not admitted to a cluster yet */
+	bool is_guest;   /* runs discovery before it starts Raft */
 	pthread_t joiner;
 	char **join;
-	struct msg_joined admission; /* the leader's response */
+	struct peer_saved saved; /* DIR/peers at startup */
+	_Atomic(struct discovery *) discovery;
+	struct discovery_result found;
 	int join_err;
 	struct tally_errmsg join_msg;
 };
@@ -214,6 +223,8 @@ static int main_raft(struct daemon *d, struct tally_errmsg *msg)
 	    .transport = d->link,
 	    .address = d->link ? d->advertise : NULL,
 	    .is_joining = d->is_joining,
+	    .name = d->name,
+	    .join_index = d->saved.join_index,
 	    .on_need_snapshot = on_need_snapshot,
 	    .on_forward = on_forward,
 	    .peer_arg = d,
@@ -244,6 +255,8 @@ static void on_peer_request(struct transport_req *r, void *arg)
 		snapshot_on_request(copy, r);
 	else if (peer)
 		peer_on_request(r, peer);
+	else if (d->discovery)
+		discovery_on_request(d->discovery, r);
 	else
 		transport_reply(r, TALLY_EAGAIN,
 		    tally_bytes_str("this node is starting or stopping"));
@@ -313,7 +326,8 @@ static int main_load_secrets(struct daemon *d, struct tally_errmsg *msg)
 	    .file = d->conf.instance_secret_file,
 	    .data_dir = d->conf.data_dir,
 	    .check_only = d->check_only,
-	    .may_create = !*d->conf.join && !peer_has_joined(d->conf.data_dir)};
+	    .may_create =
+		!*d->conf.join && !d->saved.has_joined && !d->saved.npeers};
 	int err = secret_load(&so, &d->secret, msg);
 
 	if (!err)
@@ -331,11 +345,13 @@ static int main_transport(struct daemon *d, struct tally_errmsg *msg)
 	    .listen = d->conf.listen.peer,
 	    .on_raft = on_peer_raft,
 	    .on_request = on_peer_request,
+	    .max_handshakes = fd_limit_handshakes(),
 	    .arg = d};
 	int err = main_load_secrets(d, msg);
 
 	if (err)
 		return err;
+	cluster_clock_reset();
 	lo.secret = d->secret;
 	lo.old = d->old_secret;
 	err = transport_start(&lo, &d->link, msg);
@@ -368,32 +384,75 @@ static bool main_is_own(struct daemon *d, bool has_log)
 	return has_log ? !is_member : main_has_state(d);
 }
 
-/* Decide whether to join. A node that lost its log has lost its votes and
- * acknowledgements, so it must not return under the same id. */
+/* Return true if an existing cluster could know this new node: it has a fixed
+ * port and a secret that it did not generate. */
+static bool main_may_be_known(const struct conf *c)
+{
+	char *secret = data_dir_path(c->data_dir, "secret");
+	bool has_secret = *c->instance_secret || *c->instance_secret_file ||
+			  access(secret, F_OK) == 0;
+	const char *port = strrchr(c->listen.peer, ':');
+
+	free(secret);
+	return has_secret && port && strcmp(port, ":0") != 0;
+}
+
+/* Decide whether to resume, bootstrap or run discovery. */
 static int main_plan(struct daemon *d, struct tally_errmsg *msg)
 {
 	const char *dir = d->conf.data_dir;
+	const struct peer_saved *saved = &d->saved;
 	bool has_log = !data_dir_is_empty(d->raft_dir);
 
+	peer_file_read(dir, &d->saved);
 	if (*d->conf.join)
 		d->join = conf_join_list(&d->conf);
-	if (!has_log && peer_has_joined(dir))
+	if (!has_log && (saved->has_joined || saved->npeers) &&
+	    (main_has_state(d) || !*d->conf.listen.peer ||
+		(!saved->npeers && !d->join)))
 		return tally_fail(msg, TALLY_EMEMBER,
 		    "%s belonged to a member of a cluster and has lost its "
-		    "log: start with a new data directory and --join, and "
-		    "remove member %" PRIu64 " (tally member remove)",
-		    dir, d->node_id);
-	if (!*d->conf.join || peer_has_joined(dir))
-		return 0;
-	if (main_is_own(d, has_log))
+		    "log; start with a new data directory and --join",
+		    dir);
+	if (d->join && main_is_own(d, has_log))
 		return tally_fail(msg, TALLY_EMEMBER,
 		    "%s already holds data of its own; join with an empty data "
 		    "directory (start a restored directory without --join, as "
 		    "the first node of a new cluster)",
 		    dir);
-	d->is_joining = true;
-	d->is_guest = !has_log;
+	if (has_log)
+		d->is_joining = !saved->has_joined && !saved->is_founding &&
+				(d->join || saved->join_index);
+	else
+		d->is_guest =
+		    !main_has_state(d) &&
+		    (d->join || saved->npeers || main_may_be_known(&d->conf));
 	return 0;
+}
+
+/* The default name is the first label of the host name and the peer port. */
+static void main_name(struct daemon *d)
+{
+	char host[HOST_NAME_MAX + 1] = "";
+	int len = 0;
+
+	(void)gethostname(host, sizeof(host) - 1);
+	host[strcspn(host, ".")] = '\0';
+	if (*d->conf.name)
+		(void)snprintf(d->name, sizeof(d->name), "%s", d->conf.name);
+	else
+		len = snprintf(d->name, sizeof(d->name), "%.57s",
+		    msg_name_is_valid(host) ? host : "node");
+	if (len && d->link)
+		(void)snprintf(d->name + len, sizeof(d->name) - (size_t)len,
+		    "-%u", transport_port(d->link));
+}
+
+static void on_clone(const char *reason)
+{
+	tally_log(TALLY_LOG_ERROR, "refused by the cluster; exiting",
+	    F_STR("reason", reason), F_END);
+	_exit(EXIT_CANNOT);
 }
 
 static int main_peers(struct daemon *d, struct tally_errmsg *msg)
@@ -411,6 +470,11 @@ static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 	    .cluster_id = store_cluster_id(d->store),
 	    .advertise = d->advertise,
 	    .data_dir = d->conf.data_dir,
+	    .name = d->name,
+	    .is_standby = strcmp(d->conf.role, "standby") == 0,
+	    .bootstrap_expect = d->conf.bootstrap_expect,
+	    .max_lag_ms = d->conf.max_lag_ms,
+	    .on_clone = on_clone,
 	    .contacts = (const char *const *)d->join,
 	    .is_joining = d->is_joining,
 	    .on_state = api_on_state,
@@ -494,17 +558,34 @@ _Noreturn static void main_fail(const struct tally_errmsg *msg)
 
 /* --- joining */
 
+/* Start as the only member of a new cluster. */
+static int main_bootstrap(struct daemon *d, struct tally_errmsg *msg)
+{
+	int err = 0;
+
+	d->saved = (struct peer_saved){.self = d->node_id, .is_founding = true};
+	memcpy(d->saved.cluster, store_cluster_id(d->store), MSG_CLUSTER_LEN);
+	/* A restore is deliberate, so the old cluster cannot supersede it. */
+	if (d->link && !main_has_state(d))
+		err = peer_file_save(d->conf.data_dir, &d->saved, msg);
+	if (!err)
+		err = main_run(d, msg);
+	if (!err)
+		tally_log(TALLY_LOG_INFO, "bootstrapped a new cluster",
+		    F_STR("data_dir", d->conf.data_dir),
+		    F_STR("hint",
+			d->join ? "it serves once a majority has joined"
+				: "to join an existing cluster instead, start "
+				  "with an empty data directory and --join"),
+		    F_END);
+	return err;
+}
+
 static void *main_join_thread(void *arg)
 {
 	struct daemon *d = arg;
-	struct peer_join_opts jo = {.transport = d->link,
-	    .id = d->node_id,
-	    .is_empty = true,
-	    .advertise = d->advertise,
-	    .data_dir = d->conf.data_dir,
-	    .addresses = (const char *const *)d->join};
 
-	d->join_err = peer_join_first(&jo, &d->admission, &d->join_msg);
+	d->join_err = discovery_run(d->discovery, &d->found, &d->join_msg);
 	(void)uv_async_send(&d->joined);
 	return NULL;
 }
@@ -512,27 +593,41 @@ static void *main_join_thread(void *arg)
 static void on_joined(uv_async_t *h)
 {
 	struct daemon *d = h->data;
-	struct tally_errmsg msg = d->join_msg;
-	int err = d->join_err;
+	struct tally_errmsg *msg = &d->join_msg;
+	int err = 0;
 
 	(void)pthread_join(d->joiner, NULL);
-	if (!err) {
-		err = store_set_cluster_id(d->store, d->admission.cluster);
-		if (err)
-			(void)tally_fail(&msg, err,
-			    "cannot store the cluster id: %s",
-			    tally_err_text(err));
-		else
-			transport_set_cluster(d->link, d->admission.cluster);
+	if (d->join_err)
+		main_fail(msg);
+	d->node_id = d->found.id;
+	d->is_joining = !d->found.is_founder;
+	d->saved.join_index = d->found.joined.index;
+	if (d->is_joining)
+		err = store_set_cluster_id(d->store, d->found.joined.cluster);
+	if (err) {
+		(void)tally_fail(msg, err, "cannot store the cluster id: %s",
+		    tally_err_text(err));
+		main_fail(msg);
 	}
-	if (!err)
-		err = main_run(d, &msg);
-	if (err)
-		main_fail(&msg);
+	transport_set_cluster(d->link, store_cluster_id(d->store), d->node_id);
+	if (d->is_joining ? main_run(d, msg) : main_bootstrap(d, msg))
+		main_fail(msg);
 }
 
 static int main_join(struct daemon *d, struct tally_errmsg *msg)
 {
+	struct discovery_opts opts = {.transport = d->link,
+	    .data_dir = d->conf.data_dir,
+	    .self = {.id = d->node_id,
+		.is_empty = true,
+		.is_id_configured = d->conf.node_id == d->node_id,
+		.is_name_configured = *d->conf.name},
+	    .addresses = (const char *const *)d->join,
+	    .bootstrap_expect = d->conf.bootstrap_expect};
+
+	memcpy(opts.self.address, d->advertise, sizeof(opts.self.address));
+	memcpy(opts.self.name, d->name, sizeof(opts.self.name));
+	d->discovery = discovery_new(&opts);
 	d->joined.data = d;
 	if (uv_async_init(d->loop, &d->joined, on_joined) ||
 	    pthread_create(&d->joiner, NULL, main_join_thread, d))
@@ -609,21 +704,10 @@ static void main_signals(struct daemon *d)
 	uv_unref((uv_handle_t *)&d->sighup); /* it outlives the drain */
 }
 
-/* Log the bootstrap, in case the operator meant to pass --join. */
-static void main_log_bootstrap(const struct daemon *d)
-{
-	tally_log(TALLY_LOG_INFO, "bootstrapped a new cluster",
-	    F_STR("data_dir", d->conf.data_dir),
-	    F_STR("hint", "to join an existing cluster instead, start with an "
-			  "empty data directory and --join"),
-	    F_END);
-}
-
 static int main_start(struct daemon *d, struct tally_errmsg *msg)
 {
 	int err =
 	    data_dir_open(d->conf.data_dir, d->conf.socket, &d->lock_fd, msg);
-	bool is_new;
 
 	if (!err)
 		err = node_id_load(
@@ -632,17 +716,18 @@ static int main_start(struct daemon *d, struct tally_errmsg *msg)
 		err = preflight_check(&d->conf, true, msg);
 	if (!err)
 		err = main_store(d, msg);
-	if (!err && *d->conf.listen.peer)
+	if (!err)
 		err = main_plan(d, msg);
 	if (!err && *d->conf.listen.peer)
 		err = main_transport(d, msg);
-	is_new = !err && !d->is_guest && data_dir_is_empty(d->raft_dir);
+	main_name(d);
+	if (!err)
+		err = disk_watch_start(d->conf.data_dir, msg);
 	/* A node with a log is already a member and may be needed for a
 	 * quorum. */
 	if (!err && !d->is_guest)
-		err = main_run(d, msg);
-	if (!err && is_new)
-		main_log_bootstrap(d);
+		err = data_dir_is_empty(d->raft_dir) ? main_bootstrap(d, msg)
+						     : main_run(d, msg);
 	if (!err)
 		err = api_listen(d->api, msg);
 	if (!err && d->is_guest)
@@ -665,7 +750,8 @@ static int main_check_data(struct daemon *d, struct tally_errmsg *msg)
 	if (log.state == RAFTDIR_DAMAGED)
 		return tally_fail(msg, TALLY_ECORRUPT, "raft log %s: %s: %s",
 		    d->raft_dir, log.file, log.why);
-	if (log.last_index || *d->conf.join)
+	peer_file_read(d->conf.data_dir, &d->saved);
+	if (log.last_index || *d->conf.join || d->saved.npeers)
 		return 0;
 	err = node_check_not_joining(d->conf.data_dir, msg);
 	if (!err && d->store && store_begin_read(d->store, &txn) == 0) {
@@ -693,7 +779,7 @@ static int main_check(struct daemon *d, struct tally_errmsg *msg)
 		err = node_id_check(c->data_dir, c->node_id, &d->node_id, msg);
 	if (!err && !is_running)
 		err = main_check_data(d, msg);
-	if (!err && *c->listen.peer)
+	if (!err)
 		err = main_plan(d, msg);
 	if (!err && *c->listen.peer)
 		err = main_load_secrets(d, msg);
@@ -707,18 +793,6 @@ static int main_check(struct daemon *d, struct tally_errmsg *msg)
 		(void)puts("# not checked while tallyd is running: store, Raft "
 			   "log, addresses in use");
 	return 0;
-}
-
-static void main_limits(void)
-{
-	struct rlimit r;
-
-	if (getrlimit(RLIMIT_NOFILE, &r) == 0) {
-		r.rlim_cur = r.rlim_max;
-		(void)setrlimit(RLIMIT_NOFILE, &r);
-	}
-	/* raft's writes share libuv's pool with backups and file reads */
-	(void)setenv("UV_THREADPOOL_SIZE", "8", 0);
 }
 
 static void main_stop(struct daemon *d)
@@ -740,6 +814,8 @@ static void main_stop(struct daemon *d)
 	api_free(d->api);
 	secret_free(d->secret);
 	secret_free(d->old_secret);
+	discovery_free(d->discovery);
+	disk_watch_stop();
 	free(d->join);
 	reserve_free(d->reserve);
 	store_close(d->store);
@@ -773,7 +849,10 @@ int main(int argc, char **argv)
 	tally_mem_keep();
 	d.argc = argc;
 	d.argv = argv;
-	main_limits();
+	if (fd_limit_raise(&msg))
+		main_fail(&msg);
+	/* Raft's writes share libuv's pool with backups and file reads. */
+	(void)setenv("UV_THREADPOOL_SIZE", "8", 0);
 	tally_log_setup(d.conf.log.level, d.conf.log.format);
 	tally_env_warn_unknown(NULL);
 	conf_warn_unused(&d.conf);

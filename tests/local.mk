@@ -26,6 +26,7 @@ dist_check_SCRIPTS += \
 	tests/integ/events.sh \
 	tests/integ/failover.sh \
 	tests/integ/hostile.sh \
+	tests/integ/identity.sh \
 	tests/integ/keys.sh \
 	tests/integ/libtally_install.sh \
 	tests/integ/locks.sh \
@@ -59,6 +60,7 @@ EXTRA_DIST += \
 	tests/guides/newcomer \
 	tests/integ/api.py \
 	tests/integ/hostile.py \
+	tests/integ/nodes.sh \
 	tests/integ/lib.sh \
 	tests/integ/locks.py \
 	tests/integ/matrix.py \

@@ -22,6 +22,7 @@
 #include "daemon/apply/change_buffer.h"
 #include "daemon/util/reserve.h"
 #include "daemon/apply/modified_index.h"
+#include "daemon/util/disk_watch.h"
 
 enum {
 	APPLY_STALL_MS = 100,       /* retry interval on a full disk */
@@ -344,7 +345,9 @@ static void apply_commit(struct apply *a)
 		err = apply_read_stats(a->txn, &stats);
 		if (err)
 			apply_die(a, err);
+		disk_watch_begin(DISK_OP_STORE);
 		err = store_commit(a->txn);
+		disk_watch_end(DISK_OP_STORE);
 		a->txn = NULL;
 		if (err == 0)
 			break;

@@ -104,7 +104,7 @@ static void on_contact(int err, struct tally_bytes body, void *arg)
 
 	if (!err && !p->is_stopped && !msg_status_decode(body, m))
 		e = peer_find(p, m->id);
-	if (e) {
+	if (e && (e->is_disconnected || !e->seen_ms)) {
 		peer_set_address(p, e, m->address, m->stamp);
 		peer_status_receive(p, m->id, m, -1);
 	}

@@ -15,6 +15,8 @@
 
 enum {
 	FORWARD_BODY_MAX = MSG_BODY_MAX - TRANSPORT_FRAME_MAX,
+	FORWARD_TXNS_MAX =
+	    64, /* in flight; bounds the replies that the leader buffers */
 	FORWARD_OP_TYPE = 4,    /* offset of the type in an encoded operation */
 	FORWARD_DONE_MAX = 256, /* bytes of a result without its data */
 };
@@ -33,7 +35,8 @@ struct peer_message {
 	uint32_t count;
 	uint64_t leader_id;
 	int64_t old_ms; /* when another leader appeared; 0 = none */
-	bool is_over;   /* its proposals have already completed */
+	bool is_txn;
+	bool is_over; /* its proposals have already completed */
 };
 
 /* The leader's proposals for one received message. */
@@ -132,6 +135,8 @@ static void forward_read(struct peer_message *m, struct tally_bytes body)
 	}
 }
 
+static void forward_resume(struct peer *p);
+
 static void on_message(int err, struct tally_bytes body, void *arg)
 {
 	struct peer_message *m = arg;
@@ -143,6 +148,10 @@ static void on_message(int err, struct tally_bytes body, void *arg)
 		else
 			forward_read(m, body);
 		forward_end(m);
+	}
+	if (m->is_txn) {
+		m->peer->txns--;
+		forward_resume(m->peer);
 	}
 	free(m);
 }
@@ -167,6 +176,8 @@ static void forward_give_up(struct peer *p, int64_t now_ms)
 		if (now_ms - m->old_ms < PEER_OLD_LEADER_MS)
 			continue;
 		list_del(i);
+		p->txns -= m->is_txn;
+		m->is_txn = false;
 		m->is_over = true; /* freed by on_message */
 		forward_set_all(m, TALLY_EUNKNOWN);
 		forward_end(m);
@@ -229,7 +240,31 @@ static void forward_send(struct peer *p, uint64_t leader_id, struct list *list)
 		return;
 	}
 	list_add_tail(&p->messages, &m->node);
+	/* Large replies must not delay status and ReadIndex traffic. */
+	m->is_txn = forward_is_txn(forward_proposal(m->proposals.next));
+	request.is_bulk = m->is_txn;
+	p->txns += m->is_txn;
 	peer_call(p, &request, &body);
+}
+
+/* Send queued transactions while the window allows. Those that cannot be sent
+ * go to the retry list, which fails them as not executed when they expire. */
+static void forward_resume(struct peer *p)
+{
+	while (!list_empty(&p->queued_txns)) {
+		struct proposal *pr = forward_proposal(p->queued_txns.next);
+		uint64_t leader_id = p->is_stopped ? 0 : p->txn_leader_id;
+
+		if (!leader_id ||
+		    tally_clock_mono_ms() - pr->since_ms >= NODE_WAIT_MS) {
+			list_del(&pr->node);
+			forward_hold(p, pr);
+		} else if (p->txns < FORWARD_TXNS_MAX) {
+			forward_send(p, leader_id, &p->queued_txns);
+		} else {
+			return;
+		}
+	}
 }
 
 static void on_handed(void *arg)
@@ -237,8 +272,14 @@ static void on_handed(void *arg)
 	struct peer_handed *h = arg;
 	struct peer *p = h->peer;
 
-	while (!p->is_stopped && !list_empty(&h->proposals))
-		forward_send(p, h->leader_id, &h->proposals);
+	while (!p->is_stopped && !list_empty(&h->proposals)) {
+		if (forward_is_txn(forward_proposal(h->proposals.next)))
+			list_add_tail(&p->queued_txns, list_pop(&h->proposals));
+		else
+			forward_send(p, h->leader_id, &h->proposals);
+	}
+	p->txn_leader_id = h->leader_id;
+	forward_resume(p);
 	for (struct list *i = list_pop(&h->proposals); i;
 	     i = list_pop(&h->proposals))
 		forward_hold(p, forward_proposal(i));
@@ -272,6 +313,7 @@ void peer_forward_tick(struct peer *p, int64_t now_ms)
 	struct list held;
 
 	forward_give_up(p, now_ms);
+	forward_resume(p);
 	list_init(&held);
 	list_splice_tail(&held, &p->held);
 	for (struct list *i = list_pop(&held); i; i = list_pop(&held)) {
@@ -285,6 +327,7 @@ void peer_forward_tick(struct peer *p, int64_t now_ms)
 
 void peer_forward_stop(struct peer *p)
 {
+	forward_resume(p);
 	for (struct list *i = list_pop(&p->held); i; i = list_pop(&p->held))
 		forward_fail(p, forward_proposal(i), TALLY_ENOQUORUM);
 }
@@ -385,7 +428,8 @@ void peer_on_forward(struct peer *p, struct transport_req *r)
 	uint64_t term;
 	int err = TALLY_ENOQUORUM;
 
-	if (node_leads(p->opts.node, &term) && !p->is_diverged)
+	if (node_leads(p->opts.node, &term) && !p->is_diverged &&
+	    !p->is_forming && !p->is_superseded)
 		err = received_read(r, &t);
 	if (err) {
 		peer_reply_text(r, err, "");

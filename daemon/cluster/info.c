@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "daemon/cluster/peer_priv.h"
+#include "daemon/util/alarm.h"
 
 /* The current leader and its commit index. */
 struct info_leader {
@@ -27,6 +28,7 @@ const char *peer_state_name(enum peer_state s)
 	    [PEER_UNREACHABLE] = "unreachable",
 	    [PEER_TOO_OLD] = "too_old",
 	    [PEER_DIVERGED] = "diverged",
+	    [PEER_STALLED] = "disk_stalled",
 	};
 
 	return names[s];
@@ -39,6 +41,9 @@ void peer_self(struct peer *p, struct peer_self *out)
 	pthread_mutex_lock(&p->lock);
 	*out = (struct peer_self){
 	    .is_joining = p->join != PEER_JOIN_OFF,
+	    .is_forming = p->is_forming,
+	    .is_superseded = p->is_superseded,
+	    .is_stale = p->is_stale,
 	    .is_removed = p->is_removed,
 	    .is_diverged = p->is_diverged,
 	    .hash_mismatch = p->hash_mismatch,
@@ -72,6 +77,7 @@ static void info_self(struct peer *p, struct peer_info *out)
 	memcpy(out->address, p->advertise, sizeof(out->address));
 	(void)snprintf(
 	    out->version, sizeof(out->version), "%s", PACKAGE_VERSION);
+	(void)snprintf(out->name, sizeof(out->name), "%s", p->opts.name);
 	out->is_self = true;
 	out->rtt_us = 0;
 	out->has_clock = true;
@@ -80,6 +86,16 @@ static void info_self(struct peer *p, struct peer_info *out)
 		out->state = PEER_DIVERGED;
 	else if (p->format > CMD_VERSION)
 		out->state = PEER_TOO_OLD;
+	else if (alarm_get(ALARM_DISK_STALLED, NULL))
+		out->state = PEER_STALLED;
+}
+
+static bool info_has_alarm(const struct peer_entry *e, enum alarm_kind kind)
+{
+	for (uint32_t i = 0; i < e->status.nalarms; i++)
+		if (strcmp(e->status.alarms[i].kind, alarm_name(kind)) == 0)
+			return true;
+	return false;
 }
 
 static void info_other(
@@ -96,6 +112,7 @@ static void info_other(
 	if (!e->has_status)
 		return;
 	out->last_contact_ms = tally_clock_mono_ms() - e->seen_ms;
+	memcpy(out->name, e->status.name, sizeof(out->name));
 	out->copy_percent = e->status.copy_percent;
 	memcpy(out->version, e->status.version, sizeof(out->version));
 	if (e->status.is_diverged)
@@ -104,8 +121,12 @@ static void info_other(
 		out->state = PEER_TOO_OLD;
 	else if (out->last_contact_ms >= PEER_LOST_MS)
 		return;
+	else if (info_has_alarm(e, ALARM_DISK_STALLED))
+		out->state = PEER_STALLED;
 	else if (e->status.is_copying)
 		out->state = PEER_COPYING;
+	else if (info_has_alarm(e, ALARM_LAGGING))
+		out->state = PEER_LAGGING;
 	else
 		out->state = PEER_HEALTHY;
 }
@@ -121,6 +142,7 @@ static void info_member(struct peer *p, const struct info_leader *l,
 	    .rtt_us = -1,
 	};
 	memcpy(out->address, m->address, sizeof(out->address));
+	memcpy(out->name, m->name, sizeof(out->name));
 	info_progress(p, l, m, out);
 	if (m->id == p->opts.id)
 		info_self(p, out);
@@ -131,7 +153,7 @@ static void info_member(struct peer *p, const struct info_leader *l,
 		out->lag_ms = 0;
 	}
 	if (out->state == PEER_HEALTHY && m->role != MSG_ROLE_SPARE &&
-	    (out->lag_ms > PEER_LAG_MS || out->lag_entries > PEER_LAG_ENTRIES))
+	    out->lag_ms > p->opts.max_lag_ms)
 		out->state = PEER_LAGGING;
 }
 
@@ -153,6 +175,22 @@ size_t peer_members(struct peer *p, struct peer_info *out, size_t max)
 		: p->leader.commit_index;
 	for (size_t i = 0; i < n; i++)
 		info_member(p, &l, &members[i], &out[i]);
+	pthread_mutex_unlock(&p->lock);
+	return n;
+}
+
+size_t peer_alarms(
+    struct peer *p, uint64_t id, struct msg_alarm out[MSG_ALARMS_MAX])
+{
+	const struct peer_entry *e;
+	size_t n = 0;
+
+	pthread_mutex_lock(&p->lock);
+	e = peer_find(p, id);
+	if (e && tally_clock_mono_ms() - e->seen_ms < PEER_LOST_MS) {
+		n = e->status.nalarms;
+		memcpy(out, e->status.alarms, n * sizeof(*out));
+	}
 	pthread_mutex_unlock(&p->lock);
 	return n;
 }

@@ -20,182 +20,21 @@
 #include "daemon/snapshot/snapshot.h"
 #include "daemon/cluster/peer_file.h"
 #include "daemon/cluster/peer_priv.h"
+#include "daemon/util/alarm.h"
 
 enum {
 	JOIN_LOG_MS = 5000,
 	JOIN_PROGRESS_MS = 2000,
 	JOIN_BODY_MAX = 1024,
-	JOIN_FILE_MAX = 64 << 10,
+
 };
-
-/* --- admission, before Raft starts */
-
-struct join_try {
-	pthread_mutex_t lock;
-	pthread_cond_t cond;
-	bool is_done;
-	int err;
-	struct msg_joined *out;
-	char text[MSG_TEXT_MAX + 1];
-};
-
-static void on_joined(int err, struct tally_bytes body, void *arg)
-{
-	struct join_try *t = arg;
-
-	pthread_mutex_lock(&t->lock);
-	t->err = err ? err : msg_joined_decode(body, t->out);
-	if (err)
-		msg_text(body, t->text);
-	if (t->err && !*t->text)
-		(void)snprintf(
-		    t->text, sizeof(t->text), "%s", tally_err_text(t->err));
-	t->is_done = true;
-	(void)pthread_cond_signal(&t->cond);
-	pthread_mutex_unlock(&t->lock);
-}
-
-static void join_call(const struct peer_join_opts *o, const char *address,
-    const struct tally_buf *body, struct join_try *t)
-{
-	struct transport_call call = {
-	    .address = address,
-	    .type = MSG_JOIN,
-	    .body = tally_buf_bytes(body),
-	    .timeout_ms = PEER_JOIN_CALL_MS,
-	    .cb = on_joined,
-	    .arg = t,
-	};
-
-	t->is_done = false;
-	t->text[0] = '\0';
-	transport_call(o->transport, &call);
-	pthread_mutex_lock(&t->lock);
-	while (!t->is_done)
-		(void)pthread_cond_wait(&t->cond, &t->lock);
-	pthread_mutex_unlock(&t->lock);
-}
-
-static void join_save(
-    const struct peer_join_opts *o, const struct msg_joined *m)
-{
-	struct tally_buf text;
-	int err;
-
-	for (uint32_t i = 0; i < m->npeers; i++) {
-		const char *address = m->peers[i].address;
-
-		if (m->peers[i].id != o->id && strchr(address, ':') &&
-		    *address != ':')
-			transport_set_address(
-			    o->transport, m->peers[i].id, address);
-	}
-	tally_buf_init(&text, JOIN_FILE_MAX);
-	peer_file_joined(m, &text);
-	err = text.err ? text.err
-		       : peer_file_write(o->data_dir, tally_buf_bytes(&text));
-	tally_buf_fini(&text);
-	if (err)
-		tally_log(TALLY_LOG_WARN, "cannot write the list of peers",
-		    F_STR("dir", o->data_dir), F_ERR(err), F_END);
-}
-
-/* Return true if a retry cannot succeed without operator action. */
-static bool join_is_refusal(int err)
-{
-	return err == TALLY_EMEMBER || err == TALLY_EVERSION ||
-	       err == TALLY_EPERM;
-}
-
-static void join_log(const char *address, const char *text, int64_t *last_ms)
-{
-	int64_t now = tally_clock_mono_ms();
-
-	if (*last_ms && now - *last_ms < JOIN_LOG_MS)
-		return;
-	*last_ms = now;
-	tally_log(TALLY_LOG_WARN, "waiting to join a cluster",
-	    F_STR("address", address), F_STR("reason", text), F_END);
-}
-
-static void join_body(
-    uint64_t id, bool is_empty, const char *advertise, struct tally_buf *body)
-{
-	struct msg_join j = {.id = id,
-	    .is_empty = is_empty,
-	    .format_min = CMD_VERSION,
-	    .format_max = CMD_VERSION};
-
-	(void)snprintf(j.address, sizeof(j.address), "%s", advertise);
-	(void)snprintf(j.version, sizeof(j.version), "%s", PACKAGE_VERSION);
-	tally_buf_init(body, JOIN_BODY_MAX);
-	msg_join_encode(&j, body);
-}
-
-static int join_until(const struct peer_join_opts *o,
-    const struct tally_buf *body, struct join_try *t, struct tally_errmsg *msg)
-{
-	const struct timespec pause = {
-	    .tv_nsec = (long)PEER_JOIN_MS * NS_PER_MS};
-	int64_t last_ms = 0;
-
-	for (;;) {
-		for (const char *const *a = o->addresses; *a; a++) {
-			join_call(o, *a, body, t);
-			if (!t->err)
-				return 0;
-			if (join_is_refusal(t->err))
-				return tally_fail(msg, t->err,
-				    "cannot join the cluster at %s: %s", *a,
-				    t->text);
-			join_log(*a, t->text, &last_ms);
-		}
-		(void)nanosleep(&pause, NULL);
-	}
-}
-
-int peer_join_first(const struct peer_join_opts *o, struct msg_joined *out,
-    struct tally_errmsg *msg)
-{
-	struct join_try t = {.out = out};
-	struct tally_buf body;
-	int err;
-
-	if (!o->addresses || !o->addresses[0])
-		return tally_fail(msg, TALLY_EINVAL, "no address to join");
-	if (strlen(o->advertise) > MSG_ADDRESS_MAX)
-		return tally_fail(msg, TALLY_EINVAL,
-		    "advertise is longer than %d bytes", MSG_ADDRESS_MAX);
-	(void)pthread_mutex_init(&t.lock, NULL);
-	(void)pthread_cond_init(&t.cond, NULL);
-	join_body(o->id, o->is_empty, o->advertise, &body);
-	err = body.err ? tally_fail(msg, body.err, "out of memory")
-		       : join_until(o, &body, &t, msg);
-	tally_buf_fini(&body);
-	(void)pthread_cond_destroy(&t.cond);
-	(void)pthread_mutex_destroy(&t.lock);
-	if (!err)
-		join_save(o, out);
-	return err;
-}
-
-bool peer_has_joined(const char *data_dir)
-{
-	struct peer_saved *saved = tally_new(struct peer_saved);
-	bool has_joined;
-
-	peer_file_read(data_dir, saved);
-	has_joined = saved->has_joined;
-	free(saved);
-	return has_joined;
-}
 
 /* --- from spare to voter */
 
 static void join_move(struct peer *p, enum peer_join to)
 {
 	static const char *const names[PEER_JOIN_STATES] = {
-	    "voter", "spare", "standby"};
+	    "member", "spare", "standby"};
 
 	if (p->join == to)
 		return;
@@ -265,6 +104,11 @@ static void join_request_again(
 	    .timeout_ms = PEER_JOIN_CALL_MS,
 	    .cb = on_readmitted,
 	    .arg = p};
+	struct msg_join j = {.id = p->opts.id,
+	    .is_empty = v->last_index == 0,
+	    .format_min = CMD_VERSION,
+	    .format_max = CMD_VERSION,
+	    .version = PACKAGE_VERSION};
 	struct tally_buf body;
 
 	if (p->is_join_pending ||
@@ -277,7 +121,10 @@ static void join_request_again(
 	    F_U64("leader_id", p->leader.id), F_END);
 	p->is_join_pending = true;
 	p->join_request_ms = now_ms;
-	join_body(p->opts.id, v->last_index == 0, p->advertise, &body);
+	memcpy(j.address, p->advertise, sizeof(j.address));
+	(void)snprintf(j.name, sizeof(j.name), "%s", p->opts.name);
+	tally_buf_init(&body, JOIN_BODY_MAX);
+	msg_join_encode(&j, &body);
 	peer_call(p, &request, &body);
 }
 
@@ -307,6 +154,14 @@ static void join_progress(
 	    F_U64("commit_index", commit), F_END);
 }
 
+static void join_done(struct peer *p, uint64_t leader_id)
+{
+	join_move(p, PEER_JOIN_OFF);
+	alarm_clear(ALARM_JOIN_STUCK);
+	tally_log(TALLY_LOG_INFO, "joined the cluster",
+	    F_U64("node_id", p->opts.id), F_U64("leader_id", leader_id), F_END);
+}
+
 static void join_catch_up(struct peer *p, int64_t now_ms)
 {
 	uint64_t executed = apply_executed(p->opts.apply);
@@ -315,17 +170,18 @@ static void join_catch_up(struct peer *p, int64_t now_ms)
 
 	if (!is_near)
 		join_progress(p, executed, commit, now_ms);
+	if (p->opts.is_standby) {
+		struct node_view v;
+
+		node_view(p->opts.node, &v);
+		if (executed && is_near && v.last_index > p->join_index)
+			join_done(p, p->leader.id);
+		return;
+	}
 	/* The leader throttles writes during a promotion, so a node that cannot
 	 * catch up unaided requests it early. */
 	if (executed && (is_near || p->falls_behind))
 		join_request_role(p, MSG_ROLE_VOTER, now_ms);
-}
-
-static void join_done(struct peer *p, uint64_t leader_id)
-{
-	join_move(p, PEER_JOIN_OFF);
-	tally_log(TALLY_LOG_INFO, "joined the cluster",
-	    F_U64("node_id", p->opts.id), F_U64("leader_id", leader_id), F_END);
 }
 
 /* The first node counts as joined once the cluster has a second voter. */
@@ -338,6 +194,25 @@ static void join_track_founder(struct peer *p, const struct node_view *v)
 	pthread_mutex_unlock(&p->lock);
 }
 
+/* Raise an alarm if neither the role, the snapshot nor the log advances. */
+static void join_check_stuck(struct peer *p, int64_t now_ms)
+{
+	uint64_t mark = p->join + apply_executed(p->opts.apply);
+	unsigned percent = 0;
+
+	if (p->opts.snapshot &&
+	    snapshot_is_fetching(p->opts.snapshot, &percent))
+		mark += 1 + percent;
+	if (mark != p->join_mark) {
+		p->join_mark = mark;
+		p->join_mark_ms = now_ms;
+		alarm_clear(ALARM_JOIN_STUCK);
+	} else if (now_ms - p->join_mark_ms >= PEER_JOIN_STUCK_MS) {
+		alarm_raise(ALARM_JOIN_STUCK, "the node was admitted, but its "
+					      "join is making no progress");
+	}
+}
+
 void peer_join_tick(struct peer *p, int64_t now_ms)
 {
 	struct node_view v;
@@ -345,12 +220,21 @@ void peer_join_tick(struct peer *p, int64_t now_ms)
 	node_view(p->opts.node, &v);
 	if (p->join == PEER_JOIN_OFF) {
 		join_track_founder(p, &v);
+		if (p->opts.is_standby && v.is_voter && !p->has_logged_role) {
+			p->has_logged_role = true;
+			tally_log(TALLY_LOG_WARN,
+			    "role is standby, but this node is a voter; the "
+			    "setting applies only when joining, so use `tally "
+			    "member demote`",
+			    F_END);
+		}
 		return;
 	}
 	if (v.is_leader) {
 		join_done(p, v.id);
 		return;
 	}
+	join_check_stuck(p, now_ms);
 	if (!p->leader.id || now_ms - p->leader_ms >= PEER_LOST_MS)
 		return;
 	if (!p->leader.has_you) {

@@ -100,7 +100,7 @@ void peer_call(
 {
 	struct transport_call c = {
 	    .id = request->id,
-	    .is_bulk = body->len > TRANSPORT_FRAME_MAX,
+	    .is_bulk = request->is_bulk || body->len > TRANSPORT_FRAME_MAX,
 	    .type = request->type,
 	    .body = tally_buf_bytes(body),
 	    .timeout_ms = request->timeout_ms,
@@ -164,6 +164,9 @@ static void peer_dispatch(struct peer *p, struct transport_req *r)
 	case MSG_JOIN:
 		peer_on_join(p, r);
 		break;
+	case MSG_INVITE:
+		peer_on_invite(p, r);
+		break;
 	default:
 		peer_reply_text(r, TALLY_EVERSION, "unknown type of request");
 		break;
@@ -176,7 +179,7 @@ void peer_on_request(struct transport_req *r, void *peer)
 
 	if (p->is_stopped)
 		peer_reply_text(r, TALLY_EAGAIN, "the node is stopping");
-	else if (r->is_guest && r->type != MSG_JOIN)
+	else if (r->is_guest && r->type != MSG_JOIN && r->type != MSG_INVITE)
 		peer_reply_text(r, TALLY_EPERM, "a guest may only join");
 	else
 		peer_dispatch(p, r);
@@ -197,6 +200,9 @@ static void on_tick(void *arg)
 		return;
 	p->status_ms = now;
 	peer_status_tick(p, now);
+	peer_clock_update(p);
+	peer_identity_tick(p, now);
+	peer_health_tick(p, now);
 	peer_contact_tick(p, now);
 	peer_hash_tick(p);
 	peer_step_down_tick(p, now);
@@ -213,7 +219,14 @@ static void peer_load(struct peer *p)
 	p->has_joined = saved->has_joined;
 	p->format =
 	    saved->format > PEER_FORMAT_MIN ? saved->format : PEER_FORMAT_MIN;
-	for (uint32_t i = 0; i < saved->npeers; i++) {
+	p->join_index = saved->join_index;
+	/* `tally recover` changes the cluster id. */
+	p->is_founding =
+	    saved->is_founding &&
+	    memcmp(saved->cluster, p->cluster, MSG_CLUSTER_LEN) == 0;
+	p->is_forming = p->is_founding && p->opts.bootstrap_expect > 1;
+	p->is_superseded = saved->is_superseded && saved->npeers;
+	for (uint32_t i = 0; !p->is_superseded && i < saved->npeers; i++) {
 		struct peer_entry *e = peer_get(p, saved->peers[i].id);
 
 		if (e)
@@ -232,6 +245,11 @@ int peer_start(
 		    "advertise is longer than %d bytes", MSG_ADDRESS_MAX);
 	p = tally_new(struct peer);
 	p->opts = *opts;
+	if (!opts->name)
+		p->opts.name = "";
+	if (!opts->max_lag_ms)
+		p->opts.max_lag_ms = PEER_LAG_MS;
+	p->start_ms = p->join_mark_ms = tally_clock_mono_ms();
 	p->stamp = (uint64_t)tally_clock_real_ns() / NS_PER_MS;
 	memcpy(p->cluster, opts->cluster_id, sizeof(p->cluster));
 	if (opts->advertise)
@@ -241,6 +259,7 @@ int peer_start(
 	list_init(&p->entries);
 	list_init(&p->readers);
 	list_init(&p->held);
+	list_init(&p->queued_txns);
 	list_init(&p->messages);
 	peer_load(p);
 	p->join = opts->is_joining && !p->has_joined ? PEER_JOIN_SPARE

@@ -29,14 +29,13 @@ enum {
 	PEER_CONTACT_MS = 2000,   /* between polls of the join addresses */
 	PEER_JOIN_MS = 500,       /* between join attempts */
 	PEER_JOIN_CALL_MS = 5000,
-	PEER_JOIN_NEAR = 1000,   /* largest lag in entries for promotion */
-	PEER_LAG_MS = 1000,      /* lag that marks a member as lagging */
-	PEER_LAG_ENTRIES = 4096, /* the same, in entries */
+	PEER_JOIN_STUCK_MS = 30000, /* without progress, before the alarm */
+	PEER_JOIN_NEAR = 1000,      /* largest lag in entries for promotion */
+	PEER_LAG_MS = 1000,         /* lag that marks a member as lagging */
 	PEER_TABLE_MAX = 2 * MSG_MEMBERS_MAX,
 	PEER_FORGET_MS = 60000,    /* silence before a non-member is dropped */
 	PEER_TERMS_MAX = 16,       /* outstanding MSG_TERM per peer */
-	PEER_FILE_MS = 1000,       /* between writes of DIR/peers */
-	PEER_FILE_INDEX_MS = 5000, /* the same, if only indexes changed */
+	PEER_FILE_INDEX_MS = 5000, /* between index updates in DIR/peers */
 };
 
 struct snapshot;
@@ -56,6 +55,16 @@ struct peer_opts {
 	const char *const *contacts;
 	/* Request promotion once this node has caught up. */
 	bool is_joining;
+	bool is_standby;  /* join as a standby and stay one */
+	const char *name; /* may be NULL */
+	unsigned bootstrap_expect;
+	unsigned max_lag_ms; /* 0 = PEER_LAG_MS */
+	/* Peer thread: another process is running with this node's id, so this
+	 * one must exit. May be NULL. */
+	void (*on_clone)(const char *reason);
+	/* Peer thread: set the unused store and log aside and restart. May be
+	 * NULL. */
+	void (*on_superseded)(const char *reason);
 	/* Peer thread: state that affects readiness or reads has changed. */
 	void (*on_state)(void *arg);
 	void *arg;
@@ -65,27 +74,6 @@ struct peer_opts {
 	void (*on_results)(struct proposal_batch *b, void *arg);
 	void *proposal_arg;
 };
-
-/* --- joining, before raft is started */
-
-struct peer_join_opts {
-	struct transport *transport;
-	uint64_t id;
-	bool is_empty;         /* there is no raft log */
-	const char *advertise; /* as above */
-	const char *data_dir;
-	const char *const *addresses; /* NULL-terminated */
-};
-
-/* Return true if DIR/peers records a completed join. After that, only operators
- * change the node's role. */
-bool peer_has_joined(const char *data_dir);
-/* Try each address until the cluster admits this node as a spare. Blocks; any
- * thread except the peer thread. The caller passes out->cluster to the store
- * and the transport. Retries indefinitely and fails only if the cluster
- * refuses. */
-int peer_join_first(const struct peer_join_opts *opts, struct msg_joined *out,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* --- lifecycle */
 
@@ -120,7 +108,12 @@ void peer_member(struct peer *p, const struct msg_member *m,
 
 /* This node's own state. peer_self may be called on any thread. */
 struct peer_self {
-	bool is_joining;      /* has not reached its final role */
+	bool is_joining;    /* has not reached its final role */
+	bool is_forming;    /* waiting for a majority of bootstrap_expect */
+	bool is_superseded; /* bootstrapped in place of an older cluster's
+			       member */
+	bool is_stale; /* lags beyond max_lag_ms, or is cut off from the leader
+			*/
 	bool is_removed;      /* the leader does not list this node */
 	bool is_diverged;     /* state hash differs from the majority's */
 	bool hash_mismatch;   /* some member's hash differs from ours */
@@ -136,11 +129,13 @@ enum peer_state {
 	PEER_UNREACHABLE,
 	PEER_TOO_OLD, /* cannot read the cluster's log format */
 	PEER_DIVERGED,
+	PEER_STALLED, /* its disk hangs */
 };
 const char *peer_state_name(enum peer_state s);
 
 struct peer_info {
 	uint64_t id;
+	char name[MSG_NAME_MAX + 1]; /* "" = unknown */
 	char address[MSG_ADDRESS_MAX + 1];
 	enum msg_role role;
 	enum peer_state state;
@@ -161,6 +156,11 @@ size_t peer_members(struct peer *p, struct peer_info *out, size_t max);
  * visible locally, or 0 if unknown. A read index refreshes it every
  * PEER_STATUS_MS. Any thread. */
 int64_t peer_fresh_since(struct peer *p);
+/* Copy the alarms that another member last reported to out, and return their
+ * number, which is 0 if it is unreachable. Any thread. */
+size_t peer_alarms(
+    struct peer *p, uint64_t id, struct msg_alarm out[MSG_ALARMS_MAX]);
+
 /* Append per-member metrics in Prometheus text format. Any thread. */
 void peer_metrics(struct peer *p, struct tally_buf *out);
 

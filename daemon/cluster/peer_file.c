@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <sodium.h>
 
 #include "base/clock.h"
 #include "base/file.h"
@@ -78,6 +79,28 @@ static void file_read_peer(const cJSON *json, struct peer_saved *out)
 	out->npeers += to->id != 0;
 }
 
+static const char *file_string(const cJSON *json, const char *name)
+{
+	const char *text =
+	    cJSON_GetStringValue(cJSON_GetObjectItem(json, name));
+
+	return text ? text : "";
+}
+
+static void file_read_identity(const cJSON *json, struct peer_saved *out)
+{
+	const char *cluster = file_string(json, "cluster_id");
+
+	out->self = strtoull(file_string(json, "self"), NULL, 10);
+	out->join_index = strtoull(file_string(json, "join_index"), NULL, 10);
+	out->is_founding = cJSON_IsTrue(cJSON_GetObjectItem(json, "founding"));
+	out->is_superseded =
+	    cJSON_IsTrue(cJSON_GetObjectItem(json, "superseded"));
+	if (sodium_hex2bin(out->cluster, MSG_CLUSTER_LEN, cluster,
+		strlen(cluster), NULL, NULL, NULL))
+		memset(out->cluster, 0, MSG_CLUSTER_LEN);
+}
+
 void peer_file_read(const char *data_dir, struct peer_saved *out)
 {
 	char *text = file_load(data_dir);
@@ -90,6 +113,7 @@ void peer_file_read(const char *data_dir, struct peer_saved *out)
 	if (cJSON_IsNumber(format) && format->valueint == PEER_FILE_FORMAT) {
 		out->has_joined = cJSON_IsTrue(
 		    cJSON_GetObjectItemCaseSensitive(json, "joined"));
+		file_read_identity(json, out);
 		if (cJSON_IsNumber(log) && log->valueint > 0)
 			out->format = (uint32_t)log->valueint;
 		cJSON_ArrayForEach(
@@ -102,22 +126,42 @@ void peer_file_read(const char *data_dir, struct peer_saved *out)
 
 /* --- writing */
 
-int peer_file_write(const char *data_dir, struct tally_bytes text)
+static void file_begin(const struct peer_saved *s, struct tally_buf *out)
 {
-	return tally_file_put(data_dir, "peers", text);
-}
+	char cluster[2 * MSG_CLUSTER_LEN + 1];
 
-static void file_begin(bool has_joined, uint32_t format, struct tally_buf *out)
-{
+	(void)sodium_bin2hex(
+	    cluster, sizeof(cluster), s->cluster, MSG_CLUSTER_LEN);
 	tally_buf_printf(out,
-	    "{\"format\":%d,\"joined\":%s,\"log_format\":%" PRIu32
-	    ",\"peers\":[",
-	    PEER_FILE_FORMAT, has_joined ? "true" : "false", format);
+	    "{\"format\":%d,\"joined\":%s,\"log_format\":%" PRIu32,
+	    PEER_FILE_FORMAT, s->has_joined ? "true" : "false", s->format);
+	tally_buf_printf(out, ",\"self\":\"%" PRIu64 "\",\"cluster_id\":\"%s\"",
+	    s->self, cluster);
+	if (s->join_index)
+		tally_buf_printf(
+		    out, ",\"join_index\":\"%" PRIu64 "\"", s->join_index);
+	if (s->is_founding)
+		tally_buf_str(out, ",\"founding\":true");
+	if (s->is_superseded)
+		tally_buf_str(out, ",\"superseded\":true");
+	tally_buf_str(out, ",\"peers\":[");
 }
 
-void peer_file_joined(const struct msg_joined *m, struct tally_buf *out)
+static void file_begin_current(const struct peer *p, struct tally_buf *out)
 {
-	file_begin(false, PEER_FORMAT_MIN, out);
+	struct peer_saved s = {.self = p->opts.id,
+	    .join_index = p->has_joined ? 0 : p->join_index,
+	    .is_founding = p->is_founding,
+	    .has_joined = p->has_joined,
+	    .format = p->format};
+
+	memcpy(s.cluster, p->cluster, MSG_CLUSTER_LEN);
+	file_begin(&s, out);
+}
+
+static void file_render_saved(const struct peer_saved *m, struct tally_buf *out)
+{
+	file_begin(m, out);
 	for (uint32_t i = 0; i < m->npeers; i++)
 		tally_buf_printf(out,
 		    "%s\n{\"id\":\"%" PRIu64
@@ -125,6 +169,42 @@ void peer_file_joined(const struct msg_joined *m, struct tally_buf *out)
 		    i ? "," : "", m->peers[i].id, m->peers[i].address,
 		    msg_role_name(m->peers[i].role));
 	tally_buf_str(out, "]}\n");
+}
+
+void peer_saved_init(
+    struct peer_saved *out, uint64_t self, const struct msg_joined *m)
+{
+	out->self = self;
+	memcpy(out->cluster, m->cluster, MSG_CLUSTER_LEN);
+	for (uint32_t i = 0; i < m->npeers; i++)
+		if (m->peers[i].id != self)
+			out->peers[out->npeers++] = m->peers[i];
+}
+
+int peer_file_save(const char *data_dir, const struct peer_saved *saved,
+    struct tally_errmsg *msg)
+{
+	struct tally_buf text;
+	int err;
+
+	tally_buf_init(&text, FILE_MAX);
+	file_render_saved(saved, &text);
+	err = text.err
+		  ? text.err
+		  : tally_file_put(data_dir, "peers", tally_buf_bytes(&text));
+	tally_buf_fini(&text);
+	return err ? tally_fail(msg, err, "cannot write %s/peers: %s", data_dir,
+			 tally_err_text(err))
+		   : 0;
+}
+
+void peer_file_post(struct peer_file *f, const struct peer_saved *saved)
+{
+	pthread_mutex_lock(&f->lock);
+	tally_buf_reset(&f->text);
+	file_render_saved(saved, &f->text);
+	(void)pthread_cond_signal(&f->cond);
+	pthread_mutex_unlock(&f->lock);
 }
 
 /* A spare has no configuration, so it saves every node that it knows. */
@@ -163,7 +243,7 @@ static bool file_is_due(struct peer *p, int64_t now_ms)
 	struct tally_buf b;
 
 	tally_buf_init(&b, FILE_MAX);
-	file_begin(p->has_joined, p->format, &b);
+	file_begin_current(p, &b);
 	list_each(i, &p->entries)
 	{
 		const struct peer_entry *e =
@@ -197,7 +277,7 @@ static void file_render(struct peer *p, int64_t now_ms, struct tally_buf *out)
 {
 	bool has_members = file_has_members(p), is_first = true;
 
-	file_begin(p->has_joined, p->format, out);
+	file_begin_current(p, out);
 	list_each(i, &p->entries)
 	{
 		const struct peer_entry *e =
@@ -215,7 +295,7 @@ void peer_file_tick(struct peer *p, int64_t now_ms)
 {
 	struct peer_file *f = p->file;
 
-	if (now_ms - p->file_ms < PEER_FILE_MS || !file_is_due(p, now_ms))
+	if (p->is_superseded || !file_is_due(p, now_ms))
 		return;
 	p->file_ms = now_ms;
 	pthread_mutex_lock(&f->lock);
@@ -227,7 +307,7 @@ void peer_file_tick(struct peer *p, int64_t now_ms)
 
 static void file_write(struct peer_file *f, struct tally_bytes text)
 {
-	int err = peer_file_write(f->data_dir, text);
+	int err = tally_file_put(f->data_dir, "peers", text);
 
 	if (err && !f->is_failing)
 		tally_log(TALLY_LOG_WARN, "cannot write the list of peers",

@@ -8,6 +8,7 @@
 
 #include "base/buf.h"
 #include "wire/msg.h"
+#include "base/err.h"
 
 enum { PEER_FILE_FORMAT = 1 };
 
@@ -15,6 +16,15 @@ struct peer;
 struct peer_file;
 
 struct peer_saved {
+	uint64_t self; /* this node's id when the file was written */
+	uint8_t cluster[MSG_CLUSTER_LEN];
+	uint64_t join_index; /* log index of admission while joining, else 0 */
+	/* The node bootstrapped from an empty directory and has been without
+	 * other voters since. */
+	bool is_founding;
+	/* cluster and peers describe an older cluster that lists this node's
+	 * address. */
+	bool is_superseded;
 	bool has_joined;
 	uint32_t format; /* newest log format seen; 0 = unknown */
 	uint32_t npeers;
@@ -23,13 +33,18 @@ struct peer_saved {
 
 /* Read the file. *out is zeroed if the file is missing or corrupt. */
 void peer_file_read(const char *data_dir, struct peer_saved *out);
-/* Replace the file atomically and durably. */
-int peer_file_write(const char *data_dir, struct tally_bytes text);
-/* Render the file for a node that has just been admitted. */
-void peer_file_joined(const struct msg_joined *m, struct tally_buf *out);
+/* Replace the file atomically and durably. Blocks. */
+int peer_file_save(const char *data_dir, const struct peer_saved *saved,
+    struct tally_errmsg *msg);
+/* Fill the zeroed *out with the cluster in m, as seen by node self. */
+void peer_saved_init(
+    struct peer_saved *out, uint64_t self, const struct msg_joined *m);
+
 /* Start the writer thread, which keeps disk waits off the peer thread. */
 struct peer_file *peer_file_start(const char *data_dir);
 void peer_file_stop(struct peer_file *f);
+/* Like peer_file_save, but on the writer thread. */
+void peer_file_post(struct peer_file *f, const struct peer_saved *saved);
 void peer_file_tick(struct peer *p, int64_t now_ms);
 
 #endif

@@ -38,6 +38,11 @@ struct peer_entry {
 	int64_t rtt_us;   /* -1 = unknown */
 	bool has_clock;   /* clock_ms is valid */
 	int64_t clock_ms; /* its clock minus ours */
+	int64_t clock_offset_ms; /* its clock minus our monotonic clock */
+	int64_t confirmed_ms;    /* when the last successful poll was sent */
+	bool is_disconnected;    /* the last poll could not be sent */
+	int64_t
+	    cut_off_ms; /* since when it is alive but not reachable from here */
 	enum peer_hash hash;
 	uint64_t hash_index; /* newest that was compared */
 	struct msg_status status;
@@ -102,6 +107,10 @@ struct peer {
 	bool hash_mismatch;
 	enum peer_join join;
 	bool has_joined;
+	bool is_founding; /* see peer_saved */
+	bool is_forming;
+	bool is_superseded;
+	bool is_stale;
 	bool was_admitted; /* became more than a spare since startup */
 	int64_t fresh_ms;
 	struct peer_fresh fresh[PEER_FRESH];
@@ -116,6 +125,7 @@ struct peer {
 	struct msg_hash hashes[PEER_HASHES];
 	unsigned nhashes;
 	bool was_ready;
+	bool has_logged_role;
 	bool has_logged_version; /* the version error was logged */
 	bool is_role_pending;    /* our role request is outstanding */
 	int64_t role_request_ms;
@@ -127,7 +137,19 @@ struct peer {
 	uint64_t lag;         /* missing entries at that report */
 	bool falls_behind;    /* the lag is not shrinking */
 	int64_t step_down_ms; /* last attempt to step down */
-	int64_t full_ms;      /* start of leading with a full disk; 0 = none */
+	int64_t full_ms;      /* start of leading with a bad disk; 0 = none */
+	struct list queued_txns; /* waiting for the forwarding window */
+	unsigned txns;           /* forwarded transactions in flight */
+	uint64_t txn_leader_id;
+	int64_t start_ms;
+	uint64_t join_index; /* see node_opts */
+	uint64_t join_mark;  /* changes whenever the join makes progress */
+	int64_t join_mark_ms;
+	int64_t leader_since_ms; /* first status from the current leader */
+	int64_t
+	    clock_offset_ms; /* agreed time minus monotonic time; 0 = unknown */
+	int64_t clone_ms;    /* last refusal of a clone; 0 = none */
+	int64_t invited_ms;  /* see identity.c; 0 = none */
 	struct peer_file *file;
 	int64_t file_ms;       /* when it was last written */
 	uint64_t file_hash;    /* hash of members and addresses */
@@ -150,6 +172,7 @@ bool peer_post(struct peer *p, void (*fn)(void *arg), void *arg);
 struct peer_request {
 	uint64_t id;
 	uint16_t type;
+	bool is_bulk; /* the response may be large */
 	unsigned timeout_ms;
 	transport_reply_fn cb;
 	void *arg;
@@ -179,7 +202,35 @@ void peer_forward_stop(struct peer *p);
 /* --- member.c */
 
 void peer_on_member(struct peer *p, struct transport_req *r);
+
+/* --- admission.c */
 void peer_on_join(struct peer *p, struct transport_req *r);
+/* Describe this cluster and its members in the zeroed *j. */
+void peer_describe(struct peer *p, struct msg_joined *j);
+
+/* --- identity.c */
+/* Return true if e has responded to a poll sent within the last uptime_ms, and
+ * so is running alongside a process of that age. */
+bool peer_is_concurrent(const struct peer_entry *e, uint64_t uptime_ms);
+/* Check that status request r comes from the known process with its id. If not,
+ * reply to r and return false. */
+bool peer_identity_check(struct peer *p, struct transport_req *r,
+    const struct msg_status *m, const char *address);
+/* Announce this cluster to any node at the address of unreachable member e. */
+void peer_invite(struct peer *p, const struct peer_entry *e);
+/* Decode an invitation, completing the sender's address. */
+int peer_invite_decode(const struct transport_req *r, struct msg_joined *out);
+void peer_on_invite(struct peer *p, struct transport_req *r);
+void peer_identity_tick(struct peer *p, int64_t now_ms);
+
+/* --- clock.c */
+/* Record the clocks in the response that has just become e->status. */
+void peer_clock_sample(struct peer *p, struct peer_entry *e, int64_t rtt_us);
+/* Recompute the agreed time and the skew alarm. */
+void peer_clock_update(struct peer *p);
+
+/* --- health.c */
+void peer_health_tick(struct peer *p, int64_t now_ms);
 
 /* --- join.c */
 

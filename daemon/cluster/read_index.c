@@ -27,6 +27,7 @@
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/cluster/peer_priv.h"
+#include "daemon/util/cluster_clock.h"
 
 enum { READ_BODY_MAX = 64, READ_VOTERS_FEW = 3 };
 
@@ -267,7 +268,8 @@ static void read_start(struct peer *p)
 
 static void read_add(struct peer *p, struct peer_reader *r)
 {
-	if (p->is_stopped) {
+	/* A wrong clock would hide keys that have not expired. */
+	if (p->is_stopped || !cluster_clock_is_confirmed()) {
 		read_complete(r, NULL, TALLY_EAGAIN);
 		return;
 	}

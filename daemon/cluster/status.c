@@ -12,11 +12,7 @@
 #include "base/mem.h"
 #include "daemon/snapshot/snapshot.h"
 #include "daemon/cluster/peer_priv.h"
-
-enum {
-	STATUS_CLOCK_RTT_US =
-	    200000, /* slower responses give no clock sample */
-};
+#include "daemon/util/alarm.h"
 
 /* An outstanding MSG_STATUS request. */
 struct peer_status_call {
@@ -31,7 +27,8 @@ static bool status_is_ready(struct peer *p, const struct node_view *v)
 {
 	int64_t fresh = peer_fresh_since(p);
 
-	if (p->is_diverged || p->is_removed)
+	if (p->is_diverged || p->is_removed || p->is_stale ||
+	    alarm_get(ALARM_DISK_STALLED, NULL))
 		return false;
 	if (v->is_leader)
 		return v->ready;
@@ -45,6 +42,7 @@ static void status_members(
 	size_t n = node_members(p->opts.node, members, MSG_MEMBERS_MAX);
 
 	for (size_t i = 0; i < n; i++) {
+		const struct peer_entry *e = peer_find(p, members[i].id);
 		int64_t lag = members[i].lag_ms;
 
 		if (members[i].id == to) {
@@ -54,11 +52,29 @@ static void status_members(
 		if (!is_leader)
 			continue;
 		lag = lag < 0 ? 0 : lag > UINT32_MAX ? UINT32_MAX : lag;
-		m->lags[m->nlags++] = (struct msg_lag){
-		    members[i].id, members[i].match_index, (uint32_t)lag};
+		m->lags[m->nlags++] = (struct msg_lag){members[i].id,
+		    members[i].match_index, (uint32_t)lag,
+		    e && peer_is_concurrent(e, PEER_LOST_MS)};
 	}
 	/* Report a removal only once it is committed. */
 	m->has_you = m->has_you || node_leaving(p->opts.node) == to;
+}
+
+static void status_alarms(struct msg_status *m)
+{
+	_Static_assert(
+	    (int)ALARM_MESSAGE_MAX == MSG_ALARM_TEXT_MAX, "alarm size");
+
+	for (enum alarm_kind kind = 0;
+	     kind < ALARM_KINDS && m->nalarms < MSG_ALARMS_MAX; kind++) {
+		struct msg_alarm *a = &m->alarms[m->nalarms];
+
+		if (!alarm_get(kind, a->message))
+			continue;
+		(void)snprintf(
+		    a->kind, sizeof(a->kind), "%s", alarm_name(kind));
+		m->nalarms++;
+	}
 }
 
 static void status_fill(struct peer *p, uint64_t to, struct msg_status *m)
@@ -90,6 +106,12 @@ static void status_fill(struct peer *p, uint64_t to, struct msg_status *m)
 	(void)snprintf(m->version, sizeof(m->version), "%s", PACKAGE_VERSION);
 	m->stamp = p->stamp;
 	m->clock_ms = tally_clock_real_ns() / NS_PER_MS;
+	if (p->clock_offset_ms)
+		m->cluster_clock_ms =
+		    tally_clock_mono_ms() + p->clock_offset_ms;
+	m->uptime_ms = (uint64_t)(tally_clock_mono_ms() - p->start_ms);
+	(void)snprintf(m->name, sizeof(m->name), "%s", p->opts.name);
+	status_alarms(m);
 	status_members(p, to, v.is_leader, m);
 	peer_hash_report(p, m);
 	peer_contact_report(p, peer_find(p, to), m);
@@ -116,6 +138,8 @@ static void status_from_leader(
 	    m->term < node_term(p->opts.node))
 		return;
 	pthread_mutex_lock(&p->lock);
+	if (p->leader.id != m->id || p->leader.term != m->term)
+		p->leader_since_ms = now_ms;
 	p->leader = *m;
 	p->leader_ms = now_ms;
 	p->is_removed = !m->has_you && !peer_join_may_retry(p);
@@ -151,18 +175,6 @@ static void status_set_format(struct peer *p, uint32_t format)
 	}
 }
 
-/* Estimate the peer's clock offset to within half the round-trip time
- * (Cristian's algorithm). */
-static void status_clock(
-    struct peer_entry *e, const struct msg_status *m, int64_t rtt_us)
-{
-	if (rtt_us > STATUS_CLOCK_RTT_US)
-		return;
-	e->clock_ms = m->clock_ms + rtt_us / 2 / US_PER_MS -
-		      tally_clock_real_ns() / NS_PER_MS;
-	e->has_clock = true;
-}
-
 void peer_status_receive(
     struct peer *p, uint64_t id, const struct msg_status *m, int64_t rtt_us)
 {
@@ -175,11 +187,10 @@ void peer_status_receive(
 	e->status = *m;
 	e->has_status = true;
 	e->seen_ms = now;
-	if (rtt_us >= 0) {
-		e->rtt_us = rtt_us;
-		status_clock(e, m, rtt_us);
-	}
 	pthread_mutex_unlock(&p->lock);
+	e->is_disconnected = false;
+	if (rtt_us >= 0)
+		peer_clock_sample(p, e, rtt_us);
 	status_from_leader(p, m, now);
 	status_set_format(p, m->format);
 	peer_hash_compare(p, e);
@@ -199,14 +210,33 @@ void peer_on_status(struct peer *p, struct transport_req *r)
 		free(m);
 		return;
 	}
-	peer_status_receive(p, r->peer_id, m, -1);
 	peer_full_address(r->from, m->address, address);
-	e = peer_find(p, r->peer_id);
-	if (e && m->id == e->id)
+	if (!peer_identity_check(p, r, m, address)) {
+		free(m);
+		return;
+	}
+	e = peer_get(p, r->peer_id);
+	/* Never give up an address that works. */
+	if (e && m->id == e->id && (e->is_disconnected || !e->confirmed_ms))
 		peer_set_address(p, e, address, m->stamp);
+	peer_status_receive(p, r->peer_id, m, -1);
 	free(m);
 	peer_status_encode(p, r->peer_id, &body);
 	peer_reply(r, &body);
+}
+
+static void status_failed(
+    struct peer *p, struct peer_entry *e, int err, struct tally_bytes body)
+{
+	char text[MSG_TEXT_MAX + 1];
+
+	e->is_disconnected = err == TALLY_EAGAIN;
+	if (e->is_disconnected)
+		peer_invite(p, e);
+	if (err == TALLY_EMEMBER && p->opts.on_clone) {
+		msg_text(body, text);
+		p->opts.on_clone(text);
+	}
 }
 
 static void on_status(int err, struct tally_bytes body, void *arg)
@@ -219,9 +249,12 @@ static void on_status(int err, struct tally_bytes body, void *arg)
 
 	if (e)
 		e->is_polling = false;
+	if (e && !p->is_stopped && err)
+		status_failed(p, e, err, body);
 	if (e && !p->is_stopped && !err && !msg_status_decode(body, m)) {
 		peer_status_receive(p, c->id, m, rtt);
 		if (m->id == c->id) {
+			e->confirmed_ms = c->sent_ns / NS_PER_MS;
 			peer_set_address(p, e, m->address, m->stamp);
 			e->stamp = m->stamp; /* the dialed address works */
 		}

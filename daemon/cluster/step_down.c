@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Voluntary step-down. All writes pass through the leader, so a leader that has
- * diverged or has a full disk transfers leadership to a healthy voter. */
+ * diverged or has a full or hanging disk transfers leadership to a healthy
+ * voter. */
 #include <config.h>
 
 #include "base/log.h"
 #include "daemon/cluster/peer_priv.h"
+#include "daemon/util/alarm.h"
 
 enum {
 	STEP_DOWN_MS = 2000,     /* between tries */
@@ -57,9 +59,10 @@ void peer_step_down_tick(struct peer *p, int64_t now_ms)
 {
 	struct node_view v;
 	uint64_t successor;
+	bool is_stalled = alarm_get(ALARM_DISK_STALLED, NULL);
 
 	node_view(p->opts.node, &v);
-	if (!v.is_leader || !v.disk_full)
+	if (!v.is_leader || !(v.disk_full || is_stalled))
 		p->full_ms = 0;
 	else if (p->full_ms == 0)
 		p->full_ms = now_ms;
@@ -70,7 +73,9 @@ void peer_step_down_tick(struct peer *p, int64_t now_ms)
 	successor = step_down_successor(p, &v, now_ms);
 	if (successor == 0 || now_ms - p->step_down_ms < STEP_DOWN_MS)
 		return;
-	tally_log(TALLY_LOG_WARN, "the disk is full; transferring leadership",
+	tally_log(TALLY_LOG_WARN,
+	    is_stalled ? "the disk hangs; transferring leadership"
+		       : "the disk is full; transferring leadership",
 	    F_U64("to", successor), F_END);
 	step_down_to(p, successor, now_ms);
 }

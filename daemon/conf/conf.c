@@ -16,6 +16,7 @@
 
 #include "base/mem.h"
 #include "daemon/util/tls.h"
+#include "wire/msg.h"
 
 enum {
 	CONF_PATH_MAX = 1024,
@@ -28,7 +29,7 @@ enum {
 
 static const char conf_default_file[] = SYSCONFDIR "/tally/tally.yaml";
 static const char conf_default_group[] = "tally";
-static const char conf_default_peer[] = "0.0.0.0:8082";
+static const char conf_default_peer[] = "[::]:8082";
 
 static const char conf_usage[] =
     "usage: tallyd [OPTION]...\n"
@@ -37,12 +38,15 @@ static const char conf_usage[] =
     "  -c, --config FILE               configuration file; see tally.yaml(5)\n"
     "  -D, --data-dir DIR              data directory\n"
     "  -s, --socket PATH               Unix socket for local clients\n"
+    "      --name NAME                 node name (default: HOST-PORT)\n"
     "      --node-id ID                node id (default: stored or random)\n"
     "      --listen-public ADDR:PORT   serve HTTP without admin routes\n"
     "      --listen-private ADDR:PORT  serve HTTP with admin routes\n"
     "      --listen-peer ADDR:PORT     accept connections from other nodes\n"
     "      --advertise HOST:PORT       peer address to announce\n"
     "      --join ADDR[,ADDR]          join the cluster of these nodes\n"
+    "      --bootstrap-expect N        form a cluster of the N --join nodes\n"
+    "      --role ROLE                 join as voter (default) or standby\n"
     "      --secret-file FILE          read the cluster secret from FILE\n"
     "      --check-config              validate and print the configuration\n"
     "      --version                   print the version and exit\n"
@@ -60,6 +64,10 @@ static const struct option conf_options[] = {
     {"listen-peer", required_argument, NULL, CONF_OPT_FIELD + CONF_LISTEN_PEER},
     {"advertise", required_argument, NULL, CONF_OPT_FIELD + CONF_ADVERTISE},
     {"join", required_argument, NULL, CONF_OPT_FIELD + CONF_JOIN},
+    {"name", required_argument, NULL, CONF_OPT_FIELD + CONF_NAME},
+    {"role", required_argument, NULL, CONF_OPT_FIELD + CONF_ROLE},
+    {"bootstrap-expect", required_argument, NULL,
+	CONF_OPT_FIELD + CONF_BOOTSTRAP_EXPECT},
     {"secret-file", required_argument, NULL,
 	CONF_OPT_FIELD + CONF_INSTANCE_SECRET_FILE},
     {"check-config", no_argument, NULL, CONF_OPT_CHECK},
@@ -400,6 +408,49 @@ static int conf_check_peers(
 	return TALLY_EINVAL;
 }
 
+/* Return the number of addresses in join, or 0 if one is repeated. */
+static unsigned conf_count_join(const struct conf *c)
+{
+	char **list = conf_join_list(c);
+	bool is_repeated = false;
+	unsigned n;
+
+	for (n = 0; list[n]; n++)
+		for (unsigned i = 0; i < n; i++)
+			is_repeated |= strcmp(list[i], list[n]) == 0;
+	free(list);
+	return is_repeated ? 0 : n;
+}
+
+static int conf_check_identity(
+    const struct conf *c, const struct conf_input *in, struct tally_errmsg *msg)
+{
+	bool is_standby = strcmp(c->role, "standby") == 0;
+	enum conf_id id = CONF_ROLE;
+	const char *problem;
+
+	if (*c->name && !msg_name_is_valid(c->name)) {
+		id = CONF_NAME;
+		problem = "may contain only letters, digits, '.', '_' and '-', "
+			  "and must not be a number or start with '-'";
+	} else if (c->bootstrap_expect &&
+		   c->bootstrap_expect != conf_count_join(c)) {
+		id = CONF_BOOTSTRAP_EXPECT;
+		problem = "requires a join list of exactly that many distinct "
+			  "addresses, the same on every node";
+	} else if (!is_standby && strcmp(c->role, "voter") != 0) {
+		problem = "must be voter or standby";
+	} else if (is_standby && (!*c->join || c->bootstrap_expect)) {
+		problem =
+		    "standby requires join and conflicts with bootstrap_expect";
+	} else {
+		return 0;
+	}
+	(void)tally_fail(msg, TALLY_EINVAL, "%s", problem);
+	conf_prefix_origin(in, id, c->source[id], msg);
+	return TALLY_EINVAL;
+}
+
 /* Load the TLS files now, so that invalid ones fail a start or reload before
  * anything changes. */
 static int conf_check_tls(
@@ -429,6 +480,8 @@ static int conf_check(
 	enum conf_id id = CONF_RAFT_HEARTBEAT_MS;
 	int err = conf_check_peers(c, in, msg);
 
+	if (!err)
+		err = conf_check_identity(c, in, msg);
 	if (!err)
 		err = conf_check_tls(c, in, msg);
 	if (err)

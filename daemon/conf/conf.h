@@ -43,6 +43,7 @@ enum conf_id {
 /* Strings are owned by the struct. Settings are never NULL once loaded. */
 struct conf {
 	uint64_t node_id; /* 0 = from DATA_DIR/node.json, or random */
+	char *name;       /* "" = derived from the host name and peer port */
 	char *data_dir;
 	char *socket;
 	mode_t socket_mode;
@@ -61,9 +62,12 @@ struct conf {
 		char *cert;
 		char *key;
 	} tls;
-	char *advertise;       /* HOST:PORT; "" = from listen.peer */
-	char *join;            /* HOST:PORT,HOST:PORT; "" = no other node */
-	char *instance_secret; /* "" = use a file; erased after use */
+	char *advertise;           /* HOST:PORT; "" = from listen.peer */
+	char *join;                /* HOST:PORT,HOST:PORT; "" = no other node */
+	unsigned bootstrap_expect; /* 0, or the length of join */
+	char *role;                /* "voter" or "standby" */
+	unsigned max_lag_ms;
+	char *instance_secret;      /* "" = use a file; erased after use */
 	char *instance_secret_file; /* "" = DATA_DIR/secret */
 	struct {
 		unsigned election_timeout_ms;

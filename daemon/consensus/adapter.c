@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
+#include "daemon/util/disk_watch.h"
 
 enum { ADAPTER_CONNECT_RETRY_MS = 200, ADAPTER_TEXT_LEN = 256 };
 
@@ -72,6 +73,7 @@ static void on_append(struct raft_io_append *req, int status)
 		adapter_die(s, "append");
 	metrics_observe(METRIC_H_RAFT_APPEND,
 	    (uint64_t)(tally_clock_mono_ns() - a->start_ns));
+	disk_watch_end(DISK_OP_LOG);
 	free(a);
 	cb(orig, status);
 	s->on_step(s->arg);
@@ -97,6 +99,7 @@ static int adapter_append(struct raft_io *io, struct raft_io_append *req,
 	s->append_entries += n;
 	s->on_append(s->arg);
 	metrics_add(METRIC_RAFT_APPENDS, 1);
+	disk_watch_begin(DISK_OP_LOG);
 	rc = s->append(io, &a->req, entries, n, on_append);
 	if (rc)
 		adapter_die(s, "append");

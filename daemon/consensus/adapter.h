@@ -49,6 +49,7 @@ struct adapter {
 	const char *dir;
 	uint64_t append_bytes; /* since the last snapshot; node.c resets it */
 	uint64_t append_entries;
+	uint64_t join_index; /* see node_opts */
 
 	/* Callbacks set by node.c. */
 	void (*on_tick)(void *arg);   /* every heartbeat_ms */

@@ -304,6 +304,9 @@ static void adapter_recv_entries(struct adapter *s, struct raft_message *m)
 
 static bool adapter_wants(struct adapter *s, const struct raft_message *m)
 {
+	if (m->type == RAFT_REQUEST_VOTE || m->type == RAFT_REQUEST_VOTE_RESULT)
+		return !s->join_index ||
+		       raft_last_index(s->raft) >= s->join_index;
 	if (m->type == RAFT_APPEND_ENTRIES)
 		return !m->append_entries.n_entries ||
 		       s->can_accept(m->server_id, 1, s->arg);

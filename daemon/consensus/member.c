@@ -12,18 +12,24 @@
 
 /* --- member list */
 
-void node_put_address(
-    uint64_t id, const char *address, char out[NODE_ADDRESS_LEN])
+void node_put_address(uint64_t id, const char *name, const char *address,
+    char out[NODE_ADDRESS_LEN])
 {
-	(void)snprintf(out, NODE_ADDRESS_LEN, "%" PRIu64 "@%s", id, address);
+	(void)snprintf(out, NODE_ADDRESS_LEN, "%" PRIu64 "/%s@%s", id,
+	    name ? name : "", address);
 }
 
-/* Extract the address from "ID@ADDRESS". */
-static void node_get_address(const char *conf, char out[MSG_ADDRESS_MAX + 1])
+/* Parse "ID[/NAME]@ADDRESS" into a zeroed member. */
+static void node_get_address(const char *conf, struct node_member *out)
 {
-	const char *at = strchr(conf, '@');
+	const char *slash = strchr(conf, '/'), *at = strchr(conf, '@');
 
-	(void)snprintf(out, MSG_ADDRESS_MAX + 1, "%s", at ? at + 1 : "");
+	if (!at)
+		return;
+	(void)snprintf(out->address, sizeof(out->address), "%s", at + 1);
+	if (slash && slash < at)
+		(void)snprintf(out->name, sizeof(out->name), "%.*s",
+		    (int)(at - slash - 1), slash + 1);
 }
 
 void node_stamp_append(void *arg)
@@ -84,7 +90,7 @@ static void node_fill_member(
 
 	*out =
 	    (struct node_member){.id = s->id, .role = (enum msg_role)s->role};
-	node_get_address(s->address, out->address);
+	node_get_address(s->address, out);
 	out->last_recv_ms = adapter_last_recv_ms(&n->adapter, s->id);
 	if (raft_match_index(&n->raft, s->id, &match))
 		return;

@@ -15,6 +15,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include <inttypes.h>
 
 #include "base/clock.h"
 #include "base/file.h"
@@ -22,6 +23,7 @@
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/reserve.h"
+#include "daemon/util/alarm.h"
 
 enum {
 	NODE_RAFT_INFLIGHT = 512,
@@ -240,6 +242,19 @@ static void node_check_space(struct node *n)
 	    n->space.is_full || v.stalled || node_log_is_full(n));
 	atomic_store(&n->store_full, v.store_bytes >= n->opts.max_store_bytes);
 	metrics_set(METRIC_DISK_FREE_BYTES, now.free);
+	if (atomic_load(&n->disk_full))
+		alarm_raise(ALARM_DISK_FULL,
+		    "%s has %" PRIu64
+		    " bytes free; writes that add data are refused",
+		    n->opts.data_dir, now.free);
+	else
+		alarm_clear(ALARM_DISK_FULL);
+	if (atomic_load(&n->store_full))
+		alarm_raise(ALARM_STORE_FULL,
+		    "the store has reached max_store_bytes (%" PRIu64 ")",
+		    n->opts.max_store_bytes);
+	else
+		alarm_clear(ALARM_STORE_FULL);
 }
 
 static void node_publish(struct node *n)
@@ -354,7 +369,7 @@ static int node_bootstrap(struct node *n, struct tally_errmsg *msg)
 	struct raft_configuration conf;
 	int rc;
 
-	node_put_address(n->opts.id, address, conf_address);
+	node_put_address(n->opts.id, n->opts.name, address, conf_address);
 	raft_configuration_init(&conf);
 	rc =
 	    raft_configuration_add(&conf, n->opts.id, conf_address, RAFT_VOTER);
@@ -466,6 +481,7 @@ static int node_open_raft(struct node *n, struct tally_errmsg *msg)
 	n->adapter.on_announce = node_on_announce;
 	n->adapter.can_accept = node_can_accept;
 	n->adapter.arg = n;
+	n->adapter.join_index = n->opts.join_index;
 	rc = adapter_init(&n->adapter, &n->loop, &n->raft, n->opts.raft_dir,
 	    n->opts.transport, msg);
 	if (rc)

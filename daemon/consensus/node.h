@@ -59,7 +59,12 @@ struct node_opts {
 	/* NULL for a node without peers. */
 	struct transport *transport;
 	const char *address; /* advertised, for the first configuration */
-	bool is_joining;     /* do not bootstrap a configuration */
+	const char *name;    /* likewise; may be NULL */
+	/* Stay out of elections until the log reaches this index, the point of
+	 * admission. Earlier configurations may list a former member with the
+	 * same id. */
+	uint64_t join_index;
+	bool is_joining; /* do not bootstrap a configuration */
 	/* Raft thread: the store is empty or older than the leader's log and
 	 * needs a snapshot at index or later. Repeats until
 	 * node_set_applied. */
@@ -135,6 +140,7 @@ struct node_member {
 	uint64_t id;
 	enum msg_role role;
 	char address[MSG_ADDRESS_MAX + 1];
+	char name[MSG_NAME_MAX + 1];
 	uint64_t match_index; /* on the leader; else 0 */
 	int64_t lag_ms; /* on the leader: age of its first missing entry */
 	int64_t last_recv_ms; /* monotonic time of raft's last message; 0 */

@@ -20,7 +20,8 @@
 
 enum {
 	NODE_LAG_RING = 1024,
-	NODE_ADDRESS_LEN = MSG_ADDRESS_MAX + 32, /* includes the id prefix */
+	NODE_ADDRESS_LEN =
+	    MSG_ADDRESS_MAX + 32 + MSG_NAME_MAX, /* includes the id prefix */
 	NODE_DESC_LEN = 48,
 	/* Minimum entries retained before a snapshot. raft_uv interprets 0 as a
 	 * snapshot received from the leader. */
@@ -187,8 +188,8 @@ void node_skip_applied(struct node *n);
 void node_member_init(struct node *n);
 /* Format an address for the Raft configuration. libraft requires unique
  * addresses, so the id is included. */
-void node_put_address(
-    uint64_t id, const char *address, char out[NODE_ADDRESS_LEN]);
+void node_put_address(uint64_t id, const char *name, const char *address,
+    char out[NODE_ADDRESS_LEN]);
 void node_publish_members(struct node *n);
 void node_stamp_append(void *arg);
 void node_member_tick(struct node *n);

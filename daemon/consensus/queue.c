@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
 #include "wire/entry.h"
+#include "daemon/util/cluster_clock.h"
 
 enum {
 	NODE_EXPIRE_MAX = 1000, /* entries in one expire operation */
@@ -52,7 +53,7 @@ static struct proposal_batch *node_pack(struct node *n, struct tally_buf *out)
 	list_init(&b->proposals);
 	list_init(&b->node);
 	b->seq = ++n->seq;
-	cmd_entry_begin(out, n->opts.id, b->seq, tally_clock_real_ns());
+	cmd_entry_begin(out, n->opts.id, b->seq, cluster_clock_ns());
 	while (!list_empty(&n->waiting) && b->count < CMD_ENTRY_OPS_MAX) {
 		struct proposal *p = node_proposal(n->waiting.next);
 
@@ -226,9 +227,9 @@ void node_pump(struct node *n)
 		node_forward(n);
 		return;
 	}
-	while (node_ready(n) && !raft_transferee(&n->raft) &&
-	       !list_empty(&n->waiting) && n->ninflight < NODE_INFLIGHT_MAX &&
-	       !node_is_throttled(n) &&
+	while (node_ready(n) && cluster_clock_is_confirmed() &&
+	       !raft_transferee(&n->raft) && !list_empty(&n->waiting) &&
+	       n->ninflight < NODE_INFLIGHT_MAX && !node_is_throttled(n) &&
 	       apply_queue_bytes(n->opts.apply) < NODE_BACKLOG_BYTES_MAX)
 		if (node_submit(n))
 			return;
@@ -327,7 +328,7 @@ void node_expire(struct node *n)
 
 	apply_view(n->opts.apply, &v);
 	is_due = v.next_expiry_ms &&
-		 v.next_expiry_ms <= tally_clock_real_ns() / 1000000;
+		 v.next_expiry_ms <= cluster_clock_ns() / 1000000;
 	evicts = v.cache_bytes > n->opts.max_cache_bytes &&
 		 (!is_due || !n->has_evicted);
 	if (!node_ready(n) || atomic_load(&n->expire_busy) ||

@@ -78,6 +78,10 @@ static void listen_begin(struct http_conn *c)
 {
 	struct http_server *s = c->server;
 	unsigned limit = s->opts.max_conns;
+	/* Refused TCP clients must not use up the share of local clients. */
+	unsigned refusing = c->is_tcp && limit / 16 < HTTP_REFUSE_MAX
+				? limit / 16 + 1
+				: HTTP_REFUSE_MAX;
 
 	if (c->is_tcp) /* reserve a share for local clients */
 		limit -= limit / 8;
@@ -94,7 +98,7 @@ static void listen_begin(struct http_conn *c)
 	if (s->stats.conns <= limit)
 		return;
 	s->stats.refused++;
-	if (s->stats.conns > limit + HTTP_REFUSE_MAX) {
+	if (s->stats.conns > limit + refusing) {
 		http_conn_close(c);
 		return;
 	}

@@ -110,6 +110,7 @@ static void do_set_cluster(struct transport *l, struct transport_work *w)
 	struct transport_setting *s =
 	    list_of(w, struct transport_setting, work);
 
+	l->self.id = s->id;
 	memcpy(l->self.cluster, s->cluster, sizeof(l->self.cluster));
 	list_each_safe(n, tmp, &l->conns)
 	{
@@ -123,11 +124,13 @@ static void do_set_cluster(struct transport *l, struct transport_work *w)
 	free(s);
 }
 
-void transport_set_cluster(struct transport *l, const uint8_t *cluster)
+void transport_set_cluster(
+    struct transport *l, const uint8_t *cluster, uint64_t id)
 {
 	struct transport_setting *s = tally_new(struct transport_setting);
 
 	s->work.fn = do_set_cluster;
+	s->id = id;
 	memcpy(s->cluster, cluster, sizeof(s->cluster));
 	if (!transport_push(l, &s->work))
 		free(s);
@@ -249,22 +252,24 @@ static void dest_sweep(struct transport *l, tally_msec now)
 	}
 }
 
-static struct transport_dest *dest_get(
-    struct transport *l, uint64_t id, bool is_bulk, const char *address)
+static struct transport_dest *dest_get(struct transport *l,
+    const struct transport_call_full *call, const char *address)
 {
 	struct transport_dest *d;
 
 	list_each(n, &l->dests)
 	{
 		d = dest_of(n);
-		if (d->id == id && d->is_bulk == is_bulk &&
+		if (d->id == call->dest_id && d->is_bulk == call->is_bulk &&
+		    d->is_anonymous == call->is_anonymous &&
 		    strcmp(d->address, address) == 0)
 			return d;
 	}
 	dest_sweep(l, tally_clock_mono_ms());
 	d = tally_new(struct transport_dest);
-	d->id = id;
-	d->is_bulk = is_bulk;
+	d->id = call->dest_id;
+	d->is_bulk = call->is_bulk;
+	d->is_anonymous = call->is_anonymous;
 	d->tried_ms = -TRANSPORT_RETRY_MS;
 	(void)snprintf(d->address, sizeof(d->address), "%s", address);
 	list_init(&d->waiting);
@@ -327,7 +332,7 @@ static void call_begin(struct transport *l, struct transport_call_full *call)
 	else if (call->body.len > TRANSPORT_MESSAGE_MAX)
 		call_fail(call, TALLY_ETOOBIG, "the request is too large");
 	else {
-		d = dest_get(l, call->dest_id, call->is_bulk, address);
+		d = dest_get(l, call, address);
 		transport_need_tick(l);
 		if (d->conn && d->conn->state == TRANSPORT_OPEN)
 			call_send(d->conn, call);
@@ -352,6 +357,7 @@ void transport_call(struct transport *l, const struct transport_call *c)
 	    .dest_id = c->id,
 	    .address = c->address ? tally_strdup(c->address) : NULL,
 	    .is_bulk = c->is_bulk,
+	    .is_anonymous = c->is_anonymous,
 	    .type = c->type,
 	    .body = c->body,
 	    .due_ms = tally_clock_mono_ms() + c->timeout_ms,

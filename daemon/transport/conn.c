@@ -58,7 +58,8 @@ struct transport_conn *transport_conn_new(
 	c->state = is_initiator ? TRANSPORT_RESOLVE : TRANSPORT_CONNECT;
 	c->tcp.fd = -1;
 	tally_buf_init(&c->in, 4 * (FRAME_MAX + FRAME_OVERHEAD));
-	tally_buf_init(&c->out, TRANSPORT_QUEUE_MAX + TRANSPORT_PUMP_MAX);
+	/* Up to half of the buffer may hold bytes already sent. */
+	tally_buf_init(&c->out, 2 * TRANSPORT_QUEUE_MAX);
 	list_init(&c->dirty);
 	list_init(&c->handshake_node);
 	list_add_tail(&l->conns, &c->node);
@@ -381,6 +382,7 @@ static void conn_opened(struct transport_conn *c)
 		c->rpc = tally_new(struct transport_rpc);
 		list_init(&c->rpc->calls);
 		list_init(&c->rpc->reqs);
+		list_init(&c->rpc->replies);
 		if (c->is_initiator)
 			transport_call_opened(c);
 	}
@@ -448,7 +450,7 @@ static void conn_handshake_read(struct transport_conn *c)
 
 static void conn_limit_handshakes(struct transport *l)
 {
-	while (l->nhandshakes > TRANSPORT_HANDSHAKES_MAX) {
+	while (l->nhandshakes > l->opts.max_handshakes) {
 		struct transport_conn *oldest = list_of(
 		    l->handshakes.next, struct transport_conn, handshake_node);
 
@@ -466,6 +468,11 @@ void transport_conn_handshake(struct transport_conn *c)
 	 * secret. */
 	if (c->is_initiator && l->uses_old)
 		self.keys = self.old;
+	if (c->dial && c->dial->dest && c->dial->dest->is_anonymous) {
+		memset(self.cluster, 0, sizeof(self.cluster));
+		randombytes_buf(&self.id, sizeof(self.id));
+		self.id |= 1; /* never 0 */
+	}
 	transport_conn_move(c, TRANSPORT_HANDSHAKE);
 	handshake_init(
 	    &c->handshake, &self, c->is_initiator, c->channel, c->peer_id);
@@ -473,7 +480,7 @@ void transport_conn_handshake(struct transport_conn *c)
 	transport_need_tick(l);
 	if (c->is_initiator) {
 		c->is_guest =
-		    sodium_is_zero(l->self.cluster, sizeof(l->self.cluster));
+		    sodium_is_zero(self.cluster, sizeof(self.cluster));
 		conn_handshake_step(c);
 	} else {
 		list_add_tail(&l->handshakes, &c->handshake_node);
@@ -499,6 +506,8 @@ void transport_conn_settle(struct transport_conn *c)
 {
 	if (c->state == TRANSPORT_OPEN || c->state == TRANSPORT_DRAIN)
 		conn_flush(c);
+	if (c->state == TRANSPORT_OPEN && c->rpc)
+		transport_req_resume(c);
 	if (c->state == TRANSPORT_OPEN && c->has_more)
 		conn_use(c);
 	if (c->raft && c->state != TRANSPORT_CLOSED)

@@ -32,6 +32,21 @@ static bool raft_is_replaced(const struct transport_conn *c)
 	return false;
 }
 
+/* Raft ignores a peer's older streams. Close them, so that a sender displaced
+ * by a clone of itself notices and reconnects. */
+static void raft_close_older(struct transport_conn *c)
+{
+	for (struct list *n = c->transport->conns.next; n != &c->node;
+	     n = n->next) {
+		struct transport_conn *x =
+		    list_of(n, struct transport_conn, node);
+
+		if (!x->is_initiator && x->raft && x->peer_id == c->peer_id)
+			transport_conn_kill(
+			    x, TALLY_ECONN, "superseded by a newer stream");
+	}
+}
+
 void transport_raft_begin(struct transport_conn *c)
 {
 	struct transport *l = c->transport;
@@ -67,6 +82,7 @@ void transport_raft_begin(struct transport_conn *c)
 		c->dial->cb = NULL;
 		cb(fds[0], c->dial->arg);
 	} else {
+		raft_close_older(c);
 		l->opts.on_raft(c->peer_id, fds[0], l->opts.arg);
 	}
 }

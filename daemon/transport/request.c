@@ -50,6 +50,15 @@ static void req_free(struct transport_req_full *r)
 
 /* --- replying */
 
+/* Return true if a reply of len bytes must wait for the peer to read. No new
+ * requests are read meanwhile, and the kernel drops a peer that never reads. */
+static bool req_must_wait(const struct transport_req_full *r, size_t len)
+{
+	return r->conn &&
+	       transport_conn_queued(r->conn) + frame_message_len(len) >
+		   TRANSPORT_QUEUE_MAX;
+}
+
 static void req_send(
     struct transport_req_full *r, int err, struct tally_bytes body)
 {
@@ -63,17 +72,24 @@ static void req_send(
 	if (!c)
 		return;
 	req_leave(r);
-	if (transport_conn_queued(c) + len > TRANSPORT_QUEUE_MAX) {
-		metrics_add(METRIC_LINK_QUEUE_FULL, 1);
-		transport_conn_kill(
-		    c, TALLY_EBUSY, "it does not read its responses");
-		return;
-	}
 	if (frame_seal_message(
 		&c->handshake.tx, &h, body.p, transport_conn_out(c)))
 		transport_conn_kill(c, TALLY_ENOMEM, "out of memory");
 	else
 		transport_conn_added(c, len);
+}
+
+void transport_req_resume(struct transport_conn *c)
+{
+	while (!list_empty(&c->rpc->replies)) {
+		struct transport_req_full *r = list_of(
+		    c->rpc->replies.next, struct transport_req_full, node);
+
+		if (req_must_wait(r, r->response_len))
+			return;
+		req_send(r, r->err, tally_bytes(r->response, r->response_len));
+		req_free(r);
+	}
 }
 
 static void do_reply(struct transport *l, struct transport_work *w)
@@ -82,6 +98,12 @@ static void do_reply(struct transport *l, struct transport_work *w)
 	    list_of(w, struct transport_req_full, work);
 
 	(void)l;
+	if (req_must_wait(r, r->response_len)) {
+		metrics_add(METRIC_LINK_QUEUE_FULL, 1);
+		list_del(&r->node);
+		list_add_tail(&r->conn->rpc->replies, &r->node);
+		return;
+	}
 	req_send(r, r->err, tally_bytes(r->response, r->response_len));
 	req_free(r);
 }
@@ -96,7 +118,8 @@ void transport_reply(
 		err = TALLY_ETOOBIG;
 		body = tally_bytes_str(tally_err_text(err));
 	}
-	if (transport_is_here(r->transport) && r->transport->depth) {
+	if (transport_is_here(r->transport) && r->transport->depth &&
+	    !req_must_wait(r, body.len)) {
 		req_send(r, err, body);
 		req_free(r);
 		return;
@@ -186,6 +209,13 @@ void transport_req_detach(struct transport_conn *c)
 	while (!list_empty(&c->rpc->reqs))
 		req_leave(list_of(
 		    c->rpc->reqs.next, struct transport_req_full, node));
+	while (!list_empty(&c->rpc->replies)) {
+		struct transport_req_full *r = list_of(
+		    c->rpc->replies.next, struct transport_req_full, node);
+
+		req_leave(r);
+		req_free(r);
+	}
 	if (half)
 		req_free(half);
 }

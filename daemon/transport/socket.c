@@ -217,7 +217,8 @@ static int listen_try(struct transport *l, const char *host, const char *port,
 	return 0;
 }
 
-/* ":PORT" listens on both IPv6 and IPv4, or on IPv4 if IPv6 is unavailable. */
+/* ":PORT" or "[::]:PORT" listens on both IPv6 and IPv4, or on IPv4 if IPv6 is
+ * unavailable. */
 int transport_listen(struct transport *l, struct tally_errmsg *msg)
 {
 	const char *address = l->opts.listen;
@@ -227,6 +228,8 @@ int transport_listen(struct transport *l, struct tally_errmsg *msg)
 	if (sock_split(address, host, port))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "%s: a peer address is HOST:PORT or [ADDR]:PORT", address);
+	if (strcmp(host, "::") == 0)
+		host[0] = '\0';
 	if (host[0])
 		rc = listen_try(l, host, port, AF_UNSPEC, &sys);
 	else

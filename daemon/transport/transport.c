@@ -274,6 +274,9 @@ static struct transport *transport_new(const struct transport_opts *opts)
 	struct transport *l = tally_new(struct transport);
 
 	l->opts = *opts;
+	if (!opts->max_handshakes ||
+	    opts->max_handshakes > TRANSPORT_HANDSHAKES_MAX)
+		l->opts.max_handshakes = TRANSPORT_HANDSHAKES_MAX;
 	l->opts.secret = l->opts.old = l->opts.cluster = NULL;
 	handshake_keys_init(&l->keys, opts->secret);
 	l->self.keys = &l->keys;

@@ -54,7 +54,8 @@ struct transport_opts {
 	const uint8_t *old;     /* previous secret, or NULL */
 	const uint8_t *cluster; /* 16 bytes, copied; zeros: a guest for now */
 	uint64_t id;
-	const char *listen; /* "[HOST]:PORT" (port 0 = any), or NULL */
+	const char *listen;      /* "[HOST]:PORT" (port 0 = any), or NULL */
+	unsigned max_handshakes; /* 0 = TRANSPORT_HANDSHAKES_MAX */
 	/* A peer opened a Raft stream. The callee owns fd. */
 	void (*on_raft)(uint64_t peer_id, int fd, void *arg);
 	/* r must be given to transport_reply exactly once, on any thread. */
@@ -73,8 +74,10 @@ void transport_stop(struct transport *l);
 void transport_free(struct transport *l);
 /* Return the listening port, or 0. */
 unsigned transport_port(const struct transport *l);
-/* Set the 16-byte cluster id after admission and close guest connections. */
-void transport_set_cluster(struct transport *l, const uint8_t *cluster);
+/* Set the 16-byte cluster id and the node id after admission and close guest
+ * connections. */
+void transport_set_cluster(
+    struct transport *l, const uint8_t *cluster, uint64_t id);
 /* Set a peer's address, or forget it if NULL. Closes connections to the old
  * one. */
 void transport_set_address(
@@ -95,6 +98,9 @@ struct transport_call {
 	uint64_t id;         /* 0 = any node at address */
 	const char *address; /* NULL = the stored address of id */
 	bool is_bulk;
+	/* Connect without this node's id and cluster id, so that any holder of
+	 * the secret accepts, including this node. */
+	bool is_anonymous;
 	uint16_t type;
 	struct tally_bytes body; /* copied */
 	unsigned timeout_ms;     /* includes connecting */

@@ -81,7 +81,8 @@ struct transport_rpc {
 	struct list calls; /* outbound, awaiting a response */
 	unsigned ncalls;
 	uint64_t last_id;
-	struct list reqs; /* inbound, awaiting a reply */
+	struct list reqs;    /* inbound, awaiting a reply */
+	struct list replies; /* inbound, awaiting space in the output buffer */
 	unsigned nreqs;
 	size_t req_bytes;
 	/* The message being received. */
@@ -130,6 +131,7 @@ struct transport_call_full {
 	uint64_t dest_id;
 	char *address; /* owned; NULL = the stored address */
 	bool is_bulk;
+	bool is_anonymous;
 	uint16_t type;
 	struct tally_bytes body; /* until it is sent */
 	uint8_t *copy;           /* owned copy of body, or NULL */
@@ -160,6 +162,7 @@ struct transport_dest {
 	struct list node;
 	uint64_t id;
 	bool is_bulk;
+	bool is_anonymous;
 	char address[TRANSPORT_ADDRESS_MAX];
 	struct transport_conn *conn;
 	struct list waiting;
@@ -300,6 +303,8 @@ void transport_call_free_all(struct transport *l);
 
 int transport_req_deliver(
     struct transport_conn *c, struct tally_bytes plain) TALLY_MUST_CHECK;
+/* Send deferred replies as far as the output buffer allows. */
+void transport_req_resume(struct transport_conn *c);
 void transport_req_detach(struct transport_conn *c);
 /* Return true if reading must pause until some requests complete. */
 bool transport_req_is_full(const struct transport_conn *c);

@@ -23,8 +23,8 @@ enum { NODE_ID_FILE_MAX = 4096, NODE_ID_FORMAT = 1 };
 
 static const uint64_t node_id_max = (1ULL << 53) - 1; /* exact in JSON */
 
-static int node_id_read(
-    const char *path, uint64_t *out, struct tally_errmsg *msg)
+static int node_id_read(const char *path, uint64_t *out, uint64_t *out_first,
+    struct tally_errmsg *msg)
 {
 	char text[NODE_ID_FILE_MAX];
 	const cJSON *id, *format;
@@ -42,6 +42,9 @@ static int node_id_read(
 	id = cJSON_GetObjectItemCaseSensitive(json, "node_id");
 	format = cJSON_GetObjectItemCaseSensitive(json, "format");
 	*out = cJSON_IsString(id) ? strtoull(id->valuestring, NULL, 10) : 0;
+	id = cJSON_GetObjectItemCaseSensitive(json, "first_id");
+	*out_first =
+	    cJSON_IsString(id) ? strtoull(id->valuestring, NULL, 10) : *out;
 	n = cJSON_IsNumber(format) ? format->valueint : 0;
 	cJSON_Delete(json);
 	if (n > NODE_ID_FORMAT)
@@ -55,12 +58,14 @@ static int node_id_read(
 	return 0;
 }
 
-static int node_id_write(const char *dir, uint64_t id, struct tally_errmsg *msg)
+static int node_id_write(
+    const char *dir, uint64_t id, uint64_t first, struct tally_errmsg *msg)
 {
 	char text[128];
 	int n = snprintf(text, sizeof(text),
-	    "{\"format\":%d,\"node_id\":\"%" PRIu64 "\"}\n", NODE_ID_FORMAT,
-	    id);
+	    "{\"format\":%d,\"node_id\":\"%" PRIu64 "\",\"first_id\":\"%" PRIu64
+	    "\"}\n",
+	    NODE_ID_FORMAT, id, first);
 	int err =
 	    tally_file_put(dir, "node.json", tally_bytes(text, (size_t)n));
 
@@ -73,11 +78,12 @@ int node_id_check(const char *data_dir, uint64_t wanted, uint64_t *out,
     struct tally_errmsg *msg)
 {
 	char path[PATH_MAX], raft_dir[PATH_MAX];
+	uint64_t first = 0;
 	int err;
 
 	(void)snprintf(path, sizeof(path), "%s/node.json", data_dir);
-	err = node_id_read(path, out, msg);
-	if (err == 0 && wanted && wanted != *out)
+	err = node_id_read(path, out, &first, msg);
+	if (err == 0 && wanted && wanted != *out && wanted != first)
 		return tally_fail(msg, TALLY_EINVAL,
 		    "node_id is %" PRIu64 ", but %s contains %" PRIu64
 		    ": remove the setting or use a new data directory",
@@ -96,6 +102,14 @@ int node_id_check(const char *data_dir, uint64_t wanted, uint64_t *out,
 	return 0;
 }
 
+static uint64_t node_id_random(void)
+{
+	uint64_t id;
+
+	randombytes_buf(&id, sizeof(id));
+	return id % node_id_max + 1;
+}
+
 int node_id_load(const char *data_dir, uint64_t wanted, uint64_t *out,
     struct tally_errmsg *msg)
 {
@@ -103,10 +117,20 @@ int node_id_load(const char *data_dir, uint64_t wanted, uint64_t *out,
 
 	if (err || *out)
 		return err;
-	*out = wanted;
-	while (*out == 0) {
-		randombytes_buf(out, sizeof(*out));
-		*out &= node_id_max;
-	}
-	return node_id_write(data_dir, *out, msg);
+	*out = wanted ? wanted : node_id_random();
+	return node_id_write(data_dir, *out, *out, msg);
+}
+
+int node_id_renew(const char *data_dir, uint64_t *out, struct tally_errmsg *msg)
+{
+	char path[PATH_MAX];
+	uint64_t first = 0;
+	int err;
+
+	(void)snprintf(path, sizeof(path), "%s/node.json", data_dir);
+	err = node_id_read(path, out, &first, msg);
+	if (err && err != TALLY_ENOTFOUND)
+		return err;
+	*out = node_id_random();
+	return node_id_write(data_dir, *out, first, msg);
 }

@@ -9,6 +9,7 @@
  * string's length or an address's port. Fields of a section must be adjacent.
  */
 X(NODE_ID, "node_id", node_id, U64, "0", 0, UINT64_MAX)
+X(NAME, "name", name, STR, "", 0, 63)
 X(DATA_DIR, "data_dir", data_dir, STR, NULL, 1, 800)
 X(SOCKET, "socket", socket, STR, NULL, 1, 107)
 X(SOCKET_MODE, "socket_mode", socket_mode, MODE, "0660", 0, 0777)
@@ -24,6 +25,9 @@ X(TLS_CERT, "tls.cert", tls.cert, STR, "", 0, 800)
 X(TLS_KEY, "tls.key", tls.key, STR, "", 0, 800)
 X(ADVERTISE, "advertise", advertise, ADDR, "", 1, 65535)
 X(JOIN, "join", join, ADDRS, "", 1, 65535)
+X(BOOTSTRAP_EXPECT, "bootstrap_expect", bootstrap_expect, U32, "0", 0, 64)
+X(ROLE, "role", role, STR, "voter", 1, 64)
+X(MAX_LAG_MS, "max_lag_ms", max_lag_ms, U32, "1000", 100, 86400000)
 X(INSTANCE_SECRET, "instance_secret", instance_secret, SECRET, "", 0, 1024)
 X(INSTANCE_SECRET_FILE, "instance_secret_file", instance_secret_file, STR, "",
     0, 800)

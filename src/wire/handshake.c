@@ -229,6 +229,7 @@ static const char *handshake_status_text(unsigned status)
 	    [HANDSHAKE_SAME_ID] = "has the same id",
 	    [HANDSHAKE_NO_CHANNEL] = "does not support the channel",
 	    [HANDSHAKE_NO_GUEST] = "serves members of its cluster only",
+	    [HANDSHAKE_NOT_JOINED] = "the node has not joined a cluster yet",
 	};
 
 	return status < sizeof(texts) / sizeof(texts[0])
@@ -257,8 +258,10 @@ static int handshake_check_2(struct handshake *s)
 		return handshake_fail(
 		    s, TALLY_EVERSION, handshake_version_text(s->peer_version));
 	if (m[S2_STATUS] != HANDSHAKE_OK)
-		return handshake_fail(
-		    s, TALLY_EAUTH, handshake_status_text(m[S2_STATUS]));
+		return handshake_fail(s,
+		    m[S2_STATUS] == HANDSHAKE_NOT_JOINED ? TALLY_EAGAIN
+							 : TALLY_EAUTH,
+		    handshake_status_text(m[S2_STATUS]));
 	if (expected && id != expected)
 		return handshake_fail(
 		    s, TALLY_EAUTH, handshake_status_text(HANDSHAKE_OTHER_ID));
@@ -306,6 +309,9 @@ static enum handshake_status handshake_check_1(struct handshake *s)
 	if (s->is_guest && s->channel != HANDSHAKE_CONTROL)
 		return HANDSHAKE_NO_GUEST;
 	if (!s->is_guest &&
+	    sodium_is_zero(s->self.cluster, HANDSHAKE_CLUSTER_LEN))
+		return HANDSHAKE_NOT_JOINED;
+	if (!s->is_guest &&
 	    memcmp(m + S1_CLUSTER, s->self.cluster, HANDSHAKE_CLUSTER_LEN) != 0)
 		return HANDSHAKE_OTHER_CLUSTER;
 	if (expected && expected != s->self.id)
@@ -321,6 +327,9 @@ static int handshake_refuse(struct handshake *s, enum handshake_status status)
 	if (status == HANDSHAKE_OTHER_VERSION)
 		return handshake_fail(
 		    s, TALLY_EVERSION, handshake_version_text(s->peer_version));
+	if (status == HANDSHAKE_NOT_JOINED)
+		return handshake_fail(
+		    s, TALLY_EAGAIN, "this node has not joined a cluster yet");
 	if (status == HANDSHAKE_OTHER_ID)
 		return handshake_fail(s, TALLY_EAUTH, "expected another node");
 	if (status == HANDSHAKE_NO_GUEST)

@@ -54,7 +54,8 @@ enum handshake_status {
 	HANDSHAKE_OTHER_ID = 3, /* the initiator expected another node */
 	HANDSHAKE_SAME_ID = 4,  /* the initiator has our id, or 0 */
 	HANDSHAKE_NO_CHANNEL = 5,
-	HANDSHAKE_NO_GUEST = 6, /* guests may use only the control channel */
+	HANDSHAKE_NO_GUEST = 6,   /* guests may use only the control channel */
+	HANDSHAKE_NOT_JOINED = 7, /* the responder has no cluster yet */
 };
 
 /* Keys derived from the secret: one per message MAC, one for sessions. */
@@ -110,7 +111,8 @@ void handshake_fini(struct handshake *s); /* wipes */
 size_t handshake_want(const struct handshake *s);
 /* Consume exactly handshake_want() bytes. The caller sends the *out_len bytes
  * of out even on failure, and then closes the connection. Returns 0,
- * TALLY_EAUTH or TALLY_EVERSION; s->why describes a failure. */
+ * TALLY_EAUTH, TALLY_EAGAIN (the responder has no cluster yet) or
+ * TALLY_EVERSION; s->why describes a failure. */
 int handshake_step(struct handshake *s, struct tally_bytes in,
     uint8_t out[HANDSHAKE_MESSAGE_MAX], size_t *out_len) TALLY_MUST_CHECK;
 

@@ -17,7 +17,8 @@ enum msg_status_flags {
 	STATUS_FULL = 1 << 4,
 };
 
-enum { MSG_OP_GROWS = 1, MSG_MEMBER_FORCE = 1, MSG_JOIN_EMPTY = 1 };
+enum { MSG_OP_GROWS = 1, MSG_MEMBER_FORCE = 1 };
+enum { MSG_JOIN_EMPTY = 1, MSG_JOIN_ID = 2, MSG_JOIN_NAME = 4 };
 
 /* Largest operation that fits in a log entry, allowing for padding. */
 enum { MSG_OP_MAX = CMD_ENTRY_MAX - CMD_ENTRY_HEAD_LEN - 8 };
@@ -92,6 +93,41 @@ static void msg_get_raw(struct tally_reader *r, uint8_t *out, size_t len)
 		memcpy(out, b.p, len);
 }
 
+bool msg_name_is_valid(const char *name)
+{
+	static const char allowed[] = "abcdefghijklmnopqrstuvwxyz"
+				      "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-";
+	size_t len = strlen(name);
+
+	return len <= MSG_NAME_MAX && *name != '-' &&
+	       strspn(name, allowed) == len && strspn(name, "0123456789") < len;
+}
+
+static void msg_get_name(struct tally_reader *r, char out[MSG_NAME_MAX + 1])
+{
+	msg_get_str(r, out, MSG_NAME_MAX);
+	if (!r->bad && *out && !msg_name_is_valid(out))
+		r->bad = true;
+}
+
+static bool msg_get_bool(struct tally_reader *r)
+{
+	uint8_t value = rd_u8(r);
+
+	if (value > 1)
+		r->bad = true;
+	return value;
+}
+
+static int64_t msg_get_clock(struct tally_reader *r)
+{
+	int64_t ms = (int64_t)rd_le64(r);
+
+	if (ms > msg_clock_max || ms < -msg_clock_max)
+		r->bad = true;
+	return ms;
+}
+
 /* --- MSG_STATUS */
 
 static uint8_t msg_status_flags(const struct msg_status *m)
@@ -133,6 +169,7 @@ void msg_status_encode(const struct msg_status *m, struct tally_buf *out)
 		tally_buf_le64(out, m->lags[i].id);
 		tally_buf_le64(out, m->lags[i].match_index);
 		tally_buf_le32(out, m->lags[i].lag_ms);
+		tally_buf_u8(out, m->lags[i].is_reachable);
 	}
 	tally_buf_le64(out, m->stamp);
 	tally_buf_u8(out, (uint8_t)m->nplaces);
@@ -142,6 +179,14 @@ void msg_status_encode(const struct msg_status *m, struct tally_buf *out)
 		msg_put_str(m->places[i].address, out);
 	}
 	tally_buf_le64(out, (uint64_t)m->clock_ms);
+	tally_buf_le64(out, (uint64_t)m->cluster_clock_ms);
+	tally_buf_le64(out, m->uptime_ms);
+	msg_put_str(m->name, out);
+	tally_buf_u8(out, (uint8_t)m->nalarms);
+	for (uint32_t i = 0; i < m->nalarms; i++) {
+		msg_put_str(m->alarms[i].kind, out);
+		msg_put_str(m->alarms[i].message, out);
+	}
 }
 
 static void msg_status_numbers(struct tally_reader *r, struct msg_status *m)
@@ -175,6 +220,7 @@ static void msg_status_lists(struct tally_reader *r, struct msg_status *m)
 		m->lags[i].id = rd_le64(r);
 		m->lags[i].match_index = rd_le64(r);
 		m->lags[i].lag_ms = rd_le32(r);
+		m->lags[i].is_reachable = msg_get_bool(r);
 	}
 }
 
@@ -188,6 +234,17 @@ static void msg_status_places(struct tally_reader *r, struct msg_status *m)
 		m->places[i].id = rd_le64(r);
 		m->places[i].stamp = rd_le64(r);
 		msg_get_str(r, m->places[i].address, MSG_ADDRESS_MAX);
+	}
+}
+
+static void msg_status_alarms(struct tally_reader *r, struct msg_status *m)
+{
+	m->nalarms = rd_u8(r);
+	if (m->nalarms > MSG_ALARMS_MAX)
+		r->bad = true;
+	for (uint32_t i = 0; !r->bad && i < m->nalarms; i++) {
+		msg_get_str(r, m->alarms[i].kind, MSG_ALARM_KIND_MAX);
+		msg_get_str(r, m->alarms[i].message, MSG_ALARM_TEXT_MAX);
 	}
 }
 
@@ -213,9 +270,12 @@ int msg_status_decode(struct tally_bytes in, struct msg_status *out)
 	msg_get_str(&r, m.version, MSG_PROGRAM_MAX);
 	msg_status_lists(&r, &m);
 	msg_status_places(&r, &m);
-	m.clock_ms = (int64_t)rd_le64(&r);
-	if (r.bad || m.copy_percent > 100 || m.clock_ms > msg_clock_max ||
-	    m.clock_ms < -msg_clock_max)
+	m.clock_ms = msg_get_clock(&r);
+	m.cluster_clock_ms = msg_get_clock(&r);
+	m.uptime_ms = rd_le64(&r);
+	msg_get_name(&r, m.name);
+	msg_status_alarms(&r, &m);
+	if (r.bad || m.copy_percent > 100)
 		return TALLY_ECORRUPT;
 	*out = m;
 	return 0;
@@ -277,6 +337,7 @@ void msg_member_encode(const struct msg_member *m, struct tally_buf *out)
 	tally_buf_u8(out, m->force ? MSG_MEMBER_FORCE : 0);
 	tally_buf_le64(out, m->id);
 	msg_put_str(m->address, out);
+	msg_put_str(m->name, out);
 }
 
 int msg_member_decode(struct tally_bytes in, struct msg_member *out)
@@ -293,6 +354,7 @@ int msg_member_decode(struct tally_bytes in, struct msg_member *out)
 	flags = rd_u8(&r);
 	m.id = rd_le64(&r);
 	msg_get_str(&r, m.address, MSG_ADDRESS_MAX);
+	msg_get_name(&r, m.name);
 	err = msg_tail(&r);
 	if (err || verb < MSG_ADD)
 		return TALLY_ECORRUPT;
@@ -307,28 +369,43 @@ int msg_member_decode(struct tally_bytes in, struct msg_member *out)
 void msg_join_encode(const struct msg_join *m, struct tally_buf *out)
 {
 	tally_buf_u8(out, MSG_VERSION);
-	tally_buf_u8(out, m->is_empty ? MSG_JOIN_EMPTY : 0);
+	tally_buf_u8(
+	    out, (uint8_t)((m->is_empty ? MSG_JOIN_EMPTY : 0) |
+			   (m->is_id_configured ? MSG_JOIN_ID : 0) |
+			   (m->is_name_configured ? MSG_JOIN_NAME : 0)));
 	tally_buf_le64(out, m->id);
 	tally_buf_le32(out, m->format_min);
 	tally_buf_le32(out, m->format_max);
 	msg_put_str(m->address, out);
 	msg_put_str(m->version, out);
+	msg_put_str(m->name, out);
+	tally_buf_le64(out, m->replaces);
+	tally_buf_le64(out, m->uptime_ms);
+	tally_buf_put(out, m->cluster, MSG_CLUSTER_LEN);
 }
 
 int msg_join_decode(struct tally_bytes in, struct msg_join *out)
 {
 	struct tally_reader r = tally_reader(in.p, in.len);
 	struct msg_join m = {0};
+	uint8_t flags;
 	int err = msg_head(&r);
 
 	if (err)
 		return err;
-	m.is_empty = rd_u8(&r) & MSG_JOIN_EMPTY;
+	flags = rd_u8(&r);
+	m.is_empty = flags & MSG_JOIN_EMPTY;
+	m.is_id_configured = flags & MSG_JOIN_ID;
+	m.is_name_configured = flags & MSG_JOIN_NAME;
 	m.id = rd_le64(&r);
 	m.format_min = rd_le32(&r);
 	m.format_max = rd_le32(&r);
 	msg_get_str(&r, m.address, MSG_ADDRESS_MAX);
 	msg_get_str(&r, m.version, MSG_PROGRAM_MAX);
+	msg_get_name(&r, m.name);
+	m.replaces = rd_le64(&r);
+	m.uptime_ms = rd_le64(&r);
+	msg_get_raw(&r, m.cluster, MSG_CLUSTER_LEN);
 	if (r.bad || m.id == 0)
 		return TALLY_ECORRUPT;
 	*out = m;
@@ -347,6 +424,7 @@ void msg_joined_encode(const struct msg_joined *m, struct tally_buf *out)
 		tally_buf_u8(out, (uint8_t)m->peers[i].role);
 		msg_put_str(m->peers[i].address, out);
 	}
+	tally_buf_le64(out, m->index);
 }
 
 int msg_joined_decode(struct tally_bytes in, struct msg_joined *out)
@@ -367,10 +445,34 @@ int msg_joined_decode(struct tally_bytes in, struct msg_joined *out)
 		m.peers[i].role = msg_get_role(&r);
 		msg_get_str(&r, m.peers[i].address, MSG_ADDRESS_MAX);
 	}
+	m.index = rd_le64(&r);
 	if (r.bad)
 		return TALLY_ECORRUPT;
 	*out = m;
 	return 0;
+}
+
+void msg_discover_encode(const struct msg_discover *m, struct tally_buf *out)
+{
+	tally_buf_u8(out, MSG_VERSION);
+	tally_buf_le64(out, m->instance);
+	tally_buf_le64(out, m->list_hash);
+}
+
+int msg_discover_decode(struct tally_bytes in, struct msg_discover *out)
+{
+	struct tally_reader r = tally_reader(in.p, in.len);
+	struct msg_discover m;
+	int err = msg_head(&r);
+
+	if (err)
+		return err;
+	m.instance = rd_le64(&r);
+	m.list_hash = rd_le64(&r);
+	err = msg_tail(&r);
+	if (!err)
+		*out = m;
+	return err;
 }
 
 /* --- MSG_COPY_* */

@@ -31,10 +31,16 @@ enum msg_type {
 	MSG_BLOB_PUT = 10,  /* msg_chunks (one, with data) -> nothing */
 	MSG_BLOB_GET = 11,  /* msg_chunks (one) -> its data */
 	MSG_BLOB_HAVE = 12, /* msg_chunks -> u32 index of each missing one */
+	MSG_DISCOVER = 32,  /* nothing -> msg_discover */
+	MSG_INVITE = 33,    /* msg_joined -> nothing */
 };
 
 enum {
 	MSG_VERSION = 1,
+	MSG_NAME_MAX = 63,
+	MSG_ALARMS_MAX = 16,
+	MSG_ALARM_KIND_MAX = 31,
+	MSG_ALARM_TEXT_MAX = 255,
 	MSG_ADDRESS_MAX = 255,
 	MSG_TEXT_MAX = 511,
 	MSG_MEMBERS_MAX = 64,
@@ -44,7 +50,7 @@ enum {
 	MSG_PROGRAM_MAX = 31,      /* bytes of a program's version */
 	MSG_OPS_MAX = 1024,        /* operations of one MSG_FORWARD */
 	MSG_OPS_BYTES = 1 << 20,   /* their size, unless there is only one */
-	MSG_STATUS_MAX = 24 << 10, /* upper bound on an encoded status */
+	MSG_STATUS_MAX = 32 << 10, /* upper bound on an encoded status */
 	MSG_BODY_MAX = 5 << 20,
 };
 
@@ -52,6 +58,9 @@ enum msg_role { MSG_ROLE_STANDBY = 0, MSG_ROLE_VOTER = 1, MSG_ROLE_SPARE = 2 };
 
 /* Return "standby", "voter" or "spare". */
 const char *msg_role_name(enum msg_role role);
+/* Return true for 1 to MSG_NAME_MAX letters, digits, '.', '_' or '-', except
+ * for a leading '-' or a number, which would be read as an option or an id. */
+bool msg_name_is_valid(const char *name);
 
 /* The state hash after the entry at index was executed. */
 struct msg_hash {
@@ -71,6 +80,12 @@ struct msg_lag {
 	uint64_t id;
 	uint64_t match_index;
 	uint32_t lag_ms;
+	bool is_reachable;
+};
+
+struct msg_alarm {
+	char kind[MSG_ALARM_KIND_MAX + 1];
+	char message[MSG_ALARM_TEXT_MAX + 1];
 };
 
 struct msg_status {
@@ -101,7 +116,12 @@ struct msg_status {
 	uint64_t stamp;   /* process start, in ms since the epoch */
 	uint32_t nplaces; /* of other members */
 	struct msg_place places[MSG_MEMBERS_MAX];
-	int64_t clock_ms; /* sender's clock, in ms since the epoch */
+	int64_t clock_ms;         /* sender's clock, in ms since the epoch */
+	int64_t cluster_clock_ms; /* the agreed time; 0 = not known yet */
+	uint64_t uptime_ms;
+	char name[MSG_NAME_MAX + 1];
+	uint32_t nalarms;
+	struct msg_alarm alarms[MSG_ALARMS_MAX];
 };
 
 struct msg_read {
@@ -122,6 +142,7 @@ struct msg_member {
 	bool force;
 	uint64_t id;
 	char address[MSG_ADDRESS_MAX + 1];
+	char name[MSG_NAME_MAX + 1]; /* for MSG_ADD; may be empty */
 };
 
 /* A new node's request for admission. */
@@ -131,6 +152,18 @@ struct msg_join {
 	uint32_t format_min, format_max;
 	char address[MSG_ADDRESS_MAX + 1]; /* ":PORT" = use the source host */
 	char version[MSG_PROGRAM_MAX + 1];
+	char name[MSG_NAME_MAX + 1];
+	bool is_id_configured;   /* as opposed to random */
+	bool is_name_configured; /* as opposed to the default */
+	uint64_t replaces; /* its id before it lost its log; 0 = unknown */
+	uint64_t uptime_ms;
+	uint8_t cluster[MSG_CLUSTER_LEN]; /* required cluster; zeros = any */
+};
+
+/* The response of a node that is waiting to form a new cluster. */
+struct msg_discover {
+	uint64_t instance;  /* random; identifies the process */
+	uint64_t list_hash; /* of its join list */
 };
 
 struct msg_peer {
@@ -144,6 +177,7 @@ struct msg_joined {
 	uint64_t leader_id;
 	uint32_t npeers;
 	struct msg_peer peers[MSG_MEMBERS_MAX];
+	uint64_t index; /* the sender's commit index */
 };
 
 struct msg_copy {
@@ -181,6 +215,8 @@ void msg_join_encode(const struct msg_join *m, struct tally_buf *out);
 int msg_join_decode(struct tally_bytes in, struct msg_join *out);
 void msg_joined_encode(const struct msg_joined *m, struct tally_buf *out);
 int msg_joined_decode(struct tally_bytes in, struct msg_joined *out);
+void msg_discover_encode(const struct msg_discover *m, struct tally_buf *out);
+int msg_discover_decode(struct tally_bytes in, struct msg_discover *out);
 void msg_copy_encode(const struct msg_copy *m, struct tally_buf *out);
 int msg_copy_decode(struct tally_bytes in, struct msg_copy *out);
 void msg_range_encode(const struct msg_range *m, struct tally_buf *out);

@@ -172,6 +172,7 @@ static struct transport_conn *fuzz_conn_new(bool is_initiator)
 	c->rpc = tally_new(struct transport_rpc);
 	list_init(&c->rpc->calls);
 	list_init(&c->rpc->reqs);
+	list_init(&c->rpc->replies);
 	for (unsigned i = 0; is_initiator && i < FUZZ_CALLS; i++) {
 		struct transport_call_full *call =
 		    tally_new(struct transport_call_full);

@@ -40,11 +40,16 @@ static void fuzz_growing(struct tally_bytes in)
 	static struct msg_status status;
 	static struct msg_joined joined;
 	struct msg_join join;
+	struct msg_discover discover;
 	struct tally_buf b;
 
 	if (msg_status_decode(in, &status) == 0) {
 		msg_status_encode(&status, fuzz_buf(&b));
 		fuzz_grows(&b, in);
+	}
+	if (msg_discover_decode(in, &discover) == 0) {
+		msg_discover_encode(&discover, fuzz_buf(&b));
+		fuzz_same(&b, in);
 	}
 	if (msg_join_decode(in, &join) == 0) {
 		msg_join_encode(&join, fuzz_buf(&b));

@@ -469,21 +469,10 @@ test_wiped_node() {
 	f=$((l % 3 + 1))
 	old=$(id $f)
 	end $f
-	rm -r "$work/n$f/data/raft"
-	expect_status 1 timeout 60 tallyd -D "$work/n$f/data" \
-		-s "$work/n$f/sock" --listen-peer 127.0.0.1:0
-	expect_err "has lost its log"
 	rm -r "$work/n$f/data"
-	# Not even with an explicit --node-id.
-	expect_status 1 timeout 60 tallyd -D "$work/n$f/data" --node-id "$old" \
-		-s "$work/n$f/sock" --listen-peer 127.0.0.1:0 \
-		--join "$(address "$l")" --secret-file "$work/secret"
-	expect_err "new data directory|new id"
-	rm -r "$work/n$f/data"
-	again $f --join "$(address "$l")"
+	again $f --node-id "$old" --join "$(address "$l")"
 	[ "$(id $f)" != "$old" ] || fail "it has its old id"
 	wait_for healthy "$l" 3
-	expect_status 0 on "$l" member remove "$old"
 	wait_for is_gone $f "$old"
 	wait_for field_is "$l" failures_tolerated 1
 	expect_status 0 on $f get first

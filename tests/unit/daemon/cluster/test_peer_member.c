@@ -13,6 +13,8 @@
 #include "lib/run.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/cluster/peer_priv.h"
+#include "daemon/cluster/discovery.h"
+#include "daemon/cluster/peer_file.h"
 
 /* Membership changes, joining and member status. */
 
@@ -102,6 +104,14 @@ static struct transport *newcomer(uint64_t id, const uint8_t *cluster)
 
 static const uint8_t no_cluster[16];
 
+static bool has_joined(const char *dir)
+{
+	struct peer_saved saved;
+
+	peer_file_read(dir, &saved);
+	return saved.has_joined;
+}
+
 static int join(int at, uint64_t id, bool is_empty, struct msg_joined *out,
     struct tally_errmsg *msg)
 {
@@ -109,10 +119,10 @@ static int join(int at, uint64_t id, bool is_empty, struct msg_joined *out,
 	char address[32];
 	const char *const list[] = {"127.0.0.1:1", address, NULL};
 	char *dir = run_tmpdir();
-	const struct peer_join_opts jo = {.transport = l,
-	    .id = id,
-	    .is_empty = is_empty,
-	    .advertise = ":999",
+	struct discovery_result result = {0};
+	struct discovery *d;
+	const struct discovery_opts jo = {.transport = l,
+	    .self = {.id = id, .is_empty = is_empty, .address = ":999"},
 	    .data_dir = dir,
 	    .addresses = list};
 	int err;
@@ -120,8 +130,11 @@ static int join(int at, uint64_t id, bool is_empty, struct msg_joined *out,
 	(void)snprintf(address, sizeof(address), "127.0.0.1:%u",
 	    transport_port(peers[at].link));
 	msg->text[0] = '\0';
-	err = peer_join_first(&jo, out, msg);
-	ck_assert(!peer_has_joined(dir));
+	d = discovery_new(&jo);
+	err = discovery_run(d, &result, msg);
+	discovery_free(d);
+	*out = result.joined;
+	ck_assert(!has_joined(dir));
 	transport_stop(l);
 	transport_free(l);
 	run_rmtree(dir);
@@ -150,24 +163,28 @@ START_TEST(a_new_node_is_added_as_a_spare)
 }
 END_TEST
 
-START_TEST(a_wiped_member_is_refused)
+START_TEST(a_wiped_member_never_keeps_its_id)
 {
 	static struct msg_joined j;
 	struct tally_errmsg msg;
 
 	peers_open(3, -1);
 	peers_meet(3);
-	peers_cut(2);
 	ck_assert_int_eq(join(1, 3, true, &j, &msg), TALLY_EMEMBER);
-	ck_assert_ptr_nonnull(strstr(msg.text,
-	    "node 3 is a member already and its log is gone: remove it (tally "
-	    "member remove 3), clear the data directory and join under a new "
-	    "id"));
+	ck_assert_ptr_nonnull(
+	    strstr(msg.text, "is running and has the same id"));
+	peers_cut(2);
 	/* A known id is accepted if the node has its log or is a spare. */
 	ck_assert_int_eq(join(1, 3, false, &j, &msg), 0);
 	PEERS_SET(0, members[2].role, MSG_ROLE_SPARE);
 	ck_assert_int_eq(join(1, 3, true, &j, &msg), 0);
 	ck_assert_uint_eq(peers[0].node.nchanges, 0);
+	/* A dead voter is removed, and the node is added under another id. */
+	PEERS_SET(0, members[2].role, MSG_ROLE_VOTER);
+	ck_assert_int_eq(join(1, 3, true, &j, &msg), 0);
+	ck_assert_uint_eq(peers[0].node.nchanges, 2);
+	ck_assert_int_eq(peers_change(0).verb, MSG_ADD);
+	ck_assert_uint_ne(peers_change(0).id, 3);
 }
 END_TEST
 
@@ -266,7 +283,7 @@ START_TEST(caught_up_spare_is_promoted)
 	ck_assert(is_joining(2));
 	set_role(2, MSG_ROLE_VOTER);
 	PEERS_UNTIL(!is_joining(2));
-	PEERS_UNTIL(peer_has_joined(peers[2].dir));
+	PEERS_UNTIL(has_joined(peers[2].dir));
 	/* A later demotion by the operator is not undone. */
 	set_role(2, MSG_ROLE_STANDBY);
 	ck_assert(!is_joining(2));
@@ -311,9 +328,9 @@ START_TEST(bootstrap_node_records_membership)
 	PEERS_SET(0, view.voters, 1);
 	PEERS_SET(0, view.is_voter, true);
 	PEERS_UNTIL(access(path, F_OK) == 0);
-	ck_assert(!peer_has_joined(peers[0].dir));
+	ck_assert(!has_joined(peers[0].dir));
 	PEERS_SET(0, view.voters, 2);
-	PEERS_UNTIL(peer_has_joined(peers[0].dir));
+	PEERS_UNTIL(has_joined(peers[0].dir));
 }
 END_TEST
 
@@ -432,7 +449,8 @@ static struct msg_status gossip_address(
 	struct tally_buf b;
 	struct peers_answer a;
 
-	m = (struct msg_status){.id = id, .stamp = 1, .nplaces = 1};
+	m = (struct msg_status){
+	    .id = id, .stamp = peers[id - 1].peer->stamp, .nplaces = 1};
 	m.places[0] = (struct msg_place){.id = 3, .stamp = stamp};
 	(void)snprintf(m.address, sizeof(m.address), "%s", own);
 	(void)snprintf(m.places[0].address, MSG_ADDRESS_MAX, "%s", address);
@@ -466,6 +484,21 @@ START_TEST(gossip_applies_if_newer_and_needed)
 }
 END_TEST
 
+static void on_disconnect(void *arg)
+{
+	struct peer_entry *e = peer_find(arg, 2);
+
+	if (e)
+		e->is_disconnected = true;
+}
+
+/* A new address is accepted only when the old one has failed. */
+static uint32_t places_after_move(const char *address)
+{
+	transport_post(peers[0].link, on_disconnect, peers[0].peer);
+	return gossip_address(2, address, 0, "").nplaces;
+}
+
 START_TEST(loopback_is_not_gossiped)
 {
 	struct msg_status m;
@@ -477,8 +510,7 @@ START_TEST(loopback_is_not_gossiped)
 	ck_assert_uint_eq(m.places[0].id, 3);
 	ck_assert_str_eq(m.places[0].address, info_of(2, 0).address);
 	ck_assert_uint_gt(m.places[0].stamp, 0);
-	m = gossip_address(2, "192.0.2.1:1", 0, "");
-	ck_assert_uint_eq(m.nplaces, 0);
+	PEERS_UNTIL(places_after_move("192.0.2.1:1") == 0);
 }
 END_TEST
 
@@ -667,6 +699,7 @@ START_TEST(a_newer_format_is_noticed)
 	peers_meet(2);
 	ck_assert_uint_le(self_of(0).format, CMD_VERSION);
 	tally_buf_init(&b, 4096);
+	m.stamp = peers[1].peer->stamp;
 	msg_status_encode(&m, &b);
 	ck_assert_int_eq(peers_ask(peers[1].link, 1, MSG_STATUS, &b).err, 0);
 	ck_assert_uint_eq(self_of(0).format, CMD_VERSION + 1);
@@ -683,14 +716,14 @@ START_TEST(corrupt_peer_file_is_ignored)
 	char path[4096];
 
 	(void)snprintf(path, sizeof(path), "%s/peers", dir);
-	ck_assert(!peer_has_joined(dir));
+	ck_assert(!has_joined(dir));
 	for (size_t i = 0; i < sizeof(bad) / sizeof(*bad); i++) {
 		FILE *f = fopen(path, "w");
 
 		ck_assert_ptr_nonnull(f);
 		(void)fputs(bad[i], f);
 		(void)fclose(f);
-		ck_assert(!peer_has_joined(dir));
+		ck_assert(!has_joined(dir));
 	}
 	run_rmtree(dir);
 	free(dir);
@@ -703,7 +736,7 @@ int main(void)
 	    a_change_is_made_at_the_leader,
 	    without_a_leader_nothing_is_changed,
 	    a_new_node_is_added_as_a_spare,
-	    a_wiped_member_is_refused,
+	    a_wiped_member_never_keeps_its_id,
 	    rejected_join_is_reported,
 	    old_version_is_rejected,
 	    a_guest_may_only_join,

@@ -309,7 +309,7 @@ START_TEST(lists_parse_from_all_sources)
 	ck_assert_int_eq(
 	    fix_from_text("join: ['a:1', '${T_SEEDS}']\n", &c, &msg), CONF_RUN);
 	ck_assert_str_eq(c.join, "a:1,c:3,d:4");
-	ck_assert_str_eq(c.listen.peer, "0.0.0.0:8082");
+	ck_assert_str_eq(c.listen.peer, "[::]:8082");
 	list = conf_join_list(&c);
 	ck_assert_str_eq(list[0], "a:1");
 	ck_assert_str_eq(list[1], "c:3");

@@ -465,7 +465,7 @@ START_TEST(a_guest_becomes_a_member)
 	fix_await(&w);
 	ck_assert_int_eq(w.err, TALLY_EAUTH);
 	fix_wait_fini(&w);
-	transport_set_cluster(a.l, fix_cluster);
+	transport_set_cluster(a.l, fix_cluster, 1);
 	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), 0);
 	ck_assert(!b.last_guest);
 	fix_wait_fini(&w);

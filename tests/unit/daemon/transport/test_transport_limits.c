@@ -477,8 +477,8 @@ START_TEST(unread_responses_are_limited)
 	while (b.nheld)
 		transport_reply(b.held[--b.nheld], 0,
 		    tally_bytes(body, TRANSPORT_MESSAGE_MAX));
-	fix_await_metric(METRIC_LINK_QUEUE_FULL, 1);
 	fix_await_metric(METRIC_LINK_CONNECTIONS, 0);
+	ck_assert_uint_gt(metrics_get(METRIC_LINK_QUEUE_FULL), 0);
 	must_work();
 	fix_node_close(&n);
 	free(body);
@@ -634,6 +634,30 @@ START_TEST(repeated_log_lines_back_off)
 }
 END_TEST
 
+START_TEST(large_replies_wait_for_the_reader)
+{
+	enum { CALLS = 8 };
+	uint8_t *body = calloc(1, TRANSPORT_MESSAGE_MAX);
+	struct fix_wait w[CALLS];
+
+	ck_assert_ptr_nonnull(body);
+	two();
+	for (unsigned i = 0; i < CALLS; i++)
+		fix_begin(&a, 2, FIX_HOLD, "x", 1, 60000, &w[i]);
+	fix_await_held(&b, CALLS);
+	while (b.nheld)
+		transport_reply(b.held[--b.nheld], 0,
+		    tally_bytes(body, TRANSPORT_MESSAGE_MAX));
+	for (unsigned i = 0; i < CALLS; i++) {
+		fix_await(&w[i]);
+		ck_assert_int_eq(w[i].err, 0);
+		fix_wait_fini(&w[i]);
+	}
+	free(body);
+	two_end();
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *const tests[] = {
@@ -650,6 +674,7 @@ int main(void)
 	    requests_of_a_peer_are_limited,
 	    bytes_of_a_peer_are_limited,
 	    waiting_requests_are_limited,
+	    large_replies_wait_for_the_reader,
 	    unread_responses_are_limited,
 	    partly_sent_call_is_retryable,
 	    a_slow_reader_holds_the_writer_back,

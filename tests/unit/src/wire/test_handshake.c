@@ -372,7 +372,10 @@ START_TEST(other_clusters_are_refused)
 	/* a responder that is no member yet takes no member either */
 	pair_init(&p);
 	memset(p.party[1].cluster, 0, HANDSHAKE_CLUSTER_LEN);
-	must_refuse(&p, HANDSHAKE_RAFT, id_r, why);
+	pair_begin(&p, HANDSHAKE_RAFT, id_r);
+	ck_assert_int_eq(pair_1(&p), 0);
+	ck_assert_int_eq(pair_2(&p), TALLY_EAGAIN);
+	ck_assert_int_eq(pair_3(&p), TALLY_EAGAIN);
 }
 END_TEST
 
@@ -506,7 +509,9 @@ START_TEST(an_unknown_status_is_a_refusal)
 		RUN_MUST(pair_2(&p) == 0);
 		p.m[1][6] = (uint8_t)status;
 		forge(&p, 1);
-		RUN_MUST(pair_3(&p) == TALLY_EAUTH);
+		RUN_MUST(pair_3(&p) == (status == HANDSHAKE_NOT_JOINED
+					       ? TALLY_EAGAIN
+					       : TALLY_EAUTH));
 		RUN_MUST(p.i.why && *p.i.why);
 	}
 }

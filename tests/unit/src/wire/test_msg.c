@@ -58,13 +58,18 @@ static struct msg_status a_status(void)
 	    .stamp = 0x34,
 	    .nplaces = 2,
 	    .clock_ms = -0x39,
+	    .cluster_clock_ms = 0x3a,
+	    .uptime_ms = 0x3b,
+	    .name = "n1",
+	    .nalarms = 1,
+	    .alarms = {{"lagging", "by 2 s"}},
 	};
 
 	m.hashes[0].index = 0x21;
 	memset(m.hashes[0].hash, 0xa0, MSG_HASH_LEN);
 	m.hashes[1].index = 0x22;
 	memset(m.hashes[1].hash, 0xa1, MSG_HASH_LEN);
-	m.lags[0] = (struct msg_lag){0x31, 0x32, 0x33};
+	m.lags[0] = (struct msg_lag){0x31, 0x32, 0x33, true};
 	m.places[0] = (struct msg_place){0x35, 0x36, "b:2"};
 	m.places[1] = (struct msg_place){0x37, 0x38, "[::1]:3"};
 	return m;
@@ -76,12 +81,18 @@ static struct msg_member a_member(void)
 	    .role = MSG_ROLE_VOTER,
 	    .force = true,
 	    .id = 0x41,
+	    .name = "n2",
 	    .address = "host:1"};
 }
 
 static struct msg_join a_join(void)
 {
 	return (struct msg_join){.id = 0x51,
+	    .name = "n3",
+	    .is_name_configured = true,
+	    .replaces = 0x52,
+	    .uptime_ms = 0x53,
+	    .cluster = {0x54},
 	    .is_empty = true,
 	    .format_min = 1,
 	    .format_max = 2,
@@ -91,7 +102,7 @@ static struct msg_join a_join(void)
 
 static struct msg_joined a_joined(void)
 {
-	struct msg_joined m = {.leader_id = 0x61, .npeers = 2};
+	struct msg_joined m = {.leader_id = 0x61, .index = 0x64, .npeers = 2};
 
 	memset(m.cluster, 0xc0, sizeof(m.cluster));
 	m.peers[0] = (struct msg_peer){0x62, MSG_ROLE_SPARE, "a:1"};
@@ -142,6 +153,7 @@ static void put_all(void)
 	msg_member_encode(&member, &b);
 	msg_join_encode(&join, &b);
 	msg_joined_encode(&joined, &b);
+	msg_discover_encode(&(struct msg_discover){0x65, 0x66}, &b);
 	msg_copy_encode(&copy, &b);
 	msg_range_encode(&range, &b);
 	begin = b.len;
@@ -328,6 +340,9 @@ START_TEST(a_status_reads_back)
 	ck_assert_uint_eq(out.places[1].stamp, 0x38);
 	ck_assert_str_eq(out.places[1].address, "[::1]:3");
 	ck_assert_int_eq(out.clock_ms, -0x39);
+	ck_assert_int_eq(out.cluster_clock_ms, 0x3a);
+	ck_assert_str_eq(out.name, "n1");
+	ck_assert_str_eq(out.alarms[0].message, "by 2 s");
 }
 END_TEST
 
@@ -337,6 +352,7 @@ START_TEST(a_full_status_reads_back)
 
 	memset(m.address, 'a', MSG_ADDRESS_MAX);
 	memset(m.version, 'v', MSG_PROGRAM_MAX);
+	m.nalarms = 0;
 	m.nhashes = MSG_HASHES_MAX;
 	m.nlags = m.nplaces = MSG_MEMBERS_MAX;
 	for (int i = 0; i < MSG_MEMBERS_MAX; i++)
@@ -349,7 +365,7 @@ START_TEST(a_full_status_reads_back)
 	ck_assert_uint_eq(out.nplaces, MSG_MEMBERS_MAX);
 	ck_assert_uint_eq(strlen(out.places[63].address), MSG_ADDRESS_MAX);
 	/* one more than there can be members; behind are places and clock */
-	b.p[b.len - 8 - MSG_MEMBERS_MAX * (17 + MSG_ADDRESS_MAX) - 1]++;
+	b.p[b.len - 28 - MSG_MEMBERS_MAX * (17 + MSG_ADDRESS_MAX) - 1]++;
 	ck_assert_int_eq(msg_status_decode(bytes(), &out), TALLY_ECORRUPT);
 }
 END_TEST
@@ -361,7 +377,9 @@ START_TEST(a_clock_that_cannot_be_is_refused)
 	m.clock_ms = INT64_MAX;
 	msg_status_encode(&m, &b);
 	ck_assert_int_eq(msg_status_decode(bytes(), &out), TALLY_ECORRUPT);
-	b.p[b.len - 1] = 0x80;
+	m.clock_ms = INT64_MIN;
+	tally_buf_reset(&b);
+	msg_status_encode(&m, &b);
 	ck_assert_int_eq(msg_status_decode(bytes(), &out), TALLY_ECORRUPT);
 }
 END_TEST

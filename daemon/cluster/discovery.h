@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The start of a node without a log: join a cluster or decide to bootstrap one.
+ *
+ * A node never bootstraps once it has evidence of a cluster: members in
+ * DIR/peers, an invitation (identity.c), or a member's response. With
+ * bootstrap_expect, only the node at the lowest address of the join list may
+ * bootstrap, and only when every listed node reports the same list and no such
+ * evidence. So one list never yields two clusters while any of its nodes
+ * retains its data, whether or not that node is running.
+ */
+#ifndef TALLY_DAEMON_CLUSTER_DISCOVERY_H
+#define TALLY_DAEMON_CLUSTER_DISCOVERY_H
+
+#include "daemon/transport/transport.h"
+#include "wire/msg.h"
+
+struct discovery;
+
+struct discovery_opts {
+	struct transport *transport;
+	const char *data_dir;
+	struct msg_join self; /* id, name, address and flags */
+	const char *const
+	    *addresses;            /* the join list, NULL-terminated; or NULL */
+	unsigned bootstrap_expect; /* 0, or the length of the join list */
+};
+
+struct discovery_result {
+	uint64_t id;     /* differs from self.id if the node needed a new one */
+	bool is_founder; /* bootstrap a new cluster */
+	struct msg_joined joined; /* otherwise, the cluster that admitted it */
+};
+
+/* opts is copied, but its pointers must outlive the result. */
+struct discovery *discovery_new(const struct discovery_opts *opts);
+void discovery_free(struct discovery *d);
+
+/* Handle a peer request that arrives before peer_start. Peer thread. */
+void discovery_on_request(struct discovery *d, struct transport_req *r);
+
+/* Block until this node is admitted as a spare, which is recorded in DIR/peers,
+ * or may bootstrap. Any thread except the peer thread. Retries indefinitely,
+ * and fails only on a disk error or if the cluster refuses the node. */
+int discovery_run(struct discovery *d, struct discovery_result *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+#endif

@@ -1,0 +1,190 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * Detection of clones and of clusters bootstrapped by mistake.
+ *
+ * Raft messages go to one address per node id. That address changes only after
+ * it has stopped working, so a clone receives no entries and no vote requests
+ * while the original is reachable. The clone is refused and exits.
+ *
+ * Members send an invitation to the address of each member that they cannot
+ * connect to. A wiped node that receives one before bootstrapping joins instead
+ * (discovery.c). One that has already bootstrapped is superseded: it stops
+ * serving, and rejoins by itself only if that discards no write.
+ */
+#include <config.h>
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "daemon/cluster/peer_priv.h"
+#include "daemon/cluster/peer_file.h"
+#include "daemon/util/alarm.h"
+
+enum {
+	IDENTITY_ALARM_MS =
+	    60000, /* an alarm outlasts its last cause this long */
+	IDENTITY_SETTLE_MS =
+	    2000, /* for writes accepted before the invitation */
+};
+
+/* --- clones */
+
+bool peer_is_concurrent(const struct peer_entry *e, uint64_t uptime_ms)
+{
+	return e->confirmed_ms &&
+	       (uint64_t)(tally_clock_mono_ms() - e->confirmed_ms) < uptime_ms;
+}
+
+bool peer_identity_check(struct peer *p, struct transport_req *r,
+    const struct msg_status *m, const char *address)
+{
+	const struct peer_entry *e = peer_find(p, r->peer_id);
+	struct tally_errmsg msg;
+
+	if (!e || !*e->address || e->is_disconnected || e->stamp == m->stamp ||
+	    (!e->confirmed_ms && strcmp(e->address, address) == 0))
+		return true;
+	if (!peer_is_concurrent(e, m->uptime_ms)) {
+		/* The next poll shows whether it has restarted. */
+		peer_reply_text(
+		    r, TALLY_EBUSY, "verifying the node's identity");
+		return false;
+	}
+	p->clone_ms = tally_clock_mono_ms();
+	alarm_raise(ALARM_CLONE,
+	    "refused a clone at %s of node %" PRIu64 ", which is running at %s",
+	    address, e->id, e->address);
+	(void)tally_fail(&msg, TALLY_EMEMBER,
+	    "node %" PRIu64 " is already running at %s, so this is a clone; to "
+	    "add a node, use a new data directory and --join",
+	    e->id, e->address);
+	peer_reply_text(r, TALLY_EMEMBER, msg.text);
+	return false;
+}
+
+/* --- invitations */
+
+/* An invitation is repeated after every failed poll, so its result is unused.
+ */
+static void on_invited(int err, struct tally_bytes body, void *arg)
+{
+	(void)err;
+	(void)body;
+	(void)arg;
+}
+
+void peer_invite(struct peer *p, const struct peer_entry *e)
+{
+	struct transport_call call = {.address = e->address,
+	    .is_anonymous = true,
+	    .type = MSG_INVITE,
+	    .timeout_ms = PEER_CALL_MS,
+	    .cb = on_invited};
+	struct msg_joined *cluster;
+	struct tally_buf body;
+
+	/* A spare's address may be an operator's typing error. */
+	if (!e->is_member || e->role == MSG_ROLE_SPARE || !*e->address ||
+	    p->is_removed)
+		return;
+	cluster = tally_new(struct msg_joined);
+	peer_describe(p, cluster);
+	tally_buf_init(&body, MSG_STATUS_MAX);
+	msg_joined_encode(cluster, &body);
+	call.body = tally_buf_bytes(&body);
+	transport_call(p->opts.transport, &call);
+	tally_buf_fini(&body);
+	free(cluster);
+}
+
+int peer_invite_decode(const struct transport_req *r, struct msg_joined *out)
+{
+	int err = msg_joined_decode(r->body, out);
+
+	for (uint32_t i = 0; !err && i < out->npeers; i++) {
+		struct msg_peer sent = out->peers[i];
+
+		peer_full_address(r->from, sent.address, out->peers[i].address);
+	}
+	return err;
+}
+
+static void identity_supersede(struct peer *p, const struct msg_joined *older)
+{
+	struct peer_saved saved = {.is_superseded = true};
+
+	peer_saved_init(&saved, p->opts.id, older);
+	peer_file_post(p->file, &saved);
+	pthread_mutex_lock(&p->lock);
+	p->is_superseded = true;
+	pthread_mutex_unlock(&p->lock);
+	p->invited_ms = tally_clock_mono_ms();
+	peer_on_state(p);
+}
+
+void peer_on_invite(struct peer *p, struct transport_req *r)
+{
+	struct msg_joined *other = tally_new(struct msg_joined);
+	int err = peer_invite_decode(r, other);
+	bool is_news = !err && !p->is_superseded &&
+		       memcmp(other->cluster, p->cluster, MSG_CLUSTER_LEN) != 0;
+
+	if (is_news && p->is_founding) {
+		identity_supersede(p, other);
+	} else if (is_news && other->leader_id) {
+		/* This cluster was restored, recovered or has grown, so only an
+		 * operator can choose between the two. */
+		p->invited_ms = tally_clock_mono_ms();
+		alarm_raise(ALARM_OTHER_CLUSTER,
+		    "another running cluster, with a node at %s, lists this "
+		    "node's address as a member",
+		    r->from);
+	}
+	peer_reply_text(r, err, "");
+	free(other);
+}
+
+static void identity_superseded_tick(
+    struct peer *p, const struct node_view *v, int64_t now_ms)
+{
+	static const char reason[] =
+	    "this node bootstrapped a new cluster at the address of a member "
+	    "of an older one, and has stopped serving";
+	struct peer_saved saved;
+
+	alarm_raise(ALARM_SUPERSEDED, "%s", reason);
+	if (!p->opts.on_superseded || !v->ready ||
+	    now_ms - p->invited_ms < IDENTITY_SETTLE_MS ||
+	    apply_visible(p->opts.apply) < v->last_index ||
+	    apply_visible_revision(p->opts.apply))
+		return;
+	/* The next start depends on the file. */
+	peer_file_read(p->opts.data_dir, &saved);
+	if (saved.is_superseded)
+		p->opts.on_superseded(reason);
+}
+
+void peer_identity_tick(struct peer *p, int64_t now_ms)
+{
+	struct node_view v;
+
+	node_view(p->opts.node, &v);
+	if (p->is_superseded)
+		identity_superseded_tick(p, &v, now_ms);
+	if (now_ms - p->clone_ms >= IDENTITY_ALARM_MS)
+		alarm_clear(ALARM_CLONE);
+	if (now_ms - p->invited_ms >= IDENTITY_ALARM_MS)
+		alarm_clear(ALARM_OTHER_CLUSTER);
+	if (p->is_founding && v.voters > 1 &&
+	    2 * v.voters > p->opts.bootstrap_expect) {
+		pthread_mutex_lock(&p->lock);
+		p->is_founding = p->is_forming = false;
+		pthread_mutex_unlock(&p->lock);
+		peer_on_state(p);
+	}
+}

@@ -1,0 +1,144 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# Cluster formation, names, wiped nodes, clones and standbys.
+set -eu
+# shellcheck source=tests/integ/lib.sh
+. "${top_srcdir:?}/tests/integ/lib.sh"
+require jq curl
+# shellcheck source=tests/integ/nodes.sh
+. "$top_srcdir/tests/integ/nodes.sh"
+
+# Node 1 has the lowest address, so it is the one that may bootstrap.
+ports=$(echo "$ports" | tr ' ' '\n' | sort | xargs)
+list=$(peer 2),$(peer 1),$(peer 3)
+
+launch_listed() {
+	launch "$1" --name "n$1" --bootstrap-expect 3 --join "$list"
+}
+
+expect_data() {
+	expect_status 0 on "$1" get owner
+	expect_out first
+}
+
+# refused STATUS PATTERN OPTION...: node 5 exits with this message.
+refused() {
+	code=$1 pattern=$2
+	shift 2
+	expect_status "$code" timeout 60 tallyd -D "$work/x" -s "$work/x.sock" \
+		--listen-peer "$(peer 5)" --secret-file "$work/secret" "$@"
+	expect_err "$pattern"
+	rm -rf "$work/x"
+}
+
+test_bad_options() {
+	refused 2 'exactly that many' --bootstrap-expect 2 --join "$list"
+	refused 2 'distinct' --bootstrap-expect 2 --join a:1,a:1
+	refused 2 'must not be a number' --name 12
+	refused 2 'voter or standby' --role leader
+	refused 2 'requires join' --role standby
+}
+
+test_one_cluster_forms() {
+	launch_listed 3
+	launch_listed 1
+	logged 1 'waiting to join'
+	readyz_is 1 503 || fail "ready before all nodes started"
+	launch_listed 2
+	wait_for_three_voters
+	[ "$(cat "$work"/n?/log | grep -c bootstrapped)" = 1 ] ||
+		fail "not exactly one bootstrap"
+	# An overloaded machine can cause these two alarms.
+	! grep -E ' (warn|error) ' "$work"/n?/log | grep -vE 'lagging|disk_stalled' ||
+		fail "a healthy start logged a warning"
+	on 3 set owner first
+}
+
+test_names_are_unique() {
+	refused 1 'is running and has the same name' --name n2 --join "$list"
+}
+
+test_clone_is_refused() {
+	crash 3
+	cp -a "$work/n3/data" "$work/x"
+	launch_listed 3
+	wait_for_three_voters
+	refused 1 'this is a clone'
+	on 1 set after clone
+	expect_status 0 on 3 get after
+}
+
+test_wiped_first_node_does_not_bootstrap() {
+	crash 2 3
+	wipe 1
+	launch_listed 1
+	logged 1 'waiting to join'
+	launch_listed 2
+	launch_listed 3
+	wait_for_three_voters
+	! grep bootstrapped "$work/n1/log" || fail "a second cluster"
+	expect_data 1
+}
+
+test_lost_log_changes_the_id() {
+	old=$(jq .node_id "$work/n2/data/node.json")
+	crash 2
+	rm -r "$work/n2/data/raft" "$work/n2/data/state"
+	launch 2 --name n2
+	wait_for_three_voters
+	holds 2 "all(.members[]; .id != $old)" || fail "the old id is a member"
+	expect_data 2
+}
+
+test_standby_stays_standby() {
+	launch 4 --name replica --role standby --join "$list"
+	logged 4 'joined the cluster'
+	crash 4
+	launch 4 --name replica --role standby --join "$list"
+	wait_for readyz_is 4 200
+	expect_data 4
+	holds 4 '.members[3].role == "standby"' || fail "$(on 4 member list)"
+	crash 4
+	on 1 member remove "$(jq -r .node_id "$work/n4/data/node.json")"
+}
+
+# Node 1 bootstraps by mistake, because the others cannot contact it.
+bootstrap_by_mistake() {
+	crash 2 3
+	wipe 1
+	launch 1 --name n1
+	wait_for readyz_is 1 200
+}
+
+test_superseded_node_stops_serving() {
+	bootstrap_by_mistake
+	on 1 set owner second
+	launch_listed 2
+	launch_listed 3
+	logged 1 'alarm=superseded'
+	wipe 1
+	launch 1 --name n1
+	wait_for_three_voters
+	expect_data 1
+}
+
+test_wiped_majority_does_not_bootstrap() {
+	wipe 1
+	wipe 2
+	launch_listed 1
+	launch_listed 2
+	logged 1 'no leader'
+	! grep bootstrapped "$work"/n[12]/log || fail "a second cluster"
+}
+
+test_bad_options
+test_one_cluster_forms
+test_names_are_unique
+test_clone_is_refused
+test_wiped_first_node_does_not_bootstrap
+test_standby_stays_standby
+test_superseded_node_stops_serving
+if [ "${TEST_FULL-}" = 1 ]; then
+	test_lost_log_changes_the_id
+	test_wiped_majority_does_not_bootstrap
+fi
