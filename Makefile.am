@@ -2,7 +2,7 @@ ACLOCAL_AMFLAGS = -I contrib/m4
 AM_CPPFLAGS = -I$(top_srcdir) -I$(top_srcdir)/src -I$(top_srcdir)/tests \
 	$(ARCHIVE_CFLAGS) $(CHECK_CFLAGS) $(CJSON_CFLAGS) $(YAML_CFLAGS) $(FUSE_CFLAGS) \
 	$(LLHTTP_CFLAGS) $(LMDB_CFLAGS) $(XXHASH_CFLAGS) $(RAFT_CFLAGS) $(SODIUM_CFLAGS) $(SSL_CFLAGS) \
-	$(UV_CFLAGS) $(ZSTD_CFLAGS) -DTEST_DATA='"$(top_srcdir)/tests/data"' \
+	$(CURL_CFLAGS) $(EXPAT_CFLAGS) $(UV_CFLAGS) $(ZSTD_CFLAGS) -DTEST_DATA='"$(top_srcdir)/tests/data"' \
 	-DSYSCONFDIR='"$(sysconfdir)"' -DLOCALSTATEDIR='"$(localstatedir)"' -DRUNSTATEDIR='"$(runstatedir)"'
 AM_CFLAGS = $(WARN_CFLAGS) $(SAN_FLAGS) -pthread
 AM_LDFLAGS = $(SAN_FLAGS) -pthread

@@ -31,6 +31,9 @@ AC_CHECK_HEADER([wslay/wslay.h], [], [AC_MSG_ERROR([wslay is missing (libwslay-d
 AC_SUBST([WSLAY_LIBS], [-lwslay])
 PKG_CHECK_MODULES([ARCHIVE], [libarchive >= 3.6])
 PKG_CHECK_MODULES([ZSTD], [libzstd >= 1.5])
+PKG_CHECK_MODULES([CURL], [libcurl >= 7.88])
+PKG_CHECK_MODULES([EXPAT], [expat])
+AC_SEARCH_LIBS([dlopen], [dl])
 PKG_CHECK_MODULES([FUSE], [fuse3 >= 3.14], [have_fuse=yes], [have_fuse=no])
 PKG_CHECK_MODULES([CHECK], [check >= 0.15], [have_check=yes], [have_check=no])
 TALLY_LLHTTP

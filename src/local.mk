@@ -14,6 +14,8 @@ libbase_a_SOURCES = \
 	src/base/file.c \
 	src/base/file.h \
 	src/base/hash.h \
+	src/base/libcurl.c \
+	src/base/libcurl.h \
 	src/base/list.h \
 	src/base/log.c \
 	src/base/log.h \
@@ -84,6 +86,15 @@ libcore_a_SOURCES = \
 	src/raftdir/raftdir_priv.h \
 	src/raftdir/raftdir_recover.c \
 	src/raftdir/raftdir_segment.c \
+	src/s3/backend.h \
+	src/s3/bucket.c \
+	src/s3/directory.c \
+	src/s3/object_store.c \
+	src/s3/object_store.h \
+	src/s3/request.c \
+	src/s3/request.h \
+	src/s3/xml.c \
+	src/s3/xml.h \
 	src/store/page_reader.c \
 	src/store/page_reader.h \
 	src/store/state_hash.c \
@@ -136,7 +147,7 @@ libcore_a_SOURCES = \
 	src/wire/topic.h \
 	$(END)
 storage_ldadd = libcore.a libbase.a $(RAFT_LIBS) $(UV_LIBS) $(LMDB_LIBS) $(XXHASH_LIBS) $(ARCHIVE_LIBS) \
-	$(ZSTD_LIBS) $(SODIUM_LIBS) $(CJSON_LIBS) -lm
+	$(ZSTD_LIBS) $(SODIUM_LIBS) $(CJSON_LIBS) $(EXPAT_LIBS) -lm
 libcli_a_SOURCES = \
 	src/cli/args.c \
 	src/cli/audit.c \

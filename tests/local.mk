@@ -32,6 +32,7 @@ dist_check_SCRIPTS += \
 	tests/integ/locks.sh \
 	tests/integ/matrix.sh \
 	tests/integ/moved.sh \
+	tests/integ/object_store.sh \
 	tests/integ/own_writes.sh \
 	tests/integ/rate.sh \
 	tests/integ/recover.sh \
@@ -64,6 +65,7 @@ EXTRA_DIST += \
 	tests/integ/lib.sh \
 	tests/integ/locks.py \
 	tests/integ/matrix.py \
+	tests/integ/minio_lib.sh \
 	tests/integ/own_writes.py \
 	tests/integ/paths.py \
 	tests/integ/routes.py \

@@ -36,14 +36,11 @@ int tally_file_get(
 	return err;
 }
 
-static int file_write(const char *path, struct tally_bytes data)
+int tally_file_write(int fd, struct tally_bytes data)
 {
-	int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
 	size_t done = 0;
 	int err = 0;
 
-	if (fd < 0)
-		return tally_err_from_errno(errno);
 	while (!err && done < data.len) {
 		ssize_t n = write(fd, data.p + done, data.len - done);
 
@@ -52,6 +49,17 @@ static int file_write(const char *path, struct tally_bytes data)
 		else if (errno != EINTR)
 			err = tally_err_from_errno(errno);
 	}
+	return err;
+}
+
+static int file_write(const char *path, struct tally_bytes data)
+{
+	int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+	int err;
+
+	if (fd < 0)
+		return tally_err_from_errno(errno);
+	err = tally_file_write(fd, data);
 	if (!err && fsync(fd) < 0)
 		err = tally_err_from_errno(errno);
 	if (close(fd) < 0 && !err)

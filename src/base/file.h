@@ -13,6 +13,9 @@
  * file is missing and TALLY_ETOOBIG if it exceeds the buffer's limit. */
 int tally_file_get(const char *path, struct tally_buf *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Write all of data to fd. Blocks. On error, errno is also set. */
+int tally_file_write(int fd, struct tally_bytes data) TALLY_MUST_CHECK;
+
 /* Atomically replace dir/name with data (mode 0600) and sync it. Blocks. On
  * error the old contents remain, unless only the final directory sync failed;
  * dir/name.tmp may be left over. */

@@ -5,7 +5,9 @@
 #include "base/mem.h"
 
 #include <malloc.h>
+#include <stdarg.h>
 #include <stdbool.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/sysinfo.h>
@@ -49,6 +51,18 @@ char *tally_memdup(const void *p, size_t len)
 	if (len)
 		memcpy(q, p, len);
 	return q;
+}
+
+char *tally_format(const char *fmt, ...)
+{
+	va_list args;
+	char *text;
+
+	va_start(args, fmt);
+	if (vasprintf(&text, fmt, args) < 0)
+		tally_panic(__FILE__, __LINE__, "out of memory");
+	va_end(args);
+	return text;
 }
 
 char *tally_strdup(const char *s)

@@ -19,6 +19,8 @@ char *tally_strdup(const char *s);
 /* Copy len bytes and append a NUL. */
 char *tally_memdup(const void *p, size_t len);
 
+/* Return a newly allocated formatted string; never NULL. */
+char *tally_format(const char *fmt, ...) TALLY_PRINTF(1, 2);
 #define tally_new(type) ((type *)tally_alloc(sizeof(type)))
 
 /* Allocate zeroed memory for an over-aligned type; never returns NULL. align

@@ -83,6 +83,7 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_fsm_value \
 	tests/unit/src/fsm/test_query \
 	tests/unit/src/raftdir/test_raftdir \
+	tests/unit/src/s3/test_object_store \
 	tests/unit/src/store/test_store \
 	tests/unit/src/store/test_store_load \
 	tests/unit/src/store/test_store_swap \

@@ -1,0 +1,41 @@
+# SPDX-License-Identifier: Apache-2.0
+# shellcheck shell=sh
+# A MinIO server for S3 tests. Source this file after lib.sh.
+require minio curl
+
+# s3_curl PATH [OPTION...]: send a signed request without a body.
+s3_curl() {
+	s3_path=$1
+	shift
+	curl -fsS -m 60 --aws-sigv4 aws:amz:us-east-1:s3 \
+		-u "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" "$@" \
+		"$AWS_ENDPOINT_URL/$s3_path"
+}
+
+minio_has_bucket() {
+	s3_curl tally -I || s3_curl tally -X PUT
+}
+
+# Start or restart the server with the bucket "tally", and export the AWS_*
+# variables that select it. Its process is $minio_pid.
+start_minio() {
+	: "${minio_port:=$(free_ports 1)}"
+	unset AWS_ENDPOINT_URL_S3 AWS_SESSION_TOKEN
+	export AWS_ENDPOINT_URL="http://127.0.0.1:$minio_port" AWS_REGION=us-east-1 \
+		AWS_ACCESS_KEY_ID=test-user AWS_SECRET_ACCESS_KEY=test/secret+key \
+		no_proxy=127.0.0.1
+	mkdir -p "${work:?}/minio/data"
+	HOME=$work/minio MINIO_UPDATE=off MINIO_BROWSER=off \
+		MINIO_ROOT_USER=$AWS_ACCESS_KEY_ID MINIO_ROOT_PASSWORD=$AWS_SECRET_ACCESS_KEY \
+		minio server --address "127.0.0.1:$minio_port" "$work/minio/data" \
+		>>"$work/minio/log" 2>&1 &
+	minio_pid=$!
+	daemon_pids="$daemon_pids $minio_pid"
+	wait_for minio_has_bucket
+}
+
+kill_minio() {
+	kill -KILL "$minio_pid"
+	wait "$minio_pid" 2>/dev/null || :
+	forget "$minio_pid"
+}
