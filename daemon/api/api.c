@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "daemon/handlers/blob.h"
 #include "audit/audit.h"
@@ -99,7 +100,12 @@ int api_scope(struct api *a, const struct api_in *in, struct store_txn **out_t,
 
 	if (err)
 		return err;
-	return query_scope(*out_t, in->space, api_bytes(&in->tenant), out_s);
+	err = query_scope(*out_t, in->space, api_bytes(&in->tenant), out_s);
+	if (in->is_store_owner) {
+		out_s->dir_uid = geteuid();
+		out_s->dir_gid = getegid();
+	}
+	return err;
 }
 
 int api_check_parent(
@@ -150,15 +156,52 @@ static void api_observe(const struct api_in *in)
 	    (uint64_t)(tally_clock_mono_ns() - in->since_ns));
 }
 
+static bool api_reads_in_reach(const struct api_in *in);
+
+/* Resolve the target of a read and check the caller's access to it. */
+static int api_resolve(struct api *a, struct api_in *in)
+{
+	const struct cmd_caller caller = api_caller(in);
+	struct tally_bytes path = api_bytes(&in->path);
+	struct query_scope s;
+	struct store_txn *t;
+	int err = api_scope(a, in, &t, &s);
+
+	if (!err)
+		err = query_resolve(t, &s, in->at, in->path.p, &path);
+	in->path.len = (uint16_t)path.len;
+	in->at = 0;
+	if (!err && !api_reads_in_reach(in))
+		err = TALLY_EPERM;
+	if (err || in->route->class == API_C_WATCH ||
+	    in->route->class == API_C_OTHER)
+		return err;
+	err = query_access(t, &s, &caller, path,
+	    in->route->handler == api_fs_stat ? 0 : QUERY_READ);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
 void api_run(struct api *a, struct http_req *req, const struct api_in *in)
 {
+	struct api_in resolved;
+	int err = 0;
+
 	/* the snapshot of this turn may have been taken before that revision */
 	if (a->reading && store_state(a->reader)->revision < in->min_revision) {
 		store_reset(a->reader);
 		a->reading = false;
 	}
 	a->as_of = in->as_of;
-	in->route->handler(a, req, in);
+	if (in->route->class != API_C_WRITE &&
+	    (in->at || in->caller.flags & CMD_CALLER_CHECK_MODES)) {
+		resolved = *in;
+		err = api_resolve(a, &resolved);
+		in = &resolved;
+	}
+	if (err)
+		api_reply_err(a, req, err, NULL);
+	else
+		in->route->handler(a, req, in);
 	a->as_of = 0;
 	if (in->route->class != API_C_WRITE) /* told when it is done */
 		api_observe(in);
@@ -238,8 +281,8 @@ static bool api_reads_in_reach(const struct api_in *in)
 	enum api_class class = in->route->class;
 
 	/* waiting tells of nothing but the caller's own requests */
-	return !in->reach.len || class == API_C_WRITE || class == API_C_OTHER ||
-	       in->route->handler == api_lock_wait ||
+	return !in->reach.len || in->at || class == API_C_WRITE ||
+	       class == API_C_OTHER || in->route->handler == api_lock_wait ||
 	       api_in_reach(in, api_bytes(&in->path)) || api_leads_to_reach(in);
 }
 
@@ -283,7 +326,7 @@ static int api_prepare(struct api *a, struct http_req *req,
 	if (!err)
 		err = api_key_check(a, req, in, &msg);
 	if (!err)
-		err = api_parse_owner(req, in, &msg);
+		err = api_parse_owner(a, req, in, &msg);
 	/* a read that waits has no body any more when its turn comes */
 	if (!err && r->right == API_ADMIN && r->waits)
 		err = api_parse_account(http_req_body(req), in, &msg);
@@ -303,7 +346,8 @@ static int api_prepare(struct api *a, struct http_req *req,
 		err = tally_fail(&msg, TALLY_EPERM,
 		    "this API key may use other names only (its prefix)");
 	if (err) {
-		in->uid = http_req_peer(req)->uid; /* not whom it names */
+		if (!in->caller.flags)
+			in->caller.uid = http_req_peer(req)->uid;
 		if (err == TALLY_EAUTH || err == TALLY_EPERM)
 			api_audit_refused(a, in, err);
 		api_reply_err(a, req, err, msg.text);

@@ -64,7 +64,15 @@ struct api_in {
 	struct ws_ask ws;
 	uint8_t address[16]; /* of who came by TCP, as far as that is known */
 	char request_id[65]; /* X-Request-Id; "" = none */
-	bool has_key;        /* an API key says who it is */
+	struct cmd_caller caller; /* without groups and prefix */
+	uint8_t groups[4 * CMD_GROUPS_MAX];
+	size_t groups_len;
+	uint32_t peer_uid;
+	bool is_store_owner; /* the peer is the daemon's own user */
+	struct cmd_fence fence;
+	uint64_t at, to_at, rdev, ino_seed;
+	struct api_text type;
+	bool has_key; /* an API key says who it is */
 	bool is_alias;
 	uint8_t key_id[APIKEY_ID_LEN];
 	uint8_t root_id[APIKEY_ID_LEN]; /* of the key whose alias it is, or its
@@ -247,6 +255,15 @@ static inline struct tally_bytes api_bytes(const struct api_text *t)
 	return tally_bytes(t->p, t->len);
 }
 
+static inline struct cmd_caller api_caller(const struct api_in *in)
+{
+	struct cmd_caller c = in->caller;
+
+	c.groups = tally_bytes(in->groups, in->groups_len);
+	c.prefix = api_bytes(&in->reach);
+	return c;
+}
+
 /* The store as it is now, or was when this turn of the loop first asked. */
 int api_reader(struct api *a, uint64_t at_least_index,
     struct store_txn **out) TALLY_MUST_CHECK;
@@ -292,8 +309,8 @@ int api_parse(struct api *a, const struct http_req *req, struct api_in *in,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Whom it acts for: root, and who has an admin's API key, may say that;
  * everybody else acts for himself. After api_key_check. */
-int api_parse_owner(const struct http_req *req, struct api_in *in,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+int api_parse_owner(struct api *a, const struct http_req *req,
+    struct api_in *in, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Is it a name that a tenant may have? */
 int api_check_tenant(struct tally_bytes name) TALLY_MUST_CHECK;
 /* Whom a body is about: "tenant" into in->tenant, an API key into in->name;
@@ -529,6 +546,7 @@ void api_fs_truncate(
 void api_fs_unlink(
     struct api *a, struct http_req *req, const struct api_in *in);
 void api_fs_mkdir(struct api *a, struct http_req *req, const struct api_in *in);
+void api_fs_mknod(struct api *a, struct http_req *req, const struct api_in *in);
 void api_fs_rmdir(struct api *a, struct http_req *req, const struct api_in *in);
 void api_fs_rename(
     struct api *a, struct http_req *req, const struct api_in *in);

@@ -72,7 +72,7 @@ static void audit_who(const struct api_in *in, struct tally_buf *line)
 		    text, sizeof(text), in->key_id, sizeof(in->key_id));
 		tally_buf_printf(line, ",\"key\":\"%s\"", text);
 	} else {
-		tally_buf_printf(line, ",\"uid\":%" PRIu32, in->uid);
+		tally_buf_printf(line, ",\"uid\":%" PRIu32, in->caller.uid);
 	}
 	if (memcmp(in->address, nowhere, sizeof(nowhere)) != 0) {
 		net_text(in->address, text);
@@ -181,6 +181,11 @@ void api_audit_change(struct api *a, const struct api_in *in,
 		return;
 	if (type == CMD_TXN)
 		audit_txn(a, in, op, r);
+	else if (in->at && r->data.len)
+		audit_one(a, in, type,
+		    tally_bytes(r->data.p,
+			strnlen((const char *)r->data.p, r->data.len)),
+		    r, r->revision);
 	else
 		audit_one(a, in, type, api_bytes(&in->path), r, r->revision);
 }

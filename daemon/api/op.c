@@ -24,7 +24,7 @@ bool api_op_in_reach(const struct api_in *in, const struct cmd *op)
 	struct cmd_txn txn;
 	struct cmd one;
 
-	if (!in->reach.len ||
+	if (!in->reach.len || in->at || in->to_at ||
 	    (op->type >= CMD_SESSION_OPEN && op->type <= CMD_SESSION_EXPIRE) ||
 	    (op->type == CMD_UNLOCK && !op->key.len)) /* of its session */
 		return true;

@@ -51,6 +51,11 @@ static const struct parse_row parse_query_rows[] = {
     {"min_revision", PARSE_U64, AT(min_revision), 0},
     {"revision", PARSE_U64, AT(revision), AT(has_revision)},
     {"ino", PARSE_U64, AT(ino), 0},
+    {"at", PARSE_U64, AT(at), 0},
+    {"to_at", PARSE_U64, AT(to_at), 0},
+    {"rdev", PARSE_U64, AT(rdev), 0},
+    {"type", PARSE_TEXT, AT(type), 0},
+    {"ino_seed", PARSE_U64, AT(ino_seed), 0},
     {"new_ino", PARSE_U64, AT(new_ino), 0},
     {"parent", PARSE_U64, AT(parent), 0},
     {"from_parent", PARSE_U64, AT(from_parent), 0},
@@ -362,29 +367,106 @@ static bool parse_is_root(const struct http_peer *peer)
 	return peer->is_unix && (peer->uid == 0 || peer->uid == geteuid());
 }
 
-int api_parse_owner(
-    const struct http_req *req, struct api_in *in, struct tally_errmsg *msg)
+/* Consume a decimal number and the separator that may follow it. */
+static int parse_field(
+    struct tally_bytes *v, char separator, uint64_t max, uint64_t *out)
 {
-	const struct http_peer *peer = http_req_peer(req);
+	const uint8_t *end = memchr(v->p, separator, v->len);
+	size_t len = end ? (size_t)(end - v->p) : v->len;
+	int err = parse_etag(tally_bytes(v->p, len), out);
+
+	len += end != NULL;
+	*v = tally_bytes(v->p + len, v->len - len);
+	return err || *out > max ? TALLY_EINVAL : 0;
+}
+
+static int parse_caller(struct tally_bytes v, struct api_in *in)
+{
+	uint64_t uid, gid, group;
+
+	if (parse_field(&v, ':', UINT32_MAX - 1, &uid) ||
+	    parse_field(&v, ':', UINT32_MAX - 1, &gid))
+		return TALLY_EINVAL;
+	in->caller.uid = (uint32_t)uid;
+	in->caller.gid = (uint32_t)gid;
+	for (; v.len; in->groups_len += 4) {
+		if (in->groups_len == sizeof(in->groups) ||
+		    parse_field(&v, ',', UINT32_MAX - 1, &group))
+			return TALLY_EINVAL;
+		put_le32(in->groups + in->groups_len, (uint32_t)group);
+	}
+	return 0;
+}
+
+static int parse_fence(struct tally_bytes v, struct cmd_fence *f)
+{
+	int err = parse_field(&v, ':', UINT64_MAX, &f->session);
+
+	if (!err && v.len)
+		err = parse_field(&v, ':', UINT64_MAX, &f->ino);
+	if (!err && v.len)
+		err = parse_field(&v, ':', UINT64_MAX, &f->number);
+	return err || v.len || !f->session ? TALLY_EINVAL : 0;
+}
+
+int api_parse_owner(struct api *a, const struct http_req *req,
+    struct api_in *in, struct tally_errmsg *msg)
+{
+	struct tally_bytes named = http_req_header(req, "x-tally-caller");
+	struct tally_bytes fence = http_req_header(req, "x-tally-fence");
+	struct http_peer owner = *http_req_peer(req);
 	bool is_setattr = in->route->handler == api_fs_setattr;
+	bool trusted = parse_is_root(&owner) ||
+		       (in->has_key && in->role == CONF_ROLE_ADMIN);
 	int err = 0;
 
-	if (parse_is_root(peer) ||
-	    (in->has_key && in->role == CONF_ROLE_ADMIN)) {
+	in->peer_uid = in->caller.uid = owner.uid;
+	in->caller.gid = owner.gid;
+	in->is_store_owner = owner.is_unix && owner.uid == geteuid();
+	if (fence.p && parse_fence(fence, &in->fence))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "X-Tally-Fence must be SESSION[:INO[:NUMBER]]");
+	if (named.p && parse_caller(named, in))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "X-Tally-Caller must be UID:GID[:GROUP,...]");
+	if (named.p && trusted) {
+		owner.uid = in->caller.uid;
+		owner.gid = in->caller.gid;
+	}
+	if (named.p && in->caller.uid && in->caller.uid != geteuid()) {
+		trusted = false;
+		if (in->role > a->opts.conf->socket_role)
+			in->role = a->opts.conf->socket_role;
+		if (!http_req_header(req, "x-tally-modes").p)
+			in->caller.flags |= CMD_CALLER_CHECK_MODES;
+	}
+	if (trusted) {
+		if (in->caller.uid && in->caller.uid == geteuid())
+			in->caller.flags |= CMD_CALLER_OWNS_STORE;
 		err =
 		    parse_id_header(req, "x-tally-uid", &in->uid, &in->has_uid);
 		if (!err)
 			err = parse_id_header(
 			    req, "x-tally-gid", &in->gid, &in->has_gid);
-	} else if (!is_setattr && !in->setattr) {
-		in->has_uid = in->has_gid = false;
-	} else if (!parse_may_own(in, peer)) {
-		err = TALLY_EPERM;
+	} else {
+		in->caller.flags |= CMD_CALLER_UNPRIVILEGED;
+		if (owner.is_unix || named.p)
+			in->caller.flags |= CMD_CALLER_OWNS_PARENTS;
+		for (size_t i = 0; i < in->groups_len; i += 4)
+			if (in->has_gid && owner.uid == in->caller.uid &&
+			    get_le32(in->groups + i) == in->gid)
+				owner.gid = in->gid;
+		if (!is_setattr && !in->setattr)
+			in->has_uid = in->has_gid = false;
+		else if (!parse_may_own(in, &owner))
+			err = TALLY_EPERM;
+		if (owner.uid != in->caller.uid && in->perm & 06000)
+			err = TALLY_EPERM;
 	}
 	if (!in->has_uid && !is_setattr)
-		in->uid = peer->uid;
+		in->uid = owner.uid;
 	if (!in->has_gid && !is_setattr)
-		in->gid = peer->gid;
+		in->gid = owner.gid;
 	if (err)
 		return tally_fail(msg, err,
 		    err == TALLY_EPERM ? "only root changes owners"

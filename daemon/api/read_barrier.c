@@ -95,7 +95,7 @@ static bool wait_is_untouched(struct api *a, struct api_in *in)
 {
 	uint64_t revision = apply_executed_revision(a->apply);
 	struct tally_bytes path = api_bytes(&in->path), key;
-	uint8_t buf[ENTRY_KEY_MAX];
+	uint8_t buf[ENTRY_KEY_MAX], full[TALLY_PATH_MAX];
 	struct query_scope s;
 	struct store_txn *t;
 
@@ -104,16 +104,17 @@ static bool wait_is_untouched(struct api *a, struct api_in *in)
 	    apply_executed(a->apply) < in->target_index)
 		return false;
 	/* the root has attributes of its own, and so has a new tenant */
-	if (path.len == 0 || path.len > TALLY_PATH_MAX ||
-	    api_reader(a, 0, &t) ||
-	    query_scope(t, in->space, api_bytes(&in->tenant), &s) || !s.tenant)
+	if (path.len > TALLY_PATH_MAX || api_reader(a, 0, &t) ||
+	    query_scope(t, in->space, api_bytes(&in->tenant), &s) ||
+	    !s.tenant || query_resolve(t, &s, in->at, full, &path) ||
+	    path.len == 0 || in->caller.flags & CMD_CALLER_CHECK_MODES)
 		return false;
 	key = entry_key(buf, s.space, s.tenant, path);
 	if (api_check_parent(in, t, &s))
 		return false;
 	if (apply_touched(a->apply, key) > store_state(t)->applied_index) {
 		/* who has written it last knows how it is */
-		in->is_same = in->route->handler == api_fs_stat &&
+		in->is_same = in->route->handler == api_fs_stat && !in->at &&
 			      in->has_from && !apply_stalled(a->apply) &&
 			      in->from <= revision &&
 			      apply_changed(a->apply, key) <= in->from;

@@ -237,7 +237,7 @@ static void on_kept(struct api_blob_job *j)
 		upload_end(u);
 	else if (u->err)
 		upload_fail(u, u->err, NULL);
-	else if (u->in.path.is_set || !u->is_whole)
+	else if (u->in.path.is_set || u->in.at || !u->is_whole)
 		upload_go_on(u);
 	else
 		upload_tell_kept(u);
@@ -408,7 +408,8 @@ static int upload_check(struct api *a, const struct http_req *req,
 		err = tally_fail(msg, TALLY_EBUSY,
 		    "%u blobs are being stored already: try again",
 		    a->nuploads);
-	if (!err && (in->route->handler == api_blob_set || in->path.is_set))
+	if (!err && (in->path.len || !in->at) &&
+	    (in->route->handler == api_blob_set || in->path.is_set))
 		err = tally_path_check(api_bytes(&in->path));
 	if (err == TALLY_EINVAL)
 		(void)tally_fail(msg, err,
@@ -510,5 +511,6 @@ void api_blob_commit(
 	u->size = in->size;
 	u->is_whole = true;
 	tally_buf_put(&u->hashes, body.p, body.len);
-	upload_secure(u, u->size, in->path.is_set ? on_secured : on_kept);
+	upload_secure(
+	    u, u->size, in->path.is_set || in->at ? on_secured : on_kept);
 }

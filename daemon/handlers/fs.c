@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "wire/op.h"
 #include "wire/text.h"
 
 /* Files: what the mount needs. Reads first, then operations. */
@@ -467,8 +468,9 @@ static void fs_propose(struct api *a, struct http_req *req,
 static bool fs_bad_path(
     struct api *a, struct http_req *req, const struct api_in *in)
 {
-	int err = in->path.is_set ? tally_path_check(api_bytes(&in->path))
-				  : TALLY_EINVAL;
+	int err = in->at            ? fs_check_path(in)
+		  : in->path.is_set ? tally_path_check(api_bytes(&in->path))
+				    : TALLY_EINVAL;
 
 	if (err)
 		api_reply_err(a, req, err,
@@ -521,7 +523,7 @@ static void fs_propose_set(struct api *a, struct http_req *req,
 	cmd_encode(&set, &ops);
 	api_fill(a, in, &both);
 	both.key = tally_bytes(NULL, 0);
-	both.ino = 0;
+	both.ino = both.at = 0;
 	both.value = tally_buf_bytes(&ops);
 	if (ops.err)
 		api_reply_err(a, req, TALLY_ETOOBIG, NULL);
@@ -557,6 +559,8 @@ void api_fs_write(struct api *a, struct http_req *req, const struct api_in *in)
 	}
 	if (tally_ino_is_chosen(in->new_ino) && api_has_format(a, FS_FORMAT))
 		op.new_ino = in->new_ino;
+	if (in->ino_seed)
+		op.new_ino = tally_ino_from_seed(in->ino_seed);
 	if (op.value.len > a->opts.conf->max_value_size) {
 		api_reply_err(a, req, TALLY_ETOOBIG, NULL);
 		return;
@@ -592,6 +596,21 @@ void api_fs_mkdir(struct api *a, struct http_req *req, const struct api_in *in)
 	struct cmd op = {.type = CMD_MKDIR, .mode = FS_DIR_PERM};
 
 	if (!fs_bad_path(a, req, in))
+		fs_propose(a, req, in, &op);
+}
+
+void api_fs_mknod(struct api *a, struct http_req *req, const struct api_in *in)
+{
+	int type = op_choice("fifo|socket|char|block", api_bytes(&in->type));
+	struct cmd op = {.type = CMD_MKNOD,
+	    .mode = FS_FILE_PERM,
+	    .kind = (uint32_t)(TALLY_KIND_FIFO + type),
+	    .rdev = in->rdev};
+
+	if (type < 0)
+		api_reply_err(a, req, TALLY_EINVAL,
+		    "type must be fifo, socket, char or block");
+	else if (!fs_bad_path(a, req, in))
 		fs_propose(a, req, in, &op);
 }
 
@@ -657,7 +676,7 @@ void api_fs_setattr(
 	uint8_t atime[8];
 	int err = fs_check_path(in);
 
-	if (!err && !in->path.is_set)
+	if (!err && !in->path.is_set && !in->at)
 		err = TALLY_EINVAL;
 	if (err) {
 		api_reply_err(a, req, err, NULL);
@@ -705,7 +724,7 @@ static void fs_xattr_change(struct api *a, struct http_req *req,
 	const char *own = fs_own_name(in, buf);
 	int err = fs_check_path(in);
 
-	if (!err && (!in->path.is_set || in->name.len == 0 ||
+	if (!err && ((!in->path.is_set && !in->at) || in->name.len == 0 ||
 			memchr(in->name.p, 0, in->name.len)))
 		err = TALLY_EINVAL;
 	if (!err && in->name.len > TALLY_XATTR_NAME_MAX)

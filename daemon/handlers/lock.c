@@ -111,7 +111,7 @@ uint32_t api_lock_uid(struct api *a, const struct api_in *in)
 {
 	return in->has_key && api_has_format(a, LOCK_KEY_FORMAT)
 		   ? get_le32(in->root_id) | UINT32_C(1) << 31
-		   : in->uid;
+		   : in->peer_uid;
 }
 
 static void lock_propose(struct api *a, struct http_req *req,
@@ -232,7 +232,8 @@ static void fs_lock(struct api *a, struct http_req *req,
 	op->wait = in->wait;
 	op->number = (int64_t)in->pid;
 	op->flags |= in->posix ? (uint32_t)CMD_F_POSIX : 0;
-	if (!in->session || (!in->ino && !in->path.len) || in->pid > UINT32_MAX)
+	if (!in->session || (!in->ino && !in->at && !in->path.len) ||
+	    in->pid > UINT32_MAX)
 		api_reply_err(a, req, TALLY_EINVAL,
 		    "session, and ino or path, must be given");
 	else
@@ -247,7 +248,7 @@ void api_fs_lock_set(
 		     (in->shared ? (uint32_t)CMD_F_SHARED : 0) |
 		     (in->wait ? (uint32_t)CMD_F_WAIT : 0)};
 
-	if (in->has_key && !in->path.len) {
+	if (in->has_key && !in->at && !in->path.len) {
 		/* it could be anybody's number */
 		api_reply_err(a, req, TALLY_EPERM,
 		    "with an API key a file is to be named by its path, too");

@@ -31,6 +31,8 @@ static const struct api_route routes[] = {
 	api_fs_unlink, "remove a file or link"},
     {V1 "fs/mkdir", API_POST, API_WRITE, API_C_WRITE, false, false,
 	api_fs_mkdir, "make a directory"},
+    {V1 "fs/mknod", API_POST, API_WRITE, API_C_WRITE, false, false,
+	api_fs_mknod, "create a FIFO, socket or device node"},
     {V1 "fs/rmdir", API_POST, API_WRITE, API_C_WRITE, false, false,
 	api_fs_rmdir, "remove an empty directory"},
     {V1 "fs/rename", API_POST, API_WRITE, API_C_WRITE, false, false,

@@ -197,6 +197,10 @@ void api_fill(struct api *a, const struct api_in *in, struct cmd *op)
 	if (!op->key.p)
 		op->key = api_bytes(&in->path);
 	op->ino = in->ino;
+	op->at = in->at;
+	op->at2 = in->to_at;
+	op->caller = api_caller(in);
+	op->fence = in->fence;
 	if ((in->parent || in->from_parent) &&
 	    api_has_format(a, WRITE_PARENT_FORMAT)) {
 		op->parent = in->parent;

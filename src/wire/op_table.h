@@ -40,6 +40,9 @@ SCHEMA(common,
     ARG(min_revision, U64, 0, "wait until this revision is readable",
         .needs = OP_READ_OPTIONS)
     ARG(ino, U64, 0, "inode number that the entry must have", .needs = OP_INO)
+    ARG(at, U64, 0,
+        "inode number that the path is relative to; an empty path means that "
+        "inode", .needs = OP_INO)
     ARG(parent, U64, 0, "inode number that its directory must have",
         .needs = OP_PARENT)
     ARG(space, ENUM, 0, "the namespace", .choices = "keys|cache|blobs|events",
@@ -252,6 +255,8 @@ OP(fs_write,
     ARG(offset, U64, 0, "byte position for mode=at")
     ARG(excl, BOOL, 0, "fail if the file exists")
     ARG(revision, U64, 0, "the expected revision")
+    ARG(ino_seed, U64, 0,
+        "random number from which a new file's inode number is derived")
     ARG(new_ino, U64, 0,
         "inode number for a new file, chosen at random between 2^61 and 2^62")
     ARG(setattr, BOOL, 0,
@@ -285,6 +290,17 @@ OP(fs_mkdir,
     .help = "create a directory, or make an implicit one explicit",
     .result = "attributes")
 
+OP(fs_mknod,
+    PATH_ARG
+    ARG(type, ENUM, ARG_OPERAND, "the file type",
+        .choices = "fifo|socket|char|block")
+    ARG(rdev, U64, 0, "device number of a device node"),
+    .routes = {V1 "fs/mknod"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = ON_FILE | CREATES,
+    .help = "create a FIFO, socket or device node",
+    .details = "Only root may create a device node.",
+    .result = "attributes")
+
 OP(fs_rmdir,
     PATH_ARG,
     .routes = {V1 "fs/rmdir"}, .methods = OP_POST, .role = OP_READWRITE,
@@ -296,6 +312,7 @@ OP(fs_rename,
     ARG(from, PATH, ARG_OPERAND | ARG_TARGET,
         "the source, to which ino refers")
     ARG(to, PATH, ARG_OPERAND, "the destination, to which parent refers")
+    ARG(to_at, U64, 0, "inode number that the destination is relative to")
     ARG(from_parent, U64, 0, "inode number of the source's directory")
     ARG(noreplace, BOOL, 0, "fail if the destination exists", .group = 1)
     ARG(exchange, BOOL, 0, "swap the two entries", .group = 1),
