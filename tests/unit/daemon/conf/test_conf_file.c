@@ -32,6 +32,10 @@ static void check_own(const struct conf *c)
 	ck_assert_uint_eq(c->sessions.max_connections, 5);
 	ck_assert_str_eq(c->advertise, "node1.example.org:8082");
 	ck_assert_str_eq(c->join, "a:1,b:65535");
+	ck_assert_str_eq(c->name, "node1");
+	ck_assert_uint_eq(c->bootstrap_expect, 2);
+	ck_assert_str_eq(c->role, "voter");
+	ck_assert_uint_eq(c->max_lag_ms, 2500);
 }
 
 static void check_parts(const struct conf *c)
@@ -94,6 +98,10 @@ START_TEST(a_file_sets_every_field)
 		  "sessions: {max_connections: 5}\n"
 		  "advertise: node1.example.org:8082\n"
 		  "join: [a:1, 'b:65535']\n"
+		  "name: node1\n"
+		  "bootstrap_expect: 2\n"
+		  "role: voter\n"
+		  "max_lag_ms: 2500\n"
 		  "instance_secret: 0123456789abcdef0123456789abcdef\n"
 		  "instance_secret_file: /sec ret\n"
 		  "raft:\n"
