@@ -1,13 +1,13 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# What a tenant may use, and is told; its API keys, their aliases and where they
-# may be used; subscribers counted at all nodes together.
+# Tenant quotas and usage reports, API key aliases and address restrictions, and
+# the cluster-wide subscriber limit.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
 require jq
 
-# --- two nodes
+# --- Start two nodes.
 make_secret
 printf 'raft: {election_timeout_ms: 2000, heartbeat_ms: 50}\n' >"$work/tally.yaml"
 # shellcheck disable=SC2046 # two numbers
@@ -15,7 +15,7 @@ set -- $(free_ports 2)
 start_daemon "$work/one" -c "$work/tally.yaml" --secret-file "$work/secret" \
 	--listen-peer "127.0.0.1:$1" --listen-public 127.0.0.1:0
 one=$TALLY_SOCKET
-# this one shows late what was done
+# The second node makes writes visible late.
 { cat "$work/tally.yaml" && echo 'commit_delay_us: 300000'; } >"$work/two.yaml"
 start_daemon "$work/two" -c "$work/two.yaml" --secret-file "$work/secret" \
 	--listen-peer "127.0.0.1:$2" --join "127.0.0.1:$1" --listen-public 127.0.0.1:0
@@ -29,12 +29,12 @@ has_two() {
 wait_for has_two
 
 admin=http://tally/db/api/v1/admin
-# root ROUTE BODY: by the socket of the first node
+# root ROUTE BODY: send an administrative request to the first node's socket.
 root() {
 	curl -sS --unix-socket "$one" -d "$2" "$admin/$1"
 }
-# ask STATUS KEY CURL_ARGUMENT...: head and body are in $work
-ask() {
+# request STATUS KEY CURL_ARGUMENT...: saves $work/head and $work/body.
+request() {
 	want=$1
 	bearer=$2
 	shift 2
@@ -47,7 +47,7 @@ head_has() {
 }
 
 key=$(root api/create '{"key_name":"shop","tenant":"shop"}' | jq -r .key)
-# the other node knows it a moment later
+# The second node learns of the API key shortly afterwards.
 # shellcheck disable=SC2317 # wait_for calls it
 is_known() {
 	[ "$(curl -sS -o "$work/body" -w '%{http_code}' -H "Authorization: Bearer $key" "$api2/ping")" = 200 ]
@@ -58,38 +58,38 @@ limit() {
 	jq -e .revision "$work/out" >/dev/null || fail "$(cat "$work/out")"
 }
 
-# --- quotas of each kind, and which one it was
+# --- Each kind of quota is enforced and named in the response.
 limit '{"bytes_on_disk":350,"bytes_in_memory":50,"events_emitted":3}'
 long=$(head -c 200 /dev/zero | tr '\0' x)
-ask 200 "$key" -d "{\"key\":\"a\",\"value\":\"$long\"}" "$api2/set"
-ask 400 "$key" -d "{\"key\":\"b\",\"value\":\"$long\"}" "$api2/set"
+request 200 "$key" -d "{\"key\":\"a\",\"value\":\"$long\"}" "$api2/set"
+request 400 "$key" -d "{\"key\":\"b\",\"value\":\"$long\"}" "$api2/set"
 head_has 'X-Disk-Usage-Limit: 350'
-ask 400 "$key" -d "{\"key\":\"b\",\"value\":\"$long\"}" "$api1/cache/set"
+request 400 "$key" -d "{\"key\":\"b\",\"value\":\"$long\"}" "$api1/cache/set"
 head_has 'X-Memory-Usage-Limit: 50'
-ask 200 "$key" -d '{"key":"b","value":"short"}' "$api1/cache/set"
+request 200 "$key" -d '{"key":"b","value":"short"}' "$api1/cache/set"
 printf '1\n2\n' >"$work/lines"
-ask 200 "$key" -H 'Content-Type: application/octet-stream' --data-binary @"$work/lines" \
+request 200 "$key" -H 'Content-Type: application/octet-stream' --data-binary @"$work/lines" \
 	"$api1/events?topic=t"
-ask 400 "$key" -H 'Content-Type: application/octet-stream' --data-binary @"$work/lines" \
+request 400 "$key" -H 'Content-Type: application/octet-stream' --data-binary @"$work/lines" \
 	"$api2/events?topic=t"
 head_has 'X-Events-Limit: 3'
 head_has 'X-Current-Events: 2'
 grep -q 'Daily event limit' "$work/body" || fail "$(cat "$work/body")"
-ask 200 "$key" -d '{"topic":"t","data":3}' "$api2/events"
-ask 200 "$key" "$api2/limits"
+request 200 "$key" -d '{"topic":"t","data":3}' "$api2/events"
+request 200 "$key" "$api2/limits"
 jq -e '.usage.events_emitted == 3 and .usage.bytes_in_memory == 6 and .max_limits.events_emitted == 3
 	and .usage.bytes_on_disk < 350 and .max_limits.entries == 0' "$work/body" >/dev/null ||
 	fail "$(cat "$work/body")"
 [ "$(root limits/get "{\"api_key\":\"$key\"}" | jq -S .max_limits)" = "$(jq -S .max_limits "$work/body")" ] ||
-	fail "limits/get says something else"
+	fail "limits/get reports different limits"
 other=$(root api/create '{"key_name":"other","tenant":"other"}' | jq -r .id)
-ask 200 "$key" "$api1/limits?name=$other"
-jq -e '.usage.events_emitted == 3' "$work/body" >/dev/null || fail "limits of another tenant"
+request 200 "$key" "$api1/limits?name=$other"
+jq -e '.usage.events_emitted == 3' "$work/body" >/dev/null || fail "the response shows another tenant's usage"
 root api/delete "{\"key\":\"$other\"}" >"$work/out"
-root limits/get '{"api_key":"0123456789abcdef"}' | grep -q TALLY_ENOTFOUND || fail "limits of nobody"
-root limits/set '{"tenant":"shop","limits":{"bytes":1}}' | grep -q 'no limit' || fail "a limit of nothing"
+root limits/get '{"api_key":"0123456789abcdef"}' | grep -q TALLY_ENOTFOUND || fail "an unknown API key has limits"
+root limits/set '{"tenant":"shop","limits":{"bytes":1}}' | grep -q 'no limit' || fail "an unknown limit was accepted"
 
-# --- requests a second, of all keys of the tenant together
+# --- The request rate limit is shared by all API keys of a tenant.
 limit '{"rate_per_second_data_limit":2}'
 is_slow() {
 	[ "$(curl -sS -o "$work/body" -w '%{http_code}' -H "Authorization: Bearer $key" \
@@ -98,7 +98,7 @@ is_slow() {
 wait_for is_slow
 limit '{"rate_per_second_data_limit":0}'
 
-# --- subscribers at both nodes; a place that is free again can be had
+# --- Subscribers are counted across nodes, and a released slot can be reused.
 limit '{"subscribers":2,"events_emitted":0}'
 subscribe() {
 	curl -sS -N -H "Authorization: Bearer $key" "$1/events/subscribe?topic=t&progress=100" \
@@ -115,23 +115,23 @@ first=$sub
 wait_for is_subscribed 1
 subscribe "$api2" 2
 wait_for is_subscribed 2
-ask 400 "$key" "$api1/events/subscribe?topic=t"
+request 400 "$key" "$api1/events/subscribe?topic=t"
 head_has 'X-Subscribers-Limit: 2'
 grep -q 'subscriber limit exceeded' "$work/body" || fail "$(cat "$work/body")"
 kill "$first"
 wait "$first" || true
 forget "$first"
 # shellcheck disable=SC2317
-gets_in() {
+is_admitted() {
 	subscribe "$api2" 3
-	wait_for is_told
+	wait_for has_response
 	is_subscribed 3
 }
 # shellcheck disable=SC2317
-is_told() {
+has_response() {
 	[ -s "$work/sub.3" ]
 }
-wait_for gets_in
+wait_for is_admitted
 count() {
 	curl -sS -H "Authorization: Bearer $key" "$api1/limits" | jq .usage.subscribers
 }
@@ -141,8 +141,8 @@ are_two() {
 }
 wait_for are_two
 
-# --- all of them end at once, at both nodes
-ask 200 "$key" -X POST "$api1/events/shake"
+# --- One request disconnects the subscribers of both nodes.
+request 200 "$key" -X POST "$api1/events/shake"
 jq -e '.success and .disconnected_sessions == 2' "$work/body" >/dev/null || fail "$(cat "$work/body")"
 # shellcheck disable=SC2317
 have_ended() {
@@ -154,8 +154,8 @@ are_none() {
 	[ "$(count)" = 0 ]
 }
 wait_for are_none
-# who breaks off before there was a place for him leaves none taken: for a moment
-# the other node, without which nothing is decided, stands still
+# A client that disconnects before its slot is granted does not leak the slot.
+# Pausing the other node delays the grant, which needs a quorum.
 python3 - "$api1" "$key" "$two_pid" <<'END'
 import fcntl, os, signal, socket, struct, sys, termios, time
 host, port = sys.argv[1].split("/")[2].split(":")
@@ -167,11 +167,11 @@ os.kill(int(sys.argv[3]), signal.SIGSTOP)
 s.sendall(request)
 until = time.monotonic() + 30
 while fcntl.ioctl(s, termios.TIOCOUTQ, bytes(4)) != bytes(4) and time.monotonic() < until:
-    pass  # it is on its way
+    pass  # wait until the request has been delivered
 s.close()
 os.kill(int(sys.argv[3]), signal.SIGCONT)
 END
-ask 200 "$key" -d '{"topic":"t","data":1}' "$api1/events"
+request 200 "$key" -d '{"topic":"t","data":1}' "$api1/events"
 # shellcheck disable=SC2317
 has_no_streams() {
 	curl -sS --unix-socket "$one" http://tally/metrics | grep -q '^tally_watch_streams 0$'
@@ -179,42 +179,42 @@ has_no_streams() {
 wait_for has_no_streams
 subscribe "$api2" 4
 wait_for is_subscribed 4
-ask 200 "$key" -X POST "$api2/events/purge"
+request 200 "$key" -X POST "$api2/events/purge"
 jq -e '.disconnected_sessions == 1' "$work/body" >/dev/null || fail "$(cat "$work/body")"
 
-# --- aliases: 16, as good as their key, and no longer
-ask 200 "$key" -X POST "$api1/alias/set"
+# --- An API key has up to 16 aliases, which share its rights and lifetime.
+request 200 "$key" -X POST "$api1/alias/set"
 alias=$(jq -r .alias "$work/body")
-ask 200 "$alias" "$api1/get?key=a"
-ask 400 "$alias" -X POST "$api1/alias/set"
+request 200 "$alias" "$api1/get?key=a"
+request 400 "$alias" -X POST "$api1/alias/set"
 for _ in $(seq 15); do
-	ask 200 "$key" -X POST "$api1/alias/set"
+	request 200 "$key" -X POST "$api1/alias/set"
 done
-ask 400 "$key" -X POST "$api1/alias/set"
+request 400 "$key" -X POST "$api1/alias/set"
 grep -q 'Alias limit of 16' "$work/body" || fail "$(cat "$work/body")"
-ask 200 "$key" "$api1/alias/list"
+request 200 "$key" "$api1/alias/list"
 jq -e '.aliases | length == 16' "$work/body" >/dev/null || fail "$(cat "$work/body")"
 root insight/entity_by_alias "{\"alias\":\"$alias\"}" >"$work/out"
 jq -e '.entity | .key_name == "shop" and .data_scope_uuid == "shop" and (.aliases | length == 16)
 	and .usage.max_limits.subscribers == 2' "$work/out" >/dev/null || fail "$(cat "$work/out")"
 root insight/entities '{"offset":0,"limit":10}' | jq -e '.entities | length == 1' >/dev/null ||
-	fail "an alias is an entity"
-ask 403 "$alias" -d "{\"alias\":\"$alias\"}" "$api1/alias/delete"
-ask 200 "$key" -d "{\"alias\":\"$alias\"}" "$api1/alias/delete"
-ask 401 "$alias" "$api1/get?key=a"
-ask 200 "$key" -X POST "$api1/alias/set"
+	fail "an alias is listed as an entity"
+request 403 "$alias" -d "{\"alias\":\"$alias\"}" "$api1/alias/delete"
+request 200 "$key" -d "{\"alias\":\"$alias\"}" "$api1/alias/delete"
+request 401 "$alias" "$api1/get?key=a"
+request 200 "$key" -X POST "$api1/alias/set"
 alias=$(jq -r .alias "$work/body")
 root api/delete "{\"api_key\":\"$key\"}" >"$work/out"
-ask 401 "$alias" "$api1/get?key=a"
+request 401 "$alias" "$api1/get?key=a"
 
-# --- the same for people
+# --- The same operations work through the CLI.
 (umask 077 && tally -t lab key create --allow 127.0.0.1,::1 lab >"$work/lab")
 expect_status 0 tally -t lab limits entries=7 events=9
 expect_status 0 tally -t lab limits
 grep -Eq '^entries +0 +7$' "$work/out" || fail "$(cat "$work/out")"
 TALLY_TENANT=lab expect_status 0 tally limits entries=8
 TALLY_TENANT=lab expect_status 0 tally limits
-grep -Eq '^entries +0 +8$' "$work/out" || fail "another tenant: $(cat "$work/out")"
+grep -Eq '^entries +0 +8$' "$work/out" || fail "the limit was set on another tenant: $(cat "$work/out")"
 expect_status 2 tally limits entries
 expect_status 0 tally -k "$work/lab" alias create
 alias=$(cat "$work/out")
@@ -228,19 +228,19 @@ expect_status 0 tally config log.level debug
 expect_status 1 tally config data_dir /none
 expect_err 'needs a restart'
 
-# --- our own records are no tenant; who may use some names ends nobody else's
+# --- Internal tenants are inaccessible. A prefix key cannot disconnect others.
 for route in events/shake events/purge admin/limits/get admin/tenant/clear admin/api/create; do
 	curl -sS --unix-socket "$one" -H 'X-Tally-Tenant: _keys' -X POST "http://tally/db/api/v1/$route" \
 		>"$work/out"
 	grep -q TALLY_EINVAL "$work/out" || fail "$route of _keys: $(cat "$work/out")"
 done
-root limits/set '{"tenant":"_keys","limits":{"entries":1}}' | grep -q TALLY_EINVAL || fail "limits of _keys"
+root limits/set '{"tenant":"_keys","limits":{"entries":1}}' | grep -q TALLY_EINVAL || fail "limits were set on _keys"
 some=$(root api/create '{"key_name":"some","prefix":"app/"}' | jq -r .key)
-ask 403 "$some" -X POST "$api1/events/shake"
-ask 403 "$some" -X POST "$api1/events/purge"
-root api/create '{"key_name":"none","allow":[""]}' | grep -q TALLY_EINVAL || fail "an empty address"
+request 403 "$some" -X POST "$api1/events/shake"
+request 403 "$some" -X POST "$api1/events/purge"
+root api/create '{"key_name":"none","allow":[""]}' | grep -q TALLY_EINVAL || fail "an empty address was accepted"
 
-# --- the end of a tenant: all that it has, and nothing of others
+# --- Clearing a tenant deletes all of its data and no other tenant's.
 for n in $(seq 30); do
 	printf '{"op":"set","key":"d/%s","value":"1"}\n' "$n"
 done | jq -cs '{then: .}' >"$work/txn"
@@ -254,29 +254,29 @@ grep -q '"deleted":33' "$work/out" || fail "$(cat "$work/out")"
 expect_status 0 tally -t gone limits
 grep -Eq '^entries +0 ' "$work/out" || fail "$(cat "$work/out")"
 # shellcheck disable=SC2317
-is_noted() {
+is_audited() {
 	grep -q '"op":"clear","space":"auth","tenant":"gone"' "$work/one/data/audit/audit.log"
 }
-wait_for is_noted
+wait_for is_audited
 expect_status 0 tally -t lab set stays 1
 expect_status 0 tally clear gone --yes
 expect_status 0 tally -t lab get stays
 
-# --- a key for some addresses; every key at once
+# --- Address restrictions, and revoking all API keys.
 near=$(root api/create '{"key_name":"near","tenant":"lab","allow":["127.0.0.0/8"]}' | jq -r .key)
 far=$(root api/create '{"key_name":"far","allow":["192.0.2.0/24","::1"]}' | jq -r .key)
-root api/create '{"key_name":"none","allow":["here"]}' | grep -q TALLY_EINVAL || fail "an address 'here'"
-ask 200 "$near" "$api1/iterate/prefix"
-ask 403 "$far" "$api1/iterate/prefix"
-# who hears of changes before they are visible hears of none behind the end of
-# its key
+root api/create '{"key_name":"none","allow":["here"]}' | grep -q TALLY_EINVAL || fail "an invalid address was accepted"
+request 200 "$near" "$api1/iterate/prefix"
+request 403 "$far" "$api1/iterate/prefix"
+# An early watch, which reports changes before they are visible, reports none
+# that follow the revocation of its API key.
 key=$near
 wait_for is_known
 curl -sSN --max-time 60 -H "Authorization: Bearer $near" "$api2/watch?early=1&progress=100" \
 	>"$work/stream" &
 stream=$!
 wait_for grep -q progress "$work/stream"
-tally -t lab set soon 1 # now there is a while before the next is visible
+tally -t lab set soon 1 # delays the visibility of the next write
 expect_status 0 tally key revoke "$near"
 expect_status 0 tally -t lab set late 1
 # shellcheck disable=SC2317
@@ -286,7 +286,7 @@ has_ended() {
 }
 wait_for has_ended
 wait "$stream" || fail "the stream ended with $?"
-# nor does it miss the first of a tenant that nobody can see yet
+# It also reports the first change of a tenant that is not yet visible.
 curl -sSN --max-time 60 --unix-socket "$work/two/sock" -H 'X-Tally-Tenant: young' \
 	'http://tally/db/api/v1/watch?early=1&progress=100' >"$work/young" &
 young=$!
@@ -294,22 +294,22 @@ wait_for grep -q progress "$work/young"
 tally -t young set first 1
 tally -t young set second 1
 wait_for grep -q '"second"' "$work/young"
-grep -q '"first"' "$work/young" || fail "a change was not told: $(cat "$work/young")"
+grep -q '"first"' "$work/young" || fail "a change was not reported: $(cat "$work/young")"
 kill "$young"
 grep -v '"late"' "$work/stream" | cmp -s "$work/stream" - || fail "told: $(cat "$work/stream")"
 expect_status 0 tally key revoke all
-ask 401 "$near" "$api1/iterate/prefix"
-[ -z "$(tally key list)" ] || fail "there are keys: $(tally key list)"
+request 401 "$near" "$api1/iterate/prefix"
+[ -z "$(tally key list)" ] || fail "API keys remain: $(tally key list)"
 again=$(tally key create again)
-ask 200 "$again" "$api1/iterate/prefix"
+request 200 "$again" "$api1/iterate/prefix"
 
-# --- limits of clients, live, until the configuration is read again
+# --- A rate limit set at run time lasts until the configuration is reloaded.
 curl -sS --unix-socket "$one" -X POST 'http://tally/admin/rate-limit?ops_per_sec=1' >"$work/out"
 key=$again
 wait_for is_slow
 curl -sS --unix-socket "$one" http://tally/db/api/v1/config |
-	jq -e '."rate_limiters.values".source == "request"' >/dev/null || fail "config does not tell"
+	jq -e '."rate_limiters.values".source == "request"' >/dev/null || fail "config shows the wrong source"
 tally reload >"$work/out"
 for _ in 1 2 3 4 5; do
-	ask 404 "$again" "$api1/get?key=none"
+	request 404 "$again" "$api1/get?key=none"
 done

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# api.py SOCKET: odd requests, each with the answer that it must get.
+# api.py SOCKET: check the responses to unusual requests.
 import json
 import os
 import sys
@@ -8,25 +8,25 @@ from sock import RAW, Connection
 
 JSON = "application/json"
 
-FAR = b"2262-04-11T23:47:16.854Z"  # the last moment that 64 bits can name
+FAR = b"2262-04-11T23:47:16.854Z"  # the latest time that fits in 64 bits
 
-# method, target, body, headers; status, and what the body must contain
+# Method, target, body and headers; expected status and part of the response.
 CASES = [
     ("POST", "set?key=a", b"1", {}, 200, b'{"revision":'),
-    # those of all entries are not listed; what is not there has not even them
+    # Built-in attributes are not listed, and a missing entry has none.
     ("POST", "fs/xattr?path=a&name=user.own", b"1", {}, 200, b""),
     ("GET", "fs/xattr?path=a", None, {}, 200, b"user.own\0"),
     ("GET", "fs/xattr?path=a&name=user.tally.version", None, {}, 200, b"2"),
     ("GET", "fs/xattr?path=missing", None, {}, 404, b"TALLY_ENOTFOUND"),
     ("GET", "fs/xattr?path=missing&name=user.x", None, {}, 404,
      b"TALLY_ENOTFOUND"),
-    # the longest life there is
+    # The longest possible TTL.
     ("POST", "set?key=far&ttl=18446744073709551615", b"1", {}, 200, b""),
     ("GET", "fs/xattr?path=far&name=user.tally.expires_at", None, {}, 200,
      FAR),
     ("POST", "set?key=far&ttl=18446744073709551616", b"1", {}, 400,
      b"bad value of ttl"),
-    # names of attributes are listed with a NUL behind each
+    # Each listed attribute name is terminated by NUL.
     ("POST", "fs/xattr?path=a&name=user.a%00b", b"1", {}, 400,
      b"TALLY_EINVAL"),
     ("POST", "fs/xattr?path=a&name=user.tally.", b"1", {}, 403,
@@ -35,7 +35,7 @@ CASES = [
      b"TALLY_EPERM"),
     ("GET", "fs/xattr?path=a&name=user.tally." + 100 * "x", None, {}, 404,
      b"TALLY_ENODATA"),
-    # values in the query are taken whole, or refused
+    # Query values are parsed completely or rejected.
     ("POST", "set?key=nul&ttl=5%00x", b"1", {}, 400, b"bad value of ttl"),
     ("POST", "fs/write?path=a&excl=yes", b"2", {}, 400, b"bad value of excl"),
     ("POST", "fs/write?path=a&excl=1", b"2", {}, 409, b"TALLY_EEXIST"),
@@ -48,10 +48,10 @@ CASES = [
      b"TALLY_ETOOBIG"),
     ("GET", "iterate/prefix?prefix=a&limit=18446744073709551615", None, {},
      200, b'{"data":["a"]}'),
-    # a head is the whole answer, also of a stream
+    # A HEAD response has no body, even for a stream.
     ("HEAD", "watch?prefix=a", None, {}, 200, b""),
     ("HEAD", "get?key=a", None, {}, 200, b""),
-    # a condition is looked at, or refused
+    # A condition is either evaluated or rejected.
     ("DELETE", "delete?key=a", None, {"If_None_Match": "*"}, 400,
      b"TALLY_EINVAL"),
     ("PUT", "set?key=a", b"2", {"If_None_Match": '"1"'}, 400,
@@ -65,7 +65,7 @@ CASES = [
     ("POST", "fs/write?path=a&revision=1", b"2", {"If_Match": '"4"'}, 400,
      b"TALLY_EINVAL"),
     ("GET", "get?key=a", None, {}, 200, b'{"data":"1"}'),
-    # all of 64 bits
+    # Numbers use all 64 bits.
     ("POST", "bump", b'{"key":"n","value":"9223372036854775807"}',
      {"Content_Type": JSON}, 200, b'"data":"9223372036854775807"'),
     ("POST", "bump", b'{"key":"n","value":"9223372036854775808"}',
@@ -84,7 +84,7 @@ def check(c, case):
 
 
 def check_limits(c):
-    """A read that must wait for a write still knows what it was asked."""
+    """A read that waits for a write retains its arguments."""
     for i in range(50):
         for tenant in "one", "other":
             limits = {"bytes_on_disk": 0, "entries": ord(tenant[1]) + i}
@@ -98,14 +98,14 @@ def check_limits(c):
                       % limits["entries"]))
 
 
-# (uid, gid) of somebody else, who may use the socket
+# (uid, gid) of another user who may use the socket
 OTHER = 65534
 OTHER_CASES = [
     ("PUT", "set?key=theirs", b"1", {"X_Tally_Uid": "0", "X_Tally_Gid": "0"},
      200, b""),
     ("POST", "fs/write?path=theirs&uid=0&gid=0", b"2", {}, 200,
      b'"uid":65534,"gid":65534'),
-    # nobody but root gives away what he has
+    # Only root may change the owner of an entry.
     ("POST", "fs/setattr?path=theirs&uid=0", b"", {}, 403, b"TALLY_EPERM"),
     ("POST", "fs/setattr?path=theirs&gid=0", b"", {}, 403, b"TALLY_EPERM"),
     ("POST", "fs/write?path=theirs&setattr=1&uid=0", b"2", {}, 403,
@@ -120,7 +120,7 @@ OTHER_CASES = [
 
 
 def check_other(path):
-    """The daemon knows its peer from the moment of the connect."""
+    """The daemon takes the peer's credentials at connect time."""
     os.setegid(OTHER)
     os.seteuid(OTHER)
     c = Connection(path, timeout=60)

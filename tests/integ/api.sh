@@ -1,6 +1,6 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Odd requests get the answers that doc/API.md gives them.
+# Unusual requests receive the responses that doc/API.md specifies.
 set -eu
 . "${top_srcdir:?}/tests/integ/lib.sh"
 start_daemon "$work/a"

@@ -1,13 +1,13 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# The audit trail: who changed what from which revision to which, administrators,
-# refusals by address, new addresses of a key; whole, and what is not shows.
+# The audit log records changes with their actor and revisions, administrative
+# requests, refusals and new client addresses. Tampering is detected.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
 require jq
 
-# a start that was refused has left an empty trail: that is no damage
+# An empty audit log, left by a refused start, is valid.
 mkdir -p "$work/node/data/audit"
 : >"$work/node/data/audit/audit.log"
 start_daemon "$work/node" --listen-public 127.0.0.1:0
@@ -17,7 +17,7 @@ fi
 api=http://$(sed -n 's/.*listening for HTTP public=\([^ ]*\).*/\1/p' "$work/node/log")/db/api/v1
 trail=$work/node/data/audit/audit.log
 
-# has FILTER: is there such a line?
+# has FILTER: succeed if an audit record matches the jq filter.
 has() {
 	jq -es "map(select($1)) | length > 0" "$trail" >/dev/null
 }
@@ -34,7 +34,7 @@ tally txn '{"then":[{"op":"set","key":"x","value":"1"},{"op":"delete","key":"app
 expect '.event == "change" and .op == "set" and .path == "x"'
 expect '.event == "change" and .op == "delete" and .path == "app/k" and .to == 0'
 
-# --- a key: who, from where, by which request
+# --- Records name the API key, the client address and the request ID.
 key=$(tally key create robot)
 expect '.event == "admin" and .route == "/db/api/v1/admin/api/create"'
 curl -sS -H "Authorization: Bearer $key" -H 'X-Request-Id: run-1' -d '{"key":"y","value":"1"}' \
@@ -43,26 +43,26 @@ expect '.event == "new_address" and .address == "127.0.0.1"'
 id=$(jq -rs 'map(select(.event == "new_address"))[0].key' "$trail")
 expect ".event == \"change\" and .path == \"y\" and .key == \"$id\" and .request_id == \"run-1\""
 
-# --- what administrators ask for
+# --- Administrative requests are recorded.
 tally config log.level debug
 expect '.event == "admin" and .route == "/db/api/v1/admin/config" and (.body | contains("debug"))'
 if tally config instance_secret hidden >"$work/out" 2>&1; then
-	fail "a secret was changed in passing"
+	fail "a secret was changed at run time"
 fi
 expect '.event == "admin" and .route == "/db/api/v1/admin/config" and .body == null'
 curl -sS --unix-socket "$TALLY_SOCKET" -o "$work/out" \
 	-d '{"name":"instance_s\u0065cret","value":"hidden"}' "http://tally/db/api/v1/admin/config"
 tally config log.level info
-expect '.event == "admin" and (.body // "" | contains("info"))' # so the one before is there
+expect '.event == "admin" and (.body // "" | contains("info"))' # implies the previous record
 if grep -q hidden "$trail"; then
-	fail "the trail has a secret"
+	fail "the audit log contains a secret"
 fi
 
-# --- refusals, but not so many that nothing else is left
+# --- Refusals are recorded, at a limited rate.
 curl -sS -H 'Authorization: Bearer none' "$api/ping" >"$work/out"
 expect '.event == "refused" and .code == "TALLY_EAUTH" and .address == "127.0.0.1"'
 grep -q 'Token validation failed during ping remote_addr=127.0.0.1' "$work/node/log" ||
-	fail "the log says nothing of a bad key"
+	fail "the invalid API key was not logged"
 seq 500 | sed "s|.*|url = \"$api/ping\"|" |
 	curl -sS -H 'Authorization: Bearer none' -K - >"$work/out"
 expect_status 0 tally set last 1
@@ -70,7 +70,7 @@ expect '.path == "last"'
 refused=$(jq -s 'map(select(.event == "refused")) | length' "$trail")
 [ "$refused" -lt 200 ] || fail "$refused lines for 501 refusals"
 
-# --- whole, also behind a crash, and what was changed shows
+# --- The chain survives a crash, and modifications are detected.
 expect_status 0 tally audit verify -D "$work/node/data"
 kill_daemon
 start_daemon "$work/node"
@@ -80,7 +80,7 @@ expect_status 0 tally audit verify -D "$work/node/data" --json
 jq -e '.first == 1 and (.chain | length == 64)' "$work/out" >/dev/null ||
 	fail "verify: $(cat "$work/out")"
 stop_daemon
-# a power failure right after a file was ended: the chain goes on behind that
+# The chain continues after a power failure just after a rotation.
 last=$(tail -n 1 "$trail" | jq .n)
 cp -r "$work/node/data/audit" "$work/whole"
 mv "$trail" "${trail%.log}.1.log"
@@ -96,7 +96,7 @@ expect_status 1 tally audit verify -D "$work/node/data"
 expect_err 'audit.log:[0-9]*: this line'
 expect_status 2 tally audit verify
 
-# --- none, if that is wanted
+# --- Auditing can be disabled.
 TALLY_AUDIT_MAX_BYTES=0 start_daemon "$work/none"
 tally set a 1
-[ ! -e "$work/none/data/audit" ] || fail "a trail that nobody wants"
+[ ! -e "$work/none/data/audit" ] || fail "an audit log was written although it is disabled"

@@ -1,7 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Blobs of one node: through socket and command line, in backups and out of
-# them, cut off in the middle, and damaged.
+# Blobs on one node: HTTP and CLI access, backup and restore, interrupted
+# uploads, and corrupt chunks.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
@@ -13,7 +13,7 @@ api() {
 route=http://tally/db/api/v1/blob
 fs=http://tally/db/api/v1/fs
 
-# chunks DIR: the files that it has of blobs
+# chunks DIR: list the node's chunk files.
 chunks() {
 	find "$1"/data/blobs/?? -type f | sort
 }
@@ -23,7 +23,7 @@ has_chunks() {
 }
 
 test_http() {
-	# a last chunk that is not full, and one in the middle
+	# The blob has a middle chunk and a partial last chunk.
 	api -i -T "$work/file" "$route/set?key=a/file" >"$work/out"
 	grep -q '^HTTP/1.1 200' "$work/out" || fail "set: $(cat "$work/out")"
 	grep -qi '^x-blob-already-exists: false' "$work/out" ||
@@ -37,11 +37,11 @@ test_http() {
 	etag=$(sed -n 's/^[Ee][Tt]ag: *\([^[:cntrl:]]*\).*/\1/p' "$work/out")
 	[ "$(api -o /dev/null -w '%{http_code}' -H "If-None-Match: $etag" \
 		"$route/get?key=a/file")" = 304 ] || fail "no 304 for $etag"
-	# chunked, without a length
+	# Chunked encoding, without Content-Length.
 	api -H 'Transfer-Encoding: chunked' -T - "$route/set?key=b" \
 		<"$work/file" >"$work/out"
 	api "$route/get?key=b" | cmp - "$work/file"
-	# as a form, whose file is like what ends it
+	# A multipart form whose file resembles the boundary.
 	printf 'x\r\n--\r\n\r\n--------' >"$work/odd"
 	cat "$work/file" >>"$work/odd"
 	printf '\r\n-' >>"$work/odd"
@@ -50,15 +50,15 @@ test_http() {
 	grep -q revision "$work/out" || fail "form: $(cat "$work/out")"
 	api "$route/get?key=form/odd" | cmp - "$work/odd"
 	[ "$(api -o /dev/null -w '%{http_code}' -F "blob=@$work/odd" \
-		"$route/set")" = 400 ] || fail "a form without a key was taken"
+		"$route/set")" = 400 ] || fail "a form without a key was accepted"
 	tally blob rm form/odd
-	# conditions hold
+	# Preconditions are enforced.
 	[ "$(api -o /dev/null -w '%{http_code}' -H 'If-None-Match: *' \
 		-T "$work/file" "$route/set?key=b")" = 409 ] || fail "no 409"
-	# nobody makes one of chunks that are nowhere, or past its API
+	# A blob cannot refer to missing chunks or be written as a value.
 	[ "$(head -c 32 /dev/zero | api -o /dev/null -w '%{http_code}' \
 		--data-binary @- "$route/commit?key=c&size=5")" = 500 ] ||
-		fail "a blob of nothing was made"
+		fail "a blob with missing chunks was created"
 	[ "$(api -o /dev/null -w '%{http_code}' -d x \
 		"$fs/write?path=c&space=blobs")" = 400 ] ||
 		fail "a blob was written as a value"
@@ -70,8 +70,8 @@ test_tally() {
 	tally blob get x/file "$work/copy"
 	cmp "$work/file" "$work/copy"
 	tally blob get x/file | cmp - "$work/file"
-	# what is there stays what it is, with its mode; and of two at once each
-	# gives the whole
+	# A download preserves the type and mode of an existing file, and concurrent
+	# downloads each produce the complete content.
 	mkdir "$work/got"
 	mkfifo "$work/got/pipe"
 	tally blob get x/file "$work/got/pipe" &
@@ -89,16 +89,16 @@ test_tally() {
 	[ -L "$work/got/link" ] || fail "a link was replaced"
 	[ "$(stat -c %a "$work/got/old")" = 640 ] || fail "$(stat "$work/got/old")"
 	rm -r "$work/got"
-	[ -z "$(tally blob get x/empty)" ] || fail "not empty"
+	[ -z "$(tally blob get x/empty)" ] || fail "the empty blob has content"
 	expect_status 0 tally blob ls x
 	expect_out "empty
 file"
 	expect_status 1 tally blob get x/none "$work/none"
-	[ ! -e "$work/none" ] || fail "a file of no blob"
+	[ ! -e "$work/none" ] || fail "a missing blob created a file"
 	tally blob rm x/empty
 	expect_status 1 tally blob rm x/empty
-	# keys know nothing of them
-	[ -z "$(tally ls)" ] || fail "blobs among the keys"
+	# Blobs are not part of the keys namespace.
+	[ -z "$(tally ls)" ] || fail "blobs are listed as keys"
 }
 
 test_backup() {
@@ -114,14 +114,14 @@ test_backup() {
 	tally blob verify x/file >"$work/out"
 	grep -q '^damaged  *0' "$work/out" || fail "$(cat "$work/out")"
 	api "$fs/read?space=blobs&path=x/link" | grep -q '"data":"file"'
-	# a damaged chunk is never given out
+	# A corrupt chunk is never served.
 	chunk=$(chunks "$work/b" | head -n 1)
 	printf X | dd of="$chunk" conv=notrunc bs=1 seek=100 2>/dev/null
 	expect_status 1 tally blob verify x/file
 	expect_err 'damaged'
 	expect_status 1 tally blob get x/file "$work/bad"
-	[ ! -e "$work/bad" ] || fail "a file with a damaged chunk"
-	# and a new copy of the file mends it
+	[ ! -e "$work/bad" ] || fail "a corrupt blob created a file"
+	# Uploading the file again repairs it.
 	tally blob put x/again "$work/file"
 	tally blob get x/file | cmp - "$work/file"
 	stop_daemon
@@ -129,9 +129,9 @@ test_backup() {
 	TALLY_SOCKET=$work/a/sock
 }
 
-# What was sent is there until its grace is over, and nothing can be seen of it.
+# Chunks of an interrupted upload are invisible and last for the grace period.
 test_cut_off() {
-	n=2 # all blobs have the same two
+	n=2 # all blobs share the same two chunks
 	wait_for has_chunks "$work/a" "$n"
 	head -c 4400000 /dev/urandom >"$work/other"
 	mkfifo "$work/pipe"
@@ -147,7 +147,7 @@ test_cut_off() {
 	expect_status 1 tally blob get cut
 	wait_for has_chunks "$work/a" "$n"
 	tally blob get a/file | cmp - "$work/file"
-	# what is deleted goes, too, when nobody else has it
+	# The chunks of a deleted blob are collected unless another blob uses them.
 	tally blob rm a/file
 	tally blob rm b
 	tally blob get x/file | cmp - "$work/file"
@@ -155,7 +155,7 @@ test_cut_off() {
 	wait_for has_chunks "$work/a" 0
 }
 
-# More of them than there may be uploads, and none stays.
+# Interrupt more uploads than there are slots; no slot may leak.
 test_too_large() {
 	stop_daemon
 	printf 'max_blob_size: 1M\nblobs:\n  grace: 1\n' >"$work/conf"
@@ -172,8 +172,8 @@ test_too_large() {
 	wait_for has_chunks "$work/a" 0
 }
 
-# places KEY ADDRESS: clients from elsewhere that never send what they announce
-# leave a quarter of the places to this host.
+# places KEY ADDRESS: remote clients that never send their declared bodies
+# leave a quarter of the upload slots to local clients.
 places() {
 	python3 -B - "$TALLY_SOCKET" "$@" <<'END'
 import socket, sys
@@ -214,7 +214,7 @@ test_places() {
 	start_daemon "$work/a" -c "$work/conf" --listen-public 127.0.0.1:0
 	places "$(tally key create slow)" \
 		"$(sed -n 's/.*listening for HTTP public=\([^ ]*\).*/\1/p' "$work/a/log" | tail -n 1)"
-	wait_for tally blob put small "$work/conf" # they have gone
+	wait_for tally blob put small "$work/conf" # the clients have disconnected
 	tally blob rm small
 	wait_for has_chunks "$work/a" 0
 }
@@ -225,12 +225,12 @@ test_full() {
 	start_daemon "$work/a" -c "$work/conf"
 	[ "$(api -o "$work/out" -w '%{http_code}' -T "$work/file" \
 		"$route/set?key=full")" = 507 ] || fail "$(cat "$work/out")"
-	has_chunks "$work/a" 0 || fail "a chunk on a full disk"
+	has_chunks "$work/a" 0 || fail "a chunk was stored on a full disk"
 	if tally backup new full >"$work/out" 2>&1; then
-		fail "a backup on a full disk"
+		fail "a backup succeeded on a full disk"
 	fi
 	grep -q min_free_bytes "$work/out" || fail "$(cat "$work/out")"
-	# blobs alone do not fill a disk: values have room after them
+	# Blobs leave free space for values.
 	stop_daemon
 	printf 'min_free_bytes: %s\n' \
 		"$(($(df --output=avail -B 1 "$work" | tail -n 1) / 2))" >"$work/conf"

@@ -1,7 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# The cache: as keys, but apart from them; with a time to live, evicted when
-# there is too much of it, and in no backup.
+# The cache namespace supports the operations of keys. Its entries expire, are
+# evicted at the size limit, and are excluded from backups.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
@@ -24,7 +24,7 @@ is_below() {
 	[ "$(metric bytes)" -le "$1" ]
 }
 
-# --- the same operations, on other keys
+# --- The same operations act on a separate namespace.
 tally set k key
 tally cache set k cached
 [ "$(tally cache get k) $(tally get k)" = 'cached key' ] || fail "get"
@@ -37,10 +37,10 @@ tally cache cas k cached swapped
 	jq -c .data)" = '["k"]' ] || fail "iterate"
 tally cache delete k
 expect_status 1 tally cache get k
-[ "$(tally get k)" = key ] || fail "a key went with the cached value"
-[ "$(metric hits_total) $(metric misses_total)" = '1 1' ] || fail "hits, misses"
+[ "$(tally get k)" = key ] || fail "a key was deleted with the cached value"
+[ "$(metric hits_total) $(metric misses_total)" = '1 1' ] || fail "wrong hit or miss count"
 
-# --- everything in it has a time to live
+# --- Every cached value has a TTL.
 http 'http://tally/db/api/v1/fs/stat?path=n&space=cache' >"$work/n"
 [ "$(jq '.expires_at_ms / 1000 - now | . > 900 and . <= 1000' "$work/n")" = \
 	true ] || fail "ttl: $(cat "$work/n")"
@@ -50,7 +50,7 @@ is_gone() {
 }
 wait_for is_gone
 
-# --- what would go first makes room, and only of the cache
+# --- Eviction removes the cached values that expire first, and no keys.
 head -c 50000 /dev/zero | tr '\0' x >"$work/value"
 tally cache set --ttl 900 first - <"$work/value"
 for i in $(seq 1 30); do
@@ -63,10 +63,10 @@ has_evicted() {
 wait_for has_evicted
 wait_for is_below 1048576
 expect_status 1 tally cache get first
-tally cache get c30 | cmp - "$work/value" || fail "the newest is gone"
+tally cache get c30 | cmp - "$work/value" || fail "the newest value was evicted"
 [ "$(tally ls big | wc -l)" -eq 30 ] || fail "keys were evicted"
 
-# --- backups do without
+# --- Backups exclude the cache.
 tally backup new b >/dev/null
 http http://tally/db/api/v1/backups/latest/data >"$work/backup.tar"
 stop_daemon
@@ -77,4 +77,4 @@ start_daemon "$work/again"
 [ "$(tally get k)" = key ] || fail "keys were not restored"
 tally cache set k 1
 stop_daemon
-tally doctor -D "$work/again/data" || fail "doctor finds damage"
+tally doctor -D "$work/again/data" || fail "doctor reports a problem"

@@ -1,7 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Events of one node: published and read as they were, followed through a
-# restart without a gap, kept within limits, and in backups.
+# Events on one node: publishing and reading, subscriptions across a restart,
+# retention limits, and backups.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
@@ -25,7 +25,7 @@ expect_http() {
 	fi
 }
 
-# events TOPIC: what is kept of it, a line each
+# events TOPIC: print the retained events, one per line.
 events() {
 	http "$api/events?topic=$1" | jq -c '.events[].data'
 }
@@ -36,7 +36,7 @@ has_lines() {
 
 start_daemon "$work/node"
 
-# --- data is any JSON, told as it came, or any line
+# --- Event data is any JSON value, preserved verbatim, or any line of text.
 expect_http 200 sequence "$api/events" \
 	-d '{"data":{ "id": 12345678901234567890, "a,}\"": [1, "x\n"] }, "topic":"t"}'
 expect_http 200 sequence "$api/events" -d '{"topic":"t","data":"text"}'
@@ -48,9 +48,9 @@ grep -qF '"data":{"id":12345678901234567890,"a,}\"":[1,"x\n"]}}' "$work/all" ||
 [ "$(jq -c '[.events[1:][] | .data // .data_base64]' "$work/all")" = \
 	'["text","a line",3,"/w=="]' ] || fail "events: $(cat "$work/all")"
 [ "$(jq '[.events[].sequence] | . == (. | unique)' "$work/all")" = true ] ||
-	fail "sequence numbers do not rise"
+	fail "sequence numbers do not increase"
 
-# --- what is refused
+# --- Invalid events are rejected.
 expect_http 400 TALLY_EINVAL "$api/events" -d '{"topic":"t"}'
 expect_http 400 TALLY_EINVAL "$api/events" -d '{"data":1}'
 expect_http 400 TALLY_EINVAL "$api/events" -d '{"topic":"a/b","data":1}'
@@ -59,14 +59,14 @@ expect_http 404 TALLY_ENOTFOUND "$api/events?topic=none"
 expect_http 416 TALLY_ERANGE "$api/events/subscribe?topic=t&from=9000000000000000"
 expect_http 405 '' -X PUT "$api/events"
 
-# --- a repeated request publishes once
+# --- A retried request publishes once.
 for i in 1 2; do
 	expect_http 200 sequence -H 'Idempotency-Key: e1' "$api/events" \
 		-d '{"topic":"once","data":1}'
 done
 [ "$(events once)" = 1 ] || fail "published twice"
 
-# --- who subscribes misses nothing, also while the daemon restarts
+# --- A subscriber misses no event, even if the daemon restarts.
 tally publish follow 1
 tally subscribe follow --from 0 --limit 4 >"$work/follow" &
 follower=$!
@@ -77,11 +77,11 @@ start_daemon "$work/node"
 for n in 2 3 4; do
 	tally publish follow "$n"
 done
-wait "$follower" || fail "subscribe left with $?"
+wait "$follower" || fail "subscribe exited with $?"
 forget "$follower"
 events follow | head -n 4 | cmp - "$work/follow" || fail "events were missed"
 
-# --- the same by WebSocket, and changes of keys
+# --- Subscriptions and watches work over WebSocket.
 ws() {
 	python3 "${top_srcdir:?}/tests/integ/ws.py" "$TALLY_SOCKET" \
 		"/db/api/v1/$1" "$2"
@@ -105,7 +105,7 @@ tally set app/k 1
 expect_http 400 Sec-WebSocket-Version "$api/watch" -H 'Connection: Upgrade' \
 	-H 'Upgrade: websocket' -H 'Sec-WebSocket-Version: 8'
 
-# --- of many only the newest are kept, and who was away is told
+# --- Only the newest events are retained, and a late subscriber is notified.
 first=$(http "$api/events" -d '{"topic":"many","data":0}' | jq .sequence)
 seq 1 3 | tally publish many -
 for i in 4 5 6; do
@@ -115,17 +115,17 @@ done
 	fail "kept: $(events many)"
 tally subscribe many --from "$first" --limit 3 >"$work/late" 2>"$work/told"
 [ "$(tr '\n' ' ' <"$work/late")" = '4 5 6 ' ] || fail "late: $(cat "$work/late")"
-grep -q 'no longer kept' "$work/told" || fail "nobody told of what is gone"
+grep -q 'no longer kept' "$work/told" || fail "the subscriber was not notified of the gap"
 [ "$(http "$api/events" | jq -r '.topics[] | select(.topic == "many").events')" \
 	= 3 ] || fail "the list of topics is wrong"
 
-# --- events are in backups, and come back
+# --- Backups include events.
 tally backup new events >/dev/null
 http "$api/backups/latest/data" >"$work/backup.tar"
 http -X DELETE "$api/events?topic=many" >"$work/answer"
 expect_http 404 TALLY_ENOTFOUND "$api/events?topic=many"
 
-# --- who watches a directory hears that one above it was moved
+# --- A watch on a directory reports the rename of an ancestor.
 tally set far/above/key 1
 timeout 20 tally watch far/above/ --limit 1 >"$work/above" &
 follower=$!
@@ -134,26 +134,26 @@ moves() {
 		"http://tally/db/api/v1/fs/rename?from=$1&to=$2"
 }
 i=0
-while kill -0 "$follower" 2>/dev/null; do # it may not have begun yet
+while kill -0 "$follower" 2>/dev/null; do # the watch may not have started yet
 	i=$((i + 1))
-	[ "$i" -lt 500 ] || fail "it heard nothing"
+	[ "$i" -lt 500 ] || fail "the watch reported nothing"
 	moves far gone
 	moves gone far
 done
-wait "$follower" || fail "watch left with $?"
-grep -q ' rename ' "$work/above" || fail "it heard $(cat "$work/above")"
+wait "$follower" || fail "watch exited with $?"
+grep -q ' rename ' "$work/above" || fail "the watch reported $(cat "$work/above")"
 
-# --- what one parser takes, and another does not
+# --- JSON that only some parsers accept does not break a subscriber.
 deep=$(printf '%0128d' 0 | tr 0 '[')$(printf '%0128d' 0 | tr 0 ']')
 printf '%s\n' '{"x":"\ud83d"}' "$deep" '"last"' | tally publish strange - >"$work/out"
 timeout 20 tally subscribe --from 0 --limit 3 strange >"$work/strange" ||
-	fail "an event stops who follows: $(cat "$work/strange")"
+	fail "an event stopped the subscriber: $(cat "$work/strange")"
 printf '%s\n' '{"x":"\ud83d"}' "$deep" last | cmp - "$work/strange" ||
-	fail "it is told as $(cat "$work/strange")"
+	fail "the event was delivered as $(cat "$work/strange")"
 stop_daemon
 mkdir "$work/again"
 tally restore --from "$work/backup.tar" --data-dir "$work/again/data"
 start_daemon "$work/again"
-[ "$(events many | tr '\n' ' ')" = '4 5 6 ' ] || fail "lost by the restore"
+[ "$(events many | tr '\n' ' ')" = '4 5 6 ' ] || fail "the restore lost events"
 tally publish many 7
-[ "$(events many | tail -n 1)" = 7 ] || fail "a restored topic takes no event"
+[ "$(events many | tail -n 1)" = 7 ] || fail "a restored topic rejects events"

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-# hostile.py PUBLIC KEYFILE: clients that mean no good, all at once: heads that
-# never end, connections that say nothing, header bombs, bodies of nobody, and
-# TOKENS (200000) bad keys. What must not hold says so on standard error.
+# hostile.py PUBLIC KEYFILE: run concurrent attacks with endless headers, idle
+# connections, oversized requests, unauthenticated bodies and TOKENS (200000)
+# invalid API keys. Failures are reported on standard error.
 import os
 import resource
 import socket
@@ -34,14 +34,14 @@ def answer(s):
 
 
 def slow():
-    """A byte now and then: the whole head has ten seconds."""
+    """Send the headers slowly; the daemon allows ten seconds in total."""
     all = [connect() for _ in range(200)]
     begin = time.monotonic()
     for s in all:
         s.sendall(b"GET /health HTTP/1.1\r\nX: ")
     left = list(all)
     while left and time.monotonic() - begin < 60:
-        time.sleep(0.5)  # the attack, not a wait for something
+        time.sleep(0.5)  # the pace of the attack
         for s in list(left):
             try:
                 s.sendall(b"x")
@@ -61,7 +61,7 @@ def slow():
 
 
 def silent():
-    """Thousands that say nothing; who speaks is served meanwhile."""
+    """Open thousands of idle connections; active clients are still served."""
     all = []
     for _ in range(idle):
         all.append(connect())
@@ -75,7 +75,7 @@ def silent():
 
 
 def bombs():
-    """More headers, longer ones and larger bodies than anybody needs."""
+    """Send too many headers, oversized headers and oversized bodies."""
     many = b"".join(b"X-%d: y\r\n" % i for i in range(1000))
     cases = [(b"GET / HTTP/1.1\r\n" + many + b"\r\n", b" 431 "),
              (b"GET / HTTP/1.1\r\nX: " + b"x" * 1000000, b" 431 "),
@@ -91,7 +91,7 @@ def bombs():
             try:
                 s.sendall(data)
                 got = answer(s)
-            except ConnectionError:  # it was told, and did not listen
+            except ConnectionError:  # the daemon responded and closed
                 got = want
             if want not in got.split(b"\r\n")[0]:
                 wrong.append(f"{data[:60]} got {got[:80]}")
@@ -100,7 +100,7 @@ def bombs():
 
 
 def bad_keys():
-    """A hundred at a time; not one of them opens anything."""
+    """Send invalid API keys in batches of 100; all must be refused."""
     one = (b"GET /db/api/v1/get?key=a HTTP/1.1\r\nHost: x\r\n"
            b"Authorization: Bearer tally_%043d\r\n\r\n")
     s = connect()

@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Three nodes under attack through the public door of their leader: the leader
-# stays, and others are served all the time.
+# An attack on the leader's public listener neither causes an election nor
+# interrupts service to other clients.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
@@ -41,7 +41,7 @@ while kill -0 "$attack" 2>/dev/null; do
 	expect_status 0 tally -s "$leader" get "n$n"
 	expect_out "$n"
 done
-wait "$attack" || fail "the attack has found something"
+wait "$attack" || fail "the attack succeeded"
 forget "$attack"
 [ "$n" -gt 10 ] || fail "only $n writes in all that time"
 [ "$(cluster | jq -c '[.leader, .term]')" = "$before" ] ||

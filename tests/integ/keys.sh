@@ -1,7 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# API keys: who comes over TCP without one gets nothing; one with a role, a
-# tenant and a prefix gets that and no more; revoked or expired it gets nothing.
+# TCP clients need an API key, which limits them to its role, tenant and prefix.
+# Revoked and expired API keys are refused.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
@@ -13,7 +13,7 @@ address=$(sed -n 's/.*listening for HTTP public=\([^ ]*\).*/\1/p' \
 [ -n "$address" ] || fail "no TCP: $(cat "$work/node/log")"
 api=http://$address/db/api/v1
 
-# code KEY CURL_ARGUMENT...: the status; what was answered is in $work/answer
+# code KEY CURL_ARGUMENT...: print the status; the body is in $work/answer.
 code() {
 	key=$1
 	shift
@@ -33,9 +33,9 @@ tally set app/k 1
 tally set other/k 2
 tally -t shop set k 3
 
-# --- without one, and with what is none
+# --- Missing and invalid API keys.
 [ "$(curl -sS -o "$work/answer" -w '%{http_code}' "$api/get?key=app/k")" = 401 ] ||
-	fail "anybody may read"
+	fail "an anonymous client may read"
 rw=$(tally key create all)
 expect 401 "${rw%?}" "$api/get?key=app/k"
 expect 401 "${rw}x" "$api/get?key=app/k"
@@ -43,7 +43,7 @@ expect 401 tally_ "$api/get?key=app/k"
 expect 401 "$(echo "$rw" | tr 'A-Za-z' 'B-ZAb-za')" "$api/get?key=app/k"
 expect 401 '' "$api/get?key=app/k"
 
-# --- roles
+# --- Roles.
 expect 200 "$rw" "$api/get?key=app/k"
 expect 200 "$rw" "$api/set" -d '{"key":"app/k","value":"4"}'
 expect 403 "$rw" "$api/admin/api/list"
@@ -53,19 +53,19 @@ expect 403 "$ro" "$api/set" -d '{"key":"app/k","value":"5"}'
 expect_status 1 tally key create --role king x
 expect_status 1 tally key create --ttl 99999999999 x
 
-# --- tenants: what a key belongs to, whatever the request says
+# --- The API key determines the tenant, regardless of the request.
 shop=$(tally -t shop key create shop)
 expect 200 "$shop" "$api/get?key=k"
-[ "$(jq -r .data "$work/answer")" = 3 ] || fail "another tenant's value"
+[ "$(jq -r .data "$work/answer")" = 3 ] || fail "read another tenant's value"
 expect 404 "$shop" "$api/get?key=app/k"
 expect 403 "$shop" "$api/get?key=app/k" -H 'X-Tally-Tenant: default'
 
-# --- a prefix holds for every way to name something
+# --- A prefix applies to every argument that names a path.
 app=$(tally key create --prefix app/ app)
 expect 200 "$app" "$api/get?key=app/k"
 expect 200 "$app" "$api/iterate/prefix?prefix=app/"
 expect 200 "$app" "$api/set" -d '{"key":"app/new","value":"1"}'
-# the directory of that name, and the way there, but not what else is on it
+# The prefix's directory and its ancestors are visible, but not their siblings.
 expect 200 "$app" "$api/fs/list?path=app"
 expect 200 "$app" "$api/fs/stat?path=app"
 expect 200 "$app" "$api/fs/stat?path="
@@ -87,7 +87,7 @@ tally key revoke "$one" >"$work/out"
 one=$(tally key create --prefix apple/pie/ pie)
 expect 200 "$one" "$api/fs/list?values_max=9"
 [ "$(jq -c '[.entries[].data]' "$work/answer")" = '[null]' ] ||
-	fail "a value on the way: $(cat "$work/answer")"
+	fail "a value at an ancestor path is visible: $(cat "$work/answer")"
 tally key revoke "$one" >"$work/out"
 for args in "get?key=other/k" "iterate/prefix?prefix=" "iterate/prefix" \
 	"fs/read?path=other/k" "fs/list?path=other" "watch?prefix=a"; do
@@ -104,7 +104,7 @@ expect 403 "$app" -X POST "$api/fs/rename?from=app/new&to=other/new"
 expect 403 "$app" -X POST "$api/fs/rename?from=other/k&to=app/stolen"
 expect 403 "$app" "$api/events" -d '{"topic":"t","data":1}'
 [ "$(tally get other/k)" = 2 ] || fail "a value was changed"
-# nor does it learn where others have moved something
+# The API key cannot locate an entry that was moved out of its prefix.
 expect 200 "$app" "$api/fs/stat?path=app/new"
 trace="fs/trace?path=app/new&ino=$(jq .ino "$work/answer")"
 trace="$trace&from=$(jq .revision "$work/answer")"
@@ -118,9 +118,9 @@ kill "$watching"
 wait "$watching" 2>/dev/null || :
 [ "$(jq -r 'select(.op != "progress") | "\(.op) \(.key)"' "$work/app" | tr '\n' ' ')" = \
 	"rename app/new set app/end " ] || fail "told: $(cat "$work/app")"
-! grep other "$work/app" || fail "names of others are told"
+! grep other "$work/app" || fail "names outside the prefix were reported"
 
-# --- a star is no way around it, nor is it one to administer the node
+# --- Wildcards do not bypass the prefix, and administration is refused.
 star=$(tally key create --prefix 'x*' star)
 expect 403 "$star" "$api/iterate/prefix?prefix=x*"
 tally key revoke "$star" >"$work/out"
@@ -130,14 +130,14 @@ expect_status 1 tally key create --prefix a//b y
 part=$(tally key create --role admin --prefix app/ part)
 curl -sS -o "$work/answer" --unix-socket "$TALLY_SOCKET" -d '{"key_name":"x"}' \
 	-H "Authorization: $part" http://tally/db/api/v1/admin/api/create
-grep -q TALLY_EPERM "$work/answer" || fail "it makes keys: $(cat "$work/answer")"
+grep -q TALLY_EPERM "$work/answer" || fail "a prefix key can create API keys: $(cat "$work/answer")"
 tally key revoke "$part" >"$work/out"
 
-# --- the command line and the library use them, too
+# --- The CLI and libtally use API keys.
 echo "$rw" >"$work/key"
 [ "$(tally -u "http://$address" -k "$work/key" get app/k)" = 4 ] || fail "-k"
 
-# --- listed without secrets; revoked and expired they are good for nothing
+# --- Listings omit secrets. Revoked and expired API keys are refused.
 tally key list >"$work/list"
 [ "$(wc -l <"$work/list")" -eq 4 ] || fail "list: $(cat "$work/list")"
 if grep -qF "$(echo "$rw" | cut -c 30-)" "$work/list" "$work/node/log"; then
@@ -151,7 +151,7 @@ stream=$!
 wait_for grep -q progress "$work/stream"
 tally key revoke "$rw"
 expect 401 "$rw" "$api/get?key=app/k"
-# nor does it go on with what it has begun: nothing from after that is told
+# A stream that is already open reports nothing after its API key ends.
 tally set app/late 5
 has_ended() {
 	tally set app/k 5
@@ -160,7 +160,7 @@ has_ended() {
 wait_for has_ended
 wait "$stream" || fail "the stream ended with $?"
 if grep -q app/late "$work/stream"; then
-	fail "told to who had no key any more: $(cat "$work/stream")"
+	fail "changes were reported after the API key ended: $(cat "$work/stream")"
 fi
 expect_status 1 tally key revoke "$rw"
 brief=$(tally key create --ttl 1 brief)
@@ -172,6 +172,6 @@ stop_daemon
 start_daemon "$work/node" --listen-public "$address"
 expect 200 "$app" "$api/get?key=app/k"
 [ "$(curl -s --unix-socket "$TALLY_SOCKET" http://tally/metrics |
-	sed -n 's/^tally_auth_failures_total //p')" = 0 ] || fail "failures"
+	sed -n 's/^tally_auth_failures_total //p')" = 0 ] || fail "wrong count of authentication failures"
 stop_daemon
-tally doctor -D "$work/node/data" || fail "doctor finds damage"
+tally doctor -D "$work/node/data" || fail "doctor reports a problem"

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# locks.py SOCKET: the routes of locks do what doc/API.md says.
+# locks.py SOCKET: check the lock routes against doc/API.md.
 import json
 import sys
 import threading
@@ -44,7 +44,7 @@ def one_holder(c):
     acquire(c, 409, "l/a")
     c.expect(409, "POST", "lock/acquire", {"key": "l/a", "shared": True},
              has="TALLY_ELOCKED")
-    # the same again is the same lock, another owner is another holder
+    # A repeated request yields the same lock; another owner is another holder.
     again = acquire(c, 200, "l/a", session=a["session"])
     same(again["fence"], a["fence"])
     acquire(c, 409, "l/a", session=a["session"], owner=1)
@@ -88,13 +88,13 @@ def waiting(c, path):
     until = time.monotonic() + 30
     while "tally_lock_polls 1\n" not in c.expect(200, "GET", "/metrics"):
         if time.monotonic() > until:
-            sys.exit("nobody waits")
+            sys.exit("no waiter is listed")
         time.sleep(0.02)
     c.expect(200, "POST", "lock/release", {"session": a["session"]})
     t.join()
     same([x["granted"] for x in answers[0]["locks"]], [True])
     same(answers[0]["seen"], "1")
-    # nothing new: it takes its time, and ends with the session
+    # Without a change, the request waits; it ends when the session does.
     c.expect(200, "GET", f"lock/wait?session={s['session']}&seen=1&timeout_ms=1")
     c.expect(200, "POST", "lock/release", {"session": s["session"]})
     c.expect(410, "GET", f"lock/wait?session={s['session']}&seen=1",
@@ -150,7 +150,7 @@ def ranges(c):
     c.expect(200, "DELETE", f"{lock}{a}&owner=7&start=10&end=19")
     c.expect(200, "POST", f"{lock}{b}&start=10&end=19")
     c.expect(202, "POST", f"{lock}{b}&start=0&end=19&wait=5")
-    # taken back: before it came, and after
+    # A request can be cancelled before or after it arrives.
     c.expect(200, "DELETE", f"{lock}{b}&wait=6", Idempotency_Key="late")
     c.expect(400, "POST", f"{lock}{b}&start=30&end=39&wait=6",
              Idempotency_Key="late")

@@ -1,11 +1,11 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Locks by HTTP and by tally lock, on one node.
+# Locks through HTTP and tally lock, on one node.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
 
-# waits_for NAME: somebody waits for this lock
+# waits_for NAME: succeed if this lock has a waiter.
 waits_for() {
 	curl -sS --unix-socket "$TALLY_SOCKET" \
 		"http://tally/db/api/v1/lock?key=$1" | grep -q '"granted":false'
@@ -14,20 +14,20 @@ waits_for() {
 start_daemon "$work/a"
 python3 -B "$top_srcdir/tests/integ/locks.py" "$TALLY_SOCKET"
 grep -q 'not renewed in time.* holder=short' "$work/a/log" ||
-	fail "no word of the lease that ran out"
+	fail "the lease expiry was not logged"
 stop_daemon
-# the same where the store shows what was done much later
+# Repeat with writes that become visible late.
 printf 'commit_delay_us: 200000\n' >"$work/conf"
 start_daemon "$work/b" -c "$work/conf"
 python3 -B "$top_srcdir/tests/integ/locks.py" "$TALLY_SOCKET"
 stop_daemon
 start_daemon "$work/a"
 
-# --- what tally lock leaves with
+# --- Exit status of tally lock.
 expect_status 0 tally lock x -- true
 expect_status 7 tally lock x -- sh -c 'exit 7'
 expect_status 137 tally lock x -- sh -c 'kill -KILL $$'
-expect_status 0 sh -c "trap '' HUP; tally lock x -- sh -c 'kill -HUP \$\$'" # as by nohup
+expect_status 0 sh -c "trap '' HUP; tally lock x -- sh -c 'kill -HUP \$\$'" # as under nohup
 expect_status 127 tally lock x -- "$work/none"
 expect_err 'none: No such file'
 expect_status 2 tally lock x
@@ -44,7 +44,7 @@ expect_status 0 tally lock --shared x -- tally lock -n --shared x -- true
 expect_status 1 tally lock --shared x -- tally lock -n x -- true
 expect_status 3 tally -s "$work/none" --timeout 1 lock x -- true
 
-# --- who waits gets it, or is interrupted
+# --- A waiter acquires the lock or is interrupted.
 tally lock y -- sh -c "until [ -e $work/end ] || [ ! -d $work ]; do sleep 0.02; done" &
 holder=$!
 wait_for tally get y
@@ -54,17 +54,17 @@ wait_for waits_for y
 kill -TERM "$waiter"
 status=0
 wait "$waiter" || status=$?
-[ "$status" -eq 143 ] || fail "a waiting tally lock left with $status"
-[ ! -e "$work/got" ] || fail "it ran without the lock"
+[ "$status" -eq 143 ] || fail "a waiting tally lock exited with $status"
+[ ! -e "$work/got" ] || fail "the command ran without the lock"
 tally lock y -- touch "$work/got" &
 waiter=$!
 wait_for waits_for y
 touch "$work/end"
-wait "$holder" || fail "the holder left with $?"
-wait "$waiter" || fail "the waiter left with $?"
-[ -e "$work/got" ] || fail "it did not run"
+wait "$holder" || fail "the holder exited with $?"
+wait "$waiter" || fail "the waiter exited with $?"
+[ -e "$work/got" ] || fail "the command did not run"
 
-# --- a restart of the daemon in between: the session is kept
+# --- The session survives a restart of the daemon.
 rm "$work/end"
 tally lock y -- sh -c "until [ -e $work/end ] || [ ! -d $work ]; do sleep 0.02; done" &
 holder=$!
@@ -73,10 +73,10 @@ kill_daemon
 start_daemon "$work/a"
 expect_status 1 tally lock -n y -- true
 touch "$work/end"
-wait "$holder" || fail "the holder left with $?"
+wait "$holder" || fail "the holder exited with $?"
 expect_status 0 tally lock -n y -- true
 
-# --- lost: its process was stopped for longer than the lease
+# --- A holder that is stopped for longer than its lease loses the lock.
 tally lock --lease 2 z -- sh -c "while [ -d $work ]; do sleep 0.2; done" 2>"$work/err" &
 holder=$!
 wait_for tally get z
@@ -85,10 +85,10 @@ expect_status 0 tally lock z -- true
 kill -CONT "$holder"
 status=0
 wait "$holder" || status=$?
-[ "$status" -eq 4 ] || fail "a lost lock left with $status"
+[ "$status" -eq 4 ] || fail "after losing its lock, tally exited with $status"
 expect_err 'z: the lock (was|is) lost'
 
-# --- who only waited for longer than that waits on
+# --- A waiter that is stopped for that long continues to wait.
 rm "$work/end" "$work/got"
 tally lock w -- sh -c "until [ -e $work/end ] || [ ! -d $work ]; do sleep 0.02; done" &
 holder=$!
@@ -102,7 +102,7 @@ wait_for sh -c "! curl -sS --unix-socket '$TALLY_SOCKET' \
 kill -CONT "$waiter"
 wait_for waits_for w
 touch "$work/end"
-wait "$holder" || fail "the holder left with $?"
-wait "$waiter" || fail "the waiter left with $?"
-[ -e "$work/got" ] || fail "it did not run"
+wait "$holder" || fail "the holder exited with $?"
+wait "$waiter" || fail "the waiter exited with $?"
+[ -e "$work/got" ] || fail "the command did not run"
 stop_daemon

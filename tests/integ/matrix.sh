@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Every route for who has no key, a wrong one, one with too small a role or of
-# another tenant, with bodies and methods that it does not take, by both doors.
+# Request every route without an API key, with an invalid one, with too small a
+# role, for another tenant, and with invalid bodies and methods, on all listeners.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-# own_writes.py SOCKET CLIENTS ROUNDS: each client writes and reads what it
-# wrote, locally, from the revision of its write. Fails if it gets another.
+# own_writes.py SOCKET CLIENTS ROUNDS: each client writes a value and reads it
+# back locally with min_revision. Fails if it reads a different value.
 import sys
 import threading
 

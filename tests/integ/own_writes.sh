@@ -1,8 +1,8 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# A local read with min_revision sees that revision, also when the daemon
-# answers others from an older snapshot at the same moment. And a read sees what
-# was done to its path, also when the store shows it only later.
+# A local read with min_revision sees that revision, even while other reads use
+# an older snapshot. A read also sees acknowledged writes to its path before
+# they are committed to LMDB.
 set -eu
 . "${top_srcdir:?}/tests/integ/lib.sh"
 start_daemon "$work/a"
@@ -14,8 +14,8 @@ python3 -B "$top_srcdir/tests/integ/paths.py" "$TALLY_SOCKET" 3000 \
 	"${TEST_SEED:-$$}"
 stop_daemon
 
-# A mount looks each name up before it makes it, and before it writes to it
-# again: that is no reason to commit.
+# A mount looks up each name before creating or rewriting it. Such lookups must
+# not force an LMDB commit.
 metric() {
 	curl -sf --unix-socket "$TALLY_SOCKET" http://tally/metrics |
 		sed -n "s/^$1 //p"
@@ -35,7 +35,7 @@ c.ask("POST", "fs/rename?from=d&to=e")
 assert c.ask("GET", f"fs/stat?path=d/{i}&from={since}")[0] == 404
 END
 commits=$(metric tally_fsm_commit_ops_count)
-# ten a second in any case (APPLY_UNREAD_MS)
+# The daemon always commits ten times a second (APPLY_UNREAD_MS).
 [ "$commits" -lt $((30 + ($(date +%s%3N) - began) / 100)) ] ||
 	fail "$commits commits for 300 files"
 stop_daemon

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-# paths.py SOCKET ROUNDS SEED: one client changes a small tree at random and
-# looks at one path after each change. It must see what it has done, whether or
-# not the store has committed that.
+# paths.py SOCKET ROUNDS SEED: change a small tree at random and read one path
+# after each change. The client must see its own writes, whether or not they
+# have been committed to LMDB.
 import json
 import random
 import sys
@@ -32,7 +32,7 @@ class Tree:
 
 
 def change(c, tree, path, other, value):
-    """One change, which the daemon may refuse."""
+    """Make one change, which the daemon may refuse."""
     kind = random.choice(["set", "set", "set", "delete", "rename", "mkdir",
                           "rmdir"])
     target = {"set": f"set?key={path}", "delete": f"delete?key={path}",
@@ -61,7 +61,7 @@ def change(c, tree, path, other, value):
 
 
 def look(c, tree, path):
-    """What is wrong with what is at path, or None."""
+    """Describe how the entry at path differs from the model, or return None."""
     value = tree.values.get(path)
     how = random.choice(["", "&consistency=local"])
     status, got, _ = c.ask("GET", f"get?key={path}{how}", Accept=RAW)
@@ -78,7 +78,7 @@ def look(c, tree, path):
 
 
 def look_in(c, tree, path):
-    """Likewise, with the names in it."""
+    """Likewise for a directory listing."""
     names = {p[len(path) + 1:].split("/")[0]
              for p in [*tree.values, *tree.dirs] if p.startswith(path + "/")}
     how = random.choice(["", "&consistency=local"])
@@ -89,11 +89,11 @@ def look_in(c, tree, path):
     return None
 
 
-KNOWN = {}  # path: revision, and what was there then
+KNOWN = {}  # path: (revision, entry at that revision)
 
 
 def look_again(c, tree, path):
-    """Likewise, if it is said to be as it was."""
+    """Likewise for a conditional read that reports no change."""
     revision, was = KNOWN.get(path, (0, (None, False)))
     now = tree.values.get(path), tree.is_dir(path)
     status, _, head = c.ask("GET", f"fs/stat?path={path}&from={revision}")

@@ -1,7 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Limits of requests a second: of each client by TCP and of each kind, told in
-# every answer, changed while the daemon runs; the socket has none.
+# Rate limits apply per TCP client and category, are reported in each response,
+# and can be changed at run time. The socket is exempt.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
@@ -11,7 +11,7 @@ limits() {
 	printf '  values: {limit: %s, burst: %s}\n' "$@" >>"$work/tally.yaml"
 }
 
-# get [CURL_ARGUMENT...]: the status; head and body are in $work
+# get [CURL_ARGUMENT...]: print the status; saves $work/head and $work/body.
 get() {
 	curl -sS --max-time 10 -D "$work/head" -o "$work/body" \
 		-w '%{http_code}' "$api/get?key=a" "$@"
@@ -33,12 +33,12 @@ grep -q '^Retry-After: 1' "$work/head" || fail "$(cat "$work/head")"
 grep -q '^X-RateLimit-Remaining: 0' "$work/head" || fail "$(cat "$work/head")"
 grep -q TALLY_ERATE "$work/body" || fail "$(cat "$work/body")"
 grep -q 'Rate limit exceeded category=values path=/db/api/v1/get' \
-	"$work/node/log" || fail "the log does not tell"
-# other kinds, who has a key, and the socket are not concerned
+	"$work/node/log" || fail "the refusal was not logged"
+# Other categories, clients with an API key and the socket are unaffected.
 curl -sSf -o "$work/body" "$api/events"
 key=$(tally key create --role readonly own)
 [ "$(get -H "Authorization: Bearer $key")" = 200 ] || fail "$(cat "$work/body")"
-# but its aliases share what it may
+# Aliases share the limit of their API key.
 key=$(tally key create --role readwrite writer)
 alias=$(curl -sSf -X POST -H "Authorization: Bearer $key" "$api/alias/set" |
 	jq -r .alias)
@@ -50,11 +50,11 @@ has_used_up() {
 wait_for has_used_up
 [ "$(get -H "Authorization: Bearer $alias")" = 429 ] ||
 	fail "an alias has a limit of its own"
-# who has a lock keeps it all the same
+# A rate-limited client can still renew its lock.
 [ "$(curl -sS -o "$work/body" -w '%{http_code}' -H "Authorization: Bearer $key" \
 	-d '{"ttl":60}' "$api/lock/open")" = 429 ] || fail "$(cat "$work/body")"
 curl -sSf -H "Authorization: Bearer $key" -d "{\"session\":\"$session\"}" \
-	"$api/lock/renew" >"$work/body" || fail "it is not renewed"
+	"$api/lock/renew" >"$work/body" || fail "the lease was not renewed"
 for _ in 1 2 3 4 5 6 7 8; do
 	expect_status 0 tally get a
 done
@@ -62,13 +62,13 @@ tally metrics >"$work/metrics" 2>/dev/null ||
 	curl -sSf --unix-socket "$TALLY_SOCKET" http://tally/metrics >"$work/metrics"
 grep -q '^tally_rate_limited_total{category="values"} [1-9]' "$work/metrics" || fail "no metric"
 
-# a client that waits as it is told gets on
+# A client that honors Retry-After succeeds.
 is_served() {
 	[ "$(get)" = 200 ]
 }
 wait_for is_served
 
-# changed without a restart
+# The limit changes without a restart.
 limits 1000 0
 tally reload >"$work/out"
 grep -q rate_limiters.values "$work/out" || fail "$(cat "$work/out")"

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# routes.py SOCKET: every route of doc/API.md does what that page says.
+# routes.py SOCKET: check every route against doc/API.md.
 import base64
 import json
 import os
@@ -185,20 +185,20 @@ def idempotency(c):
              Idempotency_Key="k1", has="TALLY_EINVAL")
     c.same(c.expect(200, "POST", "bump", {**bump, "id": "k2"})["data"], "2")
     c.same(c.expect(200, "POST", "bump", {**bump, "id": "k2"})["data"], "2")
-    # a refusal is an answer, too
+    # A refusal is replayed as well.
     c.expect(409, "POST", "setnx", {"key": "idem/n", "value": "x"},
              Idempotency_Key="k3")
     c.expect(200, "POST", "delete", {"key": "idem/n"})
     c.expect(409, "POST", "setnx", {"key": "idem/n", "value": "x"},
              Idempotency_Key="k3")
-    # of another tenant it is another key
+    # Idempotency keys are scoped to the tenant.
     c.same(c.expect(200, "POST", "bump", bump, Idempotency_Key="k1",
                     X_Tally_Tenant="else")["data"], "1")
     c.expect(400, "POST", "bump", bump, Idempotency_Key="k" * 129)
 
 
 class Watch:
-    """Lines of a watch as they come."""
+    """Read the lines of a watch as they arrive."""
 
     def __init__(self, path, query, status=200):
         self.c = Connection(path, timeout=30)
@@ -232,7 +232,7 @@ def watches(c):
 
 
 class RawWatch(Watch):
-    """The same in its binary form."""
+    """Read a watch in its binary form."""
 
     def __init__(self, path, query):
         self.c = Connection(path, timeout=30)
@@ -253,7 +253,7 @@ class RawWatch(Watch):
 def raw_watches(c):
     start = c.revision()
     w = RawWatch(c.path, "prefix=raw/&progress=100")
-    # at once, and again and again while there is nothing
+    # Progress is reported immediately, and repeatedly while idle.
     for _ in range(3):
         c.same(w.line(), (0, [start, 0, 0], b"", b""))
     r = c.expect(200, "POST", "set", {"key": "raw/1", "value": "1"})["revision"]
@@ -263,7 +263,7 @@ def raw_watches(c):
         line = w.line()
         if line[0]:
             lines.append(line)
-    c.same(w.line(), (0, [r + 1, 0, 0], b"", b""))  # behind a batch, too
+    c.same(w.line(), (0, [r + 1, 0, 0], b"", b""))  # also after a batch
     ino = lines[0][1][2]
     c.same(lines, [(1, [r, 1, ino], b"raw/1", b""),
                    (6, [r + 1, 2, ino], b"raw/2\xff", b"raw/1")])
@@ -386,7 +386,7 @@ def txns(c):
         "else": [{"op": "set", "key": "tx/else", "value": "1"}]})
     c.same(r["succeeded"], False)
     c.value("tx/else", "1")
-    # all or nothing
+    # The operation is atomic.
     c.expect(409, "POST", "txn", {
         "then": [{"op": "set", "key": "tx/half", "value": "1"},
                  {"op": "setnx", "key": "tx/b", "value": "1"}]},
@@ -495,7 +495,7 @@ def metric(c, name):
 
 
 def raw(path, data, half_close=False, close=False):
-    """What a request of any bytes is answered with."""
+    """Send raw bytes and return the response."""
     s = socket.socket(socket.AF_UNIX)
     s.settimeout(30)
     s.connect(path)
@@ -511,7 +511,7 @@ def raw(path, data, half_close=False, close=False):
 
 
 def odd_clients(c):
-    """None of them costs more than itself."""
+    """Malformed requests affect no other client and leak nothing."""
     get = b"GET /health HTTP/1.1\r\nHost: t\r\n"
     fds, kept = metric(c, "process_open_fds"), []
     for i in range(100):
@@ -553,7 +553,7 @@ def memory(c):
         odd_clients(c)
         rss = metric(c, "process_resident_memory_bytes")
         before = before or rss
-    # a sanitizer keeps what is free for a while
+    # Sanitizers quarantine freed memory.
     plain = os.environ.get("enable_sanitizers", "no") == "no"
     if plain and rss - before > 8 * MIB:
         sys.exit(f"{rss} bytes of memory, before {before}")

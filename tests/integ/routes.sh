@@ -1,11 +1,11 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Every route, what odd clients cost, and what users other than root may do.
+# Test every route, malformed clients, and the rights of users other than root.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
 
-# as_nobody STATUS CODE CURL-ARGUMENT...: CODE - is none.
+# as_nobody STATUS CODE CURL-ARGUMENT...: a CODE of - means no error.
 as_nobody() {
 	nobody_want="$1 ${2#-}"
 	shift 2
@@ -17,7 +17,7 @@ as_nobody() {
 		fail "as $role: $*: $(cat "$work/nobody"), not $nobody_want"
 }
 
-# test_role NAME READ WRITE ADMIN: status and code of each.
+# test_role NAME READ WRITE ADMIN: the expected status and code for each.
 test_role() {
 	role=$1
 	printf 'socket_mode: 0666\nsocket_role: %s\n' "$role" >"$work/yaml"

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# HTTP over the daemon's socket, for the scripts of this folder.
+# An HTTP client for the daemon's Unix socket, shared by the Python tests.
 import http.client
 import socket
 
@@ -18,7 +18,7 @@ class Connection(http.client.HTTPConnection):
         self.sock.connect(self.path)
 
     def ask(self, method, target, body=None, **headers):
-        """Status, body and headers of the answer. A header's name is written
+        """Return the response's status, body and headers. Request headers are named
         with '_' for '-'."""
         self.request(method, V1 + target, body,
                      {k.replace("_", "-"): v for k, v in headers.items()})

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# stop.py SOCKET backup|everything: start that, say "ready", and wait until the
+# stop.py SOCKET backup|everything: start that work, print "ready", and wait until the
 # daemon has closed every connection.
 import os
 import socket
@@ -16,7 +16,7 @@ def fill(path):
 
 
 def begin(path, method, target, body=b""):
-    """A request whose answer is not waited for."""
+    """Send a request without waiting for the response."""
     s = socket.socket(socket.AF_UNIX)
     s.settimeout(30)
     s.connect(path)
@@ -33,7 +33,7 @@ def begin_async_backup(path):
 
 
 def drain(s):
-    """Read up to the end."""
+    """Read until end of file."""
     try:
         while s.recv(1 << 20):
             pass

@@ -1,13 +1,13 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# SIGTERM while everything is under way: the daemon ends in time and clean, and
-# a backup that was cut off is no backup.
+# On SIGTERM with requests in progress, the daemon exits cleanly and in time. An
+# interrupted backup is not listed.
 set -eu
 . "${top_srcdir:?}/tests/integ/lib.sh"
 
 echo 'drain_timeout: 1' >"$work/yaml"
 
-# under_way WHAT: have that started, as stop.py says, and end the daemon.
+# under_way WHAT: start that work (see stop.py) and stop the daemon.
 under_way() {
 	mkfifo "$work/ready"
 	python3 -B "$top_srcdir/tests/integ/stop.py" "$TALLY_SOCKET" "$1" \
@@ -27,7 +27,7 @@ for what in backup everything; do
 	under_way "$what"
 done
 start_daemon "$work/a" -c "$work/yaml"
-# the one that was waited for, and what became complete before the end
+# Only backups that completed before the exit remain.
 tally backup list >"$work/list"
 ids=$(sed -n 's/^\([^ ]*\) *complete .*/\1/p' "$work/list")
 [ "$(tally backup show latest | grep -c '^state *complete$')" -eq 1 ] ||

@@ -30,8 +30,8 @@ def head(s):
 
 
 def room(first, last=None):
-    """The answer to bytes on a new connection, when there is room for one:
-    those that were refused or closed count until the daemon has seen it."""
+    """Send bytes on a new connection and return the response. Retry while the
+    daemon still counts earlier connections against max_conns."""
     end = time.monotonic() + 60
     while True:
         s = tcp()
@@ -50,14 +50,14 @@ def ask(s):
     assert line == b"HTTP/1.1 200 OK", line
 
 
-# keep-alive and pipelining on one connection, the request in pieces
+# Keep-alive and pipelining, with the request sent in pieces.
 a = tcp()
 ask(a)
 for byte in b"GET /health HTTP/1.1\r\nHost: x\r\n\r\n":
     a.sendall(bytes([byte]))
 assert head(a) == b"HTTP/1.1 200 OK"
 
-# one more of each kind, and the third is told
+# With one TCP and one socket connection open, a third is refused.
 b = unix()
 ask(b)
 for kind in tcp, unix:
@@ -66,11 +66,11 @@ for kind in tcp, unix:
     c.close()
 b.close()
 
-# the parser is the same: what is no HTTP is refused
+# Input that is not HTTP is rejected.
 line = room(b"\x16\x03\x01 hello\r\n\r\n")
 assert line.startswith(b"HTTP/1.1 400 "), line
 
-# a half-closed connection still gets its answer
+# A half-closed connection still receives its response.
 line = room(b"GET /health HTTP/1.1\r\nHost: x\r\n\r\n", socket.SHUT_WR)
 assert line == b"HTTP/1.1 200 OK", line
 ask(a)

@@ -1,11 +1,11 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# HTTP on TCP: off unless asked for, nobody is let in unless public_role says
-# so, whoever comes that way is nobody, and the limits are those of the socket.
+# HTTP over TCP is off by default. Anonymous clients have the role public_role
+# and the user nobody, and share the connection limit with the socket.
 set -eu
 . "${top_srcdir:?}/tests/integ/lib.sh"
 
-# The address that the last daemon got for its port 0.
+# Print the address that the last daemon bound for port 0.
 bound() {
 	sed -n 's/.*listening for HTTP.* public=\([^ ]*\).*/\1/p' \
 		"$daemon_dir/log" | tail -n 1
@@ -17,7 +17,7 @@ start_tcp() { # DIR ROLE
 	start_daemon "$work/$1" --listen-public 127.0.0.1:0
 	unset TALLY_PUBLIC_ROLE
 	at=$(bound)
-	[ -n "$at" ] || fail "the log tells no address"
+	[ -n "$at" ] || fail "the log contains no address"
 }
 
 # answers STATUS CURL-ARGUMENT...
@@ -31,7 +31,7 @@ answers() {
 
 test_nobody_by_default() {
 	start_daemon "$work/off"
-	grep -q 'listening for HTTP' "$work/off/log" && fail "it listens unasked"
+	grep -q 'listening for HTTP' "$work/off/log" && fail "the daemon listens on TCP by default"
 	stop_daemon
 	start_daemon "$work/none" --listen-public 127.0.0.1:0
 	at=$(bound)
@@ -60,7 +60,7 @@ test_roles() {
 	expect_out 2
 	answers 403 -X POST "http://$at/db/api/v1/admin/limits/set" \
 		-d '{"tenant":"default","max_entries":1}'
-	# no header makes a root of nobody
+	# No header can make an anonymous client root.
 	answers 200 -X POST -H 'X-Tally-Uid: 0' -H 'X-Tally-Gid: 0' \
 		"http://$at/db/api/v1/fs/write?path=mine&mode=replace" -d x
 	answers 200 --unix-socket "$TALLY_SOCKET" \
@@ -70,7 +70,7 @@ test_roles() {
 	stop_daemon
 }
 
-# One client with two nodes' addresses, of which one is nobody's.
+# A client with two addresses skips the one that has no listener.
 test_sources() {
 	start_tcp sources readwrite
 	free=$(python3 -c '
@@ -87,7 +87,7 @@ print(s.getsockname()[1])')
 	stop_daemon
 }
 
-# Connections of both kinds count together; what is cut off costs only itself.
+# TCP and socket connections share one limit, and aborted ones are released.
 test_limits() {
 	TALLY_MAX_CONNS=2
 	export TALLY_MAX_CONNS
@@ -103,7 +103,7 @@ test_limits() {
 	expect_err 'HOST:PORT'
 }
 
-# More than it takes, and some of them gone before it has looked.
+# Exceed the limit, and close some connections before they are accepted.
 test_gone_at_once() {
 	TALLY_MAX_CONNS=2
 	export TALLY_MAX_CONNS

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-# tls.py PORT PID: what no library does to a server, but the network or somebody
-# may. PID: of the daemon.
+# tls.py PORT PID: send TLS traffic that a network or an attacker can produce,
+# but client libraries do not. PID is the daemon's.
 import re
 import socket
 import ssl
@@ -21,7 +21,7 @@ class Client:
         self.tls = context.wrap_bio(self.came, self.go)
 
     def step(self, what, *args):
-        """Until it is done."""
+        """Complete the handshake."""
         while True:
             try:
                 got = what(*args)
@@ -33,7 +33,7 @@ class Client:
 
 
 def queues(local, remote):
-    """Bytes that this end has not been told to have arrived, or not read."""
+    """Count the bytes that are unacknowledged or that the daemon has not read."""
     with open("/proc/net/tcp", encoding="ascii") as f:
         rows = [line.split() for line in f][1:]
     return [[int(n, 16) for n in r[4].split(":")] for r in rows
@@ -52,7 +52,7 @@ def resident():
         return int(re.search(r"VmRSS:\s*(\d+)", f.read())[1]) * 1024
 
 
-# the first message in two parts, the second of which begins as a method would
+# Split the ClientHello so that the second part resembles an HTTP method.
 c = Client()
 hello = b""
 while not re.search(rb"[A-Z]", hello[100:]):
@@ -63,13 +63,13 @@ while not re.search(rb"[A-Z]", hello[100:]):
         hello = c.go.read()
 at = 100 + re.search(rb"[A-Z]", hello[100:]).start()
 c.sock.sendall(hello[:at])
-wait_until_read(c.sock)  # or they would arrive as one
+wait_until_read(c.sock)  # otherwise the parts would be merged
 c.sock.sendall(hello[at:])
 c.step(c.tls.do_handshake)
 c.step(c.tls.write, b"GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n")
 assert c.step(c.tls.read, 1000).startswith(b"HTTP/1.1 200")
 
-# who has said that he ends, and goes on
+# A client continues to send after close_notify.
 try:
     c.tls.unwrap()
 except ssl.SSLWantReadError:
@@ -80,6 +80,6 @@ try:
     for _ in range(1000):
         c.sock.sendall(bytes(100000))
 except OSError:
-    pass  # it is closed, which is right, too
+    pass  # closing the connection is also correct
 if resident() - before > 40 << 20:
-    sys.exit(f"it keeps {resident() - before} bytes that nobody reads")
+    sys.exit(f"the daemon buffered {resident() - before} unread bytes")

@@ -18,7 +18,7 @@ TEXT, CLOSE, PING, PONG = 1, 8, 9, 10
 
 
 def connect(path, target):
-    """Returns the stream behind the handshake."""
+    """Perform the handshake and return the stream."""
     sock = socket.socket(socket.AF_UNIX)
     sock.settimeout(30)
     sock.connect(path)
@@ -45,7 +45,7 @@ def send(sock, opcode, payload):
 
 
 def receive(stream):
-    """The next frame; all that the daemon sends are whole messages."""
+    """Return the next frame. The daemon never fragments messages."""
     first, length = stream.read(2)
     assert first & 0x80 and not length & 0x80, (first, length)
     if length == 126:

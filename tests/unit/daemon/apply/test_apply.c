@@ -238,7 +238,7 @@ static int on_change(const struct fsm_change *c, void *arg)
 	return 0;
 }
 
-static int hear(uint64_t from, uint64_t to)
+static int read_changes(uint64_t from, uint64_t to)
 {
 	uint64_t last = from, now;
 	int err = change_buffer_read(
@@ -256,9 +256,9 @@ START_TEST(changes_are_buffered_before_commit)
 	applier_wait(&a, &a.answered, 3);
 	ck_assert_uint_ge(a.visible, 1); /* subscribers are notified */
 	ck_assert_uint_eq(apply_visible(a.apply), 0);
-	ck_assert_int_eq(hear(0, 3), 0);
-	ck_assert_int_eq(hear(2, 3), 0);
-	ck_assert_int_eq(hear(3, 3), 0);
+	ck_assert_int_eq(read_changes(0, 3), 0);
+	ck_assert_int_eq(read_changes(2, 3), 0);
+	ck_assert_int_eq(read_changes(3, 3), 0);
 }
 END_TEST
 
@@ -269,16 +269,16 @@ START_TEST(old_changes_are_dropped)
 	applier_push(&a, 1, 9, true); /* no subscribers */
 	applier_wait(&a, &a.answered, 9);
 	change_buffer_want(apply_recent(a.apply), true);
-	ck_assert_int_eq(hear(9, 9), 0);
-	ck_assert_int_eq(hear(8, 9), TALLY_ERANGE);
+	ck_assert_int_eq(read_changes(9, 9), 0);
+	ck_assert_int_eq(read_changes(8, 9), TALLY_ERANGE);
 	applier_push(&a, 10, MANY, true);
 	applier_wait(&a, &a.answered, MANY);
-	ck_assert_int_eq(hear(9, MANY), TALLY_ERANGE);
-	ck_assert_int_eq(hear(MANY - 100, MANY), 0);
+	ck_assert_int_eq(read_changes(9, MANY), TALLY_ERANGE);
+	ck_assert_int_eq(read_changes(MANY - 100, MANY), 0);
 	change_buffer_want(apply_recent(a.apply), false);
 	applier_push(&a, MANY + 1, MANY + 1, true);
 	applier_wait(&a, &a.answered, MANY + 1);
-	ck_assert_int_eq(hear(MANY, MANY + 1), TALLY_ERANGE);
+	ck_assert_int_eq(read_changes(MANY, MANY + 1), TALLY_ERANGE);
 }
 END_TEST
 
@@ -300,8 +300,8 @@ START_TEST(swap_takes_the_leaders_state)
 	ck_assert_uint_eq(apply_visible(a.apply), 600);
 	ck_assert_uint_eq(apply_touched(a.apply, tally_bytes_str("any")), 600);
 	ck_assert_uint_ge(a.visible, 1);
-	ck_assert_int_eq(hear(599, 600), TALLY_ERANGE);
-	ck_assert_int_eq(hear(600, 600), 0);
+	ck_assert_int_eq(read_changes(599, 600), TALLY_ERANGE);
+	ck_assert_int_eq(read_changes(600, 600), 0);
 	ck_assert_uint_eq(apply_hashes(a.apply, h, APPLY_HASHES), 1);
 	ck_assert_uint_eq(h[0].index, 600);
 	expect_equal();

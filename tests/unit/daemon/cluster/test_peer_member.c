@@ -25,7 +25,7 @@ static void on_open(void)
 
 /* --- membership */
 
-struct told {
+struct outcome {
 	_Atomic bool is_done;
 	int err;
 	char text[MSG_TEXT_MAX + 1];
@@ -33,16 +33,16 @@ struct told {
 
 static void on_told(int err, const char *text, void *arg)
 {
-	struct told *t = arg;
+	struct outcome *t = arg;
 
 	t->err = err;
 	(void)snprintf(t->text, sizeof(t->text), "%s", text);
 	atomic_store(&t->is_done, true);
 }
 
-static struct told change(int i, const struct msg_member *m)
+static struct outcome change(int i, const struct msg_member *m)
 {
-	struct told t = {.is_done = false};
+	struct outcome t = {.is_done = false};
 
 	peer_member(peers[i].peer, m, on_told, &t);
 	PEERS_UNTIL(atomic_load(&t.is_done));
@@ -52,7 +52,7 @@ static struct told change(int i, const struct msg_member *m)
 START_TEST(a_change_is_made_at_the_leader)
 {
 	const struct msg_member m = {.verb = MSG_REMOVE, .id = 7};
-	struct told t;
+	struct outcome t;
 
 	peers_open(2, -1);
 	peers_meet(2);
@@ -76,7 +76,7 @@ END_TEST
 START_TEST(without_a_leader_nothing_is_changed)
 {
 	const struct msg_member m = {.verb = MSG_REMOVE, .id = 7};
-	struct told t;
+	struct outcome t;
 
 	peers_open(2, -1);
 	peers_meet(2);
@@ -626,7 +626,7 @@ static bool is_known(int at)
 
 static void on_call(int err, struct tally_bytes body, void *arg)
 {
-	struct told *t = arg;
+	struct outcome *t = arg;
 
 	t->err = err;
 	msg_text(body, t->text);
@@ -635,7 +635,7 @@ static void on_call(int err, struct tally_bytes body, void *arg)
 
 START_TEST(removed_member_is_forgotten)
 {
-	struct told t = {.is_done = false};
+	struct outcome t = {.is_done = false};
 	const struct transport_call c = {.id = 3,
 	    .type = MSG_TERM,
 	    .timeout_ms = PEERS_WAIT_MS,

@@ -29,7 +29,7 @@ static struct raft_io_send *sent[GOT_MAX];
 static raft_io_send_cb sent_cb;
 static unsigned nsent, nlost;
 static bool may;
-static uint64_t asked;
+static uint64_t requested;
 
 static void take(const struct raft_message *m)
 {
@@ -90,19 +90,19 @@ static void on_recv_vote(struct raft_io *io, struct raft_message *m)
 	is_vote_free = m->request_vote.disrupt_leader;
 }
 
-static uint64_t told;
+static uint64_t reported;
 
 static void on_announce(uint64_t commit_index, void *arg)
 {
 	(void)arg;
-	told = commit_index;
+	reported = commit_index;
 }
 
 static bool can_accept(uint64_t from_id, uint64_t need, void *arg)
 {
 	(void)arg;
 	ck_assert_uint_eq(from_id, PEER);
-	asked = need;
+	requested = need;
 	return may;
 }
 
@@ -216,7 +216,7 @@ START_TEST(entries_wait_for_store)
 	may = false;
 	recv_types("oCo");
 	ck_assert_uint_eq(ngot, 0);
-	ck_assert_uint_eq(asked, 1);
+	ck_assert_uint_eq(requested, 1);
 	ck_assert_int_gt(adapter_last_recv_ms(&adapter, PEER), 0);
 }
 END_TEST
@@ -239,7 +239,7 @@ START_TEST(snapshot_waits_for_store)
 
 	may = false;
 	adapter_recv(&adapter.io, &m);
-	ck_assert_uint_eq(asked, 100);
+	ck_assert_uint_eq(requested, 100);
 	ck_assert_uint_eq(ngot, 0);
 	/* Nor while a local snapshot is in progress. */
 	may = true;
@@ -332,7 +332,7 @@ START_TEST(sent_state_is_tracked_per_peer)
 	ck_assert_uint_eq(got[1].prev, PREV + 2);
 	ck_assert_uint_eq(got[1].prev_term, TERM);
 	ck_assert_uint_eq(got[1].n, 0);
-	ck_assert_uint_eq(told, PREV + 2);
+	ck_assert_uint_eq(reported, PREV + 2);
 	adapter_reset_sent_commit(&adapter);
 	ck_assert_uint_eq(adapter_sent_commit(&adapter, PEER), 0);
 	close_adapter();

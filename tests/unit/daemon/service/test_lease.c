@@ -8,8 +8,8 @@
 
 #include "daemon/service/lease.h"
 
-/* Leases: how the leader measures, and a simulation of leaders that change,
- * clocks that differ, and holders that fall silent. */
+/* Lease measurement by the leader, and a simulation with leader changes, clock
+ * drift and unresponsive holders. */
 
 static struct lease_keeper *k;
 
@@ -23,8 +23,8 @@ static void on_close(void)
 	lease_free(k);
 }
 
-/* One look at one session. */
-static bool look(uint64_t term, tally_msec now, uint64_t renewals)
+/* Check one session once. */
+static bool check_session(uint64_t term, tally_msec now, uint64_t renewals)
 {
 	struct lock_session s = {
 	    .id = 7, .ttl_ms = 10000, .renewals = renewals};
@@ -38,44 +38,44 @@ static bool look(uint64_t term, tally_msec now, uint64_t renewals)
 
 START_TEST(a_lease_ends_when_it_was_not_renewed)
 {
-	ck_assert(!look(1, 1000, 0));
+	ck_assert(!check_session(1, 1000, 0));
 	for (tally_msec now = 2000; now < 11000; now += 1000)
-		ck_assert(!look(1, now, 0));
-	ck_assert(look(1, 11000, 0));
-	ck_assert(look(1, 12000, 0)); /* until it is gone */
-	ck_assert(!look(1, 13000, 1));
+		ck_assert(!check_session(1, now, 0));
+	ck_assert(check_session(1, 11000, 0));
+	ck_assert(check_session(1, 12000, 0)); /* until it is closed */
+	ck_assert(!check_session(1, 13000, 1));
 }
 END_TEST
 
 START_TEST(a_renewal_begins_a_lease)
 {
-	ck_assert(!look(1, 0, 0));
+	ck_assert(!check_session(1, 0, 0));
 	for (tally_msec now = 1000; now <= 60000; now += 1000)
-		ck_assert(!look(1, now, (uint64_t)now / 9000));
+		ck_assert(!check_session(1, now, (uint64_t)now / 9000));
 }
 END_TEST
 
 START_TEST(a_new_leader_grants_a_whole_lease)
 {
-	ck_assert(!look(1, 0, 0));
+	ck_assert(!check_session(1, 0, 0));
 	for (tally_msec now = 1000; now < 10000; now += 1000)
-		ck_assert(!look(1, now, 0));
+		ck_assert(!check_session(1, now, 0));
 	for (tally_msec now = 10000; now < 20000; now += 1000)
-		ck_assert(!look(2, now, 0));
-	ck_assert(look(2, 20000, 0));
-	lease_forget(k); /* it did not lead for a while, in the same term */
-	ck_assert(!look(2, 21000, 0));
+		ck_assert(!check_session(2, now, 0));
+	ck_assert(check_session(2, 20000, 0));
+	lease_forget(k); /* leadership was interrupted within the term */
+	ck_assert(!check_session(2, 21000, 0));
 }
 END_TEST
 
-/* The leader was stopped: renewals wait in its sockets. */
+/* The leader was paused, so renewals are waiting in its sockets. */
 START_TEST(time_that_stood_still_is_not_counted)
 {
-	ck_assert(!look(1, 0, 0));
+	ck_assert(!check_session(1, 0, 0));
 	for (tally_msec now = 1000; now <= 9000; now += 1000)
-		ck_assert(!look(1, now, 0));
-	ck_assert(!look(1, 69000, 0));
-	ck_assert(look(1, 70000, 0));
+		ck_assert(!check_session(1, now, 0));
+	ck_assert(!check_session(1, 69000, 0));
+	ck_assert(check_session(1, 70000, 0));
 }
 END_TEST
 
@@ -98,7 +98,7 @@ START_TEST(each_session_has_its_own)
 }
 END_TEST
 
-/* --- the simulation: a step is 100 ms of true time */
+/* --- Simulation. A step is 100 ms of real time. */
 
 enum {
 	SIM_STEPS = 20000,
@@ -110,10 +110,10 @@ enum {
 struct holder {
 	uint64_t session;
 	uint64_t wait;
-	bool holds;       /* as far as it was told */
-	int64_t until_ms; /* and as long as it may believe it, by its clock */
+	bool holds;       /* according to the last response */
+	int64_t until_ms; /* end of the lease on the holder's clock */
 	int64_t renew_ms;
-	int64_t deaf_ms; /* hears nothing and is not heard until then */
+	int64_t deaf_ms; /* partitioned until this time */
 };
 
 struct sim {
@@ -121,7 +121,7 @@ struct sim {
 	uint64_t seed;
 	int64_t ms;
 	uint64_t term;
-	int64_t clock_ms; /* of this leader: it counts from somewhere */
+	int64_t clock_ms; /* the leader's clock, with an arbitrary origin */
 	int64_t no_leader_ms;
 	int64_t look_ms;
 	uint64_t ino;
@@ -146,7 +146,7 @@ static bool sim_chance(struct sim *s, unsigned one_in)
 	return run_rand(&s->seed) % one_in == 0;
 }
 
-/* Leaders come and go; each has a clock of its own. */
+/* Change the leader. Each leader has its own clock. */
 static void sim_leader(struct sim *s)
 {
 	if (!sim_chance(s, 150))
@@ -198,7 +198,7 @@ static void sim_look(struct sim *s)
 	}
 }
 
-/* Nobody may still believe that it holds what somebody else has been given. */
+/* At most one client may believe that it holds the lock. */
 static void sim_check(struct sim *s)
 {
 	unsigned believers = 0;
@@ -230,14 +230,14 @@ static void sim_renew(struct sim *s, struct holder *h)
 		return;
 	}
 	ck_assert_int_eq(err, 0);
-	/* the answer may get lost: then it counts for nothing */
+	/* A lost response does not extend the lease. */
 	if (sim_chance(s, 10))
 		return;
 	h->until_ms = s->ms + SIM_LEASE_MS;
 	h->renew_ms = s->ms + SIM_LEASE_MS / 3;
 }
 
-static void sim_ask(struct sim *s, struct holder *h)
+static void sim_request(struct sim *s, struct holder *h)
 {
 	struct cmd op = tfsm_op(CMD_SESSION_OPEN, "");
 
@@ -263,7 +263,7 @@ static void sim_holder(struct sim *s, struct holder *h)
 {
 	struct cmd op;
 
-	if (h->session && s->ms >= h->until_ms) { /* it knows by itself */
+	if (h->session && s->ms >= h->until_ms) { /* expired locally */
 		s->lost += h->holds;
 		sim_drop(h);
 	}
@@ -274,7 +274,7 @@ static void sim_holder(struct sim *s, struct holder *h)
 	if (h->session && s->ms >= h->renew_ms)
 		sim_renew(s, h);
 	if (!h->holds && (h->wait || sim_chance(s, 20))) {
-		sim_ask(s, h); /* or again: it is the same request */
+		sim_request(s, h); /* a retry is the same request */
 	} else if (h->holds && sim_chance(s, 15)) {
 		op = sim_op(s, CMD_SESSION_CLOSE, h);
 		(void)tfsm_run(&s->f, &op);
@@ -299,11 +299,11 @@ START_TEST(no_two_believe_to_hold_one_lock)
 		if (i % 1000 == 0)
 			tfsm_audit(&s.f);
 	}
-	/* all of it has happened */
+	/* Every kind of event has occurred. */
 	ck_assert_uint_gt(s.granted, 100);
 	ck_assert_uint_gt(s.expired, 5);
 	ck_assert_uint_gt(s.lost, 5);
-	/* who is silent is forgotten, whoever leads */
+	/* A silent holder expires under any leader. */
 	s.no_leader_ms = 0;
 	for (int i = 0; i < 200; i++, s.ms += SIM_STEP_MS)
 		sim_look(&s);

@@ -50,27 +50,27 @@ static unsigned opened;
 static struct msg_copy last_open;
 static int last_err;
 static size_t last_len;
-static pthread_mutex_t told = PTHREAD_MUTEX_INITIALIZER;
+static pthread_mutex_t result_lock = PTHREAD_MUTEX_INITIALIZER;
 
 static void on_told(int err, struct tally_bytes body, void *arg)
 {
 	(void)arg;
-	pthread_mutex_lock(&told);
+	pthread_mutex_lock(&result_lock);
 	last_err = err;
 	last_len = body.len;
 	if (!err)
 		(void)msg_copy_decode(body, &last_open);
 	opened++;
-	pthread_mutex_unlock(&told);
+	pthread_mutex_unlock(&result_lock);
 }
 
 static unsigned count_told(void)
 {
 	unsigned n;
 
-	pthread_mutex_lock(&told);
+	pthread_mutex_lock(&result_lock);
 	n = opened;
-	pthread_mutex_unlock(&told);
+	pthread_mutex_unlock(&result_lock);
 	return n;
 }
 
@@ -82,7 +82,7 @@ static void ask_as(unsigned id)
 	asker = id;
 }
 
-static int ask(uint16_t type, struct tally_buf *body)
+static int send_request(uint16_t type, struct tally_buf *body)
 {
 	struct transport_call lc = {.id = COPIES_LEADER,
 	    .type = type,
@@ -104,7 +104,7 @@ static int ask_open(uint64_t index)
 
 	tally_buf_init(&body, 256);
 	msg_copy_encode(&m, &body);
-	return ask(MSG_COPY_OPEN, &body);
+	return send_request(MSG_COPY_OPEN, &body);
 }
 
 static int ask_range(
@@ -115,7 +115,7 @@ static int ask_range(
 
 	tally_buf_init(&body, 256);
 	msg_range_encode(&m, &body);
-	return ask(type, &body);
+	return send_request(type, &body);
 }
 
 static void expect_range(uint64_t copy, uint64_t offset, uint32_t len, int err)
@@ -176,10 +176,10 @@ START_TEST(bad_requests_are_refused)
 	expect_range(m.copy, m.size - 5, 5, 0);
 	ck_assert_uint_eq(last_len, 5);
 	tally_buf_u8(&junk, 1);
-	ck_assert_int_eq(ask(MSG_COPY_OPEN, &junk), TALLY_ECORRUPT);
-	ck_assert_int_eq(ask(MSG_COPY_READ, &junk), TALLY_ECORRUPT);
-	ck_assert_int_eq(ask(MSG_COPY_CLOSE, &junk), TALLY_ECORRUPT);
-	ck_assert_int_eq(ask(MSG_STATUS, &junk), TALLY_ENOTSUP);
+	ck_assert_int_eq(send_request(MSG_COPY_OPEN, &junk), TALLY_ECORRUPT);
+	ck_assert_int_eq(send_request(MSG_COPY_READ, &junk), TALLY_ECORRUPT);
+	ck_assert_int_eq(send_request(MSG_COPY_CLOSE, &junk), TALLY_ECORRUPT);
+	ck_assert_int_eq(send_request(MSG_STATUS, &junk), TALLY_ENOTSUP);
 	snapshot_refuse(copies_leader->copy, true);
 	ck_assert_int_eq(ask_open(50), TALLY_EMEMBER);
 	expect_range(m.copy, 0, 1, TALLY_EMEMBER);

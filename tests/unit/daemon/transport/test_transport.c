@@ -565,7 +565,7 @@ static unsigned fds_at_rest(void)
 
 struct storm {
 	struct fix_wait w[MANY];
-	unsigned asked;
+	unsigned requested;
 };
 
 static void on_storm_post(void *arg)
@@ -578,9 +578,9 @@ static void *storm_main(void *arg)
 {
 	struct storm *s = arg;
 
-	for (s->asked = 0; s->asked < MANY; s->asked++) {
-		fix_begin(&a, 2 + s->asked % 3, FIX_HOLD, "storm", 5, 60000,
-		    &s->w[s->asked]);
+	for (s->requested = 0; s->requested < MANY; s->requested++) {
+		fix_begin(&a, 2 + s->requested % 3, FIX_HOLD, "storm", 5, 60000,
+		    &s->w[s->requested]);
 		transport_post(a.l, on_storm_post, NULL);
 	}
 	return NULL;
@@ -590,7 +590,7 @@ static bool storm_is_over(void *arg)
 {
 	const struct storm *s = arg;
 
-	for (unsigned i = 0; i < s->asked; i++)
+	for (unsigned i = 0; i < s->requested; i++)
 		if (!s->w[i].done)
 			return false;
 	return true;

@@ -464,16 +464,16 @@ END_TEST
 /* A peer that does not read its responses is disconnected. */
 START_TEST(unread_responses_are_limited)
 {
-	enum { ASKED = 8 };
+	enum { REQUESTS = 8 };
 	uint8_t *body = calloc(1, TRANSPORT_MESSAGE_MAX);
 	struct fix_node n;
 
 	ck_assert_ptr_nonnull(body);
 	two();
 	fix_node_open(&n, &b, 7, HANDSHAKE_BULK);
-	for (unsigned i = 0; i < ASKED; i++)
+	for (unsigned i = 0; i < REQUESTS; i++)
 		fix_node_ask(&n, FIX_HOLD, i, "x", 1);
-	fix_await_held(&b, ASKED);
+	fix_await_held(&b, REQUESTS);
 	while (b.nheld)
 		transport_reply(b.held[--b.nheld], 0,
 		    tally_bytes(body, TRANSPORT_MESSAGE_MAX));
@@ -603,34 +603,34 @@ END_TEST
 /* A rejected peer retries for days. */
 START_TEST(repeated_log_lines_back_off)
 {
-	struct transport_log_limit told[TRANSPORT_LOG_LIMIT_MAX] = {{0}};
+	struct transport_log_limit limits[TRANSPORT_LOG_LIMIT_MAX] = {{0}};
 	const tally_msec step = 250, day = 24 * 3600 * 1000;
 	unsigned first = 0, said = 0;
 
 	for (tally_msec now = 1; now < day; now += step) {
-		bool is_due = transport_log_limit_is_due(told, 7, now);
+		bool is_due = transport_log_limit_is_due(limits, 7, now);
 
 		first += is_due && now < 4 * TRANSPORT_LOG_LIMIT_MS;
 		said += is_due;
-		RUN_MUST(transport_log_limit_is_due(told, 8, now) == is_due);
+		RUN_MUST(transport_log_limit_is_due(limits, 8, now) == is_due);
 	}
 	ck_assert_uint_eq(first, 3);
 	ck_assert_int_gt(said, day / TRANSPORT_LOG_LIMIT_MAX_MS);
 	ck_assert_int_lt(said, day / TRANSPORT_LOG_LIMIT_MAX_MS + 10);
 	/* After a quiet period, the backoff resets. */
-	ck_assert(transport_log_limit_is_due(told, 7, 2 * day));
+	ck_assert(transport_log_limit_is_due(limits, 7, 2 * day));
 	ck_assert(!transport_log_limit_is_due(
-	    told, 7, 2 * day + TRANSPORT_LOG_LIMIT_MS - 1));
+	    limits, 7, 2 * day + TRANSPORT_LOG_LIMIT_MS - 1));
 	ck_assert(transport_log_limit_is_due(
-	    told, 7, 2 * day + TRANSPORT_LOG_LIMIT_MS));
+	    limits, 7, 2 * day + TRANSPORT_LOG_LIMIT_MS));
 	/* A full table evicts the entry that is due first. */
 	for (uint64_t i = 100; i < 100 + TRANSPORT_LOG_LIMIT_MAX; i++)
-		ck_assert(transport_log_limit_is_due(told, i,
+		ck_assert(transport_log_limit_is_due(limits, i,
 		    2 * day + TRANSPORT_LOG_LIMIT_MS + 1 + (int64_t)i));
 	ck_assert(!transport_log_limit_is_due(
-	    told, 101, 2 * day + TRANSPORT_LOG_LIMIT_MS + 1000));
+	    limits, 101, 2 * day + TRANSPORT_LOG_LIMIT_MS + 1000));
 	ck_assert(transport_log_limit_is_due(
-	    told, 100, 2 * day + TRANSPORT_LOG_LIMIT_MS + 1000));
+	    limits, 100, 2 * day + TRANSPORT_LOG_LIMIT_MS + 1000));
 }
 END_TEST
 

@@ -59,16 +59,16 @@ START_TEST(busy_client_is_not_evicted)
 {
 	const struct rate_limit slow = {.limit = 1, .burst = 10};
 	const struct rate_limit fast = {.limit = 100};
-	uint8_t who[RATE_WHO_LEN] = {3};
+	uint8_t client[RATE_WHO_LEN] = {3};
 
 	r = rate_new();
 	for (int i = 0; i < 10; i++)
 		ck_assert(rate_take(r, me, 0, &slow, S, &is));
 	for (unsigned i = 0; i < 8 * RATE_SETS * RATE_WAYS; i++) {
-		who[1] = (uint8_t)i;
-		who[2] = (uint8_t)(i >> 8);
-		who[3] = (uint8_t)(i >> 16);
-		ck_assert(rate_take(r, who, 0, &fast, S, &is));
+		client[1] = (uint8_t)i;
+		client[2] = (uint8_t)(i >> 8);
+		client[3] = (uint8_t)(i >> 16);
+		ck_assert(rate_take(r, client, 0, &fast, S, &is));
 	}
 	ck_assert(!rate_take(r, me, 0, &slow, S, &is));
 	rate_free(r);

@@ -377,14 +377,14 @@ END_TEST
 /* The second poll of interrupted() starts the server. */
 struct starter {
 	struct fake *f;
-	int asked;
+	int requested;
 };
 
 static bool on_poll_start(void *arg)
 {
 	struct starter *s = arg;
 
-	if (++s->asked == 2)
+	if (++s->requested == 2)
 		fake_open_gate(s->f);
 	return false;
 }
@@ -403,7 +403,7 @@ START_TEST(write_waits_for_the_daemon_to_start)
 	fix_open((struct tally_opts){0});
 	s.f = fake_start(fix_path, steps);
 	ck_assert_int_eq(tally_do(client, &call, &ans), 0);
-	ck_assert_int_ge(s.asked, 2);
+	ck_assert_int_ge(s.requested, 2);
 	fake_finish(s.f);
 	fix_close();
 }
@@ -545,16 +545,16 @@ static bool on_poll_stop(void *arg)
 static void on_interrupt(struct fake *f)
 {
 	tally_msec begin = tally_clock_mono_ms();
-	int asked = 0;
+	int requested = 0;
 
 	ck_assert_int_eq(tally_do(client,
 			     &(struct tally_request){.method = "POST",
 				 .target = "/w",
 				 .interrupted = on_poll_stop,
-				 .arg = &asked},
+				 .arg = &requested},
 			     &ans),
 	    TALLY_EINTR);
-	ck_assert_int_eq(asked, 2);
+	ck_assert_int_eq(requested, 2);
 	ck_assert_int_lt(tally_clock_mono_ms() - begin, 5000);
 	(void)f;
 }

@@ -31,7 +31,7 @@ static struct tally_attr attr_of(const char *key)
 	return a;
 }
 
-static bool gone(const char *key)
+static bool is_missing(const char *key)
 {
 	struct tally_attr a;
 
@@ -150,7 +150,7 @@ START_TEST(implicit_directories_live_with_their_content)
 	ck_assert_uint_lt(a.ino, 1ULL << 63);
 	ck_assert_uint_ne(a.ino, attr_of("a").ino);
 	ck_assert_int_eq(tfsm_do(&f, CMD_DELETE, "a/b/c"), 0);
-	ck_assert(gone("a/b") && gone("a"));
+	ck_assert(is_missing("a/b") && is_missing("a"));
 	ck_assert_uint_eq(tfsm_state(&f).entries, 0);
 }
 END_TEST
@@ -183,7 +183,7 @@ START_TEST(rmdir_removes_empty_directories_only)
 	op.ino = attr_of("a").ino + 1;
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ESTALE);
 	ck_assert_int_eq(tfsm_do(&f, CMD_RMDIR, "a"), 0);
-	ck_assert(gone("a"));
+	ck_assert(is_missing("a"));
 	ck_assert_int_eq(tfsm_do(&f, CMD_RMDIR, ""), TALLY_EINVAL);
 }
 END_TEST
@@ -251,7 +251,7 @@ START_TEST(symlinks_hold_any_target)
 	ck_assert_int_eq(tfsm_do(&f, CMD_BUMP, "l"), TALLY_ENOTREG);
 	ck_assert_int_eq(tfsm_do(&f, CMD_RMDIR, "l"), TALLY_ENOTDIR);
 	ck_assert_int_eq(tfsm_do(&f, CMD_DELETE, "l"), 0);
-	ck_assert(gone("l"));
+	ck_assert(is_missing("l"));
 }
 END_TEST
 
@@ -430,14 +430,14 @@ START_TEST(creation_checks_parent_inode)
 	for (size_t i = 0; i < sizeof(ops) / sizeof(ops[0]); i++) {
 		ops[i].parent = attr_of("e").ino;
 		ck_assert_int_eq(tfsm_run(&f, &ops[i]), TALLY_ESTALE);
-		ck_assert(gone("d/new"));
+		ck_assert(is_missing("d/new"));
 		ops[i].parent = ino;
 		ck_assert_int_eq(tfsm_run(&f, &ops[i]), 0);
 		ck_assert_int_eq(tfsm_rename(&f, "d/new", "was"), 0);
 		ck_assert_int_eq(tfsm_rename(&f, "d", "moved"), 0);
 		ck_assert_int_eq(tfsm_set(&f, "k", "1"), 0);
 		ck_assert_int_eq(tfsm_run(&f, &ops[i]), TALLY_ESTALE);
-		ck_assert(gone("d"));
+		ck_assert(is_missing("d"));
 		ck_assert_int_eq(tfsm_rename(&f, "moved", "d"), 0);
 		if (i == 1)
 			ck_assert_int_eq(tfsm_do(&f, CMD_RMDIR, "was"), 0);

@@ -31,7 +31,7 @@ static struct tally_attr attr_of(const char *key)
 	return a;
 }
 
-static bool gone(const char *key)
+static bool is_missing(const char *key)
 {
 	struct tally_attr a;
 
@@ -61,7 +61,7 @@ START_TEST(rename_preserves_inode_number)
 	ck_assert_uint_eq(is.revision, 2);
 	ck_assert_int_gt(is.ctime_ns, was.ctime_ns);
 	ck_assert_uint_eq(f.r.attr.ino, is.ino);
-	ck_assert(gone("a"));
+	ck_assert(is_missing("a"));
 	ck_assert_str_eq(tfsm_changes(&f, 1), "rename d/b<a;");
 }
 END_TEST
@@ -137,7 +137,7 @@ START_TEST(an_explicit_tree_moves_whole)
 	was = f.r.attr;
 	ck_assert_int_eq(tfsm_set(&f, "d-not", "3"), 0);
 	ck_assert_int_eq(tfsm_rename(&f, "d", "new/name"), 0);
-	ck_assert(gone("d"));
+	ck_assert(is_missing("d"));
 	ck_assert_uint_eq(attr_of("new/name").ino, dir);
 	ck_assert_int_eq(attr_of("new/name/empty").kind, TALLY_KIND_DIR);
 	ck_assert(tfsm_has(&f, "new/name/x", "1"));
@@ -157,7 +157,7 @@ START_TEST(an_implicit_tree_moves_whole)
 	ck_assert(f.r.changed);
 	ck_assert_uint_eq(f.r.revision, 3);
 	ck_assert(tfsm_has(&f, "n/x", "1") && tfsm_has(&f, "n/e/y", "2"));
-	ck_assert(gone("d"));
+	ck_assert(is_missing("d"));
 	ck_assert_str_eq(tfsm_changes(&f, 2), "rename n<d;");
 }
 END_TEST
@@ -293,10 +293,10 @@ START_TEST(a_tree_of_100000_moves_and_not_one_more)
 	make_many(FSM_RENAME_ENTRIES_MAX);
 	ck_assert_int_eq(tfsm_rename(&f, "d", "e"), 0);
 	ck_assert_uint_eq(tfsm_state(&f).entries, FSM_RENAME_ENTRIES_MAX);
-	ck_assert(tfsm_has(&f, "e/099999", "") && gone("d"));
+	ck_assert(tfsm_has(&f, "e/099999", "") && is_missing("d"));
 	ck_assert_int_eq(tfsm_set(&f, "e/more", "1"), 0);
 	ck_assert_int_eq(tfsm_rename(&f, "e", "d"), TALLY_EXDEV);
-	ck_assert(tfsm_has(&f, "e/more", "1") && gone("d"));
+	ck_assert(tfsm_has(&f, "e/more", "1") && is_missing("d"));
 }
 END_TEST
 

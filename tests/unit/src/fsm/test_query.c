@@ -592,7 +592,7 @@ START_TEST(an_entry_is_traced)
 	ck_assert_int_eq(tfsm_rename(&f, "b", "c"), 0);
 	ck_assert_int_eq(tfsm_rename(&f, "a", "b"), 0);
 	ck_assert_str_eq(trace(1, ino, "a/x"), "b/x");
-	/* who asks knows already that a is b now, but not since when */
+	/* The caller knows that a is now b, but not since when. */
 	ck_assert_str_eq(trace(1, ino, "b/x"), "b/x");
 	ck_assert_int_eq(tfsm_rename(&f, "b", "d"), 0);
 	ck_assert_int_eq(tfsm_rename(&f, "d/x", "z"), 0);

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Frames and messages of peer links: what is changed, repeated, left out or no
-// frame at all is refused.
+// Frames and messages of the peer transport. Modified, repeated, omitted and
+// malformed frames are rejected.
 #include <config.h>
 
 #include "wire/frame.h"
@@ -70,7 +70,7 @@ START_TEST(a_changed_frame_is_refused)
 		s->b.p[at / 8] ^= (uint8_t)(1u << (at % 8));
 		s->b_rx = rx;
 		rc = sealed_open(s, 0, s->b.len);
-		/* a length may also have become one that is not there yet */
+		/* A modified length may make the frame incomplete. */
 		RUN_MUST(rc == TALLY_ECORRUPT ||
 			 (rc == 0 && s->used == 0 && at < 32));
 		s->b.p[at / 8] ^= (uint8_t)(1u << (at % 8));
@@ -91,13 +91,13 @@ START_TEST(frames_come_in_order_and_once)
 	ck_assert_int_eq(frame_seal(&s->a_tx, text("1"), &s->b), 0);
 	one = s->b.len;
 	ck_assert_int_eq(frame_seal(&s->a_tx, text("2"), &s->b), 0);
-	/* the second first */
+	/* Reordered. */
 	ck_assert_int_eq(sealed_open(s, one, one), TALLY_ECORRUPT);
-	/* the first twice */
+	/* Replayed. */
 	s->b_rx = rx;
 	ck_assert_int_eq(sealed_open(s, 0, one), 0);
 	ck_assert_int_eq(sealed_open(s, 0, one), TALLY_ECORRUPT);
-	/* back to who sealed it */
+	/* Reflected to the sender. */
 	ck_assert_int_eq(frame_open(&s->a_rx, tally_bytes(s->b.p, one),
 			     s->plain, &s->len, &s->used),
 	    TALLY_ECORRUPT);
@@ -105,7 +105,7 @@ START_TEST(frames_come_in_order_and_once)
 }
 END_TEST
 
-/* With every length there is, also as long as it is not whole. */
+/* Test every length, and every incomplete prefix. */
 START_TEST(frames_are_whole)
 {
 	struct sealed *s = sealed_new();
@@ -130,7 +130,7 @@ START_TEST(frames_are_whole)
 }
 END_TEST
 
-/* A length is refused before anything of the frame has come. */
+/* An invalid length is rejected before the payload arrives. */
 START_TEST(lengths_are_checked_first)
 {
 	static const uint32_t bad[] = {
@@ -191,7 +191,7 @@ START_TEST(a_message_is_a_head_and_full_frames)
 }
 END_TEST
 
-/* A queue without room takes nothing of it, and what follows is still right. */
+/* A full queue rejects the whole message and remains usable. */
 START_TEST(a_message_fits_whole_or_not_at_all)
 {
 	struct sealed *s = sealed_new();
@@ -252,7 +252,7 @@ START_TEST(heads_are_checked)
 	    frame_head_decode(tally_bytes(m, FRAME_HEAD_LEN), &got),
 	    TALLY_ECORRUPT);
 	put_le32(m + 11, 0);
-	put_le16(m + 1, 1); /* an answer has no type */
+	put_le16(m + 1, 1); /* a response has no type */
 	ck_assert_int_eq(
 	    frame_head_decode(tally_bytes(m, FRAME_HEAD_LEN), &got),
 	    TALLY_ECORRUPT);

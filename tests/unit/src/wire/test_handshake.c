@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The handshake of peer links: vectors, and that whatever is changed, replayed,
-// reflected or said by others is refused.
+// The peer handshake: test vectors, and rejection of modified, replayed,
+// reflected and forged messages.
 #include <config.h>
 
 #include "wire/handshake.h"
@@ -13,7 +13,7 @@
 #include "lib/run.h"
 #include "wire/frame.h"
 
-/* --- random numbers that are always the same */
+/* --- Deterministic random numbers */
 
 static unsigned rand_calls;
 
@@ -50,7 +50,7 @@ static void rand_fix(void)
 	ck_assert_int_eq(randombytes_set_implementation(&fixed), 0);
 }
 
-/* --- two parties */
+/* --- The initiator and the responder */
 
 struct pair {
 	struct handshake_keys keys[2];
@@ -82,9 +82,9 @@ static void pair_init(struct pair *p)
 }
 
 static void pair_begin(
-    struct pair *p, enum handshake_channel ch, uint64_t asked)
+    struct pair *p, enum handshake_channel ch, uint64_t requested)
 {
-	handshake_init(&p->i, &p->party[0], true, ch, asked);
+	handshake_init(&p->i, &p->party[0], true, ch, requested);
 	handshake_init(&p->r, &p->party[1], false, HANDSHAKE_RAFT, 0);
 }
 
@@ -128,9 +128,10 @@ static int pair_4(struct pair *p)
 	return pair_step(&p->r, p, 2, -1, p);
 }
 
-static void pair_run(struct pair *p, enum handshake_channel ch, uint64_t asked)
+static void pair_run(
+    struct pair *p, enum handshake_channel ch, uint64_t requested)
 {
-	pair_begin(p, ch, asked);
+	pair_begin(p, ch, requested);
 	ck_assert_int_eq(pair_1(p), 0);
 	ck_assert_int_eq(pair_2(p), 0);
 	ck_assert_int_eq(pair_3(p), 0);
@@ -140,7 +141,7 @@ static void pair_run(struct pair *p, enum handshake_channel ch, uint64_t asked)
 	ck_assert_uint_eq(handshake_want(&p->r), 0);
 }
 
-/* What an insider could say: a MAC that is right over other bytes. */
+/* Forge a valid MAC over other bytes, as a holder of the secret could. */
 static void forge(struct pair *p, int which)
 {
 	uint8_t all[HANDSHAKE_1_LEN + HANDSHAKE_2_LEN];
@@ -184,7 +185,7 @@ static void put_hex(
 	tally_buf_str(out, "\n");
 }
 
-/* doc/FORMAT.md tells how to read the file. */
+/* doc/FORMAT.md describes the vector file. */
 START_TEST(vectors)
 {
 	struct tally_buf out, frame;
@@ -197,7 +198,7 @@ START_TEST(vectors)
 		secret[i] = (uint8_t)i;
 	tally_buf_init(&out, 1 << 20);
 	tally_buf_init(&frame, 1 << 20);
-	rand_calls = 0; /* sodium_init takes some for itself */
+	rand_calls = 0; /* sodium_init consumes some */
 	pair_run(&p, HANDSHAKE_BULK, id_r);
 	put_hex(&out, "secret", secret, sizeof(secret));
 	put_hex(&out, "cluster", p.party[0].cluster, HANDSHAKE_CLUSTER_LEN);
@@ -265,7 +266,7 @@ START_TEST(keys_are_fresh)
 }
 END_TEST
 
-/* Nothing secret is left behind. */
+/* All secrets are erased. */
 START_TEST(secrets_are_wiped)
 {
 	struct pair p;
@@ -290,7 +291,7 @@ START_TEST(secrets_are_wiped)
 }
 END_TEST
 
-/* Each byte of each message, with each of its bits; nothing is said to it. */
+/* Flip each bit of each message. No response may be sent. */
 START_TEST(a_changed_byte_is_refused)
 {
 	for (int which = 0; which < 3; which++) {
@@ -333,7 +334,7 @@ START_TEST(another_secret_gets_no_byte)
 	ck_assert_int_eq(pair_2(&p), TALLY_EAUTH);
 	ck_assert_uint_eq(p.len[1], 0);
 	ck_assert_uint_eq(p.r.peer_version, 0);
-	/* nor does it believe what it hears */
+	/* It does not trust the received fields either. */
 	pair_init(&p);
 	pair_begin(&p, HANDSHAKE_CONTROL, 0);
 	ck_assert_int_eq(pair_1(&p), 0);
@@ -344,11 +345,11 @@ START_TEST(another_secret_gets_no_byte)
 }
 END_TEST
 
-/* Both ends know why; R has nothing to go on with. */
-static void must_refuse(
-    struct pair *p, enum handshake_channel ch, uint64_t asked, const char *why)
+/* Both ends report the reason, and the responder has no session. */
+static void must_refuse(struct pair *p, enum handshake_channel ch,
+    uint64_t requested, const char *why)
 {
-	pair_begin(p, ch, asked);
+	pair_begin(p, ch, requested);
 	ck_assert_int_eq(pair_1(p), 0);
 	ck_assert_int_eq(pair_2(p), TALLY_EAUTH);
 	ck_assert_uint_eq(p->len[1], HANDSHAKE_2_LEN);
@@ -369,7 +370,7 @@ START_TEST(other_clusters_are_refused)
 	p.party[0].cluster[15] ^= 1;
 	must_refuse(&p, HANDSHAKE_CONTROL, id_r, why);
 	must_refuse(&p, HANDSHAKE_RAFT, id_r, why);
-	/* a responder that is no member yet takes no member either */
+	/* A responder that is not yet a member refuses members. */
 	pair_init(&p);
 	memset(p.party[1].cluster, 0, HANDSHAKE_CLUSTER_LEN);
 	pair_begin(&p, HANDSHAKE_RAFT, id_r);
@@ -407,14 +408,14 @@ START_TEST(ids_are_what_was_asked_for)
 	p.party[0].id = id_r;
 	must_refuse(&p, HANDSHAKE_CONTROL, 0, "has the same id");
 	must_refuse(&p, HANDSHAKE_CONTROL, id_r, "has the same id");
-	/* an insider that says nobody's id */
+	/* A holder of the secret claims an invalid ID. */
 	pair_init(&p);
 	pair_begin(&p, HANDSHAKE_CONTROL, 0);
 	ck_assert_int_eq(pair_1(&p), 0);
 	memset(p.m[0] + 24, 0, 8);
 	forge(&p, 0);
 	ck_assert_int_eq(pair_2(&p), TALLY_EAUTH);
-	/* a responder that lets anything pass, but is another */
+	/* A permissive responder is not the requested node. */
 	pair_init(&p);
 	pair_begin(&p, HANDSHAKE_CONTROL, id_r);
 	ck_assert_int_eq(pair_1(&p), 0);
@@ -423,7 +424,7 @@ START_TEST(ids_are_what_was_asked_for)
 	forge(&p, 1);
 	ck_assert_int_eq(pair_3(&p), TALLY_EAUTH);
 	ck_assert_str_eq(p.i.why, "another node listens at this address");
-	/* or is the initiator itself, or nobody */
+	/* It has the initiator's own ID, or none. */
 	for (int zero = 0; zero < 2; zero++) {
 		pair_begin(&p, HANDSHAKE_CONTROL, 0);
 		ck_assert_int_eq(pair_1(&p), 0);
@@ -456,7 +457,7 @@ START_TEST(channels_are_known)
 }
 END_TEST
 
-/* An authentic peer of another version: each side is told which is older. */
+/* An authentic peer of another version: both sides learn which is older. */
 START_TEST(versions_are_told)
 {
 	static const struct {
@@ -472,7 +473,7 @@ START_TEST(versions_are_told)
 		pair_begin(&p, HANDSHAKE_CONTROL, id_r);
 		ck_assert_int_eq(pair_1(&p), 0);
 		put_le16(p.m[0] + 4, cases[i].version);
-		/* changed under way: not authentic */
+		/* Modified in transit, it fails authentication. */
 		ck_assert_int_eq(pair_2(&p), TALLY_EAUTH);
 		ck_assert_uint_eq(p.len[1], 0);
 		forge(&p, 0);
@@ -497,7 +498,7 @@ START_TEST(versions_are_told)
 }
 END_TEST
 
-/* A status that no version has yet is a refusal, too. */
+/* An unknown status is also a refusal. */
 START_TEST(an_unknown_status_is_a_refusal)
 {
 	struct pair p;
@@ -523,13 +524,13 @@ START_TEST(an_old_conversation_cannot_be_replayed)
 
 	pair_init(&old);
 	pair_run(&old, HANDSHAKE_CONTROL, id_r);
-	/* to a responder: it answers, and is not convinced by what follows */
+	/* Replayed to a responder, it fails at the final message. */
 	pair_init(&p);
 	pair_begin(&p, HANDSHAKE_CONTROL, id_r);
 	ck_assert_int_eq(pair_step(&p.r, &old, 0, 1, &p), 0);
 	ck_assert(memcmp(p.m[1], old.m[1], HANDSHAKE_2_LEN) != 0);
 	ck_assert_int_eq(pair_step(&p.r, &old, 2, -1, &p), TALLY_EAUTH);
-	/* to an initiator */
+	/* Replayed to an initiator. */
 	ck_assert_int_eq(pair_1(&p), 0);
 	ck_assert_int_eq(pair_step(&p.i, &old, 1, 2, &p), TALLY_EAUTH);
 	ck_assert_uint_eq(p.len[2], 0);
@@ -543,20 +544,20 @@ START_TEST(a_mirror_is_refused)
 	uint8_t out[HANDSHAKE_MESSAGE_MAX];
 	size_t len;
 
-	/* I's own message as its answer */
+	/* The initiator's message is reflected as the response. */
 	pair_init(&p);
 	pair_begin(&p, HANDSHAKE_CONTROL, id_r);
 	ck_assert_int_eq(pair_1(&p), 0);
 	ck_assert_int_eq(pair_step(&p.i, &p, 0, 2, &p), TALLY_EAUTH);
 	ck_assert_uint_eq(p.len[2], 0);
-	/* I's own message to its own listener, which will not be its relay */
+	/* Its own listener refuses to act as a relay. */
 	pair_begin(&p, HANDSHAKE_CONTROL, 0);
 	ck_assert_int_eq(pair_1(&p), 0);
 	handshake_init(&self, &p.party[0], false, HANDSHAKE_RAFT, 0);
 	ck_assert_int_eq(handshake_step(&self,
 			     tally_bytes(p.m[0], HANDSHAKE_1_LEN), out, &len),
 	    TALLY_EAUTH);
-	/* R's answer as a first message */
+	/* The response is used as a first message. */
 	pair_begin(&p, HANDSHAKE_CONTROL, id_r);
 	ck_assert_int_eq(pair_1(&p), 0);
 	ck_assert_int_eq(pair_2(&p), 0);
@@ -568,7 +569,7 @@ START_TEST(a_mirror_is_refused)
 }
 END_TEST
 
-/* Two conversations at once: nothing of one fits into the other. */
+/* Messages of concurrent handshakes are not interchangeable. */
 START_TEST(conversations_cannot_be_mixed)
 {
 	struct pair p, q;

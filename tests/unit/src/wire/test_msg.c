@@ -8,7 +8,7 @@
 #include "lib/run.h"
 #include "wire/entry.h"
 
-/* What nodes say to each other. */
+/* Encoding and decoding of the messages between nodes. */
 
 static struct tally_buf b;
 static struct tally_buf op;
@@ -30,7 +30,7 @@ static struct tally_bytes bytes(void)
 	return tally_buf_bytes(&b);
 }
 
-/* --- one of each, every field with a value of its own */
+/* --- One message of each type, with distinct field values */
 
 static struct msg_status a_status(void)
 {
@@ -179,7 +179,7 @@ START_TEST(chunks_are_as_documented)
 	ck_assert_uint_eq(d.n, 2);
 	ck_assert_mem_eq(d.hashes, hashes, sizeof(hashes));
 	ck_assert(tally_bytes_eq(d.data, m.data));
-	/* more hashes than there are, none, a newer version */
+	/* Too large a hash count, a count of zero, and a newer version. */
 	put_le32(b.p + 1, 3);
 	ck_assert_int_eq(
 	    msg_chunks_decode(tally_buf_bytes(&b), &d), TALLY_ECORRUPT);
@@ -199,7 +199,7 @@ START_TEST(bodies_are_as_documented)
 }
 END_TEST
 
-/* --- each reads back, and is refused when it is cut or of a newer version */
+/* --- Each round-trips; truncated and newer messages are rejected */
 
 static int status_decode(struct tally_bytes in)
 {
@@ -257,7 +257,7 @@ static int range_decode(struct tally_bytes in)
 	return msg_range_decode(in, &m);
 }
 
-/* more: what a decoder says to bytes behind the last field. */
+/* more: the expected result for bytes after the last field. */
 static void check_edges(int (*decode)(struct tally_bytes in), int more)
 {
 	uint8_t *p = tally_buf_room(&b, 1);
@@ -364,7 +364,7 @@ START_TEST(a_full_status_reads_back)
 	ck_assert_uint_eq(out.nlags, MSG_MEMBERS_MAX);
 	ck_assert_uint_eq(out.nplaces, MSG_MEMBERS_MAX);
 	ck_assert_uint_eq(strlen(out.places[63].address), MSG_ADDRESS_MAX);
-	/* one more than there can be members; behind are places and clock */
+	/* One member too many, followed by the slots and the clock. */
 	b.p[b.len - 28 - MSG_MEMBERS_MAX * (17 + MSG_ADDRESS_MAX) - 1]++;
 	ck_assert_int_eq(msg_status_decode(bytes(), &out), TALLY_ECORRUPT);
 }
@@ -439,7 +439,7 @@ START_TEST(what_is_not_known_is_refused)
 }
 END_TEST
 
-/* An address goes to logs, metrics and JSON as it is. */
+/* Addresses appear unescaped in logs, metrics and JSON. */
 START_TEST(texts_are_printable)
 {
 	static const uint8_t bad[] = {0, '\n', 27, '"', '\\', 127, 0xc3};
@@ -502,8 +502,8 @@ static int op_decode(struct tally_bytes of, uint8_t flags)
 	return msg_op_decode(&in, &m);
 }
 
-/* What a peer sends goes into the log: it must be what all can execute, and
- * fit. */
+/* A forwarded command enters the log, so it must be valid on every node and
+ * within the size limit. */
 START_TEST(an_operation_that_no_log_may_hold_is_refused)
 {
 	static uint8_t large[CMD_ENTRY_MAX];
@@ -527,7 +527,7 @@ START_TEST(an_operation_that_no_log_may_hold_is_refused)
 		ck_assert_int_eq(
 		    op_decode(tally_buf_bytes(&op), 0), TALLY_ECORRUPT);
 	}
-	/* a transaction of one operation, which is cut off */
+	/* A transaction whose only command is truncated. */
 	c = (struct cmd){.type = CMD_TXN, .space = 1};
 	for (c.value = tally_bytes(one_then, 1);
 	     c.value.len <= sizeof(one_then); c.value.len++) {
