@@ -148,6 +148,10 @@ static int client_put_head(struct client_run *r)
 		    client_put_header(b, "If-None-Match", call->if_none_match);
 	if (!err)
 		err = client_put_header(b, "Range", call->range);
+	if (!err)
+		err = client_put_header(b, "X-Tally-Fence", call->fence);
+	if (!err)
+		err = client_put_header(b, "X-Tally-Caller", call->caller);
 	if (err)
 		return tally_fail(&r->a->error, err,
 		    "invalid request: bad method or target, or a control "

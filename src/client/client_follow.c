@@ -194,6 +194,7 @@ int tally_publish(struct tally *t, const char *topic, struct tally_bytes lines,
 {
 	struct tally_request call = {.method = "POST",
 	    .body = lines,
+	    .fence = t->fence,
 	    .type = "application/octet-stream"};
 	struct tally_response a = {0};
 	struct tally_buf target;

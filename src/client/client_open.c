@@ -94,6 +94,7 @@ int tally_open(
 	t = tally_new(struct tally);
 	(void)pthread_mutex_init(&t->lock, NULL);
 	t->tenant = tally_strdup(tenant);
+	t->fence = opts->fence ? tally_strdup(opts->fence) : NULL;
 	t->deadline_ms =
 	    opts->deadline_ms ? opts->deadline_ms : CLIENT_DEADLINE_MS;
 	t->connect_ms = opts->connect_ms;
@@ -124,6 +125,7 @@ void tally_close(struct tally *t)
 	if (t->key)
 		sodium_memzero(t->key, strlen(t->key));
 	free(t->key);
+	free(t->fence);
 	free(t->tenant);
 	tally_sources_free(t->sources, t->n_sources);
 	SSL_CTX_free(t->tls);

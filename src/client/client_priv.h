@@ -208,7 +208,8 @@ struct tally {
 	unsigned n_sources;
 	_Atomic unsigned current; /* index of the current source */
 	char *tenant;
-	char *key; /* API key, or NULL */
+	char *key;   /* API key, or NULL */
+	char *fence; /* tally_opts.fence */
 	SSL_CTX *tls;
 	unsigned deadline_ms;
 	unsigned connect_ms;

@@ -65,8 +65,10 @@ static int values_put(struct tally *t, const char *route,
     struct tally_bytes key, struct tally_bytes value, uint64_t ttl_s,
     uint64_t *out_revision, struct tally_errmsg *msg)
 {
-	struct tally_request call = {
-	    .method = "POST", .body = value, .type = values_octets};
+	struct tally_request call = {.method = "POST",
+	    .body = value,
+	    .type = values_octets,
+	    .fence = t->fence};
 	struct tally_response a = {0};
 	int err = values_raw(t, &call, route, key, ttl_s, &a, msg);
 
@@ -151,6 +153,7 @@ static int values_json(struct tally *t, const char *route, struct tally_buf *b,
 		    &(struct tally_request){
 			.method = "POST",
 			.target = target,
+			.fence = t->fence,
 			.body = tally_buf_bytes(b),
 		    },
 		    a, out_revision, msg);

@@ -35,6 +35,8 @@ struct tally_opts {
 	const char *key_file; /* file containing an API key; NULL = none */
 	const char *ca_file;  /* PEM CA certificates; NULL = TALLY_CA, else the
 				 system trust store */
+	const char *fence;    /* tally_request.fence for the value functions and
+				 tally_publish; NULL = none */
 	unsigned deadline_ms; /* per request; 0 = 10,000 */
 	unsigned connect_ms;  /* fail after this long without reaching any
 				 server; 0 = at the deadline */
@@ -75,7 +77,13 @@ struct tally_request {
 	const char *idempotency; /* idempotency key, or NULL */
 	const char *if_match;    /* revision in quotes, or NULL */
 	const char *if_none_match;
-	const char *range;    /* "bytes=0-99", or NULL */
+	const char *range; /* "bytes=0-99", or NULL */
+	/* "SESSION[:INO[:NUMBER]]", or NULL. The write is refused unless that
+	 * lock is still held when the write is applied. */
+	const char *fence;
+	/* "UID:GID[:GROUP,...]", or NULL. The request is limited to the rights
+	 * of this local user. */
+	const char *caller;
 	bool once;            /* return a 503 response instead of retrying */
 	unsigned deadline_ms; /* 0 = use the client's setting */
 	unsigned connect_ms;  /* 0 = use the client's setting */

@@ -38,6 +38,7 @@ enum op_arg_flags {
 	ARG_ROOT_OK = 1 << 4,    /* a PATH that may be empty */
 	ARG_SECRET = 1 << 5,     /* must not appear in logs */
 	ARG_NUMBER_OK = 1 << 6,  /* a VALUE that may be a JSON integer */
+	ARG_SECONDS = 1 << 15,   /* a U64 that clients accept as "30d" */
 	ARG_OPERAND = ARG_REQUIRED | ARG_POSITIONAL,
 };
 
@@ -50,6 +51,9 @@ struct op_arg {
 	const char *help;
 	const char *aliases; /* other accepted names, as "a|b" */
 	const char *choices; /* ARG_ENUM: "a|b|c" */
+	/* For the CLI and control files: the name in a usage line (default: the
+	 * name in upper case), and the value of an omitted operand. */
+	const char *placeholder, *preset;
 	/* Bounds of a number, or of a length or element count. 0: none. */
 	uint64_t min, max;
 	unsigned group; /* arguments of one nonzero group exclude each other */
@@ -129,6 +133,7 @@ struct op {
 	enum op_barrier barrier;
 	enum tally_space space; /* 0: keys, or the `space` argument */
 	unsigned flags;         /* enum op_flags */
+	bool slow;              /* clients wait beyond their usual deadline */
 	const char *cli;        /* command words; NULL: none */
 	const char *ctl;        /* control file in the mount; NULL: none */
 	const char *help;       /* a lower-case phrase */

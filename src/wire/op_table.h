@@ -27,7 +27,7 @@
 #define ON_FILE (OP_TENANT | OP_SPACE | OP_INO | OP_PARENT)
 
 #define KEY_ARG ARG(key, PATH, ARG_OPERAND | ARG_TARGET, "the key")
-#define TTL_ARG ARG(ttl, U64, 0, "seconds until the entry expires")
+#define TTL_ARG ARG(ttl, U64, ARG_SECONDS, "seconds until the entry expires")
 #define REVISION_RESULT "{revision, version}"
 #define STATUS_RESULT "{status}"
 
@@ -124,7 +124,8 @@ OP(cad,
 
 OP(bump,
     KEY_ARG
-    ARG(value, I64, ARG_OPERAND, "the amount to add")
+    ARG(value, I64, ARG_OPERAND, "the amount to add",
+        .placeholder = "N", .preset = "1")
     TTL_ARG,
     .routes = {V1 "bump"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .flags = CREATES | OP_IF_MATCH, .cli = "bump",
@@ -517,7 +518,7 @@ OP(blob_verify,
     KEY_ARG,
     .routes = {V1 "blob/verify"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_READ, .barrier = OP_BARRIER_ALL, .space = TALLY_SPACE_BLOBS,
-    .flags = OP_TENANT, .cli = "blob verify",
+    .flags = OP_TENANT, .slow = true, .cli = "blob verify",
     .help = "verify and repair this node's chunks of a blob",
     .result = "{size, chunks, damaged, repaired}")
 
@@ -724,7 +725,7 @@ OP(backup_status,
 OP(backup_verify,
     BACKUP_ARG,
     .routes = {V1 "backups/{id}/verify"}, .methods = OP_GET, .role = OP_ADMIN,
-    .cli = "backup verify",
+    .slow = true, .cli = "backup verify",
     .help = "verify every byte of a backup",
     .details = "Fails with TALLY_ECORRUPT and names the corrupt part.",
     .result = "{ok, ...}")
@@ -756,7 +757,8 @@ OP(key_create,
         .max = TALLY_PATH_MAX)
     ARG(allow, STRINGS, 0, "addresses or ranges that may use the key over TCP",
         .max = APIKEY_ALLOW_MAX - 1)
-    ARG(ttl, U64, 0, "seconds until the key expires", .max = 315360000),
+    ARG(ttl, U64, ARG_SECONDS, "seconds until the key expires",
+        .max = 315360000),
     .routes = {V1 "admin/api/create"}, .methods = OP_POST, .role = OP_ADMIN,
     .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS, .cli = "key create",
     .help = "create an API key",
@@ -864,7 +866,7 @@ OP(limits_set,
 OP(tenant_clear,
     ARG(tenant, TENANT, ARG_OPERAND, "the tenant"),
     .routes = {V1 "admin/tenant/clear"}, .methods = OP_POST, .role = OP_ADMIN,
-    .kind = OP_WRITE, .flags = OP_TENANT, .cli = "clear",
+    .kind = OP_WRITE, .flags = OP_TENANT, .slow = true, .cli = "clear",
     .help = "delete a tenant's keys, cache, blobs and events",
     .details = "Its API keys and limits remain. Entries are deleted in "
         "batches; repeat the request if it is interrupted.",
@@ -910,7 +912,8 @@ OP_NO_ARGS(leader_show,
 
 OP(leader_transfer,
     ARG(transfer, U64, ARG_OPERAND,
-        "a node ID, or 0 for the most up-to-date voter"),
+        "a node ID, or 0 for the most up-to-date voter",
+        .placeholder = "ID", .preset = "0"),
     .routes = {V1 "leader"}, .methods = OP_POST, .role = OP_ADMIN,
     .cli = "leader transfer", .ctl = "ctl/leader",
     .help = "transfer leadership to another voter",
