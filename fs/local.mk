@@ -79,8 +79,8 @@ libfs_a_SOURCES = \
 	fs/util/write_buffer.h \
 	fs/virtual/ctl.c \
 	fs/virtual/ctl.h \
-	fs/virtual/ctl_priv.h \
-	fs/virtual/ctl_verb.c \
+	fs/virtual/ctl_command.c \
+	fs/virtual/ctl_command.h \
 	fs/virtual/render.c \
 	fs/virtual/render.h \
 	fs/virtual/topic.c \

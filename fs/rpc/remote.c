@@ -367,18 +367,19 @@ int remote_get(struct remote *r, struct caller *c, const struct remote_ask *ask,
 	return err ? err : out->err;
 }
 
-int remote_post(struct remote *r, struct caller *c, const char *target,
-    struct tally_bytes body, const char *id, struct tally_buf *out)
+int remote_send(struct remote *r, struct caller *c,
+    struct tally_request *request, struct tally_buf *out)
 {
-	struct tally_request call = {.method = "POST",
-	    .target = target,
-	    .body = body,
-	    .idempotency = id};
 	struct tally_response a;
+	char caller[24];
 	int err;
 
+	(void)snprintf(
+	    caller, sizeof(caller), "%" PRIu32 ":%" PRIu32, c->uid, c->gid);
+	request->caller = caller;
 	remote_answer_init(&a);
-	err = remote_run(r, c, &call, &a);
+	err = remote_run(r, c, request, &a);
+	request->caller = NULL;
 	tally_buf_put(out, a.body.p, a.body.len);
 	tally_response_fini(&a);
 	return err ? err : out->err;

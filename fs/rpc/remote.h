@@ -256,10 +256,10 @@ struct remote_ask {
 };
 int remote_get(struct remote *r, struct caller *c, const struct remote_ask *ask,
     struct tally_buf *out) TALLY_MUST_CHECK;
-/* id: the idempotency key that the body brings; NULL = one is made. */
-int remote_post(struct remote *r, struct caller *c, const char *target,
-    struct tally_bytes body, const char *id,
-    struct tally_buf *out) TALLY_MUST_CHECK;
+/* Send any request. A write without an idempotency key is given one. */
+struct tally_request;
+int remote_send(struct remote *r, struct caller *c,
+    struct tally_request *request, struct tally_buf *out) TALLY_MUST_CHECK;
 int remote_delete(
     struct remote *r, struct caller *c, const char *target) TALLY_MUST_CHECK;
 

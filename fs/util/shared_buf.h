@@ -27,6 +27,7 @@ struct shared_buf {
 	tally_nsec mtime_ns; /* of a rendering: when it last changed */
 	tally_msec made_ms;
 	uint64_t epoch; /* of a rendering: remote_epoch before it was made */
+	uint32_t uid;   /* of a rendering: the user it was made for */
 };
 
 /* Takes the bytes of b, also when it fails: NULL when too much is pinned. */

@@ -4,10 +4,12 @@
 
 #include "fs/util/tree.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "base/err.h"
 #include "fs/core/inode.h"
+#include "wire/op.h"
 
 #define API "/db/api/v1/"
 
@@ -16,10 +18,6 @@ enum { TREE_METRICS_MS = 1000, TREE_STATE_MS = 200, TREE_FOREVER = 0x7fffffff };
 #define DIR(p, k, h)                                                           \
 	{                                                                      \
 		p, k, 0755, TREE_NOTHING, NULL, NULL, 0, h                     \
-	}
-#define CTL(p, r, h)                                                           \
-	{                                                                      \
-		p, TREE_CTL, 0660, TREE_USAGE, r, NULL, 0, h                   \
 	}
 #define METRIC(p, r, h)                                                        \
 	{                                                                      \
@@ -41,7 +39,8 @@ enum { TREE_METRICS_MS = 1000, TREE_STATE_MS = 200, TREE_FOREVER = 0x7fffffff };
 	METRIC("metrics/ops/" category, API "metrics/ops?category=" category,  \
 	    "operations on " category " in the last second")
 
-static const struct tree_row tree_rows[] = {
+/* tree_build adds the control files that the operation table declares. */
+static const struct tree_row tree_fixed[] = {
     DIR("", TREE_DIR, NULL),
     {"README", TREE_FILE, 0444, TREE_README, NULL, NULL, TREE_FOREVER,
 	"this text"},
@@ -52,29 +51,12 @@ static const struct tree_row tree_rows[] = {
     {"events/*", TREE_TOPIC, 0644, TREE_NOTHING, NULL, NULL, 0,
 	"one event per line; subscribe with tail -f"},
     DIR("ctl", TREE_DIR, "control files; read one for its usage"),
-    CTL("ctl/cas", API "cas", "compare and swap"),
-    CTL("ctl/cad", API "cad", "compare and delete"),
-    CTL("ctl/setnx", API "setnx", "set if there is nothing yet"),
-    CTL("ctl/bump", API "bump", "add to a number"),
-    CTL("ctl/txn", API "txn", "change several keys, all or nothing"),
-    DIR("ctl/cache", TREE_DIR, "control files for the cache"),
-    CTL("ctl/cache/cas", API "cache/cas", "compare and swap"),
-    CTL("ctl/cache/setnx", API "cache/setnx", "set if there is nothing yet"),
-    CTL("ctl/cache/bump", API "cache/bump", "add to a number"),
-    CTL("ctl/member", API "member", "add, promote, demote or remove a node"),
-    CTL("ctl/leader", API "leader", "have another node lead"),
-    CTL("ctl/reload", API "admin/reload", "read the configuration again"),
-    CTL("ctl/rate-limit", "/admin/rate-limit",
-	"requests a second that a client may make"),
-    CTL("ctl/log-level", API "admin/config", "debug, info, warn or error"),
     {"ctl/last_error", TREE_FILE, 0444, TREE_LAST_ERROR, NULL, NULL, 0,
 	"your most recent error message"},
     DIR("watch", TREE_WATCHES, "change streams (not listed): cat watch/app"),
     {"watch/*", TREE_WATCH, 0444, TREE_NOTHING, NULL, NULL, 0,
 	"changes under a prefix; / is %2F, * is all"},
     DIR("backups", TREE_BACKUPS, "backups; delete one with rm -r or rmdir"),
-    CTL("backups/new", API "backups",
-	"write a label: takes a backup, returns when it is verified"),
     LINK("backups/latest", TREE_LATEST, NULL, "the newest complete backup"),
     DIR("backups/*", TREE_BACKUP, "one backup"),
     {"backups/*/manifest.json", TREE_FILE, 0444, TREE_BACKUP_ROUTE, NULL,
@@ -144,7 +126,58 @@ static const struct tree_row tree_rows[] = {
 	"effective settings and their sources"),
 };
 
-enum { TREE_ROWS = sizeof(tree_rows) / sizeof(tree_rows[0]) };
+enum { TREE_ROWS_MAX = 255, TREE_PATH_MAX = 64 };
+
+static struct tree_row tree_rows[TREE_ROWS_MAX];
+static size_t tree_row_count;
+
+static void tree_add(struct tree_row row)
+{
+	for (size_t i = 0; i < tree_row_count; i++)
+		if (strcmp(tree_rows[i].path, row.path) == 0)
+			return;
+	tally_assert(tree_row_count < TREE_ROWS_MAX);
+	tree_rows[tree_row_count++] = row;
+}
+
+/* Add the control files below the top-level directory dir, and the directories
+ * that lead to them. Any user may write to them: the daemon authorizes each
+ * command. */
+static void tree_add_controls(const char *dir)
+{
+	static char paths[TREE_ROWS_MAX][TREE_PATH_MAX];
+	size_t len = strlen(dir);
+
+	for (const struct op *op = op_table; op < op_table + op_count; op++) {
+		if (!op->ctl || strncmp(op->ctl, dir, len) != 0 ||
+		    op->ctl[len] != '/')
+			continue;
+		for (const char *p = op->ctl + len; (p = strchr(p + 1, '/'));) {
+			char *path = paths[tree_row_count];
+
+			(void)snprintf(path, TREE_PATH_MAX, "%.*s",
+			    (int)(p - op->ctl), op->ctl);
+			tree_add((struct tree_row)DIR(
+			    path, TREE_DIR, "more control files"));
+		}
+		tree_add((struct tree_row){.path = op->ctl,
+		    .kind = TREE_CTL,
+		    .mode = 0666,
+		    .render = TREE_USAGE,
+		    .arg = op->name,
+		    .help = op->help});
+	}
+}
+
+/* Runs before main, so the rows are constant by the time threads exist. */
+__attribute__((constructor)) static void tree_build(void)
+{
+	for (size_t i = 0; i < sizeof(tree_fixed) / sizeof(*tree_fixed); i++) {
+		tree_add(tree_fixed[i]);
+		if (!strchr(tree_fixed[i].path, '/'))
+			tree_add_controls(tree_fixed[i].path);
+	}
+}
 
 /* tests/fs/readme.sh executes the lines that start with "$". */
 static const char tree_intro[] =
@@ -170,6 +203,7 @@ static const char tree_intro[] =
     "\n"
     "  $ cat ctl/cas                           # show the usage\n"
     "  $ echo 'demo/n +1' >ctl/bump\n"
+    "  $ echo 'demo/n 1 2' >ctl/cas            # replace 1 with 2\n"
     "  $ exec 3<>ctl/bump; echo 'demo/n +5' >&3; cat <&3; exec 3>&-\n"
     "  $ echo demo >backups/new && ls backups\n"
     "  $ rm -r keys/demo blobs/demo events/demo\n"
@@ -217,7 +251,7 @@ static bool tree_is_in(const struct tree_row *row, const struct tree_row *dir)
 
 const struct tree_row *tree_next(const struct tree_row *dir, size_t *at)
 {
-	while (*at < TREE_ROWS) {
+	while (*at < tree_row_count) {
 		const struct tree_row *row = &tree_rows[(*at)++];
 
 		if (tree_is_in(row, dir))
@@ -247,14 +281,15 @@ unsigned tree_number(const struct tree_row *row)
 
 const struct tree_row *tree_numbered(unsigned number)
 {
-	return number && number <= TREE_ROWS ? &tree_rows[number - 1] : NULL;
+	return number && number <= tree_row_count ? &tree_rows[number - 1]
+						  : NULL;
 }
 
 uint64_t tree_stamp(void)
 {
 	uint64_t h = UINT64_C(0xcbf29ce484222325);
 
-	for (size_t i = 0; i < TREE_ROWS; i++)
+	for (size_t i = 0; i < tree_row_count; i++)
 		for (const char *p = tree_rows[i].path;; p++) {
 			h = (h ^ (unsigned char)*p) * UINT64_C(0x100000001b3);
 			if (!*p)
@@ -309,7 +344,7 @@ bool tree_is_slow(const struct tree_row *row)
 void tree_readme(struct tally_buf *out)
 {
 	tally_buf_str(out, tree_intro);
-	for (size_t i = 1; i < TREE_ROWS; i++) {
+	for (size_t i = 1; i < tree_row_count; i++) {
 		const struct tree_row *row = &tree_rows[i];
 
 		tally_buf_printf(out, "  %-33s%s %s\n", row->path,

@@ -45,7 +45,7 @@ enum tree_render {
 	TREE_LATEST,       /* to the newest complete backup */
 	TREE_BACKUP_ROUTE, /* response body of backups/ID/arg */
 	TREE_LAST_ERROR,
-	TREE_USAGE, /* usage and history of a control file */
+	TREE_USAGE, /* usage and history of the operation named arg */
 };
 
 struct tree_row {

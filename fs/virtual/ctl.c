@@ -3,7 +3,7 @@
 #include <config.h>
 
 #include "fs/virtual/ctl.h"
-#include "fs/virtual/ctl_priv.h"
+#include "fs/virtual/ctl_command.h"
 
 #include <cjson/cJSON.h>
 #include <pthread.h>
@@ -29,7 +29,7 @@ struct ctl_user {
 		char *text[CTL_HISTORY]; /* ring buffer */
 		size_t next;
 		tally_nsec mtime_ns;
-	} history[CTL_VERBS];
+	} * history; /* one for each operation */
 };
 
 struct ctl {
@@ -38,12 +38,13 @@ struct ctl {
 };
 
 struct ctl_session {
-	const struct ctl_verb *verb;
-	int32_t pid; /* process that opened the file */
+	const struct op *op;
+	int32_t pid;  /* process that opened the file */
+	uint32_t uid; /* and its user */
 	bool readable;
-	pthread_mutex_t
-	    run; /* serializes commands; protects line and refused* */
+	pthread_mutex_t run; /* serializes commands; protects the next four */
 	struct line line;
+	struct caller writer;     /* of the unterminated line */
 	struct tally_buf refused; /* a line that failed in a longer write */
 	int refused_err;
 	pthread_mutex_t lock; /* protects responses */
@@ -60,9 +61,10 @@ struct ctl *ctl_new(void)
 
 static void ctl_user_fini(struct ctl_user *u)
 {
-	for (size_t v = 0; v < CTL_VERBS; v++)
+	for (size_t v = 0; u->history && v < op_count; v++)
 		for (size_t i = 0; i < CTL_HISTORY; i++)
 			free(u->history[v].text[i]);
+	free(u->history);
 	*u = (struct ctl_user){0};
 }
 
@@ -98,6 +100,7 @@ static struct ctl_user *ctl_user(struct ctl *ctl, uint32_t uid, bool add)
 	ctl_user_fini(oldest);
 	oldest->known = true;
 	oldest->uid = uid;
+	oldest->history = tally_alloc(op_count * sizeof(*oldest->history));
 	oldest->used_ms = tally_clock_mono_ms();
 	return oldest;
 }
@@ -143,7 +146,7 @@ tally_nsec ctl_mtime(struct fs *fs, const struct tree_row *row, uint32_t uid)
 	(void)pthread_mutex_lock(&ctl->lock);
 	u = ctl_user(ctl, uid, false);
 	if (u && row->kind == TREE_CTL)
-		ns = u->history[ctl_verb_find(row)->index].mtime_ns;
+		ns = u->history[op_find(row->arg) - op_table].mtime_ns;
 	else if (u)
 		ns = u->error_ns;
 	(void)pthread_mutex_unlock(&ctl->lock);
@@ -164,15 +167,21 @@ static void ctl_put_comment(struct tally_buf *out, const char *text)
 void ctl_usage(struct fs *fs, const struct tree_row *row, uint32_t uid,
     struct tally_buf *out)
 {
-	const struct ctl_verb *verb = ctl_verb_find(row);
+	const struct op *op = op_find(row->arg);
 	struct ctl *ctl = fs->ctl;
+	struct tally_buf usage;
 	struct ctl_user *u;
 
-	ctl_put_comment(out, verb->usage);
+	tally_buf_init(&usage, SIZE_MAX);
+	ctl_command_usage(op, &usage);
+	tally_buf_u8(&usage, 0);
+	if (!usage.err)
+		ctl_put_comment(out, (const char *)usage.p);
+	tally_buf_fini(&usage);
 	(void)pthread_mutex_lock(&ctl->lock);
 	u = ctl_user(ctl, uid, false);
 	for (size_t i = 0; u && i < CTL_HISTORY; i++) {
-		const struct ctl_history *k = &u->history[verb->index];
+		const struct ctl_history *k = &u->history[op - op_table];
 		const char *text = k->text[(k->next + i) % CTL_HISTORY];
 
 		if (text)
@@ -181,7 +190,7 @@ void ctl_usage(struct fs *fs, const struct tree_row *row, uint32_t uid,
 	(void)pthread_mutex_unlock(&ctl->lock);
 }
 
-static void ctl_record(struct fs *fs, uint32_t uid, const struct ctl_verb *verb,
+static void ctl_record(struct fs *fs, uint32_t uid, const struct op *op,
     const struct tally_buf *response)
 {
 	static const char omitted[] =
@@ -191,7 +200,7 @@ static void ctl_record(struct fs *fs, uint32_t uid, const struct ctl_verb *verb,
 	char **slot;
 
 	(void)pthread_mutex_lock(&ctl->lock);
-	k = &ctl_user(ctl, uid, true)->history[verb->index];
+	k = &ctl_user(ctl, uid, true)->history[op - op_table];
 	slot = &k->text[k->next++ % CTL_HISTORY];
 	k->mtime_ns = tally_clock_real_ns();
 	free(*slot);
@@ -201,13 +210,14 @@ static void ctl_record(struct fs *fs, uint32_t uid, const struct ctl_verb *verb,
 	(void)pthread_mutex_unlock(&ctl->lock);
 }
 
-struct ctl_session *ctl_session_new(
-    struct fs *fs, const struct tree_row *row, int32_t pid, bool readable)
+struct ctl_session *ctl_session_new(struct fs *fs, const struct tree_row *row,
+    const struct caller *c, bool readable)
 {
 	struct ctl_session *s = tally_alloc(sizeof(*s));
 
-	s->verb = ctl_verb_find(row);
-	s->pid = pid;
+	s->op = op_find(row->arg);
+	s->pid = c->pid;
+	s->uid = c->uid;
 	s->readable = readable;
 	(void)pthread_mutex_init(&s->run, NULL);
 	(void)pthread_mutex_init(&s->lock, NULL);
@@ -284,20 +294,20 @@ static int ctl_run(struct fs *fs, struct caller *c, struct ctl_session *s,
 	int err;
 
 	line = line_trim(line);
-	if (line.len ? *line.p == '#' : !s->verb->may_be_empty)
+	if (line.len ? *line.p == '#' : !ctl_command_may_be_empty(s->op))
 		return 0;
 	c->msg.text[0] = '\0';
 	tally_buf_init(&response, REMOTE_ANSWER_MAX);
-	err = s->verb->run(fs, c, s->verb, line, &response);
+	err = ctl_command_run(fs, c, s->op, line, &response);
 	if (!err) /* make the change visible before write(2) returns */
 		(void)invalidator_catch_up(fs, c);
 	ctl_one_line(&response);
 	if (response.err || (err && (!response.len || *response.p != '{')))
 		ctl_put_error(c, err ? err : response.err, &response);
 	ctl_queue_response(s, &response);
-	ctl_record(fs, c->uid, s->verb, &response);
+	ctl_record(fs, c->uid, s->op, &response);
 	if (err)
-		ctl_note(fs, c, s->verb->path, NULL, err);
+		ctl_note(fs, c, s->op->ctl, NULL, err);
 	tally_buf_fini(&response);
 	return err;
 }
@@ -315,7 +325,7 @@ static int ctl_refuse(
 	tally_buf_init(&response, CTL_HISTORY_MAX);
 	ctl_put_error(c, err, &response);
 	ctl_queue_response(s, &response);
-	ctl_note(fs, c, s->verb->path, NULL, err);
+	ctl_note(fs, c, s->op->ctl, NULL, err);
 	tally_buf_fini(&response);
 	return err;
 }
@@ -396,7 +406,16 @@ int ctl_write(struct fs *fs, struct caller *c, struct ctl_session *s,
 {
 	int err;
 
+	/* Commands run as the writer, so a user must not be able to pass the
+	 * descriptor to a set-user-ID program as its output. */
+	if (s->uid != 0 && c->uid != s->uid) {
+		err = tally_fail(&c->msg, TALLY_EACCES,
+		    "the file was opened by another user");
+		ctl_note(fs, c, s->op->ctl, NULL, err);
+		return err;
+	}
 	(void)pthread_mutex_lock(&s->run);
+	s->writer = *c;
 	line_limit(&s->line, remote_max_value(fs->remote) + CTL_LINE_EXTRA);
 	err = ctl_write_lines(fs, c, s, body, out_done);
 	(void)pthread_mutex_unlock(&s->run);
@@ -424,7 +443,8 @@ void ctl_read(struct ctl_session *s, size_t len, struct tally_buf *out)
 	(void)pthread_mutex_unlock(&s->lock);
 }
 
-/* Run a final line that has no newline. */
+/* Run a final line that has no newline. It runs with the rights of its writer,
+ * not those of c: the kernel reports the last close as coming from root. */
 static int ctl_finish(struct fs *fs, struct caller *c, struct ctl_session *s)
 {
 	struct tally_bytes line;
@@ -432,8 +452,13 @@ static int ctl_finish(struct fs *fs, struct caller *c, struct ctl_session *s)
 
 	if (pthread_mutex_trylock(&s->run))
 		return 0; /* a write is still in progress */
-	if (line_last(&s->line, &line))
-		err = ctl_run(fs, c, s, line);
+	if (line_last(&s->line, &line)) {
+		s->writer.request = c->request;
+		s->writer.interrupted = c->interrupted;
+		s->writer.arg = c->arg;
+		err = ctl_run(fs, &s->writer, s, line);
+		c->msg = s->writer.msg;
+	}
 	(void)pthread_mutex_unlock(&s->run);
 	return err;
 }
@@ -450,6 +475,6 @@ void ctl_release(struct fs *fs, struct caller *c, struct ctl_session *s)
 	if (err)
 		tally_log(TALLY_LOG_WARN,
 		    "control command failed after the file was closed",
-		    F_STR("command", s->verb->path), F_ERR(err),
+		    F_STR("command", s->op->ctl), F_ERR(err),
 		    F_STR("text", c->msg.text), F_END);
 }

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * Control files. Each line written runs one API operation before write(2)
- * returns; lines starting with '#' are comments. Responses can be read from the
- * same descriptor. Each user's recent responses and last error are retained.
- * All functions are thread-safe.
+ * returns, with the rights of the writing user; lines starting with '#' are
+ * comments. Responses can be read from the same descriptor. Each user's recent
+ * responses and last error are retained. All functions are thread-safe.
  */
 #ifndef TALLY_FS_VIRTUAL_CTL_H
 #define TALLY_FS_VIRTUAL_CTL_H
@@ -28,10 +28,10 @@ struct ctl_session; /* state of one open control file */
 struct ctl *ctl_new(void);
 void ctl_free(struct ctl *ctl);
 
-/* Start a session for process pid. If readable, responses are queued for
+/* Start a session for the opener c. If readable, responses are queued for
  * ctl_read. */
-struct ctl_session *ctl_session_new(
-    struct fs *fs, const struct tree_row *row, int32_t pid, bool readable);
+struct ctl_session *ctl_session_new(struct fs *fs, const struct tree_row *row,
+    const struct caller *c, bool readable);
 void ctl_session_free(struct ctl_session *s);
 /* Run the complete lines in body. *out_done receives the number of bytes
  * consumed. It is short if a line other than the first failed; the next write

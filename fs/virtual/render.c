@@ -26,6 +26,7 @@ struct render {
 		struct tally_buf body;
 		tally_msec at_ms;
 		uint64_t epoch; /* remote_epoch before the request */
+		uint32_t uid;   /* the daemon authorized this user only */
 		bool valid;
 	} docs[RENDER_DOCS];
 };
@@ -54,15 +55,16 @@ void render_free(struct render *r)
 }
 
 /* Copy the cached document to out if it is still valid. */
-static bool render_cached(
-    struct fs *fs, enum render_doc which, struct tally_buf *out)
+static bool render_cached(struct fs *fs, const struct caller *c,
+    enum render_doc which, struct tally_buf *out)
 {
 	struct render *r = fs->render;
 	struct render_cached *k = &r->docs[which];
 	bool fresh;
 
 	(void)pthread_mutex_lock(&r->lock);
-	fresh = k->valid && k->epoch == remote_epoch(fs->remote) &&
+	fresh = k->valid && k->uid == c->uid &&
+		k->epoch == remote_epoch(fs->remote) &&
 		tally_clock_mono_ms() - k->at_ms < RENDER_DOC_MS;
 	if (fresh)
 		tally_buf_put(out, k->body.p, k->body.len);
@@ -70,8 +72,8 @@ static bool render_cached(
 	return fresh;
 }
 
-static void render_cache(struct fs *fs, enum render_doc which,
-    const struct tally_buf *body, uint64_t epoch)
+static void render_cache(struct fs *fs, const struct caller *c,
+    enum render_doc which, const struct tally_buf *body, uint64_t epoch)
 {
 	struct render *r = fs->render;
 	struct render_cached *k = &r->docs[which];
@@ -82,6 +84,7 @@ static void render_cache(struct fs *fs, enum render_doc which,
 	k->valid = k->body.err == 0;
 	k->at_ms = tally_clock_mono_ms();
 	k->epoch = epoch;
+	k->uid = c->uid;
 	(void)pthread_mutex_unlock(&r->lock);
 }
 
@@ -119,10 +122,10 @@ int render_doc(
 	int err = 0;
 
 	tally_buf_init(&body, RENDER_MAX);
-	if (!render_cached(fs, which, &body)) {
+	if (!render_cached(fs, c, which, &body)) {
 		err = render_fetch(fs, c, render_routes[which], &body);
 		if (!err)
-			render_cache(fs, which, &body, epoch);
+			render_cache(fs, c, which, &body, epoch);
 	}
 	if (!err)
 		root = render_parse(&body);
@@ -437,12 +440,13 @@ static int render_bytes(
 	return err ? err : out->err;
 }
 
-static struct shared_buf *render_last(struct inode *n)
+/* Return the content that was last rendered, if it was rendered for c. */
+static struct shared_buf *render_last(struct inode *n, const struct caller *c)
 {
 	struct shared_buf *p;
 
 	(void)pthread_mutex_lock(&n->lock);
-	p = n->text ? shared_buf_ref(n->text) : NULL;
+	p = n->text && n->text->uid == c->uid ? shared_buf_ref(n->text) : NULL;
 	(void)pthread_mutex_unlock(&n->lock);
 	return p;
 }
@@ -457,6 +461,7 @@ static struct shared_buf *render_set(struct fs *fs, const struct caller *c,
 	if (!p)
 		return NULL;
 	p->epoch = epoch;
+	p->uid = c->uid;
 	(void)pthread_mutex_lock(&n->lock);
 	old = n->text;
 	if (n->row->render == TREE_USAGE || n->row->render == TREE_LAST_ERROR)
@@ -503,7 +508,7 @@ int render_get(struct fs *fs, struct caller *c, struct inode *n,
 {
 	bool cached_only = render_needs_cached(fs, n, need);
 	uint64_t epoch = remote_epoch(fs->remote);
-	struct shared_buf *last = render_last(n);
+	struct shared_buf *last = render_last(n, c);
 	struct tally_buf body;
 	int err;
 

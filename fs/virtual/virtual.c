@@ -388,7 +388,7 @@ int virtual_open(struct fs *fs, struct caller *c, struct inode *n, int flags,
 	if (n->row->kind == TREE_CTL && writes) {
 		*out = handle_new(fs, HANDLE_CTL, n, flags, c, NULL);
 		(*out)->ctl = ctl_session_new(
-		    fs, n->row, c->pid, (flags & O_ACCMODE) == O_RDWR);
+		    fs, n->row, c, (flags & O_ACCMODE) == O_RDWR);
 		return 0;
 	}
 	if (!reads)

@@ -18,7 +18,10 @@ libtally_a_LIBADD = $(libbase_a_OBJECTS)
 if LLHTTP_SOURCE
 libtally_a_LIBADD += $(libllhttp_a_OBJECTS)
 endif
-LIBTALLY = libtally.a libcore.a libbase.a $(LLHTTP_LIB) $(CJSON_LIBS) $(SODIUM_LIBS) $(SSL_LIBS)
+# The request builder is internal to tally and tallyfs.
+noinst_LIBRARIES += libcall.a
+libcall_a_SOURCES = %D%/call.c %D%/call.h
+LIBTALLY = libcall.a libtally.a libcore.a libbase.a $(LLHTTP_LIB) $(CJSON_LIBS) $(SODIUM_LIBS) $(SSL_LIBS)
 # `#include <tally.h>` with -I$(includedir)/tally; its own includes name base/ and wire/.
 tallyincludedir = $(includedir)/tally
 tallyinclude_HEADERS = %D%/tally.h

@@ -83,7 +83,7 @@ expect_status 0 tally -s "$work/n2/sock" set b there
 wait_for is keys/b there
 
 # leadership
-grep -q 'transfer ID' "$mnt/ctl/leader" || fail "no usage"
+grep -qF 'transfer [ID]' "$mnt/ctl/leader" || fail "no usage"
 echo "transfer $(id 2)" >"$mnt/ctl/leader"
 wait_for links_to cluster/leader "members/$(id 2)"
 exec 3<>"$mnt/ctl/leader"
@@ -92,19 +92,19 @@ grep -q '"status":"ok"' <&3 || fail "no answer"
 exec 3>&-
 wait_for links_to cluster/leader "members/$(id 1)"
 refused 'transfer 12345' ctl/leader 'no member'
-refused 'give 1' ctl/leader 'expected: transfer'
+refused 'give 1' ctl/leader "must begin with 'transfer'"
 
 # members
-grep -q 'promote ID' "$mnt/ctl/member" || fail "no usage"
+grep -q 'promote|demote|remove ID' "$mnt/ctl/member" || fail "no usage"
 echo 'add 77 127.0.0.1:1' >"$mnt/ctl/member"
 wait_for is cluster/members/77/role spare
-echo 'remove 77' >"$mnt/ctl/member"
+echo 'remove 77 force' >"$mnt/ctl/member"
 wait_for test ! -e "$mnt/cluster/members/77"
 refused 'remove 77' ctl/member 'no member 77'
 refused "promote $(id 2)" ctl/member 'voter already'
-refused 'promote' ctl/member 'expected: add'
-refused "promote 5 'x" ctl/member 'expected: add'
-refused 'eat 5' ctl/member 'verb'
+refused 'promote' ctl/member 'ID is missing'
+refused "promote 5 'x" ctl/member 'unterminated quote'
+refused 'eat 5' ctl/member "invalid VERB 'eat'"
 echo "demote $(id 2)" >"$mnt/ctl/member"
 wait_for is "cluster/members/$(id 2)/role" standby
 echo "{\"verb\":\"promote\",\"id\":\"$(id 2)\"}" >"$mnt/ctl/member"

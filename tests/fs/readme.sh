@@ -8,7 +8,7 @@ start_daemon "$work/node"
 start_mount mnt
 sed -n 's/^  \$ //p' "$mnt/README" >"$work/examples"
 (cd "$mnt" && sh -ex "$work/examples") >"$work/out" || fail "an example failed"
-for text in db1 user.tally.revision= '"data":"6"'; do
+for text in db1 user.tally.revision= '"data":"7"'; do
 	grep -qF "$text" "$work/out" || fail "the examples did not print $text"
 done
 grep -q '"demo"' "$mnt/backups/latest/manifest.json" || fail "no backup"

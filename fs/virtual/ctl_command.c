@@ -1,0 +1,369 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Translation of the lines written to control files into API requests. */
+#include <config.h>
+
+#include "fs/virtual/ctl_command.h"
+
+#include <cjson/cJSON.h>
+#include <poll.h>
+#include <string.h>
+
+#include "client/call.h"
+#include "fs/rpc/remote.h"
+#include "fs/util/line.h"
+#include "fs/virtual/render.h"
+#include "wire/cmd.h"
+#include "wire/json.h"
+
+enum { CTL_WORDS_MAX = 64, CTL_POLL_MS = 20, CTL_POLL_MAX_MS = 500 };
+
+/* --- syntax */
+
+static const char *ctl_file_name(const struct op *op)
+{
+	return strrchr(op->ctl, '/') + 1;
+}
+
+/* Return the word that every command must begin with, or NULL. The operation
+ * of `tally leader transfer` is written as `transfer` to ctl/leader. */
+static const char *ctl_keyword(const struct op *op)
+{
+	size_t len = strlen(ctl_file_name(op));
+
+	if (op->cli && strncmp(op->cli, ctl_file_name(op), len) == 0 &&
+	    op->cli[len] == ' ')
+		return op->cli + len + 1;
+	return NULL;
+}
+
+static bool ctl_is_backup(const struct op *op)
+{
+	return strcmp(op->name, "backup_new") == 0;
+}
+
+bool ctl_command_may_be_empty(const struct op *op)
+{
+	const struct op_schema *schema = op->schema();
+
+	for (size_t i = 0; i < schema->count; i++)
+		if (schema->args[i].flags & ARG_REQUIRED)
+			return false;
+	return !call_needs_document(op) && !ctl_keyword(op);
+}
+
+static bool ctl_word_is(struct tally_bytes word, const char *text)
+{
+	return tally_bytes_eq(word, tally_bytes_str(text));
+}
+
+/* Split line into words, which point into text. */
+static int ctl_split(struct tally_bytes line, struct tally_buf *text,
+    struct tally_bytes words[CTL_WORDS_MAX], size_t *out_count,
+    struct tally_errmsg *msg)
+{
+	/* Unquoting never adds bytes, so the words will not move. */
+	const uint8_t *base = tally_buf_room(text, line.len + 1);
+
+	for (*out_count = 0; base; (*out_count)++) {
+		size_t start = text->len;
+		int err = line_word(&line, text);
+
+		if (err == TALLY_ENOTFOUND)
+			return 0;
+		if (err)
+			return tally_fail(msg, err, "unterminated quote");
+		if (*out_count == CTL_WORDS_MAX)
+			return tally_fail(msg, TALLY_EINVAL,
+			    "command has more than %d words", CTL_WORDS_MAX);
+		words[*out_count] =
+		    tally_bytes(base + start, text->len - start);
+	}
+	return text->err;
+}
+
+static int ctl_parse_words(struct call *call, struct tally_bytes *words,
+    size_t count, struct tally_errmsg *msg)
+{
+	const char *keyword = ctl_keyword(call->op);
+	size_t at = keyword ? 1 : 0, operands = 0;
+	bool has_options = true;
+	int err = 0;
+
+	if (keyword && (!count || !ctl_word_is(words[0], keyword)))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "a command must begin with '%s'", keyword);
+	/* As in sysfs, "1" triggers an operation that has no operands. */
+	if (!keyword && count == 1 && !call_next_operand(call, NULL) &&
+	    (ctl_word_is(words[0], "1") ||
+		ctl_word_is(words[0], ctl_file_name(call->op))))
+		count = 0;
+	/* ctl/member also accepts a final "force" without the hyphens. */
+	if (count > 2 && ctl_word_is(words[count - 1], "force") &&
+	    call_find_option(call, tally_bytes_str("--force")))
+		words[count - 1] = tally_bytes_str("--force");
+	while (!err && at < count) {
+		if (has_options && call_is_option(words[at])) {
+			err = call_parse_option(call, words, count, &at, msg);
+		} else if (has_options && ctl_word_is(words[at], "--")) {
+			has_options = false;
+			at++;
+		} else {
+			words[operands++] = words[at++];
+		}
+	}
+	return err ? err : call_parse_operands(call, words, operands, msg);
+}
+
+static int ctl_parse(
+    struct call *call, struct tally_bytes line, struct tally_errmsg *msg)
+{
+	struct tally_bytes words[CTL_WORDS_MAX];
+	struct tally_errmsg why;
+	struct tally_buf text;
+	size_t count;
+	int err;
+
+	if (line.len && *line.p == '{') {
+		call->document = line;
+		return 0;
+	}
+	tally_buf_init(&text, line.len + 1);
+	if (call_needs_document(call->op))
+		err = tally_fail(&why, TALLY_EINVAL, "expected a JSON object");
+	else
+		err = ctl_split(line, &text, words, &count, &why);
+	if (!err)
+		err = ctl_parse_words(call, words, count, &why);
+	tally_buf_fini(&text);
+	if (err == TALLY_EINVAL)
+		return tally_fail(msg, err, "%s; read %s for its usage",
+		    why.text, call->op->ctl);
+	return err;
+}
+
+/* Append an example of the JSON form, with the required arguments. */
+static void ctl_put_example(const struct op *op, struct tally_buf *out)
+{
+	const struct op_schema *schema = op->schema();
+	const char *separator = "";
+	unsigned group = 0;
+
+	tally_buf_str(out, "  {");
+	for (size_t i = 0; i < schema->count; i++) {
+		const struct op_arg *arg = &schema->args[i];
+
+		if ((!(arg->flags & ARG_OPERAND) && arg->type != ARG_LIST) ||
+		    (arg->group && arg->group == group))
+			continue;
+		group = arg->group;
+		tally_buf_printf(out, "%s\"%s\":%s", separator, arg->name,
+		    arg->type == ARG_LIST ? "[...]" : "...");
+		separator = ",";
+	}
+	tally_buf_str(out, "}\n");
+}
+
+void ctl_command_usage(const struct op *op, struct tally_buf *out)
+{
+	const char *keyword = ctl_keyword(op);
+	struct call call;
+
+	call_init(&call, op);
+	call.omit = ctl_is_backup(op) ? "async" : NULL;
+	tally_buf_printf(
+	    out, "%s: %s\n\nWrite one command per line:\n", op->ctl, op->help);
+	if (!call_needs_document(op)) {
+		tally_buf_printf(
+		    out, keyword ? "  %s" : " %s", keyword ? keyword : "");
+		call_put_synopsis(&call, out);
+		if (!keyword && !call_next_operand(&call, NULL))
+			tally_buf_str(out, " 1");
+		tally_buf_str(out,
+		    call_next_option(&call, NULL) ? " [OPTION...]\n" : "\n");
+	}
+	if (call_accepts_document(op))
+		ctl_put_example(op, out);
+	if (op->schema()->count)
+		tally_buf_u8(out, '\n');
+	call_put_help(&call, out);
+	call_put_paragraph(op->details, out);
+	if (ctl_is_backup(op))
+		call_put_paragraph(
+		    "The whole line is the label. The write returns once the "
+		    "backup is verified, or at once with \"async\":true. "
+		    "Interrupting the write does not stop the backup.",
+		    out);
+	tally_buf_printf(out,
+	    "\nRead responses from the descriptor that you wrote to. Your last "
+	    "%d follow.\n",
+	    CTL_HISTORY);
+	call_fini(&call);
+}
+
+/* --- execution */
+
+static const char *ctl_json_text(const cJSON *json, const char *name)
+{
+	return cJSON_GetStringValue(
+	    cJSON_GetObjectItemCaseSensitive(json, name));
+}
+
+static cJSON *ctl_parse_json(struct tally_bytes text)
+{
+	return cJSON_ParseWithLength((const char *)text.p, text.len);
+}
+
+/* Send the call and replace the contents of response. */
+static int ctl_send(struct fs *fs, struct caller *c, struct call *call,
+    struct tally_buf *response)
+{
+	cJSON *document = call->document.p && call->op->kind == OP_WRITE
+			      ? ctl_parse_json(call->document)
+			      : NULL;
+	const char *id = ctl_json_text(document, "id");
+	struct tally_request request = {
+	    /* Otherwise the mount would add an idempotency key of its own. */
+	    .idempotency = id && *id && strlen(id) <= CMD_IDEM_MAX ? id : NULL,
+	    .deadline_ms = call->op->slow ? REMOTE_LONG_MS : 0,
+	};
+	int err = call_encode(call, &request, &c->msg);
+
+	tally_buf_reset(response);
+	if (!err)
+		err = remote_send(fs->remote, c, &request, response);
+	cJSON_Delete(document);
+	return err;
+}
+
+/* --- backups/new
+ *
+ * The backup is started asynchronously and then polled, so that the write can
+ * be interrupted and survives a lost connection. */
+
+static int ctl_backup_get(struct fs *fs, struct caller *c, const char *op_name,
+    const char *id, struct tally_buf *response)
+{
+	struct call call;
+	int err;
+
+	call_init(&call, op_find(op_name));
+	call_put_text(&call, "id", id);
+	err = ctl_send(fs, c, &call, response);
+	call_fini(&call);
+	return err;
+}
+
+/* Return 0 if the backup is complete, or TALLY_EAGAIN while it is running. */
+static int ctl_backup_poll(
+    struct fs *fs, struct caller *c, const char *id, struct tally_buf *scratch)
+{
+	int err = ctl_backup_get(fs, c, "backup_status", id, scratch);
+	const char *state, *reason;
+	cJSON *json;
+
+	if (err == TALLY_EAGAIN)
+		return tally_fail(&c->msg, TALLY_EUNKNOWN,
+		    "lost contact with the daemon; see backups/%s/status", id);
+	if (err)
+		return err;
+	json = ctl_parse_json(tally_buf_bytes(scratch));
+	state = ctl_json_text(json, "state");
+	reason = ctl_json_text(json, "error");
+	if (state && strcmp(state, "running") == 0)
+		err = TALLY_EAGAIN;
+	else if (!state || strcmp(state, "complete") != 0)
+		err = tally_fail(&c->msg, TALLY_EIO, "backup %s failed: %s", id,
+		    reason ? reason : "the daemon gave no reason");
+	cJSON_Delete(json);
+	return err;
+}
+
+/* Wait for the backup named in response, and replace response with its
+ * manifest. */
+static int ctl_backup_wait(
+    struct fs *fs, struct caller *c, struct tally_buf *response)
+{
+	cJSON *json = ctl_parse_json(tally_buf_bytes(response));
+	const char *id = render_id(json);
+	int pause_ms = CTL_POLL_MS;
+	int err = id ? ctl_backup_poll(fs, c, id, response)
+		     : tally_fail(&c->msg, TALLY_EIO,
+			   "the response contains no backup ID");
+
+	while (err == TALLY_EAGAIN) {
+		(void)poll(NULL, 0, pause_ms);
+		if (pause_ms * 2 <= CTL_POLL_MAX_MS)
+			pause_ms *= 2;
+		err = c->interrupted && c->interrupted(c->arg)
+			  ? TALLY_EINTR
+			  : ctl_backup_poll(fs, c, id, response);
+	}
+	if (err == TALLY_EINTR)
+		(void)tally_fail(&c->msg, err,
+		    "interrupted; the backup continues, see backups/%s/status",
+		    id);
+	if (err)
+		tally_buf_reset(response);
+	else
+		err = ctl_backup_get(fs, c, "backup_show", id, response);
+	remote_changed(fs->remote);
+	cJSON_Delete(json);
+	return err;
+}
+
+static int ctl_backup(struct fs *fs, struct caller *c, struct call *call,
+    struct tally_bytes line, struct tally_buf *response)
+{
+	cJSON *json = NULL;
+	char *document = NULL;
+	bool waits = true;
+	int err;
+
+	if (line.len && *line.p == '{') {
+		/* All other members are left for the daemon to validate. */
+		struct tally_bytes rest = line;
+
+		if (tally_json_take(&rest, NULL) && !rest.len)
+			json = ctl_parse_json(line);
+		if (cJSON_IsFalse(
+			cJSON_GetObjectItemCaseSensitive(json, "async")))
+			cJSON_DeleteItemFromObjectCaseSensitive(json, "async");
+		waits =
+		    json && !cJSON_GetObjectItemCaseSensitive(json, "async");
+		if (waits && cJSON_AddTrueToObject(json, "async"))
+			document = cJSON_PrintUnformatted(json);
+		call->document = document ? tally_bytes_str(document) : line;
+	} else {
+		call_put(call, "label", line);
+		call_put_text(call, "async", "true");
+	}
+	err = ctl_send(fs, c, call, response);
+	if (!err && waits)
+		err = ctl_backup_wait(fs, c, response);
+	cJSON_free(document);
+	cJSON_Delete(json);
+	return err;
+}
+
+int ctl_command_run(struct fs *fs, struct caller *c, const struct op *op,
+    struct tally_bytes line, struct tally_buf *response)
+{
+	bool is_slow = op->slow || ctl_is_backup(op);
+	struct call call;
+	int err;
+
+	if (is_slow && !remote_park(fs->remote, c))
+		return TALLY_EBUSY;
+	call_init(&call, op);
+	if (ctl_is_backup(op)) {
+		err = ctl_backup(fs, c, &call, line, response);
+	} else {
+		err = ctl_parse(&call, line, &c->msg);
+		if (!err)
+			err = ctl_send(fs, c, &call, response);
+	}
+	call_fini(&call);
+	if (is_slow)
+		remote_unpark(fs->remote);
+	return err;
+}

@@ -1,0 +1,584 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Command syntax and request encoding, derived from the operation table. */
+#include <config.h>
+
+#include "client/call.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "wire/json.h"
+#include "wire/text.h"
+
+enum {
+	CALL_TARGET_MAX = 65536,
+	CALL_BODY_MAX = 512 << 20,
+	CALL_QUOTE_MAX = 80, /* bytes of a word repeated in an error message */
+	CALL_HELP_COLUMN = 26,
+	CALL_HELP_WIDTH = 76,
+};
+
+/* call->values has an element for each of the operation's own arguments, then
+ * one for each common argument that it accepts, then one with arg NULL. */
+struct call_value {
+	const struct op_arg *arg;
+	bool is_common;
+	bool is_set;
+	struct tally_buf text; /* followed by a NUL that len does not count */
+};
+
+void call_init(struct call *call, const struct op *op)
+{
+	const struct op_schema *own = op->schema(), *common = op_common();
+	struct call_value *v =
+	    tally_alloc((own->count + common->count + 1) * sizeof(*v));
+
+	*call = (struct call){.op = op, .values = v};
+	for (size_t i = 0; i < own->count; i++)
+		*v++ = (struct call_value){.arg = &own->args[i]};
+	for (size_t i = 0; i < common->count; i++)
+		if (op_accepts(op, &common->args[i]))
+			*v++ = (struct call_value){
+			    .arg = &common->args[i], .is_common = true};
+	for (v = call->values; v->arg; v++)
+		tally_buf_init(&v->text, CALL_BODY_MAX);
+	tally_buf_init(&call->target, CALL_TARGET_MAX);
+	tally_buf_init(&call->body, CALL_BODY_MAX);
+}
+
+void call_fini(struct call *call)
+{
+	for (struct call_value *v = call->values; v && v->arg; v++)
+		tally_buf_fini(&v->text);
+	free(call->values);
+	tally_buf_fini(&call->target);
+	tally_buf_fini(&call->body);
+	*call = (struct call){0};
+}
+
+static struct call_value *call_find(const struct call *call, const char *name)
+{
+	for (struct call_value *v = call->values; v->arg; v++)
+		if (strcmp(v->arg->name, name) == 0)
+			return v;
+	return NULL;
+}
+
+void call_put(struct call *call, const char *name, struct tally_bytes value)
+{
+	struct call_value *v = call_find(call, name);
+
+	tally_assert(v && "the operation has no such argument");
+	v->is_set = true;
+	tally_buf_reset(&v->text);
+	tally_buf_put(&v->text, value.p, value.len);
+	tally_buf_u8(&v->text, 0);
+	v->text.len = v->text.err ? 0 : value.len;
+}
+
+void call_put_text(struct call *call, const char *name, const char *text)
+{
+	call_put(call, name, tally_bytes_str(text));
+}
+
+void call_put_number(struct call *call, const char *name, uint64_t number)
+{
+	char text[24];
+
+	(void)snprintf(text, sizeof(text), "%" PRIu64, number);
+	call_put_text(call, name, text);
+}
+
+const char *call_get(const struct call *call, const char *name)
+{
+	const struct call_value *v = call_find(call, name);
+
+	if (!v || !v->is_set)
+		return NULL;
+	return v->text.err ? "" : (const char *)v->text.p;
+}
+
+/* --- syntax */
+
+bool call_needs_document(const struct op *op)
+{
+	const struct op_schema *schema = op->schema();
+
+	for (size_t i = 0; i < schema->count; i++)
+		if (schema->args[i].type == ARG_LIST)
+			return true;
+	return false;
+}
+
+bool call_accepts_document(const struct op *op)
+{
+	return !(op->methods & OP_GET) && op->methods & (OP_POST | OP_PUT) &&
+	       !(op->flags & OP_RAW_BODY) && !strchr(op->routes[0], '{');
+}
+
+/* Return the argument that has a value and excludes arg, or NULL. */
+static const struct op_arg *call_rival(
+    const struct call *call, const struct op_arg *arg)
+{
+	for (const struct call_value *v = call->values; v->arg; v++)
+		if (v->is_set && arg->group && v->arg->group == arg->group &&
+		    !v->is_common)
+			return v->arg;
+	return NULL;
+}
+
+static bool call_is_offered(const struct call *call, const struct op_arg *arg)
+{
+	return !call_needs_document(call->op) &&
+	       op_choice(call->omit, tally_bytes_str(arg->name)) < 0;
+}
+
+static const struct op_arg *call_next(
+    const struct call *call, const struct op_arg *previous, bool positional)
+{
+	const struct op_schema *schema = call->op->schema();
+	size_t i = previous ? (size_t)(previous - schema->args) + 1 : 0;
+
+	for (; i < schema->count; i++) {
+		const struct op_arg *arg = &schema->args[i];
+
+		if (!!(arg->flags & ARG_POSITIONAL) == positional &&
+		    call_is_offered(call, arg) && !call->values[i].is_set &&
+		    !call_rival(call, arg))
+			return arg;
+	}
+	return NULL;
+}
+
+const struct op_arg *call_next_operand(
+    const struct call *call, const struct op_arg *previous)
+{
+	return call_next(call, previous, true);
+}
+
+const struct op_arg *call_next_option(
+    const struct call *call, const struct op_arg *previous)
+{
+	return call_next(call, previous, false);
+}
+
+const char *call_arg_name(const struct op_arg *arg, char out[CALL_NAME_MAX])
+{
+	bool is_operand = arg->flags & ARG_POSITIONAL;
+
+	(void)snprintf(out, CALL_NAME_MAX, "%s%s", is_operand ? "" : "--",
+	    is_operand && arg->placeholder ? arg->placeholder : arg->name);
+	for (char *p = out; *p; p++) {
+		if (is_operand)
+			*p = (char)toupper((unsigned char)*p);
+		else if (*p == '_')
+			*p = '-';
+	}
+	return out;
+}
+
+static bool call_is_required(const struct op_arg *arg)
+{
+	return arg->flags & ARG_REQUIRED && !arg->preset;
+}
+
+/* Return the word that stands for an option's value in help. */
+static const char *call_value_name(const struct op_arg *arg)
+{
+	if (arg->placeholder)
+		return arg->placeholder;
+	if (arg->flags & ARG_SECONDS)
+		return "DURATION";
+	if (arg->type == ARG_U64 || arg->type == ARG_I64)
+		return "N";
+	if (arg->type == ARG_STRINGS)
+		return "LIST";
+	return arg->type == ARG_JSON || arg->type == ARG_OBJECT ? "JSON"
+								: "TEXT";
+}
+
+void call_put_synopsis(const struct call *call, struct tally_buf *out)
+{
+	char name[CALL_NAME_MAX];
+
+	for (const struct op_arg *arg = NULL;
+	     (arg = call_next_option(call, arg));)
+		if (call_is_required(arg) && !arg->group)
+			tally_buf_printf(out, " %s %s",
+			    call_arg_name(arg, name), call_value_name(arg));
+	for (const struct op_arg *arg = NULL;
+	     (arg = call_next_operand(call, arg));)
+		tally_buf_printf(out, call_is_required(arg) ? " %s" : " [%s]",
+		    call_is_required(arg) && arg->choices
+			? arg->choices
+			: call_arg_name(arg, name));
+}
+
+static void call_put_help_line(const struct op_arg *arg, int indent,
+    const char *name, struct tally_buf *out)
+{
+	tally_buf_printf(out, "%*s%-*s %s", indent, "",
+	    CALL_HELP_COLUMN - indent, name, arg->help);
+	if (arg->choices)
+		tally_buf_printf(out, ": %s", arg->choices);
+	if (arg->preset)
+		tally_buf_printf(out, " (default %s)", arg->preset);
+	tally_buf_u8(out, '\n');
+}
+
+static void call_put_fields(
+    const struct op_schema *schema, int indent, struct tally_buf *out)
+{
+	for (size_t i = 0; i < schema->count; i++) {
+		const struct op_arg *arg = &schema->args[i];
+		char name[CALL_NAME_MAX];
+
+		(void)snprintf(name, sizeof(name), "\"%s\"%s", arg->name,
+		    arg->type == ARG_LIST ? ": [{...}]" : "");
+		call_put_help_line(arg, indent, name, out);
+		if (arg->schema)
+			call_put_fields(arg->schema(), indent + 2, out);
+	}
+}
+
+void call_put_help(const struct call *call, struct tally_buf *out)
+{
+	char name[CALL_NAME_MAX], option[2 * CALL_NAME_MAX];
+
+	if (call_needs_document(call->op))
+		call_put_fields(call->op->schema(), 2, out);
+	for (const struct op_arg *arg = NULL;
+	     (arg = call_next_operand(call, arg));)
+		call_put_help_line(arg, 2, call_arg_name(arg, name), out);
+	for (const struct op_arg *arg = NULL;
+	     (arg = call_next_option(call, arg));) {
+		(void)snprintf(option, sizeof(option), "%s %s",
+		    call_arg_name(arg, name),
+		    arg->type == ARG_BOOL ? "" : call_value_name(arg));
+		call_put_help_line(arg, 2, option, out);
+		if (arg->schema)
+			call_put_fields(arg->schema(), 4, out);
+	}
+}
+
+void call_put_paragraph(const char *text, struct tally_buf *out)
+{
+	size_t column = 0;
+
+	if (!text)
+		return;
+	while (*text) {
+		size_t len = strcspn(text, " ");
+
+		if (column + 1 + len > CALL_HELP_WIDTH)
+			column = 0;
+		tally_buf_u8(out, column ? ' ' : '\n');
+		tally_buf_put(out, text, len);
+		column += len + (column > 0);
+		text += len + (text[len] == ' ');
+	}
+	tally_buf_u8(out, '\n');
+}
+
+/* --- parsing */
+
+/* The arguments of "%.*s" for a word in an error message. */
+#define QUOTED(word)                                                           \
+	(int)((word).len < CALL_QUOTE_MAX ? (word).len : CALL_QUOTE_MAX),      \
+	    (word).len ? (const char *)(word).p : ""
+
+bool call_parse_number(const char *text, bool is_seconds, uint64_t *out)
+{
+	static const char units[] = "smhd";
+	static const uint64_t seconds[] = {1, 60, 3600, 86400};
+	const char *unit;
+	uint64_t number;
+	char *end;
+
+	if (!isdigit((unsigned char)*text))
+		return false;
+	errno = 0;
+	number = strtoull(text, &end, 10);
+	unit = is_seconds && *end ? strchr(units, *end) : NULL;
+	if (errno || end[unit != NULL] ||
+	    (unit &&
+		__builtin_mul_overflow(number, seconds[unit - units], &number)))
+		return false;
+	*out = number;
+	return true;
+}
+
+/* Store an integer in its canonical form. Return NULL, or a description of what
+ * was expected, which may be in buf. */
+static const char *call_take_integer(struct call *call,
+    const struct op_arg *arg, struct tally_bytes word, char buf[CALL_NAME_MAX])
+{
+	bool is_seconds = arg->flags & ARG_SECONDS;
+	uint64_t max = arg->max ? arg->max : UINT64_MAX, n;
+	bool has_sign, is_negative;
+	char text[32];
+
+	(void)snprintf(text, sizeof(text), "%.*s", QUOTED(word));
+	has_sign = arg->type == ARG_I64 && (*text == '+' || *text == '-');
+	is_negative = has_sign && *text == '-';
+	if (strlen(text) != word.len ||
+	    !call_parse_number(text + has_sign, is_seconds, &n))
+		return is_seconds ? "a duration such as 90, 15m, 12h or 30d"
+				  : "a decimal integer";
+	if (arg->type == ARG_I64 && n > (uint64_t)INT64_MAX + is_negative)
+		return "a signed 64-bit integer";
+	if (arg->type == ARG_U64 && (n < arg->min || n > max)) {
+		(void)snprintf(buf, CALL_NAME_MAX, "%s %" PRIu64,
+		    n > max ? "at most" : "at least", n > max ? max : arg->min);
+		return buf;
+	}
+	(void)snprintf(
+	    text, sizeof(text), "%s%" PRIu64, is_negative ? "-" : "", n);
+	call_put_text(call, arg->name, text);
+	return NULL;
+}
+
+static bool call_is_json(struct tally_bytes text)
+{
+	return tally_json_take(&text, NULL) && !text.len;
+}
+
+/* Store one word. Paths and lengths are left for the daemon to check. */
+static int call_take(struct call *call, const struct op_arg *arg,
+    struct tally_bytes word, struct tally_errmsg *msg)
+{
+	const char *choices =
+	    arg->type == ARG_BOOL ? "true|false" : arg->choices;
+	const struct op_arg *rival = call_rival(call, arg);
+	char name[CALL_NAME_MAX], buf[CALL_NAME_MAX];
+	const char *expected = NULL;
+
+	(void)call_arg_name(arg, name);
+	if (call_get(call, arg->name))
+		return tally_fail(
+		    msg, TALLY_EINVAL, "%s is given more than once", name);
+	if (rival)
+		return tally_fail(msg, TALLY_EINVAL, "%s conflicts with %s",
+		    name, call_arg_name(rival, buf));
+	if (arg->type == ARG_U64 || arg->type == ARG_I64)
+		expected = call_take_integer(call, arg, word, buf);
+	else if (choices && op_choice(choices, word) < 0)
+		expected = choices;
+	else if ((arg->type == ARG_OBJECT ||
+		     (arg->type == ARG_JSON && !(arg->flags & ARG_BODY))) &&
+		 !call_is_json(word))
+		expected = "JSON";
+	else
+		call_put(call, arg->name, word);
+	if (expected)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "invalid %s '%.*s': expected %s", name, QUOTED(word),
+		    expected);
+	return 0;
+}
+
+bool call_is_option(struct tally_bytes word)
+{
+	return word.len > 2 && word.p[0] == '-' && word.p[1] == '-' &&
+	       islower(word.p[2]);
+}
+
+/* Return the part of an option that precedes any '='. */
+static struct tally_bytes call_option_name(struct tally_bytes word)
+{
+	const uint8_t *equals = memchr(word.p, '=', word.len);
+
+	return equals ? tally_bytes(word.p, (size_t)(equals - word.p)) : word;
+}
+
+const struct op_arg *call_find_option(
+    const struct call *call, struct tally_bytes word)
+{
+	const struct op_schema *schema = call->op->schema();
+	char name[CALL_NAME_MAX];
+
+	for (size_t i = 0; i < schema->count; i++) {
+		const struct op_arg *arg = &schema->args[i];
+
+		if (!(arg->flags & ARG_POSITIONAL) &&
+		    call_is_offered(call, arg) &&
+		    tally_bytes_eq(call_option_name(word),
+			tally_bytes_str(call_arg_name(arg, name))))
+			return arg;
+	}
+	return NULL;
+}
+
+int call_parse_option(struct call *call, const struct tally_bytes *words,
+    size_t count, size_t *at, struct tally_errmsg *msg)
+{
+	struct tally_bytes word = words[(*at)++], name = call_option_name(word);
+	const struct op_arg *arg = call_find_option(call, word);
+
+	if (!arg)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "unknown option %.*s; if it is an operand, put -- before "
+		    "it",
+		    QUOTED(name));
+	if (name.len < word.len)
+		word =
+		    tally_bytes(word.p + name.len + 1, word.len - name.len - 1);
+	else if (arg->type == ARG_BOOL)
+		word = tally_bytes_str("true");
+	else if (*at < count)
+		word = words[(*at)++];
+	else
+		return tally_fail(
+		    msg, TALLY_EINVAL, "%.*s requires a value", QUOTED(name));
+	return call_take(call, arg, word, msg);
+}
+
+/* Apply presets and report the first required argument that has no value. */
+static int call_complete(struct call *call, struct tally_errmsg *msg)
+{
+	char name[CALL_NAME_MAX];
+
+	for (struct call_value *v = call->values; v->arg; v++) {
+		if (v->is_set || v->is_common || call_rival(call, v->arg))
+			continue;
+		if (v->arg->preset)
+			call_put_text(call, v->arg->name, v->arg->preset);
+		else if (call_is_required(v->arg))
+			return tally_fail(msg, TALLY_EINVAL, "%s is missing",
+			    call_arg_name(v->arg, name));
+	}
+	return 0;
+}
+
+int call_parse_operands(struct call *call, const struct tally_bytes *words,
+    size_t count, struct tally_errmsg *msg)
+{
+	const struct op_arg *arg = NULL;
+	size_t at = 0;
+
+	while (at < count && (arg = call_next_operand(call, arg))) {
+		int err;
+
+		/* In "[CATEGORY] NUMBER", a number skips the keyword. */
+		if (arg->type == ARG_ENUM && !call_is_required(arg) &&
+		    call_next_operand(call, arg) && words[at].len &&
+		    isdigit(*words[at].p) &&
+		    op_choice(arg->choices, words[at]) < 0)
+			continue;
+		err = call_take(call, arg, words[at++], msg);
+		if (err)
+			return err;
+	}
+	if (at < count)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "unexpected operand '%.*s'", QUOTED(words[at]));
+	return call_complete(call, msg);
+}
+
+/* --- encoding */
+
+static void call_encode_member(
+    struct tally_buf *out, const struct call_value *v)
+{
+	enum op_type type = v->arg->type;
+	/* Larger integers are strings, because JSON parsers round them. */
+	bool is_number = type == ARG_U64 && v->text.len < 16;
+
+	tally_buf_u8(out, out->len ? ',' : '{');
+	if (is_number || type == ARG_BOOL || type == ARG_JSON ||
+	    type == ARG_OBJECT) {
+		tally_buf_printf(out, "\"%s\":", v->arg->name);
+		tally_buf_put(out, v->text.p, v->text.len);
+	} else {
+		tally_json_member(out, v->arg->name, tally_buf_bytes(&v->text));
+	}
+}
+
+/* Write the path of the request. *out_captured receives the argument that is
+ * part of it, if any. */
+static int call_encode_route(struct call *call,
+    const struct call_value **out_captured, struct tally_errmsg *msg)
+{
+	const char *route = call->op->routes[0], *open = strchrnul(route, '{');
+	const struct call_value *v;
+	char name[CALL_NAME_MAX];
+	bool is_valid;
+
+	tally_buf_put(&call->target, route, (size_t)(open - route));
+	if (!*open)
+		return 0;
+	(void)snprintf(
+	    name, sizeof(name), "%.*s", (int)strcspn(open + 1, "}"), open + 1);
+	*out_captured = v = call_find(call, name);
+	tally_assert(v && "the route names no argument");
+	is_valid = v->text.len > 0;
+	for (size_t i = 0; is_valid && i < v->text.len; i++)
+		is_valid =
+		    isgraph(v->text.p[i]) && !strchr("/?#%", v->text.p[i]);
+	if (!is_valid)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "invalid %s '%.*s': expected %s",
+		    call_arg_name(v->arg, name), QUOTED(v->text), v->arg->help);
+	tally_buf_put(&call->target, v->text.p, v->text.len);
+	tally_buf_str(&call->target, strchrnul(open, '}') + 1);
+	return 0;
+}
+
+/* Return the argument that is sent as the raw body, or NULL. */
+static const struct call_value *call_raw_body(const struct call *call)
+{
+	for (const struct call_value *v = call->values; v->arg; v++)
+		if (v->is_set && v->arg->flags & ARG_BODY)
+			return v;
+	return NULL;
+}
+
+int call_encode(
+    struct call *call, struct tally_request *request, struct tally_errmsg *msg)
+{
+	const struct call_value *raw = call_raw_body(call), *captured = NULL;
+	bool is_json = !raw && call_accepts_document(call->op);
+	int err;
+
+	if (call->document.p && !is_json)
+		return tally_fail(
+		    msg, TALLY_EINVAL, "this operation takes words, not JSON");
+	tally_buf_reset(&call->target);
+	tally_buf_reset(&call->body);
+	err = call_encode_route(call, &captured, msg);
+	if (err)
+		return err;
+	for (const struct call_value *v = call->values; v->arg && !err; v++) {
+		err = v->text.err;
+		if (!v->is_set || v == raw || v == captured)
+			continue;
+		if (is_json && !v->is_common)
+			call_encode_member(&call->body, v);
+		else
+			tally_target_add(&call->target, v->arg->name,
+			    tally_buf_bytes(&v->text));
+	}
+	if (is_json)
+		tally_buf_str(&call->body, call->body.len ? "}" : "{}");
+	tally_buf_u8(&call->target, 0);
+	if (!err)
+		err = call->target.err ? call->target.err : call->body.err;
+	if (err)
+		return tally_fail(msg, err, "cannot encode the arguments: %s",
+		    tally_err_text(err));
+	request->method = op_method_name(call->op->methods);
+	request->target = (const char *)call->target.p;
+	request->is_read = call->op->methods & OP_GET;
+	request->type = raw || call->op->flags & OP_RAW_BODY
+			    ? "application/octet-stream"
+			    : NULL;
+	request->body = call->document.p
+			    ? call->document
+			    : tally_buf_bytes(raw ? &raw->text : &call->body);
+	return 0;
+}
