@@ -156,6 +156,8 @@ static int client_put_head(struct client_run *r)
 		return tally_fail(&r->a->error, err,
 		    "invalid request: bad method or target, or a control "
 		    "character in a header");
+	if (call->headers)
+		tally_buf_str(b, call->headers);
 	if (has_body || strcmp(call->method, "GET") != 0)
 		tally_buf_printf(b, "Content-Length: %zu\r\n", call->body.len);
 	tally_buf_str(b, "\r\n");

@@ -84,6 +84,7 @@ struct tally_request {
 	/* "UID:GID[:GROUP,...]", or NULL. The request is limited to the rights
 	 * of this local user. */
 	const char *caller;
+	const char *headers;  /* further lines, each ending in CRLF; or NULL */
 	bool once;            /* return a 503 response instead of retrying */
 	unsigned deadline_ms; /* 0 = use the client's setting */
 	unsigned connect_ms;  /* 0 = use the client's setting */
