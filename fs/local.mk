@@ -45,10 +45,12 @@ libfs_a_SOURCES = \
 	fs/kv/keys_priv.h \
 	fs/kv/prefetch.c \
 	fs/kv/prefetch.h \
+	fs/lock/held.c \
+	fs/lock/held.h \
 	fs/lock/lock.c \
 	fs/lock/lock.h \
 	fs/lock/lock_priv.h \
-	fs/lock/lock_thread.c \
+	fs/lock/session.c \
 	fs/options.c \
 	fs/options.h \
 	fs/rpc/remote.c \

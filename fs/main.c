@@ -69,7 +69,7 @@ static struct locks *main_locks(struct fs *fs, const struct options *opts)
 
 	(void)gethostname(host, sizeof(host) - 1);
 	(void)snprintf(name, sizeof(name), "%s:%s", host, opts->mountpoint);
-	return locks_new(fs, opts->lease_s, name);
+	return locks_new(fs->remote, opts->lease_s, name);
 }
 
 static int main_remote(const struct options *opts,

@@ -243,7 +243,7 @@ static bool ops_needs_no_flush(const struct fs *fs, const struct handle *h)
 	return (h->flags & O_ACCMODE) == O_RDONLY &&
 	       (h->kind == HANDLE_BLOB ||
 		   (h->kind == HANDLE_KEY &&
-		       !locks_are_held(
+		       !locks_has_posix(
 			   fs->locks, inode_ino(fs->inodes, h->inode))));
 }
 
@@ -409,9 +409,7 @@ static void ops_create(fuse_req_t req, fuse_ino_t parent, const char *name,
 
 int ops_check(struct ops_call *o, const struct handle *h)
 {
-	if (h->has_lock)
-		locks_check_lease(o->fs->locks);
-	if (h->lock_lost)
+	if (locks_check(o->fs->locks, &o->c, h))
 		return TALLY_ESESSION;
 	return h->lost ? tally_fail(&o->c.msg, TALLY_EIO,
 			     "tallyfs died while this file was open, and what "
@@ -522,8 +520,6 @@ static void ops_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 
 	(void)id;
 	ops_begin_file(&o, req, h);
-	if (h->has_lock)
-		locks_check_lease(o.fs->locks);
 	if (h->lost)
 		err = ops_check(&o, h);
 	else if (h->kind == HANDLE_CTL)
@@ -534,19 +530,11 @@ static void ops_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 		err = topic_flush(o.fs, &o.c, h);
 	else if (h->kind == HANDLE_KEY)
 		err = handle_flush(o.fs, &o.c, h);
-	if (!err && h->kind == HANDLE_KEY &&
-	    locks_are_closed(o.fs->locks, inode_ino(o.fs->inodes, h->inode),
-		fi->lock_owner)) {
-		err = handle_sync(o.fs, &o.c, h->inode);
-		if (err) /* others may have the lock next */
-			handle_give_up(&o.c, h);
-	}
+	if (ops_lock_flush(&o, h, fi->lock_owner) && !err)
+		err = TALLY_ESESSION;
 	if (!err && handle_gave_up(&o.c, h, false))
 		err = TALLY_ESESSION;
 	ops_note_line(h);
-	if (h->kind == HANDLE_KEY)
-		locks_close(o.fs->locks, &o.c,
-		    inode_ino(o.fs->inodes, h->inode), fi->lock_owner);
 	ops_done(&o, "close", NULL, err);
 }
 
@@ -583,9 +571,8 @@ static void ops_release(
 	}
 	ops_begin_file(&o, req, h);
 	o.c.interrupted = NULL; /* nobody waits for it */
-	locks_detach(o.fs->locks, h);
+	ops_lock_release(&o, h);
 	handle_release(o.fs, &o.c, h);
-	locks_release(o.fs->locks, &o.c, h);
 	(void)fuse_reply_err(req, 0);
 }
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// flock(2) and fcntl(2) locks as FUSE has them. A request that must wait is
-// parked: its worker is free, and an interrupt answers it at once.
+/* FUSE requests for flock(2) and fcntl(2) locks. Buffered writes are committed
+ * before a lock is released, and caches are refreshed after one is granted, so
+ * the next holder reads what the previous one wrote. */
 #include <config.h>
 
 #include "fs/fuse/ops_priv.h"
@@ -11,14 +11,77 @@
 #include <stdlib.h>
 #include <sys/file.h>
 
-#include "fs/virtual/ctl.h"
+#include "base/mem.h"
 #include "fs/kv/keys.h"
 #include "fs/lock/lock.h"
+#include "fs/virtual/ctl.h"
 
-/* What a program is told that only knows of locks on one machine. */
+/* A blocking request, which outlives its call of the FUSE handler. */
+struct ops_blocked {
+	fuse_req_t req;
+	struct fs *fs;
+	struct handle *h;
+};
+
+/* --- the locked file */
+
+/* Describe a lock on the whole of h. Returns TALLY_ENOTSUP if h has no locks.
+ */
+static int ops_lock_describe(struct ops_call *o, struct handle *h,
+    enum lock_kind kind, uint64_t owner, struct lock_request *out)
+{
+	if (h->kind != HANDLE_KEY && h->kind != HANDLE_BLOB)
+		return TALLY_ENOTSUP;
+	*out = (struct lock_request){.file = h,
+	    .record = h->note,
+	    .space = keys_space(h->inode),
+	    .ino = inode_ino(o->fs->inodes, h->inode),
+	    .kind = kind,
+	    .owner = owner,
+	    .end = LOCK_END,
+	    .pid = (uint32_t)o->c.pid,
+	    .uid = o->c.uid};
+	return 0;
+}
+
+/* Store h's file if its creation is pending, and update rq->ino. */
+static int ops_lock_create(
+    struct ops_call *o, struct handle *h, struct lock_request *rq)
+{
+	int err = handle_is_pending(o->fs, h->inode)
+		      ? handle_sync(o->fs, &o->c, h->inode)
+		      : 0;
+
+	rq->ino = inode_ino(o->fs->inodes, h->inode);
+	return !err && !rq->ino ? TALLY_ESTALE : err;
+}
+
+/* Commit buffered writes before an unlock. Those that fail are discarded. */
+static int ops_lock_commit(struct ops_call *o, struct handle *h)
+{
+	int err = handle_sync(o->fs, &o->c, h->inode);
+
+	if (err && err != TALLY_EINTR && h->kind == HANDLE_KEY)
+		handle_give_up(&o->c, h);
+	return err;
+}
+
+/* After a grant, make later reads observe the newest revision. */
+static void ops_lock_refresh(struct fs *fs, struct handle *h)
+{
+	const struct caller mount = {0};
+
+	handle_refresh(fs, &mount, h);
+}
+
+/* --- replies */
+
+/* Programs expect only the errors of flock(2) and fcntl(2). */
 static int ops_lock_errno(int err)
 {
 	switch (err) {
+	case 0:
+		return 0;
 	case TALLY_ENOQUORUM:
 	case TALLY_EAGAIN:
 	case TALLY_EUNKNOWN:
@@ -36,24 +99,20 @@ static void ops_lock_reply(struct ops_call *o, int err)
 {
 	if (err && err != TALLY_ELOCKED && err != TALLY_EINTR)
 		ctl_note(o->fs, &o->c, "lock", NULL, err);
-	(void)fuse_reply_err(o->req, err ? ops_lock_errno(err) : 0);
+	(void)fuse_reply_err(o->req, ops_lock_errno(err));
 }
 
-/* --- parking */
-
-static void on_reply(int err, void *arg)
+static void on_unblocked(int err, void *arg)
 {
-	fuse_req_t req = arg;
+	struct ops_blocked *b = arg;
 
-	(void)fuse_reply_err(req, err ? ops_lock_errno(err) : 0);
+	if (!err)
+		ops_lock_refresh(b->fs, b->h);
+	(void)fuse_reply_err(b->req, ops_lock_errno(err));
+	free(b);
 }
 
-static bool on_is_over(void *arg)
-{
-	return fuse_req_interrupted(arg);
-}
-
-/* By its number: the request itself may be over when this comes. */
+/* data is the waiter's ID, because the request may be complete by now. */
 static void on_interrupt(fuse_req_t req, void *data)
 {
 	struct fs *fs = fuse_req_userdata(req);
@@ -61,103 +120,110 @@ static void on_interrupt(fuse_req_t req, void *data)
 	locks_interrupt(fs->locks, (uintptr_t)data);
 }
 
-static void ops_lock_park(
-    struct ops_call *o, const struct lock_ask *a, uint64_t wait)
-{
-	struct lock_parked p = {
-	    .reply = on_reply, .is_over = on_is_over, .arg = o->req};
-
-	/* before it is parked: from then on anybody may answer it */
-	fuse_req_interrupt_func(o->req, on_interrupt, (void *)(uintptr_t)wait);
-	locks_park(o->fs->locks, a, wait, &p);
-}
-
 /* --- requests */
 
-/* Which file: one that waits to be created must be there first. What was
- * written before an unlock must be there for who locks next. a->h NULL: what is
- * open has no locks. */
-static int ops_lock_ask(struct ops_call *o, const struct fuse_file_info *fi,
-    bool is_unlock, struct lock_ask *a)
+static int ops_lock_wait(
+    struct ops_call *o, struct handle *h, const struct lock_request *rq)
 {
-	struct handle *h = ops_handle(fi);
-	int err = 0;
+	struct ops_blocked *b = tally_new(struct ops_blocked);
+	const struct lock_waiter waiter = {
+	    .id = locks_next_id(o->fs->locks), .done = on_unblocked, .arg = b};
+	int err;
 
-	*a = (struct lock_ask){0};
-	if (h->kind != HANDLE_KEY)
-		return TALLY_ENOTSUP;
-	locks_check_lease(o->fs->locks);
-	if (is_unlock || h->lock_over || handle_is_pending(o->fs, h->inode))
-		err = handle_sync(o->fs, &o->c, h->inode);
-	if (is_unlock && err && err != TALLY_EINTR)
-		handle_give_up(&o->c, h); /* others may have the lock next */
-	if (!err && handle_gave_up(&o->c, h, is_unlock))
-		err = TALLY_ESESSION;
-	*a = (struct lock_ask){.h = h,
-	    .ino = inode_ino(o->fs->inodes, h->inode),
-	    .owner = fi->lock_owner,
-	    .end = LOCK_END,
-	    .pid = (uint32_t)o->c.pid};
-	return !err && !a->ino ? TALLY_ESTALE : err;
+	*b = (struct ops_blocked){.req = o->req, .fs = o->fs, .h = h};
+	/* Register first: once queued, another thread may free the request. */
+	fuse_req_interrupt_func(
+	    o->req, on_interrupt, (void *)(uintptr_t)waiter.id);
+	err = locks_set(o->fs->locks, &o->c, rq, &waiter);
+	if (err != LOCKS_QUEUED)
+		free(b);
+	return err;
 }
 
-/* err: why a cannot be asked. */
-static void ops_lock_set(
-    struct ops_call *o, struct lock_ask *a, bool is_unlock, int err)
+static void ops_lock_acquire(
+    struct ops_call *o, struct handle *h, struct lock_request *rq, bool blocks)
 {
-	uint64_t wait = 0;
+	int err = ops_lock_create(o, h, rq);
 
-	if (is_unlock && a->h && err != TALLY_EINTR)
-		locks_unset(o->fs->locks, &o->c, a);
-	else if (!err)
-		err = locks_set(o->fs->locks, &o->c, a, &wait);
-	if (!err && wait)
-		ops_lock_park(o, a, wait);
-	else
-		ops_lock_reply(o, err);
+	/* Converting a lock can release it or admit readers. */
+	if (!err && locks_has_owner(o->fs->locks, rq) &&
+	    (rq->shared || rq->kind == LOCK_FLOCK))
+		err = ops_lock_commit(o, h);
+	if (!err)
+		err = blocks ? ops_lock_wait(o, h, rq)
+			     : locks_set(o->fs->locks, &o->c, rq, NULL);
+	if (err == LOCKS_QUEUED)
+		return;
+	if (!err)
+		ops_lock_refresh(o->fs, h);
+	ops_lock_reply(o, err);
+}
+
+/* Release rq's range. Returns the error of the preceding commit, if any. */
+static int ops_lock_unlock(
+    struct ops_call *o, struct handle *h, const struct lock_request *rq)
+{
+	int err;
+
+	if (!locks_has_owner(o->fs->locks, rq))
+		return 0;
+	/* The unlock must happen, and must not overtake the commit. */
+	o->c.interrupted = NULL;
+	err = ops_lock_commit(o, h);
+	locks_unset(o->fs->locks, &o->c, rq);
+	return err;
 }
 
 void ops_flock(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi, int op)
 {
-	bool is_unlock = (op & ~LOCK_NB) == LOCK_UN;
-	struct lock_ask a;
+	struct handle *h = ops_handle(fi);
+	struct lock_request rq = {0};
 	struct ops_call o;
 	int err;
 
 	(void)id;
-	ops_begin_file(&o, req, ops_handle(fi));
-	err = ops_lock_ask(&o, fi, is_unlock, &a);
-	a.kind = LOCK_FLOCK;
-	a.shared = (op & ~LOCK_NB) == LOCK_SH;
-	a.waits = !(op & LOCK_NB);
-	ops_lock_set(&o, &a, is_unlock, err);
+	ops_begin_file(&o, req, h);
+	err = ops_lock_describe(&o, h, LOCK_FLOCK, fi->lock_owner, &rq);
+	rq.shared = (op & ~LOCK_NB) == LOCK_SH;
+	if (err || (op & ~LOCK_NB) == LOCK_UN)
+		ops_lock_reply(&o, err ? err : ops_lock_unlock(&o, h, &rq));
+	else
+		ops_lock_acquire(&o, h, &rq, !(op & LOCK_NB));
 }
 
-static void ops_lock_range(const struct flock *lock, struct lock_ask *a)
+static int ops_lock_describe_range(struct ops_call *o,
+    const struct fuse_file_info *fi, const struct flock *lock,
+    struct lock_request *out)
 {
-	a->kind = LOCK_POSIX;
-	a->shared = lock->l_type == F_RDLCK;
-	a->start = (uint64_t)lock->l_start;
+	int err = ops_lock_describe(
+	    o, ops_handle(fi), LOCK_POSIX, fi->lock_owner, out);
+
+	if (err)
+		return err;
+	out->shared = lock->l_type == F_RDLCK;
+	out->start = (uint64_t)lock->l_start;
 	if (lock->l_len)
-		a->end = a->start + (uint64_t)lock->l_len - 1;
+		out->end = out->start + (uint64_t)lock->l_len - 1;
 	if (lock->l_pid)
-		a->pid = (uint32_t)lock->l_pid;
+		out->pid = (uint32_t)lock->l_pid;
+	return 0;
 }
 
 void ops_setlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi,
     struct flock *lock, int sleep)
 {
-	bool is_unlock = lock->l_type == F_UNLCK;
-	struct lock_ask a;
+	struct handle *h = ops_handle(fi);
+	struct lock_request rq;
 	struct ops_call o;
 	int err;
 
 	(void)id;
-	ops_begin_file(&o, req, ops_handle(fi));
-	err = ops_lock_ask(&o, fi, is_unlock, &a);
-	ops_lock_range(lock, &a);
-	a.waits = sleep;
-	ops_lock_set(&o, &a, is_unlock, err);
+	ops_begin_file(&o, req, h);
+	err = ops_lock_describe_range(&o, fi, lock, &rq);
+	if (err || lock->l_type == F_UNLCK)
+		ops_lock_reply(&o, err ? err : ops_lock_unlock(&o, h, &rq));
+	else
+		ops_lock_acquire(&o, h, &rq, sleep);
 }
 
 void ops_getlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi,
@@ -165,16 +231,17 @@ void ops_getlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi,
 {
 	struct flock out = {.l_type = F_UNLCK};
 	struct lock_entry other = {0};
-	struct lock_ask a;
+	struct lock_request rq;
 	struct ops_call o;
 	int err;
 
 	(void)id;
 	ops_begin_file(&o, req, ops_handle(fi));
-	err = ops_lock_ask(&o, fi, false, &a);
-	ops_lock_range(lock, &a);
+	err = ops_lock_describe_range(&o, fi, lock, &rq);
 	if (!err)
-		err = locks_test(o.fs->locks, &o.c, &a, &other);
+		err = ops_lock_create(&o, ops_handle(fi), &rq);
+	if (!err)
+		err = locks_test(o.fs->locks, &o.c, &rq, &other);
 	if (!err) {
 		out.l_type = other.type == LOCK_SHARED ? F_RDLCK : F_WRLCK;
 		out.l_start = (off_t)other.start;
@@ -187,4 +254,25 @@ void ops_getlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi,
 		ops_lock_reply(&o, err);
 	else
 		(void)fuse_reply_lock(req, &out);
+}
+
+int ops_lock_flush(struct ops_call *o, struct handle *h, uint64_t owner)
+{
+	struct lock_request rq;
+
+	if (ops_lock_describe(o, h, LOCK_POSIX, owner, &rq))
+		return 0;
+	return ops_lock_unlock(o, h, &rq);
+}
+
+void ops_lock_release(struct ops_call *o, struct handle *h)
+{
+	int err;
+
+	if (!locks_detach(o->fs->locks, h))
+		return;
+	err = ops_lock_commit(o, h);
+	if (err)
+		ctl_note(o->fs, &o->c, "close", NULL, err);
+	locks_release(o->fs->locks, h);
 }

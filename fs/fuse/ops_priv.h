@@ -56,6 +56,11 @@ void ops_setlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi,
     struct flock *lock, int sleep);
 void ops_getlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi,
     struct flock *lock);
+/* On FLUSH, release owner's fcntl locks on h's file. Returns the error of the
+ * commit that precedes the unlock. */
+int ops_lock_flush(struct ops_call *o, struct handle *h, uint64_t owner);
+/* On RELEASE, before h is freed: commit, then release h's locks. */
+void ops_lock_release(struct ops_call *o, struct handle *h);
 
 /* ops_watch.c */
 void ops_read_watch(struct ops_call *o, struct watch *w, size_t size);

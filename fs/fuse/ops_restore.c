@@ -104,11 +104,11 @@ static bool restore_one(struct fs *fs, struct supervisor_handle *old)
 		h = handle_new(fs, HANDLE_TEXT, n, was.flags,
 		    &(struct caller){.pid = was.pid}, NULL);
 	h->lost = err || !restore_is_whole(h, &was);
-	h->lock_lost = h->lock_over = was.locked;
-	h->lock_end = was.locked ? LOCK_END : 0;
 	restore_note(h, old);
 	h->note->unstored = h->lost;
-	h->note->locked = h->lock_lost;
+	h->note->lock = was.lock;
+	if (was.locked)
+		locks_restore(fs->locks, h, h->note);
 	if (h->watch)
 		watch_keep_revision(h->watch, &h->note->revision);
 	supervisor_adopt(was.fh, h);

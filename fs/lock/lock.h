@@ -1,88 +1,114 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * flock(2) and fcntl(2) locks of this mount, which hold for the whole cluster.
- * They hang on one session of the mount, opened with the first lock and renewed
- * by a thread of its own; the same thread waits for all requests that must
- * wait, so that none of them holds a worker, and an interrupt ends each at
- * once.
+ * Cluster-wide flock(2) and fcntl(2) locks, and the fencing of writes.
  *
- * A session that could not be renewed within its lease is lost, at the latest
- * when the leader may have given its locks to others: who held one gets
- * TALLY_ESESSION for whatever is done with the descriptor until the lock is
- * taken or dropped anew (fcntl: all of that). Unlocking never fails:
- * what cannot be told to the daemon now is told later, or the lease ends. Safe
- * from any thread.
+ * All locks of a mount belong to one session, which is opened with the first
+ * lock. A background thread renews its lease and waits for the grants of all
+ * blocked requests, so a blocked request does not occupy a FUSE worker.
+ *
+ * A lock usually protects other files than the one that is locked, and the
+ * kernel does not say which. A lock therefore covers its own descriptor and
+ * every change that the same user makes through this mount; a lock taken by
+ * root covers all users. Covered changes carry the session, and the state
+ * machine rejects them once the session has ended (Kleppmann, "Designing
+ * Data-Intensive Applications", chapter 8, "Fencing tokens"). The locks of an
+ * ended session are lost: covered changes fail until they are unlocked.
+ *
+ * Every function is thread-safe. "file" identifies an open file description
+ * and is never dereferenced.
  */
 #ifndef TALLY_FS_LOCK_LOCK_H
 #define TALLY_FS_LOCK_LOCK_H
 
 #include "fs/util/caller.h"
-#include "fs/core/fs.h"
-#include "fs/core/handle.h"
 #include "wire/lock.h"
 
 enum {
 	LOCKS_LEASE_S = 15,
 	LOCKS_LEASE_MIN_S = 2,
 	LOCKS_LEASE_MAX_S = 300,
+	LOCKS_QUEUED = 1, /* returned by locks_set() */
 };
 
 struct locks;
+struct remote;
+struct supervisor_handle;
 
-struct lock_ask {
-	struct handle *h;
+struct lock_request {
+	const void *file;
+	struct supervisor_handle *record; /* recovery record of file, or NULL */
+	const char *space;                /* static string; NULL = keys */
 	uint64_t ino;
 	enum lock_kind kind;
-	uint64_t owner; /* as the kernel names it */
+	uint64_t owner; /* the kernel's lock owner */
 	uint64_t start;
-	uint64_t end;
-	uint32_t pid;
+	uint64_t end; /* inclusive */
+	uint32_t pid; /* only reported, by F_GETLK and in messages */
+	uint32_t uid;
 	bool shared;
-	bool waits;
 };
 
-/* name: of the mount, for people. */
-struct locks *locks_new(struct fs *fs, unsigned lease_s, const char *name);
-/* After the last fork. */
-void locks_start(struct locks *l);
-/* The mount ends: everything is released. */
-void locks_stop(struct locks *l);
-void locks_free(struct locks *l);
-
-/* 0: it is held now, or *out_wait is the number of the request, which is to be
- * parked (locks_park). */
-int locks_set(struct locks *l, struct caller *c, const struct lock_ask *a,
-    uint64_t *out_wait) TALLY_MUST_CHECK;
-/* reply(err, arg) is called once, from any thread, maybe before this returns.
- * is_over: asked once, when the request is on its way: its caller has gone. */
-struct lock_parked {
-	void (*reply)(int err, void *arg);
-	bool (*is_over)(void *arg);
+/* Describes how to complete a request that blocks. */
+struct lock_waiter {
+	uint64_t id; /* from locks_next_id() */
+	void (*done)(int err, void *arg);
 	void *arg;
 };
-void locks_park(struct locks *l, const struct lock_ask *a, uint64_t wait,
-    const struct lock_parked *p);
-/* The caller of a parked request does not want to wait any longer. */
-void locks_interrupt(struct locks *l, uint64_t wait);
 
-/* Tell everybody, if it is so late that others may have what this mount has
- * locked: its thread may not have noticed yet. */
-void locks_check_lease(struct locks *l);
-void locks_unset(struct locks *l, struct caller *c, const struct lock_ask *a);
-/* TALLY_ENOTFOUND: nothing keeps it from being granted. */
-int locks_test(struct locks *l, struct caller *c, const struct lock_ask *a,
+/* name identifies the mount in lock listings and is copied. */
+struct locks *locks_new(struct remote *r, unsigned lease_s, const char *name);
+/* Close the session of a crashed worker and start the background thread. Call
+ * after the last fork. */
+void locks_start(struct locks *l);
+/* Stop the thread and close the session, which releases every lock. */
+void locks_stop(struct locks *l);
+void locks_free(struct locks *l);
+/* Register as lost the lock that record->lock says a crashed worker held. */
+void locks_restore(
+    struct locks *l, const void *file, struct supervisor_handle *record);
+
+/* --- fencing */
+
+/* Set c->fence for a change that c is about to make, through file if that is
+ * not NULL. Returns TALLY_ESESSION if a lost lock covers the change. */
+int locks_fence(
+    struct locks *l, struct caller *c, const void *file) TALLY_MUST_CHECK;
+/* Return TALLY_ESESSION if a lock taken through file is lost, or may be lost
+ * because the lease could not be renewed in time. */
+int locks_check(
+    struct locks *l, struct caller *c, const void *file) TALLY_MUST_CHECK;
+/* Report the result of a request. Does nothing unless it was fenced. */
+void locks_note_failure(struct locks *l, const struct caller *c, int err);
+
+/* --- locking */
+
+uint64_t locks_next_id(struct locks *l);
+/* Acquire a lock. On a conflict, returns TALLY_ELOCKED if waiter is NULL.
+ * Otherwise returns LOCKS_QUEUED and calls waiter->done exactly once, from any
+ * thread and possibly before returning. Other errors are TALLY_EDEADLOCK,
+ * TALLY_ENOLOCK, TALLY_ESESSION and those of remote.h. */
+int locks_set(struct locks *l, struct caller *c, const struct lock_request *rq,
+    const struct lock_waiter *waiter) TALLY_MUST_CHECK;
+/* Complete a queued request with TALLY_EINTR. Unknown IDs are ignored. */
+void locks_interrupt(struct locks *l, uint64_t id);
+/* Release a range. If the daemon is unreachable, the background thread retries
+ * until it succeeds or the session ends. */
+void locks_unset(
+    struct locks *l, const struct caller *c, const struct lock_request *rq);
+/* Find a lock that conflicts with rq. Returns TALLY_ENOTFOUND if none does. */
+int locks_test(struct locks *l, struct caller *c, const struct lock_request *rq,
     struct lock_entry *out) TALLY_MUST_CHECK;
 
-/* Has anybody here a fcntl lock of the file? Then closes must be told. */
-bool locks_are_held(struct locks *l, uint64_t ino);
-/* Does locks_close release anything? What was written must be stored before. */
-bool locks_are_closed(struct locks *l, uint64_t ino, uint64_t owner);
-/* A process closes a descriptor: its fcntl locks of that file go. */
-void locks_close(
-    struct locks *l, struct caller *c, uint64_t ino, uint64_t owner);
-/* The last descriptor of h goes: note what it holds before it is gone, and
- * release that when what was written is committed. Then h is only a number. */
-void locks_detach(struct locks *l, const struct handle *h);
-void locks_release(struct locks *l, struct caller *c, const struct handle *h);
+/* --- closing */
+
+/* Whether any process has an fcntl lock on ino through this mount. */
+bool locks_has_posix(struct locks *l, uint64_t ino);
+/* Whether rq's owner has a lock of rq's kind on rq's inode. */
+bool locks_has_owner(struct locks *l, const struct lock_request *rq);
+/* Announce that the last descriptor of file was closed. Conflicting requests on
+ * this mount then wait for locks_release(). Returns true if file has locks. */
+bool locks_detach(struct locks *l, const void *file);
+/* Release every lock taken through file. */
+void locks_release(struct locks *l, const void *file);
 
 #endif

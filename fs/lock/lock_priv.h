@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * For lock.c and lock_thread.c: everything under one lock, which is never held
- * during a call of the daemon.
+ * State shared by the request path (lock.c) and the session (session.c).
  */
 #ifndef TALLY_FS_LOCK_LOCK_PRIV_H
 #define TALLY_FS_LOCK_LOCK_PRIV_H
@@ -10,97 +9,91 @@
 #include <stdatomic.h>
 
 #include "base/clock.h"
-#include "base/list.h"
-#include "fs/lock/lock.h"
+#include "fs/lock/held.h"
 #include "fs/rpc/remote_lock.h"
 
 enum {
-	LOCKS_SLOTS = 256,
-	LOCKS_RENEWALS = 3, /* in one lease */
-	LOCKS_SAFETY = 10,  /* such a part of it is not relied on */
-	LOCKS_ID_LEN = 48,
-	LOCKS_POLL_MS = 10000,   /* of one wait for grants */
-	LOCKS_AGAIN_MS = 250,    /* after a call that failed */
-	LOCKS_RENEW_MS = 2000,   /* for one renewal */
-	LOCKS_UNLOCK_MS = 2000,  /* for one unlock; then later, again */
-	LOCKS_LAST_MS = 2000,    /* to end the session with the mount */
-	LOCKS_SETTLE_MS = 10000, /* a lock waits so long for its own unlock */
-	LOCKS_CLOSE_MS = 5,      /* a refused one for the end of a close */
-	LOCKS_MOVES = 8, /* of its file by others, that a request follows */
+	LOCKS_KEY_LEN = 48,   /* of an idempotency key */
+	LOCKS_CALL_MS = 2000, /* deadline of a renewal or an unlock */
+	LOCKS_TICK_MS = 50,   /* interval of checks for an interrupt */
 };
 
-/* Something that this mount holds. */
-struct lock_held {
-	struct list link; /* in a slot, by ino */
-	struct handle *h; /* open as long as this is in a slot */
-	uint64_t ino;
-	enum lock_kind kind;
-	uint64_t owner;
-};
-
-/* A request that waits for its grant. */
-struct lock_waiting {
+/* A request that is queued in the daemon. */
+struct lock_wait {
 	struct list link;
-	uint64_t wait;
-	struct lock_ask ask;
-	struct lock_parked parked;
-	bool is_asked; /* it was there when a poll began */
-	bool is_seen;  /* in the answer of the present poll */
-	uint64_t fence;
+	struct lock_request rq;
+	struct lock_waiter waiter;
+	uint64_t session;
+	enum {
+		WAIT_NEW,     /* queued after the current poll was sent */
+		WAIT_MISSING, /* not listed in the poll's response (yet) */
+		WAIT_QUEUED,
+		WAIT_GRANTED,
+	} state;
 };
 
-/* Something to be undone, or released, as soon as the daemon can be told. */
+/* An unlock or a cancellation that has yet to reach the daemon. */
 struct lock_undo {
 	struct list link;
-	struct remote_lock call;
-	char id[LOCKS_ID_LEN]; /* key of the request to be undone; "" = none */
+	struct lock_request rq;
+	uint64_t session;
+	uint64_t wait;           /* the request to cancel; 0 = unlock rq */
+	char key[LOCKS_KEY_LEN]; /* of a request that may be in flight, or "" */
 };
 
 struct locks {
-	struct fs *fs;
+	struct remote *remote;
 	unsigned lease_s;
 	char *name;
-	uint64_t random; /* of this process, in idempotency keys */
-	_Atomic uint64_t number;
+	uint64_t random; /* makes idempotency keys unique to this process */
+	_Atomic uint64_t last_id;
 	_Atomic bool stopping;
-	_Atomic bool nudge;    /* the thread has something else to do */
-	tally_msec call_until; /* the thread's: then its call ends */
+	_Atomic bool has_work;    /* interrupts the thread's poll */
+	tally_msec call_until_ms; /* used by the thread only */
 
-	pthread_mutex_t lock; /* of what follows */
-	pthread_cond_t wake;
+	pthread_mutex_t mutex; /* protects the rest; never held during a call */
+	pthread_cond_t changed;
 	pthread_t thread;
 	bool started;
-	bool opening;             /* a session is being opened */
-	uint64_t session;         /* 0 = none */
-	_Atomic tally_msec until; /* it is certainly ours until then */
-	tally_msec renew;         /* when to renew it next */
-	tally_msec used; /* when something was last held or asked for */
-	uint64_t seen;   /* grants that were told of */
-	unsigned nheld;
-	struct list held[LOCKS_SLOTS];
-	struct list going; /* of descriptors that are closed */
+	bool opening;
+	uint64_t session;    /* 0 = none */
+	tally_msec until_ms; /* the lease certainly lasts until then */
+	tally_msec renew_ms; /* time of the next renewal */
+	tally_msec used_ms;  /* time of the last lock or unlock */
+	bool lapsed;         /* the passing of until_ms has been handled */
+	bool write_in_doubt; /* a fenced write has an unknown outcome */
+	uint64_t seen;       /* grant count in the last poll's response */
+	struct list held;
 	struct list waits;
 	struct list undos;
-	bool undoing; /* the first of them, by the thread */
 };
 
-/* --- lock.c, with the lock held */
+/* The following functions are called with the mutex held. Those that contact
+ * the daemon or complete requests release it temporarily. */
 
-void locks_hold(struct locks *l, const struct lock_ask *a);
-/* The session was opened or renewed by a call that began then. */
-void locks_renewed(struct locks *l, tally_msec began);
-/* The session is over: told to everybody. Unlocks meanwhile, since it answers
- * those that wait. */
-void locks_lost(struct locks *l, uint64_t session, const char *why);
-void locks_nudge(struct locks *l);
-/* Which lock, as the daemon names it. */
-struct remote_lock locks_call(
-    const struct lock_ask *a, uint64_t session, uint64_t wait);
-/* One that waits, taken out; NULL: it was answered already. */
-struct lock_waiting *locks_take(struct locks *l, uint64_t wait);
-
-/* --- lock_thread.c */
-
-void *locks_main(void *arg);
+/* Ensure that there is a session whose lease is known to be valid. */
+int session_ensure(struct locks *l, struct caller *c) TALLY_MUST_CHECK;
+/* The daemon has reported that session has ended: mark its locks as lost and
+ * fail its queued requests. */
+void session_lost(struct locks *l, uint64_t session);
+/* Wake the thread and any request that waits for a change. */
+void session_wake(struct locks *l);
+/* Send a lock request, and record it if *out_granted. wait is the waiter's ID,
+ * or 0 not to block. A request with an unknown outcome is undone. */
+int session_lock(struct locks *l, struct caller *c,
+    const struct lock_request *rq, uint64_t wait,
+    bool *out_granted) TALLY_MUST_CHECK;
+/* Unlock rq's range in the daemon, now or later. */
+void session_unlock(
+    struct locks *l, struct caller *c, const struct lock_request *rq);
+/* Cancel a queued request in the background. */
+void session_cancel(
+    struct locks *l, const struct lock_request *rq, uint64_t wait);
+/* Remove a queued request and complete it with err. Unless err is 0, the
+ * request is cancelled in the daemon. */
+void session_complete(struct locks *l, struct lock_wait *w, int err);
+struct lock_wait *session_find_wait(struct locks *l, uint64_t id);
+struct remote_lock session_call(
+    const struct locks *l, const struct lock_request *rq, uint64_t wait);
 
 #endif

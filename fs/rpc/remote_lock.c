@@ -14,7 +14,7 @@
 
 enum { LOCK_TARGET_MAX = 2048, LOCK_BODY_MAX = 1024, LOCK_GRACE_MS = 2000 };
 
-/* Numbers come as strings: JSON's are not exact. */
+/* 64-bit numbers are sent as strings, because JSON numbers are inexact. */
 static uint64_t lock_u64(const cJSON *o, const char *name)
 {
 	const cJSON *v = cJSON_GetObjectItemCaseSensitive(o, name);
@@ -36,24 +36,25 @@ static void lock_add(struct tally_buf *t, const char *name, uint64_t v)
 	tally_target_add(t, name, tally_bytes_str(text));
 }
 
+/* With by_path, the daemon resolves the inode to its path, which it needs to
+ * check an API key's prefix. Without, an unlinked file can be named too. */
 static void lock_target(
-    struct tally_buf *t, const struct caller *c, const struct remote_lock *l)
+    struct tally_buf *t, const struct remote_lock *l, bool by_path)
 {
 	tally_buf_init(t, LOCK_TARGET_MAX);
 	tally_buf_str(t, "/db/api/v1/fs/lock");
 	lock_add(t, "session", l->session);
 	lock_add(t, "ino", l->ino);
-	if (l->path.len)
-		tally_target_add(t, "path", l->path);
-	if (l->path.len && c->space)
-		tally_target_add(t, "space", tally_bytes_str(c->space));
+	lock_add(t, "at", by_path ? l->ino : 0);
+	if (by_path && l->space)
+		tally_target_add(t, "space", tally_bytes_str(l->space));
 	lock_add(t, "owner", l->owner);
 	lock_add(t, "posix", l->kind == LOCK_POSIX);
 	lock_add(t, "shared", l->shared);
 	if (l->kind == LOCK_POSIX) {
 		lock_add(t, "start", l->start);
 		lock_add(t, "end", l->end);
-		if (!l->end) /* the first byte; without it is all */
+		if (!l->end) /* omitting it would mean the whole file */
 			tally_target_add(t, "end", tally_bytes_str("0"));
 	}
 	lock_add(t, "wait", l->wait);
@@ -61,7 +62,7 @@ static void lock_target(
 	tally_buf_u8(t, 0);
 }
 
-/* One call, whose answer is a JSON object for the caller to delete. */
+/* Send a request. On success, the caller deletes the JSON object *out. */
 static int lock_run(
     struct remote *r, struct caller *c, struct tally_request *call, cJSON **out)
 {
@@ -76,8 +77,8 @@ static int lock_run(
 		    cJSON_ParseWithLength((const char *)a.body.p, a.body.len);
 		if (!cJSON_IsObject(json))
 			err = tally_fail(&c->msg, TALLY_EIO,
-			    "the daemon's answer is not what this tallyfs "
-			    "knows: do their versions fit?");
+			    "invalid lock response from the daemon; check that "
+			    "tallyfs and tallyd have the same version");
 	}
 	tally_response_fini(&a);
 	if (err)
@@ -148,38 +149,36 @@ int remote_session_close(
 	    r, c, "/db/api/v1/lock/release", session, deadline_ms);
 }
 
-static int lock_send(struct remote *r, struct caller *c, const char *method,
-    const struct remote_lock *l, uint64_t *out_fence)
+static int lock_send(struct remote *r, struct caller *c,
+    const struct remote_lock *l, bool is_unlock, bool *out_granted)
 {
-	struct tally_request call = {.method = method,
-	    .idempotency = l->id,
+	struct tally_request call = {.method = is_unlock ? "DELETE" : "POST",
+	    .idempotency = l->idempotency,
 	    .deadline_ms = l->deadline_ms};
 	struct tally_buf t;
 	cJSON *json = NULL;
 	int err;
 
-	lock_target(&t, c, l);
+	lock_target(&t, l, !is_unlock && remote_has_key(r));
 	call.target = (const char *)t.p;
 	err = lock_run(r, c, &call, &json);
-	if (!err)
-		*out_fence = lock_u64(json, "fence");
+	if (!err && !is_unlock)
+		*out_granted = lock_u64(json, "fence") != 0;
 	cJSON_Delete(json);
 	tally_buf_fini(&t);
 	return err;
 }
 
 int remote_lock(struct remote *r, struct caller *c, const struct remote_lock *l,
-    uint64_t *out_fence)
+    bool *out_granted)
 {
-	return lock_send(r, c, "POST", l, out_fence);
+	return lock_send(r, c, l, false, out_granted);
 }
 
 int remote_unlock(
     struct remote *r, struct caller *c, const struct remote_lock *l)
 {
-	uint64_t fence; /* of what was taken back too late */
-
-	return lock_send(r, c, "DELETE", l, &fence);
+	return lock_send(r, c, l, true, NULL);
 }
 
 static void lock_entry(const cJSON *o, struct lock_entry *out)
@@ -206,7 +205,7 @@ int remote_lock_test(struct remote *r, struct caller *c,
 	cJSON *json = NULL;
 	int err;
 
-	lock_target(&t, c, l);
+	lock_target(&t, l, remote_has_key(r));
 	call.target = (const char *)t.p;
 	err = lock_run(r, c, &call, &json);
 	if (!err) {
@@ -243,7 +242,8 @@ int remote_lock_poll(struct remote *r, struct caller *c, struct remote_poll *p)
 	p->seen = lock_u64(json, "seen");
 	cJSON_ArrayForEach(i, cJSON_GetObjectItemCaseSensitive(json, "locks"))
 	{
-		p->on_lock(lock_u64(i, "wait"), lock_u64(i, "fence"), p->arg);
+		p->on_listed(
+		    lock_u64(i, "wait"), lock_u64(i, "fence") != 0, p->arg);
 	}
 	cJSON_Delete(json);
 	return 0;

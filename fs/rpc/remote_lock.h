@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The routes of locks, as the mount needs them; what they do is in doc/API.md.
- * Failures are those of remote.h, and TALLY_ELOCKED, TALLY_ENOLOCK and
- * TALLY_ESESSION.
+ * Lock and session requests; see doc/API.md. The functions block and are
+ * thread-safe. Errors are those of remote.h, and TALLY_ELOCKED,
+ * TALLY_EDEADLOCK, TALLY_ENOLOCK and TALLY_ESESSION.
  */
 #ifndef TALLY_FS_RPC_REMOTE_LOCK_H
 #define TALLY_FS_RPC_REMOTE_LOCK_H
@@ -20,35 +20,35 @@ int remote_session_close(struct remote *r, struct caller *c, uint64_t session,
 struct remote_lock {
 	uint64_t session;
 	enum lock_kind kind;
+	const char *space; /* NULL = keys */
 	uint64_t ino;
-	struct tally_bytes path; /* needed with an API key */
 	uint64_t owner;
 	uint64_t start;
-	uint64_t end;
-	uint64_t wait; /* 0: does not wait; of remote_unlock: which */
+	uint64_t end;  /* inclusive */
+	uint64_t wait; /* ID under which to queue the request; 0 = do not */
 	uint32_t pid;
 	bool shared;
-	const char *id;       /* idempotency key; NULL = one is made */
-	unsigned deadline_ms; /* 0 = the usual one */
+	const char *idempotency; /* NULL = generate a key */
+	unsigned deadline_ms;    /* 0 = the default */
 };
 
-/* *out_fence 0: it waits. */
+/* On success, *out_granted is false if the request was queued. */
 int remote_lock(struct remote *r, struct caller *c, const struct remote_lock *l,
-    uint64_t *out_fence) TALLY_MUST_CHECK;
-/* With l->wait: whatever came of that request is undone. */
+    bool *out_granted) TALLY_MUST_CHECK;
+/* Release a range, or cancel the request l->wait even if it was granted. */
 int remote_unlock(struct remote *r, struct caller *c,
     const struct remote_lock *l) TALLY_MUST_CHECK;
-/* Who keeps it from being granted: TALLY_ENOTFOUND = nobody. */
+/* Find a conflicting lock. Returns TALLY_ENOTFOUND if there is none. */
 int remote_lock_test(struct remote *r, struct caller *c,
     const struct remote_lock *l, struct lock_entry *out) TALLY_MUST_CHECK;
 
-/* Wait until the session was granted something that is not in *seen. Calls
- * on_lock for each request that waits, or was granted having waited. */
+/* Wait until the session's grant count differs from seen, or for timeout_ms.
+ * Calls on_listed for each of the session's locks and queued requests. */
 struct remote_poll {
 	uint64_t session;
 	unsigned timeout_ms;
 	uint64_t seen; /* in and out */
-	void (*on_lock)(uint64_t wait, uint64_t fence, void *arg);
+	void (*on_listed)(uint64_t wait, bool granted, void *arg);
 	void *arg;
 };
 int remote_lock_poll(

@@ -17,8 +17,8 @@
 #include "base/log.h"
 #include "fs/supervisor/supervisor.h"
 
-/* Where the numbers are in FUSE's messages (linux/fuse.h, all of the host's
- * byte order): headers of a request and of an answer, and INIT's. */
+/* Offsets in the request and reply headers and in INIT (linux/fuse.h). All
+ * fields are in host byte order. */
 enum {
 	CHANNEL_OPCODE = 4,
 	CHANNEL_INIT = 26,
@@ -28,27 +28,29 @@ enum {
 	CHANNEL_IN_FLAGS2 = CHANNEL_IN_HEAD + 16,
 	CHANNEL_OUT_UNIQUE = 8,
 	CHANNEL_OUT_HEAD = 16,
-	CHANNEL_OUT_FLAGS = 12, /* behind the head */
+	CHANNEL_OUT_FLAGS = 12, /* after the header */
 	CHANNEL_OUT_FLAGS2 = 32,
 	CHANNEL_OUT_LEN = 64,
-	CHANNEL_EXT = 1 << 30, /* there are flags2 */
-	CHANNEL_MMAP = 1 << 4, /* of flags2: FUSE_DIRECT_IO_ALLOW_MMAP */
-	/* FUSE_NO_EXPORT_SUPPORT: what the kernel has forgotten cannot be found
-	 * by its number, so there are no file handles that last. */
+	CHANNEL_EXT = 1 << 30, /* flags2 is valid */
+	CHANNEL_MMAP = 1 << 4, /* in flags2: FUSE_DIRECT_IO_ALLOW_MMAP */
+	/* FUSE_NO_EXPORT_SUPPORT: a forgotten node ID cannot be looked up, so
+	 * there are no persistent file handles. */
 	CHANNEL_NO_EXPORT = 1 << 6,
 };
 
 enum {
 	CHANNEL_SPIN_NS = 50000,
-	CHANNEL_MISSES_MAX = 4,  /* spins in vain, one after the other; then */
-	CHANNEL_SPIN_EVERY = 32, /* only one of so many is tried */
+	/* After this many unsuccessful spins in a row, spin only once in
+	 * CHANNEL_SPIN_EVERY reads. */
+	CHANNEL_MISSES_MAX = 4,
+	CHANNEL_SPIN_EVERY = 32,
 };
 
-/* The INIT that waits for its answer, if its kernel can do it; else 0. */
+/* The unanswered INIT, if the kernel offers CHANNEL_MMAP; otherwise 0. */
 static _Atomic uint64_t channel_init;
-/* Whoever has it waits for the next request. */
+/* Held by the one thread that waits for the next request. */
 static pthread_mutex_t channel_turn = PTHREAD_MUTEX_INITIALIZER;
-static unsigned channel_misses; /* with it */
+static unsigned channel_misses; /* protected by channel_turn */
 
 static uint32_t channel_u32(const uint8_t *p)
 {
@@ -58,8 +60,9 @@ static uint32_t channel_u32(const uint8_t *p)
 	return v;
 }
 
-/* The next request often comes at once, and to be woken for it takes longer
- * than to answer it. Not so if who is to send it waits for this processor. */
+/* Poll briefly before sleeping: the next request often follows at once, and a
+ * wakeup costs more than serving it. Back off when that does not help, as when
+ * the sender needs this processor. */
 static void channel_spin(int fd)
 {
 	struct pollfd next = {.fd = fd, .events = POLLIN};
@@ -76,7 +79,7 @@ static void channel_spin(int fd)
 	channel_misses = 0;
 }
 
-static void channel_pass_on(void *turn)
+static void channel_unlock(void *turn)
 {
 	(void)pthread_mutex_unlock(turn);
 }
@@ -87,7 +90,7 @@ static ssize_t channel_take(int fd, void *buf, size_t len)
 	ssize_t n;
 
 	(void)pthread_mutex_lock(&channel_turn);
-	pthread_cleanup_push(channel_pass_on, &channel_turn);
+	pthread_cleanup_push(channel_unlock, &channel_turn);
 	channel_spin(fd);
 	n = read(supervisor_device(fd, 0), buf, len);
 	if (n > 0)
@@ -113,7 +116,7 @@ static ssize_t channel_read(int fd, void *buf, size_t len, void *userdata)
 	return n;
 }
 
-/* v[0] is the head, v[1] the answer to INIT. */
+/* v[0] is the header, and v[1] the reply to INIT. */
 static void channel_add_flags(const struct iovec *v)
 {
 	uint8_t *p = v[1].iov_base;
@@ -148,12 +151,12 @@ int channel_start(struct fuse_session *se)
 	    .writev = channel_writev, .read = channel_read};
 	int rc = fuse_session_custom_io(se, &io, fuse_session_fd(se));
 
-	/* libfuse from 3.18 on has it only if it was built so */
+	/* Custom I/O is a build option from libfuse 3.18. */
 	if (rc != -ENOTSUP)
 		return rc;
 	tally_log(TALLY_LOG_WARN,
-	    "this libfuse does not tell what it reads (enable-custom-io): if "
-	    "tallyfs dies, its mount ends with it",
+	    "libfuse was built without enable-custom-io: the mount will not "
+	    "survive a crash of tallyfs",
 	    F_END);
 	return 0;
 }

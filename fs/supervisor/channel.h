@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * What libfuse says to the kernel, with one word more: that files which are
- * read and written by us alone (direct_io) may be mapped into memory all the
- * same, where the kernel knows how (6.6). libfuse has no name for it before
- * 3.17. Without it mmap(2) with MAP_SHARED fails with ENODEV.
+ * Intercepts libfuse's I/O on /dev/fuse. This lets the supervisor see requests,
+ * and enables FUSE_DIRECT_IO_ALLOW_MMAP (Linux 6.6), which libfuse supports
+ * only from 3.17. Without it, MAP_SHARED fails with ENODEV on direct_io files.
  */
 #ifndef TALLY_FS_SUPERVISOR_CHANNEL_H
 #define TALLY_FS_SUPERVISOR_CHANNEL_H
@@ -11,7 +10,7 @@
 #define FUSE_USE_VERSION 312
 #include <fuse_lowlevel.h>
 
-/* After fuse_session_mount. 0, or what libfuse says. */
+/* Call after fuse_session_mount(). Returns 0 or a negative errno. */
 int channel_start(struct fuse_session *se);
 
 #endif

@@ -22,94 +22,95 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/notify.h"
+#include "fs/supervisor/channel.h"
 #include "fs/util/tree.h"
 
-/* Of FUSE 7.40, which is newer than some linux/fuse.h. */
-static const int32_t HOLD_NOTIFY_RESEND = 7;
-static const uint64_t HOLD_UNIQUE_RESEND = UINT64_C(1) << 63;
-static const uint32_t HOLD_HAS_RESEND = 1u << 7; /* in flags2 */
+/* From FUSE 7.40, which is newer than some installed linux/fuse.h. */
+static const int32_t SUPERVISOR_NOTIFY_RESEND = 7;
+static const uint64_t SUPERVISOR_UNIQUE_RESEND = UINT64_C(1) << 63;
+static const uint32_t SUPERVISOR_HAS_RESEND = 1u << 7; /* in flags2 */
 
-enum {
-	HOLD_TAG_BIT = 48, /* addresses are shorter */
-	HOLD_TAG_MAX = 0xffff,
-	HOLD_MS_PER_S = 1000
-};
+/* An object's number is its address, tagged with the worker's generation. */
+enum { SUPERVISOR_TAG_BIT = 48, SUPERVISOR_TAG_MAX = 0xffff };
 
 struct supervisor_init {
 	struct fuse_in_header head;
 	struct fuse_init_in in;
 };
 
-/* Of holder and child. Pages of it come into being when they are written. */
-struct hold_shared {
-	uint64_t stamp; /* of the program that has made it */
+/* Shared by the supervisor and its workers. Pages are allocated on first use.
+ */
+struct supervisor_shared {
+	uint64_t stamp; /* identifies the layout */
 	uint64_t id;
 	uint32_t generation;
-	uint32_t ninodes; /* so many were ever used */
+	uint32_t ninodes; /* high-water marks */
 	uint32_t nhandles;
-	bool has_clone; /* who has served last: no caller waits for it */
+	bool has_clone; /* the last worker's requests ended with it */
 	uint64_t session;
-	struct supervisor_init init; /* as the kernel has sent it */
+	struct supervisor_init init; /* the kernel's INIT request */
 	struct supervisor_inode inodes[SUPERVISOR_INODES_MAX];
 	struct supervisor_handle handles[SUPERVISOR_HANDLES_MAX];
 };
 
-/* An object of this process for a number that one before has given. */
-struct hold_pair {
+/* Maps a number issued by an earlier worker to an object of this one. */
+struct supervisor_pair {
 	uint64_t number;
 	void *object;
 };
 
 static struct {
-	struct hold_shared *shared;
-	int fd;       /* of the same, for the service manager */
-	pid_t holder; /* 0: this is it */
-	bool is_left; /* by a process before this one and its children */
-	bool is_wary; /* so many have died that a request may be to blame */
-	_Atomic int clone; /* of /dev/fuse, which no other process has; or -1 */
-	pthread_mutex_t lock; /* of what follows, in the child */
-	/* Number and one of the first free note, 0 = none; linked by parent and
-	 * inode. */
+	struct supervisor_shared *shared;
+	int fd;                /* backs shared */
+	pid_t parent;          /* the supervisor; 0 in the supervisor itself */
+	bool is_left;          /* the mount was inherited */
+	bool suspects_request; /* a request may be causing the crashes */
+	_Atomic int clone;     /* this worker's clone of /dev/fuse, or -1 */
+	pthread_mutex_t lock;  /* protects the free lists */
+	/* Index + 1 of the first free record, or 0. Free records are linked
+	 * through their parent and inode fields. */
 	uint64_t free_inode;
 	uint64_t free_handle;
-	struct hold_pair *pairs;
+	struct supervisor_pair *pairs;
 	size_t npairs;
-} hold = {.clone = -1, .lock = PTHREAD_MUTEX_INITIALIZER};
+} state = {.clone = -1, .lock = PTHREAD_MUTEX_INITIALIZER};
 
-static const char hold_fuse_name[] = "tallyfs-fuse";
-static const char hold_notes_name[] = "tallyfs-notes";
+static const char supervisor_fuse_name[] = "tallyfs-fuse";
+static const char supervisor_records_name[] = "tallyfs-notes";
 
-static _Thread_local uint64_t hold_unique;
+static _Thread_local uint64_t supervisor_unique;
 
-/* Notes are read as they lie in memory, so only by the same program. */
-static uint64_t hold_stamp(void)
+/* Records are raw structs, so only a build with the same layout can read them.
+ */
+static uint64_t supervisor_stamp(void)
 {
-	return tree_stamp() ^ sizeof(struct hold_shared);
+	return tree_stamp() ^ sizeof(struct supervisor_shared);
 }
 
-static bool hold_can_resend(void)
+static bool supervisor_can_resend(void)
 {
-	const struct fuse_init_in *in = &hold.shared->init.in;
+	const struct fuse_init_in *in = &state.shared->init.in;
 
-	return (in->flags & FUSE_INIT_EXT) && (in->flags2 & HOLD_HAS_RESEND);
+	return (in->flags & FUSE_INIT_EXT) &&
+	       (in->flags2 & SUPERVISOR_HAS_RESEND);
 }
 
-static bool hold_can_go_on(void)
+static bool supervisor_can_restart(void)
 {
-	return hold_can_resend() || hold.shared->has_clone;
+	return supervisor_can_resend() || state.shared->has_clone;
 }
 
-/* What was read from a clone is ended when that is closed, and the mount stays:
+/* Closing a clone aborts the requests read from it but keeps the mount; see
  * fuse_dev_release() in the kernel's fs/fuse/dev.c. */
-static void hold_clone(int fuse_fd)
+static void supervisor_clone(int fuse_fd)
 {
 	uint32_t of = (uint32_t)fuse_fd;
 	int fd = open("/dev/fuse", O_RDWR | O_CLOEXEC);
 
-	hold.shared->has_clone =
+	state.shared->has_clone =
 	    fd >= 0 && ioctl(fd, FUSE_DEV_IOC_CLONE, &of) == 0;
-	if (hold.shared->has_clone) {
-		hold.clone = fd;
+	if (state.shared->has_clone) {
+		state.clone = fd;
 		return;
 	}
 	tally_log(TALLY_LOG_WARN,
@@ -119,112 +120,114 @@ static void hold_clone(int fuse_fd)
 		(void)close(fd);
 }
 
-static int hold_new_notes(void)
+static int supervisor_new_records(void)
 {
-	int fd = memfd_create(hold_notes_name, MFD_CLOEXEC);
+	int fd = memfd_create(supervisor_records_name, MFD_CLOEXEC);
 
-	if (fd >= 0 && ftruncate(fd, sizeof(struct hold_shared)) < 0) {
+	if (fd >= 0 && ftruncate(fd, sizeof(struct supervisor_shared)) < 0) {
 		(void)close(fd);
 		return -1;
 	}
 	return fd;
 }
 
-/* Are these notes, which the service has left, of this kind? */
-static bool hold_is_known(int fd)
+/* Whether inherited records have this build's layout. */
+static bool supervisor_is_known(int fd)
 {
 	uint64_t stamp = 0;
 	struct stat st;
 
 	return fd >= 0 && fstat(fd, &st) == 0 &&
-	       st.st_size == sizeof(struct hold_shared) &&
+	       st.st_size == sizeof(struct supervisor_shared) &&
 	       pread(fd, &stamp, sizeof(stamp), 0) == sizeof(stamp) &&
-	       stamp == hold_stamp();
+	       stamp == supervisor_stamp();
 }
 
-/* Takes fd. */
-static bool hold_map(int fd)
+/* Takes ownership of fd. */
+static bool supervisor_map(int fd)
 {
 	void *p = MAP_FAILED;
 
 	if (fd >= 0)
-		p = mmap(NULL, sizeof(struct hold_shared),
+		p = mmap(NULL, sizeof(struct supervisor_shared),
 		    PROT_READ | PROT_WRITE, MAP_SHARED | MAP_NORESERVE, fd, 0);
 	if (p == MAP_FAILED) {
 		if (fd >= 0)
 			(void)close(fd);
 		return false;
 	}
-	hold.shared = p;
-	hold.fd = fd;
+	state.shared = p;
+	state.fd = fd;
 	return true;
 }
 
-static void hold_drop(const char *name)
+static void supervisor_drop(const char *name)
 {
 	int err = notify_drop_fd(name);
 
 	if (err)
 		tally_log(TALLY_LOG_WARN,
-		    "the service manager goes on keeping a mount that is gone",
+		    "cannot remove a descriptor from the service manager",
 		    F_ERR(err), F_END);
 }
 
 int supervisor_init(bool is_mounted)
 {
-	int fuse = notify_take_fd(hold_fuse_name);
-	int notes = notify_take_fd(hold_notes_name);
+	int fuse = notify_take_fd(supervisor_fuse_name);
+	int records = notify_take_fd(supervisor_records_name);
 
-	hold.is_left = is_mounted && fuse >= 0 && hold_is_known(notes);
-	if (notes >= 0 && !hold.is_left)
-		(void)close(notes);
-	if (hold.is_left)
-		hold.is_left = hold_map(notes) && hold_can_go_on();
-	if (hold.is_left)
+	state.is_left = is_mounted && fuse >= 0 && supervisor_is_known(records);
+	if (records >= 0 && !state.is_left)
+		(void)close(records);
+	if (state.is_left)
+		state.is_left =
+		    supervisor_map(records) && supervisor_can_restart();
+	if (state.is_left)
 		return fuse;
 	supervisor_fini();
 	if (fuse >= 0)
-		hold_drop(hold_fuse_name);
-	if (notes >= 0)
-		hold_drop(hold_notes_name);
-	if (!hold_map(hold_new_notes())) {
+		supervisor_drop(supervisor_fuse_name);
+	if (records >= 0)
+		supervisor_drop(supervisor_records_name);
+	if (!supervisor_map(supervisor_new_records())) {
 		tally_log(TALLY_LOG_WARN,
-		    "no memory for notes: the mount will not survive a crash",
+		    "cannot allocate recovery records: the mount will not "
+		    "survive a crash",
 		    F_STR("error", strerror(errno)), F_END);
 		return fuse;
 	}
-	hold.shared->stamp = hold_stamp();
-	if (getentropy(&hold.shared->id, sizeof(uint64_t)))
-		hold.shared->id = 0;
+	state.shared->stamp = supervisor_stamp();
+	if (getentropy(&state.shared->id, sizeof(uint64_t)))
+		state.shared->id = 0;
 	return fuse;
 }
 
 bool supervisor_is_left(void)
 {
-	return hold.is_left;
+	return state.is_left;
 }
 
 void supervisor_keep(int fuse_fd)
 {
-	int err = notify_keep_fd(hold_fuse_name, fuse_fd);
+	int err = notify_keep_fd(supervisor_fuse_name, fuse_fd);
 
-	if (!err && hold.shared)
-		err = notify_keep_fd(hold_notes_name, hold.fd);
+	if (!err && state.shared)
+		err = notify_keep_fd(supervisor_records_name, state.fd);
 	if (err)
 		tally_log(TALLY_LOG_WARN,
-		    "the service manager does not keep the mount", F_ERR(err),
+		    "cannot store the mount in the service manager", F_ERR(err),
 		    F_END);
 }
 
 void supervisor_forget(void)
 {
-	hold_drop(hold_fuse_name);
-	hold_drop(hold_notes_name);
+	supervisor_drop(supervisor_fuse_name);
+	supervisor_drop(supervisor_records_name);
 }
 
 uint64_t supervisor_id(void)
 {
-	return hold.shared ? hold.shared->id : 0;
+	return state.shared ? state.shared->id : 0;
 }
 
 /* --- requests */
@@ -233,33 +236,34 @@ void supervisor_take_request(int fuse_fd, const void *buf, size_t len)
 {
 	const struct fuse_in_header *head = buf;
 
-	if (!hold.shared || len < sizeof(*head))
+	if (!state.shared || len < sizeof(*head))
 		return;
-	hold_unique = head->unique & ~HOLD_UNIQUE_RESEND;
+	supervisor_unique = head->unique & ~SUPERVISOR_UNIQUE_RESEND;
 	if (head->opcode != FUSE_INIT)
 		return;
-	memcpy(&hold.shared->init, buf,
-	    len < sizeof(hold.shared->init) ? len : sizeof(hold.shared->init));
-	if (!hold_can_resend())
-		hold_clone(fuse_fd);
+	memcpy(&state.shared->init, buf,
+	    len < sizeof(state.shared->init) ? len
+					     : sizeof(state.shared->init));
+	if (!supervisor_can_resend())
+		supervisor_clone(fuse_fd);
 }
 
-int supervisor_device(int fuse_fd, uint64_t answers)
+int supervisor_device(int fuse_fd, uint64_t unique)
 {
-	return hold.clone < 0 || answers == hold.shared->init.head.unique
+	return state.clone < 0 || unique == state.shared->init.head.unique
 		   ? fuse_fd
-		   : hold.clone;
+		   : state.clone;
 }
 
 uint64_t supervisor_request(void)
 {
-	return hold_unique;
+	return supervisor_unique;
 }
 
 /* --- processes */
 
-/* Until the child ends; it is told of signals that are to end the mount. */
-static int hold_wait(pid_t child, const sigset_t *signals)
+/* Wait for the worker to end, forwarding termination signals to it. */
+static int supervisor_wait(pid_t child, const sigset_t *signals)
 {
 	int status, sig;
 
@@ -273,8 +277,8 @@ static int hold_wait(pid_t child, const sigset_t *signals)
 	}
 }
 
-/* May another child go on where this one has died? */
-static bool hold_may_go_on(
+/* Record and log a crash, and decide whether to start another worker. */
+static bool supervisor_should_restart(
     int status, tally_msec crashes[SUPERVISOR_CRASHES_MAX])
 {
 	tally_msec now = tally_clock_mono_ms();
@@ -283,48 +287,48 @@ static bool hold_may_go_on(
 
 	for (int i = 0; i < SUPERVISOR_CRASHES_MAX; i++)
 		before += crashes[i] &&
-			  now - crashes[i] < SUPERVISOR_CALM_S * HOLD_MS_PER_S;
-	crashes[hold.shared->generation % SUPERVISOR_CRASHES_MAX] = now;
-	/* the one after the next would be the last */
-	hold.is_wary = before + 2 >= SUPERVISOR_CRASHES_MAX;
-	if (!hold_can_go_on())
-		why = "this kernel would leave its callers waiting";
+			  now - crashes[i] < SUPERVISOR_WINDOW_S * MS_PER_S;
+	crashes[state.shared->generation % SUPERVISOR_CRASHES_MAX] = now;
+	/* Abort pending requests before the restarts are used up. */
+	state.suspects_request = before + 2 >= SUPERVISOR_CRASHES_MAX;
+	if (!supervisor_can_restart())
+		why = "this kernel cannot resend or abort pending requests";
 	else if (before == SUPERVISOR_CRASHES_MAX)
-		why = "it does so again and again";
+		why = "too many crashes";
 	tally_log(TALLY_LOG_ERROR,
-	    why ? "tallyfs has died, and the mount ends"
-		: "tallyfs has died, and another one goes on",
+	    why ? "worker crashed; unmounting"
+		: "worker crashed; restarting it",
 	    F_STR("signal", strsignal(WTERMSIG(status))),
 	    F_STR("reason", why ? why : "the mount was kept"), F_END);
 	return !why;
 }
 
-/* Notes that nobody before has used, or needs any more. */
-static void hold_find_free(void)
+/* Rebuild the free lists from the unused records. */
+static void supervisor_find_free(void)
 {
-	struct hold_shared *s = hold.shared;
+	struct supervisor_shared *s = state.shared;
 
 	for (uint32_t i = 0; i < s->ninodes; i++) {
 		if (s->inodes[i].id)
 			continue;
-		s->inodes[i].parent = hold.free_inode;
-		hold.free_inode = i + 1;
+		s->inodes[i].parent = state.free_inode;
+		state.free_inode = i + 1;
 	}
 	for (uint32_t i = 0; i < s->nhandles; i++) {
 		if (s->handles[i].fh)
 			continue;
-		s->handles[i].inode = hold.free_handle;
-		hold.free_handle = i + 1;
+		s->handles[i].inode = state.free_handle;
+		state.free_handle = i + 1;
 	}
 }
 
-static void hold_be_child(pid_t holder)
+static void supervisor_become_worker(pid_t parent)
 {
-	hold.shared->generation++;
-	hold.holder = holder;
-	hold_find_free();
+	state.shared->generation++;
+	state.parent = parent;
+	supervisor_find_free();
 	(void)prctl(PR_SET_PDEATHSIG, SIGTERM);
-	if (getppid() != holder)
+	if (getppid() != parent)
 		(void)raise(SIGTERM);
 }
 
@@ -332,19 +336,19 @@ bool supervisor_is_kept(void)
 {
 	const char *most = getenv("FDSTORE"); /* systemd.exec(5) */
 
-	return hold.holder && getppid() != hold.holder && most &&
+	return state.parent && getppid() != state.parent && most &&
 	       atoi(most) >= 2;
 }
 
 bool supervisor_serve(void)
 {
 	tally_msec crashes[SUPERVISOR_CRASHES_MAX] = {0};
-	const pid_t holder = getpid();
+	const pid_t parent = getpid();
 	sigset_t signals, old;
 	pid_t child;
 	int status;
 
-	if (!hold.shared)
+	if (!state.shared)
 		return true;
 	(void)sigemptyset(&signals);
 	(void)sigaddset(&signals, SIGCHLD);
@@ -359,12 +363,13 @@ bool supervisor_serve(void)
 			    tally_err_from_errno(errno));
 		if (child == 0) {
 			(void)sigprocmask(SIG_SETMASK, &old, NULL);
-			hold_be_child(holder);
+			supervisor_become_worker(parent);
 			return true;
 		}
-		status = hold_wait(child, &signals);
-	} while (WIFSIGNALED(status) && hold_may_go_on(status, crashes));
-	if (WIFEXITED(status)) { /* it has unmounted, and all else */
+		status = supervisor_wait(child, &signals);
+	} while (
+	    WIFSIGNALED(status) && supervisor_should_restart(status, crashes));
+	if (WIFEXITED(status)) { /* the worker has unmounted */
 		supervisor_forget();
 		_exit(WEXITSTATUS(status));
 	}
@@ -374,45 +379,44 @@ bool supervisor_serve(void)
 
 uint64_t supervisor_generation(void)
 {
-	return hold.shared ? hold.shared->generation : 0;
+	return state.shared ? state.shared->generation : 0;
 }
 
 void supervisor_go_on(struct fuse_session *se)
 {
 	struct fuse_out_header resend = {
-	    .len = sizeof(resend), .error = HOLD_NOTIFY_RESEND};
-	struct supervisor_init init = hold.shared->init;
+	    .len = sizeof(resend), .error = SUPERVISOR_NOTIFY_RESEND};
+	struct supervisor_init init = state.shared->init;
 	struct fuse_buf buf = {.mem = &init, .size = sizeof(init)};
 
-	/* libfuse learns what was agreed; the kernel does not know this
-	 * request any more, and ignores the answer */
+	/* Replay INIT for libfuse. The kernel ignores the reply. */
 	fuse_session_process_buf(se, &buf);
-	if (hold.is_wary || !hold_can_resend())
-		hold_clone(fuse_session_fd(se));
-	if (hold_can_resend() &&
+	if (state.suspects_request || !supervisor_can_resend())
+		supervisor_clone(fuse_session_fd(se));
+	if (supervisor_can_resend() &&
 	    write(fuse_session_fd(se), &resend, sizeof(resend)) < 0)
 		tally_log(TALLY_LOG_ERROR,
-		    "what was asked for when tallyfs died is not answered",
+		    "cannot have the kernel resend pending requests",
 		    F_STR("error", strerror(errno)), F_END);
 }
 
-/* --- notes */
+/* --- recovery records */
 
 struct supervisor_inode *supervisor_inode_new(void)
 {
-	struct hold_shared *s = hold.shared;
+	struct supervisor_shared *s = state.shared;
 	struct supervisor_inode *n = NULL;
 
 	if (!s)
 		return NULL;
-	(void)pthread_mutex_lock(&hold.lock);
-	if (hold.free_inode) {
-		n = &s->inodes[hold.free_inode - 1];
-		hold.free_inode = n->parent;
+	(void)pthread_mutex_lock(&state.lock);
+	if (state.free_inode) {
+		n = &s->inodes[state.free_inode - 1];
+		state.free_inode = n->parent;
 	} else if (s->ninodes < SUPERVISOR_INODES_MAX) {
 		n = &s->inodes[s->ninodes++];
 	}
-	(void)pthread_mutex_unlock(&hold.lock);
+	(void)pthread_mutex_unlock(&state.lock);
 	return n;
 }
 
@@ -421,27 +425,27 @@ void supervisor_inode_free(struct supervisor_inode *n)
 	if (!n)
 		return;
 	n->id = 0;
-	(void)pthread_mutex_lock(&hold.lock);
-	n->parent = hold.free_inode;
-	hold.free_inode = (uint64_t)(n - hold.shared->inodes) + 1;
-	(void)pthread_mutex_unlock(&hold.lock);
+	(void)pthread_mutex_lock(&state.lock);
+	n->parent = state.free_inode;
+	state.free_inode = (uint64_t)(n - state.shared->inodes) + 1;
+	(void)pthread_mutex_unlock(&state.lock);
 }
 
 struct supervisor_handle *supervisor_handle_new(void)
 {
-	struct hold_shared *s = hold.shared;
+	struct supervisor_shared *s = state.shared;
 	struct supervisor_handle *h = NULL;
 
 	if (!s)
 		return NULL;
-	(void)pthread_mutex_lock(&hold.lock);
-	if (hold.free_handle) {
-		h = &s->handles[hold.free_handle - 1];
-		hold.free_handle = h->inode;
+	(void)pthread_mutex_lock(&state.lock);
+	if (state.free_handle) {
+		h = &s->handles[state.free_handle - 1];
+		state.free_handle = h->inode;
 	} else if (s->nhandles < SUPERVISOR_HANDLES_MAX) {
 		h = &s->handles[s->nhandles++];
 	}
-	(void)pthread_mutex_unlock(&hold.lock);
+	(void)pthread_mutex_unlock(&state.lock);
 	return h;
 }
 
@@ -450,16 +454,16 @@ void supervisor_handle_free(struct supervisor_handle *h)
 	if (!h)
 		return;
 	h->fh = 0;
-	(void)pthread_mutex_lock(&hold.lock);
-	h->inode = hold.free_handle;
-	hold.free_handle = (uint64_t)(h - hold.shared->handles) + 1;
-	(void)pthread_mutex_unlock(&hold.lock);
+	(void)pthread_mutex_lock(&state.lock);
+	h->inode = state.free_handle;
+	state.free_handle = (uint64_t)(h - state.shared->handles) + 1;
+	(void)pthread_mutex_unlock(&state.lock);
 }
 
 struct supervisor_inode *supervisor_inode_next(uint32_t *at)
 {
-	while (*at < hold.shared->ninodes) {
-		struct supervisor_inode *n = &hold.shared->inodes[(*at)++];
+	while (*at < state.shared->ninodes) {
+		struct supervisor_inode *n = &state.shared->inodes[(*at)++];
 
 		if (n->id)
 			return n;
@@ -469,8 +473,8 @@ struct supervisor_inode *supervisor_inode_next(uint32_t *at)
 
 struct supervisor_handle *supervisor_handle_next(uint32_t *at)
 {
-	while (*at < hold.shared->nhandles) {
-		struct supervisor_handle *h = &hold.shared->handles[(*at)++];
+	while (*at < state.shared->nhandles) {
+		struct supervisor_handle *h = &state.shared->handles[(*at)++];
 
 		if (h->fh)
 			return h;
@@ -480,47 +484,48 @@ struct supervisor_handle *supervisor_handle_next(uint32_t *at)
 
 uint64_t *supervisor_session(void)
 {
-	static uint64_t nobody;
+	static uint64_t unshared;
 
-	return hold.shared ? &hold.shared->session : &nobody;
+	return state.shared ? &state.shared->session : &unshared;
 }
 
-/* --- numbers of objects */
+/* --- object numbers */
 
 uint64_t supervisor_number(const void *p)
 {
-	uint64_t tag = supervisor_generation() % HOLD_TAG_MAX;
+	uint64_t tag = supervisor_generation() % SUPERVISOR_TAG_MAX;
 
-	return tag << HOLD_TAG_BIT | (uintptr_t)p;
+	return tag << SUPERVISOR_TAG_BIT | (uintptr_t)p;
 }
 
 void supervisor_adopt(uint64_t number, void *object)
 {
-	hold.pairs =
-	    tally_realloc(hold.pairs, (hold.npairs + 1) * sizeof(*hold.pairs));
-	hold.pairs[hold.npairs++] =
-	    (struct hold_pair){.number = number, .object = object};
+	state.pairs = tally_realloc(
+	    state.pairs, (state.npairs + 1) * sizeof(*state.pairs));
+	state.pairs[state.npairs++] =
+	    (struct supervisor_pair){.number = number, .object = object};
 }
 
 void *supervisor_object(uint64_t number)
 {
-	if (number >> HOLD_TAG_BIT == supervisor_generation() % HOLD_TAG_MAX)
+	if (number >> SUPERVISOR_TAG_BIT ==
+	    supervisor_generation() % SUPERVISOR_TAG_MAX)
 		return (void *)(uintptr_t)(number ^
 					   supervisor_number(NULL)); // NOLINT
-	for (size_t i = 0; i < hold.npairs; i++)
-		if (hold.pairs[i].number == number)
-			return hold.pairs[i].object;
+	for (size_t i = 0; i < state.npairs; i++)
+		if (state.pairs[i].number == number)
+			return state.pairs[i].object;
 	return NULL;
 }
 
 void supervisor_fini(void)
 {
-	free(hold.pairs);
-	hold.pairs = NULL;
-	hold.npairs = 0;
-	if (hold.shared) {
-		(void)munmap(hold.shared, sizeof(*hold.shared));
-		(void)close(hold.fd);
+	free(state.pairs);
+	state.pairs = NULL;
+	state.npairs = 0;
+	if (state.shared) {
+		(void)munmap(state.shared, sizeof(*state.shared));
+		(void)close(state.fd);
 	}
-	hold.shared = NULL;
+	state.shared = NULL;
 }

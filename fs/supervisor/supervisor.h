@@ -1,116 +1,133 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The mount outlives the process that serves it. The one that has mounted (the
- * holder) keeps /dev/fuse open and has a child serve. When that dies by a
- * signal, another child goes on: what the kernel refers to by numbers, inodes
- * and open files, is noted in memory that both share, and the kernel sends
- * again what was not answered (FUSE_NOTIFY_RESEND, Linux 6.9). On older ones,
- * and when a request may be what kills one child after the other, the child has
- * a clone of /dev/fuse: then what it has not answered fails with ECONNABORTED.
+ * Keeps a mount alive when the process that serves it crashes.
  *
- * A note is written by the serving process, under the locks of what it
- * describes, and read by its successor before it has threads.
+ * The supervisor holds /dev/fuse open and forks a worker, which it restarts if
+ * a signal kills it. The worker describes each inode and open file that the
+ * kernel knows in a recovery record in shared memory. It writes a record under
+ * the lock of the object; a restarted worker reads them before it has threads.
  *
- * As a service, the holder gives /dev/fuse and the notes to the service
- * manager, too (sd_notify(3), FDSTORE): so the next process of the service goes
- * on when both have died, or another version has been installed.
+ * The kernel resends unanswered requests (FUSE_NOTIFY_RESEND, Linux 6.9). On
+ * older kernels, and when a request may be causing repeated crashes, the worker
+ * reads from a clone of /dev/fuse, so that they fail with ECONNABORTED instead.
+ *
+ * Under systemd, the device and the records are also kept in the descriptor
+ * store (sd_notify(3), FDSTORE), so the mount survives a restart of the
+ * service.
  */
 #ifndef TALLY_FS_SUPERVISOR_SUPERVISOR_H
 #define TALLY_FS_SUPERVISOR_SUPERVISOR_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
-#include "fs/fuse/ops.h"
+struct fuse_session;
 
 enum {
-	SUPERVISOR_INODES_MAX =
-	    1 << 20, /* noted; what is beyond is lost (ESTALE) */
+	/* Objects beyond these limits give ESTALE after a crash. */
+	SUPERVISOR_INODES_MAX = 1 << 20,
 	SUPERVISOR_HANDLES_MAX = 1 << 16,
 	SUPERVISOR_NAME_MAX = 255,
-	SUPERVISOR_CRASHES_MAX =
-	    5, /* in SUPERVISOR_CALM_S seconds: then the mount ends */
-	SUPERVISOR_CALM_S = 60,
+	/* More crashes than this in SUPERVISOR_WINDOW_S seconds end the mount.
+	 */
+	SUPERVISOR_CRASHES_MAX = 5,
+	SUPERVISOR_WINDOW_S = 60,
 };
 
 struct supervisor_inode {
-	uint64_t id; /* 0: not a note (yet) */
+	uint64_t id; /* the kernel's node ID; 0 = unused or incomplete */
 	uint64_t ino;
 	uint64_t parent;
 	uint64_t lookups;
-	uint32_t row; /* tree_number */
+	uint32_t row; /* tree_number() */
 	bool gone;
 	bool is_blob;
 	bool is_cache;
 	char name[SUPERVISOR_NAME_MAX + 1];
 };
 
-struct supervisor_handle {
-	uint64_t fh; /* as the kernel has it; 0: not a note (yet) */
-	uint64_t inode;
-	uint64_t revision; /* of what is read; 0 = none */
-	int32_t flags;
-	int32_t pid;
-	bool unstored; /* something written waits to be stored */
-	bool locked;
-	bool is_paged; /* the kernel reads it through its pages */
+/* One of the locks taken through an open file; see struct lock_request. */
+struct supervisor_lock {
+	uint64_t ino;
+	uint64_t owner;
+	uint32_t kind;
+	uint32_t pid;
+	uint32_t uid;
 };
 
-/* Before everything else; without it there are no notes. Returns the /dev/fuse
- * of a mount that the service has left, or -1: there is none. is_mounted: it is
- * still where this process is to mount, or it is not gone on with. */
+struct supervisor_handle {
+	uint64_t fh; /* the kernel's file handle; 0 = unused or incomplete */
+	uint64_t inode;
+	uint64_t revision; /* of the version being read; 0 = none */
+	int32_t flags;
+	int32_t pid;
+	bool unstored; /* there are uncommitted writes */
+	bool locked;   /* lock is valid */
+	bool is_paged; /* reads go through the page cache */
+	struct supervisor_lock lock;
+};
+
+/* --- the service manager */
+
+/* Map the recovery records; call first. is_mounted says whether the mount point
+ * still has a mount. Returns the /dev/fuse descriptor inherited from the
+ * previous instance of the service, or -1. */
 int supervisor_init(bool is_mounted);
 void supervisor_fini(void);
-/* Is that mount one to go on with? Another version may have made the notes, or
- * callers wait for ever. */
+/* Whether the inherited mount can be resumed. It cannot if another version
+ * wrote the records, or if its pending requests would never complete. */
 bool supervisor_is_left(void);
-/* The mount stands: the service manager keeps it from now on, if there is one.
- */
+/* Give the device and the records to the service manager, if there is one. */
 void supervisor_keep(int fuse_fd);
-void supervisor_forget(void); /* it is over */
-/* Has this process lost its holder, while the service manager keeps the mount?
- * Then that is for the next one. */
+/* Remove them from the service manager after unmounting. */
+void supervisor_forget(void);
+/* Whether the supervisor has exited while the service manager keeps the mount.
+ * The worker must then exit without unmounting. */
 bool supervisor_is_kept(void);
-/* The same for all who serve this mount; 0: nobody else ever does. */
-uint64_t supervisor_id(void);
 
-/* After the mount. Returns true in each process that is to serve; now it may
- * make threads. The holder leaves with the exit status of the one that ends by
- * itself; only if the last one has died once too often does it return false:
- * the mount is still there, and nobody serves it. */
+/* --- workers */
+
+/* A random ID shared by all workers of this mount; 0 if there are no records.
+ */
+uint64_t supervisor_id(void);
+/* Fork workers; call after mounting and before starting threads. Returns true
+ * in each worker. The supervisor exits with the status of a worker that exits
+ * normally, and returns false, leaving the mount in place, if it gives up. */
 bool supervisor_serve(void);
-/* 1 for the first process that serves, 2 for its successor, and so on. */
+/* 1 in the first worker, 2 after the first restart, and so on. */
 uint64_t supervisor_generation(void);
-/* A successor, before it reads requests: have the kernel send again what was
- * not answered. */
+/* In a restarted worker, before reading requests: replay INIT to libfuse and
+ * have the kernel resend the unanswered requests. */
 void supervisor_go_on(struct fuse_session *se);
 
-/* Of every request that a thread reads, before it is looked at and before
- * the next is read. */
+/* Inspect a request that this thread has read, before the next one is read. */
 void supervisor_take_request(int fuse_fd, const void *buf, size_t len);
-/* Where requests are read (answers: 0), or the one of this number is answered:
- * fuse_fd or its clone, which stays ours. */
-int supervisor_device(int fuse_fd, uint64_t answers);
-/* The number of the last one of this thread, the same when it is sent again. */
+/* Return the descriptor, fuse_fd or its clone, on which to reply to the request
+ * with this unique number, or from which to read requests if unique is 0. */
+int supervisor_device(int fuse_fd, uint64_t unique);
+/* The unique number of this thread's request; a resent request keeps it. */
 uint64_t supervisor_request(void);
 
-/* A new note, or NULL if there is no room. */
+/* --- recovery records */
+
+/* Allocate a record, whose fields are unspecified. Returns NULL if none is
+ * free. The free functions accept NULL. Thread-safe. */
 struct supervisor_inode *supervisor_inode_new(void);
-void supervisor_inode_free(struct supervisor_inode *n); /* NULL is fine */
+void supervisor_inode_free(struct supervisor_inode *n);
 struct supervisor_handle *supervisor_handle_new(void);
-void supervisor_handle_free(struct supervisor_handle *h); /* likewise */
-/* Notes of the one before, from *at = 0; NULL at the end. */
+void supervisor_handle_free(struct supervisor_handle *h);
+/* Iterate over the records in use, from *at = 0 until NULL is returned. */
 struct supervisor_inode *supervisor_inode_next(uint32_t *at);
 struct supervisor_handle *supervisor_handle_next(uint32_t *at);
-
-/* The session of this mount's locks, of whom a successor frees them. */
+/* Where the ID of the lock session is kept for a restarted worker to close. */
 uint64_t *supervisor_session(void);
 
-/* What the kernel is given for an object, and back. A successor adopts the
- * numbers of the one before, before it has threads, for objects of its own;
- * NULL for one that it has not. */
+/* Return the number by which the kernel is to refer to an object. */
 uint64_t supervisor_number(const void *p);
+/* Bind a number issued by an earlier worker; call before starting threads. */
 void supervisor_adopt(uint64_t number, void *object);
+/* Return the object for a number, or NULL if it is old and was not adopted. */
 void *supervisor_object(uint64_t number);
 
 #endif

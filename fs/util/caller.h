@@ -19,6 +19,12 @@ struct caller_seen {
 	int64_t asked_ms;
 };
 
+/* The lock under which a change is made (X-Tally-Fence); see lock/lock.h. */
+struct caller_fence {
+	uint64_t session; /* 0 = not fenced */
+	uint64_t ino;     /* the locked file; 0 = check only the session */
+};
+
 struct caller {
 	uint32_t uid;
 	uint32_t gid;
@@ -37,6 +43,7 @@ struct caller {
 	bool waits;        /* out: what it changed is stored later */
 	struct caller_seen seen; /* out: the last answer */
 	bool keep; /* out: the kernel may keep the attributes that it gets */
+	struct caller_fence fence;
 	struct tally_errmsg msg; /* out: text of a failure, may be empty */
 };
 

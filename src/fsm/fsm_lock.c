@@ -74,6 +74,17 @@ static void lock_grant(struct fsm_ctx *c, struct fsm_locks *l,
 {
 	*out = *request;
 	out->fence = fsm_fence(c);
+	/* Cancelling a request releases its grant. That must not happen to a
+	 * grant that includes bytes which the owner had locked before. */
+	for (uint32_t i = 0; i < l->n && l->v[i].fence; i++) {
+		const struct lock_entry *g = &l->v[i];
+
+		if (l->kind == LOCK_POSIX && lock_same_owner(g, out) &&
+		    (lock_overlaps(g, out) ||
+			(g->type == out->type && g->start <= out->end + 1 &&
+			    out->start <= g->end + 1)))
+			out->wait = 0;
+	}
 	lock_carve(l, out, false);
 	lock_insert(l, lock_grants(l), out);
 }

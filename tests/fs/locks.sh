@@ -172,7 +172,7 @@ wait_for test -e "$work/ready"
 kill -KILL "${pids[2]}"
 flock -w 60 "$m3/held" true || fail "the locks of a dead node's mount stay"
 wait $pid || fail "hold"
-grep -q "the session of this mount's locks is lost" "$work/m2.fs/log" ||
+grep -q "cannot renew the lock lease" "$work/m2.fs/log" ||
 	fail "no word of the lost session"
 
 # --- another leader: who holds a lock goes on, who waits gets it
@@ -188,4 +188,4 @@ flock -u 5
 wait $pid || fail "tally lock left with $?"
 [ -e "$work/last" ] || fail "tally lock did nothing"
 exec 5>&-
-! grep -q 'session of this mount' "$work/m3.fs/log" || fail "m3 lost its session"
+! grep -q 'lock lost' "$work/m3.fs/log" || fail "m3 lost its session"

@@ -22,7 +22,7 @@ waits() {
 }
 goes_on() { [ "$(grep -c 'goes on with a mount' "$mnt.fs/log")" -eq "$1" ]; }
 wait_for waits
-for crashes in 1 2 3 4 5; do # HOLD_CRASHES_MAX
+for crashes in 1 2 3 4 5; do # SUPERVISOR_CRASHES_MAX
 	stat -f "$mnt" >"$work/out" # is read behind the request that waits
 	served=$(pgrep -P "$mount_pid")
 	kill -KILL "$served"

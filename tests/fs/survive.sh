@@ -37,7 +37,7 @@ tally set replaced.new newer
 curl -sf --unix-socket "$TALLY_SOCKET" -X POST \
 	'http://tally/db/api/v1/fs/rename?from=replaced.new&to=replaced' >"$work/answer"
 kill -KILL "$served"
-can_go_on() { grep -q 'tallyfs has died' "$mnt.fs/log"; }
+can_go_on() { grep -q 'worker crashed' "$mnt.fs/log"; }
 wait_for can_go_on
 
 # --- what others have replaced meanwhile is there at every look
@@ -134,7 +134,7 @@ forget "$lost"
 exec 7>&-
 
 # --- one that dies again and again gives up, and leaves no mount behind
-gives_up() { grep -q 'it does so again and again' "$mnt.fs/log"; }
+gives_up() { grep -q 'too many crashes' "$mnt.fs/log"; }
 gives_up_or_goes_on() { gives_up || is_other; }
 is_over() { ! kill -0 "$mount_pid"; }
 # Then it has no child to serve any more, but a sanitizer may have one.

@@ -407,6 +407,21 @@ START_TEST(ranges_are_split_and_joined)
 }
 END_TEST
 
+START_TEST(late_cancellation_keeps_earlier_ranges)
+{
+	uint64_t a = session(), b = session();
+	struct cmd op = range(CMD_LOCK, a, CMD_F_WAIT, 10, 19);
+
+	ck_assert_int_eq(do_range(a, 0, 0, 9), 0);
+	ck_assert_int_eq(do_range(b, 0, 10, 19), 0);
+	op.wait = 1;
+	ck_assert_int_eq(run_lock(&op), 0);
+	ck_assert_int_eq(unrange(b, 10, 19), 0);
+	ck_assert_int_eq(do_cancel(a, 1, CMD_F_POSIX), 0);
+	ck_assert_str_eq(show(LOCK_POSIX, a), "x0-19 ");
+}
+END_TEST
+
 START_TEST(a_range_waits_for_what_it_overlaps)
 {
 	uint64_t a = session(), b = session(), c = session();
@@ -860,6 +875,7 @@ int main(void)
 	    flock_and_fcntl_do_not_see_each_other,
 	    ranges_are_split_and_joined,
 	    a_range_waits_for_what_it_overlaps,
+	    late_cancellation_keeps_earlier_ranges,
 	    the_end_of_a_session_frees_all,
 	    a_renewal_that_came_first_wins,
 	    session_is_bound_to_tenant_and_user,
