@@ -188,6 +188,8 @@ static void gen_at(struct gen *g, struct cmd *op)
 	struct cmd base = *op;
 	size_t skip;
 
+	if (g->has_foreign_keys) /* a guess could hit one of them */
+		a.ino += UINT32_MAX;
 	if (gen_below(g, 2))
 		base.key.len = tally_path_parent(op->key);
 	if (g->peek)

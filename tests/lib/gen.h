@@ -18,7 +18,8 @@ typedef bool (*gen_peek_fn)(
 
 struct gen {
 	uint64_t state;
-	gen_peek_fn peek; /* NULL: guess */
+	gen_peek_fn peek;      /* NULL: guess */
+	bool has_foreign_keys; /* the store has entries that must not change */
 	void *arg;
 	char key[GEN_PATH_MAX];
 	char key2[GEN_PATH_MAX];

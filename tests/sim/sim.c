@@ -390,6 +390,7 @@ static void sim_found(uint64_t seed, enum sim_flaw flaw)
 	sim->flaw = flaw;
 	gen_init(&sim->gen, seed);
 	sim->gen.peek = sim_peek;
+	sim->gen.has_foreign_keys = true;
 	sim->trouble = 3 + gen_below(&sim->gen, 25);
 	founders = gen_below(&sim->gen, 3) ? SIM_FOUNDERS_MAX : 1;
 	tally_assert(raft_fixture_init(&sim->raft) == 0);

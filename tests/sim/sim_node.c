@@ -30,9 +30,13 @@ void node_open(struct sim_node *n)
 {
 	struct store_opts opts = {
 	    .map_bytes = SIM_MAP_BYTES, .create = true, .nosync = true};
+	struct tally_errmsg msg = {""};
 	struct store_txn *t;
 
-	tally_assert(store_open(n->dir, &opts, &n->store, NULL) == 0);
+	if (store_open(n->dir, &opts, &n->store, &msg)) {
+		(void)fprintf(stderr, "node %u: %s\n", n->index + 1, msg.text);
+		abort();
+	}
 	tally_assert(store_begin_read(n->store, &t) == 0);
 	n->applied = store_state(t)->applied_index;
 	store_abort(t);
@@ -64,7 +68,8 @@ static void node_file(const struct sim_node *n, char out[512])
 }
 
 /* Simulate a power failure under MDB_NOMETASYNC, which may undo the last write
- * to LMDB's two alternating meta pages. */
+ * to LMDB's two alternating meta pages. The restored page must have the commit
+ * number that it had before; LMDB ignores its other fields. */
 static void node_undo_commit(const struct sim_node *n)
 {
 	enum { TXNID_AT = 144, PGNO_LEN = 8 }; /* of the meta page, LMDB 0.9 */
@@ -81,6 +86,8 @@ static void node_undo_commit(const struct sim_node *n)
 	older = get_le64(meta + TXNID_AT) < get_le64(meta + size + TXNID_AT)
 		    ? 0
 		    : 1;
+	put_le64(meta + older * size + TXNID_AT,
+	    get_le64(meta + older * size + TXNID_AT) - 1);
 	tally_assert(pwrite(fd, meta + older * size + PGNO_LEN, size - PGNO_LEN,
 			 (off_t)((1 - older) * size + PGNO_LEN)) ==
 		     (ssize_t)(size - PGNO_LEN));
