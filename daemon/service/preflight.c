@@ -69,6 +69,7 @@ static int check_socket(
 	const char *dir;
 	gid_t gid = c->socket_gid;
 	struct stat st;
+	int err;
 
 	(void)snprintf(path, sizeof(path), "%s", c->socket);
 	dir = dirname(path);
@@ -85,7 +86,16 @@ static int check_socket(
 		return tally_fail(msg, TALLY_EPERM,
 		    "socket_group: this user is not a member of group '%s'",
 		    c->socket_group);
-	return http_check_unix(c->socket, allow_in_use, msg);
+	err = http_check_unix(c->socket, true, msg);
+	if (!err && !allow_in_use && http_check_unix(c->socket, false, msg)) {
+		struct tally_errmsg cause = *msg;
+
+		return tally_fail(msg, TALLY_EEXIST,
+		    "%s; to check the configuration of a running tallyd, give "
+		    "its data directory instead of %s",
+		    cause.text, c->data_dir);
+	}
+	return err;
 }
 
 /* Bind to address without listening, and report its numeric host and port. */

@@ -13,11 +13,11 @@ log=$work/node0/log
 
 # --- configuration
 equivalent 'ferritedb --config ferritedb.toml validate' '`tallyd --check-config`' 'max_conns: ' \
-	'tallyd -c "$work/tally.yaml" --check-config'
+	'tallyd -c "$work/tally.yaml" -D "$work/node0/data" --check-config'
 printf 'max_conns: many\n' >"$work/bad.yaml"
 guide_run 'bad.yaml:1: max_conns' 'tallyd -c "$work/bad.yaml" --check-config || true'
 equivalent 'jwt_secret = "${FERRITEDB_AUTH_JWT_SECRET}"' 'any YAML value may be `${NAME}`' 'max_conns: 77' \
-	'echo "max_conns: \${MANY}" >"$work/env.yaml"; MANY=77 tallyd -c "$work/env.yaml" --check-config'
+	'echo "max_conns: \${MANY}" >"$work/env.yaml"; MANY=77 tallyd -D "$work/node0/data" -c "$work/env.yaml" --check-config'
 
 # --- probes
 verbatim ok 'curl -f "$node/api/health"'

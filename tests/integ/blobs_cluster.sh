@@ -65,7 +65,7 @@ unblock() {
 
 # misses N: node N reports chunks that it cannot fetch.
 misses() {
-	grep -q 'chunks of blobs are missing here' "$work/n$1/log"
+	grep -q 'cannot fetch missing blob chunks' "$work/n$1/log"
 }
 
 start 1
@@ -93,13 +93,13 @@ on 3 blob get a "$work/copy"
 cmp "$work/a" "$work/copy"
 has_all 3 2 || fail "the damaged chunk was not replaced"
 # So is a missing chunk, unless it was already refetched.
-verify_mends() {
+verify_repairs() {
 	rm "$work/n3/data/blobs/$chunk"
 	on 3 blob verify a >"$work/out"
 	has_all 3 2 || fail "a missing chunk was not replaced"
 	grep -q '^repaired  *1' "$work/out"
 }
-wait_for verify_mends
+wait_for verify_repairs
 
 # One node is down.
 stop 3
