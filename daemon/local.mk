@@ -105,6 +105,12 @@ libdaemon_a_SOURCES = \
 	daemon/service/lease.h \
 	daemon/service/preflight.c \
 	daemon/service/preflight.h \
+	daemon/service/routing.c \
+	daemon/service/routing.h \
+	daemon/service/status.c \
+	daemon/service/status.h \
+	daemon/service/status_priv.h \
+	daemon/service/status_report.c \
 	daemon/snapshot/client.c \
 	daemon/snapshot/server.c \
 	daemon/snapshot/snapshot.c \

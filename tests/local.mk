@@ -26,7 +26,9 @@ dist_check_SCRIPTS += \
 	tests/integ/events.sh \
 	tests/integ/failover.sh \
 	tests/integ/hostile.sh \
+	tests/integ/fd_limit.sh \
 	tests/integ/identity.sh \
+	tests/integ/pinning.sh \
 	tests/integ/keys.sh \
 	tests/integ/libtally_install.sh \
 	tests/integ/locks.sh \

@@ -18,6 +18,7 @@
 #include "daemon/service/lease.h"
 #include "daemon/metrics/metrics.h"
 #include "base/notify.h"
+#include "daemon/util/fd_limit.h"
 
 enum {
 	API_MS_PER_S = 1000,
@@ -569,7 +570,7 @@ int api_new(
 	struct api *a = tally_new(struct api);
 	struct http_opts http = {
 	    .loop = opts->loop,
-	    .max_conns = opts->conf->max_conns,
+	    .max_conns = fd_limit_clients(opts->conf->max_conns),
 	    .spin_us = opts->conf->spin_us,
 	    .may_connect = api_may_connect,
 	    .on_head = on_head,
@@ -603,6 +604,11 @@ int api_new(
 	err = http_server_new(&http, &a->http);
 	if (err)
 		return tally_fail(msg, err, "HTTP: %s", tally_err_text(err));
+	a->status = status_new(&(struct status_opts){.loop = opts->loop,
+	    .conf = opts->conf,
+	    .store = opts->store,
+	    .http = a->http,
+	    .node_id = opts->node_id});
 	metrics_tick(tally_clock_mono_ms(), tally_clock_real_ns());
 	err = api_audit_open(a, msg);
 	return err ? err : api_backup_open(a, msg);
@@ -615,12 +621,18 @@ void api_connect(struct api *a, const struct api_parts *parts)
 	a->peer = parts->peer;
 	a->copy = parts->copy;
 	a->blob = parts->blob;
+	status_connect(a->status, &(struct status_parts){.node = a->node,
+				      .apply = a->apply,
+				      .peer = a->peer,
+				      .snapshot = a->copy});
+	api_look_at_self(a);
 	(void)uv_async_send(&a->wake); /* results may be there already */
 }
 
 void api_stopping(struct api *a)
 {
 	a->stopping = true;
+	status_stopping(a->status);
 }
 
 int api_listen(struct api *a, struct tally_errmsg *msg)
@@ -684,6 +696,7 @@ void api_free(struct api *a)
 	api_slot_close(a);
 	api_backup_close(a);
 	http_server_free(a->http);
+	status_free(a->status);
 	store_abort(a->reader);
 	lease_free(a->leases);
 	(void)pthread_mutex_destroy(&a->lock);

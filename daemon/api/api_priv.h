@@ -6,6 +6,7 @@
 #ifndef TALLY_DAEMON_API_API_PRIV_H
 #define TALLY_DAEMON_API_API_PRIV_H
 
+#include "daemon/service/status.h"
 #include "daemon/api/api.h"
 
 #include <cjson/cJSON.h>
@@ -192,9 +193,10 @@ struct api {
 	uint64_t round;      /* of read indexes, the last one begun */
 	bool round_wanted;
 	bool round_busy;
-	int64_t round_after_ms;     /* the next one begins no earlier */
-	struct list writes;         /* struct api_write, oldest first */
-	struct list unseen;         /* those that are told when visible */
+	int64_t round_after_ms; /* the next one begins no earlier */
+	struct list writes;     /* struct api_write, oldest first */
+	struct list unseen;     /* those that are told when visible */
+	struct status *status;
 	const char *out_of_service; /* why; NULL: serves */
 	bool stopping;
 	struct list watches;

@@ -532,6 +532,11 @@ void node_stop(struct node *n)
 	(void)pthread_join(n->thread, NULL);
 }
 
+const char *node_name(const struct node *n)
+{
+	return n->opts.name ? n->opts.name : "";
+}
+
 void node_view(struct node *n, struct node_view *out)
 {
 	*out = (struct node_view){

@@ -112,6 +112,8 @@ struct node_view {
 };
 void node_view(struct node *n, struct node_view *out);
 bool node_ready(struct node *n);
+/* Return opts.name, or "" if there is none. */
+const char *node_name(const struct node *n);
 
 /* --- with peers */
 

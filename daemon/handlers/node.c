@@ -93,8 +93,7 @@ void api_metrics(struct api *a, struct http_req *req, const struct api_in *in)
 	api_publish_metrics(a);
 	metrics_refresh_process();
 	metrics_render_prometheus(&out);
-	if (a->peer)
-		peer_metrics(a->peer, &out);
+	status_put_metrics(a->status, &out);
 	node_reply(a, req, "text/plain; version=0.0.4; charset=utf-8", &out);
 }
 

@@ -181,7 +181,9 @@ static void conn_call_head(struct http_conn *c)
 
 	s->stats.requests++;
 	req->number = ++s->last_number;
-	c->body_max = s->opts.on_head(req, s->opts.arg);
+	c->body_max = !s->filter || s->filter(req, s->filter_arg)
+			  ? s->opts.on_head(req, s->opts.arg)
+			  : 0;
 	if (req->response == HTTP_RESPONSE_NONE && c->length > c->body_max)
 		conn_refuse_body(c, req);
 	http_req_unref(req);

@@ -234,6 +234,33 @@ void http_server_set_tls(struct http_server *s, struct tls_keys *keys)
 	s->tls = keys;
 }
 
+void http_server_set_filter(struct http_server *s,
+    bool (*filter)(struct http_req *req, void *arg), void *arg)
+{
+	s->filter = filter;
+	s->filter_arg = arg;
+}
+
+void http_server_set_headers(struct http_server *s, const char *lines)
+{
+	(void)snprintf(s->headers, sizeof(s->headers), "%s", lines);
+}
+
+void http_server_evict(struct http_server *s)
+{
+	list_each_safe(pos, tmp, &s->conns)
+	{
+		struct http_conn *c = list_of(pos, struct http_conn, node);
+		const struct http_req *req = c->req;
+
+		if (c->state == HTTP_CONN_WAIT && req && req->is_evictable &&
+		    (req->response == HTTP_RESPONSE_NONE ||
+			(req->response == HTTP_RESPONSE_STREAM &&
+			    req->is_chunked)))
+			http_conn_close(c);
+	}
+}
+
 const struct http_stats *http_server_stats(const struct http_server *s)
 {
 	return &s->stats;

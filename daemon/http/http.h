@@ -107,6 +107,17 @@ int http_resolve(
     const char *address, struct addrinfo **out, struct tally_errmsg *msg);
 /* Use TLS for new TCP connections. Takes ownership of keys. */
 void http_server_set_tls(struct http_server *s, struct tls_keys *keys);
+/* Pass each request to filter before on_head. The filter either returns true,
+ * or responds and returns false. */
+void http_server_set_filter(struct http_server *s,
+    bool (*filter)(struct http_req *req, void *arg), void *arg);
+/* Add up to HTTP_NOTE_MAX bytes of CRLF-terminated header lines to every
+ * response, replacing those of an earlier call. */
+void http_server_set_headers(struct http_server *s, const char *lines);
+/* Close the connections of evictable requests that await their response or
+ * receive a chunked stream. Unlike the other functions, this one calls on_gone
+ * synchronously. */
+void http_server_evict(struct http_server *s);
 /* Stop accepting and close each connection after its current response. Chunked
  * streams are terminated and get on_gone; fixed-length ones continue. After
  * hard_ms, all connections are closed. Then on_drained is called once, after
@@ -144,6 +155,9 @@ void *http_req_taker(const struct http_req *req);
  * still delivered. */
 void http_req_pause(struct http_req *req, bool is_paused);
 const struct http_peer *http_req_peer(const struct http_req *req);
+
+/* Declare that the client can repeat req elsewhere; see http_server_evict. */
+void http_req_set_evictable(struct http_req *req);
 
 /* Take a reference so that req outlives the handler. */
 struct http_req *http_req_ref(struct http_req *req);

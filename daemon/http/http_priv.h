@@ -74,8 +74,9 @@ struct http_req {
 	uint64_t number;
 	enum http_method method;
 	enum http_response_state response;
-	bool is_chunked;       /* the response is chunked */
-	bool is_upgraded;      /* on_body receives all further input */
+	bool is_chunked;  /* the response is chunked */
+	bool is_upgraded; /* on_body receives all further input */
+	bool is_evictable;
 	bool wants_writable;   /* something was queued since on_writable */
 	int64_t response_left; /* remaining Content-Length */
 	struct http_peer peer; /* survives the connection */
@@ -169,6 +170,9 @@ struct http_server {
 	struct list conns;
 	struct list dirty;    /* connections to settle in the check phase */
 	struct tls_keys *tls; /* NULL: none */
+	bool (*filter)(struct http_req *req, void *arg); /* may be NULL */
+	void *filter_arg;
+	char headers[HTTP_NOTE_MAX + 1]; /* for every response */
 	uint64_t last_id;
 	uint64_t last_number; /* last request id */
 

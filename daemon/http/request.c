@@ -46,6 +46,7 @@ void http_req_reset(struct http_req *req)
 	http_req_release_input(req);
 	req->response = HTTP_RESPONSE_NONE;
 	req->is_chunked = false;
+	req->is_evictable = false;
 	req->wants_writable = false;
 	req->on_gone = NULL;
 	req->on_writable = NULL;
@@ -63,6 +64,11 @@ void http_req_note(struct http_req *req, const char *lines)
 	    has + strlen(lines) < sizeof(req->headers))
 		(void)snprintf(req->headers + has, sizeof(req->headers) - has,
 		    "%s", lines);
+}
+
+void http_req_set_evictable(struct http_req *req)
+{
+	req->is_evictable = true;
 }
 
 struct http_req *http_req_ref(struct http_req *req)

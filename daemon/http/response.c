@@ -79,8 +79,9 @@ static void out_head(struct http_conn *c, int status, const char *type,
 	size_t n_type = type ? strlen(type) : 0;
 	size_t n_extra = extra ? strlen(extra) : 0;
 	size_t n_headers = c->req ? strlen(c->req->headers) : 0;
-	uint8_t *q =
-	    tally_buf_room(&c->out, limit + n_type + n_extra + n_headers);
+	size_t n_common = strlen(c->server->headers);
+	uint8_t *q = tally_buf_room(
+	    &c->out, limit + n_type + n_extra + n_headers + n_common);
 
 	if (length < 0 && c->is_http10)
 		c->close = true;
@@ -106,6 +107,7 @@ static void out_head(struct http_conn *c, int status, const char *type,
 		q = OUT_LIT(q, "Connection: close\r\n");
 	else if (c->is_http10)
 		q = OUT_LIT(q, "Connection: keep-alive\r\n");
+	q = out_put(q, c->server->headers, n_common);
 	if (n_extra)
 		q = out_put(q, extra, n_extra);
 	if (n_headers)

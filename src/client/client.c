@@ -21,6 +21,8 @@ struct client_run {
 	struct tally_source *source; /* used by the last attempt */
 	struct tally_probe probe;    /* active only with several sources */
 	unsigned tried;              /* sources tried since the last backoff */
+	bool has_tried_all;          /* so an unhealthy node is acceptable */
+	uint64_t rollbacks;          /* when the request began */
 	tally_nsec connect_ns; /* give up after this long without contact */
 	tally_nsec reached_ns; /* last contact, or start of the request */
 	tally_nsec backoff_ns; /* delay before the next attempt */
@@ -160,6 +162,10 @@ static int client_put_head(struct client_run *r)
 		tally_buf_str(b, call->headers);
 	if (has_body || strcmp(call->method, "GET") != 0)
 		tally_buf_printf(b, "Content-Length: %zu\r\n", call->body.len);
+	tally_cluster_put_headers(r->t, r->source, b);
+	if (r->t->n_sources > 1)
+		tally_buf_printf(b, "X-Tally-Failover: %s\r\n",
+		    r->has_tried_all || call->once ? "serve" : "refuse");
 	tally_buf_str(b, "\r\n");
 	return b->err ? tally_fail(&r->a->error, TALLY_EHEADERS,
 			    "request headers exceed %d bytes", CLIENT_HEAD_MAX)
@@ -181,6 +187,13 @@ static int client_connect(struct client_run *r, struct tally_conn **out)
 	return 0;
 }
 
+static void on_head(const struct tally_parse *ps, void *arg)
+{
+	struct client_run *r = arg;
+
+	tally_cluster_note(r->t, r->source, ps, r->call->is_read, r->rollbacks);
+}
+
 /* Send the request once on one connection and store the response in r->a. */
 static int client_attempt(struct client_run *r)
 {
@@ -190,7 +203,8 @@ static int client_attempt(struct client_run *r)
 
 	tally_parse_begin(&ps, r->a, r->on_part, r->arg);
 	r->sent = r->reused = false;
-	r->source = tally_source_current(r->t);
+	ps.on_head = on_head;
+	ps.head_arg = r;
 	r->a->source = r->source->text;
 	r->wait.probe = NULL;
 	tally_probe_begin(&r->probe, r->source, r->t->health_ms);
@@ -206,9 +220,6 @@ static int client_attempt(struct client_run *r)
 	r->wait.probe = NULL;
 	r->sent = c->sent;
 	r->delivered = ps.delivered;
-	tally_note_revision(r->t, r->a->revision);
-	if (r->call->is_read)
-		tally_raise(&r->t->read, r->a->revision);
 	if (!err && ps.keep_alive) {
 		tally_pool_put(r->t, c);
 		return 0;
@@ -330,6 +341,7 @@ static int client_pause(struct client_run *r, int code)
 		pause = 1;
 	} else {
 		r->tried = 0;
+		r->has_tried_all = true;
 		if (r->backoff_ns < 100000000)
 			r->backoff_ns *= 2;
 	}
@@ -341,12 +353,30 @@ static int client_pause(struct client_run *r, int code)
 	return 0;
 }
 
+/* Choose the source of the next attempt and encode the request for it. */
+static int client_prepare(struct client_run *r)
+{
+	int err;
+
+	r->source = tally_source_current(r->t);
+	tally_buf_reset(&r->head);
+	err = client_put_head(r);
+	if (err || r->rollbacks == tally_rollbacks(r->t))
+		return err;
+	(void)tally_fail(&r->a->error, TALLY_ESTALE,
+	    "the data at %s was rolled back or replaced", r->source->text);
+	return r->maybe_done ? client_unknown(r) : TALLY_ESTALE;
+}
+
 static int client_loop(struct client_run *r)
 {
 	for (;;) {
 		tally_nsec begin = tally_clock_mono_ns();
-		int err = client_attempt(r), code;
+		int err = client_prepare(r), code;
 
+		if (err)
+			return err;
+		err = client_attempt(r);
 		if (!err) {
 			r->reached_ns = tally_clock_mono_ns();
 			r->took_ns = r->reached_ns - begin;
@@ -395,15 +425,14 @@ int tally_stream(struct tally *t, const struct tally_request *call,
 		},
 	    .connect_ns =
 		connect_ms ? (tally_nsec)connect_ms * 1000000 : INT64_MAX,
+	    .rollbacks = tally_rollbacks(t),
 	    .reached_ns = now,
 	    .backoff_ns = 2000000,
 	};
 	int err;
 
 	tally_buf_init(&r.head, CLIENT_HEAD_MAX);
-	err = client_put_head(&r);
-	if (!err)
-		err = client_loop(&r);
+	err = client_loop(&r);
 	tally_buf_fini(&r.head);
 	return err;
 }

@@ -169,12 +169,17 @@ int tally_follow(
 {
 	const struct timespec pause = {.tv_nsec = FOLLOW_RETRY_NS};
 	struct follow w = {.t = t, .f = f};
+	uint64_t rollbacks = tally_rollbacks(t);
 	int err = 0;
 
 	tally_buf_init(&w.line, FOLLOW_LINE_MAX);
 	/* Reconnect only if the stream was established at least once. */
 	while (!w.stop && (!err || (w.has_begun && follow_is_transient(err)))) {
 		err = follow_once(&w, a);
+		if (rollbacks != tally_rollbacks(t))
+			err = tally_fail(&a->error, TALLY_ERANGE,
+			    "the data at %s was rolled back or replaced",
+			    tally_source(t));
 		w.has_begun |= !err || a->status / 100 == 2;
 		if (err && !w.stop)
 			(void)nanosleep(&pause, NULL);

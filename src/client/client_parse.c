@@ -71,6 +71,12 @@ static int on_header_value_complete(llhttp_t *http)
 		ps->a->etag = parse_number(ps->value);
 	else if (ours && strcasecmp(ps->name, "x-tally-more") == 0)
 		ps->a->more = parse_number(ps->value) == 1;
+	else if (ours && strcasecmp(ps->name, "x-tally-cluster") == 0)
+		memcpy(ps->cluster, ps->value, sizeof(ps->cluster));
+	else if (ours && strcasecmp(ps->name, "x-tally-instance") == 0)
+		memcpy(ps->instance, ps->value, sizeof(ps->instance));
+	else if (ours && strcasecmp(ps->name, "x-tally-rollback") == 0)
+		ps->is_rollback = true;
 	ps->name_len = ps->value_len = 0;
 	ps->name[0] = ps->value[0] = 0;
 	return 0;
@@ -89,6 +95,8 @@ static int on_headers_complete(llhttp_t *http)
 		ps->err = TALLY_EIO;
 		return -1;
 	}
+	if (ps->on_head)
+		ps->on_head(ps, ps->head_arg);
 	/* Preallocate the body; on_body reports an allocation failure. */
 	if (!ps->on_part && http->content_length <= ps->a->body.limit)
 		(void)tally_buf_room(

@@ -26,6 +26,7 @@ enum {
 	CLIENT_RESPONSE_MAX = 256 << 20,  /* response body */
 	CLIENT_RECV = 65536,              /* receive buffer */
 	CLIENT_SOURCES_MAX = 16,
+	CLIENT_VALUE_MAX = 48,        /* size of a response header's value */
 	CLIENT_CONNECT_MAX_MS = 3000, /* connect timeout with a single source */
 	/* With several sources: the connect timeout, the silence after which a
 	 * health probe starts, the probe timeout, and the longest interval
@@ -49,9 +50,15 @@ struct tally_parse {
 	void *arg;
 	char name[24]; /* current header; longer names are ignored */
 	size_t name_len;
-	char value[48];
+	char value[CLIENT_VALUE_MAX];
 	size_t value_len;
 	size_t head_len; /* bytes fed before the headers were complete */
+	char cluster[CLIENT_VALUE_MAX];  /* X-Tally-Cluster, or "" */
+	char instance[CLIENT_VALUE_MAX]; /* X-Tally-Instance, or "" */
+	bool is_rollback;                /* X-Tally-Rollback */
+	/* Optional; called with head_arg once the headers are complete. */
+	void (*on_head)(const struct tally_parse *ps, void *arg);
+	void *head_arg;
 	bool head_done;
 	bool complete;
 	bool keep_alive; /* the connection may be reused */
@@ -127,6 +134,10 @@ struct tally_source {
 	bool is_tls;
 	SSL_CTX *tls; /* owned by the client; NULL unless is_tls */
 	_Atomic tally_nsec dead_ns; /* time of the last failed probe */
+	/* client_cluster.c; protected by tally.lock */
+	char cluster[CLIENT_VALUE_MAX];  /* in the last response */
+	char instance[CLIENT_VALUE_MAX]; /* the server process */
+	uint64_t revision;               /* the highest that it reported */
 	/* client_lookup.c */
 	struct tally_lookup *lookup; /* latest lookup, or NULL */
 	struct sockaddr_storage last;
@@ -148,6 +159,16 @@ int tally_source_connect(struct tally_source *s, const struct tally_wait *w,
 /* Start connecting to the last working address of s. The socket becomes
  * writable once connected. */
 int tally_source_begin(struct tally_source *s, int *out_fd) TALLY_MUST_CHECK;
+
+/* --- client_cluster.c: cluster identity and rollbacks */
+
+/* Append the header lines for a request to s. */
+void tally_cluster_put_headers(
+    struct tally *t, const struct tally_source *s, struct tally_buf *head);
+/* Record the identity and revision in a response from s, unless a rollback has
+ * been detected since tally_rollbacks returned rollbacks. */
+void tally_cluster_note(struct tally *t, struct tally_source *s,
+    const struct tally_parse *ps, bool is_read, uint64_t rollbacks);
 
 /* --- client_lookup.c: host name resolution */
 
@@ -219,7 +240,9 @@ struct tally {
 	bool cache;
 	_Atomic uint64_t seen; /* highest revision seen by any means */
 	_Atomic uint64_t read; /* highest revision returned by a read */
-	pthread_mutex_t lock;  /* protects idle and idle_count */
+	_Atomic uint64_t rollbacks;
+	pthread_mutex_t lock;           /* protects the remaining fields */
+	char cluster[CLIENT_VALUE_MAX]; /* the pinned cluster id, or "" */
 	struct tally_conn *idle;
 	unsigned idle_count;
 };

@@ -3,6 +3,7 @@
 lib_LIBRARIES += libtally.a
 libtally_a_SOURCES = \
 	%D%/client.c \
+	%D%/client_cluster.c \
 	%D%/client_conn.c \
 	%D%/client_follow.c \
 	%D%/client_lookup.c \

@@ -10,7 +10,9 @@
  * executed or has an idempotency key.
  * With several sources, the client fails over when the current one is
  * unreachable, responds with 503, or fails a health probe (within 700 ms).
- * Reads remain monotonic and see the client's own writes across failover.
+ * It also leaves a node that lags or whose disk hangs, and never uses nodes of
+ * different clusters. Reads remain monotonic and see the client's own writes
+ * across failover.
  */
 #ifndef TALLY_H
 #define TALLY_H
@@ -60,6 +62,12 @@ const char *tally_source(const struct tally *t);
 /* Make later reads reflect a revision that the caller learned elsewhere, for
  * example from a watch. */
 void tally_note_revision(struct tally *t, uint64_t revision);
+/* Return the number of rollbacks detected so far. A rollback is the replacement
+ * of the server's data by an older copy or by another cluster. It invalidates
+ * all revisions, inode numbers and data that the caller has cached. Requests
+ * that began before its detection fail with TALLY_ESTALE, or TALLY_EUNKNOWN if
+ * a write may have been applied. Later requests use the new data. */
+uint64_t tally_rollbacks(const struct tally *t);
 
 /* --- generic requests */
 
@@ -180,7 +188,8 @@ struct tally_follow {
 };
 /* Deliver lines to f->on_line, reconnecting and failing over as needed. Return
  * the nonzero result of on_line, TALLY_ERANGE if the requested changes are no
- * longer retained (reread the keys), or another error described in a->error. */
+ * longer retained or were rolled back (reread the keys), or another error
+ * described in a->error. */
 int tally_follow(struct tally *t, struct tally_follow *f,
     struct tally_response *a) TALLY_MUST_CHECK;
 

@@ -1,5 +1,5 @@
 # Cluster tests, with each node in its own network namespace.
-dist_check_SCRIPTS += %D%/chaos.sh %D%/intruder.sh %D%/restart_all.sh \
+dist_check_SCRIPTS += %D%/chaos.sh %D%/intruder.sh %D%/ipv6.sh %D%/restart_all.sh \
 	%D%/slow_joiner.sh %D%/stale.sh
 EXTRA_DIST += %D%/lib.sh %D%/intruder.py
 check_tools += %D%/history %D%/lincheck %D%/wire

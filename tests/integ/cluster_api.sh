@@ -524,7 +524,7 @@ test_removed_node() {
 	get $f /health
 	expect 200 '"status"'
 	get $f '/db/api/v1/get?key=first&consistency=local'
-	expect 503 'no member'
+	expect 503 'no longer a member'
 	expect_status 3 on $f --timeout 1 set a b
 	end $f
 	expect_status 0 on "$l" set two left
@@ -532,7 +532,7 @@ test_removed_node() {
 
 out_of_service() {
 	get "$1" /readyz
-	[ "$status" = 503 ] && grep -q 'no member' "$work/out"
+	[ "$status" = 503 ] && grep -q 'no longer a member' "$work/out"
 }
 
 for n in 1 2 3; do

@@ -1,0 +1,210 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * Refusal of requests that belong to another cluster, to a lost history, or on
+ * a healthier node.
+ *
+ * A revision that a process has reported is committed, so the node must have it
+ * as soon as it has caught up after a restart. If a client has seen a later one
+ * before the restart, the node's data was replaced by an older copy.
+ */
+#include <config.h>
+
+#include "daemon/service/routing.h"
+
+#include <inttypes.h>
+#include <sodium.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/mem.h"
+#include "daemon/util/alarm.h"
+#include "wire/op.h"
+
+enum {
+	ROUTING_EVICT_MS = 5000, /* between evictions while unhealthy */
+	ROUTING_SEEN_MAX = 80,   /* length of X-Tally-Seen */
+};
+
+struct routing {
+	struct http_server *http;
+	struct node *node;
+	struct apply *apply;
+	struct peer *peer;
+	char cluster[2 * MSG_CLUSTER_LEN + 1];
+	uint64_t node_id;
+	uint32_t process; /* random; distinguishes the starts of this node */
+	bool has_caught_up;
+	uint64_t start_revision; /* when the node first caught up */
+	const char *unhealthy;   /* the reason, or NULL */
+	int64_t evict_ms;        /* time of the next eviction */
+};
+
+static void routing_set_headers(struct routing *r)
+{
+	char lines[HTTP_NOTE_MAX + 1];
+	int n = snprintf(
+	    lines, sizeof(lines), "X-Tally-Cluster: %s\r\n", r->cluster);
+
+	if (r->has_caught_up)
+		(void)snprintf(lines + n, sizeof(lines) - (size_t)n,
+		    "X-Tally-Instance: %" PRIu64 ".%" PRIu32 "\r\n", r->node_id,
+		    r->process);
+	http_server_set_headers(r->http, lines);
+}
+
+static void routing_check_caught_up(struct routing *r)
+{
+	if (r->has_caught_up ||
+	    !(node_ready(r->node) || (r->peer && peer_fresh_since(r->peer))))
+		return;
+	r->has_caught_up = true;
+	r->start_revision = apply_executed_revision(r->apply);
+	routing_set_headers(r);
+}
+
+/* Return the revision in "X-Tally-Seen: NODE.PROCESS REVISION" if an earlier
+ * process of this node reported it, and otherwise 0. */
+static uint64_t routing_seen_before_start(
+    const struct routing *r, const struct http_req *req)
+{
+	struct tally_bytes header = http_req_header(req, "x-tally-seen");
+	char text[ROUTING_SEEN_MAX + 1], *end;
+
+	if (!header.len || header.len > ROUTING_SEEN_MAX)
+		return 0;
+	memcpy(text, header.p, header.len);
+	text[header.len] = '\0';
+	if (strtoull(text, &end, 10) != r->node_id || *end != '.' ||
+	    strtoull(end + 1, &end, 10) == r->process)
+		return 0;
+	return strtoull(end, NULL, 10);
+}
+
+/* Return true for a node that expects peers but has none. It may be a member
+ * that lost its data and its secret, and then bootstrapped. */
+static bool routing_is_isolated(const struct routing *r)
+{
+	struct node_view v;
+
+	node_view(r->node, &v);
+	return r->peer && v.members == 1;
+}
+
+static bool routing_refuse(
+    struct http_req *req, const char *reason, const char *headers)
+{
+	http_reply_err(req, TALLY_EAGAIN, reason, headers);
+	return false;
+}
+
+static bool routing_check_history(struct routing *r, struct http_req *req)
+{
+	static const char parameter[] = "min_revision=";
+	struct tally_bytes query = http_req_query(req);
+	uint64_t seen = routing_seen_before_start(r, req);
+
+	if (r->has_caught_up && seen > r->start_revision)
+		return routing_refuse(req,
+		    "this node's data was rolled back to an earlier revision",
+		    "X-Tally-Rollback: 1\r\n");
+	/* The read might wait for a revision that will never arrive. */
+	if (!r->has_caught_up && seen > apply_executed_revision(r->apply) &&
+	    query.len &&
+	    memmem(query.p, query.len, parameter, sizeof(parameter) - 1))
+		return routing_refuse(
+		    req, "the node has not caught up since its restart", NULL);
+	return true;
+}
+
+/* Return true for a read, and for a write that the cluster deduplicates. */
+static bool routing_is_repeatable(const struct http_req *req)
+{
+	struct op_capture capture;
+	const struct op *op;
+
+	if (http_req_method(req) == HTTP_M_GET)
+		return true;
+	if (!http_req_header(req, "idempotency-key").p)
+		return false;
+	op = op_route(
+	    http_req_path(req), OP_POST | OP_PUT | OP_DELETE, &capture);
+	return op && op->kind == OP_WRITE;
+}
+
+static bool on_filter(struct http_req *req, void *arg)
+{
+	struct routing *r = arg;
+	struct tally_bytes cluster = http_req_header(req, "x-tally-cluster");
+	struct tally_bytes failover = http_req_header(req, "x-tally-failover");
+	bool may_refuse = tally_bytes_eq(failover, tally_bytes_str("refuse"));
+
+	routing_check_caught_up(r);
+	if (cluster.p && !tally_bytes_eq(cluster, tally_bytes_str(r->cluster)))
+		return routing_refuse(
+		    req, "this node belongs to a different cluster", NULL);
+	if (may_refuse && r->unhealthy)
+		return routing_refuse(req, r->unhealthy, NULL);
+	if (may_refuse && !cluster.p && routing_is_isolated(r))
+		return routing_refuse(
+		    req, "this node is the only member of its cluster", NULL);
+	if (failover.p && routing_is_repeatable(req))
+		http_req_set_evictable(req);
+	return routing_check_history(r, req);
+}
+
+static const char *routing_unhealthy(const struct routing *r)
+{
+	struct peer_self self;
+
+	if (!r->peer) /* every address of the client leads to this node */
+		return NULL;
+	if (alarm_get(ALARM_DISK_STALLED, NULL))
+		return "this node's disk is not responding";
+	peer_self(r->peer, &self);
+	if (self.is_superseded || self.is_removed || self.is_diverged)
+		return "this node is out of service";
+	return self.is_stale ? "this node lags the leader or has lost contact "
+			       "with it"
+			     : NULL;
+}
+
+void routing_tick(struct routing *r)
+{
+	int64_t now_ms = tally_clock_mono_ms();
+
+	routing_check_caught_up(r);
+	r->unhealthy = routing_unhealthy(r);
+	if (!r->unhealthy) {
+		r->evict_ms = 0;
+	} else if (now_ms >= r->evict_ms) {
+		http_server_evict(r->http);
+		r->evict_ms = now_ms + ROUTING_EVICT_MS;
+	}
+}
+
+struct routing *routing_new(struct http_server *http, struct node *node,
+    struct apply *apply, struct peer *peer, const uint8_t *cluster_id)
+{
+	struct routing *r = tally_new(struct routing);
+	struct node_view v;
+
+	node_view(node, &v);
+	*r = (struct routing){.http = http,
+	    .node = node,
+	    .apply = apply,
+	    .peer = peer,
+	    .node_id = v.id,
+	    .process = randombytes_random()};
+	(void)sodium_bin2hex(
+	    r->cluster, sizeof(r->cluster), cluster_id, MSG_CLUSTER_LEN);
+	routing_set_headers(r);
+	http_server_set_filter(http, on_filter, r);
+	return r;
+}
+
+void routing_free(struct routing *r)
+{
+	free(r);
+}

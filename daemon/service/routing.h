@@ -1,0 +1,24 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The server's half of client failover: headers that identify the cluster and
+ * the process, and a filter that refuses requests which should go to another
+ * node. doc/API.md specifies the headers, and src/client/client_cluster.c is
+ * the other half. API thread only.
+ */
+#ifndef TALLY_DAEMON_SERVICE_ROUTING_H
+#define TALLY_DAEMON_SERVICE_ROUTING_H
+
+#include "daemon/cluster/peer.h"
+#include "daemon/http/http.h"
+
+struct routing;
+
+/* Install the headers and the filter in http. peer may be NULL. Free the result
+ * only after the server has stopped. */
+struct routing *routing_new(struct http_server *http, struct node *node,
+    struct apply *apply, struct peer *peer, const uint8_t *cluster_id);
+void routing_free(struct routing *r);
+/* Reevaluate the node's health. Call several times a second. */
+void routing_tick(struct routing *r);
+
+#endif

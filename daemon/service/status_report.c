@@ -1,0 +1,407 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The /status and /cluster documents, and the alarms of all members. */
+#include <config.h>
+
+#include "daemon/service/status_priv.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "daemon/metrics/metrics.h"
+#include "daemon/util/alarm.h"
+#include "wire/text.h"
+
+static const char *json_bool(bool value)
+{
+	return value ? "true" : "false";
+}
+
+/* Append "name":"value" and a comma. */
+static void put_string(
+    struct tally_buf *out, const char *name, const char *value)
+{
+	tally_json_member(out, name, tally_bytes_str(value));
+	tally_buf_str(out, ",");
+}
+
+/* Node ids are strings, because they may exceed the precision of a double. */
+static void put_id(struct tally_buf *out, const char *name, uint64_t id)
+{
+	tally_buf_printf(out, "\"%s\":\"%" PRIu64 "\",", name, id);
+}
+
+/* Close an array or object whose last element is followed by a comma. */
+static void put_end(struct tally_buf *out, const char *end)
+{
+	if (!out->err && out->len && out->p[out->len - 1] == ',')
+		out->len--;
+	tally_buf_str(out, end);
+}
+
+/* --- alarms */
+
+/* The alarms of one member. */
+struct alarms {
+	struct msg_alarm all[ALARM_KINDS + MSG_ALARMS_MAX];
+	size_t n;
+};
+
+/* Add an alarm if is_active, unless the list already has one of this kind. */
+static void alarms_add(
+    struct alarms *list, bool is_active, const char *kind, const char *message)
+{
+	struct msg_alarm *a = &list->all[list->n];
+
+	for (size_t i = 0; i < list->n; i++)
+		is_active = is_active && strcmp(list->all[i].kind, kind) != 0;
+	if (!is_active)
+		return;
+	(void)snprintf(a->kind, sizeof(a->kind), "%s", kind);
+	(void)snprintf(a->message, sizeof(a->message), "%s", message);
+	list->n++;
+}
+
+static void alarms_add_state(struct alarms *list, enum peer_state state)
+{
+	static const char *const messages[] = {
+	    [PEER_LAGGING] = "the node lags the leader by more than max_lag_ms",
+	    [PEER_COPYING] = "the node is fetching a snapshot",
+	    [PEER_UNREACHABLE] = "the node is not responding",
+	    [PEER_TOO_OLD] = "the node cannot read the cluster's log format",
+	    [PEER_DIVERGED] = "the node's state differs from the majority's",
+	    [PEER_STALLED] = "the node's disk is not responding",
+	};
+
+	alarms_add(list, state != PEER_HEALTHY, peer_state_name(state),
+	    messages[state]);
+}
+
+/* v is NULL before status_connect. */
+static void alarms_of_self(const struct status_view *v, struct alarms *list)
+{
+	char message[ALARM_MESSAGE_MAX + 1];
+
+	list->n = 0;
+	for (enum alarm_kind kind = 0; kind < ALARM_KINDS; kind++)
+		if (alarm_get(kind, message))
+			alarms_add(list, true, alarm_name(kind), message);
+	alarms_add(list, !v || !v->has_leader, alarm_name(ALARM_NO_LEADER),
+	    "the node has no leader");
+	if (!v)
+		return;
+	alarms_add(list, v->node.disk_full || v->apply.stalled,
+	    alarm_name(ALARM_DISK_FULL), "the disk is full");
+	alarms_add(list, v->self.hash_mismatch, alarm_name(ALARM_HASH_MISMATCH),
+	    "another member has a different state hash");
+	alarms_add(list, v->self.is_removed, alarm_name(ALARM_REMOVED),
+	    "the node is no longer a member");
+	if (v->is_copying)
+		alarms_add_state(list, PEER_COPYING);
+	if (v->me)
+		alarms_add_state(list, v->me->state);
+}
+
+typedef void (*alarm_fn)(const struct peer_info *node,
+    const struct msg_alarm *alarm, struct tally_buf *out);
+
+/* Call fn for each alarm of this node, and then of the other members. */
+static void alarms_each(struct status *s, const struct status_view *v,
+    alarm_fn fn, struct tally_buf *out)
+{
+	struct peer_info self = {
+	    .id = v ? v->node.id : s->opts.node_id, .is_self = true};
+	struct alarms list;
+
+	(void)snprintf(self.name, sizeof(self.name), "%s",
+	    v ? node_name(s->parts.node) : s->opts.conf->name);
+	alarms_of_self(v, &list);
+	for (size_t k = 0; k < list.n; k++)
+		fn(&self, &list.all[k], out);
+	for (size_t i = 0; v && i < v->n; i++) {
+		const struct peer_info *m = &v->members[i];
+
+		if (m->is_self)
+			continue;
+		list.n = peer_alarms(s->parts.peer, m->id, list.all);
+		alarms_add_state(&list, m->state);
+		for (size_t k = 0; k < list.n; k++)
+			fn(m, &list.all[k], out);
+	}
+}
+
+static void put_alarm_name(const struct peer_info *node,
+    const struct msg_alarm *alarm, struct tally_buf *out)
+{
+	if (node->is_self)
+		tally_buf_printf(out, "\"%s\",", alarm->kind);
+	else
+		tally_buf_printf(
+		    out, "\"%s:%" PRIu64 "\",", alarm->kind, node->id);
+}
+
+static void put_alarm_detail(const struct peer_info *node,
+    const struct msg_alarm *alarm, struct tally_buf *out)
+{
+	tally_buf_str(out, "{");
+	put_string(out, "kind", alarm->kind);
+	put_id(out, "node_id", node->id);
+	put_string(out, "name", node->name);
+	put_string(out, "message", alarm->message);
+	put_string(out, "action", alarm_action(alarm->kind));
+	put_end(out, "},");
+}
+
+static void put_alarm_metric(const struct peer_info *node,
+    const struct msg_alarm *alarm, struct tally_buf *out)
+{
+	tally_buf_printf(out,
+	    "tally_alarm{kind=\"%s\",id=\"%" PRIu64 "\",name=\"%s\"} 1\n",
+	    alarm->kind, node->id, node->name);
+}
+
+/* Append the alarms, which end both documents. */
+static void put_alarms(
+    struct status *s, const struct status_view *v, struct tally_buf *out)
+{
+	tally_buf_str(out, "\"alarms\":[");
+	alarms_each(s, v, put_alarm_name, out);
+	put_end(out, "],\"alarm_details\":[");
+	alarms_each(s, v, put_alarm_detail, out);
+	put_end(out, "]}\n");
+}
+
+void status_put_metrics(struct status *s, struct tally_buf *out)
+{
+	struct status_view v;
+
+	if (s->parts.node)
+		status_view(s, &v);
+	tally_buf_str(out, "# HELP tally_alarm An active alarm of a member.\n"
+			   "# TYPE tally_alarm gauge\n");
+	alarms_each(s, s->parts.node ? &v : NULL, put_alarm_metric, out);
+	if (s->parts.peer)
+		peer_metrics(s->parts.peer, out);
+}
+
+/* --- fields of both documents */
+
+/* Return the number of further voters that may fail. */
+static unsigned failures_tolerated(const struct status_view *v)
+{
+	unsigned quorum = v->voters / 2 + 1;
+
+	return v->healthy_voters > quorum ? v->healthy_voters - quorum : 0;
+}
+
+static void put_leader(const struct status_view *v, struct tally_buf *out)
+{
+	const char *name = "";
+
+	for (size_t i = 0; i < v->n; i++)
+		if (v->members[i].id == v->node.leader_id)
+			name = v->members[i].name;
+	put_id(out, "leader", v->node.leader_id);
+	put_string(out, "leader_name", name);
+	tally_buf_printf(out, "\"term\":%" PRIu64 ",", v->node.term);
+}
+
+static void put_cluster_id(struct status *s, struct tally_buf *out)
+{
+	const uint8_t *id = store_cluster_id(s->opts.store);
+
+	tally_buf_str(out, "\"cluster_id\":\"");
+	for (int i = 0; i < STORE_CLUSTER_ID_LEN; i++)
+		tally_buf_printf(out, "%02x", id[i]);
+	tally_buf_str(out, "\",");
+}
+
+/* --- /status */
+
+static const char *node_role(const struct status_view *v)
+{
+	if (v->node.is_leader)
+		return "leader";
+	if (v->me && v->me->role != MSG_ROLE_VOTER)
+		return status_role_name(v->me->role);
+	return "follower";
+}
+
+static const char *limiting_factor(const struct status_view *v)
+{
+	if (v->apply.stalled)
+		return "disk full, committed writes wait for space";
+	if (v->node.disk_full)
+		return "disk full, growing writes are refused";
+	if (v->node.store_full)
+		return "store full, growing writes are refused";
+	if (v->self.is_diverged)
+		return "diverged, nothing is served";
+	if (v->self.is_superseded)
+		return "superseded, nothing is served";
+	if (v->self.is_removed)
+		return "removed, nothing is served";
+	if (alarm_get(ALARM_DISK_STALLED, NULL))
+		return "the disk is not responding";
+	if (!v->has_leader)
+		return "no leader";
+	if (v->voters > 2 && failures_tolerated(v) == 0)
+		return "one more failure of a voter stops writes";
+	return "none";
+}
+
+static void put_readiness(
+    struct status *s, bool is_joining, struct tally_buf *out)
+{
+	const char *unready = status_unready(s);
+
+	tally_buf_printf(out, "\"ready\":%s,", json_bool(!unready));
+	put_string(out, "reason", unready ? unready : "");
+	tally_buf_printf(out, "\"joining\":%s,\"uptime_s\":%" PRId64 ",",
+	    json_bool(is_joining),
+	    (tally_clock_mono_ms() - s->start_ms) / MS_PER_S);
+}
+
+static void put_progress(const struct status_view *v,
+    const struct store_state *st, struct tally_buf *out)
+{
+	char hash[STATE_HASH_HEX_LEN];
+
+	state_hash_hex(&st->hash, hash);
+	tally_buf_printf(out,
+	    "\"revision\":%" PRIu64 ",\"applied_index\":%" PRIu64
+	    ",\"visible_index\":%" PRIu64 ",\"commit_index\":%" PRIu64
+	    ",\"last_index\":%" PRIu64 ",\"state_hash\":\"%s\",",
+	    st->revision, v->apply.executed_index, st->applied_index,
+	    v->node.commit_index, v->node.last_index, hash);
+	tally_buf_printf(out,
+	    "\"staleness_ms\":%" PRId64 ",\"copying\":%s,\"copy_percent\":%u,",
+	    v->self.staleness_ms, json_bool(v->is_copying), v->copy_percent);
+}
+
+static void put_storage(struct status *s, const struct status_view *v,
+    const struct store_state *st, struct tally_buf *out)
+{
+	const struct conf *conf = s->opts.conf;
+
+	tally_buf_printf(out,
+	    "\"store\":{\"entries\":%" PRIu64 ",\"bytes\":%" PRIu64
+	    ",\"max_bytes\":%" PRIu64 ",\"file_bytes\":%" PRIu64
+	    ",\"reusable_bytes\":%" PRIu64 ",\"log_bytes\":%" PRIu64
+	    ",\"changes_kept\":%" PRIu64 "},",
+	    st->entries, st->bytes, conf->max_store_bytes,
+	    store_used_bytes(s->opts.store), v->apply.reusable_bytes,
+	    v->node.log_bytes, st->change_count);
+	tally_buf_printf(out,
+	    "\"disk\":{\"free_bytes\":%" PRIu64 ",\"min_free_bytes\":%" PRIu64
+	    "},\"blobs\":{\"bytes\":%" PRIu64 "},\"max_value_size\":%" PRIu64
+	    ",\"blobs_grace_s\":%u,",
+	    v->node.disk_free, conf->min_free_bytes,
+	    metrics_get(METRIC_BLOB_BYTES), conf->max_value_size,
+	    conf->blobs.grace_s);
+}
+
+/* The shorter document of a node that does not belong to a cluster yet. */
+static void put_starting(struct status *s, struct tally_buf *out)
+{
+	bool is_joining = *s->opts.conf->join;
+
+	put_id(out, "node_id", s->opts.node_id);
+	put_string(out, "name", s->opts.conf->name);
+	put_string(out, "version", PACKAGE_VERSION);
+	put_string(out, "role", is_joining ? "joining" : "starting");
+	put_id(out, "leader", 0);
+	put_readiness(s, is_joining, out);
+	put_string(out, "limiting_factor", "no leader");
+	tally_buf_str(out, "\"failures_tolerated\":0,");
+	put_alarms(s, NULL, out);
+}
+
+void status_put_node(
+    struct status *s, struct store_txn *t, struct tally_buf *out)
+{
+	struct status_view v;
+
+	tally_buf_str(out, "{");
+	if (!s->parts.node) {
+		put_starting(s, out);
+		return;
+	}
+	status_view(s, &v);
+	put_id(out, "node_id", v.node.id);
+	put_string(out, "name", node_name(s->parts.node));
+	put_string(out, "version", PACKAGE_VERSION);
+	put_string(out, "role", node_role(&v));
+	put_leader(&v, out);
+	put_readiness(s, v.self.is_joining, out);
+	tally_buf_printf(out,
+	    "\"members\":%zu,\"voters\":%u,\"healthy_voters\":%u,", v.n,
+	    v.voters, v.healthy_voters);
+	put_cluster_id(s, out);
+	put_progress(&v, store_state(t), out);
+	put_storage(s, &v, store_state(t), out);
+	put_string(out, "limiting_factor", limiting_factor(&v));
+	tally_buf_printf(
+	    out, "\"failures_tolerated\":%u,", failures_tolerated(&v));
+	put_alarms(s, &v, out);
+}
+
+/* --- /cluster */
+
+static const char *member_state(
+    const struct status_view *v, const struct peer_info *m)
+{
+	if (m->state == PEER_UNREACHABLE)
+		return "unknown";
+	return m->id == v->node.leader_id ? "leader" : "follower";
+}
+
+static const char *member_status(
+    const struct status_view *v, const struct peer_info *m)
+{
+	if (!m->is_self || m->state != PEER_HEALTHY || v->has_leader)
+		return peer_state_name(m->state);
+	return v->node.is_leader ? "starting" : "no_leader";
+}
+
+static void put_member(const struct status_view *v, const struct peer_info *m,
+    struct tally_buf *out)
+{
+	tally_buf_str(out, "{");
+	put_id(out, "id", m->id);
+	put_string(out, "name", m->name);
+	put_string(out, "address", m->address);
+	put_string(out, "role", status_role_name(m->role));
+	put_string(out, "state", member_state(v, m));
+	put_string(out, "status", member_status(v, m));
+	tally_buf_printf(out,
+	    "\"match_index\":%" PRIu64 ",\"lag_entries\":%" PRIu64
+	    ",\"lag_ms\":%" PRId64 ",\"last_contact_ms\":%" PRId64
+	    ",\"rtt_us\":%" PRId64 ",\"copy_percent\":%u,",
+	    m->match_index, m->lag_entries, m->lag_ms, m->last_contact_ms,
+	    m->rtt_us, m->copy_percent);
+	if (m->has_clock)
+		tally_buf_printf(out, "\"clock_ms\":%" PRId64 ",", m->clock_ms);
+	else
+		tally_buf_str(out, "\"clock_ms\":null,");
+	put_string(out, "version", m->version);
+	put_end(out, "},");
+}
+
+void status_put_cluster(struct status *s, struct tally_buf *out)
+{
+	struct status_view v;
+
+	status_view(s, &v);
+	tally_buf_str(out, "{");
+	put_cluster_id(s, out);
+	put_leader(&v, out);
+	put_id(out, "self", v.node.id);
+	tally_buf_printf(out, "\"failures_tolerated\":%u,\"members\":[",
+	    failures_tolerated(&v));
+	for (size_t i = 0; i < v.n; i++)
+		put_member(&v, &v.members[i], out);
+	put_end(out, "],");
+	put_alarms(s, &v, out);
+}

@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * Pinning of the cluster id, and detection of rollbacks. The server's half is
+ * daemon/service/routing.c, and doc/API.md specifies the headers.
+ *
+ * The client pins the cluster of its first successful response and names it in
+ * every request, so nodes of other clusters refuse the request. It moves to
+ * another cluster only when a majority of its sources belong to it, as they do
+ * after a restore or `tally recover`. That counts as a rollback.
+ */
+#include <config.h>
+
+#include "client/client_priv.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+uint64_t tally_rollbacks(const struct tally *t)
+{
+	return atomic_load(&t->rollbacks);
+}
+
+void tally_cluster_put_headers(
+    struct tally *t, const struct tally_source *s, struct tally_buf *head)
+{
+	(void)pthread_mutex_lock(&t->lock);
+	if (*t->cluster)
+		tally_buf_printf(head, "X-Tally-Cluster: %s\r\n", t->cluster);
+	/* With one source, it also reported the revisions noted from streams.
+	 */
+	if (*s->instance)
+		tally_buf_printf(head, "X-Tally-Seen: %s %" PRIu64 "\r\n",
+		    s->instance,
+		    t->n_sources == 1 ? tally_seen_revision(t) : s->revision);
+	(void)pthread_mutex_unlock(&t->lock);
+}
+
+static bool cluster_has_majority(const struct tally *t, const char *cluster)
+{
+	unsigned n = 0;
+
+	for (unsigned i = 0; i < t->n_sources; i++)
+		n += strcmp(t->sources[i].cluster, cluster) == 0;
+	return 2 * n > t->n_sources;
+}
+
+/* Forget all revisions, and pin cluster. */
+static void cluster_roll_back(struct tally *t, const char *cluster)
+{
+	for (unsigned i = 0; i < t->n_sources; i++) {
+		t->sources[i].instance[0] = '\0';
+		t->sources[i].revision = 0;
+	}
+	memcpy(t->cluster, cluster, sizeof(t->cluster));
+	atomic_store(&t->seen, 0);
+	atomic_store(&t->read, 0);
+	atomic_fetch_add(&t->rollbacks, 1);
+}
+
+static void cluster_note(struct tally *t, struct tally_source *s,
+    const struct tally_parse *ps, bool is_read)
+{
+	bool is_foreign =
+	    *t->cluster && *ps->cluster && strcmp(t->cluster, ps->cluster) != 0;
+	uint64_t revision = ps->a->revision;
+
+	memcpy(s->cluster, ps->cluster, sizeof(s->cluster));
+	if (ps->is_rollback ||
+	    (is_foreign && cluster_has_majority(t, ps->cluster))) {
+		cluster_roll_back(t, ps->cluster);
+		return;
+	}
+	/* A node that is unavailable may not even know its cluster yet. */
+	if (is_foreign || (!*t->cluster && ps->a->status == 503))
+		return;
+	if (*ps->cluster)
+		memcpy(t->cluster, ps->cluster, sizeof(t->cluster));
+	if (*ps->instance)
+		memcpy(s->instance, ps->instance, sizeof(s->instance));
+	if (revision > s->revision)
+		s->revision = revision;
+	tally_raise(&t->seen, revision);
+	if (is_read)
+		tally_raise(&t->read, revision);
+}
+
+void tally_cluster_note(struct tally *t, struct tally_source *s,
+    const struct tally_parse *ps, bool is_read, uint64_t rollbacks)
+{
+	(void)pthread_mutex_lock(&t->lock);
+	if (rollbacks == tally_rollbacks(t))
+		cluster_note(t, s, ps, is_read);
+	(void)pthread_mutex_unlock(&t->lock);
+}

@@ -1,0 +1,44 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# Idle connections cannot take the descriptors that the log needs.
+set -eu
+# shellcheck source=tests/integ/lib.sh
+. "${top_srcdir:?}/tests/integ/lib.sh"
+require prlimit python3
+
+port=$(free_ports 1)
+mkdir "$work/a"
+export TALLY_SOCKET="$work/a/sock"
+prlimit --nofile=256:256 tallyd -D "$work/a/data" \
+	--listen-public "127.0.0.1:$port" 2>"$work/a/log" &
+daemon_pid=$!
+daemon_pids=$daemon_pid
+wait_for daemon_is_ready
+
+python3 - "$TALLY_SOCKET" "$port" <<'END'
+import http.client, socket, sys
+
+idle = []
+for _ in range(300):
+    idle.append(socket.create_connection(("127.0.0.1", int(sys.argv[2])), 60))
+    idle[-1].send(b"GET /health HTTP/1.1\r\nHost: tally\r\n\r\n")
+refused = 0
+for s in idle:
+    try:
+        refused += not s.recv(4096).startswith(b"HTTP/1.1 200")
+    except ConnectionError:
+        refused += 1
+assert 0 < refused < len(idle), refused
+
+# Fill several log segments of 8 MiB, each of which needs a descriptor.
+writer = http.client.HTTPConnection("tally")
+writer.sock = socket.socket(socket.AF_UNIX)
+writer.sock.connect(sys.argv[1])
+for _ in range(30):
+    writer.request("POST", "/db/api/v1/set?key=k", bytes(1000000),
+                   {"Content-Type": "application/octet-stream"})
+    response = writer.getresponse()
+    assert response.status == 200, response.read()
+    response.read()
+END
+stop_daemon

@@ -1,0 +1,105 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# Clients never mix clusters, and they detect a rollback of a node's data.
+set -eu
+# shellcheck source=tests/integ/lib.sh
+. "${top_srcdir:?}/tests/integ/lib.sh"
+require jq curl
+# shellcheck source=tests/integ/nodes.sh
+. "$top_srcdir/tests/integ/nodes.sh"
+
+# start N [OPTION...]
+start() {
+	launch "$@"
+	wait_for readyz_is "$1" 200
+}
+
+# watch SOURCES: follow all keys in the background, as one long-lived client.
+watch() {
+	tally -s "$1" watch >"$work/watched" 2>"$work/watch.err" &
+	watcher=$!
+	daemon_pids="$daemon_pids $watcher"
+}
+
+# Write key $2 on node $1 and check whether the watcher has reported it.
+is_watched() {
+	on "$1" set "$2" 1 && grep -q "$2" "$work/watched"
+}
+
+expect_rollback() {
+	wait_for grep -q 'rolled back or replaced' "$work/watch.err"
+	! wait "$watcher" || fail "the watch succeeded after a rollback"
+	forget "$watcher"
+}
+
+test_restart_is_not_a_rollback() {
+	start 1
+	watch "$work/n1/sock"
+	wait_for is_watched 1 before
+	crash 1
+	cp -a "$work/n1/data" "$work/older"
+	start 1
+	wait_for is_watched 1 after
+}
+
+test_older_copy_is_a_rollback() {
+	crash 1
+	rm -r "$work/n1/data"
+	mv "$work/older" "$work/n1/data"
+	start 1
+	expect_rollback
+}
+
+test_new_cluster_is_a_rollback() {
+	watch "$work/n1/sock"
+	wait_for is_watched 1 again
+	wipe 1
+	start 1
+	expect_rollback
+}
+
+test_other_cluster_refuses_the_request() {
+	start 2
+	cluster=$(on 2 --json status | jq -r .cluster_id)
+	curl -s --unix-socket "$work/n1/sock" -H "X-Tally-Cluster: $cluster" \
+		-d '{"key":"mixed","value":"1"}' http://tally/db/api/v1/set >"$work/out"
+	grep -q 'different cluster' "$work/out" || fail "$(cat "$work/out")"
+	expect_status 1 on 1 get mixed
+}
+
+# Node 1 is alone, like a first node that has lost its data and its secret.
+test_new_client_prefers_the_larger_cluster() {
+	start 3 --join "$(peer 2)"
+	on 2 set owner first
+	expect_status 1 tally -s "$all_sockets" setnx owner second
+	expect_status 1 on 1 get owner
+}
+
+refusals() {
+	curl -sf --unix-socket "$work/n1/sock" http://tally/metrics |
+		awk '/^tally_http.*5xx/ { print $2 }'
+}
+
+has_refused_more_than() {
+	[ "$(refusals)" -gt "$1" ]
+}
+
+test_failover_stays_in_the_cluster() {
+	watch "$work/n2/sock,$work/n1/sock,$work/n3/sock"
+	wait_for is_watched 2 pinned
+	before=$(refusals)
+	crash 2 3
+	wait_for has_refused_more_than "$before"
+	on 1 set foreign 1
+	launch 2
+	launch 3
+	wait_for is_watched 3 resumed
+	! grep foreign "$work/watched" || fail "the watch mixed two clusters"
+}
+
+test_restart_is_not_a_rollback
+test_older_copy_is_a_rollback
+test_new_cluster_is_a_rollback
+test_other_cluster_refuses_the_request
+test_new_client_prefers_the_larger_cluster
+test_failover_stays_in_the_cluster
