@@ -149,17 +149,18 @@ libcore_a_SOURCES = \
 storage_ldadd = libcore.a libbase.a $(RAFT_LIBS) $(UV_LIBS) $(LMDB_LIBS) $(XXHASH_LIBS) $(ARCHIVE_LIBS) \
 	$(ZSTD_LIBS) $(SODIUM_LIBS) $(CJSON_LIBS) $(EXPAT_LIBS) -lm
 libcli_a_SOURCES = \
+	src/cli/account.c \
 	src/cli/args.c \
 	src/cli/audit.c \
 	src/cli/backup.c \
 	src/cli/blob.c \
 	src/cli/cli.c \
 	src/cli/cli.h \
+	src/cli/complete.c \
 	src/cli/dir.c \
 	src/cli/dir.h \
 	src/cli/doctor.c \
 	src/cli/help.c \
-	src/cli/key.c \
 	src/cli/list.c \
 	src/cli/lock.c \
 	src/cli/loginfo.c \
@@ -167,10 +168,9 @@ libcli_a_SOURCES = \
 	src/cli/node.c \
 	src/cli/print.c \
 	src/cli/recover.c \
+	src/cli/request.c \
 	src/cli/restore.c \
 	src/cli/table.c \
-	src/cli/values.c \
-	src/cli/wait.c \
 	src/cli/watch.c \
 	$(END)
 bin_PROGRAMS += tally

@@ -19,10 +19,10 @@ dist_check_SCRIPTS += \
 	tests/integ/blobs_leave.sh \
 	tests/integ/cache.sh \
 	tests/integ/check_config.sh \
+	tests/integ/cli.sh \
 	tests/integ/clocks.sh \
 	tests/integ/cluster_api.sh \
 	tests/integ/configure.sh \
-	tests/integ/ctl.sh \
 	tests/integ/events.sh \
 	tests/integ/failover.sh \
 	tests/integ/hostile.sh \
@@ -48,6 +48,7 @@ dist_check_SCRIPTS += \
 	tests/integ/stop.sh \
 	tests/integ/tcp.sh \
 	tests/integ/tls.sh \
+	tests/lint/commands.sh \
 	tests/lint/conf.sh \
 	tests/lint/errors.sh \
 	tests/lint/format.sh \

@@ -62,4 +62,5 @@ AC_DEFUN([TALLY_DIRS], [
     [directory for mount.tallyfs (default: /sbin if PREFIX is /usr/local, otherwise SBINDIR)])], [],
     [AS_CASE([$prefix], [NONE|/usr/local], [with_mounthelperdir=/sbin], [with_mounthelperdir='${sbindir}'])])
   AC_SUBST([mounthelperdir], [$with_mounthelperdir])
+  AC_SUBST([zshcompletiondir], ['${datadir}/zsh/site-functions'])
   AC_SUBST([bashcompletiondir], ['${datadir}/bash-completion/completions'])])

@@ -14,6 +14,7 @@
 /* The programs often share an environment, so each accepts all of these. */
 static const char *const env_known[] = {
     "TALLY_CA",
+    "TALLY_FENCE",
     "TALLY_KEY",
     "TALLY_LOCK",
     "TALLY_LOCK_FENCE",

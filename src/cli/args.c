@@ -1,245 +1,264 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Parsing of the command line. */
 #include <config.h>
 
 #include "cli/cli.h"
 
 #include <string.h>
 
-/* The words not yet looked at. */
 struct args {
-	char **next;
-	char **end;
+	struct cli *c;
+	char **next, **end; /* the remaining words */
+	struct tally_errmsg *msg;
 };
 
-static const char *args_take(struct args *w)
+static const char *args_take(struct args *a)
 {
-	return w->next < w->end ? *w->next++ : NULL;
+	return a->next < a->end ? *a->next++ : NULL;
 }
 
-bool cli_to_number(const char *s, uint64_t *out)
+bool cli_to_number(const char *text, uint64_t *out)
 {
-	uint64_t v = 0;
+	return call_parse_number(text, false, out);
+}
 
-	if (!*s)
-		return false;
-	for (; *s; s++) {
-		uint64_t digit = (uint64_t)(*s - '0');
+void cli_call_init(struct call *call, const struct cli_cmd *cmd)
+{
+	call_init(call, op_find(cmd->op));
+	call->omit = cmd->omit;
+	if (cmd->verb)
+		call_put_text(call, "verb", cmd->verb);
+}
 
-		if (*s < '0' || *s > '9' || v > (UINT64_MAX - digit) / 10)
-			return false;
-		v = v * 10 + digit;
+/* --- options */
+
+enum cli_opt_id cli_find_option(const struct cli *c, const char *word)
+{
+	uint32_t known = CLI_GLOBAL | (c->cmd ? cli_options(c->cmd) : 0);
+	size_t len = strcspn(word, "=");
+	enum cli_opt_id id = 0;
+
+	for (; id < CLI_OPTS; id++) {
+		const struct cli_opt *opt = &cli_opts[id];
+
+		if (!(known & CLI_BIT(id)) || word[0] != '-' || !word[1])
+			continue;
+		if (word[1] == '-'
+			? strlen(opt->name) + 2 == len &&
+			      strncmp(opt->name, word + 2, len - 2) == 0
+			: word[1] == opt->letter && !word[2])
+			break;
 	}
-	*out = v;
-	return true;
+	return id;
 }
 
-/* "backup new" against "backup" and "new"; second NULL: a name of one word. */
-static bool args_name_is(
-    const char *name, const char *first, const char *second)
+/* Store an option. value is the text attached to it, or NULL. */
+static int args_store(struct args *a, enum cli_opt_id id, const char *value)
 {
-	size_t n = strlen(first);
+	const struct cli_opt *opt = &cli_opts[id];
+	bool is_duration = opt->kind == CLI_DURATION;
+	struct cli *c = a->c;
 
-	if (strncmp(name, first, n) != 0)
+	if (c->given[id])
+		return tally_fail(a->msg, TALLY_EINVAL,
+		    "--%s is given more than once", opt->name);
+	if (opt->kind == CLI_FLAG && value)
+		return tally_fail(
+		    a->msg, TALLY_EINVAL, "--%s takes no value", opt->name);
+	if (opt->kind != CLI_FLAG && !value)
+		value = args_take(a);
+	if (opt->kind != CLI_FLAG && (!value || !*value))
+		return tally_fail(
+		    a->msg, TALLY_EINVAL, "--%s requires a value", opt->name);
+	c->given[id] = value ? value : "";
+	if ((is_duration || opt->kind == CLI_NUMBER) &&
+	    !call_parse_number(c->given[id], is_duration, &c->number[id]))
+		return tally_fail(a->msg, TALLY_EINVAL,
+		    "invalid --%s '%s': expected %s", opt->name, c->given[id],
+		    is_duration ? "a duration such as 90, 15m, 12h or 30d"
+				: "a decimal integer");
+	return 0;
+}
+
+/* Parse --name, --name VALUE or --name=VALUE. */
+static int args_long_option(struct args *a, const char *word)
+{
+	enum cli_opt_id id = cli_find_option(a->c, word);
+	const char *equals = strchr(word, '=');
+	struct tally_bytes words[2] = {tally_bytes_str(word)};
+	size_t count = 1, used = 0;
+	int err;
+
+	if (id < CLI_OPTS)
+		return args_store(a, id, equals ? equals + 1 : NULL);
+	if (!a->c->cmd || a->c->cmd->operands)
+		return tally_fail(a->msg, TALLY_EINVAL, "unknown option %.*s",
+		    (int)strcspn(word, "="), word);
+	if (a->next < a->end)
+		words[count++] = tally_bytes_str(*a->next);
+	err = call_parse_option(&a->c->call, words, count, &used, a->msg);
+	a->next += used - 1;
+	return err;
+}
+
+/* Parse -x, -xy, -xVALUE or -x VALUE. */
+static int args_short_options(struct args *a, const char *letters)
+{
+	int err = 0;
+
+	for (; *letters && !err; letters++) {
+		const char word[] = {'-', *letters, 0};
+		enum cli_opt_id id = cli_find_option(a->c, word);
+
+		if (id == CLI_OPTS)
+			return tally_fail(
+			    a->msg, TALLY_EINVAL, "unknown option %s", word);
+		if (cli_opts[id].kind != CLI_FLAG)
+			return args_store(
+			    a, id, letters[1] ? letters + 1 : NULL);
+		err = args_store(a, id, NULL);
+	}
+	return err;
+}
+
+int cli_check_options(
+    const struct cli *c, uint32_t allowed, struct tally_errmsg *msg)
+{
+	for (unsigned id = 0; id < CLI_OPTS; id++) {
+		const struct cli_opt *opt = &cli_opts[id];
+		char letter[8] = "";
+
+		if (!c->given[id] || allowed & CLI_BIT(id))
+			continue;
+		if (opt->letter)
+			(void)snprintf(
+			    letter, sizeof(letter), " (-%c)", opt->letter);
+		return tally_fail(msg, TALLY_EINVAL,
+		    "--%s%s does not apply to this command", opt->name, letter);
+	}
+	return 0;
+}
+
+/* --- command names and operands */
+
+/* Parse the first or second word of the command name. */
+static int args_command(struct args *a, const char *word)
+{
+	struct cli *c = a->c;
+	bool is_group = false;
+
+	if (!c->group && !c->given[CLI_HELP] && strcmp(word, "help") == 0) {
+		c->given[CLI_HELP] = "";
+		return 0;
+	}
+	for (const struct cli_cmd *cmd = NULL; (cmd = cli_next(cmd));) {
+		const char *name =
+		    c->group ? cli_subcommand(cmd, c->group) : cmd->name;
+
+		is_group |= !c->group && cli_subcommand(cmd, word);
+		if (!name || strcmp(name, word) != 0)
+			continue;
+		c->cmd = cmd;
+		if (cmd->op)
+			cli_call_init(&c->call, cmd);
+		return 0;
+	}
+	if (!is_group)
+		return tally_fail(
+		    a->msg, TALLY_EINVAL, "unknown command '%s'", word);
+	c->group = word;
+	return 0;
+}
+
+/* Return true if the next operand is data, and may therefore look like a short
+ * option. */
+static bool args_expects_value(const struct cli *c)
+{
+	const struct op_arg *arg = NULL;
+
+	if (!c->cmd || c->cmd->operands || !c->n_args)
 		return false;
-	return second ? name[n] == ' ' && strcmp(name + n + 1, second) == 0
-		      : name[n] == 0;
-}
-
-const struct cli_cmd *cli_find(const char *first, const char *second)
-{
-	for (unsigned i = 0; i < cli_n_cmds; i++)
-		if (args_name_is(cli_cmds[i].name, first, second))
-			return &cli_cmds[i];
-	return NULL;
-}
-
-bool cli_is_group(const char *word)
-{
-	size_t n = strlen(word);
-
-	for (unsigned i = 0; i < cli_n_cmds; i++)
-		if (strncmp(cli_cmds[i].name, word, n) == 0 &&
-		    cli_cmds[i].name[n] == ' ')
+	while ((arg = call_next_operand(&c->call, arg)))
+		if (arg->type == ARG_VALUE || arg->type == ARG_I64 ||
+		    arg->type == ARG_JSON)
 			return true;
 	return false;
 }
 
-static bool args_may(const struct cli *c, unsigned id)
+static int args_word(struct args *a, const char *word, bool may_be_option)
 {
-	return id < CLI_TTL || (c->cmd && c->cmd->opts & CLI_BIT(id));
-}
+	struct cli *c = a->c;
 
-static int args_option(
-    struct cli *c, unsigned id, const char *value, struct tally_errmsg *msg)
-{
-	const struct cli_opt *opt = &cli_opts[id];
-
-	c->given[id] = value ? value : "";
-	if (opt->kind == CLI_NUMBER && !cli_to_number(value, &c->number[id]))
-		return tally_fail(msg, TALLY_EINVAL, "--%s: '%s' is no number",
-		    opt->name, value);
-	return 0;
-}
-
-/* --name, --name VALUE or --name=VALUE. TALLY_ENOTFOUND: not one of ours. */
-static int args_long(
-    struct cli *c, const char *word, struct args *w, struct tally_errmsg *msg)
-{
-	size_t n = strcspn(word, "=");
-	const char *value = word[n] ? word + n + 1 : NULL;
-
-	for (unsigned id = 0; id < CLI_OPTS; id++) {
-		const struct cli_opt *opt = &cli_opts[id];
-
-		if (strncmp(opt->name, word, n) != 0 || opt->name[n] ||
-		    !args_may(c, id))
-			continue;
-		if (opt->kind == CLI_FLAG && value)
-			return tally_fail(msg, TALLY_EINVAL,
-			    "--%s takes no value", opt->name);
-		if (opt->kind != CLI_FLAG && !value)
-			value = args_take(w);
-		if (opt->kind != CLI_FLAG && !value)
-			return tally_fail(msg, TALLY_EINVAL,
-			    "--%s needs a value: %s", opt->name, opt->arg);
-		return args_option(c, id, value, msg);
-	}
-	return tally_fail(
-	    msg, TALLY_ENOTFOUND, "there is no option --%.*s", (int)n, word);
-}
-
-/* -x, -xy, -xVALUE or -x VALUE. */
-static int args_short(struct cli *c, const char *letters, struct args *w,
-    struct tally_errmsg *msg)
-{
-	for (; *letters; letters++) {
-		const char *value = NULL;
-		unsigned id = 0;
-		int err;
-
-		while (id < CLI_OPTS &&
-		       (cli_opts[id].letter != *letters || !args_may(c, id)))
-			id++;
-		if (id == CLI_OPTS)
-			return tally_fail(msg, TALLY_EINVAL,
-			    "there is no option -%c", *letters);
-		if (cli_opts[id].kind != CLI_FLAG) {
-			value = letters[1] ? letters + 1 : args_take(w);
-			if (!value)
-				return tally_fail(msg, TALLY_EINVAL,
-				    "-%c needs a value: %s", *letters,
-				    cli_opts[id].arg);
-		}
-		err = args_option(c, id, value, msg);
-		if (err || value)
-			return err;
-	}
-	return 0;
-}
-
-/* Take an option; TALLY_ENOTFOUND: it is an operand. A value may look like an
- * option: behind the first operand only full names are taken for one. */
-static int args_word(
-    struct cli *c, const char *word, struct args *w, struct tally_errmsg *msg)
-{
-	bool lenient = c->cmd && c->cmd->values && c->n_args > 0;
-	int err;
-
-	if (word[0] != '-' || !word[1] || (word[1] != '-' && lenient))
-		return TALLY_ENOTFOUND;
-	if (word[1] != '-')
-		return args_short(c, word + 1, w, msg);
-	err = args_long(c, word + 2, w, msg);
-	return err == TALLY_ENOTFOUND && !lenient ? TALLY_EINVAL : err;
-}
-
-/* The command's name; both words of one like "backup new". */
-static int args_command(
-    struct cli *c, const char *word, struct args *w, struct tally_errmsg *msg)
-{
-	const char *second = w->next < w->end ? *w->next : NULL;
-
-	if (cli_is_group(word)) {
-		c->cmd = second ? cli_find(word, second) : NULL;
-		if (c->cmd)
-			(void)args_take(w);
-		else if (second && (strcmp(second, "--help") == 0 ||
-				       strcmp(second, "-h") == 0))
-			c->help_of = word;
-		else
-			return tally_fail(msg, TALLY_EINVAL,
-			    "'tally help %s' lists its commands", word);
-		return 0;
-	}
-	c->cmd = cli_find(word, NULL);
+	if (may_be_option && call_is_option(tally_bytes_str(word)))
+		return args_long_option(a, word);
+	if (may_be_option && word[0] == '-' && word[1] &&
+	    !args_expects_value(c))
+		return word[1] == '-' ? args_long_option(a, word)
+				      : args_short_options(a, word + 1);
 	if (!c->cmd)
-		return tally_fail(msg, TALLY_EINVAL,
-		    "there is no command '%s': see tally --help", word);
-	return 0;
-}
-
-/* `tally help [WORD [WORD]]` */
-static int args_help(struct cli *c, struct args *w, struct tally_errmsg *msg)
-{
-	const char *word = args_take(w);
-
-	c->given[CLI_HELP] = "";
-	if (!word)
-		return 0;
-	if (!cli_is_group(word) || w->next < w->end)
-		return args_command(c, word, w, msg);
-	c->help_of = word;
-	return 0;
-}
-
-static int args_operand(
-    struct cli *c, const char *word, struct tally_errmsg *msg)
-{
-	if (c->n_args >= c->cmd->max_args)
-		return tally_fail(msg, TALLY_EINVAL,
-		    "'%s' is one operand too many: see tally help %s", word,
-		    c->cmd->name);
+		return args_command(a, word);
+	if (c->n_args == (c->cmd->operands ? c->cmd->max_args : CLI_ARGS_MAX))
+		return tally_fail(
+		    a->msg, TALLY_EINVAL, "unexpected operand '%s'", word);
 	c->args[c->n_args++] = word;
 	return 0;
 }
 
-int cli_parse(struct cli *c, int argc, char **argv, struct tally_errmsg *msg)
+int cli_scan(struct cli *c, int argc, char **argv, struct tally_errmsg *msg)
 {
-	struct args w = {argv + 1, argv + argc};
-	bool no_options = false;
+	struct args a = {c, argv + 1, argv + argc, msg};
+	bool has_options = true;
 	const char *word;
+	int err = 0;
 
 	*c = (struct cli){0};
-	while ((word = args_take(&w))) {
-		int err = TALLY_ENOTFOUND;
-
-		if (!no_options && strcmp(word, "--") == 0) {
-			no_options = true;
-			if (!c->cmd || !c->cmd->has_tail)
-				continue;
-			c->tail = w.next;
-			break;
-		}
-		if (!no_options)
-			err = args_word(c, word, &w, msg);
-		if (err == TALLY_ENOTFOUND && !c->cmd) {
-			if (strcmp(word, "help") == 0)
-				return args_help(c, &w, msg);
-			err = args_command(c, word, &w, msg);
-		} else if (err == TALLY_ENOTFOUND) {
-			err = args_operand(c, word, msg);
-		}
-		if (err)
-			return err;
+	while (!err && !c->tail && (word = args_take(&a))) {
+		if (!has_options || strcmp(word, "--") != 0)
+			err = args_word(&a, word, has_options);
+		else if (c->cmd && c->cmd->has_tail)
+			c->tail = a.next;
+		else
+			has_options = false;
 	}
-	if (c->given[CLI_HELP] || c->given[CLI_VERSION])
-		return 0;
+	return err;
+}
+
+/* Store the operands in the operation's arguments. */
+static int args_bind(struct cli *c, struct tally_errmsg *msg)
+{
+	const struct op_arg *first = call_next_operand(&c->call, NULL);
+	struct tally_bytes words[CLI_ARGS_MAX];
+
+	if (call_needs_document(c->call.op)) {
+		c->subject = c->cmd->name;
+		c->call.document =
+		    tally_bytes_str(c->n_args ? c->args[0] : "-");
+		return c->n_args < 2
+			   ? 0
+			   : tally_fail(msg, TALLY_EINVAL,
+				 "unexpected operand '%s'", c->args[1]);
+	}
+	if (first && first->flags & ARG_SECRET)
+		c->subject = NULL;
+	for (unsigned i = 0; i < c->n_args; i++)
+		words[i] = tally_bytes_str(c->args[i]);
+	return call_parse_operands(&c->call, words, c->n_args, msg);
+}
+
+int cli_parse(struct cli *c, int argc, char **argv, struct tally_errmsg *msg)
+{
+	int err = cli_scan(c, argc, argv, msg);
+
+	if (err || c->given[CLI_HELP] || c->given[CLI_VERSION])
+		return err;
 	if (!c->cmd)
-		return tally_fail(msg, TALLY_EINVAL,
-		    "a command is missing: see tally --help");
+		return tally_fail(msg, TALLY_EINVAL, "the command is missing");
+	c->subject = c->args[0];
+	err = cli_check_options(c, cli_options(c->cmd), msg);
+	if (err || !c->cmd->operands)
+		return err ? err : args_bind(c, msg);
 	if (c->n_args < c->cmd->min_args)
-		return tally_fail(msg, TALLY_EINVAL,
-		    "an operand is missing: tally %s %s", c->cmd->name,
-		    c->cmd->args);
+		return tally_fail(msg, TALLY_EINVAL, "%.*s is missing",
+		    (int)strcspn(c->cmd->operands, " "), c->cmd->operands);
 	return 0;
 }

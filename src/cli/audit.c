@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* The `tally audit verify` command. */
 #include <config.h>
 
 #include "cli/dir.h"
@@ -18,7 +19,7 @@ int cli_audit_verify(struct cli *c)
 
 	if (!dir)
 		return cli_misuse(
-		    c, "audit verify", "--data-dir DIR is needed");
+		    c, "audit verify", "--data-dir DIR is required");
 	(void)snprintf(path, sizeof(path), "%s/audit", dir);
 	err = audit_verify(path, &report, &msg);
 	if (err)

@@ -17,39 +17,13 @@
 #include "wire/blob.h"
 
 enum {
-	BLOB_TARGET_MAX = 8192,
 	BLOB_DEADLINE_MS = 60000, /* time to replicate a chunk */
-	BLOB_VERIFY_MS = 3600000,
 	BLOB_KEEPALIVE_MS = 300000,
 };
 
-static const char blob_octets[] = "application/octet-stream";
-
-static void blob_target(
-    const struct cli *c, const char *route, struct tally_buf *b)
+static unsigned blob_deadline_ms(const struct cli *c)
 {
-	tally_buf_init(b, BLOB_TARGET_MAX);
-	tally_buf_printf(b, "/db/api/v1/blob/%s", route);
-	tally_target_add(b, "key", tally_bytes_str(c->args[0]));
-}
-
-/* Send a request with a raw body and free target. */
-static int blob_call(struct cli *c, const char *method,
-    struct tally_buf *target, struct tally_bytes body, unsigned deadline_ms)
-{
-	int status;
-
-	tally_buf_u8(target, 0);
-	status = cli_call(c, c->args[0],
-	    &(struct tally_request){
-		.method = method,
-		.target = (const char *)target->p,
-		.body = body,
-		.type = blob_octets,
-		.deadline_ms = c->given[CLI_TIMEOUT] ? 0 : deadline_ms,
-	    });
-	tally_buf_fini(target);
-	return status;
+	return c->given[CLI_TIMEOUT] ? 0 : BLOB_DEADLINE_MS;
 }
 
 /* --- put */
@@ -59,26 +33,19 @@ static int blob_send(
     struct cli *c, struct tally_bytes chunk, struct tally_buf *hashes)
 {
 	uint8_t hash[BLOB_HASH_LEN];
-	struct tally_buf target;
-	const char *hex;
-	cJSON *json;
 	int status;
 
-	blob_target(c, "chunk", &target);
-	status = blob_call(c, "POST", &target, chunk, BLOB_DEADLINE_MS);
-	if (status != CLI_DONE)
+	cli_begin(c, "blob_chunk_set");
+	status = cli_send(c, &(struct tally_request){.body = chunk,
+				 .idempotency = cli_random_id(c),
+				 .deadline_ms = blob_deadline_ms(c)});
+	if (status)
 		return status;
-	json = cli_answer_json(c, &status);
-	if (!json)
-		return status;
-	hex = cJSON_GetStringValue(cJSON_GetObjectItem(json, "hash"));
-	if (hex && blob_unhex(tally_bytes_str(hex), hash))
-		tally_buf_put(hashes, hash, sizeof(hash));
-	else
-		status = cli_fail(
+	if (!blob_unhex(tally_bytes_str(cli_field(cli_json(c), "hash")), hash))
+		return cli_fail(
 		    c, NULL, TALLY_EIO, "the response contains no chunk hash");
-	cJSON_Delete(json);
-	return status;
+	tally_buf_put(hashes, hash, sizeof(hash));
+	return CLI_DONE;
 }
 
 /* Read the next chunk, which is short or empty at end of file. */
@@ -90,35 +57,23 @@ static int blob_read(struct cli *c, FILE *in, uint8_t *buf, size_t *out_len)
 			  : CLI_DONE;
 }
 
-/* Periodically protect the chunks of a slow upload from garbage collection. */
-static int blob_keepalive(
-    struct cli *c, uint64_t size, struct tally_buf *hashes, tally_msec *last_ms)
+/* Create the blob. With key NULL, only protect the chunks of a slow upload from
+ * garbage collection. */
+static int blob_commit(struct cli *c, const char *key, uint64_t size,
+    const struct tally_buf *hashes)
 {
-	struct tally_buf target;
+	struct tally_request settings = {.deadline_ms = blob_deadline_ms(c)};
 
-	if (tally_clock_mono_ms() - *last_ms < BLOB_KEEPALIVE_MS)
-		return CLI_DONE;
-	*last_ms = tally_clock_mono_ms();
-	tally_buf_init(&target, BLOB_TARGET_MAX);
-	tally_buf_printf(&target, "/db/api/v1/blob/commit?size=%" PRIu64, size);
-	return blob_call(
-	    c, "POST", &target, tally_buf_bytes(hashes), BLOB_DEADLINE_MS);
-}
-
-static int blob_commit(struct cli *c, uint64_t size, struct tally_buf *hashes)
-{
-	struct tally_buf target;
-	int status;
-
-	blob_target(c, "commit", &target);
-	tally_buf_printf(&target, "&size=%" PRIu64, size);
-	if (c->given[CLI_TTL])
-		tally_buf_printf(&target, "&ttl=%" PRIu64, c->number[CLI_TTL]);
-	status = blob_call(
-	    c, "POST", &target, tally_buf_bytes(hashes), BLOB_DEADLINE_MS);
-	if (status == CLI_DONE && c->given[CLI_JSON])
-		return cli_print_answer(c);
-	return status;
+	cli_begin(c, "blob_commit");
+	call_put_number(&c->call, "size", size);
+	call_put(&c->call, "hashes", tally_buf_bytes(hashes));
+	if (key)
+		call_put_text(&c->call, "key", key);
+	else
+		settings.idempotency = cli_random_id(c);
+	if (key && c->given[CLI_TTL])
+		call_put_number(&c->call, "ttl", c->number[CLI_TTL]);
+	return cli_send(c, &settings);
 }
 
 int cli_blob_put(struct cli *c)
@@ -141,13 +96,19 @@ int cli_blob_put(struct cli *c)
 		if (status == CLI_DONE && len)
 			status = blob_send(c, tally_bytes(buf, len), &hashes);
 		size += len;
-		if (status == CLI_DONE && len == BLOB_CHUNK)
-			status = blob_keepalive(c, size, &hashes, &last_ms);
 		if (hashes.err)
-			status = cli_fail(c, c->args[0], TALLY_ETOOBIG, NULL);
+			status = cli_fail(c, c->args[0], TALLY_ETOOBIG,
+			    "the file exceeds the maximum blob size");
+		if (status == CLI_DONE && len == BLOB_CHUNK &&
+		    tally_clock_mono_ms() - last_ms >= BLOB_KEEPALIVE_MS) {
+			last_ms = tally_clock_mono_ms();
+			status = blob_commit(c, NULL, size, &hashes);
+		}
 	}
 	if (status == CLI_DONE)
-		status = blob_commit(c, size, &hashes);
+		status = blob_commit(c, c->args[0], size, &hashes);
+	if (status == CLI_DONE)
+		status = cli_print_response(c);
 	if (in && !is_stdin)
 		(void)fclose(in);
 	tally_buf_fini(&hashes);
@@ -256,7 +217,7 @@ static int out_close(struct blob_out *o, int err)
 
 /* Download the blob, resuming at the same revision after a lost connection. */
 static int blob_stream(
-    struct cli *c, struct tally_request *call, struct blob_out *o)
+    struct cli *c, struct tally_request *request, struct blob_out *o)
 {
 	char range[48], etag[32];
 	uint64_t was;
@@ -264,14 +225,14 @@ static int blob_stream(
 
 	do {
 		was = o->done;
-		err = tally_stream(c->t, call, on_part, o, &c->a);
-		if (!call->if_match)
+		err = tally_stream(c->t, request, on_part, o, &c->a);
+		if (!request->if_match)
 			(void)snprintf(
 			    etag, sizeof(etag), "\"%" PRIu64 "\"", c->a.etag);
 		(void)snprintf(
 		    range, sizeof(range), "bytes=%" PRIu64 "-", o->done);
-		call->if_match = etag;
-		call->range = range;
+		request->if_match = etag;
+		request->range = range;
 	} while (err == TALLY_ECONN && o->done > was);
 	return err;
 }
@@ -279,62 +240,34 @@ static int blob_stream(
 int cli_blob_get(struct cli *c)
 {
 	struct blob_out o = {.path = c->n_args > 1 ? c->args[1] : NULL};
-	struct tally_buf target;
-	struct tally_request call = {
-	    .method = "GET", .raw = true, .is_read = true};
+	struct tally_request request = {
+	    .raw = true, .deadline_ms = blob_deadline_ms(c)};
 	int err;
 
 	if (o.path && strcmp(o.path, "-") == 0)
 		o.path = NULL;
-	blob_target(c, "get", &target);
-	tally_buf_u8(&target, 0);
-	call.target = (const char *)target.p;
-	call.deadline_ms = c->given[CLI_TIMEOUT] ? 0 : BLOB_DEADLINE_MS;
-	err = blob_stream(c, &call, &o);
+	call_put_text(&c->call, "key", c->args[0]);
+	err = call_encode(&c->call, &request, &c->a.error);
+	if (!err)
+		err = blob_stream(c, &request, &o);
 	err = out_close(&o, err);
-	tally_buf_fini(&target);
 	if (!err)
 		return CLI_DONE;
 	return cli_fail(c, o.sys && o.path ? o.path : c->args[0], err,
 	    o.sys ? strerror(o.sys) : c->a.error.text);
 }
 
-/* --- the rest */
-
-int cli_blob_rm(struct cli *c)
-{
-	struct tally_buf target;
-
-	blob_target(c, "delete", &target);
-	return blob_call(c, "POST", &target, tally_bytes(NULL, 0), 0);
-}
+/* --- verify */
 
 int cli_blob_verify(struct cli *c)
 {
-	struct tally_buf target;
-	uint64_t damaged = 0, repaired = 0;
-	int status;
-	cJSON *json;
+	int status = cli_execute(c);
 
-	blob_target(c, "verify", &target);
-	status =
-	    blob_call(c, "POST", &target, tally_bytes(NULL, 0), BLOB_VERIFY_MS);
-	if (status != CLI_DONE)
-		return status;
-	json = cli_answer_json(c, &status);
-	if (!json)
-		return status;
-	damaged = (uint64_t)cJSON_GetNumberValue(
-	    cJSON_GetObjectItem(json, "damaged"));
-	repaired = (uint64_t)cJSON_GetNumberValue(
-	    cJSON_GetObjectItem(json, "repaired"));
-	if (c->given[CLI_JSON])
-		(void)cli_print_answer(c);
-	else
-		cli_print_flat(json);
-	cJSON_Delete(json);
-	return damaged > repaired
-		   ? cli_fail(c, c->args[0], TALLY_ECORRUPT,
-			 "a chunk is damaged, and no other node has it whole")
-		   : CLI_DONE;
+	if (!status &&
+	    cJSON_GetNumberValue(cJSON_GetObjectItem(cli_json(c), "damaged")) >
+		cJSON_GetNumberValue(
+		    cJSON_GetObjectItem(cli_json(c), "repaired")))
+		return cli_fail(c, c->subject, TALLY_ECORRUPT,
+		    "a chunk is corrupt, and no other node has an intact copy");
+	return status;
 }

@@ -1,20 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Running a parsed command: input, the connection, errors and exit statuses. */
 #include <config.h>
 
 #include "cli/cli.h"
 
 #include <errno.h>
-#include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-#include "wire/path.h"
 #include "wire/text.h"
 
 enum {
 	CLI_STDIN_MAX = 64 << 20,
-	CLI_REACH_MS = 2000,
+	CLI_READ_SIZE = 65536,
+	CLI_CONNECT_MS = 2000,
 	CLI_TIMEOUT_MAX_S = 86400,
 };
 
@@ -35,14 +35,17 @@ int cli_status(int err)
 	}
 }
 
-/* What to do next, where the text cannot know it. */
+/* Return advice that the daemon's message cannot contain. */
 static const char *cli_hint(const struct cli *c, int err, const char *text)
 {
 	if (err == TALLY_ECONN && !c->given[CLI_SOCKET] && !c->given[CLI_URL] &&
 	    strncmp(text, "cannot connect", strlen("cannot connect")) == 0)
-		return "; is tallyd running? -s says where its socket is";
+		return "; is tallyd running? Use -s to specify its socket";
 	if (strstr(text, "consistency=local"))
 		return " (--local)";
+	if (err == TALLY_ESESSION && c->id && getenv("TALLY_FENCE"))
+		return " (the write was fenced by TALLY_FENCE, whose lock is "
+		       "lost or belongs to another tenant)";
 	return "";
 }
 
@@ -66,7 +69,8 @@ int cli_fail(const struct cli *c, const char *what, int err, const char *text)
 		    what ? ": " : "", text, cli_hint(c, err, text));
 		if (repeat)
 			tally_buf_printf(&b,
-			    " (repeat it with --id %s: it is done once)",
+			    " (repeat it with --id %s: it will be applied only "
+			    "once)",
 			    repeat);
 		tally_buf_u8(&b, '\n');
 	}
@@ -81,185 +85,158 @@ int cli_misuse(const struct cli *c, const char *what, const char *text)
 	return CLI_USAGE;
 }
 
-const char *cli_space(const struct cli *c)
+/* Read all of standard input into c->input. */
+static int cli_read_input(struct cli *c)
 {
-	if (strncmp(c->cmd->name, "blob ", strlen("blob ")) == 0)
-		return "blobs";
-	return strncmp(c->cmd->name, "cache ", strlen("cache ")) == 0 ? "cache"
-								      : NULL;
-}
-
-int cli_usage(const struct cli *c)
-{
-	(void)fprintf(
-	    stderr, "tally: usage: tally %s %s\n", c->cmd->name, c->cmd->args);
-	return CLI_USAGE;
-}
-
-/* The idempotency key of this command's write; NULL: its route takes none. */
-static const char *cli_id(struct cli *c)
-{
-	uint8_t random[16];
-
-	if (!(c->cmd->opts & CLI_BIT(CLI_ID)))
-		return NULL;
-	if (c->given[CLI_ID])
-		return c->given[CLI_ID];
-	randombytes_buf(random, sizeof(random));
-	return sodium_bin2hex(
-	    c->id_made, sizeof(c->id_made), random, sizeof(random));
-}
-
-int cli_call(struct cli *c, const char *what, struct tally_request *call)
-{
-	int err;
-
-	if (!call->is_read)
-		call->idempotency = c->id = cli_id(c);
-	cli_wait_begin(c);
-	err = cli_do(c, call);
-	return err ? cli_fail(c, what, err, c->a.error.text) : CLI_DONE;
-}
-
-int cli_print_answer(const struct cli *c)
-{
-	size_t len = c->a.body.len;
-
-	if (len == 0)
-		return CLI_DONE;
-	(void)fwrite(c->a.body.p, 1, len, stdout);
-	if (c->a.body.p[len - 1] != '\n')
-		(void)putchar('\n');
-	return CLI_DONE;
-}
-
-int cli_show(struct cli *c, const char *target,
-    void (*print)(const struct cli *c, const cJSON *json))
-{
-	int status = cli_call(c, NULL,
-	    &(struct tally_request){
-		.method = "GET",
-		.target = target,
-		.is_read = true,
-	    });
-	cJSON *json;
-
-	if (status != CLI_DONE)
-		return status;
-	if (c->given[CLI_JSON])
-		return cli_print_answer(c);
-	json = cli_answer_json(c, &status);
-	if (json)
-		print(c, json);
-	cJSON_Delete(json);
-	return status;
-}
-
-cJSON *cli_answer_json(const struct cli *c, int *out_status)
-{
-	cJSON *json =
-	    cJSON_ParseWithLength((const char *)c->a.body.p, c->a.body.len);
-
-	if (!json)
-		*out_status =
-		    cli_fail(c, NULL, TALLY_EIO, "the answer is no JSON");
-	return json;
-}
-
-int cli_read_stdin(const struct cli *c, struct tally_buf *out)
-{
+	struct tally_buf *in = &c->input;
 	ssize_t n = 1;
+	uint8_t *p;
 
-	tally_buf_init(out, CLI_STDIN_MAX);
-	while (n > 0 && !out->err) {
-		uint8_t *p = tally_buf_room(out, 65536);
-
-		if (!p)
-			break;
-		n = read(STDIN_FILENO, p, 65536);
-		if (n > 0)
-			out->len += (size_t)n;
+	tally_buf_init(in, CLI_STDIN_MAX);
+	while (n > 0 && (p = tally_buf_room(in, CLI_READ_SIZE))) {
+		n = read(STDIN_FILENO, p, CLI_READ_SIZE);
+		in->len += n > 0 ? (size_t)n : 0;
 	}
 	if (n < 0)
 		return cli_fail(
 		    c, "standard input", TALLY_EIO, strerror(errno));
-	if (out->err)
+	if (in->err)
 		return cli_fail(
-		    c, "standard input", out->err, tally_err_text(out->err));
+		    c, "standard input", in->err, tally_err_text(in->err));
 	return CLI_DONE;
 }
 
-/* Where the daemon is; NULL: what libtally finds. */
-static const char *cli_source(struct cli *c, int *out_status)
+/* Replace a value or a JSON document that is "-" with standard input. */
+static int cli_substitute_input(struct cli *c)
 {
-	const char *socket = c->given[CLI_SOCKET], *url = c->given[CLI_URL];
-	bool is_env = false;
+	const struct op_schema *schema = c->call.op->schema();
+	const char *name = NULL;
+	int status;
 
-	*out_status = CLI_DONE;
-	if (socket && url) {
-		*out_status =
-		    cli_misuse(c, "-u", "give either -s or -u, not both");
-		return NULL;
+	for (size_t i = 0; i < schema->count; i++) {
+		const struct op_arg *arg = &schema->args[i];
+		const char *value = call_get(&c->call, arg->name);
+
+		if ((arg->type != ARG_VALUE && arg->type != ARG_JSON) ||
+		    !value || strcmp(value, "-") != 0)
+			continue;
+		if (name)
+			return cli_misuse(c, "-",
+			    "only one value can be read from standard input");
+		name = arg->name;
 	}
-	if (!socket && !url) {
-		url = getenv("TALLY_URL");
-		is_env = true;
-	}
-	if (url && *url && strncmp(url, "http", 4) != 0)
-		*out_status = cli_misuse(c, is_env ? "TALLY_URL" : "-u",
-		    "expected http://HOST:PORT or https://HOST:PORT");
-	return url && *url ? url : socket;
+	if (!name && !tally_bytes_eq(c->call.document, tally_bytes_str("-")))
+		return CLI_DONE;
+	status = cli_read_input(c);
+	if (name)
+		call_put(&c->call, name, tally_buf_bytes(&c->input));
+	else
+		c->call.document = tally_buf_bytes(&c->input);
+	return status;
 }
 
-/* Options and environment to an open client; 0 or the exit status. */
-static int cli_open(struct cli *c)
+/* Return the value of an environment variable, or NULL if it is empty. */
+static const char *cli_getenv(const char *name)
 {
-	uint64_t *timeout_s = &c->number[CLI_TIMEOUT];
-	struct tally_errmsg msg;
-	const char *tenant = getenv("TALLY_TENANT");
-	int status;
+	const char *value = getenv(name);
+
+	return value && *value ? value : NULL;
+}
+
+/* Return the tenant for c->call. TALLY_TENANT is often set for a whole session,
+ * so where it does not apply it gives a warning rather than an error. */
+static const char *cli_tenant(struct cli *c)
+{
+	const char *tenant = cli_getenv("TALLY_TENANT");
+	const struct op *op = c->call.op;
+
+	if (!op)
+		return NULL;
+	if (cli_op_options(op) & CLI_BIT(CLI_TENANT))
+		return c->given[CLI_TENANT] ? c->given[CLI_TENANT] : tenant;
+	if (tenant)
+		(void)fprintf(stderr,
+		    "tally: warning: TALLY_TENANT does not apply to '%s'\n",
+		    c->cmd->name);
+	return NULL;
+}
+
+int cli_open(struct cli *c)
+{
+	const char *socket = c->given[CLI_SOCKET], *url = c->given[CLI_URL];
+	uint64_t timeout_s = c->number[CLI_TIMEOUT];
 	struct tally_opts opts = {
-	    .source = cli_source(c, &status),
 	    .key_file =
 		c->given[CLI_KEY] ? c->given[CLI_KEY] : getenv("TALLY_KEY"),
 	    .linearizable = !c->given[CLI_LOCAL],
-	    .connect_ms = CLI_REACH_MS,
+	    .connect_ms = CLI_CONNECT_MS,
+	    .deadline_ms = (unsigned)timeout_s * MS_PER_S,
 	};
+	struct tally_errmsg msg;
 
-	if (status != CLI_DONE)
-		return status;
-	if (!c->given[CLI_TENANT] && tenant && *tenant)
-		c->given[CLI_TENANT] = tenant;
-	opts.tenant = c->given[CLI_TENANT];
-	if (*timeout_s > CLI_TIMEOUT_MAX_S)
-		*timeout_s = CLI_TIMEOUT_MAX_S;
-	opts.deadline_ms = (unsigned)*timeout_s * 1000;
-	if (*timeout_s && opts.deadline_ms < opts.connect_ms)
+	if (socket && url)
+		return cli_misuse(c, "-u", "give either -s or -u, not both");
+	if (!socket && !url)
+		url = cli_getenv("TALLY_URL");
+	if (url && strncmp(url, "http", strlen("http")) != 0)
+		return cli_misuse(c, c->given[CLI_URL] ? "-u" : "TALLY_URL",
+		    "expected http://HOST:PORT or https://HOST:PORT");
+	if (c->given[CLI_TIMEOUT] &&
+	    (!timeout_s || timeout_s > CLI_TIMEOUT_MAX_S))
+		return cli_misuse(c, "--timeout", "expected 1s to 1d");
+	if (timeout_s && opts.deadline_ms < opts.connect_ms)
 		opts.connect_ms = opts.deadline_ms;
-	if (tally_open(&opts, &c->t, &msg))
+	opts.source = url ? url : socket;
+	opts.tenant = c->tenant = cli_tenant(c);
+	return tally_open(&opts, &c->t, &msg) ? cli_misuse(c, NULL, msg.text)
+					      : CLI_DONE;
+}
+
+int cli_switch(struct cli *c, const char *op_name)
+{
+	struct tally_errmsg msg;
+
+	cli_begin(c, op_name);
+	if (cli_check_options(c, cli_op_options(c->call.op), &msg))
 		return cli_misuse(c, NULL, msg.text);
-	return CLI_DONE;
+	tally_close(c->t);
+	c->t = NULL;
+	return cli_open(c);
+}
+
+static int cli_run_command(struct cli *c)
+{
+	int status = CLI_DONE;
+
+	if (cli_options(c->cmd) & CLI_ONLINE)
+		status = cli_open(c);
+	if (!status && c->call.op)
+		status = cli_substitute_input(c);
+	return status ? status : c->cmd->run(c);
 }
 
 int cli_run(struct cli *c)
 {
-	int status;
+	int status = CLI_DONE;
 
-	if (c->given[CLI_VERSION] || c->given[CLI_HELP]) {
-		if (c->given[CLI_VERSION])
-			(void)puts("tally " PACKAGE_VERSION);
-		else
-			cli_print_help(stdout, c);
-		status = CLI_DONE;
-	} else {
-		status = c->cmd->offline ? CLI_DONE : cli_open(c);
-		if (status == CLI_DONE)
-			status = c->cmd->run(c);
-		tally_close(c->t);
-		tally_response_fini(&c->a);
-	}
+	if (c->given[CLI_VERSION])
+		(void)puts("tally " PACKAGE_VERSION);
+	else if (c->given[CLI_HELP])
+		cli_print_help(c);
+	else
+		status = cli_run_command(c);
 	if (fflush(stdout) != 0 || ferror(stdout))
 		return cli_fail(
 		    c, "standard output", TALLY_EIO, strerror(errno));
 	return status;
+}
+
+void cli_fini(struct cli *c)
+{
+	tally_close(c->t);
+	call_fini(&c->call);
+	tally_response_fini(&c->a);
+	cJSON_Delete(c->json);
+	tally_buf_fini(&c->input);
+	*c = (struct cli){0};
 }

@@ -1,8 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The command line `tally`: one row of table.c a command, one ctl_<noun>.c
- * a group of commands. A command gets its parsed options and operands in a
- * struct cli and returns the exit status; nothing else in it exits.
+ * The `tally` command. Every operation with a `.cli` name in wire/op_table.h is
+ * a command: client/call.h derives its syntax and builds its request, and
+ * cli_print_default prints its response. table.c overrides this for commands
+ * that need their own output or code.
+ *
+ * The program is single-threaded. Unless noted otherwise, a function that
+ * returns int reports its own errors and returns an exit status.
  */
 #ifndef TALLY_CLI_CLI_H
 #define TALLY_CLI_CLI_H
@@ -14,18 +18,19 @@
 #include <cjson/cJSON.h>
 
 #include "base/clock.h"
-#include "client/tally.h"
+#include "client/call.h"
 
-/* As tally(1) has them. */
+/* Exit statuses, as documented in tally(1). */
 enum cli_exit {
 	CLI_DONE = 0,
-	CLI_REFUSED = 1, /* the answer was "no" */
+	CLI_REFUSED = 1,
 	CLI_USAGE = 2,
-	CLI_UNREACHED = 3, /* cannot reach, or no quorum */
-	CLI_UNKNOWN = 4,   /* the outcome of a write */
+	CLI_UNREACHED = 3, /* no daemon or no quorum; nothing was done */
+	CLI_UNKNOWN = 4,   /* a write may or may not have been applied */
 };
 
-/* Every option; those before CLI_TTL go with any command. */
+/* Options that are not arguments of an operation. Those before CLI_ID are
+ * global: they may precede the command name. */
 enum cli_opt_id {
 	CLI_SOCKET,
 	CLI_URL,
@@ -36,14 +41,13 @@ enum cli_opt_id {
 	CLI_TIMEOUT,
 	CLI_HELP,
 	CLI_VERSION,
-	CLI_TTL,
 	CLI_ID,
-	CLI_REVISION,
+	CLI_TTL,
 	CLI_LONG,
 	CLI_RECURSIVE,
 	CLI_LIMIT,
 	CLI_FROM,
-	CLI_FROM_FILE, /* the same name for another command */
+	CLI_FROM_FILE, /* also spelled --from */
 	CLI_DATA_DIR,
 	CLI_FORCE,
 	CLI_REPORT,
@@ -52,188 +56,234 @@ enum cli_opt_id {
 	CLI_NO_WAIT,
 	CLI_WAIT,
 	CLI_LEASE,
-	CLI_ROLE,
-	CLI_PREFIX,
-	CLI_ALLOW,
 	CLI_OPTS,
 };
 
 #define CLI_BIT(id) (1u << (id))
+#define CLI_GLOBAL (CLI_BIT(CLI_ID) - 1)
+/* The options of every command that contacts a daemon. */
+#define CLI_ONLINE                                                             \
+	(CLI_BIT(CLI_SOCKET) | CLI_BIT(CLI_URL) | CLI_BIT(CLI_KEY) |           \
+	    CLI_BIT(CLI_TIMEOUT))
 
-enum cli_opt_kind { CLI_FLAG, CLI_TEXT, CLI_NUMBER };
+enum cli_opt_kind { CLI_FLAG, CLI_TEXT, CLI_FILE, CLI_NUMBER, CLI_DURATION };
 
 struct cli_opt {
 	enum cli_opt_kind kind;
-	char letter; /* 0: long only */
+	char letter; /* 0: there is no short form */
 	const char *name;
-	const char *arg;
-	const char *text;
+	const char *placeholder; /* for its value; NULL for a flag */
+	const char *help;
 };
 
 struct cli;
 
+/* A command. A field that is zero gets its default from the operation. */
 struct cli_cmd {
+	const char *op;   /* name of the operation; NULL: there is none */
 	const char *name; /* one or two words */
-	const char *args; /* as help shows them */
-	const char *text; /* one line */
-	const char *more; /* the rest of its help; may be NULL */
-	uint32_t opts;    /* CLI_BIT of what it takes besides the common */
-	unsigned min_args;
-	unsigned max_args;
-	bool values;   /* operands are values: later ones may begin with '-' */
-	bool has_tail; /* what follows "--" is another command: c->tail */
-	bool offline;  /* needs no daemon: c->t stays NULL */
+	const char *section, *help, *details;
+	uint32_t opts;    /* CLI_BITs beyond those that the operation implies */
+	const char *omit; /* arguments of the operation to leave out: "a|b" */
+	const char *verb; /* fixed value of its argument "verb" */
+	/* If operands is set, the command has its own syntax: it receives
+	 * c->args, and the operation's arguments are not parsed. */
+	const char *operands;
+	unsigned min_args, max_args;
+	bool has_tail; /* the words after "--" are a program to run */
+	/* How to complete each operand: k = key, f = file, b = backup ID,
+	 * m = member. */
+	const char *complete;
+	/* Print a successful response. Not called with --json. */
+	void (*print)(const cJSON *json);
+	/* Replaces cli_execute. */
 	int (*run)(struct cli *c);
 };
 
-enum { CLI_ARGS_MAX = 8, CLI_ID_LEN = 40 };
+enum { CLI_ARGS_MAX = 16, CLI_ID_LEN = 33 };
 
 struct cli {
-	const struct cli_cmd *cmd;   /* NULL: help or version of all */
-	const char *given[CLI_OPTS]; /* NULL: not given; "" for a flag */
-	uint64_t number[CLI_OPTS];
+	const struct cli_cmd
+	    *cmd;          /* NULL: only help or the version is wanted */
+	const char *group; /* the first word of a two-word command */
+	const char *given[CLI_OPTS]; /* NULL if absent; "" for a flag */
+	uint64_t number[CLI_OPTS];   /* values of numbers and durations */
 	const char *args[CLI_ARGS_MAX];
 	unsigned n_args;
-	char **tail;         /* NULL: no "--"; ends with NULL */
-	const char *help_of; /* `tally help WORD...`: the first word */
-	const char *id;      /* of the write: --id, or id_made */
-	char id_made[CLI_ID_LEN];
-	tally_msec wait_ms; /* when the present wait began; see wait.c */
-	struct tally_errmsg wait_for;
-	struct tally_errmsg wait_reported;
-	struct tally *t;
-	struct tally_response a;
+	char **tail;         /* for has_tail; NULL-terminated */
+	const char *subject; /* what error messages are about; may be NULL */
+
+	struct tally *t;         /* NULL in offline commands */
+	const char *tenant;      /* from -t or TALLY_TENANT; may be NULL */
+	struct call call;        /* the next request */
+	struct tally_response a; /* the last response */
+	cJSON *json;             /* cached by cli_json */
+	struct tally_buf input;  /* standard input, once it has been read */
+	const char *id;          /* idempotency key of the last request */
+	char random_id[CLI_ID_LEN];
+
+	tally_msec wait_ms; /* when the current wait began */
+	struct tally_errmsg wait_for, wait_reported;
 };
 
+/* --- table.c */
+
 extern const struct cli_opt cli_opts[CLI_OPTS];
-extern const struct cli_cmd cli_cmds[];
-extern const unsigned cli_n_cmds;
+/* Iterate over all commands in the order of the help text. Start with NULL;
+ * NULL marks the end. */
+const struct cli_cmd *cli_next(const struct cli_cmd *previous);
+/* Return the second word of cmd's name if its first is group, else NULL. */
+const char *cli_subcommand(const struct cli_cmd *cmd, const char *group);
+/* Return the CLI_BITs of the options that apply to op, which may be NULL. */
+uint32_t cli_op_options(const struct op *op);
+/* Return the CLI_BITs of all options that apply to cmd. */
+uint32_t cli_options(const struct cli_cmd *cmd);
 
-/* --- args.c: words to struct cli, without any effect */
+/* --- args.c; these return 0, or TALLY_EINVAL with msg */
 
-/* 0, or TALLY_EINVAL with msg. Pointers into argv. */
+/* Initialize c from a command line, without side effects. c points into argv,
+ * and must be released with cli_fini even after a failure. */
 int cli_parse(struct cli *c, int argc, char **argv,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* The command of that name (one or two words), or NULL. */
-const struct cli_cmd *cli_find(const char *first, const char *second);
-/* Is it the first word of commands with two? */
-bool cli_is_group(const char *word);
-/* Decimal digits only. */
-bool cli_to_number(const char *s, uint64_t *out);
+/* The first half of cli_parse, which accepts an incomplete command line. */
+int cli_scan(struct cli *c, int argc, char **argv,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Fail if an option was given that is not among the CLI_BITs in allowed. */
+int cli_check_options(const struct cli *c, uint32_t allowed,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Return the option written as "-x", "--name" or "--name=VALUE" that is global
+ * or belongs to the command, or CLI_OPTS. */
+enum cli_opt_id cli_find_option(const struct cli *c, const char *word);
+/* Initialize call with the syntax of cmd, which must have an operation. */
+void cli_call_init(struct call *call, const struct cli_cmd *cmd);
+/* Parse a string of decimal digits. */
+bool cli_to_number(const char *text, uint64_t *out);
 
-/* --- help.c */
+/* --- help.c, complete.c */
 
-void cli_print_help(FILE *out, const struct cli *c);
+/* Print the help for c->cmd, else for c->group, else for the program. */
+void cli_print_help(const struct cli *c);
+/* Print the completions of the last word of a command line. */
+int cli_complete(int argc, char **argv);
 
-/* --- ctl.c: what commands share */
+/* --- cli.c */
 
-/* Run a parsed command; opens and closes the client. */
+/* Run a parsed command line. */
 int cli_run(struct cli *c);
+void cli_fini(struct cli *c);
+/* Create c->t for c->call from the options and the environment. */
+int cli_open(struct cli *c);
+/* Continue the command as a different operation, to which all given options
+ * must apply. */
+int cli_switch(struct cli *c, const char *op_name);
+/* Map a TALLY_E* code to an exit status. */
 int cli_status(int err);
-/* "tally: WHAT: TEXT" (or JSON) on standard error; the exit status of err.
- * what may be NULL. */
+/* Print "tally: WHAT: TEXT", or its JSON form, on standard error and return the
+ * exit status for err. what may be NULL. */
 int cli_fail(const struct cli *c, const char *what, int err, const char *text);
-/* The same for a wrong command line; CLI_USAGE. */
+/* Likewise for an invalid command line. Returns CLI_USAGE. */
 int cli_misuse(const struct cli *c, const char *what, const char *text);
-/* What a command is about, as the parameter space has it: "blob ls" and "cache
- * get" say so; NULL: keys. */
-const char *cli_space(const struct cli *c);
-/* Wrong number of operands: shows the right one; CLI_USAGE. */
-int cli_usage(const struct cli *c);
-/* cli_do with the command's common options into c->a; 0 or the exit status,
- * already told. what: the key or so that an error is about. A write of a
- * command with --id has an idempotency key, given or made. */
-int cli_call(struct cli *c, const char *what, struct tally_request *call);
-/* The answer's JSON as the server wrote it, on one line; CLI_DONE. */
-int cli_print_answer(const struct cli *c);
-/* Ask a route and hand its JSON to print, or print it as it is for --json. */
-int cli_show(struct cli *c, const char *target,
-    void (*print)(const struct cli *c, const cJSON *json));
-/* The answer parsed, or NULL with *out_status told. Free: cJSON_Delete. */
+
+/* --- request.c */
+
+/* Start a new c->call for the operation of this name. */
+void cli_begin(struct cli *c, const char *op_name);
+/* Return a new idempotency key, which is valid until the next one is made. */
+const char *cli_random_id(struct cli *c);
+/* Set the argument "space" of c->call; 0 leaves the default. */
+void cli_put_space(struct cli *c, enum tally_space space);
+/* Send c->call and store the response in c->a. settings supplies the fields
+ * that call_encode does not, or a raw body, and may be NULL. A write to a key
+ * gets --id and TALLY_FENCE, unless settings has its own idempotency key.
+ * cli_request reports no error; it returns a TALLY_E* code and sets
+ * c->a.error. */
+int cli_request(
+    struct cli *c, const struct tally_request *settings) TALLY_MUST_CHECK;
+int cli_send(struct cli *c, const struct tally_request *settings);
+/* Return the last response as JSON, or NULL if it is not JSON. The result is
+ * valid until the next request. */
+const cJSON *cli_json(struct cli *c);
+/* Return a parsed copy of the last response, to be freed with cJSON_Delete. If
+ * it is not JSON, report that, set *out_status and return NULL. */
 cJSON *cli_answer_json(const struct cli *c, int *out_status);
-/* All of standard input for the operand "-"; 0 or the exit status. */
-int cli_read_stdin(const struct cli *c, struct tally_buf *out);
-/* A name from outside: control bytes are '?' on a terminal, else as it is. */
-void cli_print_name(struct tally_bytes name);
-/* A JSON string, or what {"base64":"..."} stands for, appended; false if it is
- * neither. */
+/* Print the last response as the command and --json specify. */
+int cli_print_response(struct cli *c);
+/* Send c->call and print the response. This is the default command. */
+int cli_execute(struct cli *c);
+/* Start timing a wait that may span several requests. After a while its cause
+ * is reported on standard error. cli_send calls this itself. */
+void cli_wait_begin(struct cli *c);
+/* Pause before retrying a request that failed with err. Return false instead if
+ * the wait has lasted limit_ms. */
+bool cli_wait_again(struct cli *c, int err, tally_msec limit_ms);
+
+/* --- print.c */
+
+enum { CLI_FIELD_MAX = 32 };
+/* Return a scalar as text, using buf if necessary; anything else gives "". */
+const char *cli_scalar(const cJSON *item, char *buf, size_t size);
+/* Return a scalar member of object as text that lives until the end of the
+ * enclosing block. */
+#define cli_field(object, name)                                                \
+	cli_scalar(cJSON_GetObjectItem(object, name),                          \
+	    (char[CLI_FIELD_MAX]){0}, CLI_FIELD_MAX)
+/* Append a JSON string, or the bytes of {"base64":"..."}. Return false if item
+ * is neither. */
 bool cli_json_bytes(const cJSON *item, struct tally_buf *out);
-/* The member "NAME" by cli_json_bytes, or "NAME_base64". */
+/* Likewise for the member "NAME" or "NAME_base64". */
 bool cli_json_member(
     const cJSON *object, const char *name, struct tally_buf *out);
-/* One "name  value" line per scalar; nested names are joined by dots. */
+/* Print an untrusted name. On a terminal, control characters become '?'. */
+void cli_print_name(struct tally_bytes name);
+/* Print each string in the array object[name] on a line, after prefix. */
+void cli_print_list(const cJSON *object, const char *name, const char *prefix);
+/* Print one "name  value" line per scalar, joining nested names with dots. */
 void cli_print_flat(const cJSON *json);
-/* "12", "true", text, "" for null: one scalar for people, in buf. */
-const char *cli_scalar(const cJSON *item, char *buf, size_t size);
+/* Print the "data" or "message" member if there is one, and otherwise all
+ * members except a write's acknowledgement. */
+void cli_print_default(const struct op *op, const cJSON *json);
 
-/* A line for each member of /cluster, after one of titles. */
-void cli_print_members(const struct cli *c, const cJSON *cluster);
+/* --- member.c */
 
-/* --- wait.c: telling a person who waits what for
+/* Return the "leader" member of json, or NULL if there is no leader. */
+const char *cli_leader(const cJSON *json);
+/* Print the table of members, and advice if there is no leader. */
+void cli_print_cluster_state(const cJSON *json);
 
- * Standard error gets a line when a wait has taken a while, and when its reason
- * changes. */
+/* --- output formats and commands that table.c refers to */
 
-/* A wait of several calls, or of one, begins. */
-void cli_wait_begin(struct cli *c);
-/* tally_do into c->a, as a part of that wait. */
-int cli_do(struct cli *c, struct tally_request *call) TALLY_MUST_CHECK;
-/* Between calls: nothing was done because of err and will be tried again.
- * False: c->wait_ms is longer ago than most_ms, so do not. */
-bool cli_wait_again(struct cli *c, int err, tally_msec most_ms);
+void cli_print_aliases(const cJSON *json);
+void cli_print_backups(const cJSON *json);
+void cli_print_cluster(const cJSON *json);
+void cli_print_config(const cJSON *json);
+void cli_print_key(const cJSON *json);
+void cli_print_keys(const cJSON *json);
+void cli_print_leader(const cJSON *json);
+void cli_print_limits(const cJSON *json);
+void cli_print_manifest(const cJSON *json);
+void cli_print_members(const cJSON *json);
+void cli_print_node(const cJSON *json);
+void cli_print_reload(const cJSON *json);
+void cli_print_secret(const cJSON *json);
 
-/* --- the commands */
-
-int cli_get(struct cli *c);
-int cli_set(struct cli *c);
-int cli_setnx(struct cli *c);
-int cli_delete(struct cli *c);
-int cli_cas(struct cli *c);
-int cli_cad(struct cli *c);
-int cli_bump(struct cli *c);
-int cli_txn(struct cli *c);
-int cli_ls(struct cli *c);
-int cli_watch(struct cli *c);
-int cli_publish(struct cli *c);
-int cli_subscribe(struct cli *c);
-int cli_lock(struct cli *c);
-int cli_key_create(struct cli *c);
-int cli_key_show(struct cli *c);
-int cli_alias_create(struct cli *c);
-int cli_alias_list(struct cli *c);
-int cli_alias_revoke(struct cli *c);
-/* {"usage":{...},"max_limits":{...}} as a table. */
-void cli_print_limits(const struct cli *c, const cJSON *json);
-int cli_key_list(struct cli *c);
-int cli_key_revoke(struct cli *c);
-int cli_ping(struct cli *c);
-int cli_limits(struct cli *c);
-int cli_clear(struct cli *c);
-int cli_status_cmd(struct cli *c);
-int cli_health(struct cli *c);
-int cli_config(struct cli *c);
-int cli_reload(struct cli *c);
-int cli_cluster(struct cli *c);
-int cli_member_list(struct cli *c);
-int cli_member_add(struct cli *c);
-int cli_member_promote(struct cli *c);
-int cli_member_demote(struct cli *c);
-int cli_member_remove(struct cli *c);
-int cli_leader_show(struct cli *c);
-int cli_leader_transfer(struct cli *c);
-int cli_backup_new(struct cli *c);
-int cli_backup_list(struct cli *c);
-int cli_backup_show(struct cli *c);
-int cli_backup_verify(struct cli *c);
-int cli_backup_delete(struct cli *c);
-int cli_blob_put(struct cli *c);
-int cli_blob_get(struct cli *c);
-int cli_blob_rm(struct cli *c);
-int cli_blob_verify(struct cli *c);
-int cli_restore(struct cli *c);
-int cli_loginfo(struct cli *c);
 int cli_audit_verify(struct cli *c);
-int cli_recover(struct cli *c);
+int cli_backup_new(struct cli *c);
+int cli_blob_get(struct cli *c);
+int cli_blob_put(struct cli *c);
+int cli_blob_verify(struct cli *c);
+int cli_config(struct cli *c);
 int cli_doctor(struct cli *c);
+int cli_get(struct cli *c);
+int cli_health(struct cli *c);
+int cli_limits(struct cli *c);
+int cli_lock(struct cli *c);
+int cli_loginfo(struct cli *c);
+int cli_ls(struct cli *c);
+int cli_member_change(struct cli *c);
+int cli_node_status(struct cli *c);
+int cli_ping(struct cli *c);
+int cli_recover(struct cli *c);
+int cli_restore(struct cli *c);
+int cli_watch(struct cli *c);
 
 #endif

@@ -1,78 +1,127 @@
 // SPDX-License-Identifier: Apache-2.0
+/* The help texts. */
 #include <config.h>
 
 #include "cli/cli.h"
 
 #include <string.h>
 
-static void help_options(FILE *out, uint32_t ids)
+enum { HELP_COLUMN = 26, HELP_LIST_COLUMN = 31 };
+
+/* Pad the line that began at offset start to the given column, and finish it
+ * with text. */
+static void help_finish_line(
+    struct tally_buf *out, size_t start, size_t column, const char *text)
+{
+	size_t width = out->len - start;
+
+	if (width > column) {
+		tally_buf_u8(out, '\n');
+		width = 0;
+	}
+	tally_buf_printf(out, "%*s %s\n", (int)(column - width), "", text);
+}
+
+static void help_put_options(struct tally_buf *out, uint32_t opts)
 {
 	for (unsigned id = 0; id < CLI_OPTS; id++) {
-		const struct cli_opt *o = &cli_opts[id];
-		char name[48];
+		const struct cli_opt *opt = &cli_opts[id];
+		size_t start = out->len;
 
-		if (!(ids & CLI_BIT(id)))
+		if (!(opts & CLI_BIT(id)))
 			continue;
-		(void)snprintf(name, sizeof(name), "--%s%s%s", o->name,
-		    o->arg ? " " : "", o->arg ? o->arg : "");
-		if (o->letter)
-			(void)fprintf(
-			    out, "  -%c, %-19s %s\n", o->letter, name, o->text);
-		else
-			(void)fprintf(out, "      %-19s %s\n", name, o->text);
+		tally_buf_str(out, "  ");
+		if (opt->letter)
+			tally_buf_printf(out, "-%c, ", opt->letter);
+		tally_buf_printf(out, "--%s %s", opt->name,
+		    opt->placeholder ? opt->placeholder : "");
+		help_finish_line(out, start, HELP_COLUMN, opt->help);
 	}
 }
 
-/* All commands, or those whose first word is group. */
-static void help_list(FILE *out, const char *group)
+static void help_put_synopsis(struct tally_buf *out, const struct cli_cmd *cmd)
 {
-	size_t n = group ? strlen(group) : 0;
+	struct call call;
 
-	for (unsigned i = 0; i < cli_n_cmds; i++) {
-		const struct cli_cmd *cmd = &cli_cmds[i];
-		char name[48];
-
-		if (group &&
-		    (strncmp(cmd->name, group, n) != 0 || cmd->name[n] != ' '))
-			continue;
-		(void)snprintf(
-		    name, sizeof(name), "%s %s", cmd->name, cmd->args);
-		(void)fprintf(out, "  %-23s %s\n", name, cmd->text);
-	}
-}
-
-static void help_one(FILE *out, const struct cli_cmd *cmd)
-{
-	(void)fprintf(out, "tally %s%s%s%s\n%s\n", cmd->name,
-	    cmd->opts ? " [OPTIONS]" : "", *cmd->args ? " " : "", cmd->args,
-	    cmd->text);
-	if (cmd->more)
-		(void)fprintf(out, "\n%s\n", cmd->more);
-	if (!cmd->opts)
+	tally_buf_str(out, cmd->name);
+	if (cmd->operands) {
+		tally_buf_printf(
+		    out, "%s%s", *cmd->operands ? " " : "", cmd->operands);
 		return;
-	(void)fputs("\nOptions:\n", out);
-	help_options(out, cmd->opts);
+	}
+	cli_call_init(&call, cmd);
+	call_put_synopsis(&call, out);
+	if (call_needs_document(call.op))
+		tally_buf_str(out, " [JSON]");
+	call_fini(&call);
 }
 
-void cli_print_help(FILE *out, const struct cli *c)
+/* List all commands by section, or only those of one group. */
+static void help_put_commands(struct tally_buf *out, const char *group)
 {
+	const char *section = "";
+
+	for (const struct cli_cmd *cmd = NULL; (cmd = cli_next(cmd));) {
+		size_t start;
+
+		if (group && !cli_subcommand(cmd, group))
+			continue;
+		if (strcmp(section, cmd->section) != 0)
+			tally_buf_printf(out, "\n%s:\n", cmd->section);
+		section = cmd->section;
+		start = out->len;
+		tally_buf_str(out, "  ");
+		help_put_synopsis(out, cmd);
+		help_finish_line(out, start, HELP_LIST_COLUMN, cmd->help);
+	}
+}
+
+static void help_put_command(struct tally_buf *out, const struct cli_cmd *cmd)
+{
+	tally_buf_str(out, "Usage: tally ");
+	help_put_synopsis(out, cmd);
+	tally_buf_printf(out, "\n%s\n", cmd->help);
+	call_put_paragraph(cmd->details, out);
+	tally_buf_u8(out, '\n');
+	if (!cmd->operands) {
+		struct call call;
+
+		cli_call_init(&call, cmd);
+		call_put_help(&call, out);
+		call_fini(&call);
+	}
+	help_put_options(out, cli_options(cmd) & ~CLI_GLOBAL);
+	help_put_options(
+	    out, cli_options(cmd) & CLI_GLOBAL & ~CLI_BIT(CLI_VERSION));
+}
+
+void cli_print_help(const struct cli *c)
+{
+	struct tally_buf out;
+
+	tally_buf_init(&out, SIZE_MAX);
 	if (c->cmd) {
-		help_one(out, c->cmd);
-		return;
+		help_put_command(&out, c->cmd);
+	} else {
+		tally_buf_printf(&out,
+		    "Usage: tally [OPTION...] %s%sCOMMAND ...\n",
+		    c->group ? c->group : "", c->group ? " " : "");
+		help_put_commands(&out, c->group);
 	}
-	(void)fprintf(out, "tally [OPTIONS] %s ...\n\nCommands:\n",
-	    c->help_of ? c->help_of : "COMMAND");
-	help_list(out, c->help_of);
-	if (c->help_of)
-		return;
-	(void)fputs("\nOptions:\n", out);
-	help_options(out, CLI_BIT(CLI_TTL) - 1);
-	(void)fputs(
-	    "\n\"tally help COMMAND\" tells more. \"--\" ends options; "
-	    "a value may begin with \"-\".\n"
-	    "Exit status: 0 done, 1 refused (not found, compare failed, "
-	    "exists, ...), 2 usage,\n"
-	    "3 cannot reach the daemon or no quorum, 4 outcome "
-	    "unknown.\n",
-	    out);
+	if (!c->cmd && !c->group) {
+		tally_buf_str(&out, "\nOptions:\n");
+		help_put_options(&out, CLI_GLOBAL);
+		call_put_paragraph(
+		    "'tally help COMMAND' describes one command. '--' ends the "
+		    "options. A value of '-' is read from standard input. A "
+		    "duration is a number of seconds, or ends in s, m, h or d.",
+		    &out);
+		call_put_paragraph(
+		    "Exit status: 0 success, 1 refused (not found, comparison "
+		    "failed, ...), 2 usage error, 3 no daemon or no quorum, 4 "
+		    "outcome of a write unknown.",
+		    &out);
+	}
+	(void)fwrite(out.p, 1, out.len, stdout);
+	tally_buf_fini(&out);
 }

@@ -10,17 +10,11 @@
 
 #include "wire/path.h"
 
-enum {
-	LIST_TARGET_MAX = 8192,
-	LIST_PAGE = 1000,
-};
+enum { LIST_PAGE = 1000 };
 
 /* State of a paginated listing. */
 struct list_state {
 	struct cli *c;
-	const char *route;
-	const char *prefix_name; /* query parameter for prefix */
-	struct tally_bytes prefix;
 	struct tally_buf after; /* last name of the previous page */
 	uint64_t left;
 	bool raw;
@@ -30,27 +24,14 @@ struct list_state {
 
 static int list_page(struct list_state *l, bool *out_more)
 {
-	uint64_t limit = l->left < LIST_PAGE ? l->left : LIST_PAGE;
-	struct tally_buf target;
+	struct call *call = &l->c->call;
 	int status;
 
-	tally_buf_init(&target, LIST_TARGET_MAX);
-	tally_buf_printf(&target, "/db/api/v1/%s", l->route);
-	tally_target_add(&target, l->prefix_name, l->prefix);
-	tally_buf_printf(&target, "&limit=%" PRIu64, limit);
-	if (cli_space(l->c))
-		tally_buf_printf(&target, "&space=%s", cli_space(l->c));
+	call_put_number(
+	    call, "limit", l->left < LIST_PAGE ? l->left : LIST_PAGE);
 	if (l->after.len)
-		tally_target_add(&target, "after", tally_buf_bytes(&l->after));
-	tally_buf_u8(&target, 0);
-	status = cli_call(l->c, l->c->n_args ? l->c->args[0] : "/",
-	    &(struct tally_request){
-		.method = "GET",
-		.target = (const char *)target.p,
-		.raw = l->raw,
-		.is_read = true,
-	    });
-	tally_buf_fini(&target);
+		call_put(call, "after", tally_buf_bytes(&l->after));
+	status = cli_send(l->c, &(struct tally_request){.raw = l->raw});
 	return status == CLI_DONE ? l->on_page(l, out_more) : status;
 }
 
@@ -145,28 +126,20 @@ static bool list_json_next(struct list_state *l, const cJSON *page)
 
 static int on_json_page(struct list_state *l, bool *out_more)
 {
-	int status = CLI_DONE;
-	cJSON *page = cli_answer_json(l->c, &status);
-
-	if (!page)
-		return status;
-	*out_more = list_json_next(l, page);
-	cJSON_Delete(page);
-	return cli_print_answer(l->c);
+	if (!cli_json(l->c))
+		return list_invalid(l);
+	*out_more = list_json_next(l, cli_json(l->c));
+	return cli_print_response(l->c);
 }
 
 /* --- recursive listing */
 
 static int on_keys_page(struct list_state *l, bool *out_more)
 {
-	const cJSON *item, *data;
-	int status = CLI_DONE;
-	cJSON *page = cli_answer_json(l->c, &status);
+	const cJSON *item, *page = cli_json(l->c);
+	int status = page ? CLI_DONE : list_invalid(l);
 
-	if (!page)
-		return status;
-	data = cJSON_GetObjectItem(page, "data");
-	cJSON_ArrayForEach(item, data)
+	cJSON_ArrayForEach(item, cJSON_GetObjectItem(page, "data"))
 	{
 		struct tally_buf key;
 
@@ -180,18 +153,17 @@ static int on_keys_page(struct list_state *l, bool *out_more)
 		tally_buf_fini(&key);
 	}
 	*out_more = list_json_next(l, page);
-	cJSON_Delete(page);
 	return status;
 }
 
 int cli_ls(struct cli *c)
 {
 	bool all = c->given[CLI_RECURSIVE], json = c->given[CLI_JSON];
+	struct tally_bytes prefix =
+	    tally_bytes_str(c->n_args ? c->args[0] : "");
+	enum tally_space space = c->call.op->space;
 	struct list_state l = {
 	    .c = c,
-	    .route = all ? "iterate/prefix" : "fs/list",
-	    .prefix_name = all ? "prefix" : "path",
-	    .prefix = tally_bytes_str(c->n_args ? c->args[0] : ""),
 	    .left = c->given[CLI_LIMIT] ? c->number[CLI_LIMIT] : UINT64_MAX,
 	    .raw = !all && !json,
 	    .on_page = json  ? on_json_page
@@ -201,8 +173,13 @@ int cli_ls(struct cli *c)
 
 	if (all && c->given[CLI_LONG])
 		return cli_misuse(c, "ls", "-l and -r are mutually exclusive");
-	/* "ls a/" is "ls a" */
-	while (!all && l.prefix.len && l.prefix.p[l.prefix.len - 1] == '/')
-		l.prefix.len--;
+	c->subject = c->n_args ? c->args[0] : "/";
+	if (!all) {
+		cli_begin(c, "fs_list");
+		cli_put_space(c, space);
+		while (prefix.len && prefix.p[prefix.len - 1] == '/')
+			prefix.len--;
+	}
+	call_put(&c->call, all ? "prefix" : "path", prefix);
 	return list_run(&l);
 }

@@ -15,14 +15,11 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "wire/text.h"
-
 enum {
 	LOCK_LEASE_S = 15,
 	LOCK_LEASE_MIN_S = 2,
 	LOCK_LEASE_MAX_S = 300,
 	LOCK_NAME_LEN = 64, /* descriptive session name */
-	LOCK_BODY_MAX = 65536,
 	LOCK_CALL_MS = 2000,
 	LOCK_TIMEOUT_S = 10, /* without --timeout */
 	LOCK_RETRY_MS = 200,
@@ -63,47 +60,36 @@ static bool on_interrupted(void *arg)
 
 /* --- requests */
 
-static int lock_call(
-    struct lock_run *r, const char *route, const struct tally_buf *body)
+/* Start a request about the session. */
+static struct call *lock_begin(struct lock_run *r, const char *op_name)
+{
+	cli_begin(r->c, op_name);
+	call_put_number(&r->c->call, "session", r->session);
+	return &r->c->call;
+}
+
+static int lock_send(struct lock_run *r)
 {
 	tally_msec left = r->until - tally_clock_mono_ms();
-	struct tally_request call = {.method = "POST",
-	    .target = route,
-	    .body = tally_buf_bytes(body),
-	    .deadline_ms = LOCK_CALL_MS,
-	    .interrupted = on_interrupted};
+	struct tally_request settings = {
+	    .deadline_ms = LOCK_CALL_MS, .interrupted = on_interrupted};
 
 	/* Do not wait beyond the end of the lease. */
 	if (r->session && left < LOCK_CALL_MS)
-		call.deadline_ms = left > 0 ? (unsigned)left : 1;
-	return body->err ? TALLY_EINVAL : tally_do(r->c->t, &call, &r->c->a);
+		settings.deadline_ms = left > 0 ? (unsigned)left : 1;
+	return cli_request(r->c, &settings);
 }
 
-static int lock_call_session(struct lock_run *r, const char *route)
+static int lock_call_session(struct lock_run *r, const char *op_name)
 {
-	struct tally_buf body;
-	int err;
-
-	tally_buf_init(&body, LOCK_BODY_MAX);
-	tally_buf_printf(&body, "{\"session\":\"%" PRIu64 "\"}", r->session);
-	err = lock_call(r, route, &body);
-	tally_buf_fini(&body);
-	return err;
+	(void)lock_begin(r, op_name);
+	return lock_send(r);
 }
 
-/* Return a 64-bit member, which the API encodes as a string. */
-static uint64_t lock_number(const cJSON *o, const char *name)
+/* Return a 64-bit member, which the API encodes as a string, or 0. */
+static uint64_t lock_number(const cJSON *json, const char *name)
 {
-	const char *s =
-	    cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, name));
-
-	return s ? strtoull(s, NULL, 10) : 0;
-}
-
-static cJSON *lock_response(const struct lock_run *r)
-{
-	return cJSON_ParseWithLength(
-	    (const char *)r->c->a.body.p, r->c->a.body.len);
+	return strtoull(cli_field(json, name), NULL, 10);
 }
 
 static bool lock_is_transient(int err)
@@ -128,7 +114,7 @@ static tally_msec lock_timeout_ms(const struct lock_run *r)
 static void lock_renew(struct lock_run *r)
 {
 	tally_msec began = tally_clock_mono_ms();
-	int err = lock_call_session(r, "/db/api/v1/lock/renew");
+	int err = lock_call_session(r, "lock_renew");
 
 	if (!err) {
 		lock_renewed(r, began);
@@ -141,8 +127,8 @@ static void lock_renew(struct lock_run *r)
 			return;
 		(void)cli_fail(r->c, r->name, TALLY_ESESSION,
 		    err == TALLY_ESESSION
-			? "the lock was lost: its lease ran out"
-			: "the lock is lost: its lease could not be renewed");
+			? "the lock was lost: its lease expired"
+			: "the lock was lost: its lease could not be renewed");
 	}
 }
 
@@ -153,7 +139,7 @@ static void lock_release(struct lock_run *r)
 	if (!r->session || r->lost)
 		return;
 	lock_signal = 0;
-	err = lock_call_session(r, "/db/api/v1/lock/release");
+	err = lock_call_session(r, "lock_release");
 	if (err && err != TALLY_ESESSION)
 		(void)cli_fail(r->c, r->name, err,
 		    "cannot release the lock; it will be freed when its lease "
@@ -162,100 +148,76 @@ static void lock_release(struct lock_run *r)
 
 /* --- acquisition */
 
-static void lock_holder(const struct lock_run *r, struct tally_buf *out)
-{
-	char text[LOCK_NAME_LEN + 1];
-	char host[LOCK_NAME_LEN / 2] = "";
-
-	(void)gethostname(host, sizeof(host) - 1);
-	(void)snprintf(text, sizeof(text), "%s:%ld %s", host, (long)getpid(),
-	    r->c->tail[0]);
-	tally_json_member(out, "name", tally_bytes_str(text));
-}
-
 static int lock_open(struct lock_run *r)
 {
 	tally_msec began = tally_clock_mono_ms();
-	struct tally_buf body;
-	cJSON *json;
+	char host[LOCK_NAME_LEN / 2] = "", holder[LOCK_NAME_LEN + 1];
 	int err;
 
-	tally_buf_init(&body, LOCK_BODY_MAX);
-	tally_buf_printf(&body, "{\"ttl\":%d,", (int)(r->lease_ms / MS_PER_S));
-	lock_holder(r, &body);
-	tally_buf_str(&body, "}");
+	(void)gethostname(host, sizeof(host) - 1);
+	(void)snprintf(holder, sizeof(holder), "%s:%ld %s", host,
+	    (long)getpid(), r->c->tail[0]);
+	cli_begin(r->c, "lock_open");
+	call_put_number(&r->c->call, "ttl", (uint64_t)(r->lease_ms / MS_PER_S));
+	call_put_text(&r->c->call, "name", holder);
 	cli_wait_begin(r->c);
 	do
-		err = lock_call(r, "/db/api/v1/lock/open", &body);
+		err = lock_send(r);
 	while (lock_is_transient(err) && !lock_signal &&
 	       cli_wait_again(r->c, err, lock_timeout_ms(r)));
-	tally_buf_fini(&body);
 	if (err)
 		return err;
-	json = lock_response(r);
-	r->session = lock_number(json, "session");
-	cJSON_Delete(json);
+	r->session = lock_number(cli_json(r->c), "session");
 	lock_renewed(r, began);
-	return r->session ? 0 : TALLY_EIO;
+	return r->session ? 0
+			  : tally_fail(&r->c->a.error, TALLY_EIO,
+				"the response contains no session");
 }
 
 /* Request the lock. Retries are idempotent within a session. */
 static int lock_request(struct lock_run *r)
 {
-	bool waits = !r->c->given[CLI_NO_WAIT];
-	struct tally_buf body;
-	cJSON *json;
+	struct cli *c = r->c;
 	int err;
 
-	tally_buf_init(&body, LOCK_BODY_MAX);
-	tally_buf_str(&body, "{");
-	tally_json_member(&body, "key", tally_bytes_str(r->name));
-	tally_buf_printf(&body,
-	    ",\"session\":\"%" PRIu64 "\",\"shared\":%s,\"wait\":%s}",
-	    r->session, r->c->given[CLI_SHARED] ? "true" : "false",
-	    waits ? "true" : "false");
 	do {
+		struct call *call;
+
 		if (tally_clock_mono_ms() >= r->renew)
 			lock_renew(r);
-		err = lock_call(r, "/db/api/v1/lock/acquire", &body);
+		call = lock_begin(r, "lock_acquire");
+		call_put_text(call, "key", r->name);
+		call_put_text(
+		    call, "shared", c->given[CLI_SHARED] ? "true" : "false");
+		call_put_text(
+		    call, "wait", c->given[CLI_NO_WAIT] ? "false" : "true");
+		err = lock_send(r);
 	} while (lock_is_transient(err) && !lock_signal && !r->lost &&
-		 cli_wait_again(r->c, err, lock_timeout_ms(r)));
-	tally_buf_fini(&body);
-	if (err)
-		return err;
-	json = lock_response(r);
-	r->fence = lock_number(json, "fence");
-	cJSON_Delete(json);
-	return 0;
+		 cli_wait_again(c, err, lock_timeout_ms(r)));
+	if (!err)
+		r->fence = lock_number(cli_json(c), "fence");
+	return err;
 }
 
 /* Wait up to ms for the lock to be granted. */
 static int lock_poll(struct lock_run *r, uint64_t *seen, tally_msec ms)
 {
-	struct tally_request call = {.method = "GET",
-	    .is_read = true,
-	    .deadline_ms = (unsigned)ms + LOCK_CALL_MS,
-	    .interrupted = on_interrupted};
-	char target[160];
-	const cJSON *i;
-	cJSON *json;
+	struct call *call = lock_begin(r, "lock_wait");
+	const cJSON *lock;
 	int err;
 
-	(void)snprintf(target, sizeof(target),
-	    "/db/api/v1/lock/wait?session=%" PRIu64 "&seen=%" PRIu64
-	    "&timeout_ms=%d",
-	    r->session, *seen, (int)ms);
-	call.target = target;
-	err = tally_do(r->c->t, &call, &r->c->a);
+	call_put_number(call, "seen", *seen);
+	call_put_number(call, "timeout_ms", (uint64_t)ms);
+	err = cli_request(r->c,
+	    &(struct tally_request){.deadline_ms = (unsigned)ms + LOCK_CALL_MS,
+		.interrupted = on_interrupted});
 	if (err)
 		return err;
-	json = lock_response(r);
-	*seen = lock_number(json, "seen");
-	cJSON_ArrayForEach(i, cJSON_GetObjectItemCaseSensitive(json, "locks"))
+	*seen = lock_number(cli_json(r->c), "seen");
+	cJSON_ArrayForEach(lock, cJSON_GetObjectItem(cli_json(r->c), "locks"))
 	{
-		r->fence = lock_number(i, "fence");
+		r->fence = lock_number(lock, "fence");
 	}
-	cJSON_Delete(json);
 	return 0;
 }
 
@@ -296,7 +258,7 @@ static int lock_get(struct lock_run *r)
 	do {
 		if (r->lost) { /* prevent a grant to the abandoned session */
 			r->until = tally_clock_mono_ms() + LOCK_CALL_MS;
-			(void)lock_call_session(r, "/db/api/v1/lock/release");
+			(void)lock_call_session(r, "lock_release");
 		}
 		r->lost = false;
 		r->session = 0;
@@ -312,16 +274,19 @@ static int lock_get(struct lock_run *r)
 
 static _Noreturn void lock_exec(const struct lock_run *r, pid_t parent)
 {
-	char fence[24];
+	char number[24], session[24];
 
 	(void)sigprocmask(SIG_UNBLOCK, &r->signals, NULL);
 	/* The command must not outlive the process that renews the lease. */
 	(void)prctl(PR_SET_PDEATHSIG, SIGTERM);
 	if (getppid() != parent)
 		_exit(LOCK_NO_EXEC);
-	(void)snprintf(fence, sizeof(fence), "%" PRIu64, r->fence);
+	(void)snprintf(number, sizeof(number), "%" PRIu64, r->fence);
+	(void)snprintf(session, sizeof(session), "%" PRIu64, r->session);
 	(void)setenv("TALLY_LOCK", r->name, 1);
-	(void)setenv("TALLY_LOCK_FENCE", fence, 1);
+	(void)setenv("TALLY_LOCK_FENCE", number, 1);
+	/* The session holds only this lock, so it is a sufficient fence. */
+	(void)setenv("TALLY_FENCE", session, 1);
 	(void)execvp(r->c->tail[0], r->c->tail);
 	(void)fprintf(
 	    stderr, "tally: %s: %s\n", r->c->tail[0], strerror(errno));
@@ -341,7 +306,7 @@ static void lock_sleep(const struct lock_run *r)
 	t.tv_sec = ms / MS_PER_S;
 	t.tv_nsec = (ms % MS_PER_S) * NS_PER_MS;
 	sig = sigtimedwait(&r->signals, NULL, &t);
-	/* a terminal sends INT and QUIT to the command itself */
+	/* The terminal sends SIGINT and SIGQUIT to the command directly. */
 	if (sig == SIGTERM || sig == SIGHUP)
 		(void)kill(r->child, sig);
 }

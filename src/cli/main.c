@@ -1,18 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
+/* The entry point of `tally`. */
 #include <config.h>
 
 #include "cli/cli.h"
+
+#include <string.h>
+
 #include "base/env.h"
 
 int main(int argc, char **argv)
 {
 	struct tally_errmsg msg;
+	int status = CLI_USAGE;
 	struct cli c;
 
+	if (argc > 1 && strcmp(argv[1], "__complete") == 0)
+		return cli_complete(argc - 1, argv + 1);
 	tally_env_warn_unknown("tally");
-	if (cli_parse(&c, argc, argv, &msg)) {
-		(void)fprintf(stderr, "tally: %s\n", msg.text);
-		return CLI_USAGE;
+	if (cli_parse(&c, argc, argv, &msg) == 0) {
+		status = cli_run(&c);
+	} else {
+		const char *topic = c.cmd ? c.cmd->name : c.group;
+
+		(void)fprintf(stderr, "tally: %s\nSee 'tally help%s%s'.\n",
+		    msg.text, topic ? " " : "", topic ? topic : "");
 	}
-	return cli_run(&c);
+	cli_fini(&c);
+	return status;
 }

@@ -139,3 +139,36 @@ void cli_print_flat(const cJSON *json)
 
 	(void)print_flat(json, "", width ? width : 1);
 }
+
+void cli_print_list(const cJSON *object, const char *name, const char *prefix)
+{
+	const cJSON *item;
+
+	cJSON_ArrayForEach(item, cJSON_GetObjectItem(object, name))
+	{
+		if (cJSON_IsString(item))
+			(void)printf("%s%s\n", prefix, item->valuestring);
+	}
+}
+
+void cli_print_default(const struct op *op, const cJSON *json)
+{
+	static const char *const acknowledgement[] = {
+	    "revision", "version", "status"};
+	const char *name =
+	    cJSON_HasObjectItem(json, "data") ? "data" : "message";
+	cJSON *rest;
+
+	if (cJSON_IsString(cJSON_GetObjectItem(json, name))) {
+		(void)puts(cli_field(json, name));
+		return;
+	}
+	rest = cJSON_Duplicate(json, true);
+	for (size_t i = 0;
+	     !(op->methods & OP_GET) &&
+	     i < sizeof(acknowledgement) / sizeof(*acknowledgement);
+	     i++)
+		cJSON_DeleteItemFromObject(rest, acknowledgement[i]);
+	cli_print_flat(rest);
+	cJSON_Delete(rest);
+}

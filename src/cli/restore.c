@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* The `tally restore` command. */
 #include <config.h>
 
 #include "cli/cli.h"
@@ -18,7 +19,7 @@ int cli_restore(struct cli *c)
 
 	if (!from || !dir)
 		return cli_misuse(c, "restore",
-		    "both --from FILE and --data-dir DIR are needed");
+		    "both --from FILE and --data-dir DIR are required");
 	err = restore_run(from, dir, NULL, &r, &msg);
 	if (err)
 		return cli_fail(

@@ -1,638 +1,306 @@
 // SPDX-License-Identifier: Apache-2.0
+/* The list of commands: those that the operation table declares, merged with
+ * the overrides and additions in this file. */
 #include <config.h>
 
 #include "cli/cli.h"
 
+#include <string.h>
+
+// clang-format off
 const struct cli_opt cli_opts[CLI_OPTS] = {
-    [CLI_SOCKET] = {CLI_TEXT, 's', "socket", "SOCKET",
-	"the daemon's socket, or several (TALLY_SOCKET)"},
-    [CLI_URL] = {CLI_TEXT, 'u', "url", "URL",
-	"or its http(s)://HOST:PORT[,HOST:PORT...] (TALLY_URL)"},
-    [CLI_KEY] = {CLI_TEXT, 'k', "key", "KEYFILE",
-	"file with the API key (TALLY_KEY)"},
-    [CLI_TENANT] = {CLI_TEXT, 't', "tenant", "TENANT",
-	"whose keys (TALLY_TENANT)"},
-    [CLI_JSON] = {CLI_FLAG, 0, "json", NULL, "print what the server said"},
-    [CLI_LOCAL] = {CLI_FLAG, 0, "local", NULL,
-	"read what this node has, also without a quorum"},
-    [CLI_TIMEOUT] = {CLI_NUMBER, 0, "timeout", "SECONDS",
-	"how long to wait for an answer (10)"},
-    [CLI_HELP] = {CLI_FLAG, 'h', "help", NULL, "this text, or a command's"},
-    [CLI_VERSION] = {CLI_FLAG, 'V', "version", NULL, "the version"},
-    [CLI_TTL] = {CLI_NUMBER, 0, "ttl", "SECONDS", "expires after so long"},
-    [CLI_ID] = {CLI_TEXT, 0, "id", "TEXT",
-	"idempotency key, else a random one: done once"},
-    [CLI_REVISION] = {CLI_NUMBER, 0, "revision", "N",
-	"compare with this revision in place of a value"},
-    [CLI_LONG] = {CLI_FLAG, 'l', "long", NULL,
-	"mode, owner, size, revision and time, too"},
-    [CLI_RECURSIVE] = {CLI_FLAG, 'r', "recursive", NULL,
-	"every key that begins with PREFIX"},
-    [CLI_LIMIT] = {CLI_NUMBER, 0, "limit", "N", "stop after so many"},
-    [CLI_FROM] = {CLI_NUMBER, 0, "from", "N", "begin with what came after it"},
-    [CLI_FROM_FILE] = {CLI_TEXT, 0, "from", "FILE", "the backup's data file"},
-    [CLI_DATA_DIR] = {CLI_TEXT, 'D', "data-dir", "DIR", "the data directory"},
-    [CLI_FORCE] = {CLI_FLAG, 0, "force", NULL,
-	"do what was refused, at the risk that it named"},
-    [CLI_REPORT] = {CLI_FLAG, 0, "report", NULL,
-	"print what another node's recover needs to know"},
-    [CLI_YES] = {CLI_FLAG, 0, "yes", NULL, "do it"},
-    [CLI_SHARED] = {CLI_FLAG, 0, "shared", NULL,
-	"together with others that share it"},
-    [CLI_NO_WAIT] = {CLI_FLAG, 'n', "no-wait", NULL,
-	"exit status 1 if somebody else holds it"},
-    [CLI_WAIT] = {CLI_NUMBER, 0, "wait", "SECONDS", "wait no longer than this"},
-    [CLI_LEASE] = {CLI_NUMBER, 0, "lease", "SECONDS",
-	"free after this when this host dies (15)"},
-    [CLI_ROLE] = {CLI_TEXT, 0, "role", "ROLE",
-	"readonly, readwrite (default) or admin"},
-    [CLI_PREFIX] = {CLI_TEXT, 0, "prefix", "PREFIX",
-	"only names that begin so"},
-    [CLI_ALLOW] = {CLI_TEXT, 0, "allow", "RANGE,...",
-	"by TCP only from these addresses"},
+    [CLI_SOCKET] = {CLI_FILE, 's', "socket", "PATH[,...]", "the daemon's socket (TALLY_SOCKET)"},
+    [CLI_URL] = {CLI_TEXT, 'u', "url", "URL[,...]", "or its http(s)://HOST:PORT (TALLY_URL)"},
+    [CLI_KEY] = {CLI_FILE, 'k', "key", "FILE", "read the API key from FILE (TALLY_KEY)"},
+    [CLI_TENANT] = {CLI_TEXT, 't', "tenant", "NAME", "the tenant to act on (TALLY_TENANT)"},
+    [CLI_JSON] = {CLI_FLAG, 0, "json", NULL, "print responses and errors as JSON"},
+    [CLI_LOCAL] = {CLI_FLAG, 0, "local", NULL, "read this node's data, even without a quorum"},
+    [CLI_TIMEOUT] = {CLI_DURATION, 0, "timeout", "DURATION", "how long to wait for a response (default 10s)"},
+    [CLI_HELP] = {CLI_FLAG, 'h', "help", NULL, "print help"},
+    [CLI_VERSION] = {CLI_FLAG, 'V', "version", NULL, "print the version"},
+    [CLI_ID] = {CLI_TEXT, 0, "id", "TEXT", "idempotency key (default: a random one)"},
+    [CLI_TTL] = {CLI_DURATION, 0, "ttl", "DURATION", "time until the entry expires"},
+    [CLI_LONG] = {CLI_FLAG, 'l', "long", NULL, "also print mode, owner, size, revision and time"},
+    [CLI_RECURSIVE] = {CLI_FLAG, 'r', "recursive", NULL, "list every key that begins with PREFIX"},
+    [CLI_LIMIT] = {CLI_NUMBER, 0, "limit", "N", "stop after N lines"},
+    [CLI_FROM] = {CLI_NUMBER, 0, "from", "N", "start after this revision or sequence number"},
+    [CLI_FROM_FILE] = {CLI_FILE, 0, "from", "FILE", "the backup's data file"},
+    [CLI_DATA_DIR] = {CLI_FILE, 'D', "data-dir", "DIR", "the data directory"},
+    [CLI_FORCE] = {CLI_FLAG, 0, "force", NULL, "skip the safety checks"},
+    [CLI_REPORT] = {CLI_FLAG, 0, "report", NULL, "print a report for use on another node"},
+    [CLI_YES] = {CLI_FLAG, 0, "yes", NULL, "confirm the operation"},
+    [CLI_SHARED] = {CLI_FLAG, 0, "shared", NULL, "take a shared lock instead of an exclusive one"},
+    [CLI_NO_WAIT] = {CLI_FLAG, 'n', "no-wait", NULL, "exit with status 1 if the lock is held"},
+    [CLI_WAIT] = {CLI_DURATION, 0, "wait", "DURATION", "wait at most this long for the lock"},
+    [CLI_LEASE] = {CLI_DURATION, 0, "lease", "DURATION", "how long the lock outlives this host (default 15s)"},
 };
+// clang-format on
+
+static void print_nothing(const cJSON *json)
+{
+	(void)json;
+}
+
+static void print_ok(const cJSON *json)
+{
+	(void)json;
+	(void)puts("ok");
+}
+
+static int run_printing_json(struct cli *c)
+{
+	int status = cli_send(c, NULL);
+
+	c->given[CLI_JSON] = "";
+	return status ? status : cli_print_response(c);
+}
+
+static int run_clear(struct cli *c)
+{
+	if (!c->given[CLI_YES])
+		return cli_misuse(c, c->subject,
+		    "this permanently deletes all of the tenant's data; add "
+		    "--yes to confirm");
+	return run_printing_json(c);
+}
+
+#define LS(op_, name_, help_)                                                  \
+	{                                                                      \
+		.op = op_, .name = name_, .help = help_,                       \
+		.details = "Lists one level; directories end with \"/\". "     \
+			   "With --json, prints one document per page.",       \
+		.opts = CLI_BIT(CLI_LONG) | CLI_BIT(CLI_RECURSIVE) |           \
+			CLI_BIT(CLI_LIMIT),                                    \
+		.operands = "[PREFIX]", .max_args = 1, .complete = "k",        \
+		.run = cli_ls                                                  \
+	}
+#define MEMBER(verb_, omit_, help_)                                            \
+	{                                                                      \
+		.op = "member", .name = "member " verb_, .help = help_,        \
+		.verb = verb_, .omit = omit_, .complete = "m",                 \
+		.run = cli_member_change                                       \
+	}
+#define FOLLOW (CLI_BIT(CLI_FROM) | CLI_BIT(CLI_LIMIT))
+#define DATA_DIR CLI_BIT(CLI_DATA_DIR)
+#define MAINTENANCE "Data directories"
+
+/* A row without a name modifies the command that its operation declares. A row
+ * with a name adds a command. */
+// clang-format off
+static const struct cli_cmd table_overrides[] = {
+    {.op = "get", .run = cli_get},
+    {.op = "cache_get", .run = cli_get},
+    {.op = "txn", .run = run_printing_json},
+    LS("iterate", "ls", "list a directory, or keys by prefix"),
+    LS("cache_iterate", "cache ls", "list cached keys"),
+    LS("blob_iterate", "blob ls", "list blobs"),
+    {.op = "watch", .operands = "[PREFIX]", .max_args = 1, .opts = FOLLOW,
+        .complete = "k", .run = cli_watch,
+        .details = "Prints the revision, operation and key of each change "
+            "until interrupted. Reconnects without losing changes."},
+    {.op = "publish", .print = print_nothing},
+    {.op = "subscribe", .operands = "TOPIC", .min_args = 1, .max_args = 1,
+        .opts = FOLLOW, .run = cli_watch,
+        .details = "Prints one event per line until interrupted. --from 0 "
+            "includes all retained events. Reconnects without losing events."},
+    {.op = "lock_open", .name = "lock",
+        .operands = "NAME -- COMMAND [ARGUMENT...]", .min_args = 1,
+        .max_args = 1, .has_tail = true, .complete = "k", .run = cli_lock,
+        .opts = CLI_BIT(CLI_SHARED) | CLI_BIT(CLI_NO_WAIT) | CLI_BIT(CLI_WAIT) |
+            CLI_BIT(CLI_LEASE),
+        .help = "run a command while holding a cluster-wide lock",
+        .details = "This is the same lock as flock(1) on keys/NAME in a mount. "
+            "Writes that COMMAND makes with tally are refused once the lock is "
+            "lost. The exit status is that of COMMAND, or 4 if the lock was "
+            "lost and COMMAND was terminated."},
+
+    {.op = "blob_set", .operands = "KEY [FILE]", .min_args = 1, .max_args = 2,
+        .opts = CLI_BIT(CLI_TTL), .complete = "kf", .run = cli_blob_put,
+        .help = "store a file or standard input as a blob"},
+    {.op = "blob_get", .operands = "KEY [FILE]", .min_args = 1, .max_args = 2,
+        .complete = "kf", .run = cli_blob_get,
+        .details = "Writes to standard output, or replaces FILE once the "
+            "whole blob has arrived."},
+    {.op = "blob_verify", .print = cli_print_flat, .run = cli_blob_verify},
+
+    {.op = "backup_new", .run = cli_backup_new,
+        .details = "Prints the ID once the backup is verified. It includes "
+            "every acknowledged write, or with --local whatever this node "
+            "has. Interrupting the command does not stop the backup."},
+    {.op = "backup_list", .print = cli_print_backups},
+    {.op = "backup_show", .complete = "b", .print = cli_print_manifest},
+    {.op = "backup_verify", .complete = "b", .print = print_ok},
+    {.op = "backup_delete", .complete = "b", .print = print_nothing},
+
+    {.op = "key_create", .omit = "tenant", .print = cli_print_secret},
+    {.op = "key_list", .print = cli_print_keys},
+    {.op = "key_show", .print = cli_print_key},
+    {.op = "alias_create", .print = cli_print_secret},
+    {.op = "alias_list", .print = cli_print_aliases},
+    {.op = "limits", .operands = "[NAME=NUMBER...]", .max_args = CLI_ARGS_MAX,
+        .print = cli_print_limits, .run = cli_limits,
+        .help = "show the tenant's usage, or change its limits",
+        .details = "Only administrators can change limits. 0 means unlimited."},
+    {.op = "tenant_clear", .opts = CLI_BIT(CLI_YES), .run = run_clear},
+
+    {.op = "cluster", .print = cli_print_cluster},
+    {.op = "cluster", .name = "member list", .print = cli_print_members,
+        .help = "print only the table of members",
+        .details = "An asterisk marks the node that responded."},
+    MEMBER("add", NULL, "add a node as a spare"),
+    MEMBER("promote", "address", "make a spare a standby, or a standby a voter"),
+    MEMBER("demote", "address", "make a voter a standby, or a standby a spare"),
+    MEMBER("remove", "address", "remove a member permanently"),
+    {.op = "leader_show", .print = cli_print_leader},
+    {.op = "leader_transfer", .complete = "m", .run = cli_member_change},
+
+    {.op = "ready", .run = cli_health,
+        .details = "Does not wait. If the node is not ready, prints the reason "
+            "and exits with status 3."},
+    {.op = "ping", .print = cli_print_node, .run = cli_ping},
+    {.op = "status", .print = cli_print_node, .run = cli_node_status},
+    {.op = "config", .operands = "[SETTING VALUE]", .max_args = 2,
+        .print = cli_print_config, .run = cli_config,
+        .help = "show the configuration, or change a setting",
+        .details = "Secrets are masked. A change applies to this node until "
+            "the next reload."},
+    {.op = "reload", .print = cli_print_reload},
+
+    {.name = "doctor", .section = MAINTENANCE, .operands = "",
+        .opts = DATA_DIR | CLI_ONLINE, .run = cli_doctor,
+        .help = "diagnose a daemon or a data directory",
+        .details = "Checks the daemon, or the directory given with -D, or both "
+            "if -s or -u is also given. Prints OK, WARN or FAIL for each "
+            "check, and exits with status 1 if any failed."},
+    {.name = "restore", .section = MAINTENANCE, .operands = "",
+        .opts = DATA_DIR | CLI_BIT(CLI_FROM_FILE), .run = cli_restore,
+        .help = "create a data directory from a backup",
+        .details = "DIR must be empty or absent. Afterwards, start tallyd on "
+            "it without --join. A corrupt backup is refused and leaves nothing "
+            "behind."},
+    {.name = "recover", .section = MAINTENANCE, .operands = "[REPORT...]",
+        .max_args = CLI_ARGS_MAX, .complete = "ffffffff", .run = cli_recover,
+        .opts = DATA_DIR | CLI_BIT(CLI_REPORT) | CLI_BIT(CLI_YES) |
+            CLI_BIT(CLI_FORCE),
+        .help = "start a new cluster after the quorum is lost",
+        .details = "Changes nothing unless --yes is given. Each REPORT is the "
+            "output of --report on another surviving node; recover the node "
+            "with the longest log. Use --force if a node with a longer log is "
+            "permanently lost."},
+    {.name = "log-info", .section = MAINTENANCE, .operands = "",
+        .opts = DATA_DIR, .run = cli_loginfo,
+        .help = "describe the log and store of a stopped node",
+        .details = "Exits with status 1 if the log is corrupt."},
+    {.name = "audit verify", .section = MAINTENANCE, .operands = "",
+        .opts = DATA_DIR, .run = cli_audit_verify,
+        .help = "verify the hash chain of the audit log",
+        .details = "Can run while tallyd does. Record the final hash elsewhere "
+            "in order to detect later truncation. Exits with status 1 if the "
+            "chain is broken."},
+};
+// clang-format on
 
 enum {
-	T = CLI_BIT(CLI_TTL),
-	I = CLI_BIT(CLI_ID),
-	R = CLI_BIT(CLI_REVISION),
-	L = CLI_BIT(CLI_LONG) | CLI_BIT(CLI_RECURSIVE) | CLI_BIT(CLI_LIMIT),
-	W = CLI_BIT(CLI_FROM) | CLI_BIT(CLI_LIMIT),
-	K = CLI_BIT(CLI_SHARED) | CLI_BIT(CLI_NO_WAIT) | CLI_BIT(CLI_WAIT) |
-	    CLI_BIT(CLI_LEASE),
+	TABLE_OVERRIDES = sizeof(table_overrides) / sizeof(table_overrides[0]),
+	TABLE_MAX = 256,
 };
 
-const struct cli_cmd cli_cmds[] = {
-    {
-	.name = "get",
-	.args = "KEY",
-	.text = "print a value",
-	.more = "The exact bytes; on a terminal with a line end.",
-	.min_args = 1,
-	.max_args = 1,
-	.run = cli_get,
-    },
-    {
-	.name = "set",
-	.args = "KEY VALUE",
-	.text = "store a value",
-	.more = "VALUE \"-\" is read from standard input, byte for byte.",
-	.opts = T | I,
-	.min_args = 2,
-	.max_args = 2,
-	.values = true,
-	.run = cli_set,
-    },
-    {
-	.name = "setnx",
-	.args = "KEY VALUE",
-	.text = "store a value if there is none",
-	.more = "Exit status 1 if KEY exists.",
-	.opts = T | I,
-	.min_args = 2,
-	.max_args = 2,
-	.values = true,
-	.run = cli_setnx,
-    },
-    {
-	.name = "delete",
-	.args = "KEY",
-	.text = "remove a value",
-	.more = "No error if there is none.",
-	.opts = I,
-	.min_args = 1,
-	.max_args = 1,
-	.run = cli_delete,
-    },
-    {
-	.name = "cas",
-	.args = "KEY OLD NEW",
-	.text = "compare and swap",
-	.more = "Stores NEW if the value is OLD, else exit status 1.\n"
-		"With --revision N the operands are KEY NEW, and the\n"
-		"entry must be at that revision.",
-	.opts = T | I | R,
-	.min_args = 2,
-	.max_args = 3,
-	.values = true,
-	.run = cli_cas,
-    },
-    {
-	.name = "cad",
-	.args = "KEY OLD",
-	.text = "compare and delete",
-	.more = "Removes KEY if its value is OLD, else exit status 1.\n"
-		"With --revision N the operand is KEY, and the entry\n"
-		"must be at that revision.",
-	.opts = I | R,
-	.min_args = 1,
-	.max_args = 2,
-	.values = true,
-	.run = cli_cad,
-    },
-    {
-	.name = "bump",
-	.args = "KEY [[+|-]N]",
-	.text = "add to a number, print the new one",
-	.more = "N is 1 if not given. A missing key counts as 0; the\n"
-		"result is never below 0.",
-	.opts = I,
-	.min_args = 1,
-	.max_args = 2,
-	.values = true,
-	.run = cli_bump,
-    },
-    {
-	.name = "txn",
-	.args = "[JSON]",
-	.text = "several operations, all or nothing",
-	.more =
-	    "JSON, or standard input, is\n"
-	    "  {\"compare\":[C,...],\"then\":[O,...],\"else\":[O,...]}\n"
-	    "  C: {\"key\":K} and one of \"value\", \"revision\",\n"
-	    "     \"version\", \"exists\"\n"
-	    "  O: {\"op\":\"set\",\"key\":K,\"value\":V,\"ttl\":S} and so on;\n"
-	    "     op is set, setnx, delete, bump or get\n"
-	    "Prints the server's JSON. Exit status 1 if a compare\n"
-	    "fails and there is no \"else\".",
-	.opts = I,
-	.max_args = 1,
-	.values = true,
-	.run = cli_txn,
-    },
-    {
-	.name = "ls",
-	.args = "[PREFIX]",
-	.text = "list a directory, or keys",
-	.more = "One level; a directory ends with \"/\". With --json\n"
-		"one document a page.",
-	.opts = L,
-	.max_args = 1,
-	.run = cli_ls,
-    },
-    {
-	.name = "watch",
-	.args = "[PREFIX]",
-	.text = "print changes as they happen",
-	.more = "One line a change: revision, operation, key. A broken\n"
-		"connection is made again without losing a change.\n"
-		"Ends when interrupted.",
-	.opts = W,
-	.max_args = 1,
-	.run = cli_watch,
-    },
-    {
-	.name = "publish",
-	.args = "TOPIC EVENT",
-	.text = "tell something to all who subscribe",
-	.more = "EVENT is any text; \"-\" takes each line of standard\n"
-		"input for one.",
-	.opts = I,
-	.min_args = 2,
-	.max_args = 2,
-	.values = true,
-	.run = cli_publish,
-    },
-    {
-	.name = "subscribe",
-	.args = "TOPIC",
-	.text = "print events as they are published",
-	.more = "One a line, from now on; with --from also those that are\n"
-		"kept and came after this sequence number (0: all). A\n"
-		"broken connection is made again without losing one.\n"
-		"Ends when interrupted.",
-	.opts = W,
-	.min_args = 1,
-	.max_args = 1,
-	.run = cli_subscribe,
-    },
-    {
-	.name = "lock",
-	.args = "NAME -- COMMAND [ARGUMENT...]",
-	.text = "run a command while holding a lock",
-	.more = "One at a time in the whole cluster; flock(1) on the file\n"
-		"keys/NAME of a mount is the same lock. Waits for it.\n"
-		"The command finds a number that grows from holder to\n"
-		"holder in TALLY_LOCK_FENCE. The exit status is the\n"
-		"command's; 4 if the lock was lost, and the command\n"
-		"ended (SIGTERM).",
-	.opts = K,
-	.min_args = 1,
-	.max_args = 1,
-	.has_tail = true,
-	.run = cli_lock,
-    },
-    {
-	.name = "key create",
-	.args = "NAME",
-	.text = "make an API key, and print it",
-	.more = "It cannot be told again. For -k it is a file; for other\n"
-		"programs the header Authorization: Bearer KEY. It is of one\n"
-		"tenant (-t, else \"default\").",
-	.opts =
-	    T | CLI_BIT(CLI_ROLE) | CLI_BIT(CLI_PREFIX) | CLI_BIT(CLI_ALLOW),
-	.min_args = 1,
-	.max_args = 1,
-	.run = cli_key_create,
-    },
-    {
-	.name = "key list",
-	.args = "",
-	.text = "API keys, without their secrets",
-	.run = cli_key_list,
-    },
-    {
-	.name = "key show",
-	.args = "ID",
-	.text = "all about an API key",
-	.more = "Also by the key itself, or an alias of it.",
-	.min_args = 1,
-	.max_args = 1,
-	.run = cli_key_show,
-    },
-    {
-	.name = "key revoke",
-	.args = "ID",
-	.text = "end an API key, on all nodes",
-	.more = "ID is what `key list` shows, or the key itself; \"all\"\n"
-		"is every key that there is.",
-	.min_args = 1,
-	.max_args = 1,
-	.run = cli_key_revoke,
-    },
-    {
-	.name = "cache get",
-	.args = "KEY",
-	.text = "print a cached value",
-	.more = "As \"get\" for keys, but of the cache.",
-	.min_args = 1,
-	.max_args = 1,
-	.run = cli_get,
-    },
-    {
-	.name = "cache set",
-	.args = "KEY VALUE",
-	.text = "cache a value",
-	.more = "As \"set\" for keys, but of the cache.",
-	.opts = T | I,
-	.min_args = 2,
-	.max_args = 2,
-	.values = true,
-	.run = cli_set,
-    },
-    {
-	.name = "cache setnx",
-	.args = "KEY VALUE",
-	.text = "cache a value if there is none",
-	.more = "As \"setnx\" for keys, but of the cache.",
-	.opts = T | I,
-	.min_args = 2,
-	.max_args = 2,
-	.values = true,
-	.run = cli_setnx,
-    },
-    {
-	.name = "cache delete",
-	.args = "KEY",
-	.text = "remove a cached value",
-	.more = "As \"delete\" for keys, but of the cache.",
-	.opts = I,
-	.min_args = 1,
-	.max_args = 1,
-	.run = cli_delete,
-    },
-    {
-	.name = "cache cas",
-	.args = "KEY OLD NEW",
-	.text = "compare and swap in the cache",
-	.more = "As \"cas\" for keys, but of the cache.",
-	.opts = T | I | R,
-	.min_args = 2,
-	.max_args = 3,
-	.values = true,
-	.run = cli_cas,
-    },
-    {
-	.name = "cache bump",
-	.args = "KEY [[+|-]N]",
-	.text = "add to a cached number",
-	.more = "As \"bump\" for keys, but of the cache.",
-	.opts = I,
-	.min_args = 1,
-	.max_args = 2,
-	.values = true,
-	.run = cli_bump,
-    },
-    {
-	.name = "cache ls",
-	.args = "[PREFIX]",
-	.text = "list the cache",
-	.more = "As \"ls\" for keys, but of the cache.",
-	.opts = L,
-	.max_args = 1,
-	.run = cli_ls,
-    },
-    {
-	.name = "blob put",
-	.args = "KEY [FILE]",
-	.text = "store a large file",
-	.more = "FILE, or standard input. It becomes visible when all of\n"
-		"it is on a majority of the nodes.",
-	.opts = T | I,
-	.min_args = 1,
-	.max_args = 2,
-	.run = cli_blob_put,
-    },
-    {
-	.name = "blob get",
-	.args = "KEY [FILE]",
-	.text = "read a blob",
-	.more = "Into FILE, which is there when it is whole, or to\n"
-		"standard output.",
-	.min_args = 1,
-	.max_args = 2,
-	.run = cli_blob_get,
-    },
-    {
-	.name = "blob rm",
-	.args = "KEY",
-	.text = "delete a blob",
-	.opts = I,
-	.min_args = 1,
-	.max_args = 1,
-	.run = cli_blob_rm,
-    },
-    {
-	.name = "blob ls",
-	.args = "[PREFIX]",
-	.text = "list blobs",
-	.more = "As \"ls\" lists keys.",
-	.opts = L,
-	.max_args = 1,
-	.run = cli_ls,
-    },
-    {
-	.name = "blob verify",
-	.args = "KEY",
-	.text = "read every chunk that the node has of a blob",
-	.more = "Damaged ones are fetched from other nodes. Exit status 1\n"
-		"if one could not be repaired.",
-	.min_args = 1,
-	.max_args = 1,
-	.run = cli_blob_verify,
-    },
-    {
-	.name = "backup new",
-	.args = "LABEL",
-	.text = "take a backup, print its id",
-	.more = "What was acknowledged before is in it; with --local, also\n"
-		"without a leader, what this node has.\n"
-		"Returns when it is complete and verified. Shows\n"
-		"progress when that takes long and standard error is\n"
-		"a terminal. When this command is interrupted, the\n"
-		"backup goes on.",
-	.min_args = 1,
-	.max_args = 1,
-	.run = cli_backup_new,
-    },
-    {
-	.name = "backup list",
-	.args = "",
-	.text = "list backups",
-	.run = cli_backup_list,
-    },
-    {
-	.name = "backup show",
-	.args = "ID",
-	.text = "print a backup's manifest",
-	.more = "ID may be \"latest\".",
-	.min_args = 1,
-	.max_args = 1,
-	.run = cli_backup_show,
-    },
-    {
-	.name = "backup verify",
-	.args = "ID",
-	.text = "read every byte of a backup again",
-	.more = "Exit status 1, and the name of the damaged part, if\n"
-		"it is damaged.",
-	.min_args = 1,
-	.max_args = 1,
-	.run = cli_backup_verify,
-    },
-    {
-	.name = "backup delete",
-	.args = "ID",
-	.text = "remove a backup",
-	.min_args = 1,
-	.max_args = 1,
-	.run = cli_backup_delete,
-    },
-    {
-	.name = "restore",
-	.args = "",
-	.text = "backup to a new data directory",
-	.more = "Works offline. DIR must be empty, or not there;\n"
-		"start tallyd on it afterwards, without --join. A\n"
-		"damaged backup is refused with the name of the\n"
-		"damaged part, and leaves nothing behind.",
-	.opts = CLI_BIT(CLI_FROM_FILE) | CLI_BIT(CLI_DATA_DIR),
-	.offline = true,
-	.run = cli_restore,
-    },
-    {
-	.name = "log-info",
-	.args = "",
-	.text = "what a data directory's log and store have",
-	.more = "Works offline. Exit status 1 if the log is damaged.",
-	.opts = CLI_BIT(CLI_DATA_DIR),
-	.offline = true,
-	.run = cli_loginfo,
-    },
-    {
-	.name = "audit verify",
-	.args = "",
-	.text = "is the audit trail whole and unchanged?",
-	.more = "Reads the one in a data directory, also while tallyd\n"
-		"uses it. Prints the chain of the last line: noted\n"
-		"elsewhere, it shows later whether lines were cut off.\n"
-		"Exit status 1 if a line does not follow from the one\n"
-		"before it.",
-	.opts = CLI_BIT(CLI_DATA_DIR),
-	.offline = true,
-	.run = cli_audit_verify,
-    },
-    {
-	.name = "recover",
-	.args = "[REPORT...]",
-	.text = "go on alone after the quorum is lost for good",
-	.more = "Works offline. Only tells, unless --yes is given. A\n"
-		"REPORT is what --report printed on another node that\n"
-		"is left: recover where the log is longest. --force\n"
-		"is for a node further ahead that is lost for good.",
-	.opts = CLI_BIT(CLI_DATA_DIR) | CLI_BIT(CLI_REPORT) | CLI_BIT(CLI_YES) |
-		CLI_BIT(CLI_FORCE),
-	.max_args = CLI_ARGS_MAX,
-	.offline = true,
-	.run = cli_recover,
-    },
-    {
-	.name = "doctor",
-	.args = "",
-	.text = "look for what is wrong, and say what to do",
-	.more = "With -D a data directory, without or with -s the\n"
-		"daemon. A line a check: OK, WARN or FAIL; exit status\n"
-		"1 if one failed.",
-	.opts = CLI_BIT(CLI_DATA_DIR),
-	.run = cli_doctor,
-    },
-    {
-	.name = "ping",
-	.args = "",
-	.text = "is the daemon there?",
-	.run = cli_ping,
-    },
-    {
-	.name = "health",
-	.args = "",
-	.text = "is it ready to serve?",
-	.more = "Exit status 3 and the reason if not. Does not wait.",
-	.run = cli_health,
-    },
-    {
-	.name = "status",
-	.args = "",
-	.text = "what the node knows about itself",
-	.run = cli_status_cmd,
-    },
-    {
-	.name = "cluster",
-	.args = "",
-	.text = "the members",
-	.run = cli_cluster,
-    },
-    {
-	.name = "member list",
-	.args = "",
-	.text = "the members, their roles and how they are",
-	.more = "The node that was asked has a star.",
-	.run = cli_member_list,
-    },
-    {
-	.name = "member add",
-	.args = "ID HOST:PORT",
-	.text = "make a node a member, as a spare",
-	.more = "A node that is started with --join does that itself.",
-	.opts = CLI_BIT(CLI_FORCE),
-	.min_args = 2,
-	.max_args = 2,
-	.run = cli_member_add,
-    },
-    {
-	.name = "member promote",
-	.args = "ID",
-	.text = "spare to standby, or standby to voter",
-	.more = "A standby gets the log and can be a voter when it has\n"
-		"caught up; else exit status 1 and how far it is.",
-	.opts = CLI_BIT(CLI_FORCE),
-	.min_args = 1,
-	.max_args = 1,
-	.run = cli_member_promote,
-    },
-    {
-	.name = "member demote",
-	.args = "ID",
-	.text = "voter to standby, or standby to spare",
-	.more = "Exit status 1 and the reason if the quorum would be\n"
-		"lost.",
-	.opts = CLI_BIT(CLI_FORCE),
-	.min_args = 1,
-	.max_args = 1,
-	.run = cli_member_demote,
-    },
-    {
-	.name = "member remove",
-	.args = "ID",
-	.text = "take a node out of the cluster, for good",
-	.more = "Exit status 1 and the reason if the quorum would be\n"
-		"lost. It can come back only with a new data directory.",
-	.opts = CLI_BIT(CLI_FORCE),
-	.min_args = 1,
-	.max_args = 1,
-	.run = cli_member_remove,
-    },
-    {
-	.name = "leader show",
-	.args = "",
-	.text = "the leader's id and address",
-	.run = cli_leader_show,
-    },
-    {
-	.name = "leader transfer",
-	.args = "[ID]",
-	.text = "have another voter lead",
-	.more = "Without ID the one that is furthest.",
-	.max_args = 1,
-	.run = cli_leader_transfer,
-    },
-    {
-	.name = "alias create",
-	.args = "",
-	.text = "make an alias of the API key (-k), and print it",
-	.more = "A key of its own that may do the same, and ends with it.",
-	.run = cli_alias_create,
-    },
-    {
-	.name = "alias list",
-	.args = "",
-	.text = "aliases of the API key (-k)",
-	.run = cli_alias_list,
-    },
-    {
-	.name = "alias revoke",
-	.args = "ID",
-	.text = "end an alias of the API key (-k)",
-	.min_args = 1,
-	.max_args = 1,
-	.run = cli_alias_revoke,
-    },
-    {
-	.name = "limits",
-	.args = "[NAME=NUMBER...]",
-	.text = "use and limits of the tenant",
-	.more = "With operands they are set, for which it takes an\n"
-		"administrator; 0 is no limit.",
-	.max_args = CLI_ARGS_MAX,
-	.run = cli_limits,
-    },
-    {
-	.name = "clear",
-	.args = "TENANT",
-	.text = "remove all that a tenant has",
-	.more = "Keys, cached values, blobs and events; only with --yes. Its\n"
-		"API keys stay: `key revoke` ends them.",
-	.opts = CLI_BIT(CLI_YES),
-	.min_args = 1,
-	.max_args = 1,
-	.run = cli_clear,
-    },
-    {
-	.name = "config",
-	.args = "[FIELD VALUE]",
-	.text = "effective configuration and its sources",
-	.more = "Secrets are masked. With operands the field has this value\n"
-		"at this node, until the configuration is read again.",
-	.max_args = 2,
-	.run = cli_config,
-    },
-    {
-	.name = "reload",
-	.args = "",
-	.text = "read the configuration again",
-	.more = "A line for each field that is another now. If the file is\n"
-		"wrong, it says where, and nothing changes.",
-	.run = cli_reload,
-    },
-};
+static struct cli_cmd table_commands[TABLE_MAX];
+static size_t table_count;
 
-const unsigned cli_n_cmds = sizeof(cli_cmds) / sizeof(cli_cmds[0]);
+/* Add cmd, taking its unset fields from op, which may be NULL. */
+static void table_add(struct cli_cmd cmd, const struct op *op)
+{
+	if (op) {
+		cmd.op = op->name;
+		cmd.section = op->section;
+		cmd.name = cmd.name ? cmd.name : op->cli;
+		cmd.help = cmd.help ? cmd.help : op->help;
+		cmd.details = cmd.details ? cmd.details : op->details;
+	}
+	cmd.run = cmd.run ? cmd.run : cli_execute;
+	tally_assert(cmd.name && table_count < TABLE_MAX);
+	table_commands[table_count++] = cmd;
+}
+
+static void table_add_op(const struct op *op)
+{
+	bool is_overridden = false;
+
+	for (size_t i = 0; i < TABLE_OVERRIDES; i++) {
+		const struct cli_cmd *cmd = &table_overrides[i];
+
+		if (!cmd->op || strcmp(cmd->op, op->name) != 0)
+			continue;
+		table_add(*cmd, op);
+		is_overridden = true;
+	}
+	if (op->cli && !is_overridden)
+		table_add((struct cli_cmd){0}, op);
+}
+
+static void table_build(void)
+{
+	for (size_t i = 0; i < op_count; i++)
+		table_add_op(&op_table[i]);
+	for (size_t i = 0; i < TABLE_OVERRIDES; i++) {
+		const struct cli_cmd *cmd = &table_overrides[i];
+
+		tally_assert(!cmd->op || op_find(cmd->op));
+		if (!cmd->op)
+			table_add(*cmd, NULL);
+	}
+}
+
+const struct cli_cmd *cli_next(const struct cli_cmd *previous)
+{
+	const struct cli_cmd *next = previous ? previous + 1 : table_commands;
+
+	if (!table_count)
+		table_build();
+	return next < table_commands + table_count ? next : NULL;
+}
+
+const char *cli_subcommand(const struct cli_cmd *cmd, const char *group)
+{
+	size_t len = strlen(group);
+
+	return strncmp(cmd->name, group, len) == 0 && cmd->name[len] == ' '
+		   ? cmd->name + len + 1
+		   : NULL;
+}
+
+uint32_t cli_op_options(const struct op *op)
+{
+	uint32_t opts =
+	    CLI_BIT(CLI_JSON) | CLI_BIT(CLI_HELP) | CLI_BIT(CLI_VERSION);
+	const struct op_schema *schema;
+	bool names_keys;
+
+	if (!op)
+		return opts;
+	schema = op->schema();
+	names_keys = call_needs_document(op);
+	opts |= CLI_ONLINE;
+	if (op->flags & (OP_TENANT | OP_ANY_TENANT))
+		opts |= CLI_BIT(CLI_TENANT);
+	if (op_accepts(
+		op, op_arg_find(op_common(), tally_bytes_str("consistency"))))
+		opts |= CLI_BIT(CLI_LOCAL);
+	for (size_t i = 0; i < schema->count; i++) {
+		const struct op_arg *arg = &schema->args[i];
+
+		names_keys |= !!(arg->flags & ARG_TARGET);
+		if (arg->type == ARG_TENANT && arg->flags & ARG_POSITIONAL)
+			opts &= ~CLI_BIT(CLI_TENANT);
+	}
+	/* Other writes return secrets or sessions, which cannot be replayed. */
+	if (op->kind == OP_WRITE && names_keys)
+		opts |= CLI_BIT(CLI_ID);
+	return opts;
+}
+
+uint32_t cli_options(const struct cli_cmd *cmd)
+{
+	return cmd->opts | cli_op_options(cmd->op ? op_find(cmd->op) : NULL);
+}

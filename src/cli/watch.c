@@ -1,15 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The watch, subscribe and publish commands. */
+/* The watch and subscribe commands. */
 #include <config.h>
 
 #include "cli/cli.h"
 
-#include <inttypes.h>
 #include <string.h>
 
 #include "wire/path.h"
 
-enum { WATCH_TARGET_MAX = 8192, WATCH_EVENT_MAX = 16 << 20 };
+enum { WATCH_EVENT_MAX = 16 << 20 };
 
 struct watch_state {
 	struct cli *c;
@@ -111,8 +110,9 @@ static int on_line(const struct tally_line *line, void *arg)
 	return !is_notice && --w->left == 0 ? TALLY_EINTR : 0;
 }
 
-static int watch_run(struct cli *c, bool is_topic)
+int cli_watch(struct cli *c)
 {
+	bool is_topic = c->call.op->space == TALLY_SPACE_EVENTS;
 	const char *what = c->n_args ? c->args[0] : "";
 	struct watch_state w = {
 	    .c = c,
@@ -135,39 +135,4 @@ static int watch_run(struct cli *c, bool is_topic)
 		(void)tally_fail(&c->a.error, err, "%s", w.lost.text);
 	return cli_fail(c, c->n_args ? what : NULL, err,
 	    *c->a.error.text ? c->a.error.text : tally_err_text(err));
-}
-
-int cli_watch(struct cli *c)
-{
-	return watch_run(c, false);
-}
-
-int cli_subscribe(struct cli *c)
-{
-	return watch_run(c, true);
-}
-
-int cli_publish(struct cli *c)
-{
-	struct tally_request call = {
-	    .method = "POST", .type = "application/octet-stream"};
-	struct tally_buf target, lines;
-	int rc = 0;
-
-	tally_buf_init(&target, WATCH_TARGET_MAX);
-	tally_buf_init(&lines, WATCH_EVENT_MAX);
-	tally_buf_str(&target, "/db/api/v1/events");
-	tally_target_add(&target, "topic", tally_bytes_str(c->args[0]));
-	tally_buf_u8(&target, 0);
-	call.target = (const char *)target.p;
-	if (strcmp(c->args[1], "-") == 0)
-		rc = cli_read_stdin(c, &lines);
-	else
-		tally_buf_str(&lines, c->args[1]);
-	call.body = tally_buf_bytes(&lines);
-	if (!rc)
-		rc = cli_call(c, c->args[0], &call);
-	tally_buf_fini(&target);
-	tally_buf_fini(&lines);
-	return rc ? rc : CLI_DONE;
 }

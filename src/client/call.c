@@ -332,7 +332,8 @@ static const char *call_take_integer(struct call *call,
 				  : "a decimal integer";
 	if (arg->type == ARG_I64 && n > (uint64_t)INT64_MAX + is_negative)
 		return "a signed 64-bit integer";
-	if (arg->type == ARG_U64 && (n < arg->min || n > max)) {
+	if (arg->type == ARG_U64 && arg->flags & ARG_POSITIONAL &&
+	    (n < arg->min || n > max)) {
 		(void)snprintf(buf, CALL_NAME_MAX, "%s %" PRIu64,
 		    n > max ? "at most" : "at least", n > max ? max : arg->min);
 		return buf;
@@ -348,12 +349,14 @@ static bool call_is_json(struct tally_bytes text)
 	return tally_json_take(&text, NULL) && !text.len;
 }
 
-/* Store one word. Paths and lengths are left for the daemon to check. */
+/* Store one word. Paths, lengths, and the choices and bounds of options are
+ * left for the daemon to check. */
 static int call_take(struct call *call, const struct op_arg *arg,
     struct tally_bytes word, struct tally_errmsg *msg)
 {
-	const char *choices =
-	    arg->type == ARG_BOOL ? "true|false" : arg->choices;
+	const char *choices = arg->type == ARG_BOOL         ? "true|false"
+			      : arg->flags & ARG_POSITIONAL ? arg->choices
+							    : NULL;
 	const struct op_arg *rival = call_rival(call, arg);
 	char name[CALL_NAME_MAX], buf[CALL_NAME_MAX];
 	const char *expected = NULL;
@@ -482,6 +485,21 @@ int call_parse_operands(struct call *call, const struct tally_bytes *words,
 
 /* --- encoding */
 
+/* Append a comma-separated list as a JSON array. */
+static void call_encode_strings(struct tally_buf *out, const char *list)
+{
+	for (char separator = '[';; separator = ',') {
+		size_t len = strcspn(list, ",");
+
+		tally_buf_u8(out, (uint8_t)separator);
+		tally_json_string(out, tally_bytes(list, len));
+		if (!list[len])
+			break;
+		list += len + 1;
+	}
+	tally_buf_u8(out, ']');
+}
+
 static void call_encode_member(
     struct tally_buf *out, const struct call_value *v)
 {
@@ -494,6 +512,10 @@ static void call_encode_member(
 	    type == ARG_OBJECT) {
 		tally_buf_printf(out, "\"%s\":", v->arg->name);
 		tally_buf_put(out, v->text.p, v->text.len);
+	} else if (type == ARG_STRINGS &&
+		   tally_json_can(tally_buf_bytes(&v->text))) {
+		tally_buf_printf(out, "\"%s\":", v->arg->name);
+		call_encode_strings(out, (const char *)v->text.p);
 	} else {
 		tally_json_member(out, v->arg->name, tally_buf_bytes(&v->text));
 	}
@@ -542,7 +564,8 @@ int call_encode(
     struct call *call, struct tally_request *request, struct tally_errmsg *msg)
 {
 	const struct call_value *raw = call_raw_body(call), *captured = NULL;
-	bool is_json = !raw && call_accepts_document(call->op);
+	bool is_json = !raw && call_accepts_document(call->op) &&
+		       call->op->space != TALLY_SPACE_BLOBS;
 	int err;
 
 	if (call->document.p && !is_json)
@@ -555,7 +578,7 @@ int call_encode(
 		return err;
 	for (const struct call_value *v = call->values; v->arg && !err; v++) {
 		err = v->text.err;
-		if (!v->is_set || v == raw || v == captured)
+		if (err || !v->is_set || v == raw || v == captured)
 			continue;
 		if (is_json && !v->is_common)
 			call_encode_member(&call->body, v);

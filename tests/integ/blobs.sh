@@ -118,7 +118,7 @@ test_backup() {
 	chunk=$(chunks "$work/b" | head -n 1)
 	printf X | dd of="$chunk" conv=notrunc bs=1 seek=100 2>/dev/null
 	expect_status 1 tally blob verify x/file
-	expect_err 'damaged'
+	expect_err 'corrupt'
 	expect_status 1 tally blob get x/file "$work/bad"
 	[ ! -e "$work/bad" ] || fail "a corrupt blob created a file"
 	# Uploading the file again repairs it.

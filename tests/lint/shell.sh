@@ -17,6 +17,7 @@ n=0
 rc=0
 while read -r f; do
 	case $f in
+	*/completion/_*) continue ;; # zsh, which shellcheck cannot parse
 	*/completion/*) shell=bash ;;
 	*)
 		shell=$(sed -n '1s/^#!.*[/ ]\(ba\)\{0,1\}sh\( .*\)\{0,1\}$/\1sh/p' "$f")

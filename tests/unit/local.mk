@@ -67,6 +67,7 @@ check_PROGRAMS += \
 	tests/unit/src/base/test_notify \
 	tests/unit/src/blob/test_chunk \
 	tests/unit/src/cli/test_cli \
+	tests/unit/src/client/test_call \
 	tests/unit/src/client/test_client \
 	tests/unit/src/client/test_client_calls \
 	tests/unit/src/client/test_client_sources \

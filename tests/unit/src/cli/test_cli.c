@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Tests of command-line parsing and output formatting. */
 #include <config.h>
 
 #include "lib/run.h"
@@ -14,7 +15,7 @@ enum { WORDS_MAX = 12 };
 static struct cli c;
 static struct tally_errmsg msg;
 
-/* Parse words separated by single blanks. */
+/* Parse words separated by single spaces. */
 static int parse(const char *line)
 {
 	static char text[256];
@@ -30,10 +31,11 @@ static int parse(const char *line)
 		words[n++] = p + 1;
 	}
 	msg.text[0] = 0;
+	cli_fini(&c);
 	return cli_parse(&c, n, words, &msg);
 }
 
-START_TEST(options_stand_before_and_behind)
+START_TEST(options_may_precede_or_follow_operands)
 {
 	ck_assert_int_eq(
 	    parse("-s /sock --tenant=shop set --ttl 60 a b --id x"), 0);
@@ -41,7 +43,7 @@ START_TEST(options_stand_before_and_behind)
 	ck_assert_str_eq(c.given[CLI_SOCKET], "/sock");
 	ck_assert_str_eq(c.given[CLI_TENANT], "shop");
 	ck_assert_str_eq(c.given[CLI_ID], "x");
-	ck_assert_uint_eq(c.number[CLI_TTL], 60);
+	ck_assert_str_eq(call_get(&c.call, "ttl"), "60");
 	ck_assert_uint_eq(c.n_args, 2);
 	ck_assert_str_eq(c.args[1], "b");
 	ck_assert_ptr_null(c.given[CLI_JSON]);
@@ -67,8 +69,8 @@ START_TEST(values_may_look_like_options)
 	ck_assert_str_eq(c.args[1], "-3");
 	ck_assert_int_eq(parse("set k -"), 0);
 	ck_assert_str_eq(c.args[1], "-");
-	ck_assert_int_eq(parse("set k --nothing"), 0);
-	ck_assert_str_eq(c.args[1], "--nothing");
+	ck_assert_int_eq(parse("set k -----BEGIN"), 0);
+	ck_assert_str_eq(c.args[1], "-----BEGIN");
 	ck_assert_int_eq(parse("set k -- --ttl"), 0);
 	ck_assert_str_eq(c.args[1], "--ttl");
 	ck_assert_int_eq(parse("set -- -k -v"), 0);
@@ -85,7 +87,8 @@ START_TEST(commands_of_two_words)
 	ck_assert_int_eq(parse("backup list"), 0);
 	ck_assert_int_eq(parse("backup"), TALLY_EINVAL);
 	ck_assert_int_eq(parse("backup burn"), TALLY_EINVAL);
-	ck_assert_ptr_nonnull(strstr(msg.text, "help backup"));
+	ck_assert_ptr_nonnull(strstr(msg.text, "'burn'"));
+	ck_assert_str_eq(c.group, "backup");
 }
 END_TEST
 
@@ -100,9 +103,9 @@ START_TEST(help_of_everything)
 	ck_assert_int_eq(parse("cas --help"), 0);
 	ck_assert(c.given[CLI_HELP] != NULL);
 	ck_assert_int_eq(parse("help backup"), 0);
-	ck_assert_str_eq(c.help_of, "backup");
+	ck_assert_str_eq(c.group, "backup");
 	ck_assert_int_eq(parse("backup -h"), 0);
-	ck_assert_str_eq(c.help_of, "backup");
+	ck_assert_str_eq(c.group, "backup");
 	ck_assert_int_eq(parse("help backup show"), 0);
 	ck_assert_str_eq(c.cmd->name, "backup show");
 	ck_assert_int_eq(parse("help nothing"), TALLY_EINVAL);
@@ -117,7 +120,7 @@ START_TEST(wrong_lines_are_refused)
 	    "get --ttl 5 a", "get --nothing a", "get -x a", "-s", "--socket",
 	    "set --ttl", "set --ttl x a b", "set --ttl -1 a b",
 	    "set --ttl 18446744073709551616 a b", "ls --long=1", "set a",
-	    "backup new", "txn a b", "get a -l", "ls a -q"};
+	    "backup show", "txn a b", "get a -l", "ls a -q", "set k --nothing"};
 
 	for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
 		ck_assert_msg(parse(bad[i]) == TALLY_EINVAL, "'%s'", bad[i]);
@@ -139,7 +142,7 @@ START_TEST(numbers_are_exact)
 }
 END_TEST
 
-START_TEST(codes_have_their_exit_status)
+START_TEST(error_codes_map_to_exit_statuses)
 {
 	ck_assert_int_eq(cli_status(0), 0);
 	ck_assert_int_eq(cli_status(TALLY_ENOTFOUND), 1);
@@ -153,21 +156,63 @@ START_TEST(codes_have_their_exit_status)
 }
 END_TEST
 
-/* The parser and the help rely on this. */
-START_TEST(table_is_sound)
+START_TEST(inapplicable_options_are_named)
 {
-	for (unsigned i = 0; i < cli_n_cmds; i++) {
-		const struct cli_cmd *cmd = &cli_cmds[i];
+	static const char *const rows[][2] = {
+	    {"-t acme backup new x", "--tenant (-t) does not apply"},
+	    {"-t acme clear --yes other", "--tenant (-t) does not apply"},
+	    {"member remove 1 -t acme", "--tenant (-t) does not apply"},
+	    {"--local set k v", "--local does not apply"},
+	    {"-s /sock log-info -D dir", "--socket (-s) does not apply"},
+	    {"key create k --id 1", "unknown option --id"},
+	    {"-t a get k -t b", "--tenant is given more than once"},
+	    {"get k --tenant=", "--tenant requires a value"},
+	    {"member promote 1 host:1", "unexpected operand 'host:1'"},
+	    {"watch --early", "unknown option --early"},
+	};
 
-		ck_assert(cmd->run != NULL);
+	for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+		ck_assert_int_eq(parse(rows[i][0]), TALLY_EINVAL);
+		ck_assert_msg(strstr(msg.text, rows[i][1]), "%s", msg.text);
+	}
+}
+END_TEST
+
+/* No option of the program may hide an argument of the operation. */
+static void check_no_hidden_options(const struct cli_cmd *cmd)
+{
+	const struct op_arg *arg = NULL;
+	struct cli with_cmd = {.cmd = cmd};
+	char name[CALL_NAME_MAX];
+	struct call call;
+
+	cli_call_init(&call, cmd);
+	while ((arg = call_next_option(&call, arg)))
+		ck_assert_msg(cli_find_option(&with_cmd,
+				  call_arg_name(arg, name)) == CLI_OPTS,
+		    "%s %s", cmd->name, name);
+	call_fini(&call);
+}
+
+START_TEST(table_is_consistent)
+{
+	for (const struct cli_cmd *cmd = NULL; (cmd = cli_next(cmd));) {
+		char line[64];
+
+		(void)snprintf(line, sizeof(line), "help %s", cmd->name);
+		ck_assert_int_eq(parse(line), 0);
+		ck_assert_msg(c.cmd == cmd, "%s is unreachable", cmd->name);
+		ck_assert(
+		    cmd->section && cmd->help && (cmd->op || cmd->operands));
 		ck_assert_uint_le(cmd->min_args, cmd->max_args);
 		ck_assert_uint_le(cmd->max_args, CLI_ARGS_MAX);
-		ck_assert_uint_eq(cmd->opts & (CLI_BIT(CLI_TTL) - 1), 0);
-		ck_assert_str_ne(cmd->text, "");
+		if (!cmd->operands)
+			check_no_hidden_options(cmd);
 	}
 	for (unsigned i = 0; i < CLI_OPTS; i++) {
 		ck_assert_ptr_nonnull(cli_opts[i].name);
-		ck_assert(!cli_opts[i].arg == (cli_opts[i].kind == CLI_FLAG));
+		ck_assert(
+		    !cli_opts[i].placeholder == (cli_opts[i].kind == CLI_FLAG));
 		for (unsigned k = 0; k < i; k++)
 			ck_assert(!cli_opts[i].letter ||
 				  cli_opts[i].letter != cli_opts[k].letter);
@@ -196,7 +241,7 @@ START_TEST(json_bytes_in_every_form)
 }
 END_TEST
 
-START_TEST(scalars_for_people)
+START_TEST(scalars_are_formatted)
 {
 	static const char *const rows[][2] = {{"12", "12"}, {"-3", "-3"},
 	    {"1.5", "1.5"}, {"true", "true"}, {"null", ""}, {"\"x\"", "x"},
@@ -214,7 +259,7 @@ START_TEST(scalars_for_people)
 }
 END_TEST
 
-/* What is printed for this /cluster, in out. */
+/* Capture the table of members for a /cluster response. */
 static void print_members(const char *text, char *out, size_t size)
 {
 	cJSON *json = cJSON_Parse(text);
@@ -225,7 +270,7 @@ static void print_members(const char *text, char *out, size_t size)
 	ck_assert(json && f && old >= 0);
 	(void)fflush(stdout);
 	ck_assert_int_ge(dup2(fileno(f), STDOUT_FILENO), 0);
-	cli_print_members(&c, json);
+	cli_print_members(json);
 	(void)fflush(stdout);
 	ck_assert_int_ge(dup2(old, STDOUT_FILENO), 0);
 	rewind(f);
@@ -236,7 +281,7 @@ static void print_members(const char *text, char *out, size_t size)
 	cJSON_Delete(json);
 }
 
-START_TEST(a_list_without_members_says_why)
+START_TEST(an_empty_member_list_is_explained)
 {
 	char out[1024];
 
@@ -251,12 +296,13 @@ END_TEST
 
 int main(void)
 {
-	const TTest *tests[] = {options_stand_before_and_behind,
+	const TTest *tests[] = {options_may_precede_or_follow_operands,
 	    short_options_cluster, values_may_look_like_options,
 	    commands_of_two_words, help_of_everything, wrong_lines_are_refused,
-	    numbers_are_exact, codes_have_their_exit_status, table_is_sound,
-	    json_bytes_in_every_form, scalars_for_people,
-	    a_list_without_members_says_why};
+	    numbers_are_exact, error_codes_map_to_exit_statuses,
+	    table_is_consistent, inapplicable_options_are_named,
+	    json_bytes_in_every_form, scalars_are_formatted,
+	    an_empty_member_list_is_explained};
 
-	return RUN_TESTS("ctl", tests);
+	return RUN_TESTS("cli", tests);
 }

@@ -1,7 +1,6 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# The command line against a real daemon: what it prints, and its exit status
-# in each case of tally(1).
+# Test the output and exit statuses of tally(1) against a real daemon.
 set -eu
 . "${top_srcdir:?}/tests/integ/lib.sh"
 
@@ -94,17 +93,17 @@ test_txn() {
 	expect_status 1 tally txn '{bad'
 }
 
-gone() {
+is_absent() {
 	! tally get "$1"
 }
 
 test_ttl() {
-	expect_status 0 tally set --ttl 3 short v
+	expect_status 0 tally set --ttl 3s short v
 	expect_status 0 tally get short
-	wait_for gone short
+	wait_for is_absent short
 }
 
-# Over a thousand keys, so that pages follow each other.
+# Create enough keys for a listing to need several pages.
 many_keys() {
 	batch=10
 	while [ "$batch" -lt 20 ]; do
@@ -133,7 +132,7 @@ test_ls() {
 		fail "ls --json lost names"
 	expect_status 0 tally ls -r many/ --limit 1001
 	[ "$(wc -l <"$work/out")" -eq 1001 ] || fail "ls exceeds its limit"
-	# directories that only their content makes, over several pages
+	# Implicit directories, over several pages.
 	batch=0
 	while [ "$batch" -lt 11 ]; do
 		ops=$(seq $((batch * 100)) $((batch * 100 + 99)) |
@@ -155,7 +154,7 @@ test_ls() {
 	expect_status 2 tally ls -lr
 }
 
-# A watch that lives through a restart of the daemon sees each change once.
+# A watch reports each change once across a restart of the daemon.
 test_watch() {
 	tally watch w/ >"$work/watch" 2>&1 &
 	watch_pid=$!
@@ -164,7 +163,7 @@ test_watch() {
 	tally set w/1 x
 	wait_for grep -q ' set w/1$' "$work/watch"
 	stop_daemon
-	# for longer than a call tries to connect
+	# Stay down for longer than the connect timeout.
 	expect_status 3 tally get w/1
 	expect_status 3 tally get w/1
 	start_daemon "$1"
@@ -183,7 +182,7 @@ test_watch() {
 	grep -q '"op":"set"' "$work/out" || fail "watch --json printed no JSON"
 }
 
-# It has no sign of being there but what it prints.
+# The only sign that the watch has started is its output.
 watch_is_on() {
 	tally set w/on x && grep -q w/on "$work/watch"
 }
@@ -202,7 +201,7 @@ test_backup() {
 	hash=$(tally status | sed -n 's/^state_hash *//p')
 	expect_status 0 tally restore --from "$1/data/backups/$id/data" \
 		--data-dir "$work/b/data"
-	grep -qx "state_hash $hash" "$work/out" || fail "other hash: $hash"
+	grep -qx "state_hash $hash" "$work/out" || fail "the state hash is not $hash"
 	expect_status 1 tally restore --from "$1/data/backups/$id/data" \
 		--data-dir "$work/b/data"
 	printf x | dd of="$1/data/backups/$id/data" bs=1 seek=40 conv=notrunc \
@@ -210,14 +209,14 @@ test_backup() {
 	expect_status 1 tally backup verify "$id"
 	expect_status 1 tally restore --from "$1/data/backups/$id/data" \
 		--data-dir "$work/c/data"
-	[ ! -e "$work/c/data/state" ] || fail "a damaged backup was restored"
+	[ ! -e "$work/c/data/state" ] || fail "a corrupt backup was restored"
 	expect_status 0 tally backup delete "$id"
 	expect_status 1 tally backup show "$id"
 	expect_status 2 tally backup show ../x
 	expect_status 2 tally restore --from x
 }
 
-# The restored node has what the first had.
+# The restored node has the data of the original.
 test_restored() {
 	start_daemon "$work/b"
 	expect_status 0 tally get a/b
@@ -260,6 +259,17 @@ test_usage() {
 	expect_err 'TALLY_URL'
 	expect_status 2 env TALLY_CA=/dev/null tally -s https://h get a
 	expect_status 2 tally -t a/b get a
+	expect_status 2 tally -t acme backup new x
+	expect_err '^tally: --tenant .* does not apply'
+	expect_status 2 tally -t acme config log.level debug
+	expect_status 2 tally --local limits entries=5
+	expect_status 2 tally limits entries=5 entries=6
+	expect_status 2 tally --timeout 0 get a
+	expect_status 2 tally member add 5
+	expect_status 0 env TALLY_TENANT=acme tally backup list
+	expect_err "warning: TALLY_TENANT does not apply to 'backup list'"
+	expect_status 0 env TALLY_TENNANT=acme tally ping
+	expect_err 'warning: .*TALLY_TENNANT'
 	expect_status 2 tally -k /no/such get a
 	expect_status 0 tally --version
 	expect_status 0 tally --help
@@ -273,8 +283,8 @@ test_usage() {
 	fi
 }
 
-# Nobody there, and nobody who answers.
-test_away() {
+# The daemon is absent, and then unresponsive.
+test_unreachable() {
 	expect_status 3 tally -s "$work/none" --timeout 1 set a b
 	expect_err 'cannot connect to .*/none: No such file'
 	expect_status 3 tally -s "$work/none" --timeout 1 health
@@ -290,7 +300,7 @@ test_away() {
 	expect_status 4 tally --timeout 1 --json set --id mine other x
 	expect_err ',"id":"mine"}$'
 	expect_status 3 tally --timeout 1 get stopped
-	! grep -q waiting "$work/err" || fail "it is told too early"
+	! grep -q waiting "$work/err" || fail "a short wait was reported"
 	expect_status 3 wait "$waiter"
 	forget "$waiter"
 	grep -qx "tally: still waiting (no response from $TALLY_SOCKET yet)" \
@@ -298,6 +308,26 @@ test_away() {
 	kill -CONT "$daemon_pid"
 	wait_for tally get stopped
 	expect_status 0 tally bump --id "$id" stopped
+	expect_out 1
+}
+
+# A command that outlives its lock can no longer write.
+test_fence() {
+	# shellcheck disable=SC2016 # expanded by the inner shell
+	expect_status 0 tally lock job -- sh -c '
+		tally set fenced 1 && tally lock inner -- tally bump fenced >&2 &&
+		echo 1 | tally blob put fenced && echo "$TALLY_FENCE"'
+	fence=$(cat "$work/out")
+	for write in 'set fenced 9' 'delete fenced' 'bump fenced' 'cache set fenced 9' \
+		'publish fenced 9' 'blob rm fenced' 'blob put fenced /dev/null'; do
+		# shellcheck disable=SC2086 # several words
+		expect_status 1 env TALLY_FENCE="$fence" tally $write
+		expect_err 'fenced by TALLY_FENCE'
+	done
+	expect_status 1 env TALLY_FENCE="$fence" tally txn '{"then":[{"op":"delete","key":"fenced"}]}'
+	expect_status 0 env TALLY_FENCE="$fence" tally get fenced
+	expect_out 2
+	expect_status 0 tally blob get fenced
 	expect_out 1
 }
 
@@ -328,6 +358,13 @@ test_completion() {
 	completes 'tally get user:1' '1:name '
 	completes "tally -s $TALLY_SOCKET set on" 'once '
 	completes 'tally backup show ' latest
+	completes 'tally key create --role r' readonly
+	completes 'tally key create --role=a' admin
+	completes 'tally blob get f' 'fenced '
+	completes 'tally member remove ' "$(tally leader show | cut -d ' ' -f 1)"
+	tally set 'two words' x
+	completes 'tally get two\ w' 'two\\ words '
+	[ -z "$(complete_line 'tally backup new --te')" ] || fail "an inapplicable option is offered"
 }
 
 start_daemon "$work/a"
@@ -341,8 +378,9 @@ test_ls
 test_watch "$work/a"
 test_backup "$work/a"
 test_node
+test_fence
 test_usage
-test_away
+test_unreachable
 test_completion
 stop_daemon
 test_restored

@@ -1,0 +1,183 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Shell completion. `tally __complete WORD... PARTIAL` prints a line that gives
+ * the kind of completion, and then the candidates that begin with PARTIAL:
+ *
+ *   words  The candidates are complete words.
+ *   keys   A candidate that ends with a slash is a directory.
+ *   files  There are no candidates; the shell completes file names. */
+#include <config.h>
+
+#include "cli/cli.h"
+
+#include <string.h>
+
+#include "wire/path.h"
+
+enum { COMPLETE_KEYS_MAX = 4096 };
+
+/* Print the first len bytes of word if they begin with partial. */
+static void complete_offer(const char *partial, const char *word, size_t len)
+{
+	if (strlen(partial) <= len &&
+	    strncmp(word, partial, strlen(partial)) == 0)
+		(void)printf("%.*s\n", (int)len, word);
+}
+
+static void complete_choices(const char *partial, const char *choices)
+{
+	while (choices && *choices) {
+		size_t len = strcspn(choices, "|");
+
+		complete_offer(partial, choices, len);
+		choices += len + (choices[len] == '|');
+	}
+}
+
+static void complete_commands(const struct cli *c, const char *partial)
+{
+	for (const struct cli_cmd *cmd = NULL; (cmd = cli_next(cmd));) {
+		const char *name =
+		    c->group ? cli_subcommand(cmd, c->group) : cmd->name;
+
+		if (name)
+			complete_offer(partial, name, strcspn(name, " "));
+	}
+	if (!c->group && !c->given[CLI_HELP])
+		complete_choices(partial, "help");
+}
+
+static void complete_options(const struct cli *c, const char *partial)
+{
+	uint32_t opts = c->cmd ? cli_options(c->cmd) : CLI_GLOBAL;
+	const struct op_arg *arg = NULL;
+	char name[CALL_NAME_MAX];
+
+	for (unsigned id = 0; id < CLI_OPTS; id++) {
+		(void)snprintf(name, sizeof(name), "--%s", cli_opts[id].name);
+		if (opts & CLI_BIT(id) && !c->given[id])
+			complete_choices(partial, name);
+	}
+	while (c->cmd && !c->cmd->operands &&
+	       (arg = call_next_option(&c->call, arg)))
+		complete_choices(partial, call_arg_name(arg, name));
+}
+
+/* Send c->call with a short deadline. Return the array of this name, or NULL.
+ */
+static const cJSON *complete_fetch(struct cli *c, const char *list)
+{
+	c->number[CLI_TIMEOUT] = 1;
+	if (cli_open(c) || cli_request(c, NULL))
+		return NULL;
+	return cJSON_GetObjectItem(cli_json(c), list);
+}
+
+static void complete_ids(
+    struct cli *c, const char *partial, const char *op_name, const char *list)
+{
+	const cJSON *item, *items;
+
+	cli_begin(c, op_name);
+	items = complete_fetch(c, list);
+	cJSON_ArrayForEach(item, items)
+	{
+		complete_choices(partial, cli_field(item, "id"));
+	}
+}
+
+/* Offer the entries of the directory that partial is in. */
+static void complete_keys(struct cli *c, const char *partial)
+{
+	enum tally_space space = c->call.op->space;
+	const char *slash = strrchr(partial, '/');
+	size_t dir_len = slash ? (size_t)(slash - partial) : 0;
+	const cJSON *item, *items;
+
+	cli_begin(c, "fs_list");
+	call_put(&c->call, "path", tally_bytes(partial, dir_len));
+	call_put_number(&c->call, "limit", COMPLETE_KEYS_MAX);
+	cli_put_space(c, space);
+	items = complete_fetch(c, "entries");
+	cJSON_ArrayForEach(item, items)
+	{
+		char key[2 * TALLY_PATH_MAX];
+
+		(void)snprintf(key, sizeof(key), "%.*s%s%s",
+		    slash ? (int)dir_len + 1 : 0, partial,
+		    cli_field(item, "name"),
+		    strcmp(cli_field(item, "type"), "dir") == 0 ? "/" : "");
+		if (!strchr(key, '\n'))
+			complete_offer(partial, key, strlen(key));
+	}
+}
+
+static void complete_operand(struct cli *c, const char *partial)
+{
+	const char *kinds = c->cmd->complete ? c->cmd->complete : "";
+	int kind = c->n_args < strlen(kinds) ? kinds[c->n_args] : 0;
+	const struct op_arg *arg =
+	    c->cmd->operands ? NULL : call_next_operand(&c->call, NULL);
+
+	for (unsigned i = 0; arg && i < c->n_args; i++)
+		arg = call_next_operand(&c->call, arg);
+	if (arg && arg->flags & ARG_TARGET)
+		kind = 'k';
+	if (c->tail)
+		kind = 'f';
+	(void)puts(kind == 'k' ? "keys" : kind == 'f' ? "files" : "words");
+	if (kind == 'k') {
+		complete_keys(c, partial);
+	} else if (kind == 'm') {
+		complete_ids(c, partial, "cluster", "members");
+	} else if (kind == 'b') {
+		complete_choices(partial, "latest");
+		complete_ids(c, partial, "backup_list", "backups");
+	} else if (arg) {
+		complete_choices(partial, arg->choices);
+	}
+}
+
+/* If option takes a value, complete that value and return true. */
+static bool complete_value(
+    const struct cli *c, const char *option, const char *partial)
+{
+	enum cli_opt_id id = cli_find_option(c, option);
+	const struct op_arg *arg = NULL;
+
+	if (c->tail || *option != '-')
+		return false;
+	if (c->cmd && !c->cmd->operands)
+		arg = call_find_option(&c->call, tally_bytes_str(option));
+	if (id < CLI_OPTS ? cli_opts[id].kind == CLI_FLAG
+			  : !arg || arg->type == ARG_BOOL)
+		return false;
+	(void)puts(
+	    id < CLI_OPTS && cli_opts[id].kind == CLI_FILE ? "files" : "words");
+	complete_choices(partial, arg ? arg->choices : NULL);
+	return true;
+}
+
+int cli_complete(int argc, char **argv)
+{
+	const char *partial = argc > 1 ? argv[argc - 1] : "";
+	const char *previous = argc > 2 ? argv[argc - 2] : "";
+	const char *equals = strchr(partial, '=');
+	struct tally_errmsg msg;
+	struct cli c;
+	int err = cli_scan(&c, argc - 1, argv, &msg);
+	bool is_value =
+	    (equals && complete_value(&c, partial, equals + 1)) ||
+	    (!strchr(previous, '=') && complete_value(&c, previous, partial));
+
+	if (!is_value && !err) {
+		if (c.cmd && (c.tail || *partial != '-')) {
+			complete_operand(&c, partial);
+		} else {
+			(void)puts("words");
+			(*partial == '-' ? complete_options
+					 : complete_commands)(&c, partial);
+		}
+	}
+	cli_fini(&c);
+	return CLI_DONE;
+}

@@ -1,0 +1,212 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Sending requests, reporting long waits, and the default command. */
+#include <config.h>
+
+#include "cli/cli.h"
+
+#include <poll.h>
+#include <sodium.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum {
+	WAIT_QUIET_MS = 2500, /* longer than the connect timeout */
+	WAIT_PAUSE_MS = 100,
+	REQUEST_SLOW_MS = 86400000, /* deadline of operations marked slow */
+};
+
+/* --- waiting */
+
+/* Polled by libtally while a request is waiting. Never interrupts it. */
+static bool wait_report(void *arg)
+{
+	struct cli *c = arg;
+
+	if (c->given[CLI_JSON] ||
+	    tally_clock_mono_ms() - c->wait_ms < WAIT_QUIET_MS ||
+	    strcmp(c->wait_for.text, c->wait_reported.text) == 0)
+		return false;
+	c->wait_reported = c->wait_for;
+	(void)fprintf(stderr, "tally: still waiting (%s)\n", c->wait_for.text);
+	return false;
+}
+
+static void wait_set_cause(int err, const char *why, void *arg)
+{
+	struct cli *c = arg;
+
+	(void)tally_fail(&c->wait_for, err, "%s", why);
+}
+
+void cli_wait_begin(struct cli *c)
+{
+	c->wait_ms = tally_clock_mono_ms();
+	c->wait_reported.text[0] = 0;
+	(void)tally_fail(
+	    &c->wait_for, 0, "no response from %s yet", tally_source(c->t));
+}
+
+bool cli_wait_again(struct cli *c, int err, tally_msec limit_ms)
+{
+	if (tally_clock_mono_ms() - c->wait_ms >= limit_ms)
+		return false;
+	wait_set_cause(err, c->a.error.text, c);
+	(void)wait_report(c);
+	(void)poll(NULL, 0, WAIT_PAUSE_MS);
+	return true;
+}
+
+/* --- requests */
+
+void cli_begin(struct cli *c, const char *op_name)
+{
+	const struct op *op = op_find(op_name);
+
+	tally_assert(op);
+	call_fini(&c->call);
+	call_init(&c->call, op);
+}
+
+void cli_put_space(struct cli *c, enum tally_space space)
+{
+	if (space == TALLY_SPACE_CACHE)
+		call_put_text(&c->call, "space", "cache");
+	else if (space == TALLY_SPACE_BLOBS)
+		call_put_text(&c->call, "space", "blobs");
+	else if (space == TALLY_SPACE_EVENTS)
+		call_put_text(&c->call, "space", "events");
+}
+
+const char *cli_random_id(struct cli *c)
+{
+	uint8_t random[CLI_ID_LEN / 2];
+
+	randombytes_buf(random, sizeof(random));
+	return sodium_bin2hex(
+	    c->random_id, sizeof(c->random_id), random, sizeof(random));
+}
+
+/* Apply the options and the environment to c->call and request. */
+static void request_prepare(struct cli *c, struct tally_request *request)
+{
+	const struct op *op = c->call.op;
+	const struct op_arg *tenant =
+	    op_arg_find(op->schema(), tally_bytes_str("tenant"));
+	const char *fence = getenv("TALLY_FENCE");
+	uint32_t opts = cli_op_options(op);
+
+	if (tenant && c->tenant)
+		call_put_text(&c->call, tenant->name, c->tenant);
+	/* libtally adds this argument to GET requests only. */
+	if (c->given[CLI_LOCAL] && opts & CLI_BIT(CLI_LOCAL) &&
+	    !(op->methods & OP_GET))
+		call_put_text(&c->call, "consistency", "local");
+	if (op->slow && !c->given[CLI_TIMEOUT])
+		request->deadline_ms = REQUEST_SLOW_MS;
+	c->id = NULL;
+	/* The requests of `tally lock` itself are neither fenced nor replayed.
+	 */
+	if (opts & CLI_BIT(CLI_ID) && cli_options(c->cmd) & CLI_BIT(CLI_ID) &&
+	    !request->idempotency) {
+		c->id = c->given[CLI_ID] ? c->given[CLI_ID] : cli_random_id(c);
+		request->idempotency = c->id;
+		request->fence = fence && *fence ? fence : NULL;
+	}
+	if (!request->interrupted && c->wait_ms) {
+		request->interrupted = wait_report;
+		request->on_again = wait_set_cause;
+		request->arg = c;
+	}
+}
+
+int cli_request(struct cli *c, const struct tally_request *settings)
+{
+	struct tally_request request =
+	    settings ? *settings : (struct tally_request){0};
+	int err;
+
+	cJSON_Delete(c->json);
+	c->json = NULL;
+	tally_response_fini(&c->a);
+	request_prepare(c, &request);
+	err = call_encode(&c->call, &request, &c->a.error);
+	if (settings && settings->body.len)
+		request.body = settings->body;
+	return err ? err : tally_do(c->t, &request, &c->a);
+}
+
+int cli_send(struct cli *c, const struct tally_request *settings)
+{
+	int err;
+
+	cli_wait_begin(c);
+	err = cli_request(c, settings);
+	if (err == TALLY_EINVAL && !c->a.status) /* it was never sent */
+		return cli_misuse(c, NULL, c->a.error.text);
+	return err ? cli_fail(c, c->subject, err, c->a.error.text) : CLI_DONE;
+}
+
+/* --- responses */
+
+const cJSON *cli_json(struct cli *c)
+{
+	if (!c->json)
+		c->json = cJSON_ParseWithLength(
+		    (const char *)c->a.body.p, c->a.body.len);
+	return c->json;
+}
+
+cJSON *cli_answer_json(const struct cli *c, int *out_status)
+{
+	cJSON *json =
+	    cJSON_ParseWithLength((const char *)c->a.body.p, c->a.body.len);
+
+	if (!json)
+		*out_status = cli_fail(
+		    c, NULL, TALLY_EIO, "the response is not valid JSON");
+	return json;
+}
+
+static void response_print_body(const struct cli *c, bool ends_line)
+{
+	const struct tally_buf *body = &c->a.body;
+
+	if (!body->len)
+		return;
+	(void)fwrite(body->p, 1, body->len, stdout);
+	if (ends_line && body->p[body->len - 1] != '\n')
+		(void)putchar('\n');
+}
+
+int cli_print_response(struct cli *c)
+{
+	if (c->given[CLI_JSON] ||
+	    (!c->cmd->print && !cJSON_IsObject(cli_json(c))))
+		response_print_body(c, true);
+	else if (!cli_json(c))
+		return cli_fail(
+		    c, NULL, TALLY_EIO, "the response is not valid JSON");
+	else if (c->cmd->print)
+		c->cmd->print(cli_json(c));
+	else
+		cli_print_default(c->call.op, cli_json(c));
+	return CLI_DONE;
+}
+
+int cli_execute(struct cli *c)
+{
+	int status = cli_send(c, NULL);
+
+	return status ? status : cli_print_response(c);
+}
+
+int cli_get(struct cli *c)
+{
+	bool is_raw = !c->given[CLI_JSON];
+	int status = cli_send(c, &(struct tally_request){.raw = is_raw});
+
+	if (status == CLI_DONE)
+		response_print_body(c, !is_raw || isatty(STDOUT_FILENO));
+	return status;
+}
