@@ -115,7 +115,7 @@ static void request_prepare(struct cli *c, struct tally_request *request)
 	}
 	if (!request->interrupted && c->wait_ms) {
 		request->interrupted = wait_report;
-		request->on_again = wait_set_cause;
+		request->on_retry = wait_set_cause;
 		request->arg = c;
 	}
 }

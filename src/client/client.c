@@ -394,8 +394,8 @@ static int client_loop(struct client_run *r)
 			if (err)
 				return err;
 		}
-		if (r->call->on_again)
-			r->call->on_again(code, r->a->error.text, r->call->arg);
+		if (r->call->on_retry)
+			r->call->on_retry(code, r->a->error.text, r->call->arg);
 		err = client_pause(r, code);
 		if (err)
 			return err;

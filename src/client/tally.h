@@ -101,7 +101,7 @@ struct tally_request {
 	 * applied. */
 	bool (*interrupted)(void *arg);
 	/* Optional; called before each retry with the last attempt's error. */
-	void (*on_again)(int err, const char *why, void *arg);
+	void (*on_retry)(int err, const char *why, void *arg);
 	void *arg; /* passed to both callbacks */
 };
 
@@ -118,18 +118,18 @@ struct tally_response {
 /* Free the body of a response. A response must be zeroed before first use and
  * can be reused. A body larger than body.limit (0 = 256 MiB) fails with
  * TALLY_ETOOBIG. */
-void tally_response_fini(struct tally_response *a);
+void tally_response_fini(struct tally_response *response);
 /* Send a request. Return 0 for a 2xx or 304 status, otherwise a TALLY_E* code.
- * The caller must finalize a in either case. */
-int tally_do(struct tally *t, const struct tally_request *call,
-    struct tally_response *a) TALLY_MUST_CHECK;
+ * The caller must finalize response in either case. */
+int tally_do(struct tally *t, const struct tally_request *request,
+    struct tally_response *response) TALLY_MUST_CHECK;
 /* Like tally_do, but pass a 2xx body to on_part as it arrives. A nonzero result
  * of on_part aborts the request and is returned. deadline_ms becomes an idle
  * timeout. There are no retries after the first part; TALLY_ECONN then means
  * that the body is truncated. */
-int tally_stream(struct tally *t, const struct tally_request *call,
+int tally_stream(struct tally *t, const struct tally_request *request,
     int (*on_part)(struct tally_bytes part, void *arg), void *arg,
-    struct tally_response *a) TALLY_MUST_CHECK;
+    struct tally_response *response) TALLY_MUST_CHECK;
 
 /* Append name=value, percent-encoded, with '?' or '&' as needed. */
 void tally_target_add(
@@ -189,8 +189,8 @@ struct tally_follow {
 /* Deliver lines to f->on_line, reconnecting and failing over as needed. Return
  * the nonzero result of on_line, TALLY_ERANGE if the requested changes are no
  * longer retained or were rolled back (reread the keys), or another error
- * described in a->error. */
+ * described in response->error. */
 int tally_follow(struct tally *t, struct tally_follow *f,
-    struct tally_response *a) TALLY_MUST_CHECK;
+    struct tally_response *response) TALLY_MUST_CHECK;
 
 #endif

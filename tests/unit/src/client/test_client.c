@@ -317,7 +317,7 @@ START_TEST(busy_is_retried_and_other_refusals_are_not)
 }
 END_TEST
 
-static void on_again(int err, const char *why, void *arg)
+static void on_retry(int err, const char *why, void *arg)
 {
 	ck_assert_int_eq(err, TALLY_EBUSY);
 	ck_assert_str_eq(why, "too many");
@@ -331,7 +331,7 @@ static void on_retry_report(struct fake *f)
 	ck_assert_int_eq(tally_do(client,
 			     &(struct tally_request){.method = "POST",
 				 .target = "/w",
-				 .on_again = on_again,
+				 .on_retry = on_retry,
 				 .arg = &n},
 			     &ans),
 	    TALLY_ENOTFOUND);
