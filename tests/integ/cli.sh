@@ -367,6 +367,15 @@ test_completion() {
 	[ -z "$(complete_line 'tally backup new --te')" ] || fail "an inapplicable option is offered"
 }
 
+test_zsh_completion() {
+	# shellcheck disable=SC2016 # expanded by zsh
+	expect_status 0 zsh -fc 'compadd() { print -l -- "${@[2,-1]}"; }
+		words=(tally backup ve) CURRENT=3 PREFIX=ve
+		. "$top_srcdir/contrib/completion/_tally"'
+	expect_out verify
+}
+
+require bash zsh
 start_daemon "$work/a"
 test_values
 test_any_bytes
@@ -382,5 +391,6 @@ test_fence
 test_usage
 test_unreachable
 test_completion
+test_zsh_completion
 stop_daemon
 test_restored
