@@ -1,6 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# backups/: taken by a write, read as files, deleted by rm -r.
+# Backups are taken by writing to backups/new, read as files, and deleted by rm
+# -r.
 # shellcheck disable=SC2010,SC2012,SC2016 # ls is tested; sh -c has its own $1
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
@@ -10,13 +11,13 @@ start_mount mnt
 k=$mnt/keys
 b=$mnt/backups
 
-[ "$(readlink "$b/latest")" = none ] || fail "latest of nothing"
+[ "$(readlink "$b/latest")" = none ] || fail "latest points to a backup, but there is none"
 [ "$(ls "$b" | tr '\n' ' ')" = 'latest new ' ] || fail "$(ls "$b")"
 mkdir "$k/d"
 for i in $(seq 50); do echo "value $i" >"$k/d/$i"; done
 head -c 500000 /dev/urandom >"$k/random"
 
-# --- while somebody writes
+# --- a backup during concurrent writes
 (
 	i=0
 	while [ ! -e "$work/stop" ]; do
@@ -47,12 +48,12 @@ dd if="$b/$id/data" of="$work/part" bs=1000 skip=7 count=3 status=none
 expect_same "$work/part" <(dd if="$work/data" bs=1000 skip=7 count=3 status=none)
 tail -c 100 "$b/$id/data" | cmp - <(tail -c 100 "$work/data") || fail "tail of data"
 
-# --- the label as JSON, the answer on the descriptor
+# --- a JSON request, with the response read from the descriptor
 exec 3<>"$b/new"
 echo '{"label":"with \"quotes\""}' >&3
 cat <&3 >"$work/answer"
 exec 3>&-
-[ "$(wc -l <"$work/answer")" -eq 1 ] || fail "an answer is one line"
+[ "$(wc -l <"$work/answer")" -eq 1 ] || fail "the response is not one line"
 [ "$(jq -r .label "$work/answer")" = 'with "quotes"' ] || fail "$(cat "$work/answer")"
 second=$(jq -r .id "$work/answer")
 [ "$(readlink "$b/latest")" = "$second" ] || fail "latest"
@@ -61,7 +62,7 @@ echo >"$b/new"
 third=$(readlink "$b/latest")
 [ "$(jq -r .label "$b/$third/manifest.json")" = '' ] || fail "no label"
 
-# --- async: at once, and status tells
+# --- an asynchronous backup reports its progress in status
 exec 3<>"$b/new"
 echo '{"label":"later","async":true}' >&3
 read -r line <&3
@@ -70,7 +71,7 @@ exec 3>&-
 is_complete() { [ "$(jq -r .state "$b/$fourth/status")" = complete ]; }
 wait_for is_complete
 
-# --- interrupted: the writer goes, the backup goes on
+# --- a backup continues when the writer is killed
 head -c 1048576 /dev/urandom >"$work/mib"
 for i in $(seq 60); do cp "$work/mib" "$k/fill$i"; done
 bash -c 'echo fifth >"$1"' - "$b/new" 2>"$work/err" &
@@ -85,7 +86,7 @@ kill -INT "$writer" 2>/dev/null || :
 kill -TERM "$writer" 2>/dev/null || :
 wait "$writer" || :
 fourth=$fifth
-# who has looked while it ran finds all of it as soon as status says so
+# Files that were looked up while the backup ran appear once it is complete.
 is_seen_complete() {
 	[ -e "$b/$fifth/verify" ] || is_complete
 }
@@ -102,13 +103,13 @@ curl -s --unix-socket "$TALLY_SOCKET" "http://tally/db/api/v1/backups/$id" |
 	grep -q TALLY_ENOTFOUND || fail "the daemon still has it"
 rm "$b/$second/data"
 [ ! -e "$b/$second/data" ] || fail "rm of a file"
-[ -e "$b/$second/manifest.json" ] || fail "rm of a file took others"
+[ -e "$b/$second/manifest.json" ] || fail "rm of one file removed others"
 rmdir "$b/$second"
 [ ! -e "$b/$second" ] || fail "rmdir"
 expect_errno ENOENT rmdir "$b/$second"
 expect_errno ENOENT cat "$b/nothing/status"
 rm -rf "$b"/2*
 [ "$(ls "$b" | tr '\n' ' ')" = 'latest new ' ] || fail "$(ls "$b")"
-[ "$(readlink "$b/latest")" = none ] || fail "latest of nothing again"
+[ "$(readlink "$b/latest")" = none ] || fail "latest is not reset after the last deletion"
 expect_value "$k/d/7" "value 7"
 stop_mount

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-# usage: blobs.py FILE COPY SEED: does the same to a blob and to a file of a disk
-# and compares: writes, cuts and reads anywhere, most of them around the ends of
-# chunks, with one descriptor or another.
+# blobs.py BLOB COPY SEED: apply the same random writes, truncations and reads
+# to a blob and a local file, mostly near chunk boundaries, and compare the
+# results.
 import os
 import random
 import sys
@@ -11,7 +11,7 @@ HOW = [os.O_RDWR, os.O_WRONLY, os.O_WRONLY | os.O_TRUNC]
 
 
 def near(rng, size):
-    """An offset that matters."""
+    """Return an offset near a chunk boundary or the end of the file."""
     base = rng.choice([0, CHUNK, 2 * CHUNK, size])
     return max(0, base + rng.randrange(-3000, 3000))
 
@@ -24,7 +24,7 @@ def same(a, b, offset, length, what):
 
 
 class Pair:
-    """The same descriptor of both files."""
+    """Corresponding descriptors of the two files."""
 
     def __init__(self, paths, flags):
         self.reads = flags & os.O_ACCMODE != os.O_WRONLY
@@ -42,7 +42,7 @@ class Pair:
 
 
 def reopen(rng, paths, pairs):
-    """Whoever closes them sees all of it."""
+    """Close all descriptors, compare the files, and open them again."""
     for p in pairs:
         p.close()
     for _ in range(2):
@@ -68,14 +68,14 @@ def main():
     for step in range(60):
         p = rng.choice(pairs)
         size = p.compare(f"step {step}")
-        what = rng.choice(["write"] * 5 + ["cut", "sync", "open", "open"])
+        what = rng.choice(["write"] * 5 + ["truncate", "sync", "open", "open"])
         at = near(rng, size)
         if what == "write":
             data = rng.randbytes(rng.choice([1, 999, 4096, 70000, 1 << 20]))
             for fd in p.fds:
                 if os.pwrite(fd, data, at) != len(data):
                     sys.exit("a short write")
-        elif what == "cut":
+        elif what == "truncate":
             for fd in p.fds:
                 os.ftruncate(fd, at)
         elif what == "sync":

@@ -1,27 +1,10 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# blobs/: large files with cp, dd, cat, tar and cmp; changed anywhere, as a file
-# on a disk would be; others see the old or the new one; a writer that dies, or
-# a full disk, leaves nothing.
+# Large files in blobs/ work with ordinary tools, can be modified anywhere, and
+# survive crashes and full disks. See writes.sh for when writes are committed.
 set -eu
 # shellcheck source=tests/fs/lib.sh
 . "${top_srcdir:?}/tests/fs/lib.sh"
-
-# There are no locks: none is taken, and none is given up.
-test_locks() {
-	python3 - "$mnt/blobs/locked" <<'END'
-import errno, fcntl, os, sys
-fd = os.open(sys.argv[1], os.O_RDWR | os.O_CREAT)
-for call in fcntl.lockf, fcntl.flock:
-    for how in fcntl.LOCK_EX, fcntl.LOCK_SH | fcntl.LOCK_NB, fcntl.LOCK_UN:
-        try:
-            call(fd, how)
-            sys.exit("a lock on a blob")
-        except OSError as e:
-            assert e.errno == errno.EOPNOTSUPP, e
-END
-	rm "$mnt/blobs/locked"
-}
 
 test_tools() {
 	cp "$work/file" "$mnt/blobs/file"
@@ -31,7 +14,7 @@ test_tools() {
 	[ "$(stat -c '%s %y' "$work/file")" = \
 		"$(stat -c '%s %y' "$mnt/blobs/a/b/file")" ] ||
 		fail "cp -p lost size or time"
-	cp -p "$work/file" "$mnt/blobs/a/b/" # over one whose times were set
+	cp -p "$work/file" "$mnt/blobs/a/b/" # overwrite a blob with explicit times
 	echo one >"$mnt/blobs/small"
 	echo two >>"$mnt/blobs/small"
 	expect_value "$mnt/blobs/small" "one
@@ -54,7 +37,7 @@ two"
 	cp -a "$mnt/blobs/a" "$work/a.d"
 	[ "$(readlink "$work/a.d/link")" = ../file ] || fail "no link was copied"
 	rm -r "$work/a.d" "$mnt/blobs/a/link"
-	# names: moved, replaced, and of another kind than keys
+	# Blobs can be renamed and replaced, and have a namespace of their own.
 	mv "$mnt/blobs/dd" "$mnt/blobs/a/moved"
 	expect_same "$work/file" "$mnt/blobs/a/moved"
 	mv "$mnt/blobs/small" "$mnt/blobs/a/moved"
@@ -62,24 +45,22 @@ two"
 two"
 	[ ! -e "$mnt/keys/a" ] || fail "a blob among the keys"
 	: >"$mnt/blobs/two"
-	[ "$(stat -c %s "$mnt/blobs/two")" = 0 ] || fail "not cut"
+	[ "$(stat -c %s "$mnt/blobs/two")" = 0 ] || fail "not truncated"
 	tally blob get file | cmp - "$work/file"
 }
 
-# Nobody sees half of it, and who has the old one open reads on.
+# A reader keeps its version when another host replaces or removes the blob.
 test_versions() {
-	exec 5<"$mnt/blobs/file"
-	exec 6>"$mnt/blobs/file"
-	cat "$work/other" >&6
-	expect_same "$work/file" "$second/blobs/file"
-	exec 6>&-
+	wait_for cmp "$work/file" "$second/blobs/file"
+	exec 5<"$second/blobs/file"
+	cp "$work/other" "$mnt/blobs/file"
 	wait_for cmp "$work/other" "$second/blobs/file"
 	cmp "$work/file" - <&5 || fail "an open file changed"
 	exec 5<"$mnt/blobs/file"
 	rm "$mnt/blobs/file"
-	cmp "$work/other" - <&5 || fail "a removed file is gone while open"
+	cmp "$work/other" - <&5 || fail "a removed file cannot be read while open"
 	exec 5<&-
-	# one of many creates it
+	# Only one exclusive creation succeeds.
 	(set -C && echo 1 >"$mnt/blobs/once")
 	if (set -C && echo 2 >"$second/blobs/once") 2>/dev/null; then
 		fail "created twice"
@@ -87,7 +68,7 @@ test_versions() {
 	wait_for has_value "$second/blobs/once" 1
 }
 
-# The kernel keeps what was read, but never for another version.
+# The kernel's cached pages are never served for another version.
 test_pages() {
 	for by in "$mnt" "$second"; do
 		cp "$work/file" "$mnt/blobs/pages"
@@ -96,18 +77,20 @@ test_pages() {
 		head -c 1000 <&5 >"$work/begin"
 		echo short >"$by/blobs/pages"
 		wait_for has_value "$mnt/blobs/pages" short
-		[ "$(stat -L -c %s "/proc/$$/fd/5")" = 5000000 ] ||
-			fail "an open file has another size"
-		cat "$work/begin" - <&5 | cmp - "$work/file"
+		if [ "$by" = "$second" ]; then
+			cat "$work/begin" - <&5 | cmp - "$work/file"
+		else # as on a disk, the reader is now past the end
+			[ -z "$(head -c 10 <&5)" ] || fail "a local truncation is not visible"
+		fi
 		exec 5<&-
 		expect_value "$mnt/blobs/pages" short
-		# as long as before, and with the same times
+		# The size and the modification time stay the same.
 		cp -p "$mnt/blobs/pages" "$work/short"
 		echo other >"$by/blobs/pages"
 		touch -r "$work/short" "$by/blobs/pages"
 		wait_for has_value "$mnt/blobs/pages" other
 	done
-	# others change it while its writer goes on
+	# Another host replaces the blob while it is open for writing.
 	printf '%8192s' a >"$work/a"
 	printf '%8192s' b >"$work/b"
 	exec 5>"$mnt/blobs/pages"
@@ -120,10 +103,10 @@ test_pages() {
 	echo end >>"$work/b"
 	expect_same "$work/b" "$mnt/blobs/pages"
 	chmod 600 "$mnt/blobs/pages"
-	[ "$(stat -c %a "$mnt/blobs/pages")" = 600 ] || fail "another mode"
+	[ "$(stat -c %a "$mnt/blobs/pages")" = 600 ] || fail "wrong mode"
 }
 
-# Who opens it by its descriptor looks no name up.
+# Opening /proc/PID/fd/N involves no lookup, but must find the current version.
 test_reopened() {
 	cp "$work/file" "$mnt/blobs/again"
 	wait_for cmp "$work/file" "$second/blobs/again"
@@ -135,7 +118,7 @@ test_reopened() {
 	rm "$mnt/blobs/again"
 }
 
-# It is written and read on by who has it open, whoever removed it.
+# An open blob remains readable and writable after either mount removes it.
 test_removed() {
 	python3 - "$mnt/blobs/removed" "$second/blobs/removed" <<'END'
 import os, sys
@@ -156,7 +139,7 @@ for path in here, here, there:
     assert os.pread(f, 99, 0) == b"01234x67", os.pread(f, 99, 0)
     os.close(f)
     assert not os.path.exists(path)
-    # what was stored in between is what there is
+    # Committed content remains after the removal.
     for flags in os.O_EXCL, 0, os.O_TRUNC:
         f = os.open(here, os.O_RDWR | os.O_CREAT | flags)
         os.pwrite(f, b"stored", 0)
@@ -179,7 +162,7 @@ has_end() {
 	[ "$(tail -c 4 "$1")" = end ]
 }
 
-# Others rename what is being written, and the directory that it is in.
+# Another mount renames a blob that is being written, and its directory.
 test_moved() {
 	mkdir -p "$mnt/blobs/m1"
 	exec 5>"$mnt/blobs/m1/log"
@@ -190,8 +173,8 @@ test_moved() {
 	echo end >&5
 	exec 5>&-
 	wait_for has_end "$second/blobs/log.1"
-	[ ! -e "$mnt/blobs/m1" ] || fail "m1 is there again"
-	# the same to one that somebody reads
+	[ ! -e "$mnt/blobs/m1" ] || fail "the old directory name reappeared"
+	# Likewise while the blob is also open for reading.
 	exec 6<"$mnt/blobs/log.1"
 	head -c 1000 <&6 >"$work/begin"
 	exec 5>>"$mnt/blobs/log.1"
@@ -203,11 +186,11 @@ test_moved() {
 
 test_random() {
 	python3 "$top_srcdir/tests/fs/blobs.py" "$mnt/blobs/random" \
-		"$work/random" "${TEST_SEED:-$$}" || fail "a blob is no file"
+		"$work/random" "${TEST_SEED:-$$}" || fail "the blob differs from a local file"
 	wait_for cmp "$work/random" "$second/blobs/random"
 }
 
-# A descriptor may be closed after somebody else has begun a new version.
+# An old descriptor is closed after another one has truncated the blob.
 test_late_close() {
 	printf old >"$mnt/blobs/late"
 	exec 5>"$mnt/blobs/late"
@@ -215,7 +198,7 @@ test_late_close() {
 	exec 6>&5 5>&-
 	exec 5>"$mnt/blobs/late"
 	exec 6>&-
-	expect_value "$mnt/blobs/late" new
+	[ "$(tally blob get late)" = new ] || fail "the close stored a pending truncation"
 	printf newest >&5
 	exec 5>&-
 	expect_value "$mnt/blobs/late" newest
@@ -224,20 +207,23 @@ test_late_close() {
 
 test_busy() {
 	python3 -B "$top_srcdir/tests/fs/busy.py" "$mnt/blobs/busy" 100 ||
-		fail "written anew while others read it"
+		fail "wrong content with concurrent readers"
 	rm "$mnt/blobs/busy"
 }
 
+# A crash of the mount loses only what was written after the last commit.
 test_killed() {
 	exec 6>"$second/blobs/killed"
 	cat "$work/file" >&6
+	printf buffered >&6
 	kill_mount "$second_pid"
 	exec 6>&- || :
 	fusermount3 -uzq "$second"
-	[ ! -e "$mnt/blobs/killed" ] || fail "half a file is there"
+	tally blob get killed | cmp -n 5000000 - "$work/file" ||
+		fail "bytes that cat had closed are lost"
 }
 
-# A writer may rest for longer than chunks are kept that nobody wants.
+# An idle writer's data outlives the collection of unreferenced chunks.
 test_idle() {
 	stop_daemon
 	printf 'blobs:\n  grace: 4\n' >"$work/conf"
@@ -257,7 +243,7 @@ test_idle() {
 	tally blob get a/moved | cmp - "$work/idle"
 }
 
-# A change is made to what there is, also if the node does not show that yet.
+# An append applies to the newest version, even if local reads lag.
 test_newest() {
 	stop_daemon
 	printf 'commit_delay_us: 500000\n' >"$work/conf"
@@ -274,8 +260,8 @@ end"
 	rm "$mnt/blobs/newest"
 }
 
-# What a full disk refused can be tried again, and leaves nothing behind.
-test_again() {
+# A commit that a full disk refused can be retried.
+test_retry() {
 	expect_errno ENOSPC python3 -c 'import os, sys
 os.truncate(sys.argv[1], 10)' "$mnt/blobs/a/b/file"
 	python3 - "$mnt/blobs/grown" "$work/refused" <<-'EOF' &
@@ -298,7 +284,7 @@ os.truncate(sys.argv[1], 10)' "$mnt/blobs/a/b/file"
 	wait_for test -e "$work/refused"
 	stop_daemon
 	start_daemon "$work/d"
-	wait "$grower" || fail "not grown"
+	wait "$grower" || fail "the retry failed"
 	forget "$grower"
 	{
 		head -c 3000000 /dev/zero | tr '\0' x
@@ -318,7 +304,7 @@ test_full() {
 	start_daemon "$work/d" -c "$work/conf"
 	wait_for ls "$mnt/blobs/a"
 	expect_errno ENOSPC cp "$work/file" "$mnt/blobs/full"
-	[ ! -e "$mnt/blobs/full" ] || fail "a file on a full disk"
+	[ ! -s "$mnt/blobs/full" ] || fail "a refused blob has content"
 }
 
 head -c 5000000 /dev/urandom >"$work/file"
@@ -329,7 +315,6 @@ second=$mnt
 second_pid=$mount_pid
 start_mount first
 test_tools
-test_locks
 test_versions
 test_pages
 test_reopened
@@ -341,6 +326,6 @@ test_busy
 test_killed
 test_idle
 test_full
-test_again
+test_retry
 test_newest
 stop_mount

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-# busy.py FILE ROUNDS: a blob is written anew while others read and map it. Each
-# open finds it, each read is of one version, and the last one is what stays.
+# busy.py FILE ROUNDS: overwrite a blob while other processes read and map it.
+# Every open succeeds, no read mixes two writes, and the last version remains.
 import mmap
 import os
 import signal
@@ -23,14 +23,16 @@ def check(data, what):
         raise SystemExit(f"{what}: {len(data)} bytes of several versions")
 
 
-def read(maps):
+def read(maps, truncates):
     while True:
         fd = os.open(path, os.O_RDONLY)
-        if maps:  # of a file that is written to, it may have any
+        if maps:  # a mapping may mix versions
             with mmap.mmap(fd, 0, prot=mmap.PROT_READ) as m:
                 m[::4096]
         else:
-            check(os.pread(fd, SIZE + 1, 0), "a reader")
+            data = os.pread(fd, SIZE + 1, 0)
+            if data or not truncates:  # as on a disk, it is empty after O_TRUNC
+                check(data, "a reader")
         os.close(fd)
 
 
@@ -39,7 +41,7 @@ def change(flags, maps):
     for n in range(4):
         pid = os.fork()
         if pid == 0:
-            read(maps and n == 0 and os.environ["CAN_MAP"])
+            read(maps and n == 0 and os.environ["CAN_MAP"], flags & os.O_TRUNC)
         readers.append(pid)
     try:
         for i in range(rounds):
@@ -49,11 +51,11 @@ def change(flags, maps):
             os.kill(pid, signal.SIGTERM)
         ends = [os.waitpid(pid, 0)[1] for pid in readers]
     if ends != [signal.SIGTERM] * len(ends):
-        sys.exit(f"readers left with {ends}")
+        sys.exit(f"readers exited with {ends}")
 
 
 put(0)
-change(os.O_TRUNC, False)  # who maps a file that is cut gets SIGBUS
+change(os.O_TRUNC, False)  # mapping a truncated file raises SIGBUS
 change(0, True)
 with open(path, "rb") as f:
     last = f.read()

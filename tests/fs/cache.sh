@@ -1,6 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Files of cache/ are files as those of keys/, apart from them, and expire.
+# Files in cache/ behave like those in keys/, but have their own namespace and
+# expire.
 # shellcheck disable=SC2012 # ls is tested
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
@@ -15,14 +16,14 @@ echo cached >"$c/a/x"
 echo key >"$k/a/x"
 expect_value "$c/a/x" cached
 expect_value "$k/a/x" key
-[ "$(tally cache get a/x) $(tally get a/x)" = 'cached key' ] || fail "the socket"
+[ "$(tally cache get a/x) $(tally get a/x)" = 'cached key' ] || fail "the daemon has other values"
 echo more >>"$c/a/x"
 expect_value "$c/a/x" 'cached
 more'
 if (set -C && echo x >"$c/a/x") 2>/dev/null; then
-	fail "O_EXCL made what is there"
+	fail "O_EXCL succeeded on an existing file"
 fi
-# what others change is seen a moment later
+# Changes by other clients become visible.
 tally cache set a/x other
 wait_for has_value "$c/a/x" other
 tally cache delete a/x
@@ -33,7 +34,7 @@ wait_for is_deleted
 expect_errno ENOENT cat "$c/a/x"
 expect_value "$k/a/x" key
 
-# --- names: within it in one step, to keys/ as a copy
+# --- rename works within cache/; mv to keys/ copies
 echo 1 >"$c/a/b/f"
 mv "$c/a/b" "$c/moved"
 expect_value "$c/moved/f" 1
@@ -44,7 +45,7 @@ diff -r "$k" "$c/copy" || fail "a copy differs"
 rm -r "$c/copy" "$c/moved" "$c/a"
 [ -z "$(ls "$c")" ] || fail "left: $(ls "$c")"
 
-# --- a time to live, by default and given; commands
+# --- default and explicit TTLs, and commands
 echo 1 >"$c/ttl"
 ttl=$(getfattr --only-values -n user.tally.ttl "$c/ttl")
 { [ "$ttl" -gt 3500 ] && [ "$ttl" -le 3600 ]; } || fail "ttl $ttl"

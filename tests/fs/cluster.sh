@@ -1,22 +1,16 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# A cluster of three seen and operated through a mount: cluster/, ctl/member,
-# ctl/leader.
+# Inspect and operate a cluster through cluster/, ctl/member and ctl/leader.
 set -eu
 # shellcheck source=tests/fs/lib.sh
 . "${top_srcdir:?}/tests/fs/lib.sh"
-export TALLY_RAFT_ELECTION_TIMEOUT_MS=3000 # a busy machine deposes nobody
-
-address() {
-	sed -n 's/.*peer link listening address=\([^ ]*\).*/\1/p' "$work/n$1/log" |
-		tail -n 1
-}
+export TALLY_RAFT_ELECTION_TIMEOUT_MS=3000 # no elections on a busy machine
 
 id() {
 	sed -n 's/.*"node_id":"\([0-9]*\)".*/\1/p' "$work/n$1/data/node.json"
 }
 
-# is FILE TEXT: so it reads now
+# is FILE TEXT: the file has this content.
 is() {
 	[ "$(cat "$mnt/$1")" = "$2" ]
 }
@@ -33,16 +27,12 @@ refused() {
 		fail "last_error says '$(cat "$mnt/ctl/last_error")', not $3"
 }
 
-start_daemon "$work/n1" --listen-peer 127.0.0.1:0
-for n in 2 3; do
-	start_daemon "$work/n$n" --listen-peer 127.0.0.1:0 \
-		--join "$(address 1)" --secret-file "$work/n1/data/secret"
-done
+start_cluster
 start_mount mnt # at node 3
 
-# who looks at the same node, which does not lead, sees what was written by it
+# Local reads at a follower see what was written through that follower.
 wait_for is_caching mnt
-PYTHONPATH=$top_srcdir/tests/integ python3 -B - "$TALLY_SOCKET" <<'END' || fail "own writes"
+python3 - "$TALLY_SOCKET" <<'END' || fail "own writes"
 import sys
 from sock import RAW, Connection
 a, b = Connection(sys.argv[1]), Connection(sys.argv[1])
@@ -53,13 +43,13 @@ for i in range(300):
         sys.exit(f"{got}, not {i}")
 END
 
-# what it shows
+# --- status files
 wait_for links_to cluster/self "members/$(id 3)"
 wait_for links_to cluster/leader "members/$(id 1)"
 for n in 1 2 3; do
 	m=cluster/members/$(id $n)
 	wait_for is "$m/role" voter
-	wait_for is "$m/address" "$(address $n)"
+	wait_for is "$m/address" "127.0.0.1:${peer_port[n]}"
 	wait_for is "$m/version" "$(tallyd --version | cut -d ' ' -f 2)"
 	for f in match_index lag_entries lag_ms last_contact_ms; do
 		grep -qE '^[0-9]+$' "$mnt/$m/$f" || fail "$m/$f: $(cat "$mnt/$m/$f")"
@@ -75,26 +65,26 @@ is cluster/health ok || fail "$(cat "$mnt/cluster/health")"
 grep -q "\"leader\":\"$(id 1)\"" "$mnt/cluster/status.json" ||
 	fail "$(cat "$mnt/cluster/status.json")"
 
-# a write here is there at once, and the other way round
+# --- writes pass between the mount and other nodes
 echo here >"$mnt/keys/a"
 expect_status 0 tally -s "$work/n1/sock" get a
 expect_out here
 expect_status 0 tally -s "$work/n2/sock" set b there
 wait_for is keys/b there
 
-# leadership
+# --- leadership
 grep -qF 'transfer [ID]' "$mnt/ctl/leader" || fail "no usage"
 echo "transfer $(id 2)" >"$mnt/ctl/leader"
 wait_for links_to cluster/leader "members/$(id 2)"
 exec 3<>"$mnt/ctl/leader"
 echo "{\"transfer\":\"$(id 1)\"}" >&3
-grep -q '"status":"ok"' <&3 || fail "no answer"
+grep -q '"status":"ok"' <&3 || fail "no response"
 exec 3>&-
 wait_for links_to cluster/leader "members/$(id 1)"
 refused 'transfer 12345' ctl/leader 'no member'
 refused 'give 1' ctl/leader "must begin with 'transfer'"
 
-# members
+# --- membership
 grep -q 'promote|demote|remove ID' "$mnt/ctl/member" || fail "no usage"
 echo 'add 77 127.0.0.1:1' >"$mnt/ctl/member"
 wait_for is cluster/members/77/role spare

@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-# coherence.py STEP ARGS...: what two mounts of one cluster show of changes that
-# are made through either, or by HTTP. Of a change that was acknowledged the
-# mount that made it must show everything at once, any other one within DEADLINE
-# seconds, which is far longer than it takes (`make bench` measures that); and
-# nobody may ever go back to what was before.
+# coherence.py STEP ARGUMENT...: check what two mounts of one cluster show after
+# changes made through either of them or by HTTP. The mount that made a change
+# must show it at once and the other within DEADLINE seconds. Neither may ever
+# return to an older state.
 import errno
 import fcntl
 import http.client
@@ -57,7 +56,7 @@ def write(path, text):
         f.write(text)
 
 
-def again(path, text):
+def recreate(path, text):
     tried(os.unlink, path)
     write(path, text)
 
@@ -68,15 +67,15 @@ def replace(path, text):
 
 
 def tried(call, *args):
-    """The result, or the name of the errno."""
+    """Return the result, or the name of the errno."""
     try:
         return call(*args)
     except OSError as e:
         return errno.errorcode[e.errno]
 
 
-def unhurried(call, *args):
-    """Again if others replaced the file twice during one open."""
+def retrying(call, *args):
+    """Retry on ESTALE, which means the file was replaced twice during the call."""
     for _ in range(5):
         try:
             return call(*args)
@@ -87,7 +86,7 @@ def unhurried(call, *args):
 
 
 def soon(what, want, call, *args):
-    """It gives that in time."""
+    """Wait until the call returns want."""
     end = time.monotonic() + DEADLINE
     got = tried(call, *args)
     while got != want:
@@ -103,7 +102,7 @@ def now(what, want, call, *args):
         sys.exit(f"{what}: {got!r}, not {want!r}")
 
 
-# --- one change of each kind, seen by who has just looked at what was before
+# --- each kind of change, with the previous state cached
 
 def kinds(one, two, sock):
     h = Http(sock)
@@ -144,7 +143,7 @@ def kinds(one, two, sock):
         os.unlink(a + "/f" + k)
         now("own file is gone", False, os.path.exists, a + "/f" + k)
         soon("the file is gone", False, os.path.exists, b + "/f" + k)
-        # a whole directory under another name
+        # Rename a directory.
         os.makedirs(a + "/d/e")
         write(a + "/d/e/f", k)
         soon("deep down", k, read, b + "/d/e/f")
@@ -156,7 +155,7 @@ def kinds(one, two, sock):
         soon("its old name", False, os.path.exists, b + "/d/e/f")
         shutil.rmtree(a + "/m")
         soon("all gone", False, os.path.exists, b + "/m")
-        # directories that exist only by what is in them
+        # Implicit directories.
         key = "kinds/i/j/" + k
         now("nothing there", False, os.path.exists, b + "/i")
         now("nothing there", False, os.path.exists, a + "/i/j")
@@ -172,11 +171,11 @@ def kinds(one, two, sock):
         for d in a, b:
             soon("a value", "a value now", read, d + "/i")
         h.delete("kinds/i")
-        # what ends by itself
+        # Expiry.
         h.set("kinds/t", "short", ttl=3)
         soon("it lives", "short", read, b + "/t")
         soon("it has expired", False, os.path.exists, b + "/t")
-        # a counter by a command of the mount
+        # Changes through a control file.
         for n in range(5):
             write(os.path.dirname(os.path.dirname(a)) + "/ctl/bump",
                   f"kinds/n{k} 1\n")
@@ -186,13 +185,13 @@ def kinds(one, two, sock):
 
 
 def catch_up(mount):
-    """Behind a lock all is seen that was done before, without waiting."""
+    """Take a lock, after which all earlier changes must be visible."""
     with open(mount + "/keys/lock", "a") as f:
         fcntl.flock(f, fcntl.LOCK_EX)
 
 
 def describe(d):
-    """All that a directory tells, by a listing first."""
+    """Return everything that can be observed of a directory's entries."""
     return {e.name: (e.inode(), e.is_dir(follow_symlinks=False),
                      os.lstat(e).st_size, os.lstat(e).st_mode,
                      os.listxattr(e, follow_symlinks=False),
@@ -201,8 +200,8 @@ def describe(d):
 
 
 def known(one, two, plain):
-    """Two mounts have just looked at everything, and then show after each
-    change what one shows that keeps nothing."""
+    """After each change, two mounts with warm caches must agree with a mount
+    that caches nothing."""
     a, b, c = (m + "/keys/known/" for m in (one, two, plain))
     os.mkdir(a)
     for n, change in enumerate([
@@ -225,14 +224,14 @@ def known(one, two, plain):
         now(f"own change {n}", own, describe, c)
         catch_up(two)
         now(f"change {n}", own, describe, b)
-    # no stat comes before this one
+    # listxattr without a preceding stat.
     write(a + "f", "1")
     catch_up(two)
     now("no attributes", [], os.listxattr, b + "f")
     os.setxattr(a + "f", "user.x", b"1")
     catch_up(two)
     now("the first attribute", ["user.x"], os.listxattr, b + "f")
-    # cp -a asks for them when it has read a file
+    # cp -a lists attributes after reading a file.
     replace(a + "h", "1")
     catch_up(two)
     with open(b + "h") as f:
@@ -245,17 +244,16 @@ def known(one, two, plain):
         now("attributes of what was replaced", [], os.listxattr, f.fileno())
 
 
-# --- many at once
+# --- concurrent writers and readers
 
 class Hammer:
-    """Numbers that only rise, written by one process each and read by others
-    (a process sees its own files before they are written)."""
+    """Increasing numbers, each with one writer and several readers."""
 
     def __init__(self, one, two, sock):
-        self.doors = [one + "/keys/hammer/", two + "/keys/hammer/"]
+        self.roots = [one + "/keys/hammer/", two + "/keys/hammer/"]
         self.sock = sock
         self.keys = [f"k{n}" for n in range(5)]
-        # what everybody must see DEADLINE after that time
+        # Every reader must see this value DEADLINE seconds after this time.
         self.acked = multiprocessing.Array("d", len(self.keys))
         self.when = multiprocessing.Array("d", len(self.keys))
         self.stop = multiprocessing.Event()
@@ -281,23 +279,23 @@ class Hammer:
         while not self.stop.is_set():
             n += 1
             text = "0" * rnd.randrange(3) + f"{n}\n"
-            door = rnd.choice(self.doors + [None])
-            if door is None:
+            root = rnd.choice(self.roots + [None])
+            if root is None:
                 h.set("hammer/" + key, text)
             else:
-                how = rnd.choice((write, replace, again))
-                unhurried(how, door + key, text)
-                got = unhurried(self.number, door + key)
+                how = rnd.choice((write, replace, recreate))
+                retrying(how, root + key, text)
+                got = retrying(self.number, root + key)
                 if got != n:
-                    self.fail(f"{how.__name__} of {n} to {door}{key} reads {got}")
-                size = unhurried(os.path.getsize, door + key)
+                    self.fail(f"{how.__name__} of {n} to {root}{key} reads {got}")
+                size = retrying(os.path.getsize, root + key)
                 if size != len(text):
-                    self.fail(f"{door}{key} has {size} bytes, not {len(text)}")
+                    self.fail(f"{root}{key} has {size} bytes, not {len(text)}")
             self.when[at] = time.monotonic()
             self.acked[at] = n
             self.done[0] += 1
 
-    def reader(self, door, seed):
+    def reader(self, root, seed):
         rnd = random.Random(seed)
         last = [0] * len(self.keys)
         while not self.stop.is_set():
@@ -306,67 +304,67 @@ class Hammer:
             n = self.acked[at]
             late = time.monotonic() - self.when[at] > DEADLINE
             if rnd.randrange(4) == 0:
-                tried(os.stat, door + key)
+                tried(os.stat, root + key)
                 continue
-            got = tried(unhurried, self.number, door + key)
+            got = tried(retrying, self.number, root + key)
             self.done[1] += 1
             if got == "ENOENT":
                 continue
             if isinstance(got, str):
-                self.fail(f"{door}{key}: {got}")
+                self.fail(f"{root}{key}: {got}")
             elif got < last[at]:
-                self.fail(f"{door}{key} went back from {last[at]} to {got}")
+                self.fail(f"{root}{key} went back from {last[at]} to {got}")
             elif late and got < n:
-                self.fail(f"{door}{key} is {got} {DEADLINE} s after {n}")
+                self.fail(f"{root}{key} is {got} {DEADLINE} s after {n}")
             else:
                 last[at] = got
 
-    def lists(self, door, _):
-        """Directories while they change: nothing hangs, nothing is double."""
+    def lists(self, root, _):
+        """List a changing directory; no name may appear twice."""
         while not self.stop.is_set():
-            names = [e.name for e in os.scandir(door) if tried(e.stat)]
+            names = [e.name for e in os.scandir(root) if tried(e.stat)]
             if len(names) != len(set(names)):
-                self.fail(f"{door} lists {sorted(names)}")
-            tried(os.mkdir, door + "dir")
-            tried(os.mkdir, door + "dir/x")
-            tried(os.rmdir, door + "dir/x")
-            tried(os.rmdir, door + "dir")
+                self.fail(f"{root} lists {sorted(names)}")
+            tried(os.mkdir, root + "dir")
+            tried(os.mkdir, root + "dir/x")
+            tried(os.rmdir, root + "dir/x")
+            tried(os.rmdir, root + "dir")
 
     def guard(self, call, *args):
         try:
             call(*args)
-        except Exception:  # the end of a process must be seen
+        except Exception:  # report it to the parent
             self.fail(traceback.format_exc())
 
     def run(self):
-        os.mkdir(self.doors[0])
-        soon("the directory", True, os.path.isdir, self.doors[1])
+        os.mkdir(self.roots[0])
+        soon("the directory", True, os.path.isdir, self.roots[1])
         jobs = [(self.writer, n, n) for n in range(len(self.keys))]
-        jobs += [(self.reader, d, n) for n in range(2) for d in self.doors]
-        jobs += [(self.lists, d, 0) for d in self.doors]
-        all_of_them = [multiprocessing.Process(target=self.guard, args=j)
+        jobs += [(self.reader, d, n) for n in range(2) for d in self.roots]
+        jobs += [(self.lists, d, 0) for d in self.roots]
+        processes = [multiprocessing.Process(target=self.guard, args=j)
                        for j in jobs]
-        for p in all_of_them:
+        for p in processes:
             p.start()
         self.stop.wait(SECONDS)
         self.stop.set()
-        for p in all_of_them:
+        for p in processes:
             p.join(60)
             if p.is_alive():
-                sys.exit("something hangs")
+                sys.exit("a process hangs")
         if not self.wrong.empty():
             sys.exit(self.wrong.get())
         print("%d written, %d read" % tuple(self.done))
         for at, key in enumerate(self.keys):
-            for door in self.doors:
-                soon("the last one", self.acked[at], self.number, door + key)
+            for root in self.roots:
+                soon("the last one", self.acked[at], self.number, root + key)
 
 
 def hammer(one, two, sock):
     Hammer(one, two, sock).run()
 
 
-# --- it does spare the daemon something
+# --- the caches reduce the number of requests
 
 def metric(sock, name):
     text = Http(sock).ask("GET", "/metrics").decode()
@@ -379,8 +377,8 @@ def requests(sock):
 
 
 def commits(mount, sock):
-    """Who only writes does not make the store of his node commit more often
-    than it does by itself, ten times a second."""
+    """Writes alone must not force the store to commit more often than its usual
+    ten times a second."""
     def is_rare():
         began = time.monotonic()
         before = metric(sock, "tally_fsm_commit_ops_count")
@@ -392,7 +390,7 @@ def commits(mount, sock):
     soon("few commits", True, is_rare)
 
 
-def spares(mount, sock):
+def cached_reads(mount, sock):
     d = mount + "/keys/spares"
     os.mkdir(d)
     for n in range(50):
@@ -407,24 +405,23 @@ def spares(mount, sock):
             now("its attributes", [], os.listxattr, f"{d}/{n}")
             now("by a link", "7", read, d + "/link")
             now("all names", 51, lambda: len(os.listdir(d)))
-        # those of the other mounts, and of the questions themselves
+        # Allow for the other mounts and for the metrics requests.
         return requests(sock) - before < 30
 
-    soon("asks no more", True, look)
+    soon("reads come from the cache", True, look)
     before = requests(sock)
-    with open(f"{d}/0") as f:  # as with rsync: its directory stays known
+    with open(f"{d}/0") as f:  # as rsync does; the directory must stay cached
         for n in range(50):
             os.rename(f"{d}/{n}", f"{d}/{n + 1}" if n < 49 else d + "/link")
             os.fchmod(f.fileno(), 0o600)
     asked = requests(sock) - before
     if asked > 130:
-        sys.exit(f"{asked} questions for 100 changes")
+        sys.exit(f"{asked} requests for 100 changes")
 
 
-def ahead(one, two, sock):
-    """Files that one mount has made, and the other, of the node at sock, looks
-    at one after the other: that takes a few questions, and what has not been
-    looked at yet is as true as the rest."""
+def prefetch_attributes(one, two, sock):
+    """Looking up a directory's files in order takes few requests, and prefetched
+    attributes are invalidated like any others. Mount two uses the node at sock."""
     a, b = one + "/keys/ahead", two + "/keys/ahead"
     files, looked = 200, 20
     os.mkdir(a)
@@ -452,11 +449,11 @@ def ahead(one, two, sock):
         now("its size", len(str(n)), os.path.getsize, f"{b}/{n}")
     asked = requests(sock) - before
     if asked > 70:
-        sys.exit(f"{asked} questions for {files} files")
+        sys.exit(f"{asked} requests for {files} files")
 
 
-def values_ahead(one, two, sock):
-    """The same for who reads them; one is too large to come along."""
+def prefetch_values(one, two, sock):
+    """Likewise for reading the values, one of which is too large to prefetch."""
     a, b = one + "/keys/values", two + "/keys/values"
     values = {f"{n:03}": f"{n}" * (n % 7) for n in range(200)}
     values["050"] = "large" * 4000
@@ -475,7 +472,7 @@ def values_ahead(one, two, sock):
             catch_up(two)
     asked = requests(sock) - before
     if asked > 70:
-        sys.exit(f"{asked} questions for {len(values)} values")
+        sys.exit(f"{asked} requests for {len(values)} values")
 
 
 def main():

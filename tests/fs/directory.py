@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-# directory.py SOCKET MOUNT ENTRIES: large directories, and listings of what
-# changes meanwhile.
+# directory.py SOCKET MOUNT ENTRIES: large directories, and listings during
+# concurrent changes.
 import ctypes, errno, http.client, json, os, socket, subprocess, sys, threading
 
 sock, mount, count = sys.argv[1], sys.argv[2], int(sys.argv[3])
@@ -38,7 +38,7 @@ def touch(name):
     os.close(os.open(name, os.O_CREAT | os.O_WRONLY))
 
 
-# --- positions stay what they are, whatever comes and goes
+# --- directory offsets stay valid when entries are removed
 os.mkdir("seek")
 names = {"f%03d" % i for i in range(400)}
 for n in names:
@@ -63,14 +63,14 @@ got = rest(d)
 assert len(got) == 203 and "new" in got, len(got)
 libc.closedir(d)
 
-# --- a new file is listed from the moment that it is there, and once
+# --- a new file is listed exactly once from its creation on
 fd = os.open("seek/open", os.O_CREAT | os.O_WRONLY)
 assert os.listdir("seek").count("open") == 1
 ino = {e.name: e.inode() for e in os.scandir("seek")}["open"]
 assert ino == os.fstat(fd).st_ino != 0
 os.write(fd, b"x")
 assert os.listdir("seek").count("open") == 1
-assert os.fstat(fd).st_ino == ino  # programs compare
+assert os.fstat(fd).st_ino == ino  # SQLite and others rely on this
 os.close(fd)
 assert os.stat("seek/open").st_ino == ino
 assert os.listdir("seek").count("open") == 1
@@ -80,7 +80,7 @@ assert "open2" not in os.listdir("seek")
 os.close(fd)
 assert "open2" not in os.listdir("seek")
 
-# --- who stays is listed once while others come and go
+# --- unchanged entries are listed exactly once while others change
 os.mkdir("busy")
 stable = ["s%03d" % i for i in range(0, 300, 3)]
 for n in stable:
@@ -103,7 +103,7 @@ t.start()
 try:
     for _ in range(60):
         got = os.listdir("busy")
-        assert len(got) == len(set(got)), "twice"
+        assert len(got) == len(set(got)), "a name is listed twice"
         assert set(stable) <= set(got), set(stable) - set(got)
 finally:
     ends.set()
@@ -114,9 +114,9 @@ server.sock = socket.socket(socket.AF_UNIX)
 server.sock.connect(sock)
 
 
-def fill(name, first, last, below=""):
+def fill(name, first, last, below="", prefix=""):
     for at in range(first, last, 128):
-        then = [{"op": "set", "key": "%s/%06d%s" % (name, i, below),
+        then = [{"op": "set", "key": "%s/%s%06d%s" % (name, prefix, i, below),
                  "value": "x"}
                 for i in range(at, min(last, at + 128))]
         server.request("POST", "/db/api/v1/txn",
@@ -127,16 +127,16 @@ def fill(name, first, last, below=""):
         assert r.status == 200, body
 
 
-# --- directories that exist only because something is in them
+# --- implicit directories
 fill("implicit/a", 0, 2)
 implicit = os.stat("implicit").st_ino
 os.chdir("implicit")
-os.chmod(".", 0o700)  # gives it an entry of its own
+os.chmod(".", 0o700)  # makes it explicit
 assert os.stat(".").st_mode & 0o777 == 0o700 and os.listdir(".") == ["a"]
 assert os.stat("../implicit").st_ino == os.stat(".").st_ino == implicit
 os.chdir("a")
 os.unlink("000000")
-os.unlink("000001")  # whoever is in it can go on
+os.unlink("000001")  # the working directory must remain
 assert os.listdir(".") == []
 touch("new")
 os.unlink("new")
@@ -148,15 +148,34 @@ subprocess.run(["rm", "-r", "implicit"], check=True)
 assert not os.path.exists("implicit")
 fill("implicit", 0, 1)
 fd = os.open("implicit", os.O_RDONLY)
-server.request("POST", "/db/api/v1/fs/mkdir?path=implicit")  # by somebody else
+server.request("POST", "/db/api/v1/fs/mkdir?path=implicit")  # by another client
 server.getresponse().read()
 assert os.stat(fd).st_mode == os.stat("implicit").st_mode
 assert os.listdir(fd) == ["000000"]
 os.close(fd)
 os.rename("implicit/000000", "taken")
 assert os.listdir("implicit") == []
-fill("pages", 0, 5000, "/x")  # more than come at once
+fill("pages", 0, 5000, "/x")  # more than one page
 assert len(os.listdir("pages")) == 5000
+
+# --- a directory is listed once even if it becomes explicit between two pages
+fill("paged", 0, 5000, prefix="job-")
+server.request("POST", "/db/api/v1/txn", json.dumps({"then": [
+    {"op": "set", "key": "paged/job/a", "value": "x"}]}))
+assert server.getresponse().read()
+
+
+def page(query):
+    server.request("GET", "/db/api/v1/fs/list?path=paged" + query)
+    return [e["name"] for e in json.loads(server.getresponse().read())["entries"]]
+
+
+listed = page("")
+assert len(listed) < 5001
+touch("paged/job/b")
+while more := page("&after=" + listed[-1]):
+    listed += more
+assert len(listed) == 5001 and listed.count("job") == 1, len(listed)
 
 # --- the largest directory that moves in one step
 fill("big", 0, count)

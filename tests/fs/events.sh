@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Files of events/: appending publishes, reading gives what is kept, and the end
-# can be followed.
+# Writing to a file in events/ publishes, reading returns the retained events,
+# and tail -f follows new ones.
 # shellcheck disable=SC2012 # ls is tested
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
@@ -30,28 +30,28 @@ four'
 [ "$(tally subscribe jobs --from 0 --limit 4)" = "$(cat "$e/jobs")" ] ||
 	fail "the socket has other events"
 tally publish jobs '{"n":5}'
-# what came by another door the mount has a moment later
+# Events from other clients become visible.
 wait_for has_last "$e/jobs" '{"n":5}'
 
-# --- what is published in one write is there at once, or not at all
+# --- the lines of one write are published together
 seq 1 50 >"$work/lines"
 cat "$work/lines" >"$e/lines"
 expect_same "$work/lines" "$e/lines"
 tar -C "$e" -cf "$work/tar" .
 tar -C "$e" -df "$work/tar" || fail "tar sees a difference"
 
-# of a line that is too long nothing is
+# No part of an oversized line is published.
 head -c 2000000 /dev/zero | tr '\0' x >"$work/long"
 expect_errno EFBIG sh -c "cat '$work/long' >>'$e/long'"
 [ ! -s "$e/long" ] || fail "$(wc -c <"$e/long") bytes of a line"
 rm "$e/long"
 
-# --- names come and go; other things are refused
+# --- topics can be created and removed, but not truncated or renamed
 touch "$e/empty"
 [ "$(cat "$e/empty" && ls "$e" | tr '\n' ' ')" = 'empty jobs lines ' ] ||
 	fail "names: $(ls "$e")"
 if (set -C && echo x >"$e/empty") 2>/dev/null; then
-	fail "O_EXCL made what is there"
+	fail "O_EXCL succeeded on an existing topic"
 fi
 chmod 600 "$e/empty"
 [ "$(stat -c %a "$e/empty")" = 600 ] || fail "mode"
@@ -61,7 +61,7 @@ expect_errno EPERM mkdir "$e/dir"
 expect_errno EPERM truncate -s 0 "$e/jobs"
 expect_errno EPERM mv "$e/jobs" "$e/other"
 
-# --- the end can be followed, each event once, although old ones go
+# --- tail -f sees each event once while old events are dropped
 tail -n +1 -f "$e/jobs" >"$work/tail" &
 tail=$!
 daemon_pids="$daemon_pids $tail"
@@ -69,7 +69,7 @@ wait_for has_last "$work/tail" '{"n":5}'
 cp "$e/jobs" "$work/all"
 for i in $(seq 1 150); do
 	echo "event $i" | tee -a "$work/all" >>"$e/jobs"
-	# it looks once a second only, and 100 are kept
+	# tail polls once a second, and only 100 events are retained.
 	[ $((i % 50)) -ne 0 ] || wait_for has_last "$work/tail" "event $i"
 done
 expect_same "$work/all" "$work/tail"

@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Programs that others have written to try file systems, and those that back
-# them up: the mount with all that is in it, and to a repository that is in it.
+# Run third-party file system exercisers, and backup programs with the mount as
+# their source and as their repository.
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
 
@@ -9,7 +9,7 @@ start_daemon "$work/node"
 start_mount mnt
 k=$mnt/keys
 b=$mnt/blobs
-quietly() { # name for the failure, command
+quietly() { # NAME COMMAND...
 	exercise=$1
 	shift
 	"$@" >"$work/out" 2>&1 || fail "$exercise: $(tail -n 20 "$work/out")"
@@ -48,7 +48,7 @@ if command -v bonnie++ >/dev/null; then
 fi
 
 if command -v dbench >/dev/null; then
-	mkdir "$b/dbench" # what a file server does for its clients
+	mkdir "$b/dbench" # a file server's workload
 	quietly dbench dbench -D "$b/dbench" -t 3 2
 	rm -r "$b/dbench"
 fi
@@ -64,7 +64,7 @@ for repository in "$work" "$b"; do
 	if command -v restic >/dev/null; then
 		export RESTIC_REPOSITORY="$repository/restic"
 		quietly restic restic -q init
-		# watch/ and the like must not hold up who reads everything
+		# Endless files such as watches must not block a full backup.
 		quietly restic restic -q backup --exclude "$b/restic" "$mnt"
 		quietly restic restic -q check --read-data
 		quietly restic restic -q restore latest --target "$work/restored"

@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-# failover.py write|read MOUNT STOP-FILE REPORT: works through the mount until
-# STOP-FILE is there. The writer appends numbered lines to keys/journal, and
-# overwrites and reads back keys/now; the reader follows keys/now, which must
-# never go back. REPORT: how many operations succeeded, how many failed, and how;
-# REPORT.pauses: from when until when none succeeded; with the writer also
-# REPORT.acked, the numbers of the lines that were acknowledged.
+# failover.py write|read MOUNT STOP-FILE REPORT: use the mount until STOP-FILE
+# exists. The writer appends numbered lines to keys/journal, and overwrites and
+# reads back keys/now. The reader checks that keys/now never decreases. REPORT
+# gets the counts of successes and failures, REPORT.pauses the intervals without
+# a success, and REPORT.acked the numbers of the acknowledged lines.
 import errno
 import os
 import sys
@@ -29,7 +28,7 @@ def success():
 
 
 def attempt(operation):
-    """True if it succeeded; only what says so may have failed."""
+    """Return whether the operation succeeded. Only the allowed errors may occur."""
     try:
         operation()
         success()
@@ -55,7 +54,7 @@ def get(name):
 
 
 def write():
-    held = open(keys + "held", "rb")  # an open file goes on
+    held = open(keys + "held", "rb")  # must stay readable
     acked = []
     n = 0
     while not os.path.exists(stop):

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-# fsx.py FILE: random reads, writes, cuts and mappings of one file, through
-# descriptors that are opened and closed meanwhile, must give what the same gives
-# in memory. TEST_SEED repeats a run, TEST_STEPS makes it longer.
+# fsx.py FILE: apply random reads, writes, truncations, mappings and reopens to
+# one file, and compare it with a model in memory. TEST_SEED repeats a run, and
+# TEST_STEPS lengthens it.
 import errno, mmap, os, random, sys, time
 
 path = sys.argv[1]
@@ -9,15 +9,15 @@ seed = int(os.environ.get("TEST_SEED") or time.time())
 steps = int(os.environ.get("TEST_STEPS") or 1200)
 print("TEST_SEED=%d" % seed)
 rnd = random.Random(seed)
-MOST = 300000
-is_there = bytearray()  # what the file must hold
+SIZE_MAX = 300000
+model = bytearray()  # what the file must hold
 log = []
 
 
 def some_range():
-    at = rnd.choice((0, len(is_there), rnd.randrange(MOST), rnd.randrange(4096)))
+    at = rnd.choice((0, len(model), rnd.randrange(SIZE_MAX), rnd.randrange(4096)))
     size = rnd.choice((1, 17, 512, 4096, rnd.randrange(1, 70000)))
-    return min(at, MOST - size), size
+    return min(at, SIZE_MAX - size), size
 
 
 def some_bytes(size):
@@ -34,8 +34,8 @@ def same(got, wanted, what):
 
 
 def extend(size):
-    if size > len(is_there):
-        is_there.extend(bytes(size - len(is_there)))
+    if size > len(model):
+        model.extend(bytes(size - len(model)))
 
 
 def write(fd):
@@ -44,63 +44,63 @@ def write(fd):
     log.append(("write", at, size))
     assert os.pwrite(fd, body, at) == size
     extend(at + size)
-    is_there[at:at + size] = body
+    model[at:at + size] = body
 
 
 def read(fd):
     at, size = some_range()
     log.append(("read", at, size))
-    same(os.pread(fd, size, at), bytes(is_there[at:at + size]), "read")
+    same(os.pread(fd, size, at), bytes(model[at:at + size]), "read")
 
 
-def cut(fd):
-    size = rnd.choice((0, rnd.randrange(MOST), len(is_there)))
+def truncate(fd):
+    size = rnd.choice((0, rnd.randrange(SIZE_MAX), len(model)))
     log.append(("truncate", size))
     if rnd.randrange(2):
         os.ftruncate(fd, size)
     else:
         os.truncate(path, size)
     extend(size)
-    del is_there[size:]
+    del model[size:]
 
 
 def map_file(fd, writes):
-    if not is_there:
+    if not model:
         return
     at, size = some_range()
-    at = min(at, len(is_there) - 1)
-    size = min(size, len(is_there) - at)
+    at = min(at, len(model) - 1)
+    size = min(size, len(model) - at)
     log.append(("map", writes, at, size))
     prot = mmap.PROT_READ | (mmap.PROT_WRITE if writes else 0)
-    with mmap.mmap(fd, len(is_there), mmap.MAP_SHARED, prot) as m:
-        same(m[at:at + size], bytes(is_there[at:at + size]), "mapped")
+    with mmap.mmap(fd, len(model), mmap.MAP_SHARED, prot) as m:
+        same(m[at:at + size], bytes(model[at:at + size]), "mapped")
         if writes:
-            m[at:at + size] = is_there[at:at + size] = some_bytes(size)
+            m[at:at + size] = model[at:at + size] = some_bytes(size)
             if rnd.randrange(2):
                 m.flush()
 
 
-def look(fd):
-    log.append(("look",))
+def verify(fd):
+    log.append(("verify",))
     if rnd.randrange(2):
         os.fsync(fd)
-    assert os.fstat(fd).st_size == len(is_there), os.fstat(fd).st_size
+    assert os.fstat(fd).st_size == len(model), os.fstat(fd).st_size
     with open(path, "rb") as f:
-        same(f.read(), bytes(is_there), "whole")
+        same(f.read(), bytes(model), "whole")
 
 
 fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o644)
 reader = os.open(path, os.O_RDONLY)
 can_map = True
 os.write(fd, b"x")
-is_there += b"x"
+model += b"x"
 try:
     mmap.mmap(fd, 1).close()
 except OSError as e:
     if e.errno != errno.ENODEV:
         raise
     can_map = False
-    print("this kernel maps no files of FUSE that are not in its cache")
+    print("this kernel cannot map direct_io files")
 for _ in range(steps):
     what = rnd.randrange(20)
     if what < 6:
@@ -108,11 +108,11 @@ for _ in range(steps):
     elif what < 11:
         read(rnd.choice((fd, reader)))
     elif what < 13:
-        cut(fd)
+        truncate(fd)
     elif what < 17 and can_map:
         map_file(fd, what < 15)
     elif what == 17:
-        look(fd)
+        verify(fd)
     elif what == 18:
         os.close(fd)
         fd = os.open(path, os.O_RDWR)
@@ -121,5 +121,5 @@ for _ in range(steps):
         os.close(reader)
         reader = os.open(path, os.O_RDONLY)
         log.append(("open reader",))
-look(fd)
+verify(fd)
 print("%d operations" % len(log))

@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# After `make install` mount(8) knows the type tallyfs, also from an fstab. What
-# was installed is put in its place in a mount namespace of this test's own.
+# After "make install", mount(8) can mount the type tallyfs from an fstab. The
+# installed files are bound into place in a private mount namespace.
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
 
@@ -9,7 +9,7 @@ root=$work/root
 ${MAKE:-make} -C "${top_builddir:?}" DESTDIR="$root" install-binPROGRAMS \
 	install-exec-hook >"$work/install.log" 2>&1 || fail "$(cat "$work/install.log")"
 if [ ! -d "$root/usr/local/bin" ] || ! unshare -mpf --mount-proc true; then
-	echo "another prefix, or no right to mount"
+	echo "needs the default prefix and the right to mount"
 	exit 77
 fi
 

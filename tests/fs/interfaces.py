@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-# interfaces.py MOUNT SOCKET: the same commands through ctl/ of a mount and through the
-# socket, each for a tenant of its own, and the same documents by both. Answers are
-# the same but for revisions, and errors are those of the table in doc/API.md.
+# interfaces.py MOUNT SOCKET: run the same commands through ctl/ and through the
+# socket, each in its own tenant, and fetch the same documents. The responses
+# must match except for revisions, and errors must follow the table in
+# doc/API.md.
 import errno
 import http.client
 import json
@@ -60,7 +61,7 @@ class Unix(http.client.HTTPConnection):
         self.sock.connect(sock)
 
 
-def by_socket(method, route, body=None, tenant="door"):
+def by_socket(method, route, body=None, tenant="socket"):
     c = Unix("tally")
     c.request(method, route, body and json.dumps(body),
               {"X-Tally-Tenant": tenant})
@@ -69,7 +70,7 @@ def by_socket(method, route, body=None, tenant="door"):
 
 
 def by_mount(verb, body):
-    """0 or the errno of the write, and what can be read back."""
+    """Return the errno of the write, or 0, and the response."""
     fd = os.open(f"{mount}/ctl/{verb}", os.O_RDWR)
     failed = 0
     try:
@@ -82,7 +83,7 @@ def by_mount(verb, body):
 
 
 def plain(doc):
-    """Without what differs from one moment to the next."""
+    """Mask the fields that change over time."""
     text = json.dumps(doc, sort_keys=True)
     return re.sub(r'"(revision|lag_ms|last_contact_ms|match_index|rtt_us'
                   r'|lag_entries|clock_ms)": -?\d+', r'"\1": 0', text)
@@ -104,5 +105,5 @@ for path, route in DOCUMENTS.items():
     if plain(got) != plain(want):
         wrong += 1
         print(f"{path}: {got}, not {want}", file=sys.stderr)
-print(f"{len(COMMANDS) + len(DOCUMENTS)} questions, {wrong} differ")
+print(f"{len(COMMANDS) + len(DOCUMENTS)} requests, {wrong} differ")
 sys.exit(wrong > 0)

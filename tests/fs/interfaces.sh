@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# One namespace, two doors: commands and documents are the same through a mount
-# and through the socket, and errors those of one table.
+# Commands, documents and errors are the same through a mount and through the
+# socket.
 set -eu
 # shellcheck source=tests/fs/lib.sh
 . "${top_srcdir:?}/tests/fs/lib.sh"

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-# locks.py ranges MOUNT MOUNT [MOUNT...] | count FILE TIMES | hold FILE READY |
-# apart FILE FILE | interrupt FILE FILE | deadlock FILE FILE FILE FILE: fcntl(2)
-# and flock(2) as programs use them.
+# locks.py TEST ARGUMENT...: run one of the functions below, which use fcntl(2)
+# and flock(2) locks through several mounts.
 import errno
 import fcntl
 import os
@@ -9,6 +8,10 @@ import signal
 import struct
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
+
+from helpers import wait
+from sock import Connection
 
 
 def fail(text):
@@ -16,7 +19,7 @@ def fail(text):
 
 
 def expect(code, call, *args):
-    """call fails with this errno"""
+    """Require that the call fails with this errno."""
     try:
         call(*args)
     except OSError as e:
@@ -35,14 +38,14 @@ def unlock(fd, start, length):
 
 
 def getlk(fd, kind, start, length):
-    """(type, start, length) of who is in the way"""
+    """Return the type, start and length of a conflicting lock."""
     ask = struct.pack("hhqqi4x", kind, os.SEEK_SET, start, length, 0)
     got = struct.unpack("hhqqi4x", fcntl.fcntl(fd, fcntl.F_GETLK, ask))
     return (got[0], got[2], got[3])
 
 
 def appears(name):
-    """what was made through another mount"""
+    """Wait for a file that was created through another mount."""
     deadline = time.monotonic() + 60
     while not os.path.exists(name):
         if time.monotonic() > deadline:
@@ -55,32 +58,32 @@ def same(got, want):
         fail(f"{got}, not {want}")
 
 
-def ranges(mounts):
-    name = "/keys/locks/ranges"
+def ranges(*mounts):
+    name = "/locks/ranges"
     os.makedirs(os.path.dirname(mounts[0] + name), exist_ok=True)
     with open(mounts[0] + name, "w", encoding="ascii") as f:
         f.write("0123456789")
     appears(mounts[1] + name)
     a, b = (os.open(m + name, os.O_RDWR) for m in mounts[:2])
-    # parts of a file, for one each
+    # Disjoint ranges have separate holders.
     lock(a, fcntl.LOCK_EX, 0, 10)
     expect(errno.EAGAIN, lock, b, fcntl.LOCK_EX, 5, 10)
     expect(errno.EAGAIN, lock, b, fcntl.LOCK_SH, 9, 1)
     lock(b, fcntl.LOCK_EX, 10, 10)
     same(getlk(b, fcntl.F_WRLCK, 0, 0), (fcntl.F_WRLCK, 0, 10))
     same(getlk(a, fcntl.F_RDLCK, 8, 10), (fcntl.F_WRLCK, 10, 10))
-    # of several the first in the file, whichever was there before
+    # F_GETLK reports the conflict with the lowest offset.
     lock(b, fcntl.LOCK_EX, 40, 1)
     lock(b, fcntl.LOCK_EX, 30, 1)
     same(getlk(a, fcntl.F_WRLCK, 25, 0), (fcntl.F_WRLCK, 30, 1))
     unlock(b, 30, 11)
     same(getlk(a, fcntl.F_WRLCK, 0, 10)[0], fcntl.F_UNLCK)
-    # a hole, and others in it
+    # Unlocking the middle splits a range.
     unlock(a, 3, 2)
     lock(b, fcntl.LOCK_EX, 3, 2)
     expect(errno.EAGAIN, lock, b, fcntl.LOCK_EX, 2, 1)
     unlock(b, 0, 0)
-    # shared ones, up to the end of whatever the file becomes
+    # Shared ranges that extend to the end of the file.
     unlock(a, 0, 0)
     lock(a, fcntl.LOCK_SH, 100, 0)
     lock(b, fcntl.LOCK_SH, 200, 0)
@@ -89,13 +92,13 @@ def ranges(mounts):
     lock(b, fcntl.LOCK_EX, 1 << 40, 1)
     expect(errno.EAGAIN, lock, a, fcntl.LOCK_SH, 1 << 40, 1)
     same(getlk(a, fcntl.F_WRLCK, 0, 0), (fcntl.F_RDLCK, 200, (1 << 40) - 200))
-    # flock(2) is something else
+    # flock(2) locks are independent of ranges.
     fcntl.flock(a, fcntl.LOCK_EX | fcntl.LOCK_NB)
     expect(errno.EAGAIN, fcntl.flock, b, fcntl.LOCK_SH | fcntl.LOCK_NB)
     fcntl.flock(a, fcntl.LOCK_SH)
     fcntl.flock(b, fcntl.LOCK_SH)
     fcntl.flock(a, fcntl.LOCK_UN)
-    # closing any descriptor of the file drops a process's ranges
+    # Closing any descriptor of the file releases the process's ranges.
     os.close(os.open(mounts[1] + name, os.O_RDWR))
     lock(a, fcntl.LOCK_EX, 0, 0)
     os.close(os.open(mounts[0] + name, os.O_RDONLY))
@@ -105,13 +108,13 @@ def ranges(mounts):
     os.close(a)
     lock(b, fcntl.LOCK_EX, 0, 0)
     os.close(b)
-    # what is closed is unlocked for whoever tries next on this host
+    # After close(2), the next request on this host finds the file unlocked.
     for _ in range(100):
         fds = [os.open(mounts[1] + name, os.O_RDWR) for _ in range(2)]
         for fd in fds:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
             os.close(fd)
-    # and for who only asks (a lock of the descriptor: F_OFD_SETLK is 37)
+    # So does F_GETLK. Command 37 is F_OFD_SETLK.
     ask = struct.pack("hhqqi4x", fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)
     asks = os.open(mounts[1] + name, os.O_RDWR)
     for _ in range(50):
@@ -120,7 +123,7 @@ def ranges(mounts):
         os.close(fd)
         same(getlk(asks, fcntl.F_WRLCK, 0, 0)[0], fcntl.F_UNLCK)
     os.close(asks)
-    # a process that ends
+    # Exiting releases the locks.
     pid = os.fork()
     if pid == 0:
         fd = os.open(mounts[0] + name, os.O_RDWR)
@@ -133,7 +136,7 @@ def ranges(mounts):
 
 
 def apart(one, other):
-    """what one mount has locked, the other has not"""
+    """Locks taken through two mounts conflict."""
     a, b = (os.open(n, os.O_RDWR) for n in (one, other))
     lock(a, fcntl.LOCK_EX, 0, 1)
     expect(errno.EAGAIN, lock, b, fcntl.LOCK_EX, 0, 1)
@@ -144,11 +147,11 @@ def apart(one, other):
 
 
 def count(name, times):
-    """add one to the number in a file, so many times"""
+    """Increment the number in a file repeatedly."""
     appears(name)
     for _ in range(int(times)):
         with open(name, "r+", encoding="ascii") as f:
-            f.read()  # an old value, and the lock must make it new
+            f.read()  # the lock must refresh this
             fcntl.lockf(f, fcntl.LOCK_EX)
             f.seek(0)
             value = int(f.read() or 0) + 1
@@ -160,7 +163,7 @@ def count(name, times):
 
 
 def hold(name, ready):
-    """hold it, and say what becomes of a write when it is lost"""
+    """Hold a lock until reads and writes report its loss."""
     appears(name)
     fd = os.open(name, os.O_RDWR)
     fcntl.flock(fd, fcntl.LOCK_EX)
@@ -175,11 +178,11 @@ def hold(name, ready):
                 expect(errno.ENOLCK, os.write, fd, b"x")
                 return
         time.sleep(0.05)
-    fail("a lost lock was not told of")
+    fail("the loss of the lock was not reported")
 
 
 def interrupt(held, name):
-    """a blocked request ends with EINTR"""
+    """A signal ends a blocked request with EINTR."""
     other = os.open(held, os.O_RDWR)
     fcntl.flock(other, fcntl.LOCK_EX)
     fcntl.lockf(other, fcntl.LOCK_EX)
@@ -203,8 +206,8 @@ def interrupt(held, name):
 
 
 def deadlock(a1, b1, a2, b2):
-    """two processes want what the other has: the second is told, and when it
-    gives up, the first has both"""
+    """Each of two processes requests the other's lock. One gets EDEADLK, and the
+    other proceeds when that one unlocks."""
     ready, go = os.pipe(), os.pipe()
     pid = os.fork()
     if pid == 0:
@@ -221,7 +224,7 @@ def deadlock(a1, b1, a2, b2):
     fcntl.lockf(second, fcntl.LOCK_EX)
     os.read(ready[0], 1)
     os.write(go[1], b"x")
-    # whoever is later: here, or there
+    # The later of the two requests fails.
     try:
         fcntl.lockf(first, fcntl.LOCK_EX)
         same(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), 1)
@@ -231,18 +234,30 @@ def deadlock(a1, b1, a2, b2):
         same(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), 0)
 
 
-what = sys.argv[1]
-if what == "ranges":
-    ranges(sys.argv[2:])
-elif what == "apart":
-    apart(*sys.argv[2:])
-elif what == "count":
-    count(*sys.argv[2:])
-elif what == "hold":
-    hold(*sys.argv[2:])
-elif what == "deadlock":
-    deadlock(*sys.argv[2:])
-elif what == "interrupt":
-    interrupt(*sys.argv[2:])
-else:
-    fail(f"what is {what}?")
+def threads(held, name):
+    """Several threads of one process wait for the same range, and all get it."""
+    other = os.open(held, os.O_RDWR | os.O_CREAT)
+    appears(name)
+    fd = os.open(name, os.O_RDWR)
+
+    def take():
+        fcntl.lockf(fd, fcntl.LOCK_EX)
+        fcntl.lockf(fd, fcntl.LOCK_UN)
+
+    def waiting():
+        target = "lock?key=" + os.path.basename(name)
+        return Connection(os.environ["TALLY_SOCKET"]).ask("GET", target)[1].count(b'"granted":false')
+
+    for _ in range(3):
+        fcntl.lockf(other, fcntl.LOCK_EX)
+        with ThreadPoolExecutor(4) as pool:
+            results = [pool.submit(take) for _ in range(4)]
+            try:
+                wait("four waiters", lambda: waiting() == 4)
+            finally:
+                fcntl.lockf(other, fcntl.LOCK_UN)
+        for result in results:
+            result.result()
+
+
+globals()[sys.argv[1]](*sys.argv[2:])

@@ -1,22 +1,14 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Locks through mounts on three nodes: flock(1), fcntl(2), tally lock; what
-# waits, what is interrupted, and what dies with its locks.
+# flock(1), fcntl(2) and "tally lock" through mounts on three nodes: waiting,
+# interrupts, and the death of holders. See fencing.sh for lost locks.
 set -eu
 # shellcheck source=tests/fs/lib.sh
 . "${top_srcdir:?}/tests/fs/lib.sh"
 
 locks_py=$top_srcdir/tests/fs/locks.py
 
-address() {
-	sed -n 's/.*peer link listening address=\([^ ]*\).*/\1/p' "$work/n$1/log" |
-		tail -n 1
-}
-
-# A mount shows what its node has: what was made through another one appears a
-# moment later.
-
-# shows FILE PATTERN COUNT: so many locks or waits like this
+# shows FILE PATTERN COUNT: that many of the file's locks and waits match.
 shows() {
 	[ "$(tally_api "lock?key=$1" | grep -o "$2" | wc -l)" -eq "$3" ]
 }
@@ -31,13 +23,7 @@ fence() {
 print(os.getxattr(sys.argv[1], "user.tally.fence").decode())' "$1"
 }
 
-start_daemon "$work/n1" --listen-peer 127.0.0.1:0
-pids[1]=$daemon_pid
-for n in 2 3; do
-	start_daemon "$work/n$n" --listen-peer 127.0.0.1:0 \
-		--join "$(address 1)" --secret-file "$work/n1/data/secret"
-	pids[n]=$daemon_pid
-done
+start_cluster
 for n in 1 2 3; do
 	TALLY_SOCKET=$work/n$n/sock
 	start_mount m$n -o lease=5
@@ -45,8 +31,8 @@ for n in 1 2 3; do
 done
 m1=$work/m1/keys m2=$work/m2/keys m3=$work/m3/keys
 
-# --- one of three, as cron would have it: whoever is first keeps it until the
-# others have given up
+# --- a cron job runs on one of three hosts; it holds the lock until the others
+# give up
 mkdir "$m1/cron"
 wait_for test -d "$m2/cron"
 wait_for test -d "$m3/cron"
@@ -55,19 +41,19 @@ for n in 1 2 3; do
 		until [ \$(cat $work/refused 2>/dev/null | wc -l) -eq 2 ] ||
 			[ ! -d $work ]; do
 			sleep 0.05; done" || echo "$n" >>"$work/refused" &
-	ones="${ones-} $!"
+	jobs="${jobs-} $!"
 done
 # shellcheck disable=SC2086 # several
-wait $ones
+wait $jobs
 [ "$(wc -l <"$work/ran")" -eq 1 ] || fail "ran on $(tr '\n' ' ' <"$work/ran")"
 
-# --- shared, and the fencing number that grows
+# --- shared locks, and increasing fencing numbers
 exec 5>>"$m1/f" 6>>"$m2/f" 7>>"$m3/f"
 flock -s 5
 flock -s 6
-flock -n 7 && fail "exclusive beside shared ones"
+flock -n 7 && fail "an exclusive lock was granted despite shared ones"
 flock -u 5
-flock -n 7 && fail "exclusive beside a shared one"
+flock -n 7 && fail "an exclusive lock was granted despite a shared one"
 exec 6>&-
 flock -w 20 7
 f1=$(fence "$m1/f")
@@ -79,22 +65,37 @@ exec 5>&- 7>&-
 wait_for shows f '"granted"' 0
 
 # --- fcntl(2)
-python3 "$locks_py" ranges "$work/m1" "$work/m2"
-
-# --- what was written under a lock is read under the next one
-echo 0 >"$m1/count"
-adders=
-for n in 1 2 3; do
-	python3 "$locks_py" count "$work/m$n/keys/count" 8 &
-	adders="$adders $!"
+for space in keys blobs; do
+	python3 "$locks_py" ranges "$work/m1/$space" "$work/m2/$space"
 done
-for pid in $adders; do
-	wait "$pid" || fail "count"
-done
-counted() { [ "$(cat "$m2/count")" -eq 24 ]; }
-wait_for counted
 
-# --- two that would wait for each other for ever
+python3 "$locks_py" threads "$m1/threads" "$m2/threads"
+
+# --- a nested shared lock is granted although a writer is waiting
+exec 5>>"$m1/nested"
+flock -s 5
+flock -x "$m1/nested" true 5>&- &
+pid=$!
+wait_for shows nested '"granted":false' 1
+flock -s -w 60 "$m1/nested" true || fail "the nested shared lock was not granted"
+exec 5>&-
+wait $pid
+
+# --- each holder reads what the previous one wrote
+for space in keys blobs; do
+	echo 0 >"$work/m1/$space/count"
+	adders=
+	for n in 1 2 3; do
+		python3 "$locks_py" count "$work/m$n/$space/count" 8 &
+		adders="$adders $!"
+	done
+	for pid in $adders; do
+		wait "$pid" || fail "an increment in $space failed"
+	done
+	wait_for has_value "$work/m2/$space/count" 24
+done
+
+# --- deadlock detection
 echo x >"$m1/x"
 echo y >"$m1/y"
 wait_for test -e "$m2/y"
@@ -105,14 +106,14 @@ for _ in 1 2 3 4 5; do
 		fail "a deadlock, by one mount"
 done
 
-# --- who waits can be interrupted and killed at once
+# --- a waiting process can be interrupted and killed
 echo w >"$m1/w"
 python3 "$locks_py" interrupt "$m1/w" "$m2/w"
 wait_for shows w '"granted"' 0
 exec 5>>"$m1/w"
 flock 5
 for sig in INT TERM KILL; do
-	# a background process of a script ignores INT
+	# Background processes of a script ignore SIGINT by default.
 	python3 -c 'import os, signal, sys
 signal.signal(signal.SIGINT, signal.SIG_DFL)
 os.execvp(sys.argv[1], sys.argv[1:])' flock "$m2/w" true &
@@ -123,13 +124,13 @@ os.execvp(sys.argv[1], sys.argv[1:])' flock "$m2/w" true &
 	wait_for shows w '"granted":false' 0
 done
 
-# --- in the order in which they came
+# --- waiters are served in order of arrival
 for n in 1 2 3; do
 	flock "$m2/w" -c "echo $n >>$work/order" &
 	waiters="${waiters-} $!"
 	wait_for shows w '"granted":false' "$n"
 done
-flock -u 5 # which they have inherited
+flock -u 5 # the waiters have inherited this descriptor
 # shellcheck disable=SC2086
 wait $waiters
 exec 5>&-
@@ -148,10 +149,10 @@ flock -n "$m1/cron/nightly" true && fail "tally lock does not lock"
 touch "$work/end"
 status=0
 wait $pid || status=$?
-[ $status -eq 9 ] || fail "tally lock left with $status"
+[ $status -eq 9 ] || fail "tally lock exited with $status"
 flock -n "$m1/cron/nightly" true || fail "tally lock still locks"
 
-# --- a mount that is killed, with what it held
+# --- the locks of a killed mount expire
 flock -F "$m1/w" sleep 600 &
 pid=$!
 daemon_pids="$daemon_pids $pid"
@@ -159,23 +160,23 @@ wait_for shows w '"granted":true' 1
 kill_mount "${mount_of[1]}"
 fusermount3 -uzq "$work/m1"
 flock -w 60 "$m2/w" true || fail "the locks of a dead mount stay"
-grep -q 'not renewed in time.*/m1' "$work"/n?/log || fail "no word of it"
+grep -q 'session.*/m1' "$work"/n?/log || fail "the expiry was not logged"
 kill -KILL $pid
 wait $pid 2>/dev/null || :
 forget "$pid"
 
-# --- a node that is killed, whose mount knows no other: the holder is told
+# --- the only node of a mount is killed: the holder gets errors
 echo x >"$m3/held"
 python3 "$locks_py" hold "$m2/held" "$work/ready" &
 pid=$!
 wait_for test -e "$work/ready"
-kill -KILL "${pids[2]}"
+kill -KILL "${node_pid[2]}"
 flock -w 60 "$m3/held" true || fail "the locks of a dead node's mount stay"
 wait $pid || fail "hold"
 grep -q "cannot renew the lock lease" "$work/m2.fs/log" ||
-	fail "no word of the lost session"
+	fail "the lapsed lease was not logged"
 
-# --- another leader: who holds a lock goes on, who waits gets it
+# --- a change of leader affects neither holders nor waiters
 exec 5>>"$m3/held"
 flock 5
 tally -s "$work/n1/sock" lock held -- touch "$work/last" &
@@ -185,7 +186,7 @@ tally -s "$work/n3/sock" leader transfer >"$work/out"
 shows held '"granted":true' 1 || fail "$(tally_api lock?key=held)"
 [ ! -e "$work/last" ] || fail "a lock was lost with the leader"
 flock -u 5
-wait $pid || fail "tally lock left with $?"
+wait $pid || fail "tally lock exited with $?"
 [ -e "$work/last" ] || fail "tally lock did nothing"
 exec 5>&-
 ! grep -q 'lock lost' "$work/m3.fs/log" || fail "m3 lost its session"

@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Every tool that reads must get every byte of every generated file, and stat
-# must tell how many.
+# Every reading tool gets every byte of every generated file, and stat reports
+# the exact size.
 # shellcheck disable=SC2010,SC2012,SC2016 # ls is tested; sh -c has its own $1
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
@@ -18,7 +18,7 @@ echo 'n 1' >"$mnt/ctl/bump"
 tally key create reader >t.key
 id=$(readlink "$mnt/backups/latest")
 
-# --- files whose content rests: byte for byte the same by every tool
+# --- files that do not change: every tool reads the same bytes
 sendfile='import os, sys
 i = os.open(sys.argv[1], os.O_RDONLY)
 o = os.open(sys.argv[2], os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
@@ -91,11 +91,11 @@ done
 whole() { # KIND FILE COPY
 	[ -s "$3" ] || fail "$2 is empty by $1"
 	[ "$(tr -cd '\0' <"$3" | wc -c)" -eq 0 ] || fail "$2 is padded by $1"
-	[ "$(tail -c 1 "$3" | od -An -c | tr -d ' ')" = '\n' ] || fail "$2 is cut by $1"
+	[ "$(tail -c 1 "$3" | od -An -c | tr -d ' ')" = '\n' ] || fail "$2 is truncated by $1"
 	case $2 in
 	*json) jq -e . "$3" >/dev/null || fail "$2 is not JSON by $1" ;;
 	*) [ "$2" != metrics/prometheus ] || ! grep -qvE '^(#|[a-z_]+(\{[^}]*\})? [-+0-9.e]+$)' "$3" ||
-		fail "$2 is not what Prometheus reads" ;;
+		fail "$2 is not in the Prometheus format" ;;
 	esac
 	checked=$((checked + 1))
 }
@@ -126,14 +126,14 @@ done
 touch stop
 wait "$churn"
 
-# --- the whole mount by those who copy whole trees
+# --- tools that copy the whole mount
 tar cf t/all.tar --exclude=keys -C "$mnt" . || fail "tar of everything"
 [ "$(tar tf t/all.tar | wc -l)" -gt 50 ] || fail "tar of everything"
 rsync -a --exclude=keys "$mnt/" t/rsync/ || fail "rsync of everything"
 cp -r "$mnt" t/cp || fail "cp -r of everything"
 find "$mnt" -type f -exec grep -l no_such_text {} + && fail "grep -r"
 
-# --- README names what there is, and nothing else
+# --- README lists exactly the files that exist
 (cd "$mnt" && find . -mindepth 1 -path ./keys -prune -o -printf '%P\n') |
 	sed "s|backups/$id|backups/*|; s|cluster/members/[^/]*|cluster/members/*|; s|auth/keys/[^/]*|auth/keys/*|" |
 	grep -v '^keys$\|^$' | sort -u >there

@@ -1,8 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Which tool sees which failure where: every way to write a file must report a
-# refused command, and a refused value, by its exit status, and a refused value
-# must leave the old one.
+# Every writing tool reports a refused command or value in its exit status, and
+# a refused value leaves the old one in place.
 # shellcheck disable=SC2010,SC2012,SC2016 # ls is tested; sh -c has its own $1
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
@@ -12,7 +11,7 @@ start_mount mnt
 k=$mnt/keys
 export F S
 
-# The ways to copy $S to $F.
+# Ways to copy $S to $F.
 tools='
 bash:cat_builtin	bash -c "x=\$(cat \$S); echo \"\$x\" >\$F"
 bash:append	bash -c "x=\$(cat \$S); echo \"\$x\" >>\$F"
@@ -39,7 +38,7 @@ rsync	rsync $S $F
 rsync:inplace	rsync --inplace $S $F
 '
 
-# each TOOLS FUNCTION: for every tool of the list that there is here
+# each TOOLS FUNCTION: call the function for every installed tool in the list.
 each() {
 	check=$2
 	while IFS=$'\t' read -r name command; do
@@ -82,8 +81,7 @@ F=$mnt/ctl/bump S=$work/line
 each "$tools" command_ok
 each "$tools" command_bad
 
-# --- values, small (committed in the write) and large (at close), and refused
-# by the quota, which is what is used by now
+# --- values of various sizes, accepted and then refused by the quota
 quota() {
 	curl -sSf --unix-socket "$TALLY_SOCKET" \
 		-d "{\"tenant\":\"default\",\"limits\":{\"bytes_on_disk\":$1,\"entries\":0}}" \
@@ -117,15 +115,10 @@ for n in 5 1000 60000 65537 300000; do
 	head -c $((n - 1)) /dev/zero | tr '\0' v >"$S"
 	echo >>"$S"
 	each "$tools$in_place" value_ok
-	# A builtin's second write is reported to nobody: bash does not look at
-	# close. What it writes at once is.
-	loud=$tools
-	[ "$n" -lt 4096 ] ||
-		loud=$(grep -v '^bash:\|^dash:\|^busybox:\|^zsh:' <<<"$tools")
-	each "$loud$in_place" value_refused
+	each "$tools$in_place" value_refused
 done
 
-# --- a creation without a byte, refused: at close
+# --- the creation of an empty file is refused by open or close
 entries=$(curl -sSf --unix-socket "$TALLY_SOCKET" http://tally/db/api/v1/limits |
 	jq .usage.entries)
 curl -sSf --unix-socket "$TALLY_SOCKET" \
@@ -136,7 +129,7 @@ expect_errno EDQUOT python3 -c 'import sys; open(sys.argv[1], "w").close()' "$k/
 expect_errno EDQUOT cp /dev/null "$k/refused"
 expect_errno EDQUOT mkdir "$k/refused"
 expect_errno EDQUOT ln -s x "$k/refused"
-[ ! -e "$k/refused" ] || fail "a refused creation is there"
+[ ! -e "$k/refused" ] || fail "a refused file exists"
 echo still >"$F"
 expect_value "$F" still
 quota 0

@@ -1,14 +1,12 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Random operations on the mount and on an ordinary folder must have the same
-# results and leave the same tree. Prints its seed; TEST_SEED repeats a run,
-# TEST_STEPS makes it longer.
+# Random operations must give the same results and the same tree on the mount as
+# in a local directory. TEST_SEED repeats a run, and TEST_STEPS lengthens it.
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
 
 start_daemon "$work/node"
 start_mount mnt
-mkdir "$work/plain" "$mnt/keys/tree"
 
 cat >"$work/model.py" <<'END'
 import errno, os, random, stat, sys, time
@@ -32,7 +30,7 @@ def data():
 
 def attr(p):
     st = os.lstat(p)
-    # how large a directory is and how many links it has is everybody's own
+    # The size and link count of a directory depend on the file system.
     return (stat.S_IFMT(st.st_mode), stat.S_IMODE(st.st_mode),
             None if stat.S_ISDIR(st.st_mode) else st.st_size)
 
@@ -49,7 +47,7 @@ def read(p):
         return f.read()
 
 def both(name, call, *paths):
-    """call on each tree; the same result or the same errno."""
+    """Make the call in both trees, and require the same result or errno."""
     got = []
     for root in (plain, mount):
         try:
@@ -127,7 +125,7 @@ def close(h):
     handles.remove(h)
 
 def settle():
-    """What is open may wait to be written: see it written, then look."""
+    """Close all files, so that pending truncations take effect."""
     for h in list(handles):
         close(h)
 
@@ -154,10 +152,6 @@ def compare():
                 len(log), n, short[0], short[1], "\n".join(map(str, log[-25:]))))
     return len(trees[0])
 
-def rename(a, b):
-    # a folder moved into itself, and one over a file: as the kernel says
-    os.rename(a, b)
-
 def step():
     what = rnd.randrange(16)
     if what == 0:
@@ -169,7 +163,7 @@ def step():
     elif what == 2:
         both("mkdir", os.mkdir, path())
     elif what == 3:
-        both("rename", rename, path(), path())
+        both("rename", os.rename, path(), path())
     elif what == 4:
         both("unlink", os.unlink, path())
     elif what == 5:
@@ -185,7 +179,7 @@ def step():
     elif what == 9:
         both("utime", lambda p: (os.utime(p, ns=(0, 12345)), os.stat(p).st_mtime_ns), path())
     elif what == 10:
-        settle()  # a new file is listed when it has been written
+
         both("listdir", lambda p: sorted(os.listdir(p)), path())
     elif what == 11 and not handles:
         both("stat", attr, path())
@@ -205,5 +199,8 @@ compare()
 assert most > 3
 print("%d operations" % len(log))
 END
-python3 "$work/model.py" "$work/plain" "$mnt/keys/tree" || fail "the mount differs"
+for space in keys blobs; do
+	mkdir "$work/$space" "$mnt/$space/tree"
+	python3 "$work/model.py" "$work/$space" "$mnt/$space/tree" || fail "$space/ differs"
+done
 stop_mount

@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# -o noopen: what was read once is read again without anybody being asked, and
-# is still never older than the feed.
+# With -o noopen, the kernel serves repeated reads by itself, and the change
+# feed still invalidates them.
 # shellcheck disable=SC2012 # ls is tested
 set -eu
 # shellcheck source=tests/fs/lib.sh
@@ -13,27 +13,27 @@ first=$mnt
 start_mount fast -o noopen
 wait_for is_caching fast
 
-[ "$(ls "$mnt")" = keys ] || fail "more than keys/ is there"
-[ ! -e "$mnt/ctl" ] || fail "ctl/ is there"
+[ "$(ls "$mnt")" = keys ] || fail "the root has more than keys/"
+[ ! -e "$mnt/ctl" ] || fail "ctl/ exists"
 echo one >"$first/keys/k"
 wait_for has_value "$mnt/keys/k" one
 expect_errno EROFS touch "$mnt/keys/k"
 expect_errno ENOLCK python3 -c 'import fcntl, sys
 fcntl.flock(open(sys.argv[1]), fcntl.LOCK_SH)' "$mnt/keys/k"
 
-# Nobody is there to answer, and nothing is asked. (A name is, after 3 s.)
+# Reads work while the worker is stopped. Retry, because names expire after 3 s.
 reads_alone() {
-	served=$(pgrep -P "$mount_pid")
+	worker=$(pgrep -P "$mount_pid")
 	cat "$mnt/keys/k" >/dev/null
-	kill -STOP "$served"
+	kill -STOP "$worker"
 	alone=0
 	timeout -s KILL 1 cat "$mnt/keys/k" >"$work/alone" || alone=$?
-	kill -CONT "$served"
+	kill -CONT "$worker"
 	[ "$alone" -eq 0 ] && [ "$(cat "$work/alone")" = one ]
 }
 wait_for reads_alone
 
-# Each change is seen, also one that leaves size and time as they were.
+# Every change is seen, even one that preserves the size and the time.
 touch -d 2001-02-03 "$first/keys/k"
 for i in 1 2 3 4 5; do
 	echo "$i..." >"$first/keys/k"
@@ -49,7 +49,7 @@ mv "$first/keys/k" "$first/keys/d/k"
 wait_for test -e "$mnt/keys/d/k"
 wait_for test ! -e "$mnt/keys/k"
 
-# larger than what the kernel reads at once; replaced while it is open
+# A value larger than one kernel read is replaced while it is open.
 head -c 1000000 /dev/urandom >"$work/large"
 cp "$work/large" "$first/keys/large"
 wait_for cmp "$work/large" "$mnt/keys/large"
@@ -60,9 +60,9 @@ mv "$first/keys/new" "$first/keys/large"
 wait_for has_value "$mnt/keys/large" new
 exec 5<&-
 
-# a successor goes on without them, too
-served=$(pgrep -P "$mount_pid")
-kill -KILL "$served"
+# The mount survives a crash of the worker.
+worker=$(pgrep -P "$mount_pid")
+kill -KILL "$worker"
 wait_for has_value "$mnt/keys/large" new
 echo newer >"$first/keys/large"
 wait_for has_value "$mnt/keys/large" newer

@@ -1,13 +1,13 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# The command line, fstab's way of calling it, and what the options do.
+# The command line, invocation through mount(8), and the effect of each option.
 # shellcheck disable=SC2012,SC2016 # ls is tested; sh -c has its own $1
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
 
 start_daemon "$work/node"
 
-# --- words
+# --- usage errors
 expect_status 0 tallyfs --help
 grep -q 'SOURCE MOUNTPOINT' "$work/out" || fail "--help"
 expect_status 0 tallyfs -h
@@ -41,9 +41,9 @@ expect_err 'No such file'
 expect_status 1 tallyfs "$TALLY_SOCKET" "$work/node/log"
 expect_err 'Not a directory'
 expect_status 2 tallyfs -o tenant=.. "$TALLY_SOCKET" "$work/m"
-mountpoint -q "$work/m" && fail "a refused mount is there"
+mountpoint -q "$work/m" && fail "mounted despite an error"
 
-# --- in the background: it returns when it is mounted, by relative names, too
+# --- without -f, tallyfs returns once mounted; relative paths work
 gone() { ! mountpoint -q "$1"; }
 mounts=$work/m
 (cd "$work" && tallyfs -o log=m.log absent,http://127.0.0.1:1,127.0.0.1:2,unix:node/sock m)
@@ -57,7 +57,7 @@ grep -q "^$work/absent,http://127.0.0.1:1,127.0.0.1:2,$TALLY_SOCKET $work/m fuse
 fusermount3 -u "$work/m"
 wait_for grep -q mounted "$work/m.log"
 
-# nobody there yet: it says so, and serves as soon as somebody is
+# Without a daemon, tallyfs warns, and works as soon as one starts.
 stop_daemon
 expect_status 0 tallyfs "$TALLY_SOCKET" "$work/m"
 expect_err 'nobody answers'
@@ -79,7 +79,7 @@ if [ "$(id -u)" -eq 0 ]; then
 	umount "$work/m"
 	wait_for gone "$work/m"
 	"$work/bin/mount.tallyfs" "$TALLY_SOCKET" "$work/m" -f
-	mountpoint -q "$work/m" && fail "a fake mount is there"
+	mountpoint -q "$work/m" && fail "mounted despite -f"
 	expect_status 1 "$work/bin/mount.tallyfs" "$TALLY_SOCKET" "$work/m" -o umask=x
 	expect_status 32 "$work/bin/mount.tallyfs" "$TALLY_SOCKET" "$work/nowhere"
 	"$work/bin/mount.tallyfs" "$TALLY_SOCKET" "$work/m" -r
@@ -88,7 +88,7 @@ if [ "$(id -u)" -eq 0 ]; then
 	wait_for gone "$work/m"
 fi
 
-# --- ro, and what is shown
+# --- ro, uid, gid and umask
 start_mount ro -o ro
 expect_value "$mnt/keys/k" v
 expect_errno EROFS bash -c 'echo w >"$1"' - "$mnt/keys/k"

@@ -1,8 +1,8 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# A request that is under way each time tallyfs dies may be what kills it. It
-# fails before the mount would be given up, and everybody else goes on. With a
-# Linux before 6.9 it does so the first time.
+# A request that is pending at every crash of the worker may be the cause. It is
+# failed before the supervisor gives up, and other callers continue. Before
+# Linux 6.9, it fails at the first crash.
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
 
@@ -12,21 +12,21 @@ k=$mnt/keys
 exec 5>>"$k/log"
 echo 1 >&5
 
-LC_ALL=C cat "$mnt/watch/nothing" 2>"$work/said" 3>&- 5>&- &
+LC_ALL=C cat "$mnt/watch/nothing" 2>"$work/err" 3>&- 5>&- &
 reader=$!
 daemon_pids="$daemon_pids $reader"
-has_failed() { grep -q 'connection abort' "$work/said"; }
+has_failed() { grep -q 'connection abort' "$work/err"; }
 waits() {
 	[ "$(readlink "/proc/$reader/fd/3")" = "$mnt/watch/nothing" ] &&
 		grep -q '^State:.S' "/proc/$reader/status"
 }
-goes_on() { [ "$(grep -c 'goes on with a mount' "$mnt.fs/log")" -eq "$1" ]; }
+restarted() { [ "$(grep -c 'goes on with a mount' "$mnt.fs/log")" -eq "$1" ]; }
 wait_for waits
 for crashes in 1 2 3 4 5; do # SUPERVISOR_CRASHES_MAX
-	stat -f "$mnt" >"$work/out" # is read behind the request that waits
-	served=$(pgrep -P "$mount_pid")
-	kill -KILL "$served"
-	wait_for goes_on "$crashes"
+	stat -f "$mnt" >"$work/out" # ensures that the pending read was received
+	worker=$(pgrep -P "$mount_pid")
+	kill -KILL "$worker"
+	wait_for restarted "$crashes"
 done
 wait_for has_failed
 wait "$reader" || :

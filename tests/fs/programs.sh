@@ -1,15 +1,17 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Programs that rely on more than reading and writing (tools.sh has the everyday
-# ones), and many processes at once in one tree.
+# Programs that depend on locks, mappings and renames, and many processes
+# working in one tree. tools.sh covers the everyday tools.
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
+require git rsync
 
 start_daemon "$work/node"
+start_mount other
 start_mount mnt
 k=$mnt/keys
 
-# --- git: locks, maps, renames, links, modes
+# --- git
 mkdir -p "$work/tree/sub"
 for n in 1 2 3 4 5; do
 	seq "$n" "${n}000" >"$work/tree/sub/$n"
@@ -19,17 +21,18 @@ printf '#!/bin/sh\n' >"$work/tree/prog"
 chmod 755 "$work/tree/prog"
 cat >"$work/gitconfig" <<'END'
 [user]
-	name = somebody
-	email = somebody@example.org
+	name = tester
+	email = tester@example.org
 [init]
 	defaultBranch = main
 [safe]
 	directory = *
 END
 export GIT_CONFIG_GLOBAL="$work/gitconfig" GIT_CONFIG_NOSYSTEM=1
-if command -v git >/dev/null; then
-	cp -a "$work/tree" "$k/git"
-	cd "$k/git"
+for top in "$k" "$mnt/blobs"; do
+	cp -a "$work/tree" "$top/git"
+	cd "$top/git"
+	[ "$top" = "$k" ] || head -c 3000000 /dev/urandom >large
 	git init -q
 	git add .
 	git commit -qm one
@@ -41,15 +44,15 @@ if command -v git >/dev/null; then
 	[ -z "$(git status --porcelain)" ] || fail "git status: $(git status -s)"
 	git merge -q other
 	git gc -q
-	git fsck --strict || fail "git fsck"
+	git fsck --strict || fail "git fsck in $top"
 	cd "$work"
-	git clone -q "$k/git" "$k/clone"
-	expect_value "$k/clone/moved/1" changed
-	diff -r --no-dereference -x .git "$k/git" "$k/clone" || fail "git clone"
-	rm -r "$k/git/.git"
-fi
+	git clone -q "$top/git" "$top/clone"
+	expect_value "$top/clone/moved/1" changed
+	diff -r --no-dereference -x .git "$top/git" "$top/clone" || fail "git clone in $top"
+	rm -r "$top/git/.git"
+done
 
-# --- sqlite: locks, syncs, and is this still the file that I opened?
+# --- SQLite
 cat >"$work/db.py" <<'END'
 import sqlite3, sys
 
@@ -62,9 +65,33 @@ for n in range(5):
     assert two.execute("select length(a) from t%d" % n).fetchall() == [(5000,)]
 assert two.execute("pragma integrity_check").fetchall() == [("ok",)]
 END
-python3 "$work/db.py" "$k/db" || fail "sqlite"
+python3 "$work/db.py" "$k/db" || fail "SQLite in keys/"
+python3 "$work/db.py" "$mnt/blobs/db" || fail "SQLite in blobs/"
 
-# --- rsync: what is gone there goes here, and only that is touched
+# Two hosts grow one database beyond a value's size limit and a blob's chunk size.
+python3 - "$mnt/blobs/jobs.db" "$work/other/blobs/jobs.db" <<'END' || fail "shared SQLite"
+import sqlite3, sys
+from helpers import equal, join, spawn
+
+def connect(path):
+    return sqlite3.connect(path, timeout=120, isolation_level=None)
+
+def insert(path):
+    db = connect(path)
+    for _ in range(12):
+        db.execute("begin immediate")
+        db.execute("insert into results select count(*), randomblob(200000) from results")
+        db.execute("commit")
+
+join(spawn(lambda: connect(sys.argv[1]).execute("create table results (n, body)")))
+join(*(spawn(insert, path) for path in sys.argv[1:]))
+for path in sys.argv[1:]:
+    db = connect(path)
+    equal(db.execute("select n from results").fetchall(), [(n,) for n in range(24)])
+    equal(db.execute("pragma integrity_check").fetchall(), [("ok",)])
+END
+
+# --- rsync --delete changes only what differs
 rsync -a "$work/tree/" "$k/rsync/"
 rm "$work/tree/sub/2"
 echo more >>"$work/tree/sub/3"
@@ -73,7 +100,7 @@ echo x >"$k/rsync/old/x"
 ino=$(stat -c %i "$k/rsync/sub/1")
 rsync -a --delete "$work/tree/" "$k/rsync/"
 diff -r --no-dereference "$work/tree" "$k/rsync" || fail "rsync --delete"
-[ "$(stat -c %i "$k/rsync/sub/1")" = "$ino" ] || fail "rsync wrote all"
+[ "$(stat -c %i "$k/rsync/sub/1")" = "$ino" ] || fail "rsync rewrote an unchanged file"
 
 # --- find
 find "$k/rsync" -type f -name '[0-9]' -exec sed -i 's/^1$/one/' {} +
@@ -82,7 +109,8 @@ find "$k/rsync" -newer "$work/gitconfig" -type f -delete
 find "$k/rsync" -depth -type d -empty -delete
 [ "$(cd "$k/rsync" && find . -type f)" = ./prog ] || fail "find -delete"
 
-# --- a crowd: nothing hangs, nobody is told nonsense, all of it can go
+# --- 32 processes: nothing hangs, all errors are plausible, and the tree can be
+# removed
 cat >"$work/crowd.py" <<'END'
 import errno, os, random, shutil, sys
 
@@ -91,9 +119,9 @@ os.chdir(sys.argv[1])
 seed = int(os.environ.get("TEST_SEED") or 1)
 usual = {errno.ENOENT, errno.EEXIST, errno.ENOTDIR, errno.EISDIR,
          errno.ENOTEMPTY, errno.EINVAL, errno.ELOOP}
-if len(sys.argv) > 2:  # directories are on the move: doc/SEMANTICS.md
+if len(sys.argv) > 2:  # allowed while directories move; see doc/SEMANTICS.md
     usual.add(errno.ESTALE)
-is_dense = "dense" in sys.argv  # files go while calls wait that have found them
+is_dense = "dense" in sys.argv  # files are often removed between lookup and use
 
 
 def use(path, flags, body):
@@ -147,7 +175,7 @@ python3 "$work/crowd.py" "$work/plain" || fail "crowd.py, on $work"
 python3 "$work/crowd.py" "$k/crowd" stale || fail "crowd.py"
 python3 "$work/crowd.py" "$k/crowd" dense || fail "crowd.py, on three names"
 
-# --- a timer does not end a look that is only slow, but one that hangs
+# --- a signal interrupts a lookup only after it has waited for a while
 kill -STOP "$daemon_pid"
 status=0
 python3 - "$k/unknown" <<'END' || status=$?
@@ -158,7 +186,7 @@ signal.setitimer(signal.ITIMER_REAL, 0.02, 0.02)
 began = time.monotonic()
 try:
     os.lstat(sys.argv[1])
-    sys.exit("it is there")
+    sys.exit("lstat succeeded")
 except InterruptedError:
     signal.setitimer(signal.ITIMER_REAL, 0)
     assert time.monotonic() - began > 0.4

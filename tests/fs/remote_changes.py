@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-# remote_changes.py HERE THERE: two mounts of one tree. What is open here lives through
-# what others do to it there, as on a local disk.
+"""remote_changes.py HERE THERE: files and directories that are open in one mount
+behave as on a local disk when they are changed through another mount."""
 import contextlib
 import ctypes
 import fcntl
@@ -10,31 +10,12 @@ import subprocess
 import sys
 import time
 
+from helpers import equal, expect, get, put, run_tests, wait
+
 here, there = sys.argv[1:]
 
 
-def put(path, data):
-    with open(path, "wb") as f:
-        f.write(data)
-
-
-def get(path):  # as another process; None: it is not there
-    r = subprocess.run(["cat", path], capture_output=True)
-    return None if r.returncode else r.stdout
-
-
-def wait(what, is_so):
-    until = time.monotonic() + 30
-    while not is_so():
-        if time.monotonic() > until:
-            sys.exit(f"in vain: {what}")
-
-
-def expect(path, data):
-    wait(f"{path} holds {data}", lambda: get(path) == data)
-
-
-def catch_up():  # behind a lock all is seen here that was done before
+def catch_up():  # after taking a lock, all earlier changes are visible
     with open(f"{here}/keys/catch_up", "a") as f:
         fcntl.flock(f, fcntl.LOCK_EX)
 
@@ -45,8 +26,8 @@ def exchange(a, b):
         raise OSError(ctypes.get_errno(), a)
 
 
-# A file that is only opened must not undo what others write to it meanwhile.
-def created_by_two(space):
+# Opening and closing a file does not undo another mount's write.
+def test_created_by_two(space):
     f = f"{space}/created"
     fd = os.open(f"{here}/{f}", os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
     put(f"{there}/{f}", b"theirs")
@@ -54,18 +35,16 @@ def created_by_two(space):
     expect(f"{here}/{f}", b"theirs")
 
 
-def locked_by_two(space):
-    if space != "keys":
-        return
-    fd = os.open(f"{here}/keys/counter", os.O_RDWR | os.O_CREAT, 0o644)
-    put(f"{there}/keys/counter", b"1")
+def test_locked_by_two(space):
+    fd = os.open(f"{here}/{space}/counter", os.O_RDWR | os.O_CREAT, 0o644)
+    put(f"{there}/{space}/counter", b"1")
     fcntl.flock(fd, fcntl.LOCK_EX)
     assert os.read(fd, 10) == b"1"
     os.close(fd)
-    expect(f"{here}/keys/counter", b"1")
+    expect(f"{here}/{space}/counter", b"1")
 
 
-def written_in_between(space):
+def test_written_in_between(space):
     f = f"{space}/between"
     fd = os.open(f"{here}/{f}", os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o644)
     os.write(fd, b"hello\n")
@@ -77,7 +56,7 @@ def written_in_between(space):
     expect(f"{there}/{f}", b"JELLO WORLD\n")
 
 
-def directory_moved(space):
+def test_directory_moved(space):
     os.mkdir(f"{here}/{space}/d")
     fd = os.open(f"{here}/{space}/d/new", os.O_WRONLY | os.O_CREAT, 0o644)
     os.rename(f"{there}/{space}/d", f"{there}/{space}/e")
@@ -87,9 +66,9 @@ def directory_moved(space):
     expect(f"{there}/{space}/e/new", b"x" * 512)
 
 
-# A log is rotated there. Who reads it here, or moves its name, does not mislead
-# who writes to it.
-def rotated(space):
+# After a log is rotated elsewhere, its writer follows the old file, whatever
+# this mount does with the name.
+def test_rotated(space):
     for how in "read", "move", "truncate", "mode":
         log = f"{space}/log.{how}"
         put(f"{here}/{log}", b"one\n")
@@ -99,7 +78,7 @@ def rotated(space):
         if how == "read":
             expect(f"{here}/{log}", b"two\n")
         elif how == "move":
-            if space == "blobs":  # of whose names nothing is kept
+            if space == "blobs":  # names of blobs are not cached
                 wait("the new one", lambda: os.path.exists(f"{here}/{log}"))
             os.rename(f"{here}/{log}", f"{here}/{log}.2")
             expect(f"{there}/{log}.2", b"two\n")
@@ -114,9 +93,8 @@ def rotated(space):
         expect(f"{there}/{log}.1", b"more\n" if how == "truncate" else b"one\nmore\n")
 
 
-# Who has looked at both names of a file that others have renamed does not mean
-# it by the old one any more.
-def renamed(space):
+# Once a rename has been observed, the old name no longer leads to the file.
+def test_renamed(space):
     f, g = f"{space}/called", f"{space}/called.1"
     put(f"{here}/{f}", b"old")
     expect(f"{there}/{f}", b"old")
@@ -138,13 +116,11 @@ def renamed(space):
     expect(f"{here}/{f}", b"new")
 
 
-# What was written under a lock is in the memory of who has it next.
-def mapped_under_locks(space):
-    if space != "keys":
-        return
-    put(f"{here}/keys/map", b"0" * 4096)
-    expect(f"{there}/keys/map", b"0" * 4096)
-    fds = [os.open(f"{d}/keys/map", os.O_RDWR) for d in (here, there)]
+# A mapping shows what the previous holder of the lock wrote.
+def test_mapped_under_locks(space):
+    put(f"{here}/{space}/map", b"0" * 4096)
+    expect(f"{there}/{space}/map", b"0" * 4096)
+    fds = [os.open(f"{d}/{space}/map", os.O_RDWR) for d in (here, there)]
     maps = [mmap.mmap(fd, 4096) for fd in fds]
     for i in range(20):
         for k in range(2):
@@ -161,15 +137,13 @@ def mapped_under_locks(space):
         os.close(fd)
 
 
-# Who reads a log to its end goes on with it, too.
-def followed(space):
-    if space != "keys":
-        return
-    put(f"{here}/keys/tail", b"one\n")
-    with open(f"{here}/keys/tail", "rb", buffering=0) as f:
+# A reader at the end of a log follows it across a rename.
+def test_followed(space):
+    put(f"{here}/{space}/tail", b"one\n")
+    with open(f"{here}/{space}/tail", "rb", buffering=0) as f:
         assert f.read() == b"one\n"
-        os.rename(f"{there}/keys/tail", f"{there}/keys/tail.1")
-        with open(f"{there}/keys/tail.1", "ab") as log:
+        os.rename(f"{there}/{space}/tail", f"{there}/{space}/tail.1")
+        with open(f"{there}/{space}/tail.1", "ab") as log:
             log.write(b"two\n")
         seen = b""
 
@@ -181,16 +155,14 @@ def followed(space):
         wait("the next line", more)
 
 
-# The first byte is not all of them.
-def first_byte_locked(space):
-    if space != "keys":
-        return
-    put(f"{here}/keys/ranges", b"0123456789")
-    with open(f"{here}/keys/ranges", "r+b") as a, open(f"{there}/keys/ranges", "r+b") as b:
+# A lock on byte 0 is not a lock on the whole file.
+def test_first_byte_locked(space):
+    put(f"{here}/{space}/ranges", b"0123456789")
+    with open(f"{here}/{space}/ranges", "r+b") as a, open(f"{there}/{space}/ranges", "r+b") as b:
         fcntl.lockf(a, fcntl.LOCK_EX, 5, 5)
         fcntl.lockf(a, fcntl.LOCK_EX, 1, 0)
         child = os.fork()
-        if child == 0:  # locks are of a process
+        if child == 0:  # fcntl locks belong to a process
             try:
                 fcntl.lockf(b, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, 1)
                 fcntl.lockf(b, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, 4)
@@ -207,10 +179,10 @@ def first_byte_locked(space):
             except OSError:
                 os._exit(0)
             os._exit(1)
-        assert os.waitpid(child, 0)[1] == 0, "the unlock of byte 0 was too much"
+        assert os.waitpid(child, 0)[1] == 0, "unlocking byte 0 released other bytes"
 
 
-def removed_before_the_first_read(space):
+def test_removed_before_the_first_read(space):
     f = f"{space}/gone"
     put(f"{here}/{f}", b"still there")
     fd = os.open(f"{here}/{f}", os.O_RDWR)
@@ -219,7 +191,7 @@ def removed_before_the_first_read(space):
     os.close(fd)
 
 
-def replaced_and_removed(space):
+def test_replaced_and_removed(space):
     names = [f"{space}/rm.{i}" for i in range(4)]
     for name in names:
         put(f"{here}/{name}", b"old")
@@ -232,44 +204,23 @@ def replaced_and_removed(space):
         wait(f"{name} is gone", lambda name=name: not os.path.exists(f"{there}/{name}"))
 
 
-# `(cat a; cat b; wc f) >f`: after a has ended, b is still missing, and nobody
-# sees half of it but the script and what it starts.
-def written_by_several(space):
-    f = f"{here}/{space}/several"
-    script = """
-import os, subprocess, sys
-fd = os.open(sys.argv[1], os.O_WRONLY | os.O_TRUNC)
-for part in "x", "y":
-    subprocess.run(["printf", "%512s", part], stdout=fd, check=True)
-    print("written", flush=True)
-    input()
-    size = subprocess.run(["stat", "-c%s", sys.argv[1]], capture_output=True).stdout
-    text = subprocess.run(["cat", sys.argv[1]], capture_output=True).stdout
-    print(len(text), int(size), flush=True)
-"""
-    put(f, b"old")
-    seen = b"old"
+# As in "(a; b; wc f) >f", the output of each command is visible once it exits.
+def test_written_by_several(space):
+    f = f"{space}/several"
+    put(f"{here}/{f}", b"old")
+    fd = os.open(f"{here}/{f}", os.O_WRONLY | os.O_TRUNC)
     text = b""
-    with subprocess.Popen(
-        [sys.executable, "-c", script, f], stdin=subprocess.PIPE, stdout=subprocess.PIPE
-    ) as writer:
-        for part in b"x", b"y":
-            assert writer.stdout.readline() == b"written\n"
-            assert get(f) == seen, space
-            text += part.rjust(512)
-            writer.stdin.write(b"\n")
-            writer.stdin.flush()
-            sizes = writer.stdout.readline().split()
-            assert sizes == [b"%d" % len(text)] * 2, (space, sizes)
-            seen = text
-    expect(f"{there}/{space}/several", text)
+    for part in b"x", b"y":
+        subprocess.run(["printf", "%512s", part], stdout=fd, check=True)
+        text += part.rjust(512)
+        equal(int(subprocess.check_output(["stat", "-c%s", f"{here}/{f}"])), len(text))
+        equal(get(f"{here}/{f}"), text)
+        expect(f"{there}/{f}", text)
+    os.close(fd)
 
 
-# Who has cut a file finds it so by another descriptor, also when that is stored
-# after the close, in nobody's name, or by another process.
-def cut_beside_a_reader(space):
-    if space == "blobs":  # a reader keeps its version
-        return
+# A reader sees truncations and writes made through the same mount.
+def test_truncated_under_a_reader(space):
     f = f"{space}/cut"
     put(f"{here}/{f}", b"old value")
     reader = os.open(f"{here}/{f}", os.O_RDONLY)
@@ -280,13 +231,12 @@ def cut_beside_a_reader(space):
     assert os.pread(reader, 9, 1) == b"ld value"
     with open(f"{here}/{f}", "wb", buffering=0) as writer:
         writer.write(b"n" * 131072)
-        subprocess.run(["touch", "-c", f"{here}/{f}"], check=True)  # stores it
         assert os.pread(reader, 3, 1) == b"nnn"
     os.close(reader)
 
 
-# The kernel keeps what a process has changed in a mapping, whoever looks.
-def mapped(space):
+# A stat by another process does not discard changes to a mapping.
+def test_mapped(space):
     f = f"{space}/mapped"
     put(f"{here}/{f}", b"")
     fd = os.open(f"{here}/{f}", os.O_RDWR)
@@ -303,10 +253,9 @@ def mapped(space):
     expect(f"{there}/{f}", b"m" * 8192)
 
 
-# Who has opened a file that nobody had made yet gets no rights to one that
-# somebody else makes there.
-def created_by_somebody_else(space):
-    if os.getuid():
+# A pending creation gives no access to a file that another user creates first.
+def test_created_by_another_user(space):
+    if os.getuid() or space == "blobs":  # blobs are created at once
         return
     os.mkdir(f"{here}/{space}/tmp")
     os.chmod(f"{here}/{space}/tmp", 0o1777)
@@ -315,12 +264,11 @@ def created_by_somebody_else(space):
     if child == 0:
         os.setgid(65534)
         os.setuid(65534)
-        fd = os.open(f"{here}/{space}/tmp/x", os.O_RDWR | os.O_CREAT, 0o666)
+        fd = os.open(f"{here}/{space}/tmp/x", os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o666)
         os.write(ready[1], b"1")
         os.read(go[0], 1)
-        if space == "keys":  # nothing waits any more after that
-            with contextlib.suppress(PermissionError):
-                fcntl.flock(fd, fcntl.LOCK_UN)
+        with contextlib.suppress(PermissionError):
+            fcntl.flock(fd, fcntl.LOCK_SH)  # also tries to create the file
         try:
             os.write(fd, b"mine")
             os.fsync(fd)
@@ -335,8 +283,8 @@ def created_by_somebody_else(space):
     expect(f"{there}/{space}/tmp/x", b"secret")
 
 
-# The rights that a new file was given hold before there is anything in it.
-def closed_while_written(space):
+# A mode set on a new file is enforced before the file is closed.
+def test_made_private_while_written(space):
     if os.getuid():
         return
     f = os.open(f"{here}/{space}/private", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o644)
@@ -357,8 +305,8 @@ def closed_while_written(space):
     expect(f"{there}/{space}/private", b"secret" * 20000)
 
 
-# Two replace a file all the time: it is always there, for any call.
-def replaced_by_several(space):
+# A file that is constantly replaced by rename exists for every call.
+def test_replaced_by_several(space):
     f = f"{here}/{space}/current"
     put(f, b"")
     until = time.monotonic() + 1.5
@@ -383,9 +331,8 @@ def replaced_by_several(space):
         assert os.waitpid(child, 0)[1] == 0, space
 
 
-# Who has no more of a file than a place in the tree (a bind mount) goes on with
-# what has its name.
-def place_given_again(space):
+# A reference without an open file, such as a bind mount, follows the name.
+def test_path_descriptor_follows_name(space):
     f = f"{here}/{space}/place"
     put(f, b"old")
     fd = os.open(f, os.O_PATH)
@@ -398,7 +345,7 @@ def place_given_again(space):
     os.close(fd)
 
 
-def link_removed(space):
+def test_link_removed(space):
     f = f"{space}/link"
     os.symlink("nowhere", f"{here}/{f}")
     wait("link", lambda: os.path.islink(f"{there}/{f}"))
@@ -410,7 +357,7 @@ def link_removed(space):
     expect(f"{there}/{f}", b"file")
 
 
-def mapped_and_appended(space):
+def test_mapped_and_appended(space):
     f = f"{here}/{space}/log"
     fd = os.open(f, os.O_RDWR | os.O_CREAT | os.O_APPEND)
     os.write(fd, b"a" * 100)
@@ -421,11 +368,8 @@ def mapped_and_appended(space):
     expect(f, b"b" + b"a" * 99 + b"c")
 
 
-# A directory that only its content makes is another one when its name comes
-# again.
-def implicit_and_renamed(space):
-    if space != "keys":
-        return
+# An implicit directory that reuses a renamed directory's name is distinct.
+def test_implicit_and_renamed():
     subprocess.run(["tally", "set", "inbox/1", "x"], check=True)
     wait("inbox", lambda: os.path.exists(f"{here}/keys/inbox"))
     os.rename(f"{here}/keys/inbox", f"{here}/keys/batch")
@@ -437,10 +381,9 @@ def implicit_and_renamed(space):
     os.chdir("/")
 
 
-# Its mode is that which others have given it just now.
-def implicit_and_private(space):
-    if space != "keys":
-        return
+# Making an implicit directory explicit keeps a mode that was just set
+# elsewhere.
+def test_implicit_and_private():
     for i in range(30):
         name = f"keys/private{i}"
         subprocess.run(["tally", "set", f"{name[5:]}/1", "x"], check=True)
@@ -450,53 +393,47 @@ def implicit_and_private(space):
         assert os.stat(f"{here}/{name}").st_mode & 0o777 == 0o700
 
 
-# A status file is written again and again by who keeps it open.
-def status(space):
-    if space != "keys":
-        return
-    fd = os.open(f"{here}/keys/status", os.O_RDWR | os.O_CREAT, 0o644)
+# Each rewrite of a status file that stays open is visible.
+def test_status(space):
+    fd = os.open(f"{here}/{space}/status", os.O_RDWR | os.O_CREAT, 0o644)
     for i in range(5):
         os.ftruncate(fd, 0)
         os.pwrite(fd, b"state %d\n" % i, 0)
-        assert get(f"{here}/keys/status") == b"state %d\n" % i
+        assert get(f"{here}/{space}/status") == b"state %d\n" % i
         os.pwrite(fd, b"S", 0)
-        assert get(f"{here}/keys/status") == b"State %d\n" % i
+        assert get(f"{here}/{space}/status") == b"State %d\n" % i
     os.close(fd)
 
 
-# Two that keep a file open do not undo each other's changes.
-def held_by_two(space):
-    if space != "keys":
-        return
-    put(f"{here}/keys/held", b"......")
-    expect(f"{there}/keys/held", b"......")
-    fds = [os.open(f"{m}/keys/held", os.O_RDWR) for m in (here, there)]
+# Two mounts that keep a file open do not undo each other's writes.
+def test_held_by_two(space):
+    put(f"{here}/{space}/held", b"......")
+    expect(f"{there}/{space}/held", b"......")
+    fds = [os.open(f"{m}/{space}/held", os.O_RDWR) for m in (here, there)]
     for i in range(4):
         os.pwrite(fds[i % 2], b"%d" % i, i)
     for fd in fds:
         os.close(fd)
-    expect(f"{here}/keys/held", b"0123..")
+    expect(f"{here}/{space}/held", b"0123..")
 
 
-# The end of a file is behind what another writer has not stored yet.
-def end_of_two(space):
-    if space != "keys":
-        return
-    put(f"{here}/keys/end", b"")
+# SEEK_END includes the writes of another process that has not closed the file.
+def test_end_of_two(space):
+    put(f"{here}/{space}/end", b"")
     writer = subprocess.Popen(
-        ["sh", "-c", "exec 3<>$0; echo one >&3; echo two >&3; echo; read x", f"{here}/keys/end"],
+        ["sh", "-c", "exec 3<>$0; echo one >&3; echo two >&3; echo; read x", f"{here}/{space}/end"],
         stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-    fd = os.open(f"{here}/keys/end", os.O_RDWR)
+    fd = os.open(f"{here}/{space}/end", os.O_RDWR)
     writer.stdout.readline()
     assert os.lseek(fd, 0, os.SEEK_END) == 8
     os.write(fd, b"three\n")
     os.close(fd)
     writer.communicate(b"\n")
-    expect(f"{here}/keys/end", b"one\ntwo\nthree\n")
+    expect(f"{here}/{space}/end", b"one\ntwo\nthree\n")
 
 
-# Who makes files in a directory does not bring it back where it was.
-def moved_while_files_are_made(space):
+# Creating files in a directory does not recreate it after it is renamed.
+def test_moved_while_files_are_made(space):
     where = f"{here}/{space}/busy"
     for mount in (here, there):
         os.mkdir(where)
@@ -512,8 +449,8 @@ def moved_while_files_are_made(space):
         subprocess.run(["rm", "-r", where], check=True)
 
 
-# Who works in a directory stays in it, wherever others put it.
-def working_directory_moved(space):
+# A working directory follows renames by other mounts.
+def test_working_directory_moved(space):
     for move in (lambda at: os.rename(f"{at}/a/b", f"{at}/a/c"),
                  lambda at: os.rename(f"{at}/a", f"{at}/d"),
                  lambda at: (os.rename(f"{at}/a/b", f"{at}/b"), os.mkdir(f"{at}/a/b"))):
@@ -538,8 +475,8 @@ def working_directory_moved(space):
         wait("the end", lambda: not os.path.exists(f"{here}/{space}/cwd"))
 
 
-# And one that they have removed is empty: nothing can be made there.
-def working_directory_removed(space):
+# A removed working directory is empty, and nothing can be created in it.
+def test_working_directory_removed(space):
     os.makedirs(f"{here}/{space}/cwd/a")
     wait("a", lambda: os.path.exists(f"{there}/{space}/cwd/a"))
     os.chdir(f"{here}/{space}/cwd/a")
@@ -550,15 +487,15 @@ def working_directory_removed(space):
         for make in (lambda: put("f", b""), lambda: os.mkdir("d"), lambda: os.stat("f")):
             try:
                 make()
-                sys.exit("something is made in a removed directory")
+                sys.exit("an entry was created in a removed directory")
             except FileNotFoundError:
                 pass
     os.chdir("..")
     assert os.listdir(".") == []
 
 
-# But a path is followed by its names, whatever the same thread was told before.
-def directory_replaced(space):
+# A path is resolved by its current names, not by cached inodes.
+def test_directory_replaced(space):
     top = f"{here}/{space}/replaced"
     os.makedirs(f"{top}/d")
     os.mkdir(f"{top}/e")
@@ -580,8 +517,8 @@ def directory_replaced(space):
     subprocess.run(["rm", "-r", top], check=True)
 
 
-# A name that was given to something new at once was never gone.
-def name_given_again(space):
+# A directory that is recreated at once does not appear to be missing.
+def test_name_reused(space):
     for i in range(4):
         name = f"{space}/again{i}"
         os.mkdir(f"{there}/{name}")
@@ -594,9 +531,8 @@ def name_given_again(space):
         assert os.path.isdir(f"{here}/{name}")
 
 
-# What is written to a new file can be read when others have taken its name, and
-# the name is gone for all who do not have it open.
-def taken_before_it_was_read(space):
+# A new file stays readable through its descriptor after its name is removed.
+def test_taken_before_it_was_read(space):
     for take in os.unlink, lambda name: os.rename(name, f"{name}.2"):
         name = f"{space}/taken"
         fd = os.open(f"{here}/{name}", os.O_RDWR | os.O_CREAT)
@@ -610,19 +546,17 @@ def taken_before_it_was_read(space):
         os.close(fd)
 
 
-# What has no name any more is there for others by the descriptor of who has it.
-def opened_by_another(space):
-    if space != "keys":
-        return
-    fd = os.open(f"{here}/keys/mine", os.O_RDWR | os.O_CREAT)
+# Another process can open an unlinked file through /proc.
+def test_opened_by_another(space):
+    fd = os.open(f"{here}/{space}/mine", os.O_RDWR | os.O_CREAT)
     os.write(fd, b"hello")
-    os.unlink(f"{here}/keys/mine")
+    os.unlink(f"{here}/{space}/mine")
     assert get(f"/proc/{os.getpid()}/fd/{fd}") == b"hello"
     os.close(fd)
 
 
-# An open directory is never empty because others move it.
-def listed_while_moved(space):
+# An open directory never appears empty while it is being renamed.
+def test_listed_while_moved(space):
     top = f"{here}/{space}/listed"
     os.makedirs(f"{top}/0")
     put(f"{top}/0/f", b"x")
@@ -653,8 +587,8 @@ for i in range(100):
 """
 
 
-# Who has opened a directory reads what is in that one, whatever has its name.
-def read_while_replaced(space):
+# Reads relative to an open directory stay in it when its name is reused.
+def test_read_while_replaced(space):
     top = f"{here}/{space}/release"
     for d in "cur", "new":
         os.makedirs(f"{top}/{d}/sub")
@@ -691,8 +625,8 @@ def read_while_replaced(space):
     subprocess.run(["rm", "-r", top], check=True)
 
 
-# Who has a file of the old release open does not lead others there.
-def released_under_a_log(space):
+# An open file in the old release does not redirect paths to that release.
+def test_released_under_a_log(space):
     for how, old in ("rename", "old"), ("exchange", "new"):
         top = f"{space}/{how}d"
         for d in "cur", "new":
@@ -726,16 +660,17 @@ def released_under_a_log(space):
         os.close(log)
 
 
-# What cannot be stored because its directory is gone is not lost in silence.
-def directory_removed_below(space):
+# A write fails if the directory of its pending creation has been removed.
+def test_directory_removed_below():
+    space = "keys"
     os.mkdir(f"{here}/{space}/below")
     wait("below", lambda: os.path.isdir(f"{there}/{space}/below"))
-    f = os.open(f"{here}/{space}/below/f", os.O_WRONLY | os.O_CREAT)
+    f = os.open(f"{here}/{space}/below/f", os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
     os.rmdir(f"{there}/{space}/below")
     try:
         os.write(f, b"x" * 5000)
         os.fsync(f)
-        sys.exit("stored, but where?")
+        sys.exit("a write into a removed directory succeeded")
     except OSError:
         pass
     try:
@@ -745,46 +680,6 @@ def directory_removed_below(space):
     assert not os.path.exists(f"{there}/{space}/below")
 
 
-for test in (
-    working_directory_moved,
-    working_directory_removed,
-    directory_replaced,
-    listed_while_moved,
-    read_while_replaced,
-    released_under_a_log,
-    name_given_again,
-    taken_before_it_was_read,
-    opened_by_another,
-    directory_removed_below,
-    moved_while_files_are_made,
-    status,
-    cut_beside_a_reader,
-    held_by_two,
-    end_of_two,
-    created_by_two,
-    created_by_somebody_else,
-    closed_while_written,
-    replaced_by_several,
-    place_given_again,
-    link_removed,
-    mapped_and_appended,
-    implicit_and_renamed,
-    implicit_and_private,
-    locked_by_two,
-    written_in_between,
-    directory_moved,
-    rotated,
-    renamed,
-    mapped_under_locks,
-    followed,
-    first_byte_locked,
-    removed_before_the_first_read,
-    replaced_and_removed,
-    written_by_several,
-    mapped,
-):
-    if test.__name__.startswith("mapped") and not os.environ["CAN_MAP"]:
-        print(test.__name__, "needs Linux 6.6")
-        continue
-    for space in "keys", "blobs":
-        test(space)
+if not os.environ["CAN_MAP"]:
+    del test_mapped, test_mapped_and_appended, test_mapped_under_locks
+run_tests(globals(), "keys", "blobs")

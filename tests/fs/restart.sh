@@ -1,8 +1,8 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# The daemon dies and comes back under open files and running operations; and
-# it stays away: everything that waits has a deadline, the right errno, and can
-# be killed.
+# The daemon is restarted under open files and running operations. While it is
+# down, every call has a deadline, fails with the right errno, and can be
+# killed.
 # shellcheck disable=SC2010,SC2012,SC2016 # ls is tested; sh -c has its own $1
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
@@ -15,7 +15,7 @@ restart_daemon() {
 	start_daemon "$work/node"
 }
 
-# --- open files live on
+# --- open files survive a restart
 echo before >"$k/r"
 head -c 200000 /dev/urandom >"$work/big"
 exec 5<"$k/r"
@@ -34,8 +34,7 @@ echo 'n 1' >&7
 [ "$(cat <&7 | jq -r .data)" = 2 ] || fail "a command file, again"
 exec 5<&- 7>&-
 
-# --- writers and readers through ten restarts: nothing fails, and each
-# increment counts once
+# --- ten restarts under load: nothing fails, and each increment counts once
 cat >"$work/load.py" <<'END'
 import os, sys, time
 mnt, me = sys.argv[1:3]
@@ -71,7 +70,7 @@ done
 touch "$work/stop"
 for pid in $pids; do wait "$pid" || fail "load.py"; done
 
-# --- away for long
+# --- a long outage
 echo here >"$k/here"
 exec 5<"$k/here"
 mkdir "$k/dir"
@@ -86,7 +85,7 @@ writer=$!
 exec 8>"$work/go"
 kill_daemon
 wait_for is_not_caching mnt
-# asked for while it is away, in the order of how long they may take
+# Start operations that have to wait for their deadline.
 began=$(now_ms)
 python3 - "$mnt" <<'END' &
 import errno, os, sys
@@ -104,7 +103,7 @@ bash -c 'echo "n 1" >"$1"' - "$mnt/ctl/bump" 2>"$work/bump.err" &
 command=$!
 cat "$k/here" 2>"$work/cat.err" &
 victim=$!
-# nothing that needs no daemon waits for one
+# Operations that need no daemon do not wait.
 soon stat "$mnt" "$k" "$mnt/README" "$mnt/ctl" >/dev/null
 soon df "$mnt" >/dev/null
 soon mountpoint -q "$mnt"
@@ -115,23 +114,23 @@ soon ls "$mnt" "$mnt/cluster" "$mnt/metrics" "$mnt/ctl" >/dev/null
 soon cat "$mnt/cluster/health" >"$work/health"
 grep -q unreachable "$work/health" || fail "health: $(cat "$work/health")"
 read -r line <&5
-[ "$line" = here ] || fail "what a handle has pinned: $line"
-# whoever waits can be killed
+[ "$line" = here ] || fail "an open file read: $line"
+# A waiting process can be killed.
 kill -KILL "$victim"
 began_kill=$(now_ms)
 wait "$victim" 2>/dev/null || :
-[ $(($(now_ms) - began_kill)) -le "$soon_ms" ] || fail "a reader that is unkillable"
+[ $(($(now_ms) - began_kill)) -le "$soon_ms" ] || fail "a reader could not be killed"
 exec 8>&-
-# (who waits for a lock of the kernel's that another caller of us holds, such as
-# the second to create in one directory, waits for that one's deadline)
+# A caller that waits for a kernel lock held by another request cannot be killed
+# until that request's deadline.
 blocked() { grep -q request_wait_answer "/proc/$writer/wchan" || [ "$(cut -d' ' -f3 "/proc/$writer/stat")" = D ]; }
-blocked_or_gone() { ! kill -0 "$writer" || blocked; } # a slow machine: it was refused
+blocked_or_gone() { ! kill -0 "$writer" || blocked; } # on a slow machine it has already failed
 wait_for blocked_or_gone
 kill -KILL "$writer" 2>/dev/null || :
 began_kill=$(now_ms)
 wait "$writer" 2>/dev/null || :
-[ $(($(now_ms) - began_kill)) -le "$soon_ms" ] || fail "a writer that is unkillable"
-# the rest fails, with the table's errno
+[ $(($(now_ms) - began_kill)) -le "$soon_ms" ] || fail "a writer could not be killed"
+# The other operations fail with the documented errors.
 wait "$reader" || fail "stat without a daemon"
 status=0
 wait "$creator" || status=$?
@@ -141,19 +140,19 @@ wait "$command" || status=$?
 [ "$status" -ne 0 ] || fail "a command without a daemon succeeded"
 grep -q 'Read-only file system' "$work/bump.err" || fail "$(cat "$work/bump.err")"
 [ $(($(now_ms) - began)) -le 60000 ] || fail "they waited for $(($(now_ms) - began)) ms"
-# by now it is known to be away, and nobody waits for it any more
+# Once the daemon is known to be down, calls fail at once.
 soon expect_errno EAGAIN cat "$k/here"
 soon expect_errno EROFS bash -c 'echo "n 1" >"$1"' - "$mnt/ctl/bump"
 soon expect_errno EAGAIN ls "$k"
 soon ls -l "$mnt" >/dev/null
 grep -q TALLY_ "$mnt/ctl/last_error" || fail "last_error: $(cat "$mnt/ctl/last_error")"
-# a hundred who wait leave the mount as it is
+# A hundred waiting readers do not block the mount.
 for _ in $(seq 100); do cat "$k/here" >/dev/null 2>&1 & done
 soon df "$mnt" >/dev/null
 soon stat "$mnt" >/dev/null
 exec 5<&-
 
-# --- and back, without remounting
+# --- the mount recovers without being remounted
 start_daemon "$work/node"
 works() { [ "$(cat "$k/here")" = here ]; }
 wait_for works
@@ -163,7 +162,7 @@ echo again >"$k/here"
 expect_value "$k/here" again
 [ "$(cat "$mnt/cluster/health")" = ok ] || fail "health: $(cat "$mnt/cluster/health")"
 
-# --- SIGTERM unmounts, with what is still open stored
+# --- SIGTERM stores the data of open files and unmounts
 (
 	exec 5>"$k/last"
 	cat "$work/big" >&5
@@ -171,10 +170,10 @@ expect_value "$k/here" again
 	touch "$work/written"
 	sleep 60 >&5 2>/dev/null &
 	echo $! >"$work/sleeper"
-) 
+)
 wait_for test -e "$work/written"
 kill -TERM "$mount_pid"
-wait "$mount_pid" || fail "tallyfs left with $?"
+wait "$mount_pid" || fail "tallyfs exited with $?"
 mountpoint -q "$mnt" && fail "SIGTERM left the mount"
 kill "$(cat "$work/sleeper")"
 is_whole() {
@@ -183,7 +182,7 @@ is_whole() {
 start_mount again
 wait_for is_whole
 
-# --- a mount of which all processes died: a new one says what to do
+# --- after all its processes died, mounting again explains how to clean up
 kill_mount "$mount_pid"
 wait "$mount_pid" 2>/dev/null || :
 expect_status 1 tallyfs -f "$TALLY_SOCKET" "$mnt"

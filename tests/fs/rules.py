@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
-# Plays the tables of rules (rules.txt says how one is written) in a folder of a
-# mount, or, to see whether the rules themselves are right, of a file system
-# that is known to be: rules.py --native DIR TABLE [RULE...]
+# rules.py [--native] DIR TABLE [RULE...]: check the rules of a table (see
+# rules.txt) in a directory of a mount. With --native, DIR is on a local file
+# system, which validates the rules themselves.
 import ctypes, errno, fcntl, os, re, stat, sys, time
 
 libc = ctypes.CDLL(None, use_errno=True)
-TYPES = {"file": stat.S_ISREG, "dir": stat.S_ISDIR, "link": stat.S_ISLNK}
+TYPES = {"file": stat.S_ISREG, "dir": stat.S_ISDIR, "link": stat.S_ISLNK,
+         "fifo": stat.S_ISFIFO, "sock": stat.S_ISSOCK, "char": stat.S_ISCHR,
+         "block": stat.S_ISBLK}
 NODES = {"fifo": stat.S_IFIFO, "sock": stat.S_IFSOCK, "char": stat.S_IFCHR,
          "block": stat.S_IFBLK, "file": stat.S_IFREG}
 TIMES = {"a": "st_atime_ns", "m": "st_mtime_ns", "c": "st_ctime_ns"}
@@ -73,7 +75,7 @@ def rename2(a, b, how):
 
 
 def note(*paths):
-    """What newer and same compare with; returns when a change would show."""
+    """Save the times for newer and same, and wait until the clock has passed them."""
     last = 0
     for p in paths:
         st = os.lstat(p)
@@ -145,7 +147,7 @@ OPS = {
     "hread": lambda h, t="": check(
         os.pread(held[h], 4096, 0).replace(b"\0", b"_").decode(), t),
     "hflags": lambda h, how: fcntl.fcntl(held[h], fcntl.F_SETFL, flags(how)) and None,
-    "hcut": lambda h, n: os.ftruncate(held[h], int(n)),
+    "htruncate": lambda h, n: os.ftruncate(held[h], int(n)),
     "hsync": lambda h: os.fsync(held[h]),
     "hchmod": lambda h, m: os.fchmod(held[h], int(m, 8)),
     "hchown": lambda h, u, g: os.fchown(held[h], int(u), int(g)),
@@ -153,7 +155,7 @@ OPS = {
     "hsize": lambda h, n: check(os.fstat(held[h]).st_size, int(n)),
     "hlinks": lambda h, n: check(os.fstat(held[h]).st_nlink, int(n)),
     "hmode": lambda h, m: check(stat.S_IMODE(os.fstat(held[h]).st_mode), int(m, 8)),
-    # questions
+    # checks
     "holds": holds,
     "is": lambda p, t: check(TYPES[t](os.lstat(p).st_mode), True),
     "stat": lambda p: os.stat(p) and None,
@@ -180,14 +182,14 @@ OPS = {
 
 
 def word(w):
-    """<N> is N letters, <NxHH> N bytes, \\xNN a byte, '' nothing."""
+    """<N> is N letters, <NxHH> N bytes, \\xNN a byte, '' the empty string."""
     w = re.sub(r"<(\d+)x(..)>", lambda m: ("\\x" + m[2]) * int(m[1]), w)
     w = re.sub(r"<(\d+)>", lambda m: "n" * int(m[1]), w)
     w = re.sub(rb"\\x(..)", lambda m: bytes([int(m[1], 16)]), w.encode())
     return os.fsdecode(b"" if w == b"''" else w)
 
 
-def play(line):
+def check_line(line):
     """One line: [UID[+GROUP]] OPERATION ARGUMENT... [ERRNO]"""
     words = [word(w) for w in line.split()]
     who = re.fullmatch(r"(\d+)(?:\+(\d+))?", words[0])
@@ -223,7 +225,7 @@ def clean():
 
 
 def rule(name, lines, home):
-    """In a folder of its own; the number of what went wrong."""
+    """Check a rule in a new directory, and return the number of failed lines."""
     bad = 0
     os.chdir(home)
     os.mkdir(name)
@@ -231,7 +233,7 @@ def rule(name, lines, home):
     os.chdir(name)
     for at, line in lines:
         try:
-            play(line)
+            check_line(line)
         except (AssertionError, OSError) as e:
             print("%s, line %d: %s: %s" % (name, at, line, e))
             bad += 1
@@ -240,7 +242,7 @@ def rule(name, lines, home):
 
 
 def rules(table):
-    """(name, what it is only for, its lines) of each rule of a table."""
+    """Return the name, tag and lines of each rule in a table."""
     found = []
     with open(table, encoding="ascii") as f:
         for at, line in enumerate(f, 1):
@@ -255,19 +257,19 @@ def rules(table):
 def main():
     native = sys.argv[1] == "--native"
     home, table, *only = sys.argv[1 + native:]
-    bad = played = 0
-    unfit = ("ours]", "keys]") if native else ()
+    bad = checked = 0
+    skipped_tags = ("ours]", "keys]") if native else ()
     if os.path.basename(home) == "blobs":
-        unfit = ("keys]", "files]")
-    for name, fit, lines in rules(table):
-        if fit in unfit or (only and name not in only):
+        skipped_tags = ("keys]",)
+    for name, tag, lines in rules(table):
+        if tag in skipped_tags or (only and name not in only):
             continue
         if not ROOT and any(re.match(r"\d|l?chown|mknod", l) for _, l in lines):
             continue
         bad += rule(name, lines, home)
-        played += 1
-    print("%d rules, %d lines are not kept" % (played, bad))
-    sys.exit(bad != 0 or played == 0)
+        checked += 1
+    print("%d rules, %d lines failed" % (checked, bad))
+    sys.exit(bad != 0 or checked == 0)
 
 
 main()

@@ -1,17 +1,17 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# The tables of rules on a mount. TALLY_NATIVE=DIR plays them there instead, to
-# see whether an ordinary file system keeps them, too.
+# Check the rules of rules.txt on a mount. With TEST_NATIVE=DIR, check them on
+# the local file system of DIR instead.
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
 
-play() {
+check_rules() {
 	python3 "$top_srcdir/tests/fs/rules.py" "$@" "$top_srcdir/tests/fs/rules.txt"
 }
 
-if [ -n "${TALLY_NATIVE:-}" ]; then
-	native=$(mktemp -d "$TALLY_NATIVE/tally-rules-XXXXXX")
-	play --native "$native" || fail "not kept by $TALLY_NATIVE"
+if [ -n "${TEST_NATIVE:-}" ]; then
+	native=$(mktemp -d "$TEST_NATIVE/tally-rules-XXXXXX")
+	check_rules --native "$native" || fail "rules failed in $TEST_NATIVE"
 	rm -rf "$native"
 	exit 0
 fi
@@ -21,6 +21,6 @@ if [ "$(id -u)" -eq 0 ]; then
 else
 	start_mount mnt
 fi
-play "$mnt/keys" || fail "the mount does not keep them"
-play "$mnt/blobs" || fail "the mount does not keep them in blobs/"
+check_rules "$mnt/keys" || fail "rules failed in keys/"
+check_rules "$mnt/blobs" || fail "rules failed in blobs/"
 stop_mount

@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A service manager for one tallyfs, as far as sd_notify(3) goes.
+"""A minimal sd_notify(3) service manager for one tallyfs.
 
 usage: service.py NOTIFY_SOCKET CONTROL TALLYFS_ARGUMENTS...
-Lines from the fifo CONTROL: "restart" kills all its processes with SIGKILL and
-starts it anew, with what it gave to be kept; "crash" kills the first of them
-only; "stop" ends it with SIGTERM. Tells on standard output what happened.
+
+Commands are read from the FIFO CONTROL. "restart" kills all processes of the
+service and starts it again with the stored descriptors, "crash" kills only the
+main process, and "stop" sends SIGTERM. Progress is printed on standard output.
 """
 import array
 import fcntl
@@ -19,11 +20,11 @@ notify, control, *args = sys.argv[1:]
 sock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
 sock.bind(notify)
 sock.settimeout(120)
-kept = {}
+store = {}
 
 
-def hear(until):
-    """Take messages until one has this word."""
+def receive(until):
+    """Process notifications until one contains this field."""
     while True:
         size = socket.CMSG_SPACE(array.array("i").itemsize)
         text, extra, _, _ = sock.recvmsg(4096, size)
@@ -31,31 +32,31 @@ def hear(until):
         name = fields.get("FDNAME")
         if "FDSTORE" in fields:
             fds = array.array("i", extra[0][2])
-            if name in kept:
-                os.close(kept[name])
-            kept[name] = fcntl.fcntl(fds[0], fcntl.F_DUPFD_CLOEXEC, 10)
+            if name in store:
+                os.close(store[name])
+            store[name] = fcntl.fcntl(fds[0], fcntl.F_DUPFD_CLOEXEC, 10)
             os.close(fds[0])
         if "FDSTOREREMOVE" in fields:
-            os.close(kept.pop(name))
+            os.close(store.pop(name))
         if until in fields:
             return
 
 
 def start():
-    moves = " ".join(f"{3 + i}<&{fd}" for i, fd in enumerate(kept.values()))
+    moves = " ".join(f"{3 + i}<&{fd}" for i, fd in enumerate(store.values()))
     script = f"{'exec ' + moves if moves else ':'}; " \
         "LISTEN_PID=$$ exec tallyfs \"$@\""
-    env = dict(os.environ, NOTIFY_SOCKET=notify, LISTEN_FDS=str(len(kept)),
-               LISTEN_FDNAMES=":".join(kept), FDSTORE="2")
+    env = dict(os.environ, NOTIFY_SOCKET=notify, LISTEN_FDS=str(len(store)),
+               LISTEN_FDNAMES=":".join(store), FDSTORE="2")
     p = subprocess.Popen(["bash", "-c", script, "bash", "-f", *args], env=env,
-                         pass_fds=list(kept.values()), start_new_session=True)
-    hear("READY")
-    print("ready", *kept, flush=True)
+                         pass_fds=list(store.values()), start_new_session=True)
+    receive("READY")
+    print("ready", *store, flush=True)
     return p
 
 
 def runs(group):
-    """Is anything of it left but what nobody has waited for?"""
+    """Return whether the process group has a member that is not a zombie."""
     ps = subprocess.run(["ps", "-eo", "pgid=,stat="], stdout=subprocess.PIPE,
                         check=True, text=True).stdout
     return any(int(g) == group and s[0] != "Z"
@@ -75,7 +76,7 @@ while True:
         process = start()
     elif word == "stop":
         process.terminate()
-        hear("FDSTOREREMOVE")
-        hear("FDSTOREREMOVE")
-        print("ended with", process.wait(), *kept, flush=True)
+        receive("FDSTOREREMOVE")
+        receive("FDSTOREREMOVE")
+        print("ended with", process.wait(), *store, flush=True)
         break

@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# As a service tallyfs may die with all its processes, or be replaced: the mount
-# and its open files go on, for the service manager has kept them.
+# Under a service manager, the mount and its open files survive the death or
+# replacement of all tallyfs processes.
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
 
@@ -11,14 +11,14 @@ k=$mnt/keys
 mkdir "$mnt"
 mkfifo "$work/control"
 python3 "${top_srcdir:?}/tests/fs/service.py" "$work/notify" "$work/control" \
-	"$TALLY_SOCKET" "$mnt" >"$work/said" 2>"$work/node/fs.log" &
+	"$TALLY_SOCKET" "$mnt" >"$work/report" 2>"$work/node/fs.log" &
 manager=$!
-# The processes of tallyfs have a session of their own: the daemons' way ends them.
+# tallyfs runs in a session of its own, and exits when the cleanup unmounts it.
 mounts="$mounts $mnt"
-says() { # lines, the last one
-	[ "$(wc -l <"$work/said")" -eq "$1" ] && [ "$(tail -n 1 "$work/said")" = "$2" ]
+reported() { # LINE_COUNT LAST_LINE
+	[ "$(wc -l <"$work/report")" -eq "$1" ] && [ "$(tail -n 1 "$work/report")" = "$2" ]
 }
-wait_for says 1 'ready tallyfs-fuse tallyfs-notes'
+wait_for reported 1 'ready tallyfs-fuse tallyfs-notes'
 
 head -c 900000 /dev/urandom >"$work/big"
 cp "$work/big" "$k/big"
@@ -29,19 +29,19 @@ head -c 100000 <&5 >"$work/part"
 exec 6>>"$k/log"
 echo 1 >&6
 echo restart >"$work/control"
-# nobody serves yet, or already; before Linux 6.9 it must not be under way
-can_resend || wait_for says 2 'ready tallyfs-fuse tallyfs-notes'
+# Before Linux 6.9, a request that is pending during the restart would fail.
+can_resend || wait_for reported 2 'ready tallyfs-fuse tallyfs-notes'
 echo 2 >&6
-wait_for says 2 'ready tallyfs-fuse tallyfs-notes'
+wait_for reported 2 'ready tallyfs-fuse tallyfs-notes'
 cat <&5 >>"$work/part"
 expect_same "$work/big" "$work/part"
 echo 3 >file
 expect_value file 3
 expect_value "$k/log" '1
 2'
-# --- only the process that the manager knows is killed
+# --- only the supervisor is killed
 echo crash >"$work/control"
-wait_for says 3 'ready tallyfs-fuse tallyfs-notes'
+wait_for reported 3 'ready tallyfs-fuse tallyfs-notes'
 mountpoint -q "$mnt" || fail "the service runs without a mount"
 echo 4 >&6
 expect_value "$k/log" '1
@@ -50,9 +50,9 @@ expect_value "$k/log" '1
 exec 5<&- 6<&-
 cd "$work"
 
-# --- it ends by being told, and so does the mount
+# --- stopping the service unmounts
 echo stop >"$work/control"
-wait_for says 4 'ended with 0'
+wait_for reported 4 'ended with 0'
 wait "$manager"
 if mountpoint -q "$mnt"; then
 	fail "it is still mounted"

@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# tallyfs dies, the mount does not: open files and waiting callers go on, each
-# write is done once, and what is lost says so.
+# The mount survives a crash of its worker: open files and waiting callers
+# continue, each write is applied once, and losses are reported.
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
 
@@ -9,12 +9,12 @@ start_daemon "$work/node"
 start_mount mnt
 k=$mnt/keys
 
-serving() { pgrep -P "$mount_pid"; }
-is_other() { now=$(serving) && [ "$now" != "$served" ]; }
-# The process that serves dies, and another one goes on.
+worker_pid() { pgrep -P "$mount_pid"; }
+is_other() { now=$(worker_pid) && [ "$now" != "$worker" ]; }
+# Kill the worker and wait for its replacement.
 crash() {
-	served=$(serving)
-	kill -KILL "$served"
+	worker=$(worker_pid)
+	kill -KILL "$worker"
 	if ! wait_for is_other; then
 		exit 1
 	fi
@@ -30,26 +30,26 @@ echo old >"$k/held"
 exec 8<"$k/held"
 has_size() { [ "$(stat -c %s - <&8)" = "$1" ]; }
 has_size 4 || fail "the size of an open file"
-served=$(serving)
-kill -STOP "$served"
+worker=$(worker_pid)
+kill -STOP "$worker"
 tally set held longer
 tally set replaced.new newer
 curl -sf --unix-socket "$TALLY_SOCKET" -X POST \
 	'http://tally/db/api/v1/fs/rename?from=replaced.new&to=replaced' >"$work/answer"
-kill -KILL "$served"
-can_go_on() { grep -q 'worker crashed' "$mnt.fs/log"; }
-wait_for can_go_on
+kill -KILL "$worker"
+has_restarted() { grep -q 'worker crashed' "$mnt.fs/log"; }
+wait_for has_restarted
 
-# --- what others have replaced meanwhile is there at every look
+# --- changes made during the crash are visible, and the name never disappears
 size=4
 while [ "$size" = 4 ]; do
-	size=$(stat -c %s "$k/replaced") || fail "it is not there"
+	size=$(stat -c %s "$k/replaced") || fail "the replaced file disappeared"
 done
 [ "$size" = 5 ] || fail "$size bytes"
-wait_for has_size 6 # for which no name is looked up
+wait_for has_size 6 # fstat involves no lookup
 exec 8<&-
 
-# --- where somebody was, and in the middle of a file, of a watch
+# --- working directories, file offsets, watches and topics continue
 cd "$k/dir/sub"
 exec 5<"$k/big"
 head -c 100000 <&5 >"$work/part"
@@ -60,7 +60,7 @@ read -r line <&7
 echo 2 >file
 crash
 seq 4 5 >"$mnt/events/topic"
-[ "$(tr '\n' ' ' <&7)" = '2 3 4 5 ' ] || fail "events are missing, or twice"
+[ "$(tr '\n' ' ' <&7)" = '2 3 4 5 ' ] || fail "events are missing or repeated"
 expect_value file 2
 cat <&5 >>"$work/part"
 expect_same "$work/big" "$work/part"
@@ -69,7 +69,7 @@ read -r line <&6
 exec 5<&- 6<&- 7<&-
 cd "$work"
 
-# --- each line once, whoever was writing
+# --- concurrent appends are applied exactly once
 for i in 1 2 3 4; do
 	(
 		n=0
@@ -85,7 +85,7 @@ done
 grew() { [ "$(wc -l <"$k/log.1")" -ge "$1" ]; }
 wait_for grew 5
 for _ in 1 2; do
-	can_resend || break # then they fail: poison.sh
+	can_resend || break # pending writes fail instead; see poison.sh
 	crash
 	wait_for grew $(($(wc -l <"$k/log.1") + 5))
 done
@@ -97,27 +97,33 @@ for i in 1 2 3 4; do
 		fail "lines of log.$i were lost or doubled"
 done
 
-# --- a lock is gone, and who had it is told; so is who wrote what is not stored
+# --- locks and buffered blob writes are lost and reported; values lose nothing
 cat >"$work/lost.py" <<'END'
 import errno, fcntl, os, sys
+from helpers import equal, fails, stored
 os.chdir(sys.argv[1])
+value = os.open("value", os.O_WRONLY | os.O_CREAT)
+for _ in range(3):
+    os.write(value, bytes(131072))
+blob = os.open("../blobs/buffered", os.O_WRONLY | os.O_CREAT)
 locked = os.open("locked", os.O_RDWR | os.O_CREAT)
 os.write(locked, b"x")
 fcntl.flock(locked, fcntl.LOCK_EX)
-staged = os.open("staged", os.O_WRONLY | os.O_CREAT)
-for _ in range(3):
-    os.write(staged, bytes(131072))
+os.write(blob, b"buffered")
 print("ready", flush=True)
 input()
-for fd, call, want in ((locked, lambda: os.pread(locked, 1, 0), errno.ENOLCK),
-                       (staged, lambda: os.close(staged), errno.EIO)):
-    try:
-        call()
-        sys.exit("no error, but it should be " + os.strerror(want))
-    except OSError as e:
-        if e.errno != want:
-            sys.exit("%s, not %s" % (e, os.strerror(want)))
-print("told", flush=True)
+fails(errno.ENOLCK, os.pread, locked, 1, 0)
+fails(errno.ENOLCK, os.write, value, b"covered by the lost lock")
+fcntl.flock(locked, fcntl.LOCK_UN)
+os.write(value, b"end")
+os.close(value)
+try:
+    os.close(blob)
+except OSError as e:
+    equal(e.errno, errno.EIO)
+else:  # the timer committed it before the crash
+    equal(stored("blobs", "buffered"), b"buffered")
+equal(stored("keys", "value"), bytes(3 * 131072) + b"end")
 END
 mkfifo "$work/go"
 python3 "$work/lost.py" "$k" <"$work/go" >"$work/lost" &
@@ -127,21 +133,21 @@ exec 7>"$work/go"
 wait_for grep -q ready "$work/lost"
 crash
 soon timeout 60 flock "$k/locked" true
-echo anew >"$k/staged" || fail "a lost file is in the way"
 echo >&7
-wait "$lost" || fail "a loss was not told"
+wait "$lost" || fail "a loss was not reported"
 forget "$lost"
+echo new >"$mnt/blobs/buffered" || fail "cannot overwrite a blob that lost writes"
 exec 7>&-
 
-# --- one that dies again and again gives up, and leaves no mount behind
+# --- after repeated crashes, the supervisor unmounts and exits
 gives_up() { grep -q 'too many crashes' "$mnt.fs/log"; }
-gives_up_or_goes_on() { gives_up || is_other; }
+gives_up_or_restarts() { gives_up || is_other; }
 is_over() { ! kill -0 "$mount_pid"; }
-# Then it has no child to serve any more, but a sanitizer may have one.
+# By then it has no worker, but a sanitizer may have started a child.
 until gives_up; do
-	served=$(serving)
-	kill -KILL "$served"
-	wait_for gives_up_or_goes_on
+	worker=$(worker_pid)
+	kill -KILL "$worker"
+	wait_for gives_up_or_restarts
 done
 wait_for is_over
-! mountpoint -q "$mnt" || fail "the mount is still there"
+! mountpoint -q "$mnt" || fail "still mounted"

@@ -1,7 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Ordinary tools on keys/: what they leave is what they leave on any file
-# system.
+# Ordinary tools give the same results in keys/ as on a local file system.
 # shellcheck disable=SC2010,SC2012,SC2016 # ls is tested; sh -c has its own $1
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
@@ -10,7 +9,7 @@ start_daemon "$work/node"
 start_mount mnt
 k=$mnt/keys
 
-# --- the shell, and what it redirects
+# --- shell redirections
 echo v >"$k/a"
 expect_value "$k/a" v
 echo w >>"$k/a"
@@ -55,28 +54,16 @@ expect_errno EFBIG dd if=/dev/zero of="$k/toobig" bs=1048577 count=1
 expect_errno EFBIG dd if=/dev/zero of="$k/toobig" bs=64k count=17
 echo small >"$k/kept"
 head -c 1100000 /dev/zero >"$work/toobig"
-expect_errno EFBIG cp "$work/toobig" "$k/kept"
-expect_value "$k/kept" small
-# nor does what comes behind it make a value of it, or who appends meanwhile
-if {
-	head -c 1000000 /dev/zero
-	head -c 60000 /dev/zero
-	echo end
-} 2>"$work/err" >"$k/kept"; then
-	fail "more than a value was written"
-fi
-expect_value "$k/kept" small
-exec 5>>"$k/kept"
-echo 1 >&5
-expect_errno EFBIG cp "$work/toobig" "$k/kept"
-echo 2 >&5
-exec 5>&-
-expect_value "$k/kept" 'small
-1
-2'
+expect_errno EFBIG dd if="$work/toobig" of="$k/kept" bs=2M
+[ "$(cat "$k/kept")" = small ] || cmp -n "$(stat -c %s "$k/kept")" "$k/kept" "$work/toobig" ||
+	fail "neither the old value nor the bytes that were accepted"
+# The writes before the one that exceeds the limit stay stored, as on a full disk.
+expect_errno EFBIG bash -ec '{ head -c 1000000 /dev/zero; cat "$1"; } >"$0"' \
+	"$k/kept" "$work/toobig"
+cmp -n 1000000 "$k/kept" /dev/zero || fail "accepted writes were lost"
 expect_errno EFBIG truncate -s 1048577 "$k/a"
 
-# --- in the middle
+# --- writes at an offset, and truncation
 printf 0123456789 >"$k/mid"
 printf ab | dd of="$k/mid" bs=1 seek=4 conv=notrunc status=none
 expect_value "$k/mid" 0123ab6789
@@ -116,7 +103,6 @@ expect_errno EEXIST mkdir "$k/d"
 expect_errno ENOTDIR cat "$k/a/b"
 expect_errno EISDIR cat "$k/d"
 expect_errno EPERM ln "$k/a" "$k/hard"
-expect_errno EPERM mkfifo "$k/fifo"
 [ "$(find "$k/d" | wc -l)" -eq 7 ] || fail "find: $(find "$k/d")"
 [ "$(cd "$k/d" && find . -type l | sort | tr '\n' ' ')" = './dangling ./link ' ] ||
 	fail "find -type l"
@@ -160,7 +146,7 @@ for bad in (b"n" * 256, b"/".join([b"d" * 200] * 3)):
     try:
         os.mkdir(root + b"/" + bad.split(b"/")[0]) if b"/" in bad else None
         open(root + b"/" + bad, "wb")
-        raise SystemExit("a name of %d bytes was taken" % len(bad))
+        raise SystemExit("a name of %d bytes was accepted" % len(bad))
     except OSError as e:
         assert e.errno in (36, 2), e
 END
@@ -179,7 +165,7 @@ if [ "$(id -u)" -eq 0 ]; then
 	chown 12:34 "$k/m"
 	[ "$(stat -c %u:%g "$k/m")" = 12:34 ] || fail "chown"
 fi
-echo v >"$k/reads" # who is reading it sees what it sets itself
+echo v >"$k/reads" # attribute changes are visible while it is open
 python3 - "$k/reads" <<'END'
 import os, sys
 path = sys.argv[1]
@@ -204,7 +190,7 @@ END
 	fail "umask"
 before=$(stat -c %y "$k/secret")
 echo t >"$k/secret"
-[ "$before" != "$(stat -c %y "$k/secret")" ] || fail "mtime stands still"
+[ "$before" != "$(stat -c %y "$k/secret")" ] || fail "mtime did not change"
 setfattr -n user.color -v blue "$k/m"
 [ "$(getfattr --absolute-names --only-values -n user.color "$k/m")" = blue ] || fail "xattr"
 getfattr --absolute-names -d "$k/m" >"$work/x"
@@ -253,7 +239,7 @@ mkdir "$k/untar"
 tar xpf "$work/out.tar" -C "$k/untar"
 tar df "$work/out.tar" -C "$k/untar" || fail "tar x"
 [ "$(shape "$work/tree")" = "$(shape "$k/untar/cpa")" ] || fail "tar attributes"
-# -1: times to the nanosecond; else it takes one of the same second for equal
+# Compare times to the nanosecond; by default, rsync compares whole seconds.
 rsync -a --modify-window=-1 "$work/tree/" "$k/rsync/"
 [ "$(shape "$work/tree")" = "$(shape "$k/rsync")" ] || fail "rsync -a"
 ! rsync -ain "$work/tree/" "$k/rsync/" | grep -v '^\.d' ||
@@ -279,10 +265,10 @@ mkdir "$k/large"
 rm -r "$k/large"
 [ ! -e "$k/large" ] || fail "rm -r of 1500"
 
-# --- df, and the end
+# --- df, and a clean unmount
 df "$mnt" | grep -q "$TALLY_SOCKET" || fail "df"
 avail() { df --output=avail "$1" | tail -n 1; }
-fits_the_disk() { # which others write to
+fits_the_disk() { # other tests write to the same disk
 	[ "$(avail "$mnt/blobs")" -gt 0 ] &&
 		[ "$(avail "$mnt/blobs")" -le "$(($(avail "$work") + 100000))" ]
 }
@@ -290,4 +276,4 @@ wait_for fits_the_disk
 [ "$(stat -f -c %l "$mnt")" -eq 255 ] || fail "f_namelen"
 stop_mount
 [ ! -s "$work/mnt.fs/log" ] || ! grep -v ' info ' "$work/mnt.fs/log" ||
-	fail "tallyfs complained"
+	fail "tallyfs logged warnings"

@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Files of watch/: every change from the open on, through restarts; readers
-# that wait hold nothing up and can be killed.
+# A file in watch/ reports every change after it was opened, across restarts.
+# Waiting readers block nothing and can be killed.
 # shellcheck disable=SC2012 # ls is tested
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
@@ -12,8 +12,7 @@ k=$mnt/keys
 w=$mnt/watch
 echo before >"$k/app"
 
-# watch NAME OUT [COMMAND...]: reads watch/NAME until it has what it wants;
-# its process is $reader.
+# watch NAME OUT [COMMAND...]: start a reader of watch/NAME, and set $reader.
 watch() {
 	file=$w/$1 out=$2
 	shift 2
@@ -22,7 +21,7 @@ watch() {
 	daemon_pids="$daemon_pids $reader"
 	wait_for reads_watch
 }
-# Has it opened its file? Only then it will see what follows.
+# A reader sees only the changes after its open.
 reads_watch() {
 	[ "$(readlink "/proc/$reader/fd/0")" = "$file" ]
 }
@@ -30,7 +29,7 @@ has_lines() {
 	[ "$(wc -l <"$1")" -ge "$2" ]
 }
 
-# --- every change of what begins with the name, in order, and nothing else
+# --- exactly the changes under the prefix, in order
 watch app "$work/app"
 echo 1 >"$k/app"
 mkdir "$k/app.d"
@@ -45,7 +44,7 @@ set app.d/x
 rename app.d/y
 delete app" ] || fail "watch/app: $(cat "$work/app")"
 
-# --- %2F is /, * is everything; a reader that takes a line at a time
+# --- %2F stands for a slash, and * for every key
 watch app.d%2Fy "$work/y" head -n 2
 watch '*' "$work/all" head -n 2
 echo 3 >"$k/other"
@@ -57,19 +56,19 @@ forget "$reader"
 app.d/y" ] || fail "watch/*: $(cat "$work/all")"
 wait_for has_lines "$work/y" 2
 
-# --- none is listed, so nobody who walks the tree waits for an end
+# --- watches are not listed, so tree walks do not block on them
 [ -z "$(ls -A "$w")" ] || fail "watch/ lists $(ls -A "$w")"
 expect_errno EPERM touch "$w/x"
 expect_errno EPERM rm "$w/x"
 
-# --- it goes on behind a restart of the daemon
+# --- a watch continues after a restart of the daemon
 watch after "$work/after"
 stop_daemon
 start_daemon "$work/node"
 echo 1 >"$k/after"
 wait_for has_lines "$work/after" 1
 
-# --- poll(2) says when there is something
+# --- poll(2) reports when a change is available
 watch poll "$work/poll" python3 -c 'import select
 p = select.poll()
 p.register(0, select.POLLIN)
@@ -83,7 +82,8 @@ wait "$reader" || fail "poll"
 forget "$reader"
 grep -q '"key":"poll"' "$work/poll" || fail "poll: $(cat "$work/poll")"
 
-# --- more readers than workers, that all wait: others go on, signals end them
+# --- more waiting readers than worker threads: the mount responds, and signals
+# work
 readers=
 for i in $(seq 64); do
 	cat "$w/none" >/dev/null 2>"$work/err.$i" &
@@ -96,7 +96,7 @@ is_gone() {
 are_refused() {
 	grep -ls 'resource busy' "$work"/err.*
 }
-wait_for are_refused # the first ones above are among the 64
+wait_for are_refused # earlier readers count towards the limit of 64
 soon ls "$k"
 for reader in $readers; do
 	kill "$reader" 2>/dev/null || :

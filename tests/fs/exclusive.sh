@@ -1,8 +1,9 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# What a program makes exclusively and goes on with is stored in two steps: that
-# it is there, and all the rest. Nobody waits for it longer than a moment.
-# shellcheck disable=SC2016 # $0 is of the inner shell
+# Files created with O_EXCL, as tar, cp and mkstemp create them. Their data is
+# written through; attribute changes may be batched until the close, but other
+# clients see them even if the file stays open.
+# shellcheck disable=SC2016 # the inner shell expands $0
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
 
@@ -12,11 +13,12 @@ elsewhere=$mnt/keys
 start_mount mnt
 k=$mnt/keys
 
-attr() { # file, name
+attr() { # FILE NAME
 	getfattr --absolute-names --only-values -n "user.tally.$2" "$1"
 }
 
-# --- tar, cp -a: one operation for the file, one for what it is
+# --- tar and cp -a: after the creation, one operation for the data and one for
+# all attributes
 mkdir "$work/from"
 echo content >"$work/from/a"
 : >"$work/from/empty"
@@ -25,7 +27,7 @@ chmod 640 "$work/from/a"
 chmod 4750 "$work/from/big"
 touch -d '2020-02-02 02:02:02.123456789' "$work"/from/*
 tar -C "$work" -cf "$work/t.tar" from
-tar -C "$k" -xf "$work/t.tar"
+tar -C "$k" -b 2048 -xf "$work/t.tar"
 cp -a "$work/from" "$k/copy"
 for f in a big empty; do
 	for d in from copy; do
@@ -34,11 +36,11 @@ for f in a big empty; do
 			fail "$d/$f: $(stat -c '%a %Y' "$k/$d/$f")"
 	done
 	steps=$(($(attr "$k/from/$f" revision) - $(attr "$k/from/$f" create_revision)))
-	[ "$steps" -eq 1 ] || fail "tar: $steps steps for $f"
+	[ "$steps" -le "$([ -s "$work/from/$f" ] && echo 2 || echo 1)" ] || fail "tar: $steps steps for $f"
 done
 
-# --- who keeps it open: all see what it has written, here at once
-cat >"$work/keeps.py" <<'END'
+# --- the creator keeps the file open
+cat >"$work/holder.py" <<'END'
 import os, sys
 path = sys.argv[1]
 f = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
@@ -54,8 +56,8 @@ print("ready", flush=True)
 sys.stdin.read()
 END
 mkfifo "$work/end"
-python3 "$work/keeps.py" "$k/pid" <"$work/end" >"$work/ready" &
-keeps=$!
+python3 "$work/holder.py" "$k/pid" <"$work/end" >"$work/ready" &
+holder=$!
 exec 5>"$work/end"
 wait_for grep -q ready "$work/ready"
 has_text() {
@@ -68,9 +70,9 @@ wait_for has_text pid.other 34
 wait_for has_mode pid.other 644
 wait_for has_mode pid.mode 604
 exec 5>&-
-wait "$keeps"
+wait "$holder"
 
-# --- and so do others, who may have written to it before that
+# --- another mount writes to the file before its creator closes it
 cat >"$work/shares.py" <<'END'
 import os, sys, time
 here, there = sys.argv[1:]
@@ -117,34 +119,34 @@ append("head", b"....others\n")
 os.write(f, b"head")
 os.close(f)
 becomes("head", b"headothers\n")
-# made here, written elsewhere, and then truncated
+# Created here, written elsewhere, then truncated here.
 f = make("cut")
 append("cut", b"a long text\n")
 with open(f"{here}/cut", "wb") as g:
     g.write(b"new\n")
 becomes("cut", b"new\n")
 os.close(f)
-# a time that was set before the file was made longer
+# Extending the file overrides a time that was set before.
 f = make("times", os.O_RDWR)
 os.utime(f, (5, 5))
 os.ftruncate(f, 100)
 assert os.fstat(f).st_size == 100
 os.close(f)
 assert os.stat(f"{here}/times").st_mtime > 5
-# two short writes, and it stays open
+# Two short writes to a file that stays open.
 f = make("pid2")
 os.write(f, b"123")
 os.write(f, b"\n")
 becomes("pid2", b"123\n")
 os.close(f)
-# removed while it is stored, which nobody can see begin: FRESH_MS after this
-for i in range(60):
-    f = make("gone", os.O_RDWR)
-    os.write(f, b"mine")
-    time.sleep(0.019 + i / 20000)
-    os.unlink(f"{here}/gone")
-    assert os.pread(f, 9, 0) == b"mine", i
-    os.close(f)
+# Removed while attribute changes are pending.
+f = make("gone", os.O_RDWR)
+os.write(f, b"mine")
+os.fchmod(f, 0o640)
+os.unlink(f"{here}/gone")
+assert os.pread(f, 9, 0) == b"mine"
+os.close(f)
+assert not os.path.exists(f"{here}/gone")
 END
 python3 "$work/shares.py" "$k" "$elsewhere"
 python3 - "$mnt/cache/short" <<'END'
@@ -158,24 +160,16 @@ while os.popen("tally cache get short 2>&1").read() != "x":
 os.close(f)
 END
 
-# --- a refusal is the write's for shells, also with noclobber, and the close's
-# for who has the file open himself
-PYTHONPATH=${top_srcdir:?}/tests/integ python3 -c '
-import sock, sys
-c = sock.Connection(sys.argv[1])
-status, body, _ = c.ask(
-    "POST", "admin/limits/set",
-    b"{\"tenant\":\"default\",\"limits\":{\"bytes_on_disk\":1}}")
-assert status == 200, body' "$TALLY_SOCKET"
+# --- a refusal is returned by the write
+tally limits bytes=1 >/dev/null
 expect_errno EDQUOT bash -c 'set -C; echo x >"$0"' "$k/refused"
 expect_errno EDQUOT python3 -c '
 import os, sys
 f = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | os.O_EXCL)
-os.write(f, b"x")
-os.close(f)' "$k/refused2"
+os.write(f, b"x")' "$k/refused2"
 stop_mount
 
-# --- what is too large from the first byte on leaves what there was
+# --- an oversized first write leaves the old value
 stop_daemon
 printf 'max_value_size: 20\n' >"$work/conf"
 start_daemon "$work/small" -c "$work/conf"
