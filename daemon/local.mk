@@ -13,6 +13,8 @@ libdaemon_a_SOURCES = \
 	daemon/api/reply.c \
 	daemon/apply/apply.c \
 	daemon/apply/apply.h \
+	daemon/apply/apply_priv.h \
+	daemon/apply/thread.c \
 	daemon/apply/change_buffer.c \
 	daemon/apply/change_buffer.h \
 	daemon/apply/hash_history.c \
@@ -24,6 +26,7 @@ libdaemon_a_SOURCES = \
 	daemon/blob/blob_priv.h \
 	daemon/blob/maintenance.c \
 	daemon/blob/replication.c \
+	daemon/blob/scrub.c \
 	daemon/cluster/admission.c \
 	daemon/cluster/clock.c \
 	daemon/cluster/discovery.c \
@@ -58,6 +61,7 @@ libdaemon_a_SOURCES = \
 	daemon/consensus/adapter_peer.c \
 	daemon/consensus/change.c \
 	daemon/consensus/fsm.c \
+	daemon/consensus/log_mark.c \
 	daemon/consensus/member.c \
 	daemon/consensus/node.c \
 	daemon/consensus/node.h \
@@ -111,6 +115,18 @@ libdaemon_a_SOURCES = \
 	daemon/service/status.h \
 	daemon/service/status_priv.h \
 	daemon/service/status_report.c \
+	daemon/service/startup.c \
+	daemon/service/startup.h \
+	daemon/repair/compact.c \
+	daemon/repair/compact.h \
+	daemon/repair/inspect.c \
+	daemon/repair/inspect.h \
+	daemon/repair/quarantine.c \
+	daemon/repair/quarantine.h \
+	daemon/repair/repair.c \
+	daemon/repair/repair.h \
+	daemon/repair/scrub.c \
+	daemon/repair/scrub.h \
 	daemon/snapshot/client.c \
 	daemon/snapshot/server.c \
 	daemon/snapshot/snapshot.c \
@@ -145,6 +161,8 @@ libdaemon_a_SOURCES = \
 	daemon/util/rate.h \
 	daemon/util/reserve.c \
 	daemon/util/reserve.h \
+	daemon/util/restart.c \
+	daemon/util/restart.h \
 	daemon/util/tls.c \
 	daemon/util/tls.h \
 	$(END)

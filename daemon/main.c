@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Startup and shutdown order of tallyd: store, peer transport, apply thread,
  * Raft, snapshot transfer, cluster services, HTTP. Shutdown runs in reverse.
- * Every start performs crash recovery.
+ * Every start inspects the files and performs crash recovery.
  *
  * A joining node listens for HTTP first, so that it can report its status, and
- * starts the other parts once the cluster has admitted it. */
+ * starts the other parts once the cluster has admitted it. A node under repair
+ * does the same, but ends by restarting. */
 #include <config.h>
 
-#include <inttypes.h>
 #include <pthread.h>
 #include <signal.h>
 #include <sodium.h>
@@ -15,43 +15,35 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
 #include <unistd.h>
-#include <errno.h>
-#include <limits.h>
 
-#include "daemon/api/api.h"
 #include "base/clock.h"
+#include "base/env.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "daemon/blob/blob.h"
-#include "daemon/conf/conf.h"
-#include "daemon/snapshot/snapshot.h"
-#include "daemon/util/data_dir.h"
-#include "daemon/transport/transport.h"
-#include "daemon/metrics/metrics.h"
-#include "daemon/consensus/node.h"
-#include "daemon/util/node_id.h"
 #include "base/notify.h"
-#include "daemon/cluster/peer.h"
-#include "daemon/util/reserve.h"
+#include "daemon/api/api.h"
 #include "daemon/conf/secret.h"
-#include "base/env.h"
+#include "daemon/metrics/metrics.h"
+#include "daemon/repair/compact.h"
+#include "daemon/repair/quarantine.h"
+#include "daemon/repair/repair.h"
+#include "daemon/repair/scrub.h"
 #include "daemon/service/preflight.h"
-#include "raftdir/raftdir.h"
-#include "daemon/cluster/discovery.h"
-#include "daemon/cluster/peer_file.h"
+#include "daemon/service/startup.h"
+#include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
+#include "daemon/util/data_dir.h"
 #include "daemon/util/disk_watch.h"
 #include "daemon/util/fd_limit.h"
+#include "daemon/util/node_id.h"
+#include "daemon/util/reserve.h"
 
 enum {
 	EXIT_CANNOT = 1,
 	EXIT_USAGE = 2,
 	MAIN_MAP_EXTRA = 1 << 30,
 	MAIN_RELOAD_MAX = 65536,
-	MAIN_SECRET_WAIT_MS = 10000,
-	MAIN_SECRET_POLL_MS = 50,
 	MAIN_BLOBS_FREE = 4, /* times min_free_bytes */
 };
 
@@ -61,32 +53,35 @@ struct daemon {
 	uv_signal_t sigterm;
 	uv_signal_t sigint;
 	uv_signal_t sighup;
-	bool check_only; /* --check-config */
 	int argc;
 	char **argv;
 	uv_async_t joined; /* signalled by the join thread */
 	uv_async_t left;   /* signalled after the leadership transfer */
 	char *state_dir;
 	char *raft_dir;
+	char *scrub_cursor;
 	int lock_fd;
+	struct restart restart;
+	struct inspection inspection;
+	enum startup_plan plan;
 	uint64_t node_id;
 	char name[MSG_NAME_MAX + 1];
 	struct reserve *reserve;
 	struct store *store;
 	struct apply *apply;
 	struct api *api;
-	_Atomic(struct node *) node; /* the peer thread reads these four */
+	struct scrub *scrub;
+	_Atomic(struct node *) node; /* the peer thread reads these five */
 	_Atomic(struct peer *) peer;
 	_Atomic(struct snapshot *) copy;
 	_Atomic(struct blob *) blob;
+	_Atomic(struct compact *) compact;
 
 	/* Set only when the node has a peer address. */
 	uint8_t *secret;
 	uint8_t *old_secret; /* NULL: none */
 	struct transport *link;
 	char advertise[TRANSPORT_ADDRESS_MAX];
-	bool is_joining; /* has not reached its final role yet */
-	bool is_guest;   /* runs discovery before it starts Raft */
 	pthread_t joiner;
 	char **join;
 	struct peer_saved saved; /* DIR/peers at startup */
@@ -95,6 +90,8 @@ struct daemon {
 	int join_err;
 	struct tally_errmsg join_msg;
 };
+
+static struct daemon tallyd; /* libraft's memory stays reachable through it */
 
 /* Reload the configuration, on SIGHUP or an API request. */
 static int on_reload(void *arg, struct tally_buf *out, struct tally_errmsg *msg)
@@ -133,6 +130,24 @@ static int on_change(
 	return err;
 }
 
+/* A node without other voters continues to serve its intact records. */
+static void on_corruption(enum store_fault fault, const char *reason)
+{
+	struct node *node = atomic_load(&tallyd.node);
+
+	if (fault == STORE_FAULT_ROLLBACK)
+		restart_now(RESTART_INVALID, reason);
+	if (fault == STORE_FAULT_FILE || !node || node_has_other_voters(node))
+		restart_now(RESTART_SUSPECT, reason);
+	alarm_raise(ALARM_CORRUPT, "the store in %s is corrupt: %s",
+	    tallyd.state_dir, reason);
+}
+
+static void on_invalid(const char *reason)
+{
+	restart_now(RESTART_INVALID, reason);
+}
+
 static int main_store(struct daemon *d, struct tally_errmsg *msg)
 {
 	struct store_opts so = {.create = true};
@@ -146,10 +161,13 @@ static int main_store(struct daemon *d, struct tally_errmsg *msg)
 	/* Allow for page overhead, the change feed and pages pinned by
 	 * readers. */
 	so.map_bytes = 3 * d->conf.max_store_bytes + MAIN_MAP_EXTRA;
-	err = store_open(d->state_dir, &so, &d->store, msg);
+	d->reserve = reserve_new(d->conf.data_dir, d->conf.min_free_bytes / 2);
+	repair_clean(d->conf.data_dir);
+	err = d->plan == STARTUP_REPAIR
+		  ? repair_begin(&d->conf, &d->inspection, &so, &d->store, msg)
+		  : store_open(d->state_dir, &so, &d->store, msg);
 	if (err)
 		return err;
-	d->reserve = reserve_new(d->conf.data_dir, d->conf.min_free_bytes / 2);
 	po.store = d->store;
 	po.node_id = d->node_id;
 	return api_new(&po, &d->api, msg);
@@ -222,7 +240,7 @@ static int main_raft(struct daemon *d, struct tally_errmsg *msg)
 	    .arg = d->api,
 	    .transport = d->link,
 	    .address = d->link ? d->advertise : NULL,
-	    .is_joining = d->is_joining,
+	    .is_joining = d->plan == STARTUP_JOINING,
 	    .name = d->name,
 	    .join_index = d->saved.join_index,
 	    .on_need_snapshot = on_need_snapshot,
@@ -237,6 +255,12 @@ static int main_raft(struct daemon *d, struct tally_errmsg *msg)
 	err = node_start(&no, &node, msg);
 	if (!err)
 		atomic_store(&d->node, node);
+	/* After some crashes, libraft's first attempt fails but cleans up. */
+	if (err == TALLY_ECORRUPT)
+		restart_now(d->restart.cause == RESTART_SUSPECT
+				? RESTART_INVALID
+				: RESTART_SUSPECT,
+		    msg->text);
 	return err;
 }
 
@@ -248,11 +272,14 @@ static void on_peer_request(struct transport_req *r, void *arg)
 	struct peer *peer = atomic_load(&d->peer);
 	struct snapshot *copy = atomic_load(&d->copy);
 	struct blob *blob = atomic_load(&d->blob);
+	struct compact *compact = atomic_load(&d->compact);
 
 	if (r->type >= MSG_BLOB_PUT && r->type <= MSG_BLOB_HAVE && blob)
 		blob_on_request(blob, r);
 	else if (r->type >= MSG_COPY_OPEN && r->type <= MSG_COPY_CLOSE && copy)
 		snapshot_on_request(copy, r);
+	else if (r->type == MSG_COMPACT && compact)
+		compact_on_request(compact, r);
 	else if (peer)
 		peer_on_request(r, peer);
 	else if (d->discovery)
@@ -273,81 +300,26 @@ static void on_peer_raft(uint64_t peer_id, int fd, void *arg)
 		(void)close(fd);
 }
 
-/* Return false if the first host bytes of address are a wildcard. */
-static bool main_is_specific(const char *address, size_t host)
+/* Return true if the node must be admitted before it can start Raft. */
+static bool main_is_guest(const struct daemon *d)
 {
-	static const char *const any[] = {"0.0.0.0", "[::]", "*"};
-
-	for (size_t i = 0; i < sizeof(any) / sizeof(any[0]); i++)
-		if (strlen(any[i]) == host &&
-		    strncmp(any[i], address, host) == 0)
-			return false;
-	return true;
-}
-
-/* Choose the advertised address. With ":PORT", peers use the source address of
- * this node's connections as the host. */
-static void main_advertise(struct daemon *d)
-{
-	const char *listen = d->conf.listen.peer;
-	const char *colon = strrchr(listen, ':');
-	int host = colon ? (int)(colon - listen) : 0;
-	unsigned port = transport_port(d->link);
-
-	(void)snprintf(
-	    d->advertise, sizeof(d->advertise), "%.*s:%u", host, listen, port);
-	tally_log(TALLY_LOG_INFO, "peer link listening",
-	    F_STR("address", d->advertise), F_END);
-	if (*d->conf.advertise)
-		(void)snprintf(d->advertise, sizeof(d->advertise), "%s",
-		    d->conf.advertise);
-	else if (!main_is_specific(listen, (size_t)host))
-		(void)snprintf(d->advertise, sizeof(d->advertise), ":%u", port);
-}
-
-/* The first node creates the secret file, so a joiner started at the same
- * moment may not find it yet. */
-static void main_wait_for_secret(const char *file)
-{
-	int64_t deadline_ms = tally_clock_mono_ms() + MAIN_SECRET_WAIT_MS;
-
-	if (access(file, F_OK) == 0 || errno != ENOENT)
-		return;
-	tally_log(TALLY_LOG_INFO, "waiting for the secret file to appear",
-	    F_STR("file", file), F_U64("timeout_ms", MAIN_SECRET_WAIT_MS),
-	    F_END);
-	while (access(file, F_OK) < 0 && tally_clock_mono_ms() < deadline_ms)
-		uv_sleep(MAIN_SECRET_POLL_MS);
-}
-
-static int main_load_secrets(struct daemon *d, struct tally_errmsg *msg)
-{
-	struct secret_opts so = {.text = d->conf.instance_secret,
-	    .file = d->conf.instance_secret_file,
-	    .data_dir = d->conf.data_dir,
-	    .check_only = d->check_only,
-	    .may_create =
-		!*d->conf.join && !d->saved.has_joined && !d->saved.npeers};
-	int err = secret_load(&so, &d->secret, msg);
-
-	if (!err)
-		err = secret_load_old(&so, &d->old_secret, msg);
-	conf_forget_secret(&d->conf);
-	return err;
+	return d->plan == STARTUP_DISCOVER ||
+	       d->inspection.verdict == INSPECT_BAD_LOG;
 }
 
 static int main_transport(struct daemon *d, struct tally_errmsg *msg)
 {
 	static const uint8_t guest[MSG_CLUSTER_LEN];
 	struct transport_opts lo = {
-	    .cluster = d->is_guest ? guest : store_cluster_id(d->store),
+	    .cluster = main_is_guest(d) ? guest : store_cluster_id(d->store),
 	    .id = d->node_id,
 	    .listen = d->conf.listen.peer,
 	    .on_raft = on_peer_raft,
 	    .on_request = on_peer_request,
 	    .max_handshakes = fd_limit_handshakes(),
 	    .arg = d};
-	int err = main_load_secrets(d, msg);
+	int err = startup_load_secrets(&d->conf, &d->inspection.member, false,
+	    &d->secret, &d->old_secret, msg);
 
 	if (err)
 		return err;
@@ -356,96 +328,9 @@ static int main_transport(struct daemon *d, struct tally_errmsg *msg)
 	lo.old = d->old_secret;
 	err = transport_start(&lo, &d->link, msg);
 	if (!err)
-		main_advertise(d);
+		startup_advertise(
+		    &d->conf, transport_port(d->link), d->advertise);
 	return err;
-}
-
-/* Return true if the store has applied log entries or was restored. */
-static bool main_has_state(struct daemon *d)
-{
-	struct store_txn *t;
-	bool has;
-
-	if (!d->store || store_begin_read(d->store, &t))
-		return false;
-	has = store_state(t)->applied_index || store_state(t)->revision;
-	store_abort(t);
-	return has;
-}
-
-/* Return true if the directory holds data that did not come from a cluster.
- * Admission writes DIR/peers before the log is created. */
-static bool main_is_own(struct daemon *d, bool has_log)
-{
-	char *peers = data_dir_path(d->conf.data_dir, "peers");
-	bool is_member = access(peers, F_OK) == 0;
-
-	free(peers);
-	return has_log ? !is_member : main_has_state(d);
-}
-
-/* Return true if an existing cluster could know this new node: it has a fixed
- * port and a secret that it did not generate. */
-static bool main_may_be_known(const struct conf *c)
-{
-	char *secret = data_dir_path(c->data_dir, "secret");
-	bool has_secret = *c->instance_secret || *c->instance_secret_file ||
-			  access(secret, F_OK) == 0;
-	const char *port = strrchr(c->listen.peer, ':');
-
-	free(secret);
-	return has_secret && port && strcmp(port, ":0") != 0;
-}
-
-/* Decide whether to resume, bootstrap or run discovery. */
-static int main_plan(struct daemon *d, struct tally_errmsg *msg)
-{
-	const char *dir = d->conf.data_dir;
-	const struct peer_saved *saved = &d->saved;
-	bool has_log = !data_dir_is_empty(d->raft_dir);
-
-	peer_file_read(dir, &d->saved);
-	if (*d->conf.join)
-		d->join = conf_join_list(&d->conf);
-	if (!has_log && (saved->has_joined || saved->npeers) &&
-	    (main_has_state(d) || !*d->conf.listen.peer ||
-		(!saved->npeers && !d->join)))
-		return tally_fail(msg, TALLY_EMEMBER,
-		    "%s belonged to a member of a cluster and has lost its "
-		    "log; start with a new data directory and --join",
-		    dir);
-	if (d->join && main_is_own(d, has_log))
-		return tally_fail(msg, TALLY_EMEMBER,
-		    "%s already holds data of its own; join with an empty data "
-		    "directory (start a restored directory without --join, as "
-		    "the first node of a new cluster)",
-		    dir);
-	if (has_log)
-		d->is_joining = !saved->has_joined && !saved->is_founding &&
-				(d->join || saved->join_index);
-	else
-		d->is_guest =
-		    !main_has_state(d) &&
-		    (d->join || saved->npeers || main_may_be_known(&d->conf));
-	return 0;
-}
-
-/* The default name is the first label of the host name and the peer port. */
-static void main_name(struct daemon *d)
-{
-	char host[HOST_NAME_MAX + 1] = "";
-	int len = 0;
-
-	(void)gethostname(host, sizeof(host) - 1);
-	host[strcspn(host, ".")] = '\0';
-	if (*d->conf.name)
-		(void)snprintf(d->name, sizeof(d->name), "%s", d->conf.name);
-	else
-		len = snprintf(d->name, sizeof(d->name), "%.57s",
-		    msg_name_is_valid(host) ? host : "node");
-	if (len && d->link)
-		(void)snprintf(d->name + len, sizeof(d->name) - (size_t)len,
-		    "-%u", transport_port(d->link));
 }
 
 static void on_clone(const char *reason)
@@ -455,6 +340,11 @@ static void on_clone(const char *reason)
 	_exit(EXIT_CANNOT);
 }
 
+static void on_snapshot_full(const void *data_dir)
+{
+	quarantine_shrink(data_dir);
+}
+
 static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 {
 	struct snapshot_opts co = {.link = d->link,
@@ -462,7 +352,9 @@ static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 	    .apply = d->apply,
 	    .store = d->store,
 	    .data_dir = d->conf.data_dir,
-	    .min_free_bytes = d->conf.min_free_bytes};
+	    .min_free_bytes = d->conf.min_free_bytes,
+	    .on_full = on_snapshot_full,
+	    .arg = d->conf.data_dir};
 	struct peer_opts po = {.transport = d->link,
 	    .node = d->node,
 	    .apply = d->apply,
@@ -475,8 +367,11 @@ static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 	    .bootstrap_expect = d->conf.bootstrap_expect,
 	    .max_lag_ms = d->conf.max_lag_ms,
 	    .on_clone = on_clone,
+	    .on_invalid = on_invalid,
+	    .rehash = scrub_rehash,
+	    .rehash_arg = d->scrub,
 	    .contacts = (const char *const *)d->join,
-	    .is_joining = d->is_joining,
+	    .is_joining = d->plan == STARTUP_JOINING,
 	    .on_state = api_on_state,
 	    .arg = d->api,
 	    .on_failed = api_on_failed,
@@ -506,6 +401,7 @@ static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
 	    .peer = d->peer,
 	    .id = d->node_id,
 	    .dir = dir,
+	    .scrub_cursor = d->scrub_cursor,
 	    /* Refuse blobs before other writes: deleted chunks are freed
 	     * late. */
 	    .min_free_bytes = MAIN_BLOBS_FREE * d->conf.min_free_bytes,
@@ -530,12 +426,25 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 
 	if (!err)
 		err = main_raft(d, msg);
+	d->scrub = scrub_new(&(struct scrub_opts){.store = d->store,
+	    .apply = d->apply,
+	    .node = d->node,
+	    .data_dir = d->conf.data_dir,
+	    .period_s = d->conf.store_scrub_s});
 	if (!err && d->link)
 		err = main_peers(d, msg);
 	if (!err)
 		err = main_blobs(d, msg);
 	if (err)
 		return err;
+	scrub_run(d->scrub, d->blob);
+	d->compact = compact_start(&(struct compact_opts){.apply = d->apply,
+	    .node = d->node,
+	    .reserve = d->reserve,
+	    .transport = d->link,
+	    .peer = d->peer,
+	    .name = d->name,
+	    .data_dir = d->conf.data_dir});
 	parts = (struct api_parts){
 	    .apply = d->apply,
 	    .node = d->node,
@@ -566,7 +475,7 @@ static int main_bootstrap(struct daemon *d, struct tally_errmsg *msg)
 	d->saved = (struct peer_saved){.self = d->node_id, .is_founding = true};
 	memcpy(d->saved.cluster, store_cluster_id(d->store), MSG_CLUSTER_LEN);
 	/* A restore is deliberate, so the old cluster cannot supersede it. */
-	if (d->link && !main_has_state(d))
+	if (d->link && !d->inspection.has_state)
 		err = peer_file_save(d->conf.data_dir, &d->saved, msg);
 	if (!err)
 		err = main_run(d, msg);
@@ -581,11 +490,34 @@ static int main_bootstrap(struct daemon *d, struct tally_errmsg *msg)
 	return err;
 }
 
+/* Start as the spare that the cluster has just admitted. */
+static int main_admitted(
+    struct daemon *d, const uint8_t *cluster, struct tally_errmsg *msg)
+{
+	int err = store_set_cluster_id(d->store, cluster);
+
+	if (err)
+		return tally_fail(msg, err, "cannot store the cluster id: %s",
+		    tally_err_text(err));
+	d->plan = STARTUP_JOINING;
+	transport_set_cluster(d->link, cluster, d->node_id);
+	return main_run(d, msg);
+}
+
 static void *main_join_thread(void *arg)
 {
 	struct daemon *d = arg;
+	const struct repair_opts repair = {.conf = &d->conf,
+	    .inspection = &d->inspection,
+	    .scratch = d->store,
+	    .reserve = d->reserve,
+	    .transport = d->link,
+	    .discovery = d->discovery};
 
-	d->join_err = discovery_run(d->discovery, &d->found, &d->join_msg);
+	d->join_err =
+	    d->plan == STARTUP_REPAIR
+		? repair_run(&repair, &d->join_msg)
+		: discovery_run(d->discovery, &d->found, &d->join_msg);
 	(void)uv_async_send(&d->joined);
 	return NULL;
 }
@@ -594,23 +526,18 @@ static void on_joined(uv_async_t *h)
 {
 	struct daemon *d = h->data;
 	struct tally_errmsg *msg = &d->join_msg;
-	int err = 0;
 
 	(void)pthread_join(d->joiner, NULL);
 	if (d->join_err)
 		main_fail(msg);
 	d->node_id = d->found.id;
-	d->is_joining = !d->found.is_founder;
 	d->saved.join_index = d->found.joined.index;
-	if (d->is_joining)
-		err = store_set_cluster_id(d->store, d->found.joined.cluster);
-	if (err) {
-		(void)tally_fail(msg, err, "cannot store the cluster id: %s",
-		    tally_err_text(err));
-		main_fail(msg);
-	}
-	transport_set_cluster(d->link, store_cluster_id(d->store), d->node_id);
-	if (d->is_joining ? main_run(d, msg) : main_bootstrap(d, msg))
+	if (d->found.is_founder)
+		transport_set_cluster(
+		    d->link, store_cluster_id(d->store), d->node_id);
+	if (d->found.is_founder
+		? main_bootstrap(d, msg)
+		: main_admitted(d, d->found.joined.cluster, msg))
 		main_fail(msg);
 }
 
@@ -627,7 +554,10 @@ static int main_join(struct daemon *d, struct tally_errmsg *msg)
 
 	memcpy(opts.self.address, d->advertise, sizeof(opts.self.address));
 	memcpy(opts.self.name, d->name, sizeof(opts.self.name));
-	d->discovery = discovery_new(&opts);
+	if (d->plan == STARTUP_REPAIR)
+		opts.corrupt_member = &d->inspection.member;
+	if (main_is_guest(d))
+		d->discovery = discovery_new(&opts);
 	d->joined.data = d;
 	if (uv_async_init(d->loop, &d->joined, on_joined) ||
 	    pthread_create(&d->joiner, NULL, main_join_thread, d))
@@ -704,95 +634,50 @@ static void main_signals(struct daemon *d)
 	uv_unref((uv_handle_t *)&d->sighup); /* it outlives the drain */
 }
 
-static int main_start(struct daemon *d, struct tally_errmsg *msg)
-{
-	int err =
-	    data_dir_open(d->conf.data_dir, d->conf.socket, &d->lock_fd, msg);
-
-	if (!err)
-		err = node_id_load(
-		    d->conf.data_dir, d->conf.node_id, &d->node_id, msg);
-	if (!err)
-		err = preflight_check(&d->conf, true, msg);
-	if (!err)
-		err = main_store(d, msg);
-	if (!err)
-		err = main_plan(d, msg);
-	if (!err && *d->conf.listen.peer)
-		err = main_transport(d, msg);
-	main_name(d);
-	if (!err)
-		err = disk_watch_start(d->conf.data_dir, msg);
-	/* A node with a log is already a member and may be needed for a
-	 * quorum. */
-	if (!err && !d->is_guest)
-		err = data_dir_is_empty(d->raft_dir) ? main_bootstrap(d, msg)
-						     : main_run(d, msg);
-	if (!err)
-		err = api_listen(d->api, msg);
-	if (!err && d->is_guest)
-		err = main_join(d, msg);
-	return err;
-}
-
-/* Open the store and scan the Raft log, if they exist. */
-static int main_check_data(struct daemon *d, struct tally_errmsg *msg)
-{
-	const struct store_opts opts = {.create = false};
-	struct raftdir log = {0};
-	struct store_txn *txn;
-	int err = store_open(d->state_dir, &opts, &d->store, msg);
-
-	if (!err || err == TALLY_ENOTFOUND)
-		err = raftdir_scan(d->raft_dir, NULL, NULL, &log, msg);
-	if (err && err != TALLY_ENOTFOUND)
-		return err;
-	if (log.state == RAFTDIR_DAMAGED)
-		return tally_fail(msg, TALLY_ECORRUPT, "raft log %s: %s: %s",
-		    d->raft_dir, log.file, log.why);
-	peer_file_read(d->conf.data_dir, &d->saved);
-	if (log.last_index || *d->conf.join || d->saved.npeers)
-		return 0;
-	err = node_check_not_joining(d->conf.data_dir, msg);
-	if (!err && d->store && store_begin_read(d->store, &txn) == 0) {
-		if (store_state(txn)->applied_index)
-			err = tally_fail(msg, TALLY_ECORRUPT,
-			    "raft log %s was lost; restore a backup into a new "
-			    "data directory",
-			    d->raft_dir);
-		store_abort(txn);
-	}
-	return err;
-}
-
-/* Run the checks of main_start() without creating anything, and return the exit
- * status of --check-config. */
-static int main_check(struct daemon *d, struct tally_errmsg *msg)
+static int main_open(struct daemon *d, struct tally_errmsg *msg)
 {
 	const struct conf *c = &d->conf;
-	int err = data_dir_try_lock(c->data_dir, msg);
-	bool is_running = err == TALLY_EBUSY;
+	int err = data_dir_open(c->data_dir, c->socket, &d->lock_fd, msg);
 
-	if (!err || is_running)
-		err = preflight_check(c, is_running, msg);
 	if (!err)
-		err = node_id_check(c->data_dir, c->node_id, &d->node_id, msg);
-	if (!err && !is_running)
-		err = main_check_data(d, msg);
+		err = preflight_check(c, true, msg);
 	if (!err)
-		err = main_plan(d, msg);
-	if (!err && *c->listen.peer)
-		err = main_load_secrets(d, msg);
-	store_close(d->store);
-	if (err) {
-		(void)fprintf(stderr, "tallyd: %s\n", msg->text);
-		return EXIT_CANNOT;
-	}
-	conf_print(c);
-	if (is_running)
-		(void)puts("# not checked while tallyd is running: store, Raft "
-			   "log, addresses in use");
-	return 0;
+		err =
+		    inspect_data_dir(c, &d->restart, true, &d->inspection, msg);
+	peer_file_read(c->data_dir, &d->saved);
+	if (!err)
+		err = startup_plan(c, &d->inspection, &d->saved, &d->plan, msg);
+	if (d->inspection.verdict == INSPECT_BAD_VALUES)
+		alarm_raise(ALARM_CORRUPT, "%s", d->inspection.reason.text);
+	if (d->inspection.verdict == INSPECT_BAD_LOG)
+		d->node_id = node_id_random();
+	else if (!err)
+		err = node_id_load(c->data_dir, c->node_id, &d->node_id, msg);
+	return err ? err : main_store(d, msg);
+}
+
+static int main_start(struct daemon *d, struct tally_errmsg *msg)
+{
+	int err = main_open(d, msg);
+
+	if (*d->conf.join)
+		d->join = conf_join_list(&d->conf);
+	if (!err && *d->conf.listen.peer)
+		err = main_transport(d, msg);
+	startup_name(&d->conf, d->link ? transport_port(d->link) : 0, d->name);
+	if (!err)
+		err = disk_watch_start(d->conf.data_dir, msg);
+	if (err)
+		return err;
+	if (d->plan == STARTUP_DISCOVER && d->restart.cause == RESTART_ADMITTED)
+		err = main_admitted(d, d->saved.cluster, msg);
+	else if (d->plan == STARTUP_BOOTSTRAP)
+		err = main_bootstrap(d, msg);
+	else if (d->plan == STARTUP_RESUME || d->plan == STARTUP_JOINING)
+		err = main_run(d, msg);
+	if (!err)
+		err = api_listen(d->api, msg);
+	return err || d->node ? err : main_join(d, msg);
 }
 
 static void main_stop(struct daemon *d)
@@ -801,6 +686,8 @@ static void main_stop(struct daemon *d)
 		tally_log(TALLY_LOG_INFO, "stopped", F_END);
 		_exit(0);
 	}
+	compact_stop(d->compact);
+	scrub_stop(d->scrub);
 	blob_stop(d->blob);
 	peer_stop(d->peer);
 	if (d->link)
@@ -812,6 +699,8 @@ static void main_stop(struct daemon *d)
 	apply_stop(d->apply);
 	transport_free(d->link); /* the apply thread could still reply */
 	api_free(d->api);
+	compact_free(d->compact);
+	scrub_free(d->scrub);
 	secret_free(d->secret);
 	secret_free(d->old_secret);
 	discovery_free(d->discovery);
@@ -821,57 +710,69 @@ static void main_stop(struct daemon *d)
 	store_close(d->store);
 	free(d->state_dir);
 	free(d->raft_dir);
+	free(d->scrub_cursor);
 	conf_fini(&d->conf);
 	tally_log(TALLY_LOG_INFO, "stopped", F_END);
 }
 
 int main(int argc, char **argv)
 {
-	static struct daemon d; /* raft's memory stays reachable through it */
+	struct daemon *d = &tallyd;
+	bool check_only = false;
 	struct tally_errmsg msg = {""};
 
-	switch (conf_from_args(argc, argv, &d.conf, &msg)) {
+	switch (conf_from_args(argc, argv, &d->conf, &msg)) {
 	case CONF_RUN:
 		break;
 	case CONF_CHECK:
-		d.check_only = true;
+		check_only = true;
 		break;
 	case CONF_EXIT_OK:
-		conf_fini(&d.conf);
+		conf_fini(&d->conf);
 		return 0;
 	case CONF_EXIT_USAGE:
 		(void)fprintf(stderr, "tallyd: %s\n", msg.text);
-		conf_fini(&d.conf);
+		conf_fini(&d->conf);
 		return EXIT_USAGE;
 	}
 	if (sodium_init() < 0)
 		return EXIT_CANNOT;
 	tally_mem_keep();
-	d.argc = argc;
-	d.argv = argv;
+	d->argc = argc;
+	d->argv = argv;
 	if (fd_limit_raise(&msg))
 		main_fail(&msg);
 	/* Raft's writes share libuv's pool with backups and file reads. */
 	(void)setenv("UV_THREADPOOL_SIZE", "8", 0);
-	tally_log_setup(d.conf.log.level, d.conf.log.format);
+	tally_log_setup(d->conf.log.level, d->conf.log.format);
 	tally_env_warn_unknown(NULL);
-	conf_warn_unused(&d.conf);
+	conf_warn_unused(&d->conf);
+	if (check_only) {
+		if (startup_check(&d->conf, &msg) == 0)
+			return 0;
+		(void)fprintf(stderr, "tallyd: %s\n", msg.text);
+		return EXIT_CANNOT;
+	}
 	metrics_init(tally_clock_real_ns());
-	d.loop = uv_default_loop();
-	d.state_dir = data_dir_path(d.conf.data_dir, "state");
-	d.raft_dir = data_dir_path(d.conf.data_dir, "raft");
-	if (d.check_only)
-		return main_check(&d, &msg);
-	if (*d.conf.join && *d.conf.instance_secret_file)
-		main_wait_for_secret(d.conf.instance_secret_file);
-	main_signals(&d);
-	if (main_start(&d, &msg))
+	d->loop = uv_default_loop();
+	d->state_dir = data_dir_path(d->conf.data_dir, "state");
+	d->raft_dir = data_dir_path(d->conf.data_dir, "raft");
+	d->scrub_cursor = data_dir_path(d->conf.data_dir, "scrub-cursor");
+	restart_init(argv, &d->restart);
+	store_on_corruption(on_corruption);
+	if (*d->restart.reason)
+		tally_log(TALLY_LOG_WARN, "restarted",
+		    F_STR("reason", d->restart.reason), F_END);
+	if (*d->conf.join && *d->conf.instance_secret_file)
+		startup_wait_for_secret(d->conf.instance_secret_file);
+	main_signals(d);
+	if (main_start(d, &msg))
 		main_fail(&msg);
-	tally_log(TALLY_LOG_INFO, "listening", F_STR("socket", d.conf.socket),
-	    F_STR("data_dir", d.conf.data_dir), F_U64("node_id", d.node_id),
+	tally_log(TALLY_LOG_INFO, "listening", F_STR("socket", d->conf.socket),
+	    F_STR("data_dir", d->conf.data_dir), F_U64("node_id", d->node_id),
 	    F_END);
 	(void)notify_send("READY=1");
-	(void)uv_run(d.loop, UV_RUN_DEFAULT);
-	main_stop(&d);
+	(void)uv_run(d->loop, UV_RUN_DEFAULT);
+	main_stop(d);
 	return 0;
 }

@@ -83,6 +83,7 @@ libcore_a_SOURCES = \
 	src/fsm/query_lock.c \
 	src/raftdir/raftdir.c \
 	src/raftdir/raftdir.h \
+	src/raftdir/raftdir_mark.c \
 	src/raftdir/raftdir_priv.h \
 	src/raftdir/raftdir_recover.c \
 	src/raftdir/raftdir_segment.c \

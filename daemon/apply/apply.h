@@ -12,7 +12,7 @@
  *
  * If the disk is full, the group is executed again once there is space; the
  * deterministic state machine reproduces the delivered results. Any other
- * storage error terminates the process.
+ * storage error restarts (restart.h) or terminates the process.
  */
 #ifndef TALLY_DAEMON_APPLY_APPLY_H
 #define TALLY_DAEMON_APPLY_APPLY_H
@@ -95,6 +95,13 @@ int apply_flush(
  * apply_stop with TALLY_EAGAIN. */
 typedef void (*apply_swap_fn)(int err, uint64_t index, void *arg);
 void apply_swap(struct apply *a, apply_swap_fn cb, void *arg);
+/* Run fn on the apply thread, between transactions, and return its result. fn
+ * may write the store but must preserve the replicated state; entries wait
+ * meanwhile. Its TALLY_EIO is fatal. Fails with TALLY_EFULL while committed
+ * entries wait for disk space. Blocks, and must return before apply_stop. */
+int apply_call(struct apply *a, int (*fn)(struct store *store, void *arg),
+    void *arg) TALLY_MUST_CHECK;
+
 /* Copy up to max recent state hashes to out, oldest first, and return their
  * number. They are taken at multiples of APPLY_HASH_EVERY and at the last
  * visible command entry. Any thread. */

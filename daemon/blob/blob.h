@@ -22,9 +22,9 @@
 #include "store/store.h"
 
 enum {
-	BLOB_FORMAT = 3,      /* of log entries, since then they know blobs */
-	BLOB_LINK_FORMAT = 4, /* and links among them */
-	BLOB_WORKERS = 3,     /* per kind; a peer queue holds 3 chunks */
+	BLOB_FORMAT = 3,          /* first log format with blobs */
+	BLOB_LINK_FORMAT = 4,     /* first log format with links among blobs */
+	BLOB_WORKERS = 3,         /* per kind; a peer queue holds 3 chunks */
 	BLOB_TRANSFER_MS = 30000, /* timeout for transferring a chunk */
 	BLOB_QUERY_MS = 5000,     /* timeout for MSG_BLOB_HAVE */
 };
@@ -40,6 +40,7 @@ struct blob_opts {
 	struct peer *peer;      /* likewise */
 	uint64_t id;
 	const char *dir;
+	const char *scrub_cursor; /* file; must outlive the service */
 	uint64_t min_free_bytes;
 	unsigned grace_s; /* retention of unreferenced chunks */
 	unsigned scrub_s; /* duration of a scrub pass; 0 = never */
@@ -94,6 +95,13 @@ struct blob_check {
 };
 int blob_verify(struct blob *b, const struct blob_list *l,
     struct blob_check *out) TALLY_MUST_CHECK;
+/* Like blob_verify, for all blobs. Any thread that may block. Calls fn before
+ * the first chunk and after each one; a nonzero result aborts and is
+ * returned. */
+int blob_scrub_all(struct blob *b,
+    int (*fn)(const struct blob_check *done, uint64_t total, void *arg),
+    void *arg) TALLY_MUST_CHECK;
+
 /* Suspend or resume garbage collection. Calls nest. Any thread. */
 void blob_hold(struct blob *b, bool is_held);
 

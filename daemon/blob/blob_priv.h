@@ -55,5 +55,21 @@ int blob_used(struct blob *b, struct tally_buf *out) TALLY_MUST_CHECK;
 /* --- maintenance.c */
 
 void *blob_maintenance_main(void *blob);
+/* Append the hashes of all chunks that t refers to, including duplicates. */
+int blob_list_all(struct store_txn *t, struct tally_buf *out) TALLY_MUST_CHECK;
+
+/* --- scrub.c */
+
+/* The background scrub's current pass. */
+struct blob_scrub {
+	struct tally_buf hashes; /* sorted */
+	size_t first, next;      /* positions at start_ms and now */
+	tally_msec start_ms;     /* 0 = no pass has begun */
+	uint64_t lost;
+};
+
+/* Verify the chunks that are due; buf holds one chunk. Returns true if a file
+ * was missing, which is normal for a blob that was deleted meanwhile. */
+bool blob_scrub_tick(struct blob *b, struct blob_scrub *s, uint8_t *buf);
 
 #endif

@@ -28,9 +28,7 @@ struct maintenance {
 	uint64_t revision; /* of the store */
 	tally_msec check_ms;
 	tally_msec collect_ms;
-	tally_msec scrub_ms;    /* when this pass began; 0 = none has */
-	struct tally_buf scrub; /* hashes of it */
-	size_t scrubbed;
+	struct blob_scrub scrub;
 };
 
 /* --- referenced chunks */
@@ -48,8 +46,7 @@ static int list_entry_chunks(const struct entry *e, struct tally_buf *out)
 	return err ? err : out->err;
 }
 
-/* List the chunks of all blobs. */
-static int list_all_chunks(struct store_txn *t, struct tally_buf *out)
+int blob_list_all(struct store_txn *t, struct tally_buf *out)
 {
 	const uint8_t first = TALLY_SPACE_BLOBS;
 	struct tally_bytes key, value;
@@ -115,7 +112,7 @@ static int list_new_chunks(struct maintenance *k, struct tally_buf *out)
 		k->check_ms = tally_clock_mono_ms() + MAINT_RETRY_MS;
 	if (!k->has_all || err == TALLY_ERANGE) {
 		tally_buf_reset(out);
-		err = list_all_chunks(c.txn, out);
+		err = blob_list_all(c.txn, out);
 	}
 	if (!err) {
 		k->revision = store_state(c.txn)->revision;
@@ -193,7 +190,7 @@ int blob_used(struct blob *b, struct tally_buf *out)
 		err = store_begin_read(b->opts.store, &t);
 	if (err)
 		return err;
-	err = list_all_chunks(t, out);
+	err = blob_list_all(t, out);
 	store_abort(t);
 	return err;
 }
@@ -239,75 +236,6 @@ static void maint_collect(struct maintenance *k)
 	tally_buf_fini(&used);
 }
 
-/* --- verification */
-
-static int on_scrub(const uint8_t hash[BLOB_HASH_LEN], uint64_t len, void *arg)
-{
-	struct tally_buf *out = arg;
-
-	(void)len;
-	tally_buf_put(out, hash, BLOB_HASH_LEN);
-	return out->err;
-}
-
-static void scrub_one(struct maintenance *k, const uint8_t *hash)
-{
-	uint32_t len;
-	int err = chunk_get(k->blob->chunks, hash, k->buf, &len);
-
-	if (err == TALLY_ENOTFOUND)
-		return; /* collected meanwhile */
-	metrics_add(METRIC_BLOB_SCRUBBED, 1);
-	if (err) /* says so, and repairs it */
-		(void)!blob_get(k->blob, hash, k->buf, &len);
-}
-
-/* As many as are due by now, so that the disk is not busy with it. */
-static void maint_scrub(struct maintenance *k)
-{
-	tally_msec now = tally_clock_mono_ms();
-	tally_msec pass = (tally_msec)k->blob->opts.scrub_s * MAINT_MS_PER_S;
-	size_t n, due;
-
-	if (pass == 0)
-		return;
-	if (k->scrub_ms == 0 || now - k->scrub_ms > pass) {
-		tally_buf_reset(&k->scrub);
-		k->scrub_ms = now;
-		k->scrubbed = 0;
-		if (chunk_walk(k->blob->chunks, on_scrub, &k->scrub))
-			tally_buf_reset(&k->scrub);
-	}
-	n = k->scrub.len / BLOB_HASH_LEN;
-	due = (size_t)((double)n * (double)(now - k->scrub_ms) / (double)pass);
-	due += due < n;
-	while (k->scrubbed < due && !blob_is_stopping(k->blob))
-		scrub_one(k, k->scrub.p + k->scrubbed++ * BLOB_HASH_LEN);
-}
-
-int blob_verify(
-    struct blob *b, const struct blob_list *l, struct blob_check *out)
-{
-	uint8_t *buf = tally_try_alloc(BLOB_CHUNK);
-	uint32_t len;
-
-	*out = (struct blob_check){0};
-	if (!buf)
-		return TALLY_ENOMEM;
-	for (uint32_t i = 0; i < l->n; i++) {
-		const uint8_t *hash = l->hashes + (size_t)i * BLOB_HASH_LEN;
-
-		out->chunks++;
-		if (chunk_get(b->chunks, hash, buf, &len) == 0)
-			continue;
-		out->damaged++;
-		out->repaired += blob_get(b, hash, buf, &len) == 0 &&
-				 chunk_get(b->chunks, hash, buf, &len) == 0;
-	}
-	free(buf);
-	return 0;
-}
-
 /* --- the thread */
 
 static bool maint_sleep(struct blob *b)
@@ -330,13 +258,14 @@ void *blob_maintenance_main(void *blob)
 {
 	struct maintenance k = {.blob = blob, .buf = tally_alloc(BLOB_CHUNK)};
 
-	tally_buf_init(&k.scrub, BLOB_USED_MAX);
+	tally_buf_init(&k.scrub.hashes, BLOB_USED_MAX);
 	while (maint_sleep(k.blob)) {
 		check_missing(&k);
 		maint_collect(&k);
-		maint_scrub(&k);
+		if (blob_scrub_tick(k.blob, &k.scrub, k.buf))
+			k.has_all = false;
 	}
-	tally_buf_fini(&k.scrub);
+	tally_buf_fini(&k.scrub.hashes);
 	free(k.buf);
 	return NULL;
 }

@@ -25,6 +25,8 @@ enum {
 	DISCOVERY_RETRY_MS = 250,
 	DISCOVERY_LISTEN_MS = 1000, /* for invitations, before bootstrapping */
 	DISCOVERY_LOG_MS = 5000,
+	DISCOVERY_LINGER_MS =
+	    3000, /* lets other nodes reach the same verdict */
 };
 
 struct discovery {
@@ -33,6 +35,7 @@ struct discovery {
 	const char *first; /* lowest address of the join list */
 	int64_t start_ms;
 	int64_t log_ms;
+	int64_t hopeless_ms; /* since when too many voters are corrupt, or 0 */
 	struct tally_errmsg reason; /* why the last round failed */
 
 	pthread_mutex_t lock; /* protects the rest */
@@ -63,7 +66,10 @@ struct discovery *discovery_new(const struct discovery_opts *opts)
 	(void)pthread_mutex_init(&d->lock, NULL);
 	(void)pthread_cond_init(&d->done, NULL);
 	tally_buf_init(&d->response, MSG_STATUS_MAX);
-	peer_file_read(opts->data_dir, &d->known);
+	if (opts->corrupt_member)
+		d->known = *opts->corrupt_member;
+	else
+		peer_file_read(opts->data_dir, &d->known);
 	d->may_bootstrap = !d->known.npeers && !d->known.has_joined &&
 			   (!d->first || opts->bootstrap_expect);
 	if (d->known.npeers) {
@@ -97,7 +103,9 @@ void discovery_on_request(struct discovery *d, struct transport_req *r)
 		peer_saved_init(&d->known, 0, &cluster);
 		d->may_bootstrap = false;
 	}
-	if (r->type != MSG_DISCOVER) {
+	if (r->type == MSG_JOIN && d->opts.corrupt_member) {
+		peer_reply_text(r, TALLY_ECORRUPT, "the node's log is corrupt");
+	} else if (r->type != MSG_DISCOVER) {
 		peer_reply_text(
 		    r, TALLY_EAGAIN, "the node has not joined a cluster yet");
 	} else if (!d->may_bootstrap) {
@@ -224,7 +232,8 @@ static int discovery_renew_id(struct discovery *d, struct tally_errmsg *msg)
 
 	self->replaces = self->id;
 	self->is_id_configured = false;
-	err = node_id_renew(d->opts.data_dir, &self->id, msg);
+	self->id = node_id_random();
+	err = node_id_replace(d->opts.data_dir, self->id, 0, msg);
 	if (!err)
 		tally_log(TALLY_LOG_INFO,
 		    "this node has lost its log and rejoins under a new id",
@@ -262,11 +271,25 @@ static int discovery_join_at(struct discovery *d, const char *address,
 	return TALLY_EAGAIN;
 }
 
+/* Return true if a corrupt node should give up, because at least half of the
+ * other voters are corrupt as well. */
+static bool discovery_is_hopeless(
+    struct discovery *d, unsigned voters, unsigned corrupt)
+{
+	int64_t now_ms = tally_clock_mono_ms();
+
+	if (d->opts.corrupt_member && corrupt && 2 * corrupt >= voters &&
+	    !d->hopeless_ms)
+		d->hopeless_ms = now_ms;
+	return d->hopeless_ms && now_ms - d->hopeless_ms >= DISCOVERY_LINGER_MS;
+}
+
 /* Try the join list and then the known members. */
 static int discovery_join(
     struct discovery *d, struct msg_joined *out, struct tally_errmsg *msg)
 {
 	int err = TALLY_EAGAIN;
+	unsigned voters = 0, corrupt = 0;
 	uint32_t npeers;
 
 	pthread_mutex_lock(&d->lock);
@@ -276,8 +299,17 @@ static int discovery_join(
 	for (const char *const *a = d->opts.addresses;
 	     a && *a && err == TALLY_EAGAIN; a++)
 		err = discovery_join_at(d, *a, out, msg);
-	for (uint32_t i = 0; i < npeers && err == TALLY_EAGAIN; i++)
+	for (uint32_t i = 0; i < npeers && err == TALLY_EAGAIN; i++) {
+		bool is_voter = d->known.peers[i].role == MSG_ROLE_VOTER;
+
 		err = discovery_join_at(d, d->known.peers[i].address, out, msg);
+		voters += is_voter;
+		corrupt += is_voter && d->err == TALLY_ECORRUPT;
+	}
+	if (err == TALLY_EAGAIN && discovery_is_hopeless(d, voters, corrupt))
+		return tally_fail(msg, TALLY_ECORRUPT,
+		    "so many members have corrupt logs that no majority can "
+		    "admit this node");
 	return err;
 }
 

@@ -16,6 +16,7 @@
 #include "wire/msg.h"
 
 struct discovery;
+struct peer_saved;
 
 struct discovery_opts {
 	struct transport *transport;
@@ -24,6 +25,9 @@ struct discovery_opts {
 	const char *const
 	    *addresses;            /* the join list, NULL-terminated; or NULL */
 	unsigned bootstrap_expect; /* 0, or the length of the join list */
+	/* For a node with a corrupt log: its membership, which takes the place
+	 * of DIR/peers. self.id must be new. */
+	const struct peer_saved *corrupt_member;
 };
 
 struct discovery_result {
@@ -41,7 +45,8 @@ void discovery_on_request(struct discovery *d, struct transport_req *r);
 
 /* Block until this node is admitted as a spare, which is recorded in DIR/peers,
  * or may bootstrap. Any thread except the peer thread. Retries indefinitely,
- * and fails only on a disk error or if the cluster refuses the node. */
+ * and fails only on a disk error, if the cluster refuses the node, or with
+ * TALLY_ECORRUPT if too many voters are corrupt to admit a corrupt_member. */
 int discovery_run(struct discovery *d, struct discovery_result *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Divergence check. Members exchange state hashes and compare them at equal log
- * indexes. A node that differs from the majority stops serving.
+ * indexes. After a mismatch, each node first recomputes its hash from its
+ * records, which removes a corrupt node without any vote. Only between nodes
+ * that pass does the majority decide; the others stop serving and are repaired.
  *
  * In a tie, the half that agrees with the leader continues, because clients
  * have seen the leader's results. A diverged node that is elected steps down
@@ -61,6 +63,7 @@ void peer_hash_report(struct peer *p, struct msg_status *m)
 	n = p->nhashes < MSG_HASHES_MAX ? p->nhashes : MSG_HASHES_MAX;
 	memcpy(m->hashes, p->hashes + p->nhashes - n, n * sizeof(m->hashes[0]));
 	m->nhashes = n;
+	m->is_rehashed = p->is_rehashed;
 }
 
 /* --- comparison */
@@ -114,6 +117,7 @@ struct hash_count {
 	unsigned all; /* members that hold state, including this node */
 	unsigned agree;
 	unsigned differ;
+	unsigned unverified; /* differ, but either side has yet to rehash */
 	const struct peer_entry *leader; /* if it is another node */
 };
 
@@ -130,7 +134,11 @@ static struct hash_count hash_count(struct peer *p, uint64_t leader_id)
 			continue;
 		n.all++;
 		n.agree += e->hash == PEER_HASH_AGREES;
-		n.differ += e->hash == PEER_HASH_DIFFERS;
+		if (e->hash == PEER_HASH_DIFFERS && p->is_rehashed &&
+		    e->status.is_rehashed)
+			n.differ++;
+		else if (e->hash == PEER_HASH_DIFFERS)
+			n.unverified++;
 		if (e->id == leader_id)
 			n.leader = e;
 	}
@@ -158,9 +166,25 @@ static bool hash_is_diverged(const struct peer *p, const struct hash_count *n)
 	return p->is_diverged; /* too few comparisons */
 }
 
+/* Request a repair once a majority that includes a serving leader has
+ * contradicted this node for long enough to have settled. */
+static void hash_check_outvoted(struct peer *p, const struct hash_count *n)
+{
+	int64_t now_ms = tally_clock_mono_ms();
+
+	if (2 * n->differ <= n->all || !n->leader ||
+	    !n->leader->status.is_ready)
+		p->outvoted_ms = 0;
+	else if (!p->outvoted_ms)
+		p->outvoted_ms = now_ms;
+	else if (now_ms - p->outvoted_ms >= PEER_LOST_MS && p->opts.on_invalid)
+		p->opts.on_invalid(
+		    "the state differs from that of the majority");
+}
+
 void peer_hash_tick(struct peer *p)
 {
-	bool was = p->is_diverged, had = p->hash_mismatch, is;
+	bool was = p->is_diverged, had = p->hash_mismatch, is, has;
 	struct hash_count n;
 	struct node_view v;
 
@@ -168,20 +192,23 @@ void peer_hash_tick(struct peer *p)
 	n = hash_count(p, v.leader_id);
 	hash_refresh(p);
 	is = hash_is_diverged(p, &n);
+	has = n.differ + n.unverified > 0;
+	p->is_rehashed =
+	    !p->opts.rehash || p->opts.rehash(has, p->opts.rehash_arg);
 	pthread_mutex_lock(&p->lock);
 	p->is_diverged = is;
-	p->hash_mismatch = n.differ > 0;
+	p->hash_mismatch = has;
 	pthread_mutex_unlock(&p->lock);
 	metrics_set(METRIC_DIVERGED, is);
 	if (p->opts.snapshot)
 		snapshot_refuse(p->opts.snapshot, is);
 	if (is && !was)
 		tally_log(TALLY_LOG_ERROR,
-		    "the state of this node differs from the others': it "
-		    "serves nothing until that is repaired (remove the "
-		    "member, clear its data directory, join again)",
+		    "the state of this node differs from that of the other "
+		    "members; it has stopped serving",
 		    F_U64("node_id", p->opts.id), F_U64("differ", n.differ),
 		    F_U64("of", n.all), F_END);
-	if (is != was || had != (n.differ > 0))
+	if (is != was || had != has)
 		peer_on_state(p);
+	hash_check_outvoted(p, &n);
 }

@@ -158,7 +158,7 @@ static void identity_superseded_tick(
 	struct peer_saved saved;
 
 	alarm_raise(ALARM_SUPERSEDED, "%s", reason);
-	if (!p->opts.on_superseded || !v->ready ||
+	if (!p->opts.on_invalid || !v->ready ||
 	    now_ms - p->invited_ms < IDENTITY_SETTLE_MS ||
 	    apply_visible(p->opts.apply) < v->last_index ||
 	    apply_visible_revision(p->opts.apply))
@@ -166,7 +166,7 @@ static void identity_superseded_tick(
 	/* The next start depends on the file. */
 	peer_file_read(p->opts.data_dir, &saved);
 	if (saved.is_superseded)
-		p->opts.on_superseded(reason);
+		p->opts.on_invalid(reason);
 }
 
 void peer_identity_tick(struct peer *p, int64_t now_ms)

@@ -62,9 +62,13 @@ struct peer_opts {
 	/* Peer thread: another process is running with this node's id, so this
 	 * one must exit. May be NULL. */
 	void (*on_clone)(const char *reason);
-	/* Peer thread: set the unused store and log aside and restart. May be
-	 * NULL. */
-	void (*on_superseded)(const char *reason);
+	/* Peer thread: this node's store and log are invalid or obsolete, and
+	 * it must rejoin without them. Need not return. May be NULL. */
+	void (*on_invalid)(const char *reason);
+	/* Peer thread, called periodically: return true if the store has been
+	 * verified since is_wanted last became true. NULL skips that step. */
+	bool (*rehash)(bool is_wanted, void *arg);
+	void *rehash_arg;
 	/* Peer thread: state that affects readiness or reads has changed. */
 	void (*on_state)(void *arg);
 	void *arg;

@@ -63,6 +63,14 @@ static bool file_is_address(const char *s)
 	return len <= MSG_ADDRESS_MAX;
 }
 
+static const char *file_string(const cJSON *json, const char *name)
+{
+	const char *text =
+	    cJSON_GetStringValue(cJSON_GetObjectItem(json, name));
+
+	return text ? text : "";
+}
+
 static void file_read_peer(const cJSON *json, struct peer_saved *out)
 {
 	const cJSON *id = cJSON_GetObjectItemCaseSensitive(json, "id");
@@ -76,15 +84,10 @@ static void file_read_peer(const cJSON *json, struct peer_saved *out)
 	to->id = strtoull(id->valuestring, NULL, 10);
 	(void)snprintf(
 	    to->address, sizeof(to->address), "%s", address->valuestring);
+	for (enum msg_role role = 0; role <= MSG_ROLE_SPARE; role++)
+		if (strcmp(file_string(json, "role"), msg_role_name(role)) == 0)
+			to->role = role;
 	out->npeers += to->id != 0;
-}
-
-static const char *file_string(const cJSON *json, const char *name)
-{
-	const char *text =
-	    cJSON_GetStringValue(cJSON_GetObjectItem(json, name));
-
-	return text ? text : "";
 }
 
 static void file_read_identity(const cJSON *json, struct peer_saved *out)

@@ -124,6 +124,8 @@ struct peer {
 	struct list held;     /* proposals awaiting a retry */
 	struct msg_hash hashes[PEER_HASHES];
 	unsigned nhashes;
+	bool is_rehashed;    /* see msg_status */
+	int64_t outvoted_ms; /* since when a majority contradicts this node */
 	bool was_ready;
 	bool has_logged_role;
 	bool has_logged_version; /* the version error was logged */

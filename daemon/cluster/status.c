@@ -129,6 +129,25 @@ void peer_status_encode(struct peer *p, uint64_t to, struct tally_buf *out)
 
 /* --- receiving */
 
+/* Within a term, a follower's log never falls below what it has acknowledged to
+ * the leader, unless the data directory was replaced by an older copy. */
+static void status_check_rollback(struct peer *p, const struct msg_status *m)
+{
+	struct node_view v;
+
+	node_view(p->opts.node, &v);
+	/* Read the term last: a later leader may have truncated the log. */
+	if (!p->opts.on_invalid || !m->is_ready ||
+	    node_term(p->opts.node) > m->term)
+		return;
+	for (uint32_t i = 0; i < m->nlags; i++)
+		if (m->lags[i].id == p->opts.id &&
+		    m->lags[i].match_index > v.last_index)
+			p->opts.on_invalid(
+			    "the log lacks entries that this node has "
+			    "acknowledged; the data directory was rolled back");
+}
+
 static void status_from_leader(
     struct peer *p, const struct msg_status *m, int64_t now_ms)
 {
@@ -137,6 +156,7 @@ static void status_from_leader(
 	if (m->leader_id != m->id || m->term < p->leader.term ||
 	    m->term < node_term(p->opts.node))
 		return;
+	status_check_rollback(p, m);
 	pthread_mutex_lock(&p->lock);
 	if (p->leader.id != m->id || p->leader.term != m->term)
 		p->leader_since_ms = now_ms;

@@ -118,6 +118,7 @@ struct conf {
 	uint64_t max_value_size;
 	uint64_t max_blob_size;
 	uint64_t max_store_bytes;
+	unsigned store_scrub_s; /* scrub period; 0 = disabled */
 	uint64_t min_free_bytes;
 	unsigned commit_delay_us;
 	unsigned spin_us;

@@ -49,7 +49,8 @@ struct adapter {
 	const char *dir;
 	uint64_t append_bytes; /* since the last snapshot; node.c resets it */
 	uint64_t append_entries;
-	uint64_t join_index; /* see node_opts */
+	uint64_t join_index;     /* see node_opts */
+	const uint64_t *applied; /* the store's log index; may be NULL */
 
 	/* Callbacks set by node.c. */
 	void (*on_tick)(void *arg);   /* every heartbeat_ms */

@@ -302,11 +302,22 @@ static void adapter_recv_entries(struct adapter *s, struct raft_message *m)
 	adapter_drop(m);
 }
 
+/* The store holds only committed entries, so a log that ends before it must not
+ * win an election, even if this node's own log has lost those entries. */
+static bool adapter_may_elect(struct adapter *s, const struct raft_message *m)
+{
+	uint64_t own = raft_last_index(s->raft);
+	uint64_t candidate =
+	    m->type == RAFT_REQUEST_VOTE ? m->request_vote.last_log_index : own;
+
+	return own >= s->join_index &&
+	       (!s->applied || own >= *s->applied || candidate >= *s->applied);
+}
+
 static bool adapter_wants(struct adapter *s, const struct raft_message *m)
 {
 	if (m->type == RAFT_REQUEST_VOTE || m->type == RAFT_REQUEST_VOTE_RESULT)
-		return !s->join_index ||
-		       raft_last_index(s->raft) >= s->join_index;
+		return adapter_may_elect(s, m);
 	if (m->type == RAFT_APPEND_ENTRIES)
 		return !m->append_entries.n_entries ||
 		       s->can_accept(m->server_id, 1, s->arg);

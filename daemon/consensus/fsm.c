@@ -15,6 +15,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
+#include "daemon/util/restart.h"
 
 enum {
 	NODE_TRAILING_BYTES = 4 << 20, /* log retained before a snapshot */
@@ -270,18 +271,10 @@ static int on_restore(struct raft_fsm *fsm, struct raft_buffer *buf)
 	const uint8_t *d = buf->base;
 
 	if (buf->len != NODE_DESC_LEN || get_le32(d) != NODE_DESC_MAGIC ||
-	    memcmp(d + 24, n->opts.cluster_id, STORE_CLUSTER_ID_LEN) != 0)
-		tally_die("raft snapshot and store do not belong together",
-		    n->opts.data_dir, TALLY_ECORRUPT);
-	if (get_le64(d + 8) > n->applied) {
-		tally_log(TALLY_LOG_ERROR,
-		    "the store is older than the raft snapshot: restore it "
-		    "from a backup into a new data directory",
-		    F_STR("file", n->opts.data_dir),
-		    F_U64("snapshot_index", get_le64(d + 8)),
-		    F_U64("store_index", n->applied), F_END);
-		abort();
-	}
+	    memcmp(d + 24, n->opts.cluster_id, STORE_CLUSTER_ID_LEN) != 0 ||
+	    get_le64(d + 8) > n->applied)
+		restart_now(RESTART_INVALID,
+		    "the Raft snapshot does not belong to the store");
 	n->adapter.append_bytes = n->adapter.append_entries = 0;
 	raft_free(buf->base);
 	return 0;
@@ -347,4 +340,13 @@ void node_fsm_init(struct node *n)
 	    .apply = on_apply,
 	    .snapshot = on_snapshot,
 	    .restore = on_restore};
+}
+
+bool node_snapshot_matches(
+    const struct raftdir_snapshot *s, const uint8_t *cluster_id)
+{
+	return s->len == NODE_DESC_LEN &&
+	       get_le32(s->data) == NODE_DESC_MAGIC &&
+	       get_le64(s->data + 8) == s->index &&
+	       memcmp(s->data + 24, cluster_id, STORE_CLUSTER_ID_LEN) == 0;
 }

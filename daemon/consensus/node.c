@@ -24,6 +24,7 @@
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/reserve.h"
 #include "daemon/util/alarm.h"
+#include "daemon/util/restart.h"
 
 enum {
 	NODE_RAFT_INFLIGHT = 512,
@@ -69,15 +70,8 @@ static void node_on_elected(struct node *n)
 {
 	int rc;
 
-	if (n->applied > raft_last_index(&n->raft)) {
-		tally_log(TALLY_LOG_ERROR,
-		    "the raft log is older than the store: it was lost or "
-		    "replaced; restore a backup into a new data directory",
-		    F_STR("file", n->opts.raft_dir),
-		    F_U64("log_index", raft_last_index(&n->raft)),
-		    F_U64("store_index", n->applied), F_END);
-		abort();
-	}
+	if (n->applied > raft_last_index(&n->raft))
+		restart_now(RESTART_INVALID, "the log is older than the store");
 	n->barrier.data = n;
 	n->barrier_busy = true;
 	/* If the first segment could not be allocated, libraft retries only
@@ -335,11 +329,8 @@ static int node_fail_raft(
 
 	if (!*why)
 		why = n->adapter.io.errmsg;
-	return tally_fail(msg, adapter_err(rc), "raft log %s: %s: %s%s",
-	    n->opts.raft_dir, what, *why ? why : raft_strerror(rc),
-	    rc == RAFT_CORRUPT
-		? " (restart; if the error persists, run `tally doctor -D`)"
-		: "");
+	return tally_fail(msg, adapter_err(rc), "raft log %s: %s: %s",
+	    n->opts.raft_dir, what, *why ? why : raft_strerror(rc));
 }
 
 /* An interrupted bootstrap may leave a term but no entry. Nothing was
@@ -445,8 +436,7 @@ static int node_check_log(struct node *n, struct tally_errmsg *msg)
 	if (was_joining)
 		return node_check_not_joining(n->opts.data_dir, msg);
 	return tally_fail(msg, TALLY_ECORRUPT,
-	    "raft log %s is empty, but the store is not: the log was lost; "
-	    "restore a backup into a new data directory",
+	    "raft log %s is empty, but the store is not: the log was lost",
 	    n->opts.raft_dir);
 }
 
@@ -462,6 +452,7 @@ static int node_start_raft(struct node *n, struct tally_errmsg *msg)
 	if (rc)
 		return node_fail_raft(n, msg, rc, "start");
 	atomic_store(&n->term, raft_current_term(&n->raft));
+	atomic_store(&n->last_index, raft_last_index(&n->raft));
 	return node_check_log(n, msg);
 }
 
@@ -482,10 +473,12 @@ static int node_open_raft(struct node *n, struct tally_errmsg *msg)
 	n->adapter.can_accept = node_can_accept;
 	n->adapter.arg = n;
 	n->adapter.join_index = n->opts.join_index;
+	n->adapter.applied = &n->applied;
 	rc = adapter_init(&n->adapter, &n->loop, &n->raft, n->opts.raft_dir,
 	    n->opts.transport, msg);
 	if (rc)
 		return rc;
+	node_mark_wrap(n);
 	rc = raft_init(&n->raft, &n->adapter.io, &n->fsm, n->opts.id, "local");
 	if (rc)
 		return node_fail_raft(n, msg, rc, "init");
@@ -562,6 +555,11 @@ bool node_ready(struct node *n)
 	uint64_t term;
 
 	return node_leads(n, &term);
+}
+
+bool node_has_other_voters(struct node *n)
+{
+	return !atomic_load(&n->is_voter) || atomic_load(&n->voters) > 1;
 }
 
 uint64_t node_term(struct node *n)

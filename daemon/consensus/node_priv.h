@@ -17,6 +17,7 @@
 #include "daemon/consensus/node.h"
 #include "daemon/consensus/adapter.h"
 #include "daemon/util/disk_space.h"
+#include "raftdir/raftdir.h"
 
 enum {
 	NODE_LAG_RING = 1024,
@@ -73,6 +74,15 @@ struct node_op {
 	char done[MSG_TEXT_MAX + 1]; /* success message */
 };
 
+/* State of log_mark.c. */
+struct log_mark {
+	struct raft_io wrapped;
+	int fd; /* -1 if the file cannot be written */
+	struct raftdir_mark value;
+	uint64_t next_index; /* of the next append */
+	uint64_t rewinds;    /* invalidates appends that are in flight */
+};
+
 struct node {
 	struct node_opts opts;
 	pthread_t thread;
@@ -83,6 +93,7 @@ struct node {
 	struct adapter adapter;
 	struct raft raft;
 	struct raft_fsm fsm;
+	struct log_mark mark;
 
 	pthread_mutex_t lock; /* protects the three lists below */
 	struct list inbox;
@@ -155,6 +166,11 @@ struct node {
 
 /* Queue t for the Raft thread, in order. Takes ownership. Any thread. */
 void node_post(struct node *n, struct node_task *t);
+
+/* --- log_mark.c */
+
+/* Install the wrappers. Call between adapter_init and raft_init. */
+void node_mark_wrap(struct node *n);
 
 /* --- queue.c */
 

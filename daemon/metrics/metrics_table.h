@@ -211,6 +211,10 @@ X(BLOB_FETCHED, COUNTER, "tally_blob_fetched_total", NULL, NULL,
     "Chunks fetched from other nodes.")
 X(BLOB_COLLECTED, COUNTER, "tally_blob_collected_total", NULL, NULL,
     "Chunks removed because no blob referred to them.")
+X(STORE_SCRUBBED, COUNTER, "tally_store_scrubbed_total", NULL, NULL,
+    "Records verified by scrubbing.")
+X(STORE_SCRUBS, COUNTER, "tally_store_scrubs_total", NULL, NULL,
+    "Scrub passes that ended with a matching state hash.")
 X(BLOB_SCRUBBED, COUNTER, "tally_blob_scrubbed_total", NULL, NULL,
     "Chunks verified by scrubbing.")
 X(BLOB_CORRUPT, COUNTER, "tally_blob_corrupt_total", NULL, NULL,

@@ -362,7 +362,7 @@ static void on_swap(int err, uint64_t index, void *arg)
 	s->index = index;
 	pthread_mutex_lock(&s->lock);
 	if (s->owner) {
-		if (!err)
+		if (!err && s->owner->opts.node)
 			node_set_applied(s->owner->opts.node, index);
 		transport_post(s->owner->opts.link, on_swapped, s->owner);
 	}
@@ -546,6 +546,11 @@ static int on_prepare(struct snapshot_job *j)
 	if (!err)
 		err =
 		    snapshot_check_space(c, c->new_dir, p->copy.size - p->have);
+	if (err == TALLY_EFULL && c->opts.on_full) {
+		c->opts.on_full(c->opts.arg);
+		err =
+		    snapshot_check_space(c, c->new_dir, p->copy.size - p->have);
+	}
 	if (err == TALLY_EFULL)
 		part_discard(c);
 	return err;
@@ -664,7 +669,7 @@ void snapshot_client_fetch(
 		return;
 	if (apply_executed(c->opts.apply) < index)
 		client_begin(c, leader_id, index);
-	else /* already installed; notify the Raft thread */
+	else if (c->opts.node) /* already installed; notify the Raft thread */
 		node_set_applied(c->opts.node, apply_executed(c->opts.apply));
 }
 

@@ -173,7 +173,8 @@ static int on_make(struct snapshot_job *j)
 	if (!err)
 		err = store_copy_state(j->owner->opts.store, f->path, &st);
 	if (err == TALLY_ECORRUPT)
-		store_report_corruption("a new snapshot failed verification");
+		store_report_corruption(
+		    STORE_FAULT_FILE, "a new snapshot failed verification");
 	if (err)
 		return err;
 	f->index = st.applied_index;

@@ -44,13 +44,17 @@ struct snapshot;
 
 struct snapshot_opts {
 	struct transport *link;
-	struct node *node;
+	struct node *node; /* NULL if snapshots are only fetched */
 	struct apply *apply;
 	struct store *store;
 	const char *data_dir;
 	uint64_t min_free_bytes; /* disk space to leave free */
 	unsigned keep_ms;        /* 0 = SNAPSHOT_KEEP_MS */
 	unsigned full_ms;        /* 0 = SNAPSHOT_FULL_MS */
+	/* Called on a worker if a verified snapshot is on offer but does not
+	 * fit; may delete files that it makes obsolete. May be NULL. */
+	void (*on_full)(const void *arg);
+	const void *arg;
 };
 
 int snapshot_start(const struct snapshot_opts *opts, struct snapshot **out,

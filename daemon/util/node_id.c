@@ -102,7 +102,7 @@ int node_id_check(const char *data_dir, uint64_t wanted, uint64_t *out,
 	return 0;
 }
 
-static uint64_t node_id_random(void)
+uint64_t node_id_random(void)
 {
 	uint64_t id;
 
@@ -121,16 +121,13 @@ int node_id_load(const char *data_dir, uint64_t wanted, uint64_t *out,
 	return node_id_write(data_dir, *out, *out, msg);
 }
 
-int node_id_renew(const char *data_dir, uint64_t *out, struct tally_errmsg *msg)
+int node_id_replace(const char *data_dir, uint64_t id, uint64_t wanted,
+    struct tally_errmsg *msg)
 {
 	char path[PATH_MAX];
-	uint64_t first = 0;
-	int err;
+	uint64_t old, first = 0;
 
 	(void)snprintf(path, sizeof(path), "%s/node.json", data_dir);
-	err = node_id_read(path, out, &first, msg);
-	if (err && err != TALLY_ENOTFOUND)
-		return err;
-	*out = node_id_random();
-	return node_id_write(data_dir, *out, first, msg);
+	(void)node_id_read(path, &old, &first, NULL);
+	return node_id_write(data_dir, id, wanted ? wanted : first, msg);
 }

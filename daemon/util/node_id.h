@@ -20,9 +20,10 @@ int node_id_check(const char *data_dir, uint64_t wanted, uint64_t *out,
 int node_id_load(const char *data_dir, uint64_t wanted, uint64_t *out,
     struct tally_errmsg *msg);
 
-/* Store a new random id in *out and in the file. The directory's first id
- * remains valid as the wanted argument above. */
-int node_id_renew(
-    const char *data_dir, uint64_t *out, struct tally_errmsg *msg);
+uint64_t node_id_random(void);
+/* Store a new id, even if the file is corrupt. wanted or, if that is 0, the
+ * directory's first id remains valid as the wanted argument above. */
+int node_id_replace(const char *data_dir, uint64_t id, uint64_t wanted,
+    struct tally_errmsg *msg);
 
 #endif

@@ -84,5 +84,6 @@ X(MAX_STORE_BYTES, "max_store_bytes", max_store_bytes, SIZE, "8G", 1U << 20,
     UINT64_C(1) << 43)
 X(MIN_FREE_BYTES, "min_free_bytes", min_free_bytes, SIZE, "64M", 0,
     UINT64_C(1) << 46)
+X(STORE_SCRUB, "store_scrub", store_scrub_s, TIME, "86400", 0, 31536000)
 X(COMMIT_DELAY_US, "commit_delay_us", commit_delay_us, U32, "2000", 0, 1000000)
 X(SPIN_US, "spin_us", spin_us, U32, NULL, 0, 1000)

@@ -327,10 +327,14 @@ static int scan_segment(
 
 	if (n->last) {
 		d->n_closed++;
-		if (c->next == 0 ? n->first > d->snapshot.index + 1
-				 : n->first != c->next)
+		/* A crash during the installation of a snapshot can leave
+		 * obsolete segments before it, which libraft skips. */
+		if (n->first < c->next ||
+		    (n->first > c->next && n->first > d->snapshot.index + 1))
 			raftdir_defect(d, RAFTDIR_DAMAGED, n->name, 0,
 			    "preceding entries are missing");
+		if (n->first != c->next)
+			c->term = 0;
 		c->next = n->first;
 	} else if (c->next == 0) {
 		c->next = d->snapshot.index + 1;
@@ -399,10 +403,12 @@ int raftdir_scan(const char *dir, raftdir_entry_fn on_entry, void *arg,
 	int err = 0;
 
 	*out = (struct raftdir){0};
+	tally_buf_init(&c.fingerprints, SIZE_MAX);
 	if (fd < 0)
 		err = tally_err_from_errno(errno);
 	if (!err)
 		err = scan_fd(fd, &c);
+	tally_buf_fini(&c.fingerprints);
 	if (fd >= 0)
 		(void)close(fd);
 	if (err)

@@ -95,6 +95,37 @@ const char *raftdir_role_name(enum raftdir_role role);
 void raftdir_scan_segment(
     struct tally_bytes file, uint64_t first, struct raftdir *out);
 
+/* --- raftdir_mark.c
+ *
+ * A log cannot reveal the loss of its own end: a corrupt last write looks like
+ * one that a crash interrupted, and a missing file like one never created. The
+ * daemon therefore records what it has made durable in a separate file, the log
+ * mark (compare the persist records of Alagappan et al., "Protocol-Aware
+ * Recovery for Consensus-Based Storage", FAST 2018). The mark may lag the log
+ * but never leads it, so it is optional and rarely needs a sync. */
+
+#define RAFTDIR_MARK_FILE "log-mark" /* in the data directory */
+
+enum { RAFTDIR_CLUSTER_LEN = 16, RAFTDIR_MARK_LEN = 56 };
+
+struct raftdir_mark {
+	uint64_t node_id;
+	uint8_t cluster_id[RAFTDIR_CLUSTER_LEN];
+	uint64_t term;
+	uint64_t vote;
+	uint64_t last_index;
+};
+
+void raftdir_mark_encode(
+    const struct raftdir_mark *m, uint8_t out[RAFTDIR_MARK_LEN]);
+/* Read the mark of data_dir. Returns false if it is missing or invalid. */
+bool raftdir_mark_read(const char *data_dir, struct raftdir_mark *out);
+/* Set log->state to RAFTDIR_DAMAGED if the scanned log has lost entries, its
+ * term or its vote, or is not that of node_id. A mark of another cluster is
+ * ignored. Returns true if a mark confirms that the log is complete. */
+bool raftdir_check_mark(const char *data_dir, uint64_t node_id,
+    const uint8_t *cluster_id, struct raftdir *log);
+
 /* --- raftdir_recover.c */
 
 /* Append a configuration whose only member is the voter id. Fails if libraft

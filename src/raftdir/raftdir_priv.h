@@ -6,6 +6,7 @@
 #define TALLY_RAFTDIR_RAFTDIR_PRIV_H
 
 #include "raftdir/raftdir.h"
+#include "base/buf.h"
 
 enum { RAFTDIR_FORMAT = 1 };
 
@@ -22,7 +23,10 @@ struct raftdir_ctx {
 	raftdir_entry_fn on_entry;
 	void *arg;
 	uint64_t next; /* index of the next entry */
-	bool is_done;  /* on_entry ended the scan */
+	uint64_t term; /* of the previous entry */
+	/* The checksums of each segment's first batch with a command. */
+	struct tally_buf fingerprints;
+	bool is_done; /* on_entry ended the scan */
 };
 
 /* Record a defect, unless one of at least this severity is already known. */

@@ -30,8 +30,10 @@ struct segment {
 	uint32_t n;    /* number of its entries */
 	uint64_t data; /* offset of its data */
 	uint64_t len;  /* of its data */
+	uint64_t crcs; /* of its header and data */
 	uint8_t *head;
-	const char *why; /* description of its defect */
+	bool has_command; /* in any batch so far */
+	const char *why;  /* description of its defect */
 };
 
 uint32_t raftdir_crc(const uint8_t *p, size_t len, uint32_t crc)
@@ -101,9 +103,8 @@ static bool segment_is_zero(const struct raftdir_file *f, uint64_t offset)
 			       ? (size_t)(f->len - offset)
 			       : SEGMENT_CHUNK;
 
-		is_zero = raftdir_read(f, offset, chunk, n) == 0;
-		for (size_t i = 0; is_zero && i < n; i++)
-			is_zero = chunk[i] == 0;
+		is_zero = raftdir_read(f, offset, chunk, n) == 0 &&
+			  chunk[0] == 0 && memcmp(chunk, chunk + 1, n - 1) == 0;
 		offset += n;
 	}
 	free(chunk);
@@ -144,6 +145,7 @@ static int segment_head(struct segment *s, uint32_t *out_data_crc)
 	if (get_le64(pre + 8) == 0 || get_le64(pre + 8) > SEGMENT_BATCH_MAX)
 		return segment_bad(s, "invalid entry count");
 	s->n = (uint32_t)get_le64(pre + 8);
+	s->crcs = get_le64(pre);
 	*out_data_crc = get_le32(pre + 4);
 	len = (size_t)s->n * SEGMENT_HEAD_LEN;
 	s->data = s->at + SEGMENT_PREAMBLE_LEN + len;
@@ -213,6 +215,29 @@ static int segment_conf(
 				     : err;
 }
 
+/* An open segment does not record its first index, so an old one that reappears
+ * (from an archive unpacked over the directory) would be executed again. Its
+ * terms are too low, or it repeats a command, each of which is unique. */
+static void segment_check_order(
+    struct segment *s, const struct raftdir_entry *e)
+{
+	struct raftdir_ctx *c = s->c;
+	struct tally_buf *seen = &c->fingerprints;
+	bool is_stale = e->term < c->term;
+
+	c->term = e->term;
+	if (e->type == RAFTDIR_COMMAND && !s->has_command) {
+		s->has_command = true;
+		for (size_t at = 0; at < seen->len; at += sizeof(s->crcs))
+			is_stale =
+			    is_stale || get_le64(seen->p + at) == s->crcs;
+		tally_buf_le64(seen, s->crcs);
+	}
+	if (is_stale)
+		raftdir_defect(c->out, RAFTDIR_DAMAGED, s->name, s->at,
+		    "files from different points in time are mixed");
+}
+
 /* Account for the entries of a verified batch. */
 static int segment_entries(struct segment *s)
 {
@@ -232,6 +257,7 @@ static int segment_entries(struct segment *s)
 			err = segment_conf(s, at, e.len, e.index);
 		if (err)
 			break;
+		segment_check_order(s, &e);
 		if (!c->out->first_index)
 			c->out->first_index = e.index;
 		if (e.index >= c->out->last_index) {
@@ -301,7 +327,9 @@ void raftdir_scan_segment(
 	struct raftdir_ctx c = {.out = out, .next = first};
 
 	*out = (struct raftdir){0};
+	tally_buf_init(&c.fingerprints, SIZE_MAX);
 	if (raftdir_segment(&c, &f, "segment", 0))
 		raftdir_defect(
 		    out, RAFTDIR_DAMAGED, "segment", 0, "out of memory");
+	tally_buf_fini(&c.fingerprints);
 }

@@ -36,19 +36,19 @@ enum {
 };
 
 _Thread_local volatile sig_atomic_t store_is_in_lmdb;
-static void (*corruption_handler)(const char *reason);
+static store_fault_fn corruption_handler;
 
-void store_on_corruption(void (*fn)(const char *reason))
+void store_on_corruption(store_fault_fn fn)
 {
 	corruption_handler = fn;
 }
 
-void store_report_corruption(const char *reason)
+void store_report_corruption(enum store_fault fault, const char *reason)
 {
 	tally_log(TALLY_LOG_ERROR, "store is corrupt", F_STR("reason", reason),
 	    F_END);
 	if (corruption_handler)
-		corruption_handler(reason);
+		corruption_handler(fault, reason);
 }
 
 /* Describe a code that indicates corruption, or return NULL. */
@@ -82,7 +82,11 @@ int store_err(int mdb, const char *what)
 
 	store_is_in_lmdb = false;
 	if (corruption) {
-		store_report_corruption(corruption);
+		store_report_corruption(
+		    mdb == STORE_BAD_CHECKSUM  ? STORE_FAULT_RECORD
+		    : mdb == STORE_ROLLED_BACK ? STORE_FAULT_ROLLBACK
+					       : STORE_FAULT_FILE,
+		    corruption);
 		return TALLY_ECORRUPT;
 	}
 	switch (mdb) {

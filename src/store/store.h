@@ -102,6 +102,9 @@ int store_sync(struct store *s) TALLY_MUST_CHECK;
 struct store_info {
 	struct store_state state;
 	uint8_t cluster_id[STORE_CLUSTER_ID_LEN];
+	/* After TALLY_ECORRUPT: the only defects are records that fail their
+	 * checksums, so the other records can still be trusted. */
+	bool is_usable;
 };
 
 /* Check the metadata of a store file that is not being written and, if is_full,
@@ -110,10 +113,19 @@ struct store_info {
  * (missing or empty), TALLY_EVERSION or a system error. */
 int store_verify(const char *path, bool is_full, struct store_info *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Set the process-wide corruption handler, before starting any thread. */
-void store_on_corruption(void (*fn)(const char *reason));
+enum store_fault {
+	STORE_FAULT_RECORD,   /* one record fails its checksum */
+	STORE_FAULT_FILE,     /* a page or the state hash is invalid */
+	STORE_FAULT_ROLLBACK, /* the open file was overwritten by an older one
+			       */
+};
+
+/* Set the process-wide corruption handler, before starting any thread. It runs
+ * on the thread that found the fault and need not return. */
+typedef void (*store_fault_fn)(enum store_fault fault, const char *reason);
+void store_on_corruption(store_fault_fn fn);
 /* Log reason, a static string, and pass it to the handler. Any thread. */
-void store_report_corruption(const char *reason);
+void store_report_corruption(enum store_fault fault, const char *reason);
 /* Set while this thread runs LMDB, which may crash on a corrupt page. */
 extern _Thread_local volatile sig_atomic_t store_is_in_lmdb;
 /* Return whether another process has deleted or replaced the open file. */

@@ -134,7 +134,7 @@ int store_compact(struct store *s)
 		err = store_save(s, path);
 	if (err == TALLY_ECORRUPT)
 		store_report_corruption(
-		    "verification failed during compaction");
+		    STORE_FAULT_FILE, "verification failed during compaction");
 	if (err)
 		return err == TALLY_EIO ? TALLY_EAGAIN : err;
 	err = store_install(s, dir);

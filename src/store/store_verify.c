@@ -13,6 +13,7 @@ struct totals {
 	enum store_db db;
 	struct state_hash hash;
 	uint64_t sum;
+	uint64_t bad_values; /* of records whose keys are intact */
 };
 
 static bool key_is(const struct page_record *record, const char *name)
@@ -99,6 +100,8 @@ static void on_record(const struct page_record *record, void *arg)
 	struct totals *t = arg;
 
 	if (!store_record_is_valid(t->db, record->key, record->value)) {
+		t->bad_values +=
+		    store_key_is_valid(t->db, record->key, record->value);
 		page_reader_defect(
 		    t->reader, record->offset, "checksum mismatch");
 		return;
@@ -117,6 +120,7 @@ int store_file_verify(struct store_file *f)
 	for (t.db = 0; t.db < STORE_DB_COUNT; t.db++)
 		page_reader_walk(r, &f->trees[t.db], on_record, &t);
 	(void)page_reader_walk_free(r);
+	f->info.is_usable = t.bad_values && t.bad_values == r->defects;
 	if (t.sum != f->integrity.sum ||
 	    !state_hash_eq(&t.hash, &f->info.state.hash))
 		page_reader_defect(r, 0, "state hash mismatch");

@@ -15,6 +15,7 @@ enum msg_status_flags {
 	STATUS_COPYING = 1 << 2,
 	STATUS_HAS_YOU = 1 << 3,
 	STATUS_FULL = 1 << 4,
+	STATUS_REHASHED = 1 << 5,
 };
 
 enum { MSG_OP_GROWS = 1, MSG_MEMBER_FORCE = 1 };
@@ -136,7 +137,8 @@ static uint8_t msg_status_flags(const struct msg_status *m)
 			 (m->is_diverged ? STATUS_DIVERGED : 0) |
 			 (m->is_copying ? STATUS_COPYING : 0) |
 			 (m->has_you ? STATUS_HAS_YOU : 0) |
-			 (m->is_full ? STATUS_FULL : 0));
+			 (m->is_full ? STATUS_FULL : 0) |
+			 (m->is_rehashed ? STATUS_REHASHED : 0));
 }
 
 void msg_status_encode(const struct msg_status *m, struct tally_buf *out)
@@ -263,6 +265,7 @@ int msg_status_decode(struct tally_bytes in, struct msg_status *out)
 	m.is_copying = flags & STATUS_COPYING;
 	m.has_you = flags & STATUS_HAS_YOU;
 	m.is_full = flags & STATUS_FULL;
+	m.is_rehashed = flags & STATUS_REHASHED;
 	m.copy_percent = rd_u8(&r);
 	m.your_role = msg_get_role(&r);
 	msg_status_numbers(&r, &m);

@@ -31,6 +31,7 @@ enum msg_type {
 	MSG_BLOB_PUT = 10,  /* msg_chunks (one, with data) -> nothing */
 	MSG_BLOB_GET = 11,  /* msg_chunks (one) -> its data */
 	MSG_BLOB_HAVE = 12, /* msg_chunks -> u32 index of each missing one */
+	MSG_COMPACT = 13,   /* nothing -> u64 bytes before, u64 bytes after */
 	MSG_DISCOVER = 32,  /* nothing -> msg_discover */
 	MSG_INVITE = 33,    /* msg_joined -> nothing */
 };
@@ -103,6 +104,7 @@ struct msg_status {
 	bool is_ready;       /* serving leader or caught-up follower */
 	bool is_diverged;    /* has taken itself out of service */
 	bool is_full;        /* its disk is full */
+	bool is_rehashed;    /* has verified its store since a hash mismatch */
 	bool is_copying;     /* is fetching a snapshot */
 	uint8_t copy_percent;
 	bool has_you; /* the recipient is in the sender's configuration */

@@ -9,8 +9,8 @@
 #	  a connection never decrease, and staleness bounds hold
 #	- a connected majority accepts writes
 #	- after the faults, all nodes recover unaided and converge
-#	- no node exits, except that one with a corrupt log refuses to start,
-#	  names the file, and rejoins as a new member
+#	- no node exits; one with a corrupt log names the file and rejoins as a
+#	  new member by itself
 #
 # usage: chaos.sh [ROUNDS] [SEED] (or TEST_ROUNDS and TEST_SEED). The seed
 # determines the fault sequence; each kind occurs once in the default 20 rounds.
@@ -280,21 +280,9 @@ fault_damage() {
 	printf 'damage' | dd of="$segment" bs=1 seek=$((size / 2)) conv=notrunc \
 		status=none
 	launch "$a"
-	damaged_pid=$(pid_of "$a")
-	wait_for is_gone "$damaged_pid"
-	end "$a" KILL
-	[ "$end_status" -ne 0 ] || fail "node $a exited with 0 and a corrupt log"
-	tail -n 20 "$work/n$a/log" | grep -q "${segment##*/}" ||
-		fail "node $a does not say that $segment is corrupt"
-	wait_for remove "$a"
-	wipe "$a"
-	launch_joining "$a"
+	wait_for grep -q "alarm=repaired.*${segment##*/}" "$work/n$a/log"
 	# Until it is a voter again, no other node may fail.
 	wait_for are_healthy 1 2 3
-}
-
-is_gone() {
-	! kill -0 "$1" 2>/dev/null || grep -q '^State:[[:space:]]Z' "/proc/$1/status"
 }
 
 # --- rounds

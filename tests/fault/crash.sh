@@ -79,7 +79,7 @@ replay() {
 	kill_daemon
 	mkdir "$work/replay"
 	cp -r "$work/whole/data" "$work/replay/data"
-	rm -r "$work/replay/data/state"
+	cp "$work/initial.mdb" "$work/replay/data/state/data.mdb"
 	start_daemon "$work/replay" -c "$1"
 	after=$(status_of)
 	echo "revision and state hash $before, replayed $after"
@@ -89,6 +89,9 @@ replay() {
 
 config whole '  snapshot_entries: 1000000000' '  snapshot_log_bytes: 1T'
 config cut '  snapshot_entries: 50' '  snapshot_log_bytes: 64K'
+start_daemon "$work/whole" -c "$work/whole.yaml"
+stop_daemon
+cp "$work/whole/data/state/data.mdb" "$work/initial.mdb"
 crash whole 50 "$work/whole.yaml"
 replay "$work/whole.yaml"
 crash cut 25 "$work/cut.yaml"

@@ -29,7 +29,7 @@ awk '
 	BEGIN {
 		order("src", "base wire store fsm blob s3 backup audit raftdir client cli")
 		order("daemon", "util metrics conf http transport apply consensus " \
-		    "snapshot cluster blob service api handlers ui")
+		    "snapshot cluster blob repair service api handlers ui")
 		order("fs", "util supervisor rpc core kv blob lock virtual fuse")
 	}
 	!/^# *include *[<"]/ { next }
@@ -45,7 +45,7 @@ awk '
 		restrict("store/", "src/(store|fsm|backup)/|daemon/")
 		restrict("fsm/", "src/fsm/|daemon/")
 		restrict("blob/", "src/(blob|backup)/|daemon/")
-		restrict("raftdir/", "src/(raftdir|cli)/|daemon/main[.]c")
+		restrict("raftdir/", "src/(raftdir|cli)/|daemon/(consensus|repair)/")
 		restrict("client/", "src/(client|cli)/|fs/")
 		restrict("cli/", "src/cli/")
 	}

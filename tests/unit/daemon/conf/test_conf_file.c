@@ -72,6 +72,7 @@ static void check_parts(const struct conf *c)
 	ck_assert_uint_eq(c->max_value_size, 1984 << 10);
 	ck_assert_uint_eq(c->max_store_bytes, UINT64_C(2) << 40);
 	ck_assert_uint_eq(c->min_free_bytes, 102400);
+	ck_assert_uint_eq(c->store_scrub_s, 7200);
 	ck_assert_uint_eq(c->commit_delay_us, 5);
 	ck_assert_uint_eq(c->spin_us, 6);
 }
@@ -131,6 +132,7 @@ START_TEST(a_file_sets_every_field)
 		  "max_blob_size: 3G\n"
 		  "max_store_bytes: 2T\n"
 		  "min_free_bytes: 100k\n"
+		  "store_scrub: 2h\n"
 		  "commit_delay_us: 5\n"
 		  "spin_us: 6\n");
 	ck_assert_msg(fix_from(ARGS("-c", fix_file), &c, &msg) == CONF_RUN,

@@ -15,6 +15,7 @@
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
+#include "base/file.h"
 
 /* Tests of the scanner on intact and corrupted directories written by
  * libraft. */
@@ -139,6 +140,8 @@ static void server_next(struct server *s)
 	struct raft_buffer buf = {raft_malloc(ENTRY_LEN), ENTRY_LEN};
 
 	memset(buf.base, 'e', ENTRY_LEN);
+	/* As in the daemon, every command is unique. */
+	put_le64(buf.base, raft_last_index(&s->raft));
 	s->req.data = s;
 	if (raft_apply(&s->raft, &s->req, &buf, 1, on_applied))
 		_exit(4);
@@ -498,6 +501,78 @@ START_TEST(only_matching_snapshots_are_patched)
 }
 END_TEST
 
+static const uint8_t cluster[RAFTDIR_CLUSTER_LEN] = {7};
+
+static void put_mark(const struct raftdir_mark *m)
+{
+	uint8_t raw[RAFTDIR_MARK_LEN];
+
+	raftdir_mark_encode(m, raw);
+	ck_assert_int_eq(tally_file_put(dir, RAFTDIR_MARK_FILE,
+			     tally_bytes(raw, sizeof(raw))),
+	    0);
+}
+
+static enum raftdir_state state_with_mark(struct raftdir_mark m)
+{
+	struct raftdir d = {
+	    .term = 5, .vote = 2, .last_index = 40, .last_term = 5};
+
+	put_mark(&m);
+	(void)raftdir_check_mark(dir, 1, cluster, &d);
+	return d.state;
+}
+
+START_TEST(mark_may_lag_but_not_lead)
+{
+	/* node, cluster, term, vote, last index */
+	static const struct raftdir_mark fine[] = {{1, {7}, 5, 2, 40},
+	    {1, {7}, 5, 0, 39}, {1, {7}, 4, 3, 1}, {1, {8}, 9, 9, 99}};
+	static const struct raftdir_mark lost[] = {{1, {7}, 5, 2, 41},
+	    {1, {7}, 6, 0, 40}, {1, {7}, 5, 3, 40}, {2, {7}, 5, 2, 40}};
+
+	for (size_t i = 0; i < 4; i++) {
+		ck_assert_int_eq(state_with_mark(fine[i]), RAFTDIR_SOUND);
+		ck_assert_int_eq(state_with_mark(lost[i]), RAFTDIR_DAMAGED);
+	}
+}
+END_TEST
+
+START_TEST(corrupt_mark_is_ignored)
+{
+	const struct raftdir_mark m = {1, {7}, 5, 2, 40};
+	uint8_t raw[RAFTDIR_MARK_LEN];
+	struct raftdir_mark read;
+
+	raftdir_mark_encode(&m, raw);
+	run_golden("log-mark-1.bin", raw, sizeof(raw));
+	for (size_t i = 0; i < sizeof(raw); i++) {
+		raw[i] ^= 4;
+		ck_assert_int_eq(tally_file_put(dir, RAFTDIR_MARK_FILE,
+				     tally_bytes(raw, sizeof(raw))),
+		    0);
+		ck_assert(!raftdir_mark_read(dir, &read));
+		raw[i] ^= 4;
+	}
+}
+END_TEST
+
+START_TEST(reappearing_open_segment_is_damage)
+{
+	struct tally_buf old;
+
+	make_log(5, 1000, false);
+	tally_buf_init(&old, SIZE_MAX);
+	ck_assert_int_eq(tally_file_get(find("open-1", false), &old, NULL), 0);
+	make_log(1, 1000, true);
+	ck_assert_int_eq(scan().state, RAFTDIR_SOUND);
+	ck_assert_int_eq(
+	    tally_file_put(dir, "open-1", tally_buf_bytes(&old)), 0);
+	ck_assert_int_eq(scan().state, RAFTDIR_DAMAGED);
+	tally_buf_fini(&old);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *tests[] = {an_empty_directory_has_nothing,
@@ -507,7 +582,9 @@ int main(void)
 	    every_flipped_byte_of_a_closed_segment_is_damage,
 	    a_missing_segment_is_damage, corrupt_metadata_is_reported,
 	    corrupt_snapshot_is_reported, incomplete_snapshot_is_ignored,
-	    recover_leaves_one_member, only_matching_snapshots_are_patched};
+	    mark_may_lag_but_not_lead, corrupt_mark_is_ignored,
+	    reappearing_open_segment_is_damage, recover_leaves_one_member,
+	    only_matching_snapshots_are_patched};
 
 	return RUN_TESTS_WITHIN("raftdir", open_dir, close_dir, tests);
 }

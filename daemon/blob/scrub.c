@@ -1,0 +1,178 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Verification of chunks, on request and in the background. The background
+ * scrub proceeds in hash order and saves its cursor, so that it covers all
+ * chunks however often the node restarts. */
+#include <config.h>
+
+#include "daemon/blob/blob_priv.h"
+
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/mem.h"
+#include "blob/chunk.h"
+#include "daemon/metrics/metrics.h"
+#include "daemon/util/alarm.h"
+
+static void scrub_chunk(
+    struct blob *b, const uint8_t *hash, uint8_t *buf, struct blob_check *out)
+{
+	uint32_t len;
+
+	out->chunks++;
+	if (chunk_get(b->chunks, hash, buf, &len) == 0)
+		return;
+	out->damaged++;
+	out->repaired += blob_get(b, hash, buf, &len) == 0 &&
+			 chunk_get(b->chunks, hash, buf, &len) == 0;
+}
+
+static void scrub_report(uint64_t lost)
+{
+	if (lost)
+		alarm_raise(ALARM_CHUNK_LOST,
+		    "%" PRIu64 " blob chunks are corrupt or missing and could "
+		    "not be fetched from another member",
+		    lost);
+	else
+		alarm_clear(ALARM_CHUNK_LOST);
+}
+
+/* Replace out with the sorted hashes of the referenced chunks. */
+static int scrub_list(struct blob *b, struct tally_buf *out)
+{
+	struct store_txn *t;
+	int err = store_begin_read(b->opts.store, &t);
+
+	tally_buf_reset(out);
+	if (err)
+		return err;
+	err = blob_list_all(t, out);
+	store_abort(t);
+	out->len = chunk_sort(out->p, out->len / BLOB_HASH_LEN) * BLOB_HASH_LEN;
+	return err;
+}
+
+int blob_verify(
+    struct blob *b, const struct blob_list *l, struct blob_check *out)
+{
+	uint8_t *buf = tally_try_alloc(BLOB_CHUNK);
+
+	*out = (struct blob_check){0};
+	if (!buf)
+		return TALLY_ENOMEM;
+	for (uint32_t i = 0; i < l->n; i++)
+		scrub_chunk(b, l->hashes + (size_t)i * BLOB_HASH_LEN, buf, out);
+	free(buf);
+	return 0;
+}
+
+int blob_scrub_all(struct blob *b,
+    int (*fn)(const struct blob_check *done, uint64_t total, void *arg),
+    void *arg)
+{
+	uint8_t *buf = tally_alloc(BLOB_CHUNK);
+	struct blob_check done = {0};
+	struct tally_buf hashes;
+	size_t n;
+	int err;
+
+	tally_buf_init(&hashes, BLOB_USED_MAX);
+	blob_hold(b, true);
+	err = scrub_list(b, &hashes);
+	n = hashes.len / BLOB_HASH_LEN;
+	if (!err)
+		err = fn(&done, n, arg);
+	for (size_t i = 0; !err && i < n; i++) {
+		scrub_chunk(b, hashes.p + i * BLOB_HASH_LEN, buf, &done);
+		metrics_add(METRIC_BLOB_SCRUBBED, 1);
+		err = fn(&done, n, arg);
+	}
+	blob_hold(b, false);
+	if (!err)
+		scrub_report(done.damaged - done.repaired);
+	tally_buf_fini(&hashes);
+	free(buf);
+	return err;
+}
+
+/* --- in the background */
+
+/* The cursor is the last verified hash. Any value is valid, so the file needs
+ * neither a checksum nor a sync. */
+static void cursor_save(struct blob *b, const uint8_t *hash)
+{
+	int fd =
+	    open(b->opts.scrub_cursor, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+
+	if (fd >= 0) {
+		(void)!write(fd, hash, BLOB_HASH_LEN);
+		(void)close(fd);
+	}
+}
+
+/* Return the position after the saved cursor, wrapping around at the end. */
+static size_t cursor_load(struct blob *b, const uint8_t *hashes, size_t n)
+{
+	int fd = open(b->opts.scrub_cursor, O_RDONLY | O_CLOEXEC);
+	uint8_t cursor[BLOB_HASH_LEN] = {0};
+
+	if (fd >= 0) {
+		(void)!read(fd, cursor, sizeof(cursor));
+		(void)close(fd);
+	}
+	for (size_t i = 0; i < n; i++)
+		if (memcmp(hashes + i * BLOB_HASH_LEN, cursor, sizeof(cursor)) >
+		    0)
+			return i;
+	return 0;
+}
+
+static void scrub_begin(struct blob *b, struct blob_scrub *s, tally_msec now_ms)
+{
+	bool is_resuming = !s->start_ms;
+
+	if (!is_resuming && s->first == 0)
+		scrub_report(s->lost);
+	if (scrub_list(b, &s->hashes))
+		tally_buf_reset(&s->hashes);
+	s->first = s->next = is_resuming ? cursor_load(b, s->hashes.p,
+					       s->hashes.len / BLOB_HASH_LEN)
+					 : 0;
+	s->start_ms = now_ms;
+	s->lost = 0;
+}
+
+bool blob_scrub_tick(struct blob *b, struct blob_scrub *s, uint8_t *buf)
+{
+	tally_msec now_ms = tally_clock_mono_ms();
+	size_t n = s->hashes.len / BLOB_HASH_LEN;
+	bool is_missing = false;
+	double due; /* fractional position; each chunk has an equal time slot */
+
+	if (b->opts.scrub_s == 0)
+		return false;
+	due = (double)s->first + (double)(n ? n : 1) *
+				     (double)(now_ms - s->start_ms) /
+				     (1000.0 * b->opts.scrub_s);
+	while (s->next < n && (double)s->next <= due && !blob_is_stopping(b)) {
+		const uint8_t *hash = s->hashes.p + s->next++ * BLOB_HASH_LEN;
+		struct blob_check check = {0};
+
+		if (chunk_touch(b->chunks, hash))
+			scrub_chunk(b, hash, buf, &check);
+		else
+			is_missing = true;
+		if (check.damaged > check.repaired)
+			scrub_report(++s->lost);
+		metrics_add(METRIC_BLOB_SCRUBBED, check.chunks);
+		cursor_save(b, hash);
+	}
+	if (!s->start_ms || due >= (double)(n ? n : 1))
+		scrub_begin(b, s, now_ms);
+	return is_missing;
+}

@@ -1,0 +1,367 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The compaction thread, which coordinates a compaction or serves a
+ * coordinator. */
+#include <config.h>
+
+#include "daemon/repair/compact.h"
+
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "base/thread.h"
+#include "daemon/repair/quarantine.h"
+#include "daemon/util/alarm.h"
+#include "daemon/util/data_dir.h"
+#include "daemon/util/reserve.h"
+
+enum {
+	COMPACT_CALL_MS = 3600000,
+	COMPACT_ANNOUNCE_MS = 2 * PEER_STATUS_MS + PEER_TICK_MS,
+	COMPACT_ANNOUNCE_ROUNDS = 8, /* for another node's alarm to clear */
+	COMPACT_CATCH_UP_MS = 60000,
+	/* A leader with less live data pauses for a fraction of a second. */
+	COMPACT_LEADER_BYTES = 16 << 20,
+	COMPACT_REPLY_LEN = 16,
+};
+
+struct compact {
+	struct compact_opts opts;
+	pthread_t thread;
+
+	pthread_mutex_t lock; /* protects the rest */
+	pthread_cond_t wake;
+	bool is_stopping;
+	struct compact_status status;
+	struct transport_req *request; /* from a coordinator */
+	bool has_reply;                /* to the call in progress */
+	struct compact_member reply;
+};
+
+/* --- waiting */
+
+static void on_reply(int err, struct tally_bytes body, void *arg)
+{
+	struct compact *c = arg;
+	struct tally_reader r = tally_reader(body.p, err ? 0 : body.len);
+
+	pthread_mutex_lock(&c->lock);
+	c->reply.err = err;
+	c->reply.bytes_before = rd_le64(&r);
+	c->reply.bytes_after = rd_le64(&r);
+	c->has_reply = true;
+	pthread_cond_signal(&c->wake);
+	pthread_mutex_unlock(&c->lock);
+}
+
+static struct compact_member compact_await_reply(struct compact *c)
+{
+	struct compact_member reply = {.err = TALLY_EINTR};
+
+	pthread_mutex_lock(&c->lock);
+	while (!c->has_reply && !c->is_stopping)
+		pthread_cond_wait(&c->wake, &c->lock);
+	if (c->has_reply)
+		reply = c->reply;
+	c->has_reply = false;
+	pthread_mutex_unlock(&c->lock);
+	return reply;
+}
+
+/* Returns false if the node is stopping. */
+static bool compact_sleep(struct compact *c, int64_t ms)
+{
+	int64_t until_ns = tally_clock_mono_ns() + ms * NS_PER_MS;
+	bool is_stopping;
+
+	pthread_mutex_lock(&c->lock);
+	while (!c->is_stopping &&
+	       tally_cond_wait_until(&c->wake, &c->lock, until_ns))
+		;
+	is_stopping = c->is_stopping;
+	pthread_mutex_unlock(&c->lock);
+	return !is_stopping;
+}
+
+/* --- this node */
+
+static bool compact_is_elsewhere(struct compact *c)
+{
+	struct node_member members[MSG_MEMBERS_MAX];
+	struct msg_alarm alarms[MSG_ALARMS_MAX];
+	size_t n = node_members(c->opts.node, members, MSG_MEMBERS_MAX);
+
+	for (size_t i = 0; i < n; i++)
+		for (size_t k =
+			 peer_alarms(c->opts.peer, members[i].id, alarms);
+		     k-- > 0;)
+			if (strcmp(alarms[k].kind,
+				alarm_name(ALARM_COMPACTING)) == 0)
+				return true;
+	return false;
+}
+
+static void on_transferred(int err, const char *text, void *arg)
+{
+	(void)text;
+	on_reply(err, tally_bytes(NULL, 0), arg);
+}
+
+/* Let the status exchange spread this node's alarm, so that compactions begun
+ * on different nodes notice each other, and give up the leadership. */
+static int compact_prepare(struct compact *c)
+{
+	const struct msg_member transfer = {.verb = MSG_TRANSFER};
+	struct apply_view store;
+	unsigned rounds = 0;
+	struct node_view v;
+
+	do {
+		if (++rounds > COMPACT_ANNOUNCE_ROUNDS)
+			return TALLY_EBUSY;
+		if (!compact_sleep(c, COMPACT_ANNOUNCE_MS))
+			return TALLY_EINTR;
+	} while (compact_is_elsewhere(c));
+	node_view(c->opts.node, &v);
+	apply_view(c->opts.apply, &store);
+	if (v.is_leader && store.live_bytes > COMPACT_LEADER_BYTES) {
+		peer_member(c->opts.peer, &transfer, on_transferred, c);
+		(void)compact_await_reply(c); /* a failure only delays writes */
+	}
+	return 0;
+}
+
+/* The next member may pause only when this one is up to date again. */
+static void compact_catch_up(struct compact *c)
+{
+	int64_t since_ms = tally_clock_mono_ms();
+
+	while (peer_fresh_since(c->opts.peer) < since_ms &&
+	       tally_clock_mono_ms() - since_ms < COMPACT_CATCH_UP_MS &&
+	       compact_sleep(c, PEER_TICK_MS))
+		;
+}
+
+static int on_compact(struct store *store, void *arg)
+{
+	struct compact *c = arg;
+	int err = store_compact(store);
+
+	if (err != TALLY_EFULL)
+		return err;
+	quarantine_shrink(c->opts.data_dir);
+	reserve_release(c->opts.reserve);
+	return store_compact(store);
+}
+
+static uint64_t compact_file_bytes(const struct compact *c)
+{
+	char *path = data_dir_path(c->opts.data_dir, "state/data.mdb");
+	struct stat st;
+	uint64_t bytes = stat(path, &st) == 0 ? (uint64_t)st.st_size : 0;
+
+	free(path);
+	return bytes;
+}
+
+static struct compact_member compact_self(struct compact *c)
+{
+	struct compact_member m = {.bytes_before = compact_file_bytes(c)};
+	bool is_clustered = node_has_other_voters(c->opts.node) && c->opts.peer;
+
+	if (is_clustered) {
+		alarm_raise(
+		    ALARM_COMPACTING, "the node is compacting its store");
+		m.err = compact_prepare(c);
+	}
+	if (!m.err)
+		m.err = apply_call(c->opts.apply, on_compact, c);
+	if (!m.err && is_clustered)
+		compact_catch_up(c);
+	alarm_clear(ALARM_COMPACTING);
+	m.bytes_after = compact_file_bytes(c);
+	tally_log(m.err ? TALLY_LOG_WARN : TALLY_LOG_INFO,
+	    "compaction finished",
+	    F_STR("result", m.err ? tally_err_text(m.err) : "ok"),
+	    F_U64("bytes_before", m.bytes_before),
+	    F_U64("bytes_after", m.bytes_after), F_END);
+	return m;
+}
+
+static void compact_serve(struct compact *c, struct transport_req *r)
+{
+	struct compact_member m = compact_self(c);
+	uint8_t body[COMPACT_REPLY_LEN];
+
+	put_le64(body, m.bytes_before);
+	put_le64(body + 8, m.bytes_after);
+	pthread_mutex_lock(&c->lock);
+	c->request = NULL;
+	pthread_mutex_unlock(&c->lock);
+	transport_reply(r, m.err, tally_bytes(body, m.err ? 0 : sizeof(body)));
+}
+
+/* --- all members */
+
+static struct compact_member compact_other(struct compact *c, uint64_t id)
+{
+	const struct transport_call call = {.id = id,
+	    .type = MSG_COMPACT,
+	    .timeout_ms = COMPACT_CALL_MS,
+	    .cb = on_reply,
+	    .arg = c};
+	struct peer_info members[MSG_MEMBERS_MAX];
+	size_t n = peer_members(c->opts.peer, members, MSG_MEMBERS_MAX);
+
+	for (size_t i = 0; i < n; i++)
+		if (members[i].id == id &&
+		    members[i].state != PEER_UNREACHABLE) {
+			transport_call(c->opts.transport, &call);
+			return compact_await_reply(c);
+		}
+	return (struct compact_member){.err = TALLY_EAGAIN};
+}
+
+/* Only this thread modifies the status while it is running. */
+static void compact_coordinate(struct compact *c)
+{
+	struct compact_status *s = &c->status;
+	struct node_view v;
+
+	node_view(c->opts.node, &v);
+	for (size_t i = 0, total = s->total; i < total; i++) {
+		struct compact_member *m = &s->members[i],
+				      result = {.err = TALLY_EINTR};
+
+		if (compact_sleep(c, 0))
+			result = m->id == v.id ? compact_self(c)
+					       : compact_other(c, m->id);
+		pthread_mutex_lock(&c->lock);
+		m->err = result.err;
+		m->bytes_before = result.bytes_before;
+		m->bytes_after = result.bytes_after;
+		s->is_running = ++s->done < total;
+		pthread_mutex_unlock(&c->lock);
+	}
+}
+
+static void *compact_main(void *arg)
+{
+	struct compact *c = arg;
+
+	pthread_mutex_lock(&c->lock);
+	while (!c->is_stopping || c->request) {
+		struct transport_req *r = c->request;
+
+		if (!r && !c->status.is_running) {
+			pthread_cond_wait(&c->wake, &c->lock);
+			continue;
+		}
+		pthread_mutex_unlock(&c->lock);
+		if (r)
+			compact_serve(c, r);
+		else
+			compact_coordinate(c);
+		pthread_mutex_lock(&c->lock);
+	}
+	pthread_mutex_unlock(&c->lock);
+	return NULL;
+}
+
+/* The caller holds c->lock. */
+static bool compact_is_busy(const struct compact *c)
+{
+	return c->is_stopping || c->request || c->status.is_running;
+}
+
+static void compact_add(struct compact_status *s, uint64_t id, const char *name)
+{
+	struct compact_member *m = &s->members[s->total++];
+
+	m->id = id;
+	(void)snprintf(m->name, sizeof(m->name), "%.*s", MSG_NAME_MAX, name);
+}
+
+int compact_request(struct compact *c)
+{
+	struct peer_info members[MSG_MEMBERS_MAX];
+	size_t n = c->opts.peer
+		       ? peer_members(c->opts.peer, members, MSG_MEMBERS_MAX)
+		       : 0;
+	struct node_view v;
+	bool is_busy;
+
+	node_view(c->opts.node, &v);
+	pthread_mutex_lock(&c->lock);
+	is_busy = compact_is_busy(c);
+	if (!is_busy) {
+		c->status = (struct compact_status){.is_running = true};
+		/* The leader is last, so leadership moves at most once. */
+		for (int is_leader = 0; is_leader <= 1; is_leader++)
+			for (size_t i = 0; i < n; i++)
+				if (members[i].is_leader == is_leader)
+					compact_add(&c->status, members[i].id,
+					    members[i].name);
+		if (n == 0)
+			compact_add(&c->status, v.id, c->opts.name);
+		pthread_cond_signal(&c->wake);
+	}
+	pthread_mutex_unlock(&c->lock);
+	return is_busy ? TALLY_EBUSY : 0;
+}
+
+void compact_on_request(struct compact *c, struct transport_req *r)
+{
+	int err = r->is_guest ? TALLY_EPERM : 0;
+
+	pthread_mutex_lock(&c->lock);
+	if (!err && compact_is_busy(c))
+		err = TALLY_EBUSY;
+	if (!err) {
+		c->request = r;
+		pthread_cond_signal(&c->wake);
+	}
+	pthread_mutex_unlock(&c->lock);
+	if (err)
+		transport_reply(r, err, tally_bytes(NULL, 0));
+}
+
+void compact_status(struct compact *c, struct compact_status *out)
+{
+	pthread_mutex_lock(&c->lock);
+	*out = c->status;
+	pthread_mutex_unlock(&c->lock);
+}
+
+struct compact *compact_start(const struct compact_opts *opts)
+{
+	struct compact *c = tally_new(struct compact);
+
+	c->opts = *opts;
+	(void)pthread_mutex_init(&c->lock, NULL);
+	tally_cond_init(&c->wake);
+	if (tally_thread_start(&c->thread, "compact", compact_main, c))
+		tally_die("cannot start a thread", "compact", TALLY_ENOMEM);
+	return c;
+}
+
+void compact_stop(struct compact *c)
+{
+	pthread_mutex_lock(&c->lock);
+	c->is_stopping = true;
+	pthread_cond_signal(&c->wake);
+	pthread_mutex_unlock(&c->lock);
+	(void)pthread_join(c->thread, NULL);
+}
+
+void compact_free(struct compact *c)
+{
+	(void)pthread_cond_destroy(&c->wake);
+	(void)pthread_mutex_destroy(&c->lock);
+	free(c);
+}

@@ -1,0 +1,198 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The startup plan, the node's name, address and secrets, and --check-config.
+ */
+#include <config.h>
+
+#include "daemon/service/startup.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "daemon/util/data_dir.h"
+#include "daemon/conf/secret.h"
+#include "daemon/consensus/node.h"
+#include "daemon/service/preflight.h"
+#include "daemon/util/node_id.h"
+
+enum { STARTUP_SECRET_WAIT_MS = 10000, STARTUP_SECRET_POLL_MS = 50 };
+
+static bool has_file(const struct conf *c, const char *name)
+{
+	char *path = data_dir_path(c->data_dir, name);
+	bool exists = access(path, F_OK) == 0;
+
+	free(path);
+	return exists;
+}
+
+/* Return true if an existing cluster could know this new node: it has a fixed
+ * port and a secret that it did not generate. */
+static bool may_be_known(const struct conf *c)
+{
+	const char *port = strrchr(c->listen.peer, ':');
+
+	return (*c->instance_secret || *c->instance_secret_file ||
+		   has_file(c, "secret")) &&
+	       port && strcmp(port, ":0") != 0;
+}
+
+int startup_plan(const struct conf *c, const struct inspection *inspection,
+    const struct peer_saved *saved, enum startup_plan *out,
+    struct tally_errmsg *msg)
+{
+	char *raft_dir = data_dir_path(c->data_dir, "raft");
+	bool has_log = !data_dir_is_empty(raft_dir);
+	bool has_state = inspection->has_state;
+	bool is_member = inspection->member.npeers || has_file(c, "peers");
+
+	free(raft_dir);
+	if (inspection->verdict >= INSPECT_BAD_STORE) {
+		*out = STARTUP_REPAIR;
+		return 0;
+	}
+	if (!has_log && (saved->has_joined || saved->npeers) &&
+	    (has_state || !*c->listen.peer || (!saved->npeers && !*c->join)))
+		return tally_fail(msg, TALLY_EMEMBER,
+		    "%s belonged to a member of a cluster and has lost its "
+		    "log; start with a new data directory and --join",
+		    c->data_dir);
+	if (*c->join && (has_log ? !is_member : has_state))
+		return tally_fail(msg, TALLY_EMEMBER,
+		    "%s already holds data of its own; join with an empty data "
+		    "directory (start a restored directory without --join, as "
+		    "the first node of a new cluster)",
+		    c->data_dir);
+	if (!has_log)
+		*out =
+		    !has_state && (*c->join || saved->npeers || may_be_known(c))
+			? STARTUP_DISCOVER
+			: STARTUP_BOOTSTRAP;
+	else if (!saved->has_joined && !saved->is_founding &&
+		 (*c->join || saved->join_index))
+		*out = STARTUP_JOINING;
+	else
+		*out = STARTUP_RESUME;
+	return 0;
+}
+
+/* Return false if the first host bytes of address are a wildcard. */
+static bool is_specific(const char *address, size_t host)
+{
+	static const char *const any[] = {"0.0.0.0", "[::]", "*"};
+
+	for (size_t i = 0; i < sizeof(any) / sizeof(any[0]); i++)
+		if (strlen(any[i]) == host &&
+		    strncmp(any[i], address, host) == 0)
+			return false;
+	return true;
+}
+
+void startup_advertise(
+    const struct conf *c, unsigned port, char out[TRANSPORT_ADDRESS_MAX])
+{
+	const char *listen = c->listen.peer;
+	const char *colon = strrchr(listen, ':');
+	int host = colon ? (int)(colon - listen) : 0;
+
+	(void)snprintf(
+	    out, TRANSPORT_ADDRESS_MAX, "%.*s:%u", host, listen, port);
+	tally_log(TALLY_LOG_INFO, "peer link listening", F_STR("address", out),
+	    F_END);
+	if (*c->advertise)
+		(void)snprintf(out, TRANSPORT_ADDRESS_MAX, "%s", c->advertise);
+	else if (!is_specific(listen, (size_t)host))
+		(void)snprintf(out, TRANSPORT_ADDRESS_MAX, ":%u", port);
+}
+
+void startup_name(
+    const struct conf *c, unsigned port, char out[MSG_NAME_MAX + 1])
+{
+	char host[HOST_NAME_MAX + 1] = "";
+	int len = 0;
+
+	(void)gethostname(host, sizeof(host) - 1);
+	host[strcspn(host, ".")] = '\0';
+	if (*c->name)
+		(void)snprintf(out, MSG_NAME_MAX + 1, "%s", c->name);
+	else
+		len = snprintf(out, MSG_NAME_MAX + 1, "%.57s",
+		    msg_name_is_valid(host) ? host : "node");
+	if (len && port)
+		(void)snprintf(
+		    out + len, (size_t)(MSG_NAME_MAX + 1 - len), "-%u", port);
+}
+
+void startup_wait_for_secret(const char *file)
+{
+	int64_t deadline_ms = tally_clock_mono_ms() + STARTUP_SECRET_WAIT_MS;
+
+	if (access(file, F_OK) == 0 || errno != ENOENT)
+		return;
+	tally_log(TALLY_LOG_INFO, "waiting for the secret file to appear",
+	    F_STR("file", file), F_U64("timeout_ms", STARTUP_SECRET_WAIT_MS),
+	    F_END);
+	while (access(file, F_OK) < 0 && tally_clock_mono_ms() < deadline_ms)
+		(void)poll(NULL, 0, STARTUP_SECRET_POLL_MS);
+}
+
+int startup_load_secrets(struct conf *c, const struct peer_saved *member,
+    bool check_only, uint8_t **out, uint8_t **out_old, struct tally_errmsg *msg)
+{
+	const struct secret_opts opts = {.text = c->instance_secret,
+	    .file = c->instance_secret_file,
+	    .data_dir = c->data_dir,
+	    .check_only = check_only,
+	    .may_create = !*c->join && !member->has_joined && !member->npeers};
+	int err = secret_load(&opts, out, msg);
+
+	if (!err)
+		err = secret_load_old(&opts, out_old, msg);
+	conf_forget_secret(c);
+	return err;
+}
+
+int startup_check(struct conf *c, struct tally_errmsg *msg)
+{
+	const struct restart none = {0};
+	struct inspection inspection = {0};
+	enum startup_plan plan = STARTUP_RESUME;
+	uint8_t *secret = NULL, *old = NULL;
+	struct peer_saved saved;
+	uint64_t id;
+	int err = data_dir_try_lock(c->data_dir, msg);
+	bool is_running = err == TALLY_EBUSY;
+
+	peer_file_read(c->data_dir, &saved);
+	inspection.member = saved;
+	if (!err || is_running)
+		err = preflight_check(c, is_running, msg);
+	if (!err)
+		err = is_running
+			  ? node_id_check(c->data_dir, c->node_id, &id, msg)
+			  : inspect_data_dir(c, &none, false, &inspection, msg);
+	if (!err)
+		err = startup_plan(c, &inspection, &saved, &plan, msg);
+	if (!err && plan == STARTUP_BOOTSTRAP)
+		err = node_check_not_joining(c->data_dir, msg);
+	if (!err && *c->listen.peer)
+		err = startup_load_secrets(
+		    c, &inspection.member, true, &secret, &old, msg);
+	secret_free(secret);
+	secret_free(old);
+	if (err)
+		return err;
+	conf_print(c);
+	if (inspection.verdict != INSPECT_INTACT)
+		(void)printf("# warning: %s\n", inspection.reason.text);
+	if (is_running)
+		(void)puts("# not checked while tallyd is running: store, Raft "
+			   "log, addresses in use");
+	return 0;
+}

@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Decisions that a node takes at startup: how to begin, and what to call
+ * itself.
+ */
+#ifndef TALLY_DAEMON_SERVICE_STARTUP_H
+#define TALLY_DAEMON_SERVICE_STARTUP_H
+
+#include "daemon/repair/inspect.h"
+#include "daemon/transport/transport.h"
+
+enum startup_plan {
+	STARTUP_RESUME,    /* a member with a log */
+	STARTUP_JOINING,   /* admitted, but not in its final role yet */
+	STARTUP_DISCOVER,  /* without a log; a cluster may exist */
+	STARTUP_BOOTSTRAP, /* the first node of a new cluster */
+	STARTUP_REPAIR,
+};
+
+/* Choose how to start. saved is DIR/peers. Fails with TALLY_EMEMBER if the
+ * configuration does not suit the data directory. */
+int startup_plan(const struct conf *c, const struct inspection *inspection,
+    const struct peer_saved *saved, enum startup_plan *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* Choose the advertised address for the peer port. With ":PORT", peers use the
+ * source address of this node's connections as the host. */
+void startup_advertise(
+    const struct conf *c, unsigned port, char out[TRANSPORT_ADDRESS_MAX]);
+/* Choose the node's name. The default is the first label of the host name,
+ * followed by the peer port unless that is 0. */
+void startup_name(
+    const struct conf *c, unsigned port, char out[MSG_NAME_MAX + 1]);
+
+/* Wait briefly for a secret file that the first node, started at the same
+ * moment, may be about to create. */
+void startup_wait_for_secret(const char *file);
+/* Load the cluster secret and the previous one, if any, for secret_free, and
+ * erase the secret from c. member is the inspection's. */
+int startup_load_secrets(struct conf *c, const struct peer_saved *member,
+    bool check_only, uint8_t **out, uint8_t **out_old,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* Run the checks of a start without creating anything. If they pass, print the
+ * effective configuration. */
+int startup_check(struct conf *c, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+#endif

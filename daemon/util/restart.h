@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Restarting tallyd in place with execve(2). This is how a running node reacts
+ * to corruption: it stops serving and voting at once, and the new process
+ * inspects the files before it uses them (daemon/repair).
+ */
+#ifndef TALLY_DAEMON_UTIL_RESTART_H
+#define TALLY_DAEMON_UTIL_RESTART_H
+
+#include <stdbool.h>
+
+enum restart_cause {
+	RESTART_NONE,     /* an ordinary start */
+	RESTART_SUSPECT,  /* verify all files, and resume if they are intact */
+	RESTART_INVALID,  /* the files are unusable, even if they look intact */
+	RESTART_ADMITTED, /* a repair has obtained a new membership */
+};
+
+enum { RESTART_REASON_MAX = 400 };
+
+struct restart {
+	enum restart_cause cause;
+	char reason[RESTART_REASON_MAX];
+};
+
+/* Enable restart_now, and report in *out why this process was started. Also
+ * turns the signals that a corrupt store file causes into restarts. Call before
+ * starting any thread; argv must remain valid. */
+void restart_init(char **argv, struct restart *out);
+
+/* Replace the process. Any thread; async-signal-safe. Aborts instead if
+ * restart_init was not called, or if suspicions keep recurring within a minute
+ * although the files are intact, which indicates a bug. */
+_Noreturn void restart_now(enum restart_cause cause, const char *reason);
+
+#endif

@@ -1,0 +1,182 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# Repair scenarios that involve several nodes or files. Faults in a single file
+# are covered by tests/fault/corruption.sh.
+set -eu
+# shellcheck source=tests/integ/lib.sh
+. "${top_srcdir:?}/tests/integ/lib.sh"
+require python3 jq curl
+# shellcheck source=tests/integ/nodes.sh
+. "$top_srcdir/tests/integ/nodes.sh"
+export TALLY_RAFT_ELECTION_TIMEOUT_MS=500 TALLY_RAFT_HEARTBEAT_MS=50
+export TALLY_MIN_FREE_BYTES=0 TALLY_STORE_SCRUB=0
+
+# flip TEXT FILE...: change one bit after every occurrence of TEXT.
+flip() {
+	python3 - "$@" <<'EOF'
+import os, re, sys
+count = 0
+for path in sys.argv[2:]:
+    with open(path, "r+b") as f:
+        data = f.read()
+        for m in re.finditer(sys.argv[1].encode(), data):
+            count += os.pwrite(f.fileno(), bytes([data[m.end()] ^ 8]), m.end())
+sys.exit(not count)
+EOF
+}
+
+id_of() {
+	jq -r .node_id "$work/n$1/data/node.json"
+}
+
+expect_value() {
+	wait_for on "$1" get "$2"
+	expect_status 0 on "$1" get "$2"
+	expect_out "$3"
+}
+
+# expect_refusal N PATTERN: the node exits with status 1 and names the remedy.
+expect_refusal() {
+	logged "$1" "^tallyd: .*$2.*tally recover"
+	refusal_pid=$(cat "$work/n$1/pid")
+	expect_status 1 wait "$refusal_pid"
+	forget "$refusal_pid"
+}
+
+# No majority is needed, and nothing is moved while no snapshot is available.
+test_stores_are_replaced_by_the_only_good_one() {
+	old=$(id_of 1)
+	wait_for on 1 set account balance=1000
+	for n in 1 2 3; do
+		wait_for grep -qa balance=1000 "$work/n$n/data/state/data.mdb"
+		expect_value $n account balance=1000
+	done
+	crash 1 2 3
+	flip balance= "$work/n1/data/state/data.mdb"
+	truncate -s 10000 "$work/n2/data/state/data.mdb"
+	launch 1
+	launch 2
+	wait_for readyz_is 1 503
+	logged 1 alarm=corrupt
+	grep -qa balance=9000 "$work/n1/data/state/data.mdb" ||
+		fail "the store was moved before it could be replaced"
+	launch 3
+	wait_for_three_voters
+	expect_value 1 account balance=1000
+	expect_value 2 account balance=1000
+	[ "$(id_of 1)" = "$old" ] || fail "an intact log was discarded"
+	grep -qa balance=9000 "$work/n1/data/corrupt/state/data.mdb"
+	wait_for holds 3 "any(.alarms[]; . == \"repaired:$old\")"
+	rm -r "$work/n1/data/corrupt"
+	wait_for holds 3 "all(.alarms[]; . != \"repaired:$old\")"
+}
+
+# The flipped entry is the last one, which looks like an interrupted write.
+test_lost_entry_does_not_vote() {
+	old=$(id_of 2)
+	crash 3
+	wait_for on 1 set last marker=1
+	crash 2 1
+	flip marker= "$work"/n2/data/raft/open-*
+	launch 2
+	launch 3
+	logged 2 'alarm=corrupt.*were lost'
+	logged 2 'waiting to join'
+	crash 2 # an interrupted repair resumes
+	launch 2
+	launch 1
+	wait_for_three_voters
+	expect_value 2 last marker=1
+	expect_value 3 last marker=1
+	[ "$(id_of 2)" != "$old" ] || fail "the node kept its id"
+}
+
+# Succeed if node 3 was rolled back without a change of leader and was repaired.
+roll_back_follower() {
+	on 1 leader transfer "$(id_of 1)" || :
+	holds 1 ".leader == \"$(id_of 1)\"" || return 1
+	old=$(id_of 3)
+	crash 3
+	rm -rf "$work/older"
+	cp -a "$work/n3/data" "$work/older"
+	launch 3
+	wait_for on 3 set rolled back
+	expect_value 3 rolled back
+	wait_for holds 1 'all(.members[]; .lag_entries == 0)'
+	crash 3
+	rm -r "$work/n3/data"
+	mv "$work/older" "$work/n3/data"
+	launch 3
+	wait_for_three_voters
+	expect_value 3 rolled back
+	[ "$(id_of 3)" != "$old" ]
+}
+
+test_rolled_back_follower_rejoins() {
+	wait_for roll_back_follower
+	logged 3 'alarm=repaired.*rolled back'
+}
+
+test_scrub_finds_unread_corruption() {
+	crash 2
+	export TALLY_STORE_SCRUB=1
+	launch 2
+	TALLY_STORE_SCRUB=0
+	wait_for_three_voters
+	rm -r "$work/n2/data/corrupt"
+	flip balance= "$work/n2/data/state/data.mdb"
+	wait_for grep -qa balance=9000 "$work/n2/data/corrupt/state/data.mdb"
+	expect_value 2 account balance=1000
+}
+
+test_mixed_majority_refuses_to_start() {
+	wait_for on 1 bump count 1
+	for n in 1 2 3; do
+		expect_value $n count 1
+	done
+	crash 1 2 3
+	tar -C "$work" -Scf "$work/all.tar" n1/data n2/data n3/data
+	for n in 1 2 3; do
+		launch $n
+	done
+	wait_for_three_voters
+	crash 1 2 3
+	tar -C "$work" -xf "$work/all.tar"
+	for n in 1 2 3; do
+		launch $n
+	done
+	expect_refusal 1 'different points in time'
+	[ -s "$work/n1/data/state/data.mdb" ] || fail "the store was moved"
+}
+
+test_single_node_serves_intact_values() {
+	store=$work/n4/data/state/data.mdb
+	launch 4
+	wait_for on 4 set good value
+	on 4 set account balance=1000
+	expect_value 4 account balance=1000
+	rm "$store"
+	logged 4 'wrote it again'
+	flip balance= "$store"
+	for _ in running restarted; do
+		expect_value 4 good value
+		expect_status 1 on 4 get account
+		holds 4 'any(.alarm_details[]; .action | test("tally recover"))'
+		crash 4
+		launch 4
+	done
+	expect_value 4 good value
+	truncate -s 8192 "$store" # the next access raises SIGBUS
+	expect_refusal 4 'data.mdb is corrupt'
+}
+
+test_single_node_serves_intact_values
+launch 1 --bootstrap-expect 3 --join "$(peer 1),$(peer 2),$(peer 3)"
+launch 2 --bootstrap-expect 3 --join "$(peer 1),$(peer 2),$(peer 3)"
+launch 3 --bootstrap-expect 3 --join "$(peer 1),$(peer 2),$(peer 3)"
+wait_for_three_voters
+test_stores_are_replaced_by_the_only_good_one
+test_lost_entry_does_not_vote
+test_rolled_back_follower_rejoins
+test_scrub_finds_unread_corruption
+test_mixed_majority_refuses_to_start
