@@ -39,10 +39,16 @@ libcore_a_SOURCES = \
 	src/backup/blobs.h \
 	src/backup/catalog.c \
 	src/backup/catalog.h \
+	src/backup/chain.c \
+	src/backup/chain.h \
 	src/backup/create.c \
 	src/backup/create.h \
+	src/backup/crypt.c \
+	src/backup/crypt.h \
 	src/backup/db.c \
 	src/backup/db.h \
+	src/backup/filter.c \
+	src/backup/filter.h \
 	src/backup/index.c \
 	src/backup/index.h \
 	src/backup/io.c \
@@ -53,6 +59,9 @@ libcore_a_SOURCES = \
 	src/backup/part.h \
 	src/backup/peek.c \
 	src/backup/peek.h \
+	src/backup/point.c \
+	src/backup/point.h \
+	src/backup/progress.c \
 	src/backup/progress.h \
 	src/backup/restore.c \
 	src/backup/restore.h \

@@ -6,7 +6,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <pthread.h>
 #include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,30 +15,26 @@
 
 #include "backup/io.h"
 #include "base/mem.h"
-#include "base/thread.h"
 
-/* A scratch buffer; growing it discards the contents. */
-struct reader_buffer {
-	uint8_t *p;
-	size_t cap;
-};
-
-enum { READER_SLOTS = 2 /* current and prefetched part */ };
+#define NO_PART SIZE_MAX
 
 struct backup_reader {
-	crypto_generichash_state data_hash; /* of the parts read so far */
-	char *path;
+	crypto_generichash_state data_hash; /* of the checked parts */
+	struct object_store *store;         /* NULL if fd is used */
+	struct crypt_key *key;
+	char *name;
 	int fd;
 	uint64_t size;
 	size_t index_len;
 	struct backup_part *parts; /* part_count, the last is the manifest */
 	size_t part_count;
 	struct backup_manifest m;
-	ZSTD_DCtx *zstd;
-	struct reader_buffer stored;
-	struct reader_buffer raw[READER_SLOTS];
-	/* Running totals, and the previous key for the order check. */
-	uint64_t entries;
+	bool is_sealed;
+	uint8_t *raw;  /* the decompressed part `loaded` */
+	size_t loaded; /* or NO_PART */
+	struct tally_bytes content;
+	/* The parts read in sequence, their total, and their last key. */
+	size_t checked;
 	uint64_t bytes;
 	uint8_t last[BACKUP_KEY_MAX];
 	size_t last_len;
@@ -64,74 +59,82 @@ static int reader_no_memory(struct tally_errmsg *msg)
 	    msg, TALLY_ENOMEM, "%s", tally_err_text(TALLY_ENOMEM));
 }
 
-static int reader_reserve(
-    struct reader_buffer *s, size_t len, struct tally_errmsg *msg)
+/* Read exactly len bytes. The caller finalizes out, also after a failure. */
+static int reader_read(struct backup_reader *r, uint64_t offset, size_t len,
+    struct tally_buf *out, struct tally_errmsg *msg)
 {
-	if (len <= s->cap)
-		return 0;
-	free(s->p);
-	s->cap = 0;
-	s->p = tally_try_alloc(len);
-	if (!s->p)
+	int rc;
+
+	tally_buf_init(out, len);
+	if (!tally_buf_room(out, len))
 		return reader_no_memory(msg);
-	s->cap = len;
-	return 0;
+	if (!r->store) {
+		out->len = len;
+		return backup_io_read_at(
+		    r->fd, offset, out->p, len, r->name, msg);
+	}
+	rc = object_read(r->store, r->name, offset, len, out, msg);
+	return rc == 0 && out->len != len ? reader_no_index(msg) : rc;
 }
 
-/* Read a compressed part into r->stored and verify its hash. */
+/* Read a part as it is stored and verify its hash. */
 static int reader_load(struct backup_reader *r, const struct backup_part *p,
-    struct tally_errmsg *msg)
+    struct tally_buf *out, struct tally_errmsg *msg)
 {
 	uint8_t hash[BACKUP_HASH_LEN];
-	size_t len = (size_t)p->length;
-	int rc = reader_reserve(&r->stored, len, msg);
+	int rc = reader_read(r, p->offset, (size_t)p->length, out, msg);
 
 	if (rc)
 		return rc;
-	rc =
-	    backup_io_read_at(r->fd, p->offset, r->stored.p, len, r->path, msg);
-	if (rc == TALLY_ECORRUPT)
-		return reader_corrupt(msg, p->name, "unexpected end of file");
-	if (rc)
-		return rc;
-	(void)crypto_generichash(hash, sizeof(hash), r->stored.p, len, NULL, 0);
+	(void)crypto_generichash(hash, sizeof(hash), out->p, out->len, NULL, 0);
 	if (memcmp(hash, p->hash, sizeof(hash)) != 0)
 		return reader_corrupt(msg, p->name, "hash mismatch");
 	return 0;
 }
 
-/* Load part i, decompress it into raw and locate the tar member's content. */
-static int reader_part(struct backup_reader *r, size_t i,
-    struct reader_buffer *raw, struct tally_bytes *out_content,
-    struct tally_errmsg *msg)
+/* Decompress part i into r->raw and locate the tar member's content. */
+static int reader_decompress(struct backup_reader *r, size_t i,
+    struct tally_bytes frame, struct tally_errmsg *msg)
 {
 	const struct backup_part *p = &r->parts[i];
-	bool last = i + 1 == r->part_count;
 	size_t n;
-	int rc = reader_load(r, p, msg);
 
-	if (rc == 0)
-		rc = reader_reserve(raw, (size_t)p->raw_length, msg);
-	if (rc)
-		return rc;
-	n = ZSTD_decompressDCtx(r->zstd, raw->p, (size_t)p->raw_length,
-	    r->stored.p, (size_t)p->length);
+	r->raw = tally_try_alloc((size_t)p->raw_length);
+	if (!r->raw)
+		return reader_no_memory(msg);
+	n = ZSTD_decompress(r->raw, (size_t)p->raw_length, frame.p, frame.len);
 	if (ZSTD_isError(n))
 		return reader_corrupt(msg, p->name, ZSTD_getErrorName(n));
 	if (n != p->raw_length)
 		return reader_corrupt(
 		    msg, p->name, "decompressed size mismatch");
-	if (backup_part_content(
-		tally_bytes(raw->p, n), p->name, last, out_content) != 0)
+	if (backup_part_content(tally_bytes(r->raw, n), p->name,
+		i + 1 == r->part_count, &r->content) != 0)
 		return reader_corrupt(msg, p->name, "invalid tar header");
 	return 0;
+}
+
+static int reader_unpack(struct backup_reader *r, size_t i,
+    struct tally_bytes stored, struct tally_errmsg *msg)
+{
+	struct tally_buf frame;
+	int rc;
+
+	if (!r->is_sealed)
+		return reader_decompress(r, i, stored, msg);
+	tally_buf_init(&frame, stored.len);
+	rc = crypt_open(r->key, r->parts[i].name, stored, &frame, msg);
+	if (rc == 0)
+		rc = reader_decompress(r, i, tally_buf_bytes(&frame), msg);
+	tally_buf_fini(&frame);
+	return rc;
 }
 
 static int reader_open_file(struct backup_reader *r, struct tally_errmsg *msg)
 {
 	struct stat st;
 
-	r->fd = open(r->path, O_RDONLY | O_CLOEXEC);
+	r->fd = open(r->name, O_RDONLY | O_CLOEXEC);
 	if (r->fd < 0 || fstat(r->fd, &st) != 0)
 		return tally_fail(msg, tally_err_from_errno(errno),
 		    "cannot open: %s", strerror(errno));
@@ -144,28 +147,26 @@ static int reader_open_file(struct backup_reader *r, struct tally_errmsg *msg)
 
 static int reader_open_index(struct backup_reader *r, struct tally_errmsg *msg)
 {
-	uint8_t trailer[BACKUP_TRAILER_LEN];
-	uint64_t at;
+	struct tally_buf b;
 	int rc;
 
-	if (r->size < sizeof(trailer))
+	if (r->size < BACKUP_TRAILER_LEN)
 		return reader_no_index(msg);
-	rc = backup_io_read_at(r->fd, r->size - sizeof(trailer), trailer,
-	    sizeof(trailer), r->path, msg);
-	if (rc)
+	rc = reader_read(
+	    r, r->size - BACKUP_TRAILER_LEN, BACKUP_TRAILER_LEN, &b, msg);
+	if (rc == 0 && backup_index_find(b.p, r->size, &r->index_len) != 0)
+		rc = reader_no_index(msg);
+	tally_buf_fini(&b);
+	if (rc == 0)
+		rc = reader_read(
+		    r, r->size - r->index_len, r->index_len, &b, msg);
+	if (rc) {
+		tally_buf_fini(&b);
 		return rc;
-	if (backup_index_find(trailer, r->size, &r->index_len) != 0)
-		return reader_no_index(msg);
-	rc = reader_reserve(&r->stored, r->index_len, msg);
-	if (rc)
-		return rc;
-	at = r->size - r->index_len;
-	rc = backup_io_read_at(
-	    r->fd, at, r->stored.p, r->index_len, r->path, msg);
-	if (rc)
-		return rc;
-	rc = backup_index_decode(tally_bytes(r->stored.p, r->index_len), at,
+	}
+	rc = backup_index_decode(tally_buf_bytes(&b), r->size - r->index_len,
 	    &r->parts, &r->part_count);
+	tally_buf_fini(&b);
 	if (rc == TALLY_EVERSION)
 		return tally_fail(
 		    msg, rc, "the backup's format is newer than this program");
@@ -191,7 +192,7 @@ static int reader_compare(
 		       memcmp(a->hash, b->hash, sizeof(a->hash)) == 0;
 		raw += b->raw_length;
 	}
-	same = same && r->m.bytes <= raw;
+	same = same && r->m.bytes <= raw && r->m.is_encrypted == r->is_sealed;
 	return same && r->m.state == BACKUP_COMPLETE
 		   ? 0
 		   : reader_corrupt(
@@ -201,16 +202,21 @@ static int reader_compare(
 static int reader_open_manifest(
     struct backup_reader *r, struct tally_errmsg *msg)
 {
-	size_t limit =
-	    BACKUP_MANIFEST_BASE + (r->part_count - 1) * BACKUP_MANIFEST_PART;
-	struct tally_bytes content;
-	int rc = reader_part(r, r->part_count - 1, &r->raw[0], &content, msg);
+	size_t last = r->part_count - 1;
+	struct tally_buf stored;
+	int rc = reader_load(r, &r->parts[last], &stored, msg);
 
+	if (rc == 0) {
+		r->is_sealed = crypt_is_sealed(tally_buf_bytes(&stored));
+		rc = reader_unpack(r, last, tally_buf_bytes(&stored), msg);
+	}
+	tally_buf_fini(&stored);
 	if (rc)
 		return rc;
-	if (content.len > limit)
+	if (r->content.len > BACKUP_MANIFEST_BASE + last * BACKUP_MANIFEST_PART)
 		return reader_corrupt(msg, BACKUP_MANIFEST_NAME, "too large");
-	rc = backup_manifest_decode(content, &r->m, msg);
+	rc = backup_manifest_decode(r->content, &r->m, msg);
+	backup_reader_release(r);
 	if (rc) {
 		tally_fail_prefix(msg, "part %s is %s", BACKUP_MANIFEST_NAME,
 		    rc == TALLY_ECORRUPT ? "corrupt" : "not readable");
@@ -219,29 +225,44 @@ static int reader_open_manifest(
 	return reader_compare(r, msg);
 }
 
-int backup_reader_open(
-    const char *path, struct backup_reader **out, struct tally_errmsg *msg)
+int backup_reader_open_at(struct object_store *store, const char *name,
+    struct crypt_key *key, struct backup_reader **out, struct tally_errmsg *msg)
 {
 	struct backup_reader *r = tally_new_aligned(struct backup_reader);
 	int rc;
 
-	r->path = tally_strdup(path);
+	r->store = store;
+	r->key = key;
+	r->name = tally_strdup(name);
 	r->fd = -1;
-	r->zstd = ZSTD_createDCtx();
-	rc = r->zstd ? 0 : reader_no_memory(msg);
-	if (rc == 0)
-		rc = reader_open_file(r, msg);
+	r->loaded = NO_PART;
+	(void)crypto_generichash_init(&r->data_hash, NULL, 0, BACKUP_HASH_LEN);
+	rc = store ? object_stat(store, name, &r->size, msg)
+		   : reader_open_file(r, msg);
 	if (rc == 0)
 		rc = reader_open_index(r, msg);
 	if (rc == 0)
 		rc = reader_open_manifest(r, msg);
 	if (rc) {
-		tally_fail_prefix(msg, "%s", path);
+		tally_fail_prefix(msg, "%s", name);
 		backup_reader_close(r);
 		return rc;
 	}
 	*out = r;
 	return 0;
+}
+
+int backup_reader_open(
+    const char *path, struct backup_reader **out, struct tally_errmsg *msg)
+{
+	return backup_reader_open_at(NULL, path, NULL, out, msg);
+}
+
+void backup_reader_release(struct backup_reader *r)
+{
+	free(r->raw);
+	r->raw = NULL;
+	r->loaded = NO_PART;
 }
 
 void backup_reader_close(struct backup_reader *r)
@@ -250,13 +271,10 @@ void backup_reader_close(struct backup_reader *r)
 		return;
 	if (r->fd >= 0)
 		(void)close(r->fd);
-	(void)ZSTD_freeDCtx(r->zstd);
 	backup_manifest_fini(&r->m);
 	free(r->parts);
-	free(r->stored.p);
-	for (size_t i = 0; i < READER_SLOTS; i++)
-		free(r->raw[i].p);
-	free(r->path);
+	free(r->raw);
+	free(r->name);
 	free(r);
 }
 
@@ -266,247 +284,116 @@ const struct backup_manifest *backup_reader_manifest(
 	return &r->m;
 }
 
+const char *backup_reader_name(const struct backup_reader *r)
+{
+	return r->name;
+}
+
 uint64_t backup_reader_size(const struct backup_reader *r)
 {
 	return r->size;
 }
 
-/* Returns TALLY_ECORRUPT for invalid records. An error from on_record is stored
- * in *out_cb_err instead. */
-static int reader_records(struct backup_reader *r, const struct backup_part *p,
-    struct tally_bytes content, backup_record_fn on_record, void *arg,
-    int *out_cb_err)
-{
-	struct tally_reader in = tally_reader(content.p, content.len);
-	struct tally_bytes last = tally_bytes(r->last, r->last_len);
-	struct tally_bytes key, value;
-	uint64_t n = 0;
-
-	for (; in.left; n++) {
-		if (backup_part_next(&in, &key, &value) != 0)
-			return TALLY_ECORRUPT;
-		if (last.len && tally_bytes_cmp(last, key) >= 0)
-			return TALLY_ECORRUPT;
-		last = key;
-		r->bytes += key.len + value.len;
-		*out_cb_err = on_record ? on_record(p->db, key, value, arg) : 0;
-		if (*out_cb_err)
-			return 0;
-	}
-	if (strcmp(p->db, BACKUP_MAIN_DB) == 0)
-		r->entries += n;
-	memmove(r->last, last.p, last.len);
-	r->last_len = last.len;
-	return n && n == p->entries ? 0 : TALLY_ECORRUPT;
-}
-
-static int reader_take_part(struct backup_reader *r, size_t i,
-    struct tally_bytes content, backup_record_fn on_record, void *arg,
-    int *out_cb_err, struct tally_errmsg *msg)
+/* Validate the records of part i, which has just been unpacked from stored. */
+static int reader_check_records(struct backup_reader *r, size_t i,
+    struct tally_bytes stored, struct tally_errmsg *msg)
 {
 	const struct backup_part *p = &r->m.parts[i];
+	struct tally_reader in = tally_reader(r->content.p, r->content.len);
+	struct tally_bytes key, value, last = tally_bytes(r->last, 0);
+	uint64_t n = 0, bytes = 0;
 
-	if (i == 0 || strcmp(p->db, r->m.parts[i - 1].db) != 0)
-		r->last_len = 0;
-	if (reader_records(r, p, content, on_record, arg, out_cb_err) != 0)
+	if (i == r->checked && i > 0 && strcmp(p->db, p[-1].db) == 0)
+		last.len = r->last_len;
+	for (; in.left; n++) {
+		if (backup_part_next(&in, &key, &value) != 0 ||
+		    (last.len && tally_bytes_cmp(last, key) >= 0))
+			return reader_corrupt(msg, p->name, "invalid records");
+		last = key;
+		bytes += key.len + value.len;
+	}
+	if (n == 0 || n != p->entries)
 		return reader_corrupt(msg, p->name, "invalid records");
-	return 0;
-}
-
-/* Publish progress and check for cancellation. */
-static int reader_tick(const struct backup_reader *r, uint64_t bytes,
-    struct backup_progress *progress, struct tally_errmsg *msg)
-{
-	if (!progress)
+	if (i != r->checked)
 		return 0;
-	backup_progress_set(&progress->entries_done, r->entries);
-	backup_progress_set(&progress->bytes_done, bytes);
-	if (backup_progress_cancelled(progress))
-		return tally_fail(msg, TALLY_EINTR, "cancelled");
-	return 0;
-}
-
-/* ---- Prefetch thread ---- */
-
-struct reader_slot {
-	struct tally_bytes content;
-	int rc;
-	struct tally_errmsg msg;
-};
-
-/* While it runs, the prefetch thread owns r->stored, r->zstd, r->data_hash and
- * the unfilled slots. */
-struct prefetch {
-	struct backup_reader *r;
-	pthread_t thread;
-	pthread_mutex_t lock; /* protects the fields below */
-	pthread_cond_t changed;
-	size_t filled; /* parts prefetched */
-	size_t taken;  /* parts consumed */
-	bool stop;
-	struct reader_slot slots[READER_SLOTS];
-};
-
-static bool prefetch_wait_slot(struct prefetch *a, size_t i)
-{
-	bool stop;
-
-	(void)pthread_mutex_lock(&a->lock);
-	while (!a->stop && i - a->taken >= READER_SLOTS)
-		(void)pthread_cond_wait(&a->changed, &a->lock);
-	stop = a->stop;
-	(void)pthread_mutex_unlock(&a->lock);
-	return !stop;
-}
-
-static void prefetch_publish(struct prefetch *a, size_t n)
-{
-	(void)pthread_mutex_lock(&a->lock);
-	a->filled = n;
-	(void)pthread_cond_signal(&a->changed);
-	(void)pthread_mutex_unlock(&a->lock);
-}
-
-static void *prefetch_main(void *arg)
-{
-	struct prefetch *a = arg;
-	struct backup_reader *r = a->r;
-
-	for (size_t i = 0; i < r->m.part_count; i++) {
-		struct reader_slot *s = &a->slots[i % READER_SLOTS];
-
-		if (!prefetch_wait_slot(a, i))
-			break;
-		s->rc = reader_part(
-		    r, i, &r->raw[i % READER_SLOTS], &s->content, &s->msg);
-		if (s->rc == 0)
-			(void)crypto_generichash_update(&r->data_hash,
-			    r->stored.p, (size_t)r->parts[i].length);
-		prefetch_publish(a, i + 1);
-		if (s->rc)
-			break;
-	}
-	return NULL;
-}
-
-/* Allocate all buffers up front, then start the prefetch thread. */
-static int prefetch_start(
-    struct prefetch *a, struct backup_reader *r, struct tally_errmsg *msg)
-{
-	uint64_t stored = 0, raw = 0;
-	int rc;
-
-	for (size_t i = 0; i < r->m.part_count; i++) {
-		if (stored < r->parts[i].length)
-			stored = r->parts[i].length;
-		if (raw < r->parts[i].raw_length)
-			raw = r->parts[i].raw_length;
-	}
-	rc = reader_reserve(&r->stored, (size_t)stored, msg);
-	for (size_t i = 0; rc == 0 && i < READER_SLOTS; i++)
-		rc = reader_reserve(&r->raw[i], (size_t)raw, msg);
-	if (rc)
-		return rc;
-	*a = (struct prefetch){.r = r,
-	    .lock = PTHREAD_MUTEX_INITIALIZER,
-	    .changed = PTHREAD_COND_INITIALIZER};
-	rc = tally_thread_start(&a->thread, "backup-read", prefetch_main, a);
-	return rc ? tally_fail(msg, rc, "cannot start the prefetch thread") : 0;
-}
-
-static void prefetch_stop(struct prefetch *a)
-{
-	(void)pthread_mutex_lock(&a->lock);
-	a->stop = true;
-	(void)pthread_cond_signal(&a->changed);
-	(void)pthread_mutex_unlock(&a->lock);
-	(void)pthread_join(a->thread, NULL);
-	(void)pthread_cond_destroy(&a->changed);
-	(void)pthread_mutex_destroy(&a->lock);
-}
-
-/* Wait for part i. Its content is valid until the next call. */
-static int prefetch_next(struct prefetch *a, size_t i,
-    struct tally_bytes *out_content, struct tally_errmsg *msg)
-{
-	const struct reader_slot *s = &a->slots[i % READER_SLOTS];
-
-	(void)pthread_mutex_lock(&a->lock);
-	a->taken = i;
-	(void)pthread_cond_signal(&a->changed);
-	while (a->filled <= i)
-		(void)pthread_cond_wait(&a->changed, &a->lock);
-	(void)pthread_mutex_unlock(&a->lock);
-	if (s->rc)
-		return tally_fail(msg, s->rc, "%s", s->msg.text);
-	*out_content = s->content;
-	return 0;
-}
-
-static int reader_run(struct backup_reader *r, struct prefetch *a,
-    struct backup_progress *progress, backup_record_fn on_record, void *arg,
-    int *out_cb_err, struct tally_errmsg *msg)
-{
-	struct tally_bytes content = {NULL, 0};
-	int rc = 0;
-
-	for (size_t i = 0; rc == 0 && i < r->m.part_count; i++) {
-		rc = prefetch_next(a, i, &content, msg);
-		if (rc == 0)
-			rc = reader_take_part(
-			    r, i, content, on_record, arg, out_cb_err, msg);
-		if (rc || *out_cb_err)
-			return rc;
-		rc = reader_tick(r, r->parts[i + 1].offset, progress, msg);
-	}
-	if (rc == 0 && (r->entries != r->m.entries || r->bytes != r->m.bytes))
-		rc = reader_corrupt(
+	if (i + 1 == r->m.part_count && r->bytes + bytes != r->m.bytes)
+		return reader_corrupt(
 		    msg, BACKUP_MANIFEST_NAME, "record count mismatch");
-	return rc;
+	(void)crypto_generichash_update(&r->data_hash, stored.p, stored.len);
+	memcpy(r->last, last.p, last.len);
+	r->last_len = last.len;
+	r->bytes += bytes;
+	r->checked++;
+	return 0;
+}
+
+int backup_reader_part(struct backup_reader *r, size_t i,
+    struct tally_reader *out, struct tally_errmsg *msg)
+{
+	struct tally_buf stored;
+	int rc;
+
+	tally_assert(i < r->m.part_count);
+	if (i != r->loaded || i == r->checked) {
+		backup_reader_release(r);
+		rc = reader_load(r, &r->parts[i], &stored, msg);
+		if (rc == 0)
+			rc = reader_unpack(r, i, tally_buf_bytes(&stored), msg);
+		if (rc == 0)
+			rc = reader_check_records(
+			    r, i, tally_buf_bytes(&stored), msg);
+		tally_buf_fini(&stored);
+		if (rc) {
+			tally_fail_prefix(msg, "%s", r->name);
+			return rc;
+		}
+		r->loaded = i;
+	}
+	*out = tally_reader(r->content.p, r->content.len);
+	return 0;
 }
 
 int backup_reader_run(struct backup_reader *r, struct backup_progress *progress,
     backup_record_fn on_record, void *arg, struct tally_errmsg *msg)
 {
-	struct prefetch a;
-	int cb_err = 0;
-	int rc;
+	struct tally_bytes key, value;
+	struct tally_reader in;
+	int rc = 0;
 
-	rc = crypto_generichash_init(&r->data_hash, NULL, 0, BACKUP_HASH_LEN);
-	tally_assert(rc == 0 && r->entries == 0);
-	if (progress)
-		backup_progress_set(&progress->entries_total, r->m.entries);
-	rc = prefetch_start(&a, r, msg);
-	if (rc == 0) {
-		rc = reader_run(r, &a, progress, on_record, arg, &cb_err, msg);
-		prefetch_stop(&a);
+	for (size_t i = 0; rc == 0 && i < r->m.part_count; i++) {
+		if (backup_progress_cancelled(progress))
+			return tally_fail(msg, TALLY_EINTR, "cancelled");
+		rc = backup_reader_part(r, i, &in, msg);
+		while (rc == 0 && in.left) {
+			rc = backup_part_next(&in, &key, &value);
+			if (rc == 0)
+				rc = on_record(
+				    r->m.parts[i].db, key, value, arg);
+		}
 	}
-	if (rc)
-		tally_fail_prefix(msg, "%s", r->path);
-	return rc ? rc : cb_err;
+	return rc;
 }
 
 int backup_reader_data_hash(struct backup_reader *r,
     uint8_t out[BACKUP_HASH_LEN], struct tally_errmsg *msg)
 {
-	const struct backup_part *p = &r->parts[r->part_count - 1];
-	uint64_t at = r->size - r->index_len;
-	int rc = reader_load(r, p, msg);
+	uint64_t at = r->parts[r->part_count - 1].offset;
+	struct tally_reader in;
+	struct tally_buf end;
+	int rc = 0;
 
-	if (rc == 0) {
-		(void)crypto_generichash_update(
-		    &r->data_hash, r->stored.p, (size_t)p->length);
-		rc = reader_reserve(&r->stored, r->index_len, msg);
-	}
-	if (rc == 0)
-		rc = backup_io_read_at(
-		    r->fd, at, r->stored.p, r->index_len, r->path, msg);
-	if (rc) {
-		tally_fail_prefix(msg, "%s", r->path);
+	while (rc == 0 && r->checked < r->m.part_count)
+		rc = backup_reader_part(r, r->checked, &in, msg);
+	if (rc)
 		return rc;
+	rc = reader_read(r, at, (size_t)(r->size - at), &end, msg);
+	if (rc == 0) {
+		(void)crypto_generichash_update(&r->data_hash, end.p, end.len);
+		(void)crypto_generichash_final(
+		    &r->data_hash, out, BACKUP_HASH_LEN);
+	} else {
+		tally_fail_prefix(msg, "%s", r->name);
 	}
-	(void)crypto_generichash_update(
-	    &r->data_hash, r->stored.p, r->index_len);
-	(void)crypto_generichash_final(&r->data_hash, out, BACKUP_HASH_LEN);
-	return 0;
+	tally_buf_fini(&end);
+	return rc;
 }

@@ -16,16 +16,24 @@
 #include <unistd.h>
 #include <zstd.h>
 
+#include "backup/blobs.h"
 #include "backup/io.h"
 #include "backup/part.h"
 #include "base/mem.h"
 
-enum { WRITER_OUT_LEN = 1 << 20 /* output buffer, bytes */ };
+enum {
+	WRITER_OUT_LEN = 1 << 20, /* output buffer, bytes */
+	/* Above this level, zstd's default tables and windows are too large. */
+	WRITER_PLAIN_LEVEL_MAX = 3,
+	WRITER_WINDOW_LOG = 20,
+};
 
 struct backup_writer {
 	/* Two running hashes: of the frame being written, and of the file. */
 	crypto_generichash_state part_hash;
 	crypto_generichash_state data_hash;
+	size_t part_bytes;      /* target size in the current database */
+	struct tally_buf frame; /* collects a frame for encryption */
 	struct backup_manifest m;
 	struct backup_writer_opts opts;
 	char *dir;
@@ -67,16 +75,51 @@ static int writer_write(struct backup_writer *w, struct tally_bytes data)
 	w->written += data.len;
 	if (w->opts.progress)
 		backup_progress_set(&w->opts.progress->bytes_done, w->written);
+	if (!backup_progress_pace(w->opts.progress, data.len))
+		return writer_fail(w, TALLY_EINTR, "cancelled");
 	return 0;
+}
+
+static int writer_write_part(struct backup_writer *w, struct tally_bytes data)
+{
+	(void)crypto_generichash_update(&w->part_hash, data.p, data.len);
+	for (size_t at = 0; w->err == 0 && at < data.len;
+	     at += WRITER_OUT_LEN) {
+		size_t left = data.len - at;
+
+		(void)writer_write(
+		    w, tally_bytes(data.p + at,
+			   left < WRITER_OUT_LEN ? left : WRITER_OUT_LEN));
+	}
+	return w->err;
 }
 
 static int writer_emit(struct backup_writer *w)
 {
-	(void)crypto_generichash_update(&w->part_hash, w->out, w->out_len);
-	if (writer_write(w, tally_bytes(w->out, w->out_len)) != 0)
-		return w->err;
+	struct tally_bytes data = tally_bytes(w->out, w->out_len);
+
 	w->out_len = 0;
-	return 0;
+	if (!w->opts.key)
+		return writer_write_part(w, data);
+	tally_buf_put(&w->frame, data.p, data.len);
+	return w->frame.err
+		   ? writer_fail(w, w->frame.err, tally_err_text(w->frame.err))
+		   : 0;
+}
+
+/* Encrypt and write the frame that writer_emit() has collected. */
+static int writer_seal(struct backup_writer *w, const char *name)
+{
+	struct tally_buf sealed;
+
+	tally_buf_init(&sealed, crypt_sealed_size(w->frame.len));
+	w->err = crypt_seal(
+	    w->opts.key, name, tally_buf_bytes(&w->frame), &sealed, &w->msg);
+	tally_buf_fini(&w->frame);
+	if (w->err == 0)
+		(void)writer_write_part(w, tally_buf_bytes(&sealed));
+	tally_buf_fini(&sealed);
+	return w->err;
 }
 
 static int writer_compress(
@@ -115,7 +158,8 @@ static int writer_end_frame(struct backup_writer *w, struct backup_part *p)
 	uint64_t start = p->offset;
 
 	if (writer_compress(w, tally_bytes(NULL, 0), ZSTD_e_end) != 0 ||
-	    writer_emit(w) != 0)
+	    writer_emit(w) != 0 ||
+	    (w->opts.key && writer_seal(w, p->name) != 0))
 		return w->err;
 	p->length = w->written - start;
 	p->raw_length = w->raw_done;
@@ -187,6 +231,8 @@ static int writer_open_tar(struct backup_writer *w)
 
 static int writer_open_zstd(struct backup_writer *w)
 {
+	static const ZSTD_cParameter sizes[] = {
+	    ZSTD_c_windowLog, ZSTD_c_hashLog, ZSTD_c_chainLog};
 	size_t rc;
 
 	w->zstd = ZSTD_createCCtx();
@@ -200,6 +246,10 @@ static int writer_open_zstd(struct backup_writer *w)
 		rc = ZSTD_CCtx_setParameter(w->zstd, ZSTD_c_checksumFlag, 1);
 	if (ZSTD_isError(rc))
 		return writer_fail(w, TALLY_EINVAL, ZSTD_getErrorName(rc));
+	if (w->opts.level > WRITER_PLAIN_LEVEL_MAX)
+		for (size_t i = 0; i < sizeof(sizes) / sizeof(*sizes); i++)
+			(void)ZSTD_CCtx_setParameter(
+			    w->zstd, sizes[i], WRITER_WINDOW_LOG);
 	/* Fails harmlessly if libzstd was built without threads. */
 	if (w->opts.workers > 0)
 		(void)ZSTD_CCtx_setParameter(
@@ -266,6 +316,7 @@ static void writer_free(struct backup_writer *w)
 	(void)archive_write_free(w->tar);
 	(void)ZSTD_freeCCtx(w->zstd);
 	tally_buf_fini(&w->raw);
+	tally_buf_fini(&w->frame);
 	backup_manifest_fini(&w->m);
 	free(w->out);
 	free(w->dir);
@@ -282,6 +333,8 @@ static void writer_init(struct backup_writer *w,
 	w->m.part_count = w->m.database_count = 0;
 	if (opts)
 		w->opts = *opts;
+	w->m.is_encrypted = w->opts.key != NULL;
+	tally_buf_init(&w->frame, BACKUP_PART_STORED_MAX);
 	if (w->opts.level == 0)
 		w->opts.level = BACKUP_LEVEL;
 	if (w->opts.workers == 0)
@@ -389,6 +442,10 @@ int backup_writer_begin_db(struct backup_writer *w, const char *name)
 	*w->db = (struct backup_database){.entries = 0};
 	memcpy(w->db->name, name, strlen(name) + 1);
 	w->counts = strcmp(name, BACKUP_MAIN_DB) == 0;
+	w->part_bytes = *w->m.parent && strcmp(name, BACKUP_CHUNK_DB) != 0 &&
+				w->opts.part_bytes > BACKUP_PART_INCREMENTAL
+			    ? BACKUP_PART_INCREMENTAL
+			    : w->opts.part_bytes;
 	w->last_len = 0;
 	return 0;
 }
@@ -417,7 +474,7 @@ int backup_writer_put(
 	tally_assert(w->db);
 	if (w->err || writer_check(w, key, value) != 0)
 		return w->err;
-	if (w->raw.len + len > w->opts.part_bytes && writer_flush(w) != 0)
+	if (w->raw.len + len > w->part_bytes && writer_flush(w) != 0)
 		return w->err;
 	p = tally_buf_room(&w->raw, len);
 	if (!p)
@@ -434,10 +491,16 @@ int backup_writer_put(
 	w->db->entries++;
 	w->m.entries += w->counts;
 	w->m.bytes += key.len + value.len;
-	if (w->opts.progress)
+	if (w->opts.progress && !*w->m.parent)
 		backup_progress_set(
 		    &w->opts.progress->entries_done, w->m.entries);
 	return 0;
+}
+
+void backup_writer_set_state(
+    struct backup_writer *w, const struct store_state *st)
+{
+	backup_manifest_set_state(&w->m, st);
 }
 
 const char *backup_writer_error(const struct backup_writer *w)
@@ -507,6 +570,10 @@ int backup_writer_finish(struct backup_writer *w,
 
 	if (rc == 0)
 		rc = writer_put_end(w);
+	/* Leave the memory to the verification. */
+	tally_buf_fini(&w->raw);
+	(void)ZSTD_freeCCtx(w->zstd);
+	w->zstd = NULL;
 	if (rc == 0)
 		rc = backup_io_sync(w->fd, w->data.s, &w->msg);
 	if (rc == 0)
@@ -535,6 +602,71 @@ int backup_writer_publish(struct backup_writer *w, struct tally_errmsg *msg)
 	rc = backup_io_sync_dir(w->dir, msg);
 	if (rc)
 		return rc;
+	writer_free(w);
+	return 0;
+}
+
+static int writer_upload_data(struct backup_writer *w,
+    struct object_store *store, const char *name, struct tally_errmsg *msg)
+{
+	struct object_writer *to = NULL;
+	int fd = open(w->data.s, O_RDONLY | O_CLOEXEC);
+	int rc;
+
+	if (fd < 0)
+		return tally_fail_errno(msg, "open", w->data.s);
+	rc = object_writer_open(store, name, &to, msg);
+	for (uint64_t at = 0; rc == 0 && at < w->written;
+	     at += WRITER_OUT_LEN) {
+		uint64_t left = w->written - at;
+		size_t len =
+		    left < WRITER_OUT_LEN ? (size_t)left : WRITER_OUT_LEN;
+
+		rc = backup_io_read_at(fd, at, w->out, len, w->data.s, msg);
+		if (rc == 0)
+			rc = object_writer_write(
+			    to, tally_bytes(w->out, len), msg);
+		if (rc == 0 && !backup_progress_pace(w->opts.progress, len))
+			rc = tally_fail(msg, TALLY_EINTR, "cancelled");
+	}
+	(void)close(fd);
+	if (rc == 0)
+		return object_writer_commit(to, msg);
+	object_writer_abort(to);
+	return rc;
+}
+
+int backup_writer_upload(struct backup_writer *w, struct object_store *store,
+    struct tally_errmsg *msg)
+{
+	char *data = tally_format("%s/data", w->m.id);
+	char *manifest = tally_format("%s/%s", w->m.id, BACKUP_MANIFEST_NAME);
+	struct tally_buf b;
+	uint64_t size;
+	int rc = object_stat(store, data, &size, msg);
+
+	tally_assert(w->m.size && w->err == 0);
+	tally_buf_init(&b, BACKUP_PART_RAW_MAX);
+	backup_manifest_encode(&w->m, &b);
+	if (rc == 0)
+		rc = tally_fail(msg, TALLY_EEXIST,
+		    "%s already exists; every cluster needs a location of its "
+		    "own",
+		    data);
+	else if (rc == TALLY_ENOTFOUND && b.err)
+		rc = tally_fail(msg, b.err, "%s", tally_err_text(b.err));
+	else if (rc == TALLY_ENOTFOUND)
+		rc = writer_upload_data(w, store, data, msg);
+	if (rc == 0)
+		rc = object_create(store, manifest, tally_buf_bytes(&b), msg);
+	tally_buf_fini(&b);
+	free(manifest);
+	free(data);
+	if (rc) {
+		tally_fail_prefix(msg, "upload failed");
+		return rc;
+	}
+	(void)backup_io_remove_tree(w->tmp.s, NULL);
 	writer_free(w);
 	return 0;
 }

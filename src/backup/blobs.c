@@ -4,8 +4,10 @@
 
 #include "backup/blobs.h"
 
+#include <stdlib.h>
 #include <string.h>
 
+#include "base/mem.h"
 #include "blob/chunk.h"
 #include "wire/entry.h"
 
@@ -18,6 +20,7 @@ void backup_blobs_init(struct backup_blobs *b)
 void backup_blobs_fini(struct backup_blobs *b)
 {
 	tally_buf_fini(&b->hashes);
+	free(b->is_seen);
 }
 
 int backup_blobs_record(
@@ -42,23 +45,31 @@ void backup_blobs_begin(struct backup_blobs *b)
 		return;
 	b->has_begun = true;
 	b->count = chunk_sort(b->hashes.p, b->hashes.len / BLOB_HASH_LEN);
+	b->is_seen = tally_alloc(b->count + 1);
 }
 
-int backup_blobs_chunk(
-    struct backup_blobs *b, struct tally_bytes key, struct tally_bytes value)
+static int compare_hashes(const void *a, const void *b)
 {
-	uint8_t is[BLOB_HASH_LEN];
+	return memcmp(a, b, BLOB_HASH_LEN);
+}
+
+bool backup_blobs_mark(struct backup_blobs *b, const uint8_t *hash)
+{
+	const uint8_t *found = NULL;
+	bool *is_seen;
 
 	backup_blobs_begin(b);
-	if (key.len != BLOB_HASH_LEN || b->seen == b->count || value.len == 0 ||
-	    value.len > BLOB_CHUNK ||
-	    memcmp(key.p, b->hashes.p + b->seen * BLOB_HASH_LEN, key.len) != 0)
-		return TALLY_ECORRUPT;
-	chunk_hash(value, is);
-	if (memcmp(is, key.p, sizeof(is)) != 0)
-		return TALLY_ECORRUPT;
+	if (b->count)
+		found = bsearch(
+		    hash, b->hashes.p, b->count, BLOB_HASH_LEN, compare_hashes);
+	if (!found)
+		return false;
+	is_seen = &b->is_seen[(found - b->hashes.p) / BLOB_HASH_LEN];
+	if (*is_seen)
+		return false;
+	*is_seen = true;
 	b->seen++;
-	return 0;
+	return true;
 }
 
 bool backup_blobs_complete(struct backup_blobs *b)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Tracks the blob chunks that a backup must contain. Chunks form the last
- * database, keyed by hash; every referenced chunk appears exactly once.
+ * The set of blob chunks that a sequence of entry records references. It takes
+ * 33 bytes per chunk.
  */
 #ifndef TALLY_BACKUP_BLOBS_H
 #define TALLY_BACKUP_BLOBS_H
@@ -13,8 +13,9 @@
 #define BACKUP_CHUNK_DB "chunk"
 
 struct backup_blobs {
-	struct tally_buf hashes; /* referenced chunks */
+	struct tally_buf hashes; /* sorted once has_begun */
 	size_t count;
+	bool *is_seen;
 	size_t seen;
 	bool has_begun;
 };
@@ -26,10 +27,8 @@ int backup_blobs_record(struct backup_blobs *b, struct tally_bytes key,
     struct tally_bytes value) TALLY_MUST_CHECK;
 /* Sort and deduplicate the hashes after the last entry. Idempotent. */
 void backup_blobs_begin(struct backup_blobs *b);
-/* Check that this is the next expected chunk and matches its hash. Returns 0 or
- * TALLY_ECORRUPT. */
-int backup_blobs_chunk(struct backup_blobs *b, struct tally_bytes key,
-    struct tally_bytes value) TALLY_MUST_CHECK;
+/* Mark a chunk as seen. Returns false if it is unreferenced or already seen. */
+bool backup_blobs_mark(struct backup_blobs *b, const uint8_t *hash);
 /* Return true if every referenced chunk was seen. */
 bool backup_blobs_complete(struct backup_blobs *b);
 

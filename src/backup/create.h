@@ -6,15 +6,21 @@
 #ifndef TALLY_BACKUP_CREATE_H
 #define TALLY_BACKUP_CREATE_H
 
-#include "backup/manifest.h"
-#include "backup/progress.h"
-#include "store/store.h"
+#include "backup/chain.h"
 
 struct backup_take {
 	const char *dir;   /* DIR/backups */
 	const char *id;    /* from backup_catalog_new_id() */
 	const char *label; /* UTF-8 */
 	tally_nsec created_ns;
+	const char *tenant; /* NULL for all tenants */
+	/* For an incremental backup: a chain of the same tenant and encryption,
+	 * shorter than BACKUP_CHAIN_MAX. Afterwards it can only be closed. */
+	struct backup_chain *parent;
+	struct crypt_key *key; /* NULL for no encryption */
+	int level;             /* as in backup_writer_opts */
+	/* If set, the backup is only staged in dir, and is published here. */
+	struct object_store *upload_to;
 	uint64_t min_free_bytes;          /* disk space to leave free */
 	struct backup_progress *progress; /* may be NULL */
 	/* Read a chunk into buf (BLOB_CHUNK bytes); may block. May be NULL if

@@ -17,7 +17,59 @@ static const char *const state_names[] = {
     [BACKUP_RUNNING] = "running",
     [BACKUP_COMPLETE] = "complete",
     [BACKUP_FAILED] = "failed",
+    [BACKUP_CORRUPT] = "corrupt",
 };
+
+const char *backup_state_name(enum backup_state state)
+{
+	return state_names[state];
+}
+
+_Static_assert(2 * STORE_STATE_LEN <= (int)BACKUP_COUNTERS_MAX, "counters");
+_Static_assert(STATE_HASH_HEX_LEN <= (int)BACKUP_STATE_HASH_MAX, "hash");
+
+void backup_manifest_set_state(
+    struct backup_manifest *m, const struct store_state *st)
+{
+	uint8_t raw[STORE_STATE_LEN];
+
+	store_state_encode(st, raw);
+	(void)sodium_bin2hex(
+	    m->counters, sizeof(m->counters), raw, sizeof(raw));
+	state_hash_hex(&st->hash, m->state_hash);
+	m->revision = st->revision;
+	m->index = st->applied_index;
+	m->term = st->applied_term;
+}
+
+static bool manifest_unhex(const char *hex, uint8_t *out, size_t size)
+{
+	size_t len;
+
+	return sodium_hex2bin(out, size, hex, strlen(hex), NULL, &len, NULL) ==
+		   0 &&
+	       len == size;
+}
+
+int backup_manifest_state(
+    const struct backup_manifest *m, struct store_state *out)
+{
+	uint8_t raw[STORE_STATE_LEN];
+
+	if (!manifest_unhex(m->counters, raw, sizeof(raw)) ||
+	    store_state_decode(tally_bytes(raw, sizeof(raw)), out) != 0 ||
+	    !manifest_unhex(m->state_hash, raw, STATE_HASH_LEN))
+		return TALLY_ECORRUPT;
+	for (size_t i = 0; i < STATE_HASH_LEN / 8; i++)
+		out->hash.lane[i] = get_le64(raw + 8 * i);
+	return 0;
+}
+
+/* A backup that uses no newer feature is readable by older programs. */
+static unsigned manifest_format(const struct backup_manifest *m)
+{
+	return *m->parent || *m->tenant || m->is_encrypted ? 2 : 1;
+}
 
 void backup_manifest_fini(struct backup_manifest *m)
 {
@@ -56,6 +108,11 @@ int backup_manifest_check(
 	if (strlen(m->id) != BACKUP_ID_LEN ||
 	    !manifest_only(m->id, MANIFEST_DIGITS "TZ-"))
 		return tally_fail(msg, TALLY_EINVAL, "invalid backup id");
+	if (*m->parent && (strlen(m->parent) != BACKUP_ID_LEN ||
+			      !manifest_only(m->parent, MANIFEST_DIGITS "TZ-")))
+		return tally_fail(msg, TALLY_EINVAL, "invalid parent id");
+	if (*m->tenant && tally_path_check_tenant(tally_bytes_str(m->tenant)))
+		return tally_fail(msg, TALLY_EINVAL, "invalid tenant name");
 	if (!*m->created || !manifest_only(m->created, MANIFEST_DIGITS "TZ:.-"))
 		return tally_fail(msg, TALLY_EINVAL, "invalid creation time");
 	if (!manifest_name_ok(m->cluster_id))
@@ -149,6 +206,17 @@ void backup_manifest_encode(
 	tally_buf_str(out, ",\n  ");
 	manifest_put_str(out, "state", state_names[m->state]);
 	tally_buf_str(out, ",\n  ");
+	if (*m->parent) {
+		tally_buf_str(out, "\"incremental\": true,\n  ");
+		manifest_put_str(out, "parent", m->parent);
+		tally_buf_str(out, ",\n  ");
+	}
+	if (*m->tenant) {
+		manifest_put_str(out, "tenant", m->tenant);
+		tally_buf_str(out, ",\n  ");
+	}
+	if (m->is_encrypted)
+		tally_buf_str(out, "\"encrypted\": true,\n  ");
 	manifest_put_str(out, "created", m->created);
 	tally_buf_printf(out,
 	    ",\n  \"revision\": %" PRIu64 ",\n  \"index\": %" PRIu64
@@ -166,8 +234,8 @@ void backup_manifest_encode(
 	tally_buf_str(out, ",\n  ");
 	manifest_put_str(out, "counters", m->counters);
 	tally_buf_printf(out,
-	    ",\n  \"format\": %d,\n  \"compression\": \"zstd\",\n",
-	    BACKUP_FORMAT);
+	    ",\n  \"format\": %u,\n  \"compression\": \"zstd\",\n",
+	    manifest_format(m));
 	manifest_put_databases(m, out);
 	manifest_put_parts(m, out);
 	tally_buf_str(out, "\n}\n");
@@ -256,14 +324,11 @@ static int manifest_get_hash(const cJSON *o, const char *name,
     uint8_t out[BACKUP_HASH_LEN], struct tally_errmsg *msg)
 {
 	char hex[2 * BACKUP_HASH_LEN + 1];
-	size_t len;
 	int rc = manifest_get_str(o, name, hex, sizeof(hex), msg);
 
 	if (rc)
 		return rc;
-	if (sodium_hex2bin(out, BACKUP_HASH_LEN, hex, strlen(hex), NULL, &len,
-		NULL) != 0 ||
-	    len != BACKUP_HASH_LEN)
+	if (!manifest_unhex(hex, out, BACKUP_HASH_LEN))
 		return manifest_bad(msg, name);
 	return 0;
 }
@@ -409,6 +474,13 @@ static int manifest_get_strings(
 		    o, "counters", out->counters, sizeof(out->counters), msg);
 	if (rc == 0)
 		rc = manifest_get_state(o, &out->state, msg);
+	if (rc == 0 && cJSON_HasObjectItem(o, "parent"))
+		rc = manifest_get_str(
+		    o, "parent", out->parent, sizeof(out->parent), msg);
+	if (rc == 0 && cJSON_HasObjectItem(o, "tenant"))
+		rc = manifest_get_str(
+		    o, "tenant", out->tenant, sizeof(out->tenant), msg);
+	out->is_encrypted = cJSON_IsTrue(cJSON_GetObjectItem(o, "encrypted"));
 	return rc;
 }
 
@@ -450,11 +522,11 @@ static int manifest_get(
 	    o, "compression", compression, sizeof(compression), msg);
 	if (rc)
 		return rc;
-	if (format != BACKUP_FORMAT)
-		return manifest_bad(msg, "format");
 	if (strcmp(compression, "zstd") != 0)
 		return manifest_bad(msg, "compression");
 	rc = manifest_get_strings(o, out, msg);
+	if (rc == 0 && format != manifest_format(out))
+		rc = manifest_bad(msg, "format");
 	if (rc == 0)
 		rc = manifest_get_numbers(o, out, msg);
 	if (rc == 0 && backup_manifest_check(out, msg) != 0)
@@ -522,6 +594,9 @@ bool backup_manifest_same(
     const struct backup_manifest *a, const struct backup_manifest *b)
 {
 	return strcmp(a->id, b->id) == 0 && strcmp(a->label, b->label) == 0 &&
+	       strcmp(a->parent, b->parent) == 0 &&
+	       strcmp(a->tenant, b->tenant) == 0 &&
+	       a->is_encrypted == b->is_encrypted &&
 	       strcmp(a->created, b->created) == 0 &&
 	       strcmp(a->cluster_id, b->cluster_id) == 0 &&
 	       strcmp(a->state_hash, b->state_hash) == 0 &&

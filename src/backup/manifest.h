@@ -10,9 +10,11 @@
 
 #include "backup/index.h"
 #include "base/clock.h"
+#include "store/store.h"
+#include "wire/path.h"
 
 enum {
-	BACKUP_FORMAT = 1,
+	BACKUP_FORMAT = 2,
 	BACKUP_ID_LEN = 23, /* 20261121T113200Z-000001 */
 	BACKUP_LABEL_MAX = 256,
 	BACKUP_CLUSTER_ID_MAX = 64,
@@ -31,7 +33,12 @@ enum {
 /* The largest integer that all JSON parsers represent exactly. */
 #define BACKUP_NUMBER_MAX ((uint64_t)1 << 53)
 
-enum backup_state { BACKUP_RUNNING, BACKUP_COMPLETE, BACKUP_FAILED };
+enum backup_state {
+	BACKUP_RUNNING,
+	BACKUP_COMPLETE,
+	BACKUP_FAILED,
+	BACKUP_CORRUPT, /* was complete, but failed a verification */
+};
 
 struct backup_database {
 	char name[BACKUP_NAME_SIZE];
@@ -41,8 +48,11 @@ struct backup_database {
 /* The fields are documented in doc/API.md. */
 struct backup_manifest {
 	char id[BACKUP_ID_LEN + 1];
-	char label[BACKUP_LABEL_MAX + 1]; /* UTF-8 */
-	char created[32];                 /* tally_clock_rfc3339 */
+	char label[BACKUP_LABEL_MAX + 1];  /* UTF-8 */
+	char parent[BACKUP_ID_LEN + 1];    /* "" for a full backup */
+	char tenant[TALLY_TENANT_MAX + 1]; /* "" for all tenants */
+	bool is_encrypted;
+	char created[32]; /* tally_clock_rfc3339 */
 	char cluster_id[BACKUP_CLUSTER_ID_MAX + 1];
 	char state_hash[BACKUP_STATE_HASH_MAX + 1]; /* lower-case hex */
 	/* The encoded struct store_state, in lower-case hex. */
@@ -71,6 +81,8 @@ struct backup_status {
 	char error[sizeof(((struct tally_errmsg *)0)->text)];
 };
 
+const char *backup_state_name(enum backup_state state);
+
 void backup_manifest_fini(struct backup_manifest *m);
 /* Validate the caller-supplied fields. Returns 0 or TALLY_EINVAL. */
 int backup_manifest_check(
@@ -82,6 +94,12 @@ void backup_manifest_encode(
  * Errors: TALLY_ECORRUPT, TALLY_EVERSION, TALLY_ENOMEM. */
 int backup_manifest_decode(struct tally_bytes in, struct backup_manifest *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Set the revision, log position, counters and state hash. */
+void backup_manifest_set_state(
+    struct backup_manifest *m, const struct store_state *st);
+/* Decode the counters and the state hash. Returns 0 or TALLY_ECORRUPT. */
+int backup_manifest_state(
+    const struct backup_manifest *m, struct store_state *out) TALLY_MUST_CHECK;
 /* Compare two manifests, ignoring size and data_hash. */
 bool backup_manifest_same(
     const struct backup_manifest *a, const struct backup_manifest *b);

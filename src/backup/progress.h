@@ -11,13 +11,22 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/clock.h"
+
 struct backup_progress {
 	_Atomic uint64_t entries_done;
 	_Atomic uint64_t entries_total;
-	_Atomic uint64_t bytes_done; /* of the data file */
+	_Atomic uint64_t bytes_done;  /* of the data files */
+	_Atomic uint64_t bytes_total; /* when reading */
 	/* Optional. Checked after each part; causes TALLY_EINTR. */
 	const atomic_bool *cancel;
+	uint64_t rate_limit; /* bytes written per second; 0 = unlimited */
+	tally_nsec paced_until_ns;
 };
+
+/* Account for written bytes, sleeping as the rate limit requires. Returns false
+ * on cancellation. p may be NULL. */
+bool backup_progress_pace(struct backup_progress *p, uint64_t bytes);
 
 static inline bool backup_progress_cancelled(const struct backup_progress *p)
 {

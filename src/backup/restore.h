@@ -8,8 +8,7 @@
 #define TALLY_BACKUP_RESTORE_H
 
 #include "backup/manifest.h"
-#include "backup/progress.h"
-#include "store/store.h"
+#include "backup/point.h"
 
 #define RESTORE_TMP "state.tmp"
 #define RESTORE_STATE "state"
@@ -22,9 +21,16 @@ struct restore_result {
 	uint64_t bytes;
 };
 
-/* Restore the backup file `from` into data_dir, creating it if needed. Returns
- * TALLY_ENOTEMPTY unless it is empty. A failed restore leaves no files.
- * progress may be NULL. */
+/* Check that data_dir is absent, or empty except for lost+found. Returns
+ * TALLY_ENOTEMPTY otherwise. */
+int restore_check_target(
+    const char *data_dir, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Restore a point into such a directory, creating it if needed. with_chunks and
+ * is_new_cluster are implied. A failed restore leaves no files. */
+int restore_point(struct recovery_point *p, const char *data_dir,
+    const struct recovery_opts *opts, struct recovery_result *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Restore all of the unencrypted backup file `from`. progress may be NULL. */
 int restore_run(const char *from, const char *data_dir,
     struct backup_progress *progress, struct restore_result *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -6,7 +6,7 @@
 #ifndef TALLY_BACKUP_VERIFY_H
 #define TALLY_BACKUP_VERIFY_H
 
-#include "backup/archive_read.h"
+#include "backup/chain.h"
 #include "base/buf.h"
 
 struct backup_verify_result {
@@ -19,8 +19,18 @@ struct backup_verify_result {
 	uint8_t data_hash[BACKUP_HASH_LEN];
 };
 
-/* Verify the data file at path and, unless outer is NULL, that it matches this
- * external manifest. Blocks. TALLY_ECORRUPT names the affected part in msg. */
+/* Verify the last backup of a chain, the state that the chain yields and,
+ * unless outer is NULL, that the backup matches this external manifest. The
+ * chunks of its ancestors are read only if is_deep. Call once per chain. */
+int backup_verify_chain(struct backup_chain *c,
+    const struct backup_manifest *outer, bool is_deep,
+    struct backup_verify_result *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Evict a file's clean pages, so that verification reads the disk. */
+void backup_verify_uncache(const char *path);
+/* Verify the unencrypted file at path and, unless outer is NULL, that it
+ * matches this external manifest. Blocks. TALLY_ECORRUPT names the affected
+ * part in msg. */
 int backup_verify(const char *path, const struct backup_manifest *outer,
     struct backup_progress *progress, struct backup_verify_result *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -259,6 +259,8 @@ int store_load_begin(const char *dir, uint64_t map_bytes,
  * database. The other databases are derived. Commits periodically. */
 int store_load_put(struct store_load *l, enum store_db db,
     struct tally_bytes key, struct tally_bytes value) TALLY_MUST_CHECK;
+/* Omit the revision jump, so that the store is an exact copy of the state. */
+void store_load_keep_revision(struct store_load *l);
 /* Finish the load durably and free l. The store has a new cluster id, applied
  * index 0, and the counters of saved after a revision jump. *out_hash is the
  * state hash of the records as they were loaded. */

@@ -14,6 +14,7 @@
 struct store_load {
 	struct store *store;
 	struct store_txn *txn;
+	bool keeps_revision;
 	uint32_t tenant; /* tenant being counted; 0 = none yet */
 	uint64_t tenant_bytes;
 	uint64_t tenant_entries;
@@ -196,6 +197,11 @@ int store_load_put(struct store_load *l, enum store_db db,
 	return err ? err : store_begin_write(l->store, &l->txn);
 }
 
+void store_load_keep_revision(struct store_load *l)
+{
+	l->keeps_revision = true;
+}
+
 int store_load_finish(struct store_load *l, const struct store_state *saved,
     struct state_hash *out_hash)
 {
@@ -212,7 +218,7 @@ int store_load_finish(struct store_load *l, const struct store_state *saved,
 	err = load_count(l);
 	while (!err && dups.left)
 		err = load_renumber(l, rd_bytes(&dups, rd_le16(&dups)));
-	if (!err)
+	if (!err && !l->keeps_revision)
 		err = store_revision_jump(&l->txn, l->store);
 	if (!err) {
 		err = store_commit(l->txn);

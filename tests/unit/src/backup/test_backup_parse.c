@@ -363,7 +363,7 @@ START_TEST(invalid_manifests_are_refused)
 	for (size_t i = 0; i < sizeof(bad) / sizeof(*bad); i++)
 		ck_assert_msg(decode_manifest(bad[i]) == TALLY_ECORRUPT,
 		    "accepted: %s", bad[i]);
-	ck_assert_int_eq(decode_manifest("{\"format\":2}"), TALLY_EVERSION);
+	ck_assert_int_eq(decode_manifest("{\"format\":3}"), TALLY_EVERSION);
 	ck_assert_int_eq(decode_manifest("{\"format\":0}"), TALLY_ECORRUPT);
 }
 END_TEST
@@ -390,7 +390,7 @@ START_TEST(corrupt_manifest_part_is_named)
 	forge_fini(&f);
 	forge_init(&f);
 	ck_assert_int_eq(
-	    forge_verify(&f, "{\"format\":2}", &msg), TALLY_EVERSION);
+	    forge_verify(&f, "{\"format\":3}", &msg), TALLY_EVERSION);
 	ck_assert_ptr_nonnull(strstr(msg.text, "newer than this program"));
 	forge_fini(&f);
 }

@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Selects records by tenant and prefix. */
+#include <config.h>
+
+#include "backup/filter.h"
+
+#include <string.h>
+
+#include "wire/api_key.h"
+#include "wire/entry.h"
+
+enum { TENANT_ID_AT = 4 }; /* see "Tenant" in doc/FORMAT.md */
+
+static bool accepts_tenant(
+    struct record_filter *f, struct tally_bytes name, struct tally_bytes value)
+{
+	if (value.len < TENANT_ID_AT + 4)
+		return false;
+	if (tally_bytes_eq(name, tally_bytes_str(f->tenant)))
+		f->tenant_id = get_le32(value.p + TENANT_ID_AT);
+	else if (!f->prefix && tally_bytes_eq(name, tally_bytes_str("_keys")))
+		f->api_key_tenant_id = get_le32(value.p + TENANT_ID_AT);
+	else
+		return false;
+	return true;
+}
+
+static bool accepts_api_key(
+    const struct record_filter *f, struct tally_bytes value)
+{
+	struct apikey_record k;
+	struct entry e;
+
+	return entry_decode(value, &e) == 0 &&
+	       apikey_record_decode(e.value, &k) == 0 &&
+	       tally_bytes_eq(k.tenant, tally_bytes_str(f->tenant));
+}
+
+static bool accepts_path(
+    struct record_filter *f, struct tally_bytes path, struct tally_bytes value)
+{
+	size_t len = strlen(f->prefix);
+	struct entry e;
+
+	if (path.len >= len) {
+		bool matches = len == 0 || memcmp(path.p, f->prefix, len) == 0;
+
+		f->prefix_matches += matches;
+		return matches;
+	}
+	/* The directories above the prefix carry its owners and modes. */
+	return path.len == 0 ||
+	       (memcmp(path.p, f->prefix, path.len) == 0 &&
+		   f->prefix[path.len] == '/' && entry_decode(value, &e) == 0 &&
+		   e.kind == TALLY_KIND_DIR);
+}
+
+bool record_filter_accepts(struct record_filter *f, enum store_db db,
+    struct tally_bytes key, struct tally_bytes value)
+{
+	uint32_t tenant;
+
+	if (!f->tenant)
+		return true;
+	if (db == STORE_TENANT)
+		return accepts_tenant(f, key, value);
+	if (key.len < ENTRY_KEY_HEAD_LEN)
+		return false;
+	tenant = get_be32(key.p + 1);
+	if (key.p[0] == TALLY_SPACE_AUTH)
+		return tenant == f->api_key_tenant_id &&
+		       accepts_api_key(f, value);
+	if (tenant != f->tenant_id)
+		return false;
+	return !f->prefix || (key.p[0] != TALLY_SPACE_EVENTS &&
+				 accepts_path(f, entry_key_path(key), value));
+}
+
+int record_filter_finish(
+    const struct record_filter *f, struct tally_errmsg *msg)
+{
+	if (f->tenant && !f->tenant_id)
+		return tally_fail(msg, TALLY_ENOTFOUND,
+		    "there is no tenant \"%s\"", f->tenant);
+	if (f->prefix && !f->prefix_matches)
+		return tally_fail(msg, TALLY_ENOTFOUND,
+		    "no key or blob of tenant \"%s\" starts with \"%s\"",
+		    f->tenant, f->prefix);
+	return 0;
+}

@@ -1,0 +1,27 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Selects the records of one tenant, or of a path prefix within it, from a scan
+ * that delivers the tenants before the entries.
+ */
+#ifndef TALLY_BACKUP_FILTER_H
+#define TALLY_BACKUP_FILTER_H
+
+#include "store/store.h"
+
+/* Initialize tenant and prefix, and zero the rest. */
+struct record_filter {
+	const char *tenant; /* NULL selects everything */
+	const char *prefix; /* NULL selects the whole tenant and its API keys */
+	uint32_t tenant_id; /* 0 until the tenant's record has been seen */
+	uint32_t api_key_tenant_id;
+	uint64_t prefix_matches;
+};
+
+/* Report whether the next record of the scan is selected. */
+bool record_filter_accepts(struct record_filter *f, enum store_db db,
+    struct tally_bytes key, struct tally_bytes value);
+/* After the scan, return TALLY_ENOTFOUND if the tenant or prefix is absent. */
+int record_filter_finish(
+    const struct record_filter *f, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+#endif

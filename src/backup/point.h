@@ -1,0 +1,82 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Recovery points: a past state of the store, whatever holds it, and its
+ * materialization as a store directory. Every call blocks, and a point is used
+ * by one thread at a time.
+ */
+#ifndef TALLY_BACKUP_POINT_H
+#define TALLY_BACKUP_POINT_H
+
+#include "backup/progress.h"
+#include "store/store.h"
+
+/* The subdirectory of a materialized point that holds its chunks. */
+#define RECOVERY_BLOBS "blobs"
+
+/* Receive a record or chunk, which is valid only during the call. A nonzero
+ * result ends the scan and is returned, with the message left unchanged. */
+typedef int (*recovery_record_fn)(enum store_db db, struct tally_bytes key,
+    struct tally_bytes value, void *arg);
+typedef int (*recovery_chunk_fn)(
+    const uint8_t *hash, struct tally_bytes data, void *arg);
+
+/* An implementation embeds this as its first member. */
+struct recovery_point {
+	char name[64]; /* for messages, such as a backup ID */
+	/* The counters, and the hash of the records that scan delivers. */
+	struct store_state state;
+	/* Deliver STORE_TENANT and then STORE_ENTRY, each in key order, without
+	 * cache entries. May be called repeatedly. */
+	int (*scan)(struct recovery_point *p, recovery_record_fn fn, void *arg,
+	    struct tally_errmsg *msg);
+	/* Read and verify a chunk into buf (BLOB_CHUNK bytes). */
+	int (*get_chunk)(struct recovery_point *p, const uint8_t *hash,
+	    uint8_t *buf, uint32_t *out_len, struct tally_errmsg *msg);
+	/* Optional bulk form of get_chunk: deliver at least the referenced
+	 * chunks, verified, in any order. */
+	int (*scan_chunks)(struct recovery_point *p, recovery_chunk_fn fn,
+	    void *arg, struct tally_errmsg *msg);
+	void (*close)(struct recovery_point *p);
+};
+
+struct recovery_opts {
+	/* Retain only this tenant and its API keys; NULL retains all. */
+	const char *tenant;
+	/* Retain only the keys and blobs whose path starts with this, and their
+	 * parent directories. Requires tenant. NULL retains all. */
+	const char *prefix;
+	/* Also copy the referenced chunks to dir/RECOVERY_BLOBS. */
+	bool with_chunks;
+	/* Perform the revision jump that a new cluster needs. Otherwise the
+	 * records and the revision are exactly those of the point. */
+	bool is_new_cluster;
+	struct backup_progress *progress; /* may be NULL */
+};
+
+struct recovery_result {
+	char state_hash[STATE_HASH_HEX_LEN]; /* of the retained records */
+	uint64_t revision;                   /* of the point */
+	uint64_t entries;
+	uint64_t bytes; /* of keys, values and chunks */
+	uint64_t chunks;
+};
+
+/* Build a durable store for store_open() in the existing, empty directory dir,
+ * with its derived databases. All records are checked against p->state.hash.
+ * Errors: TALLY_ECORRUPT, TALLY_ENOTFOUND if the filter matches nothing,
+ * TALLY_EINTR, and I/O errors. After a failure the caller removes dir. */
+int recovery_materialize(struct recovery_point *p, const char *dir,
+    const struct recovery_opts *opts, struct recovery_result *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* Implement scan for a store, such as one on which a journal was replayed. */
+int recovery_scan_store(struct store_txn *txn, recovery_record_fn fn, void *arg,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+static inline void recovery_close(struct recovery_point *p)
+{
+	if (p)
+		p->close(p);
+}
+
+#endif
