@@ -217,6 +217,14 @@ void cli_wait_begin(struct cli *c);
  * the wait has lasted limit_ms. */
 bool cli_wait_again(struct cli *c, int err, tally_msec limit_ms);
 
+/* --- job.c */
+
+/* Return true if the "state" member of the last response is state. */
+bool cli_state_is(struct cli *c, const char *state);
+/* Repeat c->call while the state in its response is "running". On a terminal,
+ * show the members named done and total as the progress. */
+int cli_poll(struct cli *c, const char *done, const char *total);
+
 /* --- print.c */
 
 enum { CLI_FIELD_MAX = 32 };

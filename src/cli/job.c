@@ -1,0 +1,44 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Following jobs that run in the daemon, such as backups and scrubs. */
+#include <config.h>
+
+#include "cli/cli.h"
+
+#include <poll.h>
+#include <string.h>
+#include <unistd.h>
+
+enum {
+	JOB_QUIET_MS = 2000, /* progress is shown after this time */
+	JOB_POLL_MS = 10,
+	JOB_POLL_MAX_MS = 500,
+};
+
+bool cli_state_is(struct cli *c, const char *state)
+{
+	return strcmp(cli_field(cli_json(c), "state"), state) == 0;
+}
+
+int cli_poll(struct cli *c, const char *done, const char *total)
+{
+	tally_msec show_at = tally_clock_mono_ms() + JOB_QUIET_MS;
+	int status, pause_ms = JOB_POLL_MS;
+
+	while (!(status = cli_send(c, NULL)) && cli_state_is(c, "running")) {
+		bool shows =
+		    isatty(STDERR_FILENO) && tally_clock_mono_ms() >= show_at;
+
+		/* The cursor returns to the start, for an error to overwrite.
+		 */
+		if (shows)
+			(void)fprintf(stderr, "%s: %s of %s\033[K\r",
+			    c->cmd->name, cli_field(cli_json(c), done),
+			    cli_field(cli_json(c), total));
+		(void)poll(NULL, 0, pause_ms);
+		if (pause_ms < JOB_POLL_MAX_MS)
+			pause_ms *= 2;
+	}
+	if (isatty(STDERR_FILENO) && tally_clock_mono_ms() >= show_at)
+		(void)fputs("\033[K", stderr);
+	return status;
+}
