@@ -9,7 +9,9 @@
  * Members send an invitation to the address of each member that they cannot
  * connect to. A wiped node that receives one before bootstrapping joins instead
  * (discovery.c). One that has already bootstrapped is superseded: it stops
- * serving, and rejoins by itself only if that discards no write.
+ * serving, and rejoins by itself only if that discards no write. A node that
+ * its own cluster invites under another id runs on an outdated copy of its
+ * directory, and rejoins like a corrupt one.
  */
 #include <config.h>
 
@@ -127,6 +129,23 @@ static void identity_supersede(struct peer *p, const struct msg_joined *older)
 	peer_on_state(p);
 }
 
+/* Return true if a newer configuration of this cluster has another member at
+ * this node's address. */
+static bool identity_is_replaced(struct peer *p, const struct msg_joined *newer)
+{
+	struct node_view v;
+
+	node_view(p->opts.node, &v);
+	if (p->join != PEER_JOIN_OFF || !newer->leader_id ||
+	    newer->index <= v.last_index ||
+	    memcmp(newer->cluster, p->cluster, MSG_CLUSTER_LEN) != 0)
+		return false;
+	for (uint32_t i = 0; i < newer->npeers; i++)
+		if (newer->peers[i].id == p->opts.id)
+			return false;
+	return true;
+}
+
 void peer_on_invite(struct peer *p, struct transport_req *r)
 {
 	struct msg_joined *other = tally_new(struct msg_joined);
@@ -144,6 +163,11 @@ void peer_on_invite(struct peer *p, struct transport_req *r)
 		    "another running cluster, with a node at %s, lists this "
 		    "node's address as a member",
 		    r->from);
+	} else if (!err && p->opts.on_invalid &&
+		   identity_is_replaced(p, other)) {
+		p->opts.on_invalid(
+		    "the data directory is an outdated copy: this "
+		    "node has had another id since");
 	}
 	peer_reply_text(r, err, "");
 	free(other);

@@ -55,13 +55,28 @@ shows_dead() {
 }
 wait_for shows_dead
 verbatim unreachable 'curl -s "$node/cluster" | jq ".members[] | select(.status != \"alive\")"'
-wait_for guide_find_unreachable
-tally member remove "$unreachable" --force >/dev/null
-rm -rf "$work/node2/data"
-guide_start 2
-wait_for guide_has_three
-equivalent 'rm -rf /var/lib/aegiskv/wal/*; systemctl start aegiskv' \
-	'run `tally member remove` first; the node rejoins with a new ID' root 'tally -s "${sockets[2]}" key list'
+guide_launch 2
+guide_wait_for_cluster
+
+# wipe_and_restart SUBDIRECTORY: empty it on each node in turn.
+wipe_and_restart() {
+	local n
+	for n in 0 1 2; do
+		tally bump wipes >"$work/wipes"
+		guide_stop "$n"
+		rm -rf "${work:?}/node$n/data/$1"/*
+		guide_launch "$n"
+		guide_wait_for_cluster
+		guide_expect wipes "$(cat "$work/wipes")"
+	done
+	node=https://${public[0]}
+}
+wipe_and_restart raft
+guide_row equivalent '`rm -rf /var/lib/aegiskv/wal/*; systemctl start aegiskv`' \
+	'works as written on `raft/`; the node rejoins with a new ID'
+wipe_and_restart .
+guide_row equivalent '`rm -rf /var/lib/aegiskv/*; systemctl start aegiskv`' \
+	'works as written; the first node needs its secret outside the directory'
 verbatim 'tally_cache_evictions' 'curl -s "$node/metrics" | grep -E "cache_size|evict"'
 verbatim '\{' 'curl -s "$node/stats" | jq'
 not_applicable 'watch curl -s localhost:7702/metrics | grep shards_owned' 'every node has all data'

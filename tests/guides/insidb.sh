@@ -89,15 +89,68 @@ guide_run revision 'curl -sS --unix-socket "$TALLY_SOCKET" -d "{\"tenant\":\"def
 equivalent 'systemctl stop insid; tar -czf backup-node.tar.gz /var/lib/insid/node/' \
 	'`tally backup new` creates a tar file while the node runs' 'manifest.json' \
 	'tally backup new nightly && curl -sS -H "$root" -o "$work/backup.tar" "https://${private[0]}/db/api/v1/backups/latest/data" && tar -tf "$work/backup.tar"'
-guide_stop 2
-rm -rf "$work/node2/data"
-wait_for guide_find_unreachable
-tally member remove "$unreachable" --force >/dev/null
-guide_start 2
-wait_for guide_has_three
-equivalent 'tar -xzf backup-node1.tar.gz -C /var/lib/insid/; systemctl start insid@node1' \
-	'run `tally member remove`, then join with an empty data directory' \
-	'"data":"15"' 'curl -sSf --unix-socket "${sockets[2]}" "http://tally/db/api/v1/get?key=counter"'
+
+pack() { # status 1 means that a file changed while it was read
+	tar -C "$work/node$1" -czf "$work/$2$1.tar.gz" data 2>"$work/err" || [ $? -eq 1 ] ||
+		[ "$2" = rolling ]
+}
+unpack() {
+	tar -C "$work/node$1" -xzf "$work/$2$1.tar.gz"
+}
+launch_all() {
+	for n in 0 1 2; do guide_launch "$n"; done
+	guide_wait_for_cluster
+}
+# recover_node N ARCHIVE: the cluster's latest data must survive.
+recover_node() {
+	tally bump count >"$work/count"
+	guide_stop "$1"
+	unpack "$1" "$2"
+	guide_launch "$1"
+	guide_wait_for_cluster
+	guide_expect count "$(cat "$work/count")"
+}
+
+tally set count 10
+guide_stop 0 1 2
+for n in 0 1 2; do pack "$n" cold; done
+launch_all
+tally bump count >"$work/count"
+pack 1 rolling
+recover_node 1 rolling
+for n in 0 1 2; do recover_node "$n" cold; done
+guide_row equivalent '`tar -xzf backup-node1.tar.gz -C /var/lib/insid/; systemctl start insid@node1`' \
+	'works as written; the node discards the outdated files and rejoins'
+
+guide_stop 0 1 2
+for n in 0 1 2; do
+	rm -r "$work/node$n/data"
+	unpack "$n" cold
+done
+launch_all
+guide_expect count 10
+guide_row equivalent 'complete cluster recovery into empty directories' 'works as written'
+
+# Unpacking over newer files mixes two points in time on every node.
+tally bump count 5 >"$work/count"
+guide_stop 0 1 2
+for n in 0 1 2; do
+	unpack "$n" cold
+	guide_launch "$n"
+done
+wait_for guide_has_exited 0
+tail -n 1 "$work/node0/log" | grep -q 'tally recover' || fail "no advice: $(tail -n 1 "$work/node0/log")"
+guide_stop 0 1 2
+tally recover -D "$work/node0/data" --yes --force >"$work/out"
+rm -r "$work"/node[12]/data
+launch_all
+# The archive may have overwritten the log segment with the last write.
+count=$(tally get count)
+[ "$count" = 10 ] || [ "$count" = 15 ] || fail "the counter never had the value $count"
+guide_expect count "$count"
+guide_row partial 'complete cluster recovery over the existing directories' \
+	'the nodes refuse the mixed files; empty the directories first, or run `tally recover`'
+api=https://${public[0]}/db/api/v1
 
 # --- security
 verbatim '"revision"' 'curl -sSf -X POST -H "Authorization: Bearer $ROOT_KEY" "https://${private[0]}/db/api/v1/admin/api/delete" -d "{\"api_key\": \"$API_KEY\"}"'
