@@ -1,0 +1,91 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# Cut the power under load: shut ext4 down without flushing its journal, so that
+# everything not yet synced is lost. writers.c checks that every acknowledged
+# write survives exactly once. All nodes share the disk and fail together.
+#
+# TEST_ROUNDS=N sets the number of cuts, and TEST_SEED=N repeats a schedule.
+set -eu
+# shellcheck source=tests/fault/lib.sh
+. "${top_srcdir:?}/tests/fault/lib.sh"
+require python3 jq curl
+# shellcheck source=tests/integ/nodes.sh
+. "$top_srcdir/tests/integ/nodes.sh"
+
+rounds=3
+[ "${TEST_FULL-}" != 1 ] || rounds=25
+rounds=${TEST_ROUNDS:-$rounds}
+seed=${TEST_SEED:-$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')}
+echo "seed $seed"
+export TALLY_RAFT_ELECTION_TIMEOUT_MS=300 TALLY_RAFT_HEARTBEAT_MS=30
+export TALLY_RAFT_SNAPSHOT_ENTRIES=200 TALLY_MIN_FREE_BYTES=16M
+
+# cut_power ROUND: EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH. The
+# random delay times the fault; it does not wait for a condition.
+cut_power() {
+	python3 -c '
+import fcntl, os, random, struct, sys, time
+time.sleep(random.Random(sys.argv[2]).random() * 0.7)
+fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587D, struct.pack("I", 2))
+' "$disk" "$seed.$1"
+}
+
+revision() {
+	on 1 --json status | jq .revision
+}
+
+has_passed() {
+	[ "$(revision)" -gt "$1" ]
+}
+
+power_on() {
+	for n in $nodes; do
+		launch "$n" --bootstrap-expect "$size" --join "$list"
+	done
+	for n in $nodes; do
+		wait_for readyz_is "$n" 200
+	done
+}
+
+# run SIZE: test a cluster with that many nodes.
+run() {
+	size=$1 nodes=$(seq "$1") list='' TALLY_SOCKET=''
+	for n in $nodes; do
+		mkdir -p "$work/n$n" "$disk/$size.$n"
+		ln -sfn "$disk/$size.$n" "$work/n$n/data"
+		list=${list:+$list,}$(peer "$n")
+		TALLY_SOCKET=${TALLY_SOCKET:+$TALLY_SOCKET,}$work/n$n/sock
+	done
+	sync -f "$disk"
+	power_on
+	start_writers "$seed" 4
+	for round in $(seq "$rounds"); do
+		wait_for has_passed $(($(revision) + 20))
+		cut_power "$round"
+		for n in $nodes; do # it may already have exited on an I/O error
+			pid=$(cat "$work/n$n/pid")
+			kill -KILL "$pid" 2>/dev/null || :
+			wait "$pid" 2>/dev/null || :
+			forget "$pid"
+		done
+		wait_for umount "$disk"
+		mount -o loop "$work/image" "$disk"
+		power_on
+		for n in $nodes; do
+			holds "$n" 'all(.alarms[]; test("corrupt|repaired") | not)' ||
+				fail "a power cut was taken for corruption"
+		done
+	done
+	stop_writers
+	# shellcheck disable=SC2086 # a list of numbers
+	crash $nodes
+	for n in $nodes; do
+		tally doctor -D "$work/n$n/data" >"$work/out" ||
+			fail "$(cat "$work/out")"
+	done
+	echo "$size nodes: $rounds power cuts"
+}
+
+make_disk 1G
+run 1
+run 3
