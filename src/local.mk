@@ -56,6 +56,8 @@ libcore_a_SOURCES = \
 	src/backup/progress.h \
 	src/backup/restore.c \
 	src/backup/restore.h \
+	src/backup/salvage.c \
+	src/backup/salvage.h \
 	src/backup/verify.c \
 	src/backup/verify.h \
 	src/blob/chunk.c \
@@ -98,6 +100,8 @@ libcore_a_SOURCES = \
 	src/s3/xml.h \
 	src/store/page_reader.c \
 	src/store/page_reader.h \
+	src/store/store_salvage.c \
+	src/store/salvage.h \
 	src/store/state_hash.c \
 	src/store/state_hash.h \
 	src/store/store.c \
@@ -172,6 +176,7 @@ libcli_a_SOURCES = \
 	src/cli/recover.c \
 	src/cli/request.c \
 	src/cli/restore.c \
+	src/cli/salvage.c \
 	src/cli/table.c \
 	src/cli/watch.c \
 	$(END)

@@ -43,6 +43,7 @@ dist_check_SCRIPTS += \
 	tests/integ/repair.sh \
 	tests/integ/routes.sh \
 	tests/integ/runner.sh \
+	tests/integ/salvage.sh \
 	tests/integ/secret.sh \
 	tests/integ/snapshots.sh \
 	tests/integ/start.sh \
@@ -73,6 +74,7 @@ EXTRA_DIST += \
 	tests/integ/own_writes.py \
 	tests/integ/paths.py \
 	tests/integ/routes.py \
+	tests/integ/salvage.py \
 	tests/integ/sock.py \
 	tests/integ/stop.py \
 	tests/integ/tcp.py \

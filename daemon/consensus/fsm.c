@@ -20,11 +20,10 @@
 enum {
 	NODE_TRAILING_BYTES = 4 << 20, /* log retained before a snapshot */
 	NODE_LOG_LOW_BYTES = 1 << 20,
-	NODE_DESC_MAGIC = 0x31445354, /* "TSD1" */
-	NODE_FLUSH_MS = 50,           /* initial wait for the apply thread */
-	NODE_FLUSH_MAX_MS = 1000,     /* longest regular wait */
-	NODE_FLUSH_REST = 10,         /* pause after a timeout, as a multiple */
-	NODE_FLUSH_LONG_MS = 4000,    /* last resort; below NODE_WAIT_MS */
+	NODE_FLUSH_MS = 50,        /* initial wait for the apply thread */
+	NODE_FLUSH_MAX_MS = 1000,  /* longest regular wait */
+	NODE_FLUSH_REST = 10,      /* pause after a timeout, as a multiple */
+	NODE_FLUSH_LONG_MS = 4000, /* last resort; below NODE_WAIT_MS */
 	NODE_FLUSH_LONG_GAP_MS = 60000,
 	NODE_LOG_FAR = 4, /* multiple of the log limit that forces a flush */
 	NODE_APPLY_QUEUE_BYTES = 64
@@ -248,15 +247,15 @@ static int on_snapshot(
 	if (node_is_pinned(n))
 		node_break_pin(n);
 	*bufs = raft_malloc(sizeof(**bufs));
-	d = raft_malloc(NODE_DESC_LEN);
+	d = raft_malloc(RAFTDIR_DESC_LEN);
 	tally_assert(*bufs && d && "out of memory");
-	memset(d, 0, NODE_DESC_LEN);
-	put_le32(d, NODE_DESC_MAGIC);
+	memset(d, 0, RAFTDIR_DESC_LEN);
+	put_le32(d, RAFTDIR_DESC_MAGIC);
 	put_le32(d + 4, 1);
 	put_le64(d + 8, index);
 	put_le64(d + 16, n->opts.id);
 	memcpy(d + 24, n->opts.cluster_id, STORE_CLUSTER_ID_LEN);
-	(*bufs)[0] = (struct raft_buffer){d, NODE_DESC_LEN};
+	(*bufs)[0] = (struct raft_buffer){d, RAFTDIR_DESC_LEN};
 	*n_bufs = 1;
 	node_set_trailing(n);
 	raft_set_snapshot_threshold(&n->raft, n->opts.snapshot_entries);
@@ -270,7 +269,7 @@ static int on_restore(struct raft_fsm *fsm, struct raft_buffer *buf)
 	struct node *n = fsm->data;
 	const uint8_t *d = buf->base;
 
-	if (buf->len != NODE_DESC_LEN || get_le32(d) != NODE_DESC_MAGIC ||
+	if (buf->len != RAFTDIR_DESC_LEN || get_le32(d) != RAFTDIR_DESC_MAGIC ||
 	    memcmp(d + 24, n->opts.cluster_id, STORE_CLUSTER_ID_LEN) != 0 ||
 	    get_le64(d + 8) > n->applied)
 		restart_now(RESTART_INVALID,
@@ -340,13 +339,4 @@ void node_fsm_init(struct node *n)
 	    .apply = on_apply,
 	    .snapshot = on_snapshot,
 	    .restore = on_restore};
-}
-
-bool node_snapshot_matches(
-    const struct raftdir_snapshot *s, const uint8_t *cluster_id)
-{
-	return s->len == NODE_DESC_LEN &&
-	       get_le32(s->data) == NODE_DESC_MAGIC &&
-	       get_le64(s->data + 8) == s->index &&
-	       memcmp(s->data + 24, cluster_id, STORE_CLUSTER_ID_LEN) == 0;
 }

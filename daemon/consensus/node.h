@@ -84,10 +84,6 @@ int node_start(
 /* Return TALLY_EMEMBER if data_dir belongs to a node whose join is unfinished.
  */
 int node_check_not_joining(const char *data_dir, struct tally_errmsg *msg);
-/* Return true if s holds a valid descriptor of a snapshot of that cluster. */
-struct raftdir_snapshot;
-bool node_snapshot_matches(
-    const struct raftdir_snapshot *s, const uint8_t *cluster_id);
 /* Stop and join the thread. The log is durable and needs no shutdown. */
 void node_stop(struct node *n);
 

@@ -23,7 +23,6 @@ enum {
 	NODE_LAG_RING = 1024,
 	NODE_ADDRESS_LEN =
 	    MSG_ADDRESS_MAX + 32 + MSG_NAME_MAX, /* includes the id prefix */
-	NODE_DESC_LEN = 48,
 	/* Minimum entries retained before a snapshot. raft_uv interprets 0 as a
 	 * snapshot received from the leader. */
 	NODE_TRAILING_MIN = 64,

@@ -153,7 +153,7 @@ static int inspect_log(const struct findings *f, const struct peer_saved *m,
 		return tally_fail(why, TALLY_ECORRUPT, "raft log %s: %s: %s",
 		    f->raft_dir, log->file, log->why);
 	if (log->snapshot.index && !m->is_superseded &&
-	    !node_snapshot_matches(&log->snapshot, m->cluster))
+	    !raftdir_snapshot_matches(&log->snapshot, m->cluster))
 		return tally_fail(why, TALLY_ECORRUPT,
 		    "raft log %s: the snapshot is corrupt or belongs to "
 		    "another store",

@@ -19,9 +19,8 @@
 
 /* Map size per record byte, allowing for partly filled pages and derived
  * databases. */
-enum { RESTORE_MAP_FACTOR = 8 };
+enum { RESTORE_MAP_FACTOR = 8, RESTORE_MAP_EXTRA = 512 << 20 };
 #define RESTORE_BLOBS "blobs"
-#define RESTORE_MAP_MIN ((uint64_t)32 << 30)
 
 static int restore_check_empty(
     const char *data_dir, DIR *d, struct tally_errmsg *msg)
@@ -158,13 +157,11 @@ static int restore_build(struct backup_reader *r, const char *tmp,
 	struct state_hash hash;
 	struct store_state saved;
 	struct store_load *load;
-	uint64_t map = m->bytes * RESTORE_MAP_FACTOR;
+	uint64_t map = m->bytes * RESTORE_MAP_FACTOR + RESTORE_MAP_EXTRA;
 	int rc = restore_counters(m, &saved, msg);
 
 	if (rc)
 		return rc;
-	if (map < RESTORE_MAP_MIN)
-		map = RESTORE_MAP_MIN;
 	rc = store_load_begin(tmp, map, &load, msg);
 	if (rc)
 		return rc;

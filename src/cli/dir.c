@@ -25,6 +25,14 @@ void dir_path(const struct cli_dir *d, const char *name, char out[PATH_MAX])
 	(void)snprintf(out, PATH_MAX, "%s/%s", d->path, name);
 }
 
+bool dir_has(const struct cli_dir *d, const char *name)
+{
+	char path[PATH_MAX];
+
+	dir_path(d, name, path);
+	return access(path, F_OK) == 0;
+}
+
 /* Recursively transfer root's files to owner. Symbolic links are not followed
  * and hard-linked files are skipped, because the owner could point either at a
  * file outside the directory. */
@@ -74,7 +82,7 @@ int dir_lock(struct cli_dir *d, struct tally_errmsg *msg)
 	char path[PATH_MAX], restored[PATH_MAX];
 
 	dir_path(d, "LOCK", path);
-	dir_path(d, "state/data.mdb", restored);
+	dir_path(d, DIR_STORE_FILE, restored);
 	d->lock_fd = open(path, O_RDWR | O_CLOEXEC);
 	if (d->lock_fd < 0 && errno == ENOENT && access(restored, F_OK) == 0)
 		return tally_fail(msg, TALLY_ENOTFOUND,
@@ -122,26 +130,113 @@ int dir_write_file(const struct cli_dir *d, const char *name, const char *text,
 		   : 0;
 }
 
-int dir_read_id(struct cli_dir *d, struct tally_errmsg *msg)
+void dir_read_id(struct cli_dir *d)
 {
-	char *text = dir_read_file(d, "node.json");
-	cJSON *json = text ? cJSON_Parse(text) : NULL;
-	const char *id = cJSON_GetStringValue(
-	    cJSON_GetObjectItemCaseSensitive(json, "node_id"));
-	bool is_good = id && cli_to_number(id, &d->node_id) && d->node_id;
+	struct dir_check *check = &d->id_check;
+	struct tally_buf text;
+	char path[PATH_MAX];
+	const char *id;
+	cJSON *json;
 
+	dir_path(d, "node.json", path);
+	tally_buf_init(&text, DIR_FILE_MAX);
+	check->err = tally_file_get(path, &text, &check->msg);
+	json = cJSON_ParseWithLength((const char *)text.p, text.len);
+	id = cJSON_GetStringValue(
+	    cJSON_GetObjectItemCaseSensitive(json, "node_id"));
+	if (!check->err &&
+	    !(id && cli_to_number(id, &d->node_id) && d->node_id))
+		check->err = tally_fail(&check->msg, TALLY_ECORRUPT,
+		    "%s is corrupt: it contains no node_id", path);
 	cJSON_Delete(json);
-	free(text);
-	return is_good
-		   ? 0
-		   : tally_fail(msg, TALLY_ECORRUPT,
-			 "%s/node.json contains no node_id: restore the file",
-			 d->path);
+	tally_buf_fini(&text);
 }
 
-int dir_open(struct cli_dir *d, const char *path, struct tally_errmsg *msg)
+static void dir_read_log(struct cli_dir *d)
 {
-	char sub[PATH_MAX];
+	struct dir_check *check = &d->log_check;
+	struct raftdir *log = &d->raft;
+	struct raftdir_mark mark;
+	char path[PATH_MAX];
+
+	dir_path(d, "raft", path);
+	check->err = raftdir_scan(path, NULL, NULL, log, &check->msg);
+	if (check->err && check->err != TALLY_ENOTFOUND)
+		return;
+	check->err = 0; /* a missing log is an empty one */
+	/* The mark substitutes for the identity in unreadable files. */
+	if (!raftdir_mark_read(d->path, &mark) || !d->store_check.err)
+		memcpy(
+		    mark.cluster_id, d->store.cluster_id, RAFTDIR_CLUSTER_LEN);
+	if (d->node_id)
+		(void)raftdir_check_mark(
+		    d->path, d->node_id, mark.cluster_id, log);
+	if (log->state == RAFTDIR_DAMAGED)
+		check->err = tally_fail(&check->msg, TALLY_ECORRUPT,
+		    "the log is corrupt: %s, byte %" PRIu64 ": %s", log->file,
+		    log->offset, log->why);
+	else if (dir_has(d, DIR_INVALID) && dir_has_peers(d))
+		check->err = tally_fail(&check->msg, TALLY_ECORRUPT,
+		    "tallyd has found the log unusable; see %s/" DIR_INVALID,
+		    d->path);
+}
+
+/* A file that is missing is a defect only if the node has had data. */
+static void dir_require(const struct cli_dir *d, struct dir_check *check)
+{
+	if (check->err == TALLY_ENOTFOUND && d->raft.last_index)
+		check->err = TALLY_ECORRUPT;
+}
+
+static void dir_match(struct cli_dir *d)
+{
+	const struct raftdir *log = &d->raft;
+	uint64_t applied = d->store.state.applied_index;
+
+	if (d->store_check.err || d->log_check.err)
+		return;
+	/* An unfinished recovery has changed only some of the cluster ids. */
+	if (log->snapshot.index && !dir_has(d, DIR_RECOVERING) &&
+	    !raftdir_snapshot_matches(&log->snapshot, d->store.cluster_id))
+		d->match_check.err =
+		    tally_fail(&d->match_check.msg, TALLY_ECORRUPT,
+			"the log's snapshot is corrupt or belongs to another "
+			"store");
+	if (applied <= log->last_index && applied >= log->snapshot.index)
+		return;
+	/* A member installs a received store before it updates its log. */
+	d->match_check.err = tally_fail(&d->match_check.msg,
+	    applied > log->last_index && dir_has_peers(d) ? TALLY_EAGAIN
+							  : TALLY_ECORRUPT,
+	    "the store (index %" PRIu64 ") and the log (%" PRIu64 " to %" PRIu64
+	    ") do not belong together",
+	    applied, log->snapshot.index, log->last_index);
+}
+
+void dir_inspect(struct cli_dir *d, bool is_full)
+{
+	const struct dir_check *checks[] = {&d->store_check, &d->log_check,
+	    &d->match_check, &d->id_check, NULL};
+	char path[PATH_MAX];
+
+	dir_read_id(d);
+	dir_path(d, DIR_STORE_FILE, path);
+	d->store_check.err =
+	    peek_store(path, is_full, &d->store, &d->store_check.msg);
+	dir_read_log(d);
+	dir_require(d, &d->id_check);
+	dir_require(d, &d->store_check);
+	dir_match(d);
+	for (size_t i = 0; checks[i] && !*d->defect.text; i++)
+		if (checks[i]->err == TALLY_ECORRUPT)
+			d->defect = checks[i]->msg;
+}
+
+int dir_open(
+    struct cli_dir *d, const char *path, bool is_full, struct tally_errmsg *msg)
+{
+	const struct dir_check *checks[] = {
+	    &d->id_check, &d->log_check, &d->store_check, NULL};
 	int err;
 
 	*d = (struct cli_dir){.path = path, .lock_fd = -1};
@@ -149,13 +244,12 @@ int dir_open(struct cli_dir *d, const char *path, struct tally_errmsg *msg)
 	if (err == TALLY_EBUSY)
 		err = TALLY_EPERM; /* not worth retrying */
 	if (!err)
-		err = dir_read_id(d, msg);
-	dir_path(d, "raft", sub);
-	if (!err)
-		err = raftdir_scan(sub, NULL, NULL, &d->raft, msg);
-	dir_path(d, "state", sub);
-	if (!err)
-		err = peek_store(sub, false, &d->store, msg);
+		dir_inspect(d, is_full);
+	for (size_t i = 0; !err && checks[i]; i++)
+		if (checks[i]->err && checks[i]->err != TALLY_ECORRUPT &&
+		    checks[i]->err != TALLY_ENOTFOUND)
+			err = tally_fail(
+			    msg, checks[i]->err, "%s", checks[i]->msg.text);
 	if (err)
 		dir_close(d);
 	return err;
@@ -198,6 +292,29 @@ const struct raftdir_member *dir_self(const struct cli_dir *d)
 	return NULL;
 }
 
+bool dir_has_peers(const struct cli_dir *d)
+{
+	char *text = d->raft.conf.n ? NULL : dir_read_file(d, "peers");
+	cJSON *json = text ? cJSON_Parse(text) : NULL;
+	bool has_peers = d->raft.conf.n > 1 ||
+			 cJSON_GetArraySize(cJSON_GetObjectItem(json, "peers"));
+
+	cJSON_Delete(json);
+	free(text);
+	return has_peers;
+}
+
+void dir_print_next_steps(void)
+{
+	(void)printf(
+	    "1. Start tallyd here, without --join.\n"
+	    "2. If there were other members and you store blobs, merge their "
+	    "blobs\n   directories into this one (owned by tallyd's user): "
+	    "some chunks may exist\n   only there.\n"
+	    "3. Start each former member with a new data directory and "
+	    "--join.\n");
+}
+
 static void dir_add_log(cJSON *json, const struct raftdir *r)
 {
 	static const char *const states[] = {"sound", "torn", "damaged"};
@@ -231,6 +348,8 @@ cJSON *dir_json(const struct cli_dir *d)
 	dir_add_u64(json, "applied_index", d->store.state.applied_index);
 	dir_add_u64(json, "revision", d->store.state.revision);
 	(void)cJSON_AddStringToObject(json, "state_hash", d->store.state_hash);
+	if (*d->defect.text)
+		(void)cJSON_AddStringToObject(json, "defect", d->defect.text);
 	dir_add_u64(json, "configuration_index", d->raft.conf.index);
 	members = cJSON_AddArrayToObject(json, "members");
 	for (unsigned i = 0; i < d->raft.conf.n; i++) {

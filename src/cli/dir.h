@@ -11,9 +11,17 @@
 #include "cli/cli.h"
 #include "raftdir/raftdir.h"
 
-enum {
-	CLI_DIR_HEX_LEN = 2 * STORE_CLUSTER_ID_LEN + 1,
-	CLI_DIR_DESC_CLUSTER = 24, /* cluster id offset in a snapshot */
+enum { CLI_DIR_HEX_LEN = 2 * STORE_CLUSTER_ID_LEN + 1 };
+
+#define DIR_STORE_FILE "state/data.mdb"
+#define DIR_INVALID "INVALID"       /* see daemon/repair/inspect.h */
+#define DIR_RECOVERING "RECOVERING" /* marks an unfinished `tally recover` */
+
+/* The result of checking one part of the directory. err is TALLY_ECORRUPT only
+ * for a proven defect; any other error says nothing about the data. */
+struct dir_check {
+	int err;
+	struct tally_errmsg msg;
 };
 
 struct cli_dir {
@@ -22,15 +30,24 @@ struct cli_dir {
 	uint64_t node_id; /* 0: node.json cannot be read */
 	struct raftdir raft;
 	struct peek store;
+	struct dir_check id_check, log_check, store_check;
+	struct dir_check match_check; /* the log continues the store */
+	struct tally_errmsg defect;   /* the first proven one, or empty */
 };
 
 void dir_path(const struct cli_dir *d, const char *name, char out[PATH_MAX]);
+bool dir_has(const struct cli_dir *d, const char *name);
 /* Lock the directory. Fails with TALLY_EBUSY if tallyd is using it, or with
  * TALLY_ENOTFOUND if it is not a data directory. */
 int dir_lock(struct cli_dir *d, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-int dir_read_id(struct cli_dir *d, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Lock path and read its node id, log and store. Unlocks on failure. */
-int dir_open(struct cli_dir *d, const char *path,
+/* Read node.json and set id_check. */
+void dir_read_id(struct cli_dir *d);
+/* Read the node id, log and store of a locked directory, and set all checks. If
+ * is_full, verify every record of the store. */
+void dir_inspect(struct cli_dir *d, bool is_full);
+/* Lock and inspect path. Defects are not errors; see d->defect. Unlocks on
+ * failure. */
+int dir_open(struct cli_dir *d, const char *path, bool is_full,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void dir_close(struct cli_dir *d);
 
@@ -48,8 +65,20 @@ void dir_give_to_owner(const char *path);
 cJSON *dir_json(const struct cli_dir *d);
 /* Return this node's entry in the last configuration, or NULL. */
 const struct raftdir_member *dir_self(const struct cli_dir *d);
+/* Return true if the log or DIR/peers names another member. */
+bool dir_has_peers(const struct cli_dir *d);
+/* Print what the operator must do after a recovery. */
+void dir_print_next_steps(void);
 /* Print json in the selected output format and free it. Returns CLI_DONE. */
 int dir_print(const struct cli *c, cJSON *json);
 void dir_add_u64(cJSON *json, const char *name, uint64_t v);
+
+/* --- salvage.c */
+
+bool salvage_is_interrupted(const struct cli_dir *d);
+/* Report what can be salvaged from the open, corrupt directory and, with --yes,
+ * install it. Also finishes an interrupted salvage. */
+int salvage_run(const struct cli *c, const struct cli_dir *d,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 #endif

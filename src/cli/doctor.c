@@ -32,15 +32,14 @@ enum doctor_level { DOCTOR_OK, DOCTOR_WARN, DOCTOR_FAIL };
 struct doctor {
 	struct cli *c;
 	struct cli_dir d;
-	char anew[PATH_MAX + 200]; /* advice for a corrupt directory */
 	bool is_failed;
 	cJSON *checks; /* with --json */
 };
 
-static void doctor_say(struct doctor *x, enum doctor_level level,
+static void doctor_report(struct doctor *x, enum doctor_level level,
     const char *fmt, ...) __attribute__((format(printf, 3, 4)));
 
-static void doctor_say(
+static void doctor_report(
     struct doctor *x, enum doctor_level level, const char *fmt, ...)
 {
 	static const char *const levels[] = {"OK", "WARN", "FAIL"};
@@ -73,7 +72,7 @@ static void doctor_modes(struct doctor *x)
 	bool is_good = true;
 
 	if (dir && fstat(dirfd(dir), &st) == 0 && st.st_mode & 077) {
-		doctor_say(x, DOCTOR_WARN,
+		doctor_report(x, DOCTOR_WARN,
 		    "%s is accessible to other users: chmod 700", x->d.path);
 		is_good = false;
 	}
@@ -82,15 +81,15 @@ static void doctor_modes(struct doctor *x)
 		if (lstat(path, &st) < 0 || !S_ISREG(st.st_mode) ||
 		    !(st.st_mode & 077) || strcmp(e->d_name, "LOCK") == 0)
 			continue;
-		doctor_say(x, DOCTOR_WARN,
+		doctor_report(x, DOCTOR_WARN,
 		    "%s is accessible to other users: chmod 600", path);
 		is_good = false;
 	}
 	if (dir)
 		(void)closedir(dir);
 	if (is_good)
-		doctor_say(x, DOCTOR_OK, "%s is accessible only to its owner",
-		    x->d.path);
+		doctor_report(x, DOCTOR_OK,
+		    "%s is accessible only to its owner", x->d.path);
 }
 
 static void doctor_space(struct doctor *x)
@@ -99,120 +98,103 @@ static void doctor_space(struct doctor *x)
 	uint64_t left, all;
 
 	if (statvfs(x->d.path, &v) < 0) {
-		doctor_say(x, DOCTOR_FAIL, "%s cannot be read", x->d.path);
+		doctor_report(x, DOCTOR_FAIL, "%s cannot be read", x->d.path);
 		return;
 	}
 	left = (uint64_t)v.f_bavail * v.f_frsize;
 	all = (uint64_t)v.f_blocks * v.f_frsize;
 	if (left < DOCTOR_MIN_FREE)
-		doctor_say(x, DOCTOR_FAIL,
+		doctor_report(x, DOCTOR_FAIL,
 		    "only %" PRIu64
 		    " MiB are free; free disk space before writes are refused",
 		    left >> 20);
 	else if (left < all / 100 * DOCTOR_LOW_PERCENT)
-		doctor_say(x, DOCTOR_WARN,
+		doctor_report(x, DOCTOR_WARN,
 		    "%" PRIu64 " MiB are free, less than %d %%", left >> 20,
 		    DOCTOR_LOW_PERCENT);
 	else
-		doctor_say(
+		doctor_report(
 		    x, DOCTOR_OK, "%" PRIu64 " MiB are free", left >> 20);
-}
-
-static bool doctor_has(struct doctor *x, const char *name)
-{
-	char path[PATH_MAX];
-
-	dir_path(&x->d, name, path);
-	return access(path, F_OK) == 0;
 }
 
 static void doctor_leftovers(struct doctor *x)
 {
 	bool is_good = true;
 
-	if (doctor_has(x, "state.tmp")) {
-		doctor_say(x, DOCTOR_FAIL,
+	if (dir_has(&x->d, "state.tmp")) {
+		doctor_report(x, DOCTOR_FAIL,
 		    "a restore did not finish: remove %s/state.tmp and run it "
 		    "again",
 		    x->d.path);
 		is_good = false;
 	}
-	if (doctor_has(x, "RECOVERING")) {
-		doctor_say(x, DOCTOR_FAIL,
+	if (dir_has(&x->d, DIR_RECOVERING)) {
+		doctor_report(x, DOCTOR_FAIL,
 		    "a recover did not finish: run `tally recover -D %s "
 		    "--yes` again",
 		    x->d.path);
 		is_good = false;
 	}
 	if (is_good)
-		doctor_say(x, DOCTOR_OK, "no interrupted restore or recovery");
+		doctor_report(
+		    x, DOCTOR_OK, "no interrupted restore or recovery");
+}
+
+/* Report a failed check, and return true if it passed. */
+static bool doctor_passed(struct doctor *x, const struct dir_check *check)
+{
+	if (check->err == TALLY_ECORRUPT)
+		doctor_report(x, DOCTOR_FAIL, "%s", check->msg.text);
+	else if (check->err == TALLY_EAGAIN)
+		doctor_report(x, DOCTOR_WARN,
+		    "%s; this is normal after an interrupted snapshot transfer",
+		    check->msg.text);
+	else if (check->err)
+		doctor_report(x, DOCTOR_FAIL,
+		    "%s; the data was not checked and may be intact",
+		    check->msg.text);
+	return !check->err;
 }
 
 static void doctor_log(struct doctor *x)
 {
-	struct raftdir *r = &x->d.raft;
-	struct tally_errmsg msg = {""};
-	char path[PATH_MAX];
+	const struct raftdir *log = &x->d.raft;
 
-	dir_path(&x->d, "raft", path);
-	if (raftdir_scan(path, NULL, NULL, r, &msg)) {
-		doctor_say(x, DOCTOR_FAIL, "%s; %s", msg.text, x->anew);
-		return;
-	}
-	if (r->state == RAFTDIR_DAMAGED)
-		doctor_say(x, DOCTOR_FAIL,
-		    "the log is corrupt: %s, byte %" PRIu64 ": %s; %s", r->file,
-		    r->offset, r->why, x->anew);
-	else if (r->state == RAFTDIR_TORN)
-		doctor_say(x, DOCTOR_OK,
+	if (log->state == RAFTDIR_TORN)
+		doctor_report(x, DOCTOR_OK,
 		    "the log ends at %" PRIu64
 		    "; its last write is incomplete, which is normal after a "
 		    "crash",
-		    r->last_index);
+		    log->last_index);
 	else
-		doctor_say(x, DOCTOR_OK,
+		doctor_report(x, DOCTOR_OK,
 		    "the log is intact: %" PRIu64 " to %" PRIu64
 		    ", term %" PRIu64,
-		    r->first_index, r->last_index, r->term);
+		    log->first_index, log->last_index, log->term);
 }
 
-static void doctor_store(struct doctor *x)
+static void doctor_data(struct doctor *x)
 {
-	const struct raftdir *r = &x->d.raft;
-	struct peek *p = &x->d.store;
-	struct tally_errmsg msg = {""};
-	char path[PATH_MAX];
+	const struct cli_dir *d = &x->d;
 
-	dir_path(&x->d, "state", path);
-	if (peek_store(path, true, p, &msg)) {
-		doctor_say(x, DOCTOR_FAIL, "%s; %s", msg.text, x->anew);
-		return;
-	}
-	if (!p->hash_is_right || !p->count_is_right)
-		doctor_say(x, DOCTOR_FAIL,
-		    "the store's contents do not match its %s; %s",
-		    p->hash_is_right ? "count" : "state hash", x->anew);
-	else
-		doctor_say(x, DOCTOR_OK,
+	if (doctor_passed(x, &d->log_check))
+		doctor_log(x);
+	if (doctor_passed(x, &d->store_check))
+		doctor_report(x, DOCTOR_OK,
 		    "the store is intact: %" PRIu64 " entries, revision "
 		    "%" PRIu64 ", state hash %s",
-		    p->state.entries, p->state.revision, p->state_hash);
-	if (p->state.applied_index > r->last_index ||
-	    p->state.applied_index < r->snapshot.index)
-		doctor_say(x, DOCTOR_FAIL,
-		    "store (%" PRIu64 ") and log (%" PRIu64 " to %" PRIu64
-		    ") do not belong together; %s",
-		    p->state.applied_index, r->snapshot.index, r->last_index,
-		    x->anew);
-}
-
-static void doctor_plan(struct doctor *x)
-{
-	(void)snprintf(x->anew, sizeof(x->anew),
-	    "with other nodes there `tally member remove %" PRIu64
-	    "` at one of them, remove %.*s and start tallyd with --join; "
-	    "without, restore a backup into a new directory (tally restore)",
-	    x->d.node_id, PATH_MAX - 1, x->d.path);
+		    d->store.state.entries, d->store.state.revision,
+		    d->store.state_hash);
+	(void)doctor_passed(x, &d->match_check);
+	if (*d->defect.text)
+		doctor_report(x, DOCTOR_FAIL,
+		    "the directory needs repair: %s`tally recover -D %s` shows "
+		    "what can be salvaged",
+		    dir_has_peers(d)
+			? "start tallyd, which repairs itself while a majority "
+			  "of the cluster is healthy; otherwise "
+			: "",
+		    d->path);
 }
 
 static void doctor_dir(struct doctor *x)
@@ -222,25 +204,25 @@ static void doctor_dir(struct doctor *x)
 
 	err = dir_lock(&x->d, &msg);
 	if (err && err != TALLY_EBUSY) {
-		doctor_say(x, DOCTOR_FAIL, "%s", msg.text);
+		doctor_report(x, DOCTOR_FAIL, "%s", msg.text);
 		return;
 	}
 	doctor_modes(x);
 	doctor_space(x);
 	doctor_leftovers(x);
-	if (dir_read_id(&x->d, &msg))
-		doctor_say(x, DOCTOR_FAIL, "%s", msg.text);
+	if (err)
+		dir_read_id(&x->d);
 	else
-		doctor_say(x, DOCTOR_OK, "this is node %" PRIu64, x->d.node_id);
-	if (err) {
-		doctor_say(x, DOCTOR_OK,
+		dir_inspect(&x->d, true);
+	if (doctor_passed(x, &x->d.id_check))
+		doctor_report(
+		    x, DOCTOR_OK, "this is node %" PRIu64, x->d.node_id);
+	if (err)
+		doctor_report(x, DOCTOR_OK,
 		    "tallyd is using the directory; stop it to check the log "
 		    "and store");
-		return;
-	}
-	doctor_plan(x);
-	doctor_log(x);
-	doctor_store(x);
+	else
+		doctor_data(x);
 	dir_close(&x->d);
 }
 
@@ -254,72 +236,123 @@ static int doctor_get(struct doctor *x, const char *target)
 	    &x->c->a);
 }
 
-static void doctor_version(struct doctor *x)
+/* Fetch a JSON document, which the caller frees, or warn and return NULL. */
+static cJSON *doctor_fetch(struct doctor *x, const char *target)
 {
-	const char *version = NULL;
-	cJSON *json = NULL;
-	int status;
+	const struct tally_response *a = &x->c->a;
+	int err = doctor_get(x, target);
+	cJSON *json =
+	    err ? NULL
+		: cJSON_ParseWithLength((const char *)a->body.p, a->body.len);
 
-	if (doctor_get(x, "/status") == 0)
-		json = cli_answer_json(x->c, &status);
-	if (json)
-		version = cJSON_GetStringValue(
-		    cJSON_GetObjectItemCaseSensitive(json, "version"));
-	if (!version)
-		doctor_say(
-		    x, DOCTOR_WARN, "the daemon did not report its version");
-	else if (strcmp(version, PACKAGE_VERSION) != 0)
-		doctor_say(x, DOCTOR_WARN,
+	if (!json)
+		doctor_report(x, DOCTOR_WARN, "cannot read %s: %s", target,
+		    err ? a->error.text : "invalid JSON");
+	return json;
+}
+
+static const char *text_of(const cJSON *json, const char *name)
+{
+	const char *text =
+	    cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(json, name));
+
+	return text ? text : "";
+}
+
+static double number_of(const cJSON *json, const char *name)
+{
+	const cJSON *item = cJSON_GetObjectItemCaseSensitive(json, name);
+
+	return cJSON_IsNumber(item) ? item->valuedouble : 0;
+}
+
+static void doctor_version(struct doctor *x, const cJSON *status)
+{
+	const char *version = text_of(status, "version");
+
+	if (strcmp(version, PACKAGE_VERSION) != 0)
+		doctor_report(x, DOCTOR_WARN,
 		    "the daemon is version %s, this is %s: restart it after "
 		    "an upgrade",
 		    version, PACKAGE_VERSION);
 	else
-		doctor_say(x, DOCTOR_OK, "the daemon is version %s", version);
-	cJSON_Delete(json);
+		doctor_report(
+		    x, DOCTOR_OK, "the daemon is version %s", version);
 }
 
-/* Report clock offsets relative to the queried node. Returns the number of
- * known clocks, including that node's. */
-static unsigned doctor_compare_clocks(
-    struct doctor *x, const cJSON *cluster, bool *out_good)
+/* Dead, stuck and unreachable members all appear as alarms. */
+static void doctor_alarms(struct doctor *x, const cJSON *status)
 {
-	const cJSON *m;
-	unsigned known = 0;
+	const cJSON *alarms = cJSON_GetObjectItem(status, "alarm_details"), *a;
 
-	*out_good = true;
+	cJSON_ArrayForEach(a, alarms)
+	{
+		doctor_report(x, DOCTOR_WARN, "alarm %s on %s%s(id %s): %s; %s",
+		    text_of(a, "kind"), text_of(a, "name"),
+		    *text_of(a, "name") ? " " : "", text_of(a, "node_id"),
+		    text_of(a, "message"), text_of(a, "action"));
+	}
+	if (cJSON_IsArray(alarms) && !cJSON_GetArraySize(alarms))
+		doctor_report(x, DOCTOR_OK, "no alarm is active");
+}
+
+static void doctor_voters(struct doctor *x, const cJSON *status)
+{
+	double voters = number_of(status, "voters");
+	double healthy = number_of(status, "healthy_voters");
+
+	if (voters > 1)
+		doctor_report(x, healthy < voters ? DOCTOR_WARN : DOCTOR_OK,
+		    "%.0f of %.0f voters are healthy; the cluster tolerates "
+		    "the failure of %.0f more",
+		    healthy, voters, number_of(status, "failures_tolerated"));
+}
+
+/* Report spares, and clock offsets relative to the queried node. */
+static void doctor_members(struct doctor *x, const cJSON *cluster)
+{
+	unsigned clocks = 0, skewed = 0;
+	const cJSON *m;
+
 	cJSON_ArrayForEach(m, cJSON_GetObjectItem(cluster, "members"))
 	{
-		const cJSON *clock = cJSON_GetObjectItem(m, "clock_ms");
-		const char *id =
-		    cJSON_GetStringValue(cJSON_GetObjectItem(m, "id"));
-		double ms = cJSON_GetNumberValue(clock);
+		const char *name =
+		    text_of(m, *text_of(m, "name") ? "name" : "id");
+		double ms = number_of(m, "clock_ms");
 
-		if (!cJSON_IsNumber(clock) || !id)
-			continue;
-		known++;
+		if (strcmp(text_of(m, "role"), "spare") == 0)
+			doctor_report(x, DOCTOR_WARN,
+			    "member %s is a spare and receives no data; unless "
+			    "it is joining, promote or remove it",
+			    name);
+		clocks += !cJSON_IsNull(cJSON_GetObjectItem(m, "clock_ms"));
 		if (ms > -DOCTOR_CLOCK_MS && ms < DOCTOR_CLOCK_MS)
 			continue;
-		*out_good = false;
-		doctor_say(x, DOCTOR_WARN,
+		skewed++;
+		doctor_report(x, DOCTOR_WARN,
 		    "the clock of member %s is %.0f ms %s that of the queried "
 		    "node; synchronize both with NTP",
-		    id, ms < 0 ? -ms : ms, ms < 0 ? "behind" : "ahead of");
+		    name, ms < 0 ? -ms : ms, ms < 0 ? "behind" : "ahead of");
 	}
-	return known;
+	if (clocks > 1 && !skewed)
+		doctor_report(x, DOCTOR_OK,
+		    "the members' clocks agree within %d ms", DOCTOR_CLOCK_MS);
 }
 
-static void doctor_clocks(struct doctor *x)
+static void doctor_cluster(struct doctor *x)
 {
-	cJSON *json = NULL;
-	bool is_good;
-	int status;
+	cJSON *status = doctor_fetch(x, "/status"), *cluster = NULL;
 
-	if (doctor_get(x, "/cluster") == 0)
-		json = cli_answer_json(x->c, &status);
-	if (json && doctor_compare_clocks(x, json, &is_good) > 1 && is_good)
-		doctor_say(x, DOCTOR_OK,
-		    "the members' clocks agree within %d ms", DOCTOR_CLOCK_MS);
-	cJSON_Delete(json);
+	if (!status)
+		return;
+	doctor_version(x, status);
+	doctor_alarms(x, status);
+	doctor_voters(x, status);
+	if (number_of(status, "members") > 1)
+		cluster = doctor_fetch(x, "/cluster");
+	doctor_members(x, cluster);
+	cJSON_Delete(cluster);
+	cJSON_Delete(status);
 }
 
 static void doctor_daemon(struct doctor *x)
@@ -327,18 +360,17 @@ static void doctor_daemon(struct doctor *x)
 	int err = doctor_get(x, "/readyz");
 
 	if (err && x->c->a.status < 500) {
-		doctor_say(x, DOCTOR_FAIL, "no daemon can be reached: %s",
+		doctor_report(x, DOCTOR_FAIL, "no daemon can be reached: %s",
 		    x->c->a.error.text);
 		return;
 	}
 	if (err)
-		doctor_say(x, DOCTOR_FAIL,
+		doctor_report(x, DOCTOR_FAIL,
 		    "the daemon is not ready: %s (see `tally cluster`)",
 		    x->c->a.error.text);
 	else
-		doctor_say(x, DOCTOR_OK, "the daemon is ready");
-	doctor_version(x);
-	doctor_clocks(x);
+		doctor_report(x, DOCTOR_OK, "the daemon is ready");
+	doctor_cluster(x);
 }
 
 static void doctor_limits(struct doctor *x)
@@ -346,12 +378,12 @@ static void doctor_limits(struct doctor *x)
 	struct rlimit r;
 
 	if (getrlimit(RLIMIT_NOFILE, &r) == 0 && r.rlim_max < DOCTOR_MIN_FILES)
-		doctor_say(x, DOCTOR_WARN,
+		doctor_report(x, DOCTOR_WARN,
 		    "a process may open %" PRIu64
 		    " files only: raise `ulimit -Hn` (LimitNOFILE=)",
 		    (uint64_t)r.rlim_max);
 	else
-		doctor_say(x, DOCTOR_OK, "a process may open enough files");
+		doctor_report(x, DOCTOR_OK, "a process may open enough files");
 }
 
 int cli_doctor(struct cli *c)

@@ -14,11 +14,11 @@ int cli_loginfo(struct cli *c)
 
 	if (!dir)
 		return cli_misuse(c, "log-info", "--data-dir DIR is required");
-	err = dir_open(&d, dir, &msg);
+	err = dir_open(&d, dir, false, &msg);
 	if (err)
 		return cli_fail(c, NULL, err, msg.text);
 	status = dir_print(c, dir_json(&d));
-	if (d.raft.state == RAFTDIR_DAMAGED)
+	if (*d.defect.text)
 		status = CLI_REFUSED;
 	dir_close(&d);
 	return status;

@@ -1,4 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
+/*
+ * `tally recover`: make this node the only member of a new cluster, after the
+ * permanent loss of the quorum. The new cluster id locks out the old members.
+ * salvage.c handles a corrupt directory.
+ *
+ * Every step is idempotent:
+ *  1. Write the new id to DIR/RECOVERING, which blocks tallyd from starting.
+ *  2. Append a single-member configuration to the log.
+ *  3. Write the id to the snapshots, then to the store.
+ *  4. Clear DIR/peers and append a record to DIR/RECOVERED.
+ *  5. Remove DIR/RECOVERING.
+ */
 #include <config.h>
 
 #include "cli/dir.h"
@@ -14,16 +26,6 @@
 #include "base/clock.h"
 #include "base/file.h"
 #include "base/mem.h"
-
-/* `tally recover`: make this node the only member of a new cluster, after the
- * permanent loss of the quorum. The new cluster id locks out the old members.
- *
- * Every step is idempotent:
- *  1. Write the new id to DIR/RECOVERING, which blocks tallyd from starting.
- *  2. Append a single-member configuration to the log.
- *  3. Write the id to the snapshots, then to the store.
- *  4. Clear DIR/peers and append a record to DIR/RECOVERED.
- *  5. Remove DIR/RECOVERING. */
 
 enum { RECOVER_MEMBERS_MAX = RAFTDIR_MEMBERS_MAX };
 
@@ -139,28 +141,14 @@ static int recover_read_report(
 
 static int recover_check_self(struct recover *r, struct tally_errmsg *msg)
 {
-	const struct raftdir *log = &r->d.raft;
-	uint64_t applied = r->d.store.state.applied_index;
-
-	if (log->state == RAFTDIR_DAMAGED)
-		return tally_fail(msg, TALLY_ECORRUPT,
-		    "the log is corrupt at %s, byte %" PRIu64
-		    ": %s; recover on another node, or restore a backup",
-		    log->file, log->offset, log->why);
-	if (!log->last_index)
+	if (!r->d.raft.last_index)
 		return tally_fail(msg, TALLY_ENOTFOUND,
 		    "the log of %s is empty: there is nothing to recover",
 		    r->d.path);
-	if (applied > log->last_index || applied < log->snapshot.index)
-		return tally_fail(msg, TALLY_ECORRUPT,
-		    "store (%" PRIu64 ") and log (%" PRIu64 " to %" PRIu64
-		    ") do not belong together: recover on another node, or "
-		    "restore a backup",
-		    applied, log->snapshot.index, log->last_index);
 	if (!dir_self(&r->d))
 		return tally_fail(msg, TALLY_EMEMBER,
 		    "node %" PRIu64 " is not a member of its last known "
-				    "configuration: recover on another node",
+		    "configuration: recover on another node",
 		    r->d.node_id);
 	return 0;
 }
@@ -240,7 +228,7 @@ static void recover_print_plan(const struct recover *r)
 		recover_print_other(r, &r->others[i]);
 	(void)printf("may be lost: writes committed without this node, after "
 		     "index %" PRIu64 "\nwill be applied: all writes in this "
-				      "log, including unacknowledged ones\n",
+		     "log, including unacknowledged ones\n",
 	    log->last_index);
 }
 
@@ -265,7 +253,7 @@ static bool recover_is_alone(const struct recover *r)
 /* Choose the new cluster id, or reuse that of an interrupted recovery. */
 static int recover_choose_id(struct recover *r, struct tally_errmsg *msg)
 {
-	char *text = dir_read_file(&r->d, "RECOVERING");
+	char *text = dir_read_file(&r->d, DIR_RECOVERING);
 	char hex[CLI_DIR_HEX_LEN + 1];
 	size_t len = 0;
 
@@ -285,7 +273,7 @@ static int recover_choose_id(struct recover *r, struct tally_errmsg *msg)
 	dir_hex(r->new_id, hex);
 	(void)strcat(hex, "\n");
 	return r->is_resumed ? 0
-			     : dir_write_file(&r->d, "RECOVERING", hex, msg);
+			     : dir_write_file(&r->d, DIR_RECOVERING, hex, msg);
 }
 
 static int recover_log(struct recover *r, struct tally_errmsg *msg)
@@ -299,7 +287,7 @@ static int recover_log(struct recover *r, struct tally_errmsg *msg)
 	if (!recover_is_alone(r))
 		err = raftdir_recover(raft, r->d.node_id, self->address, msg);
 	if (!err)
-		err = raftdir_patch_snapshots(raft, CLI_DIR_DESC_CLUSTER,
+		err = raftdir_patch_snapshots(raft, RAFTDIR_DESC_CLUSTER_AT,
 		    r->old_id, r->new_id, STORE_CLUSTER_ID_LEN, msg);
 	return err ? err
 		   : peek_put_cluster_id(
@@ -365,7 +353,7 @@ static int recover_do(struct recover *r, struct tally_errmsg *msg)
 		err = recover_record(r, msg);
 	if (err)
 		return err;
-	dir_path(&r->d, "RECOVERING", marker);
+	dir_path(&r->d, DIR_RECOVERING, marker);
 	err = unlink(marker) < 0 ? tally_err_from_errno(errno)
 				 : tally_file_sync_dir(r->d.path);
 	return err ? tally_fail(msg, err, "cannot remove %s: %s", marker,
@@ -379,20 +367,13 @@ static void recover_print_done(const struct recover *r)
 
 	dir_hex(r->new_id, hex);
 	(void)printf("recovered: node %" PRIu64
-		     " is the only member of the new cluster %s\n"
-		     "1. Start tallyd here, without --join.\n"
-		     "2. If you store blobs, merge the blobs directory of "
-		     "every former member into\n"
-		     "   this one (owned by tallyd's user): some chunks may "
-		     "exist only there.\n"
-		     "3. Wipe the data directory of every former member and "
-		     "join it as a new node.\n",
+		     " is the only member of the new cluster %s\n",
 	    r->d.node_id, hex);
+	dir_print_next_steps();
 }
 
 static int recover_run(struct recover *r, struct tally_errmsg *msg)
 {
-	char marker[PATH_MAX];
 	int err = 0;
 
 	memcpy(r->old_id, r->d.store.cluster_id, sizeof(r->old_id));
@@ -403,14 +384,19 @@ static int recover_run(struct recover *r, struct tally_errmsg *msg)
 		err = recover_read_report(r, r->c->args[i], msg);
 	if (err)
 		return err;
+	if (salvage_is_interrupted(&r->d))
+		return salvage_run(r->c, &r->d, msg);
+	if (r->d.match_check.err)
+		r->d.defect = r->d.match_check.msg;
+	if (*r->d.defect.text)
+		return salvage_run(r->c, &r->d, msg);
 	recover_read_peers(r);
 	if (!r->c->given[CLI_JSON])
 		recover_print_plan(r);
 	err = recover_check_self(r, msg);
 	if (!err)
 		err = recover_check_others(r, msg);
-	dir_path(&r->d, "RECOVERING", marker);
-	if (!err && recover_is_alone(r) && access(marker, F_OK) < 0)
+	if (!err && recover_is_alone(r) && !dir_has(&r->d, DIR_RECOVERING))
 		return tally_fail(msg, TALLY_EEXIST,
 		    "this node is already the only member: start tallyd here");
 	if (err || !r->c->given[CLI_YES])
@@ -434,7 +420,7 @@ int cli_recover(struct cli *c)
 	if (!dir)
 		status = cli_misuse(c, "recover", "--data-dir DIR is required");
 	if (!status)
-		err = dir_open(&r->d, dir, &msg);
+		err = dir_open(&r->d, dir, true, &msg);
 	if (!status && !err) {
 		if (c->given[CLI_REPORT])
 			status = recover_report(r);

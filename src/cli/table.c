@@ -182,11 +182,12 @@ static const struct cli_cmd table_overrides[] = {
         .max_args = CLI_ARGS_MAX, .complete = "ffffffff", .run = cli_recover,
         .opts = DATA_DIR | CLI_BIT(CLI_REPORT) | CLI_BIT(CLI_YES) |
             CLI_BIT(CLI_FORCE),
-        .help = "start a new cluster after the quorum is lost",
+        .help = "recover from a lost quorum or a corrupt directory",
         .details = "Changes nothing unless --yes is given. Each REPORT is the "
             "output of --report on another surviving node; recover the node "
             "with the longest log. Use --force if a node with a longer log is "
-            "permanently lost."},
+            "permanently lost. From a corrupt directory, salvages all readable "
+            "data and names the lost keys; --force accepts their loss."},
     {.name = "log-info", .section = MAINTENANCE, .operands = "",
         .opts = DATA_DIR, .run = cli_loginfo,
         .help = "describe the log and store of a stopped node",

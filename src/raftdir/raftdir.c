@@ -158,6 +158,16 @@ bool raftdir_parse_snapshot(
 	return *is_meta || !name[end];
 }
 
+bool raftdir_snapshot_matches(
+    const struct raftdir_snapshot *s, const uint8_t *cluster_id)
+{
+	return s->len == RAFTDIR_DESC_LEN &&
+	       get_le32(s->data) == RAFTDIR_DESC_MAGIC &&
+	       get_le64(s->data + 8) == s->index &&
+	       memcmp(s->data + RAFTDIR_DESC_CLUSTER_AT, cluster_id,
+		   RAFTDIR_CLUSTER_LEN) == 0;
+}
+
 /* The data file is named like the .meta file without the suffix. */
 static void snapshot_data_name(const char *meta, char out[RAFTDIR_NAME_MAX])
 {
@@ -364,6 +374,8 @@ static int scan_segment(
 		}
 	} else {
 		err = raftdir_segment(c, &f, n->name, n->last);
+		if (n->last) /* even if some of its entries are unreadable */
+			c->next = n->last + 1;
 	}
 	(void)close(f.fd);
 	return err;

@@ -23,6 +23,13 @@ enum {
 	RAFTDIR_CONF_MAX = 1 << 20,
 };
 
+/* The data of a snapshot is a descriptor of the store; see doc/FORMAT.md. */
+enum {
+	RAFTDIR_DESC_LEN = 48,
+	RAFTDIR_DESC_MAGIC = 0x31445354, /* "TSD1" */
+	RAFTDIR_DESC_CLUSTER_AT = 24,
+};
+
 /* libraft's numbers; never renumber. */
 enum raftdir_role { RAFTDIR_STANDBY, RAFTDIR_VOTER, RAFTDIR_SPARE };
 enum raftdir_type { RAFTDIR_COMMAND = 1, RAFTDIR_BARRIER, RAFTDIR_CHANGE };
@@ -79,8 +86,15 @@ struct raftdir_entry {
 	uint64_t term;
 	enum raftdir_type type;
 	uint32_t len;
+	bool is_open;      /* in an open segment, so index is only inferred */
+	bool is_misplaced; /* it follows a defect that makes index unreliable */
+	const struct raftdir_file *file; /* for raftdir_entry_read */
+	uint64_t offset;
 };
 typedef bool (*raftdir_entry_fn)(const struct raftdir_entry *e, void *arg);
+/* Copy the e->len bytes of an entry to out. Valid only during the callback. */
+int raftdir_entry_read(
+    const struct raftdir_entry *e, void *out) TALLY_MUST_CHECK;
 
 /* Scan dir into *out; on_entry may be NULL. Defects are reported in out->state
  * and are not errors. Fails with TALLY_ENOTFOUND if dir does not exist, or with
@@ -90,6 +104,9 @@ int raftdir_scan(const char *dir, raftdir_entry_fn on_entry, void *arg,
 /* Decode libraft's configuration encoding, or fail with TALLY_ECORRUPT. */
 int raftdir_conf_decode(struct tally_bytes in, struct raftdir_conf *out);
 const char *raftdir_role_name(enum raftdir_role role);
+/* Return true if s holds a valid descriptor of the store of this cluster. */
+bool raftdir_snapshot_matches(
+    const struct raftdir_snapshot *s, const uint8_t *cluster_id);
 
 /* Scan an in-memory open segment that starts at index first (for tests). */
 void raftdir_scan_segment(

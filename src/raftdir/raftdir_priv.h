@@ -26,7 +26,8 @@ struct raftdir_ctx {
 	uint64_t term; /* of the previous entry */
 	/* The checksums of each segment's first batch with a command. */
 	struct tally_buf fingerprints;
-	bool is_done; /* on_entry ended the scan */
+	bool is_misplaced; /* see struct raftdir_entry */
+	bool is_done;      /* on_entry ended the scan */
 };
 
 /* Record a defect, unless one of at least this severity is already known. */

@@ -26,6 +26,7 @@ struct segment {
 	struct raftdir_ctx *c;
 	const struct raftdir_file *f;
 	const char *name;
+	bool is_open;
 	uint64_t at;   /* offset of the current batch */
 	uint32_t n;    /* number of its entries */
 	uint64_t data; /* offset of its data */
@@ -78,6 +79,11 @@ int raftdir_read(
 		offset += (uint64_t)n;
 	}
 	return 0;
+}
+
+int raftdir_entry_read(const struct raftdir_entry *e, void *out)
+{
+	return raftdir_read(e->file, e->offset, out, e->len);
 }
 
 static int segment_bad(struct segment *s, const char *why)
@@ -233,6 +239,7 @@ static void segment_check_order(
 			    is_stale || get_le64(seen->p + at) == s->crcs;
 		tally_buf_le64(seen, s->crcs);
 	}
+	c->is_misplaced = c->is_misplaced || is_stale;
 	if (is_stale)
 		raftdir_defect(c->out, RAFTDIR_DAMAGED, s->name, s->at,
 		    "files from different points in time are mixed");
@@ -250,7 +257,10 @@ static int segment_entries(struct segment *s)
 		struct raftdir_entry e = {.index = c->next,
 		    .term = get_le64(h),
 		    .type = h[8],
-		    .len = get_le32(h + 12)};
+		    .len = get_le32(h + 12),
+		    .is_open = s->is_open,
+		    .file = s->f,
+		    .offset = at};
 
 		/* The snapshot's configuration supersedes older ones. */
 		if (e.type == RAFTDIR_CHANGE && e.index > c->out->conf.index)
@@ -258,6 +268,7 @@ static int segment_entries(struct segment *s)
 		if (err)
 			break;
 		segment_check_order(s, &e);
+		e.is_misplaced = c->is_misplaced;
 		if (!c->out->first_index)
 			c->out->first_index = e.index;
 		if (e.index >= c->out->last_index) {
@@ -290,7 +301,7 @@ static int segment_format(struct segment *s, bool is_open, bool *out_empty)
 int raftdir_segment(struct raftdir_ctx *c, const struct raftdir_file *f,
     const char *name, uint64_t last)
 {
-	struct segment s = {.c = c, .f = f, .name = name};
+	struct segment s = {.c = c, .f = f, .name = name, .is_open = !last};
 	uint64_t before = c->next;
 	bool is_empty;
 	int err = segment_format(&s, last == 0, &is_empty);
@@ -310,6 +321,7 @@ int raftdir_segment(struct raftdir_ctx *c, const struct raftdir_file *f,
 	free(s.head);
 	c->out->n_open += !last && c->next > before;
 	if (err == TALLY_ECORRUPT) {
+		c->is_misplaced = c->is_misplaced || !last;
 		raftdir_defect(c->out, last ? RAFTDIR_DAMAGED : RAFTDIR_TORN,
 		    name, s.at, s.why ? s.why : "unreadable");
 		return 0;

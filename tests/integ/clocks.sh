@@ -27,5 +27,5 @@ wait_for doctor_says 1 "^OK   the members' clocks agree within 500 ms"
 wait_for doctor_says 2 "^OK   the members' clocks agree within 500 ms"
 echo 'clock 7' >"$work/rule.new"
 mv "$work/rule.new" "$work/rule"
-wait_for doctor_says 1 '^WARN the clock of member [0-9]+ is [67][0-9]{3} ms ahead'
-wait_for doctor_says 2 '^WARN the clock of member [0-9]+ is [67][0-9]{3} ms behind'
+wait_for doctor_says 1 '^WARN the clock of member [^ ]+ is [67][0-9]{3} ms ahead'
+wait_for doctor_says 2 '^WARN the clock of member [^ ]+ is [67][0-9]{3} ms behind'

@@ -139,11 +139,9 @@ has '^log_file  *'"$(basename "$segment")" "$work/out"
 if tally doctor -D "$dir" >"$work/out"; then
 	fail "doctor saw no damage"
 fi
-has "member remove $(sed 's/.*"node_id":"\([0-9]*\)".*/\1/' "$dir/node.json")" \
-	"$work/out"
-has "remove $dir and start tallyd with --join" "$work/out"
 has '^FAIL the log is corrupt' "$work/out"
-if tally recover -D "$dir" --yes >"$work/out" 2>"$work/err"; then
-	fail "a damaged log was recovered"
-fi
-has 'corrupt' "$work/err"
+has "tally recover -D $dir" "$work/out"
+# The store is intact, so nothing is lost. See also salvage.sh.
+tally recover -D "$dir" --yes >"$work/out"
+start_daemon "$work/a"
+[ "$(tally get after)" = recover ] || fail "the salvaged store lacks a key"

@@ -43,7 +43,7 @@ awk '
 		restrict("fuse|fs/", "fs/")
 		restrict("daemon/", "daemon/")
 		restrict("store/", "src/(store|fsm|backup)/|daemon/")
-		restrict("fsm/", "src/fsm/|daemon/")
+		restrict("fsm/", "src/(fsm/|backup/salvage[.]c)|daemon/")
 		restrict("blob/", "src/(blob|backup)/|daemon/")
 		restrict("raftdir/", "src/(raftdir|cli)/|daemon/(consensus|repair)/")
 		restrict("client/", "src/(client|cli)/|fs/")
