@@ -15,6 +15,7 @@
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/disk_watch.h"
+#include "daemon/util/restart.h"
 
 enum { ADAPTER_CONNECT_RETRY_MS = 200, ADAPTER_TEXT_LEN = 256 };
 
@@ -47,6 +48,10 @@ int adapter_err(int raft)
 
 static _Noreturn void adapter_die(struct adapter *s, const char *what)
 {
+	/* libraft reports the cause only as text. */
+	if (strcasestr(what, "no such file"))
+		restart_now(
+		    RESTART_SUSPECT, "a file of the Raft log was deleted");
 	tally_log(TALLY_LOG_ERROR,
 	    "the raft log cannot be written; exiting to prevent data loss",
 	    F_STR("file", s->dir), F_STR("what", what),

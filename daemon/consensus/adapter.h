@@ -64,6 +64,8 @@ struct adapter {
 	 * the store to have applied index need. On false the message is
 	 * dropped. */
 	bool (*can_accept)(uint64_t from_id, uint64_t need, void *arg);
+	/* A snapshot is about to be read for another node. May be NULL. */
+	void (*on_snapshot_get)(void *arg);
 	void *arg;
 
 	struct adapter_peer peers[ADAPTER_PEERS_MAX];

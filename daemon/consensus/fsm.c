@@ -264,6 +264,19 @@ static int on_snapshot(
 	return 0;
 }
 
+/* libraft crashes if the snapshot is missing, and a corrupt descriptor would
+ * make its healthy receiver start a repair. */
+static void on_snapshot_get(void *arg)
+{
+	const struct node *n = arg;
+	struct raftdir_snapshot s;
+
+	if (raftdir_read_snapshot(n->opts.raft_dir, &s) == 0 &&
+	    !raftdir_snapshot_matches(&s, n->opts.cluster_id))
+		restart_now(
+		    RESTART_SUSPECT, "the Raft snapshot is corrupt or missing");
+}
+
 static int on_restore(struct raft_fsm *fsm, struct raft_buffer *buf)
 {
 	struct node *n = fsm->data;
@@ -334,6 +347,7 @@ void node_pin(struct node *n, unsigned ms)
 void node_fsm_init(struct node *n)
 {
 	n->applied = n->opts.applied_index;
+	n->adapter.on_snapshot_get = on_snapshot_get;
 	n->fsm = (struct raft_fsm){.version = 2,
 	    .data = n,
 	    .apply = on_apply,

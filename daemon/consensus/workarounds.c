@@ -138,6 +138,8 @@ static int workaround_snapshot_get(struct raft_io *io,
 	struct workaround_get *g = tally_new(struct workaround_get);
 	int rc;
 
+	if (s->on_snapshot_get)
+		s->on_snapshot_get(s->arg);
 	*g = (struct workaround_get){.adapter = s, .orig = req, .cb = cb};
 	g->req.data = g;
 	req->cb = cb;

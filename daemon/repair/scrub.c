@@ -7,6 +7,9 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <unistd.h>
+#include <string.h>
+#include <poll.h>
+#include <inttypes.h>
 
 #include "base/log.h"
 #include "base/mem.h"
@@ -16,9 +19,11 @@
 #include "daemon/util/alarm.h"
 #include "daemon/util/data_dir.h"
 #include "daemon/util/restart.h"
+#include "raftdir/raftdir.h"
 
 enum {
 	SCRUB_TICK_MS = 1000,
+	SCRUB_RESCAN_MS = 250,
 	SCRUB_STEP_BYTES = 256 << 10, /* bounds the delay of writes */
 };
 
@@ -84,6 +89,59 @@ static int scrub_store(struct scrub *s, bool is_requested)
 	return err;
 }
 
+/* Return true and describe the defect if the log looks corrupt. */
+static bool scrub_scan_log(struct scrub *s, struct tally_errmsg *out)
+{
+	char *dir = data_dir_path(s->opts.data_dir, "raft");
+	const uint8_t *cluster = store_cluster_id(s->opts.store);
+	struct raftdir *log = tally_new(struct raftdir);
+	struct node_view v;
+	int err = raftdir_scan(dir, NULL, NULL, log, out);
+
+	node_view(s->opts.node, &v);
+	if (!err)
+		(void)raftdir_check_mark(s->opts.data_dir, v.id, cluster, log);
+	if (!err && log->state == RAFTDIR_DAMAGED)
+		err = tally_fail(out, TALLY_ECORRUPT,
+		    "raft log %s: %s, byte %" PRIu64 ": %s", dir, log->file,
+		    log->offset, log->why);
+	if (!err && log->snapshot.index &&
+	    !raftdir_snapshot_matches(&log->snapshot, cluster))
+		err = tally_fail(out, TALLY_ECORRUPT,
+		    "raft log %s: snapshot %" PRIu64 " is corrupt", dir,
+		    log->snapshot.index);
+	free(log);
+	free(dir);
+	return err == TALLY_ECORRUPT;
+}
+
+/* A single node continues, since it needs its log only at the next start. */
+static void scrub_report_log(struct scrub *s, const char *reason)
+{
+	if (node_has_other_voters(s->opts.node))
+		restart_now(RESTART_SUSPECT, reason);
+	alarm_raise(ALARM_CORRUPT, "%s", reason);
+}
+
+/* The log is read only at startup, so corruption could accumulate on a majority
+ * unnoticed. A scan races with libraft's writes; only a defect that stays the
+ * same is reported. */
+static int scrub_log(struct scrub *s)
+{
+	struct tally_errmsg first, again;
+
+	if (!scrub_scan_log(s, &first))
+		return 0;
+	for (int i = 0; i < 2; i++) {
+		(void)poll(NULL, 0, SCRUB_RESCAN_MS);
+		if (!scrub_scan_log(s, &again) ||
+		    strcmp(first.text, again.text) != 0)
+			return 0;
+	}
+	scrub_report_log(s, first.text);
+	return TALLY_ECORRUPT;
+}
+
 static int on_chunk(const struct blob_check *done, uint64_t total, void *arg)
 {
 	struct scrub *s = arg;
@@ -101,6 +159,8 @@ static void scrub_everything(struct scrub *s)
 {
 	int err = scrub_store(s, true);
 
+	if (!err)
+		err = scrub_log(s);
 	if (!err)
 		err = blob_scrub_all(s->blob, on_chunk, s);
 	tally_log(err ? TALLY_LOG_WARN : TALLY_LOG_INFO, "scrub finished",
@@ -131,6 +191,8 @@ static void scrub_background(struct scrub *s)
 		    step.result.is_complete)
 			s->credit_bytes = 0;
 	}
+	if (step.result.is_complete)
+		(void)scrub_log(s);
 }
 
 static int on_rewrite(struct store *store, void *arg)
@@ -164,7 +226,15 @@ static void scrub_check_file(struct scrub *s)
 
 static void scrub_tick(struct scrub *s)
 {
+	char *raft_dir = data_dir_path(s->opts.data_dir, "raft");
+	struct node_view v;
+
 	scrub_check_file(s);
+	node_view(s->opts.node, &v);
+	/* A joining node has no log files yet. */
+	if (v.last_index && data_dir_is_empty(raft_dir))
+		scrub_report_log(s, "the Raft log was deleted");
+	free(raft_dir);
 	if (alarm_get(ALARM_DISK_FULL, NULL) && apply_visible(s->opts.apply))
 		quarantine_shrink(s->opts.data_dir);
 	quarantine_tick(s->opts.data_dir);

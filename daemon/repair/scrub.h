@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The scrub thread. It verifies the store at a steady rate, and the store and
- * all chunks on request. Every second it also checks that the store file has
- * not been removed, replaced or truncated. Defects go to the store's corruption
- * handler. Any thread may call these functions.
+ * The scrub thread. It verifies the store and the log at a steady rate, and
+ * those and all chunks on request. Every second it also checks that the store
+ * file has not been removed, replaced or truncated. Defects go to the store's
+ * corruption handler. Any thread may call these functions.
  */
 #ifndef TALLY_DAEMON_REPAIR_SCRUB_H
 #define TALLY_DAEMON_REPAIR_SCRUB_H
@@ -25,7 +25,7 @@ struct scrub_opts {
 struct scrub_status {
 	uint64_t number; /* of requests since the start; 0 = none */
 	bool is_running;
-	int err; /* TALLY_ECORRUPT if the store is corrupt */
+	int err; /* TALLY_ECORRUPT if the store or the log is corrupt */
 	uint64_t records, records_total;
 	uint64_t chunks_total;
 	struct blob_check chunks;

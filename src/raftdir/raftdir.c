@@ -428,3 +428,26 @@ int raftdir_scan(const char *dir, raftdir_entry_fn on_entry, void *arg,
 		    msg, err, "raft log %s: %s", dir, tally_err_text(err));
 	return 0;
 }
+
+int raftdir_read_snapshot(const char *dir, struct raftdir_snapshot *out)
+{
+	int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	struct raftdir_names names = {0};
+	struct raftdir *d;
+	int err;
+
+	*out = (struct raftdir_snapshot){0};
+	if (fd < 0)
+		return errno == ENOENT ? 0 : tally_err_from_errno(errno);
+	d = tally_new(struct raftdir);
+	err = names_read(fd, &names, d);
+	if (!err && names.snapshot[0])
+		err = snapshot_read(
+		    fd, names.snapshot, d, &d->snapshot, &d->conf);
+	if (!err)
+		*out = d->snapshot;
+	free(names.p);
+	free(d);
+	(void)close(fd);
+	return err == TALLY_ECORRUPT ? 0 : err;
+}

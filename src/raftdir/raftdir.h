@@ -101,6 +101,11 @@ int raftdir_entry_read(
  * a system error. */
 int raftdir_scan(const char *dir, raftdir_entry_fn on_entry, void *arg,
     struct raftdir *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Read only the newest snapshot; out->index is 0 if it is missing or corrupt.
+ * The directory may be in use. Returns system errors only. */
+int raftdir_read_snapshot(
+    const char *dir, struct raftdir_snapshot *out) TALLY_MUST_CHECK;
+
 /* Decode libraft's configuration encoding, or fail with TALLY_ECORRUPT. */
 int raftdir_conf_decode(struct tally_bytes in, struct raftdir_conf *out);
 const char *raftdir_role_name(enum raftdir_role role);

@@ -170,11 +170,41 @@ test_single_node_serves_intact_values() {
 	expect_refusal 4 'data.mdb is corrupt'
 }
 
+# Node 3 gets a store with valid checksums, but from another history.
+test_diverged_node_is_repaired() {
+	launch 1
+	wait_for readyz_is 1 200
+	crash 1
+	mkdir "$work/n5"
+	cp -a "$work/n1/data" "$work/n5/data"
+	for n in 1 5; do
+		launch $n
+		wait_for readyz_is $n 200
+		on $n set history "of $n"
+	done
+	expect_value 5 history 'of 5'
+	wait_for grep -qa 'of 5' "$work/n5/data/state/data.mdb"
+	daemon_pid=$(cat "$work/n5/pid")
+	stop_daemon
+	launch 2 --join "$(peer 1)"
+	launch 3 --join "$(peer 1)"
+	wait_for_three_voters
+	on 1 set after join
+	expect_value 3 after join
+	crash 3
+	cp "$work/n5/data/state/data.mdb" "$work/n3/data/state/data.mdb"
+	launch 3
+	logged 3 'alarm=repaired.*differs from that of the majority'
+	wait_for_three_voters
+	expect_value 3 history 'of 1'
+	# Every node recomputed its hash before the verdict.
+	curl -s --unix-socket "$work/n2/sock" http://tally/metrics |
+		grep -q '^tally_store_scrubs_total [1-9]' || fail "no rehash"
+	! grep restarted "$work"/n[12]/log || fail "a healthy node restarted"
+}
+
 test_single_node_serves_intact_values
-launch 1 --bootstrap-expect 3 --join "$(peer 1),$(peer 2),$(peer 3)"
-launch 2 --bootstrap-expect 3 --join "$(peer 1),$(peer 2),$(peer 3)"
-launch 3 --bootstrap-expect 3 --join "$(peer 1),$(peer 2),$(peer 3)"
-wait_for_three_voters
+test_diverged_node_is_repaired
 test_stores_are_replaced_by_the_only_good_one
 test_lost_entry_does_not_vote
 test_rolled_back_follower_rejoins

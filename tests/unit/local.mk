@@ -86,6 +86,7 @@ check_PROGRAMS += \
 	tests/unit/src/raftdir/test_raftdir \
 	tests/unit/src/s3/test_object_store \
 	tests/unit/src/store/test_store \
+	tests/unit/src/store/test_store_integrity \
 	tests/unit/src/store/test_store_load \
 	tests/unit/src/store/test_store_swap \
 	tests/unit/src/wire/test_cmd \

@@ -1,0 +1,279 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Tests of checksums, the scrub, offline verification and compaction. */
+#include <config.h>
+
+#include "store/store.h"
+
+#include <fcntl.h>
+#include <limits.h>
+#include <lmdb.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/file.h"
+#include "lib/run.h"
+
+enum { RECORDS = 300, STEP_BYTES = 500 };
+
+static char *dir, path[PATH_MAX];
+static struct store *s;
+static int last_fault;
+
+static void on_fault(enum store_fault fault, const char *reason)
+{
+	(void)reason;
+	last_fault = (int)fault;
+}
+
+static void reopen(void)
+{
+	const struct store_opts opts = {.create = true, .nosync = true};
+
+	store_close(s);
+	ck_assert_int_eq(store_open(dir, &opts, &s, NULL), 0);
+}
+
+static struct tally_bytes key_of(unsigned i)
+{
+	static char key[32];
+
+	(void)snprintf(key, sizeof(key), "key%05u", i);
+	return tally_bytes_str(key);
+}
+
+/* Store a value of len bytes that begins with "value-I.", or delete it. */
+static void put(unsigned i, size_t len)
+{
+	struct tally_bytes old = {NULL, 0};
+	char value[10000] = "";
+	struct store_txn *t;
+	int err;
+
+	(void)snprintf(value, sizeof(value), "value-%u.", i);
+	ck_assert_int_eq(store_begin_write(s, &t), 0);
+	err = store_get(t, STORE_ENTRY, key_of(i), &old);
+	if (len)
+		err = store_put(
+		    t, STORE_ENTRY, key_of(i), tally_bytes(value, len), old);
+	else
+		err = err ? 0 : store_del(t, STORE_ENTRY, key_of(i), old);
+	ck_assert_int_eq(err, 0);
+	ck_assert_int_eq(store_commit(t), 0);
+}
+
+static int get(unsigned i)
+{
+	struct tally_bytes value;
+	struct store_txn *t;
+	int err;
+
+	ck_assert_int_eq(store_begin_read(s, &t), 0);
+	err = store_get(t, STORE_ENTRY, key_of(i), &value);
+	store_abort(t);
+	return err;
+}
+
+static void on_open(void)
+{
+	dir = run_tmpdir();
+	(void)snprintf(path, sizeof(path), "%s/data.mdb", dir);
+	s = NULL;
+	last_fault = -1;
+	store_on_corruption(on_fault);
+	reopen();
+	for (unsigned i = 0; i < RECORDS; i++)
+		put(i, i % 50 ? 40 : 9000);
+}
+
+static void on_close(void)
+{
+	store_close(s);
+	run_rmtree(dir);
+	free(dir);
+}
+
+static int step(uint64_t max_bytes, struct store_scrub_result *out)
+{
+	struct store_txn *t;
+	int err;
+
+	ck_assert_int_eq(store_begin_write(s, &t), 0);
+	err = store_scrub_step(t, max_bytes, out);
+	if (!err)
+		return store_commit(t);
+	store_abort(t);
+	return err;
+}
+
+static struct tally_buf read_file(void)
+{
+	struct tally_buf file;
+
+	tally_buf_init(&file, SIZE_MAX);
+	ck_assert_int_eq(tally_file_get(path, &file, NULL), 0);
+	return file;
+}
+
+static void write_byte(size_t at, uint8_t byte)
+{
+	int fd = open(path, O_WRONLY | O_CLOEXEC);
+
+	ck_assert_int_eq(pwrite(fd, &byte, 1, (off_t)at), 1);
+	(void)close(fd);
+}
+
+/* Change the last byte of every occurrence of text. */
+static void flip(const char *text)
+{
+	struct tally_buf file = read_file();
+	size_t len = strlen(text);
+
+	for (size_t at = 0; at + len <= file.len; at++)
+		if (memcmp(file.p + at, text, len) == 0)
+			write_byte(at + len - 1, file.p[at + len - 1] ^ 0x40);
+	tally_buf_fini(&file);
+}
+
+START_TEST(corrupt_value_affects_only_its_record)
+{
+	struct store_scrub_result result;
+	struct store_info info;
+
+	flip("value-7.");
+	ck_assert_int_eq(get(7), TALLY_ECORRUPT);
+	ck_assert_int_eq(last_fault, STORE_FAULT_RECORD);
+	ck_assert_int_eq(get(8), 0);
+	ck_assert_int_eq(step(UINT64_MAX, &result), TALLY_ECORRUPT);
+	ck_assert_int_eq(store_verify(path, true, &info, NULL), TALLY_ECORRUPT);
+	ck_assert(info.is_usable);
+}
+END_TEST
+
+START_TEST(corrupt_key_is_not_reported_as_absent)
+{
+	struct store_info info;
+
+	flip("key00007");
+	ck_assert_int_eq(get(7), TALLY_ECORRUPT);
+	ck_assert_int_eq(store_verify(path, true, &info, NULL), TALLY_ECORRUPT);
+	ck_assert(!info.is_usable);
+}
+END_TEST
+
+START_TEST(scrub_survives_writes_and_restarts)
+{
+	struct store_scrub_result result = {0};
+	unsigned steps;
+
+	for (steps = 0; !result.is_complete; steps++) {
+		ck_assert_uint_lt(steps, RECORDS);
+		ck_assert_int_eq(step(STEP_BYTES, &result), 0);
+		put(steps * 37 % RECORDS, steps % 3 * 30);
+		put(RECORDS + steps, 20);
+		reopen();
+	}
+	ck_assert_uint_gt(steps, 10);
+	ck_assert_int_eq(last_fault, -1);
+}
+END_TEST
+
+START_TEST(scrub_finds_a_missing_record)
+{
+	char key[] = "key00007";
+	MDB_val k = {strlen(key), key};
+	struct store_scrub_result result;
+	MDB_env *env;
+	MDB_txn *txn;
+	MDB_dbi dbi;
+
+	store_close(s);
+	s = NULL;
+	ck_assert(!mdb_env_create(&env) && !mdb_env_set_maxdbs(env, 1) &&
+		  !mdb_env_open(env, dir, MDB_NOSYNC, 0600) &&
+		  !mdb_txn_begin(env, NULL, 0, &txn) &&
+		  !mdb_dbi_open(txn, "node.0", 0, &dbi) &&
+		  !mdb_del(txn, dbi, &k, NULL) && !mdb_txn_commit(txn));
+	mdb_env_close(env);
+	reopen();
+	ck_assert_int_eq(step(UINT64_MAX, &result), TALLY_ECORRUPT);
+	ck_assert_int_eq(last_fault, STORE_FAULT_FILE);
+}
+END_TEST
+
+/* Flip bits in the page headers and slot arrays, which LMDB trusts. */
+START_TEST(verified_file_is_safe_to_read)
+{
+	enum { PAGE = 4096, HEADER = 24 };
+	struct store_scrub_result result;
+	struct store_info info;
+	struct tally_buf file;
+	unsigned rejected = 0;
+
+	ck_assert_int_eq(store_compact(s), 0);
+	file = read_file();
+	for (size_t page = 0; page < file.len; page += PAGE)
+		for (size_t at = page; at < page + HEADER; at++) {
+			struct store_txn *t;
+
+			write_byte(
+			    at, file.p[at] ^
+				    (uint8_t)(1 << (at + page / PAGE) % 8));
+			if (store_verify(path, true, &info, NULL)) {
+				rejected++;
+			} else {
+				ck_assert_int_eq(store_begin_write(s, &t), 0);
+				ck_assert_int_eq(
+				    store_scrub_step(t, UINT64_MAX, &result),
+				    0);
+				store_abort(t);
+			}
+			write_byte(at, file.p[at]);
+		}
+	ck_assert_uint_gt(rejected, 100);
+	tally_buf_fini(&file);
+}
+END_TEST
+
+START_TEST(compaction_preserves_state_and_open_readers)
+{
+	struct store_info before, after;
+	struct tally_bytes value;
+	struct store_txn *reader;
+	uint64_t bytes;
+
+	for (unsigned i = 1; i < RECORDS; i++)
+		put(i, 0);
+	bytes = store_used_bytes(s);
+	ck_assert_int_eq(store_verify(path, true, &before, NULL), 0);
+	ck_assert_int_eq(store_begin_read(s, &reader), 0);
+	ck_assert_int_eq(store_compact(s), 0);
+	ck_assert_int_eq(store_get(reader, STORE_ENTRY, key_of(0), &value), 0);
+	store_abort(reader);
+	ck_assert_uint_lt(store_used_bytes(s), bytes / 2);
+	ck_assert_int_eq(store_verify(path, true, &after, NULL), 0);
+	ck_assert(state_hash_eq(&before.state.hash, &after.state.hash));
+	ck_assert(!store_is_unlinked(s));
+}
+END_TEST
+
+START_TEST(corrupt_store_is_not_compacted)
+{
+	flip("value-7.");
+	ck_assert_int_eq(store_compact(s), TALLY_ECORRUPT);
+	ck_assert_int_eq(get(8), 0);
+}
+END_TEST
+
+int main(void)
+{
+	const TTest *tests[] = {corrupt_value_affects_only_its_record,
+	    corrupt_key_is_not_reported_as_absent,
+	    scrub_survives_writes_and_restarts, scrub_finds_a_missing_record,
+	    verified_file_is_safe_to_read,
+	    compaction_preserves_state_and_open_readers,
+	    corrupt_store_is_not_compacted};
+
+	return RUN_TESTS_WITHIN("store_integrity", on_open, on_close, tests);
+}
