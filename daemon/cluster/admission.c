@@ -239,7 +239,7 @@ static void admission_relay(
 	    (!r->is_guest && r->peer_id != j->id)) {
 		peer_reply_text(r, TALLY_ENOQUORUM,
 		    "the cluster has no leader at the moment; if a majority is "
-		    "lost for good, see `tally recover`");
+		    "permanently lost, see `tally recover`");
 		return;
 	}
 	tally_buf_init(&body, MSG_STATUS_MAX);

@@ -263,6 +263,12 @@ void peer_metrics(struct peer *p, struct tally_buf *out)
 			tally_buf_printf(out, "%s{id=\"%" PRIu64 "\"} %.15g\n",
 			    metrics[m].name, i[k].id, metrics[m].value(&i[k]));
 	}
+	tally_buf_str(out, "# HELP tally_peer_info The name of a member.\n"
+			   "# TYPE tally_peer_info gauge\n");
+	for (size_t k = 0; k < n; k++)
+		tally_buf_printf(out,
+		    "tally_peer_info{id=\"%" PRIu64 "\",name=\"%s\"} 1\n",
+		    i[k].id, i[k].name);
 	peer_self(p, &self);
 	tally_buf_printf(out,
 	    "# HELP tally_staleness_seconds Upper bound on the age of the "

@@ -127,24 +127,25 @@ static void conn_log_close(
     const struct transport_conn *c, enum transport_state was)
 {
 	bool is_refused = c->err == TALLY_EVERSION || c->err == TALLY_EAUTH;
-	const char *who = c->dial ? c->dial->address : c->from;
+	const char *peer_name = c->dial ? c->dial->address : c->from;
 
 	if (c->transport->is_stopping || !c->why)
 		return;
 	if (was == TRANSPORT_OPEN || was == TRANSPORT_DRAIN) {
 		if (c->channel == HANDSHAKE_CONTROL)
 			tally_log(TALLY_LOG_INFO, "peer disconnected",
-			    F_STR("peer", who), F_U64("peer_id", c->peer_id),
+			    F_STR("peer", peer_name),
+			    F_U64("peer_id", c->peer_id),
 			    F_STR("reason", c->why), F_END);
 		return;
 	}
 	/* All unauthenticated clients share one rate limit. */
 	if (!transport_should_log(c->transport,
-		c->handshake.peer_version || c->dial ? who : "", c->why))
+		c->handshake.peer_version || c->dial ? peer_name : "", c->why))
 		return;
 	tally_log(is_refused ? TALLY_LOG_WARN : TALLY_LOG_INFO,
 	    c->dial ? "cannot connect to a peer" : "refused a peer connection",
-	    F_STR("peer", who), F_U64("peer_id", c->peer_id),
+	    F_STR("peer", peer_name), F_U64("peer_id", c->peer_id),
 	    F_STR("reason", c->why), F_END);
 }
 

@@ -249,10 +249,10 @@ bool transport_log_limit_is_due(
 }
 
 bool transport_should_log(
-    struct transport *l, const char *who, const char *what)
+    struct transport *l, const char *peer_name, const char *what)
 {
 	uint64_t h = tally_hash_add(
-	    tally_hash(tally_bytes_str(who)), tally_bytes_str(what));
+	    tally_hash(tally_bytes_str(peer_name)), tally_bytes_str(what));
 
 	return transport_log_limit_is_due(
 	    l->log_limits, h, tally_clock_mono_ms());

@@ -236,7 +236,7 @@ void transport_need_tick(struct transport *l);
 /* Return true if this message should be logged now. Repeats back off
  * exponentially. */
 bool transport_should_log(
-    struct transport *l, const char *who, const char *what);
+    struct transport *l, const char *peer_name, const char *what);
 bool transport_log_limit_is_due(
     struct transport_log_limit log_limits[TRANSPORT_LOG_LIMIT_MAX],
     uint64_t what, tally_msec now);

@@ -132,7 +132,7 @@ fault_kill_all() {
 }
 
 fault_restart_leader() {
-	end_well "$leader"
+	stop_cleanly "$leader"
 	launch_joining "$leader"
 }
 
@@ -269,10 +269,10 @@ fault_damage() {
 	wait_for are_healthy 1 2 3
 	choose
 	# A restart closes the open segments.
-	end_well "$a"
+	stop_cleanly "$a"
 	launch "$a"
 	wait_for is_ready "$a"
-	end_well "$a"
+	stop_cleanly "$a"
 	node_id "$a" >"$work/n$a/id"
 	segment=$(find "$work/n$a/data/raft/" -name '0*-0*' | sort | head -n 1)
 	[ -n "$segment" ] || fail "node $a has no closed segment"
@@ -305,7 +305,7 @@ lap_end() {
 	converge 1 2 3
 	echo "one state, index and revision: $same"
 	is_linearizable "$lap" || fail "lap $lap: not linearizable"
-	all_kept 1 2 3
+	verify_acknowledged 1 2 3
 	rm "$work/history-$lap"
 	lap=$((lap + 1))
 }

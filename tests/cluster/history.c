@@ -64,7 +64,7 @@ static void history_client_init(
 	c->era = -1;
 	talk_init(&c->talk, h->socket[c->node]);
 	talk_init(&c->other, h->socket[c->node]);
-	tally_buf_init(&c->answer.body, 1 << 20);
+	tally_buf_init(&c->response.body, 1 << 20);
 	(void)pthread_mutex_init(&c->lock, NULL);
 }
 
@@ -72,7 +72,7 @@ static void history_client_fini(struct history_client *c)
 {
 	talk_close(&c->talk);
 	talk_close(&c->other);
-	tally_buf_fini(&c->answer.body);
+	tally_buf_fini(&c->response.body);
 	(void)pthread_mutex_destroy(&c->lock);
 }
 
@@ -105,7 +105,7 @@ static int history_run(struct history *h, const char *out, const char *acked)
 	}
 	(void)printf("history: %lu operations done, %lu with an unknown "
 		     "outcome, %lu not done; %lu local and %lu bounded reads; "
-		     "%lu promises broken\n",
+		     "%lu violations\n",
 	    h->ok, h->unknown, h->failed, h->local_reads, h->bounded_reads,
 	    h->broken);
 	return h->broken ? 1 : rc;

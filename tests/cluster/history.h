@@ -41,7 +41,7 @@ struct history_client {
 	unsigned node;     /* index into h->socket */
 	struct talk talk;  /* current node */
 	struct talk other; /* any node, for session reads */
-	struct talk_response answer;
+	struct talk_response response;
 	uint64_t ops;
 	uint64_t serial; /* generates unique values */
 	int64_t era;
@@ -55,7 +55,7 @@ struct history_client {
 	unsigned own_key;     /* replaced after an unknown outcome */
 	struct history_ack acks[HISTORY_ACKS];
 	uint64_t nacks;
-	uint64_t kept; /* next write-once key */
+	uint64_t next_key; /* next write-once key */
 };
 
 struct history {
@@ -103,7 +103,7 @@ enum history_fate history_call(
 void history_record(struct history_client *c, const struct history_call *call,
     enum history_fate fate);
 /* Report a violated guarantee. */
-void history_broken(struct history_client *c, const char *fmt, ...)
+void history_violation(struct history_client *c, const char *fmt, ...)
     TALLY_PRINTF(2, 3);
 uint64_t history_random(struct history_client *c, uint64_t below);
 /* The number in the nth object of "results", or in the whole body. */

@@ -21,7 +21,7 @@ uint64_t history_random(struct history_client *c, uint64_t below)
 	return (x * 0x2545f4914f6cdd1du >> 32) % below;
 }
 
-void history_broken(struct history_client *c, const char *fmt, ...)
+void history_violation(struct history_client *c, const char *fmt, ...)
 {
 	char text[512];
 	va_list ap;
@@ -30,14 +30,15 @@ void history_broken(struct history_client *c, const char *fmt, ...)
 	(void)vsnprintf(text, sizeof(text), fmt, ap);
 	va_end(ap);
 	if (atomic_fetch_add(&c->h->broken, 1) < 20)
-		(void)fprintf(stderr, "history: BROKEN: client %u at %s: %s\n",
-		    c->id, c->h->socket[c->node], text);
+		(void)fprintf(stderr,
+		    "history: VIOLATION: client %u at %s: %s\n", c->id,
+		    c->h->socket[c->node], text);
 }
 
 int64_t history_number(const struct history_client *c, int nth)
 {
 	static const char mark[] = "\"data\":\"";
-	const char *p = (const char *)c->answer.body.p, *end, *data;
+	const char *p = (const char *)c->response.body.p, *end, *data;
 
 	if (nth >= 0)
 		p = strstr(p, "\"results\":[");
@@ -77,8 +78,8 @@ static enum history_fate history_fate(
 	case TALK_LOST:
 		return HISTORY_LOST;
 	default:
-		history_broken(c, "%s answered %d: %s", call->target,
-		    call->status, (const char *)c->answer.body.p);
+		history_violation(c, "%s returned status %d: %s", call->target,
+		    call->status, (const char *)c->response.body.p);
 		return HISTORY_LOST;
 	}
 }
@@ -105,7 +106,7 @@ enum history_fate history_call(
 	call->begin_ns = tally_clock_mono_ns();
 	give_up = call->begin_ns + (int64_t)c->h->retry_ms * 1000000;
 	do {
-		call->status = talk(&c->talk, &r, &c->answer);
+		call->status = talk(&c->talk, &r, &c->response);
 		call->end_ns = tally_clock_mono_ns();
 		fate = history_fate(c, call);
 		was_lost = was_lost || fate == HISTORY_LOST;
@@ -113,8 +114,8 @@ enum history_fate history_call(
 			history_next_node(c);
 	} while (fate != HISTORY_DONE && was_lost && call->may_repeat &&
 		 call->end_ns < give_up);
-	if (fate == HISTORY_DONE && c->answer.revision > c->seen_revision)
-		c->seen_revision = c->answer.revision;
+	if (fate == HISTORY_DONE && c->response.revision > c->seen_revision)
+		c->seen_revision = c->response.revision;
 	return fate == HISTORY_NOT_DONE && was_lost ? HISTORY_LOST : fate;
 }
 
@@ -135,5 +136,5 @@ void history_record(struct history_client *c, const struct history_call *call,
 	(void)fprintf(c->h->out,
 	    "%u %" PRIu64 " %" PRId64 " %" PRId64 " %s %" PRIu64 " %s\n", c->id,
 	    c->ops, call->begin_ns, call->end_ns, words[fate],
-	    is_change ? c->answer.revision : 0, call->op);
+	    is_change ? c->response.revision : 0, call->op);
 }

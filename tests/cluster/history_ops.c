@@ -198,7 +198,7 @@ static void history_txn_body(
 static void history_txn_op(struct history_client *c, struct history_txn *t,
     bool has_else, enum history_fate fate, struct history_call *call)
 {
-	const char *body = (const char *)c->answer.body.p;
+	const char *body = (const char *)c->response.body.p;
 	bool is_done = fate == HISTORY_DONE;
 	bool is_yes = is_done && call->status == 200 &&
 		      strstr(body, "\"succeeded\":true");

@@ -69,7 +69,7 @@ static int history_read_own(struct history_client *c, struct talk *t,
 
 	(void)snprintf(target, sizeof(target),
 	    "/db/api/v1/get?key=%s&consistency=%s", key, consistency);
-	return talk(t, &r, &c->answer);
+	return talk(t, &r, &c->response);
 }
 
 static void history_check_own(
@@ -81,14 +81,14 @@ static void history_check_own(
 		return;
 	value = status == 404 ? 0 : (uint64_t)history_number(c, -1);
 	if (value < at_least || value > c->own_sent)
-		history_broken(c,
+		history_violation(c,
 		    "read %" PRIu64 " of its own key at %s, with %" PRIu64
 		    " acknowledged and %" PRIu64 " sent",
 		    value, c->other.path, at_least, c->own_sent);
-	if (c->answer.revision < revision)
-		history_broken(c,
-		    "asked %s for revision %" PRIu64 " and got %" PRIu64,
-		    c->other.path, revision, c->answer.revision);
+	if (c->response.revision < revision)
+		history_violation(c,
+		    "requested from %s revision %" PRIu64 " and got %" PRIu64,
+		    c->other.path, revision, c->response.revision);
 }
 
 void history_local_read(struct history_client *c)
@@ -112,13 +112,13 @@ void history_local_read(struct history_client *c)
 	if (status != 200 && status != 404)
 		return;
 	if (c->local_connection == c->other.connections &&
-	    c->answer.revision < c->local_revision)
-		history_broken(c,
+	    c->response.revision < c->local_revision)
+		history_violation(c,
 		    "revision %" PRIu64 " after %" PRIu64
 		    " on one connection to %s",
-		    c->answer.revision, c->local_revision, c->other.path);
+		    c->response.revision, c->local_revision, c->other.path);
 	c->local_connection = c->other.connections;
-	c->local_revision = c->answer.revision;
+	c->local_revision = c->response.revision;
 }
 
 /* Get owner's key and the last serial acknowledged by that time, or 0. */
@@ -153,14 +153,14 @@ void history_bounded_read(struct history_client *c)
 	status = history_read_own(c, &c->talk, key, consistency);
 	if (status > 0 && status != 200 && status != 404 && status != 503 &&
 	    status != 504)
-		history_broken(c, "a bounded read answered %d: %s", status,
-		    (const char *)c->answer.body.p);
+		history_violation(c, "a bounded read returned status %d: %s",
+		    status, (const char *)c->response.body.p);
 	if (status != 200 && status != 404)
 		return;
 	value = status == 404 ? 0 : (uint64_t)history_number(c, -1);
 	if (value < least)
-		history_broken(c,
-		    "a read of at most %u ms ago saw %" PRIu64 ", but %" PRIu64
+		history_violation(c,
+		    "a read with a bound of %u ms saw %" PRIu64 ", but %" PRIu64
 		    " had been acknowledged to client %u",
 		    c->h->bounded_ms, value, least, owner->id);
 }
@@ -174,7 +174,7 @@ void history_keep(struct history_client *c)
 	char key[128];
 
 	(void)snprintf(key, sizeof(key), "acked/%s/%u/%08" PRIu64, c->h->prefix,
-	    c->id, c->kept++);
+	    c->id, c->next_key++);
 	call.may_repeat = history_random(c, 2) == 0;
 	(void)snprintf(call.target, sizeof(call.target), "/db/api/v1/%s",
 	    call.may_repeat ? "setnx" : "set");
@@ -182,7 +182,7 @@ void history_keep(struct history_client *c)
 	    "{\"key\":\"%s\",\"value\":\"%s\"}", key, key);
 	fate = history_call(c, &call);
 	if (fate == HISTORY_DONE && call.status != 200)
-		history_broken(c, "%s answered %d for the new key %s",
+		history_violation(c, "%s returned status %d for the new key %s",
 		    call.target, call.status, key);
 	else if (fate == HISTORY_DONE)
 		(void)fprintf(c->h->acked, "%s\n", key);
@@ -277,8 +277,9 @@ static bool history_list(const char *path, struct history_keys *out)
 		       history_add_page((const char *)a.body.p, out);
 	} while (more);
 	if (status != 200)
-		(void)fprintf(stderr, "history: %s answered %d to a listing\n",
-		    path, status);
+		(void)fprintf(stderr,
+		    "history: %s returned status %d to a listing\n", path,
+		    status);
 	talk_close(&t);
 	tally_buf_fini(&a.body);
 	qsort(out->key, out->n, sizeof(*out->key), history_keys_cmp);

@@ -56,7 +56,7 @@ def main():
     end = time.monotonic() + float(sys.argv[4])
     assert recorded, "nothing was recorded"
     silent = []
-    counts = {"garbage": 0, "replayed": 0, "answered": 0, "silent": 0}
+    counts = {"garbage": 0, "replayed": 0, "responses": 0, "silent": 0}
     while time.monotonic() < end:
         for data in (b"GET / HTTP/1.1\r\n\r\n" * 10, os.urandom(SHAKE_LEN),
                      b"TLY1\1\0\1\0" + os.urandom(SHAKE_LEN - 8),
@@ -67,11 +67,11 @@ def main():
         for stream in recorded[:10]:
             got = say(address, stream)
             counts["replayed"] += 1
-            counts["answered"] += bool(got)
+            counts["responses"] += bool(got)
             assert len(got) in (0, SHAKE_LEN), f"{len(got)} bytes to a replay"
             torn = bytearray(stream[:SHAKE_LEN])
             torn[-1] ^= 1
-            assert say(address, bytes(torn)) == b"", "an answer to a torn one"
+            assert say(address, bytes(torn)) == b"", "a response to a corrupted handshake"
         try:
             silent.append(socket.create_connection(address, 1))
             silent[-1].send(os.urandom(10))

@@ -36,7 +36,7 @@ done
 cat "$work"/intruder-?
 clients_end
 grep -q ' 0 with an unknown outcome, 0 not done' "$work/clients-a" ||
-	fail "clients were disturbed"
+	fail "client requests failed"
 converge 1 2 3
 [ "$(of "$leader" .term)" -eq "$term" ] || fail "there was an election"
 is_linearizable a || fail "not linearizable"

@@ -28,17 +28,17 @@ cluster_end() {
 		ip netns del "$name"
 	done
 	daemon_pids=
-	cluster_keep
+	cluster_save
 	cleanup "$cluster_status"
 }
 
 # Save logs, data and a failed run's history in the directory $CLUSTER_KEEP.
-cluster_keep() {
+cluster_save() {
 	[ -n "${CLUSTER_KEEP:-}" ] || return 0
 	mkdir -p "$CLUSTER_KEEP"
 	rm -f "$work/image" "$work/rules"
 	cp -r "$work/." "$CLUSTER_KEEP/"
-	echo "left in $CLUSTER_KEEP" >&2
+	echo "saved in $CLUSTER_KEEP" >&2
 }
 
 cluster_require() {
@@ -49,7 +49,7 @@ cluster_require() {
 	fi
 	if ! ip netns add "$net-0" 2>"$work/netns"; then
 		cat "$work/netns"
-		echo "no network namespaces here"
+		echo "cannot create network namespaces"
 		exit 77
 	fi
 	ip netns del "$net-0"
@@ -173,7 +173,7 @@ end() {
 }
 
 # Stop a node gracefully; it must exit with status 0.
-end_well() {
+stop_cleanly() {
 	end "$1" TERM
 	[ "$end_status" -eq 0 ] || fail "node $1 exited with status $end_status"
 }
@@ -239,7 +239,7 @@ are_healthy() {
 is_same() {
 	same=$(for n in "$@"; do
 		of "$n" '"\(.visible_index) \(.revision) \(.state_hash)"' ||
-			echo "no answer of $n"
+			echo "node $n did not respond"
 	done | sort -u)
 	[ "$(echo "$same" | wc -l)" -eq 1 ]
 }
@@ -297,8 +297,8 @@ is_linearizable() {
 	"$tools/lincheck" "$work/history-$1"
 }
 
-# all_kept N...: no acknowledged write is missing on any of these
-all_kept() {
+# verify_acknowledged N...: no acknowledged write is missing on any of these
+verify_acknowledged() {
 	# shellcheck disable=SC2046 # a list of words
 	"$tools/history" --verify "$work/acked" $(socks "$@") ||
 		fail "acknowledged writes are lost"

@@ -161,7 +161,7 @@ void lin_explain(const struct lin_part *part, FILE *out)
 	    (const struct lin_op *const *)part->op, part->nops, kept, &w);
 	(void)fprintf(out,
 	    "NOT LINEARIZABLE: no order of these %zu of %zu operations gives "
-	    "these answers.\n%s\n    begin ms       end ms\n",
+	    "these results.\n%s\n    begin ms       end ms\n",
 	    n, part->nops,
 	    w.from_ns == INT64_MIN
 		? "Initially no key exists."

@@ -26,5 +26,5 @@ for n in 1 2 3; do
 done
 converge 1 2 3
 for n in 1 2 3; do
-	[ "$(on "$n" get kept)" = yes ] || fail "node $n has lost it"
+	[ "$(on "$n" get kept)" = yes ] || fail "node $n has lost an acknowledged write"
 done

@@ -36,10 +36,10 @@ is_linearizable local >"$work/said" || status=$?
 cat "$work/said"
 [ "$status" -eq 1 ] || fail "stale reads were not found"
 grep -q 'NOT LINEARIZABLE' "$work/said" || fail "no counterexample was printed"
-grep -q 'client.*get' "$work/said" || fail "it shows no read"
+grep -q 'client.*get' "$work/said" || fail "the counterexample contains no read"
 
 clients_begin strict -c 9 -u 500 -d 500 -- 1 2 3
 rounds
 clients_end
 is_linearizable strict || fail "not linearizable"
-all_kept 1 2 3
+verify_acknowledged 1 2 3

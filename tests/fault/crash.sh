@@ -53,7 +53,7 @@ crash() {
 		[ "$from" = start ] || wait_for daemon_is_ready
 		# This sleep times the fault; it does not wait for a condition.
 		sleep "$seconds"
-		kill -0 "$daemon_pid" || fail "tallyd ended by itself"
+		kill -0 "$daemon_pid" || fail "tallyd exited unexpectedly"
 		kill_daemon
 		kill -0 "$writers_pid" || break
 		spawn_daemon "$3"
@@ -62,19 +62,19 @@ crash() {
 	wait_for daemon_is_ready
 	stop_writers
 	echo "$1: $kills kills"
-	[ "$kills" -eq "$2" ] || fail "the writers ended too early"
+	[ "$kills" -eq "$2" ] || fail "the writers exited too early"
 }
 
 status_of() {
 	tally --json status | sed 's/.*"revision":\([0-9]*\),.*"state_hash":"\([0-9a-f]*\)".*/\1 \2/'
 }
 
-none_is_brief() {
+all_have_expired() {
 	[ -z "$(tally ls -r brief/)" ]
 }
 
 replay() {
-	wait_for none_is_brief
+	wait_for all_have_expired
 	before=$(status_of)
 	kill_daemon
 	mkdir "$work/replay"
@@ -83,7 +83,7 @@ replay() {
 	start_daemon "$work/replay" -c "$1"
 	after=$(status_of)
 	echo "revision and state hash $before, replayed $after"
-	[ "$before" = "$after" ] || fail "a replay of the log gives another state"
+	[ "$before" = "$after" ] || fail "a replay of the log produced a different state"
 	stop_daemon
 }
 

@@ -37,13 +37,13 @@ fill() {
 	done
 }
 
-is_kept() {
+has_value() {
 	tally get "$1" | cmp -s - "$work/value"
 }
 
-all_kept() {
+verify_keys() {
 	while read -r key; do
-		is_kept "$key" || fail "$key was acknowledged and is not there"
+		has_value "$key" || fail "$key was acknowledged, but is missing"
 	done <"$work/keys"
 }
 
@@ -63,13 +63,13 @@ serves_while_full() {
 		-H 'Content-Type: application/octet-stream'
 	[ "$http_status" = 507 ] || fail "status $http_status, not 507"
 	grep -q '"code":"TALLY_EFULL"' "$work/out" ||
-		fail "answered $(cat "$work/out")"
+		fail "unexpected response: $(cat "$work/out")"
 	http /status
 	grep -q '"alarms":\["disk_full"\]' "$work/out" ||
 		fail "no alarm: $(cat "$work/out")"
 	http /readyz
 	[ "$http_status" = 200 ] || fail "not ready while full"
-	all_kept
+	verify_keys
 }
 
 # drop N: delete the last N stored keys.
@@ -93,18 +93,18 @@ has_reserve() {
 }
 
 # Consume all free space, including what the reserve and the log release.
-eat() {
-	eat_until=$(($(date +%s) + 120))
+exhaust_space() {
+	exhaust_until=$(($(date +%s) + 120))
 	until [ "$(free_bytes)" -lt 1000000 ] && ! has_reserve &&
 		! can_write 2>/dev/null; do
-		[ "$(date +%s)" -lt "$eat_until" ] ||
+		[ "$(date +%s)" -lt "$exhaust_until" ] ||
 			fail "$(free_bytes) bytes free, $(ls "$disk/data")"
 		cat /dev/zero >>"$disk/filler" 2>/dev/null || :
 	done
 }
 
 # Not one byte is left.
-is_eaten() {
+is_exhausted() {
 	cat /dev/zero >>"$disk/filler" 2>/dev/null || :
 	dd if=/dev/zero bs=1k >>"$disk/filler" 2>/dev/null || :
 	[ "$(free_bytes)" -eq 0 ]
@@ -118,7 +118,7 @@ test_fills_up() {
 	serves_while_full
 }
 
-test_deletes_heal() {
+test_deletes_free_space() {
 	drop 20
 	wait_for can_write
 	fill
@@ -132,42 +132,42 @@ test_restart_while_full() {
 	drop 2
 }
 
-test_others_eat_everything() {
-	eat
+test_other_programs_fill_the_disk() {
+	exhaust_space
 	serves_while_full
 	drop 5
 	kill_daemon
 	start_daemon "$work/a" -c "$work/yaml"
-	eat
+	exhaust_space
 	serves_while_full
 	drop 5
 	kill_daemon
-	wait_for is_eaten
+	wait_for is_exhausted
 	start_daemon "$work/a" -c "$work/yaml"
 	serves_while_full
 }
 
 # The log preallocates up to three segments of 8 MiB.
-can_write_in_little_room() {
+can_write_with_little_space() {
 	[ "$(free_bytes)" -gt 12000000 ] || truncate -s -4M "$disk/filler"
 	can_write
 }
 
 # The reserve has been released and cannot be recreated yet, but there is some
 # free space on the disk and more within the store.
-test_deletes_heal_without_reserve() {
+test_deletes_free_space_without_reserve() {
 	drop 20
-	wait_for can_write_in_little_room
+	wait_for can_write_with_little_space
 	if has_reserve; then
-		fail "there is a reserve"
+		fail "the reserve was recreated without enough space"
 	fi
 }
 
-test_space_is_back() {
+test_space_returns() {
 	rm "$disk/filler"
 	wait_for can_write
 	wait_for has_reserve
-	all_kept
+	verify_keys
 	fill
 	serves_while_full
 }
@@ -175,16 +175,16 @@ test_space_is_back() {
 fill_n=0
 begin_disk
 test_fills_up
-test_deletes_heal
+test_deletes_free_space
 test_restart_while_full
-test_others_eat_everything
-test_deletes_heal_without_reserve
-test_space_is_back
+test_other_programs_fill_the_disk
+test_deletes_free_space_without_reserve
+test_space_returns
 drop 10
 wait_for can_write
 stop_writers
-all_kept
+verify_keys
 stop_daemon
 start_daemon "$work/a" -c "$work/yaml"
-all_kept
+verify_keys
 stop_daemon

@@ -9,7 +9,7 @@ set -eu
 make_disk 400M
 start_daemon "$work/a"
 tally set before 1
-expect_status 0 tally get before # it is in the store from here on
+expect_status 0 tally get before # forces a store commit
 
 fsfreeze -f "$disk"
 for i in 1 2 3 4 5 6 7 8; do
@@ -32,7 +32,7 @@ fsfreeze -u "$disk"
 
 for i in 1 2 3 4 5 6 7 8; do
 	[ "$(cat "$work/status.$i")" = 504 ] ||
-		fail "answered $(cat "$work/status.$i" "$work/out.$i")"
+		fail "unexpected response: $(cat "$work/status.$i" "$work/out.$i")"
 	grep -q TALLY_EUNKNOWN "$work/out.$i" || fail "$(cat "$work/out.$i")"
 done
 tally set after 1

@@ -29,61 +29,61 @@ no_rule() {
 	rm -f "$work/rule"
 }
 
-has_ended() {
+has_exited() {
 	! kill -0 "$daemon_pid"
 }
 
-# ended FILE: tallyd exited with a message that names FILE.
-ended() {
-	wait_for has_ended
-	ended_status=0
-	wait "$daemon_pid" || ended_status=$?
+# expect_exit FILE: tallyd exited with a message that names FILE.
+expect_exit() {
+	wait_for has_exited
+	exit_status=0
+	wait "$daemon_pid" || exit_status=$?
 	forget "$daemon_pid"
-	[ "$ended_status" -ne 0 ] || fail "tallyd left with 0"
-	[ "$ended_status" -ne 137 ] || fail "tallyd was killed"
+	[ "$exit_status" -ne 0 ] || fail "tallyd exited with status 0"
+	[ "$exit_status" -ne 137 ] || fail "tallyd was killed"
 	grep -q " error .*$1" "$work/a/log" ||
 		fail "no message names $1: $(cat "$work/a/log")"
 }
 
-writers_go_on() {
-	kill -0 "$writers_pid" || fail "the writers: $(cat "$work/writers")"
+expect_writers_running() {
+	kill -0 "$writers_pid" || fail "the writers exited: $(cat "$work/writers")"
 }
 
-# running RULE: the rule terminates a running tallyd.
-running() {
+# expect_fatal RULE: the rule terminates a running tallyd.
+expect_fatal() {
 	spawn_daemon
 	wait_for daemon_is_ready
 	rule "$@"
-	ended "$work/a/data/$(dirname "$2.")"
+	expect_exit "$work/a/data/$(dirname "$2.")"
 	no_rule
-	writers_go_on
+	expect_writers_running
 }
 
 test_errors() {
 	for skip in 0 1 2 7 30; do
-		running write raft/open- eio "$skip"
-		running write state/data.mdb eio "$skip"
-		running sync state/data.mdb eio "$skip"
+		expect_fatal write raft/open- eio "$skip"
+		expect_fatal write state/data.mdb eio "$skip"
+		expect_fatal sync state/data.mdb eio "$skip"
 	done
-	running write raft/open- short 3
+	expect_fatal write raft/open- short 3
 	# each snapshot finishes a segment
-	running sync raft eio
+	expect_fatal sync raft eio
 	# Start and stop once without a fault.
 	spawn_daemon
 	wait_for daemon_is_ready
-	writers_go_on
+	expect_writers_running
 	stop_daemon
 }
 
-# first FILE RULE: the first start fails with a message naming FILE, and the
-# next start succeeds.
-first() {
+# expect_failed_start FILE RULE: the first start fails with a message naming
+# FILE, and the next start succeeds.
+expect_failed_start() {
 	first_file=$1
 	shift
 	rm -rf "$work/a/data"
 	rule "$@"
 	spawn_daemon
-	ended "$work/a/data/$first_file"
+	expect_exit "$work/a/data/$first_file"
 	no_rule
 	spawn_daemon
 	wait_for daemon_is_ready
@@ -92,14 +92,14 @@ first() {
 
 test_first_start() {
 	for call in write sync; do
-		first node.json "$call" node.json eio
-		first raft "$call" raft/metadata eio
-		first raft "$call" raft/tmp- eio
+		expect_failed_start node.json "$call" node.json eio
+		expect_failed_start raft "$call" raft/metadata eio
+		expect_failed_start raft "$call" raft/tmp- eio
 	done
-	first raft sync raft eio 2
-	first raft allocate .probe eio
-	first state sync data.mdb eio
-	first state write data.mdb eio
+	expect_failed_start raft sync raft eio 2
+	expect_failed_start raft allocate .probe eio
+	expect_failed_start state sync data.mdb eio
+	expect_failed_start state write data.mdb eio
 	# Likewise after a kill.
 	rm -rf "$work/a/data/raft/0"* "$work/a/data/raft/open-"* \
 		"$work/a/data/state"
@@ -109,7 +109,7 @@ test_first_start() {
 	stop_daemon
 	rm -rf "$work/a/data/raft/0"* "$work/a/data/raft/open-"*
 	spawn_daemon
-	ended "$work/a/data/raft is empty"
+	expect_exit "$work/a/data/raft is empty"
 	rm -rf "$work/a/data"
 }
 
@@ -119,7 +119,7 @@ stall() {
 	rule write state/data.mdb "$1"
 	until is_stalled; do
 		stall_n=$((stall_n + 1))
-		kill -0 "$daemon_pid" || fail "a full disk ended tallyd"
+		kill -0 "$daemon_pid" || fail "tallyd exited on a full disk"
 		[ "$stall_n" -lt 100 ] || fail "there is still space"
 		tally --timeout 1 set "fill/$stall_n" - <"$work/value" \
 			>"$work/out" 2>&1 || :
@@ -152,7 +152,7 @@ get_status() {
 expect_code() {
 	{ [ "$http_status" = "$1" ] &&
 		grep -q "\"code\":\"$2\"" "$work/out"; } ||
-		fail "answered $http_status $(cat "$work/out"), not $1 $2"
+		fail "unexpected response: $http_status $(cat "$work/out"), not $1 $2"
 }
 
 # Committed writes wait for space, growth is refused, and reads continue.
@@ -199,7 +199,7 @@ test_full() {
 		wait_for is_not_stalled
 		expect_status 1 tally get gone
 		wait_for tally set more x
-		writers_go_on
+		expect_writers_running
 	done
 	# Kill the stalled daemon.
 	stall short
@@ -208,7 +208,7 @@ test_full() {
 }
 
 # Start without space for a log segment.
-test_start_without_room() {
+test_start_without_space() {
 	rule allocate raft/open- enospc
 	spawn_daemon
 	wait_for tally --timeout 1 ping
@@ -217,7 +217,7 @@ test_start_without_room() {
 	no_rule
 	wait_for daemon_is_ready
 	wait_for tally set more y
-	writers_go_on
+	expect_writers_running
 	stop_daemon
 }
 
@@ -229,7 +229,7 @@ test_hang() {
 	# The writers must not occupy the in-flight slots, or this write would
 	# be refused instead.
 	kill -STOP "$writers_pid"
-	tally set early 1 # what they had under way is done now
+	tally set early 1 # their pending writes have completed now
 	rule write raft/open- hang
 	post set '{"key":"late","value":"1"}'
 	expect_code 504 TALLY_EUNKNOWN
@@ -237,7 +237,7 @@ test_hang() {
 	kill -CONT "$writers_pid"
 	wait_for tally get late
 	expect_out_is 1 tally get late
-	writers_go_on
+	expect_writers_running
 	stop_daemon
 }
 
@@ -258,7 +258,7 @@ test_first_start
 start_writers 1 4
 test_errors
 test_full
-test_start_without_room
+test_start_without_space
 test_hang
 spawn_daemon
 wait_for daemon_is_ready

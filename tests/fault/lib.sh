@@ -34,7 +34,7 @@ make_disk() {
 	mkdir "$disk" "$work/a"
 	if ! mount -o loop "$work/image" "$disk" 2>"$work/mount"; then
 		cat "$work/mount"
-		echo "no loop device here"
+		echo "cannot mount a loop device"
 		exit 77
 	fi
 	mkdir "$disk/data"

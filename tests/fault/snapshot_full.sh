@@ -60,16 +60,16 @@ curl -sf --max-time 60 --unix-socket "$work/n1/sock" \
 echo write state/new/part enospc 5 >"$work/rule"
 launch_joining
 wait_for has_failed 1
-[ ! -e "$work/n2/data/state/new/part" ] || fail "a part of it takes space"
-kill -0 "$joining_pid" || fail "it has ended"
+[ ! -e "$work/n2/data/state/new/part" ] || fail "the partial snapshot was not removed"
+kill -0 "$joining_pid" || fail "the joining node has exited"
 expect_status 0 tally set meanwhile 1
-# It retries, also after a restart.
+# The node retries, even after a restart.
 kill -KILL "$joining_pid"
 wait "$joining_pid" 2>/dev/null || :
 forget "$joining_pid"
 launch_joining
 wait_for has_failed 2
-! is_voter || fail "it votes without a state"
+! is_voter || fail "the node became a voter without a snapshot"
 
 rm "$work/rule"
 wait_for is_voter

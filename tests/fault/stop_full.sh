@@ -10,7 +10,7 @@ is_stalled() {
 	grep -q 'committed writes wait for space' "$work/a/log"
 }
 
-has_ended() {
+has_exited() {
 	! kill -0 "$daemon_pid"
 }
 
@@ -24,17 +24,17 @@ daemon_pid=$!
 daemon_pids=$daemon_pid
 wait_for daemon_is_ready
 echo 'write data.mdb enospc 0' >"$work/rule"
-tally set a 1 # answered when it is in the log
+tally set a 1 # acknowledged once it is in the log
 wait_for is_stalled
 kill -TERM "$daemon_pid"
-wait_for has_ended
+wait_for has_exited
 stop_status=0
 wait "$daemon_pid" || stop_status=$?
 forget "$daemon_pid"
-[ "$stop_status" -eq 0 ] || fail "left with $stop_status"
+[ "$stop_status" -eq 0 ] || fail "tallyd exited with status $stop_status"
 # The reserve is released once and not recreated while the disk is full.
 [ "$(grep -c 'releasing reserved space' "$work/a/log")" -eq 1 ] ||
-	fail "the reserve came back while the disk was full"
+	fail "the reserve was recreated while the disk was full"
 start_daemon "$work/a"
 expect_status 0 tally get a
 stop_daemon

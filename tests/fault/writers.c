@@ -9,7 +9,7 @@
  * once/W   a counter, bumped with idempotency keys: exactly once, always
  * maybe/W  a counter, bumped without: at most one more for each unknown outcome
  * pair/W/N two counters, bumped by one transaction: always equal
- * chain/W  compare and swap by revision: nobody else writes, so none may fail
+ * chain/W  compare and swap by revision: there is one writer, so none may fail
  * slot/W/N values, overwritten and deleted
  * brief/W  a value that expires
  */
@@ -290,7 +290,7 @@ static void writers_pair(struct writer *w)
 		if (err)
 			writers_fail(w, "txn: %s", a.error.text);
 		if (writers_number(w, &a, 0) != writers_number(w, &a, 1))
-			writers_fail(w, "half of a transaction was done");
+			writers_fail(w, "a transaction was applied partially");
 		writers_see(w, "pair", &w->pair, writers_number(w, &a, 0), 1);
 		break;
 	case WRITERS_UNKNOWN:

@@ -14,14 +14,14 @@
 
 struct sim *sim;
 
-void sim_wrong(const char *fmt, ...)
+void sim_violation(const char *fmt, ...)
 {
 	va_list ap;
 
-	if (sim->wrong[0])
+	if (sim->violation[0])
 		return;
 	va_start(ap, fmt);
-	(void)vsnprintf(sim->wrong, sizeof(sim->wrong), fmt, ap);
+	(void)vsnprintf(sim->violation, sizeof(sim->violation), fmt, ap);
 	va_end(ap);
 }
 
@@ -35,7 +35,7 @@ raft_time sim_now(void)
 	return raft_fixture_time(&sim->raft);
 }
 
-bool sim_is_well(unsigned i)
+bool sim_is_running(unsigned i)
 {
 	return simio_is_well(&sim->io, i);
 }
@@ -77,7 +77,7 @@ static void on_step(unsigned i)
 	struct raft *r = sim_raft(i);
 	struct raft_barrier *b;
 
-	if (!sim_is_well(i))
+	if (!sim_is_running(i))
 		return;
 	if (n->is_fetching && n->fetch_due <= sim_now())
 		node_fetch(n);
@@ -85,7 +85,7 @@ static void on_step(unsigned i)
 	    n->barrier_term == raft_current_term(r))
 		return;
 	SIM_CHECK(n->applied <= raft_last_index(r),
-	    "node %u leads, and its store is ahead of its log", i + 1);
+	    "node %u is the leader, but its store is ahead of its log", i + 1);
 	n->barrier_term = raft_current_term(r);
 	b = tally_new(struct raft_barrier);
 	b->data = n;
@@ -98,7 +98,7 @@ static bool sim_leads(unsigned i)
 {
 	struct raft *r = sim_raft(i);
 
-	return sim_is_well(i) && raft_state(r) == RAFT_LEADER &&
+	return sim_is_running(i) && raft_state(r) == RAFT_LEADER &&
 	       sim->nodes[i].ready_term == raft_current_term(r);
 }
 
@@ -338,7 +338,7 @@ static void sim_trouble(unsigned i, unsigned j, uint32_t what)
 
 static void sim_steps(uint32_t n)
 {
-	while (n-- && !sim->wrong[0]) {
+	while (n-- && !sim->violation[0]) {
 		raft_fixture_step(&sim->raft);
 		if (gen_below(&sim->gen, 3) == 0)
 			read_event();
@@ -467,20 +467,20 @@ static bool sim_is_member(unsigned node)
 
 static void sim_compare(void)
 {
-	uint8_t want[AUDIT_DIGEST_LEN], got[AUDIT_DIGEST_LEN];
+	uint8_t expected[AUDIT_DIGEST_LEN], got[AUDIT_DIGEST_LEN];
 	struct store_txn *t;
 
-	node_replay(want);
-	for (unsigned i = 0; i < SIM_NODES && !sim->wrong[0]; i++) {
+	node_replay(expected);
+	for (unsigned i = 0; i < SIM_NODES && !sim->violation[0]; i++) {
 		struct sim_node *n = &sim->nodes[i];
-		const char *wrong;
+		const char *violation;
 
 		if (!sim_is_member(i))
 			continue;
 		node_digest(n, got);
-		wrong = audit_store(n->store);
-		SIM_CHECK(!wrong, "node %u: %s", i + 1, wrong);
-		SIM_CHECK(memcmp(got, want, sizeof(got)) == 0,
+		violation = audit_store(n->store);
+		SIM_CHECK(!violation, "node %u: %s", i + 1, violation);
+		SIM_CHECK(memcmp(got, expected, sizeof(got)) == 0,
 		    "node %u differs from the log", i + 1);
 		tally_assert(store_begin_read(n->store, &t) == 0);
 		client_check(t);
@@ -496,7 +496,7 @@ static void sim_settle(void)
 
 	sim_heal();
 	end = sim_now() + SIM_HEAL_MS;
-	while (!sim->wrong[0] && !sim_settled()) {
+	while (!sim->violation[0] && !sim_settled()) {
 		for (unsigned i = 0; i < SIM_NODES; i++)
 			if (sim_leads(i))
 				sim_propose(&sim->nodes[i], 0);
@@ -521,17 +521,17 @@ static void sim_end(void)
 
 const char *sim_run(uint64_t seed, enum sim_flaw flaw, struct sim_stats *stats)
 {
-	static char wrong[sizeof(sim->wrong)];
+	static char violation[sizeof(sim->violation)];
 
 	sim_found(seed, flaw);
-	for (int step = 0; step < SIM_STEPS && !sim->wrong[0]; step++)
+	for (int step = 0; step < SIM_STEPS && !sim->violation[0]; step++)
 		sim_event();
 	sim_settle();
-	if (!sim->wrong[0])
+	if (!sim->violation[0])
 		sim_compare();
-	memcpy(wrong, sim->wrong, sizeof(wrong));
+	memcpy(violation, sim->violation, sizeof(violation));
 	for (size_t i = 0; i < sizeof(*stats) / sizeof(uint64_t); i++)
 		((uint64_t *)stats)[i] += ((uint64_t *)&sim->stats)[i];
 	sim_end();
-	return wrong[0] ? wrong : NULL;
+	return violation[0] ? violation : NULL;
 }

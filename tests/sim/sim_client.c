@@ -55,14 +55,14 @@ void client_op(struct sim_client *c, struct cmd *out)
 	}
 }
 
-void client_answer(
+void client_result(
     struct sim_client *c, unsigned number, const struct cmd_result *r)
 {
 	if (number != c->number)
 		return; /* already completed by another proposal */
 	if (r->err == 0 && client_is_bump(number))
 		SIM_CHECK(r->number == (int64_t)++c->bumps,
-		    "client %u: its operation %u was done more than once",
+		    "client %u: its operation %u was executed more than once",
 		    c->id, number);
 	else if (r->err == 0)
 		c->is_created[number] = true;
@@ -234,7 +234,7 @@ static bool read_has_majority(const struct sim_read *rd)
 		if (c->servers[i].role != RAFT_VOTER)
 			continue;
 		voters++;
-		yes += rd->said[c->servers[i].id - 1];
+		yes += rd->confirmed[c->servers[i].id - 1];
 	}
 	return yes > voters / 2;
 }
@@ -252,7 +252,7 @@ static void read_begin(unsigned i)
 	    .term = n->ready_term,
 	    .index = n->applied,
 	    .need = sim->acked};
-	sim->read.said[i] = true;
+	sim->read.confirmed[i] = true;
 }
 
 /* Query one more node; each is queried at a different time. */
@@ -273,7 +273,7 @@ void read_event(void)
 		return;
 	}
 	if (read_is_alive(j) && raft_current_term(sim_raft(j)) == rd->term)
-		rd->said[j] = true;
+		rd->confirmed[j] = true;
 	if (sim->flaw != SIM_READS_ALONE && !read_has_majority(rd))
 		return;
 	SIM_CHECK(rd->index >= rd->need,

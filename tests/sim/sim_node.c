@@ -18,9 +18,9 @@
 
 /* Context of the entry being applied. */
 struct sim_run {
-	crypto_generichash_state answers;
-	struct sim_batch *batch; /* the waiting proposal, or NULL */
-	struct cmd_result *want; /* the model's, or NULL */
+	crypto_generichash_state results;
+	struct sim_batch *batch;     /* the waiting proposal, or NULL */
+	struct cmd_result *expected; /* the model's, or NULL */
 	uint64_t index;
 };
 
@@ -136,7 +136,7 @@ void node_fetch(struct sim_node *n)
 	uint64_t index;
 
 	n->is_fetching = false;
-	if (!sim_is_well(n->fetch_from))
+	if (!sim_is_running(n->fetch_from))
 		return;
 	tally_assert(store_begin_read(from->store, &t) == 0);
 	index = store_state(t)->applied_index;
@@ -200,31 +200,31 @@ static void on_result(uint32_t op, struct cmd_result *r, void *arg)
 	tally_buf_init(&b, CMD_RESULT_DATA_MAX + 1024);
 	cmd_result_encode(r, &b);
 	tally_assert(b.err == 0);
-	(void)crypto_generichash_update(&run->answers, b.p, b.len);
+	(void)crypto_generichash_update(&run->results, b.p, b.len);
 	tally_buf_fini(&b);
-	if (run->want)
-		same_as_model(r, &run->want[op], run->index);
+	if (run->expected)
+		same_as_model(r, &run->expected[op], run->index);
 	if (run->batch && run->batch->client && op == run->batch->client_op) {
 		sim->acked = run->index > sim->acked ? run->index : sim->acked;
-		client_answer(run->batch->client, run->batch->client_number, r);
+		client_result(run->batch->client, run->batch->client_number, r);
 	}
 	cmd_result_fini(r);
 }
 
 static void node_compare(
-    struct sim_node *n, uint64_t index, const uint8_t answers[32])
+    struct sim_node *n, uint64_t index, const uint8_t results[32])
 {
 	struct sim_entry *e = &sim->log[index];
 	const struct state_hash *hash = &store_state(n->txn)->hash;
 
 	if (!e->is_done) {
 		e->is_done = true;
-		memcpy(e->answers, answers, sizeof(e->answers));
+		memcpy(e->results, results, sizeof(e->results));
 		e->hash = *hash;
 		if (index > sim->last)
 			sim->last = index;
 	}
-	SIM_CHECK(memcmp(e->answers, answers, sizeof(e->answers)) == 0,
+	SIM_CHECK(memcmp(e->results, results, sizeof(e->results)) == 0,
 	    "node %u: different results for entry %" PRIu64, n->index + 1,
 	    index);
 	SIM_CHECK(memcmp(&e->hash, hash, sizeof(*hash)) == 0,
@@ -236,20 +236,20 @@ static void node_execute(
     struct sim_node *n, uint64_t index, struct sim_run *run)
 {
 	struct sim_entry *e = &sim->log[index];
-	uint8_t answers[32];
+	uint8_t results[32];
 
 	if (!n->txn)
 		tally_assert(store_begin_write(n->store, &n->txn) == 0);
 	run->index = index;
-	(void)crypto_generichash_init(&run->answers, NULL, 0, sizeof(answers));
+	(void)crypto_generichash_init(&run->results, NULL, 0, sizeof(results));
 	n->executed++;
 	if (sim->flaw != SIM_SKIPS_ENTRY || n->index != 1 || n->executed != 30)
 		tally_assert(
 		    fsm_apply(n->fsm, n->txn, tally_bytes(e->p, e->len),
 			on_result, run) == 0);
-	(void)crypto_generichash_final(&run->answers, answers, sizeof(answers));
+	(void)crypto_generichash_final(&run->results, results, sizeof(results));
 	store_state(n->txn)->applied_index = n->applied = index;
-	node_compare(n, index, answers);
+	node_compare(n, index, results);
 }
 
 /* --- libraft callbacks */
@@ -370,8 +370,8 @@ void node_fini(struct sim_node *n)
 
 static void replay_entry(struct sim_node *n, struct model *m, uint64_t index)
 {
-	struct cmd_result want[SIM_OPS_MAX + 1];
-	struct sim_run run = {.want = want};
+	struct cmd_result expected[SIM_OPS_MAX + 1];
+	struct sim_run run = {.expected = expected};
 	struct sim_entry *e = &sim->log[index];
 	struct cmd_entry head;
 	struct cmd op;
@@ -382,7 +382,7 @@ static void replay_entry(struct sim_node *n, struct model *m, uint64_t index)
 	for (uint32_t i = 0; i < head.nops; i++) {
 		tally_assert(cmd_decode(&head.ops, &op) == 0);
 		m->nth = i;
-		model_run(m, &op, head.time_ns, &want[i]);
+		model_run(m, &op, head.time_ns, &expected[i]);
 	}
 	node_execute(n, index, &run);
 }
@@ -394,7 +394,7 @@ void node_replay(uint8_t out[AUDIT_DIGEST_LEN])
 
 	n.dir = run_tmpdir();
 	node_open(&n);
-	for (uint64_t i = 1; i <= sim->last && !sim->wrong[0]; i++)
+	for (uint64_t i = 1; i <= sim->last && !sim->violation[0]; i++)
 		replay_entry(&n, m, i);
 	node_digest(&n, out);
 	model_free(m);

@@ -79,7 +79,7 @@ struct sim_entry {
 	uint8_t *p; /* NULL: not a command */
 	size_t len;
 	bool is_done;
-	uint8_t answers[32];    /* hash of its results */
+	uint8_t results[32];    /* hash of its results */
 	struct state_hash hash; /* after it */
 };
 
@@ -90,7 +90,7 @@ struct sim_read {
 	raft_term term;
 	uint64_t index; /* read index */
 	uint64_t need;  /* minimum correct index */
-	bool said[SIM_NODES];
+	bool confirmed[SIM_NODES];
 };
 
 struct sim {
@@ -107,22 +107,22 @@ struct sim {
 	unsigned proposer; /* node read by the generator */
 	struct sim_read read;
 	struct sim_stats stats;
-	char wrong[256];
+	char violation[256];
 };
 
 extern struct sim *sim;
 
 /* Record a violation; only the first is reported. */
-void sim_wrong(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
+void sim_violation(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 #define SIM_CHECK(cond, ...)                                                   \
 	do {                                                                   \
 		if (!(cond))                                                   \
-			sim_wrong(__VA_ARGS__);                                \
+			sim_violation(__VA_ARGS__);                            \
 	} while (0)
 
 struct raft *sim_raft(unsigned i);
 raft_time sim_now(void);
-bool sim_is_well(unsigned i);
+bool sim_is_running(unsigned i);
 
 /* sim_node.c */
 void node_init(struct sim_node *n, unsigned index);
@@ -142,7 +142,7 @@ void node_digest(struct sim_node *n, uint8_t out[AUDIT_DIGEST_LEN]);
 void client_init(struct sim_client *c, unsigned id);
 /* Build the client's next operation, valid until c changes. */
 void client_op(struct sim_client *c, struct cmd *out);
-void client_answer(
+void client_result(
     struct sim_client *c, unsigned number, const struct cmd_result *r);
 /* Report an unknown outcome for the operation with this number. */
 void client_unknown(struct sim_client *c, unsigned number);

@@ -642,7 +642,8 @@ static void simio_recv_vote(struct simio_server *to, struct raft_message *m)
 	if (role != RAFT_VOTER) {
 		own->role = RAFT_VOTER;
 		m->request_vote.disrupt_leader |=
-		    simio_now(to->net) - to->heard >= r->election_timeout;
+		    simio_now(to->net) - to->last_contact >=
+		    r->election_timeout;
 	}
 	to->recv(to->io, m);
 	if (role != RAFT_VOTER)
@@ -666,7 +667,7 @@ static void simio_deliver(struct simio *s, struct simio_message *m)
 	}
 	if (m->m.type == RAFT_APPEND_ENTRIES ||
 	    m->m.type == RAFT_INSTALL_SNAPSHOT)
-		to->heard = simio_now(s);
+		to->last_contact = simio_now(s);
 	if (m->m.type == RAFT_APPEND_ENTRIES)
 		simio_recv_entries(to, &m->m);
 	else if (m->m.type == RAFT_REQUEST_VOTE)

@@ -50,12 +50,12 @@ struct simio_server {
 	raft_time hang_until;
 	unsigned disk_ms;
 	unsigned net_ms;
-	unsigned loss;        /* percentage of sent messages dropped */
-	unsigned freeze_in;   /* writes until a crash; 0 = never */
-	raft_time heard;      /* last leader contact */
-	raft_term voted_term; /* term of the last vote */
-	raft_id voted_for;    /* its candidate */
-	raft_term loaded;     /* term of the snapshot that was read last */
+	unsigned loss;          /* percentage of sent messages dropped */
+	unsigned freeze_in;     /* writes until a crash; 0 = never */
+	raft_time last_contact; /* last leader contact */
+	raft_term voted_term;   /* term of the last vote */
+	raft_id voted_for;      /* its candidate */
+	raft_term loaded;       /* term of the snapshot that was read last */
 	bool is_up;
 	bool is_frozen; /* crashed, but libraft is still open */
 };

@@ -42,15 +42,16 @@ static pid_t seed_start(uint64_t seed, enum sim_flaw flaw, unsigned slot)
 	pid = fork();
 	RUN_MUST(pid >= 0);
 	if (pid == 0) {
-		const char *wrong;
+		const char *violation;
 
 		(void)alarm(SEED_TIME_S);
-		wrong = sim_run(seed, flaw, &stats[slot]);
-		if (wrong)
+		violation = sim_run(seed, flaw, &stats[slot]);
+		if (violation)
 			(void)fprintf(stderr, "%s%s\n",
-			    flaw ? "found on purpose: " : "", wrong);
+			    flaw ? "detected the injected defect: " : "",
+			    violation);
 		(void)fflush(NULL);
-		_exit(wrong ? 1 : 0);
+		_exit(violation ? 1 : 0);
 	}
 	return pid;
 }
@@ -105,7 +106,7 @@ START_TEST(invariants_hold)
 	failed = run_seeds(seed + !seed, n, SIM_SOUND);
 	all = sum();
 	(void)printf("%" PRIu64 " seeds: %" PRIu64 " entries, %" PRIu64
-		     " answers, %" PRIu64 " repeats, %" PRIu64
+		     " results, %" PRIu64 " repeats, %" PRIu64
 		     " reads, %" PRIu64 " crashes, %" PRIu64
 		     " snapshots, %" PRIu64 " copies, %" PRIu64
 		     " member changes, %" PRIu64 " elections\n",
