@@ -158,6 +158,16 @@ bool raftdir_parse_snapshot(
 	return *is_meta || !name[end];
 }
 
+bool raftdir_snapshot_matches(
+    const struct raftdir_snapshot *s, const uint8_t *cluster_id)
+{
+	return s->len == RAFTDIR_DESC_LEN &&
+	       get_le32(s->data) == RAFTDIR_DESC_MAGIC &&
+	       get_le64(s->data + 8) == s->index &&
+	       memcmp(s->data + RAFTDIR_DESC_CLUSTER_AT, cluster_id,
+		   RAFTDIR_CLUSTER_LEN) == 0;
+}
+
 /* The data file is named like the .meta file without the suffix. */
 static void snapshot_data_name(const char *meta, char out[RAFTDIR_NAME_MAX])
 {
@@ -364,6 +374,8 @@ static int scan_segment(
 		}
 	} else {
 		err = raftdir_segment(c, &f, n->name, n->last);
+		if (n->last) /* even if some of its entries are unreadable */
+			c->next = n->last + 1;
 	}
 	(void)close(f.fd);
 	return err;
@@ -415,4 +427,27 @@ int raftdir_scan(const char *dir, raftdir_entry_fn on_entry, void *arg,
 		return tally_fail(
 		    msg, err, "raft log %s: %s", dir, tally_err_text(err));
 	return 0;
+}
+
+int raftdir_read_snapshot(const char *dir, struct raftdir_snapshot *out)
+{
+	int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	struct raftdir_names names = {0};
+	struct raftdir *d;
+	int err;
+
+	*out = (struct raftdir_snapshot){0};
+	if (fd < 0)
+		return errno == ENOENT ? 0 : tally_err_from_errno(errno);
+	d = tally_new(struct raftdir);
+	err = names_read(fd, &names, d);
+	if (!err && names.snapshot[0])
+		err = snapshot_read(
+		    fd, names.snapshot, d, &d->snapshot, &d->conf);
+	if (!err)
+		*out = d->snapshot;
+	free(names.p);
+	free(d);
+	(void)close(fd);
+	return err == TALLY_ECORRUPT ? 0 : err;
 }
