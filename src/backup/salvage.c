@@ -285,6 +285,7 @@ static int salvage_copy(
 	    .is_exact = copy.is_exact,
 	    .was_restored = store_state(t)->revision >= salvage_jumped,
 	    .has_data = copy.has_state || store_state(t)->revision,
+	    .oldest_ns = copy.oldest_ns,
 	    .lost = copy.missing};
 	if (copy.is_exact) /* the hash proves that nothing is uncertain */
 		losses_clear(s);

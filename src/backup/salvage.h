@@ -27,7 +27,8 @@ struct salvage_info {
 	uint64_t index;    /* of the last log entry included */
 	bool has_index;    /* if false, no log entry may be applied */
 	bool is_exact;     /* no record is lost or uncertain */
-	bool was_restored; /* the history does not begin with an empty store */
+	bool was_restored; /* conclusive if set, or if has_index is set */
+	int64_t oldest_ns; /* earliest ctime of an entry, or INT64_MAX */
 	bool has_data;     /* some record or counter was readable */
 	uint64_t entries;  /* in the new store; set by salvage_finish */
 	uint64_t lost;     /* entries, whether or not their names are known */

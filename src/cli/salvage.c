@@ -22,6 +22,7 @@
 #include "backup/io.h"
 #include "backup/salvage.h"
 #include "base/mem.h"
+#include "wire/cmd.h"
 
 enum { SALVAGE_PRINT_MAX = 100, SALVAGE_DIR_NAME_MAX = 48 };
 
@@ -32,6 +33,7 @@ struct run {
 	char name[SALVAGE_DIR_NAME_MAX]; /* of the working directory */
 	char work[PATH_MAX];
 	struct salvage *salvage;
+	bool is_log_only; /* nothing proves that the log began with no data */
 };
 
 /* --- the log */
@@ -66,20 +68,25 @@ static bool on_entry(const struct raftdir_entry *e, void *arg)
 	return !r->err;
 }
 
-/* Visit the unbroken run of intact entries after r->index. */
-static void replay_log(const struct cli_dir *d, struct replay *r)
+static void log_each(const struct cli_dir *d, raftdir_entry_fn fn, void *arg)
 {
 	struct raftdir *scan = tally_new(struct raftdir);
 	struct tally_errmsg msg;
 	char path[PATH_MAX];
 
+	dir_path(d, "raft", path);
+	/* dir_open has reported the errors; use what precedes them. */
+	(void)!raftdir_scan(path, fn, arg, scan, &msg);
+	free(scan);
+}
+
+/* Visit the unbroken run of intact entries after r->index. */
+static void replay_log(const struct cli_dir *d, struct replay *r)
+{
 	/* An open segment does not record its first index. If entries are
 	 * missing without a trace, a segment before it may be lost. */
 	r->trusts_open = strcmp(d->raft.file, RAFTDIR_MARK_FILE) != 0;
-	dir_path(d, "raft", path);
-	/* dir_open has reported the errors; use what precedes them. */
-	(void)!raftdir_scan(path, on_entry, r, scan, &msg);
-	free(scan);
+	log_each(d, on_entry, r);
 }
 
 static uint64_t log_reach(const struct cli_dir *d, uint64_t from)
@@ -88,6 +95,31 @@ static uint64_t log_reach(const struct cli_dir *d, uint64_t from)
 
 	replay_log(d, &r);
 	return r.index;
+}
+
+static bool on_first_command(const struct raftdir_entry *e, void *arg)
+{
+	struct cmd_entry head;
+	int64_t *out_ns = arg;
+	uint8_t *data;
+
+	if (e->type != RAFTDIR_COMMAND)
+		return true;
+	data = tally_alloc((size_t)e->len + 1);
+	if (!raftdir_entry_read(e, data) &&
+	    !cmd_entry_decode(tally_bytes(data, e->len), &head))
+		*out_ns = head.time_ns;
+	free(data);
+	return false;
+}
+
+/* Return the time of the first command in the log, or INT64_MAX. */
+static int64_t log_begin_ns(const struct cli_dir *d)
+{
+	int64_t ns = INT64_MAX;
+
+	log_each(d, on_first_command, &ns);
+	return ns;
 }
 
 /* Return the last index that the directory is known to have held. */
@@ -130,12 +162,10 @@ static int run_choose_source(struct run *r, struct tally_errmsg *msg)
 	last = *salvage_info(r->salvage);
 	needed = last.has_index ? log_reach(r->dir, last.index)
 				: known_index(r->dir);
-	if (!last.was_restored && needed && log_reach(r->dir, 0) >= needed) {
-		if (!last.has_data)
-			(void)printf(
-			    "the store is rebuilt from the log alone; if this "
-			    "directory was created by a restore, the backup's "
-			    "data is missing\n");
+	/* An entry that is older than the log came from a backup. */
+	if (!last.was_restored && needed && log_reach(r->dir, 0) >= needed &&
+	    (last.has_index || last.oldest_ns >= log_begin_ns(r->dir))) {
+		r->is_log_only = !last.has_index;
 		return run_begin(r, SALVAGE_EMPTY, msg);
 	}
 	if (!last.has_data)
@@ -194,7 +224,12 @@ static bool run_print(const struct run *r, FILE *out, uint64_t max_names)
 		    "lost: any writes in log entries %" PRIu64 " to %" PRIu64
 		    "\n",
 		    info->index + 1, known);
-	if (!info->is_exact || info->index < known)
+	if (r->is_log_only)
+		(void)fprintf(out,
+		    "the store was rebuilt from the log alone; if a restore "
+		    "created this directory, the backup's data may be "
+		    "missing\n");
+	if (!info->is_exact || info->index < known || r->is_log_only)
 		return true;
 	(void)fprintf(out, "nothing is known to be lost\n");
 	return false;

@@ -21,9 +21,10 @@ struct store_salvage {
 	void *arg;
 
 	/* Results. */
-	bool is_exact;    /* the copy has the recorded state hash */
-	bool has_state;   /* the counters belong to the copied records */
-	uint64_t missing; /* entries not copied, if has_state */
+	bool is_exact;     /* the copy has the recorded state hash */
+	bool has_state;    /* the counters belong to the copied records */
+	uint64_t missing;  /* entries not copied, if has_state */
+	int64_t oldest_ns; /* earliest ctime of a copied entry, or INT64_MAX */
 };
 
 /* Copy every intact record of the file at path into the new store to, and

@@ -49,6 +49,8 @@ static void copier_count(struct copier *c, struct tally_bytes key,
 	c->entries += is_new;
 	if (key.len < ENTRY_KEY_HEAD_LEN || entry_decode(value, &e))
 		return;
+	if (e.ctime_ns < c->result->oldest_ns)
+		c->result->oldest_ns = e.ctime_ns;
 	if (e.revision > st->revision)
 		st->revision = e.revision;
 	if (e.ino >= st->next_ino && !tally_ino_is_chosen(e.ino))
@@ -212,6 +214,7 @@ int store_salvage(const char *path, struct store *to, struct store_salvage *s)
 
 	s->is_exact = s->has_state = false;
 	s->missing = 0;
+	s->oldest_ns = INT64_MAX;
 	c.err = err ? err : store_begin_write(to, &c.txn);
 	if (!c.err)
 		copier_walk(&c);

@@ -35,7 +35,7 @@ revision() {
 }
 
 has_passed() {
-	[ "$(revision)" -gt "$1" ]
+	[ "$(revision)" -gt "$1" ] || ! kill -0 "$writers_pid"
 }
 
 power_on() {
@@ -61,6 +61,7 @@ run() {
 	start_writers "$seed" 4
 	for round in $(seq "$rounds"); do
 		wait_for has_passed $(($(revision) + 20))
+		kill -0 "$writers_pid" || fail "$(cat "$work/writers")"
 		cut_power "$round"
 		for n in $nodes; do # it may already have exited on an I/O error
 			pid=$(cat "$work/n$n/pid")

@@ -177,6 +177,12 @@ def test_keys_of_a_zeroed_page_are_named():
     assert "k0300" in lost and lost == set(RESTORED[1]) - set(found), report
 
 
+def test_log_alone_is_not_trusted():
+    copy(RESTORED)
+    os.remove(STORE)
+    assert "from the log alone" in tally("recover", "-D", DIR, "--yes", status=1)
+
+
 def test_interrupted_exchange_resumes():
     copy(RESTORED)
     os.remove(DIR + "/node.json")
@@ -228,6 +234,7 @@ test_missing_log_reports_its_entries()
 test_complete_log_rebuilds_the_store()
 test_bad_value_is_named()
 test_keys_of_a_zeroed_page_are_named()
+test_log_alone_is_not_trusted()
 test_interrupted_exchange_resumes()
 test_address_limit_is_not_corruption()
 seed = int(os.environ.get("TEST_SEED", random.getrandbits(32)))
