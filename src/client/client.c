@@ -22,7 +22,7 @@ struct client_run {
 	struct tally_probe probe;    /* active only with several sources */
 	unsigned tried;              /* sources tried since the last backoff */
 	bool has_tried_all;          /* so an unhealthy node is acceptable */
-	uint64_t rollbacks;          /* when the request began */
+	struct tally_epoch epoch;
 	tally_nsec connect_ns; /* give up after this long without contact */
 	tally_nsec reached_ns; /* last contact, or start of the request */
 	tally_nsec backoff_ns; /* delay before the next attempt */
@@ -162,7 +162,7 @@ static int client_put_head(struct client_run *r)
 		tally_buf_str(b, call->headers);
 	if (has_body || strcmp(call->method, "GET") != 0)
 		tally_buf_printf(b, "Content-Length: %zu\r\n", call->body.len);
-	tally_cluster_put_headers(r->t, r->source, b);
+	tally_cluster_put_headers(r->t, r->source, b, &r->epoch);
 	if (r->t->n_sources > 1)
 		tally_buf_printf(b, "X-Tally-Failover: %s\r\n",
 		    r->has_tried_all || call->once ? "serve" : "refuse");
@@ -191,7 +191,7 @@ static void on_head(const struct tally_parse *ps, void *arg)
 {
 	struct client_run *r = arg;
 
-	tally_cluster_note(r->t, r->source, ps, r->call->is_read, r->rollbacks);
+	tally_cluster_note(r->t, r->source, ps, r->call->is_read, &r->epoch);
 }
 
 /* Send the request once on one connection and store the response in r->a. */
@@ -361,7 +361,7 @@ static int client_prepare(struct client_run *r)
 	r->source = tally_source_current(r->t);
 	tally_buf_reset(&r->head);
 	err = client_put_head(r);
-	if (err || r->rollbacks == tally_rollbacks(r->t))
+	if (err || r->epoch.rollbacks == tally_rollbacks(r->t))
 		return err;
 	(void)tally_fail(&r->a->error, TALLY_ESTALE,
 	    "the data at %s was rolled back or replaced", r->source->text);
@@ -425,7 +425,7 @@ int tally_stream(struct tally *t, const struct tally_request *call,
 		},
 	    .connect_ns =
 		connect_ms ? (tally_nsec)connect_ms * 1000000 : INT64_MAX,
-	    .rollbacks = tally_rollbacks(t),
+	    .epoch.rollbacks = tally_rollbacks(t),
 	    .reached_ns = now,
 	    .backoff_ns = 2000000,
 	};

@@ -20,19 +20,45 @@ uint64_t tally_rollbacks(const struct tally *t)
 	return atomic_load(&t->rollbacks);
 }
 
-void tally_cluster_put_headers(
-    struct tally *t, const struct tally_source *s, struct tally_buf *head)
+/* Return the highest revision that the process s->instance has reported. */
+static uint64_t source_revision(
+    const struct tally *t, const struct tally_source *s)
+{
+	/* A single source also reported the revisions noted from streams. */
+	return t->n_sources == 1 && !s->is_restarting ? tally_seen_revision(t)
+						      : s->revision;
+}
+
+void tally_cluster_put_headers(struct tally *t, const struct tally_source *s,
+    struct tally_buf *head, struct tally_epoch *epoch)
 {
 	(void)pthread_mutex_lock(&t->lock);
+	epoch->changes = s->changes;
 	if (*t->cluster)
 		tally_buf_printf(head, "X-Tally-Cluster: %s\r\n", t->cluster);
-	/* With one source, it also reported the revisions noted from streams.
-	 */
 	if (*s->instance)
 		tally_buf_printf(head, "X-Tally-Seen: %s %" PRIu64 "\r\n",
-		    s->instance,
-		    t->n_sources == 1 ? tally_seen_revision(t) : s->revision);
+		    s->instance, source_revision(t, s));
 	(void)pthread_mutex_unlock(&t->lock);
+}
+
+/* A node names no instance until it has caught up after a restart. Until then,
+ * its revisions must not be attributed to the previous process. */
+static void source_note(
+    struct tally *t, struct tally_source *s, const struct tally_parse *ps)
+{
+	bool is_restarting = !*ps->instance;
+
+	s->revision = source_revision(t, s);
+	s->changes +=
+	    is_restarting != s->is_restarting ||
+	    (!is_restarting && strcmp(s->instance, ps->instance) != 0);
+	s->is_restarting = is_restarting;
+	if (is_restarting)
+		return;
+	memcpy(s->instance, ps->instance, sizeof(s->instance));
+	if (ps->a->revision > s->revision)
+		s->revision = ps->a->revision;
 }
 
 static bool cluster_has_majority(const struct tally *t, const char *cluster)
@@ -58,7 +84,7 @@ static void cluster_roll_back(struct tally *t, const char *cluster)
 }
 
 static void cluster_note(struct tally *t, struct tally_source *s,
-    const struct tally_parse *ps, bool is_read)
+    const struct tally_parse *ps, bool is_read, const struct tally_epoch *epoch)
 {
 	bool is_foreign =
 	    *t->cluster && *ps->cluster && strcmp(t->cluster, ps->cluster) != 0;
@@ -75,20 +101,18 @@ static void cluster_note(struct tally *t, struct tally_source *s,
 		return;
 	if (*ps->cluster)
 		memcpy(t->cluster, ps->cluster, sizeof(t->cluster));
-	if (*ps->instance)
-		memcpy(s->instance, ps->instance, sizeof(s->instance));
-	if (revision > s->revision)
-		s->revision = revision;
+	if (epoch->changes == s->changes) /* otherwise it may be outdated */
+		source_note(t, s, ps);
 	tally_raise(&t->seen, revision);
 	if (is_read)
 		tally_raise(&t->read, revision);
 }
 
 void tally_cluster_note(struct tally *t, struct tally_source *s,
-    const struct tally_parse *ps, bool is_read, uint64_t rollbacks)
+    const struct tally_parse *ps, bool is_read, const struct tally_epoch *epoch)
 {
 	(void)pthread_mutex_lock(&t->lock);
-	if (rollbacks == tally_rollbacks(t))
-		cluster_note(t, s, ps, is_read);
+	if (epoch->rollbacks == tally_rollbacks(t))
+		cluster_note(t, s, ps, is_read, epoch);
 	(void)pthread_mutex_unlock(&t->lock);
 }

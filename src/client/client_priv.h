@@ -138,6 +138,8 @@ struct tally_source {
 	char cluster[CLIENT_VALUE_MAX];  /* in the last response */
 	char instance[CLIENT_VALUE_MAX]; /* the server process */
 	uint64_t revision;               /* the highest that it reported */
+	bool is_restarting; /* the last response named no instance */
+	uint64_t changes;   /* of instance or is_restarting */
 	/* client_lookup.c */
 	struct tally_lookup *lookup; /* latest lookup, or NULL */
 	struct sockaddr_storage last;
@@ -162,13 +164,20 @@ int tally_source_begin(struct tally_source *s, int *out_fd) TALLY_MUST_CHECK;
 
 /* --- client_cluster.c: cluster identity and rollbacks */
 
-/* Append the header lines for a request to s. */
-void tally_cluster_put_headers(
-    struct tally *t, const struct tally_source *s, struct tally_buf *head);
+/* What the client knew when it sent a request. */
+struct tally_epoch {
+	uint64_t rollbacks; /* when the request began */
+	uint64_t changes;   /* of the source, when the attempt began */
+};
+
+/* Append the header lines for a request to s, and set epoch->changes. */
+void tally_cluster_put_headers(struct tally *t, const struct tally_source *s,
+    struct tally_buf *head, struct tally_epoch *epoch);
 /* Record the identity and revision in a response from s, unless a rollback has
- * been detected since tally_rollbacks returned rollbacks. */
+ * been detected since the request began. */
 void tally_cluster_note(struct tally *t, struct tally_source *s,
-    const struct tally_parse *ps, bool is_read, uint64_t rollbacks);
+    const struct tally_parse *ps, bool is_read,
+    const struct tally_epoch *epoch);
 
 /* --- client_lookup.c: host name resolution */
 

@@ -479,6 +479,47 @@ START_TEST(invalid_lists_are_refused)
 }
 END_TEST
 
+#define OK_WITH(headers)                                                       \
+	"HTTP/1.1 200 OK\r\nX-Tally-Cluster: aa\r\n" headers                   \
+	"Content-Length: 0\r\n\r\n"
+
+static void write_across_a_restart(struct fake *f)
+{
+	fake_wait(f, 1);
+	for (int i = 0; i < 3; i++)
+		ck_assert_int_eq(fix_write(0, NULL), 0);
+	ck_assert_ptr_nonnull(
+	    strstr(fake_request(f, 2), "X-Tally-Seen: 1.1 5\r\n"));
+	ck_assert_uint_eq(tally_seen_revision(client), 9);
+	ck_assert_int_eq(fix_write(0, NULL), TALLY_ESTALE);
+	ck_assert_ptr_nonnull(
+	    strstr(fake_request(f, 3), "X-Tally-Seen: 1.2 9\r\n"));
+	ck_assert_uint_eq(tally_rollbacks(client), 1);
+	ck_assert_uint_eq(tally_seen_revision(client), 0);
+}
+
+/* A follower forwards writes before it has caught up. Their revisions are not
+ * evidence of a rollback. */
+START_TEST(revisions_belong_to_the_process_that_reported_them)
+{
+	static const struct fake_step steps[] = {{FAKE_LISTEN, NULL},
+	    {FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
+	    {FAKE_SEND,
+		OK_WITH("X-Tally-Instance: 1.1\r\nX-Tally-Revision: 5\r\n")},
+	    {FAKE_READ, NULL}, {FAKE_SEND, OK_WITH("X-Tally-Revision: 8\r\n")},
+	    {FAKE_READ, NULL},
+	    {FAKE_SEND,
+		OK_WITH("X-Tally-Instance: 1.2\r\nX-Tally-Revision: 9\r\n")},
+	    {FAKE_READ, NULL},
+	    {FAKE_SEND, "HTTP/1.1 503 No\r\nX-Tally-Cluster: aa\r\n"
+			"X-Tally-Rollback: 1\r\nContent-Length: 23\r\n\r\n"
+			"{\"code\":\"TALLY_EAGAIN\"}"},
+	    {FAKE_END, NULL}};
+
+	fix_script(steps, write_across_a_restart);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *tests[] = {unreachable_source_is_skipped,
@@ -496,6 +537,7 @@ int main(void)
 	    tcp_connection_that_was_closed_meanwhile_is_not_used,
 	    tcp_reset_says_nothing_about_a_write,
 	    slow_name_server_respects_the_deadline,
+	    revisions_belong_to_the_process_that_reported_them,
 	    lists_are_read_as_they_are_documented, invalid_lists_are_refused};
 
 	return RUN_TESTS("client sources", tests);
