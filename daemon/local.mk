@@ -3,24 +3,34 @@ noinst_LIBRARIES += libdaemon.a
 libdaemon_a_SOURCES = \
 	daemon/api/api.c \
 	daemon/api/api.h \
-	daemon/api/api_priv.h \
+	daemon/api/args.c \
+	daemon/api/args.h \
 	daemon/api/audit.c \
-	daemon/api/client_address.c \
-	daemon/api/op.c \
-	daemon/api/parse.c \
+	daemon/api/audit.h \
+	daemon/api/auth.c \
+	daemon/api/auth.h \
+	daemon/api/headers.c \
+	daemon/api/headers.h \
+	daemon/api/propose.c \
+	daemon/api/propose.h \
 	daemon/api/rate_limit.c \
+	daemon/api/rate_limit.h \
 	daemon/api/read_barrier.c \
+	daemon/api/read_barrier.h \
 	daemon/api/reply.c \
+	daemon/api/reply.h \
+	daemon/api/request.c \
+	daemon/api/request.h \
 	daemon/apply/apply.c \
 	daemon/apply/apply.h \
 	daemon/apply/apply_priv.h \
-	daemon/apply/thread.c \
 	daemon/apply/change_buffer.c \
 	daemon/apply/change_buffer.h \
 	daemon/apply/hash_history.c \
 	daemon/apply/hash_history.h \
 	daemon/apply/modified_index.c \
 	daemon/apply/modified_index.h \
+	daemon/apply/thread.c \
 	daemon/blob/blob.c \
 	daemon/blob/blob.h \
 	daemon/blob/blob_priv.h \
@@ -29,13 +39,13 @@ libdaemon_a_SOURCES = \
 	daemon/blob/scrub.c \
 	daemon/cluster/admission.c \
 	daemon/cluster/clock.c \
+	daemon/cluster/contact.c \
 	daemon/cluster/discovery.c \
 	daemon/cluster/discovery.h \
-	daemon/cluster/health.c \
-	daemon/cluster/identity.c \
-	daemon/cluster/contact.c \
 	daemon/cluster/divergence.c \
 	daemon/cluster/forward.c \
+	daemon/cluster/health.c \
+	daemon/cluster/identity.c \
 	daemon/cluster/info.c \
 	daemon/cluster/join.c \
 	daemon/cluster/member.c \
@@ -69,24 +79,28 @@ libdaemon_a_SOURCES = \
 	daemon/consensus/queue.c \
 	daemon/consensus/workarounds.c \
 	daemon/handlers/account.c \
+	daemon/handlers/account.h \
 	daemon/handlers/api_key.c \
 	daemon/handlers/backup.c \
 	daemon/handlers/blob.c \
 	daemon/handlers/blob.h \
 	daemon/handlers/blob_read.c \
+	daemon/handlers/blob_write.c \
 	daemon/handlers/cluster.c \
 	daemon/handlers/event.c \
-	daemon/handlers/fs.c \
-	daemon/handlers/lease.c \
+	daemon/handlers/event.h \
+	daemon/handlers/fs_read.c \
+	daemon/handlers/fs_write.c \
+	daemon/handlers/handlers.h \
 	daemon/handlers/lock.c \
-	daemon/handlers/lock_read.c \
-	daemon/handlers/member.c \
 	daemon/handlers/node.c \
-	daemon/handlers/read.c \
-	daemon/handlers/routes.c \
-	daemon/handlers/subscriber_quota.c \
+	daemon/handlers/stream.c \
+	daemon/handlers/stream.h \
+	daemon/handlers/subscribe.c \
+	daemon/handlers/table.c \
+	daemon/handlers/value.c \
 	daemon/handlers/watch.c \
-	daemon/handlers/write.c \
+	daemon/handlers/xattr.c \
 	daemon/http/conn.c \
 	daemon/http/http.c \
 	daemon/http/http.h \
@@ -105,18 +119,6 @@ libdaemon_a_SOURCES = \
 	daemon/metrics/metrics_priv.h \
 	daemon/metrics/metrics_table.h \
 	daemon/metrics/render.c \
-	daemon/service/lease.c \
-	daemon/service/lease.h \
-	daemon/service/preflight.c \
-	daemon/service/preflight.h \
-	daemon/service/routing.c \
-	daemon/service/routing.h \
-	daemon/service/status.c \
-	daemon/service/status.h \
-	daemon/service/status_priv.h \
-	daemon/service/status_report.c \
-	daemon/service/startup.c \
-	daemon/service/startup.h \
 	daemon/repair/compact.c \
 	daemon/repair/compact.h \
 	daemon/repair/inspect.c \
@@ -127,6 +129,26 @@ libdaemon_a_SOURCES = \
 	daemon/repair/repair.h \
 	daemon/repair/scrub.c \
 	daemon/repair/scrub.h \
+	daemon/service/host.c \
+	daemon/service/host.h \
+	daemon/service/key_store.c \
+	daemon/service/key_store.h \
+	daemon/service/lease.c \
+	daemon/service/lease.h \
+	daemon/service/lease_expiry.c \
+	daemon/service/lease_expiry.h \
+	daemon/service/preflight.c \
+	daemon/service/preflight.h \
+	daemon/service/routing.c \
+	daemon/service/routing.h \
+	daemon/service/startup.c \
+	daemon/service/startup.h \
+	daemon/service/status.c \
+	daemon/service/status.h \
+	daemon/service/status_priv.h \
+	daemon/service/status_report.c \
+	daemon/service/subscribers.c \
+	daemon/service/subscribers.h \
 	daemon/snapshot/client.c \
 	daemon/snapshot/server.c \
 	daemon/snapshot/snapshot.c \
@@ -143,6 +165,8 @@ libdaemon_a_SOURCES = \
 	daemon/util/alarm.c \
 	daemon/util/alarm.h \
 	daemon/util/alarm_table.h \
+	daemon/util/arena.c \
+	daemon/util/arena.h \
 	daemon/util/cluster_clock.c \
 	daemon/util/cluster_clock.h \
 	daemon/util/data_dir.c \

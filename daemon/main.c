@@ -22,7 +22,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/notify.h"
-#include "daemon/api/api.h"
+#include "daemon/handlers/handlers.h"
 #include "daemon/conf/secret.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/repair/compact.h"
@@ -70,6 +70,7 @@ struct daemon {
 	struct store *store;
 	struct apply *apply;
 	struct api *api;
+	struct host *host;
 	struct scrub *scrub;
 	_Atomic(struct node *) node; /* the peer thread reads these five */
 	_Atomic(struct peer *) peer;
@@ -102,7 +103,7 @@ static int on_reload(void *arg, struct tally_buf *out, struct tally_errmsg *msg)
 	(void)notify_send("RELOADING=1");
 	err = conf_reload(&d->conf, d->argc, d->argv, out, msg);
 	if (!err) /* the certificate files may have been replaced */
-		err = api_tls(d->api, msg);
+		err = api_load_tls(d->api, msg);
 	tally_log_setup(d->conf.log.level, d->conf.log.format);
 	tally_buf_u8(out, 0);
 	if (err)
@@ -151,7 +152,7 @@ static void on_invalid(const char *reason)
 static int main_store(struct daemon *d, struct tally_errmsg *msg)
 {
 	struct store_opts so = {.create = true};
-	struct api_opts po = {.loop = d->loop,
+	struct host_opts po = {.loop = d->loop,
 	    .conf = &d->conf,
 	    .on_reload = on_reload,
 	    .on_change = on_change,
@@ -170,7 +171,9 @@ static int main_store(struct daemon *d, struct tally_errmsg *msg)
 		return err;
 	po.store = d->store;
 	po.node_id = d->node_id;
-	return api_new(&po, &d->api, msg);
+	err = api_new(&po, &handlers_features, &d->api, msg);
+	d->host = api_host(d->api);
+	return err;
 }
 
 static int main_apply(struct daemon *d, struct tally_errmsg *msg)
@@ -178,9 +181,9 @@ static int main_apply(struct daemon *d, struct tally_errmsg *msg)
 	struct apply_opts ao = {.store = d->store,
 	    .store_path = d->state_dir,
 	    .commit_delay_us = d->conf.commit_delay_us,
-	    .on_results = api_on_results,
-	    .on_visible = api_on_visible,
-	    .arg = d->api,
+	    .on_results = host_on_results,
+	    .on_visible = host_on_progress,
+	    .arg = d->host,
 	    .reserve = d->reserve};
 	int err = apply_new(&ao, &d->apply);
 
@@ -213,7 +216,7 @@ static void on_forward(uint64_t leader_id, struct list *proposals, void *arg)
 		struct proposal *p = list_of(i, struct proposal, node);
 
 		p->err = TALLY_ENOQUORUM;
-		api_on_failed(p, d->api);
+		host_on_failed(p, d->host);
 	}
 }
 
@@ -235,9 +238,9 @@ static int main_raft(struct daemon *d, struct tally_errmsg *msg)
 	    .cluster_id = store_cluster_id(d->store),
 	    .apply = d->apply,
 	    .reserve = d->reserve,
-	    .on_failed = api_on_failed,
-	    .on_state = api_on_state,
-	    .arg = d->api,
+	    .on_failed = host_on_failed,
+	    .on_state = host_on_progress,
+	    .arg = d->host,
 	    .transport = d->link,
 	    .address = d->link ? d->advertise : NULL,
 	    .is_joining = d->plan == STARTUP_JOINING,
@@ -372,11 +375,11 @@ static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 	    .rehash_arg = d->scrub,
 	    .contacts = (const char *const *)d->join,
 	    .is_joining = d->plan == STARTUP_JOINING,
-	    .on_state = api_on_state,
-	    .arg = d->api,
-	    .on_failed = api_on_failed,
-	    .on_results = api_on_results,
-	    .proposal_arg = d->api};
+	    .on_state = host_on_progress,
+	    .arg = d->host,
+	    .on_failed = host_on_failed,
+	    .on_results = host_on_results,
+	    .proposal_arg = d->host};
 	struct snapshot *copy = NULL;
 	struct peer *peer = NULL;
 	int err = snapshot_start(&co, &copy, msg);
@@ -407,8 +410,8 @@ static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
 	    .min_free_bytes = MAIN_BLOBS_FREE * d->conf.min_free_bytes,
 	    .grace_s = d->conf.blobs.grace_s,
 	    .scrub_s = d->conf.blobs.scrub_s,
-	    .on_done = api_blob_on_done,
-	    .arg = d->api};
+	    .on_done = host_on_blob_done,
+	    .arg = d->host};
 	struct blob *blob = NULL;
 	int err = blob_start(&bo, &blob, msg);
 
@@ -421,7 +424,7 @@ static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
 /* Start the parts that depend on the store and the transport. */
 static int main_run(struct daemon *d, struct tally_errmsg *msg)
 {
-	struct api_parts parts;
+	struct host_parts parts;
 	int err = main_apply(d, msg);
 
 	if (!err)
@@ -445,14 +448,14 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 	    .peer = d->peer,
 	    .name = d->name,
 	    .data_dir = d->conf.data_dir});
-	parts = (struct api_parts){
+	parts = (struct host_parts){
 	    .apply = d->apply,
 	    .node = d->node,
 	    .peer = d->peer,
-	    .copy = d->copy,
+	    .snapshot = d->copy,
 	    .blob = d->blob,
 	};
-	api_connect(d->api, &parts);
+	host_connect(d->host, &parts);
 	return 0;
 }
 
@@ -586,7 +589,7 @@ static void on_left(uv_async_t *h)
 {
 	struct daemon *d = h->data;
 
-	api_drain(d->api, on_drained, d);
+	host_drain(d->host, on_drained, d);
 }
 
 static void on_signal(uv_signal_t *h, int signum)
@@ -598,11 +601,11 @@ static void on_signal(uv_signal_t *h, int signum)
 	(void)uv_signal_stop(&d->sigterm);
 	(void)uv_signal_stop(&d->sigint);
 	(void)notify_send("STOPPING=1");
-	api_stopping(d->api);
+	status_stopping(d->host->status);
 	if (d->peer) /* transfer leadership while still serving requests */
 		node_leave(d->node, on_leave, d);
 	else
-		api_drain(d->api, on_drained, d);
+		host_drain(d->host, on_drained, d);
 }
 
 static void on_hangup(uv_signal_t *h, int signum)

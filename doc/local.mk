@@ -1,7 +1,12 @@
 dist_man_MANS = %D%/man/tallyd.8 %D%/man/tally.yaml.5
 EXTRA_DIST += %D%/ARCHITECTURE.md %D%/SEMANTICS.md %D%/TESTING.md
-EXTRA_DIST += %D%/API.md %D%/BENCHMARKS.md
+EXTRA_DIST += %D%/API.md %D%/openapi.json %D%/BENCHMARKS.md
 dist_man_MANS += %D%/man/tally.1 %D%/man/libtally.3
 EXTRA_DIST += %D%/examples/counter.c %D%/examples/follow.c %D%/examples/jobs.c
 EXTRA_DIST += %D%/FORMAT.md
 dist_man_MANS += %D%/man/tallyfs.8
+
+# Regenerate openapi.json and the reference in API.md from the operation table.
+api-docs: tests/lint/op_dump
+	tests/lint/op_dump | $(top_srcdir)/contrib/dev/api-docs $(srcdir)/%D%
+.PHONY: api-docs

@@ -82,6 +82,9 @@ EXTRA_DIST += \
 	tests/integ/ws.py \
 	$(END)
 EXTRA_DIST += tests/data tests/run
+check_tools += %D%/lint/op_dump
+tests_lint_op_dump_SOURCES = %D%/lint/op_dump.c
+tests_lint_op_dump_LDADD = $(storage_ldadd)
 if HAVE_CHECK
 include %D%/unit/local.mk
 include %D%/fuzz/local.mk

@@ -1,284 +1,302 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * The audit trail of this node: who changed what through it, what only
- * administrators may do, who was refused, and from where API keys are used.
- */
+/* Formats the lines of the audit trail. */
 #include <config.h>
 
-#include "daemon/api/api_priv.h"
+#include "daemon/api/audit.h"
 
 #include <inttypes.h>
 #include <sodium.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
+#include <sys/param.h>
 
 #include "audit/audit.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "daemon/util/net.h"
-#include "wire/text.h"
+#include "daemon/api/reply.h"
 
 enum {
-	AUDIT_SEEN = 4096, /* pairs of key and address; a power of two */
-	AUDIT_BODY_MAX = 1000,
-	AUDIT_REFUSED_S = 10, /* lines a second; what is more is counted */
-	AUDIT_MS_PER_S = 1000,
-	AUDIT_FREE_PART = 4, /* of min_free_bytes is left */
+	KEY_USES = 4096, /* remembered pairs of key and address */
+	BODY_MAX = 1000,
+	REFUSALS_PER_S = 10, /* further ones are only counted */
+	/* The trail may use this fraction of min_free_bytes, since the store
+	 * can accept writes into its free pages while the disk is that full. */
+	RESERVE_DIVISOR = 4,
 };
 
-struct audit_seen {
-	uint64_t pairs[AUDIT_SEEN]; /* hashes; a new one may displace another */
-	int64_t second;             /* of the refusals that were told last */
-	unsigned told;
-	unsigned more; /* were not told */
+struct auditor {
+	struct audit *trail;         /* NULL if disabled */
+	uint64_t key_uses[KEY_USES]; /* hashes; a collision evicts */
+	int64_t second;
+	unsigned refusals;   /* within that second */
+	unsigned suppressed; /* since the last recorded refusal */
 };
 
-int api_audit_open(struct api *a, struct tally_errmsg *msg)
+static struct auditor *auditor(const struct request *r)
 {
-	const struct conf *c = a->opts.conf;
-	size_t len = strlen(c->data_dir) + sizeof("/audit");
-	char *dir;
-	int err;
-
-	a->seen = tally_new(struct audit_seen);
-	if (!c->audit.max_bytes)
-		return 0;
-	dir = tally_alloc(len);
-	(void)snprintf(dir, len, "%s/audit", c->data_dir);
-	/* it goes on while the node takes writes: those may have room that
-	 * deletes have made in the store's file */
-	err = audit_open(dir, c->audit.max_bytes,
-	    c->min_free_bytes / AUDIT_FREE_PART, &a->audit, msg);
-	free(dir);
-	if (err)
-		return err;
-	tally_buf_printf(audit_begin(a->audit, "start"),
-	    ",\"node\":\"%" PRIu64 "\",\"version\":\"" PACKAGE_VERSION "\"",
-	    a->opts.node_id);
-	audit_end(a->audit);
-	return 0;
+	return host_state(r->host, &audit_service);
 }
 
-/* --- who */
-
-static void audit_who(const struct api_in *in, struct tally_buf *line)
-{
-	static const uint8_t nowhere[NET_LEN];
-	char text[NET_TEXT_MAX];
-
-	if (in->has_key) {
-		(void)sodium_bin2hex(
-		    text, sizeof(text), in->key_id, sizeof(in->key_id));
-		tally_buf_printf(line, ",\"key\":\"%s\"", text);
-	} else {
-		tally_buf_printf(line, ",\"uid\":%" PRIu32, in->caller.uid);
-	}
-	if (memcmp(in->address, nowhere, sizeof(nowhere)) != 0) {
-		net_text(in->address, text);
-		tally_buf_printf(line, ",\"address\":\"%s\"", text);
-	}
-	if (*in->request_id) {
-		tally_buf_str(line, ",\"request_id\":");
-		tally_json_string(line, tally_bytes_str(in->request_id));
-	}
-}
-
-static void audit_member(
+static void add_nonempty(
     struct tally_buf *line, const char *name, struct tally_bytes value)
 {
-	if (!value.len)
-		return;
-	tally_buf_str(line, ",");
-	tally_json_member(line, name, value);
+	if (value.len)
+		json_add(line, name, value);
 }
 
-/* --- changes */
-
-static const char *audit_op_name(enum cmd_type type)
+/* Begin a line with the identity of the client. */
+static struct tally_buf *begin_line(const struct request *r, const char *event)
 {
-	static const char *const names[] = {
-	    [CMD_SET] = "set",
-	    [CMD_DELETE] = "delete",
-	    [CMD_BUMP] = "bump",
-	    [CMD_APPEND] = "append",
-	    [CMD_WRITE_AT] = "write",
-	    [CMD_TRUNCATE] = "truncate",
-	    [CMD_MKDIR] = "mkdir",
-	    [CMD_RMDIR] = "rmdir",
-	    [CMD_RENAME] = "rename",
-	    [CMD_SYMLINK] = "symlink",
-	    [CMD_SETATTR] = "setattr",
-	    [CMD_SETXATTR] = "setxattr",
-	    [CMD_CLEAR] = "clear",
-	};
+	struct tally_buf *line = audit_begin(auditor(r)->trail, event);
+	const struct client *c = &r->client;
+	char address[NET_TEXT_MAX];
+	struct key_name name;
 
-	return (size_t)type < sizeof(names) / sizeof(names[0]) ? names[type]
-							       : NULL;
+	if (c->has_key)
+		json_add(line, "key", key_name(c->key, &name));
+	if (!c->has_key || (c->is_trusted && r->headers.caller.p))
+		tally_buf_printf(line, ",\"uid\":%" PRIu32,
+		    c->is_trusted ? c->caller.uid
+				  : http_req_peer(r->http)->uid);
+	if (c->names_caller && !c->is_trusted)
+		tally_buf_printf(
+		    line, ",\"claimed_uid\":%" PRIu32, c->caller.uid);
+	if (!sodium_is_zero(c->address, NET_LEN)) {
+		net_text(c->address, address);
+		json_add(line, "address", tally_bytes_str(address));
+	}
+	add_nonempty(line, "request_id", tally_bytes_str(r->id));
+	return line;
 }
 
-/* from 0: there was nothing; to 0: there is nothing now. */
-static void audit_one(struct api *a, const struct api_in *in,
-    enum cmd_type type, struct tally_bytes path, const struct cmd_result *r,
-    uint64_t revision)
+/* --- Changes */
+
+static bool is_audited(const struct request *r, const struct cmd *cmd)
+{
+	if (!auditor(r)->trail || cmd->type == CMD_SLOTS)
+		return false;
+	return cmd->space == TALLY_SPACE_AUTH ||
+	       (r->host->opts.conf->audit.changes &&
+		   (cmd->space == TALLY_SPACE_KEYS ||
+		       cmd->space == TALLY_SPACE_BLOBS));
+}
+
+void audit_summarize(struct request *r, const struct cmd *cmd, struct cmd *out)
+{
+	*out = (struct cmd){.type = cmd->type, .space = cmd->space};
+	if (!is_audited(r, cmd))
+		return;
+	out->at = cmd->at;
+	out->at2 = cmd->at2;
+	out->tenant = arena_copy(&r->arena, cmd->tenant);
+	out->key = arena_copy(&r->arena, cmd->key);
+	out->key2 = arena_copy(&r->arena, cmd->key2);
+	if (cmd->type == CMD_TXN)
+		out->value = arena_copy(&r->arena, cmd->value);
+}
+
+/* Record cmd, which is top or one step of it. In "from" and "to", revision 0
+ * means that the entry did not exist. */
+static void record_change(const struct request *r, const struct cmd *top,
+    const struct cmd *cmd, const struct cmd_result *result, uint64_t revision)
 {
 	static const char *const spaces[] = {[TALLY_SPACE_KEYS] = "keys",
 	    [TALLY_SPACE_BLOBS] = "blobs",
 	    [TALLY_SPACE_AUTH] = "auth"};
-	const char *op = audit_op_name(type);
+	struct tally_bytes path = cmd->key, to = cmd->key2;
 	struct tally_buf *line;
 
-	if (!op)
+	if (!result->changed ||
+	    !(cmd_has(cmd->type, CMD_T_IN_TXN) || cmd->type == CMD_CLEAR))
 		return;
-	line = audit_begin(a->audit, "change");
-	audit_who(in, line);
-	tally_buf_printf(
-	    line, ",\"op\":\"%s\",\"space\":\"%s\"", op, spaces[in->space]);
-	audit_member(line, "tenant", api_bytes(&in->tenant));
-	audit_member(line, "path", path);
-	if (type == CMD_RENAME)
-		audit_member(line, "to_path", api_bytes(&in->name));
-	if (r->time_ns)
-		tally_buf_printf(line, ",\"from\":%" PRIu64, r->was_revision);
-	tally_buf_printf(line, ",\"to\":%" PRIu64,
-	    type == CMD_DELETE || type == CMD_RMDIR ? 0 : revision);
-	tally_buf_printf(line, ",\"revision\":%" PRIu64, revision);
-	audit_end(a->audit);
+	if (cmd->at || cmd->at2) { /* the result has the resolved paths */
+		to = tally_buf_bytes(&result->data);
+		path = tally_bytes_cut(&to, '\0');
+	}
+	line = begin_line(r, "change");
+	tally_buf_printf(line, ",\"op\":\"%s\",\"space\":\"%s\"",
+	    cmd_name(cmd->type), spaces[top->space]);
+	add_nonempty(line, "tenant", top->tenant);
+	add_nonempty(line, "path", path);
+	if (cmd->type == CMD_RENAME)
+		add_nonempty(line, "to_path", to);
+	if (result->time_ns)
+		tally_buf_printf(
+		    line, ",\"from\":%" PRIu64, result->was_revision);
+	tally_buf_printf(line, ",\"to\":%" PRIu64 ",\"revision\":%" PRIu64,
+	    cmd->type == CMD_DELETE || cmd->type == CMD_RMDIR ? 0 : revision,
+	    revision);
+	audit_end(auditor(r)->trail);
 }
 
-/* Each operation of the branch that was taken; results come in the same order.
- */
-static void audit_txn(struct api *a, const struct api_in *in,
-    struct tally_bytes op, const struct cmd_result *r)
+/* Record the steps of the branch that was taken. */
+static void record_txn(const struct request *r, const struct cmd *top,
+    const struct cmd_result *result)
 {
-	struct tally_reader all = tally_reader(op.p, op.len);
-	struct tally_reader results = tally_reader(r->data.p, r->data.len);
+	struct tally_reader results =
+	    tally_reader(result->data.p, result->data.len);
 	struct cmd_result one;
-	struct cmd_txn t;
-	struct cmd c;
-	uint32_t skip;
+	struct cmd_txn txn;
+	struct cmd step;
+	int err = cmd_txn_decode(top->value, &txn);
 
-	if (cmd_decode(&all, &c) || cmd_txn_decode(c.value, &t))
+	if (err)
 		return;
-	skip = t.ncompare + (r->succeeded ? 0 : t.nthen);
-	for (uint32_t i = 0; i < skip; i++)
-		if (cmd_decode(&t.ops, &c))
-			return;
+	for (uint32_t n = txn.ncompare + (result->succeeded ? 0 : txn.nthen);
+	     !err && n; n--)
+		err = cmd_txn_next(&txn.ops, &step);
 	cmd_result_init(&one);
-	while (results.left && cmd_result_decode(&results, &one) == 0 &&
-	       cmd_decode(&t.ops, &c) == 0)
-		if (one.changed)
-			audit_one(a, in, c.type, c.key, &one, r->revision);
+	while (!err && results.left && !cmd_result_decode(&results, &one) &&
+	       !cmd_txn_next(&txn.ops, &step))
+		record_change(r, top, &step, &one, result->revision);
 	cmd_result_fini(&one);
 }
 
-void api_audit_change(struct api *a, const struct api_in *in,
-    enum cmd_type type, struct tally_bytes op, const struct cmd_result *r)
+void audit_change(struct request *r, const struct cmd *summary,
+    const struct cmd_result *result)
 {
-	if (!a->audit || !r->changed || in->space == TALLY_SPACE_CACHE ||
-	    in->space == TALLY_SPACE_EVENTS ||
-	    (in->space != TALLY_SPACE_AUTH && !a->opts.conf->audit.changes))
+	if (!summary->tenant.len || !result->changed)
 		return;
-	if (type == CMD_TXN)
-		audit_txn(a, in, op, r);
-	else if (in->at && r->data.len)
-		audit_one(a, in, type,
-		    tally_bytes(r->data.p,
-			strnlen((const char *)r->data.p, r->data.len)),
-		    r, r->revision);
+	if (summary->type == CMD_TXN)
+		record_txn(r, summary, result);
 	else
-		audit_one(a, in, type, api_bytes(&in->path), r, r->revision);
+		record_change(r, summary, summary, result, result->revision);
 }
 
-/* --- administrators, and who is none */
+/* --- Requests */
 
-static void audit_request(struct api *a, const char *event,
-    const struct api_in *in, struct tally_bytes body, int err, unsigned more)
+static struct tally_buf *begin_request_line(
+    const struct request *r, const char *event)
 {
-	struct tally_buf *line = audit_begin(a->audit, event);
+	struct tally_buf *line = begin_line(r, event);
+	const struct tally_bytes path = http_req_path(r->http);
 
-	audit_who(in, line);
-	tally_buf_printf(line, ",\"method\":\"%s\",\"route\":\"%s\"",
-	    http_method_name(in->method), in->route->path);
-	audit_member(line, "name", api_bytes(&in->tail));
-	audit_member(line, "body", body);
-	if (err)
-		tally_buf_printf(line, ",\"code\":\"%s\"", tally_err_name(err));
-	if (more)
-		tally_buf_printf(line, ",\"more\":%u", more);
-	audit_end(a->audit);
+	json_add(line, "method",
+	    tally_bytes_str(http_method_name(http_req_method(r->http))));
+	json_add(line, "route", tally_bytes(path.p, MIN(path.len, BODY_MAX)));
+	return line;
 }
 
-/* Names a secret, or could: by an escape. */
-static bool audit_may_hide(struct tally_bytes body)
+/* Add the query or the body, unless it could contain a secret: an API key, or
+ * the value of a secret setting, whose name might be escaped. */
+static void add_arguments(const struct request *r, struct tally_buf *line,
+    const char *name, struct tally_bytes text)
 {
-	return body.len && (memmem(body.p, body.len, "secret", 6) ||
-			       memchr(body.p, '\\', body.len));
+	const struct op_schema *schema = r->op->schema();
+
+	for (size_t i = 0; i < schema->count; i++)
+		if (schema->args[i].flags & ARG_SECRET)
+			return;
+	if (text.len && !memmem(text.p, text.len, "secret", 6) &&
+	    !memchr(text.p, '\\', text.len) && !memchr(text.p, '%', text.len))
+		json_add(
+		    line, name, tally_bytes(text.p, MIN(text.len, BODY_MAX)));
 }
 
-/* What is asked of a node, as far as it has no API keys in it; all others have
- * changes to show. */
-void api_audit_admin(
-    struct api *a, const struct api_in *in, struct tally_bytes body)
+static void record_key_use(struct request *r)
 {
-	if (in->route->class != API_C_OTHER || in->route->waits ||
-	    audit_may_hide(body))
-		body.len = 0;
-	if (body.len > AUDIT_BODY_MAX)
-		body.len = AUDIT_BODY_MAX;
-	if (a->audit && in->method != HTTP_M_GET && in->method != HTTP_M_HEAD)
-		audit_request(a, "admin", in, body, 0, 0);
-}
+	static const uint8_t hash_key[crypto_shorthash_KEYBYTES];
+	uint8_t pair[APIKEY_ID_LEN + NET_LEN], digest[crypto_shorthash_BYTES];
+	struct auditor *a = auditor(r);
+	char address[NET_TEXT_MAX];
+	struct key_name name;
+	uint64_t hash;
 
-/* Somebody may try a million keys: that must neither fill the trail nor push
- * out of it what it is for. */
-void api_audit_refused(struct api *a, const struct api_in *in, int err)
-{
-	struct audit_seen *s = a->seen;
-	int64_t second = in->since_ms / AUDIT_MS_PER_S;
-	const char *name = strrchr(in->route->path, '/');
-	char address[NET_TEXT_MAX], text[64];
-
-	if (second != s->second)
-		s->told = 0;
-	s->second = second;
-	if (s->told++ >= AUDIT_REFUSED_S) {
-		s->more++;
+	memcpy(pair, r->client.key.bytes, APIKEY_ID_LEN);
+	memcpy(pair + APIKEY_ID_LEN, r->client.address, NET_LEN);
+	(void)crypto_shorthash(digest, pair, sizeof(pair), hash_key);
+	hash = get_le64(digest) | 1;
+	if (a->key_uses[hash / 2 % KEY_USES] == hash)
 		return;
-	}
-	net_text(in->address, address);
-	(void)snprintf(text, sizeof(text), "%s during %s",
-	    err == TALLY_EAUTH ? "Token validation failed" : "Access refused",
-	    name ? name + 1 : in->route->path);
-	tally_log(TALLY_LOG_WARN, text, F_STR("remote_addr", address),
-	    F_STR("request_id", in->request_id), F_U64("more", s->more), F_END);
-	if (a->audit)
-		audit_request(
-		    a, "refused", in, tally_bytes(NULL, 0), err, s->more);
-	s->more = 0;
-}
-
-void api_audit_key(struct api *a, const struct api_in *in)
-{
-	uint8_t hash[crypto_shorthash_BYTES];
-	static const uint8_t plain[crypto_shorthash_KEYBYTES];
-	uint8_t pair[APIKEY_ID_LEN + NET_LEN];
-	char address[NET_TEXT_MAX], id[2 * APIKEY_ID_LEN + 1];
-	uint64_t h;
-
-	memcpy(pair, in->key_id, APIKEY_ID_LEN);
-	memcpy(pair + APIKEY_ID_LEN, in->address, NET_LEN);
-	(void)crypto_shorthash(hash, pair, sizeof(pair), plain);
-	h = get_le64(hash) | 1;
-	if (a->seen->pairs[h / 2 % AUDIT_SEEN] == h)
-		return;
-	a->seen->pairs[h / 2 % AUDIT_SEEN] = h;
-	net_text(in->address, address);
-	(void)sodium_bin2hex(id, sizeof(id), in->key_id, sizeof(in->key_id));
+	a->key_uses[hash / 2 % KEY_USES] = hash;
+	net_text(r->client.address, address);
+	(void)key_name(r->client.key, &name);
 	tally_log(TALLY_LOG_INFO, "API key used from a new address",
-	    F_STR("key", id), F_STR("remote_addr", address), F_END);
-	if (a->audit) {
-		audit_who(in, audit_begin(a->audit, "new_address"));
-		audit_end(a->audit);
+	    F_STR("key", name.text), F_STR("remote_addr", address), F_END);
+	if (a->trail) {
+		(void)begin_line(r, "new_address");
+		audit_end(a->trail);
 	}
 }
+
+void audit_request(struct request *r)
+{
+	const enum http_method method = http_req_method(r->http);
+	struct tally_buf *line;
+
+	if (r->client.has_key && !http_req_peer(r->http)->is_unix)
+		record_key_use(r);
+	if (r->op->role != OP_ADMIN || method == HTTP_M_GET ||
+	    method == HTTP_M_HEAD || !auditor(r)->trail)
+		return;
+	line = begin_request_line(r, "admin");
+	add_arguments(r, line, "query", http_req_query(r->http));
+	add_arguments(r, line, "body", http_req_body(r->http));
+	audit_end(auditor(r)->trail);
+}
+
+/* Refusals are rate-limited, so that guessing keys cannot flood the trail. */
+void audit_refusal(struct request *r, int err)
+{
+	const int64_t second = r->start_ns / NS_PER_S;
+	struct auditor *a = auditor(r);
+	char address[NET_TEXT_MAX];
+	struct tally_buf *line;
+
+	if (second != a->second)
+		a->refusals = 0;
+	a->second = second;
+	if (a->refusals++ >= REFUSALS_PER_S) {
+		a->suppressed++;
+		return;
+	}
+	net_text(r->client.address, address);
+	tally_log(TALLY_LOG_WARN,
+	    err == TALLY_EAUTH ? "authentication failed" : "access denied",
+	    F_STR("operation", r->op->name), F_STR("remote_addr", address),
+	    F_STR("request_id", r->id), F_U64("suppressed", a->suppressed),
+	    F_END);
+	if (a->trail) {
+		line = begin_request_line(r, "refused");
+		json_add(line, "code", tally_bytes_str(tally_err_name(err)));
+		if (a->suppressed)
+			tally_buf_printf(line, ",\"more\":%u", a->suppressed);
+		audit_end(a->trail);
+	}
+	a->suppressed = 0;
+}
+
+static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+{
+	const struct conf *conf = h->opts.conf;
+	struct auditor *a = state;
+	char *dir;
+	int err;
+
+	if (!conf->audit.max_bytes)
+		return 0;
+	dir = tally_format("%s/audit", conf->data_dir);
+	err = audit_open(dir, conf->audit.max_bytes,
+	    conf->min_free_bytes / RESERVE_DIVISOR, &a->trail, msg);
+	free(dir);
+	if (err)
+		return err;
+	tally_buf_printf(audit_begin(a->trail, "start"),
+	    ",\"node\":\"%" PRIu64 "\",\"version\":\"" PACKAGE_VERSION "\"",
+	    h->opts.node_id);
+	audit_end(a->trail);
+	return 0;
+}
+
+static void on_close(struct host *h, void *state)
+{
+	struct auditor *a = state;
+
+	(void)h;
+	audit_close(a->trail);
+}
+
+const struct service audit_service = {
+    .size = sizeof(struct auditor),
+    .open = on_open,
+    .on = {[SERVICE_CLOSE] = on_close},
+};

@@ -1,257 +1,155 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * So many requests a second of each API key, or of each address without one.
- * Only for who comes by TCP: mounts and people on this machine use the socket,
- * and other nodes have ways of their own.
- */
+/* Maps requests to token buckets. */
 #include <config.h>
 
-#include "daemon/api/api_priv.h"
+#include "daemon/api/rate_limit.h"
 
-#include <inttypes.h>
 #include <limits.h>
 #include <sodium.h>
 #include <stdio.h>
-#include <string.h>
+#include <sys/param.h>
 
-#include "base/clock.h"
 #include "base/log.h"
-#include "daemon/util/net.h"
+#include "daemon/api/reply.h"
 
 enum {
-	RATE_NET_LEN = 8, /* of IPv6, that one client has for itself */
-	RATE_TELL_MS = 1000,
-	RATE_TENANT_MAX = 1000000,
-	RATE_TEXT_MAX = 64,
-	RATE_LOCKS = METRICS_CATEGORIES + 2, /* from there on */
+	IPV6_CLIENT_LEN = 8, /* one client usually owns a whole /64 */
+	LOG_INTERVAL_MS = 1000,
+	TENANT_RATE_MAX = 1000000,
+	/* Bucket kinds: the categories, the two limits of a tenant, and then
+	 * all of these again for OP_OWN_BUCKET. */
+	KIND_TENANT = METRICS_CATEGORIES,
+	KIND_OWN = KIND_TENANT + 2,
+	/* First bytes of bucket names; no client address starts with them. */
+	NAME_TENANT = 0xfe,
+	NAME_KEY = 0xff,
 };
 
-static const char *const rate_names[] = {
-    [METRICS_VALUES] = "values",
-    [METRICS_CACHE] = "cache",
-    [METRICS_EVENTS] = "events",
-    [METRICS_SUBSCRIPTIONS] = "events",
-    [METRICS_BLOBS] = "blobs",
-    [METRICS_SYSTEM] = "system",
+struct limiter {
+	struct rate *rate; /* NULL until a limit applies */
+	tally_msec logged_ms;
 };
 
-static const struct rate_limit *rate_of(
-    const struct conf *c, enum metrics_category category)
+struct bucket {
+	struct rate_limit limit;
+	unsigned kind;
+	uint8_t name[RATE_WHO_LEN];
+};
+
+static bool client_bucket(
+    const struct request *r, enum metrics_category category, struct bucket *out)
 {
-	const struct rate_limit *l = &c->rate_limiters.others;
+	static const uint8_t ipv4[12] = {[10] = 0xff, 0xff};
+	const struct conf *conf = r->host->opts.conf;
+	const struct rate_limit *const limits[] = {
+	    [METRICS_VALUES] = &conf->rate_limiters.values,
+	    [METRICS_CACHE] = &conf->rate_limiters.cache,
+	    [METRICS_EVENTS] = &conf->rate_limiters.events,
+	    [METRICS_SUBSCRIPTIONS] = &conf->rate_limiters.events,
+	    [METRICS_BLOBS] = &conf->rate_limiters.blobs,
+	    [METRICS_SYSTEM] = &conf->rate_limiters.system};
+	const struct client *c = &r->client;
 
-	switch (category) {
-	case METRICS_VALUES:
-		l = &c->rate_limiters.values;
-		break;
-	case METRICS_CACHE:
-		l = &c->rate_limiters.cache;
-		break;
-	case METRICS_EVENTS:
-	case METRICS_SUBSCRIPTIONS:
-		l = &c->rate_limiters.events;
-		break;
-	case METRICS_BLOBS:
-		l = &c->rate_limiters.blobs;
-		break;
-	case METRICS_SYSTEM:
-		l = &c->rate_limiters.system;
-		break;
-	case METRICS_CATEGORIES:
-		break;
-	}
-	return l->limit ? l : &c->rate_limiters.others;
-}
-
-static void rate_who(const struct api_in *in, uint8_t out[RATE_WHO_LEN])
-{
-	const uint8_t *address = in->address;
-	static const uint8_t four[12] = {[10] = 0xff, 0xff};
-
-	memset(out, 0, RATE_WHO_LEN);
-	if (in->has_key) {
-		out[0] = 0xff; /* no address of a client begins so */
-		memcpy(out + 1, in->root_id, sizeof(in->root_id));
-	} else if (memcmp(address, four, sizeof(four)) == 0) {
-		memcpy(out, address, RATE_WHO_LEN);
+	*out = (struct bucket){.kind = category,
+	    .limit = limits[category]->limit ? *limits[category]
+					     : conf->rate_limiters.others};
+	if (c->has_key) {
+		out->name[0] = NAME_KEY;
+		memcpy(out->name + 1, c->root_key.bytes, APIKEY_ID_LEN);
 	} else {
-		memcpy(out, address, RATE_NET_LEN);
+		memcpy(out->name, c->address,
+		    memcmp(c->address, ipv4, sizeof(ipv4)) ? IPV6_CLIENT_LEN
+							   : RATE_WHO_LEN);
 	}
+	return out->limit.limit && !http_req_peer(r->http)->is_unix;
 }
 
-/* Not each time: there may be many. */
-static void rate_tell(struct api *a, const struct http_req *req,
-    const struct api_in *in, enum metrics_category category)
+static bool tenant_bucket(
+    const struct request *r, enum metrics_category category, struct bucket *out)
 {
-	int64_t now = tally_clock_mono_ms();
-	struct tally_bytes path = http_req_path(req);
-	char address[NET_TEXT_MAX], text[64];
+	const struct client *c = &r->client;
+	const bool is_event = r->space == TALLY_SPACE_EVENTS;
+	const uint64_t rate = is_event ? c->event_rate : c->data_rate;
+
+	if (!rate || category == METRICS_SYSTEM)
+		return false;
+	*out = (struct bucket){.kind = (unsigned)KIND_TENANT + is_event,
+	    .limit = {.limit = (unsigned)MIN(rate, TENANT_RATE_MAX)}};
+	(void)crypto_generichash(
+	    out->name, RATE_WHO_LEN, c->tenant.p, c->tenant.len, NULL, 0);
+	out->name[0] = NAME_TENANT;
+	return true;
+}
+
+static int refuse(struct limiter *l, struct request *r,
+    enum metrics_category category, unsigned wait_s)
+{
+	const tally_msec now = tally_clock_mono_ms();
+	char address[NET_TEXT_MAX];
 
 	metrics_add((enum metric)(METRIC_RATE_VALUES + (int)category), 1);
-	if (now - a->rate_told_ms < RATE_TELL_MS)
-		return;
-	a->rate_told_ms = now;
-	(void)snprintf(
-	    text, sizeof(text), "%.*s", (int)path.len, (const char *)path.p);
-	net_text(in->address, address);
-	tally_log(TALLY_LOG_WARN, "Rate limit exceeded",
-	    F_STR("category", rate_names[category]), F_STR("path", text),
-	    F_STR("remote_addr", address), F_END);
+	if (now - l->logged_ms >= LOG_INTERVAL_MS) {
+		l->logged_ms = now;
+		net_text(r->client.address, address);
+		tally_log(TALLY_LOG_WARN, "request rate limit reached",
+		    F_STR("category", metrics_category_name(category)),
+		    F_STR("operation", r->op->name),
+		    F_STR("remote_addr", address), F_END);
+	}
+	reply_header(r, "Retry-After: %u", wait_s);
+	return request_fail(r, TALLY_ERATE,
+	    "too many requests from this client; retry in %u s", wait_s);
 }
 
-/* A bucket from which the request needs a token. */
-struct rate_ask {
-	struct rate_limit l;
-	unsigned kind;
-	uint8_t who[RATE_WHO_LEN];
-};
-
-/* What all API keys of a tenant may ask at this node. */
-static unsigned rate_tenant(const struct api_in *in,
-    enum metrics_category category, struct rate_ask *out)
+int rate_limit_charge(struct request *r, enum metrics_category category)
 {
-	bool is_event =
-	    category == METRICS_EVENTS || category == METRICS_SUBSCRIPTIONS;
-	uint64_t most = in->rates[is_event];
+	struct rate_answer tightest = {.left = UINT_MAX}, answer;
+	const struct rate_limit *limit;
+	char lines[HTTP_NOTE_MAX + 1];
+	struct bucket buckets[2];
+	struct limiter *l;
+	bool is_allowed = true;
+	unsigned n = 0;
 
-	if (!most || category == METRICS_SYSTEM)
+	if (r->op->role == OP_ANYONE)
 		return 0;
-	out->kind = METRICS_CATEGORIES + is_event;
-	out->l = (struct rate_limit){
-	    .limit = most < RATE_TENANT_MAX ? (unsigned)most : RATE_TENANT_MAX};
-	(void)crypto_generichash(
-	    out->who, RATE_WHO_LEN, in->tenant.p, in->tenant.len, NULL, 0);
-	out->who[0] = 0xfe; /* nor does an API key begin so */
-	return 1;
-}
-
-/* What this client may ask, if it comes by TCP. */
-static unsigned rate_client(struct api *a, const struct http_req *req,
-    const struct api_in *in, enum metrics_category category,
-    struct rate_ask *out)
-{
-	out->l = *rate_of(a->opts.conf, category);
-	out->kind = category;
-	rate_who(in, out->who);
-	return out->l.limit && !http_req_peer(req)->is_unix;
-}
-
-/* Who has a lock can keep and release it, whatever else is asked: that has a
- * bucket of its own. */
-static bool rate_is_of_locks(const struct api_in *in)
-{
-	return in->route->handler == api_lock_renew ||
-	       in->route->handler == api_lock_release ||
-	       in->route->handler == api_fs_lock_unset;
-}
-
-bool api_rate_lets(struct api *a, struct http_req *req, const struct api_in *in,
-    enum metrics_category category)
-{
-	struct rate_ask ask[2];
-	const struct rate_limit *l = NULL; /* that leaves least */
-	struct rate_answer least = {.left = UINT_MAX}, is;
-	char head[HTTP_NOTE_MAX + 1], after[40];
-	bool lets = true;
-	unsigned n;
-
-	if (in->route->right == API_FREE)
-		return true;
-	/* what a client may not do takes nothing from the others of its tenant
-	 */
-	n = rate_client(a, req, in, category, &ask[0]);
-	n += rate_tenant(in, category, &ask[n]);
-	for (unsigned i = 0; i < n && rate_is_of_locks(in); i++)
-		ask[i].kind += RATE_LOCKS;
+	/* In this order, a throttled client costs its tenant nothing. */
+	n += client_bucket(r, category, &buckets[n]);
+	n += tenant_bucket(r, category, &buckets[n]);
 	if (!n)
-		return true;
-	if (!a->rate)
-		a->rate = rate_new();
-	for (unsigned i = 0; i < n && lets; i++) {
-		lets = rate_take(a->rate, ask[i].who, ask[i].kind, &ask[i].l,
-		    tally_clock_mono_ns(), &is);
-		if (!lets || is.left < least.left) {
-			least = is;
-			l = &ask[i].l;
+		return 0;
+	l = host_state(r->host, &rate_limit_service);
+	if (!l->rate)
+		l->rate = rate_new();
+	limit = &buckets[0].limit;
+	for (struct bucket *b = buckets; b < buckets + n && is_allowed; b++) {
+		if (r->op->flags & OP_OWN_BUCKET)
+			b->kind += KIND_OWN;
+		is_allowed = rate_take(
+		    l->rate, b->name, b->kind, &b->limit, r->start_ns, &answer);
+		if (!is_allowed || answer.left < tightest.left) {
+			tightest = answer;
+			limit = &b->limit;
 		}
 	}
-	(void)snprintf(head, sizeof(head),
+	(void)snprintf(lines, sizeof(lines),
 	    "X-RateLimit-Limit: %u\r\nX-RateLimit-Burst: %u\r\n"
 	    "X-RateLimit-Remaining: %u\r\n",
-	    l->limit, l->burst ? l->burst : l->limit, least.left);
-	http_req_note(req, head);
-	if (lets)
-		return true;
-	rate_tell(a, req, in, category);
-	(void)snprintf(
-	    after, sizeof(after), "Retry-After: %u\r\n", least.wait_s);
-	http_reply_err(req, TALLY_ERATE,
-	    "too many requests of this client: wait as Retry-After says",
-	    after);
-	return false;
+	    limit->limit, limit->burst ? limit->burst : limit->limit,
+	    tightest.left);
+	http_req_note(r->http, lines);
+	return is_allowed ? 0 : refuse(l, r, category, tightest.wait_s);
 }
 
-/* Of the query, or of a JSON body. Appends nothing if it is not there. */
-static int rate_param(const struct http_req *req, const cJSON *json,
-    const char *name, struct tally_buf *out, struct tally_errmsg *msg)
+static void on_close(struct host *h, void *state)
 {
-	uint64_t n;
-	int err = http_query_get(http_req_query(req), name, out);
+	struct limiter *l = state;
 
-	if (err != TALLY_ENOTFOUND)
-		return err;
-	err = api_json_u64(json, name, &n, msg);
-	if (!err)
-		tally_buf_printf(out, "%" PRIu64, n);
-	return err == TALLY_ENOTFOUND ? 0 : err;
+	(void)h;
+	rate_free(l->rate);
 }
 
-/* ops_per_sec, burst, and category: values, cache, events, blobs, system or
- * default; without one all that is about data. */
-void api_rate_set(struct api *a, struct http_req *req, const struct api_in *in)
-{
-	static const char *const all[] = {"values", "cache", "events", "blobs"};
-	struct tally_bytes body = http_req_body(req);
-	const char *only = NULL;
-	struct tally_errmsg msg = {""};
-	char name[64], category[32] = "";
-	struct tally_buf limit;
-	cJSON *json = NULL;
-	int err = body.len ? api_json(body, &json, &msg) : 0;
-
-	if (!err)
-		only = cJSON_GetStringValue(
-		    cJSON_GetObjectItemCaseSensitive(json, "category"));
-	(void)snprintf(category, sizeof(category), "%.*s",
-	    only ? (int)strlen(only) : (int)in->name.len,
-	    only ? only : (const char *)in->name.p);
-	tally_buf_init(&limit, RATE_TEXT_MAX);
-	if (!err)
-		err = rate_param(req, json, "ops_per_sec", &limit, &msg);
-	if (!err && !limit.len)
-		err = tally_fail(&msg, TALLY_EINVAL,
-		    "\"ops_per_sec\" is missing; 0 is no limit");
-	tally_buf_str(&limit, "/");
-	if (!err)
-		err = rate_param(req, json, "burst", &limit, &msg);
-	if (limit.len && limit.p[limit.len - 1] == '/')
-		limit.len--;
-	tally_buf_u8(&limit, 0);
-	if (!err)
-		err = limit.err;
-	for (size_t i = 0; !err && i < sizeof(all) / sizeof(all[0]); i++) {
-		(void)snprintf(name, sizeof(name), "rate_limiters.%s",
-		    *category ? category : all[i]);
-		err = a->opts.on_change(
-		    a->opts.arg, name, (const char *)limit.p, &msg);
-		if (*category)
-			break;
-	}
-	cJSON_Delete(json);
-	tally_buf_fini(&limit);
-	if (err)
-		api_reply_err(a, req, err, msg.text);
-	else
-		api_reply_json(
-		    a, req, 200, tally_bytes_str("{\"status\":\"ok\"}"));
-}
+const struct service rate_limit_service = {
+    .size = sizeof(struct limiter),
+    .on = {[SERVICE_CLOSE] = on_close},
+};

@@ -1,317 +1,401 @@
 // SPDX-License-Identifier: Apache-2.0
 /*
- * Reads that must see something: what was acknowledged before they came
- * (linearizable), what a caller has seen before (min_revision), or what is no
- * older than so long (bounded).
+ * Read barriers.
  *
- * A node that leads alone knows what was acknowledged: what it has executed.
- * Others ask for a confirmed read index (peer.h). One round is under way at a
- * time, and it serves all reads that came before it began; those that come
- * meanwhile share the next one. Rounds begin when the loop is about to sleep,
- * so that what arrived together is asked for together.
+ * A linearizable read must observe every write that was acknowledged before it
+ * arrived. A sole voter has executed all of those. Any other node obtains a
+ * ReadIndex (Ongaro's dissertation, section 6.4). One ReadIndex round runs at a
+ * time and serves the reads that arrived before it began. Rounds begin when the
+ * event loop is about to sleep, so that concurrent reads share one.
  */
 #include <config.h>
 
-#include "daemon/api/api_priv.h"
+#include "daemon/api/read_barrier.h"
 
-#include <stdlib.h>
-
-#include "base/mem.h"
+#include <sys/param.h>
 
 enum {
-	WAIT_TICK_MS = 50,  /* between looks at the deadlines */
-	WAIT_RETRY_MS = 20, /* between rounds while there is no leader */
+	WAIT_MAX_MS = 2000,
+	WAIT_TICK_MS = 50,   /* interval of deadline checks */
+	ROUND_RETRY_MS = 20, /* pause after a failed round */
 };
 
-struct api_wait {
+enum consistency { LINEARIZABLE, LOCAL, BOUNDED };
+
+struct barriers {
+	struct host *host;
+	struct list waiting; /* struct read, oldest first */
+	uv_timer_t tick;
+	uv_timer_t retry;
+
+	uint64_t round; /* the last one that began */
+	bool round_wanted;
+	bool round_running;
+	struct task round_done; /* with the following two results */
+	int round_err;
+	uint64_t round_index;
+};
+
+struct read {
 	struct list node;
-	struct http_req *req;
-	bool gone;
-	struct api_in in;
+	struct request *request;
+	enum op_barrier barrier;
+	enum consistency consistency;
+	uint64_t bound_ms;
+	uint64_t index;    /* the log index that must be visible */
+	uint64_t round;    /* that will determine the index; 0 if it is known */
+	bool needs_leader; /* this node must be an established leader */
+	/* A revision for which an older snapshot is valid for the target. */
+	uint64_t valid_revision;
 };
 
-/* Does this node know, without asking, what was acknowledged? */
-static bool wait_is_alone(struct api *a)
+static int parse_consistency(struct request *r, struct read *out)
+{
+	const char *text = r->args.common.consistency;
+	struct tally_bytes bound;
+
+	if (!text || strcmp(text, "linearizable") == 0)
+		return 0;
+	out->consistency = strcmp(text, "local") == 0 ? LOCAL : BOUNDED;
+	bound = tally_bytes_str(text);
+	if (out->consistency == LOCAL ||
+	    (tally_bytes_eq(
+		 tally_bytes_cut(&bound, ':'), tally_bytes_str("bounded")) &&
+		args_parse_u64(bound, 10, &out->bound_ms)))
+		return 0;
+	return request_fail(r, TALLY_EINVAL,
+	    "\"consistency\" must be linearizable, local or bounded:MS");
+}
+
+int read_barrier_check(struct request *r)
+{
+	return parse_consistency(r, &(struct read){0});
+}
+
+/* --- What a read must observe */
+
+static bool is_sole_voter(const struct host *h)
 {
 	struct node_view v;
 
-	if (!a->peer)
+	if (!h->parts.peer)
 		return true;
-	node_view(a->node, &v);
+	node_view(h->parts.node, &v);
 	return v.ready && v.is_voter && v.voters == 1;
 }
 
-/* Is what can be read here new enough for a bounded read? */
-static bool wait_is_fresh(struct api *a, const struct api_in *in)
+static bool is_within_bound(const struct host *h, const struct read *rd)
 {
-	int64_t since;
+	int64_t since_ms;
 
-	if (!a->peer)
-		return node_ready(a->node);
-	since = peer_fresh_since(a->peer);
-	return since > 0 && (uint64_t)(in->since_ms - since) <= in->bound_ms;
+	if (!h->parts.peer)
+		return node_ready(h->parts.node);
+	since_ms = peer_fresh_since(h->parts.peer);
+	return since_ms > 0 && (uint64_t)(rd->request->start_ns / NS_PER_MS -
+					  since_ms) <= rd->bound_ms;
 }
 
-/* Are commits to come often from now on? A mount looks a name up before each
- * file that it makes, and lists what it removes: its writes would wait behind
- * syncs that nobody needs. Such a look asks for a commit if it needs one, which
- * it can for what is executed or has a read index. */
-static bool wait_is_reader(struct api *a, const struct api_in *in)
+/* Report whether the read should make commits frequent. A mount looks up each
+ * name before creating it, and its writes would then wait for needless commits.
+ * Such a lookup requests a commit only when it turns out to need one. */
+static bool wants_commits(const struct host *h, const struct read *rd)
 {
-	return in->route->waits != API_FOR_NAME ||
-	       in->consistency == API_BOUNDED ||
-	       in->min_revision > apply_executed_revision(a->apply);
+	return rd->barrier != OP_BARRIER_LOOKUP || rd->consistency == BOUNDED ||
+	       rd->request->args.common.min_revision >
+		   apply_executed_revision(h->parts.apply);
 }
 
-/* What must be visible before this read may run? */
-static void wait_aim(struct api *a, struct api_in *in)
+static void choose_index(struct barriers *b, struct read *rd)
 {
-	in->target_index = wait_is_reader(a, in) ? apply_read(a->apply) : 0;
-	in->round = 0;
-	in->needs_ready = false;
-	if (in->consistency == API_LOCAL) {
-		/* of its path all that this node has executed, or who writes
-		 * by one door and looks by the other finds nothing */
-		if (in->route->waits >= API_FOR_PATH)
-			in->target_index = apply_executed(a->apply);
-		return;
+	const struct host *h = b->host;
+	struct apply *apply = h->parts.apply;
+
+	rd->index = wants_commits(h, rd) ? apply_read(apply) : 0;
+	if (rd->consistency == LOCAL) {
+		/* Observe writes to the target through other clients of this
+		 * node. */
+		if (rd->barrier >= OP_BARRIER_PATH)
+			rd->index = apply_executed(apply);
+	} else if (rd->consistency == BOUNDED && is_within_bound(h, rd)) {
+		rd->index = apply_visible(apply);
+	} else if (is_sole_voter(h)) {
+		rd->needs_leader = true;
+		rd->index = apply_executed(apply);
+	} else {
+		rd->round = b->round + 1;
+		b->round_wanted = true;
 	}
-	if (in->consistency == API_BOUNDED && wait_is_fresh(a, in)) {
-		/* what was judged, not what this turn of the loop has seen */
-		in->target_index = apply_visible(a->apply);
-		return;
-	}
-	if (wait_is_alone(a)) {
-		in->needs_ready = true;
-		in->target_index = apply_executed(a->apply);
-		return;
-	}
-	in->round = a->round + 1;
-	a->round_wanted = true;
 }
 
-/* What is visible is too old, but may be true for one path. */
-static bool wait_is_untouched(struct api *a, struct api_in *in)
+/* Resolve the target into r->view.path and apply the `parent` argument. */
+static int resolve_target(struct request *r, uint8_t buf[TALLY_PATH_MAX])
 {
-	uint64_t revision = apply_executed_revision(a->apply);
-	struct tally_bytes path = api_bytes(&in->path), key;
-	uint8_t buf[ENTRY_KEY_MAX], full[TALLY_PATH_MAX];
-	struct query_scope s;
-	struct store_txn *t;
+	const struct common_args *a = &r->args.common;
+	struct view *v = &r->view;
+	struct tally_bytes dir;
+	struct tally_attr attr;
+	int err;
 
-	if (in->route->waits < API_FOR_PATH || in->of_locks ||
-	    revision < in->min_revision ||
-	    apply_executed(a->apply) < in->target_index)
+	v->path = r->args.path;
+	err = query_resolve(v->txn, &v->scope, a->at, buf, &v->path);
+	/* The message of request_check_target would disclose the path. */
+	if (!err && a->at && request_check_target(r, v->path))
+		err = request_fail(r, TALLY_EPERM,
+		    "the target of \"at\" is outside this API key's prefix");
+	dir = tally_bytes(v->path.p, tally_path_parent(v->path));
+	if (err || !a->parent || !dir.len)
+		return err;
+	err = query_stat(v->txn, &v->scope, dir, &attr);
+	if (err == TALLY_ENOTFOUND || (!err && attr.ino != a->parent))
+		return TALLY_ESTALE;
+	return err;
+}
+
+/* Report whether an outdated snapshot can serve the read, because its target
+ * has not been modified since. */
+static bool is_current_for_target(struct read *rd)
+{
+	struct request *r = rd->request;
+	const struct common_args *a = &r->args.common;
+	struct apply *apply = r->host->parts.apply;
+	const uint64_t revision = apply_executed_revision(apply);
+	uint8_t path[TALLY_PATH_MAX], buf[ENTRY_KEY_MAX];
+	struct view *v = &r->view;
+	struct tally_bytes key;
+
+	/* A mode check also depends on the target's ancestors. */
+	if (rd->barrier < OP_BARRIER_PATH || revision < a->min_revision ||
+	    apply_executed(apply) < rd->index ||
+	    r->client.caller.flags & CMD_CALLER_CHECK_MODES)
 		return false;
-	/* the root has attributes of its own, and so has a new tenant */
-	if (path.len > TALLY_PATH_MAX || api_reader(a, 0, &t) ||
-	    query_scope(t, in->space, api_bytes(&in->tenant), &s) ||
-	    !s.tenant || query_resolve(t, &s, in->at, full, &path) ||
-	    path.len == 0 || in->caller.flags & CMD_CALLER_CHECK_MODES)
+	/* The index does not cover the root or a new tenant. */
+	if (request_open_view(r, 0) || !v->scope.tenant ||
+	    resolve_target(r, path) || !v->path.len)
 		return false;
-	key = entry_key(buf, s.space, s.tenant, path);
-	if (api_check_parent(in, t, &s))
-		return false;
-	if (apply_touched(a->apply, key) > store_state(t)->applied_index) {
-		/* who has written it last knows how it is */
-		in->is_same = in->route->handler == api_fs_stat && !in->at &&
-			      in->has_from && !apply_stalled(a->apply) &&
-			      in->from <= revision &&
-			      apply_changed(a->apply, key) <= in->from;
-		if (!in->is_same)
+	key = entry_key(buf, v->scope.space, v->scope.tenant, v->path);
+	if (apply_touched(apply, key) > store_state(v->txn)->applied_index) {
+		/* An inode may have left the path that the snapshot shows. */
+		v->is_unchanged =
+		    a->has_since && !apply_stalled(apply) &&
+		    a->since <= revision &&
+		    (a->at ? revision : apply_changed(apply, key)) <= a->since;
+		if (!v->is_unchanged)
 			return false;
 	}
-	in->target_index = 0;
-	/* a client asks for no less from then on: no more is promised than it
-	 * needs, for a full disk shows nothing newer */
-	in->as_of =
-	    in->consistency == API_LINEARIZABLE ? revision : in->min_revision;
+	rd->index = 0;
+	/* The client will demand the reported revision from now on, and a node
+	 * with a full disk could not provide it. So report no more than
+	 * necessary. */
+	rd->valid_revision =
+	    rd->consistency == LINEARIZABLE ? revision : a->min_revision;
+	if (v->is_unchanged)
+		rd->valid_revision = MAX(rd->valid_revision, a->since);
 	return true;
 }
 
-/* Would what is visible do, if nothing newer comes? */
-static bool wait_takes_any(struct api *a, const struct api_in *in)
+/* Report whether the visible state will do if nothing newer can be had. */
+static bool accepts_visible(const struct read *rd)
 {
-	return in->consistency == API_LOCAL &&
-	       apply_visible_revision(a->apply) >= in->min_revision;
+	return rd->consistency == LOCAL &&
+	       host_revision(rd->request->host) >=
+		   rd->request->args.common.min_revision;
 }
 
-static bool wait_is_over(struct api *a, struct api_in *in)
+static bool is_satisfied(struct read *rd)
 {
-	if (in->round || (in->needs_ready && !node_ready(a->node)))
+	const struct host_parts *parts = &rd->request->host->parts;
+
+	if (rd->round || (rd->needs_leader && !node_ready(parts->node)))
 		return false;
-	if (wait_takes_any(a, in) && apply_stalled(a->apply))
+	if (accepts_visible(rd) && apply_stalled(parts->apply))
 		return true;
-	if (apply_visible(a->apply) >= in->target_index &&
-	    apply_visible_revision(a->apply) >= in->min_revision)
+	if (apply_visible(parts->apply) >= rd->index &&
+	    apply_visible_revision(parts->apply) >=
+		rd->request->args.common.min_revision)
 		return true;
-	return wait_is_untouched(a, in);
+	return is_current_for_target(rd);
 }
 
-static void on_wait_gone(struct http_req *req, void *arg)
-{
-	struct api_wait *w = arg;
+/* --- Running and waiting */
 
-	(void)req;
-	w->gone = true;
+static int run_handler(const struct read *rd)
+{
+	struct request *r = rd->request;
+	const struct op_arg *target = r->args.target;
+	uint8_t path[TALLY_PATH_MAX];
+	int err = request_open_view(r, rd->index);
+
+	*r->msg.text = '\0';
+	r->view.barrier = rd->barrier;
+	if (err)
+		return err;
+	request_set_revision(r,
+	    r->view.is_unchanged
+		? rd->valid_revision
+		: MAX(store_state(r->view.txn)->revision, rd->valid_revision));
+	if (!r->view.is_unchanged)
+		err = resolve_target(r, path);
+	/* Handlers filter the entries under a prefix themselves. */
+	if (!err && target && target->type == ARG_PATH)
+		err = request_access(r, r->view.path,
+		    r->op->flags & OP_METADATA ? 0 : QUERY_READ);
+	if (!err)
+		err = r->handler(r);
+	request_observe(r, r->start_ns);
+	return err;
 }
 
-static void wait_free(struct api_wait *w)
+static int fail_late(const struct read *rd)
 {
-	http_req_unref(w->req);
-	free(w);
+	return request_fail(rd->request, TALLY_EAGAIN, "%s",
+	    rd->round || rd->needs_leader
+		? "no leader is confirmed by a majority; try again, or read "
+		  "possibly stale data with consistency=local"
+		: "this node has not yet applied the writes that this read "
+		  "must observe; try again");
 }
 
-static void on_tick(uv_timer_t *h)
+static void check_waiting(struct host *h, void *state)
 {
-	struct api *a = h->data;
+	struct barriers *b = state;
+	const int64_t now_ns = tally_clock_mono_ns();
 
-	api_wake_waiting(a);
-}
-
-static void wait_add(
-    struct api *a, struct http_req *req, const struct api_in *in)
-{
-	struct api_wait *w = tally_new(struct api_wait);
-
-	w->req = http_req_ref(req);
-	w->in = *in;
-	http_req_on_gone(req, on_wait_gone, w);
-	if (list_empty(&a->waiting))
-		(void)uv_timer_start(
-		    &a->wait_tick, on_tick, WAIT_TICK_MS, WAIT_TICK_MS);
-	list_add_tail(&a->waiting, &w->node);
-	if (!in->round || wait_is_reader(a, in))
-		apply_want(a->apply, apply_executed(a->apply));
-}
-
-void api_read(struct api *a, struct http_req *req, struct api_in *in)
-{
-	if (!a->node) {
-		api_reply_err(a, req, TALLY_EAGAIN, api_starting(a));
-		return;
-	}
-	if (a->out_of_service) {
-		api_reply_err(a, req, TALLY_EAGAIN, a->out_of_service);
-		return;
-	}
-	wait_aim(a, in);
-	if (wait_is_over(a, in))
-		api_run(a, req, in);
-	else
-		wait_add(a, req, in);
-}
-
-static const char *wait_why(const struct api_wait *w)
-{
-	return w->in.round || w->in.needs_ready
-		   ? "no leader that a majority confirms, so nothing newer "
-		     "than the local state can be read: try again, or read "
-		     "with consistency=local"
-		   : "what this read must see is not here yet: try again";
-}
-
-void api_wake_waiting(struct api *a)
-{
-	int64_t now = tally_clock_mono_ms();
-
-	list_each_safe(i, tmp, &a->waiting)
+	list_each_safe(i, next, &b->waiting)
 	{
-		struct api_wait *w = list_of(i, struct api_wait, node);
-		bool ok = wait_is_over(a, &w->in);
-		bool late = now - w->in.since_ms >= API_READ_WAIT_MS;
+		struct read *rd = list_of(i, struct read, node);
+		struct request *r = rd->request;
+		const bool is_gone = http_req_is_over(r->http);
+		int err = host_check_serving(h, TALLY_EAGAIN, &r->msg);
 
-		if (!ok && !late && !w->gone && !a->out_of_service) {
-			if (!w->in.round)
-				apply_want(a->apply, w->in.target_index);
-			continue;
+		if (!err && !is_gone && !is_satisfied(rd)) {
+			if ((now_ns - r->start_ns) / NS_PER_MS < WAIT_MAX_MS) {
+				if (!rd->round)
+					apply_want(h->parts.apply, rd->index);
+				continue;
+			}
+			err = accepts_visible(rd) ? 0 : fail_late(rd);
 		}
-		/* any state would do: the disk may hang */
-		ok |= wait_takes_any(a, &w->in);
 		list_del(i);
-		if (w->gone) { /* what it begins now nobody would end */
-			wait_free(w);
-			continue;
-		}
-		http_req_on_gone(w->req, NULL, NULL);
-		if (a->out_of_service)
-			api_reply_err(
-			    a, w->req, TALLY_EAGAIN, a->out_of_service);
-		else if (ok)
-			api_run(a, w->req, &w->in);
-		else
-			api_reply_err(a, w->req, TALLY_EAGAIN, wait_why(w));
-		wait_free(w);
+		request_finish(r, err || is_gone ? err : run_handler(rd));
 	}
-	if (list_empty(&a->waiting))
-		(void)uv_timer_stop(&a->wait_tick);
+	if (list_empty(&b->waiting))
+		(void)uv_timer_stop(&b->tick);
 }
 
-/* --- rounds */
+static void on_tick(uv_timer_t *timer)
+{
+	struct barriers *b = timer->data;
 
-/* On P. */
+	check_waiting(b->host, b);
+}
+
+int read_barrier_run(struct request *r, enum op_barrier barrier)
+{
+	struct barriers *b = host_state(r->host, &read_barrier_service);
+	struct read first = {.request = r, .barrier = barrier}, *rd;
+	struct apply *apply = r->host->parts.apply;
+	int err = parse_consistency(r, &first);
+
+	if (!err)
+		err = host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
+	if (err)
+		return err;
+	/* Locks have no revision that min_revision could refer to. */
+	if (barrier == OP_BARRIER_LOCKS)
+		first.consistency = LINEARIZABLE;
+	choose_index(b, &first);
+	if (is_satisfied(&first))
+		return run_handler(&first);
+	rd = arena_alloc(&request_ref(r)->arena, sizeof(*rd));
+	*rd = first;
+	if (list_empty(&b->waiting))
+		(void)uv_timer_start(
+		    &b->tick, on_tick, WAIT_TICK_MS, WAIT_TICK_MS);
+	list_add_tail(&b->waiting, &rd->node);
+	if (!rd->round || wants_commits(r->host, rd))
+		apply_want(apply, apply_executed(apply));
+	return 0;
+}
+
+/* --- ReadIndex rounds */
+
+/* Runs on the peer thread. */
 static void on_read_index(int err, uint64_t index, void *arg)
 {
-	struct api *a = arg;
+	struct barriers *b = arg;
 
-	pthread_mutex_lock(&a->lock);
-	a->round_ended = true;
-	a->round_err = err;
-	a->round_index = index;
-	pthread_mutex_unlock(&a->lock);
-	(void)uv_async_send(&a->wake);
+	b->round_err = err;
+	b->round_index = index;
+	host_post(b->host, &b->round_done);
 }
 
-void api_round_begin(struct api *a)
+static void begin_round(struct host *h, void *state)
 {
-	if (!a->round_wanted || a->round_busy ||
-	    tally_clock_mono_ms() < a->round_after_ms)
+	struct barriers *b = state;
+
+	if (!b->round_wanted || b->round_running)
 		return;
-	a->round_wanted = false;
-	a->round_busy = true;
-	a->round++;
-	peer_read_index(a->peer, on_read_index, a);
+	b->round_wanted = false;
+	b->round_running = true;
+	b->round++;
+	peer_read_index(h->parts.peer, on_read_index, b);
 }
 
-static void on_retry(uv_timer_t *h)
+static void on_retry(uv_timer_t *timer)
 {
-	(void)h; /* the loop turns, and a round begins */
+	struct barriers *b = timer->data;
+
+	b->round_running = false;
 }
 
-void api_round_end(struct api *a)
+static void end_round(struct task *t)
 {
-	uint64_t index;
-	bool ended;
-	int err;
+	struct barriers *b = list_of(t, struct barriers, round_done);
 
-	pthread_mutex_lock(&a->lock);
-	ended = a->round_ended;
-	err = a->round_err;
-	index = a->round_index;
-	a->round_ended = false;
-	pthread_mutex_unlock(&a->lock);
-	if (!ended)
-		return;
-	a->round_busy = false;
-	list_each(i, &a->waiting)
+	list_each(i, &b->waiting)
 	{
-		struct api_wait *w = list_of(i, struct api_wait, node);
+		struct read *rd = list_of(i, struct read, node);
 
-		if (w->in.round != a->round)
+		if (rd->round != b->round)
 			continue;
-		w->in.round = err ? a->round + 1 : 0;
-		w->in.target_index = err ? 0 : index;
-		a->round_wanted |= err != 0;
+		rd->round = b->round_err ? b->round + 1 : 0;
+		rd->index = b->round_err ? 0 : b->round_index;
+		b->round_wanted |= b->round_err != 0;
 	}
-	if (!err)
-		return;
-	a->round_after_ms = tally_clock_mono_ms() + WAIT_RETRY_MS;
-	(void)uv_timer_start(&a->round_retry, on_retry, WAIT_RETRY_MS, 0);
+	if (b->round_err)
+		(void)uv_timer_start(&b->retry, on_retry, ROUND_RETRY_MS, 0);
+	else
+		b->round_running = false;
 }
 
-void api_wait_close(struct api *a)
+static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 {
-	for (struct list *i = list_pop(&a->waiting); i;
-	     i = list_pop(&a->waiting))
-		wait_free(list_of(i, struct api_wait, node));
+	struct barriers *b = state;
+
+	(void)msg;
+	b->host = h;
+	b->round_done.run = end_round;
+	list_init(&b->waiting);
+	(void)uv_timer_init(h->opts.loop, &b->tick);
+	(void)uv_timer_init(h->opts.loop, &b->retry);
+	b->tick.data = b->retry.data = b;
+	return 0;
 }
+
+static void on_close(struct host *h, void *state)
+{
+	struct barriers *b = state;
+	struct list *i;
+
+	(void)h;
+	while ((i = list_pop(&b->waiting)))
+		request_unref(list_of(i, struct read, node)->request);
+}
+
+const struct service read_barrier_service = {
+    .size = sizeof(struct barriers),
+    .open = on_open,
+    .on = {[SERVICE_VISIBLE] = check_waiting,
+	[SERVICE_IDLE] = begin_round,
+	[SERVICE_CLOSE] = on_close},
+};

@@ -335,24 +335,34 @@ static int conf_find_group(const char *name, gid_t *out_gid)
 	return 0;
 }
 
-static int conf_fill_group(
+/* Resolve a setting that names a group. An empty one gives (gid_t)-1. */
+static int conf_resolve_group(const struct conf *c, const struct conf_input *in,
+    enum conf_id id, const char *name, gid_t *out, struct tally_errmsg *msg)
+{
+	*out = (gid_t)-1;
+	if (!*name || conf_find_group(name, out) == 0)
+		return 0;
+	(void)tally_fail(msg, TALLY_EINVAL, "unknown group '%s'", name);
+	conf_prefix_origin(in, id, c->source[id], msg);
+	return TALLY_EINVAL;
+}
+
+static int conf_fill_groups(
     struct conf *c, const struct conf_input *in, struct tally_errmsg *msg)
 {
-	c->socket_gid = (gid_t)-1;
+	int err;
+
 	if (!c->socket_group) {
 		bool has = geteuid() == 0 && conf_find_group(conf_default_group,
 						 &c->socket_gid) == 0;
 
 		c->socket_group = tally_strdup(has ? conf_default_group : "");
-		return 0;
 	}
-	if (conf_find_group(c->socket_group, &c->socket_gid) == 0)
-		return 0;
-	(void)tally_fail(
-	    msg, TALLY_EINVAL, "unknown group '%s'", c->socket_group);
-	conf_prefix_origin(
-	    in, CONF_SOCKET_GROUP, c->source[CONF_SOCKET_GROUP], msg);
-	return TALLY_EINVAL;
+	err = conf_resolve_group(
+	    c, in, CONF_SOCKET_GROUP, c->socket_group, &c->socket_gid, msg);
+	return err ? err
+		   : conf_resolve_group(c, in, CONF_BACKUP_GROUP,
+			 c->backup.group, &c->backup.gid, msg);
 }
 
 /* On a single CPU, busy polling only delays other threads. */
@@ -379,7 +389,7 @@ static int conf_fill(
 		err = conf_fill_path(
 		    c, CONF_BACKUP_DIR, c->data_dir, "/backups", msg);
 	if (!err)
-		err = conf_fill_group(c, in, msg);
+		err = conf_fill_groups(c, in, msg);
 	if (!err && c->source[CONF_SPIN_US] == CONF_FROM_DEFAULT)
 		c->spin_us = conf_default_spin();
 	if (!err && *c->join &&

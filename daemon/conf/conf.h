@@ -83,6 +83,8 @@ struct conf {
 	struct {
 		char *dir;
 		unsigned keep; /* complete backups; 0 = all */
+		char *group;   /* name or number; "" = none */
+		gid_t gid;     /* resolved; (gid_t)-1 = none */
 	} backup;
 	struct {
 		unsigned grace_s; /* retention of unreferenced chunks */

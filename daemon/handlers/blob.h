@@ -1,55 +1,40 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * For the api*.c files only: blobs. Jobs run on the workers of blob.h and end
- * on H.
+ * What blob uploads and downloads share: a request whose chunks are processed
+ * by the blob workers, one job at a time. API thread only.
  */
 #ifndef TALLY_DAEMON_HANDLERS_BLOB_H
 #define TALLY_DAEMON_HANDLERS_BLOB_H
 
-#include "daemon/api/api_priv.h"
-#include "daemon/blob/blob.h"
+#include "daemon/handlers/handlers.h"
 
-struct api_blob_job {
-	struct blob_job job;
-	void (*done)(struct api_blob_job *j); /* on H */
+/* Embedded in an upload or download, which lives in the request's arena. */
+struct transfer {
+	struct blob_task task;
+	struct request *request;
+	unsigned *count; /* of transfers in this direction */
+	int (*run)(struct blob *b, struct transfer *t);
+	int (*next)(struct transfer *t);
+	void (*fini)(struct transfer *t);
+	int err;         /* of run */
+	bool is_busy;    /* a worker has it */
+	bool is_over;    /* the request has been answered or abandoned */
+	bool is_sending; /* the response has begun */
 };
 
-/* --- blob.c */
-
-/* Run what is due of done. */
-void api_blob_done(struct api *a);
-/* Words for a person; NULL: those of the error table. */
-const char *api_blob_refusal(int err);
-/* May a blob be written now? */
-int api_blob_can(struct api *a, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* May this operation on the space of blobs be proposed? */
-int api_blob_may(struct api *a, const struct api_in *in, const struct cmd *op,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Header lines of the answer to a write. */
-void api_blob_tell(
-    const struct api_in *in, const struct cmd_result *r, struct api_headers *h);
-/* Does this route take its body piece by piece? Then api_blob_head is called
- * with its head, and returns the most bytes that it may have. */
-bool api_blob_takes(const struct api_route *r);
-/* Of so many places those that req may take: slow clients from elsewhere leave
- * some to mounts on this host. */
-unsigned api_blob_places(const struct http_req *req, unsigned all);
-/* The request was answered when its body had come: forget that. */
-void api_blob_refused(struct http_req *req);
-size_t api_blob_head(
-    struct api *a, struct http_req *req, const struct api_in *in);
-void api_blob_set(struct api *a, struct http_req *req, const struct api_in *in);
-void api_blob_chunk_set(
-    struct api *a, struct http_req *req, const struct api_in *in);
-void api_blob_commit(
-    struct api *a, struct http_req *req, const struct api_in *in);
-
-/* --- blob_read.c */
-
-void api_blob_get(struct api *a, struct http_req *req, const struct api_in *in);
-void api_blob_chunk_get(
-    struct api *a, struct http_req *req, const struct api_in *in);
-void api_blob_verify(
-    struct api *a, struct http_req *req, const struct api_in *in);
+/* Start t, which takes a reference to r. The state of service counts the
+ * transfers, and TALLY_EBUSY is returned if there are max already. fini is
+ * called when t has ended and no worker uses it. */
+int transfer_begin(struct transfer *t, struct request *r,
+    const struct service *service, unsigned max,
+    void (*fini)(struct transfer *t)) TALLY_MUST_CHECK;
+/* Call run on a worker and, if it succeeds, next on the API thread. An error
+ * from either ends the transfer. */
+void transfer_submit(struct transfer *t, enum blob_kind kind,
+    int (*run)(struct blob *b, struct transfer *t),
+    int (*next)(struct transfer *t));
+/* End the transfer, reporting err to the client if it is nonzero. t may be
+ * freed. Returns 0, for use as the result of a handler or of `next`. */
+int transfer_end(struct transfer *t, int err);
 
 #endif

@@ -1,375 +1,207 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * Blobs go out, chunk by chunk: each is whole and compared with its hash before
- * a byte of it is sent. The next one is read when the client has taken the
- * last.
- */
+/* Blob downloads. Each chunk is verified before any of it is sent, and the next
+ * one is read only when the client has consumed it. */
 #include <config.h>
 
-#include "daemon/api/api_priv.h"
+#include "daemon/handlers/blob.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
+#include <sys/param.h>
 
-#include "daemon/handlers/blob.h"
 #include "base/mem.h"
 
 enum {
 	DOWNLOADS_MAX = 64, /* each holds one chunk */
-	DOWNLOAD_PIECE = 256 << 10,
+	SEND_MAX = 256 << 10,
 };
 
+const struct service download_service = {.size = sizeof(unsigned)};
+
 struct download {
-	struct api_blob_job j;
-	struct api *api;
-	struct http_req *req;
-	struct tally_buf value; /* the record's, which list points into */
-	struct blob_list list;
-	struct api_headers headers;
+	struct transfer transfer;
+	struct blob_list list; /* size 0 for a single chunk of unknown length */
 	int status;
-	uint64_t at;  /* next byte to send */
-	uint64_t end; /* behind the last one */
-	uint8_t *buf; /* the chunk with the byte at, if loaded says so */
-	uint32_t len;
-	uint64_t loaded; /* 1 + its number; 0 = none */
-	bool is_busy;
-	bool is_begun;
-	bool is_over;
-	int err;
+	uint64_t offset; /* of the next byte to send */
+	uint64_t end;
+	uint8_t *chunk;
+	uint32_t chunk_len;
+	uint64_t chunk_end; /* offset at which the next chunk must be read */
 	struct blob_check check;
 };
 
-static void download_end(struct download *d)
+static struct download *download_of(struct transfer *t)
 {
-	struct api *a = d->api;
+	return list_of(t, struct download, transfer);
+}
 
-	if (d->req) {
-		http_req_on_gone(d->req, NULL, NULL);
-		http_stream_on_writable(d->req, NULL, NULL);
-		http_req_unref(d->req);
-		d->req = NULL;
+static void download_fini(struct transfer *t)
+{
+	free(download_of(t)->chunk);
+}
+
+static int download_begin(struct request *r, struct download *d)
+{
+	return transfer_begin(
+	    &d->transfer, r, &download_service, DOWNLOADS_MAX, download_fini);
+}
+
+/* Look up the target and copy its chunk list. */
+static int find_blob(
+    struct request *r, struct tally_attr *attr, struct blob_list *out)
+{
+	struct entry e;
+	int err = request_stat(r, attr);
+
+	if (!err && attr->kind != TALLY_KIND_FILE)
+		err =
+		    attr->kind == TALLY_KIND_DIR ? TALLY_EISDIR : TALLY_ENOTREG;
+	if (!err)
+		err =
+		    query_entry(r->view.txn, &r->view.scope, r->view.path, &e);
+	return err ? err
+		   : blob_list_decode(arena_copy(&r->arena, e.value), out);
+}
+
+/* Runs on a worker. */
+static int run_load(struct blob *b, struct transfer *t)
+{
+	struct download *d = download_of(t);
+	const uint64_t i = d->offset / BLOB_CHUNK;
+	int err;
+
+	if (!d->chunk && !(d->chunk = tally_try_alloc(BLOB_CHUNK)))
+		return TALLY_ENOMEM;
+	err = blob_get(
+	    b, d->list.hashes + i * BLOB_HASH_LEN, d->chunk, &d->chunk_len);
+	if (!err && d->list.size &&
+	    d->chunk_len != blob_chunk_len(d->list.size, i))
+		err = TALLY_ECORRUPT;
+	d->chunk_end = i * BLOB_CHUNK + d->chunk_len;
+	return err;
+}
+
+static void on_writable(struct http_req *req, void *arg);
+
+static int send_more(struct transfer *t)
+{
+	struct download *d = download_of(t);
+	struct request *r = t->request;
+	const bool is_done = d->offset == d->end || request_is_head(r);
+	size_t n;
+
+	if (!is_done && d->offset >= d->chunk_end) {
+		transfer_submit(t, BLOB_READS, run_load, send_more);
+		return 0;
 	}
-	d->is_over = true;
-	if (d->is_busy)
-		return;
-	tally_buf_fini(&d->value);
-	free(d->buf);
-	free(d);
-	a->ndownloads--;
-	api_job_end(a);
-}
-
-static void on_gone(struct http_req *req, void *arg)
-{
-	(void)req;
-	download_end(arg);
-}
-
-static struct download *download_new(struct api *a, struct http_req *req)
-{
-	struct download *d = tally_new(struct download);
-
-	d->api = a;
-	d->req = http_req_ref(req);
-	tally_buf_init(&d->value, CMD_ENTRY_MAX);
-	a->ndownloads++;
-	api_job_begin(a);
-	http_req_on_gone(req, on_gone, d);
-	return d;
-}
-
-static void download_submit(struct download *d,
-    void (*run)(struct blob *b, struct blob_job *j),
-    void (*done)(struct api_blob_job *j))
-{
-	d->is_busy = true;
-	d->j.job.run = run;
-	d->j.done = done;
-	blob_submit(d->api->blob, BLOB_READS, &d->j.job);
-}
-
-/* --- sending */
-
-/* On a worker. */
-static void on_load(struct blob *b, struct blob_job *j)
-{
-	struct download *d = list_of(j, struct download, j.job);
-	uint64_t i = d->at / BLOB_CHUNK;
-
-	if (!d->buf)
-		d->buf = tally_try_alloc(BLOB_CHUNK);
-	d->err = d->buf ? blob_get(b, d->list.hashes + i * BLOB_HASH_LEN,
-			      d->buf, &d->len)
-			: TALLY_ENOMEM;
-	if (!d->err && d->list.size &&
-	    d->len != blob_chunk_len(d->list.size, i))
-		d->err = TALLY_ECORRUPT;
-	d->loaded = i + 1;
-}
-
-static void download_more(struct download *d);
-
-static void on_loaded(struct api_blob_job *j)
-{
-	struct download *d = list_of(j, struct download, j);
-
-	d->is_busy = false;
-	if (d->is_over) {
-		download_end(d);
-		return;
+	if (!t->is_sending) {
+		t->is_sending = true;
+		http_stream_begin(r->http, d->status, REPLY_RAW,
+		    reply_headers(r), (int64_t)(d->end - d->offset));
+		http_stream_on_writable(r->http, on_writable, t);
 	}
-	if (!d->err) {
-		download_more(d);
-		return;
+	if (is_done) {
+		http_stream_end(r->http);
+		return transfer_end(t, 0);
 	}
-	if (d->is_begun) /* the only honest end */
-		http_stream_abort(d->req);
-	else
-		api_reply_err(d->api, d->req, d->err, api_blob_refusal(d->err));
-	download_end(d);
+	if (http_stream_queued(r->http) > SEND_MAX)
+		return 0;
+	n = (size_t)MIN(MIN(d->chunk_end, d->end) - d->offset, SEND_MAX);
+	http_stream_send(
+	    r->http, tally_bytes(d->chunk + d->offset % BLOB_CHUNK, n));
+	d->offset += n;
+	return 0;
 }
 
 static void on_writable(struct http_req *req, void *arg)
 {
-	struct download *d = arg;
+	struct transfer *t = arg;
 
 	(void)req;
-	if (!d->is_busy)
-		download_more(d);
+	if (!t->is_busy)
+		(void)send_more(t);
 }
 
-static void download_begin(struct download *d)
+int handle_blob_get(struct request *r, const struct blob_get_args *a)
 {
-	if (d->is_begun)
-		return;
-	d->is_begun = true;
-	http_stream_begin(d->req, d->status, "application/octet-stream",
-	    d->headers.text, (int64_t)(d->end - d->at));
-	http_stream_on_writable(d->req, on_writable, d);
-}
-
-static void download_more(struct download *d)
-{
-	uint64_t first = d->at % BLOB_CHUNK, n;
-
-	if (d->at < d->end && d->loaded != d->at / BLOB_CHUNK + 1) {
-		download_submit(d, on_load, on_loaded);
-		return;
-	}
-	download_begin(d);
-	if (d->at == d->end) {
-		http_stream_end(d->req);
-		download_end(d);
-		return;
-	}
-	if (http_stream_queued(d->req) > DOWNLOAD_PIECE)
-		return;
-	n = d->len - first;
-	n = n < d->end - d->at ? n : d->end - d->at;
-	n = n < DOWNLOAD_PIECE ? n : DOWNLOAD_PIECE;
-	d->at += n;
-	http_stream_send(d->req, tally_bytes(d->buf + first, (size_t)n));
-}
-
-/* --- requests */
-
-/* The record of a blob: 0 and its copy in d. */
-static int blob_find(struct api *a, const struct api_in *in, struct download *d,
-    struct tally_attr *out)
-{
-	struct query_scope s;
-	struct store_txn *t;
-	struct entry e;
-	int err = tally_path_check(api_bytes(&in->path));
-
-	if (!err)
-		err = api_scope(a, in, &t, &s);
-	if (!err)
-		err = query_stat(t, &s, api_bytes(&in->path), out);
-	if (!err && out->kind != TALLY_KIND_FILE)
-		err =
-		    out->kind == TALLY_KIND_DIR ? TALLY_EISDIR : TALLY_ENOTREG;
-	if (!err)
-		err = query_entry(t, &s, api_bytes(&in->path), &e);
-	if (err)
-		return err;
-	tally_buf_put(&d->value, e.value.p, e.value.len);
-	(void)api_headers(&d->headers, store_state(t)->revision, out);
-	return d->value.err
-		   ? d->value.err
-		   : blob_list_decode(tally_buf_bytes(&d->value), &d->list);
-}
-
-/* What part of it, and the headers that say so. */
-static int blob_part(const struct api_in *in, struct download *d)
-{
-	size_t n = strlen(d->headers.text), room = sizeof(d->headers.text) - n;
-	uint64_t first = 0, count = d->list.size;
-	int err =
-	    http_range(api_bytes(&in->range), d->list.size, &first, &count);
-
-	if (err == TALLY_ERANGE) {
-		(void)snprintf(d->headers.text + n, room,
-		    "Accept-Ranges: bytes\r\nContent-Range: bytes */%" PRIu64
-		    "\r\n",
-		    d->list.size);
-		return err;
-	}
-	d->status = err ? 200 : 206;
-	if (err) {
-		first = 0;
-		count = d->list.size;
-	}
-	d->at = first;
-	d->end = first + count;
-	if (err)
-		(void)snprintf(
-		    d->headers.text + n, room, "Accept-Ranges: bytes\r\n");
-	else
-		(void)snprintf(d->headers.text + n, room,
-		    "Accept-Ranges: bytes\r\nContent-Range: bytes %" PRIu64
-		    "-%" PRIu64 "/%" PRIu64 "\r\n",
-		    first, first + count - 1, d->list.size);
-	return 0;
-}
-
-static int download_check(
-    struct api *a, const struct http_req *req, struct tally_errmsg *msg)
-{
-	if (!a->blob)
-		return tally_fail(msg, TALLY_EAGAIN, "%s", api_starting(a));
-	if (a->ndownloads >= api_blob_places(req, DOWNLOADS_MAX))
-		return tally_fail(msg, TALLY_EBUSY,
-		    "%u blobs are being read already: try again",
-		    a->ndownloads);
-	return 0;
-}
-
-void api_blob_get(struct api *a, struct http_req *req, const struct api_in *in)
-{
-	struct tally_errmsg msg = {""};
+	struct download *d = arena_alloc(&r->arena, sizeof(*d));
+	struct reply_range range;
 	struct tally_attr attr;
-	struct download *d;
-	int err = download_check(a, req, &msg);
+	int err = find_blob(r, &attr, &d->list);
 
-	if (err) {
-		api_reply_err(a, req, err, msg.text);
-		return;
-	}
-	d = download_new(a, req);
-	err = blob_find(a, in, d, &attr);
-	if (!err && in->has_if_match && in->if_match != attr.revision)
-		err = TALLY_EPRECOND; /* not what was read so far */
-	if (err) {
-		api_reply_err(a, req, err, NULL);
-		download_end(d);
-		return;
-	}
-	if (in->has_if_none_match && in->if_none_match == attr.revision) {
-		http_reply(
-		    req, 304, NULL, d->headers.text, tally_bytes(NULL, 0));
-		download_end(d);
-		return;
-	}
-	err = blob_part(in, d);
-	if (err) {
-		http_reply_err(req, err, NULL, d->headers.text);
-		download_end(d);
-		return;
-	}
-	if (in->method == HTTP_M_HEAD) {
-		download_begin(d);
-		http_stream_end(req);
-		download_end(d);
-		return;
-	}
-	download_more(d);
+	(void)a;
+	if (err)
+		return err;
+	if (r->headers.has_if_match && r->headers.if_match != attr.revision)
+		return TALLY_EPRECOND;
+	reply_entry_headers(r, &attr);
+	if (reply_if_unmodified(r, &attr))
+		return 0;
+	err = reply_range(r, d->list.size, &range);
+	if (!err)
+		err = download_begin(r, d);
+	if (err)
+		return err;
+	d->status = range.status;
+	d->offset = range.first;
+	d->end = range.first + range.count;
+	return send_more(&d->transfer);
 }
 
-static void on_chunk(struct api_blob_job *j)
+static int on_chunk_loaded(struct transfer *t)
 {
-	struct download *d = list_of(j, struct download, j);
+	const struct download *d = download_of(t);
 
-	d->is_busy = false;
-	if (!d->is_over && d->err)
-		api_reply_err(d->api, d->req, d->err, api_blob_refusal(d->err));
-	else if (!d->is_over)
-		http_reply(d->req, 200, "application/octet-stream", NULL,
-		    tally_bytes(d->buf, d->len));
-	download_end(d);
+	return transfer_end(
+	    t, reply_bytes(t->request, tally_bytes(d->chunk, d->chunk_len)));
 }
 
-/* One chunk by its hash: what a mount reads of a blob that it has opened,
- * whatever the blob is by now. */
-void api_blob_chunk_get(
-    struct api *a, struct http_req *req, const struct api_in *in)
+int handle_blob_chunk_get(
+    struct request *r, const struct blob_chunk_get_args *a)
 {
-	struct tally_errmsg msg = {""};
-	uint8_t hash[BLOB_HASH_LEN];
-	struct download *d;
-	int err = download_check(a, req, &msg);
+	struct download *d = arena_alloc(&r->arena, sizeof(*d));
+	uint8_t *hash = arena_alloc(&r->arena, BLOB_HASH_LEN);
+	int err;
 
-	if (!err && !blob_unhex(api_bytes(&in->name), hash))
-		err = tally_fail(&msg, TALLY_EINVAL,
-		    "hash must be %d hexadecimal digits", BLOB_HEX_LEN);
-	if (err) {
-		api_reply_err(a, req, err, msg.text);
-		return;
-	}
-	d = download_new(a, req);
-	tally_buf_put(&d->value, hash, sizeof(hash));
-	d->list = (struct blob_list){.n = 1, .hashes = d->value.p};
-	download_submit(d, on_load, on_chunk);
+	if (!blob_unhex(tally_bytes_str(a->hash), hash))
+		return request_fail(r, TALLY_EINVAL,
+		    "\"hash\" must be %d hexadecimal digits", BLOB_HEX_LEN);
+	d->list = (struct blob_list){.n = 1, .hashes = hash};
+	err = download_begin(r, d);
+	if (!err)
+		transfer_submit(
+		    &d->transfer, BLOB_READS, run_load, on_chunk_loaded);
+	return err;
 }
 
-/* --- verifying */
-
-static void on_verify(struct blob *b, struct blob_job *j)
+/* Runs on a worker. */
+static int run_verify(struct blob *b, struct transfer *t)
 {
-	struct download *d = list_of(j, struct download, j.job);
-
-	d->err = blob_verify(b, &d->list, &d->check);
+	return blob_verify(b, &download_of(t)->list, &download_of(t)->check);
 }
 
-static void on_verified(struct api_blob_job *j)
+static int on_verified(struct transfer *t)
 {
-	struct download *d = list_of(j, struct download, j);
-	char body[160];
-	int n;
+	const struct download *d = download_of(t);
 
-	d->is_busy = false;
-	n = snprintf(body, sizeof(body),
+	tally_buf_printf(&t->request->out,
 	    "{\"size\":%" PRIu64 ",\"chunks\":%" PRIu64 ",\"damaged\":%" PRIu64
 	    ",\"repaired\":%" PRIu64 "}",
 	    d->list.size, d->check.chunks, d->check.damaged, d->check.repaired);
-	if (!d->is_over && d->err)
-		api_reply_err(d->api, d->req, d->err, NULL);
-	else if (!d->is_over)
-		api_reply_json(
-		    d->api, d->req, 200, tally_bytes(body, (size_t)n));
-	download_end(d);
+	return transfer_end(t, reply_json(t->request));
 }
 
-void api_blob_verify(
-    struct api *a, struct http_req *req, const struct api_in *in)
+int handle_blob_verify(struct request *r, const struct blob_verify_args *a)
 {
-	struct tally_errmsg msg = {""};
+	struct download *d = arena_alloc(&r->arena, sizeof(*d));
 	struct tally_attr attr;
-	struct download *d;
-	int err = download_check(a, req, &msg);
+	int err = find_blob(r, &attr, &d->list);
 
-	if (err) {
-		api_reply_err(a, req, err, msg.text);
-		return;
-	}
-	d = download_new(a, req);
-	err = blob_find(a, in, d, &attr);
-	if (err) {
-		api_reply_err(a, req, err, NULL);
-		download_end(d);
-		return;
-	}
-	download_submit(d, on_verify, on_verified);
+	(void)a;
+	if (!err)
+		err = download_begin(r, d);
+	if (!err)
+		transfer_submit(
+		    &d->transfer, BLOB_READS, run_verify, on_verified);
+	return err;
 }

@@ -1,69 +1,273 @@
 // SPDX-License-Identifier: Apache-2.0
-/* /readyz, /status and /cluster. daemon/service/status.h builds the results. */
+/* Cluster membership and leadership. peer_member forwards changes to the
+ * leader. */
 #include <config.h>
 
-#include "daemon/api/api_priv.h"
+#include "daemon/handlers/handlers.h"
 
-const char *api_starting(struct api *a)
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "wire/text.h"
+
+/* The choices of "verb" in OP(member). */
+enum verb { VERB_ADD, VERB_PROMOTE, VERB_DEMOTE, VERB_REMOVE };
+
+static int check_started(struct request *r)
 {
-	return status_refusal(a->status);
+	return r->host->parts.node
+		   ? 0
+		   : host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
 }
 
-void api_look_at_self(struct api *a)
+static bool find_member(struct request *r, uint64_t id, struct peer_info *out)
 {
-	a->out_of_service = status_refusal(a->status);
-}
+	struct peer_info members[MSG_MEMBERS_MAX];
 
-size_t api_members(struct api *a, struct peer_info out[MSG_MEMBERS_MAX])
-{
-	return status_members(a->status, out);
-}
-
-void api_ready(struct api *a, struct http_req *req, const struct api_in *in)
-{
-	const char *reason = status_unready(a->status);
-
-	if (reason)
-		api_reply_err(a, req, TALLY_EAGAIN, reason);
-	else
-		api_health(a, req, in);
-}
-
-static void cluster_reply(
-    struct api *a, struct http_req *req, struct tally_buf *out)
-{
-	if (out->err)
-		api_reply_err(a, req, out->err, NULL);
-	else
-		api_reply_json(a, req, 200, tally_buf_bytes(out));
-	tally_buf_fini(out);
-}
-
-void api_status(struct api *a, struct http_req *req, const struct api_in *in)
-{
-	struct store_txn *t = NULL;
-	struct tally_buf out;
-	int err = a->node ? api_reader(a, in->target_index, &t) : 0;
-
-	if (err) {
-		api_reply_err(a, req, err, NULL);
-		return;
+	for (size_t n = status_members(r->host->status, members); n--;) {
+		if (members[n].id == id) {
+			*out = members[n];
+			return true;
+		}
 	}
-	tally_buf_init(&out, API_ANSWER_MAX);
-	status_put_node(a->status, t, &out);
-	cluster_reply(a, req, &out);
+	return false;
 }
 
-void api_cluster(struct api *a, struct http_req *req, const struct api_in *in)
+int handle_cluster(struct request *r)
 {
-	struct tally_buf out;
+	int err = check_started(r);
 
-	(void)in;
-	if (!a->node) {
-		api_reply_err(a, req, TALLY_EAGAIN, api_starting(a));
-		return;
+	if (err)
+		return err;
+	status_put_cluster(r->host->status, &r->out);
+	return reply_json(r);
+}
+
+int handle_leader_show(struct request *r)
+{
+	struct peer_info leader;
+	struct node_view v;
+	int err = check_started(r);
+
+	if (err)
+		return err;
+	node_view(r->host->parts.node, &v);
+	tally_buf_printf(&r->out,
+	    "{\"leader\":\"%" PRIu64 "\",\"term\":%" PRIu64
+	    ",\"self\":\"%" PRIu64 "\"",
+	    v.leader_id, v.term, v.id);
+	json_add(&r->out, "address",
+	    tally_bytes_str(
+		find_member(r, v.leader_id, &leader) ? leader.address : ""));
+	tally_buf_str(&r->out, "}\n");
+	return reply_json(r);
+}
+
+/* --- Changes */
+
+/* In the arena of its request. */
+struct change {
+	struct blob_task task;
+	struct request *request;
+	struct msg_member member;
+	int (*respond)(struct request *r, int err); /* the text is in r->msg */
+	int err;
+};
+
+static int respond_with_message(struct request *r, int err)
+{
+	if (err)
+		return err;
+	tally_buf_str(&r->out, "{\"status\":\"ok\"");
+	json_add(&r->out, "message", tally_bytes_str(r->msg.text));
+	tally_buf_str(&r->out, "}\n");
+	return reply_json(r);
+}
+
+static void on_changed(struct task *task)
+{
+	struct change *c = list_of(task, struct change, task.done);
+
+	request_finish(c->request, c->respond(c->request, c->err));
+}
+
+/* Runs on the peer thread, which owns the request's msg meanwhile. */
+static void on_peer_result(int err, const char *text, void *arg)
+{
+	struct change *c = arg;
+
+	c->err = request_fail(c->request, err, "%s", text ? text : "");
+	host_post(c->request->host, &c->task.done);
+}
+
+static int change_submit(struct change *c)
+{
+	c->task.done.run = on_changed;
+	peer_member(request_ref(c->request)->host->parts.peer, &c->member,
+	    on_peer_result, c);
+	return 0;
+}
+
+static int change_new(struct request *r, struct change **out)
+{
+	int err = check_started(r);
+
+	if (!err && !r->host->parts.peer)
+		err = request_fail(r, TALLY_EMEMBER,
+		    "this node has no peers; start it with --listen-peer");
+	*out = arena_alloc(&r->arena, sizeof(**out));
+	(*out)->request = r;
+	(*out)->respond = respond_with_message;
+	return err ? err : host_check_serving(r->host, TALLY_EMEMBER, &r->msg);
+}
+
+static void set_addition(struct msg_member *m, uint64_t id, const char *address)
+{
+	m->verb = MSG_ADD;
+	m->role = MSG_ROLE_SPARE;
+	m->id = id;
+	(void)snprintf(m->address, sizeof(m->address), "%s", address);
+}
+
+/* Runs on a blob worker. */
+static void run_check_chunks(struct blob *b, struct blob_job *job)
+{
+	struct change *c = list_of(job, struct change, task.job);
+
+	c->err = blob_lets_go(b, c->member.id);
+}
+
+static void on_chunks_checked(struct task *task)
+{
+	struct change *c = list_of(task, struct change, task.done);
+	struct request *r = c->request;
+	struct host *h = r->host;
+
+	if (c->err == TALLY_EMEMBER)
+		(void)request_fail(r, c->err,
+		    "the other voters do not have all chunks of the blobs yet; "
+		    "try again when their tally_blob_missing is 0");
+	request_finish(r, c->err ? c->err : change_submit(c));
+	host_job_end(h);
+}
+
+/* A voter may leave only once a majority of the others has its chunks. */
+static int check_chunks_and_submit(struct change *c)
+{
+	struct host *h = request_ref(c->request)->host;
+
+	c->task.job.run = run_check_chunks;
+	c->task.done.run = on_chunks_checked;
+	host_job_begin(h);
+	blob_submit(h->parts.blob, BLOB_READS, &c->task.job);
+	return 0;
+}
+
+static int promote(
+    struct request *r, const struct peer_info *info, struct msg_member *m)
+{
+	const bool has_caught_up =
+	    info->lag_entries <= PEER_JOIN_NEAR &&
+	    (info->state == PEER_HEALTHY || info->state == PEER_LAGGING);
+
+	if (info->role == MSG_ROLE_VOTER)
+		return request_fail(r, TALLY_EMEMBER,
+		    "member %" PRIu64 " is already a voter", info->id);
+	m->role =
+	    info->role == MSG_ROLE_SPARE ? MSG_ROLE_STANDBY : MSG_ROLE_VOTER;
+	if (m->role == MSG_ROLE_STANDBY || m->force || has_caught_up)
+		return 0;
+	return request_fail(r, TALLY_EMEMBER,
+	    "member %" PRIu64 " is %s and %" PRIu64 " entries behind; it can "
+	    "become a voter once it has caught up",
+	    info->id, peer_state_name(info->state), info->lag_entries);
+}
+
+static int demote(
+    struct request *r, const struct peer_info *info, struct msg_member *m)
+{
+	if (info->role == MSG_ROLE_SPARE)
+		return request_fail(r, TALLY_EMEMBER,
+		    "member %" PRIu64 " is already a spare", info->id);
+	m->role =
+	    info->role == MSG_ROLE_VOTER ? MSG_ROLE_STANDBY : MSG_ROLE_SPARE;
+	return 0;
+}
+
+int handle_member(struct request *r, const struct member_args *a)
+{
+	struct peer_info info;
+	struct msg_member *m;
+	struct change *c;
+	int err = change_new(r, &c);
+
+	m = &c->member;
+	m->force = a->force;
+	if (!err)
+		err =
+		    status_find_member(r->host->status, a->id, &m->id, &r->msg);
+	if (err)
+		return err;
+	if (!m->id)
+		return request_fail(r, TALLY_EINVAL, "\"id\" must not be 0");
+	if (a->verb == VERB_ADD) {
+		if (!a->has_address)
+			return request_fail(
+			    r, TALLY_EINVAL, "argument \"address\" is missing");
+		set_addition(m, m->id, a->address);
+		return change_submit(c);
 	}
-	tally_buf_init(&out, API_ANSWER_MAX);
-	status_put_cluster(a->status, &out);
-	cluster_reply(a, req, &out);
+	if (a->has_address)
+		return request_reject(r, "address", "the verb add");
+	if (!find_member(r, m->id, &info))
+		return request_fail(
+		    r, TALLY_ENOTFOUND, "there is no member %" PRIu64, m->id);
+	m->verb = a->verb == VERB_REMOVE ? MSG_REMOVE : MSG_ASSIGN;
+	if (a->verb != VERB_REMOVE)
+		err = a->verb == VERB_PROMOTE ? promote(r, &info, m)
+					      : demote(r, &info, m);
+	if (err)
+		return err;
+	return a->force || a->verb == VERB_PROMOTE ? change_submit(c)
+						   : check_chunks_and_submit(c);
+}
+
+/* As in InsiDB, success has no body and a permanent failure has status 500. */
+static int respond_to_join(struct request *r, int err)
+{
+	if (!err)
+		return reply_json(r);
+	if (!*r->msg.text)
+		(void)request_fail(r, err, "%s", tally_err_text(err));
+	tally_fail_prefix(&r->msg, "cannot add the node");
+	if (tally_err_http(err) == 503 || tally_err_http(err) == 504)
+		return err;
+	tally_buf_str(&r->out, "{");
+	json_add(&r->out, "error", tally_bytes_str(r->msg.text));
+	json_add(&r->out, "code", tally_bytes_str(tally_err_name(err)));
+	tally_buf_str(&r->out, "}");
+	return reply_send(r, 500, REPLY_JSON);
+}
+
+int handle_join(struct request *r, const struct join_args *a)
+{
+	struct change *c;
+	int err = change_new(r, &c);
+
+	set_addition(&c->member, a->id, a->address);
+	c->respond = respond_to_join;
+	return err ? err : change_submit(c);
+}
+
+int handle_leader_transfer(
+    struct request *r, const struct leader_transfer_args *a)
+{
+	struct change *c;
+	int err = change_new(r, &c);
+
+	c->member.verb = MSG_TRANSFER;
+	if (!err)
+		err = status_find_member(
+		    r->host->status, a->transfer, &c->member.id, &r->msg);
+	return err ? err : change_submit(c);
 }

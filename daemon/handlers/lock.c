@@ -1,310 +1,473 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * Locks, the writing half: sessions, locking, unlocking. By a name in JSON
- * (lock/), or by a file's number in the query for the mount (fs/lock). Whoever
- * must wait is told so at once, and then waits in lock/wait
- * (lock_read.c).
- */
+/* Sessions and locks. A request that must wait is queued and answered at once;
+ * the client then waits for the grant with lock/wait. */
 #include <config.h>
 
-#include "daemon/api/api_priv.h"
+#include "daemon/handlers/handlers.h"
 
 #include <inttypes.h>
-#include <stdio.h>
-#include <string.h>
+#include <sys/param.h>
 
-#include "daemon/cluster/peer.h"
+#include "daemon/metrics/metrics.h"
 
 enum {
-	LOCK_LEASE_MS = 15000, /* if nothing else is asked for */
-	LOCK_MS_PER_S = 1000,
-	LOCK_FORMAT = 2,     /* of log entries, since then they know locks */
-	LOCK_KEY_FORMAT = 6, /* an API key has sessions of its own */
-	LOCK_FILE_PERM = 0644,
+	LEASE_DEFAULT_S = 15,
+	WAITERS_MAX = 4096, /* concurrent lock/wait requests */
+	WAIT_MAX_MS = 30000,
 };
 
-struct lock_body {
-	cJSON *json;
-	struct tally_buf key;
-	struct tally_buf name;
-	struct tally_buf id;
-	uint64_t ttl_s;
-	struct tally_errmsg msg;
-};
-
-static void lock_body_fini(struct lock_body *b)
+/* Return the identity that owns the client's sessions. It is that of the
+ * connection, because a mount has one session for all its users. An API key and
+ * its aliases share a number above those of ordinary users. */
+static uint32_t session_uid(const struct request *r)
 {
-	cJSON_Delete(b->json);
-	tally_buf_fini(&b->key);
-	tally_buf_fini(&b->name);
-	tally_buf_fini(&b->id);
+	if (r->client.has_key)
+		return get_le32(r->client.root_key.bytes) | UINT32_C(1) << 31;
+	return http_req_peer(r->http)->uid;
 }
 
-static int lock_number(struct lock_body *b, const char *name, uint64_t *out)
+static int propose_in_session(
+    struct request *r, struct cmd *cmd, propose_done_fn on_done)
 {
-	int err = api_json_u64(b->json, name, out, &b->msg);
-
-	return err == TALLY_ENOTFOUND ? 0 : err;
+	propose_set_target(r, cmd);
+	cmd->uid = session_uid(r);
+	return propose(r, cmd, on_done);
 }
 
-static int lock_text(
-    struct lock_body *b, const char *name, struct tally_buf *out)
-{
-	int err = api_json_bytes(b->json, name, out, &b->msg);
+/* --- Sessions */
 
-	return err == TALLY_ENOTFOUND ? 0 : err;
+static uint64_t lease_ms(uint64_t ttl_s)
+{
+	return ttl_to_ms(ttl_s ? ttl_s : LEASE_DEFAULT_S);
 }
 
-static bool lock_true(const struct lock_body *b, const char *name)
+static int on_opened(struct request *r, const struct cmd_result *result)
 {
-	return cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(b->json, name));
+	tally_buf_printf(
+	    &r->out, "{\"session\":\"%" PRId64 "\"}", result->number);
+	return reply_json(r);
 }
 
-static bool lock_false(const struct lock_body *b, const char *name)
+int handle_lock_open(struct request *r, const struct lock_open_args *a)
 {
-	return cJSON_IsFalse(cJSON_GetObjectItemCaseSensitive(b->json, name));
+	struct cmd cmd = {.type = CMD_SESSION_OPEN,
+	    .key2 = a->name,
+	    .ttl_ms = lease_ms(a->ttl)};
+
+	return propose_in_session(r, &cmd, on_opened);
 }
 
-/* What any of these requests may have; without a body it has nothing. */
-static int lock_body_init(
-    struct http_req *req, struct lock_body *b, struct cmd *op)
+static int on_renewed(struct request *r, const struct cmd_result *result)
 {
-	int err = 0;
+	tally_buf_printf(&r->out, "{\"held\":%" PRId64 "}", result->number);
+	return reply_json(r);
+}
 
-	memset(b, 0, sizeof(*b));
-	tally_buf_init(&b->key, TALLY_PATH_MAX + 1);
-	tally_buf_init(&b->name, LOCK_NAME_MAX);
-	tally_buf_init(&b->id, CMD_IDEM_MAX);
-	if (http_req_body(req).len == 0)
+int handle_lock_renew(struct request *r, const struct lock_renew_args *a)
+{
+	struct cmd cmd = {.type = CMD_SESSION_RENEW, .session = a->session};
+
+	/* Renewals are idempotent, so their results need not be stored. */
+	r->args.common.has_id = false;
+	r->headers.idempotency_key.len = 0;
+	return propose_in_session(r, &cmd, on_renewed);
+}
+
+/* --- Locking and unlocking */
+
+/* r->context points to the number of the request. */
+static int on_locked(struct request *r, const struct cmd_result *result)
+{
+	struct tally_reader in = tally_reader(result->data.p, result->data.len);
+	const uint64_t session = rd_le64(&in);
+	const uint64_t ino = rd_le64(&in);
+	const uint64_t *wait = r->context;
+
+	tally_buf_printf(&r->out,
+	    "{\"granted\":%s,\"session\":\"%" PRIu64 "\",\"ino\":\"%" PRIu64
+	    "\",\"%s\":\"%" PRIu64 "\"}",
+	    result->succeeded ? "true" : "false", session, ino,
+	    result->succeeded ? "fence" : "wait",
+	    result->succeeded ? (uint64_t)result->number : *wait);
+	return reply_send(r, result->succeeded ? 200 : 202, REPLY_JSON);
+}
+
+static int propose_lock(struct request *r, struct cmd *cmd, bool is_shared)
+{
+	uint64_t *wait = r->context = arena_alloc(&r->arena, sizeof(*wait));
+
+	*wait = cmd->wait;
+	cmd->type = CMD_LOCK;
+	cmd->flags |= (is_shared ? (uint32_t)CMD_F_SHARED : 0) |
+		      (cmd->wait ? (uint32_t)CMD_F_WAIT : 0);
+	return propose_in_session(r, cmd, on_locked);
+}
+
+static int on_released(struct request *r, const struct cmd_result *result)
+{
+	(void)result;
+	return reply_ok(r);
+}
+
+int handle_lock_acquire(struct request *r, const struct lock_acquire_args *a)
+{
+	struct cmd cmd = {.session = a->session,
+	    .lock_owner = a->owner,
+	    .wait = a->wait,
+	    .key2 = a->name,
+	    .ttl_ms = a->session ? 0 : lease_ms(a->ttl),
+	    .mode = DEFAULT_FILE_MODE};
+
+	if (a->session && (a->has_ttl || a->has_name))
+		return request_reject(
+		    r, a->has_ttl ? "ttl" : "name", "a new session");
+	return propose_lock(r, &cmd, a->shared);
+}
+
+int handle_lock_release(struct request *r, const struct lock_release_args *a)
+{
+	struct cmd cmd = {.type = a->has_key ? CMD_UNLOCK : CMD_SESSION_CLOSE,
+	    .session = a->session,
+	    .lock_owner = a->owner};
+
+	if (a->has_owner && !a->has_key)
+		return request_reject(r, "owner", "\"key\"");
+	return propose_in_session(r, &cmd, on_released);
+}
+
+/* Translate the arguments that the operations on fs/lock share. In the state
+ * machine 0 to 0 is the whole file, so byte 0 becomes positions 0 and 1, and
+ * byte N becomes N + 1. */
+static int range_command(
+    struct request *r, const struct fs_lock_args *a, struct cmd *out)
+{
+	*out = (struct cmd){.session = a->session,
+	    .lock_owner = a->owner,
+	    .wait = a->wait,
+	    .number = (int64_t)a->pid,
+	    .flags = a->posix ? CMD_F_POSIX : 0};
+	if (!r->args.common.ino && !r->args.common.at && !a->has_path)
+		return request_fail(r, TALLY_EINVAL,
+		    "argument \"ino\", \"at\" or \"path\" is missing");
+	if (!a->posix && (a->has_start || a->has_end))
+		return request_reject(
+		    r, a->has_start ? "start" : "end", "posix=1");
+	if (a->start > a->end)
+		return request_fail(r, TALLY_EINVAL,
+		    "\"end\" must be given, and not be less than \"start\"");
+	if (a->has_end && (a->start || a->end != LOCK_END)) {
+		out->start = a->start + (a->start > 0 && a->start < LOCK_END);
+		out->end = a->end + (a->end < LOCK_END);
+	}
+	return 0;
+}
+
+/* A bare inode number could belong to any tenant or path. */
+static int check_addressing(struct request *r)
+{
+	if (!r->client.has_key || r->args.has_path || r->args.common.at)
 		return 0;
-	err = api_json(http_req_body(req), &b->json, &b->msg);
-	if (!err)
-		err = lock_text(b, "key", &b->key);
-	if (!err)
-		err = lock_text(b, "name", &b->name);
-	if (!err)
-		err = lock_text(b, "id", &b->id);
-	if (!err)
-		err = lock_number(b, "ttl", &b->ttl_s);
-	if (!err)
-		err = lock_number(b, "session", &op->session);
-	if (!err)
-		err = lock_number(b, "owner", &op->lock_owner);
-	if (!err && lock_true(b, "wait"))
-		op->wait = 1;
-	else if (!err && !lock_false(b, "wait"))
-		err = lock_number(b, "wait", &op->wait);
-	op->key = tally_buf_bytes(&b->key);
-	op->key2 = tally_buf_bytes(&b->name);
-	op->idem = tally_buf_bytes(&b->id);
-	return err;
+	return request_fail(r, TALLY_EPERM,
+	    "an API key must name the file with \"path\" or \"at\"");
 }
 
-static void lock_ttl(const struct lock_body *b, struct cmd *op)
+static int need_session(struct request *r, const struct fs_lock_args *a)
 {
-	op->ttl_ms = b->ttl_s > UINT32_MAX ? UINT64_MAX
-		     : b->ttl_s            ? b->ttl_s * LOCK_MS_PER_S
-					   : LOCK_LEASE_MS;
+	return a->session ? 0
+			  : request_fail(r, TALLY_EINVAL,
+				"argument \"session\" is missing");
 }
 
-uint32_t api_lock_uid(struct api *a, const struct api_in *in)
+static int lock_range(struct request *r, const struct fs_lock_args *a)
 {
-	return in->has_key && api_has_format(a, LOCK_KEY_FORMAT)
-		   ? get_le32(in->root_id) | UINT32_C(1) << 31
-		   : in->peer_uid;
-}
-
-static void lock_propose(struct api *a, struct http_req *req,
-    const struct api_in *in, struct cmd *op, enum api_tell tell)
-{
-	struct api_in told = *in;
-
-	if (!api_has_format(a, LOCK_FORMAT)) {
-		api_reply_err(a, req, TALLY_EAGAIN,
-		    "not every member of the cluster knows locks (yet)");
-		return;
-	}
-	api_fill(a, in, op);
-	op->uid = api_lock_uid(a, in);
-	if (op->type == CMD_SESSION_RENEW)
-		op->idem = tally_bytes(NULL, 0); /* twice is as good as once */
-	told.wait = op->wait;
-	api_propose(a, req, &told, op, tell);
-}
-
-/* Propose, or say what is wrong with the request. Frees b. */
-static void lock_finish(struct api *a, struct http_req *req,
-    const struct api_in *in, struct lock_body *b, struct cmd *op, int err,
-    enum api_tell tell)
-{
-	if (err)
-		api_reply_err(a, req, err, b->msg.text);
-	else
-		lock_propose(a, req, in, op, tell);
-	lock_body_fini(b);
-}
-
-void api_lock_open(struct api *a, struct http_req *req, const struct api_in *in)
-{
-	struct cmd op = {.type = CMD_SESSION_OPEN};
-	struct lock_body b;
-	int err = lock_body_init(req, &b, &op);
-
-	op.key = tally_bytes(NULL, 0);
-	lock_ttl(&b, &op);
-	lock_finish(a, req, in, &b, &op, err, API_TELL_SESSION);
-}
-
-void api_lock_acquire(
-    struct api *a, struct http_req *req, const struct api_in *in)
-{
-	struct cmd op = {.type = CMD_LOCK, .mode = LOCK_FILE_PERM};
-	struct lock_body b;
-	int err = lock_body_init(req, &b, &op);
-
-	if (!err && !op.key.len)
-		err = tally_fail(
-		    &b.msg, TALLY_EINVAL, "\"key\" must name what to lock");
-	if (lock_true(&b, "shared"))
-		op.flags |= CMD_F_SHARED;
-	if (op.wait)
-		op.flags |= CMD_F_WAIT;
-	if (!op.session)
-		lock_ttl(&b, &op);
-	lock_finish(a, req, in, &b, &op, err, API_TELL_LOCK);
-}
-
-static int lock_need_session(struct lock_body *b, const struct cmd *op)
-{
-	return op->session ? 0
-			   : tally_fail(&b->msg, TALLY_EINVAL,
-				 "\"session\" is missing");
-}
-
-void api_lock_renew(
-    struct api *a, struct http_req *req, const struct api_in *in)
-{
-	struct cmd op = {.type = CMD_SESSION_RENEW};
-	struct lock_body b;
-	int err = lock_body_init(req, &b, &op);
-
-	op.key = tally_bytes(NULL, 0);
-	if (!err)
-		err = lock_need_session(&b, &op);
-	lock_finish(a, req, in, &b, &op, err, API_TELL_RENEWED);
-}
-
-void api_lock_release(
-    struct api *a, struct http_req *req, const struct api_in *in)
-{
-	struct cmd op = {.type = CMD_SESSION_CLOSE};
-	struct lock_body b;
-	int err = lock_body_init(req, &b, &op);
+	struct cmd cmd;
+	int err = range_command(r, a, &cmd);
 
 	if (!err)
-		err = lock_need_session(&b, &op);
-	if (op.key.len)
-		op.type = CMD_UNLOCK;
-	lock_finish(a, req, in, &b, &op, err, API_TELL_RELEASED);
+		err = need_session(r, a);
+	if (!err)
+		err = check_addressing(r);
+	cmd.flags |= CMD_F_MUST_EXIST;
+	return err ? err : propose_lock(r, &cmd, a->shared);
 }
 
-/* --- for the mount */
-
-void api_lock_range(
-    const struct api_in *in, uint64_t *out_start, uint64_t *out_end)
+static int unlock_range(struct request *r, const struct fs_lock_args *a)
 {
-	bool is_all = !in->posix || (in->start == 0 && in->end == LOCK_END);
+	struct cmd cmd;
+	int err = range_command(r, a, &cmd);
 
-	*out_start = is_all ? 0 : in->start;
-	*out_end = is_all ? 0 : in->end;
-	if (is_all || !in->has_end) /* a start alone is refused */
-		return;
-	*out_start += *out_start > 0 && *out_start < LOCK_END;
-	*out_end += *out_end < LOCK_END;
+	if (!err)
+		err = need_session(r, a);
+	cmd.type = CMD_UNLOCK;
+	return err ? err : propose_in_session(r, &cmd, on_released);
 }
 
-static void fs_lock(struct api *a, struct http_req *req,
-    const struct api_in *in, struct cmd *op, enum api_tell tell)
+/* --- Listing */
+
+/* Append a LOCK object without its closing brace. */
+static void put_lock(
+    struct tally_buf *out, enum lock_kind kind, const struct lock_entry *e)
 {
-	op->session = in->session;
-	op->lock_owner = in->owner;
-	api_lock_range(in, &op->start, &op->end);
-	op->wait = in->wait;
-	op->number = (int64_t)in->pid;
-	op->flags |= in->posix ? (uint32_t)CMD_F_POSIX : 0;
-	if (!in->session || (!in->ino && !in->at && !in->path.len) ||
-	    in->pid > UINT32_MAX)
-		api_reply_err(a, req, TALLY_EINVAL,
-		    "session, and ino or path, must be given");
-	else
-		lock_propose(a, req, in, op, tell);
+	json_separate(out);
+	tally_buf_printf(out,
+	    "{\"kind\":\"%s\",\"type\":\"%s\",\"granted\":%s,"
+	    "\"session\":\"%" PRIu64 "\",\"owner\":\"%" PRIu64
+	    "\",\"pid\":%" PRIu32 ",\"wait\":\"%" PRIu64 "\"",
+	    kind == LOCK_FLOCK ? "flock" : "posix",
+	    e->type == LOCK_SHARED ? "shared" : "exclusive",
+	    e->fence ? "true" : "false", e->session, e->owner, e->pid, e->wait);
+	if (e->fence)
+		tally_buf_printf(out, ",\"fence\":\"%" PRIu64 "\"", e->fence);
+	if (kind == LOCK_POSIX) /* the inverse of range_command */
+		tally_buf_printf(out,
+		    ",\"start\":\"%" PRIu64 "\",\"end\":\"%" PRIu64 "\"",
+		    e->start - (e->start > 0), e->end - (e->end < LOCK_END));
 }
 
-void api_fs_lock_set(
-    struct api *a, struct http_req *req, const struct api_in *in)
+static void put_lock_with_ino(struct tally_buf *out, enum lock_kind kind,
+    uint64_t ino, const struct lock_entry *e)
 {
-	struct cmd op = {.type = CMD_LOCK,
-	    .flags = CMD_F_MUST_EXIST |
-		     (in->shared ? (uint32_t)CMD_F_SHARED : 0) |
-		     (in->wait ? (uint32_t)CMD_F_WAIT : 0)};
-
-	if (in->has_key && !in->at && !in->path.len) {
-		/* it could be anybody's number */
-		api_reply_err(a, req, TALLY_EPERM,
-		    "with an API key a file is to be named by its path, too");
-		return;
-	}
-	fs_lock(a, req, in, &op, API_TELL_LOCK);
+	put_lock(out, kind, e);
+	tally_buf_printf(out, ",\"ino\":\"%" PRIu64 "\"}", ino);
 }
 
-void api_fs_lock_unset(
-    struct api *a, struct http_req *req, const struct api_in *in)
+static int reply_locks(struct request *r, int err)
 {
-	struct cmd op = {.type = CMD_UNLOCK};
-
-	fs_lock(a, req, in, &op, API_TELL_RELEASED);
+	tally_buf_str(&r->out, "]}");
+	return err ? err : reply_json(r);
 }
 
-/* --- telling results */
-
-static int lock_tell_lock(
-    const struct cmd_result *r, uint64_t wait, char *body, size_t size)
+static int on_file_lock(
+    enum lock_kind kind, uint64_t ino, const struct lock_entry *e, void *arg)
 {
-	uint64_t session = r->data.len == 16 ? get_le64(r->data.p) : 0;
-	uint64_t ino = r->data.len == 16 ? get_le64(r->data.p + 8) : 0;
+	struct request *r = arg;
+	struct lock_session session;
 
-	if (r->succeeded)
-		return snprintf(body, size,
-		    "{\"granted\":true,\"session\":\"%" PRIu64
-		    "\",\"ino\":\"%" PRIu64 "\",\"fence\":\"%" PRId64 "\"}",
-		    session, ino, r->number);
-	return snprintf(body, size,
-	    "{\"granted\":false,\"session\":\"%" PRIu64 "\",\"ino\":\"%" PRIu64
-	    "\",\"wait\":\"%" PRIu64 "\"}",
-	    session, ino, wait);
+	(void)ino;
+	put_lock(&r->out, kind, e);
+	if (query_session(r->view.txn, e->session, &session) == 0)
+		json_add(&r->out, "holder", session.name);
+	tally_buf_str(&r->out, "}");
+	return r->out.err;
 }
 
-void api_lock_tell(struct api *a, struct http_req *req, const struct api_in *in,
-    enum api_tell tell, const struct cmd_result *r)
+int handle_lock_show(struct request *r, const struct lock_show_args *a)
 {
-	int status = 200;
-	struct api_headers h;
-	char body[160];
-	int n;
+	struct store_txn *t = r->view.txn;
+	struct tally_attr attr;
+	int err = request_stat(r, &attr);
 
 	(void)a;
-	if (tell == API_TELL_LOCK) {
-		n = lock_tell_lock(r, in->wait, body, sizeof(body));
-		status = r->succeeded ? 200 : 202;
-	} else if (tell == API_TELL_SESSION) {
-		n = snprintf(body, sizeof(body),
-		    "{\"session\":\"%" PRId64 "\"}", r->number);
-	} else if (tell == API_TELL_RENEWED) {
-		n = snprintf(
-		    body, sizeof(body), "{\"held\":%" PRId64 "}", r->number);
-	} else {
-		n = snprintf(body, sizeof(body), "{\"status\":\"ok\"}");
+	if (err)
+		return err;
+	tally_buf_printf(
+	    &r->out, "{\"ino\":\"%" PRIu64 "\",\"locks\":[", attr.ino);
+	err = query_locks(t, LOCK_FLOCK, attr.ino, on_file_lock, r);
+	if (!err)
+		err = query_locks(t, LOCK_POSIX, attr.ino, on_file_lock, r);
+	return reply_locks(r, err);
+}
+
+static int test_range(struct request *r, const struct fs_lock_args *a)
+{
+	const enum lock_kind kind = a->posix ? LOCK_POSIX : LOCK_FLOCK;
+	struct tally_attr attr = {.ino = r->args.common.ino};
+	struct lock_entry want, other;
+	struct cmd range;
+	int err = range_command(r, a, &range);
+
+	if (!err)
+		err = check_addressing(r);
+	if (!err && (a->has_path || r->args.common.at))
+		err = request_stat(r, &attr);
+	if (err)
+		return err == TALLY_ENOTFOUND ? TALLY_ESTALE : err;
+	want = (struct lock_entry){.session = a->session,
+	    .owner = a->owner,
+	    .type = a->shared ? LOCK_SHARED : LOCK_EXCLUSIVE,
+	    .start = range.start,
+	    .end = range.end ? range.end : LOCK_END};
+	tally_buf_str(&r->out, "{\"locks\":[");
+	err = query_lock_test(r->view.txn, kind, attr.ino, &want, &other);
+	if (!err)
+		put_lock_with_ino(&r->out, kind, attr.ino, &other);
+	return reply_locks(r, err == TALLY_ENOTFOUND ? 0 : err);
+}
+
+/* As in fcntl(2), one set of arguments serves all three actions. */
+int handle_fs_lock(struct request *r, const struct fs_lock_args *a)
+{
+	if (r->op->methods == OP_GET)
+		return test_range(r, a);
+	return r->op->methods == OP_DELETE ? unlock_range(r, a)
+					   : lock_range(r, a);
+}
+
+/* --- Waiting for a grant. Waiters are examined once per second, and whenever
+ * a queued request has been granted or a session has ended. */
+
+struct lock_waiters {
+	struct list all;
+	unsigned count;
+	uint64_t lock_events; /* apply_view's counter at the last examination */
+};
+
+struct lock_waiter {
+	struct list node;
+	struct request *request;
+	const struct lock_wait_args *args;
+	tally_msec deadline_ms;
+};
+
+static int fail_session(struct request *r)
+{
+	return request_fail(r, TALLY_ESESSION,
+	    "the session has ended or its lease has expired; other clients may "
+	    "have acquired its locks");
+}
+
+static int on_session_lock(
+    enum lock_kind kind, uint64_t ino, const struct lock_entry *e, void *arg)
+{
+	struct tally_buf *out = arg;
+
+	if (e->wait)
+		put_lock_with_ino(out, kind, ino, e);
+	return out->err;
+}
+
+/* Respond with the session's requests that are or were queued. */
+static int reply_waits(struct request *r, struct store_txn *t, uint64_t id)
+{
+	struct lock_session session;
+
+	request_set_revision(r, store_state(t)->revision);
+	if (query_session(t, id, &session))
+		return fail_session(r);
+	tally_buf_printf(
+	    &r->out, "{\"seen\":\"%" PRIu64 "\",\"locks\":[", session.grants);
+	return reply_locks(
+	    r, query_session_locks(t, id, on_session_lock, &r->out));
+}
+
+static bool has_news(struct store_txn *t, const struct lock_wait_args *a)
+{
+	struct lock_session session;
+
+	return query_session(t, a->session, &session) ||
+	       session.grants != a->seen;
+}
+
+static void count_waiters(struct host *h, int delta)
+{
+	struct lock_waiters *s = host_state(h, &lock_wait_service);
+
+	s->count += (unsigned)delta;
+	metrics_set(METRIC_LOCK_POLLS, s->count);
+	host_count_watchers(h, false, delta);
+}
+
+static void waiter_end(struct lock_waiter *w, int err)
+{
+	list_del(&w->node);
+	count_waiters(w->request->host, -1);
+	http_req_on_gone(w->request->http, NULL, NULL);
+	request_finish(w->request, err);
+}
+
+static void on_gone(struct http_req *req, void *arg)
+{
+	(void)req;
+	waiter_end(arg, 0);
+}
+
+/* Respond to the waiters that have news or whose deadline is before now_ms. */
+static void examine(struct host *h, struct lock_waiters *s, tally_msec now_ms)
+{
+	struct store_txn *t;
+
+	if (!s->count || host_snapshot_latest(h, &t))
+		return;
+	list_each_safe(i, next, &s->all)
+	{
+		struct lock_waiter *w = list_of(i, struct lock_waiter, node);
+
+		if (now_ms >= w->deadline_ms || has_news(t, w->args))
+			waiter_end(
+			    w, reply_waits(w->request, t, w->args->session));
 	}
-	http_reply(req, status, "application/json",
-	    api_headers(&h, r->revision, NULL), tally_bytes(body, (size_t)n));
+}
+
+static void on_second(struct host *h, void *state)
+{
+	examine(h, state, tally_clock_mono_ms());
+}
+
+static void on_visible(struct host *h, void *state)
+{
+	struct lock_waiters *s = state;
+	struct apply_view view;
+
+	if (!s->count)
+		return;
+	apply_view(h->parts.apply, &view);
+	if (view.lock_events != s->lock_events)
+		on_second(h, s);
+	s->lock_events = view.lock_events;
+}
+
+static void on_drain(struct host *h, void *state)
+{
+	examine(h, state, INT64_MAX);
+}
+
+static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+{
+	struct lock_waiters *s = state;
+
+	(void)h;
+	(void)msg;
+	list_init(&s->all);
+	return 0;
+}
+
+const struct service lock_wait_service = {
+    .size = sizeof(struct lock_waiters),
+    .open = on_open,
+    .on = {[SERVICE_VISIBLE] = on_visible,
+	[SERVICE_SECOND] = on_second,
+	[SERVICE_DRAIN] = on_drain},
+};
+
+int handle_lock_wait(struct request *r, const struct lock_wait_args *a)
+{
+	struct lock_waiters *s = host_state(r->host, &lock_wait_service);
+	struct lock_session session;
+	struct lock_waiter *w;
+	/* An older snapshot could miss a grant that was already announced. */
+	int err = request_open_view(r, apply_visible(r->host->parts.apply));
+
+	if (err)
+		return err;
+	if (r->client.has_key &&
+	    (query_session(r->view.txn, a->session, &session) ||
+		session.tenant != r->view.scope.tenant ||
+		session.uid != session_uid(r)))
+		return fail_session(r);
+	if (!a->timeout_ms || has_news(r->view.txn, a) || request_is_head(r) ||
+	    http_server_draining(r->host->http))
+		return reply_waits(r, r->view.txn, a->session);
+	if (s->count >= WAITERS_MAX)
+		return request_fail(r, TALLY_EBUSY,
+		    "%u clients are already waiting for locks; try again",
+		    s->count);
+	w = arena_alloc(&r->arena, sizeof(*w));
+	w->request = request_ref(r);
+	w->args = a;
+	w->deadline_ms =
+	    tally_clock_mono_ms() + (tally_msec)MIN(a->timeout_ms, WAIT_MAX_MS);
+	list_add_tail(&s->all, &w->node);
+	count_waiters(r->host, 1);
+	http_req_on_gone(r->http, on_gone, w);
+	return 0;
 }

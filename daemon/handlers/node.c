@@ -1,215 +1,185 @@
 // SPDX-License-Identifier: Apache-2.0
+/* This node's health, configuration and metrics. */
 #include <config.h>
 
-#include "daemon/api/api_priv.h"
+#include "daemon/handlers/handlers.h"
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
-#include "base/clock.h"
 #include "daemon/metrics/metrics.h"
-#include "wire/text.h"
 
-/* What the node tells of itself; cluster.c has what it tells of its
- * cluster. */
+/* --- Health */
 
-enum { NODE_NS_PER_S = 1000000000 };
-
-/* The process works; a diverged node stays up for who looks at it. */
-void api_health(struct api *a, struct http_req *req, const struct api_in *in)
+/* A diverged node stays alive, so that it can be inspected. */
+int handle_health(struct request *r)
 {
 	struct peer_self self = {0};
 
-	(void)in;
-	if (a->peer)
-		peer_self(a->peer, &self);
-	api_reply_json(a, req, 200,
-	    tally_bytes_str(self.is_diverged ? "{\"status\":\"diverged\"}\n"
-					     : "{\"status\":\"ok\"}\n"));
+	if (r->host->parts.peer)
+		peer_self(r->host->parts.peer, &self);
+	tally_buf_printf(&r->out, "{\"status\":\"%s\"}\n",
+	    self.is_diverged ? "diverged" : "ok");
+	return reply_json(r);
 }
 
-void api_ping(struct api *a, struct http_req *req, const struct api_in *in)
+int handle_ready(struct request *r)
 {
-	struct node_view v = {0};
-	struct tally_buf out;
-	char body[256];
-	int n;
+	const char *reason = status_unready(r->host->status);
 
-	if (a->node)
-		node_view(a->node, &v);
-	n = snprintf(body, sizeof(body),
+	return reason ? request_fail(r, TALLY_EAGAIN, "%s", reason)
+		      : handle_health(r);
+}
+
+int handle_ping(struct request *r)
+{
+	const struct host *h = r->host;
+	struct node_view v = {0};
+
+	if (h->parts.node)
+		node_view(h->parts.node, &v);
+	tally_buf_printf(&r->out,
 	    "{\"status\":\"ok\",\"entity\":\"%s\",\"node-badge-id\":\"%" PRIu64
 	    "\",\"leader\":\"%" PRIu64 "\",\"uptime\":\"%" PRId64 "s\"}\n",
-	    conf_role_name(in->role), a->opts.node_id, v.leader_id,
-	    (tally_clock_real_ns() - a->start_ns) / NODE_NS_PER_S);
-	tally_buf_init(&out, sizeof(body));
-	tally_buf_put(&out, body, (size_t)n);
-	api_reply_json(a, req, 200, tally_buf_bytes(&out));
-	tally_buf_fini(&out);
+	    conf_role_name(r->client.role), h->opts.node_id, v.leader_id,
+	    (tally_clock_mono_ns() - h->start_ns) / NS_PER_S);
+	return reply_json(r);
 }
 
-/* Gauges that are read, not counted. */
-void api_publish_metrics(struct api *a)
+int handle_status(struct request *r)
 {
-	const struct http_stats *h = http_server_stats(a->http);
+	struct store_txn *t = NULL;
+	int err = r->host->parts.node ? host_snapshot(r->host, 0, 0, &t) : 0;
 
-	metrics_set(METRIC_HTTP_CONNECTIONS, h->conns);
-	metrics_set(METRIC_HTTP_BYTES_RECEIVED, h->bytes_in);
-	metrics_set(METRIC_HTTP_BYTES_SENT, h->bytes_out);
-	metrics_set(METRIC_HTTP_TIMEOUTS, h->timeouts);
-	metrics_set(
-	    METRIC_HTTP_2XX, h->requests - h->errors_4xx - h->errors_5xx);
-	metrics_set(METRIC_HTTP_4XX, h->errors_4xx);
-	metrics_set(METRIC_HTTP_5XX, h->errors_5xx);
-	metrics_set(METRIC_WATCH_STREAMS, a->nwatches);
-	metrics_set(METRIC_STORE_USED_BYTES, store_used_bytes(a->opts.store));
-	metrics_set(METRIC_STORE_MAP_BYTES, store_map_bytes(a->opts.store));
-	metrics_set(METRIC_STORE_MAX_BYTES, a->opts.conf->max_store_bytes);
-	metrics_set(METRIC_DISK_RESERVE_BYTES, a->opts.conf->min_free_bytes);
-}
-
-static void node_reply(struct api *a, struct http_req *req, const char *type,
-    struct tally_buf *out)
-{
-	struct api_headers h;
-
-	if (out->err)
-		api_reply_err(a, req, out->err, NULL);
-	else
-		http_reply(req, 200, type,
-		    api_headers(&h,
-			a->apply ? apply_visible_revision(a->apply) : 0, NULL),
-		    tally_buf_bytes(out));
-	tally_buf_fini(out);
-}
-
-void api_metrics(struct api *a, struct http_req *req, const struct api_in *in)
-{
-	struct tally_buf out;
-
-	(void)in;
-	tally_buf_init(&out, API_ANSWER_MAX);
-	api_publish_metrics(a);
-	metrics_refresh_process();
-	metrics_render_prometheus(&out);
-	status_put_metrics(a->status, &out);
-	node_reply(a, req, "text/plain; version=0.0.4; charset=utf-8", &out);
-}
-
-void api_stats(struct api *a, struct http_req *req, const struct api_in *in)
-{
-	struct tally_buf out;
-
-	(void)in;
-	tally_buf_init(&out, API_ANSWER_MAX);
-	api_publish_metrics(a);
-	metrics_refresh_process();
-	metrics_render_json(&out);
-	node_reply(a, req, "application/json", &out);
-}
-
-void api_rates(struct api *a, struct http_req *req, const struct api_in *in)
-{
-	struct tally_buf out;
-
-	(void)in;
-	tally_buf_init(&out, API_ANSWER_MAX);
-	metrics_render_rates(&out);
-	node_reply(a, req, "application/json", &out);
-}
-
-void api_admin_ops(struct api *a, struct http_req *req, const struct api_in *in)
-{
-	struct tally_buf out;
-
-	(void)in;
-	tally_buf_init(&out, API_ANSWER_MAX);
-	metrics_render_admin(&out);
-	node_reply(a, req, "application/json", &out);
-}
-
-void api_reload(struct api *a, struct http_req *req, const struct api_in *in)
-{
-	struct tally_errmsg msg = {""};
-	struct tally_buf out;
-	int err;
-
-	(void)in;
-	tally_buf_init(&out, API_ANSWER_MAX);
-	err = a->opts.on_reload(a->opts.arg, &out, &msg);
-	if (!err) {
-		node_reply(a, req, "application/json", &out);
-		return;
-	}
-	api_reply_err(a, req, err, msg.text);
-	tally_buf_fini(&out);
-}
-
-/* {"name":"log.level","value":"debug"}: until it is read again. */
-void api_config_set(
-    struct api *a, struct http_req *req, const struct api_in *in)
-{
-	struct tally_errmsg msg = {""};
-	cJSON *json = NULL;
-	int err = api_json(http_req_body(req), &json, &msg);
-	const char *name =
-	    cJSON_GetStringValue(cJSON_GetObjectItem(json, "name"));
-	const char *value =
-	    cJSON_GetStringValue(cJSON_GetObjectItem(json, "value"));
-
-	(void)in;
-	if (!err && (!name || !value))
-		err = tally_fail(&msg, TALLY_EINVAL,
-		    "\"name\" and \"value\" must be there, both as strings");
-	if (!err)
-		err = a->opts.on_change(a->opts.arg, name, value, &msg);
-	cJSON_Delete(json);
 	if (err)
-		api_reply_err(a, req, err, msg.text);
-	else
-		api_reply_json(
-		    a, req, 200, tally_bytes_str("{\"status\":\"ok\"}"));
+		return err;
+	status_put_node(r->host->status, t, &r->out);
+	return reply_json(r);
 }
 
-void api_history(struct api *a, struct http_req *req, const struct api_in *in)
-{
-	enum metrics_window w = METRICS_1M;
-	struct tally_buf out;
+/* --- Configuration */
 
-	if (in->name.len && metrics_window_parse(api_bytes(&in->name), &w)) {
-		api_reply_err(
-		    a, req, TALLY_EINVAL, "window must be 1m, 5m or 1h");
-		return;
-	}
-	tally_buf_init(&out, API_ANSWER_MAX);
-	metrics_render_history(&out, w);
-	node_reply(a, req, "text/csv", &out);
+int handle_config(struct request *r)
+{
+	conf_render_json(r->host->opts.conf, &r->out);
+	tally_buf_str(&r->out, "\n");
+	return reply_json(r);
 }
 
-void api_ops(struct api *a, struct http_req *req, const struct api_in *in)
+int handle_reload(struct request *r)
 {
-	enum metrics_category c;
-	struct tally_buf out;
+	const struct host_opts *opts = &r->host->opts;
+	int err = opts->on_reload(opts->arg, &r->out, &r->msg);
 
-	if (metrics_category_parse(api_bytes(&in->name), &c)) {
-		api_reply_err(a, req, TALLY_EINVAL,
-		    "category must be values, cache, events, subscriptions, "
-		    "blobs or system");
-		return;
-	}
-	tally_buf_init(&out, API_ANSWER_MAX);
-	metrics_render_ops(&out, c);
-	node_reply(a, req, "text/plain", &out);
+	return err ? err : reply_json(r);
 }
 
-void api_config(struct api *a, struct http_req *req, const struct api_in *in)
+static int change(struct request *r, const char *name, const char *value)
 {
-	struct tally_buf out;
+	const struct host_opts *opts = &r->host->opts;
 
-	(void)in;
-	tally_buf_init(&out, API_ANSWER_MAX);
-	conf_render_json(a->opts.conf, &out);
-	tally_buf_str(&out, "\n");
-	node_reply(a, req, "application/json", &out);
+	return opts->on_change(opts->arg, name, value, &r->msg);
+}
+
+int handle_config_set(struct request *r, const struct config_set_args *a)
+{
+	int err = change(r, a->name, a->value);
+
+	return err ? err : reply_ok(r);
+}
+
+int handle_log_level(struct request *r, const struct log_level_args *a)
+{
+	int err = change(r, "log.level", a->level);
+
+	return err ? err : reply_ok(r);
+}
+
+int handle_rate_limit(struct request *r, const struct rate_limit_args *a)
+{
+	/* In the order of the choices; the first four concern data. */
+	static const char *const settings[] = {"rate_limiters.values",
+	    "rate_limiters.cache", "rate_limiters.events",
+	    "rate_limiters.blobs", "rate_limiters.system",
+	    "rate_limiters.default"};
+	const unsigned last = a->has_category ? a->category : 3;
+	char value[48];
+	int err = 0;
+
+	(void)snprintf(value, sizeof(value), "%" PRIu64 "/%" PRIu64,
+	    a->ops_per_sec, a->burst);
+	if (!a->has_burst)
+		value[strcspn(value, "/")] = '\0';
+	for (unsigned i = a->category; !err && i <= last; i++)
+		err = change(r, settings[i], value);
+	return err ? err : reply_ok(r);
+}
+
+/* --- Metrics */
+
+/* Copy the gauges that other modules maintain. */
+static void sample(struct host *h, void *state)
+{
+	const struct http_stats *http = http_server_stats(h->http);
+
+	(void)state;
+	metrics_set(METRIC_HTTP_CONNECTIONS, http->conns);
+	metrics_set(METRIC_HTTP_BYTES_RECEIVED, http->bytes_in);
+	metrics_set(METRIC_HTTP_BYTES_SENT, http->bytes_out);
+	metrics_set(METRIC_HTTP_TIMEOUTS, http->timeouts);
+	metrics_set(METRIC_HTTP_2XX,
+	    http->requests - http->errors_4xx - http->errors_5xx);
+	metrics_set(METRIC_HTTP_4XX, http->errors_4xx);
+	metrics_set(METRIC_HTTP_5XX, http->errors_5xx);
+	metrics_set(METRIC_STORE_USED_BYTES, store_used_bytes(h->opts.store));
+	metrics_set(METRIC_STORE_MAP_BYTES, store_map_bytes(h->opts.store));
+	metrics_set(METRIC_STORE_MAX_BYTES, h->opts.conf->max_store_bytes);
+	metrics_set(METRIC_DISK_RESERVE_BYTES, h->opts.conf->min_free_bytes);
+}
+
+const struct service node_metrics_service = {
+    .size = 1, .on = {[SERVICE_SECOND] = sample}};
+
+int handle_metrics(struct request *r)
+{
+	sample(r->host, NULL);
+	metrics_refresh_process();
+	metrics_render_prometheus(&r->out);
+	status_put_metrics(r->host->status, &r->out);
+	return reply_send(r, 200, "text/plain; version=0.0.4; charset=utf-8");
+}
+
+int handle_stats(struct request *r)
+{
+	sample(r->host, NULL);
+	metrics_refresh_process();
+	metrics_render_json(&r->out);
+	return reply_json(r);
+}
+
+int handle_metrics_rates(struct request *r)
+{
+	metrics_render_rates(&r->out);
+	return reply_json(r);
+}
+
+int handle_metrics_admin(struct request *r)
+{
+	metrics_render_admin(&r->out);
+	return reply_json(r);
+}
+
+/* The choices of both operations are in the order of their enums. */
+
+int handle_metrics_history(
+    struct request *r, const struct metrics_history_args *a)
+{
+	metrics_render_history(&r->out, (enum metrics_window)a->window);
+	return reply_send(r, 200, "text/csv");
+}
+
+int handle_metrics_ops(struct request *r, const struct metrics_ops_args *a)
+{
+	metrics_render_ops(&r->out, (enum metrics_category)a->category);
+	return reply_send(r, 200, "text/plain");
 }

@@ -212,6 +212,26 @@ struct tally_bytes http_req_header_last(
 	return (struct tally_bytes){NULL, 0};
 }
 
+bool http_req_field(const struct http_req *req, unsigned nth,
+    struct tally_bytes *out_name, struct tally_bytes *out_value)
+{
+	if (nth >= req->n_fields)
+		return false;
+	*out_name = req_span(req, req->fields[nth].name);
+	*out_value = req_span(req, req->fields[nth].value);
+	return true;
+}
+
+size_t http_req_peer_groups(const struct http_req *req, gid_t *out, size_t max)
+{
+	socklen_t len = (socklen_t)(max * sizeof(*out));
+
+	if (!req->conn || !req->peer.is_unix ||
+	    getsockopt(req->conn->fd, SOL_SOCKET, SO_PEERGROUPS, out, &len))
+		return 0;
+	return len / sizeof(*out);
+}
+
 uint64_t http_req_number(const struct http_req *req)
 {
 	return req->number;

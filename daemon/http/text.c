@@ -71,26 +71,14 @@ int http_unescape(
 	return 0;
 }
 
-/* Return the text before sep and advance *in past the separator. */
-static struct tally_bytes text_cut(struct tally_bytes *in, int sep)
-{
-	const uint8_t *q = in->len ? memchr(in->p, sep, in->len) : NULL;
-	struct tally_bytes part = {in->p, q ? (size_t)(q - in->p) : in->len};
-	size_t used = q ? part.len + 1 : part.len;
-
-	if (used)
-		*in = tally_bytes(in->p + used, in->len - used);
-	return part;
-}
-
 int http_query_get(
     struct tally_bytes query, const char *name, struct tally_buf *out)
 {
 	size_t name_len = strlen(name), start = out->len;
 
 	while (query.len) {
-		struct tally_bytes value = text_cut(&query, '&');
-		struct tally_bytes key = text_cut(&value, '=');
+		struct tally_bytes value = tally_bytes_cut(&query, '&');
+		struct tally_bytes key = tally_bytes_cut(&value, '=');
 		bool same;
 		int rc = http_unescape(key, true, out);
 

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Lease deadlines, merged from one sorted scan into the next. */
 #include <config.h>
 
 #include "daemon/service/lease.h"
@@ -20,12 +21,12 @@ struct lease_list {
 };
 
 struct lease_keeper {
-	uint64_t term; /* 0 = does not lead */
+	uint64_t term; /* 0 = not the leader */
 	tally_msec now;
-	tally_msec shift;       /* that time stood still before this look */
-	struct lease_list was;  /* of the look before */
-	struct lease_list seen; /* so far in this one */
-	size_t at;              /* in was */
+	tally_msec shift;       /* length of a suspension before this scan */
+	struct lease_list was;  /* the previous scan */
+	struct lease_list seen; /* the current scan */
+	size_t at;              /* position in was */
 };
 
 struct lease_keeper *lease_new(void)

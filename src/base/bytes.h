@@ -41,6 +41,28 @@ static inline int tally_bytes_cmp(struct tally_bytes a, struct tally_bytes b)
 	return c ? c : (a.len > b.len) - (a.len < b.len);
 }
 
+static inline bool tally_bytes_starts(
+    struct tally_bytes s, struct tally_bytes prefix)
+{
+	return s.len >= prefix.len &&
+	       tally_bytes_eq(tally_bytes(s.p, prefix.len), prefix);
+}
+
+/* Return the bytes before the first separator, or all of them, and advance *in
+ * past the separator. */
+static inline struct tally_bytes tally_bytes_cut(
+    struct tally_bytes *in, int separator)
+{
+	const uint8_t *end = in->len ? memchr(in->p, separator, in->len) : NULL;
+	struct tally_bytes part = {
+	    in->p, end ? (size_t)(end - in->p) : in->len};
+	size_t used = end ? part.len + 1 : part.len;
+
+	if (used)
+		*in = tally_bytes(in->p + used, in->len - used);
+	return part;
+}
+
 static inline void put_le16(uint8_t *p, uint16_t v)
 {
 	p[0] = (uint8_t)v;

@@ -45,6 +45,7 @@ X(LOG_LEVEL, "log.level", log.level, LEVEL, "info", 0, 0)
 X(LOG_FORMAT, "log.format", log.format, FORMAT, "text", 0, 0)
 X(BACKUP_DIR, "backup.dir", backup.dir, STR, NULL, 1, 800)
 X(BACKUP_KEEP, "backup.keep", backup.keep, U32, "0", 0, 1000000)
+X(BACKUP_GROUP, "backup.group", backup.group, STR, "", 0, 64)
 X(BLOBS_GRACE, "blobs.grace", blobs.grace_s, TIME, "3600", 1, 31536000)
 X(BLOBS_SCRUB, "blobs.scrub", blobs.scrub_s, TIME, "604800", 0, 31536000)
 X(CACHE_MAX_BYTES, "cache.max_bytes", cache.max_bytes, SIZE, "256M", 65536,

@@ -3,28 +3,19 @@
  * checked when they are applied, so no chmod or rename can come in between. */
 #include <config.h>
 
-#include <string.h>
 #include <sys/stat.h>
 
 #include "fsm/fsm_priv.h"
 #include "fsm/query.h"
 
-static bool access_in_group(const struct cmd_caller *caller, uint32_t gid)
-{
-	for (size_t i = 0; i + 4 <= caller->groups.len; i += 4)
-		if (get_le32(caller->groups.p + i) == gid)
-			return true;
-	return caller->gid == gid;
-}
-
-static int access_check_mode(
+int query_check_mode(
     const struct cmd_caller *caller, const struct tally_attr *a, unsigned want)
 {
 	unsigned granted = a->mode;
 
 	if (a->uid == caller->uid)
 		granted >>= 6;
-	else if (access_in_group(caller, a->gid))
+	else if (cmd_caller_in_group(caller, a->gid))
 		granted >>= 3;
 	return (granted & want) == want ? 0 : TALLY_EACCES;
 }
@@ -50,7 +41,7 @@ static int access_lookup(struct store_txn *t, const struct query_scope *s,
 		out->dir = out->entry;
 		if (out->dir.kind != TALLY_KIND_DIR)
 			return 0;
-		err = access_check_mode(caller, &out->dir, QUERY_SEARCH);
+		err = query_check_mode(caller, &out->dir, QUERY_SEARCH);
 		if (!err)
 			err = query_stat(
 			    t, s, tally_bytes(path.p, len), &out->entry);
@@ -70,7 +61,7 @@ int query_access(struct store_txn *t, const struct query_scope *s,
 	err = access_lookup(t, s, caller, path, &l);
 	if (err)
 		return err;
-	return l.exists ? access_check_mode(caller, &l.entry, want)
+	return l.exists ? query_check_mode(caller, &l.entry, want)
 			: TALLY_ENOTFOUND;
 }
 
@@ -82,7 +73,7 @@ static int access_check_name(
 
 	if (l->dir.kind != TALLY_KIND_DIR)
 		return TALLY_ENOTDIR;
-	err = access_check_mode(caller, &l->dir, QUERY_WRITE);
+	err = query_check_mode(caller, &l->dir, QUERY_WRITE);
 	if (!err && l->exists && (l->dir.mode & S_ISVTX) &&
 	    l->dir.uid != caller->uid && l->entry.uid != caller->uid)
 		err = TALLY_EPERM;
@@ -104,10 +95,10 @@ static int access_check_rename(
 		return err;
 	/* A directory that changes its parent must be writable (rename(2)). */
 	if (from->entry.kind == TALLY_KIND_DIR)
-		err = access_check_mode(&c->caller, &from->entry, QUERY_WRITE);
+		err = query_check_mode(&c->caller, &from->entry, QUERY_WRITE);
 	if (!err && (op->flags & CMD_F_EXCHANGE) && to.exists &&
 	    to.entry.kind == TALLY_KIND_DIR)
-		err = access_check_mode(&c->caller, &to.entry, QUERY_WRITE);
+		err = query_check_mode(&c->caller, &to.entry, QUERY_WRITE);
 	return err;
 }
 
@@ -121,11 +112,11 @@ static int access_check_setattr(const struct cmd_caller *caller,
 	if ((op->mask & CMD_M_UID) && op->uid != a->uid)
 		return TALLY_EPERM;
 	if ((op->mask & CMD_M_GID) && op->gid != a->gid &&
-	    !access_in_group(caller, op->gid))
+	    !cmd_caller_in_group(caller, op->gid))
 		return TALLY_EPERM;
 	if (is_owner && !(op->mask & (CMD_M_SIZE | CMD_M_TTL)))
 		return 0;
-	return access_check_mode(caller, a, QUERY_WRITE);
+	return query_check_mode(caller, a, QUERY_WRITE);
 }
 
 static int access_check_modes(struct fsm_ctx *c, const struct cmd *op)
@@ -151,7 +142,7 @@ static int access_check_modes(struct fsm_ctx *c, const struct cmd *op)
 		want |= QUERY_READ;
 	if (cmd_has(op->type, CMD_T_WRITES))
 		want |= QUERY_WRITE;
-	err = access_check_mode(&c->caller, &l.entry, want);
+	err = query_check_mode(&c->caller, &l.entry, want);
 	if (!err && cmd_has(op->type, CMD_T_REMOVES))
 		err = access_check_name(&c->caller, &l);
 	if (!err && op->type == CMD_RENAME)
@@ -159,13 +150,6 @@ static int access_check_modes(struct fsm_ctx *c, const struct cmd *op)
 	if (!err && op->type == CMD_SETATTR)
 		err = access_check_setattr(&c->caller, op, &l.entry);
 	return err;
-}
-
-static bool access_has_prefix(
-    struct tally_bytes path, struct tally_bytes prefix)
-{
-	return path.len >= prefix.len &&
-	       memcmp(path.p, prefix.p, prefix.len) == 0;
 }
 
 static bool access_in_scope(const struct cmd *op, struct tally_bytes prefix)
@@ -176,9 +160,9 @@ static bool access_in_scope(const struct cmd *op, struct tally_bytes prefix)
 	/* A key for "app/" may create the directory "app". */
 	if (op->type == CMD_MKDIR && op->key.len + 1 == prefix.len &&
 	    prefix.p[op->key.len] == '/')
-		return access_has_prefix(prefix, op->key);
-	return access_has_prefix(op->key, prefix) &&
-	       (op->type != CMD_RENAME || access_has_prefix(op->key2, prefix));
+		return tally_bytes_starts(prefix, op->key);
+	return tally_bytes_starts(op->key, prefix) &&
+	       (op->type != CMD_RENAME || tally_bytes_starts(op->key2, prefix));
 }
 
 int fsm_check_access(struct fsm_ctx *c, const struct cmd *op)
@@ -202,7 +186,7 @@ int fsm_check_privilege(const struct fsm_ctx *c, const struct entry *e)
 		return 0;
 	if ((e->mode & S_ISUID) && e->uid != c->caller.uid)
 		return TALLY_EPERM;
-	return (e->mode & S_ISGID) && !access_in_group(&c->caller, e->gid)
+	return (e->mode & S_ISGID) && !cmd_caller_in_group(&c->caller, e->gid)
 		   ? TALLY_EPERM
 		   : 0;
 }

@@ -53,6 +53,9 @@ int query_resolve(struct store_txn *t, const struct query_scope *s, uint64_t at,
     uint8_t buf[TALLY_PATH_MAX], struct tally_bytes *path) TALLY_MUST_CHECK;
 
 enum { QUERY_SEARCH = 1, QUERY_WRITE = 2, QUERY_READ = 4 };
+/* Check the permission bits of one entry. Returns 0 or TALLY_EACCES. */
+int query_check_mode(const struct cmd_caller *caller,
+    const struct tally_attr *a, unsigned want) TALLY_MUST_CHECK;
 /* Like access(2), for a caller with CMD_CALLER_CHECK_MODES: returns 0,
  * TALLY_EACCES or TALLY_ENOTFOUND. Returns 0 for any other caller. */
 int query_access(struct store_txn *t, const struct query_scope *s,

@@ -107,6 +107,14 @@ static bool cmd_txn_grows(struct tally_bytes value)
 	return false;
 }
 
+bool cmd_caller_in_group(const struct cmd_caller *caller, uint32_t gid)
+{
+	for (size_t i = 0; i + 4 <= caller->groups.len; i += 4)
+		if (get_le32(caller->groups.p + i) == gid)
+			return true;
+	return caller->gid == gid;
+}
+
 bool cmd_grows(const struct cmd *c)
 {
 	if (c->type == CMD_TXN)

@@ -120,6 +120,9 @@ struct cmd_caller {
 	struct tally_bytes prefix; /* of the API key; empty = any path */
 };
 
+/* Return true if gid is the primary or a supplementary group of caller. */
+bool cmd_caller_in_group(const struct cmd_caller *caller, uint32_t gid);
+
 /* A lock that must still be held when the command is applied. */
 struct cmd_fence {
 	uint64_t session; /* 0 = the command is not fenced */

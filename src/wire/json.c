@@ -176,39 +176,107 @@ bool tally_json_take(struct tally_bytes *in, struct tally_buf *out)
 	return true;
 }
 
+/* Consume a value or a member name and return its text. */
+static bool json_span(struct json *j, bool is_name, struct tally_bytes *out)
+{
+	json_skip_space(j);
+	out->p = j->p;
+	/* The enclosing container does not count toward the depth. */
+	if (!(is_name ? json_string(j) : json_value(j, 0)))
+		return false;
+	out->len = (size_t)(j->p - out->p);
+	json_skip_space(j);
+	return true;
+}
+
+bool tally_json_next(struct tally_json_iter *it)
+{
+	struct json j = {it->rest.p, it->rest.p + it->rest.len, NULL};
+	const bool is_first = !it->value.p;
+
+	json_skip_space(&j);
+	if (is_first) {
+		it->is_object = json_char(&j, '{');
+		if (!it->is_object && !json_char(&j, '['))
+			return false;
+		json_skip_space(&j);
+	}
+	if (json_char(&j, it->is_object ? '}' : ']')) {
+		json_skip_space(&j);
+		it->is_complete = j.p == j.end;
+		return false;
+	}
+	if (!is_first && !json_char(&j, ','))
+		return false;
+	if (it->is_object &&
+	    !(json_span(&j, true, &it->name) && json_char(&j, ':')))
+		return false;
+	if (!json_span(&j, false, &it->value))
+		return false;
+	it->rest = tally_bytes(j.p, (size_t)(j.end - j.p));
+	return true;
+}
+
 int tally_json_find(
     struct tally_bytes in, const char *name, struct tally_buf *out)
 {
-	struct json j = {in.p, in.p + in.len, NULL};
-	int err = TALLY_ENOTFOUND;
+	struct tally_json_iter it = {.rest = in};
+	struct tally_bytes found = {0};
 
-	json_skip_space(&j);
-	if (!json_char(&j, '{'))
+	while (tally_json_next(&it) && it.is_object)
+		if (!found.p &&
+		    tally_bytes_eq(tally_bytes(it.name.p + 1, it.name.len - 2),
+			tally_bytes_str(name)))
+			found = it.value;
+	if (!it.is_object || !it.is_complete)
 		return TALLY_EINVAL;
-	json_skip_space(&j);
-	while (!json_is(&j, '}')) {
-		const uint8_t *key = j.p + 1;
-		bool matches;
+	return found.p && tally_json_take(&found, out) ? out->err
+						       : TALLY_ENOTFOUND;
+}
 
-		if (!json_string(&j))
-			return TALLY_EINVAL;
-		matches = err && tally_bytes_eq(tally_bytes_str(name),
-				     tally_bytes(key, (size_t)(j.p - key) - 1));
-		json_skip_space(&j);
-		j.out = NULL;
-		if (!json_char(&j, ':'))
-			return TALLY_EINVAL;
-		j.out = matches ? out : NULL;
-		/* The enclosing object does not count toward the depth. */
-		if (!json_value(&j, 0))
-			return TALLY_EINVAL;
-		j.out = NULL;
-		if (matches)
-			err = 0;
-		json_skip_space(&j);
-		if (!json_char(&j, ',') && !json_is(&j, '}'))
-			return TALLY_EINVAL;
-		json_skip_space(&j);
+/* Decode the four digits of a \u escape. */
+static uint32_t json_hex4(const uint8_t *p)
+{
+	uint32_t v = 0;
+
+	for (int i = 0; i < 4; i++)
+		v = v << 4 | ((p[i] & 0xfU) + (p[i] > '9' ? 9 : 0));
+	return v;
+}
+
+static void json_put_utf8(struct tally_buf *out, uint32_t c)
+{
+	static const uint8_t lead[] = {0, 0xc0, 0xe0, 0xf0};
+	int more = (c >= 0x80) + (c >= 0x800) + (c >= 0x10000);
+
+	tally_buf_u8(out, (uint8_t)(lead[more] | c >> 6 * more));
+	while (more--)
+		tally_buf_u8(out, (uint8_t)(0x80 | (c >> 6 * more & 0x3f)));
+}
+
+bool tally_json_unquote(struct tally_bytes string, struct tally_buf *out)
+{
+	static const char escapes[] = "\"\\/bfnrt", plain[] = "\"\\/\b\f\n\r\t";
+	const uint8_t *p = string.p + 1, *end = string.p + string.len - 1, *q;
+
+	while ((q = memchr(p, '\\', (size_t)(end - p)))) {
+		uint32_t c;
+
+		tally_buf_put(out, p, (size_t)(q - p));
+		p = q + (q[1] == 'u' ? 6 : 2);
+		c = q[1] == 'u'
+			? json_hex4(q + 2)
+			: (uint8_t)plain[strchr(escapes, q[1]) - escapes];
+		if (c >> 10 == 0x36 && p[0] == '\\' && p[1] == 'u' &&
+		    json_hex4(p + 2) >> 10 == 0x37) { /* a surrogate pair */
+			c = 0x10000 + ((c & 0x3ff) << 10) +
+			    (json_hex4(p + 2) & 0x3ff);
+			p += 6;
+		}
+		if (c == 0 || c >> 11 == 0x1b)
+			return false;
+		json_put_utf8(out, c);
 	}
-	return err ? err : out->err;
+	tally_buf_put(out, p, (size_t)(end - p));
+	return true;
 }

@@ -37,7 +37,7 @@ enum op_arg_flags {
 	ARG_BODY = 1 << 3,       /* may be sent as the raw request body */
 	ARG_ROOT_OK = 1 << 4,    /* a PATH that may be empty */
 	ARG_SECRET = 1 << 5,     /* must not appear in logs */
-	ARG_NUMBER_OK = 1 << 6,  /* a VALUE that may be a JSON integer */
+	ARG_NUMBER_OK = 1 << 6,  /* a string that may be a JSON integer */
 	ARG_SECONDS = 1 << 15,   /* a U64 that clients accept as "30d" */
 	ARG_OPERAND = ARG_REQUIRED | ARG_POSITIONAL,
 };
@@ -116,6 +116,10 @@ enum op_flags {
 	OP_SINCE = 1 << 17,
 	OP_READ_OPTIONS = 1 << 18, /* implied by GET or a barrier */
 	OP_IDEMPOTENCY = 1 << 19,  /* implied by kind OP_WRITE */
+
+	OP_METADATA = 1 << 20,     /* needs no read permission on its target */
+	OP_BACKUP_GROUP = 1 << 21, /* open to members of backup.group */
+	OP_ACCEPTED = 1 << 22,     /* success has status 202 */
 };
 
 enum { OP_ROUTES_MAX = 4 };

@@ -210,7 +210,7 @@ OP(fs_stat,
     PATH_OR_ROOT_ARG,
     .routes = {V1 "fs/stat"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_READ, .barrier = OP_BARRIER_LOOKUP,
-    .flags = ON_FILE | OP_ANCESTORS | OP_SINCE,
+    .flags = ON_FILE | OP_ANCESTORS | OP_SINCE | OP_METADATA,
     .help = "read the attributes of an entry",
     .result = "attributes")
 
@@ -226,9 +226,7 @@ OP(fs_read,
 
 OP(fs_list,
     PATH_OR_ROOT_ARG
-    ARG(after, BYTES, 0,
-        "last name of the previous page, followed by / if that is an "
-        "implicit directory")
+    ARG(after, BYTES, 0, "the last name of the previous page")
     ARG(limit, U64, 0, "page size (default and cap 4096)")
     ARG(values_max, U64, 0,
         "include values of up to this many bytes, and end the page at 1 MiB"),
@@ -243,7 +241,7 @@ OP(fs_trace,
     ARG(from, U64, 0, "a revision at which the entry had this path"),
     .routes = {V1 "fs/trace"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_READ, .barrier = OP_BARRIER_ALL,
-    .flags = OP_TENANT | OP_SPACE | OP_INO,
+    .flags = OP_TENANT | OP_SPACE | OP_INO | OP_METADATA,
     .help = "find the current path of a renamed entry",
     .details = "Fails with TALLY_ERANGE if the history is no longer retained.",
     .result = "{path}")
@@ -253,7 +251,7 @@ OP(fs_write,
     ARG(data, VALUE, ARG_BODY, "the bytes to write")
     ARG(mode, ENUM, 0, "how to write (default replace)",
         .choices = "replace|append|at")
-    ARG(offset, U64, 0, "byte position for mode=at")
+    ARG(offset, U64, 0, "byte position for mode=at", .max = INT64_MAX)
     ARG(excl, BOOL, 0, "fail if the file exists")
     ARG(revision, U64, 0, "the expected revision")
     ARG(ino_seed, U64, 0,
@@ -287,7 +285,7 @@ OP(fs_unlink,
 OP(fs_mkdir,
     PATH_ARG,
     .routes = {V1 "fs/mkdir"}, .methods = OP_POST, .role = OP_READWRITE,
-    .kind = OP_WRITE, .flags = ON_FILE | CREATES,
+    .kind = OP_WRITE, .flags = ON_FILE | CREATES | OP_ANCESTORS,
     .help = "create a directory, or make an implicit one explicit",
     .result = "attributes")
 
@@ -347,7 +345,8 @@ OP(fs_xattr_get,
     ARG(name, BYTES, ARG_POSITIONAL,
         "the attribute; omit it to list the names"),
     .routes = {V1 "fs/xattr"}, .methods = OP_GET, .role = OP_READONLY,
-    .kind = OP_READ, .barrier = OP_BARRIER_PATH, .flags = ON_FILE,
+    .kind = OP_READ, .barrier = OP_BARRIER_PATH,
+    .flags = ON_FILE | OP_METADATA,
     .help = "read extended attributes",
     .result = "the raw value, or NUL-terminated names")
 
@@ -378,7 +377,7 @@ OP(fs_xattr_delete,
 #define SECTION "Locks"
 
 OP(fs_lock,
-    ARG(path, PATH, ARG_TARGET, "the file; required with an API key")
+    ARG(path, PATH, ARG_TARGET, "the file; an API key needs this or at")
     ARG(session, U64, 0, "the session")
     ARG(owner, U64, 0, "the lock owner within the session")
     ARG(shared, BOOL, 0, "a shared lock instead of an exclusive one")
@@ -402,7 +401,7 @@ OP_LIKE(fs_unlock, fs_lock,
 OP_LIKE(fs_lock_test, fs_lock,
     .routes = {V1 "fs/lock"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_READ, .barrier = OP_BARRIER_LOCKS,
-    .flags = OP_TENANT | OP_SPACE | OP_INO,
+    .flags = OP_TENANT | OP_SPACE | OP_INO | OP_METADATA,
     .help = "find a lock that conflicts with the given one",
     .result = "{locks: [LOCK]}")
 
@@ -430,7 +429,7 @@ OP(lock_acquire,
     ARG(owner, U64, 0, "the lock owner within the session")
     NEW_SESSION_ARGS,
     .routes = {V1 "lock/acquire"}, .methods = OP_POST, .role = OP_READWRITE,
-    .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS | OP_OWNER | OP_PERM,
+    .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS | OP_PERM,
     .help = "lock a key, creating it if necessary",
     .result = "{granted, session, ino, fence or wait}")
 
@@ -503,7 +502,7 @@ OP(blob_delete,
     KEY_ARG,
     .routes = {V1 "blob/delete"}, .methods = OP_POST | OP_DELETE,
     .role = OP_READWRITE, .kind = OP_WRITE, .space = TALLY_SPACE_BLOBS,
-    .flags = OP_TENANT | OP_IF_MATCH, .cli = "blob rm",
+    .flags = OP_TENANT | OP_IF_MATCH | OP_ACCEPTED, .cli = "blob rm",
     .help = "delete a blob",
     .result = "{revision, version}, with status 202")
 
@@ -542,6 +541,7 @@ OP(blob_commit,
     ARG(size, U64, 0, "the blob's size in bytes")
     ARG(hashes, BYTES, ARG_BODY, "32 bytes for each chunk",
         .max = BLOB_CHUNKS_MAX * BLOB_HASH_LEN)
+    ARG(revision, U64, 0, "the expected revision")
     TTL_ARG,
     .routes = {V1 "blob/commit"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .space = TALLY_SPACE_BLOBS,
@@ -694,8 +694,8 @@ OP(backup_new,
     ARG(label, TEXT, ARG_POSITIONAL, "a description of the backup", .max = 256)
     ARG(async, BOOL, 0, "return the ID without waiting for completion"),
     .routes = {V1 "backups", "/admin/snapshot"}, .methods = OP_POST,
-    .role = OP_ADMIN, .barrier = OP_BARRIER_ALL, .cli = "backup new",
-    .ctl = "backups/new",
+    .role = OP_ADMIN, .barrier = OP_BARRIER_ALL, .flags = OP_BACKUP_GROUP,
+    .cli = "backup new", .ctl = "backups/new",
     .help = "create and verify a backup of all tenants",
     .details = "The backup includes every acknowledged write, unless "
         "consistency is local. Only one backup runs at a time.",
@@ -703,7 +703,8 @@ OP(backup_new,
 
 OP_NO_ARGS(backup_list,
     .routes = {V1 "backups"}, .methods = OP_GET, .role = OP_READONLY,
-    .flags = OP_NO_PREFIX, .cli = "backup list",
+    .flags = OP_NO_PREFIX | OP_ANY_TENANT | OP_BACKUP_GROUP,
+    .cli = "backup list",
     .help = "list backups, oldest first",
     .details = "An API key needs the admin role.",
     .result = "{backups: [the manifest, or the status if incomplete]}")
@@ -711,13 +712,15 @@ OP_NO_ARGS(backup_list,
 OP(backup_show,
     BACKUP_ARG,
     .routes = {V1 "backups/{id}", V1 "backups/{id}/manifest.json"},
-    .methods = OP_GET, .role = OP_ADMIN, .cli = "backup show",
+    .methods = OP_GET, .role = OP_ADMIN,
+    .flags = OP_ANY_TENANT | OP_BACKUP_GROUP, .cli = "backup show",
     .help = "show the manifest of a backup",
     .result = "the manifest")
 
 OP(backup_status,
     BACKUP_ARG,
     .routes = {V1 "backups/{id}/status"}, .methods = OP_GET, .role = OP_ADMIN,
+    .flags = OP_ANY_TENANT | OP_BACKUP_GROUP,
     .help = "show the progress of a backup",
     .result = "{id, state, entries_done, entries_total, bytes_written, "
         "percent, error}")
@@ -725,7 +728,7 @@ OP(backup_status,
 OP(backup_verify,
     BACKUP_ARG,
     .routes = {V1 "backups/{id}/verify"}, .methods = OP_GET, .role = OP_ADMIN,
-    .slow = true, .cli = "backup verify",
+    .flags = OP_BACKUP_GROUP, .slow = true, .cli = "backup verify",
     .help = "verify every byte of a backup",
     .details = "Fails with TALLY_ECORRUPT and names the corrupt part.",
     .result = "{ok, ...}")
@@ -866,7 +869,7 @@ OP(limits_set,
 OP(tenant_clear,
     ARG(tenant, TENANT, ARG_OPERAND, "the tenant"),
     .routes = {V1 "admin/tenant/clear"}, .methods = OP_POST, .role = OP_ADMIN,
-    .kind = OP_WRITE, .flags = OP_TENANT, .slow = true, .cli = "clear",
+    .flags = OP_TENANT, .slow = true, .cli = "clear",
     .help = "delete a tenant's keys, cache, blobs and events",
     .details = "Its API keys and limits remain. Entries are deleted in "
         "batches; repeat the request if it is interrupted.",
@@ -885,7 +888,7 @@ OP_NO_ARGS(cluster,
 OP(member,
     ARG(verb, ENUM, ARG_OPERAND, "the change",
         .choices = "add|promote|demote|remove")
-    ARG(id, U64, ARG_OPERAND, "the node ID", .min = 1)
+    ARG(id, TEXT, ARG_OPERAND | ARG_NUMBER_OK, "the ID or name of the node")
     ARG(address, TEXT, ARG_POSITIONAL, "HOST:PORT of the node to add",
         .max = MSG_ADDRESS_MAX)
     ARG(force, BOOL, 0, "skip the safety checks"),
@@ -911,8 +914,8 @@ OP_NO_ARGS(leader_show,
     .result = "{leader, term, self, address}")
 
 OP(leader_transfer,
-    ARG(transfer, U64, ARG_OPERAND,
-        "a node ID, or 0 for the most up-to-date voter",
+    ARG(transfer, TEXT, ARG_OPERAND | ARG_NUMBER_OK,
+        "the ID or name of a node, or 0 for the most up-to-date voter",
         .placeholder = "ID", .preset = "0"),
     .routes = {V1 "leader"}, .methods = OP_POST, .role = OP_ADMIN,
     .cli = "leader transfer", .ctl = "ctl/leader",

@@ -46,10 +46,10 @@ COMMANDS = [
     ("cache/cas", {"key": "c", "old_value": "1", "new_value": "2"}),
     ("cache/bump", {"key": "c", "value": "1"}),
     ("member", {"verb": "remove", "id": "5"}),
-    ("log-level", {"name": "log.level", "value": "loud"}),
+    ("log-level", {"level": "loud"}),
     ("rate-limit", {"ops_per_sec": "much"}),
 ]
-ROUTES = {"member": "/db/api/v1/member", "log-level": "/db/api/v1/admin/config",
+ROUTES = {"member": "/db/api/v1/member", "log-level": "/db/api/v1/admin/log-level",
           "rate-limit": "/admin/rate-limit"}
 DOCUMENTS = {"limits.json": "/db/api/v1/limits", "config": "/db/api/v1/config",
              "cluster/status.json": "/cluster"}
@@ -61,10 +61,10 @@ class Unix(http.client.HTTPConnection):
         self.sock.connect(sock)
 
 
-def by_socket(method, route, body=None, tenant="socket"):
+def by_socket(method, route, body=None, tenant=None):
     c = Unix("tally")
     c.request(method, route, body and json.dumps(body),
-              {"X-Tally-Tenant": tenant})
+              {"X-Tally-Tenant": tenant} if tenant else {})
     r = c.getresponse()
     return r.status, json.loads(r.read())
 
@@ -91,7 +91,8 @@ def plain(doc):
 
 wrong = 0
 for verb, body in COMMANDS:
-    status, want = by_socket("POST", ROUTES.get(verb, "/db/api/v1/" + verb), body)
+    status, want = by_socket("POST", ROUTES.get(verb, "/db/api/v1/" + verb), body,
+                             None if verb in ROUTES else "socket")
     failed, got = by_mount(verb, body)
     expected = 0 if status < 300 else getattr(errno, table[want["code"]])
     if plain(got) != plain(want) or failed != expected:
@@ -99,8 +100,7 @@ for verb, body in COMMANDS:
         print(f"{verb} {body}: mount {failed} {got}, socket {expected} {want}",
               file=sys.stderr)
 for path, route in DOCUMENTS.items():
-    want = by_socket("GET", route, tenant="default" if path != "limits.json"
-                     else "mount")[1]
+    want = by_socket("GET", route)[1]
     got = json.load(open(f"{mount}/{path}"))
     if plain(got) != plain(want):
         wrong += 1

@@ -7,6 +7,6 @@ set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
 
 start_daemon "$work/node" --listen-peer 127.0.0.1:0
-start_mount mnt -o tenant=mount
+start_mount mnt
 python3 "$top_srcdir/tests/fs/interfaces.py" "$mnt" "$TALLY_SOCKET" || fail "see above"
 stop_mount

@@ -116,7 +116,7 @@ echo none >"$work/none.key"
 mkdir "$work/none"
 tallyfs -o "keyfile=$work/none.key" "$TALLY_SOCKET" "$work/none" 2>"$work/err"
 mounts="$mounts $work/none"
-grep -q 'Invalid or missing token' "$work/err" || fail "$(cat "$work/err")"
+grep -q 'API key is invalid' "$work/err" || fail "$(cat "$work/err")"
 expect_status 1 tallyfs -o log=/none/x "$TALLY_SOCKET" "$work/m2"
 
 # --- over TCP, an admin key acts like root on the socket, and other keys as

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-/* JSON request bodies: compaction must be idempotent, and members must be
- * extracted exactly or rejected. */
+/* JSON request bodies: compaction must be idempotent, and arguments must be
+ * valid or rejected with a message. */
 #include <config.h>
 
-#include "daemon/api/api_priv.h"
+#include "daemon/api/args.h"
 
 #include "wire/json.h"
+#include "wire/path.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -33,30 +34,32 @@ static void fuzz_text(struct tally_bytes in)
 	tally_buf_fini(&twice);
 }
 
+/* Decode the input as the body and as the query of an operation. */
+static void fuzz_arguments(const char *name, struct tally_bytes in)
+{
+	for (int is_query = 0; is_query < 2; is_query++) {
+		struct args_input input = {
+		    .op = op_find(name), .value_max = FUZZ_VALUE_MAX};
+		struct tally_errmsg msg = {""};
+		struct arena arena = {0};
+		struct args args = {0};
+
+		*(is_query ? &input.query : &input.body) = in;
+		if (args_decode(&input, &arena, &args, &msg))
+			tally_assert(*msg.text);
+		else if (args.has_path && args.path.len)
+			tally_assert(!tally_path_check(args.path));
+		arena_fini(&arena);
+	}
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	static const char *const names[] = {"key", "value", "id"};
-	struct tally_bytes in = tally_bytes(data, size);
-	struct tally_errmsg msg = {""};
-	struct api_in about = {.limit = 0};
-	struct tally_buf value;
-	cJSON *json = NULL;
-	uint64_t ttl;
+	static const char *const names[] = {"set", "cas", "txn", "publish",
+	    "key_create", "limits_set", "fs_write"};
 
-	fuzz_text(in);
-	if (api_json(in, &json, &msg)) {
-		tally_assert(!json && *msg.text);
-		return 0;
-	}
-	for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
-		tally_buf_init(&value, FUZZ_VALUE_MAX);
-		if (!api_json_bytes(json, names[i], &value, &msg))
-			tally_assert(value.len <= FUZZ_VALUE_MAX);
-		tally_buf_fini(&value);
-	}
-	(void)api_json_u64(json, "ttl", &ttl, &msg);
-	cJSON_Delete(json);
-	if (!api_parse_account(in, &about, &msg))
-		tally_assert(about.name.len <= sizeof(about.name.p));
+	fuzz_text(tally_bytes(data, size));
+	for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
+		fuzz_arguments(names[i], tally_bytes(data, size));
 	return 0;
 }

@@ -81,8 +81,8 @@ limited() {
 	grep -i 'rate limit' "$work/node0/log"
 }
 guide_run revision 'curl -sS --unix-socket "$TALLY_SOCKET" -d "{\"tenant\":\"default\",\"limits\":{\"rate_per_second_data_limit\":20}}" http://tally/db/api/v1/admin/limits/set'
-equivalent 'grep "Rate limit exceeded"' 'the log names the category, path and client' \
-	'category=values path=/db/api/v1/get remote_addr=127.0.0.1' limited
+equivalent 'grep "Rate limit exceeded"' 'the log names the category, operation and client' \
+	'category=values operation=get remote_addr=127.0.0.1' limited
 guide_run revision 'curl -sS --unix-socket "$TALLY_SOCKET" -d "{\"tenant\":\"default\",\"limits\":{\"rate_per_second_data_limit\":0}}" http://tally/db/api/v1/admin/limits/set'
 
 # --- backup and recovery

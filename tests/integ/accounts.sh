@@ -74,7 +74,7 @@ request 400 "$key" -H 'Content-Type: application/octet-stream' --data-binary @"$
 	"$api2/events?topic=t"
 head_has 'X-Events-Limit: 3'
 head_has 'X-Current-Events: 2'
-grep -q 'Daily event limit' "$work/body" || fail "$(cat "$work/body")"
+grep -q 'of 3 events_emitted' "$work/body" || fail "$(cat "$work/body")"
 request 200 "$key" -d '{"topic":"t","data":3}' "$api2/events"
 request 200 "$key" "$api2/limits"
 jq -e '.usage.events_emitted == 3 and .usage.bytes_in_memory == 6 and .max_limits.events_emitted == 3
@@ -83,11 +83,12 @@ jq -e '.usage.events_emitted == 3 and .usage.bytes_in_memory == 6 and .max_limit
 [ "$(root limits/get "{\"api_key\":\"$key\"}" | jq -S .max_limits)" = "$(jq -S .max_limits "$work/body")" ] ||
 	fail "limits/get reports different limits"
 other=$(root api/create '{"key_name":"other","tenant":"other"}' | jq -r .id)
-request 200 "$key" "$api1/limits?name=$other"
+request 400 "$key" "$api1/limits?api_key=$other"
+request 200 "$key" "$api1/limits"
 jq -e '.usage.events_emitted == 3' "$work/body" >/dev/null || fail "the response shows another tenant's usage"
 root api/delete "{\"key\":\"$other\"}" >"$work/out"
 root limits/get '{"api_key":"0123456789abcdef"}' | grep -q TALLY_ENOTFOUND || fail "an unknown API key has limits"
-root limits/set '{"tenant":"shop","limits":{"bytes":1}}' | grep -q 'no limit' || fail "an unknown limit was accepted"
+root limits/set '{"tenant":"shop","limits":{"bytes":1}}' | grep -q 'unknown argument' || fail "an unknown limit was accepted"
 
 # --- The request rate limit is shared by all API keys of a tenant.
 limit '{"rate_per_second_data_limit":2}'
@@ -117,7 +118,7 @@ subscribe "$api2" 2
 wait_for is_subscribed 2
 request 400 "$key" "$api1/events/subscribe?topic=t"
 head_has 'X-Subscribers-Limit: 2'
-grep -q 'subscriber limit exceeded' "$work/body" || fail "$(cat "$work/body")"
+grep -q 'quota exceeded: .* subscribers' "$work/body" || fail "$(cat "$work/body")"
 kill "$first"
 wait "$first" || true
 forget "$first"
@@ -191,7 +192,7 @@ for _ in $(seq 15); do
 	request 200 "$key" -X POST "$api1/alias/set"
 done
 request 400 "$key" -X POST "$api1/alias/set"
-grep -q 'Alias limit of 16' "$work/body" || fail "$(cat "$work/body")"
+grep -q 'already has 16 aliases' "$work/body" || fail "$(cat "$work/body")"
 request 200 "$key" "$api1/alias/list"
 jq -e '.aliases | length == 16' "$work/body" >/dev/null || fail "$(cat "$work/body")"
 root insight/entity_by_alias "{\"alias\":\"$alias\"}" >"$work/out"

@@ -25,7 +25,7 @@ CASES = [
     ("GET", "fs/xattr?path=far&name=user.tally.expires_at", None, {}, 200,
      FAR),
     ("POST", "set?key=far&ttl=18446744073709551616", b"1", {}, 400,
-     b"bad value of ttl"),
+     b'ttl\\" must be'),
     # Each listed attribute name is terminated by NUL.
     ("POST", "fs/xattr?path=a&name=user.a%00b", b"1", {}, 400,
      b"TALLY_EINVAL"),
@@ -36,12 +36,12 @@ CASES = [
     ("GET", "fs/xattr?path=a&name=user.tally." + 100 * "x", None, {}, 404,
      b"TALLY_ENODATA"),
     # Query values are parsed completely or rejected.
-    ("POST", "set?key=nul&ttl=5%00x", b"1", {}, 400, b"bad value of ttl"),
-    ("POST", "fs/write?path=a&excl=yes", b"2", {}, 400, b"bad value of excl"),
+    ("POST", "set?key=nul&ttl=5%00x", b"1", {}, 400, b'ttl\\" must be'),
+    ("POST", "fs/write?path=a&excl=yes", b"2", {}, 400, b'excl\\" must be'),
     ("POST", "fs/write?path=a&excl=1", b"2", {}, 409, b"TALLY_EEXIST"),
     ("POST", "fs/write?path=a&excl=0", b"1", {}, 200, b""),
     ("POST", "fs/write?path=a&perm=10000", b"2", {}, 400,
-     b"bad value of perm"),
+     b'perm\\" must be'),
     ("POST", "fs/write?path=a&mode=at&offset=18446744073709551615", b"2", {},
      400, b"TALLY_EINVAL"),
     ("POST", "fs/truncate?path=a&size=18446744073709551615", b"", {}, 413,
@@ -101,9 +101,9 @@ def check_limits(c):
 # (uid, gid) of another user who may use the socket
 OTHER = 65534
 OTHER_CASES = [
-    ("PUT", "set?key=theirs", b"1", {"X_Tally_Uid": "0", "X_Tally_Gid": "0"},
-     200, b""),
-    ("POST", "fs/write?path=theirs&uid=0&gid=0", b"2", {}, 200,
+    ("PUT", "set?key=theirs", b"1", {"X_Tally_Caller": "0:0"}, 200, b""),
+    ("POST", "fs/write?path=theirs&uid=0&gid=0", b"2", {}, 403, b"TALLY_EPERM"),
+    ("POST", "fs/write?path=theirs", b"2", {}, 200,
      b'"uid":65534,"gid":65534'),
     # Only root may change the owner of an entry.
     ("POST", "fs/setattr?path=theirs&uid=0", b"", {}, 403, b"TALLY_EPERM"),

@@ -54,8 +54,10 @@ test_while_writing() {
 	stop_writers
 }
 
+# An expired key is hidden at once, but counts until it has been deleted.
 nothing_expires() {
-	[ -z "$(tally ls -r brief/)" ]
+	[ -z "$(tally ls -r brief/)" ] &&
+		tally --json limits | grep -q "\"entries\":$(tally ls -r | wc -l),"
 }
 
 test_archive() {

@@ -266,8 +266,8 @@ test_usage() {
 	expect_status 2 tally limits entries=5 entries=6
 	expect_status 2 tally --timeout 0 get a
 	expect_status 2 tally member add 5
-	expect_status 0 env TALLY_TENANT=acme tally backup list
-	expect_err "warning: TALLY_TENANT does not apply to 'backup list'"
+	expect_status 0 env TALLY_TENANT=acme tally key list
+	expect_err "warning: TALLY_TENANT does not apply to 'key list'"
 	expect_status 0 env TALLY_TENNANT=acme tally ping
 	expect_err 'warning: .*TALLY_TENNANT'
 	expect_status 2 tally -k /no/such get a

@@ -267,7 +267,8 @@ test_leader() {
 	wait_for one_leads 1 2 3
 	[ "$(leader 1 2 3)" != $to ] || fail "the leader is still $to"
 	expect_status 1 on 1 leader transfer 12345
-	expect_status 2 on 1 leader transfer x
+	expect_status 1 on 1 leader transfer x
+	expect_err 'no member named'
 	get 1 /db/api/v1/leader -d '{}'
 	expect 400 transfer
 }
@@ -276,19 +277,19 @@ test_members() {
 	l=$(leader 1 2 3)
 	f=$((l % 3 + 1))
 	expect_status 1 on $f member promote "$(id $f)"
-	expect_err 'is a voter already'
+	expect_err 'is already a voter'
 	expect_status 1 on 1 member remove 12345
 	expect_err 'no member 12345'
-	expect_status 2 on 1 member remove x
+	expect_status 1 on 1 member remove x
 	expect_status 2 on 1 member add 5
 	get 1 /db/api/v1/member -d '{"verb":"eat","id":"5"}'
 	expect 400 verb
 	get 1 /db/api/v1/member -d '{"verb":"remove"}'
 	expect 400 id
 	get 1 '/db/api/v1/join?followerId=5'
-	expect 400 'Missing followerId or followerAddr parameters'
+	expect 400 'followerAddr.* is missing'
 	get 1 '/db/api/v1/join?followerId=x&followerAddr=a:1'
-	expect 400 'followerId must be'
+	expect 400 'followerId.* must be'
 	get 2 '/db/api/v1/join?followerId=5&followerAddr=127.0.0.1:1'
 	[ "$status" = 200 ] || fail "join: $status $(cat "$work/out")"
 	[ ! -s "$work/out" ] || fail "join answered $(cat "$work/out")"

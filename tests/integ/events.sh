@@ -54,7 +54,7 @@ grep -qF '"data":{"id":12345678901234567890,"a,}\"":[1,"x\n"]}}' "$work/all" ||
 expect_http 400 TALLY_EINVAL "$api/events" -d '{"topic":"t"}'
 expect_http 400 TALLY_EINVAL "$api/events" -d '{"data":1}'
 expect_http 400 TALLY_EINVAL "$api/events" -d '{"topic":"a/b","data":1}'
-expect_http 400 'Missing topic' "$api/events/subscribe"
+expect_http 400 'is missing' "$api/events/subscribe"
 expect_http 404 TALLY_ENOTFOUND "$api/events?topic=none"
 expect_http 416 TALLY_ERANGE "$api/events/subscribe?topic=t&from=9000000000000000"
 expect_http 405 '' -X PUT "$api/events"
@@ -115,7 +115,7 @@ done
 	fail "kept: $(events many)"
 tally subscribe many --from "$first" --limit 3 >"$work/late" 2>"$work/told"
 [ "$(tr '\n' ' ' <"$work/late")" = '4 5 6 ' ] || fail "late: $(cat "$work/late")"
-grep -q 'no longer kept' "$work/told" || fail "the subscriber was not notified of the gap"
+grep -q 'no longer retained' "$work/told" || fail "the subscriber was not notified of the gap"
 [ "$(http "$api/events" | jq -r '.topics[] | select(.topic == "many").events')" \
 	= 3 ] || fail "the list of topics is wrong"
 

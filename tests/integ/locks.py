@@ -116,8 +116,7 @@ def refused(c):
     for body in ({}, {"key": ""}, {"key": "a//b"}, {"key": "x", "ttl": 1000},
                  {"key": "x", "ttl": "y"}, {"key": "x", "session": "-1"},
                  {"key": "x", "name": "n" * 65}):
-        got = c.expect(413 if "name" in body else 400, "POST", "lock/acquire",
-                       body)
+        got = c.expect(400, "POST", "lock/acquire", body)
         if "code" not in got:
             sys.exit(f"{body}: {got}")
     c.expect(404, "GET", "get?key=x")

@@ -1,19 +1,19 @@
 # SPDX-License-Identifier: Apache-2.0
-# matrix.py SOCKET PUBLIC PRIVATE KEYS: every row of daemon/handlers/routes.c is asked
-# by who may not, with what it must not take, and by both doors. KEYS is JSON:
-# readonly, readwrite, admin, and other, which is of another tenant.
+# matrix.py SOCKET PUBLIC PRIVATE KEYS: check authorization and validation on
+# every route of the operation table. KEYS is a JSON object with the API keys
+# "readonly", "readwrite", "admin", and "other", which belongs to another tenant.
 import http.client
+import itertools
 import json
 import os
-import re
 import socket
+import subprocess
 import sys
 
 sock, public, private, keys = sys.argv[1:]
 keys = json.loads(keys)
-source = os.path.join(os.environ["top_srcdir"], "daemon/handlers/routes.c")
-rows = re.findall(r'\{(V1 )?"([^"]*)",\s*(API_[A-Z_| \s]*?),\s*API_([A-Z]*),'
-                  r'\s*API_C_([A-Z]*)', open(source).read())
+dump = os.path.join(os.environ["top_builddir"], "tests/lint/op_dump")
+operations = json.loads(subprocess.check_output(dump))
 METHODS = ["GET", "POST", "PUT", "DELETE"]
 failures = 0
 
@@ -25,16 +25,16 @@ class Unix(http.client.HTTPConnection):
         self.sock.connect(sock)
 
 
-def ask(door, method, path, key=None, body=None, **headers):
-    """Status, headers, body; None: the connection ended with the answer."""
-    c = Unix("tally") if door == sock else \
-        http.client.HTTPConnection(door, timeout=30)
+def ask(listener, method, path, key=None, body=None, **headers):
+    """Return the status, headers and body. The body of a stream is empty."""
+    c = Unix("tally") if listener == sock else \
+        http.client.HTTPConnection(listener, timeout=30)
     if key:
         headers["Authorization"] = "Bearer " + key
     try:
         c.request(method, path, body=body, headers=headers)
     except (BrokenPipeError, ConnectionResetError):
-        pass  # it has said no already
+        pass  # the daemon has already refused the request
     r = c.getresponse()
     got = r.status, dict(r.headers), b"" if is_stream(r) else r.read()
     c.close()
@@ -52,9 +52,9 @@ def expect(what, got, want, has=b""):
         print(f"{what}: {got[0]} {got[2][:200]}, not {want}", file=sys.stderr)
 
 
-def check(path, method, right):
+def check(path, method, role):
     name = f"{method} {path}"
-    if right == "FREE":
+    if role == "none":
         expect(name, ask(public, method, path), [200, 503])
         return
     expect(name + " without a key", ask(public, method, path), [401],
@@ -62,39 +62,83 @@ def check(path, method, right):
     for bad in ("none", "tally_" + "A" * 43, keys["readonly"][:-3] + "AAA"):
         expect(name + " with a bad key", ask(public, method, path, bad), [401],
                b"TALLY_EAUTH")
-    if right != "READ":
+    if role != "readonly":
         expect(name + " with a reader's key",
                ask(private, method, path, keys["readonly"]), [403],
                b"TALLY_EPERM")
-    if right == "ADMIN":
+    if role == "admin":
         expect(name + " with a writer's key",
                ask(private, method, path, keys["readwrite"]), [403])
-        expect(name + " by the public door",
+        expect(name + " on the public listener",
                ask(public, method, path, keys["admin"]), [403])
-    key = keys["admin" if right == "ADMIN" else "readwrite"]
+    key = keys["admin" if role == "admin" else "readwrite"]
     expect(name + " of another tenant",
            ask(private, method, path, keys["other"],
                **{"X-Tally-Tenant": "default"}), [403], b"TALLY_EPERM")
     if method == "GET":
         return
-    expect(name + " with 10 MB by nobody",
+    expect(name + " with 10 MB and no key",
            ask(public, method, path, None, b"x" * 10000000), [401, 413])
     if path.endswith(("blob/set", "blob/chunk")):
-        return  # these take as much
+        return  # these accept large bodies
     expect(name + " with 10 MB",
            ask(private, method, path, key, b"x" * 10000000), [413],
            b"TALLY_ETOOBIG")
 
 
 def check_json(path, method):
-    """What takes JSON says so of what is none."""
-    for bad in (b"{", b"[]", b"\xff", b'{"key":"\\u0000"}', b'{"key":{},"then":1}'):
-        got = ask(sock, method, path, None, bad)
-        expect(f"{method} {path} with {bad}", got, [400, 404])
+    for bad in (b"{", b"[]", b"\xff", b"{} {}", b'{"key":"\\u0000"}',
+                b'{"key":{},"then":1}'):
+        expect(f"{method} {path} with {bad}", ask(sock, method, path, None, bad),
+               [400])
 
 
-def check_doors(path):
-    """A question without parameters gets the same answer by both."""
+def sample(arg):
+    """Return a value of the right type, as text."""
+    return arg["choices"].split("|")[0] or "1"
+
+
+def check_arguments(op, path, method):
+    """Unknown, repeated and conflicting arguments are rejected by name."""
+    def rejects(name, query="", body=None, **headers):
+        expect(f"{method} {path}{query} {body} {headers}",
+               ask(sock, method, path + query, None, body, **headers), [400],
+               name.encode())
+
+    rejects("bogus", "?bogus=1")
+    rejects("X-Tally-Bogus", **{"X-Tally-Bogus": "1"})
+    if not op["raw_body"]:
+        rejects("bogus", body='{"bogus":1}')
+        check_json(path, method)
+    scalars = [a for a in op["args"] + op["common"] if "args" not in a]
+    for a in scalars:
+        pair = f"{a['name']}={max(a['min'], 1) if a['min'] else sample(a)}"
+        rejects(f'{a["name"]}\\" is given more than once', f"?{pair}&{pair}")
+        if not op["raw_body"]:
+            rejects(a["name"], "?" + pair, json.dumps({a["name"]: "1"}))
+    required = [a for a in op["args"] if a["required"] and not a["group"]]
+    for a, b in itertools.combinations(op["args"], 2):
+        if a["group"] and a["group"] == b["group"]:
+            pairs = (f"{x['name']}={sample(x)}" for x in required + [a, b]
+                     if "args" not in x)
+            rejects("conflict", "?" + "&".join(pairs))
+    for a in op["args"]:
+        if "args" in a:
+            nested = {"bogus": 1} if a["type"] == "object" else [{"bogus": 1}]
+            rejects("bogus", body=json.dumps({a["name"]: nested}))
+    for header, value, supported in (
+            ("If-Match", '"1"', op["if_match"]),
+            ("If-None-Match", "*", op["if_absent"]),
+            ("If-None-Match", '"1"', op["if_changed"]),
+            ("If-Unmodified-Since", "Thu, 01 Jan 1970 00:00:00 GMT", False),
+            ("Range", "bytes=0-1", op["range"]),
+            ("X-Tally-Tenant", "acme", op["tenant"])):
+        if not supported:
+            rejects(header, **{header: value})
+
+
+def check_listeners(path):
+    """A request without arguments has the same result on the socket and TCP."""
     a = ask(sock, "GET", path)
     b = ask(private, "GET", path, keys["admin"])
     if a[0] != b[0] or a[1].get("Content-Type") != b[1].get("Content-Type"):
@@ -103,21 +147,15 @@ def check_doors(path):
         expect(f"GET {path} by TCP", b, [a[0]], a[2])
 
 
-JSON = {"set", "setnx", "cas", "cad", "bump", "txn", "delete", "events",
-        "lock/acquire", "lock/renew", "lock/release", "admin/api/create",
-        "admin/api/delete", "admin/limits/set", "admin/config", "member",
-        "alias/delete", "cache/set", "cache/cas", "cache/bump", "blob/delete"}
 taken = {}
-for v1, path, methods, right, _ in rows:
-    path = ("/db/api/v1/" if v1 else "") + path
-    path += "none" if path.endswith("/") else ""
-    for m in re.findall(r"API_([A-Z]+)", methods):
+for op in operations:
+    for route, m in itertools.product(op["routes"], op["methods"]):
+        path = route.replace("{id}", "none")
         taken.setdefault(path, set()).add(m)
-        check(path, m, right)
-        if path.removeprefix("/db/api/v1/") in JSON and m == "POST":
-            check_json(path, m)
+        check(path, m, op["role"])
+        check_arguments(op, path, m)
         if m == "GET":
-            check_doors(path)
+            check_listeners(path)
 for path, methods in taken.items():
     for m in set(METHODS) - methods:
         got = ask(sock, m, path)

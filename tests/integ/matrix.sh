@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
 # Request every route without an API key, with an invalid one, with too small a
-# role, for another tenant, and with invalid bodies and methods, on all listeners.
+# role, for another tenant, and with invalid arguments, bodies and methods.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"

@@ -32,7 +32,7 @@ wait_for is_refused
 grep -q '^Retry-After: 1' "$work/head" || fail "$(cat "$work/head")"
 grep -q '^X-RateLimit-Remaining: 0' "$work/head" || fail "$(cat "$work/head")"
 grep -q TALLY_ERATE "$work/body" || fail "$(cat "$work/body")"
-grep -q 'Rate limit exceeded category=values path=/db/api/v1/get' \
+grep -q 'request rate limit reached category=values operation=get' \
 	"$work/node/log" || fail "the refusal was not logged"
 # Other categories, clients with an API key and the socket are unaffected.
 curl -sSf -o "$work/body" "$api/events"

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # tcp.py ADDRESS SOCKET: raw connections to a tallyd whose max_conns is 2.
+import errno
 import socket
 import sys
 import time
@@ -31,16 +32,22 @@ def head(s):
 
 def room(first, last=None):
     """Send bytes on a new connection and return the response. Retry while the
-    daemon still counts earlier connections against max_conns."""
+    daemon still counts earlier connections against max_conns: it then responds
+    with 503 or, if it is already refusing others, closes the connection."""
     end = time.monotonic() + 60
     while True:
-        s = tcp()
-        s.sendall(first)
-        if last is not None:
-            s.shutdown(last)
-        line = head(s)
-        s.close()
-        if not line.startswith(b"HTTP/1.1 503 ") or time.monotonic() > end:
+        with tcp() as s:
+            try:
+                s.sendall(first)
+                if last is not None:
+                    s.shutdown(last)
+                line = head(s)
+            except OSError as e:
+                if e.errno not in (errno.ECONNRESET, errno.ENOTCONN, errno.EPIPE):
+                    raise
+                line = b""
+        refused = not line or line.startswith(b"HTTP/1.1 503 ")
+        if not refused or time.monotonic() > end:
             return line
 
 

@@ -61,7 +61,7 @@ test_roles() {
 	answers 403 -X POST "http://$at/db/api/v1/admin/limits/set" \
 		-d '{"tenant":"default","max_entries":1}'
 	# No header can make an anonymous client root.
-	answers 200 -X POST -H 'X-Tally-Uid: 0' -H 'X-Tally-Gid: 0' \
+	answers 200 -X POST -H 'X-Tally-Caller: 0:0' \
 		"http://$at/db/api/v1/fs/write?path=mine&mode=replace" -d x
 	answers 200 --unix-socket "$TALLY_SOCKET" \
 		"http://tally/db/api/v1/fs/stat?path=mine"
@@ -98,7 +98,7 @@ test_limits() {
 	stop_daemon
 	expect_status 1 tallyd -D "$work/bad" -s "$work/bad.sock" \
 		--listen-public 192.0.2.1:1
-	expect_err '192.0.2.1:1: cannot listen'
+	expect_err 'cannot listen on 192.0.2.1:1'
 	expect_status 2 tallyd -D "$work/bad" --listen-public 8080
 	expect_err 'HOST:PORT'
 }

@@ -1,78 +1,32 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Every row of the table of routes is in doc/API.md with its methods, and
-# every route of the document in the table. A row of the document has its
-# method and path in the first column, below a heading that may name the
-# folder; "backups/ID" and what is below it is one row, "backups/".
+# doc/API.md and doc/openapi.json match the operation table, no two operations
+# share a route, and the request core names no handler.
 set -eu
-cd "${top_srcdir:?}"
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
+"${top_builddir:?}/tests/lint/op_dump" >"$dir/table.json"
+cd "${top_srcdir:?}"
 
-# "PATH API_METHOD | API_METHOD..." of each row
-rows() {
-	tr '\n\t' '  ' <daemon/handlers/routes.c | sed 's/{\(V1 \)*"/\n&/g' |
-		sed -n 's|^{V1 "|{"/db/api/v1/|; s/^{"\([^"]*\)", *\(API_[A-Z_| ]*\), API_[A-Z]*, API_C_.*/\1 \2/p'
-	echo
-}
+cat doc/API.md >"$dir/API.md"
+python3 contrib/dev/api-docs "$dir" <"$dir/table.json"
+for file in API.md openapi.json; do
+	diff "doc/$file" "$dir/$file" || {
+		echo "doc/$file is out of date; run 'make api-docs'"
+		exit 1
+	}
+done
 
-# "METHOD PATH"
-table() {
-	while read -r path methods; do
-		for m in $methods; do
-			[ "$m" = '|' ] || echo "${m#API_} $path"
-		done
-	done <"$dir/rows"
-}
+python3 - "$dir/table.json" doc/openapi.json <<'END'
+import json, sys
+table, api = (json.load(open(name)) for name in sys.argv[1:])
+routes = sorted((r, m.lower()) for op in table for r in op["routes"] for m in op["methods"])
+print(len(routes), "routes read")
+if not routes or routes != sorted((r, m) for r in api["paths"] for m in api["paths"][r]):
+    sys.exit("two operations share a route and method")
+END
 
-document() {
-	awk -F '|' '
-		/^## / {
-			base = ""
-			if (match($0, /`[^`]*`/))
-				base = substr($0, RSTART + 1, RLENGTH - 2)
-		}
-		/^\| *`/ {
-			n = split($2, word, /[ `,]+/)
-			methods = 0
-			fresh = 1
-			for (i = 1; i <= n; i++) {
-				w = word[i]
-				if (w ~ /^(GET|POST|PUT|DELETE)$/) {
-					if (fresh)
-						methods = 0
-					method[++methods] = w
-					fresh = 0
-					continue
-				}
-				if (w == "or" || w == "and" || w == "")
-					continue
-				if (!methods)
-					break
-				fresh = 1
-				sub(/\?.*/, "", w)
-				sub(/^backups\/ID.*/, "backups/", w)
-				if (w !~ /^\//)
-					w = base w
-				for (j = 1; j <= methods; j++)
-					print method[j], w
-			}
-		}' doc/API.md
-}
-
-rows | grep . >"$dir/rows"
-table | sort -u >"$dir/table"
-document | sort -u >"$dir/document"
-rc=0
-n=$(wc -l <"$dir/rows")
-echo "$n routes read"
-[ "$n" -gt 0 ] || rc=1
-[ "$n" -eq "$(grep -c '^    {\(V1 \)\{0,1\}"' daemon/handlers/routes.c)" ] || {
-	echo "that is not each row of daemon/handlers/routes.c"
-	rc=1
-}
-diff "$dir/table" "$dir/document" || {
-	echo "daemon/handlers/routes.c (<) and doc/API.md (>) differ"
-	rc=1
-}
-exit $rc
+if grep -nE 'handle_[a-z]|op_find\(' daemon/api/*; then
+	echo "the request core must not refer to individual operations"
+	exit 1
+fi

@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * This node's audit trail: changes made through it, administrative requests,
+ * refused requests, and the addresses from which API keys are used. The
+ * functions write nothing to the trail if auditing is disabled.
+ */
+#ifndef TALLY_DAEMON_API_AUDIT_H
+#define TALLY_DAEMON_API_AUDIT_H
+
+#include "daemon/api/request.h"
+
+extern const struct service audit_service;
+
+/* Copy what audit_change needs from cmd into the request's arena. The type and
+ * namespace are always copied. */
+void audit_summarize(struct request *r, const struct cmd *cmd, struct cmd *out);
+/* Record the effects of a successful command. */
+void audit_change(struct request *r, const struct cmd *summary,
+    const struct cmd_result *result);
+/* Record an authorized request, if it is of interest. */
+void audit_request(struct request *r);
+/* Log and record a refusal with TALLY_EAUTH or TALLY_EPERM. */
+void audit_refusal(struct request *r, int err);
+
+#endif

@@ -1,0 +1,372 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Determines a client's rights from its connection, its API key and the user on
+ * whose behalf it acts. */
+#include <config.h>
+
+#include "daemon/api/auth.h"
+
+#include <inttypes.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "daemon/metrics/metrics.h"
+
+/* --- Addresses */
+
+bool auth_allows_address(
+    const struct conf *conf, const uint8_t address[NET_LEN])
+{
+	return !*conf->listen.allow ||
+	       net_list_has(conf->listen.allow, address);
+}
+
+/* Walk X-Forwarded-For backwards to the first address that is not a trusted
+ * proxy. Anything before that address may be forged. */
+static void follow_proxies(
+    const struct conf *conf, struct tally_bytes list, uint8_t address[NET_LEN])
+{
+	while (list.len && net_list_has(conf->listen.proxies, address)) {
+		const uint8_t *comma = memrchr(list.p, ',', list.len);
+		const size_t at = comma ? (size_t)(comma - list.p) + 1 : 0;
+		struct tally_bytes one = {list.p + at, list.len - at};
+
+		while (one.len && *one.p == ' ')
+			one = tally_bytes(one.p + 1, one.len - 1);
+		while (one.len && one.p[one.len - 1] == ' ')
+			one.len--;
+		if (!net_parse(one, address)) {
+			memset(address, 0, NET_LEN);
+			return;
+		}
+		list.len = comma ? at - 1 : 0;
+	}
+}
+
+static int identify_address(struct request *r)
+{
+	const struct conf *conf = r->host->opts.conf;
+	uint8_t *address = r->client.address;
+	char text[NET_TEXT_MAX];
+
+	memcpy(address, http_req_peer(r->http)->address, NET_LEN);
+	if (!*conf->listen.proxies)
+		return 0;
+	follow_proxies(
+	    conf, http_req_header_last(r->http, "x-forwarded-for"), address);
+	if (auth_allows_address(conf, address))
+		return 0;
+	net_text(address, text);
+	return request_fail(r, TALLY_EPERM,
+	    "address %s is not permitted by listen.allow in tally.yaml", text);
+}
+
+/* --- API keys */
+
+static int check_key_address(struct request *r, struct tally_bytes allow)
+{
+	char text[NET_TEXT_MAX];
+
+	if (!allow.len || http_req_peer(r->http)->is_unix ||
+	    net_list_has((const char *)arena_copy(&r->arena, allow).p,
+		r->client.address))
+		return 0;
+	net_text(r->client.address, text);
+	return request_fail(r, TALLY_EPERM,
+	    "address %s is not in this API key's \"allow\" list", text);
+}
+
+static int fail_key(struct request *r, int err)
+{
+	if (err != TALLY_ENOTFOUND)
+		return err;
+	return request_fail(
+	    r, TALLY_EAUTH, "the API key is invalid, revoked or expired");
+}
+
+static int identify_key(struct request *r)
+{
+	static const enum conf_role roles[] = {
+	    [APIKEY_READONLY] = CONF_ROLE_READONLY,
+	    [APIKEY_READWRITE] = CONF_ROLE_READWRITE,
+	    [APIKEY_ADMIN] = CONF_ROLE_ADMIN};
+	struct client *c = &r->client;
+	struct query_scope tenant;
+	struct stored_key key;
+	struct store_txn *t;
+	int err;
+
+	if (!r->host->parts.node)
+		return host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
+	err = host_snapshot(r->host, 0, 0, &t);
+	if (!err)
+		err = key_authenticate(
+		    t, r->headers.authorization, &c->key, &key);
+	if (err == TALLY_ENOTFOUND)
+		metrics_add(METRIC_AUTH_FAILURES, 1);
+	if (!err)
+		err = query_scope(t, r->space, key.record.tenant, &tenant);
+	if (err)
+		return fail_key(r, err);
+	c->has_key = true;
+	c->root_key = key.id;
+	c->role = roles[key.record.role];
+	c->tenant = arena_copy(&r->arena, key.record.tenant);
+	c->caller.prefix = arena_copy(&r->arena, key.record.prefix);
+	c->data_rate = tenant.max[QUOTA_RATE];
+	c->event_rate = tenant.max[QUOTA_EVENT_RATE];
+	if (r->headers.tenant.p &&
+	    !tally_bytes_eq(r->headers.tenant, c->tenant))
+		return request_fail(r, TALLY_EPERM,
+		    "this API key belongs to another tenant; omit "
+		    "X-Tally-Tenant");
+	return check_key_address(r, key.record.allow);
+}
+
+int auth_recheck_key(
+    struct request *r, struct store_txn *t, struct stored_key *out)
+{
+	struct key_id id;
+
+	if (!r->client.has_key)
+		return 0;
+	return fail_key(
+	    r, key_authenticate(t, r->headers.authorization, &id, out));
+}
+
+/* --- Users */
+
+static bool parse_id(struct tally_bytes text, uint32_t *out)
+{
+	uint64_t n;
+	const bool is_valid = args_parse_u64(text, 10, &n) && n < UINT32_MAX;
+
+	*out = (uint32_t)n;
+	return is_valid;
+}
+
+static int parse_caller(struct request *r, struct cmd_caller *out)
+{
+	struct tally_bytes v = r->headers.caller;
+	uint8_t groups[4 * CMD_GROUPS_MAX];
+	size_t len = 0;
+	bool is_valid = parse_id(tally_bytes_cut(&v, ':'), &out->uid) &&
+			parse_id(tally_bytes_cut(&v, ':'), &out->gid);
+
+	for (; is_valid && v.len; len += 4) {
+		uint32_t gid;
+
+		is_valid = len < sizeof(groups) &&
+			   parse_id(tally_bytes_cut(&v, ','), &gid);
+		if (is_valid)
+			put_le32(groups + len, gid);
+	}
+	if (!is_valid)
+		return request_fail(r, TALLY_EINVAL,
+		    "header X-Tally-Caller must be UID:GID[:GID,...], with at "
+		    "most %d groups",
+		    CMD_GROUPS_MAX);
+	out->groups = arena_copy(&r->arena, tally_bytes(groups, len));
+	return 0;
+}
+
+/* Get the supplementary groups of a local client from the kernel. */
+static struct tally_bytes peer_groups(struct request *r)
+{
+	gid_t gids[CMD_GROUPS_MAX];
+	const size_t n = http_req_peer_groups(r->http, gids, CMD_GROUPS_MAX);
+	uint8_t *groups = arena_alloc(&r->arena, 4 * n);
+
+	for (size_t i = 0; i < n; i++)
+		put_le32(groups + 4 * i, gids[i]);
+	return tally_bytes(groups, 4 * n);
+}
+
+/* Root and the daemon's own user administer it through the socket. */
+static bool is_administrator(const struct request *r, uint32_t uid)
+{
+	return uid == 0 ||
+	       (http_req_peer(r->http)->is_unix && uid == geteuid());
+}
+
+static bool in_backup_group(const struct request *r, const struct cmd_caller *c)
+{
+	const gid_t gid = r->host->opts.conf->backup.gid;
+
+	return gid != (gid_t)-1 && cmd_caller_in_group(c, gid);
+}
+
+/* Narrow the connection's rights to those of the user in X-Tally-Caller. */
+static int identify_caller(struct request *r)
+{
+	const struct http_peer *peer = http_req_peer(r->http);
+	const enum conf_role socket_role = r->host->opts.conf->socket_role;
+	struct client *c = &r->client;
+	struct cmd_caller named = c->caller;
+	int err = parse_caller(r, &named);
+
+	if (err)
+		return err;
+	c->caller.flags = named.flags |= CMD_CALLER_OWNS_PARENTS;
+	if (c->is_trusted) {
+		c->uid = named.uid;
+		c->gid = named.gid;
+	}
+	if (is_administrator(r, named.uid)) {
+		if (c->is_trusted)
+			c->caller = named;
+		return 0;
+	}
+	c->names_caller = !peer->is_unix || named.uid != peer->uid;
+	/* The kernel knows an ordinary client's own groups better. */
+	if (c->is_trusted || c->names_caller)
+		c->caller = named;
+	c->may_back_up = (c->may_back_up || c->role == CONF_ROLE_ADMIN) &&
+			 in_backup_group(r, &c->caller);
+	if (c->role > socket_role)
+		c->role = socket_role;
+	c->caller.flags |= CMD_CALLER_UNPRIVILEGED;
+	if (!r->headers.modes_checked)
+		c->caller.flags |= CMD_CALLER_CHECK_MODES;
+	return 0;
+}
+
+static int identify(struct request *r)
+{
+	const struct http_peer *peer = http_req_peer(r->http);
+	const struct conf *conf = r->host->opts.conf;
+	const bool is_admin = peer->is_unix && is_administrator(r, peer->uid);
+	struct client *c = &r->client;
+	int err = peer->is_unix ? 0 : identify_address(r);
+
+	c->uid = c->caller.uid = peer->uid;
+	c->gid = c->caller.gid = peer->gid;
+	c->tenant = r->headers.tenant.p ? r->headers.tenant
+					: tally_bytes_str("default");
+	c->role = is_admin        ? CONF_ROLE_ADMIN
+		  : peer->is_unix ? conf->socket_role
+				  : conf->public_role;
+	if (!err && r->headers.authorization.p)
+		err = identify_key(r);
+	if (err)
+		return err;
+	c->is_trusted = is_admin || (c->has_key && c->role == CONF_ROLE_ADMIN);
+	if (!c->is_trusted)
+		c->caller.flags = CMD_CALLER_UNPRIVILEGED;
+	if (!c->is_trusted && peer->is_unix) {
+		c->caller.flags |= CMD_CALLER_OWNS_PARENTS;
+		c->caller.groups = peer_groups(r);
+		c->may_back_up = !c->has_key && in_backup_group(r, &c->caller);
+	}
+	if (r->headers.caller.p)
+		err = identify_caller(r);
+	if (peer->is_unix && c->uid && c->uid == geteuid())
+		c->caller.flags |= CMD_CALLER_OWNS_STORE;
+	return err;
+}
+
+/* --- Roles */
+
+static int refuse_role(struct request *r, enum conf_role needed)
+{
+	const struct client *c = &r->client;
+	const bool is_local = http_req_peer(r->http)->is_unix;
+
+	if (c->role == CONF_ROLE_NONE && !is_local && !c->has_key)
+		return request_fail(r, TALLY_EAUTH,
+		    "an API key is required: create one with `tally key "
+		    "create` "
+		    "and send it as \"Authorization: Bearer KEY\"");
+	if (c->has_key && !c->names_caller)
+		return request_fail(r, TALLY_EPERM,
+		    "%s requires the role %s, and this API key has the role %s",
+		    r->op->name, conf_role_name(needed),
+		    conf_role_name(c->role));
+	return request_fail(r,
+	    c->role == CONF_ROLE_NONE ? TALLY_EAUTH : TALLY_EPERM,
+	    "%s requires the role %s, and this %s has the role %s (see %s%s in "
+	    "tally.yaml)",
+	    r->op->name, conf_role_name(needed),
+	    is_local || c->names_caller ? "user" : "address",
+	    conf_role_name(c->role),
+	    is_local || c->names_caller ? "socket_role" : "public_role",
+	    r->op->flags & OP_BACKUP_GROUP ? " and backup.group" : "");
+}
+
+int auth_client(struct request *r)
+{
+	static const enum conf_role roles[] = {[OP_ADMIN] = CONF_ROLE_ADMIN,
+	    [OP_READWRITE] = CONF_ROLE_READWRITE,
+	    [OP_READONLY] = CONF_ROLE_READONLY,
+	    [OP_ANYONE] = CONF_ROLE_NONE};
+	const struct http_peer *peer = http_req_peer(r->http);
+	const struct client *c = &r->client;
+	const struct op *op = r->op;
+	int err = identify(r);
+
+	if (err)
+		return err;
+	if (c->role < roles[op->role] &&
+	    !(op->flags & OP_BACKUP_GROUP && c->may_back_up))
+		return refuse_role(r, roles[op->role]);
+	if (op->role == OP_ADMIN && !peer->is_unix && !peer->is_private)
+		return request_fail(r, TALLY_EPERM,
+		    "%s is available only on the socket and on the private "
+		    "listener (listen.private in tally.yaml)",
+		    op->name);
+	if (c->caller.prefix.len &&
+	    (op->role == OP_ADMIN || op->flags & OP_NO_PREFIX))
+		return request_fail(r, TALLY_EPERM,
+		    "%s is not available to an API key with a prefix",
+		    op->name);
+	return 0;
+}
+
+/* --- Arguments */
+
+static int check_owner(struct request *r)
+{
+	const struct common_args *a = &r->args.common;
+	struct client *c = &r->client;
+	const bool is_privileged = !(c->caller.flags & CMD_CALLER_UNPRIVILEGED);
+
+	/* The named user is unverified, and so cannot own anything. */
+	if (c->names_caller && !c->is_trusted) {
+		if (a->perm & (S_ISUID | S_ISGID))
+			return request_fail(r, TALLY_EPERM,
+			    "this connection may not set the set-user-ID or "
+			    "set-group-ID bit for another user");
+		if ((a->has_uid && a->uid != c->uid) ||
+		    (a->has_gid && a->gid != c->gid))
+			return request_fail(r, TALLY_EPERM,
+			    "only root or an admin API key may set \"uid\" or "
+			    "\"gid\" for another user");
+		return 0;
+	}
+	if (a->has_uid && !is_privileged && a->uid != c->uid)
+		return request_fail(r, TALLY_EPERM,
+		    "only root or an admin API key may set \"uid\" to another "
+		    "user");
+	if (a->has_gid && !is_privileged &&
+	    !(c->is_trusted && r->headers.modes_checked) &&
+	    !cmd_caller_in_group(&c->caller, (uint32_t)a->gid))
+		return request_fail(r, TALLY_EPERM,
+		    "cannot set \"gid\": user %" PRIu32
+		    " is not a member of group %" PRIu64,
+		    c->uid, a->gid);
+	c->uid = a->has_uid ? (uint32_t)a->uid : c->uid;
+	c->gid = a->has_gid ? (uint32_t)a->gid : c->gid;
+	return 0;
+}
+
+int auth_arguments(struct request *r)
+{
+	const struct args *a = &r->args;
+	int err = check_owner(r);
+
+	/* A relative target is checked once it has been resolved, and the state
+	 * machine checks the paths of every command again. */
+	if (err || !a->target || a->common.at ||
+	    (!a->has_path && r->op->kind == OP_WRITE))
+		return err;
+	return request_check_target(r, a->path);
+}

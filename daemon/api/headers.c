@@ -1,0 +1,181 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Decodes request headers in one pass over a table. */
+#include <config.h>
+
+#include "daemon/api/headers.h"
+
+#include <strings.h>
+#include <sys/param.h>
+
+enum header {
+	H_AUTHORIZATION,
+	H_CALLER,
+	H_MODES,
+	H_TENANT,
+	H_FENCE,
+	H_IDEMPOTENCY_KEY,
+	H_IF_MATCH,
+	H_IF_NONE_MATCH,
+	H_IF_MODIFIED_SINCE,
+	H_IF_UNMODIFIED_SINCE,
+	H_IF_RANGE,
+	H_RANGE,
+	H_CLUSTER, /* these three belong to daemon/service/routing.c */
+	H_FAILOVER,
+	H_SEEN,
+	HEADERS
+};
+
+enum { UNSUPPORTED = 1 << 30 }; /* a flag that no operation has */
+
+static const struct {
+	const char *name;
+	unsigned needs; /* one of these op_flags; 0 = any operation */
+	const char *syntax;
+} headers[HEADERS] = {
+    [H_AUTHORIZATION] = {"Authorization", 0, NULL},
+    [H_CALLER] = {"X-Tally-Caller", 0, NULL},
+    [H_MODES] = {"X-Tally-Modes", 0, "\"checked\""},
+    [H_TENANT] = {"X-Tally-Tenant", OP_TENANT | OP_ANY_TENANT,
+	"a name of letters, digits, '.', '_' and '-'"},
+    [H_FENCE] = {"X-Tally-Fence", 0, "SESSION[:INO[:NUMBER]]"},
+    [H_IDEMPOTENCY_KEY] = {"Idempotency-Key", 0, "1 to 128 bytes long"},
+    [H_IF_MATCH] = {"If-Match", OP_IF_MATCH, "one revision"},
+    [H_IF_NONE_MATCH] = {"If-None-Match", OP_IF_ABSENT | OP_IF_CHANGED,
+	"* for a write and one revision for a read"},
+    [H_IF_MODIFIED_SINCE] = {"If-Modified-Since", OP_IF_CHANGED,
+	"accompanied by If-None-Match"},
+    [H_IF_UNMODIFIED_SINCE] = {"If-Unmodified-Since", UNSUPPORTED, NULL},
+    [H_IF_RANGE] = {"If-Range", UNSUPPORTED, NULL},
+    [H_RANGE] = {"Range", OP_RANGE, NULL},
+    [H_CLUSTER] = {"X-Tally-Cluster", 0, NULL},
+    [H_FAILOVER] = {"X-Tally-Failover", 0, NULL},
+    [H_SEEN] = {"X-Tally-Seen", 0, NULL},
+};
+
+static bool starts_with(struct tally_bytes text, const char *prefix)
+{
+	const size_t len = strlen(prefix);
+
+	return text.len >= len &&
+	       strncasecmp((const char *)text.p, prefix, len) == 0;
+}
+
+static bool is_named(struct tally_bytes text, const char *name)
+{
+	return text.len == strlen(name) && starts_with(text, name);
+}
+
+/* Parse a revision, with or without the quotes of an entity tag. */
+static bool parse_etag(struct tally_bytes v, uint64_t *out)
+{
+	if (v.len >= 2 && v.p[0] == '"' && v.p[v.len - 1] == '"')
+		v = tally_bytes(v.p + 1, v.len - 2);
+	return args_parse_u64(v, 10, out);
+}
+
+static bool parse_fence(struct tally_bytes v, struct cmd_fence *f)
+{
+	uint64_t *const fields[] = {&f->session, &f->ino, &f->number};
+
+	if (!v.len || v.p[v.len - 1] == ':')
+		return false;
+	for (size_t i = 0; i < 3 && v.len; i++)
+		if (!args_parse_u64(tally_bytes_cut(&v, ':'), 10, fields[i]))
+			return false;
+	return !v.len && f->session && (f->ino || !f->number);
+}
+
+/* Store the value of a header. Returns false if it is malformed. */
+static bool set_header(struct request *r, enum header id, struct tally_bytes v)
+{
+	struct request_headers *h = &r->headers;
+
+	switch (id) {
+	case H_AUTHORIZATION:
+		h->authorization = arena_copy(&r->arena, v);
+		return true;
+	case H_CALLER:
+		h->caller = arena_copy(&r->arena, v);
+		return true;
+	case H_MODES:
+		return h->modes_checked = is_named(v, "checked");
+	case H_TENANT:
+		if (args_check_tenant(v))
+			return false;
+		h->tenant = arena_copy(&r->arena, v);
+		return true;
+	case H_FENCE:
+		return parse_fence(v, &h->fence);
+	case H_IDEMPOTENCY_KEY:
+		h->idempotency_key = arena_copy(&r->arena, v);
+		return v.len && v.len <= CMD_IDEM_MAX;
+	case H_IF_MATCH:
+		return h->has_if_match = parse_etag(v, &h->if_match);
+	case H_IF_NONE_MATCH:
+		if (r->op->flags & OP_IF_ABSENT)
+			return h->if_absent = is_named(v, "*");
+		return h->has_if_changed = parse_etag(v, &h->if_changed);
+	case H_IF_MODIFIED_SINCE: /* superseded; RFC 9110, section 13.1.3 */
+		return http_req_header(r->http, "if-none-match").p;
+	case H_RANGE:
+		h->range = arena_copy(&r->arena, v);
+		return true;
+	case H_IF_UNMODIFIED_SINCE:
+	case H_IF_RANGE:
+	case H_CLUSTER:
+	case H_FAILOVER:
+	case H_SEEN:
+	case HEADERS:
+		break;
+	}
+	return true;
+}
+
+static int decode_field(struct request *r, struct tally_bytes name,
+    struct tally_bytes value, unsigned *seen)
+{
+	static const char raw[] = "application/octet-stream";
+	enum header id = H_AUTHORIZATION;
+	bool is_valid;
+
+	if (is_named(name, "Accept"))
+		r->headers.accepts_raw = starts_with(value, raw);
+	if (is_named(name, "Content-Type"))
+		r->headers.sends_raw = starts_with(value, raw);
+	while (id < HEADERS && !is_named(name, headers[id].name))
+		id++;
+	if (id == HEADERS && starts_with(name, "X-Tally-"))
+		return request_fail(r, TALLY_EINVAL, "unknown header %.*s",
+		    (int)MIN(name.len, 64), (const char *)name.p);
+	if (id == HEADERS)
+		return 0;
+	if (*seen & 1U << id)
+		return request_fail(r, TALLY_EINVAL,
+		    "header %s is given more than once", headers[id].name);
+	*seen |= 1U << id;
+	is_valid = set_header(r, id, value);
+	if (headers[id].needs && !(r->op->flags & headers[id].needs))
+		return request_fail(r, TALLY_EINVAL,
+		    "%s does not support the header %s%s", r->op->name,
+		    headers[id].name,
+		    id == H_TENANT ? ", because it affects all tenants" : "");
+	if (!is_valid)
+		return request_fail(r, TALLY_EINVAL, "header %s must be %s",
+		    headers[id].name, headers[id].syntax);
+	return 0;
+}
+
+int headers_decode(struct request *r)
+{
+	struct tally_bytes name, value;
+	unsigned seen = 0;
+	int err = 0;
+
+	for (unsigned i = 0; http_req_field(r->http, i, &name, &value); i++)
+		if (decode_field(r, name, value, &seen))
+			err = TALLY_EINVAL;
+	if (r->op->kind == OP_WATCH)
+		ws_read_head(r->http, &r->headers.websocket);
+	return err;
+}

@@ -1,0 +1,362 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Writes in flight: submission, deadlines, and the text of refusals. */
+#include <config.h>
+
+#include "daemon/api/propose.h"
+
+#include <inttypes.h>
+
+#include "daemon/api/audit.h"
+#include "daemon/api/reply.h"
+
+enum {
+	RESULT_WAIT_MS = 10000, /* then the client gets TALLY_EUNKNOWN */
+	NOTIFY_WAIT_MS = 1000,  /* for early watchers to be notified */
+	/* Leaves room in a log entry for the command's other fields. */
+	COMMAND_VALUE_MAX = CMD_ENTRY_MAX - (32 << 10),
+};
+
+struct writes {
+	struct list unanswered; /* oldest first */
+	struct list delayed;    /* executed, but see must_delay */
+	uint64_t notified;      /* revision that early watchers have received */
+	uint64_t overdue;       /* revision whose wait last timed out */
+};
+
+/* Allocated in the arena of its request, to which it holds a reference. */
+struct write {
+	struct proposal proposal;
+	struct list unanswered;
+	struct list delayed;
+	struct request *request;
+	propose_done_fn on_done; /* NULL once the client has its response */
+	int64_t start_ns;
+	struct cmd summary; /* see audit_summarize */
+};
+
+/* --- Refusals */
+
+static const char *refusal_text(const struct request *r, int err)
+{
+	switch (err) {
+	case TALLY_EINVAL:
+		return "the request is invalid for this entry, or its "
+		       "Idempotency-Key (\"id\") was used for a different "
+		       "request";
+	case TALLY_EPERM:
+		return r->client.caller.prefix.len
+			   ? "permission denied, or the path is outside this "
+			     "API key's prefix"
+			   : NULL;
+	case TALLY_ECOMPARE:
+		return "compare failed: the value has changed";
+	case TALLY_ENOKEY:
+		return "compare failed: key does not exist";
+	case TALLY_EEXIST:
+		return "key already exists";
+	case TALLY_ENOTINT:
+		return "the existing value is not a valid integer, or the sum "
+		       "does not fit in 64 bits";
+	case TALLY_EFULL:
+		return "disk or store full: delete entries, or free disk space "
+		       "if that is refused too (see disk.free_bytes in "
+		       "/status)";
+	case TALLY_ENOQUORUM:
+		return "no leader within the deadline; the write was not "
+		       "applied, try again";
+	case TALLY_EUNKNOWN:
+		return "outcome unknown: read the entry, or repeat the request "
+		       "with the same idempotency key";
+	case TALLY_EBUSY:
+		return "too many writes are queued; this one was not applied, "
+		       "try again";
+	case TALLY_ELOCKED:
+		return "the lock is held by another owner (GET lock?key= lists "
+		       "the holders)";
+	case TALLY_EDEADLOCK:
+		return "deadlock: the holder of this lock is waiting for a "
+		       "lock "
+		       "that the caller holds; release that one first";
+	case TALLY_ENOLOCK:
+		return "too many sessions, or too many locks in this session "
+		       "or "
+		       "on this file";
+	case TALLY_ESESSION:
+		return "the session has ended or no longer holds the lock; "
+		       "another client may have acquired it";
+	default:
+		return NULL;
+	}
+}
+
+static int fail_quota(struct request *r, const struct cmd_result *result)
+{
+	static const struct {
+		const char *name, *usage_header, *limit_header;
+	} quotas[] = {
+	    [QUOTA_BYTES] = {"bytes_on_disk", "Disk-Usage", "Disk-Usage"},
+	    [QUOTA_ENTRIES] = {"entries", "Entries-Usage", "Entries"},
+	    [QUOTA_CACHE] = {"bytes_in_memory", "Memory-Usage", "Memory-Usage"},
+	    [QUOTA_EVENTS] = {"events_emitted", "Events", "Events"},
+	    [QUOTA_SUBSCRIBERS] = {"subscribers", "Subscribers", "Subscribers"},
+	};
+	const enum quota q = result->limited;
+
+	if (q > QUOTA_SUBSCRIBERS)
+		return TALLY_EQUOTA;
+	reply_header(
+	    r, "X-Current-%s: %" PRIu64, quotas[q].usage_header, result->usage);
+	reply_header(
+	    r, "X-%s-Limit: %" PRIu64, quotas[q].limit_header, result->limit);
+	return request_fail(r, TALLY_EQUOTA,
+	    "quota exceeded: the tenant uses %" PRIu64 " of %" PRIu64
+	    " %s; reduce the usage or raise the limit (admin/limits/set)",
+	    result->usage, result->limit, quotas[q].name);
+}
+
+static int fail(struct request *r, int err)
+{
+	const char *text = refusal_text(r, err);
+
+	return text ? request_fail(r, err, "%s", text) : err;
+}
+
+/* --- Completion */
+
+/* Respond with err if it is nonzero, and otherwise with the result. */
+static void answer(struct write *w, int err)
+{
+	const struct cmd_result *result = &w->proposal.result;
+	const propose_done_fn on_done = w->on_done;
+	struct request *r = w->request;
+
+	list_del(&w->unanswered);
+	w->on_done = NULL;
+	if (!err)
+		request_set_revision(r, result->revision);
+	if (!err && result->err == TALLY_EQUOTA)
+		err = fail_quota(r, result);
+	else if (err || result->err)
+		err = fail(r, err ? err : result->err);
+	else
+		err = on_done(r, result);
+	if (err)
+		reply_error(r, err);
+	request_observe(r, w->start_ns);
+}
+
+static void complete(struct write *w)
+{
+	struct proposal *p = &w->proposal;
+
+	if (w->on_done)
+		answer(w, p->err);
+	if (!p->err && !p->result.err)
+		audit_change(w->request, &w->summary, &p->result);
+	host_proposal_fini(p);
+	request_unref(w->request);
+}
+
+/* Report whether the response must wait for this node to catch up. A change to
+ * an API key must be in effect when it is acknowledged. And a mount of this
+ * node must be notified of a write before the writer can look for it there. */
+static bool must_delay(const struct writes *s, const struct write *w)
+{
+	const struct cmd_result *result = &w->proposal.result;
+	struct host *h = w->request->host;
+
+	if (w->proposal.err || result->err || !h->parts.apply)
+		return false;
+	if (w->summary.space == TALLY_SPACE_AUTH &&
+	    w->summary.type != CMD_SLOTS)
+		return host_revision(h) < result->revision;
+	return h->early_watchers && s->notified < result->revision &&
+	       s->notified >= s->overdue && !apply_stalled(h->parts.apply);
+}
+
+static void on_result(struct proposal *p)
+{
+	struct write *w = list_of(p, struct write, proposal);
+	struct host *h = w->request->host;
+	struct writes *s = host_state(h, &propose_service);
+
+	if (!must_delay(s, w)) {
+		complete(w);
+		return;
+	}
+	list_add_tail(&s->delayed, &w->delayed);
+	if (w->summary.space == TALLY_SPACE_AUTH)
+		apply_want(h->parts.apply, apply_executed(h->parts.apply));
+}
+
+static int64_t age_ms(const struct write *w)
+{
+	return (tally_clock_mono_ns() - w->start_ns) / NS_PER_MS;
+}
+
+/* Runs before the watches send what has been executed up to now. */
+static void on_executed(struct host *h, void *state)
+{
+	struct writes *s = state;
+
+	s->notified = apply_executed_revision(h->parts.apply);
+}
+
+static void complete_delayed(struct host *h, void *state)
+{
+	struct writes *s = state;
+
+	(void)h;
+	list_each_safe(i, next, &s->delayed)
+	{
+		struct write *w = list_of(i, struct write, delayed);
+
+		if (must_delay(s, w)) {
+			if (w->summary.space == TALLY_SPACE_AUTH ||
+			    age_ms(w) < NOTIFY_WAIT_MS)
+				continue;
+			s->overdue = w->proposal.result.revision;
+		}
+		list_del(i);
+		complete(w);
+	}
+}
+
+/* A disk may hang or stay full, so clients do not wait indefinitely. */
+static void on_second(struct host *h, void *state)
+{
+	struct writes *s = state;
+
+	complete_delayed(h, s);
+	list_each_safe(i, next, &s->unanswered)
+	{
+		struct write *w = list_of(i, struct write, unanswered);
+
+		if (age_ms(w) < RESULT_WAIT_MS)
+			break;
+		answer(w, TALLY_EUNKNOWN);
+	}
+}
+
+static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+{
+	struct writes *s = state;
+
+	(void)h;
+	(void)msg;
+	list_init(&s->unanswered);
+	list_init(&s->delayed);
+	return 0;
+}
+
+const struct service propose_service = {
+    .size = sizeof(struct writes),
+    .open = on_open,
+    .on = {[SERVICE_EXECUTED] = on_executed,
+	[SERVICE_VISIBLE] = complete_delayed,
+	[SERVICE_SECOND] = on_second,
+	[SERVICE_CLOSE] = complete_delayed},
+};
+
+/* --- Submission */
+
+void propose_set_target(const struct request *r, struct cmd *cmd)
+{
+	const struct common_args *a = &r->args.common;
+	const struct conf *conf = r->host->opts.conf;
+
+	cmd->space = (uint8_t)r->space;
+	cmd->key = r->args.path;
+	cmd->at = a->at;
+	cmd->ino = a->ino;
+	cmd->parent = a->parent;
+	cmd->uid = r->client.uid;
+	cmd->gid = r->client.gid;
+	if (a->has_perm)
+		cmd->mode = a->perm;
+	cmd->max_size = conf->max_value_size;
+	if (r->space == TALLY_SPACE_CACHE)
+		cmd->default_ttl_ms = ttl_to_ms(conf->cache.default_ttl_s);
+	if (r->headers.has_if_match) {
+		cmd->flags |= CMD_F_IF_MATCH;
+		cmd->revision = r->headers.if_match;
+	}
+	if (r->headers.if_absent)
+		cmd->flags |= CMD_F_CREATE_ONLY;
+}
+
+int propose_expect_revision(
+    struct request *r, struct cmd *cmd, uint64_t revision)
+{
+	if (r->headers.has_if_match)
+		return request_fail(r, TALLY_EINVAL,
+		    "argument \"revision\" conflicts with If-Match; give only "
+		    "one");
+	cmd->flags |= CMD_F_OLD_REVISION;
+	cmd->revision = revision;
+	return 0;
+}
+
+int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
+{
+	struct writes *s = host_state(r->host, &propose_service);
+	const struct common_args *a = &r->args.common;
+	struct write *w;
+	int err = host_check_serving(r->host, TALLY_ENOQUORUM, &r->msg);
+
+	if (err)
+		return err;
+	if (cmd->value.len > COMMAND_VALUE_MAX)
+		return TALLY_ETOOBIG;
+	if (!cmd->tenant.len) {
+		cmd->tenant = r->client.tenant;
+		cmd->space = (uint8_t)r->space;
+		cmd->caller = r->client.caller;
+	}
+	if (r->op->kind == OP_WRITE) {
+		cmd->idem = a->has_id ? a->id : r->headers.idempotency_key;
+		cmd->fence = r->headers.fence;
+	}
+	w = arena_alloc(&r->arena, sizeof(*w));
+	w->proposal.on_done = on_result;
+	w->proposal.grows = r->op->flags & OP_GROWS && cmd_grows(cmd);
+	w->request = r;
+	w->on_done = on_done;
+	w->start_ns = tally_clock_mono_ns();
+	audit_summarize(r, cmd, &w->summary);
+	err = host_propose(r->host, cmd, &w->proposal);
+	if (err)
+		return fail(r, err);
+	(void)request_ref(r);
+	list_add_tail(&s->unanswered, &w->unanswered);
+	return 0;
+}
+
+int propose_on_target(
+    struct request *r, struct cmd *cmd, propose_done_fn on_done)
+{
+	propose_set_target(r, cmd);
+	return propose(r, cmd, on_done);
+}
+
+int reply_revision(struct request *r, const struct cmd_result *result)
+{
+	if (result->has_attr)
+		reply_entry_headers(r, &result->attr);
+	tally_buf_printf(&r->out,
+	    "%c\"revision\":%" PRIu64 ",\"version\":%" PRIu64 "}",
+	    r->out.len ? ',' : '{', result->revision,
+	    result->has_attr ? result->attr.version : 0);
+	return reply_send(
+	    r, r->op->flags & OP_ACCEPTED ? 202 : 200, REPLY_JSON);
+}
+
+int reply_result_attr(struct request *r, const struct cmd_result *result)
+{
+	if (result->has_attr)
+		return reply_attr(r, &result->attr);
+	if (r->headers.accepts_raw)
+		return reply_send(r, 200, REPLY_RAW);
+	tally_buf_printf(&r->out, "{\"revision\":%" PRIu64 "}", r->revision);
+	return reply_json(r);
+}

@@ -1,0 +1,45 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Replicates the commands of requests and delivers their results.
+ */
+#ifndef TALLY_DAEMON_API_PROPOSE_H
+#define TALLY_DAEMON_API_PROPOSE_H
+
+#include "daemon/api/request.h"
+
+enum { DEFAULT_FILE_MODE = 0644, DEFAULT_DIR_MODE = 0755 };
+
+extern const struct service propose_service;
+
+/* Responds to a successful command. Returns like a handler. */
+typedef int (*propose_done_fn)(
+    struct request *r, const struct cmd_result *result);
+
+/* Copy what concerns the target entry from the request to cmd: its path, the
+ * preconditions, and the owner and mode of a new entry. */
+void propose_set_target(const struct request *r, struct cmd *cmd);
+
+/* Propose cmd, which is copied. For an operation of kind OP_WRITE, it gets the
+ * request's idempotency key and fence. Unless cmd names a tenant, it runs in
+ * the request's tenant and namespace and with the client's rights.
+ *
+ * On success, on_done is called later if the command succeeds. If it fails, or
+ * has no result within 10 s, the error is sent to the client instead. */
+int propose(struct request *r, struct cmd *cmd,
+    propose_done_fn on_done) TALLY_MUST_CHECK;
+/* Call propose_set_target and then propose. */
+int propose_on_target(struct request *r, struct cmd *cmd,
+    propose_done_fn on_done) TALLY_MUST_CHECK;
+/* Add the `revision` argument as a precondition. Fails with TALLY_EINVAL if the
+ * request also has If-Match. */
+int propose_expect_revision(
+    struct request *r, struct cmd *cmd, uint64_t revision) TALLY_MUST_CHECK;
+
+/* Common completion callbacks. */
+
+/* Send {revision, version}, continuing the object if r->out has begun one. */
+int reply_revision(struct request *r, const struct cmd_result *result);
+/* Send the attributes of the entry. */
+int reply_result_attr(struct request *r, const struct cmd_result *result);
+
+#endif

@@ -1,0 +1,136 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The lifetime of a request, and checks that handlers share. */
+#include <config.h>
+
+#include "daemon/api/request.h"
+
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "daemon/api/reply.h"
+#include "daemon/metrics/metrics.h"
+#include "daemon/util/cluster_clock.h"
+
+struct request *request_new(
+    struct host *host, struct http_req *http, const struct op *op)
+{
+	struct request *r = tally_new(struct request);
+
+	r->host = host;
+	r->http = http_req_ref(http);
+	r->op = op;
+	r->start_ns = tally_clock_mono_ns();
+	r->space = op->space ? op->space : TALLY_SPACE_KEYS;
+	r->refs = 1;
+	tally_buf_init(&r->response_headers, HTTP_HEAD_MAX);
+	tally_buf_init(&r->out, REPLY_MAX);
+	return r;
+}
+
+struct request *request_ref(struct request *r)
+{
+	r->refs++;
+	return r;
+}
+
+void request_unref(struct request *r)
+{
+	if (--r->refs)
+		return;
+	if (r->on_free)
+		r->on_free(r);
+	http_req_unref(r->http);
+	tally_buf_fini(&r->response_headers);
+	tally_buf_fini(&r->out);
+	arena_fini(&r->arena);
+	free(r);
+}
+
+void request_finish(struct request *r, int err)
+{
+	if (err)
+		reply_error(r, err);
+	request_unref(r);
+}
+
+void request_observe(const struct request *r, int64_t start_ns)
+{
+	static const enum metric_hist histograms[] = {
+	    [OP_SYSTEM] = METRIC_H_REQUEST_OTHER,
+	    [OP_READ] = METRIC_H_REQUEST_READ,
+	    [OP_WRITE] = METRIC_H_REQUEST_WRITE,
+	    [OP_LIST] = METRIC_H_REQUEST_LIST,
+	    [OP_WATCH] = METRIC_H_REQUEST_WATCH,
+	};
+
+	metrics_observe(histograms[r->op->kind],
+	    (uint64_t)(tally_clock_mono_ns() - start_ns));
+}
+
+int request_reject(struct request *r, const char *name, const char *requires)
+{
+	return request_fail(r, TALLY_EINVAL,
+	    "argument \"%s\" is valid only with %s", name, requires);
+}
+
+int request_check_prefix(struct request *r, struct tally_bytes path)
+{
+	const struct tally_bytes prefix = r->client.caller.prefix;
+
+	if (tally_bytes_starts(path, prefix))
+		return 0;
+	return request_fail(r, TALLY_EPERM,
+	    "path \"%.*s\" is outside this API key's prefix \"%.*s\"",
+	    (int)path.len, path.len ? (const char *)path.p : "",
+	    (int)prefix.len, (const char *)prefix.p);
+}
+
+int request_check_target(struct request *r, struct tally_bytes path)
+{
+	const struct tally_bytes prefix = r->client.caller.prefix;
+
+	/* A mount must be able to walk down to the prefix. */
+	if (r->op->flags & OP_ANCESTORS && path.len < prefix.len &&
+	    tally_bytes_starts(prefix, path) &&
+	    (!path.len || prefix.p[path.len] == '/' ||
+		path.p[path.len - 1] == '/'))
+		return 0;
+	return request_check_prefix(r, path);
+}
+
+int request_open_view(struct request *r, uint64_t min_index)
+{
+	const struct http_peer *peer = http_req_peer(r->http);
+	struct view *v = &r->view;
+	int err = host_snapshot(
+	    r->host, min_index, r->args.common.min_revision, &v->txn);
+
+	if (!err)
+		err =
+		    query_scope(v->txn, r->space, r->client.tenant, &v->scope);
+	v->scope.now_ms = cluster_clock_ns() / NS_PER_MS;
+	/* A user who runs a private daemon owns its top directories. */
+	if (peer->is_unix && peer->uid && peer->uid == geteuid()) {
+		v->scope.dir_uid = peer->uid;
+		v->scope.dir_gid = peer->gid;
+	}
+	return err;
+}
+
+int request_access(
+    const struct request *r, struct tally_bytes path, unsigned want)
+{
+	int err = query_access(
+	    r->view.txn, &r->view.scope, &r->client.caller, path, want);
+
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+int request_stat(struct request *r, struct tally_attr *out)
+{
+	const uint64_t ino = r->args.common.ino;
+	int err = query_stat(r->view.txn, &r->view.scope, r->view.path, out);
+
+	return !err && ino && ino != out->ino ? TALLY_ESTALE : err;
+}

@@ -1,0 +1,159 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * A validated and authorized request, as handlers see it. API thread only.
+ *
+ * A handler returns an error code, which the core sends with r->msg as its
+ * text, or 0 once it has responded or arranged to respond later. To do the
+ * latter it takes a reference. Decoded arguments live as long as the request,
+ * except for a raw body, which is valid only until the handler returns.
+ */
+#ifndef TALLY_DAEMON_API_REQUEST_H
+#define TALLY_DAEMON_API_REQUEST_H
+
+#include "daemon/api/args.h"
+#include "daemon/http/websocket.h"
+#include "daemon/service/host.h"
+#include "daemon/service/key_store.h"
+#include "daemon/util/net.h"
+
+enum { REQUEST_ID_MAX = 64 };
+
+/* The request headers; see headers.c. Absent strings have a NULL pointer. */
+struct request_headers {
+	struct tally_bytes authorization;
+	struct tally_bytes caller;
+	struct tally_bytes tenant;
+	struct tally_bytes idempotency_key;
+	struct tally_bytes range;
+	struct cmd_fence fence;
+	uint64_t if_match;   /* revision, if has_if_match */
+	uint64_t if_changed; /* If-None-Match: "REVISION", if has_if_changed */
+	bool has_if_match;
+	bool has_if_changed;
+	bool if_absent;     /* If-None-Match: * */
+	bool modes_checked; /* X-Tally-Modes: checked */
+	bool accepts_raw;   /* Accept: application/octet-stream */
+	bool sends_raw;     /* Content-Type likewise */
+	struct ws_ask websocket;
+};
+
+/* The identity and rights of the client; see auth.c. */
+struct client {
+	uint8_t address[NET_LEN]; /* zero on the Unix socket */
+	struct tally_bytes tenant;
+	enum conf_role role;
+	bool may_back_up; /* member of backup.group */
+
+	bool has_key;
+	struct key_id key;      /* the key or alias that was presented */
+	struct key_id root_key; /* the same, unless that is an alias */
+	uint64_t data_rate;     /* limits of its tenant per second; 0 = none */
+	uint64_t event_rate;
+
+	/* Credentials for permission checks, and the API key's prefix. */
+	struct cmd_caller caller;
+	bool names_caller; /* X-Tally-Caller names another user ... */
+	bool is_trusted;   /* ... and the connection may act as any user */
+	uint32_t uid, gid; /* the owner of new entries */
+};
+
+/* The state that a read sees. Set by the read barrier before the handler of an
+ * operation with a barrier runs, and valid until that handler returns. */
+struct view {
+	enum op_barrier barrier; /* that was passed */
+	struct store_txn *txn;
+	struct query_scope scope;
+	struct tally_bytes path; /* the target, with `at` resolved */
+	/* The snapshot is outdated, but the target has not changed since the
+	 * revision in the `from` argument (OP_SINCE). */
+	bool is_unchanged;
+};
+
+struct request {
+	struct host *host;
+	struct http_req *http;
+	const struct op *op;
+	int (*handler)(struct request *r);
+	int64_t start_ns;            /* monotonic */
+	char id[REQUEST_ID_MAX + 1]; /* X-Request-Id; may be empty */
+	struct request_headers headers;
+	struct client client;
+	struct args args;
+	enum tally_space space;
+	struct view view;
+
+	/* The response; see reply.h. */
+	uint64_t revision; /* for X-Tally-Revision */
+	bool has_revision; /* otherwise the newest readable one is reported */
+	struct tally_buf response_headers;
+	struct tally_buf out;
+	struct tally_errmsg msg;
+
+	/* For the handler. */
+	struct arena arena;
+	void *context;
+	void (*on_free)(struct request *r);
+	struct { /* an OP_STREAMED body */
+		size_t max;
+		void (*on_part)(struct request *r, struct tally_bytes part);
+		/* err is nonzero if the client has lost its authorization. */
+		void (*on_end)(struct request *r, int err);
+	} body;
+
+	unsigned refs;
+};
+
+struct request *request_new(
+    struct host *host, struct http_req *http, const struct op *op);
+struct request *request_ref(struct request *r);
+void request_unref(struct request *r);
+/* Send an error response if err is nonzero, and drop a reference. */
+void request_finish(struct request *r, int err);
+/* Record the time since start_ns in the operation's latency histogram. */
+void request_observe(const struct request *r, int64_t start_ns);
+
+/* Set the text of an error response and return err. */
+#define request_fail(r, err, ...) tally_fail(&(r)->msg, err, __VA_ARGS__)
+/* Fail with TALLY_EINVAL: the argument is meaningless in this request. */
+int request_reject(struct request *r, const char *name, const char *requires);
+/* Fail with TALLY_EPERM unless path starts with the API key's prefix. */
+int request_check_prefix(
+    struct request *r, struct tally_bytes path) TALLY_MUST_CHECK;
+/* Like request_check_prefix, but honor OP_ANCESTORS. */
+int request_check_target(
+    struct request *r, struct tally_bytes path) TALLY_MUST_CHECK;
+/* Set r->view.txn and r->view.scope from the shared snapshot. */
+int request_open_view(struct request *r, uint64_t min_index) TALLY_MUST_CHECK;
+/* Check the caller's QUERY_* permissions on path in r->view. A missing entry
+ * passes. Returns 0, TALLY_EACCES or a store error. */
+int request_access(const struct request *r, struct tally_bytes path,
+    unsigned want) TALLY_MUST_CHECK;
+/* Get the attributes of r->view.path, honoring the `ino` argument. */
+int request_stat(struct request *r, struct tally_attr *out) TALLY_MUST_CHECK;
+
+/* Set the revision that the response reflects. */
+static inline void request_set_revision(struct request *r, uint64_t revision)
+{
+	r->revision = revision;
+	r->has_revision = true;
+}
+
+static inline bool request_is_head(const struct request *r)
+{
+	return http_req_method(r->http) == HTTP_M_HEAD;
+}
+
+/* Convert a time to live to milliseconds, saturating. */
+static inline uint64_t ttl_to_ms(uint64_t seconds)
+{
+	return seconds > UINT64_MAX / MS_PER_S ? UINT64_MAX
+					       : seconds * MS_PER_S;
+}
+
+/* Apply the default and the cap to a `limit` argument. */
+static inline uint64_t page_size(uint64_t limit, uint64_t usual, uint64_t cap)
+{
+	return !limit ? usual : limit < cap ? limit : cap;
+}
+
+#endif

@@ -1,0 +1,350 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * Blob uploads. The body is cut into chunks as it arrives. One chunk is
+ * replicated while the next is received, and the blob is proposed once a
+ * majority has them all. The chunks of an aborted upload are garbage-collected.
+ */
+#include <config.h>
+
+#include "daemon/handlers/blob.h"
+
+#include <inttypes.h>
+
+#include "daemon/http/multipart.h"
+
+enum {
+	UPLOADS_MAX = 16, /* each may hold two chunks */
+	UPLOAD_BUFFER = BLOB_CHUNK + 2 * HTTP_PIPELINE_MAX,
+};
+
+const struct service upload_service = {.size = sizeof(unsigned)};
+
+struct upload {
+	struct transfer transfer;
+	/* Called when all chunks are stored. */
+	int (*finish)(struct upload *u);
+	struct cmd cmd;              /* that creates the blob */
+	struct multipart *form;      /* NULL if the body is the blob itself */
+	struct tally_buf received;   /* not yet given to a worker */
+	struct tally_buf chunk;      /* being stored */
+	uint8_t hash[BLOB_HASH_LEN]; /* of that chunk */
+	struct tally_buf hashes;     /* of the stored chunks */
+	struct blob_list list;       /* being checked for a quorum */
+	uint64_t size;
+	tally_msec refreshed_ms; /* start of the chunks' grace period */
+	bool is_received;
+};
+
+static struct upload *upload_of(struct transfer *t)
+{
+	return list_of(t, struct upload, transfer);
+}
+
+static void upload_fini(struct transfer *t)
+{
+	struct upload *u = upload_of(t);
+
+	if (u->form)
+		multipart_fini(u->form);
+	tally_buf_fini(&u->received);
+	tally_buf_fini(&u->chunk);
+	tally_buf_fini(&u->hashes);
+}
+
+static int upload_begin(struct request *r, uint64_t ttl_s, struct upload **out)
+{
+	struct upload *u = arena_alloc(&r->arena, sizeof(*u));
+
+	u->cmd = (struct cmd){.type = CMD_SET,
+	    .mode = DEFAULT_FILE_MODE,
+	    .ttl_ms = ttl_to_ms(ttl_s)};
+	u->refreshed_ms = tally_clock_mono_ms();
+	tally_buf_init(&u->received, UPLOAD_BUFFER);
+	tally_buf_init(&u->chunk, UPLOAD_BUFFER);
+	tally_buf_init(&u->hashes, BLOB_CHUNKS_MAX * BLOB_HASH_LEN);
+	r->context = *out = u;
+	return transfer_begin(
+	    &u->transfer, r, &upload_service, UPLOADS_MAX, upload_fini);
+}
+
+/* --- Creating the blob */
+
+/* Runs on a worker. */
+static int run_ensure_quorum(struct blob *b, struct transfer *t)
+{
+	return blob_ensure_quorum(b, &upload_of(t)->list);
+}
+
+/* Put the chunks so far on a majority and restart their grace period. */
+static int ensure_quorum(
+    struct upload *u, uint64_t size, int (*next)(struct transfer *t))
+{
+	u->list = (struct blob_list){.size = size,
+	    .n = (uint32_t)(u->hashes.len / BLOB_HASH_LEN),
+	    .hashes = u->hashes.p};
+	if (!u->hashes.err)
+		transfer_submit(
+		    &u->transfer, BLOB_WRITES, run_ensure_quorum, next);
+	return u->hashes.err;
+}
+
+static int on_created(struct request *r, const struct cmd_result *result)
+{
+	if (r->headers.accepts_raw)
+		return reply_result_attr(r, result);
+	reply_header(r, "X-Blob-Already-Exists: %s",
+	    result->attr.version > 1 ? "true" : "false");
+	reply_header(r, "X-Blob-Tombstone-Exists: false");
+	return reply_revision(r, result);
+}
+
+static int propose_blob(struct transfer *t)
+{
+	struct upload *u = upload_of(t);
+	struct tally_buf list;
+	int err;
+
+	tally_buf_init(&list, CMD_ENTRY_MAX);
+	blob_list_encode(&u->list, &list);
+	u->cmd.value = tally_buf_bytes(&list);
+	err = list.err ? list.err
+		       : propose_on_target(t->request, &u->cmd, on_created);
+	tally_buf_fini(&list);
+	return transfer_end(t, err);
+}
+
+static int finish_blob(struct upload *u)
+{
+	return ensure_quorum(u, u->size, propose_blob);
+}
+
+static int finish_chunk(struct upload *u)
+{
+	struct request *r = u->transfer.request;
+	char hex[BLOB_HEX_LEN + 1];
+
+	if (!u->size)
+		return request_fail(r, TALLY_EINVAL, "the chunk is empty");
+	blob_hex(u->hash, hex);
+	tally_buf_printf(&r->out, "{\"hash\":\"%s\"}", hex);
+	return transfer_end(&u->transfer, reply_json(r));
+}
+
+/* --- Receiving the body */
+
+static int advance(struct upload *u);
+
+/* Runs on a worker. */
+static int run_store(struct blob *b, struct transfer *t)
+{
+	struct upload *u = upload_of(t);
+
+	return blob_put(b, tally_buf_bytes(&u->chunk), u->hash);
+}
+
+static int on_stored(struct transfer *t)
+{
+	struct upload *u = upload_of(t);
+
+	tally_buf_reset(&u->chunk);
+	tally_buf_put(&u->hashes, u->hash, sizeof(u->hash));
+	return u->hashes.err ? u->hashes.err : advance(u);
+}
+
+/* Swap the buffers, so that only the excess over one chunk is copied. */
+static void store_chunk(struct upload *u)
+{
+	const size_t len =
+	    u->received.len < BLOB_CHUNK ? u->received.len : BLOB_CHUNK;
+	struct tally_buf rest = u->chunk;
+
+	tally_buf_put(&rest, u->received.p + len, u->received.len - len);
+	u->chunk = u->received;
+	u->chunk.len = len;
+	u->received = rest;
+	transfer_submit(&u->transfer, BLOB_WRITES, run_store, on_stored);
+}
+
+static int on_refreshed(struct transfer *t)
+{
+	upload_of(t)->refreshed_ms = tally_clock_mono_ms();
+	return advance(upload_of(t));
+}
+
+/* Report whether the first chunks are getting close to garbage collection. */
+static bool needs_refresh(const struct upload *u)
+{
+	const struct conf *conf = u->transfer.request->host->opts.conf;
+
+	return u->hashes.len &&
+	       tally_clock_mono_ms() - u->refreshed_ms >
+		   (tally_msec)conf->blobs.grace_s * MS_PER_S / 4;
+}
+
+/* Start the next job, if any. u may be freed unless this fails. */
+static int advance(struct upload *u)
+{
+	struct transfer *t = &u->transfer;
+	int err = u->received.err;
+
+	if (!err && !t->is_busy) {
+		if (!u->is_received && needs_refresh(u))
+			err = ensure_quorum(u,
+			    u->hashes.len / BLOB_HASH_LEN * BLOB_CHUNK,
+			    on_refreshed);
+		else if (u->received.len >= (u->is_received ? 1 : BLOB_CHUNK))
+			store_chunk(u);
+		else if (u->is_received)
+			return u->finish(u);
+	}
+	http_req_pause(t->request->http, u->received.len >= BLOB_CHUNK);
+	return err;
+}
+
+static void on_data(struct tally_bytes part, void *arg)
+{
+	struct upload *u = arg;
+
+	tally_buf_put(&u->received, part.p, part.len);
+	u->size += part.len;
+}
+
+static void on_part(struct request *r, struct tally_bytes part)
+{
+	struct upload *u = r->context;
+	int err = 0;
+
+	if (!u->form)
+		on_data(part, u);
+	else if (multipart_feed(u->form, part, on_data, u))
+		err = request_fail(r, TALLY_EINVAL, "%s", u->form->error.text);
+	if (!err)
+		err = advance(u);
+	if (err)
+		(void)transfer_end(&u->transfer, err);
+}
+
+/* Make the form's key the target of the request. */
+static int take_form_key(struct request *r, const struct multipart *form)
+{
+	const struct tally_bytes key = tally_buf_bytes(&form->key);
+
+	if (form->has_key && r->args.has_path)
+		return request_fail(r, TALLY_EINVAL,
+		    "argument \"key\" is given more than once");
+	if (form->has_key)
+		r->args.path = arena_copy(&r->arena, key);
+	if (form->state != MULTIPART_END || !form->has_file ||
+	    tally_path_check(r->args.path))
+		return request_fail(r, TALLY_EINVAL,
+		    "the form needs the fields key (a relative path) and blob "
+		    "(a file)");
+	return request_check_prefix(r, r->args.path);
+}
+
+static void on_end(struct request *r, int err)
+{
+	struct upload *u = r->context;
+
+	u->is_received = true;
+	if (!err && u->form)
+		err = take_form_key(r, u->form);
+	if (!err)
+		err = advance(u);
+	if (err)
+		(void)transfer_end(&u->transfer, err);
+}
+
+static void receive(struct request *r, size_t max)
+{
+	r->body.max = max;
+	r->body.on_part = on_part;
+	r->body.on_end = on_end;
+}
+
+/* --- Handlers */
+
+int handle_blob_set(struct request *r, const struct blob_set_args *a)
+{
+	struct multipart *form = arena_alloc(&r->arena, sizeof(*form));
+	struct upload *u;
+	int err = upload_begin(r, a->ttl, &u);
+
+	if (err)
+		return err;
+	if (multipart_init(form, http_req_header(r->http, "content-type")))
+		u->form = form;
+	if (!u->form && !a->has_key) {
+		(void)transfer_end(&u->transfer, 0);
+		return request_fail(
+		    r, TALLY_EINVAL, "argument \"key\" is missing");
+	}
+	u->finish = finish_blob;
+	receive(r, (size_t)r->host->opts.conf->max_blob_size);
+	return 0;
+}
+
+int handle_blob_chunk_set(struct request *r)
+{
+	struct upload *u;
+	int err = upload_begin(r, 0, &u);
+
+	u->finish = finish_chunk;
+	receive(r, BLOB_CHUNK);
+	return err;
+}
+
+static int on_retained(struct transfer *t)
+{
+	return transfer_end(t, reply_ok(t->request));
+}
+
+/* Return the name of an argument that needs a blob to apply to, or NULL. */
+static const char *entry_argument(
+    const struct request *r, const struct blob_commit_args *a)
+{
+	const struct common_args *c = &r->args.common;
+	const struct {
+		const char *name;
+		bool is_given;
+	} args[] = {{"ttl", a->has_ttl}, {"revision", a->has_revision},
+	    {"ino", c->has_ino}, {"parent", c->has_parent},
+	    {"perm", c->has_perm}, {"uid", c->has_uid}, {"gid", c->has_gid},
+	    {"If-Match", r->headers.has_if_match},
+	    {"If-None-Match", r->headers.if_absent}};
+
+	for (size_t i = 0; i < sizeof(args) / sizeof(args[0]); i++)
+		if (args[i].is_given)
+			return args[i].name;
+	return NULL;
+}
+
+int handle_blob_commit(struct request *r, const struct blob_commit_args *a)
+{
+	const uint64_t size_max = r->host->opts.conf->max_blob_size;
+	const bool has_target = a->has_key || r->args.common.at;
+	struct upload *u;
+	int err;
+
+	if (a->size > size_max)
+		return request_fail(r, TALLY_ETOOBIG,
+		    "\"size\" exceeds max_blob_size (%" PRIu64 ")", size_max);
+	if (a->hashes.len != blob_chunks(a->size) * BLOB_HASH_LEN)
+		return request_fail(r, TALLY_EINVAL,
+		    "the body must have one %d-byte hash for each 4 MiB of "
+		    "\"size\"",
+		    BLOB_HASH_LEN);
+	if (!has_target && entry_argument(r, a))
+		return request_reject(
+		    r, entry_argument(r, a), "\"key\" or \"at\"");
+	err = upload_begin(r, a->ttl, &u);
+	if (err)
+		return err;
+	if (a->has_revision)
+		err = propose_expect_revision(r, &u->cmd, a->revision);
+	tally_buf_put(&u->hashes, a->hashes.p, a->hashes.len);
+	if (!err)
+		err = ensure_quorum(
+		    u, a->size, has_target ? propose_blob : on_retained);
+	return err ? transfer_end(&u->transfer, err) : 0;
+}

@@ -1,0 +1,210 @@
+// SPDX-License-Identifier: Apache-2.0
+/* File system operations that read entries and directories. */
+#include <config.h>
+
+#include "daemon/handlers/handlers.h"
+
+#include "wire/text.h"
+
+enum {
+	LIST_MAX = 4096,            /* entries in a page */
+	LIST_VALUE_BYTES = 1 << 20, /* a page with values ends at this size */
+};
+
+static const char *content_type(const struct request *r)
+{
+	return r->headers.accepts_raw ? REPLY_RAW : REPLY_JSON;
+}
+
+int handle_fs_stat(struct request *r, const struct fs_stat_args *a)
+{
+	struct tally_attr attr;
+	int err;
+
+	(void)a;
+	if (r->view.is_unchanged)
+		return reply_send(r, 304, NULL);
+	err = request_stat(r, &attr);
+	return err ? err : reply_attr(r, &attr);
+}
+
+int handle_fs_trace(struct request *r, const struct fs_trace_args *a)
+{
+	struct tally_buf path;
+	int err;
+
+	tally_buf_init(&path, TALLY_PATH_MAX);
+	tally_buf_put(&path, r->view.path.p, r->view.path.len);
+	err = query_trace(
+	    r->view.txn, &r->view.scope, a->from, r->args.common.ino, &path);
+	if (!err && !tally_bytes_starts(
+			tally_buf_bytes(&path), r->client.caller.prefix))
+		err = TALLY_EPERM;
+	if (!err && r->headers.accepts_raw) {
+		tally_buf_put(&r->out, path.p, path.len);
+	} else if (!err) {
+		tally_buf_str(&r->out, "{");
+		json_add(&r->out, "path", tally_buf_bytes(&path));
+		tally_buf_str(&r->out, "}");
+	}
+	tally_buf_fini(&path);
+	return err ? err : reply_send(r, 200, content_type(r));
+}
+
+int handle_fs_read(struct request *r, const struct fs_read_args *a)
+{
+	struct tally_attr attr;
+	struct entry e;
+	int err = request_stat(r, &attr);
+
+	(void)a;
+	if (!err && attr.kind == TALLY_KIND_DIR)
+		err = TALLY_EISDIR;
+	if (!err)
+		err =
+		    query_entry(r->view.txn, &r->view.scope, r->view.path, &e);
+	if (err)
+		return err;
+	reply_entry_headers(r, &attr);
+	if (reply_if_unmodified(r, &attr))
+		return 0;
+	if (r->headers.accepts_raw) {
+		tally_attr_put(&attr, &r->out);
+		tally_buf_put(&r->out, e.value.p, e.value.len);
+	} else {
+		tally_buf_str(&r->out, "{\"attr\":");
+		tally_attr_json(&attr, &r->out);
+		json_add(&r->out, "data", e.value);
+		tally_buf_str(&r->out, "}");
+	}
+	return reply_send(r, 200, content_type(r));
+}
+
+/* --- Listings */
+
+struct listing {
+	struct request *request;
+	uint64_t values_max;
+	uint64_t left;
+	struct tally_bytes name_prefix; /* other names are omitted */
+	bool has_more;
+};
+
+/* Get a child's value, or TALLY_ENODATA if the listing is not to include it. */
+static int child_value(const struct listing *l, struct tally_bytes name,
+    const struct tally_attr *attr, struct entry *out)
+{
+	const struct request *r = l->request;
+	const struct tally_bytes dir = r->view.path;
+	uint8_t buf[TALLY_PATH_MAX];
+	const struct tally_bytes path = {
+	    buf, dir.len + (dir.len > 0) + name.len};
+
+	if (!l->values_max || attr->size > l->values_max ||
+	    attr->kind == TALLY_KIND_DIR || r->space != TALLY_SPACE_KEYS ||
+	    path.len > sizeof(buf))
+		return TALLY_ENODATA;
+	memcpy(buf, dir.p, dir.len);
+	buf[dir.len] = '/';
+	memcpy(buf + path.len - name.len, name.p, name.len);
+	if (!tally_bytes_starts(path, r->client.caller.prefix) ||
+	    request_access(r, path, QUERY_READ))
+		return TALLY_ENODATA;
+	return query_entry(r->view.txn, &r->view.scope, path, out);
+}
+
+static int on_child(
+    struct tally_bytes name, const struct tally_attr *attr, void *arg)
+{
+	struct listing *l = arg;
+	struct tally_buf *out = &l->request->out;
+	struct entry e = {0};
+	int err;
+
+	if (!tally_bytes_starts(name, l->name_prefix))
+		return tally_bytes_cmp(name, l->name_prefix) < 0 ? 0
+								 : TALLY_EINTR;
+	l->has_more =
+	    !l->left || (l->values_max && out->len >= LIST_VALUE_BYTES);
+	if (l->has_more)
+		return TALLY_EINTR;
+	l->left--;
+	err = child_value(l, name, attr, &e);
+	if (err && err != TALLY_ENODATA)
+		return err;
+	if (l->request->headers.accepts_raw) {
+		tally_attr_put(attr, out);
+		tally_buf_le16(
+		    out, (uint16_t)(name.len | (err ? 0 : TALLY_LIST_VALUE)));
+		tally_buf_put(out, name.p, name.len);
+		tally_buf_put(out, e.value.p, e.value.len);
+		return out->err;
+	}
+	json_separate(out);
+	tally_buf_str(out, "{");
+	json_add(out, "name", name);
+	tally_buf_str(out, ",");
+	tally_attr_members(attr, out);
+	if (!err)
+		json_add(out, "data", e.value);
+	tally_buf_str(out, "}");
+	return out->err;
+}
+
+/* List a directory above the API key's prefix. It shows only the entries that
+ * lead to the prefix or match it. */
+static int list_ancestor(struct listing *l, struct tally_bytes after)
+{
+	const struct view *v = &l->request->view;
+	const struct tally_bytes prefix = l->request->client.caller.prefix;
+	const size_t start = v->path.len ? v->path.len + 1 : 0;
+	struct tally_bytes rest = {prefix.p + start, prefix.len - start};
+	const struct tally_bytes name = tally_bytes_cut(&rest, '/');
+	uint8_t before[TALLY_PATH_MAX + 1];
+	struct tally_attr attr;
+	int err;
+
+	if (start + name.len < prefix.len) { /* a whole component */
+		if (tally_bytes_cmp(after, name) >= 0)
+			return 0;
+		err = query_stat(v->txn, &v->scope,
+		    tally_bytes(prefix.p, start + name.len), &attr);
+		if (!err)
+			err = on_child(name, &attr, l);
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	}
+	l->name_prefix = name;
+	if (tally_bytes_cmp(after, name) < 0) { /* seek to the first match */
+		memcpy(before, name.p, name.len);
+		before[name.len - 1]--;
+		before[name.len] = UINT8_MAX;
+		after = tally_bytes(before, name.len + 1);
+	}
+	return query_list(v->txn, &v->scope, v->path, after, on_child, l);
+}
+
+int handle_fs_list(struct request *r, const struct fs_list_args *a)
+{
+	const struct view *v = &r->view;
+	struct listing l = {.request = r,
+	    .values_max = a->values_max,
+	    .left = page_size(a->limit, LIST_MAX, LIST_MAX)};
+	struct tally_attr attr;
+	int err = request_stat(r, &attr);
+
+	if (!r->headers.accepts_raw)
+		tally_buf_str(&r->out, "{\"entries\":[");
+	if (!err && v->path.len < r->client.caller.prefix.len)
+		err = list_ancestor(&l, a->after);
+	else if (!err)
+		err = query_list(
+		    v->txn, &v->scope, v->path, a->after, on_child, &l);
+	if (err && err != TALLY_EINTR)
+		return err;
+	if (!r->headers.accepts_raw)
+		tally_buf_printf(
+		    &r->out, "],\"more\":%s}", l.has_more ? "true" : "false");
+	if (l.has_more)
+		reply_header(r, "X-Tally-More: 1");
+	return reply_send(r, 200, content_type(r));
+}

@@ -1,0 +1,209 @@
+// SPDX-License-Identifier: Apache-2.0
+/* File system operations that change entries. */
+#include <config.h>
+
+#include "daemon/handlers/handlers.h"
+
+enum { SYMLINK_TARGET_MAX = 4095 };
+
+/* The choices of "mode" in OP(fs_write). */
+enum write_mode { WRITE_REPLACE, WRITE_APPEND, WRITE_AT };
+
+/* Build a command that applies a and the common perm, uid and gid. */
+static void setattr_command(
+    struct request *r, const struct fs_setattr_args *a, struct cmd *out)
+{
+	const struct common_args *common = &r->args.common;
+	uint8_t *atime;
+
+	*out = (struct cmd){.type = CMD_SETATTR,
+	    .mtime_ns = a->mtime_ns,
+	    .size = a->size,
+	    .ttl_ms = ttl_to_ms(a->ttl),
+	    .mask = (common->has_perm ? (uint32_t)CMD_M_MODE : 0) |
+		    (common->has_uid ? (uint32_t)CMD_M_UID : 0) |
+		    (common->has_gid ? (uint32_t)CMD_M_GID : 0) |
+		    (a->has_mtime_ns ? (uint32_t)CMD_M_MTIME : 0) |
+		    (a->has_size ? (uint32_t)CMD_M_SIZE : 0) |
+		    (a->has_ttl ? (uint32_t)CMD_M_TTL : 0)};
+	if (a->has_atime_ns) {
+		atime = arena_alloc(&r->arena, sizeof(uint64_t));
+		put_le64(atime, (uint64_t)a->atime_ns);
+		out->value = tally_bytes(atime, sizeof(uint64_t));
+	}
+	propose_set_target(r, out);
+}
+
+int handle_fs_setattr(struct request *r, const struct fs_setattr_args *a)
+{
+	struct cmd cmd;
+
+	setattr_command(r, a, &cmd);
+	if (!cmd.mask && !a->has_atime_ns)
+		return request_fail(r, TALLY_EINVAL,
+		    "nothing to set: give perm, uid, gid, atime_ns, mtime_ns, "
+		    "size or ttl");
+	return propose(r, &cmd, reply_result_attr);
+}
+
+/* Respond with the attributes that the last step of a transaction left. */
+static int on_last_step(struct request *r, const struct cmd_result *result)
+{
+	struct tally_reader in = tally_reader(result->data.p, result->data.len);
+	struct cmd_result last;
+	int err = 0;
+
+	cmd_result_init(&last);
+	while (!err && in.left)
+		err = cmd_result_decode(&in, &last);
+	if (!err)
+		err = reply_result_attr(r, &last);
+	cmd_result_fini(&last);
+	return err;
+}
+
+/* Write and set the attributes in one transaction. */
+static int write_and_setattr(
+    struct request *r, const struct fs_write_args *a, struct cmd *write)
+{
+	const struct fs_setattr_args attrs = {.atime_ns = a->atime_ns,
+	    .has_atime_ns = a->has_atime_ns,
+	    .mtime_ns = a->mtime_ns,
+	    .has_mtime_ns = a->has_mtime_ns,
+	    .ttl = a->ttl,
+	    .has_ttl = a->has_ttl};
+	struct cmd setattr, txn = {.type = CMD_TXN};
+	struct tally_buf ops;
+	int err;
+
+	setattr_command(r, &attrs, &setattr);
+	setattr.flags = 0; /* the preconditions apply to the write */
+	propose_set_target(r, write);
+	tally_buf_init(&ops, CMD_ENTRY_MAX);
+	cmd_txn_begin(&ops, 0, 2, 0);
+	cmd_encode(write, &ops);
+	cmd_encode(&setattr, &ops);
+	txn.value = tally_buf_bytes(&ops);
+	err = ops.err ? ops.err : propose(r, &txn, on_last_step);
+	tally_buf_fini(&ops);
+	return err;
+}
+
+int handle_fs_write(struct request *r, const struct fs_write_args *a)
+{
+	static const enum cmd_type types[] = {[WRITE_REPLACE] = CMD_SET,
+	    [WRITE_APPEND] = CMD_APPEND,
+	    [WRITE_AT] = CMD_WRITE_AT};
+	struct cmd cmd = {.type = types[a->mode],
+	    .flags = (a->mode == WRITE_REPLACE ? (uint32_t)CMD_F_KEEP_TTL : 0) |
+		     (a->excl ? (uint32_t)CMD_F_CREATE_ONLY : 0),
+	    .value = a->data,
+	    .number = (int64_t)a->offset,
+	    .mode = DEFAULT_FILE_MODE,
+	    .new_ino = a->has_ino_seed ? tally_ino_from_seed(a->ino_seed)
+				       : a->new_ino};
+
+	/* The value of a blob is a chunk list, which must be verified. */
+	if (r->space == TALLY_SPACE_BLOBS)
+		return request_fail(r, TALLY_ENOTSUP,
+		    "fs/write cannot write blobs; use blob/set or blob/commit");
+	if (a->has_offset && a->mode != WRITE_AT)
+		return request_reject(r, "offset", "mode=at");
+	if (a->has_revision && propose_expect_revision(r, &cmd, a->revision))
+		return TALLY_EINVAL;
+	if (a->setattr)
+		return write_and_setattr(r, a, &cmd);
+	if (a->has_ttl)
+		return request_reject(r, "ttl", "setattr=1");
+	if (a->has_atime_ns || a->has_mtime_ns)
+		return request_reject(
+		    r, a->has_atime_ns ? "atime_ns" : "mtime_ns", "setattr=1");
+	return propose_on_target(r, &cmd, reply_result_attr);
+}
+
+int handle_fs_truncate(struct request *r, const struct fs_truncate_args *a)
+{
+	struct cmd cmd = {
+	    .type = CMD_TRUNCATE, .flags = CMD_F_MUST_EXIST, .size = a->size};
+
+	return propose_on_target(r, &cmd, reply_result_attr);
+}
+
+static int on_unlinked(struct request *r, const struct cmd_result *result)
+{
+	struct cmd_result unlinked = *result;
+
+	if (result->time_ns) {
+		unlinked.attr.nlink = 0;
+		unlinked.attr.ctime_ns = result->time_ns;
+	}
+	return reply_result_attr(r, &unlinked);
+}
+
+int handle_fs_unlink(struct request *r, const struct fs_unlink_args *a)
+{
+	struct cmd cmd = {
+	    .type = CMD_DELETE, .flags = CMD_F_MUST_EXIST | CMD_F_KEEP_DIR};
+
+	(void)a;
+	return propose_on_target(r, &cmd, on_unlinked);
+}
+
+int handle_fs_mkdir(struct request *r, const struct fs_mkdir_args *a)
+{
+	struct cmd cmd = {.type = CMD_MKDIR, .mode = DEFAULT_DIR_MODE};
+
+	(void)a;
+	return propose_on_target(r, &cmd, reply_result_attr);
+}
+
+int handle_fs_mknod(struct request *r, const struct fs_mknod_args *a)
+{
+	static const enum tally_kind kinds[] = {TALLY_KIND_FIFO,
+	    TALLY_KIND_SOCKET, TALLY_KIND_CHAR, TALLY_KIND_BLOCK};
+	const bool is_device = tally_kind_is_device(kinds[a->type]);
+	struct cmd cmd = {.type = CMD_MKNOD,
+	    .kind = kinds[a->type],
+	    .rdev = a->rdev,
+	    .mode = DEFAULT_FILE_MODE};
+
+	if (a->rdev && !is_device)
+		return request_reject(r, "rdev", "type=char or type=block");
+	if (is_device && r->client.caller.flags &
+			     (CMD_CALLER_UNPRIVILEGED | CMD_CALLER_OWNS_STORE))
+		return request_fail(
+		    r, TALLY_EPERM, "only root may create a device node");
+	return propose_on_target(r, &cmd, reply_result_attr);
+}
+
+int handle_fs_rmdir(struct request *r, const struct fs_rmdir_args *a)
+{
+	struct cmd cmd = {.type = CMD_RMDIR};
+
+	(void)a;
+	return propose_on_target(r, &cmd, reply_result_attr);
+}
+
+int handle_fs_rename(struct request *r, const struct fs_rename_args *a)
+{
+	struct cmd cmd = {.type = CMD_RENAME,
+	    .flags = (a->noreplace ? (uint32_t)CMD_F_NOREPLACE : 0) |
+		     (a->exchange ? (uint32_t)CMD_F_EXCHANGE : 0),
+	    .key2 = a->to,
+	    .at2 = a->to_at,
+	    .from_parent = a->from_parent};
+	int err = a->to_at ? 0 : request_check_prefix(r, a->to);
+
+	return err ? err : propose_on_target(r, &cmd, reply_result_attr);
+}
+
+int handle_fs_symlink(struct request *r, const struct fs_symlink_args *a)
+{
+	struct cmd cmd = {.type = CMD_SYMLINK, .value = a->target};
+
+	if (a->target.len > SYMLINK_TARGET_MAX)
+		return request_fail(r, TALLY_ENAMETOOLONG,
+		    "\"target\" must have at most %d bytes",
+		    SYMLINK_TARGET_MAX);
+	return propose_on_target(r, &cmd, reply_result_attr);
+}

@@ -1,0 +1,32 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The handlers of all operations, declared from the operation table, and the
+ * services that they use. daemon/api/request.h describes their contract.
+ */
+#ifndef TALLY_DAEMON_HANDLERS_HANDLERS_H
+#define TALLY_DAEMON_HANDLERS_HANDLERS_H
+
+#include "daemon/api/api.h"
+#include "daemon/api/propose.h"
+#include "daemon/api/reply.h"
+
+#define OP(name, ...)                                                          \
+	int handle_##name(struct request *r, const struct name##_args *a);
+#define OP_NO_ARGS(name, ...) int handle_##name(struct request *r);
+#define OP_LIKE(name, base, ...)
+#define SCHEMA(name, args)
+#include "wire/op_table.h"
+
+extern const struct service backup_service;
+extern const struct service download_service;
+extern const struct service lock_wait_service;
+extern const struct service node_metrics_service;
+extern const struct service stream_service;
+extern const struct service subscribe_service;
+extern const struct service upload_service;
+extern const struct service watch_service;
+
+/* All of the above, for api_new. */
+extern const struct api_features handlers_features;
+
+#endif

@@ -1,0 +1,62 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Long-lived responses that follow the store: watches and subscriptions, as
+ * chunked lines or WebSocket messages. A stream only remembers its position and
+ * is refilled from the store, so a slow client costs no memory. API thread
+ * only.
+ */
+#ifndef TALLY_DAEMON_HANDLERS_STREAM_H
+#define TALLY_DAEMON_HANDLERS_STREAM_H
+
+#include "daemon/handlers/handlers.h"
+
+enum { STREAM_SLICE = 512 }; /* changes or events per call of fill */
+
+struct stream;
+
+struct stream_ops {
+	/* Append the next lines from request->view to request->out and advance
+	 * `sent`. Returns 0, TALLY_EINTR if more is available, or a store
+	 * error. Sets is_ending if these are the last lines. */
+	int (*fill)(struct stream *s);
+	void (*put_progress)(struct stream *s);
+};
+
+/* Embedded in an object in the request's arena. */
+struct stream {
+	/* Set by the owner. */
+	const struct stream_ops *ops;
+	uint64_t sent; /* everything up to this revision has been sent */
+	bool is_early; /* follows executed changes rather than visible ones */
+	bool is_raw;   /* binary events instead of lines */
+	bool is_ending;
+
+	struct request *request;
+	struct list owner_node; /* unlinked when the stream ends */
+
+	/* Private. */
+	struct list node;
+	struct list ready_node;
+	struct ws *websocket;
+	uint64_t progress_ms; /* 0 unless the client asked for progress */
+	tally_msec sent_ms;
+	uint32_t key_tenant; /* the API key's last check */
+	uint64_t key_index;
+	tally_msec key_ms;
+};
+
+/* Begin the response and link s into owner. The stream holds a reference to r
+ * until it ends, which may be within this call. Fails with TALLY_EBUSY if there
+ * are too many streams, or with TALLY_EAGAIN during shutdown. */
+int stream_begin(struct stream *s, struct request *r, struct list *owner,
+    uint64_t progress_ms) TALLY_MUST_CHECK;
+/* Send what is new. s may be freed. */
+void stream_run(struct stream *s);
+/* Call stream_run soon, without delaying other requests. */
+void stream_schedule(struct stream *s);
+/* Send request->out and end the response. s may be freed. */
+void stream_end(struct stream *s);
+/* Report whether the API key, if any, is unchanged since its last check. */
+bool stream_key_is_current(const struct stream *s);
+
+#endif

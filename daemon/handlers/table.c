@@ -1,0 +1,46 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Binds the operation table to the handlers, and lists the services. */
+#include <config.h>
+
+#include "daemon/handlers/handlers.h"
+
+#include "daemon/service/lease_expiry.h"
+#include "daemon/service/subscribers.h"
+
+#define OP(name, ...)                                                          \
+	static int call_##name(struct request *r)                              \
+	{                                                                      \
+		return handle_##name(r, r->args.own);                          \
+	}
+#define OP_NO_ARGS(name, ...)                                                  \
+	static int call_##name(struct request *r)                              \
+	{                                                                      \
+		return handle_##name(r);                                       \
+	}
+#define OP_LIKE(name, base, ...)
+#define SCHEMA(name, args)
+#include "wire/op_table.h"
+
+#define OP(name, ...) call_##name,
+#define OP_NO_ARGS(name, ...) call_##name,
+#define OP_LIKE(name, base, ...) call_##base,
+#define SCHEMA(name, args)
+static int (*const handlers[])(struct request *r) = {
+#include "wire/op_table.h"
+};
+
+static const struct service *const services[] = {
+    &stream_service,
+    &watch_service,
+    &subscribe_service,
+    &lock_wait_service,
+    &upload_service,
+    &download_service,
+    &backup_service,
+    &node_metrics_service,
+    &lease_expiry_service,
+    &subscribers_service,
+    NULL,
+};
+
+const struct api_features handlers_features = {handlers, services};

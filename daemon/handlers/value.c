@@ -1,0 +1,344 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Values, counters and transactions, in the key and cache namespaces. */
+#include <config.h>
+
+#include "daemon/handlers/handlers.h"
+
+#include <inttypes.h>
+#include <sodium.h>
+
+#include "daemon/metrics/metrics.h"
+#include "wire/text.h"
+
+enum {
+	ITERATE_DEFAULT = 100,
+	ITERATE_MAX = 10000,
+	/* Skipping blocks other clients, so API keys may skip only so many. */
+	ITERATE_SKIP_MAX = 100000,
+};
+
+/* --- Reads */
+
+int handle_get(struct request *r, const struct get_args *a)
+{
+	const struct view *v = &r->view;
+	struct tally_attr attr;
+	struct entry e;
+	int err = query_entry(v->txn, &v->scope, a->key, &e);
+
+	if (r->space == TALLY_SPACE_CACHE)
+		metrics_add(err ? METRIC_CACHE_MISSES : METRIC_CACHE_HITS, 1);
+	if (err == TALLY_ENOTFOUND && request_stat(r, &attr) == 0)
+		return TALLY_EISDIR; /* an implicit directory */
+	if (err)
+		return err;
+	if (e.kind != TALLY_KIND_FILE)
+		return e.kind == TALLY_KIND_DIR ? TALLY_EISDIR : TALLY_ENOTREG;
+	entry_attr(&e, &attr);
+	reply_entry_headers(r, &attr);
+	if (reply_if_unmodified(r, &attr))
+		return 0;
+	if (r->headers.accepts_raw)
+		return reply_bytes(r, e.value);
+	tally_buf_str(&r->out, "{");
+	json_add(&r->out, "data", e.value);
+	tally_buf_str(&r->out, "}");
+	return reply_json(r);
+}
+
+struct iteration {
+	struct request *request;
+	bool with_values;
+	uint64_t skip;
+	uint64_t left;
+};
+
+static int on_entry(struct tally_bytes path, const struct entry *e, void *arg)
+{
+	struct iteration *it = arg;
+	struct request *r = it->request;
+	struct tally_buf *out = &r->out;
+	int err = request_access(
+	    r, tally_bytes(path.p, tally_path_parent(path)), QUERY_READ);
+
+	if (!err)
+		err = request_access(r, path, it->with_values ? QUERY_READ : 0);
+	if (err)
+		return err == TALLY_EACCES ? 0 : err;
+	if (it->skip) {
+		it->skip--;
+		return 0;
+	}
+	if (!it->left--)
+		return TALLY_EINTR;
+	json_separate(out);
+	if (it->with_values) {
+		tally_buf_str(out, "{");
+		json_add(out, "key", path);
+		if (e->is_blob)
+			tally_buf_printf(
+			    out, ",\"size\":%" PRIu64, e->blob_size);
+		else
+			json_add(out, "value", e->value);
+		tally_buf_printf(
+		    out, ",\"revision\":%" PRIu64 "}", e->revision);
+	} else if (tally_json_can(path)) {
+		tally_json_string(out, path);
+	} else {
+		tally_buf_str(out, "{\"base64\":\"");
+		tally_base64_encode(path, out);
+		tally_buf_str(out, "\"}");
+	}
+	return out->err;
+}
+
+int handle_iterate(struct request *r, const struct iterate_args *a)
+{
+	struct iteration it = {.request = r,
+	    .with_values = a->values,
+	    .skip = a->offset,
+	    .left = page_size(a->limit, ITERATE_DEFAULT, ITERATE_MAX)};
+	struct tally_bytes prefix = r->args.path;
+	int err;
+
+	if (prefix.len && prefix.p[prefix.len - 1] == '*')
+		prefix.len--;
+	if (r->client.has_key && a->offset > ITERATE_SKIP_MAX)
+		return request_fail(r, TALLY_EINVAL,
+		    "\"offset\" must be at most %d; continue with after=KEY",
+		    ITERATE_SKIP_MAX);
+	tally_buf_str(&r->out, "{\"data\":[");
+	err = request_check_prefix(r, prefix);
+	if (!err)
+		err = query_prefix(r->view.txn, &r->view.scope, prefix,
+		    a->after, on_entry, &it);
+	if (err && err != TALLY_EINTR && !r->out.err)
+		return err;
+	tally_buf_str(&r->out, err ? "],\"more\":true}" : "]}");
+	return reply_json(r);
+}
+
+/* --- Writes */
+
+/* Require the entry to have this value. A long one is replaced by its hash. */
+static void expect_value(
+    struct request *r, struct cmd *cmd, struct tally_bytes value)
+{
+	uint8_t *hash;
+
+	if (value.len <= CMD_OLD_INLINE) {
+		cmd->flags |= CMD_F_OLD_VALUE;
+		cmd->old = value;
+		return;
+	}
+	hash = arena_alloc(&r->arena, CMD_HASH_LEN);
+	(void)crypto_generichash(
+	    hash, CMD_HASH_LEN, value.p, value.len, NULL, 0);
+	cmd->flags |= CMD_F_OLD_HASH;
+	cmd->old = tally_bytes(hash, CMD_HASH_LEN);
+}
+
+static struct cmd set_command(
+    struct tally_bytes value, uint64_t ttl_s, uint32_t flags)
+{
+	return (struct cmd){.type = CMD_SET,
+	    .flags = flags,
+	    .value = value,
+	    .mode = DEFAULT_FILE_MODE,
+	    .ttl_ms = ttl_to_ms(ttl_s)};
+}
+
+int handle_set(struct request *r, const struct set_args *a)
+{
+	struct cmd cmd = set_command(a->value, a->ttl, 0);
+
+	return propose_on_target(r, &cmd, reply_revision);
+}
+
+int handle_setnx(struct request *r, const struct setnx_args *a)
+{
+	struct cmd cmd = set_command(a->value, a->ttl, CMD_F_CREATE_ONLY);
+
+	return propose_on_target(r, &cmd, reply_revision);
+}
+
+int handle_delete(struct request *r, const struct delete_args *a)
+{
+	struct cmd cmd = {.type = CMD_DELETE};
+
+	(void)a;
+	return propose_on_target(r, &cmd, reply_revision);
+}
+
+int handle_cas(struct request *r, const struct cas_args *a)
+{
+	struct cmd cmd = set_command(a->new_value, a->ttl, CMD_F_MUST_EXIST);
+
+	if (a->has_old_value)
+		expect_value(r, &cmd, a->old_value);
+	else if (propose_expect_revision(r, &cmd, a->revision))
+		return TALLY_EINVAL;
+	return propose_on_target(r, &cmd, reply_revision);
+}
+
+int handle_cad(struct request *r, const struct cad_args *a)
+{
+	struct cmd cmd = {.type = CMD_DELETE};
+
+	if (a->has_old_value)
+		expect_value(r, &cmd, a->old_value);
+	else if (propose_expect_revision(r, &cmd, a->revision))
+		return TALLY_EINVAL;
+	return propose_on_target(r, &cmd, reply_revision);
+}
+
+static int on_bumped(struct request *r, const struct cmd_result *result)
+{
+	tally_buf_printf(&r->out, "{\"data\":\"%" PRId64 "\"", result->number);
+	return reply_revision(r, result);
+}
+
+int handle_bump(struct request *r, const struct bump_args *a)
+{
+	struct cmd cmd = {.type = CMD_BUMP,
+	    .number = a->value,
+	    .mode = DEFAULT_FILE_MODE,
+	    .ttl_ms = ttl_to_ms(a->ttl)};
+
+	return propose_on_target(r, &cmd, on_bumped);
+}
+
+/* --- Transactions */
+
+/* The choices of "op" in SCHEMA(txn_step). */
+enum step { STEP_SET, STEP_SETNX, STEP_BUMP, STEP_DELETE, STEP_GET };
+
+static int add_command(struct request *r, struct cmd *cmd,
+    struct tally_bytes key, struct tally_buf *out)
+{
+	propose_set_target(r, cmd);
+	cmd->key = key;
+	cmd_encode(cmd, out);
+	return request_check_prefix(r, key);
+}
+
+static int add_compare(
+    struct request *r, const struct txn_compare_args *c, struct tally_buf *out)
+{
+	struct cmd cmd = {.type = CMD_COMPARE,
+	    .revision = c->revision,
+	    .version = c->version};
+
+	if (c->has_value)
+		expect_value(r, &cmd, c->value);
+	else if (c->has_exists)
+		cmd.flags = c->exists ? CMD_F_MUST_EXIST : CMD_F_MISSING;
+	else
+		cmd.flags =
+		    c->has_revision ? CMD_F_OLD_REVISION : CMD_F_OLD_VERSION;
+	return add_command(r, &cmd, c->key, out);
+}
+
+static int add_step(
+    struct request *r, const struct txn_step_args *s, struct tally_buf *out)
+{
+	struct cmd cmd = set_command(
+	    s->value, s->ttl, s->op == STEP_SETNX ? CMD_F_CREATE_ONLY : 0);
+
+	if (s->op == STEP_DELETE || s->op == STEP_GET) {
+		if (s->has_value || s->has_ttl)
+			return request_reject(r, s->has_value ? "value" : "ttl",
+			    "set, setnx and bump");
+		cmd.type = s->op == STEP_GET ? CMD_GET : CMD_DELETE;
+	} else if (!s->has_value) {
+		return request_fail(
+		    r, TALLY_EINVAL, "argument \"value\" is missing");
+	} else if (s->op == STEP_BUMP) {
+		cmd.type = CMD_BUMP;
+		cmd.value = tally_bytes(NULL, 0);
+		if (!args_parse_i64(s->value, &cmd.number))
+			return request_fail(r, TALLY_EINVAL,
+			    "\"value\" must be a signed 64-bit integer");
+	}
+	return add_command(r, &cmd, s->key, out);
+}
+
+static int add_branch(struct request *r, const char *name, struct op_list steps,
+    struct tally_buf *out)
+{
+	const struct txn_step_args *step = steps.items;
+	int err = 0;
+
+	for (size_t i = 0; !err && i < steps.count; i++) {
+		err = add_step(r, &step[i], out);
+		if (err)
+			tally_fail_prefix(
+			    &r->msg, "%s, element %zu", name, i + 1);
+	}
+	return err;
+}
+
+static void put_step_result(struct tally_buf *out, const struct cmd_result *one)
+{
+	json_separate(out);
+	if (one->err) {
+		tally_buf_printf(out, "{\"error\":\"%s\",\"code\":\"%s\"}",
+		    tally_err_text(one->err), tally_err_name(one->err));
+		return;
+	}
+	tally_buf_str(out, "{");
+	if (one->has_number)
+		tally_buf_printf(out, "\"data\":\"%" PRId64 "\"", one->number);
+	else if (one->has_attr && !one->changed) /* a get */
+		json_add(out, "data", tally_buf_bytes(&one->data));
+	json_separate(out);
+	tally_buf_printf(out,
+	    "\"revision\":%" PRIu64 ",\"version\":%" PRIu64 "}",
+	    one->has_attr ? one->attr.revision : one->revision,
+	    one->has_attr ? one->attr.version : 0);
+}
+
+static int on_txn_done(struct request *r, const struct cmd_result *result)
+{
+	struct tally_reader in = tally_reader(result->data.p, result->data.len);
+	int err = 0;
+
+	tally_buf_printf(&r->out,
+	    "{\"succeeded\":%s,\"revision\":%" PRIu64 ",\"results\":[",
+	    result->succeeded ? "true" : "false", result->revision);
+	while (!err && in.left) {
+		struct cmd_result one;
+
+		cmd_result_init(&one);
+		err = cmd_result_decode(&in, &one);
+		if (!err)
+			put_step_result(&r->out, &one);
+		cmd_result_fini(&one);
+	}
+	tally_buf_str(&r->out, "]}");
+	return err ? err : reply_json(r);
+}
+
+int handle_txn(struct request *r, const struct txn_args *a)
+{
+	const struct txn_compare_args *compare = a->compare.items;
+	struct cmd cmd = {
+	    .type = CMD_TXN, .flags = a->has_otherwise ? CMD_F_HAS_ELSE : 0};
+	struct tally_buf ops;
+	int err = 0;
+
+	tally_buf_init(&ops, CMD_ENTRY_MAX);
+	cmd_txn_begin(&ops, (uint32_t)a->compare.count, (uint32_t)a->then.count,
+	    (uint32_t)a->otherwise.count);
+	for (size_t i = 0; !err && i < a->compare.count; i++)
+		err = add_compare(r, &compare[i], &ops);
+	if (!err)
+		err = add_branch(r, "then", a->then, &ops);
+	if (!err)
+		err = add_branch(r, "else", a->otherwise, &ops);
+	cmd.value = tally_buf_bytes(&ops);
+	if (!err)
+		err = ops.err ? ops.err : propose(r, &cmd, on_txn_done);
+	tally_buf_fini(&ops);
+	return err;
+}

@@ -1,0 +1,141 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The environment of the API thread: handles to the other subsystems, a mailbox
+ * for results from other threads, a shared read snapshot, and the registry of
+ * services. The host calls services only through their hooks. API thread only,
+ * unless noted.
+ */
+#ifndef TALLY_DAEMON_SERVICE_HOST_H
+#define TALLY_DAEMON_SERVICE_HOST_H
+
+#include <uv.h>
+
+#include "base/list.h"
+#include "daemon/blob/blob.h"
+#include "daemon/service/status.h"
+#include "daemon/snapshot/snapshot.h"
+
+struct host_opts {
+	uv_loop_t *loop;
+	struct store *store;
+	const struct conf *conf;
+	uint64_t node_id;
+	/* Reload the configuration and append a JSON report to out. */
+	int (*on_reload)(
+	    void *arg, struct tally_buf *out, struct tally_errmsg *msg);
+	/* Change one setting. */
+	int (*on_change)(void *arg, const char *name, const char *text,
+	    struct tally_errmsg *msg);
+	void *arg;
+};
+
+/* The subsystems that start after HTTP. */
+struct host_parts {
+	struct apply *apply;
+	struct node *node;
+	struct peer *peer;         /* NULL on a standalone node */
+	struct snapshot *snapshot; /* likewise */
+	struct blob *blob;
+};
+
+/* Read-only outside host.c. */
+struct host {
+	struct host_opts opts;
+	struct host_parts parts; /* all NULL until host_connect */
+	struct http_server *http;
+	struct status *status;
+	int64_t start_ns; /* monotonic */
+	/* Clients that wait for changes to become visible, and clients that
+	 * are notified as soon as a change has been executed. */
+	unsigned watchers;
+	unsigned early_watchers;
+};
+
+enum service_event {
+	/* Another thread has made progress. Raised before and after the
+	 * completion callbacks of proposals run, respectively. */
+	SERVICE_EXECUTED,
+	SERVICE_VISIBLE,
+	SERVICE_SECOND, /* once per second */
+	SERVICE_IDLE,   /* the event loop is about to sleep */
+	/* The events above are raised only after host_connect. */
+	SERVICE_DRAIN,  /* shutdown has begun: end streams and long polls */
+	SERVICE_CANCEL, /* all clients have left: cancel background work */
+	SERVICE_CLOSE,  /* the loop and the other threads have stopped */
+	SERVICE_EVENTS
+};
+
+/* A component with state of its own. The host allocates `size` zeroed bytes for
+ * it and passes them to every hook. All hooks are optional. They run in the
+ * order in which the services were added. */
+struct service {
+	size_t size;
+	int (*open)(struct host *h, void *state, struct tally_errmsg *msg);
+	void (*on[SERVICE_EVENTS])(struct host *h, void *state);
+};
+
+/* Create a host, copying opts. It takes ownership of http. On failure, *out
+ * must still be freed. */
+int host_new(const struct host_opts *opts, struct http_server *http,
+    struct host **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Open a service. SERVICE_CLOSE is raised for it even if that fails. */
+int host_add(struct host *h, const struct service *service,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Return the state of a service that has been added. */
+void *host_state(struct host *h, const struct service *service);
+void host_connect(struct host *h, const struct host_parts *parts);
+/* Stop accepting clients, and call on_drained from the loop once all requests
+ * and jobs have ended. */
+void host_drain(struct host *h, void (*on_drained)(void *arg), void *arg);
+void host_free(struct host *h);
+
+/* Bracket work that uses the store or the configuration across turns of the
+ * loop. Draining waits for it. */
+void host_job_begin(struct host *h);
+void host_job_end(struct host *h);
+
+/* Fail with err and the reason if the node is starting or out of service. */
+int host_check_serving(
+    struct host *h, int err, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Return the newest readable revision, or 0 before host_connect. */
+uint64_t host_revision(struct host *h);
+/* Return the shared read snapshot, renewed if it is older than min_index or
+ * min_revision. It is valid until the next call or until the loop sleeps. */
+int host_snapshot(struct host *h, uint64_t min_index, uint64_t min_revision,
+    struct store_txn **out) TALLY_MUST_CHECK;
+/* Likewise, for everything that is visible now. Needs host_connect. */
+int host_snapshot_latest(
+    struct host *h, struct store_txn **out) TALLY_MUST_CHECK;
+/* Adjust the number of watchers by delta. Commits are prompt while there are
+ * any. */
+void host_count_watchers(struct host *h, bool early, int delta);
+
+/* Encode cmd into p->op and submit p, whose other fields the caller has set. On
+ * success p->on_done is called once and must call host_proposal_fini. */
+int host_propose(
+    struct host *h, const struct cmd *cmd, struct proposal *p) TALLY_MUST_CHECK;
+void host_proposal_fini(struct proposal *p);
+
+/* A callback for the API thread, embedded in the caller's context. */
+struct task {
+	struct list node;
+	void (*run)(struct task *t);
+};
+
+/* A job for a blob worker. `done` runs on the API thread afterwards. */
+struct blob_task {
+	struct blob_job job;
+	struct task done;
+};
+
+/* The following may be called on any thread. */
+
+void host_post(struct host *h, struct task *t);
+/* Callbacks for apply_opts, node_opts, peer_opts and blob_opts; arg is the
+ * host. Every blob job must be part of a struct blob_task. */
+void host_on_results(struct proposal_batch *b, void *arg);
+void host_on_failed(struct proposal *p, void *arg);
+void host_on_progress(void *arg);
+void host_on_blob_done(struct blob_job *j, void *arg);
+
+#endif

@@ -1,0 +1,145 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Lookup and verification of API keys. */
+#include <config.h>
+
+#include "daemon/service/key_store.h"
+
+#include <sodium.h>
+
+#include "base/clock.h"
+#include "daemon/util/cluster_clock.h"
+
+struct tally_bytes key_name(struct key_id id, struct key_name *buf)
+{
+	return tally_bytes_str(sodium_bin2hex(
+	    buf->text, sizeof(buf->text), id.bytes, sizeof(id.bytes)));
+}
+
+bool key_parse_id(struct tally_bytes text, struct key_id *out)
+{
+	uint8_t raw[APIKEY_RAW_LEN];
+	size_t len;
+
+	if (apikey_parse(text, raw)) {
+		memcpy(out->bytes, raw, APIKEY_ID_LEN);
+		return true;
+	}
+	return text.len &&
+	       sodium_hex2bin(out->bytes, APIKEY_ID_LEN, (const char *)text.p,
+		   text.len, NULL, &len, NULL) == 0 &&
+	       len == APIKEY_ID_LEN;
+}
+
+struct key_id key_alias_id(struct key_id root, unsigned slot)
+{
+	uint8_t hash[crypto_generichash_BYTES_MIN];
+	uint8_t input[APIKEY_ID_LEN + 1];
+	struct key_id id;
+
+	memcpy(input, root.bytes, APIKEY_ID_LEN);
+	input[APIKEY_ID_LEN] = (uint8_t)slot;
+	(void)crypto_generichash(
+	    hash, sizeof(hash), input, sizeof(input), NULL, 0);
+	memcpy(id.bytes, hash, APIKEY_ID_LEN);
+	return id;
+}
+
+void key_hash(const uint8_t raw[APIKEY_RAW_LEN], uint8_t out[APIKEY_HASH_LEN])
+{
+	(void)crypto_generichash(out, APIKEY_HASH_LEN, raw + APIKEY_ID_LEN,
+	    APIKEY_SECRET_LEN, NULL, 0);
+}
+
+static int key_scope(struct store_txn *t, struct query_scope *out)
+{
+	int err = query_scope(
+	    t, TALLY_SPACE_AUTH, tally_bytes_str(KEY_STORE_TENANT), out);
+
+	out->now_ms = cluster_clock_ns() / NS_PER_MS;
+	return err;
+}
+
+/* Complete a key whose entry has been read. */
+static int key_decode(const struct query_scope *scope, struct stored_key *key)
+{
+	if (key->entry.create_revision <= scope->ended)
+		return TALLY_ENOTFOUND; /* all keys were revoked later */
+	key->store_tenant = scope->tenant;
+	return apikey_record_decode(key->entry.value, &key->record);
+}
+
+static bool key_is_alias(const struct stored_key *key)
+{
+	return !sodium_is_zero(key->record.parent, APIKEY_ID_LEN);
+}
+
+int key_find(struct store_txn *t, struct key_id id, struct stored_key *out)
+{
+	struct query_scope scope;
+	struct key_name name;
+	int err = key_scope(t, &scope);
+
+	out->id = id;
+	if (!err)
+		err = query_entry(t, &scope, key_name(id, &name), &out->entry);
+	return err ? err : key_decode(&scope, out);
+}
+
+static int key_follow_alias(struct store_txn *t, struct stored_key *key)
+{
+	struct key_id root;
+
+	memcpy(root.bytes, key->record.parent, APIKEY_ID_LEN);
+	return key_is_alias(key) ? key_find(t, root, key) : 0;
+}
+
+int key_find_root(struct store_txn *t, struct key_id id, struct stored_key *out)
+{
+	int err = key_find(t, id, out);
+
+	return err ? err : key_follow_alias(t, out);
+}
+
+int key_authenticate(struct store_txn *t, struct tally_bytes text,
+    struct key_id *out_id, struct stored_key *out_root)
+{
+	uint8_t raw[APIKEY_RAW_LEN], hash[APIKEY_HASH_LEN];
+	int err;
+
+	if (!apikey_parse(text, raw))
+		return TALLY_ENOTFOUND;
+	memcpy(out_id->bytes, raw, APIKEY_ID_LEN);
+	key_hash(raw, hash);
+	err = key_find(t, *out_id, out_root);
+	if (!err && sodium_memcmp(hash, out_root->record.hash, sizeof(hash)))
+		err = TALLY_ENOTFOUND;
+	return err ? err : key_follow_alias(t, out_root);
+}
+
+struct key_walk {
+	struct query_scope scope;
+	int (*on_key)(const struct stored_key *key, void *arg);
+	void *arg;
+};
+
+static int on_entry(struct tally_bytes path, const struct entry *e, void *arg)
+{
+	struct stored_key key = {.entry = *e};
+	struct key_walk *w = arg;
+	int err = key_parse_id(path, &key.id) ? key_decode(&w->scope, &key)
+					      : TALLY_ECORRUPT;
+
+	if (err)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	return key_is_alias(&key) ? 0 : w->on_key(&key, w->arg);
+}
+
+int key_list(struct store_txn *t,
+    int (*on_key)(const struct stored_key *key, void *arg), void *arg)
+{
+	const struct tally_bytes all = {0};
+	struct key_walk w = {.on_key = on_key, .arg = arg};
+	int err = key_scope(t, &w.scope);
+
+	return err ? err : query_prefix(t, &w.scope, all, all, on_entry, &w);
+}

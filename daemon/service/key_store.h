@@ -1,0 +1,65 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Lookup of API keys in the store.
+ *
+ * Each key has a record, named by its hexadecimal ID, in a namespace that
+ * clients cannot address. Creation and revocation are therefore ordinary log
+ * entries. An alias has a record of its own that refers to its root key.
+ *
+ * Lookups return 0, a store error, or TALLY_ENOTFOUND if the key is unknown,
+ * revoked or expired. Results point into the transaction.
+ */
+#ifndef TALLY_DAEMON_SERVICE_KEY_STORE_H
+#define TALLY_DAEMON_SERVICE_KEY_STORE_H
+
+#include "fsm/query.h"
+#include "wire/api_key.h"
+
+/* The internal tenant that holds the records. */
+#define KEY_STORE_TENANT "_keys"
+
+enum { KEY_ALIASES_MAX = 16 };
+
+struct key_id {
+	uint8_t bytes[APIKEY_ID_LEN];
+};
+
+struct key_name {
+	char text[2 * APIKEY_ID_LEN + 1];
+};
+
+struct stored_key {
+	struct key_id id;
+	struct apikey_record record;
+	struct entry entry;
+	uint32_t store_tenant; /* ID of KEY_STORE_TENANT */
+};
+
+static inline bool key_id_eq(struct key_id a, struct key_id b)
+{
+	return memcmp(a.bytes, b.bytes, sizeof(a.bytes)) == 0;
+}
+
+/* Format id in hexadecimal into buf and return the text. */
+struct tally_bytes key_name(struct key_id id, struct key_name *buf);
+/* Parse a hexadecimal ID, or extract the ID from a whole key. */
+bool key_parse_id(struct tally_bytes text, struct key_id *out);
+/* Derive the ID of a key's alias in a slot below KEY_ALIASES_MAX. */
+struct key_id key_alias_id(struct key_id root, unsigned slot);
+/* Hash the secret part of a raw key. */
+void key_hash(const uint8_t raw[APIKEY_RAW_LEN], uint8_t out[APIKEY_HASH_LEN]);
+
+int key_find(struct store_txn *t, struct key_id id,
+    struct stored_key *out) TALLY_MUST_CHECK;
+/* Like key_find, but return the root key if id is an alias. */
+int key_find_root(struct store_txn *t, struct key_id id,
+    struct stored_key *out) TALLY_MUST_CHECK;
+/* Verify the secret of a key or alias. Return its ID and its root key. */
+int key_authenticate(struct store_txn *t, struct tally_bytes text,
+    struct key_id *out_id, struct stored_key *out_root) TALLY_MUST_CHECK;
+/* Visit the valid root keys until on_key returns nonzero, and return that. */
+int key_list(struct store_txn *t,
+    int (*on_key)(const struct stored_key *key, void *arg),
+    void *arg) TALLY_MUST_CHECK;
+
+#endif
