@@ -27,6 +27,15 @@ libbase_a_SOURCES = \
 	src/base/thread.h \
 	$(END)
 libcore_a_SOURCES = \
+	src/archive/archive.h \
+	src/archive/object.c \
+	src/archive/object.h \
+	src/archive/replay.c \
+	src/archive/retention.c \
+	src/archive/timeline.c \
+	src/archive/timeline.h \
+	src/archive/writer.c \
+	src/archive/writer.h \
 	src/audit/audit.c \
 	src/audit/audit.h \
 	src/audit/audit_priv.h \
@@ -107,6 +116,8 @@ libcore_a_SOURCES = \
 	src/s3/request.h \
 	src/s3/xml.c \
 	src/s3/xml.h \
+	src/store/journal.c \
+	src/store/journal.h \
 	src/store/page_reader.c \
 	src/store/page_reader.h \
 	src/store/store_salvage.c \
@@ -116,6 +127,7 @@ libcore_a_SOURCES = \
 	src/store/store.c \
 	src/store/store.h \
 	src/store/store_compact.c \
+	src/store/store_journal.c \
 	src/store/store_load.c \
 	src/store/store_priv.h \
 	src/store/store_record.c \

@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
+#include "store/journal.h"
 #include "wire/path.h"
 
 enum {
@@ -129,10 +130,17 @@ int fsm_op(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 }
 
 /* Finish the current revision, if any. The next change starts a new one. */
-static int fsm_end_revision(struct fsm_ctx *c)
+static int fsm_end_revision(struct fsm_ctx *c, const struct cmd *op)
 {
+	const struct journal_revision origin = {.time_ns = c->file_time_ns,
+	    .command = (uint8_t)op->type,
+	    .uid = op->caller.uid,
+	    .key_id = op->caller.key_id,
+	    .tenant = op->tenant};
 	int err = fsm_usage_flush(c);
 
+	if (!err)
+		err = store_journal_end(c->txn, c->revision ? &origin : NULL);
 	if (!err && c->revision)
 		err = fsm_change_trim(c);
 	c->revision = 0;
@@ -181,7 +189,9 @@ static int fsm_run(
 	if (!err && c->fsm->has_expired) {
 		err = fsm_expire_targets(c, op);
 		if (!err)
-			err = fsm_end_revision(c);
+			err = fsm_end_revision(
+			    c, &(struct cmd){
+				   .type = CMD_EXPIRE, .tenant = op->tenant});
 	}
 	if (!err)
 		err = fsm_op(c, op, r);
@@ -190,7 +200,7 @@ static int fsm_run(
 	r->err = err;
 	r->changed = c->revision != 0;
 	r->revision = store_state(c->txn)->revision;
-	err = fsm_end_revision(c);
+	err = fsm_end_revision(c, op);
 	if (!err && idempotent)
 		err = fsm_idem_save(c, op, request, r);
 	return err;

@@ -7,6 +7,7 @@
 #include <sodium.h>
 #include <string.h>
 
+#include "store/journal.h"
 #include "wire/path.h"
 
 static struct tally_bytes record_key(
@@ -348,6 +349,12 @@ int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
 	    entry_charge(path.len, e), !cur->exists, r);
 	if (!err)
 		err = fsm_touch(c);
+	/* A session or a refused write creates a tenant without a revision, so
+	 * the journal receives the tenant with its first entry. */
+	if (!err && !cur->exists && c->usage.used[QUOTA_ENTRIES] == 1 &&
+	    c->tenant_name.len)
+		err =
+		    store_journal_repeat(c->txn, STORE_TENANT, c->tenant_name);
 	if (err)
 		return err;
 	e->revision = c->revision;

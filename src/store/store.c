@@ -443,6 +443,8 @@ void store_close(struct store *s)
 		store_env_free(s->env);
 	(void)pthread_cond_destroy(&s->closed);
 	(void)pthread_mutex_destroy(&s->lock);
+	tally_buf_fini(&s->journal.effects);
+	tally_buf_fini(&s->journal.group);
 	free(s->dir);
 	free(s);
 }

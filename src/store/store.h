@@ -76,6 +76,8 @@ struct store_opts {
 	uint64_t map_bytes; /* address space; 0 = based on the file size */
 	bool create;        /* create the store if it does not exist */
 	bool nosync;        /* commits are not durable until store_sync */
+	/* Size limit of the journal (journal.h); 0 disables and deletes it. */
+	uint64_t journal_bytes;
 };
 
 /* Open dir/data.mdb; the caller closes *out. Fails with TALLY_ENOTFOUND if

@@ -9,6 +9,7 @@
 #include <pthread.h>
 #include <limits.h>
 
+#include "base/buf.h"
 #include "base/list.h"
 #include "store/store.h"
 #include "store/page_reader.h"
@@ -59,7 +60,17 @@ struct store_env {
 	struct list idle; /* reset transactions; protected by store.lock */
 };
 
+/* The part of the journal that the write transaction has not stored yet. */
+struct store_journal {
+	struct tally_buf effects; /* of the current revision */
+	size_t saved_len;         /* of effects, at the savepoint */
+	struct tally_buf group;   /* finished revisions */
+	uint64_t group_last;
+	_Atomic uint64_t keep_from; /* see store_journal_release */
+};
+
 struct store {
+	struct store_journal journal;
 	char *dir;
 	char path[PATH_MAX]; /* of data.mdb */
 	struct store_opts opts;
@@ -78,6 +89,7 @@ struct store_txn {
 	MDB_txn *txn;
 	MDB_txn *parent; /* while a savepoint is open, txn is its child */
 	bool is_write;
+	bool is_journaled;
 	int err; /* first failure */
 	size_t dirty;
 	struct store_state state;
@@ -139,6 +151,14 @@ int store_meta_get(
     MDB_txn *txn, MDB_dbi meta, const char *key, struct tally_bytes *out);
 int store_meta_put(
     MDB_txn *txn, MDB_dbi meta, const char *key, struct tally_bytes value);
+int store_meta_put_bytes(MDB_txn *txn, MDB_dbi meta, struct tally_bytes key,
+    struct tally_bytes value);
+/* Journal hooks of a write transaction. A NULL value is a deletion. */
+void store_journal_begin(struct store_txn *t);
+void store_journal_add(struct store_txn *t, enum store_db db,
+    struct tally_bytes key, const struct tally_bytes *value,
+    struct tally_bytes old);
+int store_journal_commit(struct store_txn *t) TALLY_MUST_CHECK;
 int store_state_write(struct store_txn *t);
 int store_state_parse(struct tally_bytes raw, struct store_state *state,
     struct store_integrity *out);

@@ -159,14 +159,18 @@ int store_meta_get(
 	    raw_get(txn, meta, STORE_META, tally_bytes_str(key), out), key);
 }
 
+int store_meta_put_bytes(MDB_txn *txn, MDB_dbi meta, struct tally_bytes key,
+    struct tally_bytes value)
+{
+	return STORE_CALL(raw_put(txn, meta, key, value,
+			      store_checksum(STORE_META, key, value), 0),
+	    "meta");
+}
+
 int store_meta_put(
     MDB_txn *txn, MDB_dbi meta, const char *key, struct tally_bytes value)
 {
-	struct tally_bytes k = tally_bytes_str(key);
-
-	return STORE_CALL(raw_put(txn, meta, k, value,
-			      store_checksum(STORE_META, k, value), 0),
-	    key);
+	return store_meta_put_bytes(txn, meta, tally_bytes_str(key), value);
 }
 
 /* --- records */
@@ -236,6 +240,7 @@ int store_put(struct store_txn *t, enum store_db db, struct tally_bytes key,
 	if (!err && old.p)
 		record_account(
 		    t, db, key, old, store_checksum(db, key, old), -1);
+	store_journal_add(t, db, key, &value, old);
 	return record_write(t, db, key, value, 0);
 }
 
@@ -248,6 +253,7 @@ int store_del(struct store_txn *t, enum store_db db, struct tally_bytes key,
 	if (err)
 		return err;
 	record_account(t, db, key, old, store_checksum(db, key, old), -1);
+	store_journal_add(t, db, key, NULL, old);
 	t->dirty += key.len + RECORD_DIRTY_BYTES;
 	return record_fail(t,
 	    STORE_CALL(mdb_del(t->txn, t->env->dbi[db], &k, NULL), "delete"));

@@ -170,6 +170,7 @@ int store_revision_jump(struct store_txn **t, struct store *parts)
 
 	if (us > JUMP_US_MAX)
 		us = JUMP_US_MAX;
+	(*t)->is_journaled = false; /* the archive records a gap */
 	st->revision += JUMP_MIN + us;
 	s.positions = JUMP_MIN + us * JUMP_POSITIONS_US;
 	tally_buf_init(&s.key, ENTRY_KEY_MAX);

@@ -43,6 +43,8 @@ static int txn_begin(struct store *s, bool is_write, struct store_txn **out)
 		store_abort(t);
 		return err;
 	}
+	if (is_write)
+		store_journal_begin(t);
 	*out = t;
 	return 0;
 }
@@ -73,6 +75,8 @@ int store_commit(struct store_txn *t)
 	int err = t->err;
 
 	tally_assert(!t->parent);
+	if (!err)
+		err = store_journal_commit(t);
 	if (!err)
 		err = store_state_write(t);
 	if (err) {
@@ -187,6 +191,7 @@ int store_savepoint(struct store_txn *t)
 	t->parent = t->txn;
 	t->txn = child;
 	t->saved = t->state;
+	t->store->journal.saved_len = t->store->journal.effects.len;
 	t->saved_integrity = t->integrity;
 	return 0;
 }
@@ -211,6 +216,7 @@ void store_rollback(struct store_txn *t)
 	t->txn = t->parent;
 	t->parent = NULL;
 	t->state = t->saved;
+	t->store->journal.effects.len = t->store->journal.saved_len;
 	t->integrity = t->saved_integrity;
 }
 

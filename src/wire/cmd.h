@@ -118,6 +118,7 @@ struct cmd_caller {
 	uint32_t gid;
 	struct tally_bytes groups; /* supplementary groups, le32 each */
 	struct tally_bytes prefix; /* of the API key; empty = any path */
+	struct tally_bytes key_id; /* of the API key, for the archive */
 };
 
 /* Return true if gid is the primary or a supplementary group of caller. */

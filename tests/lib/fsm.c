@@ -15,8 +15,10 @@ enum { TFSM_TXN_MAX = 4 << 20, TFSM_MAP_BYTES = 1 << 30 };
 
 static void tfsm_open_store(struct tfsm *f)
 {
-	struct store_opts opts = {
-	    .map_bytes = TFSM_MAP_BYTES, .create = true, .nosync = true};
+	struct store_opts opts = {.map_bytes = TFSM_MAP_BYTES,
+	    .create = true,
+	    .nosync = true,
+	    .journal_bytes = f->journal_bytes};
 	struct tally_errmsg msg;
 
 	RUN_MUST_MSG(

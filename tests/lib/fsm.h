@@ -17,11 +17,12 @@ struct tfsm {
 	char *dir;
 	struct store *store;
 	struct fsm *fsm;
-	uint64_t index;       /* of the last entry */
-	int64_t now_ns;       /* time of the next log entry */
-	struct cmd_result r;  /* of the last operation */
-	struct tally_buf buf; /* the last entry */
-	struct tally_buf txn; /* the transaction being built */
+	uint64_t journal_bytes; /* takes effect with tfsm_reopen */
+	uint64_t index;         /* of the last entry */
+	int64_t now_ns;         /* time of the next log entry */
+	struct cmd_result r;    /* of the last operation */
+	struct tally_buf buf;   /* the last entry */
+	struct tally_buf txn;   /* the transaction being built */
 };
 
 enum { TFSM_START_NS = 1000000000, TFSM_TICK_NS = 1000000 };

@@ -27,7 +27,7 @@ awk '
 			reject("allowed only in " users)
 	}
 	BEGIN {
-		order("src", "base wire store fsm blob s3 backup audit raftdir client cli")
+		order("src", "base wire store fsm blob s3 backup archive audit raftdir client cli")
 		order("daemon", "util metrics conf http transport apply consensus " \
 		    "snapshot cluster blob repair service api handlers ui")
 		order("fs", "util supervisor rpc core kv blob lock virtual fuse")

@@ -58,6 +58,7 @@ check_PROGRAMS += \
 	tests/unit/daemon/util/test_disk_space \
 	tests/unit/daemon/util/test_net \
 	tests/unit/daemon/util/test_rate \
+	tests/unit/src/archive/test_archive \
 	tests/unit/src/audit/test_audit \
 	tests/unit/src/backup/test_backup \
 	tests/unit/src/backup/test_backup_parse \

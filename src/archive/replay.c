@@ -1,0 +1,396 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Recovery points of an archive: a base and the journal, replayed into a
+ * scratch store that holds only entries and tenants. */
+#include <config.h>
+
+#include "archive/timeline.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "backup/io.h"
+#include "base/mem.h"
+#include "wire/cmd.h"
+
+enum {
+	REPLAY_TXN_BYTES = 32 << 20, /* bounds the dirty pages in memory */
+	RANGES_SHOWN = 3,
+};
+
+/* Address space only; the file grows on demand. */
+static const uint64_t REPLAY_MAP_BYTES = (uint64_t)1 << 38;
+
+struct replay {
+	struct recovery_point point;
+	struct archive archive;
+	struct archive_target target;
+	struct backup_progress *progress;
+	struct store *store;
+	struct store_txn *txn;
+	struct tally_buf record;
+	tally_nsec time_ns; /* the state is known to be current until then */
+	bool is_reached;
+	struct tally_errmsg *msg;
+};
+
+/* --- choosing a timeline */
+
+struct choice {
+	const struct archive_target *target;
+	struct archive_range chosen;
+	struct archive_range other; /* of another timeline that also matches */
+	struct archive_range shown[RANGES_SHOWN]; /* the newest, as a ring */
+	size_t count;
+};
+
+static bool range_contains(
+    const struct archive_range *r, const struct archive_target *t)
+{
+	if (t->kind == ARCHIVE_TIME)
+		return r->first_ns <= t->time_ns && t->time_ns <= r->last_ns;
+	return r->first <= t->revision && t->revision <= r->last;
+}
+
+static int choice_on_range(const struct archive_range *r, void *arg)
+{
+	struct choice *c = arg;
+
+	c->shown[c->count++ % RANGES_SHOWN] = *r;
+	if (c->target->kind == ARCHIVE_LATEST) {
+		if (r->last_ns >= c->chosen.last_ns)
+			c->chosen = *r;
+	} else if (range_contains(r, c->target)) {
+		if (c->chosen.bases &&
+		    strcmp(c->chosen.cluster, r->cluster) != 0)
+			c->other = c->chosen;
+		c->chosen = *r;
+	}
+	return 0;
+}
+
+static void target_format(const struct archive_target *t, char out[32])
+{
+	if (t->kind == ARCHIVE_TIME)
+		tally_clock_rfc3339(t->time_ns, out);
+	else
+		(void)snprintf(out, 32, "revision %" PRIu64, t->revision);
+}
+
+/* Fail with TALLY_ERANGE and list the newest ranges. */
+static int refuse(const struct archive *a, const struct archive_target *target,
+    struct tally_errmsg *msg)
+{
+	struct choice c = {.target = target};
+	char what[32], from[32], to[32];
+	struct tally_buf text;
+	size_t first;
+	int err = archive_ranges(a, choice_on_range, &c, msg);
+
+	if (err)
+		return err;
+	if (!c.count)
+		return tally_fail(
+		    msg, TALLY_ERANGE, "the archive has no base snapshot yet");
+	first = c.count > RANGES_SHOWN ? c.count - RANGES_SHOWN : 0;
+	tally_buf_init(&text, sizeof(msg->text));
+	for (size_t i = first; i < c.count; i++) {
+		const struct archive_range *r = &c.shown[i % RANGES_SHOWN];
+
+		/* Round inwards, so that the printed times are accepted. */
+		tally_clock_rfc3339(r->first_ns + NS_PER_MS - 1, from);
+		tally_clock_rfc3339(r->last_ns, to);
+		tally_buf_printf(&text,
+		    "%s%s to %s (revisions %" PRIu64 " to %" PRIu64 ")",
+		    i > first ? ", " : "", from, to, r->first, r->last);
+	}
+	target_format(target, what);
+	tally_fail(msg, 0, "%s is outside the archive; available: %.*s%s", what,
+	    (int)text.len, (const char *)text.p,
+	    first ? ", and older ranges (see `tally archive list`)" : "");
+	tally_buf_fini(&text);
+	return TALLY_ERANGE;
+}
+
+struct census {
+	struct archive last;
+	size_t count;
+};
+
+static int census_on_timeline(const struct archive *timeline, void *arg)
+{
+	struct census *c = arg;
+
+	c->last = *timeline;
+	c->count++;
+	return 0;
+}
+
+/* Set *out to the timeline that contains target. */
+static int choose_timeline(const struct archive *a,
+    const struct archive_target *target, struct archive *out,
+    struct tally_errmsg *msg)
+{
+	struct choice c = {.target = target};
+	struct census census = {.count = 0};
+	char what[32];
+	int err = archive_each_timeline(a, census_on_timeline, &census, msg);
+
+	*out = census.last;
+	if (err || census.count == 1)
+		return err;
+	err = archive_ranges(a, choice_on_range, &c, msg);
+	if (err || !c.chosen.bases)
+		return err ? err : TALLY_ERANGE;
+	memcpy(out->cluster, c.chosen.cluster, sizeof(out->cluster));
+	if (!c.other.bases)
+		return 0;
+	target_format(target, what);
+	return tally_fail(msg, TALLY_EINVAL,
+	    "more than one cluster has archived %s; append /%s or /%s to the "
+	    "location",
+	    what, c.other.cluster, c.chosen.cluster);
+}
+
+static int choose_base(struct replay *p, struct archive_base *out)
+{
+	const struct archive_target *t = &p->target;
+	struct archive_bases bases;
+	int err = archive_list_bases(&p->archive, &bases, p->msg);
+
+	if (err)
+		return err;
+	err = TALLY_ERANGE;
+	for (size_t i = 0; i < bases.count; i++) {
+		const struct archive_base *b = &bases.items[i];
+
+		if ((t->kind == ARCHIVE_TIME && b->time_ns > t->time_ns) ||
+		    (t->kind == ARCHIVE_REVISION && b->revision > t->revision))
+			continue;
+		*out = *b;
+		err = 0;
+	}
+	free(bases.items);
+	return err;
+}
+
+/* --- replay */
+
+static int replay_effect(struct replay *p, const struct journal_effect *e)
+{
+	struct store_state *st = store_state(p->txn);
+	struct tally_bytes old = {NULL, 0}, value = e->data;
+	int err = store_get(p->txn, e->db, e->key, &old);
+
+	if (err == TALLY_ENOTFOUND)
+		err = e->kind == JOURNAL_PUT ? 0 : TALLY_ECORRUPT;
+	if (!err && e->kind == JOURNAL_PATCH) {
+		err = journal_patch(e, old, &p->record);
+		value = tally_buf_bytes(&p->record);
+	}
+	if (err)
+		return err;
+	if (e->db == STORE_ENTRY && old.p) {
+		st->entries--;
+		st->bytes -= e->key.len + old.len;
+	}
+	if (e->kind == JOURNAL_DELETE)
+		return store_del(p->txn, e->db, e->key, old);
+	if (e->db == STORE_ENTRY) {
+		st->entries++;
+		st->bytes += e->key.len + value.len;
+	}
+	return store_put(p->txn, e->db, e->key, value, old);
+}
+
+static int replay_commit(struct replay *p)
+{
+	int err = store_commit(p->txn);
+
+	p->txn = NULL;
+	return err;
+}
+
+static int replay_apply(const struct journal_revision *r, void *arg)
+{
+	struct tally_reader effects = r->effects;
+	struct replay *p = arg;
+	struct store_state *st = store_state(p->txn);
+	int err = backup_progress_cancelled(p->progress) ? TALLY_EINTR : 0;
+
+	st->revision = r->revision;
+	st->clock_ns = r->clock_ns;
+	st->next_ino = r->next_ino;
+	st->next_tenant = r->next_tenant;
+	if (p->progress)
+		backup_progress_set(&p->progress->entries_done, st->entries);
+	while (!err && effects.left) {
+		struct journal_effect e;
+
+		err = journal_next_effect(&effects, &e);
+		if (!err && e.kind != JOURNAL_CHUNK)
+			err = replay_effect(p, &e);
+		if (!err && store_dirty_bytes(p->txn) >= REPLAY_TXN_BYTES) {
+			err = replay_commit(p);
+			if (!err)
+				err = store_begin_write(p->store, &p->txn);
+		}
+	}
+	return err ? tally_fail(p->msg, err,
+			 "cannot replay revision %" PRIu64 ": %s", r->revision,
+			 tally_err_text(err))
+		   : 0;
+}
+
+static bool replay_is_at_revision(struct replay *p)
+{
+	return p->target.kind == ARCHIVE_REVISION &&
+	       p->target.revision == store_state(p->txn)->revision;
+}
+
+static int replay_on_revision(const struct journal_revision *r, void *arg)
+{
+	struct replay *p = arg;
+	int err;
+
+	if (r->revision <= store_state(p->txn)->revision)
+		return 0; /* included in the base */
+	if (p->target.kind == ARCHIVE_TIME && r->time_ns > p->target.time_ns) {
+		p->is_reached = true;
+		return ARCHIVE_STOP;
+	}
+	if (r->revision != store_state(p->txn)->revision + 1)
+		return tally_fail(p->msg, TALLY_ECORRUPT,
+		    "the journal does not continue after the base");
+	if (r->time_ns > p->time_ns)
+		p->time_ns = r->time_ns;
+	err = replay_apply(r, p);
+	return !err && replay_is_at_revision(p) ? ARCHIVE_STOP : err;
+}
+
+static int replay_on_gap(const struct archive_header *gap, void *arg)
+{
+	struct replay *p = arg;
+
+	return gap->last > store_state(p->txn)->revision ? ARCHIVE_STOP : 0;
+}
+
+/* The replay has ended; return whether it has reached the target. */
+static bool replay_is_reached(
+    struct replay *p, const struct archive_header *mark)
+{
+	const struct archive_target *t = &p->target;
+
+	if (t->kind != ARCHIVE_TIME)
+		return t->kind == ARCHIVE_LATEST || replay_is_at_revision(p);
+	return p->is_reached || t->time_ns <= p->time_ns ||
+	       (mark->last == store_state(p->txn)->revision &&
+		   t->time_ns <= mark->time_ns);
+}
+
+static int replay_run(struct replay *p, const struct archive_base *base)
+{
+	struct archive_visitor parts = {.on_revision = replay_apply, .arg = p};
+	struct archive_visitor journal = {
+	    replay_on_revision, replay_on_gap, p, 0};
+	struct archive_header mark;
+	int err = archive_get_mark(&p->archive, &mark, p->msg);
+
+	p->time_ns = base->time_ns;
+	if (!err)
+		err = archive_walk_base(&p->archive, base, &parts, p->msg);
+	if (!err && !replay_is_at_revision(p))
+		err = archive_walk(&p->archive, base->resume, &journal, p->msg);
+	if (err < 0)
+		return err;
+	if (!replay_is_reached(p, &mark))
+		return TALLY_ERANGE;
+	p->point.state = *store_state(p->txn);
+	(void)snprintf(p->point.name, sizeof(p->point.name),
+	    "the archive at revision %" PRIu64, p->point.state.revision);
+	err = replay_commit(p);
+	if (!err)
+		err = store_begin_read(p->store, &p->txn);
+	return err ? tally_fail(p->msg, err,
+			 "cannot write the scratch store: %s",
+			 tally_err_text(err))
+		   : 0;
+}
+
+/* Unlink the store at once, so that a crash leaves nothing behind. */
+static int replay_open_store(struct replay *p, const char *scratch_dir)
+{
+	const struct store_opts opts = {
+	    .map_bytes = REPLAY_MAP_BYTES, .create = true, .nosync = true};
+	char *dir = tally_format("%s/.tally-replay-XXXXXX", scratch_dir);
+	int err;
+
+	if (mkdtemp(dir)) {
+		err = store_open(dir, &opts, &p->store, p->msg);
+		(void)backup_io_remove_tree(dir, NULL);
+	} else {
+		err = tally_fail_errno(
+		    p->msg, "create a scratch directory in", scratch_dir);
+	}
+	free(dir);
+	if (!err && (err = store_begin_write(p->store, &p->txn)))
+		tally_fail(p->msg, err, "cannot write in %s: %s", scratch_dir,
+		    tally_err_text(err));
+	return err;
+}
+
+/* --- the recovery point */
+
+static int point_scan(struct recovery_point *point, recovery_record_fn fn,
+    void *arg, struct tally_errmsg *msg)
+{
+	return recovery_scan_store(((struct replay *)point)->txn, fn, arg, msg);
+}
+
+static int point_get_chunk(struct recovery_point *point, const uint8_t *hash,
+    uint8_t *buf, uint32_t *out_len, struct tally_errmsg *msg)
+{
+	return archive_get_chunk(
+	    &((struct replay *)point)->archive, hash, buf, out_len, msg);
+}
+
+static void point_close(struct recovery_point *point)
+{
+	struct replay *p = (struct replay *)point;
+
+	store_abort(p->txn);
+	store_close(p->store);
+	tally_buf_fini(&p->record);
+	free(p);
+}
+
+int archive_point_open(const struct archive *a,
+    const struct archive_target *target, const char *scratch_dir,
+    struct backup_progress *progress, struct recovery_point **out,
+    struct tally_errmsg *msg)
+{
+	struct replay *p = tally_new(struct replay);
+	struct archive_base base = {0};
+	int err;
+
+	*p = (struct replay){.point = {.scan = point_scan,
+				 .get_chunk = point_get_chunk,
+				 .close = point_close},
+	    .target = *target,
+	    .progress = progress,
+	    .msg = msg};
+	tally_buf_init(&p->record, CMD_RESULT_DATA_MAX);
+	err = choose_timeline(a, target, &p->archive, msg);
+	if (!err)
+		err = choose_base(p, &base);
+	if (!err)
+		err = replay_open_store(p, scratch_dir);
+	if (!err)
+		err = replay_run(p, &base);
+	if (err) {
+		point_close(&p->point);
+		return err == TALLY_ERANGE ? refuse(a, target, msg) : err;
+	}
+	*out = &p->point;
+	return 0;
+}

@@ -1,0 +1,494 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Writing segments, gaps, bases and chunks. */
+#include <config.h>
+
+#include "archive/writer.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <xxhash.h>
+
+#include "base/mem.h"
+#include "blob/chunk.h"
+
+enum {
+	SEGMENT_BYTES = 4 << 20, /* before compression */
+	BASE_FRAME_BYTES = 1 << 20,
+	/* Reading an object costs about as much as replaying this many bytes.
+	 */
+	SEGMENT_COST_MIN = 16 << 10,
+};
+
+static int may_write(const struct archive_source *s, struct tally_errmsg *msg)
+{
+	return s->may_write ? s->may_write(s->arg, msg) : 0;
+}
+
+/* --- chunks */
+
+int archive_ensure_chunk(const struct archive_source *s, const uint8_t *hash,
+    uint8_t *buf, struct tally_errmsg *msg)
+{
+	const struct archive_name name = archive_chunk_name(&s->archive, hash);
+	uint64_t size;
+	uint32_t len;
+	int err = object_stat(s->archive.objects, name.s, &size, msg);
+
+	if (err != TALLY_ENOTFOUND)
+		return err;
+	err = may_write(s, msg);
+	if (err)
+		return err;
+	err = s->get_chunk(hash, buf, &len, s->arg);
+	if (err)
+		return tally_fail(msg,
+		    err == TALLY_ECORRUPT ? TALLY_ENODATA : err,
+		    "cannot read blob chunk %s: %s", strrchr(name.s, '/') + 1,
+		    tally_err_text(err));
+	return archive_put(&s->archive, name.s,
+	    (struct archive_header){.kind = ARCHIVE_CHUNK},
+	    tally_bytes(buf, len), false, NULL, msg);
+}
+
+static int collect_hashes(struct tally_bytes raw, struct tally_buf *out)
+{
+	struct tally_reader in = tally_reader(raw.p, raw.len);
+	int err = 0;
+
+	while (!err && in.left) {
+		struct journal_revision r;
+		struct journal_effect e;
+
+		err = journal_next_revision(&in, &r);
+		while (!err && r.effects.left) {
+			err = journal_next_effect(&r.effects, &e);
+			if (!err && e.kind == JOURNAL_CHUNK)
+				tally_buf_put(out, e.key.p, e.key.len);
+		}
+	}
+	return err ? err : out->err;
+}
+
+/* Store the chunks of the revisions in raw, which bases up to revision last
+ * need. Their list is stored first; retention.c depends on that order. */
+static int store_chunks(const struct archive_source *s, struct tally_bytes raw,
+    uint64_t last, bool may_omit, struct tally_errmsg *msg)
+{
+	struct tally_buf hashes;
+	uint8_t *buf = NULL;
+	int err;
+
+	tally_buf_init(&hashes, ARCHIVE_FRAME_MAX);
+	err = collect_hashes(raw, &hashes);
+	if (err)
+		tally_fail(msg, err, "cannot list the blob chunks: %s",
+		    tally_err_text(err));
+	if (!err && hashes.len) {
+		hashes.len = BLOB_HASH_LEN *
+			     chunk_sort(hashes.p, hashes.len / BLOB_HASH_LEN);
+		buf = tally_alloc(BLOB_CHUNK);
+		err = archive_put(&s->archive,
+		    archive_name(&s->archive, "refs/%016" PRIx64 "-%016" PRIx64,
+			last, (uint64_t)XXH3_64bits(hashes.p, hashes.len))
+			.s,
+		    (struct archive_header){.kind = ARCHIVE_REFS, .last = last},
+		    tally_buf_bytes(&hashes), false, NULL, msg);
+	}
+	for (size_t i = 0; !err && i < hashes.len; i += BLOB_HASH_LEN) {
+		err = archive_ensure_chunk(s, hashes.p + i, buf, msg);
+		if (err == TALLY_ENODATA && may_omit)
+			err = 0;
+	}
+	free(buf);
+	tally_buf_fini(&hashes);
+	return err;
+}
+
+/* --- the tail */
+
+static void tail_add_cost(struct archive_tail *tail, uint64_t bytes)
+{
+	tail->journal_cost +=
+	    bytes > SEGMENT_COST_MIN ? bytes : SEGMENT_COST_MIN;
+}
+
+static void tail_advance(
+    struct archive_tail *tail, const struct archive_header *h, uint64_t bytes)
+{
+	tail->last = *h;
+	tail->next = h->last + 1;
+	if (h->kind == ARCHIVE_GAP)
+		tail->gap_last = h->last;
+	tail_add_cost(tail, bytes);
+}
+
+/* Advance over the segment that starts at revision first. */
+static int tail_read(const struct archive *a, struct archive_tail *tail,
+    uint64_t first, struct tally_errmsg *msg)
+{
+	const struct archive_name name = archive_segment_name(a, first);
+	struct archive_header h;
+	int err = archive_get(a, name.s, ARCHIVE_SEGMENT, &h, NULL, NULL, msg);
+
+	if (!err && h.first != first)
+		err = tally_fail(msg, TALLY_ECORRUPT,
+		    "archive object %s does not belong under this name",
+		    name.s);
+	if (!err)
+		tail_advance(tail, &h, 0);
+	return err;
+}
+
+struct locate {
+	const struct archive *archive;
+	struct archive_tail *tail;
+	uint64_t newest; /* segment that has not been read; 0 = none */
+	struct tally_errmsg *msg;
+};
+
+static int locate_on_segment(uint64_t first, uint64_t bytes, void *arg)
+{
+	struct locate *l = arg;
+
+	l->newest = bytes == ARCHIVE_HEADER_LEN ? 0 : first;
+	if (!l->newest)
+		return tail_read(l->archive, l->tail, first, l->msg);
+	tail_add_cost(l->tail, bytes);
+	return 0;
+}
+
+/* Find the end of the journal with a listing, which reads few headers. */
+static int tail_locate(const struct archive *a, struct archive_tail *tail,
+    struct tally_errmsg *msg)
+{
+	struct archive_tail found = *tail;
+	struct locate l = {.archive = a, .tail = &found, .msg = msg};
+	int err =
+	    archive_list_segments(a, tail->next, locate_on_segment, &l, msg);
+
+	if (!err && l.newest)
+		err = tail_read(a, &found, l.newest, msg);
+	if (!err)
+		*tail = found;
+	return err;
+}
+
+static int ignore_frame(struct tally_bytes raw, void *arg)
+{
+	(void)raw;
+	(void)arg;
+	return 0;
+}
+
+/* Check the key against the timeline. If there is none, create it. */
+static int open_timeline(const struct archive *a, struct archive_tail *tail,
+    struct tally_errmsg *msg)
+{
+	const struct archive root = {.objects = a->objects};
+	const struct archive_name name =
+	    archive_name(&root, ARCHIVE_CLUSTERS "%s", a->cluster);
+	int err = archive_get(
+	    a, name.s, ARCHIVE_CLUSTER, NULL, ignore_frame, NULL, msg);
+
+	if (err != TALLY_ENOTFOUND)
+		return err;
+	*tail = (struct archive_tail){0};
+	return archive_put(a, name.s,
+	    (struct archive_header){.kind = ARCHIVE_CLUSTER},
+	    tally_bytes("", 0), true, NULL, msg);
+}
+
+static int diverged(const struct archive_source *s,
+    const struct archive_tail *tail, struct tally_errmsg *msg)
+{
+	return tally_fail(msg, TALLY_ESTALE,
+	    "its revision %" PRIu64 " is from another history, so the data "
+	    "directory was rolled back; move %s and " ARCHIVE_CLUSTERS
+	    "%s out of the archive",
+	    tail->last.last, s->archive.cluster, s->archive.cluster);
+}
+
+static int begin_read(const struct archive_source *s, struct store_txn **out,
+    struct tally_errmsg *msg)
+{
+	int err = store_begin_read(s->store, out);
+
+	return err ? tally_fail(msg, err, "cannot read the store: %s",
+			 tally_err_text(err))
+		   : 0;
+}
+
+/* A store that merely lags has an earlier clock than the archive. */
+static int check_not_rolled_back(const struct archive_source *s,
+    const struct archive_tail *tail, struct tally_errmsg *msg)
+{
+	struct store_txn *txn;
+	int err = begin_read(s, &txn, msg);
+
+	if (err)
+		return err;
+	if (store_state(txn)->revision < tail->last.last &&
+	    store_state(txn)->clock_ns > tail->last.clock_ns)
+		err = diverged(s, tail, msg);
+	store_abort(txn);
+	return err;
+}
+
+int archive_refresh(const struct archive_source *s, struct archive_tail *tail,
+    struct tally_errmsg *msg)
+{
+	const struct archive *a = &s->archive;
+	struct archive_bases bases = {0};
+	int err = open_timeline(a, tail, msg);
+
+	if (!err)
+		err = archive_list_bases(a, &bases, msg);
+	if (err)
+		return err;
+	tail->has_base = bases.count != 0;
+	if (tail->has_base) {
+		if (bases.items[bases.count - 1].revision !=
+		    tail->base.revision)
+			tail->journal_cost = 0;
+		tail->base = bases.items[bases.count - 1];
+	}
+	free(bases.items);
+	if (tail->has_base && tail->base.resume > tail->next) {
+		tail->next = tail->base.resume;
+		tail->last = (struct archive_header){0};
+	}
+	if (!tail->last.kind)
+		err = tail_locate(a, tail, msg);
+	while (!err)
+		err = tail_read(a, tail, tail->next, msg);
+	return err == TALLY_ENOTFOUND ? check_not_rolled_back(s, tail, msg)
+				      : err;
+}
+
+/* --- segments */
+
+/* Find the consecutive revisions from tail->next in journal. */
+static int select_revisions(const struct archive_source *s,
+    const struct archive_tail *tail, struct tally_bytes journal,
+    struct archive_header *h, struct tally_bytes *out, struct tally_errmsg *msg)
+{
+	struct tally_reader in = tally_reader(journal.p, journal.len);
+	uint64_t next = tail->next;
+
+	*out = tally_bytes(NULL, 0);
+	while (in.left) {
+		const uint8_t *start = in.p;
+		struct journal_revision r;
+
+		if (journal_next_revision(&in, &r) || r.revision > next)
+			break;
+		if (tail->last.kind == ARCHIVE_SEGMENT &&
+		    r.revision == tail->last.last &&
+		    r.clock_ns != tail->last.clock_ns)
+			return diverged(s, tail, msg);
+		if (r.revision < next)
+			continue;
+		if (!out->p)
+			out->p = start;
+		out->len = (size_t)(in.p - out->p);
+		h->last = next++;
+		h->time_ns = r.time_ns;
+		h->clock_ns = r.clock_ns;
+	}
+	return out->len
+		   ? 0
+		   : tally_fail(msg, TALLY_ENODATA,
+			 "revision %" PRIu64 " is not in the local journal",
+			 tail->next);
+}
+
+static int append_object(const struct archive_source *s,
+    struct archive_tail *tail, const struct archive_header *h,
+    struct tally_bytes raw, struct tally_errmsg *msg)
+{
+	uint64_t bytes;
+	int err = archive_put(&s->archive,
+	    archive_segment_name(&s->archive, h->first).s, *h, raw, true,
+	    &bytes, msg);
+
+	if (!err)
+		tail_advance(tail, h, bytes);
+	return err;
+}
+
+/* Read the last archived revision, for comparison, and what follows it.
+ * Sets *out_is_idle if nothing follows. */
+static int read_journal(const struct archive_source *s, uint64_t next,
+    struct tally_buf *out, bool *out_is_idle, struct tally_errmsg *msg)
+{
+	struct store_txn *txn;
+	int err = begin_read(s, &txn, msg);
+
+	if (err)
+		return err;
+	*out_is_idle = store_state(txn)->revision < next;
+	if (!*out_is_idle)
+		err = store_journal_read(txn, next - 1, SEGMENT_BYTES, out);
+	store_abort(txn);
+	return err ? tally_fail(msg,
+			 err == TALLY_ECORRUPT ? TALLY_ENODATA : err,
+			 "cannot read the local journal: %s",
+			 tally_err_text(err))
+		   : 0;
+}
+
+int archive_append(const struct archive_source *s, struct archive_tail *tail,
+    struct tally_errmsg *msg)
+{
+	struct archive_header h = {
+	    .kind = ARCHIVE_SEGMENT, .first = tail->next};
+	struct tally_buf journal;
+	struct tally_bytes raw;
+	bool is_idle = false;
+	int err;
+
+	if (!tail->next)
+		return tally_fail(msg, TALLY_ENODATA, "the timeline is empty");
+	tally_buf_init(&journal, ARCHIVE_FRAME_MAX);
+	err = read_journal(s, tail->next, &journal, &is_idle, msg);
+	if (!err && !is_idle)
+		err = select_revisions(
+		    s, tail, tally_buf_bytes(&journal), &h, &raw, msg);
+	if (!err && !is_idle)
+		err = may_write(s, msg);
+	if (!err && !is_idle)
+		err = store_chunks(s, raw, h.last - 1, false, msg);
+	if (!err && !is_idle)
+		err = append_object(s, tail, &h, raw, msg);
+	tally_buf_fini(&journal);
+	return err;
+}
+
+int archive_append_gap(const struct archive_source *s,
+    struct archive_tail *tail, const struct store_state *st,
+    struct tally_errmsg *msg)
+{
+	const struct archive_header h = {.kind = ARCHIVE_GAP,
+	    .first = tail->next,
+	    .last = st->revision,
+	    .time_ns = st->clock_ns,
+	    .clock_ns = st->clock_ns};
+
+	tally_assert(h.first <= h.last);
+	return append_object(s, tail, &h, tally_bytes(NULL, 0), msg);
+}
+
+int archive_mark(const struct archive_source *s,
+    const struct archive_tail *tail, tally_nsec time_ns,
+    struct tally_errmsg *msg)
+{
+	const struct archive_header h = {
+	    .kind = ARCHIVE_MARK, .last = tail->next - 1, .time_ns = time_ns};
+
+	return archive_put(&s->archive, archive_name(&s->archive, "mark").s, h,
+	    tally_bytes(NULL, 0), false, NULL, msg);
+}
+
+/* --- bases */
+
+struct base_writer {
+	const struct archive_source *source;
+	struct object_writer *object;
+	struct archive_codec codec;
+	struct journal_revision revision;
+	struct tally_buf effects;
+	struct tally_buf raw;
+	struct tally_buf out;
+	struct tally_errmsg *msg;
+};
+
+static int base_flush(struct base_writer *b, bool is_last)
+{
+	int err = may_write(b->source, b->msg);
+
+	b->revision.effects = tally_reader(b->effects.p, b->effects.len);
+	journal_encode_revision(&b->raw, &b->revision);
+	if (b->effects.err || b->raw.err)
+		err = tally_fail(b->msg, TALLY_ENOMEM, "out of memory");
+	if (!err)
+		err = store_chunks(b->source, tally_buf_bytes(&b->raw),
+		    b->revision.revision, true, b->msg);
+	if (!err)
+		err = archive_encode_frame(&b->codec, tally_buf_bytes(&b->raw),
+		    is_last, &b->out, b->msg);
+	if (!err)
+		err = object_writer_write(
+		    b->object, tally_buf_bytes(&b->out), b->msg);
+	tally_buf_reset(&b->effects);
+	tally_buf_reset(&b->raw);
+	tally_buf_reset(&b->out);
+	return err;
+}
+
+static int base_on_record(enum store_db db, struct tally_bytes key,
+    struct tally_bytes value, void *arg)
+{
+	struct base_writer *b = arg;
+
+	journal_encode_put(&b->effects, db, key, value, tally_bytes(NULL, 0));
+	return b->effects.len < BASE_FRAME_BYTES ? 0 : base_flush(b, false);
+}
+
+/* Retention may already have deleted the journal after a superseded base. */
+static int base_check_newest(
+    const struct archive *a, uint64_t revision, struct tally_errmsg *msg)
+{
+	struct archive_bases bases;
+	int err = archive_list_bases(a, &bases, msg);
+
+	if (bases.count && bases.items[bases.count - 1].revision >= revision)
+		err = tally_fail(msg, TALLY_EEXIST, "a newer base exists");
+	free(bases.items);
+	return err;
+}
+
+int archive_write_base(const struct archive_source *s, struct store_txn *txn,
+    tally_nsec time_ns, uint64_t resume, struct tally_errmsg *msg)
+{
+	const struct archive *a = &s->archive;
+	const struct store_state *st = store_state(txn);
+	const struct archive_base base = {st->revision, time_ns, resume, 0};
+	struct archive_header h = {.kind = ARCHIVE_BASE,
+	    .last = st->revision,
+	    .time_ns = time_ns,
+	    .clock_ns = st->clock_ns};
+	struct base_writer b = {.source = s,
+	    .revision = {.revision = st->revision,
+		.time_ns = time_ns,
+		.clock_ns = st->clock_ns,
+		.next_ino = st->next_ino,
+		.next_tenant = st->next_tenant},
+	    .msg = msg};
+	int err = base_check_newest(a, st->revision, msg);
+
+	tally_assert(resume <= st->revision + 1);
+	if (!err)
+		err = object_writer_open(
+		    a->objects, archive_base_name(a, &base).s, &b.object, msg);
+	if (err)
+		return err;
+	tally_buf_init(&b.effects, ARCHIVE_FRAME_MAX);
+	tally_buf_init(&b.raw, ARCHIVE_FRAME_MAX);
+	tally_buf_init(&b.out, SIZE_MAX);
+	memcpy(h.cluster, store_cluster_id(s->store), sizeof(h.cluster));
+	archive_encode_header(&b.codec, &h, a->key, &b.out);
+	err = recovery_scan_store(txn, base_on_record, &b, msg);
+	if (!err)
+		err = base_flush(&b, true);
+	if (!err)
+		err = base_check_newest(a, st->revision, msg);
+	if (err)
+		object_writer_abort(b.object);
+	else
+		err = object_writer_commit(b.object, msg);
+	archive_codec_fini(&b.codec);
+	tally_buf_fini(&b.effects);
+	tally_buf_fini(&b.raw);
+	tally_buf_fini(&b.out);
+	return err;
+}

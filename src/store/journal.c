@@ -1,0 +1,203 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Encoding of the journal of effects. */
+#include <config.h>
+
+#include "store/journal.h"
+
+#include <xxhash.h>
+
+#include "wire/cmd.h"
+#include "wire/entry.h"
+
+enum {
+	REVISION_FIXED_LEN = 43, /* after the length field */
+	PATCH_SAVING_MIN = 128,  /* smaller records are stored whole */
+	COMPARE_BLOCK = 256,
+};
+
+static void effect_begin(struct tally_buf *out, enum journal_kind kind,
+    enum store_db db, struct tally_bytes key)
+{
+	tally_buf_u8(out, (uint8_t)kind);
+	tally_buf_u8(out, (uint8_t)db);
+	tally_buf_le16(out, (uint16_t)key.len);
+	tally_buf_put(out, key.p, key.len);
+}
+
+/* Return the chunk list of an entry, which is empty unless it is a blob. */
+static struct blob_list chunk_list(struct tally_bytes record)
+{
+	struct blob_list l;
+	struct entry e;
+
+	if (!record.len || record.p[0] != ENTRY_VERSION_BLOB ||
+	    entry_decode(record, &e) || blob_list_decode(e.value, &l))
+		return (struct blob_list){0};
+	return l;
+}
+
+static void encode_chunks(
+    struct tally_buf *out, struct tally_bytes value, struct tally_bytes old)
+{
+	const struct blob_list now = chunk_list(value), was = chunk_list(old);
+
+	for (size_t i = 0; i < now.n; i++) {
+		const uint8_t *hash = now.hashes + i * BLOB_HASH_LEN;
+
+		if (i >= was.n || memcmp(hash, was.hashes + i * BLOB_HASH_LEN,
+				      BLOB_HASH_LEN) != 0)
+			effect_begin(out, JOURNAL_CHUNK, STORE_ENTRY,
+			    tally_bytes(hash, BLOB_HASH_LEN));
+	}
+}
+
+/* Count the equal bytes that follow a and b, up to max. */
+static size_t common_prefix(const uint8_t *a, const uint8_t *b, size_t max)
+{
+	size_t n = 0;
+
+	while (max - n >= COMPARE_BLOCK && !memcmp(a + n, b + n, COMPARE_BLOCK))
+		n += COMPARE_BLOCK;
+	while (n < max && a[n] == b[n])
+		n++;
+	return n;
+}
+
+/* Count the equal bytes that precede a and b, up to max. */
+static size_t common_suffix(const uint8_t *a, const uint8_t *b, size_t max)
+{
+	size_t n = 0;
+
+	while (max - n >= COMPARE_BLOCK &&
+	       !memcmp(
+		   a - n - COMPARE_BLOCK, b - n - COMPARE_BLOCK, COMPARE_BLOCK))
+		n += COMPARE_BLOCK;
+	while (n < max && *(a - n - 1) == *(b - n - 1))
+		n++;
+	return n;
+}
+
+void journal_encode_put(struct tally_buf *out, enum store_db db,
+    struct tally_bytes key, struct tally_bytes value, struct tally_bytes old)
+{
+	size_t shared = old.len < value.len ? old.len : value.len;
+	size_t prefix = 0, suffix = 0;
+	struct tally_bytes data = value;
+
+	if (db == STORE_ENTRY)
+		encode_chunks(out, value, old);
+	if (db == STORE_ENTRY && shared >= ENTRY_HEAD_LEN + PATCH_SAVING_MIN) {
+		shared -= ENTRY_HEAD_LEN;
+		prefix = common_prefix(
+		    value.p + ENTRY_HEAD_LEN, old.p + ENTRY_HEAD_LEN, shared);
+		suffix = common_suffix(
+		    value.p + value.len, old.p + old.len, shared - prefix);
+	}
+	if (prefix + suffix >= PATCH_SAVING_MIN) {
+		effect_begin(out, JOURNAL_PATCH, db, key);
+		tally_buf_put(out, value.p, ENTRY_HEAD_LEN);
+		tally_buf_le32(out, (uint32_t)prefix);
+		tally_buf_le32(out, (uint32_t)suffix);
+		tally_buf_le32(out, (uint32_t)XXH3_64bits(value.p, value.len));
+		data.p += ENTRY_HEAD_LEN + prefix;
+		data.len -= ENTRY_HEAD_LEN + prefix + suffix;
+	} else {
+		effect_begin(out, JOURNAL_PUT, db, key);
+	}
+	tally_buf_le32(out, (uint32_t)data.len);
+	tally_buf_put(out, data.p, data.len);
+}
+
+void journal_encode_delete(
+    struct tally_buf *out, enum store_db db, struct tally_bytes key)
+{
+	effect_begin(out, JOURNAL_DELETE, db, key);
+}
+
+void journal_encode_revision(
+    struct tally_buf *out, const struct journal_revision *r)
+{
+	tally_buf_le32(out, (uint32_t)(REVISION_FIXED_LEN + r->key_id.len +
+				       r->tenant.len + r->effects.left));
+	tally_buf_le64(out, r->revision);
+	tally_buf_le64(out, (uint64_t)r->time_ns);
+	tally_buf_le64(out, (uint64_t)r->clock_ns);
+	tally_buf_le64(out, r->next_ino);
+	tally_buf_le32(out, r->next_tenant);
+	tally_buf_le32(out, r->uid);
+	tally_buf_u8(out, r->command);
+	tally_buf_u8(out, (uint8_t)r->key_id.len);
+	tally_buf_put(out, r->key_id.p, r->key_id.len);
+	tally_buf_u8(out, (uint8_t)r->tenant.len);
+	tally_buf_put(out, r->tenant.p, r->tenant.len);
+	tally_buf_put(out, r->effects.p, r->effects.left);
+}
+
+int journal_next_revision(struct tally_reader *in, struct journal_revision *out)
+{
+	struct tally_bytes body = rd_bytes(in, rd_le32(in));
+	struct tally_reader r = tally_reader(body.p, body.len);
+
+	out->revision = rd_le64(&r);
+	out->time_ns = (int64_t)rd_le64(&r);
+	out->clock_ns = (int64_t)rd_le64(&r);
+	out->next_ino = rd_le64(&r);
+	out->next_tenant = rd_le32(&r);
+	out->uid = rd_le32(&r);
+	out->command = rd_u8(&r);
+	out->key_id = rd_bytes(&r, rd_u8(&r));
+	out->tenant = rd_bytes(&r, rd_u8(&r));
+	out->effects = r;
+	return r.bad || out->time_ns < 0 || out->clock_ns < 0 ? TALLY_ECORRUPT
+							      : 0;
+}
+
+static bool effect_is_valid(const struct journal_effect *e)
+{
+	if (e->kind == JOURNAL_CHUNK)
+		return e->key.len == BLOB_HASH_LEN;
+	if (e->key.len > STORE_KEY_MAX || e->data.len > CMD_RESULT_DATA_MAX)
+		return false;
+	if (e->db == STORE_TENANT)
+		return e->key.len && e->kind != JOURNAL_PATCH;
+	return e->key.len >= ENTRY_KEY_HEAD_LEN;
+}
+
+int journal_next_effect(struct tally_reader *in, struct journal_effect *out)
+{
+	uint8_t kind = rd_u8(in), db = rd_u8(in);
+
+	if (kind < JOURNAL_PUT || kind > JOURNAL_CHUNK ||
+	    (db != STORE_ENTRY && db != STORE_TENANT))
+		return TALLY_ECORRUPT;
+	*out = (struct journal_effect){
+	    .kind = (enum journal_kind)kind, .db = (enum store_db)db};
+	out->key = rd_bytes(in, rd_le16(in));
+	if (kind == JOURNAL_PATCH) {
+		out->head = rd_bytes(in, ENTRY_HEAD_LEN);
+		out->prefix = rd_le32(in);
+		out->suffix = rd_le32(in);
+		out->checksum = rd_le32(in);
+	}
+	if (kind == JOURNAL_PUT || kind == JOURNAL_PATCH)
+		out->data = rd_bytes(in, rd_le32(in));
+	return !in->bad && effect_is_valid(out) ? 0 : TALLY_ECORRUPT;
+}
+
+int journal_patch(const struct journal_effect *e, struct tally_bytes old,
+    struct tally_buf *out)
+{
+	if ((uint64_t)ENTRY_HEAD_LEN + e->prefix + e->suffix > old.len)
+		return TALLY_ECORRUPT;
+	tally_buf_reset(out);
+	tally_buf_put(out, e->head.p, e->head.len);
+	tally_buf_put(out, old.p + ENTRY_HEAD_LEN, e->prefix);
+	tally_buf_put(out, e->data.p, e->data.len);
+	tally_buf_put(out, old.p + old.len - e->suffix, e->suffix);
+	if (out->err == TALLY_ENOMEM)
+		return out->err;
+	return out->err ||
+		       (uint32_t)XXH3_64bits(out->p, out->len) != e->checksum
+		   ? TALLY_ECORRUPT
+		   : 0;
+}

@@ -1,0 +1,96 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The journal of effects: for each revision, the entries and tenants that it
+ * wrote or deleted. Cache entries, sessions and locks are omitted. See
+ * "Journal" in doc/FORMAT.md.
+ *
+ * A store opened with journal_bytes commits the journal in the same transaction
+ * as the records, and snapshots include it. It is therefore complete after a
+ * crash, a full disk or a snapshot transfer. It is not replicated state: each
+ * node discards what has been archived.
+ */
+#ifndef TALLY_STORE_JOURNAL_H
+#define TALLY_STORE_JOURNAL_H
+
+#include "base/buf.h"
+#include "store/store.h"
+
+enum { JOURNAL_REVISION_MAX = 256 << 20 }; /* encoded bytes */
+
+struct journal_revision {
+	uint64_t revision;
+	int64_t time_ns; /* as in the ctime of the entries */
+	/* The counters of struct store_state after the revision. */
+	int64_t clock_ns;
+	uint64_t next_ino;
+	uint32_t next_tenant;
+
+	uint8_t command;           /* enum cmd_type */
+	uint32_t uid;              /* of the author */
+	struct tally_bytes key_id; /* the author's API key, or empty */
+	struct tally_bytes tenant; /* empty if the command spans tenants */
+	struct tally_reader effects;
+};
+
+enum journal_kind {
+	JOURNAL_PUT = 1,
+	JOURNAL_PATCH = 2, /* an entry that shares bytes with its predecessor */
+	JOURNAL_DELETE = 3,
+	JOURNAL_CHUNK = 4, /* key is the hash of a newly referenced chunk */
+};
+
+struct journal_effect {
+	enum journal_kind kind;
+	enum store_db db; /* STORE_ENTRY or STORE_TENANT */
+	struct tally_bytes key;
+	struct tally_bytes data; /* PUT: the record. PATCH: the new bytes. */
+	/* PATCH: the record is head, the prefix bytes after the old head, data,
+	 * and the last suffix bytes of the old record. */
+	struct tally_bytes head;
+	uint32_t prefix;
+	uint32_t suffix;
+	uint32_t checksum;
+};
+
+/* --- encoding; failures are recorded in out->err */
+
+/* Append the effects of replacing old ({NULL, 0} if none) with value. */
+void journal_encode_put(struct tally_buf *out, enum store_db db,
+    struct tally_bytes key, struct tally_bytes value, struct tally_bytes old);
+void journal_encode_delete(
+    struct tally_buf *out, enum store_db db, struct tally_bytes key);
+void journal_encode_revision(
+    struct tally_buf *out, const struct journal_revision *r);
+
+/* Consume one revision or effect; out points into the input. Returns 0 or
+ * TALLY_ECORRUPT. */
+int journal_next_revision(
+    struct tally_reader *in, struct journal_revision *out) TALLY_MUST_CHECK;
+int journal_next_effect(
+    struct tally_reader *in, struct journal_effect *out) TALLY_MUST_CHECK;
+/* Replace the contents of out with the result of applying a patch to old.
+ * Returns TALLY_ECORRUPT if the patch was made for another record. */
+int journal_patch(const struct journal_effect *e, struct tally_bytes old,
+    struct tally_buf *out) TALLY_MUST_CHECK;
+
+/* --- the journal within a store */
+
+/* Assign the effects since the previous call to the current revision of t. The
+ * caller sets the time and origin in r. If r is NULL, discard them. */
+int store_journal_end(
+    struct store_txn *t, const struct journal_revision *r) TALLY_MUST_CHECK;
+/* Add an existing record to the current revision without modifying it. */
+int store_journal_repeat(struct store_txn *t, enum store_db db,
+    struct tally_bytes key) TALLY_MUST_CHECK;
+
+/* Append encoded revisions to out, in order, until it holds max_bytes and a
+ * revision after `from`. The first may precede `from`, or follow it if `from`
+ * has been discarded. */
+int store_journal_read(struct store_txn *t, uint64_t from, size_t max_bytes,
+    struct tally_buf *out) TALLY_MUST_CHECK;
+/* Get the size of the journal in bytes. */
+int store_journal_bytes(struct store_txn *t, uint64_t *out) TALLY_MUST_CHECK;
+/* Let later commits discard the revisions before this one. Any thread. */
+void store_journal_release(struct store *s, uint64_t revision);
+
+#endif

@@ -1,0 +1,249 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The journal within a store.
+ *
+ * Consecutive revisions form a group, which is split into records of the meta
+ * database. Their key is 'J', the group's last revision, and the offset in the
+ * whole journal. A record fits into one page, so LMDB never has to search for
+ * adjacent free pages. */
+#include <config.h>
+
+#include "store/store_priv.h"
+
+#include <stdatomic.h>
+
+#include "store/journal.h"
+#include "wire/entry.h"
+
+enum {
+	JOURNAL_TAG = 'J',
+	JOURNAL_KEY_LEN = 17,
+	JOURNAL_PIECE = 4096 - 16 - STORE_CHECKSUM_LEN,
+	JOURNAL_GROUP = 256 << 10, /* a larger group is written at once */
+};
+
+struct piece {
+	uint64_t revision;
+	uint64_t offset;
+	struct tally_bytes data;
+};
+
+static struct tally_bytes piece_key(
+    uint8_t buf[JOURNAL_KEY_LEN], uint64_t revision, uint64_t offset)
+{
+	buf[0] = JOURNAL_TAG;
+	put_be64(buf + 1, revision);
+	put_be64(buf + 9, offset);
+	return tally_bytes(buf, JOURNAL_KEY_LEN);
+}
+
+/* Move the cursor. revision is the target of MDB_SET_RANGE. Returns
+ * TALLY_ENOTFOUND outside the journal. */
+static int piece_move(
+    MDB_cursor *cursor, MDB_cursor_op op, uint64_t revision, struct piece *out)
+{
+	uint8_t buf[JOURNAL_KEY_LEN];
+	MDB_val k = store_val(piece_key(buf, revision, 0)), v;
+	int err = STORE_CALL(mdb_cursor_get(cursor, &k, &v, op), "journal");
+	struct tally_bytes key = store_bytes(k);
+
+	if (err)
+		return err;
+	if (key.len != JOURNAL_KEY_LEN || key.p[0] != JOURNAL_TAG)
+		return TALLY_ENOTFOUND;
+	if (!store_record_is_valid(STORE_META, key, store_bytes(v)))
+		return store_err(STORE_BAD_CHECKSUM, "journal");
+	*out = (struct piece){get_be64(key.p + 1), get_be64(key.p + 9),
+	    store_payload(store_bytes(v))};
+	return 0;
+}
+
+static int journal_cursor(struct store_txn *t, MDB_cursor **out)
+{
+	return STORE_CALL(
+	    mdb_cursor_open(t->txn, t->env->meta, out), "journal");
+}
+
+/* Get the offset after the last piece. Other meta keys sort after the journal
+ * and always exist. */
+static int journal_end_offset(MDB_cursor *cursor, uint64_t *out)
+{
+	struct piece last = {0};
+	int err = piece_move(cursor, MDB_SET_RANGE, UINT64_MAX, &last);
+
+	if (err == TALLY_ENOTFOUND)
+		err = piece_move(cursor, MDB_PREV, 0, &last);
+	*out = last.offset + last.data.len;
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+/* Clear b, and free its memory if an unusually large revision has grown it. */
+static void buffer_clear(struct tally_buf *b)
+{
+	if (b->cap > 16 * JOURNAL_GROUP)
+		tally_buf_fini(b);
+	tally_buf_reset(b);
+}
+
+static int journal_write_group(struct store_txn *t)
+{
+	struct store_journal *j = &t->store->journal;
+	struct tally_reader rest = tally_reader(j->group.p, j->group.len);
+	uint8_t buf[JOURNAL_KEY_LEN];
+	MDB_cursor *cursor;
+	uint64_t offset;
+	int err = journal_cursor(t, &cursor);
+
+	if (err)
+		return err;
+	err = journal_end_offset(cursor, &offset);
+	mdb_cursor_close(cursor);
+	while (!err && rest.left) {
+		struct tally_bytes data = rd_bytes(&rest,
+		    rest.left < JOURNAL_PIECE ? rest.left : JOURNAL_PIECE);
+
+		err = store_meta_put_bytes(t->txn, t->env->meta,
+		    piece_key(buf, j->group_last, offset), data);
+		offset += data.len;
+	}
+	t->dirty += j->group.len;
+	buffer_clear(&j->group);
+	return err;
+}
+
+/* Delete whole groups that were released or exceed the size limit. */
+static int journal_trim(struct store_txn *t)
+{
+	const uint64_t keep = atomic_load(&t->store->journal.keep_from);
+	uint64_t end, deleted = 0;
+	MDB_cursor *cursor;
+	struct piece p;
+	int err = journal_cursor(t, &cursor);
+
+	if (err)
+		return err;
+	err = journal_end_offset(cursor, &end);
+	while (!err && !(err = piece_move(cursor, MDB_SET_RANGE, 0, &p)) &&
+	       (p.revision == deleted || p.revision < keep ||
+		   end - p.offset > t->store->opts.journal_bytes)) {
+		deleted = p.revision;
+		err = STORE_CALL(mdb_cursor_del(cursor, 0), "journal");
+	}
+	mdb_cursor_close(cursor);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+void store_journal_begin(struct store_txn *t)
+{
+	struct store_journal *j = &t->store->journal;
+
+	j->effects.limit = JOURNAL_REVISION_MAX - JOURNAL_GROUP;
+	j->group.limit = JOURNAL_REVISION_MAX + JOURNAL_GROUP;
+	buffer_clear(&j->effects);
+	buffer_clear(&j->group);
+	t->is_journaled = t->store->opts.journal_bytes != 0;
+}
+
+int store_journal_commit(struct store_txn *t)
+{
+	int err = t->store->journal.group.len ? journal_write_group(t) : 0;
+
+	return err ? err : journal_trim(t);
+}
+
+void store_journal_add(struct store_txn *t, enum store_db db,
+    struct tally_bytes key, const struct tally_bytes *value,
+    struct tally_bytes old)
+{
+	struct tally_buf *effects = &t->store->journal.effects;
+
+	if (!t->is_journaled ||
+	    (db != STORE_TENANT &&
+		(db != STORE_ENTRY || key.p[0] == TALLY_SPACE_CACHE)))
+		return;
+	if (value)
+		journal_encode_put(effects, db, key, *value, old);
+	else
+		journal_encode_delete(effects, db, key);
+}
+
+int store_journal_repeat(
+    struct store_txn *t, enum store_db db, struct tally_bytes key)
+{
+	struct tally_bytes value;
+	int err = store_get(t, db, key, &value);
+
+	if (!err)
+		store_journal_add(t, db, key, &value, tally_bytes(NULL, 0));
+	return err;
+}
+
+int store_journal_end(struct store_txn *t, const struct journal_revision *r)
+{
+	struct store_journal *j = &t->store->journal;
+	int err = 0;
+
+	if (!t->is_journaled)
+		return 0;
+	/* Omit a revision that does not fit. The archive records a gap. */
+	if (r && !j->effects.err) {
+		struct journal_revision whole = *r;
+
+		whole.revision = j->group_last = t->state.revision;
+		whole.clock_ns = t->state.clock_ns;
+		whole.next_ino = t->state.next_ino;
+		whole.next_tenant = t->state.next_tenant;
+		whole.effects = tally_reader(j->effects.p, j->effects.len);
+		journal_encode_revision(&j->group, &whole);
+	}
+	buffer_clear(&j->effects);
+	if (j->group.err)
+		buffer_clear(&j->group);
+	if (j->group.len >= JOURNAL_GROUP)
+		err = journal_write_group(t);
+	if (err && !t->err)
+		t->err = err;
+	return err;
+}
+
+int store_journal_read(
+    struct store_txn *t, uint64_t from, size_t max_bytes, struct tally_buf *out)
+{
+	uint64_t group = 0;
+	MDB_cursor *cursor;
+	struct piece p;
+	int err = journal_cursor(t, &cursor);
+
+	if (err)
+		return err;
+	for (err = piece_move(cursor, MDB_SET_RANGE, from, &p);
+	     !err &&
+	     (p.revision == group || group <= from || out->len < max_bytes);
+	     err = piece_move(cursor, MDB_NEXT, 0, &p)) {
+		group = p.revision;
+		tally_buf_put(out, p.data.p, p.data.len);
+	}
+	mdb_cursor_close(cursor);
+	return err && err != TALLY_ENOTFOUND ? err : out->err;
+}
+
+int store_journal_bytes(struct store_txn *t, uint64_t *out)
+{
+	struct piece first = {0};
+	MDB_cursor *cursor;
+	int err = journal_cursor(t, &cursor);
+
+	*out = 0;
+	if (err)
+		return err;
+	err = piece_move(cursor, MDB_SET_RANGE, 0, &first);
+	if (!err)
+		err = journal_end_offset(cursor, out);
+	*out -= first.offset;
+	mdb_cursor_close(cursor);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+void store_journal_release(struct store *s, uint64_t revision)
+{
+	atomic_store(&s->journal.keep_from, revision);
+}
