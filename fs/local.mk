@@ -3,15 +3,16 @@ noinst_LIBRARIES += libfs.a
 libfs_a_SOURCES = \
 	fs/blob/blob.c \
 	fs/blob/blob.h \
+	fs/blob/draft.c \
+	fs/blob/draft.h \
+	fs/blob/edits.c \
+	fs/blob/edits.h \
 	fs/blob/job.c \
 	fs/blob/job.h \
-	fs/blob/keepalive.c \
-	fs/blob/keepalive.h \
-	fs/blob/push.c \
-	fs/blob/push.h \
-	fs/blob/upload.c \
-	fs/blob/upload.h \
+	fs/blob/reader.c \
+	fs/blob/reader.h \
 	fs/core/attr_cache.c \
+	fs/core/attr_cache.h \
 	fs/core/content_cache.c \
 	fs/core/content_cache.h \
 	fs/core/dir.c \
@@ -23,28 +24,26 @@ libfs_a_SOURCES = \
 	fs/core/inode.h \
 	fs/core/invalidator.c \
 	fs/core/invalidator.h \
-	fs/core/page.c \
-	fs/core/page.h \
+	fs/core/ops_table.h \
+	fs/core/writeback.c \
+	fs/core/writeback.h \
 	fs/fuse/ops.c \
 	fs/fuse/ops.h \
+	fs/fuse/ops_file.c \
 	fs/fuse/ops_lock.c \
 	fs/fuse/ops_name.c \
 	fs/fuse/ops_noopen.c \
+	fs/fuse/ops_path.c \
 	fs/fuse/ops_priv.h \
 	fs/fuse/ops_restore.c \
-	fs/fuse/ops_watch.c \
-	fs/kv/coalesce.c \
-	fs/kv/coalesce.h \
-	fs/kv/file.c \
-	fs/kv/file.h \
-	fs/kv/file_owner.c \
-	fs/kv/file_resize.c \
-	fs/kv/keys.c \
-	fs/kv/keys.h \
-	fs/kv/keys_change.c \
-	fs/kv/keys_priv.h \
+	fs/kv/directory.c \
+	fs/kv/directory.h \
+	fs/kv/entry.c \
+	fs/kv/entry.h \
 	fs/kv/prefetch.c \
 	fs/kv/prefetch.h \
+	fs/kv/value.c \
+	fs/kv/value.h \
 	fs/lock/held.c \
 	fs/lock/held.h \
 	fs/lock/lock.c \
@@ -55,9 +54,8 @@ libfs_a_SOURCES = \
 	fs/options.h \
 	fs/rpc/remote.c \
 	fs/rpc/remote.h \
-	fs/rpc/remote_blob.c \
-	fs/rpc/remote_blob.h \
 	fs/rpc/remote_fs.c \
+	fs/rpc/remote_fs.h \
 	fs/rpc/remote_lock.c \
 	fs/rpc/remote_lock.h \
 	fs/rpc/remote_priv.h \
@@ -67,22 +65,22 @@ libfs_a_SOURCES = \
 	fs/supervisor/supervisor.h \
 	fs/util/caller.c \
 	fs/util/caller.h \
-	fs/util/estale.c \
-	fs/util/estale.h \
 	fs/util/invalidation_map.c \
 	fs/util/invalidation_map.h \
 	fs/util/line.c \
 	fs/util/line.h \
+	fs/util/retry.c \
+	fs/util/retry.h \
 	fs/util/shared_buf.c \
 	fs/util/shared_buf.h \
 	fs/util/tree.c \
 	fs/util/tree.h \
-	fs/util/write_buffer.c \
-	fs/util/write_buffer.h \
 	fs/virtual/ctl.c \
 	fs/virtual/ctl.h \
 	fs/virtual/ctl_command.c \
 	fs/virtual/ctl_command.h \
+	fs/virtual/ctl_file.c \
+	fs/virtual/ctl_file.h \
 	fs/virtual/render.c \
 	fs/virtual/render.h \
 	fs/virtual/topic.c \

@@ -22,7 +22,7 @@ enum { OPTIONS_HELP = 1, OPTIONS_VERSION };
 	{                                                                      \
 		text, offsetof(struct options, field), 1                       \
 	}
-/* FUSE_OPT_KEY, whose offset clang does not like */
+/* Like FUSE_OPT_KEY, which makes clang warn about its offset. */
 #define KEY(text, key)                                                         \
 	{                                                                      \
 		text, (unsigned long)UINT_MAX, key                             \
@@ -46,7 +46,7 @@ static const struct fuse_opt options_table[] = {
     KEY("--help", OPTIONS_HELP),
     KEY("-V", OPTIONS_VERSION),
     KEY("--version", OPTIONS_VERSION),
-    /* words of fstab that are not for us */
+    /* These fstab options are for mount(8). */
     DISCARD("_netdev"),
     DISCARD("defaults"),
     DISCARD("auto"),
@@ -62,38 +62,37 @@ static const struct fuse_opt options_table[] = {
 
 static const char options_help[] =
     "usage: tallyfs [-f] [-o OPTION[,OPTION...]] SOURCE MOUNTPOINT\n"
-    "Mount the tree of TallyFS. SOURCE is the socket of a tallyd, or\n"
-    "http://HOST:PORT, or several nodes of a cluster with commas between "
-    "them.\n"
+    "Mount a TallyFS store. SOURCE is the socket of a tallyd, "
+    "http://HOST:PORT,\n"
+    "or a comma-separated list of the nodes of a cluster.\n"
     "\n"
     "  -f                    stay in the foreground\n"
-    "  -h, --help            this text\n"
-    "  -V, --version         the version\n"
+    "  -h, --help            show this help\n"
+    "  -V, --version         show the version\n"
     "\n"
-    "  -o tenant=NAME        whose keys (default: default)\n"
-    "  -o keyfile=FILE       API key to use\n"
-    "  -o ca=FILE            certificate that signs that of https://\n"
-    "  -o consistency=local  read what this node has, and all own writes "
-    "(default)\n"
+    "  -o tenant=NAME        tenant to mount (default: default)\n"
+    "  -o keyfile=FILE       file that contains an API key\n"
+    "  -o ca=FILE            CA certificate for an https:// source\n"
+    "  -o consistency=local  read from this node, after own writes (default)\n"
     "  -o consistency=linearizable\n"
-    "                        read the newest of the whole cluster\n"
-    "  -o cache=coherent     keep what is known, as long as it is true "
-    "(default)\n"
-    "  -o cache=none         ask for everything, every time\n"
-    "  -o ro                 nothing can be changed\n"
-    "  -o noopen             only keys/, only to read, and that as fast as "
-    "from a disk\n"
-    "  -o allow_other        for all users, by the modes of the files\n"
-    "  -o uid=U,gid=G        show this owner and group instead of the stored\n"
-    "  -o umask=MODE         take these permission bits away\n"
-    "  -o lease=SECONDS      locks of a mount that has died are free after "
-    "this (15)\n"
-    "  -o log=FILE           messages, when not in the foreground\n"
-    "and the general options of mount(8). Unmount with `umount MOUNTPOINT`, "
-    "or\n"
-    "`fusermount3 -u MOUNTPOINT` if you are not root.\n";
+    "                        read the newest state of the cluster\n"
+    "  -o cache=coherent     cache what the change feed covers (default)\n"
+    "  -o cache=none         send every lookup to the daemon\n"
+    "  -o ro                 mount read-only\n"
+    "  -o noopen             mount only keys/, read-only, for the fastest "
+    "reads\n"
+    "  -o allow_other        admit all users, subject to the file modes\n"
+    "  -o uid=U,gid=G        show this owner and group for every file\n"
+    "  -o umask=MODE         hide these permission bits\n"
+    "  -o lease=SECONDS      time until a dead mount's locks are freed (15)\n"
+    "  -o log=FILE           write messages to FILE\n"
+    "  -o suid,dev           honor set-ID bits and device nodes (default: "
+    "off)\n"
+    "The general options of mount(8) also apply. Unmount with `umount "
+    "MOUNTPOINT`,\n"
+    "or `fusermount3 -u MOUNTPOINT` if you are not root.\n";
 
-/* What the table does not name: the two words, and the rest for libfuse. */
+/* Handle the operands, and pass unknown options on to libfuse. */
 static int options_other(
     void *data, const char *arg, int key, struct fuse_args *out)
 {
@@ -132,7 +131,7 @@ static int options_bad(const char *what, const char *text, const char *hint)
 	return TALLY_EINVAL;
 }
 
-/* After fuse_daemonize the working directory is another one. */
+/* fuse_daemonize() changes the working directory. */
 static char *options_absolute(const char *path)
 {
 	char cwd[PATH_MAX];
@@ -153,8 +152,8 @@ static void options_replace(char **s, char *with)
 	*s = with;
 }
 
-/* The list of sources with absolute paths; what is wrong with it tally_open
- * says. HOST:PORT is enough behind an http:// one. */
+/* Make the socket paths in the source absolute; tally_open() validates it.
+ * After a URL, HOST:PORT is another URL. */
 static int options_source(struct options *o)
 {
 	char *save = NULL, *list = tally_strdup(o->source);
@@ -276,7 +275,7 @@ static int options_choices(struct options *o)
 								: 0;
 }
 
-/* Tell libfuse what the table of mounts is to show. */
+/* Add the fixed options. libfuse defaults to nosuid and nodev. */
 static int options_for_fuse(struct options *o)
 {
 	struct tally_buf b;
@@ -324,8 +323,7 @@ static int options_complete(struct options *o)
 	return options_for_fuse(o);
 }
 
-/* The words that mount(8) gives its helper, of which some mean something else
- * than in our own command line. */
+/* mount(8) passes its own flags to a helper; its -f differs from ours. */
 static void options_from_mount(int argc, char **argv, struct options *o)
 {
 	for (int i = 1; i < argc; i++) {

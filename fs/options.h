@@ -1,18 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The command line of tallyfs, and that of mount(8)'s helper mount.tallyfs.
+ * The command line of tallyfs, and of mount(8)'s helper mount.tallyfs.
  */
 #ifndef TALLY_FS_OPTIONS_H
 #define TALLY_FS_OPTIONS_H
 
 #include "fs/fuse/ops.h"
 
-#include "base/err.h"
-#include "fs/core/fs.h"
-
 struct options {
-	char *source;     /* absolute where it is a path */
+	char *source;     /* with absolute socket paths */
 	char *mountpoint; /* absolute */
+	/* The -o options as given, or NULL. */
 	char *tenant;
 	char *keyfile;
 	char *ca;
@@ -24,19 +22,21 @@ struct options {
 	char *umask;
 	char *lease;
 	int foreground;
-	int no_open; /* see ops_noopen.c */
+	int no_open;
+
 	bool linearizable;
-	bool coherent;    /* the kernel may keep things */
-	unsigned lease_s; /* of locks */
+	bool coherent; /* caching is enabled */
+	unsigned lease_s;
 	struct fs_show show;
-	struct fuse_args fuse; /* what libfuse is to know */
-	bool done; /* everything was said (--help, --version, a fake mount) */
-	int usage_status;   /* exit status for a wrong command line */
-	int failure_status; /* and for a mount that fails */
-	unsigned words;     /* internal: SOURCE and MOUNTPOINT so far */
+	struct fuse_args fuse; /* the remaining options, for libfuse */
+	bool done;             /* --help, --version or a fake mount */
+	int usage_status;      /* exit status for a bad command line */
+	int failure_status;    /* exit status for a failed mount */
+	unsigned words;        /* operands seen */
 };
 
-/* TALLY_EINVAL: said why on standard error. To be freed in any case. */
+/* Returns TALLY_EINVAL after printing a message. The caller must call
+ * options_fini() in either case. */
 int options_parse(int argc, char **argv, struct options *out) TALLY_MUST_CHECK;
 void options_fini(struct options *o);
 

@@ -1,739 +1,766 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// What is done with an open blob. The draft itself is upload.c.
 #include <config.h>
 
 #include "fs/blob/blob.h"
 
-#include <fcntl.h>
-#include <pthread.h>
-#include <stdatomic.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
+#include <unistd.h>
 
-#include "base/clock.h"
-#include "base/log.h"
 #include "base/mem.h"
-#include "fs/blob/upload.h"
-#include "fs/blob/job.h"
-#include "fs/kv/file.h"
+#include "fs/blob/edits.h"
+#include "fs/blob/reader.h"
+#include "fs/core/attr_cache.h"
+#include "fs/core/writeback.h"
+#include "fs/kv/entry.h"
 #include "fs/supervisor/supervisor.h"
-#include "fs/rpc/remote.h"
-#include "fs/rpc/remote_blob.h"
-#include "wire/path.h"
 
 enum {
-	VIEW_KEPT = 2,  /* chunks: the kernel asks for several parts at once */
-	VIEW_AHEAD = 2, /* that are fetched while one is read */
-	VIEW_CHUNKS = VIEW_KEPT + VIEW_AHEAD,
-	BLOB_REMIND_MS = 2000,
-	VIEW_STREAMS_MAX = 8, /* files of which some are fetched ahead */
+	ATTR_MS = 1000,         /* how long the kernel caches attributes */
+	CONFLICTS_MS = 60000,   /* how long a commit competes with others */
+	BACKOFF_STEP_US = 1000, /* random delay per conflict so far ... */
+	BACKOFF_STEPS = 20,     /* ... up to this many */
 };
 
-static _Atomic int view_streams;
+/* inode.data, from the first open or truncation. */
+struct blob {
+	/* Changed with both the I/O lock and inode.lock held. */
+	struct shared_buf *base; /* the chunk list that reads and edits use */
+	bool is_frozen;          /* base is outdated, but readers retain it */
+	bool is_dirty;
+	uint64_t size; /* of the draft, if is_dirty */
+	int64_t mtime_ns;
+	uint64_t generation; /* incremented when the content changes */
+	uint64_t grants;     /* fs->grants when base was loaded */
 
-struct blob_view {
-	pthread_mutex_t lock;
-	bool has_list;
-	struct tally_buf value; /* what list points into */
-	struct tally_attr attr;
-	struct blob_list list;
-	bool is_stream; /* read in order */
-	uint64_t uses;
-	struct view_chunk {
-		uint64_t number; /* 1 for the first, 0 = none */
-		uint64_t used;
-		struct blob_job job;
-	} chunks[VIEW_CHUNKS];
+	_Atomic uint64_t paged_generation; /* content of the page cache */
+	_Atomic bool must_load;            /* a lock was taken on this file */
+
+	/* Protected by the I/O lock. */
+	struct draft *draft; /* equals base unless is_dirty; may be NULL */
+	struct edits edits;
+	bool is_checked;   /* a quorum was seen since the last commit ... */
+	uint64_t size_max; /* ... and the quota allowed this size */
+	bool has_failed;
+	char commit_id[REMOTE_ID_LEN]; /* of a commit with unknown outcome */
 };
 
-static struct blob_view *view_new(void)
+/* handle.data */
+struct blob_file {
+	struct reader *reader;
+	uint64_t generation; /* when it was opened */
+};
+
+static struct blob *blob_of(struct inode *n)
 {
-	struct blob_view *v = tally_new(struct blob_view);
+	struct blob *b;
 
-	(void)pthread_mutex_init(&v->lock, NULL);
-	return v;
+	inode_lock(n);
+	if (!n->data) {
+		b = n->data = tally_new(struct blob);
+		b->generation = 1;
+	}
+	b = n->data;
+	inode_unlock(n);
+	return b;
 }
 
-void blob_view_free(struct blob_view *v)
+static void blob_free(struct inode *n)
 {
-	if (!v)
+	struct blob *b = n->data;
+
+	if (!b)
 		return;
-	tally_buf_fini(&v->value);
-	(void)pthread_mutex_destroy(&v->lock);
-	view_streams -= v->is_stream;
-	for (int i = 0; i < VIEW_CHUNKS; i++) {
-		job_stop(&v->chunks[i].job);
-		tally_buf_fini(&v->chunks[i].job.data);
+	shared_buf_unref(b->base);
+	draft_free(b->draft);
+	edits_reset(&b->edits);
+	free(b);
+}
+
+/* buf must be NULL or have been validated by fetch_list(). */
+static struct blob_list list_of_buf(const struct shared_buf *buf)
+{
+	struct blob_list list = {0};
+	int err =
+	    buf ? blob_list_decode(tally_bytes(buf->p, buf->len), &list) : 0;
+
+	tally_assert(!err);
+	return list;
+}
+
+static bool is_same_list(const struct shared_buf *a, const struct shared_buf *b)
+{
+	return a && tally_bytes_eq(
+			tally_bytes(a->p, a->len), tally_bytes(b->p, b->len));
+}
+
+static unsigned count_writers(struct inode *n)
+{
+	unsigned count = 0;
+
+	inode_lock(n);
+	handle_each(h, n)
+	{
+		count += handle_is_writable(h);
 	}
-	free(v);
+	inode_unlock(n);
+	return count;
 }
 
-/* --- reading */
+/* --- versions, with the I/O lock held */
 
-/* What was fetched of the version before is often that of this one, too. */
-static bool view_has_same(
-    const struct blob_list *list, const struct view_chunk *k)
+static int fetch_list(struct fs *fs, struct caller *c, struct inode *n,
+    bool needs_quorum, struct shared_buf **out)
 {
-	return k->number && k->number <= list->n &&
-	       memcmp(k->job.hash,
-		   list->hashes + (k->number - 1) * BLOB_HASH_LEN,
-		   BLOB_HASH_LEN) == 0;
+	struct blob_list list;
+	int err = entry_read(fs, c, n, blob_of(n)->base, needs_quorum, out);
+
+	if (!err &&
+	    blob_list_decode(tally_bytes((*out)->p, (*out)->len), &list)) {
+		shared_buf_unref(*out);
+		err = tally_fail(&c->msg, TALLY_EIO,
+		    "the chunk list of this blob is malformed");
+	}
+	return err;
 }
 
-/* Takes list, unless it is none. */
-static int view_set(
-    struct blob_view *v, struct tally_buf *list, const struct tally_attr *attr)
+/* Take over the reference to new. */
+static void set_base(
+    struct inode *n, struct shared_buf *new, bool has_new_content)
 {
-	int err = blob_list_decode(tally_buf_bytes(list), &v->list);
+	struct blob *b = blob_of(n);
+	struct shared_buf *old = b->base;
 
-	if (err)
-		return err;
-	tally_buf_fini(&v->value);
-	v->value = *list;
-	v->attr = *attr;
-	tally_buf_init(list, 0);
-	v->has_list = true;
-	for (int i = 0; i < VIEW_CHUNKS; i++)
-		if (!view_has_same(&v->list, &v->chunks[i]))
-			v->chunks[i].number = 0;
+	inode_lock(n);
+	b->base = new;
+	b->is_frozen = false;
+	b->generation += has_new_content;
+	handle_each(h, n)
+	{
+		if (!handle_is_writable(h))
+			h->note->revision = new->attr.revision;
+	}
+	inode_unlock(n);
+	shared_buf_unref(old);
+}
+
+static int set_base_to_list(struct inode *n, const struct blob_list *list,
+    const struct tally_attr *attr)
+{
+	struct shared_buf *new;
+	struct tally_buf buf;
+
+	tally_buf_init(&buf, SIZE_MAX);
+	blob_list_encode(list, &buf);
+	new = shared_buf_new(&buf);
+	if (!new)
+		return TALLY_ENOMEM;
+	new->attr = *attr;
+	set_base(n, new, false);
 	return 0;
 }
 
-/* handle_load, or handle_load_name. */
-typedef int (*view_load_fn)(
-    struct fs *fs, struct caller *c, struct inode *n, struct remote_value *v);
-
-/* The version that the daemon has now. */
-static int view_load(struct fs *fs, struct caller *c, struct inode *n,
-    struct blob_view *v, view_load_fn load)
+static void drop_draft(struct blob *b)
 {
-	struct remote_value got = {.have = 0};
-	int err = load(fs, c, n, &got);
-
-	if (!err && got.attr.kind != TALLY_KIND_FILE)
-		err = TALLY_EISDIR;
-	if (!err)
-		err = view_set(v, &got.bytes, &got.attr);
-	if (!err && load == handle_load)
-		handle_seen(n, &v->attr, &c->seen);
-	tally_buf_fini(&got.bytes);
-	return err;
+	draft_free(b->draft);
+	b->draft = NULL;
 }
 
-/* The daemon has n no more. What it had last is what was seen, or stored from
- * here. err: what loading it has said; 0 if there is any. */
-static int view_load_removed(struct inode *n, struct blob_view *v, int err)
-{
-	struct tally_attr attr = v->attr;
-	struct tally_buf list;
+enum load {
+	LOAD_OR_FREEZE, /* readers may retain their version: TALLY_ESTALE */
+	LOAD_IN_PLACE,
+	LOAD_TO_WRITE, /* the same, with a quorum */
+};
 
-	tally_buf_init(&list, SIZE_MAX);
-	(void)pthread_mutex_lock(&n->lock);
-	if (n->file && n->file->list_revision > attr.revision) {
-		attr.revision = n->file->list_revision;
-		tally_buf_put(&list, n->file->list.p, n->file->list.len);
+/* Bring a blob without changes up to date. TALLY_ESTALE if it is removed. */
+static int load(struct fs *fs, struct caller *c, struct inode *n, enum load how)
+{
+	struct blob *b = blob_of(n);
+	uint64_t grants = fs->grants;
+	struct shared_buf *new;
+	bool differs, in_place = true;
+	int err = fetch_list(fs, c, n, how == LOAD_TO_WRITE, &new);
+
+	if (err)
+		return err;
+	differs = !is_same_list(b->base, new);
+	if (differs && how == LOAD_OR_FREEZE && b->base && n->opens &&
+	    !count_writers(n)) {
+		struct blob_list from = list_of_buf(b->base),
+				 to = list_of_buf(new);
+
+		err = reader_is_extension(fs->remote, c, &from, &to, &in_place);
 	}
-	(void)pthread_mutex_unlock(&n->lock);
-	if (list.err)
-		err = list.err;
-	else if (list.len)
-		err = view_set(v, &list, &attr);
-	else if (v->has_list)
-		err = 0;
-	tally_buf_fini(&list);
-	return err;
-}
-
-static struct view_chunk *view_find(struct blob_view *v, uint64_t number)
-{
-	for (int i = 0; i < VIEW_CHUNKS; i++)
-		if (v->chunks[i].number == number)
-			return &v->chunks[i];
-	return NULL;
-}
-
-/* The one that was not needed for longest is to hold another. */
-static struct view_chunk *view_pick(
-    struct fs *fs, struct blob_view *v, uint64_t number)
-{
-	int n = v->is_stream ? VIEW_CHUNKS : VIEW_KEPT;
-	struct view_chunk *k = &v->chunks[0];
-
-	for (int i = 1; i < n; i++)
-		if (v->chunks[i].used < k->used)
-			k = &v->chunks[i];
-	job_stop(&k->job);
-	k->number = number;
-	k->used = ++v->uses;
-	k->job.fs = fs;
-	memcpy(k->job.hash, v->list.hashes + (number - 1) * BLOB_HASH_LEN,
-	    BLOB_HASH_LEN);
-	return k;
-}
-
-/* Chunk i is read, and the one before it was. */
-static void view_go_on(struct fs *fs, struct blob_view *v, uint64_t i)
-{
-	if (!v->is_stream) {
-		v->is_stream = view_streams++ < VIEW_STREAMS_MAX;
-		view_streams -= !v->is_stream;
-	}
-	for (uint64_t next = i + 1;
-	     v->is_stream && next < v->list.n && next <= i + VIEW_AHEAD; next++)
-		if (!view_find(v, next + 1))
-			job_start(&view_pick(fs, v, next + 1)->job);
-}
-
-static int view_chunk(struct fs *fs, struct caller *c, struct blob_view *v,
-    uint64_t i, struct tally_bytes *out)
-{
-	struct view_chunk *k = view_find(v, i + 1);
-	bool goes_on = i > 0 && view_find(v, i);
-	int err;
-
-	if (k) {
-		k->used = ++v->uses;
-		err = job_wait(&k->job, c);
+	if (err || !in_place || b->is_dirty) {
+		shared_buf_unref(new);
 	} else {
-		k = view_pick(fs, v, i + 1);
-		err = job_run(&k->job, c);
+		if (differs)
+			drop_draft(b);
+		set_base(n, new, differs);
 	}
-	if (!err && k->job.data.len != blob_chunk_len(v->list.size, i))
-		err = TALLY_EIO;
-	if (err && !k->job.is_running)
-		k->number = 0;
+	inode_lock(n);
+	b->grants = grants;
+	b->is_frozen |= !err && !in_place;
+	inode_unlock(n);
+	if (err || in_place)
+		return err;
+	inode_retire(fs->inodes, n);
+	return TALLY_ESTALE;
+}
+
+/* --- committing, with the I/O lock held */
+
+static void set_dirty(struct inode *n, bool is_dirty)
+{
+	struct blob *b = blob_of(n);
+
+	inode_lock(n);
+	b->is_dirty = is_dirty;
+	if (is_dirty) {
+		b->size = draft_size(b->draft);
+		/* A new mtime makes the kernel drop its pages. */
+		b->mtime_ns = MAX(tally_clock_real_ns(), b->mtime_ns + 1);
+		b->generation++;
+	}
+	inode_unlock(n);
+}
+
+static void end_edits(struct inode *n)
+{
+	struct blob *b = blob_of(n);
+
+	set_dirty(n, false);
+	edits_reset(&b->edits);
+	b->is_checked = b->has_failed = false;
+	b->commit_id[0] = '\0';
+	inode_lock(n);
+	handle_each(h, n)
+	{
+		h->truncation = TRUNC_NONE;
+	}
+	inode_unlock(n);
+}
+
+static void blob_discard(struct fs *fs, struct inode *n)
+{
+	struct blob *b = blob_of(n);
+
+	if (b->is_dirty)
+		set_dirty(n, true); /* for the page cache */
+	end_edits(n);
+	drop_draft(b);
+	entry_discard_batch(fs, n);
+}
+
+static int rebase(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct blob *b = blob_of(n);
+	struct shared_buf *new;
+	int err = fetch_list(fs, c, n, true, &new);
+
 	if (err)
 		return err;
-	if (goes_on)
-		view_go_on(fs, v, i);
-	*out = tally_buf_bytes(&k->job.data);
+	if (!is_same_list(b->base, new)) {
+		struct blob_list list = list_of_buf(new);
+		struct draft *d = draft_new(fs->remote, &list);
+
+		err = edits_rebase(&b->edits, c, b->draft, d);
+		if (err) {
+			draft_free(d);
+			shared_buf_unref(new);
+			return err;
+		}
+		draft_free(b->draft);
+		b->draft = d;
+		set_dirty(n, true);
+	}
+	set_base(n, new, false);
 	return 0;
 }
 
-static int view_read(struct fs *fs, struct caller *c, struct blob_view *v,
-    uint64_t offset, size_t len, struct tally_buf *out)
+static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 {
-	int err = 0;
+	struct blob *b = blob_of(n);
+	bool replaces = b->edits.truncates && !b->edits.truncated_size;
+	struct blob_list list;
+	struct tally_attr attr;
+	struct remote_at at = {0};
+	int err = draft_upload(b->draft, c, &list);
 
-	if (offset >= v->list.size)
-		return 0;
-	if (len > v->list.size - offset)
-		len = (size_t)(v->list.size - offset);
-	while (!err && len) {
-		size_t at = (size_t)(offset % BLOB_CHUNK), n;
-		struct tally_bytes chunk;
-
-		err = view_chunk(fs, c, v, offset / BLOB_CHUNK, &chunk);
-		if (err)
-			break;
-		n = chunk.len - at < len ? chunk.len - at : len;
-		tally_buf_put(out, chunk.p + at, n);
-		offset += n;
-		len -= n;
-		err = out->err;
-	}
-	return err;
-}
-
-static bool blob_is_removed(int err)
-{
-	return err == TALLY_ESTALE || err == TALLY_ENOTFOUND;
-}
-
-int blob_read(struct fs *fs, struct caller *c, struct handle *h,
-    uint64_t offset, size_t len, struct tally_buf *out)
-{
-	struct inode *n = h->inode;
-	bool may_write = (h->flags & O_ACCMODE) != O_RDONLY;
-	bool is_draft = false;
-	int err = 0;
-
-	c->space = REMOTE_BLOBS;
-	if (may_write) { /* what it has written is there for it */
-		err = file_enter(c, n);
-		if (err)
-			return err;
-		is_draft = n->file->draft != NULL;
-		if (is_draft)
-			err = upload_read(
-			    fs, c, n->file->draft, offset, len, out);
-		file_leave(n);
-	}
-	if (err || is_draft)
+	if (!err)
+		err = entry_address(fs, n, NULL, &at);
+	if (err)
 		return err;
-	(void)pthread_mutex_lock(&h->blob->lock);
-	h->page = page_read(n, h->page);
-	if (!h->blob->has_list || may_write)
-		err = view_load(fs, c, n, h->blob, handle_load);
-	if (blob_is_removed(err)) /* it lives on with who has it open */
-		err = view_load_removed(n, h->blob, err);
-	if (!err)
-		err = view_read(fs, c, h->blob, offset, len, out);
-	(void)pthread_mutex_unlock(&h->blob->lock);
-	return err;
-}
-
-/* --- the draft of an inode; between file_enter and file_leave */
-
-static void blob_set_draft(struct inode *n, struct blob_draft *d)
-{
-	struct blob_draft *old;
-
-	(void)pthread_mutex_lock(&n->lock);
-	old = n->file->draft;
-	n->file->draft = d;
-	file_clean(n);
-	(void)pthread_mutex_unlock(&n->lock);
-	blob_draft_free(old);
-}
-
-/* Others may have changed it a moment ago: that must not be lost. */
-static int blob_load_newest(
-    struct fs *fs, struct caller *c, struct inode *n, struct blob_view *v)
-{
-	int err = handle_see_newest(fs, c, n);
-
-	return err ? err : view_load(fs, c, n, v, handle_load);
-}
-
-/* Begin with what h had when it was opened: it has been removed. */
-static int blob_begin_removed(
-    struct caller *c, struct inode *n, const struct handle *h, int err)
-{
-	if (!h)
-		return err;
-	(void)pthread_mutex_lock(&h->blob->lock);
-	err = view_load_removed(n, h->blob, err);
-	if (!err)
-		blob_set_draft(n, upload_new(c->pid, &h->blob->list));
-	(void)pthread_mutex_unlock(&h->blob->lock);
-	return err;
-}
-
-/* Begin with what the daemon has, unless there is one already. h may be NULL.
- */
-static int blob_begin(
-    struct fs *fs, struct caller *c, struct inode *n, const struct handle *h)
-{
-	struct blob_view *v;
-	int err = 0;
-
-	if (n->file->draft)
-		return 0;
-	v = view_new();
-	if (!handle_is_pending(fs, n))
-		err = blob_load_newest(fs, c, n, v);
-	for (int i = 0; i < FILE_FOLLOW_MAX && blob_is_removed(err); i++) {
-		inode_set_gone(fs->inodes, n);
-		if (file_find(fs, c, n))
-			break;
-		err = blob_load_newest(fs, c, n, v);
+	if (!b->commit_id[0])
+		remote_new_id(fs->remote, b->commit_id);
+	err = remote_commit(fs->remote, c, &at, &list,
+	    replaces ? 0 : b->base->attr.revision, b->commit_id, &attr);
+	if (!err) {
+		entry_changed(fs, c, n, &attr);
+		err = set_base_to_list(n, &list, &attr);
 	}
-	if (!err)
-		blob_set_draft(n, upload_new(c->pid, &v->list));
-	else if (blob_is_removed(err))
-		err = blob_begin_removed(c, n, h, err);
-	page_begin(n, v->list.size == 0);
-	blob_view_free(v);
+	/* Until the outcome is known, a retry needs the same idempotency key,
+	 * or it could append the same bytes again. */
+	if (err != TALLY_EUNKNOWN && err != TALLY_EINTR &&
+	    err != TALLY_ENOQUORUM && err != TALLY_EBUSY &&
+	    err != TALLY_ERATE && err != TALLY_ENOMEM)
+		b->commit_id[0] = '\0';
+	return entry_check(fs, c, n, &at, err);
+}
+
+static int commit_draft(struct fs *fs, struct caller *c, struct inode *n)
+{
+	tally_msec until = tally_clock_mono_ms() + CONFLICTS_MS;
+	int err = try_commit(fs, c, n);
+
+	for (unsigned conflicts = 0; err == TALLY_EPRECOND; conflicts++) {
+		if (tally_clock_mono_ms() > until)
+			return tally_fail(&c->msg, TALLY_EBUSY,
+			    "other clients change this blob too often; take a "
+			    "lock");
+		if (conflicts)
+			(void)usleep(
+			    (useconds_t)(tally_clock_mono_ns() %
+					 (MIN(conflicts,
+					      (unsigned)BACKOFF_STEPS) *
+					     BACKOFF_STEP_US)));
+		err = rebase(fs, c, n);
+		if (!err)
+			err = try_commit(fs, c, n);
+	}
 	return err;
 }
 
-/* Make it visible at the path that n has now. TALLY_ESTALE: it is not there. */
-static int blob_send(struct fs *fs, struct caller *c, struct inode *n,
-    struct remote_commit *m, struct tally_attr *out)
+/* A removed blob lives on in its draft, whose chunks must not be collected. */
+static void retain_chunks(struct fs *fs, struct caller *c, struct blob *b)
 {
-	struct tally_buf path;
-	int err;
+	struct blob_list list;
+	int err = draft_upload(b->draft, c, &list);
 
-	m->at.ino = inode_ino(fs->inodes, n);
-	m->at.parent = file_dir_ino(fs, n);
-	tally_buf_init(&path, TALLY_PATH_MAX + 1);
-	err = inode_path(fs->inodes, n, NULL, &path);
-	m->at.path = tally_buf_bytes(&path);
-	if (!err)
-		err = remote_commit(fs->remote, c, m, out);
-	tally_buf_fini(&path);
-	if (err == TALLY_ENOTFOUND && m->at.ino)
-		err = TALLY_ESTALE;
-	if (err == TALLY_ESTALE)
-		inode_set_gone(fs->inodes, n);
-	return err;
-}
-
-/* What was stored of n, for its pages and for the time when it is removed. */
-static void blob_keep_list(
-    struct inode *n, const struct remote_commit *m, uint64_t revision)
-{
-	struct blob_list l = {.size = m->size,
-	    .n = (uint32_t)blob_chunks(m->size),
-	    .hashes = m->hashes.p};
-	struct tally_buf *list = &n->file->list;
-
-	(void)pthread_mutex_lock(&n->lock);
-	tally_buf_reset(list);
-	blob_list_encode(&l, list);
-	n->file->list_revision = revision;
-	(void)pthread_mutex_unlock(&n->lock);
-	page_stored(n, tally_buf_bytes(list));
+	if (!err && list.n)
+		err = remote_chunks_retain(fs->remote, c, &list);
+	(void)err; /* the timer tries again */
 }
 
 static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 {
-	struct blob_draft *d = n->file->draft;
-	struct remote_commit m = {.size = 0};
-	struct tally_attr attr;
-	int err;
+	struct blob *b = blob_of(n);
+	int err = b->is_dirty && !n->is_removed ? commit_draft(fs, c, n) : 0;
 
-	if (!d || !upload_is_changed(d))
+	if (b->is_dirty && n->is_removed && !n->is_obsolete && n->opens) {
+		if (c->is_job && b->size > BLOB_CHUNK)
+			retain_chunks(fs, c, b);
+		b->has_failed = false;
+		entry_discard_batch(fs, n);
 		return 0;
-	err = upload_finish(fs, c, d, &m);
-	if (err)
-		return err;
-	handle_last_attr(n, &attr);
-	m.perm = attr.mode;
-	m.uid = attr.uid;
-	m.gid = attr.gid;
-	err = TALLY_ESTALE;
-	for (int i = 0; err == TALLY_ESTALE && i < FILE_FOLLOW_MAX; i++) {
-		err = file_find(fs, c, n);
-		if (err == TALLY_ESTALE)
-			return 0; /* it has no name any more: it goes nowhere,
-				   * and that is right; who has it open reads
-				   * on in the draft */
-		if (err)
-			return err;
-		m.excl = handle_is_pending(fs, n);
-		err = blob_send(fs, c, n, &m, &attr);
-		if (err != TALLY_EEXIST || !m.excl)
-			continue;
-		err = file_adopt(fs, c, n);
-		if (!err && n->file->adds && !m.size) { /* opened only */
-			blob_set_draft(n, NULL);
-			return 0;
-		}
-		if (!err)
-			err = TALLY_ESTALE;
 	}
-	if (err)
-		return err == TALLY_ESTALE ? file_fail_moving(c) : err;
-	handle_seen(n, &attr, &c->seen);
-	inode_settle(fs->inodes, n, attr.ino);
-	blob_keep_list(n, &m, attr.revision);
-	blob_set_draft(n, NULL);
-	return 0;
+	if (b->is_dirty && n->is_obsolete)
+		return TALLY_ESTALE;
+	b->has_failed = err && !n->is_removed;
+	if (b->has_failed)
+		return err;
+	if (b->is_dirty) {
+		end_edits(n);
+		(void)fs->invalidate(n->id, false);
+	}
+	return entry_commit_batch(fs, c, n);
 }
 
-int blob_sync(struct fs *fs, struct caller *c, struct inode *n)
-{
-	int err;
+/* --- changes, with the I/O lock held */
 
-	if (!blob_own_size(n, NULL, &(uint64_t){0}))
-		return 0;
-	err = file_enter(c, n);
-	if (err)
-		return err;
-	c->space = REMOTE_BLOBS;
-	err = blob_commit(fs, c, n);
-	file_leave(n);
+/* Return the failures that can be foreseen, because shells ignore those of
+ * close(2): no quorum, or no room in the quota. */
+static int check_store(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct blob *b = blob_of(n);
+	uint64_t left;
+	int err = load(fs, c, n, LOAD_TO_WRITE);
+
+	b->size_max = UINT64_MAX;
+	if (!err && !remote_quota_left(fs->remote, c, &left) &&
+	    left < BLOB_SIZE_MAX)
+		b->size_max = list_of_buf(b->base).size + left;
+	if (err == TALLY_ESTALE && !n->is_obsolete && n->opens)
+		err = 0;
+	b->is_checked = !err;
 	return err;
 }
 
-bool blob_own_size(struct inode *n, const struct caller *c, uint64_t *out_size)
+static int begin_change(struct fs *fs, struct caller *c, struct inode *n)
 {
-	int32_t pid = 0;
-	bool is_own;
+	struct blob *b = blob_of(n);
+	int err = b->has_failed || entry_has_batch(n)
+		      ? writeback_commit(fs, c, n)
+		      : 0;
 
-	(void)pthread_mutex_lock(&n->lock);
-	is_own = n->file && n->file->draft;
-	if (is_own)
-		upload_look(n->file->draft, out_size, &pid);
-	(void)pthread_mutex_unlock(&n->lock);
-	return is_own && (!c || file_is_own(n, pid, c));
-}
-
-/* The end of an open for writing. What the last one leaves was refused, or is
- * of a file without a name. */
-static void blob_end_write(struct caller *c, struct inode *n, enum page_use use)
-{
-	page_close(n, use);
-	if (file_enter(c, n))
-		return;
-	if (!page_is_written(n))
-		blob_set_draft(n, NULL);
-	file_leave(n);
-}
-
-static bool blob_is_late(void *arg)
-{
-	const tally_msec *until = arg;
-
-	return tally_clock_mono_ms() >= *until;
-}
-
-void blob_remind(struct fs *fs, struct inode *n)
-{
-	tally_msec until = tally_clock_mono_ms() + BLOB_REMIND_MS;
-	struct caller nobody = {.space = REMOTE_BLOBS,
-	    .interrupted = blob_is_late, /* its writer waits */
-	    .arg = &until};
-	int err;
-	bool has;
-
-	(void)pthread_mutex_lock(&n->lock);
-	has = n->file && n->file->draft;
-	(void)pthread_mutex_unlock(&n->lock);
-	if (!has || file_enter(&nobody, n))
-		return;
-	err = n->file->draft ? upload_remind(fs, &nobody, n->file->draft) : 0;
-	(void)err; /* there is time to try again */
-	file_leave(n);
-}
-
-/* --- opening */
-
-/* Which version h reads, if it only does that, for a successor of this process.
- */
-static void blob_note(struct handle *h)
-{
-	struct tally_attr attr;
-
-	handle_last_attr(h->inode, &attr);
-	if (!h->note || (h->flags & O_ACCMODE) != O_RDONLY)
-		return;
-	h->note->revision = attr.revision;
-	h->note->is_paged = h->page == PAGE_NEW || h->page == PAGE_SAME;
-}
-
-/* Who has page_write of n, and finds nothing in it. */
-static enum page_use blob_fills(const struct fs *fs, struct inode *n, int flags)
-{
-	return fs->cache && (flags & (O_ACCMODE | O_APPEND)) == O_WRONLY
-		   ? page_fill(n)
-		   : PAGE_WRITTEN;
-}
-
-static int blob_open_read(struct fs *fs, struct caller *c, struct inode *n,
-    struct blob_view *v, enum page_use *out)
-{
-	uint64_t size;
-	bool is_own = c->pid && blob_own_size(n, c, &size);
-	int err = is_own ? blob_sync(fs, c, n) : 0;
-
-	/* Its writer hears of that when it closes the file, or has. Who does
-	 * not have it open reads what there is. */
-	if (err && (err == TALLY_EINTR ||
-		       caller_holds(c->pid, n->id, inode_ino(fs->inodes, n))))
-		return err;
-	if (handle_is_pending(fs, n))
-		return tally_fail(&c->msg, TALLY_ENOTFOUND,
-		    "nothing was written to this new file yet");
-	err = view_load(fs, c, n, v, handle_load);
-	if (!err && fs->cache)
-		*out = page_open(n, &v->attr, tally_buf_bytes(&v->value));
-	if (*out == PAGE_LEFT)
-		err = TALLY_ESTALE;
-	if (!blob_is_removed(err))
-		return err;
-	if (c->pid && !estale_may_be_open(&fs->retry, c->pid, n->id))
-		return TALLY_ESTALE; /* the kernel looks the name up again */
-	/* It has, and others were faster again. Some open a file without
-	 * looking its name up. */
-	err = *out == PAGE_LEFT ? 0 : view_load(fs, c, n, v, handle_load_name);
+	if (!err && (!b->is_checked || !remote_is_writable(fs->remote)))
+		err = check_store(fs, c, n);
 	if (!err)
-		*out = page_pass(n);
-	return err;
-}
+		err = writeback_add(fs, c, n);
+	if (!err && !b->draft) {
+		struct blob_list list = list_of_buf(b->base);
 
-static int blob_open_write(struct fs *fs, struct caller *c, struct inode *n,
-    bool truncate, struct blob_view *v)
-{
-	int err = inode_ino(fs->inodes, n) ? handle_see_newest(fs, c, n) : 0;
-
-	if (blob_is_removed(err)) { /* the kernel looks the name up again */
-		inode_set_gone(fs->inodes, n);
-		if (!truncate ||
-		    !estale_is_second_open(&fs->retry, c->pid, n->id))
-			return TALLY_ESTALE;
-		err = 0; /* it was opened before */
-	}
-	if (err)
-		return err;
-	if (truncate)
-		err = file_enter(c, n);
-	else if (!handle_is_pending(fs, n))
-		err = view_load(fs, c, n, v, handle_load);
-	if (!err && truncate) {
-		blob_set_draft(n, upload_new(c->pid, NULL));
-		file_leave(n);
+		b->draft = draft_new(fs->remote, &list);
 	}
 	return err;
 }
 
-int blob_open(struct fs *fs, struct caller *c, struct inode *n, int flags,
-    struct handle **out)
+static bool has_only_truncation(const struct blob *b)
 {
-	bool writes = (flags & O_ACCMODE) != O_RDONLY;
-	enum page_use use = PAGE_NONE;
-	struct blob_view *v;
-	int err = writes ? page_write(n) : 0;
-
-	if (err)
-		return err;
-	v = view_new();
-	if (writes) {
-		use = PAGE_WRITTEN;
-		err = blob_open_write(fs, c, n, flags & O_TRUNC, v);
-		if (!err && (flags & O_TRUNC))
-			use = blob_fills(fs, n, flags);
-	} else {
-		err = blob_open_read(fs, c, n, v, &use);
-	}
-	if (err) {
-		if (writes)
-			blob_end_write(c, n, use);
-		blob_view_free(v);
-		return err;
-	}
-	*out = handle_new(fs, HANDLE_BLOB, n, flags, c, NULL);
-	(*out)->blob = v;
-	(*out)->page = use;
-	(*out)->waits = writes && (flags & O_TRUNC);
-	blob_note(*out);
-	return 0;
+	return b->is_dirty && b->edits.truncates && !b->edits.count &&
+	       !b->edits.appends;
 }
 
-struct handle *blob_created(
-    struct fs *fs, const struct caller *c, struct inode *n, int flags)
+static int write_draft(
+    struct fs *fs, struct caller *c, struct inode *n, struct file_write *w)
 {
-	struct handle *h = handle_new(fs, HANDLE_BLOB, n, flags, c, NULL);
-	struct caller nobody = {.pid = c->pid};
-
-	page_made(n);
-	h->page = blob_fills(fs, n, flags);
-	h->blob = view_new();
-	h->blob->has_list = true; /* of nothing */
-	if (!handle_is_pending(fs, n) || file_enter(&nobody, n))
-		return h;
-	if (!n->file->draft || (flags & O_TRUNC)) {
-		blob_set_draft(n, upload_new(c->pid, NULL));
-		n->file->adds = !(flags & O_TRUNC);
-	}
-	h->waits = true;
-	file_leave(n);
-	return h;
-}
-
-int blob_make(struct fs *fs, struct caller *c, const struct remote_at *at,
-    uint32_t perm, struct tally_attr *out)
-{
-	struct remote_commit m = {.at = *at,
-	    .excl = true,
-	    .perm = perm,
-	    .uid = c->uid,
-	    .gid = c->gid};
-
-	return remote_commit(fs->remote, c, &m, out);
-}
-
-/* --- writing */
-
-int blob_write(struct fs *fs, struct caller *c, struct handle *h,
-    uint64_t offset, struct tally_bytes body, size_t *out_done)
-{
-	struct inode *n = h->inode;
-	int err = file_enter(c, n);
-	int32_t pid;
-
-	if (err)
-		return err;
-	c->space = REMOTE_BLOBS;
-	if (c->is_memory)
-		c->pid = h->pid;
-	err = blob_begin(fs, c, n, h);
-	if (!err && (h->flags & O_APPEND) && !c->is_memory)
-		upload_look(n->file->draft, &offset, &pid);
-	if (!err)
-		err =
-		    upload_write(fs, c, n->file->draft, offset, body, out_done);
-	if (!err)
-		h->dirtied = true;
-	else
-		page_begin(n, false);
-	if (!err && (h->flags & (O_SYNC | O_DSYNC)))
-		err = blob_commit(fs, c, n);
-	file_leave(n);
-	return err;
-}
-
-static int blob_resize(struct fs *fs, struct caller *c, struct inode *n,
-    struct handle *h, uint64_t size)
-{
-	int err = file_enter(c, n);
-	bool had_draft;
-
-	if (err)
-		return err;
-	c->space = REMOTE_BLOBS;
-	n->file->adds = false;
-	had_draft = n->file->draft != NULL;
-	err = blob_begin(fs, c, n, h);
-	page_begin(n, false);
-	if (!err)
-		err = upload_resize(fs, c, n->file->draft, size);
-	if (!err && h)
-		h->dirtied = true;
-	else if (!err)
-		err = blob_commit(fs, c, n);
-	if (err && !had_draft) /* nobody would ever end it */
-		blob_set_draft(n, NULL);
-	file_leave(n);
-	return err;
-}
-
-int blob_truncate(struct fs *fs, struct caller *c, struct inode *n,
-    struct handle *h, uint64_t size)
-{
-	int err;
-
-	if (h)
-		return blob_resize(fs, c, n, h, size);
-	err = page_write(n);
-	if (err)
-		return err;
-	err = blob_resize(fs, c, n, NULL, size);
-	page_close(n, PAGE_WRITTEN);
-	return err;
-}
-
-/* Children of a shell close copies of its descriptor whenever they end, and a
- * shell itself does before anything is written: neither is the end. */
-int blob_flush(struct fs *fs, struct caller *c, struct handle *h)
-{
-	struct inode *n = h->inode;
-
-	if ((!h->dirtied && !h->waits) || !caller_same(h->pid, c->pid))
-		return 0;
-	if (!h->dirtied &&
-	    caller_holds(c->pid, n->id, inode_ino(fs->inodes, n)))
-		return 0;
-	return blob_sync(fs, c, n);
-}
-
-void blob_release(struct fs *fs, struct caller *c, struct handle *h)
-{
-	struct inode *n = h->inode;
+	struct blob *b = blob_of(n);
+	uint64_t old_size = draft_size(b->draft);
+	uint64_t offset = w->appends ? old_size : w->offset,
+		 end = offset + w->bytes.len;
 	int err = 0;
 
-	if ((h->flags & O_ACCMODE) == O_RDONLY)
-		return;
-	/* what somebody has begun since is not whole yet */
-	if (h->dirtied || h->waits)
-		err = blob_sync(fs, c, n);
-	if (err)
-		tally_log(TALLY_LOG_WARN, "a written blob was not stored",
-		    F_U64("ino", inode_ino(fs->inodes, n)), F_ERR(err),
-		    F_STR("text", c->msg.text), F_END);
-	blob_end_write(c, n, h->page);
-	h->page = PAGE_NONE;
+	w->done = 0;
+	if (end > old_size && end > b->size_max && b->is_dirty)
+		err = check_store(fs, c, n); /* there may be room by now */
+	if (!err && end > old_size && end > b->size_max)
+		err = tally_fail(&c->msg, TALLY_EQUOTA,
+		    "the tenant's quota limits this blob to %" PRIu64
+		    " bytes; see limits.json",
+		    b->size_max);
+	if (!err)
+		err = draft_write(b->draft, c, offset, w->bytes, &w->done);
+	if (w->done)
+		edits_write(&b->edits, offset, w->done, w->appends);
+	if (w->done || draft_size(b->draft) != old_size)
+		set_dirty(n, true);
+	return w->done && !w->is_mapping ? 0 : err;
 }
+
+static int blob_write(
+    struct fs *fs, struct caller *c, struct handle *h, struct file_write *w)
+{
+	struct inode *n = h->inode;
+	int err = inode_begin_io(c, n);
+
+	if (err)
+		return err;
+	err = begin_change(fs, c, n);
+	if (!err)
+		err = write_draft(fs, c, n, w);
+	/* As in keys/, a refused first write leaves the old content. */
+	if (err && err != TALLY_EINTR && has_only_truncation(blob_of(n)))
+		writeback_discard(fs, n, err);
+	if (!err && (h->flags & (O_SYNC | O_DSYNC)))
+		err = writeback_commit(fs, c, n);
+	inode_end_io(n);
+	return err;
+}
+
+/* Replace the draft, including any changes, by an empty one. */
+static int begin_replacement(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct blob *b = blob_of(n);
+	int err = entry_has_batch(n) ? writeback_commit(fs, c, n) : 0;
+
+	if (!err)
+		err = writeback_add(fs, c, n);
+	if (err)
+		return err;
+	drop_draft(b);
+	b->draft = draft_new(fs->remote, &(struct blob_list){0});
+	b->has_failed = false;
+	b->commit_id[0] = '\0';
+	edits_truncate(&b->edits, 0);
+	set_dirty(n, true);
+	return 0;
+}
+
+static int blob_truncate(
+    struct fs *fs, struct caller *c, struct inode *n, uint64_t size)
+{
+	struct blob *b = blob_of(n);
+	bool was_removed = n->is_removed;
+	int err = writeback_commit(fs, c, n);
+
+	if (err && (size || err == TALLY_EINTR))
+		return err;
+	if (err) /* truncating to 0 must work when the quota is exceeded */
+		writeback_discard(fs, n, err);
+	err = begin_change(fs, c, n);
+	if (!err && n->is_removed && !was_removed)
+		err = TALLY_ESTALE; /* the caller may have meant the name */
+	if (!err)
+		err = draft_resize(b->draft, c, size);
+	if (!err) {
+		edits_truncate(&b->edits, size);
+		set_dirty(n, true);
+		err = blob_commit(fs, c, n);
+	}
+	if (err && !was_removed) {
+		blob_discard(fs, n);
+		writeback_remove(fs, n);
+	}
+	return err;
+}
+
+/* --- reading */
+
+/* Load a newer version if a lock demands it, or if the attributes show one. A
+ * lock on any file can protect one that is open for writing. */
+static int update(
+    struct fs *fs, struct caller *c, struct inode *n, bool compares_attr)
+{
+	struct blob *b = blob_of(n);
+	bool is_locked = b->must_load, is_outdated;
+	int err;
+
+	inode_lock(n);
+	is_outdated = compares_attr && n->opens && b->base && !b->is_dirty &&
+		      !b->is_frozen &&
+		      b->base->attr.revision < n->attr.last.revision;
+	handle_each(h, n)
+	{
+		is_locked |= handle_is_writable(h) && b->grants != fs->grants &&
+			     !b->is_dirty;
+	}
+	inode_unlock(n);
+	if ((!is_locked && !is_outdated) || n->is_removed)
+		return 0;
+	err = inode_begin_io(c, n);
+	if (err)
+		return err;
+	if (atomic_exchange(&b->must_load, false))
+		err = writeback_commit(fs, c, n);
+	if (!err)
+		err =
+		    load(fs, c, n, is_locked ? LOAD_IN_PLACE : LOAD_OR_FREEZE);
+	if (err && is_locked)
+		b->must_load = true;
+	inode_end_io(n);
+	return n->is_removed ? 0 : err;
+}
+
+static int blob_revalidate(struct fs *fs, struct caller *c, struct inode *n)
+{
+	return n->opens ? update(fs, c, n, true) : 0;
+}
+
+static bool blob_refresh(struct fs *fs, struct handle *locked)
+{
+	(void)fs;
+	blob_of(locked->inode)->must_load = true;
+	return true;
+}
+
+static int blob_getattr(
+    struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
+{
+	struct tally_attr attr;
+	const struct blob *b;
+	int err = entry_get_attr(fs, c, n, &attr);
+
+	if (err)
+		return err;
+	err = blob_revalidate(fs, c, n);
+	if (err && err != TALLY_ESTALE)
+		return err;
+	inode_lock(n);
+	b = n->data;
+	if (b && (b->is_dirty || (n->opens && b->base))) {
+		attr.size = b->is_dirty ? b->size : b->base->attr.size;
+		if (!(n->batch.changes.set & REMOTE_SET_MTIME))
+			attr.mtime_ns =
+			    b->is_dirty ? b->mtime_ns : b->base->attr.mtime_ns;
+		if (b->is_dirty)
+			attr.ctime_ns = MAX(attr.ctime_ns, b->mtime_ns);
+	}
+	inode_unlock(n);
+	entry_stat(fs, n, &attr, false, out);
+	out->attr_ms = fs->cache && !count_writers(n) ? ATTR_MS : 0;
+	return 0;
+}
+
+static int read_base(struct caller *c, struct handle *h, uint64_t offset,
+    size_t len, struct tally_buf *out)
+{
+	const struct blob_file *f = h->data;
+	struct blob *b = blob_of(h->inode);
+	struct shared_buf *base;
+	struct blob_list list;
+	int err;
+
+	inode_lock(h->inode);
+	base = shared_buf_ref(b->base);
+	/* The kernel has dropped older pages when it opened h. */
+	if (h->uses_pages && f->generation == b->generation)
+		b->paged_generation = b->generation;
+	inode_unlock(h->inode);
+	list = list_of_buf(base);
+	err = reader_read(f->reader, c, &list, offset, len, out);
+	shared_buf_unref(base);
+	return err;
+}
+
+static int blob_read(struct fs *fs, struct caller *c, struct handle *h,
+    uint64_t offset, size_t len, struct file_data *out)
+{
+	struct inode *n = h->inode;
+	struct blob *b = blob_of(n);
+	bool uses_draft;
+	int err = update(fs, c, n, false);
+
+	inode_lock(n);
+	uses_draft = b->is_dirty || handle_is_writable(h);
+	inode_unlock(n);
+	if (!err && uses_draft && !(err = inode_begin_io(c, n))) {
+		uses_draft = b->draft != NULL;
+		if (uses_draft)
+			err = draft_read(b->draft, c, offset, len, &out->buf);
+		inode_end_io(n);
+	}
+	return err || uses_draft ? err
+				 : read_base(c, h, offset, len, &out->buf);
+}
+
+/* --- opening and closing */
+
+/* A truncation without data waits for the last close of its handle. */
+static int commit_on_close(
+    struct fs *fs, struct caller *c, struct handle *h, bool is_release)
+{
+	struct inode *n = h->inode;
+
+	entry_end_batching(n);
+	if (has_only_truncation(blob_of(n)) && !entry_has_batch(n) &&
+	    (!h->truncation ||
+		(!is_release && !handle_is_last_close(fs, c, h))))
+		return 0;
+	return writeback_commit(fs, c, n);
+}
+
+static int blob_flush(
+    struct fs *fs, struct caller *c, struct handle *h, uint64_t owner)
+{
+	int err = inode_begin_io(c, h->inode);
+
+	(void)owner;
+	if (err)
+		return err;
+	err = commit_on_close(fs, c, h, false);
+	inode_end_io(h->inode);
+	return err;
+}
+
+static int blob_release(struct fs *fs, struct caller *c, struct handle *h)
+{
+	struct inode *n = h->inode;
+	struct blob *b = blob_of(n);
+	int err;
+
+	if (!handle_is_writable(h) && !n->is_removed)
+		return 0;
+	err = inode_begin_io(c, n);
+	if (err)
+		return err;
+	err = commit_on_close(fs, c, h, true);
+	if (n->is_removed ? n->opens == 1
+			  : count_writers(n) == 1 && (err || !b->is_dirty)) {
+		blob_discard(fs, n);
+		writeback_remove(fs, n);
+		(void)fs->invalidate(n->id, false);
+	}
+	inode_end_io(n);
+	return 0; /* writeback_commit() has reported a failure */
+}
+
+static void blob_free_file(struct handle *h)
+{
+	struct blob_file *f = h->data;
+
+	reader_free(f->reader);
+	free(f);
+}
+
+static const struct file_ops blob_file_ops = {
+    .read = blob_read,
+    .write = blob_write,
+    .flush = blob_flush,
+    .fsync = entry_fsync,
+    .release = blob_release,
+    .free = blob_free_file,
+};
+
+/* Find the version that h starts with, with the I/O lock held. */
+static int open_version(struct fs *fs, struct caller *c, struct handle *h)
+{
+	struct inode *n = h->inode;
+	struct blob *b = blob_of(n);
+	struct tally_attr attr;
+	int err = 0;
+
+	attr_cache_last(n, &attr);
+	if ((h->flags & O_CREAT) && !b->base && !attr.size)
+		return set_base_to_list(n, &(struct blob_list){0}, &attr);
+	if (!b->is_dirty)
+		err = load(fs, c, n,
+		    c->is_retry && handle_is_writable(h) ? LOAD_IN_PLACE
+							 : LOAD_OR_FREEZE);
+	/* On the second attempt, share what the other handles have. */
+	if (err == TALLY_ESTALE && c->is_retry && n->opens && b->base &&
+	    !n->is_obsolete)
+		err = 0;
+	if (!err && (h->flags & O_TRUNC) && handle_is_writable(h)) {
+		err = begin_replacement(fs, c, n);
+		h->truncation = TRUNC_PENDING;
+	}
+	return err;
+}
+
+static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
+{
+	struct inode *n = h->inode;
+	struct blob *b = blob_of(n);
+	struct blob_file *f;
+	int err = entry_open(fs, c, h);
+
+	if (!err)
+		err = inode_begin_io(c, n);
+	if (err)
+		return err;
+	err = open_version(fs, c, h);
+	if (!err) {
+		f = h->data = tally_new(struct blob_file);
+		f->reader = reader_new(fs->remote);
+		f->generation = b->generation;
+		h->ops = &blob_file_ops;
+		h->uses_pages = fs->cache && !handle_is_writable(h);
+		h->keeps_pages = b->paged_generation == b->generation;
+		h->note->revision =
+		    handle_is_writable(h) ? 0 : b->base->attr.revision;
+		h->note->unstored = b->is_dirty && handle_is_writable(h);
+		handle_attach(h);
+	}
+	inode_end_io(n);
+	if (!err && !h->keeps_pages)
+		(void)fs->invalidate(
+		    n->id, false); /* the size may be outdated */
+	return err;
+}
+
+const struct inode_ops blob_ops = {
+    .getattr = blob_getattr,
+    .setattr = entry_setattr,
+    .getxattr = entry_getxattr,
+    .setxattr = entry_setxattr,
+    .open = blob_open,
+    .rebind = entry_rebind,
+    .free = blob_free,
+    .truncate = blob_truncate,
+    .commit = blob_commit,
+    .discard = blob_discard,
+    .revalidate = blob_revalidate,
+    .refresh = blob_refresh,
+};

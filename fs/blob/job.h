@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * One chunk on its way from or to the daemon, in a thread of its own, while the
- * one before it is read, or the next one written.
+ * The transfer of one chunk on a thread of its own, so that it overlaps with
+ * reading or writing the next. A job has one user at a time.
  */
 #ifndef TALLY_FS_BLOB_JOB_H
 #define TALLY_FS_BLOB_JOB_H
@@ -9,32 +9,29 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "base/buf.h"
-#include "fs/util/caller.h"
-#include "fs/core/fs.h"
-#include "wire/blob.h"
+#include "fs/rpc/remote_fs.h"
 
-/* All zero: there is none. */
+/* All zero is an idle job. */
 struct blob_job {
-	struct fs *fs;
-	bool is_put;                 /* else it is fetched */
-	uint8_t hash[BLOB_HASH_LEN]; /* in to fetch, out to put */
+	struct remote *remote;
+	bool is_upload;
+	uint8_t hash[BLOB_HASH_LEN]; /* in for a download, out for an upload */
 	struct tally_buf data;
-	/* the job's own */
+	/* Private. */
 	pthread_t thread;
 	bool is_running;
-	_Atomic bool is_over;
+	_Atomic bool is_cancelled;
 	int err;
 };
 
-/* Until job_wait or job_stop all that j has is the thread's. */
+/* Start the transfer. j belongs to the thread until job_wait or job_stop. */
 void job_start(struct blob_job *j);
-/* The same at once, for c. */
+/* Perform the transfer on the calling thread. */
 int job_run(struct blob_job *j, struct caller *c) TALLY_MUST_CHECK;
-/* It is done. What has failed is tried once more for c, so an error is one of
- * now. TALLY_EINTR: c does not wait any longer; it may still be running. */
+/* Wait for the transfer and repeat it if it failed, so an error is current.
+ * After TALLY_EINTR the job may still be running. */
 int job_wait(struct blob_job *j, struct caller *c) TALLY_MUST_CHECK;
-/* Nobody needs it any more; its data may be used again, or freed. */
+/* Cancel the transfer. j->data can then be reused or freed. */
 void job_stop(struct blob_job *j);
 
 #endif

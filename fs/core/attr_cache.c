@@ -1,298 +1,233 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// What is known of an inode, how true that is, and what the kernel was told.
 #include <config.h>
 
-#include "fs/core/handle.h"
+#include "fs/core/attr_cache.h"
 
-#include <fcntl.h>
-#include <pthread.h>
+#include <sys/param.h>
 
-#include "fs/blob/blob.h"
 #include "fs/util/invalidation_map.h"
-#include "fs/kv/file.h"
-#include "fs/supervisor/supervisor.h"
-#include "fs/kv/keys.h"
-#include "wire/path.h"
 
-bool handle_is_open(struct inode *n)
+enum { CATCH_UP_MS = 1000 }; /* by then the feed counts as disconnected */
+
+static const uint32_t file_types[] = {
+    [TALLY_KIND_FILE] = S_IFREG,
+    [TALLY_KIND_DIR] = S_IFDIR,
+    [TALLY_KIND_SYMLINK] = S_IFLNK,
+    [TALLY_KIND_FIFO] = S_IFIFO,
+    [TALLY_KIND_SOCKET] = S_IFSOCK,
+    [TALLY_KIND_CHAR] = S_IFCHR,
+    [TALLY_KIND_BLOCK] = S_IFBLK,
+};
+
+uint32_t attr_file_type(enum tally_kind kind)
 {
-	bool open;
-
-	(void)pthread_mutex_lock(&n->lock);
-	open = !list_empty(&n->handles);
-	(void)pthread_mutex_unlock(&n->lock);
-	return open;
+	return kind <= TALLY_KIND_BLOCK ? file_types[kind] : 0;
 }
 
-bool handle_is_pending(struct fs *fs, const struct inode *n)
+enum tally_kind attr_kind(uint32_t mode)
 {
-	return !n->row && inode_ino(fs->inodes, n) == 0;
+	enum tally_kind kind = TALLY_KIND_BLOCK;
+
+	while (kind && file_types[kind] != (mode & S_IFMT))
+		kind--;
+	return kind;
 }
 
-static bool handle_is_kind(
-    struct inode *n, enum tally_kind kind, unsigned flags)
+void attr_to_stat(
+    const struct fs *fs, const struct tally_attr *attr, struct stat *out)
 {
-	struct tally_attr attr;
+	const struct fs_show *show = &fs->show;
 
-	handle_last_attr(n, &attr);
-	return attr.kind == kind && (attr.flags & flags) == flags;
+	*out = (struct stat){.st_ino = attr->ino,
+	    .st_nlink = attr->nlink,
+	    .st_mode = attr_file_type(attr->kind) | (attr->mode & ~show->umask),
+	    .st_uid = show->set_uid ? show->uid : attr->uid,
+	    .st_gid = show->set_gid ? show->gid : attr->gid,
+	    .st_rdev = attr->rdev,
+	    .st_size = (off_t)attr->size,
+	    .st_blocks = ((off_t)attr->size + 511) / 512,
+	    /* opendir(3) allocates a buffer of this size. */
+	    .st_blksize = attr->kind == TALLY_KIND_DIR ? 65536 : FS_IO_BLOCK};
+	fs_set_time(&out->st_mtim, attr->mtime_ns);
+	fs_set_time(&out->st_ctim, attr->ctime_ns);
+	fs_set_time(
+	    &out->st_atim, attr->has_atime ? attr->atime_ns : attr->mtime_ns);
 }
 
-bool handle_is_dir(struct inode *n)
+bool attr_is_same_version(
+    const struct tally_attr *a, const struct tally_attr *b)
 {
-	return handle_is_kind(n, TALLY_KIND_DIR, 0);
+	return a->revision == b->revision && a->ino == b->ino &&
+	       a->mtime_ns == b->mtime_ns;
 }
 
-bool handle_is_implicit(struct inode *n)
+void attr_cache_set(struct fs *fs, struct inode *n,
+    const struct tally_attr *attr, const struct caller_seen *seen, bool is_own)
 {
-	return handle_is_kind(n, TALLY_KIND_DIR, TALLY_ATTR_IMPLICIT);
-}
+	struct inode_attr *a = &n->attr;
+	bool is_outdated = false;
 
-void handle_seen(struct inode *n, const struct tally_attr *attr,
-    const struct caller_seen *seen)
-{
-	(void)pthread_mutex_lock(&n->lock);
-	if (!seen->revision || seen->revision >= n->seen.revision) {
-		n->attr = *attr;
-		n->seen = *seen;
-		n->attr_at_ms = tally_clock_mono_ms();
-		n->attr_pid = 0;
+	inode_lock(n);
+	if (seen->revision >= a->seen.revision) {
+		if (a->last.revision != attr->revision) {
+			is_outdated = a->lent_revision && !is_own;
+			a->has_foreign_change |=
+			    !is_own || attr->version != a->last.version + 1;
+		}
+		a->last = *attr;
+		a->seen = *seen;
 	}
-	(void)pthread_mutex_unlock(&n->lock);
+	inode_unlock(n);
+	/* The feed may be slower, and fstat(2) must match what is read. */
+	if (is_outdated)
+		(void)fs->invalidate(n->id, false);
 }
 
-void handle_see_moved(struct inode *n, uint64_t revision)
+void attr_cache_last(struct inode *n, struct tally_attr *out)
 {
-	(void)pthread_mutex_lock(&n->lock);
-	if (revision > n->seen.revision)
-		n->seen = (struct caller_seen){.revision = revision};
-	(void)pthread_mutex_unlock(&n->lock);
+	inode_lock(n);
+	*out = n->attr.last;
+	inode_unlock(n);
 }
 
-bool handle_is_newer(struct inode *n, const struct caller_seen *seen)
+void attr_cache_set_local(struct inode *n, const struct tally_attr *attr)
 {
-	bool newer;
-
-	(void)pthread_mutex_lock(&n->lock);
-	newer = n->seen.revision > seen->revision;
-	(void)pthread_mutex_unlock(&n->lock);
-	return newer;
+	inode_lock(n);
+	n->attr.last = *attr;
+	inode_unlock(n);
 }
 
-/* Is attr, which n has, true? n->lock is held. */
-static bool handle_is_true(struct fs *fs, const struct inode *n,
-    struct tally_bytes path, struct tally_attr *attr)
+bool attr_cache_take_foreign(struct inode *n)
 {
-	const struct caller_seen *seen = &n->seen;
+	bool has_changed;
 
-	if (seen->revision >= n->moved_revision)
-		return invalidation_map_is_true(
-		    fs->cache, path, seen->revision, seen->asked_ms);
-	/* this mount has done something in it since: that is its time now, if
-	 * nothing else has happened */
-	if ((attr->flags & TALLY_ATTR_IMPLICIT) ||
-	    n->moved_ns <= attr->mtime_ns || n->moved_ns <= attr->ctime_ns)
-		return false;
-	attr->mtime_ns = attr->ctime_ns = n->moved_ns;
-	return invalidation_map_is_true_but(
-	    fs->cache, path, seen->revision, seen->asked_ms, n->moved_revision);
+	inode_lock(n);
+	has_changed = n->attr.has_foreign_change;
+	n->attr.has_foreign_change = false;
+	inode_unlock(n);
+	return has_changed;
+}
+
+void attr_cache_reset(struct inode *n)
+{
+	inode_lock(n);
+	n->attr = (struct inode_attr){.last = n->attr.last};
+	inode_unlock(n);
+}
+
+static bool is_watched(const struct fs *fs, const struct inode *n)
+{
+	return n->space == SPACE_KEYS && invalidation_map_is_on(fs->cache);
 }
 
 bool attr_cache_get(struct fs *fs, struct inode *n, struct tally_attr *out)
 {
-	struct tally_buf path;
-	bool knows;
+	struct inode_attr a;
+	struct remote_at at;
+	uint64_t known = 0;
 
-	if (keys_space(n) || !invalidation_map_is_on(fs->cache))
+	inode_lock(n);
+	a = n->attr;
+	inode_unlock(n);
+	*out = a.last;
+	if (!is_watched(fs, n) || n->is_removed ||
+	    inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &at))
 		return false;
-	tally_buf_init(&path, TALLY_PATH_MAX + 1);
-	knows = inode_path(fs->inodes, n, NULL, &path) == 0;
-	(void)pthread_mutex_lock(&n->lock);
-	*out = n->attr;
-	knows = knows && handle_is_true(fs, n, tally_buf_bytes(&path), out);
-	(void)pthread_mutex_unlock(&n->lock);
-	tally_buf_fini(&path);
-	return knows;
-}
-
-void handle_moved(struct inode *dir, uint64_t revision, int64_t ns)
-{
-	(void)pthread_mutex_lock(&dir->lock);
-	if (revision > dir->moved_revision) {
-		dir->moved_revision = revision;
-		dir->moved_ns = ns;
+	if (a.own_revision > a.seen.revision && a.own_ns > a.last.ctime_ns &&
+	    !(a.last.flags & TALLY_ATTR_IMPLICIT)) {
+		out->mtime_ns = out->ctime_ns = a.own_ns;
+		known = a.own_revision;
 	}
-	(void)pthread_mutex_unlock(&dir->lock);
+	return invalidation_map_is_valid(
+	    fs->cache, tally_bytes_str(at.path), &a.seen, known);
 }
 
-bool handle_is_version(const struct tally_attr *a, const struct tally_attr *b)
+bool attr_cache_catch_up(struct fs *fs, const struct caller *c)
 {
-	return a->revision == b->revision && a->ino == b->ino &&
-	       a->kind == b->kind && a->mtime_ns == b->mtime_ns;
-}
+	uint64_t seen = remote_seen_revision(fs->remote);
 
-bool handle_tell(struct fs *fs, struct inode *n, const struct tally_attr *attr)
-{
-	struct tally_attr now;
-	bool tell;
-
-	if (keys_space(n) || !invalidation_map_is_on(fs->cache))
+	if (!invalidation_map_is_on(fs->cache))
 		return false;
-	(void)pthread_mutex_lock(&n->lock);
-	tell = n->seen.revision &&
-	       !(n->file &&
-		   (n->file->busy || write_buffer_waits(&n->file->stage)));
-	if (tell && (!n->told_revision || n->seen.revision < n->told_revision))
-		n->told_revision = n->seen.revision;
-	(void)pthread_mutex_unlock(&n->lock);
-	/* in this order: either the feed sees that it was told, or this sees
-	 * what the feed has said */
-	return tell && attr_cache_get(fs, n, &now) &&
-	       handle_is_version(&now, attr);
+	if (invalidation_map_wait(fs->cache, c, seen, CATCH_UP_MS))
+		return true;
+	invalidation_map_raise(fs->cache, seen);
+	return false;
 }
 
-void handle_tell_pages(struct inode *n)
+void attr_cache_note(struct fs *fs, const struct caller *c, struct inode *n,
+    const char *name, bool is_name)
 {
-	(void)pthread_mutex_lock(&n->lock);
-	n->told_revision = 1;
-	(void)pthread_mutex_unlock(&n->lock);
+	struct remote_at at;
+
+	if (!fs->cache || n->space != SPACE_KEYS)
+		return;
+	if (inode_address(fs->inodes, n, name, INODE_BY_PATH, &at))
+		(void)attr_cache_catch_up(fs, c); /* the feed knows the path */
+	else
+		invalidation_map_note(fs->cache, c->seen.revision,
+		    tally_bytes_str(at.path), is_name);
 }
 
-bool attr_cache_invalidate(struct inode *n, uint64_t revision)
+void attr_cache_touch_dir(struct inode *dir, uint64_t revision, int64_t ns)
 {
-	bool told;
-
-	(void)pthread_mutex_lock(&n->lock);
-	n->foreign += revision != n->own_revision;
-	told = n->told_revision && n->told_revision < revision;
-	if (told)
-		n->told_revision = 0;
-	(void)pthread_mutex_unlock(&n->lock);
-	return told;
+	inode_lock(dir);
+	if (revision > dir->attr.own_revision) {
+		dir->attr.own_revision = revision;
+		dir->attr.own_ns = ns;
+	}
+	inode_unlock(dir);
 }
 
-void handle_last_attr(struct inode *n, struct tally_attr *out)
+uint64_t attr_cache_min_revision(
+    struct fs *fs, struct inode *n, const char *name)
 {
-	(void)pthread_mutex_lock(&n->lock);
-	*out = n->attr;
-	(void)pthread_mutex_unlock(&n->lock);
+	uint64_t own = n->name_revision, last;
+	struct remote_at at;
+
+	if (!is_watched(fs, n))
+		return 0;
+	if (inode_address(fs->inodes, n, name, INODE_BY_PATH, &at)) {
+		own = remote_seen_revision(fs->remote);
+		last = invalidation_map_latest(fs->cache);
+	} else {
+		last =
+		    invalidation_map_last(fs->cache, tally_bytes_str(at.path));
+	}
+	return MAX(own, last);
 }
 
-bool handle_own_size(
-    struct fs *fs, struct inode *n, const struct caller *c, uint64_t *out_size)
+bool attr_cache_lend(
+    struct fs *fs, struct inode *n, const struct tally_attr *attr)
 {
-	int32_t writer = file_writer(n);
-	bool own;
+	struct inode_attr *a = &n->attr;
+	struct tally_attr valid;
 
-	if (n->is_blob)
-		return blob_own_size(n, c, out_size) ||
-		       (file_is_mapped(fs, n) &&
-			   blob_own_size(n, NULL, out_size));
-	own = writer && (file_is_own(n, writer, c) || file_may_write(n, c) ||
-			    file_is_mapped(fs, n));
-	if (!own)
+	if (!is_watched(fs, n) || inode_has_stale_name(fs->inodes, n))
 		return false;
-	(void)pthread_mutex_lock(&n->lock);
-	own = write_buffer_waits(&n->file->stage);
-	if (own)
-		*out_size = n->file->stage.content.len;
-	(void)pthread_mutex_unlock(&n->lock);
-	return own;
+	inode_lock(n);
+	if (!a->lent_revision)
+		a->lent_revision = a->seen.revision;
+	inode_unlock(n);
+	/* In this order, either the feed sees the loan or we see the change. */
+	return attr_cache_get(fs, n, &valid) &&
+	       attr_is_same_version(&valid, attr);
 }
 
-bool handle_orphan_size(struct inode *n, uint64_t *out_size)
+void attr_cache_lend_any(struct inode *n)
 {
-	bool is;
-
-	(void)pthread_mutex_lock(&n->lock);
-	is = n->file && n->file->stage.state == WRITE_BUFFER_ORPHAN;
-	if (is)
-		*out_size = n->file->stage.content.len;
-	(void)pthread_mutex_unlock(&n->lock);
-	return is;
+	inode_lock(n);
+	n->attr.lent_revision = 1;
+	inode_unlock(n);
 }
 
-struct shared_buf *handle_pinned(struct inode *n, const struct caller *c)
+bool attr_cache_recall(struct inode *n, uint64_t revision)
 {
-	tally_msec now = tally_clock_mono_ms();
-	struct shared_buf *pin = NULL;
+	bool is_lent;
 
-	(void)pthread_mutex_lock(&n->lock);
-	list_each(p, &n->handles)
-	{
-		struct handle *h = list_of(p, struct handle, link);
-
-		if (h->pin && !h->at_end && !h->refresh && h->pid == c->pid &&
-		    (h->flags & O_ACCMODE) == O_RDONLY &&
-		    now - h->opened_ms < HANDLE_STAT_MS) {
-			pin = h->pin;
-			h->sized = true;
-		}
-	}
-	if (pin)
-		(void)shared_buf_ref(pin);
-	(void)pthread_mutex_unlock(&n->lock);
-	return pin;
-}
-
-/* Was that the only change since this version? Then it has the same bytes. */
-static bool handle_is_next(
-    const struct shared_buf *pin, const struct tally_attr *attr)
-{
-	return pin->attr.ino == attr->ino &&
-	       pin->attr.version + 1 == attr->version;
-}
-
-/* The bytes of a pinned version are still the same, and so is their time
- * unless it was what was set. */
-void handle_changed(
-    struct inode *n, const struct tally_attr *attr, bool mtime_set)
-{
-	(void)pthread_mutex_lock(&n->lock);
-	page_changed(n, attr, mtime_set);
-	if (n->value && handle_is_next(n->value, attr))
-		n->value->attr = *attr;
-	list_each(p, &n->handles)
-	{
-		struct handle *h = list_of(p, struct handle, link);
-
-		if (!h->pin)
-			continue;
-		if (handle_is_next(h->pin, attr)) {
-			h->pin->attr = *attr;
-			if (h->note)
-				h->note->revision = attr->revision;
-			continue;
-		}
-		h->pin->attr.mode = attr->mode;
-		h->pin->attr.uid = attr->uid;
-		h->pin->attr.gid = attr->gid;
-		h->pin->attr.ctime_ns = attr->ctime_ns;
-		h->pin->attr.atime_ns = attr->atime_ns;
-		h->pin->attr.has_atime = attr->has_atime;
-		if (mtime_set)
-			h->pin->attr.mtime_ns = attr->mtime_ns;
-	}
-	(void)pthread_mutex_unlock(&n->lock);
-}
-
-bool handle_has_bytes(struct inode *n)
-{
-	bool has;
-
-	(void)pthread_mutex_lock(&n->lock);
-	has = n->file && n->file->stage.state == WRITE_BUFFER_DIRTY;
-	(void)pthread_mutex_unlock(&n->lock);
-	return has;
-}
-
-bool handle_is_refused(struct inode *n)
-{
-	bool refused;
-
-	(void)pthread_mutex_lock(&n->lock);
-	refused = n->file && n->file->err;
-	(void)pthread_mutex_unlock(&n->lock);
-	return refused;
+	inode_lock(n);
+	is_lent = n->attr.lent_revision && n->attr.lent_revision < revision;
+	if (is_lent)
+		n->attr.lent_revision = 0;
+	inode_unlock(n);
+	return is_lent;
 }

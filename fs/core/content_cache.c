@@ -3,126 +3,89 @@
 
 #include "fs/core/content_cache.h"
 
-#include <stdatomic.h>
+#include <stdlib.h>
 
-#include "fs/util/invalidation_map.h"
-#include "fs/kv/keys_priv.h"
+#include "base/mem.h"
 
-static _Atomic size_t kept_bytes;
+struct content_cache {
+	struct inode_table *inodes;
+	size_t max_bytes;
+	pthread_mutex_t lock; /* taken before the inode table's */
+	struct list lru;      /* least recently used first */
+	size_t bytes;
+};
 
-/* pin may be NULL. */
-static void kept_set(struct inode *n, struct shared_buf *pin)
+struct content_cache *content_cache_new(struct inode_table *t, size_t max_bytes)
 {
-	struct shared_buf *old;
+	struct content_cache *k = tally_new(struct content_cache);
 
-	if (pin)
-		atomic_fetch_add(&kept_bytes, shared_buf_ref(pin)->len);
-	(void)pthread_mutex_lock(&n->lock);
-	old = n->value;
-	n->value = pin;
-	(void)pthread_mutex_unlock(&n->lock);
-	if (old)
-		atomic_fetch_sub(&kept_bytes, old->len);
-	shared_buf_unref(old);
+	k->inodes = t;
+	k->max_bytes = max_bytes;
+	(void)pthread_mutex_init(&k->lock, NULL);
+	list_init(&k->lru);
+	return k;
 }
 
-bool content_cache_has(struct inode *n)
+static size_t charge(const struct shared_buf *buf)
 {
-	bool has;
-
-	(void)pthread_mutex_lock(&n->lock);
-	has = n->value;
-	(void)pthread_mutex_unlock(&n->lock);
-	return has;
+	return CONTENT_CACHE_OVERHEAD + (buf ? buf->len : 0);
 }
 
-void content_cache_drop(struct inode *n)
+static void evict(struct content_cache *k, struct inode *n)
 {
-	kept_set(n, NULL);
-}
-
-static void kept_drop_one(struct inode *n, void *arg)
-{
-	(void)arg;
-	content_cache_drop(n);
-}
-
-static void kept_add(struct fs *fs, struct inode *n, struct shared_buf *pin)
-{
-	if (atomic_load(&kept_bytes) > CONTENT_CACHE_ALL_MAX)
-		inode_each(fs->inodes, kept_drop_one, NULL);
-	kept_set(n, pin);
-}
-
-void content_cache_read(struct fs *fs, struct inode *n, struct shared_buf *pin)
-{
-	if (invalidation_map_is_on(fs->cache) &&
-	    pin->len <= CONTENT_CACHE_READ_MAX)
-		kept_add(fs, n, pin);
-}
-
-/* NULL: it is not to be kept. */
-static struct shared_buf *kept_copy(
-    struct fs *fs, const struct inode *n, struct tally_bytes bytes, size_t max)
-{
-	struct tally_buf copy;
-
-	if (keys_space(n) || !invalidation_map_is_on(fs->cache) ||
-	    bytes.len > max)
-		return NULL;
-	tally_buf_init(&copy, bytes.len);
-	tally_buf_put(&copy, bytes.p, bytes.len);
-	return shared_buf_new(&copy);
-}
-
-void content_cache_written(struct fs *fs, struct inode *n,
-    const struct tally_attr *attr, struct tally_bytes value)
-{
-	struct shared_buf *pin =
-	    kept_copy(fs, n, value, CONTENT_CACHE_WRITTEN_MAX);
-
-	if (!pin)
+	if (list_empty(&n->content.link))
 		return;
-	pin->attr = *attr;
-	kept_add(fs, n, pin);
-	shared_buf_unref(pin);
+	list_del(&n->content.link);
+	k->bytes -= charge(n->content.buf);
+	shared_buf_unref(n->content.buf);
+	n->content.buf = NULL;
+	inode_put(k->inodes, n);
 }
 
-void content_cache_listed(struct fs *fs, struct inode *dir,
-    const struct caller_seen *seen, struct tally_bytes list)
+static void shrink(struct content_cache *k, size_t max_bytes)
 {
-	struct shared_buf *pin =
-	    kept_copy(fs, dir, list, CONTENT_CACHE_LIST_MAX);
-
-	if (!pin)
-		return;
-	pin->attr.revision = seen->revision;
-	pin->made_ms = seen->asked_ms;
-	kept_add(fs, dir, pin);
-	shared_buf_unref(pin);
+	while (k->bytes > max_bytes)
+		evict(k, list_of(k->lru.next, struct inode, content.link));
 }
 
-bool content_cache_list(
-    struct fs *fs, struct caller *c, struct inode *dir, struct tally_buf *out)
+void content_cache_free(struct content_cache *k)
 {
-	struct shared_buf *pin = handle_newest(dir);
-	struct keys_at a;
-	bool is_true;
+	shrink(k, 0);
+	(void)pthread_mutex_destroy(&k->lock);
+	free(k);
+}
 
-	if (!pin)
-		return false;
-	/* a name that was found before the feed tells of it is listed, too */
-	is_true = keys_at_inode(fs, dir, &a) == 0 &&
-		  invalidation_map_wait(
-		      fs->cache, c, remote_seen_revision(fs->remote), 0) &&
-		  invalidation_map_is_true_list(
-		      fs->cache, a.at.path, pin->attr.revision, pin->made_ms);
-	if (is_true) {
-		tally_buf_put(out, pin->p, pin->len);
-		c->seen =
-		    (struct caller_seen){pin->attr.revision, pin->made_ms};
+struct shared_buf *content_cache_get(struct content_cache *k, struct inode *n)
+{
+	struct shared_buf *buf;
+
+	(void)pthread_mutex_lock(&k->lock);
+	buf = shared_buf_ref(n->content.buf);
+	if (buf) {
+		list_del(&n->content.link);
+		list_add_tail(&k->lru, &n->content.link);
 	}
-	keys_at_fini(&a);
-	shared_buf_unref(pin);
-	return is_true;
+	(void)pthread_mutex_unlock(&k->lock);
+	return buf;
+}
+
+void content_cache_put(
+    struct content_cache *k, struct inode *n, struct shared_buf *buf)
+{
+	if (buf && buf->len > k->max_bytes / 4)
+		buf = NULL;
+	(void)pthread_mutex_lock(&k->lock);
+	evict(k, n);
+	inode_ref(k->inodes, n)->content.buf = shared_buf_ref(buf);
+	list_add_tail(&k->lru, &n->content.link);
+	k->bytes += charge(buf);
+	shrink(k, k->max_bytes);
+	(void)pthread_mutex_unlock(&k->lock);
+}
+
+void content_cache_drop(struct content_cache *k, struct inode *n)
+{
+	(void)pthread_mutex_lock(&k->lock);
+	evict(k, n);
+	(void)pthread_mutex_unlock(&k->lock);
 }

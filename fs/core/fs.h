@@ -1,34 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * What one mount consists of. Everything in it is safe from any thread.
+ * The state of one mount. It may be used from any thread.
  */
 #ifndef TALLY_FS_CORE_FS_H
 #define TALLY_FS_CORE_FS_H
 
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <sys/stat.h>
 
 #include "base/clock.h"
-#include "fs/util/estale.h"
+#include "fs/util/caller.h"
 
 enum {
-	FS_BLOCK = 4096,       /* of statfs */
-	FS_IO_BLOCK = 1 << 20, /* st_blksize: tools write a value at once */
-	FS_THREADS_SPARE = 2,  /* workers that rest, above one a CPU */
-	FS_THREADS_MAX = 64,
-	FS_SLOW_MAX = 48, /* of which may wait for a daemon that is away */
-
-	/* So long the kernel may keep what the feed watches over; and that a
-	 * name is a directory, or is not, which it believes without asking for
-	 * attributes. */
-	FS_KEEP_MS = 3600000,
-	FS_KEEP_NAME_MS = 3000,
-	/* The mode of a new file, which its maker is asked for at once. */
-	FS_KEEP_NEW_MS = 20,
+	FS_BLOCK = 4096,       /* unit of statfs(2) */
+	FS_IO_BLOCK = 1 << 20, /* st_blksize, so tools write a value at once */
+	/* How long the kernel may cache ... */
+	FS_ATTR_MS = 3600000, /* attributes that the change feed invalidates */
+	FS_NAME_MS = 3000,    /* the name of such an entry */
 };
 
-/* How owners and modes are shown. */
+/* The mount options that override stored owners and modes. */
 struct fs_show {
 	bool set_uid;
 	bool set_gid;
@@ -39,26 +32,34 @@ struct fs_show {
 
 struct fs {
 	struct remote *remote;
-	struct invalidation_map *cache; /* NULL: nothing is kept */
+	struct invalidation_map *cache; /* NULL if caching is disabled */
 	struct inode_table *inodes;
+	struct content_cache *content;
+	struct writeback *writeback;
+	struct retry_table *retries;
+	/* Features, which are opaque to the core. */
+	struct locks *locks;
 	struct ctl *ctl;
 	struct render *render;
 	struct virtual_hidden *hidden;
-	struct locks *locks;
-	struct coalesce *fresh;
-	struct keepalive *remind;
-	struct prefetch *ahead;
 	struct watches *watches;
+
 	struct fs_show show;
-	uint32_t uid; /* owner of what is not a key */
+	uint32_t uid; /* owner of virtual files */
 	uint32_t gid;
 	tally_nsec began_ns;
-	dev_t device; /* this mount */
-	struct estale retry;
-	/* The kernel is to read the pages of a mapped file again; NULL: it has
-	 * none. */
-	void (*drop_pages)(uint64_t id);
-	bool no_open; /* see ops_noopen.c */
+	dev_t device;
+	bool no_open;               /* -o noopen */
+	_Atomic uint64_t grants;    /* number of locks granted so far */
+	_Atomic uint64_t rollbacks; /* see invalidator_check_history() */
+
+	/* Make the kernel drop the cached attributes of a node ID, and with
+	 * "pages" its content. Only the latter can block, on I/O to that inode.
+	 * Returns 0 or -errno. */
+	int (*invalidate)(uint64_t id, bool pages);
+	/* Record a failure in the caller's ctl/last_error. name may be NULL. */
+	void (*note_error)(struct fs *fs, const struct caller *c,
+	    const char *what, const char *name, int err);
 };
 
 static inline void fs_set_time(struct timespec *t, tally_nsec ns)

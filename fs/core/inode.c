@@ -3,905 +3,801 @@
 
 #include "fs/core/inode.h"
 
-#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
+#include "base/hash.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/util/tree.h"
-#include "wire/path.h"
 
-enum { INODE_SLOTS_MIN = 256 }; /* a power of two */
+enum {
+	SLOTS_MIN = 256,  /* a power of two */
+	FIXED_IDS = 4096, /* private node IDs reserved for tree_id() */
+	INTERRUPT_POLL_MS = 50,
+};
 
 struct inode_table {
 	pthread_mutex_t lock;
+	inode_select_fn *select;
+	struct inode *root;
 	struct inode **slots[INODE_INDEXES];
-	struct list pending;
-	struct list stale;
 	size_t nslots;
 	size_t count;
 	uint64_t next_id;
-	void (*on_free)(struct inode *n);
+	struct list pending;
+	struct inode *dead; /* to be freed once the lock is released */
+	_Atomic tally_msec name_stale_ms; /* maximum over all inodes */
 };
 
-static uint64_t inode_mix(uint64_t x)
+int inode_begin_io(const struct caller *c, struct inode *n)
 {
-	x ^= x >> 32;
-	x *= UINT64_C(0x9E3779B97F4A7C15);
-	return x ^ x >> 29;
+	int err = 0;
+
+	inode_lock(n);
+	while (!err && n->io_busy)
+		if (!tally_cond_wait_ms(
+			&n->io_done, &n->lock, INTERRUPT_POLL_MS) &&
+		    caller_is_interrupted(c))
+			err = TALLY_EINTR;
+	if (!err)
+		n->io_busy = true;
+	inode_unlock(n);
+	return err;
 }
 
-static uint64_t inode_hash_name(uint64_t parent, const char *name)
+void inode_end_io(struct inode *n)
 {
-	uint64_t h = inode_mix(parent);
-
-	for (; *name; name++)
-		h = (h ^ (unsigned char)*name) * UINT64_C(0x100000001B3);
-	return inode_mix(h);
+	inode_lock(n);
+	n->io_busy = false;
+	(void)pthread_cond_signal(&n->io_done);
+	inode_unlock(n);
 }
 
-static uint64_t inode_hash(const struct inode *n, enum inode_index by)
+static bool is_implicit(uint64_t ino)
 {
-	switch (by) {
-	case INODE_BY_ID:
-		return inode_mix(n->id);
-	case INODE_BY_INO:
-		return inode_mix(n->ino);
-	case INODE_BY_NAME:
-		return inode_hash_name(n->parent->id, n->name);
-	case INODE_INDEXES:
-		break;
-	}
-	return 0;
+	return ino >= INODE_IMPLICIT && ino < INODE_PRIVATE;
 }
 
-static struct inode **inode_slot(
-    struct inode_table *t, enum inode_index by, uint64_t hash)
+uint64_t inode_st_ino(const struct inode *n)
 {
-	return &t->slots[by][hash & (t->nslots - 1)];
+	uint64_t ino = n->ino;
+
+	return inode_is_addressable(ino) && !is_implicit(n->id) ? ino : n->id;
 }
 
-static void inode_link(
+const char *inode_space_name(const struct inode *n)
+{
+	if (n->space == SPACE_BLOBS)
+		return REMOTE_BLOBS;
+	return n->space == SPACE_CACHE ? REMOTE_CACHE : NULL;
+}
+
+/* --- hash indexes */
+
+static struct inode **slot_of(
+    struct inode_table *t, enum inode_index by, uint64_t key)
+{
+	key *= UINT64_C(0x9E3779B97F4A7C15);
+	return &t->slots[by][(key ^ key >> 32) & (t->nslots - 1)];
+}
+
+static uint64_t name_key(const struct inode *dir, const char *name)
+{
+	return tally_hash_add(dir->id, tally_bytes_str(name));
+}
+
+static uint64_t key_of(const struct inode *n, enum inode_index by)
+{
+	if (by == INODE_BY_NAME)
+		return name_key(n->parent, n->name);
+	return by == INODE_BY_ID ? n->id : n->ino;
+}
+
+static void index_add(
     struct inode_table *t, struct inode *n, enum inode_index by)
 {
-	struct inode **slot = inode_slot(t, by, inode_hash(n, by));
+	struct inode **slot = slot_of(t, by, key_of(n, by));
 
 	n->next[by] = *slot;
+	n->indexed[by] = true;
 	*slot = n;
 }
 
-static void inode_unlink(
+static void index_remove(
     struct inode_table *t, struct inode *n, enum inode_index by)
 {
-	struct inode **p = inode_slot(t, by, inode_hash(n, by));
+	struct inode **p;
 
-	while (*p && *p != n)
-		p = &(*p)->next[by];
-	if (*p)
-		*p = n->next[by];
-	n->next[by] = NULL;
+	if (!n->indexed[by])
+		return;
+	for (p = slot_of(t, by, key_of(n, by)); *p != n; p = &(*p)->next[by])
+		;
+	*p = n->next[by];
+	n->indexed[by] = false;
 }
 
-/* Of several with one ino (page.h) that which has its name. */
-static struct inode *inode_find(
-    struct inode_table *t, enum inode_index by, uint64_t number)
+static void index_grow(struct inode_table *t)
 {
-	struct inode *n = *inode_slot(t, by, inode_mix(number)), *gone = NULL;
+	size_t old_count = t->nslots;
 
-	for (; n; n = n->next[by]) {
-		if ((by == INODE_BY_ID ? n->id : n->ino) != number)
-			continue;
-		if (by == INODE_BY_ID || !n->gone)
-			return n;
-		gone = n;
-	}
-	return gone;
-}
-
-static struct inode *inode_find_name(
-    struct inode_table *t, const struct inode *parent, const char *name)
-{
-	uint64_t hash = inode_hash_name(parent->id, name);
-	struct inode *n = *inode_slot(t, INODE_BY_NAME, hash);
-
-	while (n && (n->parent != parent || strcmp(n->name, name) != 0))
-		n = n->next[INODE_BY_NAME];
-	return n;
-}
-
-/* Twice the slots, so that chains stay about one long. */
-static void inode_grow(struct inode_table *t)
-{
-	size_t old_slots = t->nslots;
-
-	t->nslots *= 2;
-	for (int by = 0; by < INODE_INDEXES; by++) {
+	t->nslots = MAX(2 * old_count, (size_t)SLOTS_MIN);
+	for (enum inode_index by = 0; by < INODE_INDEXES; by++) {
 		struct inode **old = t->slots[by];
 
 		t->slots[by] = tally_alloc(t->nslots * sizeof(*old));
-		for (size_t i = 0; i < old_slots; i++) {
+		for (size_t i = 0; i < old_count; i++)
 			for (struct inode *n = old[i], *next; n; n = next) {
 				next = n->next[by];
-				inode_link(t, n, (enum inode_index)by);
+				index_add(t, n, by);
 			}
-		}
 		free(old);
 	}
 }
 
-/* After a change of its name. A note that is half written has no id. */
-static void inode_note(struct inode *n)
+static struct inode *find(
+    struct inode_table *t, enum inode_index by, uint64_t number)
 {
-	struct supervisor_inode *h = n->note;
+	struct inode *n = *slot_of(t, by, number);
 
-	if (!h)
-		h = n->note = supervisor_inode_new();
-	if (!h)
-		return;
-	h->id = 0;
-	atomic_thread_fence(memory_order_release);
-	h->ino = n->ino;
-	h->parent = n->parent->id;
-	h->lookups = n->lookups;
-	h->row = tree_number(n->row);
-	h->gone = n->gone;
-	h->is_blob = n->is_blob;
-	h->is_cache = n->is_cache;
-	(void)snprintf(h->name, sizeof(h->name), "%s", n->name);
-	atomic_thread_fence(memory_order_release);
-	h->id = n->id;
-}
-
-static struct inode *inode_new(
-    struct inode_table *t, uint64_t id, struct inode *parent, const char *name)
-{
-	struct inode *n = tally_alloc(sizeof(*n));
-
-	if (t->count >= t->nslots)
-		inode_grow(t);
-	t->count++;
-	n->id = id;
-	n->name = tally_strdup(name);
-	n->parent = parent;
-	n->is_blob = parent && parent->is_blob;
-	n->is_cache = parent && parent->is_cache;
-	if (parent)
-		parent->children++;
-	(void)pthread_mutex_init(&n->lock, NULL);
-	list_init(&n->handles);
-	list_init(&n->pending);
-	list_init(&n->stale);
-	list_init(&n->late);
-	inode_link(t, n, INODE_BY_ID);
+	while (n && key_of(n, by) != number)
+		n = n->next[by];
 	return n;
 }
 
-struct inode_table *inode_table_new(
-    const struct tree_row *root, void (*on_free)(struct inode *n))
+static struct inode *find_name(
+    struct inode_table *t, const struct inode *dir, const char *name)
 {
-	struct inode_table *t = tally_alloc(sizeof(*t));
-	struct inode *n;
+	struct inode *n = *slot_of(t, INODE_BY_NAME, name_key(dir, name));
 
-	(void)pthread_mutex_init(&t->lock, NULL);
-	t->nslots = INODE_SLOTS_MIN;
-	for (int by = 0; by < INODE_INDEXES; by++)
-		t->slots[by] = tally_alloc(t->nslots * sizeof(struct inode *));
-	t->next_id = INODE_DYNAMIC;
-	t->on_free = on_free;
-	list_init(&t->pending);
-	list_init(&t->stale);
-	n = inode_new(t, INODE_ROOT, NULL, "");
-	n->row = root;
-	n->refs = 1; /* of the table */
-	return t;
+	while (n && (n->parent != dir || strcmp(n->name, name) != 0))
+		n = n->next[INODE_BY_NAME];
+	return n;
 }
 
-static void inode_free(struct inode_table *t, struct inode *n)
+/* --- lifetime */
+
+static void inode_free(struct inode *n)
 {
-	if (t->on_free)
-		t->on_free(n);
+	if (n->ops->free)
+		n->ops->free(n);
+	(void)pthread_cond_destroy(&n->io_done);
 	(void)pthread_mutex_destroy(&n->lock);
 	free(n->name);
 	free(n);
 }
 
+static void table_lock(struct inode_table *t)
+{
+	(void)pthread_mutex_lock(&t->lock);
+}
+
+static void table_unlock(struct inode_table *t)
+{
+	struct inode *dead = t->dead;
+
+	t->dead = NULL;
+	(void)pthread_mutex_unlock(&t->lock);
+	for (struct inode *next; dead; dead = next) {
+		next = dead->next[INODE_BY_ID];
+		inode_free(dead);
+	}
+}
+
+/* Add a reference to n, which may be NULL, and unlock the table. */
+static struct inode *table_return(struct inode_table *t, struct inode *n)
+{
+	if (n)
+		n->refs++;
+	table_unlock(t);
+	return n;
+}
+
+/* Remove n if it is unreferenced, and then its ancestors likewise. */
+static void collect(struct inode_table *t, struct inode *n)
+{
+	for (; !n->refs && !n->lookups; n = n->parent) {
+		for (enum inode_index by = 0; by < INODE_INDEXES; by++)
+			index_remove(t, n, by);
+		list_del(&n->pending);
+		supervisor_inode_free(n->note);
+		t->count--;
+		n->parent->refs--;
+		n->next[INODE_BY_ID] = t->dead;
+		t->dead = n;
+	}
+}
+
+/* Update n's recovery record. A partly written record has no ID. */
+static void record(struct inode *n)
+{
+	struct supervisor_inode *r = n->note;
+
+	if (!r)
+		r = n->note = supervisor_inode_new();
+	if (!r)
+		return;
+	r->id = 0;
+	atomic_thread_fence(memory_order_release);
+	r->ino = n->ino;
+	r->parent = n->parent->id;
+	r->lookups = n->lookups;
+	r->row = tree_number(n->row);
+	r->space = (uint8_t)n->space;
+	r->kind = (uint8_t)n->kind;
+	r->is_detached = n->is_detached || n->is_pending;
+	(void)snprintf(r->name, sizeof(r->name), "%s", n->name);
+	atomic_thread_fence(memory_order_release);
+	r->id = n->id;
+}
+
+/* Create an inode in the root directory, without indexing its name. */
+static struct inode *inode_new(struct inode_table *t, uint64_t id,
+    const struct tree_row *row, enum inode_space space, enum tally_kind kind)
+{
+	struct inode *n = tally_new(struct inode);
+
+	if (t->count++ >= t->nslots)
+		index_grow(t);
+	n->id = id;
+	n->row = row;
+	n->space = space;
+	n->kind = kind;
+	n->ops = t->select(n);
+	n->name = tally_strdup("");
+	n->parent = t->root;
+	if (t->root)
+		t->root->refs++;
+	(void)pthread_mutex_init(&n->lock, NULL);
+	tally_cond_init(&n->io_done);
+	list_init(&n->pending);
+	list_init(&n->handles);
+	list_init(&n->content.link);
+	list_init(&n->deferred.link);
+	index_add(t, n, INODE_BY_ID);
+	return n;
+}
+
+struct inode_table *inode_table_new(inode_select_fn *select)
+{
+	struct inode_table *t = tally_new(struct inode_table);
+
+	(void)pthread_mutex_init(&t->lock, NULL);
+	t->select = select;
+	t->next_id = INODE_PRIVATE + FIXED_IDS;
+	list_init(&t->pending);
+	t->root = inode_new(
+	    t, INODE_ROOT, tree_root(), SPACE_VIRTUAL, TALLY_KIND_DIR);
+	t->root->refs = 1;
+	return t;
+}
+
 void inode_table_free(struct inode_table *t)
 {
-	if (!t)
-		return;
-	for (size_t i = 0; i < t->nslots; i++) {
+	for (size_t i = 0; i < t->nslots; i++)
 		for (struct inode *n = t->slots[INODE_BY_ID][i], *next; n;
 		     n = next) {
 			next = n->next[INODE_BY_ID];
-			inode_free(t, n);
+			inode_free(n);
 		}
-	}
-	for (int by = 0; by < INODE_INDEXES; by++)
+	for (enum inode_index by = 0; by < INODE_INDEXES; by++)
 		free(t->slots[by]);
 	(void)pthread_mutex_destroy(&t->lock);
 	free(t);
 }
 
-static void inode_take_name(struct inode_table *t, struct inode *n)
+size_t inode_count(struct inode_table *t)
 {
-	if (!n->named)
-		return;
-	inode_unlink(t, n, INODE_BY_NAME);
-	n->named = false;
+	size_t count;
+
+	table_lock(t);
+	count = t->count;
+	table_unlock(t);
+	return count;
 }
 
-/* Take n out if nobody needs it, and then what only it kept. Returns a list
- * (by next[INODE_BY_ID]) for inode_reap, outside the lock. */
-static struct inode *inode_release(struct inode_table *t, struct inode *n)
-{
-	struct inode *dead = NULL;
-
-	while (n && !n->refs && !n->lookups && !n->children) {
-		struct inode *parent = n->parent;
-
-		inode_take_name(t, n);
-		if (n->ino)
-			inode_unlink(t, n, INODE_BY_INO);
-		inode_unlink(t, n, INODE_BY_ID);
-		list_del(&n->pending);
-		supervisor_inode_free(n->note);
-		list_del(&n->stale);
-		t->count--;
-		if (parent)
-			parent->children--;
-		n->next[INODE_BY_ID] = dead;
-		dead = n;
-		n = parent;
-	}
-	return dead;
-}
-
-static void inode_restore(struct inode_table *t, struct supervisor_inode *h)
-{
-	struct inode *n = inode_new(t, h->id, NULL, h->name);
-
-	n->note = h;
-	n->row = tree_numbered(h->row);
-	n->ino = h->ino;
-	n->gone = h->gone;
-	n->is_blob = h->is_blob;
-	n->is_name_kept = !h->is_blob; /* as far as anybody knows */
-	n->foreign = 1;                /* likewise */
-	n->is_cache = h->is_cache;
-	n->lookups = h->lookups;
-	if (n->id >= t->next_id)
-		t->next_id = n->id + 1;
-}
-
-static void inode_restore_place(
-    struct inode_table *t, struct supervisor_inode *h)
-{
-	struct inode *n = inode_find(t, INODE_BY_ID, h->id);
-
-	n->parent = inode_find(t, INODE_BY_ID, h->parent);
-	if (!n->parent) {
-		n->parent = inode_find(t, INODE_BY_ID, INODE_ROOT);
-		n->gone = true;
-	}
-	n->parent->children++;
-	n->named = !n->gone;
-	if (n->named)
-		inode_link(t, n, INODE_BY_NAME);
-	if (n->ino)
-		inode_link(t, n, INODE_BY_INO);
-	else if (!n->row)
-		list_add_tail(&t->pending, &n->pending);
-}
-
-void inode_table_restore(struct inode_table *t)
-{
-	struct supervisor_inode *h;
-	uint32_t at = 0;
-
-	while ((h = supervisor_inode_next(&at)))
-		inode_restore(t, h);
-	at = 0;
-	while ((h = supervisor_inode_next(&at)))
-		inode_restore_place(t, h);
-}
-
-static void inode_reap(struct inode_table *t, struct inode *dead)
-{
-	while (dead) {
-		struct inode *next = dead->next[INODE_BY_ID];
-
-		inode_free(t, dead);
-		dead = next;
-	}
-}
-
-struct inode *inode_get(struct inode_table *t, uint64_t id)
-{
-	struct inode *n;
-
-	(void)pthread_mutex_lock(&t->lock);
-	n = inode_find(t, INODE_BY_ID, id);
-	if (n)
-		n->refs++;
-	(void)pthread_mutex_unlock(&t->lock);
-	return n;
-}
-
-void inode_put(struct inode_table *t, struct inode *n)
-{
-	struct inode *dead;
-
-	if (!n)
-		return;
-	(void)pthread_mutex_lock(&t->lock);
-	tally_assert(n->refs > 0);
-	n->refs--;
-	dead = inode_release(t, n);
-	(void)pthread_mutex_unlock(&t->lock);
-	inode_reap(t, dead);
-}
-
-static void inode_add_stale(struct inode_table *t, struct inode *n)
-{
-	if (n->lookups && list_empty(&n->stale))
-		list_add_tail(&t->stale, &n->stale);
-}
-
-/* n has lost its name to somebody else. */
-static void inode_displace(struct inode_table *t, struct inode *n)
-{
-	inode_take_name(t, n);
-	n->gone = true;
-	if (n->note)
-		n->note->gone = true;
-	inode_add_stale(t, n);
-}
-
-static bool inode_leads_to(const struct inode *n, const struct inode *below)
-{
-	while (below && below != n)
-		below = below->parent;
-	return below;
-}
-
-/* Others have moved a directory, parent, out of n and n into it. So what led
- * from n to it is of the past, and would be a circle. */
-static void inode_cut(
-    struct inode_table *t, struct inode *n, struct inode *parent)
-{
-	struct inode *x = parent, *root = n;
-
-	while (x->parent != n)
-		x = x->parent;
-	while (root->parent)
-		root = root->parent;
-	inode_displace(t, x);
-	n->children--;
-	root->children++;
-	x->parent = root;
-}
-
-/* Give n the name; its old parent may have been kept by n alone. */
-static struct inode *inode_place(struct inode_table *t, struct inode *n,
-    struct inode *parent, const char *name)
-{
-	struct inode *old = inode_find_name(t, parent, name);
-	struct inode *was = n->parent;
-
-	if (old == n || n == parent) {
-		n->gone = false;
-		return NULL;
-	}
-	if (inode_leads_to(n, parent))
-		inode_cut(t, n, parent);
-	if (old)
-		inode_displace(t, old);
-	inode_take_name(t, n);
-	if (strcmp(n->name, name) != 0) {
-		free(n->name);
-		n->name = tally_strdup(name);
-	}
-	parent->children++;
-	n->parent = parent;
-	was->children--;
-	inode_link(t, n, INODE_BY_NAME);
-	n->named = true;
-	n->gone = false;
-	inode_note(n);
-	return inode_release(t, was);
-}
-
-static uint64_t inode_pick_id(
-    struct inode_table *t, const struct inode_where *w)
-{
-	if (w->id && !inode_find(t, INODE_BY_ID, w->id))
-		return w->id;
-	if (w->ino > INODE_ROOT && w->ino < INODE_PRIVATE &&
-	    !inode_find(t, INODE_BY_ID, w->ino))
-		return w->ino;
-	return t->next_id++;
-}
-
-static bool inode_is_implicit(uint64_t ino)
-{
-	return ino >= INODE_IMPLICIT && ino < INODE_PRIVATE;
-}
-
-static void inode_renumber(struct inode_table *t, struct inode *n, uint64_t ino)
-{
-	if (!inode_is_implicit(n->ino))
-		return;
-	inode_unlink(t, n, INODE_BY_INO);
-	n->ino = ino;
-	inode_link(t, n, INODE_BY_INO);
-	if (n->note)
-		n->note->ino = ino;
-}
-
-void inode_explicit(struct inode_table *t, struct inode *n, uint64_t ino)
-{
-	(void)pthread_mutex_lock(&t->lock);
-	if (!inode_find(t, INODE_BY_INO, ino))
-		inode_renumber(t, n, ino);
-	(void)pthread_mutex_unlock(&t->lock);
-}
-
-uint64_t inode_show_ino(const struct inode *n, uint64_t ino)
-{
-	return inode_is_implicit(ino) || inode_is_implicit(n->id) ? n->id : ino;
-}
-
-/* Others have moved n, and the kernel may keep its old name, too. Two names of
- * one inode are hard links to it: a rename of one to the other does nothing,
- * and what is opened by the old one is whatever n is now. */
-static bool inode_is_left(const struct inode *n, const struct inode_where *w)
-{
-	return w->answered && !w->is_dir && n->lookups && !n->opens;
-}
-
-static struct inode *inode_known(
-    struct inode_table *t, const struct inode_where *w)
-{
-	struct inode *n = inode_find_name(t, w->parent, w->name);
-	struct inode *by_ino;
-
-	if (w->answered && n && !n->ino && !n->row)
-		return n;
-	if (w->ino) {
-		by_ino = inode_find(t, INODE_BY_INO, w->ino);
-		if (by_ino && by_ino != n && inode_is_left(by_ino, w)) {
-			inode_displace(t, by_ino);
-			return NULL;
-		}
-		/* an implicit number is made of the path: after a rename it is
-		 * still that of the old one, where there may be another */
-		if (by_ino && (by_ino == n || !inode_is_implicit(w->ino)))
-			return w->unshared && by_ino->opens ? NULL : by_ino;
-		if (!n || !w->is_dir || !inode_is_implicit(n->ino))
-			return NULL;
-		inode_renumber(t, n, w->ino);
-		return n;
-	}
-	if (n && (n->row != w->row || n->ino || (w->unshared && n->opens)))
-		return NULL;
-	return n;
-}
-
-struct inode *inode_enter(struct inode_table *t, const struct inode_where *w)
-{
-	struct inode *n, *dead;
-
-	(void)pthread_mutex_lock(&t->lock);
-	n = inode_known(t, w);
-	if (!n) {
-		n = inode_new(t, inode_pick_id(t, w), w->parent, w->name);
-		n->row = w->row;
-		n->is_blob =
-		    n->is_blob || (n->row && n->row->kind == TREE_BLOBS);
-		n->is_cache =
-		    n->is_cache || (n->row && n->row->kind == TREE_CACHE);
-		n->ino = w->ino;
-		if (n->ino)
-			inode_link(t, n, INODE_BY_INO);
-		else if (!n->row)
-			list_add_tail(&t->pending, &n->pending);
-	}
-	n->refs++;
-	dead = inode_place(t, n, w->parent, w->name);
-	(void)pthread_mutex_unlock(&t->lock);
-	inode_reap(t, dead);
-	return n;
-}
-
-void inode_rename(struct inode_table *t, struct inode *n, struct inode *parent,
-    const char *name)
-{
-	struct inode *dead;
-
-	(void)pthread_mutex_lock(&t->lock);
-	dead = inode_place(t, n, parent, name);
-	(void)pthread_mutex_unlock(&t->lock);
-	inode_reap(t, dead);
-}
-
-struct inode *inode_entry(struct inode_table *t, uint64_t ino)
-{
-	struct inode *n;
-
-	(void)pthread_mutex_lock(&t->lock);
-	n = inode_find(t, INODE_BY_INO, ino);
-	if (n)
-		n->refs++;
-	(void)pthread_mutex_unlock(&t->lock);
-	return n;
-}
-
-struct inode *inode_child(
-    struct inode_table *t, const struct inode *parent, const char *name)
-{
-	struct inode *n;
-
-	(void)pthread_mutex_lock(&t->lock);
-	n = inode_find_name(t, parent, name);
-	if (n)
-		n->refs++;
-	(void)pthread_mutex_unlock(&t->lock);
-	return n;
-}
-
-bool inode_looked_up(struct inode_table *t, struct inode *n)
-{
-	bool is_first;
-
-	(void)pthread_mutex_lock(&t->lock);
-	is_first = n->lookups++ == 0;
-	if (n->note)
-		n->note->lookups = n->lookups;
-	(void)pthread_mutex_unlock(&t->lock);
-	return is_first;
-}
-
-void inode_forget(struct inode_table *t, uint64_t id, uint64_t count)
-{
-	struct inode *dead = NULL;
-	struct inode *n;
-
-	(void)pthread_mutex_lock(&t->lock);
-	n = inode_find(t, INODE_BY_ID, id);
-	if (n) {
-		n->lookups -= count < n->lookups ? count : n->lookups;
-		if (n->note)
-			n->note->lookups = n->lookups;
-		dead = inode_release(t, n);
-	}
-	(void)pthread_mutex_unlock(&t->lock);
-	inode_reap(t, dead);
-}
-
-void inode_opened(struct inode_table *t, struct inode *n, bool open)
-{
-	(void)pthread_mutex_lock(&t->lock);
-	n->opens += open ? 1u : -1u;
-	(void)pthread_mutex_unlock(&t->lock);
-}
-
-void inode_settle(struct inode_table *t, struct inode *n, uint64_t ino)
-{
-	(void)pthread_mutex_lock(&t->lock);
-	/* A listing may have entered the new entry before we came here: then
-	 * two node ids stand for it, which only costs memory. */
-	if (!n->ino && ino) {
-		n->ino = ino;
-		inode_link(t, n, INODE_BY_INO);
-		list_del(&n->pending);
-		if (n->note)
-			n->note->ino = ino;
-	}
-	(void)pthread_mutex_unlock(&t->lock);
-}
-
-void inode_move(struct inode_table *t, struct inode *from_dir, const char *from,
-    struct inode *to_dir, const char *to)
-{
-	struct inode *dead = NULL;
-	struct inode *n, *old;
-
-	(void)pthread_mutex_lock(&t->lock);
-	n = inode_find_name(t, from_dir, from);
-	old = inode_find_name(t, to_dir, to);
-	if (n)
-		dead = inode_place(t, n, to_dir, to);
-	else if (old)
-		inode_displace(t, old);
-	(void)pthread_mutex_unlock(&t->lock);
-	inode_reap(t, dead);
-}
-
-void inode_exchange(struct inode_table *t, struct inode *a, struct inode *a_dir,
-    const char *a_name, struct inode *b, struct inode *b_dir,
-    const char *b_name)
-{
-	struct inode *dead[3] = {NULL};
-
-	(void)pthread_mutex_lock(&t->lock);
-	/* unless who has looked in between has found it there */
-	if (a && inode_find_name(t, b_dir, b_name) != a)
-		dead[0] = inode_place(t, a, b_dir, ""); /* nobody's name */
-	if (b)
-		dead[1] = inode_place(t, b, a_dir, a_name);
-	if (a)
-		dead[2] = inode_place(t, a, b_dir, b_name);
-	(void)pthread_mutex_unlock(&t->lock);
-	for (int i = 0; i < 3; i++)
-		inode_reap(t, dead[i]);
-}
-
-void inode_unlinked(
-    struct inode_table *t, const struct inode *parent, const char *name)
-{
-	struct inode *n;
-
-	(void)pthread_mutex_lock(&t->lock);
-	n = inode_find_name(t, parent, name);
-	if (n)
-		inode_displace(t, n);
-	(void)pthread_mutex_unlock(&t->lock);
-}
-
-static bool inode_is_below(const struct inode *n, const struct inode *dir)
-{
-	for (; n && !n->gone; n = n->parent)
-		if (n->parent == dir)
-			return true;
-	return false;
-}
-
-bool inode_has_pending(struct inode_table *t, const struct inode *dir)
-{
-	bool has = false;
-
-	(void)pthread_mutex_lock(&t->lock);
-	list_each(p, &t->pending)
-	{
-		has = inode_is_below(list_of(p, struct inode, pending), dir);
-		if (has)
-			break;
-	}
-	(void)pthread_mutex_unlock(&t->lock);
-	return has;
-}
-
-void inode_pending_names(
-    struct inode_table *t, const struct inode *dir, struct tally_buf *out)
-{
-	(void)pthread_mutex_lock(&t->lock);
-	list_each(p, &t->pending)
-	{
-		const struct inode *n = list_of(p, struct inode, pending);
-
-		if (n->parent != dir || n->gone)
-			continue;
-		tally_buf_le64(out, n->id);
-		tally_buf_str(out, n->name);
-		tally_buf_u8(out, 0);
-	}
-	(void)pthread_mutex_unlock(&t->lock);
-}
-
-void inode_set_gone(struct inode_table *t, struct inode *n)
-{
-	(void)pthread_mutex_lock(&t->lock);
-	inode_displace(t, n);
-	(void)pthread_mutex_unlock(&t->lock);
-}
-
-bool inode_is_gone(struct inode_table *t, const struct inode *n)
-{
-	bool gone;
-
-	(void)pthread_mutex_lock(&t->lock);
-	gone = n->gone;
-	(void)pthread_mutex_unlock(&t->lock);
-	return gone;
-}
-
-bool inode_is_told(struct inode_table *t, const struct inode *n)
-{
-	bool told;
-
-	(void)pthread_mutex_lock(&t->lock);
-	told = n->lookups != 0;
-	(void)pthread_mutex_unlock(&t->lock);
-	return told;
-}
-
-uint64_t inode_ino(struct inode_table *t, const struct inode *n)
-{
-	uint64_t ino;
-
-	(void)pthread_mutex_lock(&t->lock);
-	ino = n->ino;
-	(void)pthread_mutex_unlock(&t->lock);
-	return ino;
-}
-
-struct inode *inode_parent(struct inode_table *t, const struct inode *n)
-{
-	struct inode *parent;
-
-	(void)pthread_mutex_lock(&t->lock);
-	parent = n->parent;
-	if (parent)
-		parent->refs++;
-	(void)pthread_mutex_unlock(&t->lock);
-	return parent;
-}
-
-/* From the keys directory down; nothing of it is longer than a path. *top, if
- * asked for, becomes that directory, and names that are lost count, too. */
-static int inode_put_path(
-    const struct inode *n, struct tally_buf *out, struct inode **top)
-{
-	const struct inode *chain[TALLY_PATH_MAX];
-	size_t depth = 0;
-
-	for (; !n->row; n = n->parent) {
-		if (n->gone && !top)
-			return TALLY_ESTALE;
-		if (depth == TALLY_PATH_MAX)
-			return TALLY_ENAMETOOLONG;
-		chain[depth++] = n;
-		if (top)
-			*top = n->parent;
-	}
-	while (depth) {
-		tally_buf_str(out, chain[--depth]->name);
-		if (depth)
-			tally_buf_u8(out, '/');
-	}
-	return 0;
-}
-
-int inode_path(struct inode_table *t, const struct inode *n, const char *name,
-    struct tally_buf *out)
-{
-	int err;
-
-	(void)pthread_mutex_lock(&t->lock);
-	err = inode_put_path(n, out, NULL);
-	(void)pthread_mutex_unlock(&t->lock);
-	if (err || !name)
-		return err ? err : out->err;
-	if (out->len)
-		tally_buf_u8(out, '/');
-	tally_buf_str(out, name);
-	if (out->len > TALLY_PATH_MAX)
-		return TALLY_ENAMETOOLONG;
-	return out->err;
-}
-
-struct inode *inode_trail(
-    struct inode_table *t, const struct inode *n, struct tally_buf *out)
-{
-	struct inode *top = NULL;
-
-	(void)pthread_mutex_lock(&t->lock);
-	if (inode_put_path(n, out, &top))
-		top = NULL;
-	if (top)
-		top->refs++;
-	(void)pthread_mutex_unlock(&t->lock);
-	return top;
-}
-
-struct inode *inode_nearest(
-    struct inode_table *t, struct tally_bytes path, bool *out_is_it)
-{
-	struct inode *n, *next;
-	char name[TALLY_NAME_MAX + 1];
-
-	(void)pthread_mutex_lock(&t->lock);
-	n = inode_find_name(t, inode_find(t, INODE_BY_ID, INODE_ROOT), "keys");
-	for (next = n; next && path.len;) {
-		const uint8_t *slash = memchr(path.p, '/', path.len);
-		size_t len = slash ? (size_t)(slash - path.p) : path.len;
-
-		if (len > TALLY_NAME_MAX)
-			break;
-		memcpy(name, path.p, len);
-		name[len] = '\0';
-		next = inode_find_name(t, n, name);
-		if (next) {
-			n = next;
-			len += slash != NULL;
-			path = tally_bytes(path.p + len, path.len - len);
-		}
-	}
-	if (n)
-		n->refs++;
-	(void)pthread_mutex_unlock(&t->lock);
-	*out_is_it = path.len == 0;
-	return n;
-}
-
-int inode_last_path(struct inode_table *t, const struct inode *n, uint64_t *dir,
-    struct tally_buf *out)
-{
-	int err;
-
-	(void)pthread_mutex_lock(&t->lock);
-	*dir = n->parent->ino;
-	err = inode_put_path(n->parent, out, NULL);
-	if (out->len)
-		tally_buf_u8(out, '/');
-	tally_buf_str(out, n->name);
-	(void)pthread_mutex_unlock(&t->lock);
-	return err ? err : out->err;
-}
-
-void inode_set_stale(struct inode_table *t, struct inode *n)
-{
-	(void)pthread_mutex_lock(&t->lock);
-	inode_add_stale(t, n);
-	(void)pthread_mutex_unlock(&t->lock);
-}
-
-void inode_take_stale(struct inode_table *t, struct list *out)
-{
-	list_init(out);
-	(void)pthread_mutex_lock(&t->lock);
-	list_splice_tail(out, &t->stale);
-	(void)pthread_mutex_unlock(&t->lock);
-}
-
-struct inode *inode_pop_stale(
-    struct inode_table *t, struct list *stale, bool *out_above)
-{
-	struct inode *n = NULL;
-	struct list *p;
-
-	(void)pthread_mutex_lock(&t->lock);
-	p = list_pop(stale);
-	if (p) {
-		n = list_of(p, struct inode, stale);
-		n->refs++;
-		*out_above = n->children > 0;
-	}
-	(void)pthread_mutex_unlock(&t->lock);
-	return n;
-}
-
-void inode_each(struct inode_table *t,
-    void (*on_inode)(struct inode *n, void *arg), void *arg)
+void inode_each(
+    struct inode_table *t, void (*visit)(struct inode *n, void *arg), void *arg)
 {
 	struct inode **all;
 	size_t count = 0;
 
-	(void)pthread_mutex_lock(&t->lock);
+	table_lock(t);
 	all = tally_alloc(t->count * sizeof(*all));
-	for (size_t i = 0; i < t->nslots; i++) {
+	for (size_t i = 0; i < t->nslots; i++)
 		for (struct inode *n = t->slots[INODE_BY_ID][i]; n;
 		     n = n->next[INODE_BY_ID]) {
 			n->refs++;
 			all[count++] = n;
 		}
-	}
-	(void)pthread_mutex_unlock(&t->lock);
+	table_unlock(t);
 	for (size_t i = 0; i < count; i++) {
-		on_inode(all[i], arg);
+		visit(all[i], arg);
 		inode_put(t, all[i]);
 	}
 	free(all);
 }
 
-size_t inode_count(struct inode_table *t)
+struct inode *inode_get(struct inode_table *t, uint64_t id)
 {
-	size_t n;
+	table_lock(t);
+	return table_return(t, find(t, INODE_BY_ID, id));
+}
 
-	(void)pthread_mutex_lock(&t->lock);
-	n = t->count;
-	(void)pthread_mutex_unlock(&t->lock);
+struct inode *inode_by_ino(struct inode_table *t, uint64_t ino)
+{
+	table_lock(t);
+	return table_return(t, find(t, INODE_BY_INO, ino));
+}
+
+struct inode *inode_child(
+    struct inode_table *t, const struct inode *dir, const char *name)
+{
+	table_lock(t);
+	return table_return(t, find_name(t, dir, name));
+}
+
+struct inode *inode_parent(struct inode_table *t, const struct inode *n)
+{
+	table_lock(t);
+	return table_return(t, n->parent);
+}
+
+struct inode *inode_nearest(
+    struct inode_table *t, struct tally_bytes path, bool *out_exact)
+{
+	char copy[TALLY_PATH_MAX + 1], *rest = NULL, *name;
+	struct inode *n, *next;
+
+	(void)snprintf(copy, sizeof(copy), "%.*s", (int)path.len,
+	    path.len ? (const char *)path.p : "");
+	table_lock(t);
+	n = find_name(t, t->root, "keys");
+	name = strtok_r(copy, "/", &rest);
+	while (n && name && (next = find_name(t, n, name))) {
+		n = next;
+		name = strtok_r(NULL, "/", &rest);
+	}
+	*out_exact = !name;
+	return table_return(t, n);
+}
+
+struct inode *inode_ref(struct inode_table *t, struct inode *n)
+{
+	table_lock(t);
+	return table_return(t, n);
+}
+
+void inode_put(struct inode_table *t, struct inode *n)
+{
+	if (!n)
+		return;
+	table_lock(t);
+	tally_assert(n->refs > 0);
+	n->refs--;
+	collect(t, n);
+	table_unlock(t);
+}
+
+void inode_looked_up(struct inode_table *t, struct inode *n)
+{
+	table_lock(t);
+	n->lookups++;
+	if (n->note)
+		n->note->lookups = n->lookups;
+	table_unlock(t);
+}
+
+void inode_forget(struct inode_table *t, uint64_t id, uint64_t count)
+{
+	struct inode *n;
+
+	table_lock(t);
+	n = find(t, INODE_BY_ID, id);
+	if (n) {
+		n->lookups -= MIN(count, n->lookups);
+		if (n->note)
+			n->note->lookups = n->lookups;
+		collect(t, n);
+	}
+	table_unlock(t);
+}
+
+bool inode_is_in_kernel(struct inode_table *t, const struct inode *n)
+{
+	bool is_known;
+
+	table_lock(t);
+	is_known = n->lookups != 0;
+	table_unlock(t);
+	return is_known;
+}
+
+/* --- names */
+
+static void detach(struct inode_table *t, struct inode *n)
+{
+	n->is_detached = true;
+	n->name_stale_ms = MAX(n->name_stale_ms, n->name_cached_ms);
+	n->name_cached_ms = 0;
+	if (n->name_stale_ms > t->name_stale_ms)
+		t->name_stale_ms = n->name_stale_ms;
+	if (n->note)
+		n->note->is_detached = true;
+}
+
+static void displace(struct inode_table *t, struct inode *n)
+{
+	detach(t, n);
+	index_remove(t, n, INODE_BY_NAME);
+}
+
+static void reparent(struct inode_table *t, struct inode *n, struct inode *dir)
+{
+	struct inode *old = n->parent;
+
+	dir->refs++;
+	n->parent = dir;
+	old->refs--;
+	collect(t, old);
+}
+
+/* Another client may have moved dir out of n and then n into dir. Cut the
+ * outdated link, which would form a cycle, by moving it to the top. */
+static void break_cycle(
+    struct inode_table *t, const struct inode *n, struct inode *dir)
+{
+	struct inode *top = n->parent;
+
+	while (dir && dir->parent != n)
+		dir = dir->parent;
+	if (!dir)
+		return;
+	while (!top->row)
+		top = top->parent;
+	displace(t, dir);
+	reparent(t, dir, top);
+	record(dir);
+}
+
+/* Give n, which must be referenced, a name. */
+static void place(struct inode_table *t, struct inode *n, struct inode *dir,
+    const char *name, uint64_t revision)
+{
+	struct inode *old = find_name(t, dir, name);
+	bool was_detached = n->is_detached;
+
+	if (revision > n->name_revision)
+		n->name_revision = revision;
+	n->is_detached = false;
+	if (old == n) {
+		if (was_detached) {
+			n->name_cached_ms = n->name_stale_ms;
+			n->name_stale_ms = 0;
+			record(n);
+		}
+		return;
+	}
+	if (old)
+		displace(t, old);
+	break_cycle(t, n, dir);
+	index_remove(t, n, INODE_BY_NAME);
+	free(n->name);
+	n->name = tally_strdup(name);
+	reparent(t, n, dir);
+	index_add(t, n, INODE_BY_NAME);
+	record(n);
+}
+
+/* An inode that is not first in the index is an alias, which is never cached.
+ */
+static void renumber(struct inode_table *t, struct inode *n, uint64_t ino)
+{
+	index_remove(t, n, INODE_BY_INO);
+	n->ino = ino;
+	if (inode_is_addressable(ino) && !find(t, INODE_BY_INO, ino))
+		index_add(t, n, INODE_BY_INO);
+	else if (inode_is_addressable(ino))
+		detach(t, n);
+	if (n->note)
+		n->note->ino = ino;
+}
+
+static uint64_t choose_id(struct inode_table *t, uint64_t wanted)
+{
+	return wanted && !find(t, INODE_BY_ID, wanted) ? wanted : t->next_id++;
+}
+
+static struct inode *enter_row(
+    struct inode_table *t, const struct inode_where *w)
+{
+	struct inode *n = find_name(t, w->parent, w->name);
+	enum tree_kind kind = w->row->kind;
+
+	if (n && !n->is_detached && !(w->is_unshared && n->opens))
+		return n;
+	return inode_new(t,
+	    choose_id(t, strchr(w->row->path, '*') ? 0 : tree_id(w->row)),
+	    w->row,
+	    kind == TREE_KEYS    ? SPACE_KEYS
+	    : kind == TREE_CACHE ? SPACE_CACHE
+	    : kind == TREE_BLOBS ? SPACE_BLOBS
+				 : SPACE_VIRTUAL,
+	    tree_is_dir(w->row) ? TALLY_KIND_DIR : TALLY_KIND_FILE);
+}
+
+/* n is known under another name than the one that the kernel is looking up.
+ * The kernel moves a directory, but takes two names of a file for hard links,
+ * so the new name gets another inode if possible. */
+static struct inode *enter_moved(struct inode_table *t, struct inode *n)
+{
+	detach(t, n);
+	if (n->kind == TALLY_KIND_DIR)
+		n->name_stale_ms = 0;
+	if (n->opens || n->name_stale_ms <= tally_clock_mono_ms())
+		return n;
+	index_remove(t, n, INODE_BY_INO);
+	return NULL;
+}
+
+static struct inode *enter_entry(
+    struct inode_table *t, const struct inode_where *w)
+{
+	struct inode *old = find_name(t, w->parent, w->name);
+	struct inode *n = find(t, INODE_BY_INO, w->ino);
+
+	if (old && old->is_pending && !old->is_detached && !w->is_created)
+		return old == n ? old : NULL;
+	/* A directory without a record is identified by its name. */
+	if (!n && old && w->kind == TALLY_KIND_DIR &&
+	    old->kind == TALLY_KIND_DIR && !inode_is_addressable(old->ino) &&
+	    old->name_revision <= w->revision) {
+		renumber(t, old, w->ino);
+		return old;
+	}
+	if (!n && old && old->ino == w->ino && is_implicit(w->ino))
+		n = old;
+	if (n && n == old && !n->is_detached)
+		return n;
+	if (!w->is_created &&
+	    ((old && old->name_revision > w->revision) ||
+		(n && (n->name_revision > w->revision || n->is_removed))))
+		return NULL;
+	if (w->is_unrequested && (old || n))
+		return NULL;
+	if (n && n != old)
+		n = enter_moved(t, n);
+	if (n)
+		return n;
+	n = inode_new(t, choose_id(t, w->ino), NULL, w->parent->space, w->kind);
+	renumber(t, n, w->ino);
+	n->ino_seed = w->ino_seed;
+	n->is_pending = w->ino_seed != 0;
+	if (n->is_pending)
+		list_add_tail(&t->pending, &n->pending);
 	return n;
+}
+
+struct inode *inode_enter(struct inode_table *t, struct inode_where *w)
+{
+	struct inode *n;
+
+	table_lock(t);
+	n = w->row ? enter_row(t, w) : enter_entry(t, w);
+	if (n == w->parent)
+		n = NULL;
+	if (n) {
+		n->refs++;
+		w->is_new =
+		    n->is_detached || n != find_name(t, w->parent, w->name);
+		place(t, n, w->parent, w->name, w->revision);
+	}
+	table_unlock(t);
+	return n;
+}
+
+void inode_move(struct inode_table *t, struct inode *n, struct inode *dir,
+    const char *name, uint64_t revision)
+{
+	struct inode *other;
+
+	table_lock(t);
+	other = find(t, INODE_BY_INO, n->ino);
+	if (other && other != n) { /* from a lookup during the rename */
+		detach(t, other);
+		index_remove(t, other, INODE_BY_INO);
+	}
+	renumber(t, n, n->ino);
+	n->name_cached_ms = MAX(n->name_cached_ms, n->name_stale_ms);
+	if (n->name_revision <= revision) {
+		place(t, n, dir, name, revision);
+		n->name_stale_ms = 0;
+	}
+	table_unlock(t);
+}
+
+bool inode_detach(struct inode_table *t, struct inode *n, uint64_t revision)
+{
+	bool is_detached;
+
+	table_lock(t);
+	if (n->parent && (!revision || revision > n->name_revision)) {
+		detach(t, n);
+		n->name_revision = MAX(revision, n->name_revision);
+	}
+	is_detached = n->is_detached;
+	table_unlock(t);
+	return is_detached;
+}
+
+void inode_drop_name(struct inode_table *t, struct inode *n)
+{
+	table_lock(t);
+	if (n->is_detached) {
+		index_remove(t, n, INODE_BY_NAME);
+		n->name_stale_ms = 0;
+	}
+	table_unlock(t);
+}
+
+void inode_retire(struct inode_table *t, struct inode *n)
+{
+	table_lock(t);
+	displace(t, n);
+	index_remove(t, n, INODE_BY_INO);
+	table_unlock(t);
+}
+
+void inode_set_ino(struct inode_table *t, struct inode *n, uint64_t ino)
+{
+	table_lock(t);
+	if (n->ino != ino)
+		renumber(t, n, ino);
+	n->is_pending = n->is_removed = n->is_obsolete = false;
+	list_del(&n->pending);
+	record(n);
+	table_unlock(t);
+}
+
+void inode_lend_name(struct inode_table *t, struct inode *n, unsigned ms)
+{
+	if (!ms)
+		return;
+	table_lock(t);
+	n->name_cached_ms = tally_clock_mono_ms() + ms;
+	if (n->is_detached)
+		detach(t, n);
+	table_unlock(t);
+}
+
+bool inode_is_detached(struct inode_table *t, const struct inode *n)
+{
+	bool is_detached;
+
+	table_lock(t);
+	is_detached = n->is_detached;
+	table_unlock(t);
+	return is_detached;
+}
+
+bool inode_has_stale_name(struct inode_table *t, const struct inode *n)
+{
+	tally_msec now = tally_clock_mono_ms();
+
+	if (t->name_stale_ms <= now)
+		return false;
+	table_lock(t);
+	while (n && n->name_stale_ms <= now)
+		n = n->parent;
+	table_unlock(t);
+	return n != NULL;
+}
+
+void inode_each_pending(struct inode_table *t, const struct inode *dir,
+    void (*visit)(const struct inode *n, void *arg), void *arg)
+{
+	table_lock(t);
+	list_each(p, &t->pending)
+	{
+		const struct inode *n = list_of(p, struct inode, pending);
+
+		if (n->parent == dir && !n->is_detached)
+			visit(n, arg);
+	}
+	table_unlock(t);
+}
+
+/* Insert a component before path[*start]. */
+static int prepend(
+    char path[TALLY_PATH_MAX + 1], size_t *start, const char *name)
+{
+	size_t len = strlen(name), slash = *start < TALLY_PATH_MAX;
+
+	if (len > TALLY_NAME_MAX || len + slash > *start)
+		return TALLY_ENAMETOOLONG;
+	if (slash)
+		path[--*start] = '/';
+	*start -= len;
+	memcpy(path + *start, name, len);
+	return 0;
+}
+
+int inode_address(struct inode_table *t, const struct inode *n,
+    const char *name, enum inode_route route, struct remote_at *out)
+{
+	size_t start = TALLY_PATH_MAX;
+	int err;
+
+	*out = (struct remote_at){.space = inode_space_name(n)};
+	err = name ? prepend(out->path, &start, name) : 0;
+	table_lock(t);
+	for (const struct inode *p = n; !err && !p->row; p = p->parent) {
+		if (route == INODE_BY_PATH && p->is_detached) {
+			err = TALLY_ESTALE;
+		} else if (route == INODE_BY_PATH || p->is_pending ||
+			   !inode_is_addressable(p->ino) ||
+			   (route == INODE_BY_LAST_NAME && p == n)) {
+			err = prepend(out->path, &start, p->name);
+		} else {
+			out->at = p->ino;
+			break;
+		}
+	}
+	table_unlock(t);
+	memmove(out->path, out->path + start, sizeof(out->path) - start);
+	return err;
+}
+
+/* --- recovery */
+
+void inode_table_restore(struct inode_table *t)
+{
+	struct supervisor_inode *r;
+	uint32_t at = 0;
+
+	while ((r = supervisor_inode_next(&at))) {
+		struct inode *n = inode_new(t, r->id, tree_numbered(r->row),
+		    (enum inode_space)r->space, (enum tally_kind)r->kind);
+
+		n->note = r;
+		n->lookups = r->lookups;
+		n->is_detached = r->is_detached;
+		free(n->name);
+		n->name = tally_strdup(r->name);
+		t->next_id = MAX(t->next_id, n->id + 1);
+	}
+	for (at = 0; (r = supervisor_inode_next(&at));) {
+		struct inode *n = find(t, INODE_BY_ID, r->id);
+		struct inode *dir = find(t, INODE_BY_ID, r->parent);
+
+		n->ino = r->ino;
+		if (dir)
+			reparent(t, n, dir);
+		n->is_detached |= !dir || find_name(t, dir, n->name);
+		if (!n->is_detached)
+			index_add(t, n, INODE_BY_NAME);
+		if (!n->is_detached || n->kind == TALLY_KIND_DIR)
+			renumber(t, n, r->ino);
+	}
+}
+
+void inode_table_forget_numbers(struct inode_table *t)
+{
+	table_lock(t);
+	for (size_t i = 0; i < t->nslots; i++)
+		for (struct inode *n = t->slots[INODE_BY_ID][i]; n;
+		     n = n->next[INODE_BY_ID]) {
+			n->name_revision = 0;
+			if (n->row || n->is_pending)
+				continue;
+			renumber(t, n, 0);
+			n->is_obsolete = n->is_removed =
+			    n->kind != TALLY_KIND_DIR;
+			if (n->is_obsolete)
+				displace(t, n);
+		}
+	table_unlock(t);
 }

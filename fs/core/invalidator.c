@@ -5,297 +5,301 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <pthread.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/thread.h"
+#include "fs/core/attr_cache.h"
+#include "fs/core/content_cache.h"
 #include "fs/util/invalidation_map.h"
-#include "fs/core/handle.h"
-#include "fs/core/inode.h"
-#include "fs/rpc/remote.h"
+#include "wire/event.h"
+
+enum {
+	PROGRESS_MS = 100, /* interval of the daemon's progress events */
+	QUIET_MS = 1000,   /* without any, the feed counts as disconnected */
+	BACKOFF_MIN_MS = 50,
+	BACKOFF_MAX_MS = 2000,
+};
 
 struct invalidator {
 	struct fs *fs;
-	invalidator_forget_fn forget;
-	void *arg;
 	pthread_t thread;
-	bool started;
-	/* of the thread */
-	struct tally_buf part; /* of an event that is not complete yet */
-	bool has_from;
-	uint64_t from; /* all up to here was told */
-	unsigned again_ms;
+	bool is_started;
+	struct tally_buf input;  /* the start of an incomplete event */
+	struct tally_buf missed; /* le64 node IDs to recall again */
+	bool has_position;
+	uint64_t position;  /* every change up to this revision was applied */
+	uint64_t rollbacks; /* fs->rollbacks when the position was taken */
+	uint64_t revision;  /* argument of the visitors below */
+	unsigned backoff_ms;
 };
 
-struct invalidator *invalidator_new(
-    struct fs *fs, invalidator_forget_fn forget, void *arg)
+/* The kernel may not have received the reply that introduces n yet. */
+static void notify(struct invalidator *f, struct inode *n)
 {
-	struct invalidator *f = tally_alloc(sizeof(*f));
+	if (f->fs->invalidate(n->id, f->fs->no_open) == -ENOENT &&
+	    inode_is_in_kernel(f->fs->inodes, n))
+		tally_buf_le64(&f->missed, n->id);
+}
+
+static void notify_missed(struct invalidator *f)
+{
+	struct tally_buf ids = f->missed;
+
+	tally_buf_init(&f->missed, SIZE_MAX);
+	for (size_t i = 0; i < ids.len; i += 8) {
+		struct inode *n = inode_get(f->fs->inodes, get_le64(ids.p + i));
+
+		if (n)
+			notify(f, n);
+		inode_put(f->fs->inodes, n);
+	}
+	tally_buf_fini(&ids);
+}
+
+static void recall(struct inode *n, void *arg)
+{
+	struct invalidator *f = arg;
+
+	if (attr_cache_recall(n, f->revision))
+		notify(f, n);
+}
+
+static void detach(struct inode *n, void *arg)
+{
+	struct invalidator *f = arg;
+
+	if (!n->row && n->space == SPACE_KEYS && !n->is_pending &&
+	    inode_detach(f->fs->inodes, n, f->revision) &&
+	    attr_cache_recall(n, UINT64_MAX))
+		notify(f, n);
+}
+
+/* Recall the entry at path. If its name changed, also recall its directory and
+ * any implicit directories above that. */
+static void apply_path(
+    struct invalidator *f, struct tally_bytes path, bool is_name)
+{
+	struct inode_table *t = f->fs->inodes;
+	struct inode *n;
+	bool exact;
+
+	invalidation_map_note(f->fs->cache, f->revision, path, is_name);
+	n = inode_nearest(t, path, &exact);
+	while (n && (exact || is_name)) {
+		struct inode *parent = NULL;
+
+		recall(n, f);
+		if (is_name && !n->row &&
+		    (exact || !inode_is_addressable(n->ino)))
+			parent = inode_parent(t, n);
+		inode_put(t, n);
+		n = parent;
+		exact = false;
+	}
+	inode_put(t, n);
+}
+
+/* Detach the entry that e renames or removes. Returns true for a directory. */
+static bool apply_move(struct invalidator *f, const struct tally_event *e,
+    struct tally_bytes old_path)
+{
+	struct inode_table *t = f->fs->inodes;
+	bool exact = true, is_dir = false;
+	struct inode *n;
+
+	invalidation_map_note_move(f->fs->cache, e->revision, e->ino);
+	n = inode_by_ino(t, e->ino);
+	if (!n)
+		n = inode_nearest(t, old_path, &exact);
+	if (n && exact) {
+		is_dir = n->kind == TALLY_KIND_DIR;
+		detach(n, f);
+	}
+	inode_put(t, n);
+	return is_dir;
+}
+
+static void apply_change(struct invalidator *f, const struct tally_event *e)
+{
+	/* Version 1 of an attribute change makes a directory explicit. */
+	bool is_name = e->version == 1 || (e->kind != TALLY_EVENT_SET &&
+					      e->kind != TALLY_EVENT_ATTR);
+
+	apply_path(f, e->path, is_name);
+	if (e->kind == TALLY_EVENT_RENAME) {
+		apply_path(f, e->from, true);
+		if (apply_move(f, e, e->from)) { /* all paths below it change */
+			invalidation_map_raise(f->fs->cache, e->revision);
+			f->revision = UINT64_MAX;
+			inode_each(f->fs->inodes, recall, f);
+		}
+	} else if (e->kind == TALLY_EVENT_DELETE ||
+		   e->kind == TALLY_EVENT_EXPIRE ||
+		   e->kind == TALLY_EVENT_RMDIR) {
+		(void)apply_move(f, e, e->path);
+	}
+}
+
+static void apply_progress(struct invalidator *f)
+{
+	notify_missed(f);
+	if (!f->has_position && f->revision) /* renames may have been missed */
+		inode_each(f->fs->inodes, detach, f);
+	f->has_position = true;
+	f->position = f->revision;
+	f->backoff_ms = BACKOFF_MIN_MS;
+	if (invalidation_map_is_on(f->fs->cache)) {
+		invalidation_map_reach(f->fs->cache, f->position);
+		return;
+	}
+	invalidation_map_begin(f->fs->cache, f->position);
+	tally_log(TALLY_LOG_INFO, "caching, the change feed is there",
+	    F_U64("revision", f->position), F_END);
+}
+
+int invalidator_apply(struct invalidator *f, const struct tally_event *e)
+{
+	if (e->kind == TALLY_EVENT_LOST)
+		return TALLY_ERANGE;
+	f->revision = e->revision;
+	if (e->kind == TALLY_EVENT_PROGRESS)
+		apply_progress(f);
+	else
+		apply_change(f, e);
+	return 0;
+}
+
+void invalidator_disconnect(struct invalidator *f, int err)
+{
+	if (err == TALLY_ERANGE)
+		f->has_position = false;
+	if (invalidation_map_is_on(f->fs->cache)) {
+		invalidation_map_end(f->fs->cache);
+		tally_log(TALLY_LOG_WARN,
+		    "not caching, the change feed is disconnected",
+		    F_U64("revision", f->position), F_END);
+	}
+	f->revision = UINT64_MAX;
+	inode_each(f->fs->inodes, recall, f);
+	notify_missed(f);
+}
+
+static int on_input(struct tally_bytes part, void *arg)
+{
+	struct invalidator *f = arg;
+	size_t used = 0, len;
+	int err;
+
+	tally_buf_put(&f->input, part.p, part.len);
+	err = f->rollbacks == f->fs->rollbacks ? f->input.err : TALLY_ERANGE;
+	while (!err && used < f->input.len) {
+		struct tally_event e;
+
+		err = tally_event_decode(
+		    tally_bytes(f->input.p + used, f->input.len - used), &e,
+		    &len);
+		if (err || !len)
+			break;
+		used += len;
+		err = invalidator_apply(f, &e);
+	}
+	tally_buf_drop(&f->input, used);
+	return err;
+}
+
+static int follow(struct invalidator *f)
+{
+	char target[128], from[32] = "";
+
+	invalidator_check_history(f->fs);
+	f->has_position &= f->rollbacks == f->fs->rollbacks;
+	f->rollbacks = f->fs->rollbacks;
+	if (f->has_position)
+		(void)snprintf(
+		    from, sizeof(from), "&from=%" PRIu64, f->position);
+	(void)snprintf(target, sizeof(target),
+	    "/db/api/v1/watch?prefix=&early=1&progress=%d%s", PROGRESS_MS,
+	    from);
+	tally_buf_reset(&f->input);
+	return remote_follow(f->fs->remote, target, QUIET_MS, on_input, f);
+}
+
+static void *invalidator_main(void *arg)
+{
+	struct invalidator *f = arg;
+	struct fs *fs = f->fs;
+
+	for (;;) {
+		int err = follow(f);
+
+		if (remote_is_stopping(fs->remote))
+			return NULL;
+		invalidator_disconnect(f, err);
+		remote_pause(fs->remote, f->backoff_ms);
+		f->backoff_ms =
+		    MIN(2 * f->backoff_ms, (unsigned)BACKOFF_MAX_MS);
+	}
+}
+
+struct invalidator *invalidator_new(struct fs *fs)
+{
+	struct invalidator *f = tally_new(struct invalidator);
 
 	f->fs = fs;
-	f->forget = forget;
-	f->arg = arg;
-	f->again_ms = INVALIDATOR_AGAIN_MS;
-	tally_buf_init(&f->part, SIZE_MAX);
+	f->backoff_ms = BACKOFF_MIN_MS;
+	tally_buf_init(&f->input, SIZE_MAX);
+	tally_buf_init(&f->missed, SIZE_MAX);
 	return f;
+}
+
+void invalidator_start(struct invalidator *f)
+{
+	f->is_started =
+	    !tally_thread_start(&f->thread, "invalidator", invalidator_main, f);
+	tally_assert(f->is_started);
 }
 
 void invalidator_free(struct invalidator *f)
 {
 	if (!f)
 		return;
-	if (f->started)
+	if (f->is_started)
 		(void)pthread_join(f->thread, NULL);
-	tally_buf_fini(&f->part);
+	tally_buf_fini(&f->input);
+	tally_buf_fini(&f->missed);
 	free(f);
 }
 
-/* --- what the kernel keeps */
-
-/* An answer may be on its way to a kernel that does not know n yet: again,
- * then. */
-static void feed_forget(struct invalidator *f, struct inode *n)
+static void reset_inode(struct inode *n, void *arg)
 {
-	if (f->forget(f->arg, n->id) == -ENOENT)
-		inode_set_stale(f->fs->inodes, n);
+	struct fs *fs = arg;
+
+	attr_cache_reset(n);
+	content_cache_drop(fs->content, n);
+	(void)fs->invalidate(n->id, false);
 }
 
-/* What the kernel keeps of n, if it does, is older than this revision. */
-static void feed_doubt(
-    struct invalidator *f, struct inode *n, uint64_t revision)
+void invalidator_check_history(struct fs *fs)
 {
-	if (attr_cache_invalidate(n, revision))
-		feed_forget(f, n);
-}
+	static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+	uint64_t rollbacks = remote_rollbacks(fs->remote);
 
-struct feed_all {
-	struct invalidator *feed;
-	uint64_t revision;
-};
-
-static void feed_doubt_one(struct inode *n, void *arg)
-{
-	const struct feed_all *all = arg;
-
-	feed_doubt(all->feed, n, all->revision);
-}
-
-static void feed_doubt_all(struct invalidator *f, uint64_t revision)
-{
-	struct feed_all all = {f, revision};
-
-	inode_each(f->fs->inodes, feed_doubt_one, &all);
-}
-
-/* Those that have lost their names, and those for another try. */
-static void feed_clear(struct invalidator *f)
-{
-	struct inode_table *t = f->fs->inodes;
-	struct list stale;
-	struct inode *n;
-	bool above, any = false;
-
-	inode_take_stale(t, &stale);
-	while ((n = inode_pop_stale(t, &stale, &above))) {
-		any |= above;
-		feed_forget(f, n);
-		inode_put(t, n);
-	}
-	if (any) /* what is below them has lost its path, too */
-		feed_doubt_all(f, UINT64_MAX);
-}
-
-/* --- what a change means */
-
-/* The entry itself; and if it came or went also the directory that it is in,
- * and above it those that exist only by what is in them. */
-static void feed_path(struct invalidator *f, uint64_t revision,
-    struct tally_bytes path, bool moved)
-{
-	struct inode_table *t = f->fs->inodes;
-	struct inode *n, *up;
-	bool is_it, on;
-
-	invalidation_map_note(f->fs->cache, revision, path, moved);
-	n = inode_nearest(t, path, &is_it);
-	on = is_it || moved;
-	while (n && on) {
-		feed_doubt(f, n, revision);
-		on = moved && !n->row && (is_it || handle_is_implicit(n));
-		is_it = false;
-		up = on ? inode_parent(t, n) : NULL;
-		inode_put(t, n);
-		n = up;
-	}
-	inode_put(t, n);
-}
-
-/* What the process before this one knew has no kind until it is looked at. */
-static bool feed_may_be_dir(struct inode *n)
-{
-	struct tally_attr attr;
-
-	handle_last_attr(n, &attr);
-	return !attr.kind || attr.kind == TALLY_KIND_DIR;
-}
-
-/* Of what was renamed. Who has looked since has taken its old name away. */
-static bool feed_is_dir(struct invalidator *f, const struct tally_event *e)
-{
-	bool is_it;
-	struct inode *n = inode_nearest(f->fs->inodes, e->from, &is_it);
-	struct inode *same = inode_entry(f->fs->inodes, e->ino);
-	bool is_dir = (n && is_it && feed_may_be_dir(n)) ||
-		      (same && feed_may_be_dir(same));
-
-	inode_put(f->fs->inodes, same);
-	inode_put(f->fs->inodes, n);
-	return is_dir;
-}
-
-static void feed_change(struct invalidator *f, const struct tally_event *e)
-{
-	/* version 1 of an attribute: an implicit directory is explicit now */
-	bool moved = e->version == 1 || (e->kind != TALLY_EVENT_SET &&
-					    e->kind != TALLY_EVENT_ATTR);
-	bool is_rename = e->kind == TALLY_EVENT_RENAME;
-	bool tree = is_rename && feed_is_dir(f, e);
-
-	if (is_rename)
-		feed_path(f, e->revision, e->from, true);
-	feed_path(f, e->revision, e->path, moved);
-	if (tree) { /* paths below it mean other entries now */
-		invalidation_map_raise(f->fs->cache, e->revision);
-		feed_doubt_all(f, e->revision);
-	}
-}
-
-int invalidator_take(struct invalidator *f, const struct tally_event *e)
-{
-	struct invalidation_map *k = f->fs->cache;
-
-	switch (e->kind) {
-	case TALLY_EVENT_PROGRESS:
-		feed_clear(f);
-		f->from = e->revision;
-		f->has_from = true;
-		f->again_ms = INVALIDATOR_AGAIN_MS;
-		if (invalidation_map_is_on(k)) {
-			invalidation_map_reach(k, e->revision);
-			break;
-		}
-		invalidation_map_begin(k, e->revision);
-		tally_log(TALLY_LOG_INFO, "caching, the change feed is there",
-		    F_U64("revision", f->from), F_END);
-		break;
-	case TALLY_EVENT_LOST:
-		return TALLY_ERANGE;
-	case TALLY_EVENT_SET:
-	case TALLY_EVENT_DELETE:
-	case TALLY_EVENT_EXPIRE:
-	case TALLY_EVENT_MKDIR:
-	case TALLY_EVENT_RMDIR:
-	case TALLY_EVENT_RENAME:
-	case TALLY_EVENT_SYMLINK:
-	case TALLY_EVENT_ATTR:
-		feed_change(f, e);
-		break;
-	}
-	return 0;
-}
-
-void invalidator_break(struct invalidator *f)
-{
-	tally_buf_reset(&f->part);
-	if (invalidation_map_is_on(f->fs->cache)) {
-		invalidation_map_end(f->fs->cache);
+	if (rollbacks == fs->rollbacks)
+		return;
+	(void)pthread_mutex_lock(&lock);
+	if (rollbacks > fs->rollbacks) {
 		tally_log(TALLY_LOG_WARN,
-		    "not caching, the change feed has broken",
-		    F_U64("revision", f->from), F_END);
-		feed_doubt_all(f, UINT64_MAX);
+		    "the store was rolled back; open files must be reopened",
+		    F_END);
+		if (fs->cache)
+			invalidation_map_reset(fs->cache);
+		inode_table_forget_numbers(fs->inodes);
+		inode_each(fs->inodes, reset_inode, fs);
+		fs->rollbacks = rollbacks;
 	}
-	feed_clear(f);
-}
-
-bool invalidator_catch_up(struct fs *fs, const struct caller *c)
-{
-	uint64_t seen = remote_seen_revision(fs->remote);
-
-	if (!invalidation_map_is_on(fs->cache))
-		return false;
-	if (invalidation_map_wait(fs->cache, c, seen, INVALIDATOR_WAIT_MS))
-		return true;
-	/* what was not told yet may be about any path */
-	invalidation_map_raise(fs->cache, seen);
-	return false;
-}
-
-/* --- the thread */
-
-static int on_feed_part(struct tally_bytes part, void *arg)
-{
-	struct invalidator *f = arg;
-	size_t at = 0, len = 1;
-	int err = 0;
-
-	tally_buf_put(&f->part, part.p, part.len);
-	if (f->part.err)
-		return f->part.err;
-	while (!err && len) {
-		struct tally_event e;
-
-		err = tally_event_decode(
-		    tally_bytes(f->part.p + at, f->part.len - at), &e, &len);
-		at += len;
-		if (!err && len)
-			err = invalidator_take(f, &e);
-	}
-	tally_buf_drop(&f->part, at);
-	return err;
-}
-
-static int feed_follow(struct invalidator *f)
-{
-	char target[160];
-	int n = snprintf(target, sizeof(target),
-	    "/db/api/v1/watch?prefix=&early=1&progress=%d",
-	    INVALIDATOR_PROGRESS_MS);
-
-	if (f->has_from)
-		(void)snprintf(target + n, sizeof(target) - (size_t)n,
-		    "&from=%" PRIu64, f->from);
-	return remote_follow(
-	    f->fs->remote, target, INVALIDATOR_QUIET_MS, on_feed_part, f);
-}
-
-static void *feed_main(void *arg)
-{
-	struct invalidator *f = arg;
-
-	for (;;) {
-		int err = feed_follow(f);
-
-		if (remote_is_stopping(f->fs->remote))
-			return NULL;
-		invalidator_break(f);
-		if (err == TALLY_ERANGE) /* not kept: from now on */
-			f->has_from = false;
-		remote_pause(f->fs->remote, f->again_ms);
-		if (f->again_ms < INVALIDATOR_AGAIN_MAX_MS)
-			f->again_ms *= 2;
-	}
-}
-
-void invalidator_start(struct invalidator *f)
-{
-	sigset_t all, old;
-
-	(void)sigfillset(&all);
-	(void)pthread_sigmask(SIG_BLOCK, &all, &old);
-	f->started = pthread_create(&f->thread, NULL, feed_main, f) == 0;
-	(void)pthread_sigmask(SIG_SETMASK, &old, NULL);
-	tally_assert(f->started && "no thread");
+	(void)pthread_mutex_unlock(&lock);
 }

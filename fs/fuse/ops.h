@@ -1,34 +1,28 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The requests of the kernel. Each is an inner function that returns a code
- * and an outer one that replies exactly once; the user data of the session is
- * the struct fs.
+ * The handlers of FUSE requests. The session's user data is the struct fs.
  */
 #ifndef TALLY_FS_FUSE_OPS_H
 #define TALLY_FS_FUSE_OPS_H
 
 #define FUSE_USE_VERSION 312
 #include <fuse_lowlevel.h>
-#include <stdint.h>
 
-extern const struct fuse_lowlevel_ops ops_table;
+#include "fs/core/inode.h"
 
-/* While it runs: its end interrupts requests. NULL: it is over. */
+/* Get the handlers, for a mount with or without -o noopen. */
+void ops_get_table(bool no_open, struct fuse_lowlevel_ops *out);
+
+/* Set the running session, whose end interrupts requests, or NULL. */
 void ops_set_session(struct fuse_session *se);
-/* The table for a mount without opens. */
-void ops_without_open(struct fuse_lowlevel_ops *out);
-/* How invalidator.h tells the kernel; arg is the session. The second also takes back
- * what was read, and waits for those who just read it. */
-int ops_forget_attr(void *session, uint64_t id);
-int ops_forget_pages(void *session, uint64_t id);
-/* For fs.drop_pages. This may wait for what was changed there to be written, by
- * other threads: so only of files that others have changed, and behind a lock.
- */
-void ops_drop_pages(uint64_t id);
-/* Commit what open files still hold, when the session is over. */
-struct fs;
-void ops_commit_all(struct fs *fs);
-/* Know what the process that served before knew (supervisor.h). */
-void ops_restore(struct fs *fs, struct fuse_session *se);
+/* Implements fs.invalidate. */
+int ops_invalidate(uint64_t id, bool pages);
+/* Maps each inode to its file type. */
+inode_select_fn ops_select;
+
+/* In a restarted worker, recover the inodes and open files of the last one. */
+void ops_restore(struct fs *fs);
+/* Free the handles that are still open when the session has ended. */
+void ops_free_handles(struct fs *fs);
 
 #endif

@@ -12,9 +12,9 @@
 #include <sys/file.h>
 
 #include "base/mem.h"
-#include "fs/kv/keys.h"
+#include "fs/core/attr_cache.h"
+#include "fs/core/writeback.h"
 #include "fs/lock/lock.h"
-#include "fs/virtual/ctl.h"
 
 /* A blocking request, which outlives its call of the FUSE handler. */
 struct ops_blocked {
@@ -30,12 +30,12 @@ struct ops_blocked {
 static int ops_lock_describe(struct ops_call *o, struct handle *h,
     enum lock_kind kind, uint64_t owner, struct lock_request *out)
 {
-	if (h->kind != HANDLE_KEY && h->kind != HANDLE_BLOB)
+	if (!h->inode->ops->refresh)
 		return TALLY_ENOTSUP;
 	*out = (struct lock_request){.file = h,
 	    .record = h->note,
-	    .space = keys_space(h->inode),
-	    .ino = inode_ino(o->fs->inodes, h->inode),
+	    .space = inode_space_name(h->inode),
+	    .ino = h->inode->ino,
 	    .kind = kind,
 	    .owner = owner,
 	    .end = LOCK_END,
@@ -48,30 +48,33 @@ static int ops_lock_describe(struct ops_call *o, struct handle *h,
 static int ops_lock_create(
     struct ops_call *o, struct handle *h, struct lock_request *rq)
 {
-	int err = handle_is_pending(o->fs, h->inode)
-		      ? handle_sync(o->fs, &o->c, h->inode)
-		      : 0;
+	int err =
+	    h->inode->is_pending ? writeback_sync(o->fs, &o->c, h->inode) : 0;
 
-	rq->ino = inode_ino(o->fs->inodes, h->inode);
+	rq->ino = h->inode->ino;
 	return !err && !rq->ino ? TALLY_ESTALE : err;
 }
 
 /* Commit buffered writes before an unlock. Those that fail are discarded. */
 static int ops_lock_commit(struct ops_call *o, struct handle *h)
 {
-	int err = handle_sync(o->fs, &o->c, h->inode);
-
-	if (err && err != TALLY_EINTR && h->kind == HANDLE_KEY)
-		handle_give_up(&o->c, h);
-	return err;
+	ops_fence_close(o, h);
+	return writeback_sync_locked(o->fs, &o->c, h->inode);
 }
 
 /* After a grant, make later reads observe the newest revision. */
 static void ops_lock_refresh(struct fs *fs, struct handle *h)
 {
 	const struct caller mount = {0};
+	struct inode *n = h->inode;
 
-	handle_refresh(fs, &mount, h);
+	fs->grants++;
+	(void)attr_cache_catch_up(fs, &mount);
+	inode_lock(n);
+	h->error = 0; /* the program starts afresh */
+	inode_unlock(n);
+	if (n->ops->refresh(fs, h))
+		(void)fs->invalidate(n->id, true);
 }
 
 /* --- replies */
@@ -98,7 +101,7 @@ static int ops_lock_errno(int err)
 static void ops_lock_reply(struct ops_call *o, int err)
 {
 	if (err && err != TALLY_ELOCKED && err != TALLY_EINTR)
-		ctl_note(o->fs, &o->c, "lock", NULL, err);
+		o->fs->note_error(o->fs, &o->c, "lock", NULL, err);
 	(void)fuse_reply_err(o->req, ops_lock_errno(err));
 }
 
@@ -174,15 +177,16 @@ static int ops_lock_unlock(
 	return err;
 }
 
-void ops_flock(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi, int op)
+static void ops_flock(
+    fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi, int op)
 {
-	struct handle *h = ops_handle(fi);
+	struct handle *h;
 	struct lock_request rq = {0};
 	struct ops_call o;
 	int err;
 
 	(void)id;
-	ops_begin_file(&o, req, h);
+	h = ops_begin_file(&o, req, fi);
 	err = ops_lock_describe(&o, h, LOCK_FLOCK, fi->lock_owner, &rq);
 	rq.shared = (op & ~LOCK_NB) == LOCK_SH;
 	if (err || (op & ~LOCK_NB) == LOCK_UN)
@@ -191,12 +195,11 @@ void ops_flock(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi, int op)
 		ops_lock_acquire(&o, h, &rq, !(op & LOCK_NB));
 }
 
-static int ops_lock_describe_range(struct ops_call *o,
+static int ops_lock_describe_range(struct ops_call *o, struct handle *h,
     const struct fuse_file_info *fi, const struct flock *lock,
     struct lock_request *out)
 {
-	int err = ops_lock_describe(
-	    o, ops_handle(fi), LOCK_POSIX, fi->lock_owner, out);
+	int err = ops_lock_describe(o, h, LOCK_POSIX, fi->lock_owner, out);
 
 	if (err)
 		return err;
@@ -209,37 +212,38 @@ static int ops_lock_describe_range(struct ops_call *o,
 	return 0;
 }
 
-void ops_setlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi,
+static void ops_setlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi,
     struct flock *lock, int sleep)
 {
-	struct handle *h = ops_handle(fi);
+	struct handle *h;
 	struct lock_request rq;
 	struct ops_call o;
 	int err;
 
 	(void)id;
-	ops_begin_file(&o, req, h);
-	err = ops_lock_describe_range(&o, fi, lock, &rq);
+	h = ops_begin_file(&o, req, fi);
+	err = ops_lock_describe_range(&o, h, fi, lock, &rq);
 	if (err || lock->l_type == F_UNLCK)
 		ops_lock_reply(&o, err ? err : ops_lock_unlock(&o, h, &rq));
 	else
 		ops_lock_acquire(&o, h, &rq, sleep);
 }
 
-void ops_getlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi,
+static void ops_getlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi,
     struct flock *lock)
 {
 	struct flock out = {.l_type = F_UNLCK};
 	struct lock_entry other = {0};
+	struct handle *h;
 	struct lock_request rq;
 	struct ops_call o;
 	int err;
 
 	(void)id;
-	ops_begin_file(&o, req, ops_handle(fi));
-	err = ops_lock_describe_range(&o, fi, lock, &rq);
+	h = ops_begin_file(&o, req, fi);
+	err = ops_lock_describe_range(&o, h, fi, lock, &rq);
 	if (!err)
-		err = ops_lock_create(&o, ops_handle(fi), &rq);
+		err = ops_lock_create(&o, h, &rq);
 	if (!err)
 		err = locks_test(o.fs->locks, &o.c, &rq, &other);
 	if (!err) {
@@ -273,6 +277,13 @@ void ops_lock_release(struct ops_call *o, struct handle *h)
 		return;
 	err = ops_lock_commit(o, h);
 	if (err)
-		ctl_note(o->fs, &o->c, "close", NULL, err);
+		o->fs->note_error(o->fs, &o->c, "close", NULL, err);
 	locks_release(o->fs->locks, h);
+}
+
+void ops_add_lock(struct fuse_lowlevel_ops *t)
+{
+	t->flock = ops_flock;
+	t->setlk = ops_setlk;
+	t->getlk = ops_getlk;
 }

@@ -3,138 +3,120 @@
 
 #include "fs/kv/prefetch.h"
 
-#include <stdlib.h>
+#include <string.h>
 
 #include "base/mem.h"
-#include "fs/util/invalidation_map.h"
-#include "fs/core/dir.h"
+#include "fs/core/attr_cache.h"
 #include "fs/core/content_cache.h"
-#include "fs/kv/keys_priv.h"
-#include "wire/path.h"
+#include "fs/core/dir.h"
+#include "fs/kv/entry.h"
+#include "fs/util/invalidation_map.h"
 
-enum { AHEAD_PAUSE = 8 }; /* so much longer when it was of no use */
-
-struct prefetch {
-	pthread_mutex_t lock;
-	unsigned next;
-	struct inode *kept[PREFETCH_MAX]; /* a ring of references */
+enum {
+	MISSES_MIN = 8, /* before the first prefetch */
+	BACKOFF = 8, /* factor by which that grows if a prefetch was useless */
+	PAGE_ENTRIES = 1024,
+	VALUE_MAX = 16384, /* bytes */
 };
 
-struct prefetch *prefetch_new(void)
+/* A directory's inode.data holds two of these, for names and for values. */
+struct prefetch {
+	unsigned misses; /* since the last prefetch */
+	unsigned hits;
+	unsigned threshold; /* 0 until the first prefetch */
+};
+
+static bool is_due(
+    struct inode *dir, bool for_values, bool is_miss, bool *out_first)
 {
-	struct prefetch *a = tally_new(struct prefetch);
+	struct prefetch *p;
+	bool due;
 
-	(void)pthread_mutex_init(&a->lock, NULL);
-	return a;
-}
-
-void prefetch_free(struct prefetch *a, struct inode_table *inodes)
-{
-	for (unsigned i = 0; i < PREFETCH_MAX; i++)
-		inode_put(inodes, a->kept[i]);
-	(void)pthread_mutex_destroy(&a->lock);
-	free(a);
-}
-
-/* Takes the reference. */
-static void ahead_keep(struct fs *fs, struct inode *n)
-{
-	struct prefetch *a = fs->ahead;
-	struct inode *old;
-
-	(void)pthread_mutex_lock(&a->lock);
-	old = a->kept[a->next];
-	a->kept[a->next] = n;
-	a->next = (a->next + 1) % PREFETCH_MAX;
-	(void)pthread_mutex_unlock(&a->lock);
-	inode_put(fs->inodes, old);
-}
-
-/* Is it time to fetch some? *out_first: for the first time, which is for the
- * whole directory if that is small, whatever the order of who asks. */
-static bool ahead_is_due(
-    struct inode *dir, struct ahead_count *k, bool asked, bool *out_first)
-{
-	bool is_due;
-
-	(void)pthread_mutex_lock(&dir->lock);
-	k->asked += asked;
-	k->known += !asked;
-	*out_first = k->needed == 0;
-	is_due = k->asked >= (*out_first ? PREFETCH_FIRST : k->needed);
-	if (is_due) {
-		if (*out_first || k->known > PREFETCH_PAGE / AHEAD_PAUSE)
-			k->needed = PREFETCH_FIRST;
-		else if (k->needed < PREFETCH_PAGE * AHEAD_PAUSE)
-			k->needed *= AHEAD_PAUSE;
-		k->asked = k->known = 0;
+	inode_lock(dir);
+	if (!dir->data)
+		dir->data = tally_alloc(2 * sizeof(*p));
+	p = (struct prefetch *)dir->data + for_values;
+	p->misses += is_miss;
+	p->hits += !is_miss;
+	*out_first = p->threshold == 0;
+	due = p->misses >= (*out_first ? MISSES_MIN : p->threshold);
+	if (due) {
+		if (*out_first || p->hits > PAGE_ENTRIES / BACKOFF)
+			p->threshold = MISSES_MIN;
+		else if (p->threshold < PAGE_ENTRIES * BACKOFF)
+			p->threshold *= BACKOFF;
+		p->misses = p->hits = 0;
 	}
-	(void)pthread_mutex_unlock(&dir->lock);
-	return is_due;
+	inode_unlock(dir);
+	return due;
 }
 
-/* What is behind this name; values_max: as in struct remote_page. */
-static void ahead_fetch(struct fs *fs, const struct caller *c,
-    struct inode *dir, struct tally_bytes after, unsigned values_max)
+static void cache_entry(
+    struct fs *fs, struct inode *dir, const struct dir_entry *e)
+{
+	struct inode_where where = {
+	    .parent = dir, .name = e->name, .is_unrequested = true};
+	struct inode *n = entry_enter(fs, &where, &e->attr, &e->seen);
+	struct shared_buf *buf;
+
+	if (!n)
+		return;
+	buf = e->value.p ? shared_buf_copy(e->value, &e->attr)
+			 : content_cache_get(fs->content, n);
+	content_cache_put(fs->content, n, buf);
+	shared_buf_unref(buf);
+	inode_put(fs->inodes, n);
+}
+
+/* Count an access, and fetch the entries after name if that is due. The first
+ * prefetch starts at the beginning, to cover a small directory in any order. */
+static void prefetch(struct fs *fs, const struct caller *c, struct inode *dir,
+    const char *name, bool for_values, bool is_miss)
 {
 	struct remote_page page = {
-	    .after = after, .limit = PREFETCH_PAGE, .values_max = values_max};
-	struct caller look = *c;
-	struct dir *d = dir_new();
+	    .limit = PAGE_ENTRIES, .values_max = for_values ? VALUE_MAX : 0};
+	struct caller quick;
 	struct dir_entry e;
-	int err;
+	struct remote_at at;
+	struct dir d;
+	bool is_first;
 
-	look.only_looks = true;
-	err = dir_load_some(fs, &look, dir, d, &page);
-	for (uint64_t i = 2; !err && dir_get(d, i, &e); i++) {
-		struct inode *n = keys_enter(fs, dir, e.name, &e.attr, &e.seen);
-		struct tally_attr now;
-
-		/* not while the kernel may keep the size of an older one */
-		if (n && e.value.p &&
-		    invalidation_map_wait(fs->cache, c, e.attr.revision, 0) &&
-		    attr_cache_get(fs, n, &now) &&
-		    handle_is_version(&now, &e.attr))
-			content_cache_written(fs, n, &e.attr, e.value);
-		ahead_keep(fs, n);
-	}
-	dir_free(d);
+	if (dir->space != SPACE_KEYS || !invalidation_map_is_on(fs->cache) ||
+	    !is_due(dir, for_values, is_miss, &is_first) ||
+	    entry_address(fs, dir, NULL, &at))
+		return;
+	quick = *c;
+	quick.only_looks = true;
+	page.after = is_first ? "" : name;
+	dir_init(&d);
+	if (!dir_fetch(fs, &quick, &at, &page, &d))
+		for (uint64_t i = 0; dir_get(&d, i, &e); i++)
+			cache_entry(fs, dir, &e);
+	dir_fini(&d);
 }
 
-void prefetch_looked(
-    struct fs *fs, const struct caller *c, struct inode *dir, const char *name)
+void prefetch_lookup(struct fs *fs, const struct caller *c, struct inode *dir,
+    const char *name, bool is_miss)
 {
-	bool first;
-
-	if (!keys_space(dir) && invalidation_map_is_on(fs->cache) &&
-	    ahead_is_due(dir, &dir->ahead, c->seen.revision != 0, &first))
-		ahead_fetch(fs, c, dir, tally_bytes_str(first ? "" : name), 0);
+	prefetch(fs, c, dir, name, false, is_miss);
 }
 
 void prefetch_read(struct fs *fs, const struct caller *c, struct inode *n)
 {
 	struct tally_attr attr;
+	struct shared_buf *cached;
+	struct remote_at at;
 	struct inode *dir;
-	struct keys_at a;
-	bool first;
+	const char *slash;
 
-	handle_last_attr(n, &attr);
-	if (keys_space(n) || !invalidation_map_is_on(fs->cache) ||
-	    attr.size > PREFETCH_VALUE_MAX)
+	attr_cache_last(n, &attr);
+	if (attr.size > VALUE_MAX ||
+	    inode_address(fs->inodes, n, NULL, INODE_BY_LAST_NAME, &at))
 		return;
+	slash = strrchr(at.path, '/');
+	cached = content_cache_get(fs->content, n);
 	dir = inode_parent(fs->inodes, n);
-	/* one that has only changed says nothing of the others */
-	if (ahead_is_due(
-		dir, &dir->ahead_values, !content_cache_has(n), &first)) {
-		if (keys_at_inode(fs, n, &a) == 0) {
-			size_t up = tally_path_parent(a.at.path);
-			size_t at = first ? a.path.len : up + (up > 0);
-
-			ahead_fetch(fs, c, dir,
-			    tally_bytes(a.path.p + at, a.path.len - at),
-			    PREFETCH_VALUE_MAX);
-		}
-		keys_at_fini(&a);
-	}
+	prefetch(fs, c, dir, slash ? slash + 1 : at.path, true, !cached);
 	inode_put(fs->inodes, dir);
+	shared_buf_unref(cached);
 }

@@ -1,506 +1,485 @@
 // SPDX-License-Identifier: Apache-2.0
-//
-// The routes under /db/api/v1/fs/, in their raw form.
 #include <config.h>
+
+#include "fs/rpc/remote_fs.h"
+
+#include <cjson/cJSON.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/xattr.h>
 
 #include "fs/rpc/remote_priv.h"
 
-#include <inttypes.h>
-#include <stdio.h>
+enum {
+	TARGET_MAX = 16384,
+	CHUNK_DEADLINE_MS = 60000, /* for a chunk to reach a majority */
+};
 
-#include "wire/path.h"
+/* A request under construction, and its response. */
+struct call {
+	struct tally_request request;
+	struct tally_response response;
+	struct tally_buf target;
+	enum remote_consistency consistency;
+};
 
-#define REMOTE_FS "/db/api/v1/fs/"
-
-enum { REMOTE_TARGET_MAX = 16384 };
-
-static void remote_target(struct tally_buf *t, const char *route)
+static void call_text(struct call *k, const char *name, const char *value)
 {
-	tally_buf_init(t, REMOTE_TARGET_MAX);
-	tally_buf_str(t, REMOTE_FS);
-	tally_buf_str(t, route);
+	tally_target_add(&k->target, name, tally_bytes_str(value));
 }
 
-static void remote_add_u64(struct tally_buf *t, const char *name, uint64_t v)
+static void call_u64(struct call *k, const char *name, uint64_t value)
 {
-	char text[24];
-
-	(void)snprintf(text, sizeof(text), "%" PRIu64, v);
-	tally_target_add(t, name, tally_bytes_str(text));
+	call_text(k, name, "");
+	tally_buf_printf(&k->target, "%" PRIu64, value);
 }
 
-static void remote_add_perm(struct tally_buf *t, uint32_t perm)
+/* Add an argument unless it is 0. */
+static void call_option(struct call *k, const char *name, uint64_t value)
 {
-	char text[24];
-
-	(void)snprintf(text, sizeof(text), "%04" PRIo32, perm & 07777);
-	tally_target_add(t, "perm", tally_bytes_str(text));
+	if (value)
+		call_u64(k, name, value);
 }
 
-static void remote_add_owner(struct tally_buf *t, uint32_t uid, uint32_t gid)
+static void call_time(struct call *k, const char *name, int64_t ns)
 {
-	remote_add_u64(t, "uid", uid);
-	remote_add_u64(t, "gid", gid);
+	call_text(k, name, "");
+	tally_buf_printf(&k->target, "%" PRId64, ns);
 }
 
-static void remote_add_at(struct tally_buf *t, const struct remote_at *at)
+static void call_perm(struct call *k, uint32_t perm)
 {
-	tally_target_add(t, "path", at->path);
-	if (at->ino)
-		remote_add_u64(t, "ino", at->ino);
+	call_text(k, "perm", "");
+	tally_buf_printf(&k->target, "%04" PRIo32, perm & 07777);
 }
 
-static void remote_add_new(struct tally_buf *t, const struct remote_at *at)
+static void call_body(struct call *k, struct tally_bytes body)
 {
-	remote_add_at(t, at);
-	if (at->parent && !at->ino)
-		remote_add_u64(t, "parent", at->parent);
+	k->request.body = body;
+	k->request.type = "application/octet-stream";
 }
 
-/* Run a call on a complete target. Frees the target. */
-static int remote_run_target(struct remote *r, struct caller *c,
-    struct tally_buf *target, struct tally_request *call,
-    struct tally_response *a)
+/* at may be NULL. */
+static void call_init(struct call *k, const char *method, const char *route,
+    const struct remote_at *at)
+{
+	*k = (struct call){.request = {.method = method,
+			       .raw = true,
+			       .is_read = strcmp(method, "GET") == 0}};
+	remote_answer_init(&k->response);
+	tally_buf_init(&k->target, TARGET_MAX);
+	tally_buf_printf(&k->target, "/db/api/v1/%s", route);
+	if (!at)
+		return;
+	if (at->space && strncmp(route, "fs/", 3) == 0)
+		call_text(k, "space", at->space);
+	call_option(k, "at", at->at);
+	call_text(k, "path", at->path);
+	call_option(k, "ino", at->ino);
+	call_option(k, "parent", at->parent);
+	k->consistency = at->consistency;
+	k->request.min_revision = at->min_revision;
+}
+
+static int call_run(struct remote *r, struct caller *c, struct call *k)
 {
 	int err;
 
-	if (c->space)
-		tally_target_add(target, "space", tally_bytes_str(c->space));
-	tally_buf_u8(target, 0);
-	err = target->err ? TALLY_ENAMETOOLONG : 0;
-	remote_answer_init(a);
-	call->target = (const char *)target->p;
-	call->raw = true;
-	if (!err)
-		err = remote_run(r, c, call, a);
-	tally_buf_fini(target);
+	tally_buf_u8(&k->target, 0);
+	if (k->target.err)
+		return TALLY_ENAMETOOLONG;
+	k->request.target = (const char *)k->target.p;
+	if (k->consistency == REMOTE_PREFER_NEWEST)
+		return remote_run_fresh(r, c, &k->request, &k->response);
+	k->request.linearizable = k->consistency == REMOTE_NEWEST;
+	err = remote_run(r, c, &k->request, &k->response);
+	return err == TALLY_EAGAIN && k->request.linearizable ? TALLY_ENOQUORUM
+							      : err;
+}
+
+static int call_fini(struct call *k, int err)
+{
+	tally_buf_fini(&k->target);
+	tally_response_fini(&k->response);
 	return err;
 }
 
-/* An answer that no version of the daemon gives. */
-static int remote_nonsense(struct caller *c)
+static int fail_malformed(struct caller *c)
 {
 	return tally_fail(&c->msg, TALLY_EIO,
-	    "the daemon's answer is not what this tallyfs knows: do their "
-	    "versions fit?");
+	    "malformed response from the daemon; check that tallyfs and tallyd "
+	    "have the same version");
 }
 
-/* Takes them out of body. */
-static int remote_take_attr(
-    struct caller *c, struct tally_buf *body, struct tally_attr *out)
+/* Remove the attributes from the start of the response. */
+static int call_take_attr(
+    struct caller *c, struct call *k, struct tally_attr *out)
 {
-	struct tally_reader r = tally_reader(body->p, body->len);
+	struct tally_buf *body = &k->response.body;
+	struct tally_reader in = tally_reader(body->p, body->len);
 
-	if (tally_attr_take(&r, out))
-		return remote_nonsense(c);
-	tally_buf_drop(body, body->len - r.left);
+	if (tally_attr_take(&in, out))
+		return fail_malformed(c);
+	tally_buf_drop(body, body->len - in.left);
 	return 0;
 }
 
-/* A call whose answer is the attributes of the entry; out may be NULL. */
-static int remote_attr_call(struct remote *r, struct caller *c,
-    struct tally_buf *target, struct tally_request *call,
-    struct tally_attr *out)
+/* Run and finalize a call that returns attributes. */
+static int call_for_attr(
+    struct remote *r, struct caller *c, struct call *k, struct tally_attr *out)
 {
-	struct tally_response a;
-	int err = remote_run_target(r, c, target, call, &a);
+	int err = call_run(r, c, k);
 
-	if (!err && out)
-		err = remote_take_attr(c, &a.body, out);
-	tally_response_fini(&a);
-	return err;
+	if (!err && k->response.status != 304)
+		err = call_take_attr(c, k, out);
+	return call_fini(k, err);
 }
 
-/* The same for a call that changes what is at this path. */
-static int remote_change_call(struct remote *r, struct caller *c,
-    struct tally_buf *target, struct tally_request *call,
-    struct tally_bytes path, struct tally_attr *out)
+/* The same if the response may be empty. */
+static int call_for_any_attr(
+    struct remote *r, struct caller *c, struct call *k, struct tally_attr *out)
 {
-	int err = remote_attr_call(r, c, target, call, out);
+	int err = call_run(r, c, k);
+
+	*out = (struct tally_attr){0};
+	if (!err && k->response.body.len)
+		err = call_take_attr(c, k, out);
+	return call_fini(k, err);
+}
+
+/* Run and finalize a call, appending the response to out. */
+static int call_for_bytes(
+    struct remote *r, struct caller *c, struct call *k, struct tally_buf *out)
+{
+	int err = call_run(r, c, k);
 
 	if (!err)
-		remote_own(r, c, path, true);
-	else
-		remote_missed(r, c, path, err);
-	return err;
+		tally_buf_put(out, k->response.body.p, k->response.body.len);
+	return call_fini(k, err ? err : out->err);
 }
 
-/* The directory that at names must be there, too. */
-static uint64_t remote_least_at(
-    struct remote *r, const struct caller *c, const struct remote_at *at)
+/* Run and finalize a call that returns JSON. The caller deletes *out. */
+static int call_for_json(
+    struct remote *r, struct caller *c, struct call *k, cJSON **out)
 {
-	uint64_t least = remote_least(r, c, at->path), above = 0;
-	struct tally_bytes dir = at->path;
+	const struct tally_buf *body = &k->response.body;
+	int err;
 
-	dir.len = tally_path_parent(dir);
-	if (at->parent && !at->ino)
-		above = remote_least(r, c, dir);
-	return above > least ? above : least;
+	k->request.raw = false;
+	err = call_run(r, c, k);
+	*out = err ? NULL
+		   : cJSON_ParseWithLength((const char *)body->p, body->len);
+	return call_fini(k, err);
 }
 
 int remote_stat(struct remote *r, struct caller *c, const struct remote_at *at,
-    struct tally_attr *out)
+    uint64_t since, struct tally_attr *out)
 {
-	struct tally_request call = {.method = "GET",
-	    .is_read = true,
-	    .min_revision = remote_least_at(r, c, at)};
-	struct tally_buf t;
-	int err;
+	struct call k;
 
-	remote_target(&t, "stat");
-	remote_add_new(&t, at);
-	err = remote_attr_call(r, c, &t, &call, out);
-	remote_missed(r, c, at->path, err);
-	return err;
-}
-
-int remote_stat_newest(struct remote *r, struct caller *c,
-    const struct remote_at *at, uint64_t since, struct tally_attr *out)
-{
-	struct tally_request call = {
-	    .method = "GET", .is_read = true, .linearizable = true};
-	struct tally_response a;
-	struct tally_buf t;
-	int err;
-
-	remote_target(&t, "stat");
-	remote_add_new(&t, at);
-	if (since)
-		remote_add_u64(&t, "from", since);
-	err = remote_run_target(r, c, &t, &call, &a);
-	if (!err && !(since && a.status == 304))
-		err = remote_take_attr(c, &a.body, out);
-	tally_response_fini(&a);
-	remote_missed(r, c, at->path, err);
-	return err == TALLY_EAGAIN ? TALLY_ENOQUORUM : err;
-}
-
-int remote_trace(struct remote *r, struct caller *c, const struct remote_at *at,
-    uint64_t from, struct tally_buf *out)
-{
-	struct tally_request call = {
-	    .method = "GET", .is_read = true, .linearizable = true};
-	struct tally_response a;
-	struct tally_buf t;
-	int err;
-
-	remote_target(&t, "trace");
-	remote_add_at(&t, at);
-	remote_add_u64(&t, "from", from);
-	err = remote_run_target(r, c, &t, &call, &a);
-	if (!err)
-		tally_buf_put(out, a.body.p, a.body.len);
-	tally_response_fini(&a);
-	return err ? err : out->err;
+	call_init(&k, "GET", "fs/stat", at);
+	call_option(&k, "from", since);
+	return call_for_attr(r, c, &k, out);
 }
 
 int remote_read(struct remote *r, struct caller *c, const struct remote_at *at,
-    struct remote_value *v)
+    uint64_t have, struct tally_attr *out_attr, struct tally_buf *out)
 {
-	struct tally_request call = {.method = "GET",
-	    .is_read = true,
-	    .min_revision = remote_least_at(r, c, at)};
-	struct tally_response a;
-	struct tally_buf t;
-	char have[32];
+	struct call k;
+	char etag[24];
 	int err;
 
-	if (v->have) {
-		(void)snprintf(have, sizeof(have), "\"%" PRIu64 "\"", v->have);
-		call.if_none_match = have;
-	}
-	remote_target(&t, "read");
-	remote_add_new(&t, at);
-	err = remote_run_target(r, c, &t, &call, &a);
-	remote_missed(r, c, at->path, err);
-	v->same = !err && a.status == 304;
-	if (!err && !v->same) {
-		err = remote_take_attr(c, &a.body, &v->attr);
-		if (!err) {
-			tally_buf_fini(&v->bytes);
-			v->bytes = a.body;
-			tally_buf_init(&a.body, 0);
-		}
-	}
-	tally_response_fini(&a);
-	return err;
+	call_init(&k, "GET", "fs/read", at);
+	(void)snprintf(etag, sizeof(etag), "\"%" PRIu64 "\"", have);
+	k.request.if_none_match = have ? etag : NULL;
+	*out_attr = (struct tally_attr){0};
+	err = call_run(r, c, &k);
+	if (!err && k.response.status != 304)
+		err = call_take_attr(c, &k, out_attr);
+	*out = k.response.body;
+	tally_buf_init(&k.response.body, 0);
+	return call_fini(&k, err);
 }
 
 int remote_list(struct remote *r, struct caller *c, const struct remote_at *at,
     struct remote_page *page, struct tally_buf *out)
 {
-	struct tally_request call = {.method = "GET",
-	    .is_read = true,
-	    .min_revision = remote_least(r, c, at->path)};
-	struct tally_response a;
-	struct tally_buf t;
+	struct call k;
 	int err;
 
-	remote_target(&t, "list");
-	remote_add_at(&t, at);
-	if (page->after.len)
-		tally_target_add(&t, "after", page->after);
-	if (page->limit)
-		remote_add_u64(&t, "limit", page->limit);
-	if (page->values_max)
-		remote_add_u64(&t, "values_max", page->values_max);
-	err = remote_run_target(r, c, &t, &call, &a);
-	if (!err) {
-		tally_buf_put(out, a.body.p, a.body.len);
-		err = out->err;
-		page->more = a.more;
-	}
-	tally_response_fini(&a);
-	return err;
+	call_init(&k, "GET", "fs/list", at);
+	if (*page->after)
+		call_text(&k, "after", page->after);
+	call_option(&k, "limit", page->limit);
+	call_option(&k, "values_max", page->values_max);
+	err = call_run(r, c, &k);
+	if (!err)
+		tally_buf_put(out, k.response.body.p, k.response.body.len);
+	page->more = k.response.more;
+	return call_fini(&k, err ? err : out->err);
 }
 
-static void remote_add_i64(struct tally_buf *t, const char *name, int64_t v)
+int remote_setattr(struct remote *r, struct caller *c,
+    const struct remote_at *at, const struct remote_setattr *s,
+    struct tally_attr *out)
 {
-	char text[24];
+	struct call k;
 
-	(void)snprintf(text, sizeof(text), "%" PRId64, v);
-	tally_target_add(t, name, tally_bytes_str(text));
-}
-
-static void remote_add_set(struct tally_buf *t, const struct remote_setattr *s)
-{
+	call_init(&k, "POST", "fs/setattr", at);
 	if (s->set & REMOTE_SET_PERM)
-		remote_add_perm(t, s->perm);
+		call_perm(&k, s->perm);
 	if (s->set & REMOTE_SET_UID)
-		remote_add_u64(t, "uid", s->uid);
+		call_u64(&k, "uid", s->uid);
 	if (s->set & REMOTE_SET_GID)
-		remote_add_u64(t, "gid", s->gid);
+		call_u64(&k, "gid", s->gid);
 	if (s->set & REMOTE_SET_MTIME)
-		remote_add_i64(t, "mtime_ns", s->mtime_ns);
+		call_time(&k, "mtime_ns", s->mtime_ns);
 	if (s->set & REMOTE_SET_ATIME)
-		remote_add_i64(t, "atime_ns", s->atime_ns);
+		call_time(&k, "atime_ns", s->atime_ns);
+	if (s->set & REMOTE_SET_SIZE)
+		call_u64(&k, "size", s->size);
+	return call_for_attr(r, c, &k, out);
 }
 
-int remote_write(struct remote *r, struct caller *c,
+int remote_write(struct remote *r, struct caller *c, const struct remote_at *at,
     const struct remote_write *w, struct tally_attr *out)
 {
 	static const char *const modes[] = {"replace", "append", "at"};
-	struct tally_request call = {.method = "POST",
-	    .body = w->body,
-	    .type = "application/octet-stream"};
-	struct tally_buf t;
-	int err;
+	struct call k;
 
-	remote_target(&t, "write");
-	remote_add_new(&t, &w->at);
-	tally_target_add(&t, "mode", tally_bytes_str(modes[w->mode]));
+	call_init(&k, "POST", "fs/write", at);
+	call_body(&k, w->body);
+	call_text(&k, "mode", modes[w->mode]);
 	if (w->mode == REMOTE_AT)
-		remote_add_u64(&t, "offset", w->offset);
-	if (w->revision)
-		remote_add_u64(&t, "revision", w->revision);
-	if (w->excl)
-		remote_add_u64(&t, "excl", 1);
-	if (!w->at.ino) {
-		remote_add_perm(&t, w->perm);
-		remote_add_owner(&t, w->uid, w->gid);
-	} else if (w->also && w->also->set) {
-		remote_add_u64(&t, "setattr", 1);
-		remote_add_set(&t, w->also);
+		call_u64(&k, "offset", w->offset);
+	if (w->creates) {
+		call_u64(&k, "excl", 1);
+		call_perm(&k, w->perm);
+		call_option(&k, "ino_seed", w->ino_seed);
 	}
-	if (w->new_ino)
-		remote_add_u64(&t, "new_ino", w->new_ino);
-	err = remote_attr_call(r, c, &t, &call, out);
-	if (!err)
-		remote_own(r, c, w->at.path, !w->at.ino);
-	else
-		remote_missed(r, c, w->at.path, err);
-	return err;
+	return call_for_attr(r, c, &k, out);
 }
 
-static int remote_path_call(struct remote *r, struct caller *c,
-    const char *route, const struct remote_at *at, struct tally_attr *out)
+int remote_make(struct remote *r, struct caller *c, const struct remote_at *at,
+    const struct remote_make *m, struct tally_attr *out)
 {
-	struct tally_request call = {.method = "POST"};
-	struct tally_buf t;
+	struct call k;
 
-	remote_target(&t, route);
-	remote_add_at(&t, at);
-	if (at->parent)
-		remote_add_u64(&t, "parent", at->parent);
-	return remote_change_call(r, c, &t, &call, at->path, out);
+	if (m->kind == TALLY_KIND_DIR) {
+		call_init(&k, "POST", "fs/mkdir", at);
+	} else if (m->kind == TALLY_KIND_SYMLINK) {
+		call_init(&k, "POST", "fs/symlink", at);
+		call_text(&k, "target", m->target);
+	} else if (m->kind != TALLY_KIND_FILE) {
+		call_init(&k, "POST", "fs/mknod", at);
+		call_text(&k, "type", tally_kind_name(m->kind));
+		if (tally_kind_is_device(m->kind))
+			call_u64(&k, "rdev", m->rdev);
+	} else if (at->space && strcmp(at->space, REMOTE_BLOBS) == 0) {
+		call_init(&k, "POST", "blob/commit?size=0", at);
+		k.request.if_none_match = "*";
+	} else {
+		call_init(&k, "POST", "fs/write?excl=1", at);
+	}
+	if (m->kind == TALLY_KIND_FILE)
+		call_body(&k, tally_bytes(NULL, 0));
+	if (m->kind != TALLY_KIND_SYMLINK)
+		call_perm(&k, m->perm);
+	return call_for_attr(r, c, &k, out);
 }
 
-int remote_unlink(struct remote *r, struct caller *c,
-    const struct remote_at *at, struct tally_attr *out)
+int remote_remove(struct remote *r, struct caller *c,
+    const struct remote_at *at, bool is_dir, struct tally_attr *out)
 {
-	return remote_path_call(r, c, "unlink", at, out);
-}
+	struct call k;
 
-int remote_rmdir(struct remote *r, struct caller *c, const struct remote_at *at)
-{
-	return remote_path_call(r, c, "rmdir", at, NULL);
+	call_init(&k, "POST", is_dir ? "fs/rmdir" : "fs/unlink", at);
+	return call_for_any_attr(r, c, &k, out);
 }
 
 int remote_rename(struct remote *r, struct caller *c,
     const struct remote_at *from, const struct remote_at *to, unsigned flags,
     struct tally_attr *out)
 {
-	struct tally_request call = {.method = "POST"};
-	struct tally_response a;
-	struct tally_buf t;
+	struct call k;
+
+	call_init(&k, "POST", "fs/rename", NULL);
+	if (from->space)
+		call_text(&k, "space", from->space);
+	call_option(&k, "at", from->at);
+	call_text(&k, "from", from->path);
+	call_option(&k, "ino", from->ino);
+	call_option(&k, "from_parent", from->parent);
+	call_option(&k, "to_at", to->at);
+	call_text(&k, "to", to->path);
+	call_option(&k, "parent", to->parent);
+	call_option(&k, "noreplace", (flags & RENAME_NOREPLACE) != 0);
+	call_option(&k, "exchange", (flags & RENAME_EXCHANGE) != 0);
+	return call_for_any_attr(r, c, &k, out);
+}
+
+int remote_getxattr(struct remote *r, struct caller *c,
+    const struct remote_at *at, const char *name, struct tally_buf *out)
+{
+	struct call k;
+
+	call_init(&k, "GET", "fs/xattr", at);
+	if (name)
+		call_text(&k, "name", name);
+	return call_for_bytes(r, c, &k, out);
+}
+
+int remote_setxattr(struct remote *r, struct caller *c,
+    const struct remote_at *at, const struct remote_setxattr *x)
+{
+	struct call k;
+
+	call_init(&k, x->removes ? "DELETE" : "POST", "fs/xattr", at);
+	call_text(&k, "name", x->name);
+	if (!x->removes)
+		call_body(&k, x->value);
+	call_option(&k, "create", (x->flags & XATTR_CREATE) != 0);
+	call_option(&k, "replace", (x->flags & XATTR_REPLACE) != 0);
+	return call_fini(&k, call_run(r, c, &k));
+}
+
+int remote_topic(struct remote *r, struct caller *c, const struct remote_at *at,
+    struct remote_topic *t, struct tally_buf *out)
+{
+	struct tally_reader in;
+	struct call k;
 	int err;
 
-	remote_target(&t, "rename");
-	tally_target_add(&t, "from", from->path);
-	tally_target_add(&t, "to", to->path);
-	if (from->parent)
-		remote_add_u64(&t, "from_parent", from->parent);
-	if (to->parent)
-		remote_add_u64(&t, "parent", to->parent);
-	if (flags)
-		remote_add_u64(
-		    &t, flags & RENAME_EXCHANGE ? "exchange" : "noreplace", 1);
-	err = remote_run_target(r, c, &t, &call, &a);
-	*out = (struct tally_attr){0};
-	if (!err && a.body.len)
-		err = remote_take_attr(c, &a.body, out);
-	tally_response_fini(&a);
+	call_init(&k, "GET", "fs/topic", NULL);
+	call_text(&k, "path", at->path);
+	call_u64(&k, "offset", t->from);
+	call_u64(&k, "size", t->len);
+	err = call_run(r, c, &k);
+	if (!err)
+		err = call_take_attr(c, &k, &t->attr);
 	if (err)
-		return err;
-	remote_own(r, c, from->path, true);
-	remote_own(r, c, to->path, true);
-	return 0;
+		return call_fini(&k, err);
+	in = tally_reader(k.response.body.p, k.response.body.len);
+	t->begin = rd_le64(&in);
+	t->end = rd_le64(&in);
+	t->from = rd_le64(&in);
+	if (in.bad || in.left > t->len) {
+		err = fail_malformed(c);
+	} else if (in.left) {
+		tally_buf_put(out, in.p, in.left);
+		err = out->err;
+	}
+	return call_fini(&k, err);
 }
 
-int remote_mkdir(struct remote *r, struct caller *c, const struct remote_at *at,
-    uint32_t perm, struct tally_attr *out)
+int remote_publish(struct remote *r, struct caller *c, const char *topic,
+    struct tally_bytes lines, uint32_t perm, bool excl)
 {
-	struct tally_request call = {.method = "POST"};
-	struct tally_buf t;
+	struct call k;
 
-	remote_target(&t, "mkdir");
-	remote_add_new(&t, at);
-	remote_add_perm(&t, perm);
-	remote_add_owner(&t, c->uid, c->gid);
-	return remote_change_call(r, c, &t, &call, at->path, out);
+	call_init(&k, "POST", "events", NULL);
+	call_body(&k, lines);
+	call_text(&k, "topic", topic);
+	call_perm(&k, perm);
+	call_option(&k, "create", lines.len == 0);
+	call_option(&k, "excl", excl);
+	return call_fini(&k, call_run(r, c, &k));
 }
 
-int remote_symlink(struct remote *r, struct caller *c,
-    const struct remote_at *at, struct tally_bytes target,
-    struct tally_attr *out)
+int remote_chunk_put(struct remote *r, struct caller *c,
+    struct tally_bytes data, uint8_t out_hash[BLOB_HASH_LEN])
 {
-	struct tally_request call = {.method = "POST"};
-	struct tally_buf t;
-
-	remote_target(&t, "symlink");
-	remote_add_new(&t, at);
-	tally_target_add(&t, "target", target);
-	remote_add_owner(&t, c->uid, c->gid);
-	return remote_change_call(r, c, &t, &call, at->path, out);
-}
-
-int remote_setattr(struct remote *r, struct caller *c,
-    const struct remote_setattr *s, struct tally_attr *out)
-{
-	struct tally_request call = {.method = "POST"};
-	struct tally_buf t;
+	const char *hex;
+	struct call k;
+	cJSON *json;
 	int err;
 
-	remote_target(&t, "setattr");
-	remote_add_at(&t, &s->at);
-	remote_add_set(&t, s);
-	if (s->set & REMOTE_SET_SIZE)
-		remote_add_u64(&t, "size", s->size);
-	err = remote_attr_call(r, c, &t, &call, out);
-	if (!err) /* a directory may have got an entry of its own by it */
-		remote_own(
-		    r, c, s->at.path, !out || out->kind == TALLY_KIND_DIR);
-	else
-		remote_missed(r, c, s->at.path, err);
+	call_init(&k, "POST", "blob/chunk", NULL);
+	call_body(&k, data);
+	k.request.deadline_ms = CHUNK_DEADLINE_MS;
+	err = call_for_json(r, c, &k, &json);
+	hex = cJSON_GetStringValue(cJSON_GetObjectItem(json, "hash"));
+	if (!err && (!hex || !blob_unhex(tally_bytes_str(hex), out_hash)))
+		err = fail_malformed(c);
+	cJSON_Delete(json);
 	return err;
 }
 
-int remote_xattr_get(struct remote *r, struct caller *c,
-    const struct remote_at *at, const char *name, struct tally_buf *out)
+int remote_chunk_get(struct remote *r, struct caller *c,
+    const uint8_t hash[BLOB_HASH_LEN], struct tally_buf *out)
 {
-	struct tally_request call = {.method = "GET", .is_read = true};
-	struct tally_response a;
-	struct tally_buf t;
+	char hex[BLOB_HEX_LEN + 1];
+	struct call k;
 	int err;
 
-	remote_target(&t, "xattr");
-	remote_add_at(&t, at);
-	if (name)
-		tally_target_add(&t, "name", tally_bytes_str(name));
-	err = remote_run_target(r, c, &t, &call, &a);
-	if (!err)
-		tally_buf_put(out, a.body.p, a.body.len);
-	tally_response_fini(&a);
-	return err ? err : out->err;
+	blob_hex(hash, hex);
+	call_init(&k, "GET", "blob/chunk", NULL);
+	call_text(&k, "hash", hex);
+	k.request.deadline_ms = CHUNK_DEADLINE_MS;
+	out->limit = k.response.body.limit;
+	k.response.body = *out;
+	err = call_run(r, c, &k);
+	*out = k.response.body;
+	tally_buf_init(&k.response.body, 0);
+	if (!err && (out->len == 0 || out->len > BLOB_CHUNK))
+		err = fail_malformed(c);
+	return call_fini(&k, err);
 }
 
-int remote_xattr_set(
-    struct remote *r, struct caller *c, const struct remote_setxattr *x)
+static void call_init_commit(
+    struct call *k, const struct remote_at *at, const struct blob_list *list)
 {
-	struct tally_request call = {.method = x->remove ? "DELETE" : "POST",
-	    .type = x->remove ? NULL : "application/octet-stream",
-	    .body = x->value};
-	struct tally_buf t;
-
-	remote_target(&t, "xattr");
-	remote_add_at(&t, &x->at);
-	tally_target_add(&t, "name", tally_bytes_str(x->name));
-	if (x->how == REMOTE_X_CREATE)
-		remote_add_u64(&t, "create", 1);
-	if (x->how == REMOTE_X_REPLACE)
-		remote_add_u64(&t, "replace", 1);
-	return remote_change_call(r, c, &t, &call, x->at.path, NULL);
+	call_init(k, "POST", "blob/commit", at);
+	call_u64(k, "size", list->size);
+	call_body(
+	    k, tally_bytes(list->hashes, (size_t)list->n * BLOB_HASH_LEN));
+	k->request.deadline_ms = CHUNK_DEADLINE_MS;
 }
 
-int remote_topic(struct remote *r, struct caller *c, struct remote_topic *t,
-    struct tally_buf *out)
+int remote_chunks_retain(
+    struct remote *r, struct caller *c, const struct blob_list *list)
 {
-	struct tally_request call = {.method = "GET", .is_read = true};
-	struct tally_reader in;
-	struct tally_response a;
-	struct tally_buf target;
+	struct call k;
+
+	call_init_commit(&k, NULL, list);
+	return call_fini(&k, call_run(r, c, &k));
+}
+
+int remote_commit(struct remote *r, struct caller *c,
+    const struct remote_at *at, const struct blob_list *list, uint64_t revision,
+    const char *id, struct tally_attr *out)
+{
+	struct call k;
+	char etag[24];
+
+	call_init_commit(&k, at, list);
+	(void)snprintf(etag, sizeof(etag), "\"%" PRIu64 "\"", revision);
+	k.request.if_match = revision ? etag : NULL;
+	k.request.idempotency = id;
+	return call_for_attr(r, c, &k, out);
+}
+
+static uint64_t disk_bytes(const cJSON *limits, const char *section)
+{
+	double bytes = cJSON_GetNumberValue(cJSON_GetObjectItem(
+	    cJSON_GetObjectItem(limits, section), "bytes_on_disk"));
+
+	return bytes > 0 && bytes < 1e19 ? (uint64_t)bytes : 0;
+}
+
+int remote_quota_left(struct remote *r, struct caller *c, uint64_t *out)
+{
+	uint64_t used, max;
+	struct call k;
+	cJSON *json;
 	int err;
 
-	remote_target(&target, "topic");
-	tally_target_add(&target, "path", t->name);
-	remote_add_u64(&target, "offset", t->from);
-	remote_add_u64(&target, "size", t->len);
-	err = remote_run_target(r, c, &target, &call, &a);
-	in = tally_reader(a.body.p, a.body.len);
-	if (!err && tally_attr_take(&in, &t->attr))
-		err = remote_nonsense(c);
-	if (!err) {
-		t->begin = rd_le64(&in);
-		t->end = rd_le64(&in);
-		t->from = rd_le64(&in);
-		err = in.bad || in.left > t->len ? remote_nonsense(c) : 0;
-	}
-	if (!err && in.left)
-		tally_buf_put(out, in.p, in.left);
-	tally_response_fini(&a);
-	return err || !out ? err : out->err;
-}
-
-int remote_publish(
-    struct remote *r, struct caller *c, const struct remote_publish *p)
-{
-	struct tally_request call = {.method = "POST",
-	    .body = p->lines,
-	    .type = "application/octet-stream"};
-	struct tally_response a;
-	struct tally_buf t;
-	int err;
-
-	tally_buf_init(&t, REMOTE_TARGET_MAX);
-	tally_buf_str(&t, "/db/api/v1/events");
-	tally_target_add(&t, "topic", p->topic);
-	remote_add_perm(&t, p->perm);
-	remote_add_owner(&t, c->uid, c->gid);
-	if (p->create)
-		remote_add_u64(&t, "create", 1);
-	if (p->excl)
-		remote_add_u64(&t, "excl", 1);
-	err = remote_run_target(r, c, &t, &call, &a);
-	tally_response_fini(&a);
+	call_init(&k, "GET", "limits", NULL);
+	err = call_for_json(r, c, &k, &json);
+	used = disk_bytes(json, "usage");
+	max = disk_bytes(json, "max_limits");
+	*out = !max ? UINT64_MAX : max > used ? max - used : 0;
+	cJSON_Delete(json);
 	return err;
 }

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The engine of remote.c, for remote_fs.c: run one call with the deadline,
- * interruption and error rules of remote.h.
+ * The request engine, for the other files in this directory.
  */
 #ifndef TALLY_FS_RPC_REMOTE_PRIV_H
 #define TALLY_FS_RPC_REMOTE_PRIV_H
@@ -10,21 +9,13 @@
 #include "fs/rpc/remote.h"
 
 void remote_answer_init(struct tally_response *a);
-/* For tally_call.min_revision of what is read at this path: what this mount did
- * to others may be stored later. */
-uint64_t remote_least(
-    struct remote *r, const struct caller *c, struct tally_bytes path);
-/* What c's last answer says has been done to this path; above: so that the
- * directories above may have changed. */
-void remote_own(struct remote *r, const struct caller *c,
-    struct tally_bytes path, bool above);
-/* That answer was err: what is known of the path from before is not true if
- * nothing is there, or another entry. The feed may be later than this. */
-void remote_missed(
-    struct remote *r, const struct caller *c, struct tally_bytes path, int err);
-/* Fills in deadline (call->deadline_ms 0 = REMOTE_AWAY_MS), interruption and,
- * for a write without one, the idempotency key. */
+
+/* Send a request for c under the rules of remote.h, adding the deadline, the
+ * caller, the fence and an idempotency key as needed. */
 int remote_run(struct remote *r, struct caller *c, struct tally_request *call,
     struct tally_response *a) TALLY_MUST_CHECK;
+/* Send a read as linearizable, and again as local if there is no quorum. */
+int remote_run_fresh(struct remote *r, struct caller *c,
+    struct tally_request *call, struct tally_response *a) TALLY_MUST_CHECK;
 
 #endif

@@ -40,10 +40,10 @@ struct supervisor_inode {
 	uint64_t ino;
 	uint64_t parent;
 	uint64_t lookups;
-	uint32_t row; /* tree_number() */
-	bool gone;
-	bool is_blob;
-	bool is_cache;
+	uint32_t row;  /* tree_number() */
+	uint8_t space; /* enum inode_space */
+	uint8_t kind;  /* enum tally_kind */
+	bool is_detached;
 	char name[SUPERVISOR_NAME_MAX + 1];
 };
 
@@ -61,10 +61,11 @@ struct supervisor_handle {
 	uint64_t inode;
 	uint64_t revision; /* of the version being read; 0 = none */
 	int32_t flags;
-	int32_t pid;
+	int32_t pid; /* the opener's */
+	uint32_t uid;
+	uint32_t gid;
 	bool unstored; /* there are uncommitted writes */
 	bool locked;   /* lock is valid */
-	bool is_paged; /* reads go through the page cache */
 	struct supervisor_lock lock;
 };
 

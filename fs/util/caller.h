@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Who asked, how to notice that they do not wait any longer, and what they are
- * told when it fails. One for each request of the kernel.
+ * The context of one request: the user it acts for, how to detect that it was
+ * interrupted, and the message that describes its failure.
  */
 #ifndef TALLY_FS_UTIL_CALLER_H
 #define TALLY_FS_UTIL_CALLER_H
@@ -12,62 +12,59 @@
 
 #include "base/err.h"
 
-/* When an answer of the daemon was true: its revision, and the time before it
- * was asked for. Revision 0: it is not the daemon's. */
+/* When a response was current: the store's revision, and the monotonic time at
+ * which the request was sent. Revision 0 means that there was no response. */
 struct caller_seen {
 	uint64_t revision;
 	int64_t asked_ms;
 };
 
-/* The lock under which a change is made (X-Tally-Fence); see lock/lock.h. */
+/* The lock under which a change is made; see X-Tally-Fence in doc/API.md. */
 struct caller_fence {
 	uint64_t session; /* 0 = not fenced */
-	uint64_t ino;     /* the locked file; 0 = check only the session */
+	uint64_t ino;     /* 0 = only the session is checked */
+};
+
+/* How the daemon is to treat the user; see X-Tally-Caller in doc/API.md. */
+enum caller_identity {
+	CALLER_MOUNT,   /* the mount acts for itself */
+	CALLER_CHECKED, /* the kernel checked the modes; writes name the user */
+	CALLER_USER,    /* the daemon checks the user's rights */
 };
 
 struct caller {
+	enum caller_identity identity;
 	uint32_t uid;
 	uint32_t gid;
-	int32_t pid;      /* of the thread; 0 = the kernel itself (RELEASE) */
-	uint64_t request; /* its number, 0 = none */
-	unsigned writes;  /* that were made for it so far */
-	bool (*interrupted)(void *arg); /* NULL: never */
-	void *arg;
-	bool at_once;      /* an interrupt ends a write, too, without delay */
-	bool is_job;       /* no request of the kernel waits in this call */
-	bool comes_again;  /* it was told ESTALE, and looks a name up */
-	bool is_nowhere;   /* the directory that it works in is removed */
-	bool only_looks;   /* will do without the daemon when that is away */
-	const char *space; /* that paths are of; NULL: keys */
-	bool is_memory;    /* it writes what a process changed in a mapping */
-	bool waits;        /* out: what it changed is stored later */
-	struct caller_seen seen; /* out: the last answer */
-	bool keep; /* out: the kernel may keep the attributes that it gets */
+	const char *groups; /* supplementary groups as "G1,G2", or NULL */
+	int32_t pid;        /* thread ID; 0 for the kernel */
 	struct caller_fence fence;
-	struct tally_errmsg msg; /* out: text of a failure, may be empty */
+
+	uint64_t request; /* FUSE request number, for idempotency keys */
+	unsigned writes;  /* sent for this request so far */
+	bool (*interrupted)(void *arg); /* NULL = never */
+	void *arg;
+	bool at_once;    /* an interrupt aborts even a write without delay */
+	bool is_job;     /* runs on a background thread */
+	bool only_looks; /* do not wait for an unreachable daemon */
+	bool is_retry;   /* the kernel has just resolved the path (retry.h) */
+	bool has_attr;   /* the inode's attributes were just received */
+
+	struct caller_seen seen; /* out: the last response */
+	struct tally_errmsg msg; /* out: may be empty */
 };
 
-/* Do two threads (as FUSE names callers) belong to one process? A thread that
- * is gone counts as any: nobody else can be meant by it now. */
-bool caller_same(int32_t pid, int32_t other);
-/* The same, but both must be there. */
-bool caller_is_one(int32_t pid, int32_t other);
-/* Is it the same, or was it started by the other one or by one that was? Also
- * true when the other one is gone. */
-bool caller_is_below(int32_t pid, int32_t other);
-/* Has this thread ended, or can it not be seen from here? */
-bool caller_is_gone(int32_t pid);
-/* Is it in this group? false also when that cannot be told. */
-bool caller_has_group(int32_t pid, uint32_t gid);
-/* Does this process have a descriptor of an inode with one of these numbers?
- * Also true when that cannot be told. */
-bool caller_holds(int32_t pid, uint64_t ino, uint64_t other);
-/* Of a file, and its inode number; 0: there is none. Asks no file system. */
-dev_t caller_device(int at, const char *path, uint64_t *out_ino);
-/* Is one of these numbers that of its working directory, or of something that
- * it has open, on that device? Only if that is certain. */
-bool caller_is_in(int32_t pid, dev_t dev, uint64_t ino, uint64_t other);
-/* Has it mapped one, shared and to write to? */
-bool caller_maps(int32_t pid, uint64_t ino, uint64_t other);
+static inline bool caller_is_interrupted(const struct caller *c)
+{
+	return c->interrupted && c->interrupted(c->arg);
+}
+
+/* Return the device number of the file system at path, or 0, without sending a
+ * request to that file system. */
+dev_t caller_device(const char *path);
+
+/* Return true if thread pid has a descriptor of inode ino on device dev, or if
+ * /proc does not reveal it. */
+bool caller_has_open(int32_t pid, dev_t dev, uint64_t ino);
 
 #endif

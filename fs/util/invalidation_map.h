@@ -1,17 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Which of the daemon's answers are still true. Every answer carries the
- * revision that it was read at, and the change feed (invalidator.h) tells which
- * path changed at which revision: what is known of a path is true while the
- * feed is there and has told of no later change. Nothing is stored here but
- * that, so there is nothing to take back when something changes. Knows nothing
- * of FUSE. Safe from any thread.
+ * Decides which cached responses are still valid.
  *
- * slot     where the revision of a path's last change is found, by its hash.
- *          Two paths in one slot cost a question, never a wrong answer.
- * below    likewise, of the last entry below a directory that came or went.
- * within   likewise, of the last change of an entry right in a directory.
- * floor    whatever is older is not true.
+ * Every response carries the revision at which it was read, and the change feed
+ * reports the revision at which each path changed. A response is valid while
+ * the feed is connected and has reported no later change. The map stores only
+ * revisions, in fixed arrays indexed by hash, so a collision costs a request
+ * but never gives a stale result. All functions are thread-safe.
  */
 #ifndef TALLY_FS_UTIL_INVALIDATION_MAP_H
 #define TALLY_FS_UTIL_INVALIDATION_MAP_H
@@ -20,7 +15,6 @@
 #include <stdint.h>
 
 #include "base/bytes.h"
-#include "base/clock.h"
 #include "fs/util/caller.h"
 
 enum { INVALIDATION_MAP_SLOTS = 1 << 16 };
@@ -28,40 +22,48 @@ enum { INVALIDATION_MAP_SLOTS = 1 << 16 };
 struct invalidation_map;
 
 struct invalidation_map *invalidation_map_new(void);
-void invalidation_map_free(struct invalidation_map *k); /* NULL is fine */
+void invalidation_map_free(struct invalidation_map *m); /* accepts NULL */
 
-/* The feed tells everything behind this revision from now on; it has broken;
- * all up to here was told. */
-void invalidation_map_begin(struct invalidation_map *k, uint64_t revision);
-void invalidation_map_end(struct invalidation_map *k);
-void invalidation_map_reach(struct invalidation_map *k, uint64_t revision);
+/* The feed is connected and will report every change after revision. */
+void invalidation_map_begin(struct invalidation_map *m, uint64_t revision);
+/* The feed has reported every change up to revision. */
+void invalidation_map_reach(struct invalidation_map *m, uint64_t revision);
+/* The feed is disconnected, so nothing is valid. */
+void invalidation_map_end(struct invalidation_map *m);
+/* Like invalidation_map_end(), but also forget all revisions. */
+void invalidation_map_reset(struct invalidation_map *m);
+/* Return true if the feed is connected. m may be NULL. */
+bool invalidation_map_is_on(struct invalidation_map *m);
 
-/* This path changed, by others or by us. above: and with it what is known of
- * the directories above, because it came or went. */
-void invalidation_map_note(struct invalidation_map *k, uint64_t revision,
-    struct tally_bytes path, bool above);
-/* Anything may have changed. */
-void invalidation_map_raise(struct invalidation_map *k, uint64_t revision);
+/* Record a change of path. If the name was added or removed (is_name), the
+ * directories above it have changed too. */
+void invalidation_map_note(struct invalidation_map *m, uint64_t revision,
+    struct tally_bytes path, bool is_name);
+/* Record that every path may have changed. */
+void invalidation_map_raise(struct invalidation_map *m, uint64_t revision);
+/* Record that inode ino was renamed or removed; return when it last was. */
+void invalidation_map_note_move(
+    struct invalidation_map *m, uint64_t revision, uint64_t ino);
+uint64_t invalidation_map_last_move(struct invalidation_map *m, uint64_t ino);
 
-bool invalidation_map_is_on(struct invalidation_map *k);
-/* Is what was read of this path at this revision, at this time, still true?
- * k NULL: no. */
-bool invalidation_map_is_true(struct invalidation_map *k,
-    struct tally_bytes path, uint64_t revision, tally_msec at_ms);
-/* The same but for what came or went in this directory up to moved. */
-bool invalidation_map_is_true_but(struct invalidation_map *k,
-    struct tally_bytes path, uint64_t revision, tally_msec at_ms,
-    uint64_t moved);
-/* Likewise of the listing of this directory, with the attributes in it. */
-bool invalidation_map_is_true_list(struct invalidation_map *k,
-    struct tally_bytes path, uint64_t revision, tally_msec at_ms);
-/* The last change of this path that is known of, which is also that of all that
- * this mount did to it; 0: that cannot be told. k NULL: likewise. */
+/* Return the revision of the last known change of path or of a name below it.
+ */
 uint64_t invalidation_map_last(
-    struct invalidation_map *k, struct tally_bytes path);
-/* Wait until the feed has told this revision; not if it has broken, or for
- * longer, or when the caller does not want to: then it was in vain. */
-bool invalidation_map_wait(struct invalidation_map *k, const struct caller *c,
-    uint64_t revision, unsigned ms);
+    struct invalidation_map *m, struct tally_bytes path);
+/* Return the highest revision that was recorded for any path. */
+uint64_t invalidation_map_latest(struct invalidation_map *m);
+
+/* Return true if attributes of path from the response "seen" are valid. Changes
+ * to names below path up to revision "known" are ignored. */
+bool invalidation_map_is_valid(struct invalidation_map *m,
+    struct tally_bytes path, const struct caller_seen *seen, uint64_t known);
+/* The same for a listing of path, including the attributes of its entries. */
+bool invalidation_map_is_valid_list(struct invalidation_map *m,
+    struct tally_bytes path, const struct caller_seen *seen);
+
+/* Wait until the feed has reached revision. Returns false after timeout_ms, on
+ * an interrupt of c, or if the feed disconnects first. */
+bool invalidation_map_wait(struct invalidation_map *m, const struct caller *c,
+    uint64_t revision, unsigned timeout_ms);
 
 #endif

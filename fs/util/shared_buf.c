@@ -4,38 +4,62 @@
 #include "fs/util/shared_buf.h"
 
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "base/mem.h"
 
-static _Atomic size_t pin_total;
+static _Atomic size_t total_bytes;
 
 struct shared_buf *shared_buf_new(struct tally_buf *b)
 {
 	struct shared_buf *p;
 
-	if (b->err || atomic_load(&pin_total) + b->len > SHARED_BUF_TOTAL_MAX) {
+	if (b->err || total_bytes + b->len > SHARED_BUF_TOTAL_MAX) {
 		tally_buf_fini(b);
 		return NULL;
 	}
-	p = tally_alloc(sizeof(*p));
+	p = tally_new(struct shared_buf);
 	p->refs = 1;
 	p->p = tally_buf_take(b, &p->len);
 	p->made_ms = tally_clock_mono_ms();
-	atomic_fetch_add(&pin_total, p->len);
+	total_bytes += p->len;
+	return p;
+}
+
+struct shared_buf *shared_buf_copy(
+    struct tally_bytes bytes, const struct tally_attr *attr)
+{
+	struct shared_buf *p;
+	struct tally_buf b;
+
+	tally_buf_init(&b, bytes.len);
+	tally_buf_put(&b, bytes.p, bytes.len);
+	p = shared_buf_new(&b);
+	if (p)
+		p->attr = *attr;
 	return p;
 }
 
 struct shared_buf *shared_buf_ref(struct shared_buf *p)
 {
-	atomic_fetch_add(&p->refs, 1);
+	if (p)
+		p->refs++;
 	return p;
 }
 
 void shared_buf_unref(struct shared_buf *p)
 {
-	if (!p || atomic_fetch_sub(&p->refs, 1) != 1)
+	if (!p || --p->refs)
 		return;
-	atomic_fetch_sub(&pin_total, p->len);
+	total_bytes -= p->len;
 	free(p->p);
 	free(p);
+}
+
+struct tally_bytes shared_buf_slice(
+    const struct shared_buf *p, uint64_t offset, size_t len)
+{
+	if (offset >= p->len)
+		return tally_bytes(NULL, 0);
+	return tally_bytes(p->p + offset, MIN(len, p->len - offset));
 }

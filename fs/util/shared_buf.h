@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Bytes that do not change any more, shared by the handles that are served
- * from them: one version of a value, or one rendering of a generated file. An
- * open file reads one pin, so what it reads is never torn.
+ * Immutable, reference-counted bytes: one version of a value, a directory
+ * listing, a blob's chunk list or a rendered virtual file. Thread-safe.
  */
 #ifndef TALLY_FS_UTIL_SHARED_BUF_H
 #define TALLY_FS_UTIL_SHARED_BUF_H
@@ -14,26 +13,32 @@
 #include "base/clock.h"
 #include "wire/attr.h"
 
-enum {
-	SHARED_BUF_TOTAL_MAX = 512 << 20
-}; /* bytes of all pins of this process */
+enum { SHARED_BUF_TOTAL_MAX = 512 << 20 /* bytes in this process */ };
 
+/* The creator may set the fields after len until it shares the buffer. */
 struct shared_buf {
 	_Atomic unsigned refs;
 	uint8_t *p;
 	size_t len;
-	struct tally_attr attr; /* of a value; with the lock of its inode */
-	bool is_other; /* of an entry that has got the name of its inode */
-	tally_nsec mtime_ns; /* of a rendering: when it last changed */
-	tally_msec made_ms;
-	uint64_t epoch; /* of a rendering: remote_epoch before it was made */
-	uint32_t uid;   /* of a rendering: the user it was made for */
+	struct tally_attr attr; /* of the entry in this version */
+	tally_msec made_ms;     /* monotonic */
+	tally_nsec mtime_ns;    /* virtual file: when the content changed */
+	uint32_t uid;           /* virtual file: the user it was rendered for */
+	uint64_t epoch;         /* virtual file: remote_epoch() beforehand */
 };
 
-/* Takes the bytes of b, also when it fails: NULL when too much is pinned. */
+/* Take over the contents of b, even on failure. Returns NULL if b has an error
+ * or SHARED_BUF_TOTAL_MAX would be exceeded. */
 struct shared_buf *shared_buf_new(struct tally_buf *b);
+/* Like shared_buf_new(), but copy the bytes and set attr. */
+struct shared_buf *shared_buf_copy(
+    struct tally_bytes bytes, const struct tally_attr *attr);
+/* These two accept NULL. */
 struct shared_buf *shared_buf_ref(struct shared_buf *p);
-/* NULL is fine. */
 void shared_buf_unref(struct shared_buf *p);
+
+/* Return the part of p, at most len bytes, that starts at offset. */
+struct tally_bytes shared_buf_slice(
+    const struct shared_buf *p, uint64_t offset, size_t len);
 
 #endif

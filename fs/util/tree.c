@@ -8,7 +8,6 @@
 #include <string.h>
 
 #include "base/err.h"
-#include "fs/core/inode.h"
 #include "wire/op.h"
 
 #define API "/db/api/v1/"
@@ -304,9 +303,10 @@ uint64_t tree_stamp(void)
 
 uint64_t tree_id(const struct tree_row *row)
 {
+	/* The root has FUSE_ROOT_ID, and the daemon never sets the top bit. */
 	if (row == tree_root())
-		return INODE_ROOT;
-	return INODE_PRIVATE + (uint64_t)(row - tree_rows);
+		return 1;
+	return (UINT64_C(1) << 63) + (uint64_t)(row - tree_rows);
 }
 
 bool tree_is_dir(const struct tree_row *row)

@@ -12,9 +12,8 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/log.h"
 #include "base/mem.h"
-#include "fs/core/invalidator.h"
+#include "fs/core/attr_cache.h"
 #include "fs/util/line.h"
 #include "fs/rpc/remote.h"
 #include "wire/text.h"
@@ -39,12 +38,9 @@ struct ctl {
 
 struct ctl_session {
 	const struct op *op;
-	int32_t pid;  /* process that opened the file */
-	uint32_t uid; /* and its user */
 	bool readable;
-	pthread_mutex_t run; /* serializes commands; protects the next four */
+	pthread_mutex_t run; /* serializes commands; protects the next three */
 	struct line line;
-	struct caller writer;     /* of the unterminated line */
 	struct tally_buf refused; /* a line that failed in a longer write */
 	int refused_err;
 	pthread_mutex_t lock; /* protects responses */
@@ -210,14 +206,12 @@ static void ctl_record(struct fs *fs, uint32_t uid, const struct op *op,
 	(void)pthread_mutex_unlock(&ctl->lock);
 }
 
-struct ctl_session *ctl_session_new(struct fs *fs, const struct tree_row *row,
-    const struct caller *c, bool readable)
+struct ctl_session *ctl_session_new(
+    struct fs *fs, const struct tree_row *row, bool readable)
 {
 	struct ctl_session *s = tally_alloc(sizeof(*s));
 
 	s->op = op_find(row->arg);
-	s->pid = c->pid;
-	s->uid = c->uid;
 	s->readable = readable;
 	(void)pthread_mutex_init(&s->run, NULL);
 	(void)pthread_mutex_init(&s->lock, NULL);
@@ -300,7 +294,7 @@ static int ctl_run(struct fs *fs, struct caller *c, struct ctl_session *s,
 	tally_buf_init(&response, REMOTE_ANSWER_MAX);
 	err = ctl_command_run(fs, c, s->op, line, &response);
 	if (!err) /* make the change visible before write(2) returns */
-		(void)invalidator_catch_up(fs, c);
+		(void)attr_cache_catch_up(fs, c);
 	ctl_one_line(&response);
 	if (response.err || (err && (!response.len || *response.p != '{')))
 		ctl_put_error(c, err ? err : response.err, &response);
@@ -406,16 +400,7 @@ int ctl_write(struct fs *fs, struct caller *c, struct ctl_session *s,
 {
 	int err;
 
-	/* Commands run as the writer, so a user must not be able to pass the
-	 * descriptor to a set-user-ID program as its output. */
-	if (s->uid != 0 && c->uid != s->uid) {
-		err = tally_fail(&c->msg, TALLY_EACCES,
-		    "the file was opened by another user");
-		ctl_note(fs, c, s->op->ctl, NULL, err);
-		return err;
-	}
 	(void)pthread_mutex_lock(&s->run);
-	s->writer = *c;
 	line_limit(&s->line, remote_max_value(fs->remote) + CTL_LINE_EXTRA);
 	err = ctl_write_lines(fs, c, s, body, out_done);
 	(void)pthread_mutex_unlock(&s->run);
@@ -443,38 +428,15 @@ void ctl_read(struct ctl_session *s, size_t len, struct tally_buf *out)
 	(void)pthread_mutex_unlock(&s->lock);
 }
 
-/* Run a final line that has no newline. It runs with the rights of its writer,
- * not those of c: the kernel reports the last close as coming from root. */
-static int ctl_finish(struct fs *fs, struct caller *c, struct ctl_session *s)
+int ctl_flush(struct fs *fs, struct caller *c, struct ctl_session *s)
 {
 	struct tally_bytes line;
 	int err = 0;
 
 	if (pthread_mutex_trylock(&s->run))
 		return 0; /* a write is still in progress */
-	if (line_last(&s->line, &line)) {
-		s->writer.request = c->request;
-		s->writer.interrupted = c->interrupted;
-		s->writer.arg = c->arg;
-		err = ctl_run(fs, &s->writer, s, line);
-		c->msg = s->writer.msg;
-	}
+	if (line_last(&s->line, &line))
+		err = ctl_run(fs, c, s, line);
 	(void)pthread_mutex_unlock(&s->run);
 	return err;
-}
-
-int ctl_flush(struct fs *fs, struct caller *c, struct ctl_session *s)
-{
-	return caller_same(s->pid, c->pid) ? ctl_finish(fs, c, s) : 0;
-}
-
-void ctl_release(struct fs *fs, struct caller *c, struct ctl_session *s)
-{
-	int err = ctl_finish(fs, c, s);
-
-	if (err)
-		tally_log(TALLY_LOG_WARN,
-		    "control command failed after the file was closed",
-		    F_STR("command", s->op->ctl), F_ERR(err),
-		    F_STR("text", c->msg.text), F_END);
 }

@@ -28,10 +28,10 @@ struct ctl_session; /* state of one open control file */
 struct ctl *ctl_new(void);
 void ctl_free(struct ctl *ctl);
 
-/* Start a session for the opener c. If readable, responses are queued for
+/* Start a session. If readable, responses are queued for
  * ctl_read. */
-struct ctl_session *ctl_session_new(struct fs *fs, const struct tree_row *row,
-    const struct caller *c, bool readable);
+struct ctl_session *ctl_session_new(
+    struct fs *fs, const struct tree_row *row, bool readable);
 void ctl_session_free(struct ctl_session *s);
 /* Run the complete lines in body. *out_done receives the number of bytes
  * consumed. It is short if a line other than the first failed; the next write
@@ -42,12 +42,9 @@ int ctl_write(struct fs *fs, struct caller *c, struct ctl_session *s,
 void ctl_read(struct ctl_session *s, size_t len, struct tally_buf *out);
 /* Return true if an unterminated line is buffered. */
 bool ctl_began(struct ctl_session *s);
-/* Run an unterminated line if the caller is the process that opened the
- * file. */
+/* Run an unterminated line, if there is one. */
 int ctl_flush(
     struct fs *fs, struct caller *c, struct ctl_session *s) TALLY_MUST_CHECK;
-/* Run an unterminated line at the last close, logging any failure. */
-void ctl_release(struct fs *fs, struct caller *c, struct ctl_session *s);
 
 /* Append the file's usage and uid's recent responses. Every line is a comment,
  * so writing the text back runs nothing. */

@@ -13,6 +13,7 @@
 
 #include "base/mem.h"
 #include "client/tally.h"
+#include "fs/core/content_cache.h"
 #include "fs/virtual/ctl.h"
 #include "fs/rpc/remote.h"
 #include "fs/util/tree.h"
@@ -441,14 +442,15 @@ static int render_bytes(
 }
 
 /* Return the content that was last rendered, if it was rendered for c. */
-static struct shared_buf *render_last(struct inode *n, const struct caller *c)
+static struct shared_buf *render_last(
+    struct fs *fs, struct inode *n, const struct caller *c)
 {
-	struct shared_buf *p;
+	struct shared_buf *p = content_cache_get(fs->content, n);
 
-	(void)pthread_mutex_lock(&n->lock);
-	p = n->text && n->text->uid == c->uid ? shared_buf_ref(n->text) : NULL;
-	(void)pthread_mutex_unlock(&n->lock);
-	return p;
+	if (p && p->uid == c->uid)
+		return p;
+	shared_buf_unref(p);
+	return NULL;
 }
 
 /* Replace the inode's cached content, updating its mtime if the content
@@ -462,8 +464,7 @@ static struct shared_buf *render_set(struct fs *fs, const struct caller *c,
 		return NULL;
 	p->epoch = epoch;
 	p->uid = c->uid;
-	(void)pthread_mutex_lock(&n->lock);
-	old = n->text;
+	old = content_cache_get(fs->content, n);
 	if (n->row->render == TREE_USAGE || n->row->render == TREE_LAST_ERROR)
 		p->mtime_ns = ctl_mtime(fs, n->row, c->uid);
 	else if (old && old->len == p->len &&
@@ -473,8 +474,7 @@ static struct shared_buf *render_set(struct fs *fs, const struct caller *c,
 		p->mtime_ns = fs->began_ns;
 	else
 		p->mtime_ns = tally_clock_real_ns();
-	n->text = shared_buf_ref(p);
-	(void)pthread_mutex_unlock(&n->lock);
+	content_cache_put(fs->content, n, p);
 	shared_buf_unref(old);
 	return p;
 }
@@ -508,7 +508,7 @@ int render_get(struct fs *fs, struct caller *c, struct inode *n,
 {
 	bool cached_only = render_needs_cached(fs, n, need);
 	uint64_t epoch = remote_epoch(fs->remote);
-	struct shared_buf *last = render_last(n, c);
+	struct shared_buf *last = render_last(fs, n, c);
 	struct tally_buf body;
 	int err;
 

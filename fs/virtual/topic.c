@@ -3,304 +3,314 @@
 
 #include "fs/virtual/topic.h"
 
+#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
-#include "base/log.h"
 #include "base/mem.h"
+#include "fs/core/attr_cache.h"
+#include "fs/core/dir.h"
 #include "fs/supervisor/supervisor.h"
-#include "fs/kv/keys.h"
 #include "fs/util/line.h"
-#include "fs/rpc/remote.h"
-#include "wire/path.h"
+#include "fs/virtual/virtual.h"
 
-/* Of an open file. */
-struct topic_view {
-	pthread_mutex_t lock; /* of what is not fixed, also during calls */
-	uint64_t base; /* the position of byte 0 for all who have it open */
-	uint64_t
-	    shift; /* and how many more have gone before this reader came */
+struct topic_file {
+	uint64_t base; /* position of offset 0; protected by inode.lock */
+	pthread_mutex_t lock; /* protects the rest; held while publishing */
+	uint64_t skipped;     /* bytes dropped before this handle read them */
 	struct line line;
+	uint64_t writer; /* file_write.owner of the last write */
 };
 
-static int topic_ask(struct fs *fs, struct caller *c, const char *name,
+static const struct file_ops topic_file_ops;
+
+/* Topics have modes, which the kernel checks. */
+static struct remote_at address(struct caller *c, const char *name)
+{
+	struct remote_at at = {.space = REMOTE_EVENTS};
+
+	c->identity = CALLER_CHECKED;
+	(void)snprintf(at.path, sizeof(at.path), "%s", name);
+	return at;
+}
+
+static int fetch(struct fs *fs, struct caller *c, const char *name,
     struct remote_topic *t, struct tally_buf *out)
 {
-	t->name = tally_bytes_str(name);
-	return remote_topic(fs->remote, c, t, out);
+	struct remote_at at = address(c, name);
+
+	return remote_topic(fs->remote, c, &at, t, out);
 }
 
-int topic_check(struct fs *fs, struct caller *c, const char *name)
+/* --- the directory */
+
+static int dir_lookup(struct fs *fs, struct caller *c, struct inode *dir,
+    const char *name, struct inode **out)
 {
-	struct remote_topic t = {0};
+	int err = fetch(fs, c, name, &(struct remote_topic){0}, NULL);
 
-	return topic_ask(fs, c, name, &t, NULL);
-}
-
-int topic_list(struct fs *fs, struct caller *c, struct dir *d)
-{
-	struct remote_page page = {.more = true};
-	struct remote_at top = {0};
-	struct tally_buf names, after;
-	int err = 0;
-
-	c->space = REMOTE_EVENTS;
-	tally_buf_init(&names, REMOTE_ANSWER_MAX);
-	tally_buf_init(&after, TALLY_NAME_MAX);
-	while (!err && page.more) {
-		struct tally_reader r;
-
-		tally_buf_reset(&names);
-		page.after = tally_buf_bytes(&after);
-		err = remote_list(fs->remote, c, &top, &page, &names);
-		r = tally_reader(names.p, names.len);
-		page.more = page.more && r.left;
-		while (!err && r.left) {
-			char name[TALLY_NAME_MAX + 1] = "";
-			struct tally_attr attr;
-			struct tally_bytes b;
-
-			err = tally_attr_take(&r, &attr);
-			b = rd_bytes(&r, rd_le16(&r));
-			if (err || r.bad || tally_path_check_name(b)) {
-				err = TALLY_EIO;
-				break;
-			}
-			memcpy(name, b.p, b.len);
-			dir_add(d, name, attr.ino, S_IFREG);
-			tally_buf_reset(&after);
-			tally_buf_put(&after, b.p, b.len);
-		}
-	}
-	tally_buf_fini(&names);
-	tally_buf_fini(&after);
+	if (!err)
+		*out = virtual_enter(fs, dir, name);
 	return err;
 }
 
-/* The base of those who have it open; `begin` if nobody has. */
-static uint64_t topic_base(struct inode *n, uint64_t begin)
+static int dir_list(
+    struct fs *fs, struct caller *c, struct inode *dir, struct dir *out)
 {
-	(void)pthread_mutex_lock(&n->lock);
-	list_each(i, &n->handles)
-	{
-		const struct handle *h = list_of(i, struct handle, link);
-
-		if (h->topic) {
-			begin = h->topic->base;
-			break;
-		}
-	}
-	(void)pthread_mutex_unlock(&n->lock);
-	return begin;
-}
-
-int topic_stat(
-    struct fs *fs, struct caller *c, struct inode *n, struct stat *out)
-{
-	struct remote_topic t = {0};
-	int err = topic_ask(fs, c, n->name, &t, NULL);
-
-	if (err)
-		return err;
-	t.attr.kind = TALLY_KIND_FILE;
-	t.attr.size = topic_base(n, t.begin);
-	t.attr.size = t.end > t.attr.size ? t.end - t.attr.size : 0;
-	keys_show(fs, &t.attr, out);
-	return 0;
-}
-
-int topic_create(
-    struct fs *fs, struct caller *c, const char *name, uint32_t perm, bool excl)
-{
-	struct remote_publish p = {.topic = tally_bytes_str(name),
-	    .perm = perm,
-	    .create = true,
-	    .excl = excl};
-
-	return remote_publish(fs->remote, c, &p);
-}
-
-int topic_change(struct fs *fs, struct caller *c, struct inode *n,
-    const struct keys_change *change)
-{
-	const struct remote_setattr s = {.at.path = tally_bytes_str(n->name),
-	    .set = change->set,
-	    .perm = change->perm,
-	    .uid = change->uid,
-	    .gid = change->gid,
-	    .mtime_ns = change->mtime_ns,
-	    .atime_ns = change->atime_ns};
-
-	if (change->set & REMOTE_SET_SIZE)
-		return TALLY_EPERM;
-	c->space = REMOTE_EVENTS;
-	return remote_setattr(fs->remote, c, &s, NULL);
-}
-
-int topic_unlink(struct fs *fs, struct caller *c, const char *name)
-{
-	c->space = REMOTE_EVENTS;
-	return remote_unlink(fs->remote, c,
-	    &(struct remote_at){.path = tally_bytes_str(name)}, NULL);
-}
-
-int topic_open(struct fs *fs, struct caller *c, struct inode *n, int flags,
-    struct handle **out)
-{
-	struct remote_topic t = {0};
-	struct topic_view *v;
-	struct handle *h;
-	int err = topic_ask(fs, c, n->name, &t, NULL);
-
-	if (err)
-		return err;
-	v = tally_new(struct topic_view);
-	(void)pthread_mutex_init(&v->lock, NULL);
-	v->base = topic_base(n, t.begin);
-	line_init(&v->line, remote_max_value(fs->remote) - 1);
-	h = handle_new(fs, HANDLE_TOPIC, n, flags, c, NULL);
-	if (h->note)
-		h->note->revision = v->base;
-	(void)pthread_mutex_lock(&n->lock);
-	h->topic = v;
-	(void)pthread_mutex_unlock(&n->lock);
-	*out = h;
-	return 0;
-}
-
-void topic_go_on(struct handle *h, uint64_t base)
-{
-	(void)pthread_mutex_lock(&h->inode->lock);
-	h->topic->base = base;
-	(void)pthread_mutex_unlock(&h->inode->lock);
-	if (h->note)
-		h->note->revision = base;
-}
-
-int topic_read(struct fs *fs, struct caller *c, struct handle *h,
-    uint64_t offset, size_t len, struct tally_buf *out)
-{
-	struct topic_view *v = h->topic;
-	struct remote_topic t = {.len = len};
-	uint64_t begin;
+	struct remote_at at = address(c, "");
+	struct dir_entry e;
+	struct dir stored;
 	int err;
 
-	(void)pthread_mutex_lock(&v->lock);
-	begin = v->base + v->shift;
-	(void)pthread_mutex_unlock(&v->lock);
-	t.from = begin + offset;
-	err = topic_ask(fs, c, h->inode->name, &t, out);
-	(void)pthread_mutex_lock(&v->lock);
-	if (!err && t.from - offset > v->base + v->shift)
-		v->shift = t.from - offset - v->base;
-	(void)pthread_mutex_unlock(&v->lock);
-	/* it was deleted: what is there now is another one */
-	return err == TALLY_ENOTFOUND ? 0 : err;
+	(void)dir;
+	dir_init(&stored);
+	err = dir_fetch(fs, c, &at, NULL, &stored);
+	for (uint64_t i = 0; !err && dir_get(&stored, i, &e); i++)
+		dir_add(out, e.name, e.attr.ino, TALLY_KIND_FILE);
+	dir_fini(&stored);
+	return err;
 }
 
-static int topic_publish(
-    struct fs *fs, struct caller *c, struct handle *h, struct tally_buf *lines)
+static int dir_make(struct fs *fs, struct caller *c, struct inode *dir,
+    const char *name, const struct remote_make *m, int flags,
+    struct inode **out)
 {
-	struct remote_publish p = {.topic = tally_bytes_str(h->inode->name),
-	    .perm = 0644,
-	    .lines = tally_buf_bytes(lines)};
+	int err = TALLY_EPERM;
+
+	c->identity = CALLER_CHECKED;
+	if (m->kind == TALLY_KIND_FILE) /* the kernel checks an existing one */
+		err = remote_publish(fs->remote, c, name, tally_bytes(NULL, 0),
+		    m->perm, c->uid || (flags & O_EXCL));
+	if (!err)
+		*out = virtual_enter(fs, dir, name);
+	return err;
+}
+
+static int dir_remove(struct fs *fs, struct caller *c, struct inode *dir,
+    const char *name, bool is_dir)
+{
+	struct remote_at at = address(c, name);
+	struct tally_attr unused;
+	int err = is_dir ? TALLY_EPERM
+			 : remote_remove(fs->remote, c, &at, false, &unused);
+	struct inode *n = err ? NULL : inode_child(fs->inodes, dir, name);
+
+	if (n)
+		inode_retire(fs->inodes, n);
+	inode_put(fs->inodes, n);
+	return err;
+}
+
+const struct inode_ops topic_dir_ops = {
+    .getattr = virtual_getattr,
+    .open = dir_open,
+    .lookup = dir_lookup,
+    .list = dir_list,
+    .make = dir_make,
+    .remove = dir_remove,
+};
+
+/* --- topics */
+
+/* Return the base of n's handles, or "oldest" if there are none. */
+static uint64_t current_base(struct inode *n, uint64_t oldest)
+{
+	inode_lock(n);
+	handle_each(h, n)
+	{
+		if (h->ops == &topic_file_ops)
+			oldest = ((const struct topic_file *)h->data)->base;
+	}
+	inode_unlock(n);
+	return oldest;
+}
+
+static int topic_getattr(
+    struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
+{
+	struct remote_topic t = {0};
+	int err = fetch(fs, c, n->name, &t, NULL);
+	uint64_t base;
+
+	if (err)
+		return err;
+	base = current_base(n, t.begin);
+	t.attr.kind = TALLY_KIND_FILE;
+	t.attr.size = t.end > base ? t.end - base : 0;
+	attr_to_stat(fs, &t.attr, &out->st);
+	return 0;
+}
+
+static int topic_setattr(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_setattr *s)
+{
+	struct remote_at at = address(c, n->name);
+	struct tally_attr unused;
+
+	if (s->set & REMOTE_SET_SIZE)
+		return TALLY_EPERM;
+	return s->set ? remote_setattr(fs->remote, c, &at, s, &unused) : 0;
+}
+
+/* O_TRUNC is ignored, so "echo x >events/t" publishes too. */
+static int topic_open(struct fs *fs, struct caller *c, struct handle *h)
+{
+	struct remote_topic t = {0};
+	struct topic_file *f;
+	int err = fetch(fs, c, h->inode->name, &t, NULL);
+
+	if (err)
+		return err;
+	f = h->data = tally_new(struct topic_file);
+	(void)pthread_mutex_init(&f->lock, NULL);
+	line_init(&f->line, remote_max_value(fs->remote) - 1);
+	h->note->revision = f->base = current_base(h->inode, t.begin);
+	h->ops = &topic_file_ops;
+	return 0;
+}
+
+const struct inode_ops topic_ops = {
+    .getattr = topic_getattr,
+    .setattr = topic_setattr,
+    .open = topic_open,
+};
+
+static int topic_resume(
+    struct fs *fs, struct caller *c, struct handle *h, uint64_t base)
+{
+	struct topic_file *f = h->data;
+
+	(void)fs;
+	(void)c;
+	h->note->revision = f->base = base;
+	return 0;
+}
+
+static int topic_read(struct fs *fs, struct caller *c, struct handle *h,
+    uint64_t offset, size_t len, struct file_data *out)
+{
+	struct topic_file *f = h->data;
+	struct remote_topic t = {.len = len};
+	int err;
+
+	(void)pthread_mutex_lock(&f->lock);
+	t.from = f->base + f->skipped + offset;
+	(void)pthread_mutex_unlock(&f->lock);
+	err = fetch(fs, c, h->inode->name, &t, &out->buf);
+	(void)pthread_mutex_lock(&f->lock);
+	if (!err && t.from - offset > f->base + f->skipped)
+		f->skipped = t.from - offset - f->base;
+	(void)pthread_mutex_unlock(&f->lock);
+	return err == TALLY_ENOTFOUND ? 0 : err; /* the topic was deleted */
+}
+
+/* Publish and clear lines. */
+static int publish(struct fs *fs, struct caller *c, const struct handle *h,
+    struct tally_buf *lines)
+{
 	int err = lines->err;
 
 	if (!err && lines->len)
-		err = remote_publish(fs->remote, c, &p);
+		err = remote_publish(fs->remote, c, h->inode->name,
+		    tally_buf_bytes(lines), 0644, false);
 	tally_buf_reset(lines);
 	return err;
 }
 
-int topic_write(
-    struct fs *fs, struct caller *c, struct handle *h, struct tally_bytes body)
+static int publish_lines(
+    struct fs *fs, struct caller *c, struct handle *h, struct tally_bytes rest)
 {
 	size_t max = remote_max_value(fs->remote);
-	struct line *l = &h->topic->line;
+	struct topic_file *f = h->data;
 	struct tally_bytes line;
-	struct tally_buf lines, began;
+	struct tally_buf lines;
 	enum line_what what;
 	int err = 0;
 
 	tally_buf_init(&lines, max);
-	tally_buf_init(&began, SIZE_MAX);
-	(void)pthread_mutex_lock(&h->topic->lock);
-	tally_buf_put(&began, l->part.p, l->part.len);
-	while (!err && (what = line_next(l, &body, &line)) != LINE_NONE) {
+	while (
+	    !err && (what = line_next(&f->line, &rest, &line)) != LINE_NONE) {
 		if (what != LINE_READY) {
 			err = what == LINE_TOO_LONG ? TALLY_ETOOBIG
 						    : TALLY_ENOMEM;
 			break;
 		}
 		if (lines.len + line.len + 1 > max)
-			err = topic_publish(fs, c, h, &lines);
+			err = publish(fs, c, h, &lines);
 		tally_buf_put(&lines, line.p, line.len);
 		tally_buf_u8(&lines, '\n');
 	}
 	if (!err)
-		err = topic_publish(fs, c, h, &lines);
-	if (err) { /* who is told so writes the same again, unless it is too
-		      long: then nothing of it is an event */
-		tally_buf_reset(&l->part);
-		if (err == TALLY_ETOOBIG)
-			tally_buf_reset(&began);
-		tally_buf_put(&l->part, began.p, began.len);
-	}
-	(void)pthread_mutex_unlock(&h->topic->lock);
-	tally_buf_fini(&began);
+		err = publish(fs, c, h, &lines);
 	tally_buf_fini(&lines);
 	return err;
 }
 
-bool topic_began(struct handle *h)
+static int topic_write(
+    struct fs *fs, struct caller *c, struct handle *h, struct file_write *w)
 {
-	bool began;
-
-	(void)pthread_mutex_lock(&h->topic->lock);
-	began = line_began(&h->topic->line);
-	(void)pthread_mutex_unlock(&h->topic->lock);
-	return began;
-}
-
-static int topic_finish(struct fs *fs, struct caller *c, struct handle *h)
-{
-	struct tally_bytes line;
-	struct tally_buf lines;
+	struct topic_file *f = h->data;
+	struct tally_buf *part = &f->line.part, before;
 	int err;
 
-	tally_buf_init(&lines, SIZE_MAX);
-	(void)pthread_mutex_lock(&h->topic->lock);
-	if (line_last(&h->topic->line, &line)) {
-		tally_buf_put(&lines, line.p, line.len);
-		tally_buf_u8(&lines, '\n');
+	tally_buf_init(&before, SIZE_MAX);
+	(void)pthread_mutex_lock(&f->lock);
+	tally_buf_put(&before, part->p, part->len);
+	err = publish_lines(fs, c, h, w->bytes);
+	/* Allow the write to be repeated, unless its line is too long. */
+	if (err) {
+		tally_buf_reset(part);
+		tally_buf_put(
+		    part, before.p, err == TALLY_ETOOBIG ? 0 : before.len);
 	}
-	err = topic_publish(fs, c, h, &lines);
-	(void)pthread_mutex_unlock(&h->topic->lock);
-	tally_buf_fini(&lines);
+	f->writer = w->owner;
+	h->note->unstored = line_began(&f->line);
+	(void)pthread_mutex_unlock(&f->lock);
+	tally_buf_fini(&before);
 	return err;
 }
 
-int topic_flush(struct fs *fs, struct caller *c, struct handle *h)
+/* Publish an unterminated line, unless "owner" is given and did not write it.
+ */
+static int end_line(
+    struct fs *fs, struct caller *c, struct handle *h, const uint64_t *owner)
 {
-	return caller_same(h->pid, c->pid) ? topic_finish(fs, c, h) : 0;
+	struct topic_file *f = h->data;
+	int err = 0;
+
+	(void)pthread_mutex_lock(&f->lock);
+	if (line_began(&f->line) && (!owner || *owner == f->writer)) {
+		err = publish_lines(fs, c, h, tally_bytes_str("\n"));
+		h->note->unstored = false;
+	}
+	(void)pthread_mutex_unlock(&f->lock);
+	return err;
 }
 
-void topic_release(struct fs *fs, struct caller *c, struct handle *h)
+static int topic_flush(
+    struct fs *fs, struct caller *c, struct handle *h, uint64_t owner)
 {
-	struct topic_view *v = h->topic;
-	int err;
-
-	if (!v)
-		return;
-	err = topic_finish(fs, c, h);
-	if (err)
-		tally_log(TALLY_LOG_WARN, "an event was not published",
-		    F_STR("topic", h->inode->name), F_ERR(err),
-		    F_STR("text", c->msg.text), F_END);
-	(void)pthread_mutex_lock(&h->inode->lock);
-	h->topic = NULL;
-	(void)pthread_mutex_unlock(&h->inode->lock);
-	line_fini(&v->line);
-	(void)pthread_mutex_destroy(&v->lock);
-	free(v);
+	return end_line(fs, c, h, &owner);
 }
+
+static int topic_release(struct fs *fs, struct caller *c, struct handle *h)
+{
+	return end_line(fs, c, h, NULL);
+}
+
+static void topic_free(struct handle *h)
+{
+	struct topic_file *f = h->data;
+
+	line_fini(&f->line);
+	(void)pthread_mutex_destroy(&f->lock);
+	free(f);
+}
+
+static const struct file_ops topic_file_ops = {
+    .read = topic_read,
+    .write = topic_write,
+    .flush = topic_flush,
+    .release = topic_release,
+    .free = topic_free,
+    .resume = topic_resume,
+};

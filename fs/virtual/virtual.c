@@ -3,36 +3,35 @@
 
 #include "fs/virtual/virtual.h"
 
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/hash.h"
 #include "base/mem.h"
 #include "client/tally.h"
-#include "fs/virtual/ctl.h"
-#include "fs/supervisor/supervisor.h"
-#include "fs/rpc/remote.h"
+#include "fs/core/attr_cache.h"
+#include "fs/core/dir.h"
+#include "fs/util/tree.h"
 #include "fs/virtual/render.h"
-#include "fs/virtual/topic.h"
-#include "fs/virtual/watch.h"
 
-/* --- removed files of backups */
+enum { HIDDEN_MS = 60000, HIDDEN_MAX = 1024 };
+
+/* --- unlinked files of backups */
 
 struct virtual_hidden {
 	pthread_mutex_t lock;
-	struct gen_hide {
-		char *id;
-		const struct tree_row *row;
+	struct {
+		uint64_t ino;
 		tally_msec until_ms;
-	} hides[VIRTUAL_HIDDEN_MAX]; /* a ring: the oldest is overwritten */
+	} files[HIDDEN_MAX]; /* ring buffer */
 	size_t next;
 };
 
 struct virtual_hidden *virtual_hidden_new(void)
 {
-	struct virtual_hidden *h = tally_alloc(sizeof(*h));
+	struct virtual_hidden *h = tally_new(struct virtual_hidden);
 
 	(void)pthread_mutex_init(&h->lock, NULL);
 	return h;
@@ -40,444 +39,380 @@ struct virtual_hidden *virtual_hidden_new(void)
 
 void virtual_hidden_free(struct virtual_hidden *h)
 {
-	if (!h)
-		return;
-	for (size_t i = 0; i < VIRTUAL_HIDDEN_MAX; i++)
-		free(h->hides[i].id);
 	(void)pthread_mutex_destroy(&h->lock);
 	free(h);
 }
 
-static void gen_hide(
-    struct virtual_hidden *h, const char *id, const struct tree_row *row)
+static void hide(struct virtual_hidden *h, uint64_t ino)
 {
-	struct gen_hide *hide;
-
 	(void)pthread_mutex_lock(&h->lock);
-	hide = &h->hides[h->next++ % VIRTUAL_HIDDEN_MAX];
-	free(hide->id);
-	hide->id = tally_strdup(id);
-	hide->row = row;
-	hide->until_ms = tally_clock_mono_ms() + VIRTUAL_HIDDEN_MS;
+	h->files[h->next].ino = ino;
+	h->files[h->next].until_ms = tally_clock_mono_ms() + HIDDEN_MS;
+	h->next = (h->next + 1) % HIDDEN_MAX;
 	(void)pthread_mutex_unlock(&h->lock);
 }
 
-static bool gen_is_hidden(
-    struct virtual_hidden *h, const char *id, const struct tree_row *row)
+static bool is_hidden(struct virtual_hidden *h, uint64_t ino)
 {
 	tally_msec now = tally_clock_mono_ms();
-	bool hidden = false;
+	bool found = false;
 
 	(void)pthread_mutex_lock(&h->lock);
-	for (size_t i = 0; i < VIRTUAL_HIDDEN_MAX && !hidden; i++) {
-		const struct gen_hide *hide = &h->hides[i];
-
-		hidden = hide->id && hide->row == row && hide->until_ms > now &&
-			 strcmp(hide->id, id) == 0;
-	}
+	for (size_t i = 0; i < HIDDEN_MAX; i++)
+		found |= h->files[i].ino == ino && h->files[i].until_ms > now;
 	(void)pthread_mutex_unlock(&h->lock);
-	return hidden;
+	return found;
 }
 
-/* --- names */
+/* --- attributes */
 
-/* The list of an id directory: which document, and where in it. */
-static const char *gen_doc(const struct tree_row *dir, enum render_doc *which)
+/* Return st_ino of a name, which is the same for every mount. */
+static uint64_t ino_of(
+    const struct inode *dir, const struct tree_row *row, const char *name)
 {
-	*which = dir->kind == TREE_MEMBERS    ? RENDER_CLUSTER
-		 : dir->kind == TREE_API_KEYS ? RENDER_KEYS
-					      : RENDER_BACKUPS;
-	return dir->kind == TREE_MEMBERS    ? "members"
-	       : dir->kind == TREE_API_KEYS ? "keys"
-					    : "backups";
-}
+	uint64_t hash = tally_hash(tally_bytes_str(name));
 
-static int gen_check_id(
-    struct fs *fs, struct caller *c, const struct tree_row *dir, const char *id)
-{
-	enum render_doc which;
-	const char *list = gen_doc(dir, &which);
-	cJSON *doc = NULL;
-	int err = render_doc(fs, c, which, &doc);
-
-	if (!err && !render_find(doc, list, id))
-		err = TALLY_ENOTFOUND;
-	cJSON_Delete(doc);
-	return err;
-}
-
-/* State and size of a backup. */
-static int gen_backup(struct fs *fs, struct caller *c, const char *id,
-    bool *out_complete, uint64_t *out_size)
-{
-	const cJSON *b, *size;
-	cJSON *doc = NULL;
-	const char *state;
-	int err = render_doc(fs, c, RENDER_BACKUPS, &doc);
-
-	if (err)
-		return err;
-	b = render_find(doc, "backups", id);
-	if (b) {
-		state = cJSON_GetStringValue(
-		    cJSON_GetObjectItemCaseSensitive(b, "state"));
-		size = cJSON_GetObjectItemCaseSensitive(b, "size");
-		*out_complete = state && strcmp(state, "complete") == 0;
-		*out_size = cJSON_IsNumber(size) && size->valuedouble > 0
-				? (uint64_t)size->valuedouble
-				: 0;
-	}
-	cJSON_Delete(doc);
-	return b ? 0 : TALLY_ENOTFOUND;
-}
-
-/* Is a file of a backup to be seen? Only status and manifest before it is
- * complete; and who has just read that it is must find the others. */
-static int gen_check_backup_file(
-    struct fs *fs, struct caller *c, const char *id, const struct tree_row *row)
-{
-	bool needs_all = row->kind == TREE_DATA || tree_is_slow(row);
-	bool complete = false;
-	uint64_t size;
-	int err;
-
-	if (gen_is_hidden(fs->hidden, id, row))
-		return TALLY_ENOTFOUND;
-	err = gen_backup(fs, c, id, &complete, &size);
-	if (!err && needs_all && !complete) {
-		render_forget(fs, RENDER_BACKUPS);
-		err = gen_backup(fs, c, id, &complete, &size);
-	}
-	return !err && needs_all && !complete ? TALLY_ENOTFOUND : err;
-}
-
-/* Of what is not a value each open has something of its own. */
-static bool gen_is_shown(const struct fs *fs, const struct tree_row *row)
-{
-	return !fs->no_open || row->kind == TREE_KEYS;
-}
-
-int virtual_lookup(struct fs *fs, struct caller *c, struct inode *dir,
-    const char *name, struct inode **out)
-{
-	const struct tree_row *row = tree_child(dir->row, name);
-	struct inode_where where = {.parent = dir, .name = name, .row = row};
-	int err = 0;
-
-	if (!row || !gen_is_shown(fs, row))
-		return TALLY_ENOTFOUND;
-	if (row->kind == TREE_TOPIC)
-		err = topic_check(fs, c, name);
-	else if (tree_is_any(row) && row->kind != TREE_WATCH)
-		err = gen_check_id(fs, c, dir->row, name);
-	else if (dir->row->kind == TREE_BACKUP)
-		err = gen_check_backup_file(fs, c, dir->name, row);
-	if (err)
-		return err;
 	if (!strchr(row->path, '*'))
-		where.id = tree_id(row);
-	/* Writes to one inode come one after the other: a command that takes
-	 * long must not hold up others, so each may have its own. */
-	where.unshared = row->kind == TREE_CTL;
-	*out = inode_enter(fs->inodes, &where);
-	return 0;
+		return tree_id(row);
+	for (; dir; dir = dir->parent)
+		hash = tally_hash_add(hash, tally_bytes_str(dir->name));
+	return hash | INODE_PRIVATE | INODE_IMPLICIT;
 }
 
-int virtual_create(struct fs *fs, struct caller *c, struct inode *dir,
-    const char *name, uint32_t mode, int flags, struct inode **out,
-    struct handle **out_handle)
-{
-	int err;
-
-	if (dir->row->kind != TREE_TOPICS)
-		return TALLY_EPERM;
-	err = topic_create(fs, c, name, mode, flags & O_EXCL);
-	if (!err)
-		err = virtual_lookup(fs, c, dir, name, out);
-	if (!err && out_handle) {
-		err = topic_open(fs, c, *out, flags, out_handle);
-		if (err)
-			inode_put(fs->inodes, *out);
-	}
-	return err;
-}
-
-/* Numbers of names that are not rows of their own: the same in every run. */
-static uint64_t gen_ino(struct fs *fs, struct inode *dir, const char *name)
-{
-	uint64_t h = UINT64_C(0xcbf29ce484222325);
-	struct inode *n = dir;
-
-	(void)fs;
-	for (; n; n = n->parent)
-		for (const char *p = n->name; *p; p++)
-			h = (h ^ (unsigned char)*p) * UINT64_C(0x100000001b3);
-	for (const char *p = name; *p; p++)
-		h = (h ^ (unsigned char)*p) * UINT64_C(0x100000001b3);
-	return h | INODE_PRIVATE | UINT64_C(1) << 62;
-}
-
-static uint64_t gen_row_ino(struct fs *fs, struct inode *dir,
-    const struct tree_row *row, const char *name)
-{
-	return strchr(row->path, '*') ? gen_ino(fs, dir, name) : tree_id(row);
-}
-
-static uint32_t gen_type(const struct tree_row *row)
+static enum tally_kind kind_of(const struct tree_row *row)
 {
 	if (tree_is_dir(row))
-		return S_IFDIR;
-	return row->kind == TREE_LINK ? S_IFLNK : S_IFREG;
+		return TALLY_KIND_DIR;
+	return row->kind == TREE_LINK ? TALLY_KIND_SYMLINK : TALLY_KIND_FILE;
 }
 
-static int gen_list_ids(
-    struct fs *fs, struct caller *c, struct inode *n, struct dir *d)
+int virtual_getattr(
+    struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
 {
-	enum render_doc which;
-	const char *list = gen_doc(n->row, &which);
-	const cJSON *item;
-	cJSON *doc = NULL;
-	int err = render_doc(fs, c, which, &doc);
+	struct stat *st = &out->st;
+	int err;
 
-	cJSON_ArrayForEach(item, cJSON_GetObjectItemCaseSensitive(doc, list))
+	attr_to_stat(fs,
+	    &(struct tally_attr){.kind = kind_of(n->row),
+		.ino = ino_of(n->parent, n->row, n->name),
+		.mode = n->row->mode,
+		.uid = fs->uid,
+		.gid = fs->gid,
+		.nlink = 1,
+		.mtime_ns = fs->began_ns},
+	    st);
+	err = render_mtime(fs, c, n, &st->st_mtim);
+	st->st_atim = st->st_ctim = st->st_mtim;
+	if (tree_is_fixed(n->row))
+		out->attr_ms = out->name_ms = FS_ATTR_MS;
+	return err;
+}
+
+static void set_size(struct stat *st, uint64_t size)
+{
+	st->st_size = (off_t)size;
+	st->st_blocks = (st->st_size + 511) / 512;
+}
+
+/* --- directories */
+
+/* Get the document that lists dir's IDs, and the name of that list. */
+static int get_ids(struct fs *fs, struct caller *c, enum tree_kind dir,
+    cJSON **out, const char **out_list)
+{
+	*out = NULL;
+	*out_list = dir == TREE_MEMBERS    ? "members"
+		    : dir == TREE_API_KEYS ? "keys"
+					   : "backups";
+	return render_doc(fs, c,
+	    dir == TREE_MEMBERS    ? RENDER_CLUSTER
+	    : dir == TREE_API_KEYS ? RENDER_KEYS
+				   : RENDER_BACKUPS,
+	    out);
+}
+
+struct item {
+	bool is_complete;
+	uint64_t size;
+};
+
+static int find_id(struct fs *fs, struct caller *c, enum tree_kind dir,
+    const char *id, struct item *out)
+{
+	const cJSON *item;
+	const char *list, *state;
+	double size;
+	cJSON *doc;
+	int err = get_ids(fs, c, dir, &doc, &list);
+
+	if (err)
+		return err;
+	item = render_find(doc, list, id);
+	state = cJSON_GetStringValue(cJSON_GetObjectItem(item, "state"));
+	size = cJSON_GetNumberValue(cJSON_GetObjectItem(item, "size"));
+	*out = (struct item){state && strcmp(state, "complete") == 0,
+	    size > 0 ? (uint64_t)size : 0};
+	err = item ? 0 : TALLY_ENOTFOUND;
+	cJSON_Delete(doc);
+	return err;
+}
+
+/* A backup that is not complete has only its status and manifest. */
+static int check_backup_file(struct fs *fs, struct caller *c,
+    const struct inode *dir, const struct tree_row *row)
+{
+	bool needs_complete = row->kind == TREE_DATA || tree_is_slow(row);
+	struct item backup;
+	int err;
+
+	if (is_hidden(fs->hidden, ino_of(dir, row, tree_name(row))))
+		return TALLY_ENOTFOUND;
+	err = find_id(fs, c, TREE_BACKUPS, dir->name, &backup);
+	if (err || !needs_complete || backup.is_complete)
+		return err;
+	render_forget(fs, RENDER_BACKUPS); /* its status may be newer */
+	err = find_id(fs, c, TREE_BACKUPS, dir->name, &backup);
+	return err || backup.is_complete ? err : TALLY_ENOTFOUND;
+}
+
+/* Check that a name which matches row exists. */
+static int check_name(struct fs *fs, struct caller *c, const struct inode *dir,
+    const struct tree_row *row, const char *name)
+{
+	struct item unused;
+
+	/* Only values can be read without a handle. */
+	if (!row || (fs->no_open && row->kind != TREE_KEYS))
+		return TALLY_ENOTFOUND;
+	if (tree_is_any(row) && row->kind != TREE_WATCH)
+		return find_id(fs, c, dir->row->kind, name, &unused);
+	return dir->row->kind == TREE_BACKUP
+		   ? check_backup_file(fs, c, dir, row)
+		   : 0;
+}
+
+struct inode *virtual_enter(struct fs *fs, struct inode *dir, const char *name)
+{
+	const struct tree_row *row = tree_child(dir->row, name);
+
+	/* The kernel serializes the writes to an inode, and a slow command must
+	 * not delay others. */
+	return inode_enter(
+	    fs->inodes, &(struct inode_where){.parent = dir,
+			    .name = name,
+			    .row = row,
+			    .is_unshared = row->kind == TREE_CTL});
+}
+
+static int virtual_lookup(struct fs *fs, struct caller *c, struct inode *dir,
+    const char *name, struct inode **out)
+{
+	int err = check_name(fs, c, dir, tree_child(dir->row, name), name);
+
+	if (!err)
+		*out = virtual_enter(fs, dir, name);
+	return err;
+}
+
+static int list_ids(struct fs *fs, struct caller *c, struct inode *dir,
+    const struct tree_row *row, struct dir *out)
+{
+	const cJSON *item;
+	const char *list;
+	cJSON *doc;
+	int err = get_ids(fs, c, dir->row->kind, &doc, &list);
+
+	cJSON_ArrayForEach(item, cJSON_GetObjectItem(doc, list))
 	{
 		const char *id = render_id(item);
 
 		if (id)
-			dir_add(d, id, gen_ino(fs, n, id), S_IFDIR);
+			dir_add(out, id, ino_of(dir, row, id), TALLY_KIND_DIR);
 	}
 	cJSON_Delete(doc);
 	return err;
 }
 
-int virtual_list(
-    struct fs *fs, struct caller *c, struct inode *n, struct dir *d)
+static int virtual_list(
+    struct fs *fs, struct caller *c, struct inode *dir, struct dir *out)
 {
 	const struct tree_row *row;
 	size_t at = 0;
 	int err = 0;
 
-	if (n->row->kind == TREE_TOPICS)
-		return topic_list(fs, c, d);
-	while (!err && (row = tree_next(n->row, &at))) {
+	while (!err && (row = tree_next(dir->row, &at))) {
 		const char *name = tree_name(row);
 
-		if (row->kind == TREE_WATCH) /* who reads all would hang */
+		/* A program that reads every listed file would hang. */
+		if (row->kind == TREE_WATCH)
 			continue;
-		if (!gen_is_shown(fs, row))
-			continue;
-		if (tree_is_any(row)) {
-			err = gen_list_ids(fs, c, n, d);
-			continue;
-		}
-		if (n->row->kind == TREE_BACKUP) {
-			err = gen_check_backup_file(fs, c, n->name, row);
-			if (err == TALLY_ENOTFOUND) {
-				err = 0;
-				continue;
-			}
-		}
-		dir_add(d, name, gen_row_ino(fs, n, row, name), gen_type(row));
+		if (tree_is_any(row))
+			err = list_ids(fs, c, dir, row, out);
+		else if (!(err = check_name(fs, c, dir, row, name)))
+			dir_add(
+			    out, name, ino_of(dir, row, name), kind_of(row));
+		else if (err == TALLY_ENOTFOUND)
+			err = 0;
 	}
 	return err;
 }
 
-/* --- attributes */
-
-static int gen_stat_bytes(
-    struct fs *fs, struct caller *c, struct inode *n, struct stat *out)
+static int delete_backup(struct fs *fs, struct caller *c, const char *id)
 {
-	struct shared_buf *pin;
-	struct caller look = *c;
-	int err = 0;
+	char *target = tally_format("/db/api/v1/backups/%s", id);
+	struct tally_buf response;
+	int err;
 
-	if (tree_is_slow(n->row)) { /* ls must not read whole backups */
-		out->st_size = RENDER_SLOW_SIZE;
-		return 0;
-	}
-	pin = handle_pinned(n, c);
-	look.only_looks = true;
-	if (!pin)
-		err = render_get(fs, &look, n, RENDER_STAT, &pin);
-	if (err == TALLY_ENOTFOUND || err == TALLY_EINTR)
-		return err;
-	if (err) { /* it exists; how large it is nobody knows now */
-		out->st_size = 0;
-		return 0;
-	}
-	out->st_size = (off_t)pin->len;
-	fs_set_time(&out->st_mtim, pin->mtime_ns);
-	shared_buf_unref(pin);
+	tally_buf_init(&response, REMOTE_ANSWER_MAX);
+	err = remote_send(fs->remote, c,
+	    &(struct tally_request){.method = "DELETE", .target = target},
+	    &response);
+	tally_buf_fini(&response);
+	free(target);
+	return err;
+}
+
+static int virtual_remove(struct fs *fs, struct caller *c, struct inode *dir,
+    const char *name, bool is_dir)
+{
+	const struct tree_row *row = tree_child(dir->row, name);
+
+	if (row && row->kind == TREE_BACKUP && is_dir)
+		return delete_backup(fs, c, name);
+	if (!row || dir->row->kind != TREE_BACKUP || is_dir)
+		return TALLY_EPERM;
+	hide(fs->hidden, ino_of(dir, row, name));
 	return 0;
 }
 
-static int gen_stat_data(
-    struct fs *fs, struct caller *c, struct inode *n, struct stat *out)
-{
-	struct inode *dir = inode_parent(fs->inodes, n);
-	bool complete = false;
-	uint64_t size = 0;
-	int err = gen_backup(fs, c, dir->name, &complete, &size);
+const struct inode_ops virtual_dir_ops = {
+    .getattr = virtual_getattr,
+    .open = dir_open,
+    .lookup = virtual_lookup,
+    .list = virtual_list,
+    .remove = virtual_remove,
+};
 
-	inode_put(fs->inodes, dir);
-	out->st_size = (off_t)size;
+/* --- rendered files */
+
+static int file_getattr(
+    struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
+{
+	struct shared_buf *text;
+	struct caller quick = *c;
+	int err = virtual_getattr(fs, c, n, out);
+
+	if (err || tree_is_slow(n->row)) { /* ls must not verify backups */
+		set_size(&out->st, RENDER_SLOW_SIZE);
+		return err;
+	}
+	quick.only_looks = true;
+	text = handle_just_opened(c, n);
+	err = text ? 0 : render_get(fs, &quick, n, RENDER_STAT, &text);
+	if (err) /* otherwise it exists, but its size is unknown */
+		return err == TALLY_ENOTFOUND || err == TALLY_EINTR ? err : 0;
+	set_size(&out->st, text->len);
+	fs_set_time(&out->st.st_mtim, text->mtime_ns);
+	shared_buf_unref(text);
+	err = render_mtime(fs, c, n, &out->st.st_mtim);
+	out->st.st_atim = out->st.st_ctim = out->st.st_mtim;
 	return err;
 }
 
-int virtual_stat(
-    struct fs *fs, struct caller *c, struct inode *n, struct stat *out)
-{
-	const struct tree_row *row = n->row;
-	int err = 0;
-
-	if (row->kind == TREE_TOPIC)
-		return topic_stat(fs, c, n, out);
-	c->keep = tree_is_fixed(row);
-	*out = (struct stat){.st_nlink = 1,
-	    .st_uid = fs->uid,
-	    .st_gid = fs->gid,
-	    .st_mode = gen_type(row) | (row->mode & ~fs->show.umask),
-	    .st_blksize = FS_IO_BLOCK};
-	if (n->parent)
-		out->st_ino = gen_row_ino(fs, n->parent, row, n->name);
-	else
-		out->st_ino = INODE_ROOT;
-	fs_set_time(&out->st_mtim, fs->began_ns);
-	if (row->kind == TREE_DATA)
-		err = gen_stat_data(fs, c, n, out);
-	else if (!tree_is_dir(row) && row->kind != TREE_WATCH)
-		err = gen_stat_bytes(fs, c, n, out);
-	if (row->kind == TREE_DATA)
-		out->st_blksize = FS_BLOCK;
-	if (!err)
-		err = render_mtime(fs, c, n, &out->st_mtim);
-	out->st_atim = out->st_ctim = out->st_mtim;
-	out->st_blocks = (out->st_size + 511) / 512;
-	return err;
-}
-
-int virtual_readlink(
+static int file_readlink(
     struct fs *fs, struct caller *c, struct inode *n, struct tally_buf *out)
 {
-	struct shared_buf *pin;
-	int err;
+	struct shared_buf *text;
+	int err = n->row->kind == TREE_LINK
+		      ? render_get(fs, c, n, RENDER_OPEN, &text)
+		      : TALLY_EINVAL;
 
-	if (n->row->kind != TREE_LINK)
-		return TALLY_EINVAL;
-	err = render_get(fs, c, n, RENDER_OPEN, &pin);
-	if (err)
-		return err;
-	tally_buf_put(out, pin->p, pin->len);
-	shared_buf_unref(pin);
-	return out->err;
+	if (!err) {
+		tally_buf_put(out, text->p, text->len);
+		shared_buf_unref(text);
+	}
+	return err;
 }
 
-/* --- content */
-
-int virtual_open(struct fs *fs, struct caller *c, struct inode *n, int flags,
-    struct handle **out)
+static int file_open(struct fs *fs, struct caller *c, struct handle *h)
 {
-	bool reads = (flags & O_ACCMODE) == O_RDONLY;
-	bool writes = (flags & O_ACCMODE) != O_RDONLY;
-	struct watch *watch;
-	struct shared_buf *pin = NULL;
-	int err;
+	static const struct file_ops ops = {.read = handle_read_snapshot};
+	struct shared_buf *text;
+	int err = handle_is_writable(h)
+		      ? TALLY_EPERM
+		      : render_get(fs, c, h->inode, RENDER_OPEN, &text);
 
-	if (n->row->kind == TREE_TOPIC)
-		return topic_open(fs, c, n, flags, out);
-	if (n->row->kind == TREE_CTL && writes) {
-		*out = handle_new(fs, HANDLE_CTL, n, flags, c, NULL);
-		(*out)->ctl = ctl_session_new(
-		    fs, n->row, c, (flags & O_ACCMODE) == O_RDWR);
-		return 0;
-	}
-	if (!reads)
-		return TALLY_EPERM;
-	if (n->row->kind == TREE_DATA) {
-		*out = handle_new(fs, HANDLE_DATA, n, flags, c, NULL);
-		return 0;
-	}
-	if (n->row->kind == TREE_WATCH) {
-		err = watch_open(fs->watches, c, n->name, 0, &watch);
-		if (err)
-			return err;
-		*out = handle_new(fs, HANDLE_WATCH, n, flags, c, NULL);
-		(*out)->watch = watch;
-		if ((*out)->note)
-			watch_keep_revision(watch, &(*out)->note->revision);
-		return 0;
-	}
-	err = render_get(fs, c, n, RENDER_OPEN, &pin);
 	if (err)
 		return err;
-	*out = handle_new(fs, HANDLE_TEXT, n, flags, c, pin);
+	h->ops = &ops;
+	h->snapshot = text;
 	return 0;
 }
 
-int virtual_read_data(struct fs *fs, struct caller *c, struct inode *n,
+const struct inode_ops virtual_file_ops = {
+    .getattr = file_getattr,
+    .readlink = file_readlink,
+    .open = file_open,
+};
+
+/* --- backup archives */
+
+static int archive_getattr(
+    struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
+{
+	struct item backup;
+	int err = virtual_getattr(fs, c, n, out);
+
+	if (!err)
+		err = find_id(fs, c, TREE_BACKUPS, n->parent->name, &backup);
+	if (!err)
+		set_size(&out->st, backup.size);
+	return err;
+}
+
+static int read_range(struct fs *fs, struct caller *c, const struct inode *n,
     uint64_t offset, size_t len, struct tally_buf *out)
 {
-	struct inode *dir = inode_parent(fs->inodes, n);
-	struct remote_ask ask = {0};
-	struct tally_buf target;
+	char *target =
+	    tally_format("/db/api/v1/backups/%s/data", n->parent->name);
 	char range[64];
 	int err;
 
 	(void)snprintf(range, sizeof(range), "bytes=%" PRIu64 "-%" PRIu64,
 	    offset, offset + len - 1);
-	ask.range = range;
-	tally_buf_init(&target, 4096);
-	tally_buf_printf(&target, "/db/api/v1/backups/%s/data", dir->name);
-	tally_buf_u8(&target, 0);
-	ask.target = (const char *)target.p;
-	err = target.err ? TALLY_ENAMETOOLONG
-			 : remote_get(fs->remote, c, &ask, out);
-	if (err == TALLY_ERANGE) { /* behind the end */
-		tally_buf_reset(out);
-		err = 0;
-	}
-	tally_buf_fini(&target);
-	inode_put(fs->inodes, dir);
-	return err;
-}
-
-/* --- removal: only backups */
-
-int virtual_unlink(
-    struct fs *fs, struct caller *c, struct inode *dir, const char *name)
-{
-	const struct tree_row *row = tree_child(dir->row, name);
-	int err;
-
-	if (dir->row->kind == TREE_TOPICS) {
-		err = topic_unlink(fs, c, name);
-		if (!err)
-			inode_unlinked(fs->inodes, dir, name);
+	err = remote_get(fs->remote, c,
+	    &(struct remote_ask){.target = target, .range = range}, out);
+	free(target);
+	if (err != TALLY_ERANGE)
 		return err;
-	}
-	if (dir->row->kind != TREE_BACKUP || !row)
-		return TALLY_EPERM;
-	gen_hide(fs->hidden, dir->name, row);
-	inode_unlinked(fs->inodes, dir, name);
+	tally_buf_reset(out); /* past the end */
 	return 0;
 }
 
-int virtual_rmdir(
-    struct fs *fs, struct caller *c, struct inode *dir, const char *name)
+static int archive_read(struct fs *fs, struct caller *c, struct handle *h,
+    uint64_t offset, size_t len, struct file_data *out)
 {
-	const struct tree_row *row = tree_child(dir->row, name);
-	struct tally_buf target;
+	return read_range(fs, c, h->inode, offset, len, &out->buf);
+}
+
+static int archive_open(struct fs *fs, struct caller *c, struct handle *h)
+{
+	static const struct file_ops ops = {
+	    .read = archive_read, .acts_as_opener = true};
+	struct tally_buf probe;
 	int err;
 
-	if (dir->row->kind != TREE_BACKUPS || !row || !tree_is_any(row))
-		return TALLY_EPERM;
-	tally_buf_init(&target, 4096);
-	tally_buf_printf(&target, "/db/api/v1/backups/%s", name);
-	tally_buf_u8(&target, 0);
-	err = target.err ? TALLY_ENAMETOOLONG
-			 : remote_delete(fs->remote, c, (const char *)target.p);
-	tally_buf_fini(&target);
-	if (!err)
-		inode_unlinked(fs->inodes, dir, name);
+	/* Users share the page cache, so authorize each one here. */
+	tally_buf_init(&probe, REMOTE_ANSWER_MAX);
+	err = handle_is_writable(h) ? TALLY_EPERM
+				    : read_range(fs, c, h->inode, 0, 1, &probe);
+	tally_buf_fini(&probe);
+	h->ops = &ops;
+	h->uses_pages = h->keeps_pages = true;
 	return err;
 }
+
+const struct inode_ops virtual_archive_ops = {
+    .getattr = archive_getattr,
+    .open = archive_open,
+};

@@ -60,7 +60,7 @@ wait_for grep -q mounted "$work/m.log"
 # Without a daemon, tallyfs warns, and works as soon as one starts.
 stop_daemon
 expect_status 0 tallyfs "$TALLY_SOCKET" "$work/m"
-expect_err 'nobody answers'
+expect_err 'no daemon responds'
 [ "$(ls "$work/m" | wc -l)" -eq 14 ] || fail "ls without a daemon"
 start_daemon "$work/node"
 works() { [ "$(cat "$work/m/keys/k")" = v ]; }

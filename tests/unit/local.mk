@@ -154,18 +154,19 @@ tests_unit_daemon_snapshot_test_snapshot_server_tcp_CPPFLAGS = $(AM_CPPFLAGS) -D
 
 if ENABLE_FS
 fs_test_ldadd = libtest.a $(tallyfs_LDADD) $(CHECK_LIBS)
+EXTRA_DIST += tests/unit/fs/core/fixture.h
+check_PROGRAMS += tests/unit/fs/blob/test_edits
+tests_unit_fs_blob_test_edits_LDADD = $(fs_test_ldadd)
 check_PROGRAMS += tests/unit/fs/core/test_inode
 tests_unit_fs_core_test_inode_LDADD = $(fs_test_ldadd)
-check_PROGRAMS += tests/unit/fs/core/test_page
-tests_unit_fs_core_test_page_LDADD = $(fs_test_ldadd)
+check_PROGRAMS += tests/unit/fs/core/test_invalidator
+tests_unit_fs_core_test_invalidator_LDADD = $(fs_test_ldadd)
 check_PROGRAMS += tests/unit/fs/util/test_caller
 tests_unit_fs_util_test_caller_LDADD = $(fs_test_ldadd)
-check_PROGRAMS += tests/unit/fs/util/test_estale
-tests_unit_fs_util_test_estale_LDADD = $(fs_test_ldadd)
 check_PROGRAMS += tests/unit/fs/util/test_invalidation_map
 tests_unit_fs_util_test_invalidation_map_LDADD = $(fs_test_ldadd)
 check_PROGRAMS += tests/unit/fs/util/test_line
 tests_unit_fs_util_test_line_LDADD = $(fs_test_ldadd)
-check_PROGRAMS += tests/unit/fs/util/test_write_buffer
-tests_unit_fs_util_test_write_buffer_LDADD = $(fs_test_ldadd)
+check_PROGRAMS += tests/unit/fs/util/test_retry
+tests_unit_fs_util_test_retry_LDADD = $(fs_test_ldadd)
 endif

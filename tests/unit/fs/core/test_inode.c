@@ -1,532 +1,289 @@
 // SPDX-License-Identifier: Apache-2.0
 #include <config.h>
 
-#include "lib/run.h"
+#include "unit/fs/core/fixture.h"
 
 #include <stdio.h>
 #include <string.h>
 
-#include "fs/core/inode.h"
-#include "fs/util/tree.h"
-#include "wire/path.h"
+#include "fs/core/content_cache.h"
 
-static struct inode_table *t;
-static struct inode *keys;
-static unsigned freed;
-
-static void on_free(struct inode *n)
+static struct inode *file(struct inode *dir, const char *name, uint64_t ino)
 {
-	(void)n;
-	freed++;
+	return enter(dir, name, TALLY_KIND_FILE, ino, 1);
 }
 
-static struct inode *enter(struct inode *dir, const char *name, uint64_t ino)
+static struct inode *directory(
+    struct inode *dir, const char *name, uint64_t ino)
 {
-	struct inode_where where = {.parent = dir, .name = name, .ino = ino};
-
-	return inode_enter(t, &where);
+	return enter(dir, name, TALLY_KIND_DIR, ino, 1);
 }
 
-/* A table with keys in it, which has one reference and one lookup. */
-static void table_open(void)
+static void expect_address(
+    struct inode *n, enum inode_route route, uint64_t at, const char *path)
 {
-	const struct tree_row *row = tree_child(tree_root(), "keys");
-	struct inode_where where = {
-	    .name = "keys", .row = row, .id = tree_id(row)};
+	struct remote_at found;
 
-	freed = 0;
-	t = inode_table_new(tree_root(), on_free);
-	where.parent = inode_get(t, INODE_ROOT);
-	keys = inode_enter(t, &where);
-	inode_looked_up(t, keys);
-	inode_put(t, where.parent);
-	ck_assert_uint_eq(keys->id, tree_id(row));
+	ck_assert_int_eq(inode_address(table, n, NULL, route, &found), 0);
+	ck_assert_uint_eq(found.at, at);
+	ck_assert_str_eq(found.path, path);
 }
 
-static void table_close(void)
-{
-	inode_put(t, keys);
-	inode_table_free(t);
-}
-
-static void has_path(const struct inode *n, const char *want)
-{
-	struct tally_buf path;
-
-	tally_buf_init(&path, 1000);
-	ck_assert_int_eq(inode_path(t, n, NULL, &path), 0);
-	tally_buf_u8(&path, 0);
-	ck_assert_str_eq((const char *)path.p, want);
-	tally_buf_fini(&path);
-}
-
-static void has_no_path(const struct inode *n)
-{
-	struct tally_buf path;
-
-	tally_buf_init(&path, 1000);
-	ck_assert_int_eq(inode_path(t, n, NULL, &path), TALLY_ESTALE);
-	tally_buf_fini(&path);
-}
-
-START_TEST(numbers_are_the_daemons_where_they_can_be)
-{
-	struct inode *a, *b, *c;
-
-	table_open();
-	a = enter(keys, "a", 16);
-	ck_assert_uint_eq(a->id, 16);
-	b = enter(keys, "b", INODE_ROOT);
-	ck_assert_uint_ge(b->id, INODE_DYNAMIC);
-	c = enter(keys, "c", 0);
-	ck_assert_uint_ge(c->id, INODE_DYNAMIC);
-	ck_assert_uint_ne(b->id, c->id);
-	ck_assert_ptr_eq(inode_get(t, 16), a);
-	inode_put(t, a);
-	ck_assert_ptr_null(inode_get(t, 4711));
-	inode_put(t, a);
-	inode_put(t, b);
-	inode_put(t, c);
-	table_close();
-}
-END_TEST
-
-START_TEST(nobody_goes_before_everybody_let_go)
+START_TEST(an_inode_lives_while_it_is_referenced)
 {
 	struct inode *d, *f;
 
-	table_open();
-	d = enter(keys, "d", 10);
-	f = enter(d, "f", 11);
-	inode_looked_up(t, f);
-	inode_looked_up(t, f);
-	inode_put(t, d); /* its child keeps it */
-	inode_put(t, f);
-	ck_assert_uint_eq(freed, 0);
-	inode_forget(t, 11, 1);
-	ck_assert_uint_eq(freed, 0);
-	has_path(f, "d/f");
-	inode_forget(t, 11, 1);
-	ck_assert_uint_eq(freed, 2); /* and the directory with it */
-	ck_assert_ptr_null(inode_get(t, 10));
-	inode_forget(t, 11, 1); /* what we do not know is no harm */
-	ck_assert_uint_eq(inode_count(t), 2);
-	table_close();
+	table_begin();
+	d = directory(keys, "d", 5);
+	f = file(d, "f", 6);
+	ck_assert_uint_eq(f->id, 6);
+	inode_looked_up(table, f);
+	inode_put(table, f);
+	inode_put(table, d);
+	ck_assert_uint_eq(inode_count(table), 4);
+	inode_forget(table, 6, 99);
+	inode_forget(table, 6, 1);
+	ck_assert_uint_eq(inode_count(table), 2);
+	ck_assert_ptr_null(inode_get(table, 5));
+	inode_table_free(table);
 }
 END_TEST
 
-START_TEST(forget_of_more_than_was_told_is_no_harm)
+START_TEST(many_inodes_are_found_and_freed)
 {
-	struct inode *f;
+	char name[16];
 
-	table_open();
-	f = enter(keys, "f", 11);
-	inode_looked_up(t, f);
-	inode_forget(t, 11, 99);
-	ck_assert_uint_eq(freed, 0);
-	inode_put(t, f);
-	ck_assert_uint_eq(freed, 1);
-	table_close();
+	table_begin();
+	for (unsigned i = 10; i < 5000; i++) {
+		(void)snprintf(name, sizeof(name), "%u", i);
+		ck_assert_ptr_nonnull(file(keys, name, i));
+	}
+	for (unsigned i = 10; i < 5000; i++) {
+		struct inode *n = inode_by_ino(table, i);
+
+		(void)snprintf(name, sizeof(name), "%u", i);
+		ck_assert_ptr_eq(inode_child(table, keys, name), n);
+		for (int refs = 0; refs < 3; refs++)
+			inode_put(table, n);
+	}
+	ck_assert_uint_eq(inode_count(table), 2);
+	inode_table_free(table);
 }
 END_TEST
 
-START_TEST(paths_follow_renames)
+START_TEST(addresses_follow_renames)
 {
-	struct inode *a, *b, *f;
+	struct inode *d, *implicit, *f;
+	struct remote_at at;
+	bool exact;
 
-	table_open();
-	a = enter(keys, "a", 10);
-	b = enter(keys, "b", 11);
-	f = enter(a, "f", 12);
-	has_path(f, "a/f");
-	inode_move(t, keys, "a", b, "c");
-	has_path(f, "b/c/f");
-	has_path(a, "b/c");
-	inode_move(t, a, "f", keys, "g");
-	has_path(f, "g");
-	ck_assert_ptr_null(inode_child(t, a, "f"));
-	inode_move(t, keys, "not known", keys, "g"); /* it lost its name */
-	has_no_path(f);
-	ck_assert(inode_is_gone(t, f));
-	inode_put(t, a);
-	inode_put(t, b);
-	inode_put(t, f);
-	table_close();
-}
-END_TEST
-
-/* Others turned a/b round to b/a, and we look into b first. */
-START_TEST(directories_change_places)
-{
-	struct inode *a, *b, *in;
-
-	table_open();
-	a = enter(keys, "a", 10);
-	b = enter(a, "b", 11);
-	in = enter(b, "in", 12);
-	ck_assert_ptr_eq(enter(b, "a", 10), a);
-	has_no_path(a); /* until b is found */
-	ck_assert_ptr_eq(enter(keys, "b", 11), b);
-	has_path(a, "b/a");
-	has_path(in, "b/in");
-	ck_assert_ptr_eq(enter(b, "b", 11), b); /* nonsense is no harm */
-	has_path(b, "b");
-	inode_put(t, a);
-	inode_put(t, a);
-	inode_put(t, b);
-	inode_put(t, b);
-	inode_put(t, b);
-	inode_put(t, in);
-	ck_assert_uint_eq(freed, 3);
-	table_close();
-}
-END_TEST
-
-START_TEST(who_is_replaced_is_gone)
-{
-	struct inode *old, *new, *in;
-
-	table_open();
-	old = enter(keys, "x", 10);
-	in = enter(old, "in", 12);
-	new = enter(keys, "x", 11);
-	ck_assert(inode_is_gone(t, old));
-	has_no_path(old);
-	has_no_path(in); /* and what lies below */
-	has_path(new, "x");
-	/* found again under another name: only moved */
-	ck_assert_ptr_eq(enter(keys, "y", 10), old);
-	has_path(in, "y/in");
-	inode_unlinked(t, keys, "x");
-	has_no_path(new);
-	inode_put(t, old);
-	inode_put(t, old);
-	inode_put(t, new);
-	inode_put(t, in);
-	table_close();
-}
-END_TEST
-
-START_TEST(a_pending_entry_settles)
-{
-	struct inode *p, *again;
-
-	table_open();
-	p = enter(keys, "new", 0);
-	ck_assert_ptr_eq(inode_child(t, keys, "new"), p);
-	ck_assert_ptr_eq(enter(keys, "new", 0), p); /* created twice */
-	inode_settle(t, p, 77);
-	ck_assert_uint_eq(inode_ino(t, p), 77);
-	again = enter(keys, "new", 77);
-	ck_assert_ptr_eq(again, p); /* one node id for good */
-	inode_settle(t, p, 78);
-	ck_assert_uint_eq(inode_ino(t, p), 77);
-	for (int i = 0; i < 4; i++)
-		inode_put(t, p);
-	ck_assert_uint_eq(freed, 1);
-	ck_assert_ptr_null(inode_child(t, keys, "new"));
-	table_close();
-}
-END_TEST
-
-START_TEST(pending_entries_keep_their_directories)
-{
-	struct inode *a, *b, *p, *q;
-
-	table_open();
-	a = enter(keys, "a", 10);
-	b = enter(a, "b", 11);
-	p = enter(b, "p", 0);
-	q = enter(a, "q", 0);
-	ck_assert(inode_has_pending(t, keys));
-	ck_assert(inode_has_pending(t, a));
-	ck_assert(inode_has_pending(t, b));
-	ck_assert(!inode_has_pending(t, p)); /* itself does not count */
-	inode_settle(t, q, 13);
-	ck_assert(inode_has_pending(t, a)); /* by p */
-	inode_move(t, b, "p", keys, "p");
-	ck_assert(!inode_has_pending(t, a));
-	ck_assert(inode_has_pending(t, keys));
-	inode_move(t, keys, "p", b, "p");
-	inode_unlinked(t, b, "p");
-	ck_assert(!inode_has_pending(t, keys));
-	inode_put(t, p);
-	p = enter(b, "p", 0);
-	inode_unlinked(t, a, "b"); /* with all that lies below */
-	ck_assert(inode_has_pending(t, b));
-	ck_assert(!inode_has_pending(t, a));
-	inode_put(t, p);
-	ck_assert(!inode_has_pending(t, b));
-	inode_put(t, a);
-	inode_put(t, b);
-	inode_put(t, q);
-	table_close();
-}
-END_TEST
-
-START_TEST(unshared_names_have_an_inode_for_each_user)
-{
-	const struct tree_row *ctl = tree_child(tree_root(), "ctl");
-	struct inode_where where = {
-	    .name = "cas", .row = tree_child(ctl, "cas"), .unshared = true};
-	struct inode *root, *a, *b, *c;
-
-	table_open();
-	root = inode_get(t, INODE_ROOT);
-	where.parent = root;
-	where.id = tree_id(where.row);
-	a = inode_enter(t, &where);
-	b = inode_enter(t, &where);
-	ck_assert_ptr_eq(a, b); /* nobody has it open */
-	inode_opened(t, a, true);
-	c = inode_enter(t, &where);
-	ck_assert_ptr_ne(a, c);
-	ck_assert_uint_ne(a->id, c->id);
-	inode_opened(t, a, false);
-	inode_put(t, a);
-	inode_put(t, b);
-	inode_put(t, c);
-	inode_put(t, root);
-	table_close();
+	table_begin();
+	d = directory(keys, "d", 5);
+	implicit = directory(d, "i", INODE_IMPLICIT + 1);
+	f = file(implicit, "f", 6);
+	expect_address(f, INODE_BY_NUMBER, 6, "");
+	expect_address(f, INODE_BY_LAST_NAME, 5, "i/f");
+	expect_address(implicit, INODE_BY_NUMBER, 5, "i");
+	inode_move(table, d, keys, "e", 2);
+	expect_address(f, INODE_BY_PATH, 0, "e/i/f");
+	ck_assert_ptr_eq(
+	    inode_nearest(table, tally_bytes_str("e/i/x/y"), &exact), implicit);
+	ck_assert(!exact);
+	ck_assert(!inode_detach(table, d, 2));
+	ck_assert(inode_detach(table, d, 3));
+	ck_assert_int_eq(
+	    inode_address(table, f, NULL, INODE_BY_PATH, &at), TALLY_ESTALE);
+	expect_address(f, INODE_BY_NUMBER, 6, "");
+	inode_table_free(table);
 }
 END_TEST
 
 START_TEST(paths_have_a_limit)
 {
-	char name[TALLY_NAME_MAX + 1];
-	struct tally_buf path;
-	struct inode *d, *e;
+	char name[TALLY_NAME_MAX + 1] = "";
+	struct remote_at at;
+	struct inode *d;
 
-	table_open();
-	memset(name, 'n', sizeof(name) - 1);
-	name[sizeof(name) - 1] = '\0';
-	d = enter(keys, name, 10);
-	tally_buf_init(&path, TALLY_PATH_MAX + 256);
-	name[TALLY_PATH_MAX - TALLY_NAME_MAX - 1] = '\0';
-	ck_assert_int_eq(inode_path(t, d, name, &path), 0);
-	ck_assert_uint_eq(path.len, TALLY_PATH_MAX);
-	tally_buf_reset(&path);
-	e = enter(d, name, 11);
-	ck_assert_int_eq(inode_path(t, e, "x", &path), TALLY_ENAMETOOLONG);
-	tally_buf_fini(&path);
-	inode_put(t, d);
-	inode_put(t, e);
-	table_close();
+	table_begin();
+	memset(name, 'x', TALLY_NAME_MAX);
+	d = directory(keys, name, 5);
+	name[TALLY_PATH_MAX - TALLY_NAME_MAX] = '\0';
+	ck_assert_int_eq(inode_address(table, d, name, INODE_BY_PATH, &at),
+	    TALLY_ENAMETOOLONG);
+	ck_assert_int_eq(
+	    inode_address(table, d, name + 1, INODE_BY_PATH, &at), 0);
+	ck_assert_uint_eq(strlen(at.path), TALLY_PATH_MAX);
+	inode_table_free(table);
 }
 END_TEST
 
-static void on_each(struct inode *n, void *arg)
+START_TEST(an_outdated_response_changes_no_name)
+{
+	struct inode *old, *new;
+
+	table_begin();
+	old = file(keys, "f", 5);
+	new = enter(keys, "f", TALLY_KIND_FILE, 6, 3);
+	ck_assert(inode_is_detached(table, old));
+	ck_assert_ptr_null(enter(keys, "f", TALLY_KIND_FILE, 5, 2));
+	ck_assert_ptr_null(enter(keys, "g", TALLY_KIND_FILE, 6, 2));
+	ck_assert_ptr_eq(inode_child(table, keys, "f"), new);
+	inode_table_free(table);
+}
+END_TEST
+
+START_TEST(a_file_moved_by_another_client_is_not_a_hard_link)
+{
+	struct inode *closed, *open;
+
+	table_begin();
+	closed = file(keys, "a", 5);
+	open = file(keys, "b", 6);
+	open->opens = 1;
+	inode_lend_name(table, closed, 3600000);
+	inode_lend_name(table, open, 3600000);
+	ck_assert_ptr_ne(enter(keys, "a2", TALLY_KIND_FILE, 5, 2), closed);
+	ck_assert_ptr_eq(enter(keys, "b2", TALLY_KIND_FILE, 6, 2), open);
+	ck_assert(inode_has_stale_name(table, closed));
+	ck_assert(inode_has_stale_name(table, open));
+	inode_drop_name(table, closed);
+	ck_assert(!inode_has_stale_name(table, closed));
+	inode_table_free(table);
+}
+END_TEST
+
+START_TEST(directories_moved_into_each_other_form_no_cycle)
+{
+	struct inode *a, *b;
+
+	table_begin();
+	a = directory(keys, "a", 5);
+	b = directory(a, "b", 6);
+	ck_assert_ptr_eq(enter(b, "a", TALLY_KIND_DIR, 5, 2), a);
+	ck_assert(inode_is_detached(table, b));
+	ck_assert_ptr_eq(enter(keys, "b", TALLY_KIND_DIR, 6, 2), b);
+	expect_address(a, INODE_BY_PATH, 0, "b/a");
+	inode_table_free(table);
+}
+END_TEST
+
+START_TEST(a_directory_that_becomes_explicit_keeps_its_identity)
+{
+	struct inode *d;
+
+	table_begin();
+	d = directory(keys, "d", INODE_IMPLICIT + 1);
+	ck_assert_ptr_eq(enter(keys, "d", TALLY_KIND_DIR, 5, 2), d);
+	ck_assert_uint_eq(inode_st_ino(d), INODE_IMPLICIT + 1);
+	expect_address(d, INODE_BY_NUMBER, 5, "");
+	inode_table_free(table);
+}
+END_TEST
+
+static void count(const struct inode *n, void *arg)
 {
 	(void)n;
-	++*(unsigned *)arg;
+	++*(int *)arg;
 }
 
-START_TEST(many_are_found_and_freed)
+START_TEST(a_pending_file_keeps_its_name_until_it_is_stored)
 {
-	enum { MANY = 5000 };
-	static struct inode *all[MANY];
-	unsigned seen = 0;
-	char name[16];
+	struct inode_where w = {.name = "f",
+	    .kind = TALLY_KIND_FILE,
+	    .ino = 9,
+	    .ino_seed = 1,
+	    .is_created = true};
+	struct inode *f;
+	int pending = 0;
 
-	table_open();
-	for (unsigned i = 0; i < MANY; i++) {
-		(void)snprintf(name, sizeof(name), "n%u", i);
-		all[i] = enter(keys, name, 1000 + i);
+	table_begin();
+	w.parent = keys;
+	f = inode_enter(table, &w);
+	ck_assert_ptr_null(file(keys, "f", 5));
+	expect_address(f, INODE_BY_NUMBER, 0, "f");
+	inode_each_pending(table, keys, count, &pending);
+	inode_set_ino(table, f, 9);
+	inode_each_pending(table, keys, count, &pending);
+	ck_assert_int_eq(pending, 1);
+	expect_address(f, INODE_BY_NUMBER, 9, "");
+	inode_table_free(table);
+}
+END_TEST
+
+START_TEST(an_unshared_name_gets_a_new_inode_while_it_is_open)
+{
+	struct inode_where w = {.name = "README",
+	    .row = tree_child(tree_root(), "README"),
+	    .is_unshared = true};
+	struct inode *first;
+
+	table_begin();
+	w.parent = keys->parent;
+	first = inode_enter(table, &w);
+	ck_assert_uint_eq(first->id, tree_id(w.row));
+	ck_assert_ptr_eq(inode_enter(table, &w), first);
+	first->opens = 1;
+	ck_assert_ptr_ne(inode_enter(table, &w), first);
+	inode_table_free(table);
+}
+END_TEST
+
+START_TEST(a_rollback_lets_inode_numbers_be_reused)
+{
+	struct inode *d, *f, *other;
+
+	table_begin();
+	d = enter(keys, "d", TALLY_KIND_DIR, 5, 100);
+	f = enter(d, "f", TALLY_KIND_FILE, 6, 100);
+	inode_table_forget_numbers(table);
+	ck_assert(f->is_obsolete);
+	expect_address(d, INODE_BY_NUMBER, 0, "d");
+	other = file(d, "f", 6);
+	ck_assert_ptr_ne(other, f);
+	ck_assert_uint_ne(other->id, f->id);
+	ck_assert_ptr_eq(directory(keys, "d", 3), d);
+	inode_table_free(table);
+}
+END_TEST
+
+START_TEST(the_content_cache_evicts_the_least_recently_used)
+{
+	struct shared_buf *buf =
+	    shared_buf_copy(tally_bytes_str("x"), &(struct tally_attr){0});
+	struct content_cache *k;
+	struct inode *n[3];
+
+	table_begin();
+	k = content_cache_new(table, 2 * (CONTENT_CACHE_OVERHEAD + 1));
+	for (unsigned i = 0; i < 3; i++) {
+		n[i] = file(keys, &"abc"[i], 5 + i);
+		content_cache_put(k, n[i], buf);
+		inode_put(table, n[i]);
+		ck_assert_ptr_eq(content_cache_get(k, n[0]), buf);
+		shared_buf_unref(buf);
 	}
-	ck_assert_uint_eq(inode_count(t), MANY + 2);
-	for (unsigned i = 0; i < MANY; i++) {
-		(void)snprintf(name, sizeof(name), "n%u", i);
-		ck_assert_ptr_eq(inode_child(t, keys, name), all[i]);
-		ck_assert_ptr_eq(inode_get(t, 1000 + i), all[i]);
-		inode_put(t, all[i]);
-		inode_put(t, all[i]);
-	}
-	inode_each(t, on_each, &seen);
-	ck_assert_uint_eq(seen, MANY + 2);
-	for (unsigned i = 0; i < MANY; i++)
-		inode_put(t, all[i]);
-	ck_assert_uint_eq(freed, MANY);
-	table_close();
-}
-END_TEST
-
-START_TEST(rows_of_the_tree_are_found)
-{
-	const struct tree_row *dir = tree_child(tree_root(), "cluster");
-	const struct tree_row *row;
-	struct tally_buf readme;
-	size_t at = 0;
-	int n = 0;
-
-	ck_assert_ptr_nonnull(dir);
-	ck_assert(tree_is_dir(dir));
-	ck_assert_ptr_null(tree_child(tree_root(), "nothing"));
-	ck_assert_ptr_null(tree_child(tree_root(), "*"));
-	ck_assert_ptr_null(tree_child(dir, "role"));
-	dir = tree_child(tree_child(dir, "members"), "17");
-	ck_assert(tree_is_any(dir));
-	ck_assert_str_eq(tree_name(tree_child(dir, "role")), "role");
-	tally_buf_init(&readme, 1 << 20);
-	tree_readme(&readme);
-	tally_buf_u8(&readme, 0);
-	while ((row = tree_next(tree_root(), &at))) {
-		n++;
-		ck_assert_ptr_nonnull(
-		    strstr((const char *)readme.p, row->path));
-		ck_assert_ptr_eq(tree_child(tree_root(), tree_name(row)), row);
-	}
-	ck_assert_int_eq(n, 14);
-	tally_buf_fini(&readme);
-}
-END_TEST
-
-START_TEST(a_directory_that_becomes_explicit_is_the_same)
-{
-	struct inode_where where = {.name = "d", .ino = 70, .is_dir = true};
-	struct inode *d, *again;
-
-	table_open();
-	where.parent = keys;
-	d = enter(keys, "d", INODE_IMPLICIT + 5);
-	again = inode_enter(t, &where);
-	ck_assert_ptr_eq(again, d);
-	ck_assert_uint_eq(inode_ino(t, d), 70);
-	inode_put(t, again);
-	inode_explicit(t, d, 71); /* it has its number for good */
-	ck_assert_uint_eq(inode_ino(t, d), 70);
-	inode_put(t, d);
-	/* what is no directory is something else */
-	d = enter(keys, "e", INODE_IMPLICIT + 6);
-	again = enter(keys, "e", 72);
-	ck_assert_ptr_ne(again, d);
-	ck_assert(inode_is_gone(t, d));
-	inode_put(t, again);
-	inode_put(t, d);
-	table_close();
-}
-END_TEST
-
-START_TEST(a_pending_name_outlives_an_answer_from_before)
-{
-	struct inode_where where = {.name = "f"};
-	struct inode *old, *n, *again;
-	struct tally_buf path;
-	uint64_t dir = 1;
-
-	table_open();
-	where.parent = keys;
-	old = enter(keys, "f", 7);
-	inode_unlinked(t, keys, "f");
-	n = inode_enter(t, &where); /* created here, not yet written */
-	where.ino = 7;
-	where.answered = true;
-	again = inode_enter(t, &where);
-	ck_assert_ptr_eq(again, n);
-	ck_assert(!inode_is_gone(t, n));
-	ck_assert(inode_is_gone(t, old));
-	/* who has lost the name still knows it */
-	has_no_path(old);
-	tally_buf_init(&path, 100);
-	ck_assert_int_eq(inode_last_path(t, old, &dir, &path), 0);
-	ck_assert_uint_eq(dir, 0); /* of keys nobody need know it */
-	ck_assert_uint_eq(path.len, 1);
-	ck_assert_uint_eq(path.p[0], 'f');
-	tally_buf_fini(&path);
-	inode_put(t, again);
-	inode_put(t, n);
-	inode_put(t, old);
-	table_close();
-}
-END_TEST
-
-/* Also when who has looked in between has found them at their new names. */
-START_TEST(exchanged_once_is_exchanged)
-{
-	struct inode *a, *d, *f;
-
-	table_open();
-	a = enter(keys, "a", 16);
-	d = enter(keys, "d", 17);
-	f = enter(d, "f", 18);
-	inode_exchange(t, a, keys, "a", f, d, "f");
-	has_path(a, "d/f");
-	has_path(f, "a");
-	inode_put(t, enter(keys, "a", 16));
-	inode_exchange(t, f, keys, "a", a, d, "f");
-	has_path(a, "a");
-	has_path(f, "d/f");
-	inode_exchange(t, NULL, keys, "b", a, keys, "a");
-	has_path(a, "b");
-	inode_put(t, f);
-	inode_put(t, d);
-	inode_put(t, a);
-	table_close();
-}
-END_TEST
-
-START_TEST(the_nearest_of_a_path_is_found)
-{
-	struct inode *a, *n;
-	bool is_it;
-
-	table_open();
-	a = enter(keys, "a", 5);
-	n = inode_nearest(t, tally_bytes_str("a"), &is_it);
-	ck_assert_ptr_eq(n, a);
-	ck_assert(is_it);
-	inode_put(t, n);
-	n = inode_nearest(t, tally_bytes_str("a/b/c"), &is_it);
-	ck_assert_ptr_eq(n, a);
-	ck_assert(!is_it);
-	inode_put(t, n);
-	n = inode_nearest(t, tally_bytes_str("b"), &is_it);
-	ck_assert_ptr_eq(n, keys);
-	ck_assert(!is_it);
-	inode_put(t, n);
-	n = inode_nearest(t, tally_bytes_str(""), &is_it);
-	ck_assert_ptr_eq(n, keys);
-	ck_assert(is_it);
-	inode_put(t, n);
-	inode_put(t, a);
-	table_close();
-}
-END_TEST
-
-START_TEST(of_two_with_one_number_the_right_one_moves)
-{
-	struct inode_where where = {.name = "a", .ino = 20, .unshared = true};
-	struct inode *reads, *writes;
-
-	table_open();
-	where.parent = keys;
-	reads = inode_enter(t, &where);
-	inode_opened(t, reads, true);
-	writes = inode_enter(t, &where);
-	ck_assert_ptr_ne(writes, reads);
-	inode_set_gone(t, writes);
-	inode_rename(t, writes, keys, "b");
-	has_path(writes, "b");
-	has_no_path(reads);
-	inode_opened(t, reads, false);
-	inode_put(t, reads);
-	inode_put(t, writes);
-	table_close();
+	ck_assert_ptr_null(inode_by_ino(table, 6));
+	ck_assert_uint_eq(inode_count(table), 4);
+	content_cache_free(k);
+	ck_assert_uint_eq(inode_count(table), 2);
+	ck_assert_uint_eq(buf->refs, 1);
+	shared_buf_unref(buf);
+	inode_table_free(table);
 }
 END_TEST
 
 int main(void)
 {
-	const TTest *tests[] = {numbers_are_the_daemons_where_they_can_be,
-	    nobody_goes_before_everybody_let_go,
-	    forget_of_more_than_was_told_is_no_harm, paths_follow_renames,
-	    directories_change_places, who_is_replaced_is_gone,
-	    a_pending_entry_settles, pending_entries_keep_their_directories,
-	    unshared_names_have_an_inode_for_each_user, paths_have_a_limit,
-	    a_directory_that_becomes_explicit_is_the_same,
-	    many_are_found_and_freed, rows_of_the_tree_are_found,
-	    a_pending_name_outlives_an_answer_from_before,
-	    exchanged_once_is_exchanged, the_nearest_of_a_path_is_found,
-	    of_two_with_one_number_the_right_one_moves};
+	const TTest *tests[] = {an_inode_lives_while_it_is_referenced,
+	    many_inodes_are_found_and_freed, addresses_follow_renames,
+	    paths_have_a_limit, an_outdated_response_changes_no_name,
+	    a_file_moved_by_another_client_is_not_a_hard_link,
+	    directories_moved_into_each_other_form_no_cycle,
+	    a_directory_that_becomes_explicit_keeps_its_identity,
+	    a_pending_file_keeps_its_name_until_it_is_stored,
+	    an_unshared_name_gets_a_new_inode_while_it_is_open,
+	    a_rollback_lets_inode_numbers_be_reused,
+	    the_content_cache_evicts_the_least_recently_used};
 
 	return RUN_TESTS("fs_inode", tests);
 }

@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "fs/blob/edits.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+
+#include "base/mem.h"
+
+void edits_reset(struct edits *e)
+{
+	free(e->ranges);
+	*e = (struct edits){0};
+}
+
+void edits_truncate(struct edits *e, uint64_t size)
+{
+	edits_reset(e);
+	e->truncates = true;
+	e->truncated_size = size;
+}
+
+static void add_range(struct edits *e, struct edit_range new)
+{
+	size_t first = 0, last = e->count;
+
+	while (first < last) { /* find the first range that reaches new */
+		size_t middle = first + (last - first) / 2;
+
+		if (e->ranges[middle].end < new.start)
+			first = middle + 1;
+		else
+			last = middle;
+	}
+	for (; last < e->count && e->ranges[last].start <= new.end; last++) {
+		new.start = MIN(new.start, e->ranges[last].start);
+		new.end = MAX(new.end, e->ranges[last].end);
+	}
+	if (first == last)
+		e->ranges =
+		    tally_realloc(e->ranges, (e->count + 1) * sizeof(new));
+	memmove(e->ranges + first + 1, e->ranges + last,
+	    (e->count - last) * sizeof(new));
+	e->ranges[first] = new;
+	e->count = e->count + 1 - (last - first);
+}
+
+void edits_write(struct edits *e, uint64_t offset, size_t len, bool is_append)
+{
+	uint64_t end = offset + len;
+
+	if (is_append && !e->appends) {
+		e->appends = true;
+		e->append_offset = offset;
+	}
+	if (e->appends)
+		end = MIN(end, e->append_offset);
+	if (offset < end)
+		add_range(e, (struct edit_range){offset, end});
+}
+
+static int copy_range(struct caller *c, struct draft *from, struct edit_range r,
+    struct draft *to, uint64_t offset)
+{
+	struct tally_buf part;
+	size_t done = 0;
+	int err = 0;
+
+	tally_buf_init(&part, BLOB_CHUNK);
+	for (; !err && r.start < r.end; r.start += done, offset += done) {
+		tally_buf_reset(&part);
+		err = draft_read(from, c, r.start,
+		    MIN(r.end - r.start, (uint64_t)BLOB_CHUNK), &part);
+		tally_assert(err || part.len);
+		if (!err)
+			err = draft_write(
+			    to, c, offset, tally_buf_bytes(&part), &done);
+	}
+	tally_buf_fini(&part);
+	return err;
+}
+
+int edits_rebase(
+    struct edits *e, struct caller *c, struct draft *from, struct draft *to)
+{
+	int err = e->truncates ? draft_resize(to, c, e->truncated_size) : 0;
+	uint64_t end;
+
+	for (size_t i = 0; !err && i < e->count; i++)
+		err = copy_range(c, from, e->ranges[i], to, e->ranges[i].start);
+	end = draft_size(to);
+	if (!err && e->appends)
+		err = copy_range(c, from,
+		    (struct edit_range){e->append_offset, draft_size(from)}, to,
+		    end);
+	if (!err)
+		e->append_offset = end;
+	return err;
+}

@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The record of what was changed in a draft, so that the changes can be applied
+ * again to a version that another client has committed meanwhile: first a
+ * truncation, then writes at fixed offsets, then appended bytes.
+ */
+#ifndef TALLY_FS_BLOB_EDITS_H
+#define TALLY_FS_BLOB_EDITS_H
+
+#include "fs/blob/draft.h"
+
+struct edit_range {
+	uint64_t start;
+	uint64_t end; /* exclusive */
+};
+
+/* All zero is an empty record. */
+struct edits {
+	bool truncates;
+	uint64_t truncated_size;
+	struct edit_range *ranges; /* sorted, and not adjacent */
+	size_t count;
+	bool appends;
+	uint64_t append_offset; /* everything from here moves with the end */
+};
+
+void edits_reset(struct edits *e);
+/* Record a truncation. It replaces the record, which must be empty unless size
+ * is 0. */
+void edits_truncate(struct edits *e, uint64_t size);
+void edits_write(struct edits *e, uint64_t offset, size_t len, bool is_append);
+
+/* Apply the changes made in "from" to "to". On success e describes "to". */
+int edits_rebase(struct edits *e, struct caller *c, struct draft *from,
+    struct draft *to) TALLY_MUST_CHECK;
+
+#endif

@@ -1,0 +1,165 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "fs/blob/reader.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+
+#include "base/mem.h"
+#include "fs/blob/job.h"
+
+enum {
+	CHUNKS_KEPT = 2, /* the kernel reads several parts concurrently */
+	CHUNKS_AHEAD = 2,
+	CHUNKS = CHUNKS_KEPT + CHUNKS_AHEAD,
+	STREAMS_MAX = 8, /* readers in this process that fetch ahead */
+};
+
+struct reader {
+	struct remote *remote;
+	pthread_mutex_t lock; /* held during requests */
+	bool is_stream;
+	uint64_t clock;
+	struct reader_chunk {
+		uint64_t used; /* clock at the last use; 0 = empty */
+		struct blob_job job;
+	} chunks[CHUNKS];
+};
+
+static _Atomic int streams;
+
+struct reader *reader_new(struct remote *remote)
+{
+	struct reader *r = tally_new(struct reader);
+
+	r->remote = remote;
+	(void)pthread_mutex_init(&r->lock, NULL);
+	return r;
+}
+
+void reader_free(struct reader *r)
+{
+	if (!r)
+		return;
+	streams -= r->is_stream;
+	for (int i = 0; i < CHUNKS; i++) {
+		job_stop(&r->chunks[i].job);
+		tally_buf_fini(&r->chunks[i].job.data);
+	}
+	(void)pthread_mutex_destroy(&r->lock);
+	free(r);
+}
+
+static const uint8_t *hash_of(const struct blob_list *list, uint64_t i)
+{
+	return list->hashes + i * BLOB_HASH_LEN;
+}
+
+static struct reader_chunk *find(struct reader *r, const uint8_t *hash)
+{
+	for (struct reader_chunk *k = r->chunks; k < r->chunks + CHUNKS; k++)
+		if (k->used && memcmp(k->job.hash, hash, BLOB_HASH_LEN) == 0)
+			return k;
+	return NULL;
+}
+
+/* Assign the least recently used buffer to a chunk. */
+static struct reader_chunk *assign(struct reader *r, const uint8_t *hash)
+{
+	struct reader_chunk *k = r->chunks;
+
+	for (int i = 1; i < (r->is_stream ? CHUNKS : CHUNKS_KEPT); i++)
+		if (r->chunks[i].used < k->used)
+			k = &r->chunks[i];
+	job_stop(&k->job);
+	k->used = ++r->clock;
+	k->job.remote = r->remote;
+	memcpy(k->job.hash, hash, BLOB_HASH_LEN);
+	return k;
+}
+
+static void fetch_ahead(
+    struct reader *r, const struct blob_list *list, uint64_t i)
+{
+	if (!r->is_stream) {
+		r->is_stream = streams++ < STREAMS_MAX;
+		streams -= !r->is_stream;
+	}
+	for (uint64_t next = i + 1;
+	     r->is_stream && next < list->n && next <= i + CHUNKS_AHEAD; next++)
+		if (!find(r, hash_of(list, next)))
+			job_start(&assign(r, hash_of(list, next))->job);
+}
+
+/* *out is valid until the next call. */
+static int get_chunk(struct reader *r, struct caller *c,
+    const struct blob_list *list, uint64_t i, const uint8_t **out)
+{
+	struct reader_chunk *k = find(r, hash_of(list, i));
+	bool is_sequential = i > 0 && find(r, hash_of(list, i - 1));
+	int err;
+
+	if (k) {
+		k->used = ++r->clock;
+		err = job_wait(&k->job, c);
+	} else {
+		k = assign(r, hash_of(list, i));
+		err = job_run(&k->job, c);
+	}
+	if (!err && k->job.data.len != blob_chunk_len(list->size, i))
+		err = tally_fail(&c->msg, TALLY_EIO,
+		    "a chunk of this blob has the wrong length; run tally blob "
+		    "verify");
+	if (!err && is_sequential)
+		fetch_ahead(r, list, i);
+	if (!err)
+		*out = k->job.data.p;
+	return err;
+}
+
+int reader_read(struct reader *r, struct caller *c,
+    const struct blob_list *list, uint64_t offset, size_t len,
+    struct tally_buf *out)
+{
+	uint64_t end = MIN(offset + len, list->size);
+	int err = 0;
+
+	(void)pthread_mutex_lock(&r->lock);
+	while (!err && offset < end) {
+		size_t start = offset % BLOB_CHUNK,
+		       n = MIN(BLOB_CHUNK - start, end - offset);
+		const uint8_t *chunk;
+
+		err = get_chunk(r, c, list, offset / BLOB_CHUNK, &chunk);
+		if (!err)
+			tally_buf_put(out, chunk + start, n);
+		offset += n;
+	}
+	(void)pthread_mutex_unlock(&r->lock);
+	return err ? err : out->err;
+}
+
+int reader_is_extension(struct remote *remote, struct caller *c,
+    const struct blob_list *old, const struct blob_list *new, bool *out)
+{
+	uint64_t whole = old->size / BLOB_CHUNK;
+	size_t rest = old->size % BLOB_CHUNK;
+	const uint8_t *a, *b;
+	struct reader *r;
+	int err;
+
+	*out = new->size >= old->size &&
+	       (!whole || memcmp(old->hashes, new->hashes,
+			      whole * BLOB_HASH_LEN) == 0);
+	if (!*out || !rest)
+		return 0;
+	r = reader_new(remote);
+	err = get_chunk(r, c, old, whole, &a);
+	if (!err)
+		err = get_chunk(r, c, new, whole, &b);
+	*out = !err && memcmp(a, b, rest) == 0;
+	reader_free(r);
+	return err;
+}

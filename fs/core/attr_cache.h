@@ -1,0 +1,57 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The attributes of each inode: the last known ones, whether they are still
+ * valid, and whether the kernel caches them. Only keys/ has a change feed, so
+ * other attributes are never valid. All functions are thread-safe.
+ */
+#ifndef TALLY_FS_CORE_ATTR_CACHE_H
+#define TALLY_FS_CORE_ATTR_CACHE_H
+
+#include "fs/core/inode.h"
+
+/* Store attributes from the response "seen" unless newer ones are known. is_own
+ * means that they result from a change through this inode. */
+void attr_cache_set(struct fs *fs, struct inode *n,
+    const struct tally_attr *attr, const struct caller_seen *seen, bool is_own);
+/* Get the last known attributes, and with attr_cache_get whether they are
+ * valid. */
+void attr_cache_last(struct inode *n, struct tally_attr *out);
+bool attr_cache_get(struct fs *fs, struct inode *n, struct tally_attr *out);
+/* Replace the attributes of a file that is not in the store. */
+void attr_cache_set_local(struct inode *n, const struct tally_attr *attr);
+/* Return true, once, if n was changed other than through this inode. */
+bool attr_cache_take_foreign(struct inode *n);
+/* Forget all revisions, after a rollback of the store. */
+void attr_cache_reset(struct inode *n);
+
+/* Record that n or, unless name is NULL, an entry in it had changed by
+ * c->seen. is_name means that the name was added or removed. */
+void attr_cache_note(struct fs *fs, const struct caller *c, struct inode *n,
+    const char *name, bool is_name);
+/* Record the new mtime of a directory in which this mount changed a name. */
+void attr_cache_touch_dir(struct inode *dir, uint64_t revision, int64_t ns);
+/* Return the revision that a read of n, or of name in it, must reflect. */
+uint64_t attr_cache_min_revision(
+    struct fs *fs, struct inode *n, const char *name);
+/* Wait briefly until the feed has reported every change that this mount has
+ * seen. If it does not, everything cached becomes invalid. */
+bool attr_cache_catch_up(struct fs *fs, const struct caller *c);
+
+/* Return true if the kernel may cache attr until the feed recalls it. */
+bool attr_cache_lend(
+    struct fs *fs, struct inode *n, const struct tally_attr *attr);
+/* Have the next change of n recalled whatever its revision. */
+void attr_cache_lend_any(struct inode *n);
+/* Return true, once, if the kernel caches something older than revision. */
+bool attr_cache_recall(struct inode *n, uint64_t revision);
+
+bool attr_is_same_version(
+    const struct tally_attr *a, const struct tally_attr *b);
+/* Convert between entry kinds and the S_IFMT bits; 0 if there is no match. */
+uint32_t attr_file_type(enum tally_kind kind);
+enum tally_kind attr_kind(uint32_t mode);
+/* Convert attr, applying the mount's uid, gid and umask options. */
+void attr_to_stat(
+    const struct fs *fs, const struct tally_attr *attr, struct stat *out);
+
+#endif

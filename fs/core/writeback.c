@@ -1,0 +1,291 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "fs/core/writeback.h"
+
+#include <stdlib.h>
+#include <sys/param.h>
+
+#include "base/log.h"
+#include "base/mem.h"
+#include "base/thread.h"
+#include "fs/core/handle.h"
+#include "fs/supervisor/supervisor.h"
+
+enum { TICK_MS = 250 };
+
+struct writeback {
+	struct fs *fs;
+	pthread_t thread;
+	bool is_started;
+	_Atomic uint64_t failures;
+	pthread_mutex_t lock; /* taken before the inode table's */
+	pthread_cond_t wake;
+	struct list inodes; /* each with a reference */
+	size_t count;
+	bool is_stopping;
+};
+
+struct writeback *writeback_new(struct fs *fs)
+{
+	struct writeback *w = tally_new(struct writeback);
+
+	w->fs = fs;
+	(void)pthread_mutex_init(&w->lock, NULL);
+	tally_cond_init(&w->wake);
+	list_init(&w->inodes);
+	return w;
+}
+
+void writeback_free(struct writeback *w)
+{
+	(void)pthread_cond_destroy(&w->wake);
+	(void)pthread_mutex_destroy(&w->lock);
+	free(w);
+}
+
+void writeback_report(
+    struct fs *fs, const struct caller *c, const struct inode *n, int err)
+{
+	tally_log(TALLY_LOG_WARN, "could not store a written file",
+	    F_U64("ino", inode_st_ino(n)), F_ERR(err),
+	    F_STR("text", c->msg.text),
+	    F_U64("failures", ++fs->writeback->failures), F_END);
+	fs->note_error(fs, c, "deferred write", NULL, err);
+}
+
+/* Uncommitted chunks are collected after the daemon's grace period, so commit
+ * well within it. */
+static void schedule(struct fs *fs, struct inode_deferred *d)
+{
+	tally_msec limit = (tally_msec)remote_grace_s(fs->remote) * 1000 / 3;
+	tally_msec idle = tally_clock_mono_ms() + WRITEBACK_IDLE_MS;
+
+	d->due_ms = MIN(idle, d->since_ms + MIN(limit, WRITEBACK_AGE_MS));
+}
+
+/* Tell a restarted worker which handles must report lost changes. */
+static void mark_handles(struct inode *n, bool has_changes)
+{
+	inode_lock(n);
+	handle_each(h, n)
+	{
+		if (handle_is_writable(h))
+			h->note->unstored = has_changes || h->error ||
+					    h->truncation == TRUNC_PENDING;
+	}
+	inode_unlock(n);
+}
+
+int writeback_add(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct writeback *w = fs->writeback;
+	struct inode_deferred *d = &n->deferred;
+	int err = 0;
+
+	if (d->session && c->fence.session && d->session != c->fence.session)
+		err = writeback_commit(fs, c, n);
+	if (err)
+		return err;
+	mark_handles(n, true);
+	(void)pthread_mutex_lock(&w->lock);
+	if (!d->since_ms) {
+		list_add_tail(
+		    &w->inodes, &inode_ref(fs->inodes, n)->deferred.link);
+		d->since_ms = tally_clock_mono_ms();
+		if (w->count++ == 0)
+			(void)pthread_cond_signal(&w->wake);
+	}
+	schedule(fs, d);
+	d->uid = c->uid;
+	d->gid = c->gid;
+	if (c->fence.session)
+		d->session = c->fence.session;
+	(void)pthread_mutex_unlock(&w->lock);
+	return 0;
+}
+
+void writeback_remove(struct fs *fs, struct inode *n)
+{
+	struct writeback *w = fs->writeback;
+
+	if (!n->deferred.since_ms)
+		return;
+	mark_handles(n, false);
+	(void)pthread_mutex_lock(&w->lock);
+	list_del(&n->deferred.link);
+	n->deferred.since_ms = 0;
+	n->deferred.session = 0;
+	w->count--;
+	(void)pthread_mutex_unlock(&w->lock);
+	inode_put(fs->inodes, n);
+}
+
+void writeback_discard(struct fs *fs, struct inode *n, int err)
+{
+	inode_lock(n);
+	handle_each(h, n)
+	{
+		if (handle_is_writable(h))
+			h->error = err;
+	}
+	inode_unlock(n);
+	n->ops->discard(fs, n);
+	writeback_remove(fs, n);
+	(void)fs->invalidate(n->id, false);
+}
+
+int writeback_commit(struct fs *fs, struct caller *c, struct inode *n)
+{
+	const struct inode_deferred *d = &n->deferred;
+	struct caller writer = *c;
+	int err;
+
+	if (!d->since_ms)
+		return n->ops->commit ? n->ops->commit(fs, c, n) : 0;
+	writer.identity = CALLER_CHECKED;
+	writer.uid = d->uid;
+	writer.gid = d->gid;
+	writer.groups = NULL;
+	writer.fence = (struct caller_fence){.session = d->session};
+	err = n->ops->commit(fs, &writer, n);
+	c->writes = writer.writes;
+	if (err)
+		c->msg = writer.msg;
+	if (err && err != TALLY_EINTR)
+		writeback_report(fs, &writer, n, err);
+	if (err == TALLY_ESESSION || n->is_obsolete)
+		writeback_discard(fs, n, err);
+	return err;
+}
+
+int writeback_sync(struct fs *fs, struct caller *c, struct inode *n)
+{
+	int err = inode_begin_io(c, n);
+
+	if (err)
+		return err;
+	err = writeback_commit(fs, c, n);
+	inode_end_io(n);
+	return err;
+}
+
+/* Return a NULL-terminated array of references to the inodes that are due by
+ * due_ms and, with only_fenced, were changed under a lock. */
+static struct inode **collect(
+    struct writeback *w, tally_msec due_ms, bool only_fenced)
+{
+	struct inode **all;
+	size_t count = 0;
+
+	(void)pthread_mutex_lock(&w->lock);
+	all = tally_alloc((w->count + 1) * sizeof(*all));
+	list_each(p, &w->inodes)
+	{
+		struct inode *n = list_of(p, struct inode, deferred.link);
+
+		if (n->deferred.due_ms <= due_ms &&
+		    (n->deferred.session || !only_fenced))
+			all[count++] = inode_ref(w->fs->inodes, n);
+	}
+	(void)pthread_mutex_unlock(&w->lock);
+	return all;
+}
+
+static int commit_or_discard(struct fs *fs, struct caller *c, struct inode *n)
+{
+	int err = inode_begin_io(c, n);
+
+	if (err)
+		return err;
+	err = writeback_commit(fs, c, n);
+	if (err && err != TALLY_EINTR)
+		writeback_discard(fs, n, err);
+	inode_end_io(n);
+	return err;
+}
+
+int writeback_sync_locked(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct inode **all = collect(fs->writeback, INT64_MAX, true);
+	int first = commit_or_discard(fs, c, n);
+
+	for (struct inode **p = all; *p; p++) {
+		int err = commit_or_discard(fs, c, *p);
+
+		first = first ? first : err;
+		inode_put(fs->inodes, *p);
+	}
+	free(all);
+	return first;
+}
+
+static void commit_due(struct writeback *w, tally_msec due_ms)
+{
+	struct inode **all = collect(w, due_ms, false);
+
+	for (struct inode **p = all; *p; p++) {
+		struct caller timer = {.is_job = true};
+		struct inode_deferred *d = &(*p)->deferred;
+
+		if (!inode_begin_io(&timer, *p)) {
+			/* A failure is logged, and retried after an interval.
+			 */
+			int err = d->since_ms && d->due_ms <= due_ms
+				      ? writeback_commit(w->fs, &timer, *p)
+				      : 0;
+
+			(void)err;
+			(void)pthread_mutex_lock(&w->lock);
+			if (d->since_ms && d->due_ms <= due_ms) {
+				d->since_ms = tally_clock_mono_ms();
+				schedule(w->fs, d);
+			}
+			(void)pthread_mutex_unlock(&w->lock);
+			inode_end_io(*p);
+		}
+		inode_put(w->fs->inodes, *p);
+	}
+	free(all);
+}
+
+static void *writeback_main(void *arg)
+{
+	struct writeback *w = arg;
+	struct remote_space unused;
+
+	(void)pthread_mutex_lock(&w->lock);
+	while (!w->is_stopping) {
+		if (!w->count) {
+			(void)pthread_cond_wait(&w->wake, &w->lock);
+			continue;
+		}
+		(void)tally_cond_wait_until(&w->wake, &w->lock,
+		    tally_clock_mono_ns() + (tally_nsec)TICK_MS * 1000000);
+		(void)pthread_mutex_unlock(&w->lock);
+		remote_space(
+		    w->fs->remote, &unused); /* updates the grace period */
+		commit_due(w, tally_clock_mono_ms());
+		(void)pthread_mutex_lock(&w->lock);
+	}
+	(void)pthread_mutex_unlock(&w->lock);
+	return NULL;
+}
+
+void writeback_start(struct writeback *w)
+{
+	w->is_started =
+	    !tally_thread_start(&w->thread, "writeback", writeback_main, w);
+	tally_assert(w->is_started);
+}
+
+void writeback_stop(struct writeback *w)
+{
+	(void)pthread_mutex_lock(&w->lock);
+	w->is_stopping = true;
+	(void)pthread_cond_signal(&w->wake);
+	(void)pthread_mutex_unlock(&w->lock);
+	if (w->is_started)
+		(void)pthread_join(w->thread, NULL);
+	commit_due(w, INT64_MAX);
+}

@@ -1,0 +1,56 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Tracks the inodes that have deferred changes, namely buffered blob data and
+ * batched attributes, and commits them when they are due.
+ *
+ * A commit is sent in the name of the last writer and under the lock session in
+ * which the changes were made. If it fails, the changes are retained for
+ * another attempt, unless that session has ended.
+ */
+#ifndef TALLY_FS_CORE_WRITEBACK_H
+#define TALLY_FS_CORE_WRITEBACK_H
+
+#include "fs/core/inode.h"
+
+enum {
+	WRITEBACK_IDLE_MS = 5000, /* commit after this long without a change */
+	WRITEBACK_AGE_MS = 28000, /* or this long after the first one */
+};
+
+struct writeback;
+
+struct writeback *writeback_new(struct fs *fs);
+/* Start the timer thread, after the last fork. */
+void writeback_start(struct writeback *w);
+/* Stop the thread and try to commit everything. */
+void writeback_stop(struct writeback *w);
+void writeback_free(struct writeback *w);
+
+/* The following four need n's I/O lock. */
+
+/* Prepare for a deferred change by c, first committing any that were made under
+ * another lock session. */
+int writeback_add(
+    struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
+/* Record that n has no deferred changes. */
+void writeback_remove(struct fs *fs, struct inode *n);
+int writeback_commit(
+    struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
+/* Drop n's deferred changes, and have its writable handles report err. */
+void writeback_discard(struct fs *fs, struct inode *n, int err);
+
+/* Take the I/O lock and commit n. */
+int writeback_sync(
+    struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
+/* Before an unlock, commit n and every change that was made under a lock.
+ * Changes that cannot be stored now are discarded, because they must not
+ * overwrite those of the next holder. Returns the first error. */
+int writeback_sync_locked(
+    struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
+
+/* Log and count a failure that no system call can return, and record it in
+ * ctl/last_error. */
+void writeback_report(
+    struct fs *fs, const struct caller *c, const struct inode *n, int err);
+
+#endif

@@ -1,0 +1,463 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Requests on open files and directories. */
+#include <config.h>
+
+#include "fs/fuse/ops_priv.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <sys/param.h>
+
+#include "base/mem.h"
+#include "fs/core/attr_cache.h"
+#include "fs/core/dir.h"
+#include "fs/lock/lock.h"
+#include "fs/supervisor/supervisor.h"
+#include "fs/util/retry.h"
+#include "fs/virtual/watch.h"
+
+enum { LIST_MAX = 1 << 20 }; /* bytes in one READDIR reply */
+
+/* --- opening */
+
+struct open_request {
+	int flags;
+	struct handle *handle; /* out */
+};
+
+static int do_open(struct ops_call *o, struct inode *n, void *arg)
+{
+	struct open_request *rq = arg;
+	int flags = rq->flags, err = flags & O_TRUNC ? ops_fence(o, NULL) : 0;
+
+	/* Linux truncates even a file that is opened read-only. */
+	if ((flags & (O_ACCMODE | O_TRUNC)) == (O_RDONLY | O_TRUNC)) {
+		if (!err && n->ops->truncate && !(flags & O_CREAT))
+			err = n->ops->setattr(o->fs, &o->c, n,
+			    &(struct remote_setattr){.set = REMOTE_SET_SIZE});
+		flags &= ~O_TRUNC;
+	}
+	return err ? err
+		   : handle_open(o->fs, &o->c, n, flags, NULL, &rq->handle);
+}
+
+static void describe(
+    struct ops_call *o, struct handle *h, struct fuse_file_info *fi)
+{
+	retry_end(o->fs->retries, o->c.pid);
+	fi->fh = supervisor_number(h);
+	fi->direct_io = !h->uses_pages;
+	fi->keep_cache = h->uses_pages && h->keeps_pages;
+	fi->nonseekable = h->is_stream;
+	/* Any close by a process releases its fcntl locks on the file. */
+	fi->noflush = !handle_is_writable(h) &&
+		      !locks_has_posix(o->fs->locks, h->inode->ino);
+}
+
+/* The caller was interrupted and will never have the descriptor. */
+static void abandon(struct ops_call *o, struct handle *h)
+{
+	o->c.interrupted = NULL;
+	handle_release(o->fs, &o->c, h);
+}
+
+static void ops_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
+{
+	struct open_request rq = {.flags = fi->flags & ~(O_CREAT | O_EXCL)};
+	struct ops_call o;
+	int err;
+
+	ops_begin(&o, req);
+	err = ops_run(&o, id, OPS_BY_PATH, do_open, &rq);
+	if (err) {
+		ops_done(&o, NULL, "open", err);
+		return;
+	}
+	describe(&o, rq.handle, fi);
+	if (rq.handle->inode->kind == TALLY_KIND_DIR)
+		fi->direct_io = false;
+	if (fuse_reply_open(req, fi) == -ENOENT)
+		abandon(&o, rq.handle);
+	ops_end(&o);
+}
+
+static int do_create(struct ops_call *o, fuse_ino_t parent, const char *name,
+    mode_t mode, struct open_request *rq, struct fuse_entry_param *out)
+{
+	struct remote_make m = {.kind = TALLY_KIND_FILE, .perm = mode & 07777};
+	struct inode *dir, *n = NULL;
+	int err = ops_get_dir(o, parent, &dir);
+
+	if (m.perm & S_ISGID)
+		ops_load_groups(o);
+	if (!err)
+		err = ops_fence(o, NULL);
+	if (!err)
+		err = dir->ops->make ? dir->ops->make(o->fs, &o->c, dir, name,
+					   &m, rq->flags, &n)
+				     : TALLY_EPERM;
+	/* Another client was first. The kernel must check that file's mode. */
+	if (err == TALLY_EEXIST && !(rq->flags & O_EXCL))
+		return ops_refuse(o);
+	if (err)
+		return ops_check_dirs(o, err);
+	err = do_open(o, n, rq);
+	if (!err && (err = ops_entry(o, n, out)))
+		abandon(o, rq->handle);
+	inode_put(o->fs->inodes, n);
+	return err;
+}
+
+static void ops_create(fuse_req_t req, fuse_ino_t parent, const char *name,
+    mode_t mode, struct fuse_file_info *fi)
+{
+	struct open_request rq = {.flags = fi->flags | O_CREAT};
+	struct fuse_entry_param e;
+	struct ops_call o;
+	int err;
+
+	ops_begin(&o, req);
+	err = do_create(&o, parent, name, mode, &rq, &e);
+	if (err) {
+		ops_done(&o, "create", name, err);
+		return;
+	}
+	describe(&o, rq.handle, fi);
+	if (fuse_reply_create(req, &e, fi) == -ENOENT) {
+		abandon(&o, rq.handle);
+		inode_forget(o.fs->inodes, e.ino, 1);
+	}
+	ops_end(&o);
+}
+
+/* --- streams */
+
+static void on_reply(int err, struct tally_bytes data, void *arg)
+{
+	if (err)
+		(void)fuse_reply_err(arg, tally_err_errno(err));
+	else
+		(void)fuse_reply_buf(arg, (const char *)data.p, data.len);
+}
+
+static bool on_is_interrupted(void *arg)
+{
+	return fuse_req_interrupted(arg);
+}
+
+/* data is the waiter's ID, because the request may be complete by now. */
+static void on_interrupt(fuse_req_t req, void *data)
+{
+	const struct fs *fs = fuse_req_userdata(req);
+
+	watches_interrupt(fs->watches, (uintptr_t)data);
+}
+
+static void wait_for_data(fuse_req_t req, struct handle *h, size_t size)
+{
+	static _Atomic uint64_t last_id;
+	const struct file_waiter w = {
+	    ++last_id, size, on_is_interrupted, on_reply, req};
+
+	/* Register first: once queued, another thread may free the request. */
+	fuse_req_interrupt_func(req, on_interrupt, (void *)(uintptr_t)w.id);
+	h->ops->wait(h, &w);
+}
+
+static void on_wake(void *arg)
+{
+	(void)fuse_lowlevel_notify_poll(arg);
+	fuse_pollhandle_destroy(arg);
+}
+
+static void ops_poll(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi,
+    struct fuse_pollhandle *ph)
+{
+	struct ops_call o;
+	struct handle *h = ops_begin_file(&o, req, fi);
+	bool is_ready =
+	    !h->ops->poll || h->ops->poll(h, ph ? on_wake : NULL, ph);
+
+	(void)id;
+	if (is_ready && ph)
+		fuse_pollhandle_destroy(ph);
+	(void)fuse_reply_poll(
+	    req, is_ready ? POLLIN | POLLRDNORM | POLLOUT | POLLWRNORM : 0);
+	ops_end(&o);
+}
+
+/* --- reading and writing */
+
+/* The caller frees *out with free_data(), also after a failure. */
+static int do_read(struct ops_call *o, struct handle *h, uint64_t offset,
+    size_t len, struct file_data *out)
+{
+	int err = locks_check(o->fs->locks, &o->c, h);
+
+	*out = (struct file_data){0};
+	tally_buf_init(&out->buf, REMOTE_ANSWER_MAX);
+	if (!err)
+		err = h->ops->read
+			  ? h->ops->read(o->fs, &o->c, h, offset, len, out)
+			  : TALLY_EINVAL;
+	if (!out->shared)
+		out->bytes = tally_bytes(out->buf.p, MIN(out->buf.len, len));
+	return err ? err : out->buf.err;
+}
+
+static void free_data(struct file_data *d)
+{
+	shared_buf_unref(d->shared);
+	tally_buf_fini(&d->buf);
+}
+
+static void ops_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
+    struct fuse_file_info *fi)
+{
+	struct ops_call o;
+	struct handle *h = ops_begin_file(&o, req, fi);
+	struct file_data data;
+	int err;
+
+	(void)id;
+	if (h->ops->wait) {
+		wait_for_data(req, h, size);
+		ops_end(&o);
+		return;
+	}
+	err = do_read(&o, h, (uint64_t)offset, size, &data);
+	if (err) {
+		ops_done(&o, NULL, NULL, err);
+	} else {
+		on_reply(0, data.bytes, req);
+		ops_end(&o);
+	}
+	free_data(&data);
+}
+
+static int do_write(struct ops_call *o, struct handle *h, struct file_write *w)
+{
+	int err = handle_check(&o->c, h, false);
+
+	w->done = w->bytes.len;
+	if (!err)
+		err = ops_fence(o, h);
+	if (err || !h->ops->write)
+		return err ? err : TALLY_EPERM;
+	o->is_reported = h->ops->reports_errors;
+	return h->ops->write(o->fs, &o->c, h, w);
+}
+
+static void reply_write(struct ops_call *o, const struct file_write *w, int err)
+{
+	if (err) {
+		ops_done(o, "write", NULL, err);
+		return;
+	}
+	(void)fuse_reply_write(o->req, w->done);
+	ops_end(o);
+}
+
+static void ops_write(fuse_req_t req, fuse_ino_t id, const char *buf,
+    size_t size, off_t offset, struct fuse_file_info *fi)
+{
+	struct file_write w = {.offset = (uint64_t)offset,
+	    .bytes = tally_bytes(buf, size),
+	    .appends = (fi->flags & O_APPEND) && !fi->writepage,
+	    .is_mapping = fi->writepage,
+	    .owner = fi->lock_owner};
+	struct ops_call o;
+	struct handle *h = ops_begin_file(&o, req, fi);
+
+	(void)id;
+	reply_write(&o, &w, do_write(&o, h, &w));
+}
+
+/* The kernel's fallback would split a value into several writes. */
+static void ops_copy_file_range(fuse_req_t req, fuse_ino_t from_id,
+    off_t from_offset, struct fuse_file_info *from_fi, fuse_ino_t to_id,
+    off_t to_offset, struct fuse_file_info *to_fi, size_t len, int flags)
+{
+	struct file_write w = {.offset = (uint64_t)to_offset};
+	struct ops_call o, source;
+	struct handle *from = ops_begin_file(&source, req, from_fi);
+	struct handle *to = ops_begin_file(&o, req, to_fi);
+	struct file_data data;
+	int err;
+
+	(void)from_id;
+	(void)to_id;
+	(void)flags;
+	/* Only the kernel knows which process writes a line. */
+	if (!from->ops->read || !to->inode->ops->commit) {
+		(void)fuse_reply_err(req, EOPNOTSUPP);
+		return;
+	}
+	err = do_read(&source, from, (uint64_t)from_offset,
+	    MIN(len, (size_t)FS_IO_BLOCK), &data);
+	o.c.msg = source.c.msg;
+	w.bytes = data.bytes;
+	if (!err && w.bytes.len)
+		err = do_write(&o, to, &w);
+	reply_write(&o, &w, err);
+	free_data(&data);
+}
+
+/* --- closing */
+
+static void ops_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
+{
+	struct ops_call o;
+	struct handle *h = ops_begin_file(&o, req, fi);
+	int err = 0, unlock_err;
+
+	(void)id;
+	if (h->ops->flush && handle_is_writable(h)) {
+		ops_fence_close(&o, h);
+		err = h->ops->flush(o.fs, &o.c, h, fi->lock_owner);
+		o.is_reported = err && h->ops->reports_errors;
+	}
+	unlock_err = ops_lock_flush(&o, h, fi->lock_owner);
+	if (!err)
+		err = unlock_err;
+	if (!err && handle_is_writable(h) && !h->inode->is_obsolete)
+		err = handle_check(&o.c, h, false);
+	ops_done(&o, "close", NULL, err);
+}
+
+static void ops_fsync(
+    fuse_req_t req, fuse_ino_t id, int datasync, struct fuse_file_info *fi)
+{
+	struct ops_call o;
+	struct handle *h = ops_begin_file(&o, req, fi);
+	int err = locks_check(o.fs->locks, &o.c, h);
+
+	(void)id;
+	(void)datasync;
+	ops_fence_close(&o, h);
+	if (!err && h->ops->fsync)
+		err = h->ops->fsync(o.fs, &o.c, h);
+	if (!err)
+		err = handle_check(&o.c, h, true);
+	ops_done(&o, "fsync", NULL, err);
+}
+
+static void ops_release(
+    fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
+{
+	struct ops_call o;
+	struct handle *h;
+
+	(void)id;
+	/* A crashed worker may have released it without replying. */
+	if (supervisor_object(fi->fh)) {
+		h = ops_begin_file(&o, req, fi);
+		o.c.interrupted = NULL;
+		if (handle_is_writable(h))
+			ops_fence_close(&o, h);
+		ops_lock_release(&o, h);
+		handle_release(o.fs, &o.c, h);
+		ops_end(&o);
+	}
+	(void)fuse_reply_err(req, 0);
+}
+
+/* --- directories */
+
+struct listing {
+	struct ops_call *o;
+	struct inode *dir;
+	bool with_attr;
+	char *p;
+	size_t len;
+	size_t size;
+};
+
+/* Without attributes, the kernel looks the name up when it needs to. */
+static void add_attr(const struct listing *l, const struct dir_entry *d,
+    struct fuse_entry_param *out)
+{
+	struct inode *n =
+	    l->dir->ops->enter ? l->dir->ops->enter(l->o->fs, l->dir, d) : NULL;
+	struct fuse_entry_param e;
+
+	l->o->c.has_attr = true;
+	if (n && !n->opens && !ops_entry(l->o, n, &e))
+		*out = e;
+	inode_put(l->o->fs->inodes, n);
+}
+
+static bool on_entry(const struct dir_entry *d, uint64_t next, void *arg)
+{
+	struct fuse_entry_param e = {
+	    .attr = {.st_ino = d->attr.ino,
+		.st_mode = attr_file_type(d->attr.kind)}};
+	struct listing *l = arg;
+	size_t left = l->size - l->len, need;
+
+	if (!l->with_attr) {
+		need = fuse_add_direntry(l->o->req, l->p + l->len, left,
+		    d->name, &e.attr, (off_t)next);
+	} else {
+		if (fuse_add_direntry_plus(
+			l->o->req, NULL, 0, d->name, &e, 0) <= left)
+			add_attr(l, d, &e);
+		need = fuse_add_direntry_plus(
+		    l->o->req, l->p + l->len, left, d->name, &e, (off_t)next);
+	}
+	l->len += need <= left ? need : 0;
+	return need <= left;
+}
+
+static void list(fuse_req_t req, size_t size, off_t offset,
+    struct fuse_file_info *fi, bool with_attr)
+{
+	struct ops_call o;
+	struct handle *h = ops_begin_file(&o, req, fi);
+	struct listing l = {.o = &o,
+	    .with_attr = with_attr,
+	    .size = MIN(size, (size_t)LIST_MAX)};
+	int err = ops_inode(&o, h->inode->id, &l.dir);
+
+	l.p = tally_realloc(NULL, l.size);
+	if (!err)
+		err = dir_read(o.fs, &o.c, h, (uint64_t)offset, on_entry, &l);
+	if (err) { /* readdir(3) takes ENOENT for a removed, empty directory */
+		ops_done(&o, NULL, "list",
+		    err == TALLY_ESTALE ? TALLY_ENOTFOUND : err);
+	} else {
+		(void)fuse_reply_buf(req, l.p, l.len);
+		ops_end(&o);
+	}
+	free(l.p);
+}
+
+static void ops_readdir(fuse_req_t req, fuse_ino_t id, size_t size,
+    off_t offset, struct fuse_file_info *fi)
+{
+	(void)id;
+	list(req, size, offset, fi, false);
+}
+
+static void ops_readdirplus(fuse_req_t req, fuse_ino_t id, size_t size,
+    off_t offset, struct fuse_file_info *fi)
+{
+	(void)id;
+	list(req, size, offset, fi, true);
+}
+
+void ops_add_file(struct fuse_lowlevel_ops *t)
+{
+	t->open = t->opendir = ops_open;
+	t->create = ops_create;
+	t->read = ops_read;
+	t->write = ops_write;
+	t->copy_file_range = ops_copy_file_range;
+	t->poll = ops_poll;
+	t->flush = ops_flush;
+	t->fsync = t->fsyncdir = ops_fsync;
+	t->release = t->releasedir = ops_release;
+	t->readdir = ops_readdir;
+	t->readdirplus = ops_readdirplus;
+}

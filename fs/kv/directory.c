@@ -1,0 +1,481 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "fs/kv/directory.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/random.h>
+
+#include "fs/core/attr_cache.h"
+#include "fs/core/content_cache.h"
+#include "fs/core/dir.h"
+#include "fs/core/invalidator.h"
+#include "fs/core/writeback.h"
+#include "fs/kv/entry.h"
+#include "fs/kv/prefetch.h"
+#include "fs/util/invalidation_map.h"
+#include "fs/util/tree.h"
+
+enum { LOOKUP_ATTEMPTS = 32 }; /* while responses are already outdated */
+
+/* The root of a namespace never waits for an unreachable daemon. */
+static int directory_getattr(
+    struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
+{
+	struct caller quick = *c;
+	struct tally_attr attr;
+
+	if (!n->row)
+		return entry_getattr(fs, c, n, out);
+	quick.only_looks = true;
+	quick.has_attr = !remote_is_up(fs->remote);
+	if (entry_get_attr(fs, &quick, n, &attr))
+		attr_cache_last(n, &attr);
+	if (!attr.ino && !attr.mode) /* never received */
+		attr = (struct tally_attr){.kind = TALLY_KIND_DIR,
+		    .mode = n->row->mode,
+		    .uid = fs->uid,
+		    .gid = fs->gid,
+		    .nlink = 1,
+		    .mtime_ns = fs->began_ns,
+		    .ctime_ns = fs->began_ns};
+	entry_stat(fs, n, &attr, true, out);
+	out->name_ms = FS_ATTR_MS;
+	return 0;
+}
+
+/* --- finding entries */
+
+static struct inode *directory_enter(
+    struct fs *fs, struct inode *dir, const struct dir_entry *e)
+{
+	struct inode_where where = {.parent = dir, .name = e->name};
+
+	return e->attr.revision ? entry_enter(fs, &where, &e->attr, &e->seen)
+				: NULL;
+}
+
+/* Ask the daemon for a name. *out is NULL if the response was outdated. */
+static int request_name(struct fs *fs, struct caller *c, struct inode *dir,
+    const char *name, bool is_repeated, struct inode **out)
+{
+	struct inode_where where = {.parent = dir, .name = name};
+	struct tally_attr attr;
+	struct remote_at at;
+	int err = entry_address(fs, dir, name, &at);
+
+	if (is_repeated)
+		at.consistency = REMOTE_PREFER_NEWEST;
+	if (!err)
+		err = remote_stat(fs->remote, c, &at, 0, &attr);
+	if (err)
+		return err == TALLY_ENOTFOUND
+			   ? err
+			   : entry_check(fs, c, dir, &at, err);
+	*out = entry_enter(fs, &where, &attr, &c->seen);
+	if (*out && (*out)->ops->revalidate)
+		err = (*out)->ops->revalidate(fs, c, *out);
+	if (err) {
+		inode_put(fs->inodes, *out);
+		*out = NULL;
+	}
+	return err == TALLY_ESTALE ? 0 : err;
+}
+
+/* Return the inode at a name if that needs no request. */
+static struct inode *find_cached(
+    struct fs *fs, struct inode *dir, const char *name)
+{
+	struct inode *n = inode_child(fs->inodes, dir, name);
+	struct tally_attr attr;
+
+	if (n && (n->is_pending ? !inode_is_detached(fs->inodes, n)
+				: attr_cache_get(fs, n, &attr)))
+		return n;
+	inode_put(fs->inodes, n);
+	return NULL;
+}
+
+static int directory_lookup(struct fs *fs, struct caller *c, struct inode *dir,
+    const char *name, struct inode **out)
+{
+	struct inode *old = inode_child(fs->inodes, dir, name);
+	int attempts = 0, err = 0;
+
+	*out = NULL;
+	while (!err && !*out && !(*out = find_cached(fs, dir, name)))
+		err = attempts < LOOKUP_ATTEMPTS
+			  ? request_name(fs, c, dir, name, attempts++ > 0, out)
+			  : TALLY_EAGAIN;
+	if (old && err == TALLY_ENOTFOUND &&
+	    inode_detach(fs->inodes, old, c->seen.revision))
+		(void)fs->invalidate(old->id, false);
+	if (old && old != *out && (!err || err == TALLY_ENOTFOUND))
+		inode_drop_name(fs->inodes, old);
+	inode_put(fs->inodes, old);
+	c->has_attr = !err;
+	if (!err)
+		prefetch_lookup(fs, c, dir, name, attempts > 0);
+	return err;
+}
+
+/* Append dir's cached listing if it is valid. */
+static bool list_cached(
+    struct fs *fs, const struct caller *c, struct inode *dir, struct dir *out)
+{
+	struct shared_buf *list = content_cache_get(fs->content, dir);
+	struct remote_at at;
+	bool is_valid;
+
+	if (!list)
+		return false;
+	out->seen = (struct caller_seen){list->attr.revision, list->made_ms};
+	/* A lookup may have found a name before the feed reported it. */
+	is_valid = !inode_address(fs->inodes, dir, NULL, INODE_BY_PATH, &at) &&
+		   invalidation_map_wait(
+		       fs->cache, c, remote_seen_revision(fs->remote), 0) &&
+		   invalidation_map_is_valid_list(
+		       fs->cache, tally_bytes_str(at.path), &out->seen) &&
+		   !dir_add_records(out, tally_bytes(list->p, list->len));
+	if (!is_valid)
+		out->seen = (struct caller_seen){0};
+	shared_buf_unref(list);
+	return is_valid;
+}
+
+static int list_stored(
+    struct fs *fs, struct caller *c, struct inode *dir, struct dir *out)
+{
+	struct shared_buf *list = NULL;
+	struct remote_at at;
+	int err = entry_address(fs, dir, NULL, &at);
+
+	if (!err)
+		err = dir_fetch(fs, c, &at, NULL, out);
+	if (!err && dir->space == SPACE_KEYS &&
+	    invalidation_map_is_on(fs->cache))
+		list = shared_buf_copy(tally_buf_bytes(&out->records),
+		    &(struct tally_attr){.revision = out->seen.revision});
+	if (list) {
+		list->made_ms = out->seen.asked_ms;
+		content_cache_put(fs->content, dir, list);
+		shared_buf_unref(list);
+	}
+	return entry_check(fs, c, dir, &at, err);
+}
+
+static void add_pending(const struct inode *n, void *arg)
+{
+	dir_add(arg, n->name, n->ino, TALLY_KIND_FILE);
+}
+
+static bool is_listed(const struct dir *d, const char *name)
+{
+	struct dir_entry e;
+
+	for (uint64_t i = 0; dir_get(d, i, &e); i++)
+		if (strcmp(e.name, name) == 0)
+			return true;
+	return false;
+}
+
+static int directory_list(
+    struct fs *fs, struct caller *c, struct inode *dir, struct dir *out)
+{
+	struct dir_entry e;
+	struct dir pending;
+	int err;
+
+	/* Take these first, because they may be stored during the request. */
+	dir_init(&pending);
+	inode_each_pending(fs->inodes, dir, add_pending, &pending);
+	err = list_cached(fs, c, dir, out) ? 0 : list_stored(fs, c, dir, out);
+	for (uint64_t i = 0; !err && dir_get(&pending, i, &e); i++)
+		if (!is_listed(out, e.name))
+			dir_add(out, e.name, e.attr.ino, e.attr.kind);
+	dir_fini(&pending);
+	return err;
+}
+
+/* --- changing entries */
+
+/* Give an implicit directory a record before changing it, so that it outlives
+ * its last entry as programs such as rm -r expect. A failure is harmless. */
+static void make_explicit(struct fs *fs, struct caller *c, struct inode *dir)
+{
+	struct remote_setattr same = {.set = REMOTE_SET_PERM};
+	struct tally_attr attr;
+	struct remote_at at;
+
+	attr_cache_last(dir, &attr);
+	if (dir->row || !(attr.flags & TALLY_ATTR_IMPLICIT) ||
+	    entry_address(fs, dir, NULL, &at))
+		return;
+	same.perm = attr.mode;
+	at.ino = attr.ino;
+	if (!remote_setattr(fs->remote, c, &at, &same, &attr))
+		entry_changed(fs, c, dir, &attr);
+	c->msg.text[0] = '\0';
+}
+
+/* Address a name that is to change. The kernel may have found dir through a
+ * cached path, so the first attempt has the daemon verify that path. */
+static int address_change(struct fs *fs, struct caller *c, struct inode *dir,
+    const char *name, struct remote_at *out)
+{
+	make_explicit(fs, c, dir);
+	if (c->is_retry || dir->is_removed ||
+	    inode_address(fs->inodes, dir, name, INODE_BY_PATH, out))
+		return entry_address(fs, dir, name, out);
+	if (!dir->row && inode_is_addressable(dir->ino))
+		out->parent = dir->ino;
+	return 0;
+}
+
+/* These failures show that the cache is behind the store. */
+static int check_change(
+    struct fs *fs, const struct caller *c, const struct inode *dir, int err)
+{
+	invalidator_check_history(fs);
+	if (dir->space == SPACE_KEYS &&
+	    (err == TALLY_ESTALE || err == TALLY_ENOTFOUND ||
+		err == TALLY_EEXIST))
+		(void)attr_cache_catch_up(fs, c);
+	return err;
+}
+
+/* Create a file in this mount only. Its first write stores it (value.h), under
+ * the inode number that is chosen here. */
+static int make_pending(struct fs *fs, struct caller *c,
+    const struct inode_where *name, uint32_t perm, struct inode **out)
+{
+	struct inode_where where = *name;
+	tally_nsec now = tally_clock_real_ns();
+	struct tally_attr dir;
+
+	if (getentropy(&where.ino_seed, sizeof(where.ino_seed)))
+		return tally_fail(
+		    &c->msg, TALLY_EIO, "cannot get random numbers");
+	where.ino_seed |= 1;
+	where.ino = tally_ino_from_seed(where.ino_seed);
+	where.kind = TALLY_KIND_FILE;
+	attr_cache_last(where.parent, &dir);
+	*out = inode_enter(fs->inodes, &where);
+	attr_cache_set_local(
+	    *out, &(struct tally_attr){.kind = TALLY_KIND_FILE,
+		      .ino = where.ino,
+		      .mode = perm,
+		      .uid = c->uid,
+		      .gid = dir.mode & S_ISGID ? dir.gid : c->gid,
+		      .mtime_ns = now,
+		      .ctime_ns = now});
+	return 0;
+}
+
+static int directory_make(struct fs *fs, struct caller *c, struct inode *dir,
+    const char *name, const struct remote_make *m, int flags,
+    struct inode **out)
+{
+	struct inode_where where = {
+	    .parent = dir, .name = name, .is_created = true};
+	struct tally_attr attr;
+	struct remote_at at;
+	int err = address_change(fs, c, dir, name, &at);
+
+	if (err)
+		return err;
+	c->has_attr = true;
+	if ((flags & (O_TRUNC | O_EXCL)) == O_TRUNC &&
+	    (flags & O_ACCMODE) != O_RDONLY && dir->space != SPACE_BLOBS)
+		return make_pending(fs, c, &where, m->perm, out);
+	err = remote_make(fs->remote, c, &at, m, &attr);
+	if (err)
+		return check_change(fs, c, dir, err);
+	attr_cache_note(fs, c, dir, name, true);
+	attr_cache_touch_dir(dir, attr.revision, attr.ctime_ns);
+	*out = entry_enter(fs, &where, &attr, &c->seen);
+	return *out ? 0 : TALLY_ESTALE;
+}
+
+static void count_pending(const struct inode *n, void *arg)
+{
+	(void)n;
+	++*(unsigned *)arg;
+}
+
+/* Prepare n, which may be NULL, for losing its name. On success its I/O lock is
+ * held until unlink_end(). */
+static int unlink_begin(struct fs *fs, struct caller *c, struct inode *n)
+{
+	unsigned pending = 0;
+	int err;
+
+	if (!n)
+		return 0;
+	inode_each_pending(fs->inodes, n, count_pending, &pending);
+	err = pending ? TALLY_ENOTEMPTY : inode_begin_io(c, n);
+	if (!err && n->opens && n->ops->retain)
+		n->ops->retain(fs, c, n);
+	return err;
+}
+
+/* removed_ino is the entry that the daemon has removed, or 0 if unknown. */
+static void unlink_end(struct fs *fs, const struct caller *c, struct inode *n,
+    bool is_unlinked, uint64_t removed_ino)
+{
+	if (!n)
+		return;
+	if (is_unlinked) {
+		if (n->is_pending || n->ino == removed_ino)
+			n->is_removed = true;
+		(void)inode_detach(
+		    fs->inodes, n, n->is_pending ? 0 : c->seen.revision);
+		inode_drop_name(fs->inodes, n);
+		content_cache_drop(fs->content, n);
+	}
+	inode_end_io(n);
+}
+
+static int remove_stored(struct fs *fs, struct caller *c, struct inode *dir,
+    const char *name, bool is_dir, const struct inode *n,
+    struct tally_attr *out)
+{
+	struct tally_attr parent;
+	struct remote_at at;
+	int err = address_change(fs, c, dir, name, &at);
+
+	/* In a sticky directory the kernel has checked the owner of n. */
+	attr_cache_last(dir, &parent);
+	if ((parent.mode & S_ISVTX) && c->uid != 0 && !is_dir) {
+		if (!n || !inode_is_in_kernel(fs->inodes, n))
+			return TALLY_ESTALE;
+		at.ino = n->ino;
+	}
+	if (!err)
+		err = remote_remove(fs->remote, c, &at, is_dir, out);
+	if (err)
+		return check_change(fs, c, dir, err);
+	attr_cache_note(fs, c, dir, name, true);
+	if (out->ino && out->nlink == 0)
+		attr_cache_touch_dir(dir, c->seen.revision, out->ctime_ns);
+	return 0;
+}
+
+static int directory_remove(struct fs *fs, struct caller *c, struct inode *dir,
+    const char *name, bool is_dir)
+{
+	struct inode *n = inode_child(fs->inodes, dir, name);
+	struct tally_attr removed = {0};
+	int err = unlink_begin(fs, c, n);
+
+	if (!err) {
+		if (!n || !n->is_pending || inode_is_detached(fs->inodes, n))
+			err = remove_stored(
+			    fs, c, dir, name, is_dir, n, &removed);
+		unlink_end(fs, c, n, !err, removed.ino);
+	}
+	inode_put(fs->inodes, n);
+	return err;
+}
+
+static int rename_stored(struct fs *fs, struct caller *c,
+    const struct inode_rename *r, struct tally_attr *out)
+{
+	struct remote_at from, to;
+	int err = address_change(fs, c, r->from_dir, r->from, &from);
+
+	if (!err)
+		err = address_change(fs, c, r->to_dir, r->to, &to);
+	if (!err)
+		err = remote_rename(fs->remote, c, &from, &to, r->flags, out);
+	if (err)
+		return check_change(fs, c, r->from_dir, err);
+	attr_cache_note(fs, c, r->from_dir, r->from, true);
+	attr_cache_note(fs, c, r->to_dir, r->to, true);
+	if (fs->cache && r->to_dir->space == SPACE_KEYS &&
+	    (!out->ino || out->kind == TALLY_KIND_DIR ||
+		(r->flags & RENAME_EXCHANGE)))
+		invalidation_map_raise(fs->cache, c->seen.revision);
+	if (out->ino) {
+		attr_cache_touch_dir(r->from_dir, out->revision, out->ctime_ns);
+		attr_cache_touch_dir(r->to_dir, out->revision, out->ctime_ns);
+	}
+	return 0;
+}
+
+/* The kernel has moved n to a name at which the store has "attr". They differ
+ * if another client replaced n just before. */
+static void rename_inode(struct fs *fs, const struct caller *c, struct inode *n,
+    struct inode *dir, const char *name, const struct tally_attr *attr)
+{
+	if (!n)
+		return;
+	inode_move(fs->inodes, n, dir, name, c->seen.revision);
+	if (inode_is_addressable(n->ino) ? attr->ino != n->ino
+					 : attr->kind && attr->kind != n->kind)
+		(void)inode_detach(fs->inodes, n, 0);
+	else if (attr->ino == n->ino)
+		attr_cache_set(fs, n, attr, &c->seen, true);
+}
+
+static int exchange(struct fs *fs, struct caller *c,
+    const struct inode_rename *r, struct inode *a, struct inode *b)
+{
+	struct tally_attr attr;
+	struct remote_at at;
+	int err = b ? writeback_sync(fs, c, b) : 0;
+
+	if (!err)
+		err = rename_stored(fs, c, r, &attr);
+	if (err)
+		return err;
+	rename_inode(fs, c, a, r->to_dir, r->to, &attr);
+	if (entry_address(fs, r->from_dir, r->from, &at) ||
+	    remote_stat(fs->remote, c, &at, 0, &attr))
+		attr = (struct tally_attr){0};
+	rename_inode(fs, c, b, r->from_dir, r->from, &attr);
+	return 0;
+}
+
+static int directory_rename(
+    struct fs *fs, struct caller *c, const struct inode_rename *r)
+{
+	struct inode *n = inode_child(fs->inodes, r->from_dir, r->from);
+	struct inode *old = inode_child(fs->inodes, r->to_dir, r->to);
+	int err = n ? writeback_sync(fs, c, n) : 0;
+	struct tally_attr attr;
+
+	if (!err && (r->flags & RENAME_EXCHANGE)) {
+		err = exchange(fs, c, r, n, old);
+	} else if (!err && !(err = unlink_begin(fs, c, old))) {
+		err = rename_stored(fs, c, r, &attr);
+		unlink_end(fs, c, old, !err, 0);
+		if (!err)
+			rename_inode(fs, c, n, r->to_dir, r->to, &attr);
+	}
+	inode_put(fs->inodes, n);
+	inode_put(fs->inodes, old);
+	return err;
+}
+
+static void directory_free(struct inode *n)
+{
+	free(n->data); /* see prefetch.c */
+}
+
+const struct inode_ops directory_ops = {
+    .getattr = directory_getattr,
+    .setattr = entry_setattr,
+    .getxattr = entry_getxattr,
+    .setxattr = entry_setxattr,
+    .open = dir_open,
+    .free = directory_free,
+    .lookup = directory_lookup,
+    .list = directory_list,
+    .enter = directory_enter,
+    .make = directory_make,
+    .remove = directory_remove,
+    .rename = directory_rename,
+};

@@ -1,0 +1,495 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "fs/kv/entry.h"
+
+#include <string.h>
+
+#include "fs/core/attr_cache.h"
+#include "fs/core/content_cache.h"
+#include "fs/core/invalidator.h"
+#include "fs/core/writeback.h"
+#include "fs/util/invalidation_map.h"
+
+enum { SET_TIMES = REMOTE_SET_MTIME | REMOTE_SET_ATIME };
+
+int entry_address(
+    struct fs *fs, struct inode *n, const char *name, struct remote_at *out)
+{
+	int err = inode_address(fs->inodes, n, name, INODE_BY_NUMBER, out);
+
+	if (n->is_removed)
+		return TALLY_ESTALE;
+	out->min_revision = attr_cache_min_revision(fs, n, name);
+	/* blobs/ has no change feed, and promises close-to-open consistency. */
+	if (n->space == SPACE_BLOBS)
+		out->consistency = REMOTE_PREFER_NEWEST;
+	return n->is_pending ? TALLY_ENOTFOUND : err;
+}
+
+int entry_check(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_at *at, int err)
+{
+	if (err != TALLY_ESTALE && err != TALLY_ENOTFOUND &&
+	    err != TALLY_ENOTDIR)
+		return err;
+	invalidator_check_history(fs);
+	if (n->row || n->is_removed || n->is_pending)
+		return err;
+	if (at->at && at->at == n->ino)
+		n->is_removed = true;
+	(void)inode_detach(fs->inodes, n, 0);
+	(void)fs->invalidate(n->id, false);
+	/* The lookups that follow must not be served from the cache. */
+	if (n->space == SPACE_KEYS)
+		(void)attr_cache_catch_up(fs, c);
+	return TALLY_ESTALE;
+}
+
+/* Store attributes from the last response. A directory that is addressed by
+ * name takes the inode number that it has now. */
+static void entry_update(struct fs *fs, const struct caller *c, struct inode *n,
+    const struct tally_attr *attr, bool is_own)
+{
+	if (!n->row && n->kind == TALLY_KIND_DIR && attr->ino != n->ino &&
+	    !inode_is_addressable(n->ino))
+		inode_set_ino(fs->inodes, n, attr->ino);
+	attr_cache_set(fs, n, attr, &c->seen, is_own);
+}
+
+struct inode *entry_enter(struct fs *fs, struct inode_where *where,
+    const struct tally_attr *attr, const struct caller_seen *seen)
+{
+	struct inode *n;
+
+	where->kind = attr->kind;
+	where->ino = attr->ino;
+	where->revision = seen->revision;
+	n = inode_enter(fs->inodes, where);
+	if (!n)
+		return NULL;
+	attr_cache_set(fs, n, attr, seen, false);
+	/* The feed may have reported a rename before the inode existed. */
+	if (fs->cache && n->space == SPACE_KEYS &&
+	    invalidation_map_last_move(fs->cache, attr->ino) >
+		n->name_revision &&
+	    where->is_new)
+		(void)inode_detach(fs->inodes, n, 0);
+	return n;
+}
+
+void entry_changed(struct fs *fs, const struct caller *c, struct inode *n,
+    const struct tally_attr *attr)
+{
+	attr_cache_note(fs, c, n, NULL, attr->version == 1);
+	entry_update(fs, c, n, attr, true);
+}
+
+/* --- attributes */
+
+static void apply_changes(
+    struct tally_attr *attr, const struct remote_setattr *s)
+{
+	if (s->set & REMOTE_SET_PERM)
+		attr->mode = s->perm;
+	if (s->set & REMOTE_SET_UID)
+		attr->uid = s->uid;
+	if (s->set & REMOTE_SET_GID)
+		attr->gid = s->gid;
+	if (s->set & REMOTE_SET_MTIME)
+		attr->mtime_ns = s->mtime_ns;
+	if (s->set & REMOTE_SET_ATIME) {
+		attr->atime_ns = s->atime_ns;
+		attr->has_atime = true;
+	}
+}
+
+static int fetch_attr(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct tally_attr attr;
+	struct remote_at at;
+	int err = entry_address(fs, n, NULL, &at);
+
+	if (!err)
+		err = remote_stat(fs->remote, c, &at, 0, &attr);
+	if (!err && attr.kind != n->kind)
+		err = TALLY_ESTALE;
+	if (!err)
+		entry_update(fs, c, n, &attr, false);
+	return entry_check(fs, c, n, &at, err);
+}
+
+int entry_get_attr(
+    struct fs *fs, struct caller *c, struct inode *n, struct tally_attr *out)
+{
+	if (n->is_removed && !n->opens && !c->has_attr)
+		return TALLY_ESTALE;
+	if (!attr_cache_get(fs, n, out) && !c->has_attr && !n->is_pending &&
+	    !n->is_removed) {
+		int err = fetch_attr(fs, c, n);
+
+		if (err)
+			return err;
+		attr_cache_last(n, out);
+	}
+	inode_lock(n);
+	apply_changes(out, &n->batch.changes);
+	inode_unlock(n);
+	out->kind = n->kind;
+	out->nlink = !n->is_removed;
+	return 0;
+}
+
+void entry_stat(struct fs *fs, struct inode *n, const struct tally_attr *attr,
+    bool may_cache, struct inode_stat *out)
+{
+	attr_to_stat(fs, attr, &out->st);
+	out->st.st_ino = inode_st_ino(n);
+	if (may_cache && !entry_has_batch(n) && attr_cache_lend(fs, n, attr)) {
+		out->attr_ms = FS_ATTR_MS;
+		out->name_ms = FS_NAME_MS;
+	}
+}
+
+int entry_getattr(
+    struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
+{
+	struct tally_attr attr;
+	int err = entry_get_attr(fs, c, n, &attr);
+
+	if (!err)
+		entry_stat(fs, n, &attr, true, out);
+	return err;
+}
+
+static int send_changes(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_setattr *s)
+{
+	struct tally_attr attr;
+	struct remote_at at;
+	int err = entry_address(fs, n, NULL, &at);
+
+	if (!err)
+		err = remote_setattr(fs->remote, c, &at, s, &attr);
+	if (!err)
+		entry_changed(fs, c, n, &attr);
+	return entry_check(fs, c, n, &at, err);
+}
+
+bool entry_has_batch(struct inode *n)
+{
+	bool has;
+
+	inode_lock(n);
+	has = n->batch.changes.set != 0;
+	inode_unlock(n);
+	return has;
+}
+
+void entry_end_batching(struct inode *n)
+{
+	inode_lock(n);
+	n->batch.creator = 0;
+	inode_unlock(n);
+}
+
+void entry_discard_batch(struct fs *fs, struct inode *n)
+{
+	(void)fs;
+	inode_lock(n);
+	n->batch.changes.set = 0;
+	inode_unlock(n);
+}
+
+int entry_commit_batch(struct fs *fs, struct caller *c, struct inode *n)
+{
+	int err =
+	    entry_has_batch(n) ? send_changes(fs, c, n, &n->batch.changes) : 0;
+
+	if (err == TALLY_ESTALE && !n->is_obsolete)
+		err = 0; /* the file was removed */
+	if (!err) {
+		entry_discard_batch(fs, n);
+		writeback_remove(fs, n);
+	}
+	return err;
+}
+
+/* Changes that the daemon might refuse are not batched. */
+static bool can_batch(struct fs *fs, const struct caller *c, struct inode *n,
+    const struct remote_setattr *s)
+{
+	struct tally_attr old, new;
+	bool is_creator;
+
+	attr_cache_last(n, &old);
+	new = old;
+	apply_changes(&new, s);
+	inode_lock(n);
+	is_creator = c->pid && n->batch.creator == c->pid;
+	inode_unlock(n);
+	return is_creator && ((c->uid == 0 && remote_is_root(fs->remote)) ||
+				 (new.uid == old.uid &&new.gid == old.gid &&
+				     !(new.mode &(S_ISUID | S_ISGID))));
+}
+
+static int add_to_batch(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_setattr *s)
+{
+	struct remote_setattr *b = &n->batch.changes;
+	struct tally_attr merged = {0};
+	int err = writeback_add(fs, c, n);
+
+	if (err)
+		return err;
+	inode_lock(n);
+	apply_changes(&merged, b);
+	apply_changes(&merged, s);
+	*b = (struct remote_setattr){.set = b->set | s->set,
+	    .perm = merged.mode,
+	    .uid = merged.uid,
+	    .gid = merged.gid,
+	    .mtime_ns = merged.mtime_ns,
+	    .atime_ns = merged.atime_ns};
+	inode_unlock(n);
+	return 0;
+}
+
+/* Change anything but the size, with the I/O lock held. */
+static int change_attr(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_setattr *s)
+{
+	struct tally_attr attr;
+	int err = 0;
+
+	if (n->is_removed || (n->is_pending && s->set == REMOTE_SET_PERM)) {
+		attr_cache_last(n, &attr);
+		apply_changes(&attr, s);
+		attr_cache_set_local(n, &attr);
+		return 0;
+	}
+	if (can_batch(fs, c, n, s))
+		return add_to_batch(fs, c, n, s);
+	/* A later commit must not overwrite what is set now. */
+	if ((s->set & SET_TIMES) || n->is_pending || entry_has_batch(n))
+		err = writeback_commit(fs, c, n);
+	return err ? err : send_changes(fs, c, n, s);
+}
+
+int entry_setattr(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_setattr *s)
+{
+	struct remote_setattr rest = *s;
+	int err;
+
+	if (n->is_obsolete || (n->is_removed && !n->opens))
+		return TALLY_ESTALE;
+	err = inode_begin_io(c, n);
+	if (err)
+		return err;
+	rest.set &= ~(unsigned)REMOTE_SET_SIZE;
+	if (s->set & REMOTE_SET_SIZE)
+		err = n->ops->truncate ? n->ops->truncate(fs, c, n, s->size)
+				       : TALLY_EINVAL;
+	if (!err && rest.set)
+		err = change_attr(fs, c, n, &rest);
+	inode_end_io(n);
+	c->has_attr = !err && s->set;
+	return err;
+}
+
+int entry_fsync(struct fs *fs, struct caller *c, struct handle *h)
+{
+	return writeback_sync(fs, c, h->inode);
+}
+
+/* --- content */
+
+int entry_read(struct fs *fs, struct caller *c, struct inode *n,
+    struct shared_buf *known, bool needs_quorum, struct shared_buf **out)
+{
+	struct tally_attr attr;
+	struct tally_buf body;
+	struct remote_at at;
+	int err;
+
+	if (known && !needs_quorum && attr_cache_get(fs, n, &attr) &&
+	    attr_is_same_version(&attr, &known->attr)) {
+		*out = shared_buf_ref(known);
+		return 0;
+	}
+	err = entry_address(fs, n, NULL, &at);
+	if (err)
+		return err;
+	if (needs_quorum)
+		at.consistency = REMOTE_NEWEST;
+	err = remote_read(fs->remote, c, &at,
+	    known && known->attr.ino == n->ino ? known->attr.revision : 0,
+	    &attr, &body);
+	if (!err)
+		*out =
+		    attr.kind ? shared_buf_new(&body) : shared_buf_ref(known);
+	tally_buf_fini(&body);
+	if (err)
+		return entry_check(fs, c, n, &at, err);
+	if (!*out)
+		return tally_fail(&c->msg, TALLY_ENOMEM,
+		    "too much data is open on this mount; close some files");
+	if (attr.kind)
+		(*out)->attr = attr;
+	entry_update(fs, c, n, &(*out)->attr, false);
+	return 0;
+}
+
+static int entry_readlink(
+    struct fs *fs, struct caller *c, struct inode *n, struct tally_buf *out)
+{
+	struct shared_buf *known = content_cache_get(fs->content, n),
+			  *target = NULL;
+	int err = n->kind == TALLY_KIND_SYMLINK
+		      ? entry_read(fs, c, n, known, false, &target)
+		      : TALLY_EINVAL;
+
+	if (!err) {
+		content_cache_put(fs->content, n, target);
+		tally_buf_put(out, target->p, target->len);
+	}
+	shared_buf_unref(target);
+	shared_buf_unref(known);
+	return err;
+}
+
+/* Check with a quorum that n exists and, unless the kernel has just looked it
+ * up, that it still has its name. */
+static int verify_name(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct tally_attr attr;
+	struct remote_at at;
+	uint64_t since = 0;
+	int err = 0;
+
+	if (c->is_retry)
+		err = inode_address(fs->inodes, n, NULL, INODE_BY_NUMBER, &at);
+	else if (inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &at))
+		err =
+		    inode_address(fs->inodes, n, NULL, INODE_BY_LAST_NAME, &at);
+	else if (attr_cache_get(fs, n, &attr))
+		since = attr.revision;
+	at.ino = n->ino;
+	at.consistency = REMOTE_NEWEST;
+	if (!err)
+		err = remote_stat(fs->remote, c, &at, since, &attr);
+	if (!err)
+		entry_update(fs, c, n, &attr, false);
+	return entry_check(fs, c, n, &at, err);
+}
+
+int entry_open(struct fs *fs, struct caller *c, struct handle *h)
+{
+	struct inode *n = h->inode;
+	int err = 0;
+
+	if (h->flags & O_CREAT) {
+		inode_lock(n);
+		n->batch.creator =
+		    (h->flags & O_EXCL) && handle_is_writable(h) ? c->pid : 0;
+		inode_unlock(n);
+		return 0;
+	}
+	if (handle_is_writable(h) && !n->is_pending && !n->is_removed &&
+	    !c->only_looks)
+		err = verify_name(fs, c, n);
+	/* A removed file can be reopened through /proc/PID/fd. */
+	if (n->is_removed)
+		return c->is_retry && n->opens && !n->is_obsolete
+			   ? 0
+			   : TALLY_ESTALE;
+	return err;
+}
+
+int entry_rebind(
+    struct fs *fs, struct caller *c, struct inode *n, bool same_rights)
+{
+	struct tally_attr old, new;
+	struct remote_at at;
+	int err;
+
+	if (!n->is_removed || n->opens)
+		return TALLY_ESTALE;
+	attr_cache_last(n, &old);
+	err = inode_address(fs->inodes, n, NULL, INODE_BY_LAST_NAME, &at);
+	if (!err)
+		err = remote_stat(fs->remote, c, &at, 0, &new);
+	if (err)
+		return err == TALLY_ESTALE || err == TALLY_ENOTDIR
+			   ? TALLY_ENOTFOUND
+			   : err;
+	if (new.kind != n->kind ||
+	    (same_rights && (new.mode != old.mode || new.uid != old.uid ||
+				new.gid != old.gid)))
+		return TALLY_ESTALE;
+	content_cache_drop(fs->content, n);
+	inode_set_ino(fs->inodes, n, new.ino);
+	inode_retire(fs->inodes, n);
+	attr_cache_set(fs, n, &new, &c->seen, false);
+	return 0;
+}
+
+/* --- extended attributes */
+
+static bool has_prefix(const char *s, const char *prefix)
+{
+	return strncmp(s, prefix, strlen(prefix)) == 0;
+}
+
+int entry_getxattr(struct fs *fs, struct caller *c, struct inode *n,
+    const char *name, struct tally_buf *out)
+{
+	bool is_computed = name && has_prefix(name, "user.tally.");
+	struct tally_attr attr;
+	struct remote_at at;
+	int err = 0;
+
+	if (name && !has_prefix(name, "user."))
+		return TALLY_ENOTSUP;
+	if (n->is_pending ||
+	    ((attr_cache_get(fs, n, &attr) || (n->is_removed && n->opens)) &&
+		!attr.xattr_bytes && !is_computed))
+		return name ? TALLY_ENODATA : 0;
+	err = entry_address(fs, n, NULL, &at);
+	if (!err)
+		err = remote_getxattr(fs->remote, c, &at, name, out);
+	return entry_check(fs, c, n, &at, err);
+}
+
+int entry_setxattr(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_setxattr *x)
+{
+	struct remote_at at = {0};
+	int err;
+
+	if (!has_prefix(x->name, "user."))
+		return TALLY_ENOTSUP;
+	err = n->is_pending ? writeback_sync(fs, c, n) : 0;
+	if (!err)
+		err = entry_address(fs, n, NULL, &at);
+	if (!err)
+		err = remote_setxattr(fs->remote, c, &at, x);
+	if (!err)
+		attr_cache_note(fs, c, n, NULL, n->kind == TALLY_KIND_DIR);
+	if (err == TALLY_ETOOBIG) /* setxattr(2) specifies ENOSPC */
+		return tally_fail(&c->msg, TALLY_EFULL,
+		    "the extended attributes of an entry are limited to %d "
+		    "bytes",
+		    TALLY_XATTRS_MAX);
+	return entry_check(fs, c, n, &at, err);
+}
+
+const struct inode_ops entry_ops = {
+    .getattr = entry_getattr,
+    .setattr = entry_setattr,
+    .readlink = entry_readlink,
+    .getxattr = entry_getxattr,
+    .setxattr = entry_setxattr,
+    .rebind = entry_rebind,
+};

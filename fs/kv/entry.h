@@ -1,0 +1,71 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Operations common to all entries in keys/, cache/ and blobs/. Functions that
+ * match a member of struct inode_ops are described there.
+ */
+#ifndef TALLY_FS_KV_ENTRY_H
+#define TALLY_FS_KV_ENTRY_H
+
+#include "fs/core/handle.h"
+
+/* Symbolic links, FIFOs, sockets and devices. */
+extern const struct inode_ops entry_ops;
+
+/* Address n, or name in it, by inode number. Returns TALLY_ESTALE if n is known
+ * to be removed, and TALLY_ENOTFOUND if it is not stored yet. */
+int entry_address(struct fs *fs, struct inode *n, const char *name,
+    struct remote_at *out) TALLY_MUST_CHECK;
+/* Process the result of a request for n. If n was not found, detach it and
+ * return TALLY_ESTALE; otherwise return err. */
+int entry_check(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_at *at, int err) TALLY_MUST_CHECK;
+/* Find or create the inode for an entry from the response "seen", completing
+ * *where from attr. Returns a reference, or NULL as inode_enter() does. */
+struct inode *entry_enter(struct fs *fs, struct inode_where *where,
+    const struct tally_attr *attr, const struct caller_seen *seen);
+/* Record that this mount has changed n, with the result attr. */
+void entry_changed(struct fs *fs, const struct caller *c, struct inode *n,
+    const struct tally_attr *attr);
+
+/* Get n's current attributes, including batched changes. A removed entry has
+ * nlink 0 while it is open, and gives TALLY_ESTALE otherwise. */
+int entry_get_attr(struct fs *fs, struct caller *c, struct inode *n,
+    struct tally_attr *out) TALLY_MUST_CHECK;
+/* Fill *out from attr. With may_cache, the kernel can cache it while valid. */
+void entry_stat(struct fs *fs, struct inode *n, const struct tally_attr *attr,
+    bool may_cache, struct inode_stat *out);
+/* Get a reference to the stored content of n. "known" is an earlier version or
+ * NULL, and is returned if it is still current. */
+int entry_read(struct fs *fs, struct caller *c, struct inode *n,
+    struct shared_buf *known, bool needs_quorum,
+    struct shared_buf **out) TALLY_MUST_CHECK;
+
+/* The common start of opening a regular file. For writing, it verifies the name
+ * with a quorum, so that nothing is written to a file that was just replaced.
+ */
+int entry_open(
+    struct fs *fs, struct caller *c, struct handle *h) TALLY_MUST_CHECK;
+
+/* Programs such as tar create a file with O_EXCL and then set its times, owner
+ * and mode. These changes are batched until the first close. entry_commit_batch
+ * needs the I/O lock. */
+bool entry_has_batch(struct inode *n);
+void entry_end_batching(struct inode *n);
+int entry_commit_batch(
+    struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
+void entry_discard_batch(struct fs *fs, struct inode *n);
+
+int entry_getattr(
+    struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out);
+int entry_setattr(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_setattr *s);
+int entry_getxattr(struct fs *fs, struct caller *c, struct inode *n,
+    const char *name, struct tally_buf *out);
+int entry_setxattr(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_setxattr *x);
+int entry_rebind(
+    struct fs *fs, struct caller *c, struct inode *n, bool same_rights);
+/* A file's fsync operation. */
+int entry_fsync(struct fs *fs, struct caller *c, struct handle *h);
+
+#endif

@@ -1,0 +1,603 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "fs/kv/value.h"
+
+#include <string.h>
+#include <sys/param.h>
+
+#include "fs/core/attr_cache.h"
+#include "fs/core/content_cache.h"
+#include "fs/core/writeback.h"
+#include "fs/kv/entry.h"
+#include "fs/kv/prefetch.h"
+#include "fs/supervisor/supervisor.h"
+
+enum {
+	CACHED_WRITE_MAX =
+	    65536,           /* a larger value is copied only for readers */
+	CREATE_ATTEMPTS = 8, /* while other clients create and remove it */
+};
+
+/* --- reading */
+
+/* Return a reference to the newest version in memory, or NULL. */
+static struct shared_buf *newest_known(struct fs *fs, struct inode *n)
+{
+	struct shared_buf *cached = content_cache_get(fs->content, n);
+	struct shared_buf *best = cached;
+
+	inode_lock(n);
+	handle_each(h, n)
+	{
+		if (h->snapshot &&
+		    (!best || h->snapshot->attr.revision > best->attr.revision))
+			best = h->snapshot;
+	}
+	best = shared_buf_ref(best);
+	inode_unlock(n);
+	shared_buf_unref(cached);
+	return best;
+}
+
+int value_get(
+    struct fs *fs, struct caller *c, struct inode *n, struct shared_buf **out)
+{
+	struct shared_buf *known = newest_known(fs, n);
+	int err = entry_read(fs, c, n, known, false, out);
+
+	if (!err && *out != known)
+		content_cache_put(fs->content, n, *out);
+	shared_buf_unref(known);
+	return err;
+}
+
+/* Like value_get(), but also for a file that is not in the store. *out is NULL
+ * if such a file is empty. */
+static int get_open(
+    struct fs *fs, struct caller *c, struct inode *n, struct shared_buf **out)
+{
+	struct tally_attr attr;
+	int err;
+
+	*out = NULL;
+	err = n->is_pending ? 0 : value_get(fs, c, n, out);
+	if (*out || !n->is_removed)
+		return err;
+	*out = newest_known(fs, n);
+	attr_cache_last(n, &attr);
+	return *out || !attr.size
+		   ? 0
+		   : tally_fail(&c->msg, TALLY_EIO,
+			 "another client removed this file before it was read");
+}
+
+/* Return true if an O_TRUNC by thread pid, or by any with 0, is pending.
+ * n->lock is held. */
+static bool has_truncation(struct inode *n, int32_t pid)
+{
+	handle_each(h, n)
+	{
+		if (h->truncation == TRUNC_PENDING && (!pid || h->pid == pid))
+			return true;
+	}
+	return false;
+}
+
+/* n->lock is held. */
+static bool needs_current(const struct handle *h, uint64_t offset)
+{
+	if (!h->snapshot || h->is_outdated || handle_is_writable(h))
+		return true;
+	if (offset == 0)
+		return h->was_read ||
+		       (!h->was_sized && h->snapshot->attr.revision <
+					     h->inode->attr.last.revision);
+	return h->at_end && offset >= h->snapshot->len;
+}
+
+static int value_read(struct fs *fs, struct caller *c, struct handle *h,
+    uint64_t offset, size_t len, struct file_data *out)
+{
+	struct inode *n = h->inode;
+	struct shared_buf *current;
+	bool is_truncated, updates;
+	int err;
+
+	inode_lock(n);
+	is_truncated = has_truncation(n, handle_is_writable(h) ? 0 : h->pid);
+	updates = needs_current(h, offset);
+	inode_unlock(n);
+	if (is_truncated)
+		return 0;
+	if (updates) {
+		err = get_open(fs, c, n, &current);
+		if (err)
+			return err;
+		inode_lock(n);
+		if (current && (!h->snapshot || current->attr.revision >=
+						    h->snapshot->attr.revision))
+			handle_set_snapshot(h, current);
+		h->is_outdated = false;
+		inode_unlock(n);
+		shared_buf_unref(current);
+	}
+	return handle_read_snapshot(fs, c, h, offset, len, out);
+}
+
+static int value_getattr(
+    struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
+{
+	struct shared_buf *opened;
+	struct tally_attr attr;
+	bool may_cache;
+	int err = entry_get_attr(fs, c, n, &attr);
+
+	if (err)
+		return err;
+	opened = handle_just_opened(c, n);
+	may_cache = !opened || opened->len == attr.size;
+	if (!may_cache) {
+		attr.size = opened->len;
+		attr.mtime_ns = opened->attr.mtime_ns;
+	}
+	shared_buf_unref(opened);
+	/* Other readers see the old value until the truncation is stored. */
+	inode_lock(n);
+	may_cache = may_cache && !has_truncation(n, 0);
+	if (has_truncation(n, c->pid))
+		attr.size = 0;
+	inode_unlock(n);
+	entry_stat(fs, n, &attr, may_cache, out);
+	return 0;
+}
+
+/* --- changes, with the I/O lock held */
+
+/* A write, or a change of the size if body.p is NULL. */
+struct change {
+	enum remote_mode mode;
+	uint64_t offset; /* or the new size */
+	struct tally_bytes body;
+};
+
+/* Return the version that results from applying ch to old, which may be NULL.
+ */
+static struct shared_buf *patch(const struct shared_buf *old,
+    const struct change *ch, const struct tally_attr *attr)
+{
+	size_t size = (size_t)attr->size,
+	       kept =
+		   old && ch->mode != REMOTE_REPLACE ? MIN(old->len, size) : 0;
+	struct shared_buf *new;
+	struct tally_buf b;
+	uint8_t *p;
+
+	tally_buf_init(&b, SIZE_MAX);
+	p = size ? tally_buf_room(&b, size) : NULL;
+	if (p) {
+		if (kept)
+			memcpy(p, old->p, kept);
+		memset(p + kept, 0, size - kept);
+		if (ch->body.len)
+			memcpy(
+			    p + (ch->mode == REMOTE_AT ? ch->offset
+						       : size - ch->body.len),
+			    ch->body.p, ch->body.len);
+		b.len = size;
+	}
+	new = shared_buf_new(&b);
+	if (new)
+		new->attr = *attr;
+	return new;
+}
+
+static bool has_reader(struct inode *n)
+{
+	bool found = false;
+
+	inode_lock(n);
+	handle_each(h, n)
+	{
+		found |= (h->flags & O_ACCMODE) != O_WRONLY;
+	}
+	inode_unlock(n);
+	return found;
+}
+
+/* Show a new version, or NULL if it is not in memory, to n's handles. Other
+ * threads that read a replaced value finish the old one. */
+static void publish(const struct caller *c, struct inode *n,
+    const struct change *ch, struct shared_buf *new)
+{
+	inode_lock(n);
+	handle_each(h, n)
+	{
+		if (ch->mode == REMOTE_REPLACE && !n->is_removed &&
+		    !handle_is_writable(h) && h->pid != c->pid)
+			continue;
+		if (new)
+			handle_set_snapshot(h, new);
+		h->is_outdated = !new;
+	}
+	inode_unlock(n);
+}
+
+static int fail_too_large(struct fs *fs, struct caller *c)
+{
+	return tally_fail(&c->msg, TALLY_ETOOBIG,
+	    "a value is limited to %zu bytes (max_value_size); store larger "
+	    "files in blobs/",
+	    remote_max_value(fs->remote));
+}
+
+static int change_removed(
+    struct fs *fs, struct caller *c, struct inode *n, const struct change *ch)
+{
+	struct shared_buf *old, *new;
+	struct tally_attr attr;
+
+	attr_cache_last(n, &attr);
+	if (ch->mode == REMOTE_APPEND)
+		attr.size += ch->body.len;
+	else if (ch->mode == REMOTE_REPLACE || !ch->body.p ||
+		 ch->offset + ch->body.len > attr.size)
+		attr.size = ch->offset + ch->body.len;
+	if (attr.size > remote_max_value(fs->remote))
+		return fail_too_large(fs, c);
+	attr.revision++;
+	attr.mtime_ns = attr.ctime_ns = tally_clock_real_ns();
+	old = newest_known(fs, n);
+	new = patch(old, ch, &attr);
+	shared_buf_unref(old);
+	if (!new)
+		return TALLY_ENOMEM;
+	attr_cache_set_local(n, &attr);
+	publish(c, n, ch, new);
+	shared_buf_unref(new);
+	return 0;
+}
+
+static int send_change(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_at *at, const struct change *ch, struct tally_attr *out)
+{
+	struct remote_write w = {.mode = ch->mode,
+	    .offset = ch->offset,
+	    .body = ch->body,
+	    .creates = n->is_pending,
+	    .ino_seed = n->ino_seed};
+	struct shared_buf *padded = NULL;
+	struct tally_attr last;
+	int err;
+
+	attr_cache_last(n, &last);
+	w.perm = last.mode;
+	if (ch->mode == REMOTE_AT && !ch->body.p)
+		return remote_setattr(fs->remote, c, at,
+		    &(struct remote_setattr){
+			.set = REMOTE_SET_SIZE, .size = ch->offset},
+		    out);
+	if (ch->mode == REMOTE_REPLACE && ch->offset) {
+		padded = patch(NULL, ch,
+		    &(struct tally_attr){.size = ch->offset + ch->body.len});
+		if (!padded)
+			return TALLY_ENOMEM;
+		w.body = tally_bytes(padded->p, padded->len);
+	}
+	err = remote_write(fs->remote, c, at, &w, out);
+	shared_buf_unref(padded);
+	return err;
+}
+
+/* Another client has created the file that is pending here. Continue with that
+ * one if its mode would have let the creator open it. */
+static int adopt(
+    struct fs *fs, struct caller *c, struct inode *n, struct remote_at *at)
+{
+	unsigned wanted = S_IWOTH | (has_reader(n) ? S_IROTH : 0);
+	struct tally_attr mine, theirs;
+	struct stat st;
+	int err;
+
+	at->consistency = REMOTE_NEWEST;
+	err = remote_stat(fs->remote, c, at, 0, &theirs);
+	if (err)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	if (theirs.kind != TALLY_KIND_FILE)
+		return TALLY_EEXIST;
+	attr_cache_last(n, &mine);
+	attr_to_stat(fs, &theirs, &st);
+	st.st_mode >>= st.st_uid == mine.uid ? 6 : st.st_gid == c->gid ? 3 : 0;
+	if (mine.uid != 0 && (st.st_mode & wanted) != wanted)
+		return tally_fail(&c->msg, TALLY_EACCES,
+		    "another user has just created this file, and its mode "
+		    "does not permit the write");
+	inode_set_ino(fs->inodes, n, theirs.ino);
+	attr_cache_set(fs, n, &theirs, &c->seen, false);
+	return 0;
+}
+
+/* Store a pending file with ch as its content, or adopt an existing one. */
+static int create(struct fs *fs, struct caller *c, struct inode *n,
+    const struct change *ch, struct tally_attr *out)
+{
+	struct remote_at at;
+	struct inode *dir;
+	int err = inode_address(fs->inodes, n, NULL, INODE_BY_LAST_NAME, &at);
+
+	if (!err)
+		err = send_change(fs, c, n, &at, ch, out);
+	if (err == TALLY_EEXIST)
+		return adopt(fs, c, n, &at);
+	if (err == TALLY_ESTALE)
+		return tally_fail(&c->msg, TALLY_ENOTFOUND,
+		    "another client has removed the directory of this new "
+		    "file");
+	if (err)
+		return err;
+	inode_set_ino(fs->inodes, n, out->ino);
+	n->name_revision = out->revision;
+	dir = inode_parent(fs->inodes, n);
+	attr_cache_touch_dir(dir, out->revision, out->ctime_ns);
+	inode_put(fs->inodes, dir);
+	return 0;
+}
+
+/* Returns TALLY_ESTALE if n turns out to be removed. */
+static int change_stored(
+    struct fs *fs, struct caller *c, struct inode *n, const struct change *ch)
+{
+	struct tally_attr attr = {0};
+	struct shared_buf *old, *new = NULL;
+	struct remote_at at;
+	int err = 0;
+
+	for (int i = 0; !err && n->is_pending; i++)
+		err = i < CREATE_ATTEMPTS ? create(fs, c, n, ch, &attr)
+					  : TALLY_EBUSY;
+	if (!err && !(attr.revision && attr.ino == n->ino)) {
+		err = entry_address(fs, n, NULL, &at);
+		if (!err)
+			err = send_change(fs, c, n, &at, ch, &attr);
+		err = entry_check(fs, c, n, &at, err);
+	}
+	if (err)
+		return err == TALLY_ETOOBIG ? fail_too_large(fs, c) : err;
+	entry_changed(fs, c, n, &attr);
+	old = newest_known(fs, n);
+	if ((attr.size <= CACHED_WRITE_MAX || has_reader(n)) &&
+	    (ch->mode == REMOTE_REPLACE ||
+		(old && old->attr.version + 1 == attr.version)))
+		new = patch(old, ch, &attr);
+	content_cache_put(fs->content, n, new);
+	publish(c, n, ch, new);
+	shared_buf_unref(new);
+	shared_buf_unref(old);
+	return 0;
+}
+
+/* Update the truncations of n's handles after a change by "writer", or by a
+ * commit if that is NULL. Concurrent replacements each remain atomic. */
+static void settle_truncations(struct fs *fs, struct inode *n,
+    struct handle *writer, bool replaces, int err)
+{
+	bool is_abandoned;
+
+	inode_lock(n);
+	replaces = replaces && (!writer || writer->truncation);
+	handle_each(h, n)
+	{
+		if (err && h->truncation == TRUNC_PENDING &&
+		    (!writer || h == writer))
+			h->truncation = TRUNC_REFUSED;
+		else if (!err && h->truncation)
+			h->truncation = replaces && h != writer
+					    ? TRUNC_SUPERSEDED
+					    : TRUNC_NONE;
+		else
+			continue;
+		h->note->unstored = h->truncation == TRUNC_REFUSED;
+	}
+	is_abandoned = n->is_pending && !has_truncation(n, 0);
+	inode_unlock(n);
+	if (is_abandoned)
+		(void)inode_detach(fs->inodes, n, 0);
+}
+
+/* Apply a change, merged with any truncation that is waiting for it. Unless
+ * may_be_removed, a removed file gives TALLY_ESTALE. */
+static int change(struct fs *fs, struct caller *c, struct inode *n,
+    struct handle *writer, struct change ch, bool may_be_removed)
+{
+	enum handle_truncation own;
+	int err = entry_commit_batch(fs, c, n);
+
+	inode_lock(n);
+	own = writer ? writer->truncation : TRUNC_NONE;
+	if (n->is_pending || has_truncation(n, 0) || own == TRUNC_REFUSED ||
+	    (own == TRUNC_SUPERSEDED && ch.mode == REMOTE_AT && ch.offset == 0))
+		ch.mode = REMOTE_REPLACE;
+	inode_unlock(n);
+	if (!err && ch.offset + ch.body.len > TALLY_VALUE_HARD_MAX)
+		err = fail_too_large(fs, c);
+	if (!err)
+		err =
+		    n->is_removed ? TALLY_ESTALE : change_stored(fs, c, n, &ch);
+	if (err == TALLY_ESTALE && may_be_removed && n->is_removed &&
+	    !n->is_obsolete)
+		err = change_removed(fs, c, n, &ch);
+	if (writer || err != TALLY_EINTR)
+		settle_truncations(
+		    fs, n, writer, ch.mode == REMOTE_REPLACE, err);
+	return err;
+}
+
+static int value_write(
+    struct fs *fs, struct caller *c, struct handle *h, struct file_write *w)
+{
+	struct change ch = {w->appends ? REMOTE_APPEND : REMOTE_AT,
+	    w->appends ? 0 : w->offset, w->bytes};
+	int err = inode_begin_io(c, h->inode);
+
+	if (err)
+		return err;
+	err = change(fs, c, h->inode, h, ch, true);
+	inode_end_io(h->inode);
+	return err;
+}
+
+static int value_truncate(
+    struct fs *fs, struct caller *c, struct inode *n, uint64_t size)
+{
+	/* If it was removed just now, the caller may have meant the name. */
+	return change(fs, c, n, NULL,
+	    (struct change){.mode = REMOTE_AT, .offset = size}, n->is_removed);
+}
+
+static int value_commit(struct fs *fs, struct caller *c, struct inode *n)
+{
+	bool truncates;
+	int err;
+
+	inode_lock(n);
+	truncates = has_truncation(n, 0);
+	inode_unlock(n);
+	if (!truncates)
+		return entry_commit_batch(fs, c, n);
+	err = change(
+	    fs, c, n, NULL, (struct change){.mode = REMOTE_REPLACE}, true);
+	(void)fs->invalidate(n->id, false);
+	return err;
+}
+
+static void value_retain(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct shared_buf *current;
+
+	if (n->is_pending || !has_reader(n) || value_get(fs, c, n, &current))
+		return;
+	/* A reader in the middle of an older version still finishes that. */
+	inode_lock(n);
+	handle_each(h, n)
+	{
+		if (!h->was_read || h->at_end || h->is_outdated ||
+		    handle_is_writable(h))
+			handle_set_snapshot(h, current);
+	}
+	inode_unlock(n);
+	shared_buf_unref(current);
+}
+
+static bool value_refresh(struct fs *fs, struct handle *locked)
+{
+	struct inode *n = locked->inode;
+	struct tally_attr attr;
+
+	inode_lock(n);
+	handle_each(h, n)
+	{
+		h->is_outdated |= h->pid == locked->pid;
+	}
+	inode_unlock(n);
+	return attr_cache_take_foreign(n) || !attr_cache_get(fs, n, &attr);
+}
+
+/* --- opening and closing */
+
+static bool is_truncating(struct handle *h)
+{
+	bool is;
+
+	inode_lock(h->inode);
+	is = h->truncation == TRUNC_PENDING;
+	inode_unlock(h->inode);
+	return is;
+}
+
+static int value_flush(
+    struct fs *fs, struct caller *c, struct handle *h, uint64_t owner)
+{
+	(void)owner;
+	entry_end_batching(h->inode);
+	if (entry_has_batch(h->inode) ||
+	    (is_truncating(h) && handle_is_last_close(fs, c, h)))
+		return writeback_sync(fs, c, h->inode);
+	return 0;
+}
+
+static int value_release(struct fs *fs, struct caller *c, struct handle *h)
+{
+	struct inode *n = h->inode;
+	int err;
+
+	if (!handle_is_writable(h))
+		return 0;
+	entry_end_batching(n);
+	if (!is_truncating(h) && !entry_has_batch(n))
+		return 0;
+	err = inode_begin_io(c, n);
+	if (err)
+		return err;
+	if (is_truncating(h) || entry_has_batch(n))
+		err = writeback_commit(fs, c, n);
+	if (err && entry_has_batch(n))
+		writeback_discard(fs, n, err);
+	inode_end_io(n);
+	return err;
+}
+
+static const struct file_ops value_file_ops = {
+    .read = value_read,
+    .write = value_write,
+    .flush = value_flush,
+    .fsync = entry_fsync,
+    .release = value_release,
+};
+
+static int value_open(struct fs *fs, struct caller *c, struct handle *h)
+{
+	struct inode *n = h->inode;
+	struct shared_buf *first = NULL;
+	struct tally_attr attr;
+	int err = entry_open(fs, c, h);
+
+	if (err)
+		return err;
+	h->ops = &value_file_ops;
+	if (n->is_pending ? handle_is_writable(h) && (h->flags & O_TRUNC)
+			  : (h->flags & (O_TRUNC | O_CREAT)) == O_TRUNC) {
+		h->truncation = TRUNC_PENDING;
+		h->note->unstored = true;
+	} else if ((h->flags & O_CREAT) && !n->is_pending) {
+		attr_cache_last(n, &attr);
+		first = attr.size
+			    ? NULL
+			    : shared_buf_copy(tally_bytes(NULL, 0), &attr);
+	} else if ((h->flags & O_ACCMODE) != O_WRONLY) {
+		/* Fetch it now, so that it survives a removal. */
+		prefetch_read(fs, c, n);
+		err = n->is_removed || n->is_pending
+			  ? get_open(fs, c, n, &first)
+			  : value_get(fs, c, n, &first);
+		if (err == TALLY_ESTALE && c->is_retry && n->opens &&
+		    !n->is_obsolete)
+			err = get_open(fs, c, n, &first);
+	}
+	handle_set_snapshot(h, first);
+	shared_buf_unref(first);
+	return err;
+}
+
+const struct inode_ops value_ops = {
+    .getattr = value_getattr,
+    .setattr = entry_setattr,
+    .getxattr = entry_getxattr,
+    .setxattr = entry_setxattr,
+    .open = value_open,
+    .rebind = entry_rebind,
+    .truncate = value_truncate,
+    .commit = value_commit,
+    .discard = entry_discard_batch,
+    .retain = value_retain,
+    .refresh = value_refresh,
+};
