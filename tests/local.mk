@@ -18,6 +18,7 @@ dist_check_SCRIPTS += \
 	tests/integ/blobs_cluster.sh \
 	tests/integ/blobs_leave.sh \
 	tests/integ/cache.sh \
+	tests/integ/callers.sh \
 	tests/integ/check_config.sh \
 	tests/integ/cli.sh \
 	tests/integ/clocks.sh \
@@ -25,6 +26,7 @@ dist_check_SCRIPTS += \
 	tests/integ/configure.sh \
 	tests/integ/events.sh \
 	tests/integ/failover.sh \
+	tests/integ/full_store.sh \
 	tests/integ/hostile.sh \
 	tests/integ/fd_limit.sh \
 	tests/integ/identity.sh \
@@ -65,6 +67,7 @@ EXTRA_DIST += \
 	tests/guides/begin \
 	tests/guides/newcomer \
 	tests/integ/api.py \
+	tests/integ/callers.py \
 	tests/integ/hostile.py \
 	tests/integ/nodes.sh \
 	tests/integ/lib.sh \

@@ -4,11 +4,14 @@ import json
 import os
 import sys
 
-from sock import RAW, Connection
+from sock import RAW, V1, Connection
 
 JSON = "application/json"
 
 FAR = b"2262-04-11T23:47:16.854Z"  # the latest time that fits in 64 bits
+FORM = b"".join(
+    b'--x\r\nContent-Disposition: form-data; name=%s\r\n\r\na\r\n' % name
+    for name in (b'"key"', b'"blob"', b'"more"; filename="f"')) + b"--x--\r\n"
 
 # Method, target, body and headers; expected status and part of the response.
 CASES = [
@@ -65,7 +68,36 @@ CASES = [
     ("POST", "fs/write?path=a&revision=1", b"2", {"If_Match": '"4"'}, 400,
      b"TALLY_EINVAL"),
     ("GET", "get?key=a", None, {}, 200, b'{"data":"1"}'),
+    ("POST", "cas", b'{"key":"a","old_value":"1","revision":9,"new_value":"2"}',
+     {"Content_Type": JSON}, 400, b"conflict"),
+    ("POST", "txn", b'{"compare":[{"key":"a","value":"1","revision":9}]}',
+     {"Content_Type": JSON}, 400, b"compare, element 1"),
+    ("GET", "get?key=a&revision=1", None, {}, 400, b"revision"),
+    # An argument that would have no effect is rejected.
+    ("POST", "fs/write?path=a&offset=1", b"2", {}, 400, b"mode=at"),
+    ("POST", "fs/write?path=a&ttl=1", b"2", {}, 400, b"setattr=1"),
+    ("POST", "txn", b'{"then":[{"op":"delete","key":"a","value":"2"}]}',
+     {"Content_Type": JSON}, 400, b"value"),
+    ("POST", "set", b'{"key":"a","value":"2","value_base64":"Mg=="}',
+     {"Content_Type": JSON}, 400, b"more than once"),
+    ("POST", "set?key=a&value=2", b"3", {}, 400, b"more than once"),
+    ("POST", "blob/commit?size=0&ttl=1", b"", {}, 400, b"ttl"),
+    ("POST", "blob/set", FORM, {"Content_Type": "multipart/form-data; boundary=x"},
+     400, b"second file"),
+    ("GET", "get?key=a", None, {}, 200, b'{"data":"1"}'),
+    # A blob's TTL saturates, too.
+    ("POST", "blob/set?key=far&ttl=18446744073709552", b"1", {}, 200, b""),
+    ("GET", "fs/xattr?space=blobs&path=far&name=user.tally.expires_at", None, {},
+     200, FAR),
+    # Escapes are decoded, in names as well.
+    ("POST", "set", rb'{"k\u0065y":"esc","value":"\u00e9\ud83d\ude00\/"}',
+     {"Content_Type": JSON}, 200, b""),
+    ("GET", "get?key=esc", None, {"Accept": RAW}, 200, "\u00e9\U0001f600/".encode()),
+    ("POST", "set", rb'{"key":"esc","value":"\ud83d"}', {"Content_Type": JSON}, 400,
+     b"surrogate"),
     # Numbers use all 64 bits.
+    ("POST", "bump", b'{"key":"m","value":9007199254740993}',
+     {"Content_Type": JSON}, 200, b'"data":"9007199254740993"'),
     ("POST", "bump", b'{"key":"n","value":"9223372036854775807"}',
      {"Content_Type": JSON}, 200, b'"data":"9223372036854775807"'),
     ("POST", "bump", b'{"key":"n","value":"9223372036854775808"}',
@@ -96,6 +128,14 @@ def check_limits(c):
                       {"Content_Type": JSON}, 200,
                       b'"max_limits":{"bytes_on_disk":0,"entries":%d,'
                       % limits["entries"]))
+
+
+def check_binary_type(c):
+    c.request("POST", V1 + "fs/write?path=a", b"1", {"Accept": RAW})
+    response = c.getresponse()
+    response.read()
+    if response.headers["Content-Type"] != RAW:
+        sys.exit(f"binary attributes have type {response.headers['Content-Type']}")
 
 
 # (uid, gid) of another user who may use the socket
@@ -136,6 +176,7 @@ def main(path):
     for case in CASES:
         check(c, case)
     check_limits(c)
+    check_binary_type(c)
     if os.geteuid() == 0:
         check_other(path)
 

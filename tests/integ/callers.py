@@ -1,0 +1,258 @@
+# SPDX-License-Identifier: Apache-2.0
+# callers.py SOCKET AUDIT_LOG: see callers.sh.
+import json
+import os
+import sys
+import time
+
+from sock import V1, Connection
+
+SOCKET, AUDIT_LOG = sys.argv[1:]
+BACKUP_GROUP = 4000
+
+
+class Client:
+    """A connection by some user, with headers for all its requests."""
+
+    def __init__(self, uid=0, groups=(), **headers):
+        self.uid, self.groups = uid, groups
+        self.headers = {k.replace("_", "-"): v for k, v in headers.items()}
+        self.connection = self.connect()
+
+    def connect(self):
+        c = Connection(SOCKET, timeout=60)
+        os.setgroups(self.groups)
+        os.setegid(self.uid)
+        os.seteuid(self.uid)
+        c.connect()
+        os.seteuid(0)
+        os.setegid(0)
+        return c
+
+    def ask(self, method, target, body=None, fails=None, **headers):
+        """Return the JSON response. `fails` is the expected error code."""
+        self.connection.request(
+            method, V1 + target, json.dumps(body) if isinstance(body, dict) else body,
+            {**self.headers, **{k.replace("_", "-"): v for k, v in headers.items()}})
+        response = self.connection.getresponse()
+        result = json.loads(response.read())
+        code = result["code"] if response.status >= 400 else None
+        assert code == (fails and "TALLY_" + fails), (method, target, body, result)
+        return result
+
+    def get(self, target, **options):
+        return self.ask("GET", target, **options)
+
+    def post(self, target, body=None, **options):
+        return self.ask("POST", target, body, **options)
+
+    def stream(self, target):
+        c = self.connect()
+        c.request("GET", V1 + target, None, self.headers)
+        response = c.getresponse()
+        assert response.status == 200, response.read()
+        return (json.loads(line) for line in response)
+
+
+root = Client()
+user = Client(X_Tally_Caller="1000:1000:2000")
+
+
+def write(path, perm, data="1", owner=""):
+    return root.post(f"fs/write?path={path}&perm={perm}{owner}", data)
+
+
+def owner(path):
+    attr = root.get(f"fs/stat?path={path}")
+    return attr["uid"], attr["gid"]
+
+
+def audit_line(**fields):
+    deadline = time.monotonic() + 60
+    while time.monotonic() < deadline:
+        with open(AUDIT_LOG) as log:
+            for line in log:
+                if line.endswith("\n") and fields.items() <= json.loads(line).items():
+                    return json.loads(line)
+        time.sleep(0.02)
+    sys.exit(f"the audit log has no line with {fields}")
+
+
+def test_writes_follow_modes():
+    root.post("fs/mkdir?path=w")
+    write("w/own", 600, owner="&uid=1000")
+    write("w/group", 660, owner="&gid=2000")
+    write("w/public", 644)
+    write("w/secret", 600)
+    for key in "w/own", "w/group":
+        user.post("cas", {"key": key, "old_value": "1", "new_value": "2"})
+        assert user.post("bump", {"key": key, "value": 1})["data"] == "3"
+    user.post("bump", {"key": "w/public", "value": 1}, fails="EACCES")
+    user.post("setnx", {"key": "w/new", "value": "1"}, fails="EACCES")
+    user.post("cad", {"key": "w/own", "old_value": "3"}, fails="EACCES")
+    user.post("txn", {"then": [{"op": "bump", "key": "w/own", "value": 1},
+                               {"op": "set", "key": "w/public", "value": "x"}]},
+              fails="EACCES")
+    assert root.get("get?key=w/own")["data"] == "3"
+    # Neither a comparison nor a read within a transaction reveals a value.
+    user.post("txn", {"compare": [{"key": "w/secret", "value": "1"}]}, fails="EACCES")
+    result = user.post("txn", {"then": [{"op": "get", "key": "w/secret"}]})
+    assert result["results"][0]["code"] == "TALLY_EACCES"
+    user.post("fs/write?path=w/public", "2", X_Tally_Modes="checked")
+    user.post("fs/setattr?path=w/public&uid=0", X_Tally_Modes="checked", fails="EPERM")
+
+
+def test_reads_follow_modes():
+    root.post("fs/mkdir?path=r/closed&perm=700")
+    write("r/closed/x", 644)
+    write("r/public", 644)
+    write("r/secret", 600)
+    user.get("get?key=r/public")
+    user.get("fs/stat?path=r/secret")
+    for target in ("get?key=r/secret", "fs/read?path=r/secret", "get?key=r/closed/x",
+                   "get?key=r/closed/missing", "fs/list?path=r/closed",
+                   "fs/xattr?path=r/secret&name=user.tally.hash"):
+        user.get(target, fails="EACCES")
+    assert user.get("iterate/prefix?prefix=r/")["data"] == ["r/public", "r/secret"]
+    entries = user.get("iterate/prefix?prefix=r/&values=1")["data"]
+    assert [e["key"] for e in entries] == ["r/public"]
+    entries = user.get("fs/list?path=r&values_max=10")["entries"]
+    assert [e["name"] for e in entries if "data" in e] == ["public"]
+
+
+def test_watches_follow_modes():
+    start = root.post("fs/mkdir?path=v")["revision"]
+    for name, perm in ("closed", 700), ("unlisted", 711), ("removed", 700):
+        root.post(f"fs/mkdir?path=v/{name}&perm={perm}")
+        write(f"v/{name}/x", 644)
+    write("v/secret", 600)
+    root.post("fs/unlink?path=v/removed/x")
+    root.post("fs/rmdir?path=v/removed")
+    write("v/implicit/x", 644)
+    root.post("fs/unlink?path=v/implicit/x")
+    write("v/closed/y", 644)
+    root.post("fs/rename?from=v/closed/y&to=v/moved")
+    write("v/end", 644)
+    seen = []
+    for line in user.stream(f"watch?prefix=v/&from={start}"):
+        seen.append((line["op"], line["key"], line.get("from")))
+        if line["key"] == "v/end":
+            break
+    assert seen == [
+        ("mkdir", "v/closed", None), ("mkdir", "v/unlisted", None),
+        ("mkdir", "v/removed", None), ("rmdir", "v/removed", None),
+        ("set", "v/implicit/x", None), ("delete", "v/implicit/x", None),
+        ("rename", "v/moved", "v/moved"), ("set", "v/end", None)], seen
+    # A name that the user already knows needs no permission to list.
+    line = next(user.stream(f"watch?prefix=v/unlisted/x&from={start}"))
+    assert line["key"] == "v/unlisted/x"
+
+
+def test_events_follow_modes():
+    root.post("events?perm=644", {"topic": "news", "data": 1})
+    user.post("events", {"topic": "news", "data": 2}, fails="EACCES")
+    subscription = user.stream("events/subscribe?topic=news&from=0")
+    assert next(subscription)["data"] == 1
+    root.post("fs/setattr?space=events&path=news&perm=600")
+    root.post("events", {"topic": "news", "data": "secret"})
+    assert next(subscription)["op"] == "ended"
+    user.get("events?topic=news", fails="EACCES")
+
+
+def test_new_entries_belong_to_the_caller():
+    root.post("fs/mkdir?path=o&perm=777")
+    user.post("setnx", {"key": "o/a/b/key", "value": "1"})
+    Client(1001).post("set", {"key": "o/c/key", "value": "1"})
+    assert owner("o/a") == owner("o/a/b") == owner("o/a/b/key") == (1000, 1000)
+    assert owner("o/c") == (1001, 1001)
+    ino = root.get("fs/stat?path=o/a/b")["ino"]
+    user.post(f"fs/rename?at={ino}&from=key&to_at={ino}&to=renamed")
+    line = audit_line(op="rename", path="o/a/b/key", to_path="o/a/b/renamed")
+    assert line["uid"] == 1000
+    root.post("fs/setattr?path=o/c/key&uid=7")
+    assert audit_line(op="setattr", path="o/c/key")["uid"] == 0
+
+
+def test_a_caller_gains_nothing():
+    root.post("fs/mkdir?path=g&perm=777")
+    for claim in "0:0", "1000:1000", f"1001:0:{BACKUP_GROUP}":
+        impostor = Client(1001, X_Tally_Caller=claim)
+        impostor.post("backups", fails="EPERM")
+        path = "g/" + claim.split(":")[0]
+        impostor.post(f"fs/write?path={path}", "x")
+        assert owner(path) == (1001, 1001)
+        assert audit_line(path=path)["uid"] == 1001
+        impostor.post(f"fs/mknod?path={path}.dev&type=char&rdev=259", fails="EPERM")
+        impostor.post(f"fs/setattr?path={path}&gid=0", fails="EPERM")
+    write("g/program", 755)
+    Client(1001, X_Tally_Caller="0:0").post(
+        "fs/setattr?path=g/program&perm=4755", fails="EPERM")
+    user.post("admin/reload", X_Tally_Modes="checked", fails="EPERM")
+    user.post("fs/mknod?path=g/null&type=char&rdev=259", fails="EPERM")
+    assert user.post("fs/mknod?path=g/fifo&type=fifo")["type"] == "fifo"
+    assert root.post("fs/mknod?path=g/null&type=char&rdev=259")["rdev"] == 259
+    root.post("admin/config", {"name": "socket_role", "value": "readonly"})
+    user.post("fs/write?path=g/late", "x", X_Tally_Modes="checked", fails="EPERM")
+    root.post("admin/config", {"name": "socket_role", "value": "readwrite"})
+
+
+def test_backup_group():
+    user.post("backups", fails="EPERM")
+    for member in (Client(1002, [BACKUP_GROUP]),
+                   Client(X_Tally_Caller=f"1002:1002:{BACKUP_GROUP}")):
+        backup = "backups/" + member.post("backups")["id"]
+        assert member.get(backup + "/verify")["ok"]
+        member.get(backup + "/data", fails="EPERM")
+        member.ask("DELETE", backup, fails="EPERM")
+        member.get("admin/api/list", fails="EPERM")
+    assert audit_line(event="admin", route=V1 + "backups")["uid"] == 1002
+
+
+def test_inodes_respect_prefix_and_tenant():
+    key = root.post("admin/api/create", {"key_name": "k", "prefix": "i/app/"})["key"]
+    keyed = Client(Authorization=key)
+    stranger = Client(X_Tally_Tenant="other")
+    stranger.post("set", {"key": "x", "value": "1"})
+    parent = root.post("fs/mkdir?path=i")["ino"]
+    inside, outside = write("i/app/a", 644)["ino"], write("i/private", 644)["ino"]
+    root.post("fs/rename?from=i/app/a&to=i/app/b")
+    keyed.post(f"fs/write?at={inside}&mode=append", "2")
+    assert keyed.get(f"fs/read?at={parent}&path=app/b")["data"] == "12"
+    assert [e["name"] for e in keyed.get(f"fs/list?at={parent}")["entries"]] == ["app"]
+    for client, code in (keyed, "EPERM"), (stranger, "ESTALE"):
+        for result in (client.get(f"fs/read?at={outside}", fails=code),
+                       client.get(f"fs/stat?at={outside}", fails=code),
+                       client.post(f"fs/write?at={outside}", "x", fails=code),
+                       client.post(f"fs/unlink?at={outside}", fails=code),
+                       client.post(f"fs/rename?at={inside}&to_at={parent}&to=out",
+                                   fails=code)):
+            assert "private" not in result["error"]
+    assert root.get("get?key=i/private")["data"] == "1"
+    root.post(f"fs/unlink?at={inside}")
+    keyed.post(f"fs/write?at={inside}", "x", fails="ESTALE")
+
+
+def test_fences():
+    grant = root.post("lock/acquire", {"key": "f/lock", "ttl": 300})
+    session = grant["session"]
+    fence = f"{session}:{grant['ino']}:{grant['fence']}"
+    writes = [("set", {"key": "f/n", "value": "1"}), ("fs/write?path=f/n", "1"),
+              ("txn", {"then": [{"op": "bump", "key": "f/n", "value": 1}]}),
+              ("blob/set?key=f", "1"), ("events", {"topic": "f", "data": 1})]
+    for target, body in writes:
+        root.post(target, body, X_Tally_Fence=fence)
+    root.post("lock/release", {"session": session, "key": "f/lock"})
+    root.post("lock/acquire", {"session": session, "key": "f/lock"})  # a new grant
+    for target, body in writes:
+        root.post(target, body, X_Tally_Fence=fence, fails="ESESSION")
+    assert root.get("get?key=f/n")["data"] == "2"
+    root.post(*writes[0], X_Tally_Fence=session)
+    root.post("lock/release", {"session": session})
+    root.post(*writes[0], X_Tally_Fence=session, fails="ESESSION")
+    for malformed in "0", "x", "1:", "1:2:3:4":
+        root.post(*writes[0], X_Tally_Fence=malformed, fails="EINVAL")
+
+
+for name, test in list(globals().items()):
+    if name.startswith("test_"):
+        test()
