@@ -225,10 +225,10 @@ static int blob_stream(
 
 	do {
 		was = o->done;
-		err = tally_stream(c->t, request, on_part, o, &c->a);
+		err = tally_stream(c->t, request, on_part, o, &c->response);
 		if (!request->if_match)
-			(void)snprintf(
-			    etag, sizeof(etag), "\"%" PRIu64 "\"", c->a.etag);
+			(void)snprintf(etag, sizeof(etag), "\"%" PRIu64 "\"",
+			    c->response.etag);
 		(void)snprintf(
 		    range, sizeof(range), "bytes=%" PRIu64 "-", o->done);
 		request->if_match = etag;
@@ -247,14 +247,14 @@ int cli_blob_get(struct cli *c)
 	if (o.path && strcmp(o.path, "-") == 0)
 		o.path = NULL;
 	call_put_text(&c->call, "key", c->args[0]);
-	err = call_encode(&c->call, &request, &c->a.error);
+	err = call_encode(&c->call, &request, &c->response.error);
 	if (!err)
 		err = blob_stream(c, &request, &o);
 	err = out_close(&o, err);
 	if (!err)
 		return CLI_DONE;
 	return cli_fail(c, o.sys && o.path ? o.path : c->args[0], err,
-	    o.sys ? strerror(o.sys) : c->a.error.text);
+	    o.sys ? strerror(o.sys) : c->response.error.text);
 }
 
 /* --- verify */

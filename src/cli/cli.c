@@ -235,7 +235,7 @@ void cli_fini(struct cli *c)
 {
 	tally_close(c->t);
 	call_fini(&c->call);
-	tally_response_fini(&c->a);
+	tally_response_fini(&c->response);
 	cJSON_Delete(c->json);
 	tally_buf_fini(&c->input);
 	*c = (struct cli){0};

@@ -113,13 +113,13 @@ struct cli {
 	char **tail;         /* for has_tail; NULL-terminated */
 	const char *subject; /* what error messages are about; may be NULL */
 
-	struct tally *t;         /* NULL in offline commands */
-	const char *tenant;      /* from -t or TALLY_TENANT; may be NULL */
-	struct call call;        /* the next request */
-	struct tally_response a; /* the last response */
-	cJSON *json;             /* cached by cli_json */
-	struct tally_buf input;  /* standard input, once it has been read */
-	const char *id;          /* idempotency key of the last request */
+	struct tally *t;    /* NULL in offline commands */
+	const char *tenant; /* from -t or TALLY_TENANT; may be NULL */
+	struct call call;   /* the next request */
+	struct tally_response response; /* the last response */
+	cJSON *json;                    /* cached by cli_json */
+	struct tally_buf input; /* standard input, once it has been read */
+	const char *id;         /* idempotency key of the last request */
 	char random_id[CLI_ID_LEN];
 
 	tally_msec wait_ms; /* when the current wait began */
@@ -192,20 +192,17 @@ void cli_begin(struct cli *c, const char *op_name);
 const char *cli_random_id(struct cli *c);
 /* Set the argument "space" of c->call; 0 leaves the default. */
 void cli_put_space(struct cli *c, enum tally_space space);
-/* Send c->call and store the response in c->a. settings supplies the fields
- * that call_encode does not, or a raw body, and may be NULL. A write to a key
- * gets --id and TALLY_FENCE, unless settings has its own idempotency key.
+/* Send c->call and store the response in c->response. settings supplies the
+ * fields that call_encode does not, or a raw body, and may be NULL. A write to
+ * a key gets --id and TALLY_FENCE, unless settings has its own idempotency key.
  * cli_request reports no error; it returns a TALLY_E* code and sets
- * c->a.error. */
+ * c->response.error. */
 int cli_request(
     struct cli *c, const struct tally_request *settings) TALLY_MUST_CHECK;
 int cli_send(struct cli *c, const struct tally_request *settings);
 /* Return the last response as JSON, or NULL if it is not JSON. The result is
  * valid until the next request. */
 const cJSON *cli_json(struct cli *c);
-/* Return a parsed copy of the last response, to be freed with cJSON_Delete. If
- * it is not JSON, report that, set *out_status and return NULL. */
-cJSON *cli_answer_json(const struct cli *c, int *out_status);
 /* Print the last response as the command and --json specify. */
 int cli_print_response(struct cli *c);
 /* Send c->call and print the response. This is the default command. */

@@ -233,13 +233,13 @@ static int doctor_get(struct doctor *x, const char *target)
 	return tally_do(x->c->t,
 	    &(struct tally_request){
 		.method = "GET", .target = target, .once = true},
-	    &x->c->a);
+	    &x->c->response);
 }
 
 /* Fetch a JSON document, which the caller frees, or warn and return NULL. */
 static cJSON *doctor_fetch(struct doctor *x, const char *target)
 {
-	const struct tally_response *a = &x->c->a;
+	const struct tally_response *a = &x->c->response;
 	int err = doctor_get(x, target);
 	cJSON *json =
 	    err ? NULL
@@ -359,15 +359,15 @@ static void doctor_daemon(struct doctor *x)
 {
 	int err = doctor_get(x, "/readyz");
 
-	if (err && x->c->a.status < 500) {
+	if (err && x->c->response.status < 500) {
 		doctor_report(x, DOCTOR_FAIL, "no daemon can be reached: %s",
-		    x->c->a.error.text);
+		    x->c->response.error.text);
 		return;
 	}
 	if (err)
 		doctor_report(x, DOCTOR_FAIL,
 		    "the daemon is not ready: %s (see `tally cluster`)",
-		    x->c->a.error.text);
+		    x->c->response.error.text);
 	else
 		doctor_report(x, DOCTOR_OK, "the daemon is ready");
 	doctor_cluster(x);

@@ -76,7 +76,8 @@ static void list_print_long(const struct tally_attr *a)
 
 static int on_level_page(struct list_state *l, bool *out_more)
 {
-	struct tally_reader r = tally_reader(l->c->a.body.p, l->c->a.body.len);
+	struct tally_reader r =
+	    tally_reader(l->c->response.body.p, l->c->response.body.len);
 
 	while (r.left > 0 && l->left > 0) {
 		struct tally_attr a;
@@ -95,7 +96,8 @@ static int on_level_page(struct list_state *l, bool *out_more)
 			tally_buf_u8(&l->after, '/');
 		l->left--;
 	}
-	*out_more = l->c->a.more && l->left > 0 && l->c->a.body.len > 0;
+	*out_more =
+	    l->c->response.more && l->left > 0 && l->c->response.body.len > 0;
 	return CLI_DONE;
 }
 

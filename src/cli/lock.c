@@ -170,7 +170,7 @@ static int lock_open(struct lock_run *r)
 	r->session = lock_number(cli_json(r->c), "session");
 	lock_renewed(r, began);
 	return r->session ? 0
-			  : tally_fail(&r->c->a.error, TALLY_EIO,
+			  : tally_fail(&r->c->response.error, TALLY_EIO,
 				"the response contains no session");
 }
 
@@ -412,7 +412,7 @@ int cli_lock(struct cli *c)
 	else
 		status = cli_fail(c, r.name, err,
 		    err == TALLY_ELOCKED ? "the lock is held by another client"
-					 : c->a.error.text);
+					 : c->response.error.text);
 	lock_release(&r);
 	return status;
 }

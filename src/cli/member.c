@@ -111,6 +111,6 @@ int cli_member_change(struct cli *c)
 	do
 		err = cli_request(c, &settings);
 	while (member_should_retry(c, err));
-	return err ? cli_fail(c, c->subject, err, c->a.error.text)
+	return err ? cli_fail(c, c->subject, err, c->response.error.text)
 		   : cli_print_response(c);
 }

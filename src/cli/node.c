@@ -47,7 +47,7 @@ int cli_health(struct cli *c)
 {
 	int status = cli_send(c, &(struct tally_request){.once = true});
 
-	if (status == CLI_REFUSED && c->a.status >= 500)
+	if (status == CLI_REFUSED && c->response.status >= 500)
 		return CLI_UNREACHED;
 	if (status || c->given[CLI_JSON])
 		return status ? status : cli_print_response(c);

@@ -51,7 +51,7 @@ bool cli_wait_again(struct cli *c, int err, tally_msec limit_ms)
 {
 	if (tally_clock_mono_ms() - c->wait_ms >= limit_ms)
 		return false;
-	wait_set_cause(err, c->a.error.text, c);
+	wait_set_cause(err, c->response.error.text, c);
 	(void)wait_report(c);
 	(void)poll(NULL, 0, WAIT_PAUSE_MS);
 	return true;
@@ -128,12 +128,12 @@ int cli_request(struct cli *c, const struct tally_request *settings)
 
 	cJSON_Delete(c->json);
 	c->json = NULL;
-	tally_response_fini(&c->a);
+	tally_response_fini(&c->response);
 	request_prepare(c, &request);
-	err = call_encode(&c->call, &request, &c->a.error);
+	err = call_encode(&c->call, &request, &c->response.error);
 	if (settings && settings->body.len)
 		request.body = settings->body;
-	return err ? err : tally_do(c->t, &request, &c->a);
+	return err ? err : tally_do(c->t, &request, &c->response);
 }
 
 int cli_send(struct cli *c, const struct tally_request *settings)
@@ -142,9 +142,10 @@ int cli_send(struct cli *c, const struct tally_request *settings)
 
 	cli_wait_begin(c);
 	err = cli_request(c, settings);
-	if (err == TALLY_EINVAL && !c->a.status) /* it was never sent */
-		return cli_misuse(c, NULL, c->a.error.text);
-	return err ? cli_fail(c, c->subject, err, c->a.error.text) : CLI_DONE;
+	if (err == TALLY_EINVAL && !c->response.status) /* it was never sent */
+		return cli_misuse(c, NULL, c->response.error.text);
+	return err ? cli_fail(c, c->subject, err, c->response.error.text)
+		   : CLI_DONE;
 }
 
 /* --- responses */
@@ -153,24 +154,13 @@ const cJSON *cli_json(struct cli *c)
 {
 	if (!c->json)
 		c->json = cJSON_ParseWithLength(
-		    (const char *)c->a.body.p, c->a.body.len);
+		    (const char *)c->response.body.p, c->response.body.len);
 	return c->json;
-}
-
-cJSON *cli_answer_json(const struct cli *c, int *out_status)
-{
-	cJSON *json =
-	    cJSON_ParseWithLength((const char *)c->a.body.p, c->a.body.len);
-
-	if (!json)
-		*out_status = cli_fail(
-		    c, NULL, TALLY_EIO, "the response is not valid JSON");
-	return json;
 }
 
 static void response_print_body(const struct cli *c, bool ends_line)
 {
-	const struct tally_buf *body = &c->a.body;
+	const struct tally_buf *body = &c->response.body;
 
 	if (!body->len)
 		return;

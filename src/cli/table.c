@@ -283,7 +283,10 @@ uint32_t cli_op_options(const struct op *op)
 	schema = op->schema();
 	names_keys = call_needs_document(op);
 	opts |= CLI_ONLINE;
-	if (op->flags & (OP_TENANT | OP_ANY_TENANT))
+	/* The daemon lists backups for a tenant's mount, but -t would suggest
+	 * that they contain only that tenant. */
+	if (op->flags & OP_TENANT ||
+	    (op->flags & OP_ANY_TENANT && !(op->flags & OP_BACKUP_GROUP)))
 		opts |= CLI_BIT(CLI_TENANT);
 	if (op_accepts(
 		op, op_arg_find(op_common(), tally_bytes_str("consistency"))))

@@ -128,11 +128,12 @@ int cli_watch(struct cli *c)
 	if (w.left == 0)
 		return CLI_DONE;
 	w.f.arg = &w;
-	err = tally_follow(c->t, &w.f, &c->a);
+	err = tally_follow(c->t, &w.f, &c->response);
 	if (w.left == 0)
 		return CLI_DONE;
 	if (*w.lost.text)
-		(void)tally_fail(&c->a.error, err, "%s", w.lost.text);
+		(void)tally_fail(&c->response.error, err, "%s", w.lost.text);
 	return cli_fail(c, c->n_args ? what : NULL, err,
-	    *c->a.error.text ? c->a.error.text : tally_err_text(err));
+	    *c->response.error.text ? c->response.error.text
+				    : tally_err_text(err));
 }

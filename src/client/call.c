@@ -564,8 +564,7 @@ int call_encode(
     struct call *call, struct tally_request *request, struct tally_errmsg *msg)
 {
 	const struct call_value *raw = call_raw_body(call), *captured = NULL;
-	bool is_json = !raw && call_accepts_document(call->op) &&
-		       call->op->space != TALLY_SPACE_BLOBS;
+	bool is_json = !raw && call_accepts_document(call->op);
 	int err;
 
 	if (call->document.p && !is_json)

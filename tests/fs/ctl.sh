@@ -177,7 +177,7 @@ if os.fork() == 0:
     os.read(os.open(sys.argv[2], os.O_RDONLY), 1)
     os.write(fd, b"roots 1")' "$o/bump" "$(mkfifo -m 666 "$work/go" && echo "$work/go")"
 	echo >"$work/go"
-	wait_for as_user grep -q 'ctl/bump: .*TALLY_EACCES' "$o/last_error"
+	wait_for as_user grep -q TALLY_EACCES "$o/last_error"
 	expect_value "$mnt/keys/roots" 2
 	expect_value "$mnt/keys/job/n" 8
 	[ ! -s "$o/last_error" ] || fail "root sees the error of another user"

@@ -261,6 +261,7 @@ test_usage() {
 	expect_status 2 tally -t a/b get a
 	expect_status 2 tally -t acme backup new x
 	expect_err '^tally: --tenant .* does not apply'
+	expect_status 2 tally -t acme backup list
 	expect_status 2 tally -t acme config log.level debug
 	expect_status 2 tally --local limits entries=5
 	expect_status 2 tally limits entries=5 entries=6
