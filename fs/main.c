@@ -67,6 +67,7 @@ static int fs_init(
 	    .gid = getegid(),
 	    .began_ns = tally_clock_real_ns(),
 	    .no_open = opts->no_open,
+	    .has_tenant = opts->tenant && strcmp(opts->tenant, "default") != 0,
 	    .invalidate = ops_invalidate,
 	    .note_error = ctl_note};
 	err = connect_remote(opts, &fs->remote, msg);

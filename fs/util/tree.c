@@ -345,6 +345,12 @@ bool tree_is_slow(const struct tree_row *row)
 	       strcmp(row->arg, "verify") == 0;
 }
 
+bool tree_spans_tenants(const struct tree_row *row)
+{
+	return row->kind == TREE_API_KEYS || row->kind == TREE_DATA ||
+	       tree_is_slow(row);
+}
+
 void tree_readme(struct tally_buf *out)
 {
 	tally_buf_str(out, tree_intro);

@@ -82,6 +82,9 @@ bool tree_is_fixed(const struct tree_row *row);
 bool tree_is_dir(const struct tree_row *row);
 /* Return true if the file is too expensive to render for stat(2). */
 bool tree_is_slow(const struct tree_row *row);
+/* Return true if reading the row reads data of all tenants, which the daemon
+ * refuses to a request that names one. */
+bool tree_spans_tenants(const struct tree_row *row);
 
 /* Append the content of README. */
 void tree_readme(struct tally_buf *out);

@@ -184,6 +184,8 @@ static int check_name(struct fs *fs, struct caller *c, const struct inode *dir,
 	/* Only values can be read without a handle. */
 	if (!row || (fs->no_open && row->kind != TREE_KEYS))
 		return TALLY_ENOTFOUND;
+	if (fs->has_tenant && tree_spans_tenants(row))
+		return TALLY_ENOTFOUND;
 	if (tree_is_any(row) && row->kind != TREE_WATCH)
 		return find_id(fs, c, dir->row->kind, name, &unused);
 	return dir->row->kind == TREE_BACKUP

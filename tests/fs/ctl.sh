@@ -168,6 +168,12 @@ if [ "$(id -u)" -eq 0 ]; then
 	expect_errno EACCES as_user dd of="$o/setnx" status=none <<<'new 1'
 	expect_errno EACCES as_user dd of="$o/txn" status=none \
 		<<<'{"then":[{"op":"bump","key":"job/n","value":1},{"op":"delete","key":"roots"}]}'
+	printf 1 >"$mnt/keys/shared"
+	chgrp 4321 "$mnt/keys/shared"
+	chmod 660 "$mnt/keys/shared"
+	expect_errno EACCES as_user dd of="$o/bump" status=none <<<shared
+	setpriv --reuid=65534 --regid=65534 --groups=4321 dd of="$o/bump" status=none <<<shared
+	expect_value "$mnt/keys/shared" 2
 	expect_errno EPERM as_user dd of="$o/log-level" status=none <<<debug
 	expect_errno EPERM as_user dd of="$mnt/backups/new" status=none <<<mine
 	# An unterminated line that runs at the last close is still the user's.

@@ -108,6 +108,9 @@ stop_mount
 start_mount mine
 echo mine >"$mnt/keys/k"
 start_mount other -o tenant=other
+tally backup new >/dev/null
+expect_status 0 find "$mnt" -type f -exec cat {} +
+expect_errno EINVAL dd of="$mnt/backups/new" status=none <<<'one tenant'
 [ ! -e "$mnt/keys/k" ] || fail "the key of another tenant"
 echo other >"$mnt/keys/k"
 echo 'n 1' >"$mnt/ctl/bump"
