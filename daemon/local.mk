@@ -93,6 +93,7 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/fs_write.c \
 	daemon/handlers/handlers.h \
 	daemon/handlers/lock.c \
+	daemon/handlers/maintenance.c \
 	daemon/handlers/node.c \
 	daemon/handlers/stream.c \
 	daemon/handlers/stream.h \

@@ -454,6 +454,8 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 	    .peer = d->peer,
 	    .snapshot = d->copy,
 	    .blob = d->blob,
+	    .scrub = d->scrub,
+	    .compact = d->compact,
 	};
 	host_connect(d->host, &parts);
 	return 0;

@@ -23,6 +23,7 @@ dist_check_SCRIPTS += \
 	tests/integ/cli.sh \
 	tests/integ/clocks.sh \
 	tests/integ/cluster_api.sh \
+	tests/integ/maintenance.sh \
 	tests/integ/configure.sh \
 	tests/integ/events.sh \
 	tests/integ/failover.sh \

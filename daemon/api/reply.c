@@ -8,6 +8,7 @@
 
 #include "daemon/metrics/metrics.h"
 #include "wire/text.h"
+#include "daemon/util/alarm.h"
 
 void reply_entry_headers(struct request *r, const struct tally_attr *attr)
 {
@@ -126,6 +127,11 @@ void reply_error(struct request *r, int err)
 {
 	if (r->op->kind == OP_WRITE || err == TALLY_EQUOTA)
 		count_refusal(err);
+	if (err == TALLY_ECORRUPT && !*r->msg.text &&
+	    alarm_get(ALARM_CORRUPT, NULL))
+		(void)request_fail(r, err,
+		    "a record in this node's store is corrupt; stop tallyd and "
+		    "run `tally recover`");
 	http_reply_err(
 	    r->http, err, *r->msg.text ? r->msg.text : NULL, reply_headers(r));
 }

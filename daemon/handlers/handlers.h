@@ -20,6 +20,7 @@
 extern const struct service backup_service;
 extern const struct service download_service;
 extern const struct service lock_wait_service;
+extern const struct service maintenance_service;
 extern const struct service node_metrics_service;
 extern const struct service stream_service;
 extern const struct service subscribe_service;

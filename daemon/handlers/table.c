@@ -37,6 +37,7 @@ static const struct service *const services[] = {
     &upload_service,
     &download_service,
     &backup_service,
+    &maintenance_service,
     &node_metrics_service,
     &lease_expiry_service,
     &subscribers_service,

@@ -164,7 +164,8 @@ static void scrub_everything(struct scrub *s)
 	if (!err)
 		err = blob_scrub_all(s->blob, on_chunk, s);
 	tally_log(err ? TALLY_LOG_WARN : TALLY_LOG_INFO, "scrub finished",
-	    F_STR("result", err ? tally_err_text(err) : "the store is intact"),
+	    F_STR("result",
+		err ? tally_err_text(err) : "the store and the log are intact"),
 	    F_END);
 	pthread_mutex_lock(&s->lock);
 	s->status.err = err;

@@ -15,6 +15,9 @@
 #include "daemon/service/status.h"
 #include "daemon/snapshot/snapshot.h"
 
+struct compact;
+struct scrub;
+
 struct host_opts {
 	uv_loop_t *loop;
 	struct store *store;
@@ -36,6 +39,8 @@ struct host_parts {
 	struct peer *peer;         /* NULL on a standalone node */
 	struct snapshot *snapshot; /* likewise */
 	struct blob *blob;
+	struct scrub *scrub;
+	struct compact *compact;
 };
 
 /* Read-only outside host.c. */

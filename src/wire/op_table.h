@@ -989,6 +989,48 @@ OP_NO_ARGS(reload,
     .details = "If the file is invalid, nothing changes.",
     .result = "{changed, needs_restart}")
 
+#define WAIT_ARG ARG(wait, BOOL, 0, "respond when finished (the default)")
+#define JOB_FIELDS "state: idle|running|done|failed, done, total, message"
+#define SCRUB_RESULT \
+    "{" JOB_FIELDS ", records, chunks, corrupt_chunks, repaired_chunks}"
+#define COMPACT_RESULT \
+    "{" JOB_FIELDS ", members: [{id, name, bytes_before, bytes_after | error}]}"
+
+OP(scrub,
+    WAIT_ARG,
+    .routes = {V1 "admin/scrub"}, .methods = OP_POST, .role = OP_ADMIN,
+    .slow = true, .cli = "scrub", .ctl = "ctl/scrub",
+    .help = "verify this node's store, log and chunks now",
+    .details = "Corrupt chunks are fetched from another member. A member with "
+        "a corrupt store or log restarts to repair itself, which closes the "
+        "connection; a single node reports an error.",
+    .result = SCRUB_RESULT)
+
+OP_NO_ARGS(scrub_status,
+    .routes = {V1 "admin/scrub"}, .methods = OP_GET, .role = OP_ADMIN,
+    .help = "show the progress of the last requested scrub",
+    .result = SCRUB_RESULT)
+
+OP(compact,
+    WAIT_ARG,
+    .routes = {V1 "admin/compact"}, .methods = OP_POST, .role = OP_ADMIN,
+    .slow = true, .cli = "compact", .ctl = "ctl/compact",
+    .help = "return the stores' free space to the file system",
+    .details = "Members are compacted one at a time. Each needs space for a "
+        "copy of its live data, for which the free space inside the store "
+        "counts. On a single node, writes wait while the copy is made.",
+    .result = COMPACT_RESULT)
+
+OP_NO_ARGS(compact_status,
+    .routes = {V1 "admin/compact"}, .methods = OP_GET, .role = OP_ADMIN,
+    .help = "show the progress of the last compaction requested on this node",
+    .result = COMPACT_RESULT)
+
+#undef WAIT_ARG
+#undef JOB_FIELDS
+#undef SCRUB_RESULT
+#undef COMPACT_RESULT
+
 OP_NO_ARGS(metrics,
     .routes = {"/metrics"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_ANY_TENANT,

@@ -161,6 +161,9 @@ test_single_node_serves_intact_values() {
 	for _ in running restarted; do
 		expect_value 4 good value
 		expect_status 1 on 4 get account
+		expect_err 'tally recover'
+		expect_status 1 on 4 scrub
+		expect_err 'tally recover'
 		holds 4 'any(.alarm_details[]; .action | test("tally recover"))'
 		crash 4
 		launch 4

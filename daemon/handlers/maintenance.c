@@ -1,0 +1,297 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Scrubbing and compaction on request. Both run on threads of their own, whose
+ * status is polled while clients wait. */
+#include <config.h>
+
+#include "daemon/handlers/handlers.h"
+
+#include <inttypes.h>
+#include <sys/param.h>
+
+#include "daemon/repair/compact.h"
+#include "daemon/repair/scrub.h"
+#include "daemon/util/alarm.h"
+#include "wire/json.h"
+
+enum { MAINTENANCE_POLL_MS = 20 };
+
+/* The part of the status that all jobs share. */
+struct progress {
+	bool has_started, is_running;
+	uint64_t done, total;
+	int err;
+	struct tally_errmsg message;
+};
+
+/* Fill *p, and append the job's own JSON members to out, each with a comma. */
+typedef void (*describe_fn)(
+    struct host *h, struct progress *p, struct tally_buf *out);
+
+struct waiter {
+	struct list node;
+	struct request *request;
+	describe_fn describe;
+};
+
+struct maintenance {
+	struct list waiters;
+	uv_timer_t timer;
+};
+
+static void describe_scrub(
+    struct host *h, struct progress *p, struct tally_buf *out)
+{
+	char reason[ALARM_MESSAGE_MAX + 1];
+	struct scrub_status s;
+	uint64_t lost;
+
+	scrub_status(h->parts.scrub, &s);
+	lost = s.chunks.damaged - s.chunks.repaired;
+	*p = (struct progress){.has_started = s.number > 0,
+	    .is_running = s.is_running,
+	    .done = s.records + s.chunks.chunks,
+	    .total = MAX(s.records, s.records_total) + s.chunks_total,
+	    .err = s.err  ? s.err
+		   : lost ? TALLY_ECORRUPT
+			  : 0};
+	tally_buf_printf(out,
+	    "\"records\":%" PRIu64 ",\"chunks\":%" PRIu64
+	    ",\"corrupt_chunks\":%" PRIu64 ",\"repaired_chunks\":%" PRIu64 ",",
+	    s.records, s.chunks.chunks, s.chunks.damaged, s.chunks.repaired);
+	if (s.err == TALLY_ECORRUPT && alarm_get(ALARM_CORRUPT, reason))
+		(void)tally_fail(&p->message, 0,
+		    "%s; stop tallyd and run `tally recover -D %s`", reason,
+		    h->opts.conf->data_dir);
+	else if (s.err)
+		(void)tally_fail(&p->message, 0, "the scrub failed: %s",
+		    tally_err_text(s.err));
+	else if (lost)
+		(void)tally_fail(&p->message, 0,
+		    "%" PRIu64
+		    " chunks are corrupt or missing, and no reachable "
+		    "member has them; `tally blob verify` checks a blob",
+		    lost);
+	else
+		(void)tally_fail(&p->message, 0,
+		    "verified %" PRIu64 " records and %" PRIu64
+		    " chunks; repaired %" PRIu64 " chunks",
+		    s.records, s.chunks.chunks, s.chunks.repaired);
+}
+
+static const char *compact_reason(int err)
+{
+	switch (err) {
+	case TALLY_EFULL:
+		return "a copy of the live data does not fit on its disk; "
+		       "delete data or free space";
+	case TALLY_EBUSY:
+		return "another compaction, a backup or a snapshot transfer is "
+		       "running; try again";
+	case TALLY_EAGAIN:
+	case TALLY_EUNKNOWN:
+		return "it is unreachable or could not write the copy; check "
+		       "its log";
+	default:
+		return tally_err_text(err);
+	}
+}
+
+static void describe_compact(
+    struct host *h, struct progress *p, struct tally_buf *out)
+{
+	const struct compact_member *failed = NULL;
+	uint64_t before = 0, after = 0;
+	struct compact_status s;
+	size_t compacted = 0;
+
+	compact_status(h->parts.compact, &s);
+	*p = (struct progress){.has_started = s.total > 0,
+	    .is_running = s.is_running,
+	    .done = s.done,
+	    .total = s.total};
+	tally_buf_str(out, "\"members\":[");
+	for (size_t i = 0; i < s.done; i++) {
+		const struct compact_member *m = &s.members[i];
+
+		json_separate(out);
+		tally_buf_printf(out, "{\"id\":\"%" PRIu64 "\"", m->id);
+		json_add(out, "name", tally_bytes_str(m->name));
+		if (m->err) {
+			json_add(out, "error",
+			    tally_bytes_str(compact_reason(m->err)));
+			failed = failed ? failed : m;
+		} else {
+			tally_buf_printf(out,
+			    ",\"bytes_before\":%" PRIu64
+			    ",\"bytes_after\":%" PRIu64,
+			    m->bytes_before, m->bytes_after);
+			before += m->bytes_before;
+			after += m->bytes_after;
+			compacted++;
+		}
+		tally_buf_u8(out, '}');
+	}
+	tally_buf_str(out, "],");
+	/* A transient code would make clients repeat the whole compaction. */
+	if (failed)
+		p->err = tally_fail(&p->message,
+		    failed->err == TALLY_EFULL ? TALLY_EFULL : TALLY_EMEMBER,
+		    "compacted %zu of %zu stores; cannot compact %s: %s",
+		    compacted, s.total, failed->name,
+		    compact_reason(failed->err));
+	else
+		(void)tally_fail(&p->message, 0,
+		    "compacted %zu of %zu stores from %" PRIu64 " to %" PRIu64
+		    " bytes",
+		    compacted, s.total, before, after);
+}
+
+static void describe_job(
+    struct request *r, describe_fn describe, struct progress *p)
+{
+	tally_buf_reset(&r->out);
+	tally_buf_u8(&r->out, '{');
+	describe(r->host, p, &r->out);
+	tally_buf_printf(&r->out,
+	    "\"state\":\"%s\",\"done\":%" PRIu64 ",\"total\":%" PRIu64,
+	    !p->has_started ? "idle"
+	    : p->is_running ? "running"
+	    : p->err        ? "failed"
+			    : "done",
+	    p->done, p->total);
+	json_add(&r->out, "message",
+	    tally_bytes_str(p->has_started
+				? p->message.text
+				: "not requested since the node started"));
+	tally_buf_str(&r->out, "}\n");
+}
+
+static int reply_status(struct request *r, describe_fn describe)
+{
+	struct progress p;
+	int err = host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
+
+	if (err)
+		return err;
+	describe_job(r, describe, &p);
+	return reply_json(r);
+}
+
+/* --- waiting */
+
+static void waiter_end(struct waiter *w, int err)
+{
+	list_del(&w->node);
+	http_req_on_gone(w->request->http, NULL, NULL);
+	request_finish(w->request, err);
+}
+
+static void on_gone(struct http_req *req, void *arg)
+{
+	(void)req;
+	waiter_end(arg, 0);
+}
+
+static void on_timer(uv_timer_t *timer)
+{
+	struct maintenance *m = timer->data;
+
+	list_each_safe(i, next, &m->waiters)
+	{
+		struct waiter *w = list_of(i, struct waiter, node);
+		struct request *r = w->request;
+		struct progress p;
+
+		describe_job(r, w->describe, &p);
+		if (p.is_running)
+			continue;
+		http_req_on_gone(r->http, NULL, NULL);
+		waiter_end(w, p.err
+				  ? request_fail(r, p.err, "%s", p.message.text)
+				  : reply_json(r));
+	}
+	if (list_empty(&m->waiters))
+		(void)uv_timer_stop(timer);
+}
+
+static void on_drain(struct host *h, void *state)
+{
+	struct maintenance *m = state;
+
+	(void)h;
+	while (!list_empty(&m->waiters)) {
+		struct waiter *w =
+		    list_of(m->waiters.next, struct waiter, node);
+
+		waiter_end(w, request_fail(w->request, TALLY_EAGAIN,
+				  "the node is stopping"));
+	}
+}
+
+static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+{
+	struct maintenance *m = state;
+
+	(void)msg;
+	list_init(&m->waiters);
+	(void)uv_timer_init(h->opts.loop, &m->timer);
+	m->timer.data = m;
+	return 0;
+}
+
+const struct service maintenance_service = {
+    .size = sizeof(struct maintenance),
+    .open = on_open,
+    .on = {[SERVICE_DRAIN] = on_drain},
+};
+
+/* Respond now, or when the job has finished. */
+static int reply_job(struct request *r, describe_fn describe, bool wait)
+{
+	struct maintenance *m = host_state(r->host, &maintenance_service);
+	struct waiter *w;
+
+	if (!wait)
+		return reply_status(r, describe);
+	w = arena_alloc(&r->arena, sizeof(*w));
+	*w = (struct waiter){.request = request_ref(r), .describe = describe};
+	list_add_tail(&m->waiters, &w->node);
+	http_req_on_gone(r->http, on_gone, w);
+	(void)uv_timer_start(
+	    &m->timer, on_timer, MAINTENANCE_POLL_MS, MAINTENANCE_POLL_MS);
+	return 0;
+}
+
+/* --- handlers */
+
+int handle_scrub(struct request *r, const struct scrub_args *a)
+{
+	int err = host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
+
+	if (err)
+		return err;
+	scrub_request(r->host->parts.scrub);
+	return reply_job(r, describe_scrub, !a->has_wait || a->wait);
+}
+
+int handle_scrub_status(struct request *r)
+{
+	return reply_status(r, describe_scrub);
+}
+
+int handle_compact(struct request *r, const struct compact_args *a)
+{
+	int err = host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
+
+	if (err)
+		return err;
+	if (compact_request(r->host->parts.compact))
+		return request_fail(
+		    r, TALLY_EBUSY, "a compaction is already running");
+	return reply_job(r, describe_compact, !a->has_wait || a->wait);
+}
+
+int handle_compact_status(struct request *r)
+{
+	return reply_status(r, describe_compact);
+}

@@ -1,0 +1,48 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# Compaction on a full disk, where only the store itself has free space.
+set -eu
+# shellcheck source=tests/fault/lib.sh
+. "${top_srcdir:?}/tests/fault/lib.sh"
+
+free_kib() {
+	df -k --output=avail "$disk" | tail -n 1
+}
+
+fill_disk() {
+	fallocate -l "$(($(free_kib) - 1024))K" "$disk/filler"
+}
+
+expect_values() {
+	for i; do
+		tally get "k$i" | cmp -n 1000000 - "$work/value"
+	done
+}
+
+make_disk 160M
+export TALLY_MIN_FREE_BYTES=4M
+start_daemon "$work/a"
+head -c 1000000 /dev/urandom >"$work/value"
+for i in $(seq 30); do
+	tally set "k$i" - <"$work/value"
+done
+expect_values 30
+
+# The live data does not fit twice, so nothing may change.
+fill_disk
+expect_status 1 tally compact
+expect_err 'does not fit'
+expect_values 1 15 30
+
+for i in $(seq 9 30); do
+	tally delete "k$i"
+done
+expect_status 0 tally compact
+[ "$(free_kib)" -gt 15000 ] || fail "only $(free_kib) KiB are free"
+expect_values 1 2 3 4 5 6 7 8
+wait_for tally set more - <"$work/value"
+kill_daemon
+start_daemon "$work/a"
+expect_values 1 2 3 4 5 6 7 8
+expect_status 0 tally scrub
+stop_daemon

@@ -1,0 +1,96 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# `tally compact` and `tally scrub` in a cluster, and the background scrub.
+set -eu
+# shellcheck source=tests/integ/lib.sh
+. "${top_srcdir:?}/tests/integ/lib.sh"
+require python3 jq curl
+# shellcheck source=tests/integ/nodes.sh
+. "$top_srcdir/tests/integ/nodes.sh"
+export TALLY_MIN_FREE_BYTES=0 TALLY_BLOBS_SCRUB=0
+
+# admin N METHOD PATH: print the response.
+admin() {
+	curl -s --unix-socket "$work/n$1/sock" -X "$2" \
+		"http://tally/db/api/v1/admin/$3"
+}
+
+store_bytes() {
+	stat -c %s "$work/n$1/data/state/data.mdb"
+}
+
+test_members_are_compacted_in_turn() {
+	head -c 1000000 /dev/urandom >"$work/value"
+	for i in $(seq 10); do
+		on 1 set "big/$i" - <"$work/value"
+	done
+	for i in $(seq 2 10); do
+		on 2 get "big/$i" >/dev/null
+		on 1 delete "big/$i"
+	done
+	[ "$(store_bytes 2)" -gt 9000000 ] || fail "the store did not grow"
+	TALLY_SOCKET=$work/n1/sock start_writers 1 2
+	expect_status 0 on 2 compact
+	stop_writers
+	admin 2 GET compact | jq -e '.state == "done" and .total == 3 and
+		all(.members[]; .bytes_after < .bytes_before / 2)'
+	for n in 1 2 3; do
+		on $n get big/1 | cmp -n 1000000 - "$work/value"
+	done
+	# In time order, each start is followed by its own end.
+	turns=$(grep -h alarm=compacting "$work"/n?/log | sort |
+		awk '{ printf "%s ", $4 }')
+	[ "$turns" = 'raised cleared raised cleared raised cleared ' ] ||
+		fail "the members did not take turns: $turns"
+}
+
+test_scrub_repairs_chunks() {
+	on 1 blob put file "$work/value"
+	on 3 blob get file | cmp - "$work/value"
+	chunk=$(find "$work/n3/data/blobs" -type f -path '*/blobs/??/*')
+	echo corrupt >"$chunk"
+	admin 3 POST scrub | jq -e '.state == "done" and .records > 0 and
+		.done == .total and .corrupt_chunks == 1 and .repaired_chunks == 1'
+	cmp "$chunk" "$work/value"
+}
+
+test_unreachable_member_is_reported() {
+	crash 3
+	wait_for holds 1 'any(.members[]; .status != "alive")'
+	! on 1 compact 2>"$work/err" || fail "a member was skipped silently"
+	expect_err 'compacted 2 of 3'
+}
+
+cursor() {
+	od -An -tx1 "$work/n4/data/scrub-cursor" | tr -d ' \n'
+}
+
+cursor_is() {
+	[ "$(cursor)" = "$1" ]
+}
+
+# With a long period, each start verifies one chunk: the one after the cursor.
+test_chunk_scrub_resumes_after_restart() {
+	launch 4
+	for i in 1 2 3; do
+		echo "$i" >"$work/value"
+		wait_for on 4 blob put "file$i" "$work/value"
+		on 4 blob get "file$i" >/dev/null
+	done
+	TALLY_BLOBS_SCRUB=31536000
+	for hash in $(cd "$work/n4/data/blobs" && printf '%s\n' ??/* | tr -d /); do
+		daemon_pid=$(cat "$work/n4/pid")
+		stop_daemon
+		launch 4
+		wait_for cursor_is "$hash"
+	done
+}
+
+for n in 1 2 3; do
+	launch $n --bootstrap-expect 3 --join "$(peer 1),$(peer 2),$(peer 3)"
+done
+wait_for_three_voters
+test_members_are_compacted_in_turn
+test_scrub_repairs_chunks
+test_unreachable_member_is_reported
+test_chunk_scrub_resumes_after_restart
