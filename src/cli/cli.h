@@ -221,6 +221,9 @@ bool cli_state_is(struct cli *c, const char *state);
 /* Repeat c->call while the state in its response is "running". On a terminal,
  * show the members named done and total as the progress. */
 int cli_poll(struct cli *c, const char *done, const char *total);
+/* Run an operation that has a boolean argument "wait" and a companion named
+ * NAME_status, showing its progress. */
+int cli_job(struct cli *c);
 
 /* --- print.c */
 

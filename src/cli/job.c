@@ -42,3 +42,33 @@ int cli_poll(struct cli *c, const char *done, const char *total)
 		(void)fputs("\033[K", stderr);
 	return status;
 }
+
+int cli_job(struct cli *c)
+{
+	const char *wait = call_get(&c->call, "wait");
+	bool waits = !wait || strcmp(wait, "true") == 0;
+	char status_op[CALL_NAME_MAX];
+	int status;
+
+	c->subject = c->cmd->name;
+	call_put_text(&c->call, "wait", "false");
+	status = cli_send(c, NULL);
+	if (!status && waits && cli_state_is(c, "running")) {
+		(void)snprintf(
+		    status_op, sizeof(status_op), "%s_status", c->cmd->op);
+		cli_begin(c, status_op);
+		status = cli_poll(c, "done", "total");
+	}
+	if (status)
+		return status;
+	if (cli_state_is(c, "idle"))
+		return cli_fail(c, c->subject, TALLY_EIO,
+		    "the node restarted before it finished, possibly to repair "
+		    "itself; see `tally status`");
+	if (!cli_state_is(c, "failed") || c->given[CLI_JSON])
+		status = cli_print_response(c);
+	if (cli_state_is(c, "failed"))
+		status = cli_fail(c, c->subject, TALLY_EIO,
+		    cli_field(cli_json(c), "message"));
+	return status;
+}

@@ -165,6 +165,8 @@ static const struct cli_cmd table_overrides[] = {
         .details = "Secrets are masked. A change applies to this node until "
             "the next reload."},
     {.op = "reload", .print = cli_print_reload},
+    {.op = "scrub", .run = cli_job},
+    {.op = "compact", .run = cli_job},
 
     {.name = "doctor", .section = MAINTENANCE, .operands = "",
         .opts = DATA_DIR | CLI_ONLINE, .run = cli_doctor,
