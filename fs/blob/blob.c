@@ -398,6 +398,8 @@ static int begin_change(struct fs *fs, struct caller *c, struct inode *n)
 	if (!err && (!b->is_checked || !remote_is_writable(fs->remote)))
 		err = check_store(fs, c, n);
 	if (!err)
+		err = entry_drop_setid(fs, c, n);
+	if (!err)
 		err = writeback_add(fs, c, n);
 	if (!err && !b->draft) {
 		struct blob_list list = list_of_buf(b->base);

@@ -49,7 +49,7 @@ static void reply_entry(struct ops_call *o, struct inode *n, const char *what,
 	if (!err)
 		err = ops_entry(o, n, &e);
 	inode_put(o->fs->inodes, n);
-	if (err != TALLY_ESTALE && (what || err))
+	if (what && err != TALLY_ESTALE) /* a lookup is not the last step */
 		retry_end(o->fs->retries, o->c.pid);
 	if (err) {
 		ops_done(o, what, name, err);
@@ -312,6 +312,7 @@ static void ops_setattr(fuse_req_t req, fuse_ino_t id, struct stat *st, int set,
 		h = ops_begin_file(&o, req, fi);
 	else
 		ops_begin(&o, req);
+	o.is_change = true;
 	if (changes.set & (REMOTE_SET_PERM | REMOTE_SET_GID))
 		ops_load_groups(&o);
 	if (h)
@@ -324,6 +325,7 @@ static void ops_setattr(fuse_req_t req, fuse_ino_t id, struct stat *st, int set,
 		    : changes.set & REMOTE_SET_SIZE ? OPS_BY_PATH
 						    : OPS_BY_ANY,
 		    do_setattr, &changes);
+	o.c.has_attr = true;
 	if (!err)
 		err = do_getattr(&o, o.inodes[0], &s);
 	if (err != TALLY_ESTALE)
@@ -421,6 +423,7 @@ static void change_xattr(
 	int err;
 
 	ops_begin(&o, req);
+	o.is_change = true;
 	err = ops_fence(&o, NULL);
 	if (!err)
 		err = ops_run(&o, id, OPS_BY_ANY, do_setxattr, x);

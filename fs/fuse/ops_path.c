@@ -55,13 +55,20 @@ static int run_rebound(struct ops_call *o, struct inode *n,
 	if (!n->ops->rebind)
 		return TALLY_ENOTFOUND;
 	for (int i = 0; err == TALLY_ESTALE && i < REBIND_ATTEMPTS; i++) {
-		err = n->opens ? 0
-			       : n->ops->rebind(o->fs, &o->c, n,
-				     access != OPS_STAT && o->c.uid != 0);
-		if (err == TALLY_ESTALE && !n->opens)
-			break;
-		if (!err)
+		if (n->opens) {
 			err = fn(o, n, arg);
+			continue;
+		}
+		err = n->ops->rebind(
+		    o->fs, &o->c, n, access != OPS_STAT && o->c.uid != 0);
+		if (err)
+			continue;
+		err = fn(o, n, arg);
+		/* It was removed during this call, as if just after the change.
+		 */
+		if (err == TALLY_ESTALE && o->is_change && n->is_removed &&
+		    !n->is_obsolete)
+			return 0;
 	}
 	return err;
 }

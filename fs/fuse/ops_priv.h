@@ -15,6 +15,7 @@ struct ops_call {
 	struct caller c;
 	struct inode *inodes[2]; /* referenced by ops_inode() */
 	char *groups;
+	bool is_change;   /* of attributes, which returns no data */
 	bool is_reported; /* ctl/last_error has the failure already */
 };
 

@@ -176,6 +176,19 @@ static int send_changes(struct fs *fs, struct caller *c, struct inode *n,
 	return entry_check(fs, c, n, &at, err);
 }
 
+int entry_drop_setid(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct tally_attr attr;
+
+	attr_cache_last(n, &attr);
+	if (c->uid == 0 || !(attr.mode & (S_ISUID | S_ISGID)) ||
+	    n->is_removed || n->is_pending)
+		return 0;
+	return send_changes(fs, c, n,
+	    &(struct remote_setattr){.set = REMOTE_SET_PERM,
+		.perm = attr.mode & ~(uint32_t)(S_ISUID | S_ISGID)});
+}
+
 bool entry_has_batch(struct inode *n)
 {
 	bool has;
@@ -294,7 +307,6 @@ int entry_setattr(struct fs *fs, struct caller *c, struct inode *n,
 	if (!err && rest.set)
 		err = change_attr(fs, c, n, &rest);
 	inode_end_io(n);
-	c->has_attr = !err && s->set;
 	return err;
 }
 
@@ -399,6 +411,8 @@ int entry_open(struct fs *fs, struct caller *c, struct handle *h)
 	if (handle_is_writable(h) && !n->is_pending && !n->is_removed &&
 	    !c->only_looks)
 		err = verify_name(fs, c, n);
+	if (!err && (h->flags & O_TRUNC))
+		err = entry_drop_setid(fs, c, n);
 	/* A removed file can be reopened through /proc/PID/fd. */
 	if (n->is_removed)
 		return c->is_retry && n->opens && !n->is_obsolete

@@ -46,6 +46,11 @@ int entry_read(struct fs *fs, struct caller *c, struct inode *n,
 int entry_open(
     struct fs *fs, struct caller *c, struct handle *h) TALLY_MUST_CHECK;
 
+/* Clear the set-ID bits before c changes n's content, unless c is root. The
+ * daemon does this too, but only when the change is stored. */
+int entry_drop_setid(
+    struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
+
 /* Programs such as tar create a file with O_EXCL and then set its times, owner
  * and mode. These changes are batched until the first close. entry_commit_batch
  * needs the I/O lock. */

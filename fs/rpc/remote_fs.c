@@ -64,6 +64,8 @@ static void call_body(struct call *k, struct tally_bytes body)
 static void call_init(struct call *k, const char *method, const char *route,
     const struct remote_at *at)
 {
+	bool is_fs = strncmp(route, "fs/", 3) == 0;
+
 	*k = (struct call){.request = {.method = method,
 			       .raw = true,
 			       .is_read = strcmp(method, "GET") == 0}};
@@ -72,10 +74,11 @@ static void call_init(struct call *k, const char *method, const char *route,
 	tally_buf_printf(&k->target, "/db/api/v1/%s", route);
 	if (!at)
 		return;
-	if (at->space && strncmp(route, "fs/", 3) == 0)
+	if (at->space && is_fs)
 		call_text(k, "space", at->space);
 	call_option(k, "at", at->at);
-	call_text(k, "path", at->path);
+	if (*at->path || !at->at)
+		call_text(k, is_fs ? "path" : "key", at->path);
 	call_option(k, "ino", at->ino);
 	call_option(k, "parent", at->parent);
 	k->consistency = at->consistency;

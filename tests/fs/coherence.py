@@ -265,8 +265,10 @@ class Hammer:
         self.stop.set()
 
     @staticmethod
-    def number(path):
+    def number(path, may_be_new=False):
         text = read(path)
+        if not text and may_be_new:  # visible on its mount before the first write
+            raise FileNotFoundError(errno.ENOENT, path)
         if not text.endswith("\n") or text[:-1].strip("0123456789"):
             raise ValueError(f"{path} reads {text!r}")
         return int(text)
@@ -283,7 +285,7 @@ class Hammer:
             if root is None:
                 h.set("hammer/" + key, text)
             else:
-                how = rnd.choice((write, replace, recreate))
+                how = rnd.choice((write, replace, recreate)[:2 + at % 2])
                 retrying(how, root + key, text)
                 got = retrying(self.number, root + key)
                 if got != n:
@@ -306,7 +308,7 @@ class Hammer:
             if rnd.randrange(4) == 0:
                 tried(os.stat, root + key)
                 continue
-            got = tried(retrying, self.number, root + key)
+            got = tried(retrying, self.number, root + key, at % 2 == 1)
             self.done[1] += 1
             if got == "ENOENT":
                 continue
@@ -338,6 +340,10 @@ class Hammer:
 
     def run(self):
         os.mkdir(self.roots[0])
+        for key in self.keys:
+            Http(self.sock).set("hammer/" + key, "0\n")
+        for root in self.roots:
+            soon("the last key", True, os.path.exists, root + self.keys[-1])
         soon("the directory", True, os.path.isdir, self.roots[1])
         jobs = [(self.writer, n, n) for n in range(len(self.keys))]
         jobs += [(self.reader, d, n) for n in range(2) for d in self.roots]
