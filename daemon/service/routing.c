@@ -99,38 +99,46 @@ static bool routing_refuse(
 	return false;
 }
 
+static enum op_kind routing_kind(const struct http_req *req)
+{
+	struct op_capture capture;
+	const struct op *op = op_route(http_req_path(req),
+	    http_req_method(req) == HTTP_M_GET ? OP_GET
+					       : OP_POST | OP_PUT | OP_DELETE,
+	    &capture);
+
+	return op ? op->kind : OP_SYSTEM;
+}
+
 static bool routing_check_history(struct routing *r, struct http_req *req)
 {
-	static const char parameter[] = "min_revision=";
-	struct tally_bytes query = http_req_query(req);
 	uint64_t seen = routing_seen_before_start(r, req);
+	enum op_kind kind;
 
-	if (r->has_caught_up && seen > r->start_revision)
-		return routing_refuse(req,
-		    "this node's data was rolled back to an earlier revision",
-		    "X-Tally-Rollback: 1\r\n");
-	/* The read might wait for a revision that will never arrive. */
-	if (!r->has_caught_up && seen > apply_executed_revision(r->apply) &&
-	    query.len &&
-	    memmem(query.p, query.len, parameter, sizeof(parameter) - 1))
-		return routing_refuse(
-		    req, "the node has not caught up since its restart", NULL);
-	return true;
+	if (r->has_caught_up)
+		return seen <= r->start_revision ||
+		       routing_refuse(req,
+			   "this node's data was rolled back to an earlier "
+			   "revision",
+			   "X-Tally-Rollback: 1\r\n");
+	/* Data must not be served until it is known whether the revision will
+	 * arrive. */
+	if (seen <= apply_executed_revision(r->apply))
+		return true;
+	kind = routing_kind(req);
+	if (kind == OP_SYSTEM)
+		return true;
+	http_reply_err(req, kind == OP_WRITE ? TALLY_ENOQUORUM : TALLY_EAGAIN,
+	    "the node has not caught up with a leader since its restart", NULL);
+	return false;
 }
 
 /* Return true for a read, and for a write that the cluster deduplicates. */
 static bool routing_is_repeatable(const struct http_req *req)
 {
-	struct op_capture capture;
-	const struct op *op;
-
-	if (http_req_method(req) == HTTP_M_GET)
-		return true;
-	if (!http_req_header(req, "idempotency-key").p)
-		return false;
-	op = op_route(
-	    http_req_path(req), OP_POST | OP_PUT | OP_DELETE, &capture);
-	return op && op->kind == OP_WRITE;
+	return http_req_method(req) == HTTP_M_GET ||
+	       (http_req_header(req, "idempotency-key").p &&
+		   routing_kind(req) == OP_WRITE);
 }
 
 static bool on_filter(struct http_req *req, void *arg)
