@@ -30,6 +30,7 @@ dist_check_SCRIPTS += \
 	tests/integ/full_store.sh \
 	tests/integ/hostile.sh \
 	tests/integ/fd_limit.sh \
+	tests/integ/gray.sh \
 	tests/integ/identity.sh \
 	tests/integ/pinning.sh \
 	tests/integ/keys.sh \

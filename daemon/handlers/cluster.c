@@ -56,9 +56,10 @@ int handle_leader_show(struct request *r)
 	    "{\"leader\":\"%" PRIu64 "\",\"term\":%" PRIu64
 	    ",\"self\":\"%" PRIu64 "\"",
 	    v.leader_id, v.term, v.id);
-	json_add(&r->out, "address",
-	    tally_bytes_str(
-		find_member(r, v.leader_id, &leader) ? leader.address : ""));
+	if (!find_member(r, v.leader_id, &leader))
+		leader.address[0] = leader.name[0] = '\0';
+	json_add(&r->out, "address", tally_bytes_str(leader.address));
+	json_add(&r->out, "name", tally_bytes_str(leader.name));
 	tally_buf_str(&r->out, "}\n");
 	return reply_json(r);
 }

@@ -911,7 +911,7 @@ OP_NO_ARGS(leader_show,
     .routes = {V1 "leader"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_ANY_TENANT, .cli = "leader show",
     .help = "show the leader's ID and address",
-    .result = "{leader, term, self, address}")
+    .result = "{leader, term, self, address, name}")
 
 OP(leader_transfer,
     ARG(transfer, TEXT, ARG_OPERAND | ARG_NUMBER_OK,

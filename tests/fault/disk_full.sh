@@ -58,7 +58,7 @@ http() {
 # Check the behaviour on a full disk.
 serves_while_full() {
 	expect_status 1 tally set one-more - <"$work/value"
-	expect_err 'full: delete something, or, .* make room on the disk'
+	expect_err 'full: delete entries, or free disk space'
 	http '/db/api/v1/set?key=one-more' --data-binary @"$work/value" \
 		-H 'Content-Type: application/octet-stream'
 	[ "$http_status" = 507 ] || fail "status $http_status, not 507"
