@@ -65,7 +65,9 @@ int cli_job(struct cli *c)
 		return cli_fail(c, c->subject, TALLY_EIO,
 		    "the node restarted before it finished, possibly to repair "
 		    "itself; see `tally status`");
-	if (!cli_state_is(c, "failed") || c->given[CLI_JSON])
+	if (cli_state_is(c, "running") && !c->given[CLI_JSON])
+		(void)puts("started");
+	else if (!cli_state_is(c, "failed") || c->given[CLI_JSON])
 		status = cli_print_response(c);
 	if (cli_state_is(c, "failed"))
 		status = cli_fail(c, c->subject, TALLY_EIO,

@@ -91,7 +91,7 @@ wait_for is cluster/members/77/role spare
 echo 'remove 77 force' >"$mnt/ctl/member"
 wait_for test ! -e "$mnt/cluster/members/77"
 refused 'remove 77' ctl/member 'no member 77'
-refused "promote $(id 2)" ctl/member 'voter already'
+refused "promote $(id 2)" ctl/member 'already a voter'
 refused 'promote' ctl/member 'ID is missing'
 refused "promote 5 'x" ctl/member 'unterminated quote'
 refused 'eat 5' ctl/member "invalid VERB 'eat'"
