@@ -28,29 +28,6 @@ int handle_fs_stat(struct request *r, const struct fs_stat_args *a)
 	return err ? err : reply_attr(r, &attr);
 }
 
-int handle_fs_trace(struct request *r, const struct fs_trace_args *a)
-{
-	struct tally_buf path;
-	int err;
-
-	tally_buf_init(&path, TALLY_PATH_MAX);
-	tally_buf_put(&path, r->view.path.p, r->view.path.len);
-	err = query_trace(
-	    r->view.txn, &r->view.scope, a->from, r->args.common.ino, &path);
-	if (!err && !tally_bytes_starts(
-			tally_buf_bytes(&path), r->client.caller.prefix))
-		err = TALLY_EPERM;
-	if (!err && r->headers.accepts_raw) {
-		tally_buf_put(&r->out, path.p, path.len);
-	} else if (!err) {
-		tally_buf_str(&r->out, "{");
-		json_add(&r->out, "path", tally_buf_bytes(&path));
-		tally_buf_str(&r->out, "}");
-	}
-	tally_buf_fini(&path);
-	return err ? err : reply_send(r, 200, content_type(r));
-}
-
 int handle_fs_read(struct request *r, const struct fs_read_args *a)
 {
 	struct tally_attr attr;

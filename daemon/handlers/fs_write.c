@@ -100,8 +100,7 @@ int handle_fs_write(struct request *r, const struct fs_write_args *a)
 	    .value = a->data,
 	    .number = (int64_t)a->offset,
 	    .mode = DEFAULT_FILE_MODE,
-	    .new_ino = a->has_ino_seed ? tally_ino_from_seed(a->ino_seed)
-				       : a->new_ino};
+	    .new_ino = a->has_ino_seed ? tally_ino_from_seed(a->ino_seed) : 0};
 
 	/* The value of a blob is a chunk list, which must be verified. */
 	if (r->space == TALLY_SPACE_BLOBS)

@@ -247,30 +247,3 @@ const char *metrics_category_name(enum metrics_category c)
 {
 	return metrics_categories[c];
 }
-
-int metrics_category_parse(
-    struct tally_bytes name, enum metrics_category *out_category)
-{
-	for (int i = 0; i < METRICS_CATEGORIES; i++) {
-		if (tally_bytes_eq(
-			name, tally_bytes_str(metrics_categories[i]))) {
-			*out_category = (enum metrics_category)i;
-			return 0;
-		}
-	}
-	return TALLY_EINVAL;
-}
-
-int metrics_window_parse(
-    struct tally_bytes name, enum metrics_window *out_window)
-{
-	static const char *const names[] = {"1m", "5m", "1h"};
-
-	for (int i = 0; i <= METRICS_1H; i++) {
-		if (tally_bytes_eq(name, tally_bytes_str(names[i]))) {
-			*out_window = (enum metrics_window)i;
-			return 0;
-		}
-	}
-	return TALLY_EINVAL;
-}

@@ -73,13 +73,7 @@ void metrics_tick(tally_msec mono_ms, tally_nsec real_ns);
 /* Return operations per second, averaged over at most `seconds`. */
 double metrics_rate(enum metrics_category c, unsigned seconds);
 
-/* Parse "values", "cache", ... Returns 0 or TALLY_EINVAL. */
-int metrics_category_parse(struct tally_bytes name,
-    enum metrics_category *out_category) TALLY_MUST_CHECK;
 const char *metrics_category_name(enum metrics_category c);
-/* Parse "1m", "5m" or "1h". Returns 0 or TALLY_EINVAL. */
-int metrics_window_parse(
-    struct tally_bytes name, enum metrics_window *out_window) TALLY_MUST_CHECK;
 
 /* The renderers append to out and report errors in out->err. */
 

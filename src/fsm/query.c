@@ -9,10 +9,6 @@
 #include "fsm/fsm_priv.h"
 #include "wire/path.h"
 
-enum {
-	QUERY_TRACE_MAX = 8, /* walks through the changes for one entry */
-};
-
 int query_scope(struct store_txn *t, enum tally_space space,
     struct tally_bytes tenant, struct query_scope *out)
 {
@@ -419,86 +415,5 @@ int query_changes(struct store_txn *t, uint64_t from, uint64_t *out_oldest,
 	if (!err)
 		err = query_changes_walk(it, from, on_change, arg);
 	store_iter_close(it);
-	return err;
-}
-
-struct query_trace {
-	const struct query_scope *scope;
-	uint64_t ino;
-	uint64_t moved; /* revision of the first change that moved it */
-	struct tally_buf *path;
-};
-
-/* The path is now `to`, with what it had behind the first `skip` bytes. */
-static int trace_move(
-    struct query_trace *q, const struct fsm_change *c, size_t skip)
-{
-	struct tally_buf old = *q->path;
-	struct tally_bytes to = c->path;
-
-	if (!q->moved)
-		q->moved = c->revision;
-	tally_buf_init(q->path, TALLY_PATH_MAX);
-	tally_buf_put(q->path, to.p, to.len);
-	tally_buf_put(q->path, old.p + skip, old.len - skip);
-	tally_buf_fini(&old);
-	return q->path->err;
-}
-
-static int on_trace(const struct fsm_change *c, void *arg)
-{
-	struct query_trace *q = arg;
-	const struct tally_buf *path = q->path;
-
-	if (c->space != q->scope->space || c->tenant != q->scope->tenant)
-		return 0;
-	if (c->kind == FSM_CHANGE_RENAME && c->ino == q->ino)
-		return trace_move(q, c, path->len);
-	if (c->kind == FSM_CHANGE_RENAME && path->len > c->from.len &&
-	    path->p[c->from.len] == '/' &&
-	    memcmp(path->p, c->from.p, c->from.len) == 0)
-		return trace_move(q, c, c->from.len);
-	if (c->ino == q->ino &&
-	    (c->kind == FSM_CHANGE_DELETE || c->kind == FSM_CHANGE_EXPIRE ||
-		c->kind == FSM_CHANGE_RMDIR))
-		return TALLY_ENOTFOUND;
-	return 0;
-}
-
-static int trace_from(struct store_txn *t, struct query_trace *q, uint64_t from)
-{
-	struct tally_attr attr;
-	uint64_t oldest;
-	int err = query_changes(t, from, &oldest, on_trace, q);
-
-	if (err)
-		return err;
-	err = query_stat(t, q->scope, tally_buf_bytes(q->path), &attr);
-	return (err == TALLY_ENOTFOUND || err == TALLY_ENOTDIR) ||
-		       (!err && attr.ino != q->ino)
-		   ? TALLY_ERANGE
-		   : err;
-}
-
-/* Who asks may know of newer places of the directories above than of the entry
- * itself: then the first moves are in *path already, and must not count. */
-int query_trace(struct store_txn *t, const struct query_scope *s, uint64_t from,
-    uint64_t ino, struct tally_buf *path)
-{
-	struct query_trace q = {.scope = s, .ino = ino, .path = path};
-	struct tally_buf was = *path;
-	int err;
-
-	tally_buf_init(path, TALLY_PATH_MAX);
-	for (int i = 0; i < QUERY_TRACE_MAX; i++) {
-		q.moved = 0;
-		tally_buf_reset(path);
-		tally_buf_put(path, was.p, was.len);
-		err = path->err ? path->err : trace_from(t, &q, from);
-		if (err != TALLY_ERANGE || !q.moved)
-			break;
-		from = q.moved;
-	}
-	tally_buf_fini(&was);
 	return err;
 }

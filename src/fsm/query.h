@@ -79,11 +79,6 @@ typedef int (*query_change_fn)(const struct fsm_change *c, void *arg);
  * discarded; *out_oldest is the oldest retained revision. */
 int query_changes(struct store_txn *t, uint64_t from, uint64_t *out_oldest,
     query_change_fn on_change, void *arg) TALLY_MUST_CHECK;
-/* Where is the entry with this number, which was at *path at revision from?
- * *path becomes its present path. TALLY_ENOTFOUND: it has been removed;
- * TALLY_ERANGE: that cannot be told any more. */
-int query_trace(struct store_txn *t, const struct query_scope *s, uint64_t from,
-    uint64_t ino, struct tally_buf *path) TALLY_MUST_CHECK;
 /* A topic of events, positions as in topic.h. */
 struct query_topic {
 	uint64_t begin;  /* start of the oldest retained event */

@@ -236,16 +236,6 @@ OP(fs_list,
     .help = "list a directory",
     .result = "{entries: [{name, attributes..., data}], more}")
 
-OP(fs_trace,
-    PATH_OR_ROOT_ARG
-    ARG(from, U64, 0, "a revision at which the entry had this path"),
-    .routes = {V1 "fs/trace"}, .methods = OP_GET, .role = OP_READONLY,
-    .kind = OP_READ, .barrier = OP_BARRIER_ALL,
-    .flags = OP_TENANT | OP_SPACE | OP_INO | OP_METADATA,
-    .help = "find the current path of a renamed entry",
-    .details = "Fails with TALLY_ERANGE if the history is no longer retained.",
-    .result = "{path}")
-
 OP(fs_write,
     PATH_ARG
     ARG(data, VALUE, ARG_BODY, "the bytes to write")
@@ -256,8 +246,6 @@ OP(fs_write,
     ARG(revision, U64, 0, "the expected revision")
     ARG(ino_seed, U64, 0,
         "random number from which a new file's inode number is derived")
-    ARG(new_ino, U64, 0,
-        "inode number for a new file, chosen at random between 2^61 and 2^62")
     ARG(setattr, BOOL, 0,
         "atomically apply perm, uid, gid, the times and ttl, even to an "
         "existing file")

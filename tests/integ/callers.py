@@ -232,6 +232,14 @@ def test_inodes_respect_prefix_and_tenant():
     keyed.post(f"fs/write?at={inside}", "x", fails="ESTALE")
 
 
+def test_inode_numbers_are_unique():
+    ino = root.post("fs/write?path=u/a&ino_seed=7", "1")["ino"]
+    root.post("fs/write?path=u/b&ino_seed=7", "1", fails="EEXIST")
+    root.post(f"fs/unlink?at={ino}")
+    # Knowing the number of a removed file does not help to claim it.
+    assert root.post(f"fs/write?path=u/b&ino_seed={ino}", "1")["ino"] != ino
+
+
 def test_fences():
     grant = root.post("lock/acquire", {"key": "f/lock", "ttl": 300})
     session = grant["session"]

@@ -106,12 +106,11 @@ expect 403 "$app" "$api/events" -d '{"topic":"t","data":1}'
 [ "$(tally get other/k)" = 2 ] || fail "a value was changed"
 # The API key cannot locate an entry that was moved out of its prefix.
 expect 200 "$app" "$api/fs/stat?path=app/new"
-trace="fs/trace?path=app/new&ino=$(jq .ino "$work/answer")"
-trace="$trace&from=$(jq .revision "$work/answer")"
-expect 200 "$app" "$api/$trace"
+by_inode="fs/stat?at=$(jq .ino "$work/answer")"
+expect 200 "$app" "$api/$by_inode"
 curl -sSf --unix-socket "$TALLY_SOCKET" -o /dev/null -X POST \
 	"http://tally/db/api/v1/fs/rename?from=app/new&to=other/new"
-expect 403 "$app" "$api/$trace"
+expect 403 "$app" "$api/$by_inode"
 tally set app/end 1
 wait_for grep -q app/end "$work/app"
 kill "$watching"

@@ -115,6 +115,7 @@ START_TEST(a_file_sets_every_field)
 		  "backup:\n"
 		  "  dir: /b\n"
 		  "  keep: 3\n"
+		  "  group: \"0\"\n"
 		  "blobs: {grace: 9, scrub: 8}\n"
 		  "cache: {max_bytes: 1M, default_ttl: 5, keys: 5m}\n"
 		  "events: {max_count: 7, max_bytes: 4K, max_age: 0}\n"

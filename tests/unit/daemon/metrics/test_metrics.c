@@ -3,6 +3,7 @@
 
 #include "lib/run.h"
 #include "daemon/metrics/metrics.h"
+#include "wire/op.h"
 
 #include <cjson/cJSON.h>
 
@@ -461,27 +462,21 @@ START_TEST(ops_renders_one_line)
 }
 END_TEST
 
-START_TEST(names_parse)
+/* The handlers cast the index of a choice to the enum. */
+START_TEST(enums_match_the_operation_table)
 {
-	enum metrics_category c;
-	enum metrics_window w;
+	const char *categories =
+	    op_find("metrics_ops")->schema()->args->choices;
+	const char *windows =
+	    op_find("metrics_history")->schema()->args->choices;
 
-	for (int i = 0; i < METRICS_CATEGORIES; i++) {
-		ck_assert_int_eq(metrics_category_parse(
-				     tally_bytes_str(metrics_category_name(
-					 (enum metrics_category)i)),
-				     &c),
-		    0);
-		ck_assert_int_eq((int)c, i);
-	}
-	ck_assert_int_eq(
-	    metrics_category_parse(tally_bytes_str("value"), &c), TALLY_EINVAL);
-	ck_assert_int_eq(
-	    metrics_category_parse(tally_bytes(NULL, 0), &c), TALLY_EINVAL);
-	ck_assert_int_eq(metrics_window_parse(tally_bytes_str("5m"), &w), 0);
-	ck_assert_int_eq((int)w, METRICS_5M);
-	ck_assert_int_eq(
-	    metrics_window_parse(tally_bytes_str("2h"), &w), TALLY_EINVAL);
+	for (enum metrics_category c = 0; c < METRICS_CATEGORIES; c++)
+		ck_assert_int_eq(op_choice(categories,
+				     tally_bytes_str(metrics_category_name(c))),
+		    c);
+	ck_assert_int_eq(op_choice(windows, tally_bytes_str("1m")), METRICS_1M);
+	ck_assert_int_eq(op_choice(windows, tally_bytes_str("5m")), METRICS_5M);
+	ck_assert_int_eq(op_choice(windows, tally_bytes_str("1h")), METRICS_1H);
 }
 END_TEST
 
@@ -504,8 +499,8 @@ int main(void)
 	    quantiles_lie_in_their_bucket, bucket_bounds_are_inclusive,
 	    threads_lose_no_count, rates_follow_the_load,
 	    rates_survive_uneven_ticks, history_has_one_row_per_step,
-	    history_keeps_one_hour, ops_renders_one_line, names_parse,
-	    full_buffer_is_an_error};
+	    history_keeps_one_hour, ops_renders_one_line,
+	    enums_match_the_operation_table, full_buffer_is_an_error};
 
 	return RUN_TESTS("metrics", tests);
 }

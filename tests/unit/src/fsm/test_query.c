@@ -566,44 +566,6 @@ START_TEST(trimmed_changes_are_out_of_range)
 }
 END_TEST
 
-/* Where the entry is that was at path. */
-static const char *trace(uint64_t from, uint64_t ino, const char *path)
-{
-	static char text[TALLY_PATH_MAX + 1];
-	struct tally_buf at;
-	int err;
-
-	tally_buf_init(&at, TALLY_PATH_MAX);
-	tally_buf_str(&at, path);
-	begin_read();
-	err = query_trace(t, &scope, from, ino, &at);
-	(void)snprintf(text, sizeof(text), "%.*s", (int)at.len, (char *)at.p);
-	tally_buf_fini(&at);
-	return err ? tally_err_name(err) : text;
-}
-
-START_TEST(an_entry_is_traced)
-{
-	uint64_t ino;
-
-	ck_assert_int_eq(tfsm_set(&f, "a/x", "1"), 0);
-	ino = f.r.attr.ino;
-	ck_assert_int_eq(tfsm_set(&f, "b/y", "1"), 0);
-	ck_assert_int_eq(tfsm_rename(&f, "b", "c"), 0);
-	ck_assert_int_eq(tfsm_rename(&f, "a", "b"), 0);
-	ck_assert_str_eq(trace(1, ino, "a/x"), "b/x");
-	/* The caller knows that a is now b, but not since when. */
-	ck_assert_str_eq(trace(1, ino, "b/x"), "b/x");
-	ck_assert_int_eq(tfsm_rename(&f, "b", "d"), 0);
-	ck_assert_int_eq(tfsm_rename(&f, "d/x", "z"), 0);
-	ck_assert_str_eq(trace(1, ino, "b/x"), "z");
-	ck_assert_str_eq(trace(1, ino, "nowhere"), "z");
-	ck_assert_str_eq(trace(1, ino + 100, "b/x"), "TALLY_ERANGE");
-	ck_assert_int_eq(tfsm_do(&f, CMD_DELETE, "z"), 0);
-	ck_assert_str_eq(trace(1, ino, "b/x"), "TALLY_ENOTFOUND");
-}
-END_TEST
-
 int main(void)
 {
 	const TTest *tests[] = {a_list_names_each_child_once,
@@ -615,7 +577,7 @@ int main(void)
 	    a_corrupt_tenant_or_usage_record_is_refused,
 	    a_change_record_is_as_documented,
 	    a_corrupt_change_record_is_refused, changes_come_from_any_revision,
-	    trimmed_changes_are_out_of_range, an_entry_is_traced};
+	    trimmed_changes_are_out_of_range};
 
 	return RUN_TESTS_WITHIN("query", on_open, on_close, tests);
 }
