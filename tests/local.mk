@@ -23,12 +23,14 @@ dist_check_SCRIPTS += \
 	tests/integ/cli.sh \
 	tests/integ/clocks.sh \
 	tests/integ/cluster_api.sh \
+	tests/integ/maintenance.sh \
 	tests/integ/configure.sh \
 	tests/integ/events.sh \
 	tests/integ/failover.sh \
 	tests/integ/full_store.sh \
 	tests/integ/hostile.sh \
 	tests/integ/fd_limit.sh \
+	tests/integ/gray.sh \
 	tests/integ/identity.sh \
 	tests/integ/pinning.sh \
 	tests/integ/keys.sh \

@@ -236,16 +236,6 @@ OP(fs_list,
     .help = "list a directory",
     .result = "{entries: [{name, attributes..., data}], more}")
 
-OP(fs_trace,
-    PATH_OR_ROOT_ARG
-    ARG(from, U64, 0, "a revision at which the entry had this path"),
-    .routes = {V1 "fs/trace"}, .methods = OP_GET, .role = OP_READONLY,
-    .kind = OP_READ, .barrier = OP_BARRIER_ALL,
-    .flags = OP_TENANT | OP_SPACE | OP_INO | OP_METADATA,
-    .help = "find the current path of a renamed entry",
-    .details = "Fails with TALLY_ERANGE if the history is no longer retained.",
-    .result = "{path}")
-
 OP(fs_write,
     PATH_ARG
     ARG(data, VALUE, ARG_BODY, "the bytes to write")
@@ -256,8 +246,6 @@ OP(fs_write,
     ARG(revision, U64, 0, "the expected revision")
     ARG(ino_seed, U64, 0,
         "random number from which a new file's inode number is derived")
-    ARG(new_ino, U64, 0,
-        "inode number for a new file, chosen at random between 2^61 and 2^62")
     ARG(setattr, BOOL, 0,
         "atomically apply perm, uid, gid, the times and ttl, even to an "
         "existing file")
@@ -911,7 +899,7 @@ OP_NO_ARGS(leader_show,
     .routes = {V1 "leader"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_ANY_TENANT, .cli = "leader show",
     .help = "show the leader's ID and address",
-    .result = "{leader, term, self, address}")
+    .result = "{leader, term, self, address, name}")
 
 OP(leader_transfer,
     ARG(transfer, TEXT, ARG_OPERAND | ARG_NUMBER_OK,
@@ -988,6 +976,48 @@ OP_NO_ARGS(reload,
     .help = "reload the configuration file",
     .details = "If the file is invalid, nothing changes.",
     .result = "{changed, needs_restart}")
+
+#define WAIT_ARG ARG(wait, BOOL, 0, "respond when finished (the default)")
+#define JOB_FIELDS "state: idle|running|done|failed, done, total, message"
+#define SCRUB_RESULT \
+    "{" JOB_FIELDS ", records, chunks, corrupt_chunks, repaired_chunks}"
+#define COMPACT_RESULT \
+    "{" JOB_FIELDS ", members: [{id, name, bytes_before, bytes_after | error}]}"
+
+OP(scrub,
+    WAIT_ARG,
+    .routes = {V1 "admin/scrub"}, .methods = OP_POST, .role = OP_ADMIN,
+    .slow = true, .cli = "scrub", .ctl = "ctl/scrub",
+    .help = "verify this node's store, log and chunks now",
+    .details = "Corrupt chunks are fetched from another member. A member with "
+        "a corrupt store or log restarts to repair itself, which closes the "
+        "connection; a single node reports an error.",
+    .result = SCRUB_RESULT)
+
+OP_NO_ARGS(scrub_status,
+    .routes = {V1 "admin/scrub"}, .methods = OP_GET, .role = OP_ADMIN,
+    .help = "show the progress of the last requested scrub",
+    .result = SCRUB_RESULT)
+
+OP(compact,
+    WAIT_ARG,
+    .routes = {V1 "admin/compact"}, .methods = OP_POST, .role = OP_ADMIN,
+    .slow = true, .cli = "compact", .ctl = "ctl/compact",
+    .help = "return the stores' free space to the file system",
+    .details = "Members are compacted one at a time. Each needs space for a "
+        "copy of its live data, for which the free space inside the store "
+        "counts. On a single node, writes wait while the copy is made.",
+    .result = COMPACT_RESULT)
+
+OP_NO_ARGS(compact_status,
+    .routes = {V1 "admin/compact"}, .methods = OP_GET, .role = OP_ADMIN,
+    .help = "show the progress of the last compaction requested on this node",
+    .result = COMPACT_RESULT)
+
+#undef WAIT_ARG
+#undef JOB_FIELDS
+#undef SCRUB_RESULT
+#undef COMPACT_RESULT
 
 OP_NO_ARGS(metrics,
     .routes = {"/metrics"}, .methods = OP_GET, .role = OP_READONLY,
