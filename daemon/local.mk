@@ -130,6 +130,8 @@ libdaemon_a_SOURCES = \
 	daemon/repair/repair.h \
 	daemon/repair/scrub.c \
 	daemon/repair/scrub.h \
+	daemon/service/archiver.c \
+	daemon/service/archiver.h \
 	daemon/service/host.c \
 	daemon/service/host.h \
 	daemon/service/key_store.c \

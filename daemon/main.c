@@ -29,6 +29,7 @@
 #include "daemon/repair/quarantine.h"
 #include "daemon/repair/repair.h"
 #include "daemon/repair/scrub.h"
+#include "daemon/service/archiver.h"
 #include "daemon/service/preflight.h"
 #include "daemon/service/startup.h"
 #include "daemon/util/alarm.h"
@@ -72,6 +73,7 @@ struct daemon {
 	struct api *api;
 	struct host *host;
 	struct scrub *scrub;
+	struct archiver *archiver;
 	_Atomic(struct node *) node; /* the peer thread reads these five */
 	_Atomic(struct peer *) peer;
 	_Atomic(struct snapshot *) copy;
@@ -159,9 +161,12 @@ static int main_store(struct daemon *d, struct tally_errmsg *msg)
 	    .arg = d};
 	int err;
 
+	if (*conf_archive_location(&d->conf))
+		so.journal_bytes = d->conf.archive.spool_bytes;
 	/* Allow for page overhead, the change feed and pages pinned by
 	 * readers. */
-	so.map_bytes = 3 * d->conf.max_store_bytes + MAIN_MAP_EXTRA;
+	so.map_bytes =
+	    3 * (d->conf.max_store_bytes + so.journal_bytes) + MAIN_MAP_EXTRA;
 	d->reserve = reserve_new(d->conf.data_dir, d->conf.min_free_bytes / 2);
 	repair_clean(d->conf.data_dir);
 	err = d->plan == STARTUP_REPAIR
@@ -438,6 +443,10 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 		err = main_peers(d, msg);
 	if (!err)
 		err = main_blobs(d, msg);
+	if (!err)
+		err = archiver_start(&(struct archiver_opts){&d->conf, d->store,
+					 d->apply, d->node, d->blob},
+		    &d->archiver, msg);
 	if (err)
 		return err;
 	scrub_run(d->scrub, d->blob);
@@ -456,6 +465,7 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 	    .blob = d->blob,
 	    .scrub = d->scrub,
 	    .compact = d->compact,
+	    .archiver = d->archiver,
 	};
 	host_connect(d->host, &parts);
 	return 0;
@@ -693,6 +703,7 @@ static void main_stop(struct daemon *d)
 	}
 	compact_stop(d->compact);
 	scrub_stop(d->scrub);
+	archiver_stop(d->archiver);
 	blob_stop(d->blob);
 	peer_stop(d->peer);
 	if (d->link)
@@ -706,6 +717,7 @@ static void main_stop(struct daemon *d)
 	api_free(d->api);
 	compact_free(d->compact);
 	scrub_free(d->scrub);
+	archiver_free(d->archiver);
 	secret_free(d->secret);
 	secret_free(d->old_secret);
 	discovery_free(d->discovery);

@@ -176,6 +176,8 @@ storage_ldadd = libcore.a libbase.a $(RAFT_LIBS) $(UV_LIBS) $(LMDB_LIBS) $(XXHAS
 	$(ZSTD_LIBS) $(SODIUM_LIBS) $(CJSON_LIBS) $(EXPAT_LIBS) -lm
 libcli_a_SOURCES = \
 	src/cli/account.c \
+	src/cli/archive.c \
+	src/cli/archive.h \
 	src/cli/args.c \
 	src/cli/audit.c \
 	src/cli/backup.c \

@@ -11,6 +11,8 @@ dist_check_SCRIPTS += \
 	tests/guides/readme.sh \
 	tests/integ/accounts.sh \
 	tests/integ/api.sh \
+	tests/integ/archive.sh \
+	tests/integ/archive_cluster.sh \
 	tests/integ/audit.sh \
 	tests/integ/backup.sh \
 	tests/integ/backup_compat.sh \
@@ -69,6 +71,7 @@ EXTRA_DIST += \
 	tests/guides/begin \
 	tests/guides/newcomer \
 	tests/integ/api.py \
+	tests/integ/archive_model.py \
 	tests/integ/callers.py \
 	tests/integ/hostile.py \
 	tests/integ/nodes.sh \

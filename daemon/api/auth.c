@@ -112,6 +112,8 @@ static int identify_key(struct request *r)
 	c->role = roles[key.record.role];
 	c->tenant = arena_copy(&r->arena, key.record.tenant);
 	c->caller.prefix = arena_copy(&r->arena, key.record.prefix);
+	c->caller.key_id = arena_copy(
+	    &r->arena, tally_bytes(key.id.bytes, sizeof(key.id.bytes)));
 	c->data_rate = tenant.max[QUOTA_RATE];
 	c->event_rate = tenant.max[QUOTA_EVENT_RATE];
 	if (r->headers.tenant.p &&

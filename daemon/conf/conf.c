@@ -16,6 +16,7 @@
 
 #include "base/mem.h"
 #include "daemon/util/tls.h"
+#include "s3/object_store.h"
 #include "wire/msg.h"
 
 enum {
@@ -483,6 +484,27 @@ static int conf_check_tls(
 	return err ? TALLY_EINVAL : 0;
 }
 
+static int conf_check_archive(
+    const struct conf *c, const struct conf_input *in, struct tally_errmsg *msg)
+{
+	enum conf_id id = CONF_ARCHIVE_S3;
+	const char *problem;
+
+	if (*c->archive.dir && *c->archive.s3) {
+		problem = "conflicts with archive.dir";
+	} else if (*c->archive.s3 && !object_store_is_s3(c->archive.s3)) {
+		problem = "must be s3://BUCKET[/PREFIX]";
+	} else if (object_store_is_s3(c->archive.dir)) {
+		id = CONF_ARCHIVE_DIR;
+		problem = "must be a directory; use archive.s3 for a bucket";
+	} else {
+		return 0;
+	}
+	(void)tally_fail(msg, TALLY_EINVAL, "%s", problem);
+	conf_prefix_origin(in, id, c->source[id], msg);
+	return TALLY_EINVAL;
+}
+
 /* Check constraints between fields. */
 static int conf_check(
     const struct conf *c, const struct conf_input *in, struct tally_errmsg *msg)
@@ -494,6 +516,8 @@ static int conf_check(
 		err = conf_check_identity(c, in, msg);
 	if (!err)
 		err = conf_check_tls(c, in, msg);
+	if (!err)
+		err = conf_check_archive(c, in, msg);
 	if (err)
 		return err;
 	if (c->raft.heartbeat_ms <= c->raft.election_timeout_ms / 2)

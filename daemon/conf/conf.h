@@ -82,10 +82,24 @@ struct conf {
 	} log;
 	struct {
 		char *dir;
-		unsigned keep; /* complete backups; 0 = all */
-		char *group;   /* name or number; "" = none */
-		gid_t gid;     /* resolved; (gid_t)-1 = none */
+		unsigned keep;  /* complete backups; 0 = all */
+		char *group;    /* name or number; "" = none */
+		gid_t gid;      /* resolved; (gid_t)-1 = none */
+		char *key_file; /* also for the archive; "" = none */
+		char *passphrase_file;
 	} backup;
+	struct { /* "" = from the environment */
+		char *endpoint;
+		char *region;
+	} s3;
+	struct {
+		char *dir;          /* "" unless the archive is a directory */
+		char *s3;           /* "" unless it is in a bucket */
+		unsigned max_age_s; /* 0 = unlimited */
+		uint64_t max_bytes; /* likewise */
+		unsigned base_every_s;
+		uint64_t spool_bytes;
+	} archive;
 	struct {
 		unsigned grace_s; /* retention of unreferenced chunks */
 		unsigned scrub_s; /* scrub period; 0 = disabled */
@@ -158,6 +172,12 @@ int conf_change(struct conf *c, const char *name, const char *text,
 void conf_forget_secret(struct conf *c);
 /* Split c->join into a NULL-terminated array. A single free() releases it. */
 char **conf_join_list(const struct conf *c);
+
+/* Return the archive's directory or s3:// URL, or "" if there is none. */
+static inline const char *conf_archive_location(const struct conf *c)
+{
+	return *c->archive.s3 ? c->archive.s3 : c->archive.dir;
+}
 
 const char *conf_role_name(enum conf_role role);
 /* Append {"data_dir":{"value":"...","source":"default"},...}. */

@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "daemon/metrics/metrics.h"
+#include "daemon/service/archiver.h"
 
 /* --- Health */
 
@@ -54,6 +55,16 @@ int handle_status(struct request *r)
 	if (err)
 		return err;
 	status_put_node(r->host->status, t, &r->out);
+	return reply_json(r);
+}
+
+int handle_archive_status(struct request *r)
+{
+	if (!r->host->parts.node)
+		return request_fail(r, TALLY_EAGAIN, "the node is starting");
+	tally_buf_str(&r->out, "{");
+	archiver_put_status(r->host->parts.archiver, &r->out);
+	tally_buf_str(&r->out, "}\n");
 	return reply_json(r);
 }
 

@@ -233,6 +233,17 @@ X(BACKUP_LAST_DURATION, GAUGE_NS, "tally_backup_last_duration_seconds", NULL,
 X(BACKUP_LAST_SIZE, GAUGE, "tally_backup_last_size_bytes", NULL, NULL,
     "Size of the last complete backup.")
 
+X(ARCHIVE_REVISION, GAUGE, "tally_archive_revision", NULL, NULL,
+    "Last revision known to be archived.")
+X(ARCHIVE_LAG, GAUGE_NS, "tally_archive_lag_seconds", NULL, NULL,
+    "Time for which revisions have waited without the archive advancing.")
+X(ARCHIVE_SPOOL, GAUGE, "tally_archive_spool_bytes", NULL, NULL,
+    "Size of the local journal.")
+X(ARCHIVE_ERRORS, COUNTER, "tally_archive_errors_total", NULL, NULL,
+    "Failed attempts to write the archive.")
+X(ARCHIVE_GAPS, COUNTER, "tally_archive_gaps_total", NULL, NULL,
+    "Gaps that this node has recorded in the archive.")
+
 X(PROCESS_RESIDENT_MEMORY, GAUGE, "process_resident_memory_bytes", NULL, NULL,
     "Resident memory.")
 X(PROCESS_CPU, COUNTER_NS, "process_cpu_seconds_total", NULL, NULL,

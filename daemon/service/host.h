@@ -41,6 +41,7 @@ struct host_parts {
 	struct blob *blob;
 	struct scrub *scrub;
 	struct compact *compact;
+	struct archiver *archiver; /* NULL without an archive */
 };
 
 /* Read-only outside host.c. */

@@ -24,5 +24,6 @@ X(HASH_MISMATCH, "hash_mismatch", "check the logs of all nodes")
 X(CORRUPT, "corrupt", "a node of a cluster repairs itself once it reaches healthy members; stop a single node and run `tally recover -D DIR`")
 X(REPAIRED, "repaired", "check the node's disk; then remove the directory `corrupt` in its data directory to clear this alarm")
 X(CHUNK_LOST, "chunk_lost", "start any member that is down, or upload the affected blobs again; `tally blob verify` checks a blob")
+X(ARCHIVE, "archive", "repair the archive's destination before archive.spool_bytes is exhausted; see `tally archive status`")
 X(COMPACTING, "compacting", "wait for the compaction to finish")
 /* clang-format on */

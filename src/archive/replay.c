@@ -306,8 +306,6 @@ static int replay_run(struct replay *p, const struct archive_base *base)
 	if (!replay_is_reached(p, &mark))
 		return TALLY_ERANGE;
 	p->point.state = *store_state(p->txn);
-	(void)snprintf(p->point.name, sizeof(p->point.name),
-	    "the archive at revision %" PRIu64, p->point.state.revision);
 	err = replay_commit(p);
 	if (!err)
 		err = store_begin_read(p->store, &p->txn);
@@ -373,7 +371,8 @@ int archive_point_open(const struct archive *a,
 	struct archive_base base = {0};
 	int err;
 
-	*p = (struct replay){.point = {.scan = point_scan,
+	*p = (struct replay){.point = {.name = "archive",
+				 .scan = point_scan,
 				 .get_chunk = point_get_chunk,
 				 .close = point_close},
 	    .target = *target,

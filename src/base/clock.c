@@ -48,6 +48,66 @@ void tally_clock_rfc3339(tally_nsec real_ns, char out[32])
 	    out, 32, "%s.%03dZ", day, (int)(real_ns % NS_PER_S / NS_PER_MS));
 }
 
+/* Consume width digits, and then one of separators unless that is empty. Return
+ * the number, or -1 if the text differs or the number exceeds max. */
+static int clock_field(
+    const char **p, int width, int max, const char *separators)
+{
+	int value = 0;
+
+	for (; width; width--, ++*p) {
+		if (**p < '0' || **p > '9')
+			return -1;
+		value = value * 10 + (**p - '0');
+	}
+	if (*separators && (!**p || !strchr(separators, *(*p)++)))
+		return -1;
+	return value <= max ? value : -1;
+}
+
+/* Parse the rest of the text as a zone, in seconds east of UTC. */
+static bool clock_zone(const char *p, int *out_s)
+{
+	const char sign = *p++;
+	int hours, minutes;
+
+	*out_s = 0;
+	if (sign != '+' && sign != '-')
+		return (sign == 'Z' || sign == 'z') && !*p;
+	hours = clock_field(&p, 2, 23, ":");
+	minutes = clock_field(&p, 2, 59, "");
+	*out_s = (sign == '+' ? 60 : -60) * (hours * 60 + minutes);
+	return hours >= 0 && minutes >= 0 && !*p;
+}
+
+bool tally_clock_parse(const char *text, tally_nsec *out_ns)
+{
+	const int year = clock_field(&text, 4, 2261, "-");
+	const int month = clock_field(&text, 2, 12, "-");
+	const int day = clock_field(&text, 2, 31, "Tt ");
+	const int hour = clock_field(&text, 2, 23, ":");
+	const int minute = clock_field(&text, 2, 59, ":");
+	const int second = clock_field(&text, 2, 60, "");
+	struct tm tm = {
+	    .tm_year = year - 1900, .tm_mon = month - 1, .tm_mday = day};
+	tally_nsec seconds, fraction = 0;
+	int zone_s;
+
+	if (year < 1970 || month < 1 || day < 1 || hour < 0 || minute < 0 ||
+	    second < 0)
+		return false;
+	/* date(1) writes a comma. */
+	if ((*text == '.' || *text == ',') && text[1] >= '0' && text[1] <= '9')
+		for (tally_nsec unit = NS_PER_S;
+		     *++text >= '0' && *text <= '9';)
+			fraction += (unit /= 10) * (*text - '0');
+	if (!clock_zone(text, &zone_s))
+		return false;
+	seconds = timegm(&tm) + (hour * 60 + minute) * 60 + second - zone_s;
+	*out_ns = seconds * NS_PER_S + fraction;
+	return tm.tm_mday == day && seconds >= 0;
+}
+
 static char *clock_digits(char *out, int v, int width)
 {
 	for (int i = width - 1; i >= 0; i--, v /= 10)

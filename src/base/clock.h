@@ -6,6 +6,7 @@
 #ifndef TALLY_BASE_CLOCK_H
 #define TALLY_BASE_CLOCK_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 typedef int64_t tally_nsec;
@@ -29,6 +30,9 @@ tally_msec tally_clock_mono_ms(void);
 tally_msec tally_clock_boot_ms(void);
 /* Format as "2026-11-21T11:32:00.123Z" (RFC 3339). */
 void tally_clock_rfc3339(tally_nsec real_ns, char out[32]);
+/* Parse an RFC 3339 time between 1970 and 2261, such as "2026-11-21T11:32:00Z"
+ * or "2026-11-21 12:32:00.5+01:00". Returns false if text is anything else. */
+bool tally_clock_parse(const char *text, tally_nsec *out_ns);
 /* Format as "Sat, 21 Nov 2026 11:32:00 GMT" (RFC 9110, section 5.6.7). */
 void tally_clock_http_date(tally_nsec real_ns, char out[32]);
 

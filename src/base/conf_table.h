@@ -46,6 +46,21 @@ X(LOG_FORMAT, "log.format", log.format, FORMAT, "text", 0, 0)
 X(BACKUP_DIR, "backup.dir", backup.dir, STR, NULL, 1, 800)
 X(BACKUP_KEEP, "backup.keep", backup.keep, U32, "0", 0, 1000000)
 X(BACKUP_GROUP, "backup.group", backup.group, STR, "", 0, 64)
+X(BACKUP_KEY_FILE, "backup.key_file", backup.key_file, STR, "", 0, 800)
+X(BACKUP_PASSPHRASE_FILE, "backup.passphrase_file", backup.passphrase_file, STR,
+    "", 0, 800)
+X(S3_ENDPOINT, "s3.endpoint", s3.endpoint, STR, "", 0, 800)
+X(S3_REGION, "s3.region", s3.region, STR, "", 0, 63)
+X(ARCHIVE_DIR, "archive.dir", archive.dir, STR, "", 0, 800)
+X(ARCHIVE_S3, "archive.s3", archive.s3, STR, "", 0, 300)
+X(ARCHIVE_MAX_AGE, "archive.max_age", archive.max_age_s, TIME, "604800", 0,
+    315360000)
+X(ARCHIVE_MAX_BYTES, "archive.max_bytes", archive.max_bytes, SIZE, "0", 0,
+    UINT64_C(1) << 60)
+X(ARCHIVE_BASE_EVERY, "archive.base_every", archive.base_every_s, TIME, "86400",
+    1, 315360000)
+X(ARCHIVE_SPOOL_BYTES, "archive.spool_bytes", archive.spool_bytes, SIZE, "256M",
+    65536, UINT64_C(1) << 40)
 X(BLOBS_GRACE, "blobs.grace", blobs.grace_s, TIME, "3600", 1, 31536000)
 X(BLOBS_SCRUB, "blobs.scrub", blobs.scrub_s, TIME, "604800", 0, 31536000)
 X(CACHE_MAX_BYTES, "cache.max_bytes", cache.max_bytes, SIZE, "256M", 65536,

@@ -34,7 +34,7 @@ void cli_call_init(struct call *call, const struct cli_cmd *cmd)
 
 enum cli_opt_id cli_find_option(const struct cli *c, const char *word)
 {
-	uint32_t known = CLI_GLOBAL | (c->cmd ? cli_options(c->cmd) : 0);
+	uint64_t known = CLI_GLOBAL | (c->cmd ? cli_options(c->cmd) : 0);
 	size_t len = strcspn(word, "=");
 	enum cli_opt_id id = 0;
 
@@ -122,7 +122,7 @@ static int args_short_options(struct args *a, const char *letters)
 }
 
 int cli_check_options(
-    const struct cli *c, uint32_t allowed, struct tally_errmsg *msg)
+    const struct cli *c, uint64_t allowed, struct tally_errmsg *msg)
 {
 	for (unsigned id = 0; id < CLI_OPTS; id++) {
 		const struct cli_opt *opt = &cli_opts[id];

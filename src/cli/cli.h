@@ -48,6 +48,8 @@ enum cli_opt_id {
 	CLI_LIMIT,
 	CLI_FROM,
 	CLI_FROM_FILE, /* also spelled --from */
+	CLI_KEY_FILE,
+	CLI_PASSPHRASE_FILE,
 	CLI_DATA_DIR,
 	CLI_FORCE,
 	CLI_REPORT,
@@ -56,10 +58,12 @@ enum cli_opt_id {
 	CLI_NO_WAIT,
 	CLI_WAIT,
 	CLI_LEASE,
+	CLI_TIME,
+	CLI_REVISION,
 	CLI_OPTS,
 };
 
-#define CLI_BIT(id) (1u << (id))
+#define CLI_BIT(id) (UINT64_C(1) << (id))
 #define CLI_GLOBAL (CLI_BIT(CLI_ID) - 1)
 /* The options of every command that contacts a daemon. */
 #define CLI_ONLINE                                                             \
@@ -83,7 +87,7 @@ struct cli_cmd {
 	const char *op;   /* name of the operation; NULL: there is none */
 	const char *name; /* one or two words */
 	const char *section, *help, *details;
-	uint32_t opts;    /* CLI_BITs beyond those that the operation implies */
+	uint64_t opts;    /* CLI_BITs beyond those that the operation implies */
 	const char *omit; /* arguments of the operation to leave out: "a|b" */
 	const char *verb; /* fixed value of its argument "verb" */
 	/* If operands is set, the command has its own syntax: it receives
@@ -135,9 +139,9 @@ const struct cli_cmd *cli_next(const struct cli_cmd *previous);
 /* Return the second word of cmd's name if its first is group, else NULL. */
 const char *cli_subcommand(const struct cli_cmd *cmd, const char *group);
 /* Return the CLI_BITs of the options that apply to op, which may be NULL. */
-uint32_t cli_op_options(const struct op *op);
+uint64_t cli_op_options(const struct op *op);
 /* Return the CLI_BITs of all options that apply to cmd. */
-uint32_t cli_options(const struct cli_cmd *cmd);
+uint64_t cli_options(const struct cli_cmd *cmd);
 
 /* --- args.c; these return 0, or TALLY_EINVAL with msg */
 
@@ -149,7 +153,7 @@ int cli_parse(struct cli *c, int argc, char **argv,
 int cli_scan(struct cli *c, int argc, char **argv,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Fail if an option was given that is not among the CLI_BITs in allowed. */
-int cli_check_options(const struct cli *c, uint32_t allowed,
+int cli_check_options(const struct cli *c, uint64_t allowed,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Return the option written as "-x", "--name" or "--name=VALUE" that is global
  * or belongs to the command, or CLI_OPTS. */
@@ -274,6 +278,10 @@ void cli_print_node(const cJSON *json);
 void cli_print_reload(const cJSON *json);
 void cli_print_secret(const cJSON *json);
 
+int cli_archive_cat(struct cli *c);
+int cli_archive_list(struct cli *c);
+int cli_archive_status(struct cli *c);
+int cli_archive_verify(struct cli *c);
 int cli_audit_verify(struct cli *c);
 int cli_backup_new(struct cli *c);
 int cli_blob_get(struct cli *c);

@@ -48,7 +48,7 @@ static void complete_commands(const struct cli *c, const char *partial)
 
 static void complete_options(const struct cli *c, const char *partial)
 {
-	uint32_t opts = c->cmd ? cli_options(c->cmd) : CLI_GLOBAL;
+	uint64_t opts = c->cmd ? cli_options(c->cmd) : CLI_GLOBAL;
 	const struct op_arg *arg = NULL;
 	char name[CALL_NAME_MAX];
 

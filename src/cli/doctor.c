@@ -197,11 +197,46 @@ static void doctor_data(struct doctor *x)
 		    d->path);
 }
 
+/* A restore leaves only the store and the chunks; tallyd adds the rest. */
+static bool doctor_is_restored(const struct cli_dir *d)
+{
+	return dir_has(d, DIR_STORE_FILE) && !dir_has(d, "LOCK") &&
+	       !dir_has(d, "node.json") && !dir_has(d, "raft");
+}
+
+static void doctor_restored(struct doctor *x)
+{
+	char path[PATH_MAX], hash[STATE_HASH_HEX_LEN];
+	struct store_info info;
+	struct dir_check check;
+
+	doctor_modes(x);
+	doctor_space(x);
+	doctor_leftovers(x);
+	dir_path(&x->d, DIR_STORE_FILE, path);
+	check.err = store_verify(path, true, &info, &check.msg);
+	if (!check.err && info.state.applied_index)
+		check.err = tally_fail(&check.msg, TALLY_ECORRUPT,
+		    "%s has the store of a used node, but not its log",
+		    x->d.path);
+	if (!doctor_passed(x, &check))
+		return;
+	state_hash_hex(&info.state.hash, hash);
+	doctor_report(x, DOCTOR_OK,
+	    "the restored store is intact: %" PRIu64
+	    " entries, revision %" PRIu64 ", state hash %s; start tallyd on it",
+	    info.state.entries, info.state.revision, hash);
+}
+
 static void doctor_dir(struct doctor *x)
 {
 	struct tally_errmsg msg = {""};
 	int err;
 
+	if (doctor_is_restored(&x->d)) {
+		doctor_restored(x);
+		return;
+	}
 	err = dir_lock(&x->d, &msg);
 	if (err && err != TALLY_EBUSY) {
 		doctor_report(x, DOCTOR_FAIL, "%s", msg.text);

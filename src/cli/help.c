@@ -22,7 +22,7 @@ static void help_finish_line(
 	tally_buf_printf(out, "%*s %s\n", (int)(column - width), "", text);
 }
 
-static void help_put_options(struct tally_buf *out, uint32_t opts)
+static void help_put_options(struct tally_buf *out, uint64_t opts)
 {
 	for (unsigned id = 0; id < CLI_OPTS; id++) {
 		const struct cli_opt *opt = &cli_opts[id];

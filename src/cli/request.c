@@ -94,7 +94,7 @@ static void request_prepare(struct cli *c, struct tally_request *request)
 	const struct op_arg *tenant =
 	    op_arg_find(op->schema(), tally_bytes_str("tenant"));
 	const char *fence = getenv("TALLY_FENCE");
-	uint32_t opts = cli_op_options(op);
+	uint64_t opts = cli_op_options(op);
 
 	if (tenant && c->tenant)
 		call_put_text(&c->call, tenant->name, c->tenant);

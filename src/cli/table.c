@@ -24,7 +24,9 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_RECURSIVE] = {CLI_FLAG, 'r', "recursive", NULL, "list every key that begins with PREFIX"},
     [CLI_LIMIT] = {CLI_NUMBER, 0, "limit", "N", "stop after N lines"},
     [CLI_FROM] = {CLI_NUMBER, 0, "from", "N", "start after this revision or sequence number"},
-    [CLI_FROM_FILE] = {CLI_FILE, 0, "from", "FILE", "the backup's data file"},
+    [CLI_FROM_FILE] = {CLI_FILE, 0, "from", "SOURCE", "a backup's data file, or an archive's directory or s3:// URL"},
+    [CLI_KEY_FILE] = {CLI_FILE, 0, "key-file", "FILE", "the encryption key"},
+    [CLI_PASSPHRASE_FILE] = {CLI_FILE, 0, "passphrase-file", "FILE", "the encryption passphrase"},
     [CLI_DATA_DIR] = {CLI_FILE, 'D', "data-dir", "DIR", "the data directory"},
     [CLI_FORCE] = {CLI_FLAG, 0, "force", NULL, "skip the safety checks"},
     [CLI_REPORT] = {CLI_FLAG, 0, "report", NULL, "print a report for use on another node"},
@@ -33,6 +35,8 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_NO_WAIT] = {CLI_FLAG, 'n', "no-wait", NULL, "exit with status 1 if the lock is held"},
     [CLI_WAIT] = {CLI_DURATION, 0, "wait", "DURATION", "wait at most this long for the lock"},
     [CLI_LEASE] = {CLI_DURATION, 0, "lease", "DURATION", "how long the lock outlives this host (default 15s)"},
+    [CLI_TIME] = {CLI_TEXT, 0, "time", "TIME", "the state at this RFC 3339 time, from the archive"},
+    [CLI_REVISION] = {CLI_NUMBER, 0, "revision", "N", "the state at this revision, from the archive"},
 };
 // clang-format on
 
@@ -82,6 +86,10 @@ static int run_clear(struct cli *c)
 	}
 #define FOLLOW (CLI_BIT(CLI_FROM) | CLI_BIT(CLI_LIMIT))
 #define DATA_DIR CLI_BIT(CLI_DATA_DIR)
+#define ARCHIVE(name_, run_)                                                   \
+	.name = "archive " name_, .section = "Archive", .run = run_,           \
+	.opts = CLI_ONLINE | CLI_BIT(CLI_FROM_FILE) | CLI_BIT(CLI_KEY_FILE) |  \
+		CLI_BIT(CLI_PASSPHRASE_FILE)
 #define MAINTENANCE "Data directories"
 
 /* A row without a name modifies the command that its operation declares. A row
@@ -132,6 +140,15 @@ static const struct cli_cmd table_overrides[] = {
     {.op = "backup_verify", .complete = "b", .print = print_ok},
     {.op = "backup_delete", .complete = "b", .print = print_nothing},
 
+    {.op = "archive_status", .run = cli_archive_status},
+    {ARCHIVE("list", cli_archive_list), .operands = "",
+        .help = "list the times and revisions that can be restored"},
+    {ARCHIVE("verify", cli_archive_verify), .operands = "",
+        .help = "verify every object of the archive"},
+    {ARCHIVE("cat", cli_archive_cat), .operands = "[FIRST [LAST]]",
+        .max_args = 2, .help = "print archived changes as JSON lines",
+        .details = "FIRST and LAST are revisions."},
+
     {.op = "key_create", .omit = "tenant", .print = cli_print_secret},
     {.op = "key_list", .print = cli_print_keys},
     {.op = "key_show", .print = cli_print_key},
@@ -175,8 +192,11 @@ static const struct cli_cmd table_overrides[] = {
             "if -s or -u is also given. Prints OK, WARN or FAIL for each "
             "check, and exits with status 1 if any failed."},
     {.name = "restore", .section = MAINTENANCE, .operands = "",
-        .opts = DATA_DIR | CLI_BIT(CLI_FROM_FILE), .run = cli_restore,
-        .help = "create a data directory from a backup",
+        .opts = DATA_DIR | CLI_BIT(CLI_FROM_FILE) | CLI_BIT(CLI_KEY_FILE) |
+            CLI_BIT(CLI_PASSPHRASE_FILE) | CLI_BIT(CLI_TIME) |
+            CLI_BIT(CLI_REVISION),
+        .run = cli_restore,
+        .help = "create a data directory from a backup or the archive",
         .details = "DIR must be empty or absent. Afterwards, start tallyd on "
             "it without --join. A corrupt backup is refused and leaves nothing "
             "behind."},
@@ -273,9 +293,9 @@ const char *cli_subcommand(const struct cli_cmd *cmd, const char *group)
 		   : NULL;
 }
 
-uint32_t cli_op_options(const struct op *op)
+uint64_t cli_op_options(const struct op *op)
 {
-	uint32_t opts =
+	uint64_t opts =
 	    CLI_BIT(CLI_JSON) | CLI_BIT(CLI_HELP) | CLI_BIT(CLI_VERSION);
 	const struct op_schema *schema;
 	bool names_keys;
@@ -306,7 +326,7 @@ uint32_t cli_op_options(const struct op *op)
 	return opts;
 }
 
-uint32_t cli_options(const struct cli_cmd *cmd)
+uint64_t cli_options(const struct cli_cmd *cmd)
 {
 	return cmd->opts | cli_op_options(cmd->op ? op_find(cmd->op) : NULL);
 }

@@ -341,6 +341,7 @@ int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
     struct cmd_result *r)
 {
 	uint8_t buf[ENTRY_KEY_MAX];
+	const bool had_tenant = c->tenant.id && c->tenant_name.len;
 	int err = fsm_tenant_create(c);
 
 	if (err)
@@ -352,7 +353,7 @@ int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
 	/* A session or a refused write creates a tenant without a revision, so
 	 * the journal receives the tenant with its first entry. */
 	if (!err && !cur->exists && c->usage.used[QUOTA_ENTRIES] == 1 &&
-	    c->tenant_name.len)
+	    had_tenant)
 		err =
 		    store_journal_repeat(c->txn, STORE_TENANT, c->tenant_name);
 	if (err)

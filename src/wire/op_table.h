@@ -735,6 +735,15 @@ OP(backup_delete,
     .help = "delete a backup",
     .result = "{deleted}")
 
+OP_NO_ARGS(archive_status,
+    .routes = {V1 "archive"}, .methods = OP_GET, .role = OP_ADMIN,
+    .flags = OP_ANY_TENANT | OP_BACKUP_GROUP, .cli = "archive status",
+    .help = "show how far the continuous archive has progressed",
+    .details = "The state is disabled, starting, ok or failing.",
+    .result = "{state, location, timeline, encrypted, revision, "
+        "archived_revision, lag_ms, spool_bytes, base_revision, base_time, "
+        "error}")
+
 #undef SECTION
 #define SECTION "API keys and tenants"
 

@@ -6,7 +6,7 @@ set -eu
 # shellcheck source=tests/guides/begin
 . "${top_srcdir:?}/tests/guides/begin"
 
-guide_begin '' "EntDB, operations guide"
+guide_begin "archive: {dir: $work/archive}" "EntDB, operations guide"
 admin=https://${private[0]}
 ADMIN_TOKEN=$ROOT_KEY
 
@@ -31,6 +31,11 @@ partial 'python -m dbaas.entdb_server.tools.restore from-snapshot --output-dir D
 	'`tally restore` cannot select a tenant' '^1$' 'restore_and_get a'
 equivalent 'python -m dbaas.entdb_server.tools.restore verify' '`tally backup verify`' '^true$' \
 	'tally --json backup verify latest | jq .ok'
-missing 'restore --target-time, replay-archive' 'there is no point-in-time recovery'
+equivalent 'WAL archiving' '`archive.dir` or `archive.s3`; `tally archive cat` prints JSON lines' '"value":"1"' \
+	'wait_for is_archived; tally archive cat'
+equivalent 'restore --target-time TIME --output-dir DIR' '`tally restore --from ARCHIVE --time TIME --data-dir DIR`' '^1$' \
+	'before=$(date -u +%FT%T.%NZ); tally set a 2; restore_archive_and_get a --time "$before"'
+equivalent 'restore replay-archive --from-position N --data-dir DIR' \
+	'`tally restore --from ARCHIVE` finds the snapshot and replays the rest' '^2$' 'restore_archive_and_get a'
 not_applicable 'aws ecs update-service, kafka-topics.sh, PRAGMA cache_size' 'TallyFS uses neither Kafka nor SQLite'
 not_applicable 'schema_cli diff' 'values have no schema'

@@ -206,6 +206,27 @@ START_TEST(clock_prints_dates)
 }
 END_TEST
 
+START_TEST(clock_parses_rfc3339)
+{
+	static const char *const invalid[] = {"", "2026-12-25",
+	    "2026-12-25T14:30:00", "2026-02-30T00:00:00Z",
+	    "2026-12-25T24:00:00Z", "2026-12-25T14:30:00.Z",
+	    "2026-12-25T14:30:00Zx", "2026-12-25T14:30:00+1",
+	    "1970-01-01T00:00:00+01:00", "9999-01-01T00:00:00Z"};
+	const tally_nsec expected = INT64_C(1798209000) * NS_PER_S;
+	tally_nsec ns;
+
+	ck_assert(tally_clock_parse("2026-12-25T14:30:00Z", &ns));
+	ck_assert_int_eq(ns, expected);
+	ck_assert(
+	    tally_clock_parse("2026-12-25 09:00:00.0000000129-05:30", &ns));
+	ck_assert_int_eq(ns, expected + 12);
+	for (size_t i = 0; i < sizeof(invalid) / sizeof(invalid[0]); i++)
+		ck_assert_msg(
+		    !tally_clock_parse(invalid[i], &ns), "%s", invalid[i]);
+}
+END_TEST
+
 START_TEST(file_put_is_atomic)
 {
 	char *dir = run_tmpdir();
@@ -289,8 +310,9 @@ int main(void)
 	    buf_takes_lines_in_parts, reader_stops_at_the_end,
 	    integers_read_back, bytes_compare_like_strings,
 	    list_keeps_order_and_splices, aligned_memory_is_aligned_and_zero,
-	    clock_prints_dates, file_put_is_atomic, hash_matches_fnv1a_vector,
-	    cond_wait_lasts_until_timeout, only_the_new_thread_blocks_signals};
+	    clock_prints_dates, clock_parses_rfc3339, file_put_is_atomic,
+	    hash_matches_fnv1a_vector, cond_wait_lasts_until_timeout,
+	    only_the_new_thread_blocks_signals};
 
 	return RUN_TESTS("base", tests);
 }

@@ -1,0 +1,145 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A random workload for archive_cluster.sh, and its model.
+
+usage: archive_model.py WORK SEED {write | choose COUNT | compare REVISION}
+
+`write` records the revision and the expected state after each operation in
+WORK/history. The model uses only the requests, never the daemon's data.
+"""
+import hashlib
+import http.client
+import json
+import os
+import random
+import sys
+import time
+
+from sock import RAW, Connection
+
+work, seed, mode = sys.argv[1:4]
+rng = random.Random(seed)
+DIRS = "abcd"
+
+
+def digest(data):
+    return hashlib.sha256(data).hexdigest()[:16]
+
+
+def send(target, body, request_id):
+    """Retry on random nodes until the outcome is known; return the revision."""
+    deadline = time.monotonic() + 120
+    while time.monotonic() < deadline:
+        c = Connection(f"{work}/n{rng.randint(1, 3)}/sock")
+        try:
+            status, reply, _ = c.ask("POST", target, body, Content_Type=RAW,
+                                     Idempotency_Key=request_id)
+            if status < 300:
+                reply = json.loads(reply)
+                return reply["revision"]
+            assert status >= 500, (target, status, reply)
+        except (OSError, http.client.HTTPException):
+            pass
+        finally:
+            c.close()
+        time.sleep(0.02)
+    sys.exit(f"no node accepted {target}")
+
+
+def operation(keys, blobs, ttls):
+    """Apply a random operation to the model, and return its request."""
+    key = f"{rng.choice(DIRS)}/{rng.randrange(4)}"
+    data = rng.randbytes(rng.choice((1, 30, 600)))
+    kind = rng.choice("set set ttl expire append append bump delete move "
+                      "movedir blob unblob".split())
+    used = sorted({k[0] for k in keys if k[1] == "/"})
+    if kind == "expire":
+        return f"set?key=short{rng.randrange(9)}&ttl=1", data
+    if kind == "bump":
+        keys["counter"] = b"%d" % (int(keys.get("counter", 0)) + 1)
+        return "bump?key=counter&value=1", None
+    if kind == "blob":
+        blobs[key] = data
+        return f"blob/set?key={key}", data
+    if kind == "unblob" and key in blobs:
+        del blobs[key]
+        return f"blob/delete?key={key}", None
+    if kind == "append" and key in keys:
+        keys[key] += data
+        return f"fs/write?path={key}&mode=append", data
+    if kind == "delete" and key in keys:
+        del keys[key]
+        ttls.discard(key)
+        return f"delete?key={key}", None
+    moves = {}
+    if kind == "move" and key in keys:
+        source, to = key, f"{key[0]}/{(int(key[2]) + 1) % 4}"
+        moves = {source: to}
+    if kind == "movedir" and len(used) > 1:
+        source, to = rng.sample(used, 2)
+        moves = {k: (to if k[0] == source else source) + k[1:]
+                 for k in keys if k[1] == "/" and k[0] in (source, to)}
+    if moves:
+        moved = {new: (keys.pop(old), old in ttls) for old, new in moves.items()}
+        ttls -= moves.keys() | moved.keys()
+        for new, (value, has_ttl) in moved.items():
+            keys[new] = value
+            ttls |= {new} if has_ttl else set()
+        exchange = "&exchange=1" if kind == "movedir" else ""
+        return f"fs/rename?from={source}&to={to}{exchange}", None
+    keys[key] = data
+    (ttls.add if kind == "ttl" else ttls.discard)(key)
+    return f"set?key={key}" + ("&ttl=86400" if kind == "ttl" else ""), data
+
+
+def write():
+    keys, blobs, ttls = {}, {}, set()
+    with open(f"{work}/history", "w", buffering=1) as history:
+        for number in range(sys.maxsize):
+            if os.path.exists(f"{work}/stop"):
+                return
+            request = operation(keys, blobs, ttls)
+            revision = send(*request, f"op{number}")
+            if rng.random() < 0.2:
+                assert send(*request, f"op{number}") == revision, request
+            print(json.dumps({
+                "revision": revision, "ttls": sorted(ttls),
+                "keys": {k: digest(v) for k, v in keys.items()},
+                "blobs": {k: digest(v) for k, v in blobs.items()}}), file=history)
+            time.sleep(0.01)
+
+
+def read_history():
+    with open(f"{work}/history") as history:
+        return [json.loads(line) for line in history]
+
+
+def compare(revision):
+    c = Connection(os.environ["TALLY_SOCKET"])
+    want = [s for s in read_history() if s["revision"] <= revision][-1]
+
+    def get(target, **headers):
+        status, body, _ = c.ask("GET", target, **headers)
+        assert status == 200, (target, status, body)
+        return body
+
+    def contents(listing, read):
+        names = json.loads(get(listing + "?limit=10000"))["data"]
+        return {k: digest(get(read + k, Accept=RAW)) for k in names
+                if not k.startswith(("short", "big"))}
+
+    got = {"revision": want["revision"],
+           "keys": contents("iterate/prefix", "get?key="),
+           "blobs": contents("blob/iterate/prefix", "blob/get?key=")}
+    got["ttls"] = sorted(k for k in got["keys"] if json.loads(
+        get("fs/stat?path=" + k, Accept="application/json")).get("expires_at_ms"))
+    assert got == want, f"revision {revision}:\n{got}\n{want}"
+
+
+if mode == "write":
+    write()
+elif mode == "choose":
+    states = read_history()
+    for _ in range(int(sys.argv[4])):
+        print(rng.randint(states[0]["revision"], states[-1]["revision"]))
+else:
+    compare(int(sys.argv[4]))
