@@ -120,6 +120,7 @@ static int fetch_list(struct fs *fs, struct caller *c, struct inode *n,
 	if (!err &&
 	    blob_list_decode(tally_bytes((*out)->p, (*out)->len), &list)) {
 		shared_buf_unref(*out);
+		*out = NULL;
 		err = tally_fail(&c->msg, TALLY_EIO,
 		    "the chunk list of this blob is malformed");
 	}
@@ -553,6 +554,10 @@ static int blob_revalidate(struct fs *fs, struct caller *c, struct inode *n)
 static bool blob_refresh(struct fs *fs, struct handle *locked)
 {
 	(void)fs;
+	inode_lock(locked->inode);
+	shared_buf_unref(locked->snapshot);
+	locked->snapshot = NULL;
+	inode_unlock(locked->inode);
 	blob_of(locked->inode)->must_load = true;
 	return true;
 }
@@ -595,7 +600,7 @@ static int read_base(struct caller *c, struct handle *h, uint64_t offset,
 	int err;
 
 	inode_lock(h->inode);
-	base = shared_buf_ref(b->base);
+	base = shared_buf_ref(h->snapshot ? h->snapshot : b->base);
 	/* The kernel has dropped older pages when it opened h. */
 	if (h->uses_pages && f->generation == b->generation)
 		b->paged_generation = b->generation;
@@ -615,7 +620,7 @@ static int blob_read(struct fs *fs, struct caller *c, struct handle *h,
 	int err = update(fs, c, n, false);
 
 	inode_lock(n);
-	uses_draft = b->is_dirty || handle_is_writable(h);
+	uses_draft = (b->is_dirty && !h->snapshot) || handle_is_writable(h);
 	inode_unlock(n);
 	if (!err && uses_draft && !(err = inode_begin_io(c, n))) {
 		uses_draft = b->draft != NULL;
@@ -710,7 +715,10 @@ static int open_version(struct fs *fs, struct caller *c, struct handle *h)
 		err = load(fs, c, n,
 		    c->is_retry && handle_is_writable(h) ? LOAD_IN_PLACE
 							 : LOAD_OR_FREEZE);
-	/* On the second attempt, share what the other handles have. */
+	/* The second attempt cannot get another inode, so it reads its own
+	 * version without pages, or else what is left of a removed blob. */
+	if (err == TALLY_ESTALE && c->is_retry && !n->is_removed)
+		err = fetch_list(fs, c, n, false, &h->snapshot);
 	if (err == TALLY_ESTALE && c->is_retry && n->opens && b->base &&
 	    !n->is_obsolete)
 		err = 0;
@@ -738,7 +746,8 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 		f->reader = reader_new(fs->remote);
 		f->generation = b->generation;
 		h->ops = &blob_file_ops;
-		h->uses_pages = fs->cache && !handle_is_writable(h);
+		h->uses_pages =
+		    fs->cache && !handle_is_writable(h) && !h->snapshot;
 		h->keeps_pages = b->paged_generation == b->generation;
 		h->note->revision =
 		    handle_is_writable(h) ? 0 : b->base->attr.revision;

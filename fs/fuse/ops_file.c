@@ -17,7 +17,10 @@
 #include "fs/util/retry.h"
 #include "fs/virtual/watch.h"
 
-enum { LIST_MAX = 1 << 20 }; /* bytes in one READDIR reply */
+enum {
+	LIST_MAX = 1 << 20,   /* bytes in one READDIR reply */
+	PENDING_ATTR_MS = 20, /* long enough for the rest of open(2) */
+};
 
 /* --- opening */
 
@@ -45,7 +48,6 @@ static int do_open(struct ops_call *o, struct inode *n, void *arg)
 static void describe(
     struct ops_call *o, struct handle *h, struct fuse_file_info *fi)
 {
-	retry_end(o->fs->retries, o->c.pid);
 	fi->fh = supervisor_number(h);
 	fi->direct_io = !h->uses_pages;
 	fi->keep_cache = h->uses_pages && h->keeps_pages;
@@ -74,6 +76,7 @@ static void ops_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 		ops_done(&o, NULL, "open", err);
 		return;
 	}
+	retry_end(o.fs->retries, o.c.pid);
 	describe(&o, rq.handle, fi);
 	if (rq.handle->inode->kind == TALLY_KIND_DIR)
 		fi->direct_io = false;
@@ -123,7 +126,10 @@ static void ops_create(fuse_req_t req, fuse_ino_t parent, const char *name,
 		ops_done(&o, "create", name, err);
 		return;
 	}
+	/* A retry is not over yet, because the kernel checks the mode next. */
 	describe(&o, rq.handle, fi);
+	if (o.fs->cache && rq.handle->inode->is_pending)
+		e.attr_timeout = PENDING_ATTR_MS / 1000.0;
 	if (fuse_reply_create(req, &e, fi) == -ENOENT) {
 		abandon(&o, rq.handle);
 		inode_forget(o.fs->inodes, e.ino, 1);
