@@ -296,10 +296,10 @@ static void put_storage(struct status *s, const struct status_view *v,
 	tally_buf_printf(out,
 	    "\"disk\":{\"free_bytes\":%" PRIu64 ",\"min_free_bytes\":%" PRIu64
 	    "},\"blobs\":{\"bytes\":%" PRIu64 "},\"max_value_size\":%" PRIu64
-	    ",\"blobs_grace_s\":%u,",
+	    ",\"max_blob_size\":%" PRIu64 ",\"blobs_grace_s\":%u,",
 	    v->node.disk_free, conf->min_free_bytes,
 	    metrics_get(METRIC_BLOB_BYTES), conf->max_value_size,
-	    conf->blobs.grace_s);
+	    conf->max_blob_size, conf->blobs.grace_s);
 }
 
 /* The shorter document of a node that does not belong to a cluster yet. */

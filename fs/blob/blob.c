@@ -426,6 +426,10 @@ static int write_draft(
 	int err = 0;
 
 	w->done = 0;
+	if (end > old_size && end > remote_max_blob(fs->remote))
+		return tally_fail(&c->msg, TALLY_ETOOBIG,
+		    "a blob is limited to %" PRIu64 " bytes (max_blob_size)",
+		    remote_max_blob(fs->remote));
 	if (end > old_size && end > b->size_max && b->is_dirty)
 		err = check_store(fs, c, n); /* there may be room by now */
 	if (!err && end > old_size && end > b->size_max)

@@ -53,6 +53,7 @@ struct remote {
 	_Atomic unsigned parked;
 	_Atomic bool is_stopping;
 	_Atomic size_t max_value;
+	_Atomic uint64_t max_blob;
 	_Atomic unsigned grace_s;
 	_Atomic tally_msec outage_ms[OUTAGES]; /* its start; 0 = none */
 	_Atomic tally_msec local_until_ms;
@@ -94,6 +95,7 @@ int remote_new(const struct remote_opts *opts, struct remote **out,
 	r->is_root =
 	    geteuid() == 0 && !r->has_key && !strstr(opts->source, "://");
 	r->max_value = TALLY_VALUE_MAX;
+	r->max_blob = UINT64_MAX;
 	r->grace_s = DEFAULT_GRACE_S;
 	(void)snprintf(r->id, sizeof(r->id), "fs-%016" PRIx64, id);
 	(void)pthread_mutex_init(&r->lock, NULL);
@@ -474,6 +476,7 @@ static uint64_t status_number(
 static void apply_status(struct remote *r, const cJSON *status)
 {
 	uint64_t max = status_number(status, NULL, "max_value_size");
+	uint64_t max_blob = status_number(status, NULL, "max_blob_size");
 	uint64_t grace = status_number(status, NULL, "blobs_grace_s");
 	uint64_t unused = status_number(status, "disk", "free_bytes");
 	uint64_t reserve = status_number(status, "disk", "min_free_bytes");
@@ -488,6 +491,8 @@ static void apply_status(struct remote *r, const cJSON *status)
 	(void)pthread_mutex_unlock(&r->lock);
 	if (max && max <= TALLY_VALUE_HARD_MAX)
 		r->max_value = max;
+	if (max_blob)
+		r->max_blob = max_blob;
 	if (grace && grace <= INT32_MAX)
 		r->grace_s = (unsigned)grace;
 }
@@ -620,6 +625,11 @@ uint64_t remote_rollbacks(struct remote *r)
 size_t remote_max_value(struct remote *r)
 {
 	return r->max_value;
+}
+
+uint64_t remote_max_blob(struct remote *r)
+{
+	return r->max_blob;
 }
 
 unsigned remote_grace_s(struct remote *r)

@@ -98,8 +98,9 @@ bool remote_has_key(const struct remote *r);
 /* See tally_seen_revision() and tally_rollbacks(). */
 uint64_t remote_seen_revision(struct remote *r);
 uint64_t remote_rollbacks(struct remote *r);
-/* The settings max_value_size and blobs.grace. */
+/* The settings max_value_size, max_blob_size and blobs.grace. */
 size_t remote_max_value(struct remote *r);
+uint64_t remote_max_blob(struct remote *r);
 unsigned remote_grace_s(struct remote *r);
 /* A counter that increases with every write and every remote_changed(). */
 uint64_t remote_epoch(struct remote *r);

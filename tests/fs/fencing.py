@@ -95,11 +95,10 @@ def test_buffered_write_is_not_committed_after_the_loss():
 
 def test_pending_truncation_is_not_stored_after_the_loss(space):
     put(f"{mount}/{space}/pending", b"old")
-    with contextlib.suppress(OSError), holding_lock():
+    with holding_lock():
         fd = os.open(f"{mount}/{space}/pending", os.O_WRONLY | os.O_TRUNC)
         end_session()
-    with contextlib.suppress(OSError):
-        os.close(fd)
+        fails(errno.ENOLCK, os.close, fd)
     equal(get(f"{mount}/{space}/pending"), b"old")
     equal(stored(space, "pending"), b"old")
 

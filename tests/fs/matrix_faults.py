@@ -21,6 +21,7 @@ import re
 import signal
 import subprocess
 import sys
+import time
 
 from helpers import put, quota_reached, stored, tally, wait
 
@@ -242,6 +243,7 @@ def tallyfs_killed():
 
 def run(fault, inject, size=9000, must_succeed=False, must_fail=True):
     """Return the number of writers that went wrong."""
+    began = time.monotonic()
     a, b = (b"".join(b"%c%08d\n" % (tag, i) for i in range(n // 10))
             for tag, n in ((b"a", 3000), (b"b", size)))
     put(f"{scratch}/a", a)
@@ -264,7 +266,7 @@ def run(fault, inject, size=9000, must_succeed=False, must_fail=True):
             print(f"FAIL: {w.space}/{w.name}: {problem}; stderr: {w.errors()!r}", flush=True)
             wrong += 1
     print(f"{fault}: {len(writers)} writers, {sum(w.status != 0 for w in writers)} reported "
-          f"an error, {wrong} wrong", flush=True)
+          f"an error, {wrong} wrong ({time.monotonic() - began:.0f} s)", flush=True)
     return wrong
 
 
