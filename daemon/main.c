@@ -74,14 +74,14 @@ struct daemon {
 	struct scrub *scrub;
 	_Atomic(struct node *) node; /* the peer thread reads these five */
 	_Atomic(struct peer *) peer;
-	_Atomic(struct snapshot *) copy;
+	_Atomic(struct snapshot *) snapshot;
 	_Atomic(struct blob *) blob;
 	_Atomic(struct compact *) compact;
 
 	/* Set only when the node has a peer address. */
 	uint8_t *secret;
 	uint8_t *old_secret; /* NULL: none */
-	struct transport *link;
+	struct transport *transport;
 	char advertise[TRANSPORT_ADDRESS_MAX];
 	pthread_t joiner;
 	char **join;
@@ -197,10 +197,10 @@ static int main_apply(struct daemon *d, struct tally_errmsg *msg)
 static void on_need_snapshot(uint64_t leader_id, uint64_t index, void *arg)
 {
 	struct daemon *d = arg;
-	struct snapshot *copy = atomic_load(&d->copy);
+	struct snapshot *snapshot = atomic_load(&d->snapshot);
 
-	if (copy) /* otherwise Raft repeats the request */
-		snapshot_fetch(copy, leader_id, index);
+	if (snapshot) /* otherwise Raft repeats the request */
+		snapshot_fetch(snapshot, leader_id, index);
 }
 
 static void on_forward(uint64_t leader_id, struct list *proposals, void *arg)
@@ -241,8 +241,8 @@ static int main_raft(struct daemon *d, struct tally_errmsg *msg)
 	    .on_failed = host_on_failed,
 	    .on_state = host_on_progress,
 	    .arg = d->host,
-	    .transport = d->link,
-	    .address = d->link ? d->advertise : NULL,
+	    .transport = d->transport,
+	    .address = d->transport ? d->advertise : NULL,
 	    .is_joining = d->plan == STARTUP_JOINING,
 	    .name = d->name,
 	    .join_index = d->saved.join_index,
@@ -273,14 +273,15 @@ static void on_peer_request(struct transport_req *r, void *arg)
 {
 	struct daemon *d = arg;
 	struct peer *peer = atomic_load(&d->peer);
-	struct snapshot *copy = atomic_load(&d->copy);
+	struct snapshot *snapshot = atomic_load(&d->snapshot);
 	struct blob *blob = atomic_load(&d->blob);
 	struct compact *compact = atomic_load(&d->compact);
 
 	if (r->type >= MSG_BLOB_PUT && r->type <= MSG_BLOB_HAVE && blob)
 		blob_on_request(blob, r);
-	else if (r->type >= MSG_COPY_OPEN && r->type <= MSG_COPY_CLOSE && copy)
-		snapshot_on_request(copy, r);
+	else if (r->type >= MSG_COPY_OPEN && r->type <= MSG_COPY_CLOSE &&
+		 snapshot)
+		snapshot_on_request(snapshot, r);
 	else if (r->type == MSG_COMPACT && compact)
 		compact_on_request(compact, r);
 	else if (peer)
@@ -329,10 +330,10 @@ static int main_transport(struct daemon *d, struct tally_errmsg *msg)
 	cluster_clock_reset();
 	lo.secret = d->secret;
 	lo.old = d->old_secret;
-	err = transport_start(&lo, &d->link, msg);
+	err = transport_start(&lo, &d->transport, msg);
 	if (!err)
 		startup_advertise(
-		    &d->conf, transport_port(d->link), d->advertise);
+		    &d->conf, transport_port(d->transport), d->advertise);
 	return err;
 }
 
@@ -350,7 +351,7 @@ static void on_snapshot_full(const void *data_dir)
 
 static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 {
-	struct snapshot_opts co = {.link = d->link,
+	struct snapshot_opts co = {.transport = d->transport,
 	    .node = d->node,
 	    .apply = d->apply,
 	    .store = d->store,
@@ -358,7 +359,7 @@ static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 	    .min_free_bytes = d->conf.min_free_bytes,
 	    .on_full = on_snapshot_full,
 	    .arg = d->conf.data_dir};
-	struct peer_opts po = {.transport = d->link,
+	struct peer_opts po = {.transport = d->transport,
 	    .node = d->node,
 	    .apply = d->apply,
 	    .id = d->node_id,
@@ -380,14 +381,14 @@ static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 	    .on_failed = host_on_failed,
 	    .on_results = host_on_results,
 	    .proposal_arg = d->host};
-	struct snapshot *copy = NULL;
+	struct snapshot *snapshot = NULL;
 	struct peer *peer = NULL;
-	int err = snapshot_start(&co, &copy, msg);
+	int err = snapshot_start(&co, &snapshot, msg);
 
 	if (err)
 		return err;
-	atomic_store(&d->copy, copy);
-	po.snapshot = copy;
+	atomic_store(&d->snapshot, snapshot);
+	po.snapshot = snapshot;
 	err = peer_start(&po, &peer, msg);
 	if (!err)
 		atomic_store(&d->peer, peer);
@@ -400,7 +401,7 @@ static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
 	struct blob_opts bo = {.store = d->store,
 	    .apply = d->apply,
 	    .node = d->node,
-	    .link = d->link,
+	    .transport = d->transport,
 	    .peer = d->peer,
 	    .id = d->node_id,
 	    .dir = dir,
@@ -434,7 +435,7 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 	    .node = d->node,
 	    .data_dir = d->conf.data_dir,
 	    .period_s = d->conf.store_scrub_s});
-	if (!err && d->link)
+	if (!err && d->transport)
 		err = main_peers(d, msg);
 	if (!err)
 		err = main_blobs(d, msg);
@@ -444,7 +445,7 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 	d->compact = compact_start(&(struct compact_opts){.apply = d->apply,
 	    .node = d->node,
 	    .reserve = d->reserve,
-	    .transport = d->link,
+	    .transport = d->transport,
 	    .peer = d->peer,
 	    .name = d->name,
 	    .data_dir = d->conf.data_dir});
@@ -452,7 +453,7 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 	    .apply = d->apply,
 	    .node = d->node,
 	    .peer = d->peer,
-	    .snapshot = d->copy,
+	    .snapshot = d->snapshot,
 	    .blob = d->blob,
 	    .scrub = d->scrub,
 	    .compact = d->compact,
@@ -480,7 +481,7 @@ static int main_bootstrap(struct daemon *d, struct tally_errmsg *msg)
 	d->saved = (struct peer_saved){.self = d->node_id, .is_founding = true};
 	memcpy(d->saved.cluster, store_cluster_id(d->store), MSG_CLUSTER_LEN);
 	/* A restore is deliberate, so the old cluster cannot supersede it. */
-	if (d->link && !d->inspection.has_state)
+	if (d->transport && !d->inspection.has_state)
 		err = peer_file_save(d->conf.data_dir, &d->saved, msg);
 	if (!err)
 		err = main_run(d, msg);
@@ -505,7 +506,7 @@ static int main_admitted(
 		return tally_fail(msg, err, "cannot store the cluster id: %s",
 		    tally_err_text(err));
 	d->plan = STARTUP_JOINING;
-	transport_set_cluster(d->link, cluster, d->node_id);
+	transport_set_cluster(d->transport, cluster, d->node_id);
 	return main_run(d, msg);
 }
 
@@ -516,7 +517,7 @@ static void *main_join_thread(void *arg)
 	    .inspection = &d->inspection,
 	    .scratch = d->store,
 	    .reserve = d->reserve,
-	    .transport = d->link,
+	    .transport = d->transport,
 	    .discovery = d->discovery};
 
 	d->join_err =
@@ -539,7 +540,7 @@ static void on_joined(uv_async_t *h)
 	d->saved.join_index = d->found.joined.index;
 	if (d->found.is_founder)
 		transport_set_cluster(
-		    d->link, store_cluster_id(d->store), d->node_id);
+		    d->transport, store_cluster_id(d->store), d->node_id);
 	if (d->found.is_founder
 		? main_bootstrap(d, msg)
 		: main_admitted(d, d->found.joined.cluster, msg))
@@ -548,7 +549,7 @@ static void on_joined(uv_async_t *h)
 
 static int main_join(struct daemon *d, struct tally_errmsg *msg)
 {
-	struct discovery_opts opts = {.transport = d->link,
+	struct discovery_opts opts = {.transport = d->transport,
 	    .data_dir = d->conf.data_dir,
 	    .self = {.id = d->node_id,
 		.is_empty = true,
@@ -602,6 +603,7 @@ static void on_signal(uv_signal_t *h, int signum)
 	    F_STR("signal", signum == SIGTERM ? "SIGTERM" : "SIGINT"), F_END);
 	(void)uv_signal_stop(&d->sigterm);
 	(void)uv_signal_stop(&d->sigint);
+	restart_disable();
 	(void)notify_send("STOPPING=1");
 	status_stopping(d->host->status);
 	if (d->peer) /* transfer leadership while still serving requests */
@@ -669,7 +671,8 @@ static int main_start(struct daemon *d, struct tally_errmsg *msg)
 		d->join = conf_join_list(&d->conf);
 	if (!err && *d->conf.listen.peer)
 		err = main_transport(d, msg);
-	startup_name(&d->conf, d->link ? transport_port(d->link) : 0, d->name);
+	startup_name(
+	    &d->conf, d->transport ? transport_port(d->transport) : 0, d->name);
 	if (!err)
 		err = disk_watch_start(d->conf.data_dir, msg);
 	if (err)
@@ -695,14 +698,14 @@ static void main_stop(struct daemon *d)
 	scrub_stop(d->scrub);
 	blob_stop(d->blob);
 	peer_stop(d->peer);
-	if (d->link)
-		transport_stop(d->link); /* later calls fail harmlessly */
+	if (d->transport)
+		transport_stop(d->transport); /* later calls fail harmlessly */
 	blob_free(d->blob);
 	node_stop(d->node);
 	peer_free(d->peer);
-	snapshot_free(d->copy);
+	snapshot_free(d->snapshot);
 	apply_stop(d->apply);
-	transport_free(d->link); /* the apply thread could still reply */
+	transport_free(d->transport); /* the apply thread could still reply */
 	api_free(d->api);
 	compact_free(d->compact);
 	scrub_free(d->scrub);

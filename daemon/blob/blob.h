@@ -36,8 +36,8 @@ struct blob_opts {
 	struct store *store;
 	struct apply *apply;
 	struct node *node;
-	struct transport *link; /* NULL on a standalone node */
-	struct peer *peer;      /* likewise */
+	struct transport *transport; /* NULL on a standalone node */
+	struct peer *peer;           /* likewise */
 	uint64_t id;
 	const char *dir;
 	const char *scrub_cursor; /* file; must outlive the service */
@@ -86,11 +86,11 @@ int blob_ensure_quorum(
     struct blob *b, const struct blob_list *l) TALLY_MUST_CHECK;
 /* Check that member id may stop being a voter. Fails with TALLY_EMEMBER if a
  * chunk would then no longer be on a majority. */
-int blob_lets_go(struct blob *b, uint64_t id) TALLY_MUST_CHECK;
+int blob_check_departure(struct blob *b, uint64_t id) TALLY_MUST_CHECK;
 /* Verify the local replicas of the chunks of l, and repair bad ones. */
 struct blob_check {
 	uint64_t chunks;
-	uint64_t damaged; /* or missing */
+	uint64_t corrupt; /* or missing */
 	uint64_t repaired;
 };
 int blob_verify(struct blob *b, const struct blob_list *l,

@@ -105,7 +105,7 @@ static void group_call(struct blob_group *g, uint64_t id, enum msg_type type,
 	g->pending++;
 	pthread_mutex_unlock(&b->lock);
 	c.arg = a;
-	transport_call(b->opts.link, &c);
+	transport_call(b->opts.transport, &c);
 }
 
 /* Wait for a reply with b->lock held. Returns false on timeout or shutdown. */
@@ -493,7 +493,7 @@ static bool peer_majority_has(struct blob *b, const struct blob_voters *v,
 	return has;
 }
 
-int blob_lets_go(struct blob *b, uint64_t id)
+int blob_check_departure(struct blob *b, uint64_t id)
 {
 	bool is_counted = id != b->opts.id && peer_is_voter(b, b->opts.id);
 	struct blob_voters v;

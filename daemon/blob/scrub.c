@@ -26,7 +26,7 @@ static void scrub_chunk(
 	out->chunks++;
 	if (chunk_get(b->chunks, hash, buf, &len) == 0)
 		return;
-	out->damaged++;
+	out->corrupt++;
 	out->repaired += blob_get(b, hash, buf, &len) == 0 &&
 			 chunk_get(b->chunks, hash, buf, &len) == 0;
 }
@@ -94,7 +94,7 @@ int blob_scrub_all(struct blob *b,
 	}
 	blob_hold(b, false);
 	if (!err)
-		scrub_report(done.damaged - done.repaired);
+		scrub_report(done.corrupt - done.repaired);
 	tally_buf_fini(&hashes);
 	free(buf);
 	return err;
@@ -167,7 +167,7 @@ bool blob_scrub_tick(struct blob *b, struct blob_scrub *s, uint8_t *buf)
 			scrub_chunk(b, hash, buf, &check);
 		else
 			is_missing = true;
-		if (check.damaged > check.repaired)
+		if (check.corrupt > check.repaired)
 			scrub_report(++s->lost);
 		metrics_add(METRIC_BLOB_SCRUBBED, check.chunks);
 		cursor_save(b, hash);

@@ -187,7 +187,7 @@ static int on_verified(struct transfer *t)
 	tally_buf_printf(&t->request->out,
 	    "{\"size\":%" PRIu64 ",\"chunks\":%" PRIu64 ",\"damaged\":%" PRIu64
 	    ",\"repaired\":%" PRIu64 "}",
-	    d->list.size, d->check.chunks, d->check.damaged, d->check.repaired);
+	    d->list.size, d->check.chunks, d->check.corrupt, d->check.repaired);
 	return transfer_end(t, reply_json(t->request));
 }
 

@@ -135,7 +135,7 @@ static void run_check_chunks(struct blob *b, struct blob_job *job)
 {
 	struct change *c = list_of(job, struct change, task.job);
 
-	c->err = blob_lets_go(b, c->member.id);
+	c->err = blob_check_departure(b, c->member.id);
 }
 
 static void on_chunks_checked(struct task *task)

@@ -46,7 +46,7 @@ static void describe_scrub(
 	uint64_t lost;
 
 	scrub_status(h->parts.scrub, &s);
-	lost = s.chunks.damaged - s.chunks.repaired;
+	lost = s.chunks.corrupt - s.chunks.repaired;
 	*p = (struct progress){.has_started = s.number > 0,
 	    .is_running = s.is_running,
 	    .done = s.records + s.chunks.chunks,
@@ -57,7 +57,7 @@ static void describe_scrub(
 	tally_buf_printf(out,
 	    "\"records\":%" PRIu64 ",\"chunks\":%" PRIu64
 	    ",\"corrupt_chunks\":%" PRIu64 ",\"repaired_chunks\":%" PRIu64 ",",
-	    s.records, s.chunks.chunks, s.chunks.damaged, s.chunks.repaired);
+	    s.records, s.chunks.chunks, s.chunks.corrupt, s.chunks.repaired);
 	if (s.err == TALLY_ECORRUPT && alarm_get(ALARM_CORRUPT, reason))
 		(void)tally_fail(&p->message, 0,
 		    "%s; stop tallyd and run `tally recover -D %s`", reason,

@@ -21,9 +21,14 @@
 #include "daemon/util/node_id.h"
 #include "raftdir/raftdir.h"
 #include "store/store.h"
+#include "base/notify.h"
+#include "base/clock.h"
 
-/* A store file up to this size is verified in full at every start. */
-enum { INSPECT_FULL_BYTES = 64 << 20 };
+enum {
+	/* A store file up to this size is verified in full at every start. */
+	INSPECT_FULL_BYTES = 64 << 20,
+	INSPECT_WATCHDOG_MS = 6 * 3600 * 1000,
+};
 
 /* What the files contain. */
 struct findings {
@@ -254,6 +259,16 @@ static int inspect_findings(struct findings *f, const struct conf *conf,
 	    out->reason.text, f->dir);
 }
 
+static void inspect_set_watchdog(tally_msec timeout_ms)
+{
+	char text[64];
+
+	(void)snprintf(text, sizeof(text), "WATCHDOG_USEC=%" PRId64,
+	    timeout_ms * US_PER_MS);
+	if (notify_watchdog_ms())
+		(void)notify_send(text);
+}
+
 int inspect_data_dir(const struct conf *conf, const struct restart *restart,
     bool may_clean, struct inspection *out, struct tally_errmsg *msg)
 {
@@ -265,7 +280,13 @@ int inspect_data_dir(const struct conf *conf, const struct restart *restart,
 	(void)snprintf(f->store_path, PATH_MAX, "%s/state/data.mdb", f->dir);
 	(void)snprintf(
 	    f->invalid_path, PATH_MAX, "%s/" INSPECT_INVALID_FILE, f->dir);
+	/* After a restart in place, the service manager's watchdog is already
+	 * running, and verifying a large store takes minutes. */
+	if (restart->cause)
+		inspect_set_watchdog(INSPECT_WATCHDOG_MS);
 	err = inspect_findings(f, conf, restart, out, msg);
+	if (restart->cause)
+		inspect_set_watchdog(2 * notify_watchdog_ms());
 	if (!err && may_clean && out->verdict < INSPECT_BAD_STORE)
 		inspect_clean(f);
 	free(f);

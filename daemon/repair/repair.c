@@ -100,7 +100,7 @@ static int repair_fetch(
 	    .store_path = scratch,
 	    .on_visible = on_visible,
 	    .reserve = o->reserve};
-	struct snapshot_opts so = {.link = o->transport,
+	struct snapshot_opts so = {.transport = o->transport,
 	    .store = o->scratch,
 	    .data_dir = scratch,
 	    .min_free_bytes = o->conf->min_free_bytes,

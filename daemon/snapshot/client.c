@@ -124,7 +124,7 @@ static void client_call(struct snapshot *c, uint16_t type, unsigned slot,
 	};
 
 	*call = (struct client_call){c, c->client.epoch, slot};
-	transport_call(c->opts.link, &lc);
+	transport_call(c->opts.transport, &lc);
 }
 
 /* --- reading */
@@ -318,7 +318,7 @@ static void client_release(struct snapshot *c)
 	tally_buf_init(&body, PART_ID_MAX);
 	msg_range_encode(&m, &body);
 	lc.body = tally_buf_bytes(&body);
-	transport_call(c->opts.link, &lc);
+	transport_call(c->opts.transport, &lc);
 	tally_buf_fini(&body);
 }
 
@@ -364,7 +364,7 @@ static void on_swap(int err, uint64_t index, void *arg)
 	if (s->owner) {
 		if (!err && s->owner->opts.node)
 			node_set_applied(s->owner->opts.node, index);
-		transport_post(s->owner->opts.link, on_swapped, s->owner);
+		transport_post(s->owner->opts.transport, on_swapped, s->owner);
 	}
 	pthread_mutex_unlock(&s->lock);
 	client_swap_unref(s);

@@ -59,7 +59,7 @@ static void *worker_main(void *arg)
 		pthread_mutex_lock(&c->lock);
 		list_add_tail(&c->done, &j->node);
 		pthread_mutex_unlock(&c->lock);
-		transport_post(c->opts.link, on_done, c);
+		transport_post(c->opts.transport, on_done, c);
 		pthread_mutex_lock(&c->lock);
 	}
 	pthread_mutex_unlock(&c->lock);
@@ -199,7 +199,7 @@ int snapshot_start(const struct snapshot_opts *opts, struct snapshot **out,
 			    msg, TALLY_ENOMEM, "cannot start a thread");
 	if (err) /* the caller exits */
 		return err;
-	transport_every(opts->link, SNAPSHOT_TICK_MS, on_tick, c);
+	transport_every(opts->transport, SNAPSHOT_TICK_MS, on_tick, c);
 	*out = c;
 	return 0;
 }
@@ -263,7 +263,7 @@ void snapshot_fetch(struct snapshot *c, uint64_t leader_id, uint64_t index)
 	c->request_index = index;
 	pthread_mutex_unlock(&c->lock);
 	if (!is_requested)
-		transport_post(c->opts.link, on_fetch, c);
+		transport_post(c->opts.transport, on_fetch, c);
 }
 
 bool snapshot_is_fetching(struct snapshot *c, unsigned *out_percent)

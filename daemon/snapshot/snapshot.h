@@ -43,7 +43,7 @@ enum {
 struct snapshot;
 
 struct snapshot_opts {
-	struct transport *link;
+	struct transport *transport;
 	struct node *node; /* NULL if snapshots are only fetched */
 	struct apply *apply;
 	struct store *store;

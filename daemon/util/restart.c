@@ -33,6 +33,7 @@ static struct {
 	int suspicions;
 	int64_t start_ms;
 	atomic_bool has_begun;
+	atomic_bool is_stopping;
 	struct sigaction previous[NSIG];
 } restart;
 
@@ -56,6 +57,8 @@ void restart_now(enum restart_cause cause, const char *reason)
 		restart_abort(reason);
 	while (atomic_exchange(&restart.has_begun, true))
 		(void)pause(); /* another thread is restarting */
+	if (atomic_load(&restart.is_stopping))
+		_exit(cause == RESTART_SUSPECT || cause == RESTART_INVALID);
 	if (cause != RESTART_SUSPECT ||
 	    tally_clock_mono_ms() - restart.start_ms > RESTART_CALM_MS)
 		restart.suspicions = 0;
@@ -71,6 +74,11 @@ void restart_now(enum restart_cause cause, const char *reason)
 	(void)execve(restart.path, restart.argv, restart.envp);
 	(void)execve("/proc/self/exe", restart.argv, restart.envp);
 	restart_abort(reason);
+}
+
+void restart_disable(void)
+{
+	atomic_store(&restart.is_stopping, true);
 }
 
 /* LMDB trusts its file. A truncated or unreadable one raises SIGBUS wherever a

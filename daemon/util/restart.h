@@ -32,5 +32,7 @@ void restart_init(char **argv, struct restart *out);
  * restart_init was not called, or if suspicions keep recurring within a minute
  * although the files are intact, which indicates a bug. */
 _Noreturn void restart_now(enum restart_cause cause, const char *reason);
+/* Make restart_now exit instead, because a shutdown was requested. */
+void restart_disable(void);
 
 #endif

@@ -232,6 +232,11 @@ for line in '' 1 reload; do
 	grep -q '"changed"' "$work/out" || fail "'$line' did not reload: $(cat "$work/out")"
 done
 
+run "$c/scrub" $'\n'
+grep -q 'verified [1-9]' "$work/out" || fail "scrub: $(cat "$work/out")"
+run "$c/compact" $'\n'
+grep -q 'compacted 1 of 1' "$work/out" || fail "compact: $(cat "$work/out")"
+
 # --- node settings and API keys
 echo '700 900' >"$c/rate-limit"
 grep -q '"limit": 700, "burst": 900' "$mnt/config" || fail "rate-limit without a category"

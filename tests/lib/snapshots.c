@@ -109,7 +109,7 @@ void copies_start(unsigned id)
 	struct tally_errmsg msg;
 
 	copies_link(id);
-	opts.link = m->link;
+	opts.transport = m->link;
 	ck_assert_msg(
 	    snapshot_start(&opts, &m->copy, &msg) == 0, "%s", msg.text);
 	atomic_store(&m->is_up, true);
