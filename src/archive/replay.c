@@ -14,7 +14,10 @@
 #include "wire/cmd.h"
 
 enum {
-	REPLAY_TXN_BYTES = 32 << 20, /* bounds the dirty pages in memory */
+	/* Bounds on the dirty pages in memory. Every record of the journal may
+	 * dirty a page of its own. */
+	REPLAY_TXN_BYTES = 16 << 20,
+	REPLAY_TXN_RECORDS = 12000,
 	RANGES_SHOWN = 3,
 };
 
@@ -28,6 +31,7 @@ struct replay {
 	struct backup_progress *progress;
 	struct store *store;
 	struct store_txn *txn;
+	size_t records; /* written in txn */
 	struct tally_buf record;
 	tally_nsec time_ns; /* the state is known to be current until then */
 	bool is_reached;
@@ -208,6 +212,7 @@ static int replay_commit(struct replay *p)
 	int err = store_commit(p->txn);
 
 	p->txn = NULL;
+	p->records = 0;
 	return err;
 }
 
@@ -230,7 +235,9 @@ static int replay_apply(const struct journal_revision *r, void *arg)
 		err = journal_next_effect(&effects, &e);
 		if (!err && e.kind != JOURNAL_CHUNK)
 			err = replay_effect(p, &e);
-		if (!err && store_dirty_bytes(p->txn) >= REPLAY_TXN_BYTES) {
+		if (!err &&
+		    (++p->records >= REPLAY_TXN_RECORDS ||
+			store_dirty_bytes(p->txn) >= REPLAY_TXN_BYTES)) {
 			err = replay_commit(p);
 			if (!err)
 				err = store_begin_write(p->store, &p->txn);

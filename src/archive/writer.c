@@ -259,6 +259,13 @@ int archive_refresh(const struct archive_source *s, struct archive_tail *tail,
 	}
 	if (!tail->last.kind)
 		err = tail_locate(a, tail, msg);
+	if (!err && !tail->last.kind && tail->has_base &&
+	    tail->base.revision + 1 == tail->next) {
+		err = archive_get(a, archive_base_name(a, &tail->base).s,
+		    ARCHIVE_BASE, &tail->last, NULL, NULL, msg);
+		if (err)
+			return err;
+	}
 	while (!err)
 		err = tail_read(a, tail, tail->next, msg);
 	return err == TALLY_ENOTFOUND ? check_not_rolled_back(s, tail, msg)
@@ -282,9 +289,8 @@ static int select_revisions(const struct archive_source *s,
 
 		if (journal_next_revision(&in, &r) || r.revision > next)
 			break;
-		if (tail->last.kind == ARCHIVE_SEGMENT &&
-		    r.revision == tail->last.last &&
-		    r.clock_ns != tail->last.clock_ns)
+		if (tail->last.kind && r.revision == tail->last.last &&
+		    r.clock_ns > tail->last.clock_ns)
 			return diverged(s, tail, msg);
 		if (r.revision < next)
 			continue;
@@ -407,7 +413,8 @@ static int base_flush(struct base_writer *b, bool is_last)
 	int err = may_write(b->source, b->msg);
 
 	b->revision.effects = tally_reader(b->effects.p, b->effects.len);
-	journal_encode_revision(&b->raw, &b->revision);
+	journal_encode_revision_head(&b->raw, &b->revision);
+	tally_buf_put(&b->raw, b->effects.p, b->effects.len);
 	if (b->effects.err || b->raw.err)
 		err = tally_fail(b->msg, TALLY_ENOMEM, "out of memory");
 	if (!err)

@@ -29,7 +29,7 @@ struct archive_source {
 /* What a writer knows about the end of the timeline. Initially zero. */
 struct archive_tail {
 	uint64_t next; /* the first revision that is not archived */
-	struct archive_header last; /* the segment or gap before it, if read */
+	struct archive_header last; /* what ends before it, if that is known */
 	uint64_t gap_last;          /* end of the newest gap */
 	bool has_base;
 	struct archive_base base; /* the newest */

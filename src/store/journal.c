@@ -114,7 +114,7 @@ void journal_encode_delete(
 	effect_begin(out, JOURNAL_DELETE, db, key);
 }
 
-void journal_encode_revision(
+void journal_encode_revision_head(
     struct tally_buf *out, const struct journal_revision *r)
 {
 	tally_buf_le32(out, (uint32_t)(REVISION_FIXED_LEN + r->key_id.len +
@@ -130,7 +130,6 @@ void journal_encode_revision(
 	tally_buf_put(out, r->key_id.p, r->key_id.len);
 	tally_buf_u8(out, (uint8_t)r->tenant.len);
 	tally_buf_put(out, r->tenant.p, r->tenant.len);
-	tally_buf_put(out, r->effects.p, r->effects.left);
 }
 
 int journal_next_revision(struct tally_reader *in, struct journal_revision *out)

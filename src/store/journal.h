@@ -59,7 +59,8 @@ void journal_encode_put(struct tally_buf *out, enum store_db db,
     struct tally_bytes key, struct tally_bytes value, struct tally_bytes old);
 void journal_encode_delete(
     struct tally_buf *out, enum store_db db, struct tally_bytes key);
-void journal_encode_revision(
+/* Append r without r->effects, which the caller appends next. */
+void journal_encode_revision_head(
     struct tally_buf *out, const struct journal_revision *r);
 
 /* Consume one revision or effect; out points into the input. Returns 0 or

@@ -84,10 +84,11 @@ static void buffer_clear(struct tally_buf *b)
 	tally_buf_reset(b);
 }
 
-static int journal_write_group(struct store_txn *t)
+/* Write the contents of b as part of the current group, and clear b. */
+static int journal_write(struct store_txn *t, struct tally_buf *b)
 {
-	struct store_journal *j = &t->store->journal;
-	struct tally_reader rest = tally_reader(j->group.p, j->group.len);
+	const struct store_journal *j = &t->store->journal;
+	struct tally_reader rest = tally_reader(b->p, b->len);
 	uint8_t buf[JOURNAL_KEY_LEN];
 	MDB_cursor *cursor;
 	uint64_t offset;
@@ -105,8 +106,8 @@ static int journal_write_group(struct store_txn *t)
 		    piece_key(buf, j->group_last, offset), data);
 		offset += data.len;
 	}
-	t->dirty += j->group.len;
-	buffer_clear(&j->group);
+	t->dirty += b->len;
+	buffer_clear(b);
 	return err;
 }
 
@@ -137,7 +138,7 @@ void store_journal_begin(struct store_txn *t)
 	struct store_journal *j = &t->store->journal;
 
 	j->effects.limit = JOURNAL_REVISION_MAX - JOURNAL_GROUP;
-	j->group.limit = JOURNAL_REVISION_MAX + JOURNAL_GROUP;
+	j->group.limit = 2 * JOURNAL_GROUP;
 	buffer_clear(&j->effects);
 	buffer_clear(&j->group);
 	t->is_journaled = t->store->opts.journal_bytes != 0;
@@ -145,7 +146,8 @@ void store_journal_begin(struct store_txn *t)
 
 int store_journal_commit(struct store_txn *t)
 {
-	int err = t->store->journal.group.len ? journal_write_group(t) : 0;
+	struct tally_buf *group = &t->store->journal.group;
+	int err = group->len ? journal_write(t, group) : 0;
 
 	return err ? err : journal_trim(t);
 }
@@ -193,13 +195,15 @@ int store_journal_end(struct store_txn *t, const struct journal_revision *r)
 		whole.next_ino = t->state.next_ino;
 		whole.next_tenant = t->state.next_tenant;
 		whole.effects = tally_reader(j->effects.p, j->effects.len);
-		journal_encode_revision(&j->group, &whole);
+		journal_encode_revision_head(&j->group, &whole);
+		if (j->group.len + j->effects.len < JOURNAL_GROUP)
+			tally_buf_put(&j->group, j->effects.p, j->effects.len);
+		else if (!j->group.err && !(err = journal_write(t, &j->group)))
+			err = journal_write(t, &j->effects);
 	}
 	buffer_clear(&j->effects);
 	if (j->group.err)
 		buffer_clear(&j->group);
-	if (j->group.len >= JOURNAL_GROUP)
-		err = journal_write_group(t);
 	if (err && !t->err)
 		t->err = err;
 	return err;

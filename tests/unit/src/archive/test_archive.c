@@ -460,6 +460,13 @@ START_TEST(a_rolled_back_store_does_not_extend_the_archive)
 	set(two, "b", "3");
 	ck_assert_int_eq(
 	    archive_append(&two->source, &two->tail, &msg), TALLY_ESTALE);
+
+	/* The same if the timeline ends with a base. */
+	base(one);
+	two->tail = (struct archive_tail){0};
+	OK(archive_refresh(&two->source, &two->tail, &msg));
+	ck_assert_int_eq(
+	    archive_append(&two->source, &two->tail, &msg), TALLY_ESTALE);
 	assert_latest_equals(one);
 }
 END_TEST
