@@ -180,7 +180,7 @@ void invalidator_disconnect(struct invalidator *f, int err)
 	if (invalidation_map_is_on(f->fs->cache)) {
 		invalidation_map_end(f->fs->cache);
 		tally_log(TALLY_LOG_WARN,
-		    "not caching, the change feed is disconnected",
+		    "not caching, the change feed has broken",
 		    F_U64("revision", f->position), F_END);
 	}
 	f->revision = UINT64_MAX;

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # busy.py FILE ROUNDS: overwrite a blob while other processes read and map it.
-# Every open succeeds, no read mixes two writes, and the last version remains.
+# Every open succeeds, no read returns bytes that a completed write has replaced,
+# and the last version remains. As on a disk, a read that overlaps a write can
+# return parts of both versions.
 import mmap
 import os
 import signal
@@ -8,12 +10,15 @@ import sys
 
 path, rounds = sys.argv[1], int(sys.argv[2])
 SIZE = 100000
+written = mmap.mmap(-1, 1)  # the last complete version, shared with the readers
+assert rounds < 128
 
 
 def put(i, flags=os.O_TRUNC):
     fd = os.open(path, os.O_WRONLY | os.O_CREAT | flags, 0o644)
     try:
-        os.write(fd, bytes([i % 256]) * SIZE)
+        os.write(fd, bytes([i]) * SIZE)
+        written[0] = i
     finally:
         os.close(fd)
 
@@ -30,9 +35,13 @@ def read(maps, truncates):
             with mmap.mmap(fd, 0, prot=mmap.PROT_READ) as m:
                 m[::4096]
         else:
+            oldest = written[0]
             data = os.pread(fd, SIZE + 1, 0)
-            if data or not truncates:  # as on a disk, it is empty after O_TRUNC
-                check(data, "a reader")
+            if not truncates and (len(data) != SIZE or min(data) < oldest):
+                raise SystemExit(f"{len(data)} bytes from {min(data)} after {oldest}")
+            # A concurrent truncation can zero the pages that are being read.
+            if truncates and any(0 < version < oldest for version in set(data)):
+                raise SystemExit(f"versions {set(data)} after {oldest}")
         os.close(fd)
 
 
@@ -44,8 +53,8 @@ def change(flags, maps):
             read(maps and n == 0 and os.environ["CAN_MAP"], flags & os.O_TRUNC)
         readers.append(pid)
     try:
-        for i in range(rounds):
-            put(i, flags)
+        for _ in range(rounds):
+            put(written[0] + 1, flags)
     finally:
         for pid in readers:
             os.kill(pid, signal.SIGTERM)
@@ -60,5 +69,5 @@ change(0, True)
 with open(path, "rb") as f:
     last = f.read()
     check(last, "at the end")
-    if last[0] != (rounds - 1) % 256:
+    if last[0] != 2 * rounds:
         sys.exit(f"at the end it is version {last[0]}")
