@@ -398,22 +398,12 @@ void inode_forget(struct inode_table *t, uint64_t id, uint64_t count)
 	table_lock(t);
 	n = find(t, INODE_BY_ID, id);
 	if (n) {
-		n->lookups -= MIN(count, n->lookups);
+		n->lookups = count < n->lookups ? n->lookups - count : 0;
 		if (n->note)
 			n->note->lookups = n->lookups;
 		collect(t, n);
 	}
 	table_unlock(t);
-}
-
-bool inode_is_in_kernel(struct inode_table *t, const struct inode *n)
-{
-	bool is_known;
-
-	table_lock(t);
-	is_known = n->lookups != 0;
-	table_unlock(t);
-	return is_known;
 }
 
 /* --- names */

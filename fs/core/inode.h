@@ -77,7 +77,8 @@ struct inode {
 	_Atomic bool is_removed;  /* it no longer exists in the store */
 	_Atomic bool is_obsolete; /* it predates a rollback of the store */
 	_Atomic uint64_t name_revision; /* when the name was last verified */
-	_Atomic unsigned opens;
+	_Atomic uint64_t lookups;       /* references of the kernel */
+	_Atomic unsigned opens;         /* handles; changed under inode.lock */
 
 	/* Protected by the table's lock. Virtual inodes are never renamed, so
 	 * their parent and name may be read without it. */
@@ -88,8 +89,7 @@ struct inode {
 	struct inode *next[INODE_INDEXES];
 	tally_msec name_cached_ms; /* until when the kernel may use the name */
 	tally_msec name_stale_ms;  /* the same for a name that is wrong */
-	uint64_t lookups;          /* references of the kernel */
-	unsigned refs;             /* all others, including children */
+	unsigned refs;             /* other than lookups; includes children */
 	struct list pending;
 	struct supervisor_inode *note; /* recovery record */
 
@@ -166,7 +166,6 @@ void inode_put(struct inode_table *t, struct inode *n); /* accepts NULL */
 /* Add or drop references of the kernel. */
 void inode_looked_up(struct inode_table *t, struct inode *n);
 void inode_forget(struct inode_table *t, uint64_t id, uint64_t count);
-bool inode_is_in_kernel(struct inode_table *t, const struct inode *n);
 
 /* --- names */
 

@@ -40,8 +40,7 @@ struct invalidator {
 /* The kernel may not have received the reply that introduces n yet. */
 static void notify(struct invalidator *f, struct inode *n)
 {
-	if (f->fs->invalidate(n->id, f->fs->no_open) == -ENOENT &&
-	    inode_is_in_kernel(f->fs->inodes, n))
+	if (f->fs->invalidate(n->id, f->fs->no_open) == -ENOENT && n->lookups)
 		tally_buf_le64(&f->missed, n->id);
 }
 

@@ -58,8 +58,11 @@ static int ops_lock_create(
 /* Commit buffered writes before an unlock. Those that fail are discarded. */
 static int ops_lock_commit(struct ops_call *o, struct handle *h)
 {
+	int err;
+
 	ops_fence_close(o, h);
-	return writeback_sync_locked(o->fs, &o->c, h->inode);
+	err = writeback_sync_locked(o->fs, &o->c, h->inode);
+	return err ? err : handle_check(&o->c, h, false);
 }
 
 /* After a grant, make later reads observe the newest revision. */
@@ -70,9 +73,6 @@ static void ops_lock_refresh(struct fs *fs, struct handle *h)
 
 	fs->grants++;
 	(void)attr_cache_catch_up(fs, &mount);
-	inode_lock(n);
-	h->error = 0; /* the program starts afresh */
-	inode_unlock(n);
 	if (n->ops->refresh(fs, h))
 		(void)fs->invalidate(n->id, true);
 }
@@ -146,8 +146,11 @@ static int ops_lock_wait(
 static void ops_lock_acquire(
     struct ops_call *o, struct handle *h, struct lock_request *rq, bool blocks)
 {
-	int err = ops_lock_create(o, h, rq);
+	/* Few programs check an unlock, so the next lock reports its loss. */
+	int err = handle_check(&o->c, h, true);
 
+	if (!err)
+		err = ops_lock_create(o, h, rq);
 	/* Converting a lock can release it or admit readers. */
 	if (!err && locks_has_owner(o->fs->locks, rq) &&
 	    (rq->shared || rq->kind == LOCK_FLOCK))

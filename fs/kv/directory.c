@@ -349,7 +349,7 @@ static int remove_stored(struct fs *fs, struct caller *c, struct inode *dir,
 	/* In a sticky directory the kernel has checked the owner of n. */
 	attr_cache_last(dir, &parent);
 	if ((parent.mode & S_ISVTX) && c->uid != 0 && !is_dir) {
-		if (!n || !inode_is_in_kernel(fs->inodes, n))
+		if (!n || !n->lookups)
 			return TALLY_ESTALE;
 		at.ino = n->ino;
 	}

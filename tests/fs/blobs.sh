@@ -299,6 +299,7 @@ os.truncate(sys.argv[1], 10)' "$mnt/blobs/a/b/file"
 }
 
 test_full() {
+	: >"$mnt/blobs/grown" # for test_retry; a full disk refuses new files
 	stop_daemon
 	printf 'min_free_bytes: 60T\n' >"$work/conf"
 	start_daemon "$work/d" -c "$work/conf"
