@@ -40,8 +40,7 @@ struct invalidator {
 /* The kernel may not have received the reply that introduces n yet. */
 static void notify(struct invalidator *f, struct inode *n)
 {
-	if (f->fs->invalidate(n->id, f->fs->no_open) == -ENOENT &&
-	    inode_is_in_kernel(f->fs->inodes, n))
+	if (f->fs->invalidate(n->id, f->fs->no_open) == -ENOENT && n->lookups)
 		tally_buf_le64(&f->missed, n->id);
 }
 
@@ -180,7 +179,7 @@ void invalidator_disconnect(struct invalidator *f, int err)
 	if (invalidation_map_is_on(f->fs->cache)) {
 		invalidation_map_end(f->fs->cache);
 		tally_log(TALLY_LOG_WARN,
-		    "not caching, the change feed is disconnected",
+		    "not caching, the change feed has broken",
 		    F_U64("revision", f->position), F_END);
 	}
 	f->revision = UINT64_MAX;
