@@ -132,6 +132,14 @@ libdaemon_a_SOURCES = \
 	daemon/repair/scrub.h \
 	daemon/service/archiver.c \
 	daemon/service/archiver.h \
+	daemon/service/backup_check.c \
+	daemon/service/backup_create.c \
+	daemon/service/backup_peer.c \
+	daemon/service/backup_schedule.c \
+	daemon/service/backup_site.c \
+	daemon/service/backups.c \
+	daemon/service/backups.h \
+	daemon/service/backups_priv.h \
 	daemon/service/host.c \
 	daemon/service/host.h \
 	daemon/service/key_store.c \

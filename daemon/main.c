@@ -30,6 +30,7 @@
 #include "daemon/repair/repair.h"
 #include "daemon/repair/scrub.h"
 #include "daemon/service/archiver.h"
+#include "daemon/service/backups.h"
 #include "daemon/service/preflight.h"
 #include "daemon/service/startup.h"
 #include "daemon/util/alarm.h"
@@ -289,6 +290,8 @@ static void on_peer_request(struct transport_req *r, void *arg)
 		snapshot_on_request(snapshot, r);
 	else if (r->type == MSG_COMPACT && compact)
 		compact_on_request(compact, r);
+	else if (r->type == MSG_BACKUP && peer)
+		backups_on_request(d->host, r);
 	else if (peer)
 		peer_on_request(r, peer);
 	else if (d->discovery)
@@ -463,6 +466,7 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 	    .node = d->node,
 	    .peer = d->peer,
 	    .snapshot = d->snapshot,
+	    .transport = d->transport,
 	    .blob = d->blob,
 	    .scrub = d->scrub,
 	    .compact = d->compact,

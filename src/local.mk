@@ -60,6 +60,8 @@ libcore_a_SOURCES = \
 	src/backup/filter.h \
 	src/backup/index.c \
 	src/backup/index.h \
+	src/backup/inventory.c \
+	src/backup/inventory.h \
 	src/backup/io.c \
 	src/backup/io.h \
 	src/backup/manifest.c \
@@ -72,10 +74,16 @@ libcore_a_SOURCES = \
 	src/backup/point.h \
 	src/backup/progress.c \
 	src/backup/progress.h \
+	src/backup/remote.c \
+	src/backup/remote.h \
 	src/backup/restore.c \
 	src/backup/restore.h \
 	src/backup/salvage.c \
 	src/backup/salvage.h \
+	src/backup/schedule.c \
+	src/backup/schedule.h \
+	src/backup/source.c \
+	src/backup/source.h \
 	src/backup/verify.c \
 	src/backup/verify.h \
 	src/blob/chunk.c \

@@ -15,7 +15,10 @@ dist_check_SCRIPTS += \
 	tests/integ/archive_cluster.sh \
 	tests/integ/audit.sh \
 	tests/integ/backup.sh \
+	tests/integ/backup_chain.sh \
+	tests/integ/backup_cluster.sh \
 	tests/integ/backup_compat.sh \
+	tests/integ/backup_s3.sh \
 	tests/integ/blobs.sh \
 	tests/integ/blobs_cluster.sh \
 	tests/integ/blobs_leave.sh \
@@ -78,6 +81,7 @@ EXTRA_DIST += \
 	tests/integ/lib.sh \
 	tests/integ/locks.py \
 	tests/integ/matrix.py \
+	tests/integ/backup_lib.sh \
 	tests/integ/minio_lib.sh \
 	tests/integ/own_writes.py \
 	tests/integ/paths.py \

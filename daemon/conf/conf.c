@@ -14,6 +14,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "backup/crypt.h"
+#include "backup/schedule.h"
 #include "base/mem.h"
 #include "daemon/util/tls.h"
 #include "s3/object_store.h"
@@ -505,6 +507,47 @@ static int conf_check_archive(
 	return TALLY_EINVAL;
 }
 
+struct object_store_opts conf_s3_opts(const struct conf *c)
+{
+	return (struct object_store_opts){
+	    .endpoint = c->s3.endpoint, .region = c->s3.region};
+}
+
+static int conf_check_backup(
+    const struct conf *c, const struct conf_input *in, struct tally_errmsg *msg)
+{
+	const struct object_store_opts opts = conf_s3_opts(c);
+	enum conf_id id = *c->backup.key_file ? CONF_BACKUP_KEY_FILE
+					      : CONF_BACKUP_PASSPHRASE_FILE;
+	struct object_store *store = NULL;
+	struct schedule schedule;
+	struct crypt_key *key;
+	int err = crypt_key_load(
+	    c->backup.key_file, c->backup.passphrase_file, &key, msg);
+
+	crypt_key_free(key);
+	if (!err && *c->backup.schedule) {
+		id = CONF_BACKUP_SCHEDULE;
+		err = schedule_parse(c->backup.schedule, &schedule, msg);
+	}
+	if (!err && strstr(c->backup.dir, "://")) {
+		id = CONF_BACKUP_DIR;
+		err = tally_fail(msg, TALLY_EINVAL,
+		    "must be a directory; use backup.s3 for a bucket");
+	}
+	if (!err && *c->backup.s3) {
+		id = CONF_BACKUP_S3;
+		err = object_store_is_s3(c->backup.s3)
+			  ? object_store_open(c->backup.s3, &opts, &store, msg)
+			  : tally_fail(msg, TALLY_EINVAL,
+				"must have the form s3://BUCKET[/PREFIX]");
+		object_store_close(store);
+	}
+	if (err)
+		conf_prefix_origin(in, id, c->source[id], msg);
+	return err ? TALLY_EINVAL : 0;
+}
+
 /* Check constraints between fields. */
 static int conf_check(
     const struct conf *c, const struct conf_input *in, struct tally_errmsg *msg)
@@ -518,6 +561,8 @@ static int conf_check(
 		err = conf_check_tls(c, in, msg);
 	if (!err)
 		err = conf_check_archive(c, in, msg);
+	if (!err)
+		err = conf_check_backup(c, in, msg);
 	if (err)
 		return err;
 	if (c->raft.heartbeat_ms <= c->raft.election_timeout_ms / 2)

@@ -15,6 +15,7 @@
 #include "base/err.h"
 #include "base/log.h"
 #include "daemon/util/rate.h"
+#include "s3/object_store.h"
 
 /* Client roles; each includes the preceding ones. Root and the daemon's own
  * user are always administrators on the Unix socket. */
@@ -82,13 +83,19 @@ struct conf {
 	} log;
 	struct {
 		char *dir;
-		unsigned keep;  /* complete backups; 0 = all */
-		char *group;    /* name or number; "" = none */
-		gid_t gid;      /* resolved; (gid_t)-1 = none */
-		char *key_file; /* also for the archive; "" = none */
+		unsigned keep;       /* complete backups; 0 = all */
+		char *group;         /* name or number; "" = none */
+		gid_t gid;           /* resolved; (gid_t)-1 = none */
+		unsigned max_age_s;  /* 0 = unlimited */
+		char *schedule;      /* see backup/schedule.h; "" = none */
+		unsigned full_every; /* scheduled backups per chain */
+		char *s3; /* s3://BUCKET[/PREFIX]; "" = store in dir */
+		unsigned compression; /* zstd level; 0 = none */
+		uint64_t rate_limit;  /* bytes per second; 0 = unlimited */
+		char *key_file;       /* also for the archive; "" = none */
 		char *passphrase_file;
 	} backup;
-	struct { /* "" = from the environment */
+	struct { /* "" = from the AWS_* variables */
 		char *endpoint;
 		char *region;
 	} s3;
@@ -172,6 +179,8 @@ int conf_change(struct conf *c, const char *name, const char *text,
 void conf_forget_secret(struct conf *c);
 /* Split c->join into a NULL-terminated array. A single free() releases it. */
 char **conf_join_list(const struct conf *c);
+/* Return the S3 options, whose strings are owned by c. */
+struct object_store_opts conf_s3_opts(const struct conf *c);
 
 /* Return the archive's directory or s3:// URL, or "" if there is none. */
 static inline const char *conf_archive_location(const struct conf *c)

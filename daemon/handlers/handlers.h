@@ -17,7 +17,6 @@
 #define SCHEMA(name, args)
 #include "wire/op_table.h"
 
-extern const struct service backup_service;
 extern const struct service download_service;
 extern const struct service lock_wait_service;
 extern const struct service maintenance_service;

@@ -4,6 +4,7 @@
 
 #include "daemon/handlers/handlers.h"
 
+#include "daemon/service/backups.h"
 #include "daemon/service/lease_expiry.h"
 #include "daemon/service/subscribers.h"
 
@@ -38,6 +39,7 @@ static const struct service *const services[] = {
     &download_service,
     &backup_service,
     &maintenance_service,
+    &backup_schedule_service,
     &node_metrics_service,
     &lease_expiry_service,
     &subscribers_service,

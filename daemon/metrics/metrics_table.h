@@ -232,6 +232,27 @@ X(BACKUP_LAST_DURATION, GAUGE_NS, "tally_backup_last_duration_seconds", NULL,
     NULL, "Duration of the last successful backup.")
 X(BACKUP_LAST_SIZE, GAUGE, "tally_backup_last_size_bytes", NULL, NULL,
     "Size of the last complete backup.")
+#define M_VERIFY "Verifications of existing backups, by result."
+X(BACKUP_VERIFY_OK, COUNTER, "tally_backup_verifications_total", "result", "ok",
+    M_VERIFY)
+X(BACKUP_VERIFY_FAILED, COUNTER, "tally_backup_verifications_total", "result",
+    "failed", M_VERIFY)
+#undef M_VERIFY
+X(BACKUP_LAST_VERIFIED, GAUGE_NS,
+    "tally_backup_last_verified_timestamp_seconds", NULL, NULL,
+    "Unix time of the last successful verification; 0 if none.")
+#define M_DRILL "Restore drills, by result."
+X(BACKUP_DRILL_OK, COUNTER, "tally_backup_drills_total", "result", "ok",
+    M_DRILL)
+X(BACKUP_DRILL_FAILED, COUNTER, "tally_backup_drills_total", "result", "failed",
+    M_DRILL)
+#undef M_DRILL
+X(BACKUP_DRILL_LAST_SUCCESS, GAUGE_NS,
+    "tally_backup_drill_last_success_timestamp_seconds", NULL, NULL,
+    "Unix time of the last successful restore drill; 0 if none.")
+X(BACKUP_DRILL_LAST_DURATION, GAUGE_NS,
+    "tally_backup_drill_last_duration_seconds", NULL, NULL,
+    "Duration of the last successful restore drill.")
 
 X(ARCHIVE_REVISION, GAUGE, "tally_archive_revision", NULL, NULL,
     "Last revision known to be archived.")

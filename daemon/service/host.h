@@ -36,8 +36,9 @@ struct host_opts {
 struct host_parts {
 	struct apply *apply;
 	struct node *node;
-	struct peer *peer;         /* NULL on a standalone node */
-	struct snapshot *snapshot; /* likewise */
+	struct peer *peer;           /* NULL on a standalone node */
+	struct snapshot *snapshot;   /* likewise */
+	struct transport *transport; /* likewise */
 	struct blob *blob;
 	struct scrub *scrub;
 	struct compact *compact;

@@ -26,4 +26,6 @@ X(REPAIRED, "repaired", "check the node's disk; then remove the directory `corru
 X(CHUNK_LOST, "chunk_lost", "start any member that is down, or upload the affected blobs again; `tally blob verify` checks a blob")
 X(ARCHIVE, "archive", "repair the archive's destination before archive.spool_bytes is exhausted; see `tally archive status`")
 X(COMPACTING, "compacting", "wait for the compaction to finish")
+X(BACKUP_CORRUPT, "backup_corrupt", "take a new backup, then run `tally backup delete` on the corrupt one")
+X(BACKUP_FAILED, "backup_failed", "fix the cause; the scheduled backup is retried every minute")
 /* clang-format on */

@@ -291,7 +291,9 @@ static int render_latest(struct fs *fs, struct caller *c, struct tally_buf *out)
 		const char *state = cJSON_GetStringValue(
 		    cJSON_GetObjectItemCaseSensitive(item, "state"));
 
-		if (state && strcmp(state, "complete") == 0 &&
+		if (state &&
+		    (strcmp(state, "complete") == 0 ||
+			strcmp(state, "corrupt") == 0) &&
 		    render_id(item)) /* oldest first */
 			latest = render_id(item);
 	}

@@ -150,7 +150,8 @@ static int find_id(struct fs *fs, struct caller *c, enum tree_kind dir,
 	item = render_find(doc, list, id);
 	state = cJSON_GetStringValue(cJSON_GetObjectItem(item, "state"));
 	size = cJSON_GetNumberValue(cJSON_GetObjectItem(item, "size"));
-	*out = (struct item){state && strcmp(state, "complete") == 0,
+	*out = (struct item){state && (strcmp(state, "complete") == 0 ||
+					  strcmp(state, "corrupt") == 0),
 	    size > 0 ? (uint64_t)size : 0};
 	err = item ? 0 : TALLY_ENOTFOUND;
 	cJSON_Delete(doc);

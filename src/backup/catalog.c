@@ -26,6 +26,7 @@ enum {
 
 #define CATALOG_TMP ".tmp-"
 #define CATALOG_TRASH ".trash-"
+#define CATALOG_DRILL ".drill-"
 
 bool backup_id_valid(const char *id)
 {
@@ -117,7 +118,8 @@ static int catalog_on_leftover(
 
 	(void)arg;
 	if (!catalog_id_of(name, CATALOG_TMP) &&
-	    !catalog_id_of(name, CATALOG_TRASH))
+	    !catalog_id_of(name, CATALOG_TRASH) &&
+	    !catalog_id_of(name, CATALOG_DRILL))
 		return 0;
 	rc = backup_io_join(dir, name, &p, msg);
 	return rc ? rc : backup_io_remove_tree(p.s, msg);
@@ -304,37 +306,52 @@ int backup_catalog_delete(
 	return rc ? rc : backup_io_remove_tree(to.s, msg);
 }
 
-/* Delete all but the newest `keep` backups in this state. */
-static int catalog_trim(const char *dir, enum backup_state state, size_t keep,
-    size_t *out_deleted, struct tally_errmsg *msg)
+/* Delete all but the newest BACKUP_FAILED_MAX failed backups. */
+static int catalog_trim(const char *dir, struct tally_errmsg *msg)
 {
 	struct backup_entry *list;
-	size_t n, have = 0, deleted = 0;
+	size_t n, have = 0;
 	int rc = backup_catalog_list(dir, &list, &n, msg);
 
 	if (rc)
 		return rc;
 	for (size_t i = 0; i < n; i++)
-		have += list[i].state == state;
-	for (size_t i = 0; rc == 0 && i < n && have > keep; i++) {
-		if (list[i].state != state)
+		have += list[i].state == BACKUP_FAILED;
+	for (size_t i = 0; rc == 0 && i < n && have > BACKUP_FAILED_MAX; i++) {
+		if (list[i].state != BACKUP_FAILED)
 			continue;
 		rc = backup_catalog_delete(dir, &list[i], msg);
-		deleted += rc == 0;
 		have--;
 	}
 	free(list);
-	*out_deleted = deleted;
 	return rc;
 }
 
-int backup_catalog_retain(
-    const char *dir, size_t keep, size_t *out_deleted, struct tally_errmsg *msg)
+/* Remove the directory named prefix + id, and return its path. */
+static int catalog_clear(const char *dir, const char *prefix, const char *id,
+    struct backup_path *out, struct tally_errmsg *msg)
 {
-	*out_deleted = 0;
-	if (keep == 0)
-		return 0;
-	return catalog_trim(dir, BACKUP_COMPLETE, keep, out_deleted, msg);
+	char *name = tally_format("%s%s", prefix, id);
+	int rc = backup_io_join(dir, name, out, msg);
+
+	free(name);
+	return rc ? rc : backup_io_remove_tree(out->s, msg);
+}
+
+int backup_catalog_discard(
+    const char *dir, const char *id, struct tally_errmsg *msg)
+{
+	struct backup_path p;
+
+	return catalog_clear(dir, CATALOG_TMP, id, &p, msg);
+}
+
+int backup_catalog_scratch(const char *dir, const char *id,
+    struct backup_path *out, struct tally_errmsg *msg)
+{
+	int rc = catalog_clear(dir, CATALOG_DRILL, id, out, msg);
+
+	return rc ? rc : backup_io_mkdir(out->s, msg);
 }
 
 /* Track the greatest id in arg. */
@@ -358,7 +375,8 @@ static int catalog_on_greatest(
 /* The caller holds the lock on .last-id. The file is overwritten in place;
  * after a torn write, the directory names still provide a lower bound. */
 static int catalog_new_id(int fd, const char *dir, const char *path,
-    tally_nsec now_ns, char out[BACKUP_ID_LEN + 1], struct tally_errmsg *msg)
+    tally_nsec now_ns, const struct backup_id_rules *rules,
+    char out[BACKUP_ID_LEN + 1], struct tally_errmsg *msg)
 {
 	char last[BACKUP_ID_LEN + 1] = "";
 	ssize_t n = pread(fd, last, BACKUP_ID_LEN, 0);
@@ -371,7 +389,15 @@ static int catalog_new_id(int fd, const char *dir, const char *path,
 	rc = catalog_scan(dir, catalog_on_greatest, last, msg);
 	if (rc)
 		return rc;
-	catalog_next_id(last, (time_t)(now_ns / NS_PER_S), out);
+	if (rules->after && strcmp(rules->after, last) > 0)
+		memcpy(last, rules->after, sizeof(last));
+	do {
+		catalog_next_id(last, (time_t)(now_ns / NS_PER_S), out);
+		memcpy(last, out, sizeof(last));
+	} while (
+	    rules->modulus &&
+	    strtoul(out + CATALOG_TIME_LEN + 1, NULL, 10) % rules->modulus !=
+		rules->residue % rules->modulus);
 	rc = backup_io_write(fd, tally_bytes(out, BACKUP_ID_LEN), path, msg);
 	return rc ? rc : backup_io_sync(fd, path, msg);
 }
@@ -379,14 +405,20 @@ static int catalog_new_id(int fd, const char *dir, const char *path,
 int backup_catalog_new_id(const char *dir, tally_nsec now_ns,
     char out[BACKUP_ID_LEN + 1], struct tally_errmsg *msg)
 {
+	return backup_catalog_new_id_with(
+	    dir, now_ns, &(struct backup_id_rules){.after = NULL}, out, msg);
+}
+
+int backup_catalog_new_id_with(const char *dir, tally_nsec now_ns,
+    const struct backup_id_rules *rules, char out[BACKUP_ID_LEN + 1],
+    struct tally_errmsg *msg)
+{
 	struct backup_path p;
-	size_t deleted;
 	int rc = backup_io_join(dir, ".last-id", &p, msg);
 	int fd;
 
 	if (rc == 0)
-		rc = catalog_trim(
-		    dir, BACKUP_FAILED, BACKUP_FAILED_MAX, &deleted, msg);
+		rc = catalog_trim(dir, msg);
 	if (rc)
 		return rc;
 	fd = open(p.s, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
@@ -395,7 +427,7 @@ int backup_catalog_new_id(const char *dir, tally_nsec now_ns,
 	if (flock(fd, LOCK_EX) != 0)
 		rc = tally_fail_errno(msg, "lock", p.s);
 	else
-		rc = catalog_new_id(fd, dir, p.s, now_ns, out, msg);
+		rc = catalog_new_id(fd, dir, p.s, now_ns, rules, out, msg);
 	(void)close(fd);
 	return rc;
 }

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The backup catalog: listing, id allocation, deletion and retention. All state
- * is on disk and all calls block.
+ * The backup catalog: listing, id allocation and deletion in one directory. All
+ * state is on disk and all calls block.
  *
  *     DIR/<id>/         complete
  *     DIR/.tmp-<id>/    running or failed
  *     DIR/.trash-<id>/  being deleted
+ *     DIR/.drill-<id>/  a trial restore
  *     DIR/.last-id      the last id allocated
  */
 #ifndef TALLY_BACKUP_CATALOG_H
@@ -31,6 +32,15 @@ int backup_catalog_prepare(
  * backwards. Also prunes old failed backups. */
 int backup_catalog_new_id(const char *dir, tally_nsec now_ns,
     char out[BACKUP_ID_LEN + 1], struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Further conditions, for a directory that is one of several. */
+struct backup_id_rules {
+	const char *after; /* also exceed this id, unless NULL */
+	/* The counter must have this residue, unless modulus is 0. */
+	unsigned modulus, residue;
+};
+int backup_catalog_new_id_with(const char *dir, tally_nsec now_ns,
+    const struct backup_id_rules *rules, char out[BACKUP_ID_LEN + 1],
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* List backups, oldest first. The caller frees *out. */
 int backup_catalog_list(const char *dir, struct backup_entry **out,
     size_t *out_n, struct tally_errmsg *msg) TALLY_MUST_CHECK;
@@ -50,8 +60,11 @@ int backup_catalog_status(const char *dir, const struct backup_entry *e,
 /* Durably delete a backup. Returns TALLY_EBUSY if it is still running. */
 int backup_catalog_delete(const char *dir, const struct backup_entry *e,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Delete all but the newest `keep` complete backups; 0 retains all. */
-int backup_catalog_retain(const char *dir, size_t keep, size_t *out_deleted,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Remove what a failed attempt has left, so that its id can be used again. */
+int backup_catalog_discard(
+    const char *dir, const char *id, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Create an empty directory for a drill, which the caller removes. */
+int backup_catalog_scratch(const char *dir, const char *id,
+    struct backup_path *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 #endif

@@ -28,6 +28,7 @@ struct link {
 
 struct backup_chain {
 	struct recovery_point point;
+	struct object_store *store; /* if adopted */
 	struct crypt_key *key;
 	struct backup_progress *progress;
 	struct link links[BACKUP_CHAIN_MAX]; /* oldest first */
@@ -308,7 +309,13 @@ void backup_chain_close(struct backup_chain *c)
 		free(l->hashes);
 		backup_reader_close(l->reader);
 	}
+	object_store_close(c->store);
 	free(c);
+}
+
+void backup_chain_adopt(struct backup_chain *c, struct object_store *store)
+{
+	c->store = store;
 }
 
 static void point_close(struct recovery_point *p)
@@ -358,8 +365,6 @@ static int insert_link(struct backup_chain *c, size_t at,
 	memmove(c->links + at + 1, c->links + at, (c->length - at) * sizeof(l));
 	c->links[at] = l;
 	c->length++;
-	if (c->progress)
-		c->progress->bytes_total += backup_reader_size(l.reader);
 	return 0;
 }
 
@@ -477,6 +482,15 @@ struct recovery_point *backup_chain_point(struct backup_chain *c)
 struct backup_reader *backup_chain_last(const struct backup_chain *c)
 {
 	return c->links[c->length - 1].reader;
+}
+
+uint64_t backup_chain_bytes(const struct backup_chain *c)
+{
+	uint64_t bytes = 0;
+
+	for (size_t i = 0; i < c->length; i++)
+		bytes += c->links[i].m->bytes;
+	return bytes;
 }
 
 size_t backup_chain_length(const struct backup_chain *c)

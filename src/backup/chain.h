@@ -29,6 +29,8 @@ int backup_chain_open_file(const char *path, struct crypt_key *key,
 /* Append the data file of a child of the last backup. */
 int backup_chain_extend(struct backup_chain *c, const char *path,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Close store together with c. */
+void backup_chain_adopt(struct backup_chain *c, struct object_store *store);
 /* Free c, which may be NULL. */
 void backup_chain_close(struct backup_chain *c);
 
@@ -37,6 +39,8 @@ struct recovery_point *backup_chain_point(struct backup_chain *c);
 /* Return the last backup, which is owned by c. */
 struct backup_reader *backup_chain_last(const struct backup_chain *c);
 size_t backup_chain_length(const struct backup_chain *c);
+/* Return the uncompressed size of all backups in the chain. */
+uint64_t backup_chain_bytes(const struct backup_chain *c);
 
 struct backup_record {
 	enum store_db db;

@@ -83,12 +83,15 @@ static bool manifest_only(const char *s, const char *allowed)
 	return s[strspn(s, allowed)] == '\0';
 }
 
-static bool manifest_label_ok(const char *s)
+int backup_label_check(const char *label, struct tally_errmsg *msg)
 {
-	for (const char *p = s; *p; p++)
-		if ((unsigned char)*p < ' ' || *p == 0x7f)
-			return false;
-	return tally_utf8_valid(tally_bytes_str(s));
+	bool ok = tally_utf8_valid(tally_bytes_str(label));
+
+	for (const char *p = label; *p; p++)
+		ok = ok && (unsigned char)*p >= ' ' && *p != 0x7f;
+	return ok ? 0
+		  : tally_fail(msg, TALLY_EINVAL,
+			"the label must be UTF-8 without control characters");
 }
 
 #define MANIFEST_DIGITS "0123456789"
@@ -102,9 +105,8 @@ static bool manifest_name_ok(const char *s)
 int backup_manifest_check(
     const struct backup_manifest *m, struct tally_errmsg *msg)
 {
-	if (!manifest_label_ok(m->label))
-		return tally_fail(msg, TALLY_EINVAL,
-		    "the label must be UTF-8 without control characters");
+	if (backup_label_check(m->label, msg) != 0)
+		return TALLY_EINVAL;
 	if (strlen(m->id) != BACKUP_ID_LEN ||
 	    !manifest_only(m->id, MANIFEST_DIGITS "TZ-"))
 		return tally_fail(msg, TALLY_EINVAL, "invalid backup id");

@@ -84,6 +84,9 @@ struct backup_status {
 const char *backup_state_name(enum backup_state state);
 
 void backup_manifest_fini(struct backup_manifest *m);
+/* Check that a label is printable UTF-8. Returns 0 or TALLY_EINVAL. */
+int backup_label_check(
+    const char *label, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Validate the caller-supplied fields. Returns 0 or TALLY_EINVAL. */
 int backup_manifest_check(
     const struct backup_manifest *m, struct tally_errmsg *msg) TALLY_MUST_CHECK;

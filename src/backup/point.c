@@ -16,8 +16,7 @@
 
 /* Map size per record byte, allowing for partly filled pages and derived
  * databases. */
-enum { MAP_FACTOR = 8 };
-#define MAP_MIN ((uint64_t)32 << 30)
+enum { MAP_FACTOR = 8, MAP_EXTRA = 512 << 20 };
 
 struct build {
 	struct recovery_point *point;
@@ -69,11 +68,10 @@ static int on_record(enum store_db db, struct tally_bytes key,
 static int build_store(struct build *b)
 {
 	struct recovery_point *p = b->point;
-	uint64_t map = p->state.bytes * MAP_FACTOR;
+	uint64_t map = p->state.bytes * MAP_FACTOR + MAP_EXTRA;
 	char got[STATE_HASH_HEX_LEN], want[STATE_HASH_HEX_LEN];
 	struct state_hash hash;
-	int rc = store_load_begin(
-	    b->dir, map < MAP_MIN ? MAP_MIN : map, &b->load, b->msg);
+	int rc = store_load_begin(b->dir, map, &b->load, b->msg);
 
 	if (rc)
 		return rc;

@@ -46,6 +46,13 @@ X(LOG_FORMAT, "log.format", log.format, FORMAT, "text", 0, 0)
 X(BACKUP_DIR, "backup.dir", backup.dir, STR, NULL, 1, 800)
 X(BACKUP_KEEP, "backup.keep", backup.keep, U32, "0", 0, 1000000)
 X(BACKUP_GROUP, "backup.group", backup.group, STR, "", 0, 64)
+X(BACKUP_MAX_AGE, "backup.max_age", backup.max_age_s, TIME, "0", 0, 3153600000)
+X(BACKUP_SCHEDULE, "backup.schedule", backup.schedule, STR, "", 0, 400)
+X(BACKUP_FULL_EVERY, "backup.full_every", backup.full_every, U32, "1", 1, 32)
+X(BACKUP_S3, "backup.s3", backup.s3, STR, "", 0, 400)
+X(BACKUP_COMPRESSION, "backup.compression", backup.compression, U32, "1", 0, 19)
+X(BACKUP_RATE_LIMIT, "backup.rate_limit", backup.rate_limit, SIZE, "0", 0,
+    UINT64_C(1) << 40)
 X(BACKUP_KEY_FILE, "backup.key_file", backup.key_file, STR, "", 0, 800)
 X(BACKUP_PASSPHRASE_FILE, "backup.passphrase_file", backup.passphrase_file, STR,
     "", 0, 800)

@@ -41,6 +41,8 @@ int cli_backup_new(struct cli *c)
 	char *id;
 
 	call_put_text(&c->call, "async", "true");
+	if (c->given[CLI_TENANT])
+		call_put_text(&c->call, "tenant", c->given[CLI_TENANT]);
 	status = cli_send(c, NULL);
 	if (status)
 		return status;
@@ -60,19 +62,51 @@ int cli_backup_new(struct cli *c)
 	return status;
 }
 
-#define BACKUP_ROW "%-28s %-9s %-24s %12s %14s "
+int cli_backup_drill(struct cli *c)
+{
+	int status;
+
+	call_put_text(&c->call, "wait", "false");
+	status = cli_send(c, NULL);
+	if (status)
+		return status;
+	cli_begin(c, "backup_drill_status");
+	status = cli_poll(c, "done", "total");
+	if (status || cli_state_is(c, "done"))
+		return status ? status : cli_print_response(c);
+	return cli_fail(c, NULL, TALLY_EIO,
+	    cli_state_is(c, "failed") ? cli_field(cli_json(c), "message")
+				      : "the node restarted during the drill");
+}
+
+#define BACKUP_ROW "%-24s %-9s %-24s %10s %13s %-11s %-12s %-20s "
 
 void cli_print_backups(const cJSON *json)
 {
 	const cJSON *b;
 
-	(void)printf(
-	    BACKUP_ROW "label\n", "id", "state", "created", "entries", "bytes");
+	cJSON_ArrayForEach(b, cJSON_GetObjectItem(json, "unreachable"))
+	{
+		(void)fprintf(stderr,
+		    "tally: warning: the backups on %s are not listed, because "
+		    "it is unreachable\n",
+		    cJSON_IsString(b) ? b->valuestring : "");
+	}
+	(void)printf(BACKUP_ROW "label\n", "id", "state", "created", "entries",
+	    "bytes", "type", "tenant", "location");
 	cJSON_ArrayForEach(b, cJSON_GetObjectItem(json, "backups"))
 	{
+		const char *type =
+		    *cli_field(b, "parent") ? "incremental" : "full";
+		const char *tenant = cli_field(b, "tenant");
+		bool is_known = cJSON_HasObjectItem(b, "size");
+
 		(void)printf(BACKUP_ROW, cli_field(b, "id"),
 		    cli_field(b, "state"), cli_field(b, "created"),
-		    cli_field(b, "entries"), cli_field(b, "size"));
+		    cli_field(b, "entries"), cli_field(b, "size"),
+		    is_known ? type : "",
+		    *tenant || !is_known ? tenant : "(all)",
+		    cli_field(b, "location"));
 		cli_print_name(tally_bytes_str(cli_field(b, "label")));
 		(void)putchar('\n');
 	}

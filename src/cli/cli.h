@@ -48,6 +48,7 @@ enum cli_opt_id {
 	CLI_LIMIT,
 	CLI_FROM,
 	CLI_FROM_FILE, /* also spelled --from */
+	CLI_PREFIX,
 	CLI_KEY_FILE,
 	CLI_PASSPHRASE_FILE,
 	CLI_DATA_DIR,
@@ -283,6 +284,7 @@ int cli_archive_list(struct cli *c);
 int cli_archive_status(struct cli *c);
 int cli_archive_verify(struct cli *c);
 int cli_audit_verify(struct cli *c);
+int cli_backup_drill(struct cli *c);
 int cli_backup_new(struct cli *c);
 int cli_blob_get(struct cli *c);
 int cli_blob_put(struct cli *c);

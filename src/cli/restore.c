@@ -4,72 +4,341 @@
 
 #include "cli/cli.h"
 
+#include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "backup/catalog.h"
 #include "backup/restore.h"
+#include "backup/source.h"
+#include "base/file.h"
+#include "base/mem.h"
+#include "base/thread.h"
 #include "cli/archive.h"
 #include "cli/dir.h"
+#include "s3/backend.h"
 
-static int restore_archive(const struct cli *c, const char *from,
-    const char *dir, struct restore_result *out, struct tally_errmsg *msg)
+enum { PROGRESS_MS = 500, COPY_BYTES = 64 << 10 };
+
+struct restore {
+	struct cli *cli;
+	const char *dir;
+	bool is_dir_ours; /* this command created it */
+	int spool_fd;     /* a copy of standard input, or -1 */
+	struct crypt_key *key;
+	struct backup_progress progress;
+	struct recovery_opts opts;
+	struct archive archive; /* if that is the source */
+	struct recovery_point *point;
+	struct tally_errmsg msg;
+
+	pthread_mutex_t lock; /* protects is_done */
+	pthread_cond_t changed;
+	bool is_done;
+};
+
+/* ---- Backups that the running daemon serves ---- */
+
+/* A read-only object store whose objects are named ID/data. */
+struct daemon_store {
+	struct object_store base;
+	struct cli *cli;
+};
+
+static int daemon_request(struct cli *c, const char *op, const char *name,
+    const struct tally_request *settings, struct tally_errmsg *msg)
 {
-	struct recovery_point *point = NULL;
-	struct recovery_result r = {0};
-	struct archive archive = {0};
-	bool is_ours = mkdir(dir, 0700) == 0;
-	int err = restore_check_target(dir, msg);
+	char id[BACKUP_ID_LEN + 1];
+	int err;
 
-	if (!err)
-		err = crypt_key_load(c->given[CLI_KEY_FILE],
-		    c->given[CLI_PASSPHRASE_FILE], &archive.key, msg);
-	if (!err)
-		err = cli_archive_point(
-		    c, from, &archive, dir, NULL, &point, msg);
-	if (!err)
-		err = restore_point(
-		    point, dir, &(struct recovery_opts){0}, &r, msg);
-	*out = (struct restore_result){.id = "the archive",
-	    .revision = r.revision,
-	    .entries = r.entries,
-	    .bytes = r.bytes};
-	memcpy(out->state_hash, r.state_hash, sizeof(r.state_hash));
-	recovery_close(point);
-	object_store_close(archive.objects);
-	crypt_key_free(archive.key);
-	if (err && is_ours)
-		(void)rmdir(dir);
+	(void)snprintf(id, sizeof(id), "%.*s", (int)strcspn(name, "/"), name);
+	cli_begin(c, op);
+	call_put_text(&c->call, "id", id);
+	err = cli_request(c, settings);
+	return err ? tally_fail(msg, err, "%s", c->response.error.text) : 0;
+}
+
+static int daemon_stat(struct object_store *s, const char *name,
+    uint64_t *out_size, struct tally_errmsg *msg)
+{
+	struct cli *c = ((struct daemon_store *)s)->cli;
+	int err = daemon_request(c, "backup_show", name, NULL, msg);
+
+	if (!err && !cli_to_number(cli_field(cli_json(c), "size"), out_size))
+		err =
+		    tally_fail(msg, TALLY_ECORRUPT, "the manifest has no size");
 	return err;
+}
+
+static int daemon_read(struct object_store *s, const char *name,
+    uint64_t offset, size_t len, struct tally_buf *out,
+    struct tally_errmsg *msg)
+{
+	struct cli *c = ((struct daemon_store *)s)->cli;
+	char *range = tally_format("Range: bytes=%" PRIu64 "-%" PRIu64 "\r\n",
+	    offset, offset + len - 1);
+	int err = daemon_request(c, "backup_data", name,
+	    &(struct tally_request){.headers = range}, msg);
+
+	free(range);
+	if (err)
+		return err;
+	tally_buf_put(out, c->response.body.p, c->response.body.len);
+	return out->err
+		   ? tally_fail(msg, out->err, "%s", tally_err_text(out->err))
+		   : 0;
+}
+
+static void daemon_close(struct object_store *s)
+{
+	free(s);
+}
+
+static int open_from_daemon(
+    struct restore *r, const char *name, struct backup_chain **out)
+{
+	static const struct object_backend backend = {
+	    .close = daemon_close, .stat = daemon_stat, .read = daemon_read};
+	struct daemon_store *store;
+	char id[BACKUP_ID_LEN + 1];
+	int err = daemon_request(r->cli, "backup_show", name, NULL, &r->msg);
+
+	if (err == TALLY_ECONN)
+		tally_fail_prefix(
+		    &r->msg, "without a running daemon, use --from DIR/ID");
+	if (err)
+		return err;
+	(void)snprintf(id, sizeof(id), "%.*s", BACKUP_ID_LEN,
+	    cli_field(cli_json(r->cli), "id"));
+	store = tally_new(struct daemon_store);
+	*store = (struct daemon_store){{&backend}, r->cli};
+	err = backup_chain_open(
+	    &store->base, id, r->key, &r->progress, out, &r->msg);
+	if (err)
+		free(store);
+	else
+		backup_chain_adopt(*out, &store->base);
+	return err;
+}
+
+/* ---- Other sources ---- */
+
+/* A backup's index is at its end, so copy a stream to an unlinked file on the
+ * target's file system. */
+static int spool(struct restore *r, int fd)
+{
+	char *path = tally_format("%s/.restore-XXXXXX", r->dir);
+	uint8_t block[COPY_BYTES];
+	int err = 0;
+	ssize_t n;
+
+	r->spool_fd = mkostemp(path, O_CLOEXEC);
+	if (r->spool_fd < 0 || unlink(path) != 0)
+		err = tally_fail_errno(&r->msg, "create a file in", r->dir);
+	free(path);
+	while (!err && (n = read(fd, block, sizeof(block))) != 0) {
+		if (n < 0 && errno != EINTR)
+			err = tally_fail_errno(&r->msg, "read", "the backup");
+		else if (n > 0 && tally_file_write(r->spool_fd,
+				      tally_bytes(block, (size_t)n)))
+			err = tally_fail_errno(
+			    &r->msg, "write a copy in", r->dir);
+	}
+	return err;
+}
+
+static int open_stream(
+    struct restore *r, const char *from, struct backup_chain **out)
+{
+	bool is_stdin = strcmp(from, "-") == 0;
+	int fd = is_stdin ? STDIN_FILENO : open(from, O_RDONLY | O_CLOEXEC);
+	int err =
+	    fd < 0 ? tally_fail_errno(&r->msg, "open", from) : spool(r, fd);
+	char path[32];
+	size_t len;
+
+	if (!is_stdin && fd >= 0)
+		(void)close(fd);
+	if (err)
+		return err;
+	len = (size_t)snprintf(
+	    path, sizeof(path), "/proc/self/fd/%d", r->spool_fd);
+	err = backup_chain_open_file(path, r->key, &r->progress, out, &r->msg);
+	if (err && strncmp(r->msg.text, path, len) == 0) {
+		struct tally_errmsg rest = r->msg;
+
+		(void)tally_fail(&r->msg, err, "%s%s",
+		    is_stdin ? "standard input" : from, rest.text + len);
+	}
+	return err;
+}
+
+/* Report whether from names a backup of the daemon rather than a file. */
+static bool is_backup_name(const char *from)
+{
+	return (backup_id_valid(from) || strcmp(from, "latest") == 0) &&
+	       access(from, F_OK) != 0;
+}
+
+static int open_point(struct restore *r, const char *from)
+{
+	const struct backup_source source = {.from = from,
+	    .tenant = r->opts.tenant,
+	    .key = r->key,
+	    .progress = &r->progress};
+	struct backup_chain *chain;
+	struct stat st;
+	int err;
+
+	if (cli_is_archive(r->cli, from)) {
+		r->archive.key = r->key;
+		return cli_archive_point(r->cli, from, &r->archive, r->dir,
+		    &r->progress, &r->point, &r->msg);
+	}
+	if (is_backup_name(from))
+		err = open_from_daemon(r, from, &chain);
+	else if (strcmp(from, "-") == 0 ||
+		 (stat(from, &st) == 0 && S_ISFIFO(st.st_mode)))
+		err = open_stream(r, from, &chain);
+	else
+		err = backup_source_open(&source, &chain, &r->msg);
+	if (err)
+		return err;
+	r->point = backup_chain_point(chain);
+	if (r->key &&
+	    !backup_reader_manifest(backup_chain_last(chain))->is_encrypted)
+		(void)fprintf(stderr,
+		    "tally: warning: backup %s is not encrypted, so the key "
+		    "does not authenticate it\n",
+		    r->point->name);
+	return 0;
+}
+
+/* ---- The offline restore ---- */
+
+static void *show_progress(void *arg)
+{
+	struct restore *r = arg;
+
+	(void)pthread_mutex_lock(&r->lock);
+	while (!r->is_done)
+		if (!tally_cond_wait_ms(&r->changed, &r->lock, PROGRESS_MS))
+			(void)fprintf(stderr,
+			    "restore: %" PRIu64 " of %" PRIu64
+			    " entries, %" PRIu64 " MiB read\033[K\r",
+			    backup_progress_get(&r->progress.entries_done),
+			    backup_progress_get(&r->progress.entries_total),
+			    backup_progress_get(&r->progress.bytes_done) >> 20);
+	(void)pthread_mutex_unlock(&r->lock);
+	(void)fputs("\033[K", stderr);
+	return NULL;
+}
+
+static int restore_with_progress(struct restore *r, struct recovery_result *out)
+{
+	pthread_t thread;
+	bool is_shown;
+	int err;
+
+	(void)pthread_mutex_init(&r->lock, NULL);
+	tally_cond_init(&r->changed);
+	is_shown =
+	    isatty(STDERR_FILENO) &&
+	    tally_thread_start(&thread, "progress", show_progress, r) == 0;
+	err = restore_point(r->point, r->dir, &r->opts, out, &r->msg);
+	if (is_shown) {
+		(void)pthread_mutex_lock(&r->lock);
+		r->is_done = true;
+		(void)pthread_cond_signal(&r->changed);
+		(void)pthread_mutex_unlock(&r->lock);
+		(void)pthread_join(thread, NULL);
+	}
+	(void)pthread_cond_destroy(&r->changed);
+	(void)pthread_mutex_destroy(&r->lock);
+	return err;
+}
+
+static void print_result(
+    const struct restore *r, const struct recovery_result *result)
+{
+	if (r->cli->given[CLI_JSON])
+		(void)printf("{\"id\":\"%s\",\"revision\":%" PRIu64
+			     ",\"entries\":%" PRIu64 ",\"bytes\":%" PRIu64
+			     ",\"state_hash\":\"%s\"}\n",
+		    r->point->name, result->revision, result->entries,
+		    result->bytes, result->state_hash);
+	else
+		(void)printf("restored %s: %" PRIu64
+			     " entries, revision %" PRIu64 "\nstate_hash %s\n",
+		    r->point->name, result->entries, result->revision,
+		    result->state_hash);
+}
+
+static int restore_offline(struct restore *r, const char *from)
+{
+	const struct cli *c = r->cli;
+	struct recovery_result result;
+	int err = crypt_key_load(c->given[CLI_KEY_FILE],
+	    c->given[CLI_PASSPHRASE_FILE], &r->key, &r->msg);
+
+	if (err)
+		return err;
+	r->is_dir_ours = mkdir(r->dir, 0700) == 0;
+	if (!r->is_dir_ours && errno != EEXIST)
+		return tally_fail_errno(&r->msg, "create", r->dir);
+	err = restore_check_target(r->dir, &r->msg);
+	if (!err)
+		err = open_point(r, from);
+	if (!err)
+		err = restore_with_progress(r, &result);
+	if (err)
+		return err;
+	dir_give_to_owner(r->dir);
+	print_result(r, &result);
+	return 0;
 }
 
 int cli_restore(struct cli *c)
 {
 	const char *from = c->given[CLI_FROM_FILE];
-	const char *dir = c->given[CLI_DATA_DIR];
-	struct restore_result r;
-	struct tally_errmsg msg = {""};
+	struct restore r = {.cli = c,
+	    .dir = c->given[CLI_DATA_DIR],
+	    .spool_fd = -1,
+	    .opts = {.tenant = c->given[CLI_TENANT],
+		.prefix = c->given[CLI_PREFIX],
+		.progress = &r.progress}};
+	struct tally_errmsg misuse;
 	int err;
 
-	if (!from || !dir)
+	if (!from || !r.dir)
 		return cli_misuse(c, "restore",
-		    "both --from FILE and --data-dir DIR are required");
-	if (cli_archive_target(c, &(struct archive_target){0}, &msg))
-		return cli_misuse(c, "restore", msg.text);
-	err = cli_is_archive(c, from) ? restore_archive(c, from, dir, &r, &msg)
-				      : restore_run(from, dir, NULL, &r, &msg);
-	if (err)
-		return cli_fail(
-		    c, NULL, err, *msg.text ? msg.text : tally_err_text(err));
-	dir_give_to_owner(dir);
-	if (c->given[CLI_JSON])
-		(void)printf("{\"id\":\"%s\",\"revision\":%" PRIu64
-			     ",\"entries\":%" PRIu64 ",\"bytes\":%" PRIu64
-			     ",\"state_hash\":\"%s\"}\n",
-		    r.id, r.revision, r.entries, r.bytes, r.state_hash);
-	else
-		(void)printf("restored %s: %" PRIu64
-			     " entries, revision %" PRIu64 "\nstate_hash %s\n",
-		    r.id, r.entries, r.revision, r.state_hash);
-	return CLI_DONE;
+		    "both --from SOURCE and --data-dir DIR are required");
+	if (cli_archive_target(c, &(struct archive_target){0}, &misuse))
+		return cli_misuse(c, "restore", misuse.text);
+	if (r.opts.prefix && !r.opts.tenant)
+		r.opts.tenant = "default";
+	if (!is_backup_name(from) &&
+	    cli_check_options(c, cli_options(c->cmd) & ~CLI_ONLINE, &misuse))
+		return cli_misuse(c, "restore", misuse.text);
+	err = restore_offline(&r, from);
+	recovery_close(r.point);
+	object_store_close(r.archive.objects);
+	crypt_key_free(r.key);
+	if (r.spool_fd >= 0)
+		(void)close(r.spool_fd);
+	if (!err)
+		return CLI_DONE;
+	if (r.is_dir_ours)
+		(void)rmdir(r.dir);
+	if (err == TALLY_ECONN && object_store_is_s3(from))
+		err = TALLY_EIO;
+	if (err == TALLY_EAUTH && !r.key && strstr(r.msg.text, "encrypted"))
+		tally_fail_prefix(
+		    &r.msg, "use --key-file or --passphrase-file");
+	return cli_fail(
+	    c, NULL, err, *r.msg.text ? r.msg.text : tally_err_text(err));
 }

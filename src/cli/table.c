@@ -24,7 +24,8 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_RECURSIVE] = {CLI_FLAG, 'r', "recursive", NULL, "list every key that begins with PREFIX"},
     [CLI_LIMIT] = {CLI_NUMBER, 0, "limit", "N", "stop after N lines"},
     [CLI_FROM] = {CLI_NUMBER, 0, "from", "N", "start after this revision or sequence number"},
-    [CLI_FROM_FILE] = {CLI_FILE, 0, "from", "SOURCE", "a backup's data file, or an archive's directory or s3:// URL"},
+    [CLI_FROM_FILE] = {CLI_FILE, 0, "from", "SOURCE", "a backup ID, file, directory, s3:// URL, or - for standard input"},
+    [CLI_PREFIX] = {CLI_TEXT, 0, "prefix", "PREFIX", "only the keys and blobs that start with PREFIX"},
     [CLI_KEY_FILE] = {CLI_FILE, 0, "key-file", "FILE", "the encryption key"},
     [CLI_PASSPHRASE_FILE] = {CLI_FILE, 0, "passphrase-file", "FILE", "the encryption passphrase"},
     [CLI_DATA_DIR] = {CLI_FILE, 'D', "data-dir", "DIR", "the data directory"},
@@ -131,13 +132,16 @@ static const struct cli_cmd table_overrides[] = {
             "whole blob has arrived."},
     {.op = "blob_verify", .print = cli_print_flat, .run = cli_blob_verify},
 
-    {.op = "backup_new", .run = cli_backup_new,
+    {.op = "backup_new", .omit = "tenant", .opts = CLI_BIT(CLI_TENANT),
+        .run = cli_backup_new,
         .details = "Prints the ID once the backup is verified. It includes "
             "every acknowledged write, or with --local whatever this node "
             "has. Interrupting the command does not stop the backup."},
     {.op = "backup_list", .print = cli_print_backups},
     {.op = "backup_show", .complete = "b", .print = cli_print_manifest},
     {.op = "backup_verify", .complete = "b", .print = print_ok},
+    {.op = "backup_drill", .omit = "wait", .complete = "b",
+        .run = cli_backup_drill},
     {.op = "backup_delete", .complete = "b", .print = print_nothing},
 
     {.op = "archive_status", .run = cli_archive_status},
@@ -192,7 +196,8 @@ static const struct cli_cmd table_overrides[] = {
             "if -s or -u is also given. Prints OK, WARN or FAIL for each "
             "check, and exits with status 1 if any failed."},
     {.name = "restore", .section = MAINTENANCE, .operands = "",
-        .opts = DATA_DIR | CLI_BIT(CLI_FROM_FILE) | CLI_BIT(CLI_KEY_FILE) |
+        .opts = DATA_DIR | CLI_ONLINE | CLI_BIT(CLI_FROM_FILE) |
+            CLI_BIT(CLI_TENANT) | CLI_BIT(CLI_PREFIX) | CLI_BIT(CLI_KEY_FILE) |
             CLI_BIT(CLI_PASSPHRASE_FILE) | CLI_BIT(CLI_TIME) |
             CLI_BIT(CLI_REVISION),
         .run = cli_restore,

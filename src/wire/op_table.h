@@ -680,13 +680,16 @@ OP(fs_topic,
 
 OP(backup_new,
     ARG(label, TEXT, ARG_POSITIONAL, "a description of the backup", .max = 256)
+    ARG(incremental, BOOL, 0, "store only the changes since the last backup")
+    ARG(tenant, TENANT, 0, "back up only this tenant and its API keys")
     ARG(async, BOOL, 0, "return the ID without waiting for completion"),
     .routes = {V1 "backups", "/admin/snapshot"}, .methods = OP_POST,
     .role = OP_ADMIN, .barrier = OP_BARRIER_ALL, .flags = OP_BACKUP_GROUP,
     .cli = "backup new", .ctl = "backups/new",
-    .help = "create and verify a backup of all tenants",
+    .help = "create and verify a backup",
     .details = "The backup includes every acknowledged write, unless "
-        "consistency is local. Only one backup runs at a time.",
+        "consistency is local. A node runs one backup at a time. An "
+        "incremental backup becomes a full one if it has no usable parent.",
     .result = "the manifest; with async, {id} and status 202")
 
 OP_NO_ARGS(backup_list,
@@ -694,8 +697,10 @@ OP_NO_ARGS(backup_list,
     .flags = OP_NO_PREFIX | OP_ANY_TENANT | OP_BACKUP_GROUP,
     .cli = "backup list",
     .help = "list backups, oldest first",
-    .details = "An API key needs the admin role.",
-    .result = "{backups: [the manifest, or the status if incomplete]}")
+    .details = "Covers all reachable members and the S3 location. An API key "
+        "needs the admin role.",
+    .result = "{backups: [the location, and the manifest without parts and "
+        "counters or else the status], unreachable: [locations, if any]}")
 
 OP(backup_show,
     BACKUP_ARG,
@@ -718,7 +723,8 @@ OP(backup_verify,
     .routes = {V1 "backups/{id}/verify"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_BACKUP_GROUP, .slow = true, .cli = "backup verify",
     .help = "verify every byte of a backup",
-    .details = "Fails with TALLY_ECORRUPT and names the corrupt part.",
+    .details = "Also verifies the backups that it depends on. Fails with "
+        "TALLY_ECORRUPT, names the corrupt part and marks the backup.",
     .result = "{ok, ...}")
 
 OP(backup_data,
@@ -726,14 +732,31 @@ OP(backup_data,
     .routes = {V1 "backups/{id}/data"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_RANGE,
     .help = "download a backup",
-    .result = "a tar archive compressed with zstd")
+    .result = "a tar archive compressed with zstd, unless it is encrypted")
 
 OP(backup_delete,
     BACKUP_ARG,
     .routes = {V1 "backups/{id}"}, .methods = OP_DELETE, .role = OP_ADMIN,
     .cli = "backup delete",
     .help = "delete a backup",
+    .details = "Fails with TALLY_ENOTEMPTY if an incremental backup depends "
+        "on it.",
     .result = "{deleted}")
+
+OP(backup_drill,
+    ARG(id, TEXT, ARG_POSITIONAL, "a backup ID (default latest)")
+    ARG(wait, BOOL, 0, "respond when the drill has finished (default true)"),
+    .routes = {V1 "admin/drill"}, .methods = OP_POST, .role = OP_ADMIN,
+    .flags = OP_BACKUP_GROUP, .slow = true, .cli = "backup drill",
+    .help = "restore a backup into a scratch directory and verify the result",
+    .result = "the status of the drill")
+
+OP_NO_ARGS(backup_drill_status,
+    .routes = {V1 "admin/drill"}, .methods = OP_GET, .role = OP_ADMIN,
+    .flags = OP_BACKUP_GROUP,
+    .help = "show the progress of the current or last drill",
+    .result = "{state: idle, running, done or failed, id, done, total, "
+        "message}")
 
 OP_NO_ARGS(archive_status,
     .routes = {V1 "archive"}, .methods = OP_GET, .role = OP_ADMIN,

@@ -36,8 +36,8 @@ equivalent 'Keep only last 7 backups' '`backup.keep`' '^second,third$' \
 	'tally backup new second && tally backup new third && backup_labels'
 equivalent 'backup_mgr.delete_backup(&backup_id)' '`tally backup delete`' '^second$' \
 	'tally backup delete latest && backup_labels'
-partial 'thread::sleep(Duration::from_secs(6 * 3600))' 'there is no scheduler; run `tally backup new` from cron' \
-	'^cron,second$' 'tally backup new cron && backup_labels'
+equivalent 'thread::sleep(Duration::from_secs(6 * 3600))' '`backup.schedule: 6h`' '^scheduled,scheduled' \
+	'with_backup_settings "schedule: 1s" await_labels scheduled,scheduled'
 
 # --- dashboard
 equivalent 'dashboard.get_stats(...)' 'one document: /status, or `status.json` of a mount' '"store"' 'tally --json status'

@@ -27,8 +27,8 @@ partial 'POST /v1/atomic' 'the URL is the same, but the body is a TallyFS transa
 # --- backup
 verbatim '"complete"' 'curl -sSf -X POST "$admin/admin/snapshot" -H "Authorization: Bearer $ADMIN_TOKEN"'
 equivalent 'python -m dbaas.entdb_server.tools.restore list-snapshots' '`tally backup list`' '^[0-9]' 'tally backup list'
-partial 'python -m dbaas.entdb_server.tools.restore from-snapshot --output-dir DIR' \
-	'`tally restore` cannot select a tenant' '^1$' 'restore_and_get a'
+equivalent 'python -m dbaas.entdb_server.tools.restore from-snapshot --output-dir DIR' \
+	'`tally restore -t TENANT`' '^1$' 'restore_and_get a -t default'
 equivalent 'python -m dbaas.entdb_server.tools.restore verify' '`tally backup verify`' '^true$' \
 	'tally --json backup verify latest | jq .ok'
 equivalent 'WAL archiving' '`archive.dir` or `archive.s3`; `tally archive cat` prints JSON lines' '"value":"1"' \

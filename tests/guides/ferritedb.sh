@@ -42,12 +42,19 @@ equivalent 'grep "user_id.*admin" audit.log' 'search by API key ID or `uid`' '"u
 tally set user:1 alice
 equivalent 'sqlite3 ferritedb.db ".backup FILE"; gzip FILE' '`tally backup new`' '^daily$' \
 	'tally backup new daily && backup_labels'
-partial 'find /var/backups -name "ferritedb_*.db.gz" -mtime +30 -delete' \
-	'`backup.keep` retains by count, not age; use `tally backup delete`' '^daily$' \
-	'tally backup delete "$(tally backup new again)" && backup_labels'
+expire_by_age() {
+	tally backup new old >/dev/null
+	aged_at=$(($(date +%s) + 1))
+	wait_for eval '(($(date +%s) > aged_at))'
+	tally backup new recent >/dev/null
+	backup_labels
+}
+equivalent 'find /var/backups -name "ferritedb_*.db.gz" -mtime +30 -delete' '`backup.max_age: 30d`' '^recent$' \
+	'with_backup_settings "max_age: 1s" expire_by_age'
 equivalent 'gunzip -c backup.db.gz > ferritedb.db; systemctl start ferritedb' '`tally restore`' '^alice$' \
 	'restore_and_get user:1'
-missing 'rsync -av --link-dest storage/ backup/' 'there are no incremental backups'
+equivalent 'rsync -av --link-dest storage/ backup/' '`tally backup new --incremental`' '^true$' \
+	'tally --json backup new --incremental | jq .incremental'
 
 # --- security
 equivalent 'sed -i "s/jwt_secret = .*/.../"; systemctl restart ferritedb' \

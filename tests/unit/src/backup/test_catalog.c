@@ -207,26 +207,15 @@ START_TEST(start_removes_what_a_crash_left)
 }
 END_TEST
 
-START_TEST(retention_keeps_the_newest)
+START_TEST(members_get_distinct_ids_after_all_known_ones)
 {
+	struct backup_id_rules rules = {"20261122T000000Z-000100", 3, 1};
 	char *dir = run_tmpdir();
-	struct tally_errmsg msg;
-	struct backup_entry e;
 	char id[BACKUP_ID_LEN + 1];
-	size_t deleted;
 
-	for (int i = 0; i < 5; i++) {
-		ck_assert_int_eq(backup_catalog_new_id(dir, now, id, &msg), 0);
-		make(dir, id);
-	}
-	ck_assert_int_eq(backup_catalog_retain(dir, 0, &deleted, &msg), 0);
-	ck_assert_uint_eq(deleted, 0);
-	ck_assert_int_eq(backup_catalog_retain(dir, 2, &deleted, &msg), 0);
-	ck_assert_uint_eq(deleted, 3);
-	ck_assert_uint_eq(count(dir, BACKUP_COMPLETE), 2);
-	ck_assert_int_eq(backup_catalog_find(dir, id, &e, &msg), 0);
-	ck_assert_int_eq(backup_catalog_retain(dir, 2, &deleted, &msg), 0);
-	ck_assert_uint_eq(deleted, 0);
+	ck_assert_int_eq(
+	    backup_catalog_new_id_with(dir, now, &rules, id, NULL), 0);
+	ck_assert_str_eq(id, "20261122T000000Z-000103");
 	run_rmtree(dir);
 	free(dir);
 }
@@ -255,7 +244,8 @@ int main(void)
 	    ids_increase_after_wraparound, ids_are_not_reused,
 	    list_is_oldest_first_and_latest_is_complete,
 	    a_running_backup_is_not_deleted, start_removes_what_a_crash_left,
-	    retention_keeps_the_newest, failed_backups_are_pruned};
+	    members_get_distinct_ids_after_all_known_ones,
+	    failed_backups_are_pruned};
 
 	return RUN_TESTS("catalog", tests);
 }

@@ -1,0 +1,219 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# Incremental, tenant and encrypted backups on one node; the sources and filters
+# of an offline restore; marks, drills, metrics and retention.
+set -eu
+# shellcheck source=tests/integ/lib.sh
+. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/integ/backup_lib.sh
+. "$top_srcdir/tests/integ/backup_lib.sh"
+
+dir=$work/a/data/backups
+
+# restart SETTINGS: the contents of the backup section.
+restart() {
+	stop_daemon
+	echo "backup: {$1}" >"$work/conf.yaml"
+	start_daemon "$work/a" -c "$work/conf.yaml"
+}
+
+post() {
+	curl -sSf --unix-socket "$TALLY_SOCKET" -o /dev/null -X POST "http://tally/db/api/v1/$1"
+}
+
+make_chain() {
+	for key in app/a app/b apple old/x old/y deleted; do
+		tally set "$key" "$key"
+	done
+	tally -t shop set cart apples
+	tally -t shop key create till >"$work/shop.key"
+	tally key create other >/dev/null
+	head -c 5000000 /dev/urandom >"$work/large"
+	tally blob put app/large "$work/large"
+	full=$(tally backup new --incremental first)
+	expect_same "$(manifest "$full" .parent)" null
+	contents >"$work/at-full"
+
+	tally delete deleted
+	tally set app/a changed
+	post 'fs/rename?from=old&to=new'
+	tally blob put copy "$work/large"
+	middle=$(tally backup new --incremental second)
+	contents >"$work/at-middle"
+	expect_same "$(manifest "$middle" '[.parent, .size < 10000] | join(" ")')" "$full true"
+	tar tf "$dir/$middle/data" | grep -qx manifest.json
+
+	tally set deleted again
+	echo small | tally blob put small -
+	last=$(tally backup new --incremental third)
+	contents >"$work/at-last"
+	expect_same "$(manifest "$last" .parent)" "$middle"
+	expect_same "$(manifest "$last" .state_hash)" "$(tally --json status | jq -r .state_hash)"
+}
+
+# restores_to STATE OPTION...
+restores_to() {
+	state=$1
+	shift
+	start_restored "$@"
+	contents | cmp - "$work/at-$state"
+	tally blob get app/large | cmp - "$work/large"
+	[ "$state" != last ] || expect_same "$(tally blob get small)" small
+	stop_restored
+}
+
+test_sources() {
+	restores_to middle --from "$dir/$middle/data"
+	restores_to last --from latest
+	restores_to full --from - <"$dir/$full/data"
+	for source in "$last" "$dir/$last" "$dir/" "$dir/latest" "$work/a/data"; do
+		rm -rf "$work/volume"
+		mkdir -p "$work/volume/lost+found"
+		expect_status 0 tally --json restore --from "$source" -D "$work/volume"
+		expect_same "$(jq -r .state_hash "$work/out")" "$(manifest "$last" .state_hash)"
+	done
+	expect_status 0 tally doctor -D "$work/volume"
+	refuses_restore "parent $middle is missing" --from - <"$dir/$last/data"
+	refuses_restore 'standard input' --from - </dev/null
+	mkdir "$work/empty"
+	refuses_restore 'holds no backups' --from "$work/empty"
+}
+
+test_filters() {
+	start_restored --from "$dir" -t shop
+	expect_same "$(contents -t shop)$(contents)" cart=apples
+	expect_same "$(tally key list | grep -c 'till\|other')" 1
+	stop_restored
+	start_restored --from "$last" --prefix app/
+	expect_same "$(tally ls -r '' | xargs)" 'app/a app/b'
+	tally blob get app/large | cmp - "$work/large"
+	expect_status 1 tally blob get small
+	stop_restored
+	refuses_restore 'no tenant "nobody"' --from "$dir" -t nobody
+	refuses_restore 'starts with "none/"' --from "$dir" --prefix none/
+}
+
+test_tenant_backups() {
+	expect_status 1 tally backup new -t nobody
+	base=$(tally backup new -t shop --incremental)
+	tally -t shop set cart pears
+	next=$(tally backup new -t shop --incremental)
+	expect_same "$(manifest "$next" '[.tenant, .parent] | join(" ")')" "shop $base"
+	if tar xOf "$dir/$base/data" | grep -aq 'app/a\|other'; then
+		fail "the backup of one tenant contains another"
+	fi
+	start_restored --from "$next"
+	expect_same "$(contents -t shop)$(contents)" cart=pears
+	stop_restored
+	# Without -t, a directory stands for its newest backup of all tenants.
+	restores_to last --from "$dir"
+	expect_status 1 tally backup delete "$base"
+	expect_err "$next depends on"
+	tally backup delete "$next"
+	tally backup delete "$base"
+}
+
+test_drill_and_marks() {
+	expect_status 0 tally backup drill
+	grep -q "$last" "$work/out"
+	[ -z "$(find "$dir" -name '.drill-*')" ] || fail "the drill left files"
+	flip "$dir/$middle/data"
+	expect_status 1 tally backup drill
+	expect_err "$middle/data.*corrupt"
+	expect_same "$(listed .state)" complete,corrupt,corrupt
+	wait_for has_alarm backup_corrupt
+	refuses_restore corrupt --from "$dir/$last"
+	restores_to full --from "$dir"
+
+	before=$(metric tally_backup_last_success_timestamp_seconds)
+	kill_daemon
+	start_daemon "$work/a"
+	wait_for has_alarm backup_corrupt
+	expect_same "$(metric tally_backup_last_success_timestamp_seconds)" "$before"
+	expect_same "$(metric 'tally_backup_total{result="ok"}')" 5
+	expect_same "$(metric 'tally_backup_drills_total{result="ok"}')" 1
+	expect_same "$(metric 'tally_backup_drills_total{result="failed"}')" 1
+
+	flip "$dir/$middle/data"
+	expect_status 0 tally backup verify "$last"
+	expect_same "$(listed .state)" complete,complete,complete
+	wait_for lacks_alarm backup_corrupt
+}
+
+test_corrupt_parent() {
+	flip "$dir/$full/data"
+	fresh=$(tally backup new --incremental fresh)
+	expect_same "$(manifest "$fresh" .parent)" null
+	expect_same "$(listed .state)" corrupt,corrupt,corrupt,complete
+}
+
+test_retention() {
+	restart 'keep: 1'
+	tally backup new --incremental child
+	expect_same "$(listed .label)" fresh,child
+	wait_for lacks_alarm backup_corrupt
+	tally backup new -t shop tenant
+	tally backup new whole
+	expect_same "$(listed .label)" tenant,whole
+}
+
+# test_encryption SETTING OPTION
+test_encryption() {
+	head -c 32 /dev/urandom | base64 >"$work/right"
+	head -c 32 /dev/urandom | base64 >"$work/wrong"
+	restart "$1: $work/right, compression: 0"
+	id=$(tally backup new --incremental)
+	expect_same "$(manifest "$id" '[.encrypted, .parent] | tostring')" '[true,null]'
+	tally set app/secret "confidential $1"
+	id=$(tally backup new --incremental)
+	expect_same "$(manifest "$id" .incremental)" true
+	if grep -raq 'confidential\|app/secret' "$dir"; then
+		fail "an encrypted backup contains plaintext"
+	fi
+	expect_status 0 tally backup verify "$id"
+	refuses_restore 'encrypted' --from "$dir"
+	refuses_restore 'wrong' --from "$dir" "$2" "$work/wrong"
+	contents >"$work/at-last"
+	restores_to last --from "$dir" "$2" "$work/right"
+	# A wrong key is not corruption.
+	restart "$1: $work/wrong"
+	expect_status 1 tally backup verify "$id"
+	expect_same "$(manifest "$id" .state)" complete
+}
+
+test_compression_and_rate_limit() {
+	yes compressible | head -c 500000 | tally -t text set k -
+	restart 'compression: 19'
+	expect_same "$(manifest "$(tally backup new -t text)" '.size < 10000')" true
+	restart 'compression: 0, rate_limit: 500K'
+	id=$(tally backup new -t text)
+	expect_same "$(manifest "$id" '.size > 500000')" true
+	tar tf "$dir/$id/data" >/dev/null
+	expect_same "$(metric tally_backup_last_duration_seconds | jq '. >= 0.9')" true
+	# Shutdown does not wait for a slow backup.
+	restart 'rate_limit: 1'
+	tally backup new --async
+	stop_daemon
+}
+
+test_settings_are_checked() {
+	for setting in 'schedule: often' 'schedule: 0 0 30 2 *' 's3: /tmp' \
+		'key_file: /nonexistent' 'dir: "s3://bucket"'; do
+		echo "backup: {$setting}" >"$work/conf.yaml"
+		expect_status 2 tallyd -D "$work/a/data" -c "$work/conf.yaml" --check-config
+		expect_err "backup.${setting%%:*}"
+	done
+}
+
+start_daemon "$work/a"
+make_chain
+test_sources
+test_filters
+test_tenant_backups
+test_drill_and_marks
+test_corrupt_parent
+test_retention
+test_encryption key_file --key-file
+test_encryption passphrase_file --passphrase-file
+test_compression_and_rate_limit
+test_settings_are_checked

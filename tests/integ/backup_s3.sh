@@ -1,0 +1,122 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# Backups in a real MinIO: chains, a server that is killed during an upload, and
+# a rebuild from the bucket alone.
+set -eu
+# shellcheck source=tests/integ/lib.sh
+. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/integ/backup_lib.sh
+. "$top_srcdir/tests/integ/backup_lib.sh"
+# shellcheck source=tests/integ/minio_lib.sh
+. "$top_srcdir/tests/integ/minio_lib.sh"
+
+url=s3://tally/site/one
+
+# start ATTEMPTS SETTINGS
+start() {
+	cat >"$work/conf.yaml" <<-END
+		backup: {s3: "$url", key_file: $work/key, keep: 2, $2}
+		s3: {endpoint: "$AWS_ENDPOINT_URL"}
+	END
+	AWS_ENDPOINT_URL='' AWS_MAX_ATTEMPTS=$1 start_daemon "$work/a" -c "$work/conf.yaml"
+}
+
+state_of() {
+	curl -sSf --unix-socket "$TALLY_SOCKET" "http://tally/db/api/v1/backups/$1/status" | jq -r .state
+}
+
+has_finished() {
+	[ "$(state_of "$1")" != running ]
+}
+
+is_uploading() {
+	[ -n "$(find "$work/minio/data/.minio.sys/multipart" -name 'part.1')" ]
+}
+
+# Start a backup, and kill the server once it has stored the first part. The
+# daemon is paused meanwhile, so that the upload cannot finish.
+interrupt_upload() {
+	rm -rf "$work/minio/data/.minio.sys/multipart/"*
+	id=$(tally backup new --async "$1")
+	wait_for is_uploading
+	kill -STOP "$daemon_pid"
+	kill_minio
+	kill -CONT "$daemon_pid"
+}
+
+test_chain() {
+	tally set k one
+	full=$(tally backup new full)
+	tally set k two
+	child=$(tally backup new --incremental child)
+	expect_same "$(listed .location)" "$url,$url"
+	expect_same "$(manifest "$child" .parent)" "$full"
+	expect_same "$(ls "$work/a/data/backups")" ''
+	expect_status 0 tally backup verify "$child"
+	expect_status 0 tally backup drill
+	curl -sSf --unix-socket "$TALLY_SOCKET" -o "$work/copy" "http://tally/db/api/v1/backups/$full/data"
+	s3_curl "tally/site/one/$full/data" | cmp - "$work/copy"
+	start_restored --from "$url/$full" --key-file "$work/key"
+	expect_same "$(tally get k)" one
+	stop_restored
+	head -c 20000000 /dev/urandom >"$work/large"
+	tally blob put large "$work/large"
+}
+
+test_outage() {
+	interrupt_upload lost
+	wait_for has_finished "$id"
+	expect_same "$(state_of "$id")" failed
+	tally set k three
+	expect_status 0 tally backup list
+	expect_err "$url.*unreachable"
+	start_minio
+	expect_same "$(listed .state)" complete,complete,failed
+	tally backup delete "$id"
+}
+
+test_brief_outage() {
+	interrupt_upload resumed
+	start_minio
+	wait_for has_finished "$id"
+	expect_same "$(state_of "$id")" complete
+	expect_same "$(listed .label)" full,child,resumed
+	tally set k four
+	tally backup new --incremental last
+	expect_same "$(listed .label)" resumed,last
+	if s3_curl "tally/site/one/$full/data" -I >/dev/null 2>&1; then
+		fail "an expired backup is still in the bucket"
+	fi
+}
+
+test_rebuild() {
+	rm -rf "$work/a"
+	refuses_restore encrypted --from "$url"
+	refuses_restore 'no backups' --from s3://tally/other
+	start_restored --from "$url" --key-file "$work/key"
+	expect_same "$(tally get k)" four
+	tally blob get large | cmp - "$work/large"
+	stop_restored
+}
+
+test_failed_schedule() {
+	url=s3://late
+	start 1 'schedule: 1s'
+	wait_for has_alarm backup_failed
+	s3_curl late -X PUT
+	wait_for lacks_alarm backup_failed
+	listed .state | grep -q complete
+}
+
+head -c 32 /dev/urandom >"$work/key"
+start_minio
+start 2 'rate_limit: 12M'
+test_chain
+test_outage
+stop_daemon
+start 100 'rate_limit: 12M'
+test_brief_outage
+stop_daemon
+test_rebuild
+test_failed_schedule
+stop_daemon
