@@ -272,11 +272,14 @@ def run(fault, inject, size=9000, must_succeed=False, must_fail=True):
 
 # Keep the pipes clear of the descriptors that the writers use.
 reserved = [os.open(os.devnull, os.O_RDONLY) for _ in range(2)]
-sys.exit(0 != sum([
-    run("healthy", contextlib.nullcontext, must_succeed=True, must_fail=False),
-    run("quota", quota_reached),
-    run("size", contextlib.nullcontext, size=40000),
-    run("quorum", quorum_lost),
-    run("worker", worker_killed, must_fail=False),
-    run("killed", tallyfs_killed),
-]))
+FAULTS = {
+    "healthy": dict(inject=contextlib.nullcontext, must_succeed=True, must_fail=False),
+    "quota": dict(inject=quota_reached),
+    "size": dict(inject=contextlib.nullcontext, size=40000),
+    "quorum": dict(inject=quorum_lost),
+    "worker": dict(inject=worker_killed, must_fail=False),
+    "killed": dict(inject=tallyfs_killed),
+}
+results = [run(name, **options) for name, options in FAULTS.items()
+           if os.environ.get("TEST_CASE", "") in name]
+sys.exit(any(results) or not results)
