@@ -125,7 +125,7 @@ def test_known_failure_is_returned_by_the_write():
     with quota_reached():
         r = subprocess.run(["sh", "-c", 'echo some text >"$0"', f"{here}/blobs/known"],
                            stderr=subprocess.DEVNULL)
-        assert r.returncode, "the shell was not told"
+        assert r.returncode, "the shell exited with status 0"
 
 
 def test_appends_from_two_mounts_survive(space):

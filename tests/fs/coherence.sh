@@ -93,8 +93,8 @@ start_mount late
 wait_for is_caching late
 latest=$((SECONDS + 20))
 for i in $(seq 40); do
-	tally set told "$i"
-	wait_for reads "$mnt/keys/told" "$i"
+	tally set reported "$i"
+	wait_for reads "$mnt/keys/reported" "$i"
 	[ "$SECONDS" -lt "$latest" ] || fail "the mount lags after $i changes"
 done
 stop_mount

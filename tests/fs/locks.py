@@ -39,8 +39,8 @@ def unlock(fd, start, length):
 
 def getlk(fd, kind, start, length):
     """Return the type, start and length of a conflicting lock."""
-    ask = struct.pack("hhqqi4x", kind, os.SEEK_SET, start, length, 0)
-    got = struct.unpack("hhqqi4x", fcntl.fcntl(fd, fcntl.F_GETLK, ask))
+    request = struct.pack("hhqqi4x", kind, os.SEEK_SET, start, length, 0)
+    got = struct.unpack("hhqqi4x", fcntl.fcntl(fd, fcntl.F_GETLK, request))
     return (got[0], got[2], got[3])
 
 
@@ -115,14 +115,14 @@ def ranges(*mounts):
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
             os.close(fd)
     # So does F_GETLK. Command 37 is F_OFD_SETLK.
-    ask = struct.pack("hhqqi4x", fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)
-    asks = os.open(mounts[1] + name, os.O_RDWR)
+    request = struct.pack("hhqqi4x", fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)
+    observer = os.open(mounts[1] + name, os.O_RDWR)
     for _ in range(50):
         fd = os.open(mounts[1] + name, os.O_RDWR)
-        fcntl.fcntl(fd, 37, ask)
+        fcntl.fcntl(fd, 37, request)
         os.close(fd)
-        same(getlk(asks, fcntl.F_WRLCK, 0, 0)[0], fcntl.F_UNLCK)
-    os.close(asks)
+        same(getlk(observer, fcntl.F_WRLCK, 0, 0)[0], fcntl.F_UNLCK)
+    os.close(observer)
     # Exiting releases the locks.
     pid = os.fork()
     if pid == 0:

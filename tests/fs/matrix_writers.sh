@@ -106,15 +106,25 @@ value_refused() {
 	quota "$(used)"
 	if run_tool "$2"; then fail "$1: a refused value went unnoticed"; fi
 	quota 0
-	# install removes the old file itself, before it writes
-	[ "$1" = install ] || [ "$(cat "$F")" = old ] || fail "$1: the old value is gone: $(head -c 50 "$F")"
+	case $1:$(($(wc -c <"$S") > 4096)) in
+	install:*) ;; # it removes the old file before it writes
+	bash:*:1 | busybox:*:1)
+		# These continue after a refused write, and the last piece may fit.
+		has_value "$F" old ||
+			{ [ -s "$F" ] && tail -c "$(wc -c <"$F")" "$S" | cmp -s - "$F"; }
+		;;
+	*) has_value "$F" old ;;
+	esac || fail "$1: the old value is gone: $(head -c 50 "$F")"
 	checked=$((checked + 1))
 }
 F=$k/value
+all_tools=$tools
 for n in 5 1000 60000 65537 300000; do
 	head -c $((n - 1)) /dev/zero | tr '\0' v >"$S"
 	echo >>"$S"
-	each "$tools$in_place" value_ok
+	each "$all_tools$in_place" value_ok
+	# zsh's echo reports only the result of its last write, on any file system.
+	[ "$n" -lt 4096 ] || tools=$(grep -v '^zsh:' <<<"$all_tools")
 	each "$tools$in_place" value_refused
 done
 

@@ -192,12 +192,12 @@ def word(w):
 def check_line(line):
     """One line: [UID[+GROUP]] OPERATION ARGUMENT... [ERRNO]"""
     words = [word(w) for w in line.split()]
-    who = re.fullmatch(r"(\d+)(?:\+(\d+))?", words[0])
-    if who:
+    user = re.fullmatch(r"(\d+)(?:\+(\d+))?", words[0])
+    if user:
         words.pop(0)
-        os.setgroups([int(who[2])] if who[2] else [])
-        os.setegid(int(who[1]))
-        os.seteuid(int(who[1]))
+        os.setgroups([int(user[2])] if user[2] else [])
+        os.setegid(int(user[1]))
+        os.seteuid(int(user[1]))
     wanted = [None]
     if re.fullmatch(r"E[A-Z0-9]+(/E[A-Z0-9]+)*", words[-1]):
         wanted = [getattr(errno, w) for w in words.pop().split("/")]
@@ -207,7 +207,7 @@ def check_line(line):
     except OSError as e:
         got = e.errno
     finally:
-        if who:
+        if user:
             os.seteuid(0)
             os.setegid(0)
             os.setgroups([])
