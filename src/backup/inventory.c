@@ -154,6 +154,8 @@ void backup_info_status(const struct backup_info *b, struct backup_status *out)
 	(void)snprintf(out->error, sizeof(out->error), "%s", b->error);
 }
 
+enum { SCAN_END = 1 }; /* the listing has passed all IDs */
+
 /* The objects of one backup, as a listing reveals them. */
 struct scan {
 	struct backup_inventory *inv;
@@ -251,6 +253,8 @@ static int on_object(const char *name, uint64_t size, void *arg)
 	int rc = 0;
 
 	(void)size;
+	if (name[0] > '9')
+		return SCAN_END;
 	if (strcspn(name, "/") != BACKUP_ID_LEN || !name[BACKUP_ID_LEN])
 		return 0;
 	(void)snprintf(id, sizeof(id), "%.*s", BACKUP_ID_LEN, name);
@@ -277,9 +281,9 @@ int backup_inventory_add_store(struct backup_inventory *inv,
 	    .store = store,
 	    .site = site,
 	    .msg = msg};
-	/* IDs start with the year; this skips an archive in the same place. */
-	int rc = object_list(store, id ? id : "2", NULL, on_object, &s, msg);
+	int rc = object_list(store, id ? id : "", NULL, on_object, &s, msg);
 
+	rc = rc == SCAN_END ? 0 : rc;
 	return rc || !*s.id ? rc : scan_finish_backup(&s);
 }
 

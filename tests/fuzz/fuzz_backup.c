@@ -12,7 +12,10 @@
 
 #include "backup/manifest.h"
 #include "backup/part.h"
+#include "backup/remote.h"
+#include "backup/schedule.h"
 #include "backup/verify.h"
+#include "base/mem.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -114,6 +117,69 @@ static void fuzz_tar(uint8_t *p, size_t len)
 			    content.len <= len - (size_t)(content.p - p));
 }
 
+static void fuzz_schedule(const uint8_t *p, size_t len)
+{
+	char *text = tally_memdup(p, len);
+	struct schedule s;
+
+	if (schedule_parse(text, &s, NULL) == 0)
+		tally_assert(schedule_next(&s, 1795260720) > 1795260720);
+	free(text);
+}
+
+static void fuzz_request(const uint8_t *p, size_t len)
+{
+	struct backup_remote r;
+	struct tally_buf b;
+
+	if (backup_remote_decode(tally_bytes(p, len), &r) != 0)
+		return;
+	tally_assert(!strstr(r.name, ".."));
+	tally_buf_init(&b, FUZZ_MAX);
+	backup_remote_encode(&r, &b);
+	tally_assert(tally_bytes_eq(tally_buf_bytes(&b), tally_bytes(p, len)));
+	tally_buf_fini(&b);
+}
+
+static struct crypt_key *fuzz_key(void)
+{
+	static struct crypt_key *key;
+	static const char secret[] = "0123456789abcdef0123456789abcdef";
+	char path[64];
+	int fd;
+
+	if (key)
+		return key;
+	fd = memfd_create("fuzz_key", MFD_CLOEXEC);
+	tally_assert(write(fd, secret, strlen(secret)) > 0);
+	(void)snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
+	tally_assert(crypt_key_load(path, NULL, &key, NULL) == 0);
+	(void)close(fd);
+	return key;
+}
+
+/* The input must round-trip as plaintext, and fail behind a genuine header. */
+static void fuzz_sealed(const uint8_t *p, size_t len)
+{
+	struct tally_buf sealed, plain;
+
+	tally_buf_init(&sealed, crypt_sealed_size(FUZZ_MAX));
+	tally_buf_init(&plain, FUZZ_MAX);
+	tally_assert(crypt_seal(fuzz_key(), "", tally_bytes(p, len), &sealed,
+			 NULL) == 0);
+	tally_assert(crypt_open(fuzz_key(), "", tally_buf_bytes(&sealed),
+			 &plain, NULL) == 0);
+	tally_assert(
+	    tally_bytes_eq(tally_buf_bytes(&plain), tally_bytes(p, len)));
+	tally_buf_reset(&plain);
+	sealed.len = len ? p[0] % crypt_sealed_size(0) : 0;
+	tally_buf_put(&sealed, p, len);
+	tally_assert(crypt_open(fuzz_key(), "", tally_buf_bytes(&sealed),
+			 &plain, NULL) != 0);
+	tally_buf_fini(&sealed);
+	tally_buf_fini(&plain);
+}
+
 /* ---- A whole file ---- */
 
 /* Recompute the part hashes in the index. */
@@ -187,6 +253,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		break;
 	case 't':
 		fuzz_tar(p, len);
+		break;
+	case 'c':
+		fuzz_schedule(p, len);
+		break;
+	case 'q':
+		fuzz_request(p, len);
+		break;
+	case 'e':
+		fuzz_sealed(p, len);
 		break;
 	default:
 		fuzz_file(p, len);

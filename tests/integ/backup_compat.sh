@@ -96,3 +96,15 @@ tally set new/a/c created
 tally delete new/a/b
 prints new/a/c tally ls -r new/
 stop_daemon
+
+# An encrypted chain of one tenant, in format 2. Never regenerate it either.
+golden=$top_srcdir/tests/data/backup-format-2
+mkdir "$work/chain"
+expect_status 0 tally restore --from "$golden" -t shop \
+	--passphrase-file "$golden/passphrase" --data-dir "$work/chain/data"
+start_daemon "$work/chain"
+prints "$(printf '%s\n' changed same)" tally -t shop ls -r ''
+prints new tally -t shop get changed
+prints one tally -t shop blob get first
+prints two tally -t shop blob get second
+stop_daemon

@@ -259,7 +259,7 @@ test_usage() {
 	expect_err 'TALLY_URL'
 	expect_status 2 env TALLY_CA=/dev/null tally -s https://h get a
 	expect_status 2 tally -t a/b get a
-	expect_status 2 tally -t acme backup new x
+	expect_status 2 tally -t acme backup delete x
 	expect_err '^tally: --tenant .* does not apply'
 	expect_status 2 tally -t acme backup list
 	expect_status 2 tally -t acme config log.level debug
@@ -365,7 +365,7 @@ test_completion() {
 	completes 'tally member remove ' "$(tally leader show | cut -d ' ' -f 1)"
 	tally set 'two words' x
 	completes 'tally get two\ w' 'two\\ words '
-	[ -z "$(complete_line 'tally backup new --te')" ] || fail "an inapplicable option is offered"
+	[ -z "$(complete_line 'tally backup delete --te')" ] || fail "an inapplicable option is offered"
 }
 
 test_zsh_completion() {

@@ -63,7 +63,9 @@ check_PROGRAMS += \
 	tests/unit/src/backup/test_backup \
 	tests/unit/src/backup/test_backup_parse \
 	tests/unit/src/backup/test_catalog \
+	tests/unit/src/backup/test_chain \
 	tests/unit/src/backup/test_crypt \
+	tests/unit/src/backup/test_policy \
 	tests/unit/src/backup/test_restore \
 	tests/unit/src/base/test_base \
 	tests/unit/src/base/test_notify \

@@ -159,7 +159,7 @@ END_TEST
 START_TEST(inapplicable_options_are_named)
 {
 	static const char *const rows[][2] = {
-	    {"-t acme backup new x", "--tenant (-t) does not apply"},
+	    {"-t acme backup delete x", "--tenant (-t) does not apply"},
 	    {"-t acme clear --yes other", "--tenant (-t) does not apply"},
 	    {"member remove 1 -t acme", "--tenant (-t) does not apply"},
 	    {"--local set k v", "--local does not apply"},
