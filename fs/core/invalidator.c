@@ -156,7 +156,7 @@ static void apply_progress(struct invalidator *f)
 		return;
 	}
 	invalidation_map_begin(f->fs->cache, f->position);
-	tally_log(TALLY_LOG_INFO, "caching, the change feed is there",
+	tally_log(TALLY_LOG_INFO, "change feed connected; caching enabled",
 	    F_U64("revision", f->position), F_END);
 }
 
@@ -178,8 +178,7 @@ void invalidator_disconnect(struct invalidator *f, int err)
 		f->has_position = false;
 	if (invalidation_map_is_on(f->fs->cache)) {
 		invalidation_map_end(f->fs->cache);
-		tally_log(TALLY_LOG_WARN,
-		    "not caching, the change feed has broken",
+		tally_log(TALLY_LOG_WARN, "change feed lost; caching disabled",
 		    F_U64("revision", f->position), F_END);
 	}
 	f->revision = UINT64_MAX;

@@ -70,7 +70,7 @@ void ops_restore(struct fs *fs)
 		inode_put(fs->inodes, n);
 	}
 	inode_each(fs->inodes, invalidate, fs);
-	tally_log(TALLY_LOG_INFO, "goes on with a mount",
+	tally_log(TALLY_LOG_INFO, "resumed the mount",
 	    F_U64("inodes", inode_count(fs->inodes)),
 	    F_U64("open_files", count), F_U64("lost", lost), F_END);
 }

@@ -161,11 +161,11 @@ static void set_outage(struct remote *r, enum outage which, tally_msec since_ms)
 	    which != OUTAGE_ALL)
 		return;
 	if (since_ms) {
-		tally_log(TALLY_LOG_WARN, "daemon is away",
+		tally_log(TALLY_LOG_WARN, "daemon is unreachable",
 		    F_STR("source", r->source), F_END);
 		request_poll(r);
 	} else {
-		tally_log(TALLY_LOG_INFO, "daemon is back",
+		tally_log(TALLY_LOG_INFO, "daemon is reachable again",
 		    F_STR("source", r->source), F_END);
 	}
 }
@@ -176,7 +176,7 @@ static void log_failover(struct remote *r)
 		   *from = atomic_exchange(&r->node, to);
 
 	if (from != to)
-		tally_log(TALLY_LOG_WARN, "goes to another node",
+		tally_log(TALLY_LOG_WARN, "switched to another node",
 		    F_STR("source", to), F_STR("before", from), F_END);
 }
 

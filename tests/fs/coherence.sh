@@ -49,13 +49,13 @@ echo before >"${mnt_of[1]}/keys/value"
 wait_for reads "$keys/value" before
 [ ! -e "$keys/none" ] || fail "a key exists that was never written"
 wait_for is_caching two
-breaks=$(grep -c 'feed has broken' "$work/two.fs/log") || :
+breaks=$(grep -c 'feed lost' "$work/two.fs/log") || :
 n=$(node_in_use two 2)
 kill -STOP "${node_pid[$n]}"
 # Write through a node that is not stopped.
 tally -s "$work/n3/sock" set value after
 tally -s "$work/n3/sock" set none there
-wait_for logged two 'feed has broken' $((breaks + 1))
+wait_for logged two 'feed lost' $((breaks + 1))
 reads "$keys/value" after || fail "without a feed value is '$(cat "$keys/value")'"
 wait_for reads "$keys/none" there
 wait_for is_caching two

@@ -23,7 +23,7 @@ put a 2
 expect_value "$mnt/keys/a" 2
 expect_status 1 tally -s "$other" get a
 stop_mount
-grep -q 'goes to another node' "$mnt.fs/log" || fail "the failover was not logged"
+grep -q 'switched to another node' "$mnt.fs/log" || fail "the failover was not logged"
 
 # --- the first source hangs
 kill -STOP "$daemon_pid"

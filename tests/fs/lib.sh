@@ -94,7 +94,7 @@ start_cluster() {
 # node_in_use NAME FIRST: the node that the mount last failed over to, or FIRST.
 node_in_use() {
 	local n
-	n=$(sed -n 's|.*goes to another node source=[^ ]*/n\([0-9]\)/sock.*|\1|p' \
+	n=$(sed -n 's|.*switched to another node source=[^ ]*/n\([0-9]\)/sock.*|\1|p' \
 		"$work/$1.fs/log" | tail -n 1)
 	echo "${n:-$2}"
 }
@@ -112,7 +112,7 @@ require_root() {
 
 # is_caching NAME, is_not_caching NAME: the state that the mount logged last.
 is_caching() {
-	grep 'caching, ' "$work/$1.fs/log" | tail -n 1 | grep -q 'feed is there'
+	grep '; caching ' "$work/$1.fs/log" | tail -n 1 | grep -q 'caching enabled'
 }
 is_not_caching() { ! is_caching "$1"; }
 

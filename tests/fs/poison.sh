@@ -20,7 +20,7 @@ waits() {
 	[ "$(readlink "/proc/$reader/fd/3")" = "$mnt/watch/nothing" ] &&
 		grep -q '^State:.S' "/proc/$reader/status"
 }
-restarted() { [ "$(grep -c 'goes on with a mount' "$mnt.fs/log")" -eq "$1" ]; }
+restarted() { [ "$(grep -c 'resumed the mount' "$mnt.fs/log")" -eq "$1" ]; }
 wait_for waits
 for crashes in 1 2 3 4 5; do # SUPERVISOR_CRASHES_MAX
 	stat -f "$mnt" >"$work/out" # ensures that the pending read was received
