@@ -24,7 +24,7 @@ enum {
 	GRACE_MS = 1000, /* a request outlives an interrupt by this long */
 	DOUBT_MS = 100,  /* a request this slow has the daemon checked */
 	POLL_DEADLINE_MS = 1000,
-	POLL_AWAY_MS = 250,   /* interval while the daemon is unreachable */
+	POLL_AWAY_MS = 250,   /* interval during an outage */
 	POLL_SPACE_MS = 1000, /* maximum age of struct remote_space */
 	FRESH_DEADLINE_MS = 1500,
 	FRESH_PAUSE_MS = 5000, /* local reads after one found no quorum */
@@ -293,6 +293,8 @@ static void note_outcome(const struct attempt *a, int status, int err)
 		set_outage(a->r, OUTAGE_ALL, 0);
 		set_outage(a->r, a->is_read ? OUTAGE_READ : OUTAGE_WRITE,
 		    is_refused ? a->began_ms : 0);
+		if (is_refused)
+			request_poll(a->r);
 	} else if (!a->c->only_looks &&
 		   (err == TALLY_ECONN || err == TALLY_EUNKNOWN)) {
 		set_outage(a->r, OUTAGE_ALL, a->began_ms);
@@ -495,6 +497,12 @@ static void apply_status(struct remote *r, const cJSON *status)
 		r->max_blob = max_blob;
 	if (grace && grace <= INT32_MAX)
 		r->grace_s = (unsigned)grace;
+	/* A request cannot be relied on to end an outage, because its shortened
+	 * deadline may be less than the time that a healthy cluster needs. */
+	if (cJSON_IsTrue(cJSON_GetObjectItem(status, "ready")) &&
+	    (atomic_exchange(&r->outage_ms[OUTAGE_READ], 0) |
+		atomic_exchange(&r->outage_ms[OUTAGE_WRITE], 0)))
+		tally_log(TALLY_LOG_INFO, "cluster is available again", F_END);
 }
 
 static void poll_status(struct remote *r)
@@ -526,13 +534,19 @@ static void poll_status(struct remote *r)
 	tally_response_fini(&a);
 }
 
+static bool has_outage(const struct remote *r)
+{
+	return r->outage_ms[OUTAGE_ALL] || r->outage_ms[OUTAGE_READ] ||
+	       r->outage_ms[OUTAGE_WRITE];
+}
+
 static void *monitor_main(void *arg)
 {
 	struct remote *r = arg;
 
 	(void)pthread_mutex_lock(&r->lock);
 	while (!r->is_stopping) {
-		if (!r->wants_poll && !r->outage_ms[OUTAGE_ALL]) {
+		if (!r->wants_poll && !has_outage(r)) {
 			(void)pthread_cond_wait(&r->wake, &r->lock);
 			continue;
 		}
@@ -541,7 +555,7 @@ static void *monitor_main(void *arg)
 		poll_status(r);
 		(void)pthread_mutex_lock(&r->lock);
 		r->polled_ms = tally_clock_mono_ms();
-		if (!r->is_stopping && r->outage_ms[OUTAGE_ALL])
+		if (!r->is_stopping && has_outage(r))
 			(void)tally_cond_wait_ms(
 			    &r->wake, &r->lock, POLL_AWAY_MS);
 	}

@@ -117,6 +117,29 @@ for n in 1 2 3; do
 		fail "an acknowledged line is lost on node $n"
 done
 stop_mount
+
+# --- after a long loss of quorum, writes get their full deadline again
+TALLY_SOCKET=$work/n1/sock
+start_mount outage
+exec 5>>"$mnt/keys/outage"
+has_no_quorum() { ! tally --timeout 1 set probe x; }
+recoveries() { grep -c 'available again' "$mnt.fs/log" || :; }
+has_recovered() { [ "$(recoveries)" -gt "$1" ]; }
+is_refused() { bash -c 'echo refused >&5' 2>&1 | grep -q 'Read-only'; }
+kill -STOP "${node_pid[2]}" "${node_pid[3]}"
+wait_for has_no_quorum
+wait_for is_refused
+before=$(recoveries)
+kill -CONT "${node_pid[2]}" "${node_pid[3]}"
+wait_for has_recovered "$before"
+kill -STOP "${node_pid[1]}"
+echo slow >&5 &
+writer=$!
+sleep 1 # the duration of the fault
+kill -CONT "${node_pid[1]}"
+wait "$writer" || fail "a slow write failed after the outage had ended"
+exec 5>&-
+stop_mount
 for n in 3 2 1; do
 	daemon_pid=${node_pid[$n]}
 	stop_daemon
