@@ -37,13 +37,17 @@ static struct {
 	struct sigaction previous[NSIG];
 } restart;
 
+/* Write a line to standard error. Async-signal-safe, unlike tally_log. */
+static void restart_print(const char *prefix, const char *text)
+{
+	(void)!write(STDERR_FILENO, prefix, strlen(prefix));
+	(void)!write(STDERR_FILENO, text, strlen(text));
+	(void)!write(STDERR_FILENO, "\n", 1);
+}
+
 _Noreturn static void restart_abort(const char *reason)
 {
-	static const char text[] = "tallyd: cannot restart after: ";
-
-	(void)!write(STDERR_FILENO, text, sizeof(text) - 1);
-	(void)!write(STDERR_FILENO, reason, strlen(reason));
-	(void)!write(STDERR_FILENO, "\n", 1);
+	restart_print("tallyd: cannot restart after: ", reason);
 	(void)signal(SIGABRT, SIG_DFL);
 	abort();
 }
@@ -91,6 +95,9 @@ static void on_crash(int signum)
 	if (store_is_in_lmdb)
 		restart_now(
 		    RESTART_SUSPECT, "LMDB failed on a page of the store");
+	if (signum != SIGABRT) /* the cause of an abort is already logged */
+		restart_print(
+		    "tallyd: crashed with signal SIG", sigabbrev_np(signum));
 	(void)sigaction(signum, &restart.previous[signum], NULL);
 	(void)raise(signum);
 }

@@ -144,7 +144,11 @@ class Group:
         if path == "bump":
             headers["Idempotency-Key"] = f"bump-{self.count}"
         node = rng.choice(self.nodes)
-        wait_for(path, lambda: node.call("POST", V1 + path, body, headers)[0] == 200)
+
+        def is_acknowledged():
+            assert not node.has_exited(), f"{node.data}: exit status {node.process.returncode}"
+            return node.call("POST", V1 + path, body, headers)[0] == 200
+        wait_for(path, is_acknowledged)
 
     def write(self, rng, n):
         for _ in range(n):
