@@ -63,6 +63,9 @@ static const char *corruption_text(int mdb)
 		return "the records do not match the state hash";
 	case STORE_ROLLED_BACK:
 		return "the file was overwritten with an older version";
+	/* Opening a cursor on a bad catalog page fails silently, and leaves the
+	 * transaction in this state. Callers never continue after an error. */
+	case MDB_BAD_TXN:
 	case MDB_BAD_DBI:
 	case MDB_CORRUPTED:
 	case MDB_CURSOR_FULL:

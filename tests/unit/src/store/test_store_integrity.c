@@ -15,7 +15,7 @@
 #include "base/file.h"
 #include "lib/run.h"
 
-enum { RECORDS = 300, STEP_BYTES = 500 };
+enum { RECORDS = 300, STEP_BYTES = 500, PAGE = 4096, HEADER = 24 };
 
 static char *dir, path[PATH_MAX];
 static struct store *s;
@@ -202,10 +202,24 @@ START_TEST(scrub_finds_a_missing_record)
 }
 END_TEST
 
+START_TEST(zeroed_catalog_is_corruption)
+{
+	struct tally_buf file = read_file();
+	struct store_txn *t;
+
+	for (size_t page = 0; page < file.len; page += PAGE)
+		if (memmem(file.p + page, PAGE, "node.0", strlen("node.0")))
+			for (size_t at = page; at < page + HEADER; at++)
+				write_byte(at, 0);
+	ck_assert_int_eq(store_begin_read(s, &t), TALLY_ECORRUPT);
+	ck_assert_int_eq(last_fault, STORE_FAULT_FILE);
+	tally_buf_fini(&file);
+}
+END_TEST
+
 /* Flip bits in the page headers and slot arrays, which LMDB trusts. */
 START_TEST(verified_file_is_safe_to_read)
 {
-	enum { PAGE = 4096, HEADER = 24 };
 	struct store_scrub_result result;
 	struct store_info info;
 	struct tally_buf file;
@@ -271,7 +285,7 @@ int main(void)
 	const TTest *tests[] = {corrupt_value_affects_only_its_record,
 	    corrupt_key_is_not_reported_as_absent,
 	    scrub_survives_writes_and_restarts, scrub_finds_a_missing_record,
-	    verified_file_is_safe_to_read,
+	    zeroed_catalog_is_corruption, verified_file_is_safe_to_read,
 	    compaction_preserves_state_and_open_readers,
 	    corrupt_store_is_not_compacted};
 
