@@ -439,6 +439,8 @@ static int write_draft(
 		    b->size_max);
 	if (!err)
 		err = draft_write(b->draft, c, offset, w->bytes, &w->done);
+	if (err) /* the next write checks again */
+		b->is_checked = false;
 	if (w->done)
 		edits_write(&b->edits, offset, w->done, w->appends);
 	if (w->done || draft_size(b->draft) != old_size)
@@ -491,11 +493,12 @@ static int blob_truncate(
 	struct blob *b = blob_of(n);
 	bool was_removed = n->is_removed;
 	int err = writeback_commit(fs, c, n);
+	bool supersedes = err != 0;
 
 	if (err && (size || err == TALLY_EINTR))
 		return err;
-	if (err) /* truncating to 0 must work when the quota is exceeded */
-		writeback_discard(fs, n, err);
+	if (supersedes) /* truncating to 0 must work over the quota */
+		blob_discard(fs, n);
 	err = begin_change(fs, c, n);
 	if (!err && n->is_removed && !was_removed)
 		err = TALLY_ESTALE; /* the caller may have meant the name */
@@ -506,7 +509,9 @@ static int blob_truncate(
 		set_dirty(n, true);
 		err = blob_commit(fs, c, n);
 	}
-	if (err && !was_removed) {
+	if (err && supersedes) {
+		writeback_discard(fs, n, err);
+	} else if (err && !was_removed) {
 		blob_discard(fs, n);
 		writeback_remove(fs, n);
 	}

@@ -146,7 +146,7 @@ int reader_is_extension(struct remote *remote, struct caller *c,
 {
 	uint64_t whole = old->size / BLOB_CHUNK;
 	size_t rest = old->size % BLOB_CHUNK;
-	const uint8_t *a, *b;
+	const uint8_t *a = NULL, *b = NULL;
 	struct reader *r;
 	int err;
 

@@ -114,9 +114,11 @@ static void index_remove(
 
 	if (!n->indexed[by])
 		return;
-	for (p = slot_of(t, by, key_of(n, by)); *p != n; p = &(*p)->next[by])
+	for (p = slot_of(t, by, key_of(n, by)); *p && *p != n;
+	     p = &(*p)->next[by])
 		;
-	*p = n->next[by];
+	if (*p)
+		*p = n->next[by];
 	n->indexed[by] = false;
 }
 
@@ -522,15 +524,15 @@ static struct inode *enter_row(
 /* n is known under another name than the one that the kernel is looking up.
  * The kernel moves a directory, but takes two names of a file for hard links,
  * so the new name gets another inode if possible. */
-static struct inode *enter_moved(struct inode_table *t, struct inode *n)
+static bool can_move(struct inode_table *t, struct inode *n)
 {
 	detach(t, n);
 	if (n->kind == TALLY_KIND_DIR)
 		n->name_stale_ms = 0;
 	if (n->opens || n->name_stale_ms <= tally_clock_mono_ms())
-		return n;
+		return true;
 	index_remove(t, n, INODE_BY_INO);
-	return NULL;
+	return false;
 }
 
 static struct inode *enter_entry(
@@ -558,9 +560,7 @@ static struct inode *enter_entry(
 		return NULL;
 	if (w->is_unrequested && (old || n))
 		return NULL;
-	if (n && n != old)
-		n = enter_moved(t, n);
-	if (n)
+	if (n && (n == old || can_move(t, n)))
 		return n;
 	n = inode_new(t, choose_id(t, w->ino), NULL, w->parent->space, w->kind);
 	renumber(t, n, w->ino);

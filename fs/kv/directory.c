@@ -416,8 +416,10 @@ static void rename_inode(struct fs *fs, const struct caller *c, struct inode *n,
 	if (inode_is_addressable(n->ino) ? attr->ino != n->ino
 					 : attr->kind && attr->kind != n->kind)
 		(void)inode_detach(fs->inodes, n, 0);
-	else if (attr->ino == n->ino)
+	if (attr->ino == n->ino) {
 		attr_cache_set(fs, n, attr, &c->seen, true);
+		entry_keep_content(fs, n, attr);
+	}
 }
 
 static int exchange(struct fs *fs, struct caller *c,

@@ -162,6 +162,22 @@ int entry_getattr(
 	return err;
 }
 
+void entry_keep_content(
+    struct fs *fs, struct inode *n, const struct tally_attr *attr)
+{
+	struct shared_buf *old = content_cache_get(fs->content, n), *new = NULL;
+
+	if (old && n->kind != TALLY_KIND_DIR && old->attr.ino == attr->ino &&
+	    old->attr.version + 1 == attr->version &&
+	    old->len <= ENTRY_COPY_MAX)
+		new = shared_buf_copy(tally_bytes(old->p, old->len), attr);
+	if (new)
+		content_cache_put(fs->content, n, new);
+	shared_buf_unref(new);
+	shared_buf_unref(old);
+}
+
+/* s must not include the size. */
 static int send_changes(struct fs *fs, struct caller *c, struct inode *n,
     const struct remote_setattr *s)
 {
@@ -171,8 +187,10 @@ static int send_changes(struct fs *fs, struct caller *c, struct inode *n,
 
 	if (!err)
 		err = remote_setattr(fs->remote, c, &at, s, &attr);
-	if (!err)
+	if (!err) {
 		entry_changed(fs, c, n, &attr);
+		entry_keep_content(fs, n, &attr);
+	}
 	return entry_check(fs, c, n, &at, err);
 }
 

@@ -8,6 +8,8 @@
 
 #include "fs/core/handle.h"
 
+enum { ENTRY_COPY_MAX = 65536 /* bytes copied to keep a value cached */ };
+
 /* Symbolic links, FIFOs, sockets and devices. */
 extern const struct inode_ops entry_ops;
 
@@ -26,6 +28,9 @@ struct inode *entry_enter(struct fs *fs, struct inode_where *where,
 /* Record that this mount has changed n, with the result attr. */
 void entry_changed(struct fs *fs, const struct caller *c, struct inode *n,
     const struct tally_attr *attr);
+/* Keep n's cached content valid after a change that affected only attr. */
+void entry_keep_content(
+    struct fs *fs, struct inode *n, const struct tally_attr *attr);
 
 /* Get n's current attributes, including batched changes. A removed entry has
  * nlink 0 while it is open, and gives TALLY_ESTALE otherwise. */

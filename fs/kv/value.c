@@ -13,11 +13,7 @@
 #include "fs/kv/prefetch.h"
 #include "fs/supervisor/supervisor.h"
 
-enum {
-	CACHED_WRITE_MAX =
-	    65536,           /* a larger value is copied only for readers */
-	CREATE_ATTEMPTS = 8, /* while other clients create and remove it */
-};
+enum { CREATE_ATTEMPTS = 8 /* while other clients create and remove it */ };
 
 /* --- reading */
 
@@ -365,7 +361,7 @@ static int change_stored(
 		return err == TALLY_ETOOBIG ? fail_too_large(fs, c) : err;
 	entry_changed(fs, c, n, &attr);
 	old = newest_known(fs, n);
-	if ((attr.size <= CACHED_WRITE_MAX || has_reader(n)) &&
+	if ((attr.size <= ENTRY_COPY_MAX || has_reader(n)) &&
 	    (ch->mode == REMOTE_REPLACE ||
 		(old && old->attr.version + 1 == attr.version)))
 		new = patch(old, ch, &attr);

@@ -120,7 +120,7 @@ static int ctl_parse(
 	struct tally_bytes words[CTL_WORDS_MAX];
 	struct tally_errmsg why;
 	struct tally_buf text;
-	size_t count;
+	size_t count = 0;
 	int err;
 
 	if (line.len && *line.p == '{') {

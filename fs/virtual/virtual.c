@@ -162,7 +162,7 @@ static int check_backup_file(struct fs *fs, struct caller *c,
     const struct inode *dir, const struct tree_row *row)
 {
 	bool needs_complete = row->kind == TREE_DATA || tree_is_slow(row);
-	struct item backup;
+	struct item backup = {0};
 	int err;
 
 	if (is_hidden(fs->hidden, ino_of(dir, row, tree_name(row))))
@@ -362,7 +362,7 @@ const struct inode_ops virtual_file_ops = {
 static int archive_getattr(
     struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
 {
-	struct item backup;
+	struct item backup = {0};
 	int err = virtual_getattr(fs, c, n, out);
 
 	if (!err)

@@ -128,6 +128,15 @@ def test_known_failure_is_returned_by_the_write():
         assert r.returncode, "the shell exited with status 0"
 
 
+def test_writes_resume_when_the_quota_is_raised():
+    fd = os.open(f"{here}/blobs/resumed", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+    with quota_reached():
+        fails(errno.EDQUOT, os.write, fd, b"refused")
+    os.write(fd, b"accepted")
+    os.close(fd)
+    equal(stored("blobs", "resumed"), b"accepted")
+
+
 def test_appends_from_two_mounts_survive(space):
     def append(mount, tag):
         for i in range(40):
