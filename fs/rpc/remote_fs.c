@@ -93,7 +93,7 @@ static int call_run(struct remote *r, struct caller *c, struct call *k)
 	if (k->target.err)
 		return TALLY_ENAMETOOLONG;
 	k->request.target = (const char *)k->target.p;
-	if (k->consistency == REMOTE_PREFER_NEWEST)
+	if (k->consistency == REMOTE_PREFER_NEWEST && k->request.is_read)
 		return remote_run_fresh(r, c, &k->request, &k->response);
 	k->request.linearizable = k->consistency == REMOTE_NEWEST;
 	err = remote_run(r, c, &k->request, &k->response);

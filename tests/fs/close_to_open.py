@@ -12,6 +12,7 @@ import time
 
 from helpers import (CREATE, DEADLINE_S, equal, expect, fails, get, join, opened,
                      put, quota_reached, run_tests, spawn, stored, wait)
+from sock import RAW, V1, Connection
 
 here, there = sys.argv[1:]
 CHUNK = 4 << 20
@@ -181,6 +182,30 @@ def test_disjoint_writes_from_two_mounts_survive():
     for fd in fds:
         os.close(fd)
     equal(stored("blobs", "disjoint"), bytes(want))
+
+
+def test_commit_waits_while_the_daemon_is_busy():
+    def connect():
+        return Connection(os.environ["TALLY_SOCKET"])
+
+    def refusals():
+        c = connect()
+        c.request("GET", "/metrics")
+        return sum(int(l.split()[-1]) for l in c.getresponse().read().splitlines()
+                   if l.startswith(b'tally_refused_total{reason="busy"}'))
+
+    put(f"{here}/blobs/busy", b"old")
+    before = refusals()
+    stalled = [connect() for _ in range(17)]  # one more than the daemon accepts
+    for c in stalled:
+        c.request("POST", V1 + "blob/chunk", b"x", {"Content-Length": "2", "Content-Type": RAW})
+    wait("all transfers to be in use", lambda: refusals() > before)
+    with subprocess.Popen(["truncate", "-s", "0", f"{here}/blobs/busy"]) as writer:
+        wait("retries", lambda: writer.poll() is not None or refusals() > before + 3)
+        for c in stalled:
+            c.close()
+    equal(writer.returncode, 0)
+    equal(stored("blobs", "busy"), b"")
 
 
 def test_write_beyond_the_size_limit_fails():

@@ -118,4 +118,4 @@ def run_tests(namespace, *variants):
                 print(f"FAIL: {name}", *args, flush=True)
                 failed += 1
     print(f"{ran} tests, {failed} failed")
-    sys.exit(failed > 0 or ran == 0)
+    sys.exit(failed > 0 or (ran == 0 and "TEST_CASE" not in os.environ))
