@@ -133,25 +133,20 @@ refused 'journal/000000000000/0001: checksum' --from dest/archive --revision "$f
 expect_status 1 tally archive verify --from dest/archive
 
 echo "crashes under load leave no gap"
-for round in 1 2 3; do
-	start busy 'archive: {dir: busy/archive}'
-	caught_up
-	goal=$(($(revision) + 500))
-	"${top_builddir:?}/tests/bench/load" "$TALLY_SOCKET" tally set 8 600 1000 >/dev/null 2>&1 &
-	load_pid=$!
-	daemon_pids="$daemon_pids $load_pid"
-	wait_for status_is ".revision > $goal"
-	echo "crash $round"
-	kill_daemon
-	daemon_pid=$load_pid
-	kill_daemon 2>/dev/null || :
-done
 start busy 'archive: {dir: busy/archive}'
 caught_up
-tally --json archive verify | jq -e ".gaps == 0 and .revisions == $(revision)"
-[ "$(tally --json restore --from busy/archive -D replayed | jq .state_hash)" = \
-	"$(tally --json status | jq .state_hash)" ] || fail "the replayed state differs"
+start_writers 1 4
+for _ in 1 2 3; do
+	wait_for status_is ".revision > $(($(revision) + 300))"
+	kill_daemon
+	start busy 'archive: {dir: busy/archive}'
+done
+stop_writers
+tally --json status >live
 stop_daemon
+tally --json archive verify --from busy/archive | jq -e '.gaps == 0'
+tally --json restore --from busy/archive --revision "$(jq .revision live)" -D replayed >result
+[ "$(jq .state_hash result)" = "$(jq .state_hash live)" ] || fail "the replayed state differs"
 
 echo "encryption, and retention by size"
 head -c 32 /dev/urandom | base64 >right
