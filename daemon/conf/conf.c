@@ -489,22 +489,26 @@ static int conf_check_tls(
 static int conf_check_archive(
     const struct conf *c, const struct conf_input *in, struct tally_errmsg *msg)
 {
-	enum conf_id id = CONF_ARCHIVE_S3;
-	const char *problem;
+	const struct object_store_opts opts = conf_s3_opts(c);
+	enum conf_id id = *c->archive.s3 ? CONF_ARCHIVE_S3 : CONF_ARCHIVE_DIR;
+	struct object_store *store = NULL;
+	int err = 0;
 
-	if (*c->archive.dir && *c->archive.s3) {
-		problem = "conflicts with archive.dir";
-	} else if (*c->archive.s3 && !object_store_is_s3(c->archive.s3)) {
-		problem = "must be s3://BUCKET[/PREFIX]";
-	} else if (object_store_is_s3(c->archive.dir)) {
-		id = CONF_ARCHIVE_DIR;
-		problem = "must be a directory; use archive.s3 for a bucket";
-	} else {
-		return 0;
-	}
-	(void)tally_fail(msg, TALLY_EINVAL, "%s", problem);
-	conf_prefix_origin(in, id, c->source[id], msg);
-	return TALLY_EINVAL;
+	if (*c->archive.dir && *c->archive.s3)
+		err =
+		    tally_fail(msg, TALLY_EINVAL, "conflicts with archive.dir");
+	else if (*c->archive.s3 && !object_store_is_s3(c->archive.s3))
+		err = tally_fail(
+		    msg, TALLY_EINVAL, "must be s3://BUCKET[/PREFIX]");
+	else if (strstr(c->archive.dir, "://"))
+		err = tally_fail(msg, TALLY_EINVAL,
+		    "must be a directory; use archive.s3 for a bucket");
+	else if (*c->archive.s3) /* checks the endpoint and credentials */
+		err = object_store_open(c->archive.s3, &opts, &store, msg);
+	object_store_close(store);
+	if (err)
+		conf_prefix_origin(in, id, c->source[id], msg);
+	return err ? TALLY_EINVAL : 0;
 }
 
 struct object_store_opts conf_s3_opts(const struct conf *c)

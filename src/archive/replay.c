@@ -18,11 +18,9 @@ enum {
 	 * dirty a page of its own. */
 	REPLAY_TXN_BYTES = 16 << 20,
 	REPLAY_TXN_RECORDS = 12000,
+	REPLAY_MAP_BYTES = 256 << 20, /* free at the start of a transaction */
 	RANGES_SHOWN = 3,
 };
-
-/* Address space only; the file grows on demand. */
-static const uint64_t REPLAY_MAP_BYTES = (uint64_t)1 << 38;
 
 struct replay {
 	struct recovery_point point;
@@ -207,6 +205,17 @@ static int replay_effect(struct replay *p, const struct journal_effect *e)
 	return store_put(p->txn, e->db, e->key, value, old);
 }
 
+/* The final size is unknown, so the map grows with the store. */
+static int replay_begin(struct replay *p)
+{
+	const uint64_t needed = store_used_bytes(p->store) + REPLAY_MAP_BYTES;
+	int err = needed > store_map_bytes(p->store)
+		      ? store_grow_map(p->store, 2 * needed)
+		      : 0;
+
+	return err ? err : store_begin_write(p->store, &p->txn);
+}
+
 static int replay_commit(struct replay *p)
 {
 	int err = store_commit(p->txn);
@@ -240,7 +249,7 @@ static int replay_apply(const struct journal_revision *r, void *arg)
 			store_dirty_bytes(p->txn) >= REPLAY_TXN_BYTES)) {
 			err = replay_commit(p);
 			if (!err)
-				err = store_begin_write(p->store, &p->txn);
+				err = replay_begin(p);
 		}
 	}
 	return err ? tally_fail(p->msg, err,
@@ -338,7 +347,7 @@ static int replay_open_store(struct replay *p, const char *scratch_dir)
 		    p->msg, "create a scratch directory in", scratch_dir);
 	}
 	free(dir);
-	if (!err && (err = store_begin_write(p->store, &p->txn)))
+	if (!err && (err = replay_begin(p)))
 		tally_fail(p->msg, err, "cannot write in %s: %s", scratch_dir,
 		    tally_err_text(err));
 	return err;

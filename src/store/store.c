@@ -483,6 +483,11 @@ uint64_t store_live_bytes(struct store_txn *t)
 	return pages * st.ms_psize;
 }
 
+int store_grow_map(struct store *s, uint64_t map_bytes)
+{
+	return STORE_CALL(mdb_env_set_mapsize(s->env->mdb, map_bytes), "map");
+}
+
 uint64_t store_map_bytes(struct store *s)
 {
 	struct store_env *e = store_env_ref(s);

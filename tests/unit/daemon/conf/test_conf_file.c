@@ -38,8 +38,22 @@ static void check_own(const struct conf *c)
 	ck_assert_uint_eq(c->max_lag_ms, 2500);
 }
 
+/* Report whether a setting needs a file or credentials to be valid. */
+static bool needs_resources(int id)
+{
+	return id == CONF_TLS_CERT || id == CONF_TLS_KEY ||
+	       id == CONF_BACKUP_KEY_FILE ||
+	       id == CONF_BACKUP_PASSPHRASE_FILE || id == CONF_BACKUP_S3 ||
+	       id == CONF_ARCHIVE_S3;
+}
+
 static void check_parts(const struct conf *c)
 {
+	ck_assert_str_eq(conf_archive_location(c), "/a");
+	ck_assert_uint_eq(c->archive.max_age_s, 7200);
+	ck_assert_uint_eq(c->archive.max_bytes, UINT64_C(3) << 30);
+	ck_assert_uint_eq(c->archive.base_every_s, 60);
+	ck_assert_uint_eq(c->archive.spool_bytes, 1 << 20);
 	ck_assert_str_eq(
 	    c->instance_secret, "0123456789abcdef0123456789abcdef");
 	ck_assert_str_eq(c->instance_secret_file, "/sec ret");
@@ -116,6 +130,18 @@ START_TEST(a_file_sets_every_field)
 		  "  dir: /b\n"
 		  "  keep: 3\n"
 		  "  group: \"0\"\n"
+		  "  max_age: 1h\n"
+		  "  schedule: '0 3 * * *'\n"
+		  "  full_every: 7\n"
+		  "  compression: 3\n"
+		  "  rate_limit: 1M\n"
+		  "s3: {endpoint: 'http://s3.example.org', region: r}\n"
+		  "archive:\n"
+		  "  dir: /a\n"
+		  "  max_age: 2h\n"
+		  "  max_bytes: 3G\n"
+		  "  base_every: 60\n"
+		  "  spool_bytes: 1M\n"
 		  "blobs: {grace: 9, scrub: 8}\n"
 		  "cache: {max_bytes: 1M, default_ttl: 5, keys: 5m}\n"
 		  "events: {max_count: 7, max_bytes: 4K, max_age: 0}\n"
@@ -139,7 +165,7 @@ START_TEST(a_file_sets_every_field)
 	ck_assert_msg(fix_from(ARGS("-c", fix_file), &c, &msg) == CONF_RUN,
 	    "%s", msg.text);
 	for (int i = 0; i < CONF_FIELDS; i++)
-		if (i != CONF_TLS_CERT && i != CONF_TLS_KEY) /* need files */
+		if (!needs_resources(i))
 			ck_assert_int_eq(c.source[i], CONF_FROM_FILE);
 	check_own(&c);
 	check_parts(&c);
