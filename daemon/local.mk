@@ -11,6 +11,8 @@ libdaemon_a_SOURCES = \
 	daemon/api/auth.h \
 	daemon/api/headers.c \
 	daemon/api/headers.h \
+	daemon/api/past_read.c \
+	daemon/api/past_read.h \
 	daemon/api/propose.c \
 	daemon/api/propose.h \
 	daemon/api/rate_limit.c \
@@ -92,6 +94,7 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/fs_read.c \
 	daemon/handlers/fs_write.c \
 	daemon/handlers/handlers.h \
+	daemon/handlers/history.c \
 	daemon/handlers/lock.c \
 	daemon/handlers/maintenance.c \
 	daemon/handlers/node.c \
@@ -148,6 +151,8 @@ libdaemon_a_SOURCES = \
 	daemon/service/lease.h \
 	daemon/service/lease_expiry.c \
 	daemon/service/lease_expiry.h \
+	daemon/service/past.c \
+	daemon/service/past.h \
 	daemon/service/preflight.c \
 	daemon/service/preflight.h \
 	daemon/service/routing.c \

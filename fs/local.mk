@@ -81,6 +81,8 @@ libfs_a_SOURCES = \
 	fs/virtual/ctl_command.h \
 	fs/virtual/ctl_file.c \
 	fs/virtual/ctl_file.h \
+	fs/virtual/past.c \
+	fs/virtual/past.h \
 	fs/virtual/render.c \
 	fs/virtual/render.h \
 	fs/virtual/topic.c \

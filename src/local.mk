@@ -197,6 +197,7 @@ libcli_a_SOURCES = \
 	src/cli/dir.h \
 	src/cli/doctor.c \
 	src/cli/help.c \
+	src/cli/history.c \
 	src/cli/job.c \
 	src/cli/list.c \
 	src/cli/lock.c \

@@ -13,6 +13,7 @@
 #include "daemon/api/audit.h"
 #include "daemon/api/auth.h"
 #include "daemon/api/headers.h"
+#include "daemon/api/past_read.h"
 #include "daemon/api/propose.h"
 #include "daemon/api/rate_limit.h"
 #include "daemon/api/read_barrier.h"
@@ -160,6 +161,8 @@ static int serve(struct request *r, const struct op_capture *capture)
 		return err;
 	audit_request(r);
 	metrics_ops(category(r), 1);
+	if (r->args.common.point)
+		return past_read_run(r);
 	if (r->op->barrier)
 		return read_barrier_run(r, r->op->barrier);
 	err = read_barrier_check(r);

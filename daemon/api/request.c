@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "daemon/api/reply.h"
 #include "daemon/metrics/metrics.h"
+#include "daemon/service/past.h"
 #include "daemon/util/cluster_clock.h"
 
 struct request *request_new(
@@ -40,6 +41,7 @@ void request_unref(struct request *r)
 		return;
 	if (r->on_free)
 		r->on_free(r);
+	past_put(r->view.point);
 	http_req_unref(r->http);
 	tally_buf_fini(&r->response_headers);
 	tally_buf_fini(&r->out);

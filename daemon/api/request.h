@@ -16,6 +16,8 @@
 #include "daemon/service/key_store.h"
 #include "daemon/util/net.h"
 
+struct past_point;
+
 enum { REQUEST_ID_MAX = 64 };
 
 /* The request headers; see headers.c. Absent strings have a NULL pointer. */
@@ -62,6 +64,7 @@ struct client {
 struct view {
 	enum op_barrier barrier; /* that was passed */
 	struct store_txn *txn;
+	struct past_point *point; /* or NULL; lives as long as the request */
 	struct query_scope scope;
 	struct tally_bytes path; /* the target, with `at` resolved */
 	/* The snapshot is outdated, but the target has not changed since the

@@ -10,6 +10,7 @@
 #include <sys/param.h>
 
 #include "base/mem.h"
+#include "daemon/service/past.h"
 
 enum {
 	DOWNLOADS_MAX = 64, /* each holds one chunk */
@@ -68,12 +69,14 @@ static int run_load(struct blob *b, struct transfer *t)
 {
 	struct download *d = download_of(t);
 	const uint64_t i = d->offset / BLOB_CHUNK;
+	const uint8_t *hash = d->list.hashes + i * BLOB_HASH_LEN;
+	struct past_point *point = t->request->view.point;
 	int err;
 
 	if (!d->chunk && !(d->chunk = tally_try_alloc(BLOB_CHUNK)))
 		return TALLY_ENOMEM;
-	err = blob_get(
-	    b, d->list.hashes + i * BLOB_HASH_LEN, d->chunk, &d->chunk_len);
+	err = point ? past_read_chunk(point, hash, d->chunk, &d->chunk_len)
+		    : blob_get(b, hash, d->chunk, &d->chunk_len);
 	if (!err && d->list.size &&
 	    d->chunk_len != blob_chunk_len(d->list.size, i))
 		err = TALLY_ECORRUPT;

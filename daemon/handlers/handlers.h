@@ -18,6 +18,7 @@
 #include "wire/op_table.h"
 
 extern const struct service download_service;
+extern const struct service history_service;
 extern const struct service lock_wait_service;
 extern const struct service maintenance_service;
 extern const struct service node_metrics_service;

@@ -6,6 +6,7 @@
 
 #include "daemon/service/backups.h"
 #include "daemon/service/lease_expiry.h"
+#include "daemon/service/past.h"
 #include "daemon/service/subscribers.h"
 
 #define OP(name, ...)                                                          \
@@ -38,6 +39,8 @@ static const struct service *const services[] = {
     &upload_service,
     &download_service,
     &backup_service,
+    &past_service,
+    &history_service,
     &maintenance_service,
     &backup_schedule_service,
     &node_metrics_service,

@@ -29,9 +29,14 @@ size_t dir_count(const struct dir *d)
 void dir_add(
     struct dir *d, const char *name, uint64_t ino, enum tally_kind kind)
 {
+	dir_add_attr(d, name, &(struct tally_attr){.kind = kind, .ino = ino});
+}
+
+void dir_add_attr(
+    struct dir *d, const char *name, const struct tally_attr *attr)
+{
 	tally_buf_le64(&d->offsets, d->records.len);
-	tally_attr_put(
-	    &(struct tally_attr){.kind = kind, .ino = ino}, &d->records);
+	tally_attr_put(attr, &d->records);
 	tally_buf_le16(&d->records, (uint16_t)strlen(name));
 	tally_buf_str(&d->records, name);
 }

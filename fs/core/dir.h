@@ -26,9 +26,11 @@ struct dir_entry {
 void dir_init(struct dir *d);
 void dir_fini(struct dir *d);
 size_t dir_count(const struct dir *d);
-/* Append a name without attributes. */
+/* Append a name without attributes, or with them. */
 void dir_add(
     struct dir *d, const char *name, uint64_t ino, enum tally_kind kind);
+void dir_add_attr(
+    struct dir *d, const char *name, const struct tally_attr *attr);
 /* Append copies of records. Returns TALLY_EIO if they are malformed. */
 int dir_add_records(struct dir *d, struct tally_bytes records) TALLY_MUST_CHECK;
 /* Append one page of a directory in the store or, if page is NULL, all. */

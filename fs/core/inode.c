@@ -518,7 +518,9 @@ static struct inode *enter_row(
 	    : kind == TREE_CACHE ? SPACE_CACHE
 	    : kind == TREE_BLOBS ? SPACE_BLOBS
 				 : SPACE_VIRTUAL,
-	    tree_is_dir(w->row) ? TALLY_KIND_DIR : TALLY_KIND_FILE);
+	    w->kind               ? w->kind
+	    : tree_is_dir(w->row) ? TALLY_KIND_DIR
+				  : TALLY_KIND_FILE);
 }
 
 /* n is known under another name than the one that the kernel is looking up.

@@ -176,7 +176,7 @@ struct inode_where {
 	const struct tree_row *row;
 	bool is_unshared; /* do not reuse an inode that is open */
 	/* An entry. */
-	enum tally_kind kind;
+	enum tally_kind kind; /* also overrides that of a row */
 	uint64_t ino;
 	uint64_t revision;   /* at which it had this name */
 	uint64_t ino_seed;   /* if not 0, its creation is deferred */

@@ -83,6 +83,10 @@ static void call_init(struct call *k, const char *method, const char *route,
 	call_option(k, "parent", at->parent);
 	k->consistency = at->consistency;
 	k->request.min_revision = at->min_revision;
+	if (at->point) { /* the daemon may have to rebuild it */
+		call_text(k, "point", at->point);
+		k->request.deadline_ms = REMOTE_LONG_MS;
+	}
 }
 
 static int call_run(struct remote *r, struct caller *c, struct call *k)
@@ -203,6 +207,20 @@ int remote_read(struct remote *r, struct caller *c, const struct remote_at *at,
 	*out = k.response.body;
 	tally_buf_init(&k.response.body, 0);
 	return call_fini(&k, err);
+}
+
+int remote_blob_range(struct remote *r, struct caller *c,
+    const struct remote_at *at, uint64_t offset, size_t len,
+    struct tally_buf *out)
+{
+	struct call k;
+	char range[64];
+
+	(void)snprintf(range, sizeof(range), "bytes=%" PRIu64 "-%" PRIu64,
+	    offset, offset + len - 1);
+	call_init(&k, "GET", "blob/get", at);
+	k.request.range = range;
+	return call_for_bytes(r, c, &k, out);
 }
 
 int remote_list(struct remote *r, struct caller *c, const struct remote_at *at,

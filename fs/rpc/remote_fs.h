@@ -33,6 +33,7 @@ struct remote_at {
 	uint64_t ino;                  /* precondition on the entry; 0 = none */
 	uint64_t parent; /* precondition on its directory; 0 = none */
 	/* For reads. */
+	const char *point; /* a past state; NULL = the present */
 	enum remote_consistency consistency;
 	uint64_t min_revision; /* 0 = everything this client has seen */
 };
@@ -47,6 +48,11 @@ int remote_stat(struct remote *r, struct caller *c, const struct remote_at *at,
  * *out is empty. */
 int remote_read(struct remote *r, struct caller *c, const struct remote_at *at,
     uint64_t have, struct tally_attr *out_attr,
+    struct tally_buf *out) TALLY_MUST_CHECK;
+
+/* Append up to len bytes of a blob, from an offset within it, to out. */
+int remote_blob_range(struct remote *r, struct caller *c,
+    const struct remote_at *at, uint64_t offset, size_t len,
     struct tally_buf *out) TALLY_MUST_CHECK;
 
 struct remote_page {

@@ -34,6 +34,9 @@ enum { TREE_METRICS_MS = 1000, TREE_STATE_MS = 200, TREE_FOREVER = 0x7fffffff };
 	STATE("cluster/members/*/" field, TREE_MEMBER, NULL, field, h)
 #define API_KEY(field, h)                                                      \
 	STATE("auth/keys/*/" field, TREE_API_KEY, NULL, field, h)
+#define PAST(p, what)                                                          \
+	DIR(p, TREE_PAST_ROOT, "the " what " at that point, read-only"),       \
+	    DIR(p "/*", TREE_PAST_ENTRY, NULL)
 #define OPS(category)                                                          \
 	METRIC("metrics/ops/" category, API "metrics/ops?category=" category,  \
 	    "operations on " category " in the last second")
@@ -66,6 +69,13 @@ static const struct tree_row tree_fixed[] = {
 	"reading this file verifies the backup"},
     {"backups/*/data", TREE_DATA, 0440, TREE_NOTHING, NULL, "data",
 	TREE_FOREVER, "the archive, in tar format"},
+    DIR("backups/*/tree", TREE_POINT, "its contents (not listed)"),
+    PAST("backups/*/tree/keys", "keys"),
+    PAST("backups/*/tree/blobs", "blobs"),
+    DIR("history", TREE_HISTORY, "past states from the archive (not listed)"),
+    DIR("history/*", TREE_POINT, "a revision, or a time: 2026-01-31T14:30:00Z"),
+    PAST("history/*/keys", "keys"),
+    PAST("history/*/blobs", "blobs"),
     DIR("metrics", TREE_DIR, "counters and rates"),
     METRIC(
 	"metrics/prometheus", "/metrics", "all metrics in Prometheus format"),
@@ -211,7 +221,7 @@ static const char tree_intro[] =
     "  $ rm -r keys/demo blobs/demo events/demo\n"
     "\n"
     "Errors:\n"
-    "    EROFS           no quorum; the write was not applied\n"
+    "    EROFS           no quorum, or a past state; nothing was written\n"
     "    ETIMEDOUT       the write may or may not have been applied\n"
     "    ECANCELED       a comparison failed\n"
     "    ENOLCK          a lock was lost; see ctl/last_error\n"
@@ -321,6 +331,10 @@ bool tree_is_dir(const struct tree_row *row)
 	case TREE_BACKUP:
 	case TREE_MEMBERS:
 	case TREE_API_KEYS:
+	case TREE_HISTORY:
+	case TREE_POINT:
+	case TREE_PAST_ROOT:
+	case TREE_PAST_ENTRY:
 	case TREE_WATCHES:
 		return true;
 	case TREE_FILE:
@@ -357,7 +371,8 @@ void tree_readme(struct tally_buf *out)
 	for (size_t i = 1; i < tree_row_count; i++) {
 		const struct tree_row *row = &tree_rows[i];
 
-		tally_buf_printf(out, "  %-33s%s %s\n", row->path,
-		    tree_is_dir(row) ? "/" : " ", row->help);
+		if (row->help)
+			tally_buf_printf(out, "  %-33s%s %s\n", row->path,
+			    tree_is_dir(row) ? "/" : " ", row->help);
 	}
 }

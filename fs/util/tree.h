@@ -26,9 +26,13 @@ enum tree_kind {
 	TREE_API_KEYS, /* directory of API key IDs */
 	TREE_FILE,
 	TREE_LINK,
-	TREE_CTL,     /* control file */
-	TREE_DATA,    /* streamed */
-	TREE_WATCHES, /* any name is a watch, none is listed */
+	TREE_CTL,        /* control file */
+	TREE_DATA,       /* streamed */
+	TREE_HISTORY,    /* any time or revision is a point, none is listed */
+	TREE_POINT,      /* a past state; not listed */
+	TREE_PAST_ROOT,  /* its keys or blobs */
+	TREE_PAST_ENTRY, /* an entry of any kind, at any depth below those */
+	TREE_WATCHES,    /* any name is a watch, none is listed */
 	TREE_WATCH,
 };
 

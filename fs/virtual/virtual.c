@@ -14,6 +14,7 @@
 #include "fs/core/attr_cache.h"
 #include "fs/core/dir.h"
 #include "fs/util/tree.h"
+#include "fs/virtual/past.h"
 #include "fs/virtual/render.h"
 
 enum { HIDDEN_MS = 60000, HIDDEN_MAX = 1024 };
@@ -187,6 +188,8 @@ static int check_name(struct fs *fs, struct caller *c, const struct inode *dir,
 		return TALLY_ENOTFOUND;
 	if (fs->has_tenant && tree_spans_tenants(row))
 		return TALLY_ENOTFOUND;
+	if (row->kind == TREE_POINT)
+		return past_check(fs, c, dir, name);
 	if (tree_is_any(row) && row->kind != TREE_WATCH)
 		return find_id(fs, c, dir->row->kind, name, &unused);
 	return dir->row->kind == TREE_BACKUP
@@ -246,8 +249,9 @@ static int virtual_list(
 	while (!err && (row = tree_next(dir->row, &at))) {
 		const char *name = tree_name(row);
 
-		/* A program that reads every listed file would hang. */
-		if (row->kind == TREE_WATCH)
+		/* A program that reads every listed file would hang in a watch,
+		 * and copy the store again for each point. */
+		if (row->kind == TREE_WATCH || row->kind == TREE_POINT)
 			continue;
 		if (tree_is_any(row))
 			err = list_ids(fs, c, dir, row, out);

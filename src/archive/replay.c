@@ -322,6 +322,7 @@ static int replay_run(struct replay *p, const struct archive_base *base)
 	if (!replay_is_reached(p, &mark))
 		return TALLY_ERANGE;
 	p->point.state = *store_state(p->txn);
+	p->point.store = p->store;
 	err = replay_commit(p);
 	if (!err)
 		err = store_begin_read(p->store, &p->txn);

@@ -25,6 +25,9 @@ struct recovery_point {
 	char name[64]; /* for messages, such as a backup ID */
 	/* The counters, and the hash of the records that scan delivers. */
 	struct store_state state;
+	/* Optional: a store that already holds these records, though perhaps
+	 * without derived databases. Callers may read it until close. */
+	struct store *store;
 	/* Deliver STORE_TENANT and then STORE_ENTRY, each in key order, without
 	 * cache entries. May be called repeatedly. */
 	int (*scan)(struct recovery_point *p, recovery_record_fn fn, void *arg,

@@ -50,3 +50,4 @@ X(TALLY_ESESSION, -5042, ENOLCK, 410,
     "session ended and its locks were released")
 X(TALLY_EDEADLOCK, -5043, EDEADLK, 409, "deadlock detected")
 X(TALLY_EACCES, -5044, EACCES, 403, "permission denied by the file mode")
+X(TALLY_EREADONLY, -5045, EROFS, 403, "past states are read-only")

@@ -102,7 +102,9 @@ static void request_prepare(struct cli *c, struct tally_request *request)
 	if (c->given[CLI_LOCAL] && opts & CLI_BIT(CLI_LOCAL) &&
 	    !(op->methods & OP_GET))
 		call_put_text(&c->call, "consistency", "local");
-	if (op->slow && !c->given[CLI_TIMEOUT])
+	if ((op->slow ||
+		(op->flags & OP_POINT && call_get(&c->call, "point"))) &&
+	    !c->given[CLI_TIMEOUT])
 		request->deadline_ms = REQUEST_SLOW_MS;
 	c->id = NULL;
 	/* The requests of `tally lock` itself are neither fenced nor replayed.
@@ -194,8 +196,21 @@ int cli_execute(struct cli *c)
 int cli_get(struct cli *c)
 {
 	bool is_raw = !c->given[CLI_JSON];
-	int status = cli_send(c, &(struct tally_request){.raw = is_raw});
+	int status;
 
+	if (c->given[CLI_TIME] && c->given[CLI_REVISION])
+		return cli_misuse(
+		    c, "get", "--time and --revision are mutually exclusive");
+	if (c->given[CLI_TIME] &&
+	    !tally_clock_parse(c->given[CLI_TIME], &(tally_nsec){0}))
+		return cli_misuse(c, "get",
+		    "--time must be an RFC 3339 time, such as "
+		    "2026-01-31T14:30:00Z");
+	if (c->given[CLI_TIME] || c->given[CLI_REVISION])
+		call_put_text(&c->call, "point",
+		    c->given[CLI_TIME] ? c->given[CLI_TIME]
+				       : c->given[CLI_REVISION]);
+	status = cli_send(c, &(struct tally_request){.raw = is_raw});
 	if (status == CLI_DONE)
 		response_print_body(c, !is_raw || isatty(STDOUT_FILENO));
 	return status;

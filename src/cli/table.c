@@ -97,7 +97,9 @@ static int run_clear(struct cli *c)
  * with a name adds a command. */
 // clang-format off
 static const struct cli_cmd table_overrides[] = {
-    {.op = "get", .run = cli_get},
+    {.op = "get", .opts = CLI_BIT(CLI_TIME) | CLI_BIT(CLI_REVISION),
+        .run = cli_get},
+    {.op = "history", .omit = "limit", .run = cli_history},
     {.op = "cache_get", .run = cli_get},
     {.op = "txn", .run = run_printing_json},
     LS("iterate", "ls", "list a directory, or keys by prefix"),
@@ -142,6 +144,10 @@ static const struct cli_cmd table_overrides[] = {
     {.op = "backup_verify", .complete = "b", .print = print_ok},
     {.op = "backup_drill", .omit = "wait", .complete = "b",
         .run = cli_backup_drill},
+    {.op = "backup_diff", .omit = "blobs|after|limit", .complete = "bb",
+        .run = cli_backup_diff,
+        .details = "Prints A (added), D (deleted) or M (modified) and the path "
+            "of each such key and blob. Times are not compared."},
     {.op = "backup_delete", .complete = "b", .print = print_nothing},
 
     {.op = "archive_status", .run = cli_archive_status},

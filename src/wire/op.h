@@ -120,6 +120,7 @@ enum op_flags {
 	OP_METADATA = 1 << 20,     /* needs no read permission on its target */
 	OP_BACKUP_GROUP = 1 << 21, /* open to members of backup.group */
 	OP_ACCEPTED = 1 << 22,     /* success has status 202 */
+	OP_POINT = 1 << 23,        /* can read a past state */
 };
 
 enum { OP_ROUTES_MAX = 4 };

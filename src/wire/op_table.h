@@ -39,6 +39,9 @@ SCHEMA(common,
         .needs = OP_READ_OPTIONS)
     ARG(min_revision, U64, 0, "wait until this revision is readable",
         .needs = OP_READ_OPTIONS)
+    ARG(point, TEXT, 0,
+        "read a past state: a revision, an RFC 3339 time or backup:ID",
+        .needs = OP_POINT)
     ARG(ino, U64, 0, "inode number that the entry must have", .needs = OP_INO)
     ARG(at, U64, 0,
         "inode number that the path is relative to; an empty path means that "
@@ -63,7 +66,7 @@ OP(get,
     KEY_ARG,
     .routes = {V1 "get"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_READ, .barrier = OP_BARRIER_PATH,
-    .flags = OP_TENANT | OP_IF_CHANGED, .cli = "get",
+    .flags = OP_TENANT | OP_IF_CHANGED | OP_POINT, .cli = "get",
     .help = "read a value",
     .result = "{data}")
 
@@ -172,9 +175,24 @@ OP(iterate,
     ARG(limit, U64, 0, "page size (default 100, capped at 10000)")
     ARG(values, BOOL, 0, "list {key, value, revision} objects"),
     .routes = {V1 "iterate/prefix"}, .methods = OP_GET, .role = OP_READONLY,
-    .kind = OP_LIST, .barrier = OP_BARRIER_ALL, .flags = OP_TENANT | OP_SPACE,
+    .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
+    .flags = OP_TENANT | OP_SPACE | OP_POINT,
     .help = "list the keys that have a prefix",
     .result = "{data: [KEY], more}")
+
+OP(history,
+    KEY_ARG
+    ARG(blob, BOOL, 0, "the key names a blob")
+    ARG(after, U64, 0, "start after this revision", .max = INT64_MAX)
+    ARG(limit, U64, 0, "page size (default 1000, capped at 10000)"),
+    .routes = {V1 "history"}, .methods = OP_GET, .role = OP_READONLY,
+    .kind = OP_LIST, .barrier = OP_BARRIER_ALL, .flags = OP_TENANT,
+    .slow = true, .cli = "history",
+    .help = "list the archived versions of a key, oldest first",
+    .details = "Each version has a revision, a time, an operation (put or "
+        "delete) and an author. A rename is a delete and a put.",
+    .result = "{versions: [{revision, time, uid, key_id, op} or {revision, "
+        "op: gap, first}], more}")
 
 #define PROGRESS_ARG \
     ARG(progress, U64, 0, "milliseconds between progress lines", .min = 100, \
@@ -210,7 +228,7 @@ OP(fs_stat,
     PATH_OR_ROOT_ARG,
     .routes = {V1 "fs/stat"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_READ, .barrier = OP_BARRIER_LOOKUP,
-    .flags = ON_FILE | OP_ANCESTORS | OP_SINCE | OP_METADATA,
+    .flags = ON_FILE | OP_ANCESTORS | OP_SINCE | OP_METADATA | OP_POINT,
     .help = "read the attributes of an entry",
     .result = "attributes")
 
@@ -218,7 +236,7 @@ OP(fs_read,
     PATH_OR_ROOT_ARG,
     .routes = {V1 "fs/read"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_READ, .barrier = OP_BARRIER_PATH,
-    .flags = ON_FILE | OP_IF_CHANGED,
+    .flags = ON_FILE | OP_IF_CHANGED | OP_POINT,
     .help = "read the attributes and the contents of an entry",
     .details = "The contents are a value, a link target or a blob's chunk "
         "list.",
@@ -232,7 +250,7 @@ OP(fs_list,
         "include values of up to this many bytes, and end the page at 1 MiB"),
     .routes = {V1 "fs/list"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_LIST, .barrier = OP_BARRIER_LOOKUP,
-    .flags = ON_FILE | OP_ANCESTORS,
+    .flags = ON_FILE | OP_ANCESTORS | OP_POINT,
     .help = "list a directory",
     .result = "{entries: [{name, attributes..., data}], more}")
 
@@ -334,7 +352,7 @@ OP(fs_xattr_get,
         "the attribute; omit it to list the names"),
     .routes = {V1 "fs/xattr"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_READ, .barrier = OP_BARRIER_PATH,
-    .flags = ON_FILE | OP_METADATA,
+    .flags = ON_FILE | OP_METADATA | OP_POINT,
     .help = "read extended attributes",
     .result = "the raw value, or NUL-terminated names")
 
@@ -461,7 +479,7 @@ OP(blob_get,
     KEY_ARG,
     .routes = {V1 "blob/get"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_READ, .barrier = OP_BARRIER_ALL, .space = TALLY_SPACE_BLOBS,
-    .flags = OP_TENANT | OP_IF_MATCH | OP_IF_CHANGED | OP_RANGE,
+    .flags = OP_TENANT | OP_IF_MATCH | OP_IF_CHANGED | OP_RANGE | OP_POINT,
     .cli = "blob get",
     .help = "read a blob",
     .result = "the contents")
@@ -733,6 +751,20 @@ OP(backup_data,
     .flags = OP_RANGE,
     .help = "download a backup",
     .result = "a tar archive compressed with zstd, unless it is encrypted")
+
+OP(backup_diff,
+    ARG(old, TEXT, ARG_OPERAND, "a backup ID, or latest", .max = 64)
+    ARG(new, TEXT, ARG_OPERAND, "the backup to compare it with", .max = 64)
+    ARG(blobs, BOOL, 0, "compare the blobs instead of the keys")
+    ARG(after, PATH, ARG_ROOT_OK, "the last path of the previous page")
+    ARG(limit, U64, 0, "page size (default 1000, capped at 10000)"),
+    .routes = {V1 "admin/diff"}, .methods = OP_GET, .role = OP_ADMIN,
+    .flags = OP_TENANT | OP_BACKUP_GROUP, .slow = true, .cli = "backup diff",
+    .help = "list a tenant's entries that differ between two backups",
+    .details = "Compares the type, contents, mode, owner and extended "
+        "attributes.",
+    .result = "{old, new, changes: [{path, change: added, deleted or "
+        "modified, kind}], more}")
 
 OP(backup_delete,
     BACKUP_ARG,

@@ -28,6 +28,7 @@ dist_check_SCRIPTS += \
 	tests/fs/options.sh \
 	tests/fs/poison.sh \
 	tests/fs/programs.sh \
+	tests/fs/past.sh \
 	tests/fs/readme.sh \
 	tests/fs/remote_changes.sh \
 	tests/fs/restart.sh \

@@ -1,0 +1,149 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# Past states: history/ and backups/ID/tree in the mount, and the commands
+# get --revision, history and backup diff.
+set -eu
+. "${top_srcdir:?}/tests/fs/lib.sh"
+require jq curl getfattr setfattr
+
+revision() {
+	tally --json archive status | jq .revision
+}
+
+# describe DIR: everything that a past state must preserve.
+describe() (
+	cd "$1"
+	find keys blobs -mindepth 1 -printf '%p %y %m %U %G %T@ %l\n' | sort
+	find keys blobs -type f -exec cksum {} + | sort
+	getfattr -d keys/app/host
+)
+
+open_points() {
+	find "/proc/$daemon_pid/fd" -lname '*/past.tmp/*data.mdb*' -exec stat -Lc %i {} + |
+		sort -u | wc -l
+}
+is_bounded() { [ "$(open_points)" -eq 4 ]; }
+
+chmod 755 "$work"
+export TALLY_ARCHIVE_DIR=$work/archive
+start_daemon "$work/node"
+wait_for tally archive verify
+if [ "$(id -u)" -eq 0 ]; then start_mount mnt -o allow_other; else start_mount mnt; fi
+k=$mnt/keys h=$mnt/history
+
+mkdir -p "$k/app/sub" "$k/empty"
+mkdir -m 700 "$k/private"
+echo one >"$k/app/host"
+setfattr -n user.note -v first "$k/app/host"
+echo hidden >"$k/private/file"
+install -m 600 <(echo secret) "$k/secret"
+: >"$k/app/sub/a b%"
+ln -s host "$k/app/link"
+mkfifo "$k/fifo"
+head -c 9000000 /dev/urandom >"$work/big"
+cp "$work/big" "$mnt/blobs/big"
+tally -t other set theirs 1
+describe "$mnt" >"$work/then"
+first=$(revision)
+time=$(date +%Y-%m-%dT%H:%M:%S.%N%:z)
+old=$(tally backup new)
+
+echo two >"$k/app/host"
+second=$(revision)
+rm -r "$k/app" "$mnt/blobs/big"
+chmod 644 "$k/secret"
+echo new >"$k/added"
+for i in $(seq 0 8); do
+	jq -n "{then: [range(120) | {op: \"set\", key: \"many/$i-\(.)\", value: \"v\"}]}" |
+		tally txn - >/dev/null
+done
+new=$(tally backup new --incremental)
+
+# Every way to name the state shows the same tree, which cannot be changed.
+for past in "$h/$first" "$h/$time" "$mnt/backups/$old/tree"; do
+	describe "$past" | diff "$work/then" - || fail "$past differs"
+	cmp -i 4194000 "$work/big" "$past/blobs/big" || fail "a seek in $past"
+	expect_errno ENOENT cat "$past/keys/added"
+	expect_errno ENOENT cat "$past/keys/theirs"
+	expect_errno EROFS tee "$past/keys/app/host" </dev/null
+	expect_errno EROFS mkdir "$past/keys/app/dir"
+	expect_errno EROFS rm "$past/keys/app/host"
+	expect_errno EROFS chmod 777 "$past/keys/app/host"
+	expect_errno EROFS mv "$past/keys/app/host" "$past/keys/app/moved"
+	if [ "$(id -u)" -eq 0 ]; then
+		as=(setpriv --reuid 1001 --regid 1001 --clear-groups)
+		expect_status 0 "${as[@]}" cat "$past/keys/app/host"
+		expect_errno EACCES "${as[@]}" cat "$past/keys/secret"
+		expect_errno EACCES "${as[@]}" cat "$past/keys/private/file"
+	fi
+done
+diff -r -x fifo "$mnt/backups/latest/tree/keys" "$k" || fail "the latest backup differs"
+expect_value "$h/$second/keys/app/link" two
+[ -z "$(ls "$h")$(find "$mnt/backups" -name tree)" ] || fail "a point is listed"
+for name in .git 99999999 99999999999999999999999 2001-01-01T00:00:00Z 2200-01-01T00:00:00Z; do
+	expect_errno ENOENT ls "$h/$name"
+done
+grep -q 'available: ' "$mnt/ctl/last_error" || fail "$(cat "$mnt/ctl/last_error")"
+
+# The cache is bounded, and an open file outlives its point and the worker.
+exec 3<"$h/$second/keys/secret"
+for r in $(seq $((first - 5)) $((first - 1))); do
+	ls "$h/$r/keys" >/dev/null
+done
+wait_for is_bounded
+kill -KILL "$(pgrep -P "$mount_pid")"
+wait_for grep -q 'open_files=1 lost=0' "$mnt.fs/log"
+[ "$(cat <&3)" = secret ] || fail "an open file was lost"
+exec 3<&-
+
+# The commands.
+[ "$(tally get --revision "$first" app/host)" = one ] || fail "get --revision"
+[ "$(tally get --time "$time" app/host)" = one ] || fail "get --time"
+expect_status 1 tally get --revision "$first" added
+expect_status 1 tally get --revision 99999999 added
+expect_err 'available: '
+expect_status 2 tally get --revision 1 --time "$time" added
+expect_status 0 tally history app/host
+[ "$(cut -d' ' -f3 "$work/out" | uniq | xargs)" = 'put delete' ] || fail "$(cat "$work/out")"
+grep -q "^$second 2.*Z put uid=$(id -u)\$" "$work/out" || fail "$(cat "$work/out")"
+[ "$(tally history --after "$second" app/host | wc -l)" -eq 1 ] || fail "history --after"
+tally history --blob big | grep -q delete || fail "history --blob"
+[ -z "$(tally -t other history app/host)" ] || fail "history of another tenant"
+expect_status 0 tally backup diff "$old" latest
+[ "$(grep -c '^A keys/many/.' "$work/out")" -eq 1080 ] || fail "a page of the diff is missing"
+grep -v ' keys/many/' "$work/out" | diff - <(
+	printf '%s\n' 'A keys/added' 'D keys/app/' 'D keys/app/host' 'D keys/app/link' \
+		'D keys/app/sub/' 'D keys/app/sub/a b%' 'M keys/secret' 'D blobs/big'
+) || fail "wrong differences"
+[ -z "$(tally backup diff "$new" "$new")$(tally -t other backup diff "$old" "$new")" ] ||
+	fail "differences between equal states"
+expect_status 1 tally backup diff "$old" nonesuch
+
+# Files can be copied back, and rm -r of a backup does not enter its tree.
+cp -a "$h/$first/keys/app" "$k/"
+diff -r "$h/$first/keys/app" "$k/app" || fail "the copy differs"
+rm -r "$mnt/backups/$new"
+stop_mount
+
+# Tenants and prefixes.
+start_mount other -o tenant=other
+[ "$(ls "$mnt/history/$first/keys")" = theirs ] || fail "wrong tenant in history/"
+[ "$(ls "$mnt/backups/$old/tree/keys")" = theirs ] || fail "wrong tenant in a backup"
+stop_mount
+umask 077
+tally key create --prefix app/ reader >"$work/key"
+start_mount scoped -o "keyfile=$work/key"
+[ "$(ls "$mnt/history/$first/keys")" = app ] || fail "names outside the prefix"
+expect_value "$mnt/history/$first/keys/app/host" one
+expect_status 1 cat "$mnt/history/$first/keys/secret"
+stop_mount
+expect_status 1 tally -k "$work/key" get --revision "$first" secret
+expect_status 1 tally -k "$work/key" history secret
+tally -k "$work/key" set app/host three
+tally history app/host | tail -n 1 | grep -q " put key=$(tally --json key list | jq -r '.keys[0].id')\$" ||
+	fail "the author is missing"
+tally -t other key create neighbor >"$work/key"
+expect_status 0 tally -k "$work/key" get --revision "$first" theirs
+expect_status 1 tally -k "$work/key" get --revision "$first" app/host
+stop_daemon
+[ ! -e "$work/node/past.tmp" ] || fail "a scratch directory remains"
