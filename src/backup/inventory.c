@@ -28,7 +28,7 @@ static const char *object_name(
 int backup_store_manifest(struct object_store *store, const char *id,
     struct backup_manifest *out, struct tally_errmsg *msg)
 {
-	struct object_name name;
+	struct object_name name = {""};
 	struct tally_buf b;
 	int rc;
 
@@ -53,7 +53,7 @@ int backup_store_manifest(struct object_store *store, const char *id,
 int backup_store_mark(struct object_store *store, const char *id,
     const char *reason, struct tally_errmsg *msg)
 {
-	struct object_name name;
+	struct object_name name = {""};
 
 	(void)object_name(&name, id, BACKUP_MARK_NAME);
 	return reason ? object_put(store, name.s, tally_bytes_str(reason), msg)
@@ -65,7 +65,7 @@ int backup_store_delete(
 {
 	static const char *const files[] = {
 	    BACKUP_MANIFEST_NAME, BACKUP_MARK_NAME, "status", "data"};
-	struct object_name name;
+	struct object_name name = {""};
 	int rc = 0;
 
 	for (size_t i = 0; rc == 0 && i < sizeof(files) / sizeof(*files); i++)
@@ -203,7 +203,7 @@ static cJSON *describe_defect(
 /* Replace out with the text of the mark, if that can be read. */
 static void read_mark(const struct scan *s, struct tally_errmsg *out)
 {
-	struct object_name name;
+	struct object_name name = {""};
 	struct tally_buf b;
 
 	tally_buf_init(&b, sizeof(out->text));
