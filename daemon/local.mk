@@ -89,12 +89,14 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/blob_read.c \
 	daemon/handlers/blob_write.c \
 	daemon/handlers/cluster.c \
+	daemon/handlers/dump.c \
 	daemon/handlers/event.c \
 	daemon/handlers/event.h \
 	daemon/handlers/fs_read.c \
 	daemon/handlers/fs_write.c \
 	daemon/handlers/handlers.h \
 	daemon/handlers/history.c \
+	daemon/handlers/load.c \
 	daemon/handlers/lock.c \
 	daemon/handlers/maintenance.c \
 	daemon/handlers/node.c \

@@ -153,6 +153,8 @@ libcore_a_SOURCES = \
 	src/wire/cmd.c \
 	src/wire/cmd.h \
 	src/wire/cmd_table.h \
+	src/wire/dump.c \
+	src/wire/dump.h \
 	src/wire/entry.c \
 	src/wire/entry.h \
 	src/wire/event.c \
@@ -190,16 +192,23 @@ libcli_a_SOURCES = \
 	src/cli/audit.c \
 	src/cli/backup.c \
 	src/cli/blob.c \
+	src/cli/bulk.h \
 	src/cli/cli.c \
 	src/cli/cli.h \
 	src/cli/complete.c \
 	src/cli/dir.c \
 	src/cli/dir.h \
 	src/cli/doctor.c \
+	src/cli/dump.c \
+	src/cli/dump_reader.c \
+	src/cli/dump_reader.h \
+	src/cli/export.c \
 	src/cli/help.c \
 	src/cli/history.c \
+	src/cli/import.c \
 	src/cli/job.c \
 	src/cli/list.c \
+	src/cli/loader.c \
 	src/cli/lock.c \
 	src/cli/loginfo.c \
 	src/cli/member.c \

@@ -18,7 +18,9 @@
 #include "wire/op_table.h"
 
 extern const struct service download_service;
+extern const struct service dump_service;
 extern const struct service history_service;
+extern const struct service load_service;
 extern const struct service lock_wait_service;
 extern const struct service maintenance_service;
 extern const struct service node_metrics_service;

@@ -38,6 +38,8 @@ static const struct service *const services[] = {
     &lock_wait_service,
     &upload_service,
     &download_service,
+    &dump_service,
+    &load_service,
     &backup_service,
     &past_service,
     &history_service,

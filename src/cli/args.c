@@ -26,6 +26,7 @@ void cli_call_init(struct call *call, const struct cli_cmd *cmd)
 {
 	call_init(call, op_find(cmd->op));
 	call->omit = cmd->omit;
+	call->require = cmd->require;
 	if (cmd->verb)
 		call_put_text(call, "verb", cmd->verb);
 }

@@ -76,42 +76,53 @@ static int blob_commit(struct cli *c, const char *key, uint64_t size,
 	return cli_send(c, &settings);
 }
 
+void cli_upload_init(struct cli_upload *u)
+{
+	*u = (struct cli_upload){.retained_ms = tally_clock_mono_ms()};
+	tally_buf_init(&u->hashes, (size_t)BLOB_CHUNKS_MAX * BLOB_HASH_LEN);
+}
+
+int cli_upload_chunk(
+    struct cli *c, struct cli_upload *u, struct tally_bytes chunk)
+{
+	const int status = blob_send(c, chunk, &u->hashes);
+
+	u->size += chunk.len;
+	if (u->hashes.err)
+		return cli_fail(c, c->subject, TALLY_ETOOBIG,
+		    "the file exceeds the maximum blob size");
+	if (status || chunk.len < BLOB_CHUNK ||
+	    tally_clock_mono_ms() - u->retained_ms < BLOB_KEEPALIVE_MS)
+		return status;
+	u->retained_ms = tally_clock_mono_ms();
+	return blob_commit(c, NULL, u->size, &u->hashes);
+}
+
 int cli_blob_put(struct cli *c)
 {
 	bool is_stdin = c->n_args < 2 || strcmp(c->args[1], "-") == 0;
 	FILE *in = is_stdin ? stdin : fopen(c->args[1], "re");
 	uint8_t *buf = tally_alloc(BLOB_CHUNK);
 	size_t len = BLOB_CHUNK;
-	struct tally_buf hashes;
-	uint64_t size = 0;
-	tally_msec last_ms = tally_clock_mono_ms();
+	struct cli_upload u;
 	int status = CLI_DONE;
 
-	tally_buf_init(&hashes, (size_t)BLOB_CHUNKS_MAX * BLOB_HASH_LEN);
+	cli_upload_init(&u);
 	if (!in)
 		status = cli_fail(c, c->args[1], tally_err_from_errno(errno),
 		    strerror(errno));
 	while (status == CLI_DONE && len == BLOB_CHUNK) {
 		status = blob_read(c, in, buf, &len);
 		if (status == CLI_DONE && len)
-			status = blob_send(c, tally_bytes(buf, len), &hashes);
-		size += len;
-		if (hashes.err)
-			status = cli_fail(c, c->args[0], TALLY_ETOOBIG,
-			    "the file exceeds the maximum blob size");
-		if (status == CLI_DONE && len == BLOB_CHUNK &&
-		    tally_clock_mono_ms() - last_ms >= BLOB_KEEPALIVE_MS) {
-			last_ms = tally_clock_mono_ms();
-			status = blob_commit(c, NULL, size, &hashes);
-		}
+			status = cli_upload_chunk(c, &u, tally_bytes(buf, len));
 	}
 	if (status == CLI_DONE)
-		status = blob_commit(c, c->args[0], size, &hashes);
+		status = blob_commit(c, c->args[0], u.size, &u.hashes);
 	if (status == CLI_DONE)
 		status = cli_print_response(c);
 	if (in && !is_stdin)
 		(void)fclose(in);
-	tally_buf_fini(&hashes);
+	tally_buf_fini(&u.hashes);
 	free(buf);
 	return status;
 }

@@ -90,7 +90,8 @@ struct cli_cmd {
 	const char *section, *help, *details;
 	uint64_t opts;    /* CLI_BITs beyond those that the operation implies */
 	const char *omit; /* arguments of the operation to leave out: "a|b" */
-	const char *verb; /* fixed value of its argument "verb" */
+	const char *require; /* optional arguments that it requires, likewise */
+	const char *verb;    /* fixed value of its argument "verb" */
 	/* If operands is set, the command has its own syntax: it receives
 	 * c->args, and the operation's arguments are not parsed. */
 	const char *operands;
@@ -219,6 +220,20 @@ void cli_wait_begin(struct cli *c);
  * the wait has lasted limit_ms. */
 bool cli_wait_again(struct cli *c, int err, tally_msec limit_ms);
 
+/* --- blob.c */
+
+/* The chunks of a blob that have been uploaded so far. */
+struct cli_upload {
+	struct tally_buf hashes; /* the caller frees it */
+	uint64_t size;
+	tally_msec retained_ms; /* start of the chunks' grace period */
+};
+
+void cli_upload_init(struct cli_upload *u);
+/* Upload the next chunk. All but the last must have BLOB_CHUNK bytes. */
+int cli_upload_chunk(
+    struct cli *c, struct cli_upload *u, struct tally_bytes chunk);
+
 /* --- job.c */
 
 /* Return true if the "state" member of the last response is state. */
@@ -292,10 +307,14 @@ int cli_blob_put(struct cli *c);
 int cli_blob_verify(struct cli *c);
 int cli_config(struct cli *c);
 int cli_doctor(struct cli *c);
+int cli_dump(struct cli *c);
+int cli_export(struct cli *c);
 int cli_get(struct cli *c);
 int cli_health(struct cli *c);
 int cli_history(struct cli *c);
+int cli_import(struct cli *c);
 int cli_limits(struct cli *c);
+int cli_load(struct cli *c);
 int cli_lock(struct cli *c);
 int cli_loginfo(struct cli *c);
 int cli_ls(struct cli *c);

@@ -77,9 +77,11 @@ void cli_print_cluster(const cJSON *json)
 
 void cli_print_leader(const cJSON *json)
 {
+	const char *name = cli_field(json, "name");
+
 	if (cli_leader(json))
-		(void)printf(
-		    "%s %s\n", cli_leader(json), cli_field(json, "address"));
+		(void)printf("%s %s%s%s\n", cli_leader(json),
+		    cli_field(json, "address"), *name ? " " : "", name);
 	else
 		(void)puts("none");
 }
@@ -104,9 +106,6 @@ int cli_member_change(struct cli *c)
 	    .once = true};
 	int err;
 
-	if (c->cmd->verb && strcmp(c->cmd->verb, "add") == 0 &&
-	    !call_get(&c->call, "address"))
-		return cli_misuse(c, c->cmd->name, "ADDRESS is missing");
 	cli_wait_begin(c);
 	do
 		err = cli_request(c, &settings);

@@ -79,11 +79,31 @@ static int run_clear(struct cli *c)
 		.operands = "[PREFIX]", .max_args = 1, .complete = "k",        \
 		.run = cli_ls                                                  \
 	}
-#define MEMBER(verb_, omit_, help_)                                            \
+#define MEMBER(verb_, help_)                                                   \
 	{                                                                      \
 		.op = "member", .name = "member " verb_, .help = help_,        \
-		.verb = verb_, .omit = omit_, .complete = "m",                 \
+		.verb = verb_, .omit = "address", .complete = "m",             \
 		.run = cli_member_change                                       \
+	}
+#define IMPORT(name_, help_)                                                   \
+	{                                                                      \
+		.op = "load", .name = name_, .help = help_,                    \
+		.details =                                                     \
+		    "Stores the entries below the directory PREFIX, "          \
+		    "overwriting those with the same names. A TAR of \"-\" "   \
+		    "is standard input. Symbolic links are never followed.",   \
+		.operands = "DIR|TAR [PREFIX]", .min_args = 1, .max_args = 2,  \
+		.complete = "fk", .run = cli_import                            \
+	}
+#define EXPORT(name_, help_)                                                   \
+	{                                                                      \
+		.op = "dump", .name = name_, .help = help_,                    \
+		.details =                                                     \
+		    "Copies one revision of the directory PREFIX. A TAR "      \
+		    "ends in .tar, .tar.gz, .tgz or .tar.zst, or is \"-\" "    \
+		    "for standard output. DIR must be empty or absent.",       \
+		.operands = "DIR|TAR [PREFIX]", .min_args = 1, .max_args = 2,  \
+		.complete = "fk", .run = cli_export                            \
 	}
 #define FOLLOW (CLI_BIT(CLI_FROM) | CLI_BIT(CLI_LIMIT))
 #define DATA_DIR CLI_BIT(CLI_DATA_DIR)
@@ -134,6 +154,16 @@ static const struct cli_cmd table_overrides[] = {
             "whole blob has arrived."},
     {.op = "blob_verify", .print = cli_print_flat, .run = cli_blob_verify},
 
+    {.op = "dump", .complete = "k", .run = cli_dump},
+    {.op = "load", .operands = "[FILE]", .max_args = 1, .complete = "f",
+        .run = cli_load, .help = "store a dump, or the JSON output of etcdctl",
+        .details = "Reads FILE or standard input. Existing entries with the "
+            "same keys are overwritten, and others are left alone."},
+    IMPORT("import", "store a directory or a tar archive as keys"),
+    EXPORT("export", "copy keys to a directory or a tar archive"),
+    IMPORT("blob import", "store a directory or a tar archive as blobs"),
+    EXPORT("blob export", "copy blobs to a directory or a tar archive"),
+
     {.op = "backup_new", .omit = "tenant", .opts = CLI_BIT(CLI_TENANT),
         .run = cli_backup_new,
         .details = "Prints the ID once the backup is verified. It includes "
@@ -174,10 +204,11 @@ static const struct cli_cmd table_overrides[] = {
     {.op = "cluster", .name = "member list", .print = cli_print_members,
         .help = "print only the table of members",
         .details = "An asterisk marks the node that responded."},
-    MEMBER("add", NULL, "add a node as a spare"),
-    MEMBER("promote", "address", "make a spare a standby, or a standby a voter"),
-    MEMBER("demote", "address", "make a voter a standby, or a standby a spare"),
-    MEMBER("remove", "address", "remove a member permanently"),
+    {.op = "member", .name = "member add", .verb = "add", .require = "address",
+        .run = cli_member_change, .help = "add a node as a spare"},
+    MEMBER("promote", "make a spare a standby, or a standby a voter"),
+    MEMBER("demote", "make a voter a standby, or a standby a spare"),
+    MEMBER("remove", "remove a member permanently"),
     {.op = "leader_show", .print = cli_print_leader},
     {.op = "leader_transfer", .complete = "m", .run = cli_member_change},
 

@@ -182,9 +182,10 @@ const char *call_arg_name(const struct op_arg *arg, char out[CALL_NAME_MAX])
 	return out;
 }
 
-static bool call_is_required(const struct op_arg *arg)
+static bool call_is_required(const struct call *call, const struct op_arg *arg)
 {
-	return arg->flags & ARG_REQUIRED && !arg->preset;
+	return (arg->flags & ARG_REQUIRED && !arg->preset) ||
+	       op_choice(call->require, tally_bytes_str(arg->name)) >= 0;
 }
 
 /* Return the word that stands for an option's value in help. */
@@ -208,13 +209,14 @@ void call_put_synopsis(const struct call *call, struct tally_buf *out)
 
 	for (const struct op_arg *arg = NULL;
 	     (arg = call_next_option(call, arg));)
-		if (call_is_required(arg) && !arg->group)
+		if (call_is_required(call, arg) && !arg->group)
 			tally_buf_printf(out, " %s %s",
 			    call_arg_name(arg, name), call_value_name(arg));
 	for (const struct op_arg *arg = NULL;
 	     (arg = call_next_operand(call, arg));)
-		tally_buf_printf(out, call_is_required(arg) ? " %s" : " [%s]",
-		    call_is_required(arg) && arg->choices
+		tally_buf_printf(out,
+		    call_is_required(call, arg) ? " %s" : " [%s]",
+		    call_is_required(call, arg) && arg->choices
 			? arg->choices
 			: call_arg_name(arg, name));
 }
@@ -451,7 +453,7 @@ static int call_complete(struct call *call, struct tally_errmsg *msg)
 			continue;
 		if (v->arg->preset)
 			call_put_text(call, v->arg->name, v->arg->preset);
-		else if (call_is_required(v->arg))
+		else if (call_is_required(call, v->arg))
 			return tally_fail(msg, TALLY_EINVAL, "%s is missing",
 			    call_arg_name(v->arg, name));
 	}
@@ -468,7 +470,7 @@ int call_parse_operands(struct call *call, const struct tally_bytes *words,
 		int err;
 
 		/* In "[CATEGORY] NUMBER", a number skips the keyword. */
-		if (arg->type == ARG_ENUM && !call_is_required(arg) &&
+		if (arg->type == ARG_ENUM && !call_is_required(call, arg) &&
 		    call_next_operand(call, arg) && words[at].len &&
 		    isdigit(*words[at].p) &&
 		    op_choice(arg->choices, words[at]) < 0)

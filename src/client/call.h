@@ -22,6 +22,8 @@ struct call_value;
 struct call {
 	const struct op *op;
 	const char *omit; /* arguments left out of the syntax, as "a|b" */
+	const char
+	    *require; /* optional arguments that must be given, likewise */
 	/* If document.p is set, this JSON text is sent in place of the
 	 * operation's own arguments. It is not copied. */
 	struct tally_bytes document;

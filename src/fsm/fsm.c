@@ -76,6 +76,14 @@ static int fsm_op_event(
 				      : TALLY_ENOTSUP;
 }
 
+/* Blob contents are not in the log, so they can only be changed by setting a
+ * new chunk list. */
+static bool fsm_blob_supports(const struct cmd *op)
+{
+	return cmd_has(op->type, CMD_T_BLOBS) &&
+	       !(op->type == CMD_SETATTR && op->mask & CMD_M_SIZE);
+}
+
 static int fsm_execute(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
@@ -86,6 +94,9 @@ static int fsm_execute(
 	};
 	int err = fsm_check_key(op);
 
+	/* fsm_scope does not see the steps of a transaction. */
+	if (!err && c->space == TALLY_SPACE_BLOBS && !fsm_blob_supports(op))
+		err = TALLY_ENOTSUP;
 	if (!err)
 		err = fsm_check_access(c, op);
 	if (err)
@@ -146,14 +157,6 @@ static int fsm_end_revision(struct fsm_ctx *c, const struct cmd *op)
 	c->revision = 0;
 	c->changes = 0;
 	return err;
-}
-
-/* Blob contents are not in the log, so they can only be changed by setting a
- * new chunk list. */
-static bool fsm_blob_supports(const struct cmd *op)
-{
-	return cmd_has(op->type, CMD_T_BLOBS) &&
-	       !(op->type == CMD_SETATTR && op->mask & CMD_M_SIZE);
 }
 
 static int fsm_scope(struct fsm_ctx *c, const struct cmd *op)

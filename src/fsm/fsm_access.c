@@ -134,7 +134,7 @@ static int access_check_modes(struct fsm_ctx *c, const struct cmd *op)
 			   ? access_check_name(&c->caller, &l)
 			   : 0;
 	/* MKDIR would otherwise take over an implicit directory. */
-	if (op->type == CMD_MKDIR ||
+	if ((op->type == CMD_MKDIR && !(op->flags & CMD_F_KEEP_DIR)) ||
 	    (creates && (op->flags & CMD_F_CREATE_ONLY)))
 		return TALLY_EEXIST;
 	if (cmd_has(op->type, CMD_T_READS) ||

@@ -12,9 +12,15 @@ int fsm_op_mkdir(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	struct fsm_entry cur;
 	struct entry e;
+	bool is_dir = false;
 	int err = fsm_load(c, op->key, &cur);
 
-	if (err)
+	if (!err && op->flags & CMD_F_KEEP_DIR) {
+		is_dir = cur.exists && cur.e.kind == TALLY_KIND_DIR;
+		if (!cur.exists)
+			err = fsm_has_children(c, op->key, &is_dir);
+	}
+	if (err || is_dir)
 		return err;
 	if (cur.exists)
 		return TALLY_EEXIST;

@@ -84,7 +84,9 @@ enum cmd_flags {
 	/* LOCK: queue on conflict. UNLOCK: cancel only if still queued. */
 	CMD_F_WAIT = 1 << 15,
 	CMD_F_EXCHANGE = 1 << 16, /* RENAME: swap the two entries */
-	CMD_F_KEEP_DIR = 1 << 17, /* DELETE: do not prune emptied parents */
+	/* DELETE: do not prune emptied parents. MKDIR: succeed without a change
+	 * if the directory exists. */
+	CMD_F_KEEP_DIR = 1 << 17,
 	CMD_F_ALL = (1 << 18) - 1,
 };
 

@@ -23,7 +23,7 @@ X(CMD_SETATTR, 11, "setattr", setattr,
     CMD_T_ENTRY | CMD_T_EMPTY_PATH | CMD_T_GROWS)
 X(CMD_SETXATTR, 12, "setxattr", setxattr,
     CMD_T_ENTRY | CMD_T_EMPTY_PATH | CMD_T_GROWS | CMD_T_WRITES)
-X(CMD_TXN, 13, "txn", txn, 0)
+X(CMD_TXN, 13, "txn", txn, CMD_T_BLOBS)
 X(CMD_EXPIRE, 14, "expire", expire, CMD_T_NO_TENANT)
 X(CMD_LIMITS, 15, "limits", limits, 0)
 X(CMD_COMPARE, 16, "compare", compare, CMD_T_PATH | CMD_T_IN_TXN)

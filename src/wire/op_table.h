@@ -691,6 +691,33 @@ OP(fs_topic,
         "and the first byte returned; the bytes")
 
 #undef SECTION
+#define SECTION "Bulk data"
+
+OP(dump,
+    ARG(prefix, BYTES, ARG_POSITIONAL | ARG_TARGET, "key prefix",
+        .max = TALLY_PATH_MAX)
+    ARG(only, ENUM, 0, "dump only this namespace", .choices = "keys|blobs"),
+    .routes = {V1 "dump"}, .methods = OP_GET, .role = OP_READONLY,
+    .kind = OP_LIST, .barrier = OP_BARRIER_ALL, .flags = OP_TENANT,
+    .cli = "dump",
+    .help = "print keys and blobs as JSON lines",
+    .details = "Everything is from one revision. The dump is complete only if "
+        "its last line has the type end.",
+    .result = "lines of records; see \"Dump\" in FORMAT.md")
+
+OP(load,
+    ARG(records, BYTES, ARG_BODY, "entries as in a dump, one per line",
+        .max = 16 << 20),
+    .routes = {V1 "load"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS | OP_SPACE | OP_RAW_BODY,
+    .cli = "load",
+    .help = "store a batch of entries atomically",
+    .details = "A batch has at most 128 steps: two for a file or directory, "
+        "three for another entry, and one for each extended attribute. Only "
+        "administrators can set owners and the set-ID bits of files.",
+    .result = "{revision, entries, ignored_owners}")
+
+#undef SECTION
 #define SECTION "Backups"
 
 #define BACKUP_ARG \
@@ -962,7 +989,7 @@ OP(join,
 OP_NO_ARGS(leader_show,
     .routes = {V1 "leader"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_ANY_TENANT, .cli = "leader show",
-    .help = "show the leader's ID and address",
+    .help = "show the leader's ID, address and name",
     .result = "{leader, term, self, address, name}")
 
 OP(leader_transfer,

@@ -82,9 +82,9 @@ verbatim '\{' 'curl -s "$node/stats" | jq'
 not_applicable 'watch curl -s localhost:7702/metrics | grep shards_owned' 'every node has all data'
 
 # --- emergencies
-partial 'aegiskv-cli --addr node1:7700 dump > node1-dump.json' \
-	'`iterate/prefix` returns at most 10,000 keys per request' '"value":"1"' \
-	'tally set dumped 1 && curl -sS --unix-socket "$admin" "http://tally/db/api/v1/iterate/prefix?values=1&limit=10000"'
+equivalent 'aegiskv-cli --addr node1:7700 dump > node1-dump.json' \
+	'`tally dump` prints JSON lines, which `tally load` reads' '"key":"dumped","value":"1"' \
+	'tally set dumped 1 && tally dump'
 equivalent 'curl -X POST localhost:7702/admin/rate-limit?ops_per_sec=1000' \
 	'only on the socket and the private listener' '"ok"' \
 	'curl -sS --unix-socket "$admin" -X POST "http://tally/admin/rate-limit?ops_per_sec=1000"'

@@ -362,6 +362,7 @@ test_completion() {
 	completes 'tally key create --role r' readonly
 	completes 'tally key create --role=a' admin
 	completes 'tally blob get f' 'fenced '
+	tally help member add | grep -q 'member add ID ADDRESS' || fail "ADDRESS is shown as optional"
 	completes 'tally member remove ' "$(tally leader show | cut -d ' ' -f 1)"
 	tally set 'two words' x
 	completes 'tally get two\ w' 'two\\ words '

@@ -32,6 +32,7 @@ make_leader() {
 	wait_for on 2 leader transfer "$1"
 	wait_for holds 2 ".leader_name == \"$1\""
 	[ "$(on 2 --json leader show | jq -r .name)" = "$1" ] || fail "leader show lacks the name"
+	[ "$(on 2 leader show | cut -d ' ' -f 3)" = "$1" ] || fail "leader show does not print the name"
 }
 
 test_clients_leave_a_hanging_disk() {

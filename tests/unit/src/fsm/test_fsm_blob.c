@@ -116,6 +116,21 @@ START_TEST(invalid_chunk_list_is_refused)
 }
 END_TEST
 
+START_TEST(transaction_cannot_edit_a_chunk_list)
+{
+	struct cmd txn = blob_op(CMD_TXN, ""), step = blob_op(CMD_APPEND, "b");
+	struct tally_buf steps;
+
+	ck_assert_int_eq(set("b", 5), 0);
+	tally_buf_init(&steps, CMD_ENTRY_MAX);
+	cmd_txn_begin(&steps, 0, 1, 0);
+	cmd_encode(&step, &steps);
+	txn.value = tally_buf_bytes(&steps);
+	ck_assert_int_eq(tfsm_run(&f, &txn), TALLY_ENOTSUP);
+	tally_buf_fini(&steps);
+}
+END_TEST
+
 START_TEST(symlink_has_no_chunk_list)
 {
 	struct cmd op = blob_op(CMD_SYMLINK, "link");
@@ -170,8 +185,9 @@ int main(void)
 {
 	const TTest *const tests[] = {a_blob_has_its_own_size,
 	    keys_and_blobs_are_separate, a_blob_is_named_like_a_key,
-	    invalid_chunk_list_is_refused, symlink_has_no_chunk_list,
-	    quota_counts_blob_size, a_list_is_checked};
+	    invalid_chunk_list_is_refused, transaction_cannot_edit_a_chunk_list,
+	    symlink_has_no_chunk_list, quota_counts_blob_size,
+	    a_list_is_checked};
 
 	return RUN_TESTS_WITHIN("fsm_blob", on_open, on_close, tests);
 }

@@ -1,0 +1,309 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Dumps. Each has its own read transaction, and so sees one revision however
+ * long it takes. More is read only when the client has consumed the output. */
+#include <config.h>
+
+#include "daemon/handlers/blob.h"
+
+#include <stdlib.h>
+#include <sys/param.h>
+
+#include "base/mem.h"
+#include "wire/dump.h"
+
+enum {
+	DUMPS_MAX = 8,
+	SLICE_BYTES = 192 << 10, /* of output or blob data per loop turn */
+	SLICE_ENTRIES = 2048,
+	/* An open transaction prevents the reuse of pages, so a client that
+	 * stops reading is disconnected. */
+	STALL_MS = 300000,
+};
+
+struct dumps {
+	unsigned count; /* must be first; see transfer_begin */
+	struct list all;
+};
+
+struct dump {
+	struct transfer transfer;
+	struct list node;
+	tally_msec active_ms;
+	struct tally_bytes prefix;
+	struct store_txn *txn;
+	struct query_scope scope; /* its space is the one being read */
+	bool includes_blobs;
+	struct store_iter *cursor; /* NULL at the start of a space */
+	uint64_t entries;
+	bool is_complete;
+
+	/* The blob being sent. The list is a copy, since workers read it. */
+	struct tally_buf list_bytes;
+	struct blob_list list;
+	struct tally_bytes path;
+	uint64_t offset;    /* of the next byte to send */
+	uint64_t chunk_end; /* offset at which the next chunk must be read */
+	uint8_t *chunk;
+	int chunk_err;
+};
+
+static struct dump *dump_of(struct transfer *t)
+{
+	return list_of(t, struct dump, transfer);
+}
+
+static void dump_fini(struct transfer *t)
+{
+	struct dump *d = dump_of(t);
+
+	list_del(&d->node);
+	if (d->cursor)
+		store_iter_close(d->cursor);
+	if (d->txn)
+		store_abort(d->txn);
+	blob_hold(t->request->host->parts.blob, false);
+	tally_buf_fini(&d->list_bytes);
+	free(d->chunk);
+}
+
+/* Advance to the next entry of the space, or return TALLY_ENOTFOUND. */
+static int next_entry(struct dump *d, struct entry *out)
+{
+	uint8_t buf[ENTRY_KEY_MAX];
+	const struct tally_bytes low =
+	    entry_key(buf, d->scope.space, d->scope.tenant, d->prefix);
+	struct tally_bytes key, value;
+	int err;
+
+	if (d->cursor) {
+		err = store_iter_next(d->cursor, &key, &value);
+	} else {
+		err = store_iter_open(d->txn, STORE_ENTRY, &d->cursor);
+		if (!err)
+			err = store_iter_seek(d->cursor, low, &key, &value);
+	}
+	if (err || !tally_bytes_starts(key, low))
+		return err ? err : TALLY_ENOTFOUND;
+	d->path = entry_key_path(key);
+	return entry_decode(value, out);
+}
+
+static void end_space(struct dump *d)
+{
+	store_iter_close(d->cursor);
+	d->cursor = NULL;
+	d->is_complete =
+	    d->scope.space == TALLY_SPACE_BLOBS || !d->includes_blobs;
+	d->scope.space = TALLY_SPACE_BLOBS;
+	if (d->is_complete)
+		dump_encode(&(struct dump_record){.type = DUMP_END,
+				.entries = d->entries},
+		    &d->transfer.request->out);
+}
+
+static int put_next_entry(struct dump *d)
+{
+	struct request *r = d->transfer.request;
+	struct dump_record record;
+	struct entry e;
+	int err = next_entry(d, &e);
+
+	if (err == TALLY_ENOTFOUND) {
+		end_space(d);
+		return 0;
+	}
+	if (err || !d->path.len || e.is_automatic ||
+	    entry_is_expired(&e, d->scope.now_ms))
+		return err;
+	err = query_access(
+	    d->txn, &d->scope, &r->client.caller, d->path, QUERY_READ);
+	if (err)
+		return err;
+	dump_describe(d->scope.space, d->path, &e, &record);
+	dump_encode(&record, &r->out);
+	d->entries++;
+	if (!e.is_blob)
+		return 0;
+	d->offset = d->chunk_end = 0;
+	tally_buf_reset(&d->list_bytes);
+	tally_buf_put(&d->list_bytes, e.value.p, e.value.len);
+	return d->list_bytes.err
+		   ? d->list_bytes.err
+		   : blob_list_decode(
+			 tally_buf_bytes(&d->list_bytes), &d->list);
+}
+
+/* Runs on a worker. A failure is reported in the stream, by fill. */
+static int run_load(struct blob *b, struct transfer *t)
+{
+	struct dump *d = dump_of(t);
+	const uint64_t i = d->offset / BLOB_CHUNK;
+	uint32_t len = 0;
+
+	if (!d->chunk)
+		d->chunk = tally_try_alloc(BLOB_CHUNK);
+	d->chunk_err = d->chunk
+			   ? blob_get(b, d->list.hashes + i * BLOB_HASH_LEN,
+				 d->chunk, &len)
+			   : TALLY_ENOMEM;
+	if (!d->chunk_err && len != blob_chunk_len(d->list.size, i))
+		d->chunk_err = TALLY_ECORRUPT;
+	d->chunk_end = d->offset + len;
+	return 0;
+}
+
+static bool needs_chunk(const struct dump *d)
+{
+	return d->offset < d->list.size && d->offset == d->chunk_end;
+}
+
+/* Append the next records to the request's output. */
+static int fill(struct dump *d)
+{
+	struct tally_buf *out = &d->transfer.request->out;
+	int err = d->chunk_err;
+
+	for (unsigned n = 0; !err && n < SLICE_ENTRIES; n++) {
+		const size_t len =
+		    (size_t)MIN(d->chunk_end - d->offset, SLICE_BYTES);
+
+		if (d->is_complete || needs_chunk(d) || out->len >= SLICE_BYTES)
+			break;
+		if (!len) {
+			err = put_next_entry(d);
+			continue;
+		}
+		dump_encode(
+		    &(struct dump_record){.type = DUMP_DATA,
+			.value = {d->chunk + d->offset % BLOB_CHUNK, len}},
+		    out);
+		d->offset += len;
+	}
+	return err;
+}
+
+/* The status has been sent, so a failure becomes the last record. */
+static void put_error(struct dump *d, int err)
+{
+	struct request *r = d->transfer.request;
+
+	(void)request_fail(r, err, "cannot read %s \"%.*s\": %s",
+	    d->scope.space == TALLY_SPACE_BLOBS ? "blob" : "key",
+	    (int)d->path.len, (const char *)d->path.p, tally_err_text(err));
+	dump_encode(&(struct dump_record){.type = DUMP_ERROR,
+			.value = tally_bytes_str(r->msg.text)},
+	    &r->out);
+}
+
+static void on_writable(struct http_req *req, void *arg);
+
+static int send_more(struct transfer *t)
+{
+	struct dump *d = dump_of(t);
+	struct request *r = t->request;
+	int err;
+
+	if (http_stream_queued(r->http) > SLICE_BYTES && !d->chunk_err)
+		return 0;
+	d->active_ms = tally_clock_mono_ms();
+	err = fill(d);
+	if (err)
+		put_error(d, err);
+	if (r->out.err)
+		return transfer_end(t, r->out.err);
+	if (r->out.len)
+		http_stream_send(r->http, tally_buf_bytes(&r->out));
+	else if (!needs_chunk(d)) /* every entry of the slice was skipped */
+		http_stream_on_writable(r->http, on_writable, t);
+	tally_buf_reset(&r->out);
+	if (err || d->is_complete) {
+		http_stream_end(r->http);
+		return transfer_end(t, 0);
+	}
+	if (needs_chunk(d))
+		transfer_submit(t, BLOB_READS, run_load, send_more);
+	return 0;
+}
+
+static void on_writable(struct http_req *req, void *arg)
+{
+	struct transfer *t = arg;
+
+	(void)req;
+	if (!t->is_busy)
+		(void)send_more(t);
+}
+
+int handle_dump(struct request *r, const struct dump_args *a)
+{
+	struct dumps *s = host_state(r->host, &dump_service);
+	struct dump *d = arena_alloc(&r->arena, sizeof(*d));
+	struct transfer *t = &d->transfer;
+	int err;
+
+	if (a->has_only && a->only)
+		r->space = TALLY_SPACE_BLOBS;
+	err = transfer_begin(t, r, &dump_service, DUMPS_MAX, dump_fini);
+	if (err)
+		return err;
+	list_add_tail(&s->all, &d->node);
+	tally_buf_init(&d->list_bytes, CMD_ENTRY_MAX);
+	d->active_ms = tally_clock_mono_ms();
+	d->path = d->prefix = arena_copy(&r->arena, a->prefix);
+	d->includes_blobs = !a->has_only;
+	/* Blobs that are deleted meanwhile must keep their chunks. */
+	blob_hold(r->host->parts.blob, true);
+	err = store_begin_read(r->host->opts.store, &d->txn);
+	if (!err)
+		err =
+		    query_scope(d->txn, r->space, r->client.tenant, &d->scope);
+	if (err)
+		return transfer_end(t, err);
+	d->scope.now_ms = r->view.scope.now_ms;
+	d->scope.dir_uid = r->view.scope.dir_uid;
+	d->scope.dir_gid = r->view.scope.dir_gid;
+	request_set_revision(r, store_state(d->txn)->revision);
+	t->is_sending = true;
+	http_stream_begin(
+	    r->http, 200, "application/x-ndjson", reply_headers(r), -1);
+	if (request_is_head(r)) {
+		http_stream_end(r->http);
+		return transfer_end(t, 0);
+	}
+	dump_encode(
+	    &(struct dump_record){.type = DUMP_HEADER, .revision = r->revision},
+	    &r->out);
+	http_stream_on_writable(r->http, on_writable, t);
+	return 0;
+}
+
+static void on_second(struct host *h, void *state)
+{
+	struct dumps *s = state;
+
+	(void)h;
+	list_each_safe(i, next, &s->all)
+	{
+		struct dump *d = list_of(i, struct dump, node);
+
+		if (!d->transfer.is_over &&
+		    tally_clock_mono_ms() - d->active_ms > STALL_MS)
+			(void)transfer_end(&d->transfer, TALLY_ETIMEDOUT);
+	}
+}
+
+static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+{
+	struct dumps *s = state;
+
+	(void)h;
+	(void)msg;
+	list_init(&s->all);
+	return 0;
+}
+
+const struct service dump_service = {
+    .size = sizeof(struct dumps),
+    .open = on_open,
+    .on = {[SERVICE_SECOND] = on_second},
+};

@@ -1,0 +1,258 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Stores a batch of dump records as one transaction. */
+#include <config.h>
+
+#include "daemon/handlers/blob.h"
+
+#include <inttypes.h>
+
+#include "wire/dump.h"
+
+enum { BLOB_LOADS_MAX = 16 };
+
+const struct service load_service = {.size = sizeof(unsigned)};
+
+struct load {
+	struct transfer transfer; /* used only if there are blobs */
+	struct tally_buf steps;
+	unsigned n_steps;
+	unsigned cost; /* sum of dump_load_cost */
+	unsigned entries;
+	struct blob_list lists[CMD_TXN_MAX];
+	unsigned n_lists;
+	bool ignored_owners;
+};
+
+static void add_step(struct load *l, const struct cmd *cmd)
+{
+	cmd_encode(cmd, &l->steps);
+	l->n_steps++;
+}
+
+/* Build the value of a blob from the chunks that the client has uploaded. */
+static int put_chunk_list(struct request *r, struct load *l,
+    const struct dump_record *record, struct tally_buf *out)
+{
+	const uint64_t size_max = r->host->opts.conf->max_blob_size;
+	struct blob_list *list = &l->lists[l->n_lists++];
+
+	if (record->size > size_max)
+		return request_fail(r, TALLY_ETOOBIG,
+		    "the blob exceeds max_blob_size (%" PRIu64 ")", size_max);
+	if (record->chunks.len != blob_chunks(record->size) * BLOB_HASH_LEN)
+		return request_fail(r, TALLY_EINVAL,
+		    "\"chunks\" must have one %d-byte hash for each 4 MiB of "
+		    "\"size\"",
+		    BLOB_HASH_LEN);
+	*list = (struct blob_list){.size = record->size,
+	    .n = (uint32_t)blob_chunks(record->size),
+	    .hashes = arena_copy(&r->arena, record->chunks).p};
+	blob_list_encode(list, out);
+	return out->err;
+}
+
+/* Add the commands that create the entry; cmd has its path, owner and mode. */
+static int add_creation(struct request *r, struct load *l,
+    const struct dump_record *record, struct cmd cmd)
+{
+	struct tally_buf list;
+	int err = 0;
+
+	tally_buf_init(&list, CMD_ENTRY_MAX);
+	cmd.value = record->value;
+	if (record->kind == TALLY_KIND_FILE) {
+		cmd.type = CMD_SET;
+		cmd.ttl_ms = record->ttl_ms;
+	} else if (record->kind == TALLY_KIND_DIR) {
+		cmd.type = CMD_MKDIR;
+		cmd.flags = CMD_F_KEEP_DIR;
+	} else {
+		add_step(l, &(struct cmd){.type = CMD_DELETE,
+				.flags = CMD_F_KEEP_DIR,
+				.key = cmd.key});
+		cmd.type = CMD_SYMLINK;
+		if (record->kind != TALLY_KIND_SYMLINK) {
+			cmd.type = CMD_MKNOD;
+			cmd.kind = record->kind;
+			cmd.rdev = record->rdev;
+		}
+	}
+	if (dump_is_blob(record)) {
+		err = put_chunk_list(r, l, record, &list);
+		cmd.value = tally_buf_bytes(&list);
+	}
+	add_step(l, &cmd);
+	tally_buf_fini(&list);
+	return err;
+}
+
+static void add_attributes(
+    struct load *l, const struct dump_record *record, struct cmd cmd)
+{
+	struct cmd xattr = {.type = CMD_SETXATTR, .key = cmd.key};
+	uint8_t atime[sizeof(uint64_t)];
+
+	for (size_t at = 0;
+	     entry_xattr_next(record->xattrs, &at, &xattr.key2, &xattr.value);)
+		add_step(l, &xattr);
+	cmd.type = CMD_SETATTR;
+	cmd.mtime_ns = record->mtime_ns;
+	if (record->has & DUMP_HAS_MODE && record->kind != TALLY_KIND_SYMLINK)
+		cmd.mask |= CMD_M_MODE;
+	if (record->has & DUMP_HAS_UID)
+		cmd.mask |= CMD_M_UID;
+	if (record->has & DUMP_HAS_GID)
+		cmd.mask |= CMD_M_GID;
+	if (record->has & DUMP_HAS_MTIME)
+		cmd.mask |= CMD_M_MTIME;
+	put_le64(atime, (uint64_t)record->atime_ns);
+	if (record->has & DUMP_HAS_ATIME)
+		cmd.value = tally_bytes(atime, sizeof(atime));
+	if (cmd.mask || cmd.value.len)
+		add_step(l, &cmd);
+}
+
+static int check_record(struct request *r, const struct dump_record *record)
+{
+	const size_t value_max = r->host->opts.conf->max_value_size;
+
+	if (record->type != DUMP_ENTRY || record->space != r->space)
+		return request_fail(r, TALLY_EINVAL,
+		    "every record must be an entry of the request's \"space\"");
+	/* A retry must produce the same commands, so no clock is read here. */
+	if (record->expires_at_ms)
+		return request_fail(r, TALLY_EINVAL,
+		    "give \"ttl_ms\" instead of \"expires_at_ms\"");
+	if (record->kind == TALLY_KIND_FILE && record->value.len > value_max)
+		return request_fail(r, TALLY_ETOOBIG,
+		    "the value exceeds max_value_size (%zu); store it as a "
+		    "blob",
+		    value_max);
+	if (tally_kind_is_device(record->kind) &&
+	    r->client.caller.flags &
+		(CMD_CALLER_UNPRIVILEGED | CMD_CALLER_OWNS_STORE))
+		return request_fail(
+		    r, TALLY_EPERM, "only root may create a device node");
+	return request_check_prefix(r, record->key);
+}
+
+static int add_record(
+    struct request *r, struct load *l, struct dump_record *record)
+{
+	const struct client *c = &r->client;
+	struct cmd cmd = {.key = record->key,
+	    .max_size = r->host->opts.conf->max_value_size,
+	    .mode = record->kind == TALLY_KIND_DIR ? DEFAULT_DIR_MODE
+						   : DEFAULT_FILE_MODE};
+	int err = check_record(r, record);
+
+	if (err)
+		return err;
+	l->cost += dump_load_cost(record);
+	if (l->cost > CMD_TXN_MAX)
+		return request_fail(r, TALLY_ETOOBIG,
+		    "too many entries or extended attributes for one "
+		    "transaction of %d steps",
+		    CMD_TXN_MAX);
+	if (c->caller.flags & CMD_CALLER_UNPRIVILEGED) {
+		l->ignored_owners |=
+		    (record->has & DUMP_HAS_UID && record->uid != c->uid) ||
+		    (record->has & DUMP_HAS_GID && record->gid != c->gid);
+		record->has &= ~(unsigned)DUMP_HAS_OWNER;
+		/* Set-ID bits must not pass to a different owner. */
+		if (record->kind == TALLY_KIND_FILE)
+			record->mode &= 01777;
+	}
+	cmd.uid = record->has & DUMP_HAS_UID ? (uint32_t)record->uid : c->uid;
+	cmd.gid = record->has & DUMP_HAS_GID ? (uint32_t)record->gid : c->gid;
+	if (record->has & DUMP_HAS_MODE)
+		cmd.mode = (uint32_t)record->mode;
+	err = add_creation(r, l, record, cmd);
+	add_attributes(l, record, cmd);
+	l->entries++;
+	return err ? err : l->steps.err;
+}
+
+static int on_stored(struct request *r, const struct cmd_result *result)
+{
+	const struct load *l = r->context;
+
+	tally_buf_printf(&r->out,
+	    "{\"revision\":%" PRIu64 ",\"entries\":%u,\"ignored_owners\":%s}",
+	    result->revision, l->entries, l->ignored_owners ? "true" : "false");
+	return reply_json(r);
+}
+
+static int propose_steps(struct request *r)
+{
+	const struct load *l = r->context;
+	struct cmd cmd = {.type = CMD_TXN};
+	struct tally_buf txn;
+	int err;
+
+	tally_buf_init(&txn, CMD_ENTRY_MAX);
+	cmd_txn_begin(&txn, 0, l->n_steps, 0);
+	tally_buf_put(&txn, l->steps.p, l->steps.len);
+	cmd.value = tally_buf_bytes(&txn);
+	err = txn.err ? txn.err : propose(r, &cmd, on_stored);
+	tally_buf_fini(&txn);
+	return err;
+}
+
+/* Runs on a worker. */
+static int run_ensure_quorum(struct blob *b, struct transfer *t)
+{
+	const struct load *l = list_of(t, struct load, transfer);
+	int err = 0;
+
+	for (unsigned i = 0; !err && i < l->n_lists; i++)
+		err = blob_ensure_quorum(b, &l->lists[i]);
+	return err;
+}
+
+static int on_quorum(struct transfer *t)
+{
+	return transfer_end(t, propose_steps(t->request));
+}
+
+static void on_transfer_end(struct transfer *t)
+{
+	(void)t; /* the steps are freed with the request */
+}
+
+static void on_free(struct request *r)
+{
+	struct load *l = r->context;
+
+	tally_buf_fini(&l->steps);
+}
+
+int handle_load(struct request *r, const struct load_args *a)
+{
+	struct load *l = arena_alloc(&r->arena, sizeof(*l));
+	struct tally_bytes rest = a->records;
+	struct dump_decoder decoder;
+	struct dump_record record;
+	int err = 0;
+
+	tally_buf_init(&l->steps, CMD_ENTRY_MAX);
+	r->context = l;
+	r->on_free = on_free;
+	dump_decoder_init(&decoder);
+	while (!err && rest.len) {
+		err = dump_decode(
+		    &decoder, tally_bytes_cut(&rest, '\n'), &record, &r->msg);
+		err = err ? TALLY_EINVAL : add_record(r, l, &record);
+	}
+	dump_decoder_fini(&decoder);
+	if (!err && !l->entries)
+		err = request_fail(r, TALLY_EINVAL, "the body has no records");
+	if (err || !l->n_lists)
+		return err ? err : propose_steps(r);
+	err = transfer_begin(
+	    &l->transfer, r, &load_service, BLOB_LOADS_MAX, on_transfer_end);
+	if (!err)
+		transfer_submit(
+		    &l->transfer, BLOB_WRITES, run_ensure_quorum, on_quorum);
+	return err;
+}

@@ -1,0 +1,233 @@
+// SPDX-License-Identifier: Apache-2.0
+/* `tally dump` and `tally load`, and helpers for all bulk transfers. */
+#include <config.h>
+
+#include "cli/bulk.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+
+enum {
+	PROGRESS_MS = 200,
+	DUMP_IDLE_MS = 60000, /* a chunk may have to be fetched from a peer */
+};
+
+void bulk_progress_show(const struct cli *c, struct bulk_progress *p)
+{
+	const tally_msec now_ms = tally_clock_mono_ms();
+
+	if (now_ms < p->next_ms)
+		return;
+	p->next_ms = now_ms + PROGRESS_MS;
+	p->is_shown = !c->given[CLI_JSON] && isatty(STDERR_FILENO);
+	/* The cursor returns to the start, for an error to overwrite. */
+	if (p->is_shown)
+		(void)fprintf(stderr,
+		    "%s: %" PRIu64 " entries, %.1f MiB\033[K\r", c->cmd->name,
+		    p->entries, (double)p->bytes / (1 << 20));
+}
+
+void bulk_progress_clear(struct bulk_progress *p)
+{
+	if (p->is_shown)
+		(void)fputs("\033[K", stderr);
+	p->is_shown = false;
+}
+
+enum tally_space bulk_space(const struct cli *c)
+{
+	return cli_subcommand(c->cmd, "blob") ? TALLY_SPACE_BLOBS
+					      : TALLY_SPACE_KEYS;
+}
+
+char *bulk_directory(const struct cli *c)
+{
+	const char *prefix = c->n_args > 1 ? c->args[1] : "";
+	struct tally_bytes path = tally_bytes_str(prefix);
+	struct tally_errmsg msg;
+
+	if (!path.len)
+		return tally_strdup("");
+	path.len -= path.p[path.len - 1] == '/';
+	if (!dump_check_key(path, &msg))
+		return tally_format("%.*s/", (int)path.len, prefix);
+	(void)cli_misuse(c, prefix, msg.text);
+	return NULL;
+}
+
+/* Replace control characters, so that input cannot drive the terminal. */
+static char *printable(struct tally_bytes text)
+{
+	char *copy =
+	    tally_memdup(text.len ? text.p : (const uint8_t *)"", text.len);
+
+	for (size_t i = 0; i < text.len; i++)
+		if (text.p[i] < ' ' || text.p[i] == 0x7f)
+			copy[i] = '?';
+	return copy;
+}
+
+int bulk_fail(
+    const struct cli *c, struct tally_bytes name, int err, const char *text)
+{
+	char *what, *why = printable(tally_bytes_str(text));
+	int status;
+
+	name.len =
+	    name.len < 2 * TALLY_PATH_MAX ? name.len : 2 * TALLY_PATH_MAX;
+	what = printable(name);
+	if (c->given[CLI_JSON]) { /* that form has no separate subject */
+		char *both = tally_format("%s: %s", what, why);
+
+		free(why);
+		why = both;
+	}
+	status = cli_fail(c, what, err, why);
+	free(what);
+	free(why);
+	return status;
+}
+
+/* --- dump */
+
+struct fetch {
+	struct cli *cli;
+	bulk_record_fn on_record;
+	void *arg;
+	int status; /* of on_record */
+	struct tally_buf line;
+	struct dump_decoder decoder;
+	struct dump_sequence sequence;
+	struct bulk_progress progress;
+	bool shows_progress;
+	struct tally_errmsg msg;
+};
+
+static int fetch_line(struct fetch *f)
+{
+	const struct tally_bytes text = tally_buf_bytes(&f->line);
+	struct dump_record record;
+	int err = f->line.err;
+
+	if (!err)
+		err = dump_decode(&f->decoder, text, &record, &f->msg);
+	if (!err)
+		err = dump_sequence_add(&f->sequence, &record, &f->msg);
+	if (err)
+		return err;
+	f->progress.entries += record.type == DUMP_ENTRY;
+	f->progress.bytes += record.value.len;
+	f->status = f->on_record(&record, text, f->arg);
+	tally_buf_reset(&f->line);
+	return f->status ? TALLY_EINTR : 0;
+}
+
+static int on_part(struct tally_bytes part, void *arg)
+{
+	struct fetch *f = arg;
+	int err = 0;
+
+	while (!err && part.len && tally_buf_line(&f->line, &part))
+		err = fetch_line(f);
+	if (f->shows_progress)
+		bulk_progress_show(f->cli, &f->progress);
+	return err;
+}
+
+int bulk_fetch(struct cli *c, bulk_record_fn on_record, void *arg)
+{
+	struct fetch f = {.cli = c, .on_record = on_record, .arg = arg};
+	struct tally_request request = {
+	    .deadline_ms = c->given[CLI_TIMEOUT] ? 0 : DUMP_IDLE_MS};
+	int err = call_encode(&c->call, &request, &f.msg);
+
+	/* A dump that is printed on the terminal is its own progress. */
+	f.shows_progress = c->cmd->run != cli_dump || !isatty(STDOUT_FILENO);
+	tally_buf_init(&f.line, DUMP_RECORD_MAX);
+	dump_decoder_init(&f.decoder);
+	if (!err)
+		err = tally_stream(c->t, &request, on_part, &f, &c->response);
+	if (!err && dump_sequence_end(&f.sequence, &f.msg))
+		err = TALLY_ECONN;
+	bulk_progress_clear(&f.progress);
+	if (err == TALLY_ECONN && f.sequence.records)
+		(void)tally_fail(&f.msg, err,
+		    "the connection was closed after %" PRIu64
+		    " entries, so the output is incomplete; start again",
+		    f.progress.entries);
+	if (err && !f.status)
+		f.status = bulk_fail(c, tally_bytes_str(c->cmd->name), err,
+		    *f.msg.text ? f.msg.text : c->response.error.text);
+	dump_decoder_fini(&f.decoder);
+	tally_buf_fini(&f.line);
+	return f.status;
+}
+
+static int print_record(
+    const struct dump_record *r, struct tally_bytes text, void *arg)
+{
+	(void)r;
+	(void)arg;
+	(void)fwrite(text.p, 1, text.len, stdout);
+	(void)putchar('\n');
+	return ferror(stdout) ? CLI_REFUSED : CLI_DONE; /* cli_run reports it */
+}
+
+int cli_dump(struct cli *c)
+{
+	return bulk_fetch(c, print_record, NULL);
+}
+
+/* --- load */
+
+struct input {
+	const char *name;
+	FILE *file;
+	off_t start; /* negative if the file cannot be read twice */
+	uint64_t leases;
+};
+
+static int read_input(struct cli *c, struct loader *l, void *arg)
+{
+	struct input *in = arg;
+	struct tally_errmsg msg;
+	int result;
+
+	if (in->start >= 0 && fseeko(in->file, in->start, SEEK_SET))
+		return cli_fail(c, in->name, TALLY_EIO, strerror(errno));
+	result = dump_read(in->file, loader_add, l, &in->leases, &msg);
+	return result < 0
+		   ? bulk_fail(c, tally_bytes_str(in->name), result, msg.text)
+		   : result;
+}
+
+int cli_load(struct cli *c)
+{
+	const bool is_stdin = !c->n_args || strcmp(c->args[0], "-") == 0;
+	struct input in = {.name = is_stdin ? "standard input" : c->args[0],
+	    .file = is_stdin ? stdin : fopen(c->args[0], "re"),
+	    .start = -1};
+	struct stat st;
+	int status;
+
+	if (!in.file)
+		return cli_fail(
+		    c, in.name, tally_err_from_errno(errno), strerror(errno));
+	if (fstat(fileno(in.file), &st) == 0 && S_ISREG(st.st_mode))
+		in.start = ftello(in.file);
+	status = loader_run(c, read_input, &in, in.start >= 0);
+	if (!status && in.leases)
+		(void)fprintf(stderr,
+		    "tally: warning: etcd keys with a lease (%" PRIu64
+		    ") were stored without an expiry time\n",
+		    in.leases);
+	if (!is_stdin)
+		(void)fclose(in.file);
+	return status;
+}

@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Reads a dump, or the output of `etcdctl get -w json`, in bounded memory.
+ */
+#ifndef TALLY_CLI_DUMP_READER_H
+#define TALLY_CLI_DUMP_READER_H
+
+#include <stdio.h>
+
+#include "wire/dump.h"
+
+/* Checks the order of records. Zero it before the first one. */
+struct dump_sequence {
+	uint64_t records;
+	uint64_t entries;
+	uint64_t blob_left; /* bytes that data records have yet to supply */
+	bool is_open;       /* after a header and before its end record */
+};
+
+/* Account for the next record. A DUMP_ERROR record gives TALLY_EIO, and one
+ * that is out of place TALLY_EINVAL. */
+int dump_sequence_add(struct dump_sequence *s, const struct dump_record *r,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Fail with TALLY_EINVAL if the input may not end here. */
+int dump_sequence_end(
+    const struct dump_sequence *s, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* Receives an entry with a valid key or, after a blob, data records that add up
+ * to its size. r is valid during the call. Returns nonzero to stop. */
+typedef int (*dump_record_fn)(const struct dump_record *r, void *arg);
+
+/* Read all of in. Returns 0, the nonzero result of on_record, or a negative
+ * code with msg, which names the line. *out_leases receives the number of etcd
+ * keys whose lease was dropped. */
+int dump_read(FILE *in, dump_record_fn on_record, void *arg,
+    uint64_t *out_leases, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+#endif

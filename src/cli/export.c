@@ -1,0 +1,256 @@
+// SPDX-License-Identifier: Apache-2.0
+/* `tally export`: converts a dump into a tar archive or a directory tree. */
+#include <config.h>
+
+#include "cli/bulk.h"
+
+#include <archive.h>
+#include <archive_entry.h>
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <locale.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+
+struct export_job {
+	struct cli *cli;
+	const char *path;
+	char *prefix;
+	char *part; /* temporary name of an archive file */
+	int fd;     /* of that file, or -1 */
+	bool is_directory;
+	struct archive *archive;
+	struct archive_entry *entry;
+	uint64_t entries;
+};
+
+static int fail_system(const struct export_job *x)
+{
+	return cli_fail(
+	    x->cli, x->path, tally_err_from_errno(errno), strerror(errno));
+}
+
+static int fail_archive(const struct export_job *x, struct tally_bytes name)
+{
+	const char *text = archive_error_string(x->archive);
+	const int sys = archive_errno(x->archive);
+	char *why = tally_format("%s%s%s", text ? text : "cannot be written",
+	    sys > 0 ? ": " : "", sys > 0 ? strerror(sys) : "");
+	const int status = bulk_fail(
+	    x->cli, name.len ? name : tally_bytes_str(x->path), TALLY_EIO, why);
+
+	free(why);
+	return status;
+}
+
+/* --- Entries */
+
+static void set_time(struct archive_entry *e, int64_t ns)
+{
+	const int64_t seconds = ns / NS_PER_S - (ns % NS_PER_S < 0);
+
+	archive_entry_set_mtime(
+	    e, (time_t)seconds, (long)((ns % NS_PER_S + NS_PER_S) % NS_PER_S));
+}
+
+static void describe(const struct export_job *x, const struct dump_record *r)
+{
+	static const unsigned types[] = {[TALLY_KIND_FILE] = AE_IFREG,
+	    [TALLY_KIND_DIR] = AE_IFDIR,
+	    [TALLY_KIND_SYMLINK] = AE_IFLNK,
+	    [TALLY_KIND_FIFO] = AE_IFIFO};
+	struct archive_entry *e = archive_entry_clear(x->entry);
+	const size_t skip = strlen(x->prefix);
+	char *text = tally_memdup(r->key.p + skip, r->key.len - skip);
+	struct tally_bytes name, value;
+
+	archive_entry_copy_pathname(e, text);
+	free(text);
+	archive_entry_set_filetype(e, types[r->kind]);
+	archive_entry_set_perm(e, (mode_t)r->mode);
+	archive_entry_set_uid(e, (la_int64_t)r->uid);
+	archive_entry_set_gid(e, (la_int64_t)r->gid);
+	set_time(e, r->mtime_ns);
+	if (r->kind == TALLY_KIND_FILE)
+		archive_entry_set_size(e, (la_int64_t)(r->size + r->value.len));
+	if (r->kind == TALLY_KIND_SYMLINK) {
+		text = tally_memdup(r->value.p, r->value.len);
+		archive_entry_copy_symlink(e, text);
+		free(text);
+	}
+	for (size_t at = 0; entry_xattr_next(r->xattrs, &at, &name, &value);) {
+		text = tally_memdup(name.p, name.len);
+		archive_entry_xattr_add_entry(e, text, value.p, value.len);
+		free(text);
+	}
+}
+
+static int write_header(struct export_job *x, const struct dump_record *r)
+{
+	int rc;
+
+	if (r->key.len <= strlen(x->prefix))
+		return bulk_fail(x->cli, r->key, TALLY_EIO,
+		    "the daemon sent a key outside the prefix");
+	if (r->kind > TALLY_KIND_FIFO) {
+		(void)bulk_fail(x->cli, r->key, TALLY_ENOTSUP,
+		    "skipped, because sockets and devices are not exported");
+		return CLI_DONE;
+	}
+	if (archive_write_finish_entry(x->archive) != ARCHIVE_OK)
+		return fail_archive(x, tally_bytes(NULL, 0));
+	describe(x, r);
+	rc = archive_write_header(x->archive, x->entry);
+	/* A name that is not UTF-8 is archived unchanged, with a warning. */
+	return rc == ARCHIVE_OK || (rc == ARCHIVE_WARN && !x->is_directory)
+		   ? CLI_DONE
+		   : fail_archive(x, r->key);
+}
+
+/* --- Destinations */
+
+static bool ends_with(const char *text, const char *suffix)
+{
+	const size_t len = strlen(text), n = strlen(suffix);
+
+	return len >= n && strcmp(text + len - n, suffix) == 0;
+}
+
+/* Make the destination the working directory. It must be empty, so nothing in
+ * it can be overwritten or redirect a write. */
+static int open_directory(struct export_job *x)
+{
+	const struct dirent *d;
+	unsigned names = 0;
+	DIR *dir;
+
+	if ((mkdir(x->path, 0777) && errno != EEXIST) || chdir(x->path) ||
+	    !(dir = opendir(".")))
+		return fail_system(x);
+	while ((d = readdir(dir)))
+		names += strcmp(d->d_name, ".") && strcmp(d->d_name, "..");
+	(void)closedir(dir);
+	if (names)
+		return cli_fail(x->cli, x->path, TALLY_ENOTEMPTY,
+		    "the directory is not empty; export to a new one");
+	x->is_directory = true;
+	x->archive = archive_write_disk_new();
+	tally_assert(x->archive);
+	(void)archive_write_disk_set_options(x->archive,
+	    ARCHIVE_EXTRACT_PERM | ARCHIVE_EXTRACT_TIME |
+		ARCHIVE_EXTRACT_XATTR | ARCHIVE_EXTRACT_SECURE_SYMLINKS |
+		ARCHIVE_EXTRACT_SECURE_NODOTDOT |
+		ARCHIVE_EXTRACT_SECURE_NOABSOLUTEPATHS |
+		(geteuid() ? 0 : ARCHIVE_EXTRACT_OWNER));
+	return CLI_DONE;
+}
+
+static int open_output(struct export_job *x)
+{
+	const bool is_stdout = strcmp(x->path, "-") == 0;
+	const bool is_gzip =
+	    ends_with(x->path, ".tar.gz") || ends_with(x->path, ".tgz");
+	const bool is_zstd = ends_with(x->path, ".tar.zst");
+
+	if (!is_stdout && !is_gzip && !is_zstd && !ends_with(x->path, ".tar"))
+		return open_directory(x);
+	if (is_stdout && isatty(STDOUT_FILENO))
+		return cli_misuse(
+		    x->cli, "-", "refusing to write an archive to a terminal");
+	if (!is_stdout) {
+		x->part = tally_format("%s.XXXXXX", x->path);
+		x->fd = mkostemp(x->part, O_CLOEXEC);
+		if (x->fd < 0)
+			return fail_system(x);
+	}
+	/* The names in a pax header are UTF-8. */
+	(void)setlocale(LC_CTYPE, "C.UTF-8");
+	x->archive = archive_write_new();
+	tally_assert(x->archive);
+	if (archive_write_set_format_pax(x->archive) ||
+	    archive_write_set_format_option(
+		x->archive, "pax", "xattrheader", "SCHILY") ||
+	    (is_gzip && archive_write_add_filter_gzip(x->archive)) ||
+	    (is_zstd && archive_write_add_filter_zstd(x->archive)) ||
+	    archive_write_set_bytes_in_last_block(x->archive, 1) ||
+	    archive_write_open_fd(
+		x->archive, is_stdout ? STDOUT_FILENO : x->fd))
+		return fail_archive(x, tally_bytes(NULL, 0));
+	return CLI_DONE;
+}
+
+/* Complete the output. After a failure, an archive file is removed. */
+static int close_output(struct export_job *x, int status)
+{
+	if (!status && (archive_write_finish_entry(x->archive) != ARCHIVE_OK ||
+			   archive_write_close(x->archive) != ARCHIVE_OK))
+		status = fail_archive(x, tally_bytes(NULL, 0));
+	if (status && x->is_directory)
+		(void)cli_fail(
+		    x->cli, x->path, TALLY_EIO, "the export is incomplete");
+	else if (status && x->archive) /* omit the end-of-archive marker */
+		(void)archive_write_fail(x->archive);
+	(void)archive_write_free(x->archive);
+	if (x->fd < 0)
+		return status;
+	if (!status && (fsync(x->fd) || rename(x->part, x->path)))
+		status = fail_system(x);
+	if (status)
+		(void)unlink(x->part);
+	(void)close(x->fd);
+	return status;
+}
+
+static int on_record(
+    const struct dump_record *r, struct tally_bytes text, void *arg)
+{
+	struct export_job *x = arg;
+	int status = CLI_DONE;
+
+	(void)text;
+	/* Opening a directory changes the working directory, so it waits until
+	 * the socket, whose path may be relative, has been connected. */
+	if (r->type == DUMP_HEADER)
+		return open_output(x);
+	if (r->type == DUMP_ENTRY) {
+		x->entries++;
+		status = write_header(x, r);
+	}
+	if (status || !r->value.len || r->kind == TALLY_KIND_SYMLINK)
+		return status;
+	return archive_write_data(x->archive, r->value.p, r->value.len) ==
+		       (la_ssize_t)r->value.len
+		   ? CLI_DONE
+		   : fail_archive(x, r->key);
+}
+
+int cli_export(struct cli *c)
+{
+	struct export_job x = {.cli = c,
+	    .path = c->args[0],
+	    .prefix = bulk_directory(c),
+	    .fd = -1};
+	int status;
+
+	if (!x.prefix)
+		return CLI_USAGE;
+	x.entry = archive_entry_new();
+	tally_assert(x.entry);
+	call_put_text(&c->call, "prefix", x.prefix);
+	call_put_text(&c->call, "only",
+	    bulk_space(c) == TALLY_SPACE_BLOBS ? "blobs" : "keys");
+	status = bulk_fetch(c, on_record, &x);
+	if (!status && !x.entries && *x.prefix)
+		status = cli_fail(c, c->args[1], TALLY_ENOTFOUND,
+		    "there are no entries below this directory");
+	status = close_output(&x, status);
+	archive_entry_free(x.entry);
+	free(x.part);
+	free(x.prefix);
+	return status;
+}

@@ -1,0 +1,320 @@
+// SPDX-License-Identifier: Apache-2.0
+/* `tally import`. libarchive reads both directories and tar archives.
+ *
+ * The input is untrusted. Names are validated as keys, so none can leave the
+ * prefix, and the store never resolves symbolic links, so no entry can be
+ * written through one. */
+#include <config.h>
+
+#include "cli/bulk.h"
+
+#include <archive.h>
+#include <archive_entry.h>
+#include <errno.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+
+enum { READ_BYTES = 64 << 10 };
+
+struct import {
+	struct cli *cli;
+	struct loader *loader;
+	const char *path; /* NULL: standard input */
+	bool is_directory;
+	char *top; /* "DIR/.", with which every name in a directory starts */
+	char *prefix;
+	struct archive *archive;
+	struct tally_bytes name; /* of the current member, as in the input */
+	struct tally_buf key, value, xattrs;
+	uint8_t block[READ_BYTES];
+};
+
+static int refuse(const struct import *im, const char *text)
+{
+	return bulk_fail(im->cli, im->name, TALLY_EINVAL, text);
+}
+
+static int fail_archive(const struct import *im)
+{
+	const char *text = archive_error_string(im->archive);
+	const int sys = archive_errno(im->archive);
+	char *why = tally_format("%s%s%s", text ? text : "cannot be read",
+	    sys > 0 && sys != EILSEQ ? ": " : "",
+	    sys > 0 && sys != EILSEQ ? strerror(sys) : "");
+	const int status = bulk_fail(im->cli, im->name, TALLY_EIO, why);
+
+	free(why);
+	return status;
+}
+
+/* Build the key of the current member. */
+static int take_key(struct import *im)
+{
+	struct tally_bytes rest = im->name;
+	struct tally_errmsg msg;
+
+	if (im->is_directory &&
+	    tally_bytes_starts(rest, tally_bytes_str(im->top)))
+		rest = tally_bytes(
+		    rest.p + strlen(im->top), rest.len - strlen(im->top));
+	else if (rest.len && *rest.p == '/')
+		return refuse(im, "the archive contains an absolute name");
+	tally_buf_reset(&im->key);
+	tally_buf_str(&im->key, im->prefix);
+	while (rest.len) {
+		const struct tally_bytes part = tally_bytes_cut(&rest, '/');
+
+		if (!part.len || tally_bytes_eq(part, tally_bytes_str(".")))
+			continue;
+		tally_buf_put(&im->key, part.p, part.len);
+		tally_buf_u8(&im->key, '/');
+	}
+	if (im->key.err)
+		return refuse(im, tally_err_text(im->key.err));
+	im->key.len -= im->key.len > 0;
+	return im->key.len && dump_check_key(tally_buf_bytes(&im->key), &msg)
+		   ? refuse(im, msg.text)
+		   : CLI_DONE;
+}
+
+static int take_xattrs(struct import *im, struct archive_entry *e)
+{
+	const char *name;
+	const void *value;
+	size_t len;
+
+	tally_buf_reset(&im->xattrs);
+	(void)archive_entry_xattr_reset(e);
+	while (archive_entry_xattr_next(e, &name, &value, &len) == ARCHIVE_OK) {
+		struct tally_buf block;
+		int err;
+
+		if (!dump_has_xattr(tally_bytes_str(name)))
+			continue;
+		tally_buf_init(&block, SIZE_MAX);
+		err = entry_xattr_set(tally_buf_bytes(&im->xattrs),
+		    tally_bytes_str(name), tally_bytes(len ? value : "", len),
+		    &block);
+		tally_buf_fini(&im->xattrs);
+		im->xattrs = block;
+		if (err)
+			return refuse(
+			    im, "its extended attributes are too large");
+	}
+	return CLI_DONE;
+}
+
+static int take_type(
+    struct import *im, struct archive_entry *e, struct dump_record *r)
+{
+	const char *target = archive_entry_symlink(e);
+
+	if (archive_entry_hardlink(e))
+		return refuse(im, "hard links are not supported; create the "
+				  "archive with tar --hard-dereference");
+	switch (archive_entry_filetype(e)) {
+	case AE_IFREG:
+		r->kind = TALLY_KIND_FILE;
+		r->mode &= ~(uint64_t)(S_ISUID | S_ISGID);
+		return CLI_DONE;
+	case AE_IFDIR:
+		r->kind = TALLY_KIND_DIR;
+		return CLI_DONE;
+	case AE_IFLNK:
+		r->kind = TALLY_KIND_SYMLINK;
+		r->value = tally_bytes_str(target ? target : "");
+		return r->value.len && r->value.len < PATH_MAX
+			   ? CLI_DONE
+			   : refuse(im, "the link target is empty or too long");
+	case AE_IFIFO:
+		r->kind = TALLY_KIND_FIFO;
+		return CLI_DONE;
+	case AE_IFSOCK:
+		r->kind = TALLY_KIND_SOCKET;
+		return CLI_DONE;
+	default:
+		return refuse(im, "device nodes are not imported");
+	}
+}
+
+static int take_attributes(
+    struct import *im, struct archive_entry *e, struct dump_record *r)
+{
+	r->has = DUMP_HAS_MODE | DUMP_HAS_MTIME;
+	if (__builtin_mul_overflow(
+		archive_entry_mtime(e), NS_PER_S, &r->mtime_ns) ||
+	    __builtin_add_overflow(
+		r->mtime_ns, archive_entry_mtime_nsec(e), &r->mtime_ns))
+		return refuse(im, "its modification time is out of range");
+	if (geteuid()) /* as in tar(1), only root restores owners */
+		return CLI_DONE;
+	r->has |= DUMP_HAS_OWNER;
+	r->uid = (uint64_t)archive_entry_uid(e);
+	r->gid = (uint64_t)archive_entry_gid(e);
+	return r->uid < UINT32_MAX && r->gid < UINT32_MAX
+		   ? CLI_DONE
+		   : refuse(im, "its owner or group is out of range");
+}
+
+/* Read size bytes, into im->value for a key and into the loader for a blob. */
+static int read_contents(struct import *im, uint64_t size, bool is_blob)
+{
+	int status = CLI_DONE;
+
+	tally_buf_reset(&im->value);
+	while (!status && size) {
+		const la_ssize_t n = archive_read_data(im->archive, im->block,
+		    size < READ_BYTES ? (size_t)size : READ_BYTES);
+
+		if (n <= 0)
+			return n ? fail_archive(im)
+				 : refuse(im, "the file is truncated");
+		size -= (uint64_t)n;
+		if (is_blob)
+			status =
+			    loader_add(&(struct dump_record){.type = DUMP_DATA,
+					   .value = {im->block, (size_t)n}},
+				im->loader);
+		else
+			tally_buf_put(&im->value, im->block, (size_t)n);
+	}
+	return im->value.err ? refuse(im, tally_err_text(im->value.err))
+			     : status;
+}
+
+static int add_file(struct import *im, struct dump_record *r, uint64_t size)
+{
+	const bool is_blob = dump_is_blob(r);
+	int status;
+
+	if (size > (is_blob ? BLOB_SIZE_MAX : TALLY_VALUE_HARD_MAX))
+		return refuse(im, is_blob ? "the file is too large for a blob"
+					  : "the file is too large for a key; "
+					    "use `tally blob import`");
+	r->size = is_blob ? size : 0;
+	/* libarchive notices a truncated archive when it skips the data. */
+	if (loader_is_checking(im->loader))
+		return loader_add(r, im->loader);
+	status = is_blob ? loader_add(r, im->loader) : CLI_DONE;
+	if (!status)
+		status = read_contents(im, size, is_blob);
+	r->value = tally_buf_bytes(&im->value);
+	return status || is_blob ? status : loader_add(r, im->loader);
+}
+
+static int add_member(struct import *im, struct archive_entry *e)
+{
+	const char *name = archive_entry_pathname(e);
+	struct dump_record r = {.space = bulk_space(im->cli),
+	    .mode = archive_entry_perm(e) & 07777};
+	int status;
+
+	if (!name)
+		return refuse(im, "a member has no valid name");
+	im->name = tally_bytes_str(name);
+	status = take_key(im);
+	if (!status)
+		status = take_type(im, e, &r);
+	if (!status)
+		status = take_attributes(im, e, &r);
+	if (!status)
+		status = take_xattrs(im, e);
+	if (status)
+		return status;
+	/* The top directory is the destination, whose attributes are kept. */
+	if (im->key.len <= strlen(im->prefix))
+		return r.kind == TALLY_KIND_DIR
+			   ? CLI_DONE
+			   : refuse(im, "the name is not valid for a file");
+	r.key = tally_buf_bytes(&im->key);
+	r.xattrs = tally_buf_bytes(&im->xattrs);
+	return r.kind == TALLY_KIND_FILE
+		   ? add_file(im, &r, (uint64_t)archive_entry_size(e))
+		   : loader_add(&r, im->loader);
+}
+
+static int open_input(struct import *im)
+{
+	struct archive *a = im->archive =
+	    im->is_directory ? archive_read_disk_new() : archive_read_new();
+
+	tally_assert(a);
+	if (im->is_directory) {
+		(void)archive_read_disk_set_symlink_physical(a);
+		(void)archive_read_disk_set_behavior(
+		    a, ARCHIVE_READDISK_NO_ACL | ARCHIVE_READDISK_NO_FFLAGS |
+			   ARCHIVE_READDISK_NO_SPARSE);
+		return archive_read_disk_open(a, im->top);
+	}
+	(void)archive_read_support_format_tar(a);
+	(void)archive_read_support_filter_gzip(a);
+	(void)archive_read_support_filter_bzip2(a);
+	(void)archive_read_support_filter_xz(a);
+	(void)archive_read_support_filter_zstd(a);
+	return archive_read_open_filename(a, im->path, READ_BYTES);
+}
+
+static int read_members(struct cli *c, struct loader *l, void *arg)
+{
+	struct import *im = arg;
+	const struct tally_bytes input =
+	    tally_bytes_str(im->path ? im->path : "standard input");
+	struct archive_entry *e;
+	int status, rc;
+
+	(void)c;
+	im->loader = l;
+	im->name = input;
+	status = open_input(im) == ARCHIVE_OK ? CLI_DONE : fail_archive(im);
+	while (!status && (rc = archive_read_next_header(im->archive, &e)) !=
+			      ARCHIVE_EOF) {
+		/* A name that the C locale cannot represent is passed on
+		 * unchanged, with a warning. */
+		if (rc == ARCHIVE_OK ||
+		    (rc == ARCHIVE_WARN &&
+			archive_errno(im->archive) == EILSEQ))
+			status = add_member(im, e);
+		else
+			status = fail_archive(im);
+		im->name = input;
+		if (!status && im->is_directory &&
+		    archive_read_disk_descend(im->archive) != ARCHIVE_OK)
+			status = fail_archive(im);
+	}
+	(void)archive_read_free(im->archive);
+	return status;
+}
+
+int cli_import(struct cli *c)
+{
+	struct import im = {.cli = c};
+	struct stat st = {0};
+	int status;
+
+	if (strcmp(c->args[0], "-") != 0)
+		im.path = c->args[0];
+	if (im.path && stat(im.path, &st))
+		return cli_fail(
+		    c, im.path, tally_err_from_errno(errno), strerror(errno));
+	im.prefix = bulk_directory(c);
+	if (!im.prefix)
+		return CLI_USAGE;
+	im.is_directory = S_ISDIR(st.st_mode);
+	if (im.is_directory)
+		im.top = tally_format("%s/.", im.path);
+	tally_buf_init(&im.key, SIZE_MAX);
+	tally_buf_init(&im.value, TALLY_VALUE_HARD_MAX);
+	status = loader_run(
+	    c, read_members, &im, im.is_directory || S_ISREG(st.st_mode));
+	tally_buf_fini(&im.key);
+	tally_buf_fini(&im.value);
+	tally_buf_fini(&im.xattrs);
+	free(im.top);
+	free(im.prefix);
+	return status;
+}

@@ -1,0 +1,503 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Encoding and strict decoding of the records of a dump. */
+#include <config.h>
+
+#include "wire/dump.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "wire/json.h"
+#include "wire/op.h"
+#include "wire/text.h"
+
+enum { LINK_TARGET_MAX = 4095, QUOTED_MAX = 80 };
+
+/* The values of "type": enum tally_kind from 1, then enum dump_type from 1. */
+static const char *const types[] = {"file", "dir", "symlink", "fifo", "socket",
+    "char", "block", "header", "data", "end", "error"};
+
+enum member {
+	M_TYPE,
+	M_SPACE,
+	M_KEY,
+	M_VALUE,
+	M_TARGET,
+	M_CHUNKS,
+	M_SIZE,
+	M_RDEV,
+	M_MODE,
+	M_UID,
+	M_GID,
+	M_MTIME,
+	M_ATIME,
+	M_EXPIRES,
+	M_TTL,
+	M_XATTRS,
+	M_REVISION,
+	M_VERSION,
+	M_ENTRIES,
+	M_NAME,
+	MEMBERS,
+};
+
+static const char *const members[MEMBERS] = {"type", "space", "key", "value",
+    "target", "chunks", "size", "rdev", "mode", "uid", "gid", "mtime_ns",
+    "atime_ns", "expires_at_ms", "ttl_ms", "xattrs", "revision", "version",
+    "entries", "name"};
+
+bool dump_has_xattr(struct tally_bytes name)
+{
+	return name.len > strlen("user.") &&
+	       tally_bytes_starts(name, tally_bytes_str("user.")) &&
+	       !tally_bytes_starts(name, tally_bytes_str("user.tally."));
+}
+
+unsigned dump_load_cost(const struct dump_record *r)
+{
+	/* Create it and set its attributes; a link may replace an entry. */
+	unsigned cost = r->kind <= TALLY_KIND_DIR ? 2 : 3;
+	struct tally_bytes name, value;
+
+	for (size_t at = 0; entry_xattr_next(r->xattrs, &at, &name, &value);)
+		cost++;
+	return cost;
+}
+
+int dump_check_key(struct tally_bytes key, struct tally_errmsg *msg)
+{
+	const int err = tally_path_check(key);
+
+	if (err == TALLY_ENAMETOOLONG)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "a key may have at most %d bytes, and each of its "
+		    "components at most %d",
+		    TALLY_PATH_MAX, TALLY_NAME_MAX);
+	return err ? tally_fail(msg, TALLY_EINVAL,
+			 "a key must be a relative path without NUL and "
+			 "without empty, \".\" or \"..\" components")
+		   : 0;
+}
+
+/* --- Encoding */
+
+void dump_describe(enum tally_space space, struct tally_bytes path,
+    const struct entry *e, struct dump_record *out)
+{
+	struct tally_attr a;
+
+	entry_attr(e, &a);
+	*out = (struct dump_record){.space = space,
+	    .kind = e->kind,
+	    .key = path,
+	    .xattrs = e->xattrs,
+	    .size = e->is_blob ? e->blob_size : 0,
+	    .rdev = a.rdev,
+	    .has = DUMP_HAS_MODE | DUMP_HAS_OWNER | DUMP_HAS_MTIME |
+		   (a.has_atime ? (unsigned)DUMP_HAS_ATIME : 0),
+	    .mode = e->mode,
+	    .uid = e->uid,
+	    .gid = e->gid,
+	    .mtime_ns = e->mtime_ns,
+	    .atime_ns = a.atime_ns,
+	    .expires_at_ms = (uint64_t)e->expires_at_ms,
+	    .revision = e->revision};
+	if (!e->is_blob && !tally_kind_is_device(e->kind))
+		out->value = e->value;
+}
+
+static void put_bytes(
+    struct tally_buf *out, enum member m, struct tally_bytes value)
+{
+	tally_buf_u8(out, ',');
+	tally_json_member(out, members[m], value);
+}
+
+static void put_number(struct tally_buf *out, enum member m, uint64_t n)
+{
+	tally_buf_printf(out, ",\"%s\":%" PRIu64, members[m], n);
+}
+
+static void put_xattrs(struct tally_buf *out, struct tally_bytes block)
+{
+	struct tally_bytes name, value;
+	bool is_open = false;
+
+	for (size_t at = 0; entry_xattr_next(block, &at, &name, &value);) {
+		if (!dump_has_xattr(name))
+			continue;
+		tally_buf_str(out, is_open ? ",{" : ",\"xattrs\":[{");
+		is_open = true;
+		tally_json_member(out, "name", name);
+		put_bytes(out, M_VALUE, value);
+		tally_buf_u8(out, '}');
+	}
+	if (is_open)
+		tally_buf_u8(out, ']');
+}
+
+static void put_entry(const struct dump_record *r, struct tally_buf *out)
+{
+	tally_buf_printf(out, ",\"space\":\"%s\"",
+	    r->space == TALLY_SPACE_BLOBS ? "blobs" : "keys");
+	put_bytes(out, M_KEY, r->key);
+	if (dump_is_blob(r))
+		put_number(out, M_SIZE, r->size);
+	else if (r->kind == TALLY_KIND_FILE)
+		put_bytes(out, M_VALUE, r->value);
+	else if (r->kind == TALLY_KIND_SYMLINK)
+		put_bytes(out, M_TARGET, r->value);
+	else if (tally_kind_is_device(r->kind))
+		put_number(out, M_RDEV, r->rdev);
+	if (r->chunks.len)
+		put_bytes(out, M_CHUNKS, r->chunks);
+	if (r->has & DUMP_HAS_MODE)
+		tally_buf_printf(out, ",\"mode\":\"%04" PRIo64 "\"", r->mode);
+	if (r->has & DUMP_HAS_UID)
+		put_number(out, M_UID, r->uid);
+	if (r->has & DUMP_HAS_GID)
+		put_number(out, M_GID, r->gid);
+	if (r->has & DUMP_HAS_MTIME)
+		tally_buf_printf(out, ",\"mtime_ns\":%" PRId64, r->mtime_ns);
+	if (r->has & DUMP_HAS_ATIME)
+		tally_buf_printf(out, ",\"atime_ns\":%" PRId64, r->atime_ns);
+	if (r->expires_at_ms)
+		put_number(out, M_EXPIRES, r->expires_at_ms);
+	if (r->ttl_ms)
+		put_number(out, M_TTL, r->ttl_ms);
+	put_xattrs(out, r->xattrs);
+	if (r->revision)
+		put_number(out, M_REVISION, r->revision);
+}
+
+void dump_encode(const struct dump_record *r, struct tally_buf *out)
+{
+	tally_buf_printf(out, "{\"type\":\"%s\"",
+	    types[r->type == DUMP_ENTRY ? (int)r->kind - 1
+					: TALLY_KIND_BLOCK + (int)r->type - 1]);
+	if (r->type == DUMP_ENTRY) {
+		put_entry(r, out);
+	} else if (r->type == DUMP_HEADER) {
+		put_number(out, M_VERSION, DUMP_VERSION);
+		put_number(out, M_REVISION, r->revision);
+	} else if (r->type == DUMP_END) {
+		put_number(out, M_ENTRIES, r->entries);
+	} else if (r->type == DUMP_DATA) {
+		tally_buf_str(out, ",\"value_base64\":\"");
+		tally_base64_encode(r->value, out);
+		tally_buf_u8(out, '"');
+	} else {
+		put_bytes(out, M_VALUE, r->value);
+	}
+	tally_buf_str(out, "}\n");
+}
+
+/* --- Decoding */
+
+/* A JSON object whose members are consumed one by one. Only the first failure
+ * is reported. */
+struct object {
+	struct dump_decoder *decoder;
+	struct tally_bytes text[MEMBERS]; /* NULL if absent or consumed */
+	bool is_base64[MEMBERS];
+	struct tally_errmsg *msg;
+	int err;
+};
+
+static void reject(struct object *o, enum member m, const char *problem)
+{
+	if (!o->err)
+		o->err = tally_fail(o->msg, TALLY_EINVAL, "\"%s%s\" %s",
+		    members[m], o->is_base64[m] ? "_base64" : "", problem);
+}
+
+static void object_add(
+    struct object *o, struct tally_bytes quoted, struct tally_bytes value)
+{
+	const struct tally_bytes suffix = tally_bytes_str("_base64");
+	struct tally_bytes name = {quoted.p + 1, quoted.len - 2};
+	const bool is_base64 =
+	    name.len > suffix.len &&
+	    !memcmp(name.p + name.len - suffix.len, suffix.p, suffix.len);
+
+	name.len -= is_base64 ? suffix.len : 0;
+	for (enum member m = 0; m < MEMBERS; m++) {
+		if (!tally_bytes_eq(name, tally_bytes_str(members[m])))
+			continue;
+		if (o->text[m].p)
+			reject(o, m, "is given more than once");
+		o->text[m] = value;
+		o->is_base64[m] = is_base64;
+		return;
+	}
+	o->err = tally_fail(o->msg, TALLY_EINVAL, "unknown member %.*s",
+	    (int)(quoted.len < QUOTED_MAX ? quoted.len : QUOTED_MAX),
+	    (const char *)quoted.p);
+}
+
+static void object_open(struct object *o, struct tally_bytes text)
+{
+	struct tally_json_iter it = {.rest = text};
+
+	while (!o->err && tally_json_next(&it) && it.is_object)
+		object_add(o, it.name, it.value);
+	if (!o->err && !(it.is_object && it.is_complete))
+		o->err =
+		    tally_fail(o->msg, TALLY_EINVAL, "not a valid JSON object");
+}
+
+static int object_close(struct object *o)
+{
+	for (enum member m = 0; m < MEMBERS; m++)
+		if (o->text[m].p)
+			reject(o, m, "does not apply to this type of record");
+	return o->err;
+}
+
+static void require(struct object *o, enum member m)
+{
+	if (!o->text[m].p)
+		reject(o, m, "is missing");
+}
+
+static struct tally_bytes take(struct object *o, enum member m)
+{
+	const struct tally_bytes text = o->text[m];
+
+	o->text[m] = tally_bytes(NULL, 0);
+	return o->err ? o->text[m] : text;
+}
+
+/* Decode a string into out. The result has a NULL pointer if it is absent. */
+static struct tally_bytes take_bytes(
+    struct object *o, enum member m, struct tally_buf *out)
+{
+	const struct tally_bytes text = take(o, m);
+
+	tally_buf_reset(out);
+	if (!text.p)
+		return text;
+	if (*text.p != '"')
+		reject(o, m, "must be a string");
+	else if (o->is_base64[m]
+		     ? tally_base64_decode(
+			   tally_bytes(text.p + 1, text.len - 2), out) != 0
+		     : !tally_json_unquote(text, out) || out->err)
+		reject(o, m,
+		    out->err          ? "is too long"
+		    : o->is_base64[m] ? "is not valid base64"
+				      : "has a NUL or an unpaired surrogate; "
+					"use the _base64 form");
+	return out->len ? tally_buf_bytes(out) : tally_bytes_str("");
+}
+
+static bool parse_digits(
+    struct tally_bytes text, unsigned base, uint64_t max, uint64_t *out)
+{
+	*out = 0;
+	for (size_t i = 0; i < text.len; i++) {
+		const unsigned digit = (unsigned)text.p[i] - '0';
+
+		if (digit >= base || *out > (max - digit) / base)
+			return false;
+		*out = *out * base + digit;
+	}
+	return text.len > 0;
+}
+
+/* These return true if the member is present. */
+
+static bool take_number(
+    struct object *o, enum member m, uint64_t max, uint64_t *out)
+{
+	const struct tally_bytes text = take(o, m);
+
+	if (text.p && (o->is_base64[m] || !parse_digits(text, 10, max, out)))
+		reject(o, m, "is not an integer in the valid range");
+	return text.p;
+}
+
+static bool take_time(struct object *o, enum member m, int64_t *out)
+{
+	struct tally_bytes *text = &o->text[m];
+	const bool is_negative = text->p && *text->p == '-';
+	uint64_t n = 0;
+
+	if (is_negative)
+		*text = tally_bytes(text->p + 1, text->len - 1);
+	if (!take_number(o, m, (uint64_t)INT64_MAX + is_negative, &n))
+		return false;
+	*out = (int64_t)(is_negative ? 0 - n : n);
+	return true;
+}
+
+/* Add one element of "xattrs" to the decoder's block. */
+static int add_xattr(struct object *parent, struct tally_bytes text)
+{
+	struct dump_decoder *d = parent->decoder;
+	struct object o = {.msg = parent->msg};
+	struct tally_buf block = d->scratch[2];
+	struct tally_bytes name, value;
+
+	object_open(&o, text);
+	require(&o, M_NAME);
+	require(&o, M_VALUE);
+	name = take_bytes(&o, M_NAME, &d->scratch[0]);
+	value = take_bytes(&o, M_VALUE, &d->scratch[1]);
+	if (object_close(&o))
+		return o.err;
+	if (!dump_has_xattr(name) || memchr(name.p, 0, name.len))
+		return tally_fail(o.msg, TALLY_EINVAL,
+		    "the name of an extended attribute must start with "
+		    "\"user.\", but not with \"user.tally.\"");
+	tally_buf_reset(&block);
+	if (entry_xattr_set(tally_buf_bytes(&d->xattrs), name, value, &block))
+		o.err = tally_fail(o.msg, TALLY_EINVAL,
+		    "the extended attributes exceed %d bytes",
+		    TALLY_XATTRS_MAX);
+	d->scratch[2] = d->xattrs;
+	d->xattrs = block;
+	return o.err;
+}
+
+static struct tally_bytes take_xattrs(struct object *o)
+{
+	struct tally_json_iter it = {.rest = take(o, M_XATTRS)};
+
+	tally_buf_reset(&o->decoder->xattrs);
+	if (it.rest.p && *it.rest.p != '[')
+		reject(o, M_XATTRS, "must be an array");
+	while (it.rest.p && !o->err && tally_json_next(&it))
+		o->err = add_xattr(o, it.value);
+	return tally_buf_bytes(&o->decoder->xattrs);
+}
+
+static void take_contents(struct object *o, struct dump_record *r)
+{
+	struct dump_decoder *d = o->decoder;
+
+	if (dump_is_blob(r)) {
+		require(o, M_SIZE);
+		(void)take_number(o, M_SIZE, BLOB_SIZE_MAX, &r->size);
+		r->chunks = take_bytes(o, M_CHUNKS, &d->chunks);
+	} else if (r->kind == TALLY_KIND_FILE) {
+		require(o, M_VALUE);
+		r->value = take_bytes(o, M_VALUE, &d->value);
+	} else if (r->kind == TALLY_KIND_SYMLINK) {
+		require(o, M_TARGET);
+		r->value = take_bytes(o, M_TARGET, &d->value);
+		if (!r->value.len || r->value.len > LINK_TARGET_MAX ||
+		    memchr(r->value.p, 0, r->value.len))
+			reject(o, M_TARGET, "is not a valid link target");
+	} else if (tally_kind_is_device(r->kind)) {
+		(void)take_number(o, M_RDEV, UINT64_MAX, &r->rdev);
+	}
+	if (r->kind == TALLY_KIND_FILE &&
+	    !take_number(o, M_EXPIRES, INT64_MAX, &r->expires_at_ms))
+		(void)take_number(o, M_TTL, INT64_MAX, &r->ttl_ms);
+}
+
+static void take_entry(struct object *o, struct dump_record *r)
+{
+	struct tally_buf *scratch = o->decoder->scratch;
+	struct tally_bytes text = take_bytes(o, M_SPACE, scratch);
+	const int space = text.p ? op_choice("keys|blobs", text) : 0;
+
+	if (space < 0)
+		reject(o, M_SPACE, "must be keys or blobs");
+	r->space = space ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS;
+	require(o, M_KEY);
+	r->key = take_bytes(o, M_KEY, &o->decoder->key);
+	if (!o->err)
+		o->err = dump_check_key(r->key, o->msg);
+	take_contents(o, r);
+	text = take_bytes(o, M_MODE, scratch);
+	if (text.p && !parse_digits(text, 8, 07777, &r->mode))
+		reject(o, M_MODE, "must be octal permission bits");
+	if (text.p)
+		r->has |= DUMP_HAS_MODE;
+	if (take_number(o, M_UID, UINT32_MAX - 1, &r->uid))
+		r->has |= DUMP_HAS_UID;
+	if (take_number(o, M_GID, UINT32_MAX - 1, &r->gid))
+		r->has |= DUMP_HAS_GID;
+	if (take_time(o, M_MTIME, &r->mtime_ns))
+		r->has |= DUMP_HAS_MTIME;
+	if (take_time(o, M_ATIME, &r->atime_ns))
+		r->has |= DUMP_HAS_ATIME;
+	r->xattrs = take_xattrs(o);
+	(void)take_number(o, M_REVISION, UINT64_MAX, &r->revision);
+}
+
+static void take_header(struct object *o, struct dump_record *r)
+{
+	uint64_t version = 0;
+
+	require(o, M_VERSION);
+	(void)take_number(o, M_VERSION, UINT32_MAX, &version);
+	(void)take_number(o, M_REVISION, UINT64_MAX, &r->revision);
+	if (!o->err && version != DUMP_VERSION)
+		o->err = tally_fail(o->msg, TALLY_EVERSION,
+		    "dump format %" PRIu64 " is not supported; upgrade tally",
+		    version);
+}
+
+static void take_type(struct object *o, struct dump_record *r)
+{
+	const struct tally_bytes name =
+	    take_bytes(o, M_TYPE, o->decoder->scratch);
+
+	for (unsigned i = 0; i < sizeof(types) / sizeof(types[0]); i++) {
+		if (name.p && !tally_bytes_eq(name, tally_bytes_str(types[i])))
+			continue;
+		if (i < TALLY_KIND_BLOCK)
+			r->kind = i + 1;
+		else
+			r->type = i + 1 - TALLY_KIND_BLOCK;
+		return;
+	}
+	reject(o, M_TYPE, "is not a known type of record");
+}
+
+int dump_decode(struct dump_decoder *d, struct tally_bytes text,
+    struct dump_record *out, struct tally_errmsg *msg)
+{
+	struct object o = {.decoder = d, .msg = msg};
+
+	*out = (struct dump_record){.type = DUMP_ENTRY};
+	if (!text.len || !tally_utf8_valid(text))
+		return tally_fail(msg, TALLY_EINVAL, "not JSON text in UTF-8");
+	object_open(&o, text);
+	take_type(&o, out);
+	if (out->type == DUMP_ENTRY) {
+		take_entry(&o, out);
+	} else if (out->type == DUMP_HEADER) {
+		take_header(&o, out);
+	} else if (out->type == DUMP_END) {
+		require(&o, M_ENTRIES);
+		(void)take_number(&o, M_ENTRIES, UINT64_MAX, &out->entries);
+	} else {
+		require(&o, M_VALUE);
+		out->value = take_bytes(&o, M_VALUE, &d->value);
+	}
+	return object_close(&o);
+}
+
+void dump_decoder_init(struct dump_decoder *d)
+{
+	tally_buf_init(&d->key, DUMP_RECORD_MAX);
+	tally_buf_init(&d->value, DUMP_RECORD_MAX);
+	tally_buf_init(&d->xattrs, DUMP_RECORD_MAX);
+	tally_buf_init(&d->chunks, DUMP_RECORD_MAX);
+	for (size_t i = 0; i < sizeof(d->scratch) / sizeof(*d->scratch); i++)
+		tally_buf_init(&d->scratch[i], DUMP_RECORD_MAX);
+}
+
+void dump_decoder_fini(struct dump_decoder *d)
+{
+	tally_buf_fini(&d->key);
+	tally_buf_fini(&d->value);
+	tally_buf_fini(&d->xattrs);
+	tally_buf_fini(&d->chunks);
+	for (size_t i = 0; i < sizeof(d->scratch) / sizeof(*d->scratch); i++)
+		tally_buf_fini(&d->scratch[i]);
+}

@@ -1,0 +1,294 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# tally dump, load, import and export.
+set -eu
+# shellcheck source=tests/integ/lib.sh
+. "${top_srcdir:?}/tests/integ/lib.sh"
+
+golden=$(realpath "$top_srcdir/tests/data/dump-1.jsonl")
+api=http://tally/db/api/v1
+
+# dump_of TENANT: print its dump without revisions.
+dump_of() {
+	tally -t "$1" dump | sed 's/,"revision":[0-9]*}$/}/'
+}
+
+# as_user ROUTE [CURL OPTION...]: act as an ordinary user in the tenant golden.
+as_user() {
+	route=$1
+	shift
+	curl -sS --unix-socket "$TALLY_SOCKET" -H 'X-Tally-Tenant: golden' \
+		-H 'X-Tally-Caller: 4242:4242' "$api/$route" "$@"
+}
+
+expect_empty() {
+	[ "$(tally -t "$1" dump | wc -l)" -eq 2 ] || fail "tenant $1 is not empty"
+}
+
+# piped FILE COMMAND...: run the command with input that cannot be reread.
+piped() {
+	file=$1
+	shift
+	# shellcheck disable=SC2002
+	cat "$file" | "$@"
+}
+
+# describe DIR: print the names and attributes of its contents.
+describe() {
+	(cd "$1" && find . -mindepth 1 -printf '%p %y %m %T@ %l\n' | LC_ALL=C sort)
+}
+
+same_tree() {
+	diff -r --no-dereference "$1" "$2"
+	[ "$(describe "$1")" = "$(describe "$2")" ] || fail "$1 and $2 have different attributes"
+}
+
+# make_tar FILE TYPE:NAME[:LINK]...: write members with tar's type flags.
+make_tar() {
+	python3 - "$@" <<'END'
+import io, sys, tarfile
+with tarfile.open(sys.argv[1], "w") as tar:
+    for spec in sys.argv[2:]:
+        flag, name, link = (spec + ":").split(":")[:3]
+        info = tarfile.TarInfo(name)
+        info.type, info.linkname, info.mode = flag.encode(), link, 0o6755
+        info.size = 2000 if flag == "0" else 0
+        tar.addfile(info, io.BytesIO(b"x" * info.size))
+END
+}
+
+test_golden_dump_round_trips() {
+	for _ in 1 2; do # the second time, every entry exists
+		expect_status 0 tally -t golden load "$golden"
+		expect_out "stored 9 entries"
+		dump_of golden >"$work/again"
+		sed 's/,"revision":[0-9]*}$/}/' "$golden" | diff - "$work/again"
+	done
+	[ "$(tally -t golden blob get files/a)" = hello ] || fail "the blob differs"
+	[ "$(tally -t golden dump app/t | jq -r '.key // empty')" = app/text ] ||
+		fail "the prefix was ignored"
+}
+
+test_large_values_and_expiry() {
+	head -c 1048576 /dev/zero | tr '\0' '\1' | tally -t large set escaped -
+	tally -t large blob put big "$work/big"
+	tally -t large set --ttl 1h brief x
+	tally -t large dump | tally -t large2 load
+	tally -t large2 blob get big | cmp - "$work/big"
+	[ "$(tally -t large2 get escaped | cksum)" = "$(tally -t large get escaped | cksum)" ] ||
+		fail "the value differs"
+	tally -t large2 dump brief | jq -es '.[1].expires_at_ms / 1000 - now | . > 3000 and . < 3700'
+	echo '{"key":"old","value":"","expires_at_ms":1}' >"$work/in"
+	expect_status 0 tally -t expired load "$work/in"
+	expect_out "stored 0 entries, skipped 1 that had expired"
+	expect_empty expired
+}
+
+# The dump is much larger than the buffers, so it stalls while data changes.
+test_dump_is_one_revision() {
+	tally -t large blob put z "$work/big"
+	tally -t large dump >"$work/before"
+	tally -t large dump | {
+		IFS= read -r header
+		tally -t large blob rm z >/dev/null
+		echo new | tally -t large blob put zz >/dev/null
+		echo "$header"
+		cat
+	} >"$work/during"
+	cmp "$work/before" "$work/during"
+}
+
+test_bad_dump_stores_nothing() {
+	while IFS='|' read -r line message; do
+		printf '{"key":"good","value":"1"}\n%s\n' "$line" >"$work/in"
+		expect_status 1 tally -t bad load "$work/in"
+		expect_err "$message"
+		expect_err 'nothing was stored'
+	done <<'END'
+{"key":"../x","value":""}|line 2: a key must be a relative path
+{"key":"/x","value":""}|line 2: a key must be a relative path
+{"key":"x"}|"value" is missing
+{"key":"x","value":"","vlaue":""}|unknown member "vlaue"
+{"key":"x","value":"a","value_base64":"Yg=="}|more than once
+{"key":"x","value_base64":"?"}|not valid base64
+{"key":"x","value":"","space":"auth"}|must be keys or blobs
+{"key":"x","value":"","xattrs":[{"name":"atime","value":""}]}|must start with
+{"key":"x","space":"blobs","size":3}|lacks its last 3 bytes
+{"type":"data","value":"x"}|does not match
+{"type":"header","version":2}|format 2 is not supported
+{"type":"error","value":"why"}|incomplete: why
+{"key":"x","value":|truncated
+END
+	sed '$d' "$golden" >"$work/in"
+	expect_status 1 tally -t bad load "$work/in"
+	expect_err 'no end record'
+	sed 3d "$golden" >"$work/in"
+	expect_status 1 tally -t bad load "$work/in"
+	expect_err 'should have 9 entries but has 8'
+	expect_status 1 tally -t bad load /dev/null
+	expect_empty bad
+}
+
+test_refusal_names_what_was_stored() {
+	seq -f '{"key":"k%03g","value":"v"}' 200 >"$work/in"
+	tally -t partial set k100/child x
+	expect_status 1 piped "$work/in" tally -t partial load
+	expect_err 'k100: a directory of that name exists'
+	expect_err 'stored the first 99 entries, up to "k099"; the rest were not'
+	[ "$(tally -t partial ls -r | wc -l)" -eq 100 ] || fail "the report is wrong"
+	expect_status 1 tally --json -t partial load "$work/in"
+	jq -e '.stored == 99' "$work/out"
+}
+
+test_rights_are_enforced() {
+	tally -t golden --json key create --prefix app/ --role readwrite scoped |
+		jq -er '.key // .secret' >"$work/key"
+	expect_status 1 tally -k "$work/key" dump
+	expect_status 0 tally -k "$work/key" dump app/
+	echo '{"key":"other","value":""}' >"$work/in"
+	expect_status 1 tally -k "$work/key" load "$work/in"
+	expect_err 'outside this API key'
+	as_user load --data-binary '{"key":"empty/su","value":"","mode":"4755","uid":0}' |
+		jq -e .ignored_owners
+	tally -t golden dump empty/su | jq -es '.[1] | .mode == "0755" and .uid == 4242'
+	for line in '{"key":"app/text","value":""}' '{"type":"dir","key":"app","mode":"0777"}' \
+		'{"type":"symlink","key":"app/link","target":"x"}' '{"type":"char","key":"empty/dev"}'; do
+		as_user load --data-binary "$line" | jq -e '.code | test("EACCES|EPERM")'
+	done
+	as_user dump >"$work/out"
+	jq -es 'last.type == "error" and all(.key != "app/binary")' "$work/out"
+	# A blob cannot refer to chunks that were never uploaded.
+	printf '{"space":"blobs","key":"x","size":1,"chunks":"%032d"}' 0 |
+		curl -sS --unix-socket "$TALLY_SOCKET" -H 'X-Tally-Tenant: bad' \
+			--data-binary @- "$api/load?space=blobs" | jq -e .error
+	expect_empty bad
+}
+
+test_trees_round_trip() {
+	tree=$work/tree
+	mkdir -p "$tree/d/empty" "$tree/many"
+	for i in $(seq 150); do echo "$i" >"$tree/many/$i"; done
+	head -c 70000 "$work/big" >"$tree/d/$(printf 'not \377 UTF-8')"
+	: >"$tree/d/$(printf 'e\314\201\nnewline')"
+	ln -s /etc "$tree/link"
+	chmod 0700 "$tree/d"
+	touch -d '2001-02-03 04:05:06.789' "$tree/d" "$tree/many/1"
+	expect_status 0 tally -t tree import "$tree" a/b
+	expect_out "stored 156 entries"
+	tally -t tree export "$work/copy" a/b/
+	same_tree "$tree" "$work/copy"
+	expect_status 1 tally -t tree export "$work/copy" a/b
+	expect_err 'not empty'
+	expect_status 1 tally -t tree export "$work/none.tar" missing
+	[ -z "$(find "$work" -name 'none.tar*')" ] || fail "a failed export left a file"
+
+	cp "$work/big" "$tree/big"
+	expect_status 1 tally -t bad import "$tree"
+	expect_err 'tally blob import'
+	expect_empty bad
+	tar -C "$tree" --format=posix -cz . | tally -t tree blob import -
+	tally -t tree blob export "$work/tree.tar.gz"
+	mkdir "$work/untarred"
+	tar -C "$work/untarred" -xpf "$work/tree.tar.gz"
+	same_tree "$tree" "$work/untarred"
+	tally -t tree export - a/b | tally -t tree2 import - a/b
+	[ "$(dump_of tree2 | grep '"key')" = "$(dump_of tree | grep '"space":"keys"')" ] ||
+		fail "export and import changed the entries"
+}
+
+test_hostile_archives() {
+	while IFS='|' read -r member message; do
+		make_tar "$work/evil.tar" 0:good "$member"
+		expect_status 1 tally -t bad import "$work/evil.tar" jail
+		expect_err "$message"
+		expect_err 'nothing was stored'
+	done <<'END'
+0:../escape|relative path
+0:a/../../escape|relative path
+0:/etc/passwd|absolute name
+1:hard:/etc/passwd|hard links
+3:device|device nodes
+0:.|not valid for a file
+END
+	make_tar "$work/whole.tar" 0:good 0:cut
+	head -c 4000 "$work/whole.tar" >"$work/evil.tar"
+	expect_status 1 tally -t bad import "$work/evil.tar"
+	expect_status 1 piped "$work/evil.tar" tally -t bad import -
+	expect_status 1 tally -t bad import "$work/big"
+	expect_status 2 tally -t bad import "$work/whole.tar" ../up
+	expect_empty bad
+
+	tally -t links set outside/secret intact
+	for member in 0:link/secret 0:link; do
+		make_tar "$work/evil.tar" 0:setid 2:link:../outside "$member"
+		expect_status 1 tally -t links import "$work/evil.tar" jail
+		expect_err 'stored the first 2 entries, up to "jail/link"'
+	done
+	[ "$(tally -t links get outside/secret)" = intact ] || fail "a link was followed"
+	tally -t links dump jail/setid | jq -es '.[1].mode == "0755"'
+}
+
+test_progress_on_a_terminal() {
+	script -qec "tally -t progress import '$work/copy'" /dev/null </dev/null >"$work/out"
+	grep -q 'import: [0-9]* entries' "$work/out" || fail "no progress: $(cat "$work/out")"
+}
+
+etcd_get() {
+	etcdctl get --prefix -w json "$@" >"$work/etcd.json"
+}
+
+test_etcd_output() {
+	# shellcheck disable=SC2046 # two ports
+	set -- $(free_ports 2)
+	export ETCDCTL_API=3 ETCDCTL_ENDPOINTS="http://127.0.0.1:$1"
+	etcd --data-dir "$work/etcd" --listen-peer-urls "http://127.0.0.1:$2" \
+		--listen-client-urls "$ETCDCTL_ENDPOINTS" \
+		--advertise-client-urls "$ETCDCTL_ENDPOINTS" >"$work/etcd.log" 2>&1 &
+	daemon_pids="$daemon_pids $!"
+	wait_for etcdctl put /registry/a 'one "two"'
+	head -c 5000 "$work/big" >"$work/binary"
+	etcdctl put plain <"$work/binary"
+	etcdctl put /empty ''
+	etcdctl put --lease "$(etcdctl lease grant 600 | cut -d ' ' -f 2)" leased x
+	etcd_get ''
+	expect_status 0 piped "$work/etcd.json" tally -t etcd load
+	expect_out "stored 4 entries"
+	expect_err 'with a lease \(1\)'
+	[ "$(tally -t etcd get registry/a)" = 'one "two"' ] || fail "the value differs"
+	tally -t etcd get plain | cmp - "$work/binary"
+	tally -t etcd get empty | cmp - /dev/null
+	jq . "$work/etcd.json" | tally -t etcd load
+	etcd_get nothing
+	expect_status 0 tally -t bad load "$work/etcd.json"
+	etcd_get '' --limit 1
+	expect_status 1 tally -t bad load "$work/etcd.json"
+	expect_err 'without --limit'
+	etcdctl put /plain other
+	etcd_get ''
+	expect_status 1 tally -t bad load "$work/etcd.json"
+	expect_err '"/plain" and "plain" map to the same key'
+	expect_empty bad
+}
+
+test_interrupted_dump_fails() {
+	{
+		tally -t large dump 2>"$work/err" || echo "$?" >"$work/status"
+	} | {
+		read -r _
+		kill -KILL "$daemon_pid"
+		cat >/dev/null
+	}
+	[ "$(cat "$work/status")" -eq 3 ] || fail "the dump did not fail"
+	expect_err 'output is incomplete'
+}
+
+require etcd etcdctl jq script
+head -c 9000000 /dev/urandom >"$work/big"
+start_daemon "$work/node"
+for test in golden_dump_round_trips large_values_and_expiry dump_is_one_revision \
+	bad_dump_stores_nothing refusal_names_what_was_stored rights_are_enforced \
+	trees_round_trip hostile_archives progress_on_a_terminal etcd_output \
+	interrupted_dump_fails; do
+	echo "$test"
+	"test_$test"
+done
