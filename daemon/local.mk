@@ -100,6 +100,7 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/lock.c \
 	daemon/handlers/maintenance.c \
 	daemon/handlers/node.c \
+	daemon/handlers/restore.c \
 	daemon/handlers/stream.c \
 	daemon/handlers/stream.h \
 	daemon/handlers/subscribe.c \
@@ -157,6 +158,11 @@ libdaemon_a_SOURCES = \
 	daemon/service/past.h \
 	daemon/service/preflight.c \
 	daemon/service/preflight.h \
+	daemon/service/restore.c \
+	daemon/service/restore.h \
+	daemon/service/restore_job.c \
+	daemon/service/restore_priv.h \
+	daemon/service/restore_source.c \
 	daemon/service/routing.c \
 	daemon/service/routing.h \
 	daemon/service/startup.c \

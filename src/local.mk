@@ -66,10 +66,14 @@ libcore_a_SOURCES = \
 	src/backup/io.h \
 	src/backup/manifest.c \
 	src/backup/manifest.h \
+	src/backup/pack.c \
+	src/backup/pack.h \
 	src/backup/part.c \
 	src/backup/part.h \
 	src/backup/peek.c \
 	src/backup/peek.h \
+	src/backup/plan.c \
+	src/backup/plan.h \
 	src/backup/point.c \
 	src/backup/point.h \
 	src/backup/progress.c \
@@ -101,6 +105,7 @@ libcore_a_SOURCES = \
 	src/fsm/fsm_parents.c \
 	src/fsm/fsm_priv.h \
 	src/fsm/fsm_rename.c \
+	src/fsm/fsm_restore.c \
 	src/fsm/fsm_session.c \
 	src/fsm/fsm_tenant.c \
 	src/fsm/fsm_txn.c \
@@ -177,6 +182,8 @@ libcore_a_SOURCES = \
 	src/wire/path.h \
 	src/wire/quota.h \
 	src/wire/resume.h \
+	src/wire/stage.c \
+	src/wire/stage.h \
 	src/wire/text.c \
 	src/wire/text.h \
 	src/wire/topic.c \
@@ -217,6 +224,8 @@ libcli_a_SOURCES = \
 	src/cli/recover.c \
 	src/cli/request.c \
 	src/cli/restore.c \
+	src/cli/restore.h \
+	src/cli/restore_online.c \
 	src/cli/salvage.c \
 	src/cli/table.c \
 	src/cli/watch.c \

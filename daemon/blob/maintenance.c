@@ -46,26 +46,34 @@ static int list_entry_chunks(const struct entry *e, struct tally_buf *out)
 	return err ? err : out->err;
 }
 
-int blob_list_all(struct store_txn *t, struct tally_buf *out)
+static int list_chunks(
+    struct store_txn *t, enum store_db db, struct tally_buf *out)
 {
 	const uint8_t first = TALLY_SPACE_BLOBS;
 	struct tally_bytes key, value;
 	struct store_iter *it;
 	struct entry e;
-	int err = store_iter_open(t, STORE_ENTRY, &it);
+	int err = store_iter_open(t, db, &it);
 
 	if (err)
 		return err;
 	err = store_iter_seek(it, tally_bytes(&first, 1), &key, &value);
 	while (!err && key.p[0] == TALLY_SPACE_BLOBS) {
-		err = entry_decode(value, &e);
-		if (!err)
+		err = value.len ? entry_decode(value, &e) : 0;
+		if (!err && value.len)
 			err = list_entry_chunks(&e, out);
 		if (!err)
 			err = store_iter_next(it, &key, &value);
 	}
 	store_iter_close(it);
 	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+int blob_list_all(struct store_txn *t, struct tally_buf *out)
+{
+	int err = list_chunks(t, STORE_ENTRY, out);
+
+	return err ? err : list_chunks(t, STORE_STAGE, out);
 }
 
 struct change_scan {

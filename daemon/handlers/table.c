@@ -7,6 +7,7 @@
 #include "daemon/service/backups.h"
 #include "daemon/service/lease_expiry.h"
 #include "daemon/service/past.h"
+#include "daemon/service/restore.h"
 #include "daemon/service/subscribers.h"
 
 #define OP(name, ...)                                                          \
@@ -45,6 +46,7 @@ static const struct service *const services[] = {
     &history_service,
     &maintenance_service,
     &backup_schedule_service,
+    &restore_service,
     &node_metrics_service,
     &lease_expiry_service,
     &subscribers_service,

@@ -476,6 +476,10 @@ int backup_chain_extend(
 
 struct recovery_point *backup_chain_point(struct backup_chain *c)
 {
+	const char *tenant =
+	    backup_reader_manifest(backup_chain_last(c))->tenant;
+
+	c->point.tenant = *tenant ? tenant : NULL;
 	return &c->point;
 }
 

@@ -5,6 +5,7 @@
 #include "backup/point.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "backup/blobs.h"
 #include "backup/db.h"
@@ -93,7 +94,8 @@ static int build_store(struct build *b)
 		return tally_fail(b->msg, TALLY_ECORRUPT,
 		    "the restored state has the hash %s, expected %s", got,
 		    want);
-	rc = record_filter_finish(&b->filter, b->msg);
+	if (!b->opts->may_be_empty)
+		rc = record_filter_finish(&b->filter, b->msg);
 	if (rc)
 		tally_fail_prefix(b->msg, "%s", p->name);
 	return rc;
@@ -179,6 +181,18 @@ int recovery_materialize(struct recovery_point *p, const char *dir,
 	if (rc == 0)
 		*out = b.result;
 	return rc;
+}
+
+int recovery_check_tenant(const struct recovery_point *p, const char **tenant,
+    struct tally_errmsg *msg)
+{
+	if (p->tenant && *tenant && strcmp(p->tenant, *tenant) != 0)
+		return tally_fail(msg, TALLY_ENOTFOUND,
+		    "%s contains only tenant \"%s\", not \"%s\"", p->name,
+		    p->tenant, *tenant);
+	if (p->tenant)
+		*tenant = p->tenant;
+	return 0;
 }
 
 static int scan_db(struct store_txn *txn, enum store_db db,

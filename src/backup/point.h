@@ -22,7 +22,8 @@ typedef int (*recovery_chunk_fn)(
 
 /* An implementation embeds this as its first member. */
 struct recovery_point {
-	char name[64]; /* for messages, such as a backup ID */
+	char name[64];      /* for messages, such as a backup ID */
+	const char *tenant; /* the only one that it covers; NULL for all */
 	/* The counters, and the hash of the records that scan delivers. */
 	struct store_state state;
 	/* Optional: a store that already holds these records, though perhaps
@@ -48,6 +49,7 @@ struct recovery_opts {
 	/* Retain only the keys and blobs whose path starts with this, and their
 	 * parent directories. Requires tenant. NULL retains all. */
 	const char *prefix;
+	bool may_be_empty; /* the filter need not match anything */
 	/* Also copy the referenced chunks to dir/RECOVERY_BLOBS. */
 	bool with_chunks;
 	/* Perform the revision jump that a new cluster needs. Otherwise the
@@ -70,6 +72,11 @@ struct recovery_result {
  * TALLY_EINTR, and I/O errors. After a failure the caller removes dir. */
 int recovery_materialize(struct recovery_point *p, const char *dir,
     const struct recovery_opts *opts, struct recovery_result *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* If p covers a single tenant, store its name in *tenant, which is NULL or the
+ * requested one. Fails with TALLY_ENOTFOUND if that is another. */
+int recovery_check_tenant(const struct recovery_point *p, const char **tenant,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* Implement scan for a store, such as one on which a journal was replayed. */

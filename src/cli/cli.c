@@ -192,16 +192,21 @@ int cli_open(struct cli *c)
 					      : CLI_DONE;
 }
 
+int cli_reopen(struct cli *c, const char *op_name)
+{
+	cli_begin(c, op_name);
+	tally_close(c->t);
+	c->t = NULL;
+	return cli_open(c);
+}
+
 int cli_switch(struct cli *c, const char *op_name)
 {
 	struct tally_errmsg msg;
 
-	cli_begin(c, op_name);
-	if (cli_check_options(c, cli_op_options(c->call.op), &msg))
+	if (cli_check_options(c, cli_op_options(op_find(op_name)), &msg))
 		return cli_misuse(c, NULL, msg.text);
-	tally_close(c->t);
-	c->t = NULL;
-	return cli_open(c);
+	return cli_reopen(c, op_name);
 }
 
 static int cli_run_command(struct cli *c)

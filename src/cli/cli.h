@@ -55,6 +55,7 @@ enum cli_opt_id {
 	CLI_FORCE,
 	CLI_REPORT,
 	CLI_YES,
+	CLI_DRY_RUN,
 	CLI_SHARED,
 	CLI_NO_WAIT,
 	CLI_WAIT,
@@ -179,6 +180,8 @@ int cli_run(struct cli *c);
 void cli_fini(struct cli *c);
 /* Create c->t for c->call from the options and the environment. */
 int cli_open(struct cli *c);
+/* Start c->call for an operation, and create c->t anew for it. */
+int cli_reopen(struct cli *c, const char *op_name);
 /* Continue the command as a different operation, to which all given options
  * must apply. */
 int cli_switch(struct cli *c, const char *op_name);

@@ -20,6 +20,7 @@
 #include "base/thread.h"
 #include "cli/archive.h"
 #include "cli/dir.h"
+#include "cli/restore.h"
 #include "s3/backend.h"
 
 enum { PROGRESS_MS = 500, COPY_BYTES = 64 << 10 };
@@ -280,13 +281,9 @@ static void print_result(
 
 static int restore_offline(struct restore *r, const char *from)
 {
-	const struct cli *c = r->cli;
 	struct recovery_result result;
-	int err = crypt_key_load(c->given[CLI_KEY_FILE],
-	    c->given[CLI_PASSPHRASE_FILE], &r->key, &r->msg);
+	int err;
 
-	if (err)
-		return err;
 	r->is_dir_ours = mkdir(r->dir, 0700) == 0;
 	if (!r->is_dir_ours && errno != EEXIST)
 		return tally_fail_errno(&r->msg, "create", r->dir);
@@ -302,6 +299,68 @@ static int restore_offline(struct restore *r, const char *from)
 	return 0;
 }
 
+/* ---- The online restore ---- */
+
+/* Open the source here, with the user's files, key and credentials. A failure
+ * after that has been reported and is returned in *out_status. */
+static int restore_online(struct restore *r, const char *from, int *out_status)
+{
+	const char *tmp = getenv("TMPDIR");
+	char *dir = tally_format(
+	    "%s/tally-restore-XXXXXX", tmp && *tmp ? tmp : "/var/tmp");
+	int err = mkdtemp(dir) ? 0 : tally_fail_errno(&r->msg, "create", dir);
+
+	if (!err) {
+		r->dir = dir;
+		r->opts.tenant = r->cli->tenant;
+		err = open_point(r, from);
+		if (!err)
+			*out_status = cli_restore_upload(r->cli, r->point, dir);
+		(void)backup_io_remove_tree(dir, NULL);
+	}
+	r->dir = NULL;
+	free(dir);
+	return err;
+}
+
+/* ---- The command ---- */
+
+static bool has_key(const struct cli *c)
+{
+	return c->given[CLI_KEY_FILE] || c->given[CLI_PASSPHRASE_FILE];
+}
+
+static int check_usage(const struct cli *c, struct tally_errmsg *msg)
+{
+	const char *from = c->given[CLI_FROM_FILE];
+	const bool has_target = c->given[CLI_TIME] || c->given[CLI_REVISION];
+	const bool is_offline = c->given[CLI_DATA_DIR];
+	int err = cli_archive_target(c, &(struct archive_target){0}, msg);
+
+	if (err)
+		return err;
+	if (!from && (is_offline || has_key(c)))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "--from SOURCE is required with --data-dir or a key");
+	if (!from && !has_target)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "one of --from, --time and --revision is required");
+	if (from && has_target && is_backup_name(from))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "--time and --revision require an archive, not a backup");
+	if (is_offline)
+		return cli_check_options(c,
+		    cli_options(c->cmd) & ~CLI_BIT(CLI_DRY_RUN) &
+			~(is_backup_name(from) ? 0 : CLI_ONLINE),
+		    msg);
+	if (!c->given[CLI_YES] && !c->given[CLI_DRY_RUN])
+		return tally_fail(msg, TALLY_EINVAL,
+		    "without --data-dir, this replaces data in the running "
+		    "cluster; add --yes to confirm, or --dry-run to list the "
+		    "changes");
+	return 0;
+}
+
 int cli_restore(struct cli *c)
 {
 	const char *from = c->given[CLI_FROM_FILE];
@@ -312,26 +371,30 @@ int cli_restore(struct cli *c)
 		.prefix = c->given[CLI_PREFIX],
 		.progress = &r.progress}};
 	struct tally_errmsg misuse;
-	int err;
+	int err, status = CLI_DONE;
 
-	if (!from || !r.dir)
-		return cli_misuse(c, "restore",
-		    "both --from SOURCE and --data-dir DIR are required");
-	if (cli_archive_target(c, &(struct archive_target){0}, &misuse))
+	if (check_usage(c, &misuse))
 		return cli_misuse(c, "restore", misuse.text);
+	if (!r.dir) /* the operation determines whether a tenant applies */
+		status = cli_reopen(c, "restore");
+	if (status)
+		return status;
+	if (!r.dir && (!from || (is_backup_name(from) && !has_key(c))))
+		return cli_restore_remote(c);
 	if (r.opts.prefix && !r.opts.tenant)
 		r.opts.tenant = "default";
-	if (!is_backup_name(from) &&
-	    cli_check_options(c, cli_options(c->cmd) & ~CLI_ONLINE, &misuse))
-		return cli_misuse(c, "restore", misuse.text);
-	err = restore_offline(&r, from);
+	err = crypt_key_load(c->given[CLI_KEY_FILE],
+	    c->given[CLI_PASSPHRASE_FILE], &r.key, &r.msg);
+	if (!err)
+		err = r.dir ? restore_offline(&r, from)
+			    : restore_online(&r, from, &status);
 	recovery_close(r.point);
 	object_store_close(r.archive.objects);
 	crypt_key_free(r.key);
 	if (r.spool_fd >= 0)
 		(void)close(r.spool_fd);
 	if (!err)
-		return CLI_DONE;
+		return status;
 	if (r.is_dir_ours)
 		(void)rmdir(r.dir);
 	if (err == TALLY_ECONN && object_store_is_s3(from))

@@ -32,6 +32,7 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_FORCE] = {CLI_FLAG, 0, "force", NULL, "skip the safety checks"},
     [CLI_REPORT] = {CLI_FLAG, 0, "report", NULL, "print a report for use on another node"},
     [CLI_YES] = {CLI_FLAG, 0, "yes", NULL, "confirm the operation"},
+    [CLI_DRY_RUN] = {CLI_FLAG, 0, "dry-run", NULL, "only print what would change"},
     [CLI_SHARED] = {CLI_FLAG, 0, "shared", NULL, "take a shared lock instead of an exclusive one"},
     [CLI_NO_WAIT] = {CLI_FLAG, 'n', "no-wait", NULL, "exit with status 1 if the lock is held"},
     [CLI_WAIT] = {CLI_DURATION, 0, "wait", "DURATION", "wait at most this long for the lock"},
@@ -236,12 +237,13 @@ static const struct cli_cmd table_overrides[] = {
         .opts = DATA_DIR | CLI_ONLINE | CLI_BIT(CLI_FROM_FILE) |
             CLI_BIT(CLI_TENANT) | CLI_BIT(CLI_PREFIX) | CLI_BIT(CLI_KEY_FILE) |
             CLI_BIT(CLI_PASSPHRASE_FILE) | CLI_BIT(CLI_TIME) |
-            CLI_BIT(CLI_REVISION),
+            CLI_BIT(CLI_REVISION) | CLI_BIT(CLI_DRY_RUN) | CLI_BIT(CLI_YES),
         .run = cli_restore,
-        .help = "create a data directory from a backup or the archive",
-        .details = "DIR must be empty or absent. Afterwards, start tallyd on "
-            "it without --join. A corrupt backup is refused and leaves nothing "
-            "behind."},
+        .help = "restore a backup, a time or a revision",
+        .details = "Replaces the keys and blobs of the running cluster "
+            "atomically, after taking a safety backup. With --data-dir, "
+            "creates a new data directory instead; DIR must be empty or "
+            "absent. A corrupt source is refused before anything changes."},
     {.name = "recover", .section = MAINTENANCE, .operands = "[REPORT...]",
         .max_args = CLI_ARGS_MAX, .complete = "ffffffff", .run = cli_recover,
         .opts = DATA_DIR | CLI_BIT(CLI_REPORT) | CLI_BIT(CLI_YES) |

@@ -22,6 +22,7 @@ struct fsm *fsm_new(void)
 
 	tally_buf_init(&f->record, FSM_RECORD_MAX);
 	tally_buf_init(&f->value, CMD_ENTRY_MAX);
+	tally_buf_init(&f->staged, FSM_RECORD_MAX);
 	return f;
 }
 
@@ -37,6 +38,7 @@ void fsm_free(struct fsm *f)
 		return;
 	tally_buf_fini(&f->record);
 	tally_buf_fini(&f->value);
+	tally_buf_fini(&f->staged);
 	free(f);
 }
 
@@ -230,8 +232,11 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
 
 	if (!err)
 		err = fsm_next_expiry(t, &expiry_ms);
-	if (err)
+	if (!err)
+		err = fsm_restore_status(t, &f->restore);
+	if (err && err != TALLY_ENOTFOUND)
 		return err;
+	err = 0;
 	f->has_expired = expiry_ms && expiry_ms <= e.time_ns / NS_PER_MS;
 	f->oldest_ns = 0;
 	for (uint32_t i = 0; !err && i < e.nops; i++) {

@@ -14,6 +14,7 @@
 #include "base/bytes.h"
 #include "store/store.h"
 #include "wire/cmd.h"
+#include "wire/stage.h"
 
 /* These limits affect the replicated state and must be equal on all nodes. */
 enum {
@@ -80,6 +81,11 @@ int fsm_next_expiry(struct store_txn *t, int64_t *out_ms) TALLY_MUST_CHECK;
 /* Get the size of the cache namespace over all tenants, as charged to
  * quotas. */
 int fsm_cache_bytes(struct store_txn *t, uint64_t *out) TALLY_MUST_CHECK;
+
+/* Get the header of the open online restore. Its id is 0 if only the records of
+ * a finished one remain. Returns TALLY_ENOTFOUND if nothing is staged. */
+int fsm_restore_status(
+    struct store_txn *t, struct stage_header *out) TALLY_MUST_CHECK;
 
 /* --- change feed records */
 

@@ -322,8 +322,12 @@ static int record_put(struct fsm_ctx *c, struct tally_bytes key,
 							  : TALLY_EINTERNAL;
 	inode_touched(c, FSM_INODE_CHANGED, e->ino);
 	record_touched(c, key);
-	err = store_put(c->txn, STORE_ENTRY, key, record,
-	    cur->exists ? cur->raw : tally_bytes(NULL, 0));
+	err = fsm_restore_remember(c, key, cur);
+	if (!err)
+		err = store_put(c->txn, STORE_ENTRY, key, record,
+		    cur->exists ? cur->raw : tally_bytes(NULL, 0));
+	if (!err)
+		err = fsm_restore_preserve(c, key);
 	st->bytes = st->bytes - was_len + key.len + record.len;
 	st->entries += cur->exists ? 0 : 1;
 	if (!err && !cur->exists)
@@ -398,7 +402,11 @@ static int record_del(
 	record_touched(c, key);
 	inode_touched(c, FSM_INODE_CHANGED, cur->e.ino);
 	inode_touched(c, FSM_INODE_MOVED, cur->e.ino);
-	err = store_del(c->txn, STORE_ENTRY, key, cur->raw);
+	err = fsm_restore_remember(c, key, cur);
+	if (!err)
+		err = store_del(c->txn, STORE_ENTRY, key, cur->raw);
+	if (!err)
+		err = fsm_restore_preserve(c, key);
 	if (!err)
 		err = inode_index(c, key, cur->e.ino, false);
 	return err ? err : expiry_index(c, key, was_ms, false);

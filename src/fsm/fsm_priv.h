@@ -52,6 +52,9 @@ struct fsm {
 	fsm_touch_fn on_touch; /* may be NULL */
 	void *touch_arg;
 	int64_t oldest_ns; /* lower bound of change times; 0 = unknown */
+	struct stage_header restore; /* id is 0 unless a restore is open */
+	struct tally_buf staged;     /* scratch for a staged record */
+	bool has_previous;           /* see fsm_restore_remember */
 };
 
 /* The context of one command or transaction. */
@@ -156,6 +159,12 @@ fsm_op_fn fsm_op;
 #define X(type, number, name, function, traits) fsm_op_fn fsm_op_##function;
 #include "wire/cmd_table.h"
 #undef X
+
+/* Bracket every change of an entry, so that an open restore can stage its
+ * previous record. The first does not modify the store. */
+int fsm_restore_remember(
+    struct fsm_ctx *c, struct tally_bytes key, const struct fsm_entry *cur);
+int fsm_restore_preserve(struct fsm_ctx *c, struct tally_bytes key);
 
 /* Delete a topic with all its events. */
 int fsm_delete_topic(

@@ -27,6 +27,7 @@ const char *const store_names[STORE_DB_COUNT] = {
     [STORE_LEASE] = "lease",
     [STORE_LOCK] = "lock",
     [STORE_INODE] = "inode",
+    [STORE_STAGE] = "stage",
 };
 
 enum {

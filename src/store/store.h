@@ -25,7 +25,7 @@
 #include "store/state_hash.h"
 
 enum {
-	STORE_FORMAT = 2,
+	STORE_FORMAT = 3,
 	STORE_CLUSTER_ID_LEN = 16,
 	STORE_KEY_MAX = 511, /* LMDB's limit */
 	STORE_READERS_MAX = 126,
@@ -43,6 +43,7 @@ enum store_db {
 	STORE_LEASE,  /* sessions and their locks; in the state hash */
 	STORE_LOCK,   /* kind, ino -> locks and waits; in the state hash */
 	STORE_INODE,  /* inode number -> entry key, except for events */
+	STORE_STAGE,  /* entry key -> record that an online restore will set */
 	STORE_DB_COUNT,
 };
 

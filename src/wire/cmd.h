@@ -179,7 +179,8 @@ struct cmd {
 	uint64_t version;
 	struct tally_bytes old;
 
-	/* Sessions and locks. */
+	/* Sessions and locks. The restore commands use session for the ID of
+	 * the restore, and lock_owner for the node that performs it. */
 	uint64_t session;
 	uint64_t lock_owner; /* distinguishes holders within a session */
 	uint64_t start;      /* first byte; 0 with end 0 = the whole file */

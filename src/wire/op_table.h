@@ -802,6 +802,43 @@ OP(backup_delete,
         "on it.",
     .result = "{deleted}")
 
+OP(restore,
+    ARG(from, TEXT, ARG_POSITIONAL, "a backup ID, latest, or an absolute path "
+        "or s3:// URL that the daemon can read (default: its archive)",
+        .group = 1)
+    ARG(upload, TEXT, 0, "the name of a completed upload", .group = 1)
+    ARG(time, TEXT, 0, "an RFC 3339 time in the archive", .group = 2)
+    ARG(revision, U64, 0, "a revision in the archive", .group = 2)
+    ARG(tenant, TENANT, 0, "restore only this tenant")
+    ARG(prefix, BYTES, 0, "restore only the paths that start with this",
+        .min = 1, .max = TALLY_PATH_MAX)
+    ARG(dry_run, BOOL, 0, "only list what would change")
+    ARG(yes, BOOL, 0, "confirm that current data is to be replaced"),
+    .routes = {V1 "restore"}, .methods = OP_POST, .role = OP_ADMIN,
+    .barrier = OP_BARRIER_LOCKS, .flags = OP_TENANT | OP_NO_PREFIX,
+    .slow = true, .ctl = "ctl/restore",
+    .help = "restore keys and blobs into the running cluster",
+    .details = "Takes a safety backup, and then makes all changes visible "
+        "under one revision. Without tenant, prefix or X-Tally-Tenant, it "
+        "restores every tenant that the source covers. API keys, limits, "
+        "events and the cache are not changed.",
+    .result = "{source, source_revision, dry_run, added, changed, removed, "
+        "expired, api_keys_not_restored, revision, safety_backup}; a dry run "
+        "has {truncated, changes: [{op, tenant, space, type, key}]}")
+
+OP(restore_upload,
+    ARG(upload, TEXT, ARG_REQUIRED, "a name that the client chooses",
+        .max = 64)
+    ARG(offset, U64, 0, "the position of the data in the file")
+    ARG(data, BYTES, ARG_BODY | ARG_SECRET, "a piece of a full backup's data "
+        "file", .max = 1 << 20),
+    .routes = {V1 "restore/upload"}, .methods = OP_POST, .role = OP_ADMIN,
+    .flags = OP_ANY_TENANT | OP_NO_PREFIX | OP_RAW_BODY | OP_OWN_BUCKET,
+    .help = "upload a backup for one restore",
+    .details = "Send the pieces in order, and all requests to one node. The "
+        "node retains one upload, until it is used or ten minutes have passed.",
+    .result = "{status}")
+
 OP(backup_drill,
     ARG(id, TEXT, ARG_POSITIONAL, "a backup ID (default latest)")
     ARG(wait, BOOL, 0, "respond when the drill has finished (default true)"),

@@ -32,6 +32,7 @@ dist_check_SCRIPTS += \
 	tests/fs/readme.sh \
 	tests/fs/remote_changes.sh \
 	tests/fs/restart.sh \
+	tests/fs/restore.sh \
 	tests/fs/rollback.sh \
 	tests/fs/rules.sh \
 	tests/fs/service.sh \

@@ -148,6 +148,26 @@ static void fuzz_locks(struct tally_bytes in)
 	tally_buf_fini(&b);
 }
 
+/* So must the header and the items of an online restore. */
+static void fuzz_stage(struct tally_bytes in)
+{
+	struct tally_reader r = tally_reader(in.p, in.len);
+	struct tally_bytes path, record;
+	struct stage_header h;
+	struct tally_buf b;
+
+	tally_buf_init(&b, FUZZ_MAX);
+	if (stage_header_decode(in, &h) == 0) {
+		stage_header_encode(&h, &b);
+		fuzz_same(&b, in);
+	}
+	if (stage_item_take(&r, TALLY_SPACE_KEYS, &path, &record)) {
+		stage_item_put(&b, path, record);
+		fuzz_same(&b, tally_bytes(in.p, in.len - r.left));
+	}
+	tally_buf_fini(&b);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct tally_bytes in = tally_bytes(data, size);
@@ -157,6 +177,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	fuzz_event(in);
 	fuzz_change(in);
 	fuzz_locks(in);
+	fuzz_stage(in);
 	if (size)
 		fuzz_xattrs(in);
 	return 0;

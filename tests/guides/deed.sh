@@ -30,8 +30,8 @@ equivalent 'backup_mgr.create_full_backup(&graph)' '`tally backup new`' '^first$
 equivalent 'backup_mgr.list_backups()' '`tally backup list`' first 'tally backup list'
 equivalent 'backup_mgr.verify_backup(backup_id)' '`tally backup verify`' '^true$' \
 	'tally --json backup verify latest | jq .ok'
-partial 'backup_mgr.restore_backup(backup_id, &mut graph)' '`tally restore` works only offline' '^Alice$' \
-	'restore_and_get User/1'
+equivalent 'backup_mgr.restore_backup(backup_id, &mut graph)' '`tally restore --from ID --yes`' '^Alice$' \
+	'tally set User/1 Bob && tally restore --from latest --yes >/dev/null && tally get User/1'
 equivalent 'Keep only last 7 backups' '`backup.keep`' '^second,third$' \
 	'tally backup new second && tally backup new third && backup_labels'
 equivalent 'backup_mgr.delete_backup(&backup_id)' '`tally backup delete`' '^second$' \

@@ -177,6 +177,10 @@ static void gen_details(struct gen *g, struct cmd *op)
 	case CMD_PUBLISH: /* covered by test_fsm_event.c */
 	case CMD_SLOTS:
 	case CMD_CLEAR:
+	case CMD_RESTORE_BEGIN:
+	case CMD_RESTORE_STAGE:
+	case CMD_RESTORE_COMMIT:
+	case CMD_RESTORE_DISCARD:
 		break;
 	}
 }

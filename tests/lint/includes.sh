@@ -43,7 +43,7 @@ awk '
 		restrict("fuse|fs/", "fs/")
 		restrict("daemon/", "daemon/")
 		restrict("store/", "src/(store|fsm|backup|archive)/|daemon/")
-		restrict("fsm/", "src/(fsm/|backup/salvage[.]c)|daemon/")
+		restrict("fsm/", "src/(fsm/|backup/(plan|salvage)[.]c)|daemon/")
 		restrict("blob/", "src/(blob|backup|archive)/|daemon/")
 		restrict("raftdir/", "src/(raftdir|cli)/|daemon/(consensus|repair)/")
 		restrict("client/", "src/(client|cli)/|fs/")

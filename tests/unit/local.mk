@@ -84,6 +84,7 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_fsm_lock \
 	tests/unit/src/fsm/test_fsm_random \
 	tests/unit/src/fsm/test_fsm_rename \
+	tests/unit/src/fsm/test_fsm_restore \
 	tests/unit/src/fsm/test_fsm_txn \
 	tests/unit/src/fsm/test_fsm_value \
 	tests/unit/src/fsm/test_query \

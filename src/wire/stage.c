@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Encoding of the staging area of an online restore. */
+#include <config.h>
+
+#include "wire/stage.h"
+
+#include <string.h>
+
+void stage_header_encode(const struct stage_header *h, struct tally_buf *out)
+{
+	tally_buf_le32(out, STAGE_VERSION);
+	tally_buf_le32(out, h->tenant);
+	tally_buf_le64(out, h->id);
+	tally_buf_le64(out, h->node_id);
+	tally_buf_le64(out, (uint64_t)h->begun_ns);
+	tally_buf_put(out, h->prefix, h->prefix_len);
+}
+
+int stage_header_decode(struct tally_bytes in, struct stage_header *out)
+{
+	struct tally_reader r = tally_reader(in.p, in.len);
+	const uint32_t version = rd_le32(&r);
+
+	if (version > STAGE_VERSION)
+		return TALLY_EVERSION;
+	out->tenant = rd_le32(&r);
+	out->id = rd_le64(&r);
+	out->node_id = rd_le64(&r);
+	out->begun_ns = (int64_t)rd_le64(&r);
+	if (r.bad || !version || !out->id || r.left > sizeof(out->prefix))
+		return TALLY_ECORRUPT;
+	out->prefix_len = (uint16_t)r.left;
+	memcpy(out->prefix, r.p, r.left);
+	return 0;
+}
+
+void stage_item_put(
+    struct tally_buf *out, struct tally_bytes path, struct tally_bytes record)
+{
+	tally_buf_le16(out, (uint16_t)path.len);
+	tally_buf_put(out, path.p, path.len);
+	tally_buf_le32(out, (uint32_t)record.len);
+	tally_buf_put(out, record.p, record.len);
+}
+
+bool stage_item_take(struct tally_reader *in, enum tally_space space,
+    struct tally_bytes *out_path, struct tally_bytes *out_record)
+{
+	struct entry e;
+
+	*out_path = rd_bytes(in, rd_le16(in));
+	*out_record = rd_bytes(in, rd_le32(in));
+	if (in->bad || (out_path->len && tally_path_check(*out_path)))
+		return false;
+	if (!out_record->len)
+		return true;
+	if (entry_decode(*out_record, &e))
+		return false;
+	if (!out_path->len && e.kind != TALLY_KIND_DIR)
+		return false;
+	return e.is_blob ==
+	       (e.kind == TALLY_KIND_FILE && space == TALLY_SPACE_BLOBS);
+}
+
+bool stage_entry_eq(const struct entry *a, const struct entry *b)
+{
+	return a->kind == b->kind && a->mode == b->mode && a->uid == b->uid &&
+	       a->gid == b->gid && a->expires_at_ms == b->expires_at_ms &&
+	       a->is_automatic == b->is_automatic &&
+	       (a->kind == TALLY_KIND_DIR || a->mtime_ns == b->mtime_ns) &&
+	       tally_bytes_eq(a->xattrs, b->xattrs) &&
+	       tally_bytes_eq(a->value, b->value);
+}

@@ -1,0 +1,73 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# An online restore through a follower's ctl/restore: mounts follow, and neither
+# concurrent writes nor the loss of the leader prevent it.
+set -eu
+. "${top_srcdir:?}/tests/fs/lib.sh"
+require jq
+
+export TALLY_BACKUP_RATE_LIMIT=200K
+start_cluster
+leader=$(for n in 1 2 3; do
+	tally -s "$work/n$n/sock" --json status | jq -e '.role != "leader"' >/dev/null || echo $n
+done)
+first=$((leader % 3 + 1)) second=$(((leader + 1) % 3 + 1))
+export TALLY_SOCKET=$work/n$second/sock
+start_mount other
+other=$mnt
+export TALLY_SOCKET=$work/n$first/sock
+start_mount mnt
+
+describe() (
+	cd "$1"
+	find keys blobs -mindepth 1 \( -type d -printf '%p %m\n' -o -printf '%p %y %m %s %T@ %l\n' \) | sort
+	find keys blobs -type f -exec cksum {} + | sort
+)
+
+is_restored() {
+	describe "$1" | diff "$work/old" -
+}
+
+cd "$mnt"
+mkdir -p keys/app/empty keys/becomes-file blobs/dir
+echo 1 >keys/app/conf
+echo 0 >keys/counter
+echo 2 >keys/becomes-dir
+echo 3 >keys/becomes-file/child
+chmod 700 keys/app
+ln -s app/conf keys/link
+head -c 100000 /dev/urandom >blobs/dir/blob
+echo good >blobs/edited
+describe "$mnt" >"$work/old"
+id=$(tally backup new)
+
+rm -r keys/app keys/becomes-* keys/link blobs/dir
+mkdir keys/becomes-dir
+echo 4 | tee keys/becomes-dir/child >keys/becomes-file
+echo evil >blobs/edited
+head -c 600000 /dev/urandom >blobs/slows-the-safety-backup
+describe "$other" >/dev/null
+exec 3>>keys/counter
+cd "$work"
+
+expect_errno EINVAL bash -c "echo $id >'$mnt/ctl/restore'"
+echo "$id --yes" >"$mnt/ctl/restore" &
+restorer=$!
+is_backing_up() {
+	ls "$work/n$first"/data/backups/.tmp-*/data
+}
+wait_for is_backing_up
+kill -STOP "${node_pid[first]}"
+wait_for tally -s "$work/n$second/sock" set counter 99
+wait_for tally -s "$work/n$second/sock" set late 1
+daemon_pid=${node_pid[leader]}
+kill_daemon
+kill -CONT "${node_pid[first]}"
+wait $restorer || fail "the restore failed"
+
+is_restored "$mnt" || fail "the restoring mount is stale"
+wait_for is_restored "$other"
+echo 5 >&3
+exec 3>&-
+expect_value "$mnt/keys/counter" $'0\n5'
+stop_mount

@@ -1,0 +1,166 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# Online restore on a single node: sources, scopes, refusals, undo and crashes.
+set -eu
+# shellcheck source=tests/integ/lib.sh
+. "${top_srcdir:?}/tests/integ/lib.sh"
+require jq curl
+cd "$work"
+mkdir tmp
+export TMPDIR="$work/tmp"
+
+start() {
+	printf 'min_free_bytes: 1M\narchive: {dir: %s}\n%s\n' "$work/archive" "${1:-}" >yaml
+	start_daemon "$work/node" -c yaml
+}
+
+state() {
+	for tenant in default shop late; do
+		for key in $(tally -t $tenant ls -r); do
+			echo "$tenant $key $(tally -t $tenant get "$key")"
+		done
+		for key in $(tally -t $tenant blob ls -r); do
+			echo "$tenant $key $(tally -t $tenant blob get "$key" | cksum)"
+		done
+	done
+}
+
+expect_state() {
+	state | diff "$1" - || fail "the state differs from $1"
+}
+
+revision() {
+	tally --json archive status | jq .revision
+}
+
+# refused STATUS PATTERN OPTION...: the restore fails and changes nothing.
+refused() {
+	was=$(revision) wanted=$1 pattern=$2
+	shift 2
+	expect_status "$wanted" tally restore "$@"
+	expect_err "$pattern"
+	[ "$(revision)" = "$was" ] || fail "a refused restore changed the store"
+}
+
+undo() {
+	safety=$(sed -n 's/^safety backup: //p' out)
+	expect_status 0 tally restore --from "$safety" --yes "$@"
+	expect_state new
+}
+
+start
+head -c 4300000 /dev/urandom >big
+tally set app/a 1
+tally set app/b 2
+tally set other old
+tally -t shop set cart old
+tally blob put app/big big
+tally key create leaked >api-key
+state >old
+full=$(tally backup new)
+shop=$(tally backup new -t shop)
+old_revision=$(revision)
+old_time=$(date -u +%FT%T.%NZ)
+cp -r node/data/backups saved
+
+tally set app/a changed
+tally delete app/b
+tally set app/c 3
+tally set other new
+tally -t shop set cart new
+tally -t late set key 1
+tally blob rm app/big
+tally key revoke "$(cat api-key)"
+state >new
+
+echo "a dry run lists the changes"
+was=$(revision)
+expect_status 0 tally restore --from "$full" --prefix app/ --dry-run
+expect_out "change  keys/app/a
+add     keys/app/b
+remove  keys/app/c
+add     blobs/app/big
+would restore $full: 2 added, 1 changed, 1 removed"
+[ "$(revision)" = "$was" ] || fail "a dry run changed the store"
+
+echo "refusals"
+refused 2 'add --yes' --from "$full"
+refused 2 'is required' --yes
+refused 1 'not found' --from 20000101T000000Z-000001 --yes
+refused 1 "$(date -u +%Y-)" --time 2001-01-01T00:00:00Z --yes
+refused 1 'no keys or blobs that start with' --from "$full" --prefix typo --yes
+refused 1 'only tenant "shop"' --from "$shop" -t default --yes
+printf 'damage' | dd of="node/data/backups/$full/data" bs=1 seek=2000000 conv=notrunc
+refused 1 'nothing was restored' --from "$full" --yes
+refused 1 'corrupt|hash' --from "node/data/backups/$full/data" --yes
+cp "saved/$full/data" "node/data/backups/$full/data"
+[ "$(tally --json backup list | jq '.backups | length')" = 2 ] || fail "a refusal took a backup"
+
+echo "everything, in one revision, without the revoked key"
+expect_status 0 tally restore --from "$full" --yes
+grep -q 'not restored: 1 API keys' out || fail "the API key is not reported"
+[ "$(revision)" = $((was + 1)) ] || fail "the restore took several revisions"
+expect_state old
+if tally -k api-key get other; then fail "a revoked API key works again"; fi
+timeout 60 tally watch --from "$was" --limit 2 app/ >events
+grep -q 'delete.*app/c' events || fail "the watcher saw $(cat events)"
+undo
+echo "the restore is itself archived"
+expect_status 0 tally restore --revision $((was + 1)) --yes
+expect_state old
+undo
+
+echo "other sources"
+for source in "--time $old_time" "--from archive --revision $old_revision" "--from saved" "--from -"; do
+	# shellcheck disable=SC2086 # several words
+	expect_status 0 tally restore $source --yes <"saved/$full/data"
+	expect_state old
+	undo
+done
+curl -sSf --unix-socket "$TALLY_SOCKET" -d "{\"from\":\"$work/saved/$full\",\"dry_run\":true}" \
+	http://tally/db/api/v1/restore | jq -e '.added == 2 and .changed == 3 and .removed == 2'
+
+echo "scopes"
+sed 's/cart new/cart old/' new >expected
+for source in "$shop" "saved/$shop/data" "$full -t shop"; do
+	# shellcheck disable=SC2086 # several words
+	expect_status 0 tally restore --from $source --yes
+	expect_state expected
+	undo
+done
+expect_status 0 env TALLY_TENANT=shop tally restore --from saved/"$full" --yes
+expect_state expected
+undo
+expect_status 0 tally restore --time "$old_time" --prefix app/ --yes
+[ "$(tally get app/a)$(tally get other)" = 1new ] || fail "the prefix was not respected"
+undo --prefix app/
+expect_status 0 tally --json restore --from "$safety" --yes
+jq -e '.changed == 0 and .safety_backup == null' out
+
+echo "a crash after staging leaves the old state"
+head -c 300000 /dev/urandom | tally -t filler blob put filler
+stop_daemon
+start 'backup: {rate_limit: 1K}'
+is_backing_up() {
+	ls node/data/backups/.tmp-*/data
+}
+tally restore --from "$full" --yes &
+client=$!
+wait_for is_backing_up
+expect_state new
+expect_status 1 tally restore --from "$full" --yes
+expect_err 'already running'
+kill_daemon
+if wait $client; then fail "an interrupted restore reported success"; fi
+start
+wait_for grep -q 'discarded the staged records' node/log
+expect_state new
+
+echo "a crash after the commit leaves the new state"
+tally restore --from "$full" --yes
+kill_daemon
+start
+expect_state old
+stop_daemon
+tally doctor -D node/data
+[ -z "$(ls -A tmp)$(find node/data/backups -name '.drill*')" ] || fail "temporary files remain"
