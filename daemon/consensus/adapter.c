@@ -99,9 +99,6 @@ static int adapter_append(struct raft_io *io, struct raft_io_append *req,
 	req->cb = cb;
 	for (unsigned i = 0; i < n; i++) {
 		tally_assert(entries[i].buf.len % 8 == 0);
-		/* libraft leaves the payload of a barrier uninitialized. */
-		if (entries[i].type == RAFT_BARRIER)
-			memset(entries[i].buf.base, 0, entries[i].buf.len);
 		s->append_bytes += entries[i].buf.len;
 	}
 	s->append_entries += n;

@@ -118,6 +118,12 @@ static int mark_append(struct raft_io *io, struct raft_io_append *req,
 	struct node *n = mark_node(io);
 	struct mark_append *a = tally_new(struct mark_append);
 
+	/* libraft leaves a barrier's payload uninitialized. Its index makes it
+	 * unique, so that raftdir_scan recognizes a segment that reappears. */
+	for (unsigned i = 0; i < count; i++)
+		if (entries[i].type == RAFT_BARRIER &&
+		    entries[i].buf.len >= sizeof(uint64_t))
+			put_le64(entries[i].buf.base, n->mark.next_index + i);
 	n->mark.next_index += count;
 	*a = (struct mark_append){.req.data = a,
 	    .node = n,

@@ -24,7 +24,7 @@ struct raftdir_ctx {
 	void *arg;
 	uint64_t next; /* index of the next entry */
 	uint64_t term; /* of the previous entry */
-	/* The checksums of each segment's first batch with a command. */
+	/* The checksums of each segment's first batch with a unique entry. */
 	struct tally_buf fingerprints;
 	bool is_misplaced; /* see struct raftdir_entry */
 	bool is_done;      /* on_entry ended the scan */

@@ -33,8 +33,8 @@ struct segment {
 	uint64_t len;  /* of its data */
 	uint64_t crcs; /* of its header and data */
 	uint8_t *head;
-	bool has_command; /* in any batch so far */
-	const char *why;  /* description of its defect */
+	bool has_fingerprint;
+	const char *why; /* description of its defect */
 };
 
 uint32_t raftdir_crc(const uint8_t *p, size_t len, uint32_t crc)
@@ -223,7 +223,8 @@ static int segment_conf(
 
 /* An open segment does not record its first index, so an old one that reappears
  * (from an archive unpacked over the directory) would be executed again. Its
- * terms are too low, or it repeats a command, each of which is unique. */
+ * terms are too low, or it repeats a command or barrier, each of which is
+ * unique. */
 static void segment_check_order(
     struct segment *s, const struct raftdir_entry *e)
 {
@@ -232,8 +233,8 @@ static void segment_check_order(
 	bool is_stale = e->term < c->term;
 
 	c->term = e->term;
-	if (e->type == RAFTDIR_COMMAND && !s->has_command) {
-		s->has_command = true;
+	if (e->type != RAFTDIR_CHANGE && !s->has_fingerprint) {
+		s->has_fingerprint = true;
 		for (size_t at = 0; at < seen->len; at += sizeof(s->crcs))
 			is_stale =
 			    is_stale || get_le64(seen->p + at) == s->crcs;

@@ -149,6 +149,17 @@ test_mixed_majority_refuses_to_start() {
 	[ -s "$work/n1/data/state/data.mdb" ] || fail "the store was moved"
 }
 
+# The segment has no command, and no later term follows that would expose it.
+test_reappearing_barrier_is_detected() {
+	rm -r "$work/n5"
+	launch 5
+	wait_for readyz_is 5 200
+	crash 5
+	cp "$work/n5/data/raft/open-1" "$work/n5/data/raft/open-9"
+	launch 5
+	expect_refusal 5 'different points in time'
+}
+
 test_single_node_serves_intact_values() {
 	store=$work/n4/data/state/data.mdb
 	launch 4
@@ -208,6 +219,7 @@ test_diverged_node_is_repaired() {
 
 test_single_node_serves_intact_values
 test_diverged_node_is_repaired
+test_reappearing_barrier_is_detected
 test_stores_are_replaced_by_the_only_good_one
 test_lost_entry_does_not_vote
 test_rolled_back_follower_rejoins
