@@ -367,18 +367,23 @@ struct safety {
 	int err;
 };
 
+static void finish_safety(struct safety *s, int err, const char *reason)
+{
+	s->err = err;
+	if (err)
+		(void)tally_fail(s->job->msg, err,
+		    "cannot take the safety backup: %s", reason);
+	(void)sem_post(&s->done);
+}
+
 static void on_backed_up(struct backup_order *o, int err,
     const struct backup_manifest *m, const char *reason)
 {
 	struct safety *s = list_of(o, struct safety, order);
 
-	s->err = err;
-	if (err)
-		(void)tally_fail(s->job->msg, err,
-		    "cannot take the safety backup: %s", reason);
-	else
+	if (!err)
 		memcpy(s->job->safety_id, m->id, BACKUP_ID_LEN);
-	(void)sem_post(&s->done);
+	finish_safety(s, err, reason);
 }
 
 static void start_backup(struct task *t)
@@ -388,7 +393,7 @@ static void start_backup(struct task *t)
 	int err = backups_create(s->job->backups, &s->order, &why);
 
 	if (err)
-		on_backed_up(&s->order, err, NULL, why.text);
+		finish_safety(s, err, why.text);
 }
 
 /* Back up a state that includes every write acknowledged so far. */
