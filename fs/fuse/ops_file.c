@@ -252,7 +252,12 @@ static int do_write(struct ops_call *o, struct handle *h, struct file_write *w)
 	if (err || !h->ops->write)
 		return err ? err : TALLY_EPERM;
 	o->is_reported = h->ops->reports_errors;
-	return h->ops->write(o->fs, &o->c, h, w);
+	err = h->ops->write(o->fs, &o->c, h, w);
+	/* Do not buffer what is likely to be refused: shells ignore close(2).
+	 */
+	if (!err && h->ops->fsync && locks_fence_in_doubt(o->fs->locks, &o->c))
+		err = h->ops->fsync(o->fs, &o->c, h);
+	return err;
 }
 
 static void reply_write(struct ops_call *o, const struct file_write *w, int err)

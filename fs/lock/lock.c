@@ -95,6 +95,19 @@ int locks_fence(struct locks *l, struct caller *c, const void *file)
 	return err;
 }
 
+bool locks_fence_in_doubt(struct locks *l, const struct caller *c)
+{
+	bool in_doubt;
+
+	if (!c->fence.session)
+		return false;
+	(void)pthread_mutex_lock(&l->mutex);
+	in_doubt = c->fence.session != l->session ||
+		   tally_clock_boot_ms() >= l->until_ms;
+	(void)pthread_mutex_unlock(&l->mutex);
+	return in_doubt;
+}
+
 void locks_note_failure(struct locks *l, const struct caller *c, int err)
 {
 	if (!err || !c->fence.session)

@@ -77,6 +77,8 @@ int locks_fence(
  * because the lease could not be renewed in time. */
 int locks_check(
     struct locks *l, struct caller *c, const void *file) TALLY_MUST_CHECK;
+/* Whether c is fenced by a session that has ended or whose lease has lapsed. */
+bool locks_fence_in_doubt(struct locks *l, const struct caller *c);
 /* Report the result of a request. Does nothing unless it was fenced. */
 void locks_note_failure(struct locks *l, const struct caller *c, int err);
 
