@@ -35,14 +35,22 @@ int ops_refuse(struct ops_call *o)
 	return TALLY_ESTALE;
 }
 
+/* Return true if the request cannot have come through a descriptor. */
+static bool is_by_path(
+    const struct ops_call *o, const struct inode *n, enum ops_access access)
+{
+	return access == OPS_BY_PATH || !n->opens ||
+	       (access != OPS_BY_HANDLE &&
+		   !caller_has_open(o->c.pid, o->fs->device, inode_st_ino(n)));
+}
+
 static bool may_be_misnamed(
     const struct ops_call *o, const struct inode *n, enum ops_access access)
 {
 	if (o->c.is_retry || access == OPS_BY_HANDLE ||
 	    !inode_has_stale_name(o->fs->inodes, n))
 		return false;
-	return access == OPS_BY_PATH || !n->opens ||
-	       !caller_has_open(o->c.pid, o->fs->device, inode_st_ino(n));
+	return is_by_path(o, n, access);
 }
 
 /* Repeat fn with the file that has n's name now. This also serves bind mounts
@@ -55,19 +63,18 @@ static int run_rebound(struct ops_call *o, struct inode *n,
 	if (!n->ops->rebind)
 		return TALLY_ENOTFOUND;
 	for (int i = 0; err == TALLY_ESTALE && i < REBIND_ATTEMPTS; i++) {
-		if (n->opens) {
-			err = fn(o, n, arg);
-			continue;
-		}
-		err = n->ops->rebind(
-		    o->fs, &o->c, n, access != OPS_STAT && o->c.uid != 0);
+		/* Its last handle may be about to be released. */
+		if (i && n->opens && is_by_path(o, n, access))
+			remote_pause(o->fs->remote, (unsigned)i);
+		err = n->opens ? 0
+			       : n->ops->rebind(o->fs, &o->c, n,
+				     access != OPS_STAT && o->c.uid != 0);
 		if (err)
 			continue;
 		err = fn(o, n, arg);
-		/* It was removed during this call, as if just after the change.
-		 */
+		/* It was removed during this call, as if after the change. */
 		if (err == TALLY_ESTALE && o->is_change && n->is_removed &&
-		    !n->is_obsolete)
+		    !n->is_obsolete && is_by_path(o, n, access))
 			return 0;
 	}
 	return err;
@@ -77,6 +84,7 @@ int ops_run(struct ops_call *o, fuse_ino_t id, enum ops_access access,
     ops_inode_fn *fn, void *arg)
 {
 	struct inode *n;
+	bool may_retry;
 	int err = ops_inode(o, id, &n);
 
 	if (err)
@@ -86,10 +94,15 @@ int ops_run(struct ops_call *o, fuse_ino_t id, enum ops_access access,
 		return err;
 	if (may_be_misnamed(o, n, access))
 		return ops_refuse(o);
-	if (!o->c.is_retry && access != OPS_STAT &&
-	    (access == OPS_BY_PATH || !n->opens))
-		return ops_refuse(o);
-	return run_rebound(o, n, access, fn, arg);
+	/* The kernel retries only once, so do not spend that on a change that
+	 * can be completed here. An open needs the right inode. */
+	may_retry =
+	    !o->c.is_retry && access != OPS_STAT && is_by_path(o, n, access);
+	if (!may_retry || o->is_change)
+		err = run_rebound(o, n, access, fn, arg);
+	return may_retry && (err == TALLY_ESTALE || err == TALLY_ENOTFOUND)
+		   ? ops_refuse(o)
+		   : err;
 }
 
 int ops_get_dir(struct ops_call *o, fuse_ino_t id, struct inode **out)

@@ -578,6 +578,9 @@ static int value_open(struct fs *fs, struct caller *c, struct handle *h)
 		if (err == TALLY_ESTALE && c->is_retry && n->opens &&
 		    !n->is_obsolete)
 			err = get_open(fs, c, n, &first);
+		/* Its content is gone, but the name may have a successor. */
+		if (err && n->is_removed)
+			err = TALLY_ESTALE;
 	}
 	handle_set_snapshot(h, first);
 	shared_buf_unref(first);

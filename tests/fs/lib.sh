@@ -1,5 +1,5 @@
+#!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# shellcheck shell=bash
 # Helpers for tests that use a mount. Source this first:
 #	. "${top_srcdir:?}/tests/fs/lib.sh"
 # The test is skipped if FUSE is unavailable. On exit, the mounts made by
