@@ -248,6 +248,21 @@ static int chunk_sync_dir(const char *path)
 	return tally_file_sync_dir(dir);
 }
 
+/* Create the top directories again if they were removed while in use. */
+static int chunk_restore_dirs(const struct chunks *c)
+{
+	char path[CHUNK_PATH_MAX];
+
+	(void)snprintf(path, sizeof(path), "%s/tmp", c->dir);
+	if (access(path, F_OK) == 0)
+		return 0;
+	if ((mkdir(c->dir, 0700) < 0 && errno != EEXIST) ||
+	    (mkdir(path, 0700) < 0 && errno != EEXIST))
+		return chunk_err("cannot create a chunk directory", path);
+	(void)snprintf(path, sizeof(path), "%s/..", c->dir);
+	return tally_file_sync_dir(path);
+}
+
 static int chunk_store(
     struct chunks *c, const char *path, struct tally_bytes data)
 {
@@ -262,7 +277,9 @@ static int chunk_store(
 	pthread_mutex_unlock(&c->lock);
 	(void)snprintf(
 	    tmp, sizeof(tmp), "%s/tmp/%llu", c->dir, (unsigned long long)n);
-	err = chunk_write(tmp, data);
+	err = chunk_restore_dirs(c);
+	if (!err)
+		err = chunk_write(tmp, data);
 	if (!err)
 		err = chunk_make_dir(c, path);
 	if (!err && rename(tmp, path))

@@ -52,6 +52,9 @@ test_scrub_repairs_chunks() {
 	admin 3 POST scrub | jq -e '.state == "done" and .records > 0 and
 		.done == .total and .corrupt_chunks == 1 and .repaired_chunks == 1'
 	cmp "$chunk" "$work/value"
+	rm -r "$work/n3/data/blobs"
+	expect_status 0 on 3 scrub
+	cmp "$chunk" "$work/value"
 }
 
 test_unreachable_member_is_reported() {
