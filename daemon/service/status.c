@@ -196,6 +196,12 @@ const char *status_unready(struct status *s)
 		return s->reason;
 	}
 	status_view(s, &v);
+	/* Behind a slow link, Raft forgets a leader that is still in contact.
+	 */
+	if (!v.has_leader && alarm_get(ALARM_LAGGING, alarm)) {
+		(void)snprintf(s->reason, sizeof(s->reason), "%s", alarm);
+		return s->reason;
+	}
 	if (!v.has_leader)
 		return "the node has no leader: it is starting, or there is no "
 		       "quorum";

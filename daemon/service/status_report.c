@@ -87,8 +87,10 @@ static void alarms_of_self(const struct status_view *v, struct alarms *list)
 	for (enum alarm_kind kind = 0; kind < ALARM_KINDS; kind++)
 		if (alarm_get(kind, message))
 			alarms_add(list, true, alarm_name(kind), message);
-	alarms_add(list, !v || !v->has_leader, alarm_name(ALARM_NO_LEADER),
-	    "the node has no leader");
+	/* A node reports lag only while a leader is in contact. */
+	alarms_add(list,
+	    !v || (!v->has_leader && !alarm_get(ALARM_LAGGING, NULL)),
+	    alarm_name(ALARM_NO_LEADER), "the node has no leader");
 	if (!v)
 		return;
 	alarms_add(list, v->node.disk_full || v->apply.stalled,
