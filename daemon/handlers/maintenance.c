@@ -91,6 +91,8 @@ static const char *compact_reason(int err)
 	case TALLY_EUNKNOWN:
 		return "it is unreachable or could not write the copy; check "
 		       "its log";
+	case TALLY_ECORRUPT:
+		return "its store is corrupt; see `tally doctor`";
 	default:
 		return tally_err_text(err);
 	}

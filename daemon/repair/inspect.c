@@ -234,6 +234,52 @@ static void inspect_clean(const struct findings *f)
 	}
 }
 
+/* Fail if a single node has lost both its store and its log. It would otherwise
+ * serve as a new, empty cluster and delete its chunks as garbage. */
+static int inspect_emptied(const struct findings *f, const struct conf *conf,
+    const struct peer_saved *m, struct tally_errmsg *msg)
+{
+	struct raftdir_mark mark;
+
+	if (f->store_err != TALLY_ENOTFOUND || f->log.last_index || m->npeers ||
+	    *conf->join || !raftdir_mark_read(f->dir, &mark) ||
+	    !mark.last_index)
+		return 0;
+	return tally_fail(msg, TALLY_ECORRUPT,
+	    "%s has lost its store and its log, which had reached entry "
+	    "%" PRIu64
+	    "; put back state/ and raft/, restore a backup, or use a new data "
+	    "directory to start empty",
+	    f->dir, mark.last_index);
+}
+
+/* Fail with the next step for a node that cannot repair itself. Recovery starts
+ * a new cluster, which is wrong while the node's own cluster is running. */
+static int inspect_refuse(const struct findings *f, const struct conf *conf,
+    const struct inspection *result, struct tally_errmsg *msg)
+{
+	const char *reason = result->reason.text;
+
+	if (f->id_err) /* the message has its own advice */
+		return tally_fail(msg, f->id_err, "%s", f->id_msg.text);
+	if (inspect_other_voters(&result->member))
+		return tally_fail(msg, TALLY_ECORRUPT,
+		    "%s; start this node with --listen-peer, so that the other "
+		    "voters can repair it",
+		    reason);
+	if (*conf->listen.peer && !f->log.conf.n && !result->member.format)
+		return tally_fail(msg, TALLY_ECORRUPT,
+		    "%s; if this node's cluster is still running, rejoin it "
+		    "with "
+		    "a new data directory and --join; otherwise run "
+		    "`tally recover -D %s` or restore a backup",
+		    reason, f->dir);
+	return tally_fail(msg, TALLY_ECORRUPT,
+	    "%s; there is no other voter to repair this node from, so run "
+	    "`tally recover -D %s` or restore a backup",
+	    reason, f->dir);
+}
+
 static int inspect_findings(struct findings *f, const struct conf *conf,
     const struct restart *restart, struct inspection *out,
     struct tally_errmsg *msg)
@@ -249,14 +295,9 @@ static int inspect_findings(struct findings *f, const struct conf *conf,
 	    f->store.state.applied_index || f->store.state.revision;
 	out->snapshot_index = f->log.snapshot.index;
 	out->verdict = inspect_judge(f, restart, can_repair, out);
-	if (out->verdict < INSPECT_BAD_STORE || can_repair)
-		return 0;
-	if (f->id_err) /* the message has its own advice */
-		return tally_fail(msg, f->id_err, "%s", f->id_msg.text);
-	return tally_fail(msg, TALLY_ECORRUPT,
-	    "%s; there is no other voter to repair this node from, so run "
-	    "`tally recover -D %s` or restore a backup",
-	    out->reason.text, f->dir);
+	if (out->verdict < INSPECT_BAD_STORE)
+		return inspect_emptied(f, conf, &out->member, msg);
+	return can_repair ? 0 : inspect_refuse(f, conf, out, msg);
 }
 
 static void inspect_set_watchdog(tally_msec timeout_ms)

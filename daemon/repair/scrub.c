@@ -11,6 +11,7 @@
 #include <poll.h>
 #include <inttypes.h>
 
+#include "base/clock.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/thread.h"
@@ -24,6 +25,7 @@
 enum {
 	SCRUB_TICK_MS = 1000,
 	SCRUB_RESCAN_MS = 250,
+	SCRUB_REWRITE_MS = 5000, /* between attempts to rewrite the store */
 	SCRUB_STEP_BYTES = 256 << 10, /* bounds the delay of writes */
 };
 
@@ -32,6 +34,7 @@ struct scrub {
 	struct blob *blob;
 	pthread_t thread;
 	double credit_bytes; /* that the background scrub may verify */
+	int64_t rewrite_ms;  /* monotonic time of the next attempt */
 
 	pthread_mutex_t lock; /* protects the rest */
 	pthread_cond_t wake;
@@ -202,6 +205,28 @@ static int on_rewrite(struct store *store, void *arg)
 	return store_compact(store);
 }
 
+/* Write a deleted store file back. The open file is the only copy, so the
+ * process must survive a failure. */
+static void scrub_rewrite(struct scrub *s, const char *path)
+{
+	int err;
+
+	if (tally_clock_mono_ms() < s->rewrite_ms)
+		return;
+	err = apply_call(s->opts.apply, on_rewrite, NULL);
+	if (err) {
+		s->rewrite_ms = tally_clock_mono_ms() + SCRUB_REWRITE_MS;
+		alarm_raise(ALARM_STORE_DELETED,
+		    "the store file was deleted and cannot be written again: "
+		    "%s",
+		    tally_err_text(err));
+	} else {
+		tally_log(TALLY_LOG_WARN,
+		    "the store file was deleted; wrote it again",
+		    F_STR("file", path), F_END);
+	}
+}
+
 static void scrub_check_file(struct scrub *s)
 {
 	char *path = data_dir_path(s->opts.data_dir, "state/data.mdb");
@@ -213,14 +238,12 @@ static void scrub_check_file(struct scrub *s)
 		if (access(path, F_OK) == 0)
 			restart_now(RESTART_INVALID,
 			    "the store file was replaced while it was in use");
-		/* The open file may be the only copy, so write it back. */
-		if (node_has_other_voters(s->opts.node) ||
-		    apply_call(s->opts.apply, on_rewrite, NULL))
+		if (node_has_other_voters(s->opts.node))
 			restart_now(
 			    RESTART_SUSPECT, "the store file was deleted");
-		tally_log(TALLY_LOG_WARN,
-		    "the store file was deleted; wrote it again",
-		    F_STR("file", path), F_END);
+		scrub_rewrite(s, path);
+	} else {
+		alarm_clear(ALARM_STORE_DELETED);
 	}
 	free(path);
 }

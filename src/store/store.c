@@ -67,6 +67,8 @@ static const char *corruption_text(int mdb)
 	 * transaction in this state. Callers never continue after an error. */
 	case MDB_BAD_TXN:
 	case MDB_BAD_DBI:
+	case MDB_MAP_RESIZED: /* no other process can have grown the file */
+		return "a meta page is invalid";
 	case MDB_CORRUPTED:
 	case MDB_CURSOR_FULL:
 	case MDB_INCOMPATIBLE:

@@ -148,9 +148,8 @@ uint64_t store_record_count(struct store_txn *t);
 
 /* --- snapshots */
 
-/* Write a compacted, verified and synced copy of the store to path. */
-int store_save(struct store *s, const char *path) TALLY_MUST_CHECK;
-/* Replace the file with such a copy. Writer thread only, between transactions.
+/* Replace the file with a compacted, verified and synced copy. Writer thread
+ * only, between transactions.
  * Fails with TALLY_EFULL if the live pages do not fit into the free space of
  * the disk and the file, or with TALLY_EBUSY if a long reader pins the latter.
  * After TALLY_EIO the process must exit. */

@@ -87,11 +87,12 @@ static int on_bytes(const void *p, size_t len, void *file)
 	return fwrite(p, 1, len, file) == len ? 0 : tally_err_from_errno(errno);
 }
 
-int store_save(struct store *s, const char *path)
+/* Write a compacted, verified and synced copy of the store to path. */
+static int write_copy(
+    struct store *s, const char *path, struct store_info *info)
 {
 	int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
 	FILE *file = fd < 0 ? NULL : fdopen(fd, "w");
-	struct store_info info;
 	int err = file ? store_copy(s, true, on_bytes, file)
 		       : tally_err_from_errno(errno);
 
@@ -102,7 +103,7 @@ int store_save(struct store *s, const char *path)
 	else if (fd >= 0)
 		(void)close(fd);
 	if (!err)
-		err = store_verify(path, true, &info, NULL);
+		err = store_verify(path, true, info, NULL);
 	if (err)
 		(void)unlink(path);
 	return err;
@@ -111,6 +112,7 @@ int store_save(struct store *s, const char *path)
 int store_compact(struct store *s)
 {
 	char dir[PATH_MAX], path[PATH_MAX];
+	struct store_info info = {0};
 	struct store_txn *t;
 	uint64_t live;
 	int err = store_sync(s);
@@ -131,10 +133,11 @@ int store_compact(struct store *s)
 	if (!err && mkdir(dir, 0700) < 0 && errno != EEXIST)
 		err = tally_err_from_errno(errno);
 	if (!err)
-		err = store_save(s, path);
+		err = write_copy(s, path, &info);
 	if (err == TALLY_ECORRUPT)
 		store_report_corruption(
-		    STORE_FAULT_FILE, "verification failed during compaction");
+		    info.is_usable ? STORE_FAULT_RECORD : STORE_FAULT_FILE,
+		    "verification failed during compaction");
 	if (err)
 		return err == TALLY_EIO ? TALLY_EAGAIN : err;
 	err = store_install(s, dir);

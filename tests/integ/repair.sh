@@ -35,9 +35,10 @@ expect_value() {
 	expect_out "$3"
 }
 
-# expect_refusal N PATTERN: the node exits with status 1 and names the remedy.
+# expect_refusal N PATTERN [REMEDY]: the node exits with status 1 and names the
+# remedy.
 expect_refusal() {
-	logged "$1" "^tallyd: .*$2.*tally recover"
+	logged "$1" "^tallyd: .*$2.*${3-tally recover}"
 	refusal_pid=$(cat "$work/n$1/pid")
 	expect_status 1 wait "$refusal_pid"
 	forget "$refusal_pid"
@@ -175,6 +176,8 @@ test_single_node_serves_intact_values() {
 		expect_err 'tally recover'
 		expect_status 1 on 4 scrub
 		expect_err 'tally recover'
+		expect_status 1 on 4 compact
+		expect_err 'store is corrupt'
 		holds 4 'any(.alarm_details[]; .action | test("tally recover"))'
 		crash 4
 		launch 4
@@ -182,6 +185,44 @@ test_single_node_serves_intact_values() {
 	expect_value 4 good value
 	truncate -s 8192 "$store" # the next access raises SIGBUS
 	expect_refusal 4 'data.mdb is corrupt'
+}
+
+test_deleted_store_outlives_a_failed_rewrite() {
+	rm -r "$work/n4"
+	launch 4
+	wait_for on 4 set only copy
+	expect_value 4 only copy
+	touch "$work/n4/data/state/compact" # blocks the rewrite
+	rm "$work/n4/data/state/data.mdb"
+	logged 4 alarm=store_deleted
+	expect_value 4 only copy
+	rm "$work/n4/data/state/compact"
+	logged 4 'cleared alarm=store_deleted'
+	crash 4
+	launch 4
+	expect_value 4 only copy
+}
+
+test_single_node_does_not_restart_empty() {
+	crash 4
+	rm -r "$work/n4/data/state" "$work/n4/data/raft"
+	launch 4
+	expect_refusal 4 'lost its store and its log' 'restore a backup'
+}
+
+# Following the advice for a single node would create a second cluster.
+test_member_is_not_told_to_recover() {
+	wait_for_three_voters
+	crash 3
+	rm -r "$work/n3/data/raft"
+	expect_status 1 tallyd -D "$work/n3/data" -s "$work/n3/sock"
+	expect_err 'start this node with --listen-peer'
+	mv "$work/n3/data/peers" "$work/peers"
+	launch 3
+	expect_refusal 3 'still running, rejoin it'
+	mv "$work/peers" "$work/n3/data/peers"
+	launch 3
+	wait_for_three_voters
 }
 
 # Node 3 gets a store with valid checksums, but from another history.
@@ -218,10 +259,13 @@ test_diverged_node_is_repaired() {
 }
 
 test_single_node_serves_intact_values
+test_deleted_store_outlives_a_failed_rewrite
+test_single_node_does_not_restart_empty
 test_diverged_node_is_repaired
 test_reappearing_barrier_is_detected
 test_stores_are_replaced_by_the_only_good_one
 test_lost_entry_does_not_vote
 test_rolled_back_follower_rejoins
 test_scrub_finds_unread_corruption
+test_member_is_not_told_to_recover
 test_mixed_majority_refuses_to_start

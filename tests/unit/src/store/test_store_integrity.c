@@ -272,6 +272,17 @@ START_TEST(compaction_preserves_state_and_open_readers)
 }
 END_TEST
 
+START_TEST(oversized_page_count_is_corruption)
+{
+	enum { LAST_PAGE_HIGH_BYTE = 141 }; /* of MDB_meta.mm_last_pg */
+	struct store_txn *t;
+
+	write_byte(LAST_PAGE_HIGH_BYTE, 1);
+	write_byte(PAGE + LAST_PAGE_HIGH_BYTE, 1);
+	ck_assert_int_eq(store_begin_write(s, &t), TALLY_ECORRUPT);
+}
+END_TEST
+
 START_TEST(corrupt_store_is_not_compacted)
 {
 	flip("value-7.");
@@ -287,7 +298,7 @@ int main(void)
 	    scrub_survives_writes_and_restarts, scrub_finds_a_missing_record,
 	    zeroed_catalog_is_corruption, verified_file_is_safe_to_read,
 	    compaction_preserves_state_and_open_readers,
-	    corrupt_store_is_not_compacted};
+	    oversized_page_count_is_corruption, corrupt_store_is_not_compacted};
 
 	return RUN_TESTS_WITHIN("store_integrity", on_open, on_close, tests);
 }
