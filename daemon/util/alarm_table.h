@@ -7,7 +7,7 @@
 X(DISK_FULL, "disk_full", "free disk space or delete data")
 X(STORE_FULL, "store_full", "delete data or raise max_store_bytes")
 X(DISK_STALLED, "disk_stalled", "check the disk and the kernel log; the node resumes when the disk does")
-X(NO_LEADER, "no_leader", "start or reconnect a majority of the voters; if their data is permanently lost, see `tally help recover`")
+X(NO_LEADER, "no_leader", "start or reconnect a majority of the voters; if their data is permanently lost, see `tally help recover`; after a recovery on another node, this one needs a new data directory and --join")
 X(UNREACHABLE, "unreachable", "start the node or fix the network; if it is permanently lost, run `tally member remove`")
 X(PEER_UNREACHABLE, "peer_unreachable", "check the firewall and the advertised address")
 X(LAGGING, "lagging", "check the node's disk, load and network, or raise max_lag_ms")

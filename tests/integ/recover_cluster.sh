@@ -124,6 +124,6 @@ fi
 wait_for grep -q 'belongs to another cluster; .*new data directory and --join' \
 	"$work/n3/log"
 tally -s "$work/n3/sock" status >"$work/out"
-grep -q 'needs a new data$' "$work/out" || fail "status: $(cat "$work/out")"
+grep -q 'needs a new data directory' "$work/out" || fail "status: $(cat "$work/out")"
 voters "$keep" 3 || fail "the members have changed"
 tally set still good
