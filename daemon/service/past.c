@@ -23,6 +23,7 @@ enum {
 	LOADING_MAX = 16, /* points that wait to be rebuilt */
 	IDLE_MS = 300000, /* an unused point is then discarded */
 	FLUSH_MS = 5000,
+	RECHECK_MS = 1000, /* that a cached backup still exists */
 };
 
 struct past {
@@ -43,6 +44,8 @@ struct point {
 	struct list waiters;
 	unsigned refs;
 	tally_msec used_ms;
+	tally_msec checked_ms;
+	bool is_gone;    /* its backup was not found again */
 	bool is_loading; /* the job owns the members below */
 
 	char backup[PAST_NAME_MAX];   /* an ID, or "" for the archive */
@@ -230,7 +233,8 @@ static void trim(struct past *past, unsigned max)
 		struct point *p = list_of(i, struct point, node);
 
 		if (p->refs || p->is_loading ||
-		    (past->cached <= max && now - p->used_ms < IDLE_MS))
+		    (!p->is_gone && past->cached <= max &&
+			now - p->used_ms < IDLE_MS))
 			continue;
 		past->cached--;
 		discard(p);
@@ -298,6 +302,7 @@ static void on_loaded(struct backup_job *j)
 					    : p->source->state.clock_ns) /
 	    NS_PER_MS;
 	p->is_loading = false;
+	p->checked_ms = tally_clock_mono_ms();
 	p->past->cached++;
 	(void)acquire(p);
 	while ((i = list_pop(&p->waiters))) {
@@ -358,6 +363,43 @@ static void load(struct past *past, const char *name, struct past_waiter *w)
 		past->loading++;
 }
 
+static int run_recheck(struct backup_job *j)
+{
+	struct point *p = list_of(j, struct point, job);
+	struct backup_ref ref;
+	int err = backups_find(j->backups, p->backup, true, &ref, &j->msg);
+
+	backup_ref_fini(&ref);
+	return err;
+}
+
+static void on_rechecked(struct backup_job *j)
+{
+	struct point *p = list_of(j, struct point, job);
+	struct list *i;
+
+	p->is_loading = false;
+	p->is_gone = j->err;
+	p->checked_ms = tally_clock_mono_ms();
+	(void)acquire(p);
+	while ((i = list_pop(&p->waiters))) {
+		struct past_waiter *w = list_of(i, struct past_waiter, node);
+
+		w->done(w, p->is_gone ? NULL : acquire(p), j->err, &j->msg);
+	}
+	past_put(&p->shown);
+}
+
+/* Any node may delete a backup, so the cache cannot rely on being told. */
+static void recheck_if_due(struct point *p)
+{
+	if (p->is_loading || !*p->backup ||
+	    tally_clock_mono_ms() - p->checked_ms < RECHECK_MS)
+		return;
+	p->job = (struct backup_job){.run = run_recheck, .done = on_rechecked};
+	p->is_loading = !backups_submit(backups_of(p->past->host), &p->job);
+}
+
 void past_get(struct host *h, const char *name, struct past_waiter *w)
 {
 	struct past *past = host_state(h, &past_service);
@@ -366,8 +408,9 @@ void past_get(struct host *h, const char *name, struct past_waiter *w)
 	{
 		struct point *p = list_of(i, struct point, node);
 
-		if (strcmp(p->shown.name, name) != 0)
+		if (p->is_gone || strcmp(p->shown.name, name) != 0)
 			continue;
+		recheck_if_due(p);
 		if (p->is_loading)
 			list_add_tail(&p->waiters, &w->node);
 		else

@@ -122,7 +122,10 @@ expect_status 1 tally backup diff "$old" nonesuch
 # Files can be copied back, and rm -r of a backup does not enter its tree.
 cp -a "$h/$first/keys/app" "$k/"
 diff -r "$h/$first/keys/app" "$k/app" || fail "the copy differs"
+tally backup diff "$old" "$new" >/dev/null
 rm -r "$mnt/backups/$new"
+is_unreadable() { ! tally backup diff "$old" "$new"; }
+wait_for is_unreadable
 stop_mount
 
 # Tenants and prefixes.
