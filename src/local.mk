@@ -178,6 +178,7 @@ libcore_a_SOURCES = \
 	src/wire/op.h \
 	src/wire/op_args.h \
 	src/wire/op_table.h \
+	src/wire/op_table_backup.h \
 	src/wire/path.c \
 	src/wire/path.h \
 	src/wire/quota.h \

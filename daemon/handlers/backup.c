@@ -24,9 +24,10 @@ struct job {
 	const char *name; /* of the backup */
 	int (*run)(
 	    struct job *j, struct tally_buf *out, struct tally_errmsg *msg);
+	struct backup_progress progress; /* of a verification */
 };
 
-static unsigned verifications;
+static struct job *verifications[VERIFICATIONS_MAX]; /* NULL if unused */
 
 static int run_job(struct backup_job *base)
 {
@@ -157,7 +158,8 @@ static int run_verify(
     struct job *j, struct tally_buf *out, struct tally_errmsg *msg)
 {
 	struct backup_verify_result result;
-	int err = backups_verify(j->base.backups, j->name, &result, msg);
+	int err = backups_verify(
+	    j->base.backups, j->name, &j->progress, &result, msg);
 
 	if (!err)
 		backup_verify_json(&result, out);
@@ -166,21 +168,42 @@ static int run_verify(
 
 static void on_verified(struct backup_job *base)
 {
-	verifications--;
+	for (size_t i = 0; i < VERIFICATIONS_MAX; i++)
+		if (verifications[i] == list_of(base, struct job, base))
+			verifications[i] = NULL;
 	send_result(base);
 }
 
 int handle_backup_verify(struct request *r, const struct backup_verify_args *a)
 {
+	struct job *j = new_job(r, a->id, run_verify);
+	size_t slot = 0;
 	int err;
 
-	if (verifications >= VERIFICATIONS_MAX)
+	while (slot < VERIFICATIONS_MAX && verifications[slot])
+		slot++;
+	if (slot == VERIFICATIONS_MAX)
 		return request_fail(r, TALLY_EBUSY,
 		    "%d backups are already being verified; try again",
 		    VERIFICATIONS_MAX);
-	err = submit(r, new_job(r, a->id, run_verify), on_verified);
-	verifications += !err;
+	err = submit(r, j, on_verified);
+	if (!err)
+		verifications[slot] = j;
 	return err;
+}
+
+int handle_backup_verify_status(
+    struct request *r, const struct backup_verify_status_args *a)
+{
+	const struct backup_progress *p = NULL;
+
+	for (size_t i = 0; i < VERIFICATIONS_MAX; i++)
+		if (verifications[i] &&
+		    strcmp(verifications[i]->name, a->id) == 0)
+			p = &verifications[i]->progress;
+	backups_progress_json(p ? "reading" : "", "bytes",
+	    p ? p->bytes_done : 0, p ? p->bytes_total : 0, &r->out);
+	return reply_json(r);
 }
 
 static int run_delete(
@@ -289,6 +312,10 @@ int handle_backup_new(struct request *r, const struct backup_new_args *a)
 	    .on_started = a->async ? on_started : NULL,
 	    .on_done = on_created};
 	err = backup_label_check(c->order.label, &r->msg);
+	if (!err && strcmp(c->order.label, OP_SAFETY_LABEL) == 0)
+		err = request_fail(r, TALLY_EINVAL,
+		    "the label \"" OP_SAFETY_LABEL
+		    "\" is reserved for safety backups; choose another");
 	if (!err && a->has_tenant)
 		err = set_tenant(c, a->tenant);
 	if (!err)

@@ -105,6 +105,12 @@ int handle_restore(struct request *r, const struct restore_args *a)
 	return err;
 }
 
+int handle_restore_status(struct request *r)
+{
+	restore_status(r->host, &r->out);
+	return reply_json(r);
+}
+
 struct upload {
 	struct restore_piece piece;
 	struct request *request;

@@ -47,12 +47,21 @@ int backups_open(struct backups *b, const char *name,
 	return storage_error(err, msg);
 }
 
+void backups_progress_json(const char *step, const char *unit, uint64_t done,
+    uint64_t total, struct tally_buf *out)
+{
+	tally_buf_printf(out,
+	    "{\"step\":\"%s\",\"unit\":\"%s\",\"done\":%" PRIu64
+	    ",\"total\":%" PRIu64 "}\n",
+	    step, unit, total && done > total ? total : done, total);
+}
+
 /* --- Verification */
 
 static int verify_data(struct backups *b, const struct backup_ref *ref,
-    struct backup_verify_result *out, struct tally_errmsg *msg)
+    struct backup_progress *progress, struct backup_verify_result *out,
+    struct tally_errmsg *msg)
 {
-	struct backup_progress progress = {.cancel = &b->is_stopping};
 	struct backup_chain *chain = NULL;
 	struct backup_manifest manifest;
 	int err =
@@ -68,9 +77,11 @@ static int verify_data(struct backups *b, const struct backup_ref *ref,
 		free(path);
 	}
 	err = backup_chain_open(
-	    ref->store, manifest.id, b->key, &progress, &chain, msg);
-	if (!err)
+	    ref->store, manifest.id, b->key, progress, &chain, msg);
+	if (!err) {
+		progress->bytes_total += backup_chain_bytes(chain);
 		err = backup_verify_chain(chain, &manifest, true, out, msg);
+	}
 	backup_chain_close(chain);
 	backup_manifest_fini(&manifest);
 	if (err != TALLY_ENOTFOUND && err != TALLY_ECORRUPT)
@@ -84,8 +95,8 @@ static int verify_data(struct backups *b, const struct backup_ref *ref,
 
 /* Verify one backup, update its mark, and return its parent's ID in parent. */
 static int verify_and_mark(struct backups *b, const char *name,
-    char parent[BACKUP_ID_LEN + 1], struct backup_verify_result *out,
-    struct tally_errmsg *msg)
+    struct backup_progress *progress, char parent[BACKUP_ID_LEN + 1],
+    struct backup_verify_result *out, struct tally_errmsg *msg)
 {
 	struct tally_errmsg why;
 	struct backup_ref ref;
@@ -96,7 +107,7 @@ static int verify_and_mark(struct backups *b, const char *name,
 		return err;
 	}
 	(void)snprintf(parent, BACKUP_ID_LEN + 1, "%s", ref.info->parent);
-	err = verify_data(b, &ref, out, msg);
+	err = verify_data(b, &ref, progress, out, msg);
 	if (err == TALLY_ECORRUPT)
 		tally_log(TALLY_LOG_ERROR, "backup is corrupt",
 		    F_STR("id", ref.info->id), F_STR("reason", msg->text),
@@ -115,12 +126,19 @@ static int verify_and_mark(struct backups *b, const char *name,
 }
 
 int backups_verify(struct backups *b, const char *name,
-    struct backup_verify_result *out, struct tally_errmsg *msg)
+    struct backup_progress *progress, struct backup_verify_result *out,
+    struct tally_errmsg *msg)
 {
 	char parent[BACKUP_ID_LEN + 1] = "", id[BACKUP_ID_LEN + 1];
 	struct backup_verify_result unused;
 	struct tally_errmsg text = {""}, other;
-	int err = verify_and_mark(b, name, parent, out, &text);
+	struct backup_progress unseen = {0};
+	int err;
+
+	if (!progress)
+		progress = &unseen;
+	progress->cancel = &b->is_stopping;
+	err = verify_and_mark(b, name, progress, parent, out, &text);
 
 	/* Find out whether the defect, or its repair, concerns an ancestor. */
 	for (int i = 0, last = err; i < BACKUP_CHAIN_MAX && *parent &&
@@ -135,7 +153,8 @@ int backups_verify(struct backups *b, const char *name,
 		backup_ref_fini(&ref);
 		if (!last && !is_marked)
 			break;
-		last = verify_and_mark(b, id, parent, &unused, &other);
+		last =
+		    verify_and_mark(b, id, progress, parent, &unused, &other);
 	}
 	if (!err)
 		metrics_set(METRIC_BACKUP_LAST_VERIFIED,
@@ -224,7 +243,7 @@ static int run_drill(struct backup_job *j)
 	if (err == TALLY_ECORRUPT || err == TALLY_ENOTFOUND) {
 		struct tally_errmsg why;
 
-		if (backups_verify(b, *d->id ? d->id : d->name, &unused,
+		if (backups_verify(b, *d->id ? d->id : d->name, NULL, &unused,
 			&why) == TALLY_ECORRUPT)
 			err =
 			    tally_fail(&j->msg, TALLY_ECORRUPT, "%s", why.text);

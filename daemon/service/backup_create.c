@@ -206,7 +206,7 @@ static int take_incremental(struct creation *c, struct object_store *store)
 		err = take(c, store, parent);
 	backup_chain_close(parent);
 	if (err == TALLY_ECORRUPT &&
-	    backups_verify(b, c->parent, &unused, NULL) == TALLY_ECORRUPT)
+	    backups_verify(b, c->parent, NULL, &unused, NULL) == TALLY_ECORRUPT)
 		is_unusable = true;
 	if (!is_unusable)
 		return err;

@@ -73,6 +73,10 @@ void backups_drill_status(struct backups *b, struct tally_buf *out);
 
 /* --- Any thread */
 
+/* Append the JSON object that describes the progress of a step. */
+void backups_progress_json(const char *step, const char *unit, uint64_t done,
+    uint64_t total, struct tally_buf *out);
+
 /* Handle a MSG_BACKUP request. */
 void backups_on_request(struct host *h, struct transport_req *r);
 /* Return true and the progress if this node is creating the backup id. */
@@ -105,9 +109,10 @@ int backups_open(struct backups *b, const char *name,
     struct backup_progress *progress, struct backup_chain **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Verify a backup with its chain. TALLY_ECORRUPT marks it and its corrupt
- * ancestors and raises an alarm; success removes the marks. */
+ * ancestors and raises an alarm; success removes the marks. progress may be
+ * NULL. */
 int backups_verify(struct backups *b, const char *name,
-    struct backup_verify_result *out,
+    struct backup_progress *progress, struct backup_verify_result *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Delete a backup. Fails with TALLY_EBUSY if it is running, and with
  * TALLY_ENOTEMPTY if another backup depends on it. */

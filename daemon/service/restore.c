@@ -30,6 +30,7 @@ struct restores {
 	struct restore_piece *piece;
 	uint64_t id;
 	uint64_t revision;
+	struct restore_progress progress;
 
 	char *upload; /* its name; NULL if there is none */
 	int upload_fd;
@@ -187,9 +188,32 @@ int restore_submit(
 	if (err)
 		return err;
 	s->order = o;
+	s->progress = (struct restore_progress){
+	    .source.cancel = &backups_of(h)->is_stopping};
+	o->progress = &s->progress;
 	randombytes_buf(&s->id, sizeof(s->id));
 	s->id |= 1;
 	return start(h, s, run_order, on_order_done, msg);
+}
+
+void restore_status(struct host *h, struct tally_buf *out)
+{
+	const struct restores *s = host_state(h, &restore_service);
+	const struct restore_progress *p = &s->progress;
+	const struct backup_progress *safety = &backups_of(h)->progress;
+
+	if (!s->is_busy || s->job.run != run_order)
+		backups_progress_json("", "entries", 0, 0, out);
+	else if (p->step == RESTORE_READING)
+		backups_progress_json("reading the source", "entries",
+		    p->source.entries_done, p->source.entries_total, out);
+	else if (p->step == RESTORE_BACKING_UP)
+		backups_progress_json("taking the safety backup", "entries",
+		    safety->entries_done, safety->entries_total, out);
+	else
+		backups_progress_json(
+		    p->step == RESTORE_COMPARING ? "comparing" : "applying",
+		    "changes", p->changes, 0, out);
 }
 
 /* --- Interrupted restores */

@@ -8,10 +8,23 @@
 #define TALLY_DAEMON_SERVICE_RESTORE_H
 
 #include "archive/archive.h"
+#include "backup/progress.h"
 #include "daemon/service/host.h"
 
 /* Must be added after backup_service. */
 extern const struct service restore_service;
+
+/* Written by the job, and read by the API thread. */
+struct restore_progress {
+	_Atomic enum {
+		RESTORE_READING,
+		RESTORE_COMPARING,
+		RESTORE_BACKING_UP,
+		RESTORE_COMMITTING
+	} step;
+	struct backup_progress source;
+	_Atomic uint64_t changes;
+};
 
 /* A request, which must stay valid until on_done. */
 struct restore_order {
@@ -24,8 +37,9 @@ struct restore_order {
 	const char *prefix; /* NULL for all paths; requires tenant */
 	bool is_dry_run;
 	struct cmd_caller caller;
-	struct tally_bytes idem; /* idempotency key; may be empty */
-	struct tally_buf *out;   /* receives the JSON result */
+	struct tally_bytes idem;           /* idempotency key; may be empty */
+	struct tally_buf *out;             /* receives the JSON result */
+	struct restore_progress *progress; /* set by restore_submit */
 	/* revision is that of the restore, or 0 if nothing has changed. */
 	void (*on_done)(struct restore_order *o, int err, uint64_t revision,
 	    const char *reason);
@@ -34,6 +48,8 @@ struct restore_order {
 /* Start a restore. Fails with TALLY_EEXIST if this node is running one. */
 int restore_submit(struct host *h, struct restore_order *o,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Append the progress of this node's restore as JSON. */
+void restore_status(struct host *h, struct tally_buf *out);
 
 /* A piece of a backup file, which must stay valid until on_done. */
 struct restore_piece {

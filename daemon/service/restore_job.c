@@ -14,11 +14,11 @@
 #include "backup/plan.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "daemon/service/archiver.h"
 #include "daemon/service/key_store.h"
 #include "daemon/util/cluster_clock.h"
+#include "wire/op.h"
 #include "wire/text.h"
-
-#define SAFETY_LABEL "before restore"
 
 enum {
 	BATCH_BYTES = 128 << 10, /* of the items in one command */
@@ -28,6 +28,7 @@ enum {
 	PATIENCE_MS = 60000,       /* for a quorum, or for this node's store */
 	PAUSE_MS = 20,
 	BACKUP_PAUSE_MS = 500,
+	ARCHIVE_WAIT_MS = 15000,
 	COMMIT_SPACE_FACTOR = 3, /* records, indexes, feed and journal */
 };
 
@@ -53,6 +54,7 @@ struct job {
 	struct tally_buf list; /* JSON objects, for a dry run */
 	bool is_truncated;
 	char safety_id[BACKUP_ID_LEN + 1];
+	uint64_t safety_revision;
 	uint64_t revision; /* of the commit */
 };
 
@@ -312,6 +314,7 @@ static int on_item(const struct plan_item *i, void *arg)
 	if (j->backups->is_stopping)
 		return TALLY_EINTR;
 	j->counts[i->action]++;
+	j->order->progress->changes += i->action != PLAN_KEEP;
 	if (!j->order->is_dry_run)
 		return stage(j, i);
 	if (i->action != PLAN_KEEP)
@@ -381,8 +384,10 @@ static void on_backed_up(struct backup_order *o, int err,
 {
 	struct safety *s = list_of(o, struct safety, order);
 
-	if (!err)
+	if (!err) {
 		memcpy(s->job->safety_id, m->id, BACKUP_ID_LEN);
+		s->job->safety_revision = m->revision;
+	}
 	finish_safety(s, err, reason);
 }
 
@@ -403,7 +408,7 @@ static int take_safety_backup(struct job *j)
 	struct apply *apply = j->host->parts.apply;
 	struct safety s = {.job = j,
 	    .task.run = start_backup,
-	    .order = {.label = SAFETY_LABEL,
+	    .order = {.label = OP_SAFETY_LABEL,
 		.skips_retention = true,
 		.on_done = on_backed_up}};
 
@@ -451,8 +456,12 @@ static int commit(struct job *j)
 	    .caller = j->order->caller,
 	    .session = j->id};
 	struct cmd_result result;
+	struct tally_errmsg why;
 	int err;
 
+	/* Only the archive can hold a write that followed the safety backup. */
+	if (archiver_flush(j->host->parts.archiver, ARCHIVE_WAIT_MS, &why))
+		cmd.revision = j->safety_revision + 1;
 	(void)snprintf(own_key, sizeof(own_key), "restore-%" PRIx64, j->id);
 	if (!cmd.idem.len)
 		cmd.idem = tally_bytes_str(own_key);
@@ -461,6 +470,12 @@ static int commit(struct job *j)
 	if (err == TALLY_EINVAL)
 		return tally_fail(j->msg, err,
 		    "this Idempotency-Key was used by an earlier request");
+	if (err == TALLY_ECOMPARE)
+		return tally_fail(j->msg, err,
+		    "it would overwrite a write made during the safety backup, "
+		    "and no working archive holds that write; stop the "
+		    "writers, narrow the scope or enable the archive, and try "
+		    "again");
 	if (err == TALLY_ENOTDIR)
 		return tally_fail(j->msg, err,
 		    "a file is in the place of a directory above \"%s\"; "
@@ -529,14 +544,19 @@ static int explain(struct job *j, int err)
 
 static int run(struct job *j)
 {
-	int err = compare(j);
+	struct restore_progress *progress = j->order->progress;
+	int err;
 
+	progress->step = RESTORE_COMPARING;
+	err = compare(j);
 	restore_source_close(&j->source);
 	if (err || j->order->is_dry_run || !count_changes(j))
 		return err;
+	progress->step = RESTORE_BACKING_UP;
 	err = take_safety_backup(j);
 	if (!err)
 		err = check_space(j);
+	progress->step = RESTORE_COMMITTING;
 	return err ? err : commit(j);
 }
 

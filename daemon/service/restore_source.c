@@ -20,7 +20,7 @@ struct opening {
 	struct backups *backups;
 	const struct restore_order *order;
 	struct restore_source *source;
-	struct backup_progress progress;
+	struct backup_progress *progress;
 	struct archive archive;
 	struct recovery_point *point;
 	struct tally_errmsg *msg;
@@ -45,7 +45,7 @@ int restore_check_scratch(
 static int open_archive_point(struct opening *o)
 {
 	return archive_point_open(&o->archive, &o->order->target,
-	    o->source->dir.s, &o->progress, &o->point, o->msg);
+	    o->source->dir.s, o->progress, &o->point, o->msg);
 }
 
 static int open_own_archive(struct opening *o)
@@ -69,7 +69,7 @@ static int open_location(struct opening *o, struct backup_chain **out)
 	    .tenant = o->order->tenant,
 	    .s3 = &s3,
 	    .key = o->backups->key,
-	    .progress = &o->progress};
+	    .progress = o->progress};
 	int err =
 	    object_store_open(source.from, &s3, &o->archive.objects, o->msg);
 
@@ -91,7 +91,7 @@ static int open_point(struct opening *o, int upload_fd)
 		(void)snprintf(
 		    path, sizeof(path), "/proc/self/fd/%d", upload_fd);
 		err = backup_chain_open_file(
-		    path, o->backups->key, &o->progress, &chain, o->msg);
+		    path, o->backups->key, o->progress, &chain, o->msg);
 		if (err)
 			tally_fail_prefix(o->msg, "the uploaded file");
 	} else if (!from) {
@@ -99,8 +99,8 @@ static int open_point(struct opening *o, int upload_fd)
 	} else if (from[0] == '/' || object_store_is_s3(from)) {
 		err = open_location(o, &chain);
 	} else {
-		err = backups_open(
-		    o->backups, from, &o->progress, &chain, o->msg);
+		err =
+		    backups_open(o->backups, from, o->progress, &chain, o->msg);
 	}
 	if (!err && chain)
 		o->point = backup_chain_point(chain);
@@ -114,7 +114,7 @@ static int materialize(struct opening *o)
 	    .prefix = o->order->prefix,
 	    .may_be_empty = true,
 	    .with_chunks = true,
-	    .progress = &o->progress};
+	    .progress = o->progress};
 	struct recovery_result result;
 	int err = recovery_check_tenant(o->point, &opts.tenant, o->msg);
 
@@ -149,7 +149,7 @@ int restore_source_open(struct backups *b, const struct restore_order *order,
 	struct opening o = {.backups = b,
 	    .order = order,
 	    .source = out,
-	    .progress.cancel = &b->is_stopping,
+	    .progress = &order->progress->source,
 	    .msg = msg};
 	char id[BACKUP_ID_LEN + 1]; /* that no backup has */
 	int err;

@@ -17,6 +17,7 @@
 #include "fs/virtual/ctl.h"
 #include "fs/rpc/remote.h"
 #include "fs/util/tree.h"
+#include "wire/op.h"
 #include "wire/path.h"
 
 enum { RENDER_MAX = 64 << 20, RENDER_DOC_MS = 200 };
@@ -290,7 +291,11 @@ static int render_latest(struct fs *fs, struct caller *c, struct tally_buf *out)
 	{
 		const char *state = cJSON_GetStringValue(
 		    cJSON_GetObjectItemCaseSensitive(item, "state"));
+		const char *label = cJSON_GetStringValue(
+		    cJSON_GetObjectItemCaseSensitive(item, "label"));
 
+		if (label && strcmp(label, OP_SAFETY_LABEL) == 0)
+			continue;
 		if (state &&
 		    (strcmp(state, "complete") == 0 ||
 			strcmp(state, "corrupt") == 0) &&

@@ -11,6 +11,7 @@
 
 #include "backup/catalog.h"
 #include "base/mem.h"
+#include "wire/op.h"
 
 struct object_name {
 	char s[BACKUP_ID_LEN + 1 + BACKUP_NAME_SIZE];
@@ -105,6 +106,7 @@ struct backup_info *backup_inventory_add(
 	    .site = site};
 	struct tm tm = {.tm_mday = 1};
 
+	b.is_safety = strcmp(b.label, OP_SAFETY_LABEL) == 0;
 	while (b.state <= BACKUP_CORRUPT &&
 	       strcmp(backup_state_name(b.state), get_text(doc, "state")) != 0)
 		b.state++;
@@ -352,7 +354,7 @@ struct backup_info *backup_inventory_find(
 	if (strcmp(name, "latest") != 0)
 		return find_id(inv, name);
 	for (size_t i = inv->count; i-- > 0;)
-		if (was_completed(&inv->items[i]))
+		if (was_completed(&inv->items[i]) && !inv->items[i].is_safety)
 			return &inv->items[i];
 	return NULL;
 }
@@ -384,7 +386,8 @@ static bool exceeds_limits(const struct backup_inventory *inv, size_t at,
 		return false;
 	for (const struct backup_info *n = b + 1; n < inv->items + inv->count;
 	     n++)
-		newer += n->depth && strcmp(n->tenant, b->tenant) == 0 &&
+		newer += n->depth && (b->is_safety || !n->is_safety) &&
+			 strcmp(n->tenant, b->tenant) == 0 &&
 			 strcmp(n->cluster_id, b->cluster_id) == 0;
 	return newer && ((rules->keep && newer >= rules->keep) ||
 			    (rules->max_age_s && rules->now_s - b->created_s >

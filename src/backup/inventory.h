@@ -25,7 +25,8 @@ struct backup_info {
 	enum backup_state state;
 	int64_t created_s;
 	bool is_encrypted;
-	uint64_t site; /* the caller's number for the location */
+	bool is_safety; /* taken by an online restore */
+	uint64_t site;  /* the caller's number for the location */
 	/* Set by backup_inventory_sort(): the length of its chain, or 0 unless
 	 * it and all its ancestors are complete. */
 	size_t depth;
@@ -65,8 +66,8 @@ void backup_info_status(const struct backup_info *b, struct backup_status *out);
 
 /* The following functions need a sorted inventory. */
 
-/* Look up an ID, or "latest" for the newest backup that was completed. Returns
- * NULL if there is none. */
+/* Look up an ID, or "latest" for the newest backup that was completed and is
+ * not a safety backup. Returns NULL if there is none. */
 struct backup_info *backup_inventory_find(
     const struct backup_inventory *inv, const char *name);
 /* Append the documents as a JSON array. */
@@ -82,8 +83,9 @@ struct backup_retention {
 
 /* Set is_expired on the backups that exceed either limit. Backups of the whole
  * cluster and of each tenant are counted separately, and only usable ones
- * count. The newest usable backup, any newer one, and the ancestors of retained
- * or running backups never expire. Delete the newest first. */
+ * count; safety backups count only against each other. The newest usable
+ * backup, any newer one, and the ancestors of retained or running backups never
+ * expire. Delete the newest first. */
 void backup_inventory_expire(
     struct backup_inventory *inv, const struct backup_retention *rules);
 

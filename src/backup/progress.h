@@ -16,7 +16,8 @@
 struct backup_progress {
 	_Atomic uint64_t entries_done;
 	_Atomic uint64_t entries_total;
-	_Atomic uint64_t bytes_done; /* of the data files */
+	_Atomic uint64_t bytes_done;  /* of the data files */
+	_Atomic uint64_t bytes_total; /* set only by a verification */
 	/* Optional. Checked after each part; causes TALLY_EINTR. */
 	const atomic_bool *cancel;
 	uint64_t rate_limit; /* bytes written per second; 0 = unlimited */

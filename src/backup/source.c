@@ -33,9 +33,10 @@ static int choose_newest(const struct backup_source *source,
 	for (size_t i = 0; i < inv.count; i++) {
 		const struct backup_info *b = &inv.items[i];
 
-		if (b->depth && (!*b->tenant || (source->tenant &&
-						    strcmp(b->tenant,
-							source->tenant) == 0)))
+		if (b->depth && !b->is_safety &&
+		    (!*b->tenant ||
+			(source->tenant &&
+			    strcmp(b->tenant, source->tenant) == 0)))
 			memcpy(id, b->id, BACKUP_ID_LEN + 1);
 	}
 	if (rc == 0 && !*id && inv.count == 0)

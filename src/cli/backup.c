@@ -62,6 +62,13 @@ int cli_backup_new(struct cli *c)
 	return status;
 }
 
+int cli_backup_verify(struct cli *c)
+{
+	int status = cli_send_with_progress(c);
+
+	return status ? status : cli_print_response(c);
+}
+
 int cli_backup_drill(struct cli *c)
 {
 	int status;

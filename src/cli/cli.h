@@ -247,6 +247,9 @@ int cli_poll(struct cli *c, const char *done, const char *total);
 /* Run an operation that has a boolean argument "wait" and a companion named
  * NAME_status, showing its progress. */
 int cli_job(struct cli *c);
+/* Like cli_send, for a slow operation NAME. On a terminal, show the progress
+ * that NAME_status reports meanwhile. */
+int cli_send_with_progress(struct cli *c);
 
 /* --- print.c */
 
@@ -303,6 +306,7 @@ int cli_archive_status(struct cli *c);
 int cli_archive_verify(struct cli *c);
 int cli_audit_verify(struct cli *c);
 int cli_backup_drill(struct cli *c);
+int cli_backup_verify(struct cli *c);
 int cli_backup_diff(struct cli *c);
 int cli_backup_new(struct cli *c);
 int cli_blob_get(struct cli *c);

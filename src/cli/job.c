@@ -74,3 +74,68 @@ int cli_job(struct cli *c)
 		    cli_field(cli_json(c), "message"));
 	return status;
 }
+
+/* --- Operations that respond only when they have finished */
+
+struct follower {
+	struct cli *cli;
+	struct call call; /* of the status */
+	tally_msec next_ms;
+};
+
+static void print_step(const struct cli *c, const cJSON *json)
+{
+	(void)fprintf(stderr, "%s: ", c->cmd->name);
+	(void)fprintf(stderr, "%s: ", cli_field(json, "step"));
+	(void)fputs(cli_field(json, "done"), stderr);
+	if (strcmp(cli_field(json, "total"), "0") != 0)
+		(void)fprintf(stderr, " of %s", cli_field(json, "total"));
+	(void)fprintf(stderr, " %s\033[K\r", cli_field(json, "unit"));
+}
+
+/* Polled by libtally while the request is waiting. Never interrupts it. */
+static bool follow(void *arg)
+{
+	struct tally_request request = {.deadline_ms = JOB_QUIET_MS};
+	struct tally_response response = {0};
+	struct follower *f = arg;
+	cJSON *json = NULL;
+
+	if (tally_clock_mono_ms() < f->next_ms)
+		return false;
+	if (!call_encode(&f->call, &request, &response.error) &&
+	    !tally_do(f->cli->t, &request, &response))
+		json = cJSON_ParseWithLength(
+		    (const char *)response.body.p, response.body.len);
+	if (!json)
+		(void)fprintf(stderr, "%s: waiting for the node\033[K\r",
+		    f->cli->cmd->name);
+	else if (*cli_field(json, "step"))
+		print_step(f->cli, json);
+	cJSON_Delete(json);
+	tally_response_fini(&response);
+	f->next_ms = tally_clock_mono_ms() + JOB_POLL_MAX_MS;
+	return false;
+}
+
+int cli_send_with_progress(struct cli *c)
+{
+	struct follower f = {
+	    .cli = c, .next_ms = tally_clock_mono_ms() + JOB_POLL_MAX_MS};
+	const char *id = call_get(&c->call, "id");
+	char status_op[CALL_NAME_MAX];
+	int status;
+
+	if (!isatty(STDERR_FILENO))
+		return cli_send(c, NULL);
+	(void)snprintf(
+	    status_op, sizeof(status_op), "%s_status", c->call.op->name);
+	call_init(&f.call, op_find(status_op));
+	if (id)
+		call_put_text(&f.call, "id", id);
+	status = cli_send(
+	    c, &(struct tally_request){.interrupted = follow, .arg = &f});
+	(void)fputs("\033[K", stderr);
+	call_fini(&f.call);
+	return status;
+}

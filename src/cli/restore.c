@@ -219,7 +219,7 @@ static int open_point(struct restore *r, const char *from)
 	return 0;
 }
 
-/* ---- The offline restore ---- */
+/* ---- Reading the source ---- */
 
 static void *show_progress(void *arg)
 {
@@ -239,7 +239,9 @@ static void *show_progress(void *arg)
 	return NULL;
 }
 
-static int restore_with_progress(struct restore *r, struct recovery_result *out)
+/* Open the source, and write the data directory, or else the file to upload. */
+static int read_source(struct restore *r, const char *from,
+    struct recovery_result *out, int *out_fd)
 {
 	pthread_t thread;
 	bool is_shown;
@@ -250,7 +252,12 @@ static int restore_with_progress(struct restore *r, struct recovery_result *out)
 	is_shown =
 	    isatty(STDERR_FILENO) &&
 	    tally_thread_start(&thread, "progress", show_progress, r) == 0;
-	err = restore_point(r->point, r->dir, &r->opts, out, &r->msg);
+	err = open_point(r, from);
+	if (!err)
+		err = out ? restore_point(
+				r->point, r->dir, &r->opts, out, &r->msg)
+			  : cli_restore_pack(r->cli, r->point, r->dir, &r->opts,
+				out_fd, &r->msg);
 	if (is_shown) {
 		(void)pthread_mutex_lock(&r->lock);
 		r->is_done = true;
@@ -262,6 +269,8 @@ static int restore_with_progress(struct restore *r, struct recovery_result *out)
 	(void)pthread_mutex_destroy(&r->lock);
 	return err;
 }
+
+/* ---- The offline restore ---- */
 
 static void print_result(
     const struct restore *r, const struct recovery_result *result)
@@ -289,9 +298,7 @@ static int restore_offline(struct restore *r, const char *from)
 		return tally_fail_errno(&r->msg, "create", r->dir);
 	err = restore_check_target(r->dir, &r->msg);
 	if (!err)
-		err = open_point(r, from);
-	if (!err)
-		err = restore_with_progress(r, &result);
+		err = read_source(r, from, &result, NULL);
 	if (err)
 		return err;
 	dir_give_to_owner(r->dir);
@@ -309,15 +316,17 @@ static int restore_online(struct restore *r, const char *from, int *out_status)
 	char *dir = tally_format(
 	    "%s/tally-restore-XXXXXX", tmp && *tmp ? tmp : "/var/tmp");
 	int err = mkdtemp(dir) ? 0 : tally_fail_errno(&r->msg, "create", dir);
+	int fd = -1;
 
 	if (!err) {
 		r->dir = dir;
 		r->opts.tenant = r->cli->tenant;
-		err = open_point(r, from);
-		if (!err)
-			*out_status = cli_restore_upload(r->cli, r->point, dir);
+		err = read_source(r, from, NULL, &fd);
 		(void)backup_io_remove_tree(dir, NULL);
 	}
+	if (!err)
+		*out_status = cli_restore_upload(
+		    r->cli, fd, r->point->name, r->opts.tenant);
 	r->dir = NULL;
 	free(dir);
 	return err;

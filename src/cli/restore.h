@@ -11,9 +11,14 @@
 
 /* Restore from one of the daemon's own backups, or from its archive. */
 int cli_restore_remote(struct cli *c);
-/* Verify p and upload the selected part of it as one backup, using the existing
- * directory scratch_dir. Then restore from that. */
+/* Write the part of p that opts->tenant and the options select to an unlinked
+ * backup file, using scratch_dir. Completes *opts. Returns 0 or an error. */
+int cli_restore_pack(const struct cli *c, struct recovery_point *p,
+    const char *scratch_dir, struct recovery_opts *opts, int *out_fd,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Upload that file, close it, and restore it. tenant may be NULL. Returns an
+ * exit status. */
 int cli_restore_upload(
-    struct cli *c, struct recovery_point *p, const char *scratch_dir);
+    struct cli *c, int fd, const char *source, const char *tenant);
 
 #endif

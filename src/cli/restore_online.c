@@ -9,7 +9,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "backup/io.h"
 #include "backup/pack.h"
 #include "base/mem.h"
 
@@ -81,7 +80,7 @@ static int send_restore(struct cli *c, const char *source)
 	put_given(c, "prefix", CLI_PREFIX);
 	put_given(c, "dry_run", CLI_DRY_RUN);
 	put_given(c, "yes", CLI_YES);
-	status = cli_send(c, NULL);
+	status = cli_send_with_progress(c);
 	if (status || c->given[CLI_JSON])
 		return status ? status : cli_print_response(c);
 	print_result(c, cli_json(c), source);
@@ -131,28 +130,30 @@ static int upload(struct cli *c, int fd, const char *name)
 	return status;
 }
 
-int cli_restore_upload(
-    struct cli *c, struct recovery_point *p, const char *scratch_dir)
+int cli_restore_pack(const struct cli *c, struct recovery_point *p,
+    const char *scratch_dir, struct recovery_opts *opts, int *out_fd,
+    struct tally_errmsg *msg)
 {
-	/* With a prefix alone, the tenant may be that of the API key. */
-	struct recovery_opts opts = {.tenant = c->tenant,
-	    .prefix = c->tenant ? c->given[CLI_PREFIX] : NULL,
-	    .may_be_empty = true,
-	    .with_chunks = true};
-	struct tally_errmsg msg = {""};
 	struct recovery_result result;
-	char name[CLI_ID_LEN];
-	int fd = -1, status, err = recovery_check_tenant(p, &opts.tenant, &msg);
+	int err;
 
+	/* With a prefix alone, the tenant may be that of the API key. */
+	opts->prefix = c->tenant ? c->given[CLI_PREFIX] : NULL;
+	opts->may_be_empty = opts->with_chunks = true;
+	err = recovery_check_tenant(p, &opts->tenant, msg);
 	if (!err)
-		err =
-		    recovery_materialize(p, scratch_dir, &opts, &result, &msg);
+		err = recovery_materialize(p, scratch_dir, opts, &result, msg);
 	if (!err)
-		err = backup_pack(scratch_dir, &fd, &msg);
-	(void)backup_io_remove_tree(scratch_dir, NULL);
-	if (err)
-		return cli_fail(c, NULL, err == TALLY_ECONN ? TALLY_EIO : err,
-		    *msg.text ? msg.text : tally_err_text(err));
+		err = backup_pack(scratch_dir, out_fd, msg);
+	return err == TALLY_ECONN ? TALLY_EIO : err;
+}
+
+int cli_restore_upload(
+    struct cli *c, int fd, const char *source, const char *tenant)
+{
+	char name[CLI_ID_LEN];
+	int status;
+
 	memcpy(name, cli_random_id(c), sizeof(name));
 	status = upload(c, fd, name);
 	(void)close(fd);
@@ -160,7 +161,7 @@ int cli_restore_upload(
 		return status;
 	cli_begin(c, "restore");
 	call_put_text(&c->call, "upload", name);
-	if (opts.tenant)
-		call_put_text(&c->call, "tenant", opts.tenant);
-	return send_restore(c, p->name);
+	if (tenant)
+		call_put_text(&c->call, "tenant", tenant);
+	return send_restore(c, source);
 }

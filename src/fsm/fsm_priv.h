@@ -55,6 +55,7 @@ struct fsm {
 	struct stage_header restore; /* id is 0 unless a restore is open */
 	struct tally_buf staged;     /* scratch for a staged record */
 	bool has_previous;           /* see fsm_restore_remember */
+	uint64_t protected_revision; /* of the commit being checked */
 };
 
 /* The context of one command or transaction. */

@@ -5,7 +5,9 @@
  * is filled by any number of commands, and one command then makes all of it
  * visible under a single revision. Only differences are staged. Clients keep
  * writing meanwhile, so the first change of an unstaged entry in the scope
- * stages its previous record, which the commit puts back. */
+ * stages its previous record, which the commit puts back. A commit that names a
+ * revision is refused instead if it would undo a write of that revision or a
+ * later one. */
 #include <config.h>
 
 #include "fsm/fsm_priv.h"
@@ -321,7 +323,8 @@ static int commit_tenant(struct fsm_ctx *c)
 	return err;
 }
 
-static int commit_tenants(struct fsm_ctx *c)
+/* Call fn with c set to each tenant in the scope. */
+static int each_tenant(struct fsm_ctx *c, int (*fn)(struct fsm_ctx *c))
 {
 	uint8_t name[STORE_KEY_MAX];
 	struct tally_bytes key, value;
@@ -336,7 +339,7 @@ static int commit_tenants(struct fsm_ctx *c)
 		    tally_bytes(memcpy(name, key.p, key.len), key.len);
 		err = fsm_tenant_decode(value, &c->tenant);
 		if (!err && covers_tenant(c))
-			err = commit_tenant(c);
+			err = fn(c);
 		if (!err)
 			err = store_iter_next(it, &key, &value);
 	}
@@ -362,6 +365,27 @@ static int check_above(struct fsm_ctx *c, struct item *i)
 	return err ? err : TALLY_ENOTFOUND;
 }
 
+static int check_not_newer(struct fsm_ctx *c, struct item *i)
+{
+	return i->cur.exists && !i->is_above &&
+		       i->cur.e.revision >= c->fsm->protected_revision &&
+		       !(i->is_wanted && stage_entry_eq(&i->cur.e, &i->wanted))
+		   ? TALLY_ECOMPARE
+		   : 0;
+}
+
+/* Every entry in the scope that was written during the restore is staged. */
+static int check_tenant(struct fsm_ctx *c)
+{
+	int err = 0;
+
+	for (size_t i = 0; !err && i < SPACES; i++) {
+		c->space = spaces[i];
+		err = walk(c, false, check_not_newer);
+	}
+	return err;
+}
+
 int fsm_op_restore_commit(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
@@ -372,10 +396,13 @@ int fsm_op_restore_commit(
 		c->space = spaces[i];
 		err = walk(c, false, check_above);
 	}
+	c->fsm->protected_revision = op->revision;
+	if (!err && op->revision)
+		err = each_tenant(c, check_tenant);
 	if (!err)
 		err = close_restore(c);
 	if (!err)
-		err = commit_tenants(c);
+		err = each_tenant(c, commit_tenant);
 	r->has_number = !err;
 	r->number = c->changes;
 	return err;

@@ -123,6 +123,9 @@ enum op_flags {
 	OP_POINT = 1 << 23,        /* can read a past state */
 };
 
+/* Reserved for the backups that an online restore takes. */
+#define OP_SAFETY_LABEL "before restore"
+
 enum { OP_ROUTES_MAX = 4 };
 
 struct op {

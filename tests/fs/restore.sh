@@ -6,7 +6,7 @@ set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
 require jq
 
-export TALLY_BACKUP_RATE_LIMIT=200K
+export TALLY_BACKUP_RATE_LIMIT=200K TALLY_ARCHIVE_DIR=$work/archive
 start_cluster
 leader=$(for n in 1 2 3; do
 	tally -s "$work/n$n/sock" --json status | jq -e '.role != "leader"' >/dev/null || echo $n
@@ -67,6 +67,10 @@ wait $restorer || fail "the restore failed"
 
 is_restored "$mnt" || fail "the restoring mount is stale"
 wait_for is_restored "$other"
+[ "$(readlink "$mnt/backups/latest")" = "$id" ] || fail "the safety backup is the latest"
+# The archive retains the write that the safety backup lacks.
+written=$(tally history late | awk '$3 == "put" { print $1 }')
+[ "$(tally get --revision "$written" late)" = 1 ] || fail "an overwritten write is lost"
 echo 5 >&3
 exec 3>&-
 expect_value "$mnt/keys/counter" $'0\n5'

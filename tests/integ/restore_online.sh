@@ -4,7 +4,7 @@
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
-require jq curl
+require jq curl script
 cd "$work"
 mkdir tmp
 export TMPDIR="$work/tmp"
@@ -137,6 +137,20 @@ undo --prefix app/
 expect_status 0 tally --json restore --from "$safety" --yes
 jq -e '.changed == 0 and .safety_backup == null' out
 
+echo "repeating a restore of the latest backup changes nothing"
+refused 2 'add --yes' --from latest
+expect_status 1 tally backup new 'before restore'
+expect_err 'reserved'
+latest=$(tally backup new)
+for source in latest node/data/backups; do
+	tally set other mistake
+	for changed in 1 0; do
+		expect_status 0 tally restore --from $source --yes
+		grep -q "^restored $latest: 0 added, $changed changed" out || fail "$(cat out)"
+		expect_state new
+	done
+done
+
 echo "a crash after staging leaves the old state"
 head -c 300000 /dev/urandom | tally -t filler blob put filler
 stop_daemon
@@ -161,6 +175,27 @@ tally restore --from "$full" --yes
 kill_daemon
 start
 expect_state old
+stop_daemon
+
+echo "without an archive, a write that the safety backup lacks is not overwritten"
+printf 'min_free_bytes: 1M\nbackup: {rate_limit: 600K}\n' >yaml
+start_daemon "$work/node" -c yaml
+tally set other mistake
+script -qefc "tally restore --from $full --yes" terminal </dev/null >/dev/null &
+client=$!
+wait_for grep -q 'restore: taking the safety backup: [0-9]* of [1-9]' terminal
+tally set app/a acknowledged
+if wait $client; then fail "the restore overwrote a write"; fi
+grep -q 'nothing was restored: it would overwrite' terminal || fail "$(cat terminal)"
+[ "$(tally get app/a) $(tally get other)" = 'acknowledged mistake' ] || fail "the store changed"
+
+echo "a verification that takes long shows progress on a terminal"
+kill -STOP "$daemon_pid"
+script -qefc "tally backup verify $full" verifying </dev/null >/dev/null &
+client=$!
+wait_for grep -q 'backup verify: waiting for the node' verifying
+kill -CONT "$daemon_pid"
+wait $client || fail "$(cat verifying)"
 stop_daemon
 tally doctor -D node/data
 [ -z "$(ls -A tmp)$(find node/data/backups -name '.drill*')" ] || fail "temporary files remain"

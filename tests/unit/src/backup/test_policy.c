@@ -65,8 +65,9 @@ START_TEST(invalid_schedules_are_refused)
 END_TEST
 
 /* Backups are one second apart, and each is a letter: f(ull), i(ncremental on
- * the preceding one), r(unning incremental), t(enant), o(ther cluster).
- * Capitals are corrupt. In expected, '-' replaces those that expire. */
+ * the preceding one), r(unning incremental), t(enant), o(ther cluster),
+ * s(afety). Capitals are corrupt. In expected, '-' replaces those that expire.
+ */
 static void check_retention(
     const char *backups, size_t keep, int64_t max_age_s, const char *expected)
 {
@@ -81,13 +82,13 @@ static void check_retention(
 		    "{\"id\":\"20261121T113200Z-%06d\",\"%s\":"
 		    "\"20261121T113200Z-%06d\","
 		    "\"state\":\"%s\",\"tenant\":\"%s\",\"cluster_id\":\"%s\","
-		    "\"created\":\"1970-01-01T00:00:%02dZ\"}",
+		    "\"label\":\"%s\",\"created\":\"1970-01-01T00:00:%02dZ\"}",
 		    i + 1, strchr("ir", kind) ? "parent" : "unused", i,
 		    kind == 'r'          ? "running"
 		    : kind == backups[i] ? "complete"
 					 : "corrupt",
 		    kind == 't' ? "shop" : "", kind == 'o' ? "other" : "ours",
-		    i);
+		    kind == 's' ? "before restore" : "", i);
 
 		ck_assert_ptr_nonnull(
 		    backup_inventory_add(&inv, cJSON_Parse(doc), 0));
@@ -107,6 +108,9 @@ START_TEST(retention_applies_both_limits)
 {
 	check_retention("fffff", 0, 0, "fffff");
 	check_retention("fffff", 2, 0, "---ff");
+	check_retention("fss", 1, 0, "f-s");
+	check_retention("fsf", 1, 0, "--f");
+	check_retention("fsss", 0, 1, "f--s");
 	check_retention("fffff", 0, 3, "--fff");
 	check_retention("fffff", 4, 2, "---ff");
 	check_retention("ftoftot", 1, 0, "--of-ot");

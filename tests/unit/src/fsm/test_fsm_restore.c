@@ -218,6 +218,31 @@ START_TEST(staged_records_are_invisible_until_the_commit)
 }
 END_TEST
 
+START_TEST(a_commit_can_protect_recent_writes)
+{
+	static const char *const keys[] = {"a/changed", "a/same", "a/new"};
+	struct cmd commit = tfsm_op(CMD_RESTORE_COMMIT, "");
+
+	commit.session = ID;
+	ck_assert_int_eq(tfsm_set(&point, "a/changed", "old"), 0);
+	ck_assert_int_eq(tfsm_set(&point, "a/same", "old"), 0);
+	ck_assert_int_eq(tfsm_set(&live, "a/changed", "new"), 0);
+	stage("a/");
+	for (size_t i = 0; i < sizeof(keys) / sizeof(*keys); i++) {
+		commit.revision = tfsm_state(&live).revision + 1;
+		ck_assert_int_eq(tfsm_set(&live, keys[i], "late"), 0);
+		ck_assert_int_eq(tfsm_run(&live, &commit), TALLY_ECOMPARE);
+		ck_assert_uint_eq(tfsm_state(&live).revision, commit.revision);
+		ck_assert(tfsm_has(&live, keys[i], "late"));
+	}
+	commit.revision++;
+	ck_assert_int_eq(tfsm_set(&live, "outside", "late"), 0);
+	ck_assert_int_eq(tfsm_run(&live, &commit), 0);
+	ck_assert(tfsm_has(&live, "a/changed", "old"));
+	ck_assert(tfsm_has(&live, "outside", "late"));
+}
+END_TEST
+
 START_TEST(a_discarded_restore_cannot_commit)
 {
 	ck_assert_int_eq(tfsm_set(&live, "key", "value"), 0);
@@ -292,6 +317,7 @@ int main(void)
 	const TTest *const tests[] = {
 	    concurrent_writes_do_not_survive_the_commit,
 	    staged_records_are_invisible_until_the_commit,
+	    a_commit_can_protect_recent_writes,
 	    a_discarded_restore_cannot_commit,
 	    an_invalid_item_refuses_its_whole_command,
 	    a_file_above_the_prefix_refuses_the_commit,

@@ -1,0 +1,168 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The rows of op_table.h for backups, restores and the archive. Only that file
+ * includes this one. */
+// clang-format off
+
+#undef SECTION
+#define SECTION "Backups"
+
+#define BACKUP_ARG \
+    ARG(id, TEXT, ARG_OPERAND, "a backup ID, or latest")
+
+OP(backup_new,
+    ARG(label, TEXT, ARG_POSITIONAL, "a description of the backup", .max = 256)
+    ARG(incremental, BOOL, 0, "store only the changes since the last backup")
+    ARG(tenant, TENANT, 0, "back up only this tenant and its API keys")
+    ARG(async, BOOL, 0, "return the ID without waiting for completion"),
+    .routes = {V1 "backups", "/admin/snapshot"}, .methods = OP_POST,
+    .role = OP_ADMIN, .barrier = OP_BARRIER_ALL, .flags = OP_BACKUP_GROUP,
+    .cli = "backup new", .ctl = "backups/new",
+    .help = "create and verify a backup",
+    .details = "The backup includes every acknowledged write, unless "
+        "consistency is local. A node runs one backup at a time. An "
+        "incremental backup becomes a full one if it has no usable parent.",
+    .result = "the manifest; with async, {id} and status 202")
+
+OP_NO_ARGS(backup_list,
+    .routes = {V1 "backups"}, .methods = OP_GET, .role = OP_READONLY,
+    .flags = OP_NO_PREFIX | OP_ANY_TENANT | OP_BACKUP_GROUP,
+    .cli = "backup list",
+    .help = "list backups, oldest first",
+    .details = "Covers all reachable members and the S3 location. An API key "
+        "needs the admin role.",
+    .result = "{backups: [the location, and the manifest without parts and "
+        "counters or else the status], unreachable: [locations, if any]}")
+
+OP(backup_show,
+    BACKUP_ARG,
+    .routes = {V1 "backups/{id}", V1 "backups/{id}/manifest.json"},
+    .methods = OP_GET, .role = OP_ADMIN,
+    .flags = OP_ANY_TENANT | OP_BACKUP_GROUP, .cli = "backup show",
+    .help = "show the manifest of a backup",
+    .result = "the manifest")
+
+OP(backup_status,
+    BACKUP_ARG,
+    .routes = {V1 "backups/{id}/status"}, .methods = OP_GET, .role = OP_ADMIN,
+    .flags = OP_ANY_TENANT | OP_BACKUP_GROUP,
+    .help = "show the progress of a backup",
+    .result = "{id, state, entries_done, entries_total, bytes_written, "
+        "percent, error}")
+
+OP(backup_verify,
+    BACKUP_ARG,
+    .routes = {V1 "backups/{id}/verify"}, .methods = OP_GET, .role = OP_ADMIN,
+    .flags = OP_BACKUP_GROUP, .slow = true, .cli = "backup verify",
+    .help = "verify every byte of a backup",
+    .details = "Also verifies the backups that it depends on. Fails with "
+        "TALLY_ECORRUPT, names the corrupt part and marks the backup.",
+    .result = "{ok, ...}")
+
+#define PROGRESS_RESULT \
+    "{step, unit, done, total}; total is 0 if it is unknown, and step is " \
+    "empty if nothing is running"
+
+OP(backup_verify_status,
+    BACKUP_ARG,
+    .routes = {V1 "backups/{id}/verification"}, .methods = OP_GET,
+    .role = OP_ADMIN, .flags = OP_BACKUP_GROUP,
+    .help = "show the progress of a verification on this node",
+    .result = PROGRESS_RESULT)
+
+OP(backup_data,
+    BACKUP_ARG,
+    .routes = {V1 "backups/{id}/data"}, .methods = OP_GET, .role = OP_ADMIN,
+    .flags = OP_RANGE,
+    .help = "download a backup",
+    .result = "a tar archive compressed with zstd, unless it is encrypted")
+
+OP(backup_diff,
+    ARG(old, TEXT, ARG_OPERAND, "a backup ID, or latest", .max = 64)
+    ARG(new, TEXT, ARG_OPERAND, "the backup to compare it with", .max = 64)
+    ARG(blobs, BOOL, 0, "compare the blobs instead of the keys")
+    ARG(after, PATH, ARG_ROOT_OK, "the last path of the previous page")
+    ARG(limit, U64, 0, "page size (default 1000, capped at 10000)"),
+    .routes = {V1 "admin/diff"}, .methods = OP_GET, .role = OP_ADMIN,
+    .flags = OP_TENANT | OP_BACKUP_GROUP, .slow = true, .cli = "backup diff",
+    .help = "list a tenant's entries that differ between two backups",
+    .details = "Compares the type, contents, mode, owner and extended "
+        "attributes.",
+    .result = "{old, new, changes: [{path, change: added, deleted or "
+        "modified, kind}], more}")
+
+OP(backup_delete,
+    BACKUP_ARG,
+    .routes = {V1 "backups/{id}"}, .methods = OP_DELETE, .role = OP_ADMIN,
+    .cli = "backup delete",
+    .help = "delete a backup",
+    .details = "Fails with TALLY_ENOTEMPTY if an incremental backup depends "
+        "on it.",
+    .result = "{deleted}")
+
+OP(restore,
+    ARG(from, TEXT, ARG_POSITIONAL, "a backup ID, latest, or an absolute path "
+        "or s3:// URL that the daemon can read (default: its archive)",
+        .group = 1)
+    ARG(upload, TEXT, 0, "the name of a completed upload", .group = 1)
+    ARG(time, TEXT, 0, "an RFC 3339 time in the archive", .group = 2)
+    ARG(revision, U64, 0, "a revision in the archive", .group = 2)
+    ARG(tenant, TENANT, 0, "restore only this tenant")
+    ARG(prefix, BYTES, 0, "restore only the paths that start with this",
+        .min = 1, .max = TALLY_PATH_MAX)
+    ARG(dry_run, BOOL, 0, "only list what would change")
+    ARG(yes, BOOL, 0, "confirm that current data is to be replaced"),
+    .routes = {V1 "restore"}, .methods = OP_POST, .role = OP_ADMIN,
+    .barrier = OP_BARRIER_LOCKS, .flags = OP_TENANT | OP_NO_PREFIX,
+    .slow = true, .ctl = "ctl/restore",
+    .help = "restore keys and blobs into the running cluster",
+    .details = "Takes a safety backup, and then makes all changes visible "
+        "under one revision. Without tenant, prefix or X-Tally-Tenant, it "
+        "restores every tenant that the source covers. API keys, limits, "
+        "events and the cache are not changed.",
+    .result = "{source, source_revision, dry_run, added, changed, removed, "
+        "expired, api_keys_not_restored, revision, safety_backup}; a dry run "
+        "has {truncated, changes: [{op, tenant, space, type, key}]}")
+
+OP_NO_ARGS(restore_status,
+    .routes = {V1 "restore"}, .methods = OP_GET, .role = OP_ADMIN,
+    .flags = OP_ANY_TENANT | OP_NO_PREFIX,
+    .help = "show the progress of a restore on this node",
+    .result = PROGRESS_RESULT)
+
+OP(restore_upload,
+    ARG(upload, TEXT, ARG_REQUIRED, "a name that the client chooses",
+        .max = 64)
+    ARG(offset, U64, 0, "the position of the data in the file")
+    ARG(data, BYTES, ARG_BODY | ARG_SECRET, "a piece of a full backup's data "
+        "file", .max = 1 << 20),
+    .routes = {V1 "restore/upload"}, .methods = OP_POST, .role = OP_ADMIN,
+    .flags = OP_ANY_TENANT | OP_NO_PREFIX | OP_RAW_BODY | OP_OWN_BUCKET,
+    .help = "upload a backup for one restore",
+    .details = "Send the pieces in order, and all requests to one node. The "
+        "node retains one upload, until it is used or ten minutes have passed.",
+    .result = "{status}")
+
+OP(backup_drill,
+    ARG(id, TEXT, ARG_POSITIONAL, "a backup ID (default latest)")
+    ARG(wait, BOOL, 0, "respond when the drill has finished (default true)"),
+    .routes = {V1 "admin/drill"}, .methods = OP_POST, .role = OP_ADMIN,
+    .flags = OP_BACKUP_GROUP, .slow = true, .cli = "backup drill",
+    .help = "restore a backup into a scratch directory and verify the result",
+    .result = "the status of the drill")
+
+OP_NO_ARGS(backup_drill_status,
+    .routes = {V1 "admin/drill"}, .methods = OP_GET, .role = OP_ADMIN,
+    .flags = OP_BACKUP_GROUP,
+    .help = "show the progress of the current or last drill",
+    .result = "{state: idle, running, done or failed, id, done, total, "
+        "message}")
+
+OP_NO_ARGS(archive_status,
+    .routes = {V1 "archive"}, .methods = OP_GET, .role = OP_ADMIN,
+    .flags = OP_ANY_TENANT | OP_BACKUP_GROUP, .cli = "archive status",
+    .help = "show how far the continuous archive has progressed",
+    .details = "The state is disabled, starting, ok or failing.",
+    .result = "{state, location, timeline, encrypted, revision, "
+        "archived_revision, lag_ms, spool_bytes, base_revision, base_time, "
+        "error}")
