@@ -64,6 +64,7 @@ int handle_open(struct fs *fs, struct caller *c, struct inode *n, int flags,
 		    .gid = c->gid};
 	h = handle_new(fs, n, r);
 	h->flags = flags;
+	h->session = flags & O_TRUNC ? c->fence.session : 0;
 	h->has_private_note = is_private;
 	err = n->ops->open ? n->ops->open(fs, c, h) : TALLY_EPERM;
 	if (err) {

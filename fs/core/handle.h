@@ -28,6 +28,7 @@ struct handle {
 	uint32_t gid;
 	char *groups; /* only if ops->acts_as_opener */
 	tally_msec opened_ms;
+	uint64_t session; /* the lock session that covered O_TRUNC, or 0 */
 	bool uses_pages;  /* the kernel reads through its page cache */
 	bool keeps_pages; /* and the pages that it has are valid */
 	bool is_stream;   /* not seekable */

@@ -148,8 +148,16 @@ int ops_fence(struct ops_call *o, const struct handle *h)
 
 void ops_fence_close(struct ops_call *o, const struct handle *h)
 {
-	if (!ops_fence(o, h))
+	uint64_t opened_under;
+
+	if (!ops_fence(o, h)) {
+		/* The lock may have been closed since it covered the open. */
+		inode_lock(h->inode);
+		opened_under = h->truncation == TRUNC_PENDING ? h->session : 0;
+		inode_unlock(h->inode);
+		locks_fence_earlier(o->fs->locks, &o->c, opened_under);
 		return;
+	}
 	/* No session has this number, so the daemon refuses any write. */
 	o->c.fence = (struct caller_fence){.session = INT64_MAX};
 	o->c.msg.text[0] = '\0';

@@ -108,6 +108,15 @@ bool locks_fence_in_doubt(struct locks *l, const struct caller *c)
 	return in_doubt;
 }
 
+void locks_fence_earlier(struct locks *l, struct caller *c, uint64_t session)
+{
+	(void)pthread_mutex_lock(&l->mutex);
+	if (session && session != c->fence.session &&
+	    (session == l->session || session == l->lost_session))
+		c->fence = (struct caller_fence){.session = session};
+	(void)pthread_mutex_unlock(&l->mutex);
+}
+
 void locks_note_failure(struct locks *l, const struct caller *c, int err)
 {
 	if (!err || !c->fence.session)

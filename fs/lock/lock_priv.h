@@ -56,13 +56,14 @@ struct locks {
 	pthread_t thread;
 	bool started;
 	bool opening;
-	uint64_t session;    /* 0 = none */
-	tally_msec until_ms; /* the lease certainly lasts until then */
-	tally_msec renew_ms; /* time of the next renewal */
-	tally_msec used_ms;  /* time of the last lock or unlock */
-	bool lapsed;         /* the passing of until_ms has been handled */
-	bool write_in_doubt; /* a fenced write has an unknown outcome */
-	uint64_t seen;       /* grant count in the last poll's response */
+	uint64_t session;      /* 0 = none */
+	uint64_t lost_session; /* the last one that was lost, or 0 */
+	tally_msec until_ms;   /* the lease certainly lasts until then */
+	tally_msec renew_ms;   /* time of the next renewal */
+	tally_msec used_ms;    /* time of the last lock or unlock */
+	bool lapsed;           /* the passing of until_ms has been handled */
+	bool write_in_doubt;   /* a fenced write has an unknown outcome */
+	uint64_t seen;         /* grant count in the last poll's response */
 	struct list held;
 	struct list waits;
 	struct list undos;

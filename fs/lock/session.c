@@ -74,6 +74,7 @@ void session_lost(struct locks *l, uint64_t session)
 {
 	if (!session || session != l->session)
 		return;
+	l->lost_session = session;
 	session_forget(l);
 	list_each(p, &l->held)
 	{

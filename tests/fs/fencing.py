@@ -103,6 +103,19 @@ def test_pending_truncation_is_not_stored_after_the_loss(space):
     equal(stored(space, "pending"), b"old")
 
 
+def test_pending_truncation_does_not_outlive_the_lost_lock(space):
+    put(f"{mount}/{space}/late", b"old")
+    with contextlib.suppress(OSError), holding_lock():
+        fd = os.open(f"{mount}/{space}/late", os.O_WRONLY | os.O_TRUNC)
+        end_session()
+    fails(errno.ENOLCK, os.close, fd)
+    equal(stored(space, "late"), b"old")
+    with holding_lock():
+        fd = os.open(f"{mount}/{space}/late", os.O_WRONLY | os.O_TRUNC)
+    os.close(fd)
+    equal(stored(space, "late"), b"")
+
+
 def test_fcntl_owner_must_release_all_lost_ranges():
     with opened(f"{mount}/keys/ranges", os.O_RDWR | os.O_CREAT) as fd:
         for start in 0, 20:
