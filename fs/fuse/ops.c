@@ -141,6 +141,14 @@ int ops_inode(struct ops_call *o, fuse_ino_t id, struct inode **out)
 	return 0;
 }
 
+int ops_check_writer(struct ops_call *o, const struct inode *n)
+{
+	if (n->space == SPACE_VIRTUAL || o->c.uid == 0 ||
+	    o->c.uid == o->fs->uid)
+		return 0;
+	return remote_check_writer(o->fs->remote, &o->c);
+}
+
 int ops_fence(struct ops_call *o, const struct handle *h)
 {
 	return locks_fence(o->fs->locks, &o->c, h);

@@ -34,6 +34,8 @@ static int do_open(struct ops_call *o, struct inode *n, void *arg)
 	struct open_request *rq = arg;
 	int flags = rq->flags, err = flags & O_TRUNC ? ops_fence(o, NULL) : 0;
 
+	if (!err && (flags & O_ACCMODE) != O_RDONLY && !(flags & O_CREAT))
+		err = ops_check_writer(o, n);
 	/* Linux truncates even a file that is opened read-only. */
 	if ((flags & (O_ACCMODE | O_TRUNC)) == (O_RDONLY | O_TRUNC)) {
 		if (!err && n->ops->truncate && !(flags & O_CREAT))
@@ -94,6 +96,8 @@ static int do_create(struct ops_call *o, fuse_ino_t parent, const char *name,
 
 	if (m.perm & S_ISGID)
 		ops_load_groups(o);
+	if (!err)
+		err = ops_check_writer(o, dir);
 	if (!err)
 		err = ops_fence(o, NULL);
 	if (!err)

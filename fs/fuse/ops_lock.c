@@ -149,6 +149,8 @@ static void ops_lock_acquire(
 	/* Few programs check an unlock, so the next lock reports its loss. */
 	int err = handle_check(&o->c, h, true);
 
+	if (!err && !handle_is_writable(h)) /* otherwise open(2) has checked */
+		err = ops_check_writer(o, h->inode);
 	if (!err)
 		err = ops_lock_create(o, h, rq);
 	/* Converting a lock can release it or admit readers. */

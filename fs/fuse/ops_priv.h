@@ -34,6 +34,12 @@ int ops_inode(
     struct ops_call *o, fuse_ino_t id, struct inode **out) TALLY_MUST_CHECK;
 /* Add the caller's supplementary groups to o->c. */
 void ops_load_groups(struct ops_call *o);
+
+/* Check that a user other than the mount's own has a role that may change n.
+ * The daemon cannot check this for locks, which belong to the mount's session,
+ * or for buffered writes, which share one commit. */
+int ops_check_writer(
+    struct ops_call *o, const struct inode *n) TALLY_MUST_CHECK;
 /* Set the fence for a change, made through h unless that is NULL. */
 int ops_fence(struct ops_call *o, const struct handle *h) TALLY_MUST_CHECK;
 

@@ -486,3 +486,27 @@ int remote_quota_left(struct remote *r, struct caller *c, uint64_t *out)
 	cJSON_Delete(json);
 	return err;
 }
+
+int remote_check_writer(struct remote *r, struct caller *c)
+{
+	struct caller user = *c;
+	const char *role;
+	struct call k;
+	cJSON *json;
+	int err;
+
+	user.identity = CALLER_USER;
+	call_init(&k, "GET", "ping", NULL);
+	err = call_for_json(r, &user, &k, &json);
+	c->msg = user.msg;
+	role = cJSON_GetStringValue(cJSON_GetObjectItem(json, "entity"));
+	if (!err && (!role || (strcmp(role, "readwrite") != 0 &&
+				  strcmp(role, "admin") != 0)))
+		err = tally_fail(&c->msg, TALLY_EPERM,
+		    "user %" PRIu32
+		    " needs the role readwrite to write or lock "
+		    "a file; see socket_role in tally.yaml(5)",
+		    c->uid);
+	cJSON_Delete(json);
+	return err == TALLY_EAGAIN ? TALLY_ENOQUORUM : err;
+}

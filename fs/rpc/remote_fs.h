@@ -172,6 +172,10 @@ int remote_commit(struct remote *r, struct caller *c,
     const struct remote_at *at, const struct blob_list *list, uint64_t revision,
     const char *id, struct tally_attr *out) TALLY_MUST_CHECK;
 
+/* Ask the daemon for the role of c's user. Returns TALLY_EPERM unless that role
+ * permits writes. */
+int remote_check_writer(struct remote *r, struct caller *c) TALLY_MUST_CHECK;
+
 /* Get the bytes left in the tenant's quota; UINT64_MAX if it has none. */
 int remote_quota_left(
     struct remote *r, struct caller *c, uint64_t *out) TALLY_MUST_CHECK;

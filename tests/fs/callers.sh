@@ -134,3 +134,16 @@ users_of() { # PATH PREFIX
 }
 [ "$(users_of audited/)" = '1002 ' ] || fail "audited users: $(users_of audited/)"
 [ "$(users_of public)" = '0 ' ] || fail "root's changes are logged as: $(users_of public)"
+
+# --- a read-only role can neither buffer writes nor take locks
+TALLY_SOCKET_ROLE='readonly' start_daemon "$work/node"
+for space in keys blobs; do
+	echo old >"$mnt/$space/audited/shared"
+	chmod 666 "$mnt/$space/audited/shared"
+	for command in 'echo new >>shared' ': >shared' ': >created' 'flock shared true'; do
+		! as 1002 "cd $space/audited && $command" 2>"$work/err" ||
+			fail "a read-only user may run '$command' in $space/"
+		grep -q 'not permitted' "$work/err" || fail "$(cat "$work/err")"
+	done
+	[ "$(as 1002 "cat $space/audited/shared")" = old ] || fail "a read-only user cannot read"
+done
