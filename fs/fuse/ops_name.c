@@ -410,8 +410,16 @@ static void ops_listxattr(fuse_req_t req, fuse_ino_t id, size_t size)
 	ops_getxattr(req, id, NULL, size);
 }
 
-static int do_setxattr(struct ops_call *o, struct inode *n, void *x)
+static int do_setxattr(struct ops_call *o, struct inode *n, void *arg)
 {
+	const struct remote_setxattr *x = arg;
+
+	/* Expiry removes the name, and the kernel has checked only the file. */
+	if (!x->removes && strcmp(x->name, "user.tally.ttl") == 0 &&
+	    o->c.uid != o->fs->uid) {
+		o->c.identity = CALLER_USER;
+		ops_load_groups(o);
+	}
 	return n->ops->setxattr ? n->ops->setxattr(o->fs, &o->c, n, x)
 				: TALLY_ENOTSUP;
 }

@@ -119,6 +119,17 @@ static int access_check_setattr(const struct cmd_caller *caller,
 	return query_check_mode(caller, a, QUERY_WRITE);
 }
 
+/* Setting a time to live removes an existing entry later. Entries of the cache
+ * can disappear at any time, so they are exempt. */
+static bool access_sets_expiry(const struct fsm_ctx *c, const struct cmd *op)
+{
+	if (!op->ttl_ms || c->space == TALLY_SPACE_CACHE)
+		return false;
+	if (op->type == CMD_SETATTR)
+		return op->mask & CMD_M_TTL;
+	return op->type == CMD_SET && !(op->flags & CMD_F_KEEP_TTL);
+}
+
 static int access_check_modes(struct fsm_ctx *c, const struct cmd *op)
 {
 	const struct query_scope s = fsm_query_scope(c);
@@ -143,7 +154,8 @@ static int access_check_modes(struct fsm_ctx *c, const struct cmd *op)
 	if (cmd_has(op->type, CMD_T_WRITES))
 		want |= QUERY_WRITE;
 	err = query_check_mode(&c->caller, &l.entry, want);
-	if (!err && cmd_has(op->type, CMD_T_REMOVES))
+	if (!err &&
+	    (cmd_has(op->type, CMD_T_REMOVES) || access_sets_expiry(c, op)))
 		err = access_check_name(&c->caller, &l);
 	if (!err && op->type == CMD_RENAME)
 		err = access_check_rename(c, op, &l);

@@ -64,6 +64,12 @@ as 1001 'printf "job/n +1" >ctl/bump'
 wait_for has_value "$k/job/n" 4
 expect_value "$k/root" 1
 
+# --- a time to live needs the right to remove the file
+refused 1001:1005 'group 2 3 --ttl 1' ctl/cas
+! as 1001:1005 'setfattr -n user.tally.ttl -v 1 keys/group' 2>/dev/null ||
+	fail "a user set a time to live in a directory of root's"
+as 1001 'setfattr -n user.tally.ttl -v 3600 keys/job/t && echo "job/t t u --ttl 1h" >ctl/cas'
+
 # --- a descriptor does not become root's when the worker is restarted
 mkfifo -m 666 "$work/go"
 as 1001 "exec 5>ctl/bump; read -r _ <$work/go; echo 'root +1' >&5" 2>/dev/null &
