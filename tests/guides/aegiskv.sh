@@ -51,7 +51,7 @@ verbatim '^3$' 'curl -s "$node/cluster" | jq ".members | length"'
 guide_stop 2
 # shellcheck disable=SC2317
 shows_dead() {
-	curl -s "$node/cluster" | jq -e '.members[] | select(.status != "alive")' >"$work/out"
+	curl -s "$node/cluster" | jq -e '.members[] | select(.status == "unreachable")' >"$work/out"
 }
 wait_for shows_dead
 verbatim unreachable 'curl -s "$node/cluster" | jq ".members[] | select(.status != \"alive\")"'
