@@ -6,8 +6,14 @@
 #
 # TEST_ROUNDS=N sets the number of cuts, and TEST_SEED=N repeats a schedule.
 set -eu
+# Each round needs a real unmount. In a namespace of its own, no other namespace
+# can inherit the file system and keep it in its shut-down state.
+if [ -z "${in_namespace:-}" ] && unshare -m true 2>/dev/null; then
+	in_namespace=yes exec unshare -m sh "$0"
+fi
 # shellcheck source=tests/fault/lib.sh
 . "${top_srcdir:?}/tests/fault/lib.sh"
+[ -z "${in_namespace:-}" ] || detach_inherited_mounts
 require python3 jq curl
 # shellcheck source=tests/integ/nodes.sh
 . "$top_srcdir/tests/integ/nodes.sh"

@@ -141,6 +141,8 @@ grep -oE '^  [a-zA-Z0-9_/*.-]+ +/? ' "$mnt/README" | tr -d '/ ' | sort -u >said
 tr -d / <there | sort -u >there2
 [ -s said ] || fail "README"
 grep -vxF -f said there2 && fail "README does not name these"
-grep -vxF -f there2 said | grep -vxF -e keys -e 'watch*' -e 'events*' && fail "README names these"
+# Streams and past states are found by lookup and are not listed.
+grep -vxF -f there2 said | grep -vxE 'keys|(watch|events)\*|(backups\*tree|history\*)(keys|blobs)?' &&
+	fail "README names these"
 stop_mount
 echo "$checked checks"

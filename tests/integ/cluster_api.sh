@@ -254,7 +254,8 @@ test_leader() {
 	l=$(leader 1 2 3)
 	for n in 1 2 3; do
 		expect_status 0 on $n leader show
-		expect_out "$(id "$l") $(address "$l")"
+		grep -qx "$(id "$l") $(address "$l") [^ ][^ ]*" "$work/out" ||
+			fail "leader show printed: $(cat "$work/out")"
 	done
 	get 2 /db/api/v1/leader
 	expect 200 "\"leader\":\"$(id "$l")\""

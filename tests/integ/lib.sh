@@ -43,6 +43,13 @@ require() {
 	done
 }
 
+# A new mount namespace inherits the mounts of concurrent tests, and would keep
+# their file systems in use after they unmount. Call this on entering one.
+detach_inherited_mounts() {
+	awk '$2 ~ /\/tally-integ-/ { print $2 }' /proc/self/mounts |
+		xargs -r umount --lazy --no-canonicalize || :
+}
+
 # wait_for COMMAND...: retry until it succeeds, for up to two minutes.
 wait_for() {
 	deadline=$(($(date +%s) + 120))
