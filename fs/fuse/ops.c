@@ -144,12 +144,25 @@ int ops_inode(struct ops_call *o, fuse_ino_t id, struct inode **out)
 	return 0;
 }
 
+/* Requests about virtual files are always sent as the user. */
+static bool needs_role_check(const struct ops_call *o, const struct inode *n)
+{
+	return n->space != SPACE_VIRTUAL && o->c.uid != 0 &&
+	       o->c.uid != o->fs->uid;
+}
+
+int ops_check_reader(struct ops_call *o, const struct inode *n)
+{
+	return needs_role_check(o, n)
+		   ? remote_check_reader(o->fs->remote, &o->c)
+		   : 0;
+}
+
 int ops_check_writer(struct ops_call *o, const struct inode *n)
 {
-	if (n->space == SPACE_VIRTUAL || o->c.uid == 0 ||
-	    o->c.uid == o->fs->uid)
-		return 0;
-	return remote_check_writer(o->fs->remote, &o->c);
+	return needs_role_check(o, n)
+		   ? remote_check_writer(o->fs->remote, &o->c)
+		   : 0;
 }
 
 int ops_fence(struct ops_call *o, const struct handle *h)

@@ -34,8 +34,9 @@ static int do_open(struct ops_call *o, struct inode *n, void *arg)
 	struct open_request *rq = arg;
 	int flags = rq->flags, err = flags & O_TRUNC ? ops_fence(o, NULL) : 0;
 
-	if (!err && (flags & O_ACCMODE) != O_RDONLY && !(flags & O_CREAT))
-		err = ops_check_writer(o, n);
+	if (!err && !(flags & O_CREAT))
+		err = (flags & O_ACCMODE) == O_RDONLY ? ops_check_reader(o, n)
+						      : ops_check_writer(o, n);
 	/* Linux truncates even a file that is opened read-only. */
 	if ((flags & (O_ACCMODE | O_TRUNC)) == (O_RDONLY | O_TRUNC)) {
 		if (!err && n->ops->truncate && !(flags & O_CREAT))

@@ -336,8 +336,9 @@ static void ops_setattr(fuse_req_t req, fuse_ino_t id, struct stat *st, int set,
 
 static int do_readlink(struct ops_call *o, struct inode *n, void *out)
 {
-	return n->ops->readlink ? n->ops->readlink(o->fs, &o->c, n, out)
-				: TALLY_EINVAL;
+	int err = n->ops->readlink ? ops_check_reader(o, n) : TALLY_EINVAL;
+
+	return err ? err : n->ops->readlink(o->fs, &o->c, n, out);
 }
 
 static void ops_readlink(fuse_req_t req, fuse_ino_t id)
@@ -369,7 +370,10 @@ struct xattr_query {
 static int do_getxattr(struct ops_call *o, struct inode *n, void *arg)
 {
 	struct xattr_query *q = arg;
+	int err = ops_check_reader(o, n);
 
+	if (err)
+		return err;
 	if (n->ops->getxattr)
 		return n->ops->getxattr(o->fs, &o->c, n, q->name, &q->value);
 	return q->name ? TALLY_ENODATA : 0;

@@ -35,6 +35,10 @@ int ops_inode(
 /* Add the caller's supplementary groups to o->c. */
 void ops_load_groups(struct ops_call *o);
 
+/* Check that a user other than the mount's own has a role that may read n. The
+ * daemon cannot check this, because all users share the mount's caches. */
+int ops_check_reader(
+    struct ops_call *o, const struct inode *n) TALLY_MUST_CHECK;
 /* Check that a user other than the mount's own has a role that may change n.
  * The daemon cannot check this for locks, which belong to the mount's session,
  * or for buffered writes, which share one commit. */

@@ -30,6 +30,8 @@ enum {
 	FRESH_PAUSE_MS = 5000, /* local reads after one found no quorum */
 	DEFAULT_GRACE_S = 1200,
 	PARKED_MAX = 4,
+	READERS = 16,     /* users whose right to read is remembered */
+	READER_MS = 1000, /* for this long */
 };
 
 enum outage {
@@ -65,6 +67,10 @@ struct remote {
 	bool wants_poll;
 	tally_msec polled_ms;
 	struct remote_space space;
+	struct reader {
+		uint32_t uid;
+		tally_msec checked_ms; /* 0 = unused */
+	} readers[READERS];
 };
 
 int remote_new(const struct remote_opts *opts, struct remote **out,
@@ -634,6 +640,38 @@ uint64_t remote_seen_revision(struct remote *r)
 uint64_t remote_rollbacks(struct remote *r)
 {
 	return tally_rollbacks(r->t);
+}
+
+int remote_check_reader(struct remote *r, struct caller *c)
+{
+	struct tally_request call = {
+	    .method = "GET", .target = "/db/api/v1/ping", .is_read = true};
+	struct reader *slot = &r->readers[c->uid % READERS];
+	const tally_msec now_ms = tally_clock_mono_ms();
+	struct tally_response a;
+	struct caller user;
+	bool is_recent;
+	int err;
+
+	(void)pthread_mutex_lock(&r->lock);
+	is_recent = slot->checked_ms && slot->uid == c->uid &&
+		    now_ms - slot->checked_ms < READER_MS;
+	(void)pthread_mutex_unlock(&r->lock);
+	if (is_recent)
+		return 0;
+	user = *c;
+	user.identity = CALLER_USER;
+	remote_answer_init(&a);
+	err = remote_run(r, &user, &call, &a);
+	tally_response_fini(&a);
+	if (err) {
+		c->msg = user.msg;
+		return err;
+	}
+	(void)pthread_mutex_lock(&r->lock);
+	*slot = (struct reader){.uid = c->uid, .checked_ms = now_ms};
+	(void)pthread_mutex_unlock(&r->lock);
+	return 0;
 }
 
 size_t remote_max_value(struct remote *r)

@@ -153,3 +153,18 @@ for space in keys blobs; do
 	done
 	[ "$(as 1002 "cat $space/audited/shared")" = old ] || fail "a read-only user cannot read"
 done
+
+# --- a user without a role cannot read, even what the mount has cached
+stop_daemon
+TALLY_SOCKET_ROLE=none start_daemon "$work/node"
+ln -s shared "$k/audited/link"
+setfattr -n user.note -v secret "$k/audited/shared"
+is_denied() {
+	! as 1002 "$1" 2>"$work/err" && grep -q 'Permission denied' "$work/err"
+}
+wait_for is_denied 'cat keys/audited/shared'
+for command in 'cat keys/audited/shared' 'cat blobs/audited/shared' 'ls keys/audited' \
+	'readlink -v keys/audited/link' 'getfattr -n user.note keys/audited/shared'; do
+	as 0 "$command" >/dev/null || fail "root cannot run '$command'"
+	is_denied "$command" || fail "a user without a role may run '$command'"
+done
