@@ -33,7 +33,7 @@ struct limiter {
 struct bucket {
 	struct rate_limit limit;
 	unsigned kind;
-	uint8_t name[RATE_WHO_LEN];
+	uint8_t name[RATE_CLIENT_LEN];
 };
 
 static bool client_bucket(
@@ -59,7 +59,7 @@ static bool client_bucket(
 	} else {
 		memcpy(out->name, c->address,
 		    memcmp(c->address, ipv4, sizeof(ipv4)) ? IPV6_CLIENT_LEN
-							   : RATE_WHO_LEN);
+							   : RATE_CLIENT_LEN);
 	}
 	return out->limit.limit && !http_req_peer(r->http)->is_unix;
 }
@@ -73,10 +73,10 @@ static bool tenant_bucket(
 
 	if (!rate || category == METRICS_SYSTEM)
 		return false;
-	*out = (struct bucket){.kind = (unsigned)KIND_TENANT + is_event,
-	    .limit = {.limit = (unsigned)MIN(rate, TENANT_RATE_MAX)}};
+	*out = (struct bucket){.kind = (unsigned)KIND_TENANT + is_event};
+	out->limit.limit = (unsigned)MIN(rate, TENANT_RATE_MAX);
 	(void)crypto_generichash(
-	    out->name, RATE_WHO_LEN, c->tenant.p, c->tenant.len, NULL, 0);
+	    out->name, RATE_CLIENT_LEN, c->tenant.p, c->tenant.len, NULL, 0);
 	out->name[0] = NAME_TENANT;
 	return true;
 }

@@ -78,8 +78,10 @@ static size_t clock_collect(
 		else if (e && e->has_clock)
 			out[n++] = e->clock_offset_ms;
 	}
+	if (!n || 2 * n <= voters)
+		return 0;
 	qsort(out, n, sizeof(*out), clock_compare);
-	return 2 * n > voters ? n : 0;
+	return n;
 }
 
 void peer_clock_update(struct peer *p)

@@ -72,7 +72,7 @@ static int next_entry(struct dump *d, struct entry *out)
 	uint8_t buf[ENTRY_KEY_MAX];
 	const struct tally_bytes low =
 	    entry_key(buf, d->scope.space, d->scope.tenant, d->prefix);
-	struct tally_bytes key, value;
+	struct tally_bytes key = {0}, value = {0};
 	int err;
 
 	if (d->cursor) {
@@ -82,8 +82,10 @@ static int next_entry(struct dump *d, struct entry *out)
 		if (!err)
 			err = store_iter_seek(d->cursor, low, &key, &value);
 	}
-	if (err || !tally_bytes_starts(key, low))
-		return err ? err : TALLY_ENOTFOUND;
+	if (err)
+		return err;
+	if (!tally_bytes_starts(key, low))
+		return TALLY_ENOTFOUND;
 	d->path = entry_key_path(key);
 	return entry_decode(value, out);
 }

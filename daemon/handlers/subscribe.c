@@ -77,9 +77,9 @@ static int fill(struct stream *s)
 		metrics_add(METRIC_WATCH_LAGGED, 1);
 		tally_buf_printf(&r->out,
 		    "{\"op\":\"lost\",\"sequence\":%" PRIu64
-		    ",\"oldest\":%" PRIu64 ",\"error\":\"the events between "
-					   "these sequence numbers are "
-		    "no longer retained\"}\n",
+		    ",\"oldest\":%" PRIu64
+		    ",\"error\":\"the events between these sequence numbers "
+		    "are no longer retained\"}\n",
 		    sub->sequence, topic.begin);
 		sub->sequence = topic.begin;
 	}

@@ -144,9 +144,9 @@ static void put_event(struct stream *s, const struct tally_event *e)
 	} else if (e->kind == TALLY_EVENT_LOST) {
 		tally_buf_printf(out,
 		    "{\"op\":\"lost\",\"revision\":%" PRIu64
-		    ",\"oldest\":%" PRIu64 ",\"error\":\"the changes after "
-					   "this revision are no longer "
-		    "retained; read the state again\"}\n",
+		    ",\"oldest\":%" PRIu64
+		    ",\"error\":\"the changes after this revision are no "
+		    "longer retained; read the state again\"}\n",
 		    e->revision, e->version);
 	} else {
 		tally_buf_printf(out, "{\"revision\":%" PRIu64 ",\"op\":\"%s\"",

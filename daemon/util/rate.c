@@ -12,7 +12,7 @@
 #include "base/clock.h"
 
 struct rate_bucket {
-	uint8_t client[RATE_WHO_LEN];
+	uint8_t client[RATE_CLIENT_LEN];
 	uint64_t kind;
 	int64_t full_ns; /* time of complete refill; 0 = unused */
 };
@@ -36,29 +36,29 @@ void rate_free(struct rate *r)
 }
 
 static struct rate_bucket *rate_find(
-    struct rate *r, const uint8_t client[RATE_WHO_LEN], uint64_t kind)
+    struct rate *r, const uint8_t client[RATE_CLIENT_LEN], uint64_t kind)
 {
 	struct rate_bucket *set, *oldest;
 	uint64_t hash;
 
 	(void)crypto_shorthash(
-	    (unsigned char *)&hash, client, RATE_WHO_LEN, r->key);
+	    (unsigned char *)&hash, client, RATE_CLIENT_LEN, r->key);
 	set = r->sets[(hash + kind) % RATE_SETS];
 	oldest = set;
 	for (int i = 0; i < RATE_WAYS; i++) {
 		if (set[i].full_ns && set[i].kind == kind &&
-		    memcmp(set[i].client, client, RATE_WHO_LEN) == 0)
+		    memcmp(set[i].client, client, RATE_CLIENT_LEN) == 0)
 			return &set[i];
 		if (set[i].full_ns < oldest->full_ns)
 			oldest = &set[i];
 	}
-	memcpy(oldest->client, client, RATE_WHO_LEN);
+	memcpy(oldest->client, client, RATE_CLIENT_LEN);
 	oldest->kind = kind;
 	oldest->full_ns = 0;
 	return oldest;
 }
 
-bool rate_take(struct rate *r, const uint8_t client[RATE_WHO_LEN],
+bool rate_take(struct rate *r, const uint8_t client[RATE_CLIENT_LEN],
     unsigned kind, const struct rate_limit *l, int64_t now_ns,
     struct rate_answer *out)
 {

@@ -11,7 +11,7 @@
 #include <stdint.h>
 
 enum {
-	RATE_WHO_LEN = 16,
+	RATE_CLIENT_LEN = 16,
 	RATE_SETS = 4096, /* each holds RATE_WAYS buckets */
 	RATE_WAYS = 4,
 };
@@ -29,7 +29,7 @@ struct rate_answer {
 	unsigned wait_s; /* retry delay if rejected, rounded up */
 };
 /* Take a token from the bucket for (client, kind); false if it is empty. */
-bool rate_take(struct rate *r, const uint8_t client[RATE_WHO_LEN],
+bool rate_take(struct rate *r, const uint8_t client[RATE_CLIENT_LEN],
     unsigned kind, const struct rate_limit *l, int64_t now_ns,
     struct rate_answer *out);
 

@@ -62,7 +62,9 @@ void restart_now(enum restart_cause cause, const char *reason)
 	while (atomic_exchange(&restart.has_begun, true))
 		(void)pause(); /* another thread is restarting */
 	if (atomic_load(&restart.is_stopping))
-		_exit(cause == RESTART_SUSPECT || cause == RESTART_INVALID);
+		_exit(cause == RESTART_SUSPECT || cause == RESTART_INVALID
+			  ? EXIT_FAILURE
+			  : EXIT_SUCCESS);
 	if (cause != RESTART_SUSPECT ||
 	    tally_clock_mono_ms() - restart.start_ms > RESTART_CALM_MS)
 		restart.suspicions = 0;

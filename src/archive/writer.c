@@ -349,7 +349,7 @@ int archive_append(const struct archive_source *s, struct archive_tail *tail,
 	struct archive_header h = {
 	    .kind = ARCHIVE_SEGMENT, .first = tail->next};
 	struct tally_buf journal;
-	struct tally_bytes raw;
+	struct tally_bytes raw = {0};
 	bool is_idle = false;
 	int err;
 

@@ -296,7 +296,7 @@ static int etcd_response(struct reader *r)
 
 static int read_object(struct reader *r)
 {
-	struct dump_record record;
+	struct dump_record record = {0};
 	int err;
 
 	tally_buf_reset(&r->text);

@@ -84,7 +84,7 @@ static int access_check_rename(
     struct fsm_ctx *c, const struct cmd *op, const struct lookup *from)
 {
 	const struct query_scope s = fsm_query_scope(c);
-	struct lookup to;
+	struct lookup to = {0};
 	int err = tally_path_check(op->key2);
 
 	if (!err)

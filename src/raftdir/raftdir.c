@@ -277,7 +277,8 @@ static int names_of_segment(struct raftdir_names *l, const char *name)
 	struct raftdir_name n = {0};
 	int end = 0;
 
-	(void)snprintf(n.name, sizeof(n.name), "%s", name);
+	if (snprintf(n.name, sizeof(n.name), "%s", name) >= (int)sizeof(n.name))
+		return 0;
 	if (sscanf(name, "open-%" SCNu64 "%n", &n.first, &end) == 1 && end &&
 	    !name[end])
 		return names_add(l, &n);

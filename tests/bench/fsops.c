@@ -165,7 +165,7 @@ static void *fsops_run(void *arg)
 	int64_t until = tally_clock_mono_ns() + (int64_t)(f->seconds * 1e9);
 
 	for (unsigned i = t->first;
-	     f->limit ? i < f->most : tally_clock_mono_ns() < until;
+	     f->limit ? i < f->limit : tally_clock_mono_ns() < until;
 	     i += f->threads, t->done++)
 		f->run(f->dir, i);
 	return NULL;

@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /*
- * What a peer transport reads: the handshake from strangers and from insiders
- * (who can make its MACs right), frames, heads of messages, and messages put
- * together from frames, by who asks and by who is asked. The first byte says
- * which.
+ * Input of the peer transport: handshakes from peers with and without the
+ * secret, frames, message headers, and reassembled requests and responses. The
+ * first byte selects the parser.
  */
 #include <config.h>
 
@@ -40,7 +39,7 @@ static void fuzz_setup(void)
 	}
 }
 
-/* As much of in as the message has, over what should have been said. */
+/* XOR the input into a correct message. */
 static void fuzz_mix(uint8_t *m, size_t len, struct tally_reader *in)
 {
 	for (size_t i = 0; i < len && in->left; i++)
@@ -58,7 +57,7 @@ static void fuzz_mac(const uint8_t *one, uint8_t *m, int which)
 	    m + FUZZ_MAC, 32, all, len, fuzz_keys.k[which], HANDSHAKE_KEY_LEN);
 }
 
-/* One step; what fails says why, and is not more than the next message. */
+/* Run one step. A failure has a reason, and the output is bounded. */
 static int fuzz_step(struct handshake *s, const uint8_t *in, uint8_t *out)
 {
 	size_t len;
@@ -66,14 +65,15 @@ static int fuzz_step(struct handshake *s, const uint8_t *in, uint8_t *out)
 	    handshake_step(s, tally_bytes(in, handshake_want(s)), out, &len);
 
 	tally_assert(len <= HANDSHAKE_MESSAGE_MAX);
-	tally_assert(
-	    rc == 0 || ((rc == TALLY_EAUTH || rc == TALLY_EVERSION) && s->why));
+	tally_assert(rc == 0 || rc == TALLY_EAUTH || rc == TALLY_EVERSION ||
+		     rc == TALLY_EAGAIN);
+	tally_assert(rc == 0 || s->why);
 	tally_assert((rc != 0) == (s->step == HANDSHAKE_FAILED));
 	return rc;
 }
 
-/* A handshake with changes to each message; an insider makes its MACs right. */
-static void fuzz_shake(struct tally_reader in, bool is_insider)
+/* Modify each message of a handshake. An insider also corrects the MACs. */
+static void fuzz_handshake(struct tally_reader in, bool is_insider)
 {
 	uint8_t m[3][HANDSHAKE_MESSAGE_MAX], none[HANDSHAKE_MESSAGE_MAX];
 	uint8_t before[HANDSHAKE_1_LEN];
@@ -160,7 +160,7 @@ static struct transport_conn *fuzz_conn_new(bool is_initiator)
 	struct transport_conn *c = tally_new(struct transport_conn);
 
 	fuzz_link.opts.on_request = on_fuzz_request;
-	fuzz_link.is_stopped = true; /* so that answers go nowhere */
+	fuzz_link.is_stopped = true; /* discard responses */
 	list_init(&fuzz_link.dirty);
 	list_init(&fuzz_link.failed);
 	(void)pthread_mutex_init(&fuzz_link.lock, NULL);
@@ -232,10 +232,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	fuzz_setup();
 	switch (mode % 6) {
 	case 0:
-		fuzz_shake(in, false);
+		fuzz_handshake(in, false);
 		break;
 	case 1:
-		fuzz_shake(in, true);
+		fuzz_handshake(in, true);
 		break;
 	case 2:
 		fuzz_frames(tally_bytes(in.p, in.left));

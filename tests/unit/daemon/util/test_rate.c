@@ -9,7 +9,7 @@ enum { S = 1000000000 };
 
 static struct rate *r;
 static struct rate_answer is;
-static const uint8_t me[RATE_WHO_LEN] = {1}, you[RATE_WHO_LEN] = {2};
+static const uint8_t me[RATE_CLIENT_LEN] = {1}, you[RATE_CLIENT_LEN] = {2};
 
 START_TEST(burst_then_steady_rate)
 {
@@ -59,7 +59,7 @@ START_TEST(busy_client_is_not_evicted)
 {
 	const struct rate_limit slow = {.limit = 1, .burst = 10};
 	const struct rate_limit fast = {.limit = 100};
-	uint8_t client[RATE_WHO_LEN] = {3};
+	uint8_t client[RATE_CLIENT_LEN] = {3};
 
 	r = rate_new();
 	for (int i = 0; i < 10; i++)

@@ -93,7 +93,9 @@ static void check_passed(int from, int want)
 
 START_TEST(stores_and_retrieves_descriptors)
 {
-	char name[64], pid[16];
+	/* Descriptors start at 3. Skip 100, which Check itself may use. */
+	enum { SKIPPED = 100, STORED = 3 + SKIPPED + 1 };
+	char name[64], pid[16], names[SKIPPED + sizeof("xy:x:")];
 	int fd;
 
 	(void)snprintf(name, sizeof(name), "@tally-fds-%d", (int)getpid());
@@ -104,11 +106,13 @@ START_TEST(stores_and_retrieves_descriptors)
 	ck_assert_int_eq(notify_take_fd("x"), -1);
 	(void)snprintf(pid, sizeof(pid), "%d", (int)getpid());
 	(void)setenv("LISTEN_PID", pid, 1);
-	(void)setenv("LISTEN_FDNAMES", "xy:x:", 1);
+	memset(names, ':', SKIPPED);
+	memcpy(names + SKIPPED, "xy:x:", sizeof("xy:x:"));
+	(void)setenv("LISTEN_FDNAMES", names, 1);
 	fd = dup(0);
-	ck_assert_int_ge(dup2(fd, 4), 0);
-	ck_assert_int_eq(notify_take_fd("x"), 4);
-	ck_assert_int_eq(fcntl(4, F_GETFD), FD_CLOEXEC);
+	ck_assert_int_ge(dup2(fd, STORED), 0);
+	ck_assert_int_eq(notify_take_fd("x"), STORED);
+	ck_assert_int_eq(fcntl(STORED, F_GETFD), FD_CLOEXEC);
 	ck_assert_int_eq(notify_take_fd("y"), -1);
 	(void)setenv("LISTEN_PID", "1", 1); /* another process */
 	ck_assert_int_eq(notify_take_fd("x"), -1);

@@ -723,7 +723,9 @@ static bool jam_drains(struct jam *j, unsigned blocked)
 		for (unsigned i = 0; i < JAM_OWNERS * JAM_FILES; i++) {
 			struct cmd op = jam_op(j, CMD_UNLOCK, i / 2, i % 2);
 
-			if (!j->waits[i / 2] && i / 2 != blocked)
+			if (i / 2 == blocked)
+				continue;
+			if (!j->waits[i / 2])
 				ck_assert_int_eq(tfsm_run(&f, &op), 0);
 		}
 	}
