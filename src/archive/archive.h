@@ -85,13 +85,17 @@ struct archive_totals {
 	uint64_t segments;
 	uint64_t revisions;
 	uint64_t chunks;
-	uint64_t gaps; /* recorded gaps are not errors */
+	uint64_t bytes; /* of records and chunks, after decompression */
+	uint64_t gaps;  /* recorded gaps are not errors */
 };
 
+typedef void (*archive_progress_fn)(const struct archive_totals *t, void *arg);
+
 /* Read and check every base, segment and referenced chunk, and that no segment
- * is missing. */
-int archive_verify(const struct archive *a, struct archive_totals *out,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+ * is missing. fn, which may be NULL, receives the totals so far after each
+ * chunk, revision and part of a base. */
+int archive_verify(const struct archive *a, archive_progress_fn fn, void *arg,
+    struct archive_totals *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* Report whether objects holds an archive. */
 bool archive_exists(struct object_store *objects);

@@ -440,8 +440,17 @@ struct verify {
 	struct archive_totals *totals;
 	uint64_t oldest; /* revision of the first base */
 	uint8_t *chunk;
+	archive_progress_fn fn;
+	void *arg;
 	struct tally_errmsg *msg;
 };
+
+static void verify_advance(struct verify *v, uint64_t bytes)
+{
+	v->totals->bytes += bytes;
+	if (v->fn)
+		v->fn(v->totals, v->arg);
+}
 
 /* Check that the chunks exist. Their contents are checked once, afterwards. */
 static int verify_on_part(const struct journal_revision *r, void *arg)
@@ -466,6 +475,7 @@ static int verify_on_part(const struct journal_revision *r, void *arg)
 			    ") is missing",
 			    name.s, r->revision);
 	}
+	verify_advance(v, r->effects.left);
 	return err;
 }
 
@@ -488,13 +498,16 @@ static int verify_on_chunk(const char *name, uint64_t size, void *arg)
 {
 	struct verify *v = arg;
 	uint8_t hash[BLOB_HASH_LEN];
-	uint32_t len;
+	uint32_t len = 0;
+	int err;
 
 	(void)size;
 	if (!blob_unhex(tally_bytes_str(strrchr(name, '/') + 1), hash))
 		return 0;
 	v->totals->chunks++;
-	return archive_get_chunk(v->archive, hash, v->chunk, &len, v->msg);
+	err = archive_get_chunk(v->archive, hash, v->chunk, &len, v->msg);
+	verify_advance(v, len);
+	return err;
 }
 
 static int verify_timeline(const struct archive *a, void *arg)
@@ -522,11 +535,14 @@ static int verify_timeline(const struct archive *a, void *arg)
 	return err;
 }
 
-int archive_verify(const struct archive *a, struct archive_totals *out,
-    struct tally_errmsg *msg)
+int archive_verify(const struct archive *a, archive_progress_fn fn, void *arg,
+    struct archive_totals *out, struct tally_errmsg *msg)
 {
-	struct verify v = {
-	    .totals = out, .chunk = tally_alloc(BLOB_CHUNK), .msg = msg};
+	struct verify v = {.totals = out,
+	    .chunk = tally_alloc(BLOB_CHUNK),
+	    .fn = fn,
+	    .arg = arg,
+	    .msg = msg};
 	int err;
 
 	*out = (struct archive_totals){0};

@@ -6,7 +6,9 @@
 #include "cli/archive.h"
 
 #include <inttypes.h>
+#include <unistd.h>
 
+#include "cli/bulk.h"
 #include "wire/api_key.h"
 #include "wire/cmd.h"
 #include "wire/entry.h"
@@ -189,12 +191,28 @@ int cli_archive_list(struct cli *c)
 
 /* --- verify */
 
+struct verify_state {
+	const struct cli *cli;
+	struct bulk_progress progress;
+};
+
+static void show_totals(const struct archive_totals *t, void *arg)
+{
+	struct verify_state *v = arg;
+
+	v->progress.entries = t->revisions;
+	v->progress.bytes = t->bytes;
+	bulk_progress_show(v->cli, &v->progress);
+}
+
 static int run_verify(
     struct cli *c, const struct archive *a, struct tally_errmsg *msg)
 {
+	struct verify_state v = {c, {.unit = "revisions"}};
 	struct archive_totals t;
-	int err = archive_verify(a, &t, msg);
+	int err = archive_verify(a, show_totals, &v, &t, msg);
 
+	bulk_progress_clear(&v.progress);
 	if (err)
 		return err;
 	if (c->given[CLI_JSON])
@@ -305,9 +323,17 @@ static void put_effect(struct tally_buf *out, const struct journal_effect *e)
 	}
 }
 
+struct cat_state {
+	const struct cli *cli;
+	struct tally_buf line;
+	struct bulk_progress progress;
+	bool shows_progress;
+};
+
 static int print_change(const struct archive_change *change, void *arg)
 {
-	struct tally_buf *line = arg;
+	struct cat_state *s = arg;
+	struct tally_buf *line = &s->line;
 
 	tally_buf_reset(line);
 	if (change->revision) {
@@ -321,6 +347,10 @@ static int print_change(const struct archive_change *change, void *arg)
 	tally_buf_str(line, "}\n");
 	if (line->err)
 		return line->err;
+	s->progress.entries++;
+	s->progress.bytes += line->len;
+	if (s->shows_progress)
+		bulk_progress_show(s->cli, &s->progress);
 	return fwrite(line->p, line->len, 1, stdout) == 1 ? 0 : TALLY_EIO;
 }
 
@@ -337,14 +367,18 @@ static bool parse_span(const struct cli *c, uint64_t span[2])
 static int run_cat(
     struct cli *c, const struct archive *a, struct tally_errmsg *msg)
 {
-	struct tally_buf line;
+	/* Lines that are printed on the terminal are their own progress. */
+	struct cat_state s = {.cli = c,
+	    .progress.unit = "changes",
+	    .shows_progress = !isatty(STDOUT_FILENO)};
 	uint64_t span[2];
 	int err;
 
 	(void)parse_span(c, span);
-	tally_buf_init(&line, SIZE_MAX);
-	err = archive_changes(a, span[0], span[1], print_change, &line, msg);
-	tally_buf_fini(&line);
+	tally_buf_init(&s.line, SIZE_MAX);
+	err = archive_changes(a, span[0], span[1], print_change, &s, msg);
+	bulk_progress_clear(&s.progress);
+	tally_buf_fini(&s.line);
 	return err;
 }
 

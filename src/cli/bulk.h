@@ -15,6 +15,7 @@
 struct bulk_progress {
 	uint64_t entries;
 	uint64_t bytes;
+	const char *unit;   /* what entries counts; NULL means "entries" */
 	tally_msec next_ms; /* of the next update */
 	bool is_shown;
 };

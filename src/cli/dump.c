@@ -28,9 +28,9 @@ void bulk_progress_show(const struct cli *c, struct bulk_progress *p)
 	p->is_shown = !c->given[CLI_JSON] && isatty(STDERR_FILENO);
 	/* The cursor returns to the start, for an error to overwrite. */
 	if (p->is_shown)
-		(void)fprintf(stderr,
-		    "%s: %" PRIu64 " entries, %.1f MiB\033[K\r", c->cmd->name,
-		    p->entries, (double)p->bytes / (1 << 20));
+		(void)fprintf(stderr, "%s: %" PRIu64 " %s, %.1f MiB\033[K\r",
+		    c->cmd->name, p->entries, p->unit ? p->unit : "entries",
+		    (double)p->bytes / (1 << 20));
 }
 
 void bulk_progress_clear(struct bulk_progress *p)

@@ -5,7 +5,7 @@
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
-require jq
+require jq script
 cd "$work"
 
 start() {
@@ -83,6 +83,13 @@ caught_up
 tally archive cat "$first" |
 	jq -r 'select(.key == "app/host") | "\(.value) \(.uid // (.api_key | length))"' >lines
 printf 'first %s\nsecond %s\nthird 16\n' "$(id -u)" "$(id -u)" | diff - lines
+
+echo "verify and cat show progress on a terminal, and only there"
+script -qefc 'tally archive verify && tally archive cat >lines' terminal </dev/null >/dev/null
+grep 'archive verify: [0-9]* revisions, [0-9.]* MiB' terminal
+grep 'archive cat: [0-9]* changes, [0-9.]* MiB' terminal
+expect_status 0 tally archive verify
+[ ! -s err ] || fail "progress without a terminal: $(cat err)"
 
 echo "an outage and a crash leave no gap"
 mv dest away && : >dest

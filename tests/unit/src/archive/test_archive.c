@@ -194,7 +194,7 @@ static void assert_ranges(const char *expected)
 	tally_buf_u8(&text, 0);
 	ck_assert_str_eq((char *)text.p, expected);
 	tally_buf_fini(&text);
-	OK(archive_verify(&all, &totals, &msg));
+	OK(archive_verify(&all, NULL, NULL, &totals, &msg));
 }
 
 /* --- comparison with the reference model */
@@ -527,14 +527,16 @@ static int corrupt_each_way(const char *name, uint64_t size, void *arg)
 		OK(tally_file_put(
 		    dir, name, tally_bytes(data.p, size + (i == size))));
 		data.p[i] ^= 1;
-		RUN_MUST_MSG(
-		    archive_verify(&all, &totals, &msg) == TALLY_ECORRUPT,
+		RUN_MUST_MSG(archive_verify(&all, NULL, NULL, &totals, &msg) ==
+				 TALLY_ECORRUPT,
 		    "byte %zu of %s", i, name);
 	}
 	OK(tally_file_put(dir, name, tally_bytes(data.p, size - 1)));
-	ck_assert_int_eq(archive_verify(&all, &totals, &msg), TALLY_ECORRUPT);
+	ck_assert_int_eq(
+	    archive_verify(&all, NULL, NULL, &totals, &msg), TALLY_ECORRUPT);
 	OK(object_delete(all.objects, name, &msg));
-	ck_assert_int_eq(archive_verify(&all, &totals, &msg), TALLY_ECORRUPT);
+	ck_assert_int_eq(
+	    archive_verify(&all, NULL, NULL, &totals, &msg), TALLY_ECORRUPT);
 	if (!strstr(name, "/chunks/"))
 		ck_assert_int_lt(resolve((struct archive_target){0}), 0);
 	OK(object_put(all.objects, name, tally_bytes(data.p, size), &msg));
