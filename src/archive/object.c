@@ -372,6 +372,8 @@ int archive_get(const struct archive *a, const char *name,
 		*out = c.header;
 	while (!err && fn && !c.is_done) {
 		err = read_frame(&w, &c, msg);
+		if (out)
+			out->has_more_frames = !c.is_done;
 		if (!err)
 			err = fn(tally_buf_bytes(&c.raw), arg);
 	}

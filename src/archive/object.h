@@ -33,8 +33,9 @@ struct archive_header {
 	uint8_t cluster[STORE_CLUSTER_ID_LEN];
 	uint64_t first; /* revision */
 	uint64_t last;
-	tally_nsec time_ns;  /* of the last revision */
-	tally_nsec clock_ns; /* store_state.clock_ns after it */
+	tally_nsec time_ns;   /* of the last revision */
+	tally_nsec clock_ns;  /* store_state.clock_ns after it */
+	bool has_more_frames; /* not encoded; see archive_get */
 };
 
 /* Encoder or decoder of one object. Release it with archive_codec_fini. */
@@ -101,6 +102,7 @@ int archive_put(const struct archive *a, const char *name,
 typedef int (*archive_frame_fn)(struct tally_bytes raw, void *arg);
 /* Read an object of the given kind (ARCHIVE_SEGMENT admits a gap). Sets *out,
  * which may be NULL, before it calls fn. Without fn, only the header is read.
+ * out->has_more_frames is updated for each call of fn.
  * Fails with TALLY_ENOTFOUND if the object does not exist. */
 int archive_get(const struct archive *a, const char *name,
     enum archive_kind kind, struct archive_header *out, archive_frame_fn fn,

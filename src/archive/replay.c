@@ -33,6 +33,7 @@ struct replay {
 	struct tally_buf record;
 	tally_nsec time_ns; /* the state is known to be current until then */
 	bool is_reached;
+	bool is_partial; /* more of the current revision follows */
 	struct tally_errmsg *msg;
 };
 
@@ -264,11 +265,21 @@ static bool replay_is_at_revision(struct replay *p)
 	       p->target.revision == store_state(p->txn)->revision;
 }
 
+static int replay_part(struct replay *p, const struct journal_revision *r)
+{
+	int err = replay_apply(r, p);
+
+	p->is_partial = r->is_partial;
+	return !err && !p->is_partial && replay_is_at_revision(p) ? ARCHIVE_STOP
+								  : err;
+}
+
 static int replay_on_revision(const struct journal_revision *r, void *arg)
 {
 	struct replay *p = arg;
-	int err;
 
+	if (p->is_partial)
+		return replay_part(p, r);
 	if (r->revision <= store_state(p->txn)->revision)
 		return 0; /* included in the base */
 	if (p->target.kind == ARCHIVE_TIME && r->time_ns > p->target.time_ns) {
@@ -280,8 +291,7 @@ static int replay_on_revision(const struct journal_revision *r, void *arg)
 		    "the journal does not continue after the base");
 	if (r->time_ns > p->time_ns)
 		p->time_ns = r->time_ns;
-	err = replay_apply(r, p);
-	return !err && replay_is_at_revision(p) ? ARCHIVE_STOP : err;
+	return replay_part(p, r);
 }
 
 static int replay_on_gap(const struct archive_header *gap, void *arg)

@@ -98,7 +98,10 @@ static int on_frame(struct tally_bytes raw, void *arg)
 		if (journal_next_revision(&in, &r) || r.revision != w->next)
 			return walk_invalid(w);
 		w->has_begun = true;
-		w->next += w->header.kind == ARCHIVE_SEGMENT;
+		if (w->header.kind == ARCHIVE_SEGMENT) {
+			r.is_partial = w->header.has_more_frames;
+			w->next += !r.is_partial;
+		}
 		err = w->visitor->on_revision(&r, w->visitor->arg);
 	}
 	return err;
@@ -483,7 +486,7 @@ static int verify_on_revision(const struct journal_revision *r, void *arg)
 {
 	struct verify *v = arg;
 
-	v->totals->revisions++;
+	v->totals->revisions += !r->is_partial;
 	return r->revision > v->oldest ? verify_on_part(r, v) : 0;
 }
 

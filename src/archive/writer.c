@@ -13,6 +13,9 @@
 
 enum {
 	SEGMENT_BYTES = 4 << 20, /* before compression */
+	/* A larger revision is split into frames. Any single effect fits. */
+	PART_BYTES = 6 << 20,
+	TAKE_BYTES = 256 << 10,
 	BASE_FRAME_BYTES = 1 << 20,
 	/* Reading an object costs about as much as replaying this many bytes.
 	 */
@@ -50,7 +53,8 @@ int archive_ensure_chunk(const struct archive_source *s, const uint8_t *hash,
 	    tally_bytes(buf, len), false, NULL, msg);
 }
 
-static int collect_hashes(struct tally_bytes raw, struct tally_buf *out)
+static int collect_hashes(
+    struct tally_bytes raw, struct tally_buf *out, struct tally_errmsg *msg)
 {
 	struct tally_reader in = tally_reader(raw.p, raw.len);
 	int err = 0;
@@ -66,41 +70,40 @@ static int collect_hashes(struct tally_bytes raw, struct tally_buf *out)
 				tally_buf_put(out, e.key.p, e.key.len);
 		}
 	}
-	return err ? err : out->err;
+	if (!err)
+		err = out->err;
+	return err ? tally_fail(msg, err, "cannot list the blob chunks: %s",
+			 tally_err_text(err))
+		   : 0;
 }
 
-/* Store the chunks of the revisions in raw, which bases up to revision last
- * need. Their list is stored first; retention.c depends on that order. */
-static int store_chunks(const struct archive_source *s, struct tally_bytes raw,
-    uint64_t last, bool may_omit, struct tally_errmsg *msg)
+/* Store the chunks named in hashes, which bases up to revision last need, and
+ * clear hashes. The list is stored first; retention.c depends on that order. */
+static int store_chunks(const struct archive_source *s,
+    struct tally_buf *hashes, uint64_t last, bool may_omit,
+    struct tally_errmsg *msg)
 {
-	struct tally_buf hashes;
-	uint8_t *buf = NULL;
+	uint8_t *buf;
 	int err;
 
-	tally_buf_init(&hashes, ARCHIVE_FRAME_MAX);
-	err = collect_hashes(raw, &hashes);
-	if (err)
-		tally_fail(msg, err, "cannot list the blob chunks: %s",
-		    tally_err_text(err));
-	if (!err && hashes.len) {
-		hashes.len = BLOB_HASH_LEN *
-			     chunk_sort(hashes.p, hashes.len / BLOB_HASH_LEN);
-		buf = tally_alloc(BLOB_CHUNK);
-		err = archive_put(&s->archive,
-		    archive_name(&s->archive, "refs/%016" PRIx64 "-%016" PRIx64,
-			last, (uint64_t)XXH3_64bits(hashes.p, hashes.len))
-			.s,
-		    (struct archive_header){.kind = ARCHIVE_REFS, .last = last},
-		    tally_buf_bytes(&hashes), false, NULL, msg);
-	}
-	for (size_t i = 0; !err && i < hashes.len; i += BLOB_HASH_LEN) {
-		err = archive_ensure_chunk(s, hashes.p + i, buf, msg);
+	if (!hashes->len)
+		return 0;
+	hashes->len =
+	    BLOB_HASH_LEN * chunk_sort(hashes->p, hashes->len / BLOB_HASH_LEN);
+	buf = tally_alloc(BLOB_CHUNK);
+	err = archive_put(&s->archive,
+	    archive_name(&s->archive, "refs/%016" PRIx64 "-%016" PRIx64, last,
+		(uint64_t)XXH3_64bits(hashes->p, hashes->len))
+		.s,
+	    (struct archive_header){.kind = ARCHIVE_REFS, .last = last},
+	    tally_buf_bytes(hashes), false, NULL, msg);
+	for (size_t i = 0; !err && i < hashes->len; i += BLOB_HASH_LEN) {
+		err = archive_ensure_chunk(s, hashes->p + i, buf, msg);
 		if (err == TALLY_ENODATA && may_omit)
 			err = 0;
 	}
 	free(buf);
-	tally_buf_fini(&hashes);
+	tally_buf_reset(hashes);
 	return err;
 }
 
@@ -274,99 +277,207 @@ int archive_refresh(const struct archive_source *s, struct archive_tail *tail,
 
 /* --- segments */
 
-/* Find the consecutive revisions from tail->next in journal. */
-static int select_revisions(const struct archive_source *s,
-    const struct archive_tail *tail, struct tally_bytes journal,
-    struct archive_header *h, struct tally_bytes *out, struct tally_errmsg *msg)
+/* A segment that is being built from a window into the local journal. */
+struct segment {
+	const struct archive_source *source;
+	struct store_txn *txn;
+	struct journal_position position; /* of the end of window */
+	struct tally_buf window;
+	size_t consumed; /* of window */
+	struct archive_header header;
+	struct archive_codec codec;
+	struct tally_buf raw; /* the next frame */
+	struct tally_buf out; /* the object */
+	struct tally_buf hashes;
+	struct tally_errmsg *msg;
+};
+
+static int segment_unreadable(struct segment *g, int err)
 {
-	struct tally_reader in = tally_reader(journal.p, journal.len);
-	uint64_t next = tail->next;
-
-	*out = tally_bytes(NULL, 0);
-	while (in.left) {
-		const uint8_t *start = in.p;
-		struct journal_revision r;
-
-		if (journal_next_revision(&in, &r) || r.revision > next)
-			break;
-		if (tail->last.kind && r.revision == tail->last.last &&
-		    r.clock_ns > tail->last.clock_ns)
-			return diverged(s, tail, msg);
-		if (r.revision < next)
-			continue;
-		if (!out->p)
-			out->p = start;
-		out->len = (size_t)(in.p - out->p);
-		h->last = next++;
-		h->time_ns = r.time_ns;
-		h->clock_ns = r.clock_ns;
-	}
-	return out->len
-		   ? 0
-		   : tally_fail(msg, TALLY_ENODATA,
-			 "revision %" PRIu64 " is not in the local journal",
-			 tail->next);
+	return tally_fail(g->msg, err == TALLY_ECORRUPT ? TALLY_ENODATA : err,
+	    "cannot read the local journal: %s", tally_err_text(err));
 }
 
-static int append_object(const struct archive_source *s,
-    struct archive_tail *tail, const struct archive_header *h,
-    struct tally_bytes raw, struct tally_errmsg *msg)
+/* Get the next len bytes of the journal, or fewer at its end. They remain valid
+ * until the next call. */
+static int segment_peek(struct segment *g, size_t len, struct tally_reader *out)
 {
-	uint64_t bytes;
-	int err = archive_put(&s->archive,
-	    archive_segment_name(&s->archive, h->first).s, *h, raw, true,
-	    &bytes, msg);
+	int err = 0;
 
+	if (g->window.len - g->consumed < len) {
+		if (g->consumed)
+			tally_buf_drop(&g->window, g->consumed);
+		g->consumed = 0;
+		err = store_journal_read(g->txn, &g->position, len, &g->window);
+	}
+	if (len > g->window.len - g->consumed)
+		len = g->window.len - g->consumed;
+	*out = tally_reader(len ? g->window.p + g->consumed : NULL, len);
+	return err ? segment_unreadable(g, err) : 0;
+}
+
+/* Consume len bytes, and append them to copy unless it is NULL. */
+static int segment_take(struct segment *g, size_t len, struct tally_buf *copy)
+{
+	while (len) {
+		struct tally_reader in;
+		int err =
+		    segment_peek(g, len < TAKE_BYTES ? len : TAKE_BYTES, &in);
+
+		if (err || !in.left)
+			return err ? err
+				   : segment_unreadable(g, TALLY_ECORRUPT);
+		if (copy)
+			tally_buf_put(copy, in.p, in.left);
+		g->consumed += in.left;
+		len -= in.left;
+	}
+	return 0;
+}
+
+/* Compress g->raw into the object. The first call fixes the header. */
+static int segment_flush(struct segment *g, bool is_last)
+{
+	const struct tally_bytes raw = tally_buf_bytes(&g->raw);
+	int err = g->raw.err ? tally_fail(g->msg, g->raw.err, "out of memory")
+			     : collect_hashes(raw, &g->hashes, g->msg);
+
+	if (!err && !g->codec.frames)
+		archive_encode_header(
+		    &g->codec, &g->header, g->source->archive.key, &g->out);
 	if (!err)
-		tail_advance(tail, h, bytes);
+		err = archive_encode_frame(
+		    &g->codec, raw, is_last, &g->out, g->msg);
+	tally_buf_reset(&g->raw);
 	return err;
 }
 
-/* Read the last archived revision, for comparison, and what follows it.
- * Sets *out_is_idle if nothing follows. */
-static int read_journal(const struct archive_source *s, uint64_t next,
-    struct tally_buf *out, bool *out_is_idle, struct tally_errmsg *msg)
+/* Write a large revision as one frame per part. Its head has been consumed, and
+ * len bytes of effects follow. The caller flushes the last part. */
+static int segment_split(
+    struct segment *g, struct journal_revision r, size_t len)
 {
-	struct store_txn *txn;
-	int err = begin_read(s, &txn, msg);
+	uint8_t key_id[UINT8_MAX], tenant[UINT8_MAX];
+	int err = 0;
 
-	if (err)
-		return err;
-	*out_is_idle = store_state(txn)->revision < next;
-	if (!*out_is_idle)
-		err = store_journal_read(txn, next - 1, SEGMENT_BYTES, out);
-	store_abort(txn);
-	return err ? tally_fail(msg,
-			 err == TALLY_ECORRUPT ? TALLY_ENODATA : err,
-			 "cannot read the local journal: %s",
-			 tally_err_text(err))
-		   : 0;
+	r.key_id.p = memcpy(key_id, r.key_id.p, r.key_id.len);
+	r.tenant.p = memcpy(tenant, r.tenant.p, r.tenant.len);
+	while (!err && len) {
+		struct tally_reader in;
+		struct journal_effect e;
+
+		err = segment_peek(g, len < PART_BYTES ? len : PART_BYTES, &in);
+		if (err)
+			break;
+		/* The window usually ends within an effect. */
+		r.effects = tally_reader(in.p, 0);
+		while (in.left && !journal_next_effect(&in, &e))
+			r.effects.left = (size_t)(in.p - r.effects.p);
+		if (!r.effects.left)
+			return segment_unreadable(g, TALLY_ECORRUPT);
+		journal_encode_revision_head(&g->raw, &r);
+		len -= r.effects.left;
+		err = segment_take(g, r.effects.left, &g->raw);
+		if (!err && len)
+			err = segment_flush(g, false);
+	}
+	return err;
+}
+
+/* Collect consecutive revisions from tail->next, or a single large one. The
+ * last archived revision is read too, for comparison. */
+static int segment_fill(struct segment *g, const struct archive_tail *tail)
+{
+	uint64_t next = tail->next;
+	int err = 0;
+
+	g->position.revision = next - 1;
+	while (!err && g->raw.len < SEGMENT_BYTES) {
+		struct journal_revision r;
+		struct tally_reader in;
+		size_t head_len, len;
+
+		err = segment_peek(g, JOURNAL_HEAD_MAX, &in);
+		head_len = in.left;
+		if (err || journal_next_head(&in, &r, &len) ||
+		    r.revision > next)
+			break;
+		head_len -= in.left;
+		if (tail->last.kind && r.revision == tail->last.last &&
+		    r.clock_ns > tail->last.clock_ns)
+			return diverged(g->source, tail, g->msg);
+		if (r.revision < next) {
+			err = segment_take(g, head_len + len, NULL);
+			continue;
+		}
+		if (len > PART_BYTES && next != tail->next)
+			break;
+		g->header.last = next++;
+		g->header.time_ns = r.time_ns;
+		g->header.clock_ns = r.clock_ns;
+		if (len > PART_BYTES) {
+			g->consumed += head_len;
+			return segment_split(g, r, len);
+		}
+		err = segment_take(g, head_len + len, &g->raw);
+	}
+	return err || next != tail->next
+		   ? err
+		   : tally_fail(g->msg, TALLY_ENODATA,
+			 "revision %" PRIu64 " is not in the local journal",
+			 next);
+}
+
+static int segment_store(struct segment *g, struct archive_tail *tail)
+{
+	const struct archive *a = &g->source->archive;
+	int err = may_write(g->source, g->msg);
+
+	if (!err)
+		err = segment_flush(g, true);
+	if (!err)
+		err = store_chunks(
+		    g->source, &g->hashes, g->header.last - 1, false, g->msg);
+	if (!err)
+		err = object_create(a->objects,
+		    archive_segment_name(a, g->header.first).s,
+		    tally_buf_bytes(&g->out), g->msg);
+	if (!err)
+		tail_advance(tail, &g->header, g->out.len);
+	return err;
 }
 
 int archive_append(const struct archive_source *s, struct archive_tail *tail,
     struct tally_errmsg *msg)
 {
-	struct archive_header h = {
-	    .kind = ARCHIVE_SEGMENT, .first = tail->next};
-	struct tally_buf journal;
-	struct tally_bytes raw = {0};
-	bool is_idle = false;
+	struct segment g = {.source = s,
+	    .header = {.kind = ARCHIVE_SEGMENT, .first = tail->next},
+	    .msg = msg};
+	bool is_idle;
 	int err;
 
 	if (!tail->next)
 		return tally_fail(msg, TALLY_ENODATA, "the timeline is empty");
-	tally_buf_init(&journal, ARCHIVE_FRAME_MAX);
-	err = read_journal(s, tail->next, &journal, &is_idle, msg);
+	err = begin_read(s, &g.txn, msg);
+	if (err)
+		return err;
+	memcpy(g.header.cluster, store_cluster_id(s->store),
+	    sizeof(g.header.cluster));
+	tally_buf_init(&g.window, ARCHIVE_FRAME_MAX);
+	tally_buf_init(&g.raw, ARCHIVE_FRAME_MAX);
+	tally_buf_init(&g.out, SIZE_MAX);
+	tally_buf_init(&g.hashes, ARCHIVE_FRAME_MAX);
+	is_idle = store_state(g.txn)->revision < tail->next;
+	if (!is_idle)
+		err = segment_fill(&g, tail);
+	store_abort(g.txn);
 	if (!err && !is_idle)
-		err = select_revisions(
-		    s, tail, tally_buf_bytes(&journal), &h, &raw, msg);
-	if (!err && !is_idle)
-		err = may_write(s, msg);
-	if (!err && !is_idle)
-		err = store_chunks(s, raw, h.last - 1, false, msg);
-	if (!err && !is_idle)
-		err = append_object(s, tail, &h, raw, msg);
-	tally_buf_fini(&journal);
+		err = segment_store(&g, tail);
+	archive_codec_fini(&g.codec);
+	tally_buf_fini(&g.window);
+	tally_buf_fini(&g.raw);
+	tally_buf_fini(&g.out);
+	tally_buf_fini(&g.hashes);
 	return err;
 }
 
@@ -379,9 +490,16 @@ int archive_append_gap(const struct archive_source *s,
 	    .last = st->revision,
 	    .time_ns = st->clock_ns,
 	    .clock_ns = st->clock_ns};
+	uint64_t bytes;
+	int err;
 
 	tally_assert(h.first <= h.last);
-	return append_object(s, tail, &h, tally_bytes(NULL, 0), msg);
+	err = archive_put(&s->archive,
+	    archive_segment_name(&s->archive, h.first).s, h,
+	    tally_bytes(NULL, 0), true, &bytes, msg);
+	if (!err)
+		tail_advance(tail, &h, bytes);
+	return err;
 }
 
 int archive_mark(const struct archive_source *s,
@@ -405,6 +523,7 @@ struct base_writer {
 	struct tally_buf effects;
 	struct tally_buf raw;
 	struct tally_buf out;
+	struct tally_buf hashes;
 	struct tally_errmsg *msg;
 };
 
@@ -418,8 +537,11 @@ static int base_flush(struct base_writer *b, bool is_last)
 	if (b->effects.err || b->raw.err)
 		err = tally_fail(b->msg, TALLY_ENOMEM, "out of memory");
 	if (!err)
-		err = store_chunks(b->source, tally_buf_bytes(&b->raw),
-		    b->revision.revision, true, b->msg);
+		err = collect_hashes(
+		    tally_buf_bytes(&b->raw), &b->hashes, b->msg);
+	if (!err)
+		err = store_chunks(
+		    b->source, &b->hashes, b->revision.revision, true, b->msg);
 	if (!err)
 		err = archive_encode_frame(&b->codec, tally_buf_bytes(&b->raw),
 		    is_last, &b->out, b->msg);
@@ -482,6 +604,7 @@ int archive_write_base(const struct archive_source *s, struct store_txn *txn,
 	tally_buf_init(&b.effects, ARCHIVE_FRAME_MAX);
 	tally_buf_init(&b.raw, ARCHIVE_FRAME_MAX);
 	tally_buf_init(&b.out, SIZE_MAX);
+	tally_buf_init(&b.hashes, ARCHIVE_FRAME_MAX);
 	memcpy(h.cluster, store_cluster_id(s->store), sizeof(h.cluster));
 	archive_encode_header(&b.codec, &h, a->key, &b.out);
 	err = recovery_scan_store(txn, base_on_record, &b, msg);
@@ -497,5 +620,6 @@ int archive_write_base(const struct archive_source *s, struct store_txn *txn,
 	tally_buf_fini(&b.effects);
 	tally_buf_fini(&b.raw);
 	tally_buf_fini(&b.out);
+	tally_buf_fini(&b.hashes);
 	return err;
 }

@@ -132,23 +132,37 @@ void journal_encode_revision_head(
 	tally_buf_put(out, r->tenant.p, r->tenant.len);
 }
 
+int journal_next_head(
+    struct tally_reader *in, struct journal_revision *out, size_t *out_len)
+{
+	const size_t len = rd_le32(in), left = in->left;
+
+	*out = (struct journal_revision){.revision = rd_le64(in)};
+	out->time_ns = (int64_t)rd_le64(in);
+	out->clock_ns = (int64_t)rd_le64(in);
+	out->next_ino = rd_le64(in);
+	out->next_tenant = rd_le32(in);
+	out->uid = rd_le32(in);
+	out->command = rd_u8(in);
+	out->key_id = rd_bytes(in, rd_u8(in));
+	out->tenant = rd_bytes(in, rd_u8(in));
+	if (in->bad || len < left - in->left || out->time_ns < 0 ||
+	    out->clock_ns < 0)
+		return TALLY_ECORRUPT;
+	*out_len = len - (left - in->left);
+	return 0;
+}
+
 int journal_next_revision(struct tally_reader *in, struct journal_revision *out)
 {
-	struct tally_bytes body = rd_bytes(in, rd_le32(in));
-	struct tally_reader r = tally_reader(body.p, body.len);
+	struct tally_bytes effects;
+	size_t len;
 
-	out->revision = rd_le64(&r);
-	out->time_ns = (int64_t)rd_le64(&r);
-	out->clock_ns = (int64_t)rd_le64(&r);
-	out->next_ino = rd_le64(&r);
-	out->next_tenant = rd_le32(&r);
-	out->uid = rd_le32(&r);
-	out->command = rd_u8(&r);
-	out->key_id = rd_bytes(&r, rd_u8(&r));
-	out->tenant = rd_bytes(&r, rd_u8(&r));
-	out->effects = r;
-	return r.bad || out->time_ns < 0 || out->clock_ns < 0 ? TALLY_ECORRUPT
-							      : 0;
+	if (journal_next_head(in, out, &len))
+		return TALLY_ECORRUPT;
+	effects = rd_bytes(in, len);
+	out->effects = tally_reader(effects.p, effects.len);
+	return in->bad ? TALLY_ECORRUPT : 0;
 }
 
 static bool effect_is_valid(const struct journal_effect *e)

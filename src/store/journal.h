@@ -15,7 +15,10 @@
 #include "base/buf.h"
 #include "store/store.h"
 
-enum { JOURNAL_REVISION_MAX = 256 << 20 }; /* encoded bytes */
+enum {
+	JOURNAL_REVISION_MAX = 256 << 20, /* encoded bytes */
+	JOURNAL_HEAD_MAX = 1024,          /* of these, before the effects */
+};
 
 struct journal_revision {
 	uint64_t revision;
@@ -30,6 +33,9 @@ struct journal_revision {
 	struct tally_bytes key_id; /* the author's API key, or empty */
 	struct tally_bytes tenant; /* empty if the command spans tenants */
 	struct tally_reader effects;
+	/* Set by a walk of the archive if the next record continues this
+	 * revision. It is not encoded. */
+	bool is_partial;
 };
 
 enum journal_kind {
@@ -69,6 +75,10 @@ int journal_next_revision(
     struct tally_reader *in, struct journal_revision *out) TALLY_MUST_CHECK;
 int journal_next_effect(
     struct tally_reader *in, struct journal_effect *out) TALLY_MUST_CHECK;
+/* Consume only the head of a revision. The *out_len bytes of its effects come
+ * next and need not be in the input; out->effects is empty. */
+int journal_next_head(struct tally_reader *in, struct journal_revision *out,
+    size_t *out_len) TALLY_MUST_CHECK;
 /* Replace the contents of out with the result of applying a patch to old.
  * Returns TALLY_ECORRUPT if the patch was made for another record. */
 int journal_patch(const struct journal_effect *e, struct tally_bytes old,
@@ -84,11 +94,17 @@ int store_journal_end(
 int store_journal_repeat(struct store_txn *t, enum store_db db,
     struct tally_bytes key) TALLY_MUST_CHECK;
 
-/* Append encoded revisions to out, in order, until it holds max_bytes and a
- * revision after `from`. The first may precede `from`, or follow it if `from`
- * has been discarded. */
-int store_journal_read(struct store_txn *t, uint64_t from, size_t max_bytes,
-    struct tally_buf *out) TALLY_MUST_CHECK;
+/* To start reading at a revision, set it and leave the offset 0. The first
+ * record may precede that revision, or follow it if it has been discarded. */
+struct journal_position {
+	uint64_t revision;
+	uint64_t offset;
+};
+
+/* Append the encoded revisions at pos to out, and advance pos, until out holds
+ * min_bytes or the journal ends. It may stop within a revision. */
+int store_journal_read(struct store_txn *t, struct journal_position *pos,
+    size_t min_bytes, struct tally_buf *out) TALLY_MUST_CHECK;
 /* Get the size of the journal in bytes. */
 int store_journal_bytes(struct store_txn *t, uint64_t *out) TALLY_MUST_CHECK;
 /* Let later commits discard the revisions before this one. Any thread. */

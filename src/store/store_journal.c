@@ -10,6 +10,7 @@
 #include "store/store_priv.h"
 
 #include <stdatomic.h>
+#include <sys/mman.h>
 
 #include "store/journal.h"
 #include "wire/entry.h"
@@ -19,6 +20,7 @@ enum {
 	JOURNAL_KEY_LEN = 17,
 	JOURNAL_PIECE = 4096 - 16 - STORE_CHECKSUM_LEN,
 	JOURNAL_GROUP = 256 << 10, /* a larger group is written at once */
+	RELEASE_BYTES = 1 << 20,   /* a multiple of the page size */
 };
 
 struct piece {
@@ -26,6 +28,9 @@ struct piece {
 	uint64_t offset;
 	struct tally_bytes data;
 };
+
+static const struct journal_position first_piece = {0, 0};
+static const struct journal_position last_piece = {UINT64_MAX, 0};
 
 static struct tally_bytes piece_key(
     uint8_t buf[JOURNAL_KEY_LEN], uint64_t revision, uint64_t offset)
@@ -36,13 +41,13 @@ static struct tally_bytes piece_key(
 	return tally_bytes(buf, JOURNAL_KEY_LEN);
 }
 
-/* Move the cursor. revision is the target of MDB_SET_RANGE. Returns
- * TALLY_ENOTFOUND outside the journal. */
-static int piece_move(
-    MDB_cursor *cursor, MDB_cursor_op op, uint64_t revision, struct piece *out)
+/* Move the cursor. pos is the target of MDB_SET_RANGE. Returns TALLY_ENOTFOUND
+ * outside the journal. */
+static int piece_move(MDB_cursor *cursor, MDB_cursor_op op,
+    struct journal_position pos, struct piece *out)
 {
 	uint8_t buf[JOURNAL_KEY_LEN];
-	MDB_val k = store_val(piece_key(buf, revision, 0)), v;
+	MDB_val k = store_val(piece_key(buf, pos.revision, pos.offset)), v;
 	int err = STORE_CALL(mdb_cursor_get(cursor, &k, &v, op), "journal");
 	struct tally_bytes key = store_bytes(k);
 
@@ -68,10 +73,10 @@ static int journal_cursor(struct store_txn *t, MDB_cursor **out)
 static int journal_end_offset(MDB_cursor *cursor, uint64_t *out)
 {
 	struct piece last = {0};
-	int err = piece_move(cursor, MDB_SET_RANGE, UINT64_MAX, &last);
+	int err = piece_move(cursor, MDB_SET_RANGE, last_piece, &last);
 
 	if (err == TALLY_ENOTFOUND)
-		err = piece_move(cursor, MDB_PREV, 0, &last);
+		err = piece_move(cursor, MDB_PREV, last_piece, &last);
 	*out = last.offset + last.data.len;
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
@@ -84,6 +89,19 @@ static void buffer_clear(struct tally_buf *b)
 	tally_buf_reset(b);
 }
 
+/* LMDB keeps its copy of a buffer in memory until the commit. Release the
+ * original as it is consumed, so that a large revision is not held twice. */
+static void release_consumed(
+    struct tally_buf *b, size_t consumed, size_t *released)
+{
+	if (!*released)
+		*released = RELEASE_BYTES - (uintptr_t)b->p % RELEASE_BYTES;
+	if (consumed < *released + RELEASE_BYTES)
+		return;
+	(void)madvise(b->p + *released, RELEASE_BYTES, MADV_DONTNEED);
+	*released += RELEASE_BYTES;
+}
+
 /* Write the contents of b as part of the current group, and clear b. */
 static int journal_write(struct store_txn *t, struct tally_buf *b)
 {
@@ -91,6 +109,7 @@ static int journal_write(struct store_txn *t, struct tally_buf *b)
 	struct tally_reader rest = tally_reader(b->p, b->len);
 	uint8_t buf[JOURNAL_KEY_LEN];
 	MDB_cursor *cursor;
+	size_t released = 0;
 	uint64_t offset;
 	int err = journal_cursor(t, &cursor);
 
@@ -105,6 +124,7 @@ static int journal_write(struct store_txn *t, struct tally_buf *b)
 		err = store_meta_put_bytes(t->txn, t->env->meta,
 		    piece_key(buf, j->group_last, offset), data);
 		offset += data.len;
+		release_consumed(b, b->len - rest.left, &released);
 	}
 	t->dirty += b->len;
 	buffer_clear(b);
@@ -123,7 +143,8 @@ static int journal_trim(struct store_txn *t)
 	if (err)
 		return err;
 	err = journal_end_offset(cursor, &end);
-	while (!err && !(err = piece_move(cursor, MDB_SET_RANGE, 0, &p)) &&
+	while (!err &&
+	       !(err = piece_move(cursor, MDB_SET_RANGE, first_piece, &p)) &&
 	       (p.revision == deleted || p.revision < keep ||
 		   end - p.offset > t->store->opts.journal_bytes)) {
 		deleted = p.revision;
@@ -209,22 +230,22 @@ int store_journal_end(struct store_txn *t, const struct journal_revision *r)
 	return err;
 }
 
-int store_journal_read(
-    struct store_txn *t, uint64_t from, size_t max_bytes, struct tally_buf *out)
+int store_journal_read(struct store_txn *t, struct journal_position *pos,
+    size_t min_bytes, struct tally_buf *out)
 {
-	uint64_t group = 0;
+	MDB_cursor_op op = MDB_SET_RANGE;
 	MDB_cursor *cursor;
 	struct piece p;
 	int err = journal_cursor(t, &cursor);
 
 	if (err)
 		return err;
-	for (err = piece_move(cursor, MDB_SET_RANGE, from, &p);
-	     !err &&
-	     (p.revision == group || group <= from || out->len < max_bytes);
-	     err = piece_move(cursor, MDB_NEXT, 0, &p)) {
-		group = p.revision;
+	while (out->len < min_bytes && !out->err &&
+	       !(err = piece_move(cursor, op, *pos, &p))) {
 		tally_buf_put(out, p.data.p, p.data.len);
+		*pos = (struct journal_position){
+		    p.revision, p.offset + p.data.len};
+		op = MDB_NEXT;
 	}
 	mdb_cursor_close(cursor);
 	return err && err != TALLY_ENOTFOUND ? err : out->err;
@@ -239,7 +260,7 @@ int store_journal_bytes(struct store_txn *t, uint64_t *out)
 	*out = 0;
 	if (err)
 		return err;
-	err = piece_move(cursor, MDB_SET_RANGE, 0, &first);
+	err = piece_move(cursor, MDB_SET_RANGE, first_piece, &first);
 	if (!err)
 		err = journal_end_offset(cursor, out);
 	*out -= first.offset;

@@ -592,6 +592,62 @@ START_TEST(an_encrypted_archive_needs_its_key)
 }
 END_TEST
 
+/* --- large revisions */
+
+static int add_frame(struct tally_bytes raw, void *arg)
+{
+	ck_assert_uint_lt(raw.len, 7 << 20);
+	++*(unsigned *)arg;
+	return 0;
+}
+
+START_TEST(a_large_revision_is_split_but_replayed_whole)
+{
+	static uint8_t value[1000000];
+	struct archive_totals totals;
+	struct recovery_point *p;
+	struct store_state st;
+	unsigned frames = 0;
+	tally_nsec after_ns;
+
+	one->source.archive.key = all.key =
+	    make_key("0123456789abcdef0123456789abcdef");
+	gap_and_base(one);
+	for (int i = 0; i < 15; i++) {
+		const char key[] = {'a', '/', (char)('a' + i), 0};
+		struct cmd op = tfsm_op(CMD_SET, key);
+
+		randombytes_buf(value, sizeof(value));
+		op.value = tally_bytes(value, sizeof(value));
+		OK(tfsm_run(&one->f, &op));
+	}
+	OK(tfsm_rename(&one->f, "a", "b"));
+	st = tfsm_state(&one->f);
+	after_ns = one->f.now_ns;
+	tfsm_sleep_ms(&one->f, 10);
+	set(one, "c", "1");
+	flush(one);
+
+	OK(archive_get(&one->source.archive,
+	    archive_segment_name(&one->source.archive, st.revision).s,
+	    ARCHIVE_SEGMENT, NULL, add_frame, &frames, &msg));
+	ck_assert_uint_eq(frames, 3);
+	for (int i = 0; i < 2; i++) {
+		const struct archive_target target =
+		    i ? at_time(after_ns) : at_revision(st.revision);
+
+		OK(archive_point_open(&all, &target, dir, NULL, &p, &msg));
+		ck_assert(state_hash_eq(&p->state.hash, &st.hash));
+		recovery_close(p);
+	}
+	ck_assert_int_eq(
+	    resolve(at_revision(st.revision - 1)), (int64_t)st.revision - 1);
+	assert_latest_equals(one);
+	OK(archive_verify(&all, NULL, NULL, &totals, &msg));
+	ck_assert_uint_eq(totals.revisions, st.revision + 1);
+}
+END_TEST
+
 /* --- formats */
 
 static int add_change(const struct archive_change *c, void *arg)
@@ -626,7 +682,8 @@ START_TEST(the_formats_are_stable)
 	set_blob("c", 1);
 	tally_buf_init(&data, 1 << 20);
 	OK(store_begin_read(one->f.store, &t));
-	OK(store_journal_read(t, 1, data.limit, &data));
+	OK(store_journal_read(
+	    t, &(struct journal_position){1, 0}, data.limit, &data));
 	store_abort(t);
 	run_golden("journal-1.bin", data.p, data.len);
 
@@ -659,7 +716,9 @@ int main(void)
 	    a_rolled_back_store_does_not_extend_the_archive,
 	    retention_deletes_only_what_old_bases_need,
 	    corrupt_or_missing_objects_are_detected,
-	    an_encrypted_archive_needs_its_key, the_formats_are_stable};
+	    an_encrypted_archive_needs_its_key,
+	    a_large_revision_is_split_but_replayed_whole,
+	    the_formats_are_stable};
 
 	return RUN_TESTS_WITHIN("archive", setup, teardown, tests);
 }
