@@ -4,7 +4,7 @@ dist_bashcompletion_DATA += %D%/completion/tallyfs
 dist_zshcompletion_DATA = %D%/completion/_tally
 EXTRA_DIST += %D%/setup %D%/systemd/tallyd.service.in %D%/systemd/tallyfs@.service.in
 EXTRA_DIST += %D%/check %D%/quickstart %D%/rolling-restart %D%/dev/node %D%/dev/load-keys %D%/dev/cluster %D%/dev/cppcheck.cfg %D%/dev/cppcheck.suppress %D%/dev/valgrind.supp
-EXTRA_DIST += %D%/dev/api-docs %D%/dev/bare-root %D%/dev/tsan.supp
+EXTRA_DIST += %D%/dev/api-docs %D%/dev/bare-root %D%/dev/tsan.supp %D%/dev/tsan_close.c
 if INSTALL_UNITS
 systemdsystemunit_DATA = %D%/systemd/tallyd.service
 if ENABLE_FS

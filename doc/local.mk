@@ -1,6 +1,6 @@
 dist_man_MANS = %D%/man/tallyd.8 %D%/man/tally.yaml.5
 EXTRA_DIST += %D%/ARCHITECTURE.md %D%/SEMANTICS.md %D%/TESTING.md
-EXTRA_DIST += %D%/API.md %D%/openapi.json %D%/BENCHMARKS.md
+EXTRA_DIST += %D%/API.md %D%/openapi.json %D%/BENCHMARKS.md %D%/CONTRIBUTING.md
 dist_man_MANS += %D%/man/tally.1 %D%/man/libtally.3
 EXTRA_DIST += %D%/examples/counter.c %D%/examples/follow.c %D%/examples/jobs.c
 EXTRA_DIST += %D%/FORMAT.md %D%/RECOVERY.md

@@ -235,7 +235,7 @@ END_TEST
 
 START_TEST(expiry_batch_is_limited)
 {
-	char key[8];
+	char key[16];
 
 	for (int i = 0; i < 5; i++) {
 		(void)snprintf(key, sizeof(key), "k%d", i);

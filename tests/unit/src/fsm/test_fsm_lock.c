@@ -622,7 +622,7 @@ START_TEST(locks_per_session_are_limited)
 	struct cmd *ops = calloc(STEP, sizeof(*ops));
 
 	for (int file = 0; file < FSM_LOCKS_SESSION_MAX / STEP; file++) {
-		char name[8];
+		char name[16];
 
 		(void)snprintf(name, sizeof(name), "%d", file);
 		ck_assert_int_eq(tfsm_set(&f, name, ""), 0);

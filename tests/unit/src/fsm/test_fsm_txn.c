@@ -454,7 +454,7 @@ START_TEST(idempotency_records_are_trimmed_by_size)
 {
 	enum { KEYS = 4000 };
 	static struct cmd ops[KEYS];
-	static char ids[KEYS][8];
+	static char ids[KEYS][16];
 	struct cmd op = with_idem(tfsm_op(CMD_BUMP, "n"), "new");
 	struct store_state st;
 	uint64_t pretend;
