@@ -264,7 +264,7 @@ int archive_put(const struct archive *a, const char *name,
     struct archive_header h, struct tally_bytes raw, bool is_exclusive,
     uint64_t *out_bytes, struct tally_errmsg *msg)
 {
-	struct archive_codec c;
+	struct archive_codec c = {0};
 	struct tally_buf out;
 	int err = 0;
 
