@@ -874,6 +874,10 @@ static int model_access(struct model *m, const struct cmd *op)
 	if ((op->type == CMD_BUMP || (op->flags & CMD_F_OLD_VALUE)) &&
 	    !model_allows(m, n, 4))
 		return TALLY_EACCES;
+	/* A time to live removes the entry later. */
+	if (op->type == CMD_SET && op->ttl_ms &&
+	    !(op->flags & CMD_F_KEEP_TTL) && !model_allows(m, dir, 2))
+		return TALLY_EACCES;
 	return model_allows(m, deletes ? dir : n, 2) ? 0 : TALLY_EACCES;
 }
 
