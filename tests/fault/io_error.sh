@@ -100,9 +100,9 @@ test_first_start() {
 	expect_failed_start raft allocate .probe eio
 	expect_failed_start state sync data.mdb eio
 	expect_failed_start state write data.mdb eio
-	# Likewise after a kill.
+	# Likewise after a kill, before the first entry was logged and marked.
 	rm -rf "$work/a/data/raft/0"* "$work/a/data/raft/open-"* \
-		"$work/a/data/state"
+		"$work/a/data/state" "$work/a/data/log-mark"
 	spawn_daemon
 	wait_for daemon_is_ready
 	tally set there 1
