@@ -88,10 +88,14 @@ static void channel_unlock(void *turn)
 static ssize_t channel_take(int fd, void *buf, size_t len)
 {
 	ssize_t n;
+	int cancel;
 
 	(void)pthread_mutex_lock(&channel_turn);
-	pthread_cleanup_push(channel_unlock, &channel_turn);
+	/* ThreadSanitizer loses track of a thread cancelled in poll(). */
+	(void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel);
 	channel_spin(fd);
+	(void)pthread_setcancelstate(cancel, &cancel);
+	pthread_cleanup_push(channel_unlock, &channel_turn);
 	n = read(supervisor_device(fd, 0), buf, len);
 	if (n > 0)
 		supervisor_take_request(fd, buf, (size_t)n);

@@ -38,7 +38,12 @@ for i in $(seq 9 30); do
 	tally delete "k$i"
 done
 expect_status 0 tally compact
-[ "$(free_kib)" -gt 15000 ] || fail "only $(free_kib) KiB are free"
+# The old file is released when its last reader ends, and the file system frees
+# its blocks with the next journal commit.
+has_free_space() {
+	sync -f "$disk" && [ "$(free_kib)" -gt 15000 ]
+}
+wait_for has_free_space
 expect_values 1 2 3 4 5 6 7 8
 wait_for tally set more - <"$work/value"
 kill_daemon
