@@ -188,6 +188,8 @@ int cli_open(struct cli *c)
 		opts.connect_ms = opts.deadline_ms;
 	opts.source = url ? url : socket;
 	opts.tenant = c->tenant = cli_tenant(c);
+	tally_close(c->t);
+	c->t = NULL;
 	return tally_open(&opts, &c->t, &msg) ? cli_misuse(c, NULL, msg.text)
 					      : CLI_DONE;
 }
@@ -195,8 +197,6 @@ int cli_open(struct cli *c)
 int cli_reopen(struct cli *c, const char *op_name)
 {
 	cli_begin(c, op_name);
-	tally_close(c->t);
-	c->t = NULL;
 	return cli_open(c);
 }
 
