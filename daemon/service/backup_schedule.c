@@ -68,8 +68,11 @@ static int load_last_run(struct host *h, int64_t *out)
 
 static void on_stored(struct proposal *p)
 {
-	list_of(p, struct scheduler, proposal)->is_proposing = false;
+	struct scheduler *s = list_of(p, struct scheduler, proposal);
+
+	s->is_proposing = false;
 	host_proposal_fini(p);
+	host_job_end(s->backups->host);
 }
 
 /* After a failure, the next tick tries again. */
@@ -89,6 +92,8 @@ static void store_last_run(struct scheduler *s)
 	s->proposal = (struct proposal){.on_done = on_stored};
 	s->is_proposing =
 	    host_propose(s->backups->host, &cmd, &s->proposal) == 0;
+	if (s->is_proposing) /* a shutdown waits for the outcome */
+		host_job_begin(s->backups->host);
 }
 
 static void on_backup_done(struct backup_order *o, int err,
