@@ -15,6 +15,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/file.h"
 #include "base/mem.h"
 
 struct export_job {
@@ -24,6 +25,7 @@ struct export_job {
 	char *part; /* temporary name of an archive file */
 	int fd;     /* of that file, or -1 */
 	bool is_directory;
+	bool has_failed; /* further output is discarded */
 	struct archive *archive;
 	struct archive_entry *entry;
 	uint64_t entries;
@@ -33,6 +35,20 @@ static int fail_system(const struct export_job *x)
 {
 	return cli_fail(
 	    x->cli, x->path, tally_err_from_errno(errno), strerror(errno));
+}
+
+static la_ssize_t on_write(
+    struct archive *a, void *arg, const void *data, size_t len)
+{
+	const struct export_job *x = arg;
+	int err = x->has_failed
+		      ? 0
+		      : tally_file_write(x->fd < 0 ? STDOUT_FILENO : x->fd,
+			    tally_bytes(data, len));
+
+	if (err)
+		archive_set_error(a, tally_err_errno(err), "cannot be written");
+	return err ? -1 : (la_ssize_t)len;
 }
 
 static int fail_archive(const struct export_job *x, struct tally_bytes name)
@@ -178,8 +194,7 @@ static int open_output(struct export_job *x)
 	    (is_gzip && archive_write_add_filter_gzip(x->archive)) ||
 	    (is_zstd && archive_write_add_filter_zstd(x->archive)) ||
 	    archive_write_set_bytes_in_last_block(x->archive, 1) ||
-	    archive_write_open_fd(
-		x->archive, is_stdout ? STDOUT_FILENO : x->fd))
+	    archive_write_open(x->archive, x, NULL, on_write, NULL))
 		return fail_archive(x, tally_bytes(NULL, 0));
 	return CLI_DONE;
 }
@@ -193,8 +208,9 @@ static int close_output(struct export_job *x, int status)
 	if (status && x->is_directory)
 		(void)cli_fail(
 		    x->cli, x->path, TALLY_EIO, "the export is incomplete");
-	else if (status && x->archive) /* omit the end-of-archive marker */
-		(void)archive_write_fail(x->archive);
+	/* Omit the end-of-archive marker, so that a reader notices the failure.
+	 */
+	x->has_failed = status != CLI_DONE;
 	(void)archive_write_free(x->archive);
 	if (x->fd < 0)
 		return status;
