@@ -123,10 +123,14 @@ static bool routing_check_history(struct routing *r, struct http_req *req)
 			   "X-Tally-Rollback: 1\r\n");
 	/* Data must not be served until it is known whether the revision will
 	 * arrive. */
-	if (seen <= apply_executed_revision(r->apply))
+	if (!seen)
 		return true;
+	/* A stream must wait in any case. Its headers would not name this
+	 * process, so a later rollback of what it delivers could not be
+	 * detected. */
 	kind = routing_kind(req);
-	if (kind == OP_SYSTEM)
+	if (kind == OP_SYSTEM ||
+	    (kind != OP_WATCH && seen <= apply_executed_revision(r->apply)))
 		return true;
 	http_reply_err(req, kind == OP_WRITE ? TALLY_ENOQUORUM : TALLY_EAGAIN,
 	    "the node has not caught up with a leader since its restart", NULL);

@@ -97,9 +97,23 @@ test_failover_stays_in_the_cluster() {
 	! grep foreign "$work/watched" || fail "the watch mixed two clusters"
 }
 
+# Such a stream would not identify the process, and would hide a later rollback.
+test_stream_waits_until_the_node_has_caught_up() {
+	wait_for holds 2 '[.members[] | .role == "voter"] == [true, true]'
+	id=$(on 2 --json status | jq -r .node_id)
+	crash 2 3
+	launch 2
+	wait_for on 2 --timeout 1 --local get owner
+	code=$(curl -s -m 20 -o "$work/out" -w '%{http_code}' --unix-socket "$work/n2/sock" \
+		-H "X-Tally-Seen: $id.0 1" 'http://tally/db/api/v1/watch?consistency=local') || :
+	[ "$code" = 503 ] || fail "the watch got status $code"
+	grep -q 'not caught up' "$work/out" || fail "$(cat "$work/out")"
+}
+
 test_restart_is_not_a_rollback
 test_older_copy_is_a_rollback
 test_new_cluster_is_a_rollback
 test_other_cluster_refuses_the_request
 test_new_client_prefers_the_larger_cluster
 test_failover_stays_in_the_cluster
+test_stream_waits_until_the_node_has_caught_up
