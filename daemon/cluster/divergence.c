@@ -101,7 +101,9 @@ void peer_hash_compare(struct peer *p, struct peer_entry *e)
 
 		if (!own)
 			continue;
-		if (own->index > e->hash_index)
+		/* A restarted member can have another state at the same index.
+		 */
+		if (own->index >= e->hash_index)
 			hash_set(p, e, own->index,
 			    memcmp(
 				own->hash, m->hashes[i].hash, MSG_HASH_LEN) == 0
