@@ -161,6 +161,7 @@ OTHER_CASES = [
 
 def check_other(path):
     """The daemon takes the peer's credentials at connect time."""
+    os.setgroups([])  # sudo adds group 0
     os.setegid(OTHER)
     os.seteuid(OTHER)
     c = Connection(path, timeout=60)
