@@ -1,5 +1,7 @@
 noinst_LIBRARIES += libbase.a libcore.a libcli.a
 libbase_a_SOURCES = \
+	src/base/breaker.c \
+	src/base/breaker.h \
 	src/base/buf.c \
 	src/base/buf.h \
 	src/base/bytes.h \
