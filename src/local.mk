@@ -34,6 +34,8 @@ libcore_a_SOURCES = \
 	src/archive/object.h \
 	src/archive/replay.c \
 	src/archive/retention.c \
+	src/archive/sorter.c \
+	src/archive/sorter.h \
 	src/archive/timeline.c \
 	src/archive/timeline.h \
 	src/archive/writer.c \

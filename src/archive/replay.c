@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Recovery points of an archive: a base and the journal, replayed into a
- * scratch store that holds only entries and tenants. */
+ * scratch store that holds only entries and tenants.
+ *
+ * The journal is sorted by key and then merged with the base, so the store is
+ * written sequentially and superseded versions cost little. */
 #include <config.h>
 
 #include "archive/timeline.h"
@@ -9,18 +12,26 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "archive/sorter.h"
 #include "backup/io.h"
 #include "base/mem.h"
+#include "blob/chunk.h"
 #include "wire/cmd.h"
 
 enum {
-	/* Bounds on the dirty pages in memory. Every record of the journal may
-	 * dirty a page of its own. */
+	REPLAY_RUN_BYTES = 16 << 20,
+	/* Bounds on the dirty pages in memory. */
 	REPLAY_TXN_BYTES = 16 << 20,
 	REPLAY_TXN_RECORDS = 12000,
 	REPLAY_MAP_BYTES = 256 << 20, /* free at the start of a transaction */
 	RANGES_SHOWN = 3,
 };
+
+/* A scratch store never stages a restore. That database instead maps the hash
+ * of each extended chunk to its predecessor's hash and the appended bytes. */
+static const enum store_db EXTENSIONS = STORE_STAGE;
+
+static const struct tally_bytes none = {NULL, 0};
 
 struct replay {
 	struct recovery_point point;
@@ -29,8 +40,10 @@ struct replay {
 	struct backup_progress *progress;
 	struct store *store;
 	struct store_txn *txn;
-	size_t records; /* written in txn */
-	struct tally_buf record;
+	size_t written; /* records in txn */
+	struct sorter *sorter;
+	uint64_t effects;            /* read from the journal */
+	struct tally_buf records[2]; /* the input and output of a patch */
 	tally_nsec time_ns; /* the state is known to be current until then */
 	bool is_reached;
 	bool is_partial; /* more of the current revision follows */
@@ -177,34 +190,7 @@ static int choose_base(struct replay *p, struct archive_base *out)
 	return err;
 }
 
-/* --- replay */
-
-static int replay_effect(struct replay *p, const struct journal_effect *e)
-{
-	struct store_state *st = store_state(p->txn);
-	struct tally_bytes old = {NULL, 0}, value = e->data;
-	int err = store_get(p->txn, e->db, e->key, &old);
-
-	if (err == TALLY_ENOTFOUND)
-		err = e->kind == JOURNAL_PUT ? 0 : TALLY_ECORRUPT;
-	if (!err && e->kind == JOURNAL_PATCH) {
-		err = journal_patch(e, old, &p->record);
-		value = tally_buf_bytes(&p->record);
-	}
-	if (err)
-		return err;
-	if (e->db == STORE_ENTRY && old.p) {
-		st->entries--;
-		st->bytes -= e->key.len + old.len;
-	}
-	if (e->kind == JOURNAL_DELETE)
-		return store_del(p->txn, e->db, e->key, old);
-	if (e->db == STORE_ENTRY) {
-		st->entries++;
-		st->bytes += e->key.len + value.len;
-	}
-	return store_put(p->txn, e->db, e->key, value, old);
-}
+/* --- the scratch store */
 
 /* The final size is unknown, so the map grows with the store. */
 static int replay_begin(struct replay *p)
@@ -222,36 +208,153 @@ static int replay_commit(struct replay *p)
 	int err = store_commit(p->txn);
 
 	p->txn = NULL;
-	p->records = 0;
+	p->written = 0;
 	return err;
 }
 
-static int replay_apply(const struct journal_revision *r, void *arg)
+/* Finish the writing of a record, whose result is err. */
+static int replay_wrote(struct replay *p, int err)
 {
-	struct tally_reader effects = r->effects;
-	struct replay *p = arg;
+	if (err || (++p->written < REPLAY_TXN_RECORDS &&
+		       store_dirty_bytes(p->txn) < REPLAY_TXN_BYTES))
+		return err;
+	if (backup_progress_cancelled(p->progress))
+		return TALLY_EINTR;
+	err = replay_commit(p);
+	return err ? err : replay_begin(p);
+}
+
+static void replay_set_counters(
+    struct replay *p, const struct journal_revision *r)
+{
 	struct store_state *st = store_state(p->txn);
-	int err = backup_progress_cancelled(p->progress) ? TALLY_EINTR : 0;
 
 	st->revision = r->revision;
 	st->clock_ns = r->clock_ns;
 	st->next_ino = r->next_ino;
 	st->next_tenant = r->next_tenant;
+}
+
+static int replay_failed(struct replay *p, int err)
+{
+	return err ? tally_fail(p->msg, err, "cannot replay the archive: %s",
+			 tally_err_text(err))
+		   : 0;
+}
+
+/* --- merging the base with the sorted journal */
+
+/* Store the final version of the key of `of`, whose record in the base is
+ * value, or none. */
+static int merge_key(
+    struct replay *p, struct journal_effect of, struct tally_bytes value)
+{
+	struct store_state *st = store_state(p->txn);
+	const struct journal_effect *e;
+	int err = 0;
+
+	for (size_t i = 0;
+	     !err && (e = sorter_peek(p->sorter)) && !sorter_compare(e, &of);
+	     i ^= 1) {
+		if (e->kind == JOURNAL_PATCH) {
+			err = journal_patch(e, value, &p->records[i]);
+			value = tally_buf_bytes(&p->records[i]);
+		} else {
+			value = e->kind == JOURNAL_PUT ? e->data : none;
+		}
+		if (!err)
+			err = sorter_pop(p->sorter);
+	}
+	if (err || !value.p)
+		return err;
+	if (of.db == STORE_ENTRY) {
+		st->entries++;
+		st->bytes += of.key.len + value.len;
+	}
 	if (p->progress)
 		backup_progress_set(&p->progress->entries_done, st->entries);
+	return replay_wrote(p, store_append(p->txn, of.db, of.key, value));
+}
+
+/* Store the keys that are only in the journal and precede limit, or all. */
+static int merge_new_keys(struct replay *p, const struct journal_effect *limit)
+{
+	const struct journal_effect *e;
+	int err = 0;
+
+	while (!err && (e = sorter_peek(p->sorter)) &&
+	       (!limit || sorter_compare(e, limit) < 0))
+		err = merge_key(p, *e, none);
+	return err;
+}
+
+static int merge_base_part(const struct journal_revision *r, void *arg)
+{
+	struct tally_reader effects = r->effects;
+	struct replay *p = arg;
+	int err = 0;
+
+	if (r->revision == store_state(p->txn)->revision)
+		replay_set_counters(p, r);
 	while (!err && effects.left) {
 		struct journal_effect e;
 
 		err = journal_next_effect(&effects, &e);
-		if (!err && e.kind != JOURNAL_CHUNK)
-			err = replay_effect(p, &e);
-		if (!err &&
-		    (++p->records >= REPLAY_TXN_RECORDS ||
-			store_dirty_bytes(p->txn) >= REPLAY_TXN_BYTES)) {
-			err = replay_commit(p);
-			if (!err)
-				err = replay_begin(p);
-		}
+		if (err || e.kind == JOURNAL_CHUNK)
+			continue;
+		err = e.kind == JOURNAL_PUT ? merge_new_keys(p, &e)
+					    : TALLY_ECORRUPT;
+		if (!err)
+			err = merge_key(p, e, e.data);
+	}
+	return replay_failed(p, err);
+}
+
+static int merge(struct replay *p, const struct archive_base *base)
+{
+	struct archive_visitor v = {.on_revision = merge_base_part, .arg = p};
+	int err = replay_failed(p, sorter_finish(p->sorter));
+
+	if (!err)
+		err = archive_walk_base(&p->archive, base, &v, p->msg);
+	return err ? err : replay_failed(p, merge_new_keys(p, NULL));
+}
+
+/* --- reading the journal */
+
+static int replay_extension(struct replay *p, const struct journal_effect *e)
+{
+	struct tally_buf *record = &p->records[0];
+
+	if (!e->data.len)
+		return TALLY_ECORRUPT;
+	tally_buf_reset(record);
+	tally_buf_put(record, e->head.p, e->head.len);
+	tally_buf_put(record, e->data.p, e->data.len);
+	return record->err
+		   ? record->err
+		   : replay_wrote(p, store_put(p->txn, EXTENSIONS, e->key,
+					 tally_buf_bytes(record), none));
+}
+
+static int replay_apply(struct replay *p, const struct journal_revision *r)
+{
+	struct tally_reader in = r->effects;
+	int err = backup_progress_cancelled(p->progress) ? TALLY_EINTR : 0;
+
+	replay_set_counters(p, r);
+	if (p->progress)
+		backup_progress_set(&p->progress->entries_done, p->effects);
+	for (; !err && in.left; p->effects++) {
+		const uint8_t *start = in.p;
+		struct journal_effect e;
+
+		err = journal_next_effect(&in, &e);
+		if (!err && e.kind == JOURNAL_EXTEND)
+			err = replay_extension(p, &e);
+		else if (!err && e.kind != JOURNAL_CHUNK)
+			err = sorter_add(p->sorter, &e,
+			    tally_bytes(start, (size_t)(in.p - start)));
 	}
 	return err ? tally_fail(p->msg, err,
 			 "cannot replay revision %" PRIu64 ": %s", r->revision,
@@ -267,7 +370,7 @@ static bool replay_is_at_revision(struct replay *p)
 
 static int replay_part(struct replay *p, const struct journal_revision *r)
 {
-	int err = replay_apply(r, p);
+	int err = replay_apply(p, r);
 
 	p->is_partial = r->is_partial;
 	return !err && !p->is_partial && replay_is_at_revision(p) ? ARCHIVE_STOP
@@ -316,21 +419,22 @@ static bool replay_is_reached(
 
 static int replay_run(struct replay *p, const struct archive_base *base)
 {
-	struct archive_visitor parts = {.on_revision = replay_apply, .arg = p};
 	struct archive_visitor journal = {
 	    replay_on_revision, replay_on_gap, p, 0};
 	struct archive_header mark;
 	int err = archive_get_mark(&p->archive, &mark, p->msg);
 
 	p->time_ns = base->time_ns;
-	if (!err)
-		err = archive_walk_base(&p->archive, base, &parts, p->msg);
+	store_state(p->txn)->revision = base->revision;
 	if (!err && !replay_is_at_revision(p))
 		err = archive_walk(&p->archive, base->resume, &journal, p->msg);
 	if (err < 0)
 		return err;
 	if (!replay_is_reached(p, &mark))
 		return TALLY_ERANGE;
+	err = merge(p, base);
+	if (err)
+		return err;
 	p->point.state = *store_state(p->txn);
 	p->point.store = p->store;
 	err = replay_commit(p);
@@ -372,11 +476,58 @@ static int point_scan(struct recovery_point *point, recovery_record_fn fn,
 	return recovery_scan_store(((struct replay *)point)->txn, fn, arg, msg);
 }
 
+/* Replace the hash in root with that of its first ancestor that is stored
+ * whole. Put the bytes appended since then at the end of buf (BLOB_CHUNK
+ * bytes), from the offset *out_start. */
+static int collect_extensions(struct replay *p, uint8_t root[BLOB_HASH_LEN],
+    uint8_t *buf, size_t *out_start)
+{
+	struct tally_bytes record;
+	int err;
+
+	*out_start = BLOB_CHUNK;
+	while (!(err = store_get(p->txn, EXTENSIONS,
+		     tally_bytes(root, BLOB_HASH_LEN), &record))) {
+		const size_t len = record.len - BLOB_HASH_LEN;
+
+		if (len > *out_start)
+			return TALLY_ECORRUPT;
+		*out_start -= len;
+		memcpy(buf + *out_start, record.p + BLOB_HASH_LEN, len);
+		memcpy(root, record.p, BLOB_HASH_LEN);
+	}
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
 static int point_get_chunk(struct recovery_point *point, const uint8_t *hash,
     uint8_t *buf, uint32_t *out_len, struct tally_errmsg *msg)
 {
-	return archive_get_chunk(
-	    &((struct replay *)point)->archive, hash, buf, out_len, msg);
+	struct replay *p = (struct replay *)point;
+	uint8_t root[BLOB_HASH_LEN], *appended;
+	size_t start, len;
+	int err;
+
+	memcpy(root, hash, sizeof(root));
+	err = collect_extensions(p, root, buf, &start);
+	if (err)
+		return tally_fail(msg, err, "cannot rebuild a blob chunk: %s",
+		    tally_err_text(err));
+	len = BLOB_CHUNK - start;
+	appended = (uint8_t *)tally_memdup(buf + start, len);
+	err = archive_get_chunk(&p->archive, root, buf, out_len, msg);
+	if (!err && len) {
+		if (*out_len <= start) {
+			memcpy(buf + *out_len, appended, len);
+			*out_len += (uint32_t)len;
+		}
+		chunk_hash(tally_bytes(buf, *out_len), root);
+		if (memcmp(root, hash, sizeof(root)) != 0)
+			err = tally_fail(msg, TALLY_ECORRUPT,
+			    "the archived appends to a blob do not match its "
+			    "hash");
+	}
+	free(appended);
+	return err;
 }
 
 static void point_close(struct recovery_point *point)
@@ -385,7 +536,6 @@ static void point_close(struct recovery_point *point)
 
 	store_abort(p->txn);
 	store_close(p->store);
-	tally_buf_fini(&p->record);
 	free(p);
 }
 
@@ -405,7 +555,10 @@ int archive_point_open(const struct archive *a,
 	    .target = *target,
 	    .progress = progress,
 	    .msg = msg};
-	tally_buf_init(&p->record, CMD_RESULT_DATA_MAX);
+	p->sorter = sorter_new(scratch_dir, REPLAY_RUN_BYTES);
+	for (int i = 0; i < 2; i++)
+		tally_buf_init(
+		    &p->records[i], BLOB_HASH_LEN + CMD_RESULT_DATA_MAX);
 	err = choose_timeline(a, target, &p->archive, msg);
 	if (!err)
 		err = choose_base(p, &base);
@@ -413,6 +566,9 @@ int archive_point_open(const struct archive *a,
 		err = replay_open_store(p, scratch_dir);
 	if (!err)
 		err = replay_run(p, &base);
+	sorter_free(p->sorter);
+	for (int i = 0; i < 2; i++)
+		tally_buf_fini(&p->records[i]);
 	if (err) {
 		point_close(&p->point);
 		return err == TALLY_ERANGE ? refuse(a, target, msg) : err;

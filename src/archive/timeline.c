@@ -235,7 +235,7 @@ static int changes_on_revision(const struct journal_revision *r, void *arg)
 
 		if (err)
 			return err;
-		if (e.kind != JOURNAL_CHUNK)
+		if (e.kind != JOURNAL_CHUNK && e.kind != JOURNAL_EXTEND)
 			c->result =
 			    c->fn(&(struct archive_change){.revision = r,
 				      .effect = &e},

@@ -15,6 +15,8 @@ enum {
 	SEGMENT_BYTES = 4 << 20, /* before compression */
 	/* A larger revision is split into frames. Any single effect fits. */
 	PART_BYTES = 6 << 20,
+	/* Appended blob data per frame. Further chunks are stored whole. */
+	APPENDED_BYTES = 8 << 20,
 	TAKE_BYTES = 256 << 10,
 	BASE_FRAME_BYTES = 1 << 20,
 	/* Reading an object costs about as much as replaying this many bytes.
@@ -51,6 +53,70 @@ int archive_ensure_chunk(const struct archive_source *s, const uint8_t *hash,
 	return archive_put(&s->archive, name.s,
 	    (struct archive_header){.kind = ARCHIVE_CHUNK},
 	    tally_bytes(buf, len), false, NULL, msg);
+}
+
+/* Set the appended bytes of an extension, which point into buf (BLOB_CHUNK
+ * bytes). Returns false if it is not an append, or cannot be read. */
+static bool read_appended(
+    const struct archive_source *s, struct journal_effect *e, uint8_t *buf)
+{
+	uint8_t hash[BLOB_HASH_LEN];
+	uint32_t len;
+
+	if (s->get_chunk(e->key.p, buf, &len, s->arg) || len <= e->prefix)
+		return false;
+	chunk_hash(tally_bytes(buf, e->prefix), hash);
+	e->data = tally_bytes(buf + e->prefix, len - e->prefix);
+	return memcmp(hash, e->head.p, sizeof(hash)) == 0;
+}
+
+/* Copy the revisions in raw to out. Each extension either receives its appended
+ * bytes or becomes a reference to the whole chunk. Failures are recorded in
+ * out->err. */
+static void resolve_extensions(const struct archive_source *s,
+    struct tally_bytes raw, struct tally_buf *out)
+{
+	struct tally_reader in = tally_reader(raw.p, raw.len);
+	struct tally_buf effects;
+	uint8_t *chunk = NULL;
+	size_t appended = 0;
+	int err = 0;
+
+	tally_buf_init(&effects, ARCHIVE_FRAME_MAX);
+	while (!err && in.left) {
+		struct journal_revision r;
+		struct journal_effect e;
+
+		tally_buf_reset(&effects);
+		err = journal_next_revision(&in, &r);
+		for (const uint8_t *start = r.effects.p;
+		     !err && r.effects.left &&
+		     !(err = journal_next_effect(&r.effects, &e));
+		     start = r.effects.p) {
+			if (e.kind != JOURNAL_EXTEND) {
+				tally_buf_put(&effects, start,
+				    (size_t)(r.effects.p - start));
+				continue;
+			}
+			if (!chunk)
+				chunk = tally_alloc(BLOB_CHUNK);
+			if (appended < APPENDED_BYTES &&
+			    read_appended(s, &e, chunk))
+				appended += e.data.len;
+			else
+				e.kind = JOURNAL_CHUNK;
+			journal_encode_chunk(&effects, &e);
+		}
+		if (err || (err = effects.err))
+			break;
+		r.effects = tally_reader(effects.p, effects.len);
+		journal_encode_revision_head(out, &r);
+		tally_buf_put(out, effects.p, effects.len);
+	}
+	if (err)
+		out->err = err;
+	tally_buf_fini(&effects);
+	free(chunk);
 }
 
 static int collect_hashes(
@@ -338,16 +404,21 @@ static int segment_take(struct segment *g, size_t len, struct tally_buf *copy)
 /* Compress g->raw into the object. The first call fixes the header. */
 static int segment_flush(struct segment *g, bool is_last)
 {
-	const struct tally_bytes raw = tally_buf_bytes(&g->raw);
-	int err = g->raw.err ? tally_fail(g->msg, g->raw.err, "out of memory")
-			     : collect_hashes(raw, &g->hashes, g->msg);
+	struct tally_buf frame;
+	int err;
 
+	tally_buf_init(&frame, ARCHIVE_FRAME_MAX);
+	resolve_extensions(g->source, tally_buf_bytes(&g->raw), &frame);
+	err = g->raw.err ? g->raw.err : frame.err;
+	err = err ? segment_unreadable(g, err)
+		  : collect_hashes(tally_buf_bytes(&frame), &g->hashes, g->msg);
 	if (!err && !g->codec.frames)
 		archive_encode_header(
 		    &g->codec, &g->header, g->source->archive.key, &g->out);
 	if (!err)
-		err = archive_encode_frame(
-		    &g->codec, raw, is_last, &g->out, g->msg);
+		err = archive_encode_frame(&g->codec, tally_buf_bytes(&frame),
+		    is_last, &g->out, g->msg);
+	tally_buf_fini(&frame);
 	tally_buf_reset(&g->raw);
 	return err;
 }

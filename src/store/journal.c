@@ -36,18 +36,39 @@ static struct blob_list chunk_list(struct tally_bytes record)
 	return l;
 }
 
+void journal_encode_chunk(struct tally_buf *out, const struct journal_effect *e)
+{
+	effect_begin(out, e->kind, STORE_ENTRY, e->key);
+	if (e->kind != JOURNAL_EXTEND)
+		return;
+	tally_buf_put(out, e->head.p, e->head.len);
+	tally_buf_le32(out, e->prefix);
+	tally_buf_le32(out, (uint32_t)e->data.len);
+	tally_buf_put(out, e->data.p, e->data.len);
+}
+
+static struct tally_bytes hash_at(const struct blob_list *l, size_t i)
+{
+	return tally_bytes(l->hashes + i * BLOB_HASH_LEN, BLOB_HASH_LEN);
+}
+
 static void encode_chunks(
     struct tally_buf *out, struct tally_bytes value, struct tally_bytes old)
 {
 	const struct blob_list now = chunk_list(value), was = chunk_list(old);
 
 	for (size_t i = 0; i < now.n; i++) {
-		const uint8_t *hash = now.hashes + i * BLOB_HASH_LEN;
+		struct journal_effect e = {
+		    .kind = JOURNAL_CHUNK, .key = hash_at(&now, i)};
 
-		if (i >= was.n || memcmp(hash, was.hashes + i * BLOB_HASH_LEN,
-				      BLOB_HASH_LEN) != 0)
-			effect_begin(out, JOURNAL_CHUNK, STORE_ENTRY,
-			    tally_bytes(hash, BLOB_HASH_LEN));
+		if (i < was.n) {
+			e.head = hash_at(&was, i);
+			e.prefix = blob_chunk_len(was.size, i);
+			if (e.prefix < blob_chunk_len(now.size, i))
+				e.kind = JOURNAL_EXTEND;
+		}
+		if (!tally_bytes_eq(e.key, e.head))
+			journal_encode_chunk(out, &e);
 	}
 }
 
@@ -167,8 +188,9 @@ int journal_next_revision(struct tally_reader *in, struct journal_revision *out)
 
 static bool effect_is_valid(const struct journal_effect *e)
 {
-	if (e->kind == JOURNAL_CHUNK)
-		return e->key.len == BLOB_HASH_LEN;
+	if (e->kind >= JOURNAL_CHUNK)
+		return e->key.len == BLOB_HASH_LEN &&
+		       e->prefix + (uint64_t)e->data.len <= BLOB_CHUNK;
 	if (e->key.len > STORE_KEY_MAX || e->data.len > CMD_RESULT_DATA_MAX)
 		return false;
 	if (e->db == STORE_TENANT)
@@ -180,7 +202,7 @@ int journal_next_effect(struct tally_reader *in, struct journal_effect *out)
 {
 	uint8_t kind = rd_u8(in), db = rd_u8(in);
 
-	if (kind < JOURNAL_PUT || kind > JOURNAL_CHUNK ||
+	if (kind < JOURNAL_PUT || kind > JOURNAL_EXTEND ||
 	    (db != STORE_ENTRY && db != STORE_TENANT))
 		return TALLY_ECORRUPT;
 	*out = (struct journal_effect){
@@ -192,7 +214,11 @@ int journal_next_effect(struct tally_reader *in, struct journal_effect *out)
 		out->suffix = rd_le32(in);
 		out->checksum = rd_le32(in);
 	}
-	if (kind == JOURNAL_PUT || kind == JOURNAL_PATCH)
+	if (kind == JOURNAL_EXTEND) {
+		out->head = rd_bytes(in, BLOB_HASH_LEN);
+		out->prefix = rd_le32(in);
+	}
+	if (kind != JOURNAL_DELETE && kind != JOURNAL_CHUNK)
 		out->data = rd_bytes(in, rd_le32(in));
 	return !in->bad && effect_is_valid(out) ? 0 : TALLY_ECORRUPT;
 }

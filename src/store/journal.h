@@ -43,15 +43,19 @@ enum journal_kind {
 	JOURNAL_PATCH = 2, /* an entry that shares bytes with its predecessor */
 	JOURNAL_DELETE = 3,
 	JOURNAL_CHUNK = 4, /* key is the hash of a newly referenced chunk */
+	/* Likewise, but the chunk replaces a shorter one. In a store, it may be
+	 * an append and data is empty. In the archive, it is one. */
+	JOURNAL_EXTEND = 5,
 };
 
 struct journal_effect {
 	enum journal_kind kind;
 	enum store_db db; /* STORE_ENTRY or STORE_TENANT */
 	struct tally_bytes key;
-	struct tally_bytes data; /* PUT: the record. PATCH: the new bytes. */
+	struct tally_bytes data; /* PUT: the record. Otherwise new bytes. */
 	/* PATCH: the record is head, the prefix bytes after the old head, data,
-	 * and the last suffix bytes of the old record. */
+	 * and the last suffix bytes of the old record. EXTEND: the chunk is the
+	 * one with the hash head and the length prefix, followed by data. */
 	struct tally_bytes head;
 	uint32_t prefix;
 	uint32_t suffix;
@@ -65,6 +69,9 @@ void journal_encode_put(struct tally_buf *out, enum store_db db,
     struct tally_bytes key, struct tally_bytes value, struct tally_bytes old);
 void journal_encode_delete(
     struct tally_buf *out, enum store_db db, struct tally_bytes key);
+/* Append e, whose kind is JOURNAL_CHUNK or JOURNAL_EXTEND. */
+void journal_encode_chunk(
+    struct tally_buf *out, const struct journal_effect *e);
 /* Append r without r->effects, which the caller appends next. */
 void journal_encode_revision_head(
     struct tally_buf *out, const struct journal_revision *r);

@@ -59,6 +59,22 @@ for i in $(seq 0 8); do
 done
 new=$(tally backup new --incremental)
 
+# Appends to a blob, also across a chunk boundary, archive only the new bytes.
+archive_bytes() {
+	wait_for is_archived >&2
+	find "$work/archive" -type f -printf '%s\n' | jq -s add
+}
+is_archived() { tally --json archive status | jq -e '.archived_revision == .revision'; }
+head -c 4192000 "$work/big" | tee "$work/log.0" >"$mnt/blobs/log"
+bytes=$(archive_bytes) versions=()
+for i in 1 2 3 4 5; do
+	head -c 1000 /dev/urandom | tee -a "$mnt/blobs/log" | cat "$work/log.$((i - 1))" - >"$work/log.$i"
+	versions[i]=$(revision)
+done
+(($(archive_bytes) - bytes < 10000)) || fail "5000 bytes took $(($(archive_bytes) - bytes))"
+for i in 2 5; do cmp "$work/log.$i" "$h/${versions[i]}/blobs/log"; done
+rm "$mnt/blobs/log"
+
 # Every way to name the state shows the same tree, which cannot be changed.
 for past in "$h/$first" "$h/$time" "$mnt/backups/$old/tree"; do
 	describe "$past" | diff "$work/then" - || fail "$past differs"

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "archive/sorter.h"
 #include "archive/writer.h"
 #include "base/file.h"
 #include "base/mem.h"
@@ -27,16 +28,29 @@ static struct archive all;
 static struct tally_errmsg msg;
 static char *dir;
 static bool has_lost_chunks;
+static uint8_t log_data[BLOB_CHUNK]; /* the versions of a blob are prefixes */
+static struct {
+	uint8_t hash[BLOB_HASH_LEN];
+	struct tally_bytes data;
+} versions[64];
+static size_t version_count;
 
 #define OK(call) RUN_MUST_MSG((call) == 0, "%s: %s", #call, msg.text)
 
-/* Chunk i consists of that one byte. */
+/* Get one of the versions, or a chunk that consists of one byte. */
 static int get_chunk(
     const uint8_t *hash, uint8_t *buf, uint32_t *out_len, void *arg)
 {
 	uint8_t actual[BLOB_HASH_LEN];
 
 	(void)arg;
+	for (size_t i = 0; i < version_count; i++) {
+		if (memcmp(hash, versions[i].hash, BLOB_HASH_LEN) != 0)
+			continue;
+		*out_len = (uint32_t)versions[i].data.len;
+		memcpy(buf, versions[i].data.p, *out_len);
+		return 0;
+	}
 	*out_len = 1;
 	for (*buf = 0; *buf < 10 && !has_lost_chunks; ++*buf) {
 		chunk_hash(tally_bytes(buf, 1), actual);
@@ -62,6 +76,7 @@ static void setup(void)
 	dir = run_tmpdir();
 	all = (struct archive){0};
 	has_lost_chunks = false;
+	version_count = 0;
 	OK(object_store_open(dir, NULL, &all.objects, &msg));
 	for (struct replica *r = replicas; r < replicas + REPLICAS; r++) {
 		tfsm_open(&r->f);
@@ -117,19 +132,24 @@ static void set(struct replica *r, const char *key, const char *value)
 	tfsm_sleep_ms(&r->f, 10);
 }
 
-static void set_blob(const char *key, uint8_t byte)
+static void set_chunk(const char *key, struct tally_bytes data)
 {
 	struct cmd op = tfsm_op(CMD_SET, key);
 	uint8_t hash[BLOB_HASH_LEN];
 	struct tally_buf list;
 
-	chunk_hash(tally_bytes(&byte, 1), hash);
+	chunk_hash(data, hash);
 	tally_buf_init(&list, 4096);
-	blob_list_encode(&(struct blob_list){1, 1, hash}, &list);
+	blob_list_encode(&(struct blob_list){data.len, 1, hash}, &list);
 	op.space = TALLY_SPACE_BLOBS;
 	op.value = tally_buf_bytes(&list);
 	ck_assert_int_eq(tfsm_run(&one->f, &op), 0);
 	tally_buf_fini(&list);
+}
+
+static void set_blob(const char *key, uint8_t byte)
+{
+	set_chunk(key, tally_bytes(&byte, 1));
 }
 
 static bool has_chunk(uint8_t byte)
@@ -353,6 +373,123 @@ START_TEST(an_append_is_journaled_as_the_appended_bytes)
 	reopen(one, 0);
 	set(one, "a", "2");
 	ck_assert_uint_eq(journal_bytes(one), 0);
+}
+END_TEST
+
+/* Store len bytes of log_data from offset as the next version of a blob. */
+static void set_version(size_t offset, size_t len)
+{
+	const struct tally_bytes data = tally_bytes(log_data + offset, len);
+
+	chunk_hash(data, versions[version_count].hash);
+	versions[version_count++].data = data;
+	set_chunk("log", data);
+}
+
+/* Version i was written by revision i + 1. */
+static void assert_versions_from(size_t first)
+{
+	static uint8_t buf[BLOB_CHUNK];
+
+	for (size_t i = first; i < version_count; i++) {
+		const struct archive_target target = at_revision(i + 1);
+		struct recovery_point *p;
+		uint32_t len;
+
+		OK(archive_point_open(&all, &target, dir, NULL, &p, &msg));
+		OK(p->get_chunk(p, versions[i].hash, buf, &len, &msg));
+		ck_assert(
+		    tally_bytes_eq(tally_bytes(buf, len), versions[i].data));
+		recovery_close(p);
+	}
+}
+
+static int add_size(const char *name, uint64_t size, void *arg)
+{
+	(void)name;
+	*(uint64_t *)arg += size;
+	return 0;
+}
+
+static uint64_t archive_bytes(void)
+{
+	uint64_t bytes = 0;
+
+	OK(object_list(all.objects, "", NULL, add_size, &bytes, &msg));
+	return bytes;
+}
+
+START_TEST(a_blob_append_is_archived_as_the_appended_bytes)
+{
+	size_t len = 100000;
+	uint64_t before;
+
+	randombytes_buf(log_data, sizeof(log_data));
+	gap_and_base(one);
+	set_version(0, len);
+	flush(one);
+	before = archive_bytes();
+	for (int i = 0; i < 10; i++) {
+		set_version(0, len += 1000);
+		if (i % 2)
+			flush(one);
+	}
+	ck_assert_uint_lt(archive_bytes() - before, 14000);
+	assert_versions_from(0);
+
+	/* Later appends do not depend on anything before their base. */
+	base(one);
+	set_version(0, len + 1);
+	set_version(0, BLOB_CHUNK);
+	set_version(1, len);     /* shorter */
+	set_version(2, len + 1); /* longer, but not an append */
+	set_version(2, len + 2);
+	flush(one);
+	OK(archive_expire(&one->source, 0, 1, &msg));
+	assert_ranges("11-16 ");
+	assert_versions_from(10);
+}
+END_TEST
+
+/* Sort random effects in many runs. Each value holds its sequence number. */
+START_TEST(the_sorter_merges_runs_in_the_order_of_arrival)
+{
+	enum { KEYS = 50, EFFECTS = 5000 };
+	struct sorter *s = sorter_new(dir, 1000);
+	uint32_t last[KEYS] = {0}, seen[KEYS] = {0};
+	const struct journal_effect *e;
+	struct tally_buf encoded;
+	uint8_t previous = 0;
+	struct gen g;
+
+	gen_init(&g, run_seed());
+	tally_buf_init(&encoded, 4096);
+	for (uint32_t i = 1; i <= EFFECTS; i++) {
+		const uint8_t key = (uint8_t)gen_below(&g, KEYS);
+		struct journal_effect added;
+		struct tally_reader in;
+		uint8_t value[4];
+
+		put_le32(value, last[key] = i);
+		tally_buf_reset(&encoded);
+		journal_encode_put(&encoded, STORE_TENANT, tally_bytes(&key, 1),
+		    tally_bytes(value, sizeof(value)), tally_bytes(NULL, 0));
+		in = tally_reader(encoded.p, encoded.len);
+		OK(journal_next_effect(&in, &added));
+		OK(sorter_add(s, &added, tally_buf_bytes(&encoded)));
+	}
+	OK(sorter_finish(s));
+	while ((e = sorter_peek(s))) {
+		RUN_MUST(e->key.p[0] >= previous);
+		previous = e->key.p[0];
+		RUN_MUST(get_le32(e->data.p) > seen[previous]);
+		seen[previous] = get_le32(e->data.p);
+		OK(sorter_pop(s));
+	}
+	ck_assert_mem_eq(seen, last, sizeof(last));
+	tally_buf_fini(&encoded);
+	sorter_free(s);
+	gen_fini(&g);
 }
 END_TEST
 
@@ -709,6 +846,8 @@ int main(void)
 {
 	const TTest *tests[] = {random_revisions_match_the_model,
 	    an_append_is_journaled_as_the_appended_bytes,
+	    a_blob_append_is_archived_as_the_appended_bytes,
+	    the_sorter_merges_runs_in_the_order_of_arrival,
 	    a_tenant_created_without_a_revision_is_restored,
 	    a_time_selects_the_last_revision_before_it,
 	    a_spool_overflow_becomes_a_recorded_gap,
