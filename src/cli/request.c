@@ -32,6 +32,26 @@ static bool wait_report(void *arg)
 	return false;
 }
 
+/* Like wait_report, for a terminal. The node rebuilds a past state before it
+ * responds, which takes about as long as a restore. */
+static bool wait_report_past(void *arg)
+{
+	struct cli *c = arg;
+	const tally_msec waited_ms = tally_clock_mono_ms() - c->wait_ms;
+
+	if (waited_ms >= WAIT_QUIET_MS)
+		(void)fprintf(stderr, "%s: reading past states, %d s\033[K\r",
+		    c->cmd->name, (int)(waited_ms / 1000));
+	return false;
+}
+
+static bool reads_past(const struct call *call)
+{
+	return (call->op->flags & OP_POINT && call_get(call, "point")) ||
+	       call->op == op_find("history") ||
+	       call->op == op_find("backup_diff");
+}
+
 static void wait_set_cause(int err, const char *why, void *arg)
 {
 	struct cli *c = arg;
@@ -102,9 +122,7 @@ static void request_prepare(struct cli *c, struct tally_request *request)
 	if (c->given[CLI_LOCAL] && opts & CLI_BIT(CLI_LOCAL) &&
 	    !(op->methods & OP_GET))
 		call_put_text(&c->call, "consistency", "local");
-	if ((op->slow ||
-		(op->flags & OP_POINT && call_get(&c->call, "point"))) &&
-	    !c->given[CLI_TIMEOUT])
+	if ((op->slow || reads_past(&c->call)) && !c->given[CLI_TIMEOUT])
 		request->deadline_ms = REQUEST_SLOW_MS;
 	c->id = NULL;
 	/* The requests of `tally lock` itself are neither fenced nor replayed.
@@ -116,7 +134,10 @@ static void request_prepare(struct cli *c, struct tally_request *request)
 		request->fence = fence && *fence ? fence : NULL;
 	}
 	if (!request->interrupted && c->wait_ms) {
-		request->interrupted = wait_report;
+		request->interrupted =
+		    reads_past(&c->call) && isatty(STDERR_FILENO)
+			? wait_report_past
+			: wait_report;
 		request->on_retry = wait_set_cause;
 		request->arg = c;
 	}
@@ -135,7 +156,12 @@ int cli_request(struct cli *c, const struct tally_request *settings)
 	err = call_encode(&c->call, &request, &c->response.error);
 	if (settings && settings->body.len)
 		request.body = settings->body;
-	return err ? err : tally_do(c->t, &request, &c->response);
+	if (!err)
+		err = tally_do(c->t, &request, &c->response);
+	if (request.interrupted == wait_report_past &&
+	    tally_clock_mono_ms() - c->wait_ms >= WAIT_QUIET_MS)
+		(void)fputs("\033[K", stderr);
+	return err;
 }
 
 int cli_send(struct cli *c, const struct tally_request *settings)

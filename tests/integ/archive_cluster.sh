@@ -106,6 +106,22 @@ forget "$writer"
 last=$(tail -n 1 history | jq .revision)
 wait_for check "$leader" ".archived_revision >= $last and .state == \"ok\"" archive status
 
+echo "history and an online restore read the encrypted bucket, through a follower"
+wait_for find_leader
+on_follower() {
+	tally -s "$work/n$((leader % 3 + 1))/sock" -t online "$@"
+}
+on_follower set k old
+on_follower blob put b secret
+before=$(on_follower --json set marker '' | jq .revision)
+on_follower set k new
+on_follower blob put b key
+[ "$(on_follower history k | wc -l)" -eq 2 ] || fail "history: $(on_follower history k)"
+[ "$(on_follower get --revision "$before" k)" = old ] || fail "wrong past value"
+on_follower restore --revision "$before" --yes
+[ "$(on_follower get k)" = old ] || fail "the online restore did not undo the write"
+on_follower blob get b | cmp - secret
+
 echo "destroy the cluster"
 for n in 1 2 3; do
 	crash $n
