@@ -136,6 +136,8 @@ libdaemon_a_SOURCES = \
 	daemon/repair/repair.h \
 	daemon/repair/scrub.c \
 	daemon/repair/scrub.h \
+	daemon/service/activity.c \
+	daemon/service/activity.h \
 	daemon/service/archiver.c \
 	daemon/service/archiver.h \
 	daemon/service/backup_check.c \
@@ -171,8 +173,11 @@ libdaemon_a_SOURCES = \
 	daemon/service/status.h \
 	daemon/service/status_priv.h \
 	daemon/service/status_report.c \
+	daemon/service/status_verdict.c \
 	daemon/service/subscribers.c \
 	daemon/service/subscribers.h \
+	daemon/service/verdict.c \
+	daemon/service/verdict.h \
 	daemon/snapshot/client.c \
 	daemon/snapshot/server.c \
 	daemon/snapshot/snapshot.c \

@@ -193,6 +193,8 @@ libcore_a_SOURCES = \
 	src/wire/text.h \
 	src/wire/topic.c \
 	src/wire/topic.h \
+	src/wire/units.c \
+	src/wire/units.h \
 	$(END)
 storage_ldadd = libcore.a libbase.a $(RAFT_LIBS) $(UV_LIBS) $(LMDB_LIBS) $(XXHASH_LIBS) $(ARCHIVE_LIBS) \
 	$(ZSTD_LIBS) $(SODIUM_LIBS) $(CJSON_LIBS) $(EXPAT_LIBS) -lm
@@ -232,6 +234,7 @@ libcli_a_SOURCES = \
 	src/cli/restore.h \
 	src/cli/restore_online.c \
 	src/cli/salvage.c \
+	src/cli/status.c \
 	src/cli/table.c \
 	src/cli/watch.c \
 	$(END)

@@ -62,6 +62,7 @@ dist_check_SCRIPTS += \
 	tests/integ/stop.sh \
 	tests/integ/tcp.sh \
 	tests/integ/tls.sh \
+	tests/integ/verdict.sh \
 	tests/lint/commands.sh \
 	tests/lint/conf.sh \
 	tests/lint/errors.sh \

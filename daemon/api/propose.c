@@ -8,6 +8,7 @@
 
 #include "daemon/api/audit.h"
 #include "daemon/api/reply.h"
+#include "daemon/metrics/metrics.h"
 
 enum {
 	RESULT_WAIT_MS = 10000, /* then the client gets TALLY_EUNKNOWN */
@@ -132,6 +133,11 @@ static void answer(struct write *w, int err)
 
 	list_del(&w->unanswered);
 	w->on_done = NULL;
+	metrics_sub(METRIC_TXN_ACTIVE, 1);
+	metrics_add(err == TALLY_EUNKNOWN ? METRIC_TXN_UNKNOWN
+		    : err || result->err  ? METRIC_TXN_ABORTED
+					  : METRIC_TXN_COMMITTED,
+	    1);
 	if (!err)
 		request_set_revision(r, result->revision);
 	if (!err && result->err == TALLY_EQUOTA)
@@ -329,6 +335,7 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 		return fail(r, err);
 	(void)request_ref(r);
 	list_add_tail(&s->unanswered, &w->unanswered);
+	metrics_add(METRIC_TXN_ACTIVE, 1);
 	return 0;
 }
 

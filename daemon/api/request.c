@@ -24,6 +24,7 @@ struct request *request_new(
 	r->start_ns = tally_clock_mono_ns();
 	r->space = op->space ? op->space : TALLY_SPACE_KEYS;
 	r->refs = 1;
+	metrics_add(METRIC_HTTP_ACTIVE, 1);
 	tally_buf_init(&r->response_headers, HTTP_HEAD_MAX);
 	tally_buf_init(&r->out, REPLY_MAX);
 	return r;
@@ -41,6 +42,7 @@ void request_unref(struct request *r)
 		return;
 	if (r->on_free)
 		r->on_free(r);
+	metrics_sub(METRIC_HTTP_ACTIVE, 1);
 	past_put(r->view.point);
 	http_req_unref(r->http);
 	tally_buf_fini(&r->response_headers);

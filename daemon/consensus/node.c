@@ -236,6 +236,7 @@ static void node_check_space(struct node *n)
 	    n->space.is_full || v.stalled || node_log_is_full(n));
 	atomic_store(&n->store_full, v.store_bytes >= n->opts.max_store_bytes);
 	metrics_set(METRIC_DISK_FREE_BYTES, now.free);
+	metrics_set(METRIC_DISK_USED_BYTES, disk_space_used(n->opts.raft_dir));
 	if (atomic_load(&n->disk_full))
 		alarm_raise(ALARM_DISK_FULL,
 		    "%s has %" PRIu64

@@ -59,6 +59,9 @@ uint64_t metrics_get(enum metric m);
 /* Record an observation; durations are in nanoseconds. */
 void metrics_observe(enum metric_hist h, uint64_t v);
 void metrics_hist_get(enum metric_hist h, struct metrics_hist_view *out_view);
+/* Estimate a quantile (0 to 1) of a view of h, in the observed unit. */
+double metrics_hist_quantile(
+    enum metric_hist h, const struct metrics_hist_view *v, double part);
 
 static inline void metrics_ops(enum metrics_category c, uint64_t n)
 {

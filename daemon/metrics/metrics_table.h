@@ -33,6 +33,8 @@ X(HTTP_5XX, COUNTER, "tally_http_requests_total", "code", "5xx", M_REQ)
 #undef M_REQ
 X(HTTP_CONNECTIONS, GAUGE, "tally_http_connections", NULL, NULL,
     "Open client connections.")
+X(HTTP_ACTIVE, GAUGE, "tally_http_requests_active", NULL, NULL,
+    "Requests in progress, including streams.")
 X(HTTP_BYTES_RECEIVED, COUNTER, "tally_http_bytes_received_total", NULL, NULL,
     "Bytes read from clients.")
 X(HTTP_BYTES_SENT, COUNTER, "tally_http_bytes_sent_total", NULL, NULL,
@@ -112,6 +114,14 @@ X(HASH_MISMATCHES, COUNTER, "tally_state_hash_mismatches_total", NULL, NULL,
 X(DIVERGED, GAUGE, "tally_diverged", NULL, NULL,
     "1 if this node has diverged from its peers and stopped serving.")
 
+X(TXN_ACTIVE, GAUGE, "tally_txn_active", NULL, NULL,
+    "Writes of this node's clients that are waiting for their result.")
+#define M_TXN "Writes of this node's clients, by result."
+X(TXN_COMMITTED, COUNTER, "tally_txn_total", "result", "committed", M_TXN)
+X(TXN_ABORTED, COUNTER, "tally_txn_total", "result", "aborted", M_TXN)
+X(TXN_UNKNOWN, COUNTER, "tally_txn_total", "result", "unknown", M_TXN)
+#undef M_TXN
+
 X(FSM_APPLIED_INDEX, GAUGE, "tally_fsm_applied_index", NULL, NULL,
     "Last log index executed by the state machine.")
 X(FSM_VISIBLE_INDEX, GAUGE, "tally_fsm_visible_index", NULL, NULL,
@@ -159,6 +169,8 @@ X(CACHE_EVICTED, COUNTER, "tally_cache_evictions_total", NULL, NULL,
 
 X(DISK_FREE_BYTES, GAUGE, "tally_disk_free_bytes", NULL, NULL,
     "Free bytes of the file system with the data directory.")
+X(DISK_USED_BYTES, GAUGE, "tally_disk_used_bytes", NULL, NULL,
+    "Used bytes of the file system with the data directory.")
 X(DISK_RESERVE_BYTES, GAUGE, "tally_disk_reserve_bytes", NULL, NULL,
     "Free space below which the store stops growing (min_free_bytes).")
 

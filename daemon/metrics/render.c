@@ -145,9 +145,10 @@ void metrics_render_prometheus(struct tally_buf *out)
 
 /* Estimate a quantile by linear interpolation within its bucket, capped at the
  * last bound. Integer histograms use the bucket's upper bound. */
-static double render_quantile(const struct metrics_bounds *b,
-    const struct metrics_hist_view *v, double part)
+double metrics_hist_quantile(
+    enum metric_hist h, const struct metrics_hist_view *v, double part)
 {
+	const struct metrics_bounds *b = &metrics_hist_bounds[h];
 	double rank = part * (double)v->count;
 	double below = 0, from = 0;
 
@@ -178,7 +179,7 @@ static void render_hist_json(struct tally_buf *out, enum metric_hist h)
 	tally_buf_printf(out, "{\"count\":%" PRIu64 ",\"sum\":", v.count);
 	render_number(out, v.sum, b->is_ns);
 	for (size_t i = 0; i < sizeof(quantiles) / sizeof(quantiles[0]); i++) {
-		double q = render_quantile(b, &v, quantiles[i].part);
+		double q = metrics_hist_quantile(h, &v, quantiles[i].part);
 
 		tally_buf_printf(out, ",\"%s\":%.6g", quantiles[i].name,
 		    b->is_ns ? q / NS_PER_S : q);

@@ -248,6 +248,7 @@ static void on_second(uv_timer_t *handle)
 
 	metrics_tick(tally_clock_mono_ms(), tally_clock_real_ns());
 	host_raise(m, SERVICE_SECOND);
+	status_second(m->host.status);
 	if (m->has_watchdog && !http_server_draining(m->host.http))
 		(void)notify_send("WATCHDOG=1");
 }

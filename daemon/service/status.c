@@ -224,6 +224,7 @@ struct status *status_new(const struct status_opts *opts)
 
 	s->opts = *opts;
 	s->start_ms = tally_clock_mono_ms();
+	s->activity = activity_new();
 	s->tick.data = s;
 	(void)uv_timer_init(opts->loop, &s->tick);
 	uv_unref((uv_handle_t *)&s->tick);
@@ -238,6 +239,13 @@ void status_connect(struct status *s, const struct status_parts *parts)
 	(void)uv_timer_start(&s->tick, on_tick, 0, STATUS_TICK_MS);
 }
 
+void status_second(struct status *s)
+{
+	activity_sample(s->activity, http_server_stats(s->opts.http));
+	if (s->parts.node && !s->is_stopping)
+		status_announce(s);
+}
+
 void status_stopping(struct status *s)
 {
 	s->is_stopping = true;
@@ -245,7 +253,9 @@ void status_stopping(struct status *s)
 
 void status_free(struct status *s)
 {
-	if (s)
-		routing_free(s->routing);
+	if (!s)
+		return;
+	routing_free(s->routing);
+	activity_free(s->activity);
 	free(s);
 }

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * This node's view of itself and of its cluster: readiness, alarms, and the
- * /status and /cluster documents. A node without peers is a cluster of one.
- * API thread only.
+ * This node's view of itself and of its cluster: readiness, alarms, the
+ * verdict, and the /status and /cluster documents. A node without peers is a
+ * cluster of one. API thread only.
  */
 #ifndef TALLY_DAEMON_SERVICE_STATUS_H
 #define TALLY_DAEMON_SERVICE_STATUS_H
@@ -35,6 +35,8 @@ struct status_parts {
 struct status *status_new(const struct status_opts *opts);
 void status_free(struct status *s);
 void status_connect(struct status *s, const struct status_parts *parts);
+/* Sample the load and announce changes of the verdict. Call once per second. */
+void status_second(struct status *s);
 /* Fail readiness from now on, because the node is shutting down. */
 void status_stopping(struct status *s);
 

@@ -6,8 +6,12 @@
 #define TALLY_DAEMON_SERVICE_STATUS_PRIV_H
 
 #include "daemon/service/status.h"
+#include "daemon/service/verdict.h"
 
-enum { STATUS_REASON_MAX = 320 };
+enum {
+	STATUS_REASON_MAX = 320,
+	STATUS_KEYS_MAX = 10000, /* bounds the time to count API keys */
+};
 
 struct status {
 	struct status_opts opts;
@@ -17,6 +21,9 @@ struct status {
 	int64_t start_ms; /* monotonic */
 	bool is_stopping;
 	char reason[STATUS_REASON_MAX]; /* result of status_unready */
+	struct activity *activity;
+	struct verdict logged; /* warnings that are in the log */
+	char announced[160];   /* the last STATUS= line */
 };
 
 /* The state of the node and its members at one moment. */
@@ -37,5 +44,32 @@ struct status_view {
 /* Fill v. Call only after status_connect. */
 void status_view(struct status *s, struct status_view *v);
 const char *status_role_name(enum msg_role role);
+/* Return leader, follower, standby or spare. */
+const char *status_node_role(const struct status_view *v);
+/* Return the number of further voters that may fail. */
+unsigned status_failures_tolerated(const struct status_view *v);
+/* Return the use of the data directory's file system, as df(1) computes it. */
+double status_disk_percent(const struct status_view *v);
+
+typedef void (*status_alarm_fn)(
+    const struct peer_info *node, const struct msg_alarm *alarm, void *arg);
+/* Call fn for each alarm of this node, and then of the other members. v is NULL
+ * before status_connect. */
+void status_alarms_each(struct status *s, const struct status_view *v,
+    status_alarm_fn fn, void *arg);
+
+/* The numbers of valid API keys, without aliases. */
+struct status_keys {
+	unsigned total, admin, readwrite, readonly;
+	bool is_partial; /* there may be more */
+};
+struct status_keys status_count_keys(struct store_txn *t);
+
+/* Compute the verdict. v is NULL before status_connect. Without the read
+ * transaction t, lock sessions are not checked. */
+void status_verdict(struct status *s, const struct status_view *v,
+    struct store_txn *t, struct verdict *out);
+/* Log new warnings, and send a changed verdict to the service manager. */
+void status_announce(struct status *s);
 
 #endif

@@ -7,6 +7,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/clock.h"
 #include "daemon/metrics/metrics.h"
@@ -105,12 +106,8 @@ static void alarms_of_self(const struct status_view *v, struct alarms *list)
 		alarms_add_state(list, v->me->state);
 }
 
-typedef void (*alarm_fn)(const struct peer_info *node,
-    const struct msg_alarm *alarm, struct tally_buf *out);
-
-/* Call fn for each alarm of this node, and then of the other members. */
-static void alarms_each(struct status *s, const struct status_view *v,
-    alarm_fn fn, struct tally_buf *out)
+void status_alarms_each(struct status *s, const struct status_view *v,
+    status_alarm_fn fn, void *arg)
 {
 	struct peer_info self = {
 	    .id = v ? v->node.id : s->opts.node_id, .is_self = true};
@@ -120,7 +117,7 @@ static void alarms_each(struct status *s, const struct status_view *v,
 	    v ? node_name(s->parts.node) : s->opts.conf->name);
 	alarms_of_self(v, &list);
 	for (size_t k = 0; k < list.n; k++)
-		fn(&self, &list.all[k], out);
+		fn(&self, &list.all[k], arg);
 	for (size_t i = 0; v && i < v->n; i++) {
 		const struct peer_info *m = &v->members[i];
 
@@ -129,13 +126,15 @@ static void alarms_each(struct status *s, const struct status_view *v,
 		list.n = peer_alarms(s->parts.peer, m->id, list.all);
 		alarms_add_state(&list, m->state);
 		for (size_t k = 0; k < list.n; k++)
-			fn(m, &list.all[k], out);
+			fn(m, &list.all[k], arg);
 	}
 }
 
-static void put_alarm_name(const struct peer_info *node,
-    const struct msg_alarm *alarm, struct tally_buf *out)
+static void put_alarm_name(
+    const struct peer_info *node, const struct msg_alarm *alarm, void *arg)
 {
+	struct tally_buf *out = arg;
+
 	if (node->is_self)
 		tally_buf_printf(out, "\"%s\",", alarm->kind);
 	else
@@ -143,9 +142,11 @@ static void put_alarm_name(const struct peer_info *node,
 		    out, "\"%s:%" PRIu64 "\",", alarm->kind, node->id);
 }
 
-static void put_alarm_detail(const struct peer_info *node,
-    const struct msg_alarm *alarm, struct tally_buf *out)
+static void put_alarm_detail(
+    const struct peer_info *node, const struct msg_alarm *alarm, void *arg)
 {
+	struct tally_buf *out = arg;
+
 	tally_buf_str(out, "{");
 	put_string(out, "kind", alarm->kind);
 	put_id(out, "node_id", node->id);
@@ -155,9 +156,11 @@ static void put_alarm_detail(const struct peer_info *node,
 	put_end(out, "},");
 }
 
-static void put_alarm_metric(const struct peer_info *node,
-    const struct msg_alarm *alarm, struct tally_buf *out)
+static void put_alarm_metric(
+    const struct peer_info *node, const struct msg_alarm *alarm, void *arg)
 {
+	struct tally_buf *out = arg;
+
 	tally_buf_printf(out,
 	    "tally_alarm{kind=\"%s\",id=\"%" PRIu64 "\",name=\"%s\"} 1\n",
 	    alarm->kind, node->id, node->name);
@@ -168,9 +171,9 @@ static void put_alarms(
     struct status *s, const struct status_view *v, struct tally_buf *out)
 {
 	tally_buf_str(out, "\"alarms\":[");
-	alarms_each(s, v, put_alarm_name, out);
+	status_alarms_each(s, v, put_alarm_name, out);
 	put_end(out, "],\"alarm_details\":[");
-	alarms_each(s, v, put_alarm_detail, out);
+	status_alarms_each(s, v, put_alarm_detail, out);
 	put_end(out, "]}\n");
 }
 
@@ -182,15 +185,14 @@ void status_put_metrics(struct status *s, struct tally_buf *out)
 		status_view(s, &v);
 	tally_buf_str(out, "# HELP tally_alarm An active alarm of a member.\n"
 			   "# TYPE tally_alarm gauge\n");
-	alarms_each(s, s->parts.node ? &v : NULL, put_alarm_metric, out);
+	status_alarms_each(s, s->parts.node ? &v : NULL, put_alarm_metric, out);
 	if (s->parts.peer)
 		peer_metrics(s->parts.peer, out);
 }
 
 /* --- fields of both documents */
 
-/* Return the number of further voters that may fail. */
-static unsigned failures_tolerated(const struct status_view *v)
+unsigned status_failures_tolerated(const struct status_view *v)
 {
 	unsigned quorum = v->voters / 2 + 1;
 
@@ -209,6 +211,23 @@ static void put_leader(const struct status_view *v, struct tally_buf *out)
 	tally_buf_printf(out, "\"term\":%" PRIu64 ",", v->node.term);
 }
 
+/* Append the largest lag among the members that replicate. */
+static void put_max_lag(const struct status_view *v, struct tally_buf *out)
+{
+	uint64_t entries = 0;
+	int64_t ms = 0;
+
+	for (size_t i = 0; i < v->n; i++) {
+		if (v->members[i].role == MSG_ROLE_SPARE)
+			continue;
+		ms = MAX(ms, v->members[i].lag_ms);
+		entries = MAX(entries, v->members[i].lag_entries);
+	}
+	tally_buf_printf(out,
+	    "\"max_lag_ms\":%" PRId64 ",\"max_lag_entries\":%" PRIu64 ",", ms,
+	    entries);
+}
+
 static void put_cluster_id(struct status *s, struct tally_buf *out)
 {
 	const uint8_t *id = store_cluster_id(s->opts.store);
@@ -221,7 +240,7 @@ static void put_cluster_id(struct status *s, struct tally_buf *out)
 
 /* --- /status */
 
-static const char *node_role(const struct status_view *v)
+const char *status_node_role(const struct status_view *v)
 {
 	if (v->node.is_leader)
 		return "leader";
@@ -248,7 +267,7 @@ static const char *limiting_factor(const struct status_view *v)
 		return "the disk is not responding";
 	if (!v->has_leader)
 		return "no leader";
-	if (v->voters > 2 && failures_tolerated(v) == 0)
+	if (v->voters > 2 && status_failures_tolerated(v) == 0)
 		return "one more failure of a voter stops writes";
 	return "none";
 }
@@ -263,6 +282,31 @@ static void put_readiness(
 	tally_buf_printf(out, "\"joining\":%s,\"uptime_s\":%" PRId64 ",",
 	    json_bool(is_joining),
 	    (tally_clock_mono_ms() - s->start_ms) / MS_PER_S);
+}
+
+static void put_verdict(struct status *s, const struct status_view *v,
+    struct store_txn *t, struct tally_buf *out)
+{
+	struct verdict verdict;
+	char now[32];
+
+	status_verdict(s, v, t, &verdict);
+	tally_clock_rfc3339(tally_clock_real_ns(), now);
+	put_string(out, "timestamp", now);
+	put_string(out, "verdict", verdict_name(&verdict));
+	tally_buf_str(out, "\"reasons\":[");
+	for (size_t i = 0; i < verdict.n; i++) {
+		const struct verdict_reason *r = &verdict.reasons[i];
+
+		tally_buf_str(out, "{");
+		put_string(out, "severity", verdict_severity_name(r->severity));
+		put_string(out, "kind", r->kind);
+		put_string(out, "name", r->name);
+		put_string(out, "message", r->message);
+		put_string(out, "action", r->action);
+		put_end(out, "},");
+	}
+	put_end(out, "],");
 }
 
 static void put_progress(const struct status_view *v,
@@ -297,9 +341,10 @@ static void put_storage(struct status *s, const struct status_view *v,
 	    v->node.log_bytes, st->change_count);
 	tally_buf_printf(out,
 	    "\"disk\":{\"free_bytes\":%" PRIu64 ",\"min_free_bytes\":%" PRIu64
-	    "},\"blobs\":{\"bytes\":%" PRIu64 "},\"max_value_size\":%" PRIu64
-	    ",\"max_blob_size\":%" PRIu64 ",\"blobs_grace_s\":%u,",
-	    v->node.disk_free, conf->min_free_bytes,
+	    ",\"used_percent\":%.1f},\"blobs\":{\"bytes\":%" PRIu64
+	    "},\"max_value_size\":%" PRIu64 ",\"max_blob_size\":%" PRIu64
+	    ",\"blobs_grace_s\":%u,",
+	    v->node.disk_free, conf->min_free_bytes, status_disk_percent(v),
 	    metrics_get(METRIC_BLOB_BYTES), conf->max_value_size,
 	    conf->max_blob_size, conf->blobs.grace_s);
 }
@@ -317,6 +362,7 @@ static void put_starting(struct status *s, struct tally_buf *out)
 	put_readiness(s, is_joining, out);
 	put_string(out, "limiting_factor", "no leader");
 	tally_buf_str(out, "\"failures_tolerated\":0,");
+	put_verdict(s, NULL, NULL, out);
 	put_alarms(s, NULL, out);
 }
 
@@ -334,7 +380,7 @@ void status_put_node(
 	put_id(out, "node_id", v.node.id);
 	put_string(out, "name", node_name(s->parts.node));
 	put_string(out, "version", PACKAGE_VERSION);
-	put_string(out, "role", node_role(&v));
+	put_string(out, "role", status_node_role(&v));
 	put_leader(&v, out);
 	put_readiness(s, v.self.is_joining, out);
 	tally_buf_printf(out,
@@ -345,7 +391,9 @@ void status_put_node(
 	put_storage(s, &v, store_state(t), out);
 	put_string(out, "limiting_factor", limiting_factor(&v));
 	tally_buf_printf(
-	    out, "\"failures_tolerated\":%u,", failures_tolerated(&v));
+	    out, "\"failures_tolerated\":%u,", status_failures_tolerated(&v));
+	put_max_lag(&v, out);
+	put_verdict(s, &v, t, out);
 	put_alarms(s, &v, out);
 }
 
@@ -387,6 +435,10 @@ static void put_member(const struct status_view *v, const struct peer_info *m,
 		tally_buf_printf(out, "\"clock_ms\":%" PRId64 ",", m->clock_ms);
 	else
 		tally_buf_str(out, "\"clock_ms\":null,");
+	put_string(out, "lag_verdict",
+	    m->state == PEER_UNREACHABLE || m->role == MSG_ROLE_SPARE
+		? "unknown"
+		: verdict_rate_lag(m->lag_ms));
 	put_string(out, "version", m->version);
 	put_end(out, "},");
 }
@@ -400,8 +452,9 @@ void status_put_cluster(struct status *s, struct tally_buf *out)
 	put_cluster_id(s, out);
 	put_leader(&v, out);
 	put_id(out, "self", v.node.id);
+	put_max_lag(&v, out);
 	tally_buf_printf(out, "\"failures_tolerated\":%u,\"members\":[",
-	    failures_tolerated(&v));
+	    status_failures_tolerated(&v));
 	for (size_t i = 0; i < v.n; i++)
 		put_member(&v, &v.members[i], out);
 	put_end(out, "],");

@@ -8,6 +8,7 @@
 #include <fcntl.h>
 #include <sys/param.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 
 enum {
 	SPACE_BLOCK = 512, /* unit of st_blocks, see stat(2) */
@@ -54,4 +55,13 @@ uint64_t disk_space_of_files(const char *dir)
 			bytes += (uint64_t)st.st_blocks * SPACE_BLOCK;
 	(void)closedir(d);
 	return bytes;
+}
+
+uint64_t disk_space_used(const char *dir)
+{
+	struct statvfs v;
+
+	if (statvfs(dir, &v) < 0)
+		return 0;
+	return (uint64_t)(v.f_blocks - v.f_bfree) * v.f_frsize;
 }

@@ -45,5 +45,7 @@ void disk_space_update(
 
 /* Return the disk usage of the files in dir in bytes, or 0 on error. */
 uint64_t disk_space_of_files(const char *dir);
+/* Return the used bytes of the file system that holds dir, or 0 on error. */
+uint64_t disk_space_used(const char *dir);
 
 #endif

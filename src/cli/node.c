@@ -19,19 +19,6 @@ void cli_print_node(const cJSON *json)
 	cJSON_Delete(copy);
 }
 
-int cli_node_status(struct cli *c)
-{
-	int status = cli_execute(c);
-
-	if (status || c->given[CLI_JSON])
-		return status;
-	/* A node that is still joining has no cluster to show. */
-	cli_begin(c, "cluster");
-	if (cli_request(c, &(struct tally_request){.once = true}) == 0)
-		cli_print_cluster_state(cli_json(c));
-	return CLI_DONE;
-}
-
 int cli_ping(struct cli *c)
 {
 	tally_nsec begin = tally_clock_mono_ns();

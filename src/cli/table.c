@@ -20,7 +20,7 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_VERSION] = {CLI_FLAG, 'V', "version", NULL, "print the version"},
     [CLI_ID] = {CLI_TEXT, 0, "id", "TEXT", "idempotency key (default: a random one)"},
     [CLI_TTL] = {CLI_DURATION, 0, "ttl", "DURATION", "time until the entry expires"},
-    [CLI_LONG] = {CLI_FLAG, 'l', "long", NULL, "also print mode, owner, size, revision and time"},
+    [CLI_LONG] = {CLI_FLAG, 'l', "long", NULL, "print all details"},
     [CLI_RECURSIVE] = {CLI_FLAG, 'r', "recursive", NULL, "list every key that begins with PREFIX"},
     [CLI_LIMIT] = {CLI_NUMBER, 0, "limit", "N", "stop after N lines"},
     [CLI_FROM] = {CLI_NUMBER, 0, "from", "N", "start after this revision or sequence number"},
@@ -218,7 +218,11 @@ static const struct cli_cmd table_overrides[] = {
         .details = "Does not wait. If the node is not ready, prints the reason "
             "and exits with status 3."},
     {.op = "ping", .print = cli_print_node, .run = cli_ping},
-    {.op = "status", .print = cli_print_node, .run = cli_node_status},
+    {.op = "status", .opts = CLI_BIT(CLI_LONG), .print = cli_print_node,
+        .run = cli_node_status,
+        .details = "Prints the verdict (healthy, degraded or unavailable), its "
+            "reasons and the next steps. Scripts should use --json, or --long "
+            "for one field per line."},
     {.op = "config", .operands = "[SETTING VALUE]", .max_args = 2,
         .print = cli_print_config, .run = cli_config,
         .help = "show the configuration, or change a setting",

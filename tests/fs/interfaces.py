@@ -86,7 +86,8 @@ def plain(doc):
     """Mask the fields that change over time."""
     text = json.dumps(doc, sort_keys=True)
     return re.sub(r'"(revision|lag_ms|last_contact_ms|match_index|rtt_us'
-                  r'|lag_entries|clock_ms)": -?\d+', r'"\1": 0', text)
+                  r'|lag_entries|clock_ms|max_lag_\w+|lag_verdict)": (-?\d+|"\w+")',
+                  r'"\1": 0', text)
 
 
 wrong = 0

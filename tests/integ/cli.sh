@@ -198,7 +198,7 @@ test_backup() {
 	expect_status 0 tally backup verify latest
 	expect_out ok
 	mkdir "$work/b" "$work/c"
-	hash=$(tally status | sed -n 's/^state_hash *//p')
+	hash=$(tally status -l | sed -n 's/^state_hash *//p')
 	expect_status 0 tally restore --from "$1/data/backups/$id/data" \
 		--data-dir "$work/b/data"
 	grep -qx "state_hash $hash" "$work/out" || fail "the state hash is not $hash"
@@ -231,7 +231,7 @@ test_node() {
 	expect_out ready
 	expect_status 0 tally ping
 	grep -qE '^leader +[0-9]+$' "$work/out" || fail "ping names no leader"
-	expect_status 0 tally status
+	expect_status 0 tally status --long
 	grep -qE '^role +leader$' "$work/out" || fail "status has no role"
 	expect_status 0 tally cluster
 	grep -qE '^\* [0-9]+ +voter +leader ' "$work/out" || fail "no member"

@@ -62,7 +62,7 @@ is_ready() {
 }
 
 field() { # N NAME: of its status document
-	on "$1" --timeout 2 status | sed -n "s/^$2  *//p" | head -n 1
+	on "$1" --timeout 2 status -l | sed -n "s/^$2  *//p" | head -n 1
 }
 
 field_is() {
@@ -348,7 +348,7 @@ test_quorum_is_kept() {
 	wait_for unreachable "$l" "$(id $g)"
 	on "$l" member list | grep -qE "^[ *] $(id $g) +voter +unknown +unreach" ||
 		fail "an unreachable member's state: $(on "$l" member list)"
-	on "$l" status | grep -q "^alarms .*unreachable:$(id $g)" ||
+	on "$l" status -l | grep -q "^alarms .*unreachable:$(id $g)" ||
 		fail "no alarm: $(on "$l" status)"
 	expect_status 0 on $f set with one-down
 	for verb in demote remove; do
@@ -373,7 +373,7 @@ test_alone() {
 		fail "without a quorum: $(on "$l" member list)"
 	expect_status 0 on "$l" status
 	grep -qE '^leader +none$' "$work/out" || fail "$(cat "$work/out")"
-	grep -q '^There is no leader, .*nothing can be written' "$work/out" ||
+	grep -q '^critical .*there is no leader, so nothing can be written' "$work/out" ||
 		fail "status does not say what to do: $(cat "$work/out")"
 	kill -CONT "$(cat "$work/n$f/pid")" "$(cat "$work/n$g/pid")"
 	wait_for healthy "$l" 3

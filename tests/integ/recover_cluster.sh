@@ -123,7 +123,7 @@ if tally -s "$work/n3/sock" --timeout 3 set old member >"$work/out" 2>&1; then
 fi
 wait_for grep -q 'belongs to another cluster; .*new data directory and --join' \
 	"$work/n3/log"
-tally -s "$work/n3/sock" status >"$work/out"
+tally -s "$work/n3/sock" status | tr -s '\n ' ' ' >"$work/out"
 grep -q 'needs a new data directory' "$work/out" || fail "status: $(cat "$work/out")"
 voters "$keep" 3 || fail "the members have changed"
 tally set still good

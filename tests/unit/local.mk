@@ -50,6 +50,7 @@ check_PROGRAMS += \
 	tests/unit/daemon/http/test_multipart \
 	tests/unit/daemon/metrics/test_metrics \
 	tests/unit/daemon/service/test_lease \
+	tests/unit/daemon/service/test_verdict \
 	tests/unit/daemon/snapshot/test_snapshot \
 	tests/unit/daemon/snapshot/test_snapshot_server \
 	tests/unit/daemon/transport/test_transport \

@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * This node's recent load: rates, latency and resource use, derived once per
+ * second from the cumulative metrics. API thread only.
+ */
+#ifndef TALLY_DAEMON_SERVICE_ACTIVITY_H
+#define TALLY_DAEMON_SERVICE_ACTIVITY_H
+
+#include "base/buf.h"
+#include "daemon/http/http.h"
+
+enum {
+	ACTIVITY_WINDOW_MAX_S = 60,
+	ACTIVITY_HISTORY_S = 300,
+};
+
+/* Averages over a window. Latency covers reads and writes of single entries,
+ * because listings and streams take as long as their size demands. */
+struct activity_window {
+	double reads_per_s; /* including listings */
+	double writes_per_s;
+	double client_errors_per_s; /* status 4xx */
+	double server_errors_per_s; /* status 5xx */
+	double timed;               /* requests that the latency covers */
+	double p50_ms, p95_ms, p99_ms;
+	double cpu_percent; /* of all processors that the process may use */
+};
+
+struct activity;
+
+struct activity *activity_new(void);
+void activity_free(struct activity *a);
+/* Take a sample. Call once per second. */
+void activity_sample(struct activity *a, const struct http_stats *http);
+/* Average the last `seconds` samples, or all if there are fewer. */
+struct activity_window activity_window(
+    const struct activity *a, unsigned seconds);
+/* Return the process's anonymous memory, in percent of its cgroup's limit or of
+ * the machine's memory. The store's mapping is page cache and does not count.
+ */
+double activity_memory_percent(const struct activity *a);
+/* Append the last `seconds` samples, oldest first, as a JSON array of
+ * {time_ms, reads, writes, client_errors, server_errors, p50_ms, p99_ms,
+ * bytes}. The latencies are null for a second without requests. */
+void activity_put_history(
+    const struct activity *a, uint64_t seconds, struct tally_buf *out);
+
+#endif

@@ -1,0 +1,164 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The thresholds of the status model. */
+#include <config.h>
+
+#include "daemon/service/verdict.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "wire/units.h"
+
+enum {
+	HIGH_PERCENT = 80, /* of connections, disk, store and memory */
+	CPU_PERCENT = 70,
+	P95_MS = 500,
+	P99_MS = 50,
+	TIMED_MIN = 100, /* requests per minute that make a quantile reliable */
+	BACKLOG_ENTRIES = 10000,
+	ACTIVE_WRITES = 100,
+	SESSIONS_PER_KEY = 10,
+};
+
+void verdict_add(struct verdict *v, enum verdict_severity severity,
+    const char *kind, const char *name, const char *action, const char *fmt,
+    ...)
+{
+	struct verdict_reason *r;
+	size_t at = 0;
+	va_list ap;
+
+	while (at < v->n && v->reasons[at].severity >= severity)
+		at++;
+	if (at == VERDICT_REASONS_MAX)
+		return;
+	v->n += v->n < VERDICT_REASONS_MAX;
+	r = &v->reasons[at];
+	memmove(r + 1, r, (v->n - 1 - at) * sizeof(*r));
+	r->severity = severity;
+	r->action = action;
+	(void)snprintf(r->kind, sizeof(r->kind), "%s", kind);
+	(void)snprintf(r->name, sizeof(r->name), "%s", name);
+	va_start(ap, fmt);
+	(void)vsnprintf(r->message, sizeof(r->message), fmt, ap);
+	va_end(ap);
+}
+
+static void check_capacity(struct verdict *v, const struct verdict_load *l)
+{
+	if (l->connections * 100 > l->max_connections * HIGH_PERCENT)
+		verdict_add(v, VERDICT_WARNING, "connections_high", l->name,
+		    "close idle clients, or raise max_conns and the limit on "
+		    "open files",
+		    "%s of %s client connections are in use%s",
+		    units_count((double)l->connections).text,
+		    units_count((double)l->max_connections).text,
+		    l->connections >= l->max_connections
+			? "; new clients are refused"
+			: "");
+	if (l->disk_percent > HIGH_PERCENT)
+		verdict_add(v, VERDICT_WARNING, "disk_high", l->name,
+		    "enlarge the file system, or delete data and run `tally "
+		    "compact`",
+		    "the file system of the data directory is %.0f%% full",
+		    l->disk_percent);
+	if (l->store_percent > HIGH_PERCENT)
+		verdict_add(v, VERDICT_WARNING, "store_high", l->name,
+		    "delete data or raise max_store_bytes",
+		    "the store has reached %.0f%% of max_store_bytes",
+		    l->store_percent);
+	if (l->memory_percent > HIGH_PERCENT)
+		verdict_add(v, VERDICT_WARNING, "memory_high", l->name,
+		    "add memory, or lower max_conns",
+		    "tallyd uses %.0f%% of the available memory",
+		    l->memory_percent);
+	if (l->minute.cpu_percent > CPU_PERCENT)
+		verdict_add(v, VERDICT_NOTICE, "cpu_high", l->name,
+		    "add processors, or spread the clients over the members",
+		    "tallyd has used %.0f%% of the processors in the last "
+		    "minute",
+		    l->minute.cpu_percent);
+}
+
+void verdict_check_load(struct verdict *v, const struct verdict_load *l)
+{
+	const bool is_slow = l->minute.p95_ms > P95_MS;
+
+	check_capacity(v, l);
+	if (l->minute.timed >= TIMED_MIN &&
+	    (is_slow || l->minute.p99_ms > P99_MS))
+		verdict_add(v, is_slow ? VERDICT_WARNING : VERDICT_NOTICE,
+		    "latency_high", l->name,
+		    "check the disks, the network between the members, and the "
+		    "busiest tenants in `tally top`",
+		    "high latency: %s was %s in the last minute (limit %d ms)",
+		    is_slow ? "p95" : "p99",
+		    units_ms(is_slow ? l->minute.p95_ms : l->minute.p99_ms)
+			.text,
+		    is_slow ? P95_MS : P99_MS);
+	if (l->active_writes > ACTIVE_WRITES)
+		verdict_add(v, VERDICT_NOTICE, "writes_waiting", l->name,
+		    "if this persists, check the disks and the members' lag",
+		    "%s writes are waiting to be committed",
+		    units_count((double)l->active_writes).text);
+	if (l->sessions > VERDICT_SESSIONS_MIN &&
+	    l->sessions > SESSIONS_PER_KEY * l->api_keys)
+		verdict_add(v, VERDICT_NOTICE, "sessions_high", l->name,
+		    "find the client that opens sessions without closing them",
+		    "%s lock sessions are open for %s API keys, which suggests "
+		    "a leak",
+		    units_count((double)l->sessions).text,
+		    units_count((double)l->api_keys).text);
+}
+
+void verdict_check_member(struct verdict *v, const struct peer_info *m)
+{
+	/* Only a voter is expected to have caught up. */
+	if (m->lag_entries > BACKLOG_ENTRIES && m->role != MSG_ROLE_SPARE)
+		verdict_add(v,
+		    m->role == MSG_ROLE_VOTER ? VERDICT_WARNING
+					      : VERDICT_NOTICE,
+		    "backlog", m->name,
+		    "check the node's disk, load and network",
+		    "the replication log is growing: the node lacks %s entries",
+		    units_count((double)m->lag_entries).text);
+}
+
+const char *verdict_name(const struct verdict *v)
+{
+	static const char *const names[] = {
+	    "healthy", "degraded", "unavailable"};
+
+	return names[v->n ? v->reasons[0].severity : VERDICT_NOTICE];
+}
+
+const char *verdict_severity_name(enum verdict_severity severity)
+{
+	static const char *const names[] = {"notice", "warning", "critical"};
+
+	return names[severity];
+}
+
+const char *verdict_rate_lag(int64_t lag_ms)
+{
+	return lag_ms < 100     ? "excellent"
+	       : lag_ms <= 500  ? "good"
+	       : lag_ms <= 1000 ? "acceptable"
+				: "high";
+}
+
+const char *verdict_rate_connections(uint64_t open, uint64_t max)
+{
+	return open >= max                       ? "at capacity"
+	       : open * 100 > max * HIGH_PERCENT ? "high"
+	       : open * 2 >= max                 ? "moderate"
+						 : "healthy";
+}
+
+const char *verdict_rate_writes(uint64_t active)
+{
+	return active < 10               ? "normal"
+	       : active <= ACTIVE_WRITES ? "busy"
+					 : "high";
+}

@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+/* `tally status`: the daemon's verdict and a summary of the node. */
+#include <config.h>
+
+#include "cli/cli.h"
+
+#include <string.h>
+
+#include "wire/units.h"
+
+enum { LABEL_COLUMNS = 10, LINE_COLUMNS = 79 };
+
+static double number(const cJSON *json, const char *section, const char *name)
+{
+	const cJSON *item = cJSON_GetObjectItem(
+	    section ? cJSON_GetObjectItem(json, section) : json, name);
+
+	return cJSON_IsNumber(item) ? item->valuedouble : 0;
+}
+
+/* Print a label, and the words of first and rest filled into lines. */
+static void print_filled(const char *label, const char *first, const char *rest)
+{
+	int column = printf("%-*s%s", LABEL_COLUMNS, label, first);
+
+	for (rest += strspn(rest, " "); *rest; rest += strspn(rest, " ")) {
+		const int len = (int)strcspn(rest, " ");
+
+		if (column + 1 + len > LINE_COLUMNS)
+			column = printf("\n%*s", LABEL_COLUMNS, "") - 1;
+		else if (column > LABEL_COLUMNS)
+			column += printf(" ");
+		column += printf("%.*s", len, rest);
+		rest += len;
+	}
+	(void)putchar('\n');
+}
+
+static void print_reasons(const cJSON *json)
+{
+	const cJSON *r;
+
+	cJSON_ArrayForEach(r, cJSON_GetObjectItem(json, "reasons"))
+	{
+		const char *name = cli_field(r, "name");
+		char subject[128];
+
+		(void)snprintf(subject, sizeof(subject),
+		    "%s%s%s:", cli_field(r, "kind"), *name ? " on " : "", name);
+		(void)putchar('\n');
+		print_filled(
+		    cli_field(r, "severity"), subject, cli_field(r, "message"));
+		print_filled("", "Next step:", cli_field(r, "action"));
+	}
+}
+
+static void print_figures(const cJSON *json)
+{
+	const double tolerated = number(json, NULL, "failures_tolerated");
+	const char *leader = cli_field(json, "leader_name");
+
+	(void)printf("leader    %s\n", !cli_leader(json) ? "none"
+				       : *leader         ? leader
+							 : cli_leader(json));
+	(void)printf("cluster   %s of %s voters healthy, tolerates %.0f "
+		     "failure%s, lag up to %s\n",
+	    cli_field(json, "healthy_voters"), cli_field(json, "voters"),
+	    tolerated, tolerated == 1 ? "" : "s",
+	    units_ms(number(json, NULL, "max_lag_ms")).text);
+	(void)printf("store     %s entries, %s of %s, revision %s\n",
+	    units_count(number(json, "store", "entries")).text,
+	    units_bytes(number(json, "store", "bytes")).text,
+	    units_bytes(number(json, "store", "max_bytes")).text,
+	    units_count(number(json, NULL, "revision")).text);
+	(void)printf(
+	    "blobs     %s\n", units_bytes(number(json, "blobs", "bytes")).text);
+	(void)printf("disk      %s free, %.0f%% used\n",
+	    units_bytes(number(json, "disk", "free_bytes")).text,
+	    number(json, "disk", "used_percent"));
+}
+
+static void print_summary(const cJSON *json)
+{
+	const char *name = cli_field(json, "name");
+
+	(void)printf("status    %s\n", cli_field(json, "verdict"));
+	(void)printf("node      %s, %s, up %s, version %s\n",
+	    *name ? name : cli_field(json, "node_id"), cli_field(json, "role"),
+	    units_duration(number(json, NULL, "uptime_s")).text,
+	    cli_field(json, "version"));
+	/* A node that is still joining has no store to show. */
+	if (cJSON_HasObjectItem(json, "store"))
+		print_figures(json);
+	print_reasons(json);
+}
+
+int cli_node_status(struct cli *c)
+{
+	int status = cli_send(c, NULL);
+
+	if (status)
+		return status;
+	/* A tenant's API key receives only a few fields, and no verdict. */
+	if (!c->given[CLI_JSON] && !c->given[CLI_LONG] &&
+	    cJSON_HasObjectItem(cli_json(c), "verdict")) {
+		print_summary(cli_json(c));
+		return CLI_DONE;
+	}
+	status = cli_print_response(c);
+	if (status || c->given[CLI_JSON])
+		return status;
+	/* A node that is still joining has no cluster to show. */
+	cli_begin(c, "cluster");
+	if (cli_request(c, &(struct tally_request){.once = true}) == 0)
+		cli_print_cluster_state(cli_json(c));
+	return CLI_DONE;
+}

@@ -1,0 +1,24 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Quantities formatted for people, independently of the locale. The results are
+ * returned by value, so that units_bytes(n).text can be passed to printf.
+ */
+#ifndef TALLY_WIRE_UNITS_H
+#define TALLY_WIRE_UNITS_H
+
+struct units {
+	char text[32];
+};
+
+/* Negative values and NaN count as 0. */
+
+/* "12,450" */
+struct units units_count(double n);
+/* "512 B", "1.5 KiB", "120 MiB" */
+struct units units_bytes(double bytes);
+/* "30s", "2h 15m 30s", "3d 2h 15m" */
+struct units units_duration(double seconds);
+/* "0.25 ms", "12 ms", "1.5 s" */
+struct units units_ms(double ms);
+
+#endif

@@ -1,0 +1,69 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# The verdict follows thresholds, a lost member and a lost quorum, and reaches
+# `tally status`, the log and the service manager.
+set -eu
+. "${top_srcdir:?}/tests/integ/lib.sh"
+. "$top_srcdir/tests/integ/nodes.sh"
+require curl jq python3
+
+status_has() { # N FILTER
+	on "$1" --json status | jq -e "$2"
+}
+
+shows() { # N PATTERN
+	on "$1" status >"$work/out"
+	grep -qE "$2" "$work/out" || fail "no $2 in: $(cat "$work/out")"
+}
+
+python3 -u -c '
+import socket, sys
+s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+s.bind(sys.argv[1])
+while True:
+    print(s.recv(4096).decode())' "$work/notify" >"$work/notified" &
+daemon_pids="$daemon_pids $!"
+wait_for test -S "$work/notify"
+
+wrapper="env NOTIFY_SOCKET=$work/notify TALLY_MAX_CONNS=20" launch 1 --name n1
+wrapper=
+wait_for readyz_is 1 200
+launch 2 --name n2 --join "$(peer 1)"
+launch 3 --name n3 --join "$(peer 1)"
+wait_for_three_voters
+
+# The machine's own disk may be more than 80% full.
+wait_for status_has 1 '.verdict == "healthy" or all(.reasons[]; .kind == "disk_high")'
+shows 1 '^cluster +3 of 3 voters healthy, tolerates 1 failure,'
+shows 1 '^store +[0-9,]+ entries, [0-9.]+ [KM]?i?B of 8.0 GiB'
+[ "$(sed '/^$/q' "$work/out" | wc -l)" -le 8 ] || fail "the summary is too long"
+
+# --- a threshold
+python3 -c '
+import signal, socket, sys
+held = [socket.socket(socket.AF_UNIX) for _ in range(17)]
+for s in held:
+    s.connect(sys.argv[1])
+    s.sendall(b"GET /db/api/v1/watch HTTP/1.1\r\nHost: tally\r\n\r\n")
+signal.pause()' "$work/n1/sock" &
+clients=$!
+daemon_pids="$daemon_pids $clients"
+wait_for status_has 1 '.verdict == "degraded" and any(.reasons[]; .kind == "connections_high")'
+shows 1 '^warning +connections_high on n1: 1[89] of 20 client connections'
+shows 1 'Next step: close idle clients'
+logged 1 'threshold exceeded.*connections_high'
+wait_for grep -q '^STATUS=degraded, .*: connections_high on n1$' "$work/notified"
+kill "$clients"
+wait_for status_has 1 'all(.reasons[]; .kind != "connections_high")'
+
+# --- a lost member, and a lost quorum
+crash 3
+wait_for status_has 1 '.verdict == "degraded" and
+	any(.reasons[]; .kind == "unreachable" and .name == "n3") and
+	any(.reasons[]; .kind == "no_redundancy")'
+crash 2
+wait_for status_has 1 '.verdict == "unavailable" and .reasons[0].kind == "no_leader"'
+shows 1 '^status +unavailable$'
+shows 1 'Next step: start or reconnect a majority'
+! grep -E '.{80}' "$work/out" || fail "a line is too wide"
+wait_for grep -q '^STATUS=unavailable, ' "$work/notified"
