@@ -23,6 +23,8 @@ libdaemon_a_SOURCES = \
 	daemon/api/reply.h \
 	daemon/api/request.c \
 	daemon/api/request.h \
+	daemon/api/request_log.c \
+	daemon/api/request_log.h \
 	daemon/apply/apply.c \
 	daemon/apply/apply.h \
 	daemon/apply/apply_priv.h \
@@ -210,6 +212,8 @@ libdaemon_a_SOURCES = \
 	daemon/util/net.h \
 	daemon/util/node_id.c \
 	daemon/util/node_id.h \
+	daemon/util/pid_file.c \
+	daemon/util/pid_file.h \
 	daemon/util/rate.c \
 	daemon/util/rate.h \
 	daemon/util/reserve.c \

@@ -20,6 +20,8 @@
 #include "base/clock.h"
 #include "base/env.h"
 #include "base/log.h"
+#include "base/log_output.h"
+#include "base/log_recent.h"
 #include "base/mem.h"
 #include "base/notify.h"
 #include "daemon/handlers/handlers.h"
@@ -39,6 +41,7 @@
 #include "daemon/util/disk_watch.h"
 #include "daemon/util/fd_limit.h"
 #include "daemon/util/node_id.h"
+#include "daemon/util/pid_file.h"
 #include "daemon/util/reserve.h"
 
 enum {
@@ -104,6 +107,7 @@ static int on_reload(void *arg, struct tally_buf *out, struct tally_errmsg *msg)
 	int err;
 
 	(void)notify_send("RELOADING=1");
+	log_output_reopen(); /* even if the configuration is invalid */
 	err = conf_reload(&d->conf, d->argc, d->argv, out, msg);
 	if (!err) /* the certificate files may have been replaced */
 		err = api_load_tls(d->api, msg);
@@ -114,8 +118,8 @@ static int on_reload(void *arg, struct tally_buf *out, struct tally_errmsg *msg)
 		    "reload failed; keeping the previous configuration",
 		    F_STR("reason", msg->text), F_END);
 	else
-		tally_log(TALLY_LOG_INFO, "configuration reloaded",
-		    F_STR("result", out->p), F_END);
+		tally_log_event(TALLY_LOG_INFO, "config_reloaded",
+		    "configuration reloaded", F_STR("result", out->p), F_END);
 	out->len--;
 	(void)notify_send("READY=1");
 	return err;
@@ -129,8 +133,9 @@ static int on_change(
 
 	tally_log_setup(d->conf.log.level, d->conf.log.format);
 	if (!err)
-		tally_log(TALLY_LOG_INFO, "configuration changed by a request",
-		    F_STR("field", name), F_STR("value", text), F_END);
+		tally_log_event(TALLY_LOG_INFO, "config_changed",
+		    "configuration changed by a request", F_STR("field", name),
+		    F_STR("value", text), F_END);
 	return err;
 }
 
@@ -347,8 +352,9 @@ static int main_transport(struct daemon *d, struct tally_errmsg *msg)
 
 static void on_clone(const char *reason)
 {
-	tally_log(TALLY_LOG_ERROR, "refused by the cluster; exiting",
+	tally_log(TALLY_LOG_CRITICAL, "refused by the cluster; exiting",
 	    F_STR("reason", reason), F_END);
+	(void)log_output_flush();
 	_exit(EXIT_CANNOT);
 }
 
@@ -478,9 +484,10 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 
 _Noreturn static void main_fail(const struct tally_errmsg *msg)
 {
-	tally_log(
-	    TALLY_LOG_ERROR, "cannot start", F_STR("reason", msg->text), F_END);
-	(void)fprintf(stderr, "tallyd: %s\n", msg->text);
+	tally_log(TALLY_LOG_CRITICAL, "cannot start",
+	    F_STR("reason", msg->text), F_END);
+	if (log_output_flush()) /* otherwise this could block */
+		(void)fprintf(stderr, "tallyd: %s\n", msg->text);
 	/* Other threads may be running, so skip libuv's exit handlers. */
 	_exit(EXIT_CANNOT);
 }
@@ -663,6 +670,8 @@ static int main_open(struct daemon *d, struct tally_errmsg *msg)
 	if (!err)
 		err = preflight_check(c, true, msg);
 	if (!err)
+		err = pid_file_write(c->pid_file, msg);
+	if (!err)
 		err =
 		    inspect_data_dir(c, &d->restart, true, &d->inspection, msg);
 	peer_file_read(c->data_dir, &d->saved);
@@ -706,6 +715,8 @@ static void main_stop(struct daemon *d)
 {
 	if (!d->node) { /* still waiting to be admitted */
 		tally_log(TALLY_LOG_INFO, "stopped", F_END);
+		pid_file_remove(d->conf.pid_file);
+		(void)log_output_flush();
 		_exit(0);
 	}
 	compact_stop(d->compact);
@@ -735,8 +746,10 @@ static void main_stop(struct daemon *d)
 	free(d->state_dir);
 	free(d->raft_dir);
 	free(d->scrub_cursor);
+	pid_file_remove(d->conf.pid_file);
 	conf_fini(&d->conf);
 	tally_log(TALLY_LOG_INFO, "stopped", F_END);
+	log_output_stop();
 }
 
 int main(int argc, char **argv)
@@ -769,6 +782,10 @@ int main(int argc, char **argv)
 	/* Raft's writes share libuv's pool with backups and file reads. */
 	(void)setenv("UV_THREADPOOL_SIZE", "8", 0);
 	tally_log_setup(d->conf.log.level, d->conf.log.format);
+	tally_log_select_fields(d->conf.log.fields);
+	log_recent_init();
+	if (!check_only && log_output_start(d->conf.log.output, &msg))
+		main_fail(&msg);
 	tally_env_warn_unknown(NULL);
 	conf_warn_unused(&d->conf);
 	if (check_only) {

@@ -21,6 +21,10 @@ libbase_a_SOURCES = \
 	src/base/list.h \
 	src/base/log.c \
 	src/base/log.h \
+	src/base/log_output.c \
+	src/base/log_output.h \
+	src/base/log_recent.c \
+	src/base/log_recent.h \
 	src/base/mem.c \
 	src/base/mem.h \
 	src/base/notify.c \

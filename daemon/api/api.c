@@ -18,6 +18,7 @@
 #include "daemon/api/rate_limit.h"
 #include "daemon/api/read_barrier.h"
 #include "daemon/api/reply.h"
+#include "daemon/api/request_log.h"
 #include "daemon/util/fd_limit.h"
 #include "daemon/util/tls.h"
 
@@ -93,6 +94,12 @@ static void assign_id(struct request *r)
 
 static int audited(struct request *r, int err)
 {
+	if (err == TALLY_EAUTH)
+		request_log_security(r, TALLY_LOG_WARN, "authentication_failed",
+		    "authentication failed");
+	if (err == TALLY_EPERM)
+		request_log_security(
+		    r, TALLY_LOG_WARN, "access_denied", "access denied");
 	if (err == TALLY_EAUTH || err == TALLY_EPERM)
 		audit_refusal(r, err);
 	return err;
@@ -122,6 +129,9 @@ static int decode_arguments(struct request *r, const struct op_capture *capture)
 	    .value_max = r->host->opts.conf->max_value_size};
 	int err = args_decode(&in, &r->arena, &r->args, &r->msg);
 
+	if (r->args.has_traversal)
+		request_log_security(r, TALLY_LOG_WARN, "path_traversal",
+		    "refused a path that contains \"..\"");
 	if (err || !common->has_space)
 		return err;
 	if (r->op->space && r->op->space != spaces[common->space])
@@ -220,8 +230,10 @@ static size_t on_head(struct http_req *req, void *arg)
 	size_t max;
 	int err;
 
-	if (!op)
+	if (!op) {
+		request_log_unrouted(((struct api *)arg)->host, req);
 		return 0;
+	}
 	if (op->flags & OP_STREAMED) {
 		r = begin(arg, req, op);
 		err = serve(r, &capture);
@@ -280,9 +292,9 @@ static bool may_connect(const struct http_peer *peer, void *arg)
 	if (now - a->refusal_logged_ms >= LOG_INTERVAL_MS) {
 		a->refusal_logged_ms = now;
 		net_text(peer->address, address);
-		tally_log(TALLY_LOG_WARN,
+		tally_log_security(TALLY_LOG_WARN, "address_refused",
 		    "connection refused: the address is not in listen.allow",
-		    F_STR("remote_addr", address), F_END);
+		    F_STR("ip_address", address), F_END);
 	}
 	return false;
 }

@@ -75,6 +75,15 @@ int args_check_tenant(struct tally_bytes name)
 	return tally_path_check_tenant(name);
 }
 
+bool args_has_parent_component(struct tally_bytes path)
+{
+	while (path.len)
+		if (tally_bytes_eq(
+			tally_bytes_cut(&path, '/'), tally_bytes_str("..")))
+			return true;
+	return false;
+}
+
 static void *slot_value(struct slot s)
 {
 	return (char *)s.base + s.arg->offset;
@@ -243,6 +252,8 @@ static int check_path(struct decoder *d, struct slot s)
 	if (!path->len && (s.arg->flags & ARG_ROOT_OK || is_relative(d, s.arg)))
 		return 0;
 	err = tally_path_check(*path);
+	if (err && args_has_parent_component(*path))
+		d->out->has_traversal = true;
 	if (err == TALLY_ENAMETOOLONG)
 		return tally_fail(d->msg, err,
 		    "path too long: \"%s\" may have %d bytes, and %d in each "

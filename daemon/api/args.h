@@ -24,6 +24,7 @@ struct args {
 	void *own;               /* the operation's struct NAME_args */
 	struct tally_bytes path; /* its ARG_TARGET */
 	bool has_path;
+	bool has_traversal; /* a path was refused that has a ".." component */
 	const struct op_arg *target; /* NULL if the operation has none */
 };
 
@@ -38,6 +39,8 @@ int args_decode(const struct args_input *in, struct arena *arena,
 bool args_parse_u64(struct tally_bytes text, unsigned base, uint64_t *out);
 /* Parse a decimal number with an optional sign. */
 bool args_parse_i64(struct tally_bytes text, int64_t *out);
+/* Report whether a component of path is "..". */
+bool args_has_parent_component(struct tally_bytes path);
 /* Validate a tenant name. Those of internal tenants give TALLY_EINVAL. */
 int args_check_tenant(struct tally_bytes name) TALLY_MUST_CHECK;
 

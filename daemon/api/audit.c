@@ -10,9 +10,9 @@
 #include <sys/param.h>
 
 #include "audit/audit.h"
-#include "base/log.h"
 #include "base/mem.h"
 #include "daemon/api/reply.h"
+#include "daemon/api/request_log.h"
 
 enum {
 	KEY_USES = 4096, /* remembered pairs of key and address */
@@ -197,8 +197,6 @@ static void record_key_use(struct request *r)
 	static const uint8_t hash_key[crypto_shorthash_KEYBYTES];
 	uint8_t pair[APIKEY_ID_LEN + NET_LEN], digest[crypto_shorthash_BYTES];
 	struct auditor *a = auditor(r);
-	char address[NET_TEXT_MAX];
-	struct key_name name;
 	uint64_t hash;
 
 	memcpy(pair, r->client.key.bytes, APIKEY_ID_LEN);
@@ -208,10 +206,8 @@ static void record_key_use(struct request *r)
 	if (a->key_uses[hash / 2 % KEY_USES] == hash)
 		return;
 	a->key_uses[hash / 2 % KEY_USES] = hash;
-	net_text(r->client.address, address);
-	(void)key_name(r->client.key, &name);
-	tally_log(TALLY_LOG_INFO, "API key used from a new address",
-	    F_STR("key", name.text), F_STR("remote_addr", address), F_END);
+	request_log_security(r, TALLY_LOG_INFO, "key_new_address",
+	    "API key used from a new address");
 	if (a->trail) {
 		(void)begin_line(r, "new_address");
 		audit_end(a->trail);
@@ -239,7 +235,6 @@ void audit_refusal(struct request *r, int err)
 {
 	const int64_t second = r->start_ns / NS_PER_S;
 	struct auditor *a = auditor(r);
-	char address[NET_TEXT_MAX];
 	struct tally_buf *line;
 
 	if (second != a->second)
@@ -249,12 +244,6 @@ void audit_refusal(struct request *r, int err)
 		a->suppressed++;
 		return;
 	}
-	net_text(r->client.address, address);
-	tally_log(TALLY_LOG_WARN,
-	    err == TALLY_EAUTH ? "authentication failed" : "access denied",
-	    F_STR("operation", r->op->name), F_STR("remote_addr", address),
-	    F_STR("request_id", r->id), F_U64("suppressed", a->suppressed),
-	    F_END);
 	if (a->trail) {
 		line = begin_request_line(r, "refused");
 		json_add(line, "code", tally_bytes_str(tally_err_name(err)));

@@ -19,7 +19,7 @@ void audit_change(struct request *r, const struct cmd *summary,
     const struct cmd_result *result);
 /* Record an authorized request, if it is of interest. */
 void audit_request(struct request *r);
-/* Log and record a refusal with TALLY_EAUTH or TALLY_EPERM. */
+/* Record a refusal with TALLY_EAUTH or TALLY_EPERM. */
 void audit_refusal(struct request *r, int err);
 
 #endif

@@ -91,10 +91,12 @@ static int refuse(struct limiter *l, struct request *r,
 	if (now - l->logged_ms >= LOG_INTERVAL_MS) {
 		l->logged_ms = now;
 		net_text(r->client.address, address);
-		tally_log(TALLY_LOG_WARN, "request rate limit reached",
+		tally_log_security(TALLY_LOG_WARN, "rate_limited",
+		    "request rate limit reached",
 		    F_STR("category", metrics_category_name(category)),
 		    F_STR("operation", r->op->name),
-		    F_STR("remote_addr", address), F_END);
+		    F_STR("ip_address", address),
+		    F_BYTES("tenant_id", r->client.tenant), F_END);
 	}
 	reply_header(r, "Retry-After: %u", wait_s);
 	return request_fail(r, TALLY_ERATE,

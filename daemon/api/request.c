@@ -5,10 +5,12 @@
 #include "daemon/api/request.h"
 
 #include <stdlib.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "base/mem.h"
 #include "daemon/api/reply.h"
+#include "daemon/api/request_log.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/service/past.h"
 #include "daemon/util/cluster_clock.h"
@@ -27,7 +29,17 @@ struct request *request_new(
 	metrics_add(METRIC_HTTP_ACTIVE, 1);
 	tally_buf_init(&r->response_headers, HTTP_HEAD_MAX);
 	tally_buf_init(&r->out, REPLY_MAX);
+	request_save_path(r);
 	return r;
+}
+
+void request_save_path(struct request *r)
+{
+	const struct tally_bytes path = http_req_path(r->http);
+
+	r->url_path_len = (uint8_t)MIN(path.len, sizeof(r->url_path));
+	if (path.len)
+		memcpy(r->url_path, path.p, r->url_path_len);
 }
 
 struct request *request_ref(struct request *r)
@@ -40,6 +52,7 @@ void request_unref(struct request *r)
 {
 	if (--r->refs)
 		return;
+	request_log_end(r);
 	if (r->on_free)
 		r->on_free(r);
 	metrics_sub(METRIC_HTTP_ACTIVE, 1);

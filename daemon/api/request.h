@@ -18,7 +18,7 @@
 
 struct past_point;
 
-enum { REQUEST_ID_MAX = 64 };
+enum { REQUEST_ID_MAX = 64, REQUEST_URL_PATH_MAX = 128 };
 
 /* The request headers; see headers.c. Absent strings have a NULL pointer. */
 struct request_headers {
@@ -103,11 +103,18 @@ struct request {
 		void (*on_end)(struct request *r, int err);
 	} body;
 
+	/* For the logs; see request_log.h. */
+	bool is_quiet; /* omit it from the access log */
+	uint8_t url_path_len;
+	uint8_t url_path[REQUEST_URL_PATH_MAX]; /* truncated */
+
 	unsigned refs;
 };
 
 struct request *request_new(
     struct host *host, struct http_req *http, const struct op *op);
+/* Copy the path of the URL, which r->http does not retain. */
+void request_save_path(struct request *r);
 struct request *request_ref(struct request *r);
 void request_unref(struct request *r);
 /* Send an error response if err is nonzero, and drop a reference. */

@@ -10,6 +10,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/log_output.h"
 #include "base/thread.h"
 #include "daemon/apply/change_buffer.h"
 #include "daemon/metrics/metrics.h"
@@ -139,6 +140,7 @@ static void apply_stall(struct apply *a)
 		tally_log(TALLY_LOG_WARN,
 		    "stopped with a full disk; the next start replays the log",
 		    F_STR("file", a->opts.store_path), F_END);
+		(void)log_output_flush();
 		_exit(0);
 	}
 	(void)poll(NULL, 0, APPLY_STALL_MS);

@@ -64,8 +64,9 @@ static void on_added(int err, const char *text, void *arg)
 	if (err || a->peer->is_stopped) {
 		peer_reply_text(a->req, err ? err : TALLY_EAGAIN, text);
 	} else {
-		tally_log(TALLY_LOG_INFO, "admitted a new node",
-		    F_U64("node_id", a->join.id), F_STR("name", a->join.name),
+		tally_log_event(TALLY_LOG_INFO, "member_added",
+		    "admitted a new node", F_U64("node_id", a->join.id),
+		    F_STR("name", a->join.name),
 		    F_STR("address", a->join.address), F_END);
 		peer_describe(a->peer, j);
 		tally_buf_init(&body, MSG_STATUS_MAX);

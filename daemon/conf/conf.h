@@ -78,9 +78,14 @@ struct conf {
 		unsigned snapshot_entries;
 	} raft;
 	struct {
-		enum tally_log_level level;
+		char *level; /* see tally_log_check_levels */
 		enum tally_log_format format;
+		char *output; /* "stderr", "stdout" or an absolute path */
+		char *fields; /* comma-separated; "" = all */
+		bool access;
+		unsigned slow_ms; /* 0 = no slow log */
 	} log;
+	char *pid_file; /* "" = none */
 	struct {
 		char *dir;
 		unsigned keep;       /* complete backups; 0 = all */

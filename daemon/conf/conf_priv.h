@@ -21,11 +21,13 @@ enum conf_kind {
 	CONF_KIND_SECRET, /* char *, masked in output */
 	CONF_KIND_ADDR,   /* char *, HOST:PORT or empty */
 	CONF_KIND_ADDRS,  /* char *, comma-separated; a list in YAML */
+	CONF_KIND_LEVEL,  /* char *, log levels */
+	CONF_KIND_OUTPUT, /* char *, a standard stream or an absolute path */
+	CONF_KIND_NAMES,  /* char *, identifiers; a list in YAML */
 	CONF_KIND_NETS,   /* char *, CIDR ranges; a list in YAML */
 	CONF_KIND_MODE,
 	CONF_KIND_ROLE,
 	CONF_KIND_BOOL, /* no or yes */
-	CONF_KIND_LEVEL,
 	CONF_KIND_FORMAT,
 	CONF_KIND_RATE, /* LIMIT or LIMIT/BURST; {limit, burst} in the file */
 };
@@ -50,7 +52,8 @@ static inline bool conf_is_text(enum conf_kind kind)
 
 static inline bool conf_is_list(enum conf_kind kind)
 {
-	return kind == CONF_KIND_ADDRS || kind == CONF_KIND_NETS;
+	return kind == CONF_KIND_ADDRS || kind == CONF_KIND_NAMES ||
+	       kind == CONF_KIND_NETS;
 }
 
 /* Parse text into a field. On TALLY_EINVAL, msg describes the valid values. */

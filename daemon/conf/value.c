@@ -31,7 +31,6 @@ static const char *const conf_roles[] = {
     "none", "readonly", "readwrite", "admin"};
 static const char *const conf_bools[] = {"no", "yes"};
 static const char *const conf_formats[] = {"text", "json"};
-static const char *const conf_levels[] = {"debug", "info", "warn", "error"};
 static const char *const conf_sources[] = {
     "default", "file", "env", "flag", "request"};
 
@@ -53,8 +52,6 @@ static struct conf_words conf_kind_words(enum conf_kind kind)
 		return (struct conf_words){conf_roles, 4};
 	case CONF_KIND_BOOL:
 		return (struct conf_words){conf_bools, 2};
-	case CONF_KIND_LEVEL:
-		return (struct conf_words){conf_levels, 4};
 	case CONF_KIND_FORMAT:
 		return (struct conf_words){conf_formats, 2};
 	case CONF_KIND_U32:
@@ -65,6 +62,9 @@ static struct conf_words conf_kind_words(enum conf_kind kind)
 	case CONF_KIND_SECRET:
 	case CONF_KIND_ADDR:
 	case CONF_KIND_ADDRS:
+	case CONF_KIND_LEVEL:
+	case CONF_KIND_OUTPUT:
+	case CONF_KIND_NAMES:
 	case CONF_KIND_NETS:
 	case CONF_KIND_MODE:
 	case CONF_KIND_RATE:
@@ -193,9 +193,6 @@ static int conf_set_word(
 				*(enum conf_role *)at = (enum conf_role)i;
 			else if (kind == CONF_KIND_BOOL)
 				*(bool *)at = i;
-			else if (kind == CONF_KIND_LEVEL)
-				*(enum tally_log_level *)at =
-				    (enum tally_log_level)i;
 			else
 				*(enum tally_log_format *)at =
 				    (enum tally_log_format)i;
@@ -206,6 +203,26 @@ static int conf_set_word(
 	}
 	return tally_fail(msg, TALLY_EINVAL, "must be one of %s, not '%.*s'",
 	    list, CONF_SHOWN, text);
+}
+
+/* Check the kinds of strings that have a syntax. */
+static int conf_check_syntax(
+    enum conf_kind kind, const char *text, struct tally_errmsg *msg)
+{
+	if (kind == CONF_KIND_LEVEL)
+		return tally_log_check_levels(text, msg);
+	if (kind == CONF_KIND_OUTPUT && *text != '/' &&
+	    strcmp(text, "stderr") != 0 && strcmp(text, "stdout") != 0)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "must be stderr, stdout or an absolute path, not '%.*s'",
+		    CONF_SHOWN, text);
+	if (kind == CONF_KIND_NAMES &&
+	    text[strspn(text, "abcdefghijklmnopqrstuvwxyz_,")])
+		return tally_fail(msg, TALLY_EINVAL,
+		    "must be a comma-separated list of lower-case names, not "
+		    "'%.*s'",
+		    CONF_SHOWN, text);
+	return 0;
 }
 
 static int conf_set_str(
@@ -224,6 +241,8 @@ static int conf_set_str(
 		return tally_fail(msg, TALLY_EINVAL,
 		    "must have at most %" PRIu64 " bytes, not %zu: '%.*s...'",
 		    f->max, len, CONF_SHOWN, text);
+	if (conf_check_syntax(f->kind, text, msg))
+		return TALLY_EINVAL;
 	free(*at);
 	*at = tally_strdup(text);
 	return 0;
@@ -328,12 +347,12 @@ int conf_set(struct conf *c, enum conf_id id, const char *text,
 	if (kind != CONF_KIND_SECRET && !conf_is_plain(text))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "must be UTF-8 without control characters");
-	if (kind == CONF_KIND_STR || kind == CONF_KIND_SECRET)
-		err = conf_set_str(c, id, text, msg);
-	else if (kind == CONF_KIND_ADDR || kind == CONF_KIND_ADDRS)
+	if (kind == CONF_KIND_ADDR || kind == CONF_KIND_ADDRS)
 		err = conf_set_address(c, id, text, msg);
 	else if (kind == CONF_KIND_NETS)
 		err = conf_set_nets(c, id, text, msg);
+	else if (conf_is_text(kind))
+		err = conf_set_str(c, id, text, msg);
 	else if (kind == CONF_KIND_RATE)
 		err = conf_set_rate(c, id, text, msg);
 	else if (conf_kind_words(kind).n)
@@ -373,6 +392,9 @@ void conf_text(const struct conf *c, enum conf_id id, struct tally_buf *out)
 	case CONF_KIND_STR:
 	case CONF_KIND_ADDR:
 	case CONF_KIND_ADDRS:
+	case CONF_KIND_LEVEL:
+	case CONF_KIND_OUTPUT:
+	case CONF_KIND_NAMES:
 	case CONF_KIND_NETS:
 		tally_buf_str(out, *(char *const *)at);
 		return;
@@ -387,10 +409,6 @@ void conf_text(const struct conf *c, enum conf_id id, struct tally_buf *out)
 		return;
 	case CONF_KIND_BOOL:
 		tally_buf_str(out, conf_bools[*(const bool *)at]);
-		return;
-	case CONF_KIND_LEVEL:
-		tally_buf_str(
-		    out, conf_levels[*(const enum tally_log_level *)at]);
 		return;
 	case CONF_KIND_FORMAT:
 		tally_buf_str(

@@ -52,7 +52,7 @@ static _Noreturn void adapter_die(struct adapter *s, const char *what)
 	if (strcasestr(what, "no such file"))
 		restart_now(
 		    RESTART_SUSPECT, "a file of the Raft log was deleted");
-	tally_log(TALLY_LOG_ERROR,
+	tally_log(TALLY_LOG_CRITICAL,
 	    "the raft log cannot be written; exiting to prevent data loss",
 	    F_STR("file", s->dir), F_STR("what", what),
 	    F_STR("reason", s->io.errmsg), F_END);

@@ -36,8 +36,8 @@ static void node_op_end(struct node_op *op, int err, const char *text)
 		n->op = NULL;
 	node_publish_members(n);
 	if (!err)
-		tally_log(
-		    TALLY_LOG_INFO, "membership", F_STR("what", text), F_END);
+		tally_log_event(TALLY_LOG_INFO, "membership_changed",
+		    "membership", F_STR("what", text), F_END);
 	op->c.cb(err, text, op->c.arg);
 	free(op);
 }

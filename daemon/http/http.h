@@ -171,6 +171,10 @@ void http_req_unref(struct http_req *req);
 /* Return true if req is detached from its connection, after the response or a
  * disconnect. on_gone will not be called then. */
 bool http_req_is_over(const struct http_req *req);
+/* Return the status of the response, or 0 if it has not begun. */
+int http_req_status(const struct http_req *req);
+/* Return true if the response began with http_stream_begin(). */
+bool http_req_was_streamed(const struct http_req *req);
 /* Register a callback for a disconnect before the response is complete. */
 void http_req_on_gone(struct http_req *req,
     void (*on_gone)(struct http_req *req, void *arg), void *arg);

@@ -77,6 +77,8 @@ struct http_req {
 	bool is_chunked;  /* the response is chunked */
 	bool is_upgraded; /* on_body receives all further input */
 	bool is_evictable;
+	bool was_streamed;
+	int status;            /* of the response; 0 until it begins */
 	bool wants_writable;   /* something was queued since on_writable */
 	int64_t response_left; /* remaining Content-Length */
 	struct http_peer peer; /* survives the connection */

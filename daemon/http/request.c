@@ -47,6 +47,8 @@ void http_req_reset(struct http_req *req)
 	req->response = HTTP_RESPONSE_NONE;
 	req->is_chunked = false;
 	req->is_evictable = false;
+	req->was_streamed = false;
+	req->status = 0;
 	req->wants_writable = false;
 	req->on_gone = NULL;
 	req->on_writable = NULL;
@@ -103,6 +105,16 @@ void http_req_detach(struct http_conn *c)
 bool http_req_is_over(const struct http_req *req)
 {
 	return !req->conn;
+}
+
+int http_req_status(const struct http_req *req)
+{
+	return req->status;
+}
+
+bool http_req_was_streamed(const struct http_req *req)
+{
+	return req->was_streamed;
 }
 
 void http_req_on_gone(struct http_req *req,

@@ -47,6 +47,8 @@ static void out_count(struct http_conn *c, int status)
 {
 	struct http_stats *stats = &c->server->stats;
 
+	if (c->req)
+		c->req->status = status;
 	if (status >= 500)
 		stats->errors_5xx++;
 	else if (status >= 400)
@@ -231,6 +233,7 @@ void http_stream_begin(struct http_req *req, int status, const char *type,
 	req->response = HTTP_RESPONSE_STREAM;
 	req->is_chunked = length < 0 && !c->is_http10;
 	req->response_left = length;
+	req->was_streamed = true;
 	http_conn_dirty(c);
 }
 

@@ -233,17 +233,19 @@ static int create(struct backup_job *j)
 	duration_ns = tally_clock_mono_ns() - start_ns;
 	metrics_add(err ? METRIC_BACKUP_FAILED : METRIC_BACKUP_OK, 1);
 	if (err) {
-		tally_log(TALLY_LOG_ERROR, "backup failed", F_STR("id", c->id),
+		tally_log_event(TALLY_LOG_ERROR, "backup_failed",
+		    "backup failed", F_STR("id", c->id),
 		    F_STR("reason", j->msg.text), F_END);
 	} else {
 		metrics_set(METRIC_BACKUP_LAST_SUCCESS,
 		    (uint64_t)tally_clock_real_ns());
 		metrics_set(METRIC_BACKUP_LAST_DURATION, (uint64_t)duration_ns);
 		metrics_set(METRIC_BACKUP_LAST_SIZE, c->manifest.size);
-		tally_log(TALLY_LOG_INFO, "backup complete", F_STR("id", c->id),
+		tally_log_event(TALLY_LOG_INFO, "backup_completed",
+		    "backup complete", F_STR("id", c->id),
 		    F_STR("label", c->order->label),
 		    F_U64("bytes", c->manifest.size),
-		    F_I64("ms", duration_ns / NS_PER_MS), F_END);
+		    F_I64("duration_ms", duration_ns / NS_PER_MS), F_END);
 	}
 	backups_save_metrics(j->backups);
 	if (!err && !c->order->skips_retention)

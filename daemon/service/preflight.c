@@ -62,6 +62,20 @@ static int check_directories(const struct conf *c, struct tally_errmsg *msg)
 	return data_dir_check(c->data_dir, msg);
 }
 
+/* Check a setting that names a file to write, unless it is empty. */
+static int check_file(
+    const char *action, const char *file, struct tally_errmsg *msg)
+{
+	char path[PATH_MAX];
+
+	(void)snprintf(path, sizeof(path), "%s", file);
+	if (!*file || faccessat(AT_FDCWD, file, W_OK, AT_EACCESS) == 0 ||
+	    (errno == ENOENT && faccessat(AT_FDCWD, dirname(path), W_OK | X_OK,
+				    AT_EACCESS) == 0))
+		return 0;
+	return tally_fail_errno(msg, action, file);
+}
+
 static int check_socket(
     const struct conf *c, bool allow_in_use, struct tally_errmsg *msg)
 {
@@ -166,6 +180,10 @@ int preflight_check(
 {
 	int err = check_directories(c, msg);
 
+	if (!err && *c->log.output == '/')
+		err = check_file("write log.output", c->log.output, msg);
+	if (!err)
+		err = check_file("write pid_file", c->pid_file, msg);
 	if (!err)
 		err = check_socket(c, allow_in_use, msg);
 	return err ? err : check_addresses(c, allow_in_use, msg);

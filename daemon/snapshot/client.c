@@ -343,7 +343,8 @@ static void on_swapped(void *arg)
 		tally_log(TALLY_LOG_INFO, "snapshot installed",
 		    F_U64("from", cl->source), F_U64("index", s->index),
 		    F_U64("bytes", cl->copy.size),
-		    F_I64("ms", tally_clock_mono_ms() - cl->since_ms), F_END);
+		    F_I64("duration_ms", tally_clock_mono_ms() - cl->since_ms),
+		    F_END);
 		metrics_add(METRIC_COPIES_FETCHED, 1);
 		client_release(c);
 		cl->has_part = false;

@@ -198,7 +198,7 @@ static void on_made(struct snapshot_job *j, int err)
 	else
 		tally_log(TALLY_LOG_INFO, "snapshot created",
 		    F_U64("index", f->index), F_U64("bytes", f->size),
-		    F_I64("ms", now_ms - f->since_ms), F_END);
+		    F_I64("duration_ms", now_ms - f->since_ms), F_END);
 	metrics_add(err ? METRIC_COPIES_FAILED : METRIC_COPIES_MADE, 1);
 	for (struct list *n = list_pop(&f->waiting); n;
 	     n = list_pop(&f->waiting)) {

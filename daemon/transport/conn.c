@@ -143,7 +143,9 @@ static void conn_log_close(
 	if (!transport_should_log(c->transport,
 		c->handshake.peer_version || c->dial ? peer_name : "", c->why))
 		return;
-	tally_log(is_refused ? TALLY_LOG_WARN : TALLY_LOG_INFO,
+	tally_log_to(is_refused ? TALLY_LOG_SECURITY : TALLY_LOG_SERVER,
+	    __FILE__, is_refused ? TALLY_LOG_WARN : TALLY_LOG_INFO,
+	    is_refused ? "bad_peer" : NULL,
 	    c->dial ? "cannot connect to a peer" : "refused a peer connection",
 	    F_STR("peer", peer_name), F_U64("peer_id", c->peer_id),
 	    F_STR("reason", c->why), F_END);

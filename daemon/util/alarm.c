@@ -43,7 +43,7 @@ void alarm_raise(enum alarm_kind kind, const char *fmt, ...)
 	memcpy(alarm_messages[kind], text, sizeof(text));
 	pthread_mutex_unlock(&alarm_lock);
 	if (!atomic_exchange(&alarm_active[kind], true))
-		tally_log(TALLY_LOG_WARN, "alarm raised",
+		tally_log_event(TALLY_LOG_WARN, "alarm_raised", "alarm raised",
 		    F_STR("alarm", alarm_name(kind)), F_STR("reason", text),
 		    F_STR("action", alarm_table[kind].action), F_END);
 }
@@ -51,8 +51,8 @@ void alarm_raise(enum alarm_kind kind, const char *fmt, ...)
 void alarm_clear(enum alarm_kind kind)
 {
 	if (atomic_exchange(&alarm_active[kind], false))
-		tally_log(TALLY_LOG_INFO, "alarm cleared",
-		    F_STR("alarm", alarm_name(kind)), F_END);
+		tally_log_event(TALLY_LOG_INFO, "alarm_cleared",
+		    "alarm cleared", F_STR("alarm", alarm_name(kind)), F_END);
 }
 
 bool alarm_get(enum alarm_kind kind, char *out)

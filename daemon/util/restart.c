@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/log_output.h"
 #include "base/mem.h"
 #include "store/store.h"
 
@@ -40,6 +41,8 @@ static struct {
 /* Write a line to standard error. Async-signal-safe, unlike tally_log. */
 static void restart_print(const char *prefix, const char *text)
 {
+	if (!log_output_flush()) /* this could block too */
+		return;
 	(void)!write(STDERR_FILENO, prefix, strlen(prefix));
 	(void)!write(STDERR_FILENO, text, strlen(text));
 	(void)!write(STDERR_FILENO, "\n", 1);
@@ -61,6 +64,7 @@ void restart_now(enum restart_cause cause, const char *reason)
 		restart_abort(reason);
 	while (atomic_exchange(&restart.has_begun, true))
 		(void)pause(); /* another thread is restarting */
+	(void)log_output_flush();
 	if (atomic_load(&restart.is_stopping))
 		_exit(cause == RESTART_SUSPECT || cause == RESTART_INVALID
 			  ? EXIT_FAILURE
@@ -97,7 +101,9 @@ static void on_crash(int signum)
 	if (store_is_in_lmdb)
 		restart_now(
 		    RESTART_SUSPECT, "LMDB failed on a page of the store");
-	if (signum != SIGABRT) /* the cause of an abort is already logged */
+	if (signum == SIGABRT) /* its cause is already logged */
+		(void)log_output_flush();
+	else
 		restart_print(
 		    "tallyd: crashed with signal SIG", sigabbrev_np(signum));
 	(void)sigaction(signum, &restart.previous[signum], NULL);

@@ -41,7 +41,7 @@ expect_exit() {
 	forget "$daemon_pid"
 	[ "$exit_status" -ne 0 ] || fail "tallyd exited with status 0"
 	[ "$exit_status" -ne 137 ] || fail "tallyd was killed"
-	grep -q " error .*$1" "$work/a/log" ||
+	grep -q " \(ERROR\|CRITICAL\) .*$1" "$work/a/log" ||
 		fail "no message names $1: $(cat "$work/a/log")"
 }
 

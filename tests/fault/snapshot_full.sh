@@ -77,6 +77,6 @@ wait_for is_same
 TALLY_SOCKET=$work/n2/sock
 expect_status 0 tally get meanwhile
 for n in 1 2; do
-	! grep ' error ' "$work/n$n/log" || fail "errors at node $n"
+	! grep -E ' (ERROR|CRITICAL) ' "$work/n$n/log" || fail "errors at node $n"
 done
 stop_daemon

@@ -275,5 +275,5 @@ fits_the_disk() { # other tests write to the same disk
 wait_for fits_the_disk
 [ "$(stat -f -c %l "$mnt")" -eq 255 ] || fail "f_namelen"
 stop_mount
-[ ! -s "$work/mnt.fs/log" ] || ! grep -v ' info ' "$work/mnt.fs/log" ||
+[ ! -s "$work/mnt.fs/log" ] || ! grep -v ' INFO ' "$work/mnt.fs/log" ||
 	fail "tallyfs logged warnings"

@@ -17,7 +17,7 @@ equivalent 'curl http://localhost:9090/metrics | grep applier_lag' \
 equivalent 'entdb_request_duration_seconds' '`tally_request_duration_seconds`' _bucket \
 	'curl -sSf -H "Authorization: Bearer $ADMIN_TOKEN" "$admin/metrics" | grep ^tally_request_duration_seconds'
 verbatim ok 'curl "https://${public[0]}/health"'
-equivalent 'ENTDB_LOG_LEVEL=DEBUG ENTDB_LOG_FORMAT=json' '`TALLY_LOG_LEVEL=debug TALLY_LOG_FORMAT=json`' '"level":"info"' \
+equivalent 'ENTDB_LOG_LEVEL=DEBUG ENTDB_LOG_FORMAT=json' '`TALLY_LOG_LEVEL=debug TALLY_LOG_FORMAT=json`' '"level":"INFO"' \
 	'(TALLY_LOG_FORMAT=json TALLY_LOG_LEVEL=debug timeout 150 tallyd -D "$work/log1" -s "$work/lsock" 2>"$work/json" & wait_for grep ready "$work/json"; kill $!; wait); grep ready "$work/json"'
 
 # --- transactions

@@ -30,8 +30,8 @@ not_applicable 'oauth2, image_transforms, full_text_search' 'these are applicati
 # --- logs
 for _ in 1 2 3; do curl -sS -o "$work/out" -H 'Authorization: Bearer none' "$node/db/api/v1/ping"; done
 equivalent 'grep "authentication_failed" ferritedb.log | jq -r .ip_address | sort | uniq -c' \
-	'the log field is `remote_addr`' '3 127.0.0.1' \
-	'grep " warn.* failed" "$log" | grep -o "remote_addr=[^ ]*" | cut -d= -f2 | sort | uniq -c'
+	'the log field is `ip_address`' '3 127.0.0.1' \
+	'grep authentication_failed "$log" | grep -o "ip_address=[^ ]*" | cut -d= -f2 | sort | uniq -c'
 equivalent 'grep "admin_action" audit.log | jq "select(.timestamp > \"2024-01-15T00:00:00Z\")"' \
 	'the fields are `event` and `time`' 'api/create' \
 	'jq "select(.event == \"admin\" and .time > \"2024-01-15T00:00:00Z\")" "$work/node0/data/audit/audit.log"'

@@ -65,7 +65,7 @@ verbatim '"op_vs"' 'curl -sSf -H "$root" "https://${private[0]}/db/api/v1/admin/
 verbatim '"node-badge-id"' 'curl -sSf -H "$auth" "https://${public[1]}/db/api/v1/ping"'
 curl -sS -o "$work/out" -H 'Authorization: Bearer insi_abc123' "$api/ping"
 equivalent 'grep "Token validation failed"' 'failed authentication is logged as a warning' \
-	'remote_addr=127.0.0.1' 'grep " warn.* failed" "$work/node0/log"'
+	'ip_address=127.0.0.1' 'grep authentication_failed "$work/node0/log"'
 equivalent 'grep "Successfully joined leader"' 'the message is `joined the cluster`' \
 	'node_id=.*leader_id=' 'grep "joined the cluster" "$work/node1/log"'
 not_applicable 'grep "FSM applied set_value", "TKV SetNX failed"' 'debug messages of InsiDB internals'
@@ -82,7 +82,7 @@ limited() {
 }
 guide_run revision 'curl -sS --unix-socket "$TALLY_SOCKET" -d "{\"tenant\":\"default\",\"limits\":{\"rate_per_second_data_limit\":20}}" http://tally/db/api/v1/admin/limits/set'
 equivalent 'grep "Rate limit exceeded"' 'the log names the category, operation and client' \
-	'category=values operation=get remote_addr=127.0.0.1' limited
+	'category=values operation=get ip_address=127.0.0.1' limited
 guide_run revision 'curl -sS --unix-socket "$TALLY_SOCKET" -d "{\"tenant\":\"default\",\"limits\":{\"rate_per_second_data_limit\":0}}" http://tally/db/api/v1/admin/limits/set'
 
 # --- backup and recovery

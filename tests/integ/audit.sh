@@ -61,7 +61,7 @@ fi
 # --- Refusals are recorded, at a limited rate.
 curl -sS -H 'Authorization: Bearer none' "$api/ping" >"$work/out"
 expect '.event == "refused" and .code == "TALLY_EAUTH" and .address == "127.0.0.1"'
-grep -q 'authentication failed operation=ping remote_addr=127.0.0.1' "$work/node/log" ||
+grep -q 'authentication failed operation=ping ip_address=127.0.0.1' "$work/node/log" ||
 	fail "the invalid API key was not logged"
 seq 500 | sed "s|.*|url = \"$api/ping\"|" |
 	curl -sS -H 'Authorization: Bearer none' -K - >"$work/out"

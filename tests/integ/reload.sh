@@ -22,7 +22,7 @@ printf '%s\n' 'changed          log.level' 'changed          max_value_size' \
 	'needs a restart  max_conns' | cmp - "$work/sorted" ||
 	fail "reload said: $(cat "$work/out")"
 expect_status 0 tally set k 12345678901
-grep -q ' debug ' "$log" || fail "the level of the log is the old one"
+wait_for grep -q ' DEBUG ' "$log"
 
 # Errors include the line number. SIGHUP also reloads.
 printf '%s\n' 'max_value_size: 30' 'max_conns: many' >"$yaml"

@@ -175,5 +175,5 @@ wait_for is_same 3
 for n in 1 2 3; do
 	[ ! -e "$work/n$n/data/state/new/data.mdb" ] ||
 		fail "node $n has a copy that it does not use"
-	! grep ' error ' "$work/n$n/log" || fail "errors at node $n"
+	! grep -E ' (ERROR|CRITICAL) ' "$work/n$n/log" || fail "errors at node $n"
 done

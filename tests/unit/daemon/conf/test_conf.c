@@ -36,7 +36,7 @@ START_TEST(defaults_are_the_documented_ones)
 	ck_assert_uint_eq(c.raft.snapshot_log_bytes, 32 << 20);
 	ck_assert_uint_eq(c.raft.pinned_log_bytes, 1 << 30);
 	ck_assert_uint_eq(c.raft.snapshot_entries, 8192);
-	ck_assert_int_eq(c.log.level, TALLY_LOG_INFO);
+	ck_assert_str_eq(c.log.level, "info");
 	ck_assert_int_eq(c.log.format, TALLY_LOG_TEXT);
 	ck_assert_uint_eq(c.backup.keep, 0);
 	ck_assert_uint_eq(c.drain_timeout_s, 10);
@@ -87,8 +87,9 @@ START_TEST(bad_environment_and_flags_are_named)
 
 	(void)setenv("TALLY_LOG_LEVEL", "loud", 1);
 	ck_assert_int_eq(fix_from_text("", &c, &msg), CONF_EXIT_USAGE);
-	ck_assert_str_eq(msg.text, "TALLY_LOG_LEVEL: must be one of debug, "
-				   "info, warn, error, not 'loud'");
+	ck_assert_str_eq(msg.text,
+	    "TALLY_LOG_LEVEL: must be one of debug, "
+	    "info, warning, error, critical, not 'loud'");
 	conf_fini(&c);
 	(void)unsetenv("TALLY_LOG_LEVEL");
 	ck_assert_int_eq(

@@ -62,7 +62,12 @@ static void check_parts(const struct conf *c)
 	ck_assert_uint_eq(c->raft.snapshot_log_bytes, 1 << 30);
 	ck_assert_uint_eq(c->raft.pinned_log_bytes, 2 << 20);
 	ck_assert_uint_eq(c->raft.snapshot_entries, 7);
-	ck_assert_int_eq(c->log.level, TALLY_LOG_DEBUG);
+	ck_assert_str_eq(c->log.level, "DEBUG,raft=warn");
+	ck_assert_str_eq(c->log.output, "/log");
+	ck_assert_str_eq(c->log.fields, "level,message");
+	ck_assert(c->log.access);
+	ck_assert_uint_eq(c->log.slow_ms, 20);
+	ck_assert_str_eq(c->pid_file, "/pid");
 	ck_assert_int_eq(c->log.format, TALLY_LOG_JSON);
 	ck_assert_str_eq(c->backup.dir, "/b");
 	ck_assert_uint_eq(c->backup.keep, 3);
@@ -125,7 +130,10 @@ START_TEST(a_file_sets_every_field)
 		  "  snapshot_log_bytes: 1G\n"
 		  "  pinned_log_bytes: 2M\n"
 		  "  snapshot_entries: 7\n"
-		  "log: {level: debug, format: json}\n"
+		  "log: {level: 'DEBUG,raft=warn', format: json,\n"
+		  "  output: /log, fields: [level, message], access: yes,\n"
+		  "  slow_ms: 20}\n"
+		  "pid_file: /pid\n"
 		  "backup:\n"
 		  "  dir: /b\n"
 		  "  keep: 3\n"
@@ -325,7 +333,8 @@ START_TEST(bad_values_are_refused_by_line)
 	    ":1: socket_mode: must be an octal "
 	    "mode from 0000 to 0777, not '04777'");
 	fix_refuses("log:\n  level: loud\n",
-	    ":2: log.level: must be one of debug, info, warn, error, not "
+	    ":2: log.level: must be one of debug, info, warning, error, "
+	    "critical, not "
 	    "'loud'");
 	fix_refuses("log:\n  format: xml\n",
 	    ":2: log.format: must be one of text, json, not 'xml'");

@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The destination of log lines. In the daemon, a thread writes them from a
+ * bounded queue, so that a full pipe or a hanging disk delays nothing else.
+ * Lines that cannot be queued or written are dropped, counted and reported.
+ *
+ * If the destination is the systemd journal (JOURNAL_STREAM in
+ * systemd.exec(5)), each line begins with its priority, as in sd-daemon(3).
+ */
+#ifndef TALLY_BASE_LOG_OUTPUT_H
+#define TALLY_BASE_LOG_OUTPUT_H
+
+#include <stdbool.h>
+
+#include "base/log.h"
+
+/* Open "stderr", "stdout" or the file with that path, and start the writer.
+ * Call once, before other threads start. */
+int log_output_start(
+    const char *destination, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Have the writer open the file again before it writes further lines. If that
+ * fails, it logs an error and continues with the old file. Does not block. */
+void log_output_reopen(void);
+/* Wait up to two seconds for the queued lines to be written, and return whether
+ * they were. Call before the process ends. Async-signal-safe. */
+bool log_output_flush(void);
+/* Flush and end the writer, unless it is blocked. */
+void log_output_stop(void);
+/* Return the number of lines that were dropped. */
+uint64_t log_output_dropped(void);
+
+/* Queue a line that ends with a newline. Bulk lines are written in batches, and
+ * are the first to be dropped. For log.c. */
+void log_output_add(
+    enum tally_log_level level, bool is_bulk, struct tally_bytes line);
+
+#endif
