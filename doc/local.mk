@@ -4,6 +4,7 @@ EXTRA_DIST += %D%/API.md %D%/openapi.json %D%/BENCHMARKS.md %D%/CONTRIBUTING.md
 dist_man_MANS += %D%/man/tally.1 %D%/man/libtally.3
 EXTRA_DIST += %D%/examples/counter.c %D%/examples/follow.c %D%/examples/jobs.c
 EXTRA_DIST += %D%/FORMAT.md %D%/RECOVERY.md
+EXTRA_DIST += %D%/SECURITY.md
 dist_man_MANS += %D%/man/tallyfs.8
 
 # Regenerate openapi.json and the reference in API.md from the operation table.

@@ -40,6 +40,7 @@ dist_check_SCRIPTS += \
 	tests/integ/identity.sh \
 	tests/integ/pinning.sh \
 	tests/integ/keys.sh \
+	tests/integ/tenant_scope.sh \
 	tests/integ/lag.sh \
 	tests/integ/libtally_install.sh \
 	tests/integ/locks.sh \

@@ -114,6 +114,8 @@ static int identify_key(struct request *r)
 	c->caller.prefix = arena_copy(&r->arena, key.record.prefix);
 	c->caller.key_id = arena_copy(
 	    &r->arena, tally_bytes(key.id.bytes, sizeof(key.id.bytes)));
+	c->is_confined =
+	    key.record.prefix.len || !tally_tenant_is_default(c->tenant);
 	c->data_rate = tenant.max[QUOTA_RATE];
 	c->event_rate = tenant.max[QUOTA_EVENT_RATE];
 	if (r->headers.tenant.p &&
@@ -259,6 +261,8 @@ static int identify(struct request *r)
 		c->caller.groups = peer_groups(r);
 		c->may_back_up = !c->has_key && in_backup_group(r, &c->caller);
 	}
+	if (!request_sees_tenants(r))
+		c->caller.flags |= CMD_CALLER_FOREIGN;
 	if (r->headers.caller.p)
 		err = identify_caller(r);
 	if (peer->is_unix && c->uid && c->uid == geteuid())
@@ -319,6 +323,11 @@ int auth_client(struct request *r)
 	    (op->role == OP_ADMIN || op->flags & OP_NO_PREFIX))
 		return request_fail(r, TALLY_EPERM,
 		    "%s is not available to an API key with a prefix",
+		    op->name);
+	if (c->is_confined && !op_is_for_tenants(op))
+		return request_fail(r, TALLY_EPERM,
+		    "%s is reserved for the cluster's operator; use an API key "
+		    "of the tenant \"default\" that has no prefix",
 		    op->name);
 	return 0;
 }

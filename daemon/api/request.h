@@ -47,6 +47,9 @@ struct client {
 	bool may_back_up; /* member of backup.group */
 
 	bool has_key;
+	/* The API key belongs to a tenant other than the operator's, or has a
+	 * prefix. It has no access to the cluster as a whole. */
+	bool is_confined;
 	struct key_id key;      /* the key or alias that was presented */
 	struct key_id root_key; /* the same, unless that is an alias */
 	uint64_t data_rate;     /* limits of its tenant per second; 0 = none */
@@ -146,6 +149,16 @@ static inline void request_set_revision(struct request *r, uint64_t revision)
 {
 	r->revision = revision;
 	r->has_revision = true;
+}
+
+/* Report whether the client may see the configuration and the figures of every
+ * tenant. Among API keys, only the cluster administrator's may. A client
+ * without one can select any tenant anyway. */
+static inline bool request_sees_tenants(const struct request *r)
+{
+	const struct client *c = &r->client;
+
+	return !c->has_key || (!c->is_confined && c->role == CONF_ROLE_ADMIN);
 }
 
 static inline bool request_is_head(const struct request *r)

@@ -60,6 +60,8 @@ int account_find_key(
 		      ? key_find_root(r->view.txn, id, out)
 		      : TALLY_ENOTFOUND;
 
+	if (!err && !account_may_manage(r, out->record.tenant))
+		err = TALLY_ENOTFOUND;
 	if (err == TALLY_ENOTFOUND)
 		(void)request_fail(
 		    r, err, "no such API key; see `tally key list`");
@@ -68,6 +70,11 @@ int account_find_key(
 
 int account_check_tenant(struct request *r, struct tally_bytes tenant)
 {
+	if (!account_may_manage(r, tenant))
+		return request_fail(r, TALLY_EPERM,
+		    "this API key administers only the tenant \"%.*s\"",
+		    (int)r->client.tenant.len,
+		    (const char *)r->client.tenant.p);
 	if (!r->headers.tenant.p || tally_bytes_eq(r->headers.tenant, tenant))
 		return 0;
 	return request_fail(r, TALLY_EINVAL,

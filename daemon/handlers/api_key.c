@@ -85,13 +85,11 @@ int handle_key_create(struct request *r, const struct key_create_args *a)
 {
 	struct apikey_record record = {.name = a->key_name,
 	    .role = a->has_role ? APIKEY_READONLY + a->role : APIKEY_READWRITE,
-	    .tenant = a->has_tenant ? a->tenant : r->headers.tenant,
+	    .tenant = a->has_tenant ? a->tenant : r->client.tenant,
 	    .prefix = a->prefix,
 	    .allow = tally_bytes_str(a->has_allow ? a->allow : "")};
 	int err;
 
-	if (!record.tenant.len)
-		record.tenant = tally_bytes_str("default");
 	if (a->has_allow && !net_list_ok(a->allow))
 		return request_fail(r, TALLY_EINVAL,
 		    "\"allow\" must be a list of addresses or ranges such as "
@@ -184,12 +182,28 @@ static int parse_id(
 	    "\"%s\" is neither an API key nor the ID of one", name);
 }
 
+/* Check that the administrator of a tenant revokes a key of that tenant. */
+static int check_own_key(struct request *r, const char *text)
+{
+	struct stored_key key;
+	int err;
+
+	if (strcmp(text, "all") == 0)
+		return request_fail(r, TALLY_EPERM,
+		    "only the cluster's administrator may revoke all API keys; "
+		    "revoke this tenant's keys by their IDs");
+	err = request_open_view(r, 0);
+	return err ? err : account_find_key(r, text, &key);
+}
+
 int handle_key_revoke(struct request *r, const struct key_revoke_args *a)
 {
 	struct cmd revoke_all = key_command(CMD_LIMITS, CMD_F_REMOVE);
 	struct key_id id;
-	int err;
+	int err = r->client.is_confined ? check_own_key(r, a->key) : 0;
 
+	if (err)
+		return err;
 	if (strcmp(a->key, "all") == 0)
 		return propose(r, &revoke_all, reply_revision);
 	err = parse_id(r, "key", a->key, &id);
@@ -283,6 +297,8 @@ static int on_key(const struct stored_key *key, void *arg)
 {
 	struct key_page *p = arg;
 
+	if (!account_may_manage(p->request, key->record.tenant))
+		return 0;
 	if (p->skip) {
 		p->skip--;
 		return 0;

@@ -47,6 +47,34 @@ int handle_ping(struct request *r)
 	return reply_json(r);
 }
 
+/* The status for a confined API key: what a mount needs, with the tenant's
+ * usage and quota in place of the store's. t is NULL while the node starts. */
+static int reply_tenant_status(struct request *r, struct store_txn *t)
+{
+	const struct conf *conf = r->host->opts.conf;
+	struct query_limits l = {0};
+	uint64_t max, used;
+	int err = t ? query_limits(t, r->client.tenant, &l) : 0;
+
+	if (err)
+		return err;
+	used = l.used[QUOTA_BYTES];
+	max = l.max[QUOTA_BYTES] ? l.max[QUOTA_BYTES]
+				 : used + conf->max_store_bytes;
+	tally_buf_str(&r->out, "{");
+	json_add(&r->out, "tenant", r->client.tenant);
+	tally_buf_printf(&r->out,
+	    ",\"version\":\"" PACKAGE_VERSION "\",\"ready\":%s,"
+	    "\"store\":{\"entries\":%" PRIu64 ",\"bytes\":%" PRIu64
+	    ",\"max_bytes\":%" PRIu64 "},\"disk\":{\"free_bytes\":%" PRIu64
+	    "},\"max_value_size\":%" PRIu64 ",\"max_blob_size\":%" PRIu64
+	    ",\"blobs_grace_s\":%u}\n",
+	    status_unready(r->host->status) ? "false" : "true",
+	    l.used[QUOTA_ENTRIES], used, max, max > used ? max - used : 0,
+	    conf->max_value_size, conf->max_blob_size, conf->blobs.grace_s);
+	return reply_json(r);
+}
+
 int handle_status(struct request *r)
 {
 	struct store_txn *t = NULL;
@@ -54,6 +82,8 @@ int handle_status(struct request *r)
 
 	if (err)
 		return err;
+	if (r->client.is_confined)
+		return reply_tenant_status(r, t);
 	status_put_node(r->host->status, t, &r->out);
 	return reply_json(r);
 }
@@ -72,6 +102,10 @@ int handle_archive_status(struct request *r)
 
 int handle_config(struct request *r)
 {
+	if (!request_sees_tenants(r))
+		return request_fail(r, TALLY_EPERM,
+		    "the configuration is shown only to an API key with the "
+		    "role admin");
 	conf_render_json(r->host->opts.conf, &r->out);
 	tally_buf_str(&r->out, "\n");
 	return reply_json(r);

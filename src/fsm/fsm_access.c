@@ -188,24 +188,31 @@ int fsm_check_access(struct fsm_ctx *c, const struct cmd *op)
 		   : 0;
 }
 
+/* Callers with one of these flags do not have the privileges of root. */
+enum { RESTRICTED = CMD_CALLER_UNPRIVILEGED | CMD_CALLER_FOREIGN };
+
 int fsm_check_privilege(const struct fsm_ctx *c, const struct entry *e)
 {
-	if (!(c->caller.flags & CMD_CALLER_UNPRIVILEGED))
+	static const struct cmd_caller nobody = {
+	    .uid = CMD_NOBODY, .gid = CMD_NOBODY};
+	const struct cmd_caller *caller =
+	    c->caller.flags & CMD_CALLER_FOREIGN ? &nobody : &c->caller;
+
+	if (!(c->caller.flags & RESTRICTED))
 		return 0;
 	if (tally_kind_is_device(e->kind))
 		return TALLY_EPERM;
 	if (e->kind != TALLY_KIND_FILE)
 		return 0;
-	if ((e->mode & S_ISUID) && e->uid != c->caller.uid)
+	if ((e->mode & S_ISUID) && e->uid != caller->uid)
 		return TALLY_EPERM;
-	return (e->mode & S_ISGID) && !cmd_caller_in_group(&c->caller, e->gid)
+	return (e->mode & S_ISGID) && !cmd_caller_in_group(caller, e->gid)
 		   ? TALLY_EPERM
 		   : 0;
 }
 
 void fsm_drop_setid(const struct fsm_ctx *c, struct entry *e)
 {
-	if ((c->caller.flags & CMD_CALLER_UNPRIVILEGED) &&
-	    e->kind == TALLY_KIND_FILE)
+	if ((c->caller.flags & RESTRICTED) && e->kind == TALLY_KIND_FILE)
 		e->mode &= ~(uint32_t)(S_ISUID | S_ISGID);
 }

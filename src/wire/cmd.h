@@ -29,6 +29,7 @@ enum {
 	CMD_OLD_INLINE = 64,  /* a longer expected value is sent as a hash */
 	CMD_HASH_LEN = 32,    /* BLAKE2b-256 */
 	CMD_GROUPS_MAX = 256, /* supplementary groups of a caller */
+	CMD_NOBODY = 65534,   /* user and group of TCP clients */
 };
 
 /* Properties of a command type, declared in cmd_table.h. */
@@ -110,7 +111,11 @@ enum cmd_caller_flags {
 	CMD_CALLER_OWNS_PARENTS = 1 << 2,
 	/* Regarded as the owner of directories that have no record. */
 	CMD_CALLER_OWNS_STORE = 1 << 3,
-	CMD_CALLER_ALL = (1 << 4) - 1,
+	/* An API key, which is no user of the hosts that mount the store. Even
+	 * if it may set owners, it cannot produce devices, or set-ID files of
+	 * an owner other than CMD_NOBODY. */
+	CMD_CALLER_FOREIGN = 1 << 4,
+	CMD_CALLER_ALL = (1 << 5) - 1,
 };
 
 /* The user on whose behalf a command runs. All zero is root. */

@@ -142,11 +142,14 @@ struct op {
 	enum tally_space space; /* 0: keys, or the `space` argument */
 	unsigned flags;         /* enum op_flags */
 	bool slow;              /* clients wait beyond their usual deadline */
-	const char *cli;        /* command words; NULL: none */
-	const char *ctl;        /* control file in the mount; NULL: none */
-	const char *help;       /* a lower-case phrase */
-	const char *details;    /* full sentences; may be NULL */
-	const char *result;     /* shape of the response body */
+	/* Open to the API keys of all tenants, although it is administrative or
+	 * lacks OP_TENANT. The handler must confine them to their tenant. */
+	bool for_tenants;
+	const char *cli;     /* command words; NULL: none */
+	const char *ctl;     /* control file in the mount; NULL: none */
+	const char *help;    /* a lower-case phrase */
+	const char *details; /* full sentences; may be NULL */
+	const char *result;  /* shape of the response body */
 };
 
 extern const struct op op_table[];
@@ -170,6 +173,13 @@ const char *op_method_name(unsigned methods);
 
 /* Return the arguments that several operations share. */
 const struct op_schema *op_common(void);
+
+/* Report whether an API key that is confined to its tenant may use op. */
+static inline bool op_is_for_tenants(const struct op *op)
+{
+	return op->for_tenants || op->role == OP_ANYONE ||
+	       (op->flags & OP_TENANT && op->role != OP_ADMIN);
+}
 
 /* Report whether op accepts arg, which is a member of op_common(). */
 bool op_accepts(const struct op *op, const struct op_arg *arg);

@@ -490,6 +490,7 @@ OP_LIKE(blob_download, blob_get,
     .space = TALLY_SPACE_BLOBS,
     .flags = OP_TENANT | OP_IF_MATCH | OP_IF_CHANGED | OP_RANGE,
     .help = "read a blob through the private listener",
+    .for_tenants = true,
     .result = "the contents")
 
 OP(blob_set,
@@ -738,6 +739,7 @@ OP(key_create,
     .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS, .cli = "key create",
     .help = "create an API key",
     .details = "The key is shown only once.",
+    .for_tenants = true,
     .result = "{key, id}")
 
 OP(key_revoke,
@@ -746,6 +748,7 @@ OP(key_revoke,
     .routes = {V1 "admin/api/delete"}, .methods = OP_POST | OP_DELETE,
     .role = OP_ADMIN, .kind = OP_WRITE, .cli = "key revoke",
     .help = "revoke an API key and its aliases",
+    .for_tenants = true,
     .result = REVISION_RESULT)
 
 #define PAGE_ARGS \
@@ -757,6 +760,7 @@ OP(key_list,
     .routes = {V1 "admin/api/list"}, .methods = OP_GET, .role = OP_ADMIN,
     .kind = OP_LIST, .barrier = OP_BARRIER_ALL, .cli = "key list",
     .help = "list API keys, without their secrets",
+    .for_tenants = true,
     .result = "{keys: [{id, key_name, tenant, prefix, role, created, allow, "
         "expires}]}")
 
@@ -768,6 +772,7 @@ OP(key_show,
     .methods = OP_POST, .role = OP_ADMIN, .barrier = OP_BARRIER_ALL,
     .cli = "key show",
     .help = "show an API key, its aliases and its tenant's usage",
+    .for_tenants = true,
     .result = "{entity: {id, key_name, tenant, ..., aliases, usage}}")
 
 OP(key_show_all,
@@ -775,6 +780,7 @@ OP(key_show_all,
     .routes = {V1 "admin/insight/entities"}, .methods = OP_POST,
     .role = OP_ADMIN, .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
     .help = "show all API keys with their aliases and usage",
+    .for_tenants = true,
     .result = "{entities: [{id, key_name, tenant, ..., aliases, usage}]}")
 
 OP_NO_ARGS(alias_create,
@@ -815,7 +821,8 @@ OP(limits_get,
     ACCOUNT_ARGS,
     .routes = {V1 "admin/limits/get"}, .methods = OP_POST, .role = OP_ADMIN,
     .barrier = OP_BARRIER_ALL, .flags = OP_TENANT,
-    .help = "show the usage and limits of any tenant",
+    .help = "show the usage and limits of a tenant",
+    .for_tenants = true,
     .result = "{usage, max_limits}")
 
 /* In the order of enum quota. */
@@ -845,6 +852,7 @@ OP(tenant_clear,
     .help = "delete a tenant's keys, cache, blobs and events",
     .details = "Its API keys and limits remain. Entries are deleted in "
         "batches; repeat the request if it is interrupted.",
+    .for_tenants = true,
     .result = "{deleted, revision}")
 
 #undef SECTION
@@ -913,12 +921,14 @@ OP_NO_ARGS(ping,
     .routes = {V1 "ping"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_ANY_TENANT, .cli = "ping",
     .help = "check the connection and the credentials",
+    .for_tenants = true,
     .result = "{status, entity, node-badge-id, leader, uptime}")
 
 OP_NO_ARGS(status,
     .routes = {"/status"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_ANY_TENANT, .cli = "status",
     .help = "show the state of the node",
+    .for_tenants = true,
     .result = "{node_id, role, leader, ready, revision, store, disk, alarms, "
         "...}")
 

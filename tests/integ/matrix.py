@@ -154,6 +154,9 @@ for op in operations:
         path = route.replace("{id}", "none")
         taken.setdefault(path, set()).add(m)
         check(path, m, op["role"])
+        if not op["for_tenants"]:
+            expect(f"{m} {path} by another tenant's administrator",
+                   ask(private, m, path, keys["other"]), [403], b"TALLY_EPERM")
         check_arguments(op, path, m)
         if m == "GET":
             check_listeners(path)

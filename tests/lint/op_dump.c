@@ -109,6 +109,7 @@ static void put_op(const struct op *op)
 	put_flag("write", op->kind == OP_WRITE);
 	put_flag("grows", op->flags & OP_GROWS);
 	put_flag("tenant", op->flags & (OP_TENANT | OP_ANY_TENANT));
+	put_flag("for_tenants", op_is_for_tenants(op));
 	put_flag("raw_body", op->flags & OP_RAW_BODY);
 	put_flag("streamed", op->flags & OP_STREAMED);
 	put_flag("if_match", op->flags & OP_IF_MATCH);

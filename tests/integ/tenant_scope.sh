@@ -1,0 +1,93 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# The API keys of a tenant reach neither other tenants nor the cluster, and
+# cannot produce privileged files.
+set -eu
+# shellcheck source=tests/integ/lib.sh
+. "${top_srcdir:?}/tests/integ/lib.sh"
+require jq
+
+port=$(free_ports 1)
+start_daemon "$work/node" --listen-private "127.0.0.1:$port"
+
+# expect STATUS KEY ROUTE [CURL_ARGUMENT...]: the body is in $work/body.
+expect() {
+	want=$1 key=$2 route=$3
+	shift 3
+	case $route in /*) ;; *) route=/db/api/v1/$route ;; esac
+	got=$(curl -sS -m 60 -o "$work/body" -w '%{http_code}' \
+		-H "Authorization: Bearer $key" "$@" "http://127.0.0.1:$port$route")
+	[ "$got" = "$want" ] || fail "$route $*: $got, not $want: $(cat "$work/body")"
+}
+body_has() {
+	jq -e "$1" "$work/body" >/dev/null || fail "not $1: $(cat "$work/body")"
+}
+
+tally -t bank set pin 4711
+tally -t shop set a 1
+bank=$(tally -t bank key create teller)
+shop=$(tally -t shop key create --role admin boss)
+root=$(tally key create --role admin root)
+monitor=$(tally key create --role readonly monitor)
+app=$(tally key create --prefix app/ app)
+
+# --- A tenant's administrator manages the API keys of that tenant only.
+expect 403 "$shop" admin/api/create -d '{"key_name":"x","tenant":"bank"}'
+expect 403 "$shop" admin/api/create -d '{"key_name":"x","tenant":"default","role":"admin"}'
+expect 200 "$shop" admin/api/create -d '{"key_name":"clerk"}'
+clerk=$(jq -r .key "$work/body")
+expect 200 "$clerk" 'get?key=a'
+expect 200 "$shop" admin/api/list
+body_has '[.keys[].key_name] | sort == ["boss", "clerk"]'
+expect 200 "$shop" admin/insight/entities -X POST
+body_has '[.entities[].tenant] == ["shop", "shop"]'
+for route in admin/insight/entity admin/limits/get admin/api/delete; do
+	expect 404 "$shop" $route -d "{\"api_key\":\"$bank\"}"
+done
+expect 403 "$shop" admin/api/delete -d '{"key":"all"}'
+expect 200 "$shop" admin/api/delete -d "{\"key\":\"$clerk\"}"
+expect 401 "$clerk" 'get?key=a'
+
+# --- It can neither raise its limits nor touch another tenant.
+expect 403 "$shop" admin/limits/set -d '{"limits":{"entries":0}}'
+expect 403 "$shop" admin/limits/get -d '{"tenant":"bank"}'
+expect 403 "$shop" admin/tenant/clear -d '{"tenant":"bank"}'
+expect 200 "$shop" admin/limits/get -d '{}'
+body_has '.usage.entries == 1'
+expect 200 "$bank" 'get?key=pin'
+expect 200 "$root" admin/limits/get -d '{"tenant":"bank"}'
+
+# --- The configuration and the figures of the cluster are hidden.
+for confined in "$shop" "$bank" "$app"; do
+	for route in config /metrics /stats /cluster leader backups; do
+		expect 403 "$confined" $route
+	done
+done
+expect 200 "$shop" /status
+body_has '.ready and .store.entries == 1 and .max_value_size > 0 and .members == null'
+expect 200 "$monitor" /metrics
+expect 403 "$monitor" config
+expect 200 "$root" config
+
+# --- Set-ID files and devices.
+for confined in "$shop" "$app"; do
+	expect 200 "$confined" 'fs/write?path=app/own&perm=6755' -d x
+	expect 403 "$confined" 'fs/write?path=app/f&perm=4755&uid=0' -d x
+	expect 403 "$confined" 'fs/write?path=app/f&perm=2755&gid=0' -d x
+	expect 403 "$confined" 'fs/write?path=app/f&perm=4755' -d x -H 'X-Tally-Caller: 7:7'
+	expect 403 "$confined" 'fs/mknod?path=app/f&type=block&rdev=2048' -X POST
+done
+expect 403 "$shop" 'blob/set?key=b&perm=4755&uid=0' -d x
+expect 200 "$shop" 'fs/setattr?path=app/own&uid=0' -X POST
+body_has '.uid == 0 and .mode == "0755"'
+expect 403 "$shop" 'fs/setattr?path=app/own&perm=4755' -X POST
+expect 200 "$root" 'fs/write?path=app/tool&perm=6755&uid=0&gid=0' -d x
+expect 200 "$app" 'fs/write?path=app/tool' -d y
+body_has '.uid == 0 and .mode == "0755"'
+expect 403 "$app" 'fs/setattr?path=app/tool&perm=4755' -X POST
+# A proxy that runs as root does not lend its privileges to the keys it relays.
+expect 403 "$app" 'fs/setattr?path=app/tool&perm=4755' -X POST --unix-socket "$TALLY_SOCKET"
+
+expect 200 "$shop" admin/tenant/clear -d '{"tenant":"shop"}'
+expect 404 "$shop" 'get?key=a'
+stop_daemon
