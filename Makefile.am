@@ -6,6 +6,8 @@ AM_CPPFLAGS = -I$(top_srcdir) -I$(top_srcdir)/src -I$(top_srcdir)/tests \
 	-DSYSCONFDIR='"$(sysconfdir)"' -DLOCALSTATEDIR='"$(localstatedir)"' -DRUNSTATEDIR='"$(runstatedir)"'
 AM_CFLAGS = $(WARN_CFLAGS) $(SAN_FLAGS) -pthread
 AM_LDFLAGS = $(SAN_FLAGS) -pthread
+# For code that is linked into the shared library as well as the programs.
+PIC_FLAGS = -fPIC -fno-semantic-interposition
 ARFLAGS = cr
 AM_DISTCHECK_CONFIGURE_FLAGS = --enable-werror --with-systemdsystemunitdir=yes
 EXTRA_DIST = README ChangeLog COPYING .clang-format
@@ -15,7 +17,6 @@ BUILT_SOURCES =
 CLEANFILES =
 bin_PROGRAMS =
 sbin_PROGRAMS =
-lib_LIBRARIES =
 noinst_LIBRARIES =
 noinst_PROGRAMS =
 EXTRA_PROGRAMS =
@@ -29,6 +30,7 @@ dist_check_SCRIPTS =
 TESTS = $(dist_check_SCRIPTS) $(check_PROGRAMS)
 include src/local.mk
 include src/client/local.mk
+include src/libtally/local.mk
 include daemon/local.mk
 if ENABLE_FS
 include fs/local.mk

@@ -50,6 +50,6 @@ TALLY_DIRS
 # Tests start python3 very often, so bypass slow version manager wrappers.
 AC_SUBST([python_dir],
   [`python3 -c 'import os, sys; print(os.path.dirname(sys.executable))' 2>/dev/null`])
-AC_CONFIG_FILES([Makefile src/client/tally.pc tests/integ/env.sh])
+AC_CONFIG_FILES([Makefile src/libtally/tally.pc tests/integ/env.sh])
 AC_OUTPUT
 AC_MSG_NOTICE([fs=$enable_fs check=$have_check sanitizers=$enable_sanitizers werror=$enable_werror fuzz=$enable_fuzz llhttp=$llhttp_from])

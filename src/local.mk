@@ -1,4 +1,6 @@
 noinst_LIBRARIES += libbase.a libcore.a libcli.a
+# libbase.a also has the parts of src/wire that the shared library needs.
+libbase_a_CFLAGS = $(AM_CFLAGS) $(PIC_FLAGS)
 libbase_a_SOURCES = \
 	src/base/breaker.c \
 	src/base/breaker.h \
@@ -31,6 +33,12 @@ libbase_a_SOURCES = \
 	src/base/notify.h \
 	src/base/thread.c \
 	src/base/thread.h \
+	src/wire/json.c \
+	src/wire/json.h \
+	src/wire/path.c \
+	src/wire/path.h \
+	src/wire/text.c \
+	src/wire/text.h \
 	$(END)
 libcore_a_SOURCES = \
 	src/archive/archive.h \
@@ -176,8 +184,6 @@ libcore_a_SOURCES = \
 	src/wire/frame.h \
 	src/wire/handshake.c \
 	src/wire/handshake.h \
-	src/wire/json.c \
-	src/wire/json.h \
 	src/wire/lock.c \
 	src/wire/lock.h \
 	src/wire/msg.c \
@@ -187,14 +193,10 @@ libcore_a_SOURCES = \
 	src/wire/op_args.h \
 	src/wire/op_table.h \
 	src/wire/op_table_backup.h \
-	src/wire/path.c \
-	src/wire/path.h \
 	src/wire/quota.h \
 	src/wire/resume.h \
 	src/wire/stage.c \
 	src/wire/stage.h \
-	src/wire/text.c \
-	src/wire/text.h \
 	src/wire/topic.c \
 	src/wire/topic.h \
 	src/wire/units.c \
@@ -245,11 +247,12 @@ libcli_a_SOURCES = \
 bin_PROGRAMS += tally
 tally_SOURCES = src/cli/main.c
 tally_LDADD = libcli.a $(LIBTALLY) $(storage_ldadd)
+libllhttp_a_SHORTNAME = pic
 if LLHTTP_SOURCE
 # Debian 12 ships llhttp as C sources; nothing of them is copied into this tree.
 noinst_LIBRARIES += libllhttp.a
 nodist_libllhttp_a_SOURCES = llhttp-api.c llhttp-http.c llhttp-llhttp.c
-libllhttp_a_CFLAGS = $(SAN_FLAGS)
+libllhttp_a_CFLAGS = $(SAN_FLAGS) $(PIC_FLAGS)
 libllhttp_a_CPPFLAGS = $(LLHTTP_CFLAGS)
 CLEANFILES += $(nodist_libllhttp_a_SOURCES)
 LLHTTP_LIB = libllhttp.a

@@ -32,6 +32,7 @@ dist_check_SCRIPTS += \
 	tests/integ/maintenance.sh \
 	tests/integ/configure.sh \
 	tests/integ/events.sh \
+	tests/integ/examples.sh \
 	tests/integ/failover.sh \
 	tests/integ/full_store.sh \
 	tests/integ/hostile.sh \
@@ -84,6 +85,8 @@ EXTRA_DIST += \
 	tests/integ/hostile.py \
 	tests/integ/nodes.sh \
 	tests/integ/lib.sh \
+	tests/integ/libtally_api.c \
+	tests/integ/libtally_lib.sh \
 	tests/integ/locks.py \
 	tests/integ/matrix.py \
 	tests/integ/backup_lib.sh \

@@ -1,63 +1,41 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Build doc/examples against an installed libtally, using only the flags from
-# pkg-config, and run them.
+# The installed libtally: its files, soname and symbols, and each function of its
+# header against a real daemon.
 set -eu
 . "${top_srcdir:?}/tests/integ/lib.sh"
+. "$top_srcdir/tests/integ/libtally_lib.sh"
 
-root=$work/root
-${MAKE:-make} -C "${top_builddir:?}" DESTDIR="$root" install-libLIBRARIES \
-	install-tallyincludeHEADERS install-tallybaseincludeHEADERS \
-	install-tallywireincludeHEADERS install-pkgconfigDATA \
-	>"$work/install.log" 2>&1 || fail "$(cat "$work/install.log")"
-
-pc=$(find "$root" -name tally.pc)
-[ -n "$pc" ] || fail "no tally.pc was installed"
-PKG_CONFIG_PATH=$(dirname "$pc")
-PKG_CONFIG_SYSROOT_DIR=$root
-export PKG_CONFIG_PATH PKG_CONFIG_SYSROOT_DIR
-flags=$(pkg-config --cflags --libs tally)
 for flag in $flags; do
 	case $flag in
-	-I"$root"/* | -L"$root"/* | -l* | -pthread) ;;
+	-I"$root"/* | -L"$root"/* | -ltally) ;;
 	*) fail "pkg-config says $flag" ;;
 	esac
 done
+header=$(find "$root" -name '*.h')
+[ "$header" = "$(find "$root" -name tally.h)" ] || fail "headers: $header"
+! grep -E '^(struct|union).*\{' "$header" || fail "a type is not opaque"
+readelf -d "$libdir/libtally.so" | grep -q 'SONAME.*\[libtally\.so\.0\]' ||
+	fail "the soname is not libtally.so.0"
 
-n=0
-cd "$work"
-for source in "$top_srcdir"/doc/examples/*.c; do
-	name=$(basename "$source" .c)
-	# shellcheck disable=SC2086 # lists of flags
-	${CC:-cc} ${SAN_FLAGS-} -std=c11 -Wall -Wextra -Werror -o "$name" \
-		"$source" $flags || fail "cannot build $source"
-	n=$((n + 1))
-done
-[ "$n" -gt 0 ] || fail "no example was built"
+# Exactly the functions of the header are exported, versioned, documented and
+# tested.
+grep -oE '\btally_[a-z_]+\(' "$header" | tr -d '(' | grep -v '_fn$' | sort -u >"$work/declared"
+nm -D --defined-only --with-symbol-versions "$libdir/libtally.so" |
+	awk '$2 != "A" { print $3 }' | sed 's/@@TALLY_[0-9.]*$/ versioned/' | sort >"$work/exported"
+sed 's/$/ versioned/' "$work/declared" | sort | diff - "$work/exported" ||
+	fail "declared (<) and exported (>) symbols differ"
+while read -r name; do
+	for file in doc/man/libtally.3 tests/integ/libtally_api.c; do
+		grep -qw "$name" "$top_srcdir/$file" || fail "$file lacks $name"
+	done
+done <"$work/declared"
 
+build_with_libtally "$top_srcdir/tests/integ/libtally_api.c" "$work/api"
+sed -n '/^\.EX/,/^\.EE/{/^\.E/d;s/\\e/\\/g;p}' "$top_srcdir/doc/man/libtally.3" >"$work/manual.c"
+build_with_libtally "$work/manual.c" "$work/manual"
 start_daemon "$work/a"
-expect_status 0 ./counter visits
+"$work/api" "$(tally --version | grep -oE '[0-9]+\.[0-9]+\.[0-9]+' | head -n 1)"
+expect_status 0 "$work/manual"
 expect_out 1
-expect_status 0 ./counter visits
-expect_out 2
-take() { # FILE: from the program that follows a topic
-	./jobs queue >"$1" 2>/dev/null &
-	follower=$!
-	daemon_pids="$daemon_pids $follower"
-	wait_for grep -q '"sequence"' "$1"
-	wait_for has_noted "$1"
-	kill "$follower"
-	wait "$follower" 2>/dev/null || :
-	forget "$follower"
-}
-has_noted() {
-	[ "$(tally get jobs/queue/done)" = "$(sed -n '$s/.*"sequence":\([0-9]*\).*/\1/p' "$1")" ]
-}
-expect_status 0 tally publish queue '"first"'
-take one
-expect_status 0 tally publish queue '"second"'
-take two
-[ "$(cat one two | grep -o '"data":.*')" = '"data":"first"}
-"data":"second"}' ] || fail "jobs: $(cat one two)"
 stop_daemon
-echo "$n examples built"

@@ -1,7 +1,8 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
 # Check that doc/API.md matches src/base/err_table.h in each error's name, HTTP
-# status, errno and message. Client-side errors are exempt.
+# status, errno and message. Client-side errors are exempt. Also check the codes
+# in the public header.
 set -eu
 cd "${top_srcdir:?}"
 dir=$(mktemp -d)
@@ -29,6 +30,13 @@ while IFS='|' read -r name _ _ text; do
 		;;
 	esac
 done <"$dir/code"
+tr -d '\n' <src/base/err_table.h | sed 's/X(/\nX(/g' |
+	sed -n 's/^X(\([A-Z_]*\), *\(-[0-9]*\),.*/#define \1 (\2)/p' >"$dir/defines"
+echo >>"$dir/defines"
+grep '^#define TALLY_E' src/libtally/tally.h | diff -B "$dir/defines" - || {
+	echo "src/base/err_table.h (<) and src/libtally/tally.h (>) differ"
+	rc=1
+}
 n=$(wc -l <"$dir/code")
 echo "$n errors read"
 [ "$n" -gt 0 ] || exit 1

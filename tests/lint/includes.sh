@@ -27,7 +27,7 @@ awk '
 			reject("allowed only in " users)
 	}
 	BEGIN {
-		order("src", "base wire store fsm blob s3 backup archive audit raftdir client cli")
+		order("src", "base wire store fsm blob s3 backup archive audit raftdir client libtally cli")
 		order("daemon", "util metrics conf http transport apply consensus " \
 		    "snapshot cluster blob repair service api handlers ui")
 		order("fs", "util supervisor rpc core kv blob lock virtual fuse")
@@ -46,7 +46,8 @@ awk '
 		restrict("fsm/", "src/(fsm/|backup/(plan|salvage)[.]c)|daemon/")
 		restrict("blob/", "src/(blob|backup|archive)/|daemon/")
 		restrict("raftdir/", "src/(raftdir|cli)/|daemon/(consensus|repair)/")
-		restrict("client/", "src/(client|cli)/|fs/")
+		restrict("client/", "src/(client|libtally|cli)/|fs/")
+		restrict("libtally/", "src/libtally/")
 		restrict("cli/", "src/cli/")
 	}
 	/include *"/ {
@@ -57,7 +58,7 @@ awk '
 			reject("directory is not listed in tests/lint/includes.sh")
 		else if (rank[to] > rank[from])
 			reject(from " may not include " to)
-		else if (from ~ /^(fs|src\/client)/ && to !~ /^(fs|src\/(base|wire|client)$)/)
+		else if (from ~ /^(fs|src\/(client|libtally))/ && to !~ /^(fs|src\/(base|wire|client|libtally)$)/)
 			reject(from " may use only base, wire and client from src")
 		else if (header ~ /_priv[.]h$/ && from != to)
 			reject("private to " to)

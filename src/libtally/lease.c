@@ -1,0 +1,198 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Public interface: exclusive locks, each with its own session. The protocol is
+ * described under "Locks" in doc/API.md. */
+#include <config.h>
+
+#include "libtally/libtally_priv.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/mem.h"
+
+enum { LEASE_TTL_MAX_S = 300, LEASE_NUMBER_LEN = 24, LEASE_NAME_LEN = 64 };
+
+struct tally_lease {
+	struct tally_client *client; /* borrowed */
+	struct tally_client *fenced; /* NULL until the lock is granted */
+	unsigned ttl_ms;
+	uint64_t session, ino;
+	uint64_t number; /* 0 until the lock is granted */
+};
+
+static void put_number(struct tally_call *call, const char *name, uint64_t n)
+{
+	char text[LEASE_NUMBER_LEN];
+
+	(void)snprintf(text, sizeof(text), "%" PRIu64, n);
+	tally_call_arg(call, name, text);
+}
+
+static uint64_t get_number(struct tally_call *call, const char *name)
+{
+	const char *text = tally_call_field(call, name);
+
+	return text ? strtoull(text, NULL, 10) : 0;
+}
+
+static struct tally_call *lease_call(
+    const struct tally_lease *l, const char *method, const char *path)
+{
+	struct tally_call *call = tally_call_new(l->client, method, path);
+
+	put_number(call, "session", l->session);
+	return call;
+}
+
+/* Run a call for up to half the lease. All requests of a session can safely be
+ * repeated, so retry those whose outcome is unknown. */
+static int lease_run(const struct tally_lease *l, struct tally_call *call)
+{
+	tally_msec left_ms = l->ttl_ms / 2;
+	tally_msec end_ms = tally_clock_mono_ms() + left_ms;
+	int err;
+
+	do {
+		libtally_call_timeout(call, (unsigned)left_ms);
+		err = tally_call_run(call);
+		left_ms = end_ms - tally_clock_mono_ms();
+	} while (err == TALLY_EUNKNOWN && left_ms > 0);
+	return err;
+}
+
+static int lease_send(const struct tally_lease *l, const char *path)
+{
+	struct tally_call *call = lease_call(l, "POST", path);
+	int err = lease_run(l, call);
+
+	tally_call_free(call);
+	return err;
+}
+
+static int lease_open(struct tally_lease *l)
+{
+	struct tally_call *call =
+	    tally_call_new(l->client, "POST", "/db/api/v1/lock/open");
+	char host[LEASE_NAME_LEN / 2] = "", name[LEASE_NAME_LEN + 1];
+	int err;
+
+	(void)gethostname(host, sizeof(host) - 1);
+	(void)snprintf(name, sizeof(name), "%s:%ld %s", host, (long)getpid(),
+	    program_invocation_short_name);
+	tally_call_arg(call, "name", name);
+	put_number(call, "ttl", l->ttl_ms / MS_PER_S);
+	err = lease_run(l, call);
+	l->session = get_number(call, "session");
+	tally_call_free(call);
+	return err;
+}
+
+/* Request the lock. Repeating a queued request retains its place in line. */
+static int lease_request(struct tally_lease *l, const char *key, bool wait)
+{
+	struct tally_call *call =
+	    lease_call(l, "POST", "/db/api/v1/lock/acquire");
+	int err;
+
+	tally_call_arg(call, "key", key);
+	tally_call_arg(call, "wait", wait ? "true" : "false");
+	err = lease_run(l, call);
+	l->ino = get_number(call, "ino");
+	l->number = get_number(call, "fence");
+	tally_call_free(call);
+	return err;
+}
+
+/* Wait until the session's locks change, or a renewal is due. A failure only
+ * ends the wait; the renewal that follows reports a lasting one. */
+static void lease_wait(const struct tally_lease *l, uint64_t *seen)
+{
+	struct tally_call *call = lease_call(l, "GET", "/db/api/v1/lock/wait");
+
+	put_number(call, "seen", *seen);
+	put_number(call, "timeout_ms", l->ttl_ms / 3);
+	if (!lease_run(l, call))
+		*seen = get_number(call, "seen");
+	tally_call_free(call);
+}
+
+static int lease_open_fenced(struct tally_lease *l)
+{
+	struct tally_opts opts = l->client->opts;
+	char fence[3 * LEASE_NUMBER_LEN];
+
+	(void)snprintf(fence, sizeof(fence), "%" PRIu64 ":%" PRIu64 ":%" PRIu64,
+	    l->session, l->ino, l->number);
+	opts.fence = fence;
+	opts.linearizable = true; /* must see the previous holder's writes */
+	return libtally_open(&opts, &l->fenced);
+}
+
+int tally_lease_acquire(struct tally_client *client, const char *key,
+    unsigned ttl_s, unsigned flags, struct tally_lease **out)
+{
+	uint64_t seen = UINT64_MAX;
+	struct tally_errmsg reason;
+	struct tally_lease *l;
+	int err;
+
+	if (ttl_s < 1 || ttl_s > LEASE_TTL_MAX_S || flags & ~TALLY_LEASE_WAIT)
+		return tally_fail(libtally_msg(), TALLY_EINVAL,
+		    "a lease lasts 1 to %d seconds, and its only flag is "
+		    "TALLY_LEASE_WAIT",
+		    LEASE_TTL_MAX_S);
+	l = tally_new(struct tally_lease);
+	l->client = client;
+	l->ttl_ms = ttl_s * MS_PER_S;
+	err = lease_open(l);
+	while (!err && !l->number) {
+		err = lease_request(l, key, flags & TALLY_LEASE_WAIT);
+		if (!err && !l->number)
+			lease_wait(l, &seen);
+		/* This also gives a late grant its whole lease. */
+		if (!err)
+			err = tally_lease_renew(l);
+	}
+	if (!err)
+		err = lease_open_fenced(l);
+	if (!err) {
+		*out = l;
+		return 0;
+	}
+	reason = *libtally_msg();
+	(void)tally_lease_release(l);
+	*libtally_msg() = reason;
+	return err;
+}
+
+int tally_lease_renew(struct tally_lease *lease)
+{
+	return lease_send(lease, "/db/api/v1/lock/renew");
+}
+
+uint64_t tally_lease_number(const struct tally_lease *lease)
+{
+	return lease->number;
+}
+
+struct tally_client *tally_lease_client(struct tally_lease *lease)
+{
+	return lease->fenced;
+}
+
+int tally_lease_release(struct tally_lease *lease)
+{
+	int err = 0;
+
+	if (!lease)
+		return 0;
+	if (lease->session)
+		err = lease_send(lease, "/db/api/v1/lock/release");
+	tally_client_close(lease->fenced);
+	free(lease);
+	return err == TALLY_ESESSION ? 0 : err; /* already unlocked */
+}
