@@ -36,6 +36,9 @@ struct handle {
 	bool has_private_note;          /* the supervisor had no room for it */
 	void *data;                     /* private to ops */
 
+	/* The lock session that covered a buffered, unterminated line, or 0. */
+	_Atomic uint64_t line_session;
+
 	/* Protected by inode->lock. */
 	struct list link;
 	enum handle_truncation truncation;

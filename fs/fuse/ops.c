@@ -167,7 +167,13 @@ int ops_check_writer(struct ops_call *o, const struct inode *n)
 
 int ops_fence(struct ops_call *o, const struct handle *h)
 {
-	return locks_fence(o->fs->locks, &o->c, h);
+	int err = locks_fence(o->fs->locks, &o->c, h);
+
+	/* The lock may have been closed since it covered the start of a line.
+	 */
+	if (!err && h && h->line_session)
+		locks_fence_earlier(o->fs->locks, &o->c, h->line_session);
+	return err;
 }
 
 void ops_fence_close(struct ops_call *o, const struct handle *h)

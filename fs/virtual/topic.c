@@ -264,6 +264,7 @@ static int topic_write(
 	}
 	f->writer = w->owner;
 	h->note->unstored = line_began(&f->line);
+	h->line_session = h->note->unstored ? c->fence.session : 0;
 	(void)pthread_mutex_unlock(&f->lock);
 	tally_buf_fini(&before);
 	return err;
@@ -281,6 +282,7 @@ static int end_line(
 	if (line_began(&f->line) && (!owner || *owner == f->writer)) {
 		err = publish_lines(fs, c, h, tally_bytes_str("\n"));
 		h->note->unstored = false;
+		h->line_session = 0;
 	}
 	(void)pthread_mutex_unlock(&f->lock);
 	return err;

@@ -116,6 +116,29 @@ def test_pending_truncation_does_not_outlive_the_lost_lock(space):
     equal(stored(space, "late"), b"")
 
 
+def test_unterminated_line_does_not_outlive_the_lost_lock():
+    tally("publish", "--create", "half", "")
+    for path, line in ("ctl/bump", b"half 1"), ("events/half", b"event"):
+        for ends_line in False, True:
+            with contextlib.suppress(OSError), holding_lock():
+                fd = os.open(f"{mount}/{path}", os.O_WRONLY)
+                os.write(fd, line)
+                end_session()
+            if ends_line:
+                fails(errno.ENOLCK, os.write, fd, b"\n")
+                with contextlib.suppress(OSError):
+                    os.close(fd)
+            else:
+                fails(errno.ENOLCK, os.close, fd)
+    equal(stored("keys", "half"), None)
+    equal(get(f"{mount}/events/half"), b"")
+    with holding_lock():
+        fd = os.open(f"{mount}/ctl/bump", os.O_WRONLY)
+        os.write(fd, b"half 1")
+    os.close(fd)
+    equal(stored("keys", "half"), b"1")
+
+
 def test_fcntl_owner_must_release_all_lost_ranges():
     with opened(f"{mount}/keys/ranges", os.O_RDWR | os.O_CREAT) as fd:
         for start in 0, 20:
