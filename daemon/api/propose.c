@@ -115,6 +115,16 @@ static int fail_quota(struct request *r, const struct cmd_result *result)
 	    result->usage, result->limit, quotas[q].name);
 }
 
+static int fail_newline(struct request *r, const struct cmd_result *result)
+{
+	return request_fail(r, TALLY_ECOMPARE,
+	    "compare failed: the values differ only by a trailing newline, "
+	    "which %s",
+	    result->number == CMD_NEWLINE_STORED
+		? "the stored value has (echo adds one; printf does not)"
+		: "the expected value has");
+}
+
 static int fail(struct request *r, int err)
 {
 	const char *text = refusal_text(r, err);
@@ -142,6 +152,8 @@ static void answer(struct write *w, int err)
 		request_set_revision(r, result->revision);
 	if (!err && result->err == TALLY_EQUOTA)
 		err = fail_quota(r, result);
+	else if (!err && result->err == TALLY_ECOMPARE && result->has_number)
+		err = fail_newline(r, result);
 	else if (err || result->err)
 		err = fail(r, err ? err : result->err);
 	else

@@ -127,7 +127,8 @@ static bool access_sets_expiry(const struct fsm_ctx *c, const struct cmd *op)
 		return false;
 	if (op->type == CMD_SETATTR)
 		return op->mask & CMD_M_TTL;
-	return op->type == CMD_SET && !(op->flags & CMD_F_KEEP_TTL);
+	return op->type == CMD_BUMP ||
+	       (op->type == CMD_SET && !(op->flags & CMD_F_KEEP_TTL));
 }
 
 static int access_check_modes(struct fsm_ctx *c, const struct cmd *op)

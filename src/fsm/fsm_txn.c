@@ -4,23 +4,29 @@
 
 #include "fsm/fsm_priv.h"
 
-static int txn_compare(struct fsm_ctx *c, struct cmd_txn *t, bool *out_met)
+/* *out_newline receives the enum cmd_newline of the comparison that failed. */
+static int txn_compare(
+    struct fsm_ctx *c, struct cmd_txn *t, bool *out_met, int64_t *out_newline)
 {
+	struct cmd_result one;
 	struct cmd op;
 	int err = 0;
 
+	cmd_result_init(&one);
 	*out_met = true;
 	for (uint32_t i = 0; !err && i < t->ncompare; i++) {
 		err = cmd_txn_next(&t->ops, &op);
 		if (!err && op.type != CMD_COMPARE)
 			err = TALLY_ECORRUPT;
 		if (!err && *out_met)
-			err = fsm_op(c, &op, NULL);
+			err = fsm_op(c, &op, &one);
 		if (err == TALLY_ECOMPARE) {
 			*out_met = false;
 			err = 0;
 		}
 	}
+	*out_newline = one.number;
+	cmd_result_fini(&one);
 	return err;
 }
 
@@ -48,9 +54,11 @@ static int txn_branch(struct fsm_ctx *c, struct cmd_txn *t, uint32_t skip,
 			r->limit = one.limit;
 			r->limited = one.limited;
 		}
-		/* A failed read does not abort the transaction. */
+		/* A read that finds no value does not abort the transaction,
+		 * but one that is refused does. */
 		if (op.type == CMD_GET && !fsm_is_local(err) &&
-		    err != TALLY_ETOOBIG)
+		    err != TALLY_ETOOBIG && err != TALLY_EACCES &&
+		    err != TALLY_EPERM)
 			err = 0;
 		cmd_result_encode(&one, &r->data);
 		cmd_result_fini(&one);
@@ -64,13 +72,17 @@ int fsm_op_txn(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	struct fsm_ctx before = *c;
 	struct cmd_txn t;
+	int64_t newline;
 	bool met;
 	int err = cmd_txn_decode(op->value, &t);
 
 	if (!err)
-		err = txn_compare(c, &t, &met);
-	if (!err && !met && !(op->flags & CMD_F_HAS_ELSE))
+		err = txn_compare(c, &t, &met, &newline);
+	if (!err && !met && !(op->flags & CMD_F_HAS_ELSE)) {
+		r->number = newline;
+		r->has_number = newline != 0;
 		err = TALLY_ECOMPARE;
+	}
 	if (err)
 		return err;
 	err = store_savepoint(c->txn);

@@ -6,6 +6,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <sodium.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -42,15 +43,57 @@ static int value_target(
 	return err;
 }
 
-static int value_load(
-    struct fsm_ctx *c, const struct cmd *op, struct fsm_entry *cur)
+/* Report whether op expects the concatenation of value and suffix. */
+static bool value_is_expected(
+    const struct cmd *op, struct tally_bytes value, const char *suffix)
+{
+	const size_t len = strlen(suffix);
+	crypto_generichash_state state;
+	uint8_t hash[CMD_HASH_LEN];
+
+	if (op->flags & CMD_F_OLD_VALUE)
+		return op->old.len == value.len + len &&
+		       tally_bytes_starts(op->old, value) &&
+		       (!len ||
+			   memcmp(op->old.p + value.len, suffix, len) == 0);
+	if (!(op->flags & CMD_F_OLD_HASH))
+		return false;
+	(void)crypto_generichash_init(&state, NULL, 0, sizeof(hash));
+	(void)crypto_generichash_update(&state, value.p, value.len);
+	(void)crypto_generichash_update(&state, (const uint8_t *)suffix, len);
+	(void)crypto_generichash_final(&state, hash, sizeof(hash));
+	return tally_bytes_eq(op->old, tally_bytes(hash, sizeof(hash)));
+}
+
+/* Like fsm_check_old, but report in r, which may be NULL, if the value differs
+ * only by the final newline that echo(1) writes and $(...) removes. */
+static int value_check_old(
+    const struct cmd *op, const struct fsm_entry *cur, struct cmd_result *r)
+{
+	int err = fsm_check_old(op, cur);
+	struct tally_bytes v;
+
+	if (err != TALLY_ECOMPARE || !r)
+		return err;
+	v = cur->e.value;
+	if (v.len && v.p[v.len - 1] == '\n' &&
+	    value_is_expected(op, tally_bytes(v.p, v.len - 1), ""))
+		r->number = CMD_NEWLINE_STORED;
+	else if (value_is_expected(op, v, "\n"))
+		r->number = CMD_NEWLINE_EXPECTED;
+	r->has_number = r->number != 0;
+	return err;
+}
+
+static int value_load(struct fsm_ctx *c, const struct cmd *op,
+    struct fsm_entry *cur, struct cmd_result *r)
 {
 	int err = fsm_load(c, op->key, cur);
 
 	if (!err && op->ino && !cur->exists)
 		err = TALLY_ENOTFOUND;
 	if (!err)
-		err = fsm_check_old(op, cur);
+		err = value_check_old(op, cur, r);
 	return err ? err : value_target(c, op, cur);
 }
 
@@ -92,7 +135,7 @@ static int value_store(struct fsm_ctx *c, const struct cmd *op,
 int fsm_op_set(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	struct fsm_entry cur;
-	int err = value_load(c, op, &cur);
+	int err = value_load(c, op, &cur, r);
 
 	if (err)
 		return err;
@@ -109,7 +152,7 @@ int fsm_op_delete(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	if (!err)
 		err = fsm_load(c, op->key, &cur);
 	if (!err)
-		err = fsm_check_old(op, &cur);
+		err = value_check_old(op, &cur, r);
 	if (err)
 		return err;
 	if (!cur.exists) {
@@ -155,7 +198,7 @@ int fsm_op_bump(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	struct fsm_entry cur;
 	int64_t value = 0;
 	char text[24];
-	int err = value_load(c, op, &cur);
+	int err = value_load(c, op, &cur, r);
 
 	if (!err && cur.exists)
 		err = value_parse(cur.e.value, &value);
@@ -168,7 +211,7 @@ int fsm_op_bump(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	(void)snprintf(text, sizeof(text), "%" PRId64, value);
 	r->number = value;
 	r->has_number = true;
-	return value_store(c, op, &cur, tally_bytes_str(text), true, r);
+	return value_store(c, op, &cur, tally_bytes_str(text), !op->ttl_ms, r);
 }
 
 /* Build the result of applying APPEND, WRITE_AT or TRUNCATE to old. */
@@ -199,7 +242,7 @@ int fsm_op_write(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	struct tally_bytes old;
 	struct fsm_entry cur;
 	uint64_t size;
-	int err = value_load(c, op, &cur);
+	int err = value_load(c, op, &cur, r);
 
 	if (err)
 		return err;
@@ -246,13 +289,12 @@ int fsm_op_compare(
 	struct fsm_entry cur;
 	int err = fsm_load(c, op->key, &cur);
 
-	(void)r;
 	if (err)
 		return err;
 	if (op->flags & CMD_F_MISSING)
 		return cur.exists ? TALLY_ECOMPARE : 0;
 	if ((op->flags & CMD_F_MUST_EXIST) && !cur.exists)
 		return TALLY_ECOMPARE;
-	err = fsm_check_old(op, &cur);
+	err = value_check_old(op, &cur, r);
 	return err == TALLY_ENOKEY ? TALLY_ECOMPARE : err;
 }

@@ -247,6 +247,10 @@ int cmd_txn_next(struct tally_reader *ops, struct cmd *out);
 /* Validate a whole transaction. Returns 0, TALLY_EVERSION or TALLY_ECORRUPT. */
 int cmd_txn_check(struct tally_bytes in);
 
+/* cmd_result.number with TALLY_ECOMPARE: the values are equal except that this
+ * one has an additional final newline. */
+enum cmd_newline { CMD_NEWLINE_STORED = 1, CMD_NEWLINE_EXPECTED = 2 };
+
 /* The outcome of a command. */
 struct cmd_result {
 	int err;           /* 0 or a TALLY_E code */

@@ -327,7 +327,7 @@ static int model_bump(struct model *m, const struct cmd *op,
 	r->has_number = true;
 	r->number = sum < 0 ? 0 : sum;
 	(void)snprintf(text, sizeof(text), "%" PRId64, r->number);
-	return model_put_value(m, op, n, text, strlen(text), true, r);
+	return model_put_value(m, op, n, text, strlen(text), !op->ttl_ms, r);
 }
 
 static int model_edit(struct model *m, const struct cmd *op,
@@ -875,8 +875,10 @@ static int model_access(struct model *m, const struct cmd *op)
 	    !model_allows(m, n, 4))
 		return TALLY_EACCES;
 	/* A time to live removes the entry later. */
-	if (op->type == CMD_SET && op->ttl_ms &&
-	    !(op->flags & CMD_F_KEEP_TTL) && !model_allows(m, dir, 2))
+	if (op->ttl_ms &&
+	    (op->type == CMD_BUMP ||
+		(op->type == CMD_SET && !(op->flags & CMD_F_KEEP_TTL))) &&
+	    !model_allows(m, dir, 2))
 		return TALLY_EACCES;
 	return model_allows(m, deletes ? dir : n, 2) ? 0 : TALLY_EACCES;
 }
