@@ -223,6 +223,7 @@ libcli_a_SOURCES = \
 	src/cli/dump_reader.c \
 	src/cli/dump_reader.h \
 	src/cli/export.c \
+	src/cli/file.c \
 	src/cli/help.c \
 	src/cli/history.c \
 	src/cli/import.c \
@@ -232,6 +233,7 @@ libcli_a_SOURCES = \
 	src/cli/lock.c \
 	src/cli/loginfo.c \
 	src/cli/member.c \
+	src/cli/metrics.c \
 	src/cli/node.c \
 	src/cli/print.c \
 	src/cli/recover.c \

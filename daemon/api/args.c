@@ -53,6 +53,18 @@ bool args_parse_u64(struct tally_bytes text, unsigned base, uint64_t *out)
 	return text.len > 0;
 }
 
+bool args_parse_seconds(struct tally_bytes text, uint64_t *out)
+{
+	static const uint64_t seconds[] = {1, 60, 3600, 86400};
+	const int unit = text.len ? op_choice("s|m|h|d",
+					tally_bytes(text.p + text.len - 1, 1))
+				  : -1;
+
+	text.len -= unit >= 0;
+	return args_parse_u64(text, 10, out) &&
+	       (unit < 0 || !__builtin_mul_overflow(*out, seconds[unit], out));
+}
+
 bool args_parse_i64(struct tally_bytes text, int64_t *out)
 {
 	const bool is_negative = text.len && *text.p == '-';
@@ -151,8 +163,14 @@ static int set_number(struct decoder *d, struct slot s, struct tally_bytes text)
 		*(uint32_t *)slot_value(s) = (uint32_t)n;
 		return 0;
 	}
-	if (!args_parse_u64(text, 10, slot_value(s)))
+	if (s.arg->flags & ARG_SECONDS) {
+		if (!args_parse_seconds(text, slot_value(s)))
+			return must_be(d, s,
+			    "a non-negative number of seconds, or a duration "
+			    "such as \"15m\" or \"30d\"");
+	} else if (!args_parse_u64(text, 10, slot_value(s))) {
 		return must_be(d, s, "a non-negative 64-bit integer");
+	}
 	return check_bounds(d, s, *(uint64_t *)slot_value(s), "");
 }
 

@@ -14,6 +14,8 @@ enum {
 	LEASE_DEFAULT_S = 15,
 	WAITERS_MAX = 4096, /* concurrent lock/wait requests */
 	WAIT_MAX_MS = 30000,
+	LIST_DEFAULT = 1000,
+	LIST_MAX = 10000,
 };
 
 /* Return the identity that owns the client's sessions. It is that of the
@@ -266,6 +268,99 @@ int handle_lock_show(struct request *r, const struct lock_show_args *a)
 	if (!err)
 		err = query_locks(t, LOCK_POSIX, attr.ino, on_file_lock, r);
 	return reply_locks(r, err);
+}
+
+struct lock_listing {
+	struct request *request;
+	struct tally_bytes holder; /* of the session being listed */
+	uint64_t skip;
+	uint64_t left;
+};
+
+/* Find the path of an inode in the tenant's namespaces, and make that the
+ * namespace of r->view. *out_space is NULL if the file has been deleted. */
+static int find_locked_file(struct request *r, uint64_t ino,
+    uint8_t buf[TALLY_PATH_MAX], struct tally_bytes *out_path,
+    const char **out_space)
+{
+	static const char *const names[] = {[TALLY_SPACE_KEYS] = "keys",
+	    [TALLY_SPACE_CACHE] = "cache",
+	    [TALLY_SPACE_BLOBS] = "blobs"};
+	struct view *v = &r->view;
+
+	*out_path = tally_bytes(NULL, 0);
+	*out_space = NULL;
+	for (enum tally_space s = TALLY_SPACE_KEYS; s <= TALLY_SPACE_BLOBS;
+	     s++) {
+		int err;
+
+		v->scope.space = s;
+		err = query_resolve(v->txn, &v->scope, ino, buf, out_path);
+		if (err == TALLY_ESTALE)
+			continue;
+		*out_space = names[s];
+		return err;
+	}
+	return 0;
+}
+
+/* A client sees the locks of the files whose names it could list. */
+static int on_listed_lock(
+    enum lock_kind kind, uint64_t ino, const struct lock_entry *e, void *arg)
+{
+	struct lock_listing *l = arg;
+	struct request *r = l->request;
+	uint8_t buf[TALLY_PATH_MAX];
+	struct tally_bytes path;
+	const char *space;
+	int err = find_locked_file(r, ino, buf, &path, &space);
+
+	if (!err && space)
+		err = request_access(r,
+		    tally_bytes(path.p, tally_path_parent(path)), QUERY_READ);
+	if (err || !tally_bytes_starts(path, r->args.path) ||
+	    !tally_bytes_starts(path, r->client.caller.prefix))
+		return err == TALLY_EACCES ? 0 : err;
+	if (l->skip) {
+		l->skip--;
+		return 0;
+	}
+	if (!l->left--)
+		return TALLY_EINTR;
+	put_lock(&r->out, kind, e);
+	json_add(&r->out, "holder", l->holder);
+	if (space) {
+		json_add(&r->out, "space", tally_bytes_str(space));
+		json_add(&r->out, "key", path);
+	}
+	tally_buf_printf(&r->out, ",\"ino\":\"%" PRIu64 "\"}", ino);
+	return r->out.err;
+}
+
+static int on_listed_session(const struct lock_session *s, void *arg)
+{
+	struct lock_listing *l = arg;
+	const struct view *v = &l->request->view;
+
+	if (!s->held || s->tenant != v->scope.tenant)
+		return 0;
+	l->holder = s->name;
+	return query_session_locks(v->txn, s->id, on_listed_lock, l);
+}
+
+int handle_lock_list(struct request *r, const struct lock_list_args *a)
+{
+	struct lock_listing l = {.request = r,
+	    .skip = a->offset,
+	    .left = page_size(a->limit, LIST_DEFAULT, LIST_MAX)};
+	int err;
+
+	tally_buf_str(&r->out, "{\"locks\":[");
+	err = query_sessions(r->view.txn, on_listed_session, &l);
+	if (err && err != TALLY_EINTR)
+		return err;
+	tally_buf_printf(&r->out, "],\"more\":%s}", err ? "true" : "false");
+	return reply_json(r);
 }
 
 static int test_range(struct request *r, const struct fs_lock_args *a)

@@ -152,9 +152,10 @@ static int change_ttl(struct request *r, const struct cmd *xattr)
 
 	if (!(xattr->flags & CMD_F_REMOVE) &&
 	    (xattr->value.len > TTL_DIGITS_MAX ||
-		!args_parse_u64(xattr->value, 10, &ttl_s)))
+		!args_parse_seconds(xattr->value, &ttl_s)))
 		return request_fail(r, TALLY_EINVAL,
-		    COMPUTED_PREFIX "ttl must be a number of seconds");
+		    COMPUTED_PREFIX "ttl must be a number of seconds, or a "
+				    "duration such as 30d");
 	if (xattr->flags & (CMD_F_CREATE_ONLY | CMD_F_REPLACE_ONLY))
 		return request_reject(r,
 		    xattr->flags & CMD_F_CREATE_ONLY ? "create" : "replace",

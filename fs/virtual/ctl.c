@@ -292,14 +292,21 @@ static int ctl_run(struct fs *fs, struct caller *c, struct ctl_session *s,
 		return 0;
 	c->msg.text[0] = '\0';
 	tally_buf_init(&response, REMOTE_ANSWER_MAX);
-	err = ctl_command_run(fs, c, s->op, line, &response);
+	if (s->op->returns_secret && !s->readable)
+		err = tally_fail(&c->msg, TALLY_EINVAL,
+		    "the response is a secret that can be read only from the "
+		    "same descriptor; open the file with `exec 3<>%s`",
+		    s->op->ctl);
+	else
+		err = ctl_command_run(fs, c, s->op, line, &response);
 	if (!err) /* make the change visible before write(2) returns */
 		(void)attr_cache_catch_up(fs, c);
 	ctl_one_line(&response);
 	if (response.err || (err && (!response.len || *response.p != '{')))
 		ctl_put_error(c, err ? err : response.err, &response);
 	ctl_queue_response(s, &response);
-	ctl_record(fs, c->uid, s->op, &response);
+	if (err || !s->op->returns_secret)
+		ctl_record(fs, c->uid, s->op, &response);
 	if (err)
 		ctl_note(fs, c, s->op->ctl, NULL, err);
 	tally_buf_fini(&response);

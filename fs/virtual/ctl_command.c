@@ -193,10 +193,17 @@ void ctl_command_usage(const struct op *op, struct tally_buf *out)
 		    "backup is verified, or at once with \"async\":true. "
 		    "Interrupting the write does not stop the backup.",
 		    out);
-	tally_buf_printf(out,
-	    "\nRead responses from the descriptor that you wrote to. Your last "
-	    "%d follow.\n",
-	    CTL_HISTORY);
+	if (op->returns_secret)
+		tally_buf_printf(out,
+		    "\nThe response can be read only from the descriptor that "
+		    "you wrote to:\n  exec 3<>%s; echo ... >&3; cat <&3; exec "
+		    "3>&-\n",
+		    op->ctl);
+	else
+		tally_buf_printf(out,
+		    "\nRead responses from the descriptor that you wrote to. "
+		    "Your last %d follow.\n",
+		    CTL_HISTORY);
 	call_fini(&call);
 }
 

@@ -248,6 +248,16 @@ static int blob_stream(
 	return err;
 }
 
+/* Close the output of a download that ended with err, and report the result. */
+static int get_finish(struct cli *c, struct blob_out *o, int err)
+{
+	err = out_close(o, err);
+	if (!err)
+		return CLI_DONE;
+	return cli_fail(c, o->sys && o->path ? o->path : c->args[0], err,
+	    o->sys ? strerror(o->sys) : c->response.error.text);
+}
+
 int cli_blob_get(struct cli *c)
 {
 	struct blob_out o = {.path = c->n_args > 1 ? c->args[1] : NULL};
@@ -261,11 +271,26 @@ int cli_blob_get(struct cli *c)
 	err = call_encode(&c->call, &request, &c->response.error);
 	if (!err)
 		err = blob_stream(c, &request, &o);
-	err = out_close(&o, err);
+	return get_finish(c, &o, err);
+}
+
+int cli_backup_download(struct cli *c)
+{
+	struct blob_out o = {.path = c->n_args > 1 ? c->args[1] : NULL};
+	struct tally_request request = {.deadline_ms = blob_deadline_ms(c)};
+	int err;
+
+	if (o.path && strcmp(o.path, "-") == 0)
+		o.path = NULL;
+	if (!o.path && isatty(STDOUT_FILENO))
+		return cli_misuse(c, c->args[0],
+		    "a backup is binary; give a FILE or redirect the output");
+	(void)umask(077); /* a backup has the data of every user */
+	call_put_text(&c->call, "id", c->args[0]);
+	err = call_encode(&c->call, &request, &c->response.error);
 	if (!err)
-		return CLI_DONE;
-	return cli_fail(c, o.sys && o.path ? o.path : c->args[0], err,
-	    o.sys ? strerror(o.sys) : c->response.error.text);
+		err = tally_stream(c->t, &request, on_part, &o, &c->response);
+	return get_finish(c, &o, err);
 }
 
 /* --- verify */

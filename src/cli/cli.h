@@ -49,6 +49,7 @@ enum cli_opt_id {
 	CLI_FROM,
 	CLI_FROM_FILE, /* also spelled --from */
 	CLI_PREFIX,
+	CLI_SPACE,
 	CLI_KEY_FILE,
 	CLI_PASSPHRASE_FILE,
 	CLI_DATA_DIR,
@@ -300,11 +301,13 @@ void cli_print_node(const cJSON *json);
 void cli_print_reload(const cJSON *json);
 void cli_print_secret(const cJSON *json);
 
+int cli_append(struct cli *c);
 int cli_archive_cat(struct cli *c);
 int cli_archive_list(struct cli *c);
 int cli_archive_status(struct cli *c);
 int cli_archive_verify(struct cli *c);
 int cli_audit_verify(struct cli *c);
+int cli_backup_download(struct cli *c);
 int cli_backup_drill(struct cli *c);
 int cli_backup_verify(struct cli *c);
 int cli_backup_diff(struct cli *c);
@@ -312,10 +315,14 @@ int cli_backup_new(struct cli *c);
 int cli_blob_get(struct cli *c);
 int cli_blob_put(struct cli *c);
 int cli_blob_verify(struct cli *c);
+int cli_chmod(struct cli *c);
+int cli_chown(struct cli *c);
 int cli_config(struct cli *c);
 int cli_doctor(struct cli *c);
 int cli_dump(struct cli *c);
+int cli_events(struct cli *c);
 int cli_export(struct cli *c);
+int cli_file(struct cli *c);
 int cli_get(struct cli *c);
 int cli_health(struct cli *c);
 int cli_history(struct cli *c);
@@ -323,13 +330,19 @@ int cli_import(struct cli *c);
 int cli_limits(struct cli *c);
 int cli_load(struct cli *c);
 int cli_lock(struct cli *c);
+int cli_locks(struct cli *c);
 int cli_loginfo(struct cli *c);
 int cli_ls(struct cli *c);
 int cli_member_change(struct cli *c);
+int cli_metrics(struct cli *c);
 int cli_node_status(struct cli *c);
 int cli_ping(struct cli *c);
+int cli_readlink(struct cli *c);
 int cli_recover(struct cli *c);
 int cli_restore(struct cli *c);
+int cli_topics(struct cli *c);
+int cli_ttl(struct cli *c);
 int cli_watch(struct cli *c);
+int cli_xattr_get(struct cli *c);
 
 #endif

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The ls commands. */
+/* The commands that list keys, topics and locks, a page at a time. */
 #include <config.h>
 
 #include "cli/cli.h"
@@ -184,4 +184,99 @@ int cli_ls(struct cli *c)
 	}
 	call_put(&c->call, all ? "prefix" : "path", prefix);
 	return list_run(&l);
+}
+
+/* --- topics and locks */
+
+/* Print each element of the array in the last response, or with --json the
+ * whole page. print also advances l->after. */
+static int print_page(struct list_state *l, const char *array,
+    void (*print)(struct list_state *l, const cJSON *item), bool *out_more)
+{
+	const cJSON *item, *page = cli_json(l->c);
+	const cJSON *items = cJSON_GetObjectItem(page, array);
+
+	if (!cJSON_IsArray(items))
+		return list_invalid(l);
+	cJSON_ArrayForEach(item, items)
+	{
+		tally_buf_reset(&l->after);
+		print(l, item);
+		l->left -= l->left > 0;
+	}
+	*out_more = items->child && l->left > 0 &&
+		    cJSON_IsTrue(cJSON_GetObjectItem(page, "more"));
+	return l->c->given[CLI_JSON] ? cli_print_response(l->c) : CLI_DONE;
+}
+
+/* Print the untrusted member of this name, or "-". */
+static void print_member(const cJSON *item, const char *name)
+{
+	struct tally_buf text;
+
+	tally_buf_init(&text, SIZE_MAX);
+	if (!cli_json_member(item, name, &text) || !text.len)
+		tally_buf_u8(&text, '-');
+	cli_print_name(tally_buf_bytes(&text));
+	tally_buf_fini(&text);
+}
+
+static void print_topic(struct list_state *l, const cJSON *topic)
+{
+	(void)cli_json_member(topic, "topic", &l->after);
+	if (l->c->given[CLI_JSON])
+		return;
+	(void)printf("%8s %10s  %s  ", cli_field(topic, "events"),
+	    cli_field(topic, "bytes"), cli_field(topic, "emitted_at"));
+	print_member(topic, "topic");
+	(void)putchar('\n');
+}
+
+static int on_topics_page(struct list_state *l, bool *out_more)
+{
+	return print_page(l, "topics", print_topic, out_more);
+}
+
+int cli_topics(struct cli *c)
+{
+	return list_run(&(struct list_state){
+	    .c = c, .left = UINT64_MAX, .on_page = on_topics_page});
+}
+
+static void print_lock(struct list_state *l, const cJSON *lock)
+{
+	if (l->c->given[CLI_JSON])
+		return;
+	(void)printf("%-7s  %-9s  ",
+	    cJSON_IsTrue(cJSON_GetObjectItem(lock, "granted")) ? "held"
+							       : "waiting",
+	    cli_field(lock, "type"));
+	if (cJSON_HasObjectItem(lock, "start"))
+		(void)printf("%s-%s  ", cli_field(lock, "start"),
+		    cli_field(lock, "end"));
+	else
+		(void)printf("all  ");
+	print_member(lock, "holder");
+	(void)printf("  %s  ", cli_field(lock, "pid"));
+	if (cJSON_HasObjectItem(lock, "space")) {
+		(void)printf("%s/", cli_field(lock, "space"));
+		print_member(lock, "key");
+	} else {
+		(void)printf("(deleted)");
+	}
+	(void)putchar('\n');
+}
+
+static int on_locks_page(struct list_state *l, bool *out_more)
+{
+	int status = print_page(l, "locks", print_lock, out_more);
+
+	call_put_number(&l->c->call, "offset", UINT64_MAX - l->left);
+	return status;
+}
+
+int cli_locks(struct cli *c)
+{
+	return list_run(&(struct list_state){
+	    .c = c, .left = UINT64_MAX, .on_page = on_locks_page});
 }

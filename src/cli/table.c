@@ -26,6 +26,7 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_FROM] = {CLI_NUMBER, 0, "from", "N", "start after this revision or sequence number"},
     [CLI_FROM_FILE] = {CLI_FILE, 0, "from", "SOURCE", "a backup ID, file, directory, s3:// URL, or - for standard input"},
     [CLI_PREFIX] = {CLI_TEXT, 0, "prefix", "PREFIX", "only the keys and blobs that start with PREFIX"},
+    [CLI_SPACE] = {CLI_TEXT, 0, "space", "NAME", "the namespace: keys (default), cache or blobs"},
     [CLI_KEY_FILE] = {CLI_FILE, 0, "key-file", "FILE", "the encryption key"},
     [CLI_PASSPHRASE_FILE] = {CLI_FILE, 0, "passphrase-file", "FILE", "the encryption passphrase"},
     [CLI_DATA_DIR] = {CLI_FILE, 'D', "data-dir", "DIR", "the data directory"},
@@ -106,6 +107,9 @@ static int run_clear(struct cli *c)
 		.operands = "DIR|TAR [PREFIX]", .min_args = 1, .max_args = 2,  \
 		.complete = "fk", .run = cli_export                            \
 	}
+#define ON_FILE(op_, name_) .op = op_, .name = name_, .opts = CLI_BIT(CLI_SPACE)
+#define CHANGE_FILE(op_, name_)                                                \
+	ON_FILE(op_, name_), .print = print_nothing, .run = cli_file
 #define FOLLOW (CLI_BIT(CLI_FROM) | CLI_BIT(CLI_LIMIT))
 #define DATA_DIR CLI_BIT(CLI_DATA_DIR)
 #define ARCHIVE(name_, run_)                                                   \
@@ -130,7 +134,45 @@ static const struct cli_cmd table_overrides[] = {
         .complete = "k", .run = cli_watch,
         .details = "Prints the revision, operation and key of each change "
             "until interrupted. Reconnects without losing changes."},
+
+    {ON_FILE("fs_stat", "stat"), .run = cli_file},
+    {ON_FILE("fs_read", "readlink"), .require = "path", .run = cli_readlink,
+        .details = "Fails if the entry is of another type.",
+        .help = "print the target of a symbolic link"},
+    {ON_FILE("fs_write", "append"), .require = "data", .print = print_nothing,
+        .omit = "mode|offset|excl|ino_seed|setattr|atime_ns|mtime_ns|ttl",
+        .run = cli_append,
+        .help = "append to a value atomically, creating it if necessary"},
+    {CHANGE_FILE("fs_truncate", "truncate")},
+    {CHANGE_FILE("fs_mkdir", "mkdir")},
+    {CHANGE_FILE("fs_mknod", "mknod")},
+    {CHANGE_FILE("fs_rmdir", "rmdir")},
+    {CHANGE_FILE("fs_rename", "mv"), .omit = "to_at|from_parent"},
+    {CHANGE_FILE("fs_symlink", "symlink")},
+    {ON_FILE("fs_setattr", "ttl"), .operands = "PATH [DURATION|never]",
+        .min_args = 1, .max_args = 2, .complete = "k", .print = print_nothing,
+        .run = cli_ttl, .help = "show or change the time until an entry expires"},
+    {ON_FILE("fs_setattr", "chmod"), .operands = "MODE PATH", .min_args = 2,
+        .max_args = 2, .print = print_nothing, .run = cli_chmod,
+        .help = "set the permission bits of an entry, in octal"},
+    {ON_FILE("fs_setattr", "chown"), .operands = "[UID][:GID] PATH",
+        .min_args = 2, .max_args = 2, .print = print_nothing, .run = cli_chown,
+        .help = "set the owner or group of an entry, by number"},
+    {ON_FILE("fs_xattr_get", "xattr get"), .require = "path",
+        .run = cli_xattr_get},
+    {CHANGE_FILE("fs_xattr_set", "xattr set"), .require = "value"},
+    {CHANGE_FILE("fs_xattr_delete", "xattr delete")},
+
     {.op = "publish", .print = print_nothing},
+    {.op = "events", .name = "topics", .operands = "", .run = cli_topics,
+        .help = "list the topics"},
+    {.op = "events", .name = "events", .operands = "TOPIC", .min_args = 1,
+        .max_args = 1, .opts = FOLLOW, .run = cli_events,
+        .help = "print the retained events of a topic"},
+    {.op = "lock_list", .omit = "offset|limit", .complete = "k",
+        .run = cli_locks,
+        .details = "Prints the state, type, byte range, holder, process ID "
+            "and path of each."},
     {.op = "subscribe", .operands = "TOPIC", .min_args = 1, .max_args = 1,
         .opts = FOLLOW, .run = cli_watch,
         .details = "Prints one event per line until interrupted. --from 0 "
@@ -174,6 +216,11 @@ static const struct cli_cmd table_overrides[] = {
     {.op = "backup_show", .complete = "b", .print = cli_print_manifest},
     {.op = "backup_verify", .complete = "b", .print = print_ok,
         .run = cli_backup_verify},
+    {.op = "backup_data", .name = "backup download", .operands = "ID [FILE]",
+        .min_args = 1, .max_args = 2, .complete = "bf",
+        .run = cli_backup_download,
+        .details = "Writes to standard output, or replaces FILE once the "
+            "whole backup has arrived."},
     {.op = "backup_drill", .omit = "wait", .complete = "b",
         .run = cli_backup_drill},
     {.op = "backup_diff", .omit = "blobs|after|limit", .complete = "bb",
@@ -228,6 +275,12 @@ static const struct cli_cmd table_overrides[] = {
         .help = "show the configuration, or change a setting",
         .details = "Secrets are masked. A change applies to this node until "
             "the next reload."},
+    {.op = "metrics", .name = "metrics",
+        .operands = "[json | rates | history [WINDOW] | ops [CATEGORY]]",
+        .max_args = 2, .run = cli_metrics,
+        .help = "print this node's metrics, rates or history",
+        .details = "Without an operand, prints all metrics in the text format "
+            "of Prometheus."},
     {.op = "reload", .print = cli_print_reload},
     {.op = "scrub", .run = cli_job},
     {.op = "compact", .run = cli_job},

@@ -1,14 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The watch and subscribe commands. */
+/* The watch, subscribe and events commands. */
 #include <config.h>
 
 #include "cli/cli.h"
 
+#include <stdlib.h>
 #include <string.h>
 
+#include "wire/json.h"
 #include "wire/path.h"
 
-enum { WATCH_EVENT_MAX = 16 << 20 };
+enum { WATCH_EVENT_MAX = 16 << 20, WATCH_PAGE = 1000 };
 
 struct watch_state {
 	struct cli *c;
@@ -136,4 +138,58 @@ int cli_watch(struct cli *c)
 	return cli_fail(c, c->n_args ? what : NULL, err,
 	    *c->response.error.text ? c->response.error.text
 				    : tally_err_text(err));
+}
+
+/* Print the events in the last response, and make c->call continue after them.
+ * Returns true if there are more. The text of each event is passed on as it is,
+ * because cJSON would round its numbers. */
+static bool events_print_page(struct watch_state *w)
+{
+	static const char array[] = "\"events\":[";
+	struct tally_bytes rest = tally_buf_bytes(&w->c->response.body);
+	const uint8_t *at = memmem(rest.p, rest.len, array, strlen(array));
+
+	if (!at)
+		return false;
+	at += strlen(array);
+	rest = tally_bytes(at, rest.len - (size_t)(at - rest.p));
+	while (w->left && rest.len && *rest.p == '{') {
+		struct tally_line line = {.text = rest};
+		cJSON *event;
+
+		if (!tally_json_take(&rest, NULL))
+			return false;
+		line.text.len -= rest.len;
+		event = cJSON_ParseWithLength(
+		    (const char *)line.text.p, line.text.len);
+		watch_print_event(w, &line, event);
+		cJSON_Delete(event);
+		w->left--;
+		at = memmem(line.text.p, line.text.len,
+		    "\"sequence\":", strlen("\"sequence\":"));
+		if (at)
+			call_put_number(&w->c->call, "from",
+			    strtoull(
+				strchr((const char *)at, ':') + 1, NULL, 10));
+		if (rest.len && *rest.p == ',')
+			rest = tally_bytes(rest.p + 1, rest.len - 1);
+	}
+	return w->left &&
+	       tally_bytes_starts(rest, tally_bytes_str("],\"more\":true"));
+}
+
+int cli_events(struct cli *c)
+{
+	struct watch_state w = {.c = c,
+	    .left = c->given[CLI_LIMIT] ? c->number[CLI_LIMIT] : UINT64_MAX};
+	int status;
+
+	call_put_text(&c->call, "topic", c->args[0]);
+	call_put_number(&c->call, "limit", WATCH_PAGE);
+	if (c->given[CLI_FROM])
+		call_put_number(&c->call, "from", c->number[CLI_FROM]);
+	do
+		status = cli_send(c, NULL);
+	while (!status && events_print_page(&w));
+	return status;
 }

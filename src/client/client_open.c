@@ -15,19 +15,27 @@
 #include "base/mem.h"
 #include "wire/path.h"
 
-/* Return the default socket path for this user. The caller frees it. */
+#define SYSTEM_SOCKET "/run/tally/tally.sock"
+
+static bool open_is_absent(const char *path)
+{
+	return access(path, F_OK) != 0 && errno == ENOENT;
+}
+
+/* Return the socket of the user's own daemon, or that of the system's if only
+ * the latter exists. The caller frees it. */
 static char *open_default_source(void)
 {
 	const char *dir = getenv("XDG_RUNTIME_DIR");
-	struct tally_buf b;
-	size_t len;
+	char *own;
 
 	if (geteuid() == 0 || !dir || !*dir)
-		return tally_strdup("/run/tally/tally.sock");
-	tally_buf_init(&b, 65536);
-	tally_buf_printf(&b, "%s/tally/tally.sock", dir);
-	tally_buf_u8(&b, 0);
-	return (char *)tally_buf_take(&b, &len);
+		return tally_strdup(SYSTEM_SOCKET);
+	own = tally_format("%s/tally/tally.sock", dir);
+	if (!open_is_absent(own) || open_is_absent(SYSTEM_SOCKET))
+		return own;
+	free(own);
+	return tally_strdup(SYSTEM_SOCKET);
 }
 
 static int open_sources(

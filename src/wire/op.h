@@ -38,7 +38,7 @@ enum op_arg_flags {
 	ARG_ROOT_OK = 1 << 4,    /* a PATH that may be empty */
 	ARG_SECRET = 1 << 5,     /* must not appear in logs */
 	ARG_NUMBER_OK = 1 << 6,  /* a string that may be a JSON integer */
-	ARG_SECONDS = 1 << 15,   /* a U64 that clients accept as "30d" */
+	ARG_SECONDS = 1 << 15,   /* a U64 that may be written as "30d" */
 	ARG_OPERAND = ARG_REQUIRED | ARG_POSITIONAL,
 };
 
@@ -145,6 +145,7 @@ struct op {
 	/* Open to the API keys of all tenants, although it is administrative or
 	 * lacks OP_TENANT. The handler must confine them to their tenant. */
 	bool for_tenants;
+	bool returns_secret; /* clients must not retain the response */
 	const char *cli;     /* command words; NULL: none */
 	const char *ctl;     /* control file in the mount; NULL: none */
 	const char *help;    /* a lower-case phrase */

@@ -134,7 +134,8 @@ OP(bump,
     .kind = OP_WRITE, .flags = CREATES | OP_IF_MATCH, .cli = "bump",
     .ctl = "ctl/bump",
     .help = "add to a counter",
-    .details = "A missing key counts as 0. The result is never negative.",
+    .details = "A missing key counts as 0. The result is never negative. "
+        "Without ttl, an existing counter keeps its expiry time.",
     .result = "{data, revision, version}")
 
 SCHEMA(txn_compare,
@@ -150,7 +151,8 @@ SCHEMA(txn_step,
     ARG(key, PATH, ARG_REQUIRED, "the key")
     ARG(value, VALUE, ARG_NUMBER_OK,
         "set and setnx: the value; bump: the amount")
-    ARG(ttl, U64, 0, "set and setnx: seconds until the entry expires"))
+    ARG(ttl, U64, ARG_SECONDS,
+        "set, setnx and bump: seconds until the entry expires"))
 
 OP(txn,
     ARG(compare, LIST, 0, "the conditions", .schema = txn_compare_schema,
@@ -163,8 +165,9 @@ OP(txn,
     .role = OP_READWRITE, .kind = OP_WRITE,
     .flags = OP_TENANT | OP_GROWS | OP_OWNER, .cli = "txn", .ctl = "ctl/txn",
     .help = "run several operations atomically",
-    .details = "If a step fails, nothing changes. If a condition is false and "
-        "there is no else branch, fails with TALLY_ECOMPARE.",
+    .details = "If a step fails, nothing changes; a get that finds no value "
+        "is not a failure. If a condition is false and there is no else "
+        "branch, fails with TALLY_ECOMPARE.",
     .result = "{succeeded, revision, results: [{data, revision, version}]}")
 
 OP(iterate,
@@ -187,7 +190,7 @@ OP(history,
     ARG(limit, U64, 0, "page size (default 1000, capped at 10000)"),
     .routes = {V1 "history"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_LIST, .barrier = OP_BARRIER_ALL, .flags = OP_TENANT,
-    .slow = true, .cli = "history",
+    .slow = true, .cli = "history", .ctl = "ctl/history",
     .help = "list the archived versions of a key, oldest first",
     .details = "Each version has a revision, a time, an operation (put or "
         "delete) and an author. A rename is a delete and a put.",
@@ -222,7 +225,7 @@ OP(watch,
 #define TIME_ARGS \
     ARG(atime_ns, I64, 0, "access time, in nanoseconds since the epoch") \
     ARG(mtime_ns, I64, 0, "modification time, in the same unit") \
-    ARG(ttl, U64, 0, "seconds until the entry expires; 0 for never")
+    ARG(ttl, U64, ARG_SECONDS, "seconds until the entry expires; 0 for never")
 
 OP(fs_stat,
     PATH_OR_ROOT_ARG,
@@ -256,7 +259,7 @@ OP(fs_list,
 
 OP(fs_write,
     PATH_ARG
-    ARG(data, VALUE, ARG_BODY, "the bytes to write")
+    ARG(data, VALUE, ARG_POSITIONAL | ARG_BODY, "the bytes to write")
     ARG(mode, ENUM, 0, "how to write (default replace)",
         .choices = "replace|append|at")
     ARG(offset, U64, 0, "byte position for mode=at", .max = INT64_MAX)
@@ -363,7 +366,7 @@ OP(fs_xattr_get,
 
 OP(fs_xattr_set,
     XATTR_ARGS
-    ARG(value, BYTES, ARG_BODY, "the value")
+    ARG(value, BYTES, ARG_POSITIONAL | ARG_BODY, "the value")
     ARG(create, BOOL, 0, "fail if the attribute exists", .group = 1)
     ARG(replace, BOOL, 0, "fail unless the attribute exists", .group = 1),
     .routes = {V1 "fs/xattr"}, .methods = OP_POST | OP_PUT,
@@ -412,7 +415,7 @@ OP_LIKE(fs_lock_test, fs_lock,
     .result = "{locks: [LOCK]}")
 
 #define NEW_SESSION_ARGS \
-    ARG(ttl, U64, 0, \
+    ARG(ttl, U64, ARG_SECONDS, \
         "lease of the new session, 1 to 300 seconds (default 15)") \
     ARG(name, BYTES, 0, "holder name of the new session", \
         .max = LOCK_NAME_MAX)
@@ -472,6 +475,18 @@ OP(lock_show,
     .help = "list the holders of a lock and its waiters, in order",
     .result = "{ino, locks: [LOCK]}")
 
+OP(lock_list,
+    ARG(prefix, BYTES, ARG_POSITIONAL | ARG_TARGET, "key prefix")
+    ARG(offset, U64, 0, "locks to skip")
+    ARG(limit, U64, 0, "page size (default 1000, capped at 10000)"),
+    .routes = {"/v1/locks", V1 "locks"}, .methods = OP_GET, .role = OP_READONLY,
+    .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
+    .flags = OP_TENANT | OP_ANCESTORS, .cli = "locks",
+    .help = "list the tenant's lock holders and waiters",
+    .details = "Each lock also has the members ino, holder, space and key. "
+        "The last two are absent if the file has been deleted.",
+    .result = "{locks: [LOCK], more}")
+
 #undef SECTION
 #define SECTION "Blobs"
 
@@ -525,6 +540,7 @@ OP(blob_verify,
     .routes = {V1 "blob/verify"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_READ, .barrier = OP_BARRIER_ALL, .space = TALLY_SPACE_BLOBS,
     .flags = OP_TENANT, .slow = true, .cli = "blob verify",
+    .ctl = "ctl/blob/verify",
     .help = "verify and repair this node's chunks of a blob",
     .result = "{size, chunks, damaged, repaired}")
 
@@ -600,6 +616,7 @@ OP_LIKE(cache_cad, cad,
     .routes = {V1 "cache/cad"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .space = TALLY_SPACE_CACHE,
     .flags = OP_TENANT | OP_IF_MATCH, .cli = "cache cad",
+    .ctl = "ctl/cache/cad",
     .help = "compare and delete in the cache",
     .result = REVISION_RESULT)
 
@@ -654,7 +671,7 @@ OP(topic_delete,
     TOPIC_ARG,
     .routes = {V1 "events"}, .methods = OP_DELETE, .role = OP_READWRITE,
     .kind = OP_WRITE, .space = TALLY_SPACE_EVENTS,
-    .flags = OP_TENANT | OP_IF_MATCH,
+    .flags = OP_TENANT | OP_IF_MATCH, .cli = "topic delete",
     .help = "delete a topic and its events",
     .result = REVISION_RESULT)
 
@@ -671,12 +688,14 @@ OP(subscribe,
 OP_NO_ARGS(disconnect_local,
     .routes = {V1 "events/purge"}, .methods = OP_POST | OP_DELETE,
     .role = OP_READWRITE, .flags = OP_TENANT | OP_NO_PREFIX,
+    .cli = "topic disconnect-local", .ctl = "ctl/topic/disconnect-local",
     .help = "disconnect the tenant's subscribers from this node",
     .result = "{success, disconnected_sessions}")
 
 OP_NO_ARGS(disconnect_all,
     .routes = {V1 "events/shake"}, .methods = OP_POST | OP_DELETE,
     .role = OP_READWRITE, .flags = OP_TENANT | OP_NO_PREFIX,
+    .cli = "topic disconnect", .ctl = "ctl/topic/disconnect",
     .help = "disconnect the tenant's subscribers from all nodes",
     .result = "{success, disconnected_sessions}")
 
@@ -737,6 +756,7 @@ OP(key_create,
         .max = 315360000),
     .routes = {V1 "admin/api/create"}, .methods = OP_POST, .role = OP_ADMIN,
     .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS, .cli = "key create",
+    .ctl = "ctl/key/create", .returns_secret = true,
     .help = "create an API key",
     .details = "The key is shown only once.",
     .for_tenants = true,
@@ -747,6 +767,7 @@ OP(key_revoke,
         .aliases = "api_key"),
     .routes = {V1 "admin/api/delete"}, .methods = OP_POST | OP_DELETE,
     .role = OP_ADMIN, .kind = OP_WRITE, .cli = "key revoke",
+    .ctl = "ctl/key/revoke",
     .help = "revoke an API key and its aliases",
     .for_tenants = true,
     .result = REVISION_RESULT)
@@ -770,7 +791,7 @@ OP(key_show,
         .aliases = "root_api_key|alias|id"),
     .routes = {V1 "admin/insight/entity", V1 "admin/insight/entity_by_alias"},
     .methods = OP_POST, .role = OP_ADMIN, .barrier = OP_BARRIER_ALL,
-    .cli = "key show",
+    .cli = "key show", .ctl = "ctl/key/show",
     .help = "show an API key, its aliases and its tenant's usage",
     .for_tenants = true,
     .result = "{entity: {id, key_name, tenant, ..., aliases, usage}}")
@@ -841,14 +862,14 @@ OP(limits_set,
     ARG(limits, OBJECT, ARG_REQUIRED,
         "the limits to change; 0 means unlimited", .schema = quota_schema),
     .routes = {V1 "admin/limits/set"}, .methods = OP_POST, .role = OP_ADMIN,
-    .kind = OP_WRITE, .flags = OP_TENANT,
+    .kind = OP_WRITE, .flags = OP_TENANT, .ctl = "ctl/limits",
     .help = "change a tenant's limits",
     .result = REVISION_RESULT)
 
 OP(tenant_clear,
     ARG(tenant, TENANT, ARG_OPERAND, "the tenant"),
     .routes = {V1 "admin/tenant/clear"}, .methods = OP_POST, .role = OP_ADMIN,
-    .flags = OP_TENANT, .slow = true, .cli = "clear",
+    .flags = OP_TENANT, .slow = true, .cli = "clear", .ctl = "ctl/tenant/clear",
     .help = "delete a tenant's keys, cache, blobs and events",
     .details = "Its API keys and limits remain. Entries are deleted in "
         "batches; repeat the request if it is interrupted.",
@@ -942,13 +963,14 @@ OP(config_set,
     ARG(name, TEXT, ARG_OPERAND, "a setting that needs no restart")
     ARG(value, TEXT, ARG_OPERAND, "its new value"),
     .routes = {V1 "admin/config"}, .methods = OP_POST, .role = OP_ADMIN,
+    .ctl = "ctl/config",
     .help = "change a setting on this node until the next reload",
     .result = STATUS_RESULT)
 
 OP(log_level,
     ARG(level, TEXT, ARG_OPERAND, "debug, info, warn or error"),
     .routes = {V1 "admin/log-level"}, .methods = OP_POST, .role = OP_ADMIN,
-    .ctl = "ctl/log-level",
+    .ctl = "ctl/log-level", .cli = "log-level",
     .help = "change this node's log level until the next reload",
     .result = STATUS_RESULT)
 
@@ -960,7 +982,7 @@ OP(rate_limit,
         "requests per second; 0 means unlimited")
     ARG(burst, U64, ARG_POSITIONAL, "requests allowed at once"),
     .routes = {"/admin/rate-limit"}, .methods = OP_POST, .role = OP_ADMIN,
-    .ctl = "ctl/rate-limit",
+    .ctl = "ctl/rate-limit", .cli = "rate-limit",
     .help = "limit each TCP client of this node until the next reload",
     .result = STATUS_RESULT)
 

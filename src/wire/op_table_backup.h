@@ -148,6 +148,7 @@ OP(backup_drill,
     ARG(wait, BOOL, 0, "respond when the drill has finished (default true)"),
     .routes = {V1 "admin/drill"}, .methods = OP_POST, .role = OP_ADMIN,
     .flags = OP_BACKUP_GROUP, .slow = true, .cli = "backup drill",
+    .ctl = "ctl/drill",
     .help = "restore a backup into a scratch directory and verify the result",
     .result = "the status of the drill")
 

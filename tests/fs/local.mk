@@ -26,6 +26,7 @@ dist_check_SCRIPTS += \
 	tests/fs/model.sh \
 	tests/fs/noopen.sh \
 	tests/fs/options.sh \
+	tests/fs/parity.sh \
 	tests/fs/poison.sh \
 	tests/fs/programs.sh \
 	tests/fs/past.sh \

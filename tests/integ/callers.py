@@ -96,8 +96,13 @@ def test_writes_follow_modes():
     assert root.get("get?key=w/own")["data"] == "3"
     # Neither a comparison nor a read within a transaction reveals a value.
     user.post("txn", {"compare": [{"key": "w/secret", "value": "1"}]}, fails="EACCES")
-    result = user.post("txn", {"then": [{"op": "get", "key": "w/secret"}]})
-    assert result["results"][0]["code"] == "TALLY_EACCES"
+    user.post("txn", {"then": [{"op": "bump", "key": "w/own", "value": 1},
+                               {"op": "get", "key": "w/secret"}]}, fails="EACCES")
+    assert root.get("get?key=w/own")["data"] == "3"
+    result = user.post("txn", {"then": [{"op": "get", "key": "w/missing"}]})
+    assert result["succeeded"] and result["results"][0]["code"] == "TALLY_ENOTFOUND"
+    # A time to live removes the name later, which needs the directory.
+    user.post("bump", {"key": "w/own", "value": 1, "ttl": 1}, fails="EACCES")
     user.post("fs/write?path=w/public", "2", X_Tally_Modes="checked")
     user.post("fs/setattr?path=w/public&uid=0", X_Tally_Modes="checked", fails="EPERM")
 
@@ -107,6 +112,9 @@ def test_reads_follow_modes():
     write("r/closed/x", 644)
     write("r/public", 644)
     write("r/secret", 600)
+    for key in "r/public", "r/closed/x":
+        root.post("lock/acquire", {"key": key, "ttl": 300})
+    assert [lock["key"] for lock in user.get("locks?prefix=r/")["locks"]] == ["r/public"]
     user.get("get?key=r/public")
     user.get("fs/stat?path=r/secret")
     for target in ("get?key=r/secret", "fs/read?path=r/secret", "get?key=r/closed/x",

@@ -173,6 +173,8 @@ check_PROGRAMS += tests/unit/fs/util/test_invalidation_map
 tests_unit_fs_util_test_invalidation_map_LDADD = $(fs_test_ldadd)
 check_PROGRAMS += tests/unit/fs/util/test_line
 tests_unit_fs_util_test_line_LDADD = $(fs_test_ldadd)
+check_PROGRAMS += tests/unit/fs/util/test_parity
+tests_unit_fs_util_test_parity_LDADD = libtest.a libcli.a $(tallyfs_LDADD) $(LDADD)
 check_PROGRAMS += tests/unit/fs/util/test_retry
 tests_unit_fs_util_test_retry_LDADD = $(fs_test_ldadd)
 endif

@@ -1,0 +1,147 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The commands that treat entries as files: mv, append, ttl and others. */
+#include <config.h>
+
+#include "cli/cli.h"
+
+#include <string.h>
+#include <unistd.h>
+
+/* Send c->call in the namespace of --space. */
+static int file_send(struct cli *c, bool is_raw)
+{
+	if (c->given[CLI_SPACE])
+		call_put_text(&c->call, "space", c->given[CLI_SPACE]);
+	return cli_send(c, &(struct tally_request){.raw = is_raw});
+}
+
+int cli_file(struct cli *c)
+{
+	int status = file_send(c, false);
+
+	return status ? status : cli_print_response(c);
+}
+
+int cli_append(struct cli *c)
+{
+	call_put_text(&c->call, "mode", "append");
+	return cli_file(c);
+}
+
+int cli_readlink(struct cli *c)
+{
+	struct tally_reader in;
+	struct tally_attr attr;
+	int status = file_send(c, !c->given[CLI_JSON]);
+
+	if (status || c->given[CLI_JSON])
+		return status ? status : cli_print_response(c);
+	in = tally_reader(c->response.body.p, c->response.body.len);
+	if (tally_attr_take(&in, &attr) || attr.kind != TALLY_KIND_SYMLINK)
+		return cli_fail(
+		    c, c->subject, TALLY_EINVAL, "not a symbolic link");
+	cli_print_name(rd_bytes(&in, in.left));
+	(void)putchar('\n');
+	return CLI_DONE;
+}
+
+/* --- attributes */
+
+static int ttl_show(struct cli *c)
+{
+	const struct tally_buf *seconds = &c->response.body;
+	const char *none = c->given[CLI_JSON] ? "null" : "never";
+	int err;
+
+	if (c->given[CLI_ID])
+		return cli_misuse(c, NULL, "--id applies only with a DURATION");
+	cli_begin(c, "fs_xattr_get");
+	call_put_text(&c->call, "path", c->args[0]);
+	call_put_text(&c->call, "name", "user.tally.ttl");
+	if (c->given[CLI_SPACE])
+		call_put_text(&c->call, "space", c->given[CLI_SPACE]);
+	cli_wait_begin(c);
+	err = cli_request(c, NULL);
+	if (err && err != TALLY_ENODATA)
+		return cli_fail(c, c->subject, err, c->response.error.text);
+	(void)printf(c->given[CLI_JSON] ? "{\"ttl\":%.*s}\n" : "%.*s\n",
+	    (int)(err ? strlen(none) : seconds->len),
+	    err ? none : (const char *)seconds->p);
+	return CLI_DONE;
+}
+
+int cli_ttl(struct cli *c)
+{
+	uint64_t seconds = 0;
+
+	if (c->n_args == 1)
+		return ttl_show(c);
+	/* Other stores delete the entry for 0, so it is not taken as "never".
+	 */
+	if (strcmp(c->args[1], "never") != 0 &&
+	    (!call_parse_number(c->args[1], true, &seconds) || !seconds))
+		return cli_misuse(c, c->args[1],
+		    "expected never, or a positive duration such as 90, 15m, "
+		    "12h or 30d");
+	call_put_text(&c->call, "path", c->args[0]);
+	call_put_number(&c->call, "ttl", seconds);
+	return cli_file(c);
+}
+
+int cli_chmod(struct cli *c)
+{
+	const char *mode = c->args[0];
+
+	if (!*mode || mode[strspn(mode, "01234567")])
+		return cli_misuse(
+		    c, mode, "expected an octal mode such as 640");
+	c->subject = c->args[1];
+	call_put_text(&c->call, "path", c->args[1]);
+	call_put_text(&c->call, "perm", mode);
+	return cli_file(c);
+}
+
+int cli_chown(struct cli *c)
+{
+	const char *owner = c->args[0];
+	const size_t len = strspn(owner, "0123456789");
+	const char *group = owner[len] == ':' ? owner + len + 1 : NULL;
+	uint64_t gid;
+
+	if (group ? !cli_to_number(group, &gid) : !len || owner[len])
+		return cli_misuse(
+		    c, owner, "expected UID, UID:GID or :GID, as numbers");
+	c->subject = c->args[1];
+	call_put_text(&c->call, "path", c->args[1]);
+	if (len)
+		call_put(&c->call, "uid", tally_bytes(owner, len));
+	if (group)
+		call_put_number(&c->call, "gid", gid);
+	return cli_file(c);
+}
+
+int cli_xattr_get(struct cli *c)
+{
+	struct tally_bytes body;
+	int status;
+
+	if (c->given[CLI_JSON])
+		return cli_misuse(
+		    c, NULL, "--json does not apply to this command");
+	status = file_send(c, true);
+	if (status)
+		return status;
+	body = tally_buf_bytes(&c->response.body);
+	if (call_get(&c->call, "name")) {
+		if (body.len)
+			(void)fwrite(body.p, 1, body.len, stdout);
+		if (isatty(STDOUT_FILENO))
+			(void)putchar('\n');
+		return CLI_DONE;
+	}
+	while (body.len) {
+		cli_print_name(tally_bytes_cut(&body, '\0'));
+		(void)putchar('\n');
+	}
+	return CLI_DONE;
+}
