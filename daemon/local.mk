@@ -81,6 +81,7 @@ libdaemon_a_SOURCES = \
 	daemon/consensus/node.h \
 	daemon/consensus/node_priv.h \
 	daemon/consensus/queue.c \
+	daemon/consensus/truncate.c \
 	daemon/consensus/workarounds.c \
 	daemon/handlers/account.c \
 	daemon/handlers/account.h \
@@ -91,6 +92,8 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/blob_read.c \
 	daemon/handlers/blob_write.c \
 	daemon/handlers/cluster.c \
+	daemon/handlers/control.c \
+	daemon/handlers/debug.c \
 	daemon/handlers/dump.c \
 	daemon/handlers/event.c \
 	daemon/handlers/event.h \
@@ -101,6 +104,7 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/load.c \
 	daemon/handlers/lock.c \
 	daemon/handlers/maintenance.c \
+	daemon/handlers/metrics_port.c \
 	daemon/handlers/node.c \
 	daemon/handlers/restore.c \
 	daemon/handlers/stream.c \
@@ -114,6 +118,7 @@ libdaemon_a_SOURCES = \
 	daemon/http/http.c \
 	daemon/http/http.h \
 	daemon/http/http_priv.h \
+	daemon/http/inspect.c \
 	daemon/http/listen.c \
 	daemon/http/multipart.c \
 	daemon/http/multipart.h \
@@ -128,6 +133,10 @@ libdaemon_a_SOURCES = \
 	daemon/metrics/metrics_priv.h \
 	daemon/metrics/metrics_table.h \
 	daemon/metrics/render.c \
+	daemon/metrics/trend.c \
+	daemon/metrics/trend.h \
+	daemon/metrics/usage.c \
+	daemon/metrics/usage.h \
 	daemon/repair/compact.c \
 	daemon/repair/compact.h \
 	daemon/repair/inspect.c \
@@ -178,6 +187,8 @@ libdaemon_a_SOURCES = \
 	daemon/service/status_verdict.c \
 	daemon/service/subscribers.c \
 	daemon/service/subscribers.h \
+	daemon/service/trend_file.c \
+	daemon/service/trend_file.h \
 	daemon/service/verdict.c \
 	daemon/service/verdict.h \
 	daemon/snapshot/client.c \

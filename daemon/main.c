@@ -23,6 +23,7 @@
 #include "base/log_output.h"
 #include "base/log_recent.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "base/notify.h"
 #include "daemon/handlers/handlers.h"
 #include "daemon/conf/secret.h"
@@ -66,6 +67,7 @@ struct daemon {
 	char *raft_dir;
 	char *scrub_cursor;
 	int lock_fd;
+	bool is_stopping;
 	struct restart restart;
 	struct inspection inspection;
 	enum startup_plan plan;
@@ -109,6 +111,7 @@ static int on_reload(void *arg, struct tally_buf *out, struct tally_errmsg *msg)
 	(void)notify_send("RELOADING=1");
 	log_output_reopen(); /* even if the configuration is invalid */
 	err = conf_reload(&d->conf, d->argc, d->argv, out, msg);
+	api_load_limits(d->api);
 	if (!err) /* the certificate files may have been replaced */
 		err = api_load_tls(d->api, msg);
 	tally_log_setup(d->conf.log.level, d->conf.log.format);
@@ -131,6 +134,7 @@ static int on_change(
 	struct daemon *d = arg;
 	int err = conf_change(&d->conf, name, text, msg);
 
+	api_load_limits(d->api);
 	tally_log_setup(d->conf.log.level, d->conf.log.format);
 	if (!err)
 		tally_log_event(TALLY_LOG_INFO, "config_changed",
@@ -157,6 +161,8 @@ static void on_invalid(const char *reason)
 	restart_now(RESTART_INVALID, reason);
 }
 
+static void on_shutdown(void *arg);
+
 static int main_store(struct daemon *d, struct tally_errmsg *msg)
 {
 	struct store_opts so = {.create = true};
@@ -164,6 +170,7 @@ static int main_store(struct daemon *d, struct tally_errmsg *msg)
 	    .conf = &d->conf,
 	    .on_reload = on_reload,
 	    .on_change = on_change,
+	    .on_shutdown = on_shutdown,
 	    .arg = d};
 	int err;
 
@@ -587,7 +594,7 @@ static int main_join(struct daemon *d, struct tally_errmsg *msg)
 		d->discovery = discovery_new(&opts);
 	d->joined.data = d;
 	if (uv_async_init(d->loop, &d->joined, on_joined) ||
-	    pthread_create(&d->joiner, NULL, main_join_thread, d))
+	    tally_thread_start(&d->joiner, "join", main_join_thread, d))
 		return tally_fail(msg, TALLY_ENOMEM, "cannot start a thread");
 	return 0;
 }
@@ -616,6 +623,20 @@ static void on_left(uv_async_t *h)
 	host_drain(d->host, on_drained, d);
 }
 
+static void main_begin_stop(struct daemon *d)
+{
+	if (d->is_stopping)
+		return;
+	d->is_stopping = true;
+	restart_disable();
+	(void)notify_send("STOPPING=1");
+	status_stopping(d->host->status);
+	if (d->peer) /* transfer leadership while still serving requests */
+		node_leave(d->node, on_leave, d);
+	else
+		host_drain(d->host, on_drained, d);
+}
+
 static void on_signal(uv_signal_t *h, int signum)
 {
 	struct daemon *d = h->data;
@@ -624,13 +645,14 @@ static void on_signal(uv_signal_t *h, int signum)
 	    F_STR("signal", signum == SIGTERM ? "SIGTERM" : "SIGINT"), F_END);
 	(void)uv_signal_stop(&d->sigterm);
 	(void)uv_signal_stop(&d->sigint);
-	restart_disable();
-	(void)notify_send("STOPPING=1");
-	status_stopping(d->host->status);
-	if (d->peer) /* transfer leadership while still serving requests */
-		node_leave(d->node, on_leave, d);
-	else
-		host_drain(d->host, on_drained, d);
+	main_begin_stop(d);
+}
+
+static void on_shutdown(void *arg)
+{
+	tally_log(TALLY_LOG_INFO, "stopping",
+	    F_STR("reason", "shutdown request"), F_END);
+	main_begin_stop(arg);
 }
 
 static void on_hangup(uv_signal_t *h, int signum)
@@ -796,6 +818,7 @@ int main(int argc, char **argv)
 	}
 	metrics_init(tally_clock_real_ns());
 	d->loop = uv_default_loop();
+	startup_thread_pool(d->loop);
 	d->state_dir = data_dir_path(d->conf.data_dir, "state");
 	d->raft_dir = data_dir_path(d->conf.data_dir, "raft");
 	d->scrub_cursor = data_dir_path(d->conf.data_dir, "scrub-cursor");

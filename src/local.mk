@@ -193,6 +193,7 @@ libcore_a_SOURCES = \
 	src/wire/op_args.h \
 	src/wire/op_table.h \
 	src/wire/op_table_backup.h \
+	src/wire/op_table_control.h \
 	src/wire/quota.h \
 	src/wire/resume.h \
 	src/wire/stage.c \
@@ -216,6 +217,7 @@ libcli_a_SOURCES = \
 	src/cli/cli.c \
 	src/cli/cli.h \
 	src/cli/complete.c \
+	src/cli/debug.c \
 	src/cli/dir.c \
 	src/cli/dir.h \
 	src/cli/doctor.c \

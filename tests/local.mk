@@ -31,6 +31,9 @@ dist_check_SCRIPTS += \
 	tests/integ/cluster_api.sh \
 	tests/integ/maintenance.sh \
 	tests/integ/configure.sh \
+	tests/integ/control.sh \
+	tests/integ/control_cluster.sh \
+	tests/integ/breaker.sh \
 	tests/integ/events.sh \
 	tests/integ/examples.sh \
 	tests/integ/failover.sh \

@@ -19,6 +19,7 @@
 #include "daemon/api/read_barrier.h"
 #include "daemon/api/reply.h"
 #include "daemon/api/request_log.h"
+#include "daemon/metrics/usage.h"
 #include "daemon/util/fd_limit.h"
 #include "daemon/util/tls.h"
 
@@ -161,6 +162,7 @@ static int serve(struct request *r, const struct op_capture *capture)
 
 	if (err)
 		return err;
+	request_count(r);
 	err = decode_arguments(r, capture);
 	/* Invalid requests count against the rate limits, too. */
 	if (rate_limit_charge(r, category(r)))
@@ -219,6 +221,8 @@ static void on_body_part(
 	struct request *r = arg;
 
 	(void)req;
+	if (r->usage)
+		r->usage->received_bytes += part.len;
 	r->body.on_part(r, part);
 }
 
@@ -306,7 +310,6 @@ int api_new(const struct host_opts *opts, const struct api_features *features,
 {
 	struct api *a = tally_new(struct api);
 	const struct http_opts http_opts = {.loop = opts->loop,
-	    .max_conns = fd_limit_clients(opts->conf->max_conns),
 	    .spin_us = opts->conf->spin_us,
 	    .may_connect = may_connect,
 	    .on_head = on_head,
@@ -321,6 +324,7 @@ int api_new(const struct host_opts *opts, const struct api_features *features,
 		return tally_fail(msg, err, "cannot start the HTTP server: %s",
 		    tally_err_text(err));
 	err = host_new(opts, http, &a->host, msg);
+	api_load_limits(a);
 	/* Pending requests end first, while the other services are open. */
 	if (!err)
 		err = host_add(a->host, &read_barrier_service, msg);
@@ -338,6 +342,23 @@ struct host *api_host(struct api *a)
 	return a->host;
 }
 
+void api_load_limits(struct api *a)
+{
+	const struct conf *c = a->host->opts.conf;
+	const struct http_opts limits = {
+	    .header_ms = c->timeouts.header_s * MS_PER_S,
+	    .io_ms = c->timeouts.body_s * MS_PER_S,
+	    .idle_ms = c->timeouts.idle_s * MS_PER_S,
+	    .max_conns = fd_limit_clients(c->max_conns)};
+
+	http_server_set_limits(a->host->http, &limits);
+	metrics_set(METRIC_HTTP_CONNECTIONS_MAX, limits.max_conns);
+	metrics_set(METRIC_CACHE_MAX_BYTES, c->cache.max_bytes);
+	if (a->host->parts.node)
+		node_set_max_cache_bytes(
+		    a->host->parts.node, c->cache.max_bytes);
+}
+
 int api_load_tls(struct api *a, struct tally_errmsg *msg)
 {
 	const struct conf *c = a->host->opts.conf;
@@ -346,9 +367,11 @@ int api_load_tls(struct api *a, struct tally_errmsg *msg)
 		      ? tls_keys_load(c->tls.cert, c->tls.key, &keys, msg)
 		      : 0;
 
-	if (!err)
-		http_server_set_tls(a->host->http, keys);
-	return err;
+	if (err)
+		return err;
+	metrics_set(METRIC_TLS_EXPIRY, keys ? tls_keys_expiry_s(keys) : 0);
+	http_server_set_tls(a->host->http, keys);
+	return 0;
 }
 
 int api_listen(struct api *a, struct tally_errmsg *msg)

@@ -29,5 +29,7 @@ int api_listen(struct api *a, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 int api_load_tls(struct api *a, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Call after the loop and the other threads have stopped. a may be NULL. */
 void api_free(struct api *a);
+/* Apply the current max_conns, timeouts and cache.max_bytes. */
+void api_load_limits(struct api *a);
 
 #endif

@@ -7,6 +7,7 @@
 #include <inttypes.h>
 
 #include "daemon/metrics/metrics.h"
+#include "daemon/metrics/usage.h"
 #include "wire/text.h"
 #include "daemon/util/alarm.h"
 
@@ -125,6 +126,10 @@ static void count_refusal(int err)
 
 void reply_error(struct request *r, int err)
 {
+	request_count(r);
+	usage_count_failure(r->op, err);
+	if (r->usage)
+		r->usage->errors++;
 	if (r->op->kind == OP_WRITE || err == TALLY_EQUOTA)
 		count_refusal(err);
 	if (err == TALLY_ECORRUPT && !*r->msg.text &&

@@ -12,6 +12,7 @@
 #include "daemon/api/reply.h"
 #include "daemon/api/request_log.h"
 #include "daemon/metrics/metrics.h"
+#include "daemon/metrics/usage.h"
 #include "daemon/service/past.h"
 #include "daemon/util/cluster_clock.h"
 
@@ -56,6 +57,10 @@ void request_unref(struct request *r)
 	if (r->on_free)
 		r->on_free(r);
 	metrics_sub(METRIC_HTTP_ACTIVE, 1);
+	if (r->usage) {
+		r->usage->subscriptions -= r->op->kind == OP_WATCH;
+		usage_key_put(r->usage);
+	}
 	past_put(r->view.point);
 	http_req_unref(r->http);
 	tally_buf_fini(&r->response_headers);
@@ -71,6 +76,30 @@ void request_finish(struct request *r, int err)
 	request_unref(r);
 }
 
+_Static_assert((int)HTTP_KEY_ID_LEN == (int)APIKEY_ID_LEN,
+    "connections are labelled with key IDs");
+
+void request_count(struct request *r)
+{
+	const struct client *c = &r->client;
+	const uint8_t *key_id = c->has_key ? c->root_key.bytes : NULL;
+	const bool is_write = r->op->kind == OP_WRITE;
+
+	if (r->is_counted)
+		return;
+	r->is_counted = true;
+	usage_count_request(r->op);
+	http_req_label(r->http, r->op->name, key_id);
+	r->usage = key_id ? usage_key_get(key_id, c->tenant) : NULL;
+	if (!r->usage)
+		return;
+	r->usage->requests++;
+	r->usage->writes += is_write;
+	r->usage->events += is_write && r->op->space == TALLY_SPACE_EVENTS;
+	r->usage->subscriptions += r->op->kind == OP_WATCH;
+	r->usage->received_bytes += http_req_body(r->http).len;
+}
+
 void request_observe(const struct request *r, int64_t start_ns)
 {
 	static const enum metric_hist histograms[] = {
@@ -80,9 +109,11 @@ void request_observe(const struct request *r, int64_t start_ns)
 	    [OP_LIST] = METRIC_H_REQUEST_LIST,
 	    [OP_WATCH] = METRIC_H_REQUEST_WATCH,
 	};
+	const uint64_t duration_ns =
+	    (uint64_t)(tally_clock_mono_ns() - start_ns);
 
-	metrics_observe(histograms[r->op->kind],
-	    (uint64_t)(tally_clock_mono_ns() - start_ns));
+	metrics_observe(histograms[r->op->kind], duration_ns);
+	usage_observe(r->op, duration_ns);
 }
 
 int request_reject(struct request *r, const char *name, const char *requires)

@@ -17,6 +17,7 @@
 #include "daemon/util/net.h"
 
 struct past_point;
+struct usage_key;
 
 enum { REQUEST_ID_MAX = 64, REQUEST_URL_PATH_MAX = 128 };
 
@@ -111,6 +112,8 @@ struct request {
 	uint8_t url_path_len;
 	uint8_t url_path[REQUEST_URL_PATH_MAX]; /* truncated */
 
+	bool is_counted;         /* see request_count */
+	struct usage_key *usage; /* of the API key; may be NULL */
 	unsigned refs;
 };
 
@@ -122,6 +125,8 @@ struct request *request_ref(struct request *r);
 void request_unref(struct request *r);
 /* Send an error response if err is nonzero, and drop a reference. */
 void request_finish(struct request *r, int err);
+/* Count r for its operation, API key and connection, unless that was done. */
+void request_count(struct request *r);
 /* Record the time since start_ns in the operation's latency histogram. */
 void request_observe(const struct request *r, int64_t start_ns);
 

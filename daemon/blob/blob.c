@@ -10,6 +10,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "daemon/metrics/metrics.h"
 
 bool blob_is_stopping(struct blob *b)
@@ -151,6 +152,11 @@ void blob_on_request(struct blob *b, struct transport_req *r)
 
 /* --- start and stop */
 
+static const char *const blob_thread_names[BLOB_KINDS] = {
+    [BLOB_WRITES] = "blob-write",
+    [BLOB_READS] = "blob-read",
+    [BLOB_PEERS] = "blob-peer"};
+
 static void blob_threads(struct blob *b)
 {
 	int rc = 0;
@@ -161,10 +167,12 @@ static void blob_threads(struct blob *b)
 
 			w->blob = b;
 			w->kind = (enum blob_kind)k;
-			rc |= pthread_create(&w->thread, NULL, blob_work, w);
+			rc |= tally_thread_start(
+			    &w->thread, blob_thread_names[k], blob_work, w);
 		}
 	}
-	rc |= pthread_create(&b->maintenance, NULL, blob_maintenance_main, b);
+	rc |= tally_thread_start(
+	    &b->maintenance, "blob-maintain", blob_maintenance_main, b);
 	if (rc)
 		tally_die("cannot start a thread", "blobs", TALLY_ENOMEM);
 	b->is_started = true;
@@ -180,6 +188,7 @@ int blob_start(
 	b->opts = *opts;
 	(void)pthread_mutex_init(&b->lock, NULL);
 	(void)pthread_mutex_init(&b->fetching, NULL);
+	(void)pthread_mutex_init(&b->marking, NULL);
 	(void)pthread_mutex_init(&b->collecting, NULL);
 	(void)pthread_condattr_init(&attr);
 	(void)pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
@@ -228,6 +237,7 @@ void blob_free(struct blob *b)
 	(void)pthread_cond_destroy(&b->wake_maintenance);
 	(void)pthread_cond_destroy(&b->replied);
 	(void)pthread_mutex_destroy(&b->fetching);
+	(void)pthread_mutex_destroy(&b->marking);
 	(void)pthread_mutex_destroy(&b->collecting);
 	(void)pthread_mutex_destroy(&b->lock);
 	free(b);

@@ -102,6 +102,10 @@ int blob_scrub_all(struct blob *b,
     int (*fn)(const struct blob_check *done, uint64_t total, void *arg),
     void *arg) TALLY_MUST_CHECK;
 
+/* Remove the chunks that have been unused for the grace period. Any thread that
+ * may block. Fails with TALLY_EAGAIN without a quorum, or with TALLY_EBUSY
+ * during blob_hold. */
+int blob_collect(struct blob *b, struct chunk_stats *out) TALLY_MUST_CHECK;
 /* Suspend or resume garbage collection. Calls nest. Any thread. */
 void blob_hold(struct blob *b, bool is_held);
 

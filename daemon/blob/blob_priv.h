@@ -30,6 +30,7 @@ struct blob {
 	bool is_started; /* the threads are running */
 	struct blob_worker workers[BLOB_KINDS][BLOB_WORKERS];
 	pthread_t maintenance;
+	pthread_mutex_t marking; /* one blob_collect at a time */
 	pthread_mutex_t collecting;
 	pthread_mutex_t
 	    fetching;          /* one fetch at a time, to fit the peer queue */

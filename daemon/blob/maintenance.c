@@ -203,9 +203,9 @@ int blob_used(struct blob *b, struct tally_buf *out)
 	return err;
 }
 
-static void maint_sweep(struct maintenance *k, struct tally_buf *used)
+static int maint_sweep(
+    struct blob *b, struct tally_buf *used, struct chunk_stats *out)
 {
-	struct blob *b = k->blob;
 	size_t n = chunk_sort(used->p, used->len / BLOB_HASH_LEN);
 	struct chunk_stats s = {0};
 	bool is_held;
@@ -220,28 +220,46 @@ static void maint_sweep(struct maintenance *k, struct tally_buf *used)
 		    (tally_msec)b->opts.grace_s * MAINT_MS_PER_S, &s);
 	pthread_mutex_unlock(&b->collecting);
 	if (is_held || err)
-		return;
+		return is_held ? TALLY_EBUSY : err;
 	metrics_set(METRIC_BLOB_CHUNKS, s.chunks - s.removed);
 	metrics_set(METRIC_BLOB_BYTES, s.bytes - s.removed_bytes);
 	metrics_add(METRIC_BLOB_COLLECTED, s.removed);
+	*out = s;
+	return 0;
 }
 
 /* Collect against a confirmed state only; a stale one may lack references. */
+int blob_collect(struct blob *b, struct chunk_stats *out)
+{
+	struct tally_buf used;
+	int err;
+
+	pthread_mutex_lock(&b->marking);
+	tally_buf_init(&used, BLOB_USED_MAX);
+	err = blob_used(b, &used);
+	if (!err)
+		err = maint_sweep(b, &used, out);
+	tally_buf_fini(&used);
+	pthread_mutex_unlock(&b->marking);
+	return err;
+}
+
 static void maint_collect(struct maintenance *k)
 {
 	const struct blob_opts *o = &k->blob->opts;
 	unsigned every_s = o->grace_s / 4;
 	tally_msec now = tally_clock_mono_ms();
-	struct tally_buf used;
+	struct chunk_stats stats;
+	int err;
 
 	if (now < k->collect_ms)
 		return;
 	every_s = every_s < MAINT_COLLECT_MAX_S ? every_s : MAINT_COLLECT_MAX_S;
 	k->collect_ms = now + (every_s ? every_s : 1) * MAINT_MS_PER_S;
-	tally_buf_init(&used, BLOB_USED_MAX);
-	if (blob_used(k->blob, &used) == 0)
-		maint_sweep(k, &used);
-	tally_buf_fini(&used);
+	err = blob_collect(k->blob, &stats);
+	if (err)
+		tally_log(TALLY_LOG_DEBUG, "chunk collection postponed",
+		    F_ERR(err), F_END);
 }
 
 /* --- the thread */

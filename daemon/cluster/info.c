@@ -90,7 +90,7 @@ static void info_self(struct peer *p, struct peer_info *out)
 		out->state = PEER_STALLED;
 }
 
-static bool info_has_alarm(const struct peer_entry *e, enum alarm_kind kind)
+bool peer_has_alarm(const struct peer_entry *e, enum alarm_kind kind)
 {
 	for (uint32_t i = 0; i < e->status.nalarms; i++)
 		if (strcmp(e->status.alarms[i].kind, alarm_name(kind)) == 0)
@@ -107,6 +107,7 @@ static void info_other(
 	if (*e->address)
 		memcpy(out->address, e->address, sizeof(out->address));
 	out->rtt_us = e->rtt_us;
+	out->errors = e->errors;
 	out->has_clock = e->has_clock;
 	out->clock_ms = e->clock_ms;
 	if (!e->has_status)
@@ -121,11 +122,11 @@ static void info_other(
 		out->state = PEER_TOO_OLD;
 	else if (out->last_contact_ms >= PEER_LOST_MS)
 		return;
-	else if (info_has_alarm(e, ALARM_DISK_STALLED))
+	else if (peer_has_alarm(e, ALARM_DISK_STALLED))
 		out->state = PEER_STALLED;
 	else if (e->status.is_copying)
 		out->state = PEER_COPYING;
-	else if (info_has_alarm(e, ALARM_LAGGING))
+	else if (peer_has_alarm(e, ALARM_LAGGING))
 		out->state = PEER_LAGGING;
 	else
 		out->state = PEER_HEALTHY;
@@ -263,6 +264,13 @@ void peer_metrics(struct peer *p, struct tally_buf *out)
 			tally_buf_printf(out, "%s{id=\"%" PRIu64 "\"} %.15g\n",
 			    metrics[m].name, i[k].id, metrics[m].value(&i[k]));
 	}
+	tally_buf_str(out, "# HELP tally_peer_errors_total Failed status "
+			   "requests to a member.\n"
+			   "# TYPE tally_peer_errors_total counter\n");
+	for (size_t k = 0; k < n; k++)
+		tally_buf_printf(out,
+		    "tally_peer_errors_total{id=\"%" PRIu64 "\"} %" PRIu64 "\n",
+		    i[k].id, i[k].errors);
 	tally_buf_str(out, "# HELP tally_peer_info The name of a member.\n"
 			   "# TYPE tally_peer_info gauge\n");
 	for (size_t k = 0; k < n; k++)

@@ -151,6 +151,7 @@ struct peer_info {
 	int64_t rtt_us;          /* -1 = unknown */
 	bool has_clock;          /* clock_ms is known */
 	int64_t clock_ms;        /* its clock minus this node's */
+	uint64_t errors;         /* failed status requests to it */
 	uint8_t copy_percent;
 	char version[32];
 };

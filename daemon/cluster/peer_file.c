@@ -18,6 +18,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "daemon/cluster/peer_file.h"
 #include "daemon/cluster/peer_priv.h"
 #include "base/hash.h"
@@ -348,7 +349,7 @@ struct peer_file *peer_file_start(const char *data_dir)
 	(void)pthread_mutex_init(&f->lock, NULL);
 	(void)pthread_cond_init(&f->cond, NULL);
 	tally_buf_init(&f->text, FILE_MAX);
-	if (pthread_create(&f->thread, NULL, file_main, f))
+	if (tally_thread_start(&f->thread, "peer-file", file_main, f))
 		tally_die("cannot start", "a thread", TALLY_ENOMEM);
 	return f;
 }

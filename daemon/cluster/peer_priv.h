@@ -14,6 +14,7 @@
 
 #include "base/list.h"
 #include "daemon/cluster/peer.h"
+#include "daemon/util/alarm.h"
 
 enum {
 	PEER_FORMAT_MIN = 1,
@@ -43,6 +44,7 @@ struct peer_entry {
 	bool is_disconnected;    /* the last poll could not be sent */
 	int64_t
 	    cut_off_ms; /* since when it is alive but not reachable from here */
+	_Atomic uint64_t errors; /* failed polls */
 	enum peer_hash hash;
 	uint64_t hash_index; /* newest that was compared */
 	struct msg_status status;
@@ -273,5 +275,10 @@ void peer_hash_report(struct peer *p, struct msg_status *m);
 /* --- step_down.c */
 
 void peer_step_down_tick(struct peer *p, int64_t now_ms);
+
+/* --- info.c */
+
+/* Return true if the last status of e reported this alarm. */
+bool peer_has_alarm(const struct peer_entry *e, enum alarm_kind kind);
 
 #endif

@@ -250,6 +250,7 @@ static void status_failed(
 {
 	char text[MSG_TEXT_MAX + 1];
 
+	e->errors++;
 	e->is_disconnected = err == TALLY_EAGAIN;
 	if (e->is_disconnected)
 		peer_invite(p, e);

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Voluntary step-down. All writes pass through the leader, so a leader that has
- * diverged or has a full or hanging disk transfers leadership to a healthy
- * voter. */
+ * diverged, is draining, or has a full or hanging disk transfers leadership to
+ * a healthy voter. */
 #include <config.h>
 
 #include "base/log.h"
@@ -47,7 +47,9 @@ static uint64_t step_down_successor(
 		if (!e->is_member || e->role != MSG_ROLE_VOTER ||
 		    e->id == p->opts.id || !e->has_status ||
 		    now_ms - e->seen_ms > PEER_LOST_MS || e->status.is_full ||
-		    e->status.is_diverged || (v->ready && !e->status.is_ready))
+		    e->status.is_diverged ||
+		    peer_has_alarm(e, ALARM_DRAINING) ||
+		    (v->ready && !e->status.is_ready))
 			continue;
 		if (!best || e->status.last_index > best->status.last_index)
 			best = e;
@@ -60,6 +62,7 @@ void peer_step_down_tick(struct peer *p, int64_t now_ms)
 	struct node_view v;
 	uint64_t successor;
 	bool is_stalled = alarm_get(ALARM_DISK_STALLED, NULL);
+	bool is_full;
 
 	node_view(p->opts.node, &v);
 	if (!v.is_leader || !(v.disk_full || is_stalled))
@@ -68,14 +71,16 @@ void peer_step_down_tick(struct peer *p, int64_t now_ms)
 		p->full_ms = now_ms;
 	if (v.is_leader && p->is_diverged)
 		step_down_to(p, 0, now_ms);
-	if (p->full_ms == 0 || now_ms - p->full_ms < STEP_DOWN_FULL_MS)
+	is_full = p->full_ms && now_ms - p->full_ms >= STEP_DOWN_FULL_MS;
+	if (!is_full && !(v.is_leader && alarm_get(ALARM_DRAINING, NULL)))
 		return;
 	successor = step_down_successor(p, &v, now_ms);
 	if (successor == 0 || now_ms - p->step_down_ms < STEP_DOWN_MS)
 		return;
-	tally_log(TALLY_LOG_WARN,
-	    is_stalled ? "the disk hangs; transferring leadership"
-		       : "the disk is full; transferring leadership",
+	tally_log(is_full ? TALLY_LOG_WARN : TALLY_LOG_INFO,
+	    !is_full     ? "the node is draining; transferring leadership"
+	    : is_stalled ? "the disk hangs; transferring leadership"
+			 : "the disk is full; transferring leadership",
 	    F_U64("to", successor), F_END);
 	step_down_to(p, successor, now_ms);
 }

@@ -45,6 +45,7 @@ static const char conf_usage[] =
     "      --node-id ID                node id (default: stored or random)\n"
     "      --listen-public ADDR:PORT   serve HTTP without admin routes\n"
     "      --listen-private ADDR:PORT  serve HTTP with admin routes\n"
+    "      --listen-metrics ADDR:PORT  serve metrics and health checks\n"
     "      --listen-peer ADDR:PORT     accept connections from other nodes\n"
     "      --advertise HOST:PORT       peer address to announce\n"
     "      --join ADDR[,ADDR]          join the cluster of these nodes\n"
@@ -64,6 +65,8 @@ static const struct option conf_options[] = {
 	CONF_OPT_FIELD + CONF_LISTEN_PUBLIC},
     {"listen-private", required_argument, NULL,
 	CONF_OPT_FIELD + CONF_LISTEN_PRIVATE},
+    {"listen-metrics", required_argument, NULL,
+	CONF_OPT_FIELD + CONF_LISTEN_METRICS},
     {"listen-peer", required_argument, NULL, CONF_OPT_FIELD + CONF_LISTEN_PEER},
     {"advertise", required_argument, NULL, CONF_OPT_FIELD + CONF_ADVERTISE},
     {"join", required_argument, NULL, CONF_OPT_FIELD + CONF_JOIN},
@@ -616,7 +619,8 @@ void conf_warn_unused(const struct conf *c)
 	    c->cache.keys_s, CONF_CACHE_KEYS, "API keys are never cached");
 	if (!*c->listen.public && !*c->listen.private) {
 		conf_warn_if(*c->tls.cert, CONF_TLS_CERT, no_tcp);
-		conf_warn_if(*c->listen.allow, CONF_LISTEN_ALLOW, no_tcp);
+		conf_warn_if(*c->listen.allow && !*c->listen.metrics,
+		    CONF_LISTEN_ALLOW, no_tcp);
 		conf_warn_if(*c->listen.proxies, CONF_LISTEN_PROXIES, no_tcp);
 		conf_warn_if(
 		    c->public_role != CONF_ROLE_NONE, CONF_PUBLIC_ROLE, no_tcp);

@@ -55,6 +55,7 @@ struct conf {
 	struct {
 		char *public;  /* HTTP ADDR:PORT; "" = disabled */
 		char *private; /* likewise, including admin routes */
+		char *metrics; /* likewise, only health checks and metrics */
 		char *allow;   /* permitted client ranges; "" = all */
 		char *proxies; /* trusted for X-Forwarded-For */
 		char *peer;    /* ADDR:PORT; "" = this node has no peers */
@@ -143,6 +144,9 @@ struct conf {
 	} audit;
 	unsigned drain_timeout_s;
 	unsigned max_conns;
+	struct { /* of HTTP connections */
+		unsigned header_s, body_s, idle_s;
+	} timeouts;
 	uint64_t max_value_size;
 	uint64_t max_blob_size;
 	uint64_t max_store_bytes;

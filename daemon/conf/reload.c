@@ -8,10 +8,11 @@
 
 #include "wire/text.h"
 
-/* Reloadable fields: the API thread reads these on every use. All others are
- * copied at startup. */
-static const enum conf_id conf_reloadable[] = {CONF_SOCKET_ROLE,
-    CONF_PUBLIC_ROLE, CONF_AUDIT_CHANGES, CONF_LISTEN_ALLOW,
+/* Reloadable fields: the API thread reads these on every use, or passes them
+ * on after a change. All others are copied at startup. */
+static const enum conf_id conf_reloadable[] = {CONF_SOCKET_ROLE, CONF_MAX_CONNS,
+    CONF_CACHE_MAX_BYTES, CONF_TIMEOUTS_HEADER, CONF_TIMEOUTS_BODY,
+    CONF_TIMEOUTS_IDLE, CONF_PUBLIC_ROLE, CONF_AUDIT_CHANGES, CONF_LISTEN_ALLOW,
     CONF_LISTEN_PROXIES, CONF_TLS_CERT, CONF_TLS_KEY, CONF_LOG_LEVEL,
     CONF_LOG_FORMAT, CONF_LOG_ACCESS, CONF_LOG_SLOW_MS, CONF_CACHE_DEFAULT_TTL,
     CONF_EVENTS_MAX_COUNT, CONF_EVENTS_MAX_BYTES, CONF_EVENTS_MAX_AGE,

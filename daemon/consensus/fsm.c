@@ -9,6 +9,7 @@
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/bytes.h"
 #include "base/clock.h"
@@ -72,7 +73,8 @@ void node_skip_applied(struct node *n)
 
 /* --- snapshots */
 
-static void node_set_trailing(struct node *n)
+/* Set how many entries up to index remain after its snapshot. */
+static void node_set_trailing(struct node *n, uint64_t index)
 {
 	uint64_t mean =
 	    n->adapter.append_entries
@@ -82,9 +84,12 @@ static void node_set_trailing(struct node *n)
 
 	if (keep > n->opts.snapshot_entries)
 		keep = n->opts.snapshot_entries;
+	if (n->truncation)
+		keep = index - MIN(index, n->truncation->retain_after);
 	if (keep < NODE_TRAILING_MIN)
 		keep = NODE_TRAILING_MIN;
-	raft_set_snapshot_trailing(&n->raft, (unsigned)keep);
+	raft_set_snapshot_trailing(
+	    &n->raft, (unsigned)MIN(keep, (uint64_t)INT_MAX));
 }
 
 static bool node_is_disk_low(const struct node *n)
@@ -168,7 +173,7 @@ void node_plan_snapshot(struct node *n)
 	unsigned threshold = n->opts.snapshot_entries;
 
 	node_check_pin(n);
-	if (n->adapter.append_bytes > node_log_max(n))
+	if (n->adapter.append_bytes > node_log_max(n) || n->truncation)
 		threshold = 1;
 	if (!node_may_snapshot(n))
 		threshold = UINT_MAX;
@@ -257,7 +262,7 @@ static int on_snapshot(
 	memcpy(d + 24, n->opts.cluster_id, STORE_CLUSTER_ID_LEN);
 	(*bufs)[0] = (struct raft_buffer){d, RAFTDIR_DESC_LEN};
 	*n_bufs = 1;
-	node_set_trailing(n);
+	node_set_trailing(n, index);
 	raft_set_snapshot_threshold(&n->raft, n->opts.snapshot_entries);
 	n->adapter.append_bytes = n->adapter.append_entries = 0;
 	metrics_add(METRIC_RAFT_SNAPSHOTS, 1);

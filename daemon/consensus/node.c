@@ -21,6 +21,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/reserve.h"
 #include "daemon/util/alarm.h"
@@ -258,6 +259,8 @@ static void node_publish(struct node *n)
 	metrics_set(METRIC_RAFT_COMMIT_INDEX, atomic_load(&n->commit_index));
 	metrics_set(METRIC_RAFT_LAST_INDEX, atomic_load(&n->last_index));
 	metrics_set(METRIC_RAFT_APPLIED_INDEX, raft_last_applied(&n->raft));
+	metrics_set(METRIC_RAFT_LOG_ENTRIES,
+	    raft_last_index(&n->raft) + 1 - node_first_index(n));
 	metrics_set(METRIC_RAFT_LOG_BYTES, n->adapter.append_bytes);
 	metrics_set(METRIC_RAFT_IS_LEADER, atomic_load(&n->is_leader));
 	metrics_set(METRIC_RAFT_STATE, (uint64_t)raft_state(&n->raft));
@@ -270,6 +273,7 @@ static void on_tick(void *arg)
 	struct node *n = arg;
 
 	node_check_space(n);
+	node_check_truncation(n);
 	node_plan_snapshot(n);
 	node_expire(n);
 	node_retry(n);
@@ -494,6 +498,7 @@ int node_start(
 	int err;
 
 	n->opts = *opts;
+	n->max_cache_bytes = opts->max_cache_bytes;
 	(void)pthread_mutex_init(&n->lock, NULL);
 	list_init(&n->tasks);
 	if (uv_loop_init(&n->loop) ||
@@ -510,7 +515,7 @@ int node_start(
 		return err;
 	node_check_space(n);
 	node_publish_members(n);
-	if (pthread_create(&n->thread, NULL, node_main, n))
+	if (tally_thread_start(&n->thread, "raft", node_main, n))
 		return tally_fail(
 		    msg, TALLY_ENOMEM, "cannot start the Raft thread");
 	*out = n;
@@ -524,6 +529,11 @@ void node_stop(struct node *n)
 	atomic_store(&n->stop, true);
 	(void)uv_async_send(&n->wake);
 	(void)pthread_join(n->thread, NULL);
+}
+
+void node_set_max_cache_bytes(struct node *n, uint64_t bytes)
+{
+	atomic_store(&n->max_cache_bytes, bytes);
 }
 
 const char *node_name(const struct node *n)

@@ -28,6 +28,9 @@ enum {
 	NODE_ANNOUNCE_MS = 1,    /* delay before announcing a commit */
 	NODE_HOLD_MS = 500,      /* longest write delay during a promotion */
 	NODE_STUCK_MS = 2000,    /* stop delaying for a stalled promotee */
+	/* Minimum entries retained before a snapshot. raft_uv interprets 0 as a
+	 * snapshot received from the leader. */
+	NODE_TRAILING_MIN = 64,
 };
 
 struct transport;
@@ -116,6 +119,17 @@ bool node_ready(struct node *n);
 bool node_has_other_voters(struct node *n);
 /* Return opts.name, or "" if there is none. */
 const char *node_name(const struct node *n);
+
+/* Change opts.max_cache_bytes. Any thread. */
+void node_set_max_cache_bytes(struct node *n, uint64_t bytes);
+/* Take a snapshot now, and discard the log entries up to retain_after, except
+ * for the last NODE_TRAILING_MIN. Any thread. cb runs once on the Raft thread
+ * with the remaining range and 0, or with TALLY_EBUSY if another truncation is
+ * pending or no snapshot was possible for ten seconds. */
+typedef void (*node_truncate_fn)(
+    int err, uint64_t first_index, uint64_t last_index, void *arg);
+void node_truncate(
+    struct node *n, uint64_t retain_after, node_truncate_fn cb, void *arg);
 
 /* --- with peers */
 

@@ -23,9 +23,6 @@ enum {
 	NODE_LAG_RING = 1024,
 	NODE_ADDRESS_LEN =
 	    MSG_ADDRESS_MAX + 32 + MSG_NAME_MAX, /* includes the id prefix */
-	/* Minimum entries retained before a snapshot. raft_uv interprets 0 as a
-	 * snapshot received from the leader. */
-	NODE_TRAILING_MIN = 64,
 };
 
 _Static_assert((int)MSG_ROLE_STANDBY == RAFT_STANDBY &&
@@ -71,6 +68,16 @@ struct node_op {
 	uint64_t has_index; /* latest match index, and when it changed */
 	int64_t has_ms;
 	char done[MSG_TEXT_MAX + 1]; /* success message */
+};
+
+/* A request of node_truncate. */
+struct node_truncation {
+	struct node_task task;
+	uint64_t index; /* that the snapshot must include */
+	uint64_t retain_after;
+	int64_t until_ms;
+	node_truncate_fn cb;
+	void *arg;
 };
 
 /* State of log_mark.c. */
@@ -122,6 +129,7 @@ struct node {
 	unsigned flush_late_ms; /* last flush timeout that expired; 0 = none */
 	int64_t long_flush_at_ms; /* earliest time of the next long flush */
 	unsigned pins_broken;     /* consecutive pins broken by log growth */
+	struct node_truncation *truncation; /* pending, or NULL */
 
 	/* member.c, change.c */
 	uint64_t conf_index; /* configuration published in members */
@@ -155,6 +163,7 @@ struct node {
 	_Atomic uint64_t last_index;
 	_Atomic uint64_t leaving;
 	_Atomic uint64_t disk_free;
+	_Atomic uint64_t max_cache_bytes;
 	struct disk_space space;
 	_Atomic int64_t pinned_until_ms;
 	_Atomic bool is_leader;
@@ -197,6 +206,12 @@ void node_plan_snapshot(struct node *n);
 bool node_can_accept(uint64_t from_id, uint64_t need, void *arg);
 /* Advance the apply thread past barriers and configuration entries. */
 void node_skip_applied(struct node *n);
+
+/* --- truncate.c */
+
+uint64_t node_first_index(const struct node *n);
+/* End a pending truncation if it is complete or late. Called on every tick. */
+void node_check_truncation(struct node *n);
 
 /* --- member.c */
 

@@ -329,7 +329,7 @@ void node_expire(struct node *n)
 	apply_view(n->opts.apply, &v);
 	is_due = v.next_expiry_ms &&
 		 v.next_expiry_ms <= cluster_clock_ns() / 1000000;
-	evicts = v.cache_bytes > n->opts.max_cache_bytes &&
+	evicts = v.cache_bytes > atomic_load(&n->max_cache_bytes) &&
 		 (!is_due || !n->has_evicted);
 	if (!node_ready(n) || atomic_load(&n->expire_busy) ||
 	    (!is_due && !evicts))
@@ -337,7 +337,7 @@ void node_expire(struct node *n)
 	n->has_evicted = evicts;
 	if (evicts) {
 		op.space = TALLY_SPACE_CACHE;
-		op.size = n->opts.max_cache_bytes / 10 * 9;
+		op.size = atomic_load(&n->max_cache_bytes) / 10 * 9;
 	}
 	p = tally_new(struct proposal);
 	tally_buf_init(&p->op, CMD_ENTRY_MAX);

@@ -17,12 +17,17 @@
 #define SCHEMA(name, args)
 #include "wire/op_table.h"
 
+/* Send all metrics as Prometheus text, without checking the client's role. */
+int reply_metrics(struct request *r);
+
+extern const struct service control_service;
 extern const struct service download_service;
 extern const struct service dump_service;
 extern const struct service history_service;
 extern const struct service load_service;
 extern const struct service lock_wait_service;
 extern const struct service maintenance_service;
+extern const struct service metrics_port_service;
 extern const struct service node_metrics_service;
 extern const struct service stream_service;
 extern const struct service subscribe_service;

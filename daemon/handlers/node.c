@@ -7,8 +7,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/breaker.h"
 #include "daemon/metrics/metrics.h"
+#include "daemon/metrics/usage.h"
 #include "daemon/service/archiver.h"
+#include "daemon/service/trend_file.h"
 
 /* --- Health */
 
@@ -172,12 +175,15 @@ static void sample(struct host *h, void *state)
 	metrics_set(METRIC_HTTP_BYTES_RECEIVED, http->bytes_in);
 	metrics_set(METRIC_HTTP_BYTES_SENT, http->bytes_out);
 	metrics_set(METRIC_HTTP_TIMEOUTS, http->timeouts);
+	metrics_set(METRIC_HTTP_REFUSED, http->refused);
 	metrics_set(METRIC_HTTP_2XX,
 	    http->requests - http->errors_4xx - http->errors_5xx);
 	metrics_set(METRIC_HTTP_4XX, http->errors_4xx);
 	metrics_set(METRIC_HTTP_5XX, http->errors_5xx);
 	metrics_set(METRIC_STORE_USED_BYTES, store_used_bytes(h->opts.store));
 	metrics_set(METRIC_STORE_MAP_BYTES, store_map_bytes(h->opts.store));
+	metrics_set(METRIC_STORE_READERS, store_readers(h->opts.store));
+	metrics_set(METRIC_STORE_READERS_MAX, STORE_READERS_MAX);
 	metrics_set(METRIC_STORE_MAX_BYTES, h->opts.conf->max_store_bytes);
 	metrics_set(METRIC_DISK_RESERVE_BYTES, h->opts.conf->min_free_bytes);
 }
@@ -185,13 +191,49 @@ static void sample(struct host *h, void *state)
 const struct service node_metrics_service = {
     .size = 1, .on = {[SERVICE_SECOND] = sample}};
 
-int handle_metrics(struct request *r)
+static void put_breaker_metrics(struct tally_buf *out)
+{
+	struct breaker_view v[BREAKER_SERVICES];
+
+	tally_buf_str(out, "# HELP tally_breaker_open 1 unless the circuit "
+			   "breaker of an external service is closed.\n"
+			   "# TYPE tally_breaker_open gauge\n");
+	for (enum breaker_service s = 0; s < BREAKER_SERVICES; s++) {
+		breaker_view(s, &v[s]);
+		tally_buf_printf(out, "tally_breaker_open{service=\"%s\"} %d\n",
+		    breaker_service_name(s), v[s].state != BREAKER_CLOSED);
+	}
+	tally_buf_str(out, "# HELP tally_breaker_requests_total Requests to an "
+			   "external service, by result.\n"
+			   "# TYPE tally_breaker_requests_total counter\n");
+	for (enum breaker_service s = 0; s < BREAKER_SERVICES; s++) {
+		static const char *const results[] = {
+		    "ok", "failed", "refused"};
+		const uint64_t counts[] = {
+		    v[s].successes, v[s].failures, v[s].refusals};
+
+		for (size_t i = 0; i < sizeof(counts) / sizeof(*counts); i++)
+			tally_buf_printf(out,
+			    "tally_breaker_requests_total{service=\"%s\","
+			    "result=\"%s\"} %" PRIu64 "\n",
+			    breaker_service_name(s), results[i], counts[i]);
+	}
+}
+
+int reply_metrics(struct request *r)
 {
 	sample(r->host, NULL);
 	metrics_refresh_process();
 	metrics_render_prometheus(&r->out);
+	usage_render_prometheus(&r->out);
+	put_breaker_metrics(&r->out);
 	status_put_metrics(r->host->status, &r->out);
 	return reply_send(r, 200, "text/plain; version=0.0.4; charset=utf-8");
+}
+
+int handle_metrics(struct request *r)
+{
+	return reply_metrics(r);
 }
 
 int handle_stats(struct request *r)
@@ -219,7 +261,10 @@ int handle_metrics_admin(struct request *r)
 int handle_metrics_history(
     struct request *r, const struct metrics_history_args *a)
 {
-	metrics_render_history(&r->out, (enum metrics_window)a->window);
+	if (a->window > METRICS_1H)
+		trend_file_render(r->host, &r->out);
+	else
+		metrics_render_history(&r->out, (enum metrics_window)a->window);
 	return reply_send(r, 200, "text/csv");
 }
 

@@ -9,6 +9,7 @@
 #include "daemon/service/past.h"
 #include "daemon/service/restore.h"
 #include "daemon/service/subscribers.h"
+#include "daemon/service/trend_file.h"
 
 #define OP(name, ...)                                                          \
 	static int call_##name(struct request *r)                              \
@@ -48,6 +49,9 @@ static const struct service *const services[] = {
     &backup_schedule_service,
     &restore_service,
     &node_metrics_service,
+    &trend_service,
+    &metrics_port_service,
+    &control_service,
     &lease_expiry_service,
     &subscribers_service,
     NULL,

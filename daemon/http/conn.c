@@ -80,6 +80,7 @@ struct http_conn *http_conn_new(struct http_server *s, bool is_tcp)
 
 	c->server = s;
 	c->id = ++s->last_id;
+	c->opened_ms = uv_now(s->opts.loop);
 	list_add_tail(&s->conns, &c->node);
 	list_init(&c->dirty);
 	tally_buf_init(&c->input, SIZE_MAX);

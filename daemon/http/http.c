@@ -228,6 +228,14 @@ void http_server_free(struct http_server *s)
 	free(s);
 }
 
+void http_server_set_limits(struct http_server *s, const struct http_opts *opts)
+{
+	s->opts.header_ms = opts->header_ms;
+	s->opts.idle_ms = opts->idle_ms;
+	s->opts.io_ms = opts->io_ms;
+	s->opts.max_conns = opts->max_conns;
+}
+
 void http_server_set_tls(struct http_server *s, struct tls_keys *keys)
 {
 	tls_keys_free(s->tls);

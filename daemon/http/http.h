@@ -55,6 +55,7 @@ struct http_peer {
 
 struct http_opts {
 	uv_loop_t *loop;
+	const char *name; /* of its TCP listeners in the log; may be NULL */
 	/* Limits; 0 = the default in brackets. */
 	unsigned header_ms; /* deadline for the request head [10,000] */
 	unsigned idle_ms;   /* idle time between requests [3,600,000] */
@@ -105,6 +106,10 @@ int http_check_unix(
 /* Resolve a listening address. Blocks. Release *out with freeaddrinfo(). */
 int http_resolve(
     const char *address, struct addrinfo **out, struct tally_errmsg *msg);
+/* Change header_ms, idle_ms, io_ms and max_conns to those of opts, which must
+ * not be 0. Running deadlines and open connections are unaffected. */
+void http_server_set_limits(
+    struct http_server *s, const struct http_opts *opts);
 /* Use TLS for new TCP connections. Takes ownership of keys. */
 void http_server_set_tls(struct http_server *s, struct tls_keys *keys);
 /* Pass each request to filter before on_head. The filter either returns true,
@@ -210,6 +215,41 @@ void http_stream_end(struct http_req *req);
 /* Close the connection, so the client cannot mistake a failed stream for a
  * complete one. */
 void http_stream_abort(struct http_req *req);
+
+/* --- Inspection */
+
+enum { HTTP_KEY_ID_LEN = 8 };
+
+/* What the handler has recorded about a connection's requests. */
+struct http_label {
+	uint64_t requests;
+	const char *operation; /* of the latest one; NULL before the first */
+	bool has_key;
+	uint8_t key_id[HTTP_KEY_ID_LEN];
+};
+
+struct http_conn_info {
+	uint64_t id;
+	struct http_peer peer;
+	unsigned port;     /* of a TCP client */
+	const char *state; /* idle, receiving, active, streaming or closing */
+	uint64_t age_ms;
+	size_t queued_bytes; /* of unsent responses */
+	struct http_label label;
+};
+
+/* Label the connection of req. operation is static; key_id may be NULL. */
+void http_req_label(
+    struct http_req *req, const char *operation, const uint8_t *key_id);
+/* Return the id of the connection, or 0 if req is detached. */
+uint64_t http_req_connection(const struct http_req *req);
+/* Call fn for the connections whose id exceeds after, in order, until it
+ * returns false. */
+void http_server_each(struct http_server *s, uint64_t after,
+    bool (*fn)(const struct http_conn_info *info, void *arg), void *arg);
+/* Close a connection at once, calling on_gone synchronously. Returns 0 or
+ * TALLY_ENOTFOUND. */
+int http_server_disconnect(struct http_server *s, uint64_t id);
 
 /* --- Stateless parsing helpers */
 

@@ -115,9 +115,11 @@ struct http_conn {
 	union http_handle h;
 	int fd; /* h's descriptor, for direct system calls */
 	struct http_server *server;
-	struct list node;  /* server->conns */
-	struct list dirty; /* server->dirty, or unlinked */
-	uint64_t id;       /* for the log */
+	struct list node;   /* server->conns */
+	struct list dirty;  /* server->dirty, or unlinked */
+	uint64_t id;        /* for the log */
+	uint64_t opened_ms; /* loop time */
+	struct http_label label;
 	struct http_peer peer;
 	enum http_conn_state state;
 	uint64_t due_ms;       /* read deadline; 0 = none */

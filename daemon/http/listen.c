@@ -267,7 +267,10 @@ static void listen_log_tcp(const struct http_listener *l)
 	(void)snprintf(text, sizeof(text),
 	    strchr(host, ':') ? "[%s]:%s" : "%s:%s", host, port);
 	tally_log(TALLY_LOG_INFO, "listening for HTTP",
-	    F_STR(l->is_private ? "private" : "public", text),
+	    F_STR(l->server->opts.name ? l->server->opts.name
+		  : l->is_private      ? "private"
+				       : "public",
+		text),
 	    F_STR("tls", l->server->tls ? "yes" : "no"), F_END);
 }
 

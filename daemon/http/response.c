@@ -12,6 +12,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "daemon/metrics/usage.h"
 #include "wire/text.h"
 
 static const char json_type[] = "application/json";
@@ -151,6 +152,7 @@ void http_out_error(
 {
 	struct tally_buf body;
 
+	usage_count_error(err);
 	tally_buf_init(&body, SIZE_MAX);
 	tally_buf_str(&body, "{\"error\":");
 	out_text(&body, text ? text : tally_err_text(err));

@@ -185,7 +185,10 @@ static void metrics_disk_io(void)
 void metrics_refresh_process(void)
 {
 	struct timespec t = {0, 0};
+	struct rlimit fds;
 
+	if (getrlimit(RLIMIT_NOFILE, &fds) == 0)
+		metrics_set(METRIC_PROCESS_MAX_FDS, fds.rlim_cur);
 	metrics_set(METRIC_PROCESS_RESIDENT_MEMORY, metrics_resident_bytes());
 	metrics_set(METRIC_PROCESS_OPEN_FDS, metrics_open_fds());
 	metrics_disk_io();

@@ -35,6 +35,12 @@ X(HTTP_CONNECTIONS, GAUGE, "tally_http_connections", NULL, NULL,
     "Open client connections.")
 X(HTTP_ACTIVE, GAUGE, "tally_http_requests_active", NULL, NULL,
     "Requests in progress, including streams.")
+X(HTTP_CONNECTIONS_MAX, GAUGE, "tally_http_connections_max", NULL, NULL,
+    "Limit of client connections (max_conns, within the open file limit).")
+X(HTTP_REFUSED, COUNTER, "tally_http_connections_refused_total", NULL, NULL,
+    "Connections refused by a limit or by listen.allow.")
+X(TLS_EXPIRY, GAUGE, "tally_tls_certificate_expiry_timestamp_seconds", NULL,
+    NULL, "Unix time at which the loaded certificate expires; 0 without TLS.")
 X(HTTP_BYTES_RECEIVED, COUNTER, "tally_http_bytes_received_total", NULL, NULL,
     "Bytes read from clients.")
 X(HTTP_BYTES_SENT, COUNTER, "tally_http_bytes_sent_total", NULL, NULL,
@@ -49,6 +55,8 @@ X(RAFT_APPLIED_INDEX, GAUGE, "tally_raft_applied_index", NULL, NULL,
     "Last log index handed to the state machine.")
 X(RAFT_LAST_INDEX, GAUGE, "tally_raft_last_index", NULL, NULL,
     "Last index in the log.")
+X(RAFT_LOG_ENTRIES, GAUGE, "tally_raft_log_entries", NULL, NULL,
+    "Entries in the log.")
 X(RAFT_LOG_BYTES, GAUGE, "tally_raft_log_bytes", NULL, NULL,
     "Bytes of log entries since the last snapshot.")
 X(RAFT_IS_LEADER, GAUGE, "tally_raft_is_leader", NULL, NULL,
@@ -139,6 +147,10 @@ X(STORE_MAP_BYTES, GAUGE, "tally_store_map_bytes", NULL, NULL,
     "Current size of the store's memory map.")
 X(STORE_MAX_BYTES, GAUGE, "tally_store_max_bytes", NULL, NULL,
     "Store size limit (max_store_bytes).")
+X(STORE_READERS, GAUGE, "tally_store_readers", NULL, NULL,
+    "LMDB reader slots in use.")
+X(STORE_READERS_MAX, GAUGE, "tally_store_readers_max", NULL, NULL,
+    "LMDB reader slots.")
 X(STORE_ENTRIES, GAUGE, "tally_store_entries", NULL, NULL,
     "Entries in the store.")
 X(STORE_REVISION, GAUGE, "tally_store_revision", NULL, NULL,
@@ -161,6 +173,8 @@ X(RATE_SYSTEM, COUNTER, "tally_rate_limited_total", "category", "system",
 #undef M_RATE
 X(CACHE_BYTES, GAUGE, "tally_cache_bytes", NULL, NULL,
     "Bytes of keys and values in the cache.")
+X(CACHE_MAX_BYTES, GAUGE, "tally_cache_max_bytes", NULL, NULL,
+    "Cache size limit (cache.max_bytes).")
 X(CACHE_HITS, COUNTER, "tally_cache_hits_total", NULL, NULL, "Cache hits.")
 X(CACHE_MISSES, COUNTER, "tally_cache_misses_total", NULL, NULL,
     "Cache misses.")
@@ -283,6 +297,8 @@ X(PROCESS_CPU, COUNTER_NS, "process_cpu_seconds_total", NULL, NULL,
     "Total user and system CPU time.")
 X(PROCESS_OPEN_FDS, GAUGE, "process_open_fds", NULL, NULL,
     "Open file descriptors.")
+X(PROCESS_MAX_FDS, GAUGE, "process_max_fds", NULL, NULL,
+    "Limit of open file descriptors.")
 X(PROCESS_READ_BYTES, COUNTER, "process_io_read_bytes_total", NULL, NULL,
     "Bytes read from disk.")
 X(PROCESS_WRITTEN_BYTES, COUNTER, "process_io_written_bytes_total", NULL, NULL,
@@ -304,6 +320,8 @@ H(REQUEST_OTHER, LATENCY, "tally_request_duration_seconds", "op", "other",
 #undef M_DUR
 H(RAFT_APPEND, LATENCY, "tally_raft_append_duration_seconds", NULL, NULL,
     "Duration of durable Raft log writes.")
+H(ARCHIVE_WRITE, LATENCY, "tally_archive_write_duration_seconds", NULL, NULL,
+    "Duration of writing a segment to the archive's directory or bucket.")
 H(FSM_COMMIT, LATENCY, "tally_fsm_commit_duration_seconds", NULL, NULL,
     "Duration of store commits.")
 H(FSM_COMMIT_OPS, GROUP, "tally_fsm_commit_ops", NULL, NULL,

@@ -306,9 +306,14 @@ static int write_segments(struct archiver *a, struct pass *p)
 	int err = 0;
 
 	while (!err && a->tail.next <= p->revision) {
+		const tally_nsec start_ns = tally_clock_mono_ns();
+
 		err = archive_append(&a->journal_source, &a->tail, &p->msg);
-		if (!err)
-			note_write(a, p);
+		if (err)
+			break;
+		metrics_observe(METRIC_H_ARCHIVE_WRITE,
+		    (uint64_t)(tally_clock_mono_ns() - start_ns));
+		note_write(a, p);
 	}
 	if (err != TALLY_ENODATA)
 		return err;

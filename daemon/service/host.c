@@ -13,7 +13,7 @@
 #include "daemon/apply/change_buffer.h"
 #include "daemon/metrics/metrics.h"
 
-enum { HOST_SERVICES_MAX = 24 };
+enum { HOST_SERVICES_MAX = 48 };
 
 struct host_impl {
 	struct host host;

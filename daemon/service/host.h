@@ -29,6 +29,8 @@ struct host_opts {
 	/* Change one setting. */
 	int (*on_change)(void *arg, const char *name, const char *text,
 	    struct tally_errmsg *msg);
+	/* Begin a graceful shutdown, unless one has begun. */
+	void (*on_shutdown)(void *arg);
 	void *arg;
 };
 

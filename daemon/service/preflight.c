@@ -146,11 +146,11 @@ static bool covers(const char *a, const char *b)
 static int check_addresses(
     const struct conf *c, bool allow_in_use, struct tally_errmsg *msg)
 {
-	enum { N = 3 };
+	enum { N = 4 };
 	static const char *const name[N] = {
-	    "listen.public", "listen.private", "listen.peer"};
-	const char *address[N] = {
-	    c->listen.public, c->listen.private, c->listen.peer};
+	    "listen.public", "listen.private", "listen.metrics", "listen.peer"};
+	const char *address[N] = {c->listen.public, c->listen.private,
+	    c->listen.metrics, c->listen.peer};
 	char host[N][NI_MAXHOST] = {""}, port[N][NI_MAXSERV] = {""};
 
 	for (int i = 0; i < N; i++) {

@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <unistd.h>
 
 #include "base/clock.h"
@@ -195,4 +196,21 @@ int startup_check(struct conf *c, struct tally_errmsg *msg)
 		(void)puts("# not checked while tallyd is running: store, Raft "
 			   "log, addresses in use");
 	return 0;
+}
+
+static void run_nothing(uv_work_t *work)
+{
+	(void)work;
+}
+
+/* The first job creates the threads, which inherit the name of its caller. */
+void startup_thread_pool(uv_loop_t *loop)
+{
+	static uv_work_t work;
+	char name[16] = "";
+
+	(void)prctl(PR_GET_NAME, name);
+	(void)prctl(PR_SET_NAME, "libuv-worker");
+	(void)uv_queue_work(loop, &work, run_nothing, NULL);
+	(void)prctl(PR_SET_NAME, name);
 }

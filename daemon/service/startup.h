@@ -6,6 +6,8 @@
 #ifndef TALLY_DAEMON_SERVICE_STARTUP_H
 #define TALLY_DAEMON_SERVICE_STARTUP_H
 
+#include <uv.h>
+
 #include "daemon/repair/inspect.h"
 #include "daemon/transport/transport.h"
 
@@ -44,5 +46,9 @@ int startup_load_secrets(struct conf *c, const struct peer_saved *member,
 /* Run the checks of a start without creating anything. If they pass, print the
  * effective configuration. */
 int startup_check(struct conf *c, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* Start libuv's thread pool with threads named "libuv-worker". Call on the main
+ * thread, before anything else uses the pool. */
+void startup_thread_pool(uv_loop_t *loop);
 
 #endif

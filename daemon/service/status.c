@@ -190,6 +190,9 @@ const char *status_unready(struct status *s)
 		return "the node is stopping";
 	if (refusal)
 		return refusal;
+	if (alarm_get(ALARM_DRAINING, NULL))
+		return "the node is draining; `tally undrain` returns it to "
+		       "rotation";
 	if (alarm_get(ALARM_DISK_STALLED, alarm)) {
 		(void)snprintf(s->reason, sizeof(s->reason),
 		    "the disk is not responding: %s", alarm);

@@ -16,6 +16,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
+#include "base/thread.h"
 
 /* --- workers */
 
@@ -193,8 +194,8 @@ int snapshot_start(const struct snapshot_opts *opts, struct snapshot **out,
 	}
 	err = remove_leftovers(c, msg);
 	for (int i = 0; !err && i < SNAPSHOT_WORKERS; i++)
-		if (pthread_create(&c->workers[i].thread, NULL, worker_main,
-			&c->workers[i]))
+		if (tally_thread_start(&c->workers[i].thread, "snapshot",
+			worker_main, &c->workers[i]))
 			err = tally_fail(
 			    msg, TALLY_ENOMEM, "cannot start a thread");
 	if (err) /* the caller exits */

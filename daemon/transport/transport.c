@@ -11,6 +11,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "base/hash.h"
 
 static _Thread_local const struct transport *transport_of_thread;
@@ -365,7 +366,8 @@ int transport_start(const struct transport_opts *opts, struct transport **out,
 	l = transport_new(opts);
 	rc = opts->listen ? transport_listen(l, msg) : 0;
 	l->opts.listen = NULL;
-	if (rc == 0 && pthread_create(&l->thread, NULL, transport_main, l) != 0)
+	if (rc == 0 &&
+	    tally_thread_start(&l->thread, "peer", transport_main, l) != 0)
 		rc = tally_fail(
 		    msg, TALLY_ENOMEM, "cannot start the peer thread");
 	if (rc) {

@@ -26,6 +26,7 @@ X(STORE_DELETED, "store_deleted", "do not stop tallyd, which holds the only copy
 X(REPAIRED, "repaired", "check the node's disk; then remove the directory `corrupt` in its data directory to clear this alarm")
 X(CHUNK_LOST, "chunk_lost", "start any member that is down, or upload the affected blobs again; `tally blob verify` checks a blob")
 X(ARCHIVE, "archive", "repair the archive's destination before archive.spool_bytes is exhausted; see `tally archive status`")
+X(DRAINING, "draining", "finish the maintenance, then restart the node or run `tally undrain` on it")
 X(COMPACTING, "compacting", "wait for the compaction to finish")
 X(BACKUP_CORRUPT, "backup_corrupt", "take a new backup, then run `tally backup delete` on the corrupt one")
 X(BACKUP_FAILED, "backup_failed", "fix the cause; the scheduled backup is retried every minute")

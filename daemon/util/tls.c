@@ -8,6 +8,7 @@
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <string.h>
+#include <time.h>
 
 #include "base/mem.h"
 
@@ -68,6 +69,16 @@ static SSL_CTX *tls_ctx(struct tls_keys *k)
 void tls_keys_free(struct tls_keys *k)
 {
 	SSL_CTX_free(tls_ctx(k));
+}
+
+uint64_t tls_keys_expiry_s(struct tls_keys *k)
+{
+	const X509 *cert = SSL_CTX_get0_certificate(tls_ctx(k));
+	struct tm tm;
+
+	if (!cert || ASN1_TIME_to_tm(X509_get0_notAfter(cert), &tm) != 1)
+		return 0;
+	return timegm(&tm) > 0 ? (uint64_t)timegm(&tm) : 1;
 }
 
 struct tls *tls_new(struct tls_keys *k)

@@ -299,6 +299,8 @@ void cli_print_manifest(const cJSON *json);
 void cli_print_members(const cJSON *json);
 void cli_print_node(const cJSON *json);
 void cli_print_reload(const cJSON *json);
+/* Print the first array in json, whose objects are alike, as a table. */
+void cli_print_rows(const cJSON *json);
 void cli_print_secret(const cJSON *json);
 
 int cli_append(struct cli *c);

@@ -284,6 +284,12 @@ static const struct cli_cmd table_overrides[] = {
     {.op = "reload", .print = cli_print_reload},
     {.op = "scrub", .run = cli_job},
     {.op = "compact", .run = cli_job},
+    {.op = "breaker_status", .print = cli_print_rows},
+    {.op = "breaker_trip", .print = cli_print_rows},
+    {.op = "breaker_reset", .print = cli_print_rows},
+    {.op = "debug_threads", .print = cli_print_rows},
+    {.op = "debug_connections", .print = cli_print_rows},
+    {.op = "key_usage", .print = cli_print_rows},
 
     {.name = "doctor", .section = MAINTENANCE, .operands = "",
         .opts = DATA_DIR | CLI_ONLINE, .run = cli_doctor,

@@ -9,7 +9,8 @@
  *
  * Errors: TALLY_ENOTFOUND for a missing object, TALLY_ECONN if the server is
  * still unavailable after the last attempt, TALLY_EPERM if it rejects the
- * credentials, TALLY_EINTR on cancellation, and file system errors.
+ * credentials, TALLY_EAGAIN while the circuit breaker (base/breaker.h) is
+ * tripped, TALLY_EINTR on cancellation, and file system errors.
  */
 #ifndef TALLY_S3_OBJECT_STORE_H
 #define TALLY_S3_OBJECT_STORE_H

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/breaker.h"
 #include "base/clock.h"
 #include "base/libcurl.h"
 #include "base/mem.h"
@@ -410,12 +411,37 @@ static int back_off(
 	return 0;
 }
 
+/* Make an attempt if the circuit breaker allows it. An open breaker counts as a
+ * transient error, so that a request with enough attempts outlasts it. */
+static int attempt_if_allowed(
+    struct s3_client *c, bool *was_sent, struct tally_errmsg *msg)
+{
+	struct breaker_view v;
+
+	if (breaker_allow(BREAKER_S3)) {
+		*was_sent = true;
+		return attempt(c, msg);
+	}
+	breaker_view(BREAKER_S3, &v);
+	if (v.state == BREAKER_TRIPPED)
+		return tally_fail(msg, TALLY_EAGAIN,
+		    "the circuit breaker is tripped; run `tally breaker reset "
+		    "s3` on this node");
+	if (*was_sent) /* msg has the server's error */
+		return TALLY_ECONN;
+	return tally_fail(msg, TALLY_ECONN,
+	    "the circuit breaker is open, because the server was unavailable "
+	    "for the last %" PRIu64 " requests",
+	    v.consecutive_failures);
+}
+
 int s3_send(struct s3_client *c, struct s3_request *r, struct tally_errmsg *msg)
 {
 	struct curl_slist *headers = NULL;
 	size_t initial_len = r->response ? r->response->len : 0;
 	unsigned attempts = r->no_retry ? 1 : c->attempts;
 	unsigned delay_ms = BACKOFF_FIRST_MS;
+	bool was_sent = false;
 	int err = set_url(c, r);
 
 	if (!err)
@@ -424,7 +450,7 @@ int s3_send(struct s3_client *c, struct s3_request *r, struct tally_errmsg *msg)
 		tally_fail(msg, err, "%s", tally_err_text(err));
 	set_method(c->curl, r);
 	c->request = r;
-	while (!err && (err = attempt(c, msg))) {
+	while (!err && (err = attempt_if_allowed(c, &was_sent, msg))) {
 		if (r->response)
 			r->response->len = initial_len;
 		if (err == TALLY_ECONN && --attempts > 0)
@@ -432,6 +458,8 @@ int s3_send(struct s3_client *c, struct s3_request *r, struct tally_errmsg *msg)
 		delay_ms = delay_ms < BACKOFF_MAX_MS / 2 ? 2 * delay_ms
 							 : BACKOFF_MAX_MS;
 	}
+	if (was_sent && err != TALLY_EINTR && err != TALLY_EAGAIN)
+		breaker_record(BREAKER_S3, err != TALLY_ECONN);
 	libcurl.slist_free_all(headers);
 	if (err)
 		tally_fail_prefix(msg, "%s s3://%s/%s%s", r->method, c->bucket,

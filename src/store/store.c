@@ -15,6 +15,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "base/file.h"
 
 const char *const store_names[STORE_DB_COUNT] = {
@@ -356,7 +357,6 @@ static void *env_close_main(void *arg)
 void store_env_unref(struct store_env *e)
 {
 	struct store *s = e->store;
-	pthread_attr_t attr;
 	pthread_t thread;
 	bool is_last;
 
@@ -366,11 +366,10 @@ void store_env_unref(struct store_env *e)
 	pthread_mutex_unlock(&s->lock);
 	if (!is_last)
 		return;
-	(void)pthread_attr_init(&attr);
-	(void)pthread_attr_setdetachstate(&attr, PTHREAD_CREATE_DETACHED);
-	if (pthread_create(&thread, &attr, env_close_main, e))
+	if (tally_thread_start(&thread, "store-close", env_close_main, e))
 		(void)env_close_main(e);
-	(void)pthread_attr_destroy(&attr);
+	else
+		(void)pthread_detach(thread);
 }
 
 static int store_create(struct store *s)
@@ -499,6 +498,24 @@ uint64_t store_map_bytes(struct store *s)
 	(void)mdb_env_info(e->mdb, &info);
 	store_env_unref(e);
 	return info.me_mapsize;
+}
+
+/* LMDB prints a heading, and a line that begins with a pid for each slot. */
+static int on_reader_line(const char *line, void *count)
+{
+	line += strspn(line, " ");
+	*(unsigned *)count += *line >= '0' && *line <= '9';
+	return 0;
+}
+
+unsigned store_readers(struct store *s)
+{
+	struct store_env *e = store_env_ref(s);
+	unsigned count = 0;
+
+	(void)mdb_reader_list(e->mdb, on_reader_line, &count);
+	store_env_unref(e);
+	return count;
 }
 
 int store_sync(struct store *s)

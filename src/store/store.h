@@ -92,6 +92,8 @@ const uint8_t *store_cluster_id(const struct store *s);
 /* Return the size of all allocated pages, including free ones. */
 uint64_t store_used_bytes(struct store *s);
 uint64_t store_map_bytes(struct store *s);
+/* Return the number of reader slots in use, out of STORE_READERS_MAX. */
+unsigned store_readers(struct store *s);
 /* Enlarge the map. No transaction may exist; after a failure, close s. */
 int store_grow_map(struct store *s, uint64_t map_bytes) TALLY_MUST_CHECK;
 /* Return the size of the pages that hold data; the others are reusable. */

@@ -17,6 +17,7 @@
 
 #include "base/file.h"
 #include "base/mem.h"
+#include "base/thread.h"
 
 enum { SWAP_PIPE_BYTES = 1 << 20 };
 
@@ -79,7 +80,7 @@ int store_copy(struct store *s, bool is_compact, store_copy_fn fn, void *arg)
 	}
 	(void)fcntl(fds[1], F_SETPIPE_SZ, SWAP_PIPE_BYTES);
 	c.fd = fds[1];
-	if (pthread_create(&thread, NULL, swap_copy_main, &c)) {
+	if (tally_thread_start(&thread, "store-copy", swap_copy_main, &c)) {
 		(void)close(fds[0]);
 		(void)close(fds[1]);
 		err = TALLY_ENOMEM;

@@ -1035,6 +1035,11 @@ OP_NO_ARGS(compact_status,
 #undef SCRUB_RESULT
 #undef COMPACT_RESULT
 
+#include "wire/op_table_control.h"
+
+#undef SECTION
+#define SECTION "Metrics"
+
 OP_NO_ARGS(metrics,
     .routes = {"/metrics"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_ANY_TENANT,
@@ -1055,10 +1060,11 @@ OP_NO_ARGS(metrics_rates,
 
 OP(metrics_history,
     ARG(window, ENUM, ARG_POSITIONAL, "the period (default 1m)",
-        .choices = "1m|5m|1h"),
+        .choices = "1m|5m|1h|30d"),
     .routes = {V1 "metrics/history"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_ANY_TENANT,
     .help = "show operation rates over time",
+    .details = "The window 30d has hourly totals, and survives restarts.",
     .result = "CSV")
 
 OP(metrics_ops,

@@ -109,7 +109,8 @@ whole() { # KIND FILE COPY
 churn=$!
 for f in status.json cluster/status.json metrics/prometheus metrics/json \
 	metrics/rates.json metrics/history/1m.csv metrics/history/5m.csv \
-	metrics/history/1h.csv metrics/ops/values metrics/ops/cache \
+	metrics/history/1h.csv metrics/history/30d.csv debug/threads debug/connections \
+	metrics/ops/values metrics/ops/cache \
 	metrics/ops/events metrics/ops/subscriptions metrics/ops/blobs \
 	metrics/ops/system cluster/self/match_index cluster/self/lag_entries; do
 	for _ in 1 2 3; do

@@ -15,11 +15,11 @@ expect_status 0 tally reload
 [ ! -s "$work/out" ] || fail "nothing had changed: $(cat "$work/out")"
 expect_status 1 tally set k 12345678901
 
-printf '%s\n' 'log: {level: debug}' 'max_value_size: 20' 'max_conns: 99' >"$yaml"
+printf '%s\n' 'log: {level: debug}' 'max_value_size: 20' 'spin_us: 99' >"$yaml"
 expect_status 0 tally reload
 sort "$work/out" >"$work/sorted"
 printf '%s\n' 'changed          log.level' 'changed          max_value_size' \
-	'needs a restart  max_conns' | cmp - "$work/sorted" ||
+	'needs a restart  spin_us' | cmp - "$work/sorted" ||
 	fail "reload said: $(cat "$work/out")"
 expect_status 0 tally set k 12345678901
 wait_for grep -q ' DEBUG ' "$log"

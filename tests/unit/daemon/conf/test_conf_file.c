@@ -25,6 +25,10 @@ static void check_own(const struct conf *c)
 	ck_assert_str_eq(c->listen.public, "10.0.0.1:80");
 	ck_assert_str_eq(c->listen.private, "[::1]:81");
 	ck_assert_str_eq(c->listen.peer, "[::1]:0");
+	ck_assert_str_eq(c->listen.metrics, "10.0.0.1:9464");
+	ck_assert_uint_eq(c->timeouts.header_s, 3);
+	ck_assert_uint_eq(c->timeouts.body_s, 60);
+	ck_assert_uint_eq(c->timeouts.idle_s, 300);
 	ck_assert_str_eq(c->listen.allow, "10.0.0.0/8,fd00::/8");
 	ck_assert_str_eq(c->listen.proxies, "10.0.0.1");
 	ck_assert_uint_eq(c->audit.max_bytes, 1 << 20);
@@ -111,11 +115,13 @@ START_TEST(a_file_sets_every_field)
 		  "listen:\n"
 		  "  public: 10.0.0.1:80\n"
 		  "  private: '[::1]:81'\n"
+		  "  metrics: 10.0.0.1:9464\n"
 		  "  peer: '[::1]:0'\n"
 		  "  allow: [10.0.0.0/8, 'fd00::/8']\n"
 		  "  proxies: [10.0.0.1]\n"
 		  "audit: {max_bytes: 1M, changes: no}\n"
 		  "sessions: {max_connections: 5}\n"
+		  "timeouts: {header: 3, body: 1m, idle: 5m}\n"
 		  "advertise: node1.example.org:8082\n"
 		  "join: [a:1, 'b:65535']\n"
 		  "name: node1\n"

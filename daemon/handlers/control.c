@@ -1,0 +1,381 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Controls of one node: draining, shutdown, garbage collection, log truncation
+ * and circuit breakers. */
+#include <config.h>
+
+#include "daemon/handlers/handlers.h"
+
+#include <inttypes.h>
+#include <malloc.h>
+#include <sys/param.h>
+
+#include "base/breaker.h"
+#include "base/log.h"
+#include "daemon/util/alarm.h"
+
+enum { DRAIN_POLL_MS = 20, DRAIN_WAIT_MS = 8000 };
+
+struct control {
+	struct list drains; /* requests that wait for another leader */
+	uv_timer_t timer;
+	bool is_collecting;
+};
+
+/* Complete the JSON object in r->out with r->msg, and send it. */
+static int reply_with_message(struct request *r)
+{
+	json_add(&r->out, "message", tally_bytes_str(r->msg.text));
+	tally_buf_str(&r->out, "}\n");
+	return reply_json(r);
+}
+
+/* --- Draining. The alarm is the state; daemon/cluster/step_down.c acts on it.
+ */
+
+struct drain {
+	struct list node;
+	struct request *request;
+};
+
+static int reply_drained(struct request *r)
+{
+	struct node_view v = {0};
+
+	if (r->host->parts.node)
+		node_view(r->host->parts.node, &v);
+	if (!alarm_get(ALARM_DRAINING, NULL))
+		return request_fail(
+		    r, TALLY_EPRECOND, "another request has ended the drain");
+	(void)request_fail(r, 0,
+	    "the node is draining%s; `tally undrain` returns it to rotation",
+	    v.is_leader ? ", but still leads because no other voter is ready"
+			: "");
+	tally_buf_printf(&r->out, "{\"status\":\"ok\",\"is_leader\":%s",
+	    v.is_leader ? "true" : "false");
+	return reply_with_message(r);
+}
+
+static bool drain_is_waiting(const struct request *r)
+{
+	struct node_view v;
+
+	node_view(r->host->parts.node, &v);
+	return alarm_get(ALARM_DRAINING, NULL) &&
+	       (v.is_leader || !v.leader_id) &&
+	       tally_clock_mono_ns() - r->start_ns <
+		   (tally_nsec)DRAIN_WAIT_MS * NS_PER_MS;
+}
+
+static void drain_finish(struct control *c, bool is_stopping)
+{
+	list_each_safe(i, next, &c->drains)
+	{
+		struct request *r = list_of(i, struct drain, node)->request;
+
+		if (!is_stopping && drain_is_waiting(r))
+			continue;
+		list_del(i);
+		request_finish(r, reply_drained(r));
+	}
+	if (list_empty(&c->drains))
+		(void)uv_timer_stop(&c->timer);
+}
+
+static void on_drain_timer(uv_timer_t *timer)
+{
+	drain_finish(timer->data, false);
+}
+
+int handle_drain(struct request *r)
+{
+	struct control *c = host_state(r->host, &control_service);
+	struct node_view v = {0};
+	struct drain *d;
+
+	alarm_raise(ALARM_DRAINING, "an operator has drained the node");
+	if (r->host->parts.node)
+		node_view(r->host->parts.node, &v);
+	if (!v.is_leader || v.voters < 2)
+		return reply_drained(r);
+	d = arena_alloc(&r->arena, sizeof(*d));
+	d->request = request_ref(r);
+	list_add_tail(&c->drains, &d->node);
+	(void)uv_timer_start(
+	    &c->timer, on_drain_timer, DRAIN_POLL_MS, DRAIN_POLL_MS);
+	return 0;
+}
+
+int handle_undrain(struct request *r)
+{
+	alarm_clear(ALARM_DRAINING);
+	return reply_ok(r);
+}
+
+/* --- Shutdown */
+
+int handle_shutdown(struct request *r, const struct shutdown_args *a)
+{
+	struct host *h = r->host;
+	struct node_view v = {.id = h->opts.node_id};
+	const char *name =
+	    h->parts.node ? node_name(h->parts.node) : h->opts.conf->name;
+	uint64_t id;
+	int err;
+
+	if (h->parts.node)
+		node_view(h->parts.node, &v);
+	/* Such a client would repeat the request on another node. */
+	if (!a->has_node && http_req_header(r->http, "x-tally-failover").p)
+		return request_fail(r, TALLY_EINVAL,
+		    "the client has the addresses of several nodes; to stop "
+		    "the one that it uses now, add --node %s",
+		    name);
+	id = v.id;
+	err = a->has_node ? status_find_member(h->status, a->node, &id, &r->msg)
+			  : 0;
+	if (err)
+		return err;
+	if (id != v.id)
+		return request_fail(r, TALLY_EPRECOND,
+		    "this node is %s, not %s; connect to that node to stop it",
+		    name, a->node);
+	(void)request_fail(r, 0, "node %s is stopping", name);
+	tally_buf_str(&r->out, "{\"status\":\"ok\"");
+	err = reply_with_message(r);
+	if (!err)
+		h->opts.on_shutdown(h->opts.arg);
+	return err;
+}
+
+/* --- Garbage collection */
+
+/* In the arena of its request. */
+struct collection {
+	struct blob_task task;
+	struct request *request;
+	struct chunk_stats stats;
+	int err;
+};
+
+/* Runs on a blob worker. */
+static void run_collection(struct blob *b, struct blob_job *job)
+{
+	struct collection *c = list_of(job, struct collection, task.job);
+
+	c->err = blob_collect(b, &c->stats);
+	(void)malloc_trim(0);
+}
+
+static int reply_collected(struct request *r, const struct collection *c)
+{
+	const struct chunk_stats *s = &c->stats;
+
+	if (c->err == TALLY_EBUSY)
+		return request_fail(r, c->err,
+		    "chunks are not collected while a backup or the archive "
+		    "reads them; try again later");
+	if (c->err == TALLY_EAGAIN)
+		return request_fail(
+		    r, c->err, "chunks are not collected without a quorum");
+	if (c->err)
+		return c->err;
+	tally_buf_printf(&r->out,
+	    "{\"removed_chunks\":%" PRIu64 ",\"removed_bytes\":%" PRIu64
+	    ",\"retained_chunks\":%" PRIu64,
+	    s->removed, s->removed_bytes, s->unused - s->removed);
+	(void)request_fail(r, 0,
+	    "removed %" PRIu64 " chunks (%" PRIu64 " bytes); %" PRIu64
+	    " unused chunks are retained for blobs.grace (%u s)",
+	    s->removed, s->removed_bytes, s->unused - s->removed,
+	    r->host->opts.conf->blobs.grace_s);
+	return reply_with_message(r);
+}
+
+static void on_collected(struct task *task)
+{
+	struct collection *c = list_of(task, struct collection, task.done);
+	struct host *h = c->request->host;
+	struct control *control = host_state(h, &control_service);
+
+	control->is_collecting = false;
+	request_finish(c->request, reply_collected(c->request, c));
+	host_job_end(h);
+}
+
+int handle_gc(struct request *r)
+{
+	struct control *control = host_state(r->host, &control_service);
+	int err = host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
+	struct collection *c;
+
+	if (err)
+		return err;
+	if (control->is_collecting)
+		return request_fail(
+		    r, TALLY_EBUSY, "a collection is already running");
+	control->is_collecting = true;
+	c = arena_alloc(&r->arena, sizeof(*c));
+	*c = (struct collection){.request = request_ref(r),
+	    .task = {.job.run = run_collection, .done.run = on_collected}};
+	host_job_begin(r->host);
+	blob_submit(r->host->parts.blob, BLOB_READS, &c->task.job);
+	return 0;
+}
+
+/* --- Log truncation */
+
+/* In the arena of its request. */
+struct truncation {
+	struct task done;
+	struct request *request;
+	uint64_t first_index, last_index;
+	int err;
+};
+
+static int reply_truncated(struct request *r, const struct truncation *t)
+{
+	if (t->err)
+		return request_fail(r, t->err,
+		    "cannot take a snapshot during a snapshot transfer, a "
+		    "membership change or another truncation, or on a full or "
+		    "slow disk; try again later");
+	tally_buf_printf(&r->out,
+	    "{\"first_index\":%" PRIu64 ",\"last_index\":%" PRIu64,
+	    t->first_index, t->last_index);
+	(void)request_fail(r, 0,
+	    "the log now holds entries %" PRIu64 " to %" PRIu64, t->first_index,
+	    t->last_index);
+	return reply_with_message(r);
+}
+
+static void on_truncated(struct task *task)
+{
+	struct truncation *t = list_of(task, struct truncation, done);
+	struct host *h = t->request->host;
+
+	request_finish(t->request, reply_truncated(t->request, t));
+	host_job_end(h);
+}
+
+/* Runs on the Raft thread. */
+static void on_truncation_result(
+    int err, uint64_t first_index, uint64_t last_index, void *arg)
+{
+	struct truncation *t = arg;
+
+	t->err = err;
+	t->first_index = first_index;
+	t->last_index = last_index;
+	host_post(t->request->host, &t->done);
+}
+
+/* Lower *index to the last entry that every other member has. */
+static int find_replicated(struct request *r, uint64_t *index)
+{
+	struct peer_info members[MSG_MEMBERS_MAX];
+
+	for (size_t n = status_members(r->host->status, members); n--;) {
+		const struct peer_info *m = &members[n];
+
+		if (m->is_self || m->is_leader || m->role == MSG_ROLE_SPARE)
+			continue;
+		if (m->state != PEER_HEALTHY &&
+		    m->lag_entries > NODE_TRAILING_MIN)
+			return request_fail(r, TALLY_EMEMBER,
+			    "member %s is %s and still needs %" PRIu64
+			    " log entries; wait until it has caught up, or use "
+			    "--force to make it fetch a snapshot",
+			    m->name, peer_state_name(m->state), m->lag_entries);
+		*index = MIN(*index, m->match_index);
+	}
+	return 0;
+}
+
+int handle_log_truncate(struct request *r, const struct log_truncate_args *a)
+{
+	int err = host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
+	uint64_t replicated = UINT64_MAX;
+	struct truncation *t;
+
+	if (!err && !a->force)
+		err = find_replicated(r, &replicated);
+	if (err)
+		return err;
+	t = arena_alloc(&r->arena, sizeof(*t));
+	*t = (struct truncation){
+	    .done.run = on_truncated, .request = request_ref(r)};
+	host_job_begin(r->host);
+	node_truncate(r->host->parts.node, replicated, on_truncation_result, t);
+	return 0;
+}
+
+/* --- Circuit breakers. The choices of "service" are in the enum's order. */
+
+static int reply_breakers(struct request *r, unsigned first, unsigned last)
+{
+	tally_buf_str(&r->out, "{\"breakers\":[");
+	for (enum breaker_service s = first; s <= last; s++) {
+		struct breaker_view v;
+
+		breaker_view(s, &v);
+		json_separate(&r->out);
+		tally_buf_printf(&r->out,
+		    "{\"service\":\"%s\",\"state\":\"%s\","
+		    "\"consecutive_failures\":%" PRIu64
+		    ",\"successes\":%" PRIu64 ",\"failures\":%" PRIu64
+		    ",\"refusals\":%" PRIu64 "}",
+		    breaker_service_name(s), breaker_state_name(v.state),
+		    v.consecutive_failures, v.successes, v.failures,
+		    v.refusals);
+	}
+	tally_buf_str(&r->out, "]}\n");
+	return reply_json(r);
+}
+
+int handle_breaker_status(
+    struct request *r, const struct breaker_status_args *a)
+{
+	return a->has_service ? reply_breakers(r, a->service, a->service)
+			      : reply_breakers(r, 0, BREAKER_SERVICES - 1);
+}
+
+int handle_breaker_trip(struct request *r, const struct breaker_trip_args *a)
+{
+	breaker_trip(a->service);
+	tally_log(TALLY_LOG_WARN, "circuit breaker tripped by a request",
+	    F_STR("service", breaker_service_name(a->service)), F_END);
+	return reply_breakers(r, a->service, a->service);
+}
+
+int handle_breaker_reset(struct request *r, const struct breaker_reset_args *a)
+{
+	breaker_reset(a->service);
+	tally_log(TALLY_LOG_INFO, "circuit breaker reset by a request",
+	    F_STR("service", breaker_service_name(a->service)), F_END);
+	return reply_breakers(r, a->service, a->service);
+}
+
+/* --- The service */
+
+static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+{
+	struct control *c = state;
+
+	(void)msg;
+	list_init(&c->drains);
+	(void)uv_timer_init(h->opts.loop, &c->timer);
+	c->timer.data = c;
+	return 0;
+}
+
+static void on_stop(struct host *h, void *state)
+{
+	(void)h;
+	drain_finish(state, true);
+}
+
+const struct service control_service = {
+    .size = sizeof(struct control),
+    .open = on_open,
+    .on = {[SERVICE_DRAIN] = on_stop, [SERVICE_CANCEL] = on_stop},
+};
