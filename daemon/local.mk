@@ -163,6 +163,8 @@ libdaemon_a_SOURCES = \
 	daemon/service/host.h \
 	daemon/service/key_store.c \
 	daemon/service/key_store.h \
+	daemon/service/key_use.c \
+	daemon/service/key_use.h \
 	daemon/service/lease.c \
 	daemon/service/lease.h \
 	daemon/service/lease_expiry.c \

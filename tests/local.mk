@@ -43,6 +43,7 @@ dist_check_SCRIPTS += \
 	tests/integ/gray.sh \
 	tests/integ/identity.sh \
 	tests/integ/pinning.sh \
+	tests/integ/key_states.sh \
 	tests/integ/keys.sh \
 	tests/integ/tenant_scope.sh \
 	tests/integ/lag.sh \

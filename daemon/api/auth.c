@@ -9,7 +9,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "daemon/api/read_barrier.h"
 #include "daemon/metrics/metrics.h"
+#include "daemon/service/key_use.h"
 
 /* --- Addresses */
 
@@ -75,8 +77,21 @@ static int check_key_address(struct request *r, struct tally_bytes allow)
 	    "address %s is not in this API key's \"allow\" list", text);
 }
 
+static int fail_outdated(struct request *r)
+{
+	return request_fail(r,
+	    r->op->kind == OP_WRITE ? TALLY_ENOQUORUM : TALLY_EAGAIN,
+	    "cannot verify the API key: this node has not been in step with a "
+	    "leader for %d s; try again, or use another node",
+	    KEY_LEASE_MS / MS_PER_S);
+}
+
 static int fail_key(struct request *r, int err)
 {
+	if (err == TALLY_EAUTH)
+		return request_fail(r, err,
+		    "the API key is disabled; an administrator can enable it "
+		    "with `tally key enable`");
 	if (err != TALLY_ENOTFOUND)
 		return err;
 	return request_fail(
@@ -97,11 +112,17 @@ static int identify_key(struct request *r)
 
 	if (!r->host->parts.node)
 		return host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
-	err = host_snapshot(r->host, 0, 0, &t);
+	/* In this order, so that the snapshot has what the lease covers. */
+	c->key_may_be_revoked = !read_barrier_is_recent(r->host, KEY_LEASE_MS);
+	err = host_snapshot_latest(r->host, &t);
 	if (!err)
 		err = key_authenticate(
 		    t, r->headers.authorization, &c->key, &key);
-	if (err == TALLY_ENOTFOUND)
+	if ((err == TALLY_ENOTFOUND || err == TALLY_EAUTH) &&
+	    c->key_may_be_revoked &&
+	    key_parse_id(r->headers.authorization, &c->key))
+		return fail_outdated(r);
+	if (err == TALLY_ENOTFOUND || err == TALLY_EAUTH)
 		metrics_add(METRIC_AUTH_FAILURES, 1);
 	if (!err)
 		err = query_scope(t, r->space, key.record.tenant, &tenant);
@@ -123,7 +144,10 @@ static int identify_key(struct request *r)
 		return request_fail(r, TALLY_EPERM,
 		    "this API key belongs to another tenant; omit "
 		    "X-Tally-Tenant");
-	return check_key_address(r, key.record.allow);
+	err = check_key_address(r, key.record.allow);
+	if (!err && !c->key_may_be_revoked)
+		key_use_record(r->host, &key);
+	return err;
 }
 
 int auth_recheck_key(
@@ -369,10 +393,23 @@ static int check_owner(struct request *r)
 	return 0;
 }
 
+/* A node that may have missed a revocation still serves its own state, which
+ * operators need during an outage, and data that is declared to be stale. */
+static bool needs_current_key(const struct request *r)
+{
+	const char *consistency = r->args.common.consistency;
+
+	return r->op->kind == OP_WRITE ||
+	       (r->op->barrier &&
+		   (!consistency || strcmp(consistency, "linearizable") == 0));
+}
+
 int auth_arguments(struct request *r)
 {
 	const struct args *a = &r->args;
-	int err = check_owner(r);
+	int err = r->client.key_may_be_revoked && needs_current_key(r)
+		      ? fail_outdated(r)
+		      : check_owner(r);
 
 	/* A relative target is checked once it has been resolved, and the state
 	 * machine checks the paths of every command again. */

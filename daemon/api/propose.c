@@ -13,6 +13,7 @@
 enum {
 	RESULT_WAIT_MS = 10000, /* then the client gets TALLY_EUNKNOWN */
 	NOTIFY_WAIT_MS = 1000,  /* for early watchers to be notified */
+	MEMBERS_POLL_MS = 20,   /* while a change to API keys spreads */
 	/* Leaves room in a log entry for the command's other fields. */
 	COMMAND_VALUE_MAX = CMD_ENTRY_MAX - (32 << 10),
 };
@@ -22,6 +23,9 @@ struct writes {
 	struct list delayed;    /* executed, but see must_delay */
 	uint64_t notified;      /* revision that early watchers have received */
 	uint64_t overdue;       /* revision whose wait last timed out */
+	struct host *host;
+	uv_timer_t poll;
+	bool is_closing;
 };
 
 /* Allocated in the arena of its request, to which it holds a reference. */
@@ -32,7 +36,9 @@ struct write {
 	struct request *request;
 	propose_done_fn on_done; /* NULL once the client has its response */
 	int64_t start_ns;
-	struct cmd summary; /* see audit_summarize */
+	bool changes_api_keys;
+	tally_msec committed_ms; /* when its result arrived */
+	struct cmd summary;      /* see audit_summarize */
 };
 
 /* --- Refusals */
@@ -175,9 +181,28 @@ static void complete(struct write *w)
 	request_unref(w->request);
 }
 
-/* Report whether the response must wait for this node to catch up. A change to
- * an API key must be in effect when it is acknowledged. And a mount of this
- * node must be notified of a write before the writer can look for it there. */
+/* Report whether another member may still be using the API keys as they were
+ * before w. A spare has no data and serves no client. */
+static bool others_are_behind(const struct write *w)
+{
+	struct peer *peer = w->request->host->parts.peer;
+	struct peer_info members[MSG_MEMBERS_MAX];
+	size_t count;
+
+	if (!peer || tally_clock_mono_ms() - w->committed_ms > KEY_LEASE_MS)
+		return false;
+	count = peer_members(peer, members, MSG_MEMBERS_MAX);
+	for (size_t i = 0; i < count; i++)
+		if (!members[i].is_self && members[i].role != MSG_ROLE_SPARE &&
+		    members[i].revision < w->proposal.result.revision)
+			return true;
+	return false;
+}
+
+/* Report whether the response must wait for nodes to catch up. A change to
+ * an API key must be in effect everywhere when it is acknowledged. And a mount
+ * of this node must be notified of a write before the writer can look for it
+ * there. */
 static bool must_delay(const struct writes *s, const struct write *w)
 {
 	const struct cmd_result *result = &w->proposal.result;
@@ -185,6 +210,8 @@ static bool must_delay(const struct writes *s, const struct write *w)
 
 	if (w->proposal.err || result->err || !h->parts.apply)
 		return false;
+	if (w->changes_api_keys && !s->is_closing && others_are_behind(w))
+		return true;
 	if (w->summary.space == TALLY_SPACE_AUTH &&
 	    w->summary.type != CMD_SLOTS)
 		return host_revision(h) < result->revision;
@@ -192,16 +219,23 @@ static bool must_delay(const struct writes *s, const struct write *w)
 	       s->notified >= s->overdue && !apply_stalled(h->parts.apply);
 }
 
+static void on_poll(uv_timer_t *timer);
+
 static void on_result(struct proposal *p)
 {
 	struct write *w = list_of(p, struct write, proposal);
 	struct host *h = w->request->host;
 	struct writes *s = host_state(h, &propose_service);
 
+	if (w->changes_api_keys)
+		w->committed_ms = tally_clock_mono_ms();
 	if (!must_delay(s, w)) {
 		complete(w);
 		return;
 	}
+	if (w->changes_api_keys && !uv_is_closing((uv_handle_t *)&s->poll))
+		(void)uv_timer_start(
+		    &s->poll, on_poll, MEMBERS_POLL_MS, MEMBERS_POLL_MS);
 	list_add_tail(&s->delayed, &w->delayed);
 	if (w->summary.space == TALLY_SPACE_AUTH)
 		apply_want(h->parts.apply, apply_executed(h->parts.apply));
@@ -240,6 +274,23 @@ static void complete_delayed(struct host *h, void *state)
 	}
 }
 
+static void on_poll(uv_timer_t *timer)
+{
+	struct writes *s = timer->data;
+
+	complete_delayed(s->host, s);
+	if (list_empty(&s->delayed))
+		(void)uv_timer_stop(timer);
+}
+
+static void on_close(struct host *h, void *state)
+{
+	struct writes *s = state;
+
+	s->is_closing = true;
+	complete_delayed(h, s);
+}
+
 /* A disk may hang or stay full, so clients do not wait indefinitely. */
 static void on_second(struct host *h, void *state)
 {
@@ -260,8 +311,10 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 {
 	struct writes *s = state;
 
-	(void)h;
 	(void)msg;
+	s->host = h;
+	(void)uv_timer_init(h->opts.loop, &s->poll);
+	s->poll.data = s;
 	list_init(&s->unanswered);
 	list_init(&s->delayed);
 	return 0;
@@ -273,7 +326,7 @@ const struct service propose_service = {
     .on = {[SERVICE_EXECUTED] = on_executed,
 	[SERVICE_VISIBLE] = complete_delayed,
 	[SERVICE_SECOND] = on_second,
-	[SERVICE_CLOSE] = complete_delayed},
+	[SERVICE_CLOSE] = on_close},
 };
 
 /* --- Submission */
@@ -339,6 +392,9 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 	w->proposal.on_done = on_result;
 	w->proposal.grows = r->op->flags & OP_GROWS && cmd_grows(cmd);
 	w->request = r;
+	w->changes_api_keys =
+	    cmd->space == TALLY_SPACE_AUTH &&
+	    tally_bytes_eq(cmd->tenant, tally_bytes_str(KEY_STORE_TENANT));
 	w->on_done = on_done;
 	w->start_ns = tally_clock_mono_ns();
 	audit_summarize(r, cmd, &w->summary);

@@ -84,6 +84,15 @@ static bool is_sole_voter(const struct host *h)
 	return v.ready && v.is_voter && v.voters == 1;
 }
 
+bool read_barrier_is_recent(const struct host *h, int64_t age_ms)
+{
+	const int64_t since_ms =
+	    h->parts.peer ? peer_fresh_since(h->parts.peer) : 0;
+
+	return (since_ms > 0 && tally_clock_mono_ms() - since_ms < age_ms) ||
+	       is_sole_voter(h);
+}
+
 static bool is_within_bound(const struct host *h, const struct read *rd)
 {
 	int64_t since_ms;

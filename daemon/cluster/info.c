@@ -114,6 +114,7 @@ static void info_other(
 		return;
 	out->last_contact_ms = tally_clock_mono_ms() - e->seen_ms;
 	memcpy(out->name, e->status.name, sizeof(out->name));
+	out->revision = e->status.revision;
 	out->copy_percent = e->status.copy_percent;
 	memcpy(out->version, e->status.version, sizeof(out->version));
 	if (e->status.is_diverged)

@@ -145,6 +145,7 @@ struct peer_info {
 	enum peer_state state;
 	bool is_self, is_leader;
 	uint64_t match_index;
+	uint64_t revision; /* visible there when it last reported; 0 for self */
 	uint64_t lag_entries;
 	int64_t lag_ms;
 	int64_t last_contact_ms; /* 0 for self, -1 = never */

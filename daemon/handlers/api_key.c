@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Creating, revoking and listing API keys and their aliases. */
+/* Creating, disabling, revoking and listing API keys and their aliases. */
 #include <config.h>
 
 #include "daemon/handlers/account.h"
@@ -7,12 +7,21 @@
 #include <sodium.h>
 #include <stdio.h>
 
-enum { KEYS_PAGE_MAX = 10000, RECORD_MAX = 4096 };
+enum {
+	KEYS_PAGE_MAX = 10000,
+	RECORD_MAX = 4096,
+	REVOKED_RETAIN_S = 30 * 86400,
+};
 
 /* The choices of "role" in OP(key_create) are in this order. */
 static const char *const role_names[] = {[APIKEY_READONLY] = "readonly",
     [APIKEY_READWRITE] = "readwrite",
     [APIKEY_ADMIN] = "admin"};
+
+/* The choices of "state" in OP(key_list) are in this order, and then "all". */
+static const char *const state_names[] = {[KEY_ACTIVE] = "active",
+    [KEY_DISABLED] = "disabled",
+    [KEY_REVOKED] = "revoked"};
 
 static struct cmd key_command(enum cmd_type type, uint32_t flags)
 {
@@ -144,33 +153,46 @@ int handle_alias_create(struct request *r)
 
 /* --- Revoking */
 
-static void put_delete(struct key_id id, uint32_t flags, struct tally_buf *out)
+static void put_step(struct cmd cmd, struct key_id id, struct tally_buf *out)
 {
 	struct key_name name;
-	const struct cmd cmd = {.type = CMD_DELETE,
-	    .space = TALLY_SPACE_AUTH,
-	    .flags = flags,
-	    .key = key_name(id, &name)};
 
+	cmd.space = TALLY_SPACE_AUTH;
+	cmd.key = key_name(id, &name);
 	cmd_encode(&cmd, out);
 }
 
-/* Delete a key together with its aliases. */
-static int revoke_key(struct request *r, struct key_id id)
+/* Propose the transaction in ops, and free them. */
+static int propose_steps(struct request *r, struct tally_buf *ops)
 {
 	struct cmd cmd = key_command(CMD_TXN, 0);
-	struct tally_buf ops;
 	int err;
 
-	tally_buf_init(&ops, CMD_ENTRY_MAX);
-	cmd_txn_begin(&ops, 0, 1 + KEY_ALIASES_MAX, 0);
-	put_delete(id, CMD_F_MUST_EXIST, &ops);
-	for (unsigned slot = 0; slot < KEY_ALIASES_MAX; slot++)
-		put_delete(key_alias_id(id, slot), 0, &ops);
-	cmd.value = tally_buf_bytes(&ops);
-	err = ops.err ? ops.err : propose(r, &cmd, reply_revision);
-	tally_buf_fini(&ops);
+	cmd.value = tally_buf_bytes(ops);
+	err = ops->err ? ops->err : propose(r, &cmd, reply_revision);
+	tally_buf_fini(ops);
 	return err;
+}
+
+/* Retire the record of a key, and delete its aliases. */
+static int revoke_key(struct request *r, struct key_id id)
+{
+	struct key_name revoked;
+	struct tally_buf ops;
+
+	tally_buf_init(&ops, CMD_ENTRY_MAX);
+	cmd_txn_begin(&ops, 0, 2 + KEY_ALIASES_MAX, 0);
+	put_step((struct cmd){.type = CMD_SETATTR,
+		     .mask = CMD_M_TTL,
+		     .ttl_ms = ttl_to_ms(REVOKED_RETAIN_S)},
+	    id, &ops);
+	put_step((struct cmd){.type = CMD_RENAME,
+		     .key2 = key_revoked_name(id, &revoked)},
+	    id, &ops);
+	for (unsigned slot = 0; slot < KEY_ALIASES_MAX; slot++)
+		put_step((struct cmd){.type = CMD_DELETE},
+		    key_alias_id(id, slot), &ops);
+	return propose_steps(r, &ops);
 }
 
 static int parse_id(
@@ -226,6 +248,42 @@ int handle_alias_revoke(struct request *r, const struct alias_revoke_args *a)
 	    r, TALLY_EPERM, "\"alias\" is not an alias of this API key");
 }
 
+/* --- Disabling */
+
+static int set_disabled(struct request *r, const char *text, bool is_disabled)
+{
+	struct cmd step = {
+	    .type = CMD_SETXATTR, .key2 = tally_bytes_str(KEY_XATTR_DISABLED)};
+	struct stored_key key;
+	struct tally_buf ops;
+	int err = host_check_serving(r->host, TALLY_ENOQUORUM, &r->msg);
+
+	if (!err)
+		err = request_open_view(r, apply_visible(r->host->parts.apply));
+	if (!err)
+		err = account_find_key(r, text, &key);
+	if (err)
+		return err;
+	/* Enabling sets the attribute first, so that it is always present. */
+	tally_buf_init(&ops, CMD_ENTRY_MAX);
+	cmd_txn_begin(&ops, 0, is_disabled ? 1 : 2, 0);
+	put_step(step, key.id, &ops);
+	step.flags = CMD_F_REMOVE;
+	if (!is_disabled)
+		put_step(step, key.id, &ops);
+	return propose_steps(r, &ops);
+}
+
+int handle_key_disable(struct request *r, const struct key_disable_args *a)
+{
+	return set_disabled(r, a->key, true);
+}
+
+int handle_key_enable(struct request *r, const struct key_enable_args *a)
+{
+	return set_disabled(r, a->key, false);
+}
+
 /* --- Listing */
 
 static void put_aliases(struct request *r, struct key_id root)
@@ -269,10 +327,15 @@ static int put_key(
 	json_add(out, "tenant", k->tenant);
 	json_add(out, "prefix", k->prefix);
 	json_add(out, "role", tally_bytes_str(role_names[k->role]));
+	json_add(out, "state", tally_bytes_str(state_names[key->state]));
 	add_time(out, "created", key->entry.mtime_ns);
 	if (k->allow.len)
 		json_add(out, "allow", k->allow);
-	if (key->entry.expires_at_ms)
+	if (key->used_s)
+		add_time(out, "last_used", key->used_s * NS_PER_S);
+	if (key->revoked_ns)
+		add_time(out, "revoked", key->revoked_ns);
+	else if (key->entry.expires_at_ms)
 		add_time(out, "expires", key->entry.expires_at_ms * NS_PER_MS);
 	if (detailed) { /* the first three are names that InsiDB clients use */
 		json_add(out, "key_uuid", id);
@@ -288,16 +351,28 @@ static int put_key(
 
 struct key_page {
 	struct request *request;
+	const struct key_list_args *filter;
 	uint64_t skip;
 	uint64_t left;
 	bool detailed;
 };
 
+static bool is_selected(
+    const struct key_list_args *a, const struct stored_key *key)
+{
+	if (a->has_role && key->record.role != APIKEY_READONLY + a->role)
+		return false;
+	if (!a->has_state)
+		return key->state != KEY_REVOKED;
+	return a->state > KEY_REVOKED || a->state == key->state;
+}
+
 static int on_key(const struct stored_key *key, void *arg)
 {
 	struct key_page *p = arg;
 
-	if (!account_may_manage(p->request, key->record.tenant))
+	if (!account_may_manage(p->request, key->record.tenant) ||
+	    !is_selected(p->filter, key))
 		return 0;
 	if (p->skip) {
 		p->skip--;
@@ -310,33 +385,41 @@ static int on_key(const struct stored_key *key, void *arg)
 }
 
 static int list_keys(
-    struct request *r, uint64_t offset, uint64_t limit, bool detailed)
+    struct request *r, const struct key_list_args *a, bool detailed)
 {
-	struct key_page page = {r, offset,
-	    page_size(limit, KEYS_PAGE_MAX, KEYS_PAGE_MAX), detailed};
+	struct key_page page = {r, a, a->offset,
+	    page_size(a->limit, KEYS_PAGE_MAX, KEYS_PAGE_MAX), detailed};
 	int err;
 
 	tally_buf_printf(&r->out, "{\"%s\":[", detailed ? "entities" : "keys");
-	err = key_list(r->view.txn, on_key, &page);
+	err = key_list_all(r->view.txn, on_key, &page);
 	tally_buf_str(&r->out, "]}");
 	return err && err != TALLY_EINTR ? err : reply_json(r);
 }
 
 int handle_key_list(struct request *r, const struct key_list_args *a)
 {
-	return list_keys(r, a->offset, a->limit, false);
+	return list_keys(r, a, false);
 }
 
 int handle_key_show_all(struct request *r, const struct key_show_all_args *a)
 {
-	return list_keys(r, a->offset, a->limit, true);
+	return list_keys(r,
+	    &(struct key_list_args){.offset = a->offset, .limit = a->limit},
+	    true);
 }
 
 int handle_key_show(struct request *r, const struct key_show_args *a)
 {
 	struct stored_key key;
+	struct key_id id;
 	int err = account_find_key(r, a->api_key, &key);
 
+	if (err == TALLY_ENOTFOUND &&
+	    key_parse_id(tally_bytes_str(a->api_key), &id) &&
+	    !key_find_revoked(r->view.txn, id, &key) &&
+	    account_may_manage(r, key.record.tenant))
+		err = 0;
 	tally_buf_str(&r->out, "{\"entity\":");
 	if (!err)
 		err = put_key(r, &key, true);

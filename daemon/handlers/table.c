@@ -5,6 +5,7 @@
 #include "daemon/handlers/handlers.h"
 
 #include "daemon/service/backups.h"
+#include "daemon/service/key_use.h"
 #include "daemon/service/lease_expiry.h"
 #include "daemon/service/past.h"
 #include "daemon/service/restore.h"
@@ -54,6 +55,7 @@ static const struct service *const services[] = {
     &control_service,
     &lease_expiry_service,
     &subscribers_service,
+    &key_use_service,
     NULL,
 };
 

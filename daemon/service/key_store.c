@@ -15,6 +15,13 @@ struct tally_bytes key_name(struct key_id id, struct key_name *buf)
 	    buf->text, sizeof(buf->text), id.bytes, sizeof(id.bytes)));
 }
 
+struct tally_bytes key_revoked_name(struct key_id id, struct key_name *buf)
+{
+	memcpy(buf->text + key_name(id, buf).len, KEY_REVOKED_SUFFIX,
+	    sizeof(KEY_REVOKED_SUFFIX));
+	return tally_bytes_str(buf->text);
+}
+
 bool key_parse_id(struct tally_bytes text, struct key_id *out)
 {
 	uint8_t raw[APIKEY_RAW_LEN];
@@ -60,10 +67,25 @@ static int key_scope(struct store_txn *t, struct query_scope *out)
 }
 
 /* Complete a key whose entry has been read. */
-static int key_decode(const struct query_scope *scope, struct stored_key *key)
+static int key_decode(
+    const struct query_scope *scope, bool was_renamed, struct stored_key *key)
 {
-	if (key->entry.create_revision <= scope->ended)
-		return TALLY_ENOTFOUND; /* all keys were revoked later */
+	const struct entry *e = &key->entry;
+	struct tally_bytes value;
+
+	key->state = KEY_ACTIVE;
+	if (!entry_xattr_get(
+		e->xattrs, tally_bytes_str(KEY_XATTR_DISABLED), &value))
+		key->state = KEY_DISABLED;
+	/* The scope ends when all keys are revoked at once. */
+	if (was_renamed || e->create_revision <= scope->ended)
+		key->state = KEY_REVOKED;
+	key->revoked_ns = was_renamed ? e->ctime_ns : 0;
+	key->used_s = 0;
+	if (!entry_xattr_get(
+		e->xattrs, tally_bytes_str(KEY_XATTR_USED), &value) &&
+	    value.len == sizeof(key->used_s))
+		key->used_s = (int64_t)get_le64(value.p);
 	key->store_tenant = scope->tenant;
 	return apikey_record_decode(key->entry.value, &key->record);
 }
@@ -73,7 +95,8 @@ static bool key_is_alias(const struct stored_key *key)
 	return !sodium_is_zero(key->record.parent, APIKEY_ID_LEN);
 }
 
-int key_find(struct store_txn *t, struct key_id id, struct stored_key *out)
+static int key_read(struct store_txn *t, struct key_id id, bool was_renamed,
+    struct stored_key *out)
 {
 	struct query_scope scope;
 	struct key_name name;
@@ -81,8 +104,30 @@ int key_find(struct store_txn *t, struct key_id id, struct stored_key *out)
 
 	out->id = id;
 	if (!err)
-		err = query_entry(t, &scope, key_name(id, &name), &out->entry);
-	return err ? err : key_decode(&scope, out);
+		err = query_entry(t, &scope,
+		    was_renamed ? key_revoked_name(id, &name)
+				: key_name(id, &name),
+		    &out->entry);
+	return err ? err : key_decode(&scope, was_renamed, out);
+}
+
+int key_find(struct store_txn *t, struct key_id id, struct stored_key *out)
+{
+	int err = key_read(t, id, false, out);
+
+	return !err && out->state == KEY_REVOKED ? TALLY_ENOTFOUND : err;
+}
+
+int key_find_revoked(
+    struct store_txn *t, struct key_id id, struct stored_key *out)
+{
+	int err = key_read(t, id, false, out);
+
+	if (err == TALLY_ENOTFOUND)
+		err = key_read(t, id, true, out);
+	if (!err && (out->state != KEY_REVOKED || key_is_alias(out)))
+		err = TALLY_ENOTFOUND;
+	return err;
 }
 
 static int key_follow_alias(struct store_txn *t, struct stored_key *key)
@@ -113,11 +158,14 @@ int key_authenticate(struct store_txn *t, struct tally_bytes text,
 	err = key_find(t, *out_id, out_root);
 	if (!err && sodium_memcmp(hash, out_root->record.hash, sizeof(hash)))
 		err = TALLY_ENOTFOUND;
-	return err ? err : key_follow_alias(t, out_root);
+	if (!err)
+		err = key_follow_alias(t, out_root);
+	return !err && out_root->state == KEY_DISABLED ? TALLY_EAUTH : err;
 }
 
 struct key_walk {
 	struct query_scope scope;
+	bool with_revoked;
 	int (*on_key)(const struct stored_key *key, void *arg);
 	void *arg;
 };
@@ -126,20 +174,35 @@ static int on_entry(struct tally_bytes path, const struct entry *e, void *arg)
 {
 	struct stored_key key = {.entry = *e};
 	struct key_walk *w = arg;
-	int err = key_parse_id(path, &key.id) ? key_decode(&w->scope, &key)
-					      : TALLY_ECORRUPT;
+	const struct tally_bytes id = tally_bytes_cut(&path, '.');
+	int err = key_parse_id(id, &key.id)
+		      ? key_decode(&w->scope, path.len > 0, &key)
+		      : TALLY_ECORRUPT;
 
-	if (err)
-		return err == TALLY_ENOTFOUND ? 0 : err;
-	return key_is_alias(&key) ? 0 : w->on_key(&key, w->arg);
+	if (err || key_is_alias(&key) ||
+	    (key.state == KEY_REVOKED && !w->with_revoked))
+		return err;
+	return w->on_key(&key, w->arg);
+}
+
+static int key_walk(struct store_txn *t, struct key_walk w)
+{
+	const struct tally_bytes all = {0};
+	int err = key_scope(t, &w.scope);
+
+	return err ? err : query_prefix(t, &w.scope, all, all, on_entry, &w);
 }
 
 int key_list(struct store_txn *t,
     int (*on_key)(const struct stored_key *key, void *arg), void *arg)
 {
-	const struct tally_bytes all = {0};
-	struct key_walk w = {.on_key = on_key, .arg = arg};
-	int err = key_scope(t, &w.scope);
+	return key_walk(t, (struct key_walk){.on_key = on_key, .arg = arg});
+}
 
-	return err ? err : query_prefix(t, &w.scope, all, all, on_entry, &w);
+int key_list_all(struct store_txn *t,
+    int (*on_key)(const struct stored_key *key, void *arg), void *arg)
+{
+	return key_walk(
+	    t, (struct key_walk){
+		   .with_revoked = true, .on_key = on_key, .arg = arg});
 }

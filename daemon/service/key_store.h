@@ -5,6 +5,8 @@
  * Each key has a record, named by its hexadecimal ID, in a namespace that
  * clients cannot address. Creation and revocation are therefore ordinary log
  * entries. An alias has a record of its own that refers to its root key.
+ * Extended attributes mark a key as disabled and hold the time of its last use.
+ * Revocation renames the record, which then expires.
  *
  * Lookups return 0, a store error, or TALLY_ENOTFOUND if the key is unknown,
  * revoked or expired. Results point into the transaction.
@@ -18,14 +20,27 @@
 /* The internal tenant that holds the records. */
 #define KEY_STORE_TENANT "_keys"
 
-enum { KEY_ALIASES_MAX = 16 };
+#define KEY_REVOKED_SUFFIX ".revoked"
+#define KEY_XATTR_DISABLED "user.disabled" /* empty */
+#define KEY_XATTR_USED "user.used"         /* le64 seconds since 1970 */
+
+enum {
+	KEY_ALIASES_MAX = 16,
+	/* A node trusts its copy of the keys for this long after it was last
+	 * known to be current. A change is acknowledged once every member has
+	 * it or this time has passed, as with the leases of Gray and Cheriton
+	 * (SOSP 1989). Requests thus need no extra message between nodes. */
+	KEY_LEASE_MS = 3000,
+};
+
+enum key_state { KEY_ACTIVE, KEY_DISABLED, KEY_REVOKED };
 
 struct key_id {
 	uint8_t bytes[APIKEY_ID_LEN];
 };
 
 struct key_name {
-	char text[2 * APIKEY_ID_LEN + 1];
+	char text[2 * APIKEY_ID_LEN + sizeof(KEY_REVOKED_SUFFIX)];
 };
 
 struct stored_key {
@@ -33,6 +48,9 @@ struct stored_key {
 	struct apikey_record record;
 	struct entry entry;
 	uint32_t store_tenant; /* ID of KEY_STORE_TENANT */
+	enum key_state state;
+	int64_t used_s;     /* 0 = never */
+	int64_t revoked_ns; /* 0 unless it was revoked by its ID */
 };
 
 static inline bool key_id_eq(struct key_id a, struct key_id b)
@@ -42,6 +60,8 @@ static inline bool key_id_eq(struct key_id a, struct key_id b)
 
 /* Format id in hexadecimal into buf and return the text. */
 struct tally_bytes key_name(struct key_id id, struct key_name *buf);
+/* Likewise for the name of its record after revocation. */
+struct tally_bytes key_revoked_name(struct key_id id, struct key_name *buf);
 /* Parse a hexadecimal ID, or extract the ID from a whole key. */
 bool key_parse_id(struct tally_bytes text, struct key_id *out);
 /* Derive the ID of a key's alias in a slot below KEY_ALIASES_MAX. */
@@ -54,11 +74,20 @@ int key_find(struct store_txn *t, struct key_id id,
 /* Like key_find, but return the root key if id is an alias. */
 int key_find_root(struct store_txn *t, struct key_id id,
     struct stored_key *out) TALLY_MUST_CHECK;
-/* Verify the secret of a key or alias. Return its ID and its root key. */
+/* Find a root key that was revoked. */
+int key_find_revoked(struct store_txn *t, struct key_id id,
+    struct stored_key *out) TALLY_MUST_CHECK;
+/* Verify the secret of a key or alias. Return its ID and its root key. Fails
+ * with TALLY_EAUTH if that is disabled. */
 int key_authenticate(struct store_txn *t, struct tally_bytes text,
     struct key_id *out_id, struct stored_key *out_root) TALLY_MUST_CHECK;
-/* Visit the valid root keys until on_key returns nonzero, and return that. */
+/* Visit the active and disabled root keys until on_key returns nonzero, and
+ * return that. */
 int key_list(struct store_txn *t,
+    int (*on_key)(const struct stored_key *key, void *arg),
+    void *arg) TALLY_MUST_CHECK;
+/* Likewise, including the revoked ones. */
+int key_list_all(struct store_txn *t,
     int (*on_key)(const struct stored_key *key, void *arg),
     void *arg) TALLY_MUST_CHECK;
 

@@ -128,6 +128,8 @@ static const struct tree_row tree_fixed[] = {
     DIR("auth/keys/*", TREE_DIR, "one key, by its id"),
     API_KEY("key_name", "name"),
     API_KEY("role", "readonly, readwrite or admin"),
+    API_KEY("state", "active or disabled"),
+    API_KEY("last_used", "time of its last use; empty if never"),
     API_KEY("tenant", "tenant that the key can access"),
     API_KEY("prefix", "path prefix that the key is restricted to"),
     API_KEY("created", "creation time"),

@@ -102,8 +102,8 @@ void cli_print_secret(const cJSON *json)
 
 void cli_print_keys(const cJSON *json)
 {
-	static const char *const fields[] = {
-	    "id", "role", "tenant", "prefix", "created", "expires", "key_name"};
+	static const char *const fields[] = {"id", "role", "state", "tenant",
+	    "prefix", "created", "expires", "last_used", "key_name"};
 	const cJSON *key;
 
 	cJSON_ArrayForEach(key, cJSON_GetObjectItem(json, "keys"))
@@ -119,8 +119,9 @@ void cli_print_keys(const cJSON *json)
 
 void cli_print_key(const cJSON *json)
 {
-	static const char *const fields[] = {"id", "key_name", "role", "tenant",
-	    "prefix", "allow", "created", "expires"};
+	static const char *const fields[] = {"id", "key_name", "role", "state",
+	    "tenant", "prefix", "allow", "created", "expires", "last_used",
+	    "revoked"};
 	const cJSON *key = cJSON_GetObjectItem(json, "entity");
 
 	for (size_t i = 0; i < COUNT(fields); i++)

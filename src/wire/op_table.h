@@ -769,6 +769,27 @@ OP(key_revoke,
     .role = OP_ADMIN, .kind = OP_WRITE, .cli = "key revoke",
     .ctl = "ctl/key/revoke",
     .help = "revoke an API key and its aliases",
+    .details = "This is permanent. The key can be shown for another 30 days.",
+    .for_tenants = true,
+    .result = REVISION_RESULT)
+
+#define API_KEY_ARG \
+    ARG(key, TEXT, ARG_OPERAND | ARG_SECRET, "an API key or its ID", \
+        .aliases = "api_key")
+
+OP(key_disable,
+    API_KEY_ARG,
+    .routes = {V1 "admin/api/disable"}, .methods = OP_POST, .role = OP_ADMIN,
+    .kind = OP_WRITE, .cli = "key disable", .ctl = "ctl/key/disable",
+    .help = "refuse an API key and its aliases until it is enabled",
+    .for_tenants = true,
+    .result = REVISION_RESULT)
+
+OP(key_enable,
+    API_KEY_ARG,
+    .routes = {V1 "admin/api/enable"}, .methods = OP_POST, .role = OP_ADMIN,
+    .kind = OP_WRITE, .cli = "key enable", .ctl = "ctl/key/enable",
+    .help = "accept a disabled API key again",
     .for_tenants = true,
     .result = REVISION_RESULT)
 
@@ -777,13 +798,17 @@ OP(key_revoke,
     ARG(limit, U64, 0, "page size (default and cap 10000)")
 
 OP(key_list,
+    ARG(role, ENUM, 0, "only keys with this role",
+        .choices = "readonly|readwrite|admin")
+    ARG(state, ENUM, 0, "only keys in this state (default: not revoked)",
+        .choices = "active|disabled|revoked|all")
     PAGE_ARGS,
     .routes = {V1 "admin/api/list"}, .methods = OP_GET, .role = OP_ADMIN,
     .kind = OP_LIST, .barrier = OP_BARRIER_ALL, .cli = "key list",
     .help = "list API keys, without their secrets",
     .for_tenants = true,
-    .result = "{keys: [{id, key_name, tenant, prefix, role, created, allow, "
-        "expires}]}")
+    .result = "{keys: [{id, key_name, tenant, prefix, role, state, created, "
+        "allow?, expires?, last_used?, revoked?}]}")
 
 OP(key_show,
     ARG(api_key, TEXT, ARG_OPERAND | ARG_SECRET,

@@ -160,6 +160,12 @@ id=$(jq -r .id "$work/created")
 ! grep -qFf "$work/key" "$mnt/ctl/key/create" || fail "the secret is retained"
 is one tally -k "$work/key" get other
 is readonly cat "$mnt/auth/keys/$id/role"
+wait_for grep . "$mnt/auth/keys/$id/last_used"
+echo "$id" >"$mnt/ctl/key/disable"
+is disabled cat "$mnt/auth/keys/$id/state"
+expect_status 1 tally -k "$work/key" get other
+echo "$id" >"$mnt/ctl/key/enable"
+is one tally -k "$work/key" get other
 echo "$id" >"$mnt/ctl/key/revoke"
 expect_status 1 tally -k "$work/key" get other
 
