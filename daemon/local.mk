@@ -74,6 +74,7 @@ libdaemon_a_SOURCES = \
 	daemon/consensus/adapter_net.c \
 	daemon/consensus/adapter_peer.c \
 	daemon/consensus/change.c \
+	daemon/consensus/failover.c \
 	daemon/consensus/fsm.c \
 	daemon/consensus/log_mark.c \
 	daemon/consensus/member.c \

@@ -324,6 +324,14 @@ static void on_peer_raft(uint64_t peer_id, int fd, void *arg)
 		(void)close(fd);
 }
 
+static void on_peer_gone(uint64_t peer_id, void *arg)
+{
+	struct node *node = atomic_load(&((struct daemon *)arg)->node);
+
+	if (node)
+		node_on_peer_gone(peer_id, node);
+}
+
 /* Return true if the node must be admitted before it can start Raft. */
 static bool main_is_guest(const struct daemon *d)
 {
@@ -339,6 +347,7 @@ static int main_transport(struct daemon *d, struct tally_errmsg *msg)
 	    .id = d->node_id,
 	    .listen = d->conf.listen.peer,
 	    .on_raft = on_peer_raft,
+	    .on_gone = on_peer_gone,
 	    .on_request = on_peer_request,
 	    .max_handshakes = fd_limit_handshakes(),
 	    .arg = d};

@@ -36,6 +36,7 @@ dist_check_SCRIPTS += \
 	tests/integ/breaker.sh \
 	tests/integ/events.sh \
 	tests/integ/examples.sh \
+	tests/integ/elections.sh \
 	tests/integ/failover.sh \
 	tests/integ/full_store.sh \
 	tests/integ/hostile.sh \
@@ -97,6 +98,7 @@ EXTRA_DIST += \
 	tests/integ/minio_lib.sh \
 	tests/integ/own_writes.py \
 	tests/integ/paths.py \
+	tests/integ/proxy.py \
 	tests/integ/routes.py \
 	tests/integ/salvage.py \
 	tests/integ/sock.py \

@@ -94,6 +94,7 @@ struct adapter {
 	/* workarounds.c */
 	raft_term disk_term;
 	raft_time leader_seen;   /* last message from a leader */
+	bool is_leader_gone;     /* set by failover.c */
 	raft_index loaded_index; /* most recently loaded snapshot */
 	raft_term loaded_term;
 	int (*load)(struct raft_io *io, raft_term *term, raft_id *vote,

@@ -176,6 +176,7 @@ static void node_step(void *arg)
 	atomic_store(&n->commit_index, raft_commit_index(&n->raft));
 	atomic_store(&n->last_index, raft_last_index(&n->raft));
 	node_skip_applied(n);
+	node_failover_check(n);
 	node_check_leader(n);
 	if (conf != n->conf_index)
 		node_publish_members(n);
@@ -503,6 +504,7 @@ int node_start(
 	list_init(&n->tasks);
 	if (uv_loop_init(&n->loop) ||
 	    uv_async_init(&n->loop, &n->wake, on_wake) ||
+	    uv_timer_init(&n->loop, &n->failover.timer) ||
 	    uv_timer_init(&n->loop, &n->announce_timer))
 		return tally_fail(
 		    msg, TALLY_ENOMEM, "cannot create the Raft event loop");

@@ -135,6 +135,9 @@ void node_truncate(
 
 /* Transport callback: take ownership of an inbound Raft stream. Peer thread. */
 void node_on_raft_stream(uint64_t peer_id, int fd, void *node);
+/* Transport callback: if the peer is the leader, elect another one without
+ * waiting for the election timeout. Peer thread. */
+void node_on_peer_gone(uint64_t peer_id, void *node);
 
 /* The remaining functions may be called on any thread. */
 

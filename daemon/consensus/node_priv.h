@@ -89,6 +89,15 @@ struct log_mark {
 	uint64_t rewinds;    /* invalidates appends that are in flight */
 };
 
+/* State of failover.c; valid while adapter.is_leader_gone is set. */
+struct failover {
+	uv_timer_t timer;
+	uint64_t leader_id;
+	uint64_t term;
+	uint64_t stream;   /* the leader's last inbound stream */
+	uint64_t until_ms; /* in the time of the loop */
+};
+
 struct node {
 	struct node_opts opts;
 	pthread_t thread;
@@ -100,6 +109,7 @@ struct node {
 	struct raft raft;
 	struct raft_fsm fsm;
 	struct log_mark mark;
+	struct failover failover;
 
 	pthread_mutex_t lock; /* protects the three lists below */
 	struct list inbox;
@@ -179,6 +189,12 @@ void node_post(struct node *n, struct node_task *t);
 
 /* Install the wrappers. Call between adapter_init and raft_init. */
 void node_mark_wrap(struct node *n);
+
+/* --- failover.c */
+
+/* End an early election if the term has changed, the leader has reconnected or
+ * the ordinary election timeout has passed. */
+void node_failover_check(struct node *n);
 
 /* --- queue.c */
 

@@ -221,7 +221,8 @@ void workarounds_vote(struct adapter *s, struct raft_message *m)
 	if (role != RAFT_VOTER)
 		own->role = RAFT_VOTER; /* restored below */
 	if (raft_state(s->raft) == RAFT_FOLLOWER &&
-	    s->io.time(&s->io) - s->leader_seen >= s->raft->election_timeout)
+	    (s->is_leader_gone || s->io.time(&s->io) - s->leader_seen >=
+				      s->raft->election_timeout))
 		m->request_vote.disrupt_leader = true;
 	s->recv(&s->io, m);
 	if (role != RAFT_VOTER)

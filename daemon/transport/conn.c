@@ -129,7 +129,8 @@ static void conn_log_close(
 	bool is_refused = c->err == TALLY_EVERSION || c->err == TALLY_EAUTH;
 	const char *peer_name = c->dial ? c->dial->address : c->from;
 
-	if (c->transport->is_stopping || !c->why)
+	if (c->transport->is_stopping || !c->why ||
+	    (c->dial && c->dial->probes))
 		return;
 	if (was == TRANSPORT_OPEN || was == TRANSPORT_DRAIN) {
 		if (c->channel == HANDSHAKE_CONTROL)

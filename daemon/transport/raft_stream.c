@@ -13,6 +13,9 @@
 
 #include "base/mem.h"
 
+/* An exiting process may close its listener some time after its streams. */
+enum { RAFT_PROBES = 5 };
+
 static void on_raft_poll(uv_poll_t *poll, int status, int events);
 
 /* Return true if the peer has opened a newer stream. Packet loss can make an
@@ -87,9 +90,56 @@ void transport_raft_begin(struct transport_conn *c)
 	}
 }
 
+/* --- detecting that a peer's process has ended */
+
+static bool raft_has_stream_from(const struct transport *l, uint64_t id)
+{
+	list_each(n, &l->conns)
+	{
+		const struct transport_conn *c =
+		    list_of(n, struct transport_conn, node);
+
+		if (!c->is_initiator && c->raft && c->peer_id == id &&
+		    c->state == TRANSPORT_OPEN)
+			return true;
+	}
+	return false;
+}
+
+static void raft_probe(struct transport *l, uint64_t id, unsigned probes);
+
+static void on_probed(int err, void *arg)
+{
+	const struct transport_conn *c = arg;
+	struct transport *l = c->transport;
+
+	(void)err;
+	if (!c->dial->is_refused)
+		raft_probe(l, c->peer_id, c->dial->probes - 1);
+	else if (!raft_has_stream_from(l, c->peer_id))
+		l->opts.on_gone(c->peer_id, l->opts.arg);
+}
+
+/* Connect to the peer up to probes times, until it refuses or reconnects. */
+static void raft_probe(struct transport *l, uint64_t id, unsigned probes)
+{
+	const char *address = transport_address(l, id);
+	struct transport_conn *c;
+
+	if (!probes || !address || l->is_stopping ||
+	    raft_has_stream_from(l, id))
+		return;
+	c = transport_dial_begin(l, HANDSHAKE_RAFT, id, address);
+	c->dial->probes = probes;
+	c->dial->cb = on_probed;
+	c->dial->arg = c;
+}
+
 void transport_raft_end(struct transport_conn *c)
 {
 	transport_conn_drop_sock(&c->raft->sock);
+	if (!c->is_initiator && c->transport->opts.on_gone)
+		raft_probe(c->transport, c->peer_id, RAFT_PROBES);
 }
 
 /* --- from the network to raft */

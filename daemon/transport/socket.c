@@ -370,6 +370,7 @@ void transport_dial_next(struct transport_conn *c)
 /* Close the socket; its close callback tries the next address. */
 void transport_dial_failed(struct transport_conn *c, int sys)
 {
+	c->dial->is_refused = sys == ECONNREFUSED;
 	c->why = sys == ECONNREFUSED ? "connection refused"
 		 : sys == ETIMEDOUT  ? "connection timed out"
 		 : sys == EHOSTUNREACH || sys == ENETUNREACH
@@ -387,6 +388,11 @@ void transport_dial_on_writable(struct transport_conn *c)
 		sys = errno;
 	if (sys) {
 		transport_dial_failed(c, sys);
+		return;
+	}
+	if (c->dial->probes) { /* end at the next tick */
+		transport_sock_watch(&c->tcp, 0, transport_on_poll);
+		c->due_ms = tally_clock_mono_ms();
 		return;
 	}
 	c->due_ms = tally_clock_mono_ms() + TRANSPORT_HANDSHAKE_MS;

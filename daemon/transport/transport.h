@@ -58,6 +58,9 @@ struct transport_opts {
 	unsigned max_handshakes; /* 0 = TRANSPORT_HANDSHAKES_MAX */
 	/* A peer opened a Raft stream. The callee owns fd. */
 	void (*on_raft)(uint64_t peer_id, int fd, void *arg);
+	/* Optional. A peer's Raft stream has ended and its address refuses
+	 * connections, which suggests that its process has ended. */
+	void (*on_gone)(uint64_t peer_id, void *arg);
 	/* r must be given to transport_reply exactly once, on any thread. */
 	void (*on_request)(struct transport_req *r, void *arg);
 	void *arg;

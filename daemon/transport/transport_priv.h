@@ -64,6 +64,8 @@ struct transport_dial {
 	uv_getaddrinfo_t lookup;
 	struct sockaddr_storage addrs[TRANSPORT_ADDRS_MAX];
 	unsigned n, at;
+	unsigned probes; /* nonzero: only test for a listener (raft_stream.c) */
+	bool is_refused; /* by the last address that was tried */
 	struct transport_dest *dest; /* set for request channels */
 	void (*cb)(
 	    int fd_or_err, void *arg); /* set until a Raft stream opens */
