@@ -505,7 +505,8 @@ static void tick(struct archiver *a)
 	p.revision = apply_visible_revision(a->opts.apply);
 	p.is_current = p.revision >= executed;
 	node_view(a->opts.node, &p.node);
-	if (is_due)
+	/* A joining node has no configuration until it has the state. */
+	if (is_due && p.node.members)
 		err = run_pass(a, &p, has_new_base);
 	retain(a, &p, err);
 	bytes = spool_bytes(a);

@@ -177,5 +177,18 @@ refused 'key' --from small --key-file wrong
 refused 'outside the archive' --from small --key-file right --revision 0
 restored_has secret plaintext-value --from small --key-file right
 
+echo "the own archive of a joining node starts with its first snapshot"
+# shellcheck source=tests/integ/nodes.sh
+. "$top_srcdir/tests/integ/nodes.sh"
+launch 1
+wait_for on 1 set a 1
+on 1 set b 2
+wrapper="env TALLY_ARCHIVE_DIR=$work/joined"
+launch 2 --join "$(peer 1)"
+TALLY_SOCKET=$work/n2/sock
+wait_for readyz_is 2 200
+caught_up
+tally --json archive list | jq -e '[.ranges[].first_revision >= 2] == [true]'
+
 expect_status 2 env TALLY_ARCHIVE_DIR=a TALLY_ARCHIVE_S3=s3://b tallyd -D unused -s unused.sock
 expect_err 'conflicts with archive.dir'
