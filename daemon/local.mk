@@ -25,6 +25,8 @@ libdaemon_a_SOURCES = \
 	daemon/api/request.h \
 	daemon/api/request_log.c \
 	daemon/api/request_log.h \
+	daemon/api/request_trace.c \
+	daemon/api/request_trace.h \
 	daemon/apply/apply.c \
 	daemon/apply/apply.h \
 	daemon/apply/apply_priv.h \
@@ -104,6 +106,7 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/history.c \
 	daemon/handlers/load.c \
 	daemon/handlers/lock.c \
+	daemon/handlers/logs.c \
 	daemon/handlers/maintenance.c \
 	daemon/handlers/metrics_port.c \
 	daemon/handlers/node.c \
@@ -138,6 +141,10 @@ libdaemon_a_SOURCES = \
 	daemon/metrics/trend.h \
 	daemon/metrics/usage.c \
 	daemon/metrics/usage.h \
+	daemon/metrics/trace.c \
+	daemon/metrics/trace.h \
+	daemon/metrics/trace_export.c \
+	daemon/metrics/trace_export.h \
 	daemon/repair/compact.c \
 	daemon/repair/compact.h \
 	daemon/repair/inspect.c \

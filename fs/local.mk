@@ -81,6 +81,8 @@ libfs_a_SOURCES = \
 	fs/virtual/ctl_command.h \
 	fs/virtual/ctl_file.c \
 	fs/virtual/ctl_file.h \
+	fs/virtual/log_file.c \
+	fs/virtual/log_file.h \
 	fs/virtual/past.c \
 	fs/virtual/past.h \
 	fs/virtual/render.c \

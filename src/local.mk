@@ -55,6 +55,8 @@ libcore_a_SOURCES = \
 	src/audit/audit.c \
 	src/audit/audit.h \
 	src/audit/audit_priv.h \
+	src/audit/audit_read.c \
+	src/audit/audit_read.h \
 	src/audit/audit_verify.c \
 	src/backup/archive_read.c \
 	src/backup/archive_read.h \
@@ -186,6 +188,7 @@ libcore_a_SOURCES = \
 	src/wire/handshake.h \
 	src/wire/lock.c \
 	src/wire/lock.h \
+	src/wire/log_page.h \
 	src/wire/msg.c \
 	src/wire/msg.h \
 	src/wire/op.c \
@@ -194,6 +197,7 @@ libcore_a_SOURCES = \
 	src/wire/op_table.h \
 	src/wire/op_table_backup.h \
 	src/wire/op_table_control.h \
+	src/wire/op_table_logs.h \
 	src/wire/quota.h \
 	src/wire/resume.h \
 	src/wire/stage.c \
@@ -234,6 +238,7 @@ libcli_a_SOURCES = \
 	src/cli/loader.c \
 	src/cli/lock.c \
 	src/cli/loginfo.c \
+	src/cli/logs.c \
 	src/cli/member.c \
 	src/cli/metrics.c \
 	src/cli/node.c \

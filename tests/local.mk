@@ -50,6 +50,9 @@ dist_check_SCRIPTS += \
 	tests/integ/lag.sh \
 	tests/integ/libtally_install.sh \
 	tests/integ/locks.sh \
+	tests/integ/log_output.sh \
+	tests/integ/log_quiet.sh \
+	tests/integ/logs.sh \
 	tests/integ/matrix.sh \
 	tests/integ/moved.sh \
 	tests/integ/object_store.sh \
@@ -69,6 +72,7 @@ dist_check_SCRIPTS += \
 	tests/integ/stop.sh \
 	tests/integ/tcp.sh \
 	tests/integ/tls.sh \
+	tests/integ/tracing.sh \
 	tests/integ/verdict.sh \
 	tests/lint/commands.sh \
 	tests/lint/conf.sh \
@@ -94,6 +98,7 @@ EXTRA_DIST += \
 	tests/integ/libtally_lib.sh \
 	tests/integ/locks.py \
 	tests/integ/matrix.py \
+	tests/integ/otlp_collector.py \
 	tests/integ/backup_lib.sh \
 	tests/integ/minio_lib.sh \
 	tests/integ/own_writes.py \

@@ -19,6 +19,7 @@
 #include "daemon/api/read_barrier.h"
 #include "daemon/api/reply.h"
 #include "daemon/api/request_log.h"
+#include "daemon/api/request_trace.h"
 #include "daemon/metrics/usage.h"
 #include "daemon/util/fd_limit.h"
 #include "daemon/util/tls.h"
@@ -334,6 +335,8 @@ int api_new(const struct host_opts *opts, const struct api_features *features,
 		err = host_add(a->host, features->services[i], msg);
 	if (!err)
 		err = host_add(a->host, &rate_limit_service, msg);
+	if (!err)
+		err = host_add(a->host, &trace_service, msg);
 	return err ? err : host_add(a->host, &audit_service, msg);
 }
 

@@ -8,6 +8,7 @@
 
 #include "daemon/api/audit.h"
 #include "daemon/api/reply.h"
+#include "daemon/api/request_trace.h"
 #include "daemon/metrics/metrics.h"
 
 enum {
@@ -177,6 +178,7 @@ static void complete(struct write *w)
 		answer(w, p->err);
 	if (!p->err && !p->result.err)
 		audit_change(w->request, &w->summary, &p->result);
+	request_trace_write(w->request, p);
 	host_proposal_fini(p);
 	request_unref(w->request);
 }

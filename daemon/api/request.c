@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "daemon/api/reply.h"
 #include "daemon/api/request_log.h"
+#include "daemon/api/request_trace.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/metrics/usage.h"
 #include "daemon/service/past.h"
@@ -31,6 +32,7 @@ struct request *request_new(
 	tally_buf_init(&r->response_headers, HTTP_HEAD_MAX);
 	tally_buf_init(&r->out, REPLY_MAX);
 	request_save_path(r);
+	request_trace_begin(r);
 	return r;
 }
 
@@ -53,7 +55,12 @@ void request_unref(struct request *r)
 {
 	if (--r->refs)
 		return;
-	request_log_end(r);
+	/* Otherwise only the head was checked, and the body will arrive as a
+	 * new request. */
+	if (http_req_status(r->http) || http_req_is_over(r->http)) {
+		request_log_end(r);
+		request_trace_end(r);
+	}
 	if (r->on_free)
 		r->on_free(r);
 	metrics_sub(METRIC_HTTP_ACTIVE, 1);

@@ -12,6 +12,7 @@
 
 #include "daemon/api/args.h"
 #include "daemon/http/websocket.h"
+#include "daemon/metrics/trace.h"
 #include "daemon/service/host.h"
 #include "daemon/service/key_store.h"
 #include "daemon/util/net.h"
@@ -77,6 +78,16 @@ struct view {
 	bool is_unchanged;
 };
 
+/* See request_trace.h. */
+struct request_trace {
+	bool has_id; /* parent is valid */
+	bool is_exported;
+	struct trace_context parent;
+	uint8_t span_id[TRACE_SPAN_ID_LEN];
+	struct tally_bytes state;
+	tally_nsec epoch_ns; /* the Unix time at monotonic time 0 */
+};
+
 struct request {
 	struct host *host;
 	struct http_req *http;
@@ -109,6 +120,7 @@ struct request {
 	} body;
 
 	/* For the logs; see request_log.h. */
+	struct request_trace trace;
 	bool is_quiet; /* omit it from the access log */
 	uint8_t url_path_len;
 	uint8_t url_path[REQUEST_URL_PATH_MAX]; /* truncated */

@@ -63,12 +63,30 @@ static const char *actor(const struct request *r, char *out, size_t size)
 	return out;
 }
 
+/* Cut text where a client has put an API key by mistake. */
+static struct tally_bytes without_api_key(struct tally_bytes text)
+{
+	static const char prefix[] = "tally_";
+	enum {
+		PREFIX_LEN = sizeof(prefix) - 1,
+		KEY_LEN = PREFIX_LEN + (4 * APIKEY_RAW_LEN + 2) / 3
+	};
+	uint8_t unused[APIKEY_RAW_LEN];
+
+	for (size_t i = 0; i + KEY_LEN <= text.len; i++)
+		if (memcmp(text.p + i, prefix, PREFIX_LEN) == 0 &&
+		    apikey_parse(tally_bytes(text.p + i, KEY_LEN), unused))
+			return tally_bytes(text.p, i + PREFIX_LEN);
+	return text;
+}
+
 static void write_record(const struct request *r, enum tally_log_name log,
     enum tally_log_level level, const char *event, const char *message,
     uint64_t suppressed)
 {
 	const struct http_peer *peer = http_req_peer(r->http);
 	char address[NET_TEXT_MAX], who[sizeof(struct key_name) + 16], id[17];
+	char trace_id[2 * TRACE_ID_LEN + 1];
 	uint8_t number[8];
 
 	if (!peer->is_unix)
@@ -78,6 +96,9 @@ static void write_record(const struct request *r, enum tally_log_name log,
 		    address);
 	put_be64(number, http_req_number(r->http));
 	(void)sodium_bin2hex(id, sizeof(id), number, sizeof(number));
+	if (r->trace.has_id)
+		(void)sodium_bin2hex(trace_id, sizeof(trace_id),
+		    r->trace.parent.trace_id, TRACE_ID_LEN);
 	tally_log_to(log, __FILE__, level, event, message,
 	    F_STR("operation", r->op ? r->op->name : NULL),
 	    F_STR("ip_address", peer->is_unix ? NULL : address),
@@ -85,11 +106,13 @@ static void write_record(const struct request *r, enum tally_log_name log,
 	    F_BYTES("tenant_id", r->client.tenant),
 	    F_STR("actor", actor(r, who, sizeof(who))),
 	    F_STR("method", http_method_name(http_req_method(r->http))),
-	    F_BYTES("path", tally_bytes(r->url_path, r->url_path_len)),
+	    F_BYTES("path",
+		without_api_key(tally_bytes(r->url_path, r->url_path_len))),
 	    F_STR("endpoint", r->op ? r->op->routes[0] : NULL),
-	    F_BYTES("key", r->args.path),
+	    F_BYTES("key", without_api_key(r->args.path)),
 	    F_COUNT("status", http_req_status(r->http)),
 	    F_MS("duration_ms", tally_clock_mono_ns() - r->start_ns),
+	    F_STR("trace_id", r->trace.has_id ? trace_id : NULL),
 	    F_COUNT("suppressed", suppressed), F_END);
 }
 
@@ -121,9 +144,6 @@ void request_log_end(const struct request *r)
 	const struct conf *conf = r->host->opts.conf;
 	uint64_t suppressed;
 
-	/* Only the head was checked; the body arrives as a new request. */
-	if (!http_req_status(r->http) && !http_req_is_over(r->http))
-		return;
 	if (conf->log.access && r->op->role != OP_ANYONE && !r->is_quiet)
 		write_access(r);
 	if (conf->log.slow_ms &&

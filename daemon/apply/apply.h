@@ -35,6 +35,15 @@ struct apply;
 struct change_buffer;
 struct reserve;
 
+/* When a proposal reached each stage, on this node's monotonic clock; 0 if it
+ * has not. For tracing. */
+struct proposal_times {
+	uint64_t leader_id;
+	int64_t forward_ns, return_ns; /* the round trip to another node */
+	int64_t submit_ns, commit_ns;  /* its log entry */
+	int64_t apply_ns, applied_ns;
+};
+
 /* An operation in flight, created and completed on the API thread. */
 struct proposal {
 	struct list node;
@@ -42,8 +51,9 @@ struct proposal {
 	int err;             /* nonzero: not executed, or outcome unknown */
 	struct cmd_result result; /* valid if err is 0 */
 	int64_t since_ms;         /* monotonic, when it was queued */
-	bool grows;               /* refused while the disk is full */
-	bool direct;              /* on_done may run on any thread */
+	struct proposal_times times;
+	bool grows;  /* refused while the disk is full */
+	bool direct; /* on_done may run on any thread */
 	void (*on_done)(struct proposal *p); /* frees p */
 	void *arg;
 };

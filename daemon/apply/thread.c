@@ -74,10 +74,24 @@ static void on_touch(struct tally_bytes key, uint64_t revision, void *arg)
 	modified_index_add(&a->changed, revision, key);
 }
 
+static void apply_stamp(struct proposal_batch *b, int64_t start_ns)
+{
+	const int64_t end_ns = tally_clock_mono_ns();
+
+	list_each(i, &b->proposals)
+	{
+		struct proposal *p = list_of(i, struct proposal, node);
+
+		p->times.apply_ns = start_ns;
+		p->times.applied_ns = end_ns;
+	}
+}
+
 /* Execute e, which is in the group. TALLY_EFULL if the disk is full. */
 static int apply_run(struct apply *a, struct apply_entry *e)
 {
 	struct list *pos = e->batch ? e->batch->proposals.next : NULL;
+	const int64_t start_ns = e->batch ? tally_clock_mono_ns() : 0;
 	int err;
 
 	apply_begin(a);
@@ -102,6 +116,7 @@ static int apply_run(struct apply *a, struct apply_entry *e)
 	if (!e->batch)
 		return 0;
 	a->group_ops += e->batch->count;
+	apply_stamp(e->batch, start_ns);
 	a->opts.on_results(e->batch, a->opts.arg);
 	e->batch = NULL;
 	return 0;

@@ -75,6 +75,7 @@ static void forward_hold(struct peer *p, struct proposal *pr)
 static void forward_end(struct peer_message *m)
 {
 	struct proposal_batch *b = tally_new(struct proposal_batch);
+	const int64_t now_ns = tally_clock_mono_ns();
 	struct peer *p = m->peer;
 
 	list_init(&b->proposals);
@@ -83,6 +84,7 @@ static void forward_end(struct peer_message *m)
 	     i = list_pop(&m->proposals)) {
 		struct proposal *pr = forward_proposal(i);
 
+		pr->times.return_ns = now_ns;
 		if (pr->err == 0) {
 			tally_buf_fini(&pr->op);
 			list_add_tail(&b->proposals, i);
@@ -109,9 +111,25 @@ static void forward_set_all(struct peer_message *m, int err)
 	list_each(i, &m->proposals) forward_proposal(i)->err = err;
 }
 
+/* The leader's clock is not comparable with this node's, so its stages are
+ * placed in the middle of the round trip. */
+static void forward_place_stages(
+    struct proposal_times *t, const struct msg_stages *s, int64_t now_ns)
+{
+	const int64_t total_ns =
+	    ((int64_t)s->replicate_us + s->wait_us + s->apply_us) * NS_PER_US;
+
+	t->submit_ns = t->forward_ns + (now_ns - t->forward_ns - total_ns) / 2;
+	t->commit_ns = t->submit_ns + (int64_t)s->replicate_us * NS_PER_US;
+	t->apply_ns = t->commit_ns + (int64_t)s->wait_us * NS_PER_US;
+	t->applied_ns = t->submit_ns + total_ns;
+}
+
 /* Decode the results. Outcomes after a decoding error are unknown. */
 static void forward_read(struct peer_message *m, struct tally_bytes body)
 {
+	const int64_t now_ns = tally_clock_mono_ns();
+	struct msg_stages stages;
 	struct tally_reader in;
 	uint32_t count;
 	int bad = msg_list_decode(body, &count, &in);
@@ -132,6 +150,13 @@ static void forward_read(struct peer_message *m, struct tally_bytes body)
 	{
 		if (!bad)
 			msg_when_decode(&in, &forward_proposal(i)->result);
+	}
+	list_each(i, &m->proposals)
+	{
+		struct proposal *pr = forward_proposal(i);
+
+		if (!bad && msg_stages_decode(&in, &stages) && !pr->err)
+			forward_place_stages(&pr->times, &stages, now_ns);
 	}
 }
 
@@ -212,6 +237,8 @@ static void forward_send(struct peer *p, uint64_t leader_id, struct list *list)
 	    .timeout_ms = PEER_FORWARD_MS,
 	    .cb = on_message,
 	    .arg = m};
+	const struct proposal_times times = {
+	    .leader_id = leader_id, .forward_ns = tally_clock_mono_ns()};
 	struct tally_buf body;
 
 	m->peer = p;
@@ -228,6 +255,7 @@ static void forward_send(struct peer *p, uint64_t leader_id, struct list *list)
 		list_del(&pr->node);
 		list_add_tail(&m->proposals, &pr->node);
 		m->count++;
+		pr->times = times;
 		msg_op_encode(&op, &body);
 	}
 	msg_list_end(&body, 0, m->count);
@@ -334,6 +362,11 @@ void peer_forward_stop(struct peer *p)
 
 /* --- at the leader */
 
+static uint32_t elapsed_us(int64_t start_ns, int64_t end_ns)
+{
+	return end_ns ? (uint32_t)((end_ns - start_ns) / NS_PER_US) : 0;
+}
+
 static void received_reply(struct peer_received *t)
 {
 	struct tally_buf body;
@@ -356,6 +389,15 @@ static void received_reply(struct peer_received *t)
 		msg_when_encode(&pr->result, &body);
 		cmd_result_fini(&pr->result);
 		tally_buf_fini(&pr->op);
+	}
+	for (uint32_t i = 0; i < t->count; i++) {
+		const struct proposal_times *at = &t->proposals[i].times;
+
+		msg_stages_encode(&(struct msg_stages){elapsed_us(at->submit_ns,
+							   at->commit_ns),
+				      elapsed_us(at->commit_ns, at->apply_ns),
+				      elapsed_us(at->apply_ns, at->applied_ns)},
+		    &body);
 	}
 	msg_list_end(&body, 0, t->count);
 	if (body.err)

@@ -86,6 +86,10 @@ struct conf {
 		bool access;
 		unsigned slow_ms; /* 0 = no slow log */
 	} log;
+	struct {
+		char *endpoint;          /* "" = disabled */
+		unsigned sample_percent; /* of requests without a traceparent */
+	} tracing;
 	char *pid_file; /* "" = none */
 	struct {
 		char *dir;

@@ -23,6 +23,7 @@ enum conf_kind {
 	CONF_KIND_ADDRS,  /* char *, comma-separated; a list in YAML */
 	CONF_KIND_LEVEL,  /* char *, log levels */
 	CONF_KIND_OUTPUT, /* char *, a standard stream or an absolute path */
+	CONF_KIND_URL,    /* char *, http or https, or empty */
 	CONF_KIND_NAMES,  /* char *, identifiers; a list in YAML */
 	CONF_KIND_NETS,   /* char *, CIDR ranges; a list in YAML */
 	CONF_KIND_MODE,

@@ -64,6 +64,7 @@ static struct conf_words conf_kind_words(enum conf_kind kind)
 	case CONF_KIND_ADDRS:
 	case CONF_KIND_LEVEL:
 	case CONF_KIND_OUTPUT:
+	case CONF_KIND_URL:
 	case CONF_KIND_NAMES:
 	case CONF_KIND_NETS:
 	case CONF_KIND_MODE:
@@ -205,6 +206,16 @@ static int conf_set_word(
 	    list, CONF_SHOWN, text);
 }
 
+/* Credentials are refused, because the configuration is not secret. */
+static bool conf_is_url(const char *text)
+{
+	const size_t scheme = strncmp(text, "http://", 7) == 0    ? 7
+			      : strncmp(text, "https://", 8) == 0 ? 8
+								  : 0;
+
+	return scheme && strcspn(text + scheme, "/:") && !strpbrk(text, "@? ");
+}
+
 /* Check the kinds of strings that have a syntax. */
 static int conf_check_syntax(
     enum conf_kind kind, const char *text, struct tally_errmsg *msg)
@@ -216,6 +227,10 @@ static int conf_check_syntax(
 		return tally_fail(msg, TALLY_EINVAL,
 		    "must be stderr, stdout or an absolute path, not '%.*s'",
 		    CONF_SHOWN, text);
+	if (kind == CONF_KIND_URL && *text && !conf_is_url(text))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "must be http[s]://HOST[:PORT][/PATH], without credentials "
+		    "or a query");
 	if (kind == CONF_KIND_NAMES &&
 	    text[strspn(text, "abcdefghijklmnopqrstuvwxyz_,")])
 		return tally_fail(msg, TALLY_EINVAL,
@@ -394,6 +409,7 @@ void conf_text(const struct conf *c, enum conf_id id, struct tally_buf *out)
 	case CONF_KIND_ADDRS:
 	case CONF_KIND_LEVEL:
 	case CONF_KIND_OUTPUT:
+	case CONF_KIND_URL:
 	case CONF_KIND_NAMES:
 	case CONF_KIND_NETS:
 		tally_buf_str(out, *(char *const *)at);

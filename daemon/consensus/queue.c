@@ -49,6 +49,8 @@ static void node_forget_waiting(struct node *n, struct proposal *p)
 static struct proposal_batch *node_pack(struct node *n, struct tally_buf *out)
 {
 	struct proposal_batch *b = tally_new(struct proposal_batch);
+	const struct proposal_times times = {
+	    .leader_id = n->opts.id, .submit_ns = tally_clock_mono_ns()};
 
 	list_init(&b->proposals);
 	list_init(&b->node);
@@ -63,6 +65,7 @@ static struct proposal_batch *node_pack(struct node *n, struct tally_buf *out)
 		node_forget_waiting(n, p);
 		tally_buf_put(out, p->op.p, p->op.len);
 		tally_buf_fini(&p->op);
+		p->times = times;
 		list_add_tail(&b->proposals, &p->node);
 		b->count++;
 	}
@@ -89,14 +92,18 @@ struct proposal_batch *node_take_batch(
     struct node *n, uint64_t index, uint64_t seq)
 {
 	struct proposal_batch *b;
+	int64_t now_ns;
 
 	if (!n->lead_term || raft_state(&n->raft) != RAFT_LEADER ||
 	    raft_current_term(&n->raft) != n->lead_term ||
 	    index <= n->barrier_index)
 		return NULL;
 	b = node_find_batch(n, seq);
-	if (b)
-		list_del(&b->node);
+	if (!b)
+		return NULL;
+	list_del(&b->node);
+	now_ns = tally_clock_mono_ns();
+	list_each(i, &b->proposals) node_proposal(i)->times.commit_ns = now_ns;
 	return b;
 }
 

@@ -26,6 +26,7 @@ extern const struct service dump_service;
 extern const struct service history_service;
 extern const struct service load_service;
 extern const struct service lock_wait_service;
+extern const struct service logs_service;
 extern const struct service maintenance_service;
 extern const struct service metrics_port_service;
 extern const struct service node_metrics_service;

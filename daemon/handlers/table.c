@@ -46,6 +46,7 @@ static const struct service *const services[] = {
     &backup_service,
     &past_service,
     &history_service,
+    &logs_service,
     &maintenance_service,
     &backup_schedule_service,
     &restore_service,

@@ -3,6 +3,7 @@
 #include <config.h>
 
 #include "daemon/metrics/metrics.h"
+#include "base/log_output.h"
 #include "daemon/metrics/metrics_priv.h"
 
 #include <dirent.h>
@@ -192,6 +193,10 @@ void metrics_refresh_process(void)
 	metrics_set(METRIC_PROCESS_RESIDENT_MEMORY, metrics_resident_bytes());
 	metrics_set(METRIC_PROCESS_OPEN_FDS, metrics_open_fds());
 	metrics_disk_io();
+	for (int level = 0; level < TALLY_LOG_LEVELS; level++)
+		metrics_set((enum metric)(METRIC_LOG_DEBUG + level),
+		    tally_log_count((enum tally_log_level)level));
+	metrics_set(METRIC_LOG_DROPPED, log_output_dropped());
 	(void)clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &t);
 	metrics_set(METRIC_PROCESS_CPU,
 	    (uint64_t)t.tv_sec * 1000000000U + (uint64_t)t.tv_nsec);

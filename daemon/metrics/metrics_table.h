@@ -293,6 +293,28 @@ X(ARCHIVE_GAPS, COUNTER, "tally_archive_gaps_total", NULL, NULL,
 
 X(PROCESS_RESIDENT_MEMORY, GAUGE, "process_resident_memory_bytes", NULL, NULL,
     "Resident memory.")
+/* In the order of enum tally_log_level. */
+#define M_LOG "Records in the server log, by level."
+X(LOG_DEBUG, COUNTER, "tally_log_messages_total", "level", "debug",
+    M_LOG)
+X(LOG_INFO, COUNTER, "tally_log_messages_total", "level", "info",
+    M_LOG)
+X(LOG_WARNING, COUNTER, "tally_log_messages_total", "level", "warning",
+    M_LOG)
+X(LOG_ERROR, COUNTER, "tally_log_messages_total", "level", "error",
+    M_LOG)
+X(LOG_CRITICAL, COUNTER, "tally_log_messages_total", "level", "critical",
+    M_LOG)
+#undef M_LOG
+X(LOG_DROPPED, COUNTER, "tally_log_dropped_lines_total", NULL, NULL,
+    "Lines that could not be written to log.output.")
+#define M_SPANS "Sampled trace spans, by outcome."
+X(SPANS_EXPORTED, COUNTER, "tally_trace_spans_total", "result", "exported",
+    M_SPANS)
+X(SPANS_DROPPED, COUNTER, "tally_trace_spans_total", "result", "dropped",
+    M_SPANS)
+#undef M_SPANS
+
 X(PROCESS_CPU, COUNTER_NS, "process_cpu_seconds_total", NULL, NULL,
     "Total user and system CPU time.")
 X(PROCESS_OPEN_FDS, GAUGE, "process_open_fds", NULL, NULL,

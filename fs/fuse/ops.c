@@ -18,6 +18,7 @@
 #include "fs/util/retry.h"
 #include "fs/util/tree.h"
 #include "fs/virtual/ctl_file.h"
+#include "fs/virtual/log_file.h"
 #include "fs/virtual/past.h"
 #include "fs/virtual/topic.h"
 #include "fs/virtual/virtual.h"
@@ -31,6 +32,7 @@ static const struct inode_ops *const virtual_types[TREE_WATCH + 1] = {
     [TREE_TOPIC] = &topic_ops,
     [TREE_CTL] = &ctl_ops,
     [TREE_DATA] = &virtual_archive_ops,
+    [TREE_LOG] = &log_file_ops,
     [TREE_PAST_ROOT] = &past_ops,
     [TREE_PAST_ENTRY] = &past_ops,
     [TREE_WATCH] = &watch_ops,

@@ -37,6 +37,11 @@ enum { TREE_METRICS_MS = 1000, TREE_STATE_MS = 200, TREE_FOREVER = 0x7fffffff };
 #define PAST(p, what)                                                          \
 	DIR(p, TREE_PAST_ROOT, "the " what " at that point, read-only"),       \
 	    DIR(p "/*", TREE_PAST_ENTRY, NULL)
+#define LOG(name, h)                                                           \
+	{                                                                      \
+		"logs/" name, TREE_LOG, 0444, TREE_NOTHING, API "logs/{name}", \
+		    NULL, 0, h                                                 \
+	}
 #define OPS(category)                                                          \
 	METRIC("metrics/ops/" category, API "metrics/ops?category=" category,  \
 	    "operations on " category " in the last second")
@@ -122,6 +127,13 @@ static const struct tree_row tree_fixed[] = {
     MEMBER("lag_ms", "replication lag in milliseconds"),
     MEMBER("last_contact_ms", "time since its last message to the leader"),
     MEMBER("version", "tallyd version"),
+    {"logs", TREE_DIR, 0700, TREE_NOTHING, NULL, NULL, 0,
+	"JSON lines for tail -f (administrators only)"},
+    LOG("server", "recent messages of the node"),
+    LOG("access", "recent requests, if log.access is set"),
+    LOG("slow", "requests that took log.slow_ms or longer"),
+    LOG("security", "failed authentication and other refusals"),
+    LOG("audit", "the node's audit trail"),
     {"auth", TREE_DIR, 0700, TREE_NOTHING, NULL, NULL, 0,
 	"API credentials (administrators only)"},
     DIR("auth/keys", TREE_API_KEYS, "one directory for each API key"),
@@ -361,6 +373,7 @@ bool tree_is_dir(const struct tree_row *row)
 	case TREE_LINK:
 	case TREE_CTL:
 	case TREE_DATA:
+	case TREE_LOG:
 	case TREE_TOPIC:
 	case TREE_WATCH:
 		break;
@@ -382,7 +395,7 @@ bool tree_is_slow(const struct tree_row *row)
 bool tree_spans_tenants(const struct tree_row *row)
 {
 	return row->kind == TREE_API_KEYS || row->kind == TREE_DATA ||
-	       tree_is_slow(row);
+	       row->kind == TREE_LOG || tree_is_slow(row);
 }
 
 void tree_readme(struct tally_buf *out)

@@ -28,6 +28,7 @@ enum tree_kind {
 	TREE_LINK,
 	TREE_CTL,        /* control file */
 	TREE_DATA,       /* streamed */
+	TREE_LOG,        /* grows while it is open */
 	TREE_HISTORY,    /* any time or revision is a point, none is listed */
 	TREE_POINT,      /* a past state; not listed */
 	TREE_PAST_ROOT,  /* its keys or blobs */

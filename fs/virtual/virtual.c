@@ -202,12 +202,12 @@ struct inode *virtual_enter(struct fs *fs, struct inode *dir, const char *name)
 	const struct tree_row *row = tree_child(dir->row, name);
 
 	/* The kernel serializes the writes to an inode, and a slow command must
-	 * not delay others. */
-	return inode_enter(
-	    fs->inodes, &(struct inode_where){.parent = dir,
-			    .name = name,
-			    .row = row,
-			    .is_unshared = row->kind == TREE_CTL});
+	 * not delay others. For logs, see log_file.h. */
+	return inode_enter(fs->inodes,
+	    &(struct inode_where){.parent = dir,
+		.name = name,
+		.row = row,
+		.is_unshared = row->kind == TREE_CTL || row->kind == TREE_LOG});
 }
 
 static int virtual_lookup(struct fs *fs, struct caller *c, struct inode *dir,

@@ -86,8 +86,7 @@ struct log_range log_recent_read(enum tally_log_name log, uint64_t *position,
 	(void)tally_buf_room(out, MIN(max, r->size)); /* before locking */
 	(void)pthread_mutex_lock(&r->lock);
 	range = (struct log_range){oldest_line(r), r->end};
-	if (*position < range.begin || *position > range.end)
-		*position = range.begin;
+	*position = log_range_clamp(range, *position, max);
 	at = index_of(r, *position);
 	len = (size_t)MIN(max, range.end - *position);
 	first = MIN(len, r->size - at);

@@ -63,6 +63,7 @@ enum cli_opt_id {
 	CLI_LEASE,
 	CLI_TIME,
 	CLI_REVISION,
+	CLI_FOLLOW,
 	CLI_OPTS,
 };
 
@@ -334,6 +335,7 @@ int cli_load(struct cli *c);
 int cli_lock(struct cli *c);
 int cli_locks(struct cli *c);
 int cli_loginfo(struct cli *c);
+int cli_logs(struct cli *c);
 int cli_ls(struct cli *c);
 int cli_member_change(struct cli *c);
 int cli_metrics(struct cli *c);

@@ -39,6 +39,7 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_WAIT] = {CLI_DURATION, 0, "wait", "DURATION", "wait at most this long for the lock"},
     [CLI_LEASE] = {CLI_DURATION, 0, "lease", "DURATION", "how long the lock outlives this host (default 15s)"},
     [CLI_TIME] = {CLI_TEXT, 0, "time", "TIME", "the state at this RFC 3339 time, from the archive"},
+    [CLI_FOLLOW] = {CLI_FLAG, 'f', "follow", NULL, "print new lines until interrupted"},
     [CLI_REVISION] = {CLI_NUMBER, 0, "revision", "N", "the state at this revision, from the archive"},
 };
 // clang-format on
@@ -281,6 +282,10 @@ static const struct cli_cmd table_overrides[] = {
         .help = "print this node's metrics, rates or history",
         .details = "Without an operand, prints all metrics in the text format "
             "of Prometheus."},
+    {.op = "logs", .omit = "from|size", .opts = CLI_BIT(CLI_FOLLOW),
+        .run = cli_logs,
+        .details = "Prints the most recent lines as JSON. The access log is "
+            "empty unless log.access is set."},
     {.op = "reload", .print = cli_print_reload},
     {.op = "scrub", .run = cli_job},
     {.op = "compact", .run = cli_job},

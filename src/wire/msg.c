@@ -649,6 +649,21 @@ void msg_when_decode(struct tally_reader *in, struct cmd_result *result)
 		result->time_ns = (int64_t)(result->was_revision = 0);
 }
 
+void msg_stages_encode(const struct msg_stages *m, struct tally_buf *out)
+{
+	tally_buf_le32(out, m->replicate_us);
+	tally_buf_le32(out, m->wait_us);
+	tally_buf_le32(out, m->apply_us);
+}
+
+bool msg_stages_decode(struct tally_reader *in, struct msg_stages *out)
+{
+	out->replicate_us = rd_le32(in);
+	out->wait_us = rd_le32(in);
+	out->apply_us = rd_le32(in);
+	return !in->bad;
+}
+
 int msg_done_decode(
     struct tally_reader *in, int *out_err, struct cmd_result *result)
 {

@@ -992,8 +992,11 @@ OP(config_set,
     .help = "change a setting on this node until the next reload",
     .result = STATUS_RESULT)
 
+#include "wire/op_table_logs.h"
+
 OP(log_level,
-    ARG(level, TEXT, ARG_OPERAND, "debug, info, warn or error"),
+    ARG(level, TEXT, ARG_OPERAND,
+        "debug, info, warning, error or critical; also MODULE=LEVEL,..."),
     .routes = {V1 "admin/log-level"}, .methods = OP_POST, .role = OP_ADMIN,
     .ctl = "ctl/log-level", .cli = "log-level",
     .help = "change this node's log level until the next reload",

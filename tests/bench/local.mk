@@ -1,5 +1,5 @@
 # Benchmarks; see doc/BENCHMARKS.md. They are not part of `make check`.
-bench_tools = %D%/load %D%/fsops %D%/disk %D%/gap %D%/lag %D%/fan
+bench_tools = %D%/load %D%/fsops %D%/disk %D%/gap %D%/lag %D%/fan %D%/unobserved
 EXTRA_PROGRAMS += $(bench_tools)
 tests_bench_load_SOURCES = %D%/load.c %D%/proto.c %D%/proto.h %D%/proto_etcd.c
 tests_bench_load_LDADD = libbase.a $(SSL_LIBS)
@@ -10,6 +10,12 @@ tests_bench_fan_LDADD = libbase.a $(SSL_LIBS)
 tests_bench_lag_LDADD = $(LIBTALLY)
 tests_bench_fsops_LDADD = libbase.a
 tests_bench_disk_LDADD = libbase.a
+tests_bench_unobserved_SOURCES = %D%/unobserved.c $(tallyd_SOURCES)
+tests_bench_unobserved_LDADD = $(tallyd_LDADD)
+tests_bench_unobserved_LDFLAGS = $(AM_LDFLAGS) \
+	-Wl,--wrap=metrics_add,--wrap=metrics_sub,--wrap=metrics_observe \
+	-Wl,--wrap=request_count,--wrap=request_observe,--wrap=request_log_end \
+	-Wl,--wrap=request_trace_begin,--wrap=request_trace_end
 EXTRA_DIST += %D%/run %D%/parts
 CLEANFILES += $(bench_tools)
 if ENABLE_FS

@@ -61,7 +61,7 @@ wait_for grep -q mounted "$work/m.log"
 stop_daemon
 expect_status 0 tallyfs "$TALLY_SOCKET" "$work/m"
 expect_err 'no daemon responds'
-[ "$(ls "$work/m" | wc -l)" -eq 16 ] || fail "ls without a daemon"
+[ "$(ls "$work/m" | wc -l)" -eq 17 ] || fail "ls without a daemon"
 start_daemon "$work/node"
 works() { [ "$(cat "$work/m/keys/k")" = v ]; }
 wait_for works

@@ -151,7 +151,7 @@ def check_listeners(path):
 taken = {}
 for op in operations:
     for route, m in itertools.product(op["routes"], op["methods"]):
-        path = route.replace("{id}", "none")
+        path = route.replace("{id}", "none").replace("logs/{name}", "logs/server")
         taken.setdefault(path, set()).add(m)
         check(path, m, op["role"])
         if not op["for_tenants"]:

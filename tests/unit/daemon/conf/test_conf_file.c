@@ -71,6 +71,8 @@ static void check_parts(const struct conf *c)
 	ck_assert_str_eq(c->log.fields, "level,message");
 	ck_assert(c->log.access);
 	ck_assert_uint_eq(c->log.slow_ms, 20);
+	ck_assert_str_eq(c->tracing.endpoint, "http://t:4318");
+	ck_assert_uint_eq(c->tracing.sample_percent, 7);
 	ck_assert_str_eq(c->pid_file, "/pid");
 	ck_assert_int_eq(c->log.format, TALLY_LOG_JSON);
 	ck_assert_str_eq(c->backup.dir, "/b");
@@ -140,6 +142,7 @@ START_TEST(a_file_sets_every_field)
 		  "  output: /log, fields: [level, message], access: yes,\n"
 		  "  slow_ms: 20}\n"
 		  "pid_file: /pid\n"
+		  "tracing: {endpoint: 'http://t:4318', sample_percent: 7}\n"
 		  "backup:\n"
 		  "  dir: /b\n"
 		  "  keep: 3\n"
