@@ -61,7 +61,10 @@ wait_for grep -q mounted "$work/m.log"
 stop_daemon
 expect_status 0 tallyfs "$TALLY_SOCKET" "$work/m"
 expect_err 'no daemon responds'
-[ "$(ls "$work/m" | wc -l)" -eq 17 ] || fail "ls without a daemon"
+ls "$work/m" >"$work/top"
+sed -n '/^Files:/,$s/^  \([^ /]*\)[ ].*/\1/p' "$work/m/README" | sort >"$work/documented"
+grep -qx keys "$work/top" || fail "ls without a daemon"
+sort "$work/top" | diff "$work/documented" - || fail "ls without a daemon"
 start_daemon "$work/node"
 works() { [ "$(cat "$work/m/keys/k")" = v ]; }
 wait_for works
