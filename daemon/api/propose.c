@@ -59,7 +59,8 @@ static const char *refusal_text(const struct request *r, int err)
 	case TALLY_ECOMPARE:
 		return "compare failed: the value has changed";
 	case TALLY_ENOKEY:
-		return "compare failed: key does not exist";
+		return "compare failed: key does not exist; create it with "
+		       "setnx";
 	case TALLY_EEXIST:
 		return "key already exists";
 	case TALLY_ENOTINT:

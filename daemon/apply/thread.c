@@ -138,10 +138,12 @@ static void apply_stall(struct apply *a)
 {
 	bool is_stopping;
 
-	if (!atomic_exchange(&a->stalled, true))
+	if (!atomic_exchange(&a->stalled, true)) {
+		metrics_add(METRIC_FSM_APPLY_ERRORS, 1);
 		tally_log(TALLY_LOG_ERROR,
 		    "disk full, committed writes wait for space",
 		    F_STR("file", a->opts.store_path), F_END);
+	}
 	reserve_release(a->opts.reserve);
 	pthread_mutex_lock(&a->lock);
 	is_stopping = a->stop;

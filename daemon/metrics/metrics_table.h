@@ -136,6 +136,8 @@ X(FSM_VISIBLE_INDEX, GAUGE, "tally_fsm_visible_index", NULL, NULL,
     "Last log index visible to readers.")
 X(FSM_QUEUE_ENTRIES, GAUGE, "tally_fsm_queue_entries", NULL, NULL,
     "Committed log entries waiting to be applied.")
+X(FSM_APPLY_ERRORS, COUNTER, "tally_fsm_apply_errors_total", NULL, NULL,
+    "Times that applying entries stalled on a full disk")
 X(FSM_COMMITS, COUNTER, "tally_fsm_commits_total", NULL, NULL,
     "Transactions committed to the store.")
 X(FSM_REDO, COUNTER, "tally_fsm_redo_total", NULL, NULL,

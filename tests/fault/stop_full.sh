@@ -26,6 +26,7 @@ wait_for daemon_is_ready
 echo 'write data.mdb enospc 0' >"$work/rule"
 tally set a 1 # acknowledged once it is in the log
 wait_for is_stalled
+tally metrics | grep -q '^tally_fsm_apply_errors_total [1-9]' || fail "the stall is not counted"
 kill -TERM "$daemon_pid"
 wait_for has_exited
 stop_status=0
