@@ -208,7 +208,7 @@ libcore_a_SOURCES = \
 	src/wire/units.h \
 	$(END)
 storage_ldadd = libcore.a libbase.a $(RAFT_LIBS) $(UV_LIBS) $(LMDB_LIBS) $(XXHASH_LIBS) $(ARCHIVE_LIBS) \
-	$(ZSTD_LIBS) $(SODIUM_LIBS) $(CJSON_LIBS) $(EXPAT_LIBS) -lm
+	$(ZSTD_LIBS) $(SODIUM_LIBS) $(CJSON_LIBS) $(EXPAT_LIBS) $(SSL_LIBS) -lm
 libcli_a_SOURCES = \
 	src/cli/account.c \
 	src/cli/archive.c \

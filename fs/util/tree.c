@@ -68,6 +68,8 @@ static const struct tree_row tree_fixed[] = {
     DIR("backups/*", TREE_BACKUP, "one backup"),
     {"backups/*/manifest.json", TREE_FILE, 0444, TREE_BACKUP_ROUTE, NULL,
 	"manifest.json", TREE_STATE_MS, "contents and checksums"},
+    STATE("backups/*/sha256sum", TREE_CHECKSUM, NULL, "sha256",
+	"checksum of data, for sha256sum -c"),
     {"backups/*/status", TREE_FILE, 0444, TREE_BACKUP_ROUTE, NULL, "status",
 	TREE_STATE_MS, "state and progress"},
     {"backups/*/verify", TREE_FILE, 0440, TREE_BACKUP_ROUTE, NULL, "verify", 0,

@@ -49,6 +49,7 @@ enum tree_render {
 	TREE_MEMBER_LINK,  /* to the member that field arg of /cluster names */
 	TREE_LATEST,       /* to the newest complete backup */
 	TREE_BACKUP_ROUTE, /* response body of backups/ID/arg */
+	TREE_CHECKSUM,     /* of the enclosing backup, as by sha256sum(1) */
 	TREE_LAST_ERROR,
 	TREE_USAGE, /* usage and history of the operation named arg */
 };

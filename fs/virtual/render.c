@@ -436,6 +436,13 @@ static int render_bytes(
 	case TREE_BACKUP_ROUTE:
 		err = render_backup(fs, c, n, out);
 		break;
+	case TREE_CHECKSUM:
+		err = render_field(fs, c, n, RENDER_BACKUPS, "backups", out);
+		if (!err && out->len) {
+			out->len--; /* the newline */
+			tally_buf_str(out, "  data");
+		}
+		break;
 	case TREE_LAST_ERROR:
 		ctl_last_error(fs, c->uid, out);
 		return out->err;

@@ -134,6 +134,7 @@ static int get_ids(struct fs *fs, struct caller *c, enum tree_kind dir,
 
 struct item {
 	bool is_complete;
+	bool has_checksum;
 	uint64_t size;
 };
 
@@ -153,7 +154,7 @@ static int find_id(struct fs *fs, struct caller *c, enum tree_kind dir,
 	size = cJSON_GetNumberValue(cJSON_GetObjectItem(item, "size"));
 	*out = (struct item){state && (strcmp(state, "complete") == 0 ||
 					  strcmp(state, "corrupt") == 0),
-	    size > 0 ? (uint64_t)size : 0};
+	    cJSON_HasObjectItem(item, "sha256"), size > 0 ? (uint64_t)size : 0};
 	err = item ? 0 : TALLY_ENOTFOUND;
 	cJSON_Delete(doc);
 	return err;
@@ -163,17 +164,22 @@ static int find_id(struct fs *fs, struct caller *c, enum tree_kind dir,
 static int check_backup_file(struct fs *fs, struct caller *c,
     const struct inode *dir, const struct tree_row *row)
 {
-	bool needs_complete = row->kind == TREE_DATA || tree_is_slow(row);
+	bool needs_complete = row->kind == TREE_DATA || tree_is_slow(row) ||
+			      row->render == TREE_CHECKSUM;
 	struct item backup = {0};
 	int err;
 
 	if (is_hidden(fs->hidden, ino_of(dir, row, tree_name(row))))
 		return TALLY_ENOTFOUND;
 	err = find_id(fs, c, TREE_BACKUPS, dir->name, &backup);
-	if (err || !needs_complete || backup.is_complete)
+	if (err || !needs_complete)
 		return err;
-	render_forget(fs, RENDER_BACKUPS); /* its status may be newer */
-	err = find_id(fs, c, TREE_BACKUPS, dir->name, &backup);
+	if (!backup.is_complete) {
+		render_forget(fs, RENDER_BACKUPS); /* its status may be newer */
+		err = find_id(fs, c, TREE_BACKUPS, dir->name, &backup);
+	}
+	if (!err && row->render == TREE_CHECKSUM && !backup.has_checksum)
+		return TALLY_ENOTFOUND; /* an older version made the backup */
 	return err || backup.is_complete ? err : TALLY_ENOTFOUND;
 }
 

@@ -7,6 +7,7 @@
 #include <archive.h>
 #include <archive_entry.h>
 #include <fcntl.h>
+#include <openssl/evp.h>
 #include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -32,6 +33,7 @@ struct backup_writer {
 	/* Two running hashes: of the frame being written, and of the file. */
 	crypto_generichash_state part_hash;
 	crypto_generichash_state data_hash;
+	EVP_MD_CTX *sha256;     /* of the file, for sha256sum(1) */
 	size_t part_bytes;      /* target size in the current database */
 	struct tally_buf frame; /* collects a frame for encryption */
 	struct backup_manifest m;
@@ -72,6 +74,9 @@ static int writer_write(struct backup_writer *w, struct tally_bytes data)
 	if (w->err)
 		return w->err;
 	(void)crypto_generichash_update(&w->data_hash, data.p, data.len);
+	if (!EVP_DigestUpdate(w->sha256, data.p, data.len))
+		return writer_fail(
+		    w, TALLY_EINTERNAL, "cannot compute SHA-256");
 	w->written += data.len;
 	if (w->opts.progress)
 		backup_progress_set(&w->opts.progress->bytes_done, w->written);
@@ -315,6 +320,7 @@ static void writer_free(struct backup_writer *w)
 		w->err = TALLY_EINTR; /* discard the tar trailer */
 	(void)archive_write_free(w->tar);
 	(void)ZSTD_freeCCtx(w->zstd);
+	EVP_MD_CTX_free(w->sha256);
 	tally_buf_fini(&w->raw);
 	tally_buf_fini(&w->frame);
 	backup_manifest_fini(&w->m);
@@ -365,6 +371,10 @@ int backup_writer_open(const char *dir, const struct backup_manifest *base,
 	rc = crypto_generichash_init(&w->data_hash, NULL, 0, BACKUP_HASH_LEN);
 	tally_assert(rc == 0);
 	rc = writer_open_dir(w, dir);
+	w->sha256 = EVP_MD_CTX_new();
+	if (rc == 0 &&
+	    (!w->sha256 || !EVP_DigestInit_ex(w->sha256, EVP_sha256(), NULL)))
+		rc = writer_fail(w, TALLY_ENOMEM, "cannot compute SHA-256");
 	if (rc == 0)
 		rc = writer_open_zstd(w);
 	if (rc == 0)
@@ -553,6 +563,9 @@ static int writer_put_manifest(struct backup_writer *w)
 	w->m.size = w->written;
 	(void)crypto_generichash_final(
 	    &w->data_hash, w->m.data_hash, BACKUP_HASH_LEN);
+	if (!EVP_DigestFinal_ex(w->sha256, w->m.sha256, NULL))
+		return writer_fail(
+		    w, TALLY_EINTERNAL, "cannot compute SHA-256");
 	tally_buf_init(&b, BACKUP_PART_RAW_MAX);
 	backup_manifest_encode(&w->m, &b);
 	rc = b.err ? tally_fail(

@@ -230,6 +230,10 @@ void backup_manifest_encode(
 		manifest_put_hash(out, "data_hash", m->data_hash);
 		tally_buf_str(out, ",\n  ");
 	}
+	if (m->size && !sodium_is_zero(m->sha256, sizeof(m->sha256))) {
+		manifest_put_hash(out, "sha256", m->sha256);
+		tally_buf_str(out, ",\n  ");
+	}
 	manifest_put_str(out, "state_hash", m->state_hash);
 	tally_buf_str(out, ",\n  ");
 	manifest_put_str(out, "cluster_id", m->cluster_id);
@@ -504,6 +508,8 @@ static int manifest_get_numbers(
 	rc = manifest_get_u64(o, "size", &out->size, msg);
 	if (rc == 0)
 		rc = manifest_get_hash(o, "data_hash", out->data_hash, msg);
+	if (rc == 0 && cJSON_HasObjectItem(o, "sha256"))
+		rc = manifest_get_hash(o, "sha256", out->sha256, msg);
 	return rc;
 }
 

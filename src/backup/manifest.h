@@ -70,6 +70,7 @@ struct backup_manifest {
 	/* Size and hash of the data file; zero in the embedded manifest. */
 	uint64_t size;
 	uint8_t data_hash[BACKUP_HASH_LEN];
+	uint8_t sha256[BACKUP_HASH_LEN]; /* also zero in older backups */
 };
 
 struct backup_status {
@@ -90,7 +91,8 @@ int backup_label_check(
 /* Validate the caller-supplied fields. Returns 0 or TALLY_EINVAL. */
 int backup_manifest_check(
     const struct backup_manifest *m, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Append m as indented JSON, omitting size and data_hash if size is 0. */
+/* Append m as indented JSON, omitting the data file's hashes and size if size
+ * is 0. */
 void backup_manifest_encode(
     const struct backup_manifest *m, struct tally_buf *out);
 /* Parse and validate a manifest. Release *out with backup_manifest_fini().
@@ -103,7 +105,7 @@ void backup_manifest_set_state(
 /* Decode the counters and the state hash. Returns 0 or TALLY_ECORRUPT. */
 int backup_manifest_state(
     const struct backup_manifest *m, struct store_state *out) TALLY_MUST_CHECK;
-/* Compare two manifests, ignoring size and data_hash. */
+/* Compare two manifests, ignoring the data file's hashes and size. */
 bool backup_manifest_same(
     const struct backup_manifest *a, const struct backup_manifest *b);
 

@@ -31,7 +31,7 @@ touch "$work/stop"
 wait "$churn"
 id=$(readlink "$b/latest")
 [ "$(ls "$b" | tr '\n' ' ')" = "$id latest new " ] || fail "$(ls "$b")"
-[ "$(ls "$b/$id" | tr '\n' ' ')" = 'data manifest.json status verify ' ] ||
+[ "$(ls "$b/$id" | tr '\n' ' ')" = 'data manifest.json sha256sum status verify ' ] ||
 	fail "$(ls "$b/$id")"
 m=$b/$id/manifest.json
 [ "$(jq -r .label "$m")" = nightly ] || fail "$(cat "$m")"
@@ -40,6 +40,7 @@ m=$b/$id/manifest.json
 [ "$(jq -r .state "$b/$id/status")" = complete ] || fail "$(cat "$b/$id/status")"
 [ "$(jq -r .ok "$b/$id/verify")" = true ] || fail "$(cat "$b/$id/verify")"
 cp "$b/$id/data" "$work/data"
+(cd "$work" && sha256sum --strict -c "$b/$id/sha256sum") || fail "sha256sum"
 curl -s --unix-socket "$TALLY_SOCKET" "http://tally/db/api/v1/backups/$id/data" >"$work/data2"
 expect_same "$work/data" "$work/data2"
 tar tf "$b/latest/data" >"$work/list"
