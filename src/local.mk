@@ -250,6 +250,7 @@ libcli_a_SOURCES = \
 	src/cli/restore_online.c \
 	src/cli/salvage.c \
 	src/cli/status.c \
+	src/cli/support.c \
 	src/cli/table.c \
 	src/cli/watch.c \
 	$(END)

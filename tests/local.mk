@@ -34,6 +34,9 @@ dist_check_SCRIPTS += \
 	tests/integ/control.sh \
 	tests/integ/control_cluster.sh \
 	tests/integ/breaker.sh \
+	tests/integ/alert_rules.sh \
+	tests/integ/prometheus.sh \
+	tests/integ/support_bundle.sh \
 	tests/integ/events.sh \
 	tests/integ/examples.sh \
 	tests/integ/elections.sh \

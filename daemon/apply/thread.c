@@ -231,6 +231,9 @@ static void apply_publish(struct apply *a, const struct apply_stats *n)
 	atomic_store(&a->visible_revision, st->revision);
 	atomic_store(&a->visible_index, st->applied_index);
 	metrics_set(METRIC_STORE_ENTRIES, st->entries);
+	metrics_set(METRIC_STORE_DATA_BYTES, st->bytes);
+	metrics_set(
+	    METRIC_STORE_REUSABLE_BYTES, atomic_load(&a->reusable_bytes));
 	metrics_set(METRIC_STORE_REVISION, st->revision);
 	metrics_set(METRIC_CHANGES_KEPT, st->change_count);
 	metrics_set(METRIC_FSM_APPLIED_INDEX, st->applied_index);

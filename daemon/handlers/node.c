@@ -185,6 +185,8 @@ static void sample(struct host *h, void *state)
 	metrics_set(METRIC_STORE_READERS, store_readers(h->opts.store));
 	metrics_set(METRIC_STORE_READERS_MAX, STORE_READERS_MAX);
 	metrics_set(METRIC_STORE_MAX_BYTES, h->opts.conf->max_store_bytes);
+	metrics_set(
+	    METRIC_WATCH_STREAMS_MAX, h->opts.conf->sessions.max_connections);
 	metrics_set(METRIC_DISK_RESERVE_BYTES, h->opts.conf->min_free_bytes);
 }
 

@@ -137,18 +137,21 @@ void metrics_hist_get(enum metric_hist h, struct metrics_hist_view *out_view)
 	    atomic_load_explicit(&metrics_hists[h].sum, memory_order_relaxed);
 }
 
-/* Resident pages, the second number of /proc/self/statm. */
-static uint64_t metrics_resident_bytes(void)
+/* /proc/self/statm counts all pages, the resident ones, and those of them that
+ * belong to files. */
+static void metrics_memory(void)
 {
+	const uint64_t page = (uint64_t)sysconf(_SC_PAGESIZE);
 	FILE *f = fopen("/proc/self/statm", "re");
-	uint64_t pages = 0;
+	uint64_t resident, shared;
 
 	if (!f)
-		return 0;
-	if (fscanf(f, "%*u %" SCNu64, &pages) != 1)
-		pages = 0;
+		return;
+	if (fscanf(f, "%*u %" SCNu64 " %" SCNu64, &resident, &shared) == 2) {
+		metrics_set(METRIC_PROCESS_RESIDENT_MEMORY, resident * page);
+		metrics_set(METRIC_MEMORY_BYTES, (resident - shared) * page);
+	}
 	(void)fclose(f);
-	return pages * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
 /* Since Linux 6.2, the size of /proc/self/fd is the descriptor count. Older
@@ -190,7 +193,7 @@ void metrics_refresh_process(void)
 
 	if (getrlimit(RLIMIT_NOFILE, &fds) == 0)
 		metrics_set(METRIC_PROCESS_MAX_FDS, fds.rlim_cur);
-	metrics_set(METRIC_PROCESS_RESIDENT_MEMORY, metrics_resident_bytes());
+	metrics_memory();
 	metrics_set(METRIC_PROCESS_OPEN_FDS, metrics_open_fds());
 	metrics_disk_io();
 	for (int level = 0; level < TALLY_LOG_LEVELS; level++)

@@ -145,6 +145,10 @@ X(FSM_REDO, COUNTER, "tally_fsm_redo_total", NULL, NULL,
 
 X(STORE_USED_BYTES, GAUGE, "tally_store_used_bytes", NULL, NULL,
     "Bytes of the store in use.")
+X(STORE_DATA_BYTES, GAUGE, "tally_store_data_bytes", NULL, NULL,
+    "Bytes of keys and records, which max_store_bytes limits.")
+X(STORE_REUSABLE_BYTES, GAUGE, "tally_store_reusable_bytes", NULL, NULL,
+    "Bytes of free pages inside the store.")
 X(STORE_MAP_BYTES, GAUGE, "tally_store_map_bytes", NULL, NULL,
     "Current size of the store's memory map.")
 X(STORE_MAX_BYTES, GAUGE, "tally_store_max_bytes", NULL, NULL,
@@ -204,6 +208,8 @@ X(EXPIRED, COUNTER, "tally_expired_total", NULL, NULL,
     "Entries removed because their time to live had passed.")
 X(WATCH_STREAMS, GAUGE, "tally_watch_streams", NULL, NULL,
     "Open watch streams.")
+X(WATCH_STREAMS_MAX, GAUGE, "tally_watch_streams_max", NULL, NULL,
+    "Limit of watch streams (sessions.max_connections).")
 X(WATCH_LAGGED, COUNTER, "tally_watch_lagged_total", NULL, NULL,
     "Watch streams ended because their reader was too slow.")
 X(LOCK_SESSIONS, GAUGE, "tally_lock_sessions", NULL, NULL,
@@ -295,6 +301,12 @@ X(ARCHIVE_GAPS, COUNTER, "tally_archive_gaps_total", NULL, NULL,
 
 X(PROCESS_RESIDENT_MEMORY, GAUGE, "process_resident_memory_bytes", NULL, NULL,
     "Resident memory.")
+X(MEMORY_BYTES, GAUGE, "tally_memory_bytes", NULL, NULL,
+    "Resident memory without mapped files, which the kernel can reclaim.")
+X(MEMORY_LIMIT, GAUGE, "tally_memory_limit_bytes", NULL, NULL,
+    "Memory of the host, or the limit of the control group, at startup.")
+X(PROCESSORS, GAUGE, "tally_processors", NULL, NULL,
+    "Processors available to the process at startup.")
 /* In the order of enum tally_log_level. */
 #define M_LOG "Records in the server log, by level."
 X(LOG_DEBUG, COUNTER, "tally_log_messages_total", "level", "debug",

@@ -48,6 +48,8 @@ struct activity *activity_new(void)
 	a->memory_limit = uv_get_total_memory();
 	if (cgroup && cgroup < a->memory_limit)
 		a->memory_limit = cgroup;
+	metrics_set(METRIC_PROCESSORS, a->processors);
+	metrics_set(METRIC_MEMORY_LIMIT, a->memory_limit);
 	return a;
 }
 

@@ -346,6 +346,7 @@ int cli_recover(struct cli *c);
 int cli_restore(struct cli *c);
 int cli_topics(struct cli *c);
 int cli_ttl(struct cli *c);
+int cli_support_bundle(struct cli *c);
 int cli_watch(struct cli *c);
 int cli_xattr_get(struct cli *c);
 

@@ -294,6 +294,12 @@ static const struct cli_cmd table_overrides[] = {
     {.op = "breaker_reset", .print = cli_print_rows},
     {.op = "debug_threads", .print = cli_print_rows},
     {.op = "debug_connections", .print = cli_print_rows},
+    {.op = "debug_memory"},
+    {.op = "debug_memory", .name = "support-bundle", .operands = "[FILE]",
+        .max_args = 1, .complete = "f", .run = cli_support_bundle,
+        .help = "collect this node's state and logs for a bug report",
+        .details = "Writes a .tar.gz without values or secrets, and prints its "
+            "name. FILE must not exist; \"-\" is standard output."},
     {.op = "key_usage", .print = cli_print_rows},
 
     {.name = "doctor", .section = MAINTENANCE, .operands = "",

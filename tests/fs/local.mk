@@ -7,6 +7,7 @@ dist_check_SCRIPTS += \
 	tests/fs/callers.sh \
 	tests/fs/cluster.sh \
 	tests/fs/coherence.sh \
+	tests/fs/control.sh \
 	tests/fs/copy_back.sh \
 	tests/fs/ctl.sh \
 	tests/fs/directory.sh \

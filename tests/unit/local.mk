@@ -49,6 +49,7 @@ check_PROGRAMS += \
 	tests/unit/daemon/http/test_http_text \
 	tests/unit/daemon/http/test_multipart \
 	tests/unit/daemon/metrics/test_metrics \
+	tests/unit/daemon/metrics/test_usage \
 	tests/unit/daemon/service/test_lease \
 	tests/unit/daemon/service/test_verdict \
 	tests/unit/daemon/snapshot/test_snapshot \

@@ -90,7 +90,7 @@ static void tick(int from, int n, uint64_t ops)
 struct prom {
 	char family[128]; /* of the last TYPE */
 	char type[16];
-	char seen[128][128]; /* families */
+	char seen[256][128]; /* families */
 	size_t families;
 	size_t samples;
 	double upto; /* previous bucket of this series */
