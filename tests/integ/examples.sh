@@ -125,7 +125,7 @@ tally set app/mode safe
 wait_for all_printed 'slow fast safe'
 
 echo "quota: uses beyond the limit are refused until the window ends"
-for status in 0 0 1; do expect_status $status shell/quota quota/a 2 3600; done
+for status in 0 0 1; do expect_status $status shell/quota quota/a 2 100000000; done
 expect_status 0 shell/quota quota/b 1 1
 wait_for shell/quota quota/b 1 1
 
