@@ -7,6 +7,7 @@ EXTRA_DIST += %D%/check %D%/quickstart %D%/rolling-restart %D%/dev/node %D%/dev/
 EXTRA_DIST += %D%/dev/api-docs %D%/dev/bare-root %D%/dev/tsan.supp %D%/dev/tsan_close.c
 EXTRA_DIST += %D%/daily-check %D%/grafana/tallyfs.json
 EXTRA_DIST += %D%/prometheus/prometheus.yml %D%/prometheus/alerts.yml %D%/prometheus/alerts_test.yml
+EXTRA_DIST += %D%/nginx/tally.conf
 if INSTALL_UNITS
 systemdsystemunit_DATA = %D%/systemd/tallyd.service
 if ENABLE_FS

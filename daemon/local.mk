@@ -115,6 +115,7 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/stream.h \
 	daemon/handlers/subscribe.c \
 	daemon/handlers/table.c \
+	daemon/handlers/upgrade.c \
 	daemon/handlers/value.c \
 	daemon/handlers/watch.c \
 	daemon/handlers/xattr.c \

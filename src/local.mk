@@ -176,6 +176,7 @@ libcore_a_SOURCES = \
 	src/wire/cmd.c \
 	src/wire/cmd.h \
 	src/wire/cmd_table.h \
+	src/wire/cmd_version.c \
 	src/wire/dump.c \
 	src/wire/dump.h \
 	src/wire/entry.c \
@@ -198,6 +199,7 @@ libcore_a_SOURCES = \
 	src/wire/op_table_backup.h \
 	src/wire/op_table_control.h \
 	src/wire/op_table_logs.h \
+	src/wire/op_table_upgrade.h \
 	src/wire/quota.h \
 	src/wire/resume.h \
 	src/wire/stage.c \

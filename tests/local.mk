@@ -58,6 +58,7 @@ dist_check_SCRIPTS += \
 	tests/integ/logs.sh \
 	tests/integ/matrix.sh \
 	tests/integ/moved.sh \
+	tests/integ/nginx.sh \
 	tests/integ/object_store.sh \
 	tests/integ/own_writes.sh \
 	tests/integ/rate.sh \
@@ -76,6 +77,7 @@ dist_check_SCRIPTS += \
 	tests/integ/tcp.sh \
 	tests/integ/tls.sh \
 	tests/integ/tracing.sh \
+	tests/integ/upgrade.sh \
 	tests/integ/verdict.sh \
 	tests/lint/commands.sh \
 	tests/lint/conf.sh \
@@ -95,6 +97,7 @@ EXTRA_DIST += \
 	tests/integ/archive_model.py \
 	tests/integ/callers.py \
 	tests/integ/hostile.py \
+	tests/integ/nginx.py \
 	tests/integ/nodes.sh \
 	tests/integ/lib.sh \
 	tests/integ/libtally_api.c \
@@ -107,6 +110,7 @@ EXTRA_DIST += \
 	tests/integ/own_writes.py \
 	tests/integ/paths.py \
 	tests/integ/proxy.py \
+	tests/integ/rolling_lib.sh \
 	tests/integ/routes.py \
 	tests/integ/salvage.py \
 	tests/integ/sock.py \
@@ -119,6 +123,9 @@ EXTRA_DIST += tests/data tests/run
 check_tools += %D%/lint/op_dump
 tests_lint_op_dump_SOURCES = %D%/lint/op_dump.c
 tests_lint_op_dump_LDADD = $(storage_ldadd)
+check_tools += %D%/integ/next/tallyd
+tests_integ_next_tallyd_SOURCES = daemon/main.c %D%/integ/next_format.c
+tests_integ_next_tallyd_LDADD = $(tallyd_LDADD)
 if HAVE_CHECK
 include %D%/unit/local.mk
 include %D%/fuzz/local.mk

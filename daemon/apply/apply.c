@@ -232,6 +232,11 @@ uint64_t apply_executed(struct apply *a)
 	return atomic_load(&a->executed_index);
 }
 
+uint32_t apply_log_format(struct apply *a)
+{
+	return atomic_load(&a->log_format);
+}
+
 uint64_t apply_executed_revision(struct apply *a)
 {
 	return atomic_load(&a->executed_revision);

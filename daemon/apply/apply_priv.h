@@ -86,6 +86,7 @@ struct apply {
 
 	_Atomic uint64_t executed_index;
 	_Atomic uint64_t executed_revision;
+	_Atomic uint32_t log_format;
 	_Atomic uint64_t visible_index;
 	_Atomic uint64_t visible_revision;
 	_Atomic uint64_t store_bytes;

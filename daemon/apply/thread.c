@@ -109,6 +109,7 @@ static int apply_run(struct apply *a, struct apply_entry *e)
 	store_state(a->txn)->applied_index = a->last_index;
 	store_state(a->txn)->applied_term = e->term;
 	hash_history_add(&a->hashes, e->index, &store_state(a->txn)->hash);
+	atomic_store(&a->log_format, fsm_log_format(store_state(a->txn)));
 	atomic_store(&a->executed_revision, store_state(a->txn)->revision);
 	atomic_store(&a->executed_index, a->last_index);
 	if (change_buffer_append(a->recent, a->txn))
@@ -432,6 +433,7 @@ static int apply_load(struct apply *a)
 	modified_index_add_all(&a->touched, a->last_index);
 	modified_index_add_all(&a->changed, store_state(t)->revision);
 	change_buffer_reset(a->recent, store_state(t)->revision);
+	atomic_store(&a->log_format, fsm_log_format(store_state(t)));
 	atomic_store(&a->executed_revision, store_state(t)->revision);
 	atomic_store(&a->executed_index, a->last_index);
 	apply_publish(a, &stats);

@@ -53,7 +53,7 @@ struct discovery *discovery_new(const struct discovery_opts *opts)
 
 	d->opts = *opts;
 	d->opts.self.format_min = CMD_VERSION;
-	d->opts.self.format_max = CMD_VERSION;
+	d->opts.self.format_max = cmd_version_max();
 	(void)strcpy(d->opts.self.version, PACKAGE_VERSION);
 	d->start_ms = tally_clock_mono_ms();
 	randombytes_buf(&d->self.instance, sizeof(d->self.instance));

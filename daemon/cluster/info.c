@@ -78,13 +78,14 @@ static void info_self(struct peer *p, struct peer_info *out)
 	(void)snprintf(
 	    out->version, sizeof(out->version), "%s", PACKAGE_VERSION);
 	(void)snprintf(out->name, sizeof(out->name), "%s", p->opts.name);
+	out->format_max = cmd_version_max();
 	out->is_self = true;
 	out->rtt_us = 0;
 	out->has_clock = true;
 	out->last_contact_ms = 0;
 	if (p->is_diverged)
 		out->state = PEER_DIVERGED;
-	else if (p->format > CMD_VERSION)
+	else if (p->format > cmd_version_max())
 		out->state = PEER_TOO_OLD;
 	else if (alarm_get(ALARM_DISK_STALLED, NULL))
 		out->state = PEER_STALLED;
@@ -116,6 +117,7 @@ static void info_other(
 	memcpy(out->name, e->status.name, sizeof(out->name));
 	out->revision = e->status.revision;
 	out->copy_percent = e->status.copy_percent;
+	out->format_max = e->status.format_max;
 	memcpy(out->version, e->status.version, sizeof(out->version));
 	if (e->status.is_diverged)
 		out->state = PEER_DIVERGED;

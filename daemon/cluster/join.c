@@ -107,7 +107,7 @@ static void join_request_again(
 	struct msg_join j = {.id = p->opts.id,
 	    .is_empty = v->last_index == 0,
 	    .format_min = CMD_VERSION,
-	    .format_max = CMD_VERSION,
+	    .format_max = cmd_version_max(),
 	    .version = PACKAGE_VERSION};
 	struct tally_buf body;
 

@@ -217,8 +217,7 @@ static void peer_load(struct peer *p)
 
 	peer_file_read(p->opts.data_dir, saved);
 	p->has_joined = saved->has_joined;
-	p->format =
-	    saved->format > PEER_FORMAT_MIN ? saved->format : PEER_FORMAT_MIN;
+	p->format = saved->format > CMD_VERSION ? saved->format : CMD_VERSION;
 	p->join_index = saved->join_index;
 	/* `tally recover` changes the cluster id. */
 	p->is_founding =

@@ -155,6 +155,7 @@ struct peer_info {
 	uint64_t errors;         /* failed status requests to it */
 	uint8_t copy_percent;
 	char version[32];
+	uint32_t format_max; /* newest supported log format; 0 = unknown */
 };
 /* Copy up to max configured members to out and return the count. Any thread. */
 size_t peer_members(struct peer *p, struct peer_info *out, size_t max);

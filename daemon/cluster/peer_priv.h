@@ -17,7 +17,6 @@
 #include "daemon/util/alarm.h"
 
 enum {
-	PEER_FORMAT_MIN = 1,
 	PEER_HASHES = 64, /* local state hashes retained for comparison */
 	PEER_FRESH = 16,  /* confirmed read indexes not yet visible here */
 };

@@ -93,7 +93,7 @@ static void status_fill(struct peer *p, uint64_t to, struct msg_status *m)
 	    .visible_index = apply_visible(p->opts.apply),
 	    .revision = apply_visible_revision(p->opts.apply),
 	    .format_min = CMD_VERSION,
-	    .format_max = CMD_VERSION,
+	    .format_max = cmd_version_max(),
 	    .format = p->format,
 	    .is_ready = status_is_ready(p, &v),
 	    .is_diverged = p->is_diverged,
@@ -175,7 +175,7 @@ static void status_from_leader(
 	peer_on_state(p);
 }
 
-/* Adopt a newer log format, and report it if this build cannot read it. */
+/* Note a finalized log format, and report it if this build cannot read it. */
 static void status_set_format(struct peer *p, uint32_t format)
 {
 	if (format <= p->format)
@@ -185,12 +185,12 @@ static void status_set_format(struct peer *p, uint32_t format)
 	pthread_mutex_unlock(&p->lock);
 	tally_log(TALLY_LOG_INFO, "the cluster writes a newer format",
 	    F_U64("format", format), F_END);
-	if (format > CMD_VERSION && !p->has_logged_version) {
+	if (format > cmd_version_max() && !p->has_logged_version) {
 		p->has_logged_version = true;
 		tally_log(TALLY_LOG_ERROR,
 		    "this tallyd is too old for the cluster's log format; "
 		    "install a newer version",
-		    F_U64("format", format), F_U64("known", CMD_VERSION),
+		    F_U64("format", format), F_U64("known", cmd_version_max()),
 		    F_END);
 	}
 }
@@ -348,24 +348,6 @@ static void status_forget(struct peer *p, struct peer_entry *e)
 	free(e);
 }
 
-/* Leader only: select the newest log format that every member can read. */
-static void status_agree_format(struct peer *p)
-{
-	uint32_t least = CMD_VERSION;
-
-	list_each(i, &p->entries)
-	{
-		const struct peer_entry *e =
-		    list_of(i, struct peer_entry, node);
-
-		if (e->is_member && !e->has_status)
-			return;
-		if (e->is_member && e->status.format_max < least)
-			least = e->status.format_max;
-	}
-	status_set_format(p, least);
-}
-
 /* Forget the previous leader's status. */
 static void status_lead(struct peer *p)
 {
@@ -391,10 +373,9 @@ void peer_status_tick(struct peer *p, int64_t now_ms)
 			status_poll(p, e);
 	}
 	node_view(p->opts.node, &v);
-	if (v.is_leader) {
-		status_agree_format(p);
+	if (v.is_leader)
 		status_lead(p);
-	}
+	status_set_format(p, apply_log_format(p->opts.apply));
 	is_ready = status_is_ready(p, &v);
 	if (is_ready != p->was_ready)
 		peer_on_state(p);

@@ -56,6 +56,7 @@ static struct proposal_batch *node_pack(struct node *n, struct tally_buf *out)
 	list_init(&b->node);
 	b->seq = ++n->seq;
 	cmd_entry_begin(out, n->opts.id, b->seq, cluster_clock_ns());
+	cmd_entry_set_version(out, apply_log_format(n->opts.apply));
 	while (!list_empty(&n->waiting) && b->count < CMD_ENTRY_OPS_MAX) {
 		struct proposal *p = node_proposal(n->waiting.next);
 

@@ -4,6 +4,8 @@
 
 #include "daemon/handlers/blob.h"
 
+#include "daemon/metrics/metrics.h"
+
 static void transfer_free(struct transfer *t)
 {
 	struct request *r = t->request;
@@ -11,6 +13,7 @@ static void transfer_free(struct transfer *t)
 
 	t->fini(t);
 	--*t->count;
+	metrics_sub(METRIC_BLOB_TRANSFERS, 1);
 	request_unref(r);
 	host_job_end(h);
 }
@@ -112,6 +115,7 @@ int transfer_begin(struct transfer *t, struct request *r,
 	    .count = count,
 	    .fini = fini};
 	++*count;
+	metrics_add(METRIC_BLOB_TRANSFERS, 1);
 	host_job_begin(r->host);
 	http_req_on_gone(r->http, on_gone, t);
 	return 0;

@@ -239,6 +239,8 @@ X(BLOB_CHUNKS, GAUGE, "tally_blob_chunks", NULL, NULL,
     "Blob chunks stored on this node.")
 X(BLOB_BYTES, GAUGE, "tally_blob_bytes", NULL, NULL,
     "Bytes of blob chunks stored on this node.")
+X(BLOB_TRANSFERS, GAUGE, "tally_blob_transfers", NULL, NULL,
+    "Blob uploads, downloads and dumps in progress.")
 X(BLOB_MISSING, GAUGE, "tally_blob_missing", NULL, NULL,
     "Referenced chunks missing from this node.")
 X(BLOB_FETCHED, COUNTER, "tally_blob_fetched_total", NULL, NULL,

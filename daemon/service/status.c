@@ -50,6 +50,7 @@ static void status_single(struct status *s, struct peer_info *out)
 	    .match_index = n.last_index,
 	    .lag_entries =
 		n.commit_index > executed ? n.commit_index - executed : 0,
+	    .format_max = cmd_version_max(),
 	    .version = PACKAGE_VERSION};
 	(void)snprintf(
 	    out->name, sizeof(out->name), "%s", node_name(s->parts.node));

@@ -119,6 +119,8 @@ static const struct tree_row tree_fixed[] = {
 	"active alarms, one per line"),
     {"cluster/archive.json", TREE_FILE, 0440, TREE_ROUTE, API "archive", NULL,
 	TREE_STATE_MS, "progress of the continuous archive"},
+    STATE("cluster/upgrade.json", TREE_ROUTE, "/db/api/v1/admin/upgrade", NULL,
+	"the log format and the release of each member"),
     DIR("cluster/members", TREE_MEMBERS, "one directory for each node"),
     DIR("cluster/members/*", TREE_DIR, "one node"),
     MEMBER("address", "peer address"),

@@ -295,6 +295,7 @@ void cli_print_config(const cJSON *json);
 void cli_print_key(const cJSON *json);
 void cli_print_keys(const cJSON *json);
 void cli_print_leader(const cJSON *json);
+void cli_print_upgrade(const cJSON *json);
 void cli_print_limits(const cJSON *json);
 void cli_print_manifest(const cJSON *json);
 void cli_print_members(const cJSON *json);

@@ -15,6 +15,7 @@ enum {
 };
 
 #define MEMBER_ROW "%c %-20s %-8s %-9s %-12s %11s %8s %-8s %-12s %s\n"
+#define UPGRADE_ROW "%-20s %-12s %-8s %-10s %s\n"
 
 const char *cli_leader(const cJSON *json)
 {
@@ -73,6 +74,22 @@ void cli_print_cluster(const cJSON *json)
 	    cli_leader(json) ? cli_leader(json) : "none",
 	    cli_field(json, "term"), cli_field(json, "failures_tolerated"));
 	cli_print_cluster_state(json);
+}
+
+void cli_print_upgrade(const cJSON *json)
+{
+	const cJSON *m;
+
+	(void)printf(
+	    UPGRADE_ROW, "id", "status", "version", "format_max", "name");
+	cJSON_ArrayForEach(m, cJSON_GetObjectItem(json, "members"))
+	{
+		(void)printf(UPGRADE_ROW, cli_field(m, "id"),
+		    cli_field(m, "status"), cli_field(m, "version"),
+		    cli_field(m, "format_max"), cli_field(m, "name"));
+	}
+	(void)printf("\nformat %s: %s\n", cli_field(json, "format"),
+	    cli_field(json, "message"));
 }
 
 void cli_print_leader(const cJSON *json)

@@ -260,6 +260,7 @@ static const struct cli_cmd table_overrides[] = {
     MEMBER("demote", "make a voter a standby, or a standby a spare"),
     MEMBER("remove", "remove a member permanently"),
     {.op = "leader_show", .print = cli_print_leader},
+    {.op = "upgrade_status", .print = cli_print_upgrade},
     {.op = "leader_transfer", .complete = "m", .run = cli_member_change},
 
     {.op = "ready", .run = cli_health,

@@ -142,6 +142,25 @@ int fsm_op(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 				 : fsm_execute(c, op, r);
 }
 
+/* Raise the log format to op->version. A node that does not support it must
+ * stop here, since it cannot execute what follows. */
+int fsm_op_format(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+{
+	struct store_state *st = store_state(c->txn);
+
+	if (op->version > cmd_version_max())
+		return TALLY_EVERSION;
+	if (op->version > fsm_log_format(st))
+		st->log_format = (uint32_t)op->version;
+	r->number = fsm_log_format(st);
+	return 0;
+}
+
+uint32_t fsm_log_format(const struct store_state *st)
+{
+	return st->log_format ? st->log_format : CMD_VERSION;
+}
+
 /* Finish the current revision, if any. The next change starts a new one. */
 static int fsm_end_revision(struct fsm_ctx *c, const struct cmd *op)
 {

@@ -69,6 +69,9 @@ typedef void (*fsm_result_fn)(uint32_t op, struct cmd_result *r, void *arg);
 int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
     fsm_result_fn on_result, void *arg) TALLY_MUST_CHECK;
 
+/* Return the log format that the cluster writes in this state. */
+uint32_t fsm_log_format(const struct store_state *st);
+
 /* Return a local counter that increases whenever a wait is granted or a session
  * ends. */
 uint64_t fsm_lock_events(const struct fsm *f);

@@ -61,6 +61,7 @@ struct store_state {
 	uint64_t idem_count;
 	uint64_t idem_bytes;
 	uint32_t next_tenant;
+	uint32_t log_format; /* set by CMD_FORMAT; 0 = CMD_VERSION */
 	struct state_hash hash;
 };
 

@@ -7,6 +7,8 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "wire/cmd.h"
+
 /* Recomputed totals. */
 struct totals {
 	struct page_reader *reader;
@@ -88,7 +90,8 @@ int store_file_open(struct store_file *f, const char *path, bool use_previous)
 		return err ? err : TALLY_ENOTFOUND;
 	page_reader_walk(r, &r->catalog, on_catalog, f);
 	page_reader_walk(r, &f->meta, store_file_on_meta, f);
-	if (f->format && f->format != STORE_FORMAT)
+	if ((f->format && f->format != STORE_FORMAT) ||
+	    f->info.state.log_format > cmd_version_max())
 		return TALLY_EVERSION;
 	if (!f->format || !f->has_cluster_id || !f->integrity.commits)
 		page_reader_defect(r, 0, "incomplete metadata");
@@ -140,6 +143,13 @@ static int verify_fail(const struct store_file *f, const char *path, int err,
 		    path,
 		    err == TALLY_ENOTFOUND ? "the file is missing or empty"
 					   : tally_err_text(err));
+	if (f->format == STORE_FORMAT)
+		return tally_fail(msg, err,
+		    "cannot open the store %s: an upgrade to log format "
+		    "%" PRIu32
+		    " was finalized, but this release supports only formats up "
+		    "to %" PRIu32 "; install the newer release again",
+		    path, f->info.state.log_format, cmd_version_max());
 	return tally_fail(msg, err,
 	    "cannot open the store %s: its format %" PRIu32
 	    " is %s than the supported format %d; %s",

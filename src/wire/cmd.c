@@ -266,6 +266,12 @@ void cmd_entry_begin(
 	tally_buf_le64(out, (uint64_t)time_ns);
 }
 
+void cmd_entry_set_version(struct tally_buf *out, uint32_t version)
+{
+	if (!out->err)
+		put_le16(out->p + 4, (uint16_t)version);
+}
+
 void cmd_entry_end(struct tally_buf *out, uint32_t nops)
 {
 	static const uint8_t zero[8];
@@ -290,7 +296,8 @@ int cmd_entry_decode(struct tally_bytes in, struct cmd_entry *out)
 		return TALLY_ECORRUPT;
 	version = rd_le16(&r);
 	zero = rd_le16(&r);
-	if (!r.bad && ((version && version != CMD_VERSION) || zero))
+	if (!r.bad && ((version && version < CMD_VERSION) ||
+			  version > cmd_version_max() || zero))
 		return TALLY_EVERSION;
 	e.nops = rd_le32(&r);
 	ops_len = rd_le32(&r);

@@ -14,7 +14,8 @@
 #include "wire/quota.h"
 
 enum {
-	/* The only supported log format. Formats 1 to 6 were never released. */
+	/* The oldest supported log format, and that of a new cluster. Formats 1
+	 * to 6 were never released. See also cmd_version_max. */
 	CMD_VERSION = 7,
 	CMD_RESULT_VERSION = 1,
 	CMD_ENTRY_MAGIC = 0x31454c54, /* "TLE1" */
@@ -221,10 +222,16 @@ struct cmd_entry {
 	struct tally_reader ops;
 };
 
+/* Return the newest log format that this release supports. A cluster uses it
+ * only after CMD_FORMAT; see "Upgrades" in doc/ARCHITECTURE.md. */
+uint32_t cmd_version_max(void);
+
 /* Build a log entry in an empty buffer: call cmd_entry_begin, append encoded
  * commands, then call cmd_entry_end, which pads to a multiple of 8 bytes. */
 void cmd_entry_begin(
     struct tally_buf *out, uint64_t origin, uint64_t seq, int64_t time_ns);
+/* Replace the format of the entry in out, which is CMD_VERSION by default. */
+void cmd_entry_set_version(struct tally_buf *out, uint32_t version);
 void cmd_entry_end(struct tally_buf *out, uint32_t nops);
 /* Decode the header. Returns 0, TALLY_EVERSION or TALLY_ECORRUPT. */
 int cmd_entry_decode(struct tally_bytes in, struct cmd_entry *out);

@@ -48,4 +48,5 @@ X(CMD_RESTORE_STAGE, 29, "restore_stage", restore_stage,
 X(CMD_RESTORE_COMMIT, 30, "restore", restore_commit,
     CMD_T_NO_TENANT | CMD_T_GROWS)
 X(CMD_RESTORE_DISCARD, 31, "restore_discard", restore_discard, CMD_T_NO_TENANT)
+X(CMD_FORMAT, 32, "format", format, CMD_T_NO_TENANT)
 /* clang-format on */

@@ -948,6 +948,8 @@ OP(leader_transfer,
     .help = "transfer leadership to another voter",
     .result = "{status, message}")
 
+#include "wire/op_table_upgrade.h"
+
 #undef SECTION
 #define SECTION "Node"
 

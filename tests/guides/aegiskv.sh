@@ -32,7 +32,7 @@ END
 chmod +x "$work/restart"
 for n in 0 1 2; do echo "${pid_of[n]}" >"$work/node$n/pid"; done
 equivalent 'rolling-restart.sh' '`contrib/rolling-restart` waits for each node to be ready' \
-	'node2/sock is ready' '"$top_srcdir/contrib/rolling-restart" -c "\"$work/restart\" \"\$1\"" "${sockets[@]}"'
+	'node2/sock is ready' '"$top_srcdir/contrib/rolling-restart" -d 1 -c "\"$work/restart\" \"\$1\"" "${sockets[@]}"'
 for n in 0 1 2; do
 	pid_of[n]=$(cat "$work/node$n/pid")
 	daemon_pids="$daemon_pids ${pid_of[n]}"

@@ -440,7 +440,7 @@ test_rolling_restart() {
 		echo "${dir##*/n}" >"$dir/please"
 	SCRIPT
 	chmod +x "$work/restart-node"
-	PATH=$PATH "$top_srcdir/contrib/rolling-restart" -t 60 \
+	PATH=$PATH "$top_srcdir/contrib/rolling-restart" -d 0 -t 60 \
 		-c "$work/restart-node \"\$1\"" \
 		"$work/n1/sock" "$work/n2/sock" "$work/n3/sock" \
 		>"$work/rolling" 2>&1 &

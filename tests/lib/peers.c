@@ -155,6 +155,12 @@ uint64_t apply_executed(struct apply *a)
 	return atomic_load(&a->executed);
 }
 
+uint32_t apply_log_format(struct apply *a)
+{
+	(void)a;
+	return CMD_VERSION;
+}
+
 uint64_t apply_visible(struct apply *a)
 {
 	return atomic_load(&a->visible);

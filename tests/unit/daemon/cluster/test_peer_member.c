@@ -672,19 +672,15 @@ END_TEST
 
 /* A joining node does not know the members yet, and one may run an older
  * version. */
-START_TEST(only_leader_selects_format)
+START_TEST(members_report_their_formats)
 {
-	int64_t end;
-
 	peers_open_lost(2);
 	peers_meet(2);
-	end = tally_clock_mono_ms() + 3 * PEER_STATUS_MS;
-	PEERS_UNTIL(tally_clock_mono_ms() >= end);
-	ck_assert_uint_eq(self_of(0).format, 1);
-	ck_assert_uint_eq(self_of(1).format, 1);
 	peers_lead(0, 2, 2);
-	PEERS_UNTIL(self_of(0).format == CMD_VERSION);
-	PEERS_UNTIL(self_of(1).format == CMD_VERSION);
+	PEERS_UNTIL(info_of(0, 1).format_max == cmd_version_max());
+	ck_assert_uint_eq(info_of(0, 0).format_max, cmd_version_max());
+	ck_assert_uint_eq(self_of(0).format, CMD_VERSION);
+	ck_assert_uint_eq(self_of(1).format, CMD_VERSION);
 }
 END_TEST
 
@@ -759,7 +755,7 @@ int main(void)
 	    removed_member_is_forgotten,
 	    uncommitted_removal_is_not_announced,
 	    a_newer_format_is_noticed,
-	    only_leader_selects_format,
+	    members_report_their_formats,
 	    corrupt_peer_file_is_ignored,
 	};
 

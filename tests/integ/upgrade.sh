@@ -1,0 +1,125 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# Rolling upgrade, rollback and finalization under load. The "next" release is
+# tallyd linked with next_format.c, and supports one more log format.
+set -eu
+. "${top_srcdir:?}/tests/integ/lib.sh"
+require curl jq
+. "$top_srcdir/tests/integ/nodes.sh"
+. "$top_srcdir/tests/integ/rolling_lib.sh"
+
+next="env PATH=${top_builddir:?}/tests/integ/next:$PATH"
+wrapper=
+
+start_node() {
+	launch "$1" --bootstrap-expect 3 --join "$(peer 1),$(peer 2),$(peer 3)"
+	echo "$work/n$1/sock" >"$work/n$1/address"
+}
+
+roll_all() {
+	roll -d 0 "$work/n1/sock" "$work/n2/sock" "$work/n3/sock"
+}
+
+# state_is N STATE FORMAT
+state_is() {
+	[ "$(on "$1" --json upgrade status | jq -r '"\(.state) \(.format)"')" = "$2 $3" ]
+}
+
+# Print the formats of the entries in the Raft logs.
+logged_formats() {
+	python3 -c '
+import glob, re, sys
+print(*sorted({version[0] for name in glob.glob(sys.argv[1] + "/n?/data/raft/*")
+               for version in re.findall(rb"TLE1(.)\0\0\0", open(name, "rb").read(), re.S)}))' "$work"
+}
+
+# Increment a counter until $work/stop exists. No request may fail.
+write_on() {
+	count=0
+	until [ -e "$work/stop" ]; do
+		count=$((count + 1))
+		[ "$(tally -s "$all_sockets" --timeout 60 bump "counter/$1")" = $count ] ||
+			fail "increment $count of $1 failed, or was applied twice"
+	done
+	echo $count >"$work/count$1"
+}
+
+for n in 1 2 3; do start_node $n; done
+wait_for_three_voters
+old=$(on 1 --json upgrade status | jq .format)
+new=$((old + 1))
+expect_status 0 on 1 upgrade finalize
+expect_out "the cluster already writes format $old"
+writers=
+for w in a b; do
+	write_on $w &
+	writers="$writers $!"
+done
+daemon_pids="$daemon_pids $writers"
+
+echo "a mixed cluster cannot be finalized, through either release"
+wrapper=$next
+restart_node 3
+for n in 1 3; do
+	wait_for state_is $n incomplete "$old"
+	expect_status 1 on $n upgrade finalize
+	expect_err "does not support format $new"
+done
+
+echo "a complete upgrade does not raise the format, and can be rolled back"
+roll_all
+wait_for state_is 1 ready "$old"
+wrapper=
+roll_all
+for n in 1 2 3; do wait_for state_is $n finalized "$old"; done
+[ "$(logged_formats)" = "$old" ] || fail "the logs have formats $(logged_formats)"
+
+echo "finalizing needs every member"
+wrapper=$next
+roll_all
+stop_node 2
+wait_for state_is 1 incomplete "$old"
+expect_status 1 on 1 upgrade finalize
+expect_err 'is unreachable'
+start_node 2
+wait_for state_is 1 ready "$old"
+on 1 upgrade status | grep -q "^format $old: .*tally upgrade finalize" || fail "no next step"
+expect_status 0 on 1 upgrade finalize
+for n in 1 2 3; do wait_for state_is $n finalized "$new"; done
+on 2 set after finalization
+[ "$(logged_formats)" = "$old $new" ] || fail "the logs have formats $(logged_formats)"
+
+echo "the old release now refuses the data, leaves it intact, and cannot join"
+wait_for_three_voters
+stop_node 2
+expect_status 1 timeout 60 tallyd -D "$work/n2/data" -s "$work/n2/sock" \
+	--listen-peer "$(peer 2)" --secret-file "$work/secret"
+expect_err "upgrade to log format $new was finalized"
+start_node 2
+wait_for state_is 2 finalized "$new"
+wrapper=
+launch 4 --join "$(peer 1)"
+logged 4 "this cluster writes format $new"
+wait_for_three_voters
+
+touch "$work/stop"
+for pid in $writers; do wait "$pid" || fail "a writer failed"; done
+for w in a b; do
+	for n in 1 2 3; do
+		[ "$(on $n get counter/$w)" = "$(cat "$work/count$w")" ] || fail "node $n lost writes"
+	done
+done
+echo "$(cat "$work/counta") + $(cat "$work/countb") increments"
+
+echo "a single node follows the same rules"
+start_daemon "$work/single"
+tally set key value
+stop_daemon
+PATH=$top_builddir/tests/integ/next:$PATH
+start_daemon "$work/single"
+expect_status 0 tally upgrade finalize
+kill_daemon
+start_daemon "$work/single"
+expect_status 0 tally upgrade finalize
+expect_out "the cluster already writes format $new"
+expect_status 0 tally get key
