@@ -26,7 +26,7 @@ if not routes or routes != sorted((r, m) for r in api["paths"] for m in api["pat
     sys.exit("two operations share a route and method")
 END
 
-if grep -nE 'handle_[a-z]|op_find\(' daemon/api/*; then
+if grep -nE '\bhandle_[a-z]|op_find\(' daemon/api/*; then
 	echo "the request core must not refer to individual operations"
 	exit 1
 fi
