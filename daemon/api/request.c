@@ -17,6 +17,12 @@
 #include "daemon/service/past.h"
 #include "daemon/util/cluster_clock.h"
 
+/* Return true for a watch or a subscription, but not for a wait for a lock. */
+static bool is_subscription(const struct op *op)
+{
+	return op->kind == OP_WATCH && op->barrier != OP_BARRIER_LOCKS;
+}
+
 struct request *request_new(
     struct host *host, struct http_req *http, const struct op *op)
 {
@@ -65,7 +71,7 @@ void request_unref(struct request *r)
 		r->on_free(r);
 	metrics_sub(METRIC_HTTP_ACTIVE, 1);
 	if (r->usage) {
-		r->usage->subscriptions -= r->op->kind == OP_WATCH;
+		r->usage->subscriptions -= is_subscription(r->op);
 		usage_key_put(r->usage);
 	}
 	past_put(r->view.point);
@@ -103,7 +109,7 @@ void request_count(struct request *r)
 	r->usage->requests++;
 	r->usage->writes += is_write;
 	r->usage->events += is_write && r->op->space == TALLY_SPACE_EVENTS;
-	r->usage->subscriptions += r->op->kind == OP_WATCH;
+	r->usage->subscriptions += is_subscription(r->op);
 	r->usage->received_bytes += http_req_body(r->http).len;
 }
 

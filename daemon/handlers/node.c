@@ -176,8 +176,9 @@ static void sample(struct host *h, void *state)
 	metrics_set(METRIC_HTTP_BYTES_SENT, http->bytes_out);
 	metrics_set(METRIC_HTTP_TIMEOUTS, http->timeouts);
 	metrics_set(METRIC_HTTP_REFUSED, http->refused);
-	metrics_set(METRIC_HTTP_2XX,
-	    http->requests - http->errors_4xx - http->errors_5xx);
+	metrics_set(METRIC_HTTP_1XX, http->responses_1xx);
+	metrics_set(METRIC_HTTP_2XX, http->responses_2xx);
+	metrics_set(METRIC_HTTP_3XX, http->responses_3xx);
 	metrics_set(METRIC_HTTP_4XX, http->errors_4xx);
 	metrics_set(METRIC_HTTP_5XX, http->errors_5xx);
 	metrics_set(METRIC_STORE_USED_BYTES, store_used_bytes(h->opts.store));

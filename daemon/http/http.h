@@ -79,6 +79,7 @@ struct http_stats {
 	uint64_t accepted;
 	uint64_t refused; /* over max_conns */
 	uint64_t requests;
+	uint64_t responses_1xx, responses_2xx, responses_3xx;
 	uint64_t errors_4xx;
 	uint64_t errors_5xx;
 	uint64_t timeouts;

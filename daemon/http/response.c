@@ -54,6 +54,12 @@ static void out_count(struct http_conn *c, int status)
 		stats->errors_5xx++;
 	else if (status >= 400)
 		stats->errors_4xx++;
+	else if (status >= 300)
+		stats->responses_3xx++;
+	else if (status >= 200)
+		stats->responses_2xx++;
+	else
+		stats->responses_1xx++;
 }
 
 /* Close rather than skip an unwanted body that is large, has an unknown length,

@@ -99,9 +99,8 @@ void trend_tick(struct trend *t, tally_nsec real_ns)
 	    [TREND_CLIENT_ERRORS] = metrics_get(METRIC_HTTP_4XX),
 	    [TREND_SERVER_ERRORS] = metrics_get(METRIC_HTTP_5XX)};
 
-	now[TREND_REQUESTS] = metrics_get(METRIC_HTTP_2XX) +
-			      now[TREND_CLIENT_ERRORS] +
-			      now[TREND_SERVER_ERRORS];
+	for (enum metric m = METRIC_HTTP_1XX; m <= METRIC_HTTP_5XX; m++)
+		now[TREND_REQUESTS] += metrics_get(m);
 	for (int i = 0; i < METRICS_CATEGORIES; i++)
 		now[TREND_OPS + i] =
 		    metrics_get((enum metric)(METRIC_OPS_VALUES + i));

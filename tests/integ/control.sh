@@ -180,7 +180,10 @@ test_max_conns_is_reloadable() {
 		watchers="$watchers $!"
 	done
 	daemon_pids="$daemon_pids $watchers"
-	wait_for responds 503 "http://$api/healthz"
+	wait_for metric_is tally_watch_streams 7
+	successes=$(metric 'tally_http_requests_total{code="2xx"}')
+	check responds 503 "http://$api/healthz"
+	check metric_is 'tally_http_requests_total{code="2xx"}' "$successes"
 	check responds 200 "http://$port/healthz"
 	reload_with
 	check responds 200 "http://$api/healthz"
