@@ -8,19 +8,52 @@ EXTRA_DIST += %D%/dev/api-docs %D%/dev/bare-root %D%/dev/tsan.supp %D%/dev/tsan_
 EXTRA_DIST += %D%/daily-check %D%/grafana/tallyfs.json
 EXTRA_DIST += %D%/prometheus/prometheus.yml %D%/prometheus/alerts.yml %D%/prometheus/alerts_test.yml
 EXTRA_DIST += %D%/nginx/tally.conf
+EXTRA_DIST += %D%/cron %D%/debian %D%/logrotate
+# Users create secrets in these two directories, so list their files.
+EXTRA_DIST += %D%/container/Containerfile %D%/container/compose.yaml .dockerignore
+EXTRA_DIST += %D%/kubernetes/kustomization.yaml %D%/kubernetes/statefulset.yaml
+EXTRA_DIST += %D%/kubernetes/services.yaml %D%/kubernetes/disruption-budget.yaml
+EXTRA_DIST += %D%/systemd/tallyd.env %D%/systemd/tally-drill.service.in
+dist_pkgdata_DATA = %D%/tally.yaml
 if INSTALL_UNITS
-systemdsystemunit_DATA = %D%/systemd/tallyd.service
+systemdsystemunit_DATA = %D%/systemd/tallyd.service %D%/systemd/tallyd@.service
+systemdsystemunit_DATA += %D%/systemd/tally-drill.service
+dist_systemdsystemunit_DATA = %D%/systemd/tally-drill.timer
 if ENABLE_FS
 systemdsystemunit_DATA += %D%/systemd/tallyfs@.service
 endif
-# sysusers.d and tmpfiles.d are located relative to lib/systemd/system.
-sysusersdir = $(systemdsystemunitdir)/../../sysusers.d
+dist_sbin_SCRIPTS = %D%/tallyd-setup
+sysusersdir = $(prefix)/lib/sysusers.d
 dist_sysusers_DATA = %D%/sysusers.d/tally.conf
-tmpfilesdir = $(systemdsystemunitdir)/../../tmpfiles.d
+tmpfilesdir = $(prefix)/lib/tmpfiles.d
 dist_tmpfiles_DATA = %D%/tmpfiles.d/tally.conf
 endif
-CLEANFILES += %D%/systemd/tallyd.service %D%/systemd/tallyfs@.service
+
+units = %D%/systemd/tallyd.service %D%/systemd/tallyfs@.service %D%/systemd/tally-drill.service
+edit_unit = $(SED) -e 's|@sbindir[@]|$(sbindir)|g' -e 's|@bindir[@]|$(bindir)|g'
+CLEANFILES += $(units) %D%/systemd/tallyd@.service
 %D%/systemd/tallyd.service: %D%/systemd/tallyd.service.in Makefile
 %D%/systemd/tallyfs@.service: %D%/systemd/tallyfs@.service.in Makefile
-%D%/systemd/tallyd.service %D%/systemd/tallyfs@.service:
-	$(AM_V_GEN)$(MKDIR_P) $(@D) && $(SED) -e 's|@sbindir[@]|$(sbindir)|g' -e 's|@bindir[@]|$(bindir)|g' $(srcdir)/$@.in >$@.tmp && mv $@.tmp $@
+%D%/systemd/tally-drill.service: %D%/systemd/tally-drill.service.in Makefile
+$(units):
+	$(AM_V_GEN)$(MKDIR_P) $(@D) && $(edit_unit) -e 's|@suffix[@]||g' -e 's|@label[@]||' \
+		$(srcdir)/$@.in >$@.tmp && mv $@.tmp $@
+# The template differs from tallyd.service only in its directories.
+%D%/systemd/tallyd@.service: %D%/systemd/tallyd.service.in Makefile
+	$(AM_V_GEN)$(MKDIR_P) $(@D) && $(edit_unit) -e 's|@suffix[@]|-%i|g' -e 's|@label[@]| %i|' \
+		$(srcdir)/%D%/systemd/tallyd.service.in >$@.tmp && mv $@.tmp $@
+
+# Build the Debian packages in deb/, from the contents of the release tarball.
+deb:
+	@$(srcdir)/%D%/setup --check --deb || { echo 'Run contrib/setup --deb first.' >&2; exit 1; }
+	rm -rf deb && mkdir deb
+	$(MAKE) $(AM_MAKEFLAGS) distdir
+	mv $(distdir) deb/
+	cd deb/$(distdir) && cp -R %D%/debian debian && \
+		$(SED) -e 's/@VERSION[@]/$(VERSION)/' -e "s/@DATE[@]/$$(date -uRr ChangeLog)/" \
+			debian/changelog.in >debian/changelog && \
+		env -u MAKEFLAGS -u MAKELEVEL dpkg-buildpackage --build=binary --no-sign
+	rm -rf deb/$(distdir) deb/*.buildinfo deb/*.changes
+	mkdir deb/debug && find deb -maxdepth 1 -name '*-dbgsym_*' -exec mv {} deb/debug \;
+	@ls deb/*.deb
+.PHONY: deb

@@ -7,7 +7,8 @@ EXTRA_DIST += %D%/FORMAT.md %D%/RECOVERY.md
 EXTRA_DIST += %D%/LOGGING.md
 EXTRA_DIST += %D%/MONITORING.md
 EXTRA_DIST += %D%/SECURITY.md
-dist_man_MANS += %D%/man/tallyfs.8
+dist_man_MANS += %D%/man/tallyfs.8 %D%/man/tallyd-setup.8
+EXTRA_DIST += %D%/INSTALL.md
 
 # Regenerate openapi.json and the reference in API.md from the operation table.
 api-docs: tests/lint/op_dump

@@ -137,6 +137,7 @@ endif
 include %D%/bench/local.mk
 include %D%/fault/local.mk
 include %D%/cluster/local.mk
+include %D%/ship/local.mk
 EXTRA_PROGRAMS += $(check_tools)
 check_DATA += $(check_tools)
 CLEANFILES += $(check_tools)

@@ -48,12 +48,10 @@ AC_DEFUN([TALLY_LLHTTP], [
   AM_CONDITIONAL([LLHTTP_SOURCE], [test "x$llhttp_from" = xsource])
   AC_SUBST([LLHTTP_SRC])])
 AC_DEFUN([TALLY_DIRS], [
-  # With a custom prefix, install nothing outside that prefix.
+  # systemd searches both /usr/lib and /usr/local/lib.
   AC_ARG_WITH([systemdsystemunitdir],
-    [AS_HELP_STRING([--with-systemdsystemunitdir=DIR], [directory for systemd units, "yes" (under PREFIX) or "no"])], [],
-    [AS_CASE([$prefix], [NONE|/usr|/usr/local],
-      [PKG_CHECK_VAR([with_systemdsystemunitdir], [systemd], [systemdsystemunitdir], [],
-        [with_systemdsystemunitdir=no])], [with_systemdsystemunitdir=yes])])
+    [AS_HELP_STRING([--with-systemdsystemunitdir=DIR], [directory for systemd units, or "no" (default: PREFIX/lib/systemd/system)])], [],
+    [with_systemdsystemunitdir=yes])
   AS_VAR_IF([with_systemdsystemunitdir], [yes], [with_systemdsystemunitdir='${prefix}/lib/systemd/system'])
   AM_CONDITIONAL([INSTALL_UNITS], [test "x$with_systemdsystemunitdir" != xno])
   AC_SUBST([systemdsystemunitdir], [$with_systemdsystemunitdir])

@@ -13,6 +13,10 @@ if [ ! -d "$root/usr/local/bin" ] || ! unshare -mpf --mount-proc true; then
 	exit 77
 fi
 
+${MAKE:-make} -C "$top_builddir" DESTDIR="$root" install-systemdsystemunitDATA >/dev/null
+grep -qx ExecStart=/usr/local/sbin/tallyd "$root/usr/local/lib/systemd/system/tallyd@.service" ||
+	fail "the units are not installed under the prefix"
+
 start_daemon "$work/node"
 tally set k v
 mkdir -p "$work/mnt" "$root/sbin"

@@ -1,0 +1,53 @@
+# Configuration of tallyd; tally.yaml(5) describes every setting.
+#
+# `sudo tally reload` applies changes, and lists those that need
+# `sudo systemctl restart tallyd`. `sudo tally config` shows the values in use.
+# To form a cluster, see tallyd-setup(8).
+
+# Members of the group "tally" can use the socket, with this role. Root is
+# always an administrator.
+#socket_role: readwrite
+
+# TCP is disabled by default. Clients need a key from `tally key create`.
+listen:
+  # The API for applications.
+  #public: 0.0.0.0:8080
+  # The same, with administrative routes.
+  #private: 127.0.0.1:8081
+  # Health checks and Prometheus metrics, without a key.
+  #metrics: 0.0.0.0:9464
+
+# Without TLS, API keys cross the network in clear text. The user "tally" must
+# be able to read both files.
+#tls:
+#  cert: /etc/tally/cert.pem
+#  key: /etc/tally/key.pem
+
+# Backups and the archive are on this machine, so they do not survive its loss.
+# Mount another disk on /var/backups/tally, or use S3 with the credentials in
+# /etc/tally/tallyd.env. See /usr/share/doc/tallyfs/RECOVERY.md.
+backup:
+  dir: /var/backups/tally/backups
+  # Daily at 02:00 UTC: a full backup, then six incremental ones.
+  schedule: 0 2 * * *
+  full_every: 7
+  keep: 14
+  #s3: s3://my-bucket/tally/backups
+  # Encrypts backups and the archive. Store a copy elsewhere.
+  #key_file: /etc/tally/backup.key
+
+# The archive allows a restore to any time within these limits.
+archive:
+  # For S3, replace this line with "s3: s3://my-bucket/tally/archive".
+  dir: /var/backups/tally/archive
+  max_age: 7d
+  max_bytes: 4G
+
+log:
+  level: info
+  #format: json
+  # The default is standard error, which is `journalctl -u tallyd`.
+  #output: /var/log/tally/tallyd.log
+
+# The size of keys and values at which writes are refused. Blobs do not count.
+#max_store_bytes: 8G

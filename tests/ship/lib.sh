@@ -1,0 +1,167 @@
+# SPDX-License-Identifier: Apache-2.0
+# shellcheck shell=bash
+# Helpers for tests of the packages and the image that tests/ship/prepare built.
+# Sourcing this file restarts the test in private mount, network and process
+# namespaces, so that nothing is installed on the host or outlives the test.
+
+cache=${top_builddir:?}/cache
+if [ "$EUID" -ne 0 ] || [ ! -d "$cache/packages" ]; then
+	echo "needs root and the output of tests/ship/prepare; run contrib/check ship"
+	exit 77
+fi
+if [ $$ -ne 1 ]; then
+	exec unshare --mount --net --pid --fork --kill-child --mount-proc bash "$0"
+fi
+. "${top_srcdir:?}/tests/integ/lib.sh"
+detach_inherited_mounts
+mount -n -t tmpfs -o mode=755 run /run
+ip link set lo up
+PATH=$PATH:/usr/sbin:$top_srcdir/build-ship-tools/bin
+export CONTAINERS_CONF=$cache/containers.conf CONTAINERS_STORAGE_CONF=$cache/storage.conf
+machines=()
+uses_podman=
+
+finish() {
+	local status=$? name
+	set +e
+	for name in "${machines[@]}"; do
+		[ "$status" -eq 0 ] ||
+			on "$name" journalctl -q -n 15 -u 'tally*' -u cron -u logrotate >&2
+		power_off "$name"
+		umount -l "$work/$name/root"
+	done
+	if [ -n "$uses_podman" ]; then
+		[ "$status" -eq 0 ] || podman ps -aq | xargs -r -n 1 podman logs --tail 30 >&2
+		podman rm --all --force --time 0 >/dev/null
+		podman system prune --force --volumes >/dev/null
+	fi
+	cleanup "$status"
+}
+trap finish EXIT
+
+step() {
+	echo "[$SECONDS s] $*"
+}
+
+# expect TEXT COMMAND...: the command must succeed and print exactly TEXT.
+expect() {
+	expect_status 0 "${@:2}"
+	expect_out "$1"
+}
+
+# eventually COMMAND...: like wait_for, for commands that are costly to start.
+eventually() {
+	local deadline=$((SECONDS + 180))
+	until "$@" >"$work/attempt" 2>&1; do
+		[ "$SECONDS" -lt "$deadline" ] ||
+			fail "timed out waiting for: $*: $(tail -n 5 "$work/attempt")"
+		sleep 0.5
+	done
+}
+
+# is_redundant COMMAND...: COMMAND runs tally; the cluster tolerates a failure.
+is_redundant() {
+	"$@" --json status | jq -e '.ready and .members == 3 and .failures_tolerated == 1'
+}
+
+# add_host NAME N: create the network namespace NAME with the address 10.0.0.N.
+add_host() {
+	if ! ip link show lan >/dev/null 2>&1; then
+		ip link add lan up type bridge
+		ip address add 10.0.0.254/24 dev lan
+	fi
+	ip netns add "$1"
+	ip link add "host$2" up master lan type veth peer name eth0 netns "$1"
+	ip -n "$1" address add "10.0.0.$2/24" dev eth0
+	ip -n "$1" link set eth0 up
+	ip -n "$1" link set lo up
+}
+
+# Call this before running containers; it also removes them on exit.
+use_podman() {
+	uses_podman=yes
+	# crun refuses a mixture of cgroup versions.
+	! mountpoint -q /sys/fs/cgroup/unified || umount -n -l /sys/fs/cgroup/unified
+	# Periodic health checks would need the host's systemd.
+	export DISABLE_HC_SYSTEMD=true
+}
+
+# --- Machines: Debian systems that systemd-nspawn boots
+
+# Each machine's systemd needs a cgroup of its own. Mounting version 2 makes this
+# independent of the host's layout.
+mount_cgroups() {
+	mount -n -t tmpfs none /sys/fs/cgroup
+	mount -n -t cgroup2 none /sys/fs/cgroup
+	cgroups=/sys/fs/cgroup$(sed -n 's/^0:://p' /proc/self/cgroup)/${work##*/}
+}
+
+# create_machine N: boot the machine dbN, which has the packages in /root.
+create_machine() {
+	local name=db$1 dir=$work/db$1
+	[ "${#machines[@]}" -gt 0 ] || mount_cgroups
+	[ -e "/run/netns/$name" ] || add_host "$name" "$1"
+	mkdir -p "$dir"/{root,upper,overlay}
+	mount -n -t overlay -o "lowerdir=$cache/root,upperdir=$dir/upper,workdir=$dir/overlay" \
+		overlay "$dir/root"
+	[[ " ${machines[*]} " == *" $name "* ]] || machines+=("$name")
+	echo "$name" >"$dir/root/etc/hostname"
+	printf '%s\n' '127.0.0.1 localhost' 10.0.0.{'1 db1','2 db2','3 db3'} >"$dir/root/etc/hosts"
+	cp "$cache"/packages/*.deb "$dir/root/root"
+	boot "$name"
+}
+
+boot() {
+	mkdir -p "$cgroups-$1"
+	(
+		echo "$BASHPID" >"$cgroups-$1/cgroup.procs"
+		exec systemd-nspawn --quiet --boot --register=no --keep-unit \
+			--machine "$1" --directory "$work/$1/root" --bind /dev/fuse \
+			--network-namespace-path "/run/netns/$1" --resolv-conf=off \
+			--capability=CAP_IPC_LOCK --link-journal=no --console=read-only
+	) >>"$work/$1/console" 2>&1 &
+	echo $! >"$work/$1/nspawn.pid"
+	eventually has_booted "$1"
+}
+
+init_of() {
+	pgrep -x systemd -P "$(cat "$work/$1/nspawn.pid")"
+}
+
+has_booted() {
+	[[ $(on "$1" systemctl is-system-running) =~ running|degraded ]]
+}
+
+# on MACHINE COMMAND...: run a command as root, in /root.
+on() {
+	nsenter --target "$(init_of "$1")" --all env -i -C /root HOME=/root \
+		PATH=/usr/sbin:/usr/bin DEBIAN_FRONTEND=noninteractive "${@:2}"
+}
+
+# power_off MACHINE [SIGNAL]: the default is a crash; RTMIN+4 is a shutdown.
+power_off() {
+	kill -s "${2:-KILL}" "$(init_of "$1")"
+	wait "$(cat "$work/$1/nspawn.pid")" || :
+	find "$cgroups-$1" -depth -type d -delete
+}
+
+# documented MACHINE NAME: run the block of doc/INSTALL.md that follows the comment
+# <!-- test: NAME -->.
+documented() {
+	local block
+	block=$(awk -v mark="<!-- test: $2 -->" '
+		$0 == mark { found = 1; next }
+		found && /^```/ { if (inside) exit; inside = 1; next }
+		inside' "$top_srcdir/doc/INSTALL.md")
+	[ -n "$block" ] || fail "doc/INSTALL.md has no block named $2"
+	on "$1" sh -ec "$block" || fail "the block $2 of doc/INSTALL.md failed on $1"
+}
+
+# Run the documented installation. The machines have only the required packages
+# in apt's cache, and no terminal on which to confirm.
+install_packages() {
+	printf '%s\n' 'APT::Get::Assume-Yes "true";' 'APT::Install-Recommends "false";' \
+		'quiet "2";' >"$work/$1/root/etc/apt/apt.conf.d/99test"
+	documented "$1" install
+	eventually on "$1" tally health
+}

@@ -1,0 +1,9 @@
+# Run by `contrib/check ship`, after tests/ship/prepare.
+ship_tests = \
+	tests/ship/cluster.sh \
+	tests/ship/compose.sh \
+	tests/ship/kubernetes.sh \
+	tests/ship/lintian.sh \
+	tests/ship/service.sh \
+	$(END)
+EXTRA_DIST += $(ship_tests) tests/ship/lib.sh tests/ship/pod.py tests/ship/prepare
