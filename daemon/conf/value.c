@@ -216,6 +216,16 @@ static bool conf_is_url(const char *text)
 	return scheme && strcspn(text + scheme, "/:") && !strpbrk(text, "@? ");
 }
 
+static bool conf_is_names(const char *text)
+{
+	size_t len;
+
+	while ((len = strspn(text, "abcdefghijklmnopqrstuvwxyz_")) &&
+	       text[len] == ',')
+		text += len + 1;
+	return len && !text[len];
+}
+
 /* Check the kinds of strings that have a syntax. */
 static int conf_check_syntax(
     enum conf_kind kind, const char *text, struct tally_errmsg *msg)
@@ -231,8 +241,7 @@ static int conf_check_syntax(
 		return tally_fail(msg, TALLY_EINVAL,
 		    "must be http[s]://HOST[:PORT][/PATH], without credentials "
 		    "or a query");
-	if (kind == CONF_KIND_NAMES &&
-	    text[strspn(text, "abcdefghijklmnopqrstuvwxyz_,")])
+	if (kind == CONF_KIND_NAMES && *text && !conf_is_names(text))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "must be a comma-separated list of lower-case names, not "
 		    "'%.*s'",

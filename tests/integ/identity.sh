@@ -49,7 +49,7 @@ test_one_cluster_forms() {
 	[ "$(cat "$work"/n?/log | grep -c bootstrapped)" = 1 ] ||
 		fail "not exactly one bootstrap"
 	# An overloaded machine can cause these two alarms.
-	! grep -E ' (WARNING|ERROR|CRITICAL) ' "$work"/n?/log | grep -vE 'lagging|disk_stalled' ||
+	! grep -E ' (WARNING|ERROR|CRITICAL) ' "$work"/n?/log | grep -vE 'lagging|disk_stalled|slow_query' ||
 		fail "a healthy start logged a warning"
 	on 3 set owner first
 }

@@ -13,7 +13,7 @@ dropped() { admin /metrics | sed -n 's/^tally_log_dropped_lines_total //p'; }
 has_event() { tally logs --lines 10000 | jq -es "any(.event == \"$1\")"; }
 
 # --- invalid settings
-for setting in LOG_LEVEL=loud LOG_LEVEL=nothing=info 'LOG_LEVEL=info,' LOG_OUTPUT=relative LOG_FIELDS=A; do
+for setting in LOG_LEVEL=loud LOG_LEVEL=nothing=info 'LOG_LEVEL=info,' LOG_OUTPUT=relative 'LOG_FIELDS=level,'; do
 	expect_status 2 env "TALLY_$setting" tallyd -D "$work/none" --check-config
 	expect_err "TALLY_${setting%%=*}: must"
 done

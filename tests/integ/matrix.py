@@ -117,7 +117,8 @@ def check_arguments(op, path, method):
         rejects(f'{a["name"]}\\" is given more than once', f"?{pair}&{pair}")
         if not op["raw_body"]:
             rejects(a["name"], "?" + pair, json.dumps({a["name"]: "1"}))
-    required = [a for a in op["args"] if a["required"] and not a["group"]]
+    required = [a for a in op["args"] if a["required"] and not a["group"]
+                and "{%s}" % a["name"] not in op["routes"][0]]
     for a, b in itertools.combinations(op["args"], 2):
         if a["group"] and a["group"] == b["group"]:
             pairs = (f"{x['name']}={sample(x)}" for x in required + [a, b]
