@@ -62,10 +62,11 @@ grep -q 'INFO stopped' "$log"
 [ ! -e "$work/pid" ] || fail "the pid file remains"
 [ ! -s "$work/node/log" ] || fail "standard error was used too"
 
-# --- a pipe that is not read
+# --- a pipe that is full before the Raft thread logs its first line
 mkdir "$work/pipe"
 mkfifo "$work/fifo"
 exec 3<>"$work/fifo"
+yes "" | dd of="$work/fifo" bs=4096 iflag=fullblock oflag=nonblock 2>/dev/null || :
 TALLY_SOCKET=$work/pipe/sock
 TALLY_LOG_ACCESS=yes tallyd -D "$work/pipe/data" -s "$TALLY_SOCKET" 2>"$work/fifo" 3<&- &
 daemon_pid=$!
