@@ -4,10 +4,10 @@ AM_CPPFLAGS = -I$(top_srcdir) -I$(top_srcdir)/src -I$(top_srcdir)/tests \
 	$(LLHTTP_CFLAGS) $(LMDB_CFLAGS) $(XXHASH_CFLAGS) $(RAFT_CFLAGS) $(SODIUM_CFLAGS) $(SSL_CFLAGS) \
 	$(CURL_CFLAGS) $(EXPAT_CFLAGS) $(UV_CFLAGS) $(ZSTD_CFLAGS) -DTEST_DATA='"$(top_srcdir)/tests/data"' \
 	-DSYSCONFDIR='"$(sysconfdir)"' -DLOCALSTATEDIR='"$(localstatedir)"' -DRUNSTATEDIR='"$(runstatedir)"'
-AM_CFLAGS = $(WARN_CFLAGS) $(SAN_FLAGS) -pthread
-AM_LDFLAGS = $(SAN_FLAGS) -pthread
 # For code that is linked into the shared library as well as the programs.
 PIC_FLAGS = -fPIC -fno-semantic-interposition
+AM_CFLAGS = $(WARN_CFLAGS) $(HARDEN_CFLAGS) $(SAN_FLAGS) -pthread
+AM_LDFLAGS = $(HARDEN_LDFLAGS) $(SAN_FLAGS) -pthread
 ARFLAGS = cr
 AM_DISTCHECK_CONFIGURE_FLAGS = --enable-werror --with-systemdsystemunitdir=yes
 EXTRA_DIST = README ChangeLog COPYING .clang-format

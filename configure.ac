@@ -45,6 +45,7 @@ AM_CONDITIONAL([ENABLE_FS], [test "x$enable_fs" = xyes])
 AM_CONDITIONAL([HAVE_CHECK], [test "x$have_check" = xyes])
 TALLY_WARNINGS
 TALLY_SANITIZERS
+TALLY_HARDENING
 TALLY_FUZZ
 TALLY_DIRS
 # Tests start python3 very often, so bypass slow version manager wrappers.

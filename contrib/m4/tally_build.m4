@@ -14,6 +14,19 @@ AC_DEFUN([TALLY_WARNINGS], [
     -fno-common -fstack-protector-strong], [TALLY_FLAG([WARN_CFLAGS], F)])
   AS_VAR_IF([enable_werror], [yes], [AS_VAR_APPEND([WARN_CFLAGS], [" -Werror"])])
   AC_SUBST([WARN_CFLAGS])])
+# Exploit mitigations, after the OpenSSF compiler hardening guide. _FORTIFY_SOURCE needs optimization and
+# hides errors from the sanitizers; a level that the compiler or the user has chosen is preserved.
+AC_DEFUN([TALLY_HARDENING], [
+  HARDEN_LDFLAGS="-Wl,-z,relro -Wl,-z,now -Wl,-z,noexecstack"
+  AC_COMPILE_IFELSE([AC_LANG_PROGRAM([[#ifndef __OPTIMIZE__
+#error
+#endif]])], [
+    TALLY_FLAG([HARDEN_CFLAGS], [-fstack-clash-protection])
+    AS_VAR_IF([enable_sanitizers], [no], [AC_COMPILE_IFELSE([AC_LANG_PROGRAM([[#ifdef _FORTIFY_SOURCE
+#error
+#endif]])], [AS_VAR_APPEND([HARDEN_CFLAGS], [" -D_FORTIFY_SOURCE=2"])])])])
+  AC_SUBST([HARDEN_CFLAGS])
+  AC_SUBST([HARDEN_LDFLAGS])])
 AC_DEFUN([TALLY_SANITIZERS], [
   AC_ARG_ENABLE([sanitizers], [AS_HELP_STRING([--enable-sanitizers@<:@=LIST@:>@], [build with sanitizers (default: address,undefined)])],
     [AS_VAR_IF([enableval], [yes], [enable_sanitizers=address,undefined])], [enable_sanitizers=no])
