@@ -9,6 +9,8 @@ libdaemon_a_SOURCES = \
 	daemon/api/audit.h \
 	daemon/api/auth.c \
 	daemon/api/auth.h \
+	daemon/api/cors.c \
+	daemon/api/cors.h \
 	daemon/api/headers.c \
 	daemon/api/headers.h \
 	daemon/api/past_read.c \

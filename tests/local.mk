@@ -37,6 +37,7 @@ dist_check_SCRIPTS += \
 	tests/integ/alert_rules.sh \
 	tests/integ/prometheus.sh \
 	tests/integ/support_bundle.sh \
+	tests/integ/cors.sh \
 	tests/integ/hardening.sh \
 	tests/integ/events.sh \
 	tests/integ/examples.sh \

@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "daemon/api/audit.h"
 #include "daemon/api/auth.h"
+#include "daemon/api/cors.h"
 #include "daemon/api/headers.h"
 #include "daemon/api/past_read.h"
 #include "daemon/api/propose.h"
@@ -114,7 +115,10 @@ static int admit_client(struct request *r)
 	int err;
 
 	assign_id(r);
-	err = audited(r, auth_client(r));
+	err = auth_client(r);
+	if (cors_check(r))
+		err = TALLY_EPERM;
+	err = audited(r, err);
 	return err ? err : header_err;
 }
 
@@ -229,14 +233,18 @@ static void on_body_part(
 
 static size_t on_head(struct http_req *req, void *arg)
 {
+	const struct api *a = arg;
 	struct op_capture capture;
-	const struct op *op = route(req, &capture);
+	const struct op *op;
 	struct request *r;
 	size_t max;
 	int err;
 
+	if (cors_on_head(a->host->opts.conf, req))
+		return 0;
+	op = route(req, &capture);
 	if (!op) {
-		request_log_unrouted(((struct api *)arg)->host, req);
+		request_log_unrouted(a->host, req);
 		return 0;
 	}
 	if (op->flags & OP_STREAMED) {

@@ -17,6 +17,7 @@
 #include "backup/crypt.h"
 #include "backup/schedule.h"
 #include "base/mem.h"
+#include "daemon/util/net.h"
 #include "daemon/util/tls.h"
 #include "s3/object_store.h"
 #include "wire/msg.h"
@@ -610,6 +611,29 @@ static void conf_warn_if(bool is_set, enum conf_id id, const char *reason)
 		    F_STR("reason", reason), F_END);
 }
 
+/* Warn unless address, HOST:PORT or "", is known to be local. */
+static void conf_warn_clear_text(const char *address, enum conf_id id)
+{
+	const char *colon = strrchr(address, ':');
+	struct tally_bytes host;
+	uint8_t ip[NET_LEN];
+
+	if (!colon)
+		return;
+	host = *address == '['
+		   ? tally_bytes(address + 1, (size_t)(colon - address) - 2)
+		   : tally_bytes(address, (size_t)(colon - address));
+	if (net_parse(host, ip)
+		? net_list_has("127.0.0.0/8,::1", ip)
+		: tally_bytes_eq(host, tally_bytes_str("localhost")))
+		return;
+	tally_log(TALLY_LOG_WARN,
+	    "API keys are accepted in clear text on a non-loopback address; "
+	    "set tls.cert and tls.key",
+	    F_STR("field", conf_fields[id].name), F_STR("address", address),
+	    F_END);
+}
+
 void conf_warn_unused(const struct conf *c)
 {
 	static const char no_tcp[] = "no HTTP listener is configured";
@@ -624,6 +648,10 @@ void conf_warn_unused(const struct conf *c)
 		conf_warn_if(*c->listen.proxies, CONF_LISTEN_PROXIES, no_tcp);
 		conf_warn_if(
 		    c->public_role != CONF_ROLE_NONE, CONF_PUBLIC_ROLE, no_tcp);
+	}
+	if (!*c->tls.cert) {
+		conf_warn_clear_text(c->listen.public, CONF_LISTEN_PUBLIC);
+		conf_warn_clear_text(c->listen.private, CONF_LISTEN_PRIVATE);
 	}
 	if (!*c->listen.peer) {
 		conf_warn_if(

@@ -52,6 +52,7 @@ struct conf {
 	gid_t socket_gid;   /* resolved; (gid_t)-1 = unchanged */
 	enum conf_role socket_role;
 	enum conf_role public_role; /* TCP clients without an API key */
+	char *cors_origins;         /* comma-separated; "*" = any */
 	struct {
 		char *public;  /* HTTP ADDR:PORT; "" = disabled */
 		char *private; /* likewise, including admin routes */
@@ -177,7 +178,7 @@ enum conf_action conf_from_args(int argc, char **argv, struct conf *out,
 void conf_fini(struct conf *c);
 /* Print the configuration to standard output as YAML. */
 void conf_print(const struct conf *c);
-/* Log a warning for each setting that has no effect. */
+/* Log a warning for each setting that has no effect or is unsafe. */
 void conf_warn_unused(const struct conf *c);
 /* Reload using the original arguments and apply the reloadable fields. Appends
  * {"changed":[fields],"needs_restart":[fields]} to out. On TALLY_EINVAL, c is

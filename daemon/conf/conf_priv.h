@@ -18,14 +18,15 @@ enum conf_kind {
 	CONF_KIND_U64,
 	CONF_KIND_SIZE, /* uint64_t, with K, M, G, T */
 	CONF_KIND_STR,
-	CONF_KIND_SECRET, /* char *, masked in output */
-	CONF_KIND_ADDR,   /* char *, HOST:PORT or empty */
-	CONF_KIND_ADDRS,  /* char *, comma-separated; a list in YAML */
-	CONF_KIND_LEVEL,  /* char *, log levels */
-	CONF_KIND_OUTPUT, /* char *, a standard stream or an absolute path */
-	CONF_KIND_URL,    /* char *, http or https, or empty */
-	CONF_KIND_NAMES,  /* char *, identifiers; a list in YAML */
-	CONF_KIND_NETS,   /* char *, CIDR ranges; a list in YAML */
+	CONF_KIND_SECRET,  /* char *, masked in output */
+	CONF_KIND_ADDR,    /* char *, HOST:PORT or empty */
+	CONF_KIND_ADDRS,   /* char *, comma-separated; a list in YAML */
+	CONF_KIND_LEVEL,   /* char *, log levels */
+	CONF_KIND_OUTPUT,  /* char *, a standard stream or an absolute path */
+	CONF_KIND_URL,     /* char *, http or https, or empty */
+	CONF_KIND_NAMES,   /* char *, identifiers; a list in YAML */
+	CONF_KIND_ORIGINS, /* char *, web origins; a list in YAML */
+	CONF_KIND_NETS,    /* char *, CIDR ranges; a list in YAML */
 	CONF_KIND_MODE,
 	CONF_KIND_ROLE,
 	CONF_KIND_BOOL, /* no or yes */
@@ -54,7 +55,7 @@ static inline bool conf_is_text(enum conf_kind kind)
 static inline bool conf_is_list(enum conf_kind kind)
 {
 	return kind == CONF_KIND_ADDRS || kind == CONF_KIND_NAMES ||
-	       kind == CONF_KIND_NETS;
+	       kind == CONF_KIND_ORIGINS || kind == CONF_KIND_NETS;
 }
 
 /* Parse text into a field. On TALLY_EINVAL, msg describes the valid values. */

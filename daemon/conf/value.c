@@ -66,6 +66,7 @@ static struct conf_words conf_kind_words(enum conf_kind kind)
 	case CONF_KIND_OUTPUT:
 	case CONF_KIND_URL:
 	case CONF_KIND_NAMES:
+	case CONF_KIND_ORIGINS:
 	case CONF_KIND_NETS:
 	case CONF_KIND_MODE:
 	case CONF_KIND_RATE:
@@ -337,6 +338,42 @@ static int conf_set_nets(
 	return 0;
 }
 
+/* Validate "*" or SCHEME://HOST[:PORT] (RFC 6454, section 6.2). */
+static bool conf_is_origin(const char *text, size_t len)
+{
+	const char *host = memmem(text, len, "://", 3);
+
+	if (len == 1 && *text == '*')
+		return true;
+	if (!host || host == text)
+		return false;
+	host += 3;
+	return host < text + len &&
+	       host + strcspn(host, "/?#@* ,") == text + len;
+}
+
+static int conf_set_origins(
+    struct conf *c, enum conf_id id, const char *text, struct tally_errmsg *msg)
+{
+	char **at = conf_at(c, id);
+
+	for (const char *p = text; *p; p += *p == ',') {
+		size_t len = strcspn(p, ",");
+
+		if (len > conf_fields[id].max || !conf_is_origin(p, len))
+			return tally_fail(msg, TALLY_EINVAL,
+			    "must be a comma-separated list of origins without "
+			    "a "
+			    "path (https://app.example.org:8443), or *, not "
+			    "'%.*s'",
+			    CONF_SHOWN, text);
+		p += len;
+	}
+	free(*at);
+	*at = tally_strdup(text);
+	return 0;
+}
+
 /* Check that text can be echoed verbatim in messages and YAML: valid UTF-8
  * without anything that YAML 1.1 treats as unprintable or as a line break,
  * including C1 controls (C2 80 to C2 9F). */
@@ -373,6 +410,8 @@ int conf_set(struct conf *c, enum conf_id id, const char *text,
 		    "must be UTF-8 without control characters");
 	if (kind == CONF_KIND_ADDR || kind == CONF_KIND_ADDRS)
 		err = conf_set_address(c, id, text, msg);
+	else if (kind == CONF_KIND_ORIGINS)
+		err = conf_set_origins(c, id, text, msg);
 	else if (kind == CONF_KIND_NETS)
 		err = conf_set_nets(c, id, text, msg);
 	else if (conf_is_text(kind))
@@ -420,6 +459,7 @@ void conf_text(const struct conf *c, enum conf_id id, struct tally_buf *out)
 	case CONF_KIND_OUTPUT:
 	case CONF_KIND_URL:
 	case CONF_KIND_NAMES:
+	case CONF_KIND_ORIGINS:
 	case CONF_KIND_NETS:
 		tally_buf_str(out, *(char *const *)at);
 		return;

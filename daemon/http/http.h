@@ -187,7 +187,7 @@ void http_req_on_gone(struct http_req *req,
 
 /* Add CRLF-terminated header lines to the eventual response. Lines beyond
  * HTTP_NOTE_MAX bytes in total are dropped. */
-enum { HTTP_NOTE_MAX = 255 };
+enum { HTTP_NOTE_MAX = 767 };
 void http_req_note(struct http_req *req, const char *lines);
 /* Send a complete response, copying the arguments. extra holds CRLF-terminated
  * header lines, or is NULL. */

@@ -22,6 +22,7 @@ static void check_own(const struct conf *c)
 	ck_assert_uint_eq(c->socket_gid, 0);
 	ck_assert_int_eq(c->socket_role, CONF_ROLE_NONE);
 	ck_assert_int_eq(c->public_role, CONF_ROLE_READONLY);
+	ck_assert_str_eq(c->cors_origins, "https://a.example,http://b:81");
 	ck_assert_str_eq(c->listen.public, "10.0.0.1:80");
 	ck_assert_str_eq(c->listen.private, "[::1]:81");
 	ck_assert_str_eq(c->listen.peer, "[::1]:0");
@@ -114,6 +115,7 @@ START_TEST(a_file_sets_every_field)
 		  "socket_group: 0\n"
 		  "socket_role: none\n"
 		  "public_role: readonly\n"
+		  "cors_origins: ['https://a.example', 'http://b:81']\n"
 		  "listen:\n"
 		  "  public: 10.0.0.1:80\n"
 		  "  private: '[::1]:81'\n"
