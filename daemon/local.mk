@@ -211,6 +211,7 @@ libdaemon_a_SOURCES = \
 	daemon/snapshot/snapshot_priv.h \
 	daemon/transport/call.c \
 	daemon/transport/conn.c \
+	daemon/transport/psk.c \
 	daemon/transport/raft_stream.c \
 	daemon/transport/request.c \
 	daemon/transport/socket.c \

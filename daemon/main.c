@@ -357,8 +357,8 @@ static int main_transport(struct daemon *d, struct tally_errmsg *msg)
 	if (err)
 		return err;
 	cluster_clock_reset();
-	lo.secret = d->secret;
-	lo.old = d->old_secret;
+	lo.secrets = (struct transport_secrets){
+	    d->secret, d->old_secret, d->old_secret != NULL};
 	err = transport_start(&lo, &d->transport, msg);
 	if (!err)
 		startup_advertise(

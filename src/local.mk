@@ -183,10 +183,6 @@ libcore_a_SOURCES = \
 	src/wire/entry.h \
 	src/wire/event.c \
 	src/wire/event.h \
-	src/wire/frame.c \
-	src/wire/frame.h \
-	src/wire/handshake.c \
-	src/wire/handshake.h \
 	src/wire/lock.c \
 	src/wire/lock.h \
 	src/wire/log_page.h \
@@ -200,6 +196,8 @@ libcore_a_SOURCES = \
 	src/wire/op_table_control.h \
 	src/wire/op_table_logs.h \
 	src/wire/op_table_upgrade.h \
+	src/wire/peer_stream.c \
+	src/wire/peer_stream.h \
 	src/wire/quota.h \
 	src/wire/resume.h \
 	src/wire/stage.c \

@@ -14,7 +14,7 @@
 #include "daemon/cluster/peer_priv.h"
 
 enum {
-	FORWARD_BODY_MAX = MSG_BODY_MAX - TRANSPORT_FRAME_MAX,
+	FORWARD_BODY_MAX = MSG_BODY_MAX - TRANSPORT_SMALL_MAX,
 	FORWARD_TXNS_MAX =
 	    64, /* in flight; bounds the replies that the leader buffers */
 	FORWARD_OP_TYPE = 4,    /* offset of the type in an encoded operation */

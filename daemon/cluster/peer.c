@@ -100,7 +100,7 @@ void peer_call(
 {
 	struct transport_call c = {
 	    .id = request->id,
-	    .is_bulk = request->is_bulk || body->len > TRANSPORT_FRAME_MAX,
+	    .is_bulk = request->is_bulk || body->len > TRANSPORT_SMALL_MAX,
 	    .type = request->type,
 	    .body = tally_buf_bytes(body),
 	    .timeout_ms = request->timeout_ms,

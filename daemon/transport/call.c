@@ -50,7 +50,7 @@ struct transport_setting {
 	struct transport_work work;
 	uint64_t id;
 	char *address; /* NULL: forget it */
-	uint8_t cluster[HANDSHAKE_CLUSTER_LEN];
+	uint8_t cluster[HELLO_CLUSTER_LEN];
 };
 
 static void addr_close_old(struct transport *l, const struct transport_addr *a)
@@ -174,8 +174,8 @@ static void call_send(
     struct transport_conn *c, struct transport_call_full *call)
 {
 	struct transport_rpc *rpc = c->rpc;
-	size_t len = frame_message_len(call->body.len);
-	struct frame_head h = {.kind = FRAME_REQUEST,
+	size_t len = MESSAGE_HEAD_LEN + call->body.len;
+	struct message_head h = {.kind = MESSAGE_REQUEST,
 	    .type = call->type,
 	    .id = ++rpc->last_id,
 	    .len = (uint32_t)call->body.len};
@@ -187,17 +187,14 @@ static void call_send(
 		    call, TALLY_EAGAIN, "the send queue to the peer is full");
 		return;
 	}
-	if (frame_seal_message(
-		&c->handshake.tx, &h, call->body.p, transport_conn_out(c))) {
-		c->out.err = 0;
-		call_fail(call, TALLY_EAGAIN, "out of memory");
+	if (!transport_conn_send_message(c, &h, call->body.p)) {
+		call_fail(call, TALLY_EAGAIN, c->why);
 		return;
 	}
-	transport_conn_added(c, len);
 	free(call->copy);
 	call->copy = NULL;
 	call->id = h.id;
-	call->end = c->queued;
+	call->end = c->queued + c->batch.len;
 	list_add_tail(&rpc->calls, &call->node);
 	rpc->ncalls++;
 }
@@ -214,7 +211,7 @@ void transport_call_opened(struct transport_conn *c)
 {
 	struct transport_dest *d = c->dial->dest;
 
-	while (d && !list_empty(&d->waiting)) {
+	while (d && c->state == TRANSPORT_OPEN && !list_empty(&d->waiting)) {
 		struct transport_call_full *call = call_of(d->waiting.next);
 
 		dest_forget(d, call);
@@ -227,8 +224,8 @@ void transport_call_opened(struct transport_conn *c)
 static void dest_dial(
     struct transport *l, struct transport_dest *d, tally_msec now)
 {
-	struct transport_conn *c = transport_dial_begin(l,
-	    d->is_bulk ? HANDSHAKE_BULK : HANDSHAKE_CONTROL, d->id, d->address);
+	struct transport_conn *c = transport_dial_begin(
+	    l, d->is_bulk ? CHANNEL_BULK : CHANNEL_CONTROL, d->id, d->address);
 
 	d->tried_ms = now;
 	d->conn = c;
@@ -393,62 +390,31 @@ static struct transport_call_full *call_find(const struct transport_rpc *rpc)
 	return NULL;
 }
 
-static void call_complete(struct transport_rpc *rpc, const uint8_t *body)
-{
-	struct transport_call_full *call = call_find(rpc);
-
-	rpc->has_head = false;
-	if (!call)
-		return; /* already timed out */
-	rpc->ncalls--;
-	call_succeed(call, rpc->head.err, tally_bytes(body, rpc->head.len));
-}
-
-static int call_take_head(struct transport_rpc *rpc, struct tally_bytes plain)
-{
-	int rc = frame_head_decode(plain, &rpc->head);
-
-	if (rc)
-		return rc;
-	if (rpc->head.kind != FRAME_RESPONSE)
-		return TALLY_ECORRUPT;
-	rpc->has_head = true;
-	rpc->got = 0;
-	if (rpc->head.len == 0)
-		call_complete(rpc, NULL);
-	if (rpc->head.len <= FRAME_MAX || !call_find(rpc))
-		return 0;
-	rpc->body = tally_try_alloc(rpc->head.len);
-	return rpc->body ? 0 : TALLY_ENOMEM;
-}
-
-int transport_call_deliver(struct transport_conn *c, struct tally_bytes plain)
+int transport_call_on_head(struct transport_conn *c)
 {
 	struct transport_rpc *rpc = c->rpc;
-	uint8_t *body;
-	size_t left;
 
-	if (!rpc->has_head)
-		return call_take_head(rpc, plain);
-	left = rpc->head.len - rpc->got;
-	if (plain.len != (left < FRAME_MAX ? left : FRAME_MAX))
+	if (rpc->head.kind != MESSAGE_RESPONSE)
 		return TALLY_ECORRUPT;
-	if (rpc->head.len <= FRAME_MAX) {
-		call_complete(rpc, plain.p);
+	if (!rpc->head.len || !call_find(rpc))
 		return 0;
+	rpc->response = tally_try_alloc(rpc->head.len);
+	return rpc->response ? 0 : TALLY_ENOMEM;
+}
+
+void transport_call_on_body(struct transport_conn *c)
+{
+	struct transport_rpc *rpc = c->rpc;
+	struct transport_call_full *call = call_find(rpc);
+	uint8_t *body = rpc->response;
+
+	rpc->response = NULL;
+	if (call && (body || !rpc->head.len)) { /* else it has timed out */
+		rpc->ncalls--;
+		call_succeed(
+		    call, rpc->head.err, tally_bytes(body, rpc->head.len));
 	}
-	if (rpc->body)
-		memcpy(rpc->body + rpc->got, plain.p, plain.len);
-	rpc->got += plain.len;
-	if (rpc->got < rpc->head.len)
-		return 0;
-	body = rpc->body;
-	rpc->body = NULL;
-	if (body)
-		call_complete(rpc, body);
-	rpc->has_head = false;
 	free(body);
-	return 0;
 }
 
 /* --- disconnects and timeouts */

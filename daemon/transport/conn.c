@@ -1,15 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 /*
- * One peer connection: lifecycle, handshake and encrypted frames.
+ * One peer connection: lifecycle, handshake, input and output.
  */
 #include <config.h>
 
 #include "daemon/transport/transport_priv.h"
 
 #include <errno.h>
+#include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -34,8 +36,9 @@ void transport_conn_move(struct transport_conn *c, enum transport_state to)
 		    {[TRANSPORT_CONNECT] = true, [TRANSPORT_CLOSED] = true},
 		[TRANSPORT_CONNECT] =
 		    {[TRANSPORT_HANDSHAKE] = true, [TRANSPORT_CLOSED] = true},
-		[TRANSPORT_HANDSHAKE] =
-		    {[TRANSPORT_OPEN] = true, [TRANSPORT_CLOSED] = true},
+		[TRANSPORT_HANDSHAKE] = {[TRANSPORT_CONNECT] = true,
+		    [TRANSPORT_OPEN] = true,
+		    [TRANSPORT_CLOSED] = true},
 		[TRANSPORT_OPEN] =
 		    {[TRANSPORT_DRAIN] = true, [TRANSPORT_CLOSED] = true},
 		[TRANSPORT_DRAIN] = {[TRANSPORT_CLOSED] = true},
@@ -57,9 +60,9 @@ struct transport_conn *transport_conn_new(
 	c->is_initiator = is_initiator;
 	c->state = is_initiator ? TRANSPORT_RESOLVE : TRANSPORT_CONNECT;
 	c->tcp.fd = -1;
-	tally_buf_init(&c->in, 4 * (FRAME_MAX + FRAME_OVERHEAD));
-	/* Up to half of the buffer may hold bytes already sent. */
-	tally_buf_init(&c->out, 2 * TRANSPORT_QUEUE_MAX);
+	tally_buf_init(&c->batch, TRANSPORT_RECORD_LEN);
+	/* The buffer also holds bytes already sent, and record headers. */
+	tally_buf_init(&c->out, 3 * TRANSPORT_QUEUE_MAX);
 	list_init(&c->dirty);
 	list_init(&c->handshake_node);
 	list_add_tail(&l->conns, &c->node);
@@ -133,7 +136,7 @@ static void conn_log_close(
 	    (c->dial && c->dial->probes))
 		return;
 	if (was == TRANSPORT_OPEN || was == TRANSPORT_DRAIN) {
-		if (c->channel == HANDSHAKE_CONTROL)
+		if (c->channel == CHANNEL_CONTROL)
 			tally_log(TALLY_LOG_INFO, "peer disconnected",
 			    F_STR("peer", peer_name),
 			    F_U64("peer_id", c->peer_id),
@@ -142,7 +145,7 @@ static void conn_log_close(
 	}
 	/* All unauthenticated clients share one rate limit. */
 	if (!transport_should_log(c->transport,
-		c->handshake.peer_version || c->dial ? peer_name : "", c->why))
+		c->is_authenticated || c->dial ? peer_name : "", c->why))
 		return;
 	tally_log_to(is_refused ? TALLY_LOG_SECURITY : TALLY_LOG_SERVER,
 	    __FILE__, is_refused ? TALLY_LOG_WARN : TALLY_LOG_INFO,
@@ -201,13 +204,13 @@ void transport_conn_free(struct transport_conn *c)
 	list_del(&c->node);
 	if (c->dial && c->dial->cb)
 		c->dial->cb(c->err, c->dial->arg);
-	handshake_fini(&c->handshake);
-	tally_buf_fini(&c->in);
+	SSL_free(c->ssl);
+	tally_buf_fini(&c->batch);
 	tally_buf_fini(&c->out);
 	if (c->raft)
 		tally_buf_fini(&c->raft->back);
 	if (c->rpc)
-		free(c->rpc->body);
+		free(c->rpc->response);
 	free(c->raft);
 	free(c->rpc);
 	free(c->dial);
@@ -243,11 +246,66 @@ void transport_conn_on_due(struct transport_conn *c)
 
 size_t transport_conn_queued(const struct transport_conn *c)
 {
-	return c->out.len - c->out_at;
+	return c->out.len - c->out_at + c->batch.len;
+}
+
+/* Close the connection after a failure of the functions in psk.c. */
+static void conn_fail(struct transport_conn *c, int err)
+{
+	transport_conn_kill(c, err,
+	    err == TALLY_ENOMEM ? "out of memory" : "protocol violation");
+}
+
+static int conn_seal_batch(struct transport_conn *c)
+{
+	int err = transport_tls_write(c, tally_buf_bytes(&c->batch));
+
+	tally_buf_reset(&c->batch);
+	return err;
+}
+
+/* Small pieces share a record, since each record costs more than copying them.
+ * Whole records are encrypted straight from the caller's memory. */
+bool transport_conn_send(struct transport_conn *c, struct tally_bytes plain)
+{
+	int err = 0;
+
+	while (!err && plain.len) {
+		size_t n = MIN(plain.len, TRANSPORT_RECORD_LEN - c->batch.len);
+
+		if (n == TRANSPORT_RECORD_LEN) {
+			n = plain.len;
+			err = transport_tls_write(c, plain);
+		} else {
+			tally_buf_put(&c->batch, plain.p, n);
+			err = c->batch.err;
+		}
+		if (!err && c->batch.len == TRANSPORT_RECORD_LEN)
+			err = conn_seal_batch(c);
+		plain = tally_bytes(plain.p + n, plain.len - n);
+	}
+	if (err)
+		conn_fail(c, TALLY_ENOMEM);
+	transport_conn_dirty(c);
+	return !err;
+}
+
+bool transport_conn_send_message(
+    struct transport_conn *c, const struct message_head *h, const uint8_t *body)
+{
+	uint8_t head[MESSAGE_HEAD_LEN];
+
+	message_head_encode(h, head);
+	return transport_conn_send(c, tally_bytes(head, sizeof(head))) &&
+	       transport_conn_send(c, tally_bytes(body, h->len));
 }
 
 static void conn_flush(struct transport_conn *c)
 {
+	if (conn_seal_batch(c)) {
+		conn_fail(c, TALLY_ENOMEM);
+		return;
+	}
 	while (transport_conn_queued(c)) {
 		ssize_t n = send(c->tcp.fd, c->out.p + c->out_at,
 		    transport_conn_queued(c), MSG_NOSIGNAL | MSG_DONTWAIT);
@@ -272,33 +330,7 @@ static void conn_flush(struct transport_conn *c)
 		tally_buf_reset(&c->out);
 }
 
-struct tally_buf *transport_conn_out(struct transport_conn *c)
-{
-	/* Compact only when half the buffer has been sent. */
-	if (c->out_at && c->out_at >= c->out.len - c->out_at) {
-		tally_buf_drop(&c->out, c->out_at);
-		c->out_at = 0;
-	}
-	return &c->out;
-}
-
-void transport_conn_added(struct transport_conn *c, size_t len)
-{
-	c->queued += len;
-	transport_conn_dirty(c);
-}
-
 /* --- input */
-
-static int conn_deliver(struct transport_conn *c, struct tally_bytes plain)
-{
-	if (c->channel == HANDSHAKE_RAFT) {
-		transport_raft_deliver(c, plain);
-		return 0;
-	}
-	return c->is_initiator ? transport_call_deliver(c, plain)
-			       : transport_req_deliver(c, plain);
-}
 
 static bool conn_may_use(struct transport_conn *c)
 {
@@ -309,55 +341,81 @@ static bool conn_may_use(struct transport_conn *c)
 	return c->is_initiator || !transport_req_is_full(c);
 }
 
-/* Deliver complete buffered frames until the consumer is full. */
-static void conn_use(struct transport_conn *c)
+/* Pass as many records as possible to Raft with one system call. */
+static int conn_read_raft(struct transport_conn *c)
 {
-	size_t at = 0, used = 1, len;
-	int rc = 0;
+	struct transport *l = c->transport;
+	size_t len = 0;
+	int err = transport_tls_read(c, l->plain, sizeof(l->plain), &len);
 
-	while (rc == 0 && used && conn_may_use(c)) {
-		rc = frame_open(&c->handshake.rx,
-		    tally_bytes(c->in.p + at, c->in.len - at),
-		    c->transport->plain, &len, &used);
-		at += used;
-		if (rc == 0 && used)
-			rc = conn_deliver(
-			    c, tally_bytes(c->transport->plain, len));
-	}
-	tally_buf_drop(&c->in, at);
-	c->has_more = used != 0;
-	if (rc)
-		transport_conn_kill(c, rc,
-		    rc == TALLY_ENOMEM ? "out of memory"
-				       : "protocol violation");
+	if (len)
+		transport_raft_deliver(c, tally_bytes(l->plain, len));
+	return err;
 }
 
+static int conn_read_head(struct transport_conn *c)
+{
+	int err = transport_tls_read(c, c->head, MESSAGE_HEAD_LEN, &c->got);
+
+	if (!err)
+		err = message_head_decode(
+		    tally_bytes(c->head, MESSAGE_HEAD_LEN), &c->rpc->head);
+	if (err)
+		return err;
+	c->got = 0;
+	c->rpc->has_head = true;
+	return c->is_initiator ? transport_call_on_head(c)
+			       : transport_req_on_head(c);
+}
+
+static int conn_skip_body(struct transport_conn *c)
+{
+	struct transport *l = c->transport;
+	int err = 0;
+
+	while (!err && c->got < c->rpc->head.len) {
+		size_t n = 0;
+
+		err = transport_tls_read(c, l->plain,
+		    MIN(sizeof(l->plain), c->rpc->head.len - c->got), &n);
+		c->got += n;
+	}
+	return err;
+}
+
+/* Receive a message directly into its final buffer, and deliver it. */
+static int conn_read_message(struct transport_conn *c)
+{
+	struct transport_rpc *rpc = c->rpc;
+	int err = rpc->has_head ? 0 : conn_read_head(c);
+	uint8_t *body = rpc->req ? rpc->req->body : rpc->response;
+
+	if (!err)
+		err = body ? transport_tls_read(c, body, rpc->head.len, &c->got)
+			   : conn_skip_body(c);
+	if (err)
+		return err;
+	c->got = 0;
+	rpc->has_head = false;
+	if (c->is_initiator)
+		transport_call_on_body(c);
+	else
+		transport_req_on_body(c);
+	return 0;
+}
+
+/* Deliver input until there is no more, or the consumer is full. */
 static void conn_read(struct transport_conn *c)
 {
-	for (int i = 0; i < TRANSPORT_READS && conn_may_use(c); i++) {
-		size_t space = FRAME_MAX + FRAME_OVERHEAD;
-		uint8_t *q = tally_buf_room(&c->in, space);
-		ssize_t n;
+	int err = 0;
 
-		if (!q) {
-			transport_conn_kill(c, TALLY_ENOMEM, "out of memory");
-			return;
-		}
-		n = recv(c->tcp.fd, q, space, MSG_DONTWAIT);
-		if (n < 0 && (errno == EAGAIN || errno == EINTR))
-			return;
-		if (n <= 0) {
-			transport_conn_kill(c, TALLY_ECONN,
-			    n ? "the connection is broken"
-			      : "closed by the peer");
-			return;
-		}
-		c->in.len += (size_t)n;
-		metrics_add(METRIC_LINK_BYTES_RECEIVED, (uint64_t)n);
-		conn_use(c);
-		if ((size_t)n < space)
-			return;
-	}
+	while (!err && conn_may_use(c))
+		err = c->raft ? conn_read_raft(c) : conn_read_message(c);
+	c->has_more = !conn_may_use(c);
+	if (err && err != TALLY_EAGAIN)
+		conn_fail(c, err);
+	else if (c->ended && !c->has_more)
+		transport_conn_kill(c, TALLY_ECONN, c->ended);
 }
 
 /* --- the handshake */
@@ -367,10 +425,8 @@ static void conn_opened(struct transport_conn *c)
 	struct transport *l = c->transport;
 
 	conn_end_handshake(c);
-	c->peer_id = c->handshake.peer_id;
-	c->channel = c->handshake.channel;
-	if (!c->is_initiator)
-		c->is_guest = c->handshake.is_guest;
+	c->got = 0;
+	c->has_more = true;
 	c->due_ms = 0;
 	if (l->nopen >= TRANSPORT_CONNS_MAX) {
 		transport_conn_kill(c, TALLY_EBUSY, "too many connections");
@@ -380,7 +436,7 @@ static void conn_opened(struct transport_conn *c)
 	transport_conn_move(c, TRANSPORT_OPEN);
 	metrics_add(METRIC_LINK_SHAKES_OK, 1);
 	metrics_add(METRIC_LINK_CONNECTIONS, 1);
-	if (c->channel == HANDSHAKE_RAFT) {
+	if (c->channel == CHANNEL_RAFT) {
 		transport_raft_begin(c);
 	} else {
 		c->rpc = tally_new(struct transport_rpc);
@@ -390,7 +446,7 @@ static void conn_opened(struct transport_conn *c)
 		if (c->is_initiator)
 			transport_call_opened(c);
 	}
-	if (c->channel == HANDSHAKE_CONTROL && c->state == TRANSPORT_OPEN)
+	if (c->channel == CHANNEL_CONTROL && c->state == TRANSPORT_OPEN)
 		tally_log(TALLY_LOG_INFO,
 		    c->is_initiator ? "connected to a peer"
 				    : "a peer has connected",
@@ -398,58 +454,86 @@ static void conn_opened(struct transport_conn *c)
 		    F_U64("peer_id", c->peer_id), F_END);
 }
 
-static void conn_handshake_step(struct transport_conn *c)
+static void conn_send_hello(struct transport_conn *c)
 {
-	uint8_t response[HANDSHAKE_MESSAGE_MAX];
-	size_t len;
-	int rc = handshake_step(&c->handshake,
-	    tally_bytes(c->message, c->message_len), response, &len);
+	uint8_t bytes[HELLO_LEN];
 
-	c->message_len = 0;
-	c->peer_id = c->handshake.peer_id;
-	if (len) {
-		tally_buf_put(&c->out, response, len);
-		if (c->out.err) {
-			transport_conn_kill(c, TALLY_ENOMEM, "out of memory");
-			return;
-		}
-		c->queued += len;
+	hello_encode(&c->hello, bytes);
+	if (transport_conn_send(c, tally_bytes(bytes, sizeof(bytes))))
 		conn_flush(c);
-	}
-	if (rc)
-		transport_conn_kill(c, rc, c->handshake.why);
-	else if (c->state == TRANSPORT_HANDSHAKE &&
-		 handshake_is_done(&c->handshake))
-		conn_opened(c);
 }
 
-/* Read only the handshake's bytes; encrypted frames may follow. */
-static void conn_handshake_read(struct transport_conn *c)
+static void conn_on_hello(struct transport_conn *c)
 {
-	while (c->state == TRANSPORT_HANDSHAKE) {
-		size_t want = handshake_want(&c->handshake) - c->message_len;
-		ssize_t n = recv(
-		    c->tcp.fd, c->message + c->message_len, want, MSG_DONTWAIT);
+	const char *why;
+	struct hello peer;
+	int err;
 
-		if (n < 0 && (errno == EAGAIN || errno == EINTR))
-			return;
-		if (n <= 0) {
-			if (c->is_initiator && c->transport->self.old)
-				c->transport->uses_old =
-				    c->handshake.self.keys !=
-				    c->transport->self.old;
-			transport_conn_kill(c, TALLY_ECONN,
-			    c->is_initiator
-				? "closed during the handshake; check that "
-				  "both nodes have the same secret"
-				: "closed during the handshake");
-			return;
-		}
-		c->message_len += (size_t)n;
-		metrics_add(METRIC_LINK_BYTES_RECEIVED, (uint64_t)n);
-		if ((size_t)n == want)
-			conn_handshake_step(c);
+	hello_decode(c->head, &peer);
+	c->peer_id = peer.id;
+	if (c->is_initiator) {
+		err = hello_check(&c->hello, &peer, &why);
+	} else {
+		c->hello = c->transport->self;
+		err = hello_accept(&c->hello, &peer, &why);
+		conn_send_hello(c);
 	}
+	if (err)
+		transport_conn_kill(c, err, why);
+	if (c->state != TRANSPORT_HANDSHAKE)
+		return;
+	if (!c->is_initiator) {
+		c->channel = (enum channel)peer.channel;
+		c->is_guest = hello_is_guest(&peer);
+	}
+	conn_opened(c);
+}
+
+/* The responder closes the connection if it lacks the key. During a rotation,
+ * connect to the same address again with the next one. */
+static void conn_on_handshake_end(struct transport_conn *c)
+{
+	if (!c->is_initiator || c->is_authenticated) {
+		transport_conn_kill(
+		    c, TALLY_ECONN, "closed during the handshake");
+	} else if (++c->dial->psk < c->transport->psks.n) {
+		c->dial->at--;
+		c->ended = NULL;
+		c->identity[0] = '\0';
+		c->out_at = 0;
+		tally_buf_reset(&c->out);
+		transport_conn_move(c, TRANSPORT_CONNECT);
+		transport_conn_drop_sock(&c->tcp);
+	} else {
+		transport_conn_kill(c, TALLY_ECONN,
+		    "closed during the handshake; check that both nodes have "
+		    "the same secret");
+	}
+}
+
+/* A failed handshake is not flushed, so a stranger does not even get an alert.
+ */
+static void conn_handshake_step(struct transport_conn *c)
+{
+	int err = c->is_authenticated ? 0 : transport_tls_handshake(c);
+
+	if (!err && !c->is_authenticated) {
+		c->is_authenticated = true;
+		if (c->is_initiator)
+			conn_send_hello(c);
+	}
+	if (!err && c->state == TRANSPORT_HANDSHAKE)
+		err = transport_tls_read(c, c->head, HELLO_LEN, &c->got);
+	if (c->state != TRANSPORT_HANDSHAKE)
+		return;
+	if (!err)
+		conn_on_hello(c);
+	else if (err == TALLY_ECORRUPT && !c->is_authenticated)
+		transport_conn_kill(c, TALLY_EAUTH, "has another secret");
+	else if (err != TALLY_EAGAIN)
+		conn_fail(c, err);
+	else if (c->ended)
+		conn_on_handshake_end(c);
 }
 
 static void conn_limit_handshakes(struct transport *l)
@@ -466,25 +550,22 @@ static void conn_limit_handshakes(struct transport *l)
 void transport_conn_handshake(struct transport_conn *c)
 {
 	struct transport *l = c->transport;
-	struct handshake_party self = l->self;
 
-	/* During rotation, both updated and outdated peers accept the old
-	 * secret. */
-	if (c->is_initiator && l->uses_old)
-		self.keys = self.old;
-	if (c->dial && c->dial->dest && c->dial->dest->is_anonymous) {
-		memset(self.cluster, 0, sizeof(self.cluster));
-		randombytes_buf(&self.id, sizeof(self.id));
-		self.id |= 1; /* never 0 */
-	}
 	transport_conn_move(c, TRANSPORT_HANDSHAKE);
-	handshake_init(
-	    &c->handshake, &self, c->is_initiator, c->channel, c->peer_id);
 	c->due_ms = tally_clock_mono_ms() + TRANSPORT_HANDSHAKE_MS;
 	transport_need_tick(l);
-	if (c->is_initiator) {
-		c->is_guest =
-		    sodium_is_zero(self.cluster, sizeof(self.cluster));
+	if (transport_tls_begin(c)) {
+		conn_fail(c, TALLY_ENOMEM);
+	} else if (c->is_initiator) {
+		c->hello = l->self;
+		c->hello.channel = (uint8_t)c->channel;
+		c->hello.peer_id = c->peer_id;
+		if (c->dial->dest && c->dial->dest->is_anonymous) {
+			memset(c->hello.cluster, 0, sizeof(c->hello.cluster));
+			randombytes_buf(&c->hello.id, sizeof(c->hello.id));
+			c->hello.id |= 1; /* never 0 */
+		}
+		c->is_guest = hello_is_guest(&c->hello);
 		conn_handshake_step(c);
 	} else {
 		list_add_tail(&l->handshakes, &c->handshake_node);
@@ -508,12 +589,12 @@ static int conn_events(struct transport_conn *c)
 /* Do a dirty connection's deferred work: send, deliver and update polling. */
 void transport_conn_settle(struct transport_conn *c)
 {
-	if (c->state == TRANSPORT_OPEN || c->state == TRANSPORT_DRAIN)
+	if (c->state >= TRANSPORT_HANDSHAKE && c->state <= TRANSPORT_DRAIN)
 		conn_flush(c);
 	if (c->state == TRANSPORT_OPEN && c->rpc)
 		transport_req_resume(c);
 	if (c->state == TRANSPORT_OPEN && c->has_more)
-		conn_use(c);
+		conn_read(c);
 	if (c->raft && c->state != TRANSPORT_CLOSED)
 		transport_raft_settle(c);
 	if (c->state != TRANSPORT_CLOSED && c->state != TRANSPORT_CONNECT)
@@ -535,8 +616,10 @@ void transport_on_poll(uv_poll_t *poll, int status, int events)
 	}
 	if (c->state == TRANSPORT_CONNECT && c->tcp.is_on)
 		transport_dial_on_writable(c);
+	if (events & UV_READABLE)
+		c->reads_left = TRANSPORT_READS;
 	if (c->state == TRANSPORT_HANDSHAKE && (events & UV_READABLE))
-		conn_handshake_read(c);
+		conn_handshake_step(c);
 	else if (c->state == TRANSPORT_OPEN && (events & UV_READABLE))
 		conn_read(c);
 	transport_conn_dirty(c);

@@ -28,7 +28,7 @@ static bool raft_is_replaced(const struct transport_conn *c)
 		const struct transport_conn *x =
 		    list_of(n, struct transport_conn, node);
 
-		if (!x->is_initiator && x->channel == HANDSHAKE_RAFT &&
+		if (!x->is_initiator && x->channel == CHANNEL_RAFT &&
 		    x->peer_id == c->peer_id && x->state == TRANSPORT_OPEN)
 			return true;
 	}
@@ -72,7 +72,7 @@ void transport_raft_begin(struct transport_conn *c)
 		return;
 	}
 	r = c->raft = tally_new(struct transport_raft);
-	tally_buf_init(&r->back, FRAME_MAX);
+	tally_buf_init(&r->back, TRANSPORT_READ_LEN);
 	r->sock.fd = fds[1];
 	tally_assert(uv_poll_init(&l->loop, &r->sock.poll, fds[1]) == 0);
 	r->sock.poll.data = c;
@@ -129,7 +129,7 @@ static void raft_probe(struct transport *l, uint64_t id, unsigned probes)
 	if (!probes || !address || l->is_stopping ||
 	    raft_has_stream_from(l, id))
 		return;
-	c = transport_dial_begin(l, HANDSHAKE_RAFT, id, address);
+	c = transport_dial_begin(l, CHANNEL_RAFT, id, address);
 	c->dial->probes = probes;
 	c->dial->cb = on_probed;
 	c->dial->arg = c;
@@ -207,14 +207,8 @@ static void raft_read(struct transport_conn *c)
 			raft_closed(c);
 			return;
 		}
-		if (frame_seal(&c->handshake.tx,
-			tally_bytes(l->plain, (size_t)n),
-			transport_conn_out(c))) {
-			transport_conn_kill(c, TALLY_ENOMEM, "out of memory");
-			return;
-		}
-		transport_conn_added(c, (size_t)n + FRAME_OVERHEAD);
-		if ((size_t)n < sizeof(l->plain))
+		if (!transport_conn_send(c, tally_bytes(l->plain, (size_t)n)) ||
+		    (size_t)n < sizeof(l->plain))
 			return;
 	}
 }
@@ -284,7 +278,7 @@ static void do_open(struct transport *l, struct transport_work *w)
 		open_fail(o, TALLY_EAGAIN);
 		return;
 	}
-	c = transport_dial_begin(l, HANDSHAKE_RAFT, o->id, address);
+	c = transport_dial_begin(l, CHANNEL_RAFT, o->id, address);
 	c->dial->cb = o->cb;
 	c->dial->arg = o->arg;
 	free(o->address);

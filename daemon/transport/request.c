@@ -55,7 +55,7 @@ static void req_free(struct transport_req_full *r)
 static bool req_must_wait(const struct transport_req_full *r, size_t len)
 {
 	return r->conn &&
-	       transport_conn_queued(r->conn) + frame_message_len(len) >
+	       transport_conn_queued(r->conn) + MESSAGE_HEAD_LEN + len >
 		   TRANSPORT_QUEUE_MAX;
 }
 
@@ -63,8 +63,7 @@ static void req_send(
     struct transport_req_full *r, int err, struct tally_bytes body)
 {
 	struct transport_conn *c = r->conn;
-	size_t len = frame_message_len(body.len);
-	struct frame_head h = {.kind = FRAME_RESPONSE,
+	struct message_head h = {.kind = MESSAGE_RESPONSE,
 	    .id = r->id,
 	    .err = err,
 	    .len = (uint32_t)body.len};
@@ -72,11 +71,7 @@ static void req_send(
 	if (!c)
 		return;
 	req_leave(r);
-	if (frame_seal_message(
-		&c->handshake.tx, &h, body.p, transport_conn_out(c)))
-		transport_conn_kill(c, TALLY_ENOMEM, "out of memory");
-	else
-		transport_conn_added(c, len);
+	(void)transport_conn_send_message(c, &h, body.p);
 }
 
 void transport_req_resume(struct transport_conn *c)
@@ -134,13 +129,12 @@ void transport_reply(
 
 /* --- receiving */
 
-static void req_complete(struct transport_conn *c)
+void transport_req_on_body(struct transport_conn *c)
 {
 	struct transport_req_full *r = c->rpc->req;
 	struct transport *l = c->transport;
 
 	c->rpc->req = NULL;
-	c->rpc->has_head = false;
 	if (l->opts.on_request)
 		l->opts.on_request(&r->r, l->opts.arg);
 	else
@@ -148,15 +142,12 @@ static void req_complete(struct transport_conn *c)
 		    &r->r, TALLY_ENOTSUP, tally_bytes_str("not served here"));
 }
 
-static int req_take_head(struct transport_conn *c, struct tally_bytes plain)
+int transport_req_on_head(struct transport_conn *c)
 {
 	struct transport_rpc *rpc = c->rpc;
-	int rc = frame_head_decode(plain, &rpc->head);
 	struct transport_req_full *r;
 
-	if (rc)
-		return rc;
-	if (rpc->head.kind != FRAME_REQUEST)
+	if (rpc->head.kind != MESSAGE_REQUEST)
 		return TALLY_ECORRUPT;
 	r = tally_try_alloc(sizeof(*r) + rpc->head.len);
 	if (!r)
@@ -175,27 +166,6 @@ static int req_take_head(struct transport_conn *c, struct tally_bytes plain)
 	rpc->nreqs++;
 	rpc->req_bytes += rpc->head.len;
 	rpc->req = r;
-	rpc->has_head = true;
-	rpc->got = 0;
-	if (rpc->head.len == 0)
-		req_complete(c);
-	return 0;
-}
-
-int transport_req_deliver(struct transport_conn *c, struct tally_bytes plain)
-{
-	struct transport_rpc *rpc = c->rpc;
-	size_t left;
-
-	if (!rpc->has_head)
-		return req_take_head(c, plain);
-	left = rpc->head.len - rpc->got;
-	if (plain.len != (left < FRAME_MAX ? left : FRAME_MAX))
-		return TALLY_ECORRUPT;
-	memcpy(rpc->req->body + rpc->got, plain.p, plain.len);
-	rpc->got += plain.len;
-	if (rpc->got == rpc->head.len)
-		req_complete(c);
 	return 0;
 }
 

@@ -312,8 +312,8 @@ static void dial_lookup(
 		c->pending++;
 }
 
-struct transport_conn *transport_dial_begin(struct transport *l,
-    enum handshake_channel channel, uint64_t id, const char *address)
+struct transport_conn *transport_dial_begin(
+    struct transport *l, enum channel channel, uint64_t id, const char *address)
 {
 	struct transport_conn *c = transport_conn_new(l, true);
 	char host[TRANSPORT_ADDRESS_MAX], port[8];

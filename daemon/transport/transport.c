@@ -6,6 +6,7 @@
 
 #include "daemon/transport/transport_priv.h"
 
+#include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -278,16 +279,10 @@ static struct transport *transport_new(const struct transport_opts *opts)
 	if (!opts->max_handshakes ||
 	    opts->max_handshakes > TRANSPORT_HANDSHAKES_MAX)
 		l->opts.max_handshakes = TRANSPORT_HANDSHAKES_MAX;
-	l->opts.secret = l->opts.old = l->opts.cluster = NULL;
-	handshake_keys_init(&l->keys, opts->secret);
-	l->self.keys = &l->keys;
-	if (opts->old) {
-		handshake_keys_init(&l->old, opts->old);
-		l->self.old = &l->old;
-		l->uses_old = true;
-	}
+	l->opts.cluster = NULL;
+	l->self.version = HELLO_VERSION;
 	l->self.id = opts->id;
-	memcpy(l->self.cluster, opts->cluster, HANDSHAKE_CLUSTER_LEN);
+	memcpy(l->self.cluster, opts->cluster, HELLO_CLUSTER_LEN);
 	l->listener.fd = -1;
 	atomic_init(&l->refs, 1);
 	list_init(&l->inbox);
@@ -311,8 +306,6 @@ void transport_unref(struct transport *l)
 {
 	if (atomic_fetch_sub(&l->refs, 1) != 1)
 		return;
-	handshake_keys_fini(&l->keys);
-	handshake_keys_fini(&l->old);
 	sodium_memzero(l->plain, sizeof(l->plain));
 	tally_assert(pthread_mutex_destroy(&l->lock) == 0);
 	free(l);
@@ -352,6 +345,7 @@ static void transport_close_loop(struct transport *l)
 {
 	tally_assert(uv_loop_close(&l->loop) == 0);
 	transport_call_free_all(l);
+	transport_tls_fini(l);
 }
 
 int transport_start(const struct transport_opts *opts, struct transport **out,
@@ -364,7 +358,10 @@ int transport_start(const struct transport_opts *opts, struct transport **out,
 		return tally_fail(
 		    msg, TALLY_EINTERNAL, "cannot initialize libsodium");
 	l = transport_new(opts);
-	rc = opts->listen ? transport_listen(l, msg) : 0;
+	rc = transport_tls_init(l, msg);
+	l->opts.secrets = (struct transport_secrets){0};
+	if (rc == 0 && opts->listen)
+		rc = transport_listen(l, msg);
 	l->opts.listen = NULL;
 	if (rc == 0 &&
 	    tally_thread_start(&l->thread, "peer", transport_main, l) != 0)

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Encrypted connections between nodes, on one TCP port per node. They carry
+ * TLS connections between nodes, on one TCP port per node. They carry
  * libraft's streams, and requests on persistent control and bulk connections.
- * Each node dials for its own requests. See doc/FORMAT.md and wire/handshake.h.
+ * Each node dials for its own requests. See doc/FORMAT.md.
  *
  * transport_start creates the peer thread. Callbacks run there, must not block
  * and never run from within the call that registered them. The functions below
  * may be called on any thread.
  *
- * An unauthenticated connection costs one small allocation for at most
+ * An unauthenticated connection costs about 100 KiB for at most
  * TRANSPORT_HANDSHAKE_MS. The kernel closes a connection that makes no progress
  * for TRANSPORT_USER_TIMEOUT_MS.
  */
@@ -20,16 +20,18 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
-#include "wire/frame.h"
+#include "wire/peer_stream.h"
 
 enum {
+	TRANSPORT_SECRET_LEN = 32,
+	TRANSPORT_SECRETS_MAX = 4, /* accepted at the same time */
 	TRANSPORT_HANDSHAKE_MS = 3000,
 	TRANSPORT_CONNECT_MS = 1000,    /* TCP connect timeout per address */
 	TRANSPORT_HANDSHAKES_MAX = 256, /* inbound; the oldest is dropped */
 	TRANSPORT_CONNS_MAX = 1024,     /* authenticated, of all peers */
 	TRANSPORT_USER_TIMEOUT_MS = 5000,
-	TRANSPORT_FRAME_MAX = FRAME_MAX, /* plaintext bytes per frame */
-	TRANSPORT_MESSAGE_MAX = FRAME_MESSAGE_MAX, /* body bytes */
+	TRANSPORT_SMALL_MAX = 64 << 10, /* larger bodies belong in bulk */
+	TRANSPORT_MESSAGE_MAX = MESSAGE_BODY_MAX, /* body bytes */
 	TRANSPORT_QUEUE_MAX = 16 << 20, /* queued bytes per connection */
 	TRANSPORT_PUMP_MAX = 1 << 20,   /* the same for a Raft stream */
 	TRANSPORT_REQUESTS_MAX = 4096,  /* outstanding per connection */
@@ -49,9 +51,17 @@ struct transport_req {
 					   */
 };
 
+/* Secrets of TRANSPORT_SECRET_LEN bytes; the transport does not retain the
+ * pointers. It accepts all of them, and tries them in order when it connects.
+ */
+struct transport_secrets {
+	const uint8_t *current;
+	const uint8_t *old; /* nold secrets, concatenated */
+	unsigned nold;      /* less than TRANSPORT_SECRETS_MAX */
+};
+
 struct transport_opts {
-	const uint8_t *secret;  /* 32 bytes; not retained */
-	const uint8_t *old;     /* previous secret, or NULL */
+	struct transport_secrets secrets;
 	const uint8_t *cluster; /* 16 bytes, copied; zeros: a guest for now */
 	uint64_t id;
 	const char *listen;      /* "[HOST]:PORT" (port 0 = any), or NULL */
@@ -81,6 +91,10 @@ unsigned transport_port(const struct transport *l);
  * connections. */
 void transport_set_cluster(
     struct transport *l, const uint8_t *cluster, uint64_t id);
+/* Replace the secrets. Connections that were authenticated with another secret
+ * remain open, unless disconnect is set. */
+void transport_set_secrets(struct transport *l,
+    const struct transport_secrets *secrets, bool disconnect);
 /* Set a peer's address, or forget it if NULL. Closes connections to the old
  * one. */
 void transport_set_address(

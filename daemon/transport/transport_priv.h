@@ -14,6 +14,7 @@
 #include "daemon/transport/transport.h"
 
 #include <netinet/in.h>
+#include <openssl/ssl.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <uv.h>
@@ -21,7 +22,6 @@
 #include "base/buf.h"
 #include "base/clock.h"
 #include "base/list.h"
-#include "wire/handshake.h"
 
 enum {
 	TRANSPORT_TICK_MS = 20,
@@ -30,6 +30,9 @@ enum {
 	TRANSPORT_LOG_LIMIT_MAX = 32,   /* rate-limited log messages tracked */
 	TRANSPORT_LOG_LIMIT_MS = 10000, /* first repeat interval; doubles */
 	TRANSPORT_LOG_LIMIT_MAX_MS = 640000,
+	TRANSPORT_IDENTITY_LEN = 32, /* characters that name a key in TLS */
+	TRANSPORT_READ_LEN = 64 << 10,
+	TRANSPORT_RECORD_LEN = SSL3_RT_MAX_PLAIN_LENGTH,
 	TRANSPORT_READS = 8,            /* reads per connection and event */
 	TRANSPORT_REST_CAP = 256 << 10, /* a larger idle buffer is freed */
 };
@@ -41,6 +44,15 @@ enum transport_state {
 	TRANSPORT_OPEN,
 	TRANSPORT_DRAIN, /* raft has closed: send what is queued */
 	TRANSPORT_CLOSED,
+};
+
+/* The pre-shared keys, in the order of struct transport_secrets. */
+struct transport_psks {
+	struct transport_psk {
+		uint8_t key[TRANSPORT_SECRET_LEN];
+		char identity[TRANSPORT_IDENTITY_LEN + 1];
+	} psk[TRANSPORT_SECRETS_MAX];
+	unsigned n;
 };
 
 /* Work queued for the peer thread. */
@@ -66,6 +78,7 @@ struct transport_dial {
 	unsigned n, at;
 	unsigned probes; /* nonzero: only test for a listener (raft_stream.c) */
 	bool is_refused; /* by the last address that was tried */
+	unsigned psk;    /* index of the key to offer */
 	struct transport_dest *dest; /* set for request channels */
 	void (*cb)(
 	    int fd_or_err, void *arg); /* set until a Raft stream opens */
@@ -88,11 +101,10 @@ struct transport_rpc {
 	unsigned nreqs;
 	size_t req_bytes;
 	/* The message being received. */
-	struct frame_head head;
+	struct message_head head;
 	bool has_head;
-	size_t got;                     /* bytes of its body */
 	struct transport_req_full *req; /* NULL for a response */
-	uint8_t *body; /* reassembles a multi-frame response, if wanted */
+	uint8_t *response;              /* owned; NULL if it is not wanted */
 };
 
 struct transport_conn {
@@ -101,10 +113,10 @@ struct transport_conn {
 	struct list dirty;          /* in dirty or doomed, or unlinked */
 	struct list handshake_node; /* linked during an inbound handshake */
 	enum transport_state state;
-	enum handshake_channel channel;
+	enum channel channel;
 	bool is_initiator;
 	bool is_guest; /* the initiator is a guest */
-	bool has_more; /* `in` holds frames not yet delivered */
+	bool has_more; /* OpenSSL may hold input that was not delivered */
 	uint64_t peer_id;
 	char from[TRANSPORT_FROM_MAX]; /* the peer's numeric address */
 	int err;                       /* why it ended */
@@ -112,14 +124,22 @@ struct transport_conn {
 	unsigned pending;  /* handles and lookups that are not yet closed */
 	tally_msec due_ms; /* 0 = none */
 	struct transport_sock tcp;
-	struct handshake handshake;
-	uint8_t message[HANDSHAKE_MESSAGE_MAX];
-	size_t message_len;
-	struct tally_buf in;
-	struct tally_buf out;
-	size_t out_at;               /* bytes of out that are sent */
-	uint64_t queued;             /* bytes ever put into out */
-	uint64_t sent;               /* of these, given to the kernel */
+	SSL *ssl;
+	char
+	    identity[TRANSPORT_IDENTITY_LEN + 1]; /* of the key in use, or "" */
+	unsigned reads_left;   /* calls of recv until the next event */
+	const char *ended;     /* why the socket has no more input, or NULL */
+	bool is_authenticated; /* the TLS handshake is complete */
+	struct hello hello;    /* ours */
+	uint8_t
+	    head[HELLO_LEN];    /* the hello or message header being received */
+	size_t got;             /* bytes received of that, or of the body */
+	struct tally_buf batch; /* small messages that will share a record */
+	uint64_t rekeyed;       /* queued at the last key update */
+	struct tally_buf out;   /* TLS records */
+	size_t out_at;          /* bytes of out that are sent */
+	uint64_t queued;        /* bytes ever put into out */
+	uint64_t sent;          /* of these, given to the kernel */
 	struct transport_dial *dial; /* NULL: accepted */
 	struct transport_raft *raft; /* raft or rpc is set once open */
 	struct transport_rpc *rpc;
@@ -138,7 +158,7 @@ struct transport_call_full {
 	struct tally_bytes body; /* until it is sent */
 	uint8_t *copy;           /* owned copy of body, or NULL */
 	uint64_t id;             /* assigned when sent */
-	uint64_t end;            /* conn->queued after this request */
+	uint64_t end;            /* at most conn->queued after this request */
 	tally_msec due_ms;
 	transport_reply_fn cb;
 	void *arg;
@@ -188,10 +208,10 @@ struct transport_log_limit {
 
 struct transport {
 	struct transport_opts opts;
-	struct handshake_keys keys;
-	struct handshake_keys old;
-	bool uses_old; /* dial with the previous secret */
-	struct handshake_party self;
+	struct transport_psks psks;
+	SSL_CTX *tls;
+	BIO_METHOD *bio;
+	struct hello self; /* version, cluster and id */
 	pthread_t thread;
 	uv_loop_t loop;
 	uv_async_t wake;
@@ -220,7 +240,7 @@ struct transport {
 	struct list addrs;
 	struct list timers;
 	struct transport_log_limit log_limits[TRANSPORT_LOG_LIMIT_MAX];
-	uint8_t plain[FRAME_MAX];
+	uint8_t plain[TRANSPORT_READ_LEN];
 };
 
 /* --- transport.c */
@@ -252,12 +272,29 @@ void transport_listen_end(struct transport *l);
 void transport_sock_watch(struct transport_sock *s, int events, uv_poll_cb cb);
 /* Start connecting. The result may already be closed, but is not yet freed. */
 struct transport_conn *transport_dial_begin(struct transport *l,
-    enum handshake_channel channel, uint64_t id, const char *address);
+    enum channel channel, uint64_t id, const char *address);
 void transport_dial_next(struct transport_conn *c);
 void transport_dial_failed(struct transport_conn *c, int sys);
 void transport_dial_on_writable(struct transport_conn *c);
 
-/* --- conn.c: lifecycle, handshake, frames */
+/* --- psk.c: TLS */
+
+/* Call transport_tls_fini even after a failure. */
+int transport_tls_init(
+    struct transport *l, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+void transport_tls_fini(struct transport *l);
+/* The following return 0, TALLY_EAGAIN (more input is needed), TALLY_ECORRUPT
+ * or TALLY_ENOMEM. After the last two, the connection must be closed. */
+int transport_tls_begin(struct transport_conn *c) TALLY_MUST_CHECK;
+int transport_tls_handshake(struct transport_conn *c) TALLY_MUST_CHECK;
+/* Fill p from offset *got up to len, and advance *got. */
+int transport_tls_read(struct transport_conn *c, uint8_t *p, size_t len,
+    size_t *got) TALLY_MUST_CHECK;
+/* Encrypt plain and append it to c->out. */
+int transport_tls_write(
+    struct transport_conn *c, struct tally_bytes plain) TALLY_MUST_CHECK;
+
+/* --- conn.c: lifecycle, handshake, input and output */
 
 struct transport_conn *transport_conn_new(
     struct transport *l, bool is_initiator);
@@ -273,9 +310,10 @@ void transport_conn_on_due(struct transport_conn *c);
 /* Close the socket now and defer the callbacks. */
 void transport_conn_kill(struct transport_conn *c, int err, const char *why);
 void transport_conn_free(struct transport_conn *c);
-/* Return the output buffer. Report appended bytes with transport_conn_added. */
-struct tally_buf *transport_conn_out(struct transport_conn *c);
-void transport_conn_added(struct transport_conn *c, size_t len);
+/* Queue bytes for sending. Returns false if that has closed the connection. */
+bool transport_conn_send(struct transport_conn *c, struct tally_bytes plain);
+bool transport_conn_send_message(struct transport_conn *c,
+    const struct message_head *h, const uint8_t *body);
 size_t transport_conn_queued(const struct transport_conn *c);
 void transport_on_poll(uv_poll_t *poll, int status, int events);
 
@@ -291,8 +329,9 @@ void transport_raft_end(struct transport_conn *c);
 /* Return id's stored address, valid until it changes, or NULL. */
 const char *transport_address(const struct transport *l, uint64_t id);
 void transport_call_opened(struct transport_conn *c);
-int transport_call_deliver(
-    struct transport_conn *c, struct tally_bytes plain) TALLY_MUST_CHECK;
+/* Prepare for the body that c->rpc->head announces, and deliver it. */
+int transport_call_on_head(struct transport_conn *c) TALLY_MUST_CHECK;
+void transport_call_on_body(struct transport_conn *c);
 /* Fail the calls of a closed connection. */
 void transport_call_detach(struct transport_conn *c);
 void transport_call_finish(struct transport_call_full *call);
@@ -303,8 +342,9 @@ void transport_call_free_all(struct transport *l);
 
 /* --- request.c: inbound requests */
 
-int transport_req_deliver(
-    struct transport_conn *c, struct tally_bytes plain) TALLY_MUST_CHECK;
+/* Like transport_call_on_head and transport_call_on_body. */
+int transport_req_on_head(struct transport_conn *c) TALLY_MUST_CHECK;
+void transport_req_on_body(struct transport_conn *c);
 /* Send deferred replies as far as the output buffer allows. */
 void transport_req_resume(struct transport_conn *c);
 void transport_req_detach(struct transport_conn *c);

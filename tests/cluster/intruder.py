@@ -3,14 +3,15 @@
 
 An attacker without the cluster secret: sends garbage, replays RECORD (written
 by `wire`) and opens idle connections. Fails if the node sends more than its
-single response to a replayed first message."""
+single response to a replayed ClientHello."""
 import os
 import socket
 import struct
 import sys
 import time
 
-SHAKE_LEN = 104
+# ServerHello, EncryptedExtensions and Finished; no application data.
+RESPONSE_MAX = 256
 
 
 def streams(path, port):
@@ -58,8 +59,8 @@ def main():
     silent = []
     counts = {"garbage": 0, "replayed": 0, "responses": 0, "silent": 0}
     while time.monotonic() < end:
-        for data in (b"GET / HTTP/1.1\r\n\r\n" * 10, os.urandom(SHAKE_LEN),
-                     b"TLY1\1\0\1\0" + os.urandom(SHAKE_LEN - 8),
+        for data in (b"GET / HTTP/1.1\r\n\r\n" * 10, bytes(3) + os.urandom(100),
+                     b"\x16\3\1\0\x64\1\0\0\x60" + os.urandom(96),
                      os.urandom(100000)):
             got = say(address, data)
             counts["garbage"] += 1
@@ -68,13 +69,13 @@ def main():
             got = say(address, stream)
             counts["replayed"] += 1
             counts["responses"] += bool(got)
-            assert len(got) in (0, SHAKE_LEN), f"{len(got)} bytes to a replay"
-            torn = bytearray(stream[:SHAKE_LEN])
+            assert len(got) <= RESPONSE_MAX, f"{len(got)} bytes to a replay"
+            torn = bytearray(stream[:5 + int.from_bytes(stream[3:5], "big")])
             torn[-1] ^= 1
             assert say(address, bytes(torn)) == b"", "a response to a corrupted handshake"
         try:
             silent.append(socket.create_connection(address, 1))
-            silent[-1].send(os.urandom(10))
+            silent[-1].send(recorded[0][:10])
             counts["silent"] += 1
         except OSError:
             pass

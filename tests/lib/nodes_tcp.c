@@ -53,7 +53,7 @@ void nodes_net_cut(struct tnode *t)
 
 void nodes_net_up(struct tnode *t)
 {
-	struct transport_opts o = {.secret = secret,
+	struct transport_opts o = {.secrets.current = secret,
 	    .cluster = store_cluster_id(t->store),
 	    .id = t->id,
 	    .listen = "127.0.0.1:0",

@@ -331,7 +331,7 @@ static void on_results(struct proposal_batch *b, void *arg)
 
 static void peers_init_side(int i)
 {
-	const struct transport_opts lo = {.secret = peers_secret,
+	const struct transport_opts lo = {.secrets.current = peers_secret,
 	    .cluster = peers_cluster,
 	    .id = (uint64_t)i + 1,
 	    .listen = "127.0.0.1:0",

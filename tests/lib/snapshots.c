@@ -63,7 +63,7 @@ void copies_link(unsigned id)
 	struct member *m = &copies_members[id];
 	char listen[64];
 	struct transport_opts opts = {
-	    .secret = secret,
+	    .secrets.current = secret,
 	    .cluster = store_cluster_id(copies_leader->f.store),
 	    .id = id,
 	    .listen = listen,

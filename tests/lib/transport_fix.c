@@ -6,8 +6,10 @@
 #include <arpa/inet.h>
 #include <dirent.h>
 #include <errno.h>
+#include <netinet/tcp.h>
 #include <poll.h>
 #include <pthread.h>
+#include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -96,7 +98,8 @@ void fix_start_with(struct fix_end *e)
 {
 	struct tally_errmsg msg = {""};
 
-	e->opts.secret = e->opts.secret ? e->opts.secret : fix_secret;
+	if (!e->opts.secrets.current)
+		e->opts.secrets.current = fix_secret;
 	e->opts.cluster = e->opts.cluster ? e->opts.cluster : fix_cluster;
 	e->opts.id = e->id;
 	e->opts.on_raft = on_fix_raft;
@@ -406,85 +409,114 @@ unsigned fix_count_fds(void)
 
 /* --- A hand-driven peer */
 
-size_t fix_node_begin(struct fix_node *n, const struct fix_end *e, uint64_t id,
-    enum handshake_channel channel, uint8_t last[HANDSHAKE_MESSAGE_MAX])
+static unsigned on_fix_psk(SSL *ssl, const char *hint, char *identity,
+    unsigned identity_max, unsigned char *psk, unsigned psk_max)
 {
-	struct handshake_party self = {.keys = &n->keys, .id = id};
-	uint8_t in[HANDSHAKE_MESSAGE_MAX];
-	size_t len = 0;
+	uint8_t id[16];
 
-	*n = (struct fix_node){.fd = fix_connect(e)};
-	handshake_keys_init(&n->keys, fix_secret);
-	memcpy(self.cluster, fix_cluster, sizeof(self.cluster));
-	handshake_init(&n->shake, &self, true, channel, e->id);
-	while (!handshake_is_done(&n->shake)) {
-		size_t want = handshake_want(&n->shake);
+	(void)ssl;
+	(void)hint;
+	RUN_MUST(psk_max >= 32);
+	(void)crypto_kdf_derive_from_key(psk, 32, 1, "tallytls", fix_secret);
+	(void)crypto_kdf_derive_from_key(
+	    id, sizeof(id), 2, "tallytls", fix_secret);
+	(void)sodium_bin2hex(identity, identity_max, id, sizeof(id));
+	return 32;
+}
 
-		fix_write(n->fd, last, len);
-		fix_read(n->fd, in, want);
-		RUN_MUST(handshake_step(&n->shake, tally_bytes(in, want), last,
-			     &len) == 0);
-	}
-	return len;
+void fix_node_connect(struct fix_node *n, const struct fix_end *e, uint64_t id,
+    enum channel channel)
+{
+	const struct timeval limit = {.tv_sec = FIX_WAIT_S};
+	SSL_CTX *ctx = SSL_CTX_new(TLS_client_method());
+	const int on = 1;
+
+	RUN_MUST(ctx != NULL);
+	SSL_CTX_set_psk_client_callback(ctx, on_fix_psk);
+	RUN_MUST(SSL_CTX_set1_groups_list(ctx, "X25519") == 1);
+	*n = (struct fix_node){.fd = fix_connect(e),
+	    .ssl = SSL_new(ctx),
+	    .hello = {.version = HELLO_VERSION,
+		.channel = (uint8_t)channel,
+		.id = id,
+		.peer_id = e->id}};
+	SSL_CTX_free(ctx);
+	memcpy(n->hello.cluster, fix_cluster, sizeof(n->hello.cluster));
+	(void)setsockopt(n->fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit));
+	(void)setsockopt(n->fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
+	RUN_MUST(n->ssl && SSL_set_fd(n->ssl, n->fd) == 1);
+	SSL_set_connect_state(n->ssl);
+}
+
+void fix_node_begin(struct fix_node *n, const struct fix_end *e, uint64_t id,
+    enum channel channel)
+{
+	fix_node_connect(n, e, id, channel);
+	RUN_MUST(SSL_do_handshake(n->ssl) == 1);
+}
+
+void fix_node_send(struct fix_node *n, const void *p, size_t len)
+{
+	size_t sent;
+
+	RUN_MUST(!len || SSL_write_ex(n->ssl, p, len, &sent) == 1);
+}
+
+static void fix_node_receive(struct fix_node *n, uint8_t *p, size_t len)
+{
+	for (size_t got; len; p += got, len -= got)
+		RUN_MUST(SSL_read_ex(n->ssl, p, len, &got) == 1);
+}
+
+enum hello_status fix_node_greet(struct fix_node *n)
+{
+	uint8_t bytes[HELLO_LEN];
+	struct hello response;
+
+	hello_encode(&n->hello, bytes);
+	fix_node_send(n, bytes, sizeof(bytes));
+	fix_node_receive(n, bytes, sizeof(bytes));
+	hello_decode(bytes, &response);
+	return (enum hello_status)response.status;
 }
 
 void fix_node_open(struct fix_node *n, const struct fix_end *e, uint64_t id,
-    enum handshake_channel channel)
+    enum channel channel)
 {
-	uint8_t last[HANDSHAKE_MESSAGE_MAX];
-	size_t len = fix_node_begin(n, e, id, channel, last);
-
-	fix_write(n->fd, last, len);
+	fix_node_begin(n, e, id, channel);
+	RUN_MUST(fix_node_greet(n) == HELLO_OK);
 }
 
 void fix_node_close(struct fix_node *n)
 {
+	SSL_free(n->ssl);
 	(void)close(n->fd);
-	handshake_fini(&n->shake);
 }
 
 void fix_node_ask(struct fix_node *n, uint16_t type, uint64_t id,
     const void *body, size_t len)
 {
-	struct frame_head h = {.kind = FRAME_REQUEST,
+	const struct message_head h = {.kind = MESSAGE_REQUEST,
 	    .type = type,
 	    .id = id,
 	    .len = (uint32_t)len};
-	struct tally_buf b;
+	uint8_t head[MESSAGE_HEAD_LEN];
 
-	tally_buf_init(&b, 2 * TRANSPORT_MESSAGE_MAX);
-	RUN_MUST(frame_seal_message(&n->shake.tx, &h, body, &b) == 0);
-	fix_write(n->fd, b.p, b.len);
-	tally_buf_fini(&b);
+	message_head_encode(&h, head);
+	fix_node_send(n, head, sizeof(head));
+	fix_node_send(n, body, len);
 }
 
-static size_t fix_node_frame(struct fix_node *n, uint8_t plain[FRAME_MAX])
+void fix_node_take_answer(struct fix_node *n, struct message_head *out)
 {
-	uint8_t *in = malloc(FRAME_MAX + FRAME_OVERHEAD);
-	size_t len, used;
+	uint8_t head[MESSAGE_HEAD_LEN], *body;
 
-	ck_assert_ptr_nonnull(in);
-	fix_read(n->fd, in, FRAME_LEN_LEN);
-	RUN_MUST(get_le32(in) <= FRAME_MAX + FRAME_OVERHEAD - FRAME_LEN_LEN);
-	fix_read(n->fd, in + FRAME_LEN_LEN, get_le32(in));
-	RUN_MUST(frame_open(&n->shake.rx,
-		     tally_bytes(in, FRAME_LEN_LEN + get_le32(in)), plain, &len,
-		     &used) == 0);
-	free(in);
-	return len;
-}
-
-void fix_node_take_answer(struct fix_node *n, struct frame_head *out)
-{
-	uint8_t *plain = malloc(FRAME_MAX);
-	size_t len, got = 0;
-
-	ck_assert_ptr_nonnull(plain);
-	len = fix_node_frame(n, plain);
-	RUN_MUST(frame_head_decode(tally_bytes(plain, len), out) == 0);
-	while (got < out->len)
-		got += fix_node_frame(n, plain);
-	free(plain);
+	fix_node_receive(n, head, sizeof(head));
+	RUN_MUST(
+	    message_head_decode(tally_bytes(head, sizeof(head)), out) == 0);
+	body = tally_alloc(out->len + 1);
+	fix_node_receive(n, body, out->len);
+	free(body);
 }
 
 static void on_fix_settled(void *arg)

@@ -8,9 +8,10 @@
 
 #include "daemon/transport/transport.h"
 
+#include <openssl/ssl.h>
+
 #include "lib/run.h"
 #include "daemon/metrics/metrics.h"
-#include "wire/handshake.h"
 
 enum { FIX_FDS_MAX = 64, FIX_HELD_MAX = 8192, FIX_WAIT_S = 60 };
 
@@ -101,25 +102,31 @@ int fix_connect(const struct fix_end *e);
 void fix_connect_with(int fd, const struct fix_end *e);
 /* Create a listener that never accepts, and report its address. */
 int fix_listen(char *address, size_t size);
-/* An authenticated connection that the test drives by hand. */
+/* A connection that the test drives by hand, following doc/FORMAT.md. */
 struct fix_node {
 	int fd;
-	struct handshake_keys keys;
-	struct handshake shake;
+	SSL *ssl;
+	struct hello hello; /* to send */
 };
+/* Prepare a connection, but send nothing. */
+void fix_node_connect(struct fix_node *n, const struct fix_end *e, uint64_t id,
+    enum channel channel);
+/* Likewise, and complete the TLS handshake. */
+void fix_node_begin(struct fix_node *n, const struct fix_end *e, uint64_t id,
+    enum channel channel);
+/* Exchange hellos and return the status of the response. */
+enum hello_status fix_node_greet(struct fix_node *n);
+/* Call the previous two functions, expecting success. */
 void fix_node_open(struct fix_node *n, const struct fix_end *e, uint64_t id,
-    enum handshake_channel channel);
-/* Start a handshake, but store its final message in last and return its
- * length. */
-size_t fix_node_begin(struct fix_node *n, const struct fix_end *e, uint64_t id,
-    enum handshake_channel channel, uint8_t last[HANDSHAKE_MESSAGE_MAX]);
+    enum channel channel);
+void fix_node_send(struct fix_node *n, const void *p, size_t len);
 void fix_node_close(struct fix_node *n);
 void fix_write(int fd, const void *p, size_t len);
 void fix_read(int fd, void *p, size_t len);
 /* Send a request; receive and discard a response. */
 void fix_node_ask(struct fix_node *n, uint16_t type, uint64_t id,
     const void *body, size_t len);
-void fix_node_take_answer(struct fix_node *n, struct frame_head *out);
+void fix_node_take_answer(struct fix_node *n, struct message_head *out);
 /* Read until end of file and return the byte count. */
 size_t fix_read_to_end(int fd);
 

@@ -98,8 +98,7 @@ check_PROGRAMS += \
 	tests/unit/src/store/test_store_swap \
 	tests/unit/src/wire/test_cmd \
 	tests/unit/src/wire/test_entry \
-	tests/unit/src/wire/test_frame \
-	tests/unit/src/wire/test_handshake \
+	tests/unit/src/wire/test_peer_stream \
 	tests/unit/src/wire/test_json \
 	tests/unit/src/wire/test_lock \
 	tests/unit/src/wire/test_msg \

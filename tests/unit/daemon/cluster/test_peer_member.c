@@ -94,7 +94,7 @@ END_TEST
 static struct transport *newcomer(uint64_t id, const uint8_t *cluster)
 {
 	const struct transport_opts lo = {
-	    .secret = peers_secret, .cluster = cluster, .id = id};
+	    .secrets.current = peers_secret, .cluster = cluster, .id = id};
 	struct tally_errmsg msg = {""};
 	struct transport *l;
 

@@ -105,9 +105,9 @@ END_TEST
 
 START_TEST(large_bodies)
 {
-	static const size_t lens[] = {1, TRANSPORT_FRAME_MAX - 1,
-	    TRANSPORT_FRAME_MAX, TRANSPORT_FRAME_MAX + 1,
-	    3 * TRANSPORT_FRAME_MAX, TRANSPORT_MESSAGE_MAX};
+	static const size_t lens[] = {1, TRANSPORT_SMALL_MAX - 1,
+	    TRANSPORT_SMALL_MAX, TRANSPORT_SMALL_MAX + 1,
+	    3 * TRANSPORT_SMALL_MAX, TRANSPORT_MESSAGE_MAX};
 	uint8_t *body = malloc(TRANSPORT_MESSAGE_MAX + 1);
 	struct fix_wait w;
 
@@ -392,7 +392,7 @@ static unsigned long set_fault(struct fix_end *e, unsigned long nth)
  * next one must succeed. */
 START_TEST(memory_runs_out)
 {
-	static uint8_t body[3 * TRANSPORT_FRAME_MAX];
+	static uint8_t body[3 * TRANSPORT_SMALL_MAX];
 	unsigned long nth, calls;
 	struct fix_wait w;
 
@@ -492,7 +492,7 @@ START_TEST(foreign_nodes_are_refused)
 	    "data directory and --join"));
 	fix_wait_fini(&w);
 	fix_stop(&a);
-	a = (struct fix_end){.id = 1, .opts.secret = secret};
+	a = (struct fix_end){.id = 1, .opts.secrets.current = secret};
 	fix_start_with(&a);
 	fix_know(&a, &b);
 	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), TALLY_EAGAIN);
@@ -500,6 +500,48 @@ START_TEST(foreign_nodes_are_refused)
 			       "nodes have the same secret"));
 	fix_wait_fini(&w);
 	ck_assert_uint_eq(b.nreqs, 0);
+	two_end();
+}
+END_TEST
+
+static const uint8_t new_secret[32] = "the new secret";
+
+static int echo(struct fix_end *from, const struct fix_end *to)
+{
+	struct fix_wait w;
+	int err = fix_call(from, to->id, FIX_ECHO, "x", 1, &w);
+
+	fix_wait_fini(&w);
+	return err;
+}
+
+START_TEST(an_old_secret_is_tried_within_the_same_call)
+{
+	two();
+	transport_set_secrets(
+	    a.l, &(struct transport_secrets){new_secret, fix_secret, 1}, true);
+	ck_assert_int_eq(echo(&a, &b), 0);
+	ck_assert_int_eq(echo(&b, &a), 0);
+	two_end();
+}
+END_TEST
+
+START_TEST(a_revoked_secret_ends_connections_on_request)
+{
+	const struct transport_secrets only_new = {.current = new_secret};
+
+	two();
+	ck_assert_int_eq(echo(&a, &b), 0);
+	transport_set_secrets(b.l, &only_new, false);
+	fix_settle(&b);
+	ck_assert_int_eq(echo(&a, &b), 0);
+	transport_set_secrets(b.l, &only_new, true);
+	fix_settle(&b);
+	ck_assert_int_ne(echo(&a, &b), 0);
+	ck_assert_int_ne(echo(&a, &b), 0);
+	ck_assert_uint_eq(b.nreqs, 2);
+	transport_set_secrets(a.l, &only_new, true);
+	ck_assert_int_eq(echo(&a, &b), 0);
 	two_end();
 }
 END_TEST
@@ -654,7 +696,7 @@ END_TEST
 START_TEST(listen_failure_is_reported)
 {
 	struct transport_opts o = {
-	    .secret = fix_secret, .cluster = fix_cluster, .id = 5};
+	    .secrets.current = fix_secret, .cluster = fix_cluster, .id = 5};
 	struct tally_errmsg msg;
 	unsigned fds = fds_at_rest();
 	struct transport *l;
@@ -695,6 +737,8 @@ int main(void)
 	    another_node_at_the_address_is_refused,
 	    a_guest_becomes_a_member,
 	    foreign_nodes_are_refused,
+	    an_old_secret_is_tried_within_the_same_call,
+	    a_revoked_secret_ends_connections_on_request,
 	    posts_run_in_order_and_timers_tick,
 	    a_stop_ends_everything,
 	    listen_failure_is_reported,

@@ -5,6 +5,7 @@
 #include "daemon/transport/transport.h"
 
 #include <fcntl.h>
+#include <openssl/x509.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -46,9 +47,12 @@ static void must_work(void)
 
 START_TEST(garbage_gets_no_byte)
 {
-	static const char http[HANDSHAKE_1_LEN] = "GET / HTTP/1.1\r\n\r\n";
+	enum { LEN = 104 };
+	/* The header of a TLS record that holds a whole ClientHello. */
+	static const uint8_t tls[] = {22, 3, 1, 0, LEN - 5, 1, 0, 0, LEN - 9};
+	static const char http[LEN] = "GET / HTTP/1.1\r\n\r\n";
 	uint64_t seed = run_seed();
-	uint8_t bytes[3 * HANDSHAKE_1_LEN];
+	uint8_t bytes[3 * LEN];
 
 	two();
 	for (int i = 0; i < 50; i++) {
@@ -57,9 +61,11 @@ START_TEST(garbage_gets_no_byte)
 		for (size_t k = 0; k < sizeof(bytes); k++)
 			bytes[k] = (uint8_t)run_rand(&seed);
 		if (i % 2)
-			memcpy(bytes, "TLY1\1", 5);
+			memcpy(bytes, tls, sizeof(tls));
+		else /* no record type, so that no more input is awaited */
+			memset(bytes, 0, 3);
 		fix_write(fd, i ? (const void *)bytes : http,
-		    i ? HANDSHAKE_1_LEN + (size_t)i : sizeof(http));
+		    i ? LEN + (size_t)i : sizeof(http));
 		ck_assert_uint_eq(fix_read_to_end(fd), 0);
 		(void)close(fd);
 	}
@@ -70,31 +76,55 @@ START_TEST(garbage_gets_no_byte)
 }
 END_TEST
 
-/* Send nothing, part of a recorded first message, or only that message. */
+/* Open a connection, and return the bytes that the initiator has sent. */
+static size_t record_connection(uint8_t *out, size_t size)
+{
+	BIO *copy = BIO_new(BIO_s_mem());
+	struct fix_node n;
+	size_t len = 0;
+
+	fix_node_connect(&n, &b, 7, CHANNEL_CONTROL);
+	SSL_set0_wbio(n.ssl, copy);
+	for (int flight = 0; flight < 2; flight++) {
+		size_t got;
+
+		/* Without input, the first call returns after the ClientHello.
+		 */
+		ck_assert_int_eq(
+		    fcntl(n.fd, F_SETFL, flight ? 0 : O_NONBLOCK), 0);
+		ck_assert_int_eq(SSL_do_handshake(n.ssl), flight ? 1 : -1);
+		if (flight) {
+			hello_encode(&n.hello, out + len);
+			fix_node_send(&n, out + len, HELLO_LEN);
+		}
+		ck_assert_int_eq(
+		    BIO_read_ex(copy, out + len, size - len, &got), 1);
+		fix_write(n.fd, out + len, got);
+		len += got;
+	}
+	fix_await_metric(METRIC_LINK_SHAKES_OK, 1);
+	fix_node_close(&n);
+	return len;
+}
+
+/* Send nothing, part of a recorded ClientHello, or only that message. */
 START_TEST(half_a_handshake_has_a_deadline)
 {
-	struct handshake_keys keys;
-	struct handshake_party self = {.keys = &keys, .id = 7};
-	struct handshake s;
-	uint8_t out[HANDSHAKE_MESSAGE_MAX];
+	uint8_t out[8192];
 	tally_msec begin;
 	int fds[3];
 	size_t len;
 
 	two();
-	handshake_keys_init(&keys, fix_secret);
-	memcpy(self.cluster, fix_cluster, sizeof(self.cluster));
-	handshake_init(&s, &self, true, HANDSHAKE_CONTROL, 2);
-	ck_assert_int_eq(
-	    handshake_step(&s, tally_bytes(NULL, 0), out, &len), 0);
+	(void)record_connection(out, sizeof(out));
+	len = 5 + (size_t)(out[3] << 8 | out[4]);
 	begin = tally_clock_mono_ms();
 	for (int i = 0; i < 3; i++)
 		fds[i] = fix_connect(&b);
 	fix_write(fds[1], out, len - 1);
 	fix_write(fds[2], out, len);
 	for (int i = 0; i < 3; i++)
-		ck_assert_uint_eq(
-		    fix_read_to_end(fds[i]), i < 2 ? 0 : HANDSHAKE_2_LEN);
+		ck_assert((fix_read_to_end(fds[i]) == 0) == (i < 2));
 	ck_assert_int_ge(tally_clock_mono_ms() - begin, TRANSPORT_HANDSHAKE_MS);
 	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_TIMEOUT), 3);
 	for (int i = 0; i < 3; i++)
@@ -130,39 +160,16 @@ END_TEST
 
 START_TEST(replay_is_refused)
 {
-	struct handshake_keys keys;
-	struct handshake_party self = {.keys = &keys, .id = 7};
-	uint8_t in[HANDSHAKE_MESSAGE_MAX], one[HANDSHAKE_MESSAGE_MAX];
-	uint8_t three[HANDSHAKE_MESSAGE_MAX];
-	struct handshake s;
+	uint8_t bytes[8192];
 	size_t len;
 	int fd;
 
 	two();
-	handshake_keys_init(&keys, fix_secret);
-	memcpy(self.cluster, fix_cluster, sizeof(self.cluster));
-	for (int again = 0; again < 2; again++) {
-		fd = fix_connect(&b);
-		if (!again) {
-			handshake_init(&s, &self, true, HANDSHAKE_CONTROL, 2);
-			ck_assert_int_eq(
-			    handshake_step(&s, tally_bytes(NULL, 0), one, &len),
-			    0);
-		}
-		fix_write(fd, one, HANDSHAKE_1_LEN);
-		fix_read(fd, in, HANDSHAKE_2_LEN);
-		if (!again)
-			ck_assert_int_eq(
-			    handshake_step(&s, tally_bytes(in, HANDSHAKE_2_LEN),
-				three, &len),
-			    0);
-		fix_write(fd, three, HANDSHAKE_3_LEN);
-		if (again)
-			ck_assert_uint_eq(fix_read_to_end(fd), 0);
-		else
-			fix_await_metric(METRIC_LINK_SHAKES_OK, 1);
-		(void)close(fd);
-	}
+	len = record_connection(bytes, sizeof(bytes));
+	fd = fix_connect(&b);
+	fix_write(fd, bytes, len);
+	(void)fix_read_to_end(fd);
+	(void)close(fd);
 	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_OK), 1);
 	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_FAILED), 1);
 	two_end();
@@ -171,29 +178,94 @@ END_TEST
 
 START_TEST(version_mismatch_is_reported)
 {
-	struct handshake_keys keys;
-	struct handshake_party self = {.keys = &keys, .id = 7};
-	uint8_t m[HANDSHAKE_MESSAGE_MAX], in[HANDSHAKE_MESSAGE_MAX];
-	struct handshake s;
+	struct fix_node n;
+
+	two();
+	fix_node_begin(&n, &b, 7, CHANNEL_CONTROL);
+	n.hello.version++;
+	ck_assert_int_eq(fix_node_greet(&n), HELLO_OTHER_VERSION);
+	ck_assert_uint_eq(fix_read_to_end(n.fd), 0);
+	fix_node_close(&n);
+	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_VERSION), 1);
+	two_end();
+}
+END_TEST
+
+/* Even an initiator that would accept the key alone gets forward secrecy. */
+START_TEST(the_key_exchange_is_ephemeral)
+{
+	EVP_PKEY *keys[2];
+	struct fix_node n;
+
+	two();
+	for (int i = 0; i < 2; i++) {
+		fix_node_connect(&n, &b, 7, CHANNEL_CONTROL);
+		(void)SSL_set_options(n.ssl, SSL_OP_ALLOW_NO_DHE_KEX);
+		ck_assert_int_eq(SSL_do_handshake(n.ssl), 1);
+		ck_assert_int_eq(SSL_version(n.ssl), TLS1_3_VERSION);
+		ck_assert_int_eq(SSL_get_peer_tmp_key(n.ssl, &keys[i]), 1);
+		ck_assert_int_eq(EVP_PKEY_get_id(keys[i]), EVP_PKEY_X25519);
+		fix_node_close(&n);
+	}
+	ck_assert_int_eq(EVP_PKEY_eq(keys[0], keys[1]), 0);
+	EVP_PKEY_free(keys[0]);
+	EVP_PKEY_free(keys[1]);
+	two_end();
+}
+END_TEST
+
+START_TEST(the_identity_of_the_key_is_not_enough)
+{
+	uint8_t bytes[8192];
 	size_t len;
 	int fd;
 
 	two();
-	handshake_keys_init(&keys, fix_secret);
-	memcpy(self.cluster, fix_cluster, sizeof(self.cluster));
-	handshake_init(&s, &self, true, HANDSHAKE_CONTROL, 2);
-	ck_assert_int_eq(handshake_step(&s, tally_bytes(NULL, 0), m, &len), 0);
-	put_le16(m + 4, HANDSHAKE_VERSION + 1);
-	ck_assert_int_eq(
-	    crypto_generichash(m + 72, 32, m, 72, keys.k[0], sizeof(keys.k[0])),
-	    0);
+	(void)record_connection(bytes, sizeof(bytes));
+	len = 5 + (size_t)(bytes[3] << 8 | bytes[4]);
+	bytes[len - 1] ^= 1; /* in the binder */
 	fd = fix_connect(&b);
-	fix_write(fd, m, len);
-	fix_read(fd, in, HANDSHAKE_2_LEN);
-	ck_assert_uint_eq(in[6], HANDSHAKE_OTHER_VERSION);
+	fix_write(fd, bytes, len);
 	ck_assert_uint_eq(fix_read_to_end(fd), 0);
 	(void)close(fd);
-	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_VERSION), 1);
+	two_end();
+}
+END_TEST
+
+START_TEST(a_certificate_does_not_replace_the_secret)
+{
+	SSL_CTX *ctx = SSL_CTX_new(TLS_server_method());
+	EVP_PKEY *key = EVP_PKEY_Q_keygen(NULL, NULL, "ED25519");
+	X509 *cert = X509_new();
+	struct fix_wait w;
+	char address[64];
+	int listener, fd;
+	SSL *ssl;
+
+	two();
+	ck_assert(X509_set_pubkey(cert, key) &&
+		  X509_gmtime_adj(X509_getm_notBefore(cert), -60) &&
+		  X509_gmtime_adj(X509_getm_notAfter(cert), 3600) &&
+		  X509_sign(cert, key, NULL) &&
+		  SSL_CTX_use_certificate(ctx, cert) &&
+		  SSL_CTX_use_PrivateKey(ctx, key));
+	listener = fix_listen(address, sizeof(address));
+	transport_set_address(a.l, 9, address);
+	fix_begin(&a, 9, FIX_ECHO, "x", 1, 60000, &w);
+	fd = accept(listener, NULL, NULL);
+	ssl = SSL_new(ctx);
+	(void)SSL_set_options(ssl, SSL_OP_IGNORE_UNEXPECTED_EOF);
+	ck_assert_int_eq(SSL_set_fd(ssl, fd), 1);
+	ck_assert_int_ne(SSL_accept(ssl), 1);
+	fix_await(&w);
+	ck_assert(fix_says(&w, "has another secret"));
+	fix_wait_fini(&w);
+	SSL_free(ssl);
+	SSL_CTX_free(ctx);
+	X509_free(cert);
+	EVP_PKEY_free(key);
+	(void)close(fd);
+	(void)close(listener);
 	two_end();
 }
 END_TEST
@@ -227,7 +299,7 @@ START_TEST(connections_are_limited)
 	ck_assert_ptr_nonnull(n);
 	two();
 	for (unsigned i = 0; i <= TRANSPORT_CONNS_MAX; i++)
-		fix_node_open(&n[i], &b, 100 + i, HANDSHAKE_CONTROL);
+		fix_node_open(&n[i], &b, 100 + i, CHANNEL_CONTROL);
 	/* The last connection completes its handshake and is closed. */
 	ck_assert_uint_eq(fix_read_to_end(n[TRANSPORT_CONNS_MAX].fd), 0);
 	ck_assert_uint_eq(
@@ -270,7 +342,7 @@ START_TEST(descriptors_run_out)
 	ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &r), 0);
 	/* It is accepted until its deadline (earlier under valgrind), as are
 	 * later ones. */
-	fix_node_open(&node, &b, 7, HANDSHAKE_CONTROL);
+	fix_node_open(&node, &b, 7, CHANNEL_CONTROL);
 	ck_assert_uint_eq(fix_read_to_end(fd), 0);
 	fix_node_close(&node);
 	(void)close(fd);
@@ -280,50 +352,37 @@ END_TEST
 
 /* --- misbehaving members */
 
-/* Malformed frames and messages from an authenticated peer. */
-START_TEST(bad_frames_close_the_connection)
+/* Malformed records and messages from an authenticated peer. */
+START_TEST(bad_messages_close_the_connection)
 {
-	struct frame_head heads[] = {
-	    {.kind = FRAME_RESPONSE, .id = 1},
-	    {.kind = FRAME_REQUEST, .len = FRAME_MESSAGE_MAX + 1},
-	    {.kind = (enum frame_kind)3}, {.kind = FRAME_REQUEST, .err = -1},
-	    {.kind = FRAME_REQUEST, .len = 2}, /* and then 3 */
-	    {.kind = FRAME_REQUEST, .len = 3}, /* and then 2 */
+	static const uint8_t forged[5 + 40] = {23, 3, 3, 0, 40};
+	static const uint8_t too_long[] = {23, 3, 3, 0xff, 0xff};
+	const struct message_head heads[] = {
+	    {.kind = MESSAGE_RESPONSE, .id = 1},
+	    {.kind = MESSAGE_REQUEST, .len = MESSAGE_BODY_MAX + 1},
+	    {.kind = (enum message_kind)3},
+	    {.kind = MESSAGE_REQUEST, .err = -1},
+	    {.kind = MESSAGE_REQUEST, .len = 3}, /* and then the end */
 	};
-	size_t n = sizeof(heads) / sizeof(heads[0]);
-	uint8_t m[FRAME_HEAD_LEN];
+	const size_t n = sizeof(heads) / sizeof(heads[0]);
+	uint8_t m[MESSAGE_HEAD_LEN];
 	struct fix_node node;
-	struct tally_buf out;
 
 	two();
-	for (size_t i = 0; i < n + 4; i++) {
-		fix_node_open(&node, &b, 7, HANDSHAKE_CONTROL);
-		tally_buf_init(&out, 1 << 20);
+	for (size_t i = 0; i < n + 2; i++) {
+		fix_node_open(&node, &b, 7, CHANNEL_CONTROL);
 		if (i < n) {
-			frame_head_encode(&heads[i], m);
-			ck_assert_int_eq(frame_seal(&node.shake.tx,
-					     tally_bytes(m, sizeof(m)), &out),
-			    0);
-			ck_assert_int_eq(
-			    frame_seal(&node.shake.tx,
-				tally_bytes("xyz", i == 4 ? 3 : 2), &out),
-			    0);
+			message_head_encode(&heads[i], m);
+			fix_node_send(&node, m, sizeof(m));
 		} else if (i == n) {
-			tally_buf_le32(&out, FRAME_MAX + 18);
-		} else if (i == n + 1) {
-			tally_buf_le32(&out, 17);
-		} else if (i == n + 2) { /* long enough, not sealed */
-			tally_buf_le32(&out, 40);
-			tally_buf_put(&out, heads, 40);
-		} else { /* a head that is too short */
-			ck_assert_int_eq(
-			    frame_seal(&node.shake.tx, tally_bytes(m, 5), &out),
-			    0);
+			fix_write(node.fd, forged, sizeof(forged));
+		} else {
+			fix_write(node.fd, too_long, sizeof(too_long));
 		}
-		fix_write(node.fd, out.p, out.len);
+		if (i == n - 1)
+			ck_assert_int_eq(shutdown(node.fd, SHUT_WR), 0);
 		ck_assert_uint_eq(fix_read_to_end(node.fd), 0);
 		fix_node_close(&node);
-		tally_buf_fini(&out);
 	}
 	ck_assert_uint_eq(b.nreqs, 0);
 	must_work();
@@ -364,11 +423,11 @@ END_TEST
 /* Reading pauses when a peer has too many outstanding requests. */
 START_TEST(requests_of_a_peer_are_limited)
 {
-	struct frame_head h;
+	struct message_head h;
 	struct fix_node n;
 
 	two();
-	fix_node_open(&n, &b, 7, HANDSHAKE_CONTROL);
+	fix_node_open(&n, &b, 7, CHANNEL_CONTROL);
 	for (unsigned i = 0; i <= TRANSPORT_REQUESTS_MAX; i++)
 		fix_node_ask(&n, FIX_HOLD, i, &i, sizeof(i));
 	fix_await_held(&b, TRANSPORT_REQUESTS_MAX);
@@ -470,7 +529,7 @@ START_TEST(unread_responses_are_limited)
 
 	ck_assert_ptr_nonnull(body);
 	two();
-	fix_node_open(&n, &b, 7, HANDSHAKE_BULK);
+	fix_node_open(&n, &b, 7, CHANNEL_BULK);
 	for (unsigned i = 0; i < REQUESTS; i++)
 		fix_node_ask(&n, FIX_HOLD, i, "x", 1);
 	fix_await_held(&b, REQUESTS);
@@ -581,7 +640,7 @@ START_TEST(a_stuck_reader_is_given_up)
 
 	ck_assert_ptr_nonnull(buf);
 	two();
-	fix_node_open(&n, &b, 7, HANDSHAKE_RAFT);
+	fix_node_open(&n, &b, 7, CHANNEL_RAFT);
 	fix_await_fds(&b, 1);
 	there = b.fds[--b.nfds];
 	(void)fill(there, buf, 1 << 20);
@@ -666,10 +725,13 @@ int main(void)
 	    silent_listener_times_out,
 	    replay_is_refused,
 	    version_mismatch_is_reported,
+	    the_key_exchange_is_ephemeral,
+	    the_identity_of_the_key_is_not_enough,
+	    a_certificate_does_not_replace_the_secret,
 	    handshakes_are_limited,
 	    connections_are_limited,
 	    descriptors_run_out,
-	    bad_frames_close_the_connection,
+	    bad_messages_close_the_connection,
 	    requests_under_way_are_limited,
 	    requests_of_a_peer_are_limited,
 	    bytes_of_a_peer_are_limited,

@@ -105,34 +105,32 @@ START_TEST(a_stream_that_cannot_be_opened)
 }
 END_TEST
 
-/* The final handshake message is delayed until after the peer has restarted. */
+/* The hello is delayed until after the peer has restarted. */
 START_TEST(a_stream_that_opens_after_a_newer_one_ends)
 {
-	uint8_t last[HANDSHAKE_MESSAGE_MAX];
 	struct fix_node old, new;
 	int here, there;
-	size_t len;
 
 	two();
 	/* An outgoing stream does not supersede it. */
-	len = fix_node_begin(&old, &b, a.id, HANDSHAKE_RAFT, last);
+	fix_node_begin(&old, &b, a.id, CHANNEL_RAFT);
 	fix_open(&b, &a, &here, &there);
-	fix_write(old.fd, last, len);
+	ck_assert_int_eq(fix_node_greet(&old), HELLO_OK);
 	fix_await_fds(&b, 1);
 	fix_node_close(&old);
 	/* Neither does a stream from another peer. */
-	len = fix_node_begin(&old, &b, a.id, HANDSHAKE_RAFT, last);
-	fix_node_open(&new, &b, 3, HANDSHAKE_RAFT);
+	fix_node_begin(&old, &b, a.id, CHANNEL_RAFT);
+	fix_node_open(&new, &b, 3, CHANNEL_RAFT);
 	fix_await_fds(&b, 2);
-	fix_write(old.fd, last, len);
+	ck_assert_int_eq(fix_node_greet(&old), HELLO_OK);
 	fix_await_fds(&b, 3);
 	fix_node_close(&old);
 	fix_node_close(&new);
 
-	len = fix_node_begin(&old, &b, a.id, HANDSHAKE_RAFT, last);
-	fix_node_open(&new, &b, a.id, HANDSHAKE_RAFT);
+	fix_node_begin(&old, &b, a.id, CHANNEL_RAFT);
+	fix_node_open(&new, &b, a.id, CHANNEL_RAFT);
 	fix_await_fds(&b, 4);
-	fix_write(old.fd, last, len);
+	ck_assert_int_eq(fix_node_greet(&old), HELLO_OK);
 	ck_assert_uint_eq(fix_read_to_end(old.fd), 0);
 	ck_assert_uint_eq(b.nfds, 4);
 	fix_node_close(&old);
