@@ -117,6 +117,7 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/stream.h \
 	daemon/handlers/subscribe.c \
 	daemon/handlers/table.c \
+	daemon/handlers/tenant_metrics.c \
 	daemon/handlers/upgrade.c \
 	daemon/handlers/value.c \
 	daemon/handlers/watch.c \
@@ -126,6 +127,7 @@ libdaemon_a_SOURCES = \
 	daemon/http/http.h \
 	daemon/http/http_priv.h \
 	daemon/http/inspect.c \
+	daemon/http/limits.c \
 	daemon/http/listen.c \
 	daemon/http/multipart.c \
 	daemon/http/multipart.h \
@@ -241,6 +243,8 @@ libdaemon_a_SOURCES = \
 	daemon/util/pid_file.h \
 	daemon/util/rate.c \
 	daemon/util/rate.h \
+	daemon/util/share.c \
+	daemon/util/share.h \
 	daemon/util/reserve.c \
 	daemon/util/reserve.h \
 	daemon/util/restart.c \

@@ -113,12 +113,15 @@ libcore_a_SOURCES = \
 	src/fsm/fsm.c \
 	src/fsm/fsm.h \
 	src/fsm/fsm_access.c \
+	src/fsm/fsm_chunk.c \
+	src/fsm/fsm_counter.c \
 	src/fsm/fsm_deadlock.c \
 	src/fsm/fsm_dir.c \
 	src/fsm/fsm_entry.c \
 	src/fsm/fsm_event.c \
 	src/fsm/fsm_expire.c \
 	src/fsm/fsm_feed.c \
+	src/fsm/fsm_idem.c \
 	src/fsm/fsm_lock.c \
 	src/fsm/fsm_parents.c \
 	src/fsm/fsm_priv.h \
@@ -147,6 +150,8 @@ libcore_a_SOURCES = \
 	src/s3/request.h \
 	src/s3/xml.c \
 	src/s3/xml.h \
+	src/store/chunk_index.c \
+	src/store/chunk_index.h \
 	src/store/journal.c \
 	src/store/journal.h \
 	src/store/page_reader.c \

@@ -51,6 +51,7 @@ dist_check_SCRIPTS += \
 	tests/integ/pinning.sh \
 	tests/integ/key_states.sh \
 	tests/integ/keys.sh \
+	tests/integ/tenant_limits.sh \
 	tests/integ/tenant_scope.sh \
 	tests/integ/lag.sh \
 	tests/integ/libtally_install.sh \
@@ -117,6 +118,8 @@ EXTRA_DIST += \
 	tests/integ/salvage.py \
 	tests/integ/sock.py \
 	tests/integ/stop.py \
+	tests/integ/tenant_client.py \
+	tests/integ/tenant_limits.py \
 	tests/integ/tcp.py \
 	tests/integ/tls.py \
 	tests/integ/ws.py \

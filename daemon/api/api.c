@@ -108,6 +108,25 @@ static int audited(struct request *r, int err)
 	return err;
 }
 
+/* Charge the connection and the request to the client's share. A TCP client
+ * without an API key could name any number of tenants, so they all have one. */
+static int join_share(struct request *r)
+{
+	const struct client *c = &r->client;
+	struct tally_bytes name = c->tenant;
+
+	if (!c->has_key && !http_req_peer(r->http)->is_unix)
+		name = tally_bytes_str(SHARE_PUBLIC);
+	else if (request_is_operator(r))
+		name = tally_bytes_str(SHARE_LOCAL);
+	if (c->role != CONF_ROLE_NONE && http_req_identify(r->http, name))
+		return request_fail(r, TALLY_EBUSY,
+		    "too many connections: this tenant has used up its share "
+		    "of max_conns");
+	r->share = share_ref(http_req_share(r->http));
+	return 0;
+}
+
 /* Check everything that does not depend on the arguments. */
 static int admit_client(struct request *r)
 {
@@ -119,6 +138,8 @@ static int admit_client(struct request *r)
 	if (cors_check(r))
 		err = TALLY_EPERM;
 	err = audited(r, err);
+	if (!err)
+		err = join_share(r);
 	return err ? err : header_err;
 }
 
@@ -178,6 +199,8 @@ static int serve(struct request *r, const struct op_capture *capture)
 		return err;
 	audit_request(r);
 	metrics_ops(category(r), 1);
+	if (r->op->kind == OP_WATCH)
+		http_req_end_on_eof(r->http);
 	if (r->args.common.point)
 		return past_read_run(r);
 	if (r->op->barrier)
@@ -320,6 +343,7 @@ int api_new(const struct host_opts *opts, const struct api_features *features,
 	struct api *a = tally_new(struct api);
 	const struct http_opts http_opts = {.loop = opts->loop,
 	    .spin_us = opts->conf->spin_us,
+	    .has_shares = true,
 	    .may_connect = may_connect,
 	    .on_head = on_head,
 	    .on_request = on_request,

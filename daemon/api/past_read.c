@@ -8,6 +8,9 @@
 #include "daemon/api/read_barrier.h"
 #include "daemon/service/past.h"
 
+/* Each read may keep another copy of the store on disk. */
+enum { PAST_READS_MAX = 8 };
+
 struct past_read {
 	struct past_waiter waiter;
 	struct request *request;
@@ -70,6 +73,8 @@ int past_read_run(struct request *r)
 		err = request_reject(r, "point", "keys and blobs");
 	if (!err)
 		err = host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
+	if (!err)
+		err = request_hold(r, SHARE_PAST_READS, 1, PAST_READS_MAX);
 	if (err)
 		return err;
 	rd = arena_alloc(&r->arena, sizeof(*rd));

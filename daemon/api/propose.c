@@ -5,6 +5,7 @@
 #include "daemon/api/propose.h"
 
 #include <inttypes.h>
+#include <sys/param.h>
 
 #include "daemon/api/audit.h"
 #include "daemon/api/reply.h"
@@ -17,6 +18,11 @@ enum {
 	MEMBERS_POLL_MS = 20,   /* while a change to API keys spreads */
 	/* Leaves room in a log entry for the command's other fields. */
 	COMMAND_VALUE_MAX = CMD_ENTRY_MAX - (32 << 10),
+	/* The capacities that tenants share. The leader's queue also takes the
+	 * writes of the other nodes. */
+	WRITE_BYTES_MAX = NODE_QUEUE_BYTES_MAX / 3,
+	RESULT_BYTES_MAX = 128 << 20,
+	WRITE_OVERHEAD = 2048, /* bytes of a write besides its values */
 };
 
 struct writes {
@@ -87,9 +93,8 @@ static const char *refusal_text(const struct request *r, int err)
 		       "lock "
 		       "that the caller holds; release that one first";
 	case TALLY_ENOLOCK:
-		return "too many sessions, or too many locks in this session "
-		       "or "
-		       "on this file";
+		return "too many sessions, or too many locks in this session, "
+		       "on this file or in this tenant";
 	case TALLY_ESESSION:
 		return "the session has ended or no longer holds the lock; "
 		       "another client may have acquired it";
@@ -98,7 +103,7 @@ static const char *refusal_text(const struct request *r, int err)
 	}
 }
 
-static int fail_quota(struct request *r, const struct cmd_result *result)
+int propose_fail_quota(struct request *r, const struct cmd_result *result)
 {
 	static const struct {
 		const char *name, *usage_header, *limit_header;
@@ -140,6 +145,42 @@ static int fail(struct request *r, int err)
 	return text ? request_fail(r, err, "%s", text) : err;
 }
 
+/* --- The tenant's share of the queue */
+
+/* Return the most bytes of values that the result of cmd can contain. */
+static uint32_t result_bytes(const struct request *r, const struct cmd *cmd)
+{
+	uint64_t bytes = 0;
+	struct cmd_txn txn;
+	struct cmd step;
+
+	if (cmd->type != CMD_TXN || cmd_txn_decode(cmd->value, &txn))
+		return 0;
+	while (txn.ops.left && !cmd_txn_next(&txn.ops, &step))
+		if (step.type == CMD_GET)
+			bytes += r->host->opts.conf->max_value_size;
+	return (uint32_t)MIN(bytes, CMD_RESULT_DATA_MAX);
+}
+
+static int hold_share(struct request *r, const struct cmd *cmd)
+{
+	const uint32_t reads = result_bytes(r, cmd);
+	int err = request_hold(r, SHARE_WRITE_BYTES,
+	    (uint32_t)(WRITE_OVERHEAD + cmd->value.len + cmd->old.len),
+	    WRITE_BYTES_MAX);
+
+	if (!err && reads)
+		err = request_hold(
+		    r, SHARE_RESULT_BYTES, reads, RESULT_BYTES_MAX);
+	return err;
+}
+
+static void release_share(struct request *r)
+{
+	request_release(r, SHARE_WRITE_BYTES);
+	request_release(r, SHARE_RESULT_BYTES);
+}
+
 /* --- Completion */
 
 /* Respond with err if it is nonzero, and otherwise with the result. */
@@ -159,7 +200,7 @@ static void answer(struct write *w, int err)
 	if (!err)
 		request_set_revision(r, result->revision);
 	if (!err && result->err == TALLY_EQUOTA)
-		err = fail_quota(r, result);
+		err = propose_fail_quota(r, result);
 	else if (!err && result->err == TALLY_ECOMPARE && result->has_number)
 		err = fail_newline(r, result);
 	else if (err || result->err)
@@ -175,6 +216,7 @@ static void complete(struct write *w)
 {
 	struct proposal *p = &w->proposal;
 
+	release_share(w->request);
 	if (w->on_done)
 		answer(w, p->err);
 	if (!p->err && !p->result.err)
@@ -382,6 +424,14 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 		return err;
 	if (cmd->value.len > COMMAND_VALUE_MAX)
 		return TALLY_ETOOBIG;
+	err = hold_share(r, cmd);
+	if (err)
+		return err;
+	/* Idempotency records belong to the caller, even in an internal tenant.
+	 */
+	cmd->caller.key_id = r->client.caller.key_id;
+	if (r->client.is_confined)
+		cmd->caller.tenant = r->client.tenant;
 	if (!cmd->tenant.len) {
 		cmd->tenant = r->client.tenant;
 		cmd->space = (uint8_t)r->space;

@@ -16,10 +16,11 @@ enum {
 	IPV6_CLIENT_LEN = 8, /* one client usually owns a whole /64 */
 	LOG_INTERVAL_MS = 1000,
 	TENANT_RATE_MAX = 1000000,
-	/* Bucket kinds: the categories, the two limits of a tenant, and then
+	/* Bucket kinds: the categories, the three of a tenant, and then
 	 * all of these again for OP_OWN_BUCKET. */
 	KIND_TENANT = METRICS_CATEGORIES,
-	KIND_OWN = KIND_TENANT + 2,
+	KIND_TENANT_SYSTEM = KIND_TENANT + 2,
+	KIND_OWN,
 	/* First bytes of bucket names; no client address starts with them. */
 	NAME_TENANT = 0xfe,
 	NAME_KEY = 0xff,
@@ -71,9 +72,14 @@ static bool tenant_bucket(
 	const bool is_event = r->space == TALLY_SPACE_EVENTS;
 	const uint64_t rate = is_event ? c->event_rate : c->data_rate;
 
-	if (!rate || category == METRICS_SYSTEM)
+	if (!rate || (category == METRICS_SYSTEM && request_sees_tenants(r)))
 		return false;
-	*out = (struct bucket){.kind = (unsigned)KIND_TENANT + is_event};
+	/* A throttled tenant can still inspect its limits and manage its keys.
+	 */
+	*out = (struct bucket){
+	    .kind = category == METRICS_SYSTEM && r->space != TALLY_SPACE_BLOBS
+			? KIND_TENANT_SYSTEM
+			: (unsigned)KIND_TENANT + is_event};
 	out->limit.limit = (unsigned)MIN(rate, TENANT_RATE_MAX);
 	(void)crypto_generichash(
 	    out->name, RATE_CLIENT_LEN, c->tenant.p, c->tenant.len, NULL, 0);

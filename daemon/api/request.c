@@ -74,6 +74,9 @@ void request_unref(struct request *r)
 		r->usage->subscriptions -= is_subscription(r->op);
 		usage_key_put(r->usage);
 	}
+	for (enum share_pool pool = 0; pool < SHARE_POOLS; pool++)
+		request_release(r, pool);
+	share_put(r->share);
 	past_put(r->view.point);
 	http_req_unref(r->http);
 	tally_buf_fini(&r->response_headers);
@@ -127,6 +130,26 @@ void request_observe(const struct request *r, int64_t start_ns)
 
 	metrics_observe(histograms[r->op->kind], duration_ns);
 	usage_observe(r->op, duration_ns);
+}
+
+int request_hold(
+    struct request *r, enum share_pool pool, uint32_t n, uint64_t capacity)
+{
+	if (!share_admits(r->share, pool, n, capacity))
+		return request_fail(r, TALLY_EBUSY,
+		    "this tenant has used up its share of the node's %s; try "
+		    "again when some of its requests have ended",
+		    share_pool_name(pool));
+	share_add(r->share, pool, n);
+	r->held[pool] += n;
+	return 0;
+}
+
+void request_release(struct request *r, enum share_pool pool)
+{
+	if (r->held[pool])
+		share_add(r->share, pool, -(int64_t)r->held[pool]);
+	r->held[pool] = 0;
 }
 
 int request_reject(struct request *r, const char *name, const char *requires)

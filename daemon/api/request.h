@@ -16,6 +16,7 @@
 #include "daemon/service/host.h"
 #include "daemon/service/key_store.h"
 #include "daemon/util/net.h"
+#include "daemon/util/share.h"
 
 struct past_point;
 struct usage_key;
@@ -100,6 +101,8 @@ struct request {
 	struct args args;
 	enum tally_space space;
 	struct view view;
+	struct share *share; /* of the client, once it is admitted */
+	uint32_t held[SHARE_POOLS];
 
 	/* The response; see reply.h. */
 	uint64_t revision; /* for X-Tally-Revision */
@@ -143,6 +146,12 @@ void request_count(struct request *r);
 /* Record the time since start_ns in the operation's latency histogram. */
 void request_observe(const struct request *r, int64_t start_ns);
 
+/* Take n units of a pool with the given capacity for the client's share, until
+ * request_release or the end of the request. Fails with TALLY_EBUSY. */
+int request_hold(struct request *r, enum share_pool pool, uint32_t n,
+    uint64_t capacity) TALLY_MUST_CHECK;
+void request_release(struct request *r, enum share_pool pool);
+
 /* Set the text of an error response and return err. */
 #define request_fail(r, err, ...) tally_fail(&(r)->msg, err, __VA_ARGS__)
 /* Fail with TALLY_EINVAL: the argument is meaningless in this request. */
@@ -177,6 +186,13 @@ static inline bool request_sees_tenants(const struct request *r)
 	const struct client *c = &r->client;
 
 	return !c->has_key || (!c->is_confined && c->role == CONF_ROLE_ADMIN);
+}
+
+/* Report whether the client is the operator's: it has no API key, and acts on
+ * the default tenant. */
+static inline bool request_is_operator(const struct request *r)
+{
+	return !r->client.has_key && tally_tenant_is_default(r->client.tenant);
 }
 
 static inline bool request_is_head(const struct request *r)

@@ -10,6 +10,10 @@
 /* Append the {usage, max_limits} of a tenant in r->view to r->out. */
 int account_put_usage(
     struct request *r, struct tally_bytes tenant) TALLY_MUST_CHECK;
+/* Append the metrics of all tenants to r->out in Prometheus text format, if the
+ * client may see them. */
+void account_put_metrics(struct request *r);
+
 /* Report whether an administrator's rights extend to the tenant. */
 static inline bool account_may_manage(
     const struct request *r, struct tally_bytes tenant)

@@ -9,6 +9,9 @@
 
 enum {
 	KEYS_PAGE_MAX = 10000,
+	KEY_CREATIONS_MAX = 16,
+	TENANT_KEYS_MAX =
+	    1000, /* beyond which a tenant cannot create its own */
 	RECORD_MAX = 4096,
 	REVOKED_RETAIN_S = 30 * 86400,
 };
@@ -90,6 +93,38 @@ static bool is_path_prefix(struct tally_bytes prefix)
 	return !tally_path_check(tally_bytes(path, prefix.len + 1));
 }
 
+struct key_count {
+	struct tally_bytes tenant;
+	unsigned n;
+};
+
+static int count_key(const struct stored_key *key, void *arg)
+{
+	struct key_count *c = arg;
+
+	c->n += tally_bytes_eq(key->record.tenant, c->tenant);
+	return c->n < TENANT_KEYS_MAX ? 0 : TALLY_EQUOTA;
+}
+
+/* Check that the administrator of a tenant may create another key. */
+static int check_key_count(struct request *r)
+{
+	struct key_count count = {.tenant = r->client.tenant};
+	/* Creations in progress are not counted, so allow only a few. */
+	int err = request_hold(r, SHARE_KEY_CREATIONS, 1, KEY_CREATIONS_MAX);
+
+	if (!err)
+		err = request_open_view(r, 0);
+	if (!err)
+		err = key_list_all(r->view.txn, count_key, &count);
+	if (err != TALLY_EQUOTA)
+		return err;
+	return request_fail(r, err,
+	    "this tenant has %d API keys, including those revoked within 30 "
+	    "days; only the cluster's administrator can create more",
+	    TENANT_KEYS_MAX);
+}
+
 int handle_key_create(struct request *r, const struct key_create_args *a)
 {
 	struct apikey_record record = {.name = a->key_name,
@@ -107,6 +142,8 @@ int handle_key_create(struct request *r, const struct key_create_args *a)
 		return request_fail(r, TALLY_EINVAL,
 		    "\"prefix\" must be the beginning of a relative path");
 	err = account_check_tenant(r, record.tenant);
+	if (!err && r->client.is_confined)
+		err = check_key_count(r);
 	return err ? err : create(r, &record, NULL, a->ttl);
 }
 
@@ -125,6 +162,17 @@ static int check_root_key(struct request *r, int err)
 		    "%s cannot be called on behalf of another user",
 		    r->op->name);
 	return 0;
+}
+
+/* The record of an alias must not outlast its key by much. */
+static uint64_t alias_ttl_s(
+    const struct request *r, const struct stored_key *key)
+{
+	const int64_t left_ms = key->entry.expires_at_ms - r->view.scope.now_ms;
+
+	if (!key->entry.expires_at_ms)
+		return 0;
+	return left_ms > 0 ? (uint64_t)left_ms / MS_PER_S + 1 : 1;
 }
 
 int handle_alias_create(struct request *r)
@@ -148,7 +196,9 @@ int handle_alias_create(struct request *r)
 		    "this API key already has %d aliases; revoke one first",
 		    KEY_ALIASES_MAX);
 	memcpy(record.parent, r->client.key.bytes, APIKEY_ID_LEN);
-	return err == TALLY_ENOTFOUND ? create(r, &record, &id, 0) : err;
+	if (err == TALLY_ENOTFOUND)
+		err = key_find(r->view.txn, r->client.key, &existing);
+	return err ? err : create(r, &record, &id, alias_ttl_s(r, &existing));
 }
 
 /* --- Revoking */

@@ -4,6 +4,8 @@
 
 #include "daemon/handlers/blob.h"
 
+#include <inttypes.h>
+
 #include "daemon/metrics/metrics.h"
 
 static void transfer_free(struct transfer *t)
@@ -14,6 +16,7 @@ static void transfer_free(struct transfer *t)
 	t->fini(t);
 	--*t->count;
 	metrics_sub(METRIC_BLOB_TRANSFERS, 1);
+	request_release(r, t->pool);
 	request_unref(r);
 	host_job_end(h);
 }
@@ -95,8 +98,89 @@ void transfer_submit(struct transfer *t, enum blob_kind kind,
 	blob_submit(t->request->host->parts.blob, kind, &t->task.job);
 }
 
+int transfer_fail_missing(struct request *r)
+{
+	return request_fail(
+	    r, TALLY_ECORRUPT, "%s", failure_text(TALLY_ECORRUPT));
+}
+
+void transfer_put_chunks(
+    const struct blob_list *list, bool is_sized, struct tally_buf *out)
+{
+	for (size_t i = 0; i < list->n; i++) {
+		tally_buf_put(
+		    out, list->hashes + i * BLOB_HASH_LEN, BLOB_HASH_LEN);
+		tally_buf_le32(
+		    out, is_sized ? blob_chunk_len(list->size, i) : 0);
+	}
+}
+
+/* Set the text of the response to a claim that has failed with err. */
+static int fail_claim(
+    struct request *r, int err, const struct cmd_result *result)
+{
+	if (err == TALLY_EUNKNOWN) /* whatever its outcome, there is no blob */
+		err = TALLY_ENOQUORUM;
+	if (err == TALLY_ENOTFOUND)
+		return transfer_fail_missing(r);
+	if (err == TALLY_EINVAL)
+		return request_fail(r, err,
+		    "the lengths of the chunks do not match \"size\": every "
+		    "chunk but the last must have 4 MiB");
+	if (err != TALLY_EQUOTA)
+		return request_fail(r, err, "%s", failure_text(err));
+	if (!result->has_number)
+		return propose_fail_quota(r, result);
+	return request_fail(r, err,
+	    "quota exceeded: the tenant's uncommitted, replaced and deleted "
+	    "blobs use %" PRIu64 " of %" PRIu64
+	    " bytes; try again when blobs.grace has passed, or raise "
+	    "bytes_on_disk",
+	    result->usage, result->limit);
+}
+
+static void on_claimed(struct proposal *p)
+{
+	struct transfer *t = list_of(p, struct transfer, claim);
+	int err = p->err ? p->err : p->result.err;
+
+	if (err)
+		err = fail_claim(t->request, err, &p->result);
+	host_proposal_fini(p);
+	t->is_busy = false;
+	/* Even if the client has left: a chunk that is claimed but not stored
+	 * could be read only if another tenant had it, and so reveal that. */
+	if (!err)
+		transfer_submit(t, BLOB_WRITES, t->run, t->next);
+	else if (t->is_over)
+		transfer_free(t);
+	else
+		(void)transfer_end(t, err);
+}
+
+int transfer_claim(struct transfer *t, struct cmd *cmd,
+    int (*run)(struct blob *b, struct transfer *t),
+    int (*next)(struct transfer *t))
+{
+	struct request *r = t->request;
+	int err;
+
+	cmd->type = CMD_CHUNKS;
+	cmd->space = TALLY_SPACE_BLOBS;
+	cmd->tenant = r->client.tenant;
+	cmd->ttl_ms = ttl_to_ms(r->host->opts.conf->blobs.grace_s);
+	t->claim = (struct proposal){.on_done = on_claimed, .grows = true};
+	err = host_propose(r->host, cmd, &t->claim);
+	if (err)
+		return err;
+	t->is_busy = true;
+	t->run = run;
+	t->next = next;
+	return 0;
+}
+
 int transfer_begin(struct transfer *t, struct request *r,
-    const struct service *service, unsigned max,
+    const struct service *service, enum share_pool pool, unsigned max,
     void (*fini)(struct transfer *t))
 {
 	unsigned *count = host_state(r->host, service);
@@ -106,13 +190,19 @@ int transfer_begin(struct transfer *t, struct request *r,
 	if (err)
 		return err;
 	/* Slow remote clients must not starve the local mounts. */
-	if (*count >= (http_req_peer(r->http)->is_unix ? max : max - max / 4))
+	if (!http_req_peer(r->http)->is_unix)
+		max -= max / 4;
+	if (*count >= max)
 		return request_fail(r, TALLY_EBUSY,
 		    "%u blob transfers are already in progress; try again",
 		    *count);
+	err = request_hold(r, pool, 1, max);
+	if (err)
+		return err;
 	*t = (struct transfer){.task = {.job.run = on_run, .done.run = on_done},
 	    .request = request_ref(r),
 	    .count = count,
+	    .pool = pool,
 	    .fini = fini};
 	++*count;
 	metrics_add(METRIC_BLOB_TRANSFERS, 1);

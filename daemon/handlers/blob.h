@@ -13,26 +13,50 @@ struct transfer {
 	struct blob_task task;
 	struct request *request;
 	unsigned *count; /* of transfers in this direction */
+	enum share_pool pool;
+	struct proposal claim; /* see transfer_claim */
 	int (*run)(struct blob *b, struct transfer *t);
 	int (*next)(struct transfer *t);
 	void (*fini)(struct transfer *t);
 	int err;         /* of run */
-	bool is_busy;    /* a worker has it */
+	bool is_busy;    /* a job or a claim is pending */
 	bool is_over;    /* the request has been answered or abandoned */
 	bool is_sending; /* the response has begun */
 };
 
 /* Start t, which takes a reference to r. The state of service counts the
- * transfers, and TALLY_EBUSY is returned if there are max already. fini is
- * called when t has ended and no worker uses it. */
+ * transfers, and TALLY_EBUSY is returned if there are max already, or if the
+ * tenant has its share of that pool. fini is called when t has ended and no
+ * worker uses it. */
 int transfer_begin(struct transfer *t, struct request *r,
-    const struct service *service, unsigned max,
+    const struct service *service, enum share_pool pool, unsigned max,
     void (*fini)(struct transfer *t)) TALLY_MUST_CHECK;
 /* Call run on a worker and, if it succeeds, next on the API thread. An error
  * from either ends the transfer. */
 void transfer_submit(struct transfer *t, enum blob_kind kind,
     int (*run)(struct blob *b, struct transfer *t),
     int (*next)(struct transfer *t));
+/* Report whether the client may address only the chunks that its tenant has. */
+static inline bool transfer_checks_chunks(const struct request *r)
+{
+	return !request_is_operator(r);
+}
+
+/* Append the chunks of list to the value of a CMD_CHUNKS. Their lengths are
+ * verified if is_sized is set. */
+void transfer_put_chunks(
+    const struct blob_list *list, bool is_sized, struct tally_buf *out);
+
+/* Like transfer_submit on a worker for writes, but first replicate cmd, a
+ * CMD_CHUNKS of which only the value, size and flags need to be set. A refusal
+ * ends the transfer. Returns an error if cmd cannot be proposed. */
+int transfer_claim(struct transfer *t, struct cmd *cmd,
+    int (*run)(struct blob *b, struct transfer *t),
+    int (*next)(struct transfer *t)) TALLY_MUST_CHECK;
+
+/* Fail with TALLY_ECORRUPT, exactly as if no node had a chunk. */
+int transfer_fail_missing(struct request *r);
+
 /* End the transfer, reporting err to the client if it is nonzero. t may be
  * freed. Returns 0, for use as the result of a handler or of `next`. */
 int transfer_end(struct transfer *t, int err);

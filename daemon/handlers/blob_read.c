@@ -10,6 +10,7 @@
 #include <sys/param.h>
 
 #include "base/mem.h"
+#include "daemon/api/read_barrier.h"
 #include "daemon/service/past.h"
 
 enum {
@@ -43,8 +44,8 @@ static void download_fini(struct transfer *t)
 
 static int download_begin(struct request *r, struct download *d)
 {
-	return transfer_begin(
-	    &d->transfer, r, &download_service, DOWNLOADS_MAX, download_fini);
+	return transfer_begin(&d->transfer, r, &download_service,
+	    SHARE_DOWNLOADS, DOWNLOADS_MAX, download_fini);
 }
 
 /* Look up the target and copy its chunk list. */
@@ -159,6 +160,18 @@ static int on_chunk_loaded(struct transfer *t)
 	    t, reply_bytes(t->request, tally_bytes(d->chunk, d->chunk_len)));
 }
 
+/* Return TALLY_ENOTFOUND unless the client's tenant has the chunk. */
+static int check_chunk(struct request *r, const uint8_t *hash)
+{
+	int err = host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
+
+	if (!err && !r->view.barrier)
+		err = request_open_view(r, 0);
+	return err ? err
+		   : query_chunk(r->view.txn, &r->view.scope, hash,
+			 ttl_to_ms(r->host->opts.conf->blobs.grace_s));
+}
+
 int handle_blob_chunk_get(
     struct request *r, const struct blob_chunk_get_args *a)
 {
@@ -169,6 +182,13 @@ int handle_blob_chunk_get(
 	if (!blob_unhex(tally_bytes_str(a->hash), hash))
 		return request_fail(r, TALLY_EINVAL,
 		    "\"hash\" must be %d hexadecimal digits", BLOB_HEX_LEN);
+	err = transfer_checks_chunks(r) ? check_chunk(r, hash) : 0;
+	/* Only a miss needs a quorum: the tenant may just have stored it. */
+	if (err == TALLY_ENOTFOUND)
+		return r->view.barrier ? transfer_fail_missing(r)
+				       : read_barrier_run(r, OP_BARRIER_ALL);
+	if (err)
+		return err;
 	d->list = (struct blob_list){.n = 1, .hashes = hash};
 	err = download_begin(r, d);
 	if (!err)
@@ -201,6 +221,9 @@ int handle_blob_verify(struct request *r, const struct blob_verify_args *a)
 	int err = find_blob(r, &attr, &d->list);
 
 	(void)a;
+	/* It occupies a worker for the whole blob. */
+	if (!err)
+		err = request_hold(r, SHARE_VERIFICATIONS, 1, BLOB_WORKERS - 1);
 	if (!err)
 		err = download_begin(r, d);
 	if (!err)

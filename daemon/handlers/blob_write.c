@@ -33,6 +33,8 @@ struct upload {
 	uint64_t size;
 	tally_msec refreshed_ms; /* start of the chunks' grace period */
 	bool is_received;
+	bool claims; /* each chunk enters the tenant's index before it is stored
+		      */
 };
 
 static struct upload *upload_of(struct transfer *t)
@@ -63,8 +65,8 @@ static int upload_begin(struct request *r, uint64_t ttl_s, struct upload **out)
 	tally_buf_init(&u->chunk, UPLOAD_BUFFER);
 	tally_buf_init(&u->hashes, BLOB_CHUNKS_MAX * BLOB_HASH_LEN);
 	r->context = *out = u;
-	return transfer_begin(
-	    &u->transfer, r, &upload_service, UPLOADS_MAX, upload_fini);
+	return transfer_begin(&u->transfer, r, &upload_service, SHARE_UPLOADS,
+	    UPLOADS_MAX, upload_fini);
 }
 
 /* --- Creating the blob */
@@ -151,6 +153,27 @@ static int on_stored(struct transfer *t)
 	return u->hashes.err ? u->hashes.err : advance(u);
 }
 
+/* Runs on a worker. */
+static int run_hash(struct blob *b, struct transfer *t)
+{
+	struct upload *u = upload_of(t);
+
+	(void)b;
+	chunk_hash(tally_buf_bytes(&u->chunk), u->hash);
+	return 0;
+}
+
+static int on_hashed(struct transfer *t)
+{
+	const struct upload *u = upload_of(t);
+	uint8_t item[CMD_CHUNK_LEN];
+	struct cmd cmd = {.value = {item, sizeof(item)}, .size = u->size};
+
+	memcpy(item, u->hash, BLOB_HASH_LEN);
+	put_le32(item + BLOB_HASH_LEN, (uint32_t)u->chunk.len);
+	return transfer_claim(t, &cmd, run_store, on_stored);
+}
+
 /* Swap the buffers, so that only the excess over one chunk is copied. */
 static void store_chunk(struct upload *u)
 {
@@ -162,7 +185,11 @@ static void store_chunk(struct upload *u)
 	u->chunk = u->received;
 	u->chunk.len = len;
 	u->received = rest;
-	transfer_submit(&u->transfer, BLOB_WRITES, run_store, on_stored);
+	if (u->claims)
+		transfer_submit(&u->transfer, BLOB_WRITES, run_hash, on_hashed);
+	else
+		transfer_submit(
+		    &u->transfer, BLOB_WRITES, run_store, on_stored);
 }
 
 static int on_refreshed(struct transfer *t)
@@ -255,6 +282,12 @@ static void on_end(struct request *r, int err)
 		(void)transfer_end(&u->transfer, err);
 }
 
+/* Report whether the tenant has a quota, or may have one. */
+static bool has_quota(struct request *r)
+{
+	return request_open_view(r, 0) || r->view.scope.max[QUOTA_BYTES];
+}
+
 static void receive(struct request *r, size_t max)
 {
 	r->body.max = max;
@@ -280,6 +313,7 @@ int handle_blob_set(struct request *r, const struct blob_set_args *a)
 		    r, TALLY_EINVAL, "argument \"key\" is missing");
 	}
 	u->finish = finish_blob;
+	u->claims = has_quota(r);
 	receive(r, (size_t)r->host->opts.conf->max_blob_size);
 	return 0;
 }
@@ -290,6 +324,7 @@ int handle_blob_chunk_set(struct request *r)
 	int err = upload_begin(r, 0, &u);
 
 	u->finish = finish_chunk;
+	u->claims = !err && (transfer_checks_chunks(r) || has_quota(r));
 	receive(r, BLOB_CHUNK);
 	return err;
 }
@@ -297,6 +332,30 @@ int handle_blob_chunk_set(struct request *r)
 static int on_retained(struct transfer *t)
 {
 	return transfer_end(t, reply_ok(t->request));
+}
+
+/* Like ensure_quorum, after checking that the tenant has the chunks. Unless a
+ * blob is to be created, size only tells their number. */
+static int claim_chunks(struct upload *u, uint64_t size, bool has_target)
+{
+	struct cmd cmd = {
+	    .flags = CMD_F_MUST_EXIST, .size = has_target ? size : 0};
+	struct tally_buf items;
+	int err = u->hashes.err;
+
+	if (err)
+		return err;
+	u->list = (struct blob_list){.size = size,
+	    .n = (uint32_t)blob_chunks(size),
+	    .hashes = u->hashes.p};
+	tally_buf_init(&items, CMD_ENTRY_MAX);
+	transfer_put_chunks(&u->list, has_target, &items);
+	cmd.value = tally_buf_bytes(&items);
+	err = items.err ? items.err
+			: transfer_claim(&u->transfer, &cmd, run_ensure_quorum,
+			      has_target ? propose_blob : on_retained);
+	tally_buf_fini(&items);
+	return err;
 }
 
 /* Return the name of an argument that needs a blob to apply to, or NULL. */
@@ -343,7 +402,9 @@ int handle_blob_commit(struct request *r, const struct blob_commit_args *a)
 	if (a->has_revision)
 		err = propose_expect_revision(r, &u->cmd, a->revision);
 	tally_buf_put(&u->hashes, a->hashes.p, a->hashes.len);
-	if (!err)
+	if (!err && a->size && transfer_checks_chunks(r))
+		err = claim_chunks(u, a->size, has_target);
+	else if (!err)
 		err = ensure_quorum(
 		    u, a->size, has_target ? propose_blob : on_retained);
 	return err ? transfer_end(&u->transfer, err) : 0;

@@ -18,6 +18,8 @@ enum {
 	/* An open transaction prevents the reuse of pages, so a client that
 	 * stops reading is disconnected. */
 	STALL_MS = 300000,
+	/* Nor may a tenant prevent it indefinitely by reading slowly. */
+	CONFINED_MAX_MS = 900000,
 };
 
 struct dumps {
@@ -61,7 +63,8 @@ static void dump_fini(struct transfer *t)
 		store_iter_close(d->cursor);
 	if (d->txn)
 		store_abort(d->txn);
-	blob_hold(t->request->host->parts.blob, false);
+	if (!t->request->client.is_confined)
+		blob_hold(t->request->host->parts.blob, false);
 	tally_buf_fini(&d->list_bytes);
 	free(d->chunk);
 }
@@ -245,7 +248,8 @@ int handle_dump(struct request *r, const struct dump_args *a)
 
 	if (a->has_only && a->only)
 		r->space = TALLY_SPACE_BLOBS;
-	err = transfer_begin(t, r, &dump_service, DUMPS_MAX, dump_fini);
+	err = transfer_begin(
+	    t, r, &dump_service, SHARE_DUMPS, DUMPS_MAX, dump_fini);
 	if (err)
 		return err;
 	list_add_tail(&s->all, &d->node);
@@ -253,8 +257,10 @@ int handle_dump(struct request *r, const struct dump_args *a)
 	d->active_ms = tally_clock_mono_ms();
 	d->path = d->prefix = arena_copy(&r->arena, a->prefix);
 	d->includes_blobs = !a->has_only;
-	/* Blobs that are deleted meanwhile must keep their chunks. */
-	blob_hold(r->host->parts.blob, true);
+	/* Blobs that are deleted meanwhile must keep their chunks. A tenant may
+	 * not suspend garbage collection, and relies on blobs.grace. */
+	if (!r->client.is_confined)
+		blob_hold(r->host->parts.blob, true);
 	err = store_begin_read(r->host->opts.store, &d->txn);
 	if (!err)
 		err =
@@ -279,6 +285,16 @@ int handle_dump(struct request *r, const struct dump_args *a)
 	return 0;
 }
 
+static bool is_overdue(const struct dump *d)
+{
+	const struct request *r = d->transfer.request;
+	const tally_msec now = tally_clock_mono_ms();
+
+	return now - d->active_ms > STALL_MS ||
+	       (r->client.is_confined &&
+		   now - r->start_ns / NS_PER_MS > CONFINED_MAX_MS);
+}
+
 static void on_second(struct host *h, void *state)
 {
 	struct dumps *s = state;
@@ -288,8 +304,7 @@ static void on_second(struct host *h, void *state)
 	{
 		struct dump *d = list_of(i, struct dump, node);
 
-		if (!d->transfer.is_over &&
-		    tally_clock_mono_ms() - d->active_ms > STALL_MS)
+		if (!d->transfer.is_over && is_overdue(d))
 			(void)transfer_end(&d->transfer, TALLY_ETIMEDOUT);
 	}
 }

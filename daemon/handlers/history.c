@@ -66,6 +66,9 @@ static int scan_start(struct scan *s, struct request *r, uint64_t limit,
 		return request_fail(r, TALLY_EBUSY,
 		    "%d history and diff requests are in progress; try again",
 		    SCANS_MAX);
+	err = request_hold(r, SHARE_HISTORY_SCANS, 1, SCANS_MAX);
+	if (err)
+		return err;
 	err = backups_submit(backups_of(r->host), &s->job);
 	if (err) {
 		r->msg = s->job.msg;

@@ -215,6 +215,31 @@ static int on_quorum(struct transfer *t)
 	return transfer_end(t, propose_steps(t->request));
 }
 
+/* Check that the tenant has the chunks, and put them on a majority. */
+static int secure_chunks(struct request *r, struct load *l)
+{
+	struct cmd cmd = {.flags = CMD_F_MUST_EXIST};
+	struct tally_buf items;
+	int err;
+
+	if (!transfer_checks_chunks(r)) {
+		transfer_submit(
+		    &l->transfer, BLOB_WRITES, run_ensure_quorum, on_quorum);
+		return 0;
+	}
+	tally_buf_init(&items, CMD_ENTRY_MAX / 4 * 3);
+	for (unsigned i = 0; i < l->n_lists; i++) {
+		transfer_put_chunks(&l->lists[i], true, &items);
+		cmd.size += l->lists[i].size;
+	}
+	cmd.value = tally_buf_bytes(&items);
+	err = items.err ? items.err
+			: transfer_claim(
+			      &l->transfer, &cmd, run_ensure_quorum, on_quorum);
+	tally_buf_fini(&items);
+	return err ? transfer_end(&l->transfer, err) : 0;
+}
+
 static void on_transfer_end(struct transfer *t)
 {
 	(void)t; /* the steps are freed with the request */
@@ -249,10 +274,7 @@ int handle_load(struct request *r, const struct load_args *a)
 		err = request_fail(r, TALLY_EINVAL, "the body has no records");
 	if (err || !l->n_lists)
 		return err ? err : propose_steps(r);
-	err = transfer_begin(
-	    &l->transfer, r, &load_service, BLOB_LOADS_MAX, on_transfer_end);
-	if (!err)
-		transfer_submit(
-		    &l->transfer, BLOB_WRITES, run_ensure_quorum, on_quorum);
-	return err;
+	err = transfer_begin(&l->transfer, r, &load_service, SHARE_LOADS,
+	    BLOB_LOADS_MAX, on_transfer_end);
+	return err ? err : secure_chunks(r, l);
 }

@@ -556,6 +556,9 @@ int handle_lock_wait(struct request *r, const struct lock_wait_args *a)
 		return request_fail(r, TALLY_EBUSY,
 		    "%u clients are already waiting for locks; try again",
 		    s->count);
+	err = request_hold(r, SHARE_LOCK_WAITS, 1, WAITERS_MAX);
+	if (err)
+		return err;
 	w = arena_alloc(&r->arena, sizeof(*w));
 	w->request = request_ref(r);
 	w->args = a;

@@ -82,6 +82,7 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 	    .header_ms = PORT_HEADER_MS,
 	    .idle_ms = PORT_IDLE_MS,
 	    .max_conns = MIN(fd_limit_handshakes(), (unsigned)PORT_CONNS_MAX),
+	    .has_shares = true, /* so idle clients cannot lock out a probe */
 	    .may_connect = may_connect,
 	    .on_head = on_head,
 	    .on_request = on_request,

@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "base/breaker.h"
+#include "daemon/handlers/account.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/metrics/usage.h"
 #include "daemon/service/archiver.h"
@@ -230,6 +231,7 @@ int reply_metrics(struct request *r)
 	metrics_render_prometheus(&r->out);
 	usage_render_prometheus(&r->out);
 	put_breaker_metrics(&r->out);
+	account_put_metrics(r);
 	status_put_metrics(r->host->status, &r->out);
 	return reply_send(r, 200, "text/plain; version=0.0.4; charset=utf-8");
 }

@@ -245,7 +245,7 @@ static int check_capacity(struct request *r)
 	if (r->client.names_caller)
 		max -= max / 4;
 	if (streams_of(r)->count < max)
-		return 0;
+		return request_hold(r, SHARE_STREAMS, 1, max);
 	return request_fail(r, TALLY_EBUSY,
 	    "%u watches and subscriptions are already open "
 	    "(sessions.max_connections)",

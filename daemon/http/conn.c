@@ -52,7 +52,10 @@ static void http_conn_move(struct http_conn *c, enum http_conn_state to)
 	c->is_paused = false;
 	switch (to) {
 	case HTTP_CONN_IDLE:
-		conn_arm(c, opts->idle_ms);
+		conn_arm(c,
+		    list_empty(&c->anonymous) || opts->idle_ms < opts->header_ms
+			? opts->idle_ms
+			: opts->header_ms);
 		break;
 	case HTTP_CONN_HEAD:
 		conn_arm(c, opts->header_ms);
@@ -83,6 +86,7 @@ struct http_conn *http_conn_new(struct http_server *s, bool is_tcp)
 	c->opened_ms = uv_now(s->opts.loop);
 	list_add_tail(&s->conns, &c->node);
 	list_init(&c->dirty);
+	list_init(&c->anonymous);
 	tally_buf_init(&c->input, SIZE_MAX);
 	tally_buf_init(&c->out, SIZE_MAX);
 	tally_buf_init(&c->wire, SIZE_MAX);
@@ -113,6 +117,7 @@ static void on_closed(uv_handle_t *h)
 	tls_free(c->tls);
 	free(c);
 	s->stats.conns--;
+	s->n_closing--;
 	http_server_conn_closed(s);
 }
 
@@ -122,8 +127,10 @@ void http_conn_close(struct http_conn *c)
 		return;
 	http_conn_move(c, HTTP_CONN_CLOSED);
 	c->write_due_ms = 0;
+	c->server->n_closing++;
 	uv_close(&c->h.handle, on_closed);
 	http_req_detach(c);
+	http_limits_release(c);
 }
 
 void http_conn_dirty(struct http_conn *c)
@@ -555,6 +562,9 @@ static void conn_finish(struct http_conn *c)
 	    (c->state == HTTP_CONN_IDLE || c->state == HTTP_CONN_HEAD) &&
 	    (conn_buffered(c) == 0 || c->is_stuck))
 		conn_end(c);
+	if (c->is_eof && c->is_tcp && c->state == HTTP_CONN_WAIT && c->req &&
+	    c->req->ends_on_eof)
+		http_conn_close(c);
 	if (c->state != HTTP_CONN_LAST || http_out_queued(c))
 		return;
 	if (c->tls && tls_end(c->tls)) { /* send close_notify */
@@ -600,6 +610,7 @@ void http_conn_settle(struct http_conn *c)
 		/* Repeat if parsing stopped only because the queue was full. */
 	} while (c->state == HTTP_CONN_IDLE && conn_buffered(c) &&
 		 !c->is_stuck && http_out_queued(c) < HTTP_QUEUE_MAX);
+	http_limits_enforce(c);
 	conn_finish(c);
 	conn_read(c);
 	conn_notify_writable(c);

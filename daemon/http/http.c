@@ -63,6 +63,7 @@ static void on_tick(uv_timer_t *t)
 	uint64_t now = uv_now(s->opts.loop), next = UINT64_MAX, least;
 
 	s->tick_at_ms = UINT64_MAX;
+	http_limits_trim(s);
 	list_each_safe(pos, tmp, &s->conns)
 	{
 		struct http_conn *c = list_of(pos, struct http_conn, node);
@@ -203,6 +204,8 @@ int http_server_new(const struct http_opts *opts, struct http_server **out)
 	list_init(&s->listeners);
 	list_init(&s->conns);
 	list_init(&s->dirty);
+	list_init(&s->anonymous[0]);
+	list_init(&s->anonymous[1]);
 	http_parse_setup(&s->parser_settings);
 	s->tick_at_ms = UINT64_MAX;
 	(void)uv_timer_init(opts->loop, &s->tick);

@@ -40,6 +40,7 @@ enum http_method {
 
 struct http_server;
 struct http_req;
+struct share;
 struct tls_keys;
 
 /* The client's identity: SO_PEERCRED on a Unix socket, uid and gid 65534 on
@@ -64,6 +65,9 @@ struct http_opts {
 	unsigned
 	    queued_max;   /* unsent bytes before large GETs get 503 [512 MiB] */
 	unsigned spin_us; /* poll this long after a request before sleeping */
+	/* Divide connections and buffers among the clients that
+	 * http_req_identify names, and restrict the others. */
+	bool has_shares;
 	/* Optional filter for new TCP connections. */
 	bool (*may_connect)(const struct http_peer *peer, void *arg);
 	/* Called when the head has been parsed. Returns the maximum body size;
@@ -167,6 +171,19 @@ void *http_req_taker(const struct http_req *req);
  * still delivered. */
 void http_req_pause(struct http_req *req, bool is_paused);
 const struct http_peer *http_req_peer(const struct http_req *req);
+
+/* Declare that the client is authenticated, and charge its connection to the
+ * named share (daemon/util/share.h) from now on. Returns TALLY_EBUSY, and
+ * closes the connection after the response, if that share has too many. */
+int http_req_identify(struct http_req *req, struct tally_bytes name);
+
+/* Return the share that req's connection is charged to, without a reference.
+ * Only with has_shares, and before req is over. */
+struct share *http_req_share(const struct http_req *req);
+
+/* Regard the end of a TCP client's input as a disconnect. It cannot be told
+ * from a half-close without writing, which a long request may never do. */
+void http_req_end_on_eof(struct http_req *req);
 
 /* Declare that the client can repeat req elsewhere; see http_server_evict. */
 void http_req_set_evictable(struct http_req *req);

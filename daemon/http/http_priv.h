@@ -18,6 +18,7 @@
 #include <llhttp.h>
 
 #include "base/list.h"
+#include "daemon/util/share.h"
 #include "daemon/util/tls.h"
 
 enum {
@@ -77,6 +78,7 @@ struct http_req {
 	bool is_chunked;  /* the response is chunked */
 	bool is_upgraded; /* on_body receives all further input */
 	bool is_evictable;
+	bool ends_on_eof;
 	bool was_streamed;
 	int status;            /* of the response; 0 until it begins */
 	bool wants_writable;   /* something was queued since on_writable */
@@ -120,6 +122,9 @@ struct http_conn {
 	uint64_t id;        /* for the log */
 	uint64_t opened_ms; /* loop time */
 	struct http_label label;
+	struct share *share;   /* NULL without has_shares */
+	size_t charged;        /* buffer bytes counted in it */
+	struct list anonymous; /* server->anonymous, or unlinked */
 	struct http_peer peer;
 	enum http_conn_state state;
 	uint64_t due_ms;       /* read deadline; 0 = none */
@@ -172,7 +177,13 @@ struct http_server {
 	llhttp_settings_t parser_settings;
 	struct list listeners;
 	struct list conns;
-	struct list dirty;    /* connections to settle in the check phase */
+	struct list dirty; /* connections to settle in the check phase */
+	/* TCP connections that have not authenticated, oldest first. The index
+	 * is is_private. */
+	struct list anonymous[2];
+	unsigned n_anonymous[2];
+	unsigned n_closing;   /* of stats.conns; their descriptors are closed */
+	bool has_private;     /* there is a private listener */
 	struct tls_keys *tls; /* NULL: none */
 	bool (*filter)(struct http_req *req, void *arg); /* may be NULL */
 	void *filter_arg;
@@ -240,6 +251,18 @@ void http_conn_fail(struct http_conn *c, int err, const char *text);
 void http_conn_close(struct http_conn *c);
 void http_conn_on_deadline(struct http_conn *c);
 void http_conn_on_drain(struct http_conn *c);
+
+/* limits.c */
+/* Admit a new connection, or refuse it if there are too many. */
+void http_limits_admit(struct http_conn *c);
+/* Close the anonymous connections that exceed their share. */
+void http_limits_trim(struct http_server *s);
+/* Report whether c's share has space for a response of len bytes. */
+bool http_limits_fit(struct http_conn *c, size_t len);
+/* Charge c's buffers to its share, and end c if they have outgrown it. */
+void http_limits_enforce(struct http_conn *c);
+/* Return everything that c holds. */
+void http_limits_release(struct http_conn *c);
 
 /* parse.c */
 void http_parse_setup(llhttp_settings_t *settings);

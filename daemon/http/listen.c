@@ -73,18 +73,10 @@ int http_check_unix(
 	return 0;
 }
 
-/* Connections above the limit get 503, up to HTTP_REFUSE_MAX of them. */
 static void listen_begin(struct http_conn *c)
 {
 	struct http_server *s = c->server;
-	unsigned limit = s->opts.max_conns;
-	/* Refused TCP clients must not use up the share of local clients. */
-	unsigned refusing = c->is_tcp && limit / 16 < HTTP_REFUSE_MAX
-				? limit / 16 + 1
-				: HTTP_REFUSE_MAX;
 
-	if (c->is_tcp) /* reserve a share for local clients */
-		limit -= limit / 8;
 	s->stats.accepted++;
 	http_conn_start(c);
 	if (c->state == HTTP_CONN_CLOSED) /* already disconnected */
@@ -95,15 +87,7 @@ static void listen_begin(struct http_conn *c)
 		http_conn_close(c);
 		return;
 	}
-	if (s->stats.conns <= limit)
-		return;
-	s->stats.refused++;
-	if (s->stats.conns > limit + refusing) {
-		http_conn_close(c);
-		return;
-	}
-	http_conn_fail(c, TALLY_EBUSY, "too many connections");
-	http_conn_dirty(c);
+	http_limits_admit(c);
 }
 
 static void listen_accept(struct http_listener *l)
@@ -298,6 +282,7 @@ int http_server_listen_tcp(struct http_server *s, const char *address,
 		return listen_fail(msg, address, "cannot listen");
 	}
 	listen_log_tcp(l);
+	s->has_private |= is_private;
 	s->n_handles++;
 	list_add_tail(&s->listeners, &l->node);
 	return 0;

@@ -47,6 +47,7 @@ void http_req_reset(struct http_req *req)
 	req->response = HTTP_RESPONSE_NONE;
 	req->is_chunked = false;
 	req->is_evictable = false;
+	req->ends_on_eof = false;
 	req->was_streamed = false;
 	req->status = 0;
 	req->wants_writable = false;
@@ -71,6 +72,11 @@ void http_req_note(struct http_req *req, const char *lines)
 void http_req_set_evictable(struct http_req *req)
 {
 	req->is_evictable = true;
+}
+
+void http_req_end_on_eof(struct http_req *req)
+{
+	req->ends_on_eof = true;
 }
 
 struct http_req *http_req_ref(struct http_req *req)

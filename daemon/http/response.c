@@ -208,7 +208,8 @@ void http_reply(struct http_req *req, int status, const char *type,
 	if (!c)
 		return;
 	if (req->method == HTTP_M_GET && /* never hide a write's result */
-	    out_exceeds_limit(c->server, body.len)) {
+	    (out_exceeds_limit(c->server, body.len) ||
+		!http_limits_fit(c, body.len))) {
 		http_reply_err(req, TALLY_EBUSY,
 		    "too many large responses are pending: try again", NULL);
 		return;

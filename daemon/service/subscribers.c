@@ -22,6 +22,8 @@ struct count {
 	uint64_t reported; /* or COUNT_UNKNOWN */
 	tally_msec reported_ms;
 	bool is_reporting;
+	bool has_shrunk; /* since the last report */
+	bool is_limited; /* other nodes may be waiting for a free slot */
 	struct proposal proposal;
 };
 
@@ -64,7 +66,10 @@ static struct cmd count_command(const struct count *c)
 
 void subscribers_add(struct host *h, struct tally_bytes tenant, int delta)
 {
-	count_get(h, tenant)->current += (uint64_t)(int64_t)delta;
+	struct count *c = count_get(h, tenant);
+
+	c->current += (uint64_t)(int64_t)delta;
+	c->has_shrunk |= delta < 0;
 }
 
 void subscribers_claim(
@@ -73,6 +78,7 @@ void subscribers_claim(
 	struct count *c = count_get(h, tenant);
 
 	c->reported = COUNT_UNKNOWN; /* report again, whatever the outcome */
+	c->is_limited = true;
 	*out = count_command(c);
 	out->limit_entries = limit;
 }
@@ -101,6 +107,7 @@ static void count_report(struct host *h, struct count *c, tally_msec now)
 {
 	const struct cmd cmd = count_command(c);
 
+	c->has_shrunk = false;
 	c->proposal = (struct proposal){.on_done = on_reported};
 	if (host_propose(h, &cmd, &c->proposal))
 		return;
@@ -130,6 +137,19 @@ static void on_second(struct host *h, void *state)
 	}
 }
 
+/* Release slots without waiting for the next second. */
+static void on_idle(struct host *h, void *state)
+{
+	list_each(i, (struct list *)state)
+	{
+		struct count *c = list_of(i, struct count, node);
+
+		if (c->is_limited && c->has_shrunk && !c->is_reporting &&
+		    !status_refusal(h->status))
+			count_report(h, c, tally_clock_mono_ms());
+	}
+}
+
 static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 {
 	(void)h;
@@ -152,5 +172,7 @@ static void on_close(struct host *h, void *state)
 const struct service subscribers_service = {
     .size = sizeof(struct list),
     .open = on_open,
-    .on = {[SERVICE_SECOND] = on_second, [SERVICE_CLOSE] = on_close},
+    .on = {[SERVICE_SECOND] = on_second,
+	[SERVICE_IDLE] = on_idle,
+	[SERVICE_CLOSE] = on_close},
 };

@@ -49,6 +49,23 @@ static const char *cli_hint(const struct cli *c, int err, const char *text)
 	return "";
 }
 
+/* Append part of an error message, which may have several lines and may quote
+ * names from the store. */
+static void put_message(const char *text, struct tally_buf *out)
+{
+	const char *end;
+
+	if (!isatty(STDERR_FILENO)) {
+		tally_buf_str(out, text);
+		return;
+	}
+	for (; (end = strchr(text, '\n')); text = end + 1) {
+		cli_escape(tally_bytes(text, (size_t)(end - text)), out);
+		tally_buf_u8(out, '\n');
+	}
+	cli_escape(tally_bytes_str(text), out);
+}
+
 int cli_fail(const struct cli *c, const char *what, int err, const char *text)
 {
 	const char *repeat = err == TALLY_EUNKNOWN ? c->id : NULL;
@@ -65,8 +82,11 @@ int cli_fail(const struct cli *c, const char *what, int err, const char *text)
 		}
 		tally_buf_str(&b, "}\n");
 	} else {
-		tally_buf_printf(&b, "tally: %s%s%s%s", what ? what : "",
-		    what ? ": " : "", text, cli_hint(c, err, text));
+		tally_buf_str(&b, "tally: ");
+		put_message(what ? what : "", &b);
+		tally_buf_str(&b, what ? ": " : "");
+		put_message(text, &b);
+		tally_buf_str(&b, cli_hint(c, err, text));
 		if (repeat)
 			tally_buf_printf(&b,
 			    " (repeat it with --id %s: it will be applied only "

@@ -269,7 +269,12 @@ bool cli_json_bytes(const cJSON *item, struct tally_buf *out);
 /* Likewise for the member "NAME" or "NAME_base64". */
 bool cli_json_member(
     const cJSON *object, const char *name, struct tally_buf *out);
-/* Print an untrusted name. On a terminal, control characters become '?'. */
+/* Append text in a form that is safe for a terminal: control characters, and
+ * the high bytes of invalid UTF-8, become C escape sequences. */
+void cli_escape(struct tally_bytes text, struct tally_buf *out);
+/* Apply cli_escape to every string in a document. json may be NULL. */
+void cli_escape_json(cJSON *json);
+/* Print an untrusted name, escaped if standard output is a terminal. */
 void cli_print_name(struct tally_bytes name);
 /* Print each string in the array object[name] on a line, after prefix. */
 void cli_print_list(const cJSON *object, const char *name, const char *prefix);

@@ -13,15 +13,53 @@
 
 enum { PRINT_NAME_MAX = 200 };
 
+void cli_escape(struct tally_bytes text, struct tally_buf *out)
+{
+	const bool is_utf8 = tally_utf8_valid(text);
+
+	for (size_t i = 0; i < text.len; i++) {
+		const uint8_t ch = text.p[i];
+
+		/* The C1 controls, U+0080 to U+009F. */
+		if (is_utf8 && ch == 0xc2 && text.p[i + 1] < 0xa0)
+			tally_buf_printf(out, "\\xc2\\x%02x", text.p[++i]);
+		else if (ch == '\n' || ch == '\t')
+			tally_buf_str(out, ch == '\n' ? "\\n" : "\\t");
+		else if (ch < 0x20 || ch == 0x7f || (ch >= 0x80 && !is_utf8))
+			tally_buf_printf(out, "\\x%02x", ch);
+		else
+			tally_buf_u8(out, ch);
+	}
+}
+
 void cli_print_name(struct tally_bytes name)
 {
-	bool tty = isatty(STDOUT_FILENO);
+	struct tally_buf escaped;
 
-	for (size_t i = 0; i < name.len; i++) {
-		uint8_t ch = name.p[i];
-
-		(void)putchar(tty && (ch < 0x20 || ch == 0x7f) ? '?' : ch);
+	tally_buf_init(&escaped, SIZE_MAX);
+	if (isatty(STDOUT_FILENO)) {
+		cli_escape(name, &escaped);
+		name = tally_buf_bytes(&escaped);
 	}
+	if (name.len)
+		(void)fwrite(name.p, 1, name.len, stdout);
+	tally_buf_fini(&escaped);
+}
+
+void cli_escape_json(cJSON *json)
+{
+	struct tally_buf escaped;
+	cJSON *item;
+
+	cJSON_ArrayForEach(item, json) cli_escape_json(item);
+	if (!cJSON_IsString(json))
+		return;
+	tally_buf_init(&escaped, SIZE_MAX);
+	cli_escape(tally_bytes_str(json->valuestring), &escaped);
+	tally_buf_u8(&escaped, 0);
+	if (escaped.err || !cJSON_SetValuestring(json, (const char *)escaped.p))
+		json->valuestring[0] = '\0';
+	tally_buf_fini(&escaped);
 }
 
 static bool print_base64(const cJSON *item, struct tally_buf *out)

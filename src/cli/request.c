@@ -199,6 +199,8 @@ static void response_print_body(const struct cli *c, bool ends_line)
 
 int cli_print_response(struct cli *c)
 {
+	if (!c->given[CLI_JSON] && isatty(STDOUT_FILENO) && cli_json(c))
+		cli_escape_json(c->json);
 	if (c->given[CLI_JSON] ||
 	    (!c->cmd->print && !cJSON_IsObject(cli_json(c))))
 		response_print_body(c, true);

@@ -23,6 +23,7 @@ struct fsm *fsm_new(void)
 	tally_buf_init(&f->record, FSM_RECORD_MAX);
 	tally_buf_init(&f->value, CMD_ENTRY_MAX);
 	tally_buf_init(&f->staged, FSM_RECORD_MAX);
+	tally_buf_init(&f->chunks, CMD_ENTRY_MAX);
 	return f;
 }
 
@@ -39,6 +40,7 @@ void fsm_free(struct fsm *f)
 	tally_buf_fini(&f->record);
 	tally_buf_fini(&f->value);
 	tally_buf_fini(&f->staged);
+	tally_buf_fini(&f->chunks);
 	free(f);
 }
 

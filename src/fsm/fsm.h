@@ -21,15 +21,23 @@ enum {
 	FSM_CHANGES_MAX = 200000, /* retained change records */
 	FSM_CHANGE_BYTES_MAX = 64 << 20,
 	FSM_CHANGE_AGE_MAX_S = 24 * 3600,
-	FSM_IDEM_MAX = 1000000, /* retained idempotency records */
+	/* A tenant's idempotency records may use as many bytes as its quota,
+	 * within these bounds. */
+	FSM_IDEM_BYTES_MIN = 8 << 20,
 	FSM_IDEM_BYTES_MAX = 256 << 20,
 	FSM_IDEM_AGE_MAX_S = 24 * 3600,
 	FSM_CACHE_AGE_MAX_S = 30 * 24 * 3600, /* if no TTL is given */
+	FSM_CACHE_EMPTIED_MS = 60000,         /* see fsm_expire_emptied */
 	FSM_RENAME_ENTRIES_MAX = 100000,      /* above: TALLY_EXDEV */
 	FSM_RENAME_BYTES_MAX = 64 << 20,
+	/* A tenant with a quota may have unreferenced chunks of twice that size
+	 * and this much more. Each counts as at least one disk block. */
+	FSM_LOOSE_BYTES_EXTRA = 16 << 20,
+	FSM_LOOSE_CHUNK_MIN = 4096,
 	FSM_TENANTS_MAX = 65536,
 	FSM_SESSIONS_MAX = 10000,     /* above: TALLY_ENOLOCK */
 	FSM_LOCKS_SESSION_MAX = 4096, /* grants and waits per session */
+	FSM_LOCKS_TENANT_MAX = 65536, /* per tenant, except the operator */
 	FSM_LOCKS_FILE_MAX = 1024,    /* grants and waits per file */
 	/* Granting a wait can split one existing grant in two. */
 	FSM_LOCKS_CAP = 2 * FSM_LOCKS_FILE_MAX + 2,

@@ -28,7 +28,8 @@ int fsm_op_mkdir(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	if (err)
 		return err;
 	fsm_entry_init(c, op, TALLY_KIND_DIR, &e);
-	e.expires_at_ms = 0;
+	if (c->space != TALLY_SPACE_CACHE)
+		e.expires_at_ms = 0;
 	return fsm_create(c, op, &e, FSM_CHANGE_MKDIR, r);
 }
 
@@ -73,7 +74,8 @@ static int dir_create(struct fsm_ctx *c, const struct cmd *op, struct entry *e,
 		return err;
 	if (cur.exists || children)
 		return TALLY_EEXIST;
-	e->expires_at_ms = 0;
+	if (c->space != TALLY_SPACE_CACHE)
+		e->expires_at_ms = 0;
 	return fsm_create(c, op, e,
 	    e->kind == TALLY_KIND_SYMLINK ? FSM_CHANGE_SYMLINK : FSM_CHANGE_SET,
 	    r);
@@ -139,6 +141,7 @@ static int dir_load_any(struct fsm_ctx *c, const struct cmd *op,
 		fresh.gid = c->caller.gid;
 	}
 	fsm_entry_init(c, &fresh, TALLY_KIND_DIR, e);
+	e->expires_at_ms = 0; /* in the cache, see fsm_expire_emptied */
 	return 0;
 }
 

@@ -7,6 +7,7 @@
 #include <sodium.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "store/journal.h"
 #include "wire/path.h"
 
@@ -340,6 +341,20 @@ static int record_put(struct fsm_ctx *c, struct tally_bytes key,
 	return err;
 }
 
+/* Like record_put, and also update the chunk index. */
+static int record_put_blob(struct fsm_ctx *c, struct tally_bytes key,
+    const struct fsm_entry *cur, const struct entry *e)
+{
+	struct entry copy;
+	int err = fsm_chunks_remember(c, cur);
+
+	if (!err)
+		err = record_put(c, key, cur, e);
+	if (!err) /* e may have pointed into the store */
+		err = entry_decode(tally_buf_bytes(&c->fsm->record), &copy);
+	return err ? err : fsm_chunks_update(c, &copy);
+}
+
 int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
     const struct fsm_entry *cur, struct entry *e, enum fsm_change_kind kind,
     struct cmd_result *r)
@@ -374,7 +389,9 @@ int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
 	entry_encode(e, &c->fsm->record);
 	fsm_result_entry(r, e);
 	r->was_revision = cur->exists ? cur->e.revision : 0;
-	err = record_put(c, record_key(c, buf, path), cur, e);
+	err = c->space == TALLY_SPACE_BLOBS
+		  ? record_put_blob(c, record_key(c, buf, path), cur, e)
+		  : record_put(c, record_key(c, buf, path), cur, e);
 	if (!err)
 		err = fsm_change_put(c, kind, path, tally_bytes(NULL, 0), e);
 	if (!err && !cur->exists)
@@ -419,9 +436,15 @@ int fsm_remove(struct fsm_ctx *c, struct tally_bytes path,
 	int err = fsm_touch(c);
 
 	if (!err)
+		err = fsm_chunks_remember(c, cur);
+	if (!err)
 		err = record_del(c, path, cur);
 	if (!err)
+		err = fsm_chunks_update(c, NULL);
+	if (!err)
 		err = fsm_change_put(c, kind, path, tally_bytes(NULL, 0), &e);
+	if (!err)
+		err = fsm_expire_emptied(c, path);
 	return err ? err : fsm_touch_parent(c, path);
 }
 
@@ -459,6 +482,31 @@ int fsm_touch_parent(struct fsm_ctx *c, struct tally_bytes path)
 		return err;
 	e = dir.e;
 	e.mtime_ns = e.ctime_ns = c->file_time_ns;
+	tally_buf_reset(&c->fsm->record);
+	entry_encode(&e, &c->fsm->record);
+	return record_put(c, record_key(c, buf, path), &dir, &e);
+}
+
+int fsm_expire_emptied(struct fsm_ctx *c, struct tally_bytes path)
+{
+	uint8_t buf[ENTRY_KEY_MAX];
+	struct fsm_entry dir = {0};
+	bool has_children = false;
+	struct entry e;
+	int err = 0;
+
+	if (c->space != TALLY_SPACE_CACHE)
+		return 0;
+	while (!err && !dir.exists && path.len &&
+	       (path.len = tally_path_parent(path)))
+		err = fsm_load(c, path, &dir);
+	if (err || !dir.exists || dir.e.expires_at_ms)
+		return err;
+	err = fsm_has_children(c, path, &has_children);
+	if (err || has_children)
+		return err;
+	e = dir.e;
+	e.expires_at_ms = c->entry_ns / NS_PER_MS + FSM_CACHE_EMPTIED_MS;
 	tally_buf_reset(&c->fsm->record);
 	entry_encode(&e, &c->fsm->record);
 	return record_put(c, record_key(c, buf, path), &dir, &e);

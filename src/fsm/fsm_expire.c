@@ -66,29 +66,114 @@ static int expire_due(
 		   : err;
 }
 
-/* Shrink the cache to op->size bytes, in order of expiry. */
+/* Remove an entry that the expiry index has selected. A directory that still
+ * has entries leaves the index instead, and is removed with the last one. */
+static int expire_entry(struct fsm_ctx *c, struct tally_bytes path)
+{
+	bool has_children = false;
+	struct cmd_result unused;
+	struct fsm_entry cur;
+	struct entry e;
+	int err = fsm_load(c, path, &cur);
+
+	if (!err && !cur.exists)
+		err = TALLY_ECORRUPT; /* index without its entry */
+	if (err)
+		return err;
+	if (c->space == TALLY_SPACE_EVENTS)
+		return fsm_event_expire(c, path);
+	if (cur.e.kind == TALLY_KIND_DIR && path.len)
+		err = fsm_has_children(c, path, &has_children);
+	if (err || !has_children)
+		return err ? err
+			   : fsm_remove_and_prune(
+				 c, path, &cur, FSM_CHANGE_EXPIRE);
+	e = cur.e;
+	e.expires_at_ms = 0;
+	e.is_automatic = true;
+	return fsm_store(c, path, &cur, &e, FSM_CHANGE_ATTR, &unused);
+}
+
+/* Count the tenants that have entries in the cache. */
+static int evict_count_tenants(struct fsm_ctx *c, uint64_t *out)
+{
+	const uint32_t end = store_state(c->txn)->next_tenant;
+	struct fsm_usage usage;
+	int err = 0;
+
+	*out = 0;
+	for (uint32_t id = FSM_USAGE_CACHE + 1; !err && id < end; id++) {
+		err = fsm_usage_get(c->txn, id, &usage);
+		*out += usage.used[QUOTA_CACHE] > 0;
+	}
+	return err;
+}
+
+/* A position in the expiry index. */
+struct evict_cursor {
+	uint8_t key[8 + ENTRY_KEY_MAX];
+	size_t len;
+};
+
+/* Advance to the next cache entry of a tenant that has more than share bytes in
+ * the cache. */
+static int evict_next(
+    struct fsm_ctx *c, uint64_t share, struct evict_cursor *at)
+{
+	uint32_t spared =
+	    FSM_USAGE_CACHE; /* the last tenant that was skipped */
+	struct tally_bytes key, value;
+	struct fsm_usage usage;
+	struct store_iter *it;
+	int err = store_iter_open(c->txn, STORE_EXPIRY, &it);
+
+	if (err)
+		return err;
+	err = store_iter_seek(it, tally_bytes(at->key, at->len), &key, &value);
+	for (; !err; err = store_iter_next(it, &key, &value)) {
+		if (key.len < 8 + ENTRY_KEY_HEAD_LEN ||
+		    key.len > sizeof(at->key)) {
+			err = TALLY_ECORRUPT;
+			break;
+		}
+		if (get_be32(key.p + 9) == spared)
+			continue;
+		spared = get_be32(key.p + 9);
+		err = fsm_usage_get(c->txn, spared, &usage);
+		if (err || usage.used[QUOTA_CACHE] > share) {
+			memcpy(at->key, key.p, at->len = key.len);
+			break;
+		}
+	}
+	store_iter_close(it);
+	return err;
+}
+
+/* Shrink the cache to op->size bytes, in order of expiry. Tenants that use no
+ * more than an equal share of that size lose nothing. */
 static int expire_evict(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
+	struct evict_cursor at = {{(uint8_t)(FSM_EXPIRY_CACHE >> 56)}, 1};
 	uint8_t buf[TALLY_PATH_MAX];
 	struct tally_bytes path;
-	struct fsm_usage cache;
-	struct fsm_entry cur;
-	int err = fsm_usage_get(c->txn, FSM_USAGE_CACHE, &cache);
+	uint64_t tenants, bytes;
+	int err = evict_count_tenants(c, &tenants);
 
 	r->has_number = true;
-	while (!err && r->number < op->number &&
-	       cache.used[QUOTA_BYTES] > op->size) {
-		err = expire_first(c, FSM_EXPIRY_CACHE, INT64_MAX, buf, &path);
+	while (!err && tenants && r->number < op->number) {
+		err = fsm_usage_flush(c);
 		if (!err)
-			err = fsm_load(c, path, &cur);
-		if (!err && !cur.exists)
-			err = TALLY_ECORRUPT; /* index without its entry */
-		if (err)
+			err = fsm_cache_bytes(c->txn, &bytes);
+		if (err || bytes <= op->size)
 			break;
-		cache.used[QUOTA_BYTES] -= entry_charge(path.len, &cur.e);
-		err = fsm_remove_and_prune(c, path, &cur, FSM_CHANGE_EXPIRE);
-		r->number++;
+		err = evict_next(c, op->size / tenants, &at);
+		if (!err)
+			err = expire_follow(
+			    c, tally_bytes(at.key, at.len), buf, &path);
+		if (!err)
+			err = expire_entry(c, path);
+		r->number += !err;
 	}
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
@@ -97,7 +182,6 @@ int fsm_op_expire(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	uint8_t buf[TALLY_PATH_MAX];
 	struct tally_bytes path;
-	struct fsm_entry cur;
 	int err;
 
 	if (op->space == TALLY_SPACE_CACHE)
@@ -107,14 +191,7 @@ int fsm_op_expire(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 		err = expire_due(c, buf, &path);
 		if (err)
 			return err == TALLY_ENOTFOUND ? 0 : err;
-		err = fsm_load(c, path, &cur);
-		if (!err && !cur.exists)
-			err = TALLY_ECORRUPT; /* index without its entry */
-		if (!err)
-			err = c->space == TALLY_SPACE_EVENTS
-				  ? fsm_event_expire(c, path)
-				  : fsm_remove_and_prune(
-					c, path, &cur, FSM_CHANGE_EXPIRE);
+		err = expire_entry(c, path);
 		if (err)
 			return err;
 		r->number++;

@@ -373,11 +373,19 @@ static int lock_check(struct fsm_ctx *c, const struct fsm_locks *l,
     bool *out_now)
 {
 	bool waits = op->flags & CMD_F_WAIT;
+	uint64_t of_tenant = 0;
+	int err = 0;
 
 	*out_now = !lock_is_blocked(l, e);
 	if (!*out_now && !waits)
 		return TALLY_ELOCKED;
-	if (l->n >= FSM_LOCKS_FILE_MAX || held >= FSM_LOCKS_SESSION_MAX)
+	if (!fsm_is_operator(c))
+		err = fsm_counter_get(
+		    c->txn, FSM_COUNT_LOCKS, c->tenant.id, &of_tenant);
+	if (err)
+		return err;
+	if (l->n >= FSM_LOCKS_FILE_MAX || held >= FSM_LOCKS_SESSION_MAX ||
+	    of_tenant >= FSM_LOCKS_TENANT_MAX)
 		return TALLY_ENOLOCK;
 	return !*out_now && op->flags & CMD_F_POSIX
 		   ? fsm_lock_check_deadlock(c, l, e)

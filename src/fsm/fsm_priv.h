@@ -46,6 +46,7 @@ struct fsm_session {
 struct fsm {
 	struct tally_buf record; /* scratch for the record being written */
 	struct tally_buf value;  /* scratch for a new value */
+	struct tally_buf chunks; /* scratch for the list of a replaced blob */
 	struct fsm_locks locks;
 	uint64_t lock_events;
 	bool has_expired; /* some entry is overdue at this log entry's time */
@@ -122,6 +123,10 @@ int fsm_change_put(struct fsm_ctx *c, enum fsm_change_kind kind,
 /* Update the times of path's parent, if it has a record. */
 int fsm_touch_parent(struct fsm_ctx *c, struct tally_bytes path);
 
+/* If path was the last entry below a directory of the cache that has no expiry
+ * time, give the directory one. */
+int fsm_expire_emptied(struct fsm_ctx *c, struct tally_bytes path);
+
 /* Decode stored records. Returns 0, TALLY_ECORRUPT or TALLY_EVERSION. */
 int fsm_tenant_decode(struct tally_bytes rec, struct fsm_tenant *out);
 int fsm_usage_get(struct store_txn *t, uint32_t tenant, struct fsm_usage *out);
@@ -136,6 +141,42 @@ int fsm_tenant_events(struct fsm_ctx *c, uint64_t n, struct cmd_result *r);
 int fsm_usage_flush(struct fsm_ctx *c);
 /* The unused tenant ID under which the total cache size is stored. */
 enum { FSM_USAGE_CACHE = 0 };
+
+/* Per-tenant figures besides the quota usage. The values are stored on disk. */
+enum fsm_counter {
+	FSM_COUNT_LOOSE = 'b', /* bytes of unreferenced chunks */
+	FSM_COUNT_GRACE = 'g', /* blobs.grace at the last upload, in ms */
+	FSM_COUNT_IDEM = 'i',  /* bytes of idempotency records */
+	FSM_COUNT_LOCKS = 'l', /* grants and waits */
+	FSM_COUNT_SESSIONS = 's',
+};
+
+/* Read or adjust a counter. owner is the tenant's ID or, for FSM_COUNT_IDEM,
+ * the result of fsm_idem_owner. A counter does not fall below zero. */
+int fsm_counter_get(
+    struct store_txn *t, enum fsm_counter which, uint64_t owner, uint64_t *out);
+int fsm_counter_add(
+    struct store_txn *t, enum fsm_counter which, uint64_t owner, int64_t delta);
+
+/* Return true for a client of the default tenant without an API key, to which
+ * the tenants' shares of sessions and locks do not apply. */
+bool fsm_is_operator(const struct fsm_ctx *c);
+
+/* Bracket the replacement or removal of an entry in the blob namespace, to
+ * maintain the chunk index. The first does not modify the store. e is NULL for
+ * a removal, and must not point into the store. */
+int fsm_chunks_remember(struct fsm_ctx *c, const struct fsm_entry *cur);
+int fsm_chunks_update(struct fsm_ctx *c, const struct entry *e);
+
+/* Return the limits on a tenant's unreferenced chunks (0 = none) and on its
+ * idempotency records, given its quota. All are in bytes. */
+uint64_t fsm_loose_limit(uint64_t quota);
+uint64_t fsm_idem_limit(uint64_t quota);
+
+/* Identify a set of idempotency records that evict each other. The second name
+ * is that in struct cmd_caller, and usually empty. */
+uint64_t fsm_idem_owner(
+    struct tally_bytes tenant, struct tally_bytes caller_tenant);
 
 /* Discard a bounded number of old change records. */
 int fsm_change_trim(struct fsm_ctx *c);

@@ -153,6 +153,8 @@ static int rename_do(struct fsm_ctx *c, const struct cmd *op,
 		err =
 		    fsm_change_put(c, FSM_CHANGE_RENAME, op->key2, op->key, &e);
 	if (!err)
+		err = fsm_expire_emptied(c, op->key);
+	if (!err)
 		err = fsm_touch_parent(c, op->key);
 	return err ? err : fsm_touch_parent(c, op->key2);
 }

@@ -93,7 +93,8 @@ int fsm_session_adjust(
 		return err == TALLY_ESESSION ? TALLY_ECORRUPT : err;
 	s.s.held = (uint32_t)((int64_t)s.s.held + held);
 	s.s.grants += grants;
-	return session_write(c, &s.s);
+	err = fsm_counter_add(c->txn, FSM_COUNT_LOCKS, s.s.tenant, held);
+	return err ? err : session_write(c, &s.s);
 }
 
 int fsm_lock_count(
@@ -120,13 +121,20 @@ int fsm_lock_count(
 int fsm_session_check_new(struct fsm_ctx *c, const struct cmd *op)
 {
 	struct lock_counts n;
+	uint64_t own = 0;
 	int err;
 
 	if (op->ttl_ms < FSM_LEASE_MIN_MS || op->ttl_ms > FSM_LEASE_MAX_MS ||
 	    op->key2.len > LOCK_NAME_MAX)
 		return TALLY_EINVAL;
 	err = query_lock_counts(c->txn, &n);
-	return !err && n.sessions >= FSM_SESSIONS_MAX ? TALLY_ENOLOCK : err;
+	if (!err && !fsm_is_operator(c))
+		err = fsm_counter_get(
+		    c->txn, FSM_COUNT_SESSIONS, c->tenant.id, &own);
+	if (err)
+		return err;
+	/* A tenant gets three quarters of what the others leave. */
+	return n.sessions + own / 3 >= FSM_SESSIONS_MAX ? TALLY_ENOLOCK : 0;
 }
 
 int fsm_session_new(struct fsm_ctx *c, const struct cmd *op, uint64_t *out_id)
@@ -142,6 +150,8 @@ int fsm_session_new(struct fsm_ctx *c, const struct cmd *op, uint64_t *out_id)
 	s.tenant = c->tenant.id;
 	*out_id = s.id;
 	err = session_write(c, &s);
+	if (!err)
+		err = fsm_counter_add(c->txn, FSM_COUNT_SESSIONS, s.tenant, 1);
 	return err ? err : fsm_lock_count(c, 1, 0, 0);
 }
 
@@ -171,7 +181,7 @@ static int session_first_held(
 }
 
 /* Release the session's locks, granting them to waiters, and remove it. */
-static int session_end(struct fsm_ctx *c, uint64_t id)
+static int session_end(struct fsm_ctx *c, uint64_t id, uint32_t tenant)
 {
 	uint8_t key[LOCK_SESSION_KEY_LEN];
 	enum lock_kind kind;
@@ -186,6 +196,8 @@ static int session_end(struct fsm_ctx *c, uint64_t id)
 	if (err != TALLY_ENOTFOUND)
 		return err;
 	err = fsm_record_del(c, STORE_LEASE, lock_session_key(key, id));
+	if (!err)
+		err = fsm_counter_add(c->txn, FSM_COUNT_SESSIONS, tenant, -1);
 	c->fsm->lock_events++;
 	return err ? err : fsm_lock_count(c, -1, 0, 0);
 }
@@ -226,5 +238,5 @@ int fsm_op_session(
 		return TALLY_ECOMPARE;
 	r->number = s.s.held;
 	r->has_number = true;
-	return session_end(c, op->session);
+	return session_end(c, op->session, s.s.tenant);
 }

@@ -119,6 +119,29 @@ int query_fence(
     struct store_txn *t, uint64_t ino, uint64_t *out) TALLY_MUST_CHECK;
 int query_limits(struct store_txn *t, struct tally_bytes tenant,
     struct query_limits *out) TALLY_MUST_CHECK;
+/* Everything that a tenant holds in the replicated state. */
+struct query_holdings {
+	struct query_limits quotas;
+	uint64_t loose_bytes;     /* of chunks that no blob references */
+	uint64_t loose_bytes_max; /* 0 = no limit */
+	uint64_t idem_bytes;      /* of idempotency records */
+	uint64_t idem_bytes_max;
+	uint64_t sessions;
+	uint64_t locks; /* grants and waits */
+};
+
+typedef int (*query_holdings_fn)(
+    struct tally_bytes tenant, const struct query_holdings *h, void *arg);
+
+/* Visit all tenants, including the internal ones, in name order. */
+int query_holdings(struct store_txn *t, query_holdings_fn on_tenant,
+    void *arg) TALLY_MUST_CHECK;
+
+/* Check that a blob of the tenant references the chunk, or that the tenant has
+ * uploaded, retained or released it within grace_ms before s->now_ms. */
+int query_chunk(struct store_txn *t, const struct query_scope *s,
+    const uint8_t hash[BLOB_HASH_LEN], uint64_t grace_ms) TALLY_MUST_CHECK;
+
 /* Sum a tenant's subscribers over all nodes. s is the scope in which the counts
  * are stored. */
 int query_slots(struct store_txn *t, const struct query_scope *s,

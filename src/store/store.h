@@ -25,7 +25,7 @@
 #include "store/state_hash.h"
 
 enum {
-	STORE_FORMAT = 3,
+	STORE_FORMAT = 4,
 	STORE_CLUSTER_ID_LEN = 16,
 	STORE_KEY_MAX = 511, /* LMDB's limit */
 	STORE_READERS_MAX = 126,
@@ -36,7 +36,7 @@ enum {
 enum store_db {
 	STORE_ENTRY,  /* space, tenant, path -> entry; in the state hash */
 	STORE_TENANT, /* name -> id and limits; in the state hash */
-	STORE_USAGE,  /* tenant id -> bytes, entries */
+	STORE_USAGE,  /* tenants' usage, counters and chunk indexes */
 	STORE_EXPIRY, /* expiry time, entry key -> empty */
 	STORE_CHANGE, /* revision, number -> change */
 	STORE_IDEM,   /* idempotency records and their time index */

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "store/chunk_index.h"
 #include "wire/entry.h"
 #include "wire/path.h"
 
@@ -144,6 +145,26 @@ static int load_renumber(struct store_load *l, struct tally_bytes key)
 			 key, tally_bytes(NULL, 0));
 }
 
+/* Add the references of a blob to the chunk index. */
+static int load_chunks(
+    struct store_load *l, uint32_t tenant, const struct entry *e)
+{
+	struct blob_list list;
+	int err = blob_list_decode(e->value, &list);
+
+	for (uint32_t i = 0; !err && i < list.n; i++) {
+		const uint8_t *hash = list.hashes + (size_t)i * BLOB_HASH_LEN;
+		struct chunk_record record;
+
+		err = chunk_index_get(l->txn, tenant, hash, &record);
+		record.refs++;
+		record.len = blob_chunk_len(list.size, i);
+		if (!err)
+			err = chunk_index_put(l->txn, tenant, hash, &record);
+	}
+	return err;
+}
+
 static int load_node(
     struct store_load *l, struct tally_bytes key, struct tally_bytes value)
 {
@@ -158,6 +179,8 @@ static int load_node(
 		err = store_append(l->txn, STORE_ENTRY, key, value);
 	if (!err && key.p[0] != TALLY_SPACE_EVENTS)
 		err = load_index(l, key, e.ino);
+	if (!err && e.is_blob)
+		err = load_chunks(l, get_be32(key.p + 1), &e);
 	if (err)
 		return err;
 	tenant = get_be32(key.p + 1);

@@ -30,6 +30,7 @@ enum {
 	CMD_OLD_INLINE = 64,  /* a longer expected value is sent as a hash */
 	CMD_HASH_LEN = 32,    /* BLAKE2b-256 */
 	CMD_GROUPS_MAX = 256, /* supplementary groups of a caller */
+	CMD_CHUNK_LEN = 36,   /* an item of CMD_CHUNKS: hash and le32 length */
 	CMD_NOBODY = 65534,   /* user and group of TCP clients */
 };
 
@@ -127,6 +128,8 @@ struct cmd_caller {
 	struct tally_bytes groups; /* supplementary groups, le32 each */
 	struct tally_bytes prefix; /* of the API key; empty = any path */
 	struct tally_bytes key_id; /* of the API key, for the archive */
+	/* Of the API key, if the command changes an internal tenant for it. */
+	struct tally_bytes tenant;
 };
 
 /* Return true if gid is the primary or a supplementary group of caller. */

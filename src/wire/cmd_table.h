@@ -49,4 +49,5 @@ X(CMD_RESTORE_COMMIT, 30, "restore", restore_commit,
     CMD_T_NO_TENANT | CMD_T_GROWS)
 X(CMD_RESTORE_DISCARD, 31, "restore_discard", restore_discard, CMD_T_NO_TENANT)
 X(CMD_FORMAT, 32, "format", format, CMD_T_NO_TENANT)
+X(CMD_CHUNKS, 33, "chunks", chunks, CMD_T_BLOBS | CMD_T_GROWS)
 /* clang-format on */

@@ -62,9 +62,11 @@ static inline uint64_t entry_size(const struct entry *e)
 	return e->is_blob ? e->blob_size : e->value.len;
 }
 
+/* A directory stays visible until it is removed, since it may have entries. */
 static inline bool entry_is_expired(const struct entry *e, int64_t now_ms)
 {
-	return e->expires_at_ms && e->expires_at_ms <= now_ms;
+	return e->expires_at_ms && e->expires_at_ms <= now_ms &&
+	       e->kind != TALLY_KIND_DIR;
 }
 /* Return the bytes charged to the tenant's quota for an entry. A blob is
  * charged in full even if it shares chunks. */

@@ -172,47 +172,49 @@ test_too_large() {
 	wait_for has_chunks "$work/a" 0
 }
 
-# places KEY ADDRESS: remote clients that never send their declared bodies
-# leave a quarter of the upload slots to local clients.
+# places KEY OTHER_KEY ADDRESS: remote clients that never send their declared
+# bodies leave a quarter of the upload slots to local clients, and each tenant
+# leaves some to the next.
 places() {
 	python3 -B - "$TALLY_SOCKET" "$@" <<'END'
 import socket, sys
 
-path, key, address = sys.argv[1:]
+path, key, other_key, address = sys.argv[1:]
 host, port = address.rsplit(":", 1)
 held = []
 
 
-def begin(client):
+def begin(client, header):
     held.append(client)
     client.settimeout(20)
     client.sendall(
-        b"PUT /db/api/v1/blob/set?key=slow HTTP/1.1\r\nHost: x\r\n"
-        b"Authorization: Bearer " + key.encode() + b"\r\n"
+        b"PUT /db/api/v1/blob/set?key=slow HTTP/1.1\r\nHost: x\r\n" + header +
         b"Content-Length: 9\r\nExpect: 100-continue\r\n\r\n"
     )
     return int(client.recv(4096).split()[1])
 
 
-def far():
-    return begin(socket.create_connection((host, int(port))))
+def far(key):
+    return begin(socket.create_connection((host, int(port))),
+                 b"Authorization: Bearer " + key.encode() + b"\r\n")
 
 
 def near():
     client = socket.socket(socket.AF_UNIX)
     client.connect(path)
-    return begin(client)
+    return begin(client, b"")
 
 
-got = [far() for _ in range(13)], [near() for _ in range(5)]
-assert got == ([100] * 12 + [503], [100] * 4 + [503]), got
+got = [[far(k) for _ in range(n)] for k, n in ((key, 10), (other_key, 3))]
+got.append([near() for _ in range(6)])
+assert got == [[100] * 9 + [503], [100] * 2 + [503], [100] * 5 + [503]], got
 END
 }
 
 test_places() {
 	stop_daemon
 	start_daemon "$work/a" -c "$work/conf" --listen-public 127.0.0.1:0
-	places "$(tally key create slow)" \
+	places "$(tally key create slow)" "$(tally -t other key create slow)" \
 		"$(sed -n 's/.*listening for HTTP public=\([^ ]*\).*/\1/p' "$work/a/log" | tail -n 1)"
 	wait_for tally blob put small "$work/conf" # the clients have disconnected
 	tally blob rm small

@@ -16,16 +16,18 @@ daemon_pids=$daemon_pid
 wait_for daemon_is_ready
 
 python3 - "$TALLY_SOCKET" "$port" <<'END'
-import http.client, socket, sys
+import http.client, select, socket, sys
 
 idle = []
 for _ in range(300):
     idle.append(socket.create_connection(("127.0.0.1", int(sys.argv[2])), 60))
     idle[-1].send(b"GET /health HTTP/1.1\r\nHost: tally\r\n\r\n")
 refused = 0
-for s in idle:
+for s in reversed(idle):
     try:
-        refused += not s.recv(4096).startswith(b"HTTP/1.1 200")
+        # It may also have been served and then closed, as one of the oldest.
+        is_served = s.recv(4096).startswith(b"HTTP/1.1 200")
+        refused += not is_served or bool(select.select([s], [], [], 0)[0])
     except ConnectionError:
         refused += 1
 assert 0 < refused < len(idle), refused

@@ -104,17 +104,25 @@ def bad_keys():
     one = (b"GET /db/api/v1/get?key=a HTTP/1.1\r\nHost: x\r\n"
            b"Authorization: Bearer tally_%043d\r\n\r\n")
     s = connect()
-    for first in range(0, tokens, 100):
-        s.sendall(b"".join(one % (first + i) for i in range(100)))
+    first = lost = 0
+    while first < tokens:
         got = b""
-        while got.count(b"TALLY_EAUTH") < 100:
-            piece = s.recv(1 << 20)
-            if not piece:
-                wrong.append("the connection of bad keys was lost")
-                return
-            got += piece
+        try:
+            s.sendall(b"".join(one % (first + i) for i in range(100)))
+            while got.count(b"TALLY_EAUTH") < 100:
+                piece = s.recv(1 << 20)
+                if not piece:
+                    raise ConnectionError
+                got += piece
+            first += 100
+        except ConnectionError:  # it has given way to the silent connections
+            s = connect()
+            lost += 1
         if b"HTTP/1.1 2" in got:
             wrong.append("a bad key was good")
+            return
+        if lost > 100:
+            wrong.append("the connection of bad keys is lost all the time")
             return
 
 

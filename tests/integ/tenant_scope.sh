@@ -5,7 +5,7 @@
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
-require jq
+require jq b2sum script
 
 port=$(free_ports 1)
 start_daemon "$work/node" --listen-private "127.0.0.1:$port"
@@ -65,7 +65,10 @@ for confined in "$shop" "$bank" "$app"; do
 done
 expect 200 "$shop" /status
 body_has '.ready and .store.entries == 1 and .max_value_size > 0 and .members == null'
+expect 200 "$root" /metrics
+grep -q '^tally_tenant_usage{tenant="bank",resource="entries"} 1$' "$work/body" || fail "no metric"
 expect 200 "$monitor" /metrics
+! grep -q bank "$work/body" || fail "a key that is not the administrator's sees tenants"
 expect 403 "$monitor" config
 expect 200 "$root" config
 
@@ -88,6 +91,49 @@ expect 403 "$app" 'fs/setattr?path=app/tool&perm=4755' -X POST
 # A proxy that runs as root does not lend its privileges to the keys it relays.
 expect 403 "$app" 'fs/setattr?path=app/tool&perm=4755' -X POST --unix-socket "$TALLY_SOCKET"
 
+# --- A chunk of another tenant behaves exactly like one that does not exist.
+printf 'the plan' >"$work/plan"
+expect 200 "$bank" 'blob/set?key=plan' -T "$work/plan"
+hash=$(b2sum -l 256 <"$work/plan" | cut -c -64)
+unknown=$(echo | b2sum -l 256 | cut -c -64)
+# probe KEY HASH STATUS: print the responses to every use of a chunk by its hash.
+probe() {
+	python3 -c 'import sys; sys.stdout.buffer.write(bytes.fromhex(sys.argv[1]))' "$2" >"$work/hash"
+	expect "$3" "$1" "blob/chunk?hash=$2"
+	cat "$work/body"
+	for query in size=8 'size=8&key=copy'; do
+		expect "$3" "$1" "blob/commit?$query" --data-binary "@$work/hash"
+		cat "$work/body"
+	done
+	expect "$3" "$1" 'load?space=blobs' -d \
+		"{\"type\":\"file\",\"space\":\"blobs\",\"key\":\"l\",\"size\":8,\"chunks_base64\":\"$(base64 <"$work/hash")\"}"
+	cat "$work/body"
+}
+probe "$shop" "$hash" 500 >"$work/foreign"
+probe "$shop" "$unknown" 500 >"$work/unknown"
+cmp "$work/foreign" "$work/unknown" || fail "the chunk can be probed: $(cat "$work/foreign")"
+probe "$bank" "$hash" 200 | grep -q 'the plan' || fail "a tenant cannot read its own chunk"
+backup=$(tally backup new)
+
+# --- The CLI does not send a tenant's control characters to a terminal.
+expect 200 "$shop" admin/api/create -d '{"key_name":"a\u001b[2J\u009b\nb"}'
+expect 200 "$shop" set -d '{"key":"a\u001b[2J\u009b\nb","value":"1"}'
+for command in 'key list' '-t shop ls' '-t shop ls -r' "get \"\$(printf 'a\\033[2J')\""; do
+	script -qc "tally $command" /dev/null >"$work/terminal" </dev/null || :
+	grep -qF 'a\x1b[2J' "$work/terminal" || fail "tally $command: $(cat -v "$work/terminal")"
+	if LC_ALL=C grep -q "$(printf '[\033\233]')" "$work/terminal"; then
+		fail "tally $command: $(cat -v "$work/terminal")"
+	fi
+done
+
 expect 200 "$shop" admin/tenant/clear -d '{"tenant":"shop"}'
 expect 404 "$shop" 'get?key=a'
+stop_daemon
+
+# --- A restore rebuilds each tenant's index of chunks.
+mkdir "$work/copy"
+tally restore -D "$work/copy/data" --from "$work/node/data/backups/$backup" >/dev/null
+start_daemon "$work/copy" --listen-private "127.0.0.1:$port"
+expect 200 "$bank" "blob/chunk?hash=$hash"
+expect 500 "$shop" "blob/chunk?hash=$hash"
 stop_daemon

@@ -30,6 +30,9 @@ struct audit {
 	uint64_t with_expiry;
 	uint64_t indexed;
 	uint64_t idem_times;
+	/* Counted minus recorded, over all tenants. */
+	uint64_t chunk_refs, loose_bytes, loose_chunks;
+	uint64_t counters[128];   /* sums over all tenants, by their letter */
 	struct tally_buf usage;   /* counted: as the records, by tenant */
 	struct lock_counts locks; /* counted */
 	uint64_t held;            /* session totals minus file totals */
@@ -163,6 +166,8 @@ static const char *audit_node(
 	if (key.p[0] == TALLY_SPACE_CACHE) /* total over all tenants */
 		put_le64(a->usage.p,
 		    get_le64(a->usage.p) + entry_charge(path.len, &e));
+	if (e.is_blob)
+		a->chunk_refs += blob_chunks(e.blob_size);
 	a->is.entries++;
 	a->is.bytes += key.len + value.len;
 	state_hash_add(&a->is.hash, STORE_ENTRY, key, value);
@@ -195,11 +200,39 @@ static const char *audit_tenant(
 	return NULL;
 }
 
+/* The counters and the chunk index, whose keys start with a letter. */
+static const char *audit_holding(
+    struct audit *a, struct tally_bytes key, struct tally_bytes value)
+{
+	if (key.p[0] == 'c' && key.len == 5 + BLOB_HASH_LEN &&
+	    value.len == 16) {
+		const uint32_t refs = get_le32(value.p);
+		const uint32_t len = get_le32(value.p + 4);
+
+		a->chunk_refs -= refs;
+		a->loose_chunks += !refs;
+		if (!refs)
+			a->loose_bytes += len > FSM_LOOSE_CHUNK_MIN
+					      ? len
+					      : FSM_LOOSE_CHUNK_MIN;
+	} else if (key.p[0] == 'd' && key.len == 13 + BLOB_HASH_LEN) {
+		a->loose_chunks--;
+	} else if (strchr("bgils", key.p[0]) && key.len == 9 &&
+		   value.len == 8) {
+		a->counters[key.p[0]] += get_le64(value.p);
+	} else {
+		return "a counter or a record of the chunk index is malformed";
+	}
+	return NULL;
+}
+
 static const char *audit_usage(
     struct audit *a, struct tally_bytes key, struct tally_bytes value)
 {
 	const uint8_t *is = a->usage.p;
 
+	if (key.p[0])
+		return audit_holding(a, key, value);
 	if (key.len != 4 ||
 	    (value.len != AUDIT_USAGE_LEN && value.len != AUDIT_USAGE_1_LEN) ||
 	    get_be32(key.p) >= store_state(a->txn)->next_tenant)
@@ -237,12 +270,12 @@ static const char *audit_idem(
 		a->is.idem_bytes += key.len + value.len;
 		return value.len < 24 ? "an idem record is malformed" : NULL;
 	}
-	if (key.len != sizeof(k) + 8 || key.p[0] != 't')
+	if (key.len != sizeof(k) + 16 || key.p[0] != 't')
 		return "a key of idem is malformed";
-	memcpy(k + 1, key.p + 9, sizeof(k) - 1);
+	memcpy(k + 1, key.p + 17, sizeof(k) - 1);
 	if (store_get(a->txn, STORE_IDEM, tally_bytes(k, sizeof(k)), &raw))
 		return "an idempotency key has a time and no record";
-	if (raw.len < 8 || get_le64(raw.p) != get_be64(key.p + 1))
+	if (raw.len < 8 || get_le64(raw.p) != get_be64(key.p + 9))
 		return "an idempotency key's times differ";
 	a->idem_times++;
 	a->is.idem_bytes += key.len;
@@ -379,6 +412,13 @@ static const char *audit_counters(struct audit *a)
 
 	if (a->with_expiry)
 		return "the expiry index has more than the entries";
+	if (a->chunk_refs || a->loose_chunks ||
+	    a->loose_bytes != a->counters['b'])
+		return "the chunk index differs from a recount";
+	if (a->counters['i'] != st->idem_bytes ||
+	    a->counters['s'] != a->locks.sessions ||
+	    a->counters['l'] != a->locks.locks + a->locks.waits)
+		return "the tenants' counters differ from the totals";
 	if (!state_hash_eq(&a->is.hash, &st->hash))
 		return "the state hash differs from a full computation";
 	if (a->is.bytes != st->bytes)

@@ -182,6 +182,7 @@ static void gen_details(struct gen *g, struct cmd *op)
 	case CMD_RESTORE_COMMIT:
 	case CMD_RESTORE_DISCARD:
 	case CMD_FORMAT: /* covered by tests/integ/upgrade.sh */
+	case CMD_CHUNKS: /* covered by test_fsm_blob.c */
 		break;
 	}
 }

@@ -956,6 +956,7 @@ static struct model_idem *model_idem_slot(
 		if (!slot->used)
 			unused = slot;
 		else if (slot->tenant == m->tenant &&
+			 slot->uid == op->caller.uid &&
 			 tally_bytes_eq(tally_bytes_str(slot->key), op->idem))
 			return slot;
 	}
@@ -998,7 +999,8 @@ void model_run(struct model *m, const struct cmd *op, int64_t entry_ns,
 	if (!slot)
 		return;
 	m->s.clock_ns = m->now_ns;
-	*slot = (struct model_idem){.used = true, .tenant = tenant, .r = *r};
+	*slot = (struct model_idem){
+	    .used = true, .tenant = tenant, .uid = op->caller.uid, .r = *r};
 	memcpy(slot->key, op->idem.p, op->idem.len);
 	memcpy(slot->request, request, sizeof(request));
 }

@@ -14,8 +14,8 @@
 enum {
 	MODEL_NODES_MAX = 600,
 	MODEL_TENANTS = 2,
-	MODEL_XATTRS = 3,     /* "x", "y", "z" */
-	MODEL_IDEM_MAX = 512, /* 6 keys, 2 tenants and none; clients of sim/ */
+	MODEL_XATTRS = 3,      /* "x", "y", "z" */
+	MODEL_IDEM_MAX = 1536, /* 6 keys, 2 tenants and none; clients of sim/ */
 };
 
 struct model_xattr {
@@ -36,6 +36,7 @@ struct model_node {
 struct model_idem {
 	bool used;
 	uint8_t tenant;
+	uint32_t uid;
 	char key[12];
 	uint8_t request[32]; /* hash */
 	struct cmd_result r; /* without data */

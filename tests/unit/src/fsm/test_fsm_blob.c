@@ -181,13 +181,79 @@ START_TEST(a_list_is_checked)
 }
 END_TEST
 
+enum { GRACE_MS = 60000 };
+
+/* Claim the chunk whose hash consists of the byte id. */
+static int claim(const char *tenant, uint8_t id, uint32_t len, uint32_t flags)
+{
+	struct cmd op = blob_op(CMD_CHUNKS, "");
+	uint8_t item[CMD_CHUNK_LEN];
+
+	memset(item, id, BLOB_HASH_LEN);
+	put_le32(item + BLOB_HASH_LEN, len);
+	op.tenant = tally_bytes_str(tenant);
+	op.value = tally_bytes(item, sizeof(item));
+	op.flags = flags;
+	op.ttl_ms = GRACE_MS;
+	return tfsm_run(&f, &op);
+}
+
+static int use(const char *tenant, uint8_t id, uint32_t len)
+{
+	return claim(tenant, id, len, CMD_F_MUST_EXIST);
+}
+
+START_TEST(a_tenant_has_only_its_own_chunks)
+{
+	ck_assert_int_eq(use("default", 7, 5), TALLY_ENOTFOUND);
+	ck_assert_int_eq(set("a", 5), 0);
+	ck_assert_int_eq(set("b", 5), 0);
+	ck_assert_int_eq(use("other", 7, 5), TALLY_ENOTFOUND);
+	ck_assert_int_eq(use("default", 7, 1), TALLY_EINVAL);
+	ck_assert_int_eq(run(CMD_DELETE, "a"), 0);
+	tfsm_sleep_ms(&f, 2 * GRACE_MS);
+	ck_assert_int_eq(use("default", 7, 5), 0);
+	ck_assert_int_eq(run(CMD_DELETE, "b"), 0);
+	tfsm_audit(&f);
+	for (int i = 0; i < 3; i++) { /* each use restarts the grace period */
+		tfsm_sleep_ms(&f, GRACE_MS / 2);
+		ck_assert_int_eq(use("default", 7, 0), 0);
+	}
+	tfsm_sleep_ms(&f, GRACE_MS);
+	ck_assert_int_eq(use("default", 7, 0), TALLY_ENOTFOUND);
+}
+END_TEST
+
+START_TEST(unreferenced_chunks_are_limited_by_the_quota)
+{
+	enum { ALLOWED = 2 + FSM_LOOSE_BYTES_EXTRA / BLOB_CHUNK };
+	struct cmd limits = tfsm_op(CMD_LIMITS, "");
+
+	limits.limit_bytes = BLOB_CHUNK + 1;
+	ck_assert_int_eq(tfsm_run(&f, &limits), 0);
+	for (uint8_t i = 0; i < ALLOWED; i++)
+		ck_assert_int_eq(claim("default", 7 + i, BLOB_CHUNK, 0), 0);
+	ck_assert_int_eq(claim("default", 1, 1, 0), TALLY_EQUOTA);
+	ck_assert_int_eq(claim("default", 7, BLOB_CHUNK, 0), 0); /* a repeat */
+	ck_assert_int_eq(claim("other", 1, BLOB_CHUNK, 0), 0);
+	/* A committed chunk stops counting, and a deleted one counts again. */
+	ck_assert_int_eq(set("a", BLOB_CHUNK), 0);
+	ck_assert_int_eq(claim("default", 1, 1, 0), 0);
+	ck_assert_int_eq(run(CMD_DELETE, "a"), 0);
+	ck_assert_int_eq(claim("default", 2, 1, 0), TALLY_EQUOTA);
+	tfsm_sleep_ms(&f, GRACE_MS);
+	ck_assert_int_eq(claim("default", 2, BLOB_CHUNK, 0), 0);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *const tests[] = {a_blob_has_its_own_size,
 	    keys_and_blobs_are_separate, a_blob_is_named_like_a_key,
 	    invalid_chunk_list_is_refused, transaction_cannot_edit_a_chunk_list,
 	    symlink_has_no_chunk_list, quota_counts_blob_size,
-	    a_list_is_checked};
+	    a_list_is_checked, a_tenant_has_only_its_own_chunks,
+	    unreferenced_chunks_are_limited_by_the_quota};
 
 	return RUN_TESTS_WITHIN("fsm_blob", on_open, on_close, tests);
 }

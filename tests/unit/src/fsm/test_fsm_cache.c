@@ -64,16 +64,88 @@ START_TEST(eviction_follows_expiry_order)
 	brief.ttl_ms = 1;
 	ck_assert_int_eq(tfsm_run(&f, &brief), 0);
 	ck_assert_int_eq(cache("a", "1", 3000), 0);
-	ck_assert_int_eq(cache("b", "2", 1000), 0);
+	ck_assert_int_eq(cache("a", "2", 1000), 0);
 	ck_assert_int_eq(cache("a", "3", 2000), 0);
 	ck_assert_int_eq(evict(27), 0);
 	ck_assert_int_eq(evict(26), 1);
-	ck_assert(is_cached("a", "1") && !is_cached("b", "2"));
+	ck_assert(is_cached("a", "1") && !is_cached("a", "2"));
 	ck_assert_int_eq(evict(9), 1);
 	ck_assert(is_cached("a", "1") && !is_cached("a", "3"));
 	ck_assert_int_eq(evict(0), 1);
 	ck_assert_int_eq(evict(0), 0);
 	ck_assert(tfsm_has(&f, "brief", "1")); /* keys are never evicted */
+}
+END_TEST
+
+START_TEST(eviction_spares_tenants_within_their_share)
+{
+	ck_assert_int_eq(cache("small", "1", 1000), 0);
+	for (char key[] = "1"; key[0] <= '5'; key[0]++)
+		ck_assert_int_eq(cache("large", key, 9000), 0);
+	ck_assert_int_eq(evict(18), 4);
+	ck_assert(is_cached("small", "1") && is_cached("large", "5"));
+}
+END_TEST
+
+static int in_cache(struct cmd op)
+{
+	op.space = TALLY_SPACE_CACHE;
+	op.default_ttl_ms = 100;
+	return tfsm_run(&f, &op);
+}
+
+/* Return the number of entries that remain after a sweep ms from now. */
+static uint64_t sweep_after(int64_t ms)
+{
+	const struct cmd op = {
+	    .type = CMD_EXPIRE, .space = TALLY_SPACE_KEYS, .number = 99};
+
+	tfsm_sleep_ms(&f, ms);
+	ck_assert_int_eq(tfsm_run(&f, &op), 0);
+	tfsm_audit(&f);
+	return tfsm_state(&f).entries;
+}
+
+START_TEST(directories_and_links_expire_and_are_evicted)
+{
+	struct cmd fifo = tfsm_op(CMD_MKNOD, "d/fifo");
+
+	fifo.kind = TALLY_KIND_FIFO;
+	for (int by_eviction = 0; by_eviction < 2; by_eviction++) {
+		ck_assert_int_eq(in_cache(tfsm_op(CMD_MKDIR, "d")), 0);
+		ck_assert_int_eq(in_cache(tfsm_op(CMD_MKDIR, "d/empty")), 0);
+		ck_assert_int_eq(
+		    in_cache(tfsm_op_value(CMD_SYMLINK, "d/link", "x")), 0);
+		ck_assert_int_eq(in_cache(fifo), 0);
+		ck_assert_uint_eq(sweep_after(0), 4);
+		if (by_eviction)
+			ck_assert_int_gt(evict(0), 0);
+		ck_assert_uint_eq(sweep_after(by_eviction ? 0 : 200), 0);
+	}
+}
+END_TEST
+
+/* However the last entry leaves an expired directory, the directory follows. */
+static void check_emptying(bool by_unlink)
+{
+	struct cmd unlink = tfsm_op(CMD_DELETE, "d/implicit/f");
+
+	ck_assert_int_eq(in_cache(tfsm_op(CMD_MKDIR, "d")), 0);
+	ck_assert_int_eq(cache("default", "d/implicit/f", 1000000), 0);
+	tfsm_sleep_ms(&f, 200);
+	ck_assert_uint_eq(sweep_after(0), 2);
+	unlink.flags = CMD_F_KEEP_DIR;
+	ck_assert_int_eq(
+	    in_cache(by_unlink ? unlink : tfsm_op_rename("d/implicit/f", "f")),
+	    0);
+	ck_assert(is_cached("default", "d"));
+	ck_assert_uint_eq(sweep_after(FSM_CACHE_EMPTIED_MS), by_unlink ? 0 : 1);
+}
+
+START_TEST(a_directory_lasts_as_long_as_its_entries)
+{
+	check_emptying(true);
+	check_emptying(false);
 }
 END_TEST
 
@@ -114,7 +186,10 @@ END_TEST
 int main(void)
 {
 	const TTest *const tests[] = {eviction_follows_expiry_order,
-	    everything_expires, bytes_are_counted_once};
+	    eviction_spares_tenants_within_their_share,
+	    directories_and_links_expire_and_are_evicted,
+	    a_directory_lasts_as_long_as_its_entries, everything_expires,
+	    bytes_are_counted_once};
 
 	return RUN_TESTS_WITHIN("fsm_cache", on_open, on_close, tests);
 }

@@ -665,6 +665,63 @@ START_TEST(session_count_is_limited)
 }
 END_TEST
 
+/* Apply n copies of op, with consecutive inode numbers if it has one. */
+static void repeat(struct cmd op, uint32_t n)
+{
+	struct cmd *ops = calloc(n, sizeof(*ops));
+
+	for (uint32_t i = 0; i<n; i++, op.ino += op.ino> 0)
+		ops[i] = op;
+	ck_assert_int_eq(tfsm_apply(&f, tfsm_pack(&f, ops, n), n, NULL), 0);
+	free(ops);
+}
+
+static struct cmd session_of(const char *tenant)
+{
+	struct cmd op = tfsm_op(CMD_SESSION_OPEN, "");
+
+	op.tenant = tally_bytes_str(tenant);
+	op.ttl_ms = 1000;
+	return op;
+}
+
+START_TEST(a_tenant_leaves_sessions_for_others)
+{
+	const struct cmd greedy = session_of("greedy");
+	const struct cmd other = session_of("other");
+
+	for (int i = 0; i < 4; i++)
+		repeat(greedy, FSM_SESSIONS_MAX / 4);
+	ck_assert_uint_eq(counts().sessions, FSM_SESSIONS_MAX / 4 * 3);
+	ck_assert_int_eq(tfsm_run(&f, &greedy), TALLY_ENOLOCK);
+	ck_assert_int_eq(tfsm_run(&f, &other), 0);
+}
+END_TEST
+
+START_TEST(locks_of_a_tenant_are_limited)
+{
+	enum { FULL = FSM_LOCKS_TENANT_MAX / FSM_LOCKS_SESSION_MAX };
+	struct cmd lock = tfsm_op(CMD_LOCK, "");
+
+	lock.ino = UINT64_C(1) << 61;
+	for (int i = 0; i < FULL + 2; i++) {
+		const struct cmd open =
+		    session_of(i <= FULL ? "greedy" : "other");
+
+		ck_assert_int_eq(tfsm_run(&f, &open), 0);
+		lock.tenant = open.tenant;
+		lock.session = (uint64_t)f.r.number;
+		if (i < FULL)
+			repeat(lock, FSM_LOCKS_SESSION_MAX);
+		else
+			ck_assert_int_eq(
+			    tfsm_run(&f, &lock), i == FULL ? TALLY_ENOLOCK : 0);
+		lock.ino += FSM_LOCKS_SESSION_MAX;
+	}
+	ck_assert_uint_eq(counts().locks, FSM_LOCKS_TENANT_MAX + 1);
+}
+END_TEST
+
 /* Owners that compete for ranges of the same files. */
 enum { JAM_OWNERS = 4, JAM_FILES = 2 };
 
@@ -887,6 +944,8 @@ int main(void)
 	    locks_per_file_are_limited,
 	    locks_per_session_are_limited,
 	    session_count_is_limited,
+	    a_tenant_leaves_sessions_for_others,
+	    locks_of_a_tenant_are_limited,
 	    deadlock_is_refused,
 	    deadlock_search_is_bounded,
 	    random_requests_preserve_invariants,

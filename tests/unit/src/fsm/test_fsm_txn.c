@@ -405,84 +405,85 @@ START_TEST(idempotency_records_expire)
 }
 END_TEST
 
-static void set_idem_count(uint64_t n)
+START_TEST(idempotency_records_belong_to_their_caller)
 {
-	struct store_txn *t;
-
-	ck_assert_int_eq(store_begin_write(f.store, &t), 0);
-	store_state(t)->idem_count = n;
-	ck_assert_int_eq(store_commit(t), 0);
-}
-
-START_TEST(idempotency_records_are_trimmed_by_count)
-{
-	char id[2] = "a";
-	struct cmd op = tfsm_op(CMD_BUMP, "n");
+	struct cmd op = with_idem(tfsm_op(CMD_BUMP, "n"), "id");
 
 	op.number = 1;
-	for (int i = 0; i < 6; i++, id[0]++) {
-		op = with_idem(op, id);
+	for (int round = 0; round < 2; round++) {
+		op.caller = (struct cmd_caller){0};
 		ck_assert_int_eq(tfsm_run(&f, &op), 0);
+		ck_assert_int_eq(f.r.number, 1);
+		op.caller.uid = 7;
+		ck_assert_int_eq(tfsm_run(&f, &op), 0);
+		ck_assert_int_eq(f.r.number, 2);
+		op.caller.key_id = tally_bytes_str("one key ");
+		ck_assert_int_eq(tfsm_run(&f, &op), 0);
+		ck_assert_int_eq(f.r.number, 3);
+		op.caller.key_id = tally_bytes_str("another ");
+		ck_assert_int_eq(tfsm_run(&f, &op), 0);
+		ck_assert_int_eq(f.r.number, 4);
 	}
-	/* Simulate a full table; the next record evicts the oldest. */
-	set_idem_count(FSM_IDEM_MAX + 1);
-	op = with_idem(op, "new");
-	ck_assert_int_eq(tfsm_run(&f, &op), 0);
-	ck_assert_uint_eq(tfsm_state(&f).idem_count, FSM_IDEM_MAX);
-	set_idem_count(5);
-	tfsm_audit(&f);
-	op = with_idem(op, "c");
-	ck_assert_int_eq(tfsm_run(&f, &op), 0);
-	ck_assert(tfsm_has(&f, "n", "7")); /* retained */
-	op = with_idem(op, "b");
-	ck_assert_int_eq(tfsm_run(&f, &op), 0);
-	ck_assert(tfsm_has(&f, "n", "8")); /* evicted */
 }
 END_TEST
 
-static void add_idem_bytes(uint64_t n)
-{
-	struct store_txn *t;
-
-	ck_assert_int_eq(store_begin_write(f.store, &t), 0);
-	store_state(t)->idem_bytes += n;
-	ck_assert_int_eq(store_commit(t), 0);
-}
-
-/* One large result can evict many small ones. */
+/* Large results evict the oldest small ones, but only of the same tenant. */
 START_TEST(idempotency_records_are_trimmed_by_size)
 {
-	enum { KEYS = 4000 };
+	enum { KEYS = 4000, LARGE = FSM_IDEM_BYTES_MIN / TALLY_VALUE_MAX };
 	static struct cmd ops[KEYS];
 	static char ids[KEYS][16];
-	struct cmd op = with_idem(tfsm_op(CMD_BUMP, "n"), "new");
-	struct store_state st;
-	uint64_t pretend;
+	struct cmd get = tfsm_op(CMD_GET, "big");
+	struct cmd big = tfsm_op(CMD_TRUNCATE, "big");
+	struct cmd limits = tfsm_op(CMD_LIMITS, "");
+	struct cmd victim = with_idem(tfsm_op(CMD_BUMP, "n"), "id");
+	struct cmd op;
 
+	victim.tenant = tally_bytes_str("other");
+	victim.number = 1;
+	ck_assert_int_eq(tfsm_run(&f, &victim), 0);
+	limits.limit_bytes = 2 * TALLY_VALUE_MAX;
+	ck_assert_int_eq(tfsm_run(&f, &limits), 0);
 	for (int i = 0; i < KEYS; i++) {
 		(void)snprintf(ids[i], sizeof(ids[i]), "%d", i);
 		ops[i] = with_idem(tfsm_op(CMD_DELETE, "none"), ids[i]);
 	}
 	ck_assert_int_eq(
 	    tfsm_apply(&f, tfsm_pack(&f, ops, KEYS), KEYS, NULL), 0);
-	st = tfsm_state(&f);
-	ck_assert_uint_eq(st.idem_count, KEYS);
+	ck_assert_uint_eq(tfsm_state(&f).idem_count, KEYS + 1);
+	big.size = TALLY_VALUE_MAX - 32768; /* leaves space for some */
+	ck_assert_int_eq(tfsm_run(&f, &big), 0);
+	for (char id[] = "a"; id[0] < 'a' + LARGE; id[0]++) {
+		op = with_idem(
+		    tfsm_op_txn(&f, none, (struct tfsm_branch){&get, 1}, none),
+		    id);
+		ck_assert_int_eq(tfsm_run(&f, &op), 0);
+	}
+	ck_assert_uint_le(tfsm_state(&f).idem_bytes, FSM_IDEM_BYTES_MIN + 256);
 	tfsm_audit(&f);
-	/* Simulate a size at which only a quarter can stay. */
-	pretend = FSM_IDEM_BYTES_MAX - st.idem_bytes / 4;
-	add_idem_bytes(pretend);
-	ck_assert_int_eq(tfsm_run(&f, &op), 0);
-	ck_assert_uint_le(tfsm_state(&f).idem_bytes, FSM_IDEM_BYTES_MAX);
-	add_idem_bytes(-pretend);
-	st = tfsm_state(&f);
-	ck_assert_uint_ge(st.idem_count, KEYS / 4 - 3);
-	ck_assert_uint_le(st.idem_count, KEYS / 4 + 1);
-	tfsm_audit(&f);
-	/* Only the newest are retained. */
-	ops[0] = with_idem(tfsm_op_value(CMD_SET, "k", "v"), "3999");
-	ck_assert_int_eq(tfsm_run(&f, &ops[0]), TALLY_EINVAL);
-	ops[0] = with_idem(ops[0], "0");
-	ck_assert_int_eq(tfsm_run(&f, &ops[0]), 0);
+	op = with_idem(tfsm_op_value(CMD_SET, "k", "v"), "3999");
+	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_EINVAL); /* retained */
+	op = with_idem(op, "0");
+	ck_assert_int_eq(tfsm_run(&f, &op), 0); /* evicted */
+	ck_assert_int_eq(tfsm_run(&f, &victim), 0);
+	ck_assert_int_eq(f.r.number, 1);
+}
+END_TEST
+
+START_TEST(idempotency_records_of_an_idle_tenant_expire)
+{
+	struct cmd idle = with_idem(tfsm_op(CMD_BUMP, "n"), "id");
+	uint64_t own = 0;
+
+	idle.tenant = tally_bytes_str("other");
+	ck_assert_int_eq(tfsm_run(&f, &idle), 0);
+	tfsm_sleep_ms(&f, FSM_IDEM_AGE_MAX_S * 1000LL + 1000);
+	for (char id[] = "0"; id[0] <= 'z'; id[0]++, own++) {
+		struct cmd op = with_idem(tfsm_op(CMD_BUMP, "n"), id);
+
+		ck_assert_int_eq(tfsm_run(&f, &op), 0);
+	}
+	ck_assert_uint_eq(tfsm_state(&f).idem_count, own);
 }
 END_TEST
 
@@ -500,7 +501,8 @@ int main(void)
 	    a_retry_gets_a_large_result,
 	    another_request_under_the_same_key_is_refused,
 	    a_malformed_request_is_not_remembered, idempotency_records_expire,
-	    idempotency_records_are_trimmed_by_count,
+	    idempotency_records_belong_to_their_caller,
+	    idempotency_records_of_an_idle_tenant_expire,
 	    idempotency_records_are_trimmed_by_size};
 
 	return RUN_TESTS_WITHIN("fsm_txn", on_open, on_close, tests);

@@ -1,0 +1,276 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Idempotency records: the saved results of commands that a client may repeat.
+ *
+ * A record is found only by the caller that made it. The records of a tenant
+ * form a queue with a size limit of its own, so no other tenant can evict them.
+ *
+ *     'k', hash                        -> le64 time, request hash, result
+ *     't', be64 owner, be64 time, hash -> nothing */
+#include <config.h>
+
+#include "fsm/fsm_priv.h"
+
+#include <sodium.h>
+#include <string.h>
+#include <sys/param.h>
+
+#include "base/clock.h"
+
+enum {
+	KEY_LEN = 1 + FSM_IDEM_HASH_LEN,
+	QUEUE_HEAD_LEN = 1 + 8,
+	QUEUE_KEY_LEN = QUEUE_HEAD_LEN + 8 + FSM_IDEM_HASH_LEN,
+	RECORD_HEAD_LEN = 8 + FSM_IDEM_HASH_LEN,
+	TRIM_STEP = 4, /* aged records removed per queue and command */
+};
+
+/* Hash n byte strings, each preceded by its length. */
+static void hash_parts(
+    const struct tally_bytes *parts, size_t n, uint8_t out[FSM_IDEM_HASH_LEN])
+{
+	crypto_generichash_state st;
+	uint8_t len[4];
+
+	(void)crypto_generichash_init(&st, NULL, 0, FSM_IDEM_HASH_LEN);
+	for (size_t i = 0; i < n; i++) {
+		put_le32(len, (uint32_t)parts[i].len);
+		(void)crypto_generichash_update(&st, len, sizeof(len));
+		if (parts[i].len)
+			(void)crypto_generichash_update(
+			    &st, parts[i].p, parts[i].len);
+	}
+	(void)crypto_generichash_final(&st, out, FSM_IDEM_HASH_LEN);
+}
+
+/* Add op to a request hash, without the fields that depend on the node that
+ * received it. */
+static int hash_command(
+    crypto_generichash_state *st, struct cmd op, struct tally_buf *scratch)
+{
+	struct cmd_txn txn = {0};
+	int err = 0;
+
+	op.max_size = op.default_ttl_ms = 0;
+	op.caller = (struct cmd_caller){
+	    .uid = op.caller.uid, .prefix = op.caller.prefix};
+	if (op.type == CMD_PUBLISH)
+		op.ttl_ms = op.limit_bytes = op.limit_entries = 0;
+	if (op.type == CMD_TXN) {
+		err = cmd_txn_decode(op.value, &txn);
+		op.value.len -= txn.ops.left;
+	}
+	tally_buf_reset(scratch);
+	cmd_encode(&op, scratch);
+	if (scratch->err)
+		return TALLY_ENOMEM;
+	(void)crypto_generichash_update(st, scratch->p, scratch->len);
+	while (!err && txn.ops.left) {
+		err = cmd_txn_next(&txn.ops, &op);
+		if (!err)
+			err = hash_command(st, op, scratch);
+	}
+	return err;
+}
+
+int fsm_idem_hash(
+    struct fsm_ctx *c, const struct cmd *op, uint8_t out[FSM_IDEM_HASH_LEN])
+{
+	crypto_generichash_state st;
+	int err;
+
+	(void)crypto_generichash_init(&st, NULL, 0, FSM_IDEM_HASH_LEN);
+	err = hash_command(&st, *op, &c->fsm->record);
+	(void)crypto_generichash_final(&st, out, FSM_IDEM_HASH_LEN);
+	return err;
+}
+
+uint64_t fsm_idem_owner(
+    struct tally_bytes tenant, struct tally_bytes caller_tenant)
+{
+	const struct tally_bytes parts[] = {tenant, caller_tenant};
+	uint8_t hash[FSM_IDEM_HASH_LEN];
+
+	hash_parts(parts, 2, hash);
+	return get_be64(hash);
+}
+
+uint64_t fsm_idem_limit(uint64_t quota)
+{
+	return quota ? MIN(MAX(quota, FSM_IDEM_BYTES_MIN), FSM_IDEM_BYTES_MAX)
+		     : FSM_IDEM_BYTES_MAX;
+}
+
+/* The caller is the API key if there is one, and otherwise the user. */
+static struct tally_bytes record_key(const struct cmd *op, uint8_t buf[KEY_LEN])
+{
+	const struct cmd_caller *caller = &op->caller;
+	uint8_t uid[4] = {0};
+	const struct tally_bytes parts[] = {op->tenant,
+	    caller->key_id.len ? caller->key_id : tally_bytes(uid, sizeof(uid)),
+	    op->idem};
+
+	put_le32(uid, caller->uid);
+	buf[0] = 'k';
+	hash_parts(parts, 3, buf + 1);
+	return tally_bytes(buf, KEY_LEN);
+}
+
+static struct tally_bytes queue_key(uint8_t buf[QUEUE_KEY_LEN], uint64_t owner,
+    uint64_t time_ns, const uint8_t key[KEY_LEN])
+{
+	buf[0] = 't';
+	put_be64(buf + 1, owner);
+	put_be64(buf + QUEUE_HEAD_LEN, time_ns);
+	memcpy(buf + QUEUE_HEAD_LEN + 8, key + 1, FSM_IDEM_HASH_LEN);
+	return tally_bytes(buf, QUEUE_KEY_LEN);
+}
+
+static bool is_aged(const struct fsm_ctx *c, uint64_t time_ns)
+{
+	return (int64_t)time_ns <
+	       c->now_ns - (int64_t)FSM_IDEM_AGE_MAX_S * NS_PER_S;
+}
+
+/* Count a record (sign 1), or stop counting it (sign -1). */
+static int record_count(struct fsm_ctx *c, uint64_t owner, size_t len, int sign)
+{
+	const int64_t bytes = sign * (int64_t)(KEY_LEN + len + QUEUE_KEY_LEN);
+	struct store_state *st = store_state(c->txn);
+
+	st->idem_count += (uint64_t)(int64_t)sign;
+	st->idem_bytes += (uint64_t)bytes;
+	return fsm_counter_add(c->txn, FSM_COUNT_IDEM, owner, bytes);
+}
+
+/* Remove an existing record. */
+static int record_drop(struct fsm_ctx *c, uint64_t owner,
+    const uint8_t key[KEY_LEN], uint64_t time_ns)
+{
+	const struct tally_bytes k = {key, KEY_LEN}, none = {NULL, 0};
+	uint8_t buf[QUEUE_KEY_LEN];
+	struct tally_bytes rec;
+	int err = store_get(c->txn, STORE_IDEM, k, &rec);
+
+	if (!err)
+		err = record_count(c, owner, rec.len, -1);
+	if (!err)
+		err = store_del(c->txn, STORE_IDEM, k, none);
+	if (!err)
+		err = store_del(c->txn, STORE_IDEM,
+		    queue_key(buf, owner, time_ns, key), none);
+	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
+}
+
+int fsm_idem_find(struct fsm_ctx *c, const struct cmd *op,
+    const uint8_t request[FSM_IDEM_HASH_LEN], struct cmd_result *r,
+    bool *out_found)
+{
+	uint8_t key[KEY_LEN];
+	struct tally_bytes rec;
+	struct tally_reader in;
+	int err = store_get(c->txn, STORE_IDEM, record_key(op, key), &rec);
+
+	if (err)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	if (rec.len < RECORD_HEAD_LEN)
+		return TALLY_ECORRUPT;
+	if (is_aged(c, get_le64(rec.p)))
+		return record_drop(c,
+		    fsm_idem_owner(op->tenant, op->caller.tenant), key,
+		    get_le64(rec.p));
+	*out_found = true;
+	if (memcmp(rec.p + 8, request, FSM_IDEM_HASH_LEN) != 0) {
+		r->err = TALLY_EINVAL; /* the key belongs to another request */
+		r->revision = store_state(c->txn)->revision;
+		return 0;
+	}
+	in = tally_reader(rec.p + RECORD_HEAD_LEN, rec.len - RECORD_HEAD_LEN);
+	return cmd_result_decode(&in, r);
+}
+
+/* Remove the oldest record of the first queue whose owner is not below from, if
+ * it is aged or is_forced is set. Otherwise return TALLY_ENOTFOUND. */
+static int queue_pop(
+    struct fsm_ctx *c, struct store_iter *it, uint64_t from, bool is_forced)
+{
+	uint8_t head[QUEUE_HEAD_LEN] = {'t'}, k[KEY_LEN] = {'k'};
+	struct tally_bytes key, value;
+	uint64_t time_ns;
+	int err;
+
+	put_be64(head + 1, from);
+	err =
+	    store_iter_seek(it, tally_bytes(head, sizeof(head)), &key, &value);
+	if (err == TALLY_ENOTFOUND) /* wrap around */
+		err = store_iter_seek(it, tally_bytes(head, 1), &key, &value);
+	if (err || key.len != QUEUE_KEY_LEN)
+		return err ? err : TALLY_ENOTFOUND;
+	time_ns = get_be64(key.p + QUEUE_HEAD_LEN);
+	if (!is_forced && !is_aged(c, time_ns))
+		return TALLY_ENOTFOUND;
+	memcpy(k + 1, key.p + QUEUE_HEAD_LEN + 8, FSM_IDEM_HASH_LEN);
+	return record_drop(c, get_be64(key.p + 1), k, time_ns);
+}
+
+static int queue_age(struct fsm_ctx *c, struct store_iter *it, uint64_t from)
+{
+	int err = 0;
+
+	for (int i = 0; !err && i < TRIM_STEP; i++)
+		err = queue_pop(c, it, from, false);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+/* Enforce the owner's size limit at once, and the age limit a few records at a
+ * time. Some other queue is aged too, since its tenant may have gone idle. */
+static int trim(
+    struct fsm_ctx *c, uint64_t owner, uint64_t limit, uint64_t other)
+{
+	struct store_iter *it;
+	uint64_t bytes;
+	int err = store_iter_open(c->txn, STORE_IDEM, &it);
+
+	if (err)
+		return err;
+	while (
+	    !err &&
+	    !(err = fsm_counter_get(c->txn, FSM_COUNT_IDEM, owner, &bytes)) &&
+	    bytes > limit)
+		err = queue_pop(c, it, owner, true);
+	if (!err)
+		err = queue_age(c, it, owner);
+	if (!err)
+		err = queue_age(c, it, other);
+	store_iter_close(it);
+	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
+}
+
+int fsm_idem_save(struct fsm_ctx *c, const struct cmd *op,
+    const uint8_t request[FSM_IDEM_HASH_LEN], const struct cmd_result *r)
+{
+	const uint64_t owner = fsm_idem_owner(op->tenant, op->caller.tenant);
+	const uint64_t limit = op->caller.tenant.len
+				   ? FSM_IDEM_BYTES_MIN
+				   : fsm_idem_limit(c->tenant.max[QUOTA_BYTES]);
+	const struct tally_bytes none = {NULL, 0};
+	uint8_t key[KEY_LEN], buf[QUEUE_KEY_LEN];
+	struct tally_buf *rec = &c->fsm->record;
+	int err;
+
+	tally_buf_reset(rec);
+	tally_buf_le64(rec, (uint64_t)c->now_ns);
+	tally_buf_put(rec, request, FSM_IDEM_HASH_LEN);
+	cmd_result_encode(r, rec);
+	if (rec->err)
+		return rec->err == TALLY_ENOMEM ? rec->err : TALLY_EINTERNAL;
+	fsm_clock(c);
+	err = store_put(c->txn, STORE_IDEM, record_key(op, key),
+	    tally_buf_bytes(rec), none);
+	if (!err)
+		err = store_put(c->txn, STORE_IDEM,
+		    queue_key(buf, owner, (uint64_t)c->now_ns, key),
+		    tally_bytes("", 0), none);
+	if (!err)
+		err = record_count(c, owner, rec->len, 1);
+	return err ? err : trim(c, owner, limit, get_be64(key + 1));
+}

@@ -1,0 +1,30 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The index of the blob chunks that each tenant has: those that its blobs
+ * reference, and those that it has recently uploaded or released. The records
+ * are in STORE_USAGE; see doc/FORMAT.md. The functions run on the thread that
+ * owns the transaction, and return 0 or a store error.
+ */
+#ifndef TALLY_STORE_CHUNK_INDEX_H
+#define TALLY_STORE_CHUNK_INDEX_H
+
+#include "store/store.h"
+#include "wire/blob.h"
+
+struct chunk_record {
+	uint32_t refs;    /* occurrences in the tenant's blobs */
+	uint32_t len;     /* bytes; 0 if the tenant does not have the chunk */
+	int64_t since_ms; /* without references: start of the grace period */
+};
+
+/* Look up a chunk. An unknown one yields a record of zeros. */
+int chunk_index_get(struct store_txn *t, uint32_t tenant,
+    const uint8_t hash[BLOB_HASH_LEN],
+    struct chunk_record *out) TALLY_MUST_CHECK;
+
+/* Store a record, or delete an existing one if record is NULL. */
+int chunk_index_put(struct store_txn *t, uint32_t tenant,
+    const uint8_t hash[BLOB_HASH_LEN],
+    const struct chunk_record *record) TALLY_MUST_CHECK;
+
+#endif

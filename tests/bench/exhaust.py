@@ -1,0 +1,72 @@
+# SPDX-License-Identifier: Apache-2.0
+# exhaust.py [ATTACK SOCKET PORT PID SECONDS FILE]: as a new tenant with a quota
+# and a rate limit, try to exhaust one resource until terminated. From SECONDS
+# after the start, FILE holds the daemon's largest heap so far, in MiB. Without
+# arguments, list the attacks.
+import itertools
+import os
+import re
+import sys
+import time
+
+from tenant_client import FILES_MAX, Tenant, administer
+
+MIB = 1 << 20
+RATE = 50       # requests per second that the tenant is allowed
+PACE_S = 0.001  # between its attempts: the attacker shares the processors
+HELD_MAX = min(20000, FILES_MAX - 100)
+NOISE = os.urandom(MIB)
+
+# Each attack makes its nth attempt.
+ATTACKS = {
+    "anonymous_connections": lambda t, n: t.open(),
+    "connections": lambda t, n: t.begin("GET", "ping"),
+    "request_buffers": lambda t, n: t.begin("POST", "set?key=a", NOISE, length=2 * MIB),
+    "response_buffers": lambda t, n: t.begin("GET", "iterate/prefix?prefix=v/&values=1"),
+    "streams": lambda t, n: t.begin("GET", "watch"),
+    "uploads": lambda t, n: t.begin("PUT", "blob/set?key=b", length=9),
+    "downloads": lambda t, n: t.begin("GET", "blob/get?key=blob"),
+    "dumps": lambda t, n: t.begin("GET", "dump"),
+    "chunks": lambda t, n: t.ask("PUT", "blob/chunk", b"%d" % n + NOISE),
+    "the_quota": lambda t, n: t.ask("POST", f"set?key=k{n}", NOISE[:65536]),
+    "the_cache": lambda t, n: t.ask("POST", f"cache/set?key=k{n}", NOISE[:65536]),
+    "events": lambda t, n: t.ask("POST", f"events?topic=t{n}", b"x" * 1000 + b"\n"),
+    "sessions": lambda t, n: t.ask("POST", "lock/open", {"ttl": 30}),
+    "idempotency_records": lambda t, n: t.ask(
+        "POST", "txn", {"id": str(n), "then": [{"op": "get", "key": "v/0"}] * 16}),
+}
+
+
+def heap_mib(pid):
+    with open(f"/proc/{pid}/status", encoding="ascii") as f:
+        return int(re.search(r"RssAnon:\s*(\d+)", f.read())[1]) >> 10
+
+
+def main(attack, path, port, pid, seconds, report):
+    t = Tenant(path, int(port), f"{attack}-{os.getpid()}")
+    for i in range(16):
+        t.must("POST", f"set?key=v/{i}", b"x" * 16384)
+    t.must("PUT", "blob/set?key=blob", NOISE * 6)
+    administer(path, "admin/limits/set", tenant=t.name, limits={
+        "bytes_on_disk": 8 * MIB, "rate_per_second_data_limit": RATE,
+        "rate_per_second_event_limit": RATE})
+    start, peak, reported = time.monotonic(), 0, 0
+    for n in itertools.count():
+        if len(t.held) >= HELD_MAX:
+            t.held.pop(0).close()
+        try:
+            ATTACKS[attack](t, n)
+        except ConnectionError:
+            pass  # refused
+        peak = max(peak, heap_mib(pid))
+        if peak > reported and time.monotonic() - start > float(seconds):
+            with open(report + ".new", "w", encoding="ascii") as f:
+                print(reported := peak, file=f)
+            os.rename(report + ".new", report)
+        time.sleep(PACE_S)
+
+
+if len(sys.argv) > 1:
+    main(*sys.argv[1:])
+else:
+    print(*ATTACKS)
