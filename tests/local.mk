@@ -63,6 +63,7 @@ dist_check_SCRIPTS += \
 	tests/integ/moved.sh \
 	tests/integ/nginx.sh \
 	tests/integ/object_store.sh \
+	tests/integ/openapi.sh \
 	tests/integ/own_writes.sh \
 	tests/integ/rate.sh \
 	tests/integ/recover.sh \
@@ -110,6 +111,7 @@ EXTRA_DIST += \
 	tests/integ/otlp_collector.py \
 	tests/integ/backup_lib.sh \
 	tests/integ/minio_lib.sh \
+	tests/integ/openapi.py \
 	tests/integ/own_writes.py \
 	tests/integ/paths.py \
 	tests/integ/proxy.py \

@@ -168,7 +168,8 @@ OP(txn,
     .details = "If a step fails, nothing changes; a get that finds no value "
         "is not a failure. If a condition is false and there is no else "
         "branch, fails with TALLY_ECOMPARE.",
-    .result = "{succeeded, revision, results: [{data, revision, version}]}")
+    .result = "{succeeded, revision, results: [{data?, revision, version} or "
+        "{error, code}]}")
 
 OP(iterate,
     ARG(prefix, BYTES, ARG_POSITIONAL | ARG_TARGET,
@@ -181,7 +182,7 @@ OP(iterate,
     .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
     .flags = OP_TENANT | OP_SPACE | OP_POINT,
     .help = "list the keys that have a prefix",
-    .result = "{data: [KEY], more}")
+    .result = "{data: [KEY], more?}")
 
 OP(history,
     KEY_ARG
@@ -194,8 +195,9 @@ OP(history,
     .help = "list the archived versions of a key, oldest first",
     .details = "Each version has a revision, a time, an operation (put or "
         "delete) and an author. A rename is a delete and a put.",
-    .result = "{versions: [{revision, time, uid, key_id, op} or {revision, "
-        "op: gap, first}], more}")
+    .result = "{versions: [{revision, time, uid, key_id?, op: put|delete} or "
+        "{revision, op: string, first}], more}; the second form has op "
+        "gap")
 
 #define PROGRESS_ARG \
     ARG(progress, U64, 0, "milliseconds between progress lines", .min = 100, \
@@ -210,7 +212,7 @@ OP(watch,
     .kind = OP_WATCH, .barrier = OP_BARRIER_ALL,
     .flags = OP_TENANT | OP_ANCESTORS, .cli = "watch",
     .help = "stream changes as they happen",
-    .result = "lines of {revision, op, key, from, version, ino}")
+    .result = "lines of CHANGE or lines of NOTICE")
 
 #undef SECTION
 #define SECTION "Files"
@@ -233,7 +235,7 @@ OP(fs_stat,
     .kind = OP_READ, .barrier = OP_BARRIER_LOOKUP,
     .flags = ON_FILE | OP_ANCESTORS | OP_SINCE | OP_METADATA | OP_POINT,
     .help = "read the attributes of an entry",
-    .result = "attributes")
+    .result = "ATTRIBUTES")
 
 OP(fs_read,
     PATH_OR_ROOT_ARG,
@@ -243,7 +245,7 @@ OP(fs_read,
     .help = "read the attributes and the contents of an entry",
     .details = "The contents are a value, a link target or a blob's chunk "
         "list.",
-    .result = "{attr, data}")
+    .result = "{attr: ATTRIBUTES, data}")
 
 OP(fs_list,
     PATH_OR_ROOT_ARG
@@ -255,7 +257,7 @@ OP(fs_list,
     .kind = OP_LIST, .barrier = OP_BARRIER_LOOKUP,
     .flags = ON_FILE | OP_ANCESTORS | OP_POINT,
     .help = "list a directory",
-    .result = "{entries: [{name, attributes..., data}], more}")
+    .result = "{entries: [{name: bytes, ATTRIBUTES..., data?}], more}")
 
 OP(fs_write,
     PATH_ARG
@@ -274,7 +276,7 @@ OP(fs_write,
     .routes = {V1 "fs/write"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .flags = ON_FILE | CREATES | OP_IF_MATCH | OP_RAW_BODY,
     .help = "write to a file, creating it if necessary",
-    .result = "attributes")
+    .result = "ATTRIBUTES")
 
 OP(fs_truncate,
     PATH_ARG
@@ -282,21 +284,21 @@ OP(fs_truncate,
     .routes = {V1 "fs/truncate"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .flags = ON_FILE | OP_GROWS | OP_IF_MATCH,
     .help = "set the size of a file",
-    .result = "attributes")
+    .result = "ATTRIBUTES")
 
 OP(fs_unlink,
     PATH_ARG,
     .routes = {V1 "fs/unlink"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .flags = ON_FILE | OP_IF_MATCH,
     .help = "remove a file or symbolic link",
-    .result = "its last attributes, with nlink 0")
+    .result = "ATTRIBUTES; the last ones, with nlink 0")
 
 OP(fs_mkdir,
     PATH_ARG,
     .routes = {V1 "fs/mkdir"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .flags = ON_FILE | CREATES | OP_ANCESTORS,
     .help = "create a directory, or make an implicit one explicit",
-    .result = "attributes")
+    .result = "ATTRIBUTES")
 
 OP(fs_mknod,
     PATH_ARG
@@ -307,14 +309,14 @@ OP(fs_mknod,
     .kind = OP_WRITE, .flags = ON_FILE | CREATES,
     .help = "create a FIFO, socket or device node",
     .details = "Only root may create a device node.",
-    .result = "attributes")
+    .result = "ATTRIBUTES")
 
 OP(fs_rmdir,
     PATH_ARG,
     .routes = {V1 "fs/rmdir"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .flags = ON_FILE | OP_IF_MATCH,
     .help = "remove an empty directory",
-    .result = "attributes")
+    .result = "ATTRIBUTES")
 
 OP(fs_rename,
     ARG(from, PATH, ARG_OPERAND | ARG_TARGET,
@@ -328,7 +330,7 @@ OP(fs_rename,
     .kind = OP_WRITE, .flags = ON_FILE | OP_GROWS | OP_IF_MATCH,
     .help = "rename a file or directory atomically",
     .details = "Fails with TALLY_EXDEV for more than 100000 entries.",
-    .result = "attributes")
+    .result = "ATTRIBUTES")
 
 OP(fs_symlink,
     PATH_ARG
@@ -337,7 +339,7 @@ OP(fs_symlink,
     .kind = OP_WRITE,
     .flags = ON_FILE | OP_GROWS | OP_OWNER | OP_IF_ABSENT | OP_RAW_BODY,
     .help = "create a symbolic link",
-    .result = "attributes")
+    .result = "ATTRIBUTES")
 
 OP(fs_setattr,
     ARG(path, PATH, ARG_OPERAND | ARG_TARGET | ARG_ROOT_OK, "the entry")
@@ -347,7 +349,7 @@ OP(fs_setattr,
     .kind = OP_WRITE,
     .flags = ON_FILE | OP_GROWS | OP_OWNER | OP_PERM | OP_IF_MATCH,
     .help = "change the mode, owner, times, size or TTL of an entry",
-    .result = "attributes")
+    .result = "ATTRIBUTES")
 
 OP(fs_xattr_get,
     PATH_OR_ROOT_ARG
@@ -357,7 +359,8 @@ OP(fs_xattr_get,
     .kind = OP_READ, .barrier = OP_BARRIER_PATH,
     .flags = ON_FILE | OP_METADATA | OP_POINT,
     .help = "read extended attributes",
-    .result = "the raw value, or NUL-terminated names")
+    .result = "application/octet-stream; the raw value, or NUL-terminated "
+        "names")
 
 #define XATTR_ARGS \
     ARG(path, PATH, ARG_OPERAND | ARG_TARGET | ARG_ROOT_OK, "the entry") \
@@ -373,14 +376,14 @@ OP(fs_xattr_set,
     .role = OP_READWRITE, .kind = OP_WRITE,
     .flags = ON_FILE | OP_GROWS | OP_IF_MATCH | OP_RAW_BODY,
     .help = "set an extended attribute",
-    .result = "attributes")
+    .result = "ATTRIBUTES")
 
 OP(fs_xattr_delete,
     XATTR_ARGS,
     .routes = {V1 "fs/xattr"}, .methods = OP_DELETE, .role = OP_READWRITE,
     .kind = OP_WRITE, .flags = ON_FILE | OP_IF_MATCH,
     .help = "remove an extended attribute",
-    .result = "attributes")
+    .result = "ATTRIBUTES")
 
 #undef SECTION
 #define SECTION "Locks"
@@ -399,7 +402,7 @@ OP(fs_lock,
     .kind = OP_WRITE, .flags = OP_TENANT | OP_SPACE | OP_INO | OP_GROWS,
     .help = "lock a file or a byte range by inode number",
     .details = "With wait, the request is queued unless it would deadlock.",
-    .result = "{granted, session, ino, fence or wait}")
+    .result = "{granted, session, ino: string, fence?, wait?}")
 
 OP_LIKE(fs_unlock, fs_lock,
     .routes = {V1 "fs/lock"}, .methods = OP_DELETE, .role = OP_READWRITE,
@@ -440,7 +443,7 @@ OP(lock_acquire,
     .routes = {V1 "lock/acquire"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS | OP_PERM,
     .help = "lock a key, creating it if necessary",
-    .result = "{granted, session, ino, fence or wait}")
+    .result = "{granted, session, ino: string, fence?, wait?}")
 
 OP(lock_renew,
     SESSION_ARG,
@@ -473,7 +476,7 @@ OP(lock_show,
     .routes = {V1 "lock"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_READ, .barrier = OP_BARRIER_ALL, .flags = OP_TENANT | OP_SPACE,
     .help = "list the holders of a lock and its waiters, in order",
-    .result = "{ino, locks: [LOCK]}")
+    .result = "{ino: string, locks: [LOCK]}")
 
 OP(lock_list,
     ARG(prefix, BYTES, ARG_POSITIONAL | ARG_TARGET, "key prefix")
@@ -497,7 +500,7 @@ OP(blob_get,
     .flags = OP_TENANT | OP_IF_MATCH | OP_IF_CHANGED | OP_RANGE | OP_POINT,
     .cli = "blob get",
     .help = "read a blob",
-    .result = "the contents")
+    .result = "application/octet-stream")
 
 OP_LIKE(blob_download, blob_get,
     .routes = {"/db/internal/v1/blob/download"}, .methods = OP_GET | OP_POST,
@@ -506,7 +509,7 @@ OP_LIKE(blob_download, blob_get,
     .flags = OP_TENANT | OP_IF_MATCH | OP_IF_CHANGED | OP_RANGE,
     .help = "read a blob through the private listener",
     .for_tenants = true,
-    .result = "the contents")
+    .result = "application/octet-stream")
 
 OP(blob_set,
     ARG(key, PATH, ARG_POSITIONAL | ARG_TARGET,
@@ -526,14 +529,14 @@ OP(blob_delete,
     .role = OP_READWRITE, .kind = OP_WRITE, .space = TALLY_SPACE_BLOBS,
     .flags = OP_TENANT | OP_IF_MATCH | OP_ACCEPTED, .cli = "blob rm",
     .help = "delete a blob",
-    .result = "{revision, version}, with status 202")
+    .result = "{revision, version}; the status is 202")
 
 OP_LIKE(blob_iterate, iterate,
     .routes = {V1 "blob/iterate/prefix"}, .methods = OP_GET,
     .role = OP_READONLY, .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
     .space = TALLY_SPACE_BLOBS, .flags = OP_TENANT,
     .help = "list the blobs that have a prefix",
-    .result = "{data: [KEY], more}; objects have size instead of value")
+    .result = "{data: [KEY], more?}; objects have size instead of value")
 
 OP(blob_verify,
     KEY_ARG,
@@ -549,7 +552,7 @@ OP(blob_chunk_get,
     .routes = {V1 "blob/chunk"}, .methods = OP_GET, .role = OP_READONLY,
     .space = TALLY_SPACE_BLOBS, .flags = OP_TENANT,
     .help = "read one chunk",
-    .result = "the contents")
+    .result = "application/octet-stream")
 
 OP_NO_ARGS(blob_chunk_set,
     .routes = {V1 "blob/chunk"}, .methods = OP_POST | OP_PUT,
@@ -633,7 +636,7 @@ OP_LIKE(cache_iterate, iterate,
     .role = OP_READONLY, .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
     .space = TALLY_SPACE_CACHE, .flags = OP_TENANT,
     .help = "list the cached keys that have a prefix",
-    .result = "{data: [KEY], more}")
+    .result = "{data: [KEY], more?}")
 
 #undef SECTION
 #define SECTION "Events"
@@ -652,7 +655,7 @@ OP(publish,
     .flags = OP_TENANT | OP_GROWS | OP_SPACE | OP_OWNER | OP_PERM,
     .cli = "publish",
     .help = "publish events",
-    .result = "{sequence, revision} of the last event")
+    .result = "{sequence, revision}; those of the last event")
 
 OP(events,
     ARG(topic, PATH, ARG_POSITIONAL | ARG_TARGET,
@@ -683,7 +686,7 @@ OP(subscribe,
     .kind = OP_WATCH, .barrier = OP_BARRIER_ALL, .space = TALLY_SPACE_EVENTS,
     .flags = OP_TENANT, .cli = "subscribe",
     .help = "stream events as they are published",
-    .result = "lines of EVENT")
+    .result = "lines of EVENT or lines of NOTICE")
 
 OP_NO_ARGS(disconnect_local,
     .routes = {V1 "events/purge"}, .methods = OP_POST | OP_DELETE,
@@ -707,8 +710,9 @@ OP(fs_topic,
     .kind = OP_READ, .barrier = OP_BARRIER_ALL, .space = TALLY_SPACE_EVENTS,
     .flags = OP_TENANT | OP_SPACE,
     .help = "read a topic as a file of lines",
-    .result = "binary attributes; u64 positions of the oldest byte, the end "
-        "and the first byte returned; the bytes")
+    .result = "application/octet-stream; binary attributes, u64 positions of "
+        "the oldest byte, the end and the first byte returned, and the "
+        "bytes")
 
 #undef SECTION
 #define SECTION "Bulk data"
@@ -723,7 +727,7 @@ OP(dump,
     .help = "print keys and blobs as JSON lines",
     .details = "Everything is from one revision. The dump is complete only if "
         "its last line has the type end.",
-    .result = "lines of records; see \"Dump\" in FORMAT.md")
+    .result = "lines of RECORD; see \"Dump\" in FORMAT.md")
 
 OP(load,
     ARG(records, BYTES, ARG_BODY, "entries as in a dump, one per line",
@@ -760,7 +764,7 @@ OP(key_create,
     .help = "create an API key",
     .details = "The key is shown only once.",
     .for_tenants = true,
-    .result = "{key, id}")
+    .result = "{key: string, id}")
 
 OP(key_revoke,
     ARG(key, TEXT, ARG_OPERAND | ARG_SECRET, "an API key, its ID, or all",
@@ -807,8 +811,7 @@ OP(key_list,
     .kind = OP_LIST, .barrier = OP_BARRIER_ALL, .cli = "key list",
     .help = "list API keys, without their secrets",
     .for_tenants = true,
-    .result = "{keys: [{id, key_name, tenant, prefix, role, state, created, "
-        "allow?, expires?, last_used?, revoked?}]}")
+    .result = "{keys: [API_KEY]}")
 
 OP(key_show,
     ARG(api_key, TEXT, ARG_OPERAND | ARG_SECRET,
@@ -819,7 +822,7 @@ OP(key_show,
     .cli = "key show", .ctl = "ctl/key/show",
     .help = "show an API key, its aliases and its tenant's usage",
     .for_tenants = true,
-    .result = "{entity: {id, key_name, tenant, ..., aliases, usage}}")
+    .result = "{entity: ENTITY}")
 
 OP(key_show_all,
     PAGE_ARGS,
@@ -827,7 +830,7 @@ OP(key_show_all,
     .role = OP_ADMIN, .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
     .help = "show all API keys with their aliases and usage",
     .for_tenants = true,
-    .result = "{entities: [{id, key_name, tenant, ..., aliases, usage}]}")
+    .result = "{entities: [ENTITY]}")
 
 OP_NO_ARGS(alias_create,
     .routes = {V1 "alias/set"}, .methods = OP_POST, .role = OP_READWRITE,
@@ -841,7 +844,7 @@ OP_NO_ARGS(alias_list,
     .routes = {V1 "alias/list"}, .methods = OP_GET, .role = OP_READONLY,
     .barrier = OP_BARRIER_ALL, .flags = OP_TENANT, .cli = "alias list",
     .help = "list the aliases of the caller's API key",
-    .result = "{aliases: [ID]}")
+    .result = "{aliases: [string]}; their IDs")
 
 OP(alias_revoke,
     ARG(alias, TEXT, ARG_OPERAND | ARG_SECRET, "the alias or its ID"),
@@ -855,7 +858,7 @@ OP_NO_ARGS(limits,
     .routes = {V1 "limits"}, .methods = OP_GET, .role = OP_READONLY,
     .barrier = OP_BARRIER_ALL, .flags = OP_TENANT, .cli = "limits",
     .help = "show the tenant's usage and limits",
-    .result = "{usage, max_limits}")
+    .result = "USAGE")
 
 #define ACCOUNT_ARGS \
     ARG(tenant, TENANT, 0, "the tenant", .group = 1) \
@@ -869,7 +872,7 @@ OP(limits_get,
     .barrier = OP_BARRIER_ALL, .flags = OP_TENANT,
     .help = "show the usage and limits of a tenant",
     .for_tenants = true,
-    .result = "{usage, max_limits}")
+    .result = "USAGE")
 
 /* In the order of enum quota. */
 
@@ -908,8 +911,9 @@ OP_NO_ARGS(cluster,
     .routes = {"/cluster", V1 "member"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_ANY_TENANT, .cli = "cluster",
     .help = "list the members and their state",
-    .result = "{cluster_id, leader, term, self, failures_tolerated, members: "
-        "[MEMBER], alarms}")
+    .result = "{cluster_id, leader, leader_name, term, self, max_lag_ms, "
+        "max_lag_entries, failures_tolerated, members: [MEMBER], "
+        "alarms: [string], alarm_details: [ALARM]}")
 
 OP(member,
     ARG(verb, ENUM, ARG_OPERAND, "the change",
@@ -963,7 +967,7 @@ OP_NO_ARGS(ready,
     .routes = {"/readyz", "/ready", "/api/readyz"}, .methods = OP_GET,
     .role = OP_ANYONE, .flags = OP_ANY_TENANT, .cli = "health",
     .help = "check that the node is ready to serve",
-    .result = "{status}, or status 503 with the reason")
+    .result = "{status}; otherwise status 503 with the reason")
 
 OP_NO_ARGS(ping,
     .routes = {V1 "ping"}, .methods = OP_GET, .role = OP_READONLY,
@@ -977,14 +981,13 @@ OP_NO_ARGS(status,
     .flags = OP_ANY_TENANT, .cli = "status",
     .help = "show the state of the node",
     .for_tenants = true,
-    .result = "{node_id, role, leader, ready, revision, store, disk, alarms, "
-        "...}")
+    .result = "STATUS or TENANT_STATUS")
 
 OP_NO_ARGS(config,
     .routes = {V1 "config"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_ANY_TENANT, .cli = "config",
     .help = "show the effective configuration, with secrets masked",
-    .result = "{SETTING: {value, source}}")
+    .result = "{SETTING: {value: any, source}}")
 
 OP(config_set,
     ARG(name, TEXT, ARG_OPERAND, "a setting that needs no restart")
@@ -1021,14 +1024,15 @@ OP_NO_ARGS(reload,
     .cli = "reload", .ctl = "ctl/reload",
     .help = "reload the configuration file",
     .details = "If the file is invalid, nothing changes.",
-    .result = "{changed, needs_restart}")
+    .result = "{changed: [string], needs_restart: [string]}")
 
 #define WAIT_ARG ARG(wait, BOOL, 0, "respond when finished (the default)")
 #define JOB_FIELDS "state: idle|running|done|failed, done, total, message"
 #define SCRUB_RESULT \
     "{" JOB_FIELDS ", records, chunks, corrupt_chunks, repaired_chunks}"
 #define COMPACT_RESULT \
-    "{" JOB_FIELDS ", members: [{id, name, bytes_before, bytes_after | error}]}"
+    "{" JOB_FIELDS ", members: [{id, name, bytes_before?, bytes_after?, " \
+    "error?}]}"
 
 OP(scrub,
     WAIT_ARG,
@@ -1074,19 +1078,19 @@ OP_NO_ARGS(metrics,
     .routes = {"/metrics"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_ANY_TENANT,
     .help = "export all metrics",
-    .result = "Prometheus text")
+    .result = "text/plain; Prometheus text format")
 
 OP_NO_ARGS(stats,
     .routes = {"/stats"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_ANY_TENANT,
     .help = "export all metrics as JSON",
-    .result = "{METRIC: NUMBER}")
+    .result = "{version: string, METRIC: SAMPLE}")
 
 OP_NO_ARGS(metrics_rates,
     .routes = {V1 "metrics/rates"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_ANY_TENANT,
     .help = "show operations per second by category",
-    .result = "{CATEGORY: {1s, 10s, 60s}}")
+    .result = "{CATEGORY: {1s: number, 10s: number, 60s: number}}")
 
 OP(metrics_history,
     ARG(window, ENUM, ARG_POSITIONAL, "the period (default 1m)",
@@ -1095,7 +1099,7 @@ OP(metrics_history,
     .flags = OP_ANY_TENANT,
     .help = "show operation rates over time",
     .details = "The window 30d has hourly totals, and survives restarts.",
-    .result = "CSV")
+    .result = "text/csv")
 
 OP(metrics_ops,
     ARG(category, ENUM, ARG_OPERAND, "the category",
@@ -1103,14 +1107,14 @@ OP(metrics_ops,
     .routes = {V1 "metrics/ops"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_ANY_TENANT,
     .help = "count the operations of one category",
-    .result = "a number and a newline")
+    .result = "text/plain; a number and a newline")
 
 OP_NO_ARGS(metrics_admin,
     .routes = {V1 "admin/metrics/ops"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_ANY_TENANT,
     .help = "show current operations per second",
-    .result = "{op_vs, op_cache, op_events, op_subscribers, op_blobs, "
-        "op_system}")
+    .result = "{op_vs: number, op_cache: number, op_events: number, "
+        "op_subscribers: number, op_blobs: number, op_system: number}")
 
 #undef SECTION
 #undef SCHEMA

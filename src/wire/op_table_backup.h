@@ -22,7 +22,7 @@ OP(backup_new,
     .details = "The backup includes every acknowledged write, unless "
         "consistency is local. A node runs one backup at a time. An "
         "incremental backup becomes a full one if it has no usable parent.",
-    .result = "the manifest; with async, {id} and status 202")
+    .result = "MANIFEST or {id}; the latter with async, and status 202")
 
 OP_NO_ARGS(backup_list,
     .routes = {V1 "backups"}, .methods = OP_GET, .role = OP_READONLY,
@@ -31,8 +31,9 @@ OP_NO_ARGS(backup_list,
     .help = "list backups, oldest first",
     .details = "Covers all reachable members and the S3 location. An API key "
         "needs the admin role.",
-    .result = "{backups: [the location, and the manifest without parts and "
-        "counters or else the status], unreachable: [locations, if any]}")
+    .result = "{backups: [{MANIFEST..., location} or {PROGRESS..., "
+        "location}], unreachable?: [string]}; manifests omit parts and "
+        "counters")
 
 OP(backup_show,
     BACKUP_ARG,
@@ -40,15 +41,14 @@ OP(backup_show,
     .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_ANY_TENANT | OP_BACKUP_GROUP, .cli = "backup show",
     .help = "show the manifest of a backup",
-    .result = "the manifest")
+    .result = "MANIFEST")
 
 OP(backup_status,
     BACKUP_ARG,
     .routes = {V1 "backups/{id}/status"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_ANY_TENANT | OP_BACKUP_GROUP,
     .help = "show the progress of a backup",
-    .result = "{id, state, entries_done, entries_total, bytes_written, "
-        "percent, error}")
+    .result = "PROGRESS")
 
 OP(backup_verify,
     BACKUP_ARG,
@@ -57,7 +57,8 @@ OP(backup_verify,
     .help = "verify every byte of a backup",
     .details = "Also verifies the backups that it depends on. Fails with "
         "TALLY_ECORRUPT, names the corrupt part and marks the backup.",
-    .result = "{ok, ...}")
+    .result = "{ok, id, revision, parts: integer, entries, bytes, size, "
+        "data_hash}")
 
 #define PROGRESS_RESULT \
     "{step, unit, done, total}; total is 0 if it is unknown, and step is " \
@@ -75,7 +76,8 @@ OP(backup_data,
     .routes = {V1 "backups/{id}/data"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_RANGE,
     .help = "download a backup",
-    .result = "a tar archive compressed with zstd, unless it is encrypted")
+    .result = "application/zstd; a tar archive compressed with zstd, unless "
+        "it is encrypted")
 
 OP(backup_diff,
     ARG(old, TEXT, ARG_OPERAND, "a backup ID, or latest", .max = 64)
@@ -88,8 +90,8 @@ OP(backup_diff,
     .help = "list a tenant's entries that differ between two backups",
     .details = "Compares the type, contents, mode, owner and extended "
         "attributes.",
-    .result = "{old, new, changes: [{path, change: added, deleted or "
-        "modified, kind}], more}")
+    .result = "{old: string, new: string, changes: [{path, change: "
+        "added|deleted|modified, kind}], more}")
 
 OP(backup_delete,
     BACKUP_ARG,
@@ -98,7 +100,7 @@ OP(backup_delete,
     .help = "delete a backup",
     .details = "Fails with TALLY_ENOTEMPTY if an incremental backup depends "
         "on it.",
-    .result = "{deleted}")
+    .result = "{deleted: boolean}")
 
 OP(restore,
     ARG(from, TEXT, ARG_POSITIONAL, "a backup ID, latest, or an absolute path "
@@ -121,8 +123,9 @@ OP(restore,
         "restores every tenant that the source covers. API keys, limits, "
         "events and the cache are not changed.",
     .result = "{source, source_revision, dry_run, added, changed, removed, "
-        "expired, api_keys_not_restored, revision, safety_backup}; a dry run "
-        "has {truncated, changes: [{op, tenant, space, type, key}]}")
+        "expired, api_keys_not_restored, revision?, safety_backup?, "
+        "truncated?, changes?: [{op: string, tenant, space, type, "
+        "key}]}; only a dry run has the last two")
 
 OP_NO_ARGS(restore_status,
     .routes = {V1 "restore"}, .methods = OP_GET, .role = OP_ADMIN,
@@ -150,20 +153,19 @@ OP(backup_drill,
     .flags = OP_BACKUP_GROUP, .slow = true, .cli = "backup drill",
     .ctl = "ctl/drill",
     .help = "restore a backup into a scratch directory and verify the result",
-    .result = "the status of the drill")
+    .result = "{state: idle|running|done|failed, id, done, total, message}")
 
 OP_NO_ARGS(backup_drill_status,
     .routes = {V1 "admin/drill"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_BACKUP_GROUP,
     .help = "show the progress of the current or last drill",
-    .result = "{state: idle, running, done or failed, id, done, total, "
-        "message}")
+    .result = "{state: idle|running|done|failed, id, done, total, message}")
 
 OP_NO_ARGS(archive_status,
     .routes = {V1 "archive"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_ANY_TENANT | OP_BACKUP_GROUP, .cli = "archive status",
     .help = "show how far the continuous archive has progressed",
     .details = "The state is disabled, starting, ok or failing.",
-    .result = "{state, location, timeline, encrypted, revision, "
-        "archived_revision, lag_ms, spool_bytes, base_revision, base_time, "
-        "error}")
+    .result = "{state, location?, timeline?, encrypted?, revision?, "
+        "archived_revision?, lag_ms?, spool_bytes?, base_revision?, "
+        "base_time?: string, error?}; only state if there is no archive")

@@ -100,8 +100,8 @@ OP(debug_connections,
     .routes = {"/debug/connections"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_ANY_TENANT, .cli = "debug connections",
     .help = "list this node's client connections",
-    .result = "{total, connections: [{id, listener, client, state, age_ms, "
-        "requests, operation, key_id, queued_bytes}], more}")
+    .result = "{total, connections: [{id: integer, listener, client, state, "
+        "age_ms, requests, operation, key_id, queued_bytes}], more}")
 
 OP(disconnect,
     ARG(connection, U64, ARG_OPERAND, "the ID of a client connection", .min = 1),

@@ -10,7 +10,7 @@ OP_NO_ARGS(upgrade_status,
     .details = "format_max is the newest format that a member supports, or 0 "
         "if that is unknown.",
     .result = "{state: finalized|incomplete|ready, format, members: [{id, "
-        "name, version, status, format_max}], message}")
+        "name, version: string, status, format_max}], message}")
 
 OP_NO_ARGS(upgrade_finalize,
     .routes = {V1 "admin/upgrade/finalize"}, .methods = OP_POST,

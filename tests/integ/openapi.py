@@ -1,0 +1,336 @@
+# SPDX-License-Identifier: Apache-2.0
+"""usage: openapi.py DOCUMENT SCHEMA SOCKET
+
+Validate an OpenAPI document against the official SCHEMA. Then call each of its
+operations, and validate the requests and responses against the document. A
+response may not have members that the document omits.
+
+An operation is called with the SAMPLES of its required arguments. If it needs
+other arguments, or a particular state, call it from one of the scenarios.
+TEST_VERBOSE=1 prints the responses.
+"""
+import json
+import os
+import sys
+import time
+import urllib.parse
+
+import jsonschema
+
+from sock import RAW, Connection
+
+document, official = (json.load(open(name)) for name in sys.argv[1:3])
+SOCKET = sys.argv[3]
+NDJSON = "application/x-ndjson"
+SAMPLES = {"key": "sample", "path": "sample", "value": "1", "service": "s3",
+           "ops_per_sec": 100000, "level": "info"}
+failures, attempted = [], set()
+operations = {op["operationId"]: (route, method, op)
+              for route, methods in document["paths"].items()
+              for method, op in methods.items()}
+
+
+def resolve(item):
+    if "$ref" not in item:
+        return item
+    target = document
+    for name in item["$ref"].split("/")[1:]:
+        target = target[name]
+    return target
+
+
+def strict(schema):
+    """Convert to JSON Schema, and forbid members that are not described."""
+    schema = dict(resolve(schema))
+    if "properties" in schema:
+        schema["properties"] = {k: strict(v) for k, v in schema["properties"].items()}
+        schema.setdefault("additionalProperties", False)
+    for name in "items", "additionalProperties":
+        if isinstance(schema.get(name), dict):
+            schema[name] = strict(schema[name])
+    for name in {"allOf", "anyOf", "oneOf"} & schema.keys():
+        schema[name] = [strict(part) for part in schema[name]]
+    if schema.get("nullable"):
+        schema["type"] = [schema["type"], "null"]
+    return schema
+
+
+def problems(instance, schema):
+    def leaves(errors):
+        for error in errors:
+            yield from leaves(error.context) if error.context else [error]
+
+    return sorted({f"{'.'.join(map(str, e.absolute_path)) or 'the body'}: {e.message[:200]}"
+                   for e in leaves(jsonschema.Draft4Validator(schema).iter_errors(instance))})
+
+
+def validate(what, instance, schema):
+    failures.extend(f"{what}: {text}" for text in problems(instance, strict(schema)))
+
+
+def check_document():
+    failures.extend("openapi.json: " + text for text in problems(document, official))
+    assert problems({**document, "paths": {"/": {"get": {}}}}, official)
+    # The official schema cannot express these rules of the specification.
+    assert len(operations) == sum(map(len, document["paths"].values())), "duplicate operationId"
+    for name, (route, _, op) in operations.items():
+        parameters = [(p["in"], p["name"]) for p in map(resolve, op["parameters"])]
+        assert len(parameters) == len(set(parameters)), f"{name}: duplicate parameter"
+        assert route.count("{") == sum(where == "path" and "{%s}" % n in route
+                                       for where, n in parameters), f"{name}: path parameters"
+        for response in map(resolve, op["responses"].values()):
+            for content in response.get("content", {}).values():
+                strict(content["schema"])  # resolves all references
+
+
+def encode(operation, body, args):
+    """Put each argument where the document says. Return the target and body."""
+    route, _, op = operations[operation]
+    args, query = dict(args), {}
+    for parameter in map(resolve, op["parameters"]):
+        name = parameter["name"]
+        if name not in args:
+            continue
+        value = args.pop(name)
+        validate(f"{operation}, argument {name}", value, parameter["schema"])
+        text = json.dumps(value) if isinstance(value, bool) else value
+        if parameter["in"] == "path":
+            route = route.replace("{%s}" % name, text)
+        else:
+            query[name] = text
+    content = op.get("requestBody", {}).get("content", {})
+    if "application/json" in content:
+        validate(f"{operation}, request", args, content["application/json"]["schema"])
+        body = json.dumps(args)
+    else:
+        assert not args, f"{operation} has no arguments {list(args)}"
+    query = urllib.parse.urlencode(query, quote_via=urllib.parse.quote)
+    return route + "?" * bool(query) + query, body
+
+
+def call(operation, /, body=None, *, fails=False, lines=None, headers={}, **args):
+    """Call an operation, validate its response, and return that. Of an endless
+    stream, read only some lines."""
+    _, method, op = operations[operation]
+    if not fails:
+        attempted.add(operation)
+    target, data = encode(operation, body, args)
+    deadline = time.time() + 60
+    while True:
+        connection = Connection(SOCKET)
+        connection.request(method.upper(), target, data,
+                           {"Content-Type": RAW, **headers} if body is not None else headers)
+        response = connection.getresponse()
+        if response.status != 503 or time.time() > deadline:  # 503: not applied
+            break
+        time.sleep(0.1)
+    data = b"".join(response.readline() for _ in range(lines)) if lines else response.read()
+    connection.close()
+    if os.environ.get("TEST_VERBOSE"):
+        print(operation, response.status, response.headers["Content-Type"], repr(data[:3000])[2:-1])
+    if (response.status >= 300) != fails:
+        failures.append(f"{operation}: status {response.status}: {data[:300]}")
+    described = resolve(op["responses"]["2XX" if response.status < 300 else "default"])
+    kind = response.headers.get("Content-Type", "").split(";")[0]
+    if not data and "content" not in described:
+        return None
+    if kind not in described.get("content", {}):
+        failures.append(f"{operation}: the content type {kind} is not documented")
+    schema = described.get("content", {}).get(kind, {"schema": {}})["schema"]
+    if kind not in ("application/json", NDJSON):
+        return data
+    values = [json.loads(text) for text in (data.splitlines() if kind == NDJSON else [data])]
+    for value in values:
+        validate(operation, value, schema)
+    return values if kind == NDJSON else values[0]
+
+
+def until(condition):
+    deadline = time.time() + 120
+    while not condition():
+        assert time.time() < deadline, "timed out"
+        time.sleep(0.1)
+
+
+# --- scenarios
+
+def values():
+    for space in "", "cache_":
+        call(space + "set", key="sample", value="1")
+        call(space + "set", key_base64="/w==", value_base64="/w==", ttl=600)
+        call(space + "setnx", key="v", value="1")
+        call(space + "setnx", key="v", value="1", fails=True)
+        call(space + "cas", key="v", old_value="1", new_value="2")
+        call(space + "bump", key="v", value=1)
+        call(space + "iterate")
+        call(space + "iterate", values=True)
+        call(space + "cad", key="v", old_value="3")
+        call(space + "get", key="v", fails=True)
+        call(space + "delete", key="v")
+    call("txn", compare=[{"key": "sample", "value": "1"}], then=[
+        {"op": "get", "key": "sample"}, {"op": "set", "key": "t", "value": "1"},
+        {"op": "bump", "key": "t", "value": "1"}, {"op": "get", "key_base64": "/w=="},
+        {"op": "get", "key": "none"}, {"op": "delete", "key": "t"}])
+
+
+def files():
+    call("fs_mkdir", path="d")
+    call("fs_write", b"text", path="d/f")
+    call("fs_truncate", path="d/f", size=2)
+    call("fs_setattr", path="d/f", atime_ns=1, ttl=600)
+    call("fs_symlink", b"f", path="d/l")
+    call("fs_mknod", path="d/p", type="fifo")
+    call("fs_xattr_set", b"1", path="d/f", name="user.a")
+    call("fs_xattr_get", path="d/f")
+    call("fs_xattr_delete", path="d/f", name="user.a")
+    call("fs_read", path="d/f")
+    call("fs_list", path="d", values_max=100)
+    call("fs_list")
+    call("fs_rename", **{"from": "d/f", "to": "f"})
+    for name in "d/l", "d/p":
+        call("fs_unlink", path=name)
+    call("fs_rmdir", path="d")
+    revision = call("set", key="last", value="")["revision"]
+    call("watch", lines=15, progress=100, **{"from": 1})
+    until(lambda: call("archive_status")["archived_revision"] >= revision)
+    call("history", key="sample")
+
+
+def locks():
+    session = call("lock_open", name="holder", ttl=300)["session"]
+    call("lock_acquire", key="lock", session=session)
+    waiter = call("lock_acquire", key="lock", wait=True, ttl=300)["session"]
+    call("lock_renew", session=session)
+    call("lock_wait", session=waiter, timeout_ms=1)
+    call("lock_show", key="lock")
+    place = {"path": "sample", "posix": True, "start": 1, "end": 5}
+    call("fs_lock", session=session, **place)
+    call("fs_lock_test", session=waiter, **place)
+    call("lock_list")
+    call("fs_unlock", session=session, **place)
+    call("lock_release", session=session)
+
+
+def blobs():
+    call("blob_set", b"contents", key="sample")
+    digest = call("blob_chunk_set", b"chunk")["hash"]
+    call("blob_chunk_get", hash=digest)
+    call("blob_commit", bytes.fromhex(digest), key="b", size=5)
+    call("blob_iterate")
+    call("blob_iterate", values=True)
+    call("blob_delete", key="b")
+    call("dump")
+    call("load", b'{"key":"loaded","value":"1"}\n')
+
+
+def events():
+    call("publish", topic="topic", data={"a": [1]})
+    call("publish", topic="topic", data="text")
+    call("events")
+    call("events", topic="topic")
+    call("subscribe", topic="topic", lines=3, progress=100, **{"from": 0})
+    call("fs_topic", path="topic")
+    call("topic_delete", topic="topic")
+
+
+def backups():
+    first = call("backup_new", label="first")["id"]
+    call("set", key="changed", value="1")
+    second = call("backup_new", incremental=True)["id"]
+    call("backup_list")
+    for name in "show", "status", "verify", "verify_status":
+        call("backup_" + name, id=second)
+    archive = call("backup_data", id=first)
+    call("backup_diff", old=first, new=second)
+    call("backup_drill", id=first, wait=True)
+    call("restore_upload", archive, upload="upload", offset=0)
+    call("restore", dry_run=True, **{"from": first})
+    call("restore", yes=True, prefix="changed", **{"from": first})
+    call("backup_delete", id=second)
+    third = call("backup_new", **{"async": True})["id"]
+    until(lambda: call("backup_status", id=third)["state"] != "running")
+
+
+def accounts():
+    key = call("key_create", key_name="k", tenant="acme", allow=["10.0.0.0/8", "127.0.0.1"], ttl=600)
+    plain = call("key_create", key_name="plain", tenant="acme")
+    as_key = {"Authorization": "Bearer " + plain["key"]}
+    alias = call("alias_create", headers=as_key)["alias"]
+    for name in "alias_list", "status", "ping", "limits":
+        call(name, headers=as_key)
+    call("limits_set", tenant="acme", limits={"entries": 100})
+    call("limits_get", tenant="acme")
+    call("key_show", api_key=plain["key"])
+    call("alias_revoke", alias=alias, headers=as_key)
+    for name in "disable", "enable", "revoke":
+        call("key_" + name, key=key["id"])
+    call("key_list")
+    call("key_list", state="revoked")
+    call("tenant_clear", tenant="acme")
+
+
+def node():
+    call("log_truncate", force=True)
+    call("config_set", name="log.level", value="info")
+    call("status")
+    for name in "scrub", "compact":
+        call(name, wait=True)
+    idle = Connection(SOCKET)
+    idle.ask("GET", "ping")
+    known = call("debug_connections")["connections"]
+    call("disconnect", connection=[c["id"] for c in known if c["state"] == "idle"][-1])
+
+
+def cluster():
+    members = call("cluster")["members"]
+    other = [m for m in members if m["name"] != "db1" and m["state"] != "leader"][0]
+    call("upgrade_finalize")
+    call("member", verb="demote", id=other["id"])
+    call("join", followerId="7", followerAddr="127.0.0.1:1")
+    call("leader_transfer", transfer="0")
+
+
+def last():
+    for name in LAST:
+        call_with_samples(name)
+
+
+LAST = ["drain", "undrain", "shutdown"]
+
+
+# --- operations without a scenario
+
+def required_arguments(op):
+    yield from ((p["name"], p["schema"]) for p in map(resolve, op["parameters"]) if p.get("required"))
+    schema = op.get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema", {})
+    for name in schema.get("required", []) + [
+            choice["oneOf"][0]["required"][0] for choice in schema.get("allOf", [])]:
+        yield name, schema["properties"][name]
+
+
+def call_with_samples(operation):
+    op = operations[operation][2]
+    args = {name: schema["enum"][0] if "enum" in schema else SAMPLES.get(name, "sample")
+            for name, schema in required_arguments(op)}
+    args.update({p["name"]: "sample" for p in op["parameters"] if p.get("name") in ("key", "path")})
+    call(operation, **args)
+
+
+def remaining():
+    """Other routes and methods of an operation have a number in their ID."""
+    for name in operations:
+        if name not in attempted and name not in LAST and not name.rpartition("_")[2].isdigit():
+            call_with_samples(name)
+
+
+check_document()
+for wrong in {"revision": "1", "version": 1}, {"revision": 1}, {"revision": 1, "version": 1, "x": 1}:
+    assert problems(wrong, strict(
+        operations["set"][2]["responses"]["2XX"]["content"]["application/json"]["schema"]))
+try:
+    for scenario in values, files, locks, blobs, events, backups, accounts, node, cluster, remaining, last:
+        scenario()
+finally:
+    print(*dict.fromkeys(failures), sep="\n", file=sys.stderr)
+print(len(attempted), "operations called")
+sys.exit(bool(failures) and "correct the operation's .result (see contrib/dev/api_results.py), or this test")
