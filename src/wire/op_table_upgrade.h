@@ -5,7 +5,7 @@
 
 OP_NO_ARGS(upgrade_status,
     .routes = {V1 "admin/upgrade"}, .methods = OP_GET, .role = OP_ADMIN,
-    .barrier = OP_BARRIER_ALL, .cli = "upgrade status",
+    .barrier = OP_BARRIER_ALL, .flags = OP_ANY_TENANT, .cli = "upgrade status",
     .help = "show the log format and the release of each member",
     .details = "format_max is the newest format that a member supports, or 0 "
         "if that is unknown.",
