@@ -37,6 +37,10 @@ AC_SEARCH_LIBS([dlopen], [dl])
 PKG_CHECK_MODULES([FUSE], [fuse3 >= 3.14], [have_fuse=yes], [have_fuse=no])
 PKG_CHECK_MODULES([CHECK], [check >= 0.15], [have_check=yes], [have_check=no])
 TALLY_LLHTTP
+AC_ARG_VAR([CHARTJS], [the file chart.min.js of Chart.js 3, which tallyd embeds])
+: "${CHARTJS:=/usr/share/javascript/chart.js/chart.min.js}"
+AS_IF([test ! -r "$CHARTJS"],
+  [AC_MSG_ERROR([$CHARTJS is missing; install libjs-chart.js or set CHARTJS])])
 AC_ARG_ENABLE([fs], [AS_HELP_STRING([--disable-fs], [do not build the FUSE frontend])], [], [enable_fs=auto])
 AS_CASE([$enable_fs:$have_fuse], [yes:no], [AC_MSG_ERROR([--enable-fs needs fuse3])],
   [auto:*], [enable_fs=$have_fuse])

@@ -119,6 +119,7 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/table.c \
 	daemon/handlers/tenant_metrics.c \
 	daemon/handlers/upgrade.c \
+	daemon/handlers/ui.c \
 	daemon/handlers/value.c \
 	daemon/handlers/watch.c \
 	daemon/handlers/xattr.c \
@@ -197,6 +198,7 @@ libdaemon_a_SOURCES = \
 	daemon/service/startup.h \
 	daemon/service/status.c \
 	daemon/service/status.h \
+	daemon/service/status_dashboard.c \
 	daemon/service/status_priv.h \
 	daemon/service/status_report.c \
 	daemon/service/status_verdict.c \
@@ -220,6 +222,9 @@ libdaemon_a_SOURCES = \
 	daemon/transport/transport.c \
 	daemon/transport/transport.h \
 	daemon/transport/transport_priv.h \
+	daemon/ui/asset.h \
+	daemon/ui/screen.c \
+	daemon/ui/screen.h \
 	daemon/util/alarm.c \
 	daemon/util/alarm.h \
 	daemon/util/alarm_table.h \
@@ -252,6 +257,27 @@ libdaemon_a_SOURCES = \
 	daemon/util/tls.c \
 	daemon/util/tls.h \
 	$(END)
+
+# The web interface is embedded, together with the system's Chart.js.
+ui_assets = \
+	$(srcdir)/daemon/ui/assets/api.js \
+	$(srcdir)/daemon/ui/assets/app.js \
+	$(srcdir)/daemon/ui/assets/backups.js \
+	$(srcdir)/daemon/ui/assets/dom.js \
+	$(srcdir)/daemon/ui/assets/icon.svg \
+	$(srcdir)/daemon/ui/assets/index.html \
+	$(srcdir)/daemon/ui/assets/keys.js \
+	$(srcdir)/daemon/ui/assets/locks.js \
+	$(srcdir)/daemon/ui/assets/logs.js \
+	$(srcdir)/daemon/ui/assets/overview.js \
+	$(srcdir)/daemon/ui/assets/style.css \
+	$(END)
+nodist_libdaemon_a_SOURCES = ui-assets.c
+ui-assets.c: $(srcdir)/daemon/ui/embed $(CHARTJS) $(ui_assets)
+	$(AM_V_GEN)$(SHELL) $(srcdir)/daemon/ui/embed $(CHARTJS) $(ui_assets) >$@.tmp && mv $@.tmp $@
+CLEANFILES += ui-assets.c
+EXTRA_DIST += daemon/ui/embed $(ui_assets)
+
 sbin_PROGRAMS += tallyd
 tallyd_SOURCES = daemon/main.c
 tallyd_LDADD = libdaemon.a $(storage_ldadd) $(LLHTTP_LIB) $(YAML_LIBS) $(SSL_LIBS) $(WSLAY_LIBS)

@@ -200,6 +200,7 @@ libcore_a_SOURCES = \
 	src/wire/op_table_backup.h \
 	src/wire/op_table_control.h \
 	src/wire/op_table_logs.h \
+	src/wire/op_table_ui.h \
 	src/wire/op_table_upgrade.h \
 	src/wire/peer_stream.c \
 	src/wire/peer_stream.h \
@@ -257,6 +258,7 @@ libcli_a_SOURCES = \
 	src/cli/status.c \
 	src/cli/support.c \
 	src/cli/table.c \
+	src/cli/top.c \
 	src/cli/watch.c \
 	$(END)
 bin_PROGRAMS += tally

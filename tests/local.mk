@@ -82,6 +82,7 @@ dist_check_SCRIPTS += \
 	tests/integ/tls.sh \
 	tests/integ/tracing.sh \
 	tests/integ/upgrade.sh \
+	tests/integ/ui.sh \
 	tests/integ/verdict.sh \
 	tests/lint/commands.sh \
 	tests/lint/conf.sh \
@@ -124,6 +125,7 @@ EXTRA_DIST += \
 	tests/integ/tenant_limits.py \
 	tests/integ/tcp.py \
 	tests/integ/tls.py \
+	tests/integ/ui.py \
 	tests/integ/ws.py \
 	$(END)
 EXTRA_DIST += tests/data tests/run

@@ -201,6 +201,8 @@ static int serve(struct request *r, const struct op_capture *capture)
 	metrics_ops(category(r), 1);
 	if (r->op->kind == OP_WATCH)
 		http_req_end_on_eof(r->http);
+	if (r->op->kind != OP_SYSTEM)
+		status_count_request(r->host->status, r->client.tenant);
 	if (r->args.common.point)
 		return past_read_run(r);
 	if (r->op->barrier)

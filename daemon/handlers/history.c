@@ -180,6 +180,48 @@ int handle_history(struct request *r, const struct history_args *a)
 	return scan_start(&v->scan, r, a->limit, run_versions);
 }
 
+/* --- Ranges */
+
+static int on_range(const struct archive_range *range, void *arg)
+{
+	struct scan *s = arg;
+	char from[32], to[32];
+	int err = scan_begin_item(s);
+
+	if (err)
+		return err;
+	/* Round inwards, so that a restore accepts both times. */
+	tally_clock_rfc3339(range->first_ns + NS_PER_MS - 1, from);
+	tally_clock_rfc3339(range->last_ns, to);
+	tally_buf_printf(&s->request->out,
+	    "\"from\":\"%s\",\"to\":\"%s\",\"first_revision\":%" PRIu64
+	    ",\"last_revision\":%" PRIu64 "}",
+	    from, to, range->first, range->last);
+	return s->request->out.err;
+}
+
+static int run_ranges(struct backup_job *j)
+{
+	struct scan *s = list_of(j, struct scan, job);
+	struct archive archive;
+	int err = past_open_archive(s->request->host, &archive, &j->msg);
+
+	if (err)
+		return err;
+	err = archive_ranges(&archive, on_range, s, &j->msg);
+	object_store_close(archive.objects);
+	return err;
+}
+
+int handle_archive_ranges(struct request *r)
+{
+	if (!r->host->parts.node)
+		return request_fail(r, TALLY_EAGAIN, "the node is starting");
+	tally_buf_str(&r->out, "{\"ranges\":[");
+	return scan_start(arena_alloc(&r->arena, sizeof(struct scan)), r,
+	    PAGE_MAX, run_ranges);
+}
+
 /* --- Differences */
 
 /* The entries of one tenant and namespace in a backup. */

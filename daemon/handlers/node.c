@@ -38,6 +38,7 @@ int handle_ready(struct request *r)
 
 int handle_ping(struct request *r)
 {
+	const struct http_peer *peer = http_req_peer(r->http);
 	const struct host *h = r->host;
 	struct node_view v = {0};
 
@@ -45,9 +46,14 @@ int handle_ping(struct request *r)
 		node_view(h->parts.node, &v);
 	tally_buf_printf(&r->out,
 	    "{\"status\":\"ok\",\"entity\":\"%s\",\"node-badge-id\":\"%" PRIu64
-	    "\",\"leader\":\"%" PRIu64 "\",\"uptime\":\"%" PRId64 "s\"}\n",
+	    "\",\"leader\":\"%" PRIu64 "\",\"uptime\":\"%" PRId64 "s\"",
 	    conf_role_name(r->client.role), h->opts.node_id, v.leader_id,
 	    (tally_clock_mono_ns() - h->start_ns) / NS_PER_S);
+	json_add(&r->out, "tenant", r->client.tenant);
+	json_add(&r->out, "prefix", r->client.caller.prefix);
+	tally_buf_printf(&r->out, ",\"confined\":%s,\"private\":%s}\n",
+	    r->client.is_confined ? "true" : "false",
+	    peer->is_unix || peer->is_private ? "true" : "false");
 	return reply_json(r);
 }
 

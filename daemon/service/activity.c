@@ -13,8 +13,21 @@
 
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
+#include "wire/path.h"
+#include "wire/text.h"
 
-enum { SAMPLES = ACTIVITY_WINDOW_MAX_S + 1 };
+enum {
+	SAMPLES = ACTIVITY_WINDOW_MAX_S + 1,
+	TENANTS_MAX = 64,
+	BUSIEST_MAX = 5,
+};
+
+struct tenant {
+	uint64_t requests;
+	uint64_t inherited; /* from the tenant that it replaced */
+	size_t len;
+	uint8_t name[TALLY_TENANT_MAX];
+};
 
 /* Cumulative counters. */
 struct sample {
@@ -37,6 +50,10 @@ struct activity {
 	struct point points[ACTIVITY_HISTORY_S];
 	unsigned processors;
 	uint64_t memory_limit, memory;
+	struct tenant tenants[TENANTS_MAX], busiest[BUSIEST_MAX];
+	size_t n_tenants, n_busiest;
+	tally_nsec tenants_since_ns; /* monotonic */
+	double busiest_s;            /* the period that busiest covers */
 };
 
 struct activity *activity_new(void)
@@ -44,6 +61,7 @@ struct activity *activity_new(void)
 	struct activity *a = tally_new(struct activity);
 	const uint64_t cgroup = uv_get_constrained_memory();
 
+	a->tenants_since_ns = tally_clock_mono_ns();
 	a->processors = uv_available_parallelism();
 	a->memory_limit = uv_get_total_memory();
 	if (cgroup && cgroup < a->memory_limit)
@@ -57,6 +75,69 @@ void activity_free(struct activity *a)
 {
 	free(a);
 }
+
+/* --- tenants */
+
+void activity_count_tenant(struct activity *a, struct tally_bytes tenant)
+{
+	struct tenant *t, *least = a->tenants;
+
+	tenant.len = MIN(tenant.len, TALLY_TENANT_MAX);
+	for (t = a->tenants; t < a->tenants + a->n_tenants; t++) {
+		if (tally_bytes_eq(tally_bytes(t->name, t->len), tenant)) {
+			t->requests++;
+			return;
+		}
+		if (t->requests + t->inherited <
+		    least->requests + least->inherited)
+			least = t;
+	}
+	if (a->n_tenants < TENANTS_MAX) {
+		a->n_tenants++;
+		t->inherited = 0;
+	} else {
+		t = least;
+		t->inherited += t->requests;
+	}
+	t->requests = 1;
+	t->len = tenant.len;
+	memcpy(t->name, tenant.p, tenant.len);
+}
+
+static int compare_tenants(const void *a, const void *b)
+{
+	const struct tenant *x = a, *y = b;
+
+	return (x->requests < y->requests) - (x->requests > y->requests);
+}
+
+static void rank_tenants(struct activity *a)
+{
+	const tally_nsec now = tally_clock_mono_ns();
+
+	qsort(a->tenants, a->n_tenants, sizeof(*a->tenants), compare_tenants);
+	memcpy(a->busiest, a->tenants, sizeof(a->busiest));
+	a->n_busiest = MIN(a->n_tenants, BUSIEST_MAX);
+	a->busiest_s = (double)MAX(now - a->tenants_since_ns, 1) / NS_PER_S;
+	a->n_tenants = 0;
+	a->tenants_since_ns = now;
+}
+
+void activity_put_tenants(const struct activity *a, struct tally_buf *out)
+{
+	tally_buf_u8(out, '[');
+	for (size_t i = 0; i < a->n_busiest; i++) {
+		const struct tenant *t = &a->busiest[i];
+
+		tally_buf_str(out, i ? ",{" : "{");
+		tally_json_member(out, "tenant", tally_bytes(t->name, t->len));
+		tally_buf_printf(out, ",\"requests_per_s\":%.1f}",
+		    (double)t->requests / a->busiest_s);
+	}
+	tally_buf_u8(out, ']');
+}
+
+/* --- samples */
 
 /* Resident pages that no file backs; see statm in proc(5). */
 static uint64_t anonymous_bytes(void)
@@ -99,6 +180,8 @@ void activity_sample(struct activity *a, const struct http_stats *http)
 
 	read_counters(http, &a->samples[a->count++ % SAMPLES]);
 	a->memory = anonymous_bytes();
+	if (a->count % ACTIVITY_RECENT_S == 0)
+		rank_tenants(a);
 	w = activity_window(a, 1);
 	*p = (struct point){.real_ms = tally_clock_real_ns() / NS_PER_MS,
 	    .bytes = metrics_get(METRIC_STORE_USED_BYTES) +

@@ -10,6 +10,7 @@
 #include "daemon/http/http.h"
 
 enum {
+	ACTIVITY_RECENT_S = 5, /* the window of current figures */
 	ACTIVITY_WINDOW_MAX_S = 60,
 	ACTIVITY_HISTORY_S = 300,
 };
@@ -44,5 +45,14 @@ double activity_memory_percent(const struct activity *a);
  * bytes}. The latencies are null for a second without requests. */
 void activity_put_history(
     const struct activity *a, uint64_t seconds, struct tally_buf *out);
+
+/* Count a request. Up to 64 tenants are counted exactly. Beyond that, a new one
+ * replaces the least active (Metwally et al., "Efficient Computation of
+ * Frequent and Top-k Elements in Data Streams", 2005), and rates are lower
+ * bounds. */
+void activity_count_tenant(struct activity *a, struct tally_bytes tenant);
+/* Append the busiest tenants of the last complete ACTIVITY_RECENT_S seconds, as
+ * a JSON array of {tenant, requests_per_s}. */
+void activity_put_tenants(const struct activity *a, struct tally_buf *out);
 
 #endif

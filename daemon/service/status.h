@@ -12,6 +12,7 @@
 #include "daemon/http/http.h"
 #include "store/store.h"
 
+struct archiver;
 struct status;
 
 /* The pointers must outlive the status service. */
@@ -61,6 +62,19 @@ void status_put_node(
     struct status *s, struct store_txn *t, struct tally_buf *out);
 /* Append the /cluster document. Call only after status_connect. */
 void status_put_cluster(struct status *s, struct tally_buf *out);
+/* What the dashboard document includes. */
+struct status_dashboard {
+	struct store_txn *txn;     /* as for status_put_node */
+	struct archiver *archiver; /* may be NULL */
+	bool has_activity;
+	bool shows_tenants; /* in the activity */
+	uint64_t history_s;
+};
+/* Append the dashboard document (doc/API.md). */
+void status_put_dashboard(
+    struct status *s, const struct status_dashboard *d, struct tally_buf *out);
+/* Count a data request towards the busiest tenants. */
+void status_count_request(struct status *s, struct tally_bytes tenant);
 /* Append the alarm and member metrics in Prometheus text format. */
 void status_put_metrics(struct status *s, struct tally_buf *out);
 

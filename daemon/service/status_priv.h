@@ -58,7 +58,7 @@ typedef void (*status_alarm_fn)(
 void status_alarms_each(struct status *s, const struct status_view *v,
     status_alarm_fn fn, void *arg);
 
-/* The numbers of valid API keys, without aliases. */
+/* The numbers of active and disabled API keys, without aliases. */
 struct status_keys {
 	unsigned total, admin, readwrite, readonly;
 	bool is_partial; /* there may be more */

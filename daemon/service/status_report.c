@@ -436,7 +436,8 @@ static void put_member(const struct status_view *v, const struct peer_info *m,
 	else
 		tally_buf_str(out, "\"clock_ms\":null,");
 	put_string(out, "lag_verdict",
-	    m->state == PEER_UNREACHABLE || m->role == MSG_ROLE_SPARE
+	    !v->has_leader || m->state == PEER_UNREACHABLE ||
+		    m->role == MSG_ROLE_SPARE
 		? "unknown"
 		: verdict_rate_lag(m->lag_ms));
 	put_string(out, "version", m->version);

@@ -106,6 +106,15 @@ static void add_alarm(
 		: alarm->message);
 }
 
+static bool explains_unready(const struct verdict *v, const char *name)
+{
+	for (size_t i = 0; i < v->n; i++)
+		if (v->reasons[i].severity > VERDICT_NOTICE &&
+		    !strcmp(v->reasons[i].name, name))
+			return true;
+	return false;
+}
+
 void status_verdict(struct status *s, const struct status_view *v,
     struct store_txn *t, struct verdict *out)
 {
@@ -117,14 +126,13 @@ void status_verdict(struct status *s, const struct status_view *v,
 		verdict_add(out, VERDICT_CRITICAL, "not_serving", name,
 		    "use another member; if this persists, see the node's log",
 		    "%s", unready);
-	else if (unready && v->has_leader &&
-		 !alarm_get(ALARM_DISK_STALLED, NULL))
-		verdict_add(out, VERDICT_WARNING, "not_ready", name,
-		    "use another member until `tally health` succeeds", "%s",
-		    unready);
 	if (!v)
 		return;
 	status_alarms_each(s, v, add_alarm, out);
+	if (unready && !explains_unready(out, name))
+		verdict_add(out, VERDICT_WARNING, "not_ready", name,
+		    "use another member until `tally health` succeeds", "%s",
+		    unready);
 	if (v->has_leader && v->voters > 1 && !status_failures_tolerated(v))
 		verdict_add(out,
 		    v->healthy_voters < v->voters ? VERDICT_WARNING

@@ -92,7 +92,7 @@ void verdict_check_load(struct verdict *v, const struct verdict_load *l)
 		    "latency_high", l->name,
 		    "check the disks, the network between the members, and the "
 		    "busiest tenants in `tally top`",
-		    "high latency: %s was %s in the last minute (limit %d ms)",
+		    "%s latency was %s in the last minute (threshold %d ms)",
 		    is_slow ? "p95" : "p99",
 		    units_ms(is_slow ? l->minute.p95_ms : l->minute.p99_ms)
 			.text,

@@ -44,6 +44,7 @@ enum tree_render {
 	TREE_ROUTE,  /* response body of route */
 	TREE_HEALTH, /* status or error reported by route */
 	TREE_ALARMS,
+	TREE_STATUS,       /* field arg of /status */
 	TREE_MEMBER,       /* field arg of the enclosing member */
 	TREE_API_KEY,      /* field arg of the enclosing API key */
 	TREE_MEMBER_LINK,  /* to the member that field arg of /cluster names */

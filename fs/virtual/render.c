@@ -321,6 +321,19 @@ static int render_alarms(struct fs *fs, struct caller *c, struct tally_buf *out)
 	return 0;
 }
 
+static int render_status(
+    struct fs *fs, struct caller *c, const char *field, struct tally_buf *out)
+{
+	cJSON *doc = NULL;
+	int err = render_doc(fs, c, RENDER_STATUS, &doc);
+
+	if (!err)
+		render_scalar(
+		    cJSON_GetObjectItemCaseSensitive(doc, field), out);
+	cJSON_Delete(doc);
+	return err;
+}
+
 /* Render a health check. An unreachable daemon is reported in the content, not
  * as an error. */
 static int render_health(
@@ -422,6 +435,9 @@ static int render_bytes(
 		break;
 	case TREE_ALARMS:
 		err = render_alarms(fs, c, out);
+		break;
+	case TREE_STATUS:
+		err = render_status(fs, c, row->arg, out);
 		break;
 	case TREE_MEMBER:
 		err = render_field(fs, c, n, RENDER_CLUSTER, "members", out);

@@ -86,7 +86,7 @@ int cli_backup_drill(struct cli *c)
 				      : "the node restarted during the drill");
 }
 
-#define BACKUP_ROW "%-24s %-9s %-24s %10s %13s %-11s %-12s %-20s "
+#define BACKUP_ROW "%-24s %-9s %-24s %10s %13s %-11s %-12s %-20s %-16.16s "
 
 void cli_print_backups(const cJSON *json)
 {
@@ -100,7 +100,7 @@ void cli_print_backups(const cJSON *json)
 		    cJSON_IsString(b) ? b->valuestring : "");
 	}
 	(void)printf(BACKUP_ROW "label\n", "id", "state", "created", "entries",
-	    "bytes", "type", "tenant", "location");
+	    "bytes", "type", "tenant", "location", "checksum");
 	cJSON_ArrayForEach(b, cJSON_GetObjectItem(json, "backups"))
 	{
 		const char *type =
@@ -113,7 +113,7 @@ void cli_print_backups(const cJSON *json)
 		    cli_field(b, "entries"), cli_field(b, "size"),
 		    is_known ? type : "",
 		    *tenant || !is_known ? tenant : "(all)",
-		    cli_field(b, "location"));
+		    cli_field(b, "location"), cli_field(b, "data_hash"));
 		cli_print_name(tally_bytes_str(cli_field(b, "label")));
 		(void)putchar('\n');
 	}

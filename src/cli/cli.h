@@ -327,6 +327,7 @@ int cli_blob_verify(struct cli *c);
 int cli_chmod(struct cli *c);
 int cli_chown(struct cli *c);
 int cli_config(struct cli *c);
+int cli_dashboard(struct cli *c);
 int cli_doctor(struct cli *c);
 int cli_dump(struct cli *c);
 int cli_events(struct cli *c);
@@ -353,6 +354,7 @@ int cli_restore(struct cli *c);
 int cli_topics(struct cli *c);
 int cli_ttl(struct cli *c);
 int cli_support_bundle(struct cli *c);
+int cli_top(struct cli *c);
 int cli_watch(struct cli *c);
 int cli_xattr_get(struct cli *c);
 

@@ -272,6 +272,13 @@ static const struct cli_cmd table_overrides[] = {
         .details = "Prints the verdict (healthy, degraded or unavailable), its "
             "reasons and the next steps. Scripts should use --json, or --long "
             "for one field per line."},
+    {.op = "dashboard", .omit = "format|activity|history",
+        .run = cli_dashboard},
+    {.op = "dashboard", .name = "top", .operands = "[SECONDS]", .max_args = 1,
+        .run = cli_top,
+        .help = "show the dashboard live, with rates and the busiest tenants",
+        .details = "Refreshes every second, or every SECONDS, until q is "
+            "pressed. Without a terminal, prints one screen."},
     {.op = "config", .operands = "[SETTING VALUE]", .max_args = 2,
         .print = cli_print_config, .run = cli_config,
         .help = "show the configuration, or change a setting",

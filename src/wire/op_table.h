@@ -973,8 +973,12 @@ OP_NO_ARGS(ping,
     .routes = {V1 "ping"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_ANY_TENANT, .cli = "ping",
     .help = "check the connection and the credentials",
+    .details = "entity is the client's role. confined is true for an API key "
+        "that sees only its tenant, and private if this listener serves "
+        "administrative operations.",
     .for_tenants = true,
-    .result = "{status, entity, node-badge-id, leader, uptime}")
+    .result = "{status, entity, node-badge-id, leader, uptime, tenant, prefix, "
+        "confined, private}")
 
 OP_NO_ARGS(status,
     .routes = {"/status"}, .methods = OP_GET, .role = OP_READONLY,
@@ -982,6 +986,8 @@ OP_NO_ARGS(status,
     .help = "show the state of the node",
     .for_tenants = true,
     .result = "STATUS or TENANT_STATUS")
+
+#include "wire/op_table_ui.h"
 
 OP_NO_ARGS(config,
     .routes = {V1 "config"}, .methods = OP_GET, .role = OP_READONLY,

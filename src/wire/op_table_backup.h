@@ -161,6 +161,15 @@ OP_NO_ARGS(backup_drill_status,
     .help = "show the progress of the current or last drill",
     .result = "{state: idle|running|done|failed, id, done, total, message}")
 
+OP_NO_ARGS(archive_ranges,
+    .routes = {V1 "archive/ranges"}, .methods = OP_GET, .role = OP_ADMIN,
+    .flags = OP_ANY_TENANT | OP_BACKUP_GROUP, .slow = true,
+    .help = "list the times and revisions that can be restored",
+    .details = "Covers this cluster's timeline, oldest first. There is a gap "
+        "between consecutive ranges.",
+    .result = "{ranges: [{from: string, to: string, first_revision, "
+        "last_revision}], more}")
+
 OP_NO_ARGS(archive_status,
     .routes = {V1 "archive"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_ANY_TENANT | OP_BACKUP_GROUP, .cli = "archive status",

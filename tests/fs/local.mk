@@ -10,6 +10,7 @@ dist_check_SCRIPTS += \
 	tests/fs/control.sh \
 	tests/fs/copy_back.sh \
 	tests/fs/ctl.sh \
+	tests/fs/dashboard.sh \
 	tests/fs/directory.sh \
 	tests/fs/events.sh \
 	tests/fs/exclusive.sh \

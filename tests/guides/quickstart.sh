@@ -50,6 +50,11 @@ cat out
 [ "$(wc -l <out)" -le 60 ] || fail "the output is too long"
 grep -q 'ctl/cas: compar' out || fail "the failed comparison was not shown"
 export TALLY_SOCKET=$demo/sock
+url=$(grep -o 'http://127.0.0.1:[0-9]*/ui/' out)
+curl -sSf "$url" | grep -q '<title>TallyFS' || fail "no web interface at $url"
+key=$(eval "$(grep '^  tally key create' out)" | grep -o 'tally_[^ ]*' | head -n 1)
+curl -sSf -H "Authorization: Bearer $key" "${url%ui/}dashboard" | grep -q STORE ||
+	fail "the instructions for signing in do not work"
 start_mount original
 expect_headers
 expect_value "$mnt/keys/counter" 200

@@ -153,6 +153,7 @@ taken = {}
 for op in operations:
     for route, m in itertools.product(op["routes"], op["methods"]):
         path = route.replace("{id}", "none").replace("logs/{name}", "logs/server")
+        path = path.replace("{file}", "app.js")
         taken.setdefault(path, set()).add(m)
         check(path, m, op["role"])
         if not op["for_tenants"]:

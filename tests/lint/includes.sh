@@ -29,7 +29,7 @@ awk '
 	BEGIN {
 		order("src", "base wire store fsm blob s3 backup archive audit raftdir client libtally cli")
 		order("daemon", "util metrics conf http transport apply consensus " \
-		    "snapshot cluster blob repair service api handlers ui")
+		    "snapshot cluster blob repair service api ui handlers")
 		order("fs", "util supervisor rpc core kv blob lock virtual fuse")
 	}
 	!/^# *include *[<"]/ { next }

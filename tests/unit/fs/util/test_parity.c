@@ -30,6 +30,7 @@ static const struct row cli_indirect[] = {
     {"fs_topic", "events"},
     {"backup_status", "backup new"},
     {"restore|restore_upload", "restore"},
+    {"archive_ranges", "archive list"},
     {"key_show_all", "key show"},
     {"limits_get|limits_set", "limits"},
     {"join", "member add"},
@@ -71,14 +72,18 @@ static const struct row mount_indirect[] = {
 static const struct row cli_exceptions[] = {
     {"fs_lock|fs_unlock|fs_lock_test",
         "byte-range locks belong to an open file; `tally lock` locks it whole"},
+    {"ui", "these files are for browsers"},
     {0},
 };
 
 static const struct row mount_exceptions[] = {
     {"alias_create|alias_list|alias_revoke",
         "they act on the mount's own API key, which its users must not control"},
+    {"archive_ranges",
+        "it reads the whole archive's listing, which `ls -l` must not trigger"},
     {"restore_upload",
         "ctl/restore names a source that the daemon reads for itself"},
+    {"ui", "these files are for browsers"},
     {0},
 };
 // clang-format on
