@@ -145,7 +145,7 @@ groups:
 
       - alert: TallyApplyErrors
         expr: |
-          increase(tally_fsm_redo_total[15m]) > 0
+          increase(tally_fsm_apply_errors_total[15m]) > 0
             or increase(tally_state_hash_mismatches_total[15m]) > 0
         labels: {severity: critical}
         annotations:

@@ -184,7 +184,7 @@ tests:
     input_series:
       - {series: 'tally_state_hash_mismatches_total{job="tally",instance="a"}', values: 0+1x30}
       - {series: 'tally_state_hash_mismatches_total{job="tally-quiet",instance="a"}', values: 1+0x30}
-      - {series: 'tally_fsm_redo_total{job="tally-quiet",instance="a"}', values: 1+0x30}
+      - {series: 'tally_fsm_apply_errors_total{job="tally-quiet",instance="a"}', values: 1+0x30}
     promql_expr_test:
       - expr: ALERTS{alertname="TallyApplyErrors",alertstate="firing"}
         eval_time: 25m

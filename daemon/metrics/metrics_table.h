@@ -363,7 +363,7 @@ H(ARCHIVE_WRITE, LATENCY, "tally_archive_write_duration_seconds", NULL, NULL,
 H(FSM_COMMIT, LATENCY, "tally_fsm_commit_duration_seconds", NULL, NULL,
     "Duration of store commits.")
 H(FSM_COMMIT_OPS, GROUP, "tally_fsm_commit_ops", NULL, NULL,
-    "Operations in one commit of the store.")
+    "Operations that this node proposed in one commit of the store.")
 
 #undef X
 #undef H

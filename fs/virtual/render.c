@@ -523,11 +523,15 @@ static bool render_needs_cached(
 
 /* Return true if the cached content is valid. A write through this mount
  * invalidates everything except metrics. */
-static bool render_is_fresh(
-    struct fs *fs, const struct inode *n, const struct shared_buf *last)
+static bool render_is_fresh(struct fs *fs, const struct inode *n,
+    const struct shared_buf *last, enum render_need need)
 {
 	tally_msec age = tally_clock_mono_ms() - last->made_ms;
 
+	/* sendfile(2) stops at the size that the lookup reported, so that
+	 * rendering must still be fresh for the open that follows. */
+	if (need == RENDER_STAT)
+		age *= 2;
 	return age < (tally_msec)n->row->age_ms &&
 	       (last->epoch == remote_epoch(fs->remote) ||
 		   n->row->age_ms > RENDER_DOC_MS);
@@ -542,7 +546,7 @@ int render_get(struct fs *fs, struct caller *c, struct inode *n,
 	struct tally_buf body;
 	int err;
 
-	if (last && (cached_only || render_is_fresh(fs, n, last))) {
+	if (last && (cached_only || render_is_fresh(fs, n, last, need))) {
 		*out = last;
 		return 0;
 	}

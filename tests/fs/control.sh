@@ -44,7 +44,7 @@ feed='[.connections[] | select(.state == "streaming")][0].id'
 wait_for has debug/connections "$feed"
 id=$(has debug/connections "$feed")
 echo "$id" >"$mnt/ctl/disconnect"
-wait_for has debug/connections "$feed > $id"
+wait_for has debug/connections "$feed | . != null and . != $id"
 tally set k changed
 wait_for grep -qx changed "$mnt/keys/k"
 
