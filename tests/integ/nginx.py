@@ -81,9 +81,32 @@ def test_upload_is_streamed():
     assert json.load(client.open("GET", "blob/get?key=none", status=404))["code"]
 
 
-def test_own_idempotency_key():
-    for _ in range(3):  # reaches each node
-        assert Client().post("bump", {"Idempotency-Key": "mine"}, key="own", value=1)["data"] == "1"
+def test_writes_can_be_repeated_on_any_node():
+    def repeat(route, method="POST", raw=None, **args):
+        headers = {"Idempotency-Key": uuid.uuid4().hex, **(RAW if raw else {})}
+        first, *others = (  # nginx sends each to another node
+            {**json.load(Client().open(method, route, raw or json.dumps(args), headers)), "ctime_ns": 0}
+            for _ in range(3))
+        assert others == [first, first], (route, first, others)
+        return first
+
+    for space in "", "cache/":
+        repeat(space + "setnx", key="r", value="1", ttl=600)
+        repeat(space + "bump", key="r", value=1)
+        repeat(space + "cas", key="r", old_value="2", new_value="3")
+        repeat(space + "cad", key="r", old_value="3")
+    repeat("txn", then=[{"op": "bump", "key": "r", "value": "1"}])
+    repeat("fs/mkdir", path="d")
+    repeat("fs/write?path=d/f&excl=1", raw=b"text")
+    repeat("fs/rename", **{"from": "d/f", "to": "d/g"})
+    repeat("fs/unlink", path="d/g")
+    repeat("load", raw=b'{"key":"loaded","value":"1","ttl_ms":600000}\n')
+    repeat("events", topic="t", data=1)
+    repeat("events?topic=t", "DELETE")
+    repeat("lock/open")
+    repeat("lock/release", session=repeat("lock/acquire", key="l")["session"])
+    digest = repeat("blob/chunk", raw=b"chunk")["hash"]
+    repeat("blob/commit?key=c&size=5", raw=bytes.fromhex(digest))
 
 
 def test_client_address():
