@@ -129,7 +129,10 @@ static uint64_t node_pinned_log_max(const struct node *n)
  * configuration if the change is rolled back. */
 static bool node_may_snapshot(const struct node *n)
 {
-	if (node_is_pinned(n) &&
+	bool is_forced =
+	    n->truncation && n->truncation->retain_after == NODE_RETAIN_NONE;
+
+	if (!is_forced && node_is_pinned(n) &&
 	    n->adapter.append_bytes <= node_pinned_log_max(n))
 		return false;
 	return !n->raft.configuration_uncommitted_index &&
@@ -249,7 +252,7 @@ static int on_snapshot(
 	if (node_flush(n, index))
 		return RAFT_BUSY;
 	n->applied = index > n->applied ? index : n->applied;
-	if (node_is_pinned(n))
+	if (node_is_pinned(n) && !n->truncation)
 		node_break_pin(n);
 	*bufs = raft_malloc(sizeof(**bufs));
 	d = raft_malloc(RAFTDIR_DESC_LEN);

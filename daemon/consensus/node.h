@@ -125,7 +125,9 @@ void node_set_max_cache_bytes(struct node *n, uint64_t bytes);
 /* Take a snapshot now, and discard the log entries up to retain_after, except
  * for the last NODE_TRAILING_MIN. Any thread. cb runs once on the Raft thread
  * with the remaining range and 0, or with TALLY_EBUSY if another truncation is
- * pending or no snapshot was possible for ten seconds. */
+ * pending or no snapshot was possible for ten seconds. NODE_RETAIN_NONE also
+ * overrides node_pin. */
+#define NODE_RETAIN_NONE UINT64_MAX
 typedef void (*node_truncate_fn)(
     int err, uint64_t first_index, uint64_t last_index, void *arg);
 void node_truncate(

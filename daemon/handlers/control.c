@@ -269,11 +269,14 @@ static void on_truncation_result(
 	host_post(t->request->host, &t->done);
 }
 
-/* Lower *index to the last entry that every other member has. */
+/* Set *index to the last entry that every member has. */
 static int find_replicated(struct request *r, uint64_t *index)
 {
 	struct peer_info members[MSG_MEMBERS_MAX];
+	struct node_view v;
 
+	node_view(r->host->parts.node, &v);
+	*index = v.last_index;
 	for (size_t n = status_members(r->host->status, members); n--;) {
 		const struct peer_info *m = &members[n];
 
@@ -294,7 +297,7 @@ static int find_replicated(struct request *r, uint64_t *index)
 int handle_log_truncate(struct request *r, const struct log_truncate_args *a)
 {
 	int err = host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
-	uint64_t replicated = UINT64_MAX;
+	uint64_t replicated = NODE_RETAIN_NONE;
 	struct truncation *t;
 
 	if (!err && !a->force)
