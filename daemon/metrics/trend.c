@@ -15,7 +15,7 @@
 
 #define NS_PER_HOUR (INT64_C(3600) * NS_PER_S)
 
-enum { TREND_LATENCY_TICKS = 60, TREND_FIELD_MAX = 32 };
+enum { TREND_LATENCY_TICKS = 60, TREND_FIELD_MAX = 32, TREND_LINE_MAX = 512 };
 
 enum trend_column {
 	/* Sums of counters. */
@@ -160,7 +160,8 @@ static bool trend_parse_row(struct trend *t, struct tally_bytes line)
 	char field[TREND_FIELD_MAX];
 	tally_nsec real_ns;
 
-	if (!trend_field(&line, field) || !tally_clock_parse(field, &real_ns))
+	if (line.len > TREND_LINE_MAX || !trend_field(&line, field) ||
+	    !tally_clock_parse(field, &real_ns))
 		return false;
 	for (int i = 0; i < TREND_COLUMNS; i++) {
 		if (!trend_field(&line, field) ||
