@@ -13,7 +13,11 @@ enum {
 	PROGRESS_DEFAULT_MS = 10000,
 	PROGRESS_TICK_MS = 100,
 	KEY_CHECK_MS = 1000,
-	STREAMS_PER_TURN = 256,
+	STREAMS_PER_TURN = 32, /* other clients are served in between */
+	/* Early watches and frequent progress lines cost time even if their
+	 * tenant is idle, so there is a smaller pool for them. */
+	EAGER_STREAMS_MAX = 512,
+	EAGER_PROGRESS_MS = 1000,
 };
 
 struct streams {
@@ -258,6 +262,10 @@ int stream_begin(struct stream *s, struct request *r, struct list *owner,
 	struct streams *all = streams_of(r);
 	int err = check_capacity(r);
 
+	if (!err &&
+	    (s->is_early || (progress_ms && progress_ms < EAGER_PROGRESS_MS)))
+		err =
+		    request_hold(r, SHARE_EAGER_STREAMS, 1, EAGER_STREAMS_MAX);
 	if (!err && r->headers.websocket.is_asked && !request_is_head(r))
 		err =
 		    ws_accept(r->http, &r->headers.websocket, reply_headers(r),

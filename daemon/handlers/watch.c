@@ -15,7 +15,12 @@ _Static_assert(TALLY_EVENT_SET == (int)FSM_CHANGE_SET &&
 		   TALLY_EVENT_ATTR == (int)FSM_CHANGE_ATTR,
     "events are numbered like changes");
 
-enum { REMOVAL_SCAN_MAX = 4096 }; /* changes; see was_displaced */
+enum {
+	REMOVAL_SCAN_MAX = 4096, /* changes; see was_displaced */
+	BUCKETS = 256,
+	/* An idle watch must advance before the feed discards its position. */
+	SKIPPED_MAX = FSM_CHANGES_MAX / 16,
+};
 
 struct watch {
 	struct stream stream;
@@ -258,7 +263,19 @@ static int fill(struct stream *s)
 	return err;
 }
 
-/* --- The service, whose state is the list of watches */
+/* --- The service */
+
+/* A tenant may have thousands of watches, and the writes of other tenants must
+ * not pay for them. So the watches of confined API keys are hashed by tenant,
+ * and those of a changed tenant run in later turns of the event loop. */
+struct watches {
+	struct list immediate; /* early watches, and those of the operator */
+	struct list buckets[BUCKETS];
+	uint64_t revision; /* changes up to this one have been dispatched */
+	unsigned skipped;  /* changes since all buckets were last scheduled */
+	bool has_buckets;  /* some may be in use */
+	bool is_changed[BUCKETS];
+};
 
 static void run_watches(struct list *watches, bool only_early)
 {
@@ -271,32 +288,95 @@ static void run_watches(struct list *watches, bool only_early)
 	}
 }
 
+static void schedule_buckets(struct watches *all, bool is_every)
+{
+	all->has_buckets = false;
+	for (unsigned b = 0; b < BUCKETS; b++) {
+		all->has_buckets |= !list_empty(&all->buckets[b]);
+		if (!is_every && !all->is_changed[b])
+			continue;
+		all->is_changed[b] = false;
+		list_each(i, &all->buckets[b])
+		{
+			stream_schedule(list_of(i, struct stream, owner_node));
+		}
+	}
+	if (is_every)
+		all->skipped = 0;
+}
+
+static int mark_tenant(const struct fsm_change *c, void *arg)
+{
+	struct watches *all = arg;
+
+	/* A watch of a tenant that does not exist yet has the tenant ID 0. */
+	all->is_changed[0] = all->is_changed[c->tenant % BUCKETS] = true;
+	return ++all->skipped < SKIPPED_MAX ? 0 : TALLY_EINTR;
+}
+
 /* Early watchers are notified before the writers get their responses. */
 static void on_executed(struct host *h, void *state)
 {
+	struct watches *all = state;
+
 	if (h->early_watchers)
-		run_watches(state, true);
+		run_watches(&all->immediate, true);
 }
 
 static void on_visible(struct host *h, void *state)
 {
+	const uint64_t revision = host_revision(h);
+	struct watches *all = state;
+	struct store_txn *t;
+	uint64_t oldest;
+
+	run_watches(&all->immediate, false);
+	if (all->has_buckets && revision != all->revision)
+		schedule_buckets(all, host_snapshot_latest(h, &t) ||
+					  query_changes(t, all->revision,
+					      &oldest, mark_tenant, all));
+	all->revision = revision;
+}
+
+/* Let idle watches report progress and notice that their API key has ended. */
+static void on_second(struct host *h, void *state)
+{
+	struct watches *all = state;
+
 	(void)h;
-	run_watches(state, false);
+	if (all->skipped)
+		schedule_buckets(all, true);
 }
 
 static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 {
+	struct watches *all = state;
+
 	(void)h;
 	(void)msg;
-	list_init(state);
+	list_init(&all->immediate);
+	for (unsigned b = 0; b < BUCKETS; b++)
+		list_init(&all->buckets[b]);
 	return 0;
 }
 
 const struct service watch_service = {
-    .size = sizeof(struct list),
+    .size = sizeof(struct watches),
     .open = on_open,
-    .on = {[SERVICE_EXECUTED] = on_executed, [SERVICE_VISIBLE] = on_visible},
+    .on = {[SERVICE_EXECUTED] = on_executed,
+	[SERVICE_VISIBLE] = on_visible,
+	[SERVICE_SECOND] = on_second},
 };
+
+static struct list *list_for(const struct request *r, const struct stream *s)
+{
+	struct watches *all = host_state(r->host, &watch_service);
+
+	if (s->is_early || !r->client.is_confined)
+		return &all->immediate;
+	all->has_buckets = true;
+	return &all->buckets[r->view.scope.tenant % BUCKETS];
+}
 
 static int on_first_change(const struct fsm_change *c, void *arg)
 {
@@ -348,5 +428,5 @@ int handle_watch(struct request *r, const struct watch_args *a)
 	    .is_raw = r->headers.accepts_raw};
 	request_set_revision(r, from);
 	return stream_begin(
-	    &w->stream, r, host_state(r->host, &watch_service), a->progress);
+	    &w->stream, r, list_for(r, &w->stream), a->progress);
 }

@@ -24,6 +24,7 @@ enum share_pool {
 	SHARE_WRITE_BYTES,  /* of proposals that await their result */
 	SHARE_RESULT_BYTES, /* that pending transactions may read */
 	SHARE_STREAMS,
+	SHARE_EAGER_STREAMS, /* early, or with frequent progress lines */
 	SHARE_LOCK_WAITS,
 	SHARE_UPLOADS,
 	SHARE_DOWNLOADS,

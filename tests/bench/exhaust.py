@@ -23,7 +23,8 @@ ATTACKS = {
     "connections": lambda t, n: t.begin("GET", "ping"),
     "request_buffers": lambda t, n: t.begin("POST", "set?key=a", NOISE, length=2 * MIB),
     "response_buffers": lambda t, n: t.begin("GET", "iterate/prefix?prefix=v/&values=1"),
-    "streams": lambda t, n: t.begin("GET", "watch"),
+    "watches": lambda t, n: t.begin("GET", "watch"),
+    "early_watches": lambda t, n: t.begin("GET", "watch?early=1&progress=100"),
     "uploads": lambda t, n: t.begin("PUT", "blob/set?key=b", length=9),
     "downloads": lambda t, n: t.begin("GET", "blob/get?key=blob"),
     "dumps": lambda t, n: t.begin("GET", "dump"),
@@ -35,6 +36,7 @@ ATTACKS = {
     "idempotency_records": lambda t, n: t.ask(
         "POST", "txn", {"id": str(n), "then": [{"op": "get", "key": "v/0"}] * 16}),
 }
+HEAD_START = {"watches": 7500, "early_watches": 400, "connections": 7500}
 
 
 def heap_mib(pid):
@@ -47,6 +49,9 @@ def main(attack, path, port, pid, seconds, report):
     for i in range(16):
         t.must("POST", f"set?key=v/{i}", b"x" * 16384)
     t.must("PUT", "blob/set?key=blob", NOISE * 6)
+    # What the tenant would accumulate over minutes at its rate.
+    for n in range(min(HEAD_START.get(attack, 0), int(float(seconds) * 2500), HELD_MAX)):
+        ATTACKS[attack](t, n)
     administer(path, "admin/limits/set", tenant=t.name, limits={
         "bytes_on_disk": 8 * MIB, "rate_per_second_data_limit": RATE,
         "rate_per_second_event_limit": RATE})

@@ -31,7 +31,8 @@ void proto_drop(struct proto_conn *c, size_t len)
 
 /* --- HTTP and Redis: one request at a time */
 
-static size_t proto_http_fill(uint64_t key, char out[PROTO_REQUEST_MAX])
+static size_t proto_http_fill(
+    uint64_t key, const char *bearer, char out[PROTO_REQUEST_MAX])
 {
 	char body[PROTO_REQUEST_MAX / 2];
 	size_t len = 0;
@@ -44,8 +45,9 @@ static size_t proto_http_fill(uint64_t key, char out[PROTO_REQUEST_MAX])
 	return (size_t)snprintf(out, PROTO_REQUEST_MAX,
 	    "POST /db/api/v1/txn HTTP/1.1\r\nHost: x\r\n"
 	    "Content-Type: application/json\r\n"
-	    "Content-Length: %zu\r\n\r\n%s]}",
-	    len + 2, body);
+	    "Content-Length: %zu\r\n%s%s%s\r\n%s]}",
+	    len + 2, bearer ? "Authorization: Bearer " : "",
+	    bearer ? bearer : "", bearer ? "\r\n" : "", body);
 }
 
 /* If BENCH_KEY is set, every request carries it as the API key. */
@@ -68,7 +70,7 @@ static size_t proto_http_request(struct proto_conn *c, enum proto_op op,
 	(void)c;
 	*out_id = 0;
 	if (op == PROTO_FILL)
-		return proto_http_fill(key, text);
+		return proto_http_fill(key, bearer, text);
 	if (!is_read)
 		(void)snprintf(body, sizeof(body),
 		    "Content-Type: application/octet-stream\r\n"

@@ -111,6 +111,18 @@ for route in lock/release lock/renew; do
 done
 exec 5>&-
 
+# --- a tenant's mount writes blobs through its index of chunks, within its quota
+tally -t shop limits bytes=200000000 >/dev/null
+with_key shop
+TEST_STEPS=100 python3 -B "$top_srcdir/tests/fs/fsx.py" "$mnt/blobs/random" || fail "fsx"
+truncate -s 30M "$mnt/blobs/sparse"
+echo end >>"$mnt/blobs/sparse"
+{ head -c 30M /dev/zero && echo end; } | cmp - "$mnt/blobs/sparse" || fail "sparse blob"
+rm "$mnt/blobs/random" "$mnt/blobs/sparse"
+tally -t shop limits bytes=65536 >/dev/null
+expect_status 1 dd if=/dev/urandom of="$mnt/blobs/large" bs=1M count=9 conv=fsync
+expect_err 'quota exceeded'
+
 # --- an invalid key is reported when mounting
 echo none >"$work/none.key"
 mkdir "$work/none"

@@ -135,7 +135,21 @@ def test_pending_results():
 
 
 def test_streams():
-    exhaust("streams", 12, "GET", "watch")
+    exhaust("streams", 450, "GET", "watch")
+    exhaust("eager_streams", 384, "GET", "watch?early=1")
+
+
+def test_idle_watches_miss_nothing():
+    """The watches of a tenant sleep while only others write."""
+    new = Tenant(path, public, "new")  # it has no ID until its first write
+    watches = {t: t.begin("GET", "watch?prefix=seen").makefile("rb") for t in (new, other)}
+    wait_for(lambda: held("streams", "new") and held("streams", "other"))
+    for tenant, lines in watches.items():
+        greedy.must("POST", "set?key=seen-by-none", b"1")
+        tenant.must("POST", "set?key=seen", b"1")
+        assert b'"key":"seen"' in next(line for line in lines if b'"key"' in line)
+        lines.close()
+    new.release()
 
 
 def test_subscriber_slot():

@@ -10,7 +10,7 @@ require python3
 set -- $(free_ports 2)
 cat >"$work/conf" <<END
 max_conns: 4608
-sessions: {max_connections: 16}
+sessions: {max_connections: 600}
 cache: {max_bytes: 1M}
 archive: {dir: $work/archive}
 timeouts: {header: 5}

@@ -118,7 +118,13 @@ backup=$(tally backup new)
 # --- The CLI does not send a tenant's control characters to a terminal.
 expect 200 "$shop" admin/api/create -d '{"key_name":"a\u001b[2J\u009b\nb"}'
 expect 200 "$shop" set -d '{"key":"a\u001b[2J\u009b\nb","value":"1"}'
-for command in 'key list' '-t shop ls' '-t shop ls -r' "get \"\$(printf 'a\\033[2J')\""; do
+name='a%1b%5b2J%c2%9b'
+expect 200 "$shop" "fs/xattr?path=a&name=user.$name" -d 1
+expect 200 "$shop" "events?topic=$name" -d '{"data":1}'
+expect 200 "$shop" "lock/acquire?key=$name&name=$name&ttl=300" -X POST
+expect 200 "$shop" "fs/symlink?path=link&target=$name" -X POST
+for command in 'key list' '-t shop locks' '-t shop topics' '-t shop xattr get a' \
+	 '-t shop ls' '-t shop ls -r' "get \"\$(printf 'a\\033[2J')\""; do
 	script -qc "tally $command" /dev/null >"$work/terminal" </dev/null || :
 	grep -qF 'a\x1b[2J' "$work/terminal" || fail "tally $command: $(cat -v "$work/terminal")"
 	if LC_ALL=C grep -q "$(printf '[\033\233]')" "$work/terminal"; then
