@@ -184,14 +184,20 @@ static enum metrics_category category(const struct request *r)
 
 static int serve(struct request *r, const struct op_capture *capture)
 {
+	/* The category may depend on an argument, but a throttled client must
+	 * not be able to have megabytes of JSON parsed. */
+	const bool is_costly = http_req_body(r->http).len > JSON_OVERHEAD &&
+			       !(r->op->flags & OP_RAW_BODY);
 	int err = admit_client(r);
 
 	if (err)
 		return err;
 	request_count(r);
+	if (is_costly && rate_limit_charge(r, category(r)))
+		return TALLY_ERATE;
 	err = decode_arguments(r, capture);
 	/* Invalid requests count against the rate limits, too. */
-	if (rate_limit_charge(r, category(r)))
+	if (!is_costly && rate_limit_charge(r, category(r)))
 		return TALLY_ERATE;
 	if (!err)
 		err = audited(r, auth_arguments(r));

@@ -263,6 +263,19 @@ expect_status 0 tally -t lab set stays 1
 expect_status 0 tally clear gone --yes
 expect_status 0 tally -t lab get stays
 
+# --- A chunk that is uploaded to one node can be read and committed on another.
+roaming=$(tally -t roaming key create roaming)
+request 200 "$roaming" "$api1/blob/chunk" -d 'one chunk'
+hash=$(jq -r .hash "$work/body")
+request 200 "$roaming" "$api2/blob/chunk?hash=$hash"
+python3 -c 'import sys; sys.stdout.buffer.write(bytes.fromhex(sys.argv[1]))' "$hash" >"$work/hash"
+request 400 "$roaming" "$api2/blob/commit?key=b&size=1" --data-binary "@$work/hash"
+request 200 "$roaming" "$api2/blob/commit?key=b&size=9" --data-binary "@$work/hash"
+tally -t roaming limits bytes=9 >/dev/null
+request 400 "$roaming" "$api2/blob/chunk" -d 'a larger chunk'
+head_has 'X-Disk-Usage-Limit: 9'
+tally key revoke "$roaming" >/dev/null
+
 # --- Address restrictions, and revoking all API keys.
 near=$(root api/create '{"key_name":"near","tenant":"lab","allow":["127.0.0.0/8"]}' | jq -r .key)
 far=$(root api/create '{"key_name":"far","allow":["192.0.2.0/24","::1"]}' | jq -r .key)
