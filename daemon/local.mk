@@ -63,12 +63,16 @@ libdaemon_a_SOURCES = \
 	daemon/cluster/peer_file.h \
 	daemon/cluster/peer_priv.h \
 	daemon/cluster/read_index.c \
+	daemon/cluster/rotation.c \
+	daemon/cluster/rotation.h \
 	daemon/cluster/status.c \
 	daemon/cluster/step_down.c \
 	daemon/conf/conf.c \
 	daemon/conf/conf.h \
 	daemon/conf/conf_priv.h \
 	daemon/conf/file.c \
+	daemon/conf/keyring.c \
+	daemon/conf/keyring.h \
 	daemon/conf/reload.c \
 	daemon/conf/secret.c \
 	daemon/conf/secret.h \
@@ -113,6 +117,7 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/metrics_port.c \
 	daemon/handlers/node.c \
 	daemon/handlers/restore.c \
+	daemon/handlers/secret.c \
 	daemon/handlers/stream.c \
 	daemon/handlers/stream.h \
 	daemon/handlers/subscribe.c \

@@ -26,7 +26,7 @@
 #include "base/thread.h"
 #include "base/notify.h"
 #include "daemon/handlers/handlers.h"
-#include "daemon/conf/secret.h"
+#include "daemon/cluster/rotation.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/repair/compact.h"
 #include "daemon/repair/quarantine.h"
@@ -87,8 +87,8 @@ struct daemon {
 	_Atomic(struct compact *) compact;
 
 	/* Set only when the node has a peer address. */
-	uint8_t *secret;
-	uint8_t *old_secret; /* NULL: none */
+	struct keyring *keyring;
+	_Atomic(struct rotation *) rotation;
 	struct transport *transport;
 	char advertise[TRANSPORT_ADDRESS_MAX];
 	pthread_t joiner;
@@ -294,6 +294,7 @@ static void on_peer_request(struct transport_req *r, void *arg)
 	struct snapshot *snapshot = atomic_load(&d->snapshot);
 	struct blob *blob = atomic_load(&d->blob);
 	struct compact *compact = atomic_load(&d->compact);
+	struct rotation *rotation = atomic_load(&d->rotation);
 
 	if (r->type >= MSG_BLOB_PUT && r->type <= MSG_BLOB_HAVE && blob)
 		blob_on_request(blob, r);
@@ -302,6 +303,8 @@ static void on_peer_request(struct transport_req *r, void *arg)
 		snapshot_on_request(snapshot, r);
 	else if (r->type == MSG_COMPACT && compact)
 		compact_on_request(compact, r);
+	else if (r->type == MSG_SECRET && rotation)
+		rotation_on_request(rotation, r);
 	else if (r->type == MSG_BACKUP && peer)
 		backups_on_request(d->host, r);
 	else if (peer)
@@ -351,14 +354,13 @@ static int main_transport(struct daemon *d, struct tally_errmsg *msg)
 	    .on_request = on_peer_request,
 	    .max_handshakes = fd_limit_handshakes(),
 	    .arg = d};
-	int err = startup_load_secrets(&d->conf, &d->inspection.member, false,
-	    &d->secret, &d->old_secret, msg);
+	int err = startup_load_secrets(
+	    &d->conf, &d->inspection.member, false, &d->keyring, msg);
 
 	if (err)
 		return err;
 	cluster_clock_reset();
-	lo.secrets = (struct transport_secrets){
-	    d->secret, d->old_secret, d->old_secret != NULL};
+	lo.secrets = rotation_secrets(d->keyring);
 	err = transport_start(&lo, &d->transport, msg);
 	if (!err)
 		startup_advertise(
@@ -412,6 +414,7 @@ static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 	    .on_results = host_on_results,
 	    .proposal_arg = d->host};
 	struct snapshot *snapshot = NULL;
+	struct rotation *rotation = NULL;
 	struct peer *peer = NULL;
 	int err = snapshot_start(&co, &snapshot, msg);
 
@@ -420,9 +423,12 @@ static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 	atomic_store(&d->snapshot, snapshot);
 	po.snapshot = snapshot;
 	err = peer_start(&po, &peer, msg);
-	if (!err)
-		atomic_store(&d->peer, peer);
-	return err;
+	if (err)
+		return err;
+	atomic_store(&d->peer, peer);
+	err = rotation_start(d->keyring, d->transport, peer, &rotation);
+	atomic_store(&d->rotation, rotation);
+	return err ? tally_fail(msg, err, "cannot start a thread") : 0;
 }
 
 static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
@@ -493,6 +499,7 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 	    .scrub = d->scrub,
 	    .compact = d->compact,
 	    .archiver = d->archiver,
+	    .rotation = d->rotation,
 	};
 	host_connect(d->host, &parts);
 	return 0;
@@ -754,6 +761,7 @@ static void main_stop(struct daemon *d)
 	scrub_stop(d->scrub);
 	archiver_stop(d->archiver);
 	blob_stop(d->blob);
+	rotation_stop(d->rotation);
 	peer_stop(d->peer);
 	if (d->transport)
 		transport_stop(d->transport); /* later calls fail harmlessly */
@@ -767,8 +775,8 @@ static void main_stop(struct daemon *d)
 	compact_free(d->compact);
 	scrub_free(d->scrub);
 	archiver_free(d->archiver);
-	secret_free(d->secret);
-	secret_free(d->old_secret);
+	rotation_free(d->rotation);
+	keyring_free(d->keyring);
 	discovery_free(d->discovery);
 	disk_watch_stop();
 	free(d->join);

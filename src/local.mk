@@ -198,6 +198,7 @@ libcore_a_SOURCES = \
 	src/wire/op_args.h \
 	src/wire/op_table.h \
 	src/wire/op_table_backup.h \
+	src/wire/op_table_secret.h \
 	src/wire/op_table_control.h \
 	src/wire/op_table_logs.h \
 	src/wire/op_table_ui.h \

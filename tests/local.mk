@@ -73,6 +73,7 @@ dist_check_SCRIPTS += \
 	tests/integ/routes.sh \
 	tests/integ/runner.sh \
 	tests/integ/salvage.sh \
+	tests/integ/rotate_secret.sh \
 	tests/integ/secret.sh \
 	tests/integ/snapshots.sh \
 	tests/integ/restore_online.sh \

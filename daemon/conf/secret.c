@@ -23,21 +23,26 @@ enum { SECRET_PATH_MAX = 1024 };
 static const char secret_hint[] = "generate one of at least 32 characters with "
 				  "(umask 077; openssl rand -hex 32 >FILE)";
 
-static bool secret_is_blank(char c)
+static bool secret_is_blank(uint8_t c)
 {
 	return c == ' ' || c == '\t' || c == '\n' || c == '\r';
 }
 
-/* Derive the key from text, ignoring surrounding whitespace. */
-static int secret_derive(const char *text, size_t len, const char *where,
+struct tally_bytes secret_trim(struct tally_bytes text)
+{
+	while (text.len && secret_is_blank(text.p[text.len - 1]))
+		text.len--;
+	while (text.len && secret_is_blank(*text.p))
+		text = tally_bytes(text.p + 1, text.len - 1);
+	return text;
+}
+
+int secret_derive(struct tally_bytes text, const char *where,
     uint8_t key[SECRET_LEN], struct tally_errmsg *msg)
 {
-	while (len && secret_is_blank(text[len - 1]))
-		len--;
-	while (len && secret_is_blank(*text)) {
-		text++;
-		len--;
-	}
+	const struct tally_bytes trimmed = secret_trim(text);
+	const size_t len = trimmed.len;
+
 	if (len < SECRET_TEXT_MIN)
 		return tally_fail(msg, TALLY_EINVAL,
 		    "the secret in %s has only %zu characters: %s", where, len,
@@ -46,8 +51,7 @@ static int secret_derive(const char *text, size_t len, const char *where,
 		return tally_fail(msg, TALLY_EINVAL,
 		    "the secret in %s has more than %d characters", where,
 		    SECRET_TEXT_MAX);
-	(void)crypto_generichash(
-	    key, SECRET_LEN, (const uint8_t *)text, len, NULL, 0);
+	(void)crypto_generichash(key, SECRET_LEN, trimmed.p, len, NULL, 0);
 	return 0;
 }
 
@@ -92,25 +96,32 @@ static int secret_read(
 	if (!err && n < 0)
 		err = tally_fail_errno(msg, "read", path);
 	if (!err)
-		err = secret_derive(text, len, path, key, msg);
+		err = secret_derive(tally_bytes(text, len), path, key, msg);
 	sodium_memzero(text, sizeof(text));
 	(void)close(fd);
 	return err;
+}
+
+void secret_generate(char out[SECRET_RANDOM_LEN + 1])
+{
+	uint8_t random[SECRET_LEN];
+
+	randombytes_buf(random, sizeof(random));
+	(void)sodium_bin2hex(
+	    out, SECRET_RANDOM_LEN + 1, random, sizeof(random));
+	sodium_memzero(random, sizeof(random));
 }
 
 /* Generate a secret and store it atomically. */
 static int secret_create(
     const char *dir, const char *path, struct tally_errmsg *msg)
 {
-	char text[2 * SECRET_LEN + 1];
-	uint8_t random[SECRET_LEN];
+	char text[SECRET_RANDOM_LEN + 1];
 	int err;
 
-	randombytes_buf(random, sizeof(random));
-	(void)sodium_bin2hex(text, sizeof(text), random, sizeof(random));
-	text[2 * SECRET_LEN] = '\n';
+	secret_generate(text);
+	text[SECRET_RANDOM_LEN] = '\n';
 	err = tally_file_put(dir, "secret", tally_bytes(text, sizeof(text)));
-	sodium_memzero(random, sizeof(random));
 	sodium_memzero(text, sizeof(text));
 	if (err)
 		return tally_fail(
@@ -179,8 +190,8 @@ int secret_load(
 		    "instance_secret and instance_secret_file are both set: "
 		    "remove one");
 	else if (*opts->text)
-		err = secret_derive(opts->text, strlen(opts->text),
-		    "the configuration", key, msg);
+		err = secret_derive(
+		    tally_bytes_str(opts->text), "the configuration", key, msg);
 	else
 		err = secret_from_file(opts, key, msg);
 	if (err)

@@ -10,9 +10,15 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/bytes.h"
 #include "base/err.h"
 
-enum { SECRET_LEN = 32, SECRET_TEXT_MIN = 32, SECRET_TEXT_MAX = 1024 };
+enum {
+	SECRET_LEN = 32,
+	SECRET_TEXT_MIN = 32,
+	SECRET_TEXT_MAX = 1024,
+	SECRET_RANDOM_LEN = 2 * SECRET_LEN,
+};
 
 struct secret_opts {
 	const char *text; /* the secret itself; "" = read a file */
@@ -21,6 +27,15 @@ struct secret_opts {
 	bool may_create; /* generate data_dir/secret if missing */
 	bool check_only; /* succeed without generating it */
 };
+
+/* Return text without surrounding white space. */
+struct tally_bytes secret_trim(struct tally_bytes text);
+/* Derive the key from a secret. Fails with TALLY_EINVAL if it is too short or
+ * too long; where names its origin for the message. */
+int secret_derive(struct tally_bytes text, const char *where,
+    uint8_t key[SECRET_LEN], struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Generate a secret of hexadecimal digits. */
+void secret_generate(char out[SECRET_RANDOM_LEN + 1]);
 
 /* Load the secret and derive a key of SECRET_LEN bytes. Release *out_key with
  * secret_free(). Returns TALLY_ENOTFOUND if the file is missing. */

@@ -16,6 +16,7 @@
 #include "daemon/snapshot/snapshot.h"
 
 struct compact;
+struct rotation;
 struct scrub;
 
 struct host_opts {
@@ -41,6 +42,7 @@ struct host_parts {
 	struct peer *peer;           /* NULL on a standalone node */
 	struct snapshot *snapshot;   /* likewise */
 	struct transport *transport; /* likewise */
+	struct rotation *rotation;   /* likewise */
 	struct blob *blob;
 	struct scrub *scrub;
 	struct compact *compact;

@@ -17,7 +17,6 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "daemon/util/data_dir.h"
-#include "daemon/conf/secret.h"
 #include "daemon/consensus/node.h"
 #include "daemon/service/preflight.h"
 #include "daemon/util/node_id.h"
@@ -144,17 +143,15 @@ void startup_wait_for_secret(const char *file)
 }
 
 int startup_load_secrets(struct conf *c, const struct peer_saved *member,
-    bool check_only, uint8_t **out, uint8_t **out_old, struct tally_errmsg *msg)
+    bool check_only, struct keyring **out, struct tally_errmsg *msg)
 {
 	const struct secret_opts opts = {.text = c->instance_secret,
 	    .file = c->instance_secret_file,
 	    .data_dir = c->data_dir,
 	    .check_only = check_only,
 	    .may_create = !*c->join && !member->has_joined && !member->npeers};
-	int err = secret_load(&opts, out, msg);
+	int err = keyring_load(&opts, out, msg);
 
-	if (!err)
-		err = secret_load_old(&opts, out_old, msg);
 	conf_forget_secret(c);
 	return err;
 }
@@ -164,7 +161,7 @@ int startup_check(struct conf *c, struct tally_errmsg *msg)
 	const struct restart none = {0};
 	struct inspection inspection = {0};
 	enum startup_plan plan = STARTUP_RESUME;
-	uint8_t *secret = NULL, *old = NULL;
+	struct keyring *keyring = NULL;
 	struct peer_saved saved;
 	uint64_t id;
 	int err = data_dir_try_lock(c->data_dir, msg);
@@ -184,9 +181,8 @@ int startup_check(struct conf *c, struct tally_errmsg *msg)
 		err = node_check_not_joining(c->data_dir, msg);
 	if (!err && *c->listen.peer)
 		err = startup_load_secrets(
-		    c, &inspection.member, true, &secret, &old, msg);
-	secret_free(secret);
-	secret_free(old);
+		    c, &inspection.member, true, &keyring, msg);
+	keyring_free(keyring);
 	if (err)
 		return err;
 	conf_print(c);

@@ -8,6 +8,7 @@
 
 #include <uv.h>
 
+#include "daemon/conf/keyring.h"
 #include "daemon/repair/inspect.h"
 #include "daemon/transport/transport.h"
 
@@ -37,10 +38,10 @@ void startup_name(
 /* Wait briefly for a secret file that the first node, started at the same
  * moment, may be about to create. */
 void startup_wait_for_secret(const char *file);
-/* Load the cluster secret and the previous one, if any, for secret_free, and
+/* Load the cluster secret and the keyring, for keyring_free, and
  * erase the secret from c. member is the inspection's. */
 int startup_load_secrets(struct conf *c, const struct peer_saved *member,
-    bool check_only, uint8_t **out, uint8_t **out_old,
+    bool check_only, struct keyring **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* Run the checks of a start without creating anything. If they pass, print the

@@ -28,6 +28,7 @@ X(CHUNK_LOST, "chunk_lost", "start any member that is down, or upload the affect
 X(ARCHIVE, "archive", "repair the archive's destination before archive.spool_bytes is exhausted; see `tally archive status`")
 X(DRAINING, "draining", "finish the maintenance, then restart the node or run `tally undrain` on it")
 X(COMPACTING, "compacting", "wait for the compaction to finish")
+X(SECRET_ROTATION, "secret_rotation", "start or remove the member, or run `tally rotate-secret --emergency`")
 X(BACKUP_CORRUPT, "backup_corrupt", "take a new backup, then run `tally backup delete` on the corrupt one")
 X(BACKUP_FAILED, "backup_failed", "fix the cause; the scheduled backup is retried every minute")
 /* clang-format on */

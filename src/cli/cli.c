@@ -126,7 +126,8 @@ static int cli_read_input(struct cli *c)
 	return CLI_DONE;
 }
 
-/* Replace a value or a JSON document that is "-" with standard input. */
+/* Replace a value, a secret or a JSON document that is "-" with standard input.
+ */
 static int cli_substitute_input(struct cli *c)
 {
 	const struct op_schema *schema = c->call.op->schema();
@@ -137,7 +138,8 @@ static int cli_substitute_input(struct cli *c)
 		const struct op_arg *arg = &schema->args[i];
 		const char *value = call_get(&c->call, arg->name);
 
-		if ((arg->type != ARG_VALUE && arg->type != ARG_JSON) ||
+		if ((arg->type != ARG_VALUE && arg->type != ARG_JSON &&
+			!(arg->flags & ARG_SECRET)) ||
 		    !value || strcmp(value, "-") != 0)
 			continue;
 		if (name)

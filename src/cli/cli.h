@@ -350,6 +350,7 @@ int cli_node_status(struct cli *c);
 int cli_ping(struct cli *c);
 int cli_readlink(struct cli *c);
 int cli_recover(struct cli *c);
+int cli_rotate_secret(struct cli *c);
 int cli_restore(struct cli *c);
 int cli_topics(struct cli *c);
 int cli_ttl(struct cli *c);

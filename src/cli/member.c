@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The cluster, member and leader commands. */
+/* The cluster, member, leader and rotate-secret commands. */
 #include <config.h>
 
 #include "cli/cli.h"
@@ -129,4 +129,22 @@ int cli_member_change(struct cli *c)
 	while (member_should_retry(c, err));
 	return err ? cli_fail(c, c->subject, err, c->response.error.text)
 		   : cli_print_response(c);
+}
+
+/* The request is not repeated, since each one would choose another secret. */
+int cli_rotate_secret(struct cli *c)
+{
+	const cJSON *name;
+	int status = cli_send(c, &(struct tally_request){.once = true});
+
+	if (!status)
+		status = cli_print_response(c);
+	if (status || c->given[CLI_JSON])
+		return status;
+	cJSON_ArrayForEach(name, cJSON_GetObjectItem(cli_json(c), "missing"))
+	{
+		if (cJSON_IsString(name))
+			(void)printf("missing: %s\n", name->valuestring);
+	}
+	return CLI_DONE;
 }

@@ -259,6 +259,10 @@ static const struct cli_cmd table_overrides[] = {
     MEMBER("promote", "make a spare a standby, or a standby a voter"),
     MEMBER("demote", "make a voter a standby, or a standby a spare"),
     MEMBER("remove", "remove a member permanently"),
+    {.op = "rotate_secret", .run = cli_rotate_secret,
+        .details = "If SECRET is -, it is read from standard input, which hides "
+            "it from ps(1). Each member writes the new secret to "
+            "DATA_DIR/secret."},
     {.op = "leader_show", .print = cli_print_leader},
     {.op = "upgrade_status", .print = cli_print_upgrade},
     {.op = "leader_transfer", .complete = "m", .run = cli_member_change},

@@ -33,6 +33,7 @@ enum msg_type {
 	MSG_BLOB_HAVE = 12, /* msg_chunks -> u32 index of each missing one */
 	MSG_COMPACT = 13,   /* nothing -> u64 bytes before, u64 bytes after */
 	MSG_BACKUP = 14,    /* see backup/remote.h */
+	MSG_SECRET = 20,    /* see daemon/conf/keyring.h: state -> stamp */
 	MSG_DISCOVER = 32,  /* nothing -> msg_discover */
 	MSG_INVITE = 33,    /* msg_joined -> nothing */
 };

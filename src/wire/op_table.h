@@ -954,6 +954,8 @@ OP(leader_transfer,
 
 #include "wire/op_table_upgrade.h"
 
+#include "wire/op_table_secret.h"
+
 #undef SECTION
 #define SECTION "Node"
 

@@ -40,6 +40,7 @@ check_PROGRAMS += \
 	tests/unit/daemon/cluster/test_step_down \
 	tests/unit/daemon/conf/test_conf \
 	tests/unit/daemon/conf/test_conf_file \
+	tests/unit/daemon/conf/test_keyring \
 	tests/unit/daemon/conf/test_secret \
 	tests/unit/daemon/consensus/test_adapter \
 	tests/unit/daemon/consensus/test_node \
