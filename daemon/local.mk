@@ -170,6 +170,8 @@ libdaemon_a_SOURCES = \
 	daemon/service/activity.h \
 	daemon/service/archiver.c \
 	daemon/service/archiver.h \
+	daemon/service/audit_node.c \
+	daemon/service/audit_node.h \
 	daemon/service/backup_check.c \
 	daemon/service/backup_create.c \
 	daemon/service/backup_peer.c \

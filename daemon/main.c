@@ -33,6 +33,7 @@
 #include "daemon/repair/repair.h"
 #include "daemon/repair/scrub.h"
 #include "daemon/service/archiver.h"
+#include "daemon/service/audit_node.h"
 #include "daemon/service/backups.h"
 #include "daemon/service/preflight.h"
 #include "daemon/service/startup.h"
@@ -112,6 +113,7 @@ static int on_reload(void *arg, struct tally_buf *out, struct tally_errmsg *msg)
 	log_output_reopen(); /* even if the configuration is invalid */
 	err = conf_reload(&d->conf, d->argc, d->argv, out, msg);
 	api_load_limits(d->api);
+	audit_node_settings(d->host);
 	if (!err) /* the certificate files may have been replaced */
 		err = api_load_tls(d->api, msg);
 	tally_log_setup(d->conf.log.level, d->conf.log.format);
@@ -135,6 +137,7 @@ static int on_change(
 	int err = conf_change(&d->conf, name, text, msg);
 
 	api_load_limits(d->api);
+	audit_node_settings(d->host);
 	tally_log_setup(d->conf.log.level, d->conf.log.format);
 	if (!err)
 		tally_log_event(TALLY_LOG_INFO, "config_changed",

@@ -52,6 +52,8 @@ libcore_a_SOURCES = \
 	src/archive/timeline.h \
 	src/archive/writer.c \
 	src/archive/writer.h \
+	src/audit/anchor.c \
+	src/audit/anchor.h \
 	src/audit/audit.c \
 	src/audit/audit.h \
 	src/audit/audit_priv.h \
@@ -162,6 +164,7 @@ libcore_a_SOURCES = \
 	src/store/state_hash.h \
 	src/store/store.c \
 	src/store/store.h \
+	src/store/store_anchor.c \
 	src/store/store_compact.c \
 	src/store/store_journal.c \
 	src/store/store_load.c \

@@ -22,6 +22,7 @@
 #include "daemon/api/request_log.h"
 #include "daemon/api/request_trace.h"
 #include "daemon/metrics/usage.h"
+#include "daemon/service/audit_node.h"
 #include "daemon/util/fd_limit.h"
 #include "daemon/util/tls.h"
 
@@ -103,8 +104,6 @@ static int audited(struct request *r, int err)
 	if (err == TALLY_EPERM)
 		request_log_security(
 		    r, TALLY_LOG_WARN, "access_denied", "access denied");
-	if (err == TALLY_EAUTH || err == TALLY_EPERM)
-		audit_refusal(r, err);
 	return err;
 }
 
@@ -377,7 +376,9 @@ int api_new(const struct host_opts *opts, const struct api_features *features,
 		err = host_add(a->host, &rate_limit_service, msg);
 	if (!err)
 		err = host_add(a->host, &trace_service, msg);
-	return err ? err : host_add(a->host, &audit_service, msg);
+	if (!err)
+		err = host_add(a->host, &audit_service, msg);
+	return err ? err : host_add(a->host, &audit_node_service, msg);
 }
 
 struct host *api_host(struct api *a)

@@ -6,26 +6,21 @@
 
 #include <inttypes.h>
 #include <sodium.h>
-#include <stdlib.h>
 #include <sys/param.h>
 
-#include "audit/audit.h"
-#include "base/mem.h"
 #include "daemon/api/reply.h"
 #include "daemon/api/request_log.h"
+#include "daemon/service/audit_node.h"
 
 enum {
-	KEY_USES = 4096, /* remembered pairs of key and address */
+	SEEN_MAX = 4096, /* remembered uses of keys, and downloads */
+	DOWNLOAD_S = 60, /* the ranges of one download count once per period */
 	BODY_MAX = 1000,
 	REFUSALS_PER_S = 10, /* further ones are only counted */
-	/* The trail may use this fraction of min_free_bytes, since the store
-	 * can accept writes into its free pages while the disk is that full. */
-	RESERVE_DIVISOR = 4,
 };
 
 struct auditor {
-	struct audit *trail;         /* NULL if disabled */
-	uint64_t key_uses[KEY_USES]; /* hashes; a collision evicts */
+	uint64_t seen[SEEN_MAX]; /* hashes; a collision evicts */
 	int64_t second;
 	unsigned refusals;   /* within that second */
 	unsigned suppressed; /* since the last recorded refusal */
@@ -34,6 +29,11 @@ struct auditor {
 static struct auditor *auditor(const struct request *r)
 {
 	return host_state(r->host, &audit_service);
+}
+
+static struct audit *trail(const struct request *r)
+{
+	return audit_node_trail(r->host);
 }
 
 static void add_nonempty(
@@ -46,7 +46,7 @@ static void add_nonempty(
 /* Begin a line with the identity of the client. */
 static struct tally_buf *begin_line(const struct request *r, const char *event)
 {
-	struct tally_buf *line = audit_begin(auditor(r)->trail, event);
+	struct tally_buf *line = audit_begin(trail(r), event);
 	const struct client *c = &r->client;
 	char address[NET_TEXT_MAX];
 	struct key_name name;
@@ -54,25 +54,91 @@ static struct tally_buf *begin_line(const struct request *r, const char *event)
 	if (c->has_key)
 		json_add(line, "key", key_name(c->key, &name));
 	if (!c->has_key || (c->is_trusted && r->headers.caller.p))
-		tally_buf_printf(line, ",\"uid\":%" PRIu32,
+		tally_buf_printf(line, ",\"user_id\":%" PRIu32,
 		    c->is_trusted ? c->caller.uid
 				  : http_req_peer(r->http)->uid);
 	if (c->names_caller && !c->is_trusted)
 		tally_buf_printf(
 		    line, ",\"claimed_uid\":%" PRIu32, c->caller.uid);
+	json_add(line, "role", tally_bytes_str(conf_role_name(c->role)));
 	if (!sodium_is_zero(c->address, NET_LEN)) {
 		net_text(c->address, address);
-		json_add(line, "address", tally_bytes_str(address));
+		json_add(line, "ip_address", tally_bytes_str(address));
 	}
 	add_nonempty(line, "request_id", tally_bytes_str(r->id));
 	return line;
+}
+
+struct tally_buf *audit_event_begin(const struct request *r, const char *event)
+{
+	return trail(r) ? begin_line(r, event) : NULL;
+}
+
+void audit_event_end(const struct request *r)
+{
+	audit_end(trail(r));
+}
+
+/* Add what a request refers to. at is the inode that path is relative to. */
+static void add_target(const struct request *r, struct tally_buf *line,
+    uint64_t at, struct tally_bytes path)
+{
+	static const char *const spaces[] = {[TALLY_SPACE_KEYS] = "keys",
+	    [TALLY_SPACE_CACHE] = "cache",
+	    [TALLY_SPACE_BLOBS] = "blobs",
+	    [TALLY_SPACE_EVENTS] = "events"};
+	const struct tally_bytes tenant = r->client.tenant;
+
+	json_add(line, "op", tally_bytes_str(r->op->name));
+	if (!(r->op->flags & OP_TENANT))
+		return;
+	if (r->space < sizeof(spaces) / sizeof(*spaces) && spaces[r->space])
+		json_add(line, "space", tally_bytes_str(spaces[r->space]));
+	add_nonempty(line, "tenant_id",
+	    tally_bytes(tenant.p, MIN(tenant.len, BODY_MAX)));
+	if (at)
+		tally_buf_printf(line, ",\"at\":\"%" PRIu64 "\"", at);
+	add_nonempty(
+	    line, "path", tally_bytes(path.p, MIN(path.len, BODY_MAX)));
+}
+
+/* --- Reads */
+
+static bool audits_reads(const struct request *r)
+{
+	return r->host->opts.conf->audit.reads && trail(r);
+}
+
+static void record_read(
+    const struct request *r, uint64_t at, struct tally_bytes path)
+{
+	struct tally_buf *line = begin_line(r, "read");
+
+	add_target(r, line, at, path);
+	if (r->args.common.ino)
+		tally_buf_printf(
+		    line, ",\"ino\":\"%" PRIu64 "\"", r->args.common.ino);
+	audit_end(trail(r));
+}
+
+/* Record the reads of both branches, before either is taken. */
+static void record_txn_reads(const struct request *r, const struct cmd *cmd)
+{
+	struct cmd_txn txn;
+	struct cmd step;
+
+	if (cmd_txn_decode(cmd->value, &txn))
+		return;
+	while (txn.ops.left && !cmd_txn_next(&txn.ops, &step))
+		if (step.type == CMD_GET || step.type == CMD_COMPARE)
+			record_read(r, step.at, step.key);
 }
 
 /* --- Changes */
 
 static bool is_audited(const struct request *r, const struct cmd *cmd)
 {
-	if (!auditor(r)->trail || cmd->type == CMD_SLOTS)
+	if (!trail(r) || cmd->type == CMD_SLOTS)
 		return false;
 	return cmd->space == TALLY_SPACE_AUTH ||
 	       (r->host->opts.conf->audit.changes &&
@@ -83,6 +149,9 @@ static bool is_audited(const struct request *r, const struct cmd *cmd)
 void audit_summarize(struct request *r, const struct cmd *cmd, struct cmd *out)
 {
 	*out = (struct cmd){.type = cmd->type, .space = cmd->space};
+	if (cmd->type == CMD_TXN && cmd->space != TALLY_SPACE_AUTH &&
+	    audits_reads(r))
+		record_txn_reads(r, cmd);
 	if (!is_audited(r, cmd))
 		return;
 	out->at = cmd->at;
@@ -115,7 +184,7 @@ static void record_change(const struct request *r, const struct cmd *top,
 	line = begin_line(r, "change");
 	tally_buf_printf(line, ",\"op\":\"%s\",\"space\":\"%s\"",
 	    cmd_name(cmd->type), spaces[top->space]);
-	add_nonempty(line, "tenant", top->tenant);
+	add_nonempty(line, "tenant_id", top->tenant);
 	add_nonempty(line, "path", path);
 	if (cmd->type == CMD_RENAME)
 		add_nonempty(line, "to_path", to);
@@ -125,7 +194,7 @@ static void record_change(const struct request *r, const struct cmd *top,
 	tally_buf_printf(line, ",\"to\":%" PRIu64 ",\"revision\":%" PRIu64,
 	    cmd->type == CMD_DELETE || cmd->type == CMD_RMDIR ? 0 : revision,
 	    revision);
-	audit_end(auditor(r)->trail);
+	audit_end(trail(r));
 }
 
 /* Record the steps of the branch that was taken. */
@@ -192,25 +261,56 @@ static void add_arguments(const struct request *r, struct tally_buf *line,
 		    line, name, tally_bytes(text.p, MIN(text.len, BODY_MAX)));
 }
 
+/* Return true unless this client has recently caused the same event, which
+ * subject and period identify. */
+static bool is_news(
+    const struct request *r, struct tally_bytes subject, int64_t period)
+{
+	uint8_t who[APIKEY_ID_LEN + NET_LEN + 4],
+	    digest[crypto_shorthash_BYTES];
+	uint8_t key[crypto_shorthash_KEYBYTES] = {0};
+	uint64_t hash, *slot;
+
+	memcpy(who, r->client.key.bytes, APIKEY_ID_LEN);
+	memcpy(who + APIKEY_ID_LEN, r->client.address, NET_LEN);
+	put_le32(who + APIKEY_ID_LEN + NET_LEN, r->client.uid);
+	put_le64(key, (uint64_t)period);
+	(void)crypto_shorthash(digest, who,
+	    subject.len ? sizeof(who) : APIKEY_ID_LEN + NET_LEN, key);
+	memcpy(key + 8, digest, sizeof(digest));
+	if (subject.len)
+		(void)crypto_shorthash(digest, subject.p, subject.len, key);
+	hash = get_le64(digest) | 1;
+	slot = &auditor(r)->seen[hash / 2 % SEEN_MAX];
+	if (*slot == hash)
+		return false;
+	*slot = hash;
+	return true;
+}
+
+/* A mount reads a backup in many ranges. */
+static void record_download(struct request *r)
+{
+	struct tally_buf *line;
+
+	if (r->headers.range.p && !is_news(r, http_req_path(r->http),
+				      r->start_ns / NS_PER_S / DOWNLOAD_S))
+		return;
+	line = begin_request_line(r, "download");
+	add_target(r, line, 0, r->args.path);
+	add_arguments(r, line, "query", http_req_query(r->http));
+	audit_end(trail(r));
+}
+
 static void record_key_use(struct request *r)
 {
-	static const uint8_t hash_key[crypto_shorthash_KEYBYTES];
-	uint8_t pair[APIKEY_ID_LEN + NET_LEN], digest[crypto_shorthash_BYTES];
-	struct auditor *a = auditor(r);
-	uint64_t hash;
-
-	memcpy(pair, r->client.key.bytes, APIKEY_ID_LEN);
-	memcpy(pair + APIKEY_ID_LEN, r->client.address, NET_LEN);
-	(void)crypto_shorthash(digest, pair, sizeof(pair), hash_key);
-	hash = get_le64(digest) | 1;
-	if (a->key_uses[hash / 2 % KEY_USES] == hash)
+	if (!is_news(r, tally_bytes(NULL, 0), 0))
 		return;
-	a->key_uses[hash / 2 % KEY_USES] = hash;
 	request_log_security(r, TALLY_LOG_INFO, "key_new_address",
 	    "API key used from a new address");
-	if (a->trail) {
+	if (trail(r)) {
 		(void)begin_line(r, "new_address");
-		audit_end(a->trail);
+		audit_end(trail(r));
 	}
 }
 
@@ -221,19 +321,24 @@ void audit_request(struct request *r)
 
 	if (r->client.has_key && !http_req_peer(r->http)->is_unix)
 		record_key_use(r);
+	if (r->op->is_download && method != HTTP_M_HEAD && trail(r))
+		record_download(r);
+	else if (r->op->kind != OP_SYSTEM && r->op->kind != OP_WRITE &&
+		 audits_reads(r))
+		record_read(r, r->args.common.at, r->args.path);
 	if (r->op->role != OP_ADMIN || method == HTTP_M_GET ||
-	    method == HTTP_M_HEAD || !auditor(r)->trail)
+	    method == HTTP_M_HEAD || !trail(r))
 		return;
-	line = begin_request_line(r, "admin");
+	line = begin_request_line(r, "admin_action");
 	add_arguments(r, line, "query", http_req_query(r->http));
 	add_arguments(r, line, "body", http_req_body(r->http));
-	audit_end(auditor(r)->trail);
+	audit_end(trail(r));
 }
 
 /* Refusals are rate-limited, so that guessing keys cannot flood the trail. */
 void audit_refusal(struct request *r, int err)
 {
-	const int64_t second = r->start_ns / NS_PER_S;
+	const int64_t second = tally_clock_mono_ns() / NS_PER_S;
 	struct auditor *a = auditor(r);
 	struct tally_buf *line;
 
@@ -244,48 +349,33 @@ void audit_refusal(struct request *r, int err)
 		a->suppressed++;
 		return;
 	}
-	if (a->trail) {
+	if (trail(r)) {
 		line = begin_request_line(r, "refused");
+		add_target(r, line, r->args.common.at, r->args.path);
 		json_add(line, "code", tally_bytes_str(tally_err_name(err)));
 		if (a->suppressed)
 			tally_buf_printf(line, ",\"more\":%u", a->suppressed);
-		audit_end(a->trail);
+		audit_end(trail(r));
 	}
 	a->suppressed = 0;
 }
 
-static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
-{
-	const struct conf *conf = h->opts.conf;
-	struct auditor *a = state;
-	char *dir;
-	int err;
-
-	if (!conf->audit.max_bytes)
-		return 0;
-	dir = tally_format("%s/audit", conf->data_dir);
-	err = audit_open(dir, conf->audit.max_bytes,
-	    conf->min_free_bytes / RESERVE_DIVISOR, &a->trail, msg);
-	free(dir);
-	if (err)
-		return err;
-	tally_buf_printf(audit_begin(a->trail, "start"),
-	    ",\"node\":\"%" PRIu64 "\",\"version\":\"" PACKAGE_VERSION "\"",
-	    h->opts.node_id);
-	audit_end(a->trail);
-	return 0;
-}
-
-static void on_close(struct host *h, void *state)
+/* Record the count if no further refusal has carried it. */
+static void record_suppressed(struct host *h, void *state)
 {
 	struct auditor *a = state;
+	struct audit *t = a->suppressed ? audit_node_trail(h) : NULL;
 
-	(void)h;
-	audit_close(a->trail);
+	if (!t)
+		return;
+	tally_buf_printf(
+	    audit_begin(t, "refused"), ",\"more\":%u", a->suppressed);
+	audit_end(t);
+	a->suppressed = 0;
 }
 
 const struct service audit_service = {
     .size = sizeof(struct auditor),
-    .open = on_open,
-    .on = {[SERVICE_CLOSE] = on_close},
+    .on = {[SERVICE_SECOND] = record_suppressed,
+	[SERVICE_CLOSE] = record_suppressed},
 };

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * This node's audit trail: changes made through it, administrative requests,
- * refused requests, and the addresses from which API keys are used. The
- * functions write nothing to the trail if auditing is disabled.
+ * The lines of the audit trail that requests cause: changes, reads, downloads,
+ * administrative and refused requests, and the addresses from which API keys
+ * are used. The functions write nothing if auditing is disabled.
  */
 #ifndef TALLY_DAEMON_API_AUDIT_H
 #define TALLY_DAEMON_API_AUDIT_H
@@ -19,7 +19,11 @@ void audit_change(struct request *r, const struct cmd *summary,
     const struct cmd_result *result);
 /* Record an authorized request, if it is of interest. */
 void audit_request(struct request *r);
-/* Record a refusal with TALLY_EAUTH or TALLY_EPERM. */
+/* Begin a line that identifies the client, or return NULL if auditing is
+ * disabled. Add members with json_add, and then call audit_event_end. */
+struct tally_buf *audit_event_begin(const struct request *r, const char *event);
+void audit_event_end(const struct request *r);
+/* Record a refusal with TALLY_EAUTH, TALLY_EPERM or TALLY_EACCES. */
 void audit_refusal(struct request *r, int err);
 
 #endif

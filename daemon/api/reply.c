@@ -6,6 +6,7 @@
 
 #include <inttypes.h>
 
+#include "daemon/api/audit.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/metrics/usage.h"
 #include "wire/text.h"
@@ -126,6 +127,8 @@ static void count_refusal(int err)
 
 void reply_error(struct request *r, int err)
 {
+	if (err == TALLY_EAUTH || err == TALLY_EPERM || err == TALLY_EACCES)
+		audit_refusal(r, err);
 	request_count(r);
 	usage_count_failure(r->op, err);
 	if (r->usage)

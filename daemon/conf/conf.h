@@ -146,6 +146,7 @@ struct conf {
 	struct {
 		uint64_t max_bytes; /* 0 = auditing disabled */
 		bool changes;       /* also audit values and blobs */
+		bool reads;
 	} audit;
 	unsigned drain_timeout_s;
 	unsigned max_conns;
@@ -202,6 +203,9 @@ static inline const char *conf_archive_location(const struct conf *c)
 	return *c->archive.s3 ? c->archive.s3 : c->archive.dir;
 }
 
+const char *conf_name(enum conf_id id);
+/* Append the unquoted value of a field. Secrets are masked. */
+void conf_text(const struct conf *c, enum conf_id id, struct tally_buf *out);
 const char *conf_role_name(enum conf_role role);
 /* Append {"data_dir":{"value":"...","source":"default"},...}. */
 void conf_render_json(const struct conf *c, struct tally_buf *out);

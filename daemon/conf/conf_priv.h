@@ -62,9 +62,6 @@ static inline bool conf_is_list(enum conf_kind kind)
 int conf_set(struct conf *c, enum conf_id id, const char *text,
     enum conf_source source, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-/* Append the unquoted value of a field. Secrets are masked. */
-void conf_text(const struct conf *c, enum conf_id id, struct tally_buf *out);
-
 /* The values in a configuration file. */
 struct conf_file {
 	/* With ${NAME} expanded and lists joined by commas; NULL if unset. */

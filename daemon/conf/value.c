@@ -435,6 +435,11 @@ static bool conf_is_number(enum conf_id id)
 	       kind == CONF_KIND_U64 || kind == CONF_KIND_SIZE;
 }
 
+const char *conf_name(enum conf_id id)
+{
+	return conf_fields[id].name;
+}
+
 void conf_text(const struct conf *c, enum conf_id id, struct tally_buf *out)
 {
 	const void *at = conf_at_const(c, id);

@@ -4,7 +4,10 @@
 
 #include "daemon/handlers/handlers.h"
 
+#include <inttypes.h>
+
 #include "backup/catalog.h"
+#include "daemon/api/audit.h"
 #include "daemon/service/restore.h"
 
 struct restoration {
@@ -17,11 +20,37 @@ static const char *copy_text(struct request *r, struct tally_bytes text)
 	return memcpy(arena_alloc(&r->arena, text.len + 1), text.p, text.len);
 }
 
+static void audit_restore(const struct request *r,
+    const struct restore_order *o, int err, uint64_t revision)
+{
+	struct tally_buf *line = audit_event_begin(r, "restore");
+	const char *source = o->upload ? "upload"
+			     : o->from ? o->from
+				       : "archive";
+
+	if (!line)
+		return;
+	json_add(line, "source",
+	    tally_bytes(source, strnlen(source, TALLY_PATH_MAX)));
+	if (o->tenant)
+		json_add(line, "tenant_id", tally_bytes_str(o->tenant));
+	if (o->prefix)
+		json_add(line, "prefix",
+		    tally_bytes(o->prefix, strnlen(o->prefix, TALLY_PATH_MAX)));
+	if (err)
+		json_add(line, "code", tally_bytes_str(tally_err_name(err)));
+	else
+		tally_buf_printf(line, ",\"revision\":%" PRIu64, revision);
+	audit_event_end(r);
+}
+
 static void on_restored(
     struct restore_order *o, int err, uint64_t revision, const char *reason)
 {
 	struct request *r = list_of(o, struct restoration, order)->request;
 
+	if (!o->is_dry_run)
+		audit_restore(r, o, err, revision);
 	if (revision)
 		request_set_revision(r, revision);
 	request_finish(

@@ -6,6 +6,7 @@
 
 #include <sodium.h>
 
+#include "daemon/api/audit.h"
 #include "daemon/cluster/rotation.h"
 
 /* In the arena of its request. */
@@ -70,7 +71,17 @@ static void on_rotated(struct task *task)
 {
 	struct secret_change *c = list_of(task, struct secret_change, done);
 	struct host *h = c->request->host;
+	struct tally_buf *line =
+	    audit_event_begin(c->request, "secret_rotation");
 
+	if (line) {
+		tally_buf_printf(line, ",\"emergency\":%s",
+		    c->is_emergency ? "true" : "false");
+		if (c->job.err)
+			json_add(line, "code",
+			    tally_bytes_str(tally_err_name(c->job.err)));
+		audit_event_end(c->request);
+	}
 	request_finish(c->request,
 	    c->job.err ? fail(c, c->job.err, c->job.msg.text) : respond(c));
 	host_job_end(h);

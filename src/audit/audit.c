@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "wire/text.h"
@@ -27,29 +28,41 @@ enum {
 	AUDIT_WAITING_MAX = 16 << 20, /* bytes buffered if the disk stalls */
 	AUDIT_BATCH_BYTES = 1 << 16,
 	AUDIT_WAIT_MS = 100, /* maximum delay of a partial batch */
+	AUDIT_SYNC_MS = 1000,
+	/* Repeat an unchanged anchor, since the store may have been replaced.
+	 */
+	AUDIT_REPEAT_MS = 10000,
 };
 
 struct audit {
 	char *dir;
-	uint64_t max_bytes;
-	uint64_t min_free_bytes;
+	struct audit_opts opts;
 	/* Owned by the producer. */
 	uint64_t size;  /* current file, including buffered lines */
 	uint64_t first; /* sequence number of its first line */
 	uint64_t n;     /* last sequence number */
 	uint8_t chain[AUDIT_HASH_LEN];
 	struct tally_buf line; /* line under construction */
+	char crashed[32]; /* time of the last line at startup, unless it was
+			     "stop" */
 
-	pthread_t thread; /* writer; owns fd and is_failing */
+	pthread_t thread; /* writer; owns the fields up to the lock */
 	bool started;
 	int fd;
 	bool is_failing;
+	uint64_t file_first;         /* first line of fd */
+	struct audit_anchor written; /* `first` is unused */
+	struct audit_anchor anchor;  /* what has been synced */
+	bool is_anchored;            /* on_anchor has stored that */
+	tally_nsec synced_ns;
 
 	pthread_mutex_t lock; /* protects the fields below */
 	pthread_cond_t wake;
-	struct tally_buf out; /* complete lines */
-	size_t cut;           /* rotate at this offset in out; 0 = none */
-	uint64_t cut_first;   /* first line of the file to rotate */
+	struct tally_buf out;    /* complete lines */
+	size_t cut;              /* rotate at this offset in out; 0 = none */
+	uint64_t cut_first;      /* first line of the file to rotate */
+	uint64_t cut_next;       /* first line of the next file */
+	struct audit_anchor tip; /* the last line in out */
 	bool stop;
 };
 
@@ -65,22 +78,44 @@ static void audit_fail(struct audit *a, const char *what, int sys)
 	a->is_failing = true;
 }
 
+/* Make the written lines durable, and only then anchor them. */
+static void audit_sync(struct audit *a)
+{
+	if (a->written.last != a->anchor.last && fdatasync(a->fd) == 0) {
+		a->written.first = a->anchor.first;
+		a->anchor = a->written;
+	}
+	a->is_anchored = !a->opts.on_anchor || !a->anchor.last ||
+			 a->opts.on_anchor(&a->anchor, a->opts.arg) == 0;
+	a->synced_ns = tally_clock_mono_ns();
+}
+
 /* Delete the oldest files until the total is at most max_bytes. */
 static void audit_trim(struct audit *a, uint64_t max_bytes)
 {
 	uint64_t *files = NULL, all = 0;
 	char path[AUDIT_PATH_MAX];
 	struct stat st;
-	size_t n = 0;
+	size_t n = 0, old;
 
 	if (audit_files(a->dir, &files, &n))
 		return;
-	for (size_t i = n; i > 0; i--) {
-		audit_path(a->dir, files[i - 1], path);
+	for (old = n; old > 0; old--) {
+		audit_path(a->dir, files[old - 1], path);
 		if (stat(path, &st) == 0)
 			all += (uint64_t)st.st_size;
-		if (all > max_bytes && files[i - 1] != UINT64_MAX)
-			(void)unlink(path);
+		if (all > max_bytes && files[old - 1] != UINT64_MAX)
+			break;
+	}
+	if (old) { /* the anchor must release the files first */
+		a->anchor.first = old < n && files[old] != UINT64_MAX
+				      ? files[old]
+				      : a->file_first;
+		audit_sync(a);
+	}
+	for (size_t i = 0; i < old; i++) {
+		audit_path(a->dir, files[i], path);
+		(void)unlink(path);
 	}
 	free(files);
 }
@@ -91,7 +126,7 @@ static bool audit_is_low(const struct audit *a)
 	struct statvfs st;
 
 	return fstatvfs(a->fd, &st) == 0 &&
-	       (uint64_t)st.f_bavail * st.f_frsize < a->min_free_bytes;
+	       (uint64_t)st.f_bavail * st.f_frsize < a->opts.min_free_bytes;
 }
 
 static int audit_open_file(struct audit *a)
@@ -100,7 +135,7 @@ static int audit_open_file(struct audit *a)
 
 	audit_path(a->dir, UINT64_MAX, path);
 	a->fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
-	return a->fd < 0 ? TALLY_EIO : 0;
+	return a->fd < 0 || tally_file_sync_dir(a->dir) ? TALLY_EIO : 0;
 }
 
 static void audit_write(struct audit *a, const uint8_t *p, size_t len)
@@ -110,7 +145,7 @@ static void audit_write(struct audit *a, const uint8_t *p, size_t len)
 		return;
 	}
 	if (audit_is_low(a))
-		audit_trim(a, a->max_bytes / 2);
+		audit_trim(a, a->opts.max_bytes / 2);
 	if (audit_is_low(a)) {
 		audit_fail(a, "the disk is nearly full", ENOSPC);
 		return;
@@ -130,7 +165,7 @@ static void audit_write(struct audit *a, const uint8_t *p, size_t len)
 	}
 }
 
-static void audit_rotate(struct audit *a, uint64_t first)
+static void audit_rotate(struct audit *a, uint64_t first, uint64_t next)
 {
 	char from[AUDIT_PATH_MAX], to[AUDIT_PATH_MAX];
 
@@ -139,18 +174,30 @@ static void audit_rotate(struct audit *a, uint64_t first)
 	if (fdatasync(a->fd) < 0 || rename(from, to) < 0)
 		audit_fail(a, "rotate", errno);
 	(void)close(a->fd);
+	a->file_first = next;
 	if (audit_open_file(a))
 		audit_fail(a, "open", errno);
-	audit_trim(a, a->max_bytes);
+	audit_trim(a, a->opts.max_bytes);
 }
 
-/* Wait for a full batch, the batch timeout or shutdown. */
+static tally_nsec audit_sync_due(const struct audit *a)
+{
+	const bool is_current =
+	    a->is_anchored && a->written.last == a->anchor.last;
+
+	return a->synced_ns +
+	       (is_current ? AUDIT_REPEAT_MS : AUDIT_SYNC_MS) * NS_PER_MS;
+}
+
+/* Wait for a full batch, the batch timeout, the next sync or shutdown. */
 static void audit_wait(struct audit *a)
 {
 	tally_nsec until;
 
 	while (!a->out.len && !a->stop)
-		(void)pthread_cond_wait(&a->wake, &a->lock);
+		if (!tally_cond_wait_until(
+			&a->wake, &a->lock, audit_sync_due(a)))
+			return;
 	until = tally_clock_mono_ns() + AUDIT_WAIT_MS * NS_PER_MS;
 	while (!a->stop && a->out.len < AUDIT_BATCH_BYTES)
 		if (!tally_cond_wait_until(&a->wake, &a->lock, until))
@@ -161,7 +208,8 @@ static void *audit_main(void *arg)
 {
 	struct audit *a = arg;
 	struct tally_buf out;
-	uint64_t first;
+	struct audit_anchor tip;
+	uint64_t first, next;
 	bool stop = false;
 	size_t cut;
 
@@ -171,18 +219,24 @@ static void *audit_main(void *arg)
 		out = a->out;
 		cut = a->cut;
 		first = a->cut_first;
+		next = a->cut_next;
+		tip = a->tip;
 		stop = a->stop;
 		tally_buf_init(&a->out, AUDIT_WAITING_MAX);
 		a->cut = 0;
 		(void)pthread_mutex_unlock(&a->lock);
-		audit_write(a, out.p, cut ? cut : out.len);
+		if (out.len)
+			audit_write(a, out.p, cut ? cut : out.len);
 		if (cut) {
-			audit_rotate(a, first);
+			audit_rotate(a, first, next);
 			audit_write(a, out.p + cut, out.len - cut);
 		}
+		if (out.len && !a->is_failing)
+			a->written = tip;
 		tally_buf_fini(&out);
+		if (stop || tally_clock_mono_ns() >= audit_sync_due(a))
+			audit_sync(a);
 	}
-	(void)fdatasync(a->fd);
 	return NULL;
 }
 
@@ -195,7 +249,7 @@ struct tally_buf *audit_begin(struct audit *a, const char *event)
 	tally_clock_rfc3339(tally_clock_real_ns(), when);
 	tally_buf_reset(&a->line);
 	tally_buf_printf(&a->line,
-	    "{\"n\":%" PRIu64 ",\"time\":\"%s\",\"event\":\"%s\"", a->n + 1,
+	    "{\"n\":%" PRIu64 AUDIT_TIME "%s\",\"event\":\"%s\"", a->n + 1,
 	    when, event);
 	return &a->line;
 }
@@ -214,12 +268,16 @@ static void audit_put(struct audit *a, bool is_first)
 	if (is_first) {
 		a->cut = before;
 		a->cut_first = a->first;
+		a->cut_next = a->n;
 	}
 	tally_buf_put(&a->out, a->line.p, a->line.len);
 	tally_buf_printf(&a->out, AUDIT_CHAIN "%s\"}\n", hex);
 	if (a->out.err) { /* buffer full: drop the line */
 		a->out.len = before;
 		a->out.err = 0;
+	} else {
+		a->tip.last = a->n;
+		memcpy(a->tip.chain, a->chain, sizeof(a->chain));
 	}
 	/* Waking the writer costs more than formatting a line, so batch. */
 	if (!before || a->out.len >= AUDIT_BATCH_BYTES)
@@ -245,7 +303,7 @@ static bool audit_is_full(struct audit *a)
 	bool is;
 
 	(void)pthread_mutex_lock(&a->lock);
-	is = a->size > a->max_bytes / AUDIT_FILES && !a->cut && a->out.len;
+	is = a->size > a->opts.max_bytes / AUDIT_FILES && !a->cut && a->out.len;
 	(void)pthread_mutex_unlock(&a->lock);
 	return is;
 }
@@ -298,6 +356,17 @@ static uint64_t audit_first(int fd, struct tally_buf *scratch)
 		   : 0;
 }
 
+static void audit_continue(struct audit *a, const struct audit_line *last)
+{
+	const struct tally_bytes when = audit_member(last->body, AUDIT_TIME);
+
+	a->n = last->n;
+	memcpy(a->chain, last->chain, sizeof(a->chain));
+	if (when.len && !audit_is_event(last, "stop"))
+		(void)snprintf(a->crashed, sizeof(a->crashed), "%.*s",
+		    (int)when.len, (const char *)when.p);
+}
+
 /* The current file is empty: resume the chain from the newest rotated file, if
  * any. */
 static void audit_resume_rotated(struct audit *a)
@@ -321,8 +390,7 @@ static void audit_resume_rotated(struct audit *a)
 		if (fd >= 0 && fstat(fd, &st) == 0 &&
 		    audit_last(
 			fd, (uint64_t)st.st_size, &last, &end, &scratch)) {
-			a->n = last.n;
-			memcpy(a->chain, last.chain, sizeof(a->chain));
+			audit_continue(a, &last);
 		} else { /* Skip past all earlier sequence numbers. */
 			a->n = (uint64_t)(tally_clock_real_ns() / NS_PER_MS);
 		}
@@ -355,9 +423,8 @@ static int audit_resume(struct audit *a, struct tally_errmsg *msg)
 	tally_buf_init(&scratch, 2 * AUDIT_LINE_MAX);
 	if (fstat(fd, &st) == 0 &&
 	    audit_last(fd, (uint64_t)st.st_size, &last, &end, &scratch)) {
-		a->n = last.n;
+		audit_continue(a, &last);
 		a->first = audit_first(fd, &scratch);
-		memcpy(a->chain, last.chain, sizeof(a->chain));
 		a->size = end;
 		if (ftruncate(fd, (off_t)end) < 0)
 			err = TALLY_EIO;
@@ -376,16 +443,70 @@ static int audit_resume(struct audit *a, struct tally_errmsg *msg)
 	return err ? tally_fail(msg, err, "%s: %s", path, strerror(errno)) : 0;
 }
 
-int audit_open(const char *dir, uint64_t max_bytes, uint64_t min_free_bytes,
-    struct audit **out, struct tally_errmsg *msg)
+/* Return false if the trail contradicts the stored anchor. Lines that the
+ * anchor knows of are never numbered again. */
+static bool audit_resume_anchor(struct audit *a)
+{
+	const struct audit_anchor *stored = &a->opts.anchor;
+	uint64_t *files = NULL;
+	bool is_intact = true;
+	size_t n = 0;
+
+	if (a->n < stored->last) {
+		a->n = stored->last;
+		memcpy(a->chain, stored->chain, sizeof(a->chain));
+		is_intact = false;
+	} else if (a->n == stored->last) {
+		is_intact =
+		    memcmp(a->chain, stored->chain, sizeof(a->chain)) == 0;
+	} else if (stored->last && stored->last >= stored->first) {
+		is_intact = audit_has_anchor(a->dir, stored);
+	}
+	a->file_first = a->size ? a->first : a->n + 1;
+	a->written = a->anchor = *stored;
+	if (!stored->last)
+		a->anchor.first = !audit_files(a->dir, &files, &n) && n &&
+					  files[0] != UINT64_MAX
+				      ? files[0]
+				      : a->file_first;
+	free(files);
+	return is_intact;
+}
+
+static void audit_report_altered(struct audit *a)
+{
+	tally_buf_printf(audit_begin(a, "gap"),
+	    ",\"reason\":\"altered\",\"anchor\":%" PRIu64, a->opts.anchor.last);
+	tally_log_security(TALLY_LOG_ERROR, "audit_altered",
+	    "the audit trail was shortened or rewritten while tallyd was "
+	    "stopped",
+	    F_STR("dir", a->dir), F_U64("line", a->n + 1), F_END);
+	audit_end(a);
+}
+
+void audit_report_crash(struct audit *a)
+{
+	struct tally_buf *line;
+
+	if (!*a->crashed)
+		return;
+	line = audit_begin(a, "gap");
+	tally_buf_str(line, ",\"reason\":\"crash\",");
+	tally_json_member(line, "since", tally_bytes_str(a->crashed));
+	audit_end(a);
+}
+
+int audit_open(
+    const struct audit_opts *opts, struct audit **out, struct tally_errmsg *msg)
 {
 	struct audit *a = tally_new(struct audit);
+	const char *dir = opts->dir;
+	bool is_intact = true;
 	int err = 0;
 
 	a->fd = -1;
-	a->dir = tally_strdup(dir);
-	a->max_bytes = max_bytes;
-	a->min_free_bytes = min_free_bytes;
+	a->opts = *opts;
+	a->opts.dir = a->dir = tally_strdup(dir);
 	(void)pthread_mutex_init(&a->lock, NULL);
 	tally_cond_init(&a->wake);
 	tally_buf_init(&a->out, AUDIT_WAITING_MAX);
@@ -395,8 +516,10 @@ int audit_open(const char *dir, uint64_t max_bytes, uint64_t min_free_bytes,
 		err = TALLY_EIO;
 	if (!err)
 		err = audit_resume(a, msg);
-	if (!err)
+	if (!err) {
+		is_intact = audit_resume_anchor(a);
 		err = audit_open_file(a);
+	}
 	if (!err)
 		err = tally_thread_start(&a->thread, "audit", audit_main, a);
 	a->started = !err;
@@ -408,6 +531,8 @@ int audit_open(const char *dir, uint64_t max_bytes, uint64_t min_free_bytes,
 	}
 	if (!a->size)
 		audit_head(a, false);
+	if (!is_intact)
+		audit_report_altered(a);
 	*out = a;
 	return 0;
 }

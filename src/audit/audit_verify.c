@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/mem.h"
 
@@ -96,15 +97,7 @@ int audit_files(const char *dir, uint64_t **out, size_t *out_n)
 	return 0;
 }
 
-struct audit_verifier {
-	uint8_t chain[AUDIT_HASH_LEN];
-	uint64_t n; /* last sequence number; 0 at the start */
-	struct audit_report *report;
-};
-
-/* Return the text between name and the next quote. */
-static struct tally_bytes audit_member(
-    struct tally_bytes line, const char *name)
+struct tally_bytes audit_member(struct tally_bytes line, const char *name)
 {
 	const uint8_t *p = memmem(line.p, line.len, name, strlen(name));
 	const uint8_t *end;
@@ -116,41 +109,16 @@ static struct tally_bytes audit_member(
 	return tally_bytes(p, end ? (size_t)(end - p) : 0);
 }
 
-/* Verify one line against the chain. Returns NULL or the reason for failure.
- * The oldest line supplies the initial chain value. */
-static const char *audit_verify_line(
-    struct audit_verifier *r, struct tally_bytes text)
+bool audit_is_event(const struct audit_line *line, const char *event)
 {
-	struct audit_line line;
-	struct tally_bytes before, when;
-	uint8_t chain[AUDIT_HASH_LEN];
-
-	if (!audit_parse(text, &line))
-		return "malformed audit record";
-	before = audit_member(line.body, ",\"event\":\"file\",\"before\":\"");
-	if (!r->n &&
-	    (before.len != AUDIT_HEX_LEN || !audit_unhex(before.p, r->chain)))
-		return "file header is missing";
-	if (r->n && line.n != r->n + 1)
-		return "lines are missing before this one";
-	audit_chain_hash(r->chain, line.body, chain);
-	if (memcmp(chain, line.chain, sizeof(chain)) != 0)
-		return "this line, or the one before it, was changed";
-	memcpy(r->chain, chain, sizeof(chain));
-	when = audit_member(line.body, ",\"time\":\"");
-	if (!r->n) {
-		r->report->first = line.n;
-		(void)snprintf(r->report->since, sizeof(r->report->since),
-		    "%.*s", (int)when.len, (const char *)when.p);
-	}
-	(void)snprintf(r->report->until, sizeof(r->report->until), "%.*s",
-	    (int)when.len, (const char *)when.p);
-	r->n = r->report->last = line.n;
-	return NULL;
+	return tally_bytes_eq(
+	    audit_member(line->body, ",\"event\":\""), tally_bytes_str(event));
 }
 
-static int audit_read_file(
-    struct audit_verifier *r, const char *path, struct tally_errmsg *msg)
+/* Pass each complete line to fn until that returns the reason for a failure. */
+static int audit_read_file(const char *path,
+    const char *(*fn)(struct tally_bytes text, void *arg), void *arg,
+    struct tally_errmsg *msg)
 {
 	FILE *f = fopen(path, "re");
 	const char *why = NULL;
@@ -166,7 +134,7 @@ static int audit_read_file(
 		at++;
 		if (text[len - 1] != '\n')
 			break; /* write in progress */
-		why = audit_verify_line(r, tally_bytes(text, (size_t)len - 1));
+		why = fn(tally_bytes(text, (size_t)len - 1), arg);
 	}
 	free(text);
 	(void)fclose(f);
@@ -174,26 +142,148 @@ static int audit_read_file(
 		   : 0;
 }
 
-int audit_verify(
-    const char *dir, struct audit_report *out, struct tally_errmsg *msg)
+static const char *on_search_line(struct tally_bytes text, void *arg)
 {
-	struct audit_verifier r = {.report = out};
+	const struct audit_anchor *anchor = arg;
+	struct audit_line line;
+
+	return audit_parse(text, &line) && line.n == anchor->last &&
+		       memcmp(line.chain, anchor->chain, AUDIT_HASH_LEN) == 0
+		   ? "found"
+		   : NULL;
+}
+
+bool audit_has_anchor(const char *dir, const struct audit_anchor *anchor)
+{
+	struct audit_anchor wanted = *anchor;
+	struct tally_errmsg ignored;
+	char path[AUDIT_PATH_MAX];
+	bool is_found = false;
+	uint64_t *files;
+	size_t n;
+
+	if (audit_files(dir, &files, &n))
+		return false;
+	while (n && !is_found) {
+		audit_path(dir, files[--n], path);
+		is_found = audit_read_file(path, on_search_line, &wanted,
+			       &ignored) == TALLY_ECORRUPT;
+	}
+	free(files);
+	return is_found;
+}
+
+struct audit_verifier {
+	const struct audit_anchor *anchor;
+	uint64_t from;
+	uint8_t chain[AUDIT_HASH_LEN];
+	struct audit_report *report;
+};
+
+/* Return NULL or the defect. The oldest line supplies the initial chain value.
+ */
+static const char *audit_check(
+    struct audit_verifier *v, const struct audit_line *line)
+{
+	const uint64_t previous = v->report->last;
+	uint8_t chain[AUDIT_HASH_LEN];
+
+	if (!previous) {
+		const struct tally_bytes before = audit_member(
+		    line->body, ",\"event\":\"file\",\"before\":\"");
+
+		if (before.len != AUDIT_HEX_LEN ||
+		    !audit_unhex(before.p, v->chain))
+			return "file header is missing";
+	}
+	if (previous ? line->n != previous + 1
+		     : v->anchor->last &&
+			   line->n > MAX(v->anchor->first, v->from + 1))
+		return "lines are missing before this one";
+	audit_chain_hash(v->chain, line->body, chain);
+	if (memcmp(chain, line->chain, sizeof(chain)) != 0)
+		return "this line, or the one before it, was changed";
+	if (line->n == v->anchor->last &&
+	    memcmp(chain, v->anchor->chain, sizeof(chain)) != 0)
+		return "the lines up to this one differ from the anchor in the "
+		       "store";
+	if (audit_is_event(line, "gap") &&
+	    tally_bytes_eq(audit_member(line->body, ",\"reason\":\""),
+		tally_bytes_str("altered")))
+		return "the lines before this one were shortened or rewritten "
+		       "while tallyd was stopped";
+	return NULL;
+}
+
+static const char *on_verify_line(struct tally_bytes text, void *arg)
+{
+	struct audit_verifier *v = arg;
+	struct audit_report *report = v->report;
+	struct audit_line line;
+	struct tally_bytes when;
+	const char *why;
+
+	if (!audit_parse(text, &line))
+		return report->last < v->from ? NULL : "malformed audit record";
+	why = line.n > v->from || report->last > v->from ? audit_check(v, &line)
+							 : NULL;
+	if (why)
+		return why;
+	memcpy(v->chain, line.chain, sizeof(v->chain));
+	when = audit_member(line.body, AUDIT_TIME);
+	(void)snprintf(report->until, sizeof(report->until), "%.*s",
+	    (int)when.len, when.len ? (const char *)when.p : "");
+	if (!report->last) {
+		report->first = line.n;
+		memcpy(report->since, report->until, sizeof(report->since));
+	}
+	report->last = line.n;
+	report->is_stopped = audit_is_event(&line, "stop");
+	if (line.n > v->from && audit_is_event(&line, "gap")) {
+		report->gaps++;
+		report->last_gap = line.n;
+	}
+	return NULL;
+}
+
+int audit_verify(const char *dir, const struct audit_anchor *anchor,
+    uint64_t from, struct audit_report *out, struct tally_errmsg *msg)
+{
+	struct audit_verifier v = {
+	    .anchor = anchor, .from = from, .report = out};
 	char path[AUDIT_PATH_MAX];
 	uint64_t *files;
 	size_t n;
 	int err = audit_files(dir, &files, &n);
 
-	if (err || !n) {
-		free(files);
-		return tally_fail(
-		    msg, TALLY_ENOTFOUND, "no audit trail in %s", dir);
-	}
+	*out = (struct audit_report){0};
+	if (err && err != TALLY_ENOTFOUND)
+		return tally_fail(msg, err, "%s: %s", dir, tally_err_text(err));
+	err = 0;
 	for (size_t i = 0; !err && i < n; i++) {
 		audit_path(dir, files[i], path);
-		err = audit_read_file(&r, path, msg);
+		err = audit_read_file(path, on_verify_line, &v, msg);
 	}
 	free(files);
 	(void)sodium_bin2hex(
-	    out->chain, sizeof(out->chain), r.chain, sizeof(r.chain));
-	return err;
+	    out->chain, sizeof(out->chain), v.chain, sizeof(v.chain));
+	if (err)
+		return err;
+	if (out->last < anchor->last)
+		return tally_fail(msg, TALLY_ECORRUPT,
+		    "%s: lines %" PRIu64 " to %" PRIu64
+		    " are missing, according to the anchor in the store",
+		    dir, out->last ? out->last + 1 : anchor->first,
+		    anchor->last);
+	if (!n)
+		return tally_fail(
+		    msg, TALLY_ENOTFOUND, "no audit trail in %s", dir);
+	if (!out->last)
+		return tally_fail(
+		    msg, TALLY_ECORRUPT, "%s: the audit trail is empty", dir);
+	return from > out->last
+		   ? tally_fail(msg, TALLY_ERANGE,
+			 "%s: the last line has the number %" PRIu64, dir,
+			 out->last)
+		   : 0;
 }

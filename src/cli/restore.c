@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "audit/audit.h"
 #include "backup/catalog.h"
 #include "backup/restore.h"
 #include "backup/source.h"
@@ -22,6 +23,7 @@
 #include "cli/dir.h"
 #include "cli/restore.h"
 #include "s3/backend.h"
+#include "wire/text.h"
 
 enum { PROGRESS_MS = 500, COPY_BYTES = 64 << 10 };
 
@@ -288,6 +290,32 @@ static void print_result(
 		    result->state_hash);
 }
 
+/* Begin the audit trail of the new data directory. */
+static int record_restore(
+    struct restore *r, const struct recovery_result *result)
+{
+	char *dir = tally_format("%s/audit", r->dir);
+	struct tally_buf *line;
+	struct audit *trail;
+	int err = audit_open(
+	    &(struct audit_opts){.dir = dir, .max_bytes = UINT64_MAX}, &trail,
+	    &r->msg);
+
+	free(dir);
+	if (err)
+		return err;
+	line = audit_begin(trail, "restore");
+	tally_buf_printf(line,
+	    ",\"user_id\":%u,\"offline\":true,\"revision\":%" PRIu64 ",",
+	    getuid(), result->revision);
+	tally_json_member(line, "source", tally_bytes_str(r->point->name));
+	audit_end(trail);
+	(void)audit_begin(trail, "stop");
+	audit_end(trail);
+	audit_close(trail);
+	return 0;
+}
+
 static int restore_offline(struct restore *r, const char *from)
 {
 	struct recovery_result result;
@@ -301,6 +329,10 @@ static int restore_offline(struct restore *r, const char *from)
 		err = read_source(r, from, &result, NULL);
 	if (err)
 		return err;
+	if (record_restore(r, &result))
+		(void)fprintf(stderr,
+		    "tally: warning: the restore is not audited: %s\n",
+		    r->msg.text);
 	dir_give_to_owner(r->dir);
 	print_result(r, &result);
 	return 0;

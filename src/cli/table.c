@@ -260,8 +260,8 @@ static const struct cli_cmd table_overrides[] = {
     MEMBER("demote", "make a voter a standby, or a standby a spare"),
     MEMBER("remove", "remove a member permanently"),
     {.op = "rotate_secret", .run = cli_rotate_secret,
-        .details = "If SECRET is -, it is read from standard input, which hides "
-            "it from ps(1). Each member writes the new secret to "
+        .details = "With --secret -, the secret is read from standard input, "
+            "which hides it from ps(1). Each member writes the new secret to "
             "DATA_DIR/secret."},
     {.op = "leader_show", .print = cli_print_leader},
     {.op = "upgrade_status", .print = cli_print_upgrade},
@@ -346,7 +346,7 @@ static const struct cli_cmd table_overrides[] = {
         .help = "describe the log and store of a stopped node",
         .details = "Exits with status 1 if the log is corrupt."},
     {.name = "audit verify", .section = MAINTENANCE, .operands = "",
-        .opts = DATA_DIR, .run = cli_audit_verify,
+        .opts = DATA_DIR | CLI_BIT(CLI_FROM), .run = cli_audit_verify,
         .help = "verify the hash chain of the audit log",
         .details = "Can run while tallyd does. Record the final hash elsewhere "
             "in order to detect later truncation. Exits with status 1 if the "

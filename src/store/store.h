@@ -199,6 +199,21 @@ int store_revision_jump_due(struct store *s, uint64_t *out) TALLY_MUST_CHECK;
 /* Perform the scheduled jump. After TALLY_EFULL nothing has changed. */
 int store_revision_jump_now(struct store *s) TALLY_MUST_CHECK;
 
+/* --- the anchor of the audit trail: a record of this node, outside the
+ * replicated state. The readers fail with TALLY_ENOTFOUND if there is none. */
+
+enum { STORE_ANCHOR_LEN = 57 };
+
+int store_get_anchor(
+    struct store *s, uint8_t out[STORE_ANCHOR_LEN]) TALLY_MUST_CHECK;
+/* Commit the record unless it is unchanged. Writer thread only. */
+int store_set_anchor(
+    struct store *s, const uint8_t in[STORE_ANCHOR_LEN]) TALLY_MUST_CHECK;
+/* Read it from a store file. Fails with TALLY_ECORRUPT also if another process
+ * reuses the pages meanwhile. */
+int store_read_anchor(
+    const char *path, uint8_t out[STORE_ANCHOR_LEN]) TALLY_MUST_CHECK;
+
 /* --- transactions */
 
 /* Begin a transaction. It records its first failure, which makes store_commit

@@ -98,6 +98,8 @@ struct store_txn {
 	struct store_integrity saved_integrity;
 };
 
+#define STORE_ANCHOR_KEY "audit" /* in the meta database */
+
 /* A store file as seen by the page reader. */
 struct store_file {
 	struct page_reader reader;
@@ -105,6 +107,8 @@ struct store_file {
 	struct page_tree trees[STORE_DB_COUNT];
 	uint32_t format; /* 0 if unreadable */
 	bool has_cluster_id;
+	bool has_anchor;
+	uint8_t anchor[STORE_ANCHOR_LEN];
 	struct store_info info;
 	struct store_integrity integrity; /* zero if unreadable */
 };

@@ -145,6 +145,7 @@ struct op {
 	/* Open to the API keys of all tenants, although it is administrative or
 	 * lacks OP_TENANT. The handler must confine them to their tenant. */
 	bool for_tenants;
+	bool is_download; /* exports data in bulk, and so is always audited */
 	bool returns_secret; /* clients must not retain the response */
 	const char *cli;     /* command words; NULL: none */
 	const char *ctl;     /* control file in the mount; NULL: none */

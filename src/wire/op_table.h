@@ -724,6 +724,7 @@ OP(dump,
     .routes = {V1 "dump"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_LIST, .barrier = OP_BARRIER_ALL, .flags = OP_TENANT,
     .cli = "dump",
+    .is_download = true,
     .help = "print keys and blobs as JSON lines",
     .details = "Everything is from one revision. The dump is complete only if "
         "its last line has the type end.",

@@ -75,6 +75,7 @@ OP(backup_data,
     BACKUP_ARG,
     .routes = {V1 "backups/{id}/data"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_RANGE,
+    .is_download = true,
     .help = "download a backup",
     .result = "application/zstd; a tar archive compressed with zstd, unless "
         "it is encrypted")

@@ -135,7 +135,7 @@ done
 chown 1234 "$k/public"
 stop_daemon
 users_of() { # PATH PREFIX
-	jq -r --arg p "$1" 'select((.path // "") | startswith($p)) | .uid' \
+	jq -r --arg p "$1" 'select(.event == "change" and ((.path // "") | startswith($p))) | .user_id' \
 		"$work/node/data/audit/audit.log" | sort -u | tr '\n' ' '
 }
 [ "$(users_of audited/)" = '1002 ' ] || fail "audited users: $(users_of audited/)"

@@ -84,6 +84,14 @@ wait_for links_to cluster/leader "members/$(id 1)"
 refused 'transfer 12345' ctl/leader 'no member'
 refused 'give 1' ctl/leader "must begin with 'transfer'"
 
+# --- the secret
+echo 1 >"$mnt/ctl/rotate-secret"
+cmp "$work/n1/data/secret" "$work/n2/data/secret"
+chosen='chosen-secret-of-more-than-32-characters'
+echo "--emergency --secret $chosen" >"$mnt/ctl/rotate-secret"
+expect_value "$work/n2/data/secret" "$chosen"
+! grep -rq "$chosen" "$mnt/ctl" "$work"/n?/{log,data/audit} || fail "the secret has leaked"
+
 # --- membership
 grep -q 'promote|demote|remove ID' "$mnt/ctl/member" || fail "no usage"
 echo 'add 77 127.0.0.1:1' >"$mnt/ctl/member"

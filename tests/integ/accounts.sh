@@ -256,7 +256,7 @@ expect_status 0 tally -t gone limits
 grep -Eq '^entries +0 ' "$work/out" || fail "$(cat "$work/out")"
 # shellcheck disable=SC2317
 is_audited() {
-	grep -q '"op":"clear","space":"auth","tenant":"gone"' "$work/one/data/audit/audit.log"
+	grep -q '"op":"clear","space":"auth","tenant_id":"gone"' "$work/one/data/audit/audit.log"
 }
 wait_for is_audited
 expect_status 0 tally -t lab set stays 1

@@ -5,7 +5,7 @@
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
-require jq
+require curl jq
 
 # An empty audit log, left by a refused start, is valid.
 mkdir -p "$work/node/data/audit"
@@ -27,7 +27,7 @@ expect() {
 
 tally set app/k 1
 tally set app/k 2
-expect '.event == "change" and .op == "set" and .path == "app/k" and .from == 0 and .to == 1 and .uid == 0'
+expect '.event == "change" and .op == "set" and .path == "app/k" and .from == 0 and .to == 1 and .user_id == 0'
 expect '.event == "change" and .path == "app/k" and .from == 1 and .to == 2'
 tally txn '{"then":[{"op":"set","key":"x","value":"1"},{"op":"delete","key":"app/k"},{"op":"get","key":"x"}]}' \
 	>"$work/out"
@@ -36,31 +36,63 @@ expect '.event == "change" and .op == "delete" and .path == "app/k" and .to == 0
 
 # --- Records name the API key, the client address and the request ID.
 key=$(tally key create robot)
-expect '.event == "admin" and .route == "/db/api/v1/admin/api/create"'
+expect '.event == "admin_action" and .route == "/db/api/v1/admin/api/create"'
 curl -sS -H "Authorization: Bearer $key" -H 'X-Request-Id: run-1' -d '{"key":"y","value":"1"}' \
 	"$api/set" >"$work/out"
-expect '.event == "new_address" and .address == "127.0.0.1"'
+expect '.event == "new_address" and .ip_address == "127.0.0.1"'
 id=$(jq -rs 'map(select(.event == "new_address"))[0].key' "$trail")
 expect ".event == \"change\" and .path == \"y\" and .key == \"$id\" and .request_id == \"run-1\""
 
 # --- Administrative requests are recorded.
 tally config log.level debug
-expect '.event == "admin" and .route == "/db/api/v1/admin/config" and (.body | contains("debug"))'
+expect '.event == "admin_action" and .route == "/db/api/v1/admin/config" and (.body | contains("debug"))'
 if tally config instance_secret hidden >"$work/out" 2>&1; then
 	fail "a secret was changed at run time"
 fi
-expect '.event == "admin" and .route == "/db/api/v1/admin/config" and .body == null'
+expect '.event == "admin_action" and .route == "/db/api/v1/admin/config" and .body == null'
 curl -sS --unix-socket "$TALLY_SOCKET" -o "$work/out" \
 	-d '{"name":"instance_s\u0065cret","value":"hidden"}' "http://tally/db/api/v1/admin/config"
 tally config log.level info
-expect '.event == "admin" and (.body // "" | contains("info"))' # implies the previous record
+expect '.event == "admin_action" and (.body // "" | contains("info"))' # implies the previous record
 if grep -q hidden "$trail"; then
 	fail "the audit log contains a secret"
 fi
 
+expect '.event == "setting" and .name == "log.level" and .from == "debug" and .to == "info"'
+expect '.event == "setting" and .name == "data_dir" and .from == null'
+
+# --- Downloads and restores are recorded, and reads on request.
+tally backup new >/dev/null
+tally backup download latest >"$work/backup"
+expect '.event == "download" and .op == "backup_data" and .user_id == 0'
+for range in 1-9 10-19; do
+	curl -fsS --unix-socket "$TALLY_SOCKET" -r $range -o "$work/out" http://tally/db/api/v1/backups/latest/data
+done
+tally dump >"$work/out"
+expect '.event == "download" and .op == "dump"'
+tally delete x
+tally restore --from latest --yes >"$work/out"
+expect '.event == "restore" and .revision > 0'
+tally restore --from "$work/backup" -D "$work/restored" >"$work/out"
+jq -es 'any(.event == "restore" and .offline)' "$work/restored/audit/audit.log" >/dev/null
+tally get x >"$work/out"
+tally config audit.reads yes
+tally get y >"$work/out"
+tally txn '{"then":[{"op":"get","key":"x"}]}' >"$work/out"
+expect '.event == "read" and .op == "txn" and .path == "x"'
+[ "$(jq -r 'select(.event == "read").path' "$trail" | xargs)" = 'y x' ] || fail "wrong reads"
+
+# --- Refusals by the state machine are recorded, too.
+confined=$(tally key create confined --prefix app/)
+curl -sS -H "Authorization: $confined" -d '{"key":"outside","value":"1"}' "$api/set" >"$work/out"
+expect '.event == "refused" and .code == "TALLY_EPERM" and .path == "outside"'
+curl -sS --unix-socket "$TALLY_SOCKET" -H 'X-Tally-Caller: 1000:1000' -d '{"key":"y","value":"2"}' \
+	http://tally/db/api/v1/set >"$work/out"
+expect '.event == "refused" and .code == "TALLY_EACCES" and .user_id == 1000'
+
 # --- Refusals are recorded, at a limited rate.
 curl -sS -H 'Authorization: Bearer none' "$api/ping" >"$work/out"
-expect '.event == "refused" and .code == "TALLY_EAUTH" and .address == "127.0.0.1"'
+expect '.event == "refused" and .code == "TALLY_EAUTH" and .ip_address == "127.0.0.1"'
 grep -q 'authentication failed operation=ping ip_address=127.0.0.1' "$work/node/log" ||
 	fail "the invalid API key was not logged"
 seq 500 | sed "s|.*|url = \"$api/ping\"|" |
@@ -69,6 +101,10 @@ expect_status 0 tally set last 1
 expect '.path == "last"'
 refused=$(jq -s 'map(select(.event == "refused")) | length' "$trail")
 [ "$refused" -lt 200 ] || fail "$refused lines for 501 refusals"
+all_counted() {
+	jq -es 'map(select(.event == "refused") | (.more // 0) + (if .code then 1 else 0 end)) | add == 503' "$trail"
+}
+wait_for all_counted
 
 # --- The chain survives a crash, and modifications are detected.
 expect_status 0 tally audit verify -D "$work/node/data"
@@ -76,8 +112,9 @@ kill_daemon
 start_daemon "$work/node"
 tally set z 1
 expect '.path == "z"'
+expect '.event == "gap" and .reason == "crash"'
 expect_status 0 tally audit verify -D "$work/node/data" --json
-jq -e '.first == 1 and (.chain | length == 64)' "$work/out" >/dev/null ||
+jq -e '.first == 1 and .gaps == 1 and (.chain | length == 64)' "$work/out" >/dev/null ||
 	fail "verify: $(cat "$work/out")"
 stop_daemon
 # The chain continues after a power failure just after a rotation.
@@ -95,6 +132,34 @@ sed -i 's/"path":"y"/"path":"w"/' "$trail"
 expect_status 1 tally audit verify -D "$work/node/data"
 expect_err 'audit.log:[0-9]*: this line'
 expect_status 2 tally audit verify
+
+# --- Joins are recorded, and the store's anchor reveals a shortened trail.
+make_secret
+peer=127.0.0.1:$(free_ports 1)
+start_daemon "$work/a" --listen-peer "$peer" --secret-file "$work/secret"
+first=$daemon_pid
+trail=$work/a/data/audit/audit.log
+TALLY_ROLE=standby start_daemon "$work/b" --listen-peer 127.0.0.1:0 --secret-file "$work/secret" --join "$peer"
+expect '.event == "member" and .action == "join"'
+is_anchored() {
+	tally audit verify -D "$work/$1/data" --json | jq -e '.anchored == .last'
+}
+wait_for is_anchored a
+wait_for is_anchored b
+stop_daemon
+is_anchored b >/dev/null || fail "the last line is not anchored"
+sed -i '$d' "$work/b/data/audit/audit.log"
+expect_status 1 tally audit verify -D "$work/b/data"
+expect_err 'missing'
+daemon_pid=$first
+kill_daemon
+rm -r "$work/a/data/audit"
+expect_status 1 tally audit verify -D "$work/a/data"
+expect_err 'lines 1 to [0-9]* are missing'
+start_daemon "$work/a" --listen-peer "$peer" --secret-file "$work/secret"
+expect '.event == "gap" and .reason == "altered"'
+expect_status 1 tally audit verify -D "$work/a/data"
+expect_status 0 tally audit verify -D "$work/a/data" --from "$(jq 'select(.event == "gap").n' "$trail")"
 
 # --- Auditing can be disabled.
 TALLY_AUDIT_MAX_BYTES=0 start_daemon "$work/none"

@@ -176,9 +176,9 @@ def test_new_entries_belong_to_the_caller():
     ino = root.get("fs/stat?path=o/a/b")["ino"]
     user.post(f"fs/rename?at={ino}&from=key&to_at={ino}&to=renamed")
     line = audit_line(op="rename", path="o/a/b/key", to_path="o/a/b/renamed")
-    assert line["uid"] == 1000
+    assert line["user_id"] == 1000
     root.post("fs/setattr?path=o/c/key&uid=7")
-    assert audit_line(op="setattr", path="o/c/key")["uid"] == 0
+    assert audit_line(op="setattr", path="o/c/key")["user_id"] == 0
 
 
 def test_a_caller_gains_nothing():
@@ -189,7 +189,7 @@ def test_a_caller_gains_nothing():
         path = "g/" + claim.split(":")[0]
         impostor.post(f"fs/write?path={path}", "x")
         assert owner(path) == (1001, 1001)
-        assert audit_line(path=path)["uid"] == 1001
+        assert audit_line(path=path)["user_id"] == 1001
         impostor.post(f"fs/mknod?path={path}.dev&type=char&rdev=259", fails="EPERM")
         impostor.post(f"fs/setattr?path={path}&gid=0", fails="EPERM")
     write("g/program", 755)
@@ -213,7 +213,7 @@ def test_backup_group():
         member.get(backup + "/data", fails="EPERM")
         member.ask("DELETE", backup, fails="EPERM")
         member.get("admin/api/list", fails="EPERM")
-    assert audit_line(event="admin", route=V1 + "backups")["uid"] == 1002
+    assert audit_line(event="admin_action", route=V1 + "backups")["user_id"] == 1002
 
 
 def test_inodes_respect_prefix_and_tenant():

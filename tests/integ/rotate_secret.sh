@@ -74,7 +74,7 @@ serve 0
 launch 1
 launch 2
 wait_for has_voters 3
-key=$(at 0 key create robot)
+at 0 key create robot >"$work/key"
 accepts 1 "$work/original" || fail "the secret is not accepted"
 
 # --- Clients see no error, and API keys stay valid.
@@ -97,17 +97,17 @@ for n in 0 1 2; do
 	accepts "$n" "$work/first" || fail "node $n refuses the new secret"
 	wait_for grep -q 'cluster secret rotated' "$work/log$n"
 done
-TALLY_KEY=$key expect_status 0 at 1 get k
-expect_status 1 at 0 rotate-secret - <"$work/original"
+TALLY_KEY=$work/key expect_status 0 at 1 get k
+expect_status 1 at 0 rotate-secret --secret - <"$work/original"
 expect_err 'replaced before'
-! at 0 rotate-secret short 2>"$work/err" || fail "a short secret was accepted"
+! at 0 rotate-secret --secret short 2>"$work/err" || fail "a short secret was accepted"
 expect_err 'only 5 characters'
 
 # --- A member misses two rotations, and all others crash before it returns.
 crash 2
 serve 0
 (umask 077 && openssl rand -base64 64 >"$work/chosen")
-expect_status 0 at 1 rotate-secret - <"$work/chosen"
+expect_status 0 at 1 rotate-secret --secret - <"$work/chosen"
 grep -qx 'missing: n2' "$work/out" || fail "$(cat "$work/out")"
 cmp "$work/chosen" "$work/n0/secret"
 remember second
@@ -136,7 +136,7 @@ jq -e '.complete and .missing == ["n2"]' "$work/out" >/dev/null || fail "$(cat "
 remember fourth
 for n in 0 1; do
 	refuses "$n" "$work/third" || fail "node $n accepts the old secret"
-	! TALLY_KEY=$key at "$n" get k 2>"$work/err" || fail "node $n accepts an old API key"
+	! TALLY_KEY=$work/key at "$n" get k 2>"$work/err" || fail "node $n accepts an old API key"
 	expect_err 'revoked'
 done
 wait_for grep -q 'same secret' "$work/log3"
@@ -160,9 +160,9 @@ gzip -dc "$work/bundle.tar.gz" >"$work/bundle.tar"
 
 # --- A node without peers has only API keys.
 start_daemon "$work/single"
-key=$(tally key create robot)
+tally key create robot >"$work/key"
 expect_status 1 tally rotate-secret
 expect_err 'no peers'
 expect_status 0 tally rotate-secret --emergency
-! TALLY_KEY=$key tally ls 2>"$work/err" || fail "the API key is still valid"
+! TALLY_KEY=$work/key tally ls 2>"$work/err" || fail "the API key is still valid"
 expect_err 'revoked'

@@ -42,7 +42,7 @@ awk '
 		restrict("yaml[.]h", "daemon/conf/")
 		restrict("fuse|fs/", "fs/")
 		restrict("daemon/", "daemon/")
-		restrict("store/", "src/(store|fsm|backup|archive)/|daemon/")
+		restrict("store/", "src/(store|fsm|backup|archive|audit)/|daemon/")
 		restrict("fsm/", "src/(fsm/|backup/(plan|salvage)[.]c)|daemon/")
 		restrict("blob/", "src/(blob|backup|archive)/|daemon/")
 		restrict("raftdir/", "src/(raftdir|cli)/|daemon/(consensus|repair)/")

@@ -34,6 +34,7 @@ static void check_own(const struct conf *c)
 	ck_assert_str_eq(c->listen.proxies, "10.0.0.1");
 	ck_assert_uint_eq(c->audit.max_bytes, 1 << 20);
 	ck_assert(!c->audit.changes);
+	ck_assert(c->audit.reads);
 	ck_assert_uint_eq(c->sessions.max_connections, 5);
 	ck_assert_str_eq(c->advertise, "node1.example.org:8082");
 	ck_assert_str_eq(c->join, "a:1,b:65535");
@@ -123,7 +124,7 @@ START_TEST(a_file_sets_every_field)
 		  "  peer: '[::1]:0'\n"
 		  "  allow: [10.0.0.0/8, 'fd00::/8']\n"
 		  "  proxies: [10.0.0.1]\n"
-		  "audit: {max_bytes: 1M, changes: no}\n"
+		  "audit: {max_bytes: 1M, changes: no, reads: yes}\n"
 		  "sessions: {max_connections: 5}\n"
 		  "timeouts: {header: 3, body: 1m, idle: 5m}\n"
 		  "advertise: node1.example.org:8082\n"

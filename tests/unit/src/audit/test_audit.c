@@ -6,6 +6,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,10 +16,14 @@
 
 static char *dir;
 static struct tally_errmsg msg;
+static struct audit_anchor anchor;
+static bool is_anchored; /* open_trail stores the anchor */
 
 static void on_open(void)
 {
 	dir = run_tmpdir();
+	anchor = (struct audit_anchor){0};
+	is_anchored = false;
 }
 
 static void on_close(void)
@@ -27,12 +32,30 @@ static void on_close(void)
 	free(dir);
 }
 
+static int on_anchor(const struct audit_anchor *new, void *arg)
+{
+	(void)arg;
+	anchor = *new;
+	return 0;
+}
+
+static int open_trail(
+    uint64_t max_bytes, uint64_t min_free_bytes, struct audit **out)
+{
+	return audit_open(&(struct audit_opts){.dir = dir,
+			      .max_bytes = max_bytes,
+			      .min_free_bytes = min_free_bytes,
+			      .anchor = anchor,
+			      .on_anchor = is_anchored ? on_anchor : NULL},
+	    out, &msg);
+}
+
 /* Open the trail, write n lines and close it. */
 static void write_lines(unsigned n, uint64_t max_bytes)
 {
 	struct audit *a;
 
-	ck_assert_int_eq(audit_open(dir, max_bytes, 0, &a, &msg), 0);
+	ck_assert_int_eq(open_trail(max_bytes, 0, &a), 0);
 	for (unsigned i = 0; i < n; i++) {
 		tally_buf_printf(audit_begin(a, "x"), ",\"i\":%u", i);
 		audit_end(a);
@@ -44,7 +67,7 @@ static void write_lines(unsigned n, uint64_t max_bytes)
 static int verify(uint64_t first, uint64_t last)
 {
 	struct audit_report r = {0};
-	int err = audit_verify(dir, &r, &msg);
+	int err = audit_verify(dir, &anchor, 0, &r, &msg);
 
 	if (!err) {
 		ck_assert_uint_eq(r.first, first);
@@ -129,7 +152,8 @@ START_TEST(corrupt_file_is_renamed)
 	forge("\"}\n", "\"?\n");
 	forge("\"}\n", "\"?\n");
 	write_lines(1, 1 << 20);
-	ck_assert_int_eq(audit_verify(dir, &(struct audit_report){0}, &msg), 0);
+	ck_assert_int_eq(
+	    audit_verify(dir, &anchor, 0, &(struct audit_report){0}, &msg), 0);
 }
 END_TEST
 
@@ -147,14 +171,23 @@ static unsigned count_files(void)
 START_TEST(old_files_are_deleted)
 {
 	struct audit_report r = {0};
+	char path[256];
 
+	is_anchored = true;
 	for (unsigned i = 0; i < 40; i++)
 		write_lines(50, 1 << 16);
-	ck_assert_int_eq(audit_verify(dir, &r, &msg), 0);
+	ck_assert_int_eq(audit_verify(dir, &anchor, 0, &r, &msg), 0);
 	ck_assert_uint_gt(r.first, 1);
 	ck_assert_uint_gt(r.last, 2000);
 	ck_assert_uint_gt(count_files(), 2);
 	ck_assert_uint_le(count_files(), AUDIT_FILES + 2);
+	/* Only the writer may delete the oldest file. */
+	(void)snprintf(
+	    path, sizeof(path), "%s/audit.%" PRIu64 ".log", dir, r.first);
+	ck_assert_int_eq(unlink(path), 0);
+	ck_assert_int_eq(verify(0, 0), TALLY_ECORRUPT);
+	write_lines(1, 1 << 16);
+	ck_assert_int_eq(verify(0, 0), TALLY_ECORRUPT);
 }
 END_TEST
 
@@ -162,8 +195,9 @@ START_TEST(full_disk_stops_writes)
 {
 	struct audit *a;
 
+	is_anchored = true;
 	write_lines(1, 1 << 20);
-	ck_assert_int_eq(audit_open(dir, 1 << 20, UINT64_MAX, &a, &msg), 0);
+	ck_assert_int_eq(open_trail(1 << 20, UINT64_MAX, &a), 0);
 	(void)audit_begin(a, "x");
 	audit_end(a);
 	audit_close(a);
@@ -173,12 +207,63 @@ START_TEST(full_disk_stops_writes)
 }
 END_TEST
 
+/* A restart must not hide the damage; only `from` does. */
+static void expect_lasting_failure(void)
+{
+	struct audit_report r;
+
+	ck_assert_int_eq(verify(0, 0), TALLY_ECORRUPT);
+	write_lines(1, 1 << 20);
+	write_lines(1, 1 << 20);
+	ck_assert_int_eq(verify(0, 0), TALLY_ECORRUPT);
+	ck_assert_int_eq(audit_verify(dir, &anchor, anchor.last - 3, &r, &msg),
+	    TALLY_ECORRUPT);
+	ck_assert_int_eq(
+	    audit_verify(dir, &anchor, anchor.last - 2, &r, &msg), 0);
+}
+
+START_TEST(a_shortened_trail_is_detected)
+{
+	static const off_t lengths[] = {0, 100, 400};
+	char path[256];
+
+	is_anchored = true;
+	present(path);
+	for (size_t i = 0; i < sizeof(lengths) / sizeof(*lengths); i++) {
+		(void)unlink(path);
+		anchor = (struct audit_anchor){0};
+		write_lines(5, 1 << 20);
+		ck_assert_int_eq(verify(1, 6), 0);
+		ck_assert_int_eq(truncate(path, lengths[i]), 0);
+		expect_lasting_failure();
+	}
+}
+END_TEST
+
+START_TEST(a_rewritten_trail_is_detected)
+{
+	char path[256];
+
+	is_anchored = true;
+	present(path);
+	for (unsigned lines = 5; lines <= 6; lines++) {
+		(void)unlink(path);
+		anchor = (struct audit_anchor){0};
+		write_lines(lines, 1 << 20);
+		anchor.last = 6;
+		anchor.chain[0] ^= 1; /* that of other lines */
+		expect_lasting_failure();
+	}
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *tests[] = {chain_continues_after_reopen,
 	    tampering_is_detected, torn_line_is_discarded,
 	    corrupt_file_is_renamed, old_files_are_deleted,
-	    full_disk_stops_writes};
+	    full_disk_stops_writes, a_shortened_trail_is_detected,
+	    a_rewritten_trail_is_detected};
 
 	return RUN_TESTS_WITHIN("audit", on_open, on_close, tests);
 }
