@@ -176,6 +176,9 @@ static const char *status_follower_unready(
 					? PEER_LAGGING
 					: v->me->state),
 		    lag);
+	else if (v->self.staleness_ms < 0) /* it would refuse API keys */
+		return "this node has not caught up with the leader since it "
+		       "started";
 	else
 		return NULL;
 	return s->reason;

@@ -109,10 +109,18 @@ unset TALLY_KEY
 [ "$(grep -c pausing "$work/rolling")" = 2 ] || fail "$(cat "$work/rolling")"
 
 echo "a crash of each node"
+# A node that reports readiness must serve the very next request.
+has_become_ready() {
+	codes=$(curl -s -o /dev/null -o /dev/null -w '%{http_code} ' -H "Authorization: Bearer $(cat client.key)" \
+		"http://$(public "$1")/readyz" "http://$(public "$1")/db/api/v1/get?key=through")
+	[ "${codes%% *}" = 200 ]
+}
 crash_each() {
 	for n in 1 2 3; do
 		crash $n
 		start_node $n
+		wait_for has_become_ready $n
+		[ "$codes" = '200 200 ' ] || fail "node $n was ready, but responded with $codes"
 		wait_for_three_voters
 	done
 }
