@@ -58,6 +58,7 @@ head -c 1000000 /dev/urandom | on 1 set --timeout 60 big -
 on 1 set --timeout 60 k new
 wait_for blames_the_lag
 wait_for holds 1 'any(.alarm_details[]; .kind == "lagging" and .name == "n3")'
+logged 1 'threshold exceeded.*kind=lagging node=n3'
 # The node starts to refuse clients at its next health check.
 client_has_moved() {
 	[ "$(tally -s "$work/n3/sock,$work/n1/sock" get --local k)" = new ]

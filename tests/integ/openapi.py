@@ -273,6 +273,8 @@ def node():
     call("log_truncate", force=True)
     call("config_set", name="log.level", value="info")
     call("status")
+    call("dashboard")
+    call("dashboard", format="json", activity=True, history=300)
     for name in "scrub", "compact":
         call(name, wait=True)
     idle = Connection(SOCKET)

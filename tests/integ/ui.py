@@ -121,9 +121,10 @@ def activate(text):
     """Reach a link or button with the Tab key alone, and press Enter."""
     see("body", text)
     for _ in range(60):
-        focused = browser.switch_to.active_element
-        if focused.tag_name in ("a", "button") and focused.text.startswith(text):
-            return focused.send_keys(Keys.ENTER)
+        if browser.execute_script(
+                "const e = document.activeElement;"
+                "return e.matches('a, button') && e.textContent.startsWith(arguments[0])", text):
+            return webdriver.ActionChains(browser).send_keys(Keys.ENTER).perform()
         webdriver.ActionChains(browser).send_keys(Keys.TAB).perform()
     raise AssertionError(f"the keyboard does not reach {text}")
 

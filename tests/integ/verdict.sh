@@ -25,6 +25,16 @@ while True:
 daemon_pids="$daemon_pids $!"
 wait_for test -S "$work/notify"
 
+# --- a node that cannot join, and one without peers
+launch 4 --name n4 --join "$(peer 5)"
+wait_for status_has 4 '.verdict == "unavailable" and .reasons[0].kind == "not_serving"'
+shows 4 '^critical +not_serving on n4: joining'
+on 4 top | grep -q '^UNAVAILABLE  n4, joining' || fail "$(on 4 top)"
+crash 4
+start_daemon "$work/alone"
+tally dashboard | grep -q 'on a standalone node' || fail "$(tally dashboard)"
+stop_daemon
+
 wrapper="env NOTIFY_SOCKET=$work/notify TALLY_MAX_CONNS=20" launch 1 --name n1
 wrapper=
 wait_for readyz_is 1 200
