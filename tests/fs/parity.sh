@@ -8,8 +8,7 @@ set -eu
 require jq flock getfattr setfattr
 
 start_daemon "$work/node"
-mnt=$work/m
-start_mount "$mnt" -o cache=none
+start_mount m -o cache=none
 k=$mnt/keys
 
 is() { # EXPECTED COMMAND...

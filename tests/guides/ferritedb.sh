@@ -6,37 +6,64 @@ set -eu
 # shellcheck source=tests/guides/begin
 . "${top_srcdir:?}/tests/guides/begin"
 
-
 guide_begin 'audit: {max_bytes: 64M}' "FerriteDB, operations guide"
 node=https://${public[0]}
-log=$work/node0/log
+audit=$work/node0/data/audit/audit.log
+status_with() { # KEY [NODE]
+	curl -s -o /dev/null -w '%{http_code} ' -H "Authorization: Bearer $1" "https://${public[${2:-0}]}/db/api/v1/ping"
+}
 
 # --- configuration
-equivalent 'ferritedb --config ferritedb.toml validate' '`tallyd --check-config`' 'max_conns: ' \
-	'tallyd -c "$work/tally.yaml" -D "$work/node0/data" --check-config'
 printf 'max_conns: many\n' >"$work/bad.yaml"
-guide_run 'bad.yaml:1: max_conns' 'tallyd -c "$work/bad.yaml" --check-config || true'
+equivalent 'ferritedb --config ferritedb.toml validate' '`tallyd --check-config`' 'bad.yaml:1: max_conns' \
+	'tallyd -c "$work/tally.yaml" -D "$work/node0/data" --check-config && ! tallyd -c "$work/bad.yaml" --check-config'
 equivalent 'jwt_secret = "${FERRITEDB_AUTH_JWT_SECRET}"' 'any YAML value may be `${NAME}`' 'max_conns: 77' \
 	'echo "max_conns: \${MANY}" >"$work/env.yaml"; MANY=77 tallyd -D "$work/node0/data" -c "$work/env.yaml" --check-config'
-
-# --- probes
-verbatim ok 'curl -f "$node/api/health"'
-verbatim ok 'curl -f "$node/api/readyz"'
-verbatim ok 'curl -f "$node/healthz"'
-equivalent 'scrape_configs: targets: [localhost:8090], metrics_path: /metrics' 'with an API key, or `public_role: readonly`' \
-	'tally_http_requests_total' 'curl -sSf -H "Authorization: Bearer $API_KEY" "$node/metrics"'
+equivalent 'export FERRITEDB_AUTH_JWT_SECRET=$(openssl rand -base64 64)' '`TALLY_INSTANCE_SECRET`' '^instance_secret .*env' \
+	'TALLY_INSTANCE_SECRET=$(openssl rand -base64 64) with_settings "listen: {peer: \"127.0.0.1:$(free_ports 1)\"}" tally config'
+missing 'worker_threads = 4' 'each thread has a fixed task; `tally debug threads` lists them'
+missing '[storage.s3]' 'blobs are stored on the nodes; only backups and the archive go to S3'
 not_applicable 'oauth2, image_transforms, full_text_search' 'these are application features'
 
-# --- logs
-for _ in 1 2 3; do curl -sS -o "$work/out" -H 'Authorization: Bearer none' "$node/db/api/v1/ping"; done
-equivalent 'grep "authentication_failed" ferritedb.log | jq -r .ip_address | sort | uniq -c' \
-	'the log field is `ip_address`' '3 127.0.0.1' \
-	'grep authentication_failed "$log" | grep -o "ip_address=[^ ]*" | cut -d= -f2 | sort | uniq -c'
-equivalent 'grep "admin_action" audit.log | jq "select(.timestamp > \"2024-01-15T00:00:00Z\")"' \
-	'the fields are `event` and `time`' 'api/create' \
-	'jq "select(.event == \"admin\" and .time > \"2024-01-15T00:00:00Z\")" "$work/node0/data/audit/audit.log"'
-equivalent 'grep "user_id.*admin" audit.log' 'search by API key ID or `uid`' '"uid":' \
-	'grep "\"event\":\"admin\"" "$work/node0/data/audit/audit.log"'
+# --- probes
+verbatim '"ok"' 'curl -f "$node/api/health"'
+verbatim '"ok"' 'curl -f "$node/healthz"'
+verbatim '^200 503 200$' 'ready() { curl -s -o /dev/null -w "%{http_code}" "https://${public[1]}/api/readyz"; }
+	echo $(ready) $(tally -s "${sockets[1]}" drain >/dev/null; ready) $(tally -s "${sockets[1]}" undrain >/dev/null; await 200 ready)'
+equivalent 'scrape_configs: targets: [localhost:8090], metrics_path: /metrics' '`listen.metrics`; see contrib/prometheus' \
+	'^tally_http_requests_total.* [1-9]' 'curl -sSf "http://${metrics[0]}/metrics"'
+equivalent 'certbot renew --dry-run' 'SIGHUP loads a new certificate; alert on `tally_tls_certificate_expiry_timestamp_seconds`' '^2$' \
+	'metric 0 tally_tls_certificate_expiry_timestamp_seconds | awk -v now="$(date +%s)" "{ print int((\$1 - now) / 86400 + 0.5) }"'
+
+# --- logs, on a node that writes them as the guide expects
+log=$work/ferritedb.log
+address=127.0.0.1:$(free_ports 1)
+echo "log: {format: json, output: $log, access: yes, slow_ms: 1}
+listen: {public: \"$address\"}
+public_role: readwrite" >"$work/logged.yaml"
+start_daemon "$work/logged" -c "$work/logged.yaml"
+logged=$TALLY_SOCKET
+TALLY_SOCKET=${sockets[0]}
+for _ in 1 2 3; do curl -sS -o /dev/null -H 'Authorization: Bearer none' "$address/db/api/v1/ping"; done
+curl -sS -o /dev/null "$address/db/api/v1/get?key=../../etc/passwd"
+wait_for eval 'head -c 1000000 /dev/urandom | tally -s "$logged" set large - && grep slow_query "$log"'
+echo 'max_conns: many' >>"$work/logged.yaml"
+kill -HUP "$daemon_pid"
+wait_for grep ERROR "$log"
+verbatim '^ *3 127.0.0.1$' 'grep "authentication_failed" "$log" | jq -r .ip_address | sort | uniq -c | sort -nr'
+verbatim 'max_conns' 'cat "$log" | jq "select(.level == \"ERROR\")"'
+verbatim '"path":"/db/api/v1/set"' 'grep "slow_query" "$log"'
+verbatim '/db/api/v1/set' 'cat "$log" | jq "select(.duration_ms > 1)"'
+verbatim '^ *3 /db/api/v1/ping$' 'grep "http_request" "$log" | jq -r .path | sort | uniq -c | sort -nr'
+equivalent 'grep -E "(sql_injection|xss_attempt|path_traversal)" security.log' '`tally logs security`, or `logs/security`' \
+	'127.0.0.1' 'tally -s "$logged" logs security | grep -E "(sql_injection|xss_attempt|path_traversal)"'
+equivalent 'logrotate' 'SIGHUP reopens `log.output`' http_request \
+	'mv "$log" "$log.1" && kill -HUP "$daemon_pid" && await http_request eval "tally -s $logged ping >/dev/null; cat $log"'
+stop_daemon
+verbatim 'api/create' 'await admin_action cat "$audit" | jq "select(.timestamp > \"2024-01-15T00:00:00Z\")"'
+verbatim 'api/create' 'grep "user_id.*admin" "$audit"'
+equivalent 'RUST_LOG=sqlx=debug,ferritedb=debug' '`tally log-level warning,raft=debug`, without a restart' \
+	'^log.level .*raft=debug' 'tally -s "${sockets[2]}" log-level warning,raft=debug && tally -s "${sockets[2]}" config | tr A-Z a-z'
 
 # --- backup and restore
 tally set user:1 alice
@@ -50,25 +77,45 @@ expire_by_age() {
 	backup_labels
 }
 equivalent 'find /var/backups -name "ferritedb_*.db.gz" -mtime +30 -delete' '`backup.max_age: 30d`' '^recent$' \
-	'with_backup_settings "max_age: 1s" expire_by_age'
+	'with_settings "backup: {max_age: 1s}" expire_by_age'
 equivalent 'gunzip -c backup.db.gz > ferritedb.db; systemctl start ferritedb' '`tally restore`' '^alice$' \
 	'restore_and_get user:1'
-equivalent 'rsync -av --link-dest storage/ backup/' '`tally backup new --incremental`' '^true$' \
-	'tally --json backup new --incremental | jq .incremental'
+equivalent 'rsync -av --link-dest storage/ backup/' '`tally backup new --incremental`' '^bob$' \
+	'tally set user:1 bob && tally --json backup new --incremental | jq -e .incremental && restore_and_get user:1'
+equivalent 'test-backup-restore.sh' '`tally backup drill`' '^done$' 'tally --json backup drill | jq -r .state'
+encrypted_backup() {
+	local file
+	tally set plain visible-text && file=$daemon_dir/data/backups/$(tally backup new)/data || return
+	! grep -q visible-text "$file" && ! tar -tf "$file" && tally backup verify latest
+}
+(umask 077 && openssl rand -hex 32 >"$work/backup.key")
+partial 'SQLCipher: PRAGMA key' 'backups and the archive can be encrypted; the data directory needs dm-crypt' '^ok$' \
+	'with_settings "backup: {compression: 0, key_file: $work/backup.key}" encrypted_backup'
 
 # --- security
-equivalent 'sed -i "s/jwt_secret = .*/.../"; systemctl restart ferritedb' \
-	'create a second API key, switch the clients, then revoke the first' '^tally_' \
-	'(umask 077 && tally -u "https://${public[0]}" -k "$work/app" alias create)'
-equivalent 'ferritedb admin list --role admin' '`tally key list`' admin 'tally key list | grep " admin "'
-equivalent 'ferritedb admin disable --email inactive@example.com' '`tally key revoke`' '401$' \
-	'tally key create leaver >"$work/leaver" && tally key revoke "$(cat "$work/leaver")" &&
-		curl -s -w "%{http_code}" -H "Authorization: Bearer $(cat "$work/leaver")" "$node/db/api/v1/ping"'
+equivalent 'sed -i "s/jwt_secret = .*/.../"; systemctl restart ferritedb' '`tally rotate-secret`, without a restart' \
+	'secret.rotated' 'tally rotate-secret >/dev/null && tally set rotated 1 && guide_expect rotated 1 &&
+		await "secret.rotated" tally logs security'
+equivalent 'ferritedb admin list --role admin' '`tally key list --role admin`' '^root$' \
+	'tally key list --role admin | awk "{ print \$NF }" | paste -s'
+equivalent 'ferritedb admin disable --email inactive@example.com' '`tally key disable`' '^200 401 200 $' \
+	'status_with "$API_KEY" 1 && tally key disable "$API_KEY" && status_with "$API_KEY" 1 &&
+		tally key enable "$API_KEY" && status_with "$API_KEY" 1'
 not_applicable 'ferritedb export collections --format json' 'there are no collections; `tally key list` shows access rules'
 
-# --- troubleshooting
-not_applicable 'grep VmRSS /proc/PID/status' 'a feature of Linux'
-equivalent 'export RUST_LOG=debug; ferritedb serve' '`tally config log.level`, without a restart' 'log.level .*warn' \
-	'tally config log.level warn >/dev/null && tally config'
-missing 'sqlite3 ferritedb.db "VACUUM; ANALYZE;"' 'free pages are reused, but the file never shrinks'
-equivalent 'ferritedb --version' '`tallyd --version`' '^tallyd ' 'tallyd --version'
+# --- maintenance
+equivalent 'grep -E "(VmRSS|VmSize)" /proc/PID/status' '`tally debug memory` separates the heap from the mapped store' '^true$' \
+	'tally --json debug memory | jq ".resident_bytes > .anonymous_bytes and .anonymous_bytes > 0"'
+vacuum() {
+	local before i
+	for i in {1..12}; do head -c 900000 /dev/urandom | tally set "bulk/$i" -; done
+	wait_for eval '(($(du -sk "$work/node1/data/state" | cut -f1) > 10000))'
+	before=$(du -sk "$work/node1/data/state" | cut -f1)
+	for i in {1..12}; do tally delete "bulk/$i"; done
+	tally compact && guide_expect user:1 bob &&
+		(($(du -sk "$work/node1/data/state" | cut -f1) < before / 2)) && echo shrunk
+}
+equivalent 'sqlite3 ferritedb.db "VACUUM; ANALYZE;"' '`tally compact`' '^shrunk$' vacuum
+equivalent 'sqlite3 ferritedb.db "PRAGMA integrity_check;"' '`tally scrub`' '^true$' \
+	'tally --json scrub | jq ".state == \"done\" and .records > 0"'
+equivalent 'ferritedb --version' '`tallyd --version`' '^tallyd [0-9]+\.[0-9]' 'tallyd --version'

@@ -17,8 +17,20 @@ root="Authorization: Bearer $ROOT_KEY"
 head -c 100000 /dev/urandom >"$work/blob"
 guide_run '"revision"' 'curl -sS -H "$auth" -F key=logo -F blob=@"$work/blob" "$api/blob/set"'
 verbatim identical 'curl -sSf -X POST -H "$root" -o "$work/copy" "https://${private[1]}/db/internal/v1/blob/download?key=logo" && diff -s "$work/blob" "$work/copy"'
-not_applicable 'POST /db/internal/v1/subscriptions/{request,release}_slot' \
-	'subscriber slots are managed automatically'
+subscribe() { # NODE SECONDS: print the status
+	curl -sN -m "$2" -o "$work/events$1" -w '%{http_code}\n' -H "$auth" \
+		"https://${public[$1]}/db/api/v1/events/subscribe?topic=t&progress=100"
+}
+slots() {
+	tally limits subscribers=1 || return
+	curl -sN -m 120 -o "$work/events1" -H "$auth" "https://${public[1]}/db/api/v1/events/subscribe?topic=t&progress=100" &
+	wait_for grep progress "$work/events1"
+	subscribe 2 60
+	kill $!
+	await 200 subscribe 2 2 && tally limits subscribers=0
+}
+equivalent 'POST /db/internal/v1/subscriptions/{request,release}_slot' \
+	'nodes take and release the slots through the log, so there is no such route' '^(400|429|503) 200$' 'echo $(slots)'
 
 # --- compare and swap: the guide's counter, with three concurrent clients
 counter() {
@@ -47,38 +59,50 @@ counters() {
 	for i in $pids; do wait "$i" || return 1; done
 	curl -sS -H "$auth" "$api/get?key=counter"
 }
-equivalent 'POST /db/api/v1/cas, as in incrementCounter()' \
+partial 'POST /db/api/v1/cas, as in incrementCounter()' \
 	'a missing key returns 412; use `setnx` first, or `bump`' '"15"' counters
-verbatim '"revision"' 'curl -sS -H "$auth" -d "{\"key\":\"hit\",\"value\":\"1\"}" "$api/cache/set" && curl -sSf -H "$auth" -d "{\"key\":\"hit\",\"old_value\":\"1\",\"new_value\":\"2\"}" "$api/cache/cas"'
+
+# post ROUTE JSON [CURL_ARGUMENT...]: print the status, and then the key's value.
+post() {
+	local space=${1%"${1#cache/}"}
+	curl -sS -o /dev/null -w '%{http_code} ' -H "$auth" -d "$2" "${@:3}" "$api/$1"
+	curl -sS -H "$auth" "$api/${space}get?key=$(jq -r .key <<<"$2")" | jq -c '.data // .code'
+}
+verbatim '^200 "1"$' 'post cache/setnx "{\"key\":\"hit\",\"value\":\"1\"}"'
+verbatim '^200 "2"$' 'post cache/cas "{\"key\":\"hit\",\"old_value\":\"1\",\"new_value\":\"2\"}"'
 
 # --- the guide's lock recipe
-verbatim '"revision"' 'curl -sSf -H "$auth" -d "{\"key\":\"lock:resource:456\",\"value\":\"me\"}" "$api/setnx"'
-verbatim '409' 'curl -sS -w "%{http_code}" -H "$auth" -d "{\"key\":\"lock:resource:456\",\"value\":\"you\"}" "$api/setnx"'
-verbatim '"revision"' 'curl -sSf -H "$auth" -d "{\"key\":\"lock:resource:456\",\"old_value\":\"me\",\"new_value\":\"\"}" "$api/cas"'
-verbatim '"revision"' 'curl -sSf -X DELETE -H "$auth" -d "{\"key\":\"lock:resource:456\"}" "$api/delete"'
-verbatim '"revision"' 'curl -sSf -H "$auth" -d "{\"key\":\"l\",\"value\":\"1\"}" "$api/cache/setnx"'
-verbatim '"data":"5"' 'curl -sSf -H "$auth" -d "{\"key\":\"bumped\",\"value\":\"5\"}" "$api/bump"'
-verbatim '"data":"0"' 'curl -sSf -H "$auth" -d "{\"key\":\"bumped\",\"value\":\"-9\"}" "$api/bump"'
+verbatim '^200 "me"$' 'post setnx "{\"key\":\"lock:resource:456\",\"value\":\"me\"}"'
+verbatim '^409 "me"$' 'post setnx "{\"key\":\"lock:resource:456\",\"value\":\"you\"}"'
+verbatim '^200 ""$' 'post cas "{\"key\":\"lock:resource:456\",\"old_value\":\"me\",\"new_value\":\"\"}"'
+verbatim '^200 "TALLY_ENOTFOUND"$' 'post delete "{\"key\":\"lock:resource:456\"}" -X DELETE'
+verbatim '^200 "5"$' 'post bump "{\"key\":\"bumped\",\"value\":\"5\"}"'
+verbatim '^200 "0"$' 'post bump "{\"key\":\"bumped\",\"value\":\"-9\"}"'
 
 # --- monitoring and the log
-verbatim '"op_vs"' 'curl -sSf -H "$root" "https://${private[0]}/db/api/v1/admin/metrics/ops"'
-verbatim '"node-badge-id"' 'curl -sSf -H "$auth" "https://${public[1]}/db/api/v1/ping"'
+busy() {
+	tally get counter >/dev/null && curl -sSf -H "$root" "https://${private[0]}/db/api/v1/admin/metrics/ops"
+}
+equivalent 'GET /db/api/v1/admin/metrics/ops' 'works as written' '"op_vs":[1-9]' 'await "op_vs.:[1-9]" busy'
+verbatim '"node-badge-id":"[^"]' 'curl -sSf -H "$auth" "https://${public[1]}/db/api/v1/ping"'
 curl -sS -o "$work/out" -H 'Authorization: Bearer insi_abc123' "$api/ping"
 equivalent 'grep "Token validation failed"' 'failed authentication is logged as a warning' \
-	'ip_address=127.0.0.1' 'grep authentication_failed "$work/node0/log"'
+	'ip_address=127.0.0.1' 'await authentication_failed cat "$work/node0/log"'
 equivalent 'grep "Successfully joined leader"' 'the message is `joined the cluster`' \
 	'node_id=.*leader_id=' 'grep "joined the cluster" "$work/node1/log"'
 not_applicable 'grep "FSM applied set_value", "TKV SetNX failed"' 'debug messages of InsiDB internals'
 equivalent 'echo "insi_abc123" | base64 -d' 'API keys are opaque; use `tally key show`' \
 	'^role +readwrite' 'tally key show "$API_KEY"'
-verbatim '"max_limits"' 'curl -sSf -H "Authorization: Bearer $API_KEY" "$api/limits"'
+verbatim '^true$' 'curl -sSf -H "Authorization: Bearer $API_KEY" "$api/limits" | jq ".usage.bytes_on_disk > 100000 and .max_limits != null"'
+partial 'resource usage per API key' '`tally usage` counts requests and bytes per key; storage is counted per tenant' '^true$' \
+	'tally --json usage | jq "any(.keys[]; .writes >= 15 and .errors >= 1)"'
 equivalent 'curl -v -H "Authorization: Bearer $API_KEY" https://cluster:8080/db/api/v1/set' \
 	'`set` requires POST' 'X-RateLimit-Limit: 1000' \
 	'curl -v -H "Authorization: Bearer $API_KEY" -d "{\"key\":\"a\",\"value\":\"1\"}" "$api/set"'
 limited() {
 	seq 4000 | sed "s|.*|url = \"$api/get?key=a\"|" |
 		curl -sS -H "$auth" -K - -o "$work/out" --parallel --parallel-max 20 2>/dev/null
-	grep -i 'rate limit' "$work/node0/log"
+	await '[Rr]ate limit' cat "$work/node0/log"
 }
 guide_run revision 'curl -sS --unix-socket "$TALLY_SOCKET" -d "{\"tenant\":\"default\",\"limits\":{\"rate_per_second_data_limit\":20}}" http://tally/db/api/v1/admin/limits/set'
 equivalent 'grep "Rate limit exceeded"' 'the log names the category, operation and client' \
@@ -119,8 +143,8 @@ tally bump count >"$work/count"
 pack 1 rolling
 recover_node 1 rolling
 for n in 0 1 2; do recover_node "$n" cold; done
-guide_row equivalent '`tar -xzf backup-node1.tar.gz -C /var/lib/insid/; systemctl start insid@node1`' \
-	'works as written; the node discards the outdated files and rejoins'
+equivalent 'tar -xzf backup-node1.tar.gz -C /var/lib/insid/; systemctl start insid@node1' \
+	'works as written; the node discards the outdated files and rejoins' '^15$' 'tally get count'
 
 guide_stop 0 1 2
 for n in 0 1 2; do
@@ -128,8 +152,8 @@ for n in 0 1 2; do
 	unpack "$n" cold
 done
 launch_all
-guide_expect count 10
-guide_row equivalent 'complete cluster recovery into empty directories' 'works as written'
+equivalent 'complete cluster recovery into empty directories' 'works as written' '^10$' \
+	'guide_expect count 10 && tally get count'
 
 # Unpacking over newer files mixes two points in time on every node.
 tally bump count 5 >"$work/count"
@@ -145,16 +169,25 @@ tally recover -D "$work/node0/data" --yes --force >"$work/out"
 rm -r "$work"/node[12]/data
 launch_all
 # The archive may have overwritten the log segment with the last write.
-count=$(tally get count)
-[ "$count" = 10 ] || [ "$count" = 15 ] || fail "the counter never had the value $count"
-guide_expect count "$count"
-guide_row partial 'complete cluster recovery over the existing directories' \
-	'the nodes refuse the mixed files; empty the directories first, or run `tally recover`'
+partial 'complete cluster recovery over the existing directories' \
+	'the nodes refuse the mixed files; empty the directories first, or run `tally recover`' '^(10|15)$' \
+	'guide_expect count "$(tally get count)" && tally get count'
 api=https://${public[0]}/db/api/v1
 
+# --- scaling
+replica() {
+	echo "$(tally --local get counter) $(tally --json cluster | jq -r '.self as $self | .members[] | select(.id == $self) | .role')"
+}
+equivalent 'geographic distribution' '`role: standby` joins a replica that does not vote' '^15 standby$' \
+	'with_settings "{name: replica, role: standby, join: [\"127.0.0.1:${peer_port[0]}\"], instance_secret_file: $work/secret,
+		listen: {peer: \"127.0.0.1:$(free_ports 1)\"}}" await "15 standby" replica'
+tally member remove replica >"$work/out"
+
 # --- security
-verbatim '"revision"' 'curl -sSf -X POST -H "Authorization: Bearer $ROOT_KEY" "https://${private[0]}/db/api/v1/admin/api/delete" -d "{\"api_key\": \"$API_KEY\"}"'
-guide_run 401 'curl -sS -o "$work/out" -w "%{http_code}" -H "$auth" "$api/get?key=a"'
+verbatim '^401$' 'curl -sSf -o /dev/null -X POST -H "Authorization: Bearer $ROOT_KEY" "https://${private[0]}/db/api/v1/admin/api/delete" \
+	-d "{\"api_key\": \"$API_KEY\"}" && curl -sS -o /dev/null -w "%{http_code}" -H "$auth" "https://${public[1]}/db/api/v1/ping"'
+equivalent 'check whether the key has a tombstone' '`tally key show`' '^state +revoked$' 'tally key show "$API_KEY"'
 equivalent 'rotate the instance secret: all existing API keys will be invalidated' \
-	'`tally key revoke all` takes effect without a restart' 401 \
-	'tally -s "${sockets[0]}" key revoke all && curl -sS -w "%{http_code}" -H "$root" "$api/get?key=a"'
+	'`tally rotate-secret --emergency`, without a restart' '^401$' \
+	'tally rotate-secret --emergency >/dev/null && guide_expect counter 15 &&
+		curl -sS -o /dev/null -w "%{http_code}" -H "$root" "$api/get?key=a"'
