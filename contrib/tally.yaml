@@ -10,7 +10,7 @@
 
 # TCP is disabled by default. Clients need a key from `tally key create`.
 listen:
-  # The API for applications.
+  # The API for applications, and the web interface at /ui/.
   #public: 0.0.0.0:8080
   # The same, with administrative routes.
   #private: 127.0.0.1:8081

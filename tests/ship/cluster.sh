@@ -78,3 +78,14 @@ on db3 apt-get install ./"$(basename "$cache"/packages/tallyd_*.deb)"
 on db3 tallyd-setup init
 eventually is_redundant on db3 tally
 expect yes on db3 tally get purged
+
+step "the cluster is rebuilt from one node's archive"
+eventually on db2 sh -c 'tally archive cat | grep purged'
+for name in db1 db2 db3; do on $name systemctl stop tallyd; done
+documented db2 restore
+for name in db1 db3; do
+	copy_secret db2 $name
+	on $name sh -c 'tallyd-setup join --force db1 db2 db3 <secret'
+done
+eventually is_redundant on db3 tally
+expect yes on db1 tally get purged
