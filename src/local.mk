@@ -226,6 +226,7 @@ libcli_a_SOURCES = \
 	src/cli/args.c \
 	src/cli/audit.c \
 	src/cli/backup.c \
+	src/cli/bench.c \
 	src/cli/blob.c \
 	src/cli/bulk.h \
 	src/cli/cli.c \

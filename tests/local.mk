@@ -19,6 +19,7 @@ dist_check_SCRIPTS += \
 	tests/integ/backup_cluster.sh \
 	tests/integ/backup_compat.sh \
 	tests/integ/backup_s3.sh \
+	tests/integ/bench.sh \
 	tests/integ/blobs.sh \
 	tests/integ/bulk.sh \
 	tests/integ/blobs_cluster.sh \

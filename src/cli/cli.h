@@ -5,7 +5,7 @@
  * cli_print_default prints its response. table.c overrides this for commands
  * that need their own output or code.
  *
- * The program is single-threaded. Unless noted otherwise, a function that
+ * Only `bench` starts threads. Unless noted otherwise, a function that
  * returns int reports its own errors and returns an exit status.
  */
 #ifndef TALLY_CLI_CLI_H
@@ -321,6 +321,7 @@ int cli_backup_drill(struct cli *c);
 int cli_backup_verify(struct cli *c);
 int cli_backup_diff(struct cli *c);
 int cli_backup_new(struct cli *c);
+int cli_bench(struct cli *c);
 int cli_blob_get(struct cli *c);
 int cli_blob_put(struct cli *c);
 int cli_blob_verify(struct cli *c);

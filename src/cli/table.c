@@ -312,6 +312,14 @@ static const struct cli_cmd table_overrides[] = {
         .help = "collect this node's state and logs for a bug report",
         .details = "Writes a .tar.gz without values or secrets, and prints its "
             "name. FILE must not exist; \"-\" is standard output."},
+    {.op = "get", .name = "bench", .section = MAINTENANCE,
+        .operands = "[CLIENTS [SECONDS]]", .max_args = 2, .complete = "",
+        .opts = CLI_BIT(CLI_PREFIX), .run = cli_bench,
+        .help = "measure the rate and latency of writes and reads",
+        .details = "CLIENTS (default 16) write and then read 1000 temporary "
+            "keys, each for SECONDS (default 5). The keys start with PREFIX "
+            "and are deleted afterwards. This is real load: it slows other "
+            "clients, and is recorded in the archive and the audit trail."},
     {.op = "key_usage", .print = cli_print_rows},
 
     {.name = "doctor", .section = MAINTENANCE, .operands = "",
