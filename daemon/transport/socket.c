@@ -390,7 +390,8 @@ void transport_dial_on_writable(struct transport_conn *c)
 		transport_dial_failed(c, sys);
 		return;
 	}
-	if (c->dial->probes) { /* end at the next tick */
+	if (c->dial->probes) {            /* end at the next tick */
+		c->dial->at = c->dial->n; /* other addresses may refuse */
 		transport_sock_watch(&c->tcp, 0, transport_on_poll);
 		c->due_ms = tally_clock_mono_ms();
 		return;

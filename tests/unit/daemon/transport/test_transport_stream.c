@@ -4,8 +4,11 @@
 
 #include "daemon/transport/transport.h"
 
+#include <dlfcn.h>
+#include <netdb.h>
 #include <poll.h>
 #include <pthread.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -14,6 +17,7 @@
 #include "lib/transport_fix.h"
 
 static struct fix_end a, b;
+static uint64_t gone_id; /* under the fixture's lock */
 
 static void two(void)
 {
@@ -218,6 +222,73 @@ START_TEST(streams_carry_bulk_data_both_ways)
 }
 END_TEST
 
+/* Interpose on libc to give one name two addresses. */
+int getaddrinfo(const char *host, const char *port,
+    const struct addrinfo *hints, struct addrinfo **out)
+{
+	union {
+		void *symbol;
+		int (*call)(const char *, const char *, const struct addrinfo *,
+		    struct addrinfo **);
+	} next = {dlsym(RTLD_NEXT, "getaddrinfo")};
+	int err;
+
+	if (!host || strcmp(host, "dual.test") != 0)
+		return next.call(host, port, hints, out);
+	err = next.call("127.0.0.1", port, hints, out);
+	return err ? err
+		   : next.call("127.0.0.2", port, hints, &(*out)->ai_next);
+}
+
+static void on_gone(uint64_t peer_id, void *arg)
+{
+	(void)arg;
+	fix_lock();
+	gone_id = peer_id;
+	fix_wake();
+	fix_unlock();
+}
+
+static bool is_gone(void *arg)
+{
+	(void)arg;
+	return gone_id == 1;
+}
+
+START_TEST(a_peer_is_gone_only_if_none_of_its_addresses_listens)
+{
+	char address[64], name[80];
+	struct pollfd listener = {
+	    .fd = fix_listen(address, sizeof(address)), .events = POLLIN};
+	struct fix_node peer;
+
+	b = (struct fix_end){
+	    .id = 2, .opts = {.listen = "127.0.0.1:0", .on_gone = on_gone}};
+	fix_start_with(&b);
+	(void)snprintf(name, sizeof(name), "dual.test%s", strchr(address, ':'));
+	transport_set_address(b.l, 1, name);
+	fix_settle(&b);
+	fix_node_open(&peer, &b, 1, CHANNEL_RAFT);
+	fix_await_fds(&b, 1);
+	fix_node_close(&peer);
+	/* The second probe shows that the first was not taken as a refusal. */
+	for (int i = 0; i < 2; i++) {
+		ck_assert_int_eq(poll(&listener, 1, FIX_WAIT_S * 1000), 1);
+		(void)close(accept(listener.fd, NULL, NULL));
+	}
+	fix_lock();
+	ck_assert_uint_eq(gone_id, 0);
+	fix_unlock();
+
+	(void)close(listener.fd);
+	fix_node_open(&peer, &b, 1, CHANNEL_RAFT);
+	fix_await_fds(&b, 2);
+	fix_node_close(&peer);
+	fix_until(is_gone, NULL, "the end of the peer");
+	fix_stop(&b);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *const tests[] = {
@@ -227,6 +298,7 @@ int main(void)
 	    a_stream_that_cannot_be_opened,
 	    a_stream_that_opens_after_a_newer_one_ends,
 	    streams_carry_bulk_data_both_ways,
+	    a_peer_is_gone_only_if_none_of_its_addresses_listens,
 	};
 
 	return RUN_TESTS("link_stream", tests);
