@@ -105,6 +105,7 @@ static int build_from_archive(struct point *p)
 
 	if (err)
 		return err;
+	p->progress.min_free_bytes = h->opts.conf->min_free_bytes;
 	/* Include the clusters from which this one was restored, but prefer
 	 * this one if the target is ambiguous. */
 	all.cluster[0] = '\0';

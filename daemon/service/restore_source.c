@@ -44,6 +44,7 @@ int restore_check_scratch(
 
 static int open_archive_point(struct opening *o)
 {
+	o->progress->min_free_bytes = backups_min_free(o->backups);
 	return archive_point_open(&o->archive, &o->order->target,
 	    o->source->dir.s, o->progress, &o->point, o->msg);
 }

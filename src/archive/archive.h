@@ -37,7 +37,8 @@ struct archive_target {
  * release it with recovery_close() before a's members.
  *
  * The replay uses an unlinked file in the existing directory scratch_dir.
- * progress may be NULL. Fails with TALLY_ERANGE, and a message that lists the
+ * progress may be NULL. Fails with TALLY_EFULL rather than use its
+ * min_free_bytes. Fails with TALLY_ERANGE, and a message that lists the
  * available ranges, if target is outside the archive or in a gap. */
 int archive_point_open(const struct archive *a,
     const struct archive_target *target, const char *scratch_dir,

@@ -38,6 +38,7 @@ struct replay {
 	struct archive archive;
 	struct archive_target target;
 	struct backup_progress *progress;
+	const char *scratch_dir;
 	struct store *store;
 	struct store_txn *txn;
 	size_t written; /* records in txn */
@@ -205,8 +206,12 @@ static int replay_begin(struct replay *p)
 
 static int replay_commit(struct replay *p)
 {
-	int err = store_commit(p->txn);
+	int err = backup_progress_check_space(
+	    p->progress, p->scratch_dir, store_dirty_bytes(p->txn));
 
+	if (err)
+		return err;
+	err = store_commit(p->txn);
 	p->txn = NULL;
 	p->written = 0;
 	return err;
@@ -447,8 +452,9 @@ static int replay_run(struct replay *p, const struct archive_base *base)
 }
 
 /* Unlink the store at once, so that a crash leaves nothing behind. */
-static int replay_open_store(struct replay *p, const char *scratch_dir)
+static int replay_open_store(struct replay *p)
 {
+	const char *scratch_dir = p->scratch_dir;
 	const struct store_opts opts = {
 	    .map_bytes = REPLAY_MAP_BYTES, .create = true, .nosync = true};
 	char *dir = tally_format("%s/.tally-replay-XXXXXX", scratch_dir);
@@ -554,8 +560,9 @@ int archive_point_open(const struct archive *a,
 				 .close = point_close},
 	    .target = *target,
 	    .progress = progress,
+	    .scratch_dir = scratch_dir,
 	    .msg = msg};
-	p->sorter = sorter_new(scratch_dir, REPLAY_RUN_BYTES);
+	p->sorter = sorter_new(scratch_dir, REPLAY_RUN_BYTES, progress);
 	for (int i = 0; i < 2; i++)
 		tally_buf_init(
 		    &p->records[i], BLOB_HASH_LEN + CMD_RESULT_DATA_MAX);
@@ -563,12 +570,17 @@ int archive_point_open(const struct archive *a,
 	if (!err)
 		err = choose_base(p, &base);
 	if (!err)
-		err = replay_open_store(p, scratch_dir);
+		err = replay_open_store(p);
 	if (!err)
 		err = replay_run(p, &base);
 	sorter_free(p->sorter);
 	for (int i = 0; i < 2; i++)
 		tally_buf_fini(&p->records[i]);
+	if (err == TALLY_EFULL)
+		tally_fail(msg, err,
+		    "%s has no room for the temporary files of the replay; "
+		    "free some space there",
+		    scratch_dir);
 	if (err) {
 		point_close(&p->point);
 		return err == TALLY_ERANGE ? refuse(a, target, msg) : err;

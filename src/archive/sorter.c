@@ -34,6 +34,7 @@ struct run {
 struct sorter {
 	const char *dir;
 	size_t run_bytes;
+	const struct backup_progress *progress;
 	struct tally_buf effects; /* encoded, in the order of their arrival */
 	struct tally_buf items;   /* struct item[] */
 	struct tally_buf output;
@@ -44,11 +45,13 @@ struct sorter {
 	size_t run_count;
 };
 
-struct sorter *sorter_new(const char *dir, size_t run_bytes)
+struct sorter *sorter_new(
+    const char *dir, size_t run_bytes, const struct backup_progress *progress)
 {
 	struct sorter *s = tally_new(struct sorter);
 
-	*s = (struct sorter){.dir = dir, .run_bytes = run_bytes, .fd = -1};
+	*s = (struct sorter){
+	    .dir = dir, .run_bytes = run_bytes, .progress = progress, .fd = -1};
 	tally_buf_init(&s->effects, UINT32_MAX);
 	tally_buf_init(&s->items, SIZE_MAX);
 	tally_buf_init(&s->output, SIZE_MAX);
@@ -125,6 +128,9 @@ static int flush_output(struct sorter *s)
 {
 	int err = s->output.err;
 
+	if (!err)
+		err = backup_progress_check_space(
+		    s->progress, s->dir, s->output.len);
 	if (!err)
 		err = tally_file_write(s->fd, tally_buf_bytes(&s->output));
 	s->file_bytes += s->output.len;

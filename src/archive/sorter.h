@@ -9,13 +9,16 @@
 #ifndef TALLY_ARCHIVE_SORTER_H
 #define TALLY_ARCHIVE_SORTER_H
 
+#include "backup/progress.h"
 #include "store/journal.h"
 
 struct sorter;
 
 /* Create a sorter that buffers about run_bytes of effects in memory, and the
- * rest in an unlinked file in dir. dir must outlive it. */
-struct sorter *sorter_new(const char *dir, size_t run_bytes);
+ * rest in an unlinked file in dir. That file respects the min_free_bytes of
+ * progress, which may be NULL. dir and progress must outlive the sorter. */
+struct sorter *sorter_new(
+    const char *dir, size_t run_bytes, const struct backup_progress *progress);
 /* s may be NULL. */
 void sorter_free(struct sorter *s);
 

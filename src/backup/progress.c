@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Limits the rate of a backup. */
+/* Limits the rate of a backup, and the disk space of a replay. */
 #include <config.h>
 
 #include "backup/progress.h"
 
 #include <poll.h>
+#include <sys/statvfs.h>
+
+#include "base/err.h"
 
 enum { CANCEL_POLL_MS = 50 };
 
@@ -31,4 +34,17 @@ bool backup_progress_pace(struct backup_progress *p, uint64_t bytes)
 		    NULL, 0, ms < CANCEL_POLL_MS ? (int)ms : CANCEL_POLL_MS);
 	}
 	return false;
+}
+
+int backup_progress_check_space(
+    const struct backup_progress *p, const char *dir, uint64_t bytes)
+{
+	struct statvfs fs;
+
+	/* If dir is unusable, the write reports it. */
+	if (!p || !p->min_free_bytes || statvfs(dir, &fs))
+		return 0;
+	return (uint64_t)fs.f_bavail * fs.f_frsize < p->min_free_bytes + bytes
+		   ? TALLY_EFULL
+		   : 0;
 }

@@ -22,11 +22,17 @@ struct backup_progress {
 	const atomic_bool *cancel;
 	uint64_t rate_limit; /* bytes written per second; 0 = unlimited */
 	tally_nsec paced_until_ns;
+	uint64_t min_free_bytes; /* that a replay leaves on its scratch disk */
 };
 
 /* Account for written bytes, sleeping as the rate limit requires. Returns false
  * on cancellation. p may be NULL. */
 bool backup_progress_pace(struct backup_progress *p, uint64_t bytes);
+
+/* Return TALLY_EFULL if writing this many bytes in dir would leave less than
+ * p->min_free_bytes, and otherwise 0. p may be NULL. */
+int backup_progress_check_space(
+    const struct backup_progress *p, const char *dir, uint64_t bytes);
 
 static inline bool backup_progress_cancelled(const struct backup_progress *p)
 {

@@ -455,7 +455,7 @@ END_TEST
 START_TEST(the_sorter_merges_runs_in_the_order_of_arrival)
 {
 	enum { KEYS = 50, EFFECTS = 5000 };
-	struct sorter *s = sorter_new(dir, 1000);
+	struct sorter *s = sorter_new(dir, 1000, NULL);
 	uint32_t last[KEYS] = {0}, seen[KEYS] = {0};
 	const struct journal_effect *e;
 	struct tally_buf encoded;
@@ -490,6 +490,30 @@ START_TEST(the_sorter_merges_runs_in_the_order_of_arrival)
 	tally_buf_fini(&encoded);
 	sorter_free(s);
 	gen_fini(&g);
+}
+END_TEST
+
+START_TEST(a_replay_leaves_the_reserved_space)
+{
+	struct backup_progress progress = {.min_free_bytes = INT64_MAX};
+	const struct archive_target latest = {0};
+	struct sorter *s = sorter_new(dir, 1000, &progress);
+	const struct journal_effect e = {.key = tally_bytes_str("key")};
+	struct recovery_point *p;
+
+	OK(sorter_add(s, &e, e.key));
+	ck_assert_int_eq(sorter_finish(s), TALLY_EFULL);
+	sorter_free(s);
+
+	set(one, "a", "1");
+	gap_and_base(one);
+	ck_assert_int_eq(
+	    archive_point_open(&all, &latest, dir, &progress, &p, &msg),
+	    TALLY_EFULL);
+	ck_assert_ptr_nonnull(strstr(msg.text, dir));
+	progress.min_free_bytes = 1;
+	OK(archive_point_open(&all, &latest, dir, &progress, &p, &msg));
+	recovery_close(p);
 }
 END_TEST
 
@@ -848,6 +872,7 @@ int main(void)
 	    an_append_is_journaled_as_the_appended_bytes,
 	    a_blob_append_is_archived_as_the_appended_bytes,
 	    the_sorter_merges_runs_in_the_order_of_arrival,
+	    a_replay_leaves_the_reserved_space,
 	    a_tenant_created_without_a_revision_is_restored,
 	    a_time_selects_the_last_revision_before_it,
 	    a_spool_overflow_becomes_a_recorded_gap,
