@@ -131,6 +131,8 @@ struct cli {
 	const char *id;         /* idempotency key of the last request */
 	char random_id[CLI_ID_LEN];
 
+	/* Wait out rate limits, because a new attempt would start over. */
+	bool is_bulk;
 	tally_msec wait_ms; /* when the current wait began */
 	struct tally_errmsg wait_for, wait_reported;
 };

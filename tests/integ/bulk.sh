@@ -270,6 +270,22 @@ test_etcd_output() {
 	expect_empty bad
 }
 
+test_rate_limits_are_waited_for() {
+	(umask 077 && tally -t slow key create importer >"$work/slow.key")
+	tally -t slow limits rate=2
+	seq 500 | sed 's/.*/{"key":"k&","value":"v"}/' >"$work/slow.jsonl"
+	expect_status 0 tally -k "$work/slow.key" load "$work/slow.jsonl"
+	expect_out 'stored 500 entries'
+	mkdir "$work/slow"
+	cp "$work/big" "$work/slow/big"
+	expect_status 0 tally -k "$work/slow.key" blob import "$work/slow"
+	wait_for tally -k "$work/slow.key" blob put again "$work/big"
+	tally -t slow limits rate=0
+	for blob in big again; do
+		tally -t slow blob get $blob | cmp - "$work/big"
+	done
+}
+
 test_interrupted_dump_fails() {
 	{
 		tally -t large dump 2>"$work/err" || echo "$?" >"$work/status"
@@ -288,7 +304,7 @@ start_daemon "$work/node"
 for test in golden_dump_round_trips large_values_and_expiry dump_is_one_revision \
 	bad_dump_stores_nothing refusal_names_what_was_stored rights_are_enforced \
 	trees_round_trip hostile_archives progress_on_a_terminal etcd_output \
-	interrupted_dump_fails; do
+	rate_limits_are_waited_for interrupted_dump_fails; do
 	echo "$test"
 	"test_$test"
 done
