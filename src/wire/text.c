@@ -107,12 +107,15 @@ void tally_json_string(struct tally_buf *out, struct tally_bytes s)
 
 	tally_buf_u8(out, '"');
 	for (size_t i = 0; i < s.len; i++) {
-		uint8_t c = s.p[i];
+		const uint8_t c = s.p[i];
+		/* Terminals also obey the C1 controls, U+0080 to U+009F. */
+		const bool is_c1 =
+		    c == 0xc2 && i + 1 < s.len && (s.p[i + 1] & 0xe0) == 0x80;
 
-		if (c >= 0x20 && c != '"' && c != '\\' && c != 0x7f)
+		if (c >= 0x20 && c != '"' && c != '\\' && c != 0x7f && !is_c1)
 			continue;
 		tally_buf_put(out, s.p + begin, i - begin);
-		text_json_escape(out, c);
+		text_json_escape(out, is_c1 ? s.p[++i] : c);
 		begin = i + 1;
 	}
 	if (begin < s.len)

@@ -131,6 +131,16 @@ for command in 'key list' '-t shop locks' '-t shop topics' '-t shop xattr get a'
 		fail "tally $command: $(cat -v "$work/terminal")"
 	fi
 done
+# JSON has no raw control characters either, not even those of the C1 set.
+audit_has_name() { tally logs audit | grep -F 'a\u001b[2J\u009b'; }
+wait_for audit_has_name
+for command in 'logs audit' '-t shop dump' '-t shop --json ls' '--json key list'; do
+	# shellcheck disable=SC2086
+	tally $command >"$work/json"
+	if LC_ALL=C grep -q "$(printf '[\033\233]')" "$work/json"; then
+		fail "tally $command: $(cat -v "$work/json")"
+	fi
+done
 
 expect 200 "$shop" admin/tenant/clear -d '{"tenant":"shop"}'
 expect 404 "$shop" 'get?key=a'
