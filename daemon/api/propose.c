@@ -62,6 +62,8 @@ static const char *refusal_text(const struct request *r, int err)
 			   ? "permission denied, or the path is outside this "
 			     "API key's prefix"
 			   : NULL;
+	case TALLY_EAUTH:
+		return "the API key has been revoked or disabled";
 	case TALLY_ECOMPARE:
 		return "compare failed: the value has changed";
 	case TALLY_ENOKEY:

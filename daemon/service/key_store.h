@@ -17,13 +17,6 @@
 #include "fsm/query.h"
 #include "wire/api_key.h"
 
-/* The internal tenant that holds the records. */
-#define KEY_STORE_TENANT "_keys"
-
-#define KEY_REVOKED_SUFFIX ".revoked"
-#define KEY_XATTR_DISABLED "user.disabled" /* empty */
-#define KEY_XATTR_USED "user.used"         /* le64 seconds since 1970 */
-
 enum {
 	KEY_ALIASES_MAX = 16,
 	/* A node trusts its copy of the keys for this long after it was last

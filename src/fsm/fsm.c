@@ -210,6 +210,8 @@ static int fsm_run(
 		err = fsm_idem_find(c, op, request, r, &found);
 	if (found || fsm_is_local(err))
 		return err;
+	if (!err)
+		err = fsm_check_api_key(c);
 	if (!err && op->fence.session)
 		err = fsm_check_fence(c, &op->fence);
 	if (!err && c->fsm->has_expired) {

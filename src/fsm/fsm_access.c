@@ -3,10 +3,12 @@
  * checked when they are applied, so no chmod or rename can come in between. */
 #include <config.h>
 
+#include <sodium.h>
 #include <sys/stat.h>
 
 #include "fsm/fsm_priv.h"
 #include "fsm/query.h"
+#include "wire/api_key.h"
 
 int query_check_mode(
     const struct cmd_caller *caller, const struct tally_attr *a, unsigned want)
@@ -187,6 +189,28 @@ int fsm_check_access(struct fsm_ctx *c, const struct cmd *op)
 	return c->caller.flags & CMD_CALLER_CHECK_MODES
 		   ? access_check_modes(c, op)
 		   : 0;
+}
+
+int fsm_check_api_key(struct fsm_ctx *c)
+{
+	const struct tally_bytes id = c->caller.key_id;
+	char name[2 * APIKEY_ID_LEN + 1];
+	struct tally_bytes unused;
+	struct fsm_entry key;
+	int err;
+
+	if (c->space != TALLY_SPACE_AUTH || id.len != APIKEY_ID_LEN ||
+	    !tally_bytes_eq(c->tenant_name, tally_bytes_str(KEY_STORE_TENANT)))
+		return 0;
+	(void)sodium_bin2hex(name, sizeof(name), id.p, id.len);
+	err = fsm_load(c, tally_bytes_str(name), &key);
+	if (err)
+		return err;
+	if (!key.exists || key.e.create_revision <= c->tenant.ended ||
+	    !entry_xattr_get(
+		key.e.xattrs, tally_bytes_str(KEY_XATTR_DISABLED), &unused))
+		return TALLY_EAUTH;
+	return 0;
 }
 
 /* Callers with one of these flags do not have the privileges of root. */

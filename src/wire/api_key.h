@@ -13,6 +13,13 @@
 #include "base/bytes.h"
 #include "base/err.h"
 
+/* The internal tenant that holds the records. */
+#define KEY_STORE_TENANT "_keys"
+
+#define KEY_REVOKED_SUFFIX ".revoked"
+#define KEY_XATTR_DISABLED "user.disabled" /* empty */
+#define KEY_XATTR_USED "user.used"         /* le64 seconds since 1970 */
+
 enum {
 	APIKEY_VERSION = 2,
 	APIKEY_ID_LEN = 8,

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "wire/api_key.h"
 #include "wire/path.h"
 
 static struct tfsm f;
@@ -584,6 +585,46 @@ START_TEST(revocation_records_its_revision)
 }
 END_TEST
 
+/* Apply op to the API keys, on behalf of the key with this ID unless it is "".
+ */
+static int change_keys(struct cmd op, const char *key_id)
+{
+	op.space = TALLY_SPACE_AUTH;
+	op.tenant = tally_bytes_str(KEY_STORE_TENANT);
+	op.caller.key_id = tally_bytes_str(key_id);
+	return tfsm_run(&f, &op);
+}
+
+START_TEST(only_a_valid_api_key_changes_api_keys)
+{
+	static const char id[] = "AAAAAAAA", name[] = "4141414141414141";
+	const struct cmd create = tfsm_op_value(CMD_SET, name, "record");
+	const struct cmd successor = tfsm_op_value(CMD_SET, "new", "record");
+	struct cmd disable = tfsm_op(CMD_SETXATTR, name), enable;
+	struct cmd revoke_all = tfsm_op(CMD_LIMITS, "");
+
+	disable.key2 = tally_bytes_str(KEY_XATTR_DISABLED);
+	enable = disable;
+	enable.flags = revoke_all.flags = CMD_F_REMOVE;
+	ck_assert_int_eq(change_keys(create, ""), 0);
+	ck_assert_int_eq(change_keys(successor, id), 0);
+
+	ck_assert_int_eq(change_keys(disable, id), 0);
+	ck_assert_int_eq(change_keys(enable, id), TALLY_EAUTH);
+	ck_assert_int_eq(change_keys(enable, ""), 0);
+	ck_assert_int_eq(change_keys(successor, id), 0);
+
+	ck_assert_int_eq(
+	    change_keys(tfsm_op_rename(name, "old" KEY_REVOKED_SUFFIX), ""), 0);
+	ck_assert_int_eq(change_keys(successor, id), TALLY_EAUTH);
+
+	ck_assert_int_eq(change_keys(create, ""), 0);
+	ck_assert_int_eq(change_keys(revoke_all, id), 0);
+	ck_assert_int_eq(change_keys(successor, id), TALLY_EAUTH);
+	ck_assert(!f.r.changed);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *tests[] = {bytes_are_charged_and_given_back,
@@ -597,7 +638,8 @@ int main(void)
 	    partly_trimmed_revision_is_unavailable, each_limit_is_set_alone,
 	    the_cache_has_a_limit_of_its_own, events_are_counted_for_a_day,
 	    subscribers_of_all_nodes_count_together, clear_removes_all_entries,
-	    revocation_records_its_revision};
+	    revocation_records_its_revision,
+	    only_a_valid_api_key_changes_api_keys};
 
 	return RUN_TESTS_WITHIN("fsm_limits", on_open, on_close, tests);
 }
