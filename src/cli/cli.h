@@ -310,6 +310,8 @@ void cli_print_node(const cJSON *json);
 void cli_print_reload(const cJSON *json);
 /* Print the first array in json, whose objects are alike, as a table. */
 void cli_print_rows(const cJSON *json);
+/* The same for usage by API key; an empty table is explained on stderr. */
+void cli_print_key_usage(const cJSON *json);
 void cli_print_secret(const cJSON *json);
 
 int cli_append(struct cli *c);

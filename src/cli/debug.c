@@ -61,3 +61,13 @@ void cli_print_rows(const cJSON *json)
 		    "tally: more follow; continue with --after %s\n",
 		    cli_field(rows->child->prev, "id"));
 }
+
+void cli_print_key_usage(const cJSON *json)
+{
+	if (cJSON_GetArraySize(cJSON_GetObjectItem(json, "keys")))
+		cli_print_rows(json);
+	else
+		(void)fputs("tally: no API key has been used on this node "
+			    "since it started\n",
+		    stderr);
+}

@@ -89,6 +89,7 @@ int cli_config(struct cli *c)
 		return status;
 	call_put_text(&c->call, "name", c->args[0]);
 	call_put_text(&c->call, "value", c->args[1]);
+	c->subject = NULL; /* the daemon's errors name the setting */
 	status = cli_send(c, NULL);
 	return status || !c->given[CLI_JSON] ? status : cli_print_response(c);
 }

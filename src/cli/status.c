@@ -67,8 +67,9 @@ static void print_figures(const cJSON *json)
 	    cli_field(json, "healthy_voters"), cli_field(json, "voters"),
 	    tolerated, tolerated == 1 ? "" : "s",
 	    units_ms(number(json, NULL, "max_lag_ms")).text);
-	(void)printf("store     %s entries, %s of %s, revision %s\n",
+	(void)printf("store     %s %s, %s of %s, revision %s\n",
 	    units_count(number(json, "store", "entries")).text,
+	    number(json, "store", "entries") == 1 ? "entry" : "entries",
 	    units_bytes(number(json, "store", "bytes")).text,
 	    units_bytes(number(json, "store", "max_bytes")).text,
 	    units_count(number(json, NULL, "revision")).text);

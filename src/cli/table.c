@@ -320,7 +320,7 @@ static const struct cli_cmd table_overrides[] = {
             "keys, each for SECONDS (default 5). The keys start with PREFIX "
             "and are deleted afterwards. This is real load: it slows other "
             "clients, and is recorded in the archive and the audit trail."},
-    {.op = "key_usage", .print = cli_print_rows},
+    {.op = "key_usage", .print = cli_print_key_usage},
 
     {.name = "doctor", .section = MAINTENANCE, .operands = "",
         .opts = DATA_DIR | CLI_ONLINE, .run = cli_doctor,

@@ -227,7 +227,7 @@ expect_status 0 tally -k "$work/lab" alias revoke "$(cat "$work/out")"
 expect_status 1 tally key show "$alias"
 expect_status 0 tally config log.level debug
 expect_status 1 tally config data_dir /none
-expect_err 'needs a restart'
+expect_err '^tally: [a-z_.]+ needs a restart'
 
 # --- Internal tenants are inaccessible. A prefix key cannot disconnect others.
 for route in events/shake events/purge admin/limits/get admin/tenant/clear admin/api/create; do

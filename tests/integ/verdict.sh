@@ -45,7 +45,7 @@ wait_for_three_voters
 # The machine's own disk may be more than 80% full.
 wait_for status_has 1 '.verdict == "healthy" or all(.reasons[]; .kind == "disk_high")'
 shows 1 '^cluster +3 of 3 voters healthy, tolerates 1 failure,'
-shows 1 '^store +[0-9,]+ entries, [0-9.]+ [KM]?i?B of 8.0 GiB'
+shows 1 '^store +[0-9,]+ entr(y|ies), [0-9.]+ [KM]?i?B of 8.0 GiB'
 [ "$(sed '/^$/q' "$work/out" | wc -l)" -le 8 ] || fail "the summary is too long"
 
 # --- a threshold
