@@ -7,6 +7,7 @@ dist_check_SCRIPTS += \
 	tests/guides/entdb.sh \
 	tests/guides/ferritedb.sh \
 	tests/guides/insidb.sh \
+	tests/guides/operations.sh \
 	tests/guides/quickstart.sh \
 	tests/guides/readme.sh \
 	tests/integ/accounts.sh \
@@ -93,6 +94,7 @@ dist_check_SCRIPTS += \
 	tests/lint/includes.sh \
 	tests/lint/man.sh \
 	tests/lint/routes.sh \
+	tests/lint/runbook.sh \
 	tests/lint/shell.sh \
 	tests/lint/source.sh \
 	tests/lint/words.sh \
@@ -100,6 +102,7 @@ dist_check_SCRIPTS += \
 EXTRA_DIST += \
 	tests/guides/begin \
 	tests/guides/newcomer \
+	tests/guides/runbook \
 	tests/integ/api.py \
 	tests/integ/archive_model.py \
 	tests/integ/callers.py \

@@ -106,7 +106,7 @@ create_machine() {
 		overlay "$dir/root"
 	[[ " ${machines[*]} " == *" $name "* ]] || machines+=("$name")
 	echo "$name" >"$dir/root/etc/hostname"
-	printf '%s\n' '127.0.0.1 localhost' 10.0.0.{'1 db1','2 db2','3 db3'} >"$dir/root/etc/hosts"
+	printf '%s\n' '127.0.0.1 localhost' 10.0.0.{'1 db1','2 db2','3 db3','4 db4'} >"$dir/root/etc/hosts"
 	cp "$cache"/packages/*.deb "$dir/root/root"
 	boot "$name"
 }
@@ -157,11 +157,28 @@ documented() {
 	on "$1" sh -ec "$block" || fail "the block $2 of doc/INSTALL.md failed on $1"
 }
 
-# Run the documented installation. The machines have only the required packages
-# in apt's cache, and no terminal on which to confirm.
-install_packages() {
+# The machines have only the required packages in apt's cache, and no terminal on
+# which to confirm.
+configure_apt() {
 	printf '%s\n' 'APT::Get::Assume-Yes "true";' 'APT::Install-Recommends "false";' \
 		'quiet "2";' >"$work/$1/root/etc/apt/apt.conf.d/99test"
+}
+
+# Run the documented installation.
+install_packages() {
+	configure_apt "$1"
 	documented "$1" install
 	eventually on "$1" tally health
+}
+
+# repackage DIR: write copies of the packages whose version ends in "+1".
+repackage() {
+	local package version
+	for package in "$cache"/packages/*.deb; do
+		version=$(dpkg-deb --field "$package" Version)
+		dpkg-deb --raw-extract "$package" "$work/unpacked"
+		sed -i -E "/^(Version|Depends):/s/$version/&+1/" "$work/unpacked/DEBIAN/control"
+		dpkg-deb -Znone --build "$work/unpacked" "$1"
+		rm -r "$work/unpacked"
+	done
 }

@@ -4,6 +4,7 @@ ship_tests = \
 	tests/ship/compose.sh \
 	tests/ship/kubernetes.sh \
 	tests/ship/lintian.sh \
+	tests/ship/runbook.sh \
 	tests/ship/service.sh \
 	$(END)
 EXTRA_DIST += $(ship_tests) tests/ship/lib.sh tests/ship/pod.py tests/ship/prepare

@@ -99,13 +99,8 @@ expect active db systemctl is-active tallyd@test
 
 step "an upgrade restarts the daemons, and retains settings and open files"
 mkdir "$root/root/new"
-for package in "$cache"/packages/*.deb; do
-	version=$(dpkg-deb --field "$package" Version)
-	dpkg-deb --raw-extract "$package" "$work/new"
-	sed -i -E "/^(Version|Depends):/s/$version/&+1/" "$work/new/DEBIAN/control"
-	dpkg-deb -Znone --build "$work/new" "$root/root/new"
-	rm -r "$work/new"
-done
+version=$(dpkg-deb --field "$cache"/packages/tallyd_*.deb Version)
+repackage "$root/root/new"
 pid=$(main_pid tallyd) instance_pid=$(main_pid tallyd@test)
 sh_db 'exec 3>>/srv/tally/keys/open; echo before >&3
 	apt-get install ./new/*.deb 3>&-
