@@ -600,7 +600,7 @@ static int blob_getattr(
 }
 
 static int read_base(struct caller *c, struct handle *h, uint64_t offset,
-    size_t len, struct tally_buf *out)
+    size_t len, struct file_data *out)
 {
 	const struct blob_file *f = h->data;
 	struct blob *b = blob_of(h->inode);
@@ -637,8 +637,7 @@ static int blob_read(struct fs *fs, struct caller *c, struct handle *h,
 			err = draft_read(b->draft, c, offset, len, &out->buf);
 		inode_end_io(n);
 	}
-	return err || uses_draft ? err
-				 : read_base(c, h, offset, len, &out->buf);
+	return err || uses_draft ? err : read_base(c, h, offset, len, out);
 }
 
 /* --- opening and closing */

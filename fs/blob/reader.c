@@ -25,6 +25,7 @@ struct reader {
 	struct reader_chunk {
 		uint64_t used; /* clock at the last use; 0 = empty */
 		struct blob_job job;
+		struct shared_buf *shared; /* owns job.data while it is lent */
 	} chunks[CHUNKS];
 };
 
@@ -39,13 +40,22 @@ struct reader *reader_new(struct remote *remote)
 	return r;
 }
 
+/* Stop using the chunk. Its buffer is reused unless a reply still needs it. */
+static void release(struct reader_chunk *k)
+{
+	job_stop(&k->job);
+	if (k->shared)
+		shared_buf_reclaim(k->shared, &k->job.data);
+	k->shared = NULL;
+}
+
 void reader_free(struct reader *r)
 {
 	if (!r)
 		return;
 	streams -= r->is_stream;
 	for (int i = 0; i < CHUNKS; i++) {
-		job_stop(&r->chunks[i].job);
+		release(&r->chunks[i]);
 		tally_buf_fini(&r->chunks[i].job.data);
 	}
 	(void)pthread_mutex_destroy(&r->lock);
@@ -73,7 +83,7 @@ static struct reader_chunk *assign(struct reader *r, const uint8_t *hash)
 	for (int i = 1; i < (r->is_stream ? CHUNKS : CHUNKS_KEPT); i++)
 		if (r->chunks[i].used < k->used)
 			k = &r->chunks[i];
-	job_stop(&k->job);
+	release(k);
 	k->used = ++r->clock;
 	k->job.remote = r->remote;
 	memcpy(k->job.hash, hash, BLOB_HASH_LEN);
@@ -95,7 +105,7 @@ static void fetch_ahead(
 
 /* *out is valid until the next call. */
 static int get_chunk(struct reader *r, struct caller *c,
-    const struct blob_list *list, uint64_t i, const uint8_t **out)
+    const struct blob_list *list, uint64_t i, struct reader_chunk **out)
 {
 	struct reader_chunk *k = find(r, hash_of(list, i));
 	bool is_sequential = i > 0 && find(r, hash_of(list, i - 1));
@@ -115,13 +125,13 @@ static int get_chunk(struct reader *r, struct caller *c,
 	if (!err && is_sequential)
 		fetch_ahead(r, list, i);
 	if (!err)
-		*out = k->job.data.p;
+		*out = k;
 	return err;
 }
 
 int reader_read(struct reader *r, struct caller *c,
     const struct blob_list *list, uint64_t offset, size_t len,
-    struct tally_buf *out)
+    struct file_data *out)
 {
 	uint64_t end = MIN(offset + len, list->size);
 	int err = 0;
@@ -130,15 +140,23 @@ int reader_read(struct reader *r, struct caller *c,
 	while (!err && offset < end) {
 		size_t start = offset % BLOB_CHUNK,
 		       n = MIN(BLOB_CHUNK - start, end - offset);
-		const uint8_t *chunk;
+		struct reader_chunk *k;
 
-		err = get_chunk(r, c, list, offset / BLOB_CHUNK, &chunk);
-		if (!err)
-			tally_buf_put(out, chunk + start, n);
+		err = get_chunk(r, c, list, offset / BLOB_CHUNK, &k);
+		if (err)
+			break;
+		if (n == len) { /* within one chunk, so no copy is needed */
+			if (!k->shared)
+				k->shared = shared_buf_lend(&k->job.data);
+			out->shared = shared_buf_ref(k->shared);
+			out->bytes = tally_bytes(k->job.data.p + start, n);
+		} else {
+			tally_buf_put(&out->buf, k->job.data.p + start, n);
+		}
 		offset += n;
 	}
 	(void)pthread_mutex_unlock(&r->lock);
-	return err ? err : out->err;
+	return err ? err : out->buf.err;
 }
 
 int reader_is_extension(struct remote *remote, struct caller *c,
@@ -146,7 +164,7 @@ int reader_is_extension(struct remote *remote, struct caller *c,
 {
 	uint64_t whole = old->size / BLOB_CHUNK;
 	size_t rest = old->size % BLOB_CHUNK;
-	const uint8_t *a = NULL, *b = NULL;
+	struct reader_chunk *a = NULL, *b = NULL;
 	struct reader *r;
 	int err;
 
@@ -159,7 +177,7 @@ int reader_is_extension(struct remote *remote, struct caller *c,
 	err = get_chunk(r, c, old, whole, &a);
 	if (!err)
 		err = get_chunk(r, c, new, whole, &b);
-	*out = !err && memcmp(a, b, rest) == 0;
+	*out = !err && memcmp(a->job.data.p, b->job.data.p, rest) == 0;
 	reader_free(r);
 	return err;
 }

@@ -6,6 +6,7 @@
 #ifndef TALLY_FS_BLOB_READER_H
 #define TALLY_FS_BLOB_READER_H
 
+#include "fs/core/ops_table.h"
 #include "fs/rpc/remote_fs.h"
 
 struct reader;
@@ -13,10 +14,10 @@ struct reader;
 struct reader *reader_new(struct remote *remote);
 void reader_free(struct reader *r); /* accepts NULL */
 
-/* Append up to len bytes at offset of the blob that list describes. */
+/* Return up to len bytes at offset of the blob that list describes. */
 int reader_read(struct reader *r, struct caller *c,
     const struct blob_list *list, uint64_t offset, size_t len,
-    struct tally_buf *out) TALLY_MUST_CHECK;
+    struct file_data *out) TALLY_MUST_CHECK;
 
 /* Determine whether blob "new" starts with all of blob "old". */
 int reader_is_extension(struct remote *remote, struct caller *c,

@@ -40,6 +40,24 @@ struct shared_buf *shared_buf_copy(
 	return p;
 }
 
+struct shared_buf *shared_buf_lend(const struct tally_buf *b)
+{
+	struct shared_buf *p = tally_new(struct shared_buf);
+
+	p->refs = 1;
+	p->p = b->p;
+	return p;
+}
+
+void shared_buf_reclaim(struct shared_buf *p, struct tally_buf *b)
+{
+	if (p->refs == 1)
+		p->p = NULL;
+	else
+		tally_buf_init(b, b->limit);
+	shared_buf_unref(p);
+}
+
 struct shared_buf *shared_buf_ref(struct shared_buf *p)
 {
 	if (p)

@@ -34,6 +34,12 @@ struct shared_buf *shared_buf_new(struct tally_buf *b);
 struct shared_buf *shared_buf_copy(
     struct tally_bytes bytes, const struct tally_attr *attr);
 /* These two accept NULL. */
+/* Share the memory of b, which must not change until shared_buf_reclaim(). It
+ * does not count toward the limit, and len is 0. Never returns NULL. */
+struct shared_buf *shared_buf_lend(const struct tally_buf *b);
+/* Drop the lender's reference. If others remain, they take over the memory and
+ * b becomes empty. */
+void shared_buf_reclaim(struct shared_buf *p, struct tally_buf *b);
 struct shared_buf *shared_buf_ref(struct shared_buf *p);
 void shared_buf_unref(struct shared_buf *p);
 
