@@ -42,7 +42,15 @@ libdaemon_a_SOURCES = \
 	daemon/blob/blob.c \
 	daemon/blob/blob.h \
 	daemon/blob/blob_priv.h \
+	daemon/blob/bucket.c \
+	daemon/blob/bucket.h \
+	daemon/blob/bucket_collect.c \
+	daemon/blob/bucket_priv.h \
+	daemon/blob/directory.c \
+	daemon/blob/directory.h \
 	daemon/blob/maintenance.c \
+	daemon/blob/offload.c \
+	daemon/blob/offload.h \
 	daemon/blob/replication.c \
 	daemon/blob/scrub.c \
 	daemon/cluster/admission.c \

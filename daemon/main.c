@@ -26,6 +26,7 @@
 #include "base/thread.h"
 #include "base/notify.h"
 #include "daemon/handlers/handlers.h"
+#include "daemon/blob/directory.h"
 #include "daemon/cluster/rotation.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/repair/compact.h"
@@ -299,7 +300,9 @@ static void on_peer_request(struct transport_req *r, void *arg)
 	struct compact *compact = atomic_load(&d->compact);
 	struct rotation *rotation = atomic_load(&d->rotation);
 
-	if (r->type >= MSG_BLOB_PUT && r->type <= MSG_BLOB_HAVE && blob)
+	if (((r->type >= MSG_BLOB_PUT && r->type <= MSG_BLOB_HAVE) ||
+		r->type == MSG_BLOB_IDLE) &&
+	    blob)
 		blob_on_request(blob, r);
 	else if (r->type >= MSG_COPY_OPEN && r->type <= MSG_COPY_CLOSE &&
 		 snapshot)
@@ -436,14 +439,17 @@ static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 
 static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
 {
-	char *dir = data_dir_path(d->conf.data_dir, "blobs");
 	struct blob_opts bo = {.store = d->store,
 	    .apply = d->apply,
 	    .node = d->node,
 	    .transport = d->transport,
 	    .peer = d->peer,
 	    .id = d->node_id,
-	    .dir = dir,
+	    .dir = d->conf.blobs.dir,
+	    .bucket = {.location = d->conf.blobs.s3,
+		.key_file = d->conf.blobs.key_file,
+		.s3 = conf_s3_opts(&d->conf)},
+	    .cache_bytes = d->conf.blobs.cache_bytes,
 	    .scrub_cursor = d->scrub_cursor,
 	    /* Refuse blobs before other writes: deleted chunks are freed
 	     * late. */
@@ -453,9 +459,10 @@ static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
 	    .on_done = host_on_blob_done,
 	    .arg = d->host};
 	struct blob *blob = NULL;
-	int err = blob_start(&bo, &blob, msg);
+	int err = blob_directory_claim(bo.dir, d->conf.data_dir, msg);
 
-	free(dir);
+	if (!err)
+		err = blob_start(&bo, &blob, msg);
 	if (!err)
 		atomic_store(&d->blob, blob);
 	return err;

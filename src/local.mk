@@ -110,6 +110,8 @@ libcore_a_SOURCES = \
 	src/backup/source.h \
 	src/backup/verify.c \
 	src/backup/verify.h \
+	src/blob/cache.c \
+	src/blob/cache.h \
 	src/blob/chunk.c \
 	src/blob/chunk.h \
 	src/fsm/fsm.c \

@@ -24,7 +24,10 @@ dist_check_SCRIPTS += \
 	tests/integ/blobs.sh \
 	tests/integ/bulk.sh \
 	tests/integ/blobs_cluster.sh \
+	tests/integ/blobs_dir.sh \
 	tests/integ/blobs_leave.sh \
+	tests/integ/blobs_s3.sh \
+	tests/integ/blobs_s3_capacity.sh \
 	tests/integ/cache.sh \
 	tests/integ/callers.sh \
 	tests/integ/check_config.sh \
@@ -116,6 +119,7 @@ EXTRA_DIST += \
 	tests/integ/matrix.py \
 	tests/integ/otlp_collector.py \
 	tests/integ/backup_lib.sh \
+	tests/integ/blobs_s3_lib.sh \
 	tests/integ/minio_lib.sh \
 	tests/integ/openapi.py \
 	tests/integ/own_writes.py \

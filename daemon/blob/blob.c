@@ -67,6 +67,34 @@ void blob_hold(struct blob *b, bool is_held)
 	}
 }
 
+bool blob_is_idle(struct blob *b, uint64_t revision)
+{
+	/* A hold that begins after this reads at least that revision. */
+	bool is_idle = apply_visible_revision(b->opts.apply) >= revision;
+
+	pthread_mutex_lock(&b->lock);
+	is_idle = is_idle && b->holds == 0;
+	pthread_mutex_unlock(&b->lock);
+	return is_idle;
+}
+
+int blob_missing(
+    struct blob *b, const uint8_t *hashes, uint32_t n, struct tally_buf *out)
+{
+	if (b->offload)
+		return offload_missing(b->offload, hashes, n, out);
+	for (uint32_t i = 0; i < n; i++)
+		if (!chunk_touch(b->chunks, hashes + i * BLOB_HASH_LEN))
+			tally_buf_le32(out, i);
+	return out->err;
+}
+
+void blob_prefetch(struct blob *b, const uint8_t hash[BLOB_HASH_LEN])
+{
+	if (!chunk_prefetch(b->chunks, hash) && b->offload)
+		offload_prefetch(b->offload, hash);
+}
+
 /* --- peer requests */
 
 struct peer_job {
@@ -83,7 +111,8 @@ static int serve_put(struct blob *b, const struct msg_chunks *m)
 	chunk_hash(m->data, is);
 	if (memcmp(is, m->hashes, sizeof(is)) != 0)
 		return TALLY_ECORRUPT;
-	return chunk_put(b->chunks, m->hashes, m->data);
+	return b->offload ? offload_put(b->offload, m->hashes, m->data, false)
+			  : chunk_put(b->chunks, m->hashes, m->data);
 }
 
 static int serve_get(
@@ -95,17 +124,17 @@ static int serve_get(
 
 	if (!p || m->n != 1)
 		return p ? TALLY_EINVAL : TALLY_ENOMEM;
-	err = chunk_get(b->chunks, m->hashes, p, &len);
+	err = b->offload ? offload_get(b->offload, m->hashes, p, &len)
+			 : chunk_get(b->chunks, m->hashes, p, &len);
 	out->len = len;
 	return err;
 }
 
-static void serve_have(
-    struct blob *b, const struct msg_chunks *m, struct tally_buf *out)
+static int serve_idle(struct blob *b, struct tally_bytes body)
 {
-	for (uint32_t i = 0; i < m->n; i++)
-		if (!chunk_touch(b->chunks, m->hashes + i * BLOB_HASH_LEN))
-			tally_buf_le32(out, i);
+	if (body.len != sizeof(uint64_t))
+		return TALLY_EINVAL;
+	return blob_is_idle(b, get_le64(body.p)) ? 0 : TALLY_EBUSY;
 }
 
 static void on_peer_job(struct blob *b, struct blob_job *j)
@@ -116,12 +145,14 @@ static void on_peer_job(struct blob *b, struct blob_job *j)
 	int err = msg_chunks_decode(a->r->body, &m);
 
 	tally_buf_init(&out, TRANSPORT_MESSAGE_MAX);
-	if (!err && a->r->type == MSG_BLOB_PUT)
+	if (a->r->type == MSG_BLOB_IDLE)
+		err = serve_idle(b, a->r->body);
+	else if (!err && a->r->type == MSG_BLOB_PUT)
 		err = serve_put(b, &m);
 	else if (!err && a->r->type == MSG_BLOB_GET)
 		err = serve_get(b, &m, &out);
 	else if (!err)
-		serve_have(b, &m, &out);
+		err = blob_missing(b, m.hashes, m.n, &out);
 	if (!err)
 		err = out.err;
 	transport_reply(a->r, err,
@@ -200,6 +231,8 @@ int blob_start(
 	(void)pthread_cond_init(&b->replied, &attr);
 	(void)pthread_condattr_destroy(&attr);
 	err = chunks_open(opts->dir, opts->min_free_bytes, &b->chunks, msg);
+	if (!err && *opts->bucket.location)
+		err = offload_start(b, msg);
 	if (err) {
 		blob_free(b);
 		return err;
@@ -220,6 +253,7 @@ void blob_stop(struct blob *b)
 	(void)pthread_cond_broadcast(&b->wake_maintenance);
 	(void)pthread_cond_broadcast(&b->replied);
 	pthread_mutex_unlock(&b->lock);
+	offload_stop(b->offload);
 	(void)pthread_join(b->maintenance, NULL);
 	for (int k = 0; k < BLOB_KINDS; k++)
 		for (int i = 0; i < BLOB_WORKERS; i++)
@@ -231,6 +265,7 @@ void blob_free(struct blob *b)
 {
 	if (!b)
 		return;
+	offload_free(b->offload);
 	chunks_close(b->chunks);
 	for (int k = 0; k < BLOB_KINDS; k++)
 		(void)pthread_cond_destroy(&b->wake[k]);

@@ -4,7 +4,8 @@
  *
  * A blob's record is proposed only after a majority of the voters has stored
  * all its chunks (blob_ensure_quorum). Other members fetch missing chunks in
- * the background.
+ * the background. With the S3 backend (offload.h), the bucket takes the place
+ * of that majority, and calls fail with TALLY_EAGAIN while it is unavailable.
  *
  * Blocking work runs on dedicated threads: BLOB_WORKERS each for writes, reads
  * and peer requests, and one for maintenance. Workers for peer requests never
@@ -16,6 +17,7 @@
 #include "daemon/apply/apply.h"
 #include "base/list.h"
 #include "blob/chunk.h"
+#include "daemon/blob/bucket.h"
 #include "daemon/transport/transport.h"
 #include "daemon/consensus/node.h"
 #include "daemon/cluster/peer.h"
@@ -25,6 +27,7 @@ enum {
 	BLOB_FORMAT = 3,          /* first log format with blobs */
 	BLOB_LINK_FORMAT = 4,     /* first log format with links among blobs */
 	BLOB_WORKERS = 3,         /* per kind; a peer queue holds 3 chunks */
+	BLOB_READ_AHEAD = 4,      /* chunks */
 	BLOB_TRANSFER_MS = 30000, /* timeout for transferring a chunk */
 	BLOB_QUERY_MS = 5000,     /* timeout for MSG_BLOB_HAVE */
 };
@@ -40,6 +43,9 @@ struct blob_opts {
 	struct peer *peer;           /* likewise */
 	uint64_t id;
 	const char *dir;
+	struct bucket_opts
+	    bucket;               /* the location is "" for the local backend */
+	uint64_t cache_bytes;     /* for chunks from the bucket */
 	const char *scrub_cursor; /* file; must outlive the service */
 	uint64_t min_free_bytes;
 	unsigned grace_s; /* retention of unreferenced chunks */
@@ -74,6 +80,12 @@ void blob_submit(struct blob *b, enum blob_kind kind, struct blob_job *j);
  * TALLY_EFULL, TALLY_EIO or TALLY_ENOQUORUM. */
 int blob_put(struct blob *b, struct tally_bytes data,
     uint8_t out_hash[BLOB_HASH_LEN]) TALLY_MUST_CHECK;
+/* Like blob_put, but an upload to the bucket may continue in the background.
+ * The chunk is stored only when blob_ensure_quorum has succeeded. */
+int blob_put_deferred(struct blob *b, struct tally_bytes data,
+    uint8_t out_hash[BLOB_HASH_LEN]) TALLY_MUST_CHECK;
+/* Announce that a chunk will be read soon. Does not wait for it. */
+void blob_prefetch(struct blob *b, const uint8_t hash[BLOB_HASH_LEN]);
 /* Read a chunk into buf (BLOB_CHUNK bytes), repairing a missing or corrupt one
  * from another member. Fails with TALLY_EAGAIN if a member that may have it is
  * unreachable, or with TALLY_ECORRUPT if no valid replica exists. */

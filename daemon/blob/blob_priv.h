@@ -9,6 +9,7 @@
 
 #include <pthread.h>
 
+#include "daemon/blob/offload.h"
 #include "wire/msg.h"
 
 struct blob_worker {
@@ -20,6 +21,7 @@ struct blob_worker {
 struct blob {
 	struct blob_opts opts;
 	struct chunks *chunks;
+	struct offload *offload; /* NULL for the local backend */
 	pthread_mutex_t lock;
 	pthread_cond_t wake[BLOB_KINDS]; /* workers of that kind */
 	pthread_cond_t wake_maintenance;
@@ -38,12 +40,23 @@ struct blob {
 };
 
 bool blob_is_stopping(struct blob *b);
+/* Return whether this node reads no state older than revision: it has applied
+ * that revision, and blob_hold is not in effect. */
+bool blob_is_idle(struct blob *b, uint64_t revision);
+/* Append the le32 position of each of n chunks that this node's backend lacks,
+ * and restart the grace periods of the others. */
+int blob_missing(struct blob *b, const uint8_t *hashes, uint32_t n,
+    struct tally_buf *out) TALLY_MUST_CHECK;
 
 /* --- replication.c */
 
 /* Fetch a chunk from any member into buf and store it locally. */
 int blob_fetch(struct blob *b, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
     uint32_t *out_len) TALLY_MUST_CHECK;
+/* Return whether blob_is_idle holds on every member for the current state. */
+bool blob_members_are_idle(struct blob *b);
+/* Return whether this node collects and scrubs the bucket, as the leader. */
+bool blob_owns_bucket(struct blob *b);
 enum { BLOB_USED_MAX = 1 << 30 }; /* bytes of hashes: 128 TiB of blobs */
 
 /* Wait until all previously acknowledged writes are visible locally. Fails with

@@ -16,7 +16,8 @@
 
 enum {
 	MAINT_TICK_MS = 1000,
-	MAINT_RETRY_MS = 5000, /* pause after a failed fetch or a full scan */
+	MAINT_RETRY_MS = 5000,   /* pause after a failed fetch or a full scan */
+	MAINT_RELIST_MS = 60000, /* pause after a chunk was found nowhere */
 	MAINT_COLLECT_MAX_S = 600,
 	MAINT_MS_PER_S = 1000,
 };
@@ -25,6 +26,7 @@ struct maintenance {
 	struct blob *blob;
 	uint8_t *buf;      /* one chunk */
 	bool has_all;      /* all records up to revision were checked */
+	bool is_migrated;  /* reported as complete */
 	uint64_t revision; /* of the store */
 	tally_msec check_ms;
 	tally_msec collect_ms;
@@ -172,6 +174,22 @@ static void fetch_missing(
 	    F_U64("chunks", lost), F_ERR(last), F_END);
 }
 
+static void migrate(struct maintenance *k, const uint8_t *hashes, size_t n)
+{
+	int err = offload_migrate(k->blob->offload, hashes, n, k->buf);
+
+	if (err) {
+		k->has_all = false;
+		k->check_ms =
+		    tally_clock_mono_ms() +
+		    (err == TALLY_EAGAIN ? MAINT_RETRY_MS : MAINT_RELIST_MS);
+	} else if (!k->is_migrated) {
+		tally_log(
+		    TALLY_LOG_INFO, "all blob chunks are in the bucket", F_END);
+	}
+	k->is_migrated = !err;
+}
+
 static void check_missing(struct maintenance *k)
 {
 	uint64_t now_at = apply_visible_revision(k->blob->opts.apply);
@@ -180,10 +198,18 @@ static void check_missing(struct maintenance *k)
 	if ((k->has_all && k->revision == now_at) ||
 	    tally_clock_mono_ms() < k->check_ms)
 		return;
+	/* Only a current state shows that a migration is complete. */
+	if (k->blob->offload && !k->is_migrated && blob_catch_up(k->blob))
+		return;
 	tally_buf_init(&list, BLOB_USED_MAX);
-	if (list_new_chunks(k, &list) == 0)
-		fetch_missing(
-		    k, list.p, chunk_sort(list.p, list.len / BLOB_HASH_LEN));
+	if (list_new_chunks(k, &list) == 0) {
+		size_t n = chunk_sort(list.p, list.len / BLOB_HASH_LEN);
+
+		if (k->blob->offload)
+			migrate(k, list.p, n);
+		else
+			fetch_missing(k, list.p, n);
+	}
 	tally_buf_fini(&list);
 }
 
@@ -240,6 +266,12 @@ int blob_collect(struct blob *b, struct chunk_stats *out)
 	if (!err)
 		err = maint_sweep(b, &used, out);
 	tally_buf_fini(&used);
+	/* A hold must not keep a referenced chunk from getting a live copy. */
+	if ((!err || err == TALLY_EBUSY) && blob_owns_bucket(b)) {
+		int failed = offload_collect(b->offload, out);
+
+		err = err ? err : failed;
+	}
 	pthread_mutex_unlock(&b->marking);
 	return err;
 }
@@ -249,7 +281,7 @@ static void maint_collect(struct maintenance *k)
 	const struct blob_opts *o = &k->blob->opts;
 	unsigned every_s = o->grace_s / 4;
 	tally_msec now = tally_clock_mono_ms();
-	struct chunk_stats stats;
+	struct chunk_stats stats = {0};
 	int err;
 
 	if (now < k->collect_ms)
@@ -286,6 +318,8 @@ void *blob_maintenance_main(void *blob)
 
 	tally_buf_init(&k.scrub.hashes, BLOB_USED_MAX);
 	while (maint_sleep(k.blob)) {
+		if (k.blob->offload && !offload_tick(k.blob->offload))
+			continue;
 		check_missing(&k);
 		maint_collect(&k);
 		if (blob_scrub_tick(k.blob, &k.scrub, k.buf))

@@ -6,6 +6,7 @@
 
 #include "daemon/blob/blob_priv.h"
 
+#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -182,28 +183,43 @@ static void peer_encode(struct tally_buf *out, const uint8_t *hashes,
 	    &(struct msg_chunks){.n = n, .hashes = hashes, .data = data}, out);
 }
 
-int blob_put(
-    struct blob *b, struct tally_bytes data, uint8_t out_hash[BLOB_HASH_LEN])
+static int replicate(
+    struct blob *b, struct tally_bytes data, const uint8_t hash[BLOB_HASH_LEN])
 {
 	struct blob_group *g = group_new(b);
 	struct blob_voters v;
 	struct tally_buf body;
 	int err;
 
-	chunk_hash(data, out_hash);
 	peer_voters(b, 0, &v);
 	if (v.n) {
-		peer_encode(&body, out_hash, 1, data);
+		peer_encode(&body, hash, 1, data);
 		for (unsigned i = 0; !body.err && i < v.n; i++)
 			group_call(g, v.ids[i], MSG_BLOB_PUT,
 			    tally_buf_bytes(&body), BLOB_TRANSFER_MS);
 		tally_buf_fini(&body);
 	}
-	err = chunk_put(b->chunks, out_hash, data); /* in parallel */
+	err = chunk_put(b->chunks, hash, data); /* in parallel */
 	if (!err && !group_wait(g, v.need, BLOB_TRANSFER_MS))
 		err = group_err(g);
 	group_free(g);
 	return err;
+}
+
+int blob_put(
+    struct blob *b, struct tally_bytes data, uint8_t out_hash[BLOB_HASH_LEN])
+{
+	chunk_hash(data, out_hash);
+	return b->offload ? offload_put(b->offload, out_hash, data, false)
+			  : replicate(b, data, out_hash);
+}
+
+int blob_put_deferred(
+    struct blob *b, struct tally_bytes data, uint8_t out_hash[BLOB_HASH_LEN])
+{
+	chunk_hash(data, out_hash);
+	return b->offload ? offload_put(b->offload, out_hash, data, true)
+			  : replicate(b, data, out_hash);
 }
 
 /* --- fetching chunks */
@@ -305,9 +321,10 @@ static int fetch_chunk(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
 			memcpy(buf, got.p, got.len);
 			*out_len = (uint32_t)got.len;
 			metrics_add(METRIC_BLOB_FETCHED, 1);
+		}
+		if (!err && !b->offload)
 			*out_put =
 			    chunk_put(b->chunks, hash, tally_buf_bytes(&got));
-		}
 		tally_buf_fini(&got);
 	}
 	pthread_mutex_unlock(&b->fetching);
@@ -345,12 +362,14 @@ static void log_corrupt_chunk(const uint8_t hash[BLOB_HASH_LEN], int err)
 int blob_get(struct blob *b, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
     uint32_t *out_len)
 {
-	int err = chunk_get(b->chunks, hash, buf, out_len);
-	const bool was_corrupt = err == TALLY_ECORRUPT || err == TALLY_EIO;
+	int err = b->offload ? offload_get(b->offload, hash, buf, out_len)
+			     : chunk_get_fast(b->chunks, hash, buf, out_len);
+	const bool was_corrupt =
+	    !b->offload && (err == TALLY_ECORRUPT || err == TALLY_EIO);
 	int put;
 
-	if (!err)
-		return 0;
+	if (!err || err == TALLY_EAGAIN)
+		return err;
 	/* The read succeeds even if the chunk cannot be stored. */
 	err = fetch_chunk(b, hash, buf, out_len, &put);
 	if (was_corrupt)
@@ -437,6 +456,8 @@ int blob_ensure_quorum(struct blob *b, const struct blob_list *l)
 
 	if (l->n == 0)
 		return 0;
+	if (b->offload)
+		return offload_ensure(b->offload, l->hashes, l->n);
 	buf = tally_try_alloc(BLOB_CHUNK);
 	if (!buf)
 		return TALLY_ENOMEM;
@@ -477,11 +498,12 @@ static bool peer_majority_has(struct blob *b, const struct blob_voters *v,
 {
 	struct blob_group *g = group_new(b);
 	unsigned need = v->need;
-	struct tally_buf body;
-	bool has = true;
+	struct tally_buf body, missing;
+	bool has;
 
-	for (uint32_t i = 0; has && i < n; i++)
-		has = chunk_touch(b->chunks, hashes + i * BLOB_HASH_LEN);
+	tally_buf_init(&missing, TRANSPORT_MESSAGE_MAX);
+	has = blob_missing(b, hashes, n, &missing) == 0 && missing.len == 0;
+	tally_buf_fini(&missing);
 	need += is_counted && !has;
 	peer_encode(&body, hashes, n, tally_bytes(NULL, 0));
 	for (unsigned i = 0; !body.err && i < v->n; i++)
@@ -515,6 +537,70 @@ int blob_check_departure(struct blob *b, uint64_t id)
 			err = TALLY_EMEMBER;
 	tally_buf_fini(&used);
 	return err;
+}
+
+/* --- collecting garbage in the bucket */
+
+bool blob_owns_bucket(struct blob *b)
+{
+	struct peer_info *m;
+	bool is_leader = false;
+	size_t n;
+
+	if (!b->offload || !b->opts.peer)
+		return b->offload != NULL;
+	m = tally_alloc(MSG_MEMBERS_MAX * sizeof(*m));
+	n = peer_members(b->opts.peer, m, MSG_MEMBERS_MAX);
+	for (size_t i = 0; i < n; i++)
+		is_leader |= m[i].is_self && m[i].is_leader;
+	free(m);
+	return is_leader;
+}
+
+/* Return a member that is not known to be idle, or 0. */
+static uint64_t find_busy_member(struct blob *b, uint64_t revision)
+{
+	struct node_member m[MSG_MEMBERS_MAX];
+	size_t n = node_members(b->opts.node, m, MSG_MEMBERS_MAX);
+	uint64_t busy = blob_is_idle(b, revision) ? 0 : b->opts.id;
+	struct blob_group *g = group_new(b);
+	uint8_t data[sizeof(revision)];
+
+	put_le64(data, revision);
+	for (size_t i = 0; !busy && b->opts.transport && i < n; i++)
+		if (m[i].id != b->opts.id)
+			group_call(g, m[i].id, MSG_BLOB_IDLE,
+			    tally_bytes(data, sizeof(data)), BLOB_QUERY_MS);
+	(void)group_wait(g, g->n, BLOB_QUERY_MS);
+	pthread_mutex_lock(&b->lock);
+	for (unsigned i = 0; i < g->n; i++)
+		if (g->calls[i].err)
+			busy = g->calls[i].id;
+	pthread_mutex_unlock(&b->lock);
+	group_free(g);
+	return busy;
+}
+
+bool blob_members_are_idle(struct blob *b)
+{
+	const tally_msec until_ms = tally_clock_mono_ms() + PEER_LAG_MS;
+	struct store_txn *t;
+	uint64_t revision, busy;
+
+	if (store_begin_read(b->opts.store, &t))
+		return false;
+	revision = store_state(t)->revision;
+	store_abort(t);
+	while ((busy = find_busy_member(b, revision)) &&
+	       tally_clock_mono_ms() < until_ms && !blob_is_stopping(b))
+		(void)poll(NULL, 0, PEER_STATUS_MS);
+	if (busy)
+		tally_log(TALLY_LOG_INFO,
+		    "deletion from the bucket postponed: a member is "
+		    "unreachable, lags, or reads chunks for a backup or the "
+		    "archive",
+		    F_U64("member", busy), F_END);
+	return !busy;
 }
 
 /* --- read barrier */

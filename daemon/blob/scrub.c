@@ -18,17 +18,21 @@
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/alarm.h"
 
-static void scrub_chunk(
+/* Fails only if the bucket is unavailable. */
+static int scrub_chunk(
     struct blob *b, const uint8_t *hash, uint8_t *buf, struct blob_check *out)
 {
 	uint32_t len;
 
+	if (b->offload)
+		return offload_verify(b->offload, hash, true, buf, out);
 	out->chunks++;
 	if (chunk_get(b->chunks, hash, buf, &len) == 0)
-		return;
+		return 0;
 	out->corrupt++;
 	out->repaired += blob_get(b, hash, buf, &len) == 0 &&
 			 chunk_get(b->chunks, hash, buf, &len) == 0;
+	return 0;
 }
 
 static void scrub_report(uint64_t lost)
@@ -61,14 +65,16 @@ int blob_verify(
     struct blob *b, const struct blob_list *l, struct blob_check *out)
 {
 	uint8_t *buf = tally_try_alloc(BLOB_CHUNK);
+	int err = 0;
 
 	*out = (struct blob_check){0};
 	if (!buf)
 		return TALLY_ENOMEM;
-	for (uint32_t i = 0; i < l->n; i++)
-		scrub_chunk(b, l->hashes + (size_t)i * BLOB_HASH_LEN, buf, out);
+	for (uint32_t i = 0; !err && i < l->n; i++)
+		err = scrub_chunk(
+		    b, l->hashes + (size_t)i * BLOB_HASH_LEN, buf, out);
 	free(buf);
-	return 0;
+	return err;
 }
 
 int blob_scrub_all(struct blob *b,
@@ -88,9 +94,10 @@ int blob_scrub_all(struct blob *b,
 	if (!err)
 		err = fn(&done, n, arg);
 	for (size_t i = 0; !err && i < n; i++) {
-		scrub_chunk(b, hashes.p + i * BLOB_HASH_LEN, buf, &done);
-		metrics_add(METRIC_BLOB_SCRUBBED, 1);
-		err = fn(&done, n, arg);
+		err = scrub_chunk(b, hashes.p + i * BLOB_HASH_LEN, buf, &done);
+		metrics_add(METRIC_BLOB_SCRUBBED, !err);
+		if (!err)
+			err = fn(&done, n, arg);
 	}
 	blob_hold(b, false);
 	if (!err)
@@ -162,11 +169,20 @@ bool blob_scrub_tick(struct blob *b, struct blob_scrub *s, uint8_t *buf)
 	while (s->next < n && (double)s->next <= due && !blob_is_stopping(b)) {
 		const uint8_t *hash = s->hashes.p + s->next++ * BLOB_HASH_LEN;
 		struct blob_check check = {0};
+		int err = 0;
 
-		if (chunk_touch(b->chunks, hash))
-			scrub_chunk(b, hash, buf, &check);
-		else
-			is_missing = true;
+		if (!b->offload)
+			err = chunk_touch(b->chunks, hash)
+				  ? scrub_chunk(b, hash, buf, &check)
+				  : TALLY_ENOTFOUND;
+		else if (blob_owns_bucket(b))
+			err = offload_verify(
+			    b->offload, hash, false, buf, &check);
+		if (err == TALLY_EAGAIN) { /* resume with this chunk */
+			s->next--;
+			return is_missing;
+		}
+		is_missing |= err == TALLY_ENOTFOUND;
 		if (check.corrupt > check.repaired)
 			scrub_report(++s->lost);
 		metrics_add(METRIC_BLOB_SCRUBBED, check.chunks);

@@ -392,6 +392,9 @@ static int conf_fill(
 		err = conf_fill_data_dir(c, msg);
 	if (!err && !c->socket)
 		err = conf_fill_socket(c, msg);
+	if (!err && !c->blobs.dir)
+		err = conf_fill_path(
+		    c, CONF_BLOBS_DIR, c->data_dir, "/blobs", msg);
 	if (!err && !c->backup.dir)
 		err = conf_fill_path(
 		    c, CONF_BACKUP_DIR, c->data_dir, "/backups", msg);
@@ -556,6 +559,43 @@ static int conf_check_backup(
 	return err ? TALLY_EINVAL : 0;
 }
 
+static int conf_check_blobs(
+    const struct conf *c, const struct conf_input *in, struct tally_errmsg *msg)
+{
+	const struct object_store_opts opts = conf_s3_opts(c);
+	const bool is_s3 = strcmp(c->blobs.backend, "s3") == 0;
+	enum conf_id id = CONF_BLOBS_BACKEND;
+	struct object_store *store = NULL;
+	struct crypt_key *key = NULL;
+	const char *problem = NULL;
+	int err = 0;
+
+	if (!is_s3 && strcmp(c->blobs.backend, "local") != 0) {
+		problem = "must be local or s3";
+	} else if (is_s3 && !object_store_is_s3(c->blobs.s3)) {
+		problem = "s3 requires blobs.s3 to be s3://BUCKET[/PREFIX]";
+	} else if (!is_s3 && (*c->blobs.s3 || *c->blobs.key_file)) {
+		id = *c->blobs.s3 ? CONF_BLOBS_S3 : CONF_BLOBS_KEY_FILE;
+		problem = "requires blobs.backend to be s3";
+	} else if (strstr(c->blobs.dir, "://")) {
+		id = CONF_BLOBS_DIR;
+		problem = "must be a directory; use blobs.s3 for a bucket";
+	} else if (is_s3) {
+		err = object_store_open(c->blobs.s3, &opts, &store, msg);
+		id = err ? CONF_BLOBS_S3 : CONF_BLOBS_KEY_FILE;
+		if (!err)
+			err =
+			    crypt_key_load(c->blobs.key_file, NULL, &key, msg);
+	}
+	object_store_close(store);
+	crypt_key_free(key);
+	if (problem)
+		err = tally_fail(msg, TALLY_EINVAL, "%s", problem);
+	if (err)
+		conf_prefix_origin(in, id, c->source[id], msg);
+	return err ? TALLY_EINVAL : 0;
+}
+
 /* Check constraints between fields. */
 static int conf_check(
     const struct conf *c, const struct conf_input *in, struct tally_errmsg *msg)
@@ -571,6 +611,8 @@ static int conf_check(
 		err = conf_check_archive(c, in, msg);
 	if (!err)
 		err = conf_check_backup(c, in, msg);
+	if (!err)
+		err = conf_check_blobs(c, in, msg);
 	if (err)
 		return err;
 	if (c->raft.heartbeat_ms <= c->raft.election_timeout_ms / 2)

@@ -119,6 +119,11 @@ struct conf {
 		uint64_t spool_bytes;
 	} archive;
 	struct {
+		char *backend; /* "local" or "s3" */
+		char *dir;
+		char *s3;
+		char *key_file;
+		uint64_t cache_bytes;
 		unsigned grace_s; /* retention of unreferenced chunks */
 		unsigned scrub_s; /* scrub period; 0 = disabled */
 	} blobs;

@@ -7,6 +7,7 @@
 #include <inttypes.h>
 
 #include "daemon/metrics/metrics.h"
+#include "daemon/util/alarm.h"
 
 static void transfer_free(struct transfer *t)
 {
@@ -32,6 +33,9 @@ static const char *failure_text(int err)
 		       "node "
 		       "has a valid copy";
 	case TALLY_EAGAIN:
+		if (alarm_get(ALARM_BUCKET, NULL))
+			return "the object storage for blobs (blobs.s3) is "
+			       "unavailable; see `tally status`, and try again";
 		return "a chunk of this blob is only on nodes that are "
 		       "unreachable; try again";
 	default:

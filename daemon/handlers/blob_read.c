@@ -76,6 +76,9 @@ static int run_load(struct blob *b, struct transfer *t)
 
 	if (!d->chunk && !(d->chunk = tally_try_alloc(BLOB_CHUNK)))
 		return TALLY_ENOMEM;
+	for (uint64_t k = i + 1;
+	     !point && k <= i + BLOB_READ_AHEAD && k * BLOB_CHUNK < d->end; k++)
+		blob_prefetch(b, d->list.hashes + k * BLOB_HASH_LEN);
 	err = point ? past_read_chunk(point, hash, d->chunk, &d->chunk_len)
 		    : blob_get(b, hash, d->chunk, &d->chunk_len);
 	if (!err && d->list.size &&

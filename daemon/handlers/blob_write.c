@@ -141,6 +141,9 @@ static int run_store(struct blob *b, struct transfer *t)
 {
 	struct upload *u = upload_of(t);
 
+	if (u->finish == finish_blob)
+		return blob_put_deferred(
+		    b, tally_buf_bytes(&u->chunk), u->hash);
 	return blob_put(b, tally_buf_bytes(&u->chunk), u->hash);
 }
 

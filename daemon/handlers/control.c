@@ -175,8 +175,10 @@ static int reply_collected(struct request *r, const struct collection *c)
 		    "chunks are not collected while a backup or the archive "
 		    "reads them; try again later");
 	if (c->err == TALLY_EAGAIN)
-		return request_fail(
-		    r, c->err, "chunks are not collected without a quorum");
+		return request_fail(r, c->err, "chunks are not collected %s",
+		    alarm_get(ALARM_BUCKET, NULL)
+			? "while blobs.s3 is unavailable"
+			: "without a quorum");
 	if (c->err)
 		return c->err;
 	tally_buf_printf(&r->out,

@@ -239,6 +239,10 @@ X(BLOB_CHUNKS, GAUGE, "tally_blob_chunks", NULL, NULL,
     "Blob chunks stored on this node.")
 X(BLOB_BYTES, GAUGE, "tally_blob_bytes", NULL, NULL,
     "Bytes of blob chunks stored on this node.")
+X(BLOB_CACHE_BYTES, GAUGE, "tally_blob_cache_bytes", NULL, NULL,
+    "Bytes of chunks from blobs.s3 cached on this node.")
+X(BLOB_BUCKET_BYTES, GAUGE, "tally_blob_bucket_bytes", NULL, NULL,
+    "Bytes of chunks in blobs.s3 at this node's last collection as leader.")
 X(BLOB_TRANSFERS, GAUGE, "tally_blob_transfers", NULL, NULL,
     "Blob uploads, downloads and dumps in progress.")
 X(BLOB_MISSING, GAUGE, "tally_blob_missing", NULL, NULL,

@@ -56,6 +56,8 @@ static int check_directories(const struct conf *c, struct tally_errmsg *msg)
 		if (!is_usable(c, path, READ_WRITE))
 			return tally_fail_errno(msg, "use directory", path);
 	}
+	if (!is_usable(c, c->blobs.dir, READ_WRITE))
+		return tally_fail_errno(msg, "use blobs.dir", c->blobs.dir);
 	/* A read-only backup volume must not prevent the node from serving. */
 	if (!is_usable(c, c->backup.dir, R_OK))
 		return tally_fail_errno(msg, "use backup.dir", c->backup.dir);

@@ -25,6 +25,7 @@ X(CORRUPT, "corrupt", "a node of a cluster repairs itself once it reaches health
 X(STORE_DELETED, "store_deleted", "do not stop tallyd, which holds the only copy; free disk space, or take a backup or copy the data to another disk")
 X(REPAIRED, "repaired", "check the node's disk; then remove the directory `corrupt` in its data directory to clear this alarm")
 X(CHUNK_LOST, "chunk_lost", "start any member that is down, or upload the affected blobs again; `tally blob verify` checks a blob")
+X(BUCKET, "bucket", "restore access to blobs.s3, and give every node the same blobs.key_file; keys and cached blobs remain available")
 X(ARCHIVE, "archive", "repair the archive's destination before archive.spool_bytes is exhausted; see `tally archive status`")
 X(DRAINING, "draining", "finish the maintenance, then restart the node or run `tally undrain` on it")
 X(COMPACTING, "compacting", "wait for the compaction to finish")

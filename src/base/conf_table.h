@@ -78,6 +78,12 @@ X(ARCHIVE_BASE_EVERY, "archive.base_every", archive.base_every_s, TIME, "86400",
     1, 315360000)
 X(ARCHIVE_SPOOL_BYTES, "archive.spool_bytes", archive.spool_bytes, SIZE, "256M",
     65536, UINT64_C(1) << 40)
+X(BLOBS_BACKEND, "blobs.backend", blobs.backend, STR, "local", 1, 64)
+X(BLOBS_DIR, "blobs.dir", blobs.dir, STR, NULL, 1, 900)
+X(BLOBS_S3, "blobs.s3", blobs.s3, STR, "", 0, 300)
+X(BLOBS_KEY_FILE, "blobs.key_file", blobs.key_file, STR, "", 0, 800)
+X(BLOBS_CACHE_BYTES, "blobs.cache_bytes", blobs.cache_bytes, SIZE, "1G",
+    32 << 20, UINT64_C(1) << 44)
 X(BLOBS_GRACE, "blobs.grace", blobs.grace_s, TIME, "3600", 1, 31536000)
 X(BLOBS_SCRUB, "blobs.scrub", blobs.scrub_s, TIME, "604800", 0, 31536000)
 X(CACHE_MAX_BYTES, "cache.max_bytes", cache.max_bytes, SIZE, "256M", 65536,

@@ -14,11 +14,15 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <sys/xattr.h>
 #include <unistd.h>
+#include <xxhash.h>
 
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
+
+#define CHUNK_XATTR "user.tally.xxh3"
 
 enum {
 	CHUNK_DIR_LEN = 2, /* hex digits in a subdirectory name */
@@ -189,15 +193,45 @@ static int chunk_read(int fd, uint8_t *buf, uint32_t *out_len)
 	return 0;
 }
 
+/* The seed binds the checksum to the name, which exposes a misplaced file. */
+static void chunk_checksum(
+    const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data, uint8_t out[8])
+{
+	put_le64(out, XXH3_64bits_withSeed(data.p, data.len, get_le64(hash)));
+}
+
+/* A failure only makes chunk_get_fast slower. */
+static void chunk_save_checksum(
+    int fd, const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data)
+{
+	uint8_t sum[8];
+
+	chunk_checksum(hash, data, sum);
+	(void)fsetxattr(fd, CHUNK_XATTR, sum, sizeof(sum), 0);
+}
+
+static bool chunk_matches_checksum(
+    int fd, const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data)
+{
+	uint8_t saved[8], sum[8];
+
+	if (fgetxattr(fd, CHUNK_XATTR, saved, sizeof(saved)) != sizeof(saved))
+		return false;
+	chunk_checksum(hash, data, sum);
+	return memcmp(saved, sum, sizeof(sum)) == 0;
+}
+
 /* --- writing */
 
-static int chunk_write(const char *path, struct tally_bytes data)
+static int chunk_write(const char *path, const uint8_t hash[BLOB_HASH_LEN],
+    struct tally_bytes data, bool is_durable)
 {
 	int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	int err = 0;
 
 	if (fd < 0)
 		return chunk_err("cannot create a chunk", path);
+	chunk_save_checksum(fd, hash, data);
 	while (!err && data.len) {
 		ssize_t n = write(fd, data.p, data.len);
 
@@ -206,7 +240,7 @@ static int chunk_write(const char *path, struct tally_bytes data)
 		if (n > 0)
 			data = tally_bytes(data.p + n, data.len - (size_t)n);
 	}
-	if (!err && fsync(fd))
+	if (!err && is_durable && fsync(fd))
 		err = chunk_err("cannot sync a chunk", path);
 	if (close(fd) && !err)
 		err = chunk_err("cannot close a chunk", path);
@@ -263,8 +297,8 @@ static int chunk_restore_dirs(const struct chunks *c)
 	return tally_file_sync_dir(path);
 }
 
-static int chunk_store(
-    struct chunks *c, const char *path, struct tally_bytes data)
+static int chunk_store(struct chunks *c, const char *path,
+    const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data, bool is_durable)
 {
 	char tmp[CHUNK_PATH_MAX];
 	uint64_t n;
@@ -279,7 +313,7 @@ static int chunk_store(
 	    tmp, sizeof(tmp), "%s/tmp/%llu", c->dir, (unsigned long long)n);
 	err = chunk_restore_dirs(c);
 	if (!err)
-		err = chunk_write(tmp, data);
+		err = chunk_write(tmp, hash, data, is_durable);
 	if (!err)
 		err = chunk_make_dir(c, path);
 	if (!err && rename(tmp, path))
@@ -315,8 +349,25 @@ int chunk_put(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
 	chunk_path(c, hash, path);
 	if (chunk_touch(c, hash) && chunk_equals(path, data))
 		return chunk_sync_dir(path);
-	err = chunk_store(c, path, data);
+	err = chunk_store(c, path, hash, data, true);
 	return err ? err : chunk_sync_dir(path);
+}
+
+int chunk_put_unsynced(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
+    struct tally_bytes data)
+{
+	char path[CHUNK_PATH_MAX];
+
+	chunk_path(c, hash, path);
+	return chunk_store(c, path, hash, data, false);
+}
+
+void chunk_remove(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
+{
+	char path[CHUNK_PATH_MAX];
+
+	chunk_path(c, hash, path);
+	(void)unlink(path);
 }
 
 /* --- reading */
@@ -335,11 +386,12 @@ bool chunk_touch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
 	return exists;
 }
 
-int chunk_get(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
-    uint32_t *out_len)
+static int chunk_load(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
+    bool is_fast, uint8_t *buf, uint32_t *out_len)
 {
 	char path[CHUNK_PATH_MAX];
 	uint8_t is[BLOB_HASH_LEN];
+	struct tally_bytes data;
 	int err, fd;
 
 	chunk_path(c, hash, path);
@@ -348,13 +400,42 @@ int chunk_get(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
 		return errno == ENOENT ? TALLY_ENOTFOUND
 				       : chunk_err("cannot open a chunk", path);
 	err = chunk_read(fd, buf, out_len);
-	(void)close(fd);
-	if (!err) {
-		chunk_hash(tally_bytes(buf, *out_len), is);
+	data = tally_bytes(buf, err ? 0 : *out_len);
+	if (!err && !(is_fast && chunk_matches_checksum(fd, hash, data))) {
+		chunk_hash(data, is);
 		if (memcmp(is, hash, sizeof(is)) != 0)
 			err = TALLY_ECORRUPT;
+		else if (is_fast)
+			chunk_save_checksum(fd, hash, data);
 	}
+	(void)close(fd);
 	return err;
+}
+
+int chunk_get(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
+    uint32_t *out_len)
+{
+	return chunk_load(c, hash, false, buf, out_len);
+}
+
+int chunk_get_fast(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
+    uint8_t *buf, uint32_t *out_len)
+{
+	return chunk_load(c, hash, true, buf, out_len);
+}
+
+bool chunk_prefetch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
+{
+	char path[CHUNK_PATH_MAX];
+	int fd;
+
+	chunk_path(c, hash, path);
+	fd = open(path, O_RDONLY | O_CLOEXEC);
+	if (fd < 0)
+		return false;
+	(void)posix_fadvise(fd, 0, 0, POSIX_FADV_WILLNEED);
+	(void)close(fd);
+	return true;
 }
 
 /* --- enumeration and garbage collection */

@@ -33,10 +33,22 @@ bool chunk_has_space(const struct chunks *c, size_t len);
  * corrupt file of that name. Fails with TALLY_EFULL or TALLY_EIO. */
 int chunk_put(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
     struct tally_bytes data) TALLY_MUST_CHECK;
+/* Like chunk_put, but a power failure may lose or corrupt the file. */
+int chunk_put_unsynced(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
+    struct tally_bytes data) TALLY_MUST_CHECK;
+/* Remove a chunk at once, if it exists. */
+void chunk_remove(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN]);
 /* Read and verify a chunk into buf (BLOB_CHUNK bytes). Fails with
  * TALLY_ENOTFOUND, TALLY_ECORRUPT or TALLY_EIO. */
 int chunk_get(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
     uint32_t *out_len) TALLY_MUST_CHECK;
+/* Like chunk_get, but accept the content if it matches the XXH3 checksum in the
+ * file's extended attribute. If that is absent or differs, BLAKE2b decides and
+ * the attribute is rewritten. */
+int chunk_get_fast(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
+    uint8_t *buf, uint32_t *out_len) TALLY_MUST_CHECK;
+/* Start reading a chunk into the page cache. Returns false if it is missing. */
+bool chunk_prefetch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN]);
 /* Return whether the chunk exists, and restart its grace period. */
 bool chunk_touch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN]);
 

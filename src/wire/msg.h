@@ -34,6 +34,7 @@ enum msg_type {
 	MSG_COMPACT = 13,   /* nothing -> u64 bytes before, u64 bytes after */
 	MSG_BACKUP = 14,    /* see backup/remote.h */
 	MSG_SECRET = 20,    /* see daemon/conf/keyring.h: state -> stamp */
+	MSG_BLOB_IDLE = 21, /* u64 revision -> nothing, or TALLY_EBUSY */
 	MSG_DISCOVER = 32,  /* nothing -> msg_discover */
 	MSG_INVITE = 33,    /* msg_joined -> nothing */
 };

@@ -50,7 +50,8 @@ static bool needs_resources(int id)
 	return id == CONF_TLS_CERT || id == CONF_TLS_KEY ||
 	       id == CONF_BACKUP_KEY_FILE ||
 	       id == CONF_BACKUP_PASSPHRASE_FILE || id == CONF_BACKUP_S3 ||
-	       id == CONF_ARCHIVE_S3;
+	       id == CONF_ARCHIVE_S3 || id == CONF_BLOBS_S3 ||
+	       id == CONF_BLOBS_KEY_FILE;
 }
 
 static void check_parts(const struct conf *c)
@@ -87,6 +88,8 @@ static void check_parts(const struct conf *c)
 	ck_assert_uint_eq(c->rate_limiters.events.burst, 0);
 	ck_assert_uint_eq(c->rate_limiters.others.limit, 6);
 	ck_assert_uint_eq(c->blobs.scrub_s, 8);
+	ck_assert_str_eq(c->blobs.dir, "/c");
+	ck_assert_uint_eq(c->blobs.cache_bytes, 64 << 20);
 	ck_assert_uint_eq(c->cache.max_bytes, 1 << 20);
 	ck_assert_uint_eq(c->cache.keys_s, 300);
 	ck_assert_uint_eq(c->cache.default_ttl_s, 5);
@@ -162,7 +165,8 @@ START_TEST(a_file_sets_every_field)
 		  "  max_bytes: 3G\n"
 		  "  base_every: 60\n"
 		  "  spool_bytes: 1M\n"
-		  "blobs: {grace: 9, scrub: 8}\n"
+		  "blobs: {grace: 9, scrub: 8, backend: local, dir: /c,\n"
+		  "  cache_bytes: 64M}\n"
 		  "cache: {max_bytes: 1M, default_ttl: 5, keys: 5m}\n"
 		  "events: {max_count: 7, max_bytes: 4K, max_age: 0}\n"
 		  "rate_limiters:\n"

@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 #include <config.h>
 
+#include "blob/cache.h"
 #include "blob/chunk.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "lib/run.h"
@@ -121,6 +123,64 @@ START_TEST(corruption_is_detected_and_repaired)
 }
 END_TEST
 
+START_TEST(fast_reads_detect_corrupt_and_misplaced_files)
+{
+	char path[256], other[256];
+	uint32_t len;
+	FILE *f;
+
+	ck_assert_int_eq(put(one, "one"), 0);
+	ck_assert_int_eq(chunk_get_fast(c, one, buf, &len), 0);
+	ck_assert_mem_eq(buf, "one", 3);
+	path_of(one, path);
+	f = fopen(path, "r+e");
+	ck_assert_ptr_nonnull(f);
+	ck_assert_int_eq(fputc('O', f), 'O');
+	(void)fclose(f);
+	ck_assert_int_eq(chunk_get_fast(c, one, buf, &len), TALLY_ECORRUPT);
+	ck_assert_int_eq(put(two, "two"), 0);
+	path_of(two, other);
+	ck_assert_int_eq(rename(other, path), 0);
+	ck_assert_int_eq(chunk_get_fast(c, one, buf, &len), TALLY_ECORRUPT);
+
+	/* A copy of the directory may have lost the checksum. */
+	ck_assert_int_eq(put(one, "one"), 0);
+	(void)removexattr(path, "user.tally.xxh3");
+	ck_assert_int_eq(chunk_get_fast(c, one, buf, &len), 0);
+}
+END_TEST
+
+START_TEST(cache_evicts_the_least_recently_used)
+{
+	enum { TWO_BLOCKS = 8192 };
+	uint8_t third[BLOB_HASH_LEN];
+	struct chunk_cache *cache;
+	struct tally_errmsg msg;
+	uint32_t len;
+
+	chunk_hash(tally_bytes_str("third"), third);
+	ck_assert_int_eq(chunk_cache_open(dir, TWO_BLOCKS, 0, &cache, &msg), 0);
+	chunk_cache_put(cache, one, tally_bytes_str("one"));
+	chunk_cache_put(cache, two, tally_bytes_str("two"));
+	ck_assert(chunk_cache_get(cache, one, buf, &len));
+	chunk_cache_put(cache, third, tally_bytes_str("third"));
+	ck_assert_int_eq(get(two, "two"), TALLY_ENOTFOUND);
+	chunk_cache_close(cache);
+
+	ck_assert_int_eq(chunk_cache_open(dir, TWO_BLOCKS, 0, &cache, &msg), 0);
+	ck_assert(chunk_cache_get(cache, one, buf, &len));
+	ck_assert(chunk_cache_get(cache, third, buf, &len));
+	chunk_cache_close(cache);
+
+	/* The cache gives way when the disk is full. */
+	ck_assert_int_eq(
+	    chunk_cache_open(dir, TWO_BLOCKS, UINT64_C(1) << 62, &cache, &msg),
+	    0);
+	ck_assert_uint_eq(chunk_cache_trim(cache), 0);
+	chunk_cache_close(cache);
+}
+END_TEST
+
 START_TEST(full_disk_refuses_chunks)
 {
 	chunks_close(c);
@@ -201,8 +261,10 @@ int main(void)
 {
 	const TTest *const tests[] = {stored_chunk_reads_back,
 	    a_full_chunk_fits_and_no_more, corruption_is_detected_and_repaired,
-	    full_disk_refuses_chunks, unused_chunk_is_collected_after_grace,
-	    touch_restarts_grace, hashes_are_sorted_once};
+	    fast_reads_detect_corrupt_and_misplaced_files,
+	    cache_evicts_the_least_recently_used, full_disk_refuses_chunks,
+	    unused_chunk_is_collected_after_grace, touch_restarts_grace,
+	    hashes_are_sorted_once};
 
 	return RUN_TESTS_WITHIN("chunk", on_open, on_close, tests);
 }

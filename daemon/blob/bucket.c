@@ -1,0 +1,869 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Storing, finding and reading the copies of chunks in a bucket. */
+#include <config.h>
+
+#include "daemon/blob/bucket_priv.h"
+
+#include <pthread.h>
+#include <sodium.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "backup/crypt.h"
+#include "base/list.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "daemon/util/alarm.h"
+#include "store/store.h"
+
+#define DESCRIPTOR "tallyfs chunks 1\n"
+
+enum {
+	ATTEMPTS = 3,
+	REQUEST_MS = 30000, /* for an object, or for a page of a listing */
+	NAME_LEN = 192,
+	CLUSTER_HEX_LEN = 2 * STORE_CLUSTER_ID_LEN,
+	NONCE_HEX_LEN = 2 * BUCKET_NONCE_LEN,
+	LISTING_MAX = 1 << 30, /* bytes */
+	KNOWN_SLOTS = 1 << 16,
+	KNOWN_MS = 600000, /* bounds the trust in a bucket that loses objects */
+	LOOKUPS_MAX = 8,   /* per directory; beyond that, it is listed whole */
+};
+
+/* A copy that was live in a generation of the view. */
+struct known {
+	struct bucket_copy copy;
+	uint64_t generation; /* 0 = empty slot */
+	tally_msec seen_ms;
+	bool is_written; /* by this process */
+};
+
+struct connection {
+	struct list node;
+	struct bucket *bucket;
+	struct object_store *store;
+	tally_msec deadline_ms;
+	bool is_probe;
+	struct tally_errmsg msg;
+};
+
+struct bucket {
+	char *location, *endpoint, *region;
+	char cluster[CLUSTER_HEX_LEN + 1];
+	struct crypt_key *key;   /* or NULL */
+	atomic_bool is_attached; /* the descriptor has been checked */
+	atomic_bool is_failing;
+	atomic_bool is_cancelled;
+	struct bucket_wait wait;
+	pthread_mutex_t loading; /* orders replacements of the view */
+	pthread_mutex_t lock;    /* protects the members below */
+	struct list idle;        /* connections */
+	struct bucket_view view;
+	uint64_t generation; /* of view */
+	struct known *known; /* KNOWN_SLOTS, direct-mapped */
+};
+
+/* --- connections */
+
+static bool on_poll(void *arg)
+{
+	const struct connection *c = arg;
+
+	return c->bucket->is_cancelled ||
+	       (c->bucket->is_failing && !c->is_probe) ||
+	       tally_clock_mono_ms() > c->deadline_ms;
+}
+
+static void connection_free(struct connection *c)
+{
+	object_store_close(c->store);
+	free(c);
+}
+
+/* Release c. Any result but success or a missing object is a failure of the
+ * bucket, and becomes TALLY_EAGAIN. */
+static int request_end(struct connection *c, int err)
+{
+	struct bucket *b = c->bucket;
+	const bool has_failed = err && err != TALLY_ENOTFOUND;
+
+	pthread_mutex_lock(&b->lock);
+	if (has_failed && !b->is_failing && !b->is_cancelled) {
+		alarm_raise(ALARM_BUCKET, "%s is unavailable: %s", b->location,
+		    err == TALLY_EINTR ? "a request timed out"
+		    : *c->msg.text     ? c->msg.text
+				       : tally_err_text(err));
+		b->is_failing = true;
+	} else if (!err && c->is_probe) {
+		b->is_failing = false;
+		alarm_clear(ALARM_BUCKET);
+	}
+	if (c->store)
+		list_add_tail(&b->idle, &c->node);
+	else
+		connection_free(c);
+	pthread_mutex_unlock(&b->lock);
+	return has_failed ? TALLY_EAGAIN : err;
+}
+
+/* Append plain to out, sealed if the bucket is encrypted. */
+static int seal(struct connection *c, const char *context,
+    struct tally_bytes plain, struct tally_buf *out)
+{
+	if (c->bucket->key)
+		return crypt_seal(c->bucket->key, context, plain, out, &c->msg);
+	tally_buf_put(out, plain.p, plain.len);
+	return out->err;
+}
+
+/* Create the cluster's descriptor, or check this node's key against it, so that
+ * no node stores chunks that the others cannot read. */
+static int attach(struct connection *c)
+{
+	const struct tally_bytes want = tally_bytes_str(DESCRIPTOR);
+	struct bucket *b = c->bucket;
+	struct tally_buf stored, plain;
+	char name[NAME_LEN];
+	int err;
+
+	(void)snprintf(name, sizeof(name), "clusters/%s", b->cluster);
+	tally_buf_init(&stored, BLOB_CHUNK);
+	tally_buf_init(&plain, BLOB_CHUNK);
+	err = object_get(c->store, name, &stored, &c->msg);
+	if (err == TALLY_ENOTFOUND) {
+		err = seal(c, name, want, &stored);
+		if (!err)
+			err = object_create(
+			    c->store, name, tally_buf_bytes(&stored), &c->msg);
+		if (err == TALLY_EEXIST) { /* another node was first */
+			tally_buf_reset(&stored);
+			err = object_get(c->store, name, &stored, &c->msg);
+		}
+	}
+	if (!err &&
+	    ((b->key && crypt_open(b->key, name, tally_buf_bytes(&stored),
+			    &plain, &c->msg)) ||
+		!tally_bytes_eq(
+		    tally_buf_bytes(b->key ? &plain : &stored), want)))
+		err = tally_fail(&c->msg, TALLY_EAUTH,
+		    "blobs.key_file differs from the setting with which %s was "
+		    "created",
+		    name);
+	tally_buf_fini(&stored);
+	tally_buf_fini(&plain);
+	if (!err)
+		b->is_attached = true;
+	return err == TALLY_ENOTFOUND ? TALLY_EIO : err;
+}
+
+/* Obtain a connection, which the caller passes to request_end on success. */
+static int request_begin(
+    struct bucket *b, bool is_probe, struct connection **out)
+{
+	struct connection *c;
+	struct list *idle;
+	int err = 0;
+
+	if (b->is_cancelled || (b->is_failing && !is_probe))
+		return TALLY_EAGAIN;
+	pthread_mutex_lock(&b->lock);
+	idle = list_pop(&b->idle);
+	pthread_mutex_unlock(&b->lock);
+	c = idle ? list_of(idle, struct connection, node)
+		 : tally_new(struct connection);
+	c->bucket = b;
+	c->is_probe = is_probe;
+	c->deadline_ms = tally_clock_mono_ms() + REQUEST_MS;
+	*c->msg.text = '\0';
+	if (!c->store)
+		err = object_store_open(b->location,
+		    &(struct object_store_opts){.endpoint = b->endpoint,
+			.region = b->region,
+			.attempts = ATTEMPTS,
+			.is_cancelled = on_poll,
+			.arg = c},
+		    &c->store, &c->msg);
+	if (!err && (is_probe || !b->is_attached))
+		err = attach(c);
+	if (err) {
+		(void)request_end(c, err);
+		return TALLY_EAGAIN;
+	}
+	*out = c;
+	return 0;
+}
+
+bool bucket_probe(struct bucket *b)
+{
+	struct connection *c;
+
+	return (b->is_attached && !b->is_failing) ||
+	       (request_begin(b, true, &c) == 0 && request_end(c, 0) == 0);
+}
+
+bool bucket_is_failing(struct bucket *b)
+{
+	return b->is_failing;
+}
+
+/* --- objects */
+
+static int put_object(
+    struct bucket *b, const char *name, struct tally_bytes data)
+{
+	struct connection *c;
+	int err = request_begin(b, false, &c);
+
+	if (err)
+		return err;
+	err = object_put(c->store, name, data, &c->msg);
+	return request_end(c, err == TALLY_ENOTFOUND ? TALLY_EIO : err);
+}
+
+/* An object that exceeds the limit of out is corrupt. */
+static int get_object(struct bucket *b, const char *name, struct tally_buf *out)
+{
+	struct connection *c;
+	int err = request_begin(b, false, &c);
+
+	if (err)
+		return err;
+	err = object_get(c->store, name, out, &c->msg);
+	if (err != TALLY_ETOOBIG)
+		return request_end(c, err);
+	(void)request_end(c, 0);
+	return TALLY_ECORRUPT;
+}
+
+static int delete_object(struct bucket *b, const char *name)
+{
+	struct connection *c;
+	int err = request_begin(b, false, &c);
+
+	return err ? err
+		   : request_end(c, object_delete(c->store, name, &c->msg));
+}
+
+struct listing {
+	struct connection *connection;
+	/* Append an item to out, unless the object is not one of ours. */
+	void (*parse)(const char *base, uint64_t size, struct tally_buf *out);
+	struct tally_buf *out;
+};
+
+static int on_object(const char *name, uint64_t size, void *arg)
+{
+	struct listing *l = arg;
+	const char *slash = strrchr(name, '/');
+
+	l->connection->deadline_ms = tally_clock_mono_ms() + REQUEST_MS;
+	l->parse(slash ? slash + 1 : name, size, l->out);
+	return l->out->err;
+}
+
+static int list_objects(struct bucket *b, const char *prefix, struct listing l)
+{
+	int err = request_begin(b, false, &l.connection);
+
+	if (err)
+		return err;
+	err = object_list(l.connection->store, prefix, NULL, on_object, &l,
+	    &l.connection->msg);
+	return request_end(
+	    l.connection, err == TALLY_ENOTFOUND ? TALLY_EIO : err);
+}
+
+/* --- names */
+
+static bool unhex(const char *hex, uint8_t *out, size_t len)
+{
+	return strlen(hex) == 2 * len &&
+	       sodium_hex2bin(out, len, hex, 2 * len, NULL, NULL, NULL) == 0;
+}
+
+static void new_nonce(uint8_t out[BUCKET_NONCE_LEN])
+{
+	put_be64(out, (uint64_t)(tally_clock_real_ns() / 1000000));
+	randombytes_buf(out + 8, BUCKET_NONCE_LEN - 8);
+}
+
+/* Write the prefix of the copies whose hash starts with that many digits. */
+static void copy_prefix(
+    const char *cluster, const uint8_t *hash, int digits, char out[NAME_LEN])
+{
+	char hex[BLOB_HEX_LEN + 1];
+
+	blob_hex(hash, hex);
+	(void)snprintf(out, NAME_LEN, "%.*s/chunks/%.2s/%.*s", CLUSTER_HEX_LEN,
+	    cluster, hex, digits, hex);
+}
+
+static void copy_name(
+    const char *cluster, const struct bucket_copy *copy, char out[NAME_LEN])
+{
+	size_t len;
+
+	copy_prefix(cluster, copy->hash, BLOB_HEX_LEN, out);
+	len = strlen(out);
+	out[len++] = '.';
+	(void)sodium_bin2hex(
+	    out + len, NAME_LEN - len, copy->nonce, BUCKET_NONCE_LEN);
+}
+
+static void list_name(
+    const struct bucket *b, const uint8_t *nonce, char out[NAME_LEN])
+{
+	char hex[NONCE_HEX_LEN + 1] = "";
+
+	if (nonce)
+		(void)sodium_bin2hex(hex, sizeof(hex), nonce, BUCKET_NONCE_LEN);
+	(void)snprintf(out, NAME_LEN, "%s/condemned/%s", b->cluster, hex);
+}
+
+static void parse_copy(const char *base, uint64_t size, struct tally_buf *out)
+{
+	struct bucket_object o = {.size = size};
+
+	if (strlen(base) > BLOB_HEX_LEN && base[BLOB_HEX_LEN] == '.' &&
+	    blob_unhex(tally_bytes(base, BLOB_HEX_LEN), o.copy.hash) &&
+	    unhex(base + BLOB_HEX_LEN + 1, o.copy.nonce, BUCKET_NONCE_LEN))
+		tally_buf_put(out, &o, sizeof(o));
+}
+
+static void parse_nonce(const char *base, uint64_t size, struct tally_buf *out)
+{
+	uint8_t nonce[BUCKET_NONCE_LEN];
+
+	(void)size;
+	if (unhex(base, nonce, sizeof(nonce)))
+		tally_buf_put(out, nonce, sizeof(nonce));
+}
+
+static void parse_cluster(
+    const char *base, uint64_t size, struct tally_buf *out)
+{
+	(void)size;
+	if (strlen(base) == CLUSTER_HEX_LEN)
+		tally_buf_put(out, base, CLUSTER_HEX_LEN + 1);
+}
+
+static int copy_cmp(const void *a, const void *b)
+{
+	return memcmp(a, b, sizeof(struct bucket_copy));
+}
+
+/* Replace out with the sorted copies below prefix. */
+static int list_copies(
+    struct bucket *b, const char *prefix, struct tally_buf *out)
+{
+	int err;
+
+	tally_buf_reset(out);
+	err = list_objects(
+	    b, prefix, (struct listing){.parse = parse_copy, .out = out});
+	if (!err && out->len)
+		qsort(out->p, out->len / sizeof(struct bucket_object),
+		    sizeof(struct bucket_object), copy_cmp);
+	return err;
+}
+
+int bucket_list_copies(struct bucket *b, struct tally_buf *out)
+{
+	char prefix[NAME_LEN];
+
+	(void)snprintf(prefix, sizeof(prefix), "%s/chunks/", b->cluster);
+	return list_copies(b, prefix, out);
+}
+
+/* --- the lists of condemned copies */
+
+static void view_init(struct bucket_view *v)
+{
+	tally_buf_init(&v->lists, LISTING_MAX);
+	tally_buf_init(&v->condemned, LISTING_MAX);
+}
+
+void bucket_view_fini(struct bucket_view *v)
+{
+	tally_buf_fini(&v->lists);
+	tally_buf_fini(&v->condemned);
+}
+
+static int view_list(struct bucket *b, struct bucket_view *v)
+{
+	char prefix[NAME_LEN];
+
+	list_name(b, NULL, prefix);
+	tally_buf_reset(&v->lists);
+	return list_objects(b, prefix,
+	    (struct listing){.parse = parse_nonce, .out = &v->lists});
+}
+
+static int view_read(struct bucket *b, struct bucket_view *v)
+{
+	int err = view_list(b, v);
+	char name[NAME_LEN];
+
+	tally_buf_reset(&v->condemned);
+	for (size_t i = 0; !err && i < v->lists.len; i += BUCKET_NONCE_LEN) {
+		list_name(b, v->lists.p + i, name);
+		err = get_object(b, name, &v->condemned);
+		if (!err && v->condemned.len % sizeof(struct bucket_copy)) {
+			tally_log(TALLY_LOG_ERROR,
+			    "a list of condemned chunks is corrupt; delete it",
+			    F_STR("object", name), F_END);
+			err = TALLY_EIO;
+		}
+	}
+	return err;
+}
+
+int bucket_view_load(struct bucket *b, struct bucket_view *out)
+{
+	int err = TALLY_ENOTFOUND;
+
+	view_init(out);
+	/* A collector may replace a list between the listing and the read. */
+	for (int i = 0; err == TALLY_ENOTFOUND && i < ATTEMPTS; i++)
+		err = view_read(b, out);
+	if (!err && out->condemned.len)
+		qsort(out->condemned.p,
+		    out->condemned.len / sizeof(struct bucket_copy),
+		    sizeof(struct bucket_copy), copy_cmp);
+	return err == TALLY_ENOTFOUND ? TALLY_EAGAIN : err;
+}
+
+bool bucket_view_condemns(
+    const struct bucket_view *v, const struct bucket_copy *copy)
+{
+	return v->condemned.len &&
+	       bsearch(copy, v->condemned.p, v->condemned.len / sizeof(*copy),
+		   sizeof(*copy), copy_cmp);
+}
+
+int bucket_view_replace(
+    struct bucket *b, const struct bucket_view *v, struct tally_bytes copies)
+{
+	uint8_t nonce[BUCKET_NONCE_LEN];
+	char name[NAME_LEN];
+	int err;
+
+	new_nonce(nonce);
+	list_name(b, nonce, name);
+	err = put_object(b, name, copies);
+	for (size_t i = 0; !err && i < v->lists.len; i += BUCKET_NONCE_LEN) {
+		list_name(b, v->lists.p + i, name);
+		err = delete_object(b, name);
+	}
+	return err;
+}
+
+/* Bring b->view up to date and return its generation. */
+static int refresh(struct bucket *b, uint64_t *out_generation)
+{
+	struct bucket_view v, old;
+	bool is_same;
+	int err;
+
+	view_init(&v);
+	err = view_list(b, &v);
+	pthread_mutex_lock(&b->lock);
+	is_same = tally_bytes_eq(
+	    tally_buf_bytes(&v.lists), tally_buf_bytes(&b->view.lists));
+	*out_generation = b->generation;
+	pthread_mutex_unlock(&b->lock);
+	bucket_view_fini(&v);
+	if (err || is_same)
+		return err;
+	pthread_mutex_lock(&b->loading);
+	err = bucket_view_load(b, &v);
+	pthread_mutex_lock(&b->lock);
+	if (!err && !tally_bytes_eq(tally_buf_bytes(&v.lists),
+			tally_buf_bytes(&b->view.lists))) {
+		old = b->view;
+		b->view = v;
+		v = old;
+		b->generation++;
+	}
+	*out_generation = b->generation;
+	pthread_mutex_unlock(&b->lock);
+	pthread_mutex_unlock(&b->loading);
+	bucket_view_fini(&v);
+	return err;
+}
+
+static bool is_condemned(struct bucket *b, const struct bucket_copy *copy)
+{
+	bool is;
+
+	pthread_mutex_lock(&b->lock);
+	is = bucket_view_condemns(&b->view, copy);
+	pthread_mutex_unlock(&b->lock);
+	return is;
+}
+
+/* --- known copies, which save requests */
+
+static struct known *known_slot(struct bucket *b, const uint8_t *hash)
+{
+	return &b->known[get_le64(hash) % KNOWN_SLOTS];
+}
+
+/* generation is that of the view before the copy was seen, or 0 to forget. */
+static void known_set(struct bucket *b, const struct bucket_copy *copy,
+    uint64_t generation, bool is_written)
+{
+	pthread_mutex_lock(&b->lock);
+	*known_slot(b, copy->hash) = (struct known){.copy = *copy,
+	    .generation = generation,
+	    .seen_ms = tally_clock_mono_ms(),
+	    .is_written = is_written};
+	pthread_mutex_unlock(&b->lock);
+}
+
+/* The result has the generation 0 if no copy is known. */
+static struct known known_get(struct bucket *b, const uint8_t *hash)
+{
+	struct known k;
+
+	pthread_mutex_lock(&b->lock);
+	k = *known_slot(b, hash);
+	pthread_mutex_unlock(&b->lock);
+	if (memcmp(k.copy.hash, hash, BLOB_HASH_LEN) != 0 ||
+	    tally_clock_mono_ms() - k.seen_ms > KNOWN_MS)
+		return (struct known){0};
+	return k;
+}
+
+/* --- writing */
+
+int bucket_write_copy(struct bucket *b, const uint8_t hash[BLOB_HASH_LEN],
+    struct tally_bytes data)
+{
+	char name[NAME_LEN], hex[BLOB_HEX_LEN + 1];
+	struct bucket_copy copy;
+	struct tally_errmsg msg;
+	struct tally_buf sealed;
+	uint64_t generation;
+	int err = 0;
+
+	pthread_mutex_lock(&b->lock);
+	generation = b->generation;
+	pthread_mutex_unlock(&b->lock);
+	memcpy(copy.hash, hash, BLOB_HASH_LEN);
+	new_nonce(copy.nonce);
+	copy_name(b->cluster, &copy, name);
+	blob_hex(hash, hex);
+	tally_buf_init(&sealed, crypt_sealed_size(BLOB_CHUNK));
+	if (b->key)
+		err = crypt_seal(b->key, hex, data, &sealed, &msg);
+	if (!err)
+		err = put_object(
+		    b, name, b->key ? tally_buf_bytes(&sealed) : data);
+	tally_buf_fini(&sealed);
+	if (!err)
+		known_set(b, &copy, generation, true);
+	return err;
+}
+
+int bucket_put(struct bucket *b, const uint8_t hash[BLOB_HASH_LEN],
+    struct tally_bytes data)
+{
+	const struct known k = known_get(b, hash);
+	uint64_t generation;
+
+	/* Other copies may be corrupt, which a new upload must repair. */
+	if (k.is_written) {
+		int err = refresh(b, &generation);
+
+		if (err || generation == k.generation)
+			return err;
+	}
+	return bucket_write_copy(b, hash, data);
+}
+
+int bucket_delete_copy(struct bucket *b, const struct bucket_copy *copy)
+{
+	char name[NAME_LEN];
+
+	copy_name(b->cluster, copy, name);
+	return delete_object(b, name);
+}
+
+/* --- reading */
+
+static int read_copy(struct bucket *b, const char *cluster,
+    const struct bucket_copy *copy, uint8_t *buf, uint32_t *out_len)
+{
+	char name[NAME_LEN], hex[BLOB_HEX_LEN + 1];
+	struct tally_buf stored, plain;
+	const struct tally_buf *data = b->key ? &plain : &stored;
+	struct tally_errmsg msg;
+	uint8_t is[BLOB_HASH_LEN];
+	int err;
+
+	copy_name(cluster, copy, name);
+	blob_hex(copy->hash, hex);
+	tally_buf_init(&stored, crypt_sealed_size(BLOB_CHUNK));
+	tally_buf_init(&plain, 2 * BLOB_CHUNK);
+	err = get_object(b, name, &stored);
+	if (!err && b->key)
+		err = crypt_open(
+		    b->key, hex, tally_buf_bytes(&stored), &plain, &msg);
+	if (!err)
+		chunk_hash(tally_buf_bytes(data), is);
+	if (err == TALLY_EAUTH || err == TALLY_EVERSION ||
+	    (!err && (!data->len || data->len > BLOB_CHUNK ||
+			 memcmp(is, copy->hash, sizeof(is)) != 0)))
+		err = TALLY_ECORRUPT;
+	if (!err) {
+		memcpy(buf, data->p, data->len);
+		*out_len = (uint32_t)data->len;
+	}
+	if (err == TALLY_ECORRUPT)
+		tally_log(TALLY_LOG_WARN,
+		    "a blob chunk in the bucket is corrupt",
+		    F_STR("object", name), F_END);
+	if (err == TALLY_ECORRUPT || err == TALLY_ENOTFOUND)
+		known_set(b, copy, 0, false);
+	tally_buf_fini(&stored);
+	tally_buf_fini(&plain);
+	return err;
+}
+
+int bucket_read_copy(struct bucket *b, const struct bucket_copy *copy,
+    uint8_t *buf, uint32_t *out_len)
+{
+	return read_copy(b, b->cluster, copy, buf, out_len);
+}
+
+static bool is_unreadable(int err)
+{
+	return err == TALLY_ENOTFOUND || err == TALLY_ECORRUPT;
+}
+
+/* Try a cluster's copies, newest first. */
+static int read_newest(struct bucket *b, const char *cluster,
+    const uint8_t *hash, bool is_live, uint8_t *buf, uint32_t *out_len)
+{
+	const struct bucket_object *o;
+	char prefix[NAME_LEN];
+	struct tally_buf found;
+	int err;
+
+	tally_buf_init(&found, LISTING_MAX);
+	copy_prefix(cluster, hash, BLOB_HEX_LEN, prefix);
+	err = list_copies(b, prefix, &found);
+	err = err ? err : TALLY_ENOTFOUND;
+	o = (const void *)found.p;
+	for (size_t i = found.len / sizeof(*o); is_unreadable(err) && i-- > 0;)
+		if (!is_live || !is_condemned(b, &o[i].copy))
+			err = read_copy(b, cluster, &o[i].copy, buf, out_len);
+	tally_buf_fini(&found);
+	return err;
+}
+
+/* After `tally recover`, the chunks are under the previous cluster id. */
+static int read_from_others(struct bucket *b, const uint8_t *hash, int own_err,
+    uint8_t *buf, uint32_t *out_len)
+{
+	struct tally_buf ids;
+	int err;
+
+	tally_buf_init(&ids, LISTING_MAX);
+	err = list_objects(b, "clusters/",
+	    (struct listing){.parse = parse_cluster, .out = &ids});
+	err = err ? err : own_err;
+	for (size_t i = 0; is_unreadable(err) && i < ids.len;
+	     i += CLUSTER_HEX_LEN + 1) {
+		const char *id = (const char *)ids.p + i;
+
+		if (strcmp(id, b->cluster) != 0)
+			err = read_newest(b, id, hash, false, buf, out_len);
+	}
+	tally_buf_fini(&ids);
+	return is_unreadable(err) ? own_err : err;
+}
+
+int bucket_get(struct bucket *b, const uint8_t hash[BLOB_HASH_LEN],
+    enum bucket_scope scope, uint8_t *buf, uint32_t *out_len)
+{
+	const struct known k = known_get(b, hash);
+	const bool is_live = scope == BUCKET_LIVE;
+	int err = TALLY_ENOTFOUND;
+	uint64_t generation;
+
+	if (is_live) {
+		int refreshed = refresh(b, &generation);
+
+		if (refreshed)
+			return refreshed;
+	} else if (k.generation) {
+		err = bucket_read_copy(b, &k.copy, buf, out_len);
+	}
+	if (is_unreadable(err))
+		err = read_newest(b, b->cluster, hash, is_live, buf, out_len);
+	if (is_unreadable(err) && scope == BUCKET_ANYWHERE)
+		err = read_from_others(b, hash, err, buf, out_len);
+	return err;
+}
+
+/* --- surveys */
+
+struct survey {
+	struct bucket *bucket;
+	const uint8_t *hashes;
+	size_t n;
+	uint8_t *states;
+	uint64_t generation;
+	bool has_listed;
+};
+
+static const uint8_t *survey_hash(const struct survey *s, size_t i)
+{
+	return s->hashes + i * BLOB_HASH_LEN;
+}
+
+static int hash_cmp(const void *a, const void *b)
+{
+	return memcmp(a, b, BLOB_HASH_LEN);
+}
+
+/* Record the copies that share that many digits with hash i. */
+static int survey_list(struct survey *s, size_t i, int digits)
+{
+	const struct bucket_object *o;
+	char prefix[NAME_LEN];
+	struct tally_buf found;
+	int err;
+
+	s->has_listed = true;
+	tally_buf_init(&found, LISTING_MAX);
+	copy_prefix(s->bucket->cluster, survey_hash(s, i), digits, prefix);
+	err = list_copies(s->bucket, prefix, &found);
+	o = (const void *)found.p;
+	for (size_t k = 0; !err && k < found.len / sizeof(*o); k++) {
+		const uint8_t *hash = bsearch(
+		    o[k].copy.hash, s->hashes, s->n, BLOB_HASH_LEN, hash_cmp);
+		uint8_t *state;
+
+		if (!hash)
+			continue;
+		state = &s->states[(size_t)(hash - s->hashes) / BLOB_HASH_LEN];
+		if (!is_condemned(s->bucket, &o[k].copy)) {
+			*state = BUCKET_PRESENT;
+			known_set(s->bucket, &o[k].copy, s->generation, false);
+		} else if (*state == BUCKET_ABSENT) {
+			*state = BUCKET_CONDEMNED;
+		}
+	}
+	tally_buf_fini(&found);
+	return err;
+}
+
+/* Survey the hashes from first to end, which are in one directory. */
+static int survey_directory(struct survey *s, size_t first, size_t end)
+{
+	size_t unknown = 0;
+	int err = 0;
+
+	for (size_t i = first; i < end; i++) {
+		bool is_known =
+		    known_get(s->bucket, survey_hash(s, i)).generation ==
+		    s->generation;
+
+		s->states[i] = is_known ? BUCKET_PRESENT : BUCKET_ABSENT;
+		unknown += !is_known;
+	}
+	if (unknown > LOOKUPS_MAX)
+		return survey_list(s, first, 0);
+	for (size_t i = first; !err && i < end; i++)
+		if (s->states[i] == BUCKET_ABSENT)
+			err = survey_list(s, i, BLOB_HEX_LEN);
+	return err;
+}
+
+int bucket_survey(
+    struct bucket *b, const uint8_t *hashes, size_t n, uint8_t *out)
+{
+	struct survey s = {
+	    .bucket = b, .hashes = hashes, .n = n, .states = out};
+	uint64_t now;
+	int err = refresh(b, &now);
+
+	/* The result holds only if nothing was condemned during the survey. */
+	for (int i = 0; !err && s.generation != now; i++) {
+		if (i == ATTEMPTS)
+			return TALLY_EAGAIN;
+		s.generation = now;
+		s.has_listed = false;
+		for (size_t first = 0, end = 0; !err && end < n; first = end) {
+			while (end < n &&
+			       *survey_hash(&s, end) == *survey_hash(&s, first))
+				end++;
+			err = survey_directory(&s, first, end);
+		}
+		if (!err && s.has_listed)
+			err = refresh(b, &now);
+	}
+	return err;
+}
+
+/* --- opening and closing */
+
+int bucket_open(const struct bucket_opts *opts, const uint8_t *cluster_id,
+    struct bucket **out, struct tally_errmsg *msg)
+{
+	struct crypt_key *key;
+	struct bucket *b;
+	int err = crypt_key_load(opts->key_file, NULL, &key, msg);
+
+	if (err)
+		return err;
+	b = tally_new(struct bucket);
+	b->key = key;
+	b->location = tally_strdup(opts->location);
+	b->endpoint = tally_strdup(opts->s3.endpoint);
+	b->region = tally_strdup(opts->s3.region);
+	(void)sodium_bin2hex(
+	    b->cluster, sizeof(b->cluster), cluster_id, STORE_CLUSTER_ID_LEN);
+	(void)pthread_mutex_init(&b->loading, NULL);
+	(void)pthread_mutex_init(&b->lock, NULL);
+	list_init(&b->idle);
+	view_init(&b->view);
+	b->generation = 1;
+	b->known = tally_alloc(KNOWN_SLOTS * sizeof(*b->known));
+	*out = b;
+	return 0;
+}
+
+struct bucket_wait *bucket_wait(struct bucket *b)
+{
+	return &b->wait;
+}
+
+void bucket_cancel(struct bucket *b)
+{
+	b->is_cancelled = true;
+}
+
+void bucket_close(struct bucket *b)
+{
+	struct list *i;
+
+	if (!b)
+		return;
+	while ((i = list_pop(&b->idle)))
+		connection_free(list_of(i, struct connection, node));
+	bucket_view_fini(&b->view);
+	(void)pthread_mutex_destroy(&b->loading);
+	(void)pthread_mutex_destroy(&b->lock);
+	crypt_key_free(b->key);
+	free(b->known);
+	free(b->location);
+	free(b->endpoint);
+	free(b->region);
+	free(b);
+}

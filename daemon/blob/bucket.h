@@ -1,0 +1,74 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * A cluster's chunks in an S3 bucket. See "Blobs on object storage" in
+ * doc/ARCHITECTURE.md for the protocol and doc/FORMAT.md for the objects.
+ *
+ * Each upload of a chunk creates a *copy*, whose name is never used again. A
+ * copy is *live* until a collector *condemns* it, which is irrevocable and
+ * precedes its deletion by the grace period.
+ *
+ * All functions are thread-safe and block. After a request has failed, the
+ * alarm `bucket` is raised, and they return TALLY_EAGAIN without waiting until
+ * bucket_probe succeeds.
+ */
+#ifndef TALLY_DAEMON_BLOB_BUCKET_H
+#define TALLY_DAEMON_BLOB_BUCKET_H
+
+#include "blob/chunk.h"
+#include "s3/object_store.h"
+
+struct bucket;
+
+struct bucket_opts {
+	const char *location;        /* s3://BUCKET[/PREFIX] */
+	const char *key_file;        /* "" = no encryption */
+	struct object_store_opts s3; /* endpoint and region */
+};
+
+/* Create a handle without contacting the server. The strings are copied.
+ * cluster_id has STORE_CLUSTER_ID_LEN bytes. */
+int bucket_open(const struct bucket_opts *opts, const uint8_t *cluster_id,
+    struct bucket **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Make current and future requests fail. */
+void bucket_cancel(struct bucket *b);
+void bucket_close(struct bucket *b); /* accepts NULL */
+
+/* Contact the server if it was never reached or has failed since. Returns
+ * whether the bucket is usable. */
+bool bucket_probe(struct bucket *b);
+bool bucket_is_failing(struct bucket *b);
+
+/* Store a live copy of data, unless this process has just stored one. */
+int bucket_put(struct bucket *b, const uint8_t hash[BLOB_HASH_LEN],
+    struct tally_bytes data) TALLY_MUST_CHECK;
+
+enum bucket_scope {
+	BUCKET_LIVE,     /* this cluster's live copies */
+	BUCKET_OWN,      /* also its condemned ones */
+	BUCKET_ANYWHERE, /* also those of other clusters at this location */
+};
+/* Read a chunk into buf (BLOB_CHUNK bytes) and verify it. Fails with
+ * TALLY_ENOTFOUND if there is no copy and TALLY_ECORRUPT if none is valid. */
+int bucket_get(struct bucket *b, const uint8_t hash[BLOB_HASH_LEN],
+    enum bucket_scope scope, uint8_t *buf, uint32_t *out_len) TALLY_MUST_CHECK;
+
+enum bucket_state { BUCKET_ABSENT, BUCKET_CONDEMNED, BUCKET_PRESENT };
+/* Store the enum bucket_state of each of n sorted, distinct hashes in out. A
+ * chunk that is BUCKET_PRESENT remains for at least the grace period. */
+int bucket_survey(struct bucket *b, const uint8_t *hashes, size_t n,
+    uint8_t *out) TALLY_MUST_CHECK;
+
+struct bucket_collector {
+	tally_msec grace_ms;
+	/* Append the hashes that a confirmed state refers to. */
+	int (*mark)(struct tally_buf *out, void *arg);
+	/* Return whether no node needs the chunks of an older state. */
+	bool (*may_delete)(void *arg);
+	void *arg;
+};
+/* Run one pass of garbage collection and add its counts to *stats. Calls on one
+ * handle must not overlap. Passes of different nodes may. */
+int bucket_collect(struct bucket *b, const struct bucket_collector *c,
+    struct chunk_stats *stats) TALLY_MUST_CHECK;
+
+#endif

@@ -1,0 +1,421 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The S3 backend: background transfers, the order in which the sources of a
+ * chunk are tried, and migration. */
+#include <config.h>
+
+#include "daemon/blob/offload.h"
+
+#include <sodium.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/log.h"
+#include "base/mem.h"
+#include "base/thread.h"
+#include "blob/cache.h"
+#include "daemon/blob/blob_priv.h"
+#include "daemon/metrics/metrics.h"
+
+enum {
+	OFFLOAD_THREADS = 6,
+	OFFLOAD_ROUNDS = 8, /* of uploading what was condemned meanwhile */
+};
+
+/* A thread for background transfers. It owns the members while is_busy. */
+struct lane {
+	struct offload *offload;
+	pthread_t thread;
+	bool is_busy;
+	uint8_t hash[BLOB_HASH_LEN];
+	uint8_t *buf; /* one chunk */
+	uint32_t len; /* to upload; 0 for a download */
+};
+
+struct offload {
+	struct blob *blob;
+	struct bucket *bucket;
+	struct chunk_cache *cache;
+	pthread_mutex_t lock; /* protects the lanes and is_stopping */
+	pthread_cond_t changed;
+	bool is_stopping;
+	struct lane lanes[OFFLOAD_THREADS];
+};
+
+/* --- background transfers */
+
+static int upload(
+    struct offload *o, const uint8_t *hash, struct tally_bytes data)
+{
+	int err = bucket_put(o->bucket, hash, data);
+
+	/* Failing uploads must not evict what is still readable. */
+	if (!err)
+		chunk_cache_put(o->cache, hash, data);
+	return err;
+}
+
+static int download(
+    struct offload *o, const uint8_t *hash, uint8_t *buf, uint32_t *out_len)
+{
+	int err = bucket_get(o->bucket, hash, BUCKET_ANYWHERE, buf, out_len);
+
+	if (!err)
+		chunk_cache_put(o->cache, hash, tally_bytes(buf, *out_len));
+	return err;
+}
+
+static void lane_run(struct lane *l)
+{
+	const struct tally_bytes data = tally_bytes(l->buf, l->len);
+	uint32_t len;
+
+	if (!l->len)
+		(void)download(l->offload, l->hash, l->buf, &len);
+	else if (upload(l->offload, l->hash, data)) /* for offload_ensure */
+		chunk_cache_put(l->offload->cache, l->hash, data);
+}
+
+static void *lane_main(void *arg)
+{
+	struct lane *l = arg;
+	struct offload *o = l->offload;
+
+	pthread_mutex_lock(&o->lock);
+	while (l->is_busy || !o->is_stopping) {
+		if (!l->is_busy) {
+			(void)pthread_cond_wait(&o->changed, &o->lock);
+			continue;
+		}
+		pthread_mutex_unlock(&o->lock);
+		lane_run(l);
+		pthread_mutex_lock(&o->lock);
+		l->is_busy = false;
+		(void)pthread_cond_broadcast(&o->changed);
+	}
+	pthread_mutex_unlock(&o->lock);
+	return NULL;
+}
+
+/* Upload data, or download the chunk if data is empty. Returns false if no lane
+ * has taken the transfer. */
+static bool lane_start(
+    struct offload *o, const uint8_t *hash, struct tally_bytes data)
+{
+	struct lane *idle = NULL;
+	bool is_running = false;
+
+	if (bucket_is_failing(o->bucket))
+		return false;
+	pthread_mutex_lock(&o->lock);
+	for (struct lane *l = o->lanes; l < o->lanes + OFFLOAD_THREADS; l++) {
+		if (!l->is_busy && !idle)
+			idle = l;
+		is_running |= l->is_busy && l->len >= data.len &&
+			      memcmp(l->hash, hash, BLOB_HASH_LEN) == 0;
+	}
+	if (idle && !is_running && !o->is_stopping) {
+		memcpy(idle->hash, hash, BLOB_HASH_LEN);
+		if (data.len)
+			memcpy(idle->buf, data.p, data.len);
+		idle->len = (uint32_t)data.len;
+		is_running = idle->is_busy = true;
+		(void)pthread_cond_broadcast(&o->changed);
+	}
+	pthread_mutex_unlock(&o->lock);
+	return is_running;
+}
+
+/* Wait for the transfers of n sorted hashes. */
+static void lanes_wait(struct offload *o, const uint8_t *hashes, size_t n)
+{
+	pthread_mutex_lock(&o->lock);
+	for (struct lane *l = o->lanes; l < o->lanes + OFFLOAD_THREADS; l++)
+		while (l->is_busy && chunk_among(hashes, n, l->hash))
+			(void)pthread_cond_wait(&o->changed, &o->lock);
+	pthread_mutex_unlock(&o->lock);
+}
+
+/* --- single chunks */
+
+int offload_put(struct offload *o, const uint8_t hash[BLOB_HASH_LEN],
+    struct tally_bytes data, bool may_defer)
+{
+	if (may_defer && lane_start(o, hash, data))
+		return 0;
+	return upload(o, hash, data);
+}
+
+int offload_get(struct offload *o, const uint8_t hash[BLOB_HASH_LEN],
+    uint8_t *buf, uint32_t *out_len)
+{
+	if (chunk_cache_get(o->cache, hash, buf, out_len) ||
+	    chunk_get_fast(o->blob->chunks, hash, buf, out_len) == 0)
+		return 0;
+	lanes_wait(o, hash, 1);
+	if (chunk_cache_get(o->cache, hash, buf, out_len))
+		return 0;
+	return download(o, hash, buf, out_len);
+}
+
+void offload_prefetch(struct offload *o, const uint8_t hash[BLOB_HASH_LEN])
+{
+	if (!chunk_cache_touch(o->cache, hash))
+		(void)lane_start(o, hash, tally_bytes(NULL, 0));
+}
+
+/* Store a live copy from any source, including the other members. */
+static int store_again(struct offload *o, const uint8_t *hash, uint8_t *buf)
+{
+	uint32_t len;
+	int err = blob_get(o->blob, hash, buf, &len);
+
+	return err ? err : bucket_put(o->bucket, hash, tally_bytes(buf, len));
+}
+
+int offload_verify(struct offload *o, const uint8_t hash[BLOB_HASH_LEN],
+    bool must_exist, uint8_t *buf, struct blob_check *out)
+{
+	uint32_t len;
+	/* A chunk that has not been migrated yet is verified where it is. */
+	int err = chunk_get(o->blob->chunks, hash, buf, &len);
+
+	if (err)
+		err = bucket_get(o->bucket, hash, BUCKET_OWN, buf, &len);
+	if (err && err != TALLY_ECORRUPT &&
+	    (err != TALLY_ENOTFOUND || !must_exist))
+		return err;
+	out->chunks++;
+	if (!err)
+		return 0;
+	err = store_again(o, hash, buf);
+	out->corrupt++;
+	out->repaired += !err;
+	metrics_add(METRIC_BLOB_CORRUPT, 1);
+	metrics_add(METRIC_BLOB_REPAIRED, !err);
+	return 0;
+}
+
+/* --- lists of chunks */
+
+/* Distinct hashes in ascending order, and the enum bucket_state of each. */
+struct inventory {
+	uint8_t *hashes;
+	uint8_t *states;
+	size_t n;
+};
+
+static void inventory_init(struct inventory *v, const uint8_t *hashes, size_t n)
+{
+	v->hashes = (uint8_t *)tally_memdup(hashes, n * BLOB_HASH_LEN);
+	v->n = chunk_sort(v->hashes, n);
+	v->states = tally_alloc(n);
+}
+
+static void inventory_fini(struct inventory *v)
+{
+	free(v->hashes);
+	free(v->states);
+}
+
+int offload_ensure(struct offload *o, const uint8_t *hashes, size_t n)
+{
+	bool is_complete = false;
+	uint8_t *buf = tally_try_alloc(BLOB_CHUNK);
+	struct inventory v;
+	int err = buf ? 0 : TALLY_ENOMEM;
+
+	inventory_init(&v, hashes, n);
+	lanes_wait(o, v.hashes, v.n);
+	/* The grace period starts with a survey that finds all chunks. */
+	for (int round = 0; !err && !is_complete; round++) {
+		err = round < OFFLOAD_ROUNDS
+			  ? bucket_survey(o->bucket, v.hashes, v.n, v.states)
+			  : TALLY_EAGAIN;
+		is_complete = true;
+		for (size_t i = 0; !err && i < v.n; i++) {
+			if (v.states[i] == BUCKET_PRESENT)
+				continue;
+			is_complete = false;
+			err = store_again(o, v.hashes + i * BLOB_HASH_LEN, buf);
+		}
+	}
+	inventory_fini(&v);
+	free(buf);
+	return err;
+}
+
+int offload_missing(
+    struct offload *o, const uint8_t *hashes, size_t n, struct tally_buf *out)
+{
+	struct inventory v;
+	size_t absent = 0;
+	int err;
+
+	if (n == 0)
+		return 0;
+	inventory_init(&v, hashes, n);
+	err = bucket_survey(o->bucket, v.hashes, v.n, v.states);
+	for (size_t i = 0; !err && i < v.n; i++)
+		if (v.states[i] != BUCKET_PRESENT)
+			memmove(v.hashes + absent++ * BLOB_HASH_LEN,
+			    v.hashes + i * BLOB_HASH_LEN, BLOB_HASH_LEN);
+	for (uint32_t i = 0; !err && i < n; i++) {
+		const uint8_t *hash = hashes + (size_t)i * BLOB_HASH_LEN;
+
+		if (chunk_among(v.hashes, absent, hash) &&
+		    !chunk_touch(o->blob->chunks, hash))
+			tally_buf_le32(out, i);
+	}
+	inventory_fini(&v);
+	return err ? err : out->err;
+}
+
+/* --- migration */
+
+/* A replica is removed only after a live copy has been read back. */
+static int migrate_chunk(struct offload *o, const uint8_t *hash, uint8_t *buf)
+{
+	uint32_t len;
+	int err = bucket_get(o->bucket, hash, BUCKET_LIVE, buf, &len);
+
+	if (err == TALLY_ENOTFOUND || err == TALLY_ECORRUPT) {
+		err = store_again(o, hash, buf);
+		if (!err)
+			err =
+			    bucket_get(o->bucket, hash, BUCKET_LIVE, buf, &len);
+	}
+	if (!err)
+		chunk_remove(o->blob->chunks, hash);
+	return err;
+}
+
+int offload_migrate(
+    struct offload *o, const uint8_t *hashes, size_t n, uint8_t *buf)
+{
+	uint8_t *states;
+	size_t left = 0, first;
+	int err;
+
+	if (n == 0) {
+		metrics_set(METRIC_BLOB_MISSING, 0);
+		return 0;
+	}
+	states = tally_alloc(n);
+	err = bucket_survey(o->bucket, hashes, n, states);
+	if (err) {
+		free(states);
+		return err;
+	}
+	for (size_t i = 0; i < n; i++) {
+		if (chunk_touch(o->blob->chunks, hashes + i * BLOB_HASH_LEN))
+			states[i] = BUCKET_ABSENT;
+		left += states[i] == BUCKET_ABSENT;
+	}
+	metrics_set(METRIC_BLOB_MISSING, left);
+	/* Nodes start at different chunks, so that they share the uploads. */
+	first = randombytes_uniform((uint32_t)n);
+	for (size_t k = 0; k < n && !bucket_is_failing(o->bucket); k++) {
+		const size_t i = (first + k) % n;
+		int failed;
+
+		if (states[i] != BUCKET_ABSENT || blob_is_stopping(o->blob))
+			continue;
+		failed = migrate_chunk(o, hashes + i * BLOB_HASH_LEN, buf);
+		err = failed ? failed : err;
+		metrics_set(METRIC_BLOB_MISSING, left -= !failed);
+	}
+	free(states);
+	if (left) {
+		err = err ? err : TALLY_EAGAIN;
+		tally_log(TALLY_LOG_WARN,
+		    "cannot move blob chunks to the bucket; will retry",
+		    F_U64("chunks", left), F_ERR(err), F_END);
+	}
+	return err;
+}
+
+/* --- garbage collection */
+
+static int on_mark(struct tally_buf *out, void *blob)
+{
+	return blob_used(blob, out);
+}
+
+static bool on_may_delete(void *blob)
+{
+	return blob_members_are_idle(blob);
+}
+
+int offload_collect(struct offload *o, struct chunk_stats *stats)
+{
+	const struct bucket_collector c = {
+	    .grace_ms = (tally_msec)o->blob->opts.grace_s * 1000,
+	    .mark = on_mark,
+	    .may_delete = on_may_delete,
+	    .arg = o->blob};
+
+	return bucket_collect(o->bucket, &c, stats);
+}
+
+/* --- start and stop */
+
+bool offload_tick(struct offload *o)
+{
+	metrics_set(METRIC_BLOB_CACHE_BYTES, chunk_cache_trim(o->cache));
+	return bucket_probe(o->bucket);
+}
+
+int offload_start(struct blob *b, struct tally_errmsg *msg)
+{
+	struct offload *o = tally_new(struct offload);
+	char *dir = tally_format("%s/cache", b->opts.dir);
+	int err = chunk_cache_open(
+	    dir, b->opts.cache_bytes, b->opts.min_free_bytes, &o->cache, msg);
+
+	free(dir);
+	o->blob = b;
+	(void)pthread_mutex_init(&o->lock, NULL);
+	(void)pthread_cond_init(&o->changed, NULL);
+	if (!err)
+		err = bucket_open(&b->opts.bucket,
+		    store_cluster_id(b->opts.store), &o->bucket, msg);
+	if (err) {
+		offload_free(o);
+		return err;
+	}
+	for (struct lane *l = o->lanes; l < o->lanes + OFFLOAD_THREADS; l++) {
+		l->offload = o;
+		l->buf = tally_alloc(BLOB_CHUNK);
+		if (tally_thread_start(&l->thread, "blob-s3", lane_main, l))
+			tally_die(
+			    "cannot start a thread", "blobs", TALLY_ENOMEM);
+	}
+	b->offload = o;
+	return 0;
+}
+
+void offload_stop(struct offload *o)
+{
+	if (!o)
+		return;
+	bucket_cancel(o->bucket);
+	pthread_mutex_lock(&o->lock);
+	o->is_stopping = true;
+	(void)pthread_cond_broadcast(&o->changed);
+	pthread_mutex_unlock(&o->lock);
+	for (int i = 0; i < OFFLOAD_THREADS; i++)
+		(void)pthread_join(o->lanes[i].thread, NULL);
+}
+
+void offload_free(struct offload *o)
+{
+	if (!o)
+		return;
+	for (int i = 0; i < OFFLOAD_THREADS; i++)
+		free(o->lanes[i].buf);
+	bucket_close(o->bucket);
+	chunk_cache_close(o->cache);
+	(void)pthread_cond_destroy(&o->changed);
+	(void)pthread_mutex_destroy(&o->lock);
+	free(o);
+}

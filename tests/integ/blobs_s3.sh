@@ -1,0 +1,258 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# blobs.backend s3 on three nodes: migration, encryption, repair, an outage of
+# the bucket, garbage collection, and recovery under a new cluster id.
+set -eu
+# shellcheck source=tests/integ/lib.sh
+. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/integ/blobs_s3_lib.sh
+. "$top_srcdir/tests/integ/blobs_s3_lib.sh"
+
+export TALLY_BLOBS_GRACE=2 TALLY_BLOBS_SCRUB=0
+
+# make_blob NAME: a file of one chunk.
+make_blob() {
+	{ echo "plain text of $1" && head -c 50000 /dev/urandom; } >"$work/$1"
+}
+
+hash_of() {
+	b2sum -l 256 "$work/$1" | cut -d ' ' -f 1
+}
+
+# objects PREFIX: list the cluster's objects.
+objects() {
+	s3_curl "tally/?list-type=2&prefix=$(echo "blobs/$cluster/$1" | sed 's|/|%2F|g')" \
+		>"$work/listing" || fail "cannot list the bucket"
+	grep -o '<Key>[^<]*' "$work/listing" | cut -c 6-
+}
+
+# copies NAME: the objects that hold that file.
+copies() {
+	objects "chunks/$(hash_of "$1" | cut -c 1-2)/$(hash_of "$1")"
+}
+
+# has_copies NAME COUNT
+has_copies() {
+	copies "$1" >"$work/copies"
+	[ "$(wc -l <"$work/copies")" -eq "$2" ]
+}
+
+is_condemned() {
+	for list in $(objects condemned/); do
+		s3_curl "tally/$list" | od -An -v -tx1 | tr -d ' \n'
+	done | grep -q "$(hash_of "$1")"
+}
+
+# Each of the three blobs has one copy, and no list names any.
+has_no_garbage() {
+	[ "$(objects chunks/ | wc -l)" -eq 3 ] && objects condemned/ >"$work/lists" &&
+		! grep -q '<Size>[1-9]' "$work/listing"
+}
+
+put() {
+	wait_for on "$1" blob put "$2" "$work/$2"
+}
+
+# reads N NAME
+reads() {
+	on "$1" blob get "$2" "$work/copy" && cmp "$work/$2" "$work/copy"
+}
+
+drop_caches() {
+	rm -rf "$work"/n?/data/blobs/cache/??
+}
+
+# replicas N COUNT: node N has that many chunks outside its cache.
+replicas() {
+	[ "$(find "$work/n$1/data/blobs" -name cache -prune -o -path '*/blobs/??/*' \
+		-print | wc -l)" -eq "$2" ]
+}
+
+# postponed COUNT: the collector has been refused more often than that.
+postponed() {
+	[ "$(postponements)" -gt "$1" ]
+}
+
+postponements() {
+	cat "$work"/n?/log | grep -c 'deletion from the bucket postponed' || :
+}
+
+test_settings() {
+	expect_status 2 env TALLY_BLOBS_BACKEND=s3 tallyd -D "$work/none"
+	expect_err 'requires blobs.s3'
+	expect_status 2 env TALLY_BLOBS_S3=s3://tally tallyd -D "$work/none"
+	expect_err 'requires blobs.backend'
+}
+
+# Blobs remain readable and writable everywhere while the backends differ.
+test_migration() {
+	make_blob old && make_blob from_s3 && make_blob from_local
+	start_cluster
+	cluster=$(get 1 status | jq -r .cluster_id)
+	put 1 old
+	for n in 1 2 3; do wait_for replicas "$n" 1; done
+	use_s3
+	head -c 32 /dev/urandom | od -An -tx1 | tr -d ' \n' >"$work/key"
+	export TALLY_BLOBS_KEY_FILE="$work/key"
+
+	# Without the bucket, migration removes nothing, and resumes later.
+	kill_minio
+	crash 3 && start 3
+	wait_for grep -q 's3://tally/blobs is unavailable' "$work/n3/log"
+	replicas 3 1 || fail "a replica was removed before its upload"
+	reads 3 old
+	start_minio
+	wait_for replicas 3 0
+
+	put 3 from_s3
+	wait_for reads 1 from_s3
+	crash 2
+	put 1 from_local # the majority includes node 3
+	start 2
+	crash 1 && start 1
+	for n in 1 2 3; do wait_for replicas "$n" 0; done
+	drop_caches
+	for name in old from_s3 from_local; do
+		wait_for reads 2 "$name"
+	done
+	wait_for has_copies old 1
+	s3_curl "tally/$(copies old)" >"$work/object"
+	! grep -q 'plain text' "$work/object" || fail "a chunk is not encrypted"
+}
+
+test_repair() {
+	wait_for reads 2 old
+	s3_curl "tally/$(copies old)" -X PUT -d garbage \
+		-H 'x-amz-content-sha256: UNSIGNED-PAYLOAD'
+	on 2 --json blob verify old >"$work/out" || :
+	jq -e '.damaged == 1 and .repaired == 1' "$work/out" ||
+		fail "verify: $(cat "$work/out")"
+	drop_caches
+	reads 3 old
+}
+
+test_outage() {
+	make_blob refused
+	drop_caches
+	reads 1 old
+	kill_minio
+	expect_status 3 on 1 --timeout 3 blob put refused "$work/refused"
+	expect_err 'object storage .* is unavailable'
+	expect_status 3 on 1 --timeout 3 blob get from_s3 "$work/copy"
+	expect_err 'object storage .* is unavailable'
+	reads 1 old
+	on 1 set key value
+	get 1 status | grep -q '"bucket"' || fail "no alarm"
+	start_minio
+	wait_for reads 1 from_s3
+	expect_status 1 on 1 blob get refused "$work/copy"
+}
+
+test_wrong_key() {
+	crash 3
+	TALLY_BLOBS_KEY_FILE=$work/secret
+	start 3
+	wait_for grep -q 'blobs.key_file differs' "$work/n3/log"
+	expect_status 3 on 3 --timeout 1 blob put refused "$work/refused"
+	TALLY_BLOBS_KEY_FILE=$work/key
+	crash 3 && start 3
+}
+
+# Nothing is deleted while a member, which might be taking a backup, is down.
+test_collection() {
+	make_blob garbage && make_blob revived
+	wait_for has_no_garbage
+	crash 3
+	put 1 revived
+	late=$(copies revived | head -n 1)
+	wait_for on 1 blob rm revived
+	wait_for is_condemned revived
+	put 1 garbage
+	wait_for on 1 blob rm garbage
+	count=$(postponements)
+	wait_for postponed $((count + 1))
+	[ -n "$(copies revived)" ] || fail "deleted without asking a member"
+
+	# Commit the condemned chunk by its hash. Then a deposed collector, which
+	# has already decided to delete the old copy, does so.
+	hash_of revived | python3 -c 'import sys
+sys.stdout.buffer.write(bytes.fromhex(input()))' >"$work/hashes"
+	wait_for curl -sSf --unix-socket "$work/n1/sock" --data-binary "@$work/hashes" \
+		-H 'Content-Type: application/octet-stream' \
+		"http://tally/db/api/v1/blob/commit?key=revived&size=$(wc -c <"$work/revived")"
+	s3_curl "tally/$late" -X DELETE
+	drop_caches
+	wait_for reads 2 revived
+
+	start 3
+	wait_for has_copies garbage 0
+	drop_caches
+	for name in old from_s3 from_local revived; do
+		wait_for reads 3 "$name"
+	done
+}
+
+# A stalled dump on a follower suspends deletion, as a backup does.
+test_hold() {
+	head -c 9M /dev/urandom >"$work/held"
+	put 1 held
+	follower=$(for n in 1 2 3; do
+		[ "$(metric "$n" tally_raft_is_leader)" = 1 ] || echo "$n"
+	done | head -n 1)
+	wait_for reads "$follower" held
+	mkfifo "$work/pipe"
+	on "$follower" dump --only blobs >"$work/pipe" &
+	dump_pid=$!
+	exec 3<"$work/pipe"
+	head -c 100000 <&3 >"$work/out"
+	wait_for on 1 blob rm held
+	wait_for postponed $(($(postponements) + 1))
+	drop_caches
+	cat <&3 >"$work/out"
+	exec 3<&-
+	wait "$dump_pid" || fail "the dump has lost a chunk"
+}
+
+# A backup is restored without the bucket.
+test_backup() {
+	on 1 backup new s3 >"$work/out"
+	mkdir "$work/n4"
+	tally restore --from "$work"/n1/data/backups/[0-9]* \
+		--data-dir "$work/n4/data" >"$work/out"
+	(
+		unset TALLY_BLOBS_BACKEND TALLY_BLOBS_S3 TALLY_BLOBS_KEY_FILE
+		exec tallyd -D "$work/n4/data" -s "$work/n4/sock" 2>"$work/n4/log"
+	) &
+	daemon_pid=$!
+	daemon_pids="$daemon_pids $daemon_pid"
+	wait_for reads 4 from_s3
+	stop_daemon
+}
+
+test_member_removal() {
+	wait_for on 1 member remove "$(jq -r .node_id "$work/n3/data/node.json")"
+	drop_caches
+	wait_for reads 2 from_s3
+}
+
+# The recovered cluster copies its chunks, and leaves the old cluster's alone.
+test_recovery() {
+	crash 1 && crash 2
+	drop_caches
+	: >"$work/n1/log"
+	tally recover -D "$work/n1/data" --yes >"$work/out"
+	start 1
+	wait_for reads 1 revived
+	[ -n "$(copies old)" ] || fail "the old cluster has lost a chunk"
+	old_objects=$(objects chunks/)
+	wait_for grep -q 'all blob chunks are in the bucket' "$work/n1/log"
+	for object in $old_objects; do s3_curl "tally/$object" -X DELETE; done
+	drop_caches
+	for name in old from_s3 from_local revived; do reads 1 "$name"; done
+}
+
+for t in settings migration repair outage wrong_key collection hold backup \
+	member_removal recovery; do
+	echo "$t"
+	"test_$t"
+done
