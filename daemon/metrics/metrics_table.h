@@ -315,16 +315,11 @@ X(PROCESSORS, GAUGE, "tally_processors", NULL, NULL,
     "Processors available to the process at startup.")
 /* In the order of enum tally_log_level. */
 #define M_LOG "Records in the server log, by level."
-X(LOG_DEBUG, COUNTER, "tally_log_messages_total", "level", "debug",
-    M_LOG)
-X(LOG_INFO, COUNTER, "tally_log_messages_total", "level", "info",
-    M_LOG)
-X(LOG_WARNING, COUNTER, "tally_log_messages_total", "level", "warning",
-    M_LOG)
-X(LOG_ERROR, COUNTER, "tally_log_messages_total", "level", "error",
-    M_LOG)
-X(LOG_CRITICAL, COUNTER, "tally_log_messages_total", "level", "critical",
-    M_LOG)
+X(LOG_DEBUG, COUNTER, "tally_log_messages_total", "level", "debug", M_LOG)
+X(LOG_INFO, COUNTER, "tally_log_messages_total", "level", "info", M_LOG)
+X(LOG_WARNING, COUNTER, "tally_log_messages_total", "level", "warning", M_LOG)
+X(LOG_ERROR, COUNTER, "tally_log_messages_total", "level", "error", M_LOG)
+X(LOG_CRITICAL, COUNTER, "tally_log_messages_total", "level", "critical", M_LOG)
 #undef M_LOG
 X(LOG_DROPPED, COUNTER, "tally_log_dropped_lines_total", NULL, NULL,
     "Lines that could not be written to log.output.")

@@ -143,6 +143,9 @@ static void conn_log_close(
 			    F_STR("reason", c->why), F_END);
 		return;
 	}
+	/* A node's join addresses may include itself under another name. */
+	if (c->is_authenticated && c->peer_id == c->transport->self.id)
+		is_refused = false;
 	/* All unauthenticated clients share one rate limit. */
 	if (!transport_should_log(c->transport,
 		c->is_authenticated || c->dial ? peer_name : "", c->why))

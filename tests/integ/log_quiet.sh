@@ -32,7 +32,7 @@ wait_for readyz_is 1 200
 launch 2 --join "$(peer 1)"
 logged 2 'joined the cluster'
 curl -sf -X POST --unix-socket "$work/n1/sock" 'http://tally/db/api/v1/set?value=v&key=[1-100]' >/dev/null
-launch 3 --join "$(peer 1)"
+launch 3 --join "localhost:$(peer 3 | cut -d : -f 2),$(peer 1)" # itself, by another name
 wait_for_three_voters
 expect_quiet "joining" "$work"/n?/log
 grep -q event=member_added "$work/n1/log"
