@@ -118,6 +118,8 @@ static void info_other(
 	out->revision = e->status.revision;
 	out->copy_percent = e->status.copy_percent;
 	out->format_max = e->status.format_max;
+	out->backup_ns = e->status.backup_ns;
+	out->backup_bytes = e->status.backup_bytes;
 	memcpy(out->version, e->status.version, sizeof(out->version));
 	if (e->status.is_diverged)
 		out->state = PEER_DIVERGED;

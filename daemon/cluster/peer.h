@@ -156,6 +156,7 @@ struct peer_info {
 	uint8_t copy_percent;
 	char version[32];
 	uint32_t format_max; /* newest supported log format; 0 = unknown */
+	uint64_t backup_ns, backup_bytes; /* as in msg_status; 0 for self */
 };
 /* Copy up to max configured members to out and return the count. Any thread. */
 size_t peer_members(struct peer *p, struct peer_info *out, size_t max);

@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "daemon/snapshot/snapshot.h"
 #include "daemon/cluster/peer_priv.h"
+#include "daemon/metrics/metrics.h"
 #include "daemon/util/alarm.h"
 
 /* An outstanding MSG_STATUS request. */
@@ -98,6 +99,8 @@ static void status_fill(struct peer *p, uint64_t to, struct msg_status *m)
 	    .is_ready = status_is_ready(p, &v),
 	    .is_diverged = p->is_diverged,
 	    .is_full = v.disk_full,
+	    .backup_ns = metrics_get(METRIC_BACKUP_LAST_SUCCESS),
+	    .backup_bytes = metrics_get(METRIC_BACKUP_LAST_SIZE),
 	};
 	m->is_copying = p->opts.snapshot &&
 			snapshot_is_fetching(p->opts.snapshot, &percent);

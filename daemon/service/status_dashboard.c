@@ -75,17 +75,24 @@ static void put_archive_state(struct archiver *archiver, struct tally_buf *out)
 static void put_backups(
     struct status *s, struct archiver *archiver, struct tally_buf *out)
 {
-	const tally_nsec last_ns =
-	    (tally_nsec)metrics_get(METRIC_BACKUP_LAST_SUCCESS);
+	const uint64_t now_ns = (uint64_t)tally_clock_real_ns();
+	uint64_t last_ns = metrics_get(METRIC_BACKUP_LAST_SUCCESS);
+	uint64_t bytes = metrics_get(METRIC_BACKUP_LAST_SIZE);
+	struct peer_info members[MSG_MEMBERS_MAX];
 
+	for (size_t n = status_members(s, members); n--;) {
+		if (members[n].backup_ns <= last_ns)
+			continue;
+		last_ns = members[n].backup_ns;
+		bytes = members[n].backup_bytes;
+	}
 	tally_buf_str(out, ",\"backups\":{");
 	tally_json_member(
 	    out, "schedule", tally_bytes_str(s->opts.conf->backup.schedule));
 	if (last_ns)
 		tally_buf_printf(out,
-		    ",\"last_age_s\":%" PRId64 ",\"last_bytes\":%" PRIu64,
-		    MAX(tally_clock_real_ns() - last_ns, 0) / NS_PER_S,
-		    metrics_get(METRIC_BACKUP_LAST_SIZE));
+		    ",\"last_age_s\":%" PRIu64 ",\"last_bytes\":%" PRIu64,
+		    (now_ns - MIN(last_ns, now_ns)) / NS_PER_S, bytes);
 	tally_buf_printf(out, ",\"failed\":%" PRIu64 ",\"archive\":",
 	    metrics_get(METRIC_BACKUP_FAILED));
 	put_archive_state(archiver, out);

@@ -179,6 +179,23 @@ static void put_band(struct screen *s, const struct panel *panels, int n)
 
 /* --- the sections */
 
+/* Fit an action on one line. Of a long one, show the clauses that fit. */
+static void put_next_step(const struct screen *s, const char *action)
+{
+	static const char label[] = "  Next step: ",
+			  rest[] = " (see `tally status`)";
+	const size_t room = WIDTH - strlen(label);
+	const char *end = strlen(action) > room
+			      ? memrchr(action, ';', room - strlen(rest) + 1)
+			      : NULL;
+
+	if (end)
+		put_line(
+		    s, "%s%.*s%s", label, (int)(end - action), action, rest);
+	else
+		put_line(s, "%s%s", label, action);
+}
+
 static void put_header(const struct screen *s)
 {
 	const cJSON *r, *reasons = get(s->node, "reasons");
@@ -208,7 +225,7 @@ static void put_header(const struct screen *s)
 			break;
 		put_line(s, "%s: %s%s%s", text(r, "severity"), text(r, "name"),
 		    *text(r, "name") ? ": " : "", text(r, "message"));
-		put_line(s, "  Next step: %s", text(r, "action"));
+		put_next_step(s, text(r, "action"));
 	}
 }
 
@@ -332,7 +349,7 @@ static void put_services(struct screen *s)
 		    units_duration(number(b, "last_age_s")).text);
 		row(&p[2], "Size     %s", BYTES(b, "last_bytes"));
 	} else {
-		row(&p[2], "None by this node");
+		row(&p[2], "Last     none known");
 	}
 	row(&p[2], "Schedule %s",
 	    *text(b, "schedule") ? text(b, "schedule") : "none");

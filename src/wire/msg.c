@@ -189,6 +189,8 @@ void msg_status_encode(const struct msg_status *m, struct tally_buf *out)
 		msg_put_str(m->alarms[i].kind, out);
 		msg_put_str(m->alarms[i].message, out);
 	}
+	tally_buf_le64(out, m->backup_ns);
+	tally_buf_le64(out, m->backup_bytes);
 }
 
 static void msg_status_numbers(struct tally_reader *r, struct msg_status *m)
@@ -278,6 +280,8 @@ int msg_status_decode(struct tally_bytes in, struct msg_status *out)
 	m.uptime_ms = rd_le64(&r);
 	msg_get_name(&r, m.name);
 	msg_status_alarms(&r, &m);
+	m.backup_ns = rd_le64(&r);
+	m.backup_bytes = rd_le64(&r);
 	if (r.bad || m.copy_percent > 100)
 		return TALLY_ECORRUPT;
 	*out = m;

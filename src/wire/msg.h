@@ -127,6 +127,9 @@ struct msg_status {
 	char name[MSG_NAME_MAX + 1];
 	uint32_t nalarms;
 	struct msg_alarm alarms[MSG_ALARMS_MAX];
+	/* The sender's last backup: when it was completed, in ns since the
+	 * epoch (0 = never), and its size. */
+	uint64_t backup_ns, backup_bytes;
 };
 
 struct msg_read {

@@ -36,12 +36,15 @@ has 'Entries +1,2[0-9][0-9] '
 has 'Admin keys +1 '
 has 'Read-only +2 '
 has ' leader +alive +lag 0 ms \(excellent\)'
-has 'None by this node'
+has 'Last +none known'
 [ "$(wc -l <"$work/out")" -le 24 ] || fail "it has too many lines"
 [ "$(wc -L <"$work/out")" -le 79 ] || fail "it is too wide"
 ! grep '^[│┌├└]' "$work/out" | grep -vE '^.{79}$' || fail "the frame is ragged"
-tally backup new >/dev/null
+tally -s "$work/n2/sock" backup new >/dev/null
 wait_for shows 'Last +[0-9ms ]+ ago'
+for n in 1 2; do
+	tally -s "$work/n$n/sock" --json dashboard | jq -e ".backups.last_bytes == $(wc -c <"$mnt/backups/latest/data")"
+done
 
 # --- the other forms
 LC_ALL=C expect_status 0 tally dashboard
@@ -78,7 +81,7 @@ wait_for on_screen '^Press q to quit'
 
 daemon_pid=${node_pid[3]} kill_daemon
 wait_for on_screen '^DEGRADED'
-wait_for on_screen 'Next step: '
+wait_for on_screen 'Next step: start the node or fix the network \(see .tally status.\)$'
 daemon_pid=${node_pid[1]} kill_daemon
 wait_for on_screen '^DISCONNECTED'
 start_node 1

@@ -63,6 +63,8 @@ static struct msg_status a_status(void)
 	    .name = "n1",
 	    .nalarms = 1,
 	    .alarms = {{"lagging", "by 2 s"}},
+	    .backup_ns = 0x3c,
+	    .backup_bytes = 0x3d,
 	};
 
 	m.hashes[0].index = 0x21;
@@ -364,8 +366,8 @@ START_TEST(a_full_status_reads_back)
 	ck_assert_uint_eq(out.nlags, MSG_MEMBERS_MAX);
 	ck_assert_uint_eq(out.nplaces, MSG_MEMBERS_MAX);
 	ck_assert_uint_eq(strlen(out.places[63].address), MSG_ADDRESS_MAX);
-	/* One member too many, followed by the slots and the clock. */
-	b.p[b.len - 28 - MSG_MEMBERS_MAX * (17 + MSG_ADDRESS_MAX) - 1]++;
+	/* One member too many, followed by the places and 44 bytes. */
+	b.p[b.len - 44 - MSG_MEMBERS_MAX * (17 + MSG_ADDRESS_MAX) - 1]++;
 	ck_assert_int_eq(msg_status_decode(bytes(), &out), TALLY_ECORRUPT);
 }
 END_TEST
