@@ -67,18 +67,21 @@ static int64_t node_stamp_of(const struct node *n, uint64_t index)
 }
 
 /* Return the age of the follower's first missing entry. The timestamp is cached
- * while the follower is stalled, since the ring may overwrite it. */
+ * while the follower is stalled, since the ring may overwrite it. A new leader
+ * sets match to 0, and knows only that its own entries are missing. */
 static int64_t node_lag_ms(
     struct node *n, struct node_lag *l, uint64_t id, uint64_t match)
 {
-	if (match >= raft_last_index(&n->raft)) {
+	if (match >= raft_last_index(&n->raft) ||
+	    (!match && n->lead_term != raft_current_term(&n->raft))) {
 		*l = (struct node_lag){.id = id, .match = match};
 		return 0;
 	}
 	if (l->id != id || l->match != match || !l->since_ms)
 		*l = (struct node_lag){.id = id,
 		    .match = match,
-		    .since_ms = node_stamp_of(n, match + 1)};
+		    .since_ms =
+			node_stamp_of(n, match ? match + 1 : n->barrier_index)};
 	return tally_clock_mono_ms() - l->since_ms;
 }
 

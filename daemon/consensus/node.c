@@ -87,6 +87,7 @@ static void node_on_elected(struct node *n)
 	metrics_add(METRIC_RAFT_ELECTIONS, 1);
 	n->barrier_index = n->barrier.index;
 	n->lead_term = raft_current_term(&n->raft);
+	memset(n->lags, 0, sizeof(n->lags));
 	adapter_reset_sent_commit(&n->adapter);
 }
 

@@ -593,6 +593,40 @@ static bool is_level(void *arg)
 	return is;
 }
 
+static int64_t lag_of(const unsigned *where)
+{
+	struct node_member m[MSG_MEMBERS_MAX];
+	size_t count = node_members(nodes.n[where[0]].node, m, MSG_MEMBERS_MAX);
+
+	while (count--)
+		if (m[count].id == where[1] + 1)
+			return m[count].lag_ms;
+	return 0;
+}
+
+static bool has_lag(void *arg)
+{
+	return lag_of(arg) > 0;
+}
+
+START_TEST(a_lost_leader_lags_only_since_it_was_lost)
+{
+	unsigned where[2];
+	tally_msec cut_ms;
+	int64_t lag_ms;
+
+	nodes_start_all(3);
+	where[1] = nodes_leader(NODES_MAX);
+	nodes_must_set_many(where[1], 2 * NODE_TRAILING_MIN);
+	cut_ms = tally_clock_mono_ms();
+	nodes_cut(where[1], true);
+	where[0] = nodes_leader(where[1]);
+	nodes_wait(has_lag, where, "the lag of the old leader");
+	lag_ms = lag_of(where);
+	ck_assert_int_le(lag_ms, tally_clock_mono_ms() - cut_ms);
+}
+END_TEST
+
 START_TEST(leader_tracks_follower_lag)
 {
 	unsigned where[2];
@@ -754,6 +788,7 @@ int main(void)
 	    an_idle_node_takes_its_snapshot_however_slow_the_disk_is,
 	    a_pinned_log_may_grow_more_each_time,
 	    a_log_that_is_being_read_stays_pinned, leader_tracks_follower_lag,
+	    a_lost_leader_lags_only_since_it_was_lost,
 	    persistent_nospace_means_full_disk,
 	    unfinished_joiner_does_not_bootstrap,
 	    a_configuration_among_other_entries_is_kept,
