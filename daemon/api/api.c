@@ -270,9 +270,8 @@ static size_t on_head(struct http_req *req, void *arg)
 	size_t max;
 	int err;
 
-	if (cors_on_head(a->host->opts.conf, req))
-		return 0;
-	op = route(req, &capture);
+	op =
+	    cors_on_head(a->host->opts.conf, req) ? NULL : route(req, &capture);
 	if (!op) {
 		request_log_unrouted(a->host, req);
 		return 0;
@@ -324,6 +323,17 @@ static void on_request(struct http_req *req, void *arg)
 	request_finish(r, serve(r, &capture));
 }
 
+static void on_refused(
+    const struct http_peer *peer, struct http_req *req, int status, void *arg)
+{
+	const struct api *a = arg;
+
+	if (req)
+		request_log_unrouted(a->host, req);
+	else
+		request_log_unparsed(a->host, peer, status);
+}
+
 static bool may_connect(const struct http_peer *peer, void *arg)
 {
 	const tally_msec now = tally_clock_mono_ms();
@@ -354,6 +364,7 @@ int api_new(const struct host_opts *opts, const struct api_features *features,
 	    .may_connect = may_connect,
 	    .on_head = on_head,
 	    .on_request = on_request,
+	    .on_refused = on_refused,
 	    .arg = a};
 	struct http_server *http;
 	int err = http_server_new(&http_opts, &http);

@@ -178,3 +178,19 @@ void request_log_unrouted(struct host *h, struct http_req *req)
 		request_log_security(&r, TALLY_LOG_WARN, "path_traversal",
 		    "refused a path that contains \"..\"");
 }
+
+void request_log_unparsed(
+    struct host *h, const struct http_peer *peer, int status)
+{
+	char address[NET_TEXT_MAX], who[32] = "anonymous";
+
+	if (!h->opts.conf->log.access)
+		return;
+	if (peer->is_unix)
+		(void)snprintf(who, sizeof(who), "uid:%" PRIu32, peer->uid);
+	else
+		net_text(peer->address, address);
+	tally_log_to(TALLY_LOG_ACCESS, __FILE__, TALLY_LOG_INFO, "http_request",
+	    "request", F_STR("ip_address", peer->is_unix ? NULL : address),
+	    F_STR("actor", who), F_COUNT("status", status), F_END);
+}

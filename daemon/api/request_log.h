@@ -11,8 +11,11 @@
 
 /* Write the access and slow records of a request that is about to be freed. */
 void request_log_end(const struct request *r);
-/* Log a request that matched no route and has received its response. */
+/* Log a request that has received its response without reaching a handler. */
 void request_log_unrouted(struct host *h, struct http_req *req);
+/* Likewise, if only its client and the status of the response are known. */
+void request_log_unparsed(
+    struct host *h, const struct http_peer *peer, int status);
 /* Write to the security log. event and message must be string constants. Each
  * event is logged ten times per second at most; its next record has the number
  * of those that were suppressed. */

@@ -151,6 +151,15 @@ static void conn_end(struct http_conn *c)
 	http_conn_move(c, HTTP_CONN_LAST);
 }
 
+static void conn_report_refusal(
+    struct http_conn *c, struct http_req *req, int status)
+{
+	const struct http_opts *opts = &c->server->opts;
+
+	if (opts->on_refused && !(c->req && http_req_taker(c->req)))
+		opts->on_refused(&c->peer, req, status, opts->arg);
+}
+
 void http_conn_fail(struct http_conn *c, int err, const char *text)
 {
 	enum http_response_state response =
@@ -163,8 +172,10 @@ void http_conn_fail(struct http_conn *c, int err, const char *text)
 	c->close = true;
 	if (c->state != HTTP_CONN_BODY)
 		c->is_head = false; /* stale from the previous request */
-	if (response == HTTP_RESPONSE_NONE)
+	if (response == HTTP_RESPONSE_NONE) {
 		http_out_error(c, err, text, NULL);
+		conn_report_refusal(c, NULL, tally_err_http(err));
+	}
 	conn_end(c);
 	http_req_detach(c);
 }
@@ -179,6 +190,8 @@ static void conn_refuse_body(struct http_conn *c, struct http_req *req)
 	http_reply_err(req, TALLY_ETOOBIG, NULL, NULL);
 	if (on_gone)
 		on_gone(req, req->gone_arg);
+	else
+		conn_report_refusal(c, req, req->status);
 }
 
 /* The handler may respond or close the connection. */
@@ -189,9 +202,12 @@ static void conn_call_head(struct http_conn *c)
 
 	s->stats.requests++;
 	req->number = ++s->last_number;
-	c->body_max = !s->filter || s->filter(req, s->filter_arg)
-			  ? s->opts.on_head(req, s->opts.arg)
-			  : 0;
+	if (!s->filter || s->filter(req, s->filter_arg)) {
+		c->body_max = s->opts.on_head(req, s->opts.arg);
+	} else {
+		c->body_max = 0;
+		conn_report_refusal(c, req, req->status);
+	}
 	if (req->response == HTTP_RESPONSE_NONE && c->length > c->body_max)
 		conn_refuse_body(c, req);
 	http_req_unref(req);

@@ -75,6 +75,10 @@ struct http_opts {
 	 * returning 0. */
 	size_t (*on_head)(struct http_req *req, void *arg);
 	void (*on_request)(struct http_req *req, void *arg);
+	/* Optional. Reports that the server or its filter has refused a request
+	 * that no handler holds. req is NULL if its head is unavailable. */
+	void (*on_refused)(const struct http_peer *peer, struct http_req *req,
+	    int status, void *arg);
 	void *arg;
 };
 

@@ -35,6 +35,19 @@ expect_record access '.path == "/db/api/v1/no/such/route" and .status == 404'
 client -H 'X-Request-Id: large' -d "{\"key\":\"k\",\"value\":\"$(printf %020000d 0)\"}" "$api/set"
 [ "$(tally logs access | grep -c '"request_id":"large"')" = 1 ] ||
 	fail "a large request was not logged once"
+# Each request that is refused before it reaches a handler has one record.
+refused() { # CONDITION CURL_ARGUMENT...
+	client "${@:2}" || true
+	wait_for has access "$1"
+	[ "$(tally logs access --lines 10000 | jq -s "map(select($1)) | length")" = 1 ] ||
+		fail "several records match $1"
+}
+refused '.status == 400 and .ip_address == "127.0.0.1" and .path == null' -H 'Bad(: x' "$api/ping"
+refused '.status == 431 and .actor == "anonymous"' -H "X-Long: $(printf %070000d 0)" "$api/ping"
+refused '.status == 413 and .path == "/db/api/v1/cas"' -H 'Content-Length: 999999999' -d x "$api/cas"
+refused '.status == 503 and .path == "/db/api/v1/ping"' -H 'X-Tally-Cluster: other' "$api/ping"
+refused '.status == 403 and .path == "/db/api/v1/bump"' -X OPTIONS -H 'Origin: http://other' \
+	-H 'Access-Control-Request-Method: POST' "$api/bump"
 ! has access '.operation == "ready" or .operation == "logs"' || fail "noise in the access log"
 ! has server '.event == "http_request"' || fail "requests in the server log"
 
