@@ -89,6 +89,7 @@ dist_check_SCRIPTS += \
 	tests/integ/tracing.sh \
 	tests/integ/upgrade.sh \
 	tests/integ/ui.sh \
+	tests/integ/scratch_cluster.sh \
 	tests/integ/verdict.sh \
 	tests/lint/commands.sh \
 	tests/lint/conf.sh \
