@@ -47,5 +47,7 @@ fuzz_targets += tests/fuzz/fuzz_response
 tests_fuzz_fuzz_response_LDADD = $(fuzz_ldadd)
 fuzz_targets += tests/fuzz/fuzz_s3_xml
 tests_fuzz_fuzz_s3_xml_LDADD = $(fuzz_ldadd)
+fuzz_targets += tests/fuzz/fuzz_trend
+tests_fuzz_fuzz_trend_LDADD = $(fuzz_ldadd)
 fuzz_targets += tests/fuzz/fuzz_ws
 tests_fuzz_fuzz_ws_LDADD = $(fuzz_ldadd)

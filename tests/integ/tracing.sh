@@ -88,6 +88,17 @@ on 1 config tracing.sample_percent 100 >/dev/null
 on 1 ping >/dev/null
 wait_for jq -es 'any(.parent == "" and .["db.operation.name"] == "ping")' "$spans"
 
+# --- a tripped breaker drops spans, and a reset resumes the export
+breaker() { on "$1" --json breaker status tracing | jq -e ".breakers[0] | $2"; }
+on 2 breaker trip tracing >/dev/null
+request 2 "00-$(id 7)-$parent-01" ping
+wait_for breaker 2 '.state == "tripped" and .refusals > 0 and .failures == 0'
+wait_for counted 2 dropped
+on 2 breaker reset tracing >/dev/null
+request 2 "00-$(id 8)-$parent-01" ping
+expect_trace 8 .request
+trace 7 'length == 0' >/dev/null || fail "a span passed the tripped breaker"
+
 # --- the remaining spans are sent at shutdown
 request 2 "00-$(id 6)-$parent-01" ping
 daemon_pid=$(cat "$work/n2/pid")
@@ -104,3 +115,11 @@ kill -KILL "$collector"
 wait_for counted 1 dropped
 logged 1 'WARNING cannot export spans'
 expect_status 0 on 1 set down 1
+
+# --- failures open the breaker, and it closes once the collector is back
+wait_for breaker 1 '.state == "open" and .refusals > 0'
+/usr/bin/python3 "$top_srcdir/tests/integ/otlp_collector.py" "$port" >"$spans" &
+daemon_pids="$daemon_pids $!"
+wait_for breaker 1 '.state == "closed"'
+wait_for test -s "$spans"
+wait_for logged 1 'exporting spans again'
