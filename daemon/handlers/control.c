@@ -245,8 +245,9 @@ static int reply_truncated(struct request *r, const struct truncation *t)
 	    "{\"first_index\":%" PRIu64 ",\"last_index\":%" PRIu64,
 	    t->first_index, t->last_index);
 	(void)request_fail(r, 0,
-	    "the log now holds entries %" PRIu64 " to %" PRIu64, t->first_index,
-	    t->last_index);
+	    "the log now holds entries %" PRIu64 " to %" PRIu64
+	    "; at least the last %d are always retained",
+	    t->first_index, t->last_index, NODE_TRAILING_MIN);
 	return reply_with_message(r);
 }
 
