@@ -82,6 +82,19 @@ static void connection_free(struct connection *c)
 	free(c);
 }
 
+/* Omit the request's URL, which would push the cause out of the alarm. */
+static const char *failure_cause(const struct connection *c, int err)
+{
+	const char *url = strstr(c->msg.text, " s3://");
+	const char *end = url ? strstr(url, ": ") : NULL;
+
+	if (err == TALLY_EINTR)
+		return "a request timed out";
+	if (end)
+		return end + strlen(": ");
+	return *c->msg.text ? c->msg.text : tally_err_text(err);
+}
+
 /* Release c. Any result but success or a missing object is a failure of the
  * bucket, and becomes TALLY_EAGAIN. */
 static int request_end(struct connection *c, int err)
@@ -92,9 +105,7 @@ static int request_end(struct connection *c, int err)
 	pthread_mutex_lock(&b->lock);
 	if (has_failed && !b->is_failing && !b->is_cancelled) {
 		alarm_raise(ALARM_BUCKET, "%s is unavailable: %s", b->location,
-		    err == TALLY_EINTR ? "a request timed out"
-		    : *c->msg.text     ? c->msg.text
-				       : tally_err_text(err));
+		    failure_cause(c, err));
 		b->is_failing = true;
 	} else if (!err && c->is_probe) {
 		b->is_failing = false;

@@ -248,7 +248,8 @@ static int maint_sweep(
 	if (is_held || err)
 		return is_held ? TALLY_EBUSY : err;
 	metrics_set(METRIC_BLOB_CHUNKS, s.chunks - s.removed);
-	metrics_set(METRIC_BLOB_BYTES, s.bytes - s.removed_bytes);
+	metrics_set(METRIC_BLOB_BYTES,
+	    s.bytes - s.removed_bytes + metrics_get(METRIC_BLOB_CACHE_BYTES));
 	metrics_add(METRIC_BLOB_COLLECTED, s.removed);
 	*out = s;
 	return 0;

@@ -142,7 +142,8 @@ test_outage() {
 	expect_err 'object storage .* is unavailable'
 	reads 1 old
 	on 1 set key value
-	get 1 status | grep -q '"bucket"' || fail "no alarm"
+	get 1 status | grep -q 'blobs is unavailable: [^/"]*"' ||
+		fail "no alarm names the cause"
 	start_minio
 	wait_for reads 1 from_s3
 	expect_status 1 on 1 blob get refused "$work/copy"
