@@ -21,7 +21,10 @@ while read -r f; do
 	*/completion/*) shell=bash ;;
 	*)
 		shell=$(sed -n '1s/^#!.*[/ ]\(ba\)\{0,1\}sh\( .*\)\{0,1\}$/\1sh/p' "$f")
-		case $f in *.sh | *.sh.in) : "${shell:=sh}" ;; esac
+		case $f in *.sh | *.sh.in)
+			: "${shell:=$(sed -n '2s/^# shellcheck shell=\(bash\)$/\1/p' "$f")}" "${shell:=sh}"
+			;;
+		esac
 		[ -n "$shell" ] || continue
 		;;
 	esac
