@@ -85,8 +85,10 @@ wait_for on_screen 'Next step: start the node or fix the network \(see .tally st
 daemon_pid=${node_pid[1]} kill_daemon
 wait_for on_screen '^DISCONNECTED'
 start_node 1
-wait_for on_screen '^TallyFS.*Uptime: [0-9]+s '
-! on_screen DISCONNECTED || fail "top has not reconnected"
+has_reconnected() {
+	on_screen '^TallyFS.*Uptime: ' && ! grep -q DISCONNECTED "$work/screen"
+}
+wait_for has_reconnected
 
 term send-keys q
 wait_for on_screen '^exit 0$'
