@@ -609,7 +609,7 @@ static int read_copy(struct bucket *b, const char *cluster,
     const struct bucket_copy *copy, uint8_t *buf, uint32_t *out_len)
 {
 	char name[NAME_LEN], hex[BLOB_HEX_LEN + 1];
-	struct tally_buf stored, plain;
+	struct tally_buf stored = {0}, plain = {0};
 	const struct tally_buf *data = b->key ? &plain : &stored;
 	struct tally_errmsg msg;
 	uint8_t is[BLOB_HASH_LEN];

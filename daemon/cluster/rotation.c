@@ -47,7 +47,7 @@ struct rotation {
 	tally_msec since_ms;        /* when the current secret was adopted */
 	struct transport_req *offers[MSG_MEMBERS_MAX];
 	unsigned noffers;
-	struct member members[MSG_MEMBERS_MAX];
+	struct member members[MSG_MEMBERS_MAX] = {0};
 	unsigned nmembers;
 	bool is_leader;
 	struct rotation_job *job;
@@ -88,7 +88,7 @@ static struct member *find_member(struct rotation *r, uint64_t id)
 static void refresh_members(
     struct rotation *r, const struct peer_info *infos, size_t n)
 {
-	struct member members[MSG_MEMBERS_MAX];
+	struct member members[MSG_MEMBERS_MAX] = {0};
 	unsigned count = 0;
 
 	r->is_leader = false;
@@ -244,7 +244,7 @@ static void on_response(int err, struct tally_bytes body, void *arg)
 {
 	struct call *call = arg;
 	struct rotation *r = call->rotation;
-	struct keyring_stamp stamp;
+	struct keyring_stamp stamp = {0};
 	struct member *m;
 
 	(void)pthread_mutex_lock(&r->lock);

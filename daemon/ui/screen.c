@@ -147,7 +147,7 @@ static void put_rule(struct screen *s, const struct panel *panels, int n)
 
 		put_glyph(s, joints[(x > 0) + (x == WIDTH - 1)][joint],
 		    joint ? "+" : "-");
-		if (!is_edge(n, x) || next == n)
+		if (!panels || !is_edge(n, x) || next == n)
 			continue;
 		put_glyph(s, "─", "-");
 		tally_buf_printf(s->out, " %s ", panels[next].title);

@@ -138,7 +138,7 @@ static int log_read(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, size_t len, struct file_data *out)
 {
 	struct log_view *v = lock_view(h->inode);
-	struct log_page page;
+	struct log_page page = {0};
 	int err = 0;
 
 	if (offset >= v->size && v->at_end)

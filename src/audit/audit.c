@@ -186,7 +186,8 @@ static tally_nsec audit_sync_due(const struct audit *a)
 	    a->is_anchored && a->written.last == a->anchor.last;
 
 	return a->synced_ns +
-	       (is_current ? AUDIT_REPEAT_MS : AUDIT_SYNC_MS) * NS_PER_MS;
+	       (tally_nsec)(is_current ? AUDIT_REPEAT_MS : AUDIT_SYNC_MS) *
+		   NS_PER_MS;
 }
 
 /* Wait for a full batch, the batch timeout, the next sync or shutdown. */

@@ -39,6 +39,7 @@ static void test_values(void)
 	CHECK(!tally_client_get(client, "a b", &value, &len, &second));
 	CHECK(len == 3 && memcmp(value, "x\0y", 4) == 0 && first == second);
 	free(value);
+	value = NULL;
 	CHECK(!tally_client_cas(client, "a b", first, NULL, 0, &second));
 	CHECK(!tally_client_get(client, "a b", &value, &len, NULL));
 	CHECK(len == 0 && equals(value, "") && second > first);
