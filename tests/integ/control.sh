@@ -120,9 +120,11 @@ test_log_truncate_retains_the_data() {
 }
 
 test_threads_are_named() {
+	# ThreadSanitizer starts one thread of its own.
 	check reports '[.threads[].name] |
 		(["api", "raft", "apply", "blob-write", "libuv-worker"] - .) == [] and
-		index("tallyd") == null' debug threads
+		(indices("tallyd") | length) == (if env.enable_sanitizers == "thread" then 1 else 0 end)' \
+		debug threads
 	tally debug threads | grep -Eq '^[0-9]+ +raft +(sleeping|running|disk_wait) ' ||
 		fail "no table of threads"
 	[ "$(cat "/proc/$daemon_pid/comm")" != libuv-worker ] || fail "the process was renamed"
