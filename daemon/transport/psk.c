@@ -203,6 +203,7 @@ static long on_bio_ctrl(BIO *bio, int command, long number, void *p)
 int transport_tls_init(struct transport *l, struct tally_errmsg *msg)
 {
 	SSL_CTX *ctx = l->tls = SSL_CTX_new(TLS_method());
+	char groups[] = "X25519"; /* OpenSSL takes a pointer to non-const */
 
 	psk_derive_all(&l->opts.secrets, &l->psks);
 	l->bio = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "peer");
@@ -211,7 +212,7 @@ int transport_tls_init(struct transport *l, struct tally_errmsg *msg)
 	    !BIO_meth_set_ctrl(l->bio, on_bio_ctrl) ||
 	    !SSL_CTX_set_min_proto_version(ctx, TLS1_3_VERSION) ||
 	    !SSL_CTX_set_ciphersuites(ctx, "TLS_AES_128_GCM_SHA256") ||
-	    !SSL_CTX_set1_groups_list(ctx, "X25519") ||
+	    !SSL_CTX_set1_groups_list(ctx, groups) ||
 	    !SSL_CTX_set_num_tickets(ctx, 0)) {
 		const char *why = ERR_reason_error_string(ERR_peek_error());
 
