@@ -47,7 +47,7 @@ struct rotation {
 	tally_msec since_ms;        /* when the current secret was adopted */
 	struct transport_req *offers[MSG_MEMBERS_MAX];
 	unsigned noffers;
-	struct member members[MSG_MEMBERS_MAX] = {0};
+	struct member members[MSG_MEMBERS_MAX];
 	unsigned nmembers;
 	bool is_leader;
 	struct rotation_job *job;
