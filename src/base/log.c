@@ -226,6 +226,17 @@ static bool is_unprintable(uint32_t c)
 	       (c >= 0x2028 && c <= 0x202e) || (c >= 0x2066 && c <= 0x2069);
 }
 
+/* Report whether eight bytes are all printable ASCII other than a quote or a
+ * backslash (Warren, Hacker's Delight, section 6-1). */
+static bool is_plain(uint64_t w)
+{
+	const uint64_t ones = UINT64_MAX / 0xff;
+
+	return !((w | (w + ones) | (w - 0x20 * ones) |
+		     ((w ^ '"' * ones) - ones) | ((w ^ '\\' * ones) - ones)) &
+		 0x80 * ones);
+}
+
 /* Write a JSON string (RFC 8259, section 7). Invalid bytes become U+FFFD. */
 static char *put_quoted(char *q, struct tally_bytes text)
 {
@@ -237,6 +248,12 @@ static char *put_quoted(char *q, struct tally_bytes text)
 		uint32_t c = text.p[i];
 		size_t len = 1;
 
+		if (text.len - i >= 8 && limit - q >= 8 &&
+		    is_plain(get_le64(text.p + i))) {
+			q = mempcpy(q, text.p + i, 8);
+			i += 8;
+			continue;
+		}
 		if (c >= 0x20 && c < 0x7f) {
 			if (c == '"' || c == '\\')
 				*q++ = '\\';

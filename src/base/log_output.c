@@ -21,7 +21,7 @@
 enum {
 	QUEUE_BYTES = 4 << 20,
 	BULK_BYTES = 3 << 20, /* of the queue that bulk lines may fill */
-	BATCH_BYTES = 256 << 10,
+	BATCH_BYTES = 1 << 20,
 	BATCH_MS = 50, /* maximum delay of bulk lines */
 	FLUSH_MS = 2000,
 	PREFIX_LEN = 3,
