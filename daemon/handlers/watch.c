@@ -18,8 +18,6 @@ _Static_assert(TALLY_EVENT_SET == (int)FSM_CHANGE_SET &&
 enum {
 	REMOVAL_SCAN_MAX = 4096, /* changes; see was_displaced */
 	BUCKETS = 256,
-	/* An idle watch must advance before the feed discards its position. */
-	SKIPPED_MAX = FSM_CHANGES_MAX / 16,
 };
 
 struct watch {
@@ -232,6 +230,33 @@ static int put_executed(struct watch *w, uint64_t *out_newest)
 	return TALLY_ERANGE;
 }
 
+/* A tenant may have thousands of watches, and the writes of other tenants must
+ * not pay for them. So the watches of confined API keys are hashed by tenant,
+ * and those of a changed tenant run in later turns of the event loop. */
+struct watches {
+	struct list immediate; /* early watches, and those of the operator */
+	struct list buckets[BUCKETS];
+	bool has_buckets;    /* some may be in use */
+	uint64_t revision;   /* changes up to this one have been dispatched */
+	uint64_t unexamined; /* those up to this one may concern any tenant */
+	uint64_t reported;   /* revision when all buckets were last scheduled */
+	uint64_t changed[BUCKETS]; /* the last revision of each */
+};
+
+/* Skip the dispatched revisions if none of them concerns the tenant. */
+static void skip_other_tenants(struct watch *w, uint64_t newest)
+{
+	struct stream *s = &w->stream;
+	const struct watches *all =
+	    host_state(s->request->host, &watch_service);
+	const uint32_t tenant = s->request->view.scope.tenant;
+
+	if (s->sent >= all->unexamined &&
+	    s->sent >= all->changed[tenant % BUCKETS] &&
+	    s->sent < all->revision && all->revision <= newest)
+		w->revision = s->sent = all->revision;
+}
+
 static int fill(struct stream *s)
 {
 	struct store_txn *t = s->request->view.txn;
@@ -244,6 +269,7 @@ static int fill(struct stream *s)
 	err = s->is_early ? put_executed(w, &newest) : TALLY_ERANGE;
 	if (err == TALLY_ERANGE) {
 		newest = store_state(t)->revision;
+		skip_other_tenants(w, newest);
 		if (newest <= s->sent)
 			return 0;
 		err = query_changes(t, s->sent, &oldest, on_change, w);
@@ -265,18 +291,6 @@ static int fill(struct stream *s)
 
 /* --- The service */
 
-/* A tenant may have thousands of watches, and the writes of other tenants must
- * not pay for them. So the watches of confined API keys are hashed by tenant,
- * and those of a changed tenant run in later turns of the event loop. */
-struct watches {
-	struct list immediate; /* early watches, and those of the operator */
-	struct list buckets[BUCKETS];
-	uint64_t revision; /* changes up to this one have been dispatched */
-	unsigned skipped;  /* changes since all buckets were last scheduled */
-	bool has_buckets;  /* some may be in use */
-	bool is_changed[BUCKETS];
-};
-
 static void run_watches(struct list *watches, bool only_early)
 {
 	list_each_safe(i, next, watches)
@@ -293,16 +307,13 @@ static void schedule_buckets(struct watches *all, bool is_every)
 	all->has_buckets = false;
 	for (unsigned b = 0; b < BUCKETS; b++) {
 		all->has_buckets |= !list_empty(&all->buckets[b]);
-		if (!is_every && !all->is_changed[b])
+		if (!is_every && all->changed[b] <= all->revision)
 			continue;
-		all->is_changed[b] = false;
 		list_each(i, &all->buckets[b])
 		{
 			stream_schedule(list_of(i, struct stream, owner_node));
 		}
 	}
-	if (is_every)
-		all->skipped = 0;
 }
 
 static int mark_tenant(const struct fsm_change *c, void *arg)
@@ -310,8 +321,8 @@ static int mark_tenant(const struct fsm_change *c, void *arg)
 	struct watches *all = arg;
 
 	/* A watch of a tenant that does not exist yet has the tenant ID 0. */
-	all->is_changed[0] = all->is_changed[c->tenant % BUCKETS] = true;
-	return ++all->skipped < SKIPPED_MAX ? 0 : TALLY_EINTR;
+	all->changed[0] = all->changed[c->tenant % BUCKETS] = c->revision;
+	return 0;
 }
 
 /* Early watchers are notified before the writers get their responses. */
@@ -331,10 +342,13 @@ static void on_visible(struct host *h, void *state)
 	uint64_t oldest;
 
 	run_watches(&all->immediate, false);
-	if (all->has_buckets && revision != all->revision)
-		schedule_buckets(all, host_snapshot_latest(h, &t) ||
-					  query_changes(t, all->revision,
-					      &oldest, mark_tenant, all));
+	if (revision == all->revision)
+		return;
+	if (!all->has_buckets || host_snapshot(h, 0, revision, &t) ||
+	    query_changes(t, all->revision, &oldest, mark_tenant, all))
+		all->unexamined = revision;
+	if (all->has_buckets)
+		schedule_buckets(all, all->unexamined == revision);
 	all->revision = revision;
 }
 
@@ -344,8 +358,9 @@ static void on_second(struct host *h, void *state)
 	struct watches *all = state;
 
 	(void)h;
-	if (all->skipped)
+	if (all->has_buckets && all->reported != all->revision)
 		schedule_buckets(all, true);
+	all->reported = all->revision;
 }
 
 static int on_open(struct host *h, void *state, struct tally_errmsg *msg)

@@ -55,6 +55,8 @@ def main(attack, path, port, pid, seconds, report):
     administer(path, "admin/limits/set", tenant=t.name, limits={
         "bytes_on_disk": 8 * MIB, "rate_per_second_data_limit": RATE,
         "rate_per_second_event_limit": RATE})
+    # A real attacker has its own machine, so yield the processors.
+    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
     start, peak, reported = time.monotonic(), 0, 0
     for n in itertools.count():
         if len(t.held) >= HELD_MAX:

@@ -28,6 +28,26 @@ tally -t shop set a 1
 bank=$(tally -t bank key create teller)
 shop=$(tally -t shop key create --role admin boss)
 root=$(tally key create --role admin root)
+
+# A watch skips the revisions of other tenants, but none of its own.
+(umask 077 && tally -t mall key create watcher >"$work/watcher")
+watch_mall() {
+	tally -u "http://127.0.0.1:$port" -k "$work/watcher" watch '' --from 0 --limit 20
+}
+watch_mall >"$work/live" &
+watcher=$!
+daemon_pids="$daemon_pids $watcher"
+for i in $(seq 20); do
+	tally set noise "$i"
+	tally -t mall set "k$i" v
+	tally set noise "$i"
+done
+wait "$watcher"
+forget "$watcher"
+[ "$(sed 's/.* k//' "$work/live")" = "$(seq 20)" ] || fail "the watch saw: $(cat "$work/live")"
+watch_mall | diff "$work/live" -
+tally clear mall --yes >/dev/null
+tally delete noise
 monitor=$(tally key create --role readonly monitor)
 app=$(tally key create --prefix app/ app)
 
