@@ -433,7 +433,7 @@ void fix_node_connect(struct fix_node *n, const struct fix_end *e, uint64_t id,
 
 	RUN_MUST(ctx != NULL);
 	SSL_CTX_set_psk_client_callback(ctx, on_fix_psk);
-	RUN_MUST(SSL_CTX_set1_groups_list(ctx, "X25519") == 1);
+	RUN_MUST(SSL_CTX_set1_groups_list(ctx, (char[]){"X25519"}) == 1);
 	*n = (struct fix_node){.fd = fix_connect(e),
 	    .ssl = SSL_new(ctx),
 	    .hello = {.version = HELLO_VERSION,
