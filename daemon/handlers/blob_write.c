@@ -33,8 +33,6 @@ struct upload {
 	uint64_t size;
 	tally_msec refreshed_ms; /* start of the chunks' grace period */
 	bool is_received;
-	bool claims; /* each chunk enters the tenant's index before it is stored
-		      */
 };
 
 static struct upload *upload_of(struct transfer *t)
@@ -177,6 +175,15 @@ static int on_hashed(struct transfer *t)
 	return transfer_claim(t, &cmd, run_store, on_stored);
 }
 
+/* Report whether the next chunk must enter the tenant's index before it is
+ * stored. The local snapshot may not show a new quota yet, so only the clients
+ * that are trusted with any chunk may rely on it. */
+static bool must_claim(struct request *r)
+{
+	return transfer_checks_chunks(r) || request_open_view(r, 0) ||
+	       r->view.scope.max[QUOTA_BYTES];
+}
+
 /* Swap the buffers, so that only the excess over one chunk is copied. */
 static void store_chunk(struct upload *u)
 {
@@ -188,7 +195,7 @@ static void store_chunk(struct upload *u)
 	u->chunk = u->received;
 	u->chunk.len = len;
 	u->received = rest;
-	if (u->claims)
+	if (must_claim(u->transfer.request))
 		transfer_submit(&u->transfer, BLOB_WRITES, run_hash, on_hashed);
 	else
 		transfer_submit(
@@ -285,12 +292,6 @@ static void on_end(struct request *r, int err)
 		(void)transfer_end(&u->transfer, err);
 }
 
-/* Report whether the tenant has a quota, or may have one. */
-static bool has_quota(struct request *r)
-{
-	return request_open_view(r, 0) || r->view.scope.max[QUOTA_BYTES];
-}
-
 static void receive(struct request *r, size_t max)
 {
 	r->body.max = max;
@@ -316,7 +317,6 @@ int handle_blob_set(struct request *r, const struct blob_set_args *a)
 		    r, TALLY_EINVAL, "argument \"key\" is missing");
 	}
 	u->finish = finish_blob;
-	u->claims = has_quota(r);
 	receive(r, (size_t)r->host->opts.conf->max_blob_size);
 	return 0;
 }
@@ -327,7 +327,6 @@ int handle_blob_chunk_set(struct request *r)
 	int err = upload_begin(r, 0, &u);
 
 	u->finish = finish_chunk;
-	u->claims = !err && (transfer_checks_chunks(r) || has_quota(r));
 	receive(r, BLOB_CHUNK);
 	return err;
 }
@@ -338,7 +337,7 @@ static int on_retained(struct transfer *t)
 }
 
 /* Like ensure_quorum, after checking that the tenant has the chunks. Unless a
- * blob is to be created, size only tells their number. */
+ * blob is to be created, size only determines their number. */
 static int claim_chunks(struct upload *u, uint64_t size, bool has_target)
 {
 	struct cmd cmd = {

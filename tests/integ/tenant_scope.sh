@@ -29,6 +29,20 @@ bank=$(tally -t bank key create teller)
 shop=$(tally -t shop key create --role admin boss)
 root=$(tally key create --role admin root)
 
+# A quota also applies to an upload that began before it was set.
+late=$(tally -t late key create uploader)
+is_uploading() {
+	tally metrics | grep -q '^tally_tenant_held{tenant="late",resource="uploads"} 1$'
+}
+{
+	wait_for is_uploading >&2
+	tally -t late limits bytes=65536 >&2
+	head -c 12M /dev/urandom
+} | curl -s -m 60 -o "$work/body" -H "Authorization: Bearer $late" -T - \
+	"http://127.0.0.1:$port/db/api/v1/blob/set?key=big" || :
+tally -t late limits | grep -q 65536 || fail "the quota was not set during the upload"
+[ -z "$(find "$work/node/data/blobs" -type f -size +1M)" ] || fail "chunks beyond the quota were stored"
+
 # A watch skips the revisions of other tenants, but none of its own.
 (umask 077 && tally -t mall key create watcher >"$work/watcher")
 watch_mall() {
