@@ -53,10 +53,14 @@ static struct tally_buf *begin_line(const struct request *r, const char *event)
 
 	if (c->has_key)
 		json_add(line, "key", key_name(c->key, &name));
-	if (!c->has_key || (c->is_trusted && r->headers.caller.p))
-		tally_buf_printf(line, ",\"user_id\":%" PRIu32,
-		    c->is_trusted ? c->caller.uid
-				  : http_req_peer(r->http)->uid);
+	if (!c->has_key || (c->is_trusted && r->headers.caller.p)) {
+		const uint32_t uid =
+		    c->is_trusted ? c->caller.uid : http_req_peer(r->http)->uid;
+
+		/* Existing scripts read the field by its original name. */
+		tally_buf_printf(line,
+		    ",\"uid\":%" PRIu32 ",\"user_id\":%" PRIu32, uid, uid);
+	}
 	if (c->names_caller && !c->is_trusted)
 		tally_buf_printf(
 		    line, ",\"claimed_uid\":%" PRIu32, c->caller.uid);

@@ -185,8 +185,8 @@ int http_req_identify(struct http_req *req, struct tally_bytes name);
  * Only with has_shares, and before req is over. */
 struct share *http_req_share(const struct http_req *req);
 
-/* Regard the end of a TCP client's input as a disconnect. It cannot be told
- * from a half-close without writing, which a long request may never do. */
+/* Regard the end of a TCP client's input as a disconnect. Only a write would
+ * distinguish it from a half-close, and a long request may never write. */
 void http_req_end_on_eof(struct http_req *req);
 
 /* Declare that the client can repeat req elsewhere; see http_server_evict. */

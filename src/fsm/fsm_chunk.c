@@ -218,7 +218,7 @@ static int chunks_check(
 	}
 	if (err || !more || !limit || loose + more <= limit)
 		return err;
-	r->has_number = true; /* tells this limit from the quota itself */
+	r->has_number = true; /* distinguishes this limit from the quota */
 	return refuse(r, loose, limit);
 }
 
