@@ -112,19 +112,27 @@ stop_writers() {
 	[ "$writers_status" -eq 0 ] || fail "the writers found corrupt data"
 }
 
-# free_ports N: print N free loopback ports below the ephemeral range.
+# free_ports N: print N free loopback ports below the ephemeral range. A file in
+# $work reserves each against concurrent tests, since it may be bound much later.
 free_ports() {
 	python3 -c '
-import random, socket, sys
-held = []
-while len(held) < int(sys.argv[1]):
-    s = socket.socket()
-    held.append(s)
+import glob, os, random, socket, sys
+work, ports = sys.argv[2], []
+while len(ports) < int(sys.argv[1]):
+    port = random.randrange(10000, 32768)
     try:
-        s.bind(("127.0.0.1", random.randrange(10000, 32768)))
-    except OSError:
-        held.pop()
-print(*(s.getsockname()[1] for s in held))' "$1"
+        open(f"{work}/.port-{port}", "x").close()
+    except FileExistsError:
+        continue
+    if len(glob.glob(f"{glob.escape(os.path.dirname(work))}/tally-integ-*/.port-{port}")) > 1:
+        continue
+    with socket.socket() as s:
+        try:
+            s.bind(("127.0.0.1", port))
+        except OSError:
+            continue
+    ports.append(port)
+print(*ports)' "$1" "$work"
 }
 
 # Generate a cluster secret in $work/secret.
