@@ -17,7 +17,13 @@
 #include "fs/virtual/virtual.h"
 #include "wire/log_page.h"
 
-enum { READ_MAX = 1 << 20 }; /* the daemon's limit */
+enum {
+	READ_MAX = 1 << 20, /* the daemon's limit */
+	/* After a read of data, stat reports the same size for this long or
+	 * until the end is read. Otherwise tar would fail on the lines that its
+	 * own requests have caused. */
+	STABLE_MS = 1000,
+};
 
 /* The inode's data. Positions wrap around modulo 2^64. */
 struct log_view {
@@ -26,6 +32,7 @@ struct log_view {
 	uint64_t base; /* the position of offset 0 */
 	uint64_t size;
 	tally_nsec grown_ns;
+	tally_msec stable_until_ms;
 	bool at_end; /* the last read reported the end of the file */
 };
 
@@ -123,7 +130,8 @@ static int log_getattr(
 	const int err = virtual_getattr(fs, c, n, out);
 	struct log_view *v = lock_view(n);
 
-	try_refresh(fs, c, n, v);
+	if (!v->handles || tally_clock_mono_ms() >= v->stable_until_ms)
+		try_refresh(fs, c, n, v);
 	out->st.st_size = (off_t)v->size;
 	out->st.st_blocks = (out->st.st_size + 511) / 512;
 	if (v->grown_ns)
@@ -152,6 +160,7 @@ static int log_read(struct fs *fs, struct caller *c, struct handle *h,
 		v->base = page.start - offset; /* skip the discarded lines */
 		v->size = page.newest - v->base;
 	}
+	v->stable_until_ms = v->at_end ? 0 : tally_clock_mono_ms() + STABLE_MS;
 	h->note->revision = v->base;
 	unlock_view(v);
 	return err;

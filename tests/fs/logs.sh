@@ -46,6 +46,7 @@ wait_for grep -q '"audited"' "$work/audit"
 # Each read logs more lines at this level, but a copy still ends.
 echo http=debug >"$mnt/ctl/log-level"
 timeout -s KILL 100 cat "$logs/server" | jq -es 'any(.level == "DEBUG")' >/dev/null
+tar cf "$work/log.tar" -C "$logs" server || fail "tar of a growing log"
 echo info >"$mnt/ctl/log-level"
 
 # Old lines are discarded while a file is open.
