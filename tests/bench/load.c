@@ -7,8 +7,9 @@
  * output: ops/s p50_us p99_us errors
  *
  * OPERATION is set, get, local, fill or, except for etcd, cacheset, cacheget or
- * publish. fill writes COUNT keys in batches of PROTO_BATCH. With etcd, WIDTH
- * clients share each connection. */
+ * publish. fill writes the last COUNT of KEYS keys in batches of PROTO_BATCH,
+ * and scatter (TallyFS only) does so with names in random order. With etcd,
+ * WIDTH clients share each connection. */
 #include <config.h>
 
 #include "bench/proto.h"
@@ -42,6 +43,7 @@ struct load {
 	double seconds;
 	uint64_t count;
 	uint64_t keys;
+	uint64_t first; /* the key at which a fill starts */
 	uint64_t next;
 	uint64_t random;
 	struct proto_conn *conn;
@@ -63,7 +65,7 @@ static uint64_t load_key(struct load *l)
 	uint64_t x = l->random;
 
 	if (l->is_fill)
-		return l->next++ * PROTO_BATCH;
+		return l->first + l->next++ * PROTO_BATCH;
 	x ^= x >> 12;
 	x ^= x << 25;
 	x ^= x >> 27;
@@ -190,17 +192,18 @@ static void load_run(struct load *l)
 
 static bool load_parse(struct load *l, int argc, char **argv)
 {
-	static const char *const ops[PROTO_OPS] = {
-	    "set", "get", "local", "fill", "cacheset", "cacheget", "publish"};
+	static const char *const ops[] = {"set", "get", "local", "fill",
+	    "cacheset", "cacheget", "publish", "scatter"};
+	const unsigned op_count = sizeof(ops) / sizeof(ops[0]);
 	unsigned op = 0;
 
 	if (argc < 7 || argc > 8)
 		return false;
-	while (op < PROTO_OPS && strcmp(argv[3], ops[op]) != 0)
+	while (op < op_count && strcmp(argv[3], ops[op]) != 0)
 		op++;
 	l->addresses = argv[1];
 	l->proto = proto_find(argv[2]);
-	l->is_fill = op == PROTO_FILL;
+	l->is_fill = op == PROTO_FILL || op == PROTO_SCATTER;
 	l->op = (enum proto_op)op;
 	l->clients = (unsigned)strtoul(argv[4], NULL, 10);
 	l->seconds = strtod(argv[5], NULL);
@@ -208,7 +211,11 @@ static bool load_parse(struct load *l, int argc, char **argv)
 	    (strtoull(argv[5], NULL, 10) + PROTO_BATCH - 1) / PROTO_BATCH;
 	l->keys = strtoull(argv[6], NULL, 10);
 	l->width = argc > 7 ? (unsigned)strtoul(argv[7], NULL, 10) : 1;
-	return op < PROTO_OPS && l->proto && l->clients > 0 && l->keys > 0 &&
+	if (l->is_fill && l->keys > l->count * PROTO_BATCH)
+		l->first = l->keys - l->count * PROTO_BATCH;
+	if (op == PROTO_SCATTER && strcmp(argv[2], "tally") != 0)
+		return false;
+	return op < op_count && l->proto && l->clients > 0 && l->keys > 0 &&
 	       l->clients <= LOAD_CLIENTS_MAX && l->width > 0 &&
 	       l->width <= LOAD_WIDTH_MAX && l->clients % l->width == 0 &&
 	       (l->width == 1 || l->proto->is_wide);
@@ -221,8 +228,8 @@ int main(int argc, char **argv)
 	if (!load_parse(&l, argc, argv)) {
 		(void)fprintf(stderr,
 		    "usage: load ADDRESS[,ADDRESS...] tally|redis|etcd "
-		    "set|get|local|fill|cacheset|cacheget|publish CLIENTS "
-		    "SECONDS|COUNT KEYS [WIDTH]\n");
+		    "set|get|local|fill|scatter|cacheset|cacheget|publish "
+		    "CLIENTS SECONDS|COUNT KEYS [WIDTH]\n");
 		return 2;
 	}
 	l.conn = tally_alloc(l.clients / l.width * sizeof(*l.conn));

@@ -31,8 +31,18 @@ void proto_drop(struct proto_conn *c, size_t len)
 
 /* --- HTTP and Redis: one request at a time */
 
-static size_t proto_http_fill(
-    uint64_t key, const char *bearer, char out[PROTO_REQUEST_MAX])
+/* Permute the 32-bit numbers with the finalizer of MurmurHash3. */
+static uint64_t proto_scatter(uint64_t key)
+{
+	uint32_t x = (uint32_t)key;
+
+	x = (x ^ x >> 16) * 0x85ebca6b;
+	x = (x ^ x >> 13) * 0xc2b2ae35;
+	return x ^ x >> 16;
+}
+
+static size_t proto_http_fill(enum proto_op op, uint64_t key,
+    const char *bearer, char out[PROTO_REQUEST_MAX])
 {
 	char body[PROTO_REQUEST_MAX / 2];
 	size_t len = 0;
@@ -41,7 +51,9 @@ static size_t proto_http_fill(
 		len += (size_t)snprintf(body + len, sizeof(body) - len,
 		    "%s{\"op\":\"set\",\"key\":\"bench/k%09" PRIu64
 		    "\",\"value\":\"%s\"}",
-		    i ? "," : "{\"then\":[", key + i, proto_value);
+		    i ? "," : "{\"then\":[",
+		    op == PROTO_SCATTER ? proto_scatter(key + i) : key + i,
+		    proto_value);
 	return (size_t)snprintf(out, PROTO_REQUEST_MAX,
 	    "POST /db/api/v1/txn HTTP/1.1\r\nHost: x\r\n"
 	    "Content-Type: application/json\r\n"
@@ -60,29 +72,37 @@ static size_t proto_http_request(struct proto_conn *c, enum proto_op op,
 	    [PROTO_LOCAL] = "get?consistency=local&key=bench/k",
 	    [PROTO_CACHE_SET] = "cache/set?key=bench/k",
 	    [PROTO_CACHE_GET] = "cache/get?key=bench/k",
-	    [PROTO_PUBLISH] = "events?topic=bench"};
+	    [PROTO_PUBLISH] = "events?topic=bench",
+	    [PROTO_COUNT_SET] = "set?key=bench/count",
+	    [PROTO_COUNT_GET] = "get?consistency=local&key=bench/count"};
 	const char *bearer = getenv("BENCH_KEY");
-	bool is_read =
-	    op == PROTO_GET || op == PROTO_LOCAL || op == PROTO_CACHE_GET;
+	bool is_read = op == PROTO_GET || op == PROTO_LOCAL ||
+		       op == PROTO_CACHE_GET || op == PROTO_COUNT_GET;
 	char *text = (char *)out;
-	char body[64] = "";
+	const char *value = proto_value;
+	char body[80] = "", count[32];
 
 	(void)c;
 	*out_id = 0;
-	if (op == PROTO_FILL)
-		return proto_http_fill(key, bearer, text);
+	if (op == PROTO_FILL || op == PROTO_SCATTER)
+		return proto_http_fill(op, key, bearer, text);
+	if (op == PROTO_COUNT_SET || op == PROTO_COUNT_GET) {
+		(void)snprintf(count, sizeof(count), PROTO_COUNT_FORMAT, key);
+		value = count;
+		key = 0;
+	}
 	if (!is_read)
 		(void)snprintf(body, sizeof(body),
 		    "Content-Type: application/octet-stream\r\n"
-		    "Content-Length: %d\r\n",
-		    PROTO_VALUE_LEN);
+		    "Content-Length: %zu\r\n",
+		    strlen(value));
 	return (size_t)snprintf(text, PROTO_REQUEST_MAX,
 	    "%s /db/api/v1/%s%09" PRIu64 " HTTP/1.1\r\nHost: x\r\n"
 	    "Accept: application/octet-stream\r\n%s%s%s%s\r\n%s",
 	    is_read ? "GET" : "POST", routes[op],
 	    op == PROTO_PUBLISH ? key % PROTO_TOPICS : key,
 	    bearer ? "Authorization: Bearer " : "", bearer ? bearer : "",
-	    bearer ? "\r\n" : "", body, is_read ? "" : proto_value);
+	    bearer ? "\r\n" : "", body, is_read ? "" : value);
 }
 
 static bool proto_http_take(

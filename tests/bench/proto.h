@@ -28,8 +28,15 @@ enum proto_op {
 	PROTO_CACHE_SET,
 	PROTO_CACHE_GET,
 	PROTO_PUBLISH, /* publish a persistent event */
+	PROTO_SCATTER, /* set PROTO_BATCH keys in random order; TallyFS only */
+	PROTO_COUNT_SET, /* set the counter; TallyFS and etcd only */
+	PROTO_COUNT_GET, /* read it from the node's local state */
 	PROTO_OPS
 };
+
+/* The value that PROTO_COUNT_SET writes. The request's key is the number. */
+#define PROTO_COUNT_PREFIX "count="
+#define PROTO_COUNT_FORMAT PROTO_COUNT_PREFIX "%09" PRIu64 ";"
 
 struct proto_conn {
 	int fd;

@@ -130,7 +130,8 @@ static void etcd_put_headers(
 	etcd_u8(o, 0x83); /* :method POST */
 	etcd_u8(o, 0x86); /* :scheme http */
 	etcd_u8(o, 0x04); /* :path */
-	etcd_text(o, op == PROTO_SET    ? "/etcdserverpb.KV/Put"
+	etcd_text(o, op == PROTO_SET || op == PROTO_COUNT_SET
+			 ? "/etcdserverpb.KV/Put"
 		     : op == PROTO_FILL ? "/etcdserverpb.KV/Txn"
 					: "/etcdserverpb.KV/Range");
 	etcd_u8(o, 0x01); /* :authority */
@@ -146,15 +147,20 @@ static void etcd_put_headers(
 
 static void etcd_put(struct etcd_out *o, enum proto_op op, uint64_t key)
 {
-	char name[32];
+	char name[32] = "bench/count", count[32];
 
-	(void)snprintf(name, sizeof(name), "bench/k%09" PRIu64, key);
+	if (op != PROTO_COUNT_SET && op != PROTO_COUNT_GET)
+		(void)snprintf(name, sizeof(name), "bench/k%09" PRIu64, key);
 	etcd_u8(o, 1 << 3 | 2); /* key */
 	etcd_text(o, name);
 	if (op == PROTO_SET || op == PROTO_FILL) {
 		etcd_u8(o, 2 << 3 | 2); /* value */
 		etcd_text(o, proto_value);
-	} else if (op == PROTO_LOCAL) {
+	} else if (op == PROTO_COUNT_SET) {
+		(void)snprintf(count, sizeof(count), PROTO_COUNT_FORMAT, key);
+		etcd_u8(o, 2 << 3 | 2);
+		etcd_text(o, count);
+	} else if (op == PROTO_LOCAL || op == PROTO_COUNT_GET) {
 		etcd_u8(o, 7 << 3); /* serializable */
 		etcd_u8(o, 1);
 	}
