@@ -140,7 +140,9 @@ static int mark_truncate(struct raft_io *io, raft_index index)
 {
 	struct node *n = mark_node(io);
 
-	mark_rewind(n, index - 1);
+	/* libraft calls this before every append, usually to remove nothing. */
+	if (index < n->mark.next_index)
+		mark_rewind(n, index - 1);
 	n->mark.next_index = index;
 	return n->mark.wrapped.truncate(io, index);
 }
