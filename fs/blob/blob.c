@@ -748,7 +748,9 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 		err = inode_begin_io(c, n);
 	if (err)
 		return err;
-	err = open_version(fs, c, h);
+	err = entry_check_binding(c, n);
+	if (!err)
+		err = open_version(fs, c, h);
 	if (!err) {
 		f = h->data = tally_new(struct blob_file);
 		f->reader = reader_new(fs->remote);
@@ -775,6 +777,7 @@ const struct inode_ops blob_ops = {
     .getxattr = entry_getxattr,
     .setxattr = entry_setxattr,
     .open = blob_open,
+    .find_successor = entry_find_successor,
     .rebind = entry_rebind,
     .free = blob_free,
     .truncate = blob_truncate,

@@ -80,6 +80,10 @@ struct inode {
 	_Atomic uint64_t lookups;       /* references of the kernel */
 	_Atomic unsigned opens;         /* handles; changed under inode.lock */
 
+	/* Incremented before and after each rebind, under the I/O lock. */
+	_Atomic unsigned rebinds;
+	_Atomic bool is_claimed; /* by the one thread that may rebind it */
+
 	/* Protected by the table's lock. Virtual inodes are never renamed, so
 	 * their parent and name may be read without it. */
 	struct inode *parent; /* NULL for the root */

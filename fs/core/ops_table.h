@@ -52,10 +52,13 @@ struct inode_ops {
 	    const struct remote_setxattr *x);
 	/* Set h->ops and initialize the rest of h. */
 	int (*open)(struct fs *fs, struct caller *c, struct handle *h);
-	/* Make a removed inode refer to the file that now has its name. With
-	 * same_rights, that file must not need another permission check. */
-	int (*rebind)(
-	    struct fs *fs, struct caller *c, struct inode *n, bool same_rights);
+	/* Get the entry that now has the name of a removed inode, in a single
+	 * request. Without with_content, only (*out)->attr is valid. */
+	int (*find_successor)(struct fs *fs, struct caller *c, struct inode *n,
+	    bool with_content, struct shared_buf **out);
+	/* Make n refer to that entry. Returns TALLY_ESTALE if n is open. */
+	int (*rebind)(struct fs *fs, struct caller *c, struct inode *n,
+	    const struct tally_attr *successor);
 	void (*free)(struct inode *n); /* release n->data */
 
 	/* Directories. Inodes are returned with a reference. */

@@ -8,6 +8,7 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <sys/param.h>
+#include <unistd.h>
 
 #include "base/mem.h"
 #include "fs/core/attr_cache.h"
@@ -18,8 +19,9 @@
 #include "fs/virtual/watch.h"
 
 enum {
-	LIST_MAX = 1 << 20,   /* bytes in one READDIR reply */
-	PENDING_ATTR_MS = 20, /* long enough for the rest of open(2) */
+	LIST_MAX = 1 << 20,    /* bytes in one READDIR reply */
+	PENDING_ATTR_MS = 20,  /* long enough for the rest of open(2) */
+	OPEN_TO_EXECUTE = 040, /* __FMODE_EXEC, in the flags of OPEN */
 };
 
 /* --- opening */
@@ -34,6 +36,8 @@ static int do_open(struct ops_call *o, struct inode *n, void *arg)
 	struct open_request *rq = arg;
 	int flags = rq->flags, err = flags & O_TRUNC ? ops_fence(o, NULL) : 0;
 
+	if (!err)
+		err = ops_authorize_open(o, n);
 	if (!err && !(flags & O_CREAT))
 		err = (flags & O_ACCMODE) == O_RDONLY ? ops_check_reader(o, n)
 						      : ops_check_writer(o, n);
@@ -67,6 +71,14 @@ static void abandon(struct ops_call *o, struct handle *h)
 	handle_release(o->fs, &o->c, h);
 }
 
+static unsigned rights_to_open(int flags)
+{
+	if (flags & OPEN_TO_EXECUTE)
+		return X_OK;
+	return ((flags & O_ACCMODE) != O_WRONLY ? R_OK : 0u) |
+	       ((flags & (O_ACCMODE | O_TRUNC)) != O_RDONLY ? W_OK : 0u);
+}
+
 static void ops_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 {
 	struct open_request rq = {.flags = fi->flags & ~(O_CREAT | O_EXCL)};
@@ -74,6 +86,7 @@ static void ops_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 	int err;
 
 	ops_begin(&o, req);
+	o.open_rights = rights_to_open(rq.flags);
 	err = ops_run(&o, id, OPS_BY_PATH, do_open, &rq);
 	if (err) {
 		ops_done(&o, NULL, "open", err);

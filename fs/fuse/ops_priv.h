@@ -15,8 +15,9 @@ struct ops_call {
 	struct caller c;
 	struct inode *inodes[2]; /* referenced by ops_inode() */
 	char *groups;
-	bool is_change;   /* of attributes, which returns no data */
-	bool is_reported; /* ctl/last_error has the failure already */
+	unsigned open_rights; /* R_OK, W_OK and X_OK, as an open needs them */
+	bool is_change;       /* of attributes, which returns no data */
+	bool is_reported;     /* ctl/last_error has the failure already */
 };
 
 void ops_begin(struct ops_call *o, fuse_req_t req);
@@ -66,6 +67,9 @@ typedef int ops_inode_fn(struct ops_call *o, struct inode *n, void *arg);
  * second attempt falls back to the entry that now has the name. */
 int ops_run(struct ops_call *o, fuse_ino_t id, enum ops_access access,
     ops_inode_fn *fn, void *arg) TALLY_MUST_CHECK;
+/* Check o->open_rights if n has been rebound, because the kernel may then have
+ * checked the mode of another file. Call this before handle_open(). */
+int ops_authorize_open(struct ops_call *o, struct inode *n) TALLY_MUST_CHECK;
 /* Get a directory in which the request changes a name. */
 int ops_get_dir(
     struct ops_call *o, fuse_ino_t id, struct inode **out) TALLY_MUST_CHECK;

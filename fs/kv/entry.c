@@ -335,7 +335,13 @@ int entry_fsync(struct fs *fs, struct caller *c, struct handle *h)
 
 /* --- content */
 
-int entry_read(struct fs *fs, struct caller *c, struct inode *n,
+static int fail_no_memory(struct caller *c)
+{
+	return tally_fail(&c->msg, TALLY_ENOMEM,
+	    "too much data is open on this mount; close some files");
+}
+
+static int read_stored(struct fs *fs, struct caller *c, struct inode *n,
     struct shared_buf *known, bool needs_quorum, struct shared_buf **out)
 {
 	struct tally_attr attr;
@@ -363,11 +369,23 @@ int entry_read(struct fs *fs, struct caller *c, struct inode *n,
 	if (err)
 		return entry_check(fs, c, n, &at, err);
 	if (!*out)
-		return tally_fail(&c->msg, TALLY_ENOMEM,
-		    "too much data is open on this mount; close some files");
+		return fail_no_memory(c);
 	if (attr.kind)
 		(*out)->attr = attr;
 	entry_update(fs, c, n, &(*out)->attr, false);
+	return 0;
+}
+
+int entry_read(struct fs *fs, struct caller *c, struct inode *n,
+    struct shared_buf *known, bool needs_quorum, struct shared_buf **out)
+{
+	if (!c->successor || needs_quorum)
+		return read_stored(fs, c, n, known, needs_quorum, out);
+	*out = shared_buf_ref(
+	    known && known->attr.ino == n->ino &&
+		    known->attr.revision > c->successor->attr.revision
+		? known
+		: c->successor);
 	return 0;
 }
 
@@ -433,38 +451,69 @@ int entry_open(struct fs *fs, struct caller *c, struct handle *h)
 		err = entry_drop_setid(fs, c, n);
 	/* A removed file can be reopened through /proc/PID/fd. */
 	if (n->is_removed)
-		return c->is_retry && n->opens && !n->is_obsolete
+		return (c->successor || (c->is_retry && n->opens)) &&
+			       !n->is_obsolete
 			   ? 0
 			   : TALLY_ESTALE;
 	return err;
 }
 
-int entry_rebind(
-    struct fs *fs, struct caller *c, struct inode *n, bool same_rights)
+int entry_check_binding(const struct caller *c, const struct inode *n)
 {
-	struct tally_attr old, new;
-	struct remote_at at;
-	int err;
+	return c->rebinds == n->rebinds && c->rebinds % 2 == 0 ? 0
+							       : TALLY_ESTALE;
+}
 
-	if (!n->is_removed || n->opens)
-		return TALLY_ESTALE;
-	attr_cache_last(n, &old);
-	err = inode_address(fs->inodes, n, NULL, INODE_BY_LAST_NAME, &at);
+int entry_find_successor(struct fs *fs, struct caller *c, struct inode *n,
+    bool with_content, struct shared_buf **out)
+{
+	struct tally_attr attr;
+	struct tally_buf body;
+	struct remote_at at;
+	int err = inode_address(fs->inodes, n, NULL, INODE_BY_LAST_NAME, &at);
+
+	at.consistency = REMOTE_PREFER_NEWEST;
+	tally_buf_init(&body, 0);
 	if (!err)
-		err = remote_stat(fs->remote, c, &at, 0, &new);
+		err = with_content
+			  ? remote_read(fs->remote, c, &at, 0, &attr, &body)
+			  : remote_stat(fs->remote, c, &at, 0, &attr);
+	if (err == TALLY_ESTALE || err == TALLY_ENOTDIR)
+		err = TALLY_ENOTFOUND;
+	if (err == TALLY_EISDIR || (!err && attr.kind != n->kind))
+		err = TALLY_ESTALE;
+	if (!err && !(*out = shared_buf_new(&body)))
+		err = fail_no_memory(c);
+	if (!err)
+		(*out)->attr = attr;
+	tally_buf_fini(&body);
+	return err;
+}
+
+int entry_rebind(struct fs *fs, struct caller *c, struct inode *n,
+    const struct tally_attr *successor)
+{
+	int err = inode_begin_io(c, n);
+
 	if (err)
-		return err == TALLY_ESTALE || err == TALLY_ENOTDIR
-			   ? TALLY_ENOTFOUND
-			   : err;
-	if (new.kind != n->kind ||
-	    (same_rights && (new.mode != old.mode || new.uid != old.uid ||
-				new.gid != old.gid)))
-		return TALLY_ESTALE;
-	content_cache_drop(fs->content, n);
-	inode_set_ino(fs->inodes, n, new.ino);
-	inode_retire(fs->inodes, n);
-	attr_cache_set(fs, n, &new, &c->seen, false);
-	return 0;
+		return err;
+	/* In this order, either an open sees the count or we see the handle. */
+	n->rebinds++;
+	if (n->opens) {
+		err = TALLY_ESTALE;
+	} else {
+		/* Changes of the removed file must not reach its successor. */
+		if (n->ops->discard)
+			n->ops->discard(fs, n);
+		writeback_remove(fs, n);
+		content_cache_drop(fs->content, n);
+		attr_cache_set(fs, n, successor, &c->seen, false);
+		inode_set_ino(fs->inodes, n, successor->ino);
+		inode_retire(fs->inodes, n);
+	}
+	n->rebinds++;
+	inode_end_io(n);
+	return err;
 }
 
 /* --- extended attributes */
@@ -484,9 +533,9 @@ int entry_getxattr(struct fs *fs, struct caller *c, struct inode *n,
 
 	if (name && !has_prefix(name, "user."))
 		return TALLY_ENOTSUP;
-	if (n->is_pending ||
-	    ((attr_cache_get(fs, n, &attr) || (n->is_removed && n->opens)) &&
-		!attr.xattr_bytes && !is_computed))
+	if (n->is_pending || ((attr_cache_get(fs, n, &attr) ||
+				  (n->is_removed && n->opens) || c->has_attr) &&
+				 !attr.xattr_bytes && !is_computed))
 		return name ? TALLY_ENODATA : 0;
 	err = entry_address(fs, n, NULL, &at);
 	if (!err)
@@ -523,5 +572,6 @@ const struct inode_ops entry_ops = {
     .readlink = entry_readlink,
     .getxattr = entry_getxattr,
     .setxattr = entry_setxattr,
+    .find_successor = entry_find_successor,
     .rebind = entry_rebind,
 };

@@ -51,6 +51,11 @@ int entry_read(struct fs *fs, struct caller *c, struct inode *n,
 int entry_open(
     struct fs *fs, struct caller *c, struct handle *h) TALLY_MUST_CHECK;
 
+/* Return TALLY_ESTALE if n has been rebound since c's open was authorized. Call
+ * this with the I/O lock held, or after attaching the handle. */
+int entry_check_binding(
+    const struct caller *c, const struct inode *n) TALLY_MUST_CHECK;
+
 /* Clear the set-ID bits before c changes n's content, unless c is root. The
  * daemon does this too, but only when the change is stored. */
 int entry_drop_setid(
@@ -73,8 +78,10 @@ int entry_getxattr(struct fs *fs, struct caller *c, struct inode *n,
     const char *name, struct tally_buf *out);
 int entry_setxattr(struct fs *fs, struct caller *c, struct inode *n,
     const struct remote_setxattr *x);
-int entry_rebind(
-    struct fs *fs, struct caller *c, struct inode *n, bool same_rights);
+int entry_find_successor(struct fs *fs, struct caller *c, struct inode *n,
+    bool with_content, struct shared_buf **out);
+int entry_rebind(struct fs *fs, struct caller *c, struct inode *n,
+    const struct tally_attr *successor);
 /* A file's fsync operation. */
 int entry_fsync(struct fs *fs, struct caller *c, struct handle *h);
 

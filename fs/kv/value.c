@@ -555,6 +555,7 @@ static int value_open(struct fs *fs, struct caller *c, struct handle *h)
 	struct inode *n = h->inode;
 	struct shared_buf *first = NULL;
 	struct tally_attr attr;
+	bool truncates = false;
 	int err = entry_open(fs, c, h);
 
 	if (err)
@@ -562,8 +563,7 @@ static int value_open(struct fs *fs, struct caller *c, struct handle *h)
 	h->ops = &value_file_ops;
 	if (n->is_pending ? handle_is_writable(h) && (h->flags & O_TRUNC)
 			  : (h->flags & (O_TRUNC | O_CREAT)) == O_TRUNC) {
-		h->truncation = TRUNC_PENDING;
-		h->note->unstored = true;
+		truncates = true;
 	} else if ((h->flags & O_CREAT) && !n->is_pending) {
 		attr_cache_last(n, &attr);
 		first = attr.size
@@ -584,6 +584,16 @@ static int value_open(struct fs *fs, struct caller *c, struct handle *h)
 	}
 	handle_set_snapshot(h, first);
 	shared_buf_unref(first);
+	if (err)
+		return err;
+	handle_attach(h);
+	err = entry_check_binding(c, n);
+	if (!err && truncates) {
+		inode_lock(n);
+		h->truncation = TRUNC_PENDING;
+		h->note->unstored = true;
+		inode_unlock(n);
+	}
 	return err;
 }
 
@@ -593,6 +603,7 @@ const struct inode_ops value_ops = {
     .getxattr = entry_getxattr,
     .setxattr = entry_setxattr,
     .open = value_open,
+    .find_successor = entry_find_successor,
     .rebind = entry_rebind,
     .truncate = value_truncate,
     .commit = value_commit,

@@ -32,6 +32,8 @@ enum caller_identity {
 	CALLER_USER,    /* the daemon checks the user's rights */
 };
 
+struct shared_buf;
+
 struct caller {
 	enum caller_identity identity;
 	uint32_t uid;
@@ -49,6 +51,10 @@ struct caller {
 	bool only_looks; /* do not wait for an unreachable daemon */
 	bool is_retry;   /* the kernel has just resolved the path (retry.h) */
 	bool has_attr;   /* the inode's attributes were just received */
+	/* The version that the inode was just rebound to (ops_path.c), or NULL.
+	 * It serves this request even if it has been replaced again. */
+	struct shared_buf *successor;
+	unsigned rebinds; /* of the inode, when an open was authorized */
 
 	struct caller_seen seen; /* out: the last response */
 	struct tally_errmsg msg; /* out: may be empty */

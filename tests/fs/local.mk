@@ -35,6 +35,7 @@ dist_check_SCRIPTS += \
 	tests/fs/past.sh \
 	tests/fs/readme.sh \
 	tests/fs/remote_changes.sh \
+	tests/fs/replaced.sh \
 	tests/fs/restart.sh \
 	tests/fs/restore.sh \
 	tests/fs/rollback.sh \
@@ -63,6 +64,7 @@ EXTRA_DIST += \
 	tests/fs/locks.py \
 	tests/fs/matrix_faults.py \
 	tests/fs/remote_changes.py \
+	tests/fs/replaced.py \
 	tests/fs/rules.py \
 	tests/fs/rules.txt \
 	tests/fs/service.py \

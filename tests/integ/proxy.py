@@ -1,13 +1,19 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A TCP proxy. usage: proxy.py LISTEN TARGET [LISTEN TARGET]..., as HOST:PORT."""
+"""A proxy. usage: proxy.py LISTEN TARGET [LISTEN TARGET]..., as HOST:PORT or as
+the absolute path of a Unix socket. PROXY_DELAY_MS delays data to the target."""
 import asyncio
 import functools
+import os
 import sys
 
+DELAY_S = int(os.environ.get("PROXY_DELAY_MS", 0)) / 1000
 
-async def copy(reader, writer):
+
+async def copy(reader, writer, delay_s=0):
     try:
         while data := await reader.read(1 << 16):
+            if delay_s:
+                await asyncio.sleep(delay_s)
             writer.write(data)
             await writer.drain()
     except OSError:
@@ -17,15 +23,22 @@ async def copy(reader, writer):
 
 async def relay(target, reader, writer):
     try:
-        far_reader, far_writer = await asyncio.open_connection(*target.split(":"))
+        far_reader, far_writer = await (asyncio.open_unix_connection(target) if target[0] == "/"
+                                        else asyncio.open_connection(*target.split(":")))
     except OSError:
         writer.close()
         return
-    await asyncio.gather(copy(reader, far_writer), copy(far_reader, writer))
+    await asyncio.gather(copy(reader, far_writer, DELAY_S), copy(far_reader, writer))
+
+
+def serve(listen, handler):
+    if listen[0] == "/":
+        return asyncio.start_unix_server(handler, listen)
+    return asyncio.start_server(handler, *listen.split(":"))
 
 
 async def main():
-    servers = [await asyncio.start_server(functools.partial(relay, target), *listen.split(":"))
+    servers = [await serve(listen, functools.partial(relay, target))
                for listen, target in zip(sys.argv[1::2], sys.argv[2::2])]
     await asyncio.gather(*(server.serve_forever() for server in servers))
 
