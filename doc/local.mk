@@ -9,6 +9,7 @@ EXTRA_DIST += %D%/MONITORING.md %D%/OPERATIONS.md %D%/ui.png
 EXTRA_DIST += %D%/SECURITY.md
 dist_man_MANS += %D%/man/tallyfs.8 %D%/man/tallyd-setup.8
 EXTRA_DIST += %D%/INSTALL.md
+EXTRA_DIST += %D%/SCALING.md %D%/bench-cluster.png
 
 # Regenerate openapi.json and the reference in API.md from the operation table.
 api-docs: tests/lint/op_dump

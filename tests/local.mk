@@ -10,6 +10,7 @@ dist_check_SCRIPTS += \
 	tests/guides/operations.sh \
 	tests/guides/quickstart.sh \
 	tests/guides/readme.sh \
+	tests/guides/scaling.sh \
 	tests/integ/accounts.sh \
 	tests/integ/api.sh \
 	tests/integ/archive.sh \
@@ -21,6 +22,7 @@ dist_check_SCRIPTS += \
 	tests/integ/backup_compat.sh \
 	tests/integ/backup_s3.sh \
 	tests/integ/bench.sh \
+	tests/integ/bench_publish.sh \
 	tests/integ/blobs.sh \
 	tests/integ/bulk.sh \
 	tests/integ/blobs_cluster.sh \

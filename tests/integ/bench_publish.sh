@@ -1,0 +1,87 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# Test how `make bench` updates the documents. The driver runs in a copy of the
+# source tree, with additional parts that take no time.
+set -eu
+. "${top_srcdir:?}/tests/integ/lib.sh"
+require curl jq python3 gnuplot etcd
+
+tree=$work/tree
+doc=$tree/doc/BENCHMARKS.md
+mkdir -p "$tree/doc" "$tree/tests/bench"
+cp -r "$top_srcdir"/tests/bench/{run,chart.gp,parts} "$tree/tests/bench"
+cp "$top_srcdir"/doc/*.md "$tree/doc"
+chmod -R u+w "$tree"
+
+bench() { # VARIABLE=VALUE...
+	env -u CI -u BENCH_SMOKE -u BENCH_UPDATE top_srcdir="$tree" BENCH_DIR="$work" BENCH_ROUNDS=3 BENCH_SECONDS=2 \
+		"$@" bash "$tree/tests/bench/run"
+}
+remember() { rm -rf "$work/before" && cp -r "$tree/doc" "$work/before"; }
+unchanged() { diff -r "$work/before" "$tree/doc" || fail "$1 changed the documents"; }
+
+diff <(sed -n 's/^bench_\([a-z_0-9]*\)() {$/\1/p' "$tree"/tests/bench/parts/* | sort) \
+	<(sed -n 's/^<!-- bench: \(.*\) -->$/\1/p' "$tree"/doc/*.md | sort) ||
+	fail "the parts (<) differ from the tables in doc/ (>)"
+
+cat >"$tree/tests/bench/parts/test" <<'END'
+bench_test_good() {
+	require etcd
+	for n in 1 "$RATE" 900; do record ours "$n"; done
+	record theirs 100
+	row_ops 'a \n & b' ours peer theirs
+	printf '%s\n' "1 $RATE 1000 2000 100 3000 4000" '64 900 2000 3000 500 4000 9000' | chart
+}
+bench_test_failing() {
+	echo '1 1 1 1 1 1 1' | chart
+	echo '| partial | | | |'
+	false
+	echo '| unreachable | | | |'
+}
+bench_test_skipped() { skip 'not here'; }
+bench_unlisted() { touch "$BENCH_DIR/ran"; }
+END
+for part in failing good skipped; do
+	printf '%s\n' "<!-- bench: test_$part -->" "old $part" "<!-- end: test_$part -->" "after $part"
+done >>"$doc"
+
+remember
+for settings in BENCH_UPDATE=0 BENCH_SMOKE=1 'BENCH_SMOKE=1 BENCH_UPDATE=1'; do
+	# shellcheck disable=SC2086 # several settings
+	expect_status 0 bench BENCH_ONLY=test_good RATE=200 $settings
+	grep -F '| 200/s | peer: 100/s | 2.00 |' "$work/out"
+	unchanged "$settings"
+done
+expect_status 1 bench BENCH_ONLY=test_good BENCH_UPDATE=no
+expect_err 'must be 0 or 1'
+
+# Missing markers are reported before anything is measured.
+expect_status 1 bench BENCH_ONLY='test_good unlisted' RATE=200
+expect_err '<!-- bench: unlisted -->'
+[ ! -e "$work/ran" ] || fail "a part without a table ran"
+unchanged 'a part without a table'
+
+# Only the part that succeeds is replaced.
+expect_status 1 bench BENCH_ONLY=test RATE=200
+expect_err 'failed parts: test_failing$'
+diff "$work/before/BENCHMARKS.md" "$doc" | grep '^[<>]' >"$work/changes" || :
+cat "$work/changes"
+[ "$(grep '^<' "$work/changes")" = '< old good' ] || fail "other text was removed"
+[ "$(grep -c '^> .' "$work/changes")" -eq 4 ] || fail "other text was added"
+grep -xF '> | a \n & b | 200/s | peer: 100/s | 2.00 |' "$work/changes"
+grep -E '^> [0-9-]{10}; TallyFS [0-9.]+, etcd [0-9][^;]*; [0-9]+ processors .*; median of 3 rounds of 2 s\.$' "$work/changes"
+head -c 4 "$tree/doc/bench-test_good.png" | grep -a PNG
+[ ! -e "$tree/doc/bench-test_failing.png" ] || fail "the chart of a failed part was stored"
+
+# The next run replaces both the table and the chart.
+remember
+expect_status 0 bench BENCH_ONLY=test_good RATE=300
+[ "$(wc -l <"$doc")" -eq "$(wc -l <"$work/before/BENCHMARKS.md")" ] || fail "the table was not replaced"
+grep -F '| 300/s | peer: 100/s | 3.00 |' "$doc"
+! cmp -s {"$work/before","$tree/doc"}/bench-test_good.png || fail "the chart was not replaced"
+
+# Without its end marker, the rest of the document would be lost.
+sed -i '/<!-- end: test_good -->/d' "$doc"
+remember
+expect_status 1 bench BENCH_ONLY=test_good RATE=400
+unchanged 'a table without an end'
