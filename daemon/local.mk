@@ -45,6 +45,8 @@ libdaemon_a_SOURCES = \
 	daemon/blob/bucket.c \
 	daemon/blob/bucket.h \
 	daemon/blob/bucket_collect.c \
+	daemon/blob/bucket_io.c \
+	daemon/blob/bucket_io.h \
 	daemon/blob/bucket_priv.h \
 	daemon/blob/directory.c \
 	daemon/blob/directory.h \
@@ -294,5 +296,5 @@ CLEANFILES += ui-assets.c
 EXTRA_DIST += daemon/ui/embed $(ui_assets)
 
 sbin_PROGRAMS += tallyd
-tallyd_SOURCES = daemon/main.c
+tallyd_SOURCES = daemon/main.c daemon/signals.c daemon/signals.h
 tallyd_LDADD = libdaemon.a $(storage_ldadd) $(LLHTTP_LIB) $(YAML_LIBS) $(SSL_LIBS) $(WSLAY_LIBS)

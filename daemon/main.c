@@ -9,7 +9,6 @@
 #include <config.h>
 
 #include <pthread.h>
-#include <signal.h>
 #include <sodium.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -34,10 +33,10 @@
 #include "daemon/repair/repair.h"
 #include "daemon/repair/scrub.h"
 #include "daemon/service/archiver.h"
-#include "daemon/service/audit_node.h"
 #include "daemon/service/backups.h"
 #include "daemon/service/preflight.h"
 #include "daemon/service/startup.h"
+#include "daemon/signals.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
 #include "daemon/util/data_dir.h"
@@ -51,25 +50,18 @@ enum {
 	EXIT_CANNOT = 1,
 	EXIT_USAGE = 2,
 	MAIN_MAP_EXTRA = 1 << 30,
-	MAIN_RELOAD_MAX = 65536,
 	MAIN_BLOBS_FREE = 4, /* times min_free_bytes */
 };
 
 struct daemon {
 	struct conf conf;
 	uv_loop_t *loop;
-	uv_signal_t sigterm;
-	uv_signal_t sigint;
-	uv_signal_t sighup;
-	int argc;
-	char **argv;
+	struct signals *signals;
 	uv_async_t joined; /* signalled by the join thread */
-	uv_async_t left;   /* signalled after the leadership transfer */
 	char *state_dir;
 	char *raft_dir;
 	char *scrub_cursor;
 	int lock_fd;
-	bool is_stopping;
 	struct restart restart;
 	struct inspection inspection;
 	enum startup_plan plan;
@@ -104,49 +96,6 @@ struct daemon {
 
 static struct daemon tallyd; /* libraft's memory stays reachable through it */
 
-/* Reload the configuration, on SIGHUP or an API request. */
-static int on_reload(void *arg, struct tally_buf *out, struct tally_errmsg *msg)
-{
-	struct daemon *d = arg;
-	int err;
-
-	(void)notify_send("RELOADING=1");
-	log_output_reopen(); /* even if the configuration is invalid */
-	err = conf_reload(&d->conf, d->argc, d->argv, out, msg);
-	api_load_limits(d->api);
-	audit_node_settings(d->host);
-	if (!err) /* the certificate files may have been replaced */
-		err = api_load_tls(d->api, msg);
-	tally_log_setup(d->conf.log.level, d->conf.log.format);
-	tally_buf_u8(out, 0);
-	if (err)
-		tally_log(TALLY_LOG_ERROR,
-		    "reload failed; keeping the previous configuration",
-		    F_STR("reason", msg->text), F_END);
-	else
-		tally_log_event(TALLY_LOG_INFO, "config_reloaded",
-		    "configuration reloaded", F_STR("result", out->p), F_END);
-	out->len--;
-	(void)notify_send("READY=1");
-	return err;
-}
-
-static int on_change(
-    void *arg, const char *name, const char *text, struct tally_errmsg *msg)
-{
-	struct daemon *d = arg;
-	int err = conf_change(&d->conf, name, text, msg);
-
-	api_load_limits(d->api);
-	audit_node_settings(d->host);
-	tally_log_setup(d->conf.log.level, d->conf.log.format);
-	if (!err)
-		tally_log_event(TALLY_LOG_INFO, "config_changed",
-		    "configuration changed by a request", F_STR("field", name),
-		    F_STR("value", text), F_END);
-	return err;
-}
-
 /* A node without other voters continues to serve its intact records. */
 static void on_corruption(enum store_fault fault, const char *reason)
 {
@@ -165,17 +114,15 @@ static void on_invalid(const char *reason)
 	restart_now(RESTART_INVALID, reason);
 }
 
-static void on_shutdown(void *arg);
-
 static int main_store(struct daemon *d, struct tally_errmsg *msg)
 {
 	struct store_opts so = {.create = true};
 	struct host_opts po = {.loop = d->loop,
 	    .conf = &d->conf,
-	    .on_reload = on_reload,
-	    .on_change = on_change,
-	    .on_shutdown = on_shutdown,
-	    .arg = d};
+	    .on_reload = signals_on_reload,
+	    .on_change = signals_on_change,
+	    .on_shutdown = signals_on_shutdown,
+	    .arg = d->signals};
 	int err;
 
 	if (*conf_archive_location(&d->conf))
@@ -195,6 +142,7 @@ static int main_store(struct daemon *d, struct tally_errmsg *msg)
 	po.node_id = d->node_id;
 	err = api_new(&po, &handlers_features, &d->api, msg);
 	d->host = api_host(d->api);
+	signals_connect(d->signals, d->api);
 	return err;
 }
 
@@ -625,90 +573,7 @@ static int main_join(struct daemon *d, struct tally_errmsg *msg)
 	return 0;
 }
 
-/* --- stopping */
-
-static void on_drained(void *arg)
-{
-	struct daemon *d = arg;
-
-	uv_stop(d->loop);
-}
-
-/* Runs on the Raft thread. */
-static void on_leave(void *arg)
-{
-	struct daemon *d = arg;
-
-	(void)uv_async_send(&d->left);
-}
-
-static void on_left(uv_async_t *h)
-{
-	struct daemon *d = h->data;
-
-	host_drain(d->host, on_drained, d);
-}
-
-static void main_begin_stop(struct daemon *d)
-{
-	if (d->is_stopping)
-		return;
-	d->is_stopping = true;
-	restart_disable();
-	(void)notify_send("STOPPING=1");
-	status_stopping(d->host->status);
-	if (d->peer) /* transfer leadership while still serving requests */
-		node_leave(d->node, on_leave, d);
-	else
-		host_drain(d->host, on_drained, d);
-}
-
-static void on_signal(uv_signal_t *h, int signum)
-{
-	struct daemon *d = h->data;
-
-	tally_log(TALLY_LOG_INFO, "stopping",
-	    F_STR("signal", signum == SIGTERM ? "SIGTERM" : "SIGINT"), F_END);
-	(void)uv_signal_stop(&d->sigterm);
-	(void)uv_signal_stop(&d->sigint);
-	main_begin_stop(d);
-}
-
-static void on_shutdown(void *arg)
-{
-	tally_log(TALLY_LOG_INFO, "stopping",
-	    F_STR("reason", "shutdown request"), F_END);
-	main_begin_stop(arg);
-}
-
-static void on_hangup(uv_signal_t *h, int signum)
-{
-	struct tally_errmsg msg = {""};
-	struct tally_buf out;
-
-	(void)signum;
-	tally_buf_init(&out, MAIN_RELOAD_MAX);
-	(void)on_reload(h->data, &out, &msg);
-	tally_buf_fini(&out);
-}
-
-/* The first SIGTERM or SIGINT drains requests; a second one kills the
- * process. */
-static void main_signals(struct daemon *d)
-{
-	(void)signal(SIGPIPE, SIG_IGN);
-	(void)uv_async_init(d->loop, &d->left, on_left);
-	d->left.data = d;
-	(void)uv_signal_init(d->loop, &d->sigterm);
-	(void)uv_signal_init(d->loop, &d->sigint);
-	d->sigterm.data = d->sigint.data = d;
-	(void)uv_signal_start(&d->sigterm, on_signal, SIGTERM);
-	(void)uv_signal_start(&d->sigint, on_signal, SIGINT);
-	(void)uv_signal_init(d->loop, &d->sighup);
-	d->sighup.data = d;
-	(void)uv_signal_start(&d->sighup, on_hangup, SIGHUP);
-	uv_unref((uv_handle_t *)&d->sighup); /* it outlives the drain */
-}
+/* --- starting and stopping */
 
 static int main_open(struct daemon *d, struct tally_errmsg *msg)
 {
@@ -824,8 +689,6 @@ int main(int argc, char **argv)
 	if (sodium_init() < 0)
 		return EXIT_CANNOT;
 	tally_mem_keep();
-	d->argc = argc;
-	d->argv = argv;
 	if (fd_limit_raise(&msg))
 		main_fail(&msg);
 	/* Raft's writes share libuv's pool with backups and file reads. */
@@ -856,7 +719,7 @@ int main(int argc, char **argv)
 		    F_STR("reason", d->restart.reason), F_END);
 	if (*d->conf.join && *d->conf.instance_secret_file)
 		startup_wait_for_secret(d->conf.instance_secret_file);
-	main_signals(d);
+	d->signals = signals_start(d->loop, &d->conf, argc, argv);
 	if (main_start(d, &msg))
 		main_fail(&msg);
 	tally_log(TALLY_LOG_INFO, "listening", F_STR("socket", d->conf.socket),

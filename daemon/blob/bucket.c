@@ -6,23 +6,18 @@
 
 #include <pthread.h>
 #include <sodium.h>
-#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "backup/crypt.h"
-#include "base/list.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "daemon/util/alarm.h"
+#include "daemon/blob/bucket_io.h"
 #include "store/store.h"
-
-#define DESCRIPTOR "tallyfs chunks 1\n"
 
 enum {
 	ATTEMPTS = 3,
-	REQUEST_MS = 30000, /* for an object, or for a page of a listing */
 	NAME_LEN = 192,
 	CLUSTER_HEX_LEN = 2 * STORE_CLUSTER_ID_LEN,
 	NONCE_HEX_LEN = 2 * BUCKET_NONCE_LEN,
@@ -40,251 +35,17 @@ struct known {
 	bool is_written; /* by this process */
 };
 
-struct connection {
-	struct list node;
-	struct bucket *bucket;
-	struct object_store *store;
-	tally_msec deadline_ms;
-	bool is_probe;
-	struct tally_errmsg msg;
-};
-
 struct bucket {
-	char *location, *endpoint, *region;
+	struct bucket_io *io;
 	char cluster[CLUSTER_HEX_LEN + 1];
-	struct crypt_key *key;   /* or NULL */
-	atomic_bool is_attached; /* the descriptor has been checked */
-	atomic_bool is_failing;
-	atomic_bool is_cancelled;
+	struct crypt_key *key; /* or NULL */
 	struct bucket_wait wait;
 	pthread_mutex_t loading; /* orders replacements of the view */
 	pthread_mutex_t lock;    /* protects the members below */
-	struct list idle;        /* connections */
 	struct bucket_view view;
 	uint64_t generation; /* of view */
 	struct known *known; /* KNOWN_SLOTS, direct-mapped */
 };
-
-/* --- connections */
-
-static bool on_poll(void *arg)
-{
-	const struct connection *c = arg;
-
-	return c->bucket->is_cancelled ||
-	       (c->bucket->is_failing && !c->is_probe) ||
-	       tally_clock_mono_ms() > c->deadline_ms;
-}
-
-static void connection_free(struct connection *c)
-{
-	object_store_close(c->store);
-	free(c);
-}
-
-/* Omit the request's URL, which would push the cause out of the alarm. */
-static const char *failure_cause(const struct connection *c, int err)
-{
-	const char *url = strstr(c->msg.text, " s3://");
-	const char *end = url ? strstr(url, ": ") : NULL;
-
-	if (err == TALLY_EINTR)
-		return "a request timed out";
-	if (end)
-		return end + strlen(": ");
-	return *c->msg.text ? c->msg.text : tally_err_text(err);
-}
-
-/* Release c. Any result but success or a missing object is a failure of the
- * bucket, and becomes TALLY_EAGAIN. */
-static int request_end(struct connection *c, int err)
-{
-	struct bucket *b = c->bucket;
-	const bool has_failed = err && err != TALLY_ENOTFOUND;
-
-	pthread_mutex_lock(&b->lock);
-	if (has_failed && !b->is_failing && !b->is_cancelled) {
-		alarm_raise(ALARM_BUCKET, "%s is unavailable: %s", b->location,
-		    failure_cause(c, err));
-		b->is_failing = true;
-	} else if (!err && c->is_probe) {
-		b->is_failing = false;
-		alarm_clear(ALARM_BUCKET);
-	}
-	if (c->store)
-		list_add_tail(&b->idle, &c->node);
-	else
-		connection_free(c);
-	pthread_mutex_unlock(&b->lock);
-	return has_failed ? TALLY_EAGAIN : err;
-}
-
-/* Append plain to out, sealed if the bucket is encrypted. */
-static int seal(struct connection *c, const char *context,
-    struct tally_bytes plain, struct tally_buf *out)
-{
-	if (c->bucket->key)
-		return crypt_seal(c->bucket->key, context, plain, out, &c->msg);
-	tally_buf_put(out, plain.p, plain.len);
-	return out->err;
-}
-
-/* Create the cluster's descriptor, or check this node's key against it, so that
- * no node stores chunks that the others cannot read. */
-static int attach(struct connection *c)
-{
-	const struct tally_bytes want = tally_bytes_str(DESCRIPTOR);
-	struct bucket *b = c->bucket;
-	struct tally_buf stored, plain;
-	char name[NAME_LEN];
-	int err;
-
-	(void)snprintf(name, sizeof(name), "clusters/%s", b->cluster);
-	tally_buf_init(&stored, BLOB_CHUNK);
-	tally_buf_init(&plain, BLOB_CHUNK);
-	err = object_get(c->store, name, &stored, &c->msg);
-	if (err == TALLY_ENOTFOUND) {
-		err = seal(c, name, want, &stored);
-		if (!err)
-			err = object_create(
-			    c->store, name, tally_buf_bytes(&stored), &c->msg);
-		if (err == TALLY_EEXIST) { /* another node was first */
-			tally_buf_reset(&stored);
-			err = object_get(c->store, name, &stored, &c->msg);
-		}
-	}
-	if (!err &&
-	    ((b->key && crypt_open(b->key, name, tally_buf_bytes(&stored),
-			    &plain, &c->msg)) ||
-		!tally_bytes_eq(
-		    tally_buf_bytes(b->key ? &plain : &stored), want)))
-		err = tally_fail(&c->msg, TALLY_EAUTH,
-		    "blobs.key_file differs from the setting with which %s was "
-		    "created",
-		    name);
-	tally_buf_fini(&stored);
-	tally_buf_fini(&plain);
-	if (!err)
-		b->is_attached = true;
-	return err == TALLY_ENOTFOUND ? TALLY_EIO : err;
-}
-
-/* Obtain a connection, which the caller passes to request_end on success. */
-static int request_begin(
-    struct bucket *b, bool is_probe, struct connection **out)
-{
-	struct connection *c;
-	struct list *idle;
-	int err = 0;
-
-	if (b->is_cancelled || (b->is_failing && !is_probe))
-		return TALLY_EAGAIN;
-	pthread_mutex_lock(&b->lock);
-	idle = list_pop(&b->idle);
-	pthread_mutex_unlock(&b->lock);
-	c = idle ? list_of(idle, struct connection, node)
-		 : tally_new(struct connection);
-	c->bucket = b;
-	c->is_probe = is_probe;
-	c->deadline_ms = tally_clock_mono_ms() + REQUEST_MS;
-	*c->msg.text = '\0';
-	if (!c->store)
-		err = object_store_open(b->location,
-		    &(struct object_store_opts){.endpoint = b->endpoint,
-			.region = b->region,
-			.attempts = ATTEMPTS,
-			.is_cancelled = on_poll,
-			.arg = c},
-		    &c->store, &c->msg);
-	if (!err && (is_probe || !b->is_attached))
-		err = attach(c);
-	if (err) {
-		(void)request_end(c, err);
-		return TALLY_EAGAIN;
-	}
-	*out = c;
-	return 0;
-}
-
-bool bucket_probe(struct bucket *b)
-{
-	struct connection *c;
-
-	return (b->is_attached && !b->is_failing) ||
-	       (request_begin(b, true, &c) == 0 && request_end(c, 0) == 0);
-}
-
-bool bucket_is_failing(struct bucket *b)
-{
-	return b->is_failing;
-}
-
-/* --- objects */
-
-static int put_object(
-    struct bucket *b, const char *name, struct tally_bytes data)
-{
-	struct connection *c;
-	int err = request_begin(b, false, &c);
-
-	if (err)
-		return err;
-	err = object_put(c->store, name, data, &c->msg);
-	return request_end(c, err == TALLY_ENOTFOUND ? TALLY_EIO : err);
-}
-
-/* An object that exceeds the limit of out is corrupt. */
-static int get_object(struct bucket *b, const char *name, struct tally_buf *out)
-{
-	struct connection *c;
-	int err = request_begin(b, false, &c);
-
-	if (err)
-		return err;
-	err = object_get(c->store, name, out, &c->msg);
-	if (err != TALLY_ETOOBIG)
-		return request_end(c, err);
-	(void)request_end(c, 0);
-	return TALLY_ECORRUPT;
-}
-
-static int delete_object(struct bucket *b, const char *name)
-{
-	struct connection *c;
-	int err = request_begin(b, false, &c);
-
-	return err ? err
-		   : request_end(c, object_delete(c->store, name, &c->msg));
-}
-
-struct listing {
-	struct connection *connection;
-	/* Append an item to out, unless the object is not one of ours. */
-	void (*parse)(const char *base, uint64_t size, struct tally_buf *out);
-	struct tally_buf *out;
-};
-
-static int on_object(const char *name, uint64_t size, void *arg)
-{
-	struct listing *l = arg;
-	const char *slash = strrchr(name, '/');
-
-	l->connection->deadline_ms = tally_clock_mono_ms() + REQUEST_MS;
-	l->parse(slash ? slash + 1 : name, size, l->out);
-	return l->out->err;
-}
-
-static int list_objects(struct bucket *b, const char *prefix, struct listing l)
-{
-	int err = request_begin(b, false, &l.connection);
-
-	if (err)
-		return err;
-	err = object_list(l.connection->store, prefix, NULL, on_object, &l,
-	    &l.connection->msg);
-	return request_end(
-	    l.connection, err == TALLY_ENOTFOUND ? TALLY_EIO : err);
-}
 
 /* --- names */
 
@@ -372,8 +133,7 @@ static int list_copies(
 	int err;
 
 	tally_buf_reset(out);
-	err = list_objects(
-	    b, prefix, (struct listing){.parse = parse_copy, .out = out});
+	err = bucket_io_list(b->io, prefix, parse_copy, out);
 	if (!err && out->len)
 		qsort(out->p, out->len / sizeof(struct bucket_object),
 		    sizeof(struct bucket_object), copy_cmp);
@@ -408,8 +168,7 @@ static int view_list(struct bucket *b, struct bucket_view *v)
 
 	list_name(b, NULL, prefix);
 	tally_buf_reset(&v->lists);
-	return list_objects(b, prefix,
-	    (struct listing){.parse = parse_nonce, .out = &v->lists});
+	return bucket_io_list(b->io, prefix, parse_nonce, &v->lists);
 }
 
 static int view_read(struct bucket *b, struct bucket_view *v)
@@ -420,7 +179,7 @@ static int view_read(struct bucket *b, struct bucket_view *v)
 	tally_buf_reset(&v->condemned);
 	for (size_t i = 0; !err && i < v->lists.len; i += BUCKET_NONCE_LEN) {
 		list_name(b, v->lists.p + i, name);
-		err = get_object(b, name, &v->condemned);
+		err = bucket_io_get(b->io, name, &v->condemned);
 		if (!err && v->condemned.len % sizeof(struct bucket_copy)) {
 			tally_log(TALLY_LOG_ERROR,
 			    "a list of condemned chunks is corrupt; delete it",
@@ -463,10 +222,10 @@ int bucket_view_replace(
 
 	new_nonce(nonce);
 	list_name(b, nonce, name);
-	err = put_object(b, name, copies);
+	err = bucket_io_put(b->io, name, copies);
 	for (size_t i = 0; !err && i < v->lists.len; i += BUCKET_NONCE_LEN) {
 		list_name(b, v->lists.p + i, name);
-		err = delete_object(b, name);
+		err = bucket_io_delete(b->io, name);
 	}
 	return err;
 }
@@ -571,8 +330,8 @@ int bucket_write_copy(struct bucket *b, const uint8_t hash[BLOB_HASH_LEN],
 	if (b->key)
 		err = crypt_seal(b->key, hex, data, &sealed, &msg);
 	if (!err)
-		err = put_object(
-		    b, name, b->key ? tally_buf_bytes(&sealed) : data);
+		err = bucket_io_put(
+		    b->io, name, b->key ? tally_buf_bytes(&sealed) : data);
 	tally_buf_fini(&sealed);
 	if (!err)
 		known_set(b, &copy, generation, true);
@@ -600,7 +359,7 @@ int bucket_delete_copy(struct bucket *b, const struct bucket_copy *copy)
 	char name[NAME_LEN];
 
 	copy_name(b->cluster, copy, name);
-	return delete_object(b, name);
+	return bucket_io_delete(b->io, name);
 }
 
 /* --- reading */
@@ -619,7 +378,7 @@ static int read_copy(struct bucket *b, const char *cluster,
 	blob_hex(copy->hash, hex);
 	tally_buf_init(&stored, crypt_sealed_size(BLOB_CHUNK));
 	tally_buf_init(&plain, 2 * BLOB_CHUNK);
-	err = get_object(b, name, &stored);
+	err = bucket_io_get(b->io, name, &stored);
 	if (!err && b->key)
 		err = crypt_open(
 		    b->key, hex, tally_buf_bytes(&stored), &plain, &msg);
@@ -684,8 +443,7 @@ static int read_from_others(struct bucket *b, const uint8_t *hash, int own_err,
 	int err;
 
 	tally_buf_init(&ids, LISTING_MAX);
-	err = list_objects(b, "clusters/",
-	    (struct listing){.parse = parse_cluster, .out = &ids});
+	err = bucket_io_list(b->io, "clusters/", parse_cluster, &ids);
 	err = err ? err : own_err;
 	for (size_t i = 0; is_unreadable(err) && i < ids.len;
 	     i += CLUSTER_HEX_LEN + 1) {
@@ -835,14 +593,11 @@ int bucket_open(const struct bucket_opts *opts, const uint8_t *cluster_id,
 		return err;
 	b = tally_new(struct bucket);
 	b->key = key;
-	b->location = tally_strdup(opts->location);
-	b->endpoint = tally_strdup(opts->s3.endpoint);
-	b->region = tally_strdup(opts->s3.region);
 	(void)sodium_bin2hex(
 	    b->cluster, sizeof(b->cluster), cluster_id, STORE_CLUSTER_ID_LEN);
+	b->io = bucket_io_new(opts, b->cluster, key);
 	(void)pthread_mutex_init(&b->loading, NULL);
 	(void)pthread_mutex_init(&b->lock, NULL);
-	list_init(&b->idle);
 	view_init(&b->view);
 	b->generation = 1;
 	b->known = tally_alloc(KNOWN_SLOTS * sizeof(*b->known));
@@ -857,24 +612,28 @@ struct bucket_wait *bucket_wait(struct bucket *b)
 
 void bucket_cancel(struct bucket *b)
 {
-	b->is_cancelled = true;
+	bucket_io_cancel(b->io);
+}
+
+bool bucket_probe(struct bucket *b)
+{
+	return bucket_io_probe(b->io);
+}
+
+bool bucket_is_failing(struct bucket *b)
+{
+	return bucket_io_is_failing(b->io);
 }
 
 void bucket_close(struct bucket *b)
 {
-	struct list *i;
-
 	if (!b)
 		return;
-	while ((i = list_pop(&b->idle)))
-		connection_free(list_of(i, struct connection, node));
+	bucket_io_free(b->io);
 	bucket_view_fini(&b->view);
 	(void)pthread_mutex_destroy(&b->loading);
 	(void)pthread_mutex_destroy(&b->lock);
 	crypt_key_free(b->key);
 	free(b->known);
-	free(b->location);
-	free(b->endpoint);
-	free(b->region);
 	free(b);
 }
