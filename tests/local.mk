@@ -30,6 +30,7 @@ dist_check_SCRIPTS += \
 	tests/integ/blobs_leave.sh \
 	tests/integ/blobs_s3.sh \
 	tests/integ/blobs_s3_capacity.sh \
+	tests/integ/blobs_s3_collectors.sh \
 	tests/integ/cache.sh \
 	tests/integ/callers.sh \
 	tests/integ/check_config.sh \

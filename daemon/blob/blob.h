@@ -32,6 +32,11 @@ enum {
 	BLOB_QUERY_MS = 5000,     /* timeout for MSG_BLOB_HAVE */
 };
 
+/* For clients, while ALARM_BUCKET is active. */
+#define BLOB_OUTAGE_TEXT                                                       \
+	"the object storage for blobs (blobs.s3) is unavailable; see `tally "  \
+	"status`, and try again"
+
 struct blob;
 struct blob_job;
 

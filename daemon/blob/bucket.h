@@ -33,8 +33,8 @@ int bucket_open(const struct bucket_opts *opts, const uint8_t *cluster_id,
 void bucket_cancel(struct bucket *b);
 void bucket_close(struct bucket *b); /* accepts NULL */
 
-/* Contact the server if it was never reached or has failed since. Returns
- * whether the bucket is usable. */
+/* Contact the server unless it has responded in the last seconds and has not
+ * failed since. Returns whether the bucket is usable. */
 bool bucket_probe(struct bucket *b);
 bool bucket_is_failing(struct bucket *b);
 

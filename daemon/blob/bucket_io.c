@@ -20,7 +20,9 @@
 enum {
 	ATTEMPTS = 3,
 	REQUEST_MS = 30000, /* for an object, or for a page of a listing */
-	NAME_LEN = 64,      /* of the descriptor */
+	PROBE_MS = 10000,   /* for the descriptor, which is small */
+	QUIET_MS = 5000, /* without a response, before the bucket is probed */
+	NAME_LEN = 64,   /* of the descriptor */
 };
 
 struct connection {
@@ -39,6 +41,7 @@ struct bucket_io {
 	atomic_bool is_attached; /* the descriptor has been checked */
 	atomic_bool is_failing;
 	atomic_bool is_cancelled;
+	_Atomic tally_msec responded_ms;
 	pthread_mutex_t
 	    lock;         /* protects idle, and orders changes of the alarm */
 	struct list idle; /* connections */
@@ -81,6 +84,8 @@ static int request_end(struct connection *c, int err)
 	struct bucket_io *b = c->bucket;
 	const bool has_failed = err && err != TALLY_ENOTFOUND;
 
+	if (!has_failed)
+		b->responded_ms = tally_clock_mono_ms();
 	pthread_mutex_lock(&b->lock);
 	if (has_failed && !b->is_failing && !b->is_cancelled) {
 		alarm_raise(ALARM_BUCKET, "%s is unavailable: %s", b->location,
@@ -165,7 +170,8 @@ static int request_begin(
 		 : tally_new(struct connection);
 	c->bucket = b;
 	c->is_probe = is_probe;
-	c->deadline_ms = tally_clock_mono_ms() + REQUEST_MS;
+	c->deadline_ms =
+	    tally_clock_mono_ms() + (is_probe ? PROBE_MS : REQUEST_MS);
 	*c->msg.text = '\0';
 	if (!c->store)
 		err = object_store_open(b->location,
@@ -189,7 +195,8 @@ bool bucket_io_probe(struct bucket_io *b)
 {
 	struct connection *c;
 
-	return (b->is_attached && !b->is_failing) ||
+	return (b->is_attached && !b->is_failing &&
+		   tally_clock_mono_ms() - b->responded_ms < QUIET_MS) ||
 	       (request_begin(b, true, &c) == 0 && request_end(c, 0) == 0);
 }
 

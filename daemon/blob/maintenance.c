@@ -48,8 +48,9 @@ static int list_entry_chunks(const struct entry *e, struct tally_buf *out)
 	return err ? err : out->err;
 }
 
-static int list_chunks(
-    struct store_txn *t, enum store_db db, struct tally_buf *out)
+/* Also add the sizes of the blobs to *bytes. */
+static int list_chunks(struct store_txn *t, enum store_db db,
+    struct tally_buf *out, uint64_t *bytes)
 {
 	const uint8_t first = TALLY_SPACE_BLOBS;
 	struct tally_bytes key, value;
@@ -64,6 +65,8 @@ static int list_chunks(
 		err = value.len ? entry_decode(value, &e) : 0;
 		if (!err && value.len)
 			err = list_entry_chunks(&e, out);
+		if (!err && value.len && e.is_blob)
+			*bytes += e.blob_size;
 		if (!err)
 			err = store_iter_next(it, &key, &value);
 	}
@@ -73,9 +76,13 @@ static int list_chunks(
 
 int blob_list_all(struct store_txn *t, struct tally_buf *out)
 {
-	int err = list_chunks(t, STORE_ENTRY, out);
+	uint64_t bytes = 0;
+	int err = list_chunks(t, STORE_ENTRY, out, &bytes);
 
-	return err ? err : list_chunks(t, STORE_STAGE, out);
+	if (err)
+		return err;
+	metrics_set(METRIC_BLOB_TOTAL_BYTES, bytes);
+	return list_chunks(t, STORE_STAGE, out, &bytes);
 }
 
 struct change_scan {

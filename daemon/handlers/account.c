@@ -6,7 +6,9 @@
 
 #include <inttypes.h>
 
+#include "daemon/blob/blob.h"
 #include "daemon/service/subscribers.h"
+#include "daemon/util/alarm.h"
 
 enum {
 	CLEAR_BATCH = 1000, /* entries per command */
@@ -48,6 +50,9 @@ int account_put_usage(struct request *r, struct tally_bytes tenant)
 	put_quotas(&r->out, limits.used, QUOTA_SUBSCRIBERS + 1);
 	tally_buf_str(&r->out, ",\"max_limits\":");
 	put_quotas(&r->out, limits.max, QUOTAS);
+	if (alarm_get(ALARM_BUCKET, NULL))
+		tally_buf_str(
+		    &r->out, ",\"blobs_error\":\"" BLOB_OUTAGE_TEXT "\"");
 	tally_buf_str(&r->out, "}");
 	return r->out.err;
 }

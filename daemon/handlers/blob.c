@@ -34,8 +34,7 @@ static const char *failure_text(int err)
 		       "has a valid copy";
 	case TALLY_EAGAIN:
 		if (alarm_get(ALARM_BUCKET, NULL))
-			return "the object storage for blobs (blobs.s3) is "
-			       "unavailable; see `tally status`, and try again";
+			return BLOB_OUTAGE_TEXT;
 		return "a chunk of this blob is only on nodes that are "
 		       "unreachable; try again";
 	default:

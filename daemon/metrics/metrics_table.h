@@ -239,6 +239,8 @@ X(BLOB_CHUNKS, GAUGE, "tally_blob_chunks", NULL, NULL,
     "Blob chunks stored on this node.")
 X(BLOB_BYTES, GAUGE, "tally_blob_bytes", NULL, NULL,
     "Bytes of blob chunks stored on this node.")
+X(BLOB_TOTAL_BYTES, GAUGE, "tally_blob_total_bytes", NULL, NULL,
+    "Total size of all blobs at this node's last scan.")
 X(BLOB_CACHE_BYTES, GAUGE, "tally_blob_cache_bytes", NULL, NULL,
     "Bytes of chunks from blobs.s3 cached on this node.")
 X(BLOB_BUCKET_BYTES, GAUGE, "tally_blob_bucket_bytes", NULL, NULL,

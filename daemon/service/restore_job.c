@@ -16,6 +16,7 @@
 #include "base/mem.h"
 #include "daemon/service/archiver.h"
 #include "daemon/service/key_store.h"
+#include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
 #include "wire/op.h"
 #include "wire/text.h"
@@ -533,6 +534,9 @@ static int explain(struct job *j, int err)
 	else if (err == TALLY_ETIMEDOUT)
 		err = tally_fail(j->msg, TALLY_EIO,
 		    "this node does not keep up with the cluster");
+	else if (err == TALLY_EAGAIN && alarm_get(ALARM_BUCKET, NULL))
+		/* Clients would repeat the whole restore after a 503. */
+		err = tally_fail(j->msg, TALLY_EIO, BLOB_OUTAGE_TEXT);
 	else if (!*j->msg->text)
 		(void)tally_fail(j->msg, err, "%s", tally_err_text(err));
 	tally_fail_prefix(j->msg, "nothing was restored");

@@ -342,10 +342,13 @@ static void put_storage(struct status *s, const struct status_view *v,
 	tally_buf_printf(out,
 	    "\"disk\":{\"free_bytes\":%" PRIu64 ",\"min_free_bytes\":%" PRIu64
 	    ",\"used_percent\":%.1f},\"blobs\":{\"bytes\":%" PRIu64
+	    ",\"total_bytes\":%" PRIu64 ",\"backend\":\"%s\""
 	    "},\"max_value_size\":%" PRIu64 ",\"max_blob_size\":%" PRIu64
 	    ",\"blobs_grace_s\":%u,",
 	    v->node.disk_free, conf->min_free_bytes, status_disk_percent(v),
-	    metrics_get(METRIC_BLOB_BYTES), conf->max_value_size,
+	    metrics_get(METRIC_BLOB_BYTES),
+	    metrics_get(METRIC_BLOB_TOTAL_BYTES),
+	    *conf->blobs.s3 ? "s3" : "local", conf->max_value_size,
 	    conf->max_blob_size, conf->blobs.grace_s);
 }
 

@@ -41,8 +41,9 @@ struct blob {
 	/* Protected by the I/O lock. */
 	struct draft *draft; /* equals base unless is_dirty; may be NULL */
 	struct edits edits;
-	bool is_checked;   /* a quorum was seen since the last commit ... */
-	uint64_t size_max; /* ... and the quota allowed this size */
+	bool is_checked;     /* a quorum was seen since the last commit ... */
+	uint64_t size_max;   /* ... and the quota allowed this size */
+	bool is_unavailable; /* ... but the bucket was unreachable */
 	bool has_failed;
 	char commit_id[REMOTE_ID_LEN]; /* of a commit with unknown outcome */
 };
@@ -372,20 +373,21 @@ static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 /* --- changes, with the I/O lock held */
 
 /* Return the failures that can be foreseen, because shells ignore those of
- * close(2): no quorum, or no room in the quota. */
+ * close(2): no quorum, no bucket, or no space in the quota. */
 static int check_store(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
-	uint64_t left;
+	struct remote_blob_space space;
 	int err = load(fs, c, n, LOAD_TO_WRITE);
+	const bool is_known = !err && !remote_blob_space(fs->remote, c, &space);
 
-	b->size_max = UINT64_MAX;
-	if (!err && !remote_quota_left(fs->remote, c, &left) &&
-	    left < BLOB_SIZE_MAX)
-		b->size_max = list_of_buf(b->base).size + left;
+	b->is_unavailable = is_known && space.is_unavailable;
+	b->size_max = is_known && space.left < BLOB_SIZE_MAX
+			  ? list_of_buf(b->base).size + space.left
+			  : UINT64_MAX;
 	if (err == TALLY_ESTALE && !n->is_obsolete && n->opens)
 		err = 0;
-	b->is_checked = !err;
+	b->is_checked = !err && !b->is_unavailable;
 	return err;
 }
 
@@ -432,6 +434,10 @@ static int write_draft(
 		    remote_max_blob(fs->remote));
 	if (end > old_size && end > b->size_max && b->is_dirty)
 		err = check_store(fs, c, n); /* there may be room by now */
+	if (!err && b->is_unavailable)
+		err = tally_fail(&c->msg, TALLY_ENOQUORUM,
+		    "the object storage for blobs (blobs.s3) is unavailable; "
+		    "see `tally status`");
 	if (!err && end > old_size && end > b->size_max)
 		err = tally_fail(&c->msg, TALLY_EQUOTA,
 		    "the tenant's quota limits this blob to %" PRIu64

@@ -489,7 +489,8 @@ static uint64_t disk_bytes(const cJSON *limits, const char *section)
 	return bytes > 0 && bytes < 1e19 ? (uint64_t)bytes : 0;
 }
 
-int remote_quota_left(struct remote *r, struct caller *c, uint64_t *out)
+int remote_blob_space(
+    struct remote *r, struct caller *c, struct remote_blob_space *out)
 {
 	uint64_t used, max;
 	struct call k;
@@ -500,7 +501,8 @@ int remote_quota_left(struct remote *r, struct caller *c, uint64_t *out)
 	err = call_for_json(r, c, &k, &json);
 	used = disk_bytes(json, "usage");
 	max = disk_bytes(json, "max_limits");
-	*out = !max ? UINT64_MAX : max > used ? max - used : 0;
+	out->left = !max ? UINT64_MAX : max > used ? max - used : 0;
+	out->is_unavailable = cJSON_HasObjectItem(json, "blobs_error");
 	cJSON_Delete(json);
 	return err;
 }

@@ -182,8 +182,13 @@ int remote_commit(struct remote *r, struct caller *c,
  * permits writes. */
 int remote_check_writer(struct remote *r, struct caller *c) TALLY_MUST_CHECK;
 
-/* Get the bytes left in the tenant's quota; UINT64_MAX if it has none. */
-int remote_quota_left(
-    struct remote *r, struct caller *c, uint64_t *out) TALLY_MUST_CHECK;
+struct remote_blob_space {
+	uint64_t
+	    left; /* bytes in the tenant's quota; UINT64_MAX if it has none */
+	bool is_unavailable; /* the node cannot reach blobs.s3 */
+};
+/* Find out whether an upload could succeed now. */
+int remote_blob_space(struct remote *r, struct caller *c,
+    struct remote_blob_space *out) TALLY_MUST_CHECK;
 
 #endif

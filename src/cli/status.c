@@ -54,6 +54,19 @@ static void print_reasons(const cJSON *json)
 	}
 }
 
+static void print_blobs(const cJSON *json)
+{
+	const cJSON *blobs = cJSON_GetObjectItem(json, "blobs");
+
+	if (strcmp(cli_field(blobs, "backend"), "s3") == 0)
+		(void)printf("blobs     %s in S3, %s on this node\n",
+		    units_bytes(number(blobs, NULL, "total_bytes")).text,
+		    units_bytes(number(blobs, NULL, "bytes")).text);
+	else
+		(void)printf("blobs     %s\n",
+		    units_bytes(number(blobs, NULL, "bytes")).text);
+}
+
 static void print_figures(const cJSON *json)
 {
 	const double tolerated = number(json, NULL, "failures_tolerated");
@@ -73,8 +86,7 @@ static void print_figures(const cJSON *json)
 	    units_bytes(number(json, "store", "bytes")).text,
 	    units_bytes(number(json, "store", "max_bytes")).text,
 	    units_count(number(json, NULL, "revision")).text);
-	(void)printf(
-	    "blobs     %s\n", units_bytes(number(json, "blobs", "bytes")).text);
+	print_blobs(json);
 	(void)printf("disk      %s free, %.0f%% used\n",
 	    units_bytes(number(json, "disk", "free_bytes")).text,
 	    number(json, "disk", "used_percent"));

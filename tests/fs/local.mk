@@ -3,6 +3,7 @@ dist_check_SCRIPTS += \
 	tests/fs/append.sh \
 	tests/fs/backups.sh \
 	tests/fs/blobs.sh \
+	tests/fs/blobs_s3.sh \
 	tests/fs/cache.sh \
 	tests/fs/callers.sh \
 	tests/fs/cluster.sh \

@@ -1,0 +1,119 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# blobs.backend s3 under a mount: past states, online restore, and a bucket that
+# refuses connections or, with TEST_FULL=1, hangs.
+set -eu
+# shellcheck source=tests/fs/lib.sh
+. "${top_srcdir:?}/tests/fs/lib.sh"
+# shellcheck source=tests/integ/minio_lib.sh
+. "$top_srcdir/tests/integ/minio_lib.sh"
+require jq dash
+
+start_minio
+export TALLY_BLOBS_BACKEND=s3 TALLY_BLOBS_S3=s3://tally/blobs TALLY_BLOBS_GRACE=2 \
+	TALLY_BLOBS_SCRUB=0 TALLY_ARCHIVE_DIR=$work/archive
+start_daemon "$work/d"
+wait_for tally archive verify
+start_mount mnt
+b=$mnt/blobs
+
+drop_cache() { rm -rf "$work"/d/data/blobs/cache/??; }
+has_alarm() { tally --json status | jq -e '.alarms | index("bucket")'; }
+has_no_alarm() { tally --json status | jq -e '.alarms | index("bucket") | not'; }
+is_archived() { tally --json archive status | jq -e '.archived_revision == .revision'; }
+shows_size() { tally status | grep "^blobs  *$1 in S3, .* on this node"; }
+
+has_objects() { # COUNT
+	s3_curl 'tally/?list-type=2' >"$work/listing" &&
+		[ "$(grep -o '/chunks/' "$work/listing" | wc -l)" -eq "$1" ]
+}
+
+is_stored() { # NAME FILE
+	drop_cache
+	tally blob get "$1" "$work/copy"
+	expect_same "$2" "$work/copy"
+}
+
+echo "past states do not depend on the bucket's objects"
+head -c 5M /dev/urandom >"$work/big"
+echo old >"$work/old"
+cp "$work/big" "$work/old" "$b"
+wait_for shows_size '5\(\.0*\)\? MiB'
+revision=$(tally --json archive status | jq .revision)
+drop_cache
+backup=$(tally backup new)
+rm "$b/big" "$b/old"
+wait_for is_archived
+wait_for has_objects 0
+drop_cache
+for past in "history/$revision" "backups/$backup/tree"; do
+	expect_same "$work/big" "$mnt/$past/blobs/big"
+	expect_value "$mnt/$past/blobs/old" old
+done
+
+echo "an online restore uploads the chunks again"
+expect_status 0 tally restore --from "$backup" --prefix big --yes
+is_stored big "$work/big"
+expect_status 0 tally restore --revision "$revision" --yes
+is_stored old "$work/old"
+wait_for has_objects 3
+rm "$b/big"
+wait_for is_archived
+
+# No request has failed, so the node must detect the outage by itself.
+check_outage() {
+	wait_for has_alarm
+	for redirection in '>new' '>old' '>>old'; do
+		! env -C "$b" dash -c "echo x $redirection" 2>"$work/err" ||
+			fail "echo x $redirection succeeded"
+		expect_value "$b/old" old
+	done
+	grep -q 'blobs.s3' "$mnt/ctl/last_error" || fail "last_error: $(cat "$mnt/ctl/last_error")"
+	expect_errno EROFS cp "$work/big" "$b/old"
+	expect_value "$b/old" old
+	truncate -s 0 "$b/new"
+	rm "$b/new"
+	echo works >"$mnt/keys/key"
+	expect_value "$mnt/keys/key" works
+	expect_value "$mnt/history/$revision/blobs/old" old
+	! tally --timeout 60 restore --from "$backup" --yes 2>"$work/err" ||
+		fail "a restore succeeded"
+	expect_err 'object storage .* is unavailable'
+	[ ! -e "$b/big" ] || fail "a failed restore has created a blob"
+}
+
+check_recovery() {
+	wait_for has_no_alarm
+	is_stored old "$work/old"
+	dash -c "echo old >$b/new"
+	is_stored new "$work/old"
+	rm "$b/new"
+}
+
+echo "a bucket that refuses connections"
+kill_minio
+check_outage
+start_minio
+check_recovery
+
+[ "${TEST_FULL:-}" = 1 ] || exit 0
+echo "a bucket that hangs"
+kill -STOP "$minio_pid"
+tally --timeout 100 blob put late "$work/big" &
+upload_pid=$!
+daemon_pids="$daemon_pids $upload_pid"
+check_outage
+kill -CONT "$minio_pid"
+check_recovery
+if wait "$upload_pid"; then
+	is_stored late "$work/big"
+else
+	[ ! -e "$b/late" ] || fail "a failed upload has created a blob"
+fi
+
+echo "the daemon stops while its requests hang"
+stop_mount
+drop_cache
+kill -STOP "$minio_pid"
+! tally --timeout 1 blob get old "$work/copy" || fail "an uncached blob was read"
+stop_daemon
