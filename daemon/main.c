@@ -475,6 +475,39 @@ _Noreturn static void main_fail(const struct tally_errmsg *msg)
 
 /* --- joining */
 
+static void on_format_raised(struct proposal *p)
+{
+	if (p->err)
+		tally_log(TALLY_LOG_WARN,
+		    "cannot select the newest log format; run "
+		    "`tally upgrade finalize`",
+		    F_ERR(p->err), F_END);
+	else
+		cmd_result_fini(&p->result);
+	tally_buf_fini(&p->op);
+	free(p);
+}
+
+/* Make the newest log format the first command of a new cluster. */
+static void main_raise_format(struct daemon *d)
+{
+	const struct cmd op = {.type = CMD_FORMAT,
+	    .space = TALLY_SPACE_KEYS,
+	    .version = cmd_version_max()};
+	struct proposal *p = tally_new(struct proposal);
+	int err;
+
+	tally_buf_init(&p->op, CMD_ENTRY_MAX);
+	cmd_encode(&op, &p->op);
+	p->direct = true;
+	p->on_done = on_format_raised;
+	err = node_propose(d->node, p);
+	if (err) {
+		p->err = err;
+		on_format_raised(p);
+	}
+}
+
 /* Start as the only member of a new cluster. */
 static int main_bootstrap(struct daemon *d, struct tally_errmsg *msg)
 {
@@ -487,6 +520,9 @@ static int main_bootstrap(struct daemon *d, struct tally_errmsg *msg)
 		err = peer_file_save(d->conf.data_dir, &d->saved, msg);
 	if (!err)
 		err = main_run(d, msg);
+	/* A restore may be part of an upgrade that is not finalized. */
+	if (!err && !d->inspection.has_state)
+		main_raise_format(d);
 	if (!err)
 		tally_log(TALLY_LOG_INFO, "bootstrapped a new cluster",
 		    F_STR("data_dir", d->conf.data_dir),

@@ -13,6 +13,7 @@ dist_check_SCRIPTS += \
 	tests/guides/scaling.sh \
 	tests/integ/accounts.sh \
 	tests/integ/api.sh \
+	tests/integ/append.sh \
 	tests/integ/archive.sh \
 	tests/integ/archive_cluster.sh \
 	tests/integ/audit.sh \

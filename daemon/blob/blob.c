@@ -78,6 +78,14 @@ bool blob_is_idle(struct blob *b, uint64_t revision)
 	return is_idle;
 }
 
+int blob_put_local(
+    struct blob *b, const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data)
+{
+	return apply_log_format(b->opts.apply) >= CMD_VERSION_APPEND
+		   ? chunk_put_shared(b->chunks, hash, data)
+		   : chunk_put(b->chunks, hash, data);
+}
+
 int blob_missing(
     struct blob *b, const uint8_t *hashes, uint32_t n, struct tally_buf *out)
 {
@@ -112,7 +120,7 @@ static int serve_put(struct blob *b, const struct msg_chunks *m)
 	if (memcmp(is, m->hashes, sizeof(is)) != 0)
 		return TALLY_ECORRUPT;
 	return b->offload ? offload_put(b->offload, m->hashes, m->data, false)
-			  : chunk_put(b->chunks, m->hashes, m->data);
+			  : blob_put_local(b, m->hashes, m->data);
 }
 
 static int serve_get(

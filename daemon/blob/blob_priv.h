@@ -43,6 +43,9 @@ bool blob_is_stopping(struct blob *b);
 /* Return whether this node reads no state older than revision: it has applied
  * that revision, and blob_hold is not in effect. */
 bool blob_is_idle(struct blob *b, uint64_t revision);
+/* Durably store a chunk on the local disk; see chunk_put. */
+int blob_put_local(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
+    struct tally_bytes data) TALLY_MUST_CHECK;
 /* Append the le32 position of each of n chunks that this node's backend lacks,
  * and restart the grace periods of the others. */
 int blob_missing(struct blob *b, const uint8_t *hashes, uint32_t n,

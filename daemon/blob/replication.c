@@ -199,7 +199,7 @@ static int replicate(
 			    tally_buf_bytes(&body), BLOB_TRANSFER_MS);
 		tally_buf_fini(&body);
 	}
-	err = chunk_put(b->chunks, hash, data); /* in parallel */
+	err = blob_put_local(b, hash, data); /* in parallel */
 	if (!err && !group_wait(g, v.need, BLOB_TRANSFER_MS))
 		err = group_err(g);
 	group_free(g);
@@ -324,7 +324,7 @@ static int fetch_chunk(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
 		}
 		if (!err && !b->offload)
 			*out_put =
-			    chunk_put(b->chunks, hash, tally_buf_bytes(&got));
+			    blob_put_local(b, hash, tally_buf_bytes(&got));
 		tally_buf_fini(&got);
 	}
 	pthread_mutex_unlock(&b->fetching);

@@ -23,11 +23,25 @@
 #include "base/mem.h"
 
 #define CHUNK_XATTR "user.tally.xxh3"
+#define CHUNK_BASE "base"
+#define CHUNK_TAIL "tail"
 
 enum {
 	CHUNK_DIR_LEN = 2, /* hex digits in a subdirectory name */
 	CHUNK_PATH_MAX = 1100,
 	CHUNK_PIECE = 64 << 10,
+	CHUNK_PART_PATH_MAX = CHUNK_PATH_MAX + 8,
+	CHUNK_BASE_MIN = 32 << 10,  /* a shorter chunk is cheap to rewrite */
+	CHUNK_SPLIT_COST = 8 << 10, /* a directory block and a partial block */
+	CHUNK_RECENT = 256,
+};
+
+/* A chunk that a later one may extend. */
+struct chunk_recent {
+	uint64_t start; /* XXH3 of the first CHUNK_BASE_MIN bytes */
+	uint64_t spent; /* bytes written for tails since the base */
+	uint64_t age;   /* chunks.last_recent when stored; 0 = unused */
+	uint8_t hash[BLOB_HASH_LEN];
 };
 
 /* An unreferenced chunk and the start of its grace period. */
@@ -42,7 +56,9 @@ struct chunks {
 	pthread_mutex_t lock;     /* protects marks; orders unlink and touch */
 	struct chunk_mark *marks; /* sorted */
 	size_t nmarks;
-	uint64_t last_tmp;
+	_Atomic uint64_t last_tmp;
+	struct chunk_recent recent[CHUNK_RECENT]; /* protected by lock */
+	uint64_t last_recent;
 };
 
 void chunk_hash(struct tally_bytes data, uint8_t out[BLOB_HASH_LEN])
@@ -71,6 +87,22 @@ static int chunks_mkdir(const char *path, struct tally_errmsg *msg)
 	    msg, TALLY_EIO, "cannot create %s: %s", path, strerror(errno));
 }
 
+/* Remove a file, or a split chunk, that is not under a chunk's name. */
+static void chunk_remove_tmp(int dir, const char *name)
+{
+	int fd;
+
+	if (unlinkat(dir, name, 0) == 0)
+		return;
+	fd = openat(dir, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (fd < 0)
+		return;
+	(void)unlinkat(fd, CHUNK_BASE, 0);
+	(void)unlinkat(fd, CHUNK_TAIL, 0);
+	(void)close(fd);
+	(void)unlinkat(dir, name, AT_REMOVEDIR);
+}
+
 /* Remove the temporary files of interrupted writes. */
 static void chunks_clean(const char *tmp)
 {
@@ -81,7 +113,7 @@ static void chunks_clean(const char *tmp)
 		return;
 	while ((e = readdir(dir)))
 		if (*e->d_name != '.')
-			(void)unlinkat(dirfd(dir), e->d_name, 0);
+			chunk_remove_tmp(dirfd(dir), e->d_name);
 	(void)closedir(dir);
 }
 
@@ -124,6 +156,18 @@ static void chunk_path(const struct chunks *c,
 	blob_hex(hash, hex);
 	(void)snprintf(out, CHUNK_PATH_MAX, "%s/%.*s/%s", c->dir, CHUNK_DIR_LEN,
 	    hex, hex + CHUNK_DIR_LEN);
+}
+
+static void chunk_part_path(
+    const char *path, const char *name, char out[CHUNK_PART_PATH_MAX])
+{
+	(void)snprintf(out, CHUNK_PART_PATH_MAX, "%s/%s", path, name);
+}
+
+static void chunk_tmp_path(struct chunks *c, char out[CHUNK_PATH_MAX])
+{
+	(void)snprintf(out, CHUNK_PATH_MAX, "%s/tmp/%llu", c->dir,
+	    (unsigned long long)++c->last_tmp);
 }
 
 /* --- sorted hashes */
@@ -169,9 +213,10 @@ static void chunk_restart_grace(
 		m->since_ms = tally_clock_mono_ms();
 }
 
-static int chunk_read(int fd, uint8_t *buf, uint32_t *out_len)
+/* Append the file to the *inout_len bytes in buf. */
+static int chunk_read_file(int fd, uint8_t *buf, uint32_t *inout_len)
 {
-	uint32_t len = 0;
+	uint32_t len = *inout_len;
 	uint8_t more;
 
 	for (;;) {
@@ -189,8 +234,60 @@ static int chunk_read(int fd, uint8_t *buf, uint32_t *out_len)
 			return TALLY_ECORRUPT; /* exceeds the chunk size */
 		len += (uint32_t)n;
 	}
-	*out_len = len;
+	*inout_len = len;
 	return 0;
+}
+
+/* The open files of a chunk. */
+struct chunk_files {
+	int base; /* -1 unless the chunk is split */
+	int tail; /* or the whole chunk; has the checksum */
+};
+
+static void chunk_files_close(const struct chunk_files *f)
+{
+	if (f->base >= 0)
+		(void)close(f->base);
+	if (f->tail >= 0)
+		(void)close(f->tail);
+}
+
+/* Fails with TALLY_ECORRUPT if a file of a split chunk is missing. */
+static int chunk_files_open(const char *path, struct chunk_files *out)
+{
+	int fd = open(path, O_RDONLY | O_CLOEXEC), err = 0;
+	struct stat st;
+
+	*out = (struct chunk_files){-1, fd};
+	if (fd < 0)
+		return errno == ENOENT ? TALLY_ENOTFOUND
+				       : chunk_err("cannot open a chunk", path);
+	if (fstat(fd, &st) || !S_ISDIR(st.st_mode))
+		return 0;
+	out->base = openat(fd, CHUNK_BASE, O_RDONLY | O_CLOEXEC);
+	out->tail =
+	    out->base < 0 ? -1 : openat(fd, CHUNK_TAIL, O_RDONLY | O_CLOEXEC);
+	if (out->tail < 0 && errno != ENOENT)
+		err = chunk_err("cannot open a chunk", path);
+	else if (out->tail < 0) /* it may have been removed just now */
+		err = access(path, F_OK) ? TALLY_ENOTFOUND : TALLY_ECORRUPT;
+	if (err)
+		chunk_files_close(out);
+	(void)close(fd);
+	return err;
+}
+
+static int chunk_read(
+    const struct chunk_files *f, uint8_t *buf, uint32_t *out_len)
+{
+	uint32_t len = 0;
+	int err = f->base < 0 ? 0 : chunk_read_file(f->base, buf, &len);
+
+	if (!err)
+		err = chunk_read_file(f->tail, buf, &len);
+	if (!err)
+		*out_len = len;
+	return err;
 }
 
 /* The seed binds the checksum to the name, which exposes a misplaced file. */
@@ -223,8 +320,9 @@ static bool chunk_matches_checksum(
 
 /* --- writing */
 
+/* Create a file with the bytes of data from offset on. */
 static int chunk_write(const char *path, const uint8_t hash[BLOB_HASH_LEN],
-    struct tally_bytes data, bool is_durable)
+    struct tally_bytes data, size_t offset, bool is_durable)
 {
 	int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	int err = 0;
@@ -232,6 +330,7 @@ static int chunk_write(const char *path, const uint8_t hash[BLOB_HASH_LEN],
 	if (fd < 0)
 		return chunk_err("cannot create a chunk", path);
 	chunk_save_checksum(fd, hash, data);
+	data = tally_bytes(data.p + offset, data.len - offset);
 	while (!err && data.len) {
 		ssize_t n = write(fd, data.p, data.len);
 
@@ -297,46 +396,78 @@ static int chunk_restore_dirs(const struct chunks *c)
 	return tally_file_sync_dir(path);
 }
 
+/* Remove the chunk at path atomically, and return whether it existed. */
+static bool chunk_unlink(struct chunks *c, const char *path)
+{
+	char tmp[CHUNK_PATH_MAX];
+
+	if (unlink(path) == 0)
+		return true;
+	if (errno != EISDIR)
+		return false;
+	chunk_tmp_path(c, tmp);
+	if (chunk_restore_dirs(c) || rename(path, tmp))
+		return false;
+	chunk_remove_tmp(AT_FDCWD, tmp);
+	return true;
+}
+
+/* Compare the chunk with data, which is cheaper than hashing or rewriting it.
+ */
+static bool chunk_equals(const char *path, struct tally_bytes data)
+{
+	struct chunk_files f;
+	uint32_t len = 0;
+	uint8_t *was;
+	bool same;
+
+	if (chunk_files_open(path, &f))
+		return false;
+	was = tally_try_alloc(BLOB_CHUNK);
+	same = was && chunk_read(&f, was, &len) == 0 && len == data.len &&
+	       memcmp(was, data.p, len) == 0;
+	free(was);
+	chunk_files_close(&f);
+	return same;
+}
+
+/* Rename the file tmp, which holds data, to path. A file cannot replace a split
+ * chunk, so retain one that was stored concurrently and remove a corrupt one.
+ */
+static int chunk_rename(struct chunks *c, const char *tmp, const char *path,
+    struct tally_bytes data)
+{
+	if (rename(tmp, path) == 0)
+		return 0;
+	if (errno != EISDIR)
+		return chunk_err("cannot rename a chunk", tmp);
+	if (chunk_equals(path, data)) {
+		(void)unlink(tmp);
+		return 0;
+	}
+	(void)chunk_unlink(c, path);
+	return rename(tmp, path) ? chunk_err("cannot rename a chunk", tmp) : 0;
+}
+
 static int chunk_store(struct chunks *c, const char *path,
     const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data, bool is_durable)
 {
 	char tmp[CHUNK_PATH_MAX];
-	uint64_t n;
 	int err;
 
 	if (!chunk_has_space(c, data.len))
 		return TALLY_EFULL;
-	pthread_mutex_lock(&c->lock);
-	n = ++c->last_tmp;
-	pthread_mutex_unlock(&c->lock);
-	(void)snprintf(
-	    tmp, sizeof(tmp), "%s/tmp/%llu", c->dir, (unsigned long long)n);
+	chunk_tmp_path(c, tmp);
 	err = chunk_restore_dirs(c);
 	if (!err)
-		err = chunk_write(tmp, hash, data, is_durable);
+		err = chunk_write(tmp, hash, data, 0, is_durable);
 	if (!err)
 		err = chunk_make_dir(c, path);
-	if (!err && rename(tmp, path))
-		err = chunk_err("cannot rename a chunk", tmp);
+	if (!err)
+		err = chunk_rename(c, tmp, path, data);
 	if (err)
 		(void)unlink(tmp);
 	return err;
-}
-
-/* Compare the file with data, which is cheaper than hashing or rewriting it. */
-static bool chunk_equals(const char *path, struct tally_bytes data)
-{
-	int fd = open(path, O_RDONLY | O_CLOEXEC);
-	uint8_t *was = tally_try_alloc(BLOB_CHUNK);
-	uint32_t len = 0;
-	bool same;
-
-	same = fd >= 0 && was && chunk_read(fd, was, &len) == 0 &&
-	       len == data.len && memcmp(was, data.p, len) == 0;
-	free(was);
-	if (fd >= 0)
-		(void)close(fd);
-	return same;
 }
 
 int chunk_put(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
@@ -353,6 +484,118 @@ int chunk_put(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
 	return err ? err : chunk_sync_dir(path);
 }
 
+/* Link the base of the chunk at from into the directory tmp. Returns its
+ * length, or 0 unless it is a proper prefix of data. */
+static size_t chunk_link_base(
+    const char *from, const char *tmp, struct tally_bytes data)
+{
+	char old[CHUNK_PART_PATH_MAX], base[CHUNK_PART_PATH_MAX];
+	struct stat st;
+
+	chunk_part_path(from, CHUNK_BASE, old);
+	chunk_part_path(tmp, CHUNK_BASE, base);
+	if ((link(old, base) && link(from, base)) || stat(base, &st) ||
+	    (size_t)st.st_size >= data.len ||
+	    !chunk_equals(base, tally_bytes(data.p, (size_t)st.st_size)))
+		return 0;
+	return (size_t)st.st_size;
+}
+
+/* Sync the link count of the base, and the directory tmp. After the sync of the
+ * tail, a journaling file system has nothing left to write. */
+static bool chunk_sync_split(const char *tmp)
+{
+	char base[CHUNK_PART_PATH_MAX];
+	bool is_synced;
+	int fd;
+
+	chunk_part_path(tmp, CHUNK_BASE, base);
+	fd = open(base, O_RDONLY | O_CLOEXEC);
+	if (fd < 0)
+		return false;
+	is_synced = fsync(fd) == 0;
+	(void)close(fd);
+	return is_synced && tally_file_sync_dir(tmp) == 0;
+}
+
+/* Try to store data as a split chunk that shares the base of r, and charge r
+ * for it. Each tail repeats the previous one, so a new base is due once the
+ * tails have cost as much as it would. The caller syncs the parent of path. */
+static bool chunk_store_split(struct chunks *c, const char *path,
+    const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data,
+    struct chunk_recent *r)
+{
+	char from[CHUNK_PATH_MAX], tmp[CHUNK_PATH_MAX];
+	char tail[CHUNK_PART_PATH_MAX];
+	bool is_stored;
+	size_t base_len;
+
+	chunk_path(c, r->hash, from);
+	chunk_tmp_path(c, tmp);
+	chunk_part_path(tmp, CHUNK_TAIL, tail);
+	if (!chunk_has_space(c, data.len) || mkdir(tmp, 0700))
+		return false;
+	base_len = chunk_link_base(from, tmp, data);
+	r->spent += data.len - base_len + CHUNK_SPLIT_COST;
+	/* The rename fails if the chunk exists, in either form. */
+	is_stored = r->spent <= base_len &&
+		    !chunk_write(tail, hash, data, base_len, true) &&
+		    chunk_sync_split(tmp) && !chunk_make_dir(c, path) &&
+		    !rename(tmp, path);
+	if (!is_stored)
+		chunk_remove_tmp(AT_FDCWD, tmp);
+	return is_stored;
+}
+
+/* Find the recent chunk with this start, or else the oldest one. The caller
+ * holds c->lock. */
+static struct chunk_recent *chunk_find_recent(struct chunks *c, uint64_t start)
+{
+	struct chunk_recent *oldest = c->recent;
+
+	for (struct chunk_recent *r = c->recent; r < c->recent + CHUNK_RECENT;
+	     r++) {
+		if (r->age && r->start == start)
+			return r;
+		if (r->age < oldest->age)
+			oldest = r;
+	}
+	return oldest;
+}
+
+int chunk_put_shared(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
+    struct tally_bytes data)
+{
+	char path[CHUNK_PATH_MAX];
+	struct chunk_recent r;
+	uint64_t start;
+	int err;
+
+	if (data.len < CHUNK_BASE_MIN || data.len >= BLOB_CHUNK)
+		return chunk_put(c, hash, data);
+	start = XXH3_64bits(data.p, CHUNK_BASE_MIN);
+	chunk_path(c, hash, path);
+	pthread_mutex_lock(&c->lock);
+	r = *chunk_find_recent(c, start);
+	pthread_mutex_unlock(&c->lock);
+	if (r.age && r.start == start && !chunk_touch(c, hash) &&
+	    chunk_store_split(c, path, hash, data, &r)) {
+		err = chunk_sync_dir(path);
+	} else {
+		r.spent = 0;
+		err = chunk_put(c, hash, data);
+	}
+	if (err)
+		return err;
+	r.start = start;
+	memcpy(r.hash, hash, BLOB_HASH_LEN);
+	pthread_mutex_lock(&c->lock);
+	r.age = ++c->last_recent;
+	*chunk_find_recent(c, start) = r;
+	pthread_mutex_unlock(&c->lock);
+	return 0;
+}
+
 int chunk_put_unsynced(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
     struct tally_bytes data)
 {
@@ -367,7 +610,7 @@ void chunk_remove(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
 	char path[CHUNK_PATH_MAX];
 
 	chunk_path(c, hash, path);
-	(void)unlink(path);
+	(void)chunk_unlink(c, path);
 }
 
 /* --- reading */
@@ -392,23 +635,23 @@ static int chunk_load(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
 	char path[CHUNK_PATH_MAX];
 	uint8_t is[BLOB_HASH_LEN];
 	struct tally_bytes data;
-	int err, fd;
+	struct chunk_files f;
+	int err;
 
 	chunk_path(c, hash, path);
-	fd = open(path, O_RDONLY | O_CLOEXEC);
-	if (fd < 0)
-		return errno == ENOENT ? TALLY_ENOTFOUND
-				       : chunk_err("cannot open a chunk", path);
-	err = chunk_read(fd, buf, out_len);
+	err = chunk_files_open(path, &f);
+	if (err)
+		return err;
+	err = chunk_read(&f, buf, out_len);
 	data = tally_bytes(buf, err ? 0 : *out_len);
-	if (!err && !(is_fast && chunk_matches_checksum(fd, hash, data))) {
+	if (!err && !(is_fast && chunk_matches_checksum(f.tail, hash, data))) {
 		chunk_hash(data, is);
 		if (memcmp(is, hash, sizeof(is)) != 0)
 			err = TALLY_ECORRUPT;
 		else if (is_fast)
-			chunk_save_checksum(fd, hash, data);
+			chunk_save_checksum(f.tail, hash, data);
 	}
-	(void)close(fd);
+	chunk_files_close(&f);
 	return err;
 }
 
@@ -427,18 +670,34 @@ int chunk_get_fast(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
 bool chunk_prefetch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
 {
 	char path[CHUNK_PATH_MAX];
-	int fd;
+	struct chunk_files f;
 
 	chunk_path(c, hash, path);
-	fd = open(path, O_RDONLY | O_CLOEXEC);
-	if (fd < 0)
+	if (chunk_files_open(path, &f))
 		return false;
-	(void)posix_fadvise(fd, 0, 0, POSIX_FADV_WILLNEED);
-	(void)close(fd);
+	(void)posix_fadvise(
+	    f.base < 0 ? f.tail : f.base, 0, 0, POSIX_FADV_WILLNEED);
+	chunk_files_close(&f);
 	return true;
 }
 
 /* --- enumeration and garbage collection */
+
+/* Return the length of the split chunk name in dir. */
+static uint64_t chunk_split_len(int dir, const char *name)
+{
+	static const char *const parts[] = {CHUNK_BASE, CHUNK_TAIL};
+	char path[CHUNK_PART_PATH_MAX];
+	uint64_t len = 0;
+	struct stat st;
+
+	for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
+		chunk_part_path(name, parts[i], path);
+		if (fstatat(dir, path, &st, 0) == 0)
+			len += (uint64_t)st.st_size;
+	}
+	return len;
+}
 
 static int chunk_walk_dir(
     struct chunks *c, const char *name, chunk_fn fn, void *arg)
@@ -463,7 +722,10 @@ static int chunk_walk_dir(
 		if (!blob_unhex(tally_bytes(hex, BLOB_HEX_LEN), hash) ||
 		    fstatat(dirfd(dir), e->d_name, &st, 0))
 			continue;
-		err = fn(hash, (uint64_t)st.st_size, arg);
+		err = fn(hash,
+		    S_ISDIR(st.st_mode) ? chunk_split_len(dirfd(dir), e->d_name)
+					: (uint64_t)st.st_size,
+		    arg);
 	}
 	(void)closedir(dir);
 	return err;
@@ -514,7 +776,7 @@ static int on_sweep(const uint8_t hash[BLOB_HASH_LEN], uint64_t len, void *arg)
 		next.since_ms = m->since_ms;
 	is_expired = (m || s->grace_ms == 0) &&
 		     s->now_ms - next.since_ms >= s->grace_ms &&
-		     unlink(path) == 0;
+		     chunk_unlink(c, path);
 	pthread_mutex_unlock(&c->lock);
 	if (is_expired) {
 		s->stats.removed++;

@@ -7,6 +7,10 @@
  * removed only after a grace period, because an upload stores its chunks before
  * the record that refers to them.
  *
+ * A split chunk is a directory of that name instead. Its content is that of the
+ * file "base", a hard link to a chunk that it extends, followed by the file
+ * "tail". No file is ever modified, and each chunk can be removed on its own.
+ *
  * All functions are thread-safe and may block on the disk.
  */
 #ifndef TALLY_BLOB_CHUNK_H
@@ -32,6 +36,11 @@ bool chunk_has_space(const struct chunks *c, size_t len);
 /* Durably store data (1 to BLOB_CHUNK bytes) under its hash, replacing a
  * corrupt file of that name. Fails with TALLY_EFULL or TALLY_EIO. */
 int chunk_put(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
+    struct tally_bytes data) TALLY_MUST_CHECK;
+/* Like chunk_put, but store a split chunk if data extends a chunk that was
+ * recently passed to this function, and that saves writes. Releases before
+ * CMD_VERSION_APPEND cannot read the result. */
+int chunk_put_shared(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
     struct tally_bytes data) TALLY_MUST_CHECK;
 /* Like chunk_put, but a power failure may lose or corrupt the file. */
 int chunk_put_unsynced(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],

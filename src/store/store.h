@@ -36,7 +36,7 @@ enum {
 enum store_db {
 	STORE_ENTRY,  /* space, tenant, path -> entry; in the state hash */
 	STORE_TENANT, /* name -> id and limits; in the state hash */
-	STORE_USAGE,  /* tenants' usage, counters and chunk indexes */
+	STORE_USAGE,  /* usage, counters, chunk indexes; pieces (split.h) */
 	STORE_EXPIRY, /* expiry time, entry key -> empty */
 	STORE_CHANGE, /* revision, number -> change */
 	STORE_IDEM,   /* idempotency records and their time index */

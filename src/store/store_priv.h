@@ -13,6 +13,7 @@
 #include "base/list.h"
 #include "store/store.h"
 #include "store/page_reader.h"
+#include "store/split.h"
 
 #define STORE_COMPACT_DIR "compact"
 
@@ -96,6 +97,7 @@ struct store_txn {
 	struct store_state saved; /* at the savepoint */
 	struct store_integrity integrity;
 	struct store_integrity saved_integrity;
+	struct split_copy *copies; /* NULL, or one for each slot */
 };
 
 #define STORE_ANCHOR_KEY "audit" /* in the meta database */
@@ -130,6 +132,9 @@ bool store_key_is_valid(
     unsigned db, struct tally_bytes key, struct tally_bytes raw);
 bool store_record_is_valid(
     unsigned db, struct tally_bytes key, struct tally_bytes raw);
+/* Write a record without changing the state hash or the sum of checksums. */
+int store_write(struct store_txn *t, enum store_db db, struct tally_bytes key,
+    struct tally_bytes value, uint64_t checksum) TALLY_MUST_CHECK;
 /* Compare in LMDB's key order. */
 int store_key_compare(struct tally_bytes a, struct tally_bytes b);
 bool store_scrub_has_passed(

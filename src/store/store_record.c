@@ -39,7 +39,7 @@ uint64_t store_checksum(
 						  << 32;
 }
 
-bool store_key_is_valid(
+static bool key_matches(
     unsigned db, struct tally_bytes key, struct tally_bytes raw)
 {
 	return key.len <= STORE_KEY_MAX && raw.len >= STORE_CHECKSUM_LEN &&
@@ -47,11 +47,18 @@ bool store_key_is_valid(
 		   (uint32_t)key_hash(db, key, raw.len - STORE_CHECKSUM_LEN);
 }
 
+bool store_key_is_valid(
+    unsigned db, struct tally_bytes key, struct tally_bytes raw)
+{
+	return key_matches(db, key, raw) ||
+	       (db == STORE_ENTRY && key_matches(SPLIT_STUB_DB, key, raw));
+}
+
 bool store_record_is_valid(
     unsigned db, struct tally_bytes key, struct tally_bytes raw)
 {
 	/* The key check covers the length, so it must come first. */
-	return store_key_is_valid(db, key, raw) &&
+	return key_matches(db, key, raw) &&
 	       get_le64(raw.p) == store_checksum(db, key, store_payload(raw));
 }
 
@@ -129,8 +136,9 @@ static int raw_confirm_miss(
 	return rc ? rc : MDB_NOTFOUND;
 }
 
+/* The caller must pass the result to record_read. */
 static int raw_move(struct store_iter *it, MDB_val k, MDB_cursor_op op,
-    struct tally_bytes *out_key, struct tally_bytes *out_value)
+    struct tally_bytes *out_key, struct tally_bytes *out_raw)
 {
 	struct tally_bytes previous = it->key;
 	MDB_val v;
@@ -139,12 +147,12 @@ static int raw_move(struct store_iter *it, MDB_val k, MDB_cursor_op op,
 	it->key.len = 0;
 	if (rc)
 		return rc;
-	if (!store_record_is_valid(it->db, store_bytes(k), store_bytes(v)))
+	if (!store_key_is_valid(it->db, store_bytes(k), store_bytes(v)))
 		return STORE_BAD_CHECKSUM;
 	if (op == MDB_NEXT && store_key_compare(previous, store_bytes(k)) >= 0)
 		return STORE_BAD_ORDER;
 	*out_key = store_bytes(k);
-	*out_value = store_payload(store_bytes(v));
+	*out_raw = store_bytes(v);
 	if (!it->txn->is_write)
 		it->key = *out_key;
 	return 0;
@@ -204,25 +212,50 @@ static void record_account(struct store_txn *t, enum store_db db,
 	}
 }
 
-static int record_write(struct store_txn *t, enum store_db db,
-    struct tally_bytes key, struct tally_bytes value, unsigned flags)
+/* Verify the LMDB value raw, and get the record that it holds or refers to. */
+static int record_read(struct store_txn *t, enum store_db db,
+    struct tally_bytes key, struct tally_bytes raw, struct tally_bytes *out)
 {
-	uint64_t checksum = store_checksum(db, key, value);
+	struct split_stub stub;
+	bool is_valid;
 
-	record_account(t, db, key, value, checksum, 1);
+	store_is_in_lmdb = true; /* raw may lie outside a corrupt file */
+	is_valid = store_record_is_valid(db, key, raw);
+	store_is_in_lmdb = false;
+	if (is_valid) {
+		*out = store_payload(raw);
+		return 0;
+	}
+	return split_is_stub(db, key, raw, &stub)
+		   ? split_get(t, key, &stub, out)
+		   : store_err(STORE_BAD_CHECKSUM, "get");
+}
+
+static int record_write(struct store_txn *t, enum store_db db,
+    struct tally_bytes key, struct tally_bytes value, uint64_t checksum,
+    unsigned flags)
+{
 	t->dirty += key.len + value.len + RECORD_DIRTY_BYTES;
 	return record_fail(t, STORE_CALL(raw_put(t->txn, t->env->dbi[db], key,
 					     value, checksum, flags),
 				  "put"));
 }
 
+int store_write(struct store_txn *t, enum store_db db, struct tally_bytes key,
+    struct tally_bytes value, uint64_t checksum)
+{
+	return record_write(t, db, key, value, checksum, 0);
+}
+
 int store_get(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes *out)
 {
-	int err =
-	    STORE_CALL(raw_get(t->txn, t->env->dbi[db], db, key, out), "get");
+	MDB_val k = store_val(key), v;
+	int err = STORE_CALL(mdb_get(t->txn, t->env->dbi[db], &k, &v), "get");
 
-	if (err == TALLY_ENOTFOUND)
+	if (!err)
+		err = record_read(t, db, key, store_bytes(v), out);
+	else if (err == TALLY_ENOTFOUND)
 		err = STORE_CALL(raw_confirm_miss(t, db, key), "get");
 	return record_fail(t, err);
 }
@@ -230,6 +263,8 @@ int store_get(struct store_txn *t, enum store_db db, struct tally_bytes key,
 int store_put(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes value, struct tally_bytes old)
 {
+	const uint64_t checksum = store_checksum(db, key, value);
+	bool is_stored = false;
 	int err = 0;
 
 	if (!store_db_hashed(db))
@@ -241,7 +276,12 @@ int store_put(struct store_txn *t, enum store_db db, struct tally_bytes key,
 		record_account(
 		    t, db, key, old, store_checksum(db, key, old), -1);
 	store_journal_add(t, db, key, &value, old);
-	return record_write(t, db, key, value, 0);
+	record_account(t, db, key, value, checksum, 1);
+	err = db == STORE_ENTRY
+		  ? split_put(t, key, value, checksum, old, &is_stored)
+		  : 0;
+	return err || is_stored ? record_fail(t, err)
+				: store_write(t, db, key, value, checksum);
 }
 
 int store_del(struct store_txn *t, enum store_db db, struct tally_bytes key,
@@ -254,6 +294,9 @@ int store_del(struct store_txn *t, enum store_db db, struct tally_bytes key,
 		return err;
 	record_account(t, db, key, old, store_checksum(db, key, old), -1);
 	store_journal_add(t, db, key, NULL, old);
+	err = db == STORE_ENTRY ? split_del(t, key, old) : 0;
+	if (err)
+		return record_fail(t, err);
 	t->dirty += key.len + RECORD_DIRTY_BYTES;
 	return record_fail(t,
 	    STORE_CALL(mdb_del(t->txn, t->env->dbi[db], &k, NULL), "delete"));
@@ -262,8 +305,11 @@ int store_del(struct store_txn *t, enum store_db db, struct tally_bytes key,
 int store_append(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes value)
 {
-	int err = record_write(t, db, key, value, MDB_APPEND);
+	const uint64_t checksum = store_checksum(db, key, value);
+	int err;
 
+	record_account(t, db, key, value, checksum, 1);
+	err = record_write(t, db, key, value, checksum, MDB_APPEND);
 	/* Either the caller's order or the last stored key is wrong. */
 	if (err == TALLY_EEXIST) {
 		(void)!store_get(t, db, key, &value);
@@ -300,18 +346,23 @@ static int iter_move(struct store_iter *it, MDB_cursor_op op,
     struct tally_bytes *out_key, struct tally_bytes *out_value)
 {
 	MDB_val none = {0};
+	struct tally_bytes raw = {0};
+	int err = STORE_CALL(raw_move(it, none, op, out_key, &raw), "cursor");
 
-	return record_fail(it->txn,
-	    STORE_CALL(raw_move(it, none, op, out_key, out_value), "cursor"));
+	if (!err)
+		err = record_read(it->txn, it->db, *out_key, raw, out_value);
+	return record_fail(it->txn, err);
 }
 
 int store_iter_seek(struct store_iter *it, struct tally_bytes key,
     struct tally_bytes *out_key, struct tally_bytes *out_value)
 {
+	struct tally_bytes raw = {0};
 	int err = STORE_CALL(
-	    raw_move(it, store_val(key), MDB_SET_RANGE, out_key, out_value),
-	    "seek");
+	    raw_move(it, store_val(key), MDB_SET_RANGE, out_key, &raw), "seek");
 
+	if (!err)
+		err = record_read(it->txn, it->db, *out_key, raw, out_value);
 	if (err == TALLY_ENOTFOUND ||
 	    (!err && !tally_bytes_eq(key, *out_key))) {
 		int miss =

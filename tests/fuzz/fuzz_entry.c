@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "fsm/fsm.h"
+#include "store/split.h"
 #include "wire/event.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -40,6 +41,17 @@ static void fuzz_attr(struct tally_bytes in)
 	if (tally_attr_decode(in, &a))
 		return;
 	tally_attr_encode(&a, raw);
+	tally_assert(memcmp(raw, in.p, sizeof(raw)) == 0);
+}
+
+static void fuzz_stub(struct tally_bytes in)
+{
+	uint8_t raw[SPLIT_STUB_LEN];
+	struct split_stub s;
+
+	if (!split_stub_decode(in, &s))
+		return;
+	split_stub_encode(&s, raw);
 	tally_assert(memcmp(raw, in.p, sizeof(raw)) == 0);
 }
 
@@ -174,6 +186,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
 	fuzz_record(in);
 	fuzz_attr(in);
+	fuzz_stub(in);
 	fuzz_event(in);
 	fuzz_change(in);
 	fuzz_locks(in);

@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "fsm/fsm.h"
 #include "fsm/query.h"
+#include "store/split.h"
 #include "wire/entry.h"
 #include "wire/path.h"
 
@@ -231,6 +232,8 @@ static const char *audit_usage(
 {
 	const uint8_t *is = a->usage.p;
 
+	if (key.p[0] == SPLIT_TAG) /* verified by reading the entry */
+		return NULL;
 	if (key.p[0])
 		return audit_holding(a, key, value);
 	if (key.len != 4 ||

@@ -96,6 +96,7 @@ check_PROGRAMS += \
 	tests/unit/src/store/test_store \
 	tests/unit/src/store/test_store_integrity \
 	tests/unit/src/store/test_store_load \
+	tests/unit/src/store/test_store_split \
 	tests/unit/src/store/test_store_swap \
 	tests/unit/src/wire/test_cmd \
 	tests/unit/src/wire/test_entry \

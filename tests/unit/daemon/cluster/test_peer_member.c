@@ -687,8 +687,9 @@ END_TEST
 /* A newer node has enabled a newer format. */
 START_TEST(a_newer_format_is_noticed)
 {
-	struct msg_status m = {
-	    .id = 2, .format_max = CMD_VERSION + 1, .format = CMD_VERSION + 1};
+	struct msg_status m = {.id = 2,
+	    .format_max = cmd_version_max() + 1,
+	    .format = cmd_version_max() + 1};
 	struct tally_buf b;
 
 	peers_open(2, -1);
@@ -698,7 +699,7 @@ START_TEST(a_newer_format_is_noticed)
 	m.stamp = peers[1].peer->stamp;
 	msg_status_encode(&m, &b);
 	ck_assert_int_eq(peers_ask(peers[1].link, 1, MSG_STATUS, &b).err, 0);
-	ck_assert_uint_eq(self_of(0).format, CMD_VERSION + 1);
+	ck_assert_uint_eq(self_of(0).format, cmd_version_max() + 1);
 	ck_assert_int_eq(info_of(0, 0).state, PEER_TOO_OLD);
 	PEERS_UNTIL(info_of(1, 0).state == PEER_TOO_OLD);
 }

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
@@ -257,10 +258,175 @@ START_TEST(hashes_are_sorted_once)
 }
 END_TEST
 
+/* --- split chunks; each is a prefix of log_data */
+
+enum { BASE = 200000, LINE = 100 };
+static uint8_t log_data[2 * BASE];
+
+static void log_hash(size_t len, uint8_t out[BLOB_HASH_LEN])
+{
+	chunk_hash(tally_bytes(log_data, len), out);
+}
+
+/* Get the path of a chunk, with a suffix. */
+static const char *log_path(size_t len, const char *suffix)
+{
+	static char path[300];
+	uint8_t hash[BLOB_HASH_LEN];
+
+	log_hash(len, hash);
+	path_of(hash, path);
+	(void)snprintf(path + strlen(path), 10, "%s", suffix);
+	return path;
+}
+
+static bool log_is_split(size_t len)
+{
+	struct stat st;
+
+	ck_assert_int_eq(stat(log_path(len, ""), &st), 0);
+	return S_ISDIR(st.st_mode);
+}
+
+static void log_put(size_t len)
+{
+	uint8_t hash[BLOB_HASH_LEN];
+
+	log_hash(len, hash);
+	ck_assert_int_eq(
+	    chunk_put_shared(c, hash, tally_bytes(log_data, len)), 0);
+}
+
+static int log_get(size_t len)
+{
+	uint8_t hash[BLOB_HASH_LEN];
+	uint32_t got = 0;
+	int err;
+
+	log_hash(len, hash);
+	err = chunk_get_fast(c, hash, buf, &got);
+	ck_assert_int_eq(chunk_get(c, hash, buf, &got), err);
+	ck_assert(err || (got == len && memcmp(buf, log_data, len) == 0));
+	return err;
+}
+
+/* Store a base and two split chunks. */
+static void log_start(void)
+{
+	uint64_t seed = 1;
+
+	for (size_t i = 0; i < sizeof(log_data); i++)
+		log_data[i] = (uint8_t)(run_rand(&seed) >> 32);
+	for (size_t lines = 0; lines < 3; lines++) {
+		log_put(BASE + lines * LINE);
+		ck_assert_int_eq(log_is_split(BASE + lines * LINE), lines > 0);
+	}
+}
+
+static void assert_no_temporary_files(void)
+{
+	char path[256];
+
+	(void)snprintf(path, sizeof(path), "%s/tmp", dir);
+	ck_assert_int_eq(rmdir(path), 0);
+}
+
+START_TEST(split_chunk_outlives_its_predecessors)
+{
+	uint8_t last[BLOB_HASH_LEN];
+	struct chunk_stats stats;
+	struct stat st;
+
+	log_start();
+	ck_assert_int_eq(stat(log_path(BASE + 2 * LINE, "/tail"), &st), 0);
+	ck_assert_int_eq(st.st_size, 2 * LINE);
+	for (size_t lines = 0; lines < 3; lines++)
+		ck_assert_int_eq(log_get(BASE + lines * LINE), 0);
+	log_hash(BASE + 2 * LINE, last);
+	ck_assert_int_eq(chunk_collect(c, last, 1, 0, &stats), 0);
+	ck_assert_uint_eq(stats.removed, 2);
+	ck_assert_uint_eq(stats.bytes, 3 * BASE + 3 * LINE);
+	ck_assert_int_eq(log_get(BASE + LINE), TALLY_ENOTFOUND);
+	log_put(BASE + 3 * LINE);
+	ck_assert(log_is_split(BASE + 3 * LINE));
+	chunks_close(c);
+	c = open_chunks(0);
+	ck_assert(chunk_touch(c, last) && chunk_prefetch(c, last));
+	chunk_remove(c, last);
+	ck_assert(!chunk_touch(c, last));
+	ck_assert_int_eq(log_get(BASE + 3 * LINE), 0);
+	assert_no_temporary_files();
+}
+END_TEST
+
+START_TEST(tails_cost_no_more_than_a_new_base)
+{
+	unsigned whole = 0;
+
+	log_start();
+	for (size_t lines = 3; lines < 60; lines++) {
+		log_put(BASE + lines * LINE);
+		whole += !log_is_split(BASE + lines * LINE);
+		ck_assert_int_eq(log_get(BASE + lines * LINE), 0);
+	}
+	ck_assert_uint_eq(whole, 2);
+	assert_no_temporary_files();
+}
+END_TEST
+
+START_TEST(only_an_extension_is_split)
+{
+	log_start();
+	log_data[BASE - 1] ^= 1;
+	log_put(BASE + 3 * LINE);
+	log_put(BASE - LINE);
+	ck_assert(!log_is_split(BASE + 3 * LINE) && !log_is_split(BASE - LINE));
+	ck_assert_int_eq(log_get(BASE + 3 * LINE), 0);
+	ck_assert_int_eq(log_get(BASE - LINE), 0);
+	assert_no_temporary_files();
+}
+END_TEST
+
+START_TEST(corrupt_split_chunk_is_replaced_and_not_extended)
+{
+	log_start();
+	log_put(BASE + 2 * LINE); /* an intact one is retained */
+	ck_assert(log_is_split(BASE + 2 * LINE));
+	ck_assert_int_eq(unlink(log_path(BASE + LINE, "/tail")), 0);
+	ck_assert_int_eq(log_get(BASE + LINE), TALLY_ECORRUPT);
+	ck_assert_int_eq(truncate(log_path(BASE, ""), 0), 0);
+	ck_assert_int_eq(truncate(log_path(BASE, ""), BASE), 0);
+	ck_assert_int_eq(log_get(BASE + 2 * LINE), TALLY_ECORRUPT);
+	for (size_t lines = 3; lines > 0; lines--) {
+		log_put(BASE + lines * LINE);
+		ck_assert_int_eq(log_get(BASE + lines * LINE), 0);
+	}
+	assert_no_temporary_files();
+}
+END_TEST
+
+START_TEST(interrupted_split_chunk_is_removed_at_startup)
+{
+	char tmp[256];
+
+	log_start();
+	(void)snprintf(tmp, sizeof(tmp), "%s/tmp/1", dir);
+	ck_assert_int_eq(rename(log_path(BASE + LINE, ""), tmp), 0);
+	chunks_close(c);
+	c = open_chunks(0);
+	assert_no_temporary_files();
+	ck_assert_int_eq(log_get(BASE), 0);
+}
+END_TEST
+
 int main(void)
 {
-	const TTest *const tests[] = {stored_chunk_reads_back,
-	    a_full_chunk_fits_and_no_more, corruption_is_detected_and_repaired,
+	const TTest *const tests[] = {split_chunk_outlives_its_predecessors,
+	    tails_cost_no_more_than_a_new_base, only_an_extension_is_split,
+	    corrupt_split_chunk_is_replaced_and_not_extended,
+	    interrupted_split_chunk_is_removed_at_startup,
+	    stored_chunk_reads_back, a_full_chunk_fits_and_no_more,
+	    corruption_is_detected_and_repaired,
 	    fast_reads_detect_corrupt_and_misplaced_files,
 	    cache_evicts_the_least_recently_used, full_disk_refuses_chunks,
 	    unused_chunk_is_collected_after_grace, touch_restarts_grace,

@@ -350,7 +350,8 @@ START_TEST(a_corrupt_log_entry_is_refused)
 		    TALLY_ECORRUPT);
 	ck_assert_int_eq(entry_with(0, 0), TALLY_ECORRUPT);
 	ck_assert_int_eq(entry_with(4, 0), TALLY_ECORRUPT);
-	ck_assert_int_eq(entry_with(4, CMD_VERSION + 1), TALLY_EVERSION);
+	ck_assert_int_eq(
+	    entry_with(4, (uint8_t)(cmd_version_max() + 1)), TALLY_EVERSION);
 	ck_assert_int_eq(entry_with(4, CMD_VERSION - 1), TALLY_EVERSION);
 	ck_assert_int_eq(entry_with(6, 1), TALLY_EVERSION);
 	ck_assert_int_eq(entry_with(10, 1), TALLY_ECORRUPT);

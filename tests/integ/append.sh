@@ -1,0 +1,133 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# Values and blobs that appends have split survive crashes, snapshot transfer,
+# maintenance, restores and recovery. Nothing is split in the previous format.
+set -eu
+. "${top_srcdir:?}/tests/integ/lib.sh"
+require curl jq python3
+. "$top_srcdir/tests/integ/nodes.sh"
+cd "$work"
+
+export TALLY_RAFT_SNAPSHOT_ENTRIES=16
+seq 40000 >expected
+
+# grow COUNT: append lines to the value "log" and to the blob "log".
+grow() {
+	for line in $(seq "$1"); do
+		tally append log "line $line;" >/dev/null
+		printf 'line %s;' "$line" >>expected
+		tally blob put log expected >/dev/null
+	done
+}
+
+verify() {
+	tally get log | cmp - expected || fail "the value differs"
+	tally blob get log | cmp - expected || fail "the blob differs"
+}
+
+# has_split_value DIR: search the store for the record of a slot (FORMAT.md).
+has_split_value() {
+	python3 -c '
+import re, sys
+sys.exit(not re.search(rb"p.\0\0.{8}\x01\0\0\0.log", open(sys.argv[1], "rb").read(), re.S))' \
+		"$1/data/state/data.mdb"
+}
+
+has_split_chunk() {
+	[ -n "$(find "$1/data/blobs" -name tail)" ]
+}
+
+# A node that lags may receive a chunk before its predecessor.
+splits_chunks() {
+	has_split_chunk "$1" || { grow 1 && false; }
+}
+
+start_node() {
+	wrapper="env TALLY_ARCHIVE_DIR=$work/archive"
+	launch "$1" --bootstrap-expect 3 --join "$(peer 1),$(peer 2),$(peer 3)"
+}
+
+is_archived() {
+	tally --json archive status | jq -e '.state == "ok" and .archived_revision == .revision'
+}
+
+echo "a new cluster splits values and chunks"
+for n in 1 2 3; do start_node $n; done
+wait_for_three_voters
+export TALLY_SOCKET="$all_sockets"
+tally set log - <expected
+grow 5
+verify
+for n in 1 2 3; do
+	wait_for has_split_value n$n
+	wait_for splits_chunks n$n
+done
+
+echo "a crash of all nodes, and a new node that needs a snapshot"
+grow 20
+crash 1 2 3
+for n in 1 2 3; do start_node $n; done
+wait_for_three_voters
+grow 20
+launch 4 --join "$(peer 1)" --role standby
+wait_for readyz_is 4 200
+logged 4 'snapshot installed'
+grow 3
+for n in 4 3 2 1; do
+	TALLY_SOCKET=$work/n$n/sock
+	verify
+done
+
+echo "renames, truncation, compaction and scrub"
+tally mv log moved
+size=$(tally get moved | wc -c)
+tally append moved x
+tally truncate moved "$size"
+tally mv moved log
+grow 2
+TALLY_SOCKET=$work/n4/sock
+expect_status 0 tally compact
+expect_status 0 tally scrub
+verify
+has_split_value n4 || fail "the value is no longer split"
+
+echo "an online restore"
+TALLY_SOCKET=$work/n1/sock
+expect_status 0 tally backup new saved
+backup=$(dirname "$(find n?/data/backups -name manifest.json)")
+cp -R "$backup" backup
+cp expected saved
+grow 3
+expect_status 0 tally restore --from "$(basename "$backup")" --yes
+cp saved expected
+verify
+grow 3
+wait_for is_archived
+verify
+crash 1 2 3 4
+
+echo "a restore from the archive, and recovery"
+mkdir replayed restored
+expect_status 0 tally restore --from archive -D replayed/data
+expect_status 0 tally doctor -D n1/data
+expect_status 0 tally recover -D n1/data --yes
+for name in replayed n1; do
+	start_daemon "$work/$name"
+	verify
+	stop_daemon
+done
+
+echo "a restored cluster splits nothing until it is finalized"
+expect_status 0 tally restore --from backup -D restored/data
+start_daemon "$work/restored"
+cp saved expected
+grow 3
+verify
+! has_split_value restored || fail "a value was split"
+! has_split_chunk restored || fail "a chunk was split"
+expect_status 0 tally upgrade finalize
+grow 3
+verify
+has_split_value restored || fail "the value was not split"
+has_split_chunk restored || fail "no chunk was split"
+stop_daemon
