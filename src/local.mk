@@ -114,6 +114,8 @@ libcore_a_SOURCES = \
 	src/blob/cache.h \
 	src/blob/chunk.c \
 	src/blob/chunk.h \
+	src/blob/chunk_collect.c \
+	src/blob/chunk_priv.h \
 	src/fsm/fsm.c \
 	src/fsm/fsm.h \
 	src/fsm/fsm_access.c \

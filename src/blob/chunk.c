@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Chunk files: writing, verified reading and garbage collection. */
+/* Chunk files: writing and verified reading. */
 #include <config.h>
 
-#include "blob/chunk.h"
+#include "blob/chunk_priv.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -23,50 +23,13 @@
 #include "base/mem.h"
 
 #define CHUNK_XATTR "user.tally.xxh3"
-#define CHUNK_BASE "base"
-#define CHUNK_TAIL "tail"
-
-enum {
-	CHUNK_DIR_LEN = 2, /* hex digits in a subdirectory name */
-	CHUNK_PATH_MAX = 1100,
-	CHUNK_PIECE = 64 << 10,
-	CHUNK_PART_PATH_MAX = CHUNK_PATH_MAX + 8,
-	CHUNK_BASE_MIN = 32 << 10,  /* a shorter chunk is cheap to rewrite */
-	CHUNK_SPLIT_COST = 8 << 10, /* a directory block and a partial block */
-	CHUNK_RECENT = 256,
-};
-
-/* A chunk that a later one may extend. */
-struct chunk_recent {
-	uint64_t start; /* XXH3 of the first CHUNK_BASE_MIN bytes */
-	uint64_t spent; /* bytes written for tails since the base */
-	uint64_t age;   /* chunks.last_recent when stored; 0 = unused */
-	uint8_t hash[BLOB_HASH_LEN];
-};
-
-/* An unreferenced chunk and the start of its grace period. */
-struct chunk_mark {
-	uint8_t hash[BLOB_HASH_LEN];
-	tally_msec since_ms;
-};
-
-struct chunks {
-	char *dir;
-	uint64_t min_free_bytes;
-	pthread_mutex_t lock;     /* protects marks; orders unlink and touch */
-	struct chunk_mark *marks; /* sorted */
-	size_t nmarks;
-	_Atomic uint64_t last_tmp;
-	struct chunk_recent recent[CHUNK_RECENT]; /* protected by lock */
-	uint64_t last_recent;
-};
 
 void chunk_hash(struct tally_bytes data, uint8_t out[BLOB_HASH_LEN])
 {
 	(void)crypto_generichash(out, BLOB_HASH_LEN, data.p, data.len, NULL, 0);
 }
 
-static int chunk_err(const char *what, const char *path)
+int chunk_err(const char *what, const char *path)
 {
 	int sys = errno;
 
@@ -148,8 +111,8 @@ void chunks_close(struct chunks *c)
 	free(c);
 }
 
-static void chunk_path(const struct chunks *c,
-    const uint8_t hash[BLOB_HASH_LEN], char out[CHUNK_PATH_MAX])
+void chunk_path(const struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
+    char out[CHUNK_PATH_MAX])
 {
 	char hex[BLOB_HEX_LEN + 1];
 
@@ -158,7 +121,7 @@ static void chunk_path(const struct chunks *c,
 	    hex, hex + CHUNK_DIR_LEN);
 }
 
-static void chunk_part_path(
+void chunk_part_path(
     const char *path, const char *name, char out[CHUNK_PART_PATH_MAX])
 {
 	(void)snprintf(out, CHUNK_PART_PATH_MAX, "%s/%s", path, name);
@@ -168,49 +131,6 @@ static void chunk_tmp_path(struct chunks *c, char out[CHUNK_PATH_MAX])
 {
 	(void)snprintf(out, CHUNK_PATH_MAX, "%s/tmp/%llu", c->dir,
 	    (unsigned long long)++c->last_tmp);
-}
-
-/* --- sorted hashes */
-
-static int chunk_cmp(const void *a, const void *b)
-{
-	return memcmp(a, b, BLOB_HASH_LEN);
-}
-
-bool chunk_among(
-    const uint8_t *hashes, size_t n, const uint8_t hash[BLOB_HASH_LEN])
-{
-	return n && bsearch(hash, hashes, n, BLOB_HASH_LEN, chunk_cmp);
-}
-
-size_t chunk_sort(uint8_t *hashes, size_t n)
-{
-	size_t left = 0;
-
-	if (n == 0)
-		return 0;
-	qsort(hashes, n, BLOB_HASH_LEN, chunk_cmp);
-	for (size_t i = 1; i < n; i++) {
-		const uint8_t *h = hashes + i * BLOB_HASH_LEN;
-
-		if (memcmp(hashes + left * BLOB_HASH_LEN, h, BLOB_HASH_LEN) !=
-		    0)
-			memmove(
-			    hashes + ++left * BLOB_HASH_LEN, h, BLOB_HASH_LEN);
-	}
-	return left + 1;
-}
-
-/* Restart the chunk's grace period. The caller holds c->lock. */
-static void chunk_restart_grace(
-    struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
-{
-	struct chunk_mark *m = NULL;
-
-	if (c->nmarks)
-		m = bsearch(hash, c->marks, c->nmarks, sizeof(*m), chunk_cmp);
-	if (m)
-		m->since_ms = tally_clock_mono_ms();
 }
 
 /* Append the file to the *inout_len bytes in buf. */
@@ -396,8 +316,7 @@ static int chunk_restore_dirs(const struct chunks *c)
 	return tally_file_sync_dir(path);
 }
 
-/* Remove the chunk at path atomically, and return whether it existed. */
-static bool chunk_unlink(struct chunks *c, const char *path)
+bool chunk_unlink(struct chunks *c, const char *path)
 {
 	char tmp[CHUNK_PATH_MAX];
 
@@ -679,155 +598,4 @@ bool chunk_prefetch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
 	    f.base < 0 ? f.tail : f.base, 0, 0, POSIX_FADV_WILLNEED);
 	chunk_files_close(&f);
 	return true;
-}
-
-/* --- enumeration and garbage collection */
-
-/* Return the length of the split chunk name in dir. */
-static uint64_t chunk_split_len(int dir, const char *name)
-{
-	static const char *const parts[] = {CHUNK_BASE, CHUNK_TAIL};
-	char path[CHUNK_PART_PATH_MAX];
-	uint64_t len = 0;
-	struct stat st;
-
-	for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
-		chunk_part_path(name, parts[i], path);
-		if (fstatat(dir, path, &st, 0) == 0)
-			len += (uint64_t)st.st_size;
-	}
-	return len;
-}
-
-static int chunk_walk_dir(
-    struct chunks *c, const char *name, chunk_fn fn, void *arg)
-{
-	char hex[BLOB_HEX_LEN + 1], path[CHUNK_PATH_MAX];
-	uint8_t hash[BLOB_HASH_LEN];
-	const struct dirent *e;
-	struct stat st;
-	int err = 0;
-	DIR *dir;
-
-	(void)snprintf(path, sizeof(path), "%s/%s", c->dir, name);
-	dir = opendir(path);
-	if (!dir)
-		return errno == ENOENT ? 0 : chunk_err("cannot read", path);
-	while (!err && (e = readdir(dir))) {
-		if (strlen(e->d_name) != BLOB_HEX_LEN - CHUNK_DIR_LEN)
-			continue;
-		memcpy(hex, name, CHUNK_DIR_LEN);
-		memcpy(hex + CHUNK_DIR_LEN, e->d_name,
-		    sizeof(hex) - CHUNK_DIR_LEN);
-		if (!blob_unhex(tally_bytes(hex, BLOB_HEX_LEN), hash) ||
-		    fstatat(dirfd(dir), e->d_name, &st, 0))
-			continue;
-		err = fn(hash,
-		    S_ISDIR(st.st_mode) ? chunk_split_len(dirfd(dir), e->d_name)
-					: (uint64_t)st.st_size,
-		    arg);
-	}
-	(void)closedir(dir);
-	return err;
-}
-
-int chunk_walk(struct chunks *c, chunk_fn fn, void *arg)
-{
-	char name[CHUNK_DIR_LEN + 1];
-	int err = 0;
-
-	for (unsigned i = 0; !err && i < 256; i++) {
-		(void)snprintf(name, sizeof(name), "%02x", i);
-		err = chunk_walk_dir(c, name, fn, arg);
-	}
-	return err;
-}
-
-struct chunk_sweep {
-	struct chunks *c;
-	const uint8_t *used;
-	size_t n;
-	tally_msec now_ms;
-	tally_msec grace_ms;
-	struct tally_buf marks; /* struct chunk_mark[], for the next sweep */
-	struct chunk_stats stats;
-};
-
-/* Mark an unreferenced chunk, or remove it if its grace period has elapsed. */
-static int on_sweep(const uint8_t hash[BLOB_HASH_LEN], uint64_t len, void *arg)
-{
-	struct chunk_sweep *s = arg;
-	struct chunk_mark next = {.since_ms = s->now_ms}, *m = NULL;
-	struct chunks *c = s->c;
-	char path[CHUNK_PATH_MAX];
-	bool is_expired;
-
-	s->stats.chunks++;
-	s->stats.bytes += len;
-	if (chunk_among(s->used, s->n, hash))
-		return 0;
-	s->stats.unused++;
-	chunk_path(c, hash, path);
-	memcpy(next.hash, hash, sizeof(next.hash));
-	pthread_mutex_lock(&c->lock);
-	if (c->nmarks)
-		m = bsearch(hash, c->marks, c->nmarks, sizeof(*m), chunk_cmp);
-	if (m)
-		next.since_ms = m->since_ms;
-	is_expired = (m || s->grace_ms == 0) &&
-		     s->now_ms - next.since_ms >= s->grace_ms &&
-		     chunk_unlink(c, path);
-	pthread_mutex_unlock(&c->lock);
-	if (is_expired) {
-		s->stats.removed++;
-		s->stats.removed_bytes += len;
-	} else {
-		tally_buf_put(&s->marks, &next, sizeof(next));
-	}
-	return s->marks.err;
-}
-
-/* Merge touches made during the sweep into m. The caller holds c->lock. */
-static void chunk_merge_marks(
-    const struct chunks *c, struct chunk_mark *m, size_t n)
-{
-	for (size_t i = 0; c->nmarks && i < n; i++) {
-		const struct chunk_mark *was = bsearch(
-		    m[i].hash, c->marks, c->nmarks, sizeof(*m), chunk_cmp);
-
-		if (was && was->since_ms > m[i].since_ms)
-			m[i].since_ms = was->since_ms;
-	}
-}
-
-int chunk_collect(struct chunks *c, const uint8_t *used, size_t n,
-    tally_msec grace_ms, struct chunk_stats *out)
-{
-	struct chunk_sweep s = {.c = c,
-	    .used = used,
-	    .n = n,
-	    .now_ms = tally_clock_mono_ms(),
-	    .grace_ms = grace_ms};
-	struct chunk_mark *marks;
-	size_t len = 0;
-	int err;
-
-	tally_buf_init(&s.marks, SIZE_MAX);
-	err = chunk_walk(c, on_sweep, &s);
-	*out = s.stats;
-	if (err) {
-		tally_buf_fini(&s.marks);
-		return err;
-	}
-	marks = (struct chunk_mark *)(void *)tally_buf_take(&s.marks, &len);
-	len /= sizeof(*marks);
-	if (len)
-		qsort(marks, len, sizeof(*marks), chunk_cmp);
-	pthread_mutex_lock(&c->lock);
-	chunk_merge_marks(c, marks, len);
-	free(c->marks);
-	c->marks = marks;
-	c->nmarks = len;
-	pthread_mutex_unlock(&c->lock);
-	return 0;
 }
