@@ -7,6 +7,10 @@
  * ReadIndex (Ongaro's dissertation, section 6.4). One ReadIndex round runs at a
  * time and serves the reads that arrived before it began. Rounds begin when the
  * event loop is about to sleep, so that concurrent reads share one.
+ *
+ * A read of one path needs no commit of the store. It uses the last snapshot if
+ * the path has not changed since, and otherwise borrows the apply thread's open
+ * transaction.
  */
 #include <config.h>
 
@@ -18,6 +22,7 @@ enum {
 	WAIT_MAX_MS = 2000,
 	WAIT_TICK_MS = 50,   /* interval of deadline checks */
 	ROUND_RETRY_MS = 20, /* pause after a failed round */
+	BORROW_MS = 20,      /* then a waiting read asks for a commit */
 };
 
 enum consistency { LINEARIZABLE, LOCAL, BOUNDED };
@@ -47,6 +52,7 @@ struct read {
 	bool needs_leader; /* this node must be an established leader */
 	/* A revision for which an older snapshot is valid for the target. */
 	uint64_t valid_revision;
+	struct store_txn *borrowed; /* by is_satisfied, until run_handler */
 };
 
 static int parse_consistency(struct request *r, struct read *out)
@@ -104,14 +110,11 @@ static bool is_within_bound(const struct host *h, const struct read *rd)
 					  since_ms) <= rd->bound_ms;
 }
 
-/* Report whether the read should make commits frequent. A mount looks up each
- * name before creating it, and its writes would then wait for needless commits.
- * Such a lookup requests a commit only when it turns out to need one. */
-static bool wants_commits(const struct host *h, const struct read *rd)
+/* Report whether the read should make commits frequent. The staleness of a
+ * bounded read is measured on snapshots. */
+static bool wants_commits(const struct read *rd)
 {
-	return rd->barrier != OP_BARRIER_LOOKUP || rd->consistency == BOUNDED ||
-	       rd->request->args.common.min_revision >
-		   apply_executed_revision(h->parts.apply);
+	return rd->barrier < OP_BARRIER_PATH || rd->consistency == BOUNDED;
 }
 
 static void choose_index(struct barriers *b, struct read *rd)
@@ -119,7 +122,7 @@ static void choose_index(struct barriers *b, struct read *rd)
 	const struct host *h = b->host;
 	struct apply *apply = h->parts.apply;
 
-	rd->index = wants_commits(h, rd) ? apply_read(apply) : 0;
+	rd->index = wants_commits(rd) ? apply_read(apply) : 0;
 	if (rd->consistency == LOCAL) {
 		/* Observe writes to the target through other clients of this
 		 * node. */
@@ -210,6 +213,7 @@ static bool accepts_visible(const struct read *rd)
 		   rd->request->args.common.min_revision;
 }
 
+/* If this returns true, run_handler must follow. */
 static bool is_satisfied(struct read *rd)
 {
 	const struct host_parts *parts = &rd->request->host->parts;
@@ -222,17 +226,23 @@ static bool is_satisfied(struct read *rd)
 	    apply_visible_revision(parts->apply) >=
 		rd->request->args.common.min_revision)
 		return true;
-	return is_current_for_target(rd);
+	if (is_current_for_target(rd))
+		return true;
+	if (rd->barrier >= OP_BARRIER_PATH)
+		rd->borrowed = apply_borrow(parts->apply, rd->index,
+		    rd->request->args.common.min_revision);
+	return rd->borrowed != NULL;
 }
 
 /* --- Running and waiting */
 
-static int run_handler(const struct read *rd)
+static int run_on_view(const struct read *rd)
 {
 	struct request *r = rd->request;
 	const struct op_arg *target = r->args.target;
 	uint8_t path[TALLY_PATH_MAX];
-	int err = request_open_view(r, rd->index);
+	int err = rd->borrowed ? request_set_view(r, rd->borrowed)
+			       : request_open_view(r, rd->index);
 
 	*r->msg.text = '\0';
 	r->view.barrier = rd->barrier;
@@ -252,6 +262,29 @@ static int run_handler(const struct read *rd)
 		err = r->handler(r);
 	request_observe(r, r->start_ns);
 	return err;
+}
+
+static int run_handler(const struct read *rd)
+{
+	const int err = run_on_view(rd);
+
+	if (rd->borrowed)
+		apply_return(rd->request->host->parts.apply);
+	return err;
+}
+
+/* Ask for the commit that a waiting read needs. */
+static void want_commit(const struct read *rd, int64_t waited_ms)
+{
+	struct apply *apply = rd->request->host->parts.apply;
+
+	if (rd->round || (!wants_commits(rd) && waited_ms < BORROW_MS))
+		return;
+	if (rd->request->args.common.min_revision >
+	    apply_visible_revision(apply))
+		apply_want(apply, MAX(rd->index, apply_executed(apply)));
+	else
+		apply_want(apply, rd->index);
 }
 
 static int fail_late(const struct read *rd)
@@ -274,12 +307,12 @@ static void check_waiting(struct host *h, void *state)
 		struct read *rd = list_of(i, struct read, node);
 		struct request *r = rd->request;
 		const bool is_gone = http_req_is_over(r->http);
+		const int64_t waited_ms = (now_ns - r->start_ns) / NS_PER_MS;
 		int err = host_check_serving(h, TALLY_EAGAIN, &r->msg);
 
 		if (!err && !is_gone && !is_satisfied(rd)) {
-			if ((now_ns - r->start_ns) / NS_PER_MS < WAIT_MAX_MS) {
-				if (!rd->round)
-					apply_want(h->parts.apply, rd->index);
+			if (waited_ms < WAIT_MAX_MS) {
+				want_commit(rd, waited_ms);
 				continue;
 			}
 			err = accepts_visible(rd) ? 0 : fail_late(rd);
@@ -321,7 +354,7 @@ int read_barrier_run(struct request *r, enum op_barrier barrier)
 		(void)uv_timer_start(
 		    &b->tick, on_tick, WAIT_TICK_MS, WAIT_TICK_MS);
 	list_add_tail(&b->waiting, &rd->node);
-	if (!rd->round || wants_commits(r->host, rd))
+	if (wants_commits(rd))
 		apply_want(apply, apply_executed(apply));
 	return 0;
 }

@@ -185,14 +185,20 @@ int request_check_target(struct request *r, struct tally_bytes path)
 
 int request_open_view(struct request *r, uint64_t min_index)
 {
+	struct store_txn *t;
+	int err =
+	    host_snapshot(r->host, min_index, r->args.common.min_revision, &t);
+
+	return err ? err : request_set_view(r, t);
+}
+
+int request_set_view(struct request *r, struct store_txn *t)
+{
 	const struct http_peer *peer = http_req_peer(r->http);
 	struct view *v = &r->view;
-	int err = host_snapshot(
-	    r->host, min_index, r->args.common.min_revision, &v->txn);
+	int err = query_scope(t, r->space, r->client.tenant, &v->scope);
 
-	if (!err)
-		err =
-		    query_scope(v->txn, r->space, r->client.tenant, &v->scope);
+	v->txn = t;
 	v->scope.now_ms = cluster_clock_ns() / NS_PER_MS;
 	/* A user who runs a private daemon owns its top directories. */
 	if (peer->is_unix && peer->uid && peer->uid == geteuid()) {

@@ -164,6 +164,8 @@ int request_check_target(
     struct request *r, struct tally_bytes path) TALLY_MUST_CHECK;
 /* Set r->view.txn and r->view.scope from the shared snapshot. */
 int request_open_view(struct request *r, uint64_t min_index) TALLY_MUST_CHECK;
+/* Likewise from t, which the caller keeps open while the view is used. */
+int request_set_view(struct request *r, struct store_txn *t) TALLY_MUST_CHECK;
 /* Check the caller's QUERY_* permissions on path in r->view. A missing entry
  * passes. Returns 0, TALLY_EACCES or a store error. */
 int request_access(const struct request *r, struct tally_bytes path,

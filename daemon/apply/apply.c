@@ -184,6 +184,34 @@ void apply_want(struct apply *a, uint64_t index)
 	pthread_mutex_unlock(&a->lock);
 }
 
+/* LMDB binds a write transaction to a thread only through the writer's mutex,
+ * which reads do not touch. */
+struct store_txn *apply_borrow(
+    struct apply *a, uint64_t index, uint64_t revision)
+{
+	struct store_txn *t;
+
+	pthread_mutex_lock(&a->lock);
+	tally_assert(!a->is_lent);
+	t = a->is_idle ? a->txn : NULL;
+	if (t && (store_state(t)->applied_index < index ||
+		     store_state(t)->revision < revision))
+		t = NULL;
+	a->is_lent = t != NULL;
+	a->has_refused |= t == NULL;
+	pthread_mutex_unlock(&a->lock);
+	return t;
+}
+
+void apply_return(struct apply *a)
+{
+	pthread_mutex_lock(&a->lock);
+	a->is_lent = false;
+	if (!a->is_idle)
+		pthread_cond_signal(&a->wake);
+	pthread_mutex_unlock(&a->lock);
+}
+
 void apply_set_watched(struct apply *a, bool watched)
 {
 	pthread_mutex_lock(&a->lock);

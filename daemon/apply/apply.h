@@ -4,8 +4,8 @@
  *
  * It executes committed log entries in order and groups many of them into one
  * store transaction. Results are delivered on execution, since the entry is
- * already durable in the Raft log. The effects become visible to readers when
- * the group commits.
+ * already durable in the Raft log. The effects become visible in snapshots when
+ * the group commits; until then a short read can borrow the open transaction.
  *
  *   Raft thread --apply_push--> apply thread --on_results--> API thread
  *   API thread  --apply_want--> apply thread --on_visible--> API thread
@@ -122,6 +122,14 @@ struct apply_hash {
 size_t apply_hashes(struct apply *a, struct apply_hash *out, size_t max);
 /* Request a prompt commit for a reader that waits for index. Any thread. */
 void apply_want(struct apply *a, uint64_t index);
+/* Borrow the open write transaction for a short read, which need not wait for a
+ * commit and its sync. The apply thread pauses until apply_return, and pointers
+ * into the store are valid until then. Returns NULL if the thread is busy, has
+ * no transaction, or has not executed index and revision; on_visible then
+ * announces the next opportunity. API thread only. */
+struct store_txn *apply_borrow(
+    struct apply *a, uint64_t index, uint64_t revision);
+void apply_return(struct apply *a);
 /* While watched, commit as often as for active readers. API thread only. */
 void apply_set_watched(struct apply *a, bool watched);
 /* Return the buffer of executed changes that may not be visible yet. While it

@@ -64,6 +64,9 @@ struct apply {
 	int flush_err;
 	bool watched;
 	bool stop;
+	bool is_idle;     /* the thread is waiting, so txn may be lent */
+	bool is_lent;     /* see apply_borrow */
+	bool has_refused; /* a borrower waits for on_visible */
 	void (*on_drained)(void *arg);
 	void *drained_arg;
 
@@ -73,12 +76,15 @@ struct apply {
 	struct modified_index changed; /* by revision instead of index */
 	struct change_buffer *recent;
 
-	/* Apply thread only. */
+	/* Apply thread only, except that a borrower reads txn. */
 	struct store_txn *txn;
 	struct list group; /* executed in txn, not yet committed */
 	int64_t txn_since_ns;
 	int64_t commit_ns; /* time of the last commit */
 	uint64_t group_ops;
+	uint64_t group_keys; /* modifications of entries */
+	bool group_has_auth; /* one of them may be an API key */
+	int64_t bulk_ns;     /* the age at which a bulk group is committed */
 	uint64_t running_index;
 	uint64_t last_index;
 	uint64_t last_entry; /* last_index, ignoring Raft's internal entries */

@@ -25,7 +25,8 @@ void modified_index_add(
 
 		/* A redo executes older entries again. */
 		if (atomic_load(slot) < index)
-			atomic_store(slot, index);
+			atomic_store_explicit(
+			    slot, index, memory_order_release);
 		slash = key.len ? memrchr(key.p, '/', key.len) : NULL;
 		key.len = slash ? (size_t)(slash - key.p) : 0;
 	} while (slash);

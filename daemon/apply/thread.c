@@ -6,6 +6,7 @@
 
 #include <poll.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "base/clock.h"
@@ -24,6 +25,13 @@ enum {
 	APPLY_STALL_MS = 100,       /* retry interval on a full disk */
 	APPLY_UNREAD_MS = 100,      /* commit interval without readers */
 	APPLY_READ_AGAIN_MS = 1000, /* a reader counts as active this long */
+	/* A group that modifies this many entries within APPLY_UNREAD_MS is a
+	 * bulk group. It stays open for up to APPLY_BULK_MS, so that each page
+	 * is written less often, as far as the disk can then commit it within
+	 * APPLY_COMMIT_MS. */
+	APPLY_BULK_KEYS = 1000,
+	APPLY_BULK_MS = 1000,
+	APPLY_COMMIT_MS = 250,
 };
 
 static _Noreturn void apply_die(struct apply *a, int err)
@@ -45,6 +53,8 @@ static void apply_begin(struct apply *a)
 	if (err)
 		apply_die(a, err);
 	a->txn_since_ns = tally_clock_mono_ns();
+	a->group_keys = 0;
+	a->group_has_auth = false;
 }
 
 static void on_result(uint32_t op, struct cmd_result *r, void *arg)
@@ -70,6 +80,8 @@ static void on_touch(struct tally_bytes key, uint64_t revision, void *arg)
 {
 	struct apply *a = arg;
 
+	a->group_keys += key.p[0] < FSM_INODE_CHANGED;
+	a->group_has_auth |= key.p[0] == TALLY_SPACE_AUTH;
 	modified_index_add(&a->touched, a->running_index, key);
 	modified_index_add(&a->changed, revision, key);
 }
@@ -279,6 +291,17 @@ static void apply_free_group(struct apply *a)
 	apply_check_drained(a);
 }
 
+/* Scale the age of the next bulk group by the cost of the commit that began at
+ * start_ns. */
+static void apply_plan_bulk(struct apply *a, int64_t start_ns)
+{
+	const int64_t cost_ms = (a->commit_ns - start_ns) / NS_PER_MS + 1;
+	const int64_t age_ms = (start_ns - a->txn_since_ns) / NS_PER_MS;
+
+	a->bulk_ns =
+	    MIN(age_ms * APPLY_COMMIT_MS / cost_ms, APPLY_BULK_MS) * NS_PER_MS;
+}
+
 static void apply_commit(struct apply *a)
 {
 	int64_t start = tally_clock_mono_ns();
@@ -310,6 +333,7 @@ static void apply_commit(struct apply *a)
 	metrics_observe(METRIC_H_FSM_COMMIT, (uint64_t)(a->commit_ns - start));
 	metrics_observe(METRIC_H_FSM_COMMIT_OPS, a->group_ops);
 	a->group_ops = 0;
+	apply_plan_bulk(a, start);
 	apply_free_group(a);
 	apply_publish(a, &stats);
 	a->opts.on_visible(a->opts.arg);
@@ -345,13 +369,24 @@ bool apply_is_unread(struct apply *a)
 	       APPLY_READ_AGAIN_MS;
 }
 
-/* Return the commit deadline that applies even under continuous writes. */
+/* Return true if commits should be frequent. The caller holds a->lock. */
+static bool apply_has_readers(struct apply *a)
+{
+	return a->watched || a->group_has_auth || !apply_is_unread(a);
+}
+
+/* Return the commit deadline that applies even under continuous writes. The
+ * caller holds a->lock. */
 static int64_t apply_last_due(struct apply *a)
 {
-	int64_t delay = (int64_t)a->opts.commit_delay_us * NS_PER_US;
-	int64_t unread = (int64_t)APPLY_UNREAD_MS * NS_PER_MS;
+	int64_t age = MAX((int64_t)a->opts.commit_delay_us * NS_PER_US,
+	    (int64_t)APPLY_UNREAD_MS * NS_PER_MS);
 
-	return a->txn_since_ns + (delay > unread ? delay : unread);
+	if (a->group_keys >= APPLY_BULK_KEYS && !apply_has_readers(a) &&
+	    a->want_index <= atomic_load(&a->visible_index) &&
+	    a->flush_requested == a->flush_done)
+		age = MAX(age, a->bulk_ns);
+	return a->txn_since_ns + age;
 }
 
 /* Return when to commit. Commits are expensive and matter only to readers,
@@ -359,10 +394,21 @@ static int64_t apply_last_due(struct apply *a)
  * while there are readers; otherwise a large group accumulates. */
 static int64_t apply_due(struct apply *a)
 {
-	if (a->watched || !apply_is_unread(a))
+	if (apply_has_readers(a))
 		return a->commit_ns +
 		       (int64_t)a->opts.commit_delay_us * NS_PER_US;
 	return apply_last_due(a);
+}
+
+static bool apply_is_overdue(struct apply *a)
+{
+	int64_t due;
+
+	pthread_mutex_lock(&a->lock);
+	due = apply_last_due(a);
+	pthread_mutex_unlock(&a->lock);
+	return store_dirty_bytes(a->txn) >= STORE_TXN_SOFT_MAX ||
+	       tally_clock_mono_ns() >= due;
 }
 
 static bool apply_must_commit(struct apply *a)
@@ -380,11 +426,18 @@ static void apply_wait(struct apply *a, struct apply_todo *todo)
 	while (list_empty(&a->queue) && a->flush_requested == a->flush_done &&
 	       list_empty(&a->marks) && list_empty(&a->swaps) &&
 	       list_empty(&a->jobs) && !a->stop && !apply_must_commit(a)) {
-		if (!a->txn) {
+		a->is_idle = true;
+		if (a->has_refused)
+			a->opts.on_visible(a->opts.arg);
+		a->has_refused = false;
+		if (a->txn)
+			(void)tally_cond_wait_until(
+			    &a->wake, &a->lock, apply_due(a));
+		else
 			pthread_cond_wait(&a->wake, &a->lock);
-			continue;
-		}
-		(void)tally_cond_wait_until(&a->wake, &a->lock, apply_due(a));
+		a->is_idle = false;
+		while (a->is_lent)
+			pthread_cond_wait(&a->wake, &a->lock);
 	}
 	list_init(&todo->entries);
 	list_splice_tail(&todo->entries, &a->queue);
@@ -542,8 +595,7 @@ static void apply_run_entries(struct apply *a, struct list *entries)
 			continue;
 		}
 		apply_execute(a, e);
-		if (store_dirty_bytes(a->txn) >= STORE_TXN_SOFT_MAX ||
-		    tally_clock_mono_ns() >= apply_last_due(a))
+		if (apply_is_overdue(a))
 			apply_commit(a);
 	}
 	apply_check_drained(a);

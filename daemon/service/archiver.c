@@ -504,6 +504,10 @@ static void tick(struct archiver *a)
 	executed = apply_executed_revision(a->opts.apply);
 	p.revision = apply_visible_revision(a->opts.apply);
 	p.is_current = p.revision >= executed;
+	/* The next pass writes a segment of what is visible by then. */
+	if (a->is_writer && !p.is_current &&
+	    p.now_ms - a->written_ms >= SEGMENT_MS - TICK_MS)
+		apply_want(a->opts.apply, apply_executed(a->opts.apply));
 	node_view(a->opts.node, &p.node);
 	/* A joining node has no configuration until it has the state. */
 	if (is_due && p.node.members)

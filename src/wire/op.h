@@ -85,10 +85,9 @@ enum op_kind { OP_SYSTEM, OP_READ, OP_WRITE, OP_LIST, OP_WATCH };
 /* Which acknowledged writes must be visible before the handler runs. */
 enum op_barrier {
 	OP_BARRIER_NONE,
-	OP_BARRIER_LOCKS,  /* all, even if the client accepts stale data */
-	OP_BARRIER_ALL,    /* all */
-	OP_BARRIER_PATH,   /* those to the target path */
-	OP_BARRIER_LOOKUP, /* likewise, for reads interleaved with writes */
+	OP_BARRIER_LOCKS, /* all, even if the client accepts stale data */
+	OP_BARRIER_ALL,   /* all */
+	OP_BARRIER_PATH,  /* those to the target path */
 };
 
 enum op_flags {

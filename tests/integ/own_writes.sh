@@ -14,8 +14,7 @@ python3 -B "$top_srcdir/tests/integ/paths.py" "$TALLY_SOCKET" 3000 \
 	"${TEST_SEED:-$$}"
 stop_daemon
 
-# A mount looks up each name before creating or rewriting it. Such lookups must
-# not force an LMDB commit.
+# Reads of a path must not force an LMDB commit, even if it has just changed.
 metric() {
 	curl -sf --unix-socket "$TALLY_SOCKET" http://tally/metrics |
 		sed -n "s/^$1 //p"
@@ -31,11 +30,12 @@ for i in range(300):
     assert c.ask("GET", f"fs/stat?path=d/{i}&consistency=local")[0] == 404
     since = c.ask("POST", f"fs/write?path=d/{i}", b"x")[2]["X-Tally-Revision"]
     assert c.ask("GET", f"fs/stat?path=d/{i}&from={since}")[0] in (200, 304)
+    assert c.ask("GET", f"get?key=d/{i}")[1].startswith(b'{"data":"x"')
 c.ask("POST", "fs/rename?from=d&to=e")
 assert c.ask("GET", f"fs/stat?path=d/{i}&from={since}")[0] == 404
 END
 commits=$(metric tally_fsm_commit_ops_count)
-# The daemon always commits ten times a second (APPLY_UNREAD_MS).
-[ "$commits" -lt $((30 + ($(date +%s%3N) - began) / 100)) ] ||
+# The daemon commits for a read that has waited for 20 ms (BORROW_MS).
+[ "$commits" -lt $((30 + ($(date +%s%3N) - began) / 20)) ] ||
 	fail "$commits commits for 300 files"
 stop_daemon

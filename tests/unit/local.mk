@@ -43,6 +43,7 @@ check_PROGRAMS += \
 	tests/unit/daemon/conf/test_keyring \
 	tests/unit/daemon/conf/test_secret \
 	tests/unit/daemon/consensus/test_adapter \
+	tests/unit/daemon/consensus/test_log_mark \
 	tests/unit/daemon/consensus/test_node \
 	tests/unit/daemon/consensus/test_node_change \
 	tests/unit/daemon/http/test_http \
@@ -135,6 +136,8 @@ tests_unit_daemon_transport_test_transport_stream_SOURCES = tests/unit/daemon/tr
 tests_unit_daemon_cluster_test_peer_SOURCES = tests/unit/daemon/cluster/test_peer.c tests/lib/peers.c
 tests_unit_daemon_cluster_test_peer_member_SOURCES = tests/unit/daemon/cluster/test_peer_member.c tests/lib/peers.c
 tests_unit_daemon_cluster_test_step_down_SOURCES = tests/unit/daemon/cluster/test_step_down.c tests/lib/peers.c
+tests_unit_daemon_consensus_test_log_mark_SOURCES = tests/unit/daemon/consensus/test_log_mark.c \
+	tests/lib/nodes_pipe.c
 tests_unit_daemon_consensus_test_node_SOURCES = tests/unit/daemon/consensus/test_node.c \
 	tests/lib/nodes_pipe.c
 check_PROGRAMS += tests/unit/daemon/consensus/test_node_tcp

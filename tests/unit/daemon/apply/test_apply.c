@@ -226,6 +226,57 @@ START_TEST(a_watcher_does_not_wait_for_a_group)
 }
 END_TEST
 
+/* Borrow the transaction, waiting for on_visible after each refusal. */
+static struct store_txn *borrow(uint64_t index)
+{
+	for (;;) {
+		struct store_txn *t;
+		unsigned seen;
+
+		pthread_mutex_lock(&a.lock);
+		seen = a.visible;
+		pthread_mutex_unlock(&a.lock);
+		t = apply_borrow(a.apply, index, index);
+		if (t)
+			return t;
+		applier_wait(&a, &a.visible, seen + 1);
+	}
+}
+
+START_TEST(a_borrower_reads_uncommitted_entries)
+{
+	struct query_scope scope;
+	struct store_txn *t;
+	struct entry e;
+
+	ck_assert_ptr_null(apply_borrow(a.apply, 7, 7));
+	applier_push(&a, 1, 7, true);
+	t = borrow(7);
+	ck_assert_int_eq(query_scope(t, TALLY_SPACE_KEYS,
+			     tally_bytes_str("default"), &scope),
+	    0);
+	ck_assert_int_eq(query_entry(t, &scope, tally_bytes_str("k7"), &e), 0);
+	ck_assert(tally_bytes_eq(e.value, tally_bytes_str("7 ")));
+	apply_return(a.apply);
+	ck_assert_ptr_null(apply_borrow(a.apply, 8, 7));
+	ck_assert_ptr_null(apply_borrow(a.apply, 7, 8));
+	ck_assert_uint_eq(apply_visible(a.apply), 0);
+}
+END_TEST
+
+START_TEST(the_thread_pauses_for_a_borrower)
+{
+	applier_push(&a, 1, 1, true);
+	(void)borrow(1);
+	applier_push(&a, 2, 3, true);
+	ck_assert_int_eq(apply_flush(a.apply, 3, 50), TALLY_EAGAIN);
+	ck_assert_uint_eq(apply_executed(a.apply), 1);
+	ck_assert_uint_eq(apply_visible(a.apply), 0);
+	apply_return(a.apply);
+	applier_wait(&a, &a.answered, 3);
+}
+END_TEST
+
 /* --- change buffer */
 
 static int on_change(const struct fsm_change *c, void *arg)
@@ -441,6 +492,8 @@ int main(void)
 	    the_first_reader_sees_what_is_executed,
 	    entry_marks_only_its_paths,
 	    a_watcher_does_not_wait_for_a_group,
+	    a_borrower_reads_uncommitted_entries,
+	    the_thread_pauses_for_a_borrower,
 	    changes_are_buffered_before_commit,
 	    old_changes_are_dropped,
 	};
