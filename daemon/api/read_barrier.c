@@ -18,6 +18,8 @@
 
 #include <sys/param.h>
 
+#include "fsm/fsm.h"
+
 enum {
 	WAIT_MAX_MS = 2000,
 	WAIT_TICK_MS = 50,   /* interval of deadline checks */
@@ -52,6 +54,7 @@ struct read {
 	bool needs_leader; /* this node must be an established leader */
 	/* A revision for which an older snapshot is valid for the target. */
 	uint64_t valid_revision;
+	bool may_borrow;
 	struct store_txn *borrowed; /* by is_satisfied, until run_handler */
 };
 
@@ -110,11 +113,17 @@ static bool is_within_bound(const struct host *h, const struct read *rd)
 					  since_ms) <= rd->bound_ms;
 }
 
-/* Report whether the read should make commits frequent. The staleness of a
- * bounded read is measured on snapshots. */
-static bool wants_commits(const struct read *rd)
+/* Report whether the read can do without a commit. The staleness of a bounded
+ * read is measured on snapshots. With a full disk, the client might be shown a
+ * state that this node then cannot commit, and so cannot show again. */
+static bool may_borrow(const struct host *h, const struct read *rd)
 {
-	return rd->barrier < OP_BARRIER_PATH || rd->consistency == BOUNDED;
+	struct node_view v;
+
+	if (rd->barrier < OP_BARRIER_PATH || rd->consistency == BOUNDED)
+		return false;
+	node_view(h->parts.node, &v);
+	return !v.disk_full;
 }
 
 static void choose_index(struct barriers *b, struct read *rd)
@@ -122,7 +131,8 @@ static void choose_index(struct barriers *b, struct read *rd)
 	const struct host *h = b->host;
 	struct apply *apply = h->parts.apply;
 
-	rd->index = wants_commits(rd) ? apply_read(apply) : 0;
+	rd->may_borrow = may_borrow(h, rd);
+	rd->index = rd->may_borrow ? 0 : apply_read(apply);
 	if (rd->consistency == LOCAL) {
 		/* Observe writes to the target through other clients of this
 		 * node. */
@@ -184,6 +194,10 @@ static bool is_current_for_target(struct read *rd)
 	if (request_open_view(r, 0) || !v->scope.tenant ||
 	    resolve_target(r, path) || !v->path.len)
 		return false;
+	/* The snapshot must have resolved `at` to its current path. */
+	if (a->at && apply_touched(apply, fsm_moved_key(buf, a->at)) >
+			 store_state(v->txn)->applied_index)
+		return false;
 	key = entry_key(buf, v->scope.space, v->scope.tenant, v->path);
 	if (apply_touched(apply, key) > store_state(v->txn)->applied_index) {
 		/* An inode may have left the path that the snapshot shows. */
@@ -228,7 +242,7 @@ static bool is_satisfied(struct read *rd)
 		return true;
 	if (is_current_for_target(rd))
 		return true;
-	if (rd->barrier >= OP_BARRIER_PATH)
+	if (rd->may_borrow)
 		rd->borrowed = apply_borrow(parts->apply, rd->index,
 		    rd->request->args.common.min_revision);
 	return rd->borrowed != NULL;
@@ -278,7 +292,7 @@ static void want_commit(const struct read *rd, int64_t waited_ms)
 {
 	struct apply *apply = rd->request->host->parts.apply;
 
-	if (rd->round || (!wants_commits(rd) && waited_ms < BORROW_MS))
+	if (rd->round || (rd->may_borrow && waited_ms < BORROW_MS))
 		return;
 	if (rd->request->args.common.min_revision >
 	    apply_visible_revision(apply))
@@ -354,7 +368,7 @@ int read_barrier_run(struct request *r, enum op_barrier barrier)
 		(void)uv_timer_start(
 		    &b->tick, on_tick, WAIT_TICK_MS, WAIT_TICK_MS);
 	list_add_tail(&b->waiting, &rd->node);
-	if (wants_commits(rd))
+	if (!rd->may_borrow)
 		apply_want(apply, apply_executed(apply));
 	return 0;
 }

@@ -80,7 +80,7 @@ static void on_touch(struct tally_bytes key, uint64_t revision, void *arg)
 {
 	struct apply *a = arg;
 
-	a->group_keys += key.p[0] < FSM_INODE_CHANGED;
+	a->group_keys += key.p[0] != FSM_MOVED_TAG;
 	a->group_has_auth |= key.p[0] == TALLY_SPACE_AUTH;
 	modified_index_add(&a->touched, a->running_index, key);
 	modified_index_add(&a->changed, revision, key);

@@ -60,12 +60,10 @@ typedef void (*fsm_touch_fn)(
     struct tally_bytes key, uint64_t revision, void *arg);
 void fsm_on_touch(struct fsm *f, fsm_touch_fn fn, void *arg);
 
-/* The callback also receives two pseudo-keys per inode: one when the entry
- * changes in any way, the other only when it is renamed or removed. */
-enum fsm_inode_event { FSM_INODE_CHANGED = 0xfe, FSM_INODE_MOVED = 0xff };
-enum { FSM_INODE_EVENT_LEN = 13 };
-struct tally_bytes fsm_inode_event_key(uint8_t buf[FSM_INODE_EVENT_LEN],
-    enum fsm_inode_event event, uint32_t tenant, uint64_t ino);
+/* When an inode leaves its path, the callback also receives this pseudo-key,
+ * which begins with FSM_MOVED_TAG. The result points into buf. */
+enum { FSM_MOVED_TAG = 0xff, FSM_MOVED_KEY_LEN = 9 };
+struct tally_bytes fsm_moved_key(uint8_t buf[FSM_MOVED_KEY_LEN], uint64_t ino);
 
 /* Called once per command, in order. The callee takes ownership of the result
  * and must call cmd_result_fini. */

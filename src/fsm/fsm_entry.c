@@ -262,21 +262,11 @@ static void record_touched(struct fsm_ctx *c, struct tally_bytes key)
 		    c->fsm->touch_arg);
 }
 
-struct tally_bytes fsm_inode_event_key(uint8_t buf[FSM_INODE_EVENT_LEN],
-    enum fsm_inode_event event, uint32_t tenant, uint64_t ino)
+struct tally_bytes fsm_moved_key(uint8_t buf[FSM_MOVED_KEY_LEN], uint64_t ino)
 {
-	buf[0] = (uint8_t)event;
-	put_be32(buf + 1, tenant);
-	put_be64(buf + 5, ino);
-	return tally_bytes(buf, FSM_INODE_EVENT_LEN);
-}
-
-static void inode_touched(
-    struct fsm_ctx *c, enum fsm_inode_event event, uint64_t ino)
-{
-	uint8_t buf[FSM_INODE_EVENT_LEN];
-
-	record_touched(c, fsm_inode_event_key(buf, event, c->tenant.id, ino));
+	buf[0] = FSM_MOVED_TAG;
+	put_be64(buf + 1, ino);
+	return tally_bytes(buf, FSM_MOVED_KEY_LEN);
 }
 
 /* Events cannot be addressed by inode number, so they are not indexed. */
@@ -321,7 +311,6 @@ static int record_put(struct fsm_ctx *c, struct tally_bytes key,
 	if (c->fsm->record.err)
 		return c->fsm->record.err == TALLY_ENOMEM ? TALLY_ENOMEM
 							  : TALLY_EINTERNAL;
-	inode_touched(c, FSM_INODE_CHANGED, e->ino);
 	record_touched(c, key);
 	err = fsm_restore_remember(c, key, cur);
 	if (!err)
@@ -405,7 +394,7 @@ static int record_del(
     struct fsm_ctx *c, struct tally_bytes path, const struct fsm_entry *cur)
 {
 	struct store_state *st = store_state(c->txn);
-	uint8_t buf[ENTRY_KEY_MAX];
+	uint8_t buf[ENTRY_KEY_MAX], moved[FSM_MOVED_KEY_LEN];
 	struct tally_bytes key = record_key(c, buf, path);
 	int64_t was_ms = cur->e.expires_at_ms;
 	int err = usage_load(c);
@@ -417,8 +406,7 @@ static int record_del(
 	st->entries--;
 	st->bytes -= key.len + cur->raw.len;
 	record_touched(c, key);
-	inode_touched(c, FSM_INODE_CHANGED, cur->e.ino);
-	inode_touched(c, FSM_INODE_MOVED, cur->e.ino);
+	record_touched(c, fsm_moved_key(moved, cur->e.ino));
 	err = fsm_restore_remember(c, key, cur);
 	if (!err)
 		err = store_del(c->txn, STORE_ENTRY, key, cur->raw);

@@ -9,7 +9,7 @@ set -eu
 make_disk 400M
 start_daemon "$work/a"
 tally set before 1
-expect_status 0 tally get before # forces a store commit
+expect_status 0 tally dump # forces a store commit
 
 fsfreeze -f "$disk"
 for i in 1 2 3 4 5 6 7 8; do

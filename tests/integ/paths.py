@@ -101,10 +101,22 @@ def look_again(c, tree, path):
     return f"304, but {was} is {now}" if status == 304 and was != now else None
 
 
+def look_in_renamed_directory(c):
+    """A directory's inode number leads to its current path."""
+    ino = json.loads(c.ask("POST", "fs/mkdir?path=old")[1])["ino"]
+    c.ask("GET", "iterate/prefix?limit=1")  # commits it
+    c.ask("POST", "fs/rename?from=old&to=new")
+    c.ask("POST", "fs/write?path=new/file", b"x")
+    status, got, _ = c.ask("GET", f"fs/stat?at={ino}&path=file")
+    if status != 200:
+        sys.exit(f"a file in a renamed directory: {status} {got}")
+
+
 def main(socket, rounds, seed):
     print("seed", seed)
     random.seed(seed)
     c = Connection(socket)
+    look_in_renamed_directory(c)
     tree = Tree()
     done = []
     for i in range(rounds):

@@ -46,7 +46,7 @@ is_held() {
 	! tally lock held -n -- true
 }
 wait_for is_held
-tally get k/49 >/dev/null # so that the store has all of them
+tally dump >/dev/null # so that the store has all of them
 kill -KILL "$holder"
 python3 - "$TALLY_SOCKET" <<'END'
 import http.client, json, socket, sys
