@@ -415,6 +415,9 @@ static bool apply_must_commit(struct apply *a)
 {
 	if (!a->txn)
 		return false;
+	/* Writers wait until a commit frees the group's entries. */
+	if (atomic_load(&a->queue_bytes) >= atomic_load(&a->drained_high))
+		return true;
 	return a->want_index > atomic_load(&a->visible_index) || a->stop ||
 	       store_dirty_bytes(a->txn) >= STORE_TXN_SOFT_MAX ||
 	       tally_clock_mono_ns() >= apply_due(a);

@@ -178,6 +178,16 @@ START_TEST(drained_queue_is_reported_once)
 }
 END_TEST
 
+START_TEST(a_full_backlog_is_committed_at_once)
+{
+	drained = 0;
+	apply_on_drained(a.apply, 2000, 1000, on_drained, &a);
+	a.value_bytes = 2000;
+	applier_push(&a, 1, 1, false);
+	applier_wait(&a, &drained, 1);
+}
+END_TEST
+
 /* --- readers */
 
 START_TEST(the_first_reader_sees_what_is_executed)
@@ -483,6 +493,7 @@ int main(void)
 	    flush_has_a_deadline,
 	    durable_index_is_not_flushed_again,
 	    drained_queue_is_reported_once,
+	    a_full_backlog_is_committed_at_once,
 	    swap_takes_the_leaders_state,
 	    swap_drops_what_it_covers,
 	    swap_ends_the_open_group,
