@@ -197,6 +197,8 @@ struct store_txn *apply_borrow(
 	if (t && (store_state(t)->applied_index < index ||
 		     store_state(t)->revision < revision))
 		t = NULL;
+	if (t)
+		store_set_lent(t, true);
 	a->is_lent = t != NULL;
 	a->has_refused |= t == NULL;
 	pthread_mutex_unlock(&a->lock);
@@ -206,6 +208,7 @@ struct store_txn *apply_borrow(
 void apply_return(struct apply *a)
 {
 	pthread_mutex_lock(&a->lock);
+	store_set_lent(a->txn, false);
 	a->is_lent = false;
 	if (!a->is_idle)
 		pthread_cond_signal(&a->wake);

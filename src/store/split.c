@@ -256,8 +256,13 @@ static int slot_find(struct store_txn *t, uint8_t *out)
 	struct owner o = {0}, oldest = {.stub.written_ns = INT64_MAX};
 
 	for (unsigned slot = 0; slot < SPLIT_SLOTS; slot++) {
+		const int before = t->err;
 		int err = owner_get(t, slot, &o);
 
+		if (err == TALLY_ECORRUPT) { /* as in owner_evict */
+			t->err = before;
+			continue;
+		}
 		*out = (uint8_t)slot;
 		if (err)
 			return err == TALLY_ENOTFOUND ? 0 : err;

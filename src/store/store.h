@@ -232,6 +232,9 @@ int store_renew(struct store_txn *t) TALLY_MUST_CHECK;
 int store_savepoint(struct store_txn *t) TALLY_MUST_CHECK;
 int store_release(struct store_txn *t) TALLY_MUST_CHECK;
 void store_rollback(struct store_txn *t);
+/* While is_lent, t is used only for reads on which no write depends, so their
+ * errors do not prevent its commit. */
+void store_set_lent(struct store_txn *t, bool is_lent);
 
 /* Return the counters of t. A writer may modify them until it commits. */
 struct store_state *store_state(struct store_txn *t);

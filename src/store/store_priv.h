@@ -97,6 +97,7 @@ struct store_txn {
 	struct store_state saved; /* at the savepoint */
 	struct store_integrity integrity;
 	struct store_integrity saved_integrity;
+	bool is_lent;              /* see store_set_lent */
 	struct split_copy *copies; /* NULL, or one for each slot */
 };
 

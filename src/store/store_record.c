@@ -186,7 +186,7 @@ int store_meta_put(
 /* Record a storage error, which dooms the transaction. */
 static int record_fail(struct store_txn *t, int err)
 {
-	if (err && err != TALLY_ENOTFOUND && !t->err)
+	if (err && err != TALLY_ENOTFOUND && !t->err && !t->is_lent)
 		t->err = err;
 	return err;
 }

@@ -224,6 +224,11 @@ void store_rollback(struct store_txn *t)
 	split_invalidate(t);
 }
 
+void store_set_lent(struct store_txn *t, bool is_lent)
+{
+	t->is_lent = is_lent;
+}
+
 struct store_state *store_state(struct store_txn *t)
 {
 	return &t->state;

@@ -174,6 +174,12 @@ test_single_node_serves_intact_values() {
 		expect_value 4 good value
 		expect_status 1 on 4 get account
 		expect_err 'tally recover'
+		# A read directly after a write uses the open transaction.
+		api=http://tally/db/api/v1
+		expect_status 22 curl -sf --unix-socket "$work/n4/sock" \
+			-d value "$api/fs/write?path=good" --next \
+			-sf --unix-socket "$work/n4/sock" "$api/fs/list"
+		expect_status 1 on 4 dump # commits it
 		expect_status 1 on 4 scrub
 		expect_err 'tally recover'
 		expect_status 1 on 4 compact

@@ -438,6 +438,9 @@ START_TEST(corrupt_stub_loses_only_its_record)
 {
 	fill(2);
 	corrupt(tally_bytes(model[0].p, 16));
+	resize(2, LARGE);
+	append(2); /* passes over the corrupt slot */
+	commit();
 	assert_first_is_lost();
 }
 END_TEST
