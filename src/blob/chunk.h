@@ -68,7 +68,8 @@ struct chunk_stats {
 	uint64_t removed;
 	uint64_t removed_bytes;
 };
-/* Call fn for each chunk. A nonzero result ends the walk and is returned. */
+/* Call fn for each chunk. For a split chunk, len includes only its share of the
+ * base. A nonzero result ends the walk and is returned. */
 typedef int (*chunk_fn)(
     const uint8_t hash[BLOB_HASH_LEN], uint64_t len, void *arg);
 int chunk_walk(struct chunks *c, chunk_fn fn, void *arg) TALLY_MUST_CHECK;

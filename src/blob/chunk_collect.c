@@ -56,7 +56,8 @@ void chunk_restart_grace(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
 
 /* --- enumeration and garbage collection */
 
-/* Return the length of the split chunk name in dir. */
+/* Return the bytes that the split chunk name in dir occupies: its tail, and its
+ * share of the base. */
 static uint64_t chunk_split_len(int dir, const char *name)
 {
 	static const char *const parts[] = {CHUNK_BASE, CHUNK_TAIL};
@@ -66,8 +67,8 @@ static uint64_t chunk_split_len(int dir, const char *name)
 
 	for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
 		chunk_part_path(name, parts[i], path);
-		if (fstatat(dir, path, &st, 0) == 0)
-			len += (uint64_t)st.st_size;
+		if (fstatat(dir, path, &st, 0) == 0 && st.st_nlink)
+			len += (uint64_t)st.st_size / st.st_nlink;
 	}
 	return len;
 }

@@ -343,9 +343,12 @@ START_TEST(split_chunk_outlives_its_predecessors)
 	for (size_t lines = 0; lines < 3; lines++)
 		ck_assert_int_eq(log_get(BASE + lines * LINE), 0);
 	log_hash(BASE + 2 * LINE, last);
+	ck_assert_int_eq(chunk_collect(c, last, 1, 60000, &stats), 0);
+	ck_assert_uint_eq(stats.bytes, BASE + 2 * (BASE / 3) + 3 * LINE);
 	ck_assert_int_eq(chunk_collect(c, last, 1, 0, &stats), 0);
 	ck_assert_uint_eq(stats.removed, 2);
-	ck_assert_uint_eq(stats.bytes, 3 * BASE + 3 * LINE);
+	ck_assert_int_eq(chunk_collect(c, last, 1, 0, &stats), 0);
+	ck_assert_uint_eq(stats.bytes, BASE + 2 * LINE);
 	ck_assert_int_eq(log_get(BASE + LINE), TALLY_ENOTFOUND);
 	log_put(BASE + 3 * LINE);
 	ck_assert(log_is_split(BASE + 3 * LINE));
