@@ -147,7 +147,7 @@ check_tools += %D%/lint/op_dump
 tests_lint_op_dump_SOURCES = %D%/lint/op_dump.c
 tests_lint_op_dump_LDADD = $(storage_ldadd)
 check_tools += %D%/integ/next/tallyd
-tests_integ_next_tallyd_SOURCES = daemon/main.c %D%/integ/next_format.c
+tests_integ_next_tallyd_SOURCES = $(tallyd_SOURCES) %D%/integ/next_format.c
 tests_integ_next_tallyd_LDADD = $(tallyd_LDADD)
 if HAVE_CHECK
 include %D%/unit/local.mk
