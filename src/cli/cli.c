@@ -38,6 +38,9 @@ int cli_status(int err)
 /* Return advice that the daemon's message cannot contain. */
 static const char *cli_hint(const struct cli *c, int err, const char *text)
 {
+	if (err == TALLY_ECONN && strstr(text, "cannot connect to /") &&
+	    strstr(text, strerror(EACCES)))
+		return "; use sudo, or join the group that owns the socket";
 	if (err == TALLY_ECONN && !c->given[CLI_SOCKET] && !c->given[CLI_URL] &&
 	    strncmp(text, "cannot connect", strlen("cannot connect")) == 0)
 		return "; is tallyd running? Use -s to specify its socket";

@@ -291,6 +291,13 @@ test_unreachable() {
 	expect_status 3 tally -s "$work/none" --timeout 1 health
 	expect_status 3 env TALLY_SOCKET="$work/none" tally get a
 	expect_err 'is tallyd running'
+	# Root is refused only without its capabilities.
+	mkdir -m 0 "$work/closed"
+	set -- tally -s "$work/closed/sock" --timeout 1 get a
+	[ "$(id -u)" -ne 0 ] || set -- setpriv --bounding-set=-all --inh-caps=-all "$@"
+	expect_status 3 "$@"
+	rmdir "$work/closed"
+	expect_err 'Permission denied; use sudo'
 	kill -STOP "$daemon_pid"
 	tally --timeout 4 get a >"$work/waited" 2>&1 &
 	waiter=$!
