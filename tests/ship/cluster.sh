@@ -35,8 +35,16 @@ expect_status 1 on db3 sh -c 'tallyd-setup join db1 --force <secret'
 expect_err 'not a host name'
 expect data on db3 tally get precious
 
-step "the other nodes join"
+step "a join with a misspelled host shows the cause, and can be repeated"
 on db2 tally backup new standalone
+on db2 sh -c 'echo $$ >setup.pid; exec tallyd-setup join bd1 <secret' >"$work/misspelled" 2>&1 &
+setup=$!
+eventually grep 'Waiting: .*bd1:8082: cannot resolve' "$work/misspelled"
+# shellcheck disable=SC2016 # expanded on the machine
+on db2 sh -c 'kill "$(cat setup.pid)"'
+wait $setup || :
+
+step "the other nodes join"
 documented db2 join
 on db3 sh -c 'tallyd-setup join --force db1 <secret'
 on db3 sh -c 'grep -rl precious /var/backups/tally/replaced-*/data'
