@@ -23,6 +23,9 @@ LD_PRELOAD=${top_builddir:?}/tests/fault/inject.so INJECT_FILE=$work/rule \
 daemon_pid=$!
 daemon_pids=$daemon_pid
 wait_for daemon_is_ready
+# Commit everything, so that the next write is the first to find the disk full.
+tally set before 1
+tally dump >/dev/null
 echo 'write data.mdb enospc 0' >"$work/rule"
 tally set a 1 # acknowledged once it is in the log
 wait_for is_stalled
