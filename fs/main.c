@@ -129,7 +129,7 @@ static void check_daemon(const struct options *opts)
 		    opts->source, c.msg.text);
 	} else {
 		c.only_looks = true;
-		err = remote_stat(r, &c, &(struct remote_at){0}, 0, &attr);
+		err = remote_stat(r, &c, &(struct remote_at){0}, &attr);
 		if (err == TALLY_EAUTH || err == TALLY_EPERM)
 			(void)fprintf(stderr,
 			    "tallyfs: %s denies this mount access: %s\n",

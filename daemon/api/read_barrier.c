@@ -173,6 +173,21 @@ static int resolve_target(struct request *r, uint8_t buf[TALLY_PATH_MAX])
 	return err;
 }
 
+/* Report whether key may have been modified after r->view. */
+static bool is_newer(const struct request *r, struct tally_bytes key)
+{
+	return apply_touched(r->host->parts.apply, key) >
+	       store_state(r->view.txn)->applied_index;
+}
+
+/* Report whether ino, unless 0, may have left the path that r->view shows. */
+static bool has_moved(const struct request *r, uint64_t ino)
+{
+	uint8_t buf[FSM_MOVED_KEY_LEN];
+
+	return ino && is_newer(r, fsm_moved_key(buf, ino));
+}
+
 /* Report whether an outdated snapshot can serve the read, because its target
  * has not been modified since. */
 static bool is_current_for_target(struct read *rd)
@@ -194,28 +209,15 @@ static bool is_current_for_target(struct read *rd)
 	if (request_open_view(r, 0) || !v->scope.tenant ||
 	    resolve_target(r, path) || !v->path.len)
 		return false;
-	/* The snapshot must have resolved `at` to its current path. */
-	if (a->at && apply_touched(apply, fsm_moved_key(buf, a->at)) >
-			 store_state(v->txn)->applied_index)
-		return false;
 	key = entry_key(buf, v->scope.space, v->scope.tenant, v->path);
-	if (apply_touched(apply, key) > store_state(v->txn)->applied_index) {
-		/* An inode may have left the path that the snapshot shows. */
-		v->is_unchanged =
-		    a->has_since && !apply_stalled(apply) &&
-		    a->since <= revision &&
-		    (a->at ? revision : apply_changed(apply, key)) <= a->since;
-		if (!v->is_unchanged)
-			return false;
-	}
+	if (is_newer(r, key) || has_moved(r, a->at) || has_moved(r, a->parent))
+		return false;
 	rd->index = 0;
 	/* The client will demand the reported revision from now on, and a node
 	 * with a full disk could not provide it. So report no more than
 	 * necessary. */
 	rd->valid_revision =
 	    rd->consistency == LINEARIZABLE ? revision : a->min_revision;
-	if (v->is_unchanged)
-		rd->valid_revision = MAX(rd->valid_revision, a->since);
 	return true;
 }
 
@@ -262,12 +264,9 @@ static int run_on_view(const struct read *rd)
 	r->view.barrier = rd->barrier;
 	if (err)
 		return err;
-	request_set_revision(r,
-	    r->view.is_unchanged
-		? rd->valid_revision
-		: MAX(store_state(r->view.txn)->revision, rd->valid_revision));
-	if (!r->view.is_unchanged)
-		err = resolve_target(r, path);
+	request_set_revision(
+	    r, MAX(store_state(r->view.txn)->revision, rd->valid_revision));
+	err = resolve_target(r, path);
 	/* Handlers filter the entries under a prefix themselves. */
 	if (!err && target && target->type == ARG_PATH)
 		err = request_access(r, r->view.path,

@@ -74,9 +74,6 @@ struct view {
 	struct past_point *point; /* or NULL; lives as long as the request */
 	struct query_scope scope;
 	struct tally_bytes path; /* the target, with `at` resolved */
-	/* The snapshot is outdated, but the target has not changed since the
-	 * revision in the `from` argument (OP_SINCE). */
-	bool is_unchanged;
 };
 
 /* See request_trace.h. */

@@ -283,11 +283,6 @@ uint64_t apply_touched(struct apply *a, struct tally_bytes key)
 	return modified_index_last(&a->touched, key);
 }
 
-uint64_t apply_changed(struct apply *a, struct tally_bytes key)
-{
-	return modified_index_last(&a->changed, key);
-}
-
 uint64_t apply_visible(struct apply *a)
 {
 	return atomic_load(&a->visible_index);

@@ -165,8 +165,6 @@ uint32_t apply_log_format(struct apply *a);
  * or its descendants. A snapshot at or after that index is current for key. Any
  * thread. */
 uint64_t apply_touched(struct apply *a, struct tally_bytes key);
-/* Like apply_touched, but return a revision. */
-uint64_t apply_changed(struct apply *a, struct tally_bytes key);
 uint64_t apply_visible(struct apply *a);
 uint64_t apply_visible_revision(struct apply *a);
 uint64_t apply_queue_bytes(struct apply *a);

@@ -73,7 +73,6 @@ struct apply {
 	uint64_t jump_after; /* store_revision_jump_due */
 	struct hash_history hashes;
 	struct modified_index touched;
-	struct modified_index changed; /* by revision instead of index */
 	struct change_buffer *recent;
 
 	/* Apply thread only, except that a borrower reads txn. */

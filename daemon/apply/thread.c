@@ -76,14 +76,13 @@ static void on_result(uint32_t op, struct cmd_result *r, void *arg)
 
 /* --- execution */
 
-static void on_touch(struct tally_bytes key, uint64_t revision, void *arg)
+static void on_touch(struct tally_bytes key, void *arg)
 {
 	struct apply *a = arg;
 
 	a->group_keys += key.p[0] != FSM_MOVED_TAG;
 	a->group_has_auth |= key.p[0] == TALLY_SPACE_AUTH;
 	modified_index_add(&a->touched, a->running_index, key);
-	modified_index_add(&a->changed, revision, key);
 }
 
 static void apply_stamp(struct proposal_batch *b, int64_t start_ns)
@@ -487,7 +486,6 @@ static int apply_load(struct apply *a)
 	err = apply_read_stats(t, &stats);
 	a->last_index = a->last_entry = store_state(t)->applied_index;
 	modified_index_add_all(&a->touched, a->last_index);
-	modified_index_add_all(&a->changed, store_state(t)->revision);
 	change_buffer_reset(a->recent, store_state(t)->revision);
 	atomic_store(&a->log_format, fsm_log_format(store_state(t)));
 	atomic_store(&a->executed_revision, store_state(t)->revision);

@@ -19,12 +19,9 @@ static const char *content_type(const struct request *r)
 int handle_fs_stat(struct request *r, const struct fs_stat_args *a)
 {
 	struct tally_attr attr;
-	int err;
+	int err = request_stat(r, &attr);
 
 	(void)a;
-	if (r->view.is_unchanged)
-		return reply_send(r, 304, NULL);
-	err = request_stat(r, &attr);
 	return err ? err : reply_attr(r, &attr);
 }
 

@@ -69,7 +69,7 @@ static int request_name(struct fs *fs, struct caller *c, struct inode *dir,
 	if (is_repeated)
 		at.consistency = REMOTE_PREFER_NEWEST;
 	if (!err)
-		err = remote_stat(fs->remote, c, &at, 0, &attr);
+		err = remote_stat(fs->remote, c, &at, &attr);
 	if (err)
 		return err == TALLY_ENOTFOUND
 			   ? err
@@ -435,7 +435,7 @@ static int exchange(struct fs *fs, struct caller *c,
 		return err;
 	rename_inode(fs, c, a, r->to_dir, r->to, &attr);
 	if (entry_address(fs, r->from_dir, r->from, &at) ||
-	    remote_stat(fs->remote, c, &at, 0, &attr))
+	    remote_stat(fs->remote, c, &at, &attr))
 		attr = (struct tally_attr){0};
 	rename_inode(fs, c, b, r->from_dir, r->from, &attr);
 	return 0;

@@ -111,7 +111,7 @@ static int fetch_attr(struct fs *fs, struct caller *c, struct inode *n)
 	int err = entry_address(fs, n, NULL, &at);
 
 	if (!err)
-		err = remote_stat(fs->remote, c, &at, 0, &attr);
+		err = remote_stat(fs->remote, c, &at, &attr);
 	if (!err && attr.kind != n->kind)
 		err = TALLY_ESTALE;
 	if (!err)
@@ -413,7 +413,6 @@ static int verify_name(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct tally_attr attr;
 	struct remote_at at;
-	uint64_t since = 0;
 	int err = 0;
 
 	if (c->is_retry)
@@ -421,12 +420,10 @@ static int verify_name(struct fs *fs, struct caller *c, struct inode *n)
 	else if (inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &at))
 		err =
 		    inode_address(fs->inodes, n, NULL, INODE_BY_LAST_NAME, &at);
-	else if (attr_cache_get(fs, n, &attr))
-		since = attr.revision;
 	at.ino = n->ino;
 	at.consistency = REMOTE_NEWEST;
 	if (!err)
-		err = remote_stat(fs->remote, c, &at, since, &attr);
+		err = remote_stat(fs->remote, c, &at, &attr);
 	if (!err)
 		entry_update(fs, c, n, &attr, false);
 	return entry_check(fs, c, n, &at, err);
@@ -477,7 +474,7 @@ int entry_find_successor(struct fs *fs, struct caller *c, struct inode *n,
 	if (!err)
 		err = with_content
 			  ? remote_read(fs->remote, c, &at, 0, &attr, &body)
-			  : remote_stat(fs->remote, c, &at, 0, &attr);
+			  : remote_stat(fs->remote, c, &at, &attr);
 	if (err == TALLY_ESTALE || err == TALLY_ENOTDIR)
 		err = TALLY_ENOTFOUND;
 	if (err == TALLY_EISDIR || (!err && attr.kind != n->kind))

@@ -296,7 +296,7 @@ static int adopt(
 	int err;
 
 	at->consistency = REMOTE_NEWEST;
-	err = remote_stat(fs->remote, c, at, 0, &theirs);
+	err = remote_stat(fs->remote, c, at, &theirs);
 	if (err)
 		return err == TALLY_ENOTFOUND ? 0 : err;
 	if (theirs.kind != TALLY_KIND_FILE)

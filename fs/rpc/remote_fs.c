@@ -138,7 +138,7 @@ static int call_for_attr(
 {
 	int err = call_run(r, c, k);
 
-	if (!err && k->response.status != 304)
+	if (!err)
 		err = call_take_attr(c, k, out);
 	return call_fini(k, err);
 }
@@ -181,12 +181,11 @@ static int call_for_json(
 }
 
 int remote_stat(struct remote *r, struct caller *c, const struct remote_at *at,
-    uint64_t since, struct tally_attr *out)
+    struct tally_attr *out)
 {
 	struct call k;
 
 	call_init(&k, "GET", "fs/stat", at);
-	call_option(&k, "from", since);
 	return call_for_attr(r, c, &k, out);
 }
 

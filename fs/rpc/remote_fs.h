@@ -38,10 +38,8 @@ struct remote_at {
 	uint64_t min_revision; /* 0 = everything this client has seen */
 };
 
-/* If since is not 0, *out holds the attributes at that revision and is left
- * alone if they have not changed. */
 int remote_stat(struct remote *r, struct caller *c, const struct remote_at *at,
-    uint64_t since, struct tally_attr *out) TALLY_MUST_CHECK;
+    struct tally_attr *out) TALLY_MUST_CHECK;
 
 /* Read a value, link target or chunk list into *out, which the caller must
  * finalize. If the entry is still at revision "have", out_attr->kind is 0 and

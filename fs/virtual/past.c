@@ -75,7 +75,7 @@ int past_check(
 	    name[strspn(name, "0123456789")])
 		return TALLY_ENOTFOUND;
 	address_set_point(&a, dir, name);
-	err = remote_stat(fs->remote, c, &a.at, 0, &attr);
+	err = remote_stat(fs->remote, c, &a.at, &attr);
 	if (err != TALLY_ERANGE && err != TALLY_ENOTSUP && err != TALLY_EINVAL)
 		return err;
 	fs->note_error(fs, c, "lookup", name, err);
@@ -110,7 +110,7 @@ static int get_attr(
 	}
 	err = address_init(&a, c, n);
 	if (!err)
-		err = remote_stat(fs->remote, c, &a.at, 0, out);
+		err = remote_stat(fs->remote, c, &a.at, out);
 	if (!err)
 		keep_attr(n, out);
 	return translate(err);
@@ -188,7 +188,7 @@ static int past_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 	if (!err)
 		err = address_append(&a, name);
 	if (!err)
-		err = remote_stat(fs->remote, c, &a.at, 0, &attr);
+		err = remote_stat(fs->remote, c, &a.at, &attr);
 	if (!err)
 		*out = enter(fs, dir, name, &attr);
 	/* Names outside the prefix of an API key are not visible. */

@@ -55,9 +55,8 @@ struct fsm;
 struct fsm *fsm_new(void);
 void fsm_free(struct fsm *f);
 /* Register a callback that fsm_apply calls with the database key of each entry
- * that it writes or removes, and the revision of that change. */
-typedef void (*fsm_touch_fn)(
-    struct tally_bytes key, uint64_t revision, void *arg);
+ * that it writes or removes. */
+typedef void (*fsm_touch_fn)(struct tally_bytes key, void *arg);
 void fsm_on_touch(struct fsm *f, fsm_touch_fn fn, void *arg);
 
 /* When an inode leaves its path, the callback also receives this pseudo-key,

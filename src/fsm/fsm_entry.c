@@ -256,10 +256,7 @@ static int expiry_index(
 static void record_touched(struct fsm_ctx *c, struct tally_bytes key)
 {
 	if (c->fsm->on_touch)
-		c->fsm->on_touch(key,
-		    c->revision ? c->revision
-				: store_state(c->txn)->revision + 1,
-		    c->fsm->touch_arg);
+		c->fsm->on_touch(key, c->fsm->touch_arg);
 }
 
 struct tally_bytes fsm_moved_key(uint8_t buf[FSM_MOVED_KEY_LEN], uint64_t ino)

@@ -56,7 +56,7 @@ SCHEMA(common,
     ARG(id, BYTES, 0, "idempotency key", .max = CMD_IDEM_MAX,
         .needs = OP_IDEMPOTENCY)
     ARG_AS(since, "from", U64, 0,
-        "allow status 304 if the entry is unchanged since this revision",
+        "accepted from mounts of version 0.9.0; the attributes are always sent",
         .needs = OP_SINCE))
 
 #undef SECTION

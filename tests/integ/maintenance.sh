@@ -24,8 +24,8 @@ test_members_are_compacted_in_turn() {
 	for i in $(seq 10); do
 		on 1 set "big/$i" - <"$work/value"
 	done
+	on 2 dump >/dev/null # commits the store
 	for i in $(seq 2 10); do
-		on 2 get "big/$i" >/dev/null
 		on 1 delete "big/$i"
 	done
 	[ "$(store_bytes 2)" -gt 9000000 ] || fail "the store did not grow"

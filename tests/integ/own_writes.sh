@@ -29,7 +29,7 @@ c = Connection(sys.argv[1])
 for i in range(300):
     assert c.ask("GET", f"fs/stat?path=d/{i}&consistency=local")[0] == 404
     since = c.ask("POST", f"fs/write?path=d/{i}", b"x")[2]["X-Tally-Revision"]
-    assert c.ask("GET", f"fs/stat?path=d/{i}&from={since}")[0] in (200, 304)
+    assert c.ask("GET", f"fs/stat?path=d/{i}&from={since}")[0] == 200
     assert c.ask("GET", f"get?key=d/{i}")[1].startswith(b'{"data":"x"')
 c.ask("POST", "fs/rename?from=d&to=e")
 assert c.ask("GET", f"fs/stat?path=d/{i}&from={since}")[0] == 404

@@ -89,18 +89,6 @@ def look_in(c, tree, path):
     return None
 
 
-KNOWN = {}  # path: (revision, entry at that revision)
-
-
-def look_again(c, tree, path):
-    """Likewise for a conditional read that reports no change."""
-    revision, was = KNOWN.get(path, (0, (None, False)))
-    now = tree.values.get(path), tree.is_dir(path)
-    status, _, head = c.ask("GET", f"fs/stat?path={path}&from={revision}")
-    KNOWN[path] = head["X-Tally-Revision"], now
-    return f"304, but {was} is {now}" if status == 304 and was != now else None
-
-
 def look_in_renamed_directory(c):
     """A directory's inode number leads to its current path."""
     ino = json.loads(c.ask("POST", "fs/mkdir?path=old")[1])["ino"]
@@ -112,18 +100,29 @@ def look_in_renamed_directory(c):
         sys.exit(f"a file in a renamed directory: {status} {got}")
 
 
+def verify_old_name(c):
+    """A mount checks a cached name with the newest attributes that it has."""
+    ino = json.loads(c.ask("POST", "fs/write?path=temporary", b"x")[1])["ino"]
+    c.ask("GET", "iterate/prefix?limit=1")
+    revision = c.ask("POST", "fs/rename?from=temporary&to=final")[2]["X-Tally-Revision"]
+    status, got, _ = c.ask("GET", f"fs/stat?path=temporary&ino={ino}&from={revision}")
+    if status != 404:
+        sys.exit(f"the old name of a file: {status} {got}")
+
+
 def main(socket, rounds, seed):
     print("seed", seed)
     random.seed(seed)
     c = Connection(socket)
     look_in_renamed_directory(c)
+    verify_old_name(c)
     tree = Tree()
     done = []
     for i in range(rounds):
         path, other = random.choices(NAMES, k=2)
         done.append(change(c, tree, path, other, str(i).encode()))
         for name in random.choices(NAMES, k=2):
-            wrong = random.choice([look, look, look_in, look_again])(c, tree, name)
+            wrong = random.choice([look, look, look_in])(c, tree, name)
             if wrong:
                 sys.exit(f"{name}: {wrong}, after {done[-8:]}")
 
