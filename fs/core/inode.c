@@ -625,12 +625,14 @@ bool inode_detach(struct inode_table *t, struct inode *n, uint64_t revision)
 	return is_detached;
 }
 
-void inode_drop_name(struct inode_table *t, struct inode *n)
+void inode_drop_name(
+    struct inode_table *t, struct inode *n, tally_msec grace_ms)
 {
 	table_lock(t);
 	if (n->is_detached) {
 		index_remove(t, n, INODE_BY_NAME);
-		n->name_stale_ms = 0;
+		n->name_stale_ms =
+		    MIN(n->name_stale_ms, tally_clock_mono_ms() + grace_ms);
 	}
 	table_unlock(t);
 }

@@ -198,8 +198,10 @@ void inode_move(struct inode_table *t, struct inode *n, struct inode *dir,
 /* Record that n's name was wrong at revision, unless it has been verified
  * since. Returns true if n is detached now. */
 bool inode_detach(struct inode_table *t, struct inode *n, uint64_t revision);
-/* Record that the kernel has dropped n's name, if n is detached. */
-void inode_drop_name(struct inode_table *t, struct inode *n);
+/* Record that the kernel has dropped n's name, if n is detached. Calls that
+ * have already resolved that name may arrive for another grace_ms. */
+void inode_drop_name(
+    struct inode_table *t, struct inode *n, tally_msec grace_ms);
 /* Detach n and let a later lookup of the same entry create another inode. */
 void inode_retire(struct inode_table *t, struct inode *n);
 /* Record that n exists in the store with this inode number. */

@@ -18,7 +18,10 @@
 #include "fs/util/invalidation_map.h"
 #include "fs/util/tree.h"
 
-enum { LOOKUP_ATTEMPTS = 32 }; /* while responses are already outdated */
+enum {
+	LOOKUP_ATTEMPTS = 32,   /* while responses are already outdated */
+	DROPPED_NAME_MS = 2000, /* from a path lookup to the call's request */
+};
 
 /* The root of a namespace never waits for an unreachable daemon. */
 static int directory_getattr(
@@ -113,7 +116,7 @@ static int directory_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 	    inode_detach(fs->inodes, old, c->seen.revision))
 		(void)fs->invalidate(old->id, false);
 	if (old && old != *out && (!err || err == TALLY_ENOTFOUND))
-		inode_drop_name(fs->inodes, old);
+		inode_drop_name(fs->inodes, old, DROPPED_NAME_MS);
 	inode_put(fs->inodes, old);
 	c->has_attr = !err;
 	if (!err)
@@ -332,7 +335,7 @@ static void unlink_end(struct fs *fs, const struct caller *c, struct inode *n,
 			n->is_removed = true;
 		(void)inode_detach(
 		    fs->inodes, n, n->is_pending ? 0 : c->seen.revision);
-		inode_drop_name(fs->inodes, n);
+		inode_drop_name(fs->inodes, n, 0);
 		content_cache_drop(fs->content, n);
 	}
 	inode_end_io(n);

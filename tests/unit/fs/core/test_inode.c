@@ -146,7 +146,9 @@ START_TEST(a_file_moved_by_another_client_is_not_a_hard_link)
 	ck_assert_ptr_eq(enter(keys, "b2", TALLY_KIND_FILE, 6, 2), open);
 	ck_assert(inode_has_stale_name(table, closed));
 	ck_assert(inode_has_stale_name(table, open));
-	inode_drop_name(table, closed);
+	inode_drop_name(table, closed, 3600000);
+	ck_assert(inode_has_stale_name(table, closed));
+	inode_drop_name(table, closed, 0);
 	ck_assert(!inode_has_stale_name(table, closed));
 	inode_table_free(table);
 }
