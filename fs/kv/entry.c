@@ -464,7 +464,7 @@ int entry_check_binding(const struct caller *c, const struct inode *n)
 int entry_find_successor(struct fs *fs, struct caller *c, struct inode *n,
     bool with_content, struct shared_buf **out)
 {
-	struct tally_attr attr;
+	struct tally_attr attr = {0};
 	struct tally_buf body;
 	struct remote_at at;
 	int err = inode_address(fs->inodes, n, NULL, INODE_BY_LAST_NAME, &at);

@@ -178,7 +178,8 @@ static int chunk_files_open(const char *path, struct chunk_files *out)
 	int fd = open(path, O_RDONLY | O_CLOEXEC), err = 0;
 	struct stat st;
 
-	*out = (struct chunk_files){-1, fd};
+	out->base = -1;
+	out->tail = fd;
 	if (fd < 0)
 		return errno == ENOENT ? TALLY_ENOTFOUND
 				       : chunk_err("cannot open a chunk", path);

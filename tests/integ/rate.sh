@@ -47,12 +47,19 @@ session=$(curl -sSf -H "Authorization: Bearer $key" -d '{"ttl":60}' "$api/lock/o
 has_used_up() {
 	[ "$(get -H "Authorization: Bearer $key")" = 429 ]
 }
-wait_for has_used_up
-[ "$(get -H "Authorization: Bearer $alias")" = 429 ] ||
-	fail "an alias has a limit of its own"
+# is_limited COMMAND...: a request right after the limit is reached gets 429. A
+# token may arrive in between, so try as often as a separate limit would allow.
+is_limited() {
+	for _ in 1 2 3; do
+		wait_for has_used_up
+		[ "$("$@")" != 429 ] || return 0
+	done
+	return 1
+}
+is_limited get -H "Authorization: Bearer $alias" || fail "an alias has a limit of its own"
 # A rate-limited client can still renew its lock.
-[ "$(curl -sS -o "$work/body" -w '%{http_code}' -H "Authorization: Bearer $key" \
-	-d '{"ttl":60}' "$api/lock/open")" = 429 ] || fail "$(cat "$work/body")"
+is_limited curl -sS -o "$work/body" -w '%{http_code}' -H "Authorization: Bearer $key" \
+	-d '{"ttl":60}' "$api/lock/open" || fail "$(cat "$work/body")"
 curl -sSf -H "Authorization: Bearer $key" -d "{\"session\":\"$session\"}" \
 	"$api/lock/renew" >"$work/body" || fail "the lease was not renewed"
 for _ in 1 2 3 4 5 6 7 8; do
