@@ -115,8 +115,10 @@ static int directory_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 	if (old && err == TALLY_ENOTFOUND &&
 	    inode_detach(fs->inodes, old, c->seen.revision))
 		(void)fs->invalidate(old->id, false);
+	/* A removed working directory must give ENOENT at once, not ESTALE. */
 	if (old && old != *out && (!err || err == TALLY_ENOTFOUND))
-		inode_drop_name(fs->inodes, old, DROPPED_NAME_MS);
+		inode_drop_name(fs->inodes, old,
+		    old->kind == TALLY_KIND_DIR ? 0 : DROPPED_NAME_MS);
 	inode_put(fs->inodes, old);
 	c->has_attr = !err;
 	if (!err)
