@@ -109,7 +109,7 @@ echo "a longer outage is recorded as a gap"
 mv dest away && : >dest
 for i in 1 2 3 4; do
 	head -c 40000 /dev/urandom | tally set "big$i" -
-	tally get "big$i" >/dev/null
+	tally limits >/dev/null # commits the store, which trims the journal
 done
 rm dest && mv away dest
 wait_for status_is ".base_revision == $(revision)"
