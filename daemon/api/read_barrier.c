@@ -113,25 +113,14 @@ static bool is_within_bound(const struct host *h, const struct read *rd)
 					  since_ms) <= rd->bound_ms;
 }
 
-/* Report whether the read can do without a commit. The staleness of a bounded
- * read is measured on snapshots. With a full disk, the client might be shown a
- * state that this node then cannot commit, and so cannot show again. */
-static bool may_borrow(const struct host *h, const struct read *rd)
-{
-	struct node_view v;
-
-	if (rd->barrier < OP_BARRIER_PATH || rd->consistency == BOUNDED)
-		return false;
-	node_view(h->parts.node, &v);
-	return !v.disk_full;
-}
-
 static void choose_index(struct barriers *b, struct read *rd)
 {
 	const struct host *h = b->host;
 	struct apply *apply = h->parts.apply;
 
-	rd->may_borrow = may_borrow(h, rd);
+	/* The staleness of a bounded read is measured on snapshots. */
+	rd->may_borrow =
+	    rd->barrier >= OP_BARRIER_PATH && rd->consistency != BOUNDED;
 	rd->index = rd->may_borrow ? 0 : apply_read(apply);
 	if (rd->consistency == LOCAL) {
 		/* Observe writes to the target through other clients of this
@@ -221,10 +210,11 @@ static bool is_current_for_target(struct read *rd)
 	return true;
 }
 
-/* Report whether the visible state will do if nothing newer can be had. */
+/* Report whether the visible state will do if nothing newer can be had. It will
+ * not for a borrower, since an earlier read may have returned a newer state. */
 static bool accepts_visible(const struct read *rd)
 {
-	return rd->consistency == LOCAL &&
+	return rd->consistency == LOCAL && !rd->may_borrow &&
 	       host_revision(rd->request->host) >=
 		   rd->request->args.common.min_revision;
 }

@@ -10,9 +10,10 @@
  *   Raft thread --apply_push--> apply thread --on_results--> API thread
  *   API thread  --apply_want--> apply thread --on_visible--> API thread
  *
- * If the disk is full, the group is executed again once there is space; the
- * deterministic state machine reproduces the delivered results. Any other
- * storage error restarts (restart.h) or terminates the process.
+ * If the disk is full, the group is executed again until it can be committed,
+ * and can be borrowed between attempts; the deterministic state machine
+ * reproduces the delivered results. Any other storage error restarts
+ * (restart.h) or terminates the process.
  */
 #ifndef TALLY_DAEMON_APPLY_APPLY_H
 #define TALLY_DAEMON_APPLY_APPLY_H

@@ -4,7 +4,6 @@
 
 #include "daemon/apply/apply_priv.h"
 
-#include <poll.h>
 #include <stdlib.h>
 #include <sys/param.h>
 #include <unistd.h>
@@ -144,8 +143,25 @@ static void apply_finish_job(struct apply *a, struct list *node, int err)
 	pthread_cond_broadcast(&a->flushed);
 }
 
-/* Pause before retrying on a full disk. A shutdown exits at once, because the
- * next start replays the log. */
+/* Wait for a signal, or until until_ns unless it is 0, and lend the open
+ * transaction meanwhile. The caller holds a->lock. */
+static void apply_idle(struct apply *a, int64_t until_ns)
+{
+	a->is_idle = true;
+	if (a->has_refused)
+		a->opts.on_visible(a->opts.arg);
+	a->has_refused = false;
+	if (until_ns)
+		(void)tally_cond_wait_until(&a->wake, &a->lock, until_ns);
+	else
+		pthread_cond_wait(&a->wake, &a->lock);
+	a->is_idle = false;
+	while (a->is_lent)
+		pthread_cond_wait(&a->wake, &a->lock);
+}
+
+/* Report a full disk, and fail the work that cannot wait for space. A shutdown
+ * exits at once, because the next start replays the log. */
 static void apply_stall(struct apply *a)
 {
 	bool is_stopping;
@@ -172,36 +188,60 @@ static void apply_stall(struct apply *a)
 		(void)log_output_flush();
 		_exit(0);
 	}
-	(void)poll(NULL, 0, APPLY_STALL_MS);
 }
 
-/* Re-execute the current group until the disk has space. Results that were
- * already delivered are not delivered again. */
+/* Pause before retrying on a full disk. */
+static void apply_pause(struct apply *a)
+{
+	const int64_t until_ns =
+	    tally_clock_mono_ns() + (int64_t)APPLY_STALL_MS * NS_PER_MS;
+
+	pthread_mutex_lock(&a->lock);
+	while (tally_clock_mono_ns() < until_ns)
+		apply_idle(a, until_ns);
+	pthread_mutex_unlock(&a->lock);
+}
+
+/* Execute the group again in a new transaction, up to the last entry that has
+ * succeeded before. On TALLY_EFULL, no transaction remains open. */
+static int apply_rebuild(struct apply *a)
+{
+	metrics_add(METRIC_FSM_REDO, 1);
+	store_abort(a->txn);
+	a->txn = NULL;
+	apply_begin(a);
+	list_each(n, &a->group)
+	{
+		struct apply_entry *e = list_of(n, struct apply_entry, node);
+
+		if (e->index <= a->last_index && apply_run(a, e)) {
+			store_abort(a->txn);
+			a->txn = NULL;
+			return TALLY_EFULL;
+		}
+	}
+	store_state(a->txn)->applied_index = a->last_index;
+	return 0;
+}
+
+/* Restore the open transaction after TALLY_EFULL, then pause. This order lets
+ * readers borrow the acknowledged writes while the disk is full. Results that
+ * were already delivered are not delivered again. */
 static void apply_redo(struct apply *a)
 {
 	int err;
 
 	do {
-		err = 0;
 		apply_stall(a);
-		metrics_add(METRIC_FSM_REDO, 1);
-		store_abort(a->txn);
-		a->txn = NULL;
-		apply_begin(a);
-		list_each(n, &a->group)
-		{
-			err =
-			    apply_run(a, list_of(n, struct apply_entry, node));
-			if (err)
-				break;
-		}
+		err = apply_rebuild(a);
+		apply_pause(a);
 	} while (err);
 }
 
 static void apply_execute(struct apply *a, struct apply_entry *e)
 {
 	list_add_tail(&a->group, &e->node);
-	if (apply_run(a, e))
+	while (apply_run(a, e))
 		apply_redo(a);
 }
 
@@ -427,20 +467,8 @@ static void apply_wait(struct apply *a, struct apply_todo *todo)
 	pthread_mutex_lock(&a->lock);
 	while (list_empty(&a->queue) && a->flush_requested == a->flush_done &&
 	       list_empty(&a->marks) && list_empty(&a->swaps) &&
-	       list_empty(&a->jobs) && !a->stop && !apply_must_commit(a)) {
-		a->is_idle = true;
-		if (a->has_refused)
-			a->opts.on_visible(a->opts.arg);
-		a->has_refused = false;
-		if (a->txn)
-			(void)tally_cond_wait_until(
-			    &a->wake, &a->lock, apply_due(a));
-		else
-			pthread_cond_wait(&a->wake, &a->lock);
-		a->is_idle = false;
-		while (a->is_lent)
-			pthread_cond_wait(&a->wake, &a->lock);
-	}
+	       list_empty(&a->jobs) && !a->stop && !apply_must_commit(a))
+		apply_idle(a, a->txn ? apply_due(a) : 0);
 	list_init(&todo->entries);
 	list_splice_tail(&todo->entries, &a->queue);
 	list_init(&todo->marks);
@@ -503,6 +531,7 @@ static void apply_revision_jump(struct apply *a)
 
 	while (err == TALLY_EFULL) {
 		apply_stall(a);
+		apply_pause(a);
 		err = store_revision_jump_now(a->opts.store);
 	}
 	if (!err) /* before any reply carries a new revision */

@@ -7,8 +7,8 @@
  *
  * CALL is write (including log writes), sync or allocate. PATH is a substring
  * of the file name. HOW is eio, enospc, short (half is written) or hang (a log
- * write blocks while the rule exists). The first SKIP matching calls succeed.
- * The rule is reread on every call.
+ * write or a sync blocks while the rule exists). The first SKIP matching calls
+ * succeed. The rule is reread on every call.
  *
  * The clock rule offsets CLOCK_REALTIME and is reread every INJECT_CLOCK_NS. */
 #include <dlfcn.h>
@@ -92,6 +92,17 @@ static enum how inject_meet(const char *call, int fd)
 	return inject_how(how);
 }
 
+/* Like inject_meet, but block as long as the rule says to hang. */
+static enum how inject_await(const char *call, int fd)
+{
+	const struct timespec pause = {.tv_nsec = 5000000};
+	enum how how;
+
+	while ((how = inject_meet(call, fd)) == INJECT_HANG)
+		(void)nanosleep(&pause, NULL);
+	return how;
+}
+
 #define INJECT_REAL(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
 
 /* Decide whether this write fails, and reduce *n for a short write. Overwriting
@@ -163,7 +174,7 @@ ssize_t pwritev64(int fd, const struct iovec *v, int count, off64_t at)
 
 static bool inject_sync(int fd)
 {
-	enum how how = inject_meet("sync", fd);
+	enum how how = inject_await("sync", fd);
 
 	errno = inject_errno(how);
 	return how != INJECT_NOTHING;
@@ -223,7 +234,6 @@ int clock_gettime(clockid_t id, struct timespec *out)
 static void inject_completed(struct io_event *e)
 {
 	const struct iocb *cb = (const struct iocb *)(uintptr_t)e->obj;
-	const struct timespec pause = {.tv_nsec = 5000000};
 	enum how how = inject_meet("write", (int)cb->aio_fildes);
 
 	if (how == INJECT_EIO || how == INJECT_ENOSPC)
@@ -233,8 +243,7 @@ static void inject_completed(struct io_event *e)
 	else if (how == INJECT_HANG && cb->aio_rw_flags & RWF_NOWAIT)
 		e->res = -EAGAIN;
 	else
-		while (inject_meet("write", (int)cb->aio_fildes) == INJECT_HANG)
-			(void)nanosleep(&pause, NULL);
+		(void)inject_await("write", (int)cb->aio_fildes);
 }
 
 long syscall(long number, ...)

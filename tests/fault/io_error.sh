@@ -155,20 +155,65 @@ expect_code() {
 		fail "unexpected response: $http_status $(cat "$work/out"), not $1 $2"
 }
 
+# expect_read KEY CONSISTENCY VALUE
+expect_read() {
+	get_status "$1" "$2"
+	[ "$http_status" = 200 ] || fail "a $2 read of $1: $http_status"
+	expect_out "{\"data\":\"$3\"}"
+}
+
+# write_uncommitted RULE: change the key k from "old" to "new" while the rule
+# prevents the store from committing.
+write_uncommitted() {
+	tally set k old
+	tally dump >/dev/null # commits the store
+	rule "$@"
+	tally set k new
+}
+
+# Succeed if a local read of k is refused. It must never return the old value.
+read_is_refused() {
+	get_status k local
+	! grep -q '"data":"old"' "$work/out" || : >"$work/stale"
+	[ "$http_status" != 200 ] || [ -e "$work/stale" ]
+}
+
+# Reads of one key never miss a write that the store cannot commit.
+test_uncommitted_reads() {
+	spawn_daemon
+	wait_for daemon_is_ready
+	tally set unchanged 1
+	write_uncommitted sync state/data.mdb enospc
+	wait_for is_stalled
+	for consistency in local linearizable; do
+		expect_read k "$consistency" new
+		expect_read unchanged "$consistency" 1
+	done
+	no_rule
+	wait_for is_not_stalled
+
+	write_uncommitted sync state/data.mdb hang
+	wait_for read_is_refused
+	[ ! -e "$work/stale" ] || fail "a local read returned the old value"
+	expect_code 503 TALLY_EAGAIN
+	expect_read unchanged local 1
+	no_rule
+	expect_out_is new tally get --local k
+	stop_daemon
+	rm -rf "$work/a/data"
+}
+
 # Committed writes wait for space, growth is refused, and reads continue.
 test_full() {
 	spawn_daemon
 	wait_for daemon_is_ready
 	tally set kept 1
 	tally set gone 1
-	# A local read may lag, so make the value visible before the disk fills.
-	expect_out_is 1 tally get kept
 	for how in enospc short; do
 		stall "$how"
 		post set '{"key":"more","value":"x"}'
 		expect_code 507 TALLY_EFULL
-		get_status kept local
-		[ "$http_status" = 200 ] || fail "a local read: $http_status"
+		expect_read kept local 1
 		# The reported revision must be readable.
 		revision=$(curl -sSI --unix-socket "$TALLY_SOCKET" \
 			"http://tally/db/api/v1/get?key=kept&consistency=local&min_revision=1" |
@@ -177,18 +222,12 @@ test_full() {
 			-o "$work/out" -w '%{http_code}' \
 			"http://tally/db/api/v1/fs/list?consistency=local&min_revision=${revision:?}")
 		[ "$http_status" = 200 ] || fail "a listing: $http_status"
-		# A read that would miss an acknowledged write waits.
+		expect_read kept linearizable 1
+		# A read of many keys needs a commit, so it cannot be current.
 		http_status=$(curl -sS --max-time 30 --unix-socket "$TALLY_SOCKET" \
 			-o "$work/out" -w '%{http_code}' \
-			"http://tally/db/api/v1/fs/list?consistency=linearizable")
+			"http://tally/db/api/v1/iterate/prefix?prefix=fill/")
 		expect_code 503 TALLY_EAGAIN
-		# So does a read of one key, unless that key is known to be
-		# unmodified.
-		get_status kept linearizable
-		case $http_status in
-		200) expect_out '{"data":"1"}' ;;
-		*) expect_code 503 TALLY_EAGAIN ;;
-		esac
 		post delete '{"key":"gone"}'
 		case $http_status in
 		200) ;;
@@ -212,8 +251,7 @@ test_start_without_space() {
 	rule allocate raft/open- enospc
 	spawn_daemon
 	wait_for tally --timeout 1 ping
-	get_status kept local
-	[ "$http_status" = 200 ] || fail "a local read: $http_status"
+	expect_read kept local 1
 	no_rule
 	wait_for daemon_is_ready
 	wait_for tally set more y
@@ -255,6 +293,7 @@ printf '%s\n' 'min_free_bytes: 0' 'raft:' '  election_timeout_ms: 50' \
 	'  heartbeat_ms: 10' '  snapshot_entries: 100' >"$work/yaml"
 head -c 300000 /dev/urandom >"$work/value"
 test_first_start
+test_uncommitted_reads
 start_writers 1 4
 test_errors
 test_full
