@@ -657,6 +657,9 @@ static int main_start(struct daemon *d, struct tally_errmsg *msg)
 		err = main_run(d, msg);
 	if (!err)
 		err = api_listen(d->api, msg);
+	/* The log must show ephemeral ports before the node answers anyone. */
+	if (!err)
+		(void)log_output_flush();
 	return err || d->node ? err : main_join(d, msg);
 }
 
