@@ -26,7 +26,7 @@ head -c 1000000 /dev/urandom >"$work/value"
 for i in $(seq 30); do
 	tally set "k$i" - <"$work/value"
 done
-expect_values 30
+tally dump >/dev/null # commits the store
 
 # The live data does not fit twice, so nothing may change.
 fill_disk

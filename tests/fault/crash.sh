@@ -75,6 +75,12 @@ all_have_expired() {
 
 replay() {
 	wait_for all_have_expired
+	# An expired key is hidden before the leader deletes it. Replace these keys
+	# and commit the store, so that the status shows the final state.
+	for writer in 0 1 2 3 4 5; do
+		tally set "brief/$writer" x
+	done
+	tally dump >/dev/null
 	before=$(status_of)
 	kill_daemon
 	mkdir "$work/replay"

@@ -165,7 +165,7 @@ expect_read() {
 # write_uncommitted RULE: change the key k from "old" to "new" while the rule
 # prevents the store from committing.
 write_uncommitted() {
-	tally set k old
+	wait_for tally set k old
 	tally dump >/dev/null # commits the store
 	rule "$@"
 	tally set k new
@@ -236,8 +236,8 @@ test_full() {
 		esac
 		no_rule
 		wait_for is_not_stalled
+		wait_for tally set more x # follows the delete in the log
 		expect_status 1 tally get gone
-		wait_for tally set more x
 		expect_writers_running
 	done
 	# Kill the stalled daemon.

@@ -26,7 +26,7 @@ wait_for daemon_is_ready
 # Commit everything, so that the next write is the first to find the disk full.
 tally set before 1
 tally dump >/dev/null
-echo 'write data.mdb enospc 0' >"$work/rule"
+echo 'sync data.mdb enospc 0' >"$work/rule"
 tally set a 1 # acknowledged once it is in the log
 wait_for is_stalled
 tally metrics | grep -q '^tally_fsm_apply_errors_total [1-9]' || fail "the stall is not counted"

@@ -7,6 +7,7 @@ set -eu
 require jq
 
 export TALLY_BACKUP_RATE_LIMIT=200K TALLY_ARCHIVE_DIR=$work/archive
+export TALLY_RAFT_ELECTION_TIMEOUT_MS=3000 # machine load must not change the leader
 start_cluster
 leader=$(for n in 1 2 3; do
 	tally -s "$work/n$n/sock" --json status | jq -e '.role != "leader"' >/dev/null || echo $n

@@ -91,8 +91,23 @@ grep 'archive cat: [0-9]* changes, [0-9.]* MiB' terminal
 expect_status 0 tally archive verify
 [ ! -s err ] || fail "progress without a terminal: $(cat err)"
 
+# The daemon is paused meanwhile, because it recreates a missing destination.
+begin_outage() {
+	kill -STOP "$daemon_pid"
+	mv dest away
+	: >dest
+	kill -CONT "$daemon_pid"
+}
+
+end_outage() {
+	kill -STOP "$daemon_pid"
+	rm dest
+	mv away dest
+	kill -CONT "$daemon_pid"
+}
+
 echo "an outage and a crash leave no gap"
-mv dest away && : >dest
+begin_outage
 tally set app/host spooled
 wait_for status_is '.state == "failing"'
 expect_status 1 tally archive status
@@ -100,18 +115,18 @@ tally --json status | jq -e '.alarms | index("archive")'
 kill_daemon
 start node 'archive: {dir: dest/archive, spool_bytes: 64K}'
 spooled=$(revision)
-rm dest && mv away dest
+end_outage
 caught_up
 tally --json status | jq -e '.alarms | index("archive") | not'
 tally --json archive list | jq -e '.ranges | length == 1'
 
 echo "a longer outage is recorded as a gap"
-mv dest away && : >dest
+begin_outage
 for i in 1 2 3 4; do
 	head -c 40000 /dev/urandom | tally set "big$i" -
 	tally limits >/dev/null # commits the store, which trims the journal
 done
-rm dest && mv away dest
+end_outage
 wait_for status_is ".base_revision == $(revision)"
 tally set app/host after
 stop_daemon # archives the last write

@@ -93,8 +93,7 @@ expect '.event == "refused" and .code == "TALLY_EACCES" and .user_id == 1000'
 # --- Refusals are recorded, at a limited rate.
 curl -sS -H 'Authorization: Bearer none' "$api/ping" >"$work/out"
 expect '.event == "refused" and .code == "TALLY_EAUTH" and .ip_address == "127.0.0.1"'
-grep -q 'authentication failed operation=ping ip_address=127.0.0.1' "$work/node/log" ||
-	fail "the invalid API key was not logged"
+wait_for grep -q 'authentication failed operation=ping ip_address=127.0.0.1' "$work/node/log"
 seq 500 | sed "s|.*|url = \"$api/ping\"|" |
 	curl -sS -H 'Authorization: Bearer none' -K - >"$work/out"
 expect_status 0 tally set last 1

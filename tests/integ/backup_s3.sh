@@ -110,11 +110,11 @@ test_failed_schedule() {
 
 head -c 32 /dev/urandom >"$work/key"
 start_minio
-start 2 'rate_limit: 12M'
+start 2 'rate_limit: 4M'
 test_chain
 test_outage
 stop_daemon
-start 100 'rate_limit: 12M'
+start 100 'rate_limit: 4M'
 test_brief_outage
 stop_daemon
 test_rebuild

@@ -243,7 +243,7 @@ test_full() {
 }
 
 head -c 4300001 /dev/urandom >"$work/file"
-printf 'blobs:\n  grace: 1\n' >"$work/conf"
+printf 'blobs:\n  grace: 4\n' >"$work/conf"
 start_daemon "$work/a" -c "$work/conf"
 test_http
 test_tally

@@ -98,9 +98,11 @@ is_absent() {
 }
 
 test_ttl() {
-	expect_status 0 tally set --ttl 3s short v
-	expect_status 0 tally get short
+	expect_status 0 tally set --ttl 1h long v
+	expect_status 0 tally set --ttl 1s short v
 	wait_for is_absent short
+	expect_status 0 tally get long
+	expect_status 0 tally delete long
 }
 
 # Create enough keys for a listing to need several pages.

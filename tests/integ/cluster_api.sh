@@ -8,6 +8,8 @@ set -eu
 
 # --- nodes: data in $work/nN/data, messages in $work/nN/log, socket $work/nN/sock
 
+export TALLY_RAFT_ELECTION_TIMEOUT_MS=3000 # machine load must not cause an election
+
 # launch N [OPTION...]: does not wait; its process is in $work/nN/pid.
 launch() {
 	node=$work/n$1

@@ -32,8 +32,7 @@ wait_for is_refused
 grep -q '^Retry-After: 1' "$work/head" || fail "$(cat "$work/head")"
 grep -q '^X-RateLimit-Remaining: 0' "$work/head" || fail "$(cat "$work/head")"
 grep -q TALLY_ERATE "$work/body" || fail "$(cat "$work/body")"
-grep -q 'request rate limit reached category=values operation=get' \
-	"$work/node/log" || fail "the refusal was not logged"
+wait_for grep -q 'request rate limit reached category=values operation=get' "$work/node/log"
 # Other categories, clients with an API key and the socket are unaffected.
 curl -sSf -o "$work/body" "$api/events"
 key=$(tally key create --role readonly own)

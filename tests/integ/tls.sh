@@ -124,8 +124,7 @@ tally reload
 configure '192.0.2.0/24, "::1"' ''
 tally reload
 expect_http 000 "$public/db/api/v1/get?key=a"
-grep -q 'connection refused: the address is not in listen.allow' "$work/node/log" ||
-	fail "the log does not tell"
+wait_for grep -q 'connection refused: the address is not in listen.allow' "$work/node/log"
 configure '127.0.0.0/8, 198.51.100.7' '127.0.0.1, 198.51.100.0/30'
 tally reload
 expect_http 200 "$public/db/api/v1/get?key=a"
