@@ -163,12 +163,14 @@ expect_read() {
 }
 
 # write_uncommitted RULE: change the key k from "old" to "new" while the rule
-# prevents the store from committing.
+# prevents the store from committing. Fails if a background commit, such as that
+# of the audit trail's anchor, meets the rule first.
 write_uncommitted() {
-	wait_for tally set k old
-	tally dump >/dev/null # commits the store
-	rule "$@"
-	tally set k new
+	no_rule
+	tally set k old &&
+		tally dump >/dev/null && # commits the store
+		rule "$@" &&
+		tally --timeout 2 set k new
 }
 
 # Succeed if a local read of k is refused. It must never return the old value.
@@ -183,7 +185,7 @@ test_uncommitted_reads() {
 	spawn_daemon
 	wait_for daemon_is_ready
 	tally set unchanged 1
-	write_uncommitted sync state/data.mdb enospc
+	wait_for write_uncommitted sync state/data.mdb enospc
 	wait_for is_stalled
 	for consistency in local linearizable; do
 		expect_read k "$consistency" new
@@ -192,7 +194,7 @@ test_uncommitted_reads() {
 	no_rule
 	wait_for is_not_stalled
 
-	write_uncommitted sync state/data.mdb hang
+	wait_for write_uncommitted sync state/data.mdb hang
 	wait_for read_is_refused
 	[ ! -e "$work/stale" ] || fail "a local read returned the old value"
 	expect_code 503 TALLY_EAGAIN
