@@ -54,9 +54,14 @@ verbatim rate_limiters.cache 'grep -i reload "$work/node0/log"'
 equivalent 'kill -SIGHUP $(cat /var/run/aegiskv.pid)' '`pid_file`' '^max_conns +99 ' \
 	'with_settings "pid_file: $work/pid" eval "echo max_conns: 99 >>\$dir/yaml && kill -HUP \$(cat $work/pid) &&
 		await \"^max_conns +99\" tally config"'
+# The log is retained for members that have not reported the writes yet.
+# shellcheck disable=SC2317
+write_and_truncate() {
+	curl -sSf -d '{"value":"v"}' --unix-socket "$admin" "http://tally/db/api/v1/set?key=log[1-100]" >/dev/null &&
+		curl -sSf --unix-socket "$admin" -X POST http://tally/admin/wal/truncate | jq '.first_index > 30'
+}
 equivalent 'curl -X POST http://localhost:7702/admin/wal/truncate' 'on the socket or the private listener' '^true$' \
-	'curl -sSf -o /dev/null -d "{\"value\":\"v\"}" --unix-socket "$admin" "http://tally/db/api/v1/set?key=log[1-100]" >/dev/null &&
-		curl -sSf --unix-socket "$admin" -X POST http://tally/admin/wal/truncate | jq ".first_index > 30"'
+	'await "^true$" write_and_truncate'
 
 # --- incidents
 verbatim '^200$' 'curl -s -o /dev/null -w "%{http_code}" "$node/health"'
