@@ -97,6 +97,7 @@ struct adapter {
 	bool is_leader_gone;     /* set by failover.c */
 	raft_index loaded_index; /* most recently loaded snapshot */
 	raft_term loaded_term;
+	unsigned snapshot_loads; /* in progress */
 	int (*load)(struct raft_io *io, raft_term *term, raft_id *vote,
 	    struct raft_snapshot **snapshot, raft_index *first,
 	    struct raft_entry *entries[], size_t *n);

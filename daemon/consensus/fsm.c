@@ -126,7 +126,9 @@ static uint64_t node_pinned_log_max(const struct node *n)
 }
 
 /* Take no snapshot during a configuration change: libraft may lose the previous
- * configuration if the change is rolled back. */
+ * configuration if the change is rolled back. Take none while one is being
+ * loaded for another node either: libraft could delete it meanwhile, and would
+ * then send uninitialized memory (uv_snapshot.c, uvSnapshotGetWorkCb). */
 static bool node_may_snapshot(const struct node *n)
 {
 	bool is_forced =
@@ -136,6 +138,7 @@ static bool node_may_snapshot(const struct node *n)
 	    n->adapter.append_bytes <= node_pinned_log_max(n))
 		return false;
 	return !n->raft.configuration_uncommitted_index &&
+	       !n->adapter.snapshot_loads &&
 	       tally_clock_mono_ms() >= n->snapshot_not_before_ms;
 }
 

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/log.h"
 #include "base/mem.h"
 
 /* Workarounds for defects in libraft 0.22.1 found by tests/sim. See also
@@ -117,17 +118,27 @@ struct workaround_get {
 	raft_io_snapshot_get_cb cb;
 };
 
+/* After a failed load, libraft frees uninitialized pointers (legacy.c,
+ * legacyLoadSnapshotCb). Discard its request instead. The leader tries again
+ * when the InstallSnapshot message times out. */
 static void on_got(struct raft_io_snapshot_get *req,
     struct raft_snapshot *snapshot, int status)
 {
 	struct workaround_get *g = req->data;
 	struct adapter *s = g->adapter;
 
+	s->snapshot_loads--;
 	if (status == 0) {
 		s->loaded_index = snapshot->index;
 		s->loaded_term = snapshot->term;
+		g->cb(g->orig, snapshot, 0); /* sends it */
+	} else {
+		tally_log(TALLY_LOG_WARN,
+		    "cannot read the Raft snapshot for another node; retrying",
+		    F_STR("file", s->dir), F_ERR(adapter_err(status)), F_END);
+		raft_free(snapshot);
+		raft_free(g->orig->data);
 	}
-	g->cb(g->orig, snapshot, status); /* sends it */
 	free(g);
 }
 
@@ -146,6 +157,8 @@ static int workaround_snapshot_get(struct raft_io *io,
 	rc = s->snapshot_get(io, &g->req, on_got);
 	if (rc)
 		free(g);
+	else
+		s->snapshot_loads++;
 	return rc;
 }
 

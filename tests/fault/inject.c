@@ -5,10 +5,11 @@
  *   CALL PATH HOW SKIP
  *   clock SECONDS
  *
- * CALL is write (including log writes), sync or allocate. PATH is a substring
- * of the file name. HOW is eio, enospc, short (half is written) or hang (a log
- * write or a sync blocks while the rule exists). The first SKIP matching calls
- * succeed. The rule is reread on every call.
+ * CALL is write (including log writes), sync, allocate or open (by libuv, for
+ * reading). PATH is a substring of the file name. HOW is eio, enospc, short
+ * (half is written) or hang (a log write or a sync blocks while the rule
+ * exists). The first SKIP matching calls succeed. The rule is reread on every
+ * call.
  *
  * The clock rule offsets CLOCK_REALTIME and is reread every INJECT_CLOCK_NS. */
 #include <dlfcn.h>
@@ -196,6 +197,28 @@ int posix_fallocate(int fd, off_t at, off_t len)
 
 	return how == INJECT_NOTHING ? INJECT_REAL(posix_fallocate)(fd, at, len)
 				     : inject_errno(how);
+}
+
+int open64(const char *path, int flags, ...)
+{
+	mode_t mode = 0;
+	enum how how;
+	va_list ap;
+	int fd;
+
+	va_start(ap, flags);
+	if (flags & O_CREAT || (flags & O_TMPFILE) == O_TMPFILE)
+		mode = va_arg(ap, mode_t);
+	va_end(ap);
+	fd = INJECT_REAL(open64)(path, flags, mode);
+	if (fd < 0 || (flags & O_ACCMODE) != O_RDONLY)
+		return fd;
+	how = inject_meet("open", fd);
+	if (how == INJECT_NOTHING)
+		return fd;
+	(void)close(fd);
+	errno = inject_errno(how);
+	return -1;
 }
 
 /* Return the clock offset in seconds. */

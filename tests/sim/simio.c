@@ -231,7 +231,7 @@ static void simop_end(struct simio_server *s, struct simop *op, int status)
 	case SIMOP_PUT:
 		op->cb.put(op->req.put, status);
 		break;
-	case SIMOP_GET: /* libraft cannot handle a failure here */
+	case SIMOP_GET: /* see tests/fault/snapshot_load.sh for failures */
 		s->loaded = s->disk.snapshot.term;
 		op->cb.get(op->req.get, simio_snapshot(&s->disk.snapshot), 0);
 		break;
