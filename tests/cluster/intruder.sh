@@ -10,7 +10,7 @@ cluster_require
 
 # Avoid elections caused by machine load.
 # shellcheck disable=SC2034 # read by cluster_begin
-election_ms=4000
+election_ms=2000
 cluster_begin 4
 echo "record $work/record" >&7
 cluster_start 1 2 3

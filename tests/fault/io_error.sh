@@ -191,6 +191,14 @@ test_uncommitted_reads() {
 		expect_read k "$consistency" new
 		expect_read unchanged "$consistency" 1
 	done
+	# The revision reported for an unchanged key must be readable without a commit.
+	revision=$(curl -sSI --unix-socket "$TALLY_SOCKET" \
+		"http://tally/db/api/v1/get?key=unchanged&consistency=local&min_revision=1" |
+		sed -n 's/^X-Tally-Revision: *\([0-9]*\).*/\1/p')
+	http_status=$(curl -sS --unix-socket "$TALLY_SOCKET" \
+		-o "$work/out" -w '%{http_code}' \
+		"http://tally/db/api/v1/iterate/prefix?prefix=k&consistency=local&min_revision=${revision:?}")
+	[ "$http_status" = 200 ] || fail "a listing: $http_status"
 	no_rule
 	wait_for is_not_stalled
 
@@ -216,14 +224,6 @@ test_full() {
 		post set '{"key":"more","value":"x"}'
 		expect_code 507 TALLY_EFULL
 		expect_read kept local 1
-		# The reported revision must be readable.
-		revision=$(curl -sSI --unix-socket "$TALLY_SOCKET" \
-			"http://tally/db/api/v1/get?key=kept&consistency=local&min_revision=1" |
-			sed -n 's/^X-Tally-Revision: *\([0-9]*\).*/\1/p')
-		http_status=$(curl -sS --unix-socket "$TALLY_SOCKET" \
-			-o "$work/out" -w '%{http_code}' \
-			"http://tally/db/api/v1/fs/list?consistency=local&min_revision=${revision:?}")
-		[ "$http_status" = 200 ] || fail "a listing: $http_status"
 		expect_read kept linearizable 1
 		# A read of many keys needs a commit, so it cannot be current.
 		http_status=$(curl -sS --max-time 30 --unix-socket "$TALLY_SOCKET" \

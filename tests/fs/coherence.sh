@@ -91,7 +91,7 @@ printf 'commit_delay_us: 1000000\n' >"$work/conf"
 start_daemon "$work/slow" -c "$work/conf"
 start_mount late
 wait_for is_caching late
-latest=$((SECONDS + 35)) # waiting for each commit would take 40 s
+latest=$((SECONDS + 20))
 for i in $(seq 40); do
 	tally set reported "$i"
 	wait_for reads "$mnt/keys/reported" "$i"

@@ -7,7 +7,6 @@ set -eu
 . "${top_srcdir:?}/tests/integ/lib.sh"
 require jq
 
-export TALLY_RAFT_ELECTION_TIMEOUT_MS=5000 # machine load must not cause an election
 make_secret
 # shellcheck disable=SC2046 # three numbers
 set -- $(free_ports 3)

@@ -13,7 +13,7 @@ require curl jq openssl zstd
 install -m 600 "$work/original" "$work/secret0"
 install -m 400 "$work/original" "$work/secret1"
 install -m 400 "$work/original" "$work/secret3"
-printf 'raft: {election_timeout_ms: 2000, heartbeat_ms: 50}\n' >"$work/tally.yaml"
+printf 'raft: {election_timeout_ms: 500, heartbeat_ms: 50}\n' >"$work/tally.yaml"
 read -ra port <<<"$(free_ports 4)"
 declare -a pids
 

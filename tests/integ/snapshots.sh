@@ -58,7 +58,7 @@ voters() {
 # fill FROM TO: write large values to slow down transfers.
 head -c 300000 /dev/urandom >"$work/value"
 fill() {
-	curl -sf --retry 5 --max-time 60 --unix-socket "$work/n1/sock" \
+	curl -sf --max-time 60 --unix-socket "$work/n1/sock" \
 		-H 'Content-Type: application/octet-stream' -T "$work/value" \
 		"http://tally/db/api/v1/set?key=big/[$1-$2]" >/dev/null
 }
@@ -66,7 +66,7 @@ fill() {
 # many N: write N separate log entries.
 head -c 10000 /dev/urandom >"$work/small"
 many() {
-	curl -sf --retry 5 --max-time 60 --unix-socket "$work/n1/sock" \
+	curl -sf --max-time 60 --unix-socket "$work/n1/sock" \
 		-H 'Content-Type: application/octet-stream' -T "$work/small" \
 		"http://tally/db/api/v1/set?key=small/[1-$1]" >/dev/null
 }
@@ -99,7 +99,7 @@ end() {
 head -c 100000 /dev/urandom >"$work/medium"
 write_on() {
 	while [ ! -e "$work/enough" ]; do
-		curl -sf --retry 5 --max-time 60 --unix-socket "$work/n1/sock" \
+		curl -sf --max-time 60 --unix-socket "$work/n1/sock" \
 			-H 'Content-Type: application/octet-stream' -T "$work/medium" \
 			"http://tally/db/api/v1/set?key=medium/[1-50]" >/dev/null
 	done

@@ -86,7 +86,7 @@ test_exclusive_use() {
 # Startup waits for an exiting daemon to release the lock.
 test_waits_for_lock() {
 	mkdir -p "$work/locked/data"
-	sh -c 'flock 9 && : >"$1" && exec sleep 0.5' sh "$work/locked/has" \
+	sh -c 'flock 9 && : >"$1" && exec sleep 1' sh "$work/locked/has" \
 		9>"$work/locked/data/LOCK" &
 	holder=$!
 	daemon_pids="$daemon_pids $holder"
