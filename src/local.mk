@@ -10,6 +10,8 @@ libbase_a_SOURCES = \
 	src/base/clock.c \
 	src/base/clock.h \
 	src/base/conf_table.h \
+	src/base/dir_owner.c \
+	src/base/dir_owner.h \
 	src/base/env.c \
 	src/base/env.h \
 	src/base/err.c \
