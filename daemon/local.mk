@@ -56,11 +56,17 @@ libdaemon_a_SOURCES = \
 	daemon/blob/replication.c \
 	daemon/blob/scrub.c \
 	daemon/cluster/admission.c \
+	daemon/cluster/admission_policy.c \
+	daemon/cluster/admission_policy.h \
+	daemon/cluster/bootstrap_policy.c \
+	daemon/cluster/bootstrap_policy.h \
 	daemon/cluster/clock.c \
 	daemon/cluster/contact.c \
 	daemon/cluster/discovery.c \
 	daemon/cluster/discovery.h \
 	daemon/cluster/divergence.c \
+	daemon/cluster/divergence_policy.c \
+	daemon/cluster/divergence_policy.h \
 	daemon/cluster/forward.c \
 	daemon/cluster/health.c \
 	daemon/cluster/identity.c \
@@ -170,6 +176,8 @@ libdaemon_a_SOURCES = \
 	daemon/repair/compact.h \
 	daemon/repair/inspect.c \
 	daemon/repair/inspect.h \
+	daemon/repair/inspect_policy.c \
+	daemon/repair/inspect_policy.h \
 	daemon/repair/quarantine.c \
 	daemon/repair/quarantine.h \
 	daemon/repair/repair.c \
@@ -213,6 +221,8 @@ libdaemon_a_SOURCES = \
 	daemon/service/routing.h \
 	daemon/service/startup.c \
 	daemon/service/startup.h \
+	daemon/service/startup_policy.c \
+	daemon/service/startup_policy.h \
 	daemon/service/status.c \
 	daemon/service/status.h \
 	daemon/service/status_dashboard.c \
@@ -239,6 +249,7 @@ libdaemon_a_SOURCES = \
 	daemon/transport/transport.c \
 	daemon/transport/transport.h \
 	daemon/transport/transport_priv.h \
+	daemon/transport/wait.c \
 	daemon/ui/asset.h \
 	daemon/ui/screen.c \
 	daemon/ui/screen.h \

@@ -114,6 +114,11 @@ static void on_invalid(const char *reason)
 	restart_now(RESTART_INVALID, reason);
 }
 
+static void on_conflict(const char *reason)
+{
+	restart_now(RESTART_CONFLICT, reason);
+}
+
 static int main_store(struct daemon *d, struct tally_errmsg *msg)
 {
 	struct store_opts so = {.create = true};
@@ -133,7 +138,7 @@ static int main_store(struct daemon *d, struct tally_errmsg *msg)
 	    3 * (d->conf.max_store_bytes + so.journal_bytes) + MAIN_MAP_EXTRA;
 	d->reserve = reserve_new(d->conf.data_dir, d->conf.min_free_bytes / 2);
 	repair_clean(d->conf.data_dir);
-	err = d->plan == STARTUP_REPAIR
+	err = d->plan == STARTUP_REPAIR || d->plan == STARTUP_HOLD
 		  ? repair_begin(&d->conf, &d->inspection, &so, &d->store, msg)
 		  : store_open(d->state_dir, &so, &d->store, msg);
 	if (err)
@@ -265,6 +270,9 @@ static void on_peer_request(struct transport_req *r, void *arg)
 		peer_on_request(r, peer);
 	else if (d->discovery)
 		discovery_on_request(d->discovery, r);
+	else if (r->type == MSG_STATUS && alarm_get(ALARM_LOST_WRITES, NULL))
+		transport_reply(
+		    r, TALLY_EPRECOND, tally_bytes_str("this node is held"));
 	else
 		transport_reply(r, TALLY_EAGAIN,
 		    tally_bytes_str("this node is starting or stopping"));
@@ -289,6 +297,18 @@ static void on_peer_gone(uint64_t peer_id, void *arg)
 		node_on_peer_gone(peer_id, node);
 }
 
+static void on_member_seen(const char *from, bool has_secret, void *arg)
+{
+	struct daemon *d = arg;
+	struct peer *peer = atomic_load(&d->peer);
+	struct discovery *discovery = atomic_load(&d->discovery);
+
+	if (peer && !has_secret)
+		peer_on_foreign_member(peer, from);
+	else if (!peer && discovery)
+		discovery_on_member_seen(discovery, from, has_secret);
+}
+
 /* Return true if the node must be admitted before it can start Raft. */
 static bool main_is_guest(const struct daemon *d)
 {
@@ -305,6 +325,8 @@ static int main_transport(struct daemon *d, struct tally_errmsg *msg)
 	    .listen = d->conf.listen.peer,
 	    .on_raft = on_peer_raft,
 	    .on_gone = on_peer_gone,
+	    .on_member_seen = on_member_seen,
+	    .was_member = d->inspection.member.npeers > 0,
 	    .on_request = on_peer_request,
 	    .max_handshakes = fd_limit_handshakes(),
 	    .arg = d};
@@ -358,6 +380,8 @@ static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 	    .max_lag_ms = d->conf.max_lag_ms,
 	    .on_clone = on_clone,
 	    .on_invalid = on_invalid,
+	    .on_conflict = on_conflict,
+	    .is_replacing = node_id_pending(d->conf.data_dir) != 0,
 	    .rehash = scrub_rehash,
 	    .rehash_arg = d->scrub,
 	    .contacts = (const char *const *)d->join,
@@ -548,6 +572,29 @@ static int main_admitted(
 	return main_run(d, msg);
 }
 
+/* The id changes only now, so that files which return earlier remain usable. */
+static int main_discover(struct daemon *d, struct tally_errmsg *msg)
+{
+	const char *dir = d->conf.data_dir;
+	int err = discovery_run(d->discovery, &d->found, msg);
+
+	if (!err && d->found.id != d->node_id)
+		err = node_id_replace(dir, d->found.id, 0, msg);
+	if (!err && !d->found.is_founder)
+		err = discovery_save(dir, &d->found, msg);
+	if (!err && d->found.id != d->node_id) /* the API has the old one */
+		restart_now(
+		    RESTART_ADMITTED, "the node was admitted with a new id");
+	return err;
+}
+
+static void on_discovery_wait(void *arg)
+{
+	const struct daemon *d = arg;
+
+	repair_check_returned(d->conf.data_dir, &d->inspection);
+}
+
 static void *main_join_thread(void *arg)
 {
 	struct daemon *d = arg;
@@ -558,10 +605,9 @@ static void *main_join_thread(void *arg)
 	    .transport = d->transport,
 	    .discovery = d->discovery};
 
-	d->join_err =
-	    d->plan == STARTUP_REPAIR
-		? repair_run(&repair, &d->join_msg)
-		: discovery_run(d->discovery, &d->found, &d->join_msg);
+	d->join_err = d->plan == STARTUP_REPAIR
+			  ? repair_run(&repair, &d->join_msg)
+			  : main_discover(d, &d->join_msg);
 	(void)uv_async_send(&d->joined);
 	return NULL;
 }
@@ -574,7 +620,6 @@ static void on_joined(uv_async_t *h)
 	(void)pthread_join(d->joiner, NULL);
 	if (d->join_err)
 		main_fail(msg);
-	d->node_id = d->found.id;
 	d->saved.join_index = d->found.joined.index;
 	if (d->found.is_founder)
 		transport_set_cluster(
@@ -590,11 +635,14 @@ static int main_join(struct daemon *d, struct tally_errmsg *msg)
 	struct discovery_opts opts = {.transport = d->transport,
 	    .data_dir = d->conf.data_dir,
 	    .self = {.id = d->node_id,
-		.is_empty = true,
+		.committed = d->inspection.committed,
 		.is_id_configured = d->conf.node_id == d->node_id,
 		.is_name_configured = *d->conf.name},
 	    .addresses = (const char *const *)d->join,
-	    .bootstrap_expect = d->conf.bootstrap_expect};
+	    .bootstrap_expect = d->conf.bootstrap_expect,
+	    .had_log = d->inspection.facts.had_log,
+	    .on_wait = on_discovery_wait,
+	    .arg = d};
 
 	memcpy(opts.self.address, d->advertise, sizeof(opts.self.address));
 	memcpy(opts.self.name, d->name, sizeof(opts.self.name));
@@ -610,6 +658,24 @@ static int main_join(struct daemon *d, struct tally_errmsg *msg)
 }
 
 /* --- starting and stopping */
+
+static int main_identify(struct daemon *d, struct tally_errmsg *msg)
+{
+	const struct inspection *i = &d->inspection;
+	const struct conf *c = &d->conf;
+
+	d->node_id = i->member.self;
+	if (i->verdict == INSPECT_BAD_LOG)
+		d->node_id = node_id_next(c->data_dir, i->member.self);
+	if (i->verdict >= INSPECT_BAD_LOG)
+		return 0;
+	if (!i->is_id_rebuilt)
+		return node_id_load(c->data_dir, c->node_id, &d->node_id, msg);
+	tally_log(TALLY_LOG_WARN,
+	    "node.json is missing or corrupt; rebuilding it from the log mark",
+	    F_U64("node_id", d->node_id), F_END);
+	return node_id_replace(c->data_dir, d->node_id, c->node_id, msg);
+}
 
 static int main_open(struct daemon *d, struct tally_errmsg *msg)
 {
@@ -628,10 +694,8 @@ static int main_open(struct daemon *d, struct tally_errmsg *msg)
 		err = startup_plan(c, &d->inspection, &d->saved, &d->plan, msg);
 	if (d->inspection.verdict == INSPECT_BAD_VALUES)
 		alarm_raise(ALARM_CORRUPT, "%s", d->inspection.reason.text);
-	if (d->inspection.verdict == INSPECT_BAD_LOG)
-		d->node_id = node_id_random();
-	else if (!err)
-		err = node_id_load(c->data_dir, c->node_id, &d->node_id, msg);
+	if (!err)
+		err = main_identify(d, msg);
 	return err ? err : main_store(d, msg);
 }
 
@@ -660,7 +724,9 @@ static int main_start(struct daemon *d, struct tally_errmsg *msg)
 	/* The log must show ephemeral ports before the node answers anyone. */
 	if (!err)
 		(void)log_output_flush();
-	return err || d->node ? err : main_join(d, msg);
+	if (err || d->node || d->plan == STARTUP_HOLD)
+		return err;
+	return main_join(d, msg);
 }
 
 static void main_stop(struct daemon *d)

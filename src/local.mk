@@ -175,6 +175,7 @@ libcore_a_SOURCES = \
 	src/store/store_anchor.c \
 	src/store/store_compact.c \
 	src/store/store_journal.c \
+	src/store/store_lineage.c \
 	src/store/store_load.c \
 	src/store/store_priv.h \
 	src/store/store_record.c \
@@ -199,6 +200,8 @@ libcore_a_SOURCES = \
 	src/wire/entry.h \
 	src/wire/event.c \
 	src/wire/event.h \
+	src/wire/lineage.c \
+	src/wire/lineage.h \
 	src/wire/lock.c \
 	src/wire/lock.h \
 	src/wire/log_page.h \

@@ -30,6 +30,7 @@ int apply_new(const struct apply_opts *opts, struct apply **out)
 	list_init(&a->group);
 	atomic_store(&a->drained_high, UINT64_MAX);
 	(void)pthread_mutex_init(&a->lock, NULL);
+	(void)pthread_mutex_init(&a->lineage_lock, NULL);
 	hash_history_init(&a->hashes);
 	tally_cond_init(&a->wake);
 	tally_cond_init(&a->flushed);
@@ -65,6 +66,7 @@ void apply_stop(struct apply *a)
 		free(s);
 	}
 	(void)pthread_mutex_destroy(&a->lock);
+	(void)pthread_mutex_destroy(&a->lineage_lock);
 	hash_history_fini(&a->hashes);
 	(void)pthread_cond_destroy(&a->wake);
 	(void)pthread_cond_destroy(&a->flushed);
@@ -256,6 +258,28 @@ void apply_view(struct apply *a, struct apply_view *out)
 size_t apply_hashes(struct apply *a, struct apply_hash *out, size_t max)
 {
 	return hash_history_get(&a->hashes, out, max);
+}
+
+struct log_position apply_position(struct apply *a)
+{
+	struct log_position at;
+
+	pthread_mutex_lock(&a->lineage_lock);
+	at = lineage_end(&a->lineage);
+	pthread_mutex_unlock(&a->lineage_lock);
+	return at;
+}
+
+/* The lineage advances before the index, so read the index first. */
+enum lineage_relation apply_relate(struct apply *a, struct log_position at)
+{
+	const uint64_t executed = apply_executed(a);
+	enum lineage_relation relation;
+
+	pthread_mutex_lock(&a->lineage_lock);
+	relation = lineage_relate(&a->lineage, executed, at);
+	pthread_mutex_unlock(&a->lineage_lock);
+	return relation;
 }
 
 uint64_t apply_executed(struct apply *a)

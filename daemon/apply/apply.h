@@ -101,7 +101,8 @@ void apply_mark(
 int apply_flush(
     struct apply *a, uint64_t index, unsigned timeout_ms) TALLY_MUST_CHECK;
 /* Install the staged snapshot (see store_swap) if it is newer than the store,
- * and drop the queued entries that it covers. Any thread.
+ * and drop the queued entries that it covers. Any thread. A snapshot that lacks
+ * executed entries restarts the process with RESTART_CONFLICT instead.
  * cb runs on the apply thread with the resulting applied index, or within
  * apply_stop with TALLY_EAGAIN. */
 typedef void (*apply_swap_fn)(int err, uint64_t index, void *arg);
@@ -121,6 +122,10 @@ struct apply_hash {
 	struct state_hash hash;
 };
 size_t apply_hashes(struct apply *a, struct apply_hash *out, size_t max);
+/* Return the position of the last executed command entry. Any thread. */
+struct log_position apply_position(struct apply *a);
+/* Compare the executed entries with at. Any thread. */
+enum lineage_relation apply_relate(struct apply *a, struct log_position at);
 /* Request a prompt commit for a reader that waits for index. Any thread. */
 void apply_want(struct apply *a, uint64_t index);
 /* Borrow the open write transaction for a short read, which need not wait for a

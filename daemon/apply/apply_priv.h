@@ -70,6 +70,9 @@ struct apply {
 	void (*on_drained)(void *arg);
 	void *drained_arg;
 
+	pthread_mutex_t lineage_lock;
+	struct lineage lineage; /* of the executed entries */
+
 	uint64_t jump_after; /* store_revision_jump_due */
 	struct hash_history hashes;
 	struct modified_index touched;

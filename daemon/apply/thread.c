@@ -97,6 +97,22 @@ static void apply_stamp(struct proposal_batch *b, int64_t start_ns)
 	}
 }
 
+static int apply_extend_lineage(struct apply *a, const struct apply_entry *e)
+{
+	struct cmd_entry head = {0};
+	int err = cmd_entry_decode(tally_bytes(e->data, e->len), &head);
+	const struct log_position at = lineage_position(e->index, head.seq);
+
+	if (!err)
+		err = store_lineage_add(a->txn, at);
+	if (err)
+		return err;
+	pthread_mutex_lock(&a->lineage_lock);
+	lineage_add(&a->lineage, at);
+	pthread_mutex_unlock(&a->lineage_lock);
+	return 0;
+}
+
 /* Execute e, which is in the group. TALLY_EFULL if the disk is full. */
 static int apply_run(struct apply *a, struct apply_entry *e)
 {
@@ -108,6 +124,8 @@ static int apply_run(struct apply *a, struct apply_entry *e)
 	a->running_index = e->index;
 	err = fsm_apply(
 	    a->fsm, a->txn, tally_bytes(e->data, e->len), on_result, &pos);
+	if (!err)
+		err = apply_extend_lineage(a, e);
 	if (err == TALLY_EFULL)
 		return err;
 	if (err)
@@ -511,7 +529,15 @@ static int apply_load(struct apply *a)
 
 	if (err)
 		return err;
-	err = apply_read_stats(t, &stats);
+	pthread_mutex_lock(&a->lineage_lock);
+	err = store_lineage_get(t, &a->lineage);
+	pthread_mutex_unlock(&a->lineage_lock);
+	if (!err)
+		err = apply_read_stats(t, &stats);
+	if (err) {
+		store_abort(t);
+		return err;
+	}
 	a->last_index = a->last_entry = store_state(t)->applied_index;
 	modified_index_add_all(&a->touched, a->last_index);
 	change_buffer_reset(a->recent, store_state(t)->revision);
@@ -520,7 +546,7 @@ static int apply_load(struct apply *a)
 	atomic_store(&a->executed_index, a->last_index);
 	apply_publish(a, &stats);
 	store_abort(t);
-	return err;
+	return 0;
 }
 
 /* Perform the revision jump that `tally recover` scheduled. The old cluster's
@@ -573,11 +599,29 @@ static void apply_run_marks(struct apply *a, struct apply_todo *todo)
 	}
 }
 
+/* Replace the store, unless that would discard an executed entry. */
+static int apply_swap_store(struct apply *a, struct tally_errmsg *msg)
+{
+	enum lineage_relation relation;
+	int err =
+	    store_relate_staged(a->opts.store, apply_position(a), &relation);
+
+	if (err == TALLY_EIO || err == TALLY_ENOMEM)
+		return tally_fail(msg, TALLY_EAGAIN, "cannot read it: %s",
+		    tally_err_text(err));
+	if (!err && relation == LINEAGE_CONFLICTS)
+		restart_now(RESTART_CONFLICT,
+		    "the leader's snapshot lacks writes that this node has "
+		    "applied");
+	/* This reports a missing or invalid file. */
+	return store_swap(a->opts.store, a->last_index, msg);
+}
+
 /* Install the staged snapshot. It covers the open group, which is discarded. */
 static int apply_install_snapshot(struct apply *a)
 {
 	struct tally_errmsg msg;
-	int err = store_swap(a->opts.store, a->last_index, &msg);
+	int err = apply_swap_store(a, &msg);
 
 	if (err == TALLY_ESTALE)
 		return 0;

@@ -1,12 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * The leader's side of a join.
- *
- * A node that lost its log has forgotten its votes and acknowledgements, so it
- * always returns under a new id. The leader identifies its predecessor by id,
- * name or address, checks that it is dead, and removes it before adding the new
- * node. Both steps are ordinary membership changes that need a quorum.
- */
+/* The leader's side of a join: gathers the facts for admission_policy.h, and
+ * makes the membership changes, each of which needs a quorum. */
 #include <config.h>
 
 #include <sodium.h>
@@ -18,16 +12,15 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "daemon/cluster/admission_policy.h"
 #include "daemon/cluster/peer_priv.h"
 
 struct admission {
 	struct peer *peer;
 	struct transport_req *req;
 	struct msg_join join;
+	uint64_t predecessor; /* 0 = none */
 };
-
-/* Ways to identify a predecessor, strongest first. */
-enum admission_match { MATCH_ID, MATCH_NAME, MATCH_ADDRESS, MATCHES };
 
 void peer_describe(struct peer *p, struct msg_joined *j)
 {
@@ -55,7 +48,7 @@ void peer_describe(struct peer *p, struct msg_joined *j)
 	}
 }
 
-static void on_added(int err, const char *text, void *arg)
+static void admission_end(int err, const char *text, void *arg)
 {
 	struct admission *a = arg;
 	struct msg_joined *j = tally_new(struct msg_joined);
@@ -77,100 +70,110 @@ static void on_added(int err, const char *text, void *arg)
 	free(a);
 }
 
+static void on_removed(int err, const char *text, void *arg)
+{
+	/* The node should retry: the quorum or the chunks may return. */
+	admission_end(err ? TALLY_EBUSY : 0, text, arg);
+}
+
+static void on_added(int err, const char *text, void *arg)
+{
+	struct admission *a = arg;
+	const struct msg_member old = {
+	    .verb = MSG_REMOVE, .id = a->predecessor};
+
+	if (err || !a->predecessor || a->peer->is_stopped)
+		admission_end(err, text, a);
+	else
+		peer_member(a->peer, &old, on_removed, a);
+}
+
 static void admission_add(struct admission *a)
 {
-	struct msg_member m = {
-	    .verb = MSG_ADD, .role = MSG_ROLE_SPARE, .id = a->join.id};
+	struct msg_member m = {.verb = MSG_ADD,
+	    .role = MSG_ROLE_SPARE,
+	    .id = a->join.id,
+	    .replaces = a->predecessor};
 
+	if (a->predecessor)
+		tally_log(TALLY_LOG_INFO,
+		    "replacing a member that lost its data",
+		    F_STR("name", a->join.name),
+		    F_U64("old_id", a->predecessor), F_U64("new_id", m.id),
+		    F_END);
 	memcpy(m.address, a->join.address, sizeof(m.address));
 	memcpy(m.name, a->join.name, sizeof(m.name));
 	peer_member(a->peer, &m, on_added, a);
 }
 
-static void on_removed(int err, const char *text, void *arg)
+static enum admission_liveness admission_liveness(
+    struct peer *p, uint64_t id, uint64_t uptime_ms)
 {
-	struct admission *a = arg;
+	const struct peer_entry *e = peer_get(p, id);
 
-	/* The node should retry: the quorum may return. */
-	if (err || a->peer->is_stopped)
-		on_added(TALLY_EBUSY, text, a);
-	else
-		admission_add(a);
+	if (!e || peer_is_concurrent(e, uptime_ms))
+		return ADMISSION_RUNNING;
+	if (e->is_disconnected &&
+	    tally_clock_mono_ms() - (e->seen_ms ? e->seen_ms : e->since_ms) >=
+		PEER_LOST_MS)
+		return ADMISSION_DEAD;
+	return ADMISSION_UNKNOWN;
 }
 
-static bool admission_matches(const struct msg_join *j,
-    const struct peer_info *m, enum admission_match by)
-{
-	if (by == MATCH_ID)
-		return m->id == j->id || m->id == j->replaces;
-	if (by == MATCH_NAME)
-		return *j->name && strcmp(m->name, j->name) == 0;
-	/* A node with a name of its own may just have inherited the address. */
-	return !j->is_name_configured && strcmp(m->address, j->address) == 0;
-}
-
-/* Return the only member that matches, or NULL. */
-static const struct peer_info *admission_find(const struct msg_join *j,
-    const struct peer_info *members, size_t n, enum admission_match by)
-{
-	const struct peer_info *found = NULL;
-
-	for (size_t i = 0; i < n; i++) {
-		if (!admission_matches(j, &members[i], by))
-			continue;
-		if (found)
-			return NULL;
-		found = &members[i];
-	}
-	return found;
-}
-
-/* Set *out_id to the dead member that j replaces, if any. Fails with
- * TALLY_EMEMBER if that member is running, or TALLY_EBUSY if it may be. */
-static int admission_predecessor(struct peer *p, const struct msg_join *j,
-    const struct peer_info *members, size_t n, uint64_t *out_id,
-    struct tally_errmsg *msg)
+/* Translate a verdict for the joining node. old describes the predecessor.
+ * TALLY_EBUSY makes it retry, and TALLY_EEXIST retry with another id. */
+static int admission_explain(const struct admission_decision *d,
+    const struct peer_info *old, struct tally_errmsg *msg)
 {
 	static const char *const what[MATCHES] = {"id", "name", "address"};
 
-	for (enum admission_match by = 0; by < MATCHES; by++) {
-		const struct peer_info *m = admission_find(j, members, n, by);
-		const struct peer_entry *e = m ? peer_get(p, m->id) : NULL;
-
-		if (!m)
-			continue;
-		if (!e || peer_is_concurrent(e, j->uptime_ms)) {
-			/* Machines may share a host name. */
-			if (by == MATCH_NAME && !j->is_name_configured)
-				continue;
-			return tally_fail(msg, TALLY_EMEMBER,
-			    "member %" PRIu64
-			    " (%s at %s) is running and has the same %s; stop "
-			    "it, or give this node its own %s",
-			    m->id, m->name, m->address, what[by], what[by]);
-		}
-		if (!e->is_disconnected ||
-		    tally_clock_mono_ms() -
-			    (e->seen_ms ? e->seen_ms : e->since_ms) <
-			PEER_LOST_MS)
-			return tally_fail(msg, TALLY_EBUSY,
-			    "checking that member %" PRIu64
-			    ", which has the same %s, is dead",
-			    m->id, what[by]);
-		*out_id = m->id;
+	switch (d->verdict) {
+	case ADMISSION_ADMIT:
 		break;
+	case ADMISSION_NEW_ID:
+		return tally_fail(msg, TALLY_EEXIST,
+		    "a node that lost its log needs a new id");
+	case ADMISSION_WAIT_FOR_DEAD:
+		return tally_fail(msg, TALLY_EBUSY,
+		    "checking that member %" PRIu64
+		    ", which has the same %s, is dead",
+		    old->id, what[d->match]);
+	case ADMISSION_WAIT_FOR_LOG:
+		return tally_fail(msg, TALLY_EBUSY,
+		    "the leader lacks writes that this node has applied; if "
+		    "this "
+		    "persists, a majority has lost data");
+	case ADMISSION_DUPLICATE:
+		return tally_fail(msg, TALLY_EMEMBER,
+		    "member %" PRIu64
+		    " (%s at %s) is running and has the same %s; stop "
+		    "it, or give this node its own %s",
+		    old->id, old->name, old->address, what[d->match],
+		    what[d->match]);
+	case ADMISSION_REMOVED:
+		return tally_fail(msg, TALLY_EMEMBER,
+		    "this node was removed from the cluster; to add it again, "
+		    "start it with an empty data directory and --join");
+	case ADMISSION_CONFLICT:
+		return tally_fail(msg, TALLY_EPRECOND,
+		    "the cluster lacks writes that this node has applied");
 	}
 	return 0;
 }
 
-/* Set *out_id to j->id if the node is already admitted, or to its predecessor.
- * TALLY_EEXIST makes the node retry with a random id. */
-static int admission_check(struct peer *p, const struct msg_join *j,
-    uint64_t *out_id, struct tally_errmsg *msg)
+/* Decide on a->join. Sets a->predecessor, and *out_must_add. */
+static int admission_check(
+    struct admission *a, bool *out_must_add, struct tally_errmsg *msg)
 {
-	struct peer_info members[MSG_MEMBERS_MAX];
-	size_t n = peer_members(p, members, MSG_MEMBERS_MAX);
-	int err;
+	struct admission_member members[MSG_MEMBERS_MAX];
+	struct peer_info infos[MSG_MEMBERS_MAX];
+	const struct msg_join *j = &a->join;
+	struct peer *p = a->peer;
+	const struct admission_facts f = {.join = j,
+	    .relation = apply_relate(p->opts.apply, j->committed),
+	    .members = members,
+	    .nmembers = peer_members(p, infos, MSG_MEMBERS_MAX)};
+	struct admission_decision d;
 
 	if (j->format_max < p->format)
 		return tally_fail(msg, TALLY_EVERSION,
@@ -178,46 +181,41 @@ static int admission_check(struct peer *p, const struct msg_join *j,
 		    ", but this cluster writes format %" PRIu32
 		    "; install a newer version",
 		    j->version, j->format_max, p->format);
-	for (size_t i = 0; i < n; i++) {
-		if (members[i].id == j->id &&
-		    (members[i].role == MSG_ROLE_SPARE || !j->is_empty)) {
-			*out_id = j->id;
-			return 0;
-		}
+	for (size_t i = 0; i < f.nmembers; i++) {
+		const struct peer_info *m = &infos[i];
+
+		members[i] = (struct admission_member){.id = m->id,
+		    .replaces = m->replaces,
+		    .role = m->role,
+		    .liveness = admission_liveness(p, m->id, j->uptime_ms),
+		    .has_same_name = *j->name && strcmp(m->name, j->name) == 0,
+		    .has_same_address = strcmp(m->address, j->address) == 0};
 	}
-	if (!j->is_empty)
-		return 0;
-	err = admission_predecessor(p, j, members, n, out_id, msg);
-	if (!err && *out_id && (*out_id == j->id || j->is_id_configured))
-		return tally_fail(msg, TALLY_EEXIST,
-		    "a node that lost its log needs a new id");
-	return err;
+	d = admission_decide(&f);
+	*out_must_add = d.must_add;
+	a->predecessor = d.predecessor ? d.predecessor->id : 0;
+	return admission_explain(
+	    &d, &infos[d.predecessor ? d.predecessor - members : 0], msg);
 }
 
 static void admission_begin(
     struct peer *p, struct transport_req *r, const struct msg_join *j)
 {
 	struct admission *a = tally_new(struct admission);
-	struct msg_member old = {.verb = MSG_REMOVE};
 	struct tally_errmsg msg = {""};
-	int err = admission_check(p, j, &old.id, &msg);
+	bool must_add = false;
+	int err;
 
 	*a = (struct admission){.peer = p, .req = r, .join = *j};
-	if (err == TALLY_EMEMBER || err == TALLY_EVERSION)
+	err = admission_check(a, &must_add, &msg);
+	if (err && err != TALLY_EBUSY && err != TALLY_EEXIST)
 		tally_log(TALLY_LOG_WARN, "refused a join request",
 		    F_U64("node_id", j->id), F_STR("address", j->address),
 		    F_STR("reason", msg.text), F_END);
-	if (err || old.id == j->id) {
-		on_added(err, msg.text, a);
-	} else if (old.id) {
-		tally_log(TALLY_LOG_INFO,
-		    "replacing a member that lost its data",
-		    F_STR("name", j->name), F_U64("old_id", old.id),
-		    F_U64("new_id", j->id), F_END);
-		peer_member(p, &old, on_removed, a);
-	} else {
+	if (!err && must_add)
 		admission_add(a);
-	}
+	else
+		on_added(err, msg.text, a);
 }
 
 static void on_relayed(int err, struct tally_bytes body, void *arg)
@@ -269,6 +267,10 @@ void peer_on_join(struct peer *p, struct transport_req *r)
 		peer_reply_text(r, TALLY_EBUSY,
 		    "this is another cluster; joining it requires a new data "
 		    "directory");
+	else if (v.is_leader && (!v.ready || node_leaving(p->opts.node)))
+		peer_reply_text(r, TALLY_EBUSY,
+		    "the leader is waiting for a majority to confirm the "
+		    "membership");
 	else if (v.is_leader)
 		admission_begin(p, r, &j);
 	else

@@ -16,6 +16,7 @@
 #include "base/mem.h"
 #include "daemon/cluster/peer_priv.h"
 #include "base/hash.h"
+#include "daemon/cluster/bootstrap_policy.h"
 #include "daemon/cluster/discovery.h"
 #include "daemon/cluster/peer_file.h"
 #include "daemon/util/alarm.h"
@@ -23,7 +24,6 @@
 
 enum {
 	DISCOVERY_RETRY_MS = 250,
-	DISCOVERY_LISTEN_MS = 1000, /* for invitations, before bootstrapping */
 	DISCOVERY_LOG_MS = 5000,
 	DISCOVERY_LINGER_MS =
 	    3000, /* lets other nodes reach the same verdict */
@@ -37,14 +37,16 @@ struct discovery {
 	int64_t log_ms;
 	int64_t hopeless_ms; /* since when too many voters are corrupt, or 0 */
 	struct tally_errmsg reason; /* why the last round failed */
+	int err;                    /* of the last call */
+	struct tally_buf response;
+	bool is_sign_saved;
 
 	pthread_mutex_t lock; /* protects the rest */
-	pthread_cond_t done;
-	bool may_bootstrap;
+	struct bootstrap_facts facts;
+	bool is_over;            /* the node was admitted, or bootstraps */
 	struct peer_saved known; /* from DIR/peers or an invitation */
-	bool is_done; /* the call in progress has set err and response */
-	int err;
-	struct tally_buf response;
+	/* The address of a member that has another secret, or "". */
+	char stranger[TRANSPORT_ADDRESS_MAX];
 };
 
 struct discovery *discovery_new(const struct discovery_opts *opts)
@@ -64,16 +66,23 @@ struct discovery *discovery_new(const struct discovery_opts *opts)
 			d->first = *a;
 	}
 	(void)pthread_mutex_init(&d->lock, NULL);
-	(void)pthread_cond_init(&d->done, NULL);
 	tally_buf_init(&d->response, MSG_STATUS_MAX);
 	if (opts->corrupt_member)
 		d->known = *opts->corrupt_member;
 	else
 		peer_file_read(opts->data_dir, &d->known);
-	d->may_bootstrap = !d->known.npeers && !d->known.has_joined &&
-			   (!d->first || opts->bootstrap_expect);
+	d->facts = (struct bootstrap_facts){.was_member = d->known.npeers ||
+							  d->known.has_joined ||
+							  opts->had_log,
+	    .has_sign = d->known.has_sign,
+	    .has_join_list = d->first != NULL,
+	    .expected = opts->bootstrap_expect};
+	d->is_sign_saved = d->known.has_sign;
 	if (d->known.npeers) {
 		d->opts.self.replaces = d->known.self;
+		/* A superseded node's id is that of another cluster. */
+		d->opts.self.was_member =
+		    d->known.self && !d->known.is_superseded;
 		memcpy(d->opts.self.cluster, d->known.cluster, MSG_CLUSTER_LEN);
 	}
 	return d;
@@ -83,10 +92,26 @@ void discovery_free(struct discovery *d)
 {
 	if (!d)
 		return;
-	(void)pthread_cond_destroy(&d->done);
 	(void)pthread_mutex_destroy(&d->lock);
 	tally_buf_fini(&d->response);
 	free(d);
+}
+
+void discovery_on_member_seen(
+    struct discovery *d, const char *from, bool has_secret)
+{
+	pthread_mutex_lock(&d->lock);
+	d->facts.has_sign = true;
+	if (!has_secret)
+		(void)snprintf(d->stranger, sizeof(d->stranger), "%s", from);
+	pthread_mutex_unlock(&d->lock);
+}
+
+/* A node that was given a cluster to join follows no other invitation. */
+static bool discovery_takes_invitation(const struct discovery *d)
+{
+	return !d->is_over && !d->known.npeers &&
+	       (!d->facts.has_join_list || d->facts.expected);
 }
 
 void discovery_on_request(struct discovery *d, struct transport_req *r)
@@ -95,20 +120,20 @@ void discovery_on_request(struct discovery *d, struct transport_req *r)
 	struct tally_buf body;
 
 	pthread_mutex_lock(&d->lock);
-	if (r->type == MSG_INVITE && d->may_bootstrap &&
+	if (r->type == MSG_INVITE && discovery_takes_invitation(d) &&
 	    !peer_invite_decode(r, &cluster)) {
 		tally_log(TALLY_LOG_INFO,
 		    "an existing cluster lists this node's address; joining it",
 		    F_STR("from", r->from), F_END);
 		peer_saved_init(&d->known, 0, &cluster);
-		d->may_bootstrap = false;
+		d->facts.has_sign = true;
 	}
 	if (r->type == MSG_JOIN && d->opts.corrupt_member) {
 		peer_reply_text(r, TALLY_ECORRUPT, "the node's log is corrupt");
 	} else if (r->type != MSG_DISCOVER) {
 		peer_reply_text(
 		    r, TALLY_EAGAIN, "the node has not joined a cluster yet");
-	} else if (!d->may_bootstrap) {
+	} else if (d->is_over || !bootstrap_is_willing(&d->facts)) {
 		peer_reply_text(r, TALLY_EBUSY,
 		    "the node is waiting for an existing cluster, or lacks "
 		    "--bootstrap-expect");
@@ -120,22 +145,6 @@ void discovery_on_request(struct discovery *d, struct transport_req *r)
 	pthread_mutex_unlock(&d->lock);
 }
 
-static void on_response(int err, struct tally_bytes body, void *arg)
-{
-	struct discovery *d = arg;
-
-	pthread_mutex_lock(&d->lock);
-	tally_buf_reset(&d->response);
-	tally_buf_put(&d->response, body.p, body.len);
-	d->err = err;
-	d->is_done = true;
-	/* Only a member refuses guests. */
-	if (err == TALLY_EPERM)
-		d->may_bootstrap = false;
-	(void)pthread_cond_signal(&d->done);
-	pthread_mutex_unlock(&d->lock);
-}
-
 /* Send a request and wait for d->response. */
 static int discovery_call(struct discovery *d, const char *address,
     uint16_t type, struct tally_bytes body)
@@ -144,15 +153,12 @@ static int discovery_call(struct discovery *d, const char *address,
 	    .is_anonymous = true,
 	    .type = type,
 	    .body = body,
-	    .timeout_ms = PEER_JOIN_CALL_MS,
-	    .cb = on_response,
-	    .arg = d};
+	    .timeout_ms = PEER_JOIN_CALL_MS};
 
-	d->is_done = false;
-	transport_call(d->opts.transport, &call);
+	d->err = transport_call_wait(d->opts.transport, &call, &d->response);
 	pthread_mutex_lock(&d->lock);
-	while (!d->is_done)
-		(void)pthread_cond_wait(&d->done, &d->lock);
+	/* Only a member refuses guests. */
+	d->facts.has_sign |= d->err == TALLY_EPERM;
 	pthread_mutex_unlock(&d->lock);
 	return d->err;
 }
@@ -169,11 +175,11 @@ static int discovery_explain(struct discovery *d, const char *address, int err)
 
 /* --- bootstrapping */
 
-/* Return 0 if all listed nodes wait to form this cluster and this is the first.
- */
-static int discovery_survey(struct discovery *d)
+/* Count the listed nodes that wait to form this cluster, and find out whether
+ * this is the first of them. Returns the reason why it is not. */
+static int discovery_survey(struct discovery *d, struct bootstrap_facts *f)
 {
-	uint64_t instances[MSG_MEMBERS_MAX], first = d->self.instance;
+	uint64_t instances[MSG_MEMBERS_MAX];
 
 	for (unsigned i = 0; i < d->opts.bootstrap_expect; i++) {
 		const char *address = d->opts.addresses[i];
@@ -197,10 +203,11 @@ static int discovery_survey(struct discovery *d)
 				    "%s and %s are the same node",
 				    d->opts.addresses[k], address);
 		instances[i] = m.instance;
-		if (address == d->first)
-			first = m.instance;
+		f->willing++;
+		f->is_first |=
+		    address == d->first && m.instance == d->self.instance;
 	}
-	if (first != d->self.instance)
+	if (d->first && !f->is_first)
 		return tally_fail(&d->reason, TALLY_EAGAIN,
 		    "%s is about to bootstrap the cluster", d->first);
 	return 0;
@@ -208,38 +215,62 @@ static int discovery_survey(struct discovery *d)
 
 static bool discovery_should_bootstrap(struct discovery *d)
 {
-	bool may;
+	struct bootstrap_facts f;
+	bool should;
 
 	pthread_mutex_lock(&d->lock);
-	may = d->may_bootstrap;
+	f = d->facts;
 	pthread_mutex_unlock(&d->lock);
-	if (!may || discovery_survey(d) ||
-	    tally_clock_mono_ms() - d->start_ms < DISCOVERY_LISTEN_MS)
+	if (!bootstrap_is_willing(&f))
 		return false;
+	(void)discovery_survey(d, &f);
+	f.listened_ms = tally_clock_mono_ms() - d->start_ms;
 	pthread_mutex_lock(&d->lock);
-	may = d->may_bootstrap; /* an invitation may have arrived */
-	d->may_bootstrap = false;
+	f.has_sign = d->facts.has_sign; /* one may have arrived meanwhile */
+	should = d->is_over = bootstrap_decide(&f);
 	pthread_mutex_unlock(&d->lock);
-	return may;
+	return should;
+}
+
+/* Make a sign outlast this process, and explain why the node still waits. */
+static void discovery_note_sign(struct discovery *d)
+{
+	const struct peer_saved saved = {.has_sign = true};
+	struct tally_errmsg why;
+	bool is_new;
+
+	pthread_mutex_lock(&d->lock);
+	is_new = d->facts.has_sign && !d->facts.was_member && !d->is_sign_saved;
+	if (*d->stranger && !d->known.npeers)
+		(void)tally_fail(&d->reason, TALLY_EAUTH,
+		    "a member at %s has another secret; copy DATA_DIR/secret "
+		    "from there or, for a new cluster, stop it and empty this "
+		    "data directory",
+		    d->stranger);
+	else if (!*d->reason.text && !bootstrap_is_willing(&d->facts))
+		(void)tally_fail(&d->reason, TALLY_EAGAIN,
+		    "this node's address or files belong to a cluster; start "
+		    "its members or use --join, or empty the data directory "
+		    "for "
+		    "a new cluster");
+	pthread_mutex_unlock(&d->lock);
+	if (is_new)
+		d->is_sign_saved =
+		    peer_file_save(d->opts.data_dir, &saved, &why) == 0;
 }
 
 /* --- joining */
 
-static int discovery_renew_id(struct discovery *d, struct tally_errmsg *msg)
+static void discovery_renew_id(struct discovery *d)
 {
 	struct msg_join *self = &d->opts.self;
-	int err;
 
 	self->replaces = self->id;
 	self->is_id_configured = false;
-	self->id = node_id_random();
-	err = node_id_replace(d->opts.data_dir, self->id, 0, msg);
-	if (!err)
-		tally_log(TALLY_LOG_INFO,
-		    "this node has lost its log and rejoins under a new id",
-		    F_U64("old_id", self->replaces), F_U64("node_id", self->id),
-		    F_END);
-	return err;
+	self->id = node_id_next(d->opts.data_dir, self->id);
+	tally_log(TALLY_LOG_INFO,
+	    "this node has lost its log and rejoins under a new id",
+	    F_U64("old_id", self->replaces), F_U64("node_id", self->id), F_END);
 }
 
 /* Request admission at address. Returns TALLY_EAGAIN if a retry may succeed. */
@@ -263,11 +294,11 @@ static int discovery_join_at(struct discovery *d, const char *address,
 	if (err != TALLY_EAGAIN || !*d->reason.text)
 		(void)discovery_explain(d, address, err);
 	if (err == TALLY_EMEMBER || err == TALLY_EVERSION ||
-	    err == TALLY_EINVAL)
+	    err == TALLY_EINVAL || err == TALLY_EPRECOND)
 		return tally_fail(
 		    msg, err, "cannot join the cluster at %s", d->reason.text);
-	if (err == TALLY_EEXIST && discovery_renew_id(d, msg))
-		return TALLY_EIO;
+	if (err == TALLY_EEXIST)
+		discovery_renew_id(d);
 	return TALLY_EAGAIN;
 }
 
@@ -317,6 +348,7 @@ static void discovery_wait(struct discovery *d)
 {
 	int64_t now_ms = tally_clock_mono_ms();
 
+	discovery_note_sign(d);
 	if (*d->reason.text && now_ms - d->log_ms >= DISCOVERY_LOG_MS) {
 		d->log_ms = now_ms;
 		tally_log(TALLY_LOG_INFO, "waiting to join a cluster",
@@ -326,18 +358,18 @@ static void discovery_wait(struct discovery *d)
 		alarm_raise(ALARM_JOIN_STUCK, "not admitted to a cluster: %s",
 		    d->reason.text);
 	uv_sleep(DISCOVERY_RETRY_MS);
+	if (d->opts.on_wait)
+		d->opts.on_wait(d->opts.arg);
 }
 
 int discovery_run(
     struct discovery *d, struct discovery_result *out, struct tally_errmsg *msg)
 {
-	struct peer_saved saved = {0};
 	int err;
 
 	out->is_founder = false;
-	if (d->opts.self.replaces == d->opts.self.id &&
-	    discovery_renew_id(d, msg))
-		return TALLY_EIO;
+	if (d->opts.self.replaces == d->opts.self.id)
+		discovery_renew_id(d);
 	while ((err = discovery_join(d, &out->joined, msg)) == TALLY_EAGAIN) {
 		out->is_founder = discovery_should_bootstrap(d);
 		if (out->is_founder)
@@ -346,12 +378,17 @@ int discovery_run(
 	}
 	alarm_clear(ALARM_JOIN_STUCK);
 	out->id = d->opts.self.id;
-	if (err)
-		return out->is_founder ? 0 : err;
 	pthread_mutex_lock(&d->lock);
-	d->may_bootstrap = false;
+	d->is_over = true;
 	pthread_mutex_unlock(&d->lock);
-	peer_saved_init(&saved, out->id, &out->joined);
-	saved.join_index = out->joined.index;
-	return peer_file_save(d->opts.data_dir, &saved, msg);
+	return out->is_founder ? 0 : err;
+}
+
+int discovery_save(const char *data_dir, const struct discovery_result *result,
+    struct tally_errmsg *msg)
+{
+	struct peer_saved saved = {.join_index = result->joined.index};
+
+	peer_saved_init(&saved, result->id, &result->joined);
+	return peer_file_save(data_dir, &saved, msg);
 }

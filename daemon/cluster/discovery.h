@@ -1,13 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * The start of a node without a log: join a cluster or decide to bootstrap one.
- *
- * A node never bootstraps once it has evidence of a cluster: members in
- * DIR/peers, an invitation (identity.c), or a member's response. With
- * bootstrap_expect, only the node at the lowest address of the join list may
- * bootstrap, and only when every listed node reports the same list and no such
- * evidence. So one list never yields two clusters while any of its nodes
- * retains its data, whether or not that node is running.
+ * bootstrap_policy.h has the rules for the latter.
  */
 #ifndef TALLY_DAEMON_CLUSTER_DISCOVERY_H
 #define TALLY_DAEMON_CLUSTER_DISCOVERY_H
@@ -28,6 +22,10 @@ struct discovery_opts {
 	/* For a node with a corrupt log: its membership, which takes the place
 	 * of DIR/peers. self.id must be new. */
 	const struct peer_saved *corrupt_member;
+	bool had_log; /* according to the log mark */
+	/* Optional. Called on the thread of discovery_run between attempts. */
+	void (*on_wait)(void *arg);
+	void *arg;
 };
 
 struct discovery_result {
@@ -43,11 +41,19 @@ void discovery_free(struct discovery *d);
 /* Handle a peer request that arrives before peer_start. Peer thread. */
 void discovery_on_request(struct discovery *d, struct transport_req *r);
 
-/* Block until this node is admitted as a spare, which is recorded in DIR/peers,
- * or may bootstrap. Any thread except the peer thread. Retries indefinitely,
- * and fails only on a disk error, if the cluster refuses the node, or with
+/* Record a sign of a cluster; see transport_opts.on_member_seen. Peer thread.
+ */
+void discovery_on_member_seen(
+    struct discovery *d, const char *from, bool has_secret);
+
+/* Block until this node is admitted as a spare or may bootstrap. Any thread
+ * except the peer thread. Retries indefinitely, and fails only if the cluster
+ * refuses the node: with TALLY_EPRECOND if it lacks self.committed, and with
  * TALLY_ECORRUPT if too many voters are corrupt to admit a corrupt_member. */
 int discovery_run(struct discovery *d, struct discovery_result *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Record an admission in DIR/peers. Blocks. */
+int discovery_save(const char *data_dir, const struct discovery_result *result,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 #endif

@@ -1,15 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Divergence check. Members exchange state hashes and compare them at equal log
- * indexes. After a mismatch, each node first recomputes its hash from its
- * records, which removes a corrupt node without any vote. Only between nodes
- * that pass does the majority decide; the others stop serving and are repaired.
- *
- * In a tie, the half that agrees with the leader continues, because clients
- * have seen the leader's results. A diverged node that is elected steps down
- * (step_down.c), so the halves never swap. If no half agrees, no node
- * serves. */
+/* Divergence check. Members exchange the positions of their newest committed
+ * entries, and state hashes, which they compare at equal log indexes.
+ * divergence_policy.h draws the conclusions. */
 #include <config.h>
 
+#include <inttypes.h>
 #include <string.h>
 
 #include "base/bytes.h"
@@ -113,19 +108,77 @@ void peer_hash_compare(struct peer *p, struct peer_entry *e)
 	}
 }
 
+/* --- lineage */
+
+bool peer_has_conflict(struct peer *p, const struct peer_entry *e)
+{
+	if (!e->has_status ||
+	    tally_clock_mono_ms() - e->seen_ms >= PEER_LOST_MS)
+		return false;
+	return e->is_ours_refuted ||
+	       apply_relate(p->opts.apply, e->status.committed) ==
+		   LINEAGE_CONFLICTS;
+}
+
+void peer_on_lineage(struct peer *p, struct transport_req *r)
+{
+	struct tally_buf body;
+	struct msg_lineage m;
+	int err = msg_lineage_decode(r->body, &m);
+
+	if (err) {
+		peer_reply_text(r, err, "malformed lineage request");
+		return;
+	}
+	m.relation = apply_relate(p->opts.apply, m.position);
+	m.position = apply_position(p->opts.apply);
+	tally_buf_init(&body, MSG_STATUS_MAX);
+	msg_lineage_encode(&m, &body);
+	peer_reply(r, &body);
+}
+
+void peer_on_held(struct peer *p, const struct peer_entry *e)
+{
+	p->held_ms = tally_clock_mono_ms();
+	alarm_raise(ALARM_LOST_WRITES,
+	    "node %" PRIu64 " at %s has acknowledged writes that this node "
+	    "lacks, and has stopped to preserve them",
+	    e->id, e->address);
+}
+
+static void on_read_index(int err, uint64_t index, void *arg)
+{
+	struct peer *p = arg;
+
+	p->is_ahead_of_majority = !err && index < p->doubted_index;
+	p->doubted_index = 0;
+}
+
+/* A leader that seems to lack a committed entry has usually reported before the
+ * entry was written, or has been deposed. A read index settles the question,
+ * because it covers every entry that was committed before it was requested. */
+static void lineage_check_leader(struct peer *p, const struct node_view *v)
+{
+	const struct log_position own = node_position(p->opts.node);
+
+	if (p->doubted_index || !p->leader.id || p->leader.id != v->leader_id ||
+	    p->leader.last_index >= own.index)
+		return;
+	p->doubted_index = own.index;
+	peer_read_index(p, on_read_index, p);
+}
+
 /* --- verdict */
 
-struct hash_count {
-	unsigned all; /* members that hold state, including this node */
-	unsigned agree;
-	unsigned differ;
-	unsigned unverified; /* differ, but either side has yet to rehash */
-	const struct peer_entry *leader; /* if it is another node */
-};
-
-static struct hash_count hash_count(struct peer *p, uint64_t leader_id)
+static struct divergence_decision divergence_judge(
+    struct peer *p, const struct node_view *v)
 {
-	struct hash_count n = {.all = 1, .agree = 1};
+	struct divergence_member others[PEER_TABLE_MAX];
+	struct divergence_facts f = {.others = others,
+	    .is_voter = v->is_voter,
+	    .is_rehashed = p->is_rehashed,
+	    .was_diverged = p->is_diverged,
+	    .is_ahead_of_majority = p->is_ahead_of_majority};
 
 	list_each(i, &p->entries)
 	{
@@ -134,72 +187,54 @@ static struct hash_count hash_count(struct peer *p, uint64_t leader_id)
 
 		if (!e->is_member || e->role == MSG_ROLE_SPARE)
 			continue;
-		n.all++;
-		n.agree += e->hash == PEER_HASH_AGREES;
-		if (e->hash == PEER_HASH_DIFFERS && p->is_rehashed &&
-		    e->status.is_rehashed)
-			n.differ++;
-		else if (e->hash == PEER_HASH_DIFFERS)
-			n.unverified++;
-		if (e->id == leader_id)
-			n.leader = e;
+		others[f.nothers++] = (struct divergence_member){
+		    .is_voter = e->role == MSG_ROLE_VOTER,
+		    .is_leader = e->id == v->leader_id,
+		    .is_ready = e->status.is_ready,
+		    .has_conflict = peer_has_conflict(p, e),
+		    .hash = e->hash,
+		    .is_rehashed = e->status.is_rehashed,
+		    .is_diverged = e->status.is_diverged};
 	}
-	return n;
+	return divergence_decide(&f);
 }
 
-/* Break a tie: return true if this node is on the losing side. */
-static bool hash_is_overruled(
-    const struct peer *p, const struct peer_entry *leader)
-{
-	if (!leader || leader->hash == PEER_HASH_UNKNOWN)
-		return p->is_diverged;
-	return (leader->hash == PEER_HASH_DIFFERS) !=
-	       leader->status.is_diverged;
-}
-
-static bool hash_is_diverged(const struct peer *p, const struct hash_count *n)
-{
-	if (2 * n->differ > n->all)
-		return true;
-	if (2 * n->differ == n->all)
-		return hash_is_overruled(p, n->leader);
-	if (2 * n->agree > n->all)
-		return false;
-	return p->is_diverged; /* too few comparisons */
-}
-
-/* Request a repair once a majority that includes a serving leader has
- * contradicted this node for long enough to have settled. */
-static void hash_check_outvoted(struct peer *p, const struct hash_count *n)
+/* A repair begins once its verdict has lasted long enough to have settled. */
+static void divergence_act(struct peer *p, enum divergence_verdict verdict)
 {
 	int64_t now_ms = tally_clock_mono_ms();
 
-	if (2 * n->differ <= n->all || !n->leader ||
-	    !n->leader->status.is_ready)
+	if (verdict == DIVERGENCE_HOLD && p->opts.on_conflict)
+		p->opts.on_conflict(
+		    "the other voters lack writes that this node "
+		    "has applied");
+	if (verdict != DIVERGENCE_REPAIR)
 		p->outvoted_ms = 0;
 	else if (!p->outvoted_ms)
 		p->outvoted_ms = now_ms;
 	else if (now_ms - p->outvoted_ms >= PEER_LOST_MS && p->opts.on_invalid)
 		p->opts.on_invalid(
 		    "the state differs from that of the majority");
+	if (p->held_ms && now_ms - p->held_ms >= PEER_LOST_MS)
+		alarm_clear(ALARM_LOST_WRITES);
 }
 
 void peer_hash_tick(struct peer *p)
 {
-	bool was = p->is_diverged, had = p->hash_mismatch, is, has;
-	struct hash_count n;
+	bool was = p->is_diverged, had = p->hash_mismatch, is;
+	struct divergence_decision d;
 	struct node_view v;
 
 	node_view(p->opts.node, &v);
-	n = hash_count(p, v.leader_id);
+	lineage_check_leader(p, &v);
+	d = divergence_judge(p, &v);
 	hash_refresh(p);
-	is = hash_is_diverged(p, &n);
-	has = n.differ + n.unverified > 0;
-	p->is_rehashed =
-	    !p->opts.rehash || p->opts.rehash(has, p->opts.rehash_arg);
+	is = d.verdict != DIVERGENCE_SERVE;
+	p->is_rehashed = !p->opts.rehash ||
+			 p->opts.rehash(d.has_mismatch, p->opts.rehash_arg);
 	pthread_mutex_lock(&p->lock);
 	p->is_diverged = is;
-	p->hash_mismatch = has;
+	p->hash_mismatch = d.has_mismatch;
 	pthread_mutex_unlock(&p->lock);
 	metrics_set(METRIC_DIVERGED, is);
 	if (p->opts.snapshot)
@@ -208,9 +243,8 @@ void peer_hash_tick(struct peer *p)
 		tally_log(TALLY_LOG_ERROR,
 		    "the state of this node differs from that of the other "
 		    "members; it has stopped serving",
-		    F_U64("node_id", p->opts.id), F_U64("differ", n.differ),
-		    F_U64("of", n.all), F_END);
-	if (is != was || had != has)
+		    F_U64("node_id", p->opts.id), F_END);
+	if (is != was || had != d.has_mismatch)
 		peer_on_state(p);
-	hash_check_outvoted(p, &n);
+	divergence_act(p, d.verdict);
 }

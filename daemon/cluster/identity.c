@@ -173,6 +173,18 @@ void peer_on_invite(struct peer *p, struct transport_req *r)
 	free(other);
 }
 
+/* Only a new cluster can have been bootstrapped by mistake. */
+void peer_on_foreign_member(struct peer *p, const char *from)
+{
+	if (p->is_stopped || !p->is_founding || p->is_superseded)
+		return;
+	p->invited_ms = tally_clock_mono_ms();
+	alarm_raise(ALARM_OTHER_CLUSTER,
+	    "a node at %s, which has another secret, claims that this node's "
+	    "address belongs to a member of its cluster",
+	    from);
+}
+
 static void identity_superseded_tick(
     struct peer *p, const struct node_view *v, int64_t now_ms)
 {

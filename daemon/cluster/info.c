@@ -142,6 +142,7 @@ static void info_member(struct peer *p, const struct info_leader *l,
 {
 	*out = (struct peer_info){
 	    .id = m->id,
+	    .replaces = m->replaces,
 	    .role = m->role,
 	    .is_leader = m->id == l->id,
 	    .last_contact_ms = -1,

@@ -2,10 +2,7 @@
 /* The joining node's side of a join. The leader first admits it as a spare. It
  * then requests the standby role, which starts replication, and the voter role
  * once it has caught up. The leader's status reports the current role, so every
- * step can be repeated or performed by an operator.
- *
- * A node removed while it was down, before it finished joining, requests
- * admission again. A node removed while running stays out. */
+ * step can be repeated or performed by an operator. */
 #include <config.h>
 
 #include <inttypes.h>
@@ -25,8 +22,6 @@
 enum {
 	JOIN_LOG_MS = 5000,
 	JOIN_PROGRESS_MS = 2000,
-	JOIN_BODY_MAX = 1024,
-
 };
 
 /* --- from spare to voter */
@@ -44,7 +39,6 @@ static void join_move(struct peer *p, enum peer_join to)
 	pthread_mutex_lock(&p->lock);
 	p->join = to;
 	p->has_joined = p->has_joined || to == PEER_JOIN_OFF;
-	p->was_admitted = true;
 	pthread_mutex_unlock(&p->lock);
 	p->role_request_ms = 0;
 	peer_on_state(p);
@@ -74,58 +68,6 @@ static void join_request_role(
 	p->is_role_pending = true;
 	p->role_request_ms = now_ms;
 	peer_member(p, &m, on_role, p);
-}
-
-/* --- readmission */
-
-bool peer_join_may_retry(const struct peer *p)
-{
-	return p->join != PEER_JOIN_OFF && !p->was_admitted;
-}
-
-static void on_readmitted(int err, struct tally_bytes body, void *arg)
-{
-	char text[MSG_TEXT_MAX + 1];
-	struct peer *p = arg;
-
-	p->is_join_pending = false;
-	if (!err || p->is_stopped)
-		return; /* the leader's next status confirms it */
-	msg_text(body, text);
-	tally_log(TALLY_LOG_WARN, "readmission failed; retrying",
-	    F_STR("reason", *text ? text : tally_err_text(err)), F_END);
-}
-
-static void join_request_again(
-    struct peer *p, const struct node_view *v, int64_t now_ms)
-{
-	const struct peer_request request = {.id = p->leader.id,
-	    .type = MSG_JOIN,
-	    .timeout_ms = PEER_JOIN_CALL_MS,
-	    .cb = on_readmitted,
-	    .arg = p};
-	struct msg_join j = {.id = p->opts.id,
-	    .is_empty = v->last_index == 0,
-	    .format_min = CMD_VERSION,
-	    .format_max = cmd_version_max(),
-	    .version = PACKAGE_VERSION};
-	struct tally_buf body;
-
-	if (p->is_join_pending ||
-	    (p->join_request_ms &&
-		now_ms - p->join_request_ms < PEER_JOIN_CALL_MS))
-		return;
-	tally_log(TALLY_LOG_INFO,
-	    "this node was removed before it finished joining; requesting "
-	    "readmission",
-	    F_U64("leader_id", p->leader.id), F_END);
-	p->is_join_pending = true;
-	p->join_request_ms = now_ms;
-	memcpy(j.address, p->advertise, sizeof(j.address));
-	(void)snprintf(j.name, sizeof(j.name), "%s", p->opts.name);
-	tally_buf_init(&body, JOIN_BODY_MAX);
-	msg_join_encode(&j, &body);
-	peer_call(p, &request, &body);
 }
 
 /* --- promotion */
@@ -235,13 +177,9 @@ void peer_join_tick(struct peer *p, int64_t now_ms)
 		return;
 	}
 	join_check_stuck(p, now_ms);
-	if (!p->leader.id || now_ms - p->leader_ms >= PEER_LOST_MS)
+	if (!p->leader.id || now_ms - p->leader_ms >= PEER_LOST_MS ||
+	    !p->leader.has_you)
 		return;
-	if (!p->leader.has_you) {
-		if (peer_join_may_retry(p))
-			join_request_again(p, &v, now_ms);
-		return;
-	}
 	switch (p->leader.your_role) {
 	case MSG_ROLE_SPARE:
 		join_move(p, PEER_JOIN_SPARE);

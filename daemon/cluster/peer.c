@@ -164,6 +164,9 @@ static void peer_dispatch(struct peer *p, struct transport_req *r)
 	case MSG_JOIN:
 		peer_on_join(p, r);
 		break;
+	case MSG_LINEAGE:
+		peer_on_lineage(p, r);
+		break;
 	case MSG_INVITE:
 		peer_on_invite(p, r);
 		break;
@@ -179,7 +182,8 @@ void peer_on_request(struct transport_req *r, void *peer)
 
 	if (p->is_stopped)
 		peer_reply_text(r, TALLY_EAGAIN, "the node is stopping");
-	else if (r->is_guest && r->type != MSG_JOIN && r->type != MSG_INVITE)
+	else if (r->is_guest && r->type != MSG_JOIN && r->type != MSG_INVITE &&
+		 r->type != MSG_LINEAGE)
 		peer_reply_text(r, TALLY_EPERM, "a guest may only join");
 	else
 		peer_dispatch(p, r);
@@ -217,6 +221,7 @@ static void peer_load(struct peer *p)
 
 	peer_file_read(p->opts.data_dir, saved);
 	p->has_joined = saved->has_joined;
+	p->is_removed = saved->is_removed && saved->npeers;
 	p->format = saved->format > CMD_VERSION ? saved->format : CMD_VERSION;
 	p->join_index = saved->join_index;
 	/* `tally recover` changes the cluster id. */

@@ -65,6 +65,14 @@ struct peer_opts {
 	/* Peer thread: this node's store and log are invalid or obsolete, and
 	 * it must rejoin without them. Need not return. May be NULL. */
 	void (*on_invalid)(const char *reason);
+	/* Peer thread: the cluster lacks entries that this node has applied, so
+	 * the node must leave Raft and retain its files. Need not return. May
+	 * be NULL. */
+	void (*on_conflict)(const char *reason);
+	/* This node has requested a new id, and resumed when its files
+	 * returned. If it has been removed, the request had already taken
+	 * effect. */
+	bool is_replacing;
 	/* Peer thread, called periodically: return true if the store has been
 	 * verified since is_wanted last became true. NULL skips that step. */
 	bool (*rehash)(bool is_wanted, void *arg);
@@ -92,6 +100,9 @@ void peer_stop(struct peer *p);
 void peer_free(struct peer *p); /* after transport_stop and node_stop */
 /* Handle a request other than a snapshot or blob transfer. Peer thread. */
 void peer_on_request(struct transport_req *r, void *peer);
+/* Note an unauthenticated connection from a member of a cluster with another
+ * secret. This never affects service. Peer thread. */
+void peer_on_foreign_member(struct peer *p, const char *from);
 
 /* Send proposals to the leader, emptying the list. Raft thread. Each one ends
  * in opts.on_results or opts.on_failed, or returns to node_propose if the
@@ -139,6 +150,7 @@ const char *peer_state_name(enum peer_state s);
 
 struct peer_info {
 	uint64_t id;
+	uint64_t replaces;           /* as in msg_member */
 	char name[MSG_NAME_MAX + 1]; /* "" = unknown */
 	char address[MSG_ADDRESS_MAX + 1];
 	enum msg_role role;

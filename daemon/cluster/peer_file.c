@@ -98,6 +98,8 @@ static void file_read_identity(const cJSON *json, struct peer_saved *out)
 	out->self = strtoull(file_string(json, "self"), NULL, 10);
 	out->join_index = strtoull(file_string(json, "join_index"), NULL, 10);
 	out->is_founding = cJSON_IsTrue(cJSON_GetObjectItem(json, "founding"));
+	out->has_sign = cJSON_IsTrue(cJSON_GetObjectItem(json, "cluster_seen"));
+	out->is_removed = cJSON_IsTrue(cJSON_GetObjectItem(json, "removed"));
 	out->is_superseded =
 	    cJSON_IsTrue(cJSON_GetObjectItem(json, "superseded"));
 	if (sodium_hex2bin(out->cluster, MSG_CLUSTER_LEN, cluster,
@@ -146,6 +148,10 @@ static void file_begin(const struct peer_saved *s, struct tally_buf *out)
 		    out, ",\"join_index\":\"%" PRIu64 "\"", s->join_index);
 	if (s->is_founding)
 		tally_buf_str(out, ",\"founding\":true");
+	if (s->has_sign)
+		tally_buf_str(out, ",\"cluster_seen\":true");
+	if (s->is_removed)
+		tally_buf_str(out, ",\"removed\":true");
 	if (s->is_superseded)
 		tally_buf_str(out, ",\"superseded\":true");
 	tally_buf_str(out, ",\"peers\":[");
@@ -156,6 +162,7 @@ static void file_begin_current(const struct peer *p, struct tally_buf *out)
 	struct peer_saved s = {.self = p->opts.id,
 	    .join_index = p->has_joined ? 0 : p->join_index,
 	    .is_founding = p->is_founding,
+	    .is_removed = p->is_removed,
 	    .has_joined = p->has_joined,
 	    .format = p->format};
 

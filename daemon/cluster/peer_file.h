@@ -25,6 +25,8 @@ struct peer_saved {
 	/* cluster and peers describe an older cluster that lists this node's
 	 * address. */
 	bool is_superseded;
+	bool has_sign; /* an empty node has seen a member of some cluster */
+	bool is_removed;
 	bool has_joined;
 	uint32_t format; /* newest log format seen; 0 = unknown */
 	uint32_t npeers;

@@ -13,6 +13,7 @@
 #include <stdatomic.h>
 
 #include "base/list.h"
+#include "daemon/cluster/divergence_policy.h"
 #include "daemon/cluster/peer.h"
 #include "daemon/util/alarm.h"
 
@@ -20,8 +21,6 @@ enum {
 	PEER_HASHES = 64, /* local state hashes retained for comparison */
 	PEER_FRESH = 16,  /* confirmed read indexes not yet visible here */
 };
-
-enum peer_hash { PEER_HASH_UNKNOWN, PEER_HASH_AGREES, PEER_HASH_DIFFERS };
 
 struct peer_entry {
 	struct list node;
@@ -44,6 +43,7 @@ struct peer_entry {
 	int64_t
 	    cut_off_ms; /* since when it is alive but not reachable from here */
 	_Atomic uint64_t errors; /* failed polls */
+	bool is_ours_refuted;    /* its last response reported a conflict */
 	enum peer_hash hash;
 	uint64_t hash_index; /* newest that was compared */
 	struct msg_status status;
@@ -112,7 +112,6 @@ struct peer {
 	bool is_forming;
 	bool is_superseded;
 	bool is_stale;
-	bool was_admitted; /* became more than a spare since startup */
 	int64_t fresh_ms;
 	struct peer_fresh fresh[PEER_FRESH];
 	unsigned nfresh;
@@ -127,14 +126,15 @@ struct peer {
 	unsigned nhashes;
 	bool is_rehashed;    /* see msg_status */
 	int64_t outvoted_ms; /* since when a majority contradicts this node */
+	uint64_t doubted_index; /* being compared with a read index; 0 = none */
+	bool is_ahead_of_majority;
+	int64_t held_ms; /* last response from a held member; 0 = none */
 	bool was_ready;
 	bool has_logged_role;
 	bool has_logged_version; /* the version error was logged */
 	bool is_role_pending;    /* our role request is outstanding */
 	int64_t role_request_ms;
 	int64_t role_log_ms;  /* last log line about a refused role */
-	bool is_join_pending; /* our MSG_JOIN is outstanding */
-	int64_t join_request_ms;
 	int64_t progress_ms;  /* last progress report */
 	uint64_t had;         /* applied index at that report */
 	uint64_t lag;         /* missing entries at that report */
@@ -238,9 +238,6 @@ void peer_health_tick(struct peer *p, int64_t now_ms);
 /* --- join.c */
 
 void peer_join_tick(struct peer *p, int64_t now_ms);
-/* Return true if this node may request admission again: it has not progressed
- * beyond spare since it started. */
-bool peer_join_may_retry(const struct peer *p);
 
 /* --- status.c */
 
@@ -266,6 +263,11 @@ void peer_contact_receive(
 
 /* Compare e's state hashes with the local ones at the same indexes. */
 void peer_hash_compare(struct peer *p, struct peer_entry *e);
+/* Return true if e and this node have committed different entries. */
+bool peer_has_conflict(struct peer *p, const struct peer_entry *e);
+void peer_on_lineage(struct peer *p, struct transport_req *r);
+/* Report that member e is held. */
+void peer_on_held(struct peer *p, const struct peer_entry *e);
 /* Refresh the local hashes and decide whether this node has diverged. */
 void peer_hash_tick(struct peer *p);
 /* Add the latest local hashes to a status. */

@@ -80,12 +80,14 @@ static void status_alarms(struct msg_status *m)
 
 static void status_fill(struct peer *p, uint64_t to, struct msg_status *m)
 {
+	const struct peer_entry *e = peer_find(p, to);
 	unsigned percent = 0;
 	struct node_view v;
 
 	node_view(p->opts.node, &v);
 	*m = (struct msg_status){
 	    .id = p->opts.id,
+	    .committed = node_position(p->opts.node),
 	    .term = v.term,
 	    .leader_id = v.leader_id,
 	    .commit_index = v.commit_index,
@@ -117,7 +119,9 @@ static void status_fill(struct peer *p, uint64_t to, struct msg_status *m)
 	status_alarms(m);
 	status_members(p, to, v.is_leader, m);
 	peer_hash_report(p, m);
-	peer_contact_report(p, peer_find(p, to), m);
+	peer_contact_report(p, e, m);
+	m->has_conflict = e && apply_relate(p->opts.apply,
+				   e->status.committed) == LINEAGE_CONFLICTS;
 }
 
 void peer_status_encode(struct peer *p, uint64_t to, struct tally_buf *out)
@@ -165,8 +169,12 @@ static void status_from_leader(
 		p->leader_since_ms = now_ms;
 	p->leader = *m;
 	p->leader_ms = now_ms;
-	p->is_removed = !m->has_you && !peer_join_may_retry(p);
+	p->is_removed = !m->has_you;
 	pthread_mutex_unlock(&p->lock);
+	if (p->is_removed && p->opts.is_replacing && p->opts.on_invalid)
+		p->opts.on_invalid(
+		    "the files returned after the cluster had begun "
+		    "to replace this node");
 	if (p->is_removed == was_removed)
 		return;
 	tally_log(p->is_removed ? TALLY_LOG_WARN : TALLY_LOG_INFO,
@@ -214,7 +222,10 @@ void peer_status_receive(
 	e->is_disconnected = false;
 	if (rtt_us >= 0)
 		peer_clock_sample(p, e, rtt_us);
-	status_from_leader(p, m, now);
+	if (rtt_us >= 0) /* only a response refers to our current position */
+		e->is_ours_refuted = m->has_conflict;
+	if (!peer_has_conflict(p, e))
+		status_from_leader(p, m, now);
 	status_set_format(p, m->format);
 	peer_hash_compare(p, e);
 	peer_contact_receive(p, m, now);
@@ -257,6 +268,8 @@ static void status_failed(
 	e->is_disconnected = err == TALLY_EAGAIN;
 	if (e->is_disconnected)
 		peer_invite(p, e);
+	if (err == TALLY_EPRECOND)
+		peer_on_held(p, e);
 	if (err == TALLY_EMEMBER && p->opts.on_clone) {
 		msg_text(body, text);
 		p->opts.on_clone(text);

@@ -364,7 +364,7 @@ static void node_add(struct node *n, struct node_op *op)
 		    MSG_MEMBERS_MAX);
 		return;
 	}
-	node_put_address(m->id, m->name, m->address, address);
+	node_put_address(m, address);
 	(void)snprintf(op->done, sizeof(op->done),
 	    "node %" PRIu64 " added as spare", m->id);
 	node_op_begun(

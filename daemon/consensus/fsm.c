@@ -51,6 +51,7 @@ static int on_apply(
 	n->applied = index;
 	apply_push(n->opts.apply, index, raft_current_term(&n->raft),
 	    tally_bytes(buf->base, buf->len), b);
+	node_mark_commit(n, lineage_position(index, e.seq));
 	return 0;
 }
 

@@ -4,7 +4,11 @@
  *
  * The mark advances after a write is durable and before libraft learns of it,
  * so it covers everything that this node has acknowledged. It is synced only
- * when it moves back, before the log does. */
+ * when it moves back, before the log does.
+ *
+ * The same wrappers protect the committed entries of this log. A leader that
+ * would replace one, or continue them with the entries of another epoch, proves
+ * that a majority has lost data; the node restarts before the log changes. */
 #include <config.h>
 
 #include "daemon/consensus/node_priv.h"
@@ -19,6 +23,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/util/data_dir.h"
+#include "daemon/util/restart.h"
 
 struct mark_append {
 	struct raft_io_append req;
@@ -68,9 +73,46 @@ static void mark_write(struct node *n, bool sync)
 static void mark_rewind(struct node *n, uint64_t index)
 {
 	n->mark.rewinds++;
+	n->mark.tail = (struct log_position){0};
 	if (index < n->mark.value.last_index)
 		n->mark.value.last_index = index;
 	mark_write(n, true);
+}
+
+/* Return false unless e is a command entry. */
+static bool mark_read_seq(const struct raft_entry *e, uint64_t *out_seq)
+{
+	struct cmd_entry head;
+
+	if (e->type != RAFT_COMMAND ||
+	    cmd_entry_decode(tally_bytes(e->buf.base, e->buf.len), &head))
+		return false;
+	*out_seq = head.seq;
+	return true;
+}
+
+/* Find the last command entry, and the last one known to be committed. */
+static void mark_find_positions(struct node *n, uint64_t first,
+    const struct raft_entry *entries, size_t count)
+{
+	struct log_mark *m = &n->mark;
+	struct raftdir_mark old = {0};
+	uint64_t seq;
+
+	if (raftdir_mark_read(n->opts.data_dir, &old) &&
+	    old.node_id == n->opts.id &&
+	    memcmp(old.cluster_id, n->opts.cluster_id, RAFTDIR_CLUSTER_LEN) ==
+		0)
+		m->value.committed = old.committed;
+	for (size_t i = 0; i < count; i++) {
+		if (!mark_read_seq(&entries[i], &seq))
+			continue;
+		m->tail = lineage_position(first + i, seq);
+		if (apply_relate(n->opts.apply, m->tail) == LINEAGE_INCLUDES)
+			m->value.committed =
+			    lineage_later(m->value.committed, m->tail);
+	}
+	m->value.appended = m->tail;
 }
 
 static int mark_load(struct raft_io *io, raft_term *term, raft_id *vote,
@@ -91,6 +133,8 @@ static int mark_load(struct raft_io *io, raft_term *term, raft_id *vote,
 	    .vote = *vote,
 	    .last_index = m->next_index - 1};
 	memcpy(m->value.cluster_id, n->opts.cluster_id, RAFTDIR_CLUSTER_LEN);
+	mark_find_positions(n, *first, *entries, *count);
+	node_mark_commit(n, m->value.committed);
 	path = data_dir_path(n->opts.data_dir, RAFTDIR_MARK_FILE);
 	m->fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
 	if (m->fd < 0)
@@ -112,19 +156,33 @@ static void on_appended(struct raft_io_append *req, int status)
 	a.cb(a.orig, status);
 }
 
+static void mark_extend(struct node *n, const struct raft_entry *e)
+{
+	struct log_mark *m = &n->mark;
+	const uint64_t index = m->next_index++;
+	uint64_t seq;
+
+	/* libraft leaves a barrier's payload uninitialized. Its index makes it
+	 * unique, so that raftdir_scan recognizes a segment that reappears. */
+	if (e->type == RAFT_BARRIER && e->buf.len >= sizeof(uint64_t))
+		put_le64(e->buf.base, index);
+	if (!mark_read_seq(e, &seq))
+		return;
+	if (m->tail.index && !lineage_may_follow(m->tail, seq))
+		restart_now(RESTART_CONFLICT,
+		    "the leader's log has other entries than this node's under "
+		    "the same term");
+	m->tail = m->value.appended = lineage_position(index, seq);
+}
+
 static int mark_append(struct raft_io *io, struct raft_io_append *req,
     const struct raft_entry entries[], unsigned count, raft_io_append_cb cb)
 {
 	struct node *n = mark_node(io);
 	struct mark_append *a = tally_new(struct mark_append);
 
-	/* libraft leaves a barrier's payload uninitialized. Its index makes it
-	 * unique, so that raftdir_scan recognizes a segment that reappears. */
 	for (unsigned i = 0; i < count; i++)
-		if (entries[i].type == RAFT_BARRIER &&
-		    entries[i].buf.len >= sizeof(uint64_t))
-			put_le64(entries[i].buf.base, n->mark.next_index + i);
-	n->mark.next_index += count;
+		mark_extend(n, &entries[i]);
 	*a = (struct mark_append){.req.data = a,
 	    .node = n,
 	    .orig = req,
@@ -140,6 +198,11 @@ static int mark_truncate(struct raft_io *io, raft_index index)
 {
 	struct node *n = mark_node(io);
 
+	if (index < n->mark.next_index &&
+	    index <= n->mark.value.committed.index)
+		restart_now(RESTART_CONFLICT,
+		    "the leader would replace entries that this node has "
+		    "applied");
 	/* libraft calls this before every append, usually to remove nothing. */
 	if (index < n->mark.next_index)
 		mark_rewind(n, index - 1);
@@ -183,6 +246,27 @@ static int mark_set_vote(struct raft_io *io, raft_id id)
 		mark_write(n, false);
 	}
 	return rc;
+}
+
+void node_mark_commit(struct node *n, struct log_position at)
+{
+	pthread_mutex_lock(&n->members_lock);
+	n->committed = lineage_later(n->committed, at);
+	pthread_mutex_unlock(&n->members_lock);
+	if (at.index <= n->mark.value.committed.index)
+		return;
+	n->mark.value.committed = at;
+	mark_write(n, false);
+}
+
+struct log_position node_position(struct node *n)
+{
+	struct log_position at;
+
+	pthread_mutex_lock(&n->members_lock);
+	at = n->committed;
+	pthread_mutex_unlock(&n->members_lock);
+	return lineage_later(at, apply_position(n->opts.apply));
 }
 
 void node_mark_wrap(struct node *n)

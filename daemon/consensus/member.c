@@ -6,24 +6,32 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/clock.h"
 
 /* --- member list */
 
-void node_put_address(uint64_t id, const char *name, const char *address,
-    char out[NODE_ADDRESS_LEN])
+void node_put_address(const struct msg_member *m, char out[NODE_ADDRESS_LEN])
 {
-	(void)snprintf(out, NODE_ADDRESS_LEN, "%" PRIu64 "/%s@%s", id,
-	    name ? name : "", address);
+	char replaces[24] = "";
+
+	if (m->replaces)
+		(void)snprintf(
+		    replaces, sizeof(replaces), "+%" PRIu64, m->replaces);
+	(void)snprintf(out, NODE_ADDRESS_LEN, "%" PRIu64 "%s/%s@%s", m->id,
+	    replaces, m->name, m->address);
 }
 
-/* Parse "ID[/NAME]@ADDRESS" into a zeroed member. */
+/* Parse "ID[+REPLACES][/NAME]@ADDRESS" into a zeroed member. */
 static void node_get_address(const char *conf, struct node_member *out)
 {
 	const char *slash = strchr(conf, '/'), *at = strchr(conf, '@');
+	const char *after_id = conf + strspn(conf, "0123456789");
 
+	if (*after_id == '+')
+		out->replaces = strtoull(after_id + 1, NULL, 10);
 	if (!at)
 		return;
 	(void)snprintf(out->address, sizeof(out->address), "%s", at + 1);

@@ -18,6 +18,7 @@
 #include <inttypes.h>
 
 #include "base/clock.h"
+#include "base/dir_owner.h"
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -87,6 +88,7 @@ static void node_on_elected(struct node *n)
 	metrics_add(METRIC_RAFT_ELECTIONS, 1);
 	n->barrier_index = n->barrier.index;
 	n->lead_term = raft_current_term(&n->raft);
+	n->seq = lineage_seq_base(randombytes_random());
 	memset(n->lags, 0, sizeof(n->lags));
 	adapter_reset_sent_commit(&n->adapter);
 }
@@ -350,7 +352,7 @@ static void node_forget_half_bootstrap(struct node *n)
 	const struct dirent *e;
 
 	while (is_half && (e = readdir(dir)))
-		is_half = e->d_name[0] == '.' ||
+		is_half = e->d_name[0] == '.' || e->d_type == DT_DIR ||
 			  strcmp(e->d_name, files[0]) == 0 ||
 			  strcmp(e->d_name, files[1]) == 0 ||
 			  strncmp(e->d_name, "tmp-", strlen("tmp-")) == 0;
@@ -362,12 +364,15 @@ static void node_forget_half_bootstrap(struct node *n)
 
 static int node_bootstrap(struct node *n, struct tally_errmsg *msg)
 {
-	const char *address = n->opts.address ? n->opts.address : "";
+	struct msg_member self = {.id = n->opts.id};
 	char conf_address[NODE_ADDRESS_LEN];
 	struct raft_configuration conf;
 	int rc;
 
-	node_put_address(n->opts.id, n->opts.name, address, conf_address);
+	(void)snprintf(self.name, sizeof(self.name), "%s", node_name(n));
+	(void)snprintf(self.address, sizeof(self.address), "%s",
+	    n->opts.address ? n->opts.address : "");
+	node_put_address(&self, conf_address);
 	raft_configuration_init(&conf);
 	rc =
 	    raft_configuration_add(&conf, n->opts.id, conf_address, RAFT_VOTER);
@@ -470,6 +475,9 @@ static int node_open_raft(struct node *n, struct tally_errmsg *msg)
 	if (mkdir(n->opts.raft_dir, 0700) < 0 && errno != EEXIST)
 		return tally_fail(msg, tally_err_from_errno(errno),
 		    "cannot create %s: %s", n->opts.raft_dir, strerror(errno));
+	rc = dir_owner_set(n->opts.raft_dir, n->opts.cluster_id, msg);
+	if (rc)
+		return rc;
 	if (!n->opts.is_joining && !node_was_joining(n))
 		node_forget_half_bootstrap(n);
 	n->adapter.on_tick = on_tick;

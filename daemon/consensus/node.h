@@ -149,6 +149,8 @@ uint64_t node_term(struct node *n);
 /* Return true and set *out_term if this node is the leader and has applied its
  * barrier for that term. */
 bool node_leads(struct node *n, uint64_t *out_term);
+/* Return the newest command entry that this node knows to be committed. */
+struct log_position node_position(struct node *n);
 /* Report that an installed snapshot has advanced the store to index. */
 void node_set_applied(struct node *n, uint64_t index);
 /* Suspend log compaction for ms, because a node fetching a snapshot will need
@@ -161,6 +163,7 @@ void node_announce_now(struct node *n);
 
 struct node_member {
 	uint64_t id;
+	uint64_t replaces; /* as in msg_member */
 	enum msg_role role;
 	char address[MSG_ADDRESS_MAX + 1];
 	char name[MSG_NAME_MAX + 1];

@@ -22,7 +22,7 @@
 enum {
 	NODE_LAG_RING = 1024,
 	NODE_ADDRESS_LEN =
-	    MSG_ADDRESS_MAX + 32 + MSG_NAME_MAX, /* includes the id prefix */
+	    MSG_ADDRESS_MAX + 48 + MSG_NAME_MAX, /* includes the id prefix */
 };
 
 _Static_assert((int)MSG_ROLE_STANDBY == RAFT_STANDBY &&
@@ -85,8 +85,9 @@ struct log_mark {
 	struct raft_io wrapped;
 	int fd; /* -1 if the file cannot be written */
 	struct raftdir_mark value;
-	uint64_t next_index; /* of the next append */
-	uint64_t rewinds;    /* invalidates appends that are in flight */
+	uint64_t next_index;      /* of the next append */
+	struct log_position tail; /* last command entry; index 0 = unknown */
+	uint64_t rewinds;         /* invalidates appends that are in flight */
 };
 
 /* State of failover.c; valid while adapter.is_leader_gone is set. */
@@ -120,7 +121,7 @@ struct node {
 	struct list waiting;  /* proposals not yet packed */
 	struct list inflight; /* batches not yet committed */
 	unsigned ninflight;
-	uint64_t seq;
+	uint64_t seq;        /* of the last entry; see wire/lineage.h */
 	int64_t submit_ms;   /* of the last entry */
 	int64_t no_space_ms; /* first RAFT_NOSPACE in a row; 0 = none */
 
@@ -153,9 +154,10 @@ struct node {
 	uint64_t nstamps; /* total ever recorded */
 	struct node_lag lags[MSG_MEMBERS_MAX];
 
-	pthread_mutex_t members_lock; /* protects the two fields below */
+	pthread_mutex_t members_lock; /* protects the three fields below */
 	struct node_member members[MSG_MEMBERS_MAX];
 	size_t nmembers;
+	struct log_position committed; /* the newest in this log */
 
 	_Atomic bool stop;
 	_Atomic bool hurry;
@@ -189,6 +191,8 @@ void node_post(struct node *n, struct node_task *t);
 
 /* Install the wrappers. Call between adapter_init and raft_init. */
 void node_mark_wrap(struct node *n);
+/* Record that the command entry at is committed. */
+void node_mark_commit(struct node *n, struct log_position at);
 
 /* --- failover.c */
 
@@ -232,10 +236,9 @@ void node_check_truncation(struct node *n);
 /* --- member.c */
 
 void node_member_init(struct node *n);
-/* Format an address for the Raft configuration. libraft requires unique
- * addresses, so the id is included. */
-void node_put_address(uint64_t id, const char *name, const char *address,
-    char out[NODE_ADDRESS_LEN]);
+/* Format the id, predecessor, name and address of m for the Raft configuration.
+ * libraft requires unique addresses. */
+void node_put_address(const struct msg_member *m, char out[NODE_ADDRESS_LEN]);
 void node_publish_members(struct node *n);
 void node_stamp_append(void *arg);
 void node_member_tick(struct node *n);

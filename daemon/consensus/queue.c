@@ -178,6 +178,8 @@ static int node_submit(struct node *n)
 	if (rc) {
 		n->ninflight--;
 		list_del(&b->node);
+		n->seq--; /* the entries of an epoch are numbered without gaps
+			   */
 		node_unpack(n, b, &entry);
 		raft_free(buf.base);
 		raft_free(r);

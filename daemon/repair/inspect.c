@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Checks of the store, the log and the identity, alone and against each other.
- */
+/* Reading the facts for inspect_policy.h from the files, and explaining its
+ * verdict. */
 #include <config.h>
 
 #include "daemon/repair/inspect.h"
@@ -14,6 +14,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/dir_owner.h"
 #include "base/file.h"
 #include "base/mem.h"
 #include "daemon/consensus/node.h"
@@ -41,6 +42,7 @@ struct findings {
 	struct tally_errmsg id_msg, store_msg;
 	struct store_info store;
 	struct raftdir log;
+	struct raftdir_mark mark; /* zero if it is missing or corrupt */
 	bool has_log_files;
 	bool is_log_complete; /* confirmed by the log mark */
 };
@@ -62,7 +64,8 @@ static int inspect_read(struct findings *f, const struct conf *conf,
 	    f->store_path, is_suspect || is_small, &f->store, &f->store_msg);
 	if (err && err != TALLY_ECORRUPT && err != TALLY_ENOTFOUND)
 		return tally_fail(msg, err, "%s", f->store_msg.text);
-	f->has_log_files = !data_dir_is_empty(f->raft_dir);
+	(void)raftdir_mark_read(f->dir, &f->mark);
+	f->has_log_files = raftdir_has_files(f->raft_dir);
 	return f->has_log_files
 		   ? raftdir_scan(f->raft_dir, NULL, NULL, &f->log, msg)
 		   : 0;
@@ -92,27 +95,58 @@ static void inspect_adopt_conf(const struct findings *f, struct peer_saved *m)
 	}
 }
 
-/* Prefer the sources that have checksums. */
-static void inspect_membership(struct findings *f, struct peer_saved *m)
+static bool inspect_is_store_used(const struct findings *f)
 {
-	struct raftdir_mark mark;
-	bool has_mark = raftdir_mark_read(f->dir, &mark);
-	const uint8_t *cluster = f->store.cluster_id;
+	return f->store.state.applied_index || f->store.state.revision;
+}
 
-	peer_file_read(f->dir, m);
-	if (sodium_is_zero(cluster, MSG_CLUSTER_LEN))
-		cluster = has_mark ? mark.cluster_id : m->cluster;
+/* Return the cluster of the files. An unused store has a random id. */
+static const uint8_t *inspect_cluster(
+    const struct findings *f, const struct peer_saved *m)
+{
+	if (!sodium_is_zero(f->store.cluster_id, MSG_CLUSTER_LEN) &&
+	    (inspect_is_store_used(f) || !f->mark.node_id || !f->has_log_files))
+		return f->store.cluster_id;
+	return f->mark.node_id ? f->mark.cluster_id : m->cluster;
+}
+
+/* Fail if the log and the rest of the directory belong to different clusters.
+ */
+static int inspect_owner(
+    const struct findings *f, const uint8_t *cluster, struct tally_errmsg *why)
+{
+	if (!f->has_log_files || sodium_is_zero(cluster, MSG_CLUSTER_LEN))
+		return 0;
+	if (f->mark.node_id &&
+	    memcmp(f->mark.cluster_id, cluster, MSG_CLUSTER_LEN) != 0)
+		return tally_fail(why, TALLY_EEXIST,
+		    "the store %s belongs to another cluster than "
+		    "%s/" RAFTDIR_MARK_FILE "; put back this node's own store",
+		    f->store_path, f->dir);
+	return dir_owner_check(f->raft_dir, cluster, why) == TALLY_EEXIST
+		   ? TALLY_EEXIST
+		   : 0;
+}
+
+/* Prefer the sources that have checksums. */
+static void inspect_membership(
+    struct findings *f, const uint8_t *cluster, struct peer_saved *m)
+{
+	if (f->mark.node_id &&
+	    memcmp(f->mark.cluster_id, cluster, MSG_CLUSTER_LEN) != 0)
+		f->mark =
+		    (struct raftdir_mark){.last_index = f->mark.last_index};
 	/* Without a store or a log, the mark is left over from a wipe. */
-	if (!f->id_err &&
+	if ((!f->id_err || f->mark.node_id) &&
 	    (f->store_err != TALLY_ENOTFOUND || f->log.last_index))
-		f->is_log_complete =
-		    raftdir_check_mark(f->dir, f->node_id, cluster, &f->log);
+		f->is_log_complete = raftdir_check_mark(f->dir,
+		    f->id_err ? f->mark.node_id : f->node_id, cluster, &f->log);
 	if (m->is_superseded) /* the file describes the cluster to join */
 		return;
 	if (f->store_err || f->log.last_index || f->store.state.applied_index)
 		memmove(m->cluster, cluster, MSG_CLUSTER_LEN);
-	if (has_mark && memcmp(mark.cluster_id, cluster, MSG_CLUSTER_LEN) == 0)
-		m->self = mark.node_id;
+	if (f->mark.node_id)
+		m->self = f->mark.node_id;
 	else if (!f->id_err)
 		m->self = f->node_id;
 	/* A joining node's log may still describe the cluster's beginning. */
@@ -130,94 +164,141 @@ static unsigned inspect_other_voters(const struct peer_saved *m)
 	return n;
 }
 
-static bool inspect_is_log_lost(
-    const struct findings *f, const struct peer_saved *m)
+static enum inspect_store inspect_store(
+    const struct findings *f, const uint8_t *cluster)
 {
-	bool has_applied = f->store.state.applied_index > 0;
-
-	if (f->log.last_index)
-		return false;
-	if (!f->has_log_files)
-		return has_applied;
-	/* A joining node receives its store before its first entry. */
-	return m->has_joined || (has_applied && !m->join_index &&
-				    !node_check_not_joining(f->dir, NULL));
+	if (f->store_err == TALLY_ECORRUPT)
+		return f->store.is_usable ? INSPECT_STORE_BAD_RECORDS
+					  : INSPECT_STORE_CORRUPT;
+	/* A start without the volumes may have created an unused store. */
+	if (f->store_err ||
+	    memcmp(f->store.cluster_id, cluster, MSG_CLUSTER_LEN) != 0)
+		return INSPECT_STORE_ABSENT;
+	return INSPECT_STORE_INTACT;
 }
 
-/* Fail if the log is corrupt or does not fit the store. */
-static int inspect_log(const struct findings *f, const struct peer_saved *m,
-    struct tally_errmsg *why)
+static void inspect_gather(struct findings *f, const struct conf *conf,
+    const struct restart *restart, struct inspection *out)
 {
+	struct inspect_facts *facts = &out->facts;
+	struct peer_saved *m = &out->member;
 	const struct raftdir *log = &f->log;
-	uint64_t applied = f->store.state.applied_index;
+	uint8_t cluster[MSG_CLUSTER_LEN];
 
-	if (inspect_is_log_lost(f, m))
-		return tally_fail(why, TALLY_ECORRUPT,
-		    "raft log %s is empty: the log was lost", f->raft_dir);
-	if (log->state == RAFTDIR_DAMAGED)
-		return tally_fail(why, TALLY_ECORRUPT, "raft log %s: %s: %s",
-		    f->raft_dir, log->file, log->why);
-	if (log->snapshot.index && !m->is_superseded &&
-	    !raftdir_snapshot_matches(&log->snapshot, m->cluster))
-		return tally_fail(why, TALLY_ECORRUPT,
-		    "raft log %s: the snapshot is corrupt or belongs to "
-		    "another store",
-		    f->raft_dir);
-	/* With other voters, the store may legitimately lead the log. */
-	if (!f->store_err &&
-	    (applied < log->snapshot.index ||
-		(applied > log->last_index && log->last_index && !m->npeers)))
-		return tally_fail(why, TALLY_ECORRUPT,
-		    "the store %s (index %" PRIu64 ") and the log (%" PRIu64
-		    " to %" PRIu64 ") are from different points in time",
-		    f->store_path, applied, log->snapshot.index,
-		    log->last_index);
-	return 0;
+	peer_file_read(f->dir, m);
+	memcpy(cluster, inspect_cluster(f, m), sizeof(cluster));
+	facts->is_foreign = inspect_owner(f, cluster, &out->reason) != 0;
+	inspect_membership(f, cluster, m);
+	facts->cause = restart->cause;
+	facts->was_condemned = access(f->invalid_path, F_OK) == 0;
+	facts->has_peers = m->npeers > 0;
+	facts->can_repair = *conf->listen.peer && inspect_other_voters(m);
+	out->is_id_rebuilt = f->id_err == TALLY_ECORRUPT && facts->can_repair &&
+			     f->is_log_complete && log->last_index;
+	facts->is_id_known = !f->id_err || out->is_id_rebuilt;
+	facts->has_joined = m->has_joined;
+	facts->is_joining =
+	    m->join_index || node_check_not_joining(f->dir, NULL);
+	facts->has_join_option = *conf->join;
+	facts->store = inspect_store(f, cluster);
+	facts->applied_index = f->store.state.applied_index;
+	facts->has_log_files = f->has_log_files;
+	facts->had_log = f->mark.last_index > 0;
+	facts->is_log_corrupt =
+	    log->state == RAFTDIR_DAMAGED ||
+	    (log->snapshot.index &&
+		!raftdir_snapshot_matches(&log->snapshot, cluster));
+	facts->is_log_complete = f->is_log_complete;
+	facts->snapshot_index = log->snapshot.index;
+	facts->last_index = log->last_index;
 }
 
-/* Fail if this or an earlier process has found the files invalid. */
-static int inspect_history(const struct findings *f,
-    const struct restart *restart, bool can_repair, struct tally_errmsg *why)
+/* The mark bounds the files unless a power failure has undone its updates, or
+ * the store was found to differ from what the entries should have produced. */
+static void inspect_positions(const struct findings *f, struct inspection *out)
+{
+	if (out->member.is_superseded) /* they refer to another cluster */
+		return;
+	out->committed = lineage_later(f->mark.committed, f->store.position);
+	out->newest = lineage_later(out->committed, f->mark.appended);
+	out->is_bounded =
+	    f->mark.node_id && f->mark.last_index >= f->log.last_index &&
+	    out->defect != DEFECT_RESTART && out->defect != DEFECT_CONDEMNED;
+}
+
+static void inspect_read_invalid(
+    const struct findings *f, struct tally_errmsg *why)
 {
 	struct tally_buf text;
 
-	if (restart->cause == RESTART_INVALID)
-		return tally_fail(
-		    why, TALLY_ECORRUPT, "%s: %s", f->dir, restart->reason);
-	/* `tally recover` leaves no other voters, and supersedes the file. */
-	if (!can_repair || access(f->invalid_path, F_OK) < 0)
-		return 0;
 	tally_buf_init(&text, sizeof(why->text));
 	(void)!tally_file_get(f->invalid_path, &text, NULL);
-	(void)tally_fail(why, TALLY_ECORRUPT, "%.*s", (int)text.len,
+	(void)tally_fail(why, 0, "%.*s", (int)text.len,
 	    text.len ? (const char *)text.p : "");
 	tally_buf_fini(&text);
-	return TALLY_ECORRUPT;
 }
 
-static enum inspect_verdict inspect_judge(const struct findings *f,
-    const struct restart *restart, bool can_repair, struct inspection *out)
+static void inspect_explain(const struct findings *f,
+    const struct restart *restart, struct inspection *out)
 {
-	const struct peer_saved *m = &out->member;
-	bool was_running = restart->cause == RESTART_SUSPECT;
-	bool needs_store =
-	    f->log.last_index || (f->has_log_files && m->npeers) || was_running;
+	const struct raftdir *log = &f->log;
+	struct tally_errmsg *why = &out->reason;
 
-	if (inspect_history(f, restart, can_repair, &out->reason))
-		return INSPECT_BAD_LOG;
-	if (f->id_err) {
-		out->reason = f->id_msg;
-		return INSPECT_BAD_LOG;
+	switch (out->defect) {
+	case DEFECT_NONE:
+		*why->text = '\0';
+		break;
+	case DEFECT_FOREIGN: /* inspect_owner has explained it */
+		break;
+	case DEFECT_RESTART:
+		(void)tally_fail(why, 0, "%s: %s", f->dir, restart->reason);
+		break;
+	case DEFECT_CONDEMNED:
+		inspect_read_invalid(f, why);
+		break;
+	case DEFECT_ID:
+		*why = f->id_msg;
+		break;
+	case DEFECT_LOG_MISSING:
+		(void)tally_fail(why, 0,
+		    "raft log %s is empty: the log was lost, or its volume is "
+		    "not mounted",
+		    f->raft_dir);
+		break;
+	case DEFECT_LOG:
+		if (log->state == RAFTDIR_DAMAGED)
+			(void)tally_fail(why, 0, "raft log %s: %s: %s",
+			    f->raft_dir, log->file, log->why);
+		else
+			(void)tally_fail(why, 0,
+			    "raft log %s: the snapshot is corrupt or belongs "
+			    "to "
+			    "another store",
+			    f->raft_dir);
+		break;
+	case DEFECT_MISMATCH:
+		(void)tally_fail(why, 0,
+		    "the store %s (index %" PRIu64 ") and the log (%" PRIu64
+		    " to %" PRIu64 ") are from different points in time",
+		    f->store_path, f->store.state.applied_index,
+		    log->snapshot.index, log->last_index);
+		break;
+	case DEFECT_STORE:
+		if (f->store_err)
+			*why = f->store_msg;
+		else
+			(void)tally_fail(
+			    why, 0, "the store %s is empty", f->store_path);
+		break;
+	case DEFECT_EMPTIED:
+		(void)tally_fail(why, 0,
+		    "%s has lost its store and its log, which had reached "
+		    "entry "
+		    "%" PRIu64 "; put back state/ and raft/, restore a backup, "
+		    "or use a new data directory to start empty",
+		    f->dir, f->mark.last_index);
+		break;
 	}
-	if (inspect_log(f, m, &out->reason))
-		return INSPECT_BAD_LOG;
-	if (!f->store_err || (f->store_err == TALLY_ENOTFOUND && !needs_store))
-		return INSPECT_INTACT;
-	out->reason = f->store_msg;
-	if (!can_repair && f->store.is_usable && !was_running)
-		return INSPECT_BAD_VALUES;
-	return f->is_log_complete && f->log.last_index ? INSPECT_BAD_STORE
-						       : INSPECT_BAD_LOG;
 }
 
 static void inspect_clean(const struct findings *f)
@@ -234,25 +315,6 @@ static void inspect_clean(const struct findings *f)
 	}
 }
 
-/* Fail if a single node has lost both its store and its log. It would otherwise
- * serve as a new, empty cluster and delete its chunks as garbage. */
-static int inspect_emptied(const struct findings *f, const struct conf *conf,
-    const struct peer_saved *m, struct tally_errmsg *msg)
-{
-	struct raftdir_mark mark;
-
-	if (f->store_err != TALLY_ENOTFOUND || f->log.last_index || m->npeers ||
-	    *conf->join || !raftdir_mark_read(f->dir, &mark) ||
-	    !mark.last_index)
-		return 0;
-	return tally_fail(msg, TALLY_ECORRUPT,
-	    "%s has lost its store and its log, which had reached entry "
-	    "%" PRIu64
-	    "; put back state/ and raft/, restore a backup, or use a new data "
-	    "directory to start empty",
-	    f->dir, mark.last_index);
-}
-
 /* Fail with the next step for a node that cannot repair itself. Recovery starts
  * a new cluster, which is wrong while the node's own cluster is running. */
 static int inspect_refuse(const struct findings *f, const struct conf *conf,
@@ -260,6 +322,9 @@ static int inspect_refuse(const struct findings *f, const struct conf *conf,
 {
 	const char *reason = result->reason.text;
 
+	if (result->defect == DEFECT_FOREIGN ||
+	    result->defect == DEFECT_EMPTIED)
+		return tally_fail(msg, TALLY_ECORRUPT, "%s", reason);
 	if (f->id_err) /* the message has its own advice */
 		return tally_fail(msg, f->id_err, "%s", f->id_msg.text);
 	if (inspect_other_voters(&result->member))
@@ -285,19 +350,19 @@ static int inspect_findings(struct findings *f, const struct conf *conf,
     struct tally_errmsg *msg)
 {
 	int err = inspect_read(f, conf, restart->cause == RESTART_SUSPECT, msg);
-	bool can_repair;
+	struct inspect_decision d;
 
 	if (err)
 		return err;
-	inspect_membership(f, &out->member);
-	can_repair = *conf->listen.peer && inspect_other_voters(&out->member);
-	out->has_state =
-	    f->store.state.applied_index || f->store.state.revision;
-	out->snapshot_index = f->log.snapshot.index;
-	out->verdict = inspect_judge(f, restart, can_repair, out);
-	if (out->verdict < INSPECT_BAD_STORE)
-		return inspect_emptied(f, conf, &out->member, msg);
-	return can_repair ? 0 : inspect_refuse(f, conf, out, msg);
+	inspect_gather(f, conf, restart, out);
+	d = inspect_decide(&out->facts);
+	out->verdict = d.verdict;
+	out->defect = d.defect;
+	out->has_state = inspect_is_store_used(f);
+	inspect_positions(f, out);
+	inspect_explain(f, restart, out);
+	return d.verdict == INSPECT_REFUSED ? inspect_refuse(f, conf, out, msg)
+					    : 0;
 }
 
 static void inspect_set_watchdog(tally_msec timeout_ms)
@@ -332,4 +397,56 @@ int inspect_data_dir(const struct conf *conf, const struct restart *restart,
 		inspect_clean(f);
 	free(f);
 	return err;
+}
+
+bool inspect_files_returned(const char *data_dir, const struct inspection *i)
+{
+	char *raft_dir = data_dir_path(data_dir, "raft");
+	char *store = data_dir_path(data_dir, "state/data.mdb");
+	bool has_returned =
+	    !i->facts.has_log_files && raftdir_has_files(raft_dir);
+	struct store_info info;
+
+	if (!has_returned && i->facts.store == INSPECT_STORE_ABSENT)
+		has_returned = store_verify(store, false, &info, NULL) == 0 &&
+			       info.state.applied_index;
+	free(raft_dir);
+	free(store);
+	return has_returned;
+}
+
+struct search {
+	struct log_position wanted;
+	bool is_found;
+};
+
+static bool on_entry(const struct raftdir_entry *e, void *arg)
+{
+	struct search *s = arg;
+	struct cmd_entry head;
+	uint8_t *data;
+
+	if (e->index != s->wanted.index)
+		return true;
+	data = tally_alloc((size_t)e->len + 1);
+	s->is_found =
+	    e->type == RAFTDIR_COMMAND && !raftdir_entry_read(e, data) &&
+	    !cmd_entry_decode(tally_bytes(data, e->len), &head) &&
+	    lineage_position(e->index, head.seq).epoch == s->wanted.epoch;
+	free(data);
+	return false;
+}
+
+bool inspect_log_continues(
+    const char *data_dir, const struct inspection *i, struct log_position at)
+{
+	char *raft_dir = data_dir_path(data_dir, "raft");
+	struct raftdir *log = tally_new(struct raftdir);
+	struct search s = {at, !at.index && !i->facts.snapshot_index};
+
+	if (at.index && raftdir_scan(raft_dir, on_entry, &s, log, NULL))
+		s.is_found = false;
+	free(log);
+	free(raft_dir);
+	return s.is_found;
 }

@@ -8,36 +8,39 @@
 
 #include "daemon/cluster/peer_file.h"
 #include "daemon/conf/conf.h"
-#include "daemon/util/restart.h"
+#include "daemon/repair/inspect_policy.h"
 
-/* Records that the log must not be used again, until it has been replaced. */
+/* Records a defect that the files do not show, or a replacement that has begun,
+ * until the log has been replaced. */
 #define INSPECT_INVALID_FILE "INVALID"
 
-enum inspect_verdict {
-	INSPECT_INTACT,
-	/* Some values are unreadable, and no other node can replace them. */
-	INSPECT_BAD_VALUES,
-	/* The log is complete, so the node needs only a new store. */
-	INSPECT_BAD_STORE,
-	/* The node may have lost entries or votes, and needs a new identity. */
-	INSPECT_BAD_LOG,
-};
-
 struct inspection {
+	struct inspect_facts facts;
 	enum inspect_verdict verdict;
+	enum inspect_defect defect;
 	struct tally_errmsg reason; /* unless intact */
 	bool has_state;             /* the store was written to or restored */
-	uint64_t snapshot_index;    /* the log continues after this index */
+	bool is_id_rebuilt; /* node.json must be rewritten from member.self */
+	/* The newest entry that the files show to be committed. */
+	struct log_position committed;
+	/* If is_bounded, the files hold no write after newest. */
+	struct log_position newest;
+	bool is_bounded;
 	/* This node's id, its cluster and the other members, from whichever
 	 * files are readable. */
 	struct peer_saved member;
 };
 
 /* Inspect the directory, which no daemon may be using. If may_clean is set,
- * remove files that are known to be useless. Fails with TALLY_ECORRUPT if the
- * node needs a repair but has no other voter, or if a file cannot be read. */
+ * remove files that are known to be useless. Fails instead of returning
+ * INSPECT_REFUSED, with a message that names the next step. */
 int inspect_data_dir(const struct conf *conf, const struct restart *restart,
     bool may_clean, struct inspection *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Return true if a store or a log that the inspection missed has appeared. */
+bool inspect_files_returned(const char *data_dir, const struct inspection *i);
+/* Return true if the inspected log can continue a store that ends at `at`. */
+bool inspect_log_continues(
+    const char *data_dir, const struct inspection *i, struct log_position at);
 
 #endif

@@ -9,6 +9,7 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
@@ -19,102 +20,239 @@
 #include "raftdir/raftdir.h"
 
 #define QUARANTINE "corrupt"
-#define STAGING "corrupt.tmp"
+#define REDUNDANT "redundant"
 
 enum { QUARANTINE_KEEP_S = 86400, QUARANTINE_REASON_MAX = 1024 };
 
+/* The directories that can hold a quarantine, relative to the data directory.
+ */
+static const char *const places[] = {"", "/state", "/raft"};
+
+enum { PLACE_TOP, PLACE_STATE, PLACE_RAFT, PLACES };
+
 static const char *join(char out[PATH_MAX], const char *dir, const char *name)
 {
-	(void)snprintf(out, PATH_MAX, "%s/%s", dir, name);
+	if (snprintf(out, PATH_MAX, "%s/%s", dir, name) >= PATH_MAX)
+		*out = '\0'; /* makes its user fail */
 	return out;
 }
 
-static int move_file(int from, int to, const char *name)
+static bool is_quarantine(const char *name)
 {
-	if (renameat(from, name, to, name) == 0 || errno == ENOENT ||
-	    unlinkat(from, name, 0) == 0)
-		return 0;
-	return tally_err_from_errno(errno);
+	const size_t len = strlen(QUARANTINE);
+
+	return strncmp(name, QUARANTINE, len) == 0 &&
+	       (!name[len] ||
+		   (name[len] == '-' && name[len + 1] &&
+		       !name[len + 1 + strspn(name + len + 1, "0123456789")]));
 }
 
-/* Move the file `only`, or else all files, from DIR/sub to the staging area.
- * The directory itself stays, because it may be a link to another disk. */
-static int move_files(const char *data_dir, const char *sub, const char *only)
+/* Return true if the files in path may be deleted, and since when. */
+static bool is_redundant(const char *path, time_t *out_since)
+{
+	char file[PATH_MAX];
+	struct stat st;
+
+	if (stat(join(file, path, REDUNDANT), &st) < 0)
+		return false;
+	if (out_since)
+		*out_since = st.st_mtime;
+	return true;
+}
+
+/* --- moving files */
+
+struct move {
+	const struct quarantine *q;
+	char paths[PLACES][PATH_MAX]; /* of the new quarantines; "" = unused */
+};
+
+/* Create an empty quarantine in a place, after renaming the previous one. */
+static int move_open(struct move *m, unsigned place)
+{
+	char *path = m->paths[place];
+	char older[PATH_MAX + 16];
+
+	if (*path)
+		return 0;
+	(void)snprintf(
+	    path, PATH_MAX, "%s%s/" QUARANTINE, m->q->data_dir, places[place]);
+	if (is_redundant(path, NULL))
+		(void)backup_io_remove_tree(path, NULL);
+	for (unsigned n = 1; mkdir(path, 0700) < 0; n++) {
+		if (errno != EEXIST)
+			return tally_err_from_errno(errno);
+		(void)snprintf(older, sizeof(older), "%s-%u", path, n);
+		if (access(older, F_OK) < 0 && rename(path, older) < 0)
+			return tally_err_from_errno(errno);
+	}
+	return 0;
+}
+
+/* Rename a file of one place into the quarantine of another. Returns
+ * TALLY_EXDEV if they are on different file systems. */
+static int move_into(
+    struct move *m, unsigned from, unsigned to, const char *name)
+{
+	char source[PATH_MAX], dir[PATH_MAX], target[PATH_MAX];
+	int err = move_open(m, to);
+
+	if (err)
+		return err;
+	(void)snprintf(source, sizeof(source), "%s%s/%s", m->q->data_dir,
+	    places[from], name);
+	(void)join(dir, m->paths[to], *places[from] ? places[from] + 1 : ".");
+	if (mkdir(dir, 0700) < 0 && errno != EEXIST)
+		return tally_err_from_errno(errno);
+	if (rename(source, join(target, dir, name)) == 0)
+		return tally_file_sync_dir(dir);
+	if (errno == EXDEV)
+		return TALLY_EXDEV;
+	return errno == ENOENT ? 0 : tally_err_from_errno(errno);
+}
+
+static int move_file(struct move *m, unsigned from, const char *name)
+{
+	int err = move_into(m, from, PLACE_TOP, name);
+
+	return err == TALLY_EXDEV ? move_into(m, from, from, name) : err;
+}
+
+/* The directory itself stays, because it may be a volume. */
+static int move_log(struct move *m)
 {
 	char path[PATH_MAX];
-	DIR *from = opendir(join(path, data_dir, sub));
+	DIR *dir = opendir(join(path, m->q->data_dir, "raft"));
 	const struct dirent *e;
-	int to, err = 0;
+	int err = 0;
 
-	if (!from)
+	if (!dir)
 		return errno == ENOENT ? 0 : tally_err_from_errno(errno);
-	(void)snprintf(path, sizeof(path), "%s/" STAGING "/%s", data_dir, sub);
-	(void)mkdir(path, 0700);
-	to = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (only)
-		err = move_file(dirfd(from), to, only);
-	while (!only && !err && (e = readdir(from)))
-		if (e->d_name[0] != '.')
-			err = move_file(dirfd(from), to, e->d_name);
-	if (!err && fsync(dirfd(from)) < 0)
-		err = tally_err_from_errno(errno);
-	if (to >= 0)
-		(void)close(to);
-	(void)closedir(from);
+	while (!err && (e = readdir(dir)))
+		if (raftdir_is_file_name(e->d_name))
+			err = move_file(m, PLACE_RAFT, e->d_name);
+	(void)closedir(dir);
 	return err;
 }
 
-int quarantine_files(const char *data_dir, bool with_log, const char *reason,
-    struct tally_errmsg *msg)
+/* Sync the renames, and then describe the files. The description is optional,
+ * so a full disk is no failure. */
+static int move_finish(const struct move *m, unsigned place)
 {
-	static const char *const identity[] = {"node.json", RAFTDIR_MARK_FILE};
-	char staging[PATH_MAX], final[PATH_MAX];
-	int err;
+	const char *path = m->paths[place];
+	char other[PATH_MAX];
+	int err = *path ? tally_file_sync_dir(path) : 0;
 
-	(void)backup_io_remove_tree(join(final, data_dir, QUARANTINE), NULL);
-	(void)mkdir(join(staging, data_dir, STAGING), 0700);
-	err = move_files(data_dir, "state", "data.mdb");
-	if (!err && with_log)
-		err = move_files(data_dir, "raft", NULL);
-	for (size_t i = 0; !err && with_log && i < 2; i++)
-		err = move_files(data_dir, ".", identity[i]);
-	if (err)
-		return tally_fail(msg, err, "cannot move files to %s: %s",
-		    final, tally_err_text(err));
-	/* The rest only informs the operator, so a full disk is no failure. */
-	(void)!tally_file_put(staging, "reason", tally_bytes_str(reason));
-	if (rename(staging, final) < 0)
-		(void)backup_io_remove_tree(staging, NULL);
+	(void)snprintf(
+	    other, sizeof(other), "%s%s", m->q->data_dir, places[place]);
+	if (!err)
+		err = tally_file_sync_dir(other);
+	if (err || !*path)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	(void)!tally_file_put(path, "reason", tally_bytes_str(m->q->reason));
+	if (m->q->is_redundant)
+		(void)mknod(join(other, path, REDUNDANT), S_IFREG | 0600, 0);
 	return 0;
+}
+
+int quarantine_files(const struct quarantine *q, struct tally_errmsg *msg)
+{
+	struct move m = {.q = q};
+	int err = move_file(&m, PLACE_STATE, "data.mdb");
+
+	if (!err && q->with_log)
+		err = move_log(&m);
+	if (!err && q->with_log)
+		err = move_file(&m, PLACE_TOP, "node.json");
+	if (!err && q->with_log)
+		err = move_file(&m, PLACE_TOP, RAFTDIR_MARK_FILE);
+	for (unsigned place = 0; !err && place < PLACES; place++)
+		err = move_finish(&m, place);
+	return err ? tally_fail(msg, err,
+			 "cannot move files to %s/" QUARANTINE ": %s",
+			 q->data_dir, tally_err_text(err))
+		   : 0;
+}
+
+/* --- retention */
+
+static void for_each_quarantine(
+    const char *data_dir, void (*fn)(const char *path, void *arg), void *arg)
+{
+	char parent[PATH_MAX], path[PATH_MAX];
+	const struct dirent *e;
+
+	for (unsigned place = 0; place < PLACES; place++) {
+		DIR *dir;
+
+		(void)snprintf(
+		    parent, sizeof(parent), "%s%s", data_dir, places[place]);
+		dir = opendir(parent);
+		while (dir && (e = readdir(dir)))
+			if (is_quarantine(e->d_name))
+				fn(join(path, parent, e->d_name), arg);
+		if (dir)
+			(void)closedir(dir);
+	}
+}
+
+static void shrink_one(const char *path, void *arg)
+{
+	char sub[PATH_MAX];
+
+	(void)arg;
+	if (!is_redundant(path, NULL))
+		return;
+	(void)backup_io_remove_tree(join(sub, path, "state"), NULL);
+	(void)backup_io_remove_tree(join(sub, path, "raft"), NULL);
 }
 
 void quarantine_shrink(const char *data_dir)
 {
-	char path[PATH_MAX];
-
-	(void)backup_io_remove_tree(
-	    join(path, data_dir, QUARANTINE "/state"), NULL);
-	(void)backup_io_remove_tree(
-	    join(path, data_dir, QUARANTINE "/raft"), NULL);
+	for_each_quarantine(data_dir, shrink_one, NULL);
 }
 
-void quarantine_tick(const char *data_dir)
+/* The newest quarantine that remains. */
+struct survey {
+	bool is_replaced;
+	char path[PATH_MAX]; /* "" = none */
+	struct timespec mtime;
+};
+
+static void survey_one(const char *path, void *arg)
 {
+	struct survey *s = arg;
+	struct stat st;
+	time_t since;
+
+	if (s->is_replaced && is_redundant(path, &since) &&
+	    time(NULL) - since > QUARANTINE_KEEP_S)
+		(void)backup_io_remove_tree(path, NULL);
+	if (stat(path, &st) < 0 ||
+	    (*s->path && (st.st_mtim.tv_sec < s->mtime.tv_sec ||
+			     (st.st_mtim.tv_sec == s->mtime.tv_sec &&
+				 st.st_mtim.tv_nsec < s->mtime.tv_nsec))))
+		return;
+	s->mtime = st.st_mtim;
+	(void)snprintf(s->path, sizeof(s->path), "%s", path);
+}
+
+void quarantine_tick(const char *data_dir, bool is_replaced)
+{
+	struct survey s = {.is_replaced = is_replaced};
 	struct tally_buf reason;
 	char path[PATH_MAX];
-	struct stat st;
 
-	if (stat(join(path, data_dir, QUARANTINE "/reason"), &st) < 0 &&
-	    stat(join(path, data_dir, QUARANTINE), &st) < 0) {
+	for_each_quarantine(data_dir, survey_one, &s);
+	if (!*s.path) {
 		alarm_clear(ALARM_REPAIRED);
-	} else if (time(NULL) - st.st_mtime > QUARANTINE_KEEP_S) {
-		(void)backup_io_remove_tree(
-		    join(path, data_dir, QUARANTINE), NULL);
-	} else if (!alarm_get(ALARM_REPAIRED, NULL)) {
-		tally_buf_init(&reason, QUARANTINE_REASON_MAX);
-		(void)!tally_file_get(path, &reason, NULL);
-		alarm_raise(ALARM_REPAIRED, "corrupt files were replaced: %.*s",
-		    (int)reason.len, reason.len ? (const char *)reason.p : "");
-		tally_buf_fini(&reason);
+		return;
 	}
+	tally_buf_init(&reason, QUARANTINE_REASON_MAX);
+	(void)!tally_file_get(join(path, s.path, "reason"), &reason, NULL);
+	alarm_raise(ALARM_REPAIRED, "files were replaced and are in %s%s: %.*s",
+	    s.path + strlen(data_dir) + 1,
+	    is_redundant(s.path, NULL) ? "" : " until you remove them",
+	    (int)reason.len, reason.len ? (const char *)reason.p : "");
+	tally_buf_fini(&reason);
 }

@@ -16,6 +16,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "daemon/apply/apply.h"
+#include "daemon/cluster/peer.h"
 #include "daemon/repair/quarantine.h"
 #include "daemon/snapshot/snapshot.h"
 #include "daemon/util/alarm.h"
@@ -25,7 +26,7 @@
 /* Laid out like a data directory, and on the store's file system. */
 #define SCRATCH "state/repair"
 
-enum { REPAIR_POLL_MS = 50 };
+enum { REPAIR_POLL_MS = 50, REPAIR_RETRY_MS = 250 };
 
 void repair_clean(const char *data_dir)
 {
@@ -33,6 +34,31 @@ void repair_clean(const char *data_dir)
 
 	(void)backup_io_remove_tree(scratch, NULL);
 	free(scratch);
+}
+
+static void repair_announce(const struct inspection *inspection)
+{
+	const char *reason = inspection->reason.text;
+
+	if (inspection->verdict == INSPECT_HELD) {
+		alarm_raise(ALARM_LOST_WRITES, "%s", reason);
+		tally_log(TALLY_LOG_CRITICAL,
+		    "a majority of the voters has lost acknowledged writes; "
+		    "this "
+		    "node has stopped and retains its files",
+		    F_STR("reason", reason),
+		    F_STR("hint", alarm_action(alarm_name(ALARM_LOST_WRITES))),
+		    F_END);
+		return;
+	}
+	alarm_raise(ALARM_CORRUPT, "%s", reason);
+	tally_log(TALLY_LOG_ERROR,
+	    inspection->verdict == INSPECT_BAD_LOG
+		? "not serving or voting until the cluster admits this node "
+		  "again"
+		: "not serving or voting until another member supplies a "
+		  "snapshot",
+	    F_STR("reason", reason), F_END);
 }
 
 int repair_begin(const struct conf *conf, const struct inspection *inspection,
@@ -44,22 +70,15 @@ int repair_begin(const struct conf *conf, const struct inspection *inspection,
 	char *store = data_dir_path(scratch, "state");
 	int err = 0;
 
-	alarm_raise(ALARM_CORRUPT, "%s", reason);
-	tally_log(TALLY_LOG_ERROR,
-	    inspection->verdict == INSPECT_BAD_LOG
-		? "not serving or voting until the cluster admits this node "
-		  "again"
-		: "not serving or voting until another member supplies a "
-		  "snapshot",
-	    F_STR("reason", reason), F_END);
+	repair_announce(inspection);
 	(void)mkdir(state, 0700);
 	(void)mkdir(scratch, 0700);
-	if (inspection->verdict == INSPECT_BAD_LOG)
+	if (inspection->facts.cause == RESTART_INVALID)
 		err = tally_file_put(
 		    dir, INSPECT_INVALID_FILE, tally_bytes_str(reason));
 	if (!err)
 		err = store_open(store, opts, out, NULL);
-	if (!err && inspection->verdict == INSPECT_BAD_STORE)
+	if (!err && inspection->verdict != INSPECT_BAD_LOG)
 		err = store_set_cluster_id(*out, inspection->member.cluster);
 	free(state);
 	free(scratch);
@@ -69,6 +88,36 @@ int repair_begin(const struct conf *conf, const struct inspection *inspection,
 		   : 0;
 }
 
+void repair_check_returned(const char *data_dir, const struct inspection *i)
+{
+	if (inspect_files_returned(data_dir, i))
+		restart_now(RESTART_NONE, "missing files have returned");
+}
+
+/* Compare a position with the store of another member. */
+static int repair_compare(const struct repair_opts *o,
+    const struct msg_peer *peer, struct log_position at,
+    struct msg_lineage *out)
+{
+	struct transport_call call = {.id = peer->id,
+	    .address = peer->address,
+	    .type = MSG_LINEAGE,
+	    .timeout_ms = PEER_CALL_MS};
+	struct tally_buf body, response;
+	int err;
+
+	tally_buf_init(&body, MSG_STATUS_MAX);
+	tally_buf_init(&response, MSG_STATUS_MAX);
+	msg_lineage_encode(&(struct msg_lineage){.position = at}, &body);
+	call.body = tally_buf_bytes(&body);
+	err = transport_call_wait(o->transport, &call, &response);
+	if (!err)
+		err = msg_lineage_decode(tally_buf_bytes(&response), out);
+	tally_buf_fini(&body);
+	tally_buf_fini(&response);
+	return err;
+}
+
 /* --- a bad store */
 
 static void on_visible(void *arg)
@@ -76,6 +125,7 @@ static void on_visible(void *arg)
 	(void)arg;
 }
 
+/* The sender has verified its snapshot, and the log continues it. */
 static void on_full(const void *data_dir)
 {
 	char *path = data_dir_path(data_dir, "state/data.mdb");
@@ -88,6 +138,37 @@ static void on_full(const void *data_dir)
 	free(path);
 }
 
+/* Return a member whose store leads to the same state as the corrupt one did,
+ * or 0. Restarts the process if a majority has committed other entries. */
+static uint64_t repair_find_source(const struct repair_opts *o)
+{
+	const struct inspection *i = o->inspection;
+	const uint32_t start = randombytes_uniform(i->member.npeers);
+	unsigned voters = 1, conflicts = 0;
+
+	for (uint32_t k = 0; k < i->member.npeers; k++) {
+		const struct msg_peer *peer =
+		    &i->member.peers[(start + k) % i->member.npeers];
+		struct msg_lineage m;
+
+		voters += peer->role == MSG_ROLE_VOTER;
+		if (repair_compare(o, peer, i->committed, &m))
+			continue;
+		if (m.relation == LINEAGE_INCLUDES ||
+		    (m.relation == LINEAGE_BEHIND &&
+			inspect_log_continues(
+			    o->conf->data_dir, i, m.position)))
+			return peer->id;
+		conflicts += peer->role == MSG_ROLE_VOTER &&
+			     m.relation == LINEAGE_CONFLICTS;
+	}
+	if (2 * conflicts > voters)
+		restart_now(RESTART_CONFLICT, "the store is corrupt, and the "
+					      "other voters lack writes that "
+					      "this node has applied");
+	return 0;
+}
+
 /* Fetch a snapshot that the log can continue into the scratch store. Any
  * member can supply it, without a quorum, since stores hold only committed
  * entries. The threads that this starts end with the process. */
@@ -95,7 +176,7 @@ static int repair_fetch(
     const struct repair_opts *o, const char *scratch, struct tally_errmsg *msg)
 {
 	const struct peer_saved *m = &o->inspection->member;
-	uint64_t index = o->inspection->snapshot_index;
+	uint64_t index = o->inspection->facts.snapshot_index;
 	const struct apply_opts ao = {.store = o->scratch,
 	    .store_path = scratch,
 	    .on_visible = on_visible,
@@ -119,11 +200,17 @@ static int repair_fetch(
 			transport_set_address(
 			    o->transport, m->peers[i].id, m->peers[i].address);
 	while (!err && !apply_visible(so.apply)) {
-		if (!snapshot_is_fetching(snapshot, &percent))
-			snapshot_fetch(snapshot,
-			    m->peers[randombytes_uniform(m->npeers)].id,
-			    index ? index : 1);
-		(void)poll(NULL, 0, REPAIR_POLL_MS);
+		uint64_t source;
+
+		repair_check_returned(o->conf->data_dir, o->inspection);
+		if (snapshot_is_fetching(snapshot, &percent)) {
+			(void)poll(NULL, 0, REPAIR_POLL_MS);
+			continue;
+		}
+		source = apply_visible(so.apply) ? 0 : repair_find_source(o);
+		if (source)
+			snapshot_fetch(snapshot, source, index ? index : 1);
+		(void)poll(NULL, 0, source ? REPAIR_POLL_MS : REPAIR_RETRY_MS);
 	}
 	return err;
 }
@@ -135,11 +222,13 @@ static int repair_store(const struct repair_opts *o, struct tally_errmsg *msg)
 	char *state = data_dir_path(dir, "state");
 	char *from = data_dir_path(scratch, "state/data.mdb");
 	char *to = data_dir_path(state, "data.mdb");
+	const struct quarantine q = {.data_dir = dir,
+	    .reason = o->inspection->reason.text,
+	    .is_redundant = true};
 	int err = repair_fetch(o, scratch, msg);
 
 	if (!err)
-		err = quarantine_files(
-		    dir, false, o->inspection->reason.text, msg);
+		err = quarantine_files(&q, msg);
 	if (!err && (rename(from, to) < 0 || tally_file_sync_dir(state)))
 		err = tally_fail_errno(msg, "replace", to);
 	if (!err)
@@ -153,26 +242,70 @@ static int repair_store(const struct repair_opts *o, struct tally_errmsg *msg)
 
 /* --- a bad log */
 
+/* Return true if the leader has every write that the files can hold. */
+static bool repair_is_redundant(
+    const struct repair_opts *o, const struct msg_joined *cluster)
+{
+	const struct inspection *i = o->inspection;
+	struct msg_peer leader = {0};
+	struct msg_lineage m;
+
+	for (uint32_t k = 0; k < cluster->npeers; k++)
+		if (cluster->peers[k].id == cluster->leader_id)
+			leader = cluster->peers[k];
+	/* A leader need not know its own host name. */
+	for (uint32_t k = 0; *leader.address == ':' && k < i->member.npeers;
+	     k++)
+		if (i->member.peers[k].id == leader.id)
+			leader = i->member.peers[k];
+	return i->is_bounded && leader.id &&
+	       repair_compare(o, &leader, i->newest, &m) == 0 &&
+	       m.relation == LINEAGE_INCLUDES;
+}
+
+static int repair_request_admission(const struct repair_opts *o,
+    struct discovery_result *out, struct tally_errmsg *msg)
+{
+	struct tally_errmsg why = {""};
+	int err = discovery_run(o->discovery, out, &why);
+
+	if (err == TALLY_EPRECOND)
+		restart_now(RESTART_CONFLICT, "the log is unusable, and the "
+					      "cluster lacks writes that this "
+					      "node has applied");
+	if (err == TALLY_ECORRUPT)
+		return tally_fail(msg, err,
+		    "%s; %s: run `tally recover -D %s` on one node, or restore "
+		    "a backup",
+		    o->inspection->reason.text, why.text, o->conf->data_dir);
+	return err ? tally_fail(msg, err, "%s", why.text) : 0;
+}
+
 /* After a crash, the INVALID file makes the next start repeat all of this. */
 static int repair_identity(
     const struct repair_opts *o, struct tally_errmsg *msg)
 {
-	const char *dir = o->conf->data_dir,
-		   *reason = o->inspection->reason.text;
-	char *invalid = data_dir_path(dir, INSPECT_INVALID_FILE);
+	const char *dir = o->conf->data_dir;
+	struct quarantine q = {.data_dir = dir,
+	    .reason = o->inspection->reason.text,
+	    .with_log = true};
 	struct discovery_result admitted;
-	struct tally_errmsg why = {""};
-	int err = discovery_run(o->discovery, &admitted, &why);
+	int err = repair_request_admission(o, &admitted, msg);
+	char *invalid;
 
-	if (err == TALLY_ECORRUPT)
-		(void)tally_fail(msg, err,
-		    "%s; %s: run `tally recover -D %s` on one node, or restore "
-		    "a backup",
-		    reason, why.text, dir);
-	else if (err)
-		*msg = why;
+	if (err)
+		return err;
+	/* Files that have just returned are not those that were inspected. */
+	q.is_redundant = repair_is_redundant(o, &admitted.joined) &&
+			 !inspect_files_returned(dir, o->inspection);
+	invalid = data_dir_path(dir, INSPECT_INVALID_FILE);
+	if (tally_file_put(
+		dir, INSPECT_INVALID_FILE, tally_bytes_str(q.reason)))
+		err = tally_fail_errno(msg, "write", invalid);
 	if (!err)
-		err = quarantine_files(dir, true, reason, msg);
+		err = discovery_save(dir, &admitted, msg);
+	if (!err)
+		err = quarantine_files(&q, msg);
 	if (!err)
 		err = node_id_replace(dir, admitted.id, o->conf->node_id, msg);
 	if (!err && (unlink(invalid) < 0 || tally_file_sync_dir(dir)))

@@ -256,12 +256,12 @@ static void scrub_tick(struct scrub *s)
 	scrub_check_file(s);
 	node_view(s->opts.node, &v);
 	/* A joining node has no log files yet. */
-	if (v.last_index && data_dir_is_empty(raft_dir))
+	if (v.last_index && !raftdir_has_files(raft_dir))
 		scrub_report_log(s, "the Raft log was deleted");
 	free(raft_dir);
 	if (alarm_get(ALARM_DISK_FULL, NULL) && apply_visible(s->opts.apply))
 		quarantine_shrink(s->opts.data_dir);
-	quarantine_tick(s->opts.data_dir);
+	quarantine_tick(s->opts.data_dir, apply_visible(s->opts.apply) > 0);
 	scrub_background(s);
 }
 

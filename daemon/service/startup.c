@@ -20,6 +20,7 @@
 #include "daemon/consensus/node.h"
 #include "daemon/service/preflight.h"
 #include "daemon/util/node_id.h"
+#include "raftdir/raftdir.h"
 
 enum { STARTUP_SECRET_WAIT_MS = 10000, STARTUP_SECRET_POLL_MS = 50 };
 
@@ -32,53 +33,37 @@ static bool has_file(const struct conf *c, const char *name)
 	return exists;
 }
 
-/* Return true if an existing cluster could know this new node: it has a fixed
- * port and a secret that it did not generate. */
-static bool may_be_known(const struct conf *c)
-{
-	const char *port = strrchr(c->listen.peer, ':');
-
-	return (*c->instance_secret || *c->instance_secret_file ||
-		   has_file(c, "secret")) &&
-	       port && strcmp(port, ":0") != 0;
-}
-
 int startup_plan(const struct conf *c, const struct inspection *inspection,
     const struct peer_saved *saved, enum startup_plan *out,
     struct tally_errmsg *msg)
 {
+	const char *port = strrchr(c->listen.peer, ':');
 	char *raft_dir = data_dir_path(c->data_dir, "raft");
-	bool has_log = !data_dir_is_empty(raft_dir);
-	bool has_state = inspection->has_state;
-	bool is_member = inspection->member.npeers || has_file(c, "peers");
+	const struct startup_facts f = {.verdict = inspection->verdict,
+	    .has_log_files = raftdir_has_files(raft_dir),
+	    .has_state = inspection->has_state,
+	    .was_in_cluster = inspection->member.npeers || has_file(c, "peers"),
+	    .has_saved_peers = saved->npeers > 0,
+	    .has_joined = saved->has_joined,
+	    .is_founding = saved->is_founding,
+	    .is_admitted = saved->join_index > 0,
+	    .has_join_option = *c->join,
+	    .has_peer_port = *c->listen.peer,
+	    .has_fixed_port = port && strcmp(port, ":0") != 0};
 
 	free(raft_dir);
-	if (inspection->verdict >= INSPECT_BAD_STORE) {
-		*out = STARTUP_REPAIR;
-		return 0;
-	}
-	if (!has_log && (saved->has_joined || saved->npeers) &&
-	    (has_state || !*c->listen.peer || (!saved->npeers && !*c->join)))
+	*out = startup_decide(&f);
+	if (*out == STARTUP_REFUSE_LOST_LOG)
 		return tally_fail(msg, TALLY_EMEMBER,
 		    "%s belonged to a member of a cluster and has lost its "
 		    "log; start with a new data directory and --join",
 		    c->data_dir);
-	if (*c->join && (has_log ? !is_member : has_state))
+	if (*out == STARTUP_REFUSE_OWN_DATA)
 		return tally_fail(msg, TALLY_EMEMBER,
 		    "%s already holds data of its own; join with an empty data "
 		    "directory (start a restored directory without --join, as "
 		    "the first node of a new cluster)",
 		    c->data_dir);
-	if (!has_log)
-		*out =
-		    !has_state && (*c->join || saved->npeers || may_be_known(c))
-			? STARTUP_DISCOVER
-			: STARTUP_BOOTSTRAP;
-	else if (!saved->has_joined && !saved->is_founding &&
-		 (*c->join || saved->join_index))
-		*out = STARTUP_JOINING;
-	else
-		*out = STARTUP_RESUME;
 	return 0;
 }
 

@@ -10,15 +10,8 @@
 
 #include "daemon/conf/keyring.h"
 #include "daemon/repair/inspect.h"
+#include "daemon/service/startup_policy.h"
 #include "daemon/transport/transport.h"
-
-enum startup_plan {
-	STARTUP_RESUME,    /* a member with a log */
-	STARTUP_JOINING,   /* admitted, but not in its final role yet */
-	STARTUP_DISCOVER,  /* without a log; a cluster may exist */
-	STARTUP_BOOTSTRAP, /* the first node of a new cluster */
-	STARTUP_REPAIR,
-};
 
 /* Choose how to start. saved is DIR/peers. Fails with TALLY_EMEMBER if the
  * configuration does not suit the data directory. */

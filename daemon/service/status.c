@@ -127,6 +127,9 @@ const char *status_refusal(struct status *s)
 {
 	struct peer_self self;
 
+	if (!s->parts.node && alarm_get(ALARM_LOST_WRITES, NULL))
+		return "this node has acknowledged writes that its cluster has "
+		       "lost, so it has stopped serving; see `tally doctor`";
 	if (!s->parts.node)
 		return *s->opts.conf->join ? "joining: the cluster has not "
 					     "admitted this node yet"

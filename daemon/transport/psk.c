@@ -23,6 +23,10 @@
 /* OpenSSL never changes the traffic key by itself (RFC 8446, section 5.5). */
 enum { PSK_REKEY_BYTES = 16 << 20 };
 
+/* A member appends this to the identity of its key, which TLS sends in the
+ * clear. An empty node thereby learns of a cluster whose secret it lacks. */
+enum { PSK_MEMBER_SUFFIX = 'm' };
+
 /* --- keys */
 
 static void psk_derive(const uint8_t *secret, struct transport_psk *out)
@@ -126,14 +130,20 @@ static int psk_session(
 static int on_offer_psk(SSL *ssl, const EVP_MD *md,
     const unsigned char **out_id, size_t *out_len, SSL_SESSION **out)
 {
-	const struct transport_conn *c = SSL_get_app_data(ssl);
-	const struct transport_psks *psks = &c->transport->psks;
+	struct transport_conn *c = SSL_get_app_data(ssl);
+	const struct transport *l = c->transport;
+	/* The list may have shrunk since the connection attempt began. */
+	const struct transport_psk *psk =
+	    &l->psks.psk[c->dial->psk % l->psks.n];
 
 	(void)md; /* there is only one cipher suite */
+	if (!psk_session(ssl, psk, out))
+		return 0;
 	*out_id = (const unsigned char *)c->identity;
 	*out_len = TRANSPORT_IDENTITY_LEN;
-	/* The list may have shrunk since the connection attempt began. */
-	return psk_session(ssl, &psks->psk[c->dial->psk % psks->n], out);
+	if (l->opts.was_member || !hello_is_guest(&l->self))
+		c->identity[(*out_len)++] = PSK_MEMBER_SUFFIX;
+	return 1;
 }
 
 /* An unknown identity ends the handshake before any key is generated. */
@@ -141,8 +151,14 @@ static int on_find_psk(
     SSL *ssl, const unsigned char *id, size_t len, SSL_SESSION **out)
 {
 	const struct transport_conn *c = SSL_get_app_data(ssl);
-	const struct transport_psk *psk = psk_find(c->transport, id, len);
+	const struct transport_opts *opts = &c->transport->opts;
+	const bool is_member = len == TRANSPORT_IDENTITY_LEN + 1 &&
+			       id[len - 1] == PSK_MEMBER_SUFFIX;
+	const struct transport_psk *psk =
+	    psk_find(c->transport, id, len - is_member);
 
+	if (is_member && opts->on_member_seen)
+		opts->on_member_seen(c->from, psk != NULL, opts->arg);
 	return psk && psk_session(ssl, psk, out);
 }
 

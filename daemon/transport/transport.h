@@ -18,6 +18,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/buf.h"
 #include "base/bytes.h"
 #include "base/err.h"
 #include "wire/peer_stream.h"
@@ -71,6 +72,11 @@ struct transport_opts {
 	/* Optional. A peer's Raft stream has ended and its address refuses
 	 * connections, which suggests that its process has ended. */
 	void (*on_gone)(uint64_t peer_id, void *arg);
+	/* Optional. A connection from the numeric address `from` claims to come
+	 * from a member of some cluster. Anyone can make that claim; has_secret
+	 * only says that it named a secret of this node. */
+	void (*on_member_seen)(const char *from, bool has_secret, void *arg);
+	bool was_member; /* make that claim even as a guest */
 	/* r must be given to transport_reply exactly once, on any thread. */
 	void (*on_request)(struct transport_req *r, void *arg);
 	void *arg;
@@ -125,6 +131,10 @@ struct transport_call {
 	void *arg;
 };
 void transport_call(struct transport *l, const struct transport_call *c);
+/* Make the call, ignoring its cb and arg, and wait for it. Replaces the
+ * contents of response with the body or the reason. Not on the peer thread. */
+int transport_call_wait(struct transport *l, const struct transport_call *c,
+    struct tally_buf *response) TALLY_MUST_CHECK;
 
 /* Send the response and free r. body is copied and limited to
  * TRANSPORT_MESSAGE_MAX bytes. It is discarded if the peer has disconnected. */

@@ -125,8 +125,8 @@ struct transport_conn {
 	tally_msec due_ms; /* 0 = none */
 	struct transport_sock tcp;
 	SSL *ssl;
-	char
-	    identity[TRANSPORT_IDENTITY_LEN + 1]; /* of the key in use, or "" */
+	char identity[TRANSPORT_IDENTITY_LEN +
+		      1];      /* of the key in use, or ""; see psk.c */
 	unsigned reads_left;   /* calls of recv until the next event */
 	const char *ended;     /* why the socket has no more input, or NULL */
 	bool is_authenticated; /* the TLS handshake is complete */

@@ -2,7 +2,6 @@
 /* Creates and locks the data directory. */
 #include <config.h>
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -148,19 +147,4 @@ int data_dir_check(const char *dir, struct tally_errmsg *msg)
 	free(restoring);
 	free(recovering);
 	return err;
-}
-
-bool data_dir_is_empty(const char *path)
-{
-	DIR *dir = opendir(path);
-	const struct dirent *e;
-	bool empty = true;
-
-	if (!dir)
-		return errno == ENOENT;
-	while (empty && (e = readdir(dir)))
-		empty =
-		    strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0;
-	(void)closedir(dir);
-	return empty;
 }

@@ -20,7 +20,5 @@ int data_dir_open(const char *dir, const char *socket, int *out_lock_fd,
 int data_dir_try_lock(const char *dir, struct tally_errmsg *msg);
 /* Return TALLY_ECORRUPT if a restore or recovery of dir was interrupted. */
 int data_dir_check(const char *dir, struct tally_errmsg *msg);
-/* Return true if the directory is empty or does not exist. */
-bool data_dir_is_empty(const char *path);
 
 #endif

@@ -17,7 +17,9 @@
 #include <limits.h>
 
 #include "base/file.h"
-#include "daemon/util/data_dir.h"
+#include "raftdir/raftdir.h"
+
+#define NODE_ID_NEXT "next-node.json"
 
 enum { NODE_ID_FILE_MAX = 4096, NODE_ID_FORMAT = 1 };
 
@@ -32,11 +34,12 @@ static int node_id_read(const char *path, uint64_t *out, uint64_t *out_first,
 	ssize_t n;
 	int fd = open(path, O_RDONLY | O_CLOEXEC);
 
-	if (fd < 0)
+	if (fd < 0 && errno != EIO)
 		return errno == ENOENT ? TALLY_ENOTFOUND
 				       : tally_fail_errno(msg, "open", path);
-	n = read(fd, text, sizeof(text) - 1);
-	(void)close(fd);
+	n = fd < 0 ? -1 : read(fd, text, sizeof(text) - 1);
+	if (fd >= 0)
+		(void)close(fd);
 	text[n < 0 ? 0 : n] = '\0';
 	json = cJSON_Parse(text);
 	id = cJSON_GetObjectItemCaseSensitive(json, "node_id");
@@ -58,18 +61,17 @@ static int node_id_read(const char *path, uint64_t *out, uint64_t *out_first,
 	return 0;
 }
 
-static int node_id_write(
-    const char *dir, uint64_t id, uint64_t first, struct tally_errmsg *msg)
+static int node_id_write(const char *dir, const char *name, uint64_t id,
+    uint64_t first, struct tally_errmsg *msg)
 {
 	char text[128];
 	int n = snprintf(text, sizeof(text),
 	    "{\"format\":%d,\"node_id\":\"%" PRIu64 "\",\"first_id\":\"%" PRIu64
 	    "\"}\n",
 	    NODE_ID_FORMAT, id, first);
-	int err =
-	    tally_file_put(dir, "node.json", tally_bytes(text, (size_t)n));
+	int err = tally_file_put(dir, name, tally_bytes(text, (size_t)n));
 
-	return err ? tally_fail(msg, err, "cannot write %s/node.json: %s", dir,
+	return err ? tally_fail(msg, err, "cannot write %s/%s: %s", dir, name,
 			 tally_err_text(err))
 		   : 0;
 }
@@ -91,7 +93,7 @@ int node_id_check(const char *data_dir, uint64_t wanted, uint64_t *out,
 	if (err != TALLY_ENOTFOUND)
 		return err;
 	(void)snprintf(raft_dir, sizeof(raft_dir), "%s/raft", data_dir);
-	if (!data_dir_is_empty(raft_dir))
+	if (raftdir_has_files(raft_dir))
 		return tally_fail(msg, TALLY_ECORRUPT,
 		    "%s is missing, but %s/raft holds a log: recreate the file "
 		    "({\"format\":%d,\"node_id\":\"ID\"} with this node's "
@@ -102,7 +104,7 @@ int node_id_check(const char *data_dir, uint64_t wanted, uint64_t *out,
 	return 0;
 }
 
-uint64_t node_id_random(void)
+static uint64_t node_id_random(void)
 {
 	uint64_t id;
 
@@ -118,7 +120,28 @@ int node_id_load(const char *data_dir, uint64_t wanted, uint64_t *out,
 	if (err || *out)
 		return err;
 	*out = wanted ? wanted : node_id_random();
-	return node_id_write(data_dir, *out, *out, msg);
+	return node_id_write(data_dir, "node.json", *out, *out, msg);
+}
+
+uint64_t node_id_pending(const char *data_dir)
+{
+	char path[PATH_MAX];
+	uint64_t id, first;
+
+	(void)snprintf(path, sizeof(path), "%s/" NODE_ID_NEXT, data_dir);
+	return node_id_read(path, &id, &first, NULL) ? 0 : id;
+}
+
+uint64_t node_id_next(const char *data_dir, uint64_t used)
+{
+	uint64_t id = node_id_pending(data_dir);
+
+	if (id && id != used)
+		return id;
+	id = node_id_random();
+	/* Without the file, a crash can only leave an unused spare behind. */
+	(void)node_id_write(data_dir, NODE_ID_NEXT, id, id, NULL);
+	return id;
 }
 
 int node_id_replace(const char *data_dir, uint64_t id, uint64_t wanted,
@@ -126,8 +149,14 @@ int node_id_replace(const char *data_dir, uint64_t id, uint64_t wanted,
 {
 	char path[PATH_MAX];
 	uint64_t old, first = 0;
+	int err;
 
 	(void)snprintf(path, sizeof(path), "%s/node.json", data_dir);
 	(void)node_id_read(path, &old, &first, NULL);
-	return node_id_write(data_dir, id, wanted ? wanted : first, msg);
+	err = node_id_write(
+	    data_dir, "node.json", id, wanted ? wanted : first, msg);
+	(void)snprintf(path, sizeof(path), "%s/" NODE_ID_NEXT, data_dir);
+	if (!err)
+		(void)unlink(path);
+	return err;
 }

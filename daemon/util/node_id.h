@@ -20,7 +20,12 @@ int node_id_check(const char *data_dir, uint64_t wanted, uint64_t *out,
 int node_id_load(const char *data_dir, uint64_t wanted, uint64_t *out,
     struct tally_errmsg *msg);
 
-uint64_t node_id_random(void);
+/* Return a new id, other than used, with which to request admission. It is
+ * stored separately, so that an interrupted request is repeated with the same
+ * id, and the old id remains valid until node_id_replace. */
+uint64_t node_id_next(const char *data_dir, uint64_t used);
+/* Return the id that node_id_next has stored, or 0. */
+uint64_t node_id_pending(const char *data_dir);
 /* Store a new id, even if the file is corrupt. wanted or, if that is 0, the
  * directory's first id remains valid as the wanted argument above. */
 int node_id_replace(const char *data_dir, uint64_t id, uint64_t wanted,

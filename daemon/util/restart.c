@@ -66,9 +66,9 @@ void restart_now(enum restart_cause cause, const char *reason)
 		(void)pause(); /* another thread is restarting */
 	(void)log_output_flush();
 	if (atomic_load(&restart.is_stopping))
-		_exit(cause == RESTART_SUSPECT || cause == RESTART_INVALID
-			  ? EXIT_FAILURE
-			  : EXIT_SUCCESS);
+		_exit(cause == RESTART_NONE || cause == RESTART_ADMITTED
+			  ? EXIT_SUCCESS
+			  : EXIT_FAILURE);
 	if (cause != RESTART_SUSPECT ||
 	    tally_clock_mono_ms() - restart.start_ms > RESTART_CALM_MS)
 		restart.suspicions = 0;

@@ -14,8 +14,9 @@
 enum { CLI_DIR_HEX_LEN = 2 * STORE_CLUSTER_ID_LEN + 1 };
 
 #define DIR_STORE_FILE "state/data.mdb"
-#define DIR_INVALID "INVALID"       /* see daemon/repair/inspect.h */
-#define DIR_RECOVERING "RECOVERING" /* marks an unfinished `tally recover` */
+#define DIR_NEXT_ID "next-node.json" /* see daemon/util/node_id.h */
+#define DIR_INVALID "INVALID"        /* see daemon/repair/inspect.h */
+#define DIR_RECOVERING "RECOVERING"  /* marks an unfinished `tally recover` */
 
 /* The result of checking one part of the directory. err is TALLY_ECORRUPT only
  * for a proven defect; any other error says nothing about the data. */

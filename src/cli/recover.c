@@ -7,7 +7,8 @@
  * Every step is idempotent:
  *  1. Write the new id to DIR/RECOVERING, which blocks tallyd from starting.
  *  2. Append a single-member configuration to the log.
- *  3. Write the id to the snapshots, then to the store.
+ *  3. Write the id to the snapshots and raft/, remove the log mark, and write
+ * the id to the store.
  *  4. Clear DIR/peers and append a record to DIR/RECOVERED.
  *  5. Remove DIR/RECOVERING.
  */
@@ -24,6 +25,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/dir_owner.h"
 #include "base/file.h"
 #include "base/mem.h"
 
@@ -276,6 +278,21 @@ static int recover_choose_id(struct recover *r, struct tally_errmsg *msg)
 			     : dir_write_file(&r->d, DIR_RECOVERING, hex, msg);
 }
 
+static int recover_remove(
+    struct recover *r, const char *name, struct tally_errmsg *msg)
+{
+	char path[PATH_MAX];
+	int err;
+
+	dir_path(&r->d, name, path);
+	err = unlink(path) < 0 && errno != ENOENT
+		  ? tally_err_from_errno(errno)
+		  : tally_file_sync_dir(r->d.path);
+	return err ? tally_fail(msg, err, "cannot remove %s: %s", path,
+			 tally_err_text(err))
+		   : 0;
+}
+
 static int recover_log(struct recover *r, struct tally_errmsg *msg)
 {
 	const struct raftdir_member *self = dir_self(&r->d);
@@ -289,6 +306,10 @@ static int recover_log(struct recover *r, struct tally_errmsg *msg)
 	if (!err)
 		err = raftdir_patch_snapshots(raft, RAFTDIR_DESC_CLUSTER_AT,
 		    r->old_id, r->new_id, STORE_CLUSTER_ID_LEN, msg);
+	if (!err)
+		err = dir_owner_set(raft, r->new_id, msg);
+	if (!err)
+		err = recover_remove(r, RAFTDIR_MARK_FILE, msg);
 	return err ? err
 		   : peek_put_cluster_id(
 			 state, r->new_id, r->d.raft.last_index, msg);
@@ -342,7 +363,6 @@ static int recover_record(struct recover *r, struct tally_errmsg *msg)
 
 static int recover_do(struct recover *r, struct tally_errmsg *msg)
 {
-	char marker[PATH_MAX];
 	int err = recover_choose_id(r, msg);
 
 	if (!err)
@@ -351,14 +371,9 @@ static int recover_do(struct recover *r, struct tally_errmsg *msg)
 		err = recover_clear_peers(r, msg);
 	if (!err)
 		err = recover_record(r, msg);
-	if (err)
-		return err;
-	dir_path(&r->d, DIR_RECOVERING, marker);
-	err = unlink(marker) < 0 ? tally_err_from_errno(errno)
-				 : tally_file_sync_dir(r->d.path);
-	return err ? tally_fail(msg, err, "cannot remove %s: %s", marker,
-			 tally_err_text(err))
-		   : 0;
+	if (!err)
+		err = recover_remove(r, DIR_NEXT_ID, msg);
+	return err ? err : recover_remove(r, DIR_RECOVERING, msg);
 }
 
 static void recover_print_done(const struct recover *r)

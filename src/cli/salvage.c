@@ -273,7 +273,7 @@ static int move(const char *from_dir, const char *from, const char *to_dir,
 static int run_exchange(const struct run *r, struct tally_errmsg *msg)
 {
 	static const char *const old[] = {"state", "raft", RAFTDIR_MARK_FILE,
-	    DIR_INVALID, "peers", "joining", "node.json", NULL};
+	    DIR_INVALID, "peers", "joining", "node.json", DIR_NEXT_ID, NULL};
 	const char *dir = r->dir->path;
 	struct backup_path result;
 	int err = backup_io_join(r->work, SALVAGE_RESULT, &result, msg);

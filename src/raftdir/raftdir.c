@@ -89,13 +89,24 @@ int raftdir_open(int dirfd, const char *name, struct raftdir_file *out)
 	int fd = openat(dirfd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 	struct stat st;
 
-	if (fd < 0)
-		return tally_err_from_errno(errno);
+	if (fd < 0) /* TALLY_EIO would blame the file */
+		return errno == EMFILE || errno == ENFILE
+			   ? TALLY_EAGAIN
+			   : tally_err_from_errno(errno);
 	if (fstat(fd, &st) < 0 || !S_ISREG(st.st_mode)) {
 		(void)close(fd);
 		return TALLY_ECORRUPT;
 	}
 	*out = (struct raftdir_file){.fd = fd, .len = (uint64_t)st.st_size};
+	return 0;
+}
+
+/* Record an I/O error on a file, such as a bad sector, as a defect. */
+static int absorb_io_error(struct raftdir *d, const char *name, int err)
+{
+	if (err != TALLY_EIO)
+		return err;
+	raftdir_defect(d, RAFTDIR_DAMAGED, name, 0, "input/output error");
 	return 0;
 }
 
@@ -136,10 +147,14 @@ static int metadata_read(
 
 static int metadata_scan(int dirfd, struct raftdir *out)
 {
+	static const char *const names[] = {"metadata1", "metadata2"};
 	uint64_t version = 0;
-	int err = metadata_read(dirfd, "metadata1", out, &version);
+	int err = 0;
 
-	return err ? err : metadata_read(dirfd, "metadata2", out, &version);
+	for (size_t i = 0; !err && i < 2; i++)
+		err = absorb_io_error(out, names[i],
+		    metadata_read(dirfd, names[i], out, &version));
+	return err;
 }
 
 /* --- snapshots */
@@ -246,7 +261,8 @@ static int snapshot_read(int dirfd, const char *name, struct raftdir *d,
 		err = raftdir_read(&f, 0, out->data, out->len);
 		(void)close(f.fd);
 	}
-	if (err == TALLY_ECORRUPT || err == TALLY_ENOTFOUND) {
+	if (err == TALLY_ECORRUPT || err == TALLY_ENOTFOUND ||
+	    err == TALLY_EIO) {
 		raftdir_defect(d, RAFTDIR_DAMAGED, name, 0, "invalid snapshot");
 		return TALLY_ECORRUPT;
 	}
@@ -402,8 +418,13 @@ static int scan_fd(int fd, struct raftdir_ctx *c)
 	}
 	if (names.n)
 		qsort(names.p, names.n, sizeof(*names.p), names_compare);
-	for (size_t i = 0; !err && i < names.n && !c->is_done; i++)
-		err = scan_segment(c, fd, &names.p[i]);
+	for (size_t i = 0; !err && i < names.n && !c->is_done; i++) {
+		const struct raftdir_name *n = &names.p[i];
+
+		err = scan_segment(c, fd, n);
+		c->is_misplaced |= err == TALLY_EIO && !n->last;
+		err = absorb_io_error(d, n->name, err);
+	}
 	free(names.p);
 	return err;
 }
@@ -428,6 +449,31 @@ int raftdir_scan(const char *dir, raftdir_entry_fn on_entry, void *arg,
 		return tally_fail(
 		    msg, err, "raft log %s: %s", dir, tally_err_text(err));
 	return 0;
+}
+
+bool raftdir_is_file_name(const char *name)
+{
+	static const char *const prefixes[] = {
+	    "metadata", "open-", "snapshot-", "tmp-"};
+
+	for (size_t i = 0; i < sizeof(prefixes) / sizeof(*prefixes); i++)
+		if (strncmp(name, prefixes[i], strlen(prefixes[i])) == 0)
+			return true;
+	return *name >= '0' && *name <= '9';
+}
+
+bool raftdir_has_files(const char *dir)
+{
+	DIR *d = opendir(dir);
+	const struct dirent *e;
+	bool found = false;
+
+	if (!d)
+		return errno != ENOENT;
+	while (!found && (e = readdir(d)))
+		found = raftdir_is_file_name(e->d_name);
+	(void)closedir(d);
+	return found;
 }
 
 int raftdir_read_snapshot(const char *dir, struct raftdir_snapshot *out)

@@ -14,6 +14,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "wire/lineage.h"
 
 enum {
 	RAFTDIR_MEMBERS_MAX = 64,
@@ -97,10 +98,14 @@ int raftdir_entry_read(
     const struct raftdir_entry *e, void *out) TALLY_MUST_CHECK;
 
 /* Scan dir into *out; on_entry may be NULL. Defects are reported in out->state
- * and are not errors. Fails with TALLY_ENOTFOUND if dir does not exist, or with
- * a system error. */
+ * and are not errors, even an unreadable file. Fails with TALLY_ENOTFOUND if
+ * dir does not exist, or with a system error. */
 int raftdir_scan(const char *dir, raftdir_entry_fn on_entry, void *arg,
     struct raftdir *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Return true if libraft gives its files such a name. */
+bool raftdir_is_file_name(const char *name);
+/* Return true if dir holds any file of libraft, or cannot be listed. */
+bool raftdir_has_files(const char *dir);
 /* Read only the newest snapshot; out->index is 0 if it is missing or corrupt.
  * The directory may be in use. Returns system errors only. */
 int raftdir_read_snapshot(
@@ -128,7 +133,7 @@ void raftdir_scan_segment(
 
 #define RAFTDIR_MARK_FILE "log-mark" /* in the data directory */
 
-enum { RAFTDIR_CLUSTER_LEN = 16, RAFTDIR_MARK_LEN = 56 };
+enum { RAFTDIR_CLUSTER_LEN = 16, RAFTDIR_MARK_LEN = 80 };
 
 struct raftdir_mark {
 	uint64_t node_id;
@@ -136,6 +141,9 @@ struct raftdir_mark {
 	uint64_t term;
 	uint64_t vote;
 	uint64_t last_index;
+	/* The newest command entries of this log, as far as they are known. */
+	struct log_position committed;
+	struct log_position appended;
 };
 
 void raftdir_mark_encode(

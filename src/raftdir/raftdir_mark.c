@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 enum {
-	MARK_MAGIC = 0x314b4d54, /* "TMK1" */
+	MARK_MAGIC = 0x324b4d54, /* "TMK2" */
 	MARK_CRC_AT = RAFTDIR_MARK_LEN - 4,
 };
 
@@ -25,6 +25,10 @@ void raftdir_mark_encode(
 	put_le64(out + 28, m->term);
 	put_le64(out + 36, m->vote);
 	put_le64(out + 44, m->last_index);
+	put_le64(out + 52, m->committed.index);
+	put_le32(out + 60, m->committed.epoch);
+	put_le64(out + 64, m->appended.index);
+	put_le32(out + 72, m->appended.epoch);
 	put_le32(out + MARK_CRC_AT, raftdir_crc(out, MARK_CRC_AT, 0));
 }
 
@@ -49,6 +53,10 @@ bool raftdir_mark_read(const char *data_dir, struct raftdir_mark *out)
 	out->term = get_le64(raw + 28);
 	out->vote = get_le64(raw + 36);
 	out->last_index = get_le64(raw + 44);
+	out->committed =
+	    (struct log_position){get_le64(raw + 52), get_le32(raw + 60)};
+	out->appended =
+	    (struct log_position){get_le64(raw + 64), get_le32(raw + 72)};
 	return true;
 }
 

@@ -167,7 +167,7 @@ int store_state_decode(struct tally_bytes in, struct store_state *out)
 }
 
 /* The "state" record holds the counters and then struct store_integrity. */
-enum { INTEGRITY_LEN = 57 }; /* without the scrub's key */
+enum { INTEGRITY_LEN = 57 + LINEAGE_EPOCH_LEN }; /* without the scrub's key */
 
 int store_state_write(struct store_txn *t)
 {
@@ -182,6 +182,7 @@ int store_state_write(struct store_txn *t)
 	for (int i = 0; i < 4; i++)
 		put_le64(p + 24 + 8 * i, scrub->hash.lane[i]);
 	p[56] = (uint8_t)scrub->db;
+	lineage_epoch_encode(&t->integrity.epoch, p + 57);
 	memcpy(p + INTEGRITY_LEN, scrub->key, scrub->key_len);
 	return store_meta_put(t->txn, t->env->meta, "state",
 	    tally_bytes(raw, STORE_STATE_LEN + INTEGRITY_LEN + scrub->key_len));
@@ -199,6 +200,7 @@ int store_state_parse(struct tally_bytes raw, struct store_state *state,
 	for (int i = 0; i < 4; i++)
 		out->scrub.hash.lane[i] = rd_le64(&r);
 	out->scrub.db = rd_u8(&r);
+	out->epoch = lineage_epoch_decode(&r);
 	if (r.bad || r.left > STORE_KEY_MAX)
 		return TALLY_ECORRUPT;
 	memcpy(out->scrub.key, r.p, r.left);

@@ -23,9 +23,10 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "store/state_hash.h"
+#include "wire/lineage.h"
 
 enum {
-	STORE_FORMAT = 4,
+	STORE_FORMAT = 5,
 	STORE_CLUSTER_ID_LEN = 16,
 	STORE_KEY_MAX = 511, /* LMDB's limit */
 	STORE_READERS_MAX = 126,
@@ -110,6 +111,7 @@ int store_sync(struct store *s) TALLY_MUST_CHECK;
 struct store_info {
 	struct store_state state;
 	uint8_t cluster_id[STORE_CLUSTER_ID_LEN];
+	struct log_position position; /* of its last command entry */
 	/* After TALLY_ECORRUPT: the only defects are records that fail their
 	 * checksums, so the other records can still be trusted. */
 	bool is_usable;
@@ -198,6 +200,17 @@ int store_replace_cluster_id(
 int store_revision_jump_due(struct store *s, uint64_t *out) TALLY_MUST_CHECK;
 /* Perform the scheduled jump. After TALLY_EFULL nothing has changed. */
 int store_revision_jump_now(struct store *s) TALLY_MUST_CHECK;
+
+/* --- the lineage (wire/lineage.h). A loaded store begins with an empty one. */
+
+/* Record that the write transaction t has executed the entry at. */
+int store_lineage_add(
+    struct store_txn *t, struct log_position at) TALLY_MUST_CHECK;
+int store_lineage_get(
+    struct store_txn *t, struct lineage *out) TALLY_MUST_CHECK;
+/* Compare the snapshot in STORE_NEW_DIR with at. */
+int store_relate_staged(struct store *s, struct log_position at,
+    enum lineage_relation *out) TALLY_MUST_CHECK;
 
 /* --- the anchor of the audit trail: a record of this node, outside the
  * replicated state. The readers fail with TALLY_ENOTFOUND if there is none. */

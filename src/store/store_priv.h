@@ -41,10 +41,11 @@ struct store_scrub {
 	struct state_hash hash;
 };
 
-/* Node-local counters that are committed with struct store_state. */
+/* Committed with struct store_state, but not part of a backup. */
 struct store_integrity {
 	uint64_t commits;
 	uint64_t sum; /* of the checksums in all databases but meta */
+	struct lineage_epoch epoch; /* of the last command entry */
 	struct store_scrub scrub;
 };
 
@@ -101,7 +102,9 @@ struct store_txn {
 	struct split_copy *copies; /* NULL, or one for each slot */
 };
 
-#define STORE_ANCHOR_KEY "audit" /* in the meta database */
+/* Records of the meta database. */
+#define STORE_ANCHOR_KEY "audit"
+#define STORE_EPOCHS_KEY "epochs"
 
 /* A store file as seen by the page reader. */
 struct store_file {
@@ -114,12 +117,18 @@ struct store_file {
 	uint8_t anchor[STORE_ANCHOR_LEN];
 	struct store_info info;
 	struct store_integrity integrity; /* zero if unreadable */
+	struct lineage *lineage; /* optional; receives the past epochs */
 };
 
 /* Read the catalog and metadata; see page_reader_open. Also fails with
  * TALLY_EVERSION. The caller closes f->reader in any case. */
 int store_file_open(
     struct store_file *f, const char *path, bool use_previous) TALLY_MUST_CHECK;
+/* Likewise, for an f that is zero except for its lineage. */
+int store_file_read(
+    struct store_file *f, const char *path, bool use_previous) TALLY_MUST_CHECK;
+/* Decode the record STORE_EPOCHS_KEY. */
+void store_lineage_parse(struct tally_bytes past, struct lineage *out);
 /* Read one record of the meta database into a struct store_file. */
 void store_file_on_meta(const struct page_record *record, void *file);
 /* Verify all pages and records, and the state hash. */

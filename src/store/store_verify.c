@@ -84,20 +84,29 @@ void store_file_on_meta(const struct page_record *record, void *file)
 		   value.len == STORE_ANCHOR_LEN) {
 		memcpy(f->anchor, value.p, value.len);
 		f->has_anchor = true;
+	} else if (key_is(record, STORE_EPOCHS_KEY) && f->lineage) {
+		store_lineage_parse(value, f->lineage);
 	} else if (key_is(record, "state") &&
 		   !store_state_parse(value, &state, &integrity) &&
 		   integrity.commits > f->integrity.commits) {
 		f->info.state = state;
+		f->info.position = (struct log_position){
+		    integrity.epoch.last, integrity.epoch.epoch};
 		f->integrity = integrity;
 	}
 }
 
 int store_file_open(struct store_file *f, const char *path, bool use_previous)
 {
+	*f = (struct store_file){0};
+	return store_file_read(f, path, use_previous);
+}
+
+int store_file_read(struct store_file *f, const char *path, bool use_previous)
+{
 	struct page_reader *r = &f->reader;
 	int err;
 
-	*f = (struct store_file){0};
 	for (int db = 0; db < STORE_DB_COUNT; db++)
 		f->trees[db].root = SIZE_MAX;
 	err = page_reader_open(r, path, use_previous);

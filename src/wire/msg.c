@@ -19,7 +19,7 @@ enum msg_status_flags {
 };
 
 enum { MSG_OP_GROWS = 1, MSG_MEMBER_FORCE = 1 };
-enum { MSG_JOIN_EMPTY = 1, MSG_JOIN_ID = 2, MSG_JOIN_NAME = 4 };
+enum { MSG_JOIN_MEMBER = 1, MSG_JOIN_ID = 2, MSG_JOIN_NAME = 4 };
 
 /* Largest operation that fits in a log entry, allowing for padding. */
 enum { MSG_OP_MAX = CMD_ENTRY_MAX - CMD_ENTRY_HEAD_LEN - 8 };
@@ -191,6 +191,8 @@ void msg_status_encode(const struct msg_status *m, struct tally_buf *out)
 	}
 	tally_buf_le64(out, m->backup_ns);
 	tally_buf_le64(out, m->backup_bytes);
+	log_position_encode(m->committed, out);
+	tally_buf_u8(out, m->has_conflict);
 }
 
 static void msg_status_numbers(struct tally_reader *r, struct msg_status *m)
@@ -282,6 +284,8 @@ int msg_status_decode(struct tally_bytes in, struct msg_status *out)
 	msg_status_alarms(&r, &m);
 	m.backup_ns = rd_le64(&r);
 	m.backup_bytes = rd_le64(&r);
+	m.committed = log_position_decode(&r);
+	m.has_conflict = rd_u8(&r);
 	if (r.bad || m.copy_percent > 100)
 		return TALLY_ECORRUPT;
 	*out = m;
@@ -345,6 +349,7 @@ void msg_member_encode(const struct msg_member *m, struct tally_buf *out)
 	tally_buf_le64(out, m->id);
 	msg_put_str(m->address, out);
 	msg_put_str(m->name, out);
+	tally_buf_le64(out, m->replaces);
 }
 
 int msg_member_decode(struct tally_bytes in, struct msg_member *out)
@@ -362,6 +367,7 @@ int msg_member_decode(struct tally_bytes in, struct msg_member *out)
 	m.id = rd_le64(&r);
 	msg_get_str(&r, m.address, MSG_ADDRESS_MAX);
 	msg_get_name(&r, m.name);
+	m.replaces = rd_le64(&r);
 	err = msg_tail(&r);
 	if (err || verb < MSG_ADD)
 		return TALLY_ECORRUPT;
@@ -377,7 +383,7 @@ void msg_join_encode(const struct msg_join *m, struct tally_buf *out)
 {
 	tally_buf_u8(out, MSG_VERSION);
 	tally_buf_u8(
-	    out, (uint8_t)((m->is_empty ? MSG_JOIN_EMPTY : 0) |
+	    out, (uint8_t)((m->was_member ? MSG_JOIN_MEMBER : 0) |
 			   (m->is_id_configured ? MSG_JOIN_ID : 0) |
 			   (m->is_name_configured ? MSG_JOIN_NAME : 0)));
 	tally_buf_le64(out, m->id);
@@ -389,6 +395,7 @@ void msg_join_encode(const struct msg_join *m, struct tally_buf *out)
 	tally_buf_le64(out, m->replaces);
 	tally_buf_le64(out, m->uptime_ms);
 	tally_buf_put(out, m->cluster, MSG_CLUSTER_LEN);
+	log_position_encode(m->committed, out);
 }
 
 int msg_join_decode(struct tally_bytes in, struct msg_join *out)
@@ -401,7 +408,7 @@ int msg_join_decode(struct tally_bytes in, struct msg_join *out)
 	if (err)
 		return err;
 	flags = rd_u8(&r);
-	m.is_empty = flags & MSG_JOIN_EMPTY;
+	m.was_member = flags & MSG_JOIN_MEMBER;
 	m.is_id_configured = flags & MSG_JOIN_ID;
 	m.is_name_configured = flags & MSG_JOIN_NAME;
 	m.id = rd_le64(&r);
@@ -413,9 +420,34 @@ int msg_join_decode(struct tally_bytes in, struct msg_join *out)
 	m.replaces = rd_le64(&r);
 	m.uptime_ms = rd_le64(&r);
 	msg_get_raw(&r, m.cluster, MSG_CLUSTER_LEN);
+	m.committed = log_position_decode(&r);
 	if (r.bad || m.id == 0)
 		return TALLY_ECORRUPT;
 	*out = m;
+	return 0;
+}
+
+void msg_lineage_encode(const struct msg_lineage *m, struct tally_buf *out)
+{
+	tally_buf_u8(out, MSG_VERSION);
+	log_position_encode(m->position, out);
+	tally_buf_u8(out, (uint8_t)m->relation);
+}
+
+int msg_lineage_decode(struct tally_bytes in, struct msg_lineage *out)
+{
+	struct tally_reader r = tally_reader(in.p, in.len);
+	struct log_position position;
+	uint8_t relation;
+	int err = msg_head(&r);
+
+	if (err)
+		return err;
+	position = log_position_decode(&r);
+	relation = rd_u8(&r);
+	if (msg_tail(&r) || relation > LINEAGE_CONFLICTS)
+		return TALLY_ECORRUPT;
+	*out = (struct msg_lineage){position, relation};
 	return 0;
 }
 

@@ -16,6 +16,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "wire/cmd.h"
+#include "wire/lineage.h"
 
 /* Request types, annotated "request -> response". Never renumber. */
 enum msg_type {
@@ -37,6 +38,7 @@ enum msg_type {
 	MSG_BLOB_IDLE = 21, /* u64 revision -> nothing, or TALLY_EBUSY */
 	MSG_DISCOVER = 32,  /* nothing -> msg_discover */
 	MSG_INVITE = 33,    /* msg_joined -> nothing */
+	MSG_LINEAGE = 34,   /* msg_lineage -> msg_lineage */
 };
 
 enum {
@@ -94,6 +96,9 @@ struct msg_alarm {
 
 struct msg_status {
 	uint64_t id;
+	struct log_position committed; /* see node_position */
+	/* In a response: the requester has committed other entries. */
+	bool has_conflict;
 	uint64_t term;
 	uint64_t leader_id; /* 0 = none known */
 	uint64_t commit_index;
@@ -151,12 +156,13 @@ struct msg_member {
 	uint64_t id;
 	char address[MSG_ADDRESS_MAX + 1];
 	char name[MSG_NAME_MAX + 1]; /* for MSG_ADD; may be empty */
+	uint64_t replaces; /* for MSG_ADD: its dead predecessor, or 0 */
 };
 
 /* A new node's request for admission. */
 struct msg_join {
 	uint64_t id;
-	bool is_empty; /* it has no log */
+	bool was_member; /* its files show that it was the member `replaces` */
 	uint32_t format_min, format_max;
 	char address[MSG_ADDRESS_MAX + 1]; /* ":PORT" = use the source host */
 	char version[MSG_PROGRAM_MAX + 1];
@@ -166,6 +172,14 @@ struct msg_join {
 	uint64_t replaces; /* its id before it lost its log; 0 = unknown */
 	uint64_t uptime_ms;
 	uint8_t cluster[MSG_CLUSTER_LEN]; /* required cluster; zeros = any */
+	/* The newest entry in its old files that is known to be committed. */
+	struct log_position committed;
+};
+
+/* A comparison of the receiver's store with a position. */
+struct msg_lineage {
+	struct log_position position;   /* response: the receiver's own */
+	enum lineage_relation relation; /* response only */
 };
 
 /* The response of a node that is waiting to form a new cluster. */
@@ -225,6 +239,8 @@ void msg_joined_encode(const struct msg_joined *m, struct tally_buf *out);
 int msg_joined_decode(struct tally_bytes in, struct msg_joined *out);
 void msg_discover_encode(const struct msg_discover *m, struct tally_buf *out);
 int msg_discover_decode(struct tally_bytes in, struct msg_discover *out);
+void msg_lineage_encode(const struct msg_lineage *m, struct tally_buf *out);
+int msg_lineage_decode(struct tally_bytes in, struct msg_lineage *out);
 void msg_copy_encode(const struct msg_copy *m, struct tally_buf *out);
 int msg_copy_decode(struct tally_bytes in, struct msg_copy *out);
 void msg_range_encode(const struct msg_range *m, struct tally_buf *out);
