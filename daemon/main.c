@@ -109,16 +109,6 @@ static void on_corruption(enum store_fault fault, const char *reason)
 	    tallyd.state_dir, reason);
 }
 
-static void on_invalid(const char *reason)
-{
-	restart_now(RESTART_INVALID, reason);
-}
-
-static void on_conflict(const char *reason)
-{
-	restart_now(RESTART_CONFLICT, reason);
-}
-
 static int main_store(struct daemon *d, struct tally_errmsg *msg)
 {
 	struct store_opts so = {.create = true};
@@ -379,8 +369,7 @@ static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 	    .bootstrap_expect = d->conf.bootstrap_expect,
 	    .max_lag_ms = d->conf.max_lag_ms,
 	    .on_clone = on_clone,
-	    .on_invalid = on_invalid,
-	    .on_conflict = on_conflict,
+	    .restart = restart_now,
 	    .is_replacing = node_id_pending(d->conf.data_dir) != 0,
 	    .rehash = scrub_rehash,
 	    .rehash_arg = d->scrub,

@@ -78,6 +78,7 @@ dist_check_SCRIPTS += \
 	tests/integ/recover.sh \
 	tests/integ/recover_cluster.sh \
 	tests/integ/reload.sh \
+	tests/integ/last_copy.sh \
 	tests/integ/repair.sh \
 	tests/integ/routes.sh \
 	tests/integ/runner.sh \

@@ -218,6 +218,39 @@ static void admission_begin(
 		on_added(err, msg.text, a);
 }
 
+static void on_cancelled(int err, const char *text, void *arg)
+{
+	struct peer *p = arg;
+
+	(void)err, (void)text; /* a later tick tries again */
+	p->is_cancelling = false;
+}
+
+/* Otherwise the node could use that spare to return after its removal. */
+void peer_admission_tick(struct peer *p)
+{
+	struct node_member members[MSG_MEMBERS_MAX];
+	size_t n = node_members(p->opts.node, members, MSG_MEMBERS_MAX);
+	uint64_t term;
+
+	if (!node_leads(p->opts.node, &term))
+		return;
+	for (size_t i = 0; i < n && !p->is_cancelling; i++) {
+		const struct peer_entry *old =
+		    peer_find(p, members[i].replaces);
+		const struct msg_member m = {
+		    .verb = MSG_REMOVE, .id = members[i].id};
+
+		p->is_cancelling =
+		    members[i].role == MSG_ROLE_SPARE &&
+		    (members[i].replaces == p->opts.id ||
+			(old && old->is_member && !old->is_disconnected &&
+			    peer_is_concurrent(old, PEER_LOST_MS)));
+		if (p->is_cancelling)
+			peer_member(p, &m, on_cancelled, p);
+	}
+}
+
 static void on_relayed(int err, struct tally_bytes body, void *arg)
 {
 	transport_reply(arg, err, body);

@@ -120,6 +120,18 @@ bool peer_has_conflict(struct peer *p, const struct peer_entry *e)
 		   LINEAGE_CONFLICTS;
 }
 
+/* A node reports the same position until its leader has confirmed it. A later
+ * one could be that of the leader's own entry, applied on top of lost ones. */
+void peer_lineage_receive(struct peer *p, struct peer_entry *e)
+{
+	struct node_view v;
+
+	node_view(p->opts.node, &v);
+	e->is_ours_refuted = e->status.relation == LINEAGE_CONFLICTS;
+	if (e->id == v.leader_id && e->status.relation == LINEAGE_INCLUDES)
+		p->unconfirmed = node_position(p->opts.node);
+}
+
 void peer_on_lineage(struct peer *p, struct transport_req *r)
 {
 	struct tally_buf body;
@@ -161,6 +173,8 @@ static void lineage_check_leader(struct peer *p, const struct node_view *v)
 {
 	const struct log_position own = node_position(p->opts.node);
 
+	if (v->ready)
+		p->unconfirmed = own;
 	if (p->doubted_index || !p->leader.id || p->leader.id != v->leader_id ||
 	    p->leader.last_index >= own.index)
 		return;
@@ -204,16 +218,16 @@ static void divergence_act(struct peer *p, enum divergence_verdict verdict)
 {
 	int64_t now_ms = tally_clock_mono_ms();
 
-	if (verdict == DIVERGENCE_HOLD && p->opts.on_conflict)
-		p->opts.on_conflict(
+	if (verdict == DIVERGENCE_HOLD && p->opts.restart)
+		p->opts.restart(RESTART_CONFLICT,
 		    "the other voters lack writes that this node "
 		    "has applied");
 	if (verdict != DIVERGENCE_REPAIR)
 		p->outvoted_ms = 0;
 	else if (!p->outvoted_ms)
 		p->outvoted_ms = now_ms;
-	else if (now_ms - p->outvoted_ms >= PEER_LOST_MS && p->opts.on_invalid)
-		p->opts.on_invalid(
+	else if (now_ms - p->outvoted_ms >= PEER_LOST_MS && p->opts.restart)
+		p->opts.restart(RESTART_INVALID,
 		    "the state differs from that of the majority");
 	if (p->held_ms && now_ms - p->held_ms >= PEER_LOST_MS)
 		alarm_clear(ALARM_LOST_WRITES);

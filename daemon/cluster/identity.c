@@ -163,9 +163,8 @@ void peer_on_invite(struct peer *p, struct transport_req *r)
 		    "another running cluster, with a node at %s, lists this "
 		    "node's address as a member",
 		    r->from);
-	} else if (!err && p->opts.on_invalid &&
-		   identity_is_replaced(p, other)) {
-		p->opts.on_invalid(
+	} else if (!err && p->opts.restart && identity_is_replaced(p, other)) {
+		p->opts.restart(RESTART_OUTDATED,
 		    "the data directory is an outdated copy: this "
 		    "node has had another id since");
 	}
@@ -194,7 +193,7 @@ static void identity_superseded_tick(
 	struct peer_saved saved;
 
 	alarm_raise(ALARM_SUPERSEDED, "%s", reason);
-	if (!p->opts.on_invalid || !v->ready ||
+	if (!p->opts.restart || !v->ready ||
 	    now_ms - p->invited_ms < IDENTITY_SETTLE_MS ||
 	    apply_visible(p->opts.apply) < v->last_index ||
 	    apply_visible_revision(p->opts.apply))
@@ -202,7 +201,7 @@ static void identity_superseded_tick(
 	/* The next start depends on the file. */
 	peer_file_read(p->opts.data_dir, &saved);
 	if (saved.is_superseded)
-		p->opts.on_invalid(reason);
+		p->opts.restart(RESTART_OUTDATED, reason);
 }
 
 void peer_identity_tick(struct peer *p, int64_t now_ms)

@@ -206,6 +206,7 @@ static void on_tick(void *arg)
 	peer_status_tick(p, now);
 	peer_clock_update(p);
 	peer_identity_tick(p, now);
+	peer_admission_tick(p);
 	peer_health_tick(p, now);
 	peer_contact_tick(p, now);
 	peer_hash_tick(p);
@@ -266,6 +267,7 @@ int peer_start(
 	list_init(&p->queued_txns);
 	list_init(&p->messages);
 	peer_load(p);
+	p->unconfirmed = node_position(opts->node);
 	p->join = opts->is_joining && !p->has_joined ? PEER_JOIN_SPARE
 						     : PEER_JOIN_OFF;
 	p->file = peer_file_start(opts->data_dir);

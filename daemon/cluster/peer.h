@@ -16,6 +16,7 @@
 #include "base/err.h"
 #include "daemon/transport/transport.h"
 #include "daemon/consensus/node.h"
+#include "daemon/util/restart.h"
 #include "wire/msg.h"
 
 enum {
@@ -62,13 +63,9 @@ struct peer_opts {
 	/* Peer thread: another process is running with this node's id, so this
 	 * one must exit. May be NULL. */
 	void (*on_clone)(const char *reason);
-	/* Peer thread: this node's store and log are invalid or obsolete, and
-	 * it must rejoin without them. Need not return. May be NULL. */
-	void (*on_invalid)(const char *reason);
-	/* Peer thread: the cluster lacks entries that this node has applied, so
-	 * the node must leave Raft and retain its files. Need not return. May
-	 * be NULL. */
-	void (*on_conflict)(const char *reason);
+	/* Peer thread: this node must leave Raft, to be repaired or held. Need
+	 * not return. May be NULL. */
+	void (*restart)(enum restart_cause cause, const char *reason);
 	/* This node has requested a new id, and resumed when its files
 	 * returned. If it has been removed, the request had already taken
 	 * effect. */

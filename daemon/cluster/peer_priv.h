@@ -128,7 +128,9 @@ struct peer {
 	int64_t outvoted_ms; /* since when a majority contradicts this node */
 	uint64_t doubted_index; /* being compared with a read index; 0 = none */
 	bool is_ahead_of_majority;
-	int64_t held_ms; /* last response from a held member; 0 = none */
+	struct log_position unconfirmed; /* see peer_lineage_receive */
+	bool is_cancelling; /* a replacement; see peer_admission_tick */
+	int64_t held_ms;    /* last response from a held member; 0 = none */
 	bool was_ready;
 	bool has_logged_role;
 	bool has_logged_version; /* the version error was logged */
@@ -208,6 +210,8 @@ void peer_on_member(struct peer *p, struct transport_req *r);
 
 /* --- admission.c */
 void peer_on_join(struct peer *p, struct transport_req *r);
+/* Remove a spare whose predecessor has returned with its files. */
+void peer_admission_tick(struct peer *p);
 /* Describe this cluster and its members in the zeroed *j. */
 void peer_describe(struct peer *p, struct msg_joined *j);
 
@@ -265,6 +269,8 @@ void peer_contact_receive(
 void peer_hash_compare(struct peer *p, struct peer_entry *e);
 /* Return true if e and this node have committed different entries. */
 bool peer_has_conflict(struct peer *p, const struct peer_entry *e);
+/* Process the comparison in the response that has just become e->status. */
+void peer_lineage_receive(struct peer *p, struct peer_entry *e);
 void peer_on_lineage(struct peer *p, struct transport_req *r);
 /* Report that member e is held. */
 void peer_on_held(struct peer *p, const struct peer_entry *e);

@@ -87,7 +87,7 @@ static void status_fill(struct peer *p, uint64_t to, struct msg_status *m)
 	node_view(p->opts.node, &v);
 	*m = (struct msg_status){
 	    .id = p->opts.id,
-	    .committed = node_position(p->opts.node),
+	    .committed = p->unconfirmed,
 	    .term = v.term,
 	    .leader_id = v.leader_id,
 	    .commit_index = v.commit_index,
@@ -120,8 +120,8 @@ static void status_fill(struct peer *p, uint64_t to, struct msg_status *m)
 	status_members(p, to, v.is_leader, m);
 	peer_hash_report(p, m);
 	peer_contact_report(p, e, m);
-	m->has_conflict = e && apply_relate(p->opts.apply,
-				   e->status.committed) == LINEAGE_CONFLICTS;
+	m->relation = e ? apply_relate(p->opts.apply, e->status.committed)
+			: LINEAGE_BEHIND;
 }
 
 void peer_status_encode(struct peer *p, uint64_t to, struct tally_buf *out)
@@ -144,13 +144,13 @@ static void status_check_rollback(struct peer *p, const struct msg_status *m)
 
 	node_view(p->opts.node, &v);
 	/* Read the term last: a later leader may have truncated the log. */
-	if (!p->opts.on_invalid || !m->is_ready ||
+	if (!p->opts.restart || !m->is_ready ||
 	    node_term(p->opts.node) > m->term)
 		return;
 	for (uint32_t i = 0; i < m->nlags; i++)
 		if (m->lags[i].id == p->opts.id &&
 		    m->lags[i].match_index > v.last_index)
-			p->opts.on_invalid(
+			p->opts.restart(RESTART_OUTDATED,
 			    "the log lacks entries that this node has "
 			    "acknowledged; the data directory was rolled back");
 }
@@ -171,8 +171,8 @@ static void status_from_leader(
 	p->leader_ms = now_ms;
 	p->is_removed = !m->has_you;
 	pthread_mutex_unlock(&p->lock);
-	if (p->is_removed && p->opts.is_replacing && p->opts.on_invalid)
-		p->opts.on_invalid(
+	if (p->is_removed && p->opts.is_replacing && p->opts.restart)
+		p->opts.restart(RESTART_OUTDATED,
 		    "the files returned after the cluster had begun "
 		    "to replace this node");
 	if (p->is_removed == was_removed)
@@ -223,7 +223,7 @@ void peer_status_receive(
 	if (rtt_us >= 0)
 		peer_clock_sample(p, e, rtt_us);
 	if (rtt_us >= 0) /* only a response refers to our current position */
-		e->is_ours_refuted = m->has_conflict;
+		peer_lineage_receive(p, e);
 	if (!peer_has_conflict(p, e))
 		status_from_leader(p, m, now);
 	status_set_format(p, m->format);

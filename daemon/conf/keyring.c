@@ -277,8 +277,12 @@ static int read_file(struct keyring *k, struct tally_errmsg *msg)
 	tally_buf_init(&data, KEYRING_BYTES_MAX);
 	err = access(path, F_OK) ? TALLY_ENOTFOUND
 				 : tally_file_get(path, &data, msg);
-	if (!err && file_decode(tally_buf_bytes(&data), k))
-		err = tally_fail(msg, TALLY_ECORRUPT,
+	if (!err)
+		err = file_decode(tally_buf_bytes(&data), k);
+	if (err == TALLY_ECORRUPT || err == TALLY_EVERSION ||
+	    err == TALLY_EIO || err == TALLY_ETOOBIG)
+		err = tally_fail(msg,
+		    err == TALLY_EVERSION ? err : TALLY_ECORRUPT,
 		    "%s is corrupt or from a newer version: remove it, and "
 		    "configure the secret in DATA_DIR/secret of another member",
 		    path);
@@ -307,6 +311,63 @@ static int use_configured(struct keyring *k, const struct secret_opts *opts,
 	return err;
 }
 
+/* Every rotation also writes its secret to DATA_DIR/secret. Continue with that
+ * one, until the leader has sent the current state again. */
+static int use_published(struct keyring *k, const uint8_t *configured)
+{
+	const struct secret_opts opts = {
+	    .text = "", .file = "", .data_dir = k->data_dir};
+	uint8_t *key = NULL;
+
+	if (secret_load(&opts, &key, NULL))
+		return TALLY_ECORRUPT;
+	tally_log(TALLY_LOG_WARN,
+	    "DATA_DIR/keyring is corrupt; using the secret in DATA_DIR/secret",
+	    F_END);
+	k->state = (struct keyring_state){0};
+	k->nhistory = 0;
+	memcpy(k->state.key, key, SECRET_LEN);
+	if (memcmp(configured, key, SECRET_LEN) != 0)
+		remember(k, configured);
+	secret_free(key);
+	return 0;
+}
+
+/* Choose between the configured secret and the keyring. */
+static int use_newest(struct keyring *k, const struct secret_opts *opts,
+    const uint8_t *key, struct tally_errmsg *msg)
+{
+	int err = read_file(k, msg);
+
+	key_id(key, k->configured);
+	if (err)
+		return err == TALLY_ECORRUPT ? use_published(k, key) : err;
+	if (was_replaced(k, key)) {
+		if (!opts->check_only)
+			publish(k);
+		return 0;
+	}
+	if (k->state.generation && memcmp(key, k->state.key, SECRET_LEN) == 0)
+		return 0;
+	return use_configured(k, opts, key, msg);
+}
+
+/* Restore an unusable DATA_DIR/secret from the keyring, or else return err. */
+static int use_keyring(
+    struct keyring *k, const struct secret_opts *opts, int err)
+{
+	if (k->file || err == TALLY_EPERM || read_file(k, NULL) ||
+	    !k->state.generation)
+		return err;
+	tally_log(TALLY_LOG_WARN,
+	    "DATA_DIR/secret is unusable; restoring it from DATA_DIR/keyring",
+	    F_END);
+	key_id(k->state.key, k->configured);
+	if (!opts->check_only)
+		publish(k);
+	return 0;
+}
+
 int keyring_load(const struct secret_opts *opts, struct keyring **out,
     struct tally_errmsg *msg)
 {
@@ -317,18 +378,7 @@ int keyring_load(const struct secret_opts *opts, struct keyring **out,
 	k->data_dir = tally_strdup(opts->data_dir);
 	if (*opts->file || *opts->text)
 		k->file = tally_strdup(opts->file);
-	if (!err)
-		err = read_file(k, msg);
-	if (!err) {
-		key_id(key, k->configured);
-		if (!was_replaced(k, key)) {
-			if (!k->state.generation ||
-			    memcmp(key, k->state.key, SECRET_LEN))
-				err = use_configured(k, opts, key, msg);
-		} else if (!opts->check_only) {
-			publish(k);
-		}
-	}
+	err = err ? use_keyring(k, opts, err) : use_newest(k, opts, key, msg);
 	secret_free(key);
 	if (err)
 		keyring_free(k);

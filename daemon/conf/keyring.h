@@ -52,8 +52,10 @@ struct keyring {
 	uint8_t history[KEYRING_HISTORY_MAX][KEYRING_ID_LEN]; /* oldest first */
 };
 
-/* Load the configured secret and DATA_DIR/keyring. Blocks. Fails like
- * secret_load, or with TALLY_ECORRUPT. Release *out with keyring_free. */
+/* Load the configured secret and DATA_DIR/keyring. Blocks. After a rotation,
+ * that file and DATA_DIR/secret can each replace the other. Fails like
+ * secret_load, or with TALLY_ECORRUPT or TALLY_EVERSION. Release *out with
+ * keyring_free. */
 int keyring_load(const struct secret_opts *opts, struct keyring **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void keyring_free(struct keyring *k);

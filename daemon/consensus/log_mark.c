@@ -217,6 +217,11 @@ static int mark_snapshot_put(struct raft_io *io, unsigned trailing,
 	struct node *n = mark_node(io);
 
 	if (trailing == 0) { /* the leader's snapshot replaces the whole log */
+		if (snapshot->index <= n->mark.value.committed.index &&
+		    snapshot->index < n->mark.next_index)
+			restart_now(RESTART_CONFLICT,
+			    "the leader's snapshot would replace entries that "
+			    "this node has applied");
 		mark_rewind(n, 0);
 		n->mark.next_index = snapshot->index + 1;
 	}

@@ -55,8 +55,9 @@ static int inspect_read(struct findings *f, const struct conf *conf,
 	    stat(f->store_path, &st) == 0 && st.st_size <= INSPECT_FULL_BYTES;
 	int err;
 
-	f->id_err =
-	    node_id_check(f->dir, conf->node_id, &f->node_id, &f->id_msg);
+	f->has_log_files = inspect_has_log(f->dir);
+	f->id_err = node_id_check(
+	    f->dir, conf->node_id, f->has_log_files, &f->node_id, &f->id_msg);
 	if (f->id_err && f->id_err != TALLY_ECORRUPT &&
 	    f->id_err != TALLY_EVERSION)
 		return tally_fail(msg, f->id_err, "%s", f->id_msg.text);
@@ -65,7 +66,6 @@ static int inspect_read(struct findings *f, const struct conf *conf,
 	if (err && err != TALLY_ECORRUPT && err != TALLY_ENOTFOUND)
 		return tally_fail(msg, err, "%s", f->store_msg.text);
 	(void)raftdir_mark_read(f->dir, &f->mark);
-	f->has_log_files = raftdir_has_files(f->raft_dir);
 	return f->has_log_files
 		   ? raftdir_scan(f->raft_dir, NULL, NULL, &f->log, msg)
 		   : 0;
@@ -221,9 +221,10 @@ static void inspect_positions(const struct findings *f, struct inspection *out)
 		return;
 	out->committed = lineage_later(f->mark.committed, f->store.position);
 	out->newest = lineage_later(out->committed, f->mark.appended);
-	out->is_bounded =
-	    f->mark.node_id && f->mark.last_index >= f->log.last_index &&
-	    out->defect != DEFECT_RESTART && out->defect != DEFECT_CONDEMNED;
+	out->is_bounded = f->mark.node_id &&
+			  f->mark.last_index >= f->log.last_index &&
+			  out->facts.cause != RESTART_INVALID &&
+			  out->defect != DEFECT_CONDEMNED;
 }
 
 static void inspect_read_invalid(
@@ -399,18 +400,25 @@ int inspect_data_dir(const struct conf *conf, const struct restart *restart,
 	return err;
 }
 
-bool inspect_files_returned(const char *data_dir, const struct inspection *i)
+bool inspect_has_log(const char *data_dir)
 {
 	char *raft_dir = data_dir_path(data_dir, "raft");
+	bool has_log = raftdir_has_files(raft_dir);
+
+	free(raft_dir);
+	return has_log;
+}
+
+bool inspect_files_returned(const char *data_dir, const struct inspection *i)
+{
 	char *store = data_dir_path(data_dir, "state/data.mdb");
 	bool has_returned =
-	    !i->facts.has_log_files && raftdir_has_files(raft_dir);
+	    !i->facts.has_log_files && inspect_has_log(data_dir);
 	struct store_info info;
 
 	if (!has_returned && i->facts.store == INSPECT_STORE_ABSENT)
 		has_returned = store_verify(store, false, &info, NULL) == 0 &&
 			       info.state.applied_index;
-	free(raft_dir);
 	free(store);
 	return has_returned;
 }

@@ -37,6 +37,8 @@ struct inspection {
 int inspect_data_dir(const struct conf *conf, const struct restart *restart,
     bool may_clean, struct inspection *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Return true if DIR/raft holds files of a log. */
+bool inspect_has_log(const char *data_dir);
 /* Return true if a store or a log that the inspection missed has appeared. */
 bool inspect_files_returned(const char *data_dir, const struct inspection *i);
 /* Return true if the inspected log can continue a store that ends at `at`. */

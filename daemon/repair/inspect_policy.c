@@ -23,7 +23,7 @@ static bool is_log_missing(const struct inspect_facts *f)
 /* Return the reason why the node may have forgotten entries or votes. */
 static enum inspect_defect find_log_defect(const struct inspect_facts *f)
 {
-	if (f->cause == RESTART_INVALID)
+	if (f->cause == RESTART_INVALID || f->cause == RESTART_OUTDATED)
 		return DEFECT_RESTART;
 	/* `tally recover` leaves no other voters, and supersedes the file. */
 	if (f->was_condemned && f->can_repair)

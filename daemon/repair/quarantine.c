@@ -215,6 +215,7 @@ void quarantine_shrink(const char *data_dir)
 /* The newest quarantine that remains. */
 struct survey {
 	bool is_replaced;
+	bool has_unique;     /* one of them is not redundant */
 	char path[PATH_MAX]; /* "" = none */
 	struct timespec mtime;
 };
@@ -225,8 +226,9 @@ static void survey_one(const char *path, void *arg)
 	struct stat st;
 	time_t since;
 
-	if (s->is_replaced && is_redundant(path, &since) &&
-	    time(NULL) - since > QUARANTINE_KEEP_S)
+	if (!is_redundant(path, &since))
+		s->has_unique = true;
+	else if (s->is_replaced && time(NULL) - since > QUARANTINE_KEEP_S)
 		(void)backup_io_remove_tree(path, NULL);
 	if (stat(path, &st) < 0 ||
 	    (*s->path && (st.st_mtim.tv_sec < s->mtime.tv_sec ||
@@ -237,7 +239,7 @@ static void survey_one(const char *path, void *arg)
 	(void)snprintf(s->path, sizeof(s->path), "%s", path);
 }
 
-void quarantine_tick(const char *data_dir, bool is_replaced)
+bool quarantine_tick(const char *data_dir, bool is_replaced)
 {
 	struct survey s = {.is_replaced = is_replaced};
 	struct tally_buf reason;
@@ -246,13 +248,16 @@ void quarantine_tick(const char *data_dir, bool is_replaced)
 	for_each_quarantine(data_dir, survey_one, &s);
 	if (!*s.path) {
 		alarm_clear(ALARM_REPAIRED);
-		return;
+		return false;
 	}
 	tally_buf_init(&reason, QUARANTINE_REASON_MAX);
 	(void)!tally_file_get(join(path, s.path, "reason"), &reason, NULL);
 	alarm_raise(ALARM_REPAIRED, "files were replaced and are in %s%s: %.*s",
 	    s.path + strlen(data_dir) + 1,
-	    is_redundant(s.path, NULL) ? "" : " until you remove them",
+	    is_redundant(s.path, NULL)
+		? ""
+		: ", and no chunks are collected, until you remove them",
 	    (int)reason.len, reason.len ? (const char *)reason.p : "");
 	tally_buf_fini(&reason);
+	return s.has_unique;
 }

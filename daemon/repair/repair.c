@@ -73,7 +73,8 @@ int repair_begin(const struct conf *conf, const struct inspection *inspection,
 	repair_announce(inspection);
 	(void)mkdir(state, 0700);
 	(void)mkdir(scratch, 0700);
-	if (inspection->facts.cause == RESTART_INVALID)
+	if (inspection->verdict == INSPECT_BAD_LOG &&
+	    inspection->defect == DEFECT_RESTART)
 		err = tally_file_put(
 		    dir, INSPECT_INVALID_FILE, tally_bytes_str(reason));
 	if (!err)

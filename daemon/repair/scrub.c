@@ -32,6 +32,7 @@ enum {
 struct scrub {
 	struct scrub_opts opts;
 	struct blob *blob;
+	bool is_holding_chunks; /* see scrub_check_quarantine */
 	pthread_t thread;
 	double credit_bytes; /* that the background scrub may verify */
 	int64_t rewrite_ms;  /* monotonic time of the next attempt */
@@ -248,6 +249,17 @@ static void scrub_check_file(struct scrub *s)
 	free(path);
 }
 
+/* Files that may hold the only copy of a blob record also need its chunks. */
+static void scrub_check_quarantine(struct scrub *s)
+{
+	bool must_hold =
+	    quarantine_tick(s->opts.data_dir, apply_visible(s->opts.apply) > 0);
+
+	if (must_hold != s->is_holding_chunks)
+		blob_hold(s->blob, must_hold);
+	s->is_holding_chunks = must_hold;
+}
+
 static void scrub_tick(struct scrub *s)
 {
 	char *raft_dir = data_dir_path(s->opts.data_dir, "raft");
@@ -261,7 +273,7 @@ static void scrub_tick(struct scrub *s)
 	free(raft_dir);
 	if (alarm_get(ALARM_DISK_FULL, NULL) && apply_visible(s->opts.apply))
 		quarantine_shrink(s->opts.data_dir);
-	quarantine_tick(s->opts.data_dir, apply_visible(s->opts.apply) > 0);
+	scrub_check_quarantine(s);
 	scrub_background(s);
 }
 
@@ -305,6 +317,7 @@ struct scrub *scrub_new(const struct scrub_opts *opts)
 void scrub_run(struct scrub *s, struct blob *blob)
 {
 	s->blob = blob;
+	scrub_check_quarantine(s);
 	if (tally_thread_start(&s->thread, "scrub", scrub_main, s))
 		tally_die("cannot start a thread", "scrub", TALLY_ENOMEM);
 }

@@ -20,7 +20,6 @@
 #include "daemon/consensus/node.h"
 #include "daemon/service/preflight.h"
 #include "daemon/util/node_id.h"
-#include "raftdir/raftdir.h"
 
 enum { STARTUP_SECRET_WAIT_MS = 10000, STARTUP_SECRET_POLL_MS = 50 };
 
@@ -38,9 +37,8 @@ int startup_plan(const struct conf *c, const struct inspection *inspection,
     struct tally_errmsg *msg)
 {
 	const char *port = strrchr(c->listen.peer, ':');
-	char *raft_dir = data_dir_path(c->data_dir, "raft");
 	const struct startup_facts f = {.verdict = inspection->verdict,
-	    .has_log_files = raftdir_has_files(raft_dir),
+	    .has_log_files = inspect_has_log(c->data_dir),
 	    .has_state = inspection->has_state,
 	    .was_in_cluster = inspection->member.npeers || has_file(c, "peers"),
 	    .has_saved_peers = saved->npeers > 0,
@@ -51,7 +49,6 @@ int startup_plan(const struct conf *c, const struct inspection *inspection,
 	    .has_peer_port = *c->listen.peer,
 	    .has_fixed_port = port && strcmp(port, ":0") != 0};
 
-	free(raft_dir);
 	*out = startup_decide(&f);
 	if (*out == STARTUP_REFUSE_LOST_LOG)
 		return tally_fail(msg, TALLY_EMEMBER,
@@ -158,7 +155,8 @@ int startup_check(struct conf *c, struct tally_errmsg *msg)
 		err = preflight_check(c, is_running, msg);
 	if (!err)
 		err = is_running
-			  ? node_id_check(c->data_dir, c->node_id, &id, msg)
+			  ? node_id_check(c->data_dir, c->node_id,
+				inspect_has_log(c->data_dir), &id, msg)
 			  : inspect_data_dir(c, &none, false, &inspection, msg);
 	if (!err)
 		err = startup_plan(c, &inspection, &saved, &plan, msg);

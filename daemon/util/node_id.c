@@ -17,7 +17,6 @@
 #include <limits.h>
 
 #include "base/file.h"
-#include "raftdir/raftdir.h"
 
 #define NODE_ID_NEXT "next-node.json"
 
@@ -76,10 +75,10 @@ static int node_id_write(const char *dir, const char *name, uint64_t id,
 		   : 0;
 }
 
-int node_id_check(const char *data_dir, uint64_t wanted, uint64_t *out,
-    struct tally_errmsg *msg)
+int node_id_check(const char *data_dir, uint64_t wanted, bool has_log,
+    uint64_t *out, struct tally_errmsg *msg)
 {
-	char path[PATH_MAX], raft_dir[PATH_MAX];
+	char path[PATH_MAX];
 	uint64_t first = 0;
 	int err;
 
@@ -92,8 +91,7 @@ int node_id_check(const char *data_dir, uint64_t wanted, uint64_t *out,
 		    wanted, path, *out);
 	if (err != TALLY_ENOTFOUND)
 		return err;
-	(void)snprintf(raft_dir, sizeof(raft_dir), "%s/raft", data_dir);
-	if (raftdir_has_files(raft_dir))
+	if (has_log)
 		return tally_fail(msg, TALLY_ECORRUPT,
 		    "%s is missing, but %s/raft holds a log: recreate the file "
 		    "({\"format\":%d,\"node_id\":\"ID\"} with this node's "
@@ -115,7 +113,7 @@ static uint64_t node_id_random(void)
 int node_id_load(const char *data_dir, uint64_t wanted, uint64_t *out,
     struct tally_errmsg *msg)
 {
-	int err = node_id_check(data_dir, wanted, out, msg);
+	int err = node_id_check(data_dir, wanted, false, out, msg);
 
 	if (err || *out)
 		return err;

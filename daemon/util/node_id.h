@@ -6,15 +6,16 @@
 #ifndef TALLY_DAEMON_UTIL_NODE_ID_H
 #define TALLY_DAEMON_UTIL_NODE_ID_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/err.h"
 
 /* Read the stored id without modifying anything; *out is 0 in a new directory.
- * Fails if a nonzero wanted differs from it, or a Raft log exists without it.
+ * Fails if a nonzero wanted differs from it, or if it is missing and has_log.
  */
-int node_id_check(const char *data_dir, uint64_t wanted, uint64_t *out,
-    struct tally_errmsg *msg);
+int node_id_check(const char *data_dir, uint64_t wanted, bool has_log,
+    uint64_t *out, struct tally_errmsg *msg);
 /* Load the node id. In a new directory, store wanted, or a random id if wanted
  * is 0. Fails like node_id_check(). */
 int node_id_load(const char *data_dir, uint64_t wanted, uint64_t *out,

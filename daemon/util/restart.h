@@ -13,6 +13,7 @@ enum restart_cause {
 	RESTART_NONE,     /* an ordinary start */
 	RESTART_SUSPECT,  /* verify all files, and resume if they are intact */
 	RESTART_INVALID,  /* the files are unusable, even if they look intact */
+	RESTART_OUTDATED, /* likewise, because they are an older copy */
 	RESTART_CONFLICT, /* the cluster lacks entries that this node applied */
 	RESTART_ADMITTED, /* a repair has obtained a new membership */
 };

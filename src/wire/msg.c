@@ -192,7 +192,15 @@ void msg_status_encode(const struct msg_status *m, struct tally_buf *out)
 	tally_buf_le64(out, m->backup_ns);
 	tally_buf_le64(out, m->backup_bytes);
 	log_position_encode(m->committed, out);
-	tally_buf_u8(out, m->has_conflict);
+	tally_buf_u8(out, (uint8_t)m->relation);
+}
+
+static enum lineage_relation msg_get_relation(struct tally_reader *r)
+{
+	const uint8_t relation = rd_u8(r);
+
+	r->bad |= relation > LINEAGE_CONFLICTS;
+	return (enum lineage_relation)relation;
 }
 
 static void msg_status_numbers(struct tally_reader *r, struct msg_status *m)
@@ -285,7 +293,7 @@ int msg_status_decode(struct tally_bytes in, struct msg_status *out)
 	m.backup_ns = rd_le64(&r);
 	m.backup_bytes = rd_le64(&r);
 	m.committed = log_position_decode(&r);
-	m.has_conflict = rd_u8(&r);
+	m.relation = msg_get_relation(&r);
 	if (r.bad || m.copy_percent > 100)
 		return TALLY_ECORRUPT;
 	*out = m;
@@ -438,14 +446,14 @@ int msg_lineage_decode(struct tally_bytes in, struct msg_lineage *out)
 {
 	struct tally_reader r = tally_reader(in.p, in.len);
 	struct log_position position;
-	uint8_t relation;
+	enum lineage_relation relation;
 	int err = msg_head(&r);
 
 	if (err)
 		return err;
 	position = log_position_decode(&r);
-	relation = rd_u8(&r);
-	if (msg_tail(&r) || relation > LINEAGE_CONFLICTS)
+	relation = msg_get_relation(&r);
+	if (msg_tail(&r))
 		return TALLY_ECORRUPT;
 	*out = (struct msg_lineage){position, relation};
 	return 0;

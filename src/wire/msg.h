@@ -96,9 +96,9 @@ struct msg_alarm {
 
 struct msg_status {
 	uint64_t id;
-	struct log_position committed; /* see node_position */
-	/* In a response: the requester has committed other entries. */
-	bool has_conflict;
+	struct log_position committed; /* an entry to be compared */
+	/* In a response: of the sender's store to the requester's entry. */
+	enum lineage_relation relation;
 	uint64_t term;
 	uint64_t leader_id; /* 0 = none known */
 	uint64_t commit_index;

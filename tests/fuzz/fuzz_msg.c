@@ -64,6 +64,7 @@ static void fuzz_growing(struct tally_bytes in)
 
 static void fuzz_fixed(struct tally_bytes in)
 {
+	struct msg_lineage lineage;
 	struct msg_member member;
 	struct msg_range range;
 	struct msg_read read;
@@ -81,6 +82,10 @@ static void fuzz_fixed(struct tally_bytes in)
 	}
 	if (msg_member_decode(in, &member) == 0) {
 		msg_member_encode(&member, fuzz_buf(&b));
+		fuzz_same(&b, in);
+	}
+	if (msg_lineage_decode(in, &lineage) == 0) {
+		msg_lineage_encode(&lineage, fuzz_buf(&b));
 		fuzz_same(&b, in);
 	}
 	if (msg_copy_decode(in, &copy) == 0) {

@@ -150,6 +150,22 @@ void node_change(struct node *n, const struct node_change *c)
 
 /* --- the state machine */
 
+struct log_position node_position(struct node *n)
+{
+	(void)n;
+	return (struct log_position){0};
+}
+
+struct log_position apply_position(struct apply *a)
+{
+	return (struct log_position){a->executed, 0};
+}
+
+enum lineage_relation apply_relate(struct apply *a, struct log_position at)
+{
+	return at.index > a->executed ? LINEAGE_BEHIND : LINEAGE_INCLUDES;
+}
+
 uint64_t apply_executed(struct apply *a)
 {
 	return atomic_load(&a->executed);

@@ -112,8 +112,10 @@ static bool has_joined(const char *dir)
 	return saved.has_joined;
 }
 
-static int join(int at, uint64_t id, bool is_empty, struct msg_joined *out,
-    struct tally_errmsg *msg)
+static uint64_t joined_id; /* of the last join */
+
+static int join(
+    int at, uint64_t id, struct msg_joined *out, struct tally_errmsg *msg)
 {
 	struct transport *l = newcomer(id, no_cluster);
 	char address[32];
@@ -122,7 +124,7 @@ static int join(int at, uint64_t id, bool is_empty, struct msg_joined *out,
 	struct discovery_result result = {0};
 	struct discovery *d;
 	const struct discovery_opts jo = {.transport = l,
-	    .self = {.id = id, .is_empty = is_empty, .address = ":999"},
+	    .self = {.id = id, .address = ":999"},
 	    .data_dir = dir,
 	    .addresses = list};
 	int err;
@@ -134,6 +136,7 @@ static int join(int at, uint64_t id, bool is_empty, struct msg_joined *out,
 	err = discovery_run(d, &result, msg);
 	discovery_free(d);
 	*out = result.joined;
+	joined_id = result.id;
 	ck_assert(!has_joined(dir));
 	transport_stop(l);
 	transport_free(l);
@@ -151,7 +154,7 @@ START_TEST(a_new_node_is_added_as_a_spare)
 	peers_meet(2);
 	for (int at = 0; at < 2;
 	     at++) { /* the follower forwards to the leader */
-		ck_assert_int_eq(join(at, 9, true, &j, &msg), 0);
+		ck_assert_int_eq(join(at, 9, &j, &msg), 0);
 		ck_assert_mem_eq(j.cluster, peers_cluster, 16);
 		ck_assert_uint_eq(j.leader_id, 1);
 		ck_assert_uint_eq(j.npeers, 2);
@@ -170,21 +173,22 @@ START_TEST(a_wiped_member_never_keeps_its_id)
 
 	peers_open(3, -1);
 	peers_meet(3);
-	ck_assert_int_eq(join(1, 3, true, &j, &msg), TALLY_EMEMBER);
+	ck_assert_int_eq(join(1, 3, &j, &msg), TALLY_EMEMBER);
 	ck_assert_ptr_nonnull(
 	    strstr(msg.text, "is running and has the same id"));
 	peers_cut(2);
-	/* A known id is accepted if the node has its log or is a spare. */
-	ck_assert_int_eq(join(1, 3, false, &j, &msg), 0);
+	/* A known id is accepted if the node is a spare. */
 	PEERS_SET(0, members[2].role, MSG_ROLE_SPARE);
-	ck_assert_int_eq(join(1, 3, true, &j, &msg), 0);
+	ck_assert_int_eq(join(1, 3, &j, &msg), 0);
 	ck_assert_uint_eq(peers[0].node.nchanges, 0);
-	/* A dead voter is removed, and the node is added under another id. */
+	/* The node is added under another id, and then the dead voter is
+	 * removed. */
 	PEERS_SET(0, members[2].role, MSG_ROLE_VOTER);
-	ck_assert_int_eq(join(1, 3, true, &j, &msg), 0);
+	ck_assert_int_eq(join(1, 3, &j, &msg), 0);
 	ck_assert_uint_eq(peers[0].node.nchanges, 2);
-	ck_assert_int_eq(peers_change(0).verb, MSG_ADD);
-	ck_assert_uint_ne(peers_change(0).id, 3);
+	ck_assert_int_eq(peers_change(0).verb, MSG_REMOVE);
+	ck_assert_uint_eq(peers_change(0).id, 3);
+	ck_assert_uint_ne(joined_id, 3);
 }
 END_TEST
 
@@ -197,7 +201,7 @@ START_TEST(rejected_join_is_reported)
 	peers_meet(2);
 	PEERS_SET(0, change_err, TALLY_EMEMBER);
 	PEERS_SET(0, change_text, "another change is under way");
-	ck_assert_int_eq(join(1, 9, true, &j, &msg), TALLY_EMEMBER);
+	ck_assert_int_eq(join(1, 9, &j, &msg), TALLY_EMEMBER);
 	ck_assert_ptr_nonnull(strstr(msg.text, "another change is under way"));
 }
 END_TEST
@@ -290,30 +294,13 @@ START_TEST(caught_up_spare_is_promoted)
 }
 END_TEST
 
-static bool has_asked_in(uint64_t id)
+START_TEST(removed_spare_stays_out)
 {
-	struct msg_member m = peers_change(0);
-
-	return m.verb == MSG_ADD && m.id == id;
-}
-
-START_TEST(removed_spare_rejoins)
-{
-	struct peer_self self;
+	struct peer_saved saved;
 
 	peers_open_removed(3);
-	PEERS_UNTIL(has_asked_in(3));
-	peer_self(peers[2].peer, &self);
-	ck_assert(self.is_joining && !self.is_removed);
-	/* Readmitted, then promoted beyond spare. */
-	PEERS_SET(0, members[2].role, MSG_ROLE_SPARE);
-	PEERS_SET(0, nmembers, 3);
-	PEERS_UNTIL(has_asked(MSG_ROLE_STANDBY));
-	PEERS_SET(0, members[2].role, MSG_ROLE_STANDBY);
-	PEERS_UNTIL(has_asked(MSG_ROLE_VOTER));
-	PEERS_SET(0, nmembers, 2);
-	PEERS_UNTIL((peer_self(peers[2].peer, &self), self.is_removed));
-	ck_assert(!has_asked_in(3));
+	PEERS_UNTIL((peer_file_read(peers[2].dir, &saved), saved.is_removed));
+	ck_assert_uint_eq(peers[0].node.nchanges, 0);
 }
 END_TEST
 
@@ -738,7 +725,7 @@ int main(void)
 	    old_version_is_rejected,
 	    a_guest_may_only_join,
 	    caught_up_spare_is_promoted,
-	    removed_spare_rejoins,
+	    removed_spare_stays_out,
 	    bootstrap_node_records_membership,
 	    members_are_described,
 	    silent_node_is_not_shown_as_leader,

@@ -104,14 +104,39 @@ END_TEST
 START_TEST(a_corrupt_file_does_not_revive_the_old_secret)
 {
 	char *path = tally_format("%s/keyring", dir);
+	char *published = tally_format("%s/secret", dir);
 	struct keyring *k;
 
 	rotate(1, 2, 2);
 	for (off_t len = 60; len >= 0; len -= 20) {
 		ck_assert_int_eq(truncate(path, len), 0);
-		ck_assert_int_eq(load(1, &k), TALLY_ECORRUPT);
+		expect(1, 2);
 	}
+	ck_assert_int_eq(unlink(published), 0);
+	ck_assert_int_eq(load(1, &k), TALLY_ECORRUPT);
+	free(published);
 	free(path);
+}
+END_TEST
+
+START_TEST(a_lost_secret_is_restored_from_the_keyring)
+{
+	const struct secret_opts opts = {
+	    .text = "", .file = "", .data_dir = dir};
+	char *published = tally_format("%s/secret", dir);
+	const struct keyring_state s = numbered(2);
+	struct keyring *k;
+	uint8_t *key;
+
+	rotate(1, 2, 2);
+	ck_assert_int_eq(truncate(published, 3), 0);
+	ck_assert_int_eq(keyring_load(&opts, &k, &msg), 0);
+	ck_assert_mem_eq(k->state.key, s.key, SECRET_LEN);
+	ck_assert_int_eq(secret_load(&opts, &key, &msg), 0);
+	ck_assert_mem_eq(key, s.key, SECRET_LEN);
+	secret_free(key);
+	keyring_free(k);
+	free(published);
 }
 END_TEST
 
@@ -140,6 +165,7 @@ int main(void)
 	    the_configured_secret_is_never_forgotten,
 	    a_replaced_secret_cannot_return,
 	    a_corrupt_file_does_not_revive_the_old_secret,
+	    a_lost_secret_is_restored_from_the_keyring,
 	    the_golden_state_is_reproduced};
 
 	return RUN_TESTS_WITHIN("keyring", on_open, on_close, tests);

@@ -523,13 +523,21 @@ static enum raftdir_state state_with_mark(struct raftdir_mark m)
 	return d.state;
 }
 
+static struct raftdir_mark a_mark(uint64_t node_id, uint8_t owner,
+    uint64_t term, uint64_t vote, uint64_t last_index)
+{
+	return (struct raftdir_mark){node_id, {owner}, term, vote, last_index,
+	    .committed = {1, 0x11}, .appended = {last_index, 0x12}};
+}
+
 START_TEST(mark_may_lag_but_not_lead)
 {
-	/* node, cluster, term, vote, last index */
-	static const struct raftdir_mark fine[] = {{1, {7}, 5, 2, 40},
-	    {1, {7}, 5, 0, 39}, {1, {7}, 4, 3, 1}, {1, {8}, 9, 9, 99}};
-	static const struct raftdir_mark lost[] = {{1, {7}, 5, 2, 41},
-	    {1, {7}, 6, 0, 40}, {1, {7}, 5, 3, 40}, {2, {7}, 5, 2, 40}};
+	const struct raftdir_mark fine[] = {a_mark(1, 7, 5, 2, 40),
+	    a_mark(1, 7, 5, 0, 39), a_mark(1, 7, 4, 3, 1),
+	    a_mark(1, 8, 9, 9, 99)};
+	const struct raftdir_mark lost[] = {a_mark(1, 7, 5, 2, 41),
+	    a_mark(1, 7, 6, 0, 40), a_mark(1, 7, 5, 3, 40),
+	    a_mark(2, 7, 5, 2, 40)};
 
 	for (size_t i = 0; i < 4; i++) {
 		ck_assert_int_eq(state_with_mark(fine[i]), RAFTDIR_SOUND);
@@ -540,12 +548,12 @@ END_TEST
 
 START_TEST(corrupt_mark_is_ignored)
 {
-	const struct raftdir_mark m = {1, {7}, 5, 2, 40};
+	const struct raftdir_mark m = a_mark(1, 7, 5, 2, 40);
 	uint8_t raw[RAFTDIR_MARK_LEN];
 	struct raftdir_mark read;
 
 	raftdir_mark_encode(&m, raw);
-	run_golden("log-mark-1.bin", raw, sizeof(raw));
+	run_golden("log-mark-2.bin", raw, sizeof(raw));
 	for (size_t i = 0; i < sizeof(raw); i++) {
 		raw[i] ^= 4;
 		ck_assert_int_eq(tally_file_put(dir, RAFTDIR_MARK_FILE,

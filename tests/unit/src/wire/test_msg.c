@@ -65,6 +65,8 @@ static struct msg_status a_status(void)
 	    .alarms = {{"lagging", "by 2 s"}},
 	    .backup_ns = 0x3c,
 	    .backup_bytes = 0x3d,
+	    .committed = {0x3e, 0x3f},
+	    .relation = LINEAGE_CONFLICTS,
 	};
 
 	m.hashes[0].index = 0x21;
@@ -83,6 +85,7 @@ static struct msg_member a_member(void)
 	    .role = MSG_ROLE_VOTER,
 	    .force = true,
 	    .id = 0x41,
+	    .replaces = 0x42,
 	    .name = "n2",
 	    .address = "host:1"};
 }
@@ -95,7 +98,8 @@ static struct msg_join a_join(void)
 	    .replaces = 0x52,
 	    .uptime_ms = 0x53,
 	    .cluster = {0x54},
-	    .is_empty = true,
+	    .committed = {0x55, 0x56},
+	    .was_member = true,
 	    .format_min = 1,
 	    .format_max = 2,
 	    .address = ":8082",
@@ -156,6 +160,8 @@ static void put_all(void)
 	msg_join_encode(&join, &b);
 	msg_joined_encode(&joined, &b);
 	msg_discover_encode(&(struct msg_discover){0x65, 0x66}, &b);
+	msg_lineage_encode(
+	    &(struct msg_lineage){{0x67, 0x68}, LINEAGE_CONFLICTS}, &b);
 	msg_copy_encode(&copy, &b);
 	msg_range_encode(&range, &b);
 	begin = b.len;
@@ -366,8 +372,8 @@ START_TEST(a_full_status_reads_back)
 	ck_assert_uint_eq(out.nlags, MSG_MEMBERS_MAX);
 	ck_assert_uint_eq(out.nplaces, MSG_MEMBERS_MAX);
 	ck_assert_uint_eq(strlen(out.places[63].address), MSG_ADDRESS_MAX);
-	/* One member too many, followed by the places and 44 bytes. */
-	b.p[b.len - 44 - MSG_MEMBERS_MAX * (17 + MSG_ADDRESS_MAX) - 1]++;
+	/* One member too many, followed by the places and 57 bytes. */
+	b.p[b.len - 57 - MSG_MEMBERS_MAX * (17 + MSG_ADDRESS_MAX) - 1]++;
 	ck_assert_int_eq(msg_status_decode(bytes(), &out), TALLY_ECORRUPT);
 }
 END_TEST
@@ -400,7 +406,7 @@ START_TEST(membership_reads_back)
 	tally_buf_reset(&b);
 	msg_join_encode(&j, &b);
 	ck_assert_int_eq(msg_join_decode(bytes(), &out_j), 0);
-	ck_assert(out_j.id == j.id && out_j.is_empty);
+	ck_assert(out_j.id == j.id && out_j.was_member);
 	ck_assert_uint_eq(out_j.format_min, 1);
 	ck_assert_uint_eq(out_j.format_max, 2);
 	ck_assert_str_eq(out_j.address, j.address);
@@ -450,7 +456,8 @@ START_TEST(texts_are_printable)
 	msg_member_encode(&m, &b);
 	for (size_t i = 0; i < sizeof(bad); i++)
 		ck_assert_int_eq(
-		    member_with(b.len - 1, bad[i]), TALLY_ECORRUPT);
+		    member_with(b.len - sizeof(m.replaces) - 1, bad[i]),
+		    TALLY_ECORRUPT);
 }
 END_TEST
 

@@ -1,0 +1,305 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# Operator's missteps after which an automatic step could discard the last copy
+# of a write. tests/unit/daemon/safety enumerates the decisions; these scenarios
+# check that the daemon gathers the facts for them and acts on them.
+set -eu
+# shellcheck source=tests/integ/lib.sh
+. "${top_srcdir:?}/tests/integ/lib.sh"
+require jq curl strace
+# shellcheck source=tests/integ/nodes.sh
+. "$top_srcdir/tests/integ/nodes.sh"
+export TALLY_RAFT_ELECTION_TIMEOUT_MS=500 TALLY_RAFT_HEARTBEAT_MS=50
+export TALLY_MIN_FREE_BYTES=0 TALLY_STORE_SCRUB=0
+
+id_of() {
+	jq -r .node_id "$work/n$1/data/node.json"
+}
+
+expect_value() {
+	wait_for on "$1" get "$2"
+	expect_status 0 on "$1" get "$2"
+	expect_out "$3"
+}
+
+# expect_exit N PATTERN: the node exits with status 1 and this message.
+expect_exit() {
+	logged "$1" "^tallyd: .*$2"
+	exit_pid=$(cat "$work/n$1/pid")
+	expect_status 1 wait "$exit_pid"
+	forget "$exit_pid"
+}
+
+# save NAME N...: copy the data directories of stopped nodes.
+save() {
+	name=$1
+	shift
+	for saved; do
+		cp -a "$work/n$saved/data" "$work/$name-$saved"
+	done
+}
+
+# put_back NAME N...: return to those copies, with an empty log file.
+put_back() {
+	name=$1
+	shift
+	for saved; do
+		rm -rf "$work/n$saved/data" "$work/n$saved/log"
+		cp -a "$work/$name-$saved" "$work/n$saved/data"
+	done
+}
+
+launch_all() {
+	for launched; do
+		launch "$launched"
+	done
+}
+
+# The copies `old` lack the key `precious`, and the copies `new` have it.
+make_copies() {
+	launch 1
+	wait_for readyz_is 1 200
+	launch 2 --join "$(peer 1)"
+	launch 3 --join "$(peer 1)"
+	wait_for_three_voters
+	wait_for on 1 set first 1
+	for n in 1 2 3; do
+		expect_value $n first 1
+		wait_for grep -q '"joined":true' "$work/n$n/data/peers"
+	done
+	crash 1 2 3
+	save old 1 2 3
+	launch_all 1 2 3
+	wait_for on 1 set precious marker=1
+	for n in 1 2 3; do
+		expect_value $n precious marker=1
+		wait_for grep -qa marker=1 "$work/n$n/data/state/data.mdb"
+	done
+	crash 1 2 3
+	save new 1 2 3
+}
+
+# Nodes 2 and 3 return from older disks, and continue without node 1.
+roll_back_majority() {
+	put_back new 1
+	put_back old 2 3
+	launch_all 2 3
+	wait_for readyz_is 2 200
+}
+
+expect_held() {
+	logged 1 'alarm=lost_writes'
+	wait_for readyz_is 1 503
+	expect_status 1 on 1 doctor
+	grep -q 'tally recover' "$work/out" || fail "doctor: $(cat "$work/out")"
+	wait_for holds 2 'any(.alarms[]; startswith("lost_writes"))'
+	wait_for on 2 set later 1
+	[ ! -e "$work/n1/data/corrupt" ] || fail "the files were moved"
+	[ "$(id_of 1)" = "$(jq -r .node_id "$work/new-1/node.json")" ]
+}
+
+# Recovery on the held node returns the write.
+expect_recoverable() {
+	crash 1 2 3
+	tally recover -D "$work/n1/data" --yes --force >"$work/out"
+	launch 1
+	expect_value 1 precious marker=1
+	expect_status 1 on 1 get later
+	crash 1
+}
+
+test_node_is_held_by_a_majority_without_new_writes() {
+	roll_back_majority
+	launch 1
+	expect_held
+	crash 1 2 3
+	put_back new 2 3 # the verdict ends with its cause
+	launch_all 1 2 3
+	wait_for_three_voters
+	expect_value 1 precious marker=1
+	crash 1 2 3
+}
+
+# The leader has no log left that node 1 could compare with its own.
+test_node_is_held_instead_of_taking_a_snapshot() {
+	export TALLY_RAFT_SNAPSHOT_ENTRIES=64
+	roll_back_majority
+	for i in $(seq 200); do
+		wait_for on 2 set "new/$i" x
+	done
+	launch 1
+	expect_held
+	unset TALLY_RAFT_SNAPSHOT_ENTRIES
+	expect_recoverable
+}
+
+test_node_without_log_is_held_instead_of_rejoining() {
+	roll_back_majority
+	for i in $(seq 10); do
+		wait_for on 2 set "new/$i" x
+	done
+	rm "$work"/n1/data/raft/*
+	launch 1
+	expect_held
+	grep -qa marker=1 "$work/n1/data/state/data.mdb"
+	crash 1 2 3
+}
+
+# hide N DIRECTORY...: leave only the mount points.
+hide() {
+	hidden=$1
+	shift
+	for dir; do
+		mv "$work/n$hidden/data/$dir" "$work/n$hidden/volume-$dir"
+		mkdir -m 700 "$work/n$hidden/data/$dir"
+	done
+}
+
+reveal() {
+	hidden=$1
+	shift
+	for dir; do
+		mv "$work/n$hidden/data/$dir" "$(mktemp -d "$work/point-XXXXXX")"
+		mv "$work/n$hidden/volume-$dir" "$work/n$hidden/data/$dir"
+	done
+}
+
+# Node 1 is down, so no majority can admit the others under new ids.
+test_volumes_return_to_running_nodes() {
+	put_back new 1 2 3
+	hide 2 raft
+	hide 3 raft state
+	launch_all 2 3
+	logged 2 'waiting to join'
+	logged 3 'waiting to join'
+	reveal 2 raft
+	crash 3
+	reveal 3 raft state
+	launch 3
+	expect_value 2 precious marker=1
+	launch 1
+	wait_for_three_voters
+	for n in 2 3; do
+		[ "$(id_of $n)" = "$(jq -r .node_id "$work/new-$n/node.json")" ] ||
+			fail "node $n changed its id"
+	done
+}
+
+test_small_files_are_rebuilt() {
+	old=$(id_of 3)
+	chmod 400 "$work/secret"
+	cp -p "$work/secret" "$work/configured"
+	wait_for on 1 rotate-secret
+	wait_for cmp "$work/n1/data/secret" "$work/n3/data/secret"
+	crash 3
+	for file in node.json peers keyring; do
+		echo garbage >"$work/n3/data/$file"
+	done
+	launch 3
+	wait_for_three_voters
+	wait_for eval "! grep -q garbage '$work/n3/data/keyring'"
+	crash 3
+	launch 3
+	wait_for on 3 set rebuilt 1
+	[ "$(id_of 3)" = "$old" ] || fail "the node changed its id"
+	cmp "$work/secret" "$work/configured"
+}
+
+# The configured secret is the one from before the rotation.
+test_sign_with_another_secret_prevents_a_bootstrap() {
+	wipe 1
+	launch 1
+	logged 1 'a member at .* has another secret'
+	wait_for grep -q cluster_seen "$work/n1/data/peers"
+	crash 1 2 3
+	launch 1
+	logged 1 'belong to a cluster'
+	readyz_is 1 503 || fail "a second cluster"
+	crash 1
+	launch_all 2 3
+	launch 1 --secret-file "$work/n2/data/secret"
+	wait_for_three_voters
+	expect_value 1 precious marker=1
+}
+
+test_sign_does_not_stop_a_running_node() {
+	crash 1 2 3
+	rm -r "$work/n1/data"
+	launch 1
+	wait_for readyz_is 1 200
+	launch 2
+	logged 1 alarm=other_cluster
+	on 1 set still serving
+	crash 1 2
+}
+
+# Without a log mark, nothing shows which writes the files may hold.
+test_only_confirmed_quarantines_expire() {
+	put_back new 1 2 3
+	rm "$work/n3/data/log-mark" "$work"/n3/data/raft/*
+	launch_all 1 2 3
+	logged 3 'alarm=repaired.*until you remove them'
+	wait_for_three_voters
+	wait_for on 3 set second repair
+	crash 3
+	segment=$(grep -la repair "$work"/n3/data/raft/*)
+	wrapper="strace -D -f --seccomp-bpf -o /dev/null -P $segment
+		-e trace=read,pread64 -e inject=read,pread64:error=EIO"
+	launch 3
+	wrapper=
+	wait_for grep -q 'input/output error' "$work/n3/data/corrupt/reason"
+	wait_for_three_voters
+	find "$work"/n3/data/corrupt* -exec touch -d '2 days ago' {} +
+	wait_for test ! -e "$work/n3/data/corrupt"
+	grep -qa marker=1 "$work/n3/data/corrupt-1/state/data.mdb"
+}
+
+# Another machine has taken over the name and address, and is down meanwhile.
+test_removed_member_stays_out() {
+	crash 3
+	save removed 3
+	wait_for on 1 member remove "$(id_of 3)"
+	rm -r "$work/n3/data"
+	launch 3 --join "$(peer 1)"
+	wait_for_three_voters
+	new=$(id_of 3)
+	crash 3
+	for lost in raft 'raft state'; do
+		put_back removed 3
+		for dir in $lost; do
+			rm -r "${work:?}/n3/data/$dir"
+		done
+		launch 3 --join "$(peer 1)"
+		expect_exit 3 'was removed from the cluster'
+	done
+	holds 1 "(.members | length) == 3 and any(.members[]; .id == \"$new\")" ||
+		fail "$(on 1 member list)"
+	crash 1 2
+}
+
+test_volumes_of_another_cluster_are_refused() {
+	launch 4
+	wait_for on 4 set other cluster
+	expect_value 4 other cluster
+	crash 4
+	for dir in raft state; do
+		put_back new 1
+		rm -r "${work:?}/n1/data/$dir"
+		cp -a "$work/n4/data/$dir" "$work/n1/data/$dir"
+		launch 1
+		expect_exit 1 'belongs to.* cluster'
+		diff -r "$work/n4/data/$dir" "$work/n1/data/$dir"
+	done
+}
+
+make_copies
+test_node_is_held_by_a_majority_without_new_writes
+test_node_is_held_instead_of_taking_a_snapshot
+test_node_without_log_is_held_instead_of_rejoining
+test_volumes_return_to_running_nodes
+test_small_files_are_rebuilt
+test_sign_with_another_secret_prevents_a_bootstrap
+test_sign_does_not_stop_a_running_node
+test_only_confirmed_quarantines_expire
+test_removed_member_stays_out
+test_volumes_of_another_cluster_are_refused
