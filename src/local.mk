@@ -118,6 +118,8 @@ libcore_a_SOURCES = \
 	src/blob/chunk.h \
 	src/blob/chunk_collect.c \
 	src/blob/chunk_priv.h \
+	src/fsm/effect.c \
+	src/fsm/effect.h \
 	src/fsm/fsm.c \
 	src/fsm/fsm.h \
 	src/fsm/fsm_access.c \

@@ -56,6 +56,40 @@ bool fsm_is_local(int err)
 	       err == TALLY_EFULL || err == TALLY_EINTERNAL;
 }
 
+bool fsm_is_spent(const struct fsm *f)
+{
+	return f->meter.writes > f->meter.budget.writes;
+}
+
+int fsm_afford(struct fsm_ctx *c, struct cmd_effect e)
+{
+	struct fsm_meter *m = &c->fsm->meter;
+	const uint64_t bytes = store_state(c->txn)->bytes + e.grows;
+	/* An API key can be revoked even in a full store. */
+	const bool overflows = e.grows && c->space != TALLY_SPACE_AUTH &&
+			       bytes > m->budget.max_store_bytes &&
+			       bytes > m->store_bytes_before;
+
+	if (!overflows && m->writes + e.writes <= m->budget.writes)
+		return 0;
+	m->need.writes = m->writes - m->writes_before + e.writes;
+	m->need.grows =
+	    bytes > m->store_bytes_before ? bytes - m->store_bytes_before : 0;
+	return TALLY_EBUSY;
+}
+
+int fsm_afford_entry(struct fsm_ctx *c, struct tally_bytes path,
+    const struct fsm_entry *cur, const struct entry *e)
+{
+	const uint64_t key_len = ENTRY_KEY_HEAD_LEN + path.len;
+	const uint64_t len = ENTRY_HEAD_LEN + e->xattrs.len + e->value.len;
+	const uint64_t was = cur->exists ? key_len + cur->raw.len : 0;
+
+	return fsm_afford(
+	    c, (struct cmd_effect){.writes = effect_of_put(key_len, len),
+		   .grows = key_len + len > was ? key_len + len - was : 0});
+}
+
 static int fsm_check_key(const struct cmd *op)
 {
 	if (!cmd_has(op->type, CMD_T_PATH) ||
@@ -195,6 +229,19 @@ static int fsm_scope(struct fsm_ctx *c, const struct cmd *op)
 	return fsm_tenant_get(c, op->tenant);
 }
 
+/* Remove op's expired targets, in a revision of their own. */
+static int fsm_expire_first(struct fsm_ctx *c, const struct cmd *op)
+{
+	const struct cmd expiry = {.type = CMD_EXPIRE, .tenant = op->tenant};
+	const int refused = fsm_expire_targets(c, op);
+	int err;
+
+	if (fsm_is_local(refused))
+		return refused;
+	err = fsm_end_revision(c, &expiry);
+	return err ? err : refused;
+}
+
 /* Execute a command, or return its saved result if it is a retry. */
 static int fsm_run(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
@@ -214,13 +261,8 @@ static int fsm_run(
 		err = fsm_check_api_key(c);
 	if (!err && op->fence.session)
 		err = fsm_check_fence(c, &op->fence);
-	if (!err && c->fsm->has_expired) {
-		err = fsm_expire_targets(c, op);
-		if (!err)
-			err = fsm_end_revision(
-			    c, &(struct cmd){
-				   .type = CMD_EXPIRE, .tenant = op->tenant});
-	}
+	if (!err && c->fsm->has_expired)
+		err = fsm_expire_first(c, op);
 	if (!err)
 		err = fsm_op(c, op, r);
 	if (fsm_is_local(err))
@@ -229,8 +271,27 @@ static int fsm_run(
 	r->changed = c->revision != 0;
 	r->revision = store_state(c->txn)->revision;
 	err = fsm_end_revision(c, op);
-	if (!err && idempotent)
+	if (!err && idempotent && r->err != TALLY_EBUSY)
 		err = fsm_idem_save(c, op, request, r);
+	return err;
+}
+
+/* Like fsm_run, but defer the command if the entry has used its budget. */
+static int fsm_run_metered(
+    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+{
+	struct fsm_meter *m = &c->fsm->meter;
+	int err = 0;
+
+	m->writes_before = m->writes;
+	m->store_bytes_before = store_state(c->txn)->bytes;
+	m->need = (struct cmd_effect){0};
+	if (fsm_is_spent(c->fsm))
+		r->err = TALLY_EBUSY;
+	else
+		err = fsm_run(c, op, r);
+	m->writes += r->data.len;
+	r->need = m->need;
 	return err;
 }
 
@@ -262,6 +323,7 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
 	err = 0;
 	f->has_expired = expiry_ms && expiry_ms <= e.time_ns / NS_PER_MS;
 	f->oldest_ns = 0;
+	f->meter = (struct fsm_meter){.budget = e.budget};
 	for (uint32_t i = 0; !err && i < e.nops; i++) {
 		struct store_state *st = store_state(t);
 		struct fsm_ctx c = {.fsm = f, .txn = t, .entry_ns = e.time_ns};
@@ -275,7 +337,7 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
 			break;
 		c.file_time_ns = fsm_file_time(&c, i);
 		cmd_result_init(&r);
-		err = fsm_run(&c, &op, &r);
+		err = fsm_run_metered(&c, &op, &r);
 		r.time_ns = c.file_time_ns;
 		if (err)
 			cmd_result_fini(&r);

@@ -6,7 +6,8 @@
  *
  * A refused command has the same error in its result on every node, and
  * fsm_apply returns 0. A local failure, such as an I/O error or corruption, is
- * returned by fsm_apply, and the transaction must be aborted.
+ * returned by fsm_apply, and the transaction must be aborted. A command that
+ * exceeds the budget of its entry has the result TALLY_EBUSY; see effect.h.
  */
 #ifndef TALLY_FSM_FSM_H
 #define TALLY_FSM_FSM_H
@@ -35,10 +36,11 @@ enum {
 	FSM_LOOSE_BYTES_EXTRA = 16 << 20,
 	FSM_LOOSE_CHUNK_MIN = 4096,
 	FSM_TENANTS_MAX = 65536,
-	FSM_SESSIONS_MAX = 10000,     /* above: TALLY_ENOLOCK */
-	FSM_LOCKS_SESSION_MAX = 4096, /* grants and waits per session */
-	FSM_LOCKS_TENANT_MAX = 65536, /* per tenant, except the operator */
-	FSM_LOCKS_FILE_MAX = 1024,    /* grants and waits per file */
+	FSM_SESSIONS_MAX = 10000,         /* above: TALLY_ENOLOCK */
+	FSM_LOCKS_SESSION_MAX = 4096,     /* grants and waits per session */
+	FSM_LOCKS_TENANT_MAX = 65536,     /* per tenant, except the operator */
+	FSM_LOCKS_OPERATOR_MAX = 1 << 20, /* bounds the end of a session */
+	FSM_LOCKS_FILE_MAX = 1024,        /* grants and waits per file */
 	/* Granting a wait can split one existing grant in two. */
 	FSM_LOCKS_CAP = 2 * FSM_LOCKS_FILE_MAX + 2,
 	FSM_LEASE_MIN_MS = 1000,

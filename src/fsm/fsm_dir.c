@@ -222,6 +222,8 @@ int fsm_op_setattr(
 	if (op->mask & (CMD_M_MODE | CMD_M_UID | CMD_M_GID))
 		err = fsm_check_privilege(c, &e);
 	if (!err)
+		err = fsm_afford_entry(c, op->key, &cur, &e);
+	if (!err)
 		err = fsm_store(c, op->key, &cur, &e, kind, r);
 out:
 	tally_buf_fini(&xattrs);
@@ -257,5 +259,6 @@ int fsm_op_setxattr(
 	if (err)
 		return err;
 	e.xattrs = tally_buf_bytes(block);
-	return fsm_store(c, op->key, &cur, &e, FSM_CHANGE_ATTR, r);
+	err = fsm_afford_entry(c, op->key, &cur, &e);
+	return err ? err : fsm_store(c, op->key, &cur, &e, FSM_CHANGE_ATTR, r);
 }

@@ -309,6 +309,7 @@ static int record_put(struct fsm_ctx *c, struct tally_bytes key,
 		return c->fsm->record.err == TALLY_ENOMEM ? TALLY_ENOMEM
 							  : TALLY_EINTERNAL;
 	record_touched(c, key);
+	c->fsm->meter.writes += effect_of_put(key.len, record.len);
 	err = fsm_restore_remember(c, key, cur);
 	if (!err)
 		err = store_put(c->txn, STORE_ENTRY, key, record,
@@ -400,6 +401,7 @@ static int record_del(
 		return err;
 	usage_add(c, entry_charge(path.len, &cur->e), -1);
 	c->usage.used[QUOTA_ENTRIES]--;
+	c->fsm->meter.writes += effect_of_del(key.len);
 	st->entries--;
 	st->bytes -= key.len + cur->raw.len;
 	record_touched(c, key);

@@ -176,12 +176,30 @@ static int event_new(struct fsm_ctx *c, const struct cmd *op,
 	const struct fsm_entry none = {0};
 	uint8_t value[TOPIC_LEN];
 	struct entry e;
+	int err;
 
 	fsm_entry_init(c, op, TALLY_KIND_DIR, &e);
 	topic_encode(t, value);
 	e.value = tally_bytes(value, sizeof(value));
 	e.expires_at_ms = 0;
-	return fsm_store(c, op->key, &none, &e, FSM_CHANGE_MKDIR, r);
+	err = fsm_afford_entry(c, op->key, &none, &e);
+	return err ? err
+		   : fsm_store(c, op->key, &none, &e, FSM_CHANGE_MKDIR, r);
+}
+
+/* Check the budget for a block and, unless it exists, for the topic. */
+static int event_afford(
+    struct fsm_ctx *c, const struct cmd *op, const struct fsm_entry *dir)
+{
+	const uint64_t key_len = ENTRY_KEY_HEAD_LEN + op->key.len;
+	const uint64_t block_key_len = key_len + 1 + TOPIC_BLOCK_NAME_LEN;
+	const uint64_t len = ENTRY_HEAD_LEN + op->value.len;
+	struct cmd_effect e = {
+	    effect_of_put(block_key_len, len), block_key_len + len};
+
+	if (!dir->exists)
+		e.grows += key_len + ENTRY_HEAD_LEN + TOPIC_LEN;
+	return fsm_afford(c, e);
 }
 
 int fsm_op_publish(
@@ -208,7 +226,9 @@ int fsm_op_publish(
 		return TALLY_EINVAL;
 	if (op->value.len > fsm_max_size(op))
 		return TALLY_ETOOBIG;
-	err = fsm_tenant_events(c, topic_count(op->value), r);
+	err = event_afford(c, op, &dir);
+	if (!err)
+		err = fsm_tenant_events(c, topic_count(op->value), r);
 	if (err)
 		return err;
 	begin = t.end;

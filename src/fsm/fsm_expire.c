@@ -161,7 +161,8 @@ static int expire_evict(
 	int err = evict_count_tenants(c, &tenants);
 
 	r->has_number = true;
-	while (!err && tenants && r->number < op->number) {
+	while (!err && tenants && r->number < op->number &&
+	       !fsm_is_spent(c->fsm)) {
 		err = fsm_usage_flush(c);
 		if (!err)
 			err = fsm_cache_bytes(c->txn, &bytes);
@@ -187,7 +188,7 @@ int fsm_op_expire(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	if (op->space == TALLY_SPACE_CACHE)
 		return expire_evict(c, op, r);
 	r->has_number = true;
-	while (r->number < op->number) {
+	while (r->number < op->number && !fsm_is_spent(c->fsm)) {
 		err = expire_due(c, buf, &path);
 		if (err)
 			return err == TALLY_ENOTFOUND ? 0 : err;
@@ -210,6 +211,8 @@ static int expire_one(
 		return err;
 	if (!cur.exists || !entry_is_expired(&cur.e, c->entry_ns / NS_PER_MS))
 		return TALLY_ENOTFOUND;
+	if (fsm_is_spent(c->fsm))
+		return TALLY_EBUSY;
 	/* Do not prune a directory that the command refers to. */
 	if (op->at || op->at2 || op->parent || op->type == CMD_RMDIR)
 		return fsm_remove(c, path, &cur, FSM_CHANGE_EXPIRE);
@@ -235,7 +238,12 @@ static int expire_children(
 	return err;
 }
 
-/* Returns local failures only; the command itself reports a bad path. */
+/* The command itself reports other errors, such as a bad path. */
+static bool expire_is_failure(int err)
+{
+	return err == TALLY_EBUSY || fsm_is_local(err);
+}
+
 static int expire_path(struct fsm_ctx *c, const struct cmd *op, uint64_t at,
     struct tally_bytes path)
 {
@@ -245,11 +253,11 @@ static int expire_path(struct fsm_ctx *c, const struct cmd *op, uint64_t at,
 
 	if (!err && !tally_path_check(path)) {
 		err = expire_children(c, op, path);
-		for (; path.len && !fsm_is_local(err);
+		for (; path.len && !expire_is_failure(err);
 		     path.len = tally_path_parent(path))
 			err = expire_one(c, op, path);
 	}
-	return fsm_is_local(err) ? err : 0;
+	return expire_is_failure(err) ? err : 0;
 }
 
 static int expire_txn_targets(struct fsm_ctx *c, struct tally_bytes value)

@@ -22,6 +22,8 @@ enum {
 	QUEUE_KEY_LEN = QUEUE_HEAD_LEN + 8 + FSM_IDEM_HASH_LEN,
 	RECORD_HEAD_LEN = 8 + FSM_IDEM_HASH_LEN,
 	TRIM_STEP = 4, /* aged records removed per queue and command */
+	/* Bytes evicted per command. A lowered limit is reached gradually. */
+	EVICT_BYTES = 2 * CMD_RESULT_DATA_MAX,
 };
 
 /* Hash n byte strings, each preceded by its length. */
@@ -137,6 +139,8 @@ static int record_count(struct fsm_ctx *c, uint64_t owner, size_t len, int sign)
 	const int64_t bytes = sign * (int64_t)(KEY_LEN + len + QUEUE_KEY_LEN);
 	struct store_state *st = store_state(c->txn);
 
+	c->fsm->meter.writes +=
+	    sign > 0 ? len + EFFECT_PUT_BYTES : EFFECT_DEL_BYTES;
 	st->idem_count += (uint64_t)(int64_t)sign;
 	st->idem_bytes += (uint64_t)bytes;
 	return fsm_counter_add(c->txn, FSM_COUNT_IDEM, owner, bytes);
@@ -221,11 +225,13 @@ static int queue_age(struct fsm_ctx *c, struct store_iter *it, uint64_t from)
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-/* Enforce the owner's size limit at once, and the age limit a few records at a
+/* Enforce the owner's size limit, and the age limit a few records at a
  * time. Some other queue is aged too, since its tenant may have gone idle. */
 static int trim(
     struct fsm_ctx *c, uint64_t owner, uint64_t limit, uint64_t other)
 {
+	const struct store_state *st = store_state(c->txn);
+	const uint64_t before = st->idem_bytes;
 	struct store_iter *it;
 	uint64_t bytes;
 	int err = store_iter_open(c->txn, STORE_IDEM, &it);
@@ -235,7 +241,7 @@ static int trim(
 	while (
 	    !err &&
 	    !(err = fsm_counter_get(c->txn, FSM_COUNT_IDEM, owner, &bytes)) &&
-	    bytes > limit)
+	    bytes > limit && before - st->idem_bytes < EVICT_BYTES)
 		err = queue_pop(c, it, owner, true);
 	if (!err)
 		err = queue_age(c, it, owner);

@@ -379,13 +379,13 @@ static int lock_check(struct fsm_ctx *c, const struct fsm_locks *l,
 	*out_now = !lock_is_blocked(l, e);
 	if (!*out_now && !waits)
 		return TALLY_ELOCKED;
-	if (!fsm_is_operator(c))
-		err = fsm_counter_get(
-		    c->txn, FSM_COUNT_LOCKS, c->tenant.id, &of_tenant);
+	err =
+	    fsm_counter_get(c->txn, FSM_COUNT_LOCKS, c->tenant.id, &of_tenant);
 	if (err)
 		return err;
 	if (l->n >= FSM_LOCKS_FILE_MAX || held >= FSM_LOCKS_SESSION_MAX ||
-	    of_tenant >= FSM_LOCKS_TENANT_MAX)
+	    of_tenant >= (fsm_is_operator(c) ? FSM_LOCKS_OPERATOR_MAX
+					     : FSM_LOCKS_TENANT_MAX))
 		return TALLY_ENOLOCK;
 	return !*out_now && op->flags & CMD_F_POSIX
 		   ? fsm_lock_check_deadlock(c, l, e)

@@ -39,6 +39,17 @@ static int parents_find(
 	}
 }
 
+/* Check the budget for the ancestors and for the further effect e. */
+static int parents_afford(
+    struct fsm_ctx *c, const struct parents *p, struct cmd_effect e)
+{
+	const uint64_t keys = p->bytes + p->count * ENTRY_KEY_HEAD_LEN;
+
+	e.writes += effect_of_put(keys, p->count * ENTRY_HEAD_LEN);
+	e.grows += keys + p->count * ENTRY_HEAD_LEN;
+	return fsm_afford(c, e);
+}
+
 /* Apply the rule for set-group-ID directories (inode(7)). */
 static void parents_inherit(const struct parents *p, struct entry *e)
 {
@@ -75,6 +86,10 @@ static int parents_store(struct fsm_ctx *c, const struct cmd *op,
 int fsm_create(struct fsm_ctx *c, const struct cmd *op, struct entry *e,
     enum fsm_change_kind kind, struct cmd_result *r)
 {
+	const uint64_t key_len = ENTRY_KEY_HEAD_LEN + op->key.len;
+	const uint64_t len = ENTRY_HEAD_LEN + e->xattrs.len + e->value.len;
+	const struct cmd_effect own = {
+	    effect_of_put(key_len, len), key_len + len};
 	const struct fsm_entry none = {0};
 	struct parents p;
 	int err = parents_find(c, op->key, &p);
@@ -83,6 +98,8 @@ int fsm_create(struct fsm_ctx *c, const struct cmd *op, struct entry *e,
 		return err;
 	parents_inherit(&p, e);
 	err = fsm_check_privilege(c, e);
+	if (!err)
+		err = p.count ? parents_afford(c, &p, own) : fsm_afford(c, own);
 	if (!err && p.count)
 		err = fsm_check_growth(
 		    c, p.bytes + entry_charge(op->key.len, e), p.count + 1, r);
@@ -99,7 +116,9 @@ int fsm_create_target_parents(struct fsm_ctx *c, const struct cmd *op,
 
 	if (err || !p.count)
 		return err;
-	err = fsm_check_growth(c, p.bytes + more_bytes, p.count, r);
+	err = parents_afford(c, &p, (struct cmd_effect){.grows = more_bytes});
+	if (!err)
+		err = fsm_check_growth(c, p.bytes + more_bytes, p.count, r);
 	return err ? err : parents_store(c, op, op->key2, &p);
 }
 

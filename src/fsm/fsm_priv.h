@@ -7,6 +7,7 @@
 #ifndef TALLY_FSM_FSM_PRIV_H
 #define TALLY_FSM_FSM_PRIV_H
 
+#include "fsm/effect.h"
 #include "fsm/fsm.h"
 #include "fsm/query.h"
 #include "fsm/query.h"
@@ -43,7 +44,18 @@ struct fsm_session {
 	uint8_t name[LOCK_NAME_MAX];
 };
 
+/* The measured effect of the current log entry, in bytes. */
+struct fsm_meter {
+	struct cmd_budget budget;
+	uint64_t writes;
+	/* When the current command began. */
+	uint64_t writes_before;
+	uint64_t store_bytes_before;
+	struct cmd_effect need; /* of the current command, if it is deferred */
+};
+
 struct fsm {
+	struct fsm_meter meter;
 	struct tally_buf record; /* scratch for the record being written */
 	struct tally_buf value;  /* scratch for a new value */
 	struct tally_buf chunks; /* scratch for the list of a replaced blob */
@@ -99,6 +111,15 @@ int fsm_first_child(
 /* Return TALLY_ENOTDIR if an ancestor of path is not a directory, or
  * TALLY_ESTALE if ino is neither 0 nor the parent's inode number. */
 int fsm_check_parents(struct fsm_ctx *c, uint64_t ino, struct tally_bytes path);
+
+/* Return true if the entry has exceeded its budget. */
+bool fsm_is_spent(const struct fsm *f);
+/* Check that the command may have the further effect e, or return TALLY_EBUSY
+ * to defer it. Call before the first change that would not be rolled back. */
+int fsm_afford(struct fsm_ctx *c, struct cmd_effect e);
+/* Likewise for replacing cur, which need not exist, with e. */
+int fsm_afford_entry(struct fsm_ctx *c, struct tally_bytes path,
+    const struct fsm_entry *cur, const struct entry *e);
 
 /* Advance the state clock to at least the command's time. */
 void fsm_clock(struct fsm_ctx *c);
@@ -260,7 +281,8 @@ int fsm_check_growth(
 int fsm_check_ino_unused(struct fsm_ctx *c, uint64_t ino);
 /* Return TALLY_ESESSION unless the lock that the fence names is held. */
 int fsm_check_fence(struct fsm_ctx *c, const struct cmd_fence *fence);
-/* Remove the expired entries that op would otherwise see. */
+/* Remove the expired entries that op would otherwise see. Returns TALLY_EBUSY
+ * if the budget ended before the last one. */
 int fsm_expire_targets(struct fsm_ctx *c, const struct cmd *op);
 /* Remove the expired event block at path. */
 int fsm_event_expire(struct fsm_ctx *c, struct tally_bytes path);

@@ -17,17 +17,30 @@ struct rename_list {
 	struct tally_buf paths;
 	uint32_t count;
 	uint64_t bytes;
+	uint64_t writes; /* of moving them; see effect.h */
 };
 
 enum { RENAME_LIST_MAX = FSM_RENAME_ENTRIES_MAX * (TALLY_PATH_MAX + 2) };
+
+/* Return the bytes charged for moving the record at path. */
+static uint64_t rename_writes(
+    const struct cmd *op, size_t path_len, size_t record_len)
+{
+	const size_t key_len = ENTRY_KEY_HEAD_LEN + path_len;
+
+	return effect_of_del(key_len) +
+	       effect_of_put(key_len - op->key.len + op->key2.len, record_len);
+}
 
 static int rename_add(const struct cmd *op, struct tally_bytes path,
     size_t record_len, struct rename_list *l)
 {
 	l->count++;
 	l->bytes += record_len;
+	l->writes += rename_writes(op, path.len, record_len);
 	if (l->count > FSM_RENAME_ENTRIES_MAX ||
-	    l->bytes > FSM_RENAME_BYTES_MAX)
+	    l->bytes > FSM_RENAME_BYTES_MAX ||
+	    l->writes > EFFECT_COMMAND_MAX - CMD_ENTRY_MAX)
 		return TALLY_EXDEV;
 	if (path.len - op->key.len + op->key2.len > TALLY_PATH_MAX)
 		return TALLY_ENAMETOOLONG;
@@ -170,6 +183,20 @@ static int rename_quota(struct fsm_ctx *c, const struct cmd *op, uint64_t count,
 	return fsm_check_quota(c, was, count * op->key2.len, r);
 }
 
+/* Check the budget for moving from, which need not exist, and the list. */
+static int rename_afford(struct fsm_ctx *c, const struct cmd *op,
+    const struct fsm_entry *from, const struct rename_list *l)
+{
+	struct cmd_effect e = {
+	    .writes =
+		l->writes + rename_writes(op, op->key.len, from->raw.len)};
+
+	if (op->key2.len > op->key.len)
+		e.grows = (uint64_t)(l->count + from->exists) *
+			  (op->key2.len - op->key.len);
+	return fsm_afford(c, e);
+}
+
 static int rename_check(struct fsm_ctx *c, const struct cmd *op,
     struct rename_list *l, struct cmd_result *r)
 {
@@ -199,7 +226,9 @@ static int rename_check(struct fsm_ctx *c, const struct cmd *op,
 	if (err || tally_bytes_eq(op->key, op->key2))
 		return err;
 	err = rename_target(c, op, is_dir, &to);
-	return err ? err : rename_quota(c, op, l->count + from.exists, &to, r);
+	if (!err)
+		err = rename_quota(c, op, l->count + from.exists, &to, r);
+	return err ? err : rename_afford(c, op, &from, l);
 }
 
 static int rename_one(

@@ -78,10 +78,13 @@ int fsm_restore_remember(
 
 int fsm_restore_preserve(struct fsm_ctx *c, struct tally_bytes key)
 {
-	return c->fsm->has_previous
-		   ? store_put(c->txn, STORE_STAGE, key,
-			 tally_buf_bytes(&c->fsm->staged), none)
-		   : 0;
+	struct fsm *f = c->fsm;
+
+	if (!f->has_previous)
+		return 0;
+	f->meter.writes += key.len + f->staged.len + EFFECT_PUT_BYTES;
+	return store_put(
+	    c->txn, STORE_STAGE, key, tally_buf_bytes(&f->staged), none);
 }
 
 /* --- staging */
@@ -158,6 +161,7 @@ int fsm_op_restore_stage(
 		if (!stage_item_take(&all, c->space, &path, &record) ||
 		    !may_stage(c->fsm, path, record))
 			return TALLY_EINVAL;
+	c->fsm->meter.writes += op->value.len;
 	err = fsm_tenant_create(c);
 	while (
 	    !err && in.left && stage_item_take(&in, c->space, &path, &record))
@@ -187,6 +191,7 @@ int fsm_op_restore_discard(
 	while (!err && r->number < DISCARD_BATCH &&
 	       !(err = store_iter_first(it, &key, &value))) {
 		err = store_iter_del(it);
+		c->fsm->meter.writes += EFFECT_DEL_BYTES;
 		r->number++;
 	}
 	store_iter_close(it);
@@ -386,6 +391,55 @@ static int check_tenant(struct fsm_ctx *c)
 	return err;
 }
 
+/* Add the effect of committing i to the command's need. Its growth may wrap
+ * around below zero. */
+static int measure_item(struct fsm_ctx *c, struct item *i)
+{
+	const uint64_t key_len = ENTRY_KEY_HEAD_LEN + i->path.len;
+	const uint64_t len = c->fsm->staged.len;
+	struct cmd_effect *sum = &c->fsm->meter.need;
+
+	if (i->cur.exists && i->is_wanted &&
+	    (i->is_above || stage_entry_eq(&i->cur.e, &i->wanted)))
+		return 0;
+	if (i->cur.exists && !i->is_above)
+		sum->grows -= key_len + i->cur.raw.len;
+	if (i->cur.exists && i->cur.e.is_blob)
+		sum->writes +=
+		    i->cur.e.value.len / BLOB_HASH_LEN * EFFECT_PUT_BYTES;
+	if (!i->is_wanted) { /* with its change record */
+		sum->writes += i->cur.exists ? 2 * effect_of_del(key_len) : 0;
+		return 0;
+	}
+	sum->grows += key_len + len;
+	sum->writes += effect_of_put(key_len, len);
+	if (i->wanted.is_blob)
+		sum->writes +=
+		    i->wanted.value.len / BLOB_HASH_LEN * EFFECT_PUT_BYTES;
+	return 0;
+}
+
+static int measure_tenant(struct fsm_ctx *c)
+{
+	int err = 0;
+
+	for (size_t i = 0; !err && i < SPACES; i++) {
+		c->space = spaces[i];
+		err = walk(c, false, measure_item);
+	}
+	return err;
+}
+
+static int afford_commit(struct fsm_ctx *c)
+{
+	int err = each_tenant(c, measure_tenant);
+	struct cmd_effect e = c->fsm->meter.need;
+
+	if (e.grows > INT64_MAX)
+		e.grows = 0;
+	return err ? err : fsm_afford(c, e);
+}
+
 int fsm_op_restore_commit(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
@@ -399,6 +453,8 @@ int fsm_op_restore_commit(
 	c->fsm->protected_revision = op->revision;
 	if (!err && op->revision)
 		err = each_tenant(c, check_tenant);
+	if (!err)
+		err = afford_commit(c);
 	if (!err)
 		err = close_restore(c);
 	if (!err)

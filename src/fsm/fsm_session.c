@@ -16,6 +16,7 @@ int fsm_record_put(struct fsm_ctx *c, enum store_db db, struct tally_bytes key,
 
 	if (err && err != TALLY_ENOTFOUND)
 		return err;
+	c->fsm->meter.writes += value.len + EFFECT_PUT_BYTES;
 	return store_put(c->txn, db, key, value, old);
 }
 
@@ -26,6 +27,7 @@ int fsm_record_del(struct fsm_ctx *c, enum store_db db, struct tally_bytes key)
 
 	if (err)
 		return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
+	c->fsm->meter.writes += EFFECT_DEL_BYTES;
 	return store_del(c->txn, db, key, old);
 }
 

@@ -270,7 +270,8 @@ int fsm_op_clear(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	r->has_number = true;
 	for (size_t i = 0; i < sizeof(spaces) / sizeof(spaces[0]); i++) {
 		c->space = spaces[i];
-		while (!err && c->tenant.id && r->number < op->number) {
+		while (!err && c->tenant.id && r->number < op->number &&
+		       !fsm_is_spent(c->fsm)) {
 			err = tenant_clear_one(c, op);
 			r->number += !err;
 			if (!err && c->space == TALLY_SPACE_EVENTS)

@@ -41,6 +41,8 @@ static int txn_branch(struct fsm_ctx *c, struct cmd_txn *t, uint32_t skip,
 		err = cmd_txn_next(&t->ops, &op);
 	for (uint32_t i = 0; !err && i < count; i++) {
 		err = cmd_txn_next(&t->ops, &op);
+		if (!err && i) /* earlier removals may have used the budget */
+			err = fsm_afford(c, (struct cmd_effect){0});
 		if (err)
 			break;
 		cmd_result_init(&one);

@@ -126,8 +126,11 @@ static int value_store(struct fsm_ctx *c, const struct cmd *op,
 		e.is_blob = true;
 		e.blob_size = list.size;
 	}
-	if (cur->exists)
-		return fsm_store(c, op->key, cur, &e, FSM_CHANGE_SET, r);
+	if (cur->exists) {
+		err = fsm_afford_entry(c, op->key, cur, &e);
+		return err ? err
+			   : fsm_store(c, op->key, cur, &e, FSM_CHANGE_SET, r);
+	}
 	err = e.ino ? fsm_check_ino_unused(c, e.ino) : 0;
 	return err ? err : fsm_create(c, op, &e, FSM_CHANGE_SET, r);
 }

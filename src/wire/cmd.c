@@ -285,6 +285,12 @@ void cmd_entry_end(struct tally_buf *out, uint32_t nops)
 	put_le32(out->p + 12, (uint32_t)(len - CMD_ENTRY_HEAD_LEN));
 }
 
+void cmd_entry_put_budget(struct tally_buf *out, const struct cmd_budget *b)
+{
+	tally_buf_le64(out, b->writes);
+	tally_buf_le64(out, b->max_store_bytes);
+}
+
 int cmd_entry_decode(struct tally_bytes in, struct cmd_entry *out)
 {
 	static const uint8_t pad[8];
@@ -306,7 +312,14 @@ int cmd_entry_decode(struct tally_bytes in, struct cmd_entry *out)
 	e.seq = rd_le64(&r);
 	e.time_ns = (int64_t)rd_le64(&r);
 	e.ops = tally_reader(rd_bytes(&r, ops_len).p, ops_len);
-	if (r.bad || !version || e.nops > CMD_ENTRY_OPS_MAX || e.time_ns < 0 ||
+	e.budget = (struct cmd_budget){UINT64_MAX, UINT64_MAX};
+	if (!r.bad && r.left >= CMD_BUDGET_LEN) {
+		r.left -= CMD_BUDGET_LEN;
+		e.budget.writes = get_le64(r.p + r.left);
+		e.budget.max_store_bytes = get_le64(r.p + r.left + 8);
+	}
+	if (r.bad || !version || !e.budget.writes ||
+	    e.nops > CMD_ENTRY_OPS_MAX || e.time_ns < 0 ||
 	    e.time_ns > CMD_TIME_MAX_NS || in.len % 8 ||
 	    r.left >= sizeof(pad) || memcmp(r.p, pad, r.left) != 0)
 		return TALLY_ECORRUPT;

@@ -22,6 +22,7 @@ enum {
 	CMD_RESULT_VERSION = 1,
 	CMD_ENTRY_MAGIC = 0x31454c54, /* "TLE1" */
 	CMD_ENTRY_HEAD_LEN = 40,
+	CMD_BUDGET_LEN = 16,
 	CMD_OP_HEAD_LEN = 16,
 	CMD_ENTRY_SOFT_MAX = 256 << 10, /* batching stops at this size */
 	CMD_ENTRY_MAX = 2 << 20,
@@ -218,6 +219,18 @@ void cmd_encode(const struct cmd *c, struct tally_buf *out);
  * an unknown type, flag or field. */
 int cmd_decode(struct tally_reader *r, struct cmd *out);
 
+/* What a command does to a node, in bytes; see fsm/effect.h. */
+struct cmd_effect {
+	uint64_t writes; /* records and results, held until the commit */
+	uint64_t grows;  /* counted against max_store_bytes */
+};
+
+/* The bounds within which the commands of an entry are executed. */
+struct cmd_budget {
+	uint64_t writes;
+	uint64_t max_store_bytes;
+};
+
 /* A decoded log entry. */
 struct cmd_entry {
 	uint64_t origin; /* ID of the proposing node */
@@ -225,6 +238,7 @@ struct cmd_entry {
 	int64_t time_ns; /* leader's clock, 0 to 2^62 */
 	uint32_t nops;
 	struct tally_reader ops;
+	struct cmd_budget budget; /* both UINT64_MAX if the entry has none */
 };
 
 /* Return the newest log format that this release supports. A cluster uses it
@@ -238,6 +252,8 @@ void cmd_entry_begin(
 /* Replace the format of the entry in out, which is CMD_VERSION by default. */
 void cmd_entry_set_version(struct tally_buf *out, uint32_t version);
 void cmd_entry_end(struct tally_buf *out, uint32_t nops);
+/* Append a budget to the entry in out, after cmd_entry_end. */
+void cmd_entry_put_budget(struct tally_buf *out, const struct cmd_budget *b);
 /* Decode the header. Returns 0, TALLY_EVERSION or TALLY_ECORRUPT. */
 int cmd_entry_decode(struct tally_bytes in, struct cmd_entry *out);
 
@@ -282,8 +298,9 @@ struct cmd_result {
 	struct tally_buf data;
 
 	/* Not encoded; 0 if unknown. */
-	int64_t time_ns;       /* when the command was applied */
-	uint64_t was_revision; /* the entry's previous revision */
+	int64_t time_ns;        /* when the command was applied */
+	uint64_t was_revision;  /* the entry's previous revision */
+	struct cmd_effect need; /* TALLY_EBUSY: of the deferred command */
 };
 
 void cmd_result_init(struct cmd_result *r);

@@ -1,0 +1,273 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Estimates of effects, and the budget of a log entry. */
+#include <config.h>
+
+#include "lib/fsm.h"
+#include "lib/run.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "fsm/effect.h"
+
+enum { LARGE = 100000, SMALL_BUDGET = 10000, FILES = 8, RESTORE_ID = 7 };
+
+static const uint64_t ANY = UINT64_MAX / 2;
+static const uint8_t zeros[LARGE];
+static struct tfsm f;
+
+static void on_open(void)
+{
+	tfsm_open(&f);
+}
+
+static void on_close(void)
+{
+	tfsm_audit(&f);
+	tfsm_close(&f);
+}
+
+static void apply_within(const struct cmd *ops, uint32_t n, uint64_t writes,
+    uint64_t max_store_bytes, struct cmd_result *out)
+{
+	(void)tfsm_pack(&f, ops, n);
+	cmd_entry_put_budget(
+	    &f.buf, &(struct cmd_budget){writes, max_store_bytes});
+	ck_assert_int_eq(tfsm_apply(&f, tally_buf_bytes(&f.buf), n, out), 0);
+}
+
+static int run_within(
+    const struct cmd *op, uint64_t writes, uint64_t max_store_bytes)
+{
+	cmd_result_fini(&f.r);
+	apply_within(op, 1, writes, max_store_bytes, &f.r);
+	return f.r.err;
+}
+
+static struct cmd large(enum cmd_type type, const char *key)
+{
+	struct cmd op = tfsm_op(type, key);
+
+	if (type == CMD_TRUNCATE || type == CMD_SETATTR)
+		op.size = LARGE;
+	else if (type == CMD_WRITE_AT)
+		op.number = LARGE;
+	else
+		op.value = tally_bytes(zeros, LARGE);
+	op.mask = type == CMD_SETATTR ? CMD_M_SIZE : 0;
+	return op;
+}
+
+static void make_files(uint64_t ttl_ms)
+{
+	for (int i = 0; i < FILES; i++) {
+		char name[16];
+		struct cmd op;
+
+		(void)snprintf(name, sizeof(name), "d/%d", i);
+		op = large(CMD_SET, name);
+		op.ttl_ms = ttl_ms;
+		ck_assert_int_eq(tfsm_run(&f, &op), 0);
+	}
+}
+
+/* While a restore is open, each removal copies the record. */
+static void begin_restore(void)
+{
+	struct cmd op = tfsm_op(CMD_RESTORE_BEGIN, "");
+
+	op.session = RESTORE_ID;
+	ck_assert_int_eq(tfsm_run(&f, &op), 0);
+}
+
+/* Require that op is deferred without an effect, and that it succeeds once the
+ * budget has followed its need. */
+static void must_defer_writes(struct cmd op)
+{
+	const struct store_state before = tfsm_state(&f);
+	uint64_t writes = SMALL_BUDGET;
+
+	while (run_within(&op, writes, ANY) == TALLY_EBUSY) {
+		const struct store_state after = tfsm_state(&f);
+
+		ck_assert_mem_eq(&after.hash, &before.hash, sizeof(after.hash));
+		ck_assert_uint_eq(after.revision, before.revision);
+		ck_assert_uint_eq(after.idem_count, before.idem_count);
+		ck_assert_uint_gt(f.r.need.writes, writes);
+		writes = f.r.need.writes;
+	}
+	ck_assert_int_eq(f.r.err, 0);
+	ck_assert_msg(writes > LARGE, "%s was not deferred", cmd_name(op.type));
+}
+
+/* Require that op runs in a store that can grow by exactly its effect. */
+static void must_fit_exactly(struct cmd op)
+{
+	const uint64_t bytes = tfsm_state(&f).bytes;
+	uint64_t grows;
+
+	ck_assert_int_eq(run_within(&op, ANY, bytes), TALLY_EBUSY);
+	grows = f.r.need.grows;
+	ck_assert_int_eq(run_within(&op, ANY, bytes + grows - 1), TALLY_EBUSY);
+	ck_assert_uint_eq(tfsm_state(&f).bytes, bytes);
+	ck_assert_int_eq(run_within(&op, ANY, bytes + grows), 0);
+	ck_assert_uint_eq(tfsm_state(&f).bytes, bytes + grows);
+}
+
+START_TEST(the_estimate_covers_a_new_value)
+{
+	static const enum cmd_type types[] = {
+	    CMD_SET, CMD_APPEND, CMD_WRITE_AT, CMD_TRUNCATE, CMD_SETATTR};
+
+	for (size_t i = 0; i < sizeof(types) / sizeof(*types); i++) {
+		const struct cmd op = large(types[i], "k");
+		const struct cmd_effect e = effect_estimate(&op);
+
+		ck_assert_int_eq(tfsm_set(&f, "k", ""), 0);
+		ck_assert_int_eq(
+		    run_within(&op, e.writes, tfsm_state(&f).bytes + e.grows),
+		    0);
+		ck_assert_uint_lt(e.writes, LARGE + SMALL_BUDGET);
+	}
+}
+END_TEST
+
+START_TEST(an_oversized_value_reserves_nothing)
+{
+	struct cmd op = tfsm_op(CMD_TRUNCATE, "k");
+
+	op.size = UINT64_MAX;
+	ck_assert_uint_lt(effect_estimate(&op).writes, SMALL_BUDGET);
+	ck_assert_int_eq(run_within(&op, SMALL_BUDGET, ANY), TALLY_ETOOBIG);
+}
+END_TEST
+
+START_TEST(small_commands_on_large_entries_are_deferred)
+{
+	const struct cmd steps[] = {tfsm_op_value(CMD_APPEND, "e/0", "x"),
+	    tfsm_op_value(CMD_APPEND, "e/1", "x")};
+	const struct tfsm_branch none = {0};
+	struct cmd op = tfsm_op_value(CMD_APPEND, "d/0", "x");
+
+	make_files(0);
+	op.idem = tally_bytes_str("once");
+	must_defer_writes(op);
+	must_defer_writes(tfsm_op_value(CMD_WRITE_AT, "d/0", "x"));
+	must_defer_writes(tfsm_op(CMD_SETATTR, "d/0"));
+	op = tfsm_op_value(CMD_SETXATTR, "d/0", "x");
+	op.key2 = tally_bytes_str("user.a");
+	must_defer_writes(op);
+	must_defer_writes(tfsm_op_rename("d/7", "file"));
+	must_defer_writes(tfsm_op_rename("d", "e"));
+	op = tfsm_op_rename("e", "file");
+	op.flags = CMD_F_EXCHANGE;
+	must_defer_writes(op);
+	must_defer_writes(op);
+	must_defer_writes(
+	    tfsm_op_txn(&f, none, (struct tfsm_branch){steps, 2}, none));
+}
+END_TEST
+
+START_TEST(no_command_exceeds_max_store_bytes)
+{
+	struct cmd op = tfsm_op_value(CMD_SET, "a/b/c", "x");
+
+	make_files(0);
+	op.caller.flags = CMD_CALLER_OWNS_PARENTS;
+	must_fit_exactly(op);
+	must_fit_exactly(large(CMD_TRUNCATE, "a/b/c"));
+	must_fit_exactly(large(CMD_APPEND, "a/b/c"));
+	must_fit_exactly(tfsm_op(CMD_MKDIR, "dir"));
+	must_fit_exactly(tfsm_op_value(CMD_SYMLINK, "link", "dir"));
+	must_fit_exactly(tfsm_op_rename("d", "a-longer-name"));
+	op = tfsm_op_value(CMD_PUBLISH, "topic", "event\n");
+	op.space = TALLY_SPACE_EVENTS;
+	must_fit_exactly(op);
+	op = tfsm_op(CMD_DELETE, "a/b/c");
+	ck_assert_int_eq(run_within(&op, 1, 1), 0);
+}
+END_TEST
+
+START_TEST(results_use_the_budget)
+{
+	const struct cmd get = tfsm_op(CMD_GET, "d/0");
+	const struct tfsm_branch none = {0};
+	struct cmd_result r[2];
+	struct cmd ops[2];
+
+	make_files(0);
+	ops[0] = ops[1] =
+	    tfsm_op_txn(&f, none, (struct tfsm_branch){&get, 1}, none);
+	apply_within(ops, 2, SMALL_BUDGET, ANY, r);
+	ck_assert_int_eq(r[0].err, 0);
+	ck_assert_int_eq(r[1].err, TALLY_EBUSY);
+	cmd_result_fini(&r[0]);
+	cmd_result_fini(&r[1]);
+}
+END_TEST
+
+START_TEST(batches_of_removals_end_with_the_budget)
+{
+	struct cmd op = tfsm_op(CMD_EXPIRE, "");
+
+	make_files(100);
+	begin_restore();
+	tfsm_sleep_ms(&f, 1000);
+	op.number = FILES;
+	ck_assert_int_eq(run_within(&op, SMALL_BUDGET, 1), 0);
+	ck_assert_int_eq(f.r.number, 1);
+	op.type = CMD_CLEAR;
+	ck_assert_int_eq(run_within(&op, SMALL_BUDGET, 1), 0);
+	ck_assert_int_eq(f.r.number, 1);
+	op = tfsm_op(CMD_RMDIR, "d");
+	for (uint64_t left = FILES - 3; left; left--) {
+		ck_assert_int_eq(run_within(&op, SMALL_BUDGET, 1), TALLY_EBUSY);
+		ck_assert_uint_eq(tfsm_state(&f).entries, left);
+	}
+	ck_assert_int_eq(run_within(&op, SMALL_BUDGET, 1), TALLY_ENOTFOUND);
+}
+END_TEST
+
+START_TEST(the_commit_of_a_restore_is_measured)
+{
+	struct cmd clear = tfsm_op(CMD_CLEAR, "");
+	struct cmd commit = tfsm_op(CMD_RESTORE_COMMIT, "");
+
+	clear.number = FILES;
+	commit.session = RESTORE_ID;
+	make_files(0);
+	begin_restore();
+	ck_assert_int_eq(tfsm_run(&f, &clear), 0);
+	ck_assert_int_eq(run_within(&commit, FILES * LARGE, ANY), TALLY_EBUSY);
+	must_fit_exactly(commit);
+	ck_assert_uint_eq(tfsm_state(&f).entries, FILES);
+}
+END_TEST
+
+START_TEST(the_budget_has_a_fixed_encoding)
+{
+	static const uint8_t want[CMD_BUDGET_LEN] = {2, 1, [8] = 4, 3};
+	const struct cmd op = tfsm_op(CMD_DELETE, "k");
+	const size_t len = tfsm_pack(&f, &op, 1).len;
+	struct cmd_entry e;
+
+	cmd_entry_put_budget(&f.buf, &(struct cmd_budget){0x102, 0x304});
+	ck_assert_mem_eq(f.buf.p + len, want, sizeof(want));
+	ck_assert_int_eq(cmd_entry_decode(tally_buf_bytes(&f.buf), &e), 0);
+	ck_assert_uint_eq(e.budget.writes, 0x102);
+	ck_assert_uint_eq(e.budget.max_store_bytes, 0x304);
+}
+END_TEST
+
+int main(void)
+{
+	const TTest *const tests[] = {the_estimate_covers_a_new_value,
+	    an_oversized_value_reserves_nothing,
+	    small_commands_on_large_entries_are_deferred,
+	    no_command_exceeds_max_store_bytes, results_use_the_budget,
+	    batches_of_removals_end_with_the_budget,
+	    the_commit_of_a_restore_is_measured,
+	    the_budget_has_a_fixed_encoding};
+
+	return RUN_TESTS_WITHIN("fsm_effect", on_open, on_close, tests);
+}
