@@ -97,6 +97,8 @@ libdaemon_a_SOURCES = \
 	daemon/consensus/adapter.h \
 	daemon/consensus/adapter_net.c \
 	daemon/consensus/adapter_peer.c \
+	daemon/consensus/budget.c \
+	daemon/consensus/budget.h \
 	daemon/consensus/change.c \
 	daemon/consensus/failover.c \
 	daemon/consensus/fsm.c \

@@ -53,6 +53,7 @@ dist_check_SCRIPTS += \
 	tests/integ/elections.sh \
 	tests/integ/failover.sh \
 	tests/integ/full_store.sh \
+	tests/integ/bursts.sh \
 	tests/integ/hostile.sh \
 	tests/integ/fd_limit.sh \
 	tests/integ/gray.sh \
@@ -137,6 +138,7 @@ EXTRA_DIST += \
 	tests/integ/stop.py \
 	tests/integ/tenant_client.py \
 	tests/integ/tenant_limits.py \
+	tests/integ/bursts.py \
 	tests/integ/tcp.py \
 	tests/integ/tls.py \
 	tests/integ/ui.py \

@@ -55,6 +55,8 @@ spec:
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
             - {name: TALLY_LOG_FORMAT, value: json}
+            # The log is held in memory; see "Memory for writes" in OPERATIONS.md.
+            - {name: TALLY_RAFT_PINNED_LOG_BYTES, value: 128M}
           ports:
             - {name: http, containerPort: 8080}
             - {name: peer, containerPort: 8082}

@@ -10,6 +10,7 @@
 #include "daemon/api/audit.h"
 #include "daemon/api/reply.h"
 #include "daemon/api/request_trace.h"
+#include "daemon/consensus/budget.h"
 #include "daemon/metrics/metrics.h"
 
 enum {
@@ -74,10 +75,6 @@ static const char *refusal_text(const struct request *r, int err)
 	case TALLY_ENOTINT:
 		return "the existing value is not a valid integer, or the sum "
 		       "does not fit in 64 bits";
-	case TALLY_EFULL:
-		return "disk or store full: delete entries, or free disk space "
-		       "if that is refused too (see disk.free_bytes in "
-		       "/status)";
 	case TALLY_ENOQUORUM:
 		return "no leader within the deadline; the write was not "
 		       "applied, try again";
@@ -147,6 +144,11 @@ static int fail(struct request *r, int err)
 	return text ? request_fail(r, err, "%s", text) : err;
 }
 
+int propose_fail(struct request *r, const struct proposal *p)
+{
+	return budget_explain(p, &r->msg) ? p->err : fail(r, p->err);
+}
+
 /* --- The tenant's share of the queue */
 
 /* Return the most bytes of values that the result of cmd can contain. */
@@ -205,6 +207,8 @@ static void answer(struct write *w, int err)
 		err = propose_fail_quota(r, result);
 	else if (!err && result->err == TALLY_ECOMPARE && result->has_number)
 		err = fail_newline(r, result);
+	else if (err == TALLY_EFULL || err == TALLY_EBUSY)
+		err = propose_fail(r, &w->proposal);
 	else if (err || result->err)
 		err = fail(r, err ? err : result->err);
 	else
@@ -455,7 +459,7 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 	audit_summarize(r, cmd, &w->summary);
 	err = host_propose(r->host, cmd, &w->proposal);
 	if (err)
-		return fail(r, err);
+		return propose_fail(r, &w->proposal);
 	(void)request_ref(r);
 	list_add_tail(&s->unanswered, &w->unanswered);
 	metrics_add(METRIC_TXN_ACTIVE, 1);

@@ -35,6 +35,8 @@ int propose_on_target(struct request *r, struct cmd *cmd,
 int propose_expect_revision(
     struct request *r, struct cmd *cmd, uint64_t revision) TALLY_MUST_CHECK;
 
+/* Describe why p has failed in the response, and return p->err. */
+int propose_fail(struct request *r, const struct proposal *p);
 /* Describe the quota that result reports in the response, and return
  * TALLY_EQUOTA. */
 int propose_fail_quota(struct request *r, const struct cmd_result *result);

@@ -86,6 +86,20 @@ void apply_on_drained(struct apply *a, uint64_t high, uint64_t low,
 	pthread_mutex_unlock(&a->lock);
 }
 
+void apply_notify_next(struct apply *a)
+{
+	atomic_store(&a->must_notify, true);
+}
+
+void apply_on_deferred(
+    struct apply *a, void (*fn)(struct proposal *p, void *arg), void *arg)
+{
+	pthread_mutex_lock(&a->lock);
+	a->on_deferred = fn;
+	a->deferred_arg = arg;
+	pthread_mutex_unlock(&a->lock);
+}
+
 void apply_push(struct apply *a, uint64_t index, uint64_t term,
     struct tally_bytes data, struct proposal_batch *batch)
 {
@@ -243,6 +257,9 @@ void apply_view(struct apply *a, struct apply_view *out)
 	    .visible_index = atomic_load(&a->visible_index),
 	    .visible_revision = atomic_load(&a->visible_revision),
 	    .store_bytes = atomic_load(&a->store_bytes),
+	    .executed_store_bytes = atomic_load(&a->executed_store_bytes),
+	    .written_bytes = atomic_load(&a->written_bytes),
+	    .committed_bytes = atomic_load(&a->committed_bytes),
 	    .live_bytes = atomic_load(&a->live_bytes),
 	    .reusable_bytes = atomic_load(&a->reusable_bytes),
 	    .entries = atomic_load(&a->entries),

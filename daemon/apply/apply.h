@@ -45,6 +45,15 @@ struct proposal_times {
 	int64_t apply_ns, applied_ns;
 };
 
+/* The limit that a proposal has reached. The values are sent to peers. */
+enum write_limit {
+	WRITE_LIMIT_NONE,
+	WRITE_LIMIT_STORE,   /* max_store_bytes */
+	WRITE_LIMIT_DISK,    /* min_free_bytes */
+	WRITE_LIMIT_COMMAND, /* EFFECT_COMMAND_MAX */
+	WRITE_LIMIT_BACKLOG, /* BUDGET_BACKLOG_BYTES */
+};
+
 /* An operation in flight, created and completed on the API thread. */
 struct proposal {
 	struct list node;
@@ -53,8 +62,11 @@ struct proposal {
 	struct cmd_result result; /* valid if err is 0 */
 	int64_t since_ms;         /* monotonic, when it was queued */
 	struct proposal_times times;
-	bool grows;  /* refused while the disk is full */
-	bool direct; /* on_done may run on any thread */
+	struct cmd_effect effect; /* estimated by node_propose */
+	enum write_limit limit;   /* the cause of err, or of a delay */
+	uint64_t limit_bytes;     /* with err: that limit on the leader */
+	bool grows;               /* refused while the disk is full */
+	bool direct;              /* on_done may run on any thread */
 	void (*on_done)(struct proposal *p); /* frees p */
 	void *arg;
 };
@@ -86,6 +98,13 @@ void apply_stop(struct apply *a);
  * the queue falls below low bytes after having reached high bytes. */
 void apply_on_drained(struct apply *a, uint64_t high, uint64_t low,
     void (*fn)(void *arg), void *arg);
+/* Also run that callback once, after the next entry. Any thread. */
+void apply_notify_next(struct apply *a);
+/* Register the receiver of deferred proposals (fsm/effect.h), before the first
+ * apply_push. fn runs on the apply thread and takes ownership of p, whose op is
+ * restored. Without it, they are delivered with the result TALLY_EBUSY. */
+void apply_on_deferred(
+    struct apply *a, void (*fn)(struct proposal *p, void *arg), void *arg);
 
 /* Queue a committed entry; term is the current term. Raft thread only. Copies
  * data and takes ownership of batch, which is NULL for another node's entry. If
@@ -151,7 +170,11 @@ struct apply_view {
 	uint64_t executed_index;
 	uint64_t visible_index;
 	uint64_t visible_revision;
-	uint64_t store_bytes;    /* of keys and records */
+	uint64_t store_bytes;          /* of keys and records */
+	uint64_t executed_store_bytes; /* the same, including the open group */
+	/* Running totals of store_dirty_bytes, with and without that group. */
+	uint64_t written_bytes;
+	uint64_t committed_bytes;
 	uint64_t live_bytes;     /* pages that hold data */
 	uint64_t reusable_bytes; /* free pages within the file */
 	uint64_t entries;

@@ -69,6 +69,8 @@ struct apply {
 	bool has_refused; /* a borrower waits for on_visible */
 	void (*on_drained)(void *arg);
 	void *drained_arg;
+	void (*on_deferred)(struct proposal *p, void *arg);
+	void *deferred_arg;
 
 	pthread_mutex_t lineage_lock;
 	struct lineage lineage; /* of the executed entries */
@@ -98,6 +100,10 @@ struct apply {
 	_Atomic uint64_t visible_index;
 	_Atomic uint64_t visible_revision;
 	_Atomic uint64_t store_bytes;
+	_Atomic uint64_t executed_store_bytes;
+	_Atomic uint64_t written_bytes;
+	_Atomic uint64_t committed_bytes;
+	_Atomic bool must_notify; /* see apply_notify_next */
 	_Atomic uint64_t live_bytes;
 	_Atomic uint64_t reusable_bytes;
 	_Atomic uint64_t entries;

@@ -11,6 +11,9 @@
 
 #include "base/mem.h"
 
+/* Readers take the changes of a larger entry from the store instead. */
+enum { APPEND_BYTES_MAX = 8 << 20 };
+
 /* bytes holds a struct fsm_change followed by its paths for each change. */
 struct change_buffer {
 	_Atomic bool wanted;
@@ -25,7 +28,7 @@ struct change_buffer *change_buffer_new(void)
 	struct change_buffer *r = tally_new(struct change_buffer);
 
 	(void)pthread_mutex_init(&r->lock, NULL);
-	tally_buf_init(&r->bytes, SIZE_MAX);
+	tally_buf_init(&r->bytes, APPEND_BYTES_MAX);
 	return r;
 }
 

@@ -31,6 +31,12 @@ enum {
 	APPLY_BULK_KEYS = 1000,
 	APPLY_BULK_MS = 1000,
 	APPLY_COMMIT_MS = 250,
+	/* Scattered writes modify a page each, however small they are. A group
+	 * is committed when those pages may have reached this size. */
+	APPLY_PAGES_BYTES = 192 << 20,
+	APPLY_PAGE_BYTES = 4096,
+	/* An entry with a larger budget begins a new group. */
+	APPLY_LARGE_BYTES = 32 << 20,
 };
 
 static _Noreturn void apply_die(struct apply *a, int err)
@@ -113,6 +119,40 @@ static int apply_extend_lineage(struct apply *a, const struct apply_entry *e)
 	return 0;
 }
 
+/* Remove the deferred proposals from e's batch, and pass them on. */
+static void apply_defer(struct apply *a, struct apply_entry *e)
+{
+	const uint8_t *op = e->data + CMD_ENTRY_HEAD_LEN;
+
+	list_each_safe(i, next, &e->batch->proposals)
+	{
+		struct proposal *p = list_of(i, struct proposal, node);
+		const uint32_t len = get_le32(op);
+
+		if (p->result.err == TALLY_EBUSY && a->on_deferred) {
+			list_del(i);
+			e->batch->count--;
+			tally_buf_put(&p->op, op, len);
+			tally_assert(!p->op.err);
+			a->on_deferred(p, a->deferred_arg);
+		}
+		op += len;
+	}
+}
+
+static void apply_notify(struct apply *a)
+{
+	void (*fn)(void *arg);
+	void *arg;
+
+	pthread_mutex_lock(&a->lock);
+	fn = a->on_drained;
+	arg = a->drained_arg;
+	pthread_mutex_unlock(&a->lock);
+	if (fn)
+		fn(arg);
+}
+
 /* Execute e, which is in the group. TALLY_EFULL if the disk is full. */
 static int apply_run(struct apply *a, struct apply_entry *e)
 {
@@ -139,11 +179,18 @@ static int apply_run(struct apply *a, struct apply_entry *e)
 	hash_history_add(&a->hashes, e->index, &store_state(a->txn)->hash);
 	atomic_store(&a->log_format, fsm_log_format(store_state(a->txn)));
 	atomic_store(&a->executed_revision, store_state(a->txn)->revision);
+	/* The leader releases reservations by the index, so it comes last. */
+	atomic_store(&a->executed_store_bytes, store_state(a->txn)->bytes);
+	atomic_store(&a->written_bytes,
+	    atomic_load(&a->committed_bytes) + store_dirty_bytes(a->txn));
 	atomic_store(&a->executed_index, a->last_index);
+	if (atomic_exchange(&a->must_notify, false))
+		apply_notify(a);
 	if (change_buffer_append(a->recent, a->txn))
 		a->opts.on_visible(a->opts.arg);
 	if (!e->batch)
 		return 0;
+	apply_defer(a, e);
 	a->group_ops += e->batch->count;
 	apply_stamp(e->batch, start_ns);
 	a->opts.on_results(e->batch, a->opts.arg);
@@ -291,6 +338,8 @@ static void apply_publish(struct apply *a, const struct apply_stats *n)
 	atomic_store(&a->live_bytes, n->live);
 	atomic_store(&a->reusable_bytes, used > n->live ? used - n->live : 0);
 	atomic_store(&a->store_bytes, st->bytes);
+	atomic_store(&a->executed_store_bytes, st->bytes);
+	atomic_store(&a->committed_bytes, atomic_load(&a->written_bytes));
 	atomic_store(&a->entries, st->entries);
 	atomic_store(&a->next_expiry_ms, n->next_expiry_ms);
 	atomic_store(&a->cache_bytes, n->cache_bytes);
@@ -315,19 +364,11 @@ static void apply_publish(struct apply *a, const struct apply_stats *n)
 
 static void apply_check_drained(struct apply *a)
 {
-	void (*fn)(void *arg);
-	void *arg;
-
 	if (!a->was_high ||
 	    atomic_load(&a->queue_bytes) >= atomic_load(&a->drained_low))
 		return;
 	a->was_high = false;
-	pthread_mutex_lock(&a->lock);
-	fn = a->on_drained;
-	arg = a->drained_arg;
-	pthread_mutex_unlock(&a->lock);
-	if (fn)
-		fn(arg);
+	apply_notify(a);
 }
 
 static void apply_free_entry(struct apply *a, struct apply_entry *e)
@@ -457,6 +498,14 @@ static int64_t apply_due(struct apply *a)
 	return apply_last_due(a);
 }
 
+/* Return true if the open group holds as much memory as it may. */
+static bool apply_is_large(struct apply *a)
+{
+	return store_dirty_bytes(a->txn) >= STORE_TXN_SOFT_MAX ||
+	       MIN(a->group_keys * APPLY_PAGE_BYTES,
+		   atomic_load(&a->live_bytes)) >= APPLY_PAGES_BYTES;
+}
+
 static bool apply_is_overdue(struct apply *a)
 {
 	int64_t due;
@@ -464,8 +513,7 @@ static bool apply_is_overdue(struct apply *a)
 	pthread_mutex_lock(&a->lock);
 	due = apply_last_due(a);
 	pthread_mutex_unlock(&a->lock);
-	return store_dirty_bytes(a->txn) >= STORE_TXN_SOFT_MAX ||
-	       tally_clock_mono_ns() >= due;
+	return apply_is_large(a) || tally_clock_mono_ns() >= due;
 }
 
 static bool apply_must_commit(struct apply *a)
@@ -476,8 +524,7 @@ static bool apply_must_commit(struct apply *a)
 	if (atomic_load(&a->queue_bytes) >= atomic_load(&a->drained_high))
 		return true;
 	return a->want_index > atomic_load(&a->visible_index) || a->stop ||
-	       store_dirty_bytes(a->txn) >= STORE_TXN_SOFT_MAX ||
-	       tally_clock_mono_ns() >= apply_due(a);
+	       apply_is_large(a) || tally_clock_mono_ns() >= apply_due(a);
 }
 
 static void apply_wait(struct apply *a, struct apply_todo *todo)
@@ -659,6 +706,15 @@ static void apply_run_swaps(struct apply *a, struct list *swaps)
 	}
 }
 
+static bool apply_begins_group(const struct apply_entry *e)
+{
+	struct cmd_entry head;
+
+	return !cmd_entry_decode(tally_bytes(e->data, e->len), &head) &&
+	       head.budget.writes > APPLY_LARGE_BYTES &&
+	       head.budget.writes != UINT64_MAX;
+}
+
 static void apply_run_entries(struct apply *a, struct list *entries)
 {
 	for (struct list *n = list_pop(entries); n; n = list_pop(entries)) {
@@ -668,6 +724,8 @@ static void apply_run_entries(struct apply *a, struct list *entries)
 			apply_drop(a, e);
 			continue;
 		}
+		if (apply_begins_group(e))
+			apply_commit(a);
 		apply_execute(a, e);
 		if (apply_is_overdue(a))
 			apply_commit(a);

@@ -158,6 +158,15 @@ static void forward_read(struct peer_message *m, struct tally_bytes body)
 		if (!bad && msg_stages_decode(&in, &stages) && !pr->err)
 			forward_place_stages(&pr->times, &stages, now_ns);
 	}
+	list_each(i, &m->proposals)
+	{
+		struct proposal *pr = forward_proposal(i);
+		const uint8_t limit = rd_u8(&in);
+
+		pr->limit_bytes = limit ? rd_le64(&in) : 0;
+		pr->limit =
+		    bad || in.bad ? WRITE_LIMIT_NONE : (enum write_limit)limit;
+	}
 }
 
 static void forward_resume(struct peer *p);
@@ -398,6 +407,13 @@ static void received_reply(struct peer_received *t)
 				      elapsed_us(at->commit_ns, at->apply_ns),
 				      elapsed_us(at->apply_ns, at->applied_ns)},
 		    &body);
+	}
+	for (uint32_t i = 0; i < t->count; i++) {
+		const struct proposal *pr = &t->proposals[i];
+
+		tally_buf_u8(&body, (uint8_t)pr->limit);
+		if (pr->limit)
+			tally_buf_le64(&body, pr->limit_bytes);
 	}
 	msg_list_end(&body, 0, t->count);
 	if (body.err)

@@ -87,8 +87,8 @@ static void node_set_trailing(struct node *n, uint64_t index)
 		keep = n->opts.snapshot_entries;
 	if (n->truncation)
 		keep = index - MIN(index, n->truncation->retain_after);
-	if (keep < NODE_TRAILING_MIN)
-		keep = NODE_TRAILING_MIN;
+	keep = MAX(keep,
+	    n->truncation ? node_retain_min(n, index) : NODE_TRAILING_MIN);
 	raft_set_snapshot_trailing(
 	    &n->raft, (unsigned)MIN(keep, (uint64_t)INT_MAX));
 }

@@ -217,7 +217,7 @@ static bool node_sample_disk(
 {
 	out->log = 0;
 	out->free = reserve_check(n->opts.reserve, may_make);
-	if (out->free >= n->opts.min_free_bytes + DISK_SPACE_LOG_BYTES)
+	if (out->free >= n->opts.min_free_bytes + 2 * DISK_SPACE_LOG_BYTES)
 		return true;
 	out->log = disk_space_of_files(n->opts.raft_dir);
 	out->free = reserve_check(n->opts.reserve, may_make);
@@ -234,12 +234,14 @@ static void node_check_space(struct node *n)
 	now.reusable = v.reusable_bytes;
 	/* Do not recreate the reserve while the apply thread needs its
 	 * space. */
-	if (node_sample_disk(n, !v.stalled, &now))
+	if (node_sample_disk(n, !v.stalled, &now)) {
 		disk_space_update(&n->space, n->opts.min_free_bytes, &now);
+		n->sampled_bytes = v.committed_bytes;
+	}
 	atomic_store(&n->disk_free, now.free);
 	atomic_store(&n->disk_full,
 	    n->space.is_full || v.stalled || node_log_is_full(n));
-	atomic_store(&n->store_full, v.store_bytes >= n->opts.max_store_bytes);
+	node_check_store(n, v.executed_store_bytes);
 	metrics_set(METRIC_DISK_FREE_BYTES, now.free);
 	metrics_set(METRIC_DISK_USED_BYTES, disk_space_used(n->opts.raft_dir));
 	if (atomic_load(&n->disk_full))

@@ -92,8 +92,8 @@ void node_stop(struct node *n);
 
 /* Queue an operation and take ownership of p. Any thread. Fails with
  * TALLY_EBUSY if the queue is full, or TALLY_EFULL if p grows a full disk or
- * store. A nonzero p->since_ms marks a retry, which keeps its original
- * deadline. */
+ * store; p->limit then names the limit, as after a later refusal. A nonzero
+ * p->since_ms marks a retry, which keeps its original deadline. */
 int node_propose(struct node *n, struct proposal *p) TALLY_MUST_CHECK;
 
 /* Current Raft state. node_view may be called on any thread. */
@@ -132,6 +132,9 @@ typedef void (*node_truncate_fn)(
     int err, uint64_t first_index, uint64_t last_index, void *arg);
 void node_truncate(
     struct node *n, uint64_t retain_after, node_truncate_fn cb, void *arg);
+/* Like node_truncate with NODE_RETAIN_NONE, but retain only the newest entry
+ * and, on the leader, those that a reachable member lacks. */
+void node_compact_log(struct node *n, node_truncate_fn cb, void *arg);
 
 /* --- with peers */
 

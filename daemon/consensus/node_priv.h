@@ -21,6 +21,7 @@
 
 enum {
 	NODE_LAG_RING = 1024,
+	NODE_RESERVATIONS = 1024, /* unexecuted entries of this leader */
 	NODE_ADDRESS_LEN =
 	    MSG_ADDRESS_MAX + 48 + MSG_NAME_MAX, /* includes the id prefix */
 };
@@ -70,11 +71,28 @@ struct node_op {
 	char done[MSG_TEXT_MAX + 1]; /* success message */
 };
 
+/* What the leader has reserved for one entry; see budget.h. */
+struct node_reservation {
+	uint64_t index;
+	struct cmd_effect effect;
+	uint64_t margin;
+};
+
+/* The reservations of one term, oldest first. */
+struct node_ledger {
+	uint64_t term;
+	struct node_reservation ring[NODE_RESERVATIONS];
+	uint64_t head, tail;      /* totals ever removed and added */
+	struct cmd_effect effect; /* sums over the ring */
+	uint64_t margins;
+};
+
 /* A request of node_truncate. */
 struct node_truncation {
 	struct node_task task;
 	uint64_t index; /* that the snapshot must include */
 	uint64_t retain_after;
+	bool is_compaction; /* see node_compact_log */
 	int64_t until_ms;
 	node_truncate_fn cb;
 	void *arg;
@@ -124,6 +142,11 @@ struct node {
 	uint64_t seq;        /* of the last entry; see wire/lineage.h */
 	int64_t submit_ms;   /* of the last entry */
 	int64_t no_space_ms; /* first RAFT_NOSPACE in a row; 0 = none */
+	struct node_ledger ledger;
+	uint64_t sampled_bytes; /* apply_view.committed_bytes as of space */
+	/* The store counts as full from this size, at which it has refused a
+	 * write; 0 = max_store_bytes. */
+	uint64_t full_bytes;
 
 	/* leadership */
 	uint64_t lead_term; /* 0 = not leading */
@@ -206,6 +229,8 @@ void node_queue_init(struct node *n);
 /* Return true if the log has refused entries for longer than segment allocation
  * can explain. */
 bool node_log_is_full(struct node *n);
+/* Update n->store_full for a store of this size. */
+void node_check_store(struct node *n, uint64_t bytes);
 /* Submit waiting proposals, or forward them to the leader. */
 void node_pump(struct node *n);
 /* Move proposals awaiting a retry to the front of the queue. */
@@ -230,6 +255,9 @@ void node_skip_applied(struct node *n);
 /* --- truncate.c */
 
 uint64_t node_first_index(const struct node *n);
+/* Return the least number of entries up to index that the pending truncation
+ * retains. */
+uint64_t node_retain_min(struct node *n, uint64_t index);
 /* End a pending truncation if it is complete or late. Called on every tick. */
 void node_check_truncation(struct node *n);
 

@@ -1,23 +1,31 @@
 // SPDX-License-Identifier: Apache-2.0
 /* The proposal queue. A leader batches proposals into log entries and a
- * follower forwards them. Without a leader they time out. */
+ * follower forwards them. Without a leader they time out.
+ *
+ * The leader admits each proposal by its effect when it builds an entry
+ * (budget.h). One that has to wait is overtaken by those that need not. One
+ * that the state machine defers joins the end of the queue again. */
 #include <config.h>
 
 #include "daemon/consensus/node_priv.h"
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/bytes.h"
 #include "base/clock.h"
 #include "base/mem.h"
+#include "daemon/consensus/budget.h"
 #include "daemon/metrics/metrics.h"
+#include "fsm/effect.h"
 #include "wire/entry.h"
 #include "daemon/util/cluster_clock.h"
 
 enum {
 	NODE_EXPIRE_MAX = 1000, /* entries in one expire operation */
 	NODE_NO_ROOM_MS = 2000, /* then the disk counts as full */
+	NODE_FULL_DIVISOR = 8,  /* see node_note_store_full */
 };
 
 static struct proposal *node_proposal(struct list *i)
@@ -43,10 +51,145 @@ static void node_forget_waiting(struct node *n, struct proposal *p)
 	atomic_fetch_sub(&n->waiting_bytes, p->op.len);
 }
 
+/* --- admission */
+
+/* Record in p that it has reached limit. */
+static void node_name_limit(
+    const struct node *n, struct proposal *p, enum write_limit limit)
+{
+	const uint64_t bytes[] = {[WRITE_LIMIT_STORE] = n->opts.max_store_bytes,
+	    [WRITE_LIMIT_DISK] = n->opts.min_free_bytes,
+	    [WRITE_LIMIT_COMMAND] = EFFECT_COMMAND_MAX,
+	    [WRITE_LIMIT_BACKLOG] = BUDGET_BACKLOG_BYTES};
+
+	p->limit = limit;
+	p->limit_bytes = bytes[limit];
+}
+
+/* Fail a waiting proposal. */
+static void node_refuse(
+    struct node *n, struct proposal *p, int err, enum write_limit limit)
+{
+	list_del(&p->node);
+	node_forget_waiting(n, p);
+	node_name_limit(n, p, limit);
+	node_fail(n, p, err);
+}
+
+void node_check_store(struct node *n, uint64_t bytes)
+{
+	if (bytes < n->full_bytes)
+		n->full_bytes = 0;
+	atomic_store(
+	    &n->store_full, n->full_bytes || bytes >= n->opts.max_store_bytes);
+}
+
+/* Writes are refused before the store reaches its limit exactly. If one is
+ * refused close to it, the store counts as full until it shrinks. */
+static void node_note_store_full(struct node *n, uint64_t bytes)
+{
+	const uint64_t max = n->opts.max_store_bytes;
+
+	if (bytes + MIN(max / NODE_FULL_DIVISOR, CMD_ENTRY_MAX) < max)
+		return;
+	n->full_bytes = bytes;
+	node_check_store(n, bytes);
+}
+
+/* Release the reservations of executed entries, and gather the facts. */
+static struct budget node_budget(struct node *n)
+{
+	const uint64_t executed = apply_executed(n->opts.apply);
+	struct node_ledger *l = &n->ledger;
+	struct apply_view v;
+
+	for (; l->head < l->tail; l->head++) {
+		const struct node_reservation *r =
+		    &l->ring[l->head % NODE_RESERVATIONS];
+
+		/* A ready leader has executed what remains of earlier terms. */
+		if (l->term == n->lead_term && r->index > executed)
+			break;
+		l->effect.writes -= r->effect.writes;
+		l->effect.grows -= r->effect.grows;
+		l->margins -= r->margin;
+	}
+	l->term = n->lead_term;
+	apply_view(n->opts.apply, &v);
+	if (v.executed_store_bytes < n->full_bytes)
+		node_check_store(n, v.executed_store_bytes);
+	return (struct budget){.store_bytes = v.executed_store_bytes,
+	    .max_store_bytes = n->opts.max_store_bytes,
+	    .disk_allowance = n->space.allowance,
+	    .unmeasured = v.written_bytes - n->sampled_bytes,
+	    .reserved = l->effect,
+	    .margins = l->margins};
+}
+
+static void node_reserve(struct node *n, const struct node_reservation *r)
+{
+	struct node_ledger *l = &n->ledger;
+
+	l->ring[l->tail++ % NODE_RESERVATIONS] = *r;
+	l->effect.writes += r->effect.writes;
+	l->effect.grows += r->effect.grows;
+	l->margins += r->margin;
+}
+
+/* Move the proposals of the next entry to admitted, and refuse those that
+ * cannot fit. Returns what the entry must reserve. */
+static struct node_reservation node_admit(struct node *n, struct list *admitted)
+{
+	struct budget b = node_budget(n);
+	struct node_reservation r = {0};
+	size_t count = 0, len = CMD_ENTRY_HEAD_LEN;
+	bool awaits_disk = false;
+
+	if (n->ledger.tail - n->ledger.head == NODE_RESERVATIONS)
+		return r;
+	list_each_safe(i, tmp, &n->waiting)
+	{
+		struct proposal *p = node_proposal(i);
+		enum write_limit limit;
+		const enum budget_verdict verdict =
+		    budget_decide(&b, p->effect, p->grows, &limit);
+
+		if (verdict == BUDGET_REFUSE) {
+			if (limit == WRITE_LIMIT_STORE)
+				node_note_store_full(n, b.store_bytes);
+			node_refuse(n, p, TALLY_EFULL, limit);
+			continue;
+		}
+		if (verdict == BUDGET_WAIT) {
+			p->limit = WRITE_LIMIT_BACKLOG;
+			awaits_disk |= limit == WRITE_LIMIT_DISK;
+			continue;
+		}
+		if (count == CMD_ENTRY_OPS_MAX ||
+		    (count && (len + p->op.len > CMD_ENTRY_SOFT_MAX ||
+				  r.effect.writes + p->effect.writes >
+				      BUDGET_ENTRY_BYTES)))
+			break;
+		list_del(i);
+		list_add_tail(admitted, i);
+		count++;
+		len += p->op.len;
+		r.effect.writes += p->effect.writes;
+		r.effect.grows += p->effect.grows;
+		b.reserved.writes += p->effect.writes;
+		b.reserved.grows += p->effect.grows;
+	}
+	if (awaits_disk) /* only committed writes are measured */
+		apply_want(n->opts.apply, apply_executed(n->opts.apply));
+	r.margin = budget_margin(&b);
+	return r;
+}
+
 /* --- packing */
 
-/* Pack waiting proposals into one entry. */
-static struct proposal_batch *node_pack(struct node *n, struct tally_buf *out)
+/* Pack admitted proposals into one entry, with the budget that r reserves. */
+static struct proposal_batch *node_pack(struct node *n, struct list *admitted,
+    const struct node_reservation *r, struct tally_buf *out)
 {
 	struct proposal_batch *b = tally_new(struct proposal_batch);
 	const struct proposal_times times = {
@@ -57,20 +200,21 @@ static struct proposal_batch *node_pack(struct node *n, struct tally_buf *out)
 	b->seq = ++n->seq;
 	cmd_entry_begin(out, n->opts.id, b->seq, cluster_clock_ns());
 	cmd_entry_set_version(out, apply_log_format(n->opts.apply));
-	while (!list_empty(&n->waiting) && b->count < CMD_ENTRY_OPS_MAX) {
-		struct proposal *p = node_proposal(n->waiting.next);
+	while (!list_empty(admitted)) {
+		struct proposal *p = node_proposal(list_pop(admitted));
 
-		if (b->count && out->len + p->op.len > CMD_ENTRY_SOFT_MAX)
-			break;
-		list_del(&p->node);
 		node_forget_waiting(n, p);
 		tally_buf_put(out, p->op.p, p->op.len);
 		tally_buf_fini(&p->op);
 		p->times = times;
+		p->limit = WRITE_LIMIT_NONE;
 		list_add_tail(&b->proposals, &p->node);
 		b->count++;
 	}
 	cmd_entry_end(out, b->count);
+	cmd_entry_put_budget(
+	    out, &(struct cmd_budget){.writes = r->effect.writes + r->margin,
+		     .max_store_bytes = n->opts.max_store_bytes});
 	return b;
 }
 
@@ -154,7 +298,8 @@ static void node_unpack(
 	free(b);
 }
 
-static int node_submit(struct node *n)
+static int node_submit(
+    struct node *n, struct list *admitted, struct node_reservation *reservation)
 {
 	struct node_apply_req *r = raft_malloc(sizeof(*r));
 	struct tally_buf entry;
@@ -163,8 +308,8 @@ static int node_submit(struct node *n)
 	int rc;
 
 	tally_assert(r && "out of memory");
-	tally_buf_init(&entry, CMD_ENTRY_MAX);
-	b = node_pack(n, &entry);
+	tally_buf_init(&entry, CMD_ENTRY_MAX + CMD_BUDGET_LEN);
+	b = node_pack(n, admitted, reservation, &entry);
 	tally_assert(!entry.err);
 	buf.len = entry.len;
 	buf.base = raft_malloc(entry.len);
@@ -174,6 +319,7 @@ static int node_submit(struct node *n)
 	r->req.data = r;
 	list_add_tail(&n->inflight, &b->node);
 	n->ninflight++;
+	reservation->index = raft_last_index(&n->raft) + 1;
 	rc = raft_apply(&n->raft, &r->req, &buf, 1, on_applied);
 	if (rc) {
 		n->ninflight--;
@@ -183,6 +329,8 @@ static int node_submit(struct node *n)
 		node_unpack(n, b, &entry);
 		raft_free(buf.base);
 		raft_free(r);
+	} else {
+		node_reserve(n, reservation);
 	}
 	n->submit_ms = tally_clock_mono_ms();
 	if (rc != RAFT_NOSPACE)
@@ -219,6 +367,7 @@ static void node_forward(struct node *n)
 		struct proposal *p = node_proposal(i);
 
 		node_forget_waiting(n, p);
+		p->limit = WRITE_LIMIT_NONE;
 		if (p->direct)
 			node_fail(n, p, TALLY_ENOQUORUM);
 		else
@@ -227,6 +376,21 @@ static void node_forward(struct node *n)
 	if (!list_empty(&ours))
 		n->opts.on_forward(leader, &ours, n->opts.peer_arg);
 	tally_assert(list_empty(&ours));
+}
+
+/* Submit one entry. Returns false if no further one can follow now. */
+static bool node_submit_next(struct node *n)
+{
+	const uint64_t executed = apply_executed(n->opts.apply);
+	struct node_reservation r;
+	struct list admitted;
+
+	list_init(&admitted);
+	r = node_admit(n, &admitted);
+	if (!list_empty(&admitted))
+		return node_submit(n, &admitted, &r) == 0;
+	apply_notify_next(n->opts.apply);
+	return apply_executed(n->opts.apply) != executed;
 }
 
 void node_pump(struct node *n)
@@ -241,7 +405,7 @@ void node_pump(struct node *n)
 	       !raft_transferee(&n->raft) && !list_empty(&n->waiting) &&
 	       n->ninflight < NODE_INFLIGHT_MAX && !node_is_throttled(n) &&
 	       apply_queue_bytes(n->opts.apply) < NODE_BACKLOG_BYTES_MAX)
-		if (node_submit(n))
+		if (!node_submit_next(n))
 			return;
 }
 
@@ -257,8 +421,8 @@ void node_retry(struct node *n)
 	list_splice_tail(&n->waiting, &again);
 }
 
-/* Fail proposals that found no leader in time. The API thread times out
- * submitted ones, since this thread may be blocked on the disk. */
+/* Fail proposals that found no leader or no budget in time. The API thread
+ * times out submitted ones, since this thread may be blocked on the disk. */
 void node_time_out(struct node *n)
 {
 	int64_t now = tally_clock_mono_ms();
@@ -272,32 +436,37 @@ void node_time_out(struct node *n)
 
 		if (now - p->since_ms < NODE_WAIT_MS)
 			continue;
-		list_del(i);
-		node_forget_waiting(n, p);
-		node_fail(n, p, full ? TALLY_EFULL : TALLY_ENOQUORUM);
+		if (!p->limit || !node_ready(n) || (full && p->grows) ||
+		    node_log_is_full(n))
+			node_refuse(n, p, full ? TALLY_EFULL : TALLY_ENOQUORUM,
+			    full ? WRITE_LIMIT_DISK : WRITE_LIMIT_NONE);
+		else if (p->grows || now - p->since_ms >= 2 * NODE_WAIT_MS)
+			node_refuse(n, p, TALLY_EBUSY, WRITE_LIMIT_BACKLOG);
 	}
 }
 
-static bool node_is_full(struct node *n)
+/* Return the limit that currently refuses every write that adds data. */
+static enum write_limit node_full_limit(struct node *n)
 {
-	return atomic_load(&n->disk_full) || atomic_load(&n->store_full) ||
-	       apply_stalled(n->opts.apply);
+	if (atomic_load(&n->disk_full) || apply_stalled(n->opts.apply))
+		return WRITE_LIMIT_DISK;
+	return atomic_load(&n->store_full) ? WRITE_LIMIT_STORE
+					   : WRITE_LIMIT_NONE;
 }
 
 /* On becoming leader, apply the space check to proposals queued before. */
 void node_refuse_growth(struct node *n)
 {
-	if (!node_is_full(n))
+	const enum write_limit limit = node_full_limit(n);
+
+	if (!limit)
 		return;
 	list_each_safe(i, tmp, &n->waiting)
 	{
 		struct proposal *p = node_proposal(i);
 
-		if (!p->grows)
-			continue;
-		list_del(i);
-		node_forget_waiting(n, p);
-		node_fail(n, p, TALLY_EFULL);
+		if (p->grows)
+			node_refuse(n, p, TALLY_EFULL, limit);
 	}
 }
 
@@ -352,6 +521,7 @@ void node_expire(struct node *n)
 	p = tally_new(struct proposal);
 	tally_buf_init(&p->op, CMD_ENTRY_MAX);
 	cmd_encode(&op, &p->op);
+	p->effect = effect_estimate(&op);
 	p->since_ms = tally_clock_mono_ms();
 	p->direct = true;
 	p->on_done = evicts ? on_evicted : on_expired;
@@ -364,28 +534,55 @@ void node_expire(struct node *n)
 
 /* --- from other threads */
 
-int node_propose(struct node *n, struct proposal *p)
+static void node_enqueue(struct node *n, struct proposal *p, struct list *queue)
 {
-	bool is_again = p->since_ms != 0;
-
-	/* Only the leader's free space matters; a follower forwards the
-	 * proposal. */
-	if (p->grows && atomic_load(&n->leader_id) == n->opts.id &&
-	    node_is_full(n))
-		return TALLY_EFULL;
-	if (atomic_load(&n->waiting_ops) >= NODE_QUEUE_OPS_MAX ||
-	    atomic_load(&n->waiting_bytes) >= NODE_QUEUE_BYTES_MAX)
-		return TALLY_EBUSY;
-	if (!is_again)
-		p->since_ms = tally_clock_mono_ms();
 	atomic_fetch_add(&n->waiting_ops, 1);
 	atomic_fetch_add(&n->waiting_bytes, p->op.len);
 	pthread_mutex_lock(&n->lock);
-	list_add_tail(is_again ? &n->again : &n->inbox, &p->node);
+	list_add_tail(queue, &p->node);
 	pthread_mutex_unlock(&n->lock);
+}
+
+int node_propose(struct node *n, struct proposal *p)
+{
+	/* Writes that add data cannot take the whole queue. */
+	const uint64_t factor = p->grows ? 1 : 2;
+	struct tally_reader in = tally_reader(p->op.p, p->op.len);
+	bool is_again = p->since_ms != 0;
+	struct cmd op;
+
+	/* Only the leader's free space matters; a follower forwards the
+	 * proposal. */
+	node_name_limit(n, p,
+	    p->grows && atomic_load(&n->leader_id) == n->opts.id
+		? node_full_limit(n)
+		: WRITE_LIMIT_NONE);
+	if (p->limit)
+		return TALLY_EFULL;
+	if (atomic_load(&n->waiting_ops) >= factor * NODE_QUEUE_OPS_MAX ||
+	    atomic_load(&n->waiting_bytes) >= factor * NODE_QUEUE_BYTES_MAX)
+		return TALLY_EBUSY;
+	if (!is_again && cmd_decode(&in, &op) == 0)
+		p->effect = effect_estimate(&op);
+	if (!is_again)
+		p->since_ms = tally_clock_mono_ms();
+	node_enqueue(n, p, is_again ? &n->again : &n->inbox);
 	if (!is_again)
 		(void)uv_async_send(&n->wake);
 	return 0;
+}
+
+/* Apply thread: p was not executed, and needs to be admitted again. */
+static void on_deferred(struct proposal *p, void *arg)
+{
+	struct node *n = arg;
+
+	p->effect = budget_correct(p->effect, p->result.need);
+	p->limit = WRITE_LIMIT_BACKLOG;
+	cmd_result_fini(&p->result);
+	cmd_result_init(&p->result);
+	node_enqueue(n, p, &n->inbox);
+	(void)uv_async_send(&n->wake);
 }
 
 /* Apply thread: the backlog that blocked node_pump has drained. */
@@ -402,6 +599,7 @@ void node_queue_init(struct node *n)
 	list_init(&n->again);
 	list_init(&n->waiting);
 	list_init(&n->inflight);
+	apply_on_deferred(n->opts.apply, on_deferred, n);
 	apply_on_drained(n->opts.apply, NODE_BACKLOG_BYTES_MAX,
 	    NODE_BACKLOG_BYTES_MAX / 2, on_drained, n);
 }

@@ -6,6 +6,7 @@
 #include "daemon/consensus/node_priv.h"
 
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "base/clock.h"
 #include "base/log.h"
@@ -16,6 +17,24 @@ enum { NODE_TRUNCATE_MS = 10000 };
 uint64_t node_first_index(const struct node *n)
 {
 	return n->raft.trail.offset + 1;
+}
+
+uint64_t node_retain_min(struct node *n, uint64_t index)
+{
+	const struct raft_configuration *c = &n->raft.configuration;
+	uint64_t after = MIN(index, n->truncation->index);
+
+	if (!n->truncation->is_compaction)
+		return NODE_TRAILING_MIN;
+	for (unsigned i = 0; i < c->n; i++) {
+		const struct raft_server *s = &c->servers[i];
+		raft_index match;
+
+		if (s->role != RAFT_SPARE && node_is_reachable(n, s->id) &&
+		    raft_match_index(&n->raft, s->id, &match) == 0)
+			after = MIN(after, match);
+	}
+	return index - after + 1;
 }
 
 static void truncation_end(struct node *n, struct node_truncation *t, int err)
@@ -56,14 +75,26 @@ static void truncation_begin(struct node *n, struct node_task *task)
 	n->truncation = t;
 }
 
-void node_truncate(
-    struct node *n, uint64_t retain_after, node_truncate_fn cb, void *arg)
+static void truncation_post(struct node *n, uint64_t retain_after,
+    bool is_compaction, node_truncate_fn cb, void *arg)
 {
 	struct node_truncation *t = tally_new(struct node_truncation);
 
 	*t = (struct node_truncation){.task.run = truncation_begin,
 	    .retain_after = retain_after,
+	    .is_compaction = is_compaction,
 	    .cb = cb,
 	    .arg = arg};
 	node_post(n, &t->task);
+}
+
+void node_truncate(
+    struct node *n, uint64_t retain_after, node_truncate_fn cb, void *arg)
+{
+	truncation_post(n, retain_after, false, cb, arg);
+}
+
+void node_compact_log(struct node *n, node_truncate_fn cb, void *arg)
+{
+	truncation_post(n, NODE_RETAIN_NONE, true, cb, arg);
 }

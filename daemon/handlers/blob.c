@@ -147,7 +147,9 @@ static void on_claimed(struct proposal *p)
 	struct transfer *t = list_of(p, struct transfer, claim);
 	int err = p->err ? p->err : p->result.err;
 
-	if (err)
+	if (p->err && p->limit)
+		err = propose_fail(t->request, p);
+	else if (err)
 		err = fail_claim(t->request, err, &p->result);
 	host_proposal_fini(p);
 	t->is_busy = false;
@@ -175,7 +177,7 @@ int transfer_claim(struct transfer *t, struct cmd *cmd,
 	t->claim = (struct proposal){.on_done = on_claimed, .grows = true};
 	err = host_propose(r->host, cmd, &t->claim);
 	if (err)
-		return err;
+		return propose_fail(r, &t->claim);
 	t->is_busy = true;
 	t->run = run;
 	t->next = next;

@@ -19,6 +19,7 @@
 #include "daemon/util/alarm.h"
 #include "daemon/util/data_dir.h"
 #include "daemon/util/reserve.h"
+#include "wire/entry.h"
 
 enum {
 	COMPACT_CALL_MS = 3600000,
@@ -169,6 +170,63 @@ static uint64_t compact_file_bytes(const struct compact *c)
 	return bytes;
 }
 
+static void on_marked(struct proposal *p)
+{
+	on_reply(p->err, tally_bytes(NULL, 0), p->arg);
+	tally_buf_fini(&p->op);
+	cmd_result_fini(&p->result);
+	free(p);
+}
+
+/* libraft truncates its log only if there is an entry after the last snapshot.
+ * Commit one without an effect, as far as the cluster is available. */
+static void compact_mark_log(struct compact *c)
+{
+	const struct cmd op = {.type = CMD_FORMAT, .space = TALLY_SPACE_KEYS};
+	struct proposal *p = tally_new(struct proposal);
+
+	*p = (struct proposal){.on_done = on_marked, .arg = c};
+	tally_buf_init(&p->op, CMD_ENTRY_MAX);
+	cmd_encode(&op, &p->op);
+	if (node_propose(c->opts.node, p))
+		on_marked(p);
+	if (compact_await_reply(c).err == 0 && c->opts.peer &&
+	    node_has_other_voters(c->opts.node))
+		compact_catch_up(c);
+}
+
+static void on_log_compacted(
+    int err, uint64_t first_index, uint64_t last_index, void *arg)
+{
+	(void)first_index;
+	(void)last_index;
+	on_reply(err, tally_bytes(NULL, 0), arg);
+}
+
+static int compact_log(struct compact *c)
+{
+	if (apply_stalled(c->opts.apply))
+		return TALLY_EFULL;
+	compact_mark_log(c);
+	if (!compact_sleep(c, 0))
+		return TALLY_EINTR;
+	node_compact_log(c->opts.node, on_log_compacted, c);
+	return compact_await_reply(c).err;
+}
+
+/* The log comes first, because the copy of the store may need its space. On a
+ * full disk it may be the reverse. */
+static int compact_files(struct compact *c)
+{
+	const int log_err = compact_log(c);
+	int err;
+
+	if (log_err == TALLY_EINTR)
+		return log_err;
+	err = apply_call(c->opts.apply, on_compact, c);
+	return !err && log_err ? compact_log(c) : err;
+}
+
 static struct compact_member compact_self(struct compact *c)
 {
 	struct compact_member m = {.bytes_before = compact_file_bytes(c)};
@@ -180,7 +238,7 @@ static struct compact_member compact_self(struct compact *c)
 		m.err = compact_prepare(c);
 	}
 	if (!m.err)
-		m.err = apply_call(c->opts.apply, on_compact, c);
+		m.err = compact_files(c);
 	if (!m.err && is_clustered)
 		compact_catch_up(c);
 	alarm_clear(ALARM_COMPACTING);

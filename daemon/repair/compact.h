@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Online compaction of the stores of all members, one after another.
+ * Online compaction of the stores and Raft logs of all members, one after
+ * another.
  *
  * A node applies no entries while it copies its store, so the leader of a large
  * store first transfers its leadership. Any thread may call these functions.

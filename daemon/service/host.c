@@ -139,8 +139,10 @@ int host_propose(struct host *h, const struct cmd *cmd, struct proposal *p)
 	tally_buf_init(&p->op, CMD_ENTRY_MAX);
 	cmd_encode(cmd, &p->op);
 	err = p->op.err ? p->op.err : node_propose(h->parts.node, p);
-	if (err)
+	if (err) {
 		tally_buf_fini(&p->op);
+		p->err = err;
+	}
 	return err;
 }
 

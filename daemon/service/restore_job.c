@@ -14,6 +14,7 @@
 #include "backup/plan.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "daemon/consensus/budget.h"
 #include "daemon/service/archiver.h"
 #include "daemon/service/key_store.h"
 #include "daemon/util/alarm.h"
@@ -30,7 +31,6 @@ enum {
 	PAUSE_MS = 20,
 	BACKUP_PAUSE_MS = 500,
 	ARCHIVE_WAIT_MS = 15000,
-	COMMIT_SPACE_FACTOR = 3, /* records, indexes, feed and journal */
 };
 
 struct job {
@@ -47,7 +47,6 @@ struct job {
 	enum tally_space batch_space;
 	unsigned batch_chunks;
 	uint8_t *chunk;
-	uint64_t staged_bytes;
 	uint64_t seen_revision; /* the newest in any result */
 
 	uint64_t counts[PLAN_ACTIONS];
@@ -86,9 +85,10 @@ static void on_result(struct proposal *p)
 }
 
 /* Propose cmd and wait. Returns a failure to replicate it; a refusal is in
- * out->err. out->data stays empty. */
-static int propose_once(
-    struct backups *b, const struct cmd *cmd, struct cmd_result *out)
+ * out->err. out->data stays empty. msg, which may be NULL, receives the limit
+ * that caused TALLY_EFULL. */
+static int propose_once(struct backups *b, const struct cmd *cmd,
+    struct cmd_result *out, struct tally_errmsg *msg)
 {
 	struct call *c = tally_new(struct call);
 	bool is_done = false;
@@ -115,6 +115,15 @@ static int propose_once(
 		    .changed = c->proposal.result.changed,
 		    .revision = c->proposal.result.revision,
 		    .number = c->proposal.result.number};
+	if (err == TALLY_EFULL && c->proposal.limit == WRITE_LIMIT_COMMAND)
+		(void)tally_fail(msg, err,
+		    "the differences exceed the limit of %" PRIu64
+		    " bytes for one atomic change; restore one tenant or "
+		    "prefix "
+		    "at a time, or restore offline",
+		    c->proposal.limit_bytes);
+	else if (err == TALLY_EFULL)
+		(void)budget_explain(&c->proposal, msg);
 	call_unref(c);
 	return err;
 }
@@ -130,8 +139,8 @@ static bool pause_until(struct backups *b, tally_msec deadline_ms)
 
 /* Execute an idempotent command, retrying through a change of leader. Returns
  * TALLY_EUNKNOWN if an attempt may have been applied without a result. */
-static int execute(
-    struct backups *b, const struct cmd *cmd, struct cmd_result *out)
+static int execute(struct backups *b, const struct cmd *cmd,
+    struct cmd_result *out, struct tally_errmsg *msg)
 {
 	const tally_msec deadline_ms = tally_clock_mono_ms() + PATIENCE_MS;
 	bool is_unknown = false;
@@ -139,7 +148,7 @@ static int execute(
 
 	*out = (struct cmd_result){0};
 	do {
-		err = propose_once(b, cmd, out);
+		err = propose_once(b, cmd, out, msg);
 		is_unknown |= err == TALLY_EUNKNOWN;
 	} while ((err == TALLY_EUNKNOWN || err == TALLY_ENOQUORUM ||
 		     err == TALLY_EBUSY) &&
@@ -158,7 +167,7 @@ int restore_discard(struct backups *b, uint64_t id)
 	int err;
 
 	do
-		err = execute(b, &cmd, &result);
+		err = execute(b, &cmd, &result, NULL);
 	while (!err && result.number && !b->is_stopping);
 	return err;
 }
@@ -170,7 +179,7 @@ static int prepare(struct job *j, struct cmd cmd)
 	int err;
 
 	cmd.session = j->id;
-	err = execute(j->backups, &cmd, &result);
+	err = execute(j->backups, &cmd, &result, j->msg);
 	if (result.revision > j->seen_revision)
 		j->seen_revision = result.revision;
 	return err == TALLY_EUNKNOWN ? TALLY_ENOQUORUM : err;
@@ -233,7 +242,6 @@ static int flush(struct job *j)
 				   .space = (uint8_t)j->batch_space,
 				   .tenant = tally_buf_bytes(&j->batch_tenant),
 				   .value = tally_buf_bytes(&j->batch)});
-	j->staged_bytes += j->batch.len;
 	j->batch_chunks = 0;
 	tally_buf_reset(&j->batch);
 	return err;
@@ -434,19 +442,6 @@ static int take_safety_backup(struct job *j)
 
 /* --- The commit */
 
-/* A committed command that does not fit would stall the node. */
-static int check_space(struct job *j)
-{
-	const uint64_t needed = COMMIT_SPACE_FACTOR * j->staged_bytes;
-	struct node_view view;
-
-	node_view(j->host->parts.node, &view);
-	if (view.disk_free >= needed)
-		return 0;
-	return tally_fail(j->msg, TALLY_EFULL,
-	    "the restore needs %" PRIu64 " bytes of free disk space", needed);
-}
-
 static int commit(struct job *j)
 {
 	char own_key[32];
@@ -466,7 +461,7 @@ static int commit(struct job *j)
 	(void)snprintf(own_key, sizeof(own_key), "restore-%" PRIx64, j->id);
 	if (!cmd.idem.len)
 		cmd.idem = tally_bytes_str(own_key);
-	err = execute(j->backups, &cmd, &result);
+	err = execute(j->backups, &cmd, &result, j->msg);
 	j->revision = result.changed ? result.revision : 0;
 	if (err == TALLY_EINVAL)
 		return tally_fail(j->msg, err,
@@ -558,8 +553,6 @@ static int run(struct job *j)
 		return err;
 	progress->step = RESTORE_BACKING_UP;
 	err = take_safety_backup(j);
-	if (!err)
-		err = check_space(j);
 	progress->step = RESTORE_COMMITTING;
 	return err ? err : commit(j);
 }

@@ -14,7 +14,26 @@ enum {
 	SPACE_BLOCK = 512, /* unit of st_blocks, see stat(2) */
 	SPACE_MARGIN = 64, /* hysteresis is need / SPACE_MARGIN */
 	SPACE_MANY = 2,    /* above this * need, ignore fragmentation */
+	SPACE_ALLOWANCE_MIN = 1 << 20, /* until the disk is full */
 };
+
+static uint64_t excess(uint64_t bytes, uint64_t limit)
+{
+	return bytes - MIN(bytes, limit);
+}
+
+/* Return the bytes that may be written before the disk would count as full. */
+static uint64_t disk_space_allowance(const struct disk_space *s, uint64_t need,
+    const struct disk_space_now *now, uint64_t avail)
+{
+	uint64_t bytes = excess(avail + now->reusable, need);
+
+	if (s->max_live)
+		bytes = MAX(excess(s->max_live, now->live),
+		    excess(now->reusable, SPACE_MANY * need));
+	return MAX(
+	    MIN(bytes, excess(now->free, need / 4)), SPACE_ALLOWANCE_MIN);
+}
 
 void disk_space_update(
     struct disk_space *s, uint64_t need, const struct disk_space_now *now)
@@ -37,6 +56,8 @@ void disk_space_update(
 			     now->reusable < SPACE_MANY * need;
 	else
 		s->is_full = avail + now->reusable < need + margin;
+	s->allowance =
+	    s->is_full ? 0 : disk_space_allowance(s, need, now, avail);
 }
 
 uint64_t disk_space_of_files(const char *dir)

@@ -35,11 +35,12 @@ struct disk_space_now {
 struct disk_space {
 	uint64_t max_live;  /* cap on live bytes; 0 = none */
 	uint64_t low_avail; /* available bytes when the cap was set */
+	uint64_t allowance; /* bytes that writes may use; 0 if is_full */
 	bool is_full;
 };
 
-/* Update s->is_full. need is the number of bytes to leave free; its last
- * quarter is reserved for the log and in-flight writes. */
+/* Update s->is_full and s->allowance. need is the number of bytes to leave
+ * free; its last quarter is reserved for the log and in-flight writes. */
 void disk_space_update(
     struct disk_space *s, uint64_t need, const struct disk_space_now *now);
 

@@ -69,6 +69,15 @@ void share_put(struct share *s)
 	free(s);
 }
 
+/* A small request can have a large result, which the operator's clients must
+ * not be able to accumulate either. */
+static bool exempt_admits(
+    const struct share *s, enum share_pool pool, uint64_t n, uint64_t capacity)
+{
+	return pool != SHARE_RESULT_BYTES ||
+	       s->held[pool] + s->held[SHARE_BUFFER_BYTES] + n <= 2 * capacity;
+}
+
 bool share_admits(
     const struct share *s, enum share_pool pool, uint64_t n, uint64_t capacity)
 {
@@ -76,8 +85,9 @@ bool share_admits(
 	const uint64_t left = capacity > others ? capacity - others : 0;
 
 	/* The last unit cannot be divided. */
-	if (s->is_exempt ||
-	    s->held[pool] + n <= (left > 1 ? left * 3 / 4 : left))
+	if (s->is_exempt
+		? exempt_admits(s, pool, n, capacity)
+		: s->held[pool] + n <= (left > 1 ? left * 3 / 4 : left))
 		return true;
 	refusals[pool]++;
 	return false;

@@ -42,7 +42,8 @@ enum share_pool {
 #define SHARE_PUBLIC "(public)"       /* on TCP, admitted by public_role */
 #define SHARE_LOCAL "(local)"         /* on the socket, in the default tenant */
 
-/* What one tenant holds. SHARE_LOCAL is counted but never refused. */
+/* What one tenant holds. SHARE_LOCAL is counted, but refused only results that
+ * would exceed twice their capacity together with its buffers. */
 struct share;
 
 /* Return a reference to the share with this name, creating it if necessary. */

@@ -1065,7 +1065,8 @@ OP(compact,
     .help = "return the stores' free space to the file system",
     .details = "Members are compacted one at a time. Each needs space for a "
         "copy of its live data, for which the free space inside the store "
-        "counts. On a single node, writes wait while the copy is made.",
+        "counts, and also truncates its Raft log. On a single node, writes "
+        "wait while the copy is made.",
     .result = COMPACT_RESULT)
 
 OP_NO_ARGS(compact_status,

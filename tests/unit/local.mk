@@ -43,6 +43,7 @@ check_PROGRAMS += \
 	tests/unit/daemon/conf/test_keyring \
 	tests/unit/daemon/conf/test_secret \
 	tests/unit/daemon/consensus/test_adapter \
+	tests/unit/daemon/consensus/test_budget \
 	tests/unit/daemon/consensus/test_log_mark \
 	tests/unit/daemon/consensus/test_node \
 	tests/unit/daemon/consensus/test_node_change \
@@ -83,6 +84,7 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_fsm_blob \
 	tests/unit/src/fsm/test_fsm_cache \
 	tests/unit/src/fsm/test_fsm_dir \
+	tests/unit/src/fsm/test_fsm_effect \
 	tests/unit/src/fsm/test_fsm_event \
 	tests/unit/src/fsm/test_fsm_limits \
 	tests/unit/src/fsm/test_fsm_lock \

@@ -1,0 +1,108 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Admission of commands by their effect. */
+#include <config.h>
+
+#include "daemon/consensus/budget.h"
+
+#include <inttypes.h>
+#include <sys/param.h>
+
+#include "fsm/effect.h"
+
+enum { MARGIN_DIVISOR = 8 }; /* of the disk's remaining allowance */
+
+static uint64_t disk_writes_max(const struct budget *b)
+{
+	return b->disk_allowance / BUDGET_DISK_FACTOR;
+}
+
+static uint64_t pending_writes(const struct budget *b)
+{
+	return b->unmeasured + b->reserved.writes + b->margins;
+}
+
+static enum write_limit find_limit(const struct budget *b, struct cmd_effect e)
+{
+	const uint64_t on_disk = e.writes > CMD_ENTRY_MAX ? e.writes : 1;
+
+	if (e.grows &&
+	    b->store_bytes + b->reserved.grows + e.grows > b->max_store_bytes)
+		return WRITE_LIMIT_STORE;
+	if (pending_writes(b) + on_disk > disk_writes_max(b))
+		return WRITE_LIMIT_DISK;
+	if (e.writes > BUDGET_SMALL_BYTES &&
+	    b->reserved.writes >= BUDGET_BACKLOG_BYTES)
+		return WRITE_LIMIT_BACKLOG;
+	return WRITE_LIMIT_NONE;
+}
+
+enum budget_verdict budget_decide(const struct budget *b, struct cmd_effect e,
+    bool adds_data, enum write_limit *out_limit)
+{
+	const struct budget idle = {.store_bytes = b->store_bytes,
+	    .max_store_bytes = b->max_store_bytes,
+	    .disk_allowance = b->disk_allowance};
+
+	if (e.writes > EFFECT_COMMAND_MAX)
+		*out_limit = WRITE_LIMIT_COMMAND;
+	else
+		*out_limit =
+		    adds_data ? find_limit(&idle, e) : WRITE_LIMIT_NONE;
+	if (*out_limit)
+		return BUDGET_REFUSE;
+	if (adds_data)
+		*out_limit = find_limit(b, e);
+	return *out_limit ? BUDGET_WAIT : BUDGET_ADMIT;
+}
+
+uint64_t budget_margin(const struct budget *b)
+{
+	const uint64_t max = disk_writes_max(b);
+	const uint64_t share =
+	    (max - MIN(max, pending_writes(b))) / MARGIN_DIVISOR;
+
+	return MAX(MIN(share, BUDGET_MARGIN_MAX), BUDGET_MARGIN_MIN);
+}
+
+/* A transaction reports its need only up to the step that did not fit. Doubling
+ * bounds the number of attempts. */
+struct cmd_effect budget_correct(struct cmd_effect was, struct cmd_effect need)
+{
+	if (need.writes > was.writes)
+		was.writes =
+		    MAX(need.writes, MIN(2 * was.writes, EFFECT_COMMAND_MAX));
+	was.grows = MAX(was.grows, need.grows);
+	return was;
+}
+
+int budget_explain(const struct proposal *p, struct tally_errmsg *msg)
+{
+	if (!p->err)
+		return 0;
+	switch (p->limit) {
+	case WRITE_LIMIT_STORE:
+		return tally_fail(msg, p->err,
+		    "store full: the write would exceed max_store_bytes "
+		    "(%" PRIu64 "); delete entries, or raise it on every node",
+		    p->limit_bytes);
+	case WRITE_LIMIT_DISK:
+		return tally_fail(msg, p->err,
+		    "disk full: delete entries, or free disk space if that is "
+		    "refused too; the write would leave the leader less than "
+		    "min_free_bytes (%" PRIu64 ")",
+		    p->limit_bytes);
+	case WRITE_LIMIT_COMMAND:
+		return tally_fail(msg, p->err,
+		    "the operation would write more than the limit of %" PRIu64
+		    " bytes for one atomic change; divide it into smaller ones",
+		    p->limit_bytes);
+	case WRITE_LIMIT_BACKLOG:
+		return tally_fail(msg, p->err,
+		    "earlier writes use the leader's write budget (%" PRIu64
+		    " bytes); this one was not applied, try again",
+		    p->limit_bytes);
+	case WRITE_LIMIT_NONE:
+		break;
+	}
+	return 0;
+}

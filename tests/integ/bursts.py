@@ -1,0 +1,26 @@
+# SPDX-License-Identifier: Apache-2.0
+# bursts.py SOCKET PID COUNT ROUTE BODY [ROUTE BODY...]: send COUNT requests of
+# each kind while the process PID is stopped, so that it reads them all at once.
+# "@" in either stands for the request's number. Prints one line per response: the
+# route, the status and, after an error, the body.
+import os
+import signal
+import sys
+
+from sock import V1, Connection
+
+path, pid, count = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
+requests = [(route.replace("@", str(i)), body.replace("@", str(i)), Connection(path))
+            for route, body in zip(sys.argv[4::2], sys.argv[5::2]) for i in range(count)]
+for _, _, c in requests:
+    assert c.ask("GET", "ping")[0] == 200
+os.kill(pid, signal.SIGSTOP)
+try:
+    for route, body, c in requests:
+        c.request("POST", V1 + route, body)
+finally:
+    os.kill(pid, signal.SIGCONT)
+for route, _, c in requests:
+    response = c.getresponse()
+    body = response.read()
+    print(route, response.status, "" if response.status == 200 else body.decode().strip())
