@@ -450,6 +450,7 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 	w = arena_alloc(&r->arena, sizeof(*w));
 	w->proposal.on_done = on_result;
 	w->proposal.grows = r->op->flags & OP_GROWS && cmd_grows(cmd);
+	w->proposal.is_awaited = r->host->early_watchers > 0; /* must_delay */
 	w->request = r;
 	w->changes_api_keys =
 	    cmd->space == TALLY_SPACE_AUTH &&

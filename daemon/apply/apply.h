@@ -67,6 +67,9 @@ struct proposal {
 	uint64_t limit_bytes;     /* with err: that limit on the leader */
 	bool grows;               /* refused while the disk is full */
 	bool direct;              /* on_done may run on any thread */
+	/* The response waits until the client's node has executed p. */
+	bool is_awaited;
+	uint64_t from_id; /* the node that forwarded p; 0 = none */
 	void (*on_done)(struct proposal *p); /* frees p */
 	void *arg;
 };

@@ -169,6 +169,30 @@ static void forward_read(struct peer_message *m, struct tally_bytes body)
 	}
 }
 
+/* Return held proposals to the Raft thread, which knows the current leader.
+ * Unless refused_by is 0, do so only if that node has been replaced. */
+static void forward_release(struct peer *p, uint64_t refused_by)
+{
+	struct node_view v;
+	struct list held;
+
+	if (p->is_stopped || list_empty(&p->held))
+		return;
+	node_view(p->opts.node, &v);
+	if (refused_by && refused_by == v.leader_id)
+		return;
+	list_init(&held);
+	list_splice_tail(&held, &p->held);
+	for (struct list *i = list_pop(&held); i; i = list_pop(&held)) {
+		struct proposal *pr = forward_proposal(i);
+		int err = node_propose(p->opts.node, pr);
+
+		if (err)
+			forward_fail(p, pr, err);
+	}
+	node_retry_now(p->opts.node);
+}
+
 static void forward_resume(struct peer *p);
 
 static void on_message(int err, struct tally_bytes body, void *arg)
@@ -182,6 +206,7 @@ static void on_message(int err, struct tally_bytes body, void *arg)
 		else
 			forward_read(m, body);
 		forward_end(m);
+		forward_release(m->peer, m->leader_id);
 	}
 	if (m->is_txn) {
 		m->peer->txns--;
@@ -257,7 +282,8 @@ static void forward_send(struct peer *p, uint64_t leader_id, struct list *list)
 	msg_list_begin(&body);
 	while (!list_empty(list)) {
 		struct proposal *pr = forward_proposal(list->next);
-		struct msg_op op = {pr->grows, tally_buf_bytes(&pr->op)};
+		struct msg_op op = {
+		    pr->grows, tally_buf_bytes(&pr->op), pr->is_awaited};
 
 		if (!forward_fits(m, &body, pr))
 			break;
@@ -344,22 +370,11 @@ void peer_forward(struct peer *p, uint64_t leader_id, struct list *proposals)
 		forward_refuse(h);
 }
 
-/* Return held proposals to the Raft thread, which knows the current leader. */
 void peer_forward_tick(struct peer *p, int64_t now_ms)
 {
-	struct list held;
-
 	forward_give_up(p, now_ms);
 	forward_resume(p);
-	list_init(&held);
-	list_splice_tail(&held, &p->held);
-	for (struct list *i = list_pop(&held); i; i = list_pop(&held)) {
-		struct proposal *pr = forward_proposal(i);
-		int err = node_propose(p->opts.node, pr);
-
-		if (err)
-			forward_fail(p, pr, err);
-	}
+	forward_release(p, 0);
 }
 
 void peer_forward_stop(struct peer *p)
@@ -461,6 +476,8 @@ static int received_read(struct transport_req *r, struct peer_received **out)
 			break;
 		*pr = (struct proposal){.grows = op.grows,
 		    .direct = true,
+		    .is_awaited = op.is_awaited,
+		    .from_id = r->peer_id,
 		    .on_done = on_received,
 		    .arg = t};
 		tally_buf_init(&pr->op, CMD_ENTRY_MAX);
@@ -483,11 +500,15 @@ static int received_read(struct transport_req *r, struct peer_received **out)
 void peer_on_forward(struct peer *p, struct transport_req *r)
 {
 	struct peer_received *t;
-	uint64_t term;
+	struct node_view v;
 	int err = TALLY_ENOQUORUM;
 
-	if (node_leads(p->opts.node, &term) && !p->is_diverged &&
-	    !p->is_forming && !p->is_superseded)
+	/* Followers forward as soon as they know a new leader. Until its
+	 * barrier is visible, their operations wait in its queue like its own.
+	 */
+	node_view(p->opts.node, &v);
+	if (v.is_leader && !p->is_diverged && !p->is_forming &&
+	    !p->is_superseded)
 		err = received_read(r, &t);
 	if (err) {
 		peer_reply_text(r, err, "");

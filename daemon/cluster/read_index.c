@@ -84,7 +84,8 @@ static void read_complete(
 		struct msg_read m = {round->term, round->index};
 
 		if (round->index > r->visible)
-			node_announce_now(r->peer->opts.node);
+			node_announce_now(
+			    r->peer->opts.node, r->req->peer_id, round->index);
 		tally_buf_init(&body, READ_BODY_MAX);
 		msg_read_encode(&m, &body);
 		peer_reply(r->req, &body);

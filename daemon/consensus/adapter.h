@@ -35,6 +35,7 @@ struct adapter_peer {
 	uint64_t id; /* 0 = free */
 	int64_t last_recv_ms;
 	uint64_t sent_commit; /* highest commit index sent */
+	uint64_t awaited;     /* a client of that node waits for this index */
 	uint64_t queued_bytes;
 	uint64_t stream; /* sequence number of its newest inbound stream */
 	bool try_hint;   /* dial the address in the Raft configuration next */
@@ -106,6 +107,10 @@ struct adapter {
 	int (*wrapped_set_term)(struct raft_io *io, raft_term term);
 	int (*wrapped_send)(struct raft_io *io, struct raft_io_send *req,
 	    const struct raft_message *m, raft_io_send_cb cb);
+	int (*wrapped_start)(struct raft_io *io, unsigned msecs,
+	    raft_io_tick_cb tick, raft_io_recv_cb recv);
+	raft_io_tick_cb raft_tick;
+	raft_io_recv_cb raft_recv;
 };
 
 /* Initialize the adapter for the log in dir, which must outlive it. transport

@@ -68,7 +68,7 @@ uint64_t adapter_sent_commit(struct adapter *s, uint64_t id)
 void adapter_reset_sent_commit(struct adapter *s)
 {
 	for (size_t i = 0; i < ADAPTER_PEERS_MAX; i++)
-		s->peers[i].sent_commit = 0;
+		s->peers[i].sent_commit = s->peers[i].awaited = 0;
 }
 
 /* --- sending */

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/mem.h"
 
 /* --- member list */
 
@@ -192,7 +193,12 @@ bool node_is_followed(struct node *n)
 	return false;
 }
 
-/* --- commit announcements */
+/* --- commit announcements
+ *
+ * libraft sends the commit index only with the next entry or heartbeat, so the
+ * leader announces it separately. It does so at once if a client of the
+ * follower is waiting for it. Otherwise it waits NODE_ANNOUNCE_MS, within which
+ * a busy cluster sends the next entry anyway. */
 
 bool node_is_reachable(struct node *n, uint64_t id)
 {
@@ -202,7 +208,9 @@ bool node_is_reachable(struct node *n, uint64_t id)
 			   2 * (int64_t)n->opts.election_timeout_ms;
 }
 
-bool node_announce_commit(struct node *n, bool now)
+/* Send the commit index to the followers that await it, or to all that lack it.
+ * Returns true if another follower still lacks it. */
+static bool node_send_commit(struct node *n, bool to_all)
 {
 	const struct raft_configuration *c = &n->raft.configuration;
 	uint64_t commit = raft_commit_index(&n->raft);
@@ -212,6 +220,7 @@ bool node_announce_commit(struct node *n, bool now)
 		return false;
 	for (unsigned i = 0; i < c->n; i++) {
 		uint64_t id = c->servers[i].id;
+		const struct adapter_peer *p;
 		raft_index index;
 
 		if (id == n->opts.id || c->servers[i].role == RAFT_SPARE ||
@@ -225,11 +234,64 @@ bool node_announce_commit(struct node *n, bool now)
 		    index <= adapter_sent_commit(&n->adapter, id) ||
 		    !node_is_reachable(n, id))
 			continue;
-		is_any = true;
-		if (now)
+		p = adapter_peer(&n->adapter, id);
+		if (to_all || (p && p->awaited > p->sent_commit))
 			adapter_announce_commit(&n->adapter, id, index);
+		else
+			is_any = true;
 	}
 	return is_any;
+}
+
+static void on_announce(uv_timer_t *h)
+{
+	struct node *n = h->data;
+
+	/* The next entry will carry the commit index. */
+	if (n->ninflight &&
+	    tally_clock_mono_ms() - n->submit_ms < NODE_ANNOUNCE_MS)
+		(void)uv_timer_start(h, on_announce, NODE_ANNOUNCE_MS, 0);
+	else
+		(void)node_send_commit(n, true);
+}
+
+void node_announce_commit(struct node *n)
+{
+	if (node_send_commit(n, false) &&
+	    !uv_is_active((uv_handle_t *)&n->announce_timer))
+		(void)uv_timer_start(
+		    &n->announce_timer, on_announce, NODE_ANNOUNCE_MS, 0);
+}
+
+void node_set_awaited(struct node *n, uint64_t id, uint64_t index)
+{
+	struct adapter_peer *p = adapter_peer(&n->adapter, id);
+
+	if (p && index > p->awaited)
+		p->awaited = index;
+}
+
+struct announce_task {
+	struct node_task task;
+	uint64_t id;
+	uint64_t index;
+};
+
+static void run_announce(struct node *n, struct node_task *task)
+{
+	struct announce_task *t = list_of(task, struct announce_task, task);
+
+	node_set_awaited(n, t->id, t->index);
+	free(t);
+}
+
+void node_announce_now(struct node *n, uint64_t id, uint64_t index)
+{
+	struct announce_task *t = tally_new(struct announce_task);
+
+	*t = (struct announce_task){
+	    .task.run = run_announce, .id = id, .index = index};
+	node_post(n, &t->task);
 }
 
 void node_member_tick(struct node *n)

@@ -157,18 +157,6 @@ static void node_check_leader(struct node *n)
 	n->opts.on_state(n->opts.arg);
 }
 
-static void on_announce(uv_timer_t *h)
-{
-	struct node *n = h->data;
-
-	/* The next entry will carry the commit index. */
-	if (n->ninflight &&
-	    tally_clock_mono_ms() - n->submit_ms < NODE_ANNOUNCE_MS)
-		(void)uv_timer_start(h, on_announce, NODE_ANNOUNCE_MS, 0);
-	else
-		(void)node_announce_commit(n, true);
-}
-
 static void node_step(void *arg)
 {
 	struct node *n = arg;
@@ -183,12 +171,9 @@ static void node_step(void *arg)
 	node_check_leader(n);
 	if (conf != n->conf_index)
 		node_publish_members(n);
-	if (!uv_is_active((uv_handle_t *)&n->announce_timer) &&
-	    node_announce_commit(n, false))
-		(void)uv_timer_start(
-		    &n->announce_timer, on_announce, NODE_ANNOUNCE_MS, 0);
 	node_retry_op(n);
 	node_pump(n);
+	node_announce_commit(n);
 }
 
 /* Publish the term before libraft acts in it; see node_term. */
@@ -320,8 +305,7 @@ static void on_wake(uv_async_t *h)
 	}
 	node_check_leader(n); /* the barrier may have become visible */
 	node_pump(n);
-	if (atomic_exchange(&n->hurry, false))
-		(void)node_announce_commit(n, true);
+	node_announce_commit(n);
 }
 
 static void *node_main(void *arg)
@@ -607,10 +591,4 @@ void node_on_raft_stream(uint64_t peer_id, int fd, void *node)
 	struct node *n = node;
 
 	adapter_net_accept(&n->adapter, peer_id, fd);
-}
-
-void node_announce_now(struct node *n)
-{
-	if (!atomic_exchange(&n->hurry, true))
-		(void)uv_async_send(&n->wake);
 }

@@ -93,8 +93,11 @@ void node_stop(struct node *n);
 /* Queue an operation and take ownership of p. Any thread. Fails with
  * TALLY_EBUSY if the queue is full, or TALLY_EFULL if p grows a full disk or
  * store; p->limit then names the limit, as after a later refusal. A nonzero
- * p->since_ms marks a retry, which keeps its original deadline. */
+ * p->since_ms marks a retry, which keeps its original deadline and waits for
+ * node_retry_now, a tick or a change of the leader. */
 int node_propose(struct node *n, struct proposal *p) TALLY_MUST_CHECK;
+/* Dispatch the queued retries. Any thread. */
+void node_retry_now(struct node *n);
 
 /* Current Raft state. node_view may be called on any thread. */
 struct node_view {
@@ -161,8 +164,9 @@ void node_set_applied(struct node *n, uint64_t index);
  * NODE_PINNED_LOG_FACTOR times its limit. Each break doubles the allowance, up
  * to pinned_log_bytes, so that a transfer can finish under sustained writes. */
 void node_pin(struct node *n, unsigned ms);
-/* Send the commit index to the followers without waiting for a heartbeat. */
-void node_announce_now(struct node *n);
+/* Notify follower id as soon as it has index and that is committed, because one
+ * of its clients is waiting. Any thread. */
+void node_announce_now(struct node *n, uint64_t id, uint64_t index);
 
 struct node_member {
 	uint64_t id;

@@ -132,7 +132,7 @@ struct node {
 
 	pthread_mutex_t lock; /* protects the three lists below */
 	struct list inbox;
-	struct list again; /* retried on the next tick or leader change */
+	struct list again; /* retries; see node_propose */
 	struct list tasks;
 
 	/* queue.c */
@@ -183,7 +183,6 @@ struct node {
 	struct log_position committed; /* the newest in this log */
 
 	_Atomic bool stop;
-	_Atomic bool hurry;
 	_Atomic bool expire_busy;
 	bool has_evicted; /* the last node_expire evicted cache entries */
 	_Atomic bool disk_full;
@@ -275,9 +274,10 @@ void node_member_tick(struct node *n);
 bool node_is_followed(struct node *n);
 /* Return true if id sent a Raft message within two election timeouts. */
 bool node_is_reachable(struct node *n, uint64_t id);
-/* Leader only: return true if a follower lacks the commit index, and send it if
- * now is set. */
-bool node_announce_commit(struct node *n, bool now);
+/* Send the commit index to the followers that lack it, now or after a delay. */
+void node_announce_commit(struct node *n);
+/* Announce commits to follower id without delay until index is reached. */
+void node_set_awaited(struct node *n, uint64_t id, uint64_t index);
 
 /* --- change.c */
 

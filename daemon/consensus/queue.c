@@ -208,6 +208,9 @@ static struct proposal_batch *node_pack(struct node *n, struct list *admitted,
 		tally_buf_fini(&p->op);
 		p->times = times;
 		p->limit = WRITE_LIMIT_NONE;
+		if (p->is_awaited && p->from_id)
+			node_set_awaited(
+			    n, p->from_id, raft_last_index(&n->raft) + 1);
 		list_add_tail(&b->proposals, &p->node);
 		b->count++;
 	}
@@ -583,6 +586,20 @@ static void on_deferred(struct proposal *p, void *arg)
 	cmd_result_init(&p->result);
 	node_enqueue(n, p, &n->inbox);
 	(void)uv_async_send(&n->wake);
+}
+
+static void run_retry(struct node *n, struct node_task *t)
+{
+	free(t);
+	node_retry(n);
+}
+
+void node_retry_now(struct node *n)
+{
+	struct node_task *t = tally_new(struct node_task);
+
+	t->run = run_retry;
+	node_post(n, t);
 }
 
 /* Apply thread: the backlog that blocked node_pump has drained. */

@@ -9,8 +9,8 @@
 #include "base/log.h"
 #include "base/mem.h"
 
-/* Workarounds for defects in libraft 0.22.1 found by tests/sim. See also
- * adapter_peer.c. */
+/* Workarounds for defects in libraft 0.22.1, most of them found by tests/sim.
+ * See also adapter_peer.c. */
 
 static bool workaround_votes_alone(
     const struct raft_configuration *c, raft_id id)
@@ -242,8 +242,89 @@ void workarounds_vote(struct adapter *s, struct raft_message *m)
 		own->role = role;
 }
 
+/* --- probe mode
+ *
+ * The leader sends entries at once to a follower in pipeline mode, but only
+ * with the next heartbeat to one in probe mode. The next two workarounds ensure
+ * that a follower whose log matches does not stay in probe mode, so that no
+ * write waits for a heartbeat. */
+
+/* Each tick puts the followers that have been silent since the previous one
+ * into probe mode (timeout.c, checkContactQuorum). But it omits the heartbeat
+ * if anything was sent within the last interval, so a healthy follower is
+ * silent for one tick whenever writes pause. Send a heartbeat on every tick. */
+static void workaround_tick(struct raft_io *io)
+{
+	struct adapter *s = list_of(io, struct adapter, io);
+	const unsigned heartbeat_ms = s->raft->heartbeat_timeout;
+
+	raft_set_heartbeat_timeout(s->raft, 0);
+	s->raft_tick(io);
+	raft_set_heartbeat_timeout(s->raft, heartbeat_ms);
+}
+
+/* The layout of libraft's private struct raft_progress (progress.h). */
+struct workaround_progress {
+	unsigned short mode;
+	unsigned short unused_flags[3];
+	raft_index next_index;
+	raft_index match_index;
+	uint64_t unused[4];
+};
+
+enum { WORKAROUND_PROBE = 0 };
+
+/* Probe mode ends only when a response raises the match index (replication.c,
+ * replicationUpdate), which the response to an empty heartbeat does not. If the
+ * response confirms the match index, lower that by one. libraft restores it in
+ * the same step, resumes the pipeline and sends the entries that are waiting.
+ *
+ * It would also take the response as proof that the target of a leadership
+ * transfer has caught up, so that node is left alone. */
+static void workaround_end_probe(struct raft *r, const struct raft_message *m)
+{
+	const struct raft_append_entries_result *result =
+	    &m->append_entries_result;
+	struct workaround_progress *p;
+	raft_index match;
+
+	if (result->rejected || result->term != raft_current_term(r) ||
+	    raft_match_index(r, m->server_id, &match) || !match ||
+	    result->last_log_index != match ||
+	    raft_transferee(r) == m->server_id)
+		return;
+	p = (void *)r->leader_state.progress;
+	for (unsigned i = 0; r->configuration.servers[i].id != m->server_id;
+	     i++)
+		p++;
+	tally_assert(p->match_index == match); /* checks the layout */
+	if (p->mode == WORKAROUND_PROBE)
+		p->match_index--;
+}
+
+static void workaround_recv(struct raft_io *io, struct raft_message *m)
+{
+	struct adapter *s = list_of(io, struct adapter, io);
+
+	if (m->type == RAFT_APPEND_ENTRIES_RESULT)
+		workaround_end_probe(s->raft, m);
+	s->raft_recv(io, m);
+}
+
+static int workaround_start(struct raft_io *io, unsigned msecs,
+    raft_io_tick_cb tick, raft_io_recv_cb recv)
+{
+	struct adapter *s = list_of(io, struct adapter, io);
+
+	s->raft_tick = tick;
+	s->raft_recv = recv;
+	return s->wrapped_start(io, msecs, workaround_tick, workaround_recv);
+}
+
 void workarounds_wrap(struct adapter *s)
 {
+	s->wrapped_start = s->io.start;
+	s->io.start = workaround_start;
 	s->load = s->io.load;
 	s->wrapped_set_term = s->io.set_term;
 	s->snapshot_get = s->io.snapshot_get;

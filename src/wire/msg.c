@@ -18,7 +18,7 @@ enum msg_status_flags {
 	STATUS_REHASHED = 1 << 5,
 };
 
-enum { MSG_OP_GROWS = 1, MSG_MEMBER_FORCE = 1 };
+enum { MSG_OP_GROWS = 1, MSG_OP_AWAITED = 2, MSG_MEMBER_FORCE = 1 };
 enum { MSG_JOIN_MEMBER = 1, MSG_JOIN_ID = 2, MSG_JOIN_NAME = 4 };
 
 /* Largest operation that fits in a log entry, allowing for padding. */
@@ -644,7 +644,8 @@ int msg_list_decode(
 
 void msg_op_encode(const struct msg_op *m, struct tally_buf *out)
 {
-	tally_buf_u8(out, m->grows ? MSG_OP_GROWS : 0);
+	tally_buf_u8(out, (m->grows ? MSG_OP_GROWS : 0) |
+			      (m->is_awaited ? MSG_OP_AWAITED : 0));
 	tally_buf_le32(out, (uint32_t)m->op.len);
 	tally_buf_put(out, m->op.p, m->op.len);
 }
@@ -659,7 +660,7 @@ int msg_op_decode(struct tally_reader *in, struct msg_op *out)
 
 	if (in->bad || op.len > MSG_OP_MAX)
 		return TALLY_ECORRUPT;
-	if (flags > MSG_OP_GROWS)
+	if (flags > (MSG_OP_GROWS | MSG_OP_AWAITED))
 		return TALLY_EVERSION;
 	err = cmd_decode(&r, &c);
 	if (err)
@@ -667,7 +668,9 @@ int msg_op_decode(struct tally_reader *in, struct msg_op *out)
 	if (r.left || c.type == CMD_COMPARE || c.type == CMD_GET ||
 	    (c.type == CMD_TXN && cmd_txn_check(c.value)))
 		return TALLY_ECORRUPT;
-	*out = (struct msg_op){.grows = flags & MSG_OP_GROWS, .op = op};
+	*out = (struct msg_op){.grows = flags & MSG_OP_GROWS,
+	    .op = op,
+	    .is_awaited = flags & MSG_OP_AWAITED};
 	return 0;
 }
 

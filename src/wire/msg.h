@@ -263,6 +263,7 @@ int msg_list_decode(
 struct msg_op {
 	bool grows;
 	struct tally_bytes op;
+	bool is_awaited; /* the sender needs the commit index at once */
 };
 void msg_op_encode(const struct msg_op *m, struct tally_buf *out);
 int msg_op_decode(struct tally_reader *in, struct msg_op *out);

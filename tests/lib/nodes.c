@@ -130,6 +130,8 @@ static void on_forward(uint64_t leader_id, struct list *proposals, void *arg)
 		tally_buf_init(&f->p.op, CMD_ENTRY_MAX);
 		tally_buf_put(&f->p.op, f->orig->op.p, f->orig->op.len);
 		f->p.direct = true;
+		f->p.is_awaited = f->orig->is_awaited;
+		f->p.from_id = from->id;
 		f->p.on_done = on_forward_done;
 		f->p.arg = f;
 		f->p.err = TALLY_ENOQUORUM;
@@ -153,6 +155,7 @@ struct tset *nodes_begin(unsigned i, const char *key, const char *value)
 	tally_buf_init(&s->p.op, CMD_ENTRY_MAX);
 	cmd_encode(&c, &s->p.op);
 	s->p.grows = true;
+	s->p.is_awaited = nodes.is_awaited;
 	s->p.on_done = on_set_done;
 	s->p.arg = s;
 	ck_assert_int_eq(node_propose(nodes.n[i].node, &s->p), 0);

@@ -53,6 +53,7 @@ struct nodes {
 	uint64_t pinned_log_bytes;
 	unsigned pin_ms;            /* when serving a snapshot */
 	_Atomic unsigned commit_ms; /* extra delay per store commit */
+	bool is_awaited;            /* of later proposals */
 };
 
 extern struct nodes nodes;

@@ -70,8 +70,15 @@ bool node_leads(struct node *n, uint64_t *out_term)
 	return leads;
 }
 
-void node_announce_now(struct node *n)
+void node_retry_now(struct node *n)
 {
+	n->retried++;
+}
+
+void node_announce_now(struct node *n, uint64_t id, uint64_t index)
+{
+	(void)id;
+	(void)index;
 	pthread_mutex_lock(&n->lock);
 	n->hurried++;
 	pthread_mutex_unlock(&n->lock);
@@ -120,6 +127,8 @@ int node_propose(struct node *n, struct proposal *p)
 
 	pthread_mutex_lock(&n->lock);
 	n->nproposed++;
+	if (p->is_awaited)
+		n->awaited_by = p->from_id;
 	err = n->refuse;
 	if (!err && n->refuse_every && n->nproposed % n->refuse_every == 0)
 		err = TALLY_EFULL;
@@ -631,6 +640,7 @@ void peers_send(int i, int to, unsigned n, enum cmd_type type)
 		tally_buf_init(&p->op, CMD_ENTRY_MAX);
 		cmd_encode(&op, &p->op);
 		p->since_ms = peers_since_ms;
+		p->is_awaited = true;
 		list_add_tail(&list, &p->node);
 	}
 	peer_forward(peers[i].peer, (uint64_t)to + 1, &list);

@@ -39,7 +39,9 @@ struct node {
 	_Atomic unsigned nkept;
 	struct list again; /* local proposals returned for retry */
 	_Atomic unsigned nagain;
+	_Atomic unsigned retried; /* calls of node_retry_now() */
 	_Atomic unsigned nproposed;
+	_Atomic uint64_t awaited_by; /* the last awaited proposal's sender */
 	/* The last membership change and its scripted result. */
 	struct msg_member change;
 	_Atomic unsigned nchanges;

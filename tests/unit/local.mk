@@ -47,6 +47,7 @@ check_PROGRAMS += \
 	tests/unit/daemon/consensus/test_log_mark \
 	tests/unit/daemon/consensus/test_node \
 	tests/unit/daemon/consensus/test_node_change \
+	tests/unit/daemon/consensus/test_node_quiet \
 	tests/unit/daemon/http/test_http \
 	tests/unit/daemon/http/test_http_life \
 	tests/unit/daemon/http/test_http_text \
@@ -147,6 +148,8 @@ tests_unit_daemon_consensus_test_node_tcp_SOURCES = tests/unit/daemon/consensus/
 	tests/lib/nodes_tcp.c
 tests_unit_daemon_consensus_test_node_tcp_CPPFLAGS = $(AM_CPPFLAGS) -DNODES_TCP
 tests_unit_daemon_consensus_test_node_change_SOURCES = tests/unit/daemon/consensus/test_node_change.c \
+	tests/lib/nodes_pipe.c
+tests_unit_daemon_consensus_test_node_quiet_SOURCES = tests/unit/daemon/consensus/test_node_quiet.c \
 	tests/lib/nodes_pipe.c
 check_PROGRAMS += tests/unit/daemon/consensus/test_node_change_tcp
 tests_unit_daemon_consensus_test_node_change_tcp_SOURCES = tests/unit/daemon/consensus/test_node_change.c \

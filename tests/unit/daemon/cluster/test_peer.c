@@ -244,6 +244,7 @@ START_TEST(forwarded_operations_complete)
 	ck_assert_uint_eq(metrics_get(METRIC_FORWARD_DONE), 2500);
 	ck_assert_uint_eq(metrics_get(METRIC_FORWARD_TAKEN), 2500);
 	ck_assert_uint_eq(peers[0].node.nproposed, 2500);
+	ck_assert_uint_eq(peers[0].node.awaited_by, peers[1].node.view.id);
 	ck_assert_uint_gt(atomic_load(&peers[1].results_sum), 0);
 }
 END_TEST
@@ -295,6 +296,7 @@ END_TEST
 static void check_again(int i, unsigned n)
 {
 	PEERS_UNTIL(peers[i].node.nagain == n);
+	PEERS_UNTIL(peers[i].node.retried > 0);
 	list_each(k, &peers[i].node.again)
 	{
 		const struct proposal *p = list_of(k, struct proposal, node);
@@ -313,6 +315,17 @@ START_TEST(follower_rejects_forwards)
 	peers_send(1, 2, 10, CMD_SET);
 	check_again(1, 10);
 	ck_assert_uint_eq(peers[2].node.nproposed, 0);
+}
+END_TEST
+
+START_TEST(new_leader_queues_forwards_until_it_is_ready)
+{
+	peers_open(2, -1);
+	peers_meet(2);
+	PEERS_SET(0, leads, false);
+	peers_send(1, 0, 10, CMD_SET);
+	PEERS_UNTIL(atomic_load(&peers[1].results) == 10);
+	ck_assert_uint_eq(peers[1].node.nagain, 0);
 }
 END_TEST
 
@@ -447,6 +460,7 @@ int main(void)
 	    undeliverable_result_is_unknown,
 	    rejection_is_per_operation,
 	    follower_rejects_forwards,
+	    new_leader_queues_forwards_until_it_is_ready,
 	    deposed_leader_returns_forwards,
 	    unreachable_leader_allows_retry,
 	    expired_forward_is_not_applied,

@@ -500,7 +500,7 @@ END_TEST
 
 static int op_decode(struct tally_bytes of, uint8_t flags)
 {
-	struct msg_op m = {false, of};
+	struct msg_op m = {.op = of};
 	struct tally_reader in;
 
 	tally_buf_reset(&b);
@@ -524,7 +524,7 @@ START_TEST(an_operation_that_no_log_may_hold_is_refused)
 	    CMD_ENTRY_MAX - CMD_ENTRY_HEAD_LEN - 8 - CMD_OP_HEAD_LEN - 4);
 	cmd_encode(&c, &op);
 	ck_assert_int_eq(op_decode(tally_buf_bytes(&op), 0), 0);
-	ck_assert_int_eq(op_decode(tally_buf_bytes(&op), 2), TALLY_EVERSION);
+	ck_assert_int_eq(op_decode(tally_buf_bytes(&op), 0x80), TALLY_EVERSION);
 	c.value.len++;
 	tally_buf_reset(&op);
 	cmd_encode(&c, &op);
