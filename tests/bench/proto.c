@@ -62,6 +62,24 @@ static size_t proto_http_fill(enum proto_op op, uint64_t key,
 	    bearer ? bearer : "", bearer ? "\r\n" : "", body);
 }
 
+static size_t proto_http_lock(const struct proto_conn *c, enum proto_op op,
+    uint64_t key, char out[PROTO_REQUEST_MAX])
+{
+	char route[96];
+
+	if (op == PROTO_SESSION)
+		(void)snprintf(
+		    route, sizeof(route), "open?ttl=%d", PROTO_LEASE_S);
+	else
+		(void)snprintf(route, sizeof(route),
+		    "%s?key=bench/k%09" PRIu64 "&session=%" PRIu64,
+		    op == PROTO_LOCK ? "acquire" : "release", key, c->session);
+	return (size_t)snprintf(out, PROTO_REQUEST_MAX,
+	    "POST /db/api/v1/lock/%s HTTP/1.1\r\nHost: x\r\n"
+	    "Content-Length: 0\r\n\r\n",
+	    route);
+}
+
 /* If BENCH_KEY is set, every request carries it as the API key. */
 static size_t proto_http_request(struct proto_conn *c, enum proto_op op,
     uint64_t key, uint8_t out[PROTO_REQUEST_MAX], uint32_t *out_id)
@@ -82,8 +100,9 @@ static size_t proto_http_request(struct proto_conn *c, enum proto_op op,
 	const char *value = proto_value;
 	char body[80] = "", count[32];
 
-	(void)c;
 	*out_id = 0;
+	if (op == PROTO_SESSION || op == PROTO_LOCK || op == PROTO_UNLOCK)
+		return proto_http_lock(c, op, key, text);
 	if (op == PROTO_FILL || op == PROTO_SCATTER)
 		return proto_http_fill(op, key, bearer, text);
 	if (op == PROTO_COUNT_SET || op == PROTO_COUNT_GET) {
@@ -108,6 +127,7 @@ static size_t proto_http_request(struct proto_conn *c, enum proto_op op,
 static bool proto_http_take(
     struct proto_conn *c, uint32_t *out_id, bool *out_ok)
 {
+	static const char session[] = "{\"session\":\"";
 	const char *in = (const char *)c->in, *end, *len;
 	size_t all;
 
@@ -120,6 +140,8 @@ static bool proto_http_take(
 	if (c->in_len < all)
 		return false;
 	*out_id = 0;
+	if (strncmp(end + 4, session, sizeof(session) - 1) == 0)
+		c->session = strtoull(end + 3 + sizeof(session), NULL, 10);
 	*out_ok = memcmp(in + 9, "200", 3) == 0;
 	proto_drop(c, all);
 	return true;

@@ -18,6 +18,7 @@ enum {
 	PROTO_BATCH = 100, /* keys per PROTO_FILL request */
 	PROTO_IN = 65536,  /* size of the response buffer */
 	PROTO_STREAMS = 1024,
+	PROTO_LEASE_S = 300, /* the most that TallyFS allows */
 };
 
 enum proto_op {
@@ -31,6 +32,9 @@ enum proto_op {
 	PROTO_SCATTER, /* set PROTO_BATCH keys in random order; TallyFS only */
 	PROTO_COUNT_SET, /* set the counter; TallyFS and etcd only */
 	PROTO_COUNT_GET, /* read it from the node's local state */
+	PROTO_SESSION,   /* open a session or lease; TallyFS and etcd only */
+	PROTO_LOCK,      /* acquire a free lock in the connection's session */
+	PROTO_UNLOCK,
 	PROTO_OPS
 };
 
@@ -43,6 +47,7 @@ struct proto_conn {
 	struct ssl_st *tls; /* OpenSSL connection, or NULL */
 	uint8_t in[PROTO_IN];
 	size_t in_len;
+	uint64_t session;             /* from PROTO_SESSION */
 	uint32_t stream;              /* last HTTP/2 stream ID */
 	uint32_t bytes;               /* received since WINDOW_UPDATE */
 	uint32_t data[PROTO_STREAMS]; /* streams that received a message */

@@ -125,15 +125,19 @@ static bool etcd_greet(struct proto_conn *c)
 static void etcd_put_headers(
     struct etcd_out *o, enum proto_op op, uint32_t stream)
 {
+	static const char *const paths[PROTO_OPS] = {
+	    [PROTO_SET] = "/etcdserverpb.KV/Put",
+	    [PROTO_COUNT_SET] = "/etcdserverpb.KV/Put",
+	    [PROTO_FILL] = "/etcdserverpb.KV/Txn",
+	    [PROTO_SESSION] = "/etcdserverpb.Lease/LeaseGrant",
+	    [PROTO_LOCK] = "/etcdserverpb.KV/Txn",
+	    [PROTO_UNLOCK] = "/etcdserverpb.KV/DeleteRange"};
 	size_t at = etcd_frame(o, ETCD_HEADERS, ETCD_END_HEADERS, stream);
 
 	etcd_u8(o, 0x83); /* :method POST */
 	etcd_u8(o, 0x86); /* :scheme http */
 	etcd_u8(o, 0x04); /* :path */
-	etcd_text(o, op == PROTO_SET || op == PROTO_COUNT_SET
-			 ? "/etcdserverpb.KV/Put"
-		     : op == PROTO_FILL ? "/etcdserverpb.KV/Txn"
-					: "/etcdserverpb.KV/Range");
+	etcd_text(o, paths[op] ? paths[op] : "/etcdserverpb.KV/Range");
 	etcd_u8(o, 0x01); /* :authority */
 	etcd_text(o, "etcd");
 	etcd_u8(o, 0x0f); /* content-type, static index 31 */
@@ -184,6 +188,54 @@ static void etcd_fill(struct etcd_out *o, uint64_t key)
 	}
 }
 
+static void etcd_number(struct etcd_out *o, unsigned field, uint64_t v)
+{
+	etcd_u8(o, field << 3);
+	etcd_len(o, v);
+}
+
+static void etcd_message(
+    struct etcd_out *o, unsigned field, const struct etcd_out *m)
+{
+	etcd_u8(o, field << 3 | 2);
+	etcd_len(o, m->len);
+	etcd_bytes(o, (const char *)m->p, m->len);
+}
+
+/* As the Mutex of etcd's Go client does when a lock is free, create a key with
+ * a lease in one transaction, and delete it to unlock. */
+static void etcd_lock(
+    struct etcd_out *o, struct proto_conn *c, enum proto_op op, uint64_t key)
+{
+	uint8_t bytes[3][64];
+	struct etcd_out compare = {.p = bytes[0]}, put = {.p = bytes[1]},
+			step = {.p = bytes[2]};
+	char name[32];
+
+	(void)snprintf(name, sizeof(name), "bench/l%09" PRIu64, key);
+	if (op == PROTO_SESSION) {
+		c->session = key + 1;
+		etcd_number(o, 1, PROTO_LEASE_S);
+		etcd_number(o, 2, c->session);
+		return;
+	}
+	if (op == PROTO_UNLOCK) {
+		etcd_u8(o, 1 << 3 | 2);
+		etcd_text(o, name);
+		return;
+	}
+	etcd_number(&compare, 2, 1); /* the target is CREATE */
+	etcd_u8(&compare, 3 << 3 | 2);
+	etcd_text(&compare, name);
+	etcd_number(&compare, 5, 0); /* create_revision */
+	etcd_message(o, 1, &compare);
+	etcd_u8(&put, 1 << 3 | 2);
+	etcd_text(&put, name);
+	etcd_number(&put, 3, c->session);
+	etcd_message(&step, 2, &put);
+	etcd_message(o, 2, &step);
+}
+
 static size_t etcd_request(struct proto_conn *c, enum proto_op op, uint64_t key,
     uint8_t out[PROTO_REQUEST_MAX], uint32_t *out_id)
 {
@@ -199,6 +251,8 @@ static size_t etcd_request(struct proto_conn *c, enum proto_op op, uint64_t key,
 	etcd_u32(&o, 0);
 	if (op == PROTO_FILL)
 		etcd_fill(&o, key);
+	else if (op == PROTO_SESSION || op == PROTO_LOCK || op == PROTO_UNLOCK)
+		etcd_lock(&o, c, op, key);
 	else
 		etcd_put(&o, op, key);
 	out[message + 2] = (uint8_t)((o.len - message - 4) >> 8);
