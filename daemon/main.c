@@ -338,7 +338,6 @@ static void on_clone(const char *reason)
 {
 	tally_log(TALLY_LOG_CRITICAL, "refused by the cluster; exiting",
 	    F_STR("reason", reason), F_END);
-	(void)log_output_flush();
 	_exit(EXIT_CANNOT);
 }
 
@@ -478,10 +477,12 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 
 _Noreturn static void main_fail(const struct tally_errmsg *msg)
 {
+	char line[sizeof("tallyd: \n") + sizeof(msg->text)];
+
 	tally_log(TALLY_LOG_CRITICAL, "cannot start",
 	    F_STR("reason", msg->text), F_END);
-	if (log_output_flush()) /* otherwise this could block */
-		(void)fprintf(stderr, "tallyd: %s\n", msg->text);
+	(void)snprintf(line, sizeof(line), "tallyd: %s\n", msg->text);
+	log_output_stderr(line);
 	/* Other threads may be running, so skip libuv's exit handlers. */
 	_exit(EXIT_CANNOT);
 }

@@ -218,6 +218,10 @@ static int serve(
 		invalidator_start(invalidator);
 	}
 	rc = fuse_session_loop_mt(se, loop);
+	if (rc < 0)
+		tally_log(TALLY_LOG_CRITICAL,
+		    "cannot receive requests from the kernel; unmounting",
+		    F_STR("error", strerror(-rc)), F_END);
 	fuse_loop_cfg_destroy(loop);
 	ops_set_session(NULL);
 	writeback_stop(fs->writeback);

@@ -24,7 +24,7 @@
 
 enum { RESTART_SUSPICIONS_MAX = 5, RESTART_CALM_MS = 60000 };
 
-static const int restart_signals[] = {SIGBUS, SIGSEGV, SIGFPE, SIGABRT};
+static const int restart_signals[] = {SIGBUS, SIGSEGV, SIGFPE, SIGILL, SIGABRT};
 
 static struct {
 	char path[PATH_MAX];
@@ -38,25 +38,18 @@ static struct {
 	struct sigaction previous[NSIG];
 } restart;
 
-/* Write a line to standard error. Async-signal-safe, unlike tally_log. */
-static void restart_print(const char *prefix, const char *text)
-{
-	if (!log_output_flush()) /* this could block too */
-		return;
-	(void)!write(STDERR_FILENO, prefix, strlen(prefix));
-	(void)!write(STDERR_FILENO, text, strlen(text));
-	(void)!write(STDERR_FILENO, "\n", 1);
-}
-
 _Noreturn static void restart_abort(const char *reason)
 {
-	restart_print("tallyd: cannot restart after: ", reason);
+	tally_log(TALLY_LOG_CRITICAL, "cannot restart; exiting",
+	    F_STR("reason", reason), F_END);
 	(void)signal(SIGABRT, SIG_DFL);
 	abort();
 }
 
 void restart_now(enum restart_cause cause, const char *reason)
 {
+	const bool is_fault =
+	    cause != RESTART_NONE && cause != RESTART_ADMITTED;
 	size_t len = strnlen(reason, RESTART_REASON_MAX - 1);
 	char *p;
 
@@ -64,11 +57,14 @@ void restart_now(enum restart_cause cause, const char *reason)
 		restart_abort(reason);
 	while (atomic_exchange(&restart.has_begun, true))
 		(void)pause(); /* another thread is restarting */
-	(void)log_output_flush();
+	if (is_fault)
+		tally_log(TALLY_LOG_CRITICAL,
+		    "stopping because the data files may be unusable",
+		    F_STR("reason", reason), F_END);
+	else
+		(void)log_output_flush();
 	if (atomic_load(&restart.is_stopping))
-		_exit(cause == RESTART_NONE || cause == RESTART_ADMITTED
-			  ? EXIT_SUCCESS
-			  : EXIT_FAILURE);
+		_exit(is_fault ? EXIT_FAILURE : EXIT_SUCCESS);
 	if (cause != RESTART_SUSPECT ||
 	    tally_clock_mono_ms() - restart.start_ms > RESTART_CALM_MS)
 		restart.suspicions = 0;
@@ -101,11 +97,9 @@ static void on_crash(int signum)
 	if (store_is_in_lmdb)
 		restart_now(
 		    RESTART_SUSPECT, "LMDB failed on a page of the store");
-	if (signum == SIGABRT) /* its cause is already logged */
-		(void)log_output_flush();
-	else
-		restart_print(
-		    "tallyd: crashed with signal SIG", sigabbrev_np(signum));
+	/* SIGABRT too, because libraries call abort() without a message. */
+	tally_log(TALLY_LOG_CRITICAL, "crashed with signal",
+	    F_STR("signal", sigabbrev_np(signum)), F_END);
 	(void)sigaction(signum, &restart.previous[signum], NULL);
 	(void)raise(signum);
 }

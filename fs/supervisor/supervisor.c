@@ -295,7 +295,7 @@ static bool supervisor_should_restart(
 		why = "this kernel cannot resend or abort pending requests";
 	else if (before == SUPERVISOR_CRASHES_MAX)
 		why = "too many crashes";
-	tally_log(TALLY_LOG_ERROR,
+	tally_log(TALLY_LOG_CRITICAL,
 	    why ? "worker crashed; unmounting"
 		: "worker crashed; restarting it",
 	    F_STR("signal", strsignal(WTERMSIG(status))),

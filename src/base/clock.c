@@ -4,7 +4,6 @@
 
 #include "base/clock.h"
 
-#include <stdio.h>
 #include <string.h>
 #include <time.h>
 
@@ -36,16 +35,41 @@ tally_msec tally_clock_boot_ms(void)
 	return clock_get(CLOCK_BOOTTIME) / NS_PER_MS;
 }
 
+static char *clock_digits(char *out, int v, int width)
+{
+	for (int i = width - 1; i >= 0; i--, v /= 10)
+		out[i] = (char)('0' + v % 10);
+	return out + width;
+}
+
+static int clock_month_days(int year, int month)
+{
+	static const int days[] = {
+	    31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31};
+	const bool is_leap = year % 4 == 0 && (year % 100 || year % 400 == 0);
+
+	return days[month] + (month == 1 && is_leap);
+}
+
+/* Avoids gmtime_r(3), which takes a lock: a signal handler may be logging. */
 void tally_clock_rfc3339(tally_nsec real_ns, char out[32])
 {
-	time_t s = (time_t)(real_ns / NS_PER_S);
-	char day[24];
-	struct tm tm;
+	const tally_msec ms = real_ns > 0 ? real_ns / NS_PER_MS : 0;
+	const int second = (int)(ms / MS_PER_S % 86400);
+	int day = (int)(ms / MS_PER_S / 86400), month = 0, year = 1970;
 
-	(void)gmtime_r(&s, &tm);
-	(void)strftime(day, sizeof(day), "%Y-%m-%dT%H:%M:%S", &tm);
-	(void)snprintf(
-	    out, 32, "%s.%03dZ", day, (int)(real_ns % NS_PER_S / NS_PER_MS));
+	for (int n; day >= (n = 337 + clock_month_days(year, 1)); year++)
+		day -= n;
+	for (int n; day >= (n = clock_month_days(year, month)); month++)
+		day -= n;
+	memcpy(out, "YYYY-MM-DDThh:mm:ss.fffZ", 25);
+	(void)clock_digits(out, year, 4);
+	(void)clock_digits(out + 5, month + 1, 2);
+	(void)clock_digits(out + 8, day + 1, 2);
+	(void)clock_digits(out + 11, second / 3600, 2);
+	(void)clock_digits(out + 14, second / 60 % 60, 2);
+	(void)clock_digits(out + 17, second % 60, 2);
+	(void)clock_digits(out + 20, (int)(ms % MS_PER_S), 3);
 }
 
 /* Consume width digits, and then one of separators unless that is empty. Return
@@ -106,13 +130,6 @@ bool tally_clock_parse(const char *text, tally_nsec *out_ns)
 	seconds = timegm(&tm) + (hour * 60 + minute) * 60 + second - zone_s;
 	*out_ns = seconds * NS_PER_S + fraction;
 	return tm.tm_mday == day && seconds >= 0;
-}
-
-static char *clock_digits(char *out, int v, int width)
-{
-	for (int i = width - 1; i >= 0; i--, v /= 10)
-		out[i] = (char)('0' + v % 10);
-	return out + width;
 }
 
 /* Avoids strftime(3), which cost a tenth of a small read: every response

@@ -10,6 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/log.h"
+
 static const struct err_row {
 	int code;
 	int sys;
@@ -150,7 +152,7 @@ void tally_fail_prefix(struct tally_errmsg *msg, const char *fmt, ...)
 
 _Noreturn void tally_panic(const char *file, int line, const char *what)
 {
-	(void)fprintf(
-	    stderr, "%s:%d: assertion failed: %s\n", file, line, what);
+	tally_log(TALLY_LOG_CRITICAL, "assertion failed", F_STR("what", what),
+	    F_STR("file", file), F_I64("line", line), F_END);
 	abort();
 }

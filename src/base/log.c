@@ -414,6 +414,16 @@ static struct tally_bytes format_line(struct line *l, bool is_json,
 	return tally_bytes(l->text, (size_t)(l->end - l->text));
 }
 
+/* The line has all its fields, because it may be the only evidence. */
+static void log_fatal(struct line *l, const struct record *r, va_list fields)
+{
+	log_output_fatal(
+	    format_line(l, output_format == TALLY_LOG_JSON, false, r, fields));
+	counts[TALLY_LOG_CRITICAL]++;
+	log_recent_try_add(
+	    TALLY_LOG_SERVER, format_line(l, true, false, r, fields));
+}
+
 void tally_log_to(enum tally_log_name log, const char *file,
     enum tally_log_level level, const char *event, const char *msg, ...)
 {
@@ -434,6 +444,11 @@ void tally_log_to(enum tally_log_name log, const char *file,
 	record = (struct record){
 	    timestamp(), level_names[level], modules[module].name, event, msg};
 	va_start(ap, msg);
+	if (level == TALLY_LOG_CRITICAL) {
+		log_fatal(&line, &record, ap);
+		va_end(ap);
+		return;
+	}
 	text = format_line(&line, true, false, &record, ap);
 	if (log != TALLY_LOG_SERVER) /* these logs ignore the levels */
 		log_recent_add(log, text);
@@ -453,6 +468,5 @@ _Noreturn void tally_die(const char *msg, const char *what, int err)
 {
 	tally_log(
 	    TALLY_LOG_CRITICAL, msg, F_STR("what", what), F_ERR(err), F_END);
-	(void)log_output_flush();
 	abort();
 }

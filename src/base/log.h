@@ -8,6 +8,10 @@
  *
  * Lines are written directly to standard error until the program calls
  * log_output_start() (log_output.h). From then on, logging never blocks.
+ *
+ * The exception is TALLY_LOG_CRITICAL, the level of every message that precedes
+ * an abnormal exit. Such a line is written before the call returns, without
+ * allocating or waiting for a lock, so a signal handler may log it too.
  */
 #ifndef TALLY_BASE_LOG_H
 #define TALLY_BASE_LOG_H

@@ -6,13 +6,17 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <poll.h>
+#include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/mem.h"
@@ -25,6 +29,10 @@ enum {
 	BATCH_MS = 50, /* maximum delay of bulk lines */
 	FLUSH_MS = 2000,
 	PREFIX_LEN = 3,
+	FATAL_WAIT_MS =
+	    1000,         /* for a pipe, socket or terminal to accept data */
+	FATAL_KILL_S = 5, /* if a write blocks nevertheless */
+	FATAL_RESERVE = 16 << 10, /* bytes after the end of the file */
 };
 
 static const char prefixes[TALLY_LOG_LEVELS][PREFIX_LEN + 1] = {
@@ -35,11 +43,10 @@ static struct {
 	char *path; /* NULL for a standard stream */
 	bool is_journal;
 	pthread_t thread;
+	int fd;
 
 	/* Owned by the writer. */
-	int fd;
 	uint8_t *batch;
-	bool is_torn;      /* the output ends within a line */
 	uint64_t reported; /* dropped lines */
 
 	pthread_mutex_t lock; /* never held during I/O */
@@ -51,6 +58,8 @@ static struct {
 	bool is_stopping;
 
 	atomic_bool is_started;
+	atomic_bool is_torn;    /* the output ends within a line */
+	atomic_bool is_stuck;   /* the last flush timed out */
 	atomic_bool is_failing; /* lines are being dropped */
 	_Atomic uint64_t dropped;
 	_Atomic uint64_t queued_bytes, finished_bytes;
@@ -59,14 +68,12 @@ static struct {
 static bool is_journal(int fd)
 {
 	const char *stream = getenv("JOURNAL_STREAM");
-	char identity[48];
 	struct stat st;
+	char *end;
 
-	if (!stream || fstat(fd, &st))
-		return false;
-	(void)snprintf(identity, sizeof(identity), "%ju:%ju",
-	    (uintmax_t)st.st_dev, (uintmax_t)st.st_ino);
-	return strcmp(stream, identity) == 0;
+	return stream && !fstat(fd, &st) &&
+	       strtoull(stream, &end, 10) == st.st_dev && *end == ':' &&
+	       strtoull(end + 1, &end, 10) == st.st_ino && !*end;
 }
 
 /* Count dropped lines. The first loss is reported at once, because the server
@@ -79,6 +86,81 @@ static void drop(uint64_t lines, const char *reason)
 		    "cannot write to log.output; dropping lines",
 		    F_STR("reason", reason), F_END);
 }
+
+/* --- Fatal messages. No locks and no allocation. */
+
+/* Write as much of text as fd accepts before deadline_ms. A writable pipe has
+ * space for PIPE_BUF bytes. */
+static void write_until(int fd, struct tally_bytes text, tally_msec deadline_ms)
+{
+	while (text.len) {
+		const tally_msec left_ms = deadline_ms - tally_clock_mono_ms();
+		struct pollfd writable = {.fd = fd, .events = POLLOUT};
+		ssize_t n = poll(&writable, 1, (int)MAX(left_ms, 0));
+
+		if (n > 0)
+			n = write(fd, text.p, MIN(text.len, PIPE_BUF));
+		if (n > 0)
+			text = tally_bytes(text.p + n, text.len - (size_t)n);
+		else if (!n || left_ms <= 0 ||
+			 (errno != EINTR && errno != EAGAIN))
+			return;
+	}
+}
+
+/* poll(2) cannot predict that a file system will hang, and only SIGKILL
+ * interrupts such a write. */
+static void write_now(int fd, const char *prefix, struct tally_bytes line)
+{
+	const tally_msec deadline_ms = tally_clock_mono_ms() + FATAL_WAIT_MS;
+	const struct itimerspec limit = {.it_value.tv_sec = FATAL_KILL_S};
+	struct sigevent event = {
+	    .sigev_notify = SIGEV_SIGNAL, .sigev_signo = SIGKILL};
+	char first[PIPE_BUF]; /* one write, so that a usual line stays whole */
+	const size_t used = (size_t)(stpcpy(first, prefix) - first);
+	const size_t len = MIN(line.len, sizeof(first) - used);
+	timer_t timer;
+	const bool has_timer = !timer_create(CLOCK_MONOTONIC, &event, &timer);
+
+	if (has_timer)
+		(void)timer_settime(timer, 0, &limit, NULL);
+	memcpy(first + used, line.p, len);
+	write_until(fd, tally_bytes(first, used + len), deadline_ms);
+	write_until(fd, tally_bytes(line.p + len, line.len - len), deadline_ms);
+	if (has_timer)
+		(void)timer_delete(timer);
+}
+
+static bool is_same_file(int a, int b)
+{
+	struct stat x, y;
+
+	return a == b || (!fstat(a, &x) && !fstat(b, &y) &&
+			     x.st_dev == y.st_dev && x.st_ino == y.st_ino);
+}
+
+void log_output_fatal(struct tally_bytes line)
+{
+	const char *const priority = prefixes[TALLY_LOG_CRITICAL];
+	char prefix[1 + PREFIX_LEN + 1] = "";
+
+	if (!is_same_file(output.fd, STDERR_FILENO))
+		write_now(STDERR_FILENO,
+		    is_journal(STDERR_FILENO) ? priority : "", line);
+	/* A blocked writer may have stopped within a line. */
+	if (output.is_stuck || !log_output_flush() || output.is_torn)
+		prefix[0] = '\n';
+	if (is_journal(output.fd))
+		memcpy(prefix + strlen(prefix), priority, PREFIX_LEN);
+	write_now(output.fd, prefix, line);
+}
+
+void log_output_stderr(const char *line)
+{
+	write_now(STDERR_FILENO, "", tally_bytes_str(line));
+}
+
+/* --- The queue */
 
 void log_output_add(
     enum tally_log_level level, bool is_bulk, struct tally_bytes line)
@@ -137,8 +219,20 @@ static void reopen(void)
 		    F_END);
 		return;
 	}
-	(void)close(output.fd);
-	output.fd = fd;
+	(void)dup3(fd, output.fd, O_CLOEXEC); /* fatal messages use it too */
+	(void)close(fd);
+}
+
+/* Allocate space in the file for len bytes and a fatal message after them.
+ * Returns false with errno set if its disk is too full. */
+static bool reserve(size_t len)
+{
+	struct stat st;
+
+	return !output.path || fstat(output.fd, &st) || !S_ISREG(st.st_mode) ||
+	       !fallocate(output.fd, FALLOC_FL_KEEP_SIZE, st.st_size,
+		   (off_t)len + FATAL_RESERVE) ||
+	       (errno != ENOSPC && errno != EDQUOT);
 }
 
 /* Return the number of bytes written; errno is set if that is less than len. */
@@ -167,10 +261,12 @@ static void write_batch(size_t len)
 	uint64_t lost = 0, dropped;
 	size_t done = 0;
 
-	if (output.is_torn) /* the next line must not continue that one */
-		(void)write_all((const uint8_t *)"\n", 1);
-	if (!output.is_torn)
-		done = write_all(output.batch, len);
+	if (reserve(len)) {
+		if (output.is_torn) /* the next line must not continue it */
+			(void)write_all((const uint8_t *)"\n", 1);
+		if (!output.is_torn)
+			done = write_all(output.batch, len);
+	}
 	for (size_t i = done; i < len; i++)
 		lost += output.batch[i] == '\n';
 	if (lost) {
@@ -217,6 +313,7 @@ static void *writer_main(void *arg)
 		if (len)
 			write_batch(len);
 		output.finished_bytes += len;
+		output.is_stuck = false;
 	}
 	return NULL;
 }
@@ -268,8 +365,10 @@ bool log_output_flush(void)
 	const uint64_t queued = output.queued_bytes;
 
 	while (output.finished_bytes < queued) {
-		if (tally_clock_mono_ms() > deadline)
+		if (tally_clock_mono_ms() > deadline) {
+			output.is_stuck = true;
 			return false;
+		}
 		(void)poll(NULL, 0, 1);
 	}
 	return true;

@@ -4,6 +4,12 @@
  * bounded queue, so that a full pipe or a hanging disk delays nothing else.
  * Lines that cannot be queued or written are dropped, counted and reported.
  *
+ * Fatal messages, which are those of level TALLY_LOG_CRITICAL, bypass the
+ * queue. The calling thread writes them to standard error and to the
+ * destination, where a file has space reserved for them. It waits up to two
+ * seconds for earlier lines, and one for each output. If a write hangs for five
+ * seconds, the process is killed, because it must not continue.
+ *
  * If the destination is the systemd journal (JOURNAL_STREAM in
  * systemd.exec(5)), each line begins with its priority, as in sd-daemon(3).
  */
@@ -29,6 +35,12 @@ void log_output_stop(void);
 /* Return the number of lines that were dropped. */
 uint64_t log_output_dropped(void);
 
+/* Write a line to standard error only, with the time limits of a fatal message.
+ */
+void log_output_stderr(const char *line);
+
+/* Write a fatal message that ends with a newline. For log.c. */
+void log_output_fatal(struct tally_bytes line);
 /* Queue a line that ends with a newline. Bulk lines are written in batches, and
  * are the first to be dropped. For log.c. */
 void log_output_add(

@@ -44,20 +44,29 @@ static size_t index_of(const struct ring *r, uint64_t position)
 	return (size_t)(position & (r->size - 1));
 }
 
-void log_recent_add(enum tally_log_name log, struct tally_bytes line)
+static void add(
+    struct ring *r, struct tally_bytes line, int (*lock)(pthread_mutex_t *))
 {
-	struct ring *r = &rings[log];
 	size_t at, first;
 
-	if (!r->bytes)
+	if (!r->bytes || lock(&r->lock))
 		return;
-	(void)pthread_mutex_lock(&r->lock);
 	at = index_of(r, r->end);
 	first = MIN(line.len, r->size - at);
 	memcpy(r->bytes + at, line.p, first);
 	memcpy(r->bytes, line.p + first, line.len - first);
 	r->end += line.len;
 	(void)pthread_mutex_unlock(&r->lock);
+}
+
+void log_recent_add(enum tally_log_name log, struct tally_bytes line)
+{
+	add(&rings[log], line, pthread_mutex_lock);
+}
+
+void log_recent_try_add(enum tally_log_name log, struct tally_bytes line)
+{
+	add(&rings[log], line, pthread_mutex_trylock);
 }
 
 /* Return the position of the oldest line that is known to be complete. */

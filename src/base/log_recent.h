@@ -35,6 +35,8 @@ static inline uint64_t log_range_clamp(
 void log_recent_init(void);
 /* Append a line, including its newline, and evict the oldest as necessary. */
 void log_recent_add(enum tally_log_name log, struct tally_bytes line);
+/* Likewise, but omit the line if the log is locked. For signal handlers. */
+void log_recent_try_add(enum tally_log_name log, struct tally_bytes line);
 /* Append up to max bytes at *position to out, and return the retained range.
  * *position is first adjusted with log_range_clamp. */
 struct log_range log_recent_read(enum tally_log_name log, uint64_t *position,

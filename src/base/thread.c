@@ -16,6 +16,8 @@ int tally_thread_start(
 	/* A blocked fault would bypass its handler. */
 	(void)sigdelset(&blocked, SIGBUS);
 	(void)sigdelset(&blocked, SIGSEGV);
+	(void)sigdelset(&blocked, SIGFPE);
+	(void)sigdelset(&blocked, SIGILL);
 	(void)pthread_sigmask(SIG_BLOCK, &blocked, &old);
 	rc = pthread_create(thread, NULL, fn, arg);
 	(void)pthread_sigmask(SIG_SETMASK, &old, NULL);

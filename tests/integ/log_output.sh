@@ -104,3 +104,34 @@ rm "$work/link.log"
 kill -HUP "$daemon_pid"
 wait_for grep -q 'event=log_lines_dropped' "$work/link.log"
 stop_daemon
+
+# --- fatal messages reach both outputs, even if the file's disk is full
+# crash SIGNAL: the daemon must report the signal in $log and on standard error.
+crash() {
+	kill "-$1" "$daemon_pid"
+	wait "$daemon_pid" || :
+	forget "$daemon_pid"
+	for file in "$log" "$work/node/log"; do
+		grep -q " CRITICAL crashed with signal signal=$1" "$file" || fail "$file lacks SIG$1"
+	done
+}
+ulimit -c 0
+TALLY_LOG_OUTPUT=$log start_daemon "$work/node"
+crash ABRT
+TALLY_LOG_OUTPUT=$log start_daemon "$work/node"
+kill -BUS "$daemon_pid" # as if a page of the store were unreadable
+wait_for grep -q 'WARNING restarted' "$log"
+grep -q ' CRITICAL .*a page of the store is unreadable' "$work/node/log"
+wait_for daemon_is_ready
+stop_daemon
+mkdir "$work/small"
+if mount -t tmpfs -o size=64k tally "$work/small" 2>/dev/null; then
+	trap 'status=$?; umount --lazy "$work/small"; cleanup "$status"' EXIT
+	log=$work/small/log
+	TALLY_LOG_OUTPUT=$log TALLY_LOG_ACCESS=yes start_daemon "$work/node"
+	has_dropped() { flood 1 && [ "$(dropped)" -gt 0 ]; }
+	flood 40
+	cat /dev/zero >"$work/small/filler" 2>/dev/null || :
+	wait_for has_dropped
+	crash ABRT
+fi

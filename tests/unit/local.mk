@@ -74,6 +74,7 @@ check_PROGRAMS += \
 	tests/unit/src/backup/test_policy \
 	tests/unit/src/backup/test_restore \
 	tests/unit/src/base/test_base \
+	tests/unit/src/base/test_fatal \
 	tests/unit/src/base/test_notify \
 	tests/unit/src/blob/test_chunk \
 	tests/unit/src/cli/test_cli \
