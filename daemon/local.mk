@@ -61,6 +61,8 @@ libdaemon_a_SOURCES = \
 	daemon/cluster/bootstrap_policy.c \
 	daemon/cluster/bootstrap_policy.h \
 	daemon/cluster/clock.c \
+	daemon/cluster/clock_vote.c \
+	daemon/cluster/clock_vote.h \
 	daemon/cluster/contact.c \
 	daemon/cluster/discovery.c \
 	daemon/cluster/discovery.h \

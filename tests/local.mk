@@ -37,6 +37,7 @@ dist_check_SCRIPTS += \
 	tests/integ/check_config.sh \
 	tests/integ/cli.sh \
 	tests/integ/clocks.sh \
+	tests/integ/wrong_clock.sh \
 	tests/integ/cluster_api.sh \
 	tests/integ/maintenance.sh \
 	tests/integ/configure.sh \

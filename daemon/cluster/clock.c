@@ -1,13 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /*
- * Agreement on the time of day, so that one wrong clock cannot expire TTLs
- * early.
- *
- * Each node samples the other voters' clocks against its own monotonic clock
- * (Cristian's algorithm) and uses the median. The last sample of an unreachable
- * voter still counts. With an even number of samples, any time between the two
- * middle ones is plausible: the node keeps the time already agreed, which it
- * learns from a peer after a restart, or else takes the earlier one.
+ * Samples the other voters' clocks against this node's monotonic clock
+ * (Cristian's algorithm), and publishes the time that clock_vote.h derives.
  */
 #include <config.h>
 
@@ -17,21 +11,24 @@
 #include "base/clock.h"
 #include "daemon/cluster/peer_priv.h"
 #include "daemon/util/alarm.h"
-#include "daemon/util/cluster_clock.h"
 
 enum {
 	CLOCK_RTT_US = 200000, /* slower responses give poor samples */
 	CLOCK_SKEW_MS = 500,
 };
 
+static int64_t clock_own_offset_ms(void)
+{
+	return tally_clock_real_ns() / NS_PER_MS - tally_clock_mono_ms();
+}
+
 void peer_clock_sample(struct peer *p, struct peer_entry *e, int64_t rtt_us)
 {
 	int64_t error_ms = rtt_us / 2 / US_PER_MS;
-	int64_t read_ms = tally_clock_mono_ms() - error_ms;
-	int64_t offset_ms = e->status.clock_ms - read_ms;
-	int64_t own_ms =
-	    tally_clock_real_ns() / NS_PER_MS - tally_clock_mono_ms();
-	int64_t prior_ms = e->has_clock ? e->clock_offset_ms : own_ms;
+	int64_t now_ms = tally_clock_mono_ms();
+	int64_t offset_ms = e->status.clock_ms - (now_ms - error_ms);
+	int64_t own_ms = clock_own_offset_ms();
+	int64_t prior_ms = e->has_clock ? e->clock.system_ms : own_ms;
 
 	/* Use a poor sample only if it contradicts the prior estimate. */
 	if (rtt_us > CLOCK_RTT_US &&
@@ -39,71 +36,73 @@ void peer_clock_sample(struct peer *p, struct peer_entry *e, int64_t rtt_us)
 		offset_ms = prior_ms;
 	pthread_mutex_lock(&p->lock);
 	e->rtt_us = rtt_us;
-	e->clock_offset_ms = offset_ms;
 	e->clock_ms = offset_ms - own_ms;
 	e->has_clock = true;
 	pthread_mutex_unlock(&p->lock);
-	if (p->clock_offset_ms)
-		return;
-	if (e->status.cluster_clock_ms)
-		p->clock_offset_ms =
-		    offset_ms + e->status.cluster_clock_ms - e->status.clock_ms;
+	e->clock_read_ms = now_ms;
+	e->clock = (struct clock_reading){.is_known = true,
+	    .has_agreed = e->status.cluster_clock_ms != 0,
+	    .system_ms = offset_ms,
+	    .agreed_ms =
+		offset_ms + e->status.cluster_clock_ms - e->status.clock_ms};
 	peer_clock_update(p);
 }
 
-static int clock_compare(const void *a, const void *b)
-{
-	int64_t x = *(const int64_t *)a, y = *(const int64_t *)b;
-
-	return (x > y) - (x < y);
-}
-
-/* Store the voters' offsets in ascending order and return their number, or 0
- * without a majority. */
+/* Store one reading for each voter, and return their number. */
 static size_t clock_collect(
-    struct peer *p, int64_t own_ms, int64_t out[MSG_MEMBERS_MAX])
+    struct peer *p, int64_t own_ms, struct clock_reading out[MSG_MEMBERS_MAX])
 {
 	struct node_member members[MSG_MEMBERS_MAX];
 	size_t count = node_members(p->opts.node, members, MSG_MEMBERS_MAX);
-	size_t voters = 0, n = 0;
+	size_t n = 0;
 
 	for (size_t i = 0; i < count; i++) {
 		const struct peer_entry *e = peer_find(p, members[i].id);
+		struct clock_reading r = {0};
 
 		if (members[i].role != MSG_ROLE_VOTER)
 			continue;
-		voters++;
-		if (members[i].id == p->opts.id)
-			out[n++] = own_ms;
-		else if (e && e->has_clock)
-			out[n++] = e->clock_offset_ms;
+		if (members[i].id == p->opts.id) {
+			r = (struct clock_reading){.is_known = true,
+			    .has_agreed = p->clock.is_agreed,
+			    .system_ms = own_ms,
+			    .agreed_ms = p->clock.earliest_ms};
+		} else if (e) {
+			r = e->clock;
+			r.age_ms = tally_clock_mono_ms() - e->clock_read_ms;
+		}
+		out[n++] = r;
 	}
-	if (!n || 2 * n <= voters)
-		return 0;
-	qsort(out, n, sizeof(*out), clock_compare);
 	return n;
 }
 
-void peer_clock_update(struct peer *p)
+static void clock_check_skew(const struct clock_decision *d, int64_t own_ms)
 {
-	int64_t own_ms =
-	    tally_clock_real_ns() / NS_PER_MS - tally_clock_mono_ms();
-	int64_t offsets[MSG_MEMBERS_MAX], skew_ms;
-	size_t n = clock_collect(p, own_ms, offsets);
+	const int64_t margin_ms = d->latest_ms - d->earliest_ms;
+	const int64_t skew_ms = own_ms - d->earliest_ms;
 
-	if (n &&
-	    (!p->clock_offset_ms || p->clock_offset_ms < offsets[(n - 1) / 2]))
-		p->clock_offset_ms = offsets[(n - 1) / 2];
-	else if (n && p->clock_offset_ms > offsets[n / 2])
-		p->clock_offset_ms = offsets[n / 2];
-	else if (!p->clock_offset_ms)
-		return;
-	cluster_clock_set(p->clock_offset_ms);
-	skew_ms = own_ms - p->clock_offset_ms;
-	if (llabs(skew_ms) >= CLOCK_SKEW_MS)
+	if (margin_ms >= CLOCK_SKEW_MS)
+		alarm_raise(ALARM_CLOCK_SKEW,
+		    "the only two clocks in contact differ by %" PRId64
+		    " ms, so expiry is delayed and shorter TTLs may be refused",
+		    margin_ms);
+	else if (llabs(skew_ms) >= CLOCK_SKEW_MS)
 		alarm_raise(ALARM_CLOCK_SKEW,
 		    "the system clock is %lld ms %s the cluster's time",
 		    llabs(skew_ms), skew_ms > 0 ? "ahead of" : "behind");
 	else
 		alarm_clear(ALARM_CLOCK_SKEW);
+}
+
+void peer_clock_update(struct peer *p)
+{
+	const int64_t own_ms = clock_own_offset_ms();
+	struct clock_reading voters[MSG_MEMBERS_MAX];
+	const size_t n = clock_collect(p, own_ms, voters);
+
+	p->clock = clock_vote(&p->clock, voters, n);
+	if (!p->clock.is_known)
+		return;
+	cluster_clock_set(p->clock.earliest_ms, p->clock.latest_ms);
+	clock_check_skew(&p->clock, own_ms);
 }

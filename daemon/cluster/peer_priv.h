@@ -13,6 +13,7 @@
 #include <stdatomic.h>
 
 #include "base/list.h"
+#include "daemon/cluster/clock_vote.h"
 #include "daemon/cluster/divergence_policy.h"
 #include "daemon/cluster/peer.h"
 #include "daemon/util/alarm.h"
@@ -37,9 +38,10 @@ struct peer_entry {
 	int64_t rtt_us;   /* -1 = unknown */
 	bool has_clock;   /* clock_ms is valid */
 	int64_t clock_ms; /* its clock minus ours */
-	int64_t clock_offset_ms; /* its clock minus our monotonic clock */
-	int64_t confirmed_ms;    /* when the last successful poll was sent */
-	bool is_disconnected;    /* the last poll could not be sent */
+	struct clock_reading clock;
+	int64_t clock_read_ms; /* when clock was sampled */
+	int64_t confirmed_ms;  /* when the last successful poll was sent */
+	bool is_disconnected;  /* the last poll could not be sent */
 	int64_t
 	    cut_off_ms; /* since when it is alive but not reachable from here */
 	_Atomic uint64_t errors; /* failed polls */
@@ -151,10 +153,9 @@ struct peer {
 	uint64_t join_mark;  /* changes whenever the join makes progress */
 	int64_t join_mark_ms;
 	int64_t leader_since_ms; /* first status from the current leader */
-	int64_t
-	    clock_offset_ms; /* agreed time minus monotonic time; 0 = unknown */
-	int64_t clone_ms;    /* last refusal of a clone; 0 = none */
-	int64_t invited_ms;  /* see identity.c; 0 = none */
+	struct clock_decision clock;
+	int64_t clone_ms;   /* last refusal of a clone; 0 = none */
+	int64_t invited_ms; /* see identity.c; 0 = none */
 	struct peer_file *file;
 	int64_t file_ms;       /* when it was last written */
 	uint64_t file_hash;    /* hash of members and addresses */
@@ -233,7 +234,7 @@ void peer_identity_tick(struct peer *p, int64_t now_ms);
 /* --- clock.c */
 /* Record the clocks in the response that has just become e->status. */
 void peer_clock_sample(struct peer *p, struct peer_entry *e, int64_t rtt_us);
-/* Recompute the agreed time and the skew alarm. */
+/* Recompute the cluster's time and the skew alarm. */
 void peer_clock_update(struct peer *p);
 
 /* --- health.c */

@@ -111,9 +111,9 @@ static void status_fill(struct peer *p, uint64_t to, struct msg_status *m)
 	(void)snprintf(m->version, sizeof(m->version), "%s", PACKAGE_VERSION);
 	m->stamp = p->stamp;
 	m->clock_ms = tally_clock_real_ns() / NS_PER_MS;
-	if (p->clock_offset_ms)
+	if (p->clock.is_agreed)
 		m->cluster_clock_ms =
-		    tally_clock_mono_ms() + p->clock_offset_ms;
+		    tally_clock_mono_ms() + p->clock.earliest_ms;
 	m->uptime_ms = (uint64_t)(tally_clock_mono_ms() - p->start_ms);
 	(void)snprintf(m->name, sizeof(m->name), "%s", p->opts.name);
 	status_alarms(m);

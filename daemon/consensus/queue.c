@@ -194,11 +194,13 @@ static struct proposal_batch *node_pack(struct node *n, struct list *admitted,
 	struct proposal_batch *b = tally_new(struct proposal_batch);
 	const struct proposal_times times = {
 	    .leader_id = n->opts.id, .submit_ns = tally_clock_mono_ns()};
+	const struct cluster_time now = cluster_clock_read();
 
 	list_init(&b->proposals);
 	list_init(&b->node);
 	b->seq = ++n->seq;
-	cmd_entry_begin(out, n->opts.id, b->seq, cluster_clock_ns());
+	cmd_entry_begin(out, n->opts.id, b->seq, now.earliest_ns);
+	cmd_entry_set_margin(out, now.margin_ms);
 	cmd_entry_set_version(out, apply_log_format(n->opts.apply));
 	while (!list_empty(admitted)) {
 		struct proposal *p = node_proposal(list_pop(admitted));

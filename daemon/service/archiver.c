@@ -177,7 +177,9 @@ static int run_job(struct archiver *a, struct tally_errmsg *msg)
 	if (err && err != TALLY_EEXIST)
 		return err;
 	return archive_expire(&a->base_source,
-	    a->max_age_ns ? cluster_clock_ns() - a->max_age_ns : -1,
+	    a->max_age_ns && cluster_clock_is_confirmed()
+		? cluster_clock_ns() - a->max_age_ns
+		: -1,
 	    a->max_bytes, msg);
 }
 

@@ -62,7 +62,7 @@ static int key_scope(struct store_txn *t, struct query_scope *out)
 	int err = query_scope(
 	    t, TALLY_SPACE_AUTH, tally_bytes_str(KEY_STORE_TENANT), out);
 
-	out->now_ms = cluster_clock_ns() / NS_PER_MS;
+	out->now_ms = cluster_clock_passed_ms(store_state(t)->clock_ns);
 	return err;
 }
 

@@ -4,6 +4,7 @@
 #include <config.h>
 
 #include "daemon/service/restore_priv.h"
+#include "daemon/util/cluster_clock.h"
 
 #include <fcntl.h>
 #include <inttypes.h>
@@ -235,8 +236,7 @@ static void on_swept(struct backup_job *j)
 /* Report whether this node, which is idle, should discard the staging area. */
 static bool is_abandoned(struct host *h, const struct stage_header *stage)
 {
-	const int64_t age_s =
-	    (tally_clock_real_ns() - stage->begun_ns) / NS_PER_S;
+	const int64_t age_s = (cluster_clock_ns() - stage->begun_ns) / NS_PER_S;
 	uint64_t term;
 
 	if (stage->id && stage->node_id == h->opts.node_id)

@@ -4,43 +4,80 @@
 
 #include "daemon/util/cluster_clock.h"
 
-#include <stdatomic.h>
+#include <pthread.h>
 #include <stdlib.h>
 
 #include "base/clock.h"
 
-/* Larger than the measurement error of the agreed time. */
-enum { CLOCK_TOLERANCE_MS = 250 };
+struct clock_state {
+	enum { STATE_STANDALONE, STATE_UNCONFIRMED, STATE_DECIDED } kind;
+	int64_t earliest_ms; /* offsets from the monotonic clock */
+	int64_t latest_ms;
+};
 
-static _Atomic int64_t clock_offset_ms; /* 0 = use the system clock */
-static _Atomic bool clock_is_unconfirmed;
+static pthread_mutex_t clock_lock = PTHREAD_MUTEX_INITIALIZER;
+static struct clock_state clock_state;
+
+static struct clock_state clock_load(void)
+{
+	struct clock_state s;
+
+	(void)pthread_mutex_lock(&clock_lock);
+	s = clock_state;
+	(void)pthread_mutex_unlock(&clock_lock);
+	return s;
+}
+
+static void clock_store(struct clock_state s)
+{
+	(void)pthread_mutex_lock(&clock_lock);
+	clock_state = s;
+	(void)pthread_mutex_unlock(&clock_lock);
+}
+
+struct cluster_time cluster_clock_read(void)
+{
+	const struct clock_state s = clock_load();
+	struct cluster_time t = {.is_confirmed = s.kind != STATE_UNCONFIRMED,
+	    .earliest_ns = tally_clock_real_ns(),
+	    .margin_ms = s.latest_ms - s.earliest_ms};
+	int64_t decided_ns;
+
+	if (s.kind != STATE_DECIDED)
+		return t;
+	decided_ns = tally_clock_mono_ns() + s.earliest_ms * NS_PER_MS;
+	if (t.margin_ms ||
+	    llabs(t.earliest_ns - decided_ns) / NS_PER_MS >= CLOCK_TOLERANCE_MS)
+		t.earliest_ns = decided_ns;
+	return t;
+}
 
 int64_t cluster_clock_ns(void)
 {
-	int64_t offset_ms = atomic_load(&clock_offset_ms);
-	int64_t real_ns = tally_clock_real_ns();
-	int64_t agreed_ns;
+	return cluster_clock_read().earliest_ns;
+}
 
-	if (!offset_ms)
-		return real_ns;
-	agreed_ns = tally_clock_mono_ns() + offset_ms * NS_PER_MS;
-	return llabs(real_ns - agreed_ns) / NS_PER_MS < CLOCK_TOLERANCE_MS
-		   ? real_ns
-		   : agreed_ns;
+int64_t cluster_clock_passed_ms(int64_t stored_ns)
+{
+	const struct cluster_time t = cluster_clock_read();
+
+	if (!t.is_confirmed && stored_ns < t.earliest_ns)
+		return stored_ns / NS_PER_MS;
+	return t.earliest_ns / NS_PER_MS;
 }
 
 void cluster_clock_reset(void)
 {
-	atomic_store(&clock_is_unconfirmed, true);
+	clock_store((struct clock_state){.kind = STATE_UNCONFIRMED});
 }
 
 bool cluster_clock_is_confirmed(void)
 {
-	return !atomic_load(&clock_is_unconfirmed);
+	return clock_load().kind != STATE_UNCONFIRMED;
 }
 
-void cluster_clock_set(int64_t offset_ms)
+void cluster_clock_set(int64_t earliest_ms, int64_t latest_ms)
 {
-	atomic_store(&clock_offset_ms, offset_ms);
-	atomic_store(&clock_is_unconfirmed, false);
+	clock_store(
+	    (struct clock_state){STATE_DECIDED, earliest_ms, latest_ms});
 }

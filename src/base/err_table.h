@@ -51,3 +51,5 @@ X(TALLY_ESESSION, -5042, ENOLCK, 410,
 X(TALLY_EDEADLOCK, -5043, EDEADLK, 409, "deadlock detected")
 X(TALLY_EACCES, -5044, EACCES, 403, "permission denied by the file mode")
 X(TALLY_EREADONLY, -5045, EROFS, 403, "past states are read-only")
+X(TALLY_ECLOCK, -5046, EAGAIN, 503,
+    "the members' clocks differ by more than this TTL; synchronize them")

@@ -242,6 +242,30 @@ static int fsm_expire_first(struct fsm_ctx *c, const struct cmd *op)
 	return err ? err : refused;
 }
 
+/* Report whether op requests a TTL that the margin of the entry's time would
+ * more than double. The retention of events, leases and revoked API keys is not
+ * the client's choice, and is only extended. */
+static bool fsm_ttl_is_too_short(const struct fsm_ctx *c, const struct cmd *op)
+{
+	const int64_t margin_ms = (c->latest_ns - c->entry_ns) / NS_PER_MS;
+	struct cmd_txn txn;
+	struct cmd step;
+
+	if (margin_ms <= FSM_MARGIN_HARMLESS_MS)
+		return false;
+	if (op->type != CMD_TXN)
+		return op->ttl_ms && op->ttl_ms < (uint64_t)margin_ms &&
+		       cmd_has(op->type, CMD_T_IN_TXN) &&
+		       !(c->space == TALLY_SPACE_AUTH &&
+			   op->type == CMD_SETATTR);
+	if (cmd_txn_decode(op->value, &txn))
+		return false;
+	while (txn.ops.left && !cmd_txn_next(&txn.ops, &step))
+		if (fsm_ttl_is_too_short(c, &step))
+			return true;
+	return false;
+}
+
 /* Execute a command, or return its saved result if it is a retry. */
 static int fsm_run(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
@@ -261,6 +285,8 @@ static int fsm_run(
 		err = fsm_check_api_key(c);
 	if (!err && op->fence.session)
 		err = fsm_check_fence(c, &op->fence);
+	if (!err && fsm_ttl_is_too_short(c, op))
+		err = TALLY_ECLOCK;
 	if (!err && c->fsm->has_expired)
 		err = fsm_expire_first(c, op);
 	if (!err)
@@ -271,7 +297,9 @@ static int fsm_run(
 	r->changed = c->revision != 0;
 	r->revision = store_state(c->txn)->revision;
 	err = fsm_end_revision(c, op);
-	if (!err && idempotent && r->err != TALLY_EBUSY)
+	/* A retry must succeed once the cause has passed. */
+	if (!err && idempotent && r->err != TALLY_EBUSY &&
+	    r->err != TALLY_ECLOCK)
 		err = fsm_idem_save(c, op, request, r);
 	return err;
 }
@@ -326,7 +354,10 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
 	f->meter = (struct fsm_meter){.budget = e.budget};
 	for (uint32_t i = 0; !err && i < e.nops; i++) {
 		struct store_state *st = store_state(t);
-		struct fsm_ctx c = {.fsm = f, .txn = t, .entry_ns = e.time_ns};
+		struct fsm_ctx c = {.fsm = f,
+		    .txn = t,
+		    .entry_ns = e.time_ns,
+		    .latest_ns = e.time_ns + e.margin_ms * NS_PER_MS};
 		struct cmd_result r;
 		struct cmd op;
 
@@ -391,9 +422,14 @@ int fsm_cache_bytes(struct store_txn *t, uint64_t *out)
 	return err;
 }
 
+int64_t fsm_age_start_ns(const struct fsm_ctx *c)
+{
+	return c->latest_ns > c->now_ns ? c->latest_ns : c->now_ns;
+}
+
 int64_t fsm_expires(const struct fsm_ctx *c, const struct cmd *op)
 {
-	int64_t now_ms = c->entry_ns / NS_PER_MS;
+	int64_t now_ms = c->latest_ns / NS_PER_MS;
 	uint64_t ttl_ms = op->ttl_ms ? op->ttl_ms : op->default_ttl_ms;
 
 	if (ttl_ms == 0 && c->space == TALLY_SPACE_CACHE)

@@ -136,7 +136,7 @@ static int chunks_reference(struct fsm_ctx *c, const struct blob_list *list,
 			continue;
 		is = (struct chunk_record){.refs = was.refs + (uint32_t)sign,
 		    .len = was.len ? was.len : blob_chunk_len(list->size, i)};
-		is.since_ms = is.refs ? 0 : chunk_now_ms(c);
+		is.since_ms = is.refs ? 0 : c->latest_ns / NS_PER_MS;
 		err = chunk_replace(c, hash, &was, &is);
 	}
 	return err;
@@ -235,7 +235,8 @@ static int chunks_claim(struct fsm_ctx *c, const struct cmd *op)
 		    (int64_t)(op->ttl_ms - grace_ms));
 	for (size_t at = 0; !err && at < op->value.len; at += CMD_CHUNK_LEN) {
 		const uint8_t *hash = op->value.p + at;
-		struct chunk_record was, is = {.since_ms = chunk_now_ms(c)};
+		struct chunk_record was,
+		    is = {.since_ms = c->latest_ns / NS_PER_MS};
 
 		err = chunk_index_get(c->txn, c->tenant.id, hash, &was);
 		is.len = was.len ? was.len : get_le32(hash + BLOB_HASH_LEN);

@@ -493,7 +493,7 @@ int fsm_expire_emptied(struct fsm_ctx *c, struct tally_bytes path)
 	if (err || has_children)
 		return err;
 	e = dir.e;
-	e.expires_at_ms = c->entry_ns / NS_PER_MS + FSM_CACHE_EMPTIED_MS;
+	e.expires_at_ms = c->latest_ns / NS_PER_MS + FSM_CACHE_EMPTIED_MS;
 	tally_buf_reset(&c->fsm->record);
 	entry_encode(&e, &c->fsm->record);
 	return record_put(c, record_key(c, buf, path), &dir, &e);

@@ -36,7 +36,7 @@ int fsm_change_put(struct fsm_ctx *c, enum fsm_change_kind kind,
 	put_le32(rec + 4, c->tenant.id);
 	put_le64(rec + 8, e->ino);
 	put_le64(rec + 16, e->version);
-	put_le64(rec + 24, (uint64_t)c->now_ns);
+	put_le64(rec + 24, (uint64_t)fsm_age_start_ns(c));
 	put_le16(rec + len, (uint16_t)path.len);
 	if (path.len)
 		memcpy(rec + len + 2, path.p, path.len);

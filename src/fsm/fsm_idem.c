@@ -258,13 +258,14 @@ int fsm_idem_save(struct fsm_ctx *c, const struct cmd *op,
 	const uint64_t limit = op->caller.tenant.len
 				   ? FSM_IDEM_BYTES_MIN
 				   : fsm_idem_limit(c->tenant.max[QUOTA_BYTES]);
+	const uint64_t start_ns = (uint64_t)fsm_age_start_ns(c);
 	const struct tally_bytes none = {NULL, 0};
 	uint8_t key[KEY_LEN], buf[QUEUE_KEY_LEN];
 	struct tally_buf *rec = &c->fsm->record;
 	int err;
 
 	tally_buf_reset(rec);
-	tally_buf_le64(rec, (uint64_t)c->now_ns);
+	tally_buf_le64(rec, start_ns);
 	tally_buf_put(rec, request, FSM_IDEM_HASH_LEN);
 	cmd_result_encode(r, rec);
 	if (rec->err)
@@ -274,8 +275,8 @@ int fsm_idem_save(struct fsm_ctx *c, const struct cmd *op,
 	    tally_buf_bytes(rec), none);
 	if (!err)
 		err = store_put(c->txn, STORE_IDEM,
-		    queue_key(buf, owner, (uint64_t)c->now_ns, key),
-		    tally_bytes("", 0), none);
+		    queue_key(buf, owner, start_ns, key), tally_bytes("", 0),
+		    none);
 	if (!err)
 		err = record_count(c, owner, rec->len, 1);
 	return err ? err : trim(c, owner, limit, get_be64(key + 1));

@@ -75,7 +75,8 @@ struct fsm {
 struct fsm_ctx {
 	struct fsm *fsm;
 	struct store_txn *txn;
-	int64_t entry_ns;     /* leader's clock in the entry */
+	int64_t entry_ns;     /* earliest possible time: decides what is due */
+	int64_t latest_ns;    /* latest possible time: deadlines start here */
 	int64_t now_ns;       /* strictly increasing */
 	int64_t file_time_ns; /* for mtime and ctime */
 	uint64_t revision;    /* 0 until the first change */
@@ -249,6 +250,7 @@ int fsm_session_check_new(struct fsm_ctx *c, const struct cmd *op);
 int fsm_session_new(struct fsm_ctx *c, const struct cmd *op, uint64_t *out_id);
 int fsm_session_adjust(
     struct fsm_ctx *c, uint64_t id, int64_t held, uint64_t grants);
+int fsm_session_count_change(struct fsm_ctx *c, uint64_t id);
 int fsm_lock_count(
     struct fsm_ctx *c, int64_t sessions, int64_t locks, int64_t waits);
 /* Remove a session's grants and waits on one file. */
@@ -267,6 +269,8 @@ int fsm_check_old(const struct cmd *op, const struct fsm_entry *cur);
 void fsm_entry_init(struct fsm_ctx *c, const struct cmd *op,
     enum tally_kind kind, struct entry *out);
 int64_t fsm_expires(const struct fsm_ctx *c, const struct cmd *op);
+/* Return the time from which the age of a new record counts. */
+int64_t fsm_age_start_ns(const struct fsm_ctx *c);
 void fsm_result_entry(struct cmd_result *r, const struct entry *e);
 /* Return the inode number of a directory without a record. */
 uint64_t fsm_implicit_ino(

@@ -117,7 +117,7 @@ int fsm_op_restore_begin(
 	h = (struct stage_header){.tenant = c->tenant.id,
 	    .id = op->session,
 	    .node_id = op->lock_owner,
-	    .begun_ns = c->entry_ns,
+	    .begun_ns = c->latest_ns,
 	    .prefix_len = (uint16_t)op->key.len};
 	if (op->key.len)
 		memcpy(h.prefix, op->key.p, op->key.len);

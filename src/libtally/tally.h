@@ -64,6 +64,7 @@ extern "C" {
 #define TALLY_EDEADLOCK (-5043)
 #define TALLY_EACCES (-5044)
 #define TALLY_EREADONLY (-5045)
+#define TALLY_ECLOCK (-5046)
 /* Return the message of this thread's last failed libtally function. The next
  * failure in this thread overwrites it. */
 const char *tally_last_error(void);

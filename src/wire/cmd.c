@@ -259,7 +259,7 @@ void cmd_entry_begin(
 {
 	tally_buf_le32(out, CMD_ENTRY_MAGIC);
 	tally_buf_le16(out, CMD_VERSION);
-	tally_buf_le16(out, 0);
+	tally_buf_le16(out, 0); /* set by cmd_entry_set_margin */
 	tally_buf_le32(out, 0); /* count, set by cmd_entry_end */
 	tally_buf_le32(out, 0); /* length, set by cmd_entry_end */
 	tally_buf_le64(out, origin);
@@ -271,6 +271,21 @@ void cmd_entry_set_version(struct tally_buf *out, uint32_t version)
 {
 	if (!out->err)
 		put_le16(out->p + 4, (uint16_t)version);
+}
+
+/* A margin is encoded as a shift above a mantissa of this size. */
+enum { MARGIN_BITS = 11, MARGIN_MANTISSA_MAX = (1 << MARGIN_BITS) - 1 };
+
+void cmd_entry_set_margin(struct tally_buf *out, int64_t margin_ms)
+{
+	int64_t code = 0;
+
+	for (; margin_ms > MARGIN_MANTISSA_MAX; code += 1 << MARGIN_BITS)
+		margin_ms = margin_ms / 2 + margin_ms % 2;
+	code += margin_ms;
+	if (!out->err)
+		put_le16(out->p + 6,
+		    code > UINT16_MAX ? UINT16_MAX : (uint16_t)code);
 }
 
 void cmd_entry_end(struct tally_buf *out, uint32_t nops)
@@ -296,16 +311,18 @@ int cmd_entry_decode(struct tally_bytes in, struct cmd_entry *out)
 	static const uint8_t pad[8];
 	struct tally_reader r = tally_reader(in.p, in.len);
 	struct cmd_entry e;
-	uint16_t version, zero;
+	uint16_t version, margin;
 	uint32_t ops_len;
 
 	if (rd_le32(&r) != CMD_ENTRY_MAGIC)
 		return TALLY_ECORRUPT;
 	version = rd_le16(&r);
-	zero = rd_le16(&r);
-	if (!r.bad && ((version && version < CMD_VERSION) ||
-			  version > cmd_version_max() || zero))
+	margin = rd_le16(&r);
+	if (!r.bad &&
+	    ((version && version < CMD_VERSION) || version > cmd_version_max()))
 		return TALLY_EVERSION;
+	e.margin_ms = (int64_t)(margin & MARGIN_MANTISSA_MAX)
+		      << (margin >> MARGIN_BITS);
 	e.nops = rd_le32(&r);
 	ops_len = rd_le32(&r);
 	e.origin = rd_le64(&r);

@@ -168,7 +168,9 @@ struct cmd {
 	/* BUMP: increment. WRITE_AT: offset. LOCK: process ID. EXPIRE, CLEAR:
 	 * maximum number of entries. */
 	int64_t number;
-	uint64_t size; /* TRUNCATE, SETATTR: new size; SLOTS: subscribers */
+	/* TRUNCATE, SETATTR: new size. SLOTS: subscribers. SESSION_RENEW: lower
+	 * bound of the session's changes. */
+	uint64_t size;
 	uint64_t limit_bytes;   /* LIMITS: quota; PUBLISH: retention */
 	uint64_t limit_entries; /* the same; SLOTS: cluster-wide limit */
 
@@ -233,9 +235,10 @@ struct cmd_budget {
 
 /* A decoded log entry. */
 struct cmd_entry {
-	uint64_t origin; /* ID of the proposing node */
-	uint64_t seq;    /* that node's proposal counter */
-	int64_t time_ns; /* leader's clock, 0 to 2^62 */
+	uint64_t origin;   /* ID of the proposing node */
+	uint64_t seq;      /* that node's proposal counter */
+	int64_t time_ns;   /* earliest possible time, 0 to 2^62 */
+	int64_t margin_ms; /* the time may be later by this much */
 	uint32_t nops;
 	struct tally_reader ops;
 	struct cmd_budget budget; /* both UINT64_MAX if the entry has none */
@@ -251,6 +254,9 @@ void cmd_entry_begin(
     struct tally_buf *out, uint64_t origin, uint64_t seq, int64_t time_ns);
 /* Replace the format of the entry in out, which is CMD_VERSION by default. */
 void cmd_entry_set_version(struct tally_buf *out, uint32_t version);
+/* Replace its margin, which is 0 by default. The encoding rounds it up by at
+ * most 0.1 %, and limits it to 139 years. */
+void cmd_entry_set_margin(struct tally_buf *out, int64_t margin_ms);
 void cmd_entry_end(struct tally_buf *out, uint32_t nops);
 /* Append a budget to the entry in out, after cmd_entry_end. */
 void cmd_entry_put_budget(struct tally_buf *out, const struct cmd_budget *b);

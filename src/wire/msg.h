@@ -127,7 +127,7 @@ struct msg_status {
 	uint32_t nplaces; /* of other members */
 	struct msg_place places[MSG_MEMBERS_MAX];
 	int64_t clock_ms;         /* sender's clock, in ms since the epoch */
-	int64_t cluster_clock_ms; /* the agreed time; 0 = not known yet */
+	int64_t cluster_clock_ms; /* the agreed time; 0 = there is none */
 	uint64_t uptime_ms;
 	char name[MSG_NAME_MAX + 1];
 	uint32_t nalarms;

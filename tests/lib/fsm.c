@@ -85,6 +85,7 @@ struct tally_bytes tfsm_pack(struct tfsm *f, const struct cmd *ops, uint32_t n)
 {
 	tally_buf_reset(&f->buf);
 	cmd_entry_begin(&f->buf, 1, f->index + 1, f->now_ns);
+	cmd_entry_set_margin(&f->buf, f->margin_ms);
 	for (uint32_t i = 0; i < n; i++)
 		cmd_encode(&ops[i], &f->buf);
 	cmd_entry_end(&f->buf, n);

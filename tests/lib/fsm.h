@@ -20,6 +20,7 @@ struct tfsm {
 	uint64_t journal_bytes; /* takes effect with tfsm_reopen */
 	uint64_t index;         /* of the last entry */
 	int64_t now_ns;         /* time of the next log entry */
+	int64_t margin_ms;      /* of that time */
 	struct cmd_result r;    /* of the last operation */
 	struct tally_buf buf;   /* the last entry */
 	struct tally_buf txn;   /* the transaction being built */

@@ -35,6 +35,7 @@ check_PROGRAMS += \
 	tests/fault/test_backup_faults \
 	tests/fault/test_fault \
 	tests/unit/daemon/apply/test_apply \
+	tests/unit/daemon/cluster/test_clock_vote \
 	tests/unit/daemon/cluster/test_peer \
 	tests/unit/daemon/cluster/test_peer_member \
 	tests/unit/daemon/cluster/test_step_down \
@@ -83,6 +84,7 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_fsm_access \
 	tests/unit/src/fsm/test_fsm_blob \
 	tests/unit/src/fsm/test_fsm_cache \
+	tests/unit/src/fsm/test_fsm_clock \
 	tests/unit/src/fsm/test_fsm_dir \
 	tests/unit/src/fsm/test_fsm_effect \
 	tests/unit/src/fsm/test_fsm_event \

@@ -327,6 +327,30 @@ START_TEST(an_empty_log_entry_reads_back)
 }
 END_TEST
 
+static int64_t margin_read_back(int64_t margin_ms)
+{
+	struct cmd_entry e;
+
+	tally_buf_reset(&b);
+	cmd_entry_begin(&b, 1, 2, 0);
+	cmd_entry_set_margin(&b, margin_ms);
+	cmd_entry_end(&b, 0);
+	ck_assert_int_eq(cmd_entry_decode(tally_buf_bytes(&b), &e), 0);
+	return e.margin_ms;
+}
+
+START_TEST(a_margin_is_rounded_up)
+{
+	const int64_t max_ms = INT64_C(2047) << 31;
+
+	for (int64_t ms = 0; ms <= max_ms; ms += ms / 7 + 1) {
+		ck_assert_int_ge(margin_read_back(ms), ms);
+		ck_assert_int_le(margin_read_back(ms), ms + ms / 1000);
+	}
+	ck_assert_int_eq(margin_read_back(INT64_MAX), max_ms);
+}
+END_TEST
+
 static int entry_with(size_t at, uint8_t byte)
 {
 	struct cmd_entry e;
@@ -353,7 +377,6 @@ START_TEST(a_corrupt_log_entry_is_refused)
 	ck_assert_int_eq(
 	    entry_with(4, (uint8_t)(cmd_version_max() + 1)), TALLY_EVERSION);
 	ck_assert_int_eq(entry_with(4, CMD_VERSION - 1), TALLY_EVERSION);
-	ck_assert_int_eq(entry_with(6, 1), TALLY_EVERSION);
 	ck_assert_int_eq(entry_with(10, 1), TALLY_ECORRUPT);
 	ck_assert_int_eq(entry_with(15, 1), TALLY_ECORRUPT);
 	/* Times before 1970 or after 2116 could overflow. */
@@ -549,10 +572,11 @@ int main(void)
 	    newer_types_flags_and_fields_are_refused,
 	    a_log_entry_is_as_documented,
 
-	    an_empty_log_entry_reads_back, a_corrupt_log_entry_is_refused,
-	    commands_per_entry_are_limited, padding_is_zero,
-	    a_transaction_reads_back, a_result_is_as_documented,
-	    a_corrupt_result_is_refused, a_result_that_is_too_large_is_corrupt};
+	    an_empty_log_entry_reads_back, a_margin_is_rounded_up,
+	    a_corrupt_log_entry_is_refused, commands_per_entry_are_limited,
+	    padding_is_zero, a_transaction_reads_back,
+	    a_result_is_as_documented, a_corrupt_result_is_refused,
+	    a_result_that_is_too_large_is_corrupt};
 
 	return RUN_TESTS_WITHIN("cmd", on_open, on_close, tests);
 }
