@@ -300,18 +300,26 @@ static int fail_late(const struct read *rd)
 		  "must observe; try again");
 }
 
+static int check_node(struct request *r)
+{
+	return r->op->kind == OP_WATCH
+		   ? request_check_following(r)
+		   : status_check_readable(r->host->status, &r->msg);
+}
+
 static void check_waiting(struct host *h, void *state)
 {
 	struct barriers *b = state;
 	const int64_t now_ns = tally_clock_mono_ns();
 
+	(void)h;
 	list_each_safe(i, next, &b->waiting)
 	{
 		struct read *rd = list_of(i, struct read, node);
 		struct request *r = rd->request;
 		const bool is_gone = http_req_is_over(r->http);
 		const int64_t waited_ms = (now_ns - r->start_ns) / NS_PER_MS;
-		int err = host_check_serving(h, TALLY_EAGAIN, &r->msg);
+		int err = check_node(r);
 
 		if (!err && !is_gone && !is_satisfied(rd)) {
 			if (waited_ms < WAIT_MAX_MS) {
@@ -342,7 +350,7 @@ int read_barrier_run(struct request *r, enum op_barrier barrier)
 	int err = parse_consistency(r, &first);
 
 	if (!err)
-		err = host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
+		err = check_node(r);
 	if (err)
 		return err;
 	/* Locks have no revision that min_revision could refer to. */

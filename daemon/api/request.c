@@ -183,6 +183,16 @@ int request_check_target(struct request *r, struct tally_bytes path)
 	return request_check_prefix(r, path);
 }
 
+int request_check_following(struct request *r)
+{
+	const int err = status_check_following(r->host->status, &r->msg);
+
+	/* A client with other addresses must keep trying those. */
+	return err && http_req_header(r->http, "x-tally-failover").p
+		   ? TALLY_EAGAIN
+		   : err;
+}
+
 int request_open_view(struct request *r, uint64_t min_index)
 {
 	struct store_txn *t;
@@ -199,7 +209,7 @@ int request_set_view(struct request *r, struct store_txn *t)
 	int err = query_scope(t, r->space, r->client.tenant, &v->scope);
 
 	v->txn = t;
-	v->scope.now_ms = cluster_clock_ns() / NS_PER_MS;
+	v->scope.now_ms = cluster_clock_passed_ms(store_state(t)->clock_ns);
 	/* A user who runs a private daemon owns its top directories. */
 	if (peer->is_unix && peer->uid && peer->uid == geteuid()) {
 		v->scope.dir_uid = peer->uid;

@@ -37,13 +37,20 @@ const char *peer_state_name(enum peer_state s)
 void peer_self(struct peer *p, struct peer_self *out)
 {
 	int64_t fresh = peer_fresh_since(p);
+	uint64_t term;
+	bool is_leader = node_leads(p->opts.node, &term), has_leader;
 
 	pthread_mutex_lock(&p->lock);
+	has_leader = p->leader.id && p->leader.is_ready &&
+		     tally_clock_mono_ms() - p->leader_ms < PEER_LOST_MS;
 	*out = (struct peer_self){
 	    .is_joining = p->join != PEER_JOIN_OFF,
 	    .is_forming = p->is_forming,
 	    .is_superseded = p->is_superseded,
 	    .is_stale = p->is_stale,
+	    .is_cut_off = p->is_stale && !is_leader && !has_leader,
+	    .is_spare = p->leader.id && p->leader.has_you &&
+			p->leader.your_role == MSG_ROLE_SPARE,
 	    .is_removed = p->is_removed,
 	    .is_diverged = p->is_diverged,
 	    .hash_mismatch = p->hash_mismatch,

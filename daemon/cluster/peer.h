@@ -126,6 +126,8 @@ struct peer_self {
 			       member */
 	bool is_stale; /* lags beyond max_lag_ms, or is cut off from the leader
 			*/
+	bool is_cut_off;      /* stale, and no serving leader is in contact */
+	bool is_spare;        /* the leader sends this member no entries */
 	bool is_removed;      /* the leader does not list this node */
 	bool is_diverged;     /* state hash differs from the majority's */
 	bool hash_mismatch;   /* some member's hash differs from ours */

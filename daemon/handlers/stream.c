@@ -243,8 +243,6 @@ static int check_capacity(struct request *r)
 {
 	unsigned max = r->host->opts.conf->sessions.max_connections;
 
-	if (http_server_draining(r->host->http))
-		return request_fail(r, TALLY_EAGAIN, "the daemon is stopping");
 	/* The users of a mount must not lock out the mount itself. */
 	if (r->client.names_caller)
 		max -= max / 4;
@@ -260,8 +258,10 @@ int stream_begin(struct stream *s, struct request *r, struct list *owner,
     uint64_t progress_ms)
 {
 	struct streams *all = streams_of(r);
-	int err = check_capacity(r);
+	int err = request_check_following(r);
 
+	if (!err)
+		err = check_capacity(r);
 	if (!err &&
 	    (s->is_early || (progress_ms && progress_ms < EAGER_PROGRESS_MS)))
 		err =
@@ -313,7 +313,7 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 	return 0;
 }
 
-static void on_drain(struct host *h, void *state)
+static void on_detached(struct host *h, void *state)
 {
 	struct streams *all = state;
 
@@ -327,5 +327,6 @@ static void on_drain(struct host *h, void *state)
 const struct service stream_service = {
     .size = sizeof(struct streams),
     .open = on_open,
-    .on = {[SERVICE_SECOND] = send_due_progress, [SERVICE_DRAIN] = on_drain},
+    .on = {[SERVICE_SECOND] = send_due_progress,
+	[SERVICE_DETACHED] = on_detached},
 };

@@ -2,8 +2,9 @@
  *
  * Long-lived responses that follow the store: watches and subscriptions, as
  * chunked lines or WebSocket messages. A stream only remembers its position and
- * is refilled from the store, so a slow client costs no memory. API thread
- * only.
+ * is refilled from the store, so a slow client costs no memory. All streams end
+ * when the node no longer follows the cluster, because their silence would
+ * claim that nothing changes. API thread only.
  */
 #ifndef TALLY_DAEMON_HANDLERS_STREAM_H
 #define TALLY_DAEMON_HANDLERS_STREAM_H
@@ -47,7 +48,7 @@ struct stream {
 
 /* Begin the response and link s into owner. The stream holds a reference to r
  * until it ends, which may be within this call. Fails with TALLY_EBUSY if there
- * are too many streams, or with TALLY_EAGAIN during shutdown. */
+ * are too many streams, or as request_check_following does. */
 int stream_begin(struct stream *s, struct request *r, struct list *owner,
     uint64_t progress_ms) TALLY_MUST_CHECK;
 /* Send what is new. s may be freed. */

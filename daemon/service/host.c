@@ -46,7 +46,7 @@ static struct host_impl *impl(struct host *h)
 
 static void host_raise(struct host_impl *m, enum service_event event)
 {
-	if (event < SERVICE_DRAIN && !m->host.parts.node)
+	if (event <= SERVICE_IDLE && !m->host.parts.node)
 		return;
 	for (size_t i = 0; i < m->service_count; i++)
 		if (m->services[i]->on[event])
@@ -249,6 +249,8 @@ static void on_second(uv_timer_t *handle)
 	struct host_impl *m = handle->data;
 
 	metrics_tick(tally_clock_mono_ms(), tally_clock_real_ns());
+	if (status_check_following(m->host.status, NULL))
+		host_raise(m, SERVICE_DETACHED);
 	host_raise(m, SERVICE_SECOND);
 	status_second(m->host.status);
 	if (m->has_watchdog && !http_server_draining(m->host.http))
@@ -330,6 +332,7 @@ void host_drain(struct host *h, void (*on_drained)(void *arg), void *arg)
 	m->on_drained = on_drained;
 	m->drained_arg = arg;
 	host_job_begin(h); /* ends with the HTTP server */
+	host_raise(m, SERVICE_DETACHED);
 	host_raise(m, SERVICE_DRAIN);
 	http_server_drain(h->http, h->opts.conf->drain_timeout_s * MS_PER_S,
 	    on_http_drained, m);

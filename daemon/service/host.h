@@ -70,7 +70,11 @@ enum service_event {
 	SERVICE_SECOND, /* once per second */
 	SERVICE_IDLE,   /* the event loop is about to sleep */
 	/* The events above are raised only after host_connect. */
-	SERVICE_DRAIN,  /* shutdown has begun: end streams and long polls */
+	/* The node does not follow the cluster (status_check_following): end
+	 * streams and long polls. Raised every second, and before
+	 * SERVICE_DRAIN. */
+	SERVICE_DETACHED,
+	SERVICE_DRAIN,  /* shutdown has begun */
 	SERVICE_CANCEL, /* all clients have left: cancel background work */
 	SERVICE_CLOSE,  /* the loop and the other threads have stopped */
 	SERVICE_EVENTS

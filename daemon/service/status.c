@@ -23,6 +23,9 @@ static const char status_removed[] =
     "this node is no longer a member of its cluster; to add it again, start it "
     "with a new data directory and --join";
 
+static const char status_spare[] =
+    "this node is a spare and has no copy of the data";
+
 const char *status_role_name(enum msg_role role)
 {
 	return role == MSG_ROLE_VOTER     ? "voter"
@@ -150,6 +153,41 @@ const char *status_refusal(struct status *s)
 	return self.is_removed ? status_removed : NULL;
 }
 
+static struct peer_self status_self(struct status *s)
+{
+	struct peer_self self = {0};
+
+	if (s->parts.peer)
+		peer_self(s->parts.peer, &self);
+	return self;
+}
+
+int status_check_readable(struct status *s, struct tally_errmsg *msg)
+{
+	const char *reason = status_refusal(s);
+
+	if (!reason && status_self(s).is_spare)
+		reason = status_spare;
+	return reason ? tally_fail(msg, TALLY_EAGAIN, "%s", reason) : 0;
+}
+
+int status_check_following(struct status *s, struct tally_errmsg *msg)
+{
+	const struct peer_self self = status_self(s);
+	const int err = status_check_readable(s, msg);
+
+	if (err)
+		return self.is_removed || self.is_superseded ? TALLY_EMEMBER
+							     : err;
+	if (http_server_draining(s->opts.http))
+		return tally_fail(msg, TALLY_EAGAIN, "the daemon is stopping");
+	if (self.is_cut_off)
+		return tally_fail(msg, TALLY_EAGAIN,
+		    "this node has lost contact with the leader, so it cannot "
+		    "report changes; try again, or use another node");
+	return 0;
+}
+
 /* Return the reason why a node that is not the leader is out of date. */
 static const char *status_follower_unready(
     struct status *s, const struct status_view *v)
@@ -171,7 +209,7 @@ static const char *status_follower_unready(
 			   ? "this node is being removed from its cluster"
 			   : status_removed;
 	else if (v->me->role == MSG_ROLE_SPARE)
-		return "this node is a spare and has no copy of the data";
+		return status_spare;
 	else if (v->me->state != PEER_HEALTHY || v->self.is_stale)
 		(void)snprintf(s->reason, sizeof(s->reason),
 		    "this node is %s, %" PRIu64 " entries behind",

@@ -44,6 +44,16 @@ void status_stopping(struct status *s);
 /* Return the reason why the node serves no data at all (it is starting, or has
  * been taken out of service), or NULL. The string is static. */
 const char *status_refusal(struct status *s);
+/* Check that the node follows the cluster, so that the absence of changes here
+ * means that there are none. A node that only lags does follow. Otherwise fail
+ * with TALLY_EMEMBER if only an operator can change that, or with TALLY_EAGAIN.
+ * msg may be NULL. */
+int status_check_following(
+    struct status *s, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Fail with TALLY_EAGAIN if the node has no current copy of the data to read,
+ * because of status_refusal or because it is a spare. */
+int status_check_readable(
+    struct status *s, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Return the reason why /readyz fails, or NULL if the node is ready. The string
  * is valid until the next call. */
 const char *status_unready(struct status *s);

@@ -112,6 +112,12 @@ static int on_line(const struct tally_line *line, void *arg)
 	return !is_notice && --w->left == 0 ? TALLY_EINTR : 0;
 }
 
+static void on_outage(const char *reason, void *arg)
+{
+	(void)arg;
+	(void)fprintf(stderr, "tally: reconnecting: %s\n", reason);
+}
+
 int cli_watch(struct cli *c)
 {
 	bool is_topic = c->call.op->space == TALLY_SPACE_EVENTS;
@@ -122,7 +128,8 @@ int cli_watch(struct cli *c)
 		.prefix = tally_bytes_str(what),
 		.from = c->number[CLI_FROM],
 		.has_from = c->given[CLI_FROM],
-		.on_line = on_line},
+		.on_line = on_line,
+		.on_outage = on_outage},
 	    .left = c->given[CLI_LIMIT] ? c->number[CLI_LIMIT] : UINT64_MAX,
 	};
 	int err;

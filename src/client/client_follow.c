@@ -19,6 +19,7 @@ enum {
 	FOLLOW_OP_MAX = 32,
 	FOLLOW_IDLE_MS = 30000, /* the server sends progress every 10 s */
 	FOLLOW_RETRY_NS = 200000000,
+	FOLLOW_OUTAGE_MS = 3000, /* longer than a restart or an election */
 };
 
 struct follow {
@@ -27,6 +28,8 @@ struct follow {
 	struct tally_buf line;      /* incomplete line */
 	int stop;                   /* last result of on_line */
 	bool has_begun;             /* a stream was established */
+	tally_msec outage_ms;       /* first refusal since data arrived, or 0 */
+	bool has_reported;          /* that outage */
 	struct tally_resume resume; /* deduplicates key changes */
 };
 
@@ -112,6 +115,8 @@ static int on_part(struct tally_bytes part, void *arg)
 	struct follow *w = arg;
 	int err = 0;
 
+	w->outage_ms = 0;
+	w->has_reported = false;
 	while (!err && part.len > 0) {
 		bool is_whole = tally_buf_line(&w->line, &part);
 
@@ -122,6 +127,22 @@ static int on_part(struct tally_bytes part, void *arg)
 	return err;
 }
 
+static void on_retry(int err, const char *reason, void *arg)
+{
+	const tally_msec now_ms = tally_clock_mono_ms();
+	struct follow *w = arg;
+
+	if (err == TALLY_ECONN)
+		return;
+	if (!w->outage_ms)
+		w->outage_ms = now_ms;
+	if (!w->f->on_outage || !w->has_begun || w->has_reported ||
+	    now_ms - w->outage_ms < FOLLOW_OUTAGE_MS)
+		return;
+	w->has_reported = true;
+	w->f->on_outage(reason, w->f->arg);
+}
+
 static int follow_once(struct follow *w, struct tally_response *a)
 {
 	struct tally_follow *f = w->f;
@@ -129,7 +150,9 @@ static int follow_once(struct follow *w, struct tally_response *a)
 	    .is_read = true,
 	    /* The node must have applied the event to resume after. */
 	    .linearizable = f->topic && f->has_from,
-	    .deadline_ms = FOLLOW_IDLE_MS};
+	    .deadline_ms = FOLLOW_IDLE_MS,
+	    .on_retry = on_retry,
+	    .arg = w};
 	struct tally_buf target;
 	int err;
 

@@ -169,6 +169,12 @@ int tally_bump(struct tally *t, struct tally_bytes key, int64_t by,
 int tally_publish(struct tally *t, const char *topic, struct tally_bytes lines,
     uint64_t *out_sequence, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
+/* Record that the stream a has reported revision, so that its loss counts as a
+ * rollback. Reads do not wait for it. rollbacks is tally_rollbacks() from
+ * before the stream began. */
+void tally_note_reported(struct tally *t, const struct tally_response *a,
+    uint64_t rollbacks, uint64_t revision);
+
 struct tally_line {
 	struct tally_bytes
 	    text; /* JSON object; see watch and events/subscribe in API.md */
@@ -184,6 +190,9 @@ struct tally_follow {
 			  watch may repeat its last transaction. */
 	/* line is valid only during the call. Return nonzero to stop. */
 	int (*on_line)(const struct tally_line *line, void *arg);
+	/* Optional. Called once when nodes have refused to resume for seconds.
+	 */
+	void (*on_outage)(const char *reason, void *arg);
 	void *arg;
 };
 /* Deliver lines to f->on_line, reconnecting and failing over as needed. Return
