@@ -67,7 +67,9 @@ static int on_renewed(struct request *r, const struct cmd_result *result)
 
 int handle_lock_renew(struct request *r, const struct lock_renew_args *a)
 {
-	struct cmd cmd = {.type = CMD_SESSION_RENEW, .session = a->session};
+	struct cmd cmd = {.type = CMD_SESSION_RENEW,
+	    .session = a->session,
+	    .size = a->changes};
 
 	/* Renewals are idempotent, so their results need not be stored. */
 	r->args.common.has_id = false;
@@ -511,7 +513,7 @@ static void on_visible(struct host *h, void *state)
 	s->lock_events = view.lock_events;
 }
 
-static void on_drain(struct host *h, void *state)
+static void on_detached(struct host *h, void *state)
 {
 	examine(h, state, INT64_MAX);
 }
@@ -531,7 +533,7 @@ const struct service lock_wait_service = {
     .open = on_open,
     .on = {[SERVICE_VISIBLE] = on_visible,
 	[SERVICE_SECOND] = on_second,
-	[SERVICE_DRAIN] = on_drain},
+	[SERVICE_DETACHED] = on_detached},
 };
 
 int handle_lock_wait(struct request *r, const struct lock_wait_args *a)
@@ -549,8 +551,7 @@ int handle_lock_wait(struct request *r, const struct lock_wait_args *a)
 		session.tenant != r->view.scope.tenant ||
 		session.uid != session_uid(r)))
 		return fail_session(r);
-	if (!a->timeout_ms || has_news(r->view.txn, a) || request_is_head(r) ||
-	    http_server_draining(r->host->http))
+	if (!a->timeout_ms || has_news(r->view.txn, a) || request_is_head(r))
 		return reply_waits(r, r->view.txn, a->session);
 	if (s->count >= WAITERS_MAX)
 		return request_fail(r, TALLY_EBUSY,

@@ -33,6 +33,7 @@ struct invalidator {
 	bool has_position;
 	uint64_t position;  /* every change up to this revision was applied */
 	uint64_t rollbacks; /* fs->rollbacks when the position was taken */
+	uint64_t reported;  /* last revision on this connection, or 0 */
 	uint64_t revision;  /* argument of the visitors below */
 	unsigned backoff_ms;
 };
@@ -203,6 +204,7 @@ static int on_input(struct tally_bytes part, void *arg)
 		if (err || !len)
 			break;
 		used += len;
+		f->reported = e.revision;
 		err = invalidator_apply(f, &e);
 	}
 	tally_buf_drop(&f->input, used);
@@ -223,7 +225,9 @@ static int follow(struct invalidator *f)
 	    "/db/api/v1/watch?prefix=&early=1&progress=%d%s", PROGRESS_MS,
 	    from);
 	tally_buf_reset(&f->input);
-	return remote_follow(f->fs->remote, target, QUIET_MS, on_input, f);
+	f->reported = 0;
+	return remote_follow(
+	    f->fs->remote, target, QUIET_MS, &f->reported, on_input, f);
 }
 
 static void *invalidator_main(void *arg)

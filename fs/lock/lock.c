@@ -59,6 +59,7 @@ int locks_check(struct locks *l, struct caller *c, const void *file)
 	int err;
 
 	(void)pthread_mutex_lock(&l->mutex);
+	session_check_history(l);
 	h = held_by_file(&l->held, file);
 	err = h ? locks_check_held(l, c, h) : 0;
 	(void)pthread_mutex_unlock(&l->mutex);
@@ -87,6 +88,7 @@ int locks_fence(struct locks *l, struct caller *c, const void *file)
 
 	c->fence = (struct caller_fence){0};
 	(void)pthread_mutex_lock(&l->mutex);
+	session_check_history(l);
 	h = file ? held_by_file(&l->held, file) : NULL;
 	err = h ? locks_check_held(l, c, h) : locks_fence_user(l, c);
 	if (h && !err)
@@ -102,6 +104,7 @@ bool locks_fence_in_doubt(struct locks *l, const struct caller *c)
 	if (!c->fence.session)
 		return false;
 	(void)pthread_mutex_lock(&l->mutex);
+	session_check_history(l);
 	in_doubt = c->fence.session != l->session ||
 		   tally_clock_boot_ms() >= l->until_ms;
 	(void)pthread_mutex_unlock(&l->mutex);

@@ -58,12 +58,15 @@ struct locks {
 	bool opening;
 	uint64_t session;      /* 0 = none */
 	uint64_t lost_session; /* the last one that was lost, or 0 */
-	tally_msec until_ms;   /* the lease certainly lasts until then */
-	tally_msec renew_ms;   /* time of the next renewal */
-	tally_msec used_ms;    /* time of the last lock or unlock */
-	bool lapsed;           /* the passing of until_ms has been handled */
-	bool write_in_doubt;   /* a fenced write has an unknown outcome */
-	uint64_t seen;         /* grant count in the last poll's response */
+	uint64_t rollbacks; /* remote_rollbacks() when the session was opened */
+	uint64_t changes;   /* its acknowledged lock and unlock requests */
+	uint64_t abandoned; /* lost but perhaps still open, or 0 */
+	tally_msec until_ms; /* the lease certainly lasts until then */
+	tally_msec renew_ms; /* time of the next renewal */
+	tally_msec used_ms;  /* time of the last lock or unlock */
+	bool lapsed;         /* the passing of until_ms has been handled */
+	bool write_in_doubt; /* a fenced write has an unknown outcome */
+	uint64_t seen;       /* grant count in the last poll's response */
 	struct list held;
 	struct list waits;
 	struct list undos;
@@ -77,6 +80,9 @@ int session_ensure(struct locks *l, struct caller *c) TALLY_MUST_CHECK;
 /* The daemon has reported that session has ended: mark its locks as lost and
  * fail its queued requests. */
 void session_lost(struct locks *l, uint64_t session);
+/* If the store was rolled back since the session was opened, mark its locks as
+ * lost and have the thread close it. Does not release the mutex. */
+void session_check_history(struct locks *l);
 /* Wake the thread and any request that waits for a change. */
 void session_wake(struct locks *l);
 /* Send a lock request, and record it if *out_granted. wait is the waiter's ID,

@@ -2,9 +2,15 @@
 /* The mount's lock session, and the thread that renews its lease, retries
  * unlocks and polls for grants.
  *
- * Only the daemon declares a session ended. A lease that cannot be renewed has
+ * The daemon declares a session ended. A lease that cannot be renewed has
  * merely lapsed: a new leader restarts all leases, so the locks usually survive
- * a loss of quorum. Writes are safe in the meantime because they are fenced. */
+ * a loss of quorum. Writes are safe in the meantime because they are fenced.
+ *
+ * The exception is a rollback of the store, after which the session may have
+ * locks and waiters that were released, and lack some that were granted. The
+ * mount then abandons it: it is never renewed or used as a fence again. Locks
+ * have no revision, so libtally does not detect every such rollback; renewals
+ * therefore state how many changes the session must have. */
 #include <config.h>
 
 #include "fs/lock/lock_priv.h"
@@ -70,50 +76,69 @@ static void session_forget(struct locks *l)
 	session_wake(l);
 }
 
-void session_lost(struct locks *l, uint64_t session)
+static void session_lose_locks(struct locks *l, const char *reason)
 {
-	if (!session || session != l->session)
-		return;
-	l->lost_session = session;
+	l->lost_session = l->session;
 	session_forget(l);
 	list_each(p, &l->held)
 	{
 		struct held *h = held_of(p);
 
 		if (!h->lost && !h->closing)
-			tally_log(TALLY_LOG_ERROR,
-			    "lock lost because its lease expired; the writes "
-			    "it covers fail until it is released",
+			tally_log(TALLY_LOG_ERROR, reason,
 			    F_U64("ino", h->rq.ino), F_U64("pid", h->rq.pid),
 			    F_U64("uid", h->rq.uid), F_END);
 		h->lost = true;
 	}
+}
+
+void session_lost(struct locks *l, uint64_t session)
+{
+	if (!session || session != l->session)
+		return;
+	session_lose_locks(l, "lock lost because its lease expired; the writes "
+			      "it covers fail until it is released");
 	session_fail_waits(l, session);
+}
+
+void session_check_history(struct locks *l)
+{
+	if (!l->session || l->rollbacks == remote_rollbacks(l->remote))
+		return;
+	l->abandoned = l->session;
+	session_lose_locks(l,
+	    "lock lost because the store was rolled back; the "
+	    "writes it covers fail until it is released");
 }
 
 static int session_renew(struct locks *l, struct caller *c)
 {
 	tally_msec sent_ms = tally_clock_boot_ms();
-	uint64_t session = l->session;
+	uint64_t session = l->session, changes = l->changes;
 	int err;
 
 	(void)pthread_mutex_unlock(&l->mutex);
-	err = remote_session_renew(l->remote, c, session, LOCKS_CALL_MS);
+	err =
+	    remote_session_renew(l->remote, c, session, changes, LOCKS_CALL_MS);
 	(void)pthread_mutex_lock(&l->mutex);
+	session_check_history(l);
 	if (session != l->session)
 		return TALLY_ESESSION;
-	if (!err)
+	if (!err) {
 		session_extend(l, sent_ms);
-	else if (err == TALLY_ESESSION)
+	} else if (err == TALLY_ESESSION) {
+		l->abandoned = session; /* it may only have lost changes */
 		session_lost(l, session);
-	else
+	} else {
 		l->renew_ms = tally_clock_boot_ms() + SESSION_RETRY_MS;
+	}
 	return err;
 }
 
 static int session_open(struct locks *l, struct caller *c)
 {
 	tally_msec sent_ms = tally_clock_boot_ms();
+	const uint64_t rollbacks = remote_rollbacks(l->remote);
 	uint64_t id = 0;
 	int err;
 
@@ -124,6 +149,8 @@ static int session_open(struct locks *l, struct caller *c)
 	l->opening = false;
 	if (!err) {
 		l->session = *supervisor_session() = id;
+		l->rollbacks = rollbacks;
+		l->changes = 0;
 		session_extend(l, sent_ms);
 	}
 	session_wake(l);
@@ -135,6 +162,7 @@ int session_ensure(struct locks *l, struct caller *c)
 	int err = 0;
 
 	while (!err) {
+		session_check_history(l);
 		l->used_ms = tally_clock_boot_ms();
 		if (l->session && l->used_ms < l->until_ms)
 			return 0;
@@ -152,15 +180,11 @@ int session_ensure(struct locks *l, struct caller *c)
 	return err;
 }
 
-static void session_close(struct locks *l)
+static void session_send_close(struct locks *l, uint64_t session)
 {
-	uint64_t session = l->session;
 	struct caller c = {0};
 	int err;
 
-	if (!session)
-		return;
-	session_forget(l);
 	(void)pthread_mutex_unlock(&l->mutex);
 	err = remote_session_close(l->remote, &c, session, LOCKS_CALL_MS);
 	if (err && err != TALLY_ESESSION)
@@ -168,6 +192,34 @@ static void session_close(struct locks *l)
 		    "cannot close the lock session; it will end with its lease",
 		    F_U64("session", session), F_ERR(err), F_END);
 	(void)pthread_mutex_lock(&l->mutex);
+}
+
+static void session_close(struct locks *l)
+{
+	const uint64_t session = l->session;
+
+	if (!session)
+		return;
+	session_forget(l);
+	session_send_close(l, session);
+}
+
+/* Fail the waiters of the abandoned session, and release what the rollback has
+ * brought back. */
+static void session_close_abandoned(struct locks *l)
+{
+	const uint64_t session = l->abandoned;
+
+	l->abandoned = 0;
+	while (!list_empty(&l->waits)) {
+		struct lock_wait *w =
+		    list_of(l->waits.next, struct lock_wait, link);
+
+		if (w->session == l->session)
+			break;
+		session_complete(l, w, TALLY_ESESSION);
+	}
+	session_send_close(l, session);
 }
 
 /* Whether closing the session would take nothing from any process. */
@@ -260,8 +312,10 @@ int session_lock(struct locks *l, struct caller *c,
 	(void)pthread_mutex_unlock(&l->mutex);
 	err = remote_lock(l->remote, c, &call, out_granted);
 	(void)pthread_mutex_lock(&l->mutex);
+	session_check_history(l);
 	if (call.session != l->session)
 		return TALLY_ESESSION;
+	l->changes += !err;
 	if (err == TALLY_ESESSION) {
 		session_lost(l, call.session);
 	} else if (err && !session_is_refusal(err)) {
@@ -291,6 +345,7 @@ void session_unlock(
 	(void)pthread_mutex_unlock(&l->mutex);
 	err = remote_unlock(l->remote, c, &call);
 	(void)pthread_mutex_lock(&l->mutex);
+	l->changes += !err && call.session == l->session;
 	if (err == TALLY_ESESSION)
 		session_lost(l, call.session);
 	else if (err && call.session == l->session)
@@ -312,6 +367,7 @@ struct lock_wait *session_find_wait(struct locks *l, uint64_t id)
 void session_complete(struct locks *l, struct lock_wait *w, int err)
 {
 	list_del(&w->link);
+	session_check_history(l);
 	if (w->session != l->session)
 		err = TALLY_ESESSION;
 	else if (err)
@@ -379,6 +435,7 @@ static bool session_send_undo(struct locks *l)
 	}
 	if (session_is_transient(err))
 		return false;
+	l->changes += !err && u->session == l->session;
 	if (err == TALLY_ESESSION)
 		session_lost(l, u->session);
 	else if (err)
@@ -486,6 +543,11 @@ static tally_msec session_step(struct locks *l)
 	tally_msec now_ms = tally_clock_boot_ms();
 	tally_msec left_ms = l->renew_ms - now_ms;
 
+	session_check_history(l);
+	if (l->abandoned) {
+		session_close_abandoned(l);
+		return 0;
+	}
 	if (l->session && !l->lapsed && now_ms >= l->until_ms) {
 		session_lapse(l);
 		return 0;
@@ -572,6 +634,8 @@ void locks_stop(struct locks *l)
 		(void)pthread_join(l->thread, NULL);
 	l->started = false;
 	(void)pthread_mutex_lock(&l->mutex);
+	if (l->abandoned)
+		session_close_abandoned(l);
 	session_fail_waits(l, l->session);
 	session_close(l);
 	(void)pthread_mutex_unlock(&l->mutex);

@@ -414,6 +414,8 @@ int remote_send(struct remote *r, struct caller *c,
 struct stream {
 	struct remote *r;
 	struct tally_response response;
+	const uint64_t *reported; /* see remote_follow(); may be NULL */
+	uint64_t rollbacks;
 	int (*on_part)(struct tally_bytes part, void *arg);
 	void *arg;
 };
@@ -422,10 +424,14 @@ struct stream {
 static int on_stream_part(struct tally_bytes part, void *arg)
 {
 	struct stream *s = arg;
+	int err = s->response.source == tally_source(s->r->t)
+		      ? s->on_part(part, s->arg)
+		      : TALLY_ECONN;
 
-	return s->response.source == tally_source(s->r->t)
-		   ? s->on_part(part, s->arg)
-		   : TALLY_ECONN;
+	if (!err && s->reported)
+		tally_note_reported(
+		    s->r->t, &s->response, s->rollbacks, *s->reported);
+	return err;
 }
 
 static int run_stream(struct stream *s, struct caller *c, const char *target,
@@ -461,9 +467,14 @@ int remote_stream(struct remote *r, struct caller *c, const char *target,
 }
 
 int remote_follow(struct remote *r, const char *target, unsigned quiet_ms,
+    const uint64_t *reported,
     int (*on_part)(struct tally_bytes part, void *arg), void *arg)
 {
-	struct stream s = {.r = r, .on_part = on_part, .arg = arg};
+	struct stream s = {.r = r,
+	    .reported = reported,
+	    .rollbacks = remote_rollbacks(r),
+	    .on_part = on_part,
+	    .arg = arg};
 	struct caller mount = {.interrupted = on_is_stopping, .arg = r};
 
 	return run_stream(&s, &mount, target, quiet_ms, true);

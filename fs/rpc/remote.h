@@ -72,8 +72,11 @@ int remote_send(struct remote *r, struct caller *c,
 int remote_stream(struct remote *r, struct caller *c, const char *target,
     unsigned quiet_ms, int (*on_part)(struct tally_bytes part, void *arg),
     void *arg) TALLY_MUST_CHECK;
-/* The same for the mount itself, in binary form and until remote_stop(). */
+/* The same for the mount itself, in binary form and until remote_stop().
+ * on_part stores the last revision that it has received in *reported, so that a
+ * rollback to an earlier one is detected. */
 int remote_follow(struct remote *r, const char *target, unsigned quiet_ms,
+    const uint64_t *reported,
     int (*on_part)(struct tally_bytes part, void *arg),
     void *arg) TALLY_MUST_CHECK;
 

@@ -121,32 +121,37 @@ int remote_session_open(struct remote *r, struct caller *c, unsigned lease_s,
 }
 
 static int lock_session_call(struct remote *r, struct caller *c,
-    const char *target, uint64_t session, unsigned deadline_ms)
+    const char *target, uint64_t session, uint64_t changes,
+    unsigned deadline_ms)
 {
 	struct tally_buf body;
 	cJSON *json = NULL;
 	int err;
 
 	tally_buf_init(&body, LOCK_BODY_MAX);
-	tally_buf_printf(&body, "{\"session\":\"%" PRIu64 "\"}", session);
+	tally_buf_printf(&body, "{\"session\":\"%" PRIu64 "\"", session);
+	if (changes)
+		tally_buf_printf(
+		    &body, ",\"changes\":\"%" PRIu64 "\"", changes);
+	tally_buf_u8(&body, '}');
 	err = lock_post(r, c, target, &body, deadline_ms, &json);
 	cJSON_Delete(json);
 	tally_buf_fini(&body);
 	return err;
 }
 
-int remote_session_renew(
-    struct remote *r, struct caller *c, uint64_t session, unsigned deadline_ms)
+int remote_session_renew(struct remote *r, struct caller *c, uint64_t session,
+    uint64_t changes, unsigned deadline_ms)
 {
 	return lock_session_call(
-	    r, c, "/db/api/v1/lock/renew", session, deadline_ms);
+	    r, c, "/db/api/v1/lock/renew", session, changes, deadline_ms);
 }
 
 int remote_session_close(
     struct remote *r, struct caller *c, uint64_t session, unsigned deadline_ms)
 {
 	return lock_session_call(
-	    r, c, "/db/api/v1/lock/release", session, deadline_ms);
+	    r, c, "/db/api/v1/lock/release", session, 0, deadline_ms);
 }
 
 static int lock_send(struct remote *r, struct caller *c,

@@ -12,8 +12,10 @@
 
 int remote_session_open(struct remote *r, struct caller *c, unsigned lease_s,
     const char *name, uint64_t *out) TALLY_MUST_CHECK;
+/* Also fails with TALLY_ESESSION if the session has had fewer than `changes`
+ * successful lock and unlock requests. */
 int remote_session_renew(struct remote *r, struct caller *c, uint64_t session,
-    unsigned deadline_ms) TALLY_MUST_CHECK;
+    uint64_t changes, unsigned deadline_ms) TALLY_MUST_CHECK;
 int remote_session_close(struct remote *r, struct caller *c, uint64_t session,
     unsigned deadline_ms) TALLY_MUST_CHECK;
 

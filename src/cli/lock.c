@@ -20,6 +20,7 @@ enum {
 	LOCK_LEASE_MIN_S = 2,
 	LOCK_LEASE_MAX_S = 300,
 	LOCK_NAME_LEN = 64, /* descriptive session name */
+	LOCK_FENCE_LEN = 64,
 	LOCK_CALL_MS = 2000,
 	LOCK_TIMEOUT_S = 10, /* without --timeout */
 	LOCK_RETRY_MS = 200,
@@ -34,6 +35,8 @@ struct lock_run {
 	struct cli *c;
 	const char *name;
 	uint64_t session;
+	uint64_t rollbacks; /* tally_rollbacks() when the session was opened */
+	uint64_t ino;
 	uint64_t fence; /* 0 = not granted yet */
 	tally_msec lease_ms;
 	tally_msec until; /* the lease is valid until this time */
@@ -68,11 +71,29 @@ static struct call *lock_begin(struct lock_run *r, const char *op_name)
 	return &r->c->call;
 }
 
-static int lock_send(struct lock_run *r)
+/* A rollback may have erased the grant or brought back a request, so it ends
+ * the session. */
+static bool lock_was_rolled_back(const struct lock_run *r)
+{
+	return r->session && r->rollbacks != tally_rollbacks(r->c->t);
+}
+
+/* Name the grant, as X-Tally-Fence does. */
+static const char *lock_fence(
+    const struct lock_run *r, char buf[LOCK_FENCE_LEN])
+{
+	(void)snprintf(buf, LOCK_FENCE_LEN, "%" PRIu64 ":%" PRIu64 ":%" PRIu64,
+	    r->session, r->ino, r->fence);
+	return buf;
+}
+
+/* fence may be NULL. */
+static int lock_send(struct lock_run *r, const char *fence)
 {
 	tally_msec left = r->until - tally_clock_mono_ms();
-	struct tally_request settings = {
-	    .deadline_ms = LOCK_CALL_MS, .interrupted = on_interrupted};
+	struct tally_request settings = {.deadline_ms = LOCK_CALL_MS,
+	    .fence = fence,
+	    .interrupted = on_interrupted};
 
 	/* Do not wait beyond the end of the lease. */
 	if (r->session && left < LOCK_CALL_MS)
@@ -80,10 +101,16 @@ static int lock_send(struct lock_run *r)
 	return cli_request(r->c, &settings);
 }
 
-static int lock_call_session(struct lock_run *r, const char *op_name)
+static int lock_close(struct lock_run *r)
 {
-	(void)lock_begin(r, op_name);
-	return lock_send(r);
+	int err;
+
+	do { /* a request that detects a rollback has no effect */
+		r->rollbacks = tally_rollbacks(r->c->t);
+		(void)lock_begin(r, "lock_release");
+		err = lock_send(r, NULL);
+	} while (lock_was_rolled_back(r));
+	return err;
 }
 
 /* Return a 64-bit member, which the API encodes as a string, or 0. */
@@ -110,12 +137,31 @@ static tally_msec lock_timeout_ms(const struct lock_run *r)
 	return (tally_msec)(s ? s : LOCK_TIMEOUT_S) * MS_PER_S;
 }
 
-/* Renew the lease, and set r->lost if it has expired. */
+/* Give up the session after a rollback, and set r->lost. */
+static void lock_abandon(struct lock_run *r)
+{
+	r->lost = true;
+	r->until = tally_clock_mono_ms() + LOCK_CALL_MS;
+	(void)lock_close(r);
+	if (r->fence)
+		(void)cli_fail(r->c, r->name, TALLY_ESESSION,
+		    "the lock was lost: the store was rolled back");
+}
+
+/* Renew the lease, and set r->lost if it has expired. The fence makes this fail
+ * if the session has survived a rollback but the grant has not. */
 static void lock_renew(struct lock_run *r)
 {
 	tally_msec began = tally_clock_mono_ms();
-	int err = lock_call_session(r, "lock_renew");
+	char fence[LOCK_FENCE_LEN];
+	int err;
 
+	(void)lock_begin(r, "lock_renew");
+	err = lock_send(r, r->fence ? lock_fence(r, fence) : NULL);
+	if (lock_was_rolled_back(r)) {
+		lock_abandon(r);
+		return;
+	}
 	if (!err) {
 		lock_renewed(r, began);
 		return;
@@ -139,7 +185,7 @@ static void lock_release(struct lock_run *r)
 	if (!r->session || r->lost)
 		return;
 	lock_signal = 0;
-	err = lock_call_session(r, "lock_release");
+	err = lock_close(r);
 	if (err && err != TALLY_ESESSION)
 		(void)cli_fail(r->c, r->name, err,
 		    "cannot release the lock; it will be freed when its lease "
@@ -161,10 +207,11 @@ static int lock_open(struct lock_run *r)
 	call_put_number(&r->c->call, "ttl", (uint64_t)(r->lease_ms / MS_PER_S));
 	call_put_text(&r->c->call, "name", holder);
 	cli_wait_begin(r->c);
-	do
-		err = lock_send(r);
-	while (lock_is_transient(err) && !lock_signal &&
-	       cli_wait_again(r->c, err, lock_timeout_ms(r)));
+	do {
+		r->rollbacks = tally_rollbacks(r->c->t);
+		err = lock_send(r, NULL);
+	} while ((lock_is_transient(err) || err == TALLY_ESTALE) &&
+		 !lock_signal && cli_wait_again(r->c, err, lock_timeout_ms(r)));
 	if (err)
 		return err;
 	r->session = lock_number(cli_json(r->c), "session");
@@ -191,12 +238,14 @@ static int lock_request(struct lock_run *r)
 		    call, "shared", c->given[CLI_SHARED] ? "true" : "false");
 		call_put_text(
 		    call, "wait", c->given[CLI_NO_WAIT] ? "false" : "true");
-		err = lock_send(r);
+		err = lock_send(r, NULL);
 	} while (lock_is_transient(err) && !lock_signal && !r->lost &&
 		 cli_wait_again(c, err, lock_timeout_ms(r)));
-	if (!err)
-		r->fence = lock_number(cli_json(c), "fence");
-	return err;
+	if (err)
+		return err;
+	r->ino = lock_number(cli_json(c), "ino");
+	r->fence = lock_number(cli_json(c), "fence");
+	return 0;
 }
 
 /* Wait up to ms for the lock to be granted. */
@@ -226,7 +275,8 @@ static int lock_wait(struct lock_run *r)
 	uint64_t seen = UINT64_MAX;
 	int err = lock_request(r);
 
-	while (!err && !r->fence && !lock_signal && !r->lost) {
+	while (!err && !r->fence && !lock_signal && !r->lost &&
+	       !lock_was_rolled_back(r)) {
 		tally_msec now = tally_clock_mono_ms();
 
 		if (r->give_up && now >= r->give_up)
@@ -242,7 +292,9 @@ static int lock_wait(struct lock_run *r)
 		if (lock_is_transient(err))
 			err = 0; /* retry until the lease expires */
 	}
-	if (!err && r->fence && tally_clock_mono_ms() >= r->renew)
+	if (lock_was_rolled_back(r))
+		lock_abandon(r);
+	else if (!err && r->fence && tally_clock_mono_ms() >= r->renew)
 		lock_renew(r); /* confirm a late grant */
 	if (r->lost)
 		return TALLY_ESESSION;
@@ -258,7 +310,7 @@ static int lock_get(struct lock_run *r)
 	do {
 		if (r->lost) { /* prevent a grant to the abandoned session */
 			r->until = tally_clock_mono_ms() + LOCK_CALL_MS;
-			(void)lock_call_session(r, "lock_release");
+			(void)lock_close(r);
 		}
 		r->lost = false;
 		r->session = 0;
@@ -274,7 +326,7 @@ static int lock_get(struct lock_run *r)
 
 static _Noreturn void lock_exec(const struct lock_run *r, pid_t parent)
 {
-	char number[24], session[24];
+	char number[24], fence[LOCK_FENCE_LEN];
 
 	(void)sigprocmask(SIG_UNBLOCK, &r->signals, NULL);
 	/* The command must not outlive the process that renews the lease. */
@@ -282,11 +334,9 @@ static _Noreturn void lock_exec(const struct lock_run *r, pid_t parent)
 	if (getppid() != parent)
 		_exit(LOCK_NO_EXEC);
 	(void)snprintf(number, sizeof(number), "%" PRIu64, r->fence);
-	(void)snprintf(session, sizeof(session), "%" PRIu64, r->session);
 	(void)setenv("TALLY_LOCK", r->name, 1);
 	(void)setenv("TALLY_LOCK_FENCE", number, 1);
-	/* The session holds only this lock, so it is a sufficient fence. */
-	(void)setenv("TALLY_FENCE", session, 1);
+	(void)setenv("TALLY_FENCE", lock_fence(r, fence), 1);
 	(void)execvp(r->c->tail[0], r->c->tail);
 	(void)fprintf(
 	    stderr, "tally: %s: %s\n", r->c->tail[0], strerror(errno));

@@ -14,6 +14,7 @@
 
 #include <inttypes.h>
 #include <string.h>
+#include <sys/param.h>
 
 uint64_t tally_rollbacks(const struct tally *t)
 {
@@ -25,8 +26,23 @@ static uint64_t source_revision(
     const struct tally *t, const struct tally_source *s)
 {
 	/* A single source also reported the revisions noted from streams. */
-	return t->n_sources == 1 && !s->is_restarting ? tally_seen_revision(t)
-						      : s->revision;
+	return t->n_sources == 1 && !s->is_restarting
+		   ? MAX(tally_seen_revision(t), s->revision)
+		   : s->revision;
+}
+
+void tally_note_reported(struct tally *t, const struct tally_response *a,
+    uint64_t rollbacks, uint64_t revision)
+{
+	(void)pthread_mutex_lock(&t->lock);
+	for (unsigned i = 0; i < t->n_sources; i++) {
+		struct tally_source *s = &t->sources[i];
+
+		if (s->text == a->source && !s->is_restarting &&
+		    rollbacks == tally_rollbacks(t))
+			s->revision = MAX(s->revision, revision);
+	}
+	(void)pthread_mutex_unlock(&t->lock);
 }
 
 void tally_cluster_put_headers(struct tally *t, const struct tally_source *s,

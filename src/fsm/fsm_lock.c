@@ -429,7 +429,8 @@ static int lock_begin(struct fsm_ctx *c, const struct cmd *op,
 	return err;
 }
 
-int fsm_op_lock(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+static int lock_acquire(
+    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	const struct lock_entry *known;
 	struct fsm_session s = {0};
@@ -481,7 +482,8 @@ static bool lock_cancel(
 	return false;
 }
 
-int fsm_op_unlock(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+static int lock_release(
+    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	struct fsm_session s;
 	struct lock_entry e;
@@ -502,4 +504,19 @@ int fsm_op_unlock(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 		lock_carve(l, &e, true);
 	err = lock_serve(c, l);
 	return err ? err : lock_save(c, l);
+}
+
+int fsm_op_lock(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+{
+	int err = lock_acquire(c, op, r);
+
+	return err || !op->session ? err
+				   : fsm_session_count_change(c, op->session);
+}
+
+int fsm_op_unlock(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+{
+	int err = lock_release(c, op, r);
+
+	return err ? err : fsm_session_count_change(c, op->session);
 }

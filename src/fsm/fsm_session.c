@@ -99,6 +99,17 @@ int fsm_session_adjust(
 	return err ? err : session_write(c, &s.s);
 }
 
+int fsm_session_count_change(struct fsm_ctx *c, uint64_t id)
+{
+	struct fsm_session s;
+	int err = session_read(c, id, &s);
+
+	if (err)
+		return err;
+	s.s.changes++;
+	return session_write(c, &s.s);
+}
+
 int fsm_lock_count(
     struct fsm_ctx *c, int64_t sessions, int64_t locks, int64_t waits)
 {
@@ -148,7 +159,6 @@ int fsm_session_new(struct fsm_ctx *c, const struct cmd *op, uint64_t *out_id)
 	if (err)
 		return err;
 	s.id = fsm_fence(c);
-	s.opened_ns = (int64_t)s.id;
 	s.tenant = c->tenant.id;
 	*out_id = s.id;
 	err = session_write(c, &s);
@@ -234,6 +244,10 @@ int fsm_op_session(
 		err = fsm_session_load(c, op, &s);
 	if (err)
 		return err;
+	/* The client has seen changes that a rollback of the store has erased.
+	 */
+	if (op->type == CMD_SESSION_RENEW && s.s.changes < op->size)
+		return TALLY_ESESSION;
 	if (op->type == CMD_SESSION_RENEW)
 		return session_renew(c, &s, r);
 	if (op->type == CMD_SESSION_EXPIRE && op->version != s.s.renewals)

@@ -14,14 +14,20 @@
 #include "base/clock.h"
 #include "base/mem.h"
 
-enum { LEASE_TTL_MAX_S = 300, LEASE_NUMBER_LEN = 24, LEASE_NAME_LEN = 64 };
+enum {
+	LEASE_TTL_MAX_S = 300,
+	LEASE_NUMBER_LEN = 24,
+	LEASE_NAME_LEN = 64,
+	LEASE_FENCE_LEN = 3 * LEASE_NUMBER_LEN,
+};
 
 struct tally_lease {
 	struct tally_client *client; /* borrowed */
 	struct tally_client *fenced; /* NULL until the lock is granted */
 	unsigned ttl_ms;
 	uint64_t session, ino;
-	uint64_t number; /* 0 until the lock is granted */
+	uint64_t rollbacks; /* of client, when the session was opened */
+	uint64_t number;    /* 0 until the lock is granted */
 };
 
 static void put_number(struct tally_call *call, const char *name, uint64_t n)
@@ -64,13 +70,36 @@ static int lease_run(const struct tally_lease *l, struct tally_call *call)
 	return err;
 }
 
-static int lease_send(const struct tally_lease *l, const char *path)
+static int lease_close(const struct tally_lease *l)
 {
-	struct tally_call *call = lease_call(l, "POST", path);
+	struct tally_call *call =
+	    lease_call(l, "POST", "/db/api/v1/lock/release");
 	int err = lease_run(l, call);
 
+	if (err == TALLY_ESTALE) /* it only detected a rollback */
+		err = lease_run(l, call);
 	tally_call_free(call);
 	return err;
+}
+
+/* A rollback may have erased the grant or brought back a request, so it ends
+ * the session. */
+static int lease_check_history(const struct tally_lease *l)
+{
+	if (l->rollbacks == tally_client_rollbacks(l->client) &&
+	    !(l->fenced && tally_client_rollbacks(l->fenced)))
+		return 0;
+	(void)lease_close(l);
+	return tally_fail(libtally_msg(), TALLY_ESESSION,
+	    "the lock was lost because the store was rolled back");
+}
+
+static const char *lease_fence(
+    const struct tally_lease *l, char buf[LEASE_FENCE_LEN])
+{
+	(void)snprintf(buf, LEASE_FENCE_LEN, "%" PRIu64 ":%" PRIu64 ":%" PRIu64,
+	    l->session, l->ino, l->number);
+	return buf;
 }
 
 static int lease_open(struct tally_lease *l)
@@ -85,6 +114,7 @@ static int lease_open(struct tally_lease *l)
 	    program_invocation_short_name);
 	tally_call_arg(call, "name", name);
 	put_number(call, "ttl", l->ttl_ms / MS_PER_S);
+	l->rollbacks = tally_client_rollbacks(l->client);
 	err = lease_run(l, call);
 	l->session = get_number(call, "session");
 	tally_call_free(call);
@@ -123,11 +153,9 @@ static void lease_wait(const struct tally_lease *l, uint64_t *seen)
 static int lease_open_fenced(struct tally_lease *l)
 {
 	struct tally_opts opts = l->client->opts;
-	char fence[3 * LEASE_NUMBER_LEN];
+	char fence[LEASE_FENCE_LEN];
 
-	(void)snprintf(fence, sizeof(fence), "%" PRIu64 ":%" PRIu64 ":%" PRIu64,
-	    l->session, l->ino, l->number);
-	opts.fence = fence;
+	opts.fence = lease_fence(l, fence);
 	opts.linearizable = true; /* must see the previous holder's writes */
 	return libtally_open(&opts, &l->fenced);
 }
@@ -171,7 +199,19 @@ int tally_lease_acquire(struct tally_client *client, const char *key,
 
 int tally_lease_renew(struct tally_lease *lease)
 {
-	return lease_send(lease, "/db/api/v1/lock/renew");
+	char fence[LEASE_FENCE_LEN];
+	struct tally_call *call;
+	int err = lease_check_history(lease);
+
+	if (err)
+		return err;
+	call = lease_call(lease, "POST", "/db/api/v1/lock/renew");
+	/* The session may have survived a rollback that erased the grant. */
+	if (lease->number)
+		libtally_call_fence(call, lease_fence(lease, fence));
+	err = lease_run(lease, call);
+	tally_call_free(call);
+	return lease_check_history(lease) ? TALLY_ESESSION : err;
 }
 
 uint64_t tally_lease_number(const struct tally_lease *lease)
@@ -191,7 +231,7 @@ int tally_lease_release(struct tally_lease *lease)
 	if (!lease)
 		return 0;
 	if (lease->session)
-		err = lease_send(lease, "/db/api/v1/lock/release");
+		err = lease_close(lease);
 	tally_client_close(lease->fenced);
 	free(lease);
 	return err == TALLY_ESESSION ? 0 : err; /* already unlocked */

@@ -23,5 +23,7 @@ int libtally_open(
     const struct tally_opts *opts, struct tally_client **out) TALLY_MUST_CHECK;
 /* Replace the client's time limit for one call. */
 void libtally_call_timeout(struct tally_call *call, unsigned timeout_ms);
+/* Replace the client's fence. The string must outlive the call. */
+void libtally_call_fence(struct tally_call *call, const char *fence);
 
 #endif

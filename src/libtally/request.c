@@ -19,6 +19,7 @@ struct tally_call {
 	struct tally_buf target, headers, body;
 	bool is_raw; /* Accept: application/octet-stream */
 	unsigned timeout_ms;
+	const char *fence;  /* borrowed */
 	const char *defect; /* why the request is invalid, or NULL */
 	struct tally_response response;
 	struct tally_buf field; /* result of tally_call_field */
@@ -50,6 +51,7 @@ struct tally_call *tally_call_new(
 	struct tally_call *call = tally_new(struct tally_call);
 
 	call->client = client;
+	call->fence = client->opts.fence;
 	call->method = tally_strdup(method);
 	tally_buf_init(&call->target, REQUEST_HEAD_MAX);
 	tally_buf_init(&call->headers, REQUEST_HEAD_MAX);
@@ -82,6 +84,11 @@ void tally_call_free(struct tally_call *call)
 void libtally_call_timeout(struct tally_call *call, unsigned timeout_ms)
 {
 	call->timeout_ms = timeout_ms;
+}
+
+void libtally_call_fence(struct tally_call *call, const char *fence)
+{
+	call->fence = fence;
 }
 
 void tally_call_arg(
@@ -144,7 +151,7 @@ int tally_call_stream(struct tally_call *call,
 	    .raw = call->is_raw,
 	    .is_read = is_read,
 	    .idempotency = call->idempotency,
-	    .fence = is_read ? NULL : call->client->opts.fence,
+	    .fence = is_read ? NULL : call->fence,
 	    .deadline_ms = call->timeout_ms};
 	int err;
 

@@ -54,7 +54,7 @@ void lock_session_encode(const struct lock_session *s, struct tally_buf *out)
 	tally_buf_le32(out, s->held);
 	tally_buf_le64(out, s->renewals);
 	tally_buf_le64(out, s->grants);
-	tally_buf_le64(out, (uint64_t)s->opened_ns);
+	tally_buf_le64(out, s->changes);
 	tally_buf_le16(out, (uint16_t)s->name.len);
 	tally_buf_put(out, s->name.p, s->name.len);
 }
@@ -76,7 +76,7 @@ int lock_session_decode(
 	out->held = rd_le32(&r);
 	out->renewals = rd_le64(&r);
 	out->grants = rd_le64(&r);
-	out->opened_ns = (int64_t)rd_le64(&r);
+	out->changes = rd_le64(&r);
 	out->name = rd_bytes(&r, rd_le16(&r));
 	if (r.bad || r.left || out->name.len > LOCK_NAME_MAX)
 		return TALLY_ECORRUPT;

@@ -35,8 +35,8 @@ struct lock_session {
 	uint32_t tenant; /* tenant ID */
 	uint32_t held;   /* grants and waits */
 	uint64_t renewals;
-	uint64_t grants; /* number of waits granted so far */
-	int64_t opened_ns;
+	uint64_t grants;  /* number of waits granted so far */
+	uint64_t changes; /* number of successful lock and unlock commands */
 	struct tally_bytes name; /* a label for display */
 };
 

@@ -446,7 +446,9 @@ OP(lock_acquire,
     .result = "{granted, session, ino: string, fence?, wait?}")
 
 OP(lock_renew,
-    SESSION_ARG,
+    SESSION_ARG
+    ARG(changes, U64, 0,
+        "successful requests to lock or unlock in this session so far"),
     .routes = {V1 "lock/renew"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .flags = OP_TENANT | OP_OWN_BUCKET,
     .help = "renew the lease of a session",

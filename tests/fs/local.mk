@@ -40,6 +40,8 @@ dist_check_SCRIPTS += \
 	tests/fs/restart.sh \
 	tests/fs/restore.sh \
 	tests/fs/rollback.sh \
+	tests/fs/rollback_locks.sh \
+	tests/fs/detached.sh \
 	tests/fs/rules.sh \
 	tests/fs/service.sh \
 	tests/fs/special_files.sh \

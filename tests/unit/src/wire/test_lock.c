@@ -30,7 +30,7 @@ START_TEST(a_session_is_as_documented)
 	    .held = 0x41424344,
 	    .renewals = 0x5152535455565758,
 	    .grants = 0x6162636465666768,
-	    .opened_ns = 0x7172737475767778,
+	    .changes = 0x7172737475767778,
 	    .name = tally_bytes_str("host /mnt")};
 	uint8_t key[LOCK_SESSION_KEY_LEN];
 	struct tally_bytes k = lock_session_key(key, s.id);
@@ -46,7 +46,7 @@ START_TEST(a_session_is_as_documented)
 	ck_assert_uint_eq(d.held, s.held);
 	ck_assert_uint_eq(d.renewals, s.renewals);
 	ck_assert_uint_eq(d.grants, s.grants);
-	ck_assert_int_eq(d.opened_ns, s.opened_ns);
+	ck_assert_uint_eq(d.changes, s.changes);
 	ck_assert(tally_bytes_eq(d.name, s.name));
 	for (size_t n = 0; n < b.len; n++)
 		ck_assert_int_eq(

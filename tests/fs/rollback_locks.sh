@@ -1,0 +1,138 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# A rollback of the store ends lock sessions: locks that it brings back are
+# released, and holders of locks that it erases are fenced.
+set -eu
+. "${top_srcdir:?}/tests/fs/lib.sh"
+. "$top_srcdir/tests/integ/libtally_lib.sh"
+
+start_daemon "$work/node"
+has_exited() { ! kill -0 "$1"; }
+has_locks() { [ "$(tally --json locks | jq '.locks | length')" -eq "$1" ]; }
+
+take_copy() {
+	stop_daemon
+	cp -a "$work/node/data" "$work/older"
+	start_daemon "$work/node" 8<&- 9<&-
+}
+
+roll_back() {
+	stop_daemon
+	rm -r "$work/node/data"
+	mv "$work/older" "$work/node/data"
+	start_daemon "$work/node" 8<&- 9<&-
+}
+
+# No renewal is due during this test.
+test_mount_releases_what_returns() {
+	start_mount slow -o lease=300
+	touch "$mnt/keys/a" "$mnt/keys/b"
+	exec 9<"$mnt/keys/b"
+	flock 9
+	exec 8<"$mnt/keys/a"
+	flock 8
+	take_copy
+	exec 8<&-
+	wait_for has_locks 1
+	tally set c lost
+	wait_for test -e "$mnt/keys/c"
+	roll_back
+	wait_for has_locks 0
+	expect_errno ENOLCK sh -c "echo 1 | tee '$mnt/keys/covered'"
+	exec 9<&-
+	wait_for flock -n "$mnt/keys/a" true
+	stop_mount
+}
+
+# Locks have no revision, so this rollback loses none.
+test_mount_notices_an_erased_lock() {
+	start_mount fast -o lease=6
+	exec 8<"$mnt/keys/a" 9<"$mnt/keys/b"
+	flock 8
+	take_copy
+	flock 9
+	roll_back
+	wait_for has_locks 0
+	expect_errno ENOLCK sh -c "echo 1 | tee '$mnt/keys/covered'"
+	exec 8<&- 9<&-
+	stop_mount
+}
+
+# The copy has the holder's session, but only as a waiter.
+# test_holder_notices_an_erased_grant COMMAND...: it prints "locked" once it has
+# the lock on "a", and fails when it loses it.
+test_holder_notices_an_erased_grant() {
+	local api=(curl -sf --unix-socket "$TALLY_SOCKET") first holder
+	first=$("${api[@]}" -d '{"key":"a","ttl":300}' \
+		http://tally/db/api/v1/lock/acquire | jq '{session}')
+	"$@" >"$work/holder" 2>&1 &
+	holder=$!
+	daemon_pids="$daemon_pids $holder"
+	wait_for has_locks 2
+	take_copy
+	"${api[@]}" -d "$first" http://tally/db/api/v1/lock/release
+	wait_for grep -q locked "$work/holder"
+	roll_back
+	wait_for has_exited "$holder"
+	! wait "$holder" || fail "$1 did not report the loss"
+	forget "$holder"
+	wait_for has_locks 1
+	"${api[@]}" -d "$first" http://tally/db/api/v1/lock/release
+}
+
+# The copy has the lock, but not what was written under it.
+test_holder_notices_lost_writes() {
+	"$@" >"$work/holder" 2>&1 &
+	local holder=$!
+	daemon_pids="$daemon_pids $holder"
+	wait_for grep -q locked "$work/holder"
+	kill -STOP "$holder"
+	stop_daemon
+	cp -a "$work/node/data" "$work/older"
+	start_daemon "$work/node"
+	tally set c lost
+	local before
+	before=$(renewals)
+	kill -CONT "$holder"
+	wait_for has_renewed "$before"
+	roll_back
+	wait_for has_exited "$holder"
+	forget "$holder"
+	grep -q 'rolled back' "$work/holder" || fail "$(cat "$work/holder")"
+	has_locks 0 || fail "$1 left its lock behind"
+}
+
+renewals() { tally --json status | jq .applied_index; }
+has_renewed() { [ "$(renewals)" -gt "$1" ]; }
+
+cat >"$work/lease.c" <<'EOF'
+#include <poll.h>
+#include <stdio.h>
+#include <tally.h>
+
+int main(void)
+{
+	struct tally_client *client;
+	struct tally_lease *lease;
+
+	if (tally_client_open(NULL, NULL, &client) ||
+	    tally_lease_acquire(client, "a", 6, TALLY_LEASE_WAIT, &lease))
+		return 1;
+	fputs("locked\n", stderr);
+	while (tally_lease_renew(lease) != TALLY_ESESSION)
+		poll(NULL, 0, 100);
+	fprintf(stderr, "%s\n", tally_last_error());
+	if (!tally_lease_release(lease))
+		tally_client_close(client);
+	return 1;
+}
+EOF
+build_with_libtally "$work/lease.c" "$work/lease"
+command=(tally lock --lease 6 a -- sh -c 'echo locked; exec sleep 1000')
+
+test_mount_releases_what_returns
+test_mount_notices_an_erased_lock
+test_holder_notices_an_erased_grant "${command[@]}"
+test_holder_notices_an_erased_grant "$work/lease"
+test_holder_notices_lost_writes "${command[@]}"
+test_holder_notices_lost_writes "$work/lease"
