@@ -122,6 +122,7 @@ static void info_other(
 		return;
 	out->last_contact_ms = tally_clock_mono_ms() - e->seen_ms;
 	memcpy(out->name, e->status.name, sizeof(out->name));
+	out->started = e->status.stamp;
 	out->revision = e->status.revision;
 	out->copy_percent = e->status.copy_percent;
 	out->format_max = e->status.format_max;

@@ -155,6 +155,7 @@ struct peer_info {
 	enum msg_role role;
 	enum peer_state state;
 	bool is_self, is_leader;
+	uint64_t started; /* changes when it restarts; 0 = unknown or self */
 	uint64_t match_index;
 	uint64_t revision; /* visible there when it last reported; 0 for self */
 	uint64_t lag_entries;

@@ -100,6 +100,9 @@ static void refresh_members(
 			continue;
 		}
 		members[count] = known ? *known : (struct member){0};
+		/* A member may have lost its keyring while it was down. */
+		if (known && known->info.started != infos[i].started)
+			members[count].stamp = (struct keyring_stamp){0};
 		members[count++].info = infos[i];
 	}
 	memcpy(r->members, members, count * sizeof(*members));

@@ -42,7 +42,7 @@ static void repair_announce(const struct inspection *inspection)
 
 	if (inspection->verdict == INSPECT_HELD) {
 		alarm_raise(ALARM_LOST_WRITES, "%s", reason);
-		tally_log(TALLY_LOG_CRITICAL,
+		tally_log(TALLY_LOG_ERROR,
 		    "a majority of the voters has lost acknowledged writes; "
 		    "this "
 		    "node has stopped and retains its files",

@@ -44,7 +44,11 @@ static void on_result(uint32_t i, struct cmd_result *r, void *arg)
 	}
 	RUN_MUST_MSG(r->number == w->number && r->usage == w->usage &&
 			 r->limit == w->limit && r->limited == w->limited,
-	    "%s, operation %u: other numbers", where, i);
+	    "%s, operation %u: number %" PRId64 "/%" PRId64 ", usage %" PRIu64
+	    "/%" PRIu64 ", limit %" PRIu64 "/%" PRIu64
+	    ", quota %d/%d (got/wanted)",
+	    where, i, r->number, w->number, r->usage, w->usage, r->limit,
+	    w->limit, (int)r->limited, (int)w->limited);
 	cmd_result_fini(r);
 }
 
