@@ -357,6 +357,29 @@ static int model_edit(struct model *m, const struct cmd *op,
 	return model_put_value(m, op, n, value, size, true, r);
 }
 
+static bool model_adds_newline(struct tally_bytes a, struct tally_bytes b)
+{
+	return a.len == b.len + 1 && a.p[b.len] == '\n' &&
+	       tally_bytes_starts(a, b);
+}
+
+/* Return err, and report a comparison that failed only by a final newline. */
+static int model_refuse(int err, const struct cmd *op,
+    const struct model_node *n, struct cmd_result *r)
+{
+	struct tally_bytes value;
+
+	if (err != TALLY_ECOMPARE || !(op->flags & CMD_F_OLD_VALUE) ||
+	    n->a.kind != TALLY_KIND_FILE)
+		return err;
+	value = tally_bytes(n->value, n->a.size);
+	if (model_adds_newline(value, op->old))
+		r->number = CMD_NEWLINE_STORED;
+	else if (model_adds_newline(op->old, value))
+		r->number = CMD_NEWLINE_EXPECTED;
+	return err;
+}
+
 static int model_value(
     struct model *m, const struct cmd *op, struct cmd_result *r)
 {
@@ -364,7 +387,7 @@ static int model_value(
 	int err = model_value_target(m, op, n);
 
 	if (err)
-		return err;
+		return model_refuse(err, op, n, r);
 	if (op->type == CMD_SET)
 		return model_put_value(m, op, n, (const char *)op->value.p,
 		    op->value.len, op->flags & CMD_F_KEEP_TTL, r);
@@ -379,7 +402,7 @@ static int model_delete(
 	int err = model_check_old(op, n);
 
 	if (err)
-		return err;
+		return model_refuse(err, op, n, r);
 	if (!n && model_has_children(m, op->key))
 		return TALLY_EISDIR;
 	if (!n)
