@@ -64,6 +64,8 @@ libdaemon_a_SOURCES = \
 	daemon/cluster/clock_vote.c \
 	daemon/cluster/clock_vote.h \
 	daemon/cluster/contact.c \
+	daemon/cluster/coverage.c \
+	daemon/cluster/coverage.h \
 	daemon/cluster/discovery.c \
 	daemon/cluster/discovery.h \
 	daemon/cluster/divergence.c \

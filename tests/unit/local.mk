@@ -36,6 +36,7 @@ check_PROGRAMS += \
 	tests/fault/test_fault \
 	tests/unit/daemon/apply/test_apply \
 	tests/unit/daemon/cluster/test_clock_vote \
+	tests/unit/daemon/cluster/test_coverage \
 	tests/unit/daemon/cluster/test_peer \
 	tests/unit/daemon/cluster/test_peer_member \
 	tests/unit/daemon/cluster/test_step_down \
