@@ -48,6 +48,8 @@ libdaemon_a_SOURCES = \
 	daemon/blob/bucket_io.c \
 	daemon/blob/bucket_io.h \
 	daemon/blob/bucket_priv.h \
+	daemon/blob/census.c \
+	daemon/blob/census.h \
 	daemon/blob/directory.c \
 	daemon/blob/directory.h \
 	daemon/blob/maintenance.c \

@@ -346,6 +346,13 @@ static void on_snapshot_full(const void *data_dir)
 	quarantine_shrink(data_dir);
 }
 
+static bool on_survey(struct peer_survey *s)
+{
+	struct blob *blob = atomic_load(&tallyd.blob);
+
+	return blob && blob_start_survey(blob, s);
+}
+
 static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 {
 	struct snapshot_opts co = {.transport = d->transport,
@@ -370,6 +377,7 @@ static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 	    .on_clone = on_clone,
 	    .restart = restart_now,
 	    .is_replacing = node_id_pending(d->conf.data_dir) != 0,
+	    .survey = on_survey,
 	    .rehash = scrub_rehash,
 	    .rehash_arg = d->scrub,
 	    .contacts = (const char *const *)d->join,
@@ -397,6 +405,24 @@ static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 	return err ? tally_fail(msg, err, "cannot start a thread") : 0;
 }
 
+static struct blob_directory main_blob_directory(const struct daemon *d)
+{
+	return (struct blob_directory){
+	    d->conf.blobs.dir, d->conf.data_dir, store_cluster_id(d->store)};
+}
+
+/* Refuse another cluster's chunks before this node has a log. */
+static int main_claim_blobs(struct daemon *d, struct tally_errmsg *msg)
+{
+	const struct blob_directory directory = main_blob_directory(d);
+	enum blob_directory_node node = BLOB_NODE_ESTABLISHED;
+
+	if (!d->inspection.has_state && d->plan != STARTUP_RESUME)
+		node = d->plan == STARTUP_JOINING ? BLOB_NODE_JOINING
+						  : BLOB_NODE_FOUNDING;
+	return blob_directory_open(&directory, node, msg);
+}
+
 static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
 {
 	struct blob_opts bo = {.store = d->store,
@@ -405,7 +431,7 @@ static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
 	    .transport = d->transport,
 	    .peer = d->peer,
 	    .id = d->node_id,
-	    .dir = d->conf.blobs.dir,
+	    .directory = main_blob_directory(d),
 	    .bucket = {.location = d->conf.blobs.s3,
 		.key_file = d->conf.blobs.key_file,
 		.s3 = conf_s3_opts(&d->conf)},
@@ -419,10 +445,8 @@ static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
 	    .on_done = host_on_blob_done,
 	    .arg = d->host};
 	struct blob *blob = NULL;
-	int err = blob_directory_claim(bo.dir, d->conf.data_dir, msg);
+	int err = blob_start(&bo, &blob, msg);
 
-	if (!err)
-		err = blob_start(&bo, &blob, msg);
 	if (!err)
 		atomic_store(&d->blob, blob);
 	return err;
@@ -432,8 +456,10 @@ static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
 static int main_run(struct daemon *d, struct tally_errmsg *msg)
 {
 	struct host_parts parts;
-	int err = main_apply(d, msg);
+	int err = main_claim_blobs(d, msg);
 
+	if (!err)
+		err = main_apply(d, msg);
 	if (!err)
 		err = main_raft(d, msg);
 	d->scrub = scrub_new(&(struct scrub_opts){.store = d->store,

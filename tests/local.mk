@@ -28,6 +28,7 @@ dist_check_SCRIPTS += \
 	tests/integ/bulk.sh \
 	tests/integ/blobs_cluster.sh \
 	tests/integ/blobs_dir.sh \
+	tests/integ/blobs_health.sh \
 	tests/integ/blobs_leave.sh \
 	tests/integ/blobs_s3.sh \
 	tests/integ/blobs_s3_capacity.sh \

@@ -66,7 +66,7 @@ SHAPES = {
     "ALARM": "{kind, node_id, name, message, action}",
     "MEMBER": """{id, name, address, version: string, role: voter|standby|spare,
         state: leader|follower|unknown, status, match_index, lag_entries, lag_ms, lag_verdict: string,
-        last_contact_ms, rtt_us, copy_percent, clock_ms: integer?}""",
+        last_contact_ms, rtt_us, copy_percent, clock_ms: integer?, chunks_missing: integer?}""",
     "STATUS": """{node_id, name, version: string, role, leader, leader_name, term, ready, reason,
         joining, uptime_s, members: integer, voters, healthy_voters, cluster_id, revision,
         applied_index, visible_index, commit_index, last_index, state_hash, staleness_ms, copying,

@@ -23,6 +23,21 @@ bool blob_is_stopping(struct blob *b)
 	return is;
 }
 
+bool blob_sleep(struct blob *b, unsigned ms)
+{
+	const tally_msec until_ms = tally_clock_mono_ms() + ms;
+	const struct timespec at = {.tv_sec = until_ms / MS_PER_S,
+	    .tv_nsec = until_ms % MS_PER_S * NS_PER_MS};
+	bool is_stopping;
+
+	pthread_mutex_lock(&b->lock);
+	if (!b->is_stopping)
+		(void)pthread_cond_timedwait(&b->stopping, &b->lock, &at);
+	is_stopping = b->is_stopping;
+	pthread_mutex_unlock(&b->lock);
+	return !is_stopping;
+}
+
 /* --- workers */
 
 static void *blob_work(void *arg)
@@ -33,6 +48,7 @@ static void *blob_work(void *arg)
 
 	for (;;) {
 		struct blob_job *j;
+		bool is_internal;
 
 		pthread_mutex_lock(&b->lock);
 		while (list_empty(&b->jobs[w->kind]) && !b->is_stopping)
@@ -42,8 +58,9 @@ static void *blob_work(void *arg)
 		if (!i)
 			return NULL;
 		j = list_of(i, struct blob_job, node);
+		is_internal = j->is_internal;
 		j->run(b, j);
-		if (w->kind != BLOB_PEERS)
+		if (!is_internal)
 			b->opts.on_done(j, b->opts.arg);
 	}
 }
@@ -78,12 +95,40 @@ bool blob_is_idle(struct blob *b, uint64_t revision)
 	return is_idle;
 }
 
+void blob_set_usage(struct blob *b)
+{
+	const struct chunk_stats s = chunk_usage(b->chunks);
+
+	metrics_set(METRIC_BLOB_CHUNKS, s.chunks);
+	metrics_set(
+	    METRIC_BLOB_BYTES, s.bytes + metrics_get(METRIC_BLOB_CACHE_BYTES));
+}
+
+int blob_check_directory(struct blob *b)
+{
+	switch (blob_directory_use(&b->opts.directory)) {
+	case BLOB_DIRECTORY_OWNED:
+		return 0;
+	case BLOB_DIRECTORY_FREE: /* it could not be claimed */
+		return TALLY_EIO;
+	case BLOB_DIRECTORY_DETACHED:
+	case BLOB_DIRECTORY_FOREIGN:
+		break;
+	}
+	(void)blob_directory_watch(&b->opts.directory); /* raises the alarm */
+	return TALLY_EAGAIN;
+}
+
 int blob_put_local(
     struct blob *b, const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data)
 {
-	return apply_log_format(b->opts.apply) >= CMD_VERSION_APPEND
-		   ? chunk_put_shared(b->chunks, hash, data)
-		   : chunk_put(b->chunks, hash, data);
+	int err = apply_log_format(b->opts.apply) >= CMD_VERSION_APPEND
+		      ? chunk_put_shared(b->chunks, hash, data)
+		      : chunk_put(b->chunks, hash, data);
+
+	if (!err)
+		census_note(b->census, hash, CENSUS_STORED);
+	return err;
 }
 
 int blob_missing(
@@ -92,7 +137,7 @@ int blob_missing(
 	if (b->offload)
 		return offload_missing(b->offload, hashes, n, out);
 	for (uint32_t i = 0; i < n; i++)
-		if (!chunk_touch(b->chunks, hashes + i * BLOB_HASH_LEN))
+		if (!census_has(b->census, hashes + i * BLOB_HASH_LEN))
 			tally_buf_le32(out, i);
 	return out->err;
 }
@@ -113,14 +158,17 @@ struct peer_job {
 static int serve_put(struct blob *b, const struct msg_chunks *m)
 {
 	uint8_t is[BLOB_HASH_LEN];
+	int err;
 
 	if (m->n != 1 || m->data.len == 0 || m->data.len > BLOB_CHUNK)
 		return TALLY_EINVAL;
 	chunk_hash(m->data, is);
 	if (memcmp(is, m->hashes, sizeof(is)) != 0)
 		return TALLY_ECORRUPT;
-	return b->offload ? offload_put(b->offload, m->hashes, m->data, false)
-			  : blob_put_local(b, m->hashes, m->data);
+	if (b->offload)
+		return offload_put(b->offload, m->hashes, m->data, false);
+	err = blob_check_directory(b);
+	return err ? err : blob_put_local(b, m->hashes, m->data);
 }
 
 static int serve_get(
@@ -134,6 +182,8 @@ static int serve_get(
 		return p ? TALLY_EINVAL : TALLY_ENOMEM;
 	err = b->offload ? offload_get(b->offload, m->hashes, p, &len)
 			 : chunk_get(b->chunks, m->hashes, p, &len);
+	if (err == TALLY_ECORRUPT || err == TALLY_EIO)
+		census_note_bad(b->census, m->hashes);
 	out->len = len;
 	return err;
 }
@@ -177,6 +227,7 @@ void blob_on_request(struct blob *b, struct transport_req *r)
 	if (!b->is_stopping && !r->is_guest) {
 		a = tally_new(struct peer_job);
 		a->job.run = on_peer_job;
+		a->job.is_internal = true;
 		a->r = r;
 		list_add_tail(&b->jobs[BLOB_PEERS], &a->job.node);
 		(void)pthread_cond_signal(&b->wake[BLOB_PEERS]);
@@ -187,6 +238,68 @@ void blob_on_request(struct blob *b, struct transport_req *r)
 		transport_reply(r, r->is_guest ? TALLY_EPERM : TALLY_EAGAIN,
 		    tally_bytes_str(
 			"node is stopping, or the requester is not a member"));
+}
+
+/* --- surveys for membership changes */
+
+struct survey_job {
+	struct blob_job job;
+	struct peer_survey *survey;
+};
+
+static void survey_chunks(
+    struct blob *b, struct peer_survey *s, const uint8_t *hashes, size_t n)
+{
+	const tally_msec until_ms = tally_clock_mono_ms() + s->retry_ms;
+	bool is_accepted;
+
+	do {
+		const struct blob_placement p =
+		    blob_locate(b, s->ids, s->n, hashes, n);
+
+		is_accepted = s->on_result(
+		    s, &(struct coverage_survey){.voters = s->voters,
+			   .responded = p.responded,
+			   .nchunks = n,
+			   .holders = p.holders});
+		free(p.holders);
+	} while (!is_accepted && tally_clock_mono_ms() < until_ms &&
+		 blob_sleep(b, PEER_STATUS_MS));
+}
+
+static void on_survey_job(struct blob *b, struct blob_job *j)
+{
+	struct survey_job *a = list_of(j, struct survey_job, job);
+	struct tally_buf used;
+	int err;
+
+	tally_buf_init(&used, BLOB_USED_MAX);
+	err = blob_used(b, &used);
+	if (!err)
+		survey_chunks(b, a->survey, used.p,
+		    chunk_sort(used.p, used.len / BLOB_HASH_LEN));
+	tally_buf_fini(&used);
+	a->survey->on_done(a->survey, err);
+	free(a);
+}
+
+bool blob_start_survey(struct blob *b, struct peer_survey *s)
+{
+	bool is_started;
+
+	pthread_mutex_lock(&b->lock);
+	is_started = !b->is_stopping;
+	if (is_started) {
+		struct survey_job *a = tally_new(struct survey_job);
+
+		a->job.run = on_survey_job;
+		a->job.is_internal = true;
+		a->survey = s;
+		list_add_tail(&b->jobs[BLOB_READS], &a->job.node);
+		(void)pthread_cond_signal(&b->wake[BLOB_READS]);
+	}
+	pthread_mutex_unlock(&b->lock);
+	return is_started;
 }
 
 /* --- start and stop */
@@ -212,6 +325,8 @@ static void blob_threads(struct blob *b)
 	}
 	rc |= tally_thread_start(
 	    &b->maintenance, "blob-maintain", blob_maintenance_main, b);
+	rc |= tally_thread_start(
+	    &b->census_thread, "blob-census", census_main, b->census);
 	if (rc)
 		tally_die("cannot start a thread", "blobs", TALLY_ENOMEM);
 	b->is_started = true;
@@ -235,10 +350,12 @@ int blob_start(
 		(void)pthread_cond_init(&b->wake[k], NULL);
 		list_init(&b->jobs[k]);
 	}
-	(void)pthread_cond_init(&b->wake_maintenance, &attr);
+	(void)pthread_cond_init(&b->stopping, &attr);
 	(void)pthread_cond_init(&b->replied, &attr);
 	(void)pthread_condattr_destroy(&attr);
-	err = chunks_open(opts->dir, opts->min_free_bytes, &b->chunks, msg);
+	b->census = census_new(b);
+	err = chunks_open(
+	    opts->directory.path, opts->min_free_bytes, &b->chunks, msg);
 	if (!err && *opts->bucket.location)
 		err = offload_start(b, msg);
 	if (err) {
@@ -258,11 +375,12 @@ void blob_stop(struct blob *b)
 	b->is_stopping = true;
 	for (int k = 0; k < BLOB_KINDS; k++)
 		(void)pthread_cond_broadcast(&b->wake[k]);
-	(void)pthread_cond_broadcast(&b->wake_maintenance);
+	(void)pthread_cond_broadcast(&b->stopping);
 	(void)pthread_cond_broadcast(&b->replied);
 	pthread_mutex_unlock(&b->lock);
 	offload_stop(b->offload);
 	(void)pthread_join(b->maintenance, NULL);
+	(void)pthread_join(b->census_thread, NULL);
 	for (int k = 0; k < BLOB_KINDS; k++)
 		for (int i = 0; i < BLOB_WORKERS; i++)
 			(void)pthread_join(b->workers[k][i].thread, NULL);
@@ -274,10 +392,11 @@ void blob_free(struct blob *b)
 	if (!b)
 		return;
 	offload_free(b->offload);
+	census_free(b->census);
 	chunks_close(b->chunks);
 	for (int k = 0; k < BLOB_KINDS; k++)
 		(void)pthread_cond_destroy(&b->wake[k]);
-	(void)pthread_cond_destroy(&b->wake_maintenance);
+	(void)pthread_cond_destroy(&b->stopping);
 	(void)pthread_cond_destroy(&b->replied);
 	(void)pthread_mutex_destroy(&b->fetching);
 	(void)pthread_mutex_destroy(&b->marking);

@@ -8,8 +8,9 @@
  * of that majority, and calls fail with TALLY_EAGAIN while it is unavailable.
  *
  * Blocking work runs on dedicated threads: BLOB_WORKERS each for writes, reads
- * and peer requests, and one for maintenance. Workers for peer requests never
- * wait for another node, which rules out distributed deadlock.
+ * and peer requests, one for maintenance and one for the census. Workers for
+ * peer requests never wait for another node, which rules out distributed
+ * deadlock.
  */
 #ifndef TALLY_DAEMON_BLOB_BLOB_H
 #define TALLY_DAEMON_BLOB_BLOB_H
@@ -18,6 +19,7 @@
 #include "base/list.h"
 #include "blob/chunk.h"
 #include "daemon/blob/bucket.h"
+#include "daemon/blob/directory.h"
 #include "daemon/transport/transport.h"
 #include "daemon/consensus/node.h"
 #include "daemon/cluster/peer.h"
@@ -37,6 +39,11 @@ enum {
 	"the object storage for blobs (blobs.s3) is unavailable; see `tally "  \
 	"status`, and try again"
 
+/* Likewise for ALARM_BLOB_DIR. */
+#define BLOB_DETACHED_TEXT                                                     \
+	"this node's volume for blobs is missing; see `tally status`, or use " \
+	"another node"
+
 struct blob;
 struct blob_job;
 
@@ -47,7 +54,7 @@ struct blob_opts {
 	struct transport *transport; /* NULL on a standalone node */
 	struct peer *peer;           /* likewise */
 	uint64_t id;
-	const char *dir;
+	struct blob_directory directory; /* after blob_directory_open */
 	struct bucket_opts
 	    bucket;               /* the location is "" for the local backend */
 	uint64_t cache_bytes;     /* for chunks from the bucket */
@@ -68,6 +75,13 @@ void blob_stop(struct blob *b);
 void blob_free(struct blob *b); /* after transport_stop */
 /* Handle a MSG_BLOB_* request. Peer thread only. */
 void blob_on_request(struct blob *b, struct transport_req *r);
+/* Take a survey on a worker. Any thread. Returns false, without calling back,
+ * if the service is stopping. */
+bool blob_start_survey(struct blob *b, struct peer_survey *s);
+/* Append the blobs with a chunk that no reachable member has, as JSON objects
+ * separated by commas. Returns their number, of which the first 1,000 are
+ * listed. Any thread; does not block. */
+uint64_t blob_put_lost(struct blob *b, struct tally_buf *out);
 
 enum blob_kind { BLOB_WRITES, BLOB_READS, BLOB_PEERS, BLOB_KINDS };
 
@@ -75,6 +89,7 @@ enum blob_kind { BLOB_WRITES, BLOB_READS, BLOB_PEERS, BLOB_KINDS };
 struct blob_job {
 	struct list node;
 	void (*run)(struct blob *b, struct blob_job *j);
+	bool is_internal; /* run frees it, and opts.on_done is not called */
 };
 /* Queue j for a worker of that kind. Any thread. */
 void blob_submit(struct blob *b, enum blob_kind kind, struct blob_job *j);
@@ -82,7 +97,8 @@ void blob_submit(struct blob *b, enum blob_kind kind, struct blob_job *j);
 /* --- blocking operations, for use within jobs */
 
 /* Store a chunk locally and on a majority of the voters. Fails with
- * TALLY_EFULL, TALLY_EIO or TALLY_ENOQUORUM. */
+ * TALLY_EFULL, TALLY_EIO or TALLY_ENOQUORUM, or with TALLY_EAGAIN while the
+ * directory is not this node's. */
 int blob_put(struct blob *b, struct tally_bytes data,
     uint8_t out_hash[BLOB_HASH_LEN]) TALLY_MUST_CHECK;
 /* Like blob_put, but an upload to the bucket may continue in the background.
@@ -101,9 +117,6 @@ int blob_get(struct blob *b, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
  * chunk exists nowhere. */
 int blob_ensure_quorum(
     struct blob *b, const struct blob_list *l) TALLY_MUST_CHECK;
-/* Check that member id may stop being a voter. Fails with TALLY_EMEMBER if a
- * chunk would then no longer be on a majority. */
-int blob_check_departure(struct blob *b, uint64_t id) TALLY_MUST_CHECK;
 /* Verify the local replicas of the chunks of l, and repair bad ones. */
 struct blob_check {
 	uint64_t chunks;
@@ -120,8 +133,8 @@ int blob_scrub_all(struct blob *b,
     void *arg) TALLY_MUST_CHECK;
 
 /* Remove the chunks that have been unused for the grace period. Any thread that
- * may block. Fails with TALLY_EAGAIN without a quorum, or with TALLY_EBUSY
- * during blob_hold. */
+ * may block. Fails with TALLY_EAGAIN without a quorum or while the directory
+ * is not this node's, or with TALLY_EBUSY during blob_hold. */
 int blob_collect(struct blob *b, struct chunk_stats *out) TALLY_MUST_CHECK;
 /* Suspend or resume garbage collection. Calls nest. Any thread. */
 void blob_hold(struct blob *b, bool is_held);

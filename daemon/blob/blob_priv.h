@@ -9,6 +9,7 @@
 
 #include <pthread.h>
 
+#include "daemon/blob/census.h"
 #include "daemon/blob/offload.h"
 #include "wire/msg.h"
 
@@ -21,17 +22,18 @@ struct blob_worker {
 struct blob {
 	struct blob_opts opts;
 	struct chunks *chunks;
+	struct census *census;
 	struct offload *offload; /* NULL for the local backend */
 	pthread_mutex_t lock;
 	pthread_cond_t wake[BLOB_KINDS]; /* workers of that kind */
-	pthread_cond_t wake_maintenance;
+	pthread_cond_t stopping;
 	pthread_cond_t replied; /* a peer has replied */
 	struct list jobs[BLOB_KINDS];
 	bool is_stopping;
 	unsigned holds;
 	bool is_started; /* the threads are running */
 	struct blob_worker workers[BLOB_KINDS][BLOB_WORKERS];
-	pthread_t maintenance;
+	pthread_t maintenance, census_thread;
 	pthread_mutex_t marking; /* one blob_collect at a time */
 	pthread_mutex_t collecting;
 	pthread_mutex_t
@@ -40,10 +42,17 @@ struct blob {
 };
 
 bool blob_is_stopping(struct blob *b);
+/* Wait for ms. Returns false, possibly earlier, if the service is stopping. */
+bool blob_sleep(struct blob *b, unsigned ms);
+/* Update the metrics of the local chunks. */
+void blob_set_usage(struct blob *b);
+/* Fail with TALLY_EAGAIN unless the directory is this node's. */
+int blob_check_directory(struct blob *b) TALLY_MUST_CHECK;
 /* Return whether this node reads no state older than revision: it has applied
  * that revision, and blob_hold is not in effect. */
 bool blob_is_idle(struct blob *b, uint64_t revision);
-/* Durably store a chunk on the local disk; see chunk_put. */
+/* Durably store a chunk on the local disk; see chunk_put. The caller checks
+ * the directory first unless the chunk comes from another member. */
 int blob_put_local(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
     struct tally_bytes data) TALLY_MUST_CHECK;
 /* Append the le32 position of each of n chunks that this node's backend lacks,
@@ -56,6 +65,16 @@ int blob_missing(struct blob *b, const uint8_t *hashes, uint32_t n,
 /* Fetch a chunk from any member into buf and store it locally. */
 int blob_fetch(struct blob *b, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
     uint32_t *out_len) TALLY_MUST_CHECK;
+/* Where the chunks of a list are. */
+struct blob_placement {
+	coverage_set asked; /* the members that are reachable */
+	coverage_set responded;
+	coverage_set *holders; /* per chunk; the caller frees it */
+};
+/* Ask nids members, which may include this node, which of n chunks they have. A
+ * member is bit i of the sets if it is ids[i]. */
+struct blob_placement blob_locate(struct blob *b, const uint64_t *ids,
+    size_t nids, const uint8_t *hashes, size_t n);
 /* Return whether blob_is_idle holds on every member for the current state. */
 bool blob_members_are_idle(struct blob *b);
 /* Return whether this node collects and scrubs the bucket, as the leader. */
@@ -72,6 +91,9 @@ int blob_used(struct blob *b, struct tally_buf *out) TALLY_MUST_CHECK;
 /* --- maintenance.c */
 
 void *blob_maintenance_main(void *blob);
+
+/* --- census.c */
+
 /* Append the hashes of all chunks that t refers to, including duplicates. */
 int blob_list_all(struct store_txn *t, struct tally_buf *out) TALLY_MUST_CHECK;
 
@@ -82,11 +104,9 @@ struct blob_scrub {
 	struct tally_buf hashes; /* sorted */
 	size_t first, next;      /* positions at start_ms and now */
 	tally_msec start_ms;     /* 0 = no pass has begun */
-	uint64_t lost;
 };
 
-/* Verify the chunks that are due; buf holds one chunk. Returns true if a file
- * was missing, which is normal for a blob that was deleted meanwhile. */
-bool blob_scrub_tick(struct blob *b, struct blob_scrub *s, uint8_t *buf);
+/* Verify the chunks that are due; buf holds one chunk. */
+void blob_scrub_tick(struct blob *b, struct blob_scrub *s, uint8_t *buf);
 
 #endif

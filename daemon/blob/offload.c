@@ -284,8 +284,13 @@ static int migrate_chunk(struct offload *o, const uint8_t *hash, uint8_t *buf)
 			err =
 			    bucket_get(o->bucket, hash, BUCKET_LIVE, buf, &len);
 	}
-	if (!err)
+	if (!err && chunk_touch(o->blob->chunks, hash) &&
+	    blob_check_directory(o->blob) == 0)
 		chunk_remove(o->blob->chunks, hash);
+	if (!err)
+		census_note(o->blob->census, hash, CENSUS_STORED);
+	else if (err == TALLY_ECORRUPT && census_is_current(o->blob->census))
+		census_note(o->blob->census, hash, CENSUS_LOST);
 	return err;
 }
 
@@ -307,8 +312,19 @@ int offload_migrate(
 		return err;
 	}
 	for (size_t i = 0; i < n; i++) {
-		if (chunk_touch(o->blob->chunks, hashes + i * BLOB_HASH_LEN))
+		const uint8_t *hash = hashes + i * BLOB_HASH_LEN;
+		struct census *census = o->blob->census;
+
+		if (chunk_touch(o->blob->chunks, hash)) {
 			states[i] = BUCKET_ABSENT;
+			census_note(census, hash, CENSUS_UNMIGRATED);
+		} else if (states[i] == BUCKET_ABSENT ||
+			   census_is_bad(census, hash)) {
+			states[i] = BUCKET_ABSENT;
+			census_note(census, hash, CENSUS_MISSING);
+		} else {
+			census_note(census, hash, CENSUS_STORED);
+		}
 		left += states[i] == BUCKET_ABSENT;
 	}
 	metrics_set(METRIC_BLOB_MISSING, left);
@@ -368,7 +384,7 @@ bool offload_tick(struct offload *o)
 int offload_start(struct blob *b, struct tally_errmsg *msg)
 {
 	struct offload *o = tally_new(struct offload);
-	char *dir = tally_format("%s/cache", b->opts.dir);
+	char *dir = tally_format("%s/cache", b->opts.directory.path);
 	int err = chunk_cache_open(
 	    dir, b->opts.cache_bytes, b->opts.min_free_bytes, &o->cache, msg);
 

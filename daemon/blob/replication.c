@@ -9,6 +9,7 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <time.h>
 
 #include "base/clock.h"
@@ -16,7 +17,12 @@
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
 
-enum { PEER_WAIT_MS = 5000, PEER_POLL_MS = 10, PEER_MS_PER_S = 1000 };
+enum {
+	PEER_WAIT_MS = 5000,
+	PEER_POLL_MS = 10,
+	PEER_MS_PER_S = 1000,
+	CANDIDATE_WAIT_MS = 1000, /* per chunk */
+};
 
 struct blob_group;
 
@@ -34,6 +40,7 @@ struct blob_group {
 	unsigned pending;
 	unsigned acks; /* successful replies with an empty body */
 	unsigned n;
+	bool is_small;  /* need not queue behind the chunks in transit */
 	uint64_t index; /* result of a ReadIndex request */
 	struct blob_call calls[MSG_MEMBERS_MAX];
 };
@@ -90,7 +97,7 @@ static void group_call(struct blob_group *g, uint64_t id, enum msg_type type,
 	struct blob *b = g->blob;
 	struct blob_call *a;
 	struct transport_call c = {.id = id,
-	    .is_bulk = true,
+	    .is_bulk = !g->is_small,
 	    .type = (uint16_t)type,
 	    .body = body,
 	    .timeout_ms = timeout_ms,
@@ -153,11 +160,10 @@ struct blob_voters {
 	uint64_t ids[MSG_MEMBERS_MAX]; /* excluding this node */
 	unsigned n;
 	unsigned need; /* acknowledgements required from them */
+	bool has_standby;
 };
 
-/* List the voters, excluding member without (0 for none). */
-static void peer_voters(
-    struct blob *b, uint64_t without, struct blob_voters *out)
+static void peer_voters(struct blob *b, struct blob_voters *out)
 {
 	struct node_member m[MSG_MEMBERS_MAX];
 	size_t n = node_members(b->opts.node, m, MSG_MEMBERS_MAX);
@@ -165,7 +171,8 @@ static void peer_voters(
 
 	*out = (struct blob_voters){0};
 	for (size_t i = 0; i < n; i++) {
-		if (m[i].role != MSG_ROLE_VOTER || m[i].id == without)
+		out->has_standby |= m[i].role == MSG_ROLE_STANDBY;
+		if (m[i].role != MSG_ROLE_VOTER)
 			continue;
 		all++;
 		if (m[i].id != b->opts.id)
@@ -183,25 +190,49 @@ static void peer_encode(struct tally_buf *out, const uint8_t *hashes,
 	    &(struct msg_chunks){.n = n, .hashes = hashes, .data = data}, out);
 }
 
+/* Send a chunk to the standbys that are about to become voters. */
+static void send_to_candidates(struct blob_group *g, struct tally_bytes body)
+{
+	struct peer_info *m = tally_alloc(MSG_MEMBERS_MAX * sizeof(*m));
+	size_t n = peer_members(g->blob->opts.peer, m, MSG_MEMBERS_MAX);
+
+	for (size_t i = 0; i < n; i++)
+		if (m[i].is_candidate && m[i].role == MSG_ROLE_STANDBY)
+			group_call(
+			    g, m[i].id, MSG_BLOB_PUT, body, BLOB_TRANSFER_MS);
+	free(m);
+}
+
+/* A candidate could never catch up with uploads that outrun its link, so large
+ * ones wait for it, for a bounded time. */
 static int replicate(
     struct blob *b, struct tally_bytes data, const uint8_t hash[BLOB_HASH_LEN])
 {
-	struct blob_group *g = group_new(b);
+	struct blob_group *g, *candidates;
 	struct blob_voters v;
 	struct tally_buf body;
-	int err;
+	int err = blob_check_directory(b);
 
-	peer_voters(b, 0, &v);
-	if (v.n) {
+	if (err)
+		return err;
+	g = group_new(b);
+	candidates = group_new(b);
+	peer_voters(b, &v);
+	if (b->opts.peer && (v.n || v.has_standby)) {
 		peer_encode(&body, hash, 1, data);
 		for (unsigned i = 0; !body.err && i < v.n; i++)
 			group_call(g, v.ids[i], MSG_BLOB_PUT,
 			    tally_buf_bytes(&body), BLOB_TRANSFER_MS);
+		if (!body.err && v.has_standby)
+			send_to_candidates(candidates, tally_buf_bytes(&body));
 		tally_buf_fini(&body);
 	}
 	err = blob_put_local(b, hash, data); /* in parallel */
 	if (!err && !group_wait(g, v.need, BLOB_TRANSFER_MS))
 		err = group_err(g);
+	if (!err && data.len == BLOB_CHUNK)
+		(void)group_wait(candidates, candidates->n, CANDIDATE_WAIT_MS);
+	group_free(candidates);
 	group_free(g);
 	return err;
 }
@@ -300,6 +331,16 @@ static int fetch_any(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
 	return err;
 }
 
+/* The returning volume may hide a copy in its mount point, but not the one that
+ * it was made from. */
+static int put_fetched(
+    struct blob *b, const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data)
+{
+	return blob_directory_use(&b->opts.directory) == BLOB_DIRECTORY_FOREIGN
+		   ? TALLY_EIO
+		   : blob_put_local(b, hash, data);
+}
+
 /* *out_put receives the result of storing the chunk locally. */
 static int fetch_chunk(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
     uint8_t *buf, uint32_t *out_len, int *out_put)
@@ -314,6 +355,8 @@ static int fetch_chunk(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
 	err = chunk_touch(b->chunks, hash)
 		  ? chunk_get(b->chunks, hash, buf, out_len)
 		  : TALLY_ENOTFOUND;
+	if (!err && !b->offload)
+		census_note(b->census, hash, CENSUS_STORED);
 	if (err) {
 		tally_buf_init(&got, TRANSPORT_MESSAGE_MAX);
 		err = fetch_any(b, hash, &got, &is_lost);
@@ -323,8 +366,7 @@ static int fetch_chunk(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
 			metrics_add(METRIC_BLOB_FETCHED, 1);
 		}
 		if (!err && !b->offload)
-			*out_put =
-			    blob_put_local(b, hash, tally_buf_bytes(&got));
+			*out_put = put_fetched(b, hash, tally_buf_bytes(&got));
 		tally_buf_fini(&got);
 	}
 	pthread_mutex_unlock(&b->fetching);
@@ -370,6 +412,8 @@ int blob_get(struct blob *b, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
 
 	if (!err || err == TALLY_EAGAIN)
 		return err;
+	if (was_corrupt || b->offload)
+		census_note_bad(b->census, hash);
 	/* The read succeeds even if the chunk cannot be stored. */
 	err = fetch_chunk(b, hash, buf, out_len, &put);
 	if (was_corrupt)
@@ -440,7 +484,7 @@ static int quorum_fetch_local(
 		const uint8_t *hash = l->hashes + (size_t)i * BLOB_HASH_LEN;
 		uint32_t len;
 
-		if (!chunk_touch(b->chunks, hash))
+		if (!census_has(b->census, hash))
 			err = blob_fetch(b, hash, buf, &len);
 	}
 	return err;
@@ -461,8 +505,10 @@ int blob_ensure_quorum(struct blob *b, const struct blob_list *l)
 	buf = tally_try_alloc(BLOB_CHUNK);
 	if (!buf)
 		return TALLY_ENOMEM;
-	err = quorum_fetch_local(b, l, buf);
-	peer_voters(b, 0, &v);
+	err = blob_check_directory(b);
+	if (!err)
+		err = quorum_fetch_local(b, l, buf);
+	peer_voters(b, &v);
 	if (!err && v.need) {
 		g = group_new(b);
 		peer_encode(&body, l->hashes, l->n, tally_bytes(NULL, 0));
@@ -479,64 +525,103 @@ int blob_ensure_quorum(struct blob *b, const struct blob_list *l)
 	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
 }
 
-/* --- removing a voter */
+/* --- locating chunks */
 
-static bool peer_is_voter(struct blob *b, uint64_t id)
+/* Return the members that are worth waiting for. */
+static coverage_set locate_reachable(
+    struct blob *b, const uint64_t *ids, size_t nids)
 {
-	struct node_member m[MSG_MEMBERS_MAX];
-	size_t n = node_members(b->opts.node, m, MSG_MEMBERS_MAX);
+	struct peer_info *m = tally_alloc(MSG_MEMBERS_MAX * sizeof(*m));
+	size_t n =
+	    b->opts.peer ? peer_members(b->opts.peer, m, MSG_MEMBERS_MAX) : 0;
+	coverage_set set = 0;
 
-	for (size_t i = 0; i < n; i++)
-		if (m[i].id == id)
-			return m[i].role == MSG_ROLE_VOTER;
-	return false;
+	for (size_t i = 0; i < nids; i++) {
+		bool is_reachable = ids[i] == b->opts.id;
+
+		for (size_t k = 0; k < n; k++)
+			is_reachable |= m[k].id == ids[i] &&
+					m[k].state != PEER_UNREACHABLE &&
+					m[k].state != PEER_STALLED;
+		set |= (coverage_set)is_reachable << i;
+	}
+	free(m);
+	return set;
 }
 
-/* Return whether a majority of the remaining voters has all n chunks. */
-static bool peer_majority_has(struct blob *b, const struct blob_voters *v,
-    bool is_counted, const uint8_t *hashes, uint32_t n)
+/* Enter a member's response, the le32 positions of those of n chunks that it
+ * lacks. Returns false if it is malformed. */
+static bool locate_enter(coverage_set *holders, uint32_t n, coverage_set member,
+    const struct tally_buf *missing)
+{
+	struct tally_reader r = tally_reader(missing->p, missing->len);
+
+	for (uint32_t i = 0; i < n; i++)
+		holders[i] |= member;
+	while (r.left) {
+		const uint32_t i = rd_le32(&r);
+
+		if (r.bad || i >= n)
+			return false;
+		holders[i] &= ~member;
+	}
+	return true;
+}
+
+/* Ask the members in set about n chunks, and return those that responded. */
+static coverage_set locate_batch(struct blob *b, const uint64_t *ids,
+    coverage_set set, const uint8_t *hashes, uint32_t n, coverage_set *holders)
 {
 	struct blob_group *g = group_new(b);
-	unsigned need = v->need;
+	coverage_set asked[MSG_MEMBERS_MAX], self = 0, responded = 0;
 	struct tally_buf body, missing;
-	bool has;
+	unsigned timeout_ms;
 
-	tally_buf_init(&missing, TRANSPORT_MESSAGE_MAX);
-	has = blob_missing(b, hashes, n, &missing) == 0 && missing.len == 0;
-	tally_buf_fini(&missing);
-	need += is_counted && !has;
 	peer_encode(&body, hashes, n, tally_bytes(NULL, 0));
-	for (unsigned i = 0; !body.err && i < v->n; i++)
-		group_call(g, v->ids[i], MSG_BLOB_HAVE, tally_buf_bytes(&body),
-		    BLOB_QUERY_MS);
+	g->is_small = body.len <= TRANSPORT_SMALL_MAX;
+	timeout_ms =
+	    g->is_small && !b->offload ? BLOB_QUERY_MS : BLOB_TRANSFER_MS;
+	for (unsigned i = 0; !body.err && i < MSG_MEMBERS_MAX; i++) {
+		const coverage_set member = set & (coverage_set)1 << i;
+
+		if (member && ids[i] == b->opts.id) {
+			self = member;
+		} else if (member) {
+			asked[g->n] = member;
+			group_call(g, ids[i], MSG_BLOB_HAVE,
+			    tally_buf_bytes(&body), timeout_ms);
+		}
+	}
 	tally_buf_fini(&body);
-	has = group_wait(g, need, BLOB_QUERY_MS);
+	tally_buf_init(&missing, TRANSPORT_MESSAGE_MAX);
+	if (self && blob_missing(b, hashes, n, &missing) == 0 &&
+	    locate_enter(holders, n, self, &missing))
+		responded = self;
+	tally_buf_fini(&missing);
+	(void)group_wait(g, g->n, timeout_ms);
+	pthread_mutex_lock(&b->lock);
+	for (unsigned i = 0; i < g->n; i++)
+		if (!g->calls[i].err &&
+		    locate_enter(holders, n, asked[i], &g->calls[i].reply))
+			responded |= asked[i];
+	pthread_mutex_unlock(&b->lock);
 	group_free(g);
-	return has;
+	return responded;
 }
 
-int blob_check_departure(struct blob *b, uint64_t id)
+struct blob_placement blob_locate(struct blob *b, const uint64_t *ids,
+    size_t nids, const uint8_t *hashes, size_t n)
 {
-	bool is_counted = id != b->opts.id && peer_is_voter(b, b->opts.id);
-	struct blob_voters v;
-	struct tally_buf used;
-	size_t n;
-	int err;
+	struct blob_placement p = {.asked = locate_reachable(b, ids, nids),
+	    .holders = tally_alloc((n + 1) * sizeof(*p.holders))};
 
-	peer_voters(b, id, &v);
-	if (!peer_is_voter(b, id) || (v.n == 0 && !is_counted))
-		return 0; /* left to the membership checks */
-	tally_buf_init(&used, BLOB_USED_MAX);
-	err = blob_used(b, &used);
-	n = err ? 0 : chunk_sort(used.p, used.len / BLOB_HASH_LEN);
-	for (size_t i = 0; !err && i < n; i += BLOB_CHUNKS_MAX)
-		if (!peer_majority_has(b, &v, is_counted,
-			used.p + i * BLOB_HASH_LEN,
-			(uint32_t)(n - i < BLOB_CHUNKS_MAX ? n - i
-							   : BLOB_CHUNKS_MAX)))
-			err = TALLY_EMEMBER;
-	tally_buf_fini(&used);
-	return err;
+	memset(p.holders, 0, n * sizeof(*p.holders));
+	p.responded = p.asked;
+	for (size_t i = 0; i < n; i += BLOB_CHUNKS_MAX)
+		p.responded = locate_batch(b, ids, p.responded,
+		    hashes + i * BLOB_HASH_LEN,
+		    (uint32_t)MIN(n - i, BLOB_CHUNKS_MAX), p.holders + i);
+	return p;
 }
 
 /* --- collecting garbage in the bucket */

@@ -7,7 +7,6 @@
 #include "daemon/blob/blob_priv.h"
 
 #include <fcntl.h>
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -16,7 +15,6 @@
 #include "base/mem.h"
 #include "blob/chunk.h"
 #include "daemon/metrics/metrics.h"
-#include "daemon/util/alarm.h"
 
 /* Fails only if the bucket is unavailable. */
 static int scrub_chunk(
@@ -33,17 +31,6 @@ static int scrub_chunk(
 	out->repaired += blob_get(b, hash, buf, &len) == 0 &&
 			 chunk_get(b->chunks, hash, buf, &len) == 0;
 	return 0;
-}
-
-static void scrub_report(uint64_t lost)
-{
-	if (lost)
-		alarm_raise(ALARM_CHUNK_LOST,
-		    "%" PRIu64 " blob chunks are corrupt or missing and could "
-		    "not be fetched from another member",
-		    lost);
-	else
-		alarm_clear(ALARM_CHUNK_LOST);
 }
 
 /* Replace out with the sorted hashes of the referenced chunks. */
@@ -100,8 +87,6 @@ int blob_scrub_all(struct blob *b,
 			err = fn(&done, n, arg);
 	}
 	blob_hold(b, false);
-	if (!err)
-		scrub_report(done.corrupt - done.repaired);
 	tally_buf_fini(&hashes);
 	free(buf);
 	return err;
@@ -143,26 +128,22 @@ static void scrub_begin(struct blob *b, struct blob_scrub *s, tally_msec now_ms)
 {
 	bool is_resuming = !s->start_ms;
 
-	if (!is_resuming && s->first == 0)
-		scrub_report(s->lost);
 	if (scrub_list(b, &s->hashes))
 		tally_buf_reset(&s->hashes);
 	s->first = s->next = is_resuming ? cursor_load(b, s->hashes.p,
 					       s->hashes.len / BLOB_HASH_LEN)
 					 : 0;
 	s->start_ms = now_ms;
-	s->lost = 0;
 }
 
-bool blob_scrub_tick(struct blob *b, struct blob_scrub *s, uint8_t *buf)
+void blob_scrub_tick(struct blob *b, struct blob_scrub *s, uint8_t *buf)
 {
 	tally_msec now_ms = tally_clock_mono_ms();
 	size_t n = s->hashes.len / BLOB_HASH_LEN;
-	bool is_missing = false;
 	double due; /* fractional position; each chunk has an equal time slot */
 
 	if (b->opts.scrub_s == 0)
-		return false;
+		return;
 	due = (double)s->first + (double)(n ? n : 1) *
 				     (double)(now_ms - s->start_ms) /
 				     (1000.0 * b->opts.scrub_s);
@@ -180,15 +161,14 @@ bool blob_scrub_tick(struct blob *b, struct blob_scrub *s, uint8_t *buf)
 			    b->offload, hash, false, buf, &check);
 		if (err == TALLY_EAGAIN) { /* resume with this chunk */
 			s->next--;
-			return is_missing;
+			return;
 		}
-		is_missing |= err == TALLY_ENOTFOUND;
-		if (check.corrupt > check.repaired)
-			scrub_report(++s->lost);
+		/* The census knows whether its blob still exists. */
+		if (err == TALLY_ENOTFOUND && b->offload)
+			census_note_bad(b->census, hash);
 		metrics_add(METRIC_BLOB_SCRUBBED, check.chunks);
 		cursor_save(b, hash);
 	}
 	if (!s->start_ms || due >= (double)(n ? n : 1))
 		scrub_begin(b, s, now_ms);
-	return is_missing;
 }

@@ -60,6 +60,24 @@ void peer_self(struct peer *p, struct peer_self *out)
 	pthread_mutex_unlock(&p->lock);
 }
 
+void peer_set_chunks(
+    struct peer *p, const struct coverage_report *r, int64_t until_ms)
+{
+	pthread_mutex_lock(&p->lock);
+	p->chunks = *r;
+	p->chunks_until_ms = until_ms;
+	pthread_mutex_unlock(&p->lock);
+}
+
+struct coverage_report peer_own_chunks(const struct peer *p)
+{
+	struct coverage_report r = p->chunks;
+
+	r.is_current =
+	    r.is_current && tally_clock_mono_ms() < p->chunks_until_ms;
+	return r;
+}
+
 /* --- members */
 
 static void info_progress(const struct peer *p, const struct info_leader *l,
@@ -90,6 +108,7 @@ static void info_self(struct peer *p, struct peer_info *out)
 	out->rtt_us = 0;
 	out->has_clock = true;
 	out->last_contact_ms = 0;
+	out->chunks = peer_own_chunks(p);
 	if (p->is_diverged)
 		out->state = PEER_DIVERGED;
 	else if (p->format > cmd_version_max())
@@ -129,6 +148,12 @@ static void info_other(
 	out->backup_ns = e->status.backup_ns;
 	out->backup_bytes = e->status.backup_bytes;
 	memcpy(out->version, e->status.version, sizeof(out->version));
+	if (out->last_contact_ms < PEER_LOST_MS) {
+		out->chunks =
+		    (struct coverage_report){e->status.has_chunk_counts,
+			e->status.chunks_missing, e->status.chunks_lost};
+		out->is_candidate = e->status.is_candidate;
+	}
 	if (e->status.is_diverged)
 		out->state = PEER_DIVERGED;
 	else if (e->status.format_max < p->format)

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /* The joining node's side of a join. The leader first admits it as a spare. It
  * then requests the standby role, which starts replication, and the voter role
- * once it has caught up. The leader's status reports the current role, so every
+ * once it has caught up, which the leader refuses until the node has the blob
+ * chunks too (member.c). The leader's status reports the current role, so every
  * step can be repeated or performed by an operator. */
 #include <config.h>
 
@@ -17,6 +18,7 @@
 #include "daemon/snapshot/snapshot.h"
 #include "daemon/cluster/peer_file.h"
 #include "daemon/cluster/peer_priv.h"
+#include "daemon/metrics/metrics.h"
 #include "daemon/util/alarm.h"
 
 enum {
@@ -136,10 +138,11 @@ static void join_track_founder(struct peer *p, const struct node_view *v)
 	pthread_mutex_unlock(&p->lock);
 }
 
-/* Raise an alarm if neither the role, the snapshot nor the log advances. */
+/* Raise an alarm if the role, snapshot, log and chunks all stand still. */
 static void join_check_stuck(struct peer *p, int64_t now_ms)
 {
-	uint64_t mark = p->join + apply_executed(p->opts.apply);
+	uint64_t mark = p->join + apply_executed(p->opts.apply) +
+			metrics_get(METRIC_BLOB_FETCHED);
 	unsigned percent = 0;
 
 	if (p->opts.snapshot &&

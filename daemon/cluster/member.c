@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Routing of membership changes to the leader. */
+/* Routing of membership changes to the leader, which checks them against the
+ * placement of the blob chunks (coverage.h). Every change passes through here:
+ * an operator's, a joining node's and the replacement of a dead member. */
 #include <config.h>
 
 #include <inttypes.h>
@@ -11,7 +13,13 @@
 #include "base/mem.h"
 #include "daemon/cluster/peer_priv.h"
 
-enum { MEMBER_BODY_MAX = 512 };
+enum {
+	MEMBER_BODY_MAX = 512,
+	/* Time for the chunks of the latest uploads to arrive. A candidate may
+	 * have to fetch them. */
+	MEMBER_VOTE_WAIT_MS = 3000,
+	MEMBER_LEAVE_WAIT_MS = 250,
+};
 
 /* A change requested locally (cb) or by a peer (req). */
 struct peer_change {
@@ -22,6 +30,9 @@ struct peer_change {
 	struct transport_req *req;
 	int err;
 	char text[MSG_TEXT_MAX + 1];
+	struct peer_survey survey;
+	unsigned position; /* of m.id in the survey */
+	struct coverage_decision decision;
 };
 
 static void change_set(struct peer_change *c, int err, const char *text)
@@ -55,11 +66,177 @@ static void on_change(int err, const char *text, void *arg)
 	change_end(c);
 }
 
-static void change_at_leader(struct peer_change *c)
+static void change_submit(struct peer_change *c)
 {
 	const struct node_change n = {c->m, on_change, c};
 
 	node_change(c->peer->opts.node, &n);
+}
+
+/* --- the chunk check */
+
+static bool change_is_promotion(const struct peer_change *c)
+{
+	return c->m.verb == MSG_ASSIGN && c->m.role == MSG_ROLE_VOTER;
+}
+
+static void change_refuse(struct peer_change *c)
+{
+	const uint64_t id = c->m.id, n = c->decision.chunks;
+
+	c->err = TALLY_EMEMBER;
+	if (c->decision.result == COVERAGE_UNKNOWN)
+		(void)snprintf(c->text, sizeof(c->text),
+		    "member %" PRIu64 " did not report which chunks of the "
+		    "blobs it has; it can become a voter once it responds",
+		    id);
+	else if (c->decision.result == COVERAGE_LAST_COPY)
+		(void)snprintf(c->text, sizeof(c->text),
+		    "member %" PRIu64 " does not respond and may have the last "
+		    "copy of %" PRIu64 " chunks of the blobs; start it, or "
+		    "delete or upload again the blobs in `tally blob lost`, or "
+		    "accept their loss with `tally member remove %" PRIu64
+		    " --force`",
+		    id, n, id);
+	else if (change_is_promotion(c))
+		(void)snprintf(c->text, sizeof(c->text),
+		    "member %" PRIu64 " lacks %" PRIu64 " chunks of the blobs; "
+		    "it can become a voter once it has fetched them",
+		    id, n);
+	else
+		(void)snprintf(c->text, sizeof(c->text),
+		    "without member %" PRIu64 ", %" PRIu64 " chunks of the "
+		    "blobs would not be on a majority of the voters; try again "
+		    "when the others are running and `tally status` shows no "
+		    "alarm chunk_missing",
+		    id, n);
+	change_end(c);
+}
+
+static void survey_set_members(struct peer *p, struct peer_survey *s)
+{
+	struct node_member m[MSG_MEMBERS_MAX];
+
+	s->n = node_members(p->opts.node, m, MSG_MEMBERS_MAX);
+	for (size_t i = 0; i < s->n; i++) {
+		s->ids[i] = m[i].id;
+		s->voters |= (coverage_set)(m[i].role == MSG_ROLE_VOTER) << i;
+	}
+}
+
+/* A departure relies on the other members, so they must not have changed. */
+static bool survey_is_obsolete(const struct peer_change *c)
+{
+	struct peer_survey now = {0};
+
+	survey_set_members(c->peer, &now);
+	return !change_is_promotion(c) &&
+	       (now.voters != c->survey.voters ||
+		   memcmp(now.ids, c->survey.ids, sizeof(now.ids)) != 0);
+}
+
+static void on_surveyed(void *arg)
+{
+	struct peer_change *c = arg;
+
+	if (c->peer->is_stopped || c->err == TALLY_EAGAIN) {
+		change_set(c, TALLY_ENOQUORUM,
+		    "no majority has confirmed the leader, nothing was done: "
+		    "try again");
+	} else if (c->err) {
+		(void)snprintf(c->text, sizeof(c->text),
+		    "cannot list the chunks of the blobs: %s; see `tally "
+		    "doctor`, or skip this check with --force",
+		    tally_err_text(c->err));
+	} else if (c->decision.result != COVERAGE_OK) {
+		change_refuse(c);
+		return;
+	} else if (survey_is_obsolete(c)) {
+		change_set(c, TALLY_EBUSY,
+		    "another membership change is in progress; try again");
+	} else {
+		change_submit(c);
+		return;
+	}
+	change_end(c);
+}
+
+/* These two run on a blob worker. */
+static bool on_survey_result(
+    struct peer_survey *s, const struct coverage_survey *result)
+{
+	struct peer_change *c = list_of(s, struct peer_change, survey);
+
+	c->decision = change_is_promotion(c)
+			  ? coverage_may_vote(result, c->position)
+			  : coverage_may_leave(result, c->position);
+	return c->decision.result != COVERAGE_MISSING;
+}
+
+static void on_survey_done(struct peer_survey *s, int err)
+{
+	struct peer_change *c = list_of(s, struct peer_change, survey);
+
+	c->err = err;
+	if (peer_post(c->peer, on_surveyed, c))
+		return;
+	change_set(c, TALLY_ENOQUORUM, "the node is stopping");
+	change_end(c);
+}
+
+/* node_change rejects the changes of a stranger or of the last voter. */
+static bool change_needs_survey(struct peer_change *c)
+{
+	struct peer_survey *s = &c->survey;
+	coverage_set member;
+
+	if (c->m.force || !c->peer->opts.survey ||
+	    (c->m.verb != MSG_ASSIGN && c->m.verb != MSG_REMOVE))
+		return false;
+	survey_set_members(c->peer, s);
+	while (c->position < s->n && s->ids[c->position] != c->m.id)
+		c->position++;
+	if (c->position == s->n)
+		return false;
+	member = (coverage_set)1 << c->position;
+	if (s->voters & member)
+		return !change_is_promotion(c) && s->voters != member;
+	return change_is_promotion(c) || c->m.verb == MSG_REMOVE;
+}
+
+/* Return the number of chunks that the member says it is still fetching. A
+ * candidate asks twice per second, which must not cause a survey each time. */
+static uint64_t change_backlog(const struct peer_change *c)
+{
+	const struct peer_entry *e = peer_find(c->peer, c->m.id);
+
+	return e && e->status.has_chunk_counts &&
+		       e->status.chunks_missing > e->status.chunks_lost
+		   ? e->status.chunks_missing - e->status.chunks_lost
+		   : 0;
+}
+
+static void change_at_leader(struct peer_change *c)
+{
+	if (!change_needs_survey(c)) {
+		change_submit(c);
+		return;
+	}
+	if (change_is_promotion(c) && change_backlog(c)) {
+		c->decision = (struct coverage_decision){
+		    COVERAGE_MISSING, change_backlog(c)};
+		change_refuse(c);
+		return;
+	}
+	c->survey.retry_ms =
+	    change_is_promotion(c) ? MEMBER_VOTE_WAIT_MS : MEMBER_LEAVE_WAIT_MS;
+	c->survey.on_result = on_survey_result;
+	c->survey.on_done = on_survey_done;
+	if (c->peer->opts.survey(&c->survey))
+		return;
+	change_set(
+	    c, TALLY_EBUSY, "the leader is starting or stopping; try again");
+	change_end(c);
 }
 
 /* --- local requests */

@@ -14,6 +14,7 @@
 #include "daemon/apply/apply.h"
 #include "base/buf.h"
 #include "base/err.h"
+#include "daemon/cluster/coverage.h"
 #include "daemon/transport/transport.h"
 #include "daemon/consensus/node.h"
 #include "daemon/util/restart.h"
@@ -41,6 +42,21 @@ enum {
 
 struct snapshot;
 struct peer;
+
+/* A request to find out which members have which of the referenced chunks. The
+ * callbacks run on any thread. */
+struct peer_survey {
+	uint64_t ids[MSG_MEMBERS_MAX]; /* in the order of a coverage_set */
+	size_t n;
+	coverage_set voters;
+	/* Until on_result returns true, the same chunks are surveyed again for
+	 * this long. */
+	unsigned retry_ms;
+	bool (*on_result)(
+	    struct peer_survey *s, const struct coverage_survey *result);
+	/* Called last. err is nonzero if the chunks could not be listed. */
+	void (*on_done)(struct peer_survey *s, int err);
+};
 
 struct peer_opts {
 	struct transport *transport;
@@ -74,6 +90,9 @@ struct peer_opts {
 	 * verified since is_wanted last became true. NULL skips that step. */
 	bool (*rehash)(bool is_wanted, void *arg);
 	void *rehash_arg;
+	/* Peer thread: start a survey, or return false if that is not possible
+	 * now. NULL if there are no blobs. */
+	bool (*survey)(struct peer_survey *s);
 	/* Peer thread: state that affects readiness or reads has changed. */
 	void (*on_state)(void *arg);
 	void *arg;
@@ -114,9 +133,16 @@ void peer_read_index(
     struct peer *p, void (*cb)(int err, uint64_t index, void *arg), void *arg);
 
 /* Request a membership or leadership change from the leader. Any thread; cb
- * runs once on the peer thread, with the results listed at node_change. */
+ * runs once on the peer thread, with the results listed at node_change. Unless
+ * m->force is set, a change that coverage.h forbids fails with TALLY_EMEMBER.
+ */
 void peer_member(struct peer *p, const struct msg_member *m,
     void (*cb)(int err, const char *text, void *arg), void *arg);
+
+/* Set the report that this node sends with its status. It is current until the
+ * monotonic time until_ms. Any thread. */
+void peer_set_chunks(
+    struct peer *p, const struct coverage_report *r, int64_t until_ms);
 
 /* This node's own state. peer_self may be called on any thread. */
 struct peer_self {
@@ -169,6 +195,8 @@ struct peer_info {
 	char version[32];
 	uint32_t format_max; /* newest supported log format; 0 = unknown */
 	uint64_t backup_ns, backup_bytes; /* as in msg_status; 0 for self */
+	struct coverage_report chunks;    /* unknown if it is unreachable */
+	bool is_candidate; /* another node that is waiting to become a voter */
 };
 /* Copy up to max configured members to out and return the count. Any thread. */
 size_t peer_members(struct peer *p, struct peer_info *out, size_t max);

@@ -117,6 +117,8 @@ struct peer {
 	int64_t fresh_ms;
 	struct peer_fresh fresh[PEER_FRESH];
 	unsigned nfresh;
+	struct coverage_report chunks; /* see peer_set_chunks */
+	int64_t chunks_until_ms;
 
 	/* Peer thread only. */
 	struct list readers; /* for the next round */
@@ -286,6 +288,8 @@ void peer_step_down_tick(struct peer *p, int64_t now_ms);
 
 /* --- info.c */
 
+/* Return this node's report of its chunks. The caller holds p->lock. */
+struct coverage_report peer_own_chunks(const struct peer *p);
 /* Return true if the last status of e reported this alarm. */
 bool peer_has_alarm(const struct peer_entry *e, enum alarm_kind kind);
 

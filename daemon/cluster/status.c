@@ -78,6 +78,19 @@ static void status_alarms(struct msg_status *m)
 	}
 }
 
+static void status_chunks(struct peer *p, struct msg_status *m)
+{
+	struct coverage_report r;
+
+	pthread_mutex_lock(&p->lock);
+	r = peer_own_chunks(p);
+	pthread_mutex_unlock(&p->lock);
+	m->is_candidate = p->join == PEER_JOIN_STANDBY && !p->opts.is_standby;
+	m->has_chunk_counts = r.is_current;
+	m->chunks_missing = r.missing;
+	m->chunks_lost = r.lost;
+}
+
 static void status_fill(struct peer *p, uint64_t to, struct msg_status *m)
 {
 	const struct peer_entry *e = peer_find(p, to);
@@ -117,6 +130,7 @@ static void status_fill(struct peer *p, uint64_t to, struct msg_status *m)
 	m->uptime_ms = (uint64_t)(tally_clock_mono_ms() - p->start_ms);
 	(void)snprintf(m->name, sizeof(m->name), "%s", p->opts.name);
 	status_alarms(m);
+	status_chunks(p, m);
 	status_members(p, to, v.is_leader, m);
 	peer_hash_report(p, m);
 	peer_contact_report(p, e, m);

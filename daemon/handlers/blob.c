@@ -35,6 +35,8 @@ static const char *failure_text(int err)
 	case TALLY_EAGAIN:
 		if (alarm_get(ALARM_BUCKET, NULL))
 			return BLOB_OUTAGE_TEXT;
+		if (alarm_get(ALARM_BLOB_DIR, NULL))
+			return BLOB_DETACHED_TEXT;
 		return "a chunk of this blob is only on nodes that are "
 		       "unreachable; try again";
 	default:
@@ -222,4 +224,16 @@ int handle_blob_delete(struct request *r, const struct blob_delete_args *a)
 
 	(void)a;
 	return propose_on_target(r, &cmd, reply_revision);
+}
+
+int handle_blob_lost(struct request *r)
+{
+	uint64_t total;
+
+	if (!r->host->parts.blob)
+		return request_fail(r, TALLY_EAGAIN, "the node is starting");
+	tally_buf_str(&r->out, "{\"blobs\":[");
+	total = blob_put_lost(r->host->parts.blob, &r->out);
+	tally_buf_printf(&r->out, "],\"total\":%" PRIu64 "}\n", total);
+	return reply_json(r);
 }

@@ -68,7 +68,7 @@ int handle_leader_show(struct request *r)
 
 /* In the arena of its request. */
 struct change {
-	struct blob_task task;
+	struct task done;
 	struct request *request;
 	struct msg_member member;
 	int (*respond)(struct request *r, int err); /* the text is in r->msg */
@@ -87,7 +87,7 @@ static int respond_with_message(struct request *r, int err)
 
 static void on_changed(struct task *task)
 {
-	struct change *c = list_of(task, struct change, task.done);
+	struct change *c = list_of(task, struct change, done);
 
 	request_finish(c->request, c->respond(c->request, c->err));
 }
@@ -98,12 +98,12 @@ static void on_peer_result(int err, const char *text, void *arg)
 	struct change *c = arg;
 
 	c->err = request_fail(c->request, err, "%s", text ? text : "");
-	host_post(c->request->host, &c->task.done);
+	host_post(c->request->host, &c->done);
 }
 
 static int change_submit(struct change *c)
 {
-	c->task.done.run = on_changed;
+	c->done.run = on_changed;
 	peer_member(request_ref(c->request)->host->parts.peer, &c->member,
 	    on_peer_result, c);
 	return 0;
@@ -128,40 +128,6 @@ static void set_addition(struct msg_member *m, uint64_t id, const char *address)
 	m->role = MSG_ROLE_SPARE;
 	m->id = id;
 	(void)snprintf(m->address, sizeof(m->address), "%s", address);
-}
-
-/* Runs on a blob worker. */
-static void run_check_chunks(struct blob *b, struct blob_job *job)
-{
-	struct change *c = list_of(job, struct change, task.job);
-
-	c->err = blob_check_departure(b, c->member.id);
-}
-
-static void on_chunks_checked(struct task *task)
-{
-	struct change *c = list_of(task, struct change, task.done);
-	struct request *r = c->request;
-	struct host *h = r->host;
-
-	if (c->err == TALLY_EMEMBER)
-		(void)request_fail(r, c->err,
-		    "the other voters do not have all chunks of the blobs yet; "
-		    "try again when their tally_blob_missing is 0");
-	request_finish(r, c->err ? c->err : change_submit(c));
-	host_job_end(h);
-}
-
-/* A voter may leave only once a majority of the others has its chunks. */
-static int check_chunks_and_submit(struct change *c)
-{
-	struct host *h = request_ref(c->request)->host;
-
-	c->task.job.run = run_check_chunks;
-	c->task.done.run = on_chunks_checked;
-	host_job_begin(h);
-	blob_submit(h->parts.blob, BLOB_READS, &c->task.job);
-	return 0;
 }
 
 static int promote(
@@ -227,10 +193,7 @@ int handle_member(struct request *r, const struct member_args *a)
 	if (a->verb != VERB_REMOVE)
 		err = a->verb == VERB_PROMOTE ? promote(r, &info, m)
 					      : demote(r, &info, m);
-	if (err)
-		return err;
-	return a->force || a->verb == VERB_PROMOTE ? change_submit(c)
-						   : check_chunks_and_submit(c);
+	return err ? err : change_submit(c);
 }
 
 /* As in InsiDB, success has no body and a permanent failure has status 500. */

@@ -69,7 +69,7 @@ static void describe_scrub(
 		(void)tally_fail(&p->message, 0,
 		    "%" PRIu64
 		    " chunks are corrupt or missing, and no reachable "
-		    "member has them; `tally blob verify` checks a blob",
+		    "member has them; `tally blob lost` lists the blobs",
 		    lost);
 	else
 		(void)tally_fail(&p->message, 0,

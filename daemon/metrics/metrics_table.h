@@ -240,7 +240,7 @@ X(BLOB_CHUNKS, GAUGE, "tally_blob_chunks", NULL, NULL,
 X(BLOB_BYTES, GAUGE, "tally_blob_bytes", NULL, NULL,
     "Bytes of blob chunks stored on this node.")
 X(BLOB_TOTAL_BYTES, GAUGE, "tally_blob_total_bytes", NULL, NULL,
-    "Total size of all blobs at this node's last scan.")
+    "Total size of all blobs.")
 X(BLOB_CACHE_BYTES, GAUGE, "tally_blob_cache_bytes", NULL, NULL,
     "Bytes of chunks from blobs.s3 cached on this node.")
 X(BLOB_BUCKET_BYTES, GAUGE, "tally_blob_bucket_bytes", NULL, NULL,
@@ -249,6 +249,8 @@ X(BLOB_TRANSFERS, GAUGE, "tally_blob_transfers", NULL, NULL,
     "Blob uploads, downloads and dumps in progress.")
 X(BLOB_MISSING, GAUGE, "tally_blob_missing", NULL, NULL,
     "Referenced chunks missing from this node.")
+X(BLOB_LOST, GAUGE, "tally_blob_lost", NULL, NULL,
+    "Blobs with a chunk that no reachable member has.")
 X(BLOB_FETCHED, COUNTER, "tally_blob_fetched_total", NULL, NULL,
     "Chunks fetched from other nodes.")
 X(BLOB_COLLECTED, COUNTER, "tally_blob_collected_total", NULL, NULL,

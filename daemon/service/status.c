@@ -101,6 +101,8 @@ int status_find_member(struct status *s, const char *name, uint64_t *out_id,
 
 void status_view(struct status *s, struct status_view *v)
 {
+	struct coverage_voter voters[MSG_MEMBERS_MAX];
+
 	memset(v, 0, sizeof(*v));
 	node_view(s->parts.node, &v->node);
 	apply_view(s->parts.apply, &v->apply);
@@ -119,9 +121,13 @@ void status_view(struct status *s, struct status_view *v)
 			v->me = m;
 		if (m->role != MSG_ROLE_VOTER)
 			continue;
-		v->voters++;
-		v->healthy_voters += m->state == PEER_HEALTHY;
+		voters[v->voters++] = (struct coverage_voter){
+		    m->state == PEER_HEALTHY, m->chunks};
+		v->healthy_voters +=
+		    m->state == PEER_HEALTHY && !m->chunks.missing;
 	}
+	v->complete_voters = coverage_healthy(voters, v->voters);
+	v->failures_tolerated = coverage_tolerated(voters, v->voters);
 }
 
 /* --- readiness */

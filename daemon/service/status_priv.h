@@ -35,7 +35,9 @@ struct status_view {
 	size_t n;
 	const struct peer_info *me; /* NULL if this node is not a member */
 	unsigned voters;
-	unsigned healthy_voters;
+	unsigned healthy_voters;  /* up to date, and not known to lack chunks */
+	unsigned complete_voters; /* up to date, and known to have all chunks */
+	unsigned failures_tolerated;
 	bool has_leader;
 	bool is_copying;
 	unsigned copy_percent;
@@ -46,8 +48,9 @@ void status_view(struct status *s, struct status_view *v);
 const char *status_role_name(enum msg_role role);
 /* Return leader, follower, standby or spare. */
 const char *status_node_role(const struct status_view *v);
-/* Return the number of further voters that may fail. */
-unsigned status_failures_tolerated(const struct status_view *v);
+/* Return true if all voters are up to date, but not known to have all chunks.
+ */
+bool status_awaits_chunks(const struct status_view *v);
 /* Return the use of the data directory's file system, as df(1) computes it. */
 double status_disk_percent(const struct status_view *v);
 

@@ -109,8 +109,9 @@ static void alarms_of_self(const struct status_view *v, struct alarms *list)
 void status_alarms_each(struct status *s, const struct status_view *v,
     status_alarm_fn fn, void *arg)
 {
-	struct peer_info self = {
-	    .id = v ? v->node.id : s->opts.node_id, .is_self = true};
+	struct peer_info self = {.id = v ? v->node.id : s->opts.node_id,
+	    .role = v && v->me ? v->me->role : MSG_ROLE_SPARE,
+	    .is_self = true};
 	struct alarms list;
 
 	(void)snprintf(self.name, sizeof(self.name), "%s",
@@ -192,11 +193,14 @@ void status_put_metrics(struct status *s, struct tally_buf *out)
 
 /* --- fields of both documents */
 
-unsigned status_failures_tolerated(const struct status_view *v)
+bool status_awaits_chunks(const struct status_view *v)
 {
-	unsigned quorum = v->voters / 2 + 1;
+	unsigned up_to_date = 0;
 
-	return v->healthy_voters > quorum ? v->healthy_voters - quorum : 0;
+	for (size_t i = 0; i < v->n; i++)
+		up_to_date += v->members[i].role == MSG_ROLE_VOTER &&
+			      v->members[i].state == PEER_HEALTHY;
+	return up_to_date == v->voters && v->complete_voters < v->voters;
 }
 
 static void put_leader(const struct status_view *v, struct tally_buf *out)
@@ -267,8 +271,10 @@ static const char *limiting_factor(const struct status_view *v)
 		return "the disk is not responding";
 	if (!v->has_leader)
 		return "no leader";
-	if (v->voters > 2 && status_failures_tolerated(v) == 0)
-		return "one more failure of a voter stops writes";
+	if (v->voters > 2 && v->failures_tolerated == 0)
+		return status_awaits_chunks(v)
+			   ? "a voter may lack blob chunks"
+			   : "one more failure of a voter stops writes";
 	return "none";
 }
 
@@ -394,7 +400,7 @@ void status_put_node(
 	put_storage(s, &v, store_state(t), out);
 	put_string(out, "limiting_factor", limiting_factor(&v));
 	tally_buf_printf(
-	    out, "\"failures_tolerated\":%u,", status_failures_tolerated(&v));
+	    out, "\"failures_tolerated\":%u,", v.failures_tolerated);
 	put_max_lag(&v, out);
 	put_verdict(s, &v, t, out);
 	put_alarms(s, &v, out);
@@ -438,6 +444,11 @@ static void put_member(const struct status_view *v, const struct peer_info *m,
 		tally_buf_printf(out, "\"clock_ms\":%" PRId64 ",", m->clock_ms);
 	else
 		tally_buf_str(out, "\"clock_ms\":null,");
+	if (m->chunks.is_current)
+		tally_buf_printf(
+		    out, "\"chunks_missing\":%" PRIu64 ",", m->chunks.missing);
+	else
+		tally_buf_str(out, "\"chunks_missing\":null,");
 	put_string(out, "lag_verdict",
 	    !v->has_leader || m->state == PEER_UNREACHABLE ||
 		    m->role == MSG_ROLE_SPARE
@@ -458,7 +469,7 @@ void status_put_cluster(struct status *s, struct tally_buf *out)
 	put_id(out, "self", v.node.id);
 	put_max_lag(&v, out);
 	tally_buf_printf(out, "\"failures_tolerated\":%u,\"members\":[",
-	    status_failures_tolerated(&v));
+	    v.failures_tolerated);
 	for (size_t i = 0; i < v.n; i++)
 		put_member(&v, &v.members[i], out);
 	put_end(out, "],");

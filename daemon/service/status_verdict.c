@@ -92,7 +92,10 @@ static void add_alarm(
 	const char *kind = alarm->kind;
 	enum verdict_severity severity = VERDICT_WARNING;
 
-	if (!strcmp(kind, alarm_name(ALARM_COMPACTING)))
+	/* Standbys fetch their chunks after the upload. */
+	if (!strcmp(kind, alarm_name(ALARM_COMPACTING)) ||
+	    (!strcmp(kind, alarm_name(ALARM_CHUNK_MISSING)) &&
+		node->role != MSG_ROLE_VOTER))
 		severity = VERDICT_NOTICE;
 	else if (node->is_self &&
 		 (!strcmp(kind, alarm_name(ALARM_NO_LEADER)) ||
@@ -133,7 +136,13 @@ void status_verdict(struct status *s, const struct status_view *v,
 		verdict_add(out, VERDICT_WARNING, "not_ready", name,
 		    "use another member until `tally health` succeeds", "%s",
 		    unready);
-	if (v->has_leader && v->voters > 1 && !status_failures_tolerated(v))
+	if (v->has_leader && v->voters > 1 && status_awaits_chunks(v))
+		verdict_add(out, VERDICT_WARNING, "under_replicated", "",
+		    "wait; if this persists without an alarm, check the "
+		    "voters' volumes for blobs",
+		    "%u of %u voters are known to have every blob chunk",
+		    v->complete_voters, v->voters);
+	else if (v->has_leader && v->voters > 1 && !v->failures_tolerated)
 		verdict_add(out,
 		    v->healthy_voters < v->voters ? VERDICT_WARNING
 						  : VERDICT_NOTICE,

@@ -385,9 +385,13 @@ static int chunk_store(struct chunks *c, const char *path,
 		err = chunk_make_dir(c, path);
 	if (!err)
 		err = chunk_rename(c, tmp, path, data);
-	if (err)
+	if (err) {
 		(void)unlink(tmp);
-	return err;
+		return err;
+	}
+	c->count++;
+	c->bytes += (int64_t)data.len;
+	return 0;
 }
 
 int chunk_put(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
@@ -462,9 +466,13 @@ static bool chunk_store_split(struct chunks *c, const char *path,
 		    !chunk_write(tail, hash, data, base_len, true) &&
 		    chunk_sync_split(tmp) && !chunk_make_dir(c, path) &&
 		    !rename(tmp, path);
-	if (!is_stored)
+	if (!is_stored) {
 		chunk_remove_tmp(AT_FDCWD, tmp);
-	return is_stored;
+		return false;
+	}
+	c->count++;
+	c->bytes += (int64_t)(data.len - base_len);
+	return true;
 }
 
 /* Find the recent chunk with this start, or else the oldest one. The caller
@@ -528,9 +536,13 @@ int chunk_put_unsynced(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
 void chunk_remove(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
 {
 	char path[CHUNK_PATH_MAX];
+	struct stat st;
 
 	chunk_path(c, hash, path);
-	(void)chunk_unlink(c, path);
+	if (stat(path, &st) == 0 && chunk_unlink(c, path)) {
+		c->count--;
+		c->bytes -= st.st_size;
+	}
 }
 
 /* --- reading */

@@ -29,6 +29,8 @@ struct chunks;
 int chunks_open(const char *dir, uint64_t min_free_bytes, struct chunks **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void chunks_close(struct chunks *c);
+/* Return true if dir holds a chunk, or cannot be read. Changes nothing. */
+bool chunks_exist(const char *dir);
 
 void chunk_hash(struct tally_bytes data, uint8_t out[BLOB_HASH_LEN]);
 /* Return whether chunk_put has space for len bytes. */
@@ -73,6 +75,10 @@ struct chunk_stats {
 typedef int (*chunk_fn)(
     const uint8_t hash[BLOB_HASH_LEN], uint64_t len, void *arg);
 int chunk_walk(struct chunks *c, chunk_fn fn, void *arg) TALLY_MUST_CHECK;
+/* Return the number and size of the chunks, as of the last chunk_recount or
+ * chunk_collect and the changes made through c since. Does not block. */
+struct chunk_stats chunk_usage(struct chunks *c);
+void chunk_recount(struct chunks *c);
 /* Remove chunks that have been neither touched nor listed in used (n sorted
  * hashes) by any call during the last grace_ms. Calls must not overlap. */
 int chunk_collect(struct chunks *c, const uint8_t *used, size_t n,

@@ -74,7 +74,7 @@ static uint64_t chunk_split_len(int dir, const char *name)
 }
 
 static int chunk_walk_dir(
-    struct chunks *c, const char *name, chunk_fn fn, void *arg)
+    const char *top, const char *name, chunk_fn fn, void *arg)
 {
 	char hex[BLOB_HEX_LEN + 1], path[CHUNK_PATH_MAX];
 	uint8_t hash[BLOB_HASH_LEN];
@@ -83,7 +83,7 @@ static int chunk_walk_dir(
 	int err = 0;
 	DIR *dir;
 
-	(void)snprintf(path, sizeof(path), "%s/%s", c->dir, name);
+	(void)snprintf(path, sizeof(path), "%s/%s", top, name);
 	dir = opendir(path);
 	if (!dir)
 		return errno == ENOENT ? 0 : chunk_err("cannot read", path);
@@ -105,16 +105,64 @@ static int chunk_walk_dir(
 	return err;
 }
 
-int chunk_walk(struct chunks *c, chunk_fn fn, void *arg)
+static int chunk_walk_top(const char *top, chunk_fn fn, void *arg)
 {
 	char name[CHUNK_DIR_LEN + 1];
 	int err = 0;
 
 	for (unsigned i = 0; !err && i < 256; i++) {
 		(void)snprintf(name, sizeof(name), "%02x", i);
-		err = chunk_walk_dir(c, name, fn, arg);
+		err = chunk_walk_dir(top, name, fn, arg);
 	}
 	return err;
+}
+
+int chunk_walk(struct chunks *c, chunk_fn fn, void *arg)
+{
+	return chunk_walk_top(c->dir, fn, arg);
+}
+
+static int on_any(const uint8_t hash[BLOB_HASH_LEN], uint64_t len, void *arg)
+{
+	(void)hash, (void)len, (void)arg;
+	return TALLY_EEXIST;
+}
+
+bool chunks_exist(const char *dir)
+{
+	return chunk_walk_top(dir, on_any, NULL) != 0;
+}
+
+struct chunk_stats chunk_usage(struct chunks *c)
+{
+	const int64_t count = c->count, bytes = c->bytes;
+
+	return (struct chunk_stats){.chunks = count > 0 ? (uint64_t)count : 0,
+	    .bytes = bytes > 0 ? (uint64_t)bytes : 0};
+}
+
+static void chunk_set_usage(struct chunks *c, const struct chunk_stats *s)
+{
+	c->count = (int64_t)(s->chunks - s->removed);
+	c->bytes = (int64_t)(s->bytes - s->removed_bytes);
+}
+
+static int on_count(const uint8_t hash[BLOB_HASH_LEN], uint64_t len, void *arg)
+{
+	struct chunk_stats *s = arg;
+
+	(void)hash;
+	s->chunks++;
+	s->bytes += len;
+	return 0;
+}
+
+void chunk_recount(struct chunks *c)
+{
+	struct chunk_stats s = {0};
+
+	if (chunk_walk(c, on_count, &s) == 0)
+		chunk_set_usage(c, &s);
 }
 
 struct chunk_sweep {
@@ -193,6 +241,7 @@ int chunk_collect(struct chunks *c, const uint8_t *used, size_t n,
 		tally_buf_fini(&s.marks);
 		return err;
 	}
+	chunk_set_usage(c, &s.stats);
 	marks = (struct chunk_mark *)(void *)tally_buf_take(&s.marks, &len);
 	len /= sizeof(*marks);
 	if (len)

@@ -43,6 +43,7 @@ struct chunks {
 	struct chunk_mark *marks; /* sorted */
 	size_t nmarks;
 	_Atomic uint64_t last_tmp;
+	_Atomic int64_t count, bytes;             /* see chunk_usage */
 	struct chunk_recent recent[CHUNK_RECENT]; /* protected by lock */
 	uint64_t last_recent;
 };

@@ -308,3 +308,21 @@ int cli_blob_verify(struct cli *c)
 		    "a chunk is corrupt, and no other node has an intact copy");
 	return status;
 }
+
+void cli_print_lost_blobs(const cJSON *json)
+{
+	const cJSON *blob, *blobs = cJSON_GetObjectItem(json, "blobs");
+	const double more =
+	    cJSON_GetNumberValue(cJSON_GetObjectItem(json, "total")) -
+	    cJSON_GetArraySize(blobs);
+
+	cJSON_ArrayForEach(blob, blobs)
+	{
+		(void)printf("%s\t%s\n", cli_field(blob, "tenant"),
+		    cli_field(blob, cJSON_HasObjectItem(blob, "key")
+					? "key"
+					: "key_base64"));
+	}
+	if (more > 0)
+		(void)fprintf(stderr, "and %.0f more\n", more);
+}

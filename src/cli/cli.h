@@ -329,6 +329,7 @@ int cli_bench(struct cli *c);
 int cli_blob_get(struct cli *c);
 int cli_blob_put(struct cli *c);
 int cli_blob_verify(struct cli *c);
+void cli_print_lost_blobs(const cJSON *json);
 int cli_chmod(struct cli *c);
 int cli_chown(struct cli *c);
 int cli_config(struct cli *c);

@@ -25,6 +25,7 @@ enum {
 	DOCTOR_MIN_FILES = 1024,
 	DOCTOR_CLOCK_MS = 500,
 	DOCTOR_TEXT_MAX = 8192,
+	DOCTOR_BLOBS_MAX = 20,
 };
 
 enum doctor_level { DOCTOR_OK, DOCTOR_WARN, DOCTOR_FAIL };
@@ -315,18 +316,48 @@ static void doctor_version(struct doctor *x, const cJSON *status)
 		    x, DOCTOR_OK, "the daemon is version %s", version);
 }
 
+/* Only an administrator may list them; the alarm informs other clients. */
+static void doctor_lost_blobs(struct doctor *x)
+{
+	const struct tally_response *a = &x->c->response;
+	unsigned n = 0;
+	const cJSON *b;
+	cJSON *json;
+
+	if (doctor_get(x, "/db/api/v1/admin/lost-blobs"))
+		return;
+	json = cJSON_ParseWithLength((const char *)a->body.p, a->body.len);
+	cJSON_ArrayForEach(b, cJSON_GetObjectItem(json, "blobs"))
+	{
+		if (n++ < DOCTOR_BLOBS_MAX)
+			doctor_report(x, DOCTOR_FAIL,
+			    "blob %s of tenant %s cannot be read",
+			    text_of(
+				b, *text_of(b, "key") ? "key" : "key_base64"),
+			    text_of(b, "tenant"));
+	}
+	cJSON_Delete(json);
+}
+
 /* Dead, stuck and unreachable members all appear as alarms. */
 static void doctor_alarms(struct doctor *x, const cJSON *status)
 {
 	const cJSON *alarms = cJSON_GetObjectItem(status, "alarm_details"), *a;
+	bool has_lost = false;
 
 	cJSON_ArrayForEach(a, alarms)
 	{
-		doctor_report(x, DOCTOR_WARN, "alarm %s on %s%s(id %s): %s; %s",
-		    text_of(a, "kind"), text_of(a, "name"),
-		    *text_of(a, "name") ? " " : "", text_of(a, "node_id"),
-		    text_of(a, "message"), text_of(a, "action"));
+		const bool is_lost = !strcmp(text_of(a, "kind"), "chunk_lost");
+
+		has_lost |= is_lost;
+		doctor_report(x, is_lost ? DOCTOR_FAIL : DOCTOR_WARN,
+		    "alarm %s on %s%s(id %s): %s; %s", text_of(a, "kind"),
+		    text_of(a, "name"), *text_of(a, "name") ? " " : "",
+		    text_of(a, "node_id"), text_of(a, "message"),
+		    text_of(a, "action"));
 	}
+	if (has_lost)
+		doctor_lost_blobs(x);
 	if (cJSON_IsArray(alarms) && !cJSON_GetArraySize(alarms))
 		doctor_report(x, DOCTOR_OK, "no alarm is active");
 }

@@ -197,6 +197,7 @@ static const struct cli_cmd table_overrides[] = {
         .details = "Writes to standard output, or replaces FILE once the "
             "whole blob has arrived."},
     {.op = "blob_verify", .print = cli_print_flat, .run = cli_blob_verify},
+    {.op = "blob_lost", .print = cli_print_lost_blobs},
 
     {.op = "dump", .complete = "k", .run = cli_dump},
     {.op = "load", .operands = "[FILE]", .max_args = 1, .complete = "f",

@@ -193,6 +193,10 @@ void msg_status_encode(const struct msg_status *m, struct tally_buf *out)
 	tally_buf_le64(out, m->backup_bytes);
 	log_position_encode(m->committed, out);
 	tally_buf_u8(out, (uint8_t)m->relation);
+	tally_buf_u8(out, m->is_candidate);
+	tally_buf_u8(out, m->has_chunk_counts);
+	tally_buf_le64(out, m->chunks_missing);
+	tally_buf_le64(out, m->chunks_lost);
 }
 
 static enum lineage_relation msg_get_relation(struct tally_reader *r)
@@ -294,6 +298,10 @@ int msg_status_decode(struct tally_bytes in, struct msg_status *out)
 	m.backup_bytes = rd_le64(&r);
 	m.committed = log_position_decode(&r);
 	m.relation = msg_get_relation(&r);
+	m.is_candidate = rd_u8(&r) != 0;
+	m.has_chunk_counts = rd_u8(&r) != 0;
+	m.chunks_missing = rd_le64(&r);
+	m.chunks_lost = rd_le64(&r);
 	if (r.bad || m.copy_percent > 100)
 		return TALLY_ECORRUPT;
 	*out = m;

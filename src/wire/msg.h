@@ -135,6 +135,11 @@ struct msg_status {
 	/* The sender's last backup: when it was completed, in ns since the
 	 * epoch (0 = never), and its size. */
 	uint64_t backup_ns, backup_bytes;
+	bool is_candidate;     /* a standby that is waiting to become a voter */
+	bool has_chunk_counts; /* the next two are current */
+	/* Referenced blob chunks that it lacks, and those of them that no
+	 * reachable member has. */
+	uint64_t chunks_missing, chunks_lost;
 };
 
 struct msg_read {

@@ -1060,6 +1060,14 @@ OP_NO_ARGS(scrub_status,
     .help = "show the progress of the last requested scrub",
     .result = SCRUB_RESULT)
 
+OP_NO_ARGS(blob_lost,
+    .routes = {V1 "admin/lost-blobs"}, .methods = OP_GET, .role = OP_ADMIN,
+    .cli = "blob lost",
+    .help = "list the blobs with a chunk that no reachable member has",
+    .details = "Covers all tenants, and lists the first 1,000 blobs.",
+    .result = "{blobs: [{tenant, key, size, lost_chunks: integer}], "
+        "total: integer}")
+
 OP(compact,
     WAIT_ARG,
     .routes = {V1 "admin/compact"}, .methods = OP_POST, .role = OP_ADMIN,

@@ -25,3 +25,68 @@ expect_err 'blobs.dir belongs to the node in'
 TALLY_BLOBS_DIR=$work/a/data/blobs
 expect_status 1 timeout 60 tallyd -D "$work/other" -s "$work/sock"
 expect_err "in another node's data directory"
+TALLY_BLOBS_DIR=$work/chunks
+
+has_alarm() {
+	tally --json status | grep "$1"
+}
+
+is_healthy() {
+	tally status | grep '^status  *healthy'
+}
+
+has_blobs() {
+	tally blob get b | cmp - "$work/blob"
+	[ "$(tally blob get c)" = more ] || fail "the blob c has changed"
+}
+
+# A missing volume takes no uploads, and is used again when it returns.
+stop_daemon
+mv "$work/chunks" "$work/volume"
+start_daemon "$work/a"
+wait_for has_alarm blob_dir
+! tally --timeout 1 blob put d "$work/blob" 2>"$work/err" ||
+	fail "a blob was stored in the mount point"
+expect_err 'volume for blobs is missing'
+mv "$work/chunks" "$work/mount-point"
+mv "$work/volume" "$work/chunks"
+wait_for is_healthy
+has_blobs
+
+# Another cluster's volume is neither written nor collected.
+record=$(echo "$work/chunks"/.cluster-*)
+mv "$record" "$work/chunks/.cluster-0123456789abcdef0123456789abcdef"
+wait_for has_alarm 'belongs to cluster 0123'
+! tally --timeout 1 gc || fail "another cluster's chunks were collected"
+mv "$work/chunks"/.cluster-* "$record"
+wait_for is_healthy
+
+# Neither a new cluster nor a restored one takes over the chunks, even at the
+# same path.
+tally backup new >/dev/null
+tally backup download latest "$work/backup"
+stop_daemon
+mv "$work/a/data" "$work/old"
+for _ in first second; do
+	expect_status 1 timeout 60 tallyd -D "$work/a/data" -s "$work/sock"
+	expect_err 'chunks of another cluster|belongs to cluster'
+done
+rm -r "$work/a/data"
+tally restore --from "$work/backup" --data-dir "$work/a/data"
+mv "$work/a/data/blobs" "$work/restored"
+expect_status 1 timeout 60 tallyd -D "$work/a/data" -s "$work/sock"
+expect_err 'belongs to cluster'
+TALLY_BLOBS_DIR=$work/restored
+start_daemon "$work/a"
+has_blobs
+stop_daemon
+TALLY_BLOBS_DIR=$work/chunks
+rm -r "$work/a/data"
+mv "$work/old" "$work/a/data"
+
+# A recovery changes the cluster id, and retains the chunks.
+rm "$work/a/data/state/data.mdb"
+tally recover -D "$work/a/data" --yes --force
+start_daemon "$work/a"
+has_blobs
+[ ! -e "$record" ] || fail "the directory still records the old cluster"

@@ -10,7 +10,7 @@ TALLY_RAFT_HEARTBEAT_MS=50
 export TALLY_RAFT_ELECTION_TIMEOUT_MS TALLY_RAFT_HEARTBEAT_MS
 
 has_chunk() {
-	[ -n "$(find "$work/n2/data/blobs" -path '*/??/*' -type f)" ]
+	[ -n "$(find "$work/n2/data/blobs"/?? -type f)" ]
 }
 
 is_voter() {
@@ -29,12 +29,16 @@ wait_for is_voter
 wait_for has_chunk
 
 id=$(sed 's/.*"node_id":"\([0-9]*\)".*/\1/' "$work/n1/data/node.json")
-find "$work/n2/data/blobs" -path '*/??/*' -type f -exec rm {} +
+# The node cannot store the chunk again while tmp is a file.
+rmdir "$work/n2/data/blobs/tmp"
+: >"$work/n2/data/blobs/tmp"
+rm "$work/n2/data/blobs"/??/*
 expect_status 1 tally member remove "$id"
 expect_err 'chunks of the blobs'
 expect_status 1 tally member demote "$id"
 
 # Reading the blob on that node refetches it.
+rm "$work/n2/data/blobs/tmp"
 tally blob get b "$work/copy"
 cmp "$work/blob" "$work/copy" || fail "another blob"
 wait_for tally member remove "$id"

@@ -275,6 +275,7 @@ def node():
     call("status")
     call("dashboard")
     call("dashboard", format="json", activity=True, history=300)
+    call("blob_lost")
     for name in "scrub", "compact":
         call(name, wait=True)
     idle = Connection(SOCKET)

@@ -35,6 +35,7 @@ check_PROGRAMS += \
 	tests/fault/test_backup_faults \
 	tests/fault/test_fault \
 	tests/unit/daemon/apply/test_apply \
+	tests/unit/daemon/blob/test_directory \
 	tests/unit/daemon/cluster/test_clock_vote \
 	tests/unit/daemon/cluster/test_coverage \
 	tests/unit/daemon/cluster/test_peer \

@@ -67,6 +67,10 @@ static struct msg_status a_status(void)
 	    .backup_bytes = 0x3d,
 	    .committed = {0x3e, 0x3f},
 	    .relation = LINEAGE_CONFLICTS,
+	    .is_candidate = true,
+	    .has_chunk_counts = true,
+	    .chunks_missing = 0x41,
+	    .chunks_lost = 0x40,
 	};
 
 	m.hashes[0].index = 0x21;
@@ -372,8 +376,8 @@ START_TEST(a_full_status_reads_back)
 	ck_assert_uint_eq(out.nlags, MSG_MEMBERS_MAX);
 	ck_assert_uint_eq(out.nplaces, MSG_MEMBERS_MAX);
 	ck_assert_uint_eq(strlen(out.places[63].address), MSG_ADDRESS_MAX);
-	/* One member too many, followed by the places and 57 bytes. */
-	b.p[b.len - 57 - MSG_MEMBERS_MAX * (17 + MSG_ADDRESS_MAX) - 1]++;
+	/* One member too many, followed by the places and 75 bytes. */
+	b.p[b.len - 75 - MSG_MEMBERS_MAX * (17 + MSG_ADDRESS_MAX) - 1]++;
 	ck_assert_int_eq(msg_status_decode(bytes(), &out), TALLY_ECORRUPT);
 }
 END_TEST

@@ -1,0 +1,726 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The thread that counts missing chunks and names lost blobs; see census.h. */
+#include <config.h>
+
+#include "daemon/blob/census.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+#include <sys/stat.h>
+
+#include "base/log.h"
+#include "base/mem.h"
+#include "daemon/blob/blob_priv.h"
+#include "daemon/metrics/metrics.h"
+#include "daemon/util/alarm.h"
+#include "fsm/query.h"
+#include "wire/text.h"
+
+enum {
+	TICK_MS = 500,
+	FIRST_TICK_MS = 50, /* for the first CURRENT_MS */
+	CURRENT_MS = 5000,  /* age up to which a count is current */
+	AUDIT_MS = 5000,    /* between the starts of audit passes, at least */
+	BUCKET_AUDIT_MS = 600000,
+	RETRY_MS = 5000,
+	BUCKET_RETRY_MS = 60000, /* for a lost chunk; each attempt lists */
+	/* Pauses after a listing, as multiples of its duration. */
+	PAUSE_AFTER_GAP = 4, /* the feed does not show the changes */
+	PAUSE_AFTER_CHANGE = 10,
+	PAUSE_OTHERWISE = 200, /* staged records are not in the feed */
+	NAMES_MAX = 1000,
+	NAMES_LOGGED_MAX = 20,
+};
+
+/* A chunk that needs work. */
+struct wanted {
+	uint8_t hash[BLOB_HASH_LEN];
+	tally_msec due_ms;   /* from when it counts; 0 = at once */
+	tally_msec retry_ms; /* when census_take returns it again */
+	enum census_state state;
+	bool is_bad;
+	bool is_used; /* known to be referenced */
+};
+
+struct census {
+	struct blob *blob;
+
+	pthread_mutex_t lock;  /* protects the members up to the next comment */
+	struct wanted *wanted; /* sorted */
+	size_t nwanted;
+	tally_msec current_until_ms;
+	bool is_foreign; /* the directory is another cluster's */
+	bool wants_recount;
+	struct tally_buf names; /* of lost blobs, as JSON objects */
+	uint64_t lost_blobs;
+
+	/* Census thread only. */
+	struct tally_buf all; /* sorted hashes of the last listing */
+	bool has_list;
+	bool has_changed;  /* a blob, since that listing */
+	uint64_t index;    /* of that listing */
+	uint64_t revision; /* up to which the chunks have been looked up */
+	tally_msec listed_ms, list_duration_ms;
+	size_t audited; /* position in all */
+	tally_msec audit_ms;
+	enum blob_directory_state directory;
+	dev_t device;
+	ino_t inode;
+	uint64_t named; /* lost chunks when the blobs were named */
+};
+
+static size_t count_of(const struct tally_buf *hashes)
+{
+	return hashes->len / BLOB_HASH_LEN;
+}
+
+static void sort_hashes(struct tally_buf *hashes)
+{
+	hashes->len = chunk_sort(hashes->p, count_of(hashes)) * BLOB_HASH_LEN;
+}
+
+static bool is_among(const struct tally_buf *hashes, const uint8_t *hash)
+{
+	return chunk_among(hashes->p, count_of(hashes), hash);
+}
+
+/* --- the wanted chunks; the static functions need the lock */
+
+static int wanted_cmp(const void *a, const void *b)
+{
+	return memcmp(a, b, BLOB_HASH_LEN);
+}
+
+static struct wanted *wanted_find(struct census *c, const uint8_t *hash)
+{
+	return c->nwanted ? bsearch(hash, c->wanted, c->nwanted,
+				sizeof(*c->wanted), wanted_cmp)
+			  : NULL;
+}
+
+/* Add n sorted hashes as copies of like, or update their entries. */
+static void wanted_add(
+    struct census *c, const uint8_t *hashes, size_t n, struct wanted like)
+{
+	struct wanted *merged;
+	size_t old = 0, len = 0;
+
+	if (n == 0)
+		return;
+	merged = tally_alloc((c->nwanted + n) * sizeof(*merged));
+	for (const uint8_t *h = hashes; n--; h += BLOB_HASH_LEN) {
+		struct wanted *w;
+
+		while (old < c->nwanted && wanted_cmp(&c->wanted[old], h) <= 0)
+			merged[len++] = c->wanted[old++];
+		if (!len || wanted_cmp(&merged[len - 1], h) != 0)
+			merged[len++].state = CENSUS_STORED;
+		w = &merged[len - 1];
+		if (w->state == CENSUS_STORED) {
+			*w = like;
+			memcpy(w->hash, h, BLOB_HASH_LEN);
+		}
+		w->is_bad |= like.is_bad;
+		w->is_used |= like.is_used;
+		if (like.state == CENSUS_UNCHECKED) /* it was uploaded again */
+			w->retry_ms = 0;
+	}
+	while (old < c->nwanted)
+		merged[len++] = c->wanted[old++];
+	free(c->wanted);
+	c->wanted = merged;
+	c->nwanted = len;
+}
+
+/* Drop the stored chunks and, after a listing, the unreferenced ones. */
+static void wanted_trim(struct census *c, bool has_listed)
+{
+	size_t left = 0;
+
+	for (size_t i = 0; i < c->nwanted; i++) {
+		struct wanted w = c->wanted[i];
+
+		if (has_listed || !w.is_used)
+			w.is_used = is_among(&c->all, w.hash);
+		if (w.state != CENSUS_STORED && (w.is_used || !has_listed))
+			c->wanted[left++] = w;
+	}
+	c->nwanted = left;
+}
+
+bool census_take(struct census *c, struct tally_buf *out)
+{
+	const tally_msec now_ms = tally_clock_mono_ms();
+	bool is_all;
+
+	tally_buf_reset(out);
+	pthread_mutex_lock(&c->lock);
+	is_all = now_ms < c->current_until_ms;
+	for (size_t i = 0; i < c->nwanted; i++) {
+		struct wanted *w = &c->wanted[i];
+
+		if (w->state == CENSUS_STORED || !w->is_used)
+			continue;
+		if (now_ms < w->retry_ms || c->is_foreign) {
+			is_all = false;
+			continue;
+		}
+		w->retry_ms = now_ms + RETRY_MS;
+		tally_buf_put(out, w->hash, BLOB_HASH_LEN);
+	}
+	pthread_mutex_unlock(&c->lock);
+	return is_all && !out->err;
+}
+
+void census_note(struct census *c, const uint8_t hash[BLOB_HASH_LEN],
+    enum census_state state)
+{
+	struct wanted *w;
+
+	pthread_mutex_lock(&c->lock);
+	w = wanted_find(c, hash);
+	/* The bucket's listing says nothing about the other members. */
+	if (w && w->state == CENSUS_LOST && state == CENSUS_MISSING &&
+	    c->blob->offload)
+		state = CENSUS_LOST;
+	if (w && w->state != CENSUS_STORED) {
+		w->state = state;
+		if (state == CENSUS_LOST && c->blob->offload)
+			w->retry_ms = tally_clock_mono_ms() + BUCKET_RETRY_MS;
+	}
+	pthread_mutex_unlock(&c->lock);
+}
+
+void census_note_bad(struct census *c, const uint8_t hash[BLOB_HASH_LEN])
+{
+	pthread_mutex_lock(&c->lock);
+	wanted_add(c, hash, 1,
+	    (struct wanted){.state = CENSUS_MISSING,
+		.due_ms = tally_clock_mono_ms() + CENSUS_TRANSIT_MS,
+		.is_bad = true});
+	pthread_mutex_unlock(&c->lock);
+}
+
+bool census_is_bad(struct census *c, const uint8_t hash[BLOB_HASH_LEN])
+{
+	const struct wanted *w;
+	bool is_bad;
+
+	pthread_mutex_lock(&c->lock);
+	w = wanted_find(c, hash);
+	is_bad = c->is_foreign || (w && w->is_bad && w->state != CENSUS_STORED);
+	pthread_mutex_unlock(&c->lock);
+	return is_bad;
+}
+
+bool census_has(struct census *c, const uint8_t hash[BLOB_HASH_LEN])
+{
+	return chunk_touch(c->blob->chunks, hash) && !census_is_bad(c, hash);
+}
+
+bool census_is_current(struct census *c)
+{
+	bool is_current;
+
+	pthread_mutex_lock(&c->lock);
+	is_current = tally_clock_mono_ms() < c->current_until_ms;
+	pthread_mutex_unlock(&c->lock);
+	return is_current;
+}
+
+bool census_wants_recount(struct census *c)
+{
+	bool wants;
+
+	pthread_mutex_lock(&c->lock);
+	wants = c->wants_recount;
+	c->wants_recount = false;
+	pthread_mutex_unlock(&c->lock);
+	return wants;
+}
+
+/* --- referenced chunks */
+
+static int list_entry_chunks(const struct entry *e, struct tally_buf *out)
+{
+	struct blob_list l;
+	int err;
+
+	if (!e->is_blob)
+		return 0;
+	err = blob_list_decode(e->value, &l);
+	if (!err)
+		tally_buf_put(out, l.hashes, (size_t)l.n * BLOB_HASH_LEN);
+	return err ? err : out->err;
+}
+
+/* Also add the sizes of the blobs to *bytes. */
+static int list_chunks(struct store_txn *t, enum store_db db,
+    struct tally_buf *out, uint64_t *bytes)
+{
+	const uint8_t first = TALLY_SPACE_BLOBS;
+	struct tally_bytes key, value;
+	struct store_iter *it;
+	struct entry e;
+	int err = store_iter_open(t, db, &it);
+
+	if (err)
+		return err;
+	err = store_iter_seek(it, tally_bytes(&first, 1), &key, &value);
+	while (!err && key.p[0] == TALLY_SPACE_BLOBS) {
+		err = value.len ? entry_decode(value, &e) : 0;
+		if (!err && value.len)
+			err = list_entry_chunks(&e, out);
+		if (!err && value.len && e.is_blob)
+			*bytes += e.blob_size;
+		if (!err)
+			err = store_iter_next(it, &key, &value);
+	}
+	store_iter_close(it);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+int blob_list_all(struct store_txn *t, struct tally_buf *out)
+{
+	uint64_t bytes = 0;
+	int err = list_chunks(t, STORE_ENTRY, out, &bytes);
+
+	if (err)
+		return err;
+	metrics_set(METRIC_BLOB_TOTAL_BYTES, bytes);
+	return list_chunks(t, STORE_STAGE, out, &bytes);
+}
+
+/* What one tick has read from the store. */
+struct scan {
+	struct census *census;
+	struct store_txn *txn;
+	struct tally_buf fresh; /* hashes to look up */
+	bool has_listed;
+};
+
+/* A directory rename invalidates the paths of earlier changes below it, so
+ * request a listing with TALLY_ERANGE. */
+static int on_change(const struct fsm_change *c, void *arg)
+{
+	struct scan *s = arg;
+	struct query_scope scope = {
+	    .space = TALLY_SPACE_BLOBS, .tenant = c->tenant};
+	bool is_moved = c->kind == FSM_CHANGE_RENAME;
+	struct entry e;
+	int err;
+
+	if (c->space != TALLY_SPACE_BLOBS)
+		return 0;
+	s->census->has_changed = true;
+	if (c->kind != FSM_CHANGE_SET && !is_moved)
+		return 0;
+	err = query_entry(s->txn, &scope, c->path, &e);
+	if (is_moved &&
+	    (err == TALLY_ENOTFOUND || (!err && e.kind == TALLY_KIND_DIR)))
+		return TALLY_ERANGE;
+	if (err)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	return list_entry_chunks(&e, &s->fresh);
+}
+
+static bool has_paused(const struct census *c, int factor)
+{
+	return tally_clock_mono_ms() - c->listed_ms >=
+	       factor * c->list_duration_ms;
+}
+
+/* Replace the listing. After a gap in the feed, its new chunks are fresh. */
+static int scan_list(struct census *c, struct scan *s, bool has_gap)
+{
+	const tally_msec start_ms = tally_clock_mono_ms();
+	struct tally_buf all;
+	int err;
+
+	tally_buf_init(&all, BLOB_USED_MAX);
+	err = blob_list_all(s->txn, &all);
+	if (!err)
+		sort_hashes(&all);
+	for (size_t at = 0; !err && has_gap && at < all.len;
+	     at += BLOB_HASH_LEN)
+		if (!is_among(&c->all, all.p + at))
+			tally_buf_put(&s->fresh, all.p + at, BLOB_HASH_LEN);
+	c->listed_ms = tally_clock_mono_ms();
+	c->list_duration_ms = c->listed_ms - start_ms;
+	if (err || s->fresh.err) {
+		tally_buf_fini(&all);
+		return err ? err : s->fresh.err;
+	}
+	tally_buf_fini(&c->all);
+	c->all = all;
+	c->index = store_state(s->txn)->applied_index;
+	c->has_changed = false;
+	c->has_list = s->has_listed = true;
+	return 0;
+}
+
+/* Fails with TALLY_ERANGE if a listing is needed, but not due yet. */
+static int scan_store(struct census *c, struct scan *s)
+{
+	const struct store_state *st;
+	uint64_t oldest;
+	int err = store_begin_read(c->blob->opts.store, &s->txn);
+
+	if (err)
+		return err;
+	st = store_state(s->txn);
+	if (!c->has_list)
+		err = TALLY_ERANGE;
+	else if (st->revision != c->revision)
+		err = query_changes(s->txn, c->revision, &oldest, on_change, s);
+	if (err == TALLY_ERANGE && has_paused(c, PAUSE_AFTER_GAP))
+		err = scan_list(c, s, true);
+	else if (!err && st->applied_index != c->index &&
+		 has_paused(
+		     c, c->has_changed ? PAUSE_AFTER_CHANGE : PAUSE_OTHERWISE))
+		err = scan_list(c, s, false);
+	if (!err)
+		c->revision = st->revision;
+	store_abort(s->txn);
+	return err;
+}
+
+/* --- lookups */
+
+/* Look up n sorted, referenced chunks. */
+static void look_up(
+    struct census *c, const uint8_t *hashes, size_t n, tally_msec due_ms)
+{
+	const bool is_local = !c->blob->offload;
+	struct tally_buf absent;
+
+	tally_buf_init(&absent, SIZE_MAX);
+	for (const uint8_t *h = hashes; n--; h += BLOB_HASH_LEN) {
+		if (is_local && census_has(c, h))
+			census_note(c, h, CENSUS_STORED);
+		else
+			tally_buf_put(&absent, h, BLOB_HASH_LEN);
+	}
+	if (absent.err)
+		tally_die(
+		    "cannot count the missing chunks", "blobs", absent.err);
+	pthread_mutex_lock(&c->lock);
+	wanted_add(c, absent.p, count_of(&absent),
+	    (struct wanted){
+		.state = is_local ? CENSUS_MISSING : CENSUS_UNCHECKED,
+		.due_ms = due_ms,
+		.is_used = true});
+	pthread_mutex_unlock(&c->lock);
+	tally_buf_fini(&absent);
+}
+
+/* A chunk may have arrived between its lookup and its entry in c->wanted. */
+static void look_up_in_transit(struct census *c, tally_msec now_ms)
+{
+	struct tally_buf hashes;
+
+	tally_buf_init(&hashes, CENSUS_AUDIT_STEP * BLOB_HASH_LEN);
+	pthread_mutex_lock(&c->lock);
+	for (size_t i = 0; i < c->nwanted; i++)
+		if (now_ms < c->wanted[i].due_ms + TICK_MS)
+			tally_buf_put(
+			    &hashes, c->wanted[i].hash, BLOB_HASH_LEN);
+	pthread_mutex_unlock(&c->lock);
+	for (size_t at = 0; at < hashes.len; at += BLOB_HASH_LEN)
+		if (census_has(c, hashes.p + at))
+			census_note(c, hashes.p + at, CENSUS_STORED);
+	tally_buf_fini(&hashes);
+}
+
+/* Listing a bucket has a price, so only its collector audits it. */
+static void audit(struct census *c, tally_msec now_ms)
+{
+	struct blob *b = c->blob;
+	size_t n;
+
+	if (c->audited >= count_of(&c->all)) {
+		if (now_ms - c->audit_ms <
+		    (b->offload ? BUCKET_AUDIT_MS : AUDIT_MS))
+			return;
+		c->audit_ms = now_ms;
+		c->audited = 0;
+		pthread_mutex_lock(&c->lock);
+		c->wants_recount = true;
+		pthread_mutex_unlock(&c->lock);
+	}
+	n = count_of(&c->all) - c->audited;
+	if (!b->offload)
+		n = MIN(n, CENSUS_AUDIT_STEP);
+	if (n && (!b->offload || blob_owns_bucket(b)))
+		look_up(c, c->all.p + c->audited * BLOB_HASH_LEN, n,
+		    now_ms + CENSUS_TRANSIT_MS);
+	c->audited += n;
+}
+
+/* Return true if the path now leads to another directory, or it has become or
+ * ceased to be another cluster's. */
+static bool watch_directory(struct census *c)
+{
+	const struct blob_directory *d = &c->blob->opts.directory;
+	const enum blob_directory_state state = blob_directory_watch(d);
+	struct stat st = {0};
+	bool has_changed;
+
+	(void)stat(d->path, &st);
+	has_changed = (state == BLOB_DIRECTORY_FOREIGN) !=
+			  (c->directory == BLOB_DIRECTORY_FOREIGN) ||
+		      st.st_dev != c->device || st.st_ino != c->inode;
+	c->directory = state;
+	c->device = st.st_dev;
+	c->inode = st.st_ino;
+	pthread_mutex_lock(&c->lock);
+	c->is_foreign = state == BLOB_DIRECTORY_FOREIGN && !c->blob->offload;
+	c->wants_recount |= has_changed;
+	pthread_mutex_unlock(&c->lock);
+	return has_changed;
+}
+
+/* --- lost blobs */
+
+struct naming {
+	struct store_txn *txn;
+	const struct tally_buf *lost; /* sorted hashes */
+	struct tally_bytes tenant;
+	bool is_logged;
+	uint64_t blobs;
+	struct tally_buf json;
+};
+
+static int on_blob(struct tally_bytes path, const struct entry *e, void *arg)
+{
+	struct naming *n = arg;
+	struct blob_list l;
+	uint32_t lost = 0;
+
+	if (!e->is_blob || blob_list_decode(e->value, &l))
+		return 0;
+	for (size_t i = 0; i < l.n; i++)
+		lost += is_among(n->lost, l.hashes + i * BLOB_HASH_LEN);
+	if (!lost || ++n->blobs > NAMES_MAX)
+		return 0;
+	tally_buf_str(&n->json, n->json.len ? ",{" : "{");
+	tally_json_member(&n->json, "tenant", n->tenant);
+	tally_buf_u8(&n->json, ',');
+	tally_json_member(&n->json, "key", path);
+	tally_buf_printf(&n->json,
+	    ",\"size\":%" PRIu64 ",\"lost_chunks\":%" PRIu32 "}", l.size, lost);
+	if (n->is_logged && n->blobs <= NAMES_LOGGED_MAX)
+		tally_log(TALLY_LOG_ERROR,
+		    "no reachable member has all chunks of a blob",
+		    F_BYTES("tenant", n->tenant), F_BYTES("key", path),
+		    F_U64("lost_chunks", lost), F_END);
+	return n->json.err;
+}
+
+static int on_tenant(
+    struct tally_bytes tenant, const struct query_holdings *h, void *arg)
+{
+	const struct tally_bytes none = tally_bytes("", 0);
+	struct naming *n = arg;
+	struct query_scope scope;
+	int err;
+
+	(void)h;
+	n->tenant = tenant;
+	if (query_scope(n->txn, TALLY_SPACE_BLOBS, tenant, &scope))
+		return 0; /* an internal tenant */
+	err = query_prefix(n->txn, &scope, none, none, on_blob, n);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+static void name_blobs(struct census *c, const struct tally_buf *lost)
+{
+	struct naming n = {
+	    .lost = lost, .is_logged = count_of(lost) > c->named};
+	int err = 0;
+
+	tally_buf_init(&n.json, SIZE_MAX);
+	if (lost->len)
+		err = store_begin_read(c->blob->opts.store, &n.txn);
+	if (lost->len && !err) {
+		err = query_holdings(n.txn, on_tenant, &n);
+		store_abort(n.txn);
+	}
+	if (err) {
+		tally_buf_fini(&n.json);
+		return;
+	}
+	c->named = count_of(lost);
+	pthread_mutex_lock(&c->lock);
+	tally_buf_fini(&c->names);
+	c->names = n.json;
+	c->lost_blobs = n.blobs;
+	pthread_mutex_unlock(&c->lock);
+}
+
+uint64_t blob_put_lost(struct blob *b, struct tally_buf *out)
+{
+	struct census *c = b->census;
+	uint64_t total;
+
+	pthread_mutex_lock(&c->lock);
+	tally_buf_put(out, c->names.p, c->names.len);
+	total = c->lost_blobs;
+	pthread_mutex_unlock(&c->lock);
+	return total;
+}
+
+/* --- the report */
+
+/* Also append the lost chunks to lost. */
+static struct coverage_report count(
+    struct census *c, bool has_listed, struct tally_buf *lost)
+{
+	const tally_msec now_ms = tally_clock_mono_ms();
+	struct coverage_report r = {.is_current = true};
+	uint64_t absent = 0;
+
+	pthread_mutex_lock(&c->lock);
+	wanted_trim(c, has_listed);
+	for (size_t i = 0; i < c->nwanted; i++) {
+		const struct wanted *w = &c->wanted[i];
+
+		absent += w->is_used;
+		if (!w->is_used || now_ms < w->due_ms)
+			continue;
+		if (w->state == CENSUS_UNCHECKED && !w->due_ms)
+			r.is_current = false;
+		r.missing +=
+		    w->state == CENSUS_MISSING || w->state == CENSUS_LOST;
+		if (w->state == CENSUS_LOST)
+			tally_buf_put(lost, w->hash, BLOB_HASH_LEN);
+	}
+	pthread_mutex_unlock(&c->lock);
+	r.lost = count_of(lost);
+	if (!c->blob->offload)
+		metrics_set(METRIC_BLOB_MISSING, absent);
+	return r;
+}
+
+/* Alarms are visible to clients that may not read the names of blobs. */
+static void set_alarms(const struct census *c, const struct coverage_report *r)
+{
+	const uint64_t missing = r->missing - r->lost;
+
+	if (!missing)
+		alarm_clear(ALARM_CHUNK_MISSING);
+	else if (r->is_current)
+		alarm_raise(ALARM_CHUNK_MISSING,
+		    "the node lacks %" PRIu64 " blob chunk%s", missing,
+		    missing == 1 ? "" : "s");
+	if (!r->lost)
+		alarm_clear(ALARM_CHUNK_LOST);
+	else
+		alarm_raise(ALARM_CHUNK_LOST,
+		    "no reachable member has %" PRIu64 " chunk%s of %" PRIu64
+		    " blob%s",
+		    r->lost, r->lost == 1 ? "" : "s", c->lost_blobs,
+		    c->lost_blobs == 1 ? "" : "s");
+}
+
+/* fresh_ms is as for peer_fresh_since, for the state that was scanned. */
+static void report(struct census *c, tally_msec fresh_ms, bool has_listed)
+{
+	struct blob *b = c->blob;
+	/* The time that listings take must not make a large store flap. */
+	const tally_msec until_ms =
+	    fresh_ms ? fresh_ms + CURRENT_MS +
+			   (PAUSE_AFTER_GAP + 2) * c->list_duration_ms
+		     : 0;
+	struct coverage_report r;
+	struct tally_buf lost;
+
+	tally_buf_init(&lost, SIZE_MAX);
+	r = count(c, has_listed, &lost);
+	r.is_current = r.is_current && tally_clock_mono_ms() < until_ms;
+	if (r.lost != c->named || (r.lost && has_listed))
+		name_blobs(c, &lost);
+	tally_buf_fini(&lost);
+	pthread_mutex_lock(&c->lock);
+	c->current_until_ms = until_ms;
+	pthread_mutex_unlock(&c->lock);
+	set_alarms(c, &r);
+	metrics_set(METRIC_BLOB_LOST, c->lost_blobs);
+	if (b->opts.peer)
+		peer_set_chunks(b->opts.peer, &r, until_ms);
+	/* An empty mount point also has every chunk if there are none. */
+	if (c->directory == BLOB_DIRECTORY_DETACHED &&
+	    coverage_is_complete(&r) && !metrics_get(METRIC_BLOB_MISSING) &&
+	    (c->all.len || b->offload))
+		blob_directory_replace(&b->opts.directory);
+}
+
+/* --- the thread */
+
+static tally_msec fresh_since(const struct blob *b)
+{
+	if (b->opts.peer)
+		return peer_fresh_since(b->opts.peer);
+	return node_ready(b->opts.node) ? tally_clock_mono_ms() : 0;
+}
+
+static void tick(struct census *c)
+{
+	const tally_msec fresh_ms = fresh_since(c->blob);
+	const tally_msec now_ms = tally_clock_mono_ms();
+	const bool is_local = !c->blob->offload;
+	struct scan s = {.census = c};
+
+	if (watch_directory(c) && is_local)
+		look_up(c, c->all.p, count_of(&c->all), 0);
+	tally_buf_init(&s.fresh, BLOB_USED_MAX);
+	if (scan_store(c, &s) == 0) {
+		sort_hashes(&s.fresh);
+		look_up(c, s.fresh.p, count_of(&s.fresh),
+		    census_is_current(c) ? now_ms + CENSUS_TRANSIT_MS : 0);
+		audit(c, now_ms);
+		if (is_local)
+			look_up_in_transit(c, now_ms);
+		report(c, fresh_ms, s.has_listed);
+	}
+	tally_buf_fini(&s.fresh);
+	blob_set_usage(c->blob);
+}
+
+void *census_main(void *census)
+{
+	struct census *c = census;
+	const tally_msec start_ms = tally_clock_mono_ms();
+	bool is_starting;
+
+	c->audit_ms = start_ms;
+	c->audited = SIZE_MAX; /* the first scan looks up everything */
+	do {
+		tick(c);
+		is_starting = !census_is_current(c) &&
+			      tally_clock_mono_ms() - start_ms < CURRENT_MS;
+	} while (blob_sleep(c->blob, is_starting ? FIRST_TICK_MS : TICK_MS));
+	return NULL;
+}
+
+struct census *census_new(struct blob *b)
+{
+	struct census *c = tally_new(struct census);
+
+	c->blob = b;
+	(void)pthread_mutex_init(&c->lock, NULL);
+	tally_buf_init(&c->names, SIZE_MAX);
+	tally_buf_init(&c->all, BLOB_USED_MAX);
+	return c;
+}
+
+void census_free(struct census *c)
+{
+	tally_buf_fini(&c->all);
+	tally_buf_fini(&c->names);
+	(void)pthread_mutex_destroy(&c->lock);
+	free(c->wanted);
+	free(c);
+}
