@@ -252,8 +252,25 @@ test_recovery() {
 	for name in old from_s3 from_local revived; do reads 1 "$name"; done
 }
 
+names_as_lost() {
+	[ "$(on 1 blob lost | cut -f 2)" = "$1" ]
+}
+
+test_lost_object() {
+	cluster=$(get 1 status | jq -r .cluster_id)
+	s3_curl "tally/$(copies old)" -X DELETE
+	drop_caches
+	! reads 1 old || fail "a deleted object was read"
+	wait_for names_as_lost old
+	on 1 status | grep '^status  *degraded'
+	put 1 old
+	wait_for names_as_lost ''
+	drop_caches
+	reads 1 old
+}
+
 for t in settings migration repair outage wrong_key collection hold backup \
-	member_removal recovery; do
+	member_removal recovery lost_object; do
 	echo "$t"
 	"test_$t"
 done
