@@ -5,6 +5,7 @@
 #include "daemon/blob/directory.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -149,17 +150,26 @@ static bool claim_is_ours(const struct blob_directory *d, const struct claim *c)
 	return memcmp(c->cluster, d->cluster, sizeof(c->cluster)) == 0;
 }
 
+/* A bind mount may have the device number of its parent. */
+static bool is_mount_root(const char *path)
+{
+	struct statx st;
+
+	return statx(AT_FDCWD, path, 0, 0, &st) == 0 &&
+	       (st.stx_attributes & STATX_ATTR_MOUNT_ROOT);
+}
+
 static bool may_be_volume(const struct blob_directory *d)
 {
 	char *standard = tally_format("%s/blobs", d->data_dir);
+	const bool is_standard = strcmp(d->path, standard) == 0;
 	struct stat dir, data;
-	const bool may =
-	    strcmp(d->path, standard) != 0 ||
-	    (lstat(d->path, &dir) == 0 && stat(d->data_dir, &data) == 0 &&
-		(S_ISLNK(dir.st_mode) || dir.st_dev != data.st_dev));
 
 	free(standard);
-	return may;
+	if (!is_standard || is_mount_root(d->path))
+		return true;
+	return lstat(d->path, &dir) == 0 && stat(d->data_dir, &data) == 0 &&
+	       (S_ISLNK(dir.st_mode) || dir.st_dev != data.st_dev);
 }
 
 /* A full disk must not prevent a start; the next one tries again. */
