@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "daemon/blob/blob_priv.h"
 #include "daemon/metrics/metrics.h"
+#include "daemon/util/alarm.h"
 
 enum {
 	MAINT_TICK_MS = 1000,
@@ -215,7 +216,7 @@ static void maint_collect(struct maintenance *k)
 	int err;
 
 	/* The bucket's collector waits for every member by itself. */
-	if (now < k->collect_ms ||
+	if (now < k->collect_ms || alarm_get(ALARM_LOST_WRITES, NULL) ||
 	    (!k->blob->offload && has_unheard_voter(k->blob)))
 		return;
 	every_s = every_s < MAINT_COLLECT_MAX_S ? every_s : MAINT_COLLECT_MAX_S;
