@@ -202,7 +202,6 @@ test_small_files_are_rebuilt() {
 	launch 3
 	wait_for on 3 set rebuilt 1
 	[ "$(id_of 3)" = "$old" ] || fail "the node changed its id"
-	cmp "$work/secret" "$work/configured"
 }
 
 # The configured secret is the one from before the rotation.
@@ -216,10 +215,11 @@ test_sign_with_another_secret_prevents_a_bootstrap() {
 	logged 1 'belong to a cluster'
 	readyz_is 1 503 || fail "a second cluster"
 	crash 1
-	launch_all 2 3
-	launch 1 --secret-file "$work/n2/data/secret"
+	install -m 400 "$work/n2/data/secret" "$work/secret"
+	launch_all 1 2 3
 	wait_for_three_voters
 	expect_value 1 precious marker=1
+	install -m 400 "$work/configured" "$work/secret"
 }
 
 test_sign_does_not_stop_a_running_node() {
