@@ -30,6 +30,7 @@
 #include "daemon/metrics/metrics.h"
 #include "daemon/repair/compact.h"
 #include "daemon/repair/quarantine.h"
+#include "daemon/repair/record.h"
 #include "daemon/repair/repair.h"
 #include "daemon/repair/scrub.h"
 #include "daemon/service/archiver.h"
@@ -45,6 +46,7 @@
 #include "daemon/util/node_id.h"
 #include "daemon/util/pid_file.h"
 #include "daemon/util/reserve.h"
+#include "store/bad_record.h"
 
 enum {
 	EXIT_CANNOT = 1,
@@ -79,6 +81,7 @@ struct daemon {
 	_Atomic(struct snapshot *) snapshot;
 	_Atomic(struct blob *) blob;
 	_Atomic(struct compact *) compact;
+	_Atomic(struct record_repair *) records; /* any thread reads it */
 
 	/* Set only when the node has a peer address. */
 	struct keyring *keyring;
@@ -96,17 +99,25 @@ struct daemon {
 
 static struct daemon tallyd; /* libraft's memory stays reachable through it */
 
-/* A node without other voters continues to serve its intact records. */
+/* A bad record is repaired in place, and any other defect after a restart. */
 static void on_corruption(enum store_fault fault, const char *reason)
 {
-	struct node *node = atomic_load(&tallyd.node);
+	struct record_repair *records = atomic_load(&tallyd.records);
 
 	if (fault == STORE_FAULT_ROLLBACK)
 		restart_now(RESTART_INVALID, reason);
-	if (fault == STORE_FAULT_FILE || !node || node_has_other_voters(node))
+	if (fault == STORE_FAULT_FILE)
 		restart_now(RESTART_SUSPECT, reason);
-	alarm_raise(ALARM_CORRUPT, "the store in %s is corrupt: %s",
-	    tallyd.state_dir, reason);
+	if (records) /* otherwise see main_records */
+		record_repair_suspect(records);
+}
+
+static void on_blocked(void)
+{
+	struct record_repair *records = atomic_load(&tallyd.records);
+
+	if (records)
+		record_repair_wake(records);
 }
 
 static int main_store(struct daemon *d, struct tally_errmsg *msg)
@@ -149,6 +160,7 @@ static int main_apply(struct daemon *d, struct tally_errmsg *msg)
 	    .on_results = host_on_results,
 	    .on_visible = host_on_progress,
 	    .arg = d->host,
+	    .on_blocked = on_blocked,
 	    .reserve = d->reserve};
 	int err = apply_new(&ao, &d->apply);
 
@@ -242,6 +254,7 @@ static void on_peer_request(struct transport_req *r, void *arg)
 	struct blob *blob = atomic_load(&d->blob);
 	struct compact *compact = atomic_load(&d->compact);
 	struct rotation *rotation = atomic_load(&d->rotation);
+	struct record_repair *records = atomic_load(&d->records);
 
 	if (((r->type >= MSG_BLOB_PUT && r->type <= MSG_BLOB_HAVE) ||
 		r->type == MSG_BLOB_IDLE) &&
@@ -252,6 +265,8 @@ static void on_peer_request(struct transport_req *r, void *arg)
 		snapshot_on_request(snapshot, r);
 	else if (r->type == MSG_COMPACT && compact)
 		compact_on_request(compact, r);
+	else if (r->type == MSG_RECORD && records)
+		record_repair_on_request(records, r);
 	else if (r->type == MSG_SECRET && rotation)
 		rotation_on_request(rotation, r);
 	else if (r->type == MSG_BACKUP && peer)
@@ -452,6 +467,21 @@ static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
 	return err;
 }
 
+static void main_records(struct daemon *d)
+{
+	d->records = record_repair_start(&(struct record_repair_opts){
+	    .store = d->store,
+	    .apply = d->apply,
+	    .node = d->node,
+	    .transport = d->transport,
+	    .peer = d->peer,
+	    .snapshot = d->snapshot,
+	    .data_dir = d->conf.data_dir,
+	    .has_bad_records = d->inspection.verdict == INSPECT_BAD_VALUES});
+	if (store_bad_count(d->store)) /* found while starting */
+		record_repair_suspect(d->records);
+}
+
 /* Start the parts that depend on the store and the transport. */
 static int main_run(struct daemon *d, struct tally_errmsg *msg)
 {
@@ -477,7 +507,8 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 		    &d->archiver, msg);
 	if (err)
 		return err;
-	scrub_run(d->scrub, d->blob);
+	main_records(d);
+	scrub_run(d->scrub, d->blob, d->records);
 	d->compact = compact_start(&(struct compact_opts){.apply = d->apply,
 	    .node = d->node,
 	    .reserve = d->reserve,
@@ -754,6 +785,7 @@ static void main_stop(struct daemon *d)
 		_exit(0);
 	}
 	compact_stop(d->compact);
+	record_repair_stop(d->records);
 	scrub_stop(d->scrub);
 	archiver_stop(d->archiver);
 	blob_stop(d->blob);
@@ -770,6 +802,7 @@ static void main_stop(struct daemon *d)
 	api_free(d->api);
 	compact_free(d->compact);
 	scrub_free(d->scrub);
+	record_repair_free(atomic_exchange(&d->records, NULL));
 	archiver_free(d->archiver);
 	rotation_free(d->rotation);
 	keyring_free(d->keyring);

@@ -133,6 +133,8 @@ libcore_a_SOURCES = \
 	src/fsm/fsm_feed.c \
 	src/fsm/fsm_idem.c \
 	src/fsm/fsm_lock.c \
+	src/fsm/fsm_lost.c \
+	src/fsm/fsm_lost.h \
 	src/fsm/fsm_parents.c \
 	src/fsm/fsm_priv.h \
 	src/fsm/fsm_rename.c \
@@ -160,6 +162,9 @@ libcore_a_SOURCES = \
 	src/s3/request.h \
 	src/s3/xml.c \
 	src/s3/xml.h \
+	src/store/bad_list.c \
+	src/store/bad_record.c \
+	src/store/bad_record.h \
 	src/store/chunk_index.c \
 	src/store/chunk_index.h \
 	src/store/journal.c \
@@ -209,6 +214,8 @@ libcore_a_SOURCES = \
 	src/wire/log_page.h \
 	src/wire/msg.c \
 	src/wire/msg.h \
+	src/wire/msg_record.c \
+	src/wire/msg_record.h \
 	src/wire/op.c \
 	src/wire/op.h \
 	src/wire/op_args.h \

@@ -22,6 +22,7 @@ dist_check_SCRIPTS += \
 	tests/integ/backup_cluster.sh \
 	tests/integ/backup_compat.sh \
 	tests/integ/backup_s3.sh \
+	tests/integ/bad_records.sh \
 	tests/integ/bench.sh \
 	tests/integ/bench_publish.sh \
 	tests/integ/blobs.sh \
@@ -120,6 +121,7 @@ EXTRA_DIST += \
 	tests/integ/callers.py \
 	tests/integ/hostile.py \
 	tests/integ/nginx.py \
+	tests/integ/flip.sh \
 	tests/integ/nodes.sh \
 	tests/integ/lib.sh \
 	tests/integ/libtally_api.c \

@@ -7,10 +7,10 @@
 #include <inttypes.h>
 
 #include "daemon/api/audit.h"
+#include "daemon/api/bad_record.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/metrics/usage.h"
 #include "wire/text.h"
-#include "daemon/util/alarm.h"
 
 void reply_entry_headers(struct request *r, const struct tally_attr *attr)
 {
@@ -127,6 +127,7 @@ static void count_refusal(int err)
 
 void reply_error(struct request *r, int err)
 {
+	err = bad_record_explain(r, err);
 	if (err == TALLY_EAUTH || err == TALLY_EPERM || err == TALLY_EACCES)
 		audit_refusal(r, err);
 	request_count(r);
@@ -135,11 +136,6 @@ void reply_error(struct request *r, int err)
 		r->usage->errors++;
 	if (r->op->kind == OP_WRITE || err == TALLY_EQUOTA)
 		count_refusal(err);
-	if (err == TALLY_ECORRUPT && !*r->msg.text &&
-	    alarm_get(ALARM_CORRUPT, NULL))
-		(void)request_fail(r, err,
-		    "a record in this node's store is corrupt; stop tallyd and "
-		    "run `tally recover`");
 	http_reply_err(
 	    r->http, err, *r->msg.text ? r->msg.text : NULL, reply_headers(r));
 }

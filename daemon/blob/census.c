@@ -268,6 +268,7 @@ static int list_chunks(struct store_txn *t, enum store_db db,
 
 	if (err)
 		return err;
+	store_iter_limit(it, tally_bytes(&first, 1));
 	err = store_iter_seek(it, tally_bytes(&first, 1), &key, &value);
 	while (!err && key.p[0] == TALLY_SPACE_BLOBS) {
 		err = value.len ? entry_decode(value, &e) : 0;

@@ -79,18 +79,19 @@ static int next_entry(struct dump *d, struct entry *out)
 	int err;
 
 	if (d->cursor) {
-		err = store_iter_next(d->cursor, &key, &value);
+		err = store_iter_next(d->cursor, &key, NULL);
 	} else {
 		err = store_iter_open(d->txn, STORE_ENTRY, &d->cursor);
 		if (!err)
-			err = store_iter_seek(d->cursor, low, &key, &value);
+			err = store_iter_seek(d->cursor, low, &key, NULL);
 	}
 	if (err)
 		return err;
 	if (!tally_bytes_starts(key, low))
 		return TALLY_ENOTFOUND;
 	d->path = entry_key_path(key);
-	return entry_decode(value, out);
+	err = store_iter_value(d->cursor, &value);
+	return err ? err : entry_decode(value, out);
 }
 
 static void end_space(struct dump *d)

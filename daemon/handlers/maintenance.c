@@ -60,8 +60,9 @@ static void describe_scrub(
 	    s.records, s.chunks.chunks, s.chunks.corrupt, s.chunks.repaired);
 	if (s.err == TALLY_ECORRUPT && alarm_get(ALARM_CORRUPT, reason))
 		(void)tally_fail(&p->message, 0,
-		    "%s; stop tallyd and run `tally recover -D %s`", reason,
-		    h->opts.conf->data_dir);
+		    "%s; the last resort is to stop tallyd and run `tally "
+		    "recover -D %s`",
+		    reason, h->opts.conf->data_dir);
 	else if (s.err)
 		(void)tally_fail(&p->message, 0, "the scrub failed: %s",
 		    tally_err_text(s.err));

@@ -49,8 +49,7 @@ static enum inspect_defect find_store_defect(const struct inspect_facts *f)
 	    f->last_index || (f->has_log_files && f->has_peers) || was_running;
 
 	if (f->store == INSPECT_STORE_CORRUPT ||
-	    (f->store == INSPECT_STORE_ABSENT && is_needed) ||
-	    (f->store == INSPECT_STORE_BAD_RECORDS && was_running))
+	    (f->store == INSPECT_STORE_ABSENT && is_needed))
 		return DEFECT_STORE;
 	if (is_store_readable(f) && f->applied_index < f->snapshot_index)
 		return DEFECT_MISMATCH;

@@ -33,6 +33,7 @@ struct scrub {
 	struct scrub_opts opts;
 	struct blob *blob;
 	bool is_holding_chunks; /* see scrub_check_quarantine */
+	struct record_repair *repair;
 	pthread_t thread;
 	double credit_bytes; /* that the background scrub may verify */
 	int64_t rewrite_ms;  /* monotonic time of the next attempt */
@@ -80,6 +81,10 @@ static int scrub_store(struct scrub *s, bool is_requested)
 
 	while (!err && !step.result.is_complete) {
 		err = apply_call(s->opts.apply, on_step, &step);
+		if (err == TALLY_ECORRUPT && record_repair_await(s->repair)) {
+			err = 0;
+			continue;
+		}
 		step.is_first = false;
 		pthread_mutex_lock(&s->lock);
 		if (is_requested) {
@@ -314,8 +319,9 @@ struct scrub *scrub_new(const struct scrub_opts *opts)
 	return s;
 }
 
-void scrub_run(struct scrub *s, struct blob *blob)
+void scrub_run(struct scrub *s, struct blob *blob, struct record_repair *repair)
 {
+	s->repair = repair;
 	s->blob = blob;
 	scrub_check_quarantine(s);
 	if (tally_thread_start(&s->thread, "scrub", scrub_main, s))

@@ -10,6 +10,7 @@
 
 #include "daemon/apply/apply.h"
 #include "daemon/blob/blob.h"
+#include "daemon/repair/record.h"
 
 struct scrub;
 
@@ -31,9 +32,10 @@ struct scrub_status {
 	struct blob_check chunks;
 };
 
-/* Create the service. It stays idle until scrub_run supplies the blobs. */
+/* Create the service. It stays idle until scrub_run supplies the rest. */
 struct scrub *scrub_new(const struct scrub_opts *opts);
-void scrub_run(struct scrub *s, struct blob *blob);
+void scrub_run(
+    struct scrub *s, struct blob *blob, struct record_repair *repair);
 /* Join the thread. Call before blob_stop and apply_stop. */
 void scrub_stop(struct scrub *s);
 void scrub_free(struct scrub *s);

@@ -18,6 +18,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
+#include "store/bad_record.h"
 
 enum { SPACE_CHECK_BYTES = 16 << 20, OPEN_REPLY_MAX = 256 };
 
@@ -152,6 +153,16 @@ static int make_try(struct create_job *m, bool is_compact)
 	return store_copy(m->job.owner->opts.store, is_compact, on_bytes, m);
 }
 
+static void make_report(const char *path)
+{
+	struct store_info info = {0};
+
+	(void)!store_verify(path, true, &info, NULL);
+	store_report_corruption(
+	    info.is_usable ? STORE_FAULT_RECORD : STORE_FAULT_FILE,
+	    "a new snapshot failed verification");
+}
+
 static int on_make(struct snapshot_job *j)
 {
 	struct create_job *m = list_of(j, struct create_job, job);
@@ -159,6 +170,8 @@ static int on_make(struct snapshot_job *j)
 	struct store_state st;
 	int err;
 
+	if (store_bad_count(j->owner->opts.store))
+		return TALLY_ECORRUPT; /* until it is repaired */
 	f->fd = open(f->path, O_CREAT | O_EXCL | O_RDWR | O_CLOEXEC, 0600);
 	if (f->fd < 0)
 		return tally_err_from_errno(errno);
@@ -173,8 +186,7 @@ static int on_make(struct snapshot_job *j)
 	if (!err)
 		err = store_copy_state(j->owner->opts.store, f->path, &st);
 	if (err == TALLY_ECORRUPT)
-		store_report_corruption(
-		    STORE_FAULT_FILE, "a new snapshot failed verification");
+		make_report(f->path);
 	if (err)
 		return err;
 	f->index = st.applied_index;

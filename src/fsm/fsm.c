@@ -368,13 +368,17 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
 			break;
 		c.file_time_ns = fsm_file_time(&c, i);
 		cmd_result_init(&r);
-		err = fsm_run_metered(&c, &op, &r);
+		err = f->has_lost
+			  ? fsm_lost_run(&c, i, &op, &r, fsm_run_metered)
+			  : fsm_run_metered(&c, &op, &r);
 		r.time_ns = c.file_time_ns;
 		if (err)
 			cmd_result_fini(&r);
 		else
 			on_result(i, &r, arg);
 	}
+	if (!err && f->has_lost)
+		err = fsm_lost_finish(f, t);
 	/* The entry must not hold more commands than it declares. */
 	return !err && e.ops.left ? TALLY_ECORRUPT : err;
 }
@@ -383,10 +387,10 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
 static int fsm_first_expiry(
     struct store_iter *it, uint64_t low, int64_t *out_ms)
 {
-	struct tally_bytes key, value;
+	struct tally_bytes key;
 	const uint8_t from = (uint8_t)(low >> 56);
 	int64_t ms;
-	int err = store_iter_seek(it, tally_bytes(&from, 1), &key, &value);
+	int err = store_iter_seek(it, tally_bytes(&from, 1), &key, NULL);
 
 	if (err)
 		return err == TALLY_ENOTFOUND ? 0 : err;

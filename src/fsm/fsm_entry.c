@@ -35,7 +35,7 @@ int fsm_first_child(
     struct fsm_ctx *c, struct tally_bytes path, struct tally_bytes *out)
 {
 	uint8_t buf[ENTRY_KEY_MAX + 1];
-	struct tally_bytes low, key, value;
+	struct tally_bytes low, key;
 	struct store_iter *it;
 	int err;
 
@@ -44,7 +44,7 @@ int fsm_first_child(
 	err = store_iter_open(c->txn, STORE_ENTRY, &it);
 	if (err)
 		return err;
-	err = store_iter_seek(it, low, &key, &value);
+	err = store_iter_seek(it, low, &key, NULL);
 	if (!err && (key.len < low.len || memcmp(key.p, low.p, low.len) != 0))
 		err = TALLY_ENOTFOUND;
 	if (!err)

@@ -110,14 +110,14 @@ static int event_oldest(struct fsm_ctx *c, struct tally_bytes name,
     uint8_t buf[TOPIC_PATH_MAX], struct tally_bytes *out)
 {
 	uint8_t low[ENTRY_KEY_MAX];
-	struct tally_bytes key, value, path = topic_block(buf, name, 0);
+	struct tally_bytes key, path = topic_block(buf, name, 0);
 	struct store_iter *it;
 	int err = store_iter_open(c->txn, STORE_ENTRY, &it);
 
 	if (err)
 		return err;
 	err = store_iter_seek(
-	    it, entry_key(low, c->space, c->tenant.id, path), &key, &value);
+	    it, entry_key(low, c->space, c->tenant.id, path), &key, NULL);
 	if (!err && (key.len != ENTRY_KEY_HEAD_LEN + path.len ||
 			memcmp(key.p, low, key.len - TOPIC_BLOCK_NAME_LEN)))
 		err = TALLY_ENOTFOUND;

@@ -69,6 +69,11 @@ struct fsm {
 	struct tally_buf staged;     /* scratch for a staged record */
 	bool has_previous;           /* see fsm_restore_remember */
 	uint64_t protected_revision; /* of the commit being checked */
+
+	bool has_lost; /* between fsm_lost_begin and fsm_lost_end */
+	struct tally_buf lost_plan;
+	bool has_replanned;
+	bool has_substituted; /* in this run of the log entry */
 };
 
 /* The context of one command or transaction. */
@@ -190,6 +195,10 @@ bool fsm_is_operator(const struct fsm_ctx *c);
 int fsm_chunks_remember(struct fsm_ctx *c, const struct fsm_entry *cur);
 int fsm_chunks_update(struct fsm_ctx *c, const struct entry *e);
 
+/* Recompute the references in the tenant's chunk index from its intact blobs.
+ */
+int fsm_chunks_recount(struct fsm_ctx *c);
+
 /* Return the limits on a tenant's unreferenced chunks (0 = none) and on its
  * idempotency records, given its quota. All are in bytes. */
 uint64_t fsm_loose_limit(uint64_t quota);
@@ -223,6 +232,12 @@ fsm_op_fn fsm_op;
 #define X(type, number, name, function, traits) fsm_op_fn fsm_op_##function;
 #include "wire/cmd_table.h"
 #undef X
+
+/* Treat the command at a position of the log entry as planned (fsm_lost.h),
+ * using run to execute it. Call fsm_lost_finish after the last command. */
+int fsm_lost_run(struct fsm_ctx *c, uint32_t position, const struct cmd *op,
+    struct cmd_result *r, fsm_op_fn *run);
+int fsm_lost_finish(struct fsm *f, struct store_txn *t);
 
 /* Bracket every change of an entry, so that an open restore can stage its
  * previous record. The first does not modify the store. */

@@ -62,6 +62,7 @@ static int rename_collect(
 	err = store_iter_open(c->txn, STORE_ENTRY, &it);
 	if (err)
 		return err;
+	store_iter_limit(it, low);
 	err = store_iter_seek(it, low, &key, &value);
 	while (
 	    !err && key.len > low.len && memcmp(key.p, low.p, low.len) == 0) {

@@ -223,7 +223,7 @@ static int tenant_first(
     struct fsm_ctx *c, uint8_t buf[TALLY_PATH_MAX], struct tally_bytes *out)
 {
 	uint8_t low[ENTRY_KEY_MAX + 1];
-	struct tally_bytes key, value;
+	struct tally_bytes key;
 	struct store_iter *it;
 	int err = store_iter_open(c->txn, STORE_ENTRY, &it);
 
@@ -231,7 +231,7 @@ static int tenant_first(
 		return err;
 	key = entry_key(low, c->space, c->tenant.id, tally_bytes(NULL, 0));
 	low[key.len] = 1;
-	err = store_iter_seek(it, tally_bytes(low, key.len + 1), &key, &value);
+	err = store_iter_seek(it, tally_bytes(low, key.len + 1), &key, NULL);
 	if (!err && memcmp(key.p, low, ENTRY_KEY_HEAD_LEN) != 0)
 		err = TALLY_ENOTFOUND;
 	if (!err) {

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "fsm/fsm_priv.h"
+#include "store/bad_record.h"
 #include "wire/path.h"
 
 int query_scope(struct store_txn *t, enum tally_space space,
@@ -69,6 +70,17 @@ int query_entry(struct store_txn *t, const struct query_scope *s,
 	return !err && entry_is_expired(out, s->now_ms) ? TALLY_ENOTFOUND : err;
 }
 
+static int query_attributes(struct store_txn *t, const struct query_scope *s,
+    struct tally_bytes path, struct entry *out)
+{
+	int err = query_entry(t, s, path, out);
+
+	if (err != TALLY_ECORRUPT || !s->shows_lost)
+		return err;
+	store_bad_tolerate(t);
+	return query_lost(t, s, path, out);
+}
+
 int query_resolve(struct store_txn *t, const struct query_scope *s, uint64_t at,
     uint8_t buf[TALLY_PATH_MAX], struct tally_bytes *path)
 {
@@ -88,7 +100,7 @@ int query_resolve(struct store_txn *t, const struct query_scope *s, uint64_t at,
 	if (key.p[0] != s->space || get_be32(key.p + 1) != s->tenant)
 		return TALLY_ESTALE;
 	base = entry_key_path(key);
-	err = query_entry(t, s, base, &e);
+	err = query_attributes(t, s, base, &e);
 	if (err)
 		return err == TALLY_ENOTFOUND ? TALLY_ESTALE : err;
 	if (e.ino != at)
@@ -141,17 +153,22 @@ static int query_stat_implicit(struct store_txn *t, const struct query_scope *s,
 	struct tally_bytes low = entry_key(buf, s->space, s->tenant, path);
 	struct tally_bytes key, value;
 	struct store_iter *it;
-	struct entry e;
+	struct entry e = {0};
 	int err = store_iter_open(t, STORE_ENTRY, &it);
 
 	if (err)
 		return err;
 	buf[low.len++] = '/';
-	err = store_iter_seek(it, low, &key, &value);
+	err = store_iter_seek(it, low, &key, NULL);
 	if (!err && (key.len <= low.len || memcmp(key.p, low.p, low.len) != 0))
 		err = TALLY_ENOTFOUND;
-	if (!err)
-		err = entry_decode(value, &e);
+	if (!err) {
+		/* A bad first entry only leaves the directory without times. */
+		err = store_iter_value(it, &value);
+		err = err == TALLY_ECORRUPT ? 0
+		      : err                 ? err
+					    : entry_decode(value, &e);
+	}
 	if (!err)
 		query_implicit(s, path, &e, out);
 	store_iter_close(it);
@@ -162,7 +179,7 @@ int query_stat(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes path, struct tally_attr *out)
 {
 	struct entry e;
-	int err = query_entry(t, s, path, &e);
+	int err = query_attributes(t, s, path, &e);
 
 	if (!err)
 		entry_attr(&e, out);
@@ -207,15 +224,18 @@ static int query_subdir(
 }
 
 /* Report the child that key belongs to. Set *out_next to skip a subtree. */
-static int query_step(struct query_walk *w, struct tally_bytes key,
-    struct tally_bytes value, struct tally_bytes *out_next)
+static int query_step(
+    struct query_walk *w, struct tally_bytes key, struct tally_bytes *out_next)
 {
 	struct tally_bytes name = {key.p + w->low_len, key.len - w->low_len};
 	const uint8_t *slash = memchr(name.p, '/', name.len);
 	struct tally_attr a;
-	struct entry e;
-	int err = entry_decode(value, &e);
+	struct tally_bytes value;
+	struct entry e = {0};
+	int err = slash ? 0 : store_iter_value(w->it, &value);
 
+	if (!err && !slash)
+		err = entry_decode(value, &e);
 	out_next->p = NULL;
 	if (slash)
 		name.len = (size_t)(slash - name.p);
@@ -241,17 +261,17 @@ static int query_step(struct query_walk *w, struct tally_bytes key,
 
 static int query_walk(struct query_walk *w, struct tally_bytes from)
 {
-	struct tally_bytes key, value, next;
-	int err = store_iter_seek(w->it, from, &key, &value);
+	struct tally_bytes key, next;
+	int err = store_iter_seek(w->it, from, &key, NULL);
 
 	while (!err && key.len > w->low_len &&
 	       memcmp(key.p, w->low, w->low_len) == 0) {
-		int stop = query_step(w, key, value, &next);
+		int stop = query_step(w, key, &next);
 
 		if (stop)
 			return stop;
-		err = next.p ? store_iter_seek(w->it, next, &key, &value)
-			     : store_iter_next(w->it, &key, &value);
+		err = next.p ? store_iter_seek(w->it, next, &key, NULL)
+			     : store_iter_next(w->it, &key, NULL);
 	}
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
@@ -338,6 +358,7 @@ int query_prefix(struct store_txn *t, const struct query_scope *s,
 	err = store_iter_open(t, STORE_ENTRY, &it);
 	if (err)
 		return err;
+	store_iter_limit(it, low);
 	err = query_prefix_walk(it, s->now_ms, low, from, on_entry, arg);
 	store_iter_close(it);
 	return err;

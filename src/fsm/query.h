@@ -29,6 +29,8 @@ struct query_scope {
 	int64_t now_ms;   /* hide entries that have expired by this time */
 	uint32_t dir_uid; /* owner to report for directories without a record */
 	uint32_t dir_gid;
+	/* query_stat and query_resolve use query_lost for a bad entry. */
+	bool shows_lost;
 };
 
 struct query_limits {
@@ -40,6 +42,12 @@ int query_scope(struct store_txn *t, enum tally_space space,
     struct tally_bytes tenant, struct query_scope *out) TALLY_MUST_CHECK;
 /* Get the record at path. */
 int query_entry(struct store_txn *t, const struct query_scope *s,
+    struct tally_bytes path, struct entry *out) TALLY_MUST_CHECK;
+/* Describe the bad entry at path without reading it, so that it can be looked
+ * up and replaced (fsm_lost.h). It is an empty file, or a directory if it has
+ * children, and is private to the owner of its parent. Its revisions and times
+ * are 0. This searches the inode and expiry indexes. */
+int query_lost(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes path, struct entry *out) TALLY_MUST_CHECK;
 /* Get the attributes of path, which may also be an implicit directory or the
  * root (the empty path). */

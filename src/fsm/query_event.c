@@ -35,7 +35,7 @@ static int event_found(struct event_walk *w, int err, struct tally_bytes key,
 static int event_seek(struct event_walk *w, struct store_txn *t,
     const struct query_scope *s, struct tally_bytes name, uint64_t position)
 {
-	struct tally_bytes key, value;
+	struct tally_bytes key = {0}, value = {0};
 	uint8_t path[TOPIC_PATH_MAX];
 	int err = tally_path_check_name(name);
 
@@ -46,6 +46,8 @@ static int event_seek(struct event_walk *w, struct store_txn *t,
 	w->len = entry_key(
 	    w->low, s->space, s->tenant, topic_block(path, name, position))
 		     .len;
+	store_iter_limit(
+	    w->it, tally_bytes(w->low, w->len - TOPIC_BLOCK_NAME_LEN));
 	err = store_iter_seek(w->it, tally_bytes(w->low, w->len), &key, &value);
 	return event_found(w, err, key, value);
 }

@@ -35,6 +35,28 @@ int chunk_index_get(struct store_txn *t, uint32_t tenant,
 	return 0;
 }
 
+int chunk_index_next(
+    struct store_txn *t, uint32_t tenant, uint8_t hash[BLOB_HASH_LEN])
+{
+	uint8_t after[KEY_LEN + 1] = {0};
+	struct tally_bytes key;
+	struct store_iter *it;
+	int err = store_iter_open(t, STORE_USAGE, &it);
+
+	if (err)
+		return err;
+	(void)index_key(after, tenant, hash);
+	store_iter_limit(it, tally_bytes(after, KEY_LEN - BLOB_HASH_LEN));
+	err =
+	    store_iter_seek(it, tally_bytes(after, sizeof(after)), &key, NULL);
+	if (!err && key.len != KEY_LEN)
+		err = TALLY_ECORRUPT;
+	if (!err)
+		memcpy(hash, key.p + KEY_LEN - BLOB_HASH_LEN, BLOB_HASH_LEN);
+	store_iter_close(it);
+	return err;
+}
+
 int chunk_index_put(struct store_txn *t, uint32_t tenant,
     const uint8_t hash[BLOB_HASH_LEN], const struct chunk_record *record)
 {

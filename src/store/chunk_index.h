@@ -22,6 +22,11 @@ int chunk_index_get(struct store_txn *t, uint32_t tenant,
     const uint8_t hash[BLOB_HASH_LEN],
     struct chunk_record *out) TALLY_MUST_CHECK;
 
+/* Advance hash to the tenant's next chunk, or return TALLY_ENOTFOUND. Begin
+ * with zeros. */
+int chunk_index_next(struct store_txn *t, uint32_t tenant,
+    uint8_t hash[BLOB_HASH_LEN]) TALLY_MUST_CHECK;
+
 /* Store a record, or delete an existing one if record is NULL. */
 int chunk_index_put(struct store_txn *t, uint32_t tenant,
     const uint8_t hash[BLOB_HASH_LEN],

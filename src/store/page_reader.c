@@ -98,7 +98,8 @@ static bool read_at(
 
 	if (n == (ssize_t)len)
 		return true;
-	if (n < 0 && errno != EIO)
+	/* File systems report their own checksum failures as the latter two. */
+	if (n < 0 && errno != EIO && errno != EBADMSG && errno != EUCLEAN)
 		r->err = tally_err_from_errno(errno);
 	page_reader_defect(r, offset, n < 0 ? "read error" : "truncated data");
 	return false;
@@ -208,14 +209,18 @@ static void walk_nodes(struct walk *w, const uint8_t *page,
 			continue;
 		}
 		lowest = start < lowest ? start : lowest;
-		/* The first key of a branch page is unused. */
-		if (depth == 1 || slot > sizeof(*head))
-			walk_check_order(w, head->number,
-			    tally_bytes(page + at, node.key_len), depth > 1);
+		r->original_key = page + at;
 		if (depth == 1)
 			walk_record(
 			    w, page, head->number, &node, at + node.key_len);
-		else if (sizeof(size_t) > sizeof(node.size))
+		/* The first key of a branch page is unused. */
+		if (depth == 1 || slot > sizeof(*head))
+			walk_check_order(w, head->number,
+			    tally_bytes(r->original_key, node.key_len),
+			    depth > 1);
+		if (depth == 1)
+			continue;
+		if (sizeof(size_t) > sizeof(node.size))
 			walk_page(w, (uint64_t)node.flags << 32 | node.size,
 			    depth - 1);
 		else

@@ -131,11 +131,11 @@ int split_get(struct store_txn *t, struct tally_bytes key,
 		int err = split_assemble(t, key, s, &raw);
 
 		if (err)
-			return must_exist(err);
+			return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
 		free(copy->raw);
 		*copy = (struct split_copy){raw, true};
 	} else if (get_le64(copy->raw) != s->checksum) {
-		return must_exist(TALLY_ENOTFOUND); /* two stubs for one slot */
+		return TALLY_ECORRUPT; /* two stubs for one slot */
 	}
 	*out = tally_bytes(copy->raw + STORE_CHECKSUM_LEN, s->len);
 	return 0;
@@ -165,8 +165,10 @@ static int stub_get(
 	int err = STORE_CALL(
 	    mdb_get(t->txn, t->env->dbi[STORE_ENTRY], &k, &v), "stub");
 
-	return err || split_is_stub(STORE_ENTRY, key, store_bytes(v), out)
-		   ? err
+	if (err || split_is_stub(STORE_ENTRY, key, store_bytes(v), out))
+		return err;
+	return store_key_matches(SPLIT_STUB_DB, key, store_bytes(v))
+		   ? store_bad_report(t, STORE_ENTRY, key, store_bytes(v))
 		   : TALLY_ENOTFOUND;
 }
 
@@ -225,12 +227,16 @@ static int owner_get(struct store_txn *t, unsigned slot, struct owner *out)
 		return must_exist(TALLY_ENOTFOUND);
 	memcpy(out->key, key.p, key.len);
 	out->key_len = key.len;
-	return must_exist(stub_get(t, key, &out->stub));
+	err = stub_get(t, key, &out->stub);
+	if (err != TALLY_ENOTFOUND)
+		return err;
+	err = store_get(t, STORE_ENTRY, key, &key); /* reports a bad key */
+	return must_exist(err ? err : TALLY_ENOTFOUND);
 }
 
 /* Store the entry of a slot as a whole record again. Fails with
- * TALLY_ENOTFOUND if it is corrupt, which has been reported and must not fail
- * the write of another entry. */
+ * TALLY_ENOTFOUND if it is corrupt, which must not fail the write of another
+ * entry. */
 static int owner_evict(struct store_txn *t, const struct owner *o)
 {
 	const struct tally_bytes key = tally_bytes(o->key, o->key_len);
@@ -338,6 +344,53 @@ int split_del(
 	if (err)
 		return err == TALLY_ENOTFOUND ? 0 : err;
 	return slot_free(t, s.slot, old);
+}
+
+/* Find the slot of an entry whose stub is bad. */
+static int slot_of(struct store_txn *t, struct tally_bytes key, uint8_t *out)
+{
+	uint8_t buf[SPLIT_KEY_LEN];
+	struct tally_bytes owner;
+
+	for (*out = 0; *out < SPLIT_SLOTS; ++*out) {
+		int err = store_raw_get(
+		    t, STORE_USAGE, slot_key(buf, *out, OWNER), &owner);
+
+		if (err ? err != TALLY_ENOTFOUND
+			: tally_bytes_eq(store_payload(owner), key))
+			return err;
+	}
+	return TALLY_ECORRUPT;
+}
+
+int split_purge(
+    struct store_txn *t, struct tally_bytes key, struct tally_bytes raw)
+{
+	uint8_t buf[SPLIT_KEY_LEN];
+	struct split_stub s;
+	int err = split_is_stub(STORE_ENTRY, key, raw, &s)
+		      ? 0
+		      : slot_of(t, key, &s.slot);
+
+	split_invalidate(t);
+	store_scrub_rewind(t); /* its sum may include the pieces */
+	for (unsigned n = OWNER; !err; n++) {
+		MDB_val k = store_val(slot_key(buf, s.slot, n));
+
+		err = store_raw_get(t, STORE_USAGE, store_bytes(k), &raw);
+		if (err == TALLY_ENOTFOUND) /* confirm the absence */
+			err = store_get(t, STORE_USAGE, store_bytes(k), &raw);
+		if (!err &&
+		    !store_key_is_valid(STORE_USAGE, store_bytes(k), raw))
+			err = TALLY_ECORRUPT;
+		if (err)
+			break;
+		t->integrity.sum -= get_le64(raw.p);
+		err = STORE_CALL(
+		    mdb_del(t->txn, t->env->dbi[STORE_USAGE], &k, NULL),
+		    "piece");
+	}
+	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
 int split_clear(struct store_txn *t)

@@ -55,7 +55,8 @@ bool split_is_stub(unsigned db, struct tally_bytes key, struct tally_bytes raw,
  * corruption, if the pieces are missing or belong to another record. */
 int split_assemble(struct store_txn *t, struct tally_bytes key,
     const struct split_stub *s, uint8_t **out_raw) TALLY_MUST_CHECK;
-/* Get the record of a stub in t. *out has the lifetime of a stored value. */
+/* Get the record of a stub in t. *out has the lifetime of a stored value. The
+ * caller reports the entry as bad after TALLY_ECORRUPT. */
 int split_get(struct store_txn *t, struct tally_bytes key,
     const struct split_stub *s, struct tally_bytes *out) TALLY_MUST_CHECK;
 /* Replace the entry old with value, whose store_checksum is checksum, in split
@@ -67,6 +68,10 @@ int split_put(struct store_txn *t, struct tally_bytes key,
 /* Delete the pieces of the entry old, if it has any. The caller deletes key. */
 int split_del(struct store_txn *t, struct tally_bytes key,
     struct tally_bytes old) TALLY_MUST_CHECK;
+/* Delete the pieces of a bad entry without reading them. raw is its stub, which
+ * may be bad too. The caller overwrites key. */
+int split_purge(struct store_txn *t, struct tally_bytes key,
+    struct tally_bytes raw) TALLY_MUST_CHECK;
 /* Delete the records of all slots. t must hold no stubs. */
 int split_clear(struct store_txn *t) TALLY_MUST_CHECK;
 /* Mark the assembled records of t as outdated, after a rollback. */

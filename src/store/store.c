@@ -71,6 +71,8 @@ static const char *corruption_text(int mdb)
 	case MDB_BAD_DBI:
 	case MDB_MAP_RESIZED: /* no other process can have grown the file */
 		return "a meta page is invalid";
+	case EFAULT: /* from write(2), which was given a mapped page */
+		return "a page is unreadable";
 	case MDB_CORRUPTED:
 	case MDB_CURSOR_FULL:
 	case MDB_INCOMPATIBLE:
@@ -89,16 +91,17 @@ int store_err(int mdb, const char *what)
 
 	store_is_in_lmdb = false;
 	if (corruption) {
-		store_report_corruption(
-		    mdb == STORE_BAD_CHECKSUM  ? STORE_FAULT_RECORD
-		    : mdb == STORE_ROLLED_BACK ? STORE_FAULT_ROLLBACK
-					       : STORE_FAULT_FILE,
+		store_report_corruption(mdb == STORE_ROLLED_BACK
+					    ? STORE_FAULT_ROLLBACK
+					    : STORE_FAULT_FILE,
 		    corruption);
 		return TALLY_ECORRUPT;
 	}
 	switch (mdb) {
 	case 0:
 		return 0;
+	case STORE_BAD_REPORTED:
+		return TALLY_ECORRUPT;
 	case MDB_NOTFOUND:
 		return TALLY_ENOTFOUND;
 	case ENOSPC:
@@ -453,6 +456,7 @@ void store_close(struct store *s)
 	(void)pthread_mutex_destroy(&s->lock);
 	tally_buf_fini(&s->journal.effects);
 	tally_buf_fini(&s->journal.group);
+	tally_buf_fini(&s->bad.items);
 	free(s->dir);
 	free(s);
 }

@@ -21,7 +21,9 @@ struct store_iter {
 	struct store_txn *txn;
 	MDB_cursor *cursor;
 	enum store_db db;
-	struct tally_bytes key; /* current key; tracked for readers only */
+	struct tally_bytes key;    /* current key; tracked for readers only */
+	struct tally_bytes prefix; /* see store_iter_limit */
+	struct tally_bytes found_key, found_raw; /* by the last move */
 };
 
 /* --- checksums */
@@ -39,7 +41,7 @@ uint64_t store_checksum(
 						  << 32;
 }
 
-static bool key_matches(
+bool store_key_matches(
     unsigned db, struct tally_bytes key, struct tally_bytes raw)
 {
 	return key.len <= STORE_KEY_MAX && raw.len >= STORE_CHECKSUM_LEN &&
@@ -50,15 +52,16 @@ static bool key_matches(
 bool store_key_is_valid(
     unsigned db, struct tally_bytes key, struct tally_bytes raw)
 {
-	return key_matches(db, key, raw) ||
-	       (db == STORE_ENTRY && key_matches(SPLIT_STUB_DB, key, raw));
+	return store_key_matches(db, key, raw) ||
+	       (db == STORE_ENTRY &&
+		   store_key_matches(SPLIT_STUB_DB, key, raw));
 }
 
 bool store_record_is_valid(
     unsigned db, struct tally_bytes key, struct tally_bytes raw)
 {
 	/* The key check covers the length, so it must come first. */
-	return key_matches(db, key, raw) &&
+	return store_key_matches(db, key, raw) &&
 	       get_le64(raw.p) == store_checksum(db, key, store_payload(raw));
 }
 
@@ -71,6 +74,13 @@ int store_key_compare(struct tally_bytes a, struct tally_bytes b)
 }
 
 /* --- verified LMDB operations; these return LMDB codes */
+
+static int raw_report(
+    struct store_txn *t, enum store_db db, MDB_val k, MDB_val v)
+{
+	(void)store_bad_report(t, db, store_bytes(k), store_bytes(v));
+	return STORE_BAD_REPORTED;
+}
 
 static int raw_get(MDB_txn *txn, MDB_dbi dbi, unsigned db,
     struct tally_bytes key, struct tally_bytes *out)
@@ -104,8 +114,8 @@ static int raw_put(MDB_txn *txn, MDB_dbi dbi, struct tally_bytes key,
 
 /* Move the cursor and check that it finds either nothing or an intact key
  * that sorts before (side -1) or after (side 1) key. */
-static int raw_neighbour(MDB_cursor *cursor, unsigned db,
-    struct tally_bytes key, MDB_cursor_op op, int side)
+static int raw_neighbour(struct store_txn *t, MDB_cursor *cursor,
+    enum store_db db, struct tally_bytes key, MDB_cursor_op op, int side)
 {
 	MDB_val k = store_val(key), v;
 	int rc = mdb_cursor_get(cursor, &k, &v, op);
@@ -113,7 +123,7 @@ static int raw_neighbour(MDB_cursor *cursor, unsigned db,
 	if (rc)
 		return rc;
 	if (!store_key_is_valid(db, store_bytes(k), store_bytes(v)))
-		return STORE_BAD_CHECKSUM;
+		return raw_report(t, db, k, v);
 	return side * store_key_compare(store_bytes(k), key) > 0
 		   ? 0
 		   : STORE_BAD_ORDER;
@@ -128,17 +138,16 @@ static int raw_confirm_miss(
 
 	if (rc)
 		return rc;
-	rc = raw_neighbour(cursor, db, key, MDB_SET_RANGE, 1);
+	rc = raw_neighbour(t, cursor, db, key, MDB_SET_RANGE, 1);
 	if (rc == 0 || rc == MDB_NOTFOUND)
 		rc = raw_neighbour(
-		    cursor, db, key, rc ? MDB_LAST : MDB_PREV, -1);
+		    t, cursor, db, key, rc ? MDB_LAST : MDB_PREV, -1);
 	mdb_cursor_close(cursor);
 	return rc ? rc : MDB_NOTFOUND;
 }
 
-/* The caller must pass the result to record_read. */
-static int raw_move(struct store_iter *it, MDB_val k, MDB_cursor_op op,
-    struct tally_bytes *out_key, struct tally_bytes *out_raw)
+/* The caller must pass the result to iter_found. */
+static int raw_move(struct store_iter *it, MDB_val k, MDB_cursor_op op)
 {
 	struct tally_bytes previous = it->key;
 	MDB_val v;
@@ -148,13 +157,13 @@ static int raw_move(struct store_iter *it, MDB_val k, MDB_cursor_op op,
 	if (rc)
 		return rc;
 	if (!store_key_is_valid(it->db, store_bytes(k), store_bytes(v)))
-		return STORE_BAD_CHECKSUM;
+		return raw_report(it->txn, it->db, k, v);
 	if (op == MDB_NEXT && store_key_compare(previous, store_bytes(k)) >= 0)
 		return STORE_BAD_ORDER;
-	*out_key = store_bytes(k);
-	*out_raw = store_bytes(v);
+	it->found_key = store_bytes(k);
+	it->found_raw = store_bytes(v);
 	if (!it->txn->is_write)
-		it->key = *out_key;
+		it->key = it->found_key;
 	return 0;
 }
 
@@ -212,12 +221,12 @@ static void record_account(struct store_txn *t, enum store_db db,
 	}
 }
 
-/* Verify the LMDB value raw, and get the record that it holds or refers to. */
-static int record_read(struct store_txn *t, enum store_db db,
+int store_record_read(struct store_txn *t, enum store_db db,
     struct tally_bytes key, struct tally_bytes raw, struct tally_bytes *out)
 {
 	struct split_stub stub;
 	bool is_valid;
+	int err;
 
 	store_is_in_lmdb = true; /* raw may lie outside a corrupt file */
 	is_valid = store_record_is_valid(db, key, raw);
@@ -226,9 +235,9 @@ static int record_read(struct store_txn *t, enum store_db db,
 		*out = store_payload(raw);
 		return 0;
 	}
-	return split_is_stub(db, key, raw, &stub)
-		   ? split_get(t, key, &stub, out)
-		   : store_err(STORE_BAD_CHECKSUM, "get");
+	err = split_is_stub(db, key, raw, &stub) ? split_get(t, key, &stub, out)
+						 : TALLY_ECORRUPT;
+	return err == TALLY_ECORRUPT ? store_bad_report(t, db, key, raw) : err;
 }
 
 static int record_write(struct store_txn *t, enum store_db db,
@@ -254,7 +263,7 @@ int store_get(struct store_txn *t, enum store_db db, struct tally_bytes key,
 	int err = STORE_CALL(mdb_get(t->txn, t->env->dbi[db], &k, &v), "get");
 
 	if (!err)
-		err = record_read(t, db, key, store_bytes(v), out);
+		err = store_record_read(t, db, key, store_bytes(v), out);
 	else if (err == TALLY_ENOTFOUND)
 		err = STORE_CALL(raw_confirm_miss(t, db, key), "get");
 	return record_fail(t, err);
@@ -265,11 +274,8 @@ int store_put(struct store_txn *t, enum store_db db, struct tally_bytes key,
 {
 	const uint64_t checksum = store_checksum(db, key, value);
 	bool is_stored = false;
-	int err = 0;
+	int err = store_db_hashed(db) ? 0 : store_get(t, db, key, &old);
 
-	if (!store_db_hashed(db))
-		err = STORE_CALL(
-		    raw_get(t->txn, t->env->dbi[db], db, key, &old), "put");
 	if (err && err != TALLY_ENOTFOUND)
 		return record_fail(t, err);
 	if (!err && old.p)
@@ -342,27 +348,51 @@ void store_iter_close(struct store_iter *it)
 	free(it);
 }
 
+void store_iter_limit(struct store_iter *it, struct tally_bytes prefix)
+{
+	it->prefix = prefix;
+}
+
+int store_iter_value(struct store_iter *it, struct tally_bytes *out)
+{
+	const int before = it->txn->err;
+	int err = store_record_read(
+	    it->txn, it->db, it->found_key, it->found_raw, out);
+
+	if (err != TALLY_ECORRUPT)
+		return record_fail(it->txn, err);
+	it->txn->err = before;
+	return err;
+}
+
+static int iter_found(struct store_iter *it, struct tally_bytes *out_key,
+    struct tally_bytes *out_value)
+{
+	if (it->prefix.len && !tally_bytes_starts(it->found_key, it->prefix))
+		return TALLY_ENOTFOUND;
+	*out_key = it->found_key;
+	return out_value ? store_iter_value(it, out_value) : 0;
+}
+
 static int iter_move(struct store_iter *it, MDB_cursor_op op,
     struct tally_bytes *out_key, struct tally_bytes *out_value)
 {
 	MDB_val none = {0};
-	struct tally_bytes raw = {0};
-	int err = STORE_CALL(raw_move(it, none, op, out_key, &raw), "cursor");
+	int err = STORE_CALL(raw_move(it, none, op), "cursor");
 
 	if (!err)
-		err = record_read(it->txn, it->db, *out_key, raw, out_value);
+		err = iter_found(it, out_key, out_value);
 	return record_fail(it->txn, err);
 }
 
 int store_iter_seek(struct store_iter *it, struct tally_bytes key,
     struct tally_bytes *out_key, struct tally_bytes *out_value)
 {
-	struct tally_bytes raw = {0};
-	int err = STORE_CALL(
-	    raw_move(it, store_val(key), MDB_SET_RANGE, out_key, &raw), "seek");
+	int err =
+	    STORE_CALL(raw_move(it, store_val(key), MDB_SET_RANGE), "seek");
 
 	if (!err)
-		err = record_read(it->txn, it->db, *out_key, raw, out_value);
+		err = iter_found(it, out_key, out_value);
 	if (err == TALLY_ENOTFOUND ||
 	    (!err && !tally_bytes_eq(key, *out_key))) {
 		int miss =

@@ -120,6 +120,7 @@ enum op_flags {
 	OP_BACKUP_GROUP = 1 << 21, /* open to members of backup.group */
 	OP_ACCEPTED = 1 << 22,     /* success has status 202 */
 	OP_POINT = 1 << 23,        /* can read a past state */
+	OP_SHOWS_LOST = 1 << 24,   /* sees substitutes for lost entries */
 };
 
 /* Reserved for the backups that an online restore takes. */

@@ -2,6 +2,7 @@
 dist_check_SCRIPTS += \
 	tests/fs/append.sh \
 	tests/fs/backups.sh \
+	tests/fs/bad_records.sh \
 	tests/fs/blobs.sh \
 	tests/fs/blobs_s3.sh \
 	tests/fs/cache.sh \

@@ -8,22 +8,10 @@ set -eu
 require python3 jq curl
 # shellcheck source=tests/integ/nodes.sh
 . "$top_srcdir/tests/integ/nodes.sh"
+# shellcheck source=tests/integ/flip.sh
+. "$top_srcdir/tests/integ/flip.sh"
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=500 TALLY_RAFT_HEARTBEAT_MS=50
 export TALLY_MIN_FREE_BYTES=0 TALLY_STORE_SCRUB=0
-
-# flip TEXT FILE...: change one bit after every occurrence of TEXT.
-flip() {
-	python3 - "$@" <<'EOF'
-import os, re, sys
-count = 0
-for path in sys.argv[2:]:
-    with open(path, "r+b") as f:
-        data = f.read()
-        for m in re.finditer(sys.argv[1].encode(), data):
-            count += os.pwrite(f.fileno(), bytes([data[m.end()] ^ 8]), m.end())
-sys.exit(not count)
-EOF
-}
 
 id_of() {
 	jq -r .node_id "$work/n$1/data/node.json"
@@ -54,6 +42,7 @@ test_stores_are_replaced_by_the_only_good_one() {
 	done
 	crash 1 2 3
 	flip balance= "$work/n1/data/state/data.mdb"
+	flip cluster_i "$work/n1/data/state/data.mdb" # more than a bad record
 	truncate -s 10000 "$work/n2/data/state/data.mdb"
 	launch 1
 	launch 2
@@ -126,7 +115,7 @@ test_scrub_finds_unread_corruption() {
 	wait_for_three_voters
 	rm -r "$work/n2/data/corrupt"
 	flip balance= "$work/n2/data/state/data.mdb"
-	wait_for grep -qa balance=9000 "$work/n2/data/corrupt/state/data.mdb"
+	logged 2 "repaired a corrupt record.*key 'account'"
 	expect_value 2 account balance=1000
 }
 

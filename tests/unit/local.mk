@@ -57,6 +57,7 @@ check_PROGRAMS += \
 	tests/unit/daemon/http/test_multipart \
 	tests/unit/daemon/metrics/test_metrics \
 	tests/unit/daemon/metrics/test_usage \
+	tests/unit/daemon/repair/test_record_policy \
 	tests/unit/daemon/service/test_lease \
 	tests/unit/daemon/service/test_verdict \
 	tests/unit/daemon/snapshot/test_snapshot \
@@ -94,6 +95,7 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_fsm_event \
 	tests/unit/src/fsm/test_fsm_limits \
 	tests/unit/src/fsm/test_fsm_lock \
+	tests/unit/src/fsm/test_fsm_lost \
 	tests/unit/src/fsm/test_fsm_random \
 	tests/unit/src/fsm/test_fsm_rename \
 	tests/unit/src/fsm/test_fsm_restore \

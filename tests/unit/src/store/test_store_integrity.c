@@ -4,12 +4,14 @@
 
 #include "store/store.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <lmdb.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 #include "base/file.h"
@@ -20,6 +22,16 @@ enum { RECORDS = 300, STEP_BYTES = 500, PAGE = 4096, HEADER = 24 };
 static char *dir, path[PATH_MAX];
 static struct store *s;
 static int last_fault;
+
+static off_t unreadable_page = -1;
+
+ssize_t pread(int fd, void *buf, size_t len, off_t offset)
+{
+	if (offset / PAGE != unreadable_page)
+		return preadv(fd, &(struct iovec){buf, len}, 1, offset);
+	errno = EIO;
+	return -1;
+}
 
 static void on_fault(enum store_fault fault, const char *reason)
 {
@@ -158,6 +170,9 @@ START_TEST(corrupt_key_is_not_reported_as_absent)
 	flip("key00007");
 	ck_assert_int_eq(get(7), TALLY_ECORRUPT);
 	ck_assert_int_eq(store_verify(path, true, &info, NULL), TALLY_ECORRUPT);
+	ck_assert(info.is_usable); /* one byte can be corrected */
+	flip("key0000");
+	ck_assert_int_eq(store_verify(path, true, &info, NULL), TALLY_ECORRUPT);
 	ck_assert(!info.is_usable);
 }
 END_TEST
@@ -283,6 +298,25 @@ START_TEST(oversized_page_count_is_corruption)
 }
 END_TEST
 
+START_TEST(unreadable_page_is_corruption)
+{
+	struct store_info info;
+	unsigned rejected = 0;
+
+	ck_assert_int_eq(store_compact(s), 0);
+	for (off_t page = 0; page < (off_t)store_used_bytes(s) / PAGE; page++) {
+		int err;
+
+		unreadable_page = page;
+		err = store_verify(path, true, &info, NULL);
+		unreadable_page = -1;
+		RUN_MUST(!err || (err == TALLY_ECORRUPT && !info.is_usable));
+		rejected += err != 0;
+	}
+	ck_assert_uint_gt(rejected, 10);
+}
+END_TEST
+
 START_TEST(corrupt_store_is_not_compacted)
 {
 	flip("value-7.");
@@ -298,7 +332,8 @@ int main(void)
 	    scrub_survives_writes_and_restarts, scrub_finds_a_missing_record,
 	    zeroed_catalog_is_corruption, verified_file_is_safe_to_read,
 	    compaction_preserves_state_and_open_readers,
-	    oversized_page_count_is_corruption, corrupt_store_is_not_compacted};
+	    oversized_page_count_is_corruption, unreadable_page_is_corruption,
+	    corrupt_store_is_not_compacted};
 
 	return RUN_TESTS_WITHIN("store_integrity", on_open, on_close, tests);
 }
