@@ -151,6 +151,10 @@ void workarounds_wrap(struct adapter *s);
  * Skipping is safe because a snapshot holds only committed entries. */
 unsigned workarounds_entries(
     const struct raft *r, struct raft_append_entries *a);
+/* Return true if a has other terms than entries that libraft has committed.
+ * libraft deems that impossible, and frees the message twice. */
+bool workarounds_contradicts(
+    const struct raft *r, const struct raft_append_entries *a);
 
 /* Return true if the AppendEntries message m must not be sent yet. */
 bool workarounds_early(const struct raft *r, const struct raft_message *m);

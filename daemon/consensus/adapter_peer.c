@@ -16,6 +16,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
+#include "daemon/util/restart.h"
 
 /* Placeholder for every peer: raft_uv reconnects whenever an address
  * changes. */
@@ -354,6 +355,11 @@ void adapter_recv(struct raft_io *io, struct raft_message *m)
 		p->last_recv_ms = tally_clock_mono_ms();
 	if (m->type == RAFT_APPEND_ENTRIES || m->type == RAFT_INSTALL_SNAPSHOT)
 		s->leader_seen = io->time(io);
+	if (m->type == RAFT_APPEND_ENTRIES &&
+	    workarounds_contradicts(s->raft, &m->append_entries))
+		restart_now(RESTART_CONFLICT,
+		    "the leader would replace entries that this node has "
+		    "applied");
 	if (!adapter_wants(s, m))
 		adapter_drop(m);
 	else if (m->type == RAFT_REQUEST_VOTE)

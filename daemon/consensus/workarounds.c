@@ -335,6 +335,39 @@ void workarounds_wrap(struct adapter *s)
 	s->io.send = workaround_send;
 }
 
+/* Return the term of a committed entry, or 0 if it was compacted. Each record
+ * of the trail holds the last index of a term. */
+static raft_term workaround_term_at(
+    const struct raft_trail *t, raft_index index)
+{
+	if (index == t->snapshot.index)
+		return t->snapshot.term;
+	if (index <= t->offset)
+		return 0;
+	for (unsigned i = t->front; i != t->back; i = (i + 1) % t->size)
+		if (t->records[i].index >= index)
+			return t->records[i].term;
+	return 0;
+}
+
+bool workarounds_contradicts(
+    const struct raft *r, const struct raft_append_entries *a)
+{
+	if (a->term < raft_current_term(r)) /* libraft rejects it */
+		return false;
+	for (unsigned i = 0;
+	     i <= a->n_entries && a->prev_log_index + i <= raft_commit_index(r);
+	     i++) {
+		raft_term own =
+		    workaround_term_at(&r->trail, a->prev_log_index + i);
+
+		if (own &&
+		    own != (i ? a->entries[i - 1].term : a->prev_log_term))
+			return true;
+	}
+	return false;
+}
+
 unsigned workarounds_entries(
     const struct raft *r, struct raft_append_entries *a)
 {

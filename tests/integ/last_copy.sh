@@ -133,6 +133,27 @@ test_node_is_held_instead_of_taking_a_snapshot() {
 	expect_recoverable
 }
 
+# Node 1's own snapshot covers the entries that the leader contradicts.
+test_node_with_a_snapshot_is_held() {
+	put_back new 1 2
+	export TALLY_RAFT_SNAPSHOT_ENTRIES=64
+	launch_all 1 2
+	until ls "$work"/n1/data/raft/snapshot-*.meta >/dev/null 2>&1; do
+		wait_for on 1 set filler x
+	done
+	unset TALLY_RAFT_SNAPSHOT_ENTRIES
+	crash 1 2
+	put_back old 2 3
+	for i in 1 2 3 4 5; do # reach a higher term than node 1
+		[ $i = 1 ] || crash 2 3
+		launch_all 2 3
+		wait_for on 2 set "new/$i" x
+	done
+	launch 1
+	expect_held
+	expect_recoverable
+}
+
 test_node_without_log_is_held_instead_of_rejoining() {
 	roll_back_majority
 	for i in $(seq 10); do
@@ -295,6 +316,7 @@ test_volumes_of_another_cluster_are_refused() {
 make_copies
 test_node_is_held_by_a_majority_without_new_writes
 test_node_is_held_instead_of_taking_a_snapshot
+test_node_with_a_snapshot_is_held
 test_node_without_log_is_held_instead_of_rejoining
 test_volumes_return_to_running_nodes
 test_small_files_are_rebuilt
