@@ -57,6 +57,8 @@ check_PROGRAMS += \
 	tests/unit/daemon/http/test_multipart \
 	tests/unit/daemon/metrics/test_metrics \
 	tests/unit/daemon/metrics/test_usage \
+	tests/unit/daemon/safety/test_policies \
+	tests/unit/daemon/safety/test_safety \
 	tests/unit/daemon/service/test_lease \
 	tests/unit/daemon/service/test_verdict \
 	tests/unit/daemon/snapshot/test_snapshot \
@@ -77,6 +79,7 @@ check_PROGRAMS += \
 	tests/unit/src/backup/test_policy \
 	tests/unit/src/backup/test_restore \
 	tests/unit/src/base/test_base \
+	tests/unit/src/base/test_dir_owner \
 	tests/unit/src/base/test_fatal \
 	tests/unit/src/base/test_notify \
 	tests/unit/src/blob/test_chunk \
@@ -104,6 +107,7 @@ check_PROGRAMS += \
 	tests/unit/src/s3/test_object_store \
 	tests/unit/src/store/test_store \
 	tests/unit/src/store/test_store_integrity \
+	tests/unit/src/store/test_store_lineage \
 	tests/unit/src/store/test_store_load \
 	tests/unit/src/store/test_store_split \
 	tests/unit/src/store/test_store_swap \
@@ -111,6 +115,7 @@ check_PROGRAMS += \
 	tests/unit/src/wire/test_entry \
 	tests/unit/src/wire/test_peer_stream \
 	tests/unit/src/wire/test_json \
+	tests/unit/src/wire/test_lineage \
 	tests/unit/src/wire/test_lock \
 	tests/unit/src/wire/test_msg \
 	tests/unit/src/wire/test_path \
@@ -132,6 +137,8 @@ tests_unit_daemon_http_test_http_SOURCES = tests/unit/daemon/http/test_http.c \
 	tests/lib/http_fix.c
 tests_unit_daemon_http_test_http_life_SOURCES = tests/unit/daemon/http/test_http_life.c \
 	tests/lib/http_fix.c
+tests_unit_daemon_safety_test_safety_SOURCES = tests/unit/daemon/safety/test_safety.c \
+	tests/unit/daemon/safety/node.c tests/unit/daemon/safety/raft.c tests/unit/daemon/safety/world.h
 tests_unit_daemon_transport_test_transport_SOURCES = tests/unit/daemon/transport/test_transport.c \
 	tests/lib/transport_fix.c
 tests_unit_daemon_transport_test_transport_limits_SOURCES = tests/unit/daemon/transport/test_transport_limits.c \
