@@ -244,8 +244,13 @@ static void inspect_explain(const struct findings *f,
 {
 	const struct raftdir *log = &f->log;
 	struct tally_errmsg *why = &out->reason;
+	enum inspect_defect defect = out->defect;
 
-	switch (out->defect) {
+	/* A log whose first file is unreadable also has no entries. */
+	if (defect == DEFECT_LOG_MISSING && log->state == RAFTDIR_DAMAGED &&
+	    strcmp(log->file, RAFTDIR_MARK_FILE) != 0)
+		defect = DEFECT_LOG;
+	switch (defect) {
 	case DEFECT_NONE:
 		*why->text = '\0';
 		break;

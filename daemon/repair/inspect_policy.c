@@ -30,7 +30,7 @@ static enum inspect_defect find_log_defect(const struct inspect_facts *f)
 		return DEFECT_CONDEMNED;
 	if (!f->is_id_known)
 		return DEFECT_ID;
-	if (is_log_missing(f) && !(f->has_log_files && f->is_log_corrupt))
+	if (is_log_missing(f))
 		return DEFECT_LOG_MISSING;
 	if (f->is_log_corrupt)
 		return DEFECT_LOG;
