@@ -1063,7 +1063,7 @@ OP_NO_ARGS(scrub_status,
 
 OP_NO_ARGS(blob_lost,
     .routes = {V1 "admin/lost-blobs"}, .methods = OP_GET, .role = OP_ADMIN,
-    .cli = "blob lost",
+    .flags = OP_ANY_TENANT, .cli = "blob lost",
     .help = "list the blobs with a chunk that no reachable member has",
     .details = "Covers all tenants, and lists the first 1,000 blobs.",
     .result = "{blobs: [{tenant, key, size, lost_chunks: integer}], "
