@@ -62,8 +62,8 @@ static int check_unused(
 	    standard, dir);
 }
 
-static int check_owner(
-    const char *dir, const char *owner, struct tally_errmsg *msg)
+static int check_owner(const char *dir, const char *owner, bool may_claim,
+    struct tally_errmsg *msg)
 {
 	char *path = tally_format("%s/owner", dir);
 	char *neighbour = tally_format("%s/../node.json", dir);
@@ -80,6 +80,8 @@ static int check_owner(
 		    "blobs.dir %s is in another node's data directory; give "
 		    "each node its own",
 		    dir);
+	else if (err == TALLY_ENOTFOUND && !may_claim)
+		err = 0;
 	else if (err == TALLY_ENOTFOUND)
 		err = tally_file_put(dir, "owner", tally_bytes_str(owner)) ||
 			      tally_file_sync_dir(parent)
@@ -98,8 +100,8 @@ static int check_owner(
 	return err;
 }
 
-static int check_node(
-    const char *dir, const char *data_dir, struct tally_errmsg *msg)
+static int check_node(const char *dir, const char *data_dir, bool may_claim,
+    struct tally_errmsg *msg)
 {
 	char *standard = tally_format("%s/blobs", data_dir);
 	char owner[PATH_MAX];
@@ -118,7 +120,7 @@ static int check_node(
 		   a.st_ino != b.st_ino) {
 		err = check_unused(standard, dir, msg);
 		if (!err)
-			err = check_owner(dir, owner, msg);
+			err = check_owner(dir, owner, may_claim, msg);
 	}
 	free(standard);
 	return err;
@@ -248,13 +250,17 @@ int blob_directory_open(const struct blob_directory *d,
     enum blob_directory_node node, struct tally_errmsg *msg)
 {
 	struct tally_errmsg why = {""};
-	int err = check_node(d->path, d->data_dir, msg);
+	enum blob_directory_state state;
+	int err;
 
-	if (err)
-		return err;
 	if (node != BLOB_NODE_ESTABLISHED)
 		claim_forget_other(d);
-	switch (examine(d, node, &why)) {
+	state = examine(d, node, &why);
+	err = check_node(
+	    d->path, d->data_dir, state != BLOB_DIRECTORY_FOREIGN, msg);
+	if (err)
+		return err;
+	switch (state) {
 	case BLOB_DIRECTORY_OWNED:
 	case BLOB_DIRECTORY_FREE:
 		return claim(d, msg);

@@ -67,10 +67,12 @@ tally backup new >/dev/null
 tally backup download latest "$work/backup"
 stop_daemon
 mv "$work/a/data" "$work/old"
+rm "$work/chunks/owner"
 for _ in first second; do
 	expect_status 1 timeout 60 tallyd -D "$work/a/data" -s "$work/sock"
 	expect_err 'chunks of another cluster|belongs to cluster'
 done
+[ ! -e "$work/chunks/owner" ] || fail "a refused node has claimed the directory"
 rm -r "$work/a/data"
 tally restore --from "$work/backup" --data-dir "$work/a/data"
 mv "$work/a/data/blobs" "$work/restored"
