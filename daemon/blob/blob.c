@@ -182,7 +182,9 @@ static int serve_get(
 		return p ? TALLY_EINVAL : TALLY_ENOMEM;
 	err = b->offload ? offload_get(b->offload, m->hashes, p, &len)
 			 : chunk_get(b->chunks, m->hashes, p, &len);
-	if (err == TALLY_ECORRUPT || err == TALLY_EIO)
+	/* Only this tells the other members that the bucket has lost it. */
+	if (err == TALLY_ECORRUPT || err == TALLY_EIO ||
+	    (err == TALLY_ENOTFOUND && b->offload))
 		census_note_bad(b->census, m->hashes);
 	out->len = len;
 	return err;

@@ -79,9 +79,11 @@ void blob_on_request(struct blob *b, struct transport_req *r);
  * if the service is stopping. */
 bool blob_start_survey(struct blob *b, struct peer_survey *s);
 /* Append the blobs with a chunk that no reachable member has, as JSON objects
- * separated by commas. Returns their number, of which the first 1,000 are
- * listed. Any thread; does not block. */
-uint64_t blob_put_lost(struct blob *b, struct tally_buf *out);
+ * separated by commas. Of the *out_total, the first 1,000 are listed. Fails
+ * with TALLY_EAGAIN instead of finding none in a state that is not current. Any
+ * thread; does not block. */
+int blob_put_lost(struct blob *b, struct tally_buf *out,
+    uint64_t *out_total) TALLY_MUST_CHECK;
 
 enum blob_kind { BLOB_WRITES, BLOB_READS, BLOB_PEERS, BLOB_KINDS };
 

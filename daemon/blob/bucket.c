@@ -4,6 +4,7 @@
 
 #include "daemon/blob/bucket_priv.h"
 
+#include <inttypes.h>
 #include <pthread.h>
 #include <sodium.h>
 #include <stdio.h>
@@ -272,6 +273,53 @@ static bool is_condemned(struct bucket *b, const struct bucket_copy *copy)
 	is = bucket_view_condemns(&b->view, copy);
 	pthread_mutex_unlock(&b->lock);
 	return is;
+}
+
+/* --- positions */
+
+static void position_name(
+    const struct bucket *b, struct log_position at, char out[NAME_LEN])
+{
+	(void)snprintf(out, NAME_LEN, "%s/positions/%016" PRIx64 "%08" PRIx32,
+	    b->cluster, at.index, at.epoch);
+}
+
+static void parse_position(
+    const char *base, uint64_t size, struct tally_buf *out)
+{
+	uint8_t raw[LOG_POSITION_LEN];
+	struct log_position at = {0};
+
+	(void)size;
+	if (!unhex(base, raw, sizeof(raw)))
+		return;
+	at.index = get_be64(raw);
+	at.epoch = get_be32(raw + sizeof(at.index));
+	tally_buf_put(out, &at, sizeof(at));
+}
+
+int bucket_list_positions(struct bucket *b, struct tally_buf *out)
+{
+	char prefix[NAME_LEN];
+
+	(void)snprintf(prefix, sizeof(prefix), "%s/positions/", b->cluster);
+	return bucket_io_list(b->io, prefix, parse_position, out);
+}
+
+int bucket_put_position(struct bucket *b, struct log_position at)
+{
+	char name[NAME_LEN];
+
+	position_name(b, at, name);
+	return bucket_io_put(b->io, name, tally_bytes("", 0));
+}
+
+int bucket_delete_position(struct bucket *b, struct log_position at)
+{
+	char name[NAME_LEN];
+
+	position_name(b, at, name);
+	return bucket_io_delete(b->io, name);
 }
 
 /* --- known copies, which save requests */

@@ -16,6 +16,7 @@
 
 #include "blob/chunk.h"
 #include "s3/object_store.h"
+#include "wire/lineage.h"
 
 struct bucket;
 
@@ -58,10 +59,21 @@ enum bucket_state { BUCKET_ABSENT, BUCKET_CONDEMNED, BUCKET_PRESENT };
 int bucket_survey(struct bucket *b, const uint8_t *hashes, size_t n,
     uint8_t *out) TALLY_MUST_CHECK;
 
+/* Append the positions that users of this cluster id have recorded to out, as
+ * struct log_position. */
+int bucket_list_positions(
+    struct bucket *b, struct tally_buf *out) TALLY_MUST_CHECK;
+int bucket_put_position(
+    struct bucket *b, struct log_position at) TALLY_MUST_CHECK;
+int bucket_delete_position(
+    struct bucket *b, struct log_position at) TALLY_MUST_CHECK;
+
 struct bucket_collector {
 	tally_msec grace_ms;
 	/* Append the hashes that a confirmed state refers to. */
 	int (*mark)(struct tally_buf *out, void *arg);
+	/* Return false to neither condemn nor delete in this pass. */
+	bool (*is_sole_user)(void *arg);
 	/* Return whether no node needs the chunks of an older state. */
 	bool (*may_delete)(void *arg);
 	void *arg;

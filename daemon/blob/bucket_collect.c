@@ -157,8 +157,9 @@ int bucket_collect(struct bucket *b, const struct bucket_collector *c,
 	if (!err) {
 		p.used.len = BLOB_HASH_LEN *
 			     chunk_sort(p.used.p, p.used.len / BLOB_HASH_LEN);
-		p.is_round =
-		    !p.view.condemned.len || (is_due && c->may_delete(c->arg));
+		p.is_round = c->is_sole_user(c->arg) &&
+			     (!p.view.condemned.len ||
+				 (is_due && c->may_delete(c->arg)));
 		err = sweep(&p);
 	}
 	if (!err && p.is_round && (p.next.len || p.view.condemned.len))

@@ -9,7 +9,9 @@
 #include <string.h>
 #include <sys/param.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
+#include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/blob/blob_priv.h"
@@ -69,6 +71,8 @@ struct census {
 	dev_t device;
 	ino_t inode;
 	uint64_t named; /* lost chunks when the blobs were named */
+	char *bad_path;
+	struct tally_buf saved; /* the contents of that file */
 };
 
 static size_t count_of(const struct tally_buf *hashes)
@@ -134,9 +138,11 @@ static void wanted_add(
 	c->nwanted = len;
 }
 
-/* Drop the stored chunks and, after a listing, the unreferenced ones. */
+/* Drop the stored chunks and, after a listing, the unreferenced ones. An old
+ * state is no reason to forget that a chunk is bad. */
 static void wanted_trim(struct census *c, bool has_listed)
 {
+	const bool is_old = tally_clock_mono_ms() >= c->current_until_ms;
 	size_t left = 0;
 
 	for (size_t i = 0; i < c->nwanted; i++) {
@@ -144,7 +150,8 @@ static void wanted_trim(struct census *c, bool has_listed)
 
 		if (has_listed || !w.is_used)
 			w.is_used = is_among(&c->all, w.hash);
-		if (w.state != CENSUS_STORED && (w.is_used || !has_listed))
+		if (w.state != CENSUS_STORED &&
+		    (w.is_used || !has_listed || (w.is_bad && is_old)))
 			c->wanted[left++] = w;
 	}
 	c->nwanted = left;
@@ -239,6 +246,44 @@ bool census_wants_recount(struct census *c)
 	c->wants_recount = false;
 	pthread_mutex_unlock(&c->lock);
 	return wants;
+}
+
+/* --- the file of bad chunks */
+
+/* Any content is harmless, because each chunk is verified again. */
+static void bad_load(struct census *c)
+{
+	if (tally_file_get(c->bad_path, &c->saved, NULL))
+		tally_buf_reset(&c->saved);
+	sort_hashes(&c->saved);
+	wanted_add(c, c->saved.p, count_of(&c->saved),
+	    (struct wanted){.state = CENSUS_MISSING, .is_bad = true});
+}
+
+/* The next tick repeats a failed write. */
+static void bad_save(struct census *c)
+{
+	struct tally_buf bad;
+	int err;
+
+	tally_buf_init(&bad, BLOB_USED_MAX);
+	pthread_mutex_lock(&c->lock);
+	for (size_t i = 0; i < c->nwanted; i++)
+		if (c->wanted[i].is_bad && c->wanted[i].state != CENSUS_STORED)
+			tally_buf_put(&bad, c->wanted[i].hash, BLOB_HASH_LEN);
+	pthread_mutex_unlock(&c->lock);
+	err = bad.err;
+	if (!err && !tally_bytes_eq(
+			tally_buf_bytes(&bad), tally_buf_bytes(&c->saved))) {
+		if (bad.len)
+			err = tally_file_put(c->blob->opts.directory.data_dir,
+			    CENSUS_BAD_FILE, tally_buf_bytes(&bad));
+		else
+			(void)unlink(c->bad_path);
+	}
+	tally_buf_fini(err ? &bad : &c->saved);
+	if (!err)
+		c->saved = bad;
 }
 
 /* --- referenced chunks */
@@ -561,16 +606,15 @@ static void name_blobs(struct census *c, const struct tally_buf *lost)
 	pthread_mutex_unlock(&c->lock);
 }
 
-uint64_t blob_put_lost(struct blob *b, struct tally_buf *out)
+int blob_put_lost(struct blob *b, struct tally_buf *out, uint64_t *out_total)
 {
 	struct census *c = b->census;
-	uint64_t total;
 
 	pthread_mutex_lock(&c->lock);
 	tally_buf_put(out, c->names.p, c->names.len);
-	total = c->lost_blobs;
+	*out_total = c->lost_blobs;
 	pthread_mutex_unlock(&c->lock);
-	return total;
+	return *out_total || census_is_current(c) ? 0 : TALLY_EAGAIN;
 }
 
 /* --- the report */
@@ -614,8 +658,12 @@ static void set_alarms(const struct census *c, const struct coverage_report *r)
 		alarm_clear(ALARM_CHUNK_MISSING);
 	else if (r->is_current)
 		alarm_raise(ALARM_CHUNK_MISSING,
-		    "the node lacks %" PRIu64 " blob chunk%s", missing,
-		    missing == 1 ? "" : "s");
+		    "the node lacks %" PRIu64 " blob chunk%s%s", missing,
+		    missing == 1 ? "" : "s",
+		    c->blob->offload ||
+			    chunk_has_space(c->blob->chunks, BLOB_CHUNK)
+			? ""
+			: ", and the disk for its blobs is full");
 	if (!r->lost)
 		alarm_clear(ALARM_CHUNK_LOST);
 	else
@@ -687,6 +735,7 @@ static void tick(struct census *c)
 		report(c, fresh_ms, s.has_listed);
 	}
 	tally_buf_fini(&s.fresh);
+	bad_save(c);
 	blob_set_usage(c->blob);
 }
 
@@ -703,6 +752,7 @@ void *census_main(void *census)
 		is_starting = !census_is_current(c) &&
 			      tally_clock_mono_ms() - start_ms < CURRENT_MS;
 	} while (blob_sleep(c->blob, is_starting ? FIRST_TICK_MS : TICK_MS));
+	bad_save(c);
 	return NULL;
 }
 
@@ -714,6 +764,10 @@ struct census *census_new(struct blob *b)
 	(void)pthread_mutex_init(&c->lock, NULL);
 	tally_buf_init(&c->names, SIZE_MAX);
 	tally_buf_init(&c->all, BLOB_USED_MAX);
+	tally_buf_init(&c->saved, BLOB_USED_MAX);
+	c->bad_path =
+	    tally_format("%s/" CENSUS_BAD_FILE, b->opts.directory.data_dir);
+	bad_load(c);
 	return c;
 }
 
@@ -722,6 +776,8 @@ void census_free(struct census *c)
 	tally_buf_fini(&c->all);
 	tally_buf_fini(&c->names);
 	(void)pthread_mutex_destroy(&c->lock);
+	tally_buf_fini(&c->saved);
+	free(c->bad_path);
 	free(c->wanted);
 	free(c);
 }

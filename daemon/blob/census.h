@@ -18,6 +18,10 @@
  * still be in transit. A chunk therefore counts as missing only after
  * CENSUS_TRANSIT_MS, unless the node has been out of date.
  *
+ * A lookup does not read the chunk. Those that a read or a scrub has found to
+ * be bad are therefore saved in CENSUS_BAD_FILE, and stay missing after a
+ * restart.
+ *
  * The results are the report of daemon/cluster/coverage.h, the alarms
  * chunk_missing and chunk_lost, and the metrics. Any thread, unless noted.
  */
@@ -25,6 +29,8 @@
 #define TALLY_DAEMON_BLOB_CENSUS_H
 
 #include "daemon/blob/blob.h"
+
+#define CENSUS_BAD_FILE "blobs-corrupt" /* in the data directory */
 
 enum {
 	CENSUS_TRANSIT_MS = 3000,

@@ -83,7 +83,7 @@ static void fetch_missing(struct maintenance *k, uint8_t *hashes, size_t n)
 		err = 0;
 		if (census_has(b->census, hash))
 			census_note(b->census, hash, CENSUS_STORED);
-		else if (!chunk_has_space(b->chunks, BLOB_CHUNK))
+		else if (!chunk_has_space(b->chunks, 1)) /* it may be short */
 			err = TALLY_EFULL;
 		else
 			err = blob_fetch(b, hash, k->buf, &len);
@@ -102,6 +102,9 @@ static void migrate(
 {
 	if (n == 0 && !is_all)
 		return;
+	/* Protect the new chunks before the next collection is due. */
+	if (n && blob_owns_bucket(k->blob))
+		(void)offload_check_history(k->blob->offload);
 	if (offload_migrate(k->blob->offload, hashes, n, k->buf)) {
 		k->is_migrated = false;
 	} else if (is_all && !k->is_migrated) {
@@ -237,6 +240,9 @@ void *blob_maintenance_main(void *blob)
 	while (blob_sleep(k.blob, MAINT_TICK_MS)) {
 		if (k.blob->offload && !offload_tick(k.blob->offload))
 			continue;
+		if (alarm_get(ALARM_BUCKET_SHARED, NULL) &&
+		    !blob_owns_bucket(k.blob))
+			alarm_clear(ALARM_BUCKET_SHARED);
 		check_missing(&k);
 		maint_collect(&k);
 		blob_scrub_tick(k.blob, &k.scrub, k.buf);

@@ -15,10 +15,12 @@
 #include "blob/cache.h"
 #include "daemon/blob/blob_priv.h"
 #include "daemon/metrics/metrics.h"
+#include "daemon/util/alarm.h"
 
 enum {
 	OFFLOAD_THREADS = 6,
 	OFFLOAD_ROUNDS = 8, /* of uploading what was condemned meanwhile */
+	OFFLOAD_RECORD_MS = 3000, /* until the leader records an upload */
 };
 
 /* A thread for background transfers. It owns the members while is_busy. */
@@ -38,6 +40,7 @@ struct offload {
 	pthread_mutex_t lock; /* protects the lanes and is_stopping */
 	pthread_cond_t changed;
 	bool is_stopping;
+	_Atomic tally_msec ensured_ms; /* when offload_ensure last succeeded */
 	struct lane lanes[OFFLOAD_THREADS];
 };
 
@@ -239,6 +242,8 @@ int offload_ensure(struct offload *o, const uint8_t *hashes, size_t n)
 			err = store_again(o, v.hashes + i * BLOB_HASH_LEN, buf);
 		}
 	}
+	if (!err)
+		o->ensured_ms = tally_clock_mono_ms();
 	inventory_fini(&v);
 	free(buf);
 	return err;
@@ -352,6 +357,46 @@ int offload_migrate(
 
 /* --- garbage collection */
 
+/* A copy of a data directory has the same cluster id, but not the references
+ * that the original has gained since. The listing precedes the barrier, so the
+ * state includes every position that this cluster has recorded. */
+bool offload_check_history(struct offload *o)
+{
+	struct apply *apply = o->blob->opts.apply;
+	const struct log_position *at, *foreign = NULL;
+	struct log_position own;
+	struct tally_buf found;
+	int err;
+
+	tally_buf_init(&found, BLOB_USED_MAX);
+	err = bucket_list_positions(o->bucket, &found);
+	if (!err)
+		err = blob_catch_up(o->blob);
+	own = apply_position(apply);
+	if (!err)
+		err = bucket_put_position(o->bucket, own);
+	at = (const void *)found.p;
+	for (size_t i = 0; !err && i < found.len / sizeof(*at); i++) {
+		if (apply_relate(apply, at[i]) != LINEAGE_INCLUDES)
+			foreign = &at[i];
+		else if (at[i].index < own.index)
+			err = bucket_delete_position(o->bucket, at[i]);
+	}
+	if (foreign)
+		alarm_raise(ALARM_BUCKET_SHARED,
+		    "a copy of this cluster with other writes has used "
+		    "blobs.s3, so nothing is deleted there");
+	else if (!err)
+		alarm_clear(ALARM_BUCKET_SHARED);
+	tally_buf_fini(&found);
+	return !err && !foreign;
+}
+
+static bool on_is_sole_user(void *blob)
+{
+	return offload_check_history(((struct blob *)blob)->offload);
+}
+
 static int on_mark(struct tally_buf *out, void *blob)
 {
 	return blob_used(blob, out);
@@ -367,6 +412,7 @@ int offload_collect(struct offload *o, struct chunk_stats *stats)
 	const struct bucket_collector c = {
 	    .grace_ms = (tally_msec)o->blob->opts.grace_s * 1000,
 	    .mark = on_mark,
+	    .is_sole_user = on_is_sole_user,
 	    .may_delete = on_may_delete,
 	    .arg = o->blob};
 
@@ -414,6 +460,11 @@ void offload_stop(struct offload *o)
 {
 	if (!o)
 		return;
+	/* The latest upload may not have reached offload_check_history. */
+	if (o->ensured_ms &&
+	    tally_clock_mono_ms() - o->ensured_ms < OFFLOAD_RECORD_MS)
+		(void)!bucket_put_position(
+		    o->bucket, apply_position(o->blob->opts.apply));
 	bucket_cancel(o->bucket);
 	pthread_mutex_lock(&o->lock);
 	o->is_stopping = true;

@@ -47,6 +47,10 @@ int offload_migrate(struct offload *o, const uint8_t *hashes, size_t n,
  * Without must_exist, a missing chunk is TALLY_ENOTFOUND instead. */
 int offload_verify(struct offload *o, const uint8_t hash[BLOB_HASH_LEN],
     bool must_exist, uint8_t *buf, struct blob_check *out) TALLY_MUST_CHECK;
+/* Record this cluster's position in the bucket, and compare it with the others
+ * there. Returns true if its history includes them all. If one proves that a
+ * copy of the cluster uses the bucket, raises the alarm bucket_shared. */
+bool offload_check_history(struct offload *o);
 /* Collect garbage in the bucket, adding to *stats. Calls must not overlap. */
 int offload_collect(
     struct offload *o, struct chunk_stats *stats) TALLY_MUST_CHECK;

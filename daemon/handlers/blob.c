@@ -85,7 +85,12 @@ static void on_done(struct task *task)
 		transfer_free(t);
 		return;
 	}
-	if (err)
+	if (err == TALLY_EFULL)
+		(void)request_fail(t->request, err,
+		    "the disk for blobs is full (min_free_bytes) on this node "
+		    "or on too many voters; free space there, or delete blobs "
+		    "and run `tally gc`");
+	else if (err)
 		(void)request_fail(t->request, err, "%s", failure_text(err));
 	else
 		err = t->next(t);
@@ -233,7 +238,10 @@ int handle_blob_lost(struct request *r)
 	if (!r->host->parts.blob)
 		return request_fail(r, TALLY_EAGAIN, "the node is starting");
 	tally_buf_str(&r->out, "{\"blobs\":[");
-	total = blob_put_lost(r->host->parts.blob, &r->out);
+	if (blob_put_lost(r->host->parts.blob, &r->out, &total))
+		return request_fail(r, TALLY_EAGAIN,
+		    "this node is not up to date, so it cannot tell which "
+		    "blobs are lost; see `tally status`, or use another node");
 	tally_buf_printf(&r->out, "],\"total\":%" PRIu64 "}\n", total);
 	return reply_json(r);
 }

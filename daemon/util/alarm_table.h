@@ -29,6 +29,7 @@ X(CHUNK_MISSING, "chunk_missing", "wait while the node fetches them; if the numb
 X(CHUNK_LOST, "chunk_lost", "start any member that is down, or upload again or delete the blobs that `tally blob lost` lists")
 X(BLOB_DIR, "blob_dir", "mount this node's volume for blobs; if it is permanently lost and no member can refill it, remove the file blobs-claim from the data directory")
 X(BUCKET, "bucket", "restore access to blobs.s3, and give every node the same blobs.key_file; keys and cached blobs remain available")
+X(BUCKET_SHARED, "bucket_shared", "stop the copy; once its blobs are not needed, delete the objects below CLUSTER_ID/positions/ in blobs.s3")
 X(ARCHIVE, "archive", "repair the archive's destination before archive.spool_bytes is exhausted; see `tally archive status`")
 X(DRAINING, "draining", "finish the maintenance, then restart the node or run `tally undrain` on it")
 X(COMPACTING, "compacting", "wait for the compaction to finish")

@@ -109,6 +109,19 @@ test_lost_blobs_are_named_to_administrators() {
 	! on 1 --json status | grep -e deleted -e shop || fail "the status names a blob"
 }
 
+# The file exists, and nothing reads it again.
+test_corrupt_chunk_is_remembered() {
+	for n in 1 2 3; do
+		wait_for test -s "$work/n$n/data/blobs-corrupt"
+	done
+	crash 1 2 3
+	start 1
+	expect_status 3 on 1 --timeout 1 blob lost
+	start 2
+	start 3
+	wait_for eval 'on 1 --json blob lost | jq -e ".total == 2"'
+}
+
 test_dead_member_may_have_the_last_copy() {
 	crash 3
 	wait_for eval 'on 1 member remove n3 2>&1 | grep "last copy of 2 chunks.*--force"'
@@ -138,5 +151,6 @@ test_sizes_are_current
 test_voter_without_a_chunk_does_not_count
 test_standby_without_a_chunk_is_not_promoted
 test_lost_blobs_are_named_to_administrators
+test_corrupt_chunk_is_remembered
 test_dead_member_may_have_the_last_copy
 test_upload_or_deletion_ends_the_loss

@@ -77,6 +77,11 @@ postponements() {
 	cat "$work"/n?/log | grep -c 'deletion from the bucket postponed' || :
 }
 
+# names_as_lost NAME [N]
+names_as_lost() {
+	on "${2:-1}" blob lost >"$work/lost" && [ "$(cut -f 2 "$work/lost")" = "$1" ]
+}
+
 test_settings() {
 	expect_status 2 env TALLY_BLOBS_BACKEND=s3 tallyd -D "$work/none"
 	expect_err 'requires blobs.s3'
@@ -129,6 +134,16 @@ test_repair() {
 		fail "verify: $(cat "$work/out")"
 	drop_caches
 	reads 3 old
+}
+
+test_every_member_names_a_lost_blob() {
+	make_blob lost
+	put 1 lost
+	for object in $(copies lost); do s3_curl "tally/$object" -X DELETE; done
+	drop_caches
+	! reads 2 lost || fail "a deleted object was read"
+	for n in 1 2 3; do wait_for names_as_lost lost "$n"; done
+	on 1 blob rm lost
 }
 
 test_outage() {
@@ -252,10 +267,6 @@ test_recovery() {
 	for name in old from_s3 from_local revived; do reads 1 "$name"; done
 }
 
-names_as_lost() {
-	[ "$(on 1 blob lost | cut -f 2)" = "$1" ]
-}
-
 test_lost_object() {
 	cluster=$(get 1 status | jq -r .cluster_id)
 	s3_curl "tally/$(copies old)" -X DELETE
@@ -269,8 +280,27 @@ test_lost_object() {
 	reads 1 old
 }
 
-for t in settings migration repair outage wrong_key collection hold backup \
-	member_removal recovery lost_object; do
+# A copy of the data directory lacks the reference to a later blob.
+test_copy_deletes_nothing() {
+	make_blob later
+	crash 1
+	cp -a "$work/n1/data" "$work/clone"
+	start 1
+	put 1 later
+	stop_daemon
+	rm -r "$work/n1/data"
+	mv "$work/clone" "$work/n1/data"
+	start 1
+	wait_for eval 'on 1 status | grep bucket_shared'
+	on 1 gc >"$work/out"
+	! is_condemned later || fail "the copy collects the original's chunk"
+	for object in $(objects positions/); do s3_curl "tally/$object" -X DELETE; done
+	wait_for is_condemned later
+}
+
+for t in settings migration repair every_member_names_a_lost_blob outage \
+	wrong_key collection hold backup member_removal recovery lost_object \
+	copy_deletes_nothing; do
 	echo "$t"
 	"test_$t"
 done
