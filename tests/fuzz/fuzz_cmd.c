@@ -51,10 +51,12 @@ static uint32_t fuzz_ops(struct tally_reader *r, uint32_t most)
 	return n;
 }
 
+enum { FUZZ_FORMAT_AT = 4 }; /* u16 format, u16 margin */
+
 static void fuzz_entry(struct tally_bytes in)
 {
 	struct tally_buf b;
-	struct cmd_entry e;
+	struct cmd_entry e, again;
 	struct tally_reader ops;
 
 	if (cmd_entry_decode(in, &e))
@@ -63,6 +65,13 @@ static void fuzz_entry(struct tally_bytes in)
 	cmd_entry_begin(&b, e.origin, e.seq, e.time_ns);
 	tally_buf_put(&b, e.ops.p, e.ops.left);
 	cmd_entry_end(&b, e.nops);
+	if (b.len < in.len)
+		cmd_entry_put_budget(&b, &e.budget);
+	/* A margin has several encodings, so compare its value. */
+	cmd_entry_set_margin(&b, e.margin_ms);
+	tally_assert(cmd_entry_decode(tally_buf_bytes(&b), &again) == 0 &&
+		     again.margin_ms == e.margin_ms);
+	memcpy(b.p + FUZZ_FORMAT_AT, in.p + FUZZ_FORMAT_AT, 4);
 	fuzz_same(&b, in.p, in.len);
 	ops = e.ops;
 	(void)fuzz_ops(&ops, e.nops);

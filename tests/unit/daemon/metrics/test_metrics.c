@@ -145,7 +145,8 @@ static void prom_comment(struct prom *s, const char *line)
 	if (strcmp(kind, "HELP") == 0) {
 		for (size_t i = 0; i < s->families; i++)
 			ck_assert_str_ne(s->seen[i], name);
-		ck_assert_uint_lt(s->families, 128);
+		ck_assert_uint_lt(
+		    s->families, sizeof(s->seen) / sizeof(*s->seen));
 		(void)snprintf(s->seen[s->families++], 128, "%s", name);
 		return;
 	}
