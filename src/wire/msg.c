@@ -298,8 +298,8 @@ int msg_status_decode(struct tally_bytes in, struct msg_status *out)
 	m.backup_bytes = rd_le64(&r);
 	m.committed = log_position_decode(&r);
 	m.relation = msg_get_relation(&r);
-	m.is_candidate = rd_u8(&r) != 0;
-	m.has_chunk_counts = rd_u8(&r) != 0;
+	m.is_candidate = msg_get_bool(&r);
+	m.has_chunk_counts = msg_get_bool(&r);
 	m.chunks_missing = rd_le64(&r);
 	m.chunks_lost = rd_le64(&r);
 	if (r.bad || m.copy_percent > 100)
