@@ -16,6 +16,7 @@
 #include "base/clock.h"
 #include "base/log_output.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "store/store.h"
 
 /* The value is a digit for the cause, a digit for the number of consecutive
@@ -117,7 +118,8 @@ static void restart_parse(const char *text, struct restart *out)
 
 void restart_init(char **argv, struct restart *out)
 {
-	const struct sigaction action = {.sa_handler = on_crash};
+	const struct sigaction action = {
+	    .sa_handler = on_crash, .sa_flags = SA_ONSTACK};
 	const char *inherited = getenv(RESTART_VARIABLE);
 	size_t n = 0;
 	sigset_t none;
@@ -138,6 +140,7 @@ void restart_init(char **argv, struct restart *out)
 	    "/proc/self/exe", restart.path, sizeof(restart.path) - 1);
 	restart.argv = argv;
 	restart.start_ms = tally_clock_mono_ms();
+	tally_thread_init_main();
 	for (size_t i = 0; i < sizeof(restart_signals) / sizeof(int); i++)
 		(void)sigaction(restart_signals[i], &action,
 		    &restart.previous[restart_signals[i]]);

@@ -11,7 +11,11 @@
 #include "base/clock.h"
 #include "base/err.h"
 
-/* Run fn(arg) in a new joinable thread with asynchronous signals blocked.
+/* Give the main thread a stack for signal handlers with SA_ONSTACK, so that
+ * they can report a stack overflow. */
+void tally_thread_init_main(void);
+/* Run fn(arg) in a new joinable thread with asynchronous signals blocked, and
+ * with such a stack.
  * name (at most 15 bytes) appears in ps(1) and debuggers. Returns 0 or
  * TALLY_ENOMEM. */
 int tally_thread_start(pthread_t *thread, const char *name, void *(*fn)(void *),

@@ -5,6 +5,7 @@
 
 #include "lib/run.h"
 
+#include <alloca.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <signal.h>
@@ -21,6 +22,7 @@
 #include "base/clock.h"
 #include "base/log_output.h"
 #include "base/mem.h"
+#include "base/thread.h"
 
 enum { FLOOD_LINES = 20000, DEADLINE_S = 60 };
 
@@ -184,6 +186,38 @@ START_TEST(full_pipe_does_not_prevent_the_exit)
 }
 END_TEST
 
+static void on_overflow(int signum)
+{
+	(void)signum;
+	tally_die("the end", "overflow", TALLY_EIO);
+}
+
+/* Touch ever lower addresses of the stack. */
+static void *overflow(void *arg)
+{
+	while (!arg)
+		*(volatile char *)alloca(1024) = 0;
+	return arg;
+}
+
+static void die_of_overflow(void)
+{
+	const struct sigaction action = {
+	    .sa_handler = on_overflow, .sa_flags = SA_ONSTACK};
+	pthread_t thread;
+
+	(void)sigaction(SIGSEGV, &action, NULL);
+	if (tally_thread_start(&thread, "overflow", overflow, NULL) == 0)
+		(void)pthread_join(thread, NULL);
+}
+
+START_TEST(stack_overflow_is_reported)
+{
+	ck_assert_int_eq(run_child(log_path, die_of_overflow), SIGABRT);
+	ck_assert_uint_eq(count_lines(log_path, "CRITICAL the end"), 1);
+}
+END_TEST
+
 START_TEST(timestamps_agree_with_the_c_library)
 {
 	for (time_t s = 0; s < INT64_MAX / NS_PER_S; s += 86400 + 3661) {
@@ -205,7 +239,7 @@ int main(void)
 	    message_bypasses_a_full_queue_and_a_stuck_writer,
 	    failing_output_leaves_standard_error,
 	    hanging_disk_does_not_prevent_the_exit,
-	    full_pipe_does_not_prevent_the_exit,
+	    full_pipe_does_not_prevent_the_exit, stack_overflow_is_reported,
 	    timestamps_agree_with_the_c_library};
 
 	return RUN_TESTS_WITHIN("fatal", open_dir, close_dir, tests);
