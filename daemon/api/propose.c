@@ -13,6 +13,7 @@
 #include "daemon/api/request_trace.h"
 #include "daemon/consensus/budget.h"
 #include "daemon/metrics/metrics.h"
+#include "fsm/fsm.h"
 
 enum {
 	RESULT_WAIT_MS = 10000, /* then the client gets TALLY_EUNKNOWN */
@@ -23,6 +24,8 @@ enum {
 	/* The capacities that tenants share. The leader's queue also takes the
 	 * writes of the other nodes. */
 	WRITE_BYTES_MAX = NODE_QUEUE_BYTES_MAX / 3,
+	/* Deletes have their own pool, so that writes cannot keep them out. */
+	REMOVAL_BYTES_MAX = 8 << 20,
 	RESULT_BYTES_MAX = 128 << 20,
 	WRITE_OVERHEAD = 2048, /* bytes of a write besides its values */
 };
@@ -52,6 +55,10 @@ struct write {
 
 /* --- Refusals */
 
+_Static_assert(
+    FSM_RENAME_ENTRIES_MAX == 100000 && FSM_RENAME_BYTES_MAX == 64 << 20,
+    "refusal_text names these limits");
+
 static const char *refusal_text(const struct request *r, int err)
 {
 	switch (err) {
@@ -77,7 +84,8 @@ static const char *refusal_text(const struct request *r, int err)
 		return "the existing value is not a valid integer, or the sum "
 		       "does not fit in 64 bits";
 	case TALLY_ENOQUORUM:
-		return "no leader within the deadline; the write was not "
+		return "no leader within the deadline, or it is overloaded; "
+		       "the write was not "
 		       "applied, try again";
 	case TALLY_EUNKNOWN:
 		return "outcome unknown: read the entry, or repeat the request "
@@ -85,6 +93,11 @@ static const char *refusal_text(const struct request *r, int err)
 	case TALLY_EBUSY:
 		return "too many writes are queued; this one was not applied, "
 		       "try again";
+	case TALLY_EXDEV:
+		return "too large for one atomic operation: a rename is "
+		       "limited "
+		       "to 100,000 entries and 64 MiB; move the parts one by "
+		       "one";
 	case TALLY_ELOCKED:
 		return "the lock is held by another owner (GET lock?key= lists "
 		       "the holders)";
@@ -167,12 +180,20 @@ static uint32_t result_bytes(const struct request *r, const struct cmd *cmd)
 	return (uint32_t)MIN(bytes, CMD_RESULT_DATA_MAX);
 }
 
+static bool adds_data(const struct request *r, const struct cmd *cmd)
+{
+	return r->op->flags & OP_GROWS && cmd_grows(cmd);
+}
+
 static int hold_share(struct request *r, const struct cmd *cmd)
 {
 	const uint32_t reads = result_bytes(r, cmd);
-	int err = request_hold(r, SHARE_WRITE_BYTES,
-	    (uint32_t)(WRITE_OVERHEAD + cmd->value.len + cmd->old.len),
-	    WRITE_BYTES_MAX);
+	const uint32_t len =
+	    (uint32_t)(WRITE_OVERHEAD + cmd->value.len + cmd->old.len);
+	int err =
+	    adds_data(r, cmd) || len > BUDGET_SMALL_BYTES
+		? request_hold(r, SHARE_WRITE_BYTES, len, WRITE_BYTES_MAX)
+		: request_hold(r, SHARE_REMOVAL_BYTES, len, REMOVAL_BYTES_MAX);
 
 	if (!err && reads)
 		err = request_hold(
@@ -183,6 +204,7 @@ static int hold_share(struct request *r, const struct cmd *cmd)
 static void release_share(struct request *r)
 {
 	request_release(r, SHARE_WRITE_BYTES);
+	request_release(r, SHARE_REMOVAL_BYTES);
 	request_release(r, SHARE_RESULT_BYTES);
 }
 
@@ -455,7 +477,7 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 		return err;
 	w = arena_alloc(&r->arena, sizeof(*w));
 	w->proposal.on_done = on_result;
-	w->proposal.grows = r->op->flags & OP_GROWS && cmd_grows(cmd);
+	w->proposal.grows = adds_data(r, cmd);
 	w->proposal.is_awaited = r->host->early_watchers > 0; /* must_delay */
 	w->request = r;
 	w->changes_api_keys =

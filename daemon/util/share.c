@@ -9,7 +9,7 @@
 
 #include "base/mem.h"
 
-enum { BUCKETS = 1024 };
+enum { BUCKETS = 1024, EXEMPT_BYTES_MAX = 256 << 20 };
 
 struct share {
 	struct share *next; /* in its bucket */
@@ -69,13 +69,18 @@ void share_put(struct share *s)
 	free(s);
 }
 
-/* A small request can have a large result, which the operator's clients must
- * not be able to accumulate either. */
-static bool exempt_admits(
-    const struct share *s, enum share_pool pool, uint64_t n, uint64_t capacity)
+bool share_is_exempt(const struct share *s)
 {
-	return pool != SHARE_RESULT_BYTES ||
-	       s->held[pool] + s->held[SHARE_BUFFER_BYTES] + n <= 2 * capacity;
+	return s->is_exempt;
+}
+
+/* Not even the operator's clients may exhaust the memory. */
+static bool exempt_admits(
+    const struct share *s, enum share_pool pool, uint64_t n)
+{
+	return (pool != SHARE_RESULT_BYTES && pool != SHARE_BUFFER_BYTES) ||
+	       s->held[SHARE_RESULT_BYTES] + s->held[SHARE_BUFFER_BYTES] + n <=
+		   EXEMPT_BYTES_MAX;
 }
 
 bool share_admits(
@@ -86,7 +91,7 @@ bool share_admits(
 
 	/* The last unit cannot be divided. */
 	if (s->is_exempt
-		? exempt_admits(s, pool, n, capacity)
+		? exempt_admits(s, pool, n)
 		: s->held[pool] + n <= (left > 1 ? left * 3 / 4 : left))
 		return true;
 	refusals[pool]++;
@@ -104,8 +109,8 @@ const char *share_pool_name(enum share_pool pool)
 	static const char *const names[SHARE_POOLS] = {
 	    [SHARE_CONNECTIONS] = "connections",
 	    [SHARE_BUFFER_BYTES] = "buffer_bytes",
-
 	    [SHARE_WRITE_BYTES] = "write_bytes",
+	    [SHARE_REMOVAL_BYTES] = "removal_bytes",
 	    [SHARE_RESULT_BYTES] = "result_bytes",
 	    [SHARE_STREAMS] = "streams",
 	    [SHARE_EAGER_STREAMS] = "eager_streams",

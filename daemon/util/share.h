@@ -20,9 +20,10 @@
 /* doc/SECURITY.md lists the pools and their capacities. */
 enum share_pool {
 	SHARE_CONNECTIONS,
-	SHARE_BUFFER_BYTES, /* of request bodies and unsent responses */
-	SHARE_WRITE_BYTES,  /* of proposals that await their result */
-	SHARE_RESULT_BYTES, /* that pending transactions may read */
+	SHARE_BUFFER_BYTES,  /* of request bodies and unsent responses */
+	SHARE_WRITE_BYTES,   /* of proposals that await their result */
+	SHARE_REMOVAL_BYTES, /* of small ones that add no data */
+	SHARE_RESULT_BYTES,  /* that pending transactions may read */
 	SHARE_STREAMS,
 	SHARE_EAGER_STREAMS, /* early, or with frequent progress lines */
 	SHARE_LOCK_WAITS,
@@ -42,8 +43,8 @@ enum share_pool {
 #define SHARE_PUBLIC "(public)"       /* on TCP, admitted by public_role */
 #define SHARE_LOCAL "(local)"         /* on the socket, in the default tenant */
 
-/* What one tenant holds. SHARE_LOCAL is counted, but refused only results that
- * would exceed twice their capacity together with its buffers. */
+/* What one tenant holds. SHARE_LOCAL is counted, but refused only results and
+ * buffers that would together exceed 256 MiB. */
 struct share;
 
 /* Return a reference to the share with this name, creating it if necessary. */
@@ -55,6 +56,8 @@ struct share *share_ref(struct share *s);
 void share_put(struct share *s);
 
 bool share_is(const struct share *s, struct tally_bytes name);
+/* Report whether s is SHARE_LOCAL. */
+bool share_is_exempt(const struct share *s);
 
 /* Report whether s may take n more units of a pool that has the given capacity.
  * A refusal is counted in the metrics. */

@@ -5,7 +5,9 @@ import base64
 import json
 import os
 import re
+import select
 import signal
+import socket
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -62,10 +64,11 @@ def exhaust(resource, share, *request, ok=200, **options):
     wait_for(lambda: not held(resource))
 
 
-def burst(resource, count, *request):
+def burst(resource, count, *request, then=None):
     """Exhaust a resource with short requests. They arrive while the daemon is
-    stopped, so it reads them all before the first can end."""
-    clients = [(t, t.open()) for t in [greedy] * count + [other]]
+    stopped, so it reads them all before the first can end. The request `then`
+    comes last, from the same tenant, and must succeed."""
+    clients = [(t, t.open()) for t in [greedy] * count + [other] + [greedy] * bool(then)]
     for tenant, s in clients:
         s.sendall(tenant.encode("GET", "ping"))
         response_of(s)
@@ -73,11 +76,11 @@ def burst(resource, count, *request):
     try:
         wait_for(lambda: ") T " in open(f"/proc/{pid}/stat").read())
         for tenant, s in clients:
-            s.sendall(tenant.encode(*request))
+            s.sendall(tenant.encode(*(then if then and s is clients[-1][1] else request)))
     finally:
         os.kill(pid, signal.SIGCONT)
     got = [response_of(s) for _, s in clients]
-    assert got[0][0] == got[-1][0] == 200, (got[0], got[-1])
+    assert got[0][0] == got[count][0] == got[-1][0] == 200, (got[0], got[count:])
     assert any(s == 503 and resource.encode() in body for s, body in got), got[-2]
     assert refusals(resource) and not held(resource)
 
@@ -127,7 +130,25 @@ def test_response_buffers():
 
 
 def test_pending_writes():
-    burst("write_bytes", 500, "POST", "set?key=w", bytes(40000))
+    burst("write_bytes", 500, "POST", "set?key=w", bytes(40000),
+          then=("POST", "txn", {"then": [{"op": "delete", "key": "k/" * 230 + "k"}] * 100}))
+
+
+def test_local_request_buffers():
+    """Clients on the socket have no share, but cannot exhaust the memory either."""
+    body, waiting = bytes(1000000), []
+    for _ in range(300):
+        s = socket.socket(socket.AF_UNIX)
+        s.connect(path)
+        s.sendall(b"POST /db/api/v1/set?key=local HTTP/1.1\r\nHost: t\r\n"
+                  b"Content-Length: %d\r\n\r\n%s" % (len(body) + 1, body))
+        waiting.append(s)
+    refused = select.select(waiting, [], [], 30)[0]
+    assert refused and b"buffer_bytes" in refused[0].recv(4096)
+    assert held("buffer_bytes", "(local)") <= 256 << 20
+    for s in waiting:
+        s.close()
+    wait_for(lambda: held("buffer_bytes", "(local)") < 1000000)
 
 
 def test_pending_results():
