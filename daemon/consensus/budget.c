@@ -88,7 +88,8 @@ int budget_explain(const struct proposal *p, struct tally_errmsg *msg)
 	case WRITE_LIMIT_DISK:
 		return tally_fail(msg, p->err,
 		    "disk full: delete entries, or free disk space if that is "
-		    "refused too; the write would leave the leader less than "
+		    "refused too; the write would leave the leader or too many "
+		    "voters less than "
 		    "min_free_bytes (%" PRIu64 ")",
 		    p->limit_bytes);
 	case WRITE_LIMIT_COMMAND:

@@ -98,6 +98,9 @@ void node_stop(struct node *n);
 int node_propose(struct node *n, struct proposal *p) TALLY_MUST_CHECK;
 /* Dispatch the queued retries. Any thread. */
 void node_retry_now(struct node *n);
+/* Report whether the voters with free disk space are fewer than a majority. The
+ * leader then refuses writes that add data. Any thread. */
+void node_set_quorum_full(struct node *n, bool is_full);
 
 /* Current Raft state. node_view may be called on any thread. */
 struct node_view {

@@ -186,6 +186,7 @@ struct node {
 	_Atomic bool expire_busy;
 	bool has_evicted; /* the last node_expire evicted cache entries */
 	_Atomic bool disk_full;
+	_Atomic bool quorum_full; /* see node_set_quorum_full */
 	_Atomic bool store_full;
 	_Atomic uint64_t marked_term; /* term whose barrier is visible */
 	_Atomic uint64_t ready_term;  /* 0 = not ready */

@@ -120,7 +120,8 @@ static struct budget node_budget(struct node *n)
 		node_check_store(n, v.executed_store_bytes);
 	return (struct budget){.store_bytes = v.executed_store_bytes,
 	    .max_store_bytes = n->opts.max_store_bytes,
-	    .disk_allowance = n->space.allowance,
+	    .disk_allowance =
+		atomic_load(&n->quorum_full) ? 0 : n->space.allowance,
 	    .unmeasured = v.written_bytes - n->sampled_bytes,
 	    .reserved = l->effect,
 	    .margins = l->margins};
@@ -441,8 +442,10 @@ void node_time_out(struct node *n)
 
 		if (now - p->since_ms < NODE_WAIT_MS)
 			continue;
-		if (!p->limit || !node_ready(n) || (full && p->grows) ||
-		    node_log_is_full(n))
+		/* Entries that were submitted meanwhile have kept it waiting.
+		 */
+		if ((!p->limit && n->submit_ms <= p->since_ms) ||
+		    !node_ready(n) || (full && p->grows) || node_log_is_full(n))
 			node_refuse(n, p, full ? TALLY_EFULL : TALLY_ENOQUORUM,
 			    full ? WRITE_LIMIT_DISK : WRITE_LIMIT_NONE);
 		else if (p->grows || now - p->since_ms >= 2 * NODE_WAIT_MS)
@@ -453,7 +456,8 @@ void node_time_out(struct node *n)
 /* Return the limit that currently refuses every write that adds data. */
 static enum write_limit node_full_limit(struct node *n)
 {
-	if (atomic_load(&n->disk_full) || apply_stalled(n->opts.apply))
+	if (atomic_load(&n->disk_full) || atomic_load(&n->quorum_full) ||
+	    apply_stalled(n->opts.apply))
 		return WRITE_LIMIT_DISK;
 	return atomic_load(&n->store_full) ? WRITE_LIMIT_STORE
 					   : WRITE_LIMIT_NONE;
@@ -575,6 +579,11 @@ int node_propose(struct node *n, struct proposal *p)
 	if (!is_again)
 		(void)uv_async_send(&n->wake);
 	return 0;
+}
+
+void node_set_quorum_full(struct node *n, bool is_full)
+{
+	atomic_store(&n->quorum_full, is_full);
 }
 
 /* Apply thread: p was not executed, and needs to be admitted again. */

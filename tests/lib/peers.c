@@ -70,6 +70,12 @@ bool node_leads(struct node *n, uint64_t *out_term)
 	return leads;
 }
 
+void node_set_quorum_full(struct node *n, bool is_full)
+{
+	(void)n;
+	(void)is_full;
+}
+
 void node_retry_now(struct node *n)
 {
 	n->retried++;
