@@ -27,7 +27,7 @@ TYPES = {name: kind for kind, names in {
         format_max gid held index length newest nlink offset oldest percent pid rdev records
         refusals removed repaired requests revision sequence size subscriptions successes term
         tid total uid version writes api_keys_not_restored bytes_after bytes_before bytes_written
-        changes_kept healthy_voters raw_length voters""",
+        log_bytes_after log_bytes_before changes_kept healthy_voters raw_length voters""",
     "string": """action address alias allow client cluster_id code compression counters created
         data_hash emitted_at end entity error expires fence hash holder id key_id key_name kind
         label last_used leader leader_name limiting_factor listener location message mode name

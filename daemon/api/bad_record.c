@@ -24,7 +24,8 @@ int bad_record_fail_lost(struct request *r)
 	return request_fail(r, TALLY_ECORRUPT,
 	    "a record that this request needs is corrupt, and no node has an "
 	    "intact copy; overwrite or delete the key that `tally status` "
-	    "names, or stop tallyd and run `tally recover`");
+	    "names, which resets its mode and owner, or stop tallyd and run "
+	    "`tally recover`");
 }
 
 int bad_record_explain(struct request *r, int err)

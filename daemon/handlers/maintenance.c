@@ -103,7 +103,7 @@ static void describe_compact(
     struct host *h, struct progress *p, struct tally_buf *out)
 {
 	const struct compact_member *failed = NULL;
-	uint64_t before = 0, after = 0;
+	uint64_t before = 0, after = 0, log_before = 0, log_after = 0;
 	struct compact_status s;
 	size_t compacted = 0;
 
@@ -126,8 +126,13 @@ static void describe_compact(
 		} else {
 			tally_buf_printf(out,
 			    ",\"bytes_before\":%" PRIu64
-			    ",\"bytes_after\":%" PRIu64,
-			    m->bytes_before, m->bytes_after);
+			    ",\"bytes_after\":%" PRIu64
+			    ",\"log_bytes_before\":%" PRIu64
+			    ",\"log_bytes_after\":%" PRIu64,
+			    m->bytes_before, m->bytes_after,
+			    m->log_bytes_before, m->log_bytes_after);
+			log_before += m->log_bytes_before;
+			log_after += m->log_bytes_after;
 			before += m->bytes_before;
 			after += m->bytes_after;
 			compacted++;
@@ -145,8 +150,8 @@ static void describe_compact(
 	else
 		(void)tally_fail(&p->message, 0,
 		    "compacted %zu of %zu stores from %" PRIu64 " to %" PRIu64
-		    " bytes",
-		    compacted, s.total, before, after);
+		    " bytes, and their logs from %" PRIu64 " to %" PRIu64,
+		    compacted, s.total, before, after, log_before, log_after);
 }
 
 static void describe_job(

@@ -16,8 +16,10 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "daemon/repair/quarantine.h"
+#include "daemon/repair/record.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/data_dir.h"
+#include "daemon/util/disk_space.h"
 #include "daemon/util/reserve.h"
 #include "wire/entry.h"
 
@@ -28,7 +30,7 @@ enum {
 	COMPACT_CATCH_UP_MS = 60000,
 	/* A leader with less live data pauses for a fraction of a second. */
 	COMPACT_LEADER_BYTES = 16 << 20,
-	COMPACT_REPLY_LEN = 16,
+	COMPACT_REPLY_LEN = 32,
 };
 
 struct compact {
@@ -55,6 +57,8 @@ static void on_reply(int err, struct tally_bytes body, void *arg)
 	c->reply.err = err;
 	c->reply.bytes_before = rd_le64(&r);
 	c->reply.bytes_after = rd_le64(&r);
+	c->reply.log_bytes_before = rd_le64(&r);
+	c->reply.log_bytes_after = rd_le64(&r);
 	c->has_reply = true;
 	pthread_cond_signal(&c->wake);
 	pthread_mutex_unlock(&c->lock);
@@ -170,6 +174,15 @@ static uint64_t compact_file_bytes(const struct compact *c)
 	return bytes;
 }
 
+static uint64_t compact_log_bytes(const struct compact *c)
+{
+	char *path = data_dir_path(c->opts.data_dir, "raft");
+	const uint64_t bytes = disk_space_of_files(path);
+
+	free(path);
+	return bytes;
+}
+
 static void on_marked(struct proposal *p)
 {
 	on_reply(p->err, tally_bytes(NULL, 0), p->arg);
@@ -224,12 +237,15 @@ static int compact_files(struct compact *c)
 	if (log_err == TALLY_EINTR)
 		return log_err;
 	err = apply_call(c->opts.apply, on_compact, c);
+	if (err == TALLY_ECORRUPT && record_repair_await(c->opts.records))
+		err = apply_call(c->opts.apply, on_compact, c);
 	return !err && log_err ? compact_log(c) : err;
 }
 
 static struct compact_member compact_self(struct compact *c)
 {
-	struct compact_member m = {.bytes_before = compact_file_bytes(c)};
+	struct compact_member m = {.bytes_before = compact_file_bytes(c),
+	    .log_bytes_before = compact_log_bytes(c)};
 	bool is_clustered = node_has_other_voters(c->opts.node) && c->opts.peer;
 
 	if (is_clustered) {
@@ -243,11 +259,14 @@ static struct compact_member compact_self(struct compact *c)
 		compact_catch_up(c);
 	alarm_clear(ALARM_COMPACTING);
 	m.bytes_after = compact_file_bytes(c);
+	m.log_bytes_after = compact_log_bytes(c);
 	tally_log(m.err ? TALLY_LOG_WARN : TALLY_LOG_INFO,
 	    "compaction finished",
 	    F_STR("result", m.err ? tally_err_text(m.err) : "ok"),
 	    F_U64("bytes_before", m.bytes_before),
-	    F_U64("bytes_after", m.bytes_after), F_END);
+	    F_U64("bytes_after", m.bytes_after),
+	    F_U64("log_bytes_before", m.log_bytes_before),
+	    F_U64("log_bytes_after", m.log_bytes_after), F_END);
 	return m;
 }
 
@@ -258,6 +277,8 @@ static void compact_serve(struct compact *c, struct transport_req *r)
 
 	put_le64(body, m.bytes_before);
 	put_le64(body + 8, m.bytes_after);
+	put_le64(body + 16, m.log_bytes_before);
+	put_le64(body + 24, m.log_bytes_after);
 	pthread_mutex_lock(&c->lock);
 	c->request = NULL;
 	pthread_mutex_unlock(&c->lock);
@@ -303,6 +324,8 @@ static void compact_coordinate(struct compact *c)
 		m->err = result.err;
 		m->bytes_before = result.bytes_before;
 		m->bytes_after = result.bytes_after;
+		m->log_bytes_before = result.log_bytes_before;
+		m->log_bytes_after = result.log_bytes_after;
 		s->is_running = ++s->done < total;
 		pthread_mutex_unlock(&c->lock);
 	}

@@ -18,6 +18,7 @@ struct compact_opts {
 	struct apply *apply;
 	struct node *node;
 	struct reserve *reserve;
+	struct record_repair *records;
 	struct transport *transport; /* NULL on a node without peers */
 	struct peer *peer;           /* likewise */
 	const char *name;            /* of this node */
@@ -28,7 +29,8 @@ struct compact_member {
 	uint64_t id;
 	char name[MSG_NAME_MAX + 1];
 	int err;
-	uint64_t bytes_before, bytes_after; /* size of the store file */
+	uint64_t bytes_before, bytes_after;         /* size of the store file */
+	uint64_t log_bytes_before, log_bytes_after; /* disk usage of raft/ */
 };
 
 /* Progress of the last compaction that was requested on this node. */

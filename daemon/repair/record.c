@@ -23,8 +23,10 @@
 #include "daemon/repair/record_policy.h"
 #include "daemon/snapshot/snapshot.h"
 #include "daemon/util/alarm.h"
+#include "fsm/query.h"
 #include "store/bad_record.h"
 #include "wire/entry.h"
+#include "wire/path.h"
 
 enum {
 	RECORD_CALL_MS = 3000,
@@ -36,7 +38,9 @@ enum {
 	RECORD_SURVEY_MS = 3600 * 1000,
 	RECORD_STEP_DOWN_MS = 1000, /* of a leader that waits for a snapshot */
 	RECORD_REQUESTS_MAX = 2 * MSG_MEMBERS_MAX,
-	RECORD_NAME_MAX = 100, /* bytes of a record's description */
+	/* Bytes of a record's description. An alarm has room for fewer. */
+	RECORD_NAME_MAX = STORE_KEY_MAX + TALLY_TENANT_MAX + 32,
+	RECORD_ALARM_NAME_MAX = 100,
 };
 
 /* A request to another member. */
@@ -254,7 +258,24 @@ static int record_query(
 
 /* --- repairing one record */
 
-static void record_name(const struct store_bad *b, char out[RECORD_NAME_MAX])
+/* Get a tenant's name or, if that is unreadable, its number. */
+static void record_tenant(
+    struct record_repair *r, uint32_t id, char out[TALLY_TENANT_MAX + 1])
+{
+	struct store_txn *t = NULL;
+	struct tally_bytes name;
+
+	if (store_begin_read(r->opts.store, &t) ||
+	    query_tenant_name(t, id, &name))
+		(void)snprintf(out, TALLY_TENANT_MAX + 1, "#%" PRIu32, id);
+	else
+		(void)snprintf(out, TALLY_TENANT_MAX + 1, "%.*s", (int)name.len,
+		    (const char *)name.p);
+	store_abort(t);
+}
+
+static void record_name(struct record_repair *r, const struct store_bad *b,
+    char out[RECORD_NAME_MAX])
 {
 	static const char *const spaces[] = {[TALLY_SPACE_KEYS] = "key",
 	    [TALLY_SPACE_CACHE] = "cache key",
@@ -262,13 +283,14 @@ static void record_name(const struct store_bad *b, char out[RECORD_NAME_MAX])
 	    [TALLY_SPACE_EVENTS] = "topic",
 	    [TALLY_SPACE_AUTH] = "API key record"};
 	const struct tally_bytes path = entry_key_path(store_bad_key(b));
-	char hex[RECORD_NAME_MAX / 2 - 1];
+	char hex[RECORD_ALARM_NAME_MAX / 2 - 1], tenant[TALLY_TENANT_MAX + 1];
 
 	if (b->db == STORE_ENTRY && b->key_len >= ENTRY_KEY_HEAD_LEN &&
 	    b->key[0] >= TALLY_SPACE_KEYS && b->key[0] <= TALLY_SPACE_AUTH) {
-		(void)snprintf(out, RECORD_NAME_MAX,
-		    "%s '%.*s' of tenant %" PRIu32, spaces[b->key[0]],
-		    (int)path.len, (const char *)path.p, get_be32(b->key + 1));
+		record_tenant(r, get_be32(b->key + 1), tenant);
+		(void)snprintf(out, RECORD_NAME_MAX, "%s '%.*s' of tenant %s",
+		    spaces[b->key[0]], (int)path.len, (const char *)path.p,
+		    tenant);
 		return;
 	}
 	(void)sodium_bin2hex(
@@ -277,12 +299,13 @@ static void record_name(const struct store_bad *b, char out[RECORD_NAME_MAX])
 	    out, RECORD_NAME_MAX, "%s record %s", store_db_name(b->db), hex);
 }
 
-static void record_log(enum tally_log_level level, const char *event,
-    const char *message, const struct store_bad *b, uint64_t from)
+static void record_log(struct record_repair *r, enum tally_log_level level,
+    const char *event, const char *message, const struct store_bad *b,
+    uint64_t from)
 {
 	char name[RECORD_NAME_MAX];
 
-	record_name(b, name);
+	record_name(r, b, name);
 	tally_log_event(level, event, message, F_STR("record", name),
 	    F_COUNT("from", from), F_END);
 }
@@ -365,7 +388,7 @@ static bool record_try(struct record_repair *r, const struct store_bad *b)
 
 	if (err == TALLY_ECORRUPT && is_new) {
 		store_bad_set_state(r->opts.store, b, STORE_BAD_CONFIRMED);
-		record_log(TALLY_LOG_ERROR, "record_corrupt",
+		record_log(r, TALLY_LOG_ERROR, "record_corrupt",
 		    "a record fails its checksum", b, 0);
 	}
 	if (err == TALLY_ECORRUPT && !is_local)
@@ -380,12 +403,15 @@ static bool record_try(struct record_repair *r, const struct store_bad *b)
 	if (!is_local && (!err || !is_new))
 		metrics_add(METRIC_STORE_REPAIRS, 1);
 	if (!err)
-		record_log(TALLY_LOG_WARN, "record_repaired",
+		record_log(r, TALLY_LOG_WARN, "record_repaired",
 		    "repaired a corrupt record", b, from);
 	else if (!is_new && !is_local)
-		record_log(TALLY_LOG_WARN, "record_replaced",
-		    "a write or a snapshot has replaced a corrupt record", b,
-		    0);
+		record_log(r, TALLY_LOG_WARN, "record_replaced",
+		    b->state == STORE_BAD_LOST
+			? "a write has replaced a corrupt record; its mode, "
+			  "owner and other attributes are lost"
+			: "a write or a snapshot has replaced a corrupt record",
+		    b, 0);
 	if (!err && b->is_key_bad) { /* the value may be bad too */
 		r->survey_ms = 0;
 		record_repair_suspect(r);
@@ -483,9 +509,13 @@ static void record_unblock(struct record_repair *r)
 static void record_raise(struct record_repair *r, const struct store_bad *b,
     const struct store_bad_summary *bad)
 {
+	static const char rest[] = "... (see the log)";
 	char name[RECORD_NAME_MAX], more[32] = "", state[128];
 
-	record_name(b, name);
+	record_name(r, b, name);
+	if (strlen(name) >= RECORD_ALARM_NAME_MAX)
+		memcpy(name + RECORD_ALARM_NAME_MAX - sizeof(rest), rest,
+		    sizeof(rest));
 	if (bad->count > 1)
 		(void)snprintf(more, sizeof(more), " (1 of %zu)", bad->count);
 	if (r->decision.action == RECORD_GIVE_UP)

@@ -13,6 +13,8 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
+#include "daemon/repair/record.h"
+#include "store/bad_record.h"
 
 /* Two jobs in turn: the first chooses the ID and the parent. */
 struct creation {
@@ -164,7 +166,7 @@ static int read_chunk(
 	return blob_get(arg, hash, buf, out_len);
 }
 
-static int take(
+static int take_once(
     struct creation *c, struct object_store *store, struct backup_chain *parent)
 {
 	struct backups *b = c->job.backups;
@@ -189,6 +191,24 @@ static int take(
 	err = backup_take(b->host->opts.store, &how, &c->manifest, &c->job.msg);
 	blob_hold(blob, false);
 	return err;
+}
+
+/* A bad record is usually repaired at once, but not in the snapshot that the
+ * backup was reading. */
+static int take(
+    struct creation *c, struct object_store *store, struct backup_chain *parent)
+{
+	struct backups *b = c->job.backups;
+	const tally_msec start_ms = tally_clock_mono_ms();
+	struct store_bad_summary bad;
+	int err = take_once(c, store, parent);
+
+	store_bad_summarize(b->host->opts.store, &bad);
+	if (err != TALLY_ECORRUPT || bad.reported_ms < start_ms ||
+	    !record_repair_await(b->host->parts.records))
+		return err;
+	err = backup_catalog_discard(b->conf->backup.dir, c->id, &c->job.msg);
+	return err ? err : take_once(c, store, parent);
 }
 
 /* Take an incremental backup, or a full one if the parent is unusable. */

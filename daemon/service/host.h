@@ -45,6 +45,7 @@ struct host_parts {
 	struct rotation *rotation;   /* likewise */
 	struct blob *blob;
 	struct scrub *scrub;
+	struct record_repair *records;
 	struct compact *compact;
 	struct archiver *archiver; /* NULL without an archive */
 };

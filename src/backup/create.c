@@ -15,6 +15,7 @@
 #include "backup/filter.h"
 #include "backup/verify.h"
 #include "base/mem.h"
+#include "store/bad_record.h"
 #include "wire/blob.h"
 #include "wire/entry.h"
 
@@ -349,6 +350,10 @@ int backup_take(struct store *s, const struct backup_take *params,
 	backup_blobs_init(&c.blobs);
 	backup_blobs_init(&c.old_blobs);
 	rc = write_records(&c, s);
+	if (rc == TALLY_ECORRUPT && store_bad_count(s))
+		(void)tally_fail(&text, rc,
+		    "cannot read the store: it has a corrupt record; see "
+		    "`tally status`");
 	if (rc == 0)
 		rc = write_chunks(&c);
 	backup_blobs_fini(&c.blobs);

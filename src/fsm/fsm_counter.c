@@ -79,6 +79,23 @@ static int holdings_get(struct store_txn *t, struct tally_bytes name,
 	return err;
 }
 
+int query_tenant_name(struct store_txn *t, uint32_t id, struct tally_bytes *out)
+{
+	struct fsm_tenant tenant;
+	struct tally_bytes value;
+	struct store_iter *it;
+	int err = store_iter_open(t, STORE_TENANT, &it);
+
+	if (err)
+		return err;
+	err = store_iter_first(it, out, &value);
+	while (!err && !(err = fsm_tenant_decode(value, &tenant)) &&
+	       tenant.id != id)
+		err = store_iter_next(it, out, &value);
+	store_iter_close(it);
+	return err;
+}
+
 int query_holdings(struct store_txn *t, query_holdings_fn on_tenant, void *arg)
 {
 	struct tally_bytes name, value;

@@ -141,6 +141,10 @@ struct query_holdings {
 typedef int (*query_holdings_fn)(
     struct tally_bytes tenant, const struct query_holdings *h, void *arg);
 
+/* Find the name of the tenant with this ID; *out points into t. Searches all
+ * tenants, and returns TALLY_ENOTFOUND if none has it. */
+int query_tenant_name(
+    struct store_txn *t, uint32_t id, struct tally_bytes *out) TALLY_MUST_CHECK;
 /* Visit all tenants, including the internal ones, in name order. */
 int query_holdings(struct store_txn *t, query_holdings_fn on_tenant,
     void *arg) TALLY_MUST_CHECK;

@@ -1044,7 +1044,7 @@ OP_NO_ARGS(reload,
     "{" JOB_FIELDS ", records, chunks, corrupt_chunks, repaired_chunks}"
 #define COMPACT_RESULT \
     "{" JOB_FIELDS ", members: [{id, name, bytes_before?, bytes_after?, " \
-    "error?}]}"
+    "log_bytes_before?, log_bytes_after?, error?}]}"
 
 OP(scrub,
     WAIT_ARG,

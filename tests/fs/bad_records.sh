@@ -44,7 +44,10 @@ test_commands_that_need_the_value_fail() {
 		expect_status 1 tally $command
 		expect_err 'corrupt.*overwrite or delete'
 	done
-	tally status | grep -q "key 'dir/a'" || fail "the alarm does not name the key"
+	tally status | grep -q "key 'dir/a' of tenant default" ||
+		fail "the alarm does not name the key"
+	expect_status 1 tally backup new
+	expect_err 'corrupt record.*tally status'
 	# The bad record is the next one after each of these.
 	tally set dir/A before
 	tally delete dir/A
@@ -53,6 +56,7 @@ test_commands_that_need_the_value_fail() {
 	tally set dir/a cured
 	tally append dir/a +
 	expect_get dir/a cured+
+	wait_for grep -q "mode, owner.*lost.*dir/a" "$work/node/log"
 	expect_intact
 }
 

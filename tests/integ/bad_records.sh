@@ -82,7 +82,7 @@ test_different_records_on_all_nodes_heal_at_startup() {
 }
 
 test_readers_get_the_repaired_record() {
-	for reader in 'get read' scrub; do
+	for reader in 'get read' scrub 'backup new' compact; do
 		put read
 		flip read= "$(store 2)"
 		# shellcheck disable=SC2086 # a command and its argument

@@ -86,6 +86,8 @@ test_compact_shrinks_the_log() {
 		[ "$(log_bytes $n)" -gt 16000000 ] || fail "the log of node $n is small"
 	done
 	expect_status 0 on 2 compact
+	awk '/their logs from/ && $(NF - 2) - $NF > 24000000 { ok = 1 } END { exit !ok }' \
+		"$work/out" || fail "the logs are not reported: $(cat "$work/out")"
 	for n in 1 2 3; do
 		[ "$(log_bytes $n)" -lt 9000000 ] || fail "node $n has $(log_bytes $n) bytes"
 	done
@@ -103,6 +105,21 @@ test_a_full_disk_is_named() {
 	expect_status 0 on 4 delete k
 }
 
+# The leader has space, but no commit is possible without a full disk.
+test_full_followers_refuse_growth() {
+	for n in 3 2; do
+		wait_for on 1 set spacious 1
+		crash $n
+		TALLY_MIN_FREE_BYTES=60T launch $n
+		wait_for readyz_is $n 200
+		wait_for on $n get spacious
+	done
+	is_refused() { on "$1" set spacious 2 2>&1 | grep -q min_free_bytes; }
+	wait_for is_refused 1
+	wait_for is_refused 2
+	on 2 delete spacious
+}
+
 test_memory_is_bounded
 # Only the leader's limit counts.
 TALLY_MAX_STORE_BYTES=8M launch 1
@@ -114,4 +131,5 @@ test_a_burst_does_not_overshoot_the_store
 test_deletes_pass_a_burst
 test_deferred_writes_are_applied_once
 test_compact_shrinks_the_log
+test_full_followers_refuse_growth
 test_a_full_disk_is_named
