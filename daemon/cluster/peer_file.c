@@ -23,7 +23,16 @@
 #include "daemon/cluster/peer_priv.h"
 #include "base/hash.h"
 
-enum { FILE_MAX = 64 << 10 };
+/* The first field, which covers the rest of the file. It is optional, so that
+ * the file can be edited. */
+#define CHECKSUM_FIELD "{\"checksum\":\""
+
+enum {
+	FILE_MAX = 64 << 10,
+	CHECKSUM_AT = sizeof(CHECKSUM_FIELD) - 1,
+	CHECKSUM_LEN = 16,
+	CHECKSUM_END = CHECKSUM_AT + CHECKSUM_LEN,
+};
 
 struct peer_file {
 	char *data_dir;
@@ -35,7 +44,26 @@ struct peer_file {
 	bool is_failing;
 };
 
+static void file_checksum(struct tally_bytes text, char out[CHECKSUM_LEN + 1])
+{
+	(void)snprintf(out, CHECKSUM_LEN + 1, "%016" PRIx64,
+	    tally_hash(
+		tally_bytes(text.p + CHECKSUM_END, text.len - CHECKSUM_END)));
+}
+
 /* --- reading */
+
+static bool file_is_intact(const char *text)
+{
+	char checksum[CHECKSUM_LEN + 1];
+
+	if (strncmp(text, CHECKSUM_FIELD, CHECKSUM_AT) != 0)
+		return true;
+	if (strlen(text) < CHECKSUM_END)
+		return false;
+	file_checksum(tally_bytes_str(text), checksum);
+	return memcmp(text + CHECKSUM_AT, checksum, CHECKSUM_LEN) == 0;
+}
 
 static char *file_load(const char *data_dir)
 {
@@ -110,7 +138,7 @@ static void file_read_identity(const cJSON *json, struct peer_saved *out)
 void peer_file_read(const char *data_dir, struct peer_saved *out)
 {
 	char *text = file_load(data_dir);
-	cJSON *json = cJSON_Parse(text);
+	cJSON *json = file_is_intact(text) ? cJSON_Parse(text) : NULL;
 	const cJSON *format = cJSON_GetObjectItemCaseSensitive(json, "format");
 	const cJSON *log = cJSON_GetObjectItemCaseSensitive(json, "log_format");
 	const cJSON *peer;
@@ -138,8 +166,9 @@ static void file_begin(const struct peer_saved *s, struct tally_buf *out)
 
 	(void)sodium_bin2hex(
 	    cluster, sizeof(cluster), s->cluster, MSG_CLUSTER_LEN);
+	tally_buf_printf(out, CHECKSUM_FIELD "%0*d\",", CHECKSUM_LEN, 0);
 	tally_buf_printf(out,
-	    "{\"format\":%d,\"joined\":%s,\"log_format\":%" PRIu32,
+	    "\"format\":%d,\"joined\":%s,\"log_format\":%" PRIu32,
 	    PEER_FILE_FORMAT, s->has_joined ? "true" : "false", s->format);
 	tally_buf_printf(out, ",\"self\":\"%" PRIu64 "\",\"cluster_id\":\"%s\"",
 	    s->self, cluster);
@@ -155,6 +184,17 @@ static void file_begin(const struct peer_saved *s, struct tally_buf *out)
 	if (s->is_superseded)
 		tally_buf_str(out, ",\"superseded\":true");
 	tally_buf_str(out, ",\"peers\":[");
+}
+
+static void file_end(struct tally_buf *out)
+{
+	char checksum[CHECKSUM_LEN + 1];
+
+	tally_buf_str(out, "]}\n");
+	if (out->err)
+		return;
+	file_checksum(tally_buf_bytes(out), checksum);
+	memcpy(out->p + CHECKSUM_AT, checksum, CHECKSUM_LEN);
 }
 
 static void file_begin_current(const struct peer *p, struct tally_buf *out)
@@ -179,7 +219,7 @@ static void file_render_saved(const struct peer_saved *m, struct tally_buf *out)
 		    "\",\"address\":\"%s\",\"role\":\"%s\"}",
 		    i ? "," : "", m->peers[i].id, m->peers[i].address,
 		    msg_role_name(m->peers[i].role));
-	tally_buf_str(out, "]}\n");
+	file_end(out);
 }
 
 void peer_saved_init(
@@ -299,7 +339,7 @@ static void file_render(struct peer *p, int64_t now_ms, struct tally_buf *out)
 		file_put_entry(e, is_first, now_ms, out);
 		is_first = false;
 	}
-	tally_buf_str(out, "]}\n");
+	file_end(out);
 }
 
 void peer_file_tick(struct peer *p, int64_t now_ms)

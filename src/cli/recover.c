@@ -325,6 +325,7 @@ static int recover_clear_peers(struct recover *r, struct tally_errmsg *msg)
 	free(text);
 	if (json) {
 		(void)cJSON_DeleteItemFromObjectCaseSensitive(json, "peers");
+		(void)cJSON_DeleteItemFromObjectCaseSensitive(json, "checksum");
 		(void)cJSON_AddArrayToObject(json, "peers");
 		out = cJSON_PrintUnformatted(json);
 		err = out ? dir_write_file(&r->d, "peers", out, msg)

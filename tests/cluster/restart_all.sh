@@ -10,7 +10,7 @@ on_timeout=30
 
 # forget_join N: simulate a crash before the join was recorded.
 forget_join() {
-	jq '.joined = false' "$work/n$1/data/peers" >"$work/peers"
+	jq '.joined = false | del(.checksum)' "$work/n$1/data/peers" >"$work/peers"
 	mv "$work/peers" "$work/n$1/data/peers"
 }
 
