@@ -151,7 +151,9 @@ void peer_status_encode(struct peer *p, uint64_t to, struct tally_buf *out)
 /* --- receiving */
 
 /* Within a term, a follower's log never falls below what it has acknowledged to
- * the leader, unless the data directory was replaced by an older copy. */
+ * the leader, unless the data directory was replaced by an older copy. m must
+ * be a response, which shows that the sender has no conflict with this node: a
+ * rolled-back majority may have used the sender's term again. */
 static void status_check_rollback(struct peer *p, const struct msg_status *m)
 {
 	struct node_view v;
@@ -169,15 +171,16 @@ static void status_check_rollback(struct peer *p, const struct msg_status *m)
 			    "acknowledged; the data directory was rolled back");
 }
 
-static void status_from_leader(
-    struct peer *p, const struct msg_status *m, int64_t now_ms)
+static void status_from_leader(struct peer *p, const struct msg_status *m,
+    bool is_response, int64_t now_ms)
 {
 	bool was_removed = p->is_removed;
 
 	if (m->leader_id != m->id || m->term < p->leader.term ||
 	    m->term < node_term(p->opts.node))
 		return;
-	status_check_rollback(p, m);
+	if (is_response)
+		status_check_rollback(p, m);
 	pthread_mutex_lock(&p->lock);
 	if (p->leader.id != m->id || p->leader.term != m->term)
 		p->leader_since_ms = now_ms;
@@ -239,7 +242,7 @@ void peer_status_receive(
 	if (rtt_us >= 0) /* only a response refers to our current position */
 		peer_lineage_receive(p, e);
 	if (!peer_has_conflict(p, e))
-		status_from_leader(p, m, now);
+		status_from_leader(p, m, rtt_us >= 0, now);
 	status_set_format(p, m->format);
 	peer_hash_compare(p, e);
 	peer_contact_receive(p, m, now);
