@@ -79,8 +79,9 @@ static void on_removed(int err, const char *text, void *arg)
 static void on_added(int err, const char *text, void *arg)
 {
 	struct admission *a = arg;
-	const struct msg_member old = {
-	    .verb = MSG_REMOVE, .id = a->predecessor};
+	const struct msg_member old = {.verb = MSG_REMOVE,
+	    .id = a->predecessor,
+	    .has_heir = a->join.was_member};
 
 	if (err || !a->predecessor || a->peer->is_stopped)
 		admission_end(err, text, a);

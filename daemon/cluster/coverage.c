@@ -33,7 +33,7 @@ struct coverage_decision coverage_may_vote(
 }
 
 struct coverage_decision coverage_may_leave(
-    const struct coverage_survey *s, unsigned member)
+    const struct coverage_survey *s, unsigned member, bool has_heir)
 {
 	const coverage_set leaver = (coverage_set)1 << member;
 	const bool is_voter = s->voters & leaver;
@@ -50,7 +50,7 @@ struct coverage_decision coverage_may_leave(
 		else if (set_size(holders & others) < need)
 			missing++;
 	}
-	if (nowhere && !(s->responded & leaver))
+	if (nowhere && !has_heir && !(s->responded & leaver))
 		return refuse_if(nowhere, COVERAGE_LAST_COPY);
 	return refuse_if(missing, COVERAGE_MISSING);
 }

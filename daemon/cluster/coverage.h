@@ -15,7 +15,9 @@
  *     found every referenced chunk on its backend.
  *
  * Silence is not evidence. A member that did not respond is not counted as
- * having a chunk, but may have the last copy of any.
+ * having a chunk, but may have the last copy of any. That does not hold back a
+ * node that replaces its own id, because it can serve its chunks only
+ * afterwards.
  *
  * Changes are decided on a survey that the leader takes for that change, of the
  * chunks that were referenced when it was requested. Later uploads reach a
@@ -56,9 +58,10 @@ struct coverage_decision {
 struct coverage_decision coverage_may_vote(
     const struct coverage_survey *s, unsigned member);
 /* Decide whether the member at this position may be removed or, if it is a
- * voter, demoted. Whether a quorum remains is not considered. */
+ * voter, demoted. Whether a quorum remains is not considered. has_heir means
+ * that the same node is rejoining under a new id, with its blob directory. */
 struct coverage_decision coverage_may_leave(
-    const struct coverage_survey *s, unsigned member);
+    const struct coverage_survey *s, unsigned member, bool has_heir);
 
 /* A member's own count of its chunks. Zero-initialized, it is unknown. */
 struct coverage_report {

@@ -167,9 +167,10 @@ static bool on_survey_result(
 {
 	struct peer_change *c = list_of(s, struct peer_change, survey);
 
-	c->decision = change_is_promotion(c)
-			  ? coverage_may_vote(result, c->position)
-			  : coverage_may_leave(result, c->position);
+	c->decision =
+	    change_is_promotion(c)
+		? coverage_may_vote(result, c->position)
+		: coverage_may_leave(result, c->position, c->m.has_heir);
 	return c->decision.result != COVERAGE_MISSING;
 }
 

@@ -163,6 +163,8 @@ struct msg_member {
 	char address[MSG_ADDRESS_MAX + 1];
 	char name[MSG_NAME_MAX + 1]; /* for MSG_ADD; may be empty */
 	uint64_t replaces; /* for MSG_ADD: its dead predecessor, or 0 */
+	/* For MSG_REMOVE, not encoded: its successor has its blob directory. */
+	bool has_heir;
 };
 
 /* A new node's request for admission. */

@@ -44,7 +44,8 @@ static void each_world(bool (*holds)(const struct world *w))
 
 static bool may_leave(const struct world *w)
 {
-	return coverage_may_leave(&w->survey, w->member).result == COVERAGE_OK;
+	return coverage_may_leave(&w->survey, w->member, false).result ==
+	       COVERAGE_OK;
 }
 
 static bool retains_last_copy(const struct world *w)
@@ -108,14 +109,14 @@ START_TEST(refusals_count_their_chunks)
 {
 	const coverage_set holders[] = {3, 1, 0, 2, 0, 0};
 	struct coverage_survey s = {7, 3, 6, holders};
-	struct coverage_decision d = coverage_may_leave(&s, 2);
+	struct coverage_decision d = coverage_may_leave(&s, 2, false);
 
 	ck_assert(d.result == COVERAGE_LAST_COPY && d.chunks == 3);
 	s.responded = 7;
-	d = coverage_may_leave(&s, 2);
+	d = coverage_may_leave(&s, 2, false);
 	ck_assert(d.result == COVERAGE_MISSING && d.chunks == 2);
 	s = (struct coverage_survey){.voters = 3};
-	ck_assert(coverage_may_leave(&s, 1).result == COVERAGE_OK);
+	ck_assert(coverage_may_leave(&s, 1, false).result == COVERAGE_OK);
 	ck_assert(coverage_may_vote(&s, 2).result == COVERAGE_OK);
 }
 END_TEST

@@ -178,8 +178,8 @@ void node_boot(struct world *w, struct node *n, enum restart_cause cause)
 /* --- membership: cluster/member.c and cluster/join.c */
 
 /* Return true if the chunks permit the promotion or the removal of m. */
-static bool is_covered(
-    struct world *w, struct node *l, const struct member *m, bool is_promotion)
+static bool is_covered(struct world *w, struct node *l, const struct member *m,
+    bool is_promotion, bool has_heir)
 {
 	const struct config *c = raft_config(w, l);
 	const unsigned position = (unsigned)(m - c->m);
@@ -200,16 +200,23 @@ static bool is_covered(
 	}
 	if (!is_on(w, is_promotion ? GUARD_MAY_VOTE : GUARD_MAY_LEAVE))
 		return true;
-	return (is_promotion ? coverage_may_vote : coverage_may_leave)(
-		   &s, position)
+	return (is_promotion ? coverage_may_vote(&s, position)
+			     : coverage_may_leave(&s, position, has_heir))
 		   .result == COVERAGE_OK;
+}
+
+static bool remove_member(
+    struct world *w, struct node *l, uint64_t id, bool has_heir)
+{
+	const struct member *m = config_find(raft_config(w, l), id);
+
+	return m && is_covered(w, l, m, false, has_heir) &&
+	       raft_change(w, l, *m, true);
 }
 
 bool node_remove(struct world *w, struct node *l, uint64_t id)
 {
-	const struct member *m = config_find(raft_config(w, l), id);
-
-	return m && is_covered(w, l, m, false) && raft_change(w, l, *m, true);
+	return remove_member(w, l, id, false);
 }
 
 unsigned node_tolerated(struct world *w, struct node *l)
@@ -250,7 +257,7 @@ static void request_role(struct world *w, struct node *n, struct node *l)
 		return;
 	m = *self;
 	m.role = m.role == MSG_ROLE_SPARE ? MSG_ROLE_STANDBY : MSG_ROLE_VOTER;
-	if (m.role == MSG_ROLE_VOTER && !is_covered(w, l, self, true))
+	if (m.role == MSG_ROLE_VOTER && !is_covered(w, l, self, true, false))
 		return;
 	if (raft_change(w, l, m, false) && m.role == MSG_ROLE_VOTER)
 		check_that(w, !(available_chunks(w, l) & ~n->disk.chunks),
@@ -285,7 +292,8 @@ static enum admission_verdict admit(
 		return d.verdict;
 	spare.replaces = d.predecessor ? (uint8_t)d.predecessor->id : 0;
 	if ((d.must_add && !raft_change(w, l, spare, false)) ||
-	    (spare.replaces && !node_remove(w, l, spare.replaces)))
+	    (spare.replaces &&
+		!remove_member(w, l, spare.replaces, guest->join.was_member)))
 		return ADMISSION_WAIT_FOR_DEAD; /* the guest retries */
 	return ADMISSION_ADMIT;
 }
