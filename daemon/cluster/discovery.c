@@ -302,6 +302,36 @@ static int discovery_join_at(struct discovery *d, const char *address,
 	return TALLY_EAGAIN;
 }
 
+/* Invite a member's address as a running member would (identity.c), in case a
+ * wiped node has bootstrapped there. */
+static void discovery_invite(struct discovery *d, const struct msg_peer *to)
+{
+	struct transport_call call = {.address = to->address,
+	    .is_anonymous = true,
+	    .type = MSG_INVITE,
+	    .timeout_ms = PEER_CALL_MS};
+	const struct peer_saved *known = &d->known;
+	struct msg_joined *cluster;
+	struct tally_buf body;
+
+	if (!d->opts.self.was_member || known->is_removed ||
+	    to->role == MSG_ROLE_SPARE || known->npeers == MSG_MEMBERS_MAX)
+		return;
+	cluster = tally_new(struct msg_joined);
+	memcpy(cluster->cluster, known->cluster, MSG_CLUSTER_LEN);
+	memcpy(cluster->peers, known->peers, sizeof(cluster->peers));
+	cluster->peers[known->npeers].id = known->self;
+	memcpy(cluster->peers[known->npeers].address, d->opts.self.address,
+	    sizeof(d->opts.self.address));
+	cluster->npeers = known->npeers + 1;
+	tally_buf_init(&body, MSG_STATUS_MAX);
+	msg_joined_encode(cluster, &body);
+	call.body = tally_buf_bytes(&body);
+	(void)!transport_call_wait(d->opts.transport, &call, &d->response);
+	tally_buf_fini(&body);
+	free(cluster);
+}
+
 /* Return true if a corrupt node should give up, because at least half of the
  * other voters are corrupt as well. */
 static bool discovery_is_hopeless(
@@ -334,6 +364,8 @@ static int discovery_join(
 		bool is_voter = d->known.peers[i].role == MSG_ROLE_VOTER;
 
 		err = discovery_join_at(d, d->known.peers[i].address, out, msg);
+		if (d->err == TALLY_EBUSY) /* possibly another cluster */
+			discovery_invite(d, &d->known.peers[i]);
 		voters += is_voter;
 		corrupt += is_voter && d->err == TALLY_ECORRUPT;
 	}
