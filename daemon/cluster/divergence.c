@@ -149,9 +149,12 @@ void peer_on_lineage(struct peer *p, struct transport_req *r)
 	peer_reply(r, &body);
 }
 
-void peer_on_held(struct peer *p, const struct peer_entry *e)
+void peer_on_held(struct peer *p, struct peer_entry *e)
 {
 	p->held_ms = tally_clock_mono_ms();
+	pthread_mutex_lock(&p->lock);
+	e->hash = PEER_HASH_UNKNOWN; /* a difference is explained */
+	pthread_mutex_unlock(&p->lock);
 	alarm_raise(ALARM_LOST_WRITES,
 	    "node %" PRIu64 " at %s has acknowledged writes that this node "
 	    "lacks, and has stopped to preserve them",

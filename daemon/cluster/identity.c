@@ -172,11 +172,22 @@ void peer_on_invite(struct peer *p, struct transport_req *r)
 	free(other);
 }
 
-/* Only a new cluster can have been bootstrapped by mistake. */
+/* Only a new cluster can have been bootstrapped by mistake. For any other node,
+ * the secret matters only as a possible reason why it has no leader. */
 void peer_on_foreign_member(struct peer *p, const char *from)
 {
-	if (p->is_stopped || !p->is_founding || p->is_superseded)
+	if (p->is_stopped || p->is_superseded)
 		return;
+	if (!p->is_founding) {
+		p->stranger_ms = tally_clock_mono_ms();
+		if (!peer_leader(p) &&
+		    p->stranger_ms - p->start_ms >= PEER_LOST_MS)
+			alarm_raise(ALARM_OTHER_SECRET,
+			    "a node at %s, which claims to be a member, has "
+			    "another secret",
+			    from);
+		return;
+	}
 	p->invited_ms = tally_clock_mono_ms();
 	alarm_raise(ALARM_OTHER_CLUSTER,
 	    "a node at %s, which has another secret, claims that this node's "
@@ -215,6 +226,8 @@ void peer_identity_tick(struct peer *p, int64_t now_ms)
 		alarm_clear(ALARM_CLONE);
 	if (now_ms - p->invited_ms >= IDENTITY_ALARM_MS)
 		alarm_clear(ALARM_OTHER_CLUSTER);
+	if (peer_leader(p) || now_ms - p->stranger_ms >= IDENTITY_ALARM_MS)
+		alarm_clear(ALARM_OTHER_SECRET);
 	if (p->is_founding && v.voters > 1 &&
 	    2 * v.voters > p->opts.bootstrap_expect) {
 		pthread_mutex_lock(&p->lock);

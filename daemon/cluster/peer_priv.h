@@ -156,8 +156,9 @@ struct peer {
 	int64_t join_mark_ms;
 	int64_t leader_since_ms; /* first status from the current leader */
 	struct clock_decision clock;
-	int64_t clone_ms;   /* last refusal of a clone; 0 = none */
-	int64_t invited_ms; /* see identity.c; 0 = none */
+	int64_t clone_ms;    /* last refusal of a clone; 0 = none */
+	int64_t invited_ms;  /* see identity.c; 0 = none */
+	int64_t stranger_ms; /* last claim of a member with another secret */
 	struct peer_file *file;
 	int64_t file_ms;       /* when it was last written */
 	uint64_t file_hash;    /* hash of members and addresses */
@@ -276,7 +277,7 @@ bool peer_has_conflict(struct peer *p, const struct peer_entry *e);
 void peer_lineage_receive(struct peer *p, struct peer_entry *e);
 void peer_on_lineage(struct peer *p, struct transport_req *r);
 /* Report that member e is held. */
-void peer_on_held(struct peer *p, const struct peer_entry *e);
+void peer_on_held(struct peer *p, struct peer_entry *e);
 /* Refresh the local hashes and decide whether this node has diverged. */
 void peer_hash_tick(struct peer *p);
 /* Add the latest local hashes to a status. */

@@ -85,7 +85,10 @@ int repair_begin(const struct conf *conf, const struct inspection *inspection,
 	free(scratch);
 	free(store);
 	return err ? tally_fail(msg, err, "cannot prepare the repair of %s: %s",
-			 dir, tally_err_text(err))
+			 dir,
+			 err == TALLY_EFULL
+			     ? "the disk is full; free some space"
+			     : tally_err_text(err))
 		   : 0;
 }
 

@@ -139,6 +139,9 @@ const char *status_refusal(struct status *s)
 	if (!s->parts.node && alarm_get(ALARM_LOST_WRITES, NULL))
 		return "this node has acknowledged writes that its cluster has "
 		       "lost, so it has stopped serving; see `tally doctor`";
+	if (!s->parts.node && alarm_get(ALARM_CORRUPT, NULL))
+		return "this node's files are corrupt or missing, and it is "
+		       "waiting for its repair; see `tally doctor`";
 	if (!s->parts.node)
 		return *s->opts.conf->join ? "joining: the cluster has not "
 					     "admitted this node yet"

@@ -90,7 +90,8 @@ static void alarms_of_self(const struct status_view *v, struct alarms *list)
 			alarms_add(list, true, alarm_name(kind), message);
 	/* A node reports lag only while a leader is in contact. */
 	alarms_add(list,
-	    !v || (!v->has_leader && !alarm_get(ALARM_LAGGING, NULL)),
+	    v ? !v->has_leader && !alarm_get(ALARM_LAGGING, NULL)
+	      : !alarm_get(ALARM_LOST_WRITES, NULL),
 	    alarm_name(ALARM_NO_LEADER), "the node has no leader");
 	if (!v)
 		return;

@@ -109,6 +109,14 @@ static void add_alarm(
 		: alarm->message);
 }
 
+/* A node that has not started Raft cannot tell whether there is a leader. */
+static void add_startup_alarm(
+    const struct peer_info *node, const struct msg_alarm *alarm, void *arg)
+{
+	if (strcmp(alarm->kind, alarm_name(ALARM_NO_LEADER)) != 0)
+		add_alarm(node, alarm, arg);
+}
+
 static bool explains_unready(const struct verdict *v, const char *name)
 {
 	for (size_t i = 0; i < v->n; i++)
@@ -129,9 +137,9 @@ void status_verdict(struct status *s, const struct status_view *v,
 		verdict_add(out, VERDICT_CRITICAL, "not_serving", name,
 		    "use another member; if this persists, see the node's log",
 		    "%s", unready);
+	status_alarms_each(s, v, v ? add_alarm : add_startup_alarm, out);
 	if (!v)
 		return;
-	status_alarms_each(s, v, add_alarm, out);
 	if (unready && !explains_unready(out, name))
 		verdict_add(out, VERDICT_WARNING, "not_ready", name,
 		    "use another member until `tally health` succeeds", "%s",

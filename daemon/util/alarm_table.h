@@ -17,6 +17,7 @@ X(JOIN_STUCK, "join_stuck", "check the node's log, and that it and the leader ca
 X(REMOVED, "removed", "stop the node; it can join again with a new data directory and --join")
 X(CLONE, "clone", "stop the copy; a new node needs a new data directory and --join")
 X(OTHER_CLUSTER, "other_cluster", "stop the cluster that is obsolete, or run `tally member remove` there")
+X(OTHER_SECRET, "other_secret", "compare the secret on all members; copy DATA_DIR/secret from the majority to the node that differs, and restart it")
 X(SUPERSEDED, "superseded", "back up what was written to this node, then start it with a new data directory to join the older cluster")
 X(CLOCK_SKEW, "clock_skew", "synchronize the clocks with NTP")
 X(DIVERGED, "diverged", "check the node's log and hardware")

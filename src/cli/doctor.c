@@ -348,9 +348,10 @@ static void doctor_alarms(struct doctor *x, const cJSON *status)
 	cJSON_ArrayForEach(a, alarms)
 	{
 		const bool is_lost = !strcmp(text_of(a, "kind"), "chunk_lost");
+		const bool is_held = !strcmp(text_of(a, "kind"), "lost_writes");
 
 		has_lost |= is_lost;
-		doctor_report(x, is_lost ? DOCTOR_FAIL : DOCTOR_WARN,
+		doctor_report(x, is_lost || is_held ? DOCTOR_FAIL : DOCTOR_WARN,
 		    "alarm %s on %s%s(id %s): %s; %s", text_of(a, "kind"),
 		    text_of(a, "name"), *text_of(a, "name") ? " " : "",
 		    text_of(a, "node_id"), text_of(a, "message"),

@@ -92,7 +92,9 @@ expect_held() {
 	wait_for readyz_is 1 503
 	expect_status 1 on 1 doctor
 	grep -q 'tally recover' "$work/out" || fail "doctor: $(cat "$work/out")"
+	on 1 status | grep -q 'Next step: put back' || fail "$(on 1 status)"
 	wait_for holds 2 'any(.alarms[]; startswith("lost_writes"))'
+	expect_status 1 on 2 doctor
 	wait_for on 2 set later 1
 	[ ! -e "$work/n1/data/corrupt" ] || fail "the files were moved"
 	[ "$(id_of 1)" = "$(jq -r .node_id "$work/new-1/node.json")" ]
@@ -163,6 +165,30 @@ test_node_without_log_is_held_instead_of_rejoining() {
 	launch 1
 	expect_held
 	grep -qa marker=1 "$work/n1/data/state/data.mdb"
+	crash 1 2 3
+}
+
+# The others use the term of node 1 again, while it believes that it leads.
+test_paused_leader_is_held() {
+	put_back new 1 2 3
+	launch_all 1 2 3
+	wait_for on 1 leader transfer "$(id_of 1)"
+	for i in $(seq 20); do
+		wait_for on 1 set paused "$i"
+	done
+	wait_for holds 1 'all(.members[]; .lag_entries == 0)'
+	term=$(on 1 --json cluster | jq .term)
+	kill -STOP "$(cat "$work/n1/pid")"
+	crash 2 3
+	put_back new 2 3
+	launch_all 2 3
+	wait_for on 2 set reused term
+	until holds 2 ".term >= $term"; do
+		on 2 leader transfer || :
+	done
+	expect_value 3 reused term
+	kill -CONT "$(cat "$work/n1/pid")"
+	expect_held
 	crash 1 2 3
 }
 
@@ -254,6 +280,44 @@ test_sign_does_not_stop_a_running_node() {
 	crash 1 2
 }
 
+test_member_without_log_supersedes_a_wiped_founder() {
+	rm -r "$work/n1/data" "$work/n1/log"
+	launch 1
+	wait_for readyz_is 1 200
+	put_back new 2
+	rm "$work"/n2/data/raft/*
+	launch 2
+	logged 1 alarm=superseded
+	crash 1 2
+}
+
+test_flipped_bits_in_small_files() {
+	put_back new 1 2 3
+	sed -i 's/"log_format":/&1/' "$work/n2/data/peers"
+	launch_all 1 2
+	wait_for readyz_is 1 200
+	sed 's/^./x/' "$work/configured" >"$work/flipped"
+	install -m 400 "$work/flipped" "$work/secret"
+	launch 3
+	logged 3 alarm=other_secret
+	crash 3
+	install -m 400 "$work/configured" "$work/secret"
+	launch 3
+	wait_for_three_voters
+	! grep 'too old' "$work"/n[12]/log || fail "the format was believed"
+	head -c 100000 /dev/urandom >"$work/blob"
+	wait_for on 1 blob put only "$work/blob"
+	wait_for on 3 blob get only
+	crash 1 2 3
+}
+
+test_node_with_the_last_chunk_is_repaired() {
+	rm -f "$work"/n[12]/data/blobs/??/* "$work"/n3/data/raft/*
+	launch_all 1 2 3
+	wait_for on 1 blob get only
+	crash 1 2 3
+}
+
 # Without a log mark, nothing shows which writes the files may hold.
 test_only_confirmed_quarantines_expire() {
 	put_back new 1 2 3
@@ -318,10 +382,14 @@ test_node_is_held_by_a_majority_without_new_writes
 test_node_is_held_instead_of_taking_a_snapshot
 test_node_with_a_snapshot_is_held
 test_node_without_log_is_held_instead_of_rejoining
+test_paused_leader_is_held
 test_volumes_return_to_running_nodes
 test_small_files_are_rebuilt
 test_sign_with_another_secret_prevents_a_bootstrap
 test_sign_does_not_stop_a_running_node
+test_member_without_log_supersedes_a_wiped_founder
+test_flipped_bits_in_small_files
+test_node_with_the_last_chunk_is_repaired
 test_only_confirmed_quarantines_expire
 test_removed_member_stays_out
 test_volumes_of_another_cluster_are_refused
