@@ -161,6 +161,7 @@ static void status_check_rollback(struct peer *p, const struct msg_status *m)
 	node_view(p->opts.node, &v);
 	/* Read the term last: a later leader may have truncated the log. */
 	if (!p->opts.restart || !m->is_ready ||
+	    (v.leader_id && v.leader_id != m->id) ||
 	    node_term(p->opts.node) > m->term)
 		return;
 	for (uint32_t i = 0; i < m->nlags; i++)

@@ -91,6 +91,8 @@ struct adapter {
 	int (*set_vote)(struct raft_io *io, raft_id id);
 	raft_io_tick_cb tick;
 	raft_io_recv_cb recv;
+	raft_term led_term; /* the newest term with a known leader */
+	raft_id led_by;
 
 	/* workarounds.c */
 	raft_term disk_term;

@@ -342,12 +342,34 @@ static bool adapter_is_late(
 	       strtoull(m->server_address, NULL, 10) < p->stream;
 }
 
+/* A rolled-back majority can elect a second leader for a term, which corrupts
+ * libraft's memory. Ignore it; the status exchange exposes the conflict. */
+static bool adapter_is_rival(struct adapter *s, const struct raft_message *m)
+{
+	raft_term term;
+
+	if (raft_state(s->raft) == RAFT_LEADER &&
+	    raft_current_term(s->raft) >= s->led_term) {
+		s->led_term = raft_current_term(s->raft);
+		s->led_by = s->raft->id;
+	}
+	if (m->type != RAFT_APPEND_ENTRIES && m->type != RAFT_INSTALL_SNAPSHOT)
+		return false;
+	term = m->type == RAFT_APPEND_ENTRIES ? m->append_entries.term
+					      : m->install_snapshot.term;
+	if (term > s->led_term || !s->led_by) {
+		s->led_term = term;
+		s->led_by = m->server_id;
+	}
+	return term == s->led_term && m->server_id != s->led_by;
+}
+
 void adapter_recv(struct raft_io *io, struct raft_message *m)
 {
 	struct adapter *s = list_of(io, struct adapter, io);
 	struct adapter_peer *p = adapter_peer(s, m->server_id);
 
-	if (adapter_is_late(p, m)) {
+	if (adapter_is_late(p, m) || adapter_is_rival(s, m)) {
 		adapter_drop(m);
 		return;
 	}

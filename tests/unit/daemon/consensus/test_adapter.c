@@ -255,6 +255,25 @@ START_TEST(snapshot_waits_for_store)
 }
 END_TEST
 
+START_TEST(second_leader_of_a_term_is_ignored)
+{
+	static const struct {
+		raft_id from;
+		raft_term term;
+		unsigned passed;
+	} steps[] = {{PEER, 5, 1}, {PEER + 1, 5, 1}, {PEER + 1, 6, 2}};
+
+	for (size_t i = 0; i < sizeof(steps) / sizeof(*steps); i++) {
+		struct raft_message m = {
+		    .type = RAFT_APPEND_ENTRIES, .server_id = steps[i].from};
+
+		m.append_entries.term = steps[i].term;
+		adapter_recv(&adapter.io, &m);
+		ck_assert_uint_eq(ngot, steps[i].passed);
+	}
+}
+END_TEST
+
 START_TEST(send_queue_is_bounded)
 {
 	static char large[ADAPTER_QUEUE_MAX / 2];
@@ -503,6 +522,7 @@ int main(void)
 	    commit_index_precedes_configuration,
 	    entries_wait_for_store,
 	    snapshot_waits_for_store,
+	    second_leader_of_a_term_is_ignored,
 	    send_queue_is_bounded,
 	    nonvoter_gets_only_committed_changes,
 	    sent_state_is_tracked_per_peer,
