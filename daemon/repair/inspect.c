@@ -136,6 +136,14 @@ static void inspect_membership(
 	    memcmp(f->mark.cluster_id, cluster, MSG_CLUSTER_LEN) != 0)
 		f->mark =
 		    (struct raftdir_mark){.last_index = f->mark.last_index};
+	/* Two files with checksums outvote one without. */
+	if (!f->id_err && f->log.last_index && m->npeers && m->self &&
+	    m->self == f->mark.node_id && m->self != f->node_id)
+		f->id_err = tally_fail(&f->id_msg, TALLY_ECORRUPT,
+		    "%s/node.json names node %" PRIu64
+		    ", but the log belongs to "
+		    "node %" PRIu64 ": correct the file",
+		    f->dir, f->node_id, m->self);
 	/* Without a store or a log, the mark is left over from a wipe. */
 	if ((!f->id_err || f->mark.node_id) &&
 	    (f->store_err != TALLY_ENOTFOUND || f->log.last_index))

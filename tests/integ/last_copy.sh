@@ -245,7 +245,9 @@ test_small_files_are_rebuilt() {
 	launch 3
 	wait_for_three_voters
 	wait_for eval "! grep -q garbage '$work/n3/data/keyring'"
+	wait_for grep -q '"joined":true' "$work/n3/data/peers"
 	crash 3
+	sed -i "s/$old/$((old ^ 1))/" "$work/n3/data/node.json"
 	launch 3
 	wait_for on 3 set rebuilt 1
 	[ "$(id_of 3)" = "$old" ] || fail "the node changed its id"
