@@ -67,7 +67,8 @@ struct proposal {
 	enum write_limit limit;   /* the cause of err, or of a delay */
 	uint64_t limit_bytes;     /* with err: that limit on the leader */
 	bool grows;               /* refused while the disk is full */
-	bool direct;              /* on_done may run on any thread */
+	bool rewrites; /* see budget_decide_rewrite; set by node_propose */
+	bool direct;   /* on_done may run on any thread */
 	/* The response waits until the client's node has executed p. */
 	bool is_awaited;
 	uint64_t from_id; /* the node that forwarded p; 0 = none */

@@ -114,6 +114,8 @@ static void status_fill(struct peer *p, uint64_t to, struct msg_status *m)
 	    .is_ready = status_is_ready(p, &v),
 	    .is_diverged = p->is_diverged,
 	    .is_full = v.disk_full,
+	    .disk_allowance = v.disk.allowance,
+	    .disk_index = v.disk.index,
 	    .backup_ns = metrics_get(METRIC_BACKUP_LAST_SUCCESS),
 	    .backup_bytes = metrics_get(METRIC_BACKUP_LAST_SIZE),
 	};

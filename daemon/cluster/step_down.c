@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Voluntary step-down. All writes pass through the leader, so a leader that has
  * diverged, is draining, or has a full or hanging disk transfers leadership to
- * a healthy voter. If too many of the other disks are full, it refuses writes
- * that add data, because their logs must keep room for deletes. */
+ * a healthy voter. Every node also tracks the other disks, which limit what it
+ * admits as leader. */
 #include <config.h>
 
 #include "base/log.h"
@@ -58,10 +58,10 @@ static uint64_t step_down_successor(
 	return best ? best->id : 0;
 }
 
-/* Report whether a commit needs another voter whose disk is full. */
-static bool quorum_is_full(struct peer *p, int64_t now_ms)
+static void report_disks(struct peer *p, int64_t now_ms)
 {
-	unsigned voters = 1, with_space = 1, full = 0;
+	struct node_disk disks[MSG_MEMBERS_MAX];
+	size_t count = 0;
 
 	list_each(i, &p->entries)
 	{
@@ -71,13 +71,13 @@ static bool quorum_is_full(struct peer *p, int64_t now_ms)
 		if (!e->is_member || e->role != MSG_ROLE_VOTER ||
 		    e->id == p->opts.id)
 			continue;
-		voters++;
-		if (!e->has_status || now_ms - e->seen_ms > PEER_LOST_MS)
-			continue;
-		full += e->status.is_full;
-		with_space += !e->status.is_full;
+		if (e->has_status && !e->is_disconnected &&
+		    now_ms - e->seen_ms <= PEER_LOST_MS &&
+		    count < MSG_MEMBERS_MAX)
+			disks[count++] = (struct node_disk){
+			    e->status.disk_allowance, e->status.disk_index};
 	}
-	return full && with_space <= voters / 2;
+	node_set_disks(p->opts.node, disks, count);
 }
 
 void peer_step_down_tick(struct peer *p, int64_t now_ms)
@@ -88,8 +88,7 @@ void peer_step_down_tick(struct peer *p, int64_t now_ms)
 	bool is_full;
 
 	node_view(p->opts.node, &v);
-	node_set_quorum_full(
-	    p->opts.node, v.is_leader && quorum_is_full(p, now_ms));
+	report_disks(p, now_ms);
 	if (!v.is_leader || !(v.disk_full || is_stalled))
 		p->full_ms = 0;
 	else if (p->full_ms == 0)

@@ -55,6 +55,60 @@ enum budget_verdict budget_decide(const struct budget *b, struct cmd_effect e,
 	return *out_limit ? BUDGET_WAIT : BUDGET_ADMIT;
 }
 
+enum budget_verdict budget_decide_rewrite(
+    const struct budget *b, struct cmd_effect e, enum write_limit *out_limit)
+{
+	struct budget eased = *b;
+
+	if (e.writes <= BUDGET_SMALL_BYTES)
+		eased.disk_allowance =
+		    MAX(b->disk_allowance, BUDGET_REWRITE_BYTES);
+	e.grows = 0;
+	return budget_decide(&eased, e, true, out_limit);
+}
+
+static uint64_t disk_written_max(const struct budget_disk *d)
+{
+	return d->measured + d->allowance / BUDGET_DISK_FACTOR;
+}
+
+struct budget_quorum budget_quorum(
+    const struct budget_disk *disks, size_t count, unsigned voters)
+{
+	const size_t needed = MIN(count, voters / 2);
+	struct budget_quorum q = {0};
+
+	if (!needed)
+		return (struct budget_quorum){UINT64_MAX, UINT64_MAX};
+	for (size_t i = 0; i < count; i++) {
+		const uint64_t max = disk_written_max(&disks[i]);
+		size_t as_large = 0, as_late = 0;
+
+		for (size_t k = 0; k < count; k++) {
+			as_large += disks[k].allowance >= disks[i].allowance;
+			as_late += disk_written_max(&disks[k]) >= max;
+		}
+		if (as_large >= needed)
+			q.allowance = MAX(q.allowance, disks[i].allowance);
+		if (as_late >= needed)
+			q.written_max = MAX(q.written_max, max);
+	}
+	return q;
+}
+
+void budget_narrow(struct budget *b, struct budget_quorum q, uint64_t written)
+{
+	const uint64_t own = disk_writes_max(b);
+	const uint64_t left = MIN(own - MIN(own, b->unmeasured),
+	    q.written_max - MIN(q.written_max, written));
+
+	b->disk_allowance = MIN(b->disk_allowance, q.allowance);
+	/* Nothing remains to be narrowed on a full disk. */
+	if (b->disk_allowance)
+		b->unmeasured =
+		    disk_writes_max(b) - MIN(disk_writes_max(b), left);
+}
+
 uint64_t budget_margin(const struct budget *b)
 {
 	const uint64_t max = disk_writes_max(b);

@@ -12,10 +12,12 @@
  *
  * - A command is refused only if it would not fit on an idle node. If only
  *   other commands are in its way, it waits.
- * - A command that adds no data is neither refused nor made to wait.
+ * - A removal is neither refused nor made to wait.
  * - The store and the reserved growth together stay within max_store_bytes.
  * - Pending writes exceed the disk's allowance by at most one value. That
  *   lets the disk become full, which raises the alarm and moves the leadership.
+ * - The same holds for the disks of a majority of the voters, which can
+ *   therefore always apply deletes.
  */
 #ifndef TALLY_DAEMON_CONSENSUS_BUDGET_H
 #define TALLY_DAEMON_CONSENSUS_BUDGET_H
@@ -35,6 +37,8 @@ enum {
 	BUDGET_MARGIN_MAX = 8 << 20,
 	/* Disk space per written byte: the journal, and partly filled pages. */
 	BUDGET_DISK_FACTOR = 2,
+	/* Allowance of a full disk for rewriting small records. */
+	BUDGET_REWRITE_BYTES = 2 << 20,
 };
 
 /* All in bytes. */
@@ -47,12 +51,37 @@ struct budget {
 	uint64_t margins;           /* of their entries */
 };
 
+/* Another voter's disk, in bytes. */
+struct budget_disk {
+	uint64_t allowance; /* see struct disk_space */
+	uint64_t
+	    measured; /* our apply_view.written_bytes that it accounts for */
+};
+
+/* What the other voters of a majority can take, in bytes. */
+struct budget_quorum {
+	uint64_t allowance;
+	uint64_t written_max; /* apply_view.written_bytes that exhaust it */
+};
+
+/* Combine the disks of the count other voters that are reachable, out of voters
+ * including this node. If they are too few for a majority, all of them count,
+ * so that no write waits for a first report. */
+struct budget_quorum budget_quorum(
+    const struct budget_disk *disks, size_t count, unsigned voters);
+/* Narrow b from this node's disk to q. written is apply_view.written_bytes. */
+void budget_narrow(struct budget *b, struct budget_quorum q, uint64_t written);
+
 enum budget_verdict { BUDGET_ADMIT, BUDGET_WAIT, BUDGET_REFUSE };
 
 /* Decide on a command with effect e; adds_data is proposal.grows. Unless it is
  * admitted, *out_limit is the limit in its way. */
 enum budget_verdict budget_decide(const struct budget *b, struct cmd_effect e,
     bool adds_data, enum write_limit *out_limit);
+/* The same for a command that writes a record again without enlarging it. It
+ * passes a full store, and a full disk if the record is small. */
+enum budget_verdict budget_decide_rewrite(
+    const struct budget *b, struct cmd_effect e, enum write_limit *out_limit);
 /* Return the margin for the next entry, whose commands b includes. */
 uint64_t budget_margin(const struct budget *b);
 /* Return the new estimate of a command that was deferred with need. */

@@ -74,6 +74,29 @@ void node_skip_applied(struct node *n)
 
 /* --- snapshots */
 
+/* However small min_free_bytes is, the log must be compacted while its next
+ * segments still fit. */
+static bool node_is_disk_low(const struct node *n)
+{
+	return atomic_load(&n->disk_free) <
+	       n->opts.min_free_bytes + DISK_SPACE_LOG_BYTES;
+}
+
+/* Report whether the log holds space that admission counts as available. */
+static bool node_is_log_oversized(const struct node *n)
+{
+	return node_is_disk_low(n) && n->log_disk_bytes > DISK_SPACE_LOG_BYTES;
+}
+
+/* Return how many entries up to index an oversized log retains: those that
+ * followers lack, unless that endangers the next segment. */
+static uint64_t node_trailing_max(struct node *n, uint64_t index)
+{
+	if (atomic_load(&n->disk_free) < DISK_SPACE_SEGMENT_BYTES)
+		return 1;
+	return index - node_lowest_match(n, index) + 1;
+}
+
 /* Set how many entries up to index remain after its snapshot. */
 static void node_set_trailing(struct node *n, uint64_t index)
 {
@@ -89,13 +112,10 @@ static void node_set_trailing(struct node *n, uint64_t index)
 		keep = index - MIN(index, n->truncation->retain_after);
 	keep = MAX(keep,
 	    n->truncation ? node_retain_min(n, index) : NODE_TRAILING_MIN);
+	if (node_is_log_oversized(n))
+		keep = MIN(keep, node_trailing_max(n, index));
 	raft_set_snapshot_trailing(
 	    &n->raft, (unsigned)MIN(keep, (uint64_t)INT_MAX));
-}
-
-static bool node_is_disk_low(const struct node *n)
-{
-	return atomic_load(&n->disk_free) < n->opts.min_free_bytes;
 }
 
 /* Return the log size in bytes that triggers a snapshot; smaller on a full
@@ -180,7 +200,8 @@ void node_plan_snapshot(struct node *n)
 	unsigned threshold = n->opts.snapshot_entries;
 
 	node_check_pin(n);
-	if (n->adapter.append_bytes > node_log_max(n) || n->truncation)
+	if (n->adapter.append_bytes > node_log_max(n) || n->truncation ||
+	    node_is_log_oversized(n))
 		threshold = 1;
 	if (!node_may_snapshot(n))
 		threshold = UINT_MAX;

@@ -214,6 +214,7 @@ static void node_check_space(struct node *n)
 {
 	struct apply_view v;
 	struct disk_space_now now;
+	uint64_t index = atomic_load(&n->disk_index);
 
 	apply_view(n->opts.apply, &v);
 	now.live = v.live_bytes;
@@ -223,10 +224,17 @@ static void node_check_space(struct node *n)
 	if (node_sample_disk(n, !v.stalled, &now)) {
 		disk_space_update(&n->space, n->opts.min_free_bytes, &now);
 		n->sampled_bytes = v.committed_bytes;
+		n->log_disk_bytes = now.log;
+		index = v.visible_index;
 	}
 	atomic_store(&n->disk_free, now.free);
 	atomic_store(&n->disk_full,
 	    n->space.is_full || v.stalled || node_log_is_full(n));
+	/* In this order, node_view never pairs an index with an older figure.
+	 */
+	atomic_store(&n->disk_allowance,
+	    atomic_load(&n->disk_full) ? 0 : n->space.allowance);
+	atomic_store(&n->disk_index, index);
 	node_check_store(n, v.executed_store_bytes);
 	metrics_set(METRIC_DISK_FREE_BYTES, now.free);
 	metrics_set(METRIC_DISK_USED_BYTES, disk_space_used(n->opts.raft_dir));
@@ -265,6 +273,7 @@ static void on_tick(void *arg)
 	struct node *n = arg;
 
 	node_check_space(n);
+	node_check_quorum(n);
 	node_check_truncation(n);
 	node_plan_snapshot(n);
 	node_expire(n);
@@ -542,6 +551,8 @@ const char *node_name(const struct node *n)
 
 void node_view(struct node *n, struct node_view *out)
 {
+	const uint64_t disk_index = atomic_load(&n->disk_index);
+
 	*out = (struct node_view){
 	    .id = n->opts.id,
 	    .leader_id = atomic_load(&n->leader_id),
@@ -550,6 +561,7 @@ void node_view(struct node *n, struct node_view *out)
 	    .last_index = atomic_load(&n->last_index),
 	    .log_bytes = metrics_get(METRIC_RAFT_LOG_BYTES),
 	    .disk_free = atomic_load(&n->disk_free),
+	    .disk = {atomic_load(&n->disk_allowance), disk_index},
 	    .is_leader = atomic_load(&n->is_leader),
 	    .ready = node_ready(n),
 	    .disk_full = atomic_load(&n->disk_full),

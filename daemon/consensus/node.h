@@ -28,7 +28,8 @@ enum {
 	NODE_ANNOUNCE_MS = 1,    /* delay before announcing a commit */
 	NODE_HOLD_MS = 500,      /* longest write delay during a promotion */
 	NODE_STUCK_MS = 2000,    /* stop delaying for a stalled promotee */
-	/* Minimum entries retained before a snapshot. raft_uv interprets 0 as a
+	/* Minimum entries retained before a snapshot, unless the disk is
+	 * nearly full. raft_uv interprets 0 as a
 	 * snapshot received from the leader. */
 	NODE_TRAILING_MIN = 64,
 };
@@ -98,9 +99,17 @@ void node_stop(struct node *n);
 int node_propose(struct node *n, struct proposal *p) TALLY_MUST_CHECK;
 /* Dispatch the queued retries. Any thread. */
 void node_retry_now(struct node *n);
-/* Report whether the voters with free disk space are fewer than a majority. The
- * leader then refuses writes that add data. Any thread. */
-void node_set_quorum_full(struct node *n, bool is_full);
+
+/* The disk of a member, as it has reported it. */
+struct node_disk {
+	uint64_t allowance; /* bytes; see struct disk_space */
+	uint64_t index;     /* of the last entry that it accounts for */
+};
+/* Report the disks of the other voters that are reachable; count is at most
+ * MSG_MEMBERS_MAX. As leader, the node admits only what a majority can take
+ * (budget.h). disks is copied. Any thread. */
+void node_set_disks(
+    struct node *n, const struct node_disk *disks, size_t count);
 
 /* Current Raft state. node_view may be called on any thread. */
 struct node_view {
@@ -111,6 +120,7 @@ struct node_view {
 	uint64_t last_index;
 	uint64_t log_bytes; /* since the last snapshot */
 	uint64_t disk_free;
+	struct node_disk disk;
 	bool is_leader;
 	bool ready; /* leader whose first entry is applied and visible */
 	bool disk_full;

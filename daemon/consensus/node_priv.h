@@ -17,11 +17,13 @@
 #include "daemon/consensus/node.h"
 #include "daemon/consensus/adapter.h"
 #include "daemon/util/disk_space.h"
+#include "daemon/consensus/budget.h"
 #include "raftdir/raftdir.h"
 
 enum {
 	NODE_LAG_RING = 1024,
 	NODE_RESERVATIONS = 1024, /* unexecuted entries of this leader */
+	NODE_WRITTEN_RING = 256,
 	NODE_ADDRESS_LEN =
 	    MSG_ADDRESS_MAX + 48 + MSG_NAME_MAX, /* includes the id prefix */
 };
@@ -87,6 +89,12 @@ struct node_ledger {
 	uint64_t margins;
 };
 
+/* apply_view.written_bytes after the entry at index. */
+struct node_written {
+	uint64_t index;
+	uint64_t bytes;
+};
+
 /* A request of node_truncate. */
 struct node_truncation {
 	struct node_task task;
@@ -144,6 +152,9 @@ struct node {
 	int64_t no_space_ms; /* first RAFT_NOSPACE in a row; 0 = none */
 	struct node_ledger ledger;
 	uint64_t sampled_bytes; /* apply_view.committed_bytes as of space */
+	struct node_written written[NODE_WRITTEN_RING];
+	uint64_t nwritten; /* total ever recorded */
+	struct budget_quorum quorum;
 	/* The store counts as full from this size, at which it has refused a
 	 * write; 0 = max_store_bytes. */
 	uint64_t full_bytes;
@@ -159,6 +170,7 @@ struct node {
 
 	/* fsm.c */
 	uint64_t applied; /* last index in the store or the apply queue */
+	uint64_t log_disk_bytes; /* 0 while the disk has ample space */
 	int64_t snapshot_not_before_ms;
 	unsigned flush_late_ms; /* last flush timeout that expired; 0 = none */
 	int64_t long_flush_at_ms; /* earliest time of the next long flush */
@@ -177,7 +189,9 @@ struct node {
 	uint64_t nstamps; /* total ever recorded */
 	struct node_lag lags[MSG_MEMBERS_MAX];
 
-	pthread_mutex_t members_lock; /* protects the three fields below */
+	pthread_mutex_t members_lock; /* protects the five fields below */
+	struct node_disk disks[MSG_MEMBERS_MAX]; /* see node_set_disks */
+	size_t ndisks;
 	struct node_member members[MSG_MEMBERS_MAX];
 	size_t nmembers;
 	struct log_position committed; /* the newest in this log */
@@ -186,7 +200,7 @@ struct node {
 	_Atomic bool expire_busy;
 	bool has_evicted; /* the last node_expire evicted cache entries */
 	_Atomic bool disk_full;
-	_Atomic bool quorum_full; /* see node_set_quorum_full */
+	_Atomic bool is_quorum_spent; /* quorum.allowance is 0 */
 	_Atomic bool store_full;
 	_Atomic uint64_t marked_term; /* term whose barrier is visible */
 	_Atomic uint64_t ready_term;  /* 0 = not ready */
@@ -198,6 +212,7 @@ struct node {
 	_Atomic uint64_t last_index;
 	_Atomic uint64_t leaving;
 	_Atomic uint64_t disk_free;
+	_Atomic uint64_t disk_allowance, disk_index; /* struct node_disk */
 	_Atomic uint64_t max_cache_bytes;
 	struct disk_space space;
 	_Atomic int64_t pinned_until_ms;
@@ -231,6 +246,8 @@ void node_queue_init(struct node *n);
 bool node_log_is_full(struct node *n);
 /* Update n->store_full for a store of this size. */
 void node_check_store(struct node *n, uint64_t bytes);
+/* Update n->quorum from the latest reports. */
+void node_check_quorum(struct node *n);
 /* Submit waiting proposals, or forward them to the leader. */
 void node_pump(struct node *n);
 /* Move proposals awaiting a retry to the front of the queue. */
@@ -258,6 +275,8 @@ uint64_t node_first_index(const struct node *n);
 /* Return the least number of entries up to index that the pending truncation
  * retains. */
 uint64_t node_retain_min(struct node *n, uint64_t index);
+/* Return index, or the match index of a reachable follower if that is lower. */
+uint64_t node_lowest_match(struct node *n, uint64_t index);
 /* End a pending truncation if it is complete or late. Called on every tick. */
 void node_check_truncation(struct node *n);
 

@@ -96,12 +96,56 @@ static void node_note_store_full(struct node *n, uint64_t bytes)
 	node_check_store(n, bytes);
 }
 
+/* Every node records its writes, so that a new leader knows them too. */
+static void node_record_written(struct node *n)
+{
+	const struct node_written *last =
+	    &n->written[(n->nwritten - 1) % NODE_WRITTEN_RING];
+	struct apply_view v;
+
+	apply_view(n->opts.apply, &v);
+	if (v.written_bytes != last->bytes)
+		n->written[n->nwritten++ % NODE_WRITTEN_RING] =
+		    (struct node_written){
+			apply_executed(n->opts.apply), v.written_bytes};
+}
+
+/* Return a lower bound of apply_view.written_bytes after the entry at index. */
+static uint64_t node_written_at(const struct node *n, uint64_t index)
+{
+	for (uint64_t i = 1; i <= MIN(n->nwritten, NODE_WRITTEN_RING); i++) {
+		const struct node_written *w =
+		    &n->written[(n->nwritten - i) % NODE_WRITTEN_RING];
+
+		if (w->index <= index)
+			return w->bytes;
+	}
+	return 0;
+}
+
+void node_check_quorum(struct node *n)
+{
+	struct budget_disk disks[MSG_MEMBERS_MAX];
+	size_t count;
+
+	node_record_written(n);
+	pthread_mutex_lock(&n->members_lock);
+	count = n->ndisks;
+	for (size_t i = 0; i < count; i++)
+		disks[i] = (struct budget_disk){n->disks[i].allowance,
+		    node_written_at(n, n->disks[i].index)};
+	pthread_mutex_unlock(&n->members_lock);
+	n->quorum = budget_quorum(disks, count, atomic_load(&n->voters));
+	atomic_store(&n->is_quorum_spent, !n->quorum.allowance);
+}
+
 /* Release the reservations of executed entries, and gather the facts. */
 static struct budget node_budget(struct node *n)
 {
 	const uint64_t executed = apply_executed(n->opts.apply);
 	struct node_ledger *l = &n->ledger;
 	struct apply_view v;
+	struct budget b;
 
 	for (; l->head < l->tail; l->head++) {
 		const struct node_reservation *r =
@@ -118,13 +162,14 @@ static struct budget node_budget(struct node *n)
 	apply_view(n->opts.apply, &v);
 	if (v.executed_store_bytes < n->full_bytes)
 		node_check_store(n, v.executed_store_bytes);
-	return (struct budget){.store_bytes = v.executed_store_bytes,
+	b = (struct budget){.store_bytes = v.executed_store_bytes,
 	    .max_store_bytes = n->opts.max_store_bytes,
-	    .disk_allowance =
-		atomic_load(&n->quorum_full) ? 0 : n->space.allowance,
+	    .disk_allowance = n->space.allowance,
 	    .unmeasured = v.written_bytes - n->sampled_bytes,
 	    .reserved = l->effect,
 	    .margins = l->margins};
+	budget_narrow(&b, n->quorum, v.written_bytes);
+	return b;
 }
 
 static void node_reserve(struct node *n, const struct node_reservation *r)
@@ -153,7 +198,9 @@ static struct node_reservation node_admit(struct node *n, struct list *admitted)
 		struct proposal *p = node_proposal(i);
 		enum write_limit limit;
 		const enum budget_verdict verdict =
-		    budget_decide(&b, p->effect, p->grows, &limit);
+		    p->rewrites
+			? budget_decide_rewrite(&b, p->effect, &limit)
+			: budget_decide(&b, p->effect, p->grows, &limit);
 
 		if (verdict == BUDGET_REFUSE) {
 			if (limit == WRITE_LIMIT_STORE)
@@ -456,7 +503,7 @@ void node_time_out(struct node *n)
 /* Return the limit that currently refuses every write that adds data. */
 static enum write_limit node_full_limit(struct node *n)
 {
-	if (atomic_load(&n->disk_full) || atomic_load(&n->quorum_full) ||
+	if (atomic_load(&n->disk_full) || atomic_load(&n->is_quorum_spent) ||
 	    apply_stalled(n->opts.apply))
 		return WRITE_LIMIT_DISK;
 	return atomic_load(&n->store_full) ? WRITE_LIMIT_STORE
@@ -560,8 +607,7 @@ int node_propose(struct node *n, struct proposal *p)
 	bool is_again = p->since_ms != 0;
 	struct cmd op;
 
-	/* Only the leader's free space matters; a follower forwards the
-	 * proposal. */
+	/* Only the leader decides; a follower forwards the proposal. */
 	node_name_limit(n, p,
 	    p->grows && atomic_load(&n->leader_id) == n->opts.id
 		? node_full_limit(n)
@@ -571,8 +617,10 @@ int node_propose(struct node *n, struct proposal *p)
 	if (atomic_load(&n->waiting_ops) >= factor * NODE_QUEUE_OPS_MAX ||
 	    atomic_load(&n->waiting_bytes) >= factor * NODE_QUEUE_BYTES_MAX)
 		return TALLY_EBUSY;
-	if (!is_again && cmd_decode(&in, &op) == 0)
+	if (!is_again && cmd_decode(&in, &op) == 0) {
 		p->effect = effect_estimate(&op);
+		p->rewrites = !p->grows && op.type == CMD_SETATTR;
+	}
 	if (!is_again)
 		p->since_ms = tally_clock_mono_ms();
 	node_enqueue(n, p, is_again ? &n->again : &n->inbox);
@@ -581,9 +629,12 @@ int node_propose(struct node *n, struct proposal *p)
 	return 0;
 }
 
-void node_set_quorum_full(struct node *n, bool is_full)
+void node_set_disks(struct node *n, const struct node_disk *disks, size_t count)
 {
-	atomic_store(&n->quorum_full, is_full);
+	pthread_mutex_lock(&n->members_lock);
+	memcpy(n->disks, disks, count * sizeof(*disks));
+	n->ndisks = count;
+	pthread_mutex_unlock(&n->members_lock);
 }
 
 /* Apply thread: p was not executed, and needs to be admitted again. */
@@ -623,6 +674,7 @@ static void on_drained(void *arg)
 
 void node_queue_init(struct node *n)
 {
+	n->quorum = budget_quorum(NULL, 0, 1);
 	list_init(&n->inbox);
 	list_init(&n->again);
 	list_init(&n->waiting);

@@ -19,22 +19,27 @@ uint64_t node_first_index(const struct node *n)
 	return n->raft.trail.offset + 1;
 }
 
-uint64_t node_retain_min(struct node *n, uint64_t index)
+uint64_t node_lowest_match(struct node *n, uint64_t index)
 {
 	const struct raft_configuration *c = &n->raft.configuration;
-	uint64_t after = MIN(index, n->truncation->index);
 
-	if (!n->truncation->is_compaction)
-		return NODE_TRAILING_MIN;
 	for (unsigned i = 0; i < c->n; i++) {
 		const struct raft_server *s = &c->servers[i];
 		raft_index match;
 
 		if (s->role != RAFT_SPARE && node_is_reachable(n, s->id) &&
 		    raft_match_index(&n->raft, s->id, &match) == 0)
-			after = MIN(after, match);
+			index = MIN(index, match);
 	}
-	return index - after + 1;
+	return index;
+}
+
+uint64_t node_retain_min(struct node *n, uint64_t index)
+{
+	if (!n->truncation->is_compaction)
+		return NODE_TRAILING_MIN;
+	return index - node_lowest_match(n, MIN(index, n->truncation->index)) +
+	       1;
 }
 
 static void truncation_end(struct node *n, struct node_truncation *t, int err)

@@ -32,12 +32,14 @@ static uint64_t disk_space_allowance(const struct disk_space *s, uint64_t need,
 		bytes = MAX(excess(s->max_live, now->live),
 		    excess(now->reusable, SPACE_MANY * need));
 	return MAX(
-	    MIN(bytes, excess(now->free, need / 4)), SPACE_ALLOWANCE_MIN);
+	    MIN(bytes, excess(now->free, need / 4 + DISK_SPACE_SEGMENT_BYTES)),
+	    SPACE_ALLOWANCE_MIN);
 }
 
 void disk_space_update(
-    struct disk_space *s, uint64_t need, const struct disk_space_now *now)
+    struct disk_space *s, uint64_t min_free, const struct disk_space_now *now)
 {
+	const uint64_t need = MAX(min_free, DISK_SPACE_SEGMENT_BYTES);
 	uint64_t quarter = need / 4, avail = now->free + now->log;
 	uint64_t margin = s->is_full ? need / SPACE_MARGIN : 0;
 

@@ -18,9 +18,10 @@
 #include <stdint.h>
 
 enum {
+	DISK_SPACE_SEGMENT_BYTES = 8 << 20, /* of the Raft log */
 	/* Size of a promptly compacted log: one active segment, two
 	 * preallocated, and one retained for followers. */
-	DISK_SPACE_LOG_BYTES = 4 * 8 << 20,
+	DISK_SPACE_LOG_BYTES = 4 * DISK_SPACE_SEGMENT_BYTES,
 };
 
 /* A measurement, in bytes. */
@@ -39,10 +40,11 @@ struct disk_space {
 	bool is_full;
 };
 
-/* Update s->is_full and s->allowance. need is the number of bytes to leave
- * free; its last quarter is reserved for the log and in-flight writes. */
+/* Update s->is_full and s->allowance. min_free is the number of bytes to leave
+ * free, and is raised to one segment; its last quarter is reserved for the log
+ * and in-flight writes. */
 void disk_space_update(
-    struct disk_space *s, uint64_t need, const struct disk_space_now *now);
+    struct disk_space *s, uint64_t min_free, const struct disk_space_now *now);
 
 /* Return the disk usage of the files in dir in bytes, or 0 on error. */
 uint64_t disk_space_of_files(const char *dir);

@@ -104,7 +104,8 @@ static bool cmd_txn_grows(struct tally_bytes value)
 	if (cmd_txn_decode(value, &txn))
 		return true;
 	while (txn.ops.left)
-		if (cmd_txn_next(&txn.ops, &op) || cmd_grows(&op))
+		if (cmd_txn_next(&txn.ops, &op) || cmd_grows(&op) ||
+		    op.type == CMD_SETATTR) /* may rewrite many large records */
 			return true;
 	return false;
 }
@@ -123,6 +124,9 @@ bool cmd_grows(const struct cmd *c)
 		return cmd_txn_grows(c->value);
 	if (c->type == CMD_TRUNCATE)
 		return c->size > 0;
+	if (c->type ==
+	    CMD_SETATTR) /* the access time is an extended attribute */
+		return c->value.len || (c->mask & CMD_M_SIZE && c->size > 0);
 	return cmd_has(c->type, CMD_T_GROWS) && !(c->flags & CMD_F_REMOVE);
 }
 

@@ -197,6 +197,8 @@ void msg_status_encode(const struct msg_status *m, struct tally_buf *out)
 	tally_buf_u8(out, m->has_chunk_counts);
 	tally_buf_le64(out, m->chunks_missing);
 	tally_buf_le64(out, m->chunks_lost);
+	tally_buf_le64(out, m->disk_allowance);
+	tally_buf_le64(out, m->disk_index);
 }
 
 static enum lineage_relation msg_get_relation(struct tally_reader *r)
@@ -302,6 +304,8 @@ int msg_status_decode(struct tally_bytes in, struct msg_status *out)
 	m.has_chunk_counts = msg_get_bool(&r);
 	m.chunks_missing = rd_le64(&r);
 	m.chunks_lost = rd_le64(&r);
+	m.disk_allowance = rd_le64(&r);
+	m.disk_index = rd_le64(&r);
 	if (r.bad || m.copy_percent > 100)
 		return TALLY_ECORRUPT;
 	*out = m;

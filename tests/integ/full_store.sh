@@ -30,6 +30,9 @@ wait_for is_full
 expect_status 1 tally txn '{"then":[{"op":"delete","key":"n"},{"op":"set","key":"x","value":"1"}]}'
 expect_err 'full'
 
+expect_status 0 tally ttl fill/1 3600
+[ "$(tally ttl fill/1)" -gt 0 ] || fail "the TTL was not set"
+
 expect_status 0 tally -k "$work/key" get n
 expect_status 0 tally key revoke "$(cat "$work/key")"
 expect_status 1 tally -k "$work/key" get n

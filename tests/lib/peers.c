@@ -70,10 +70,11 @@ bool node_leads(struct node *n, uint64_t *out_term)
 	return leads;
 }
 
-void node_set_quorum_full(struct node *n, bool is_full)
+void node_set_disks(struct node *n, const struct node_disk *disks, size_t count)
 {
 	(void)n;
-	(void)is_full;
+	(void)disks;
+	(void)count;
 }
 
 void node_retry_now(struct node *n)

@@ -2,6 +2,8 @@
 /* The invariants of admission, over all combinations of typical sizes. */
 #include <config.h>
 
+#include <sys/param.h>
+
 #include "lib/run.h"
 
 #include "daemon/consensus/budget.h"
@@ -69,6 +71,83 @@ START_TEST(every_decision_keeps_the_invariants)
 }
 END_TEST
 
+/* Return the verdict of one disk on a small write. */
+static enum budget_verdict verdict_of(const struct budget_disk *d,
+    const struct budget_quorum *q, uint64_t written)
+{
+	struct budget b = {.max_store_bytes = UINT64_MAX,
+	    .disk_allowance = d->allowance,
+	    .unmeasured = written - d->measured,
+	    .reserved.writes = 200};
+	enum write_limit limit;
+
+	if (q)
+		budget_narrow(&b, *q, written);
+	return budget_decide(&b, (struct cmd_effect){300, 300}, true, &limit);
+}
+
+/* The first disk is the leader's. The verdicts are ordered by severity. */
+static bool majority_decides(const struct budget_disk *disks, size_t others,
+    unsigned voters, uint64_t written)
+{
+	const struct budget_quorum q = budget_quorum(disks + 1, others, voters);
+	const size_t needed = MIN(others, voters / 2);
+	enum budget_verdict expected = verdict_of(disks, NULL, written);
+
+	for (;; expected++) {
+		size_t agree = 0;
+
+		for (size_t i = 1; i <= others; i++)
+			agree +=
+			    verdict_of(&disks[i], NULL, written) <= expected;
+		if (agree >= needed)
+			return verdict_of(disks, &q, written) == expected;
+	}
+}
+
+START_TEST(the_leader_and_a_majority_must_have_space)
+{
+	enum { VOTERS = 5, WRITTEN = 1 << 30 };
+
+	for (unsigned voters = 1; voters <= VOTERS; voters++)
+		for (unsigned known = 1, count = SIZES * 3; known <= voters;
+		     known++, count *= SIZES * 3)
+			for (unsigned i = 0; i < count; i++) {
+				struct budget_disk disks[VOTERS] = {{0}};
+				unsigned digits = i;
+
+				for (unsigned k = 0; k < known; k++) {
+					disks[k].allowance = next_size(&digits);
+					disks[k].measured =
+					    WRITTEN - sizes[digits % 3 * 2];
+					digits /= 3;
+				}
+				if (!majority_decides(
+					disks, known - 1, voters, WRITTEN))
+					ck_abort_msg(
+					    "%u of %u: %u", known, voters, i);
+			}
+}
+END_TEST
+
+START_TEST(a_rewrite_needs_only_disk_space)
+{
+	const struct cmd_effect small = {300, 300}, large = {1 << 20, 300};
+	struct budget b = {.store_bytes = 2, .max_store_bytes = 1};
+	enum write_limit limit;
+
+	ck_assert_int_eq(
+	    budget_decide_rewrite(&b, small, &limit), BUDGET_ADMIT);
+	ck_assert_int_eq(
+	    budget_decide_rewrite(&b, large, &limit), BUDGET_REFUSE);
+	b.disk_allowance = 1 << 30;
+	ck_assert_int_eq(
+	    budget_decide_rewrite(&b, large, &limit), BUDGET_ADMIT);
+	b.reserved.writes = BUDGET_BACKLOG_BYTES;
+	ck_assert_int_eq(budget_decide_rewrite(&b, large, &limit), BUDGET_WAIT);
+}
+END_TEST
+
 START_TEST(a_refusal_names_its_limit)
 {
 	const struct cmd_effect e = {40 << 20, 300};
@@ -100,7 +179,8 @@ END_TEST
 int main(void)
 {
 	const TTest *const tests[] = {every_decision_keeps_the_invariants,
-	    a_refusal_names_its_limit,
+	    the_leader_and_a_majority_must_have_space,
+	    a_rewrite_needs_only_disk_space, a_refusal_names_its_limit,
 	    corrections_reach_the_largest_command_quickly};
 
 	return RUN_TESTS("budget", tests);

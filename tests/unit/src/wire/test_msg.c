@@ -71,6 +71,8 @@ static struct msg_status a_status(void)
 	    .has_chunk_counts = true,
 	    .chunks_missing = 0x41,
 	    .chunks_lost = 0x40,
+	    .disk_allowance = 0x42,
+	    .disk_index = 0x43,
 	};
 
 	m.hashes[0].index = 0x21;
@@ -353,6 +355,8 @@ START_TEST(a_status_reads_back)
 	ck_assert_str_eq(out.places[1].address, "[::1]:3");
 	ck_assert_int_eq(out.clock_ms, -0x39);
 	ck_assert_int_eq(out.cluster_clock_ms, 0x3a);
+	ck_assert_uint_eq(out.disk_allowance, 0x42);
+	ck_assert_uint_eq(out.disk_index, 0x43);
 	ck_assert_str_eq(out.name, "n1");
 	ck_assert_str_eq(out.alarms[0].message, "by 2 s");
 }
@@ -376,8 +380,8 @@ START_TEST(a_full_status_reads_back)
 	ck_assert_uint_eq(out.nlags, MSG_MEMBERS_MAX);
 	ck_assert_uint_eq(out.nplaces, MSG_MEMBERS_MAX);
 	ck_assert_uint_eq(strlen(out.places[63].address), MSG_ADDRESS_MAX);
-	/* One member too many, followed by the places and 75 bytes. */
-	b.p[b.len - 75 - MSG_MEMBERS_MAX * (17 + MSG_ADDRESS_MAX) - 1]++;
+	/* One member too many, followed by the places and 91 bytes. */
+	b.p[b.len - 91 - MSG_MEMBERS_MAX * (17 + MSG_ADDRESS_MAX) - 1]++;
 	ck_assert_int_eq(msg_status_decode(bytes(), &out), TALLY_ECORRUPT);
 }
 END_TEST

@@ -1,0 +1,65 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# Followers with smaller disks than the leader's are not overfilled, and their
+# logs keep room for deletes even without min_free_bytes.
+set -eu
+# shellcheck source=tests/fault/lib.sh
+. "${top_srcdir:?}/tests/fault/lib.sh"
+require python3 jq curl
+# shellcheck source=tests/integ/nodes.sh
+. "$top_srcdir/tests/integ/nodes.sh"
+export TALLY_STORE_SCRUB=0 TALLY_RAFT_ELECTION_TIMEOUT_MS=3000 TALLY_MIN_FREE_BYTES=0
+
+burst() {
+	python3 -B "$top_srcdir/tests/integ/bursts.py" "$work/n1/sock" \
+		"$(cat "$work/n1/pid")" "$@" >"$work/out"
+}
+
+deletes_work() {
+	expect_status 0 on 1 clear default --yes
+	expect_status 0 on 2 ls
+	[ ! -s "$work/out" ] || fail "the follower still has keys"
+	! grep -E 'wait for space|transferring' "$work/n1/log" "$work/n2/log" ||
+		fail "the disk of the follower was exhausted"
+}
+
+log_is_small() {
+	[ "$(du -sm "$disk/data/raft" | cut -f1)" -le 33 ]
+}
+
+is_refused() {
+	count=$((count + 1))
+	! on 1 set "k$count" - <"$work/value" 2>"$work/err"
+}
+
+# Fewer entries than the log normally retains fill the disk.
+test_large_entries() {
+	head -c 1000000 /dev/urandom >"$work/value"
+	count=0
+	until is_refused; do :; done
+	expect_err min_free_bytes
+	deletes_work
+	wait_for log_is_small
+}
+
+test_burst() {
+	wait_for on 1 set small 1
+	burst 120 set '{"key":"d/@","value":""}'
+	burst 120 fs/truncate '{"path":"d/@","size":1000000}'
+	grep -q ' 200 ' "$work/out" || fail "nothing was admitted: $(cat "$work/out")"
+	! grep -vE ' 200 | 507 .*min_free_bytes| 503 .*write budget' "$work/out" ||
+		fail "unexpected responses"
+	deletes_work
+}
+
+make_disk 88M
+mkdir "$work/n2"
+ln -s "$disk/data" "$work/n2/data"
+launch 1
+wait_for readyz_is 1 200
+launch 2 --join "$(peer 1)"
+launch 3 --join "$(peer 1)"
+wait_for_three_voters
+crash 3 # every majority now includes the small disk
+test_large_entries
+test_burst
