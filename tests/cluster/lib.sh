@@ -189,8 +189,9 @@ on() {
 
 # of N FILTER: jq over its status document
 of() {
-	curl -s --max-time 2 --unix-socket "$(sock "$1")" http://tally/status |
-		jq -er "$2" 2>/dev/null
+	# jq 1.6 succeeds without input, so a node that is down must fail first.
+	of_status=$(curl -s --max-time 2 --unix-socket "$(sock "$1")" http://tally/status) &&
+		echo "$of_status" | jq -er "$2" 2>/dev/null
 }
 
 is_ready() {

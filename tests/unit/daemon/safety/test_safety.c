@@ -446,7 +446,7 @@ static const char *describe(const struct world *w)
 	    condition_names[now.conditions[1]],
 	    condition_names[now.conditions[2]], now.order[0], now.order[1],
 	    now.order[2], now.favourite, now.has_writes, now.has_founder,
-	    now.variant, now.runbook);
+	    now.variant, (unsigned)now.runbook);
 	return text;
 }
 
@@ -506,7 +506,7 @@ START_TEST(every_guard_is_needed)
 			continue;
 		found = found ? found : search(1U << g, others, PASSES, 1);
 		ck_assert_msg(found, "nothing fails without guard %u", g);
-		(void)printf("without guard %u: %s\n", g, found);
+		(void)printf("without guard %u: %s\n", (unsigned)g, found);
 		(void)fflush(stdout);
 	}
 }

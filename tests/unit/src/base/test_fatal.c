@@ -195,8 +195,10 @@ static void on_overflow(int signum)
 /* Touch ever lower addresses of the stack. */
 static void *overflow(void *arg)
 {
-	while (!arg)
+	while (!arg) {
+		/* cppcheck-suppress allocaCalled */
 		*(volatile char *)alloca(1024) = 0;
+	}
 	return arg;
 }
 
