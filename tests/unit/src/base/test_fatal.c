@@ -99,7 +99,7 @@ static void die(void)
 static void fail_assertion(void)
 {
 	tally_log_select_fields("level");
-	tally_assert(!"the end");
+	tally_assert(false && "the end");
 }
 
 static void die_with_full_queue(void)
