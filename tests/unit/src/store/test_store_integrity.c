@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Tests of checksums, the scrub, offline verification and compaction. */
+#undef _FORTIFY_SOURCE /* it defines pread inline */
 #include <config.h>
 
 #include "store/store.h"
