@@ -131,6 +131,7 @@ libcore_a_SOURCES = \
 	src/fsm/fsm_event.c \
 	src/fsm/fsm_expire.c \
 	src/fsm/fsm_feed.c \
+	src/fsm/fsm_history.c \
 	src/fsm/fsm_idem.c \
 	src/fsm/fsm_lock.c \
 	src/fsm/fsm_lost.c \
@@ -143,6 +144,9 @@ libcore_a_SOURCES = \
 	src/fsm/fsm_tenant.c \
 	src/fsm/fsm_txn.c \
 	src/fsm/fsm_value.c \
+	src/fsm/history.h \
+	src/fsm/history_read.c \
+	src/fsm/history_window.c \
 	src/fsm/query.c \
 	src/fsm/query.h \
 	src/fsm/query_event.c \
@@ -207,6 +211,8 @@ libcore_a_SOURCES = \
 	src/wire/entry.h \
 	src/wire/event.c \
 	src/wire/event.h \
+	src/wire/history.c \
+	src/wire/history.h \
 	src/wire/lineage.c \
 	src/wire/lineage.h \
 	src/wire/lock.c \
@@ -223,6 +229,7 @@ libcore_a_SOURCES = \
 	src/wire/op_table_backup.h \
 	src/wire/op_table_secret.h \
 	src/wire/op_table_control.h \
+	src/wire/op_table_history.h \
 	src/wire/op_table_logs.h \
 	src/wire/op_table_ui.h \
 	src/wire/op_table_upgrade.h \

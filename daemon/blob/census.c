@@ -336,7 +336,8 @@ int blob_list_all(struct store_txn *t, struct tally_buf *out)
 	if (err)
 		return err;
 	metrics_set(METRIC_BLOB_TOTAL_BYTES, bytes);
-	return list_chunks(t, STORE_STAGE, out, &bytes);
+	err = list_chunks(t, STORE_STAGE, out, &bytes);
+	return err ? err : history_chunks(t, out);
 }
 
 /* What one tick has read from the store. */

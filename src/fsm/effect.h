@@ -22,6 +22,8 @@
  * - An entry exceeds its budget by at most the last command that it executes.
  *   That is a removal, a read or a lock operation, which cannot know its effect
  *   in advance; the limits in fsm.h keep each below EFFECT_COMMAND_MAX.
+ * - The history is measured apart, since no estimate could cover it. Once an
+ *   entry has added EFFECT_HISTORY_MAX, its other commands are deferred.
  * - A removal that comes first in an entry makes progress under any budget.
  *   Expiry and clearing a tenant end their batch early instead of waiting.
  */
@@ -33,6 +35,7 @@
 /* These affect the replicated state and must be equal on all nodes. */
 enum {
 	EFFECT_COMMAND_MAX = 192 << 20, /* bytes of one atomic command */
+	EFFECT_HISTORY_MAX = 16 << 20,  /* bytes of history that end an entry */
 	EFFECT_PUT_BYTES = 192,         /* overhead of writing a record */
 	EFFECT_DEL_BYTES = 64,          /* overhead of removing one */
 };

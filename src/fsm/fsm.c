@@ -24,6 +24,9 @@ struct fsm *fsm_new(void)
 	tally_buf_init(&f->value, CMD_ENTRY_MAX);
 	tally_buf_init(&f->staged, FSM_RECORD_MAX);
 	tally_buf_init(&f->chunks, CMD_ENTRY_MAX);
+	tally_buf_init(&f->history.gaps, FSM_RECORD_MAX);
+	tally_buf_init(&f->history.image, FSM_RECORD_MAX);
+	tally_buf_init(&f->history.encoded, FSM_RECORD_MAX);
 	return f;
 }
 
@@ -41,6 +44,9 @@ void fsm_free(struct fsm *f)
 	tally_buf_fini(&f->value);
 	tally_buf_fini(&f->staged);
 	tally_buf_fini(&f->chunks);
+	tally_buf_fini(&f->history.gaps);
+	tally_buf_fini(&f->history.image);
+	tally_buf_fini(&f->history.encoded);
 	free(f);
 }
 
@@ -58,7 +64,22 @@ bool fsm_is_local(int err)
 
 bool fsm_is_spent(const struct fsm *f)
 {
-	return f->meter.writes > f->meter.budget.writes;
+	return f->meter.writes > f->meter.budget.writes ||
+	       f->meter.history_bytes > EFFECT_HISTORY_MAX;
+}
+
+int fsm_savepoint(struct fsm_ctx *c)
+{
+	int err = fsm_history_flush(c);
+
+	return err ? err : store_savepoint(c->txn);
+}
+
+void fsm_rollback(struct fsm_ctx *c, const struct fsm_ctx *before)
+{
+	store_rollback(c->txn);
+	fsm_history_forget(c->fsm);
+	*c = *before;
 }
 
 int fsm_afford(struct fsm_ctx *c, struct cmd_effect e)
@@ -213,6 +234,7 @@ static int fsm_end_revision(struct fsm_ctx *c, const struct cmd *op)
 		err = fsm_change_trim(c);
 	c->revision = 0;
 	c->changes = 0;
+	c->retained = (struct fsm_retained){0};
 	return err;
 }
 
@@ -224,6 +246,7 @@ static int fsm_scope(struct fsm_ctx *c, const struct cmd *op)
 		return TALLY_ENOTSUP;
 	c->space = (enum tally_space)op->space;
 	c->caller = op->caller;
+	c->command = op->type;
 	if (cmd_has(op->type, CMD_T_NO_TENANT))
 		return 0;
 	return fsm_tenant_get(c, op->tenant);
@@ -233,9 +256,11 @@ static int fsm_scope(struct fsm_ctx *c, const struct cmd *op)
 static int fsm_expire_first(struct fsm_ctx *c, const struct cmd *op)
 {
 	const struct cmd expiry = {.type = CMD_EXPIRE, .tenant = op->tenant};
-	const int refused = fsm_expire_targets(c, op);
-	int err;
+	int err, refused;
 
+	c->command = CMD_EXPIRE;
+	refused = fsm_expire_targets(c, op);
+	c->command = op->type;
 	if (fsm_is_local(refused))
 		return refused;
 	err = fsm_end_revision(c, &expiry);
@@ -335,6 +360,14 @@ static int64_t fsm_file_time(const struct fsm_ctx *c, uint32_t nth)
 	return was_wrong ? c->entry_ns + nth : c->now_ns;
 }
 
+static int fsm_end_entry(struct fsm *f, struct store_txn *t)
+{
+	struct fsm_ctx c = {.fsm = f, .txn = t};
+	int err = fsm_history_trim(&c);
+
+	return err ? err : fsm_history_flush(&c);
+}
+
 int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
     fsm_result_fn on_result, void *arg)
 {
@@ -352,6 +385,7 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
 	f->has_expired = expiry_ms && expiry_ms <= e.time_ns / NS_PER_MS;
 	f->oldest_ns = 0;
 	f->meter = (struct fsm_meter){.budget = e.budget};
+	fsm_history_forget(f);
 	for (uint32_t i = 0; !err && i < e.nops; i++) {
 		struct store_state *st = store_state(t);
 		struct fsm_ctx c = {.fsm = f,
@@ -379,6 +413,8 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
 	}
 	if (!err && f->has_lost)
 		err = fsm_lost_finish(f, t);
+	if (!err)
+		err = fsm_end_entry(f, t);
 	/* The entry must not hold more commands than it declares. */
 	return !err && e.ops.left ? TALLY_ECORRUPT : err;
 }

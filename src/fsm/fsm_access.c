@@ -52,6 +52,49 @@ static int access_lookup(struct store_txn *t, const struct query_scope *s,
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
+/* Check one component of a path in a past state. Without a record it is either
+ * missing or an implicit directory, which anyone may search and list. */
+static int access_check_past(struct store_txn *t, const struct query_scope *s,
+    const struct cmd_caller *caller, struct tally_bytes path, unsigned want)
+{
+	uint8_t buf[ENTRY_KEY_MAX];
+	const struct tally_bytes key =
+	    entry_key(buf, s->space, s->tenant, path);
+	int err = 0;
+
+	for (int is_latest = 0; !err && is_latest <= 1; is_latest++) {
+		struct tally_attr a;
+		struct entry e;
+
+		err = is_latest ? history_latest(t, key, s->past->revision, &e)
+				: history_get(
+				      t, s->past, key, HISTORY_ATTRIBUTES, &e);
+		if (err) {
+			err = err == TALLY_ENOTFOUND ? 0 : err;
+			continue;
+		}
+		entry_attr(&e, &a);
+		/* A file may have taken the place of a directory. */
+		err = query_check_mode(caller, &a,
+		    want == QUERY_SEARCH && a.kind != TALLY_KIND_DIR
+			? QUERY_READ
+			: want);
+	}
+	return err;
+}
+
+static int access_past(struct store_txn *t, const struct query_scope *s,
+    const struct cmd_caller *caller, struct tally_bytes path, unsigned want)
+{
+	int err = path.len > TALLY_PATH_MAX ? TALLY_ENAMETOOLONG : 0;
+
+	for (size_t len = 0; !err && len < path.len; len++)
+		if (!len || path.p[len] == '/')
+			err = access_check_past(t, s, caller,
+			    tally_bytes(path.p, len), QUERY_SEARCH);
+	return err || !want ? err : access_check_past(t, s, caller, path, want);
+}
+
 int query_access(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path, unsigned want)
 {
@@ -60,6 +103,8 @@ int query_access(struct store_txn *t, const struct query_scope *s,
 
 	if (!(caller->flags & CMD_CALLER_CHECK_MODES))
 		return 0;
+	if (s->past)
+		return access_past(t, s, caller, path, want);
 	err = access_lookup(t, s, caller, path, &l);
 	if (err)
 		return err;

@@ -69,6 +69,8 @@ static int chunk_replace(struct fsm_ctx *c, const uint8_t *hash,
 	int err = chunk_index_put(c->txn, tenant, hash, is->len ? is : NULL);
 
 	c->fsm->meter.writes += EFFECT_PUT_BYTES;
+	if (!err && !was->refs != !is->refs)
+		err = fsm_history_chunk_used(c, hash, is->refs);
 	if (!err && is_loose(was)) {
 		delta -= loose_charge(was->len);
 		err = store_del(c->txn, STORE_USAGE,

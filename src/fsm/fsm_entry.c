@@ -89,8 +89,11 @@ void fsm_clock(struct fsm_ctx *c)
 
 int fsm_touch(struct fsm_ctx *c)
 {
-	if (c->revision)
-		return 0;
+	/* The history begins with the first revision, in any namespace. */
+	int err = c->revision ? 0 : fsm_history_load(c);
+
+	if (err || c->revision)
+		return err;
 	c->revision = ++store_state(c->txn)->revision;
 	fsm_clock(c);
 	return 0;
@@ -295,10 +298,13 @@ int fsm_check_ino_unused(struct fsm_ctx *c, uint64_t ino)
 	return err ? err : TALLY_EEXIST;
 }
 
-/* Replace cur with fsm->record, the encoding of e, and update the indexes. */
-static int record_put(struct fsm_ctx *c, struct tally_bytes key,
+/* Replace cur with fsm->record, the encoding of e, and update the indexes and
+ * the history. change has its kind and paths. */
+static int record_put(struct fsm_ctx *c, struct history_change change,
     const struct fsm_entry *cur, const struct entry *e)
 {
+	uint8_t buf[ENTRY_KEY_MAX];
+	const struct tally_bytes key = record_key(c, buf, change.path);
 	struct store_state *st = store_state(c->txn);
 	int64_t was_ms = cur->exists ? cur->e.expires_at_ms : 0;
 	size_t was_len = cur->exists ? key.len + cur->raw.len : 0;
@@ -310,12 +316,17 @@ static int record_put(struct fsm_ctx *c, struct tally_bytes key,
 							  : TALLY_EINTERNAL;
 	record_touched(c, key);
 	c->fsm->meter.writes += effect_of_put(key.len, record.len);
-	err = fsm_restore_remember(c, key, cur);
+	change.path = entry_key_path(key);
+	err = fsm_history_remember(c, &change, cur, e);
+	if (!err)
+		err = fsm_restore_remember(c, key, cur);
 	if (!err)
 		err = store_put(c->txn, STORE_ENTRY, key, record,
 		    cur->exists ? cur->raw : tally_bytes(NULL, 0));
 	if (!err)
 		err = fsm_restore_preserve(c, key);
+	if (!err)
+		err = fsm_history_add(c, &change);
 	st->bytes = st->bytes - was_len + key.len + record.len;
 	st->entries += cur->exists ? 0 : 1;
 	if (!err && !cur->exists)
@@ -329,24 +340,41 @@ static int record_put(struct fsm_ctx *c, struct tally_bytes key,
 }
 
 /* Like record_put, and also update the chunk index. */
-static int record_put_blob(struct fsm_ctx *c, struct tally_bytes key,
+static int record_put_blob(struct fsm_ctx *c, struct history_change change,
     const struct fsm_entry *cur, const struct entry *e)
 {
 	struct entry copy;
 	int err = fsm_chunks_remember(c, cur);
 
 	if (!err)
-		err = record_put(c, key, cur, e);
+		err = record_put(c, change, cur, e);
 	if (!err) /* e may have pointed into the store */
 		err = entry_decode(tally_buf_bytes(&c->fsm->record), &copy);
 	return err ? err : fsm_chunks_update(c, &copy);
+}
+
+static enum history_kind history_kind_of(enum fsm_change_kind kind)
+{
+	static const enum history_kind kinds[] = {
+	    [FSM_CHANGE_SET] = HISTORY_PUT,
+	    [FSM_CHANGE_DELETE] = HISTORY_DELETE,
+	    [FSM_CHANGE_EXPIRE] = HISTORY_EXPIRE,
+	    [FSM_CHANGE_MKDIR] = HISTORY_MKDIR,
+	    [FSM_CHANGE_RMDIR] = HISTORY_DELETE,
+	    [FSM_CHANGE_RENAME] = HISTORY_MOVE_IN,
+	    [FSM_CHANGE_SYMLINK] = HISTORY_PUT,
+	    [FSM_CHANGE_ATTR] = HISTORY_ATTR,
+	};
+
+	return kinds[kind];
 }
 
 int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
     const struct fsm_entry *cur, struct entry *e, enum fsm_change_kind kind,
     struct cmd_result *r)
 {
-	uint8_t buf[ENTRY_KEY_MAX];
+	const struct history_change change = {
+	    .kind = history_kind_of(kind), .path = path};
 	const bool had_tenant = c->tenant.id && c->tenant_name.len;
 	int err = fsm_tenant_create(c);
 
@@ -376,9 +404,8 @@ int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
 	entry_encode(e, &c->fsm->record);
 	fsm_result_entry(r, e);
 	r->was_revision = cur->exists ? cur->e.revision : 0;
-	err = c->space == TALLY_SPACE_BLOBS
-		  ? record_put_blob(c, record_key(c, buf, path), cur, e)
-		  : record_put(c, record_key(c, buf, path), cur, e);
+	err = c->space == TALLY_SPACE_BLOBS ? record_put_blob(c, change, cur, e)
+					    : record_put(c, change, cur, e);
 	if (!err)
 		err = fsm_change_put(c, kind, path, tally_bytes(NULL, 0), e);
 	if (!err && !cur->exists)
@@ -388,9 +415,10 @@ int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
 
 /* Remove a record from the store, indexes and counters, without adding to the
  * change feed. */
-static int record_del(
-    struct fsm_ctx *c, struct tally_bytes path, const struct fsm_entry *cur)
+static int record_del(struct fsm_ctx *c, struct history_change change,
+    const struct fsm_entry *cur)
 {
+	const struct tally_bytes path = change.path;
 	struct store_state *st = store_state(c->txn);
 	uint8_t buf[ENTRY_KEY_MAX], moved[FSM_MOVED_KEY_LEN];
 	struct tally_bytes key = record_key(c, buf, path);
@@ -406,11 +434,16 @@ static int record_del(
 	st->bytes -= key.len + cur->raw.len;
 	record_touched(c, key);
 	record_touched(c, fsm_moved_key(moved, cur->e.ino));
-	err = fsm_restore_remember(c, key, cur);
+	change.path = entry_key_path(key);
+	err = fsm_history_remember(c, &change, cur, NULL);
+	if (!err)
+		err = fsm_restore_remember(c, key, cur);
 	if (!err)
 		err = store_del(c->txn, STORE_ENTRY, key, cur->raw);
 	if (!err)
 		err = fsm_restore_preserve(c, key);
+	if (!err)
+		err = fsm_history_add(c, &change);
 	if (!err)
 		err = inode_index(c, key, cur->e.ino, false);
 	return err ? err : expiry_index(c, key, was_ms, false);
@@ -425,7 +458,10 @@ int fsm_remove(struct fsm_ctx *c, struct tally_bytes path,
 	if (!err)
 		err = fsm_chunks_remember(c, cur);
 	if (!err)
-		err = record_del(c, path, cur);
+		err = record_del(c,
+		    (struct history_change){
+			.kind = history_kind_of(kind), .path = path},
+		    cur);
 	if (!err)
 		err = fsm_chunks_update(c, NULL);
 	if (!err)
@@ -438,25 +474,27 @@ int fsm_remove(struct fsm_ctx *c, struct tally_bytes path,
 int fsm_move(struct fsm_ctx *c, struct tally_bytes from, struct tally_bytes to,
     const struct fsm_entry *cur, struct entry *e)
 {
+	const struct history_change out = {
+	    .kind = HISTORY_MOVE_OUT, .path = from, .other = to};
+	const struct history_change in = {
+	    .kind = HISTORY_MOVE_IN, .path = to, .other = from};
 	struct fsm_entry none = {0};
-	uint8_t buf[ENTRY_KEY_MAX];
 	int err = fsm_touch(c);
 
 	if (err)
 		return err;
 	tally_buf_reset(&c->fsm->record);
 	entry_encode(e, &c->fsm->record);
-	err = record_del(c, from, cur);
+	err = record_del(c, out, cur);
 	if (err)
 		return err;
 	usage_add(c, entry_charge(to.len, e), 1);
 	c->usage.used[QUOTA_ENTRIES]++;
-	return record_put(c, record_key(c, buf, to), &none, e);
+	return record_put(c, in, &none, e);
 }
 
 int fsm_touch_parent(struct fsm_ctx *c, struct tally_bytes path)
 {
-	uint8_t buf[ENTRY_KEY_MAX];
 	struct fsm_entry dir;
 	struct entry e;
 	int err;
@@ -471,12 +509,13 @@ int fsm_touch_parent(struct fsm_ctx *c, struct tally_bytes path)
 	e.mtime_ns = e.ctime_ns = c->file_time_ns;
 	tally_buf_reset(&c->fsm->record);
 	entry_encode(&e, &c->fsm->record);
-	return record_put(c, record_key(c, buf, path), &dir, &e);
+	return record_put(c,
+	    (struct history_change){.kind = HISTORY_TOUCH, .path = path}, &dir,
+	    &e);
 }
 
 int fsm_expire_emptied(struct fsm_ctx *c, struct tally_bytes path)
 {
-	uint8_t buf[ENTRY_KEY_MAX];
 	struct fsm_entry dir = {0};
 	bool has_children = false;
 	struct entry e;
@@ -496,7 +535,9 @@ int fsm_expire_emptied(struct fsm_ctx *c, struct tally_bytes path)
 	e.expires_at_ms = c->latest_ns / NS_PER_MS + FSM_CACHE_EMPTIED_MS;
 	tally_buf_reset(&c->fsm->record);
 	entry_encode(&e, &c->fsm->record);
-	return record_put(c, record_key(c, buf, path), &dir, &e);
+	return record_put(c,
+	    (struct history_change){.kind = HISTORY_TOUCH, .path = path}, &dir,
+	    &e);
 }
 
 int fsm_check_old(const struct cmd *op, const struct fsm_entry *cur)

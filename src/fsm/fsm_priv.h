@@ -9,7 +9,7 @@
 
 #include "fsm/effect.h"
 #include "fsm/fsm.h"
-#include "fsm/query.h"
+#include "fsm/history.h"
 #include "fsm/query.h"
 #include "wire/entry.h"
 #include "wire/lock.h"
@@ -48,14 +48,37 @@ struct fsm_session {
 struct fsm_meter {
 	struct cmd_budget budget;
 	uint64_t writes;
+	uint64_t history_bytes;
+	uint64_t history_changes;
 	/* When the current command began. */
 	uint64_t writes_before;
 	uint64_t store_bytes_before;
 	struct cmd_effect need; /* of the current command, if it is deferred */
 };
 
+/* Records of the history, cached while a log entry is applied. */
+struct fsm_history {
+	struct history_state state;
+	bool has_state;
+	bool is_state_dirty;
+	uint32_t tenant; /* the selected one; 0 = none */
+	struct history_account account;
+	bool is_account_dirty;
+	struct tally_buf gaps;
+	struct tally_buf image;   /* scratch for a replaced entry */
+	struct tally_buf encoded; /* scratch for the record being written */
+};
+
+/* What the current revision has added to the history. */
+struct fsm_retained {
+	uint32_t changes;
+	uint64_t record_bytes;
+	uint64_t chunk_bytes;
+};
+
 struct fsm {
 	struct fsm_meter meter;
+	struct fsm_history history;
 	struct tally_buf record; /* scratch for the record being written */
 	struct tally_buf value;  /* scratch for a new value */
 	struct tally_buf chunks; /* scratch for the list of a replaced blob */
@@ -80,12 +103,14 @@ struct fsm {
 struct fsm_ctx {
 	struct fsm *fsm;
 	struct store_txn *txn;
-	int64_t entry_ns;     /* earliest possible time: decides what is due */
-	int64_t latest_ns;    /* latest possible time: deadlines start here */
-	int64_t now_ns;       /* strictly increasing */
-	int64_t file_time_ns; /* for mtime and ctime */
-	uint64_t revision;    /* 0 until the first change */
-	uint32_t changes;     /* change records written under revision */
+	int64_t entry_ns;      /* earliest possible time: decides what is due */
+	int64_t latest_ns;     /* latest possible time: deadlines start here */
+	int64_t now_ns;        /* strictly increasing */
+	int64_t file_time_ns;  /* for mtime and ctime */
+	uint64_t revision;     /* 0 until the first change */
+	uint32_t changes;      /* change records written under revision */
+	enum cmd_type command; /* that causes the changes */
+	struct fsm_retained retained;
 	enum tally_space space;
 	struct fsm_tenant tenant;
 	struct tally_bytes tenant_name;
@@ -208,6 +233,49 @@ uint64_t fsm_idem_limit(uint64_t quota);
  * is that in struct cmd_caller, and usually empty. */
 uint64_t fsm_idem_owner(
     struct tally_bytes tenant, struct tally_bytes caller_tenant);
+
+/* Bracket every change of an entry, to add it to the history. The caller sets
+ * the kind and the paths in change, and zeroes the rest. e is NULL for a
+ * removal. The first call does not modify the store. */
+int fsm_history_remember(struct fsm_ctx *c, struct history_change *change,
+    const struct fsm_entry *cur, const struct entry *e);
+int fsm_history_add(struct fsm_ctx *c, struct history_change *change);
+/* Account for a chunk that has gained its first reference from a current blob,
+ * or lost its last. */
+int fsm_history_chunk_used(
+    struct fsm_ctx *c, const uint8_t *hash, bool is_used);
+/* Load the state into the cache. Does not modify the store. */
+int fsm_history_load(struct fsm_ctx *c);
+/* Likewise load a tenant's account and gaps. May modify the store. */
+int fsm_history_select(struct fsm_ctx *c, uint32_t tenant);
+/* Write the cache, which must precede any use of history.h in a command. */
+int fsm_history_flush(struct fsm_ctx *c);
+/* Empty the cache without writing it. */
+void fsm_history_forget(struct fsm *f);
+/* Return the bytes that the history, and that one revision, may retain. The
+ * state must be loaded. */
+uint64_t fsm_history_limit(const struct fsm *f);
+uint64_t fsm_history_revision_max(const struct fsm *f);
+/* Delete a change of the selected tenant. The caller ensures that a floor or a
+ * gap covers it. */
+int fsm_history_remove(struct fsm_ctx *c, const struct history_change *change);
+/* Delete the selected tenant's oldest change and raise its floor, or return
+ * TALLY_ENOTFOUND if it has none before that time. */
+int fsm_history_drop_oldest(struct fsm_ctx *c, int64_t before_ns);
+/* Do a bounded amount of work to fit the history into its limit. The tenant
+ * with the largest history loses its oldest changes (max-min fairness). */
+int fsm_history_trim(struct fsm_ctx *c);
+/* Read the stored records. Only the state may be TALLY_ENOTFOUND. */
+int history_state_get(struct store_txn *t, struct history_state *out);
+int history_account_get(
+    struct store_txn *t, uint32_t tenant, struct history_account *out);
+int history_gaps_get(
+    struct store_txn *t, uint32_t tenant, struct tally_bytes *out);
+
+/* Like store_savepoint and store_rollback, but the second also resets c to
+ * before, its copy from the time of the first. */
+int fsm_savepoint(struct fsm_ctx *c);
+void fsm_rollback(struct fsm_ctx *c, const struct fsm_ctx *before);
 
 /* Discard a bounded number of old change records. */
 int fsm_change_trim(struct fsm_ctx *c);

@@ -355,13 +355,12 @@ int fsm_op_rename(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 		return rename_one(c, op, r);
 	if (tally_path_under(op->key, op->key2))
 		return TALLY_EINVAL;
-	err = store_savepoint(c->txn);
+	err = fsm_savepoint(c);
 	if (err)
 		return err;
 	err = rename_exchange(c, op, r);
 	if (!err)
 		return store_release(c->txn);
-	store_rollback(c->txn);
-	*c = before;
+	fsm_rollback(c, &before);
 	return err;
 }

@@ -87,15 +87,14 @@ int fsm_op_txn(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	}
 	if (err)
 		return err;
-	err = store_savepoint(c->txn);
+	err = fsm_savepoint(c);
 	if (err)
 		return err;
 	r->succeeded = met;
 	err = txn_branch(c, &t, met ? 0 : t.nthen, met ? t.nthen : t.nelse, r);
 	if (!err)
 		return store_release(c->txn);
-	store_rollback(c->txn);
-	*c = before;
+	fsm_rollback(c, &before);
 	tally_buf_reset(&r->data);
 	return err;
 }

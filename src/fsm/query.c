@@ -54,28 +54,35 @@ int query_limits(
 	return 0;
 }
 
-int query_entry(struct store_txn *t, const struct query_scope *s,
-    struct tally_bytes path, struct entry *out)
+static int query_record(struct store_txn *t, const struct query_scope *s,
+    struct tally_bytes path, enum history_detail detail, struct entry *out)
 {
 	uint8_t buf[ENTRY_KEY_MAX];
-	struct tally_bytes raw;
+	struct tally_bytes key, raw;
 	int err;
 
 	if (path.len > TALLY_PATH_MAX)
 		return TALLY_ENAMETOOLONG;
-	err = store_get(
-	    t, STORE_ENTRY, entry_key(buf, s->space, s->tenant, path), &raw);
-	if (!err)
+	key = entry_key(buf, s->space, s->tenant, path);
+	if (s->past)
+		err = history_get(t, s->past, key, detail, out);
+	else if (!(err = store_get(t, STORE_ENTRY, key, &raw)))
 		err = entry_decode(raw, out);
 	return !err && entry_is_expired(out, s->now_ms) ? TALLY_ENOTFOUND : err;
+}
+
+int query_entry(struct store_txn *t, const struct query_scope *s,
+    struct tally_bytes path, struct entry *out)
+{
+	return query_record(t, s, path, HISTORY_CONTENTS, out);
 }
 
 static int query_attributes(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes path, struct entry *out)
 {
-	int err = query_entry(t, s, path, out);
+	int err = query_record(t, s, path, HISTORY_ATTRIBUTES, out);
 
-	if (err != TALLY_ECORRUPT || !s->shows_lost)
+	if (err != TALLY_ECORRUPT || !s->shows_lost || s->past)
 		return err;
 	store_bad_tolerate(t);
 	return query_lost(t, s, path, out);
@@ -142,7 +149,8 @@ static void query_root(
 {
 	struct entry e = {0};
 
-	e.mtime_ns = e.ctime_ns = store_state(t)->clock_ns;
+	e.mtime_ns = e.ctime_ns =
+	    s->past ? s->past->time_ns : store_state(t)->clock_ns;
 	query_implicit(s, tally_bytes(NULL, 0), &e, out);
 }
 
@@ -151,27 +159,23 @@ static int query_stat_implicit(struct store_txn *t, const struct query_scope *s,
 {
 	uint8_t buf[ENTRY_KEY_MAX + 1];
 	struct tally_bytes low = entry_key(buf, s->space, s->tenant, path);
-	struct tally_bytes key, value;
-	struct store_iter *it;
+	struct history_iter it;
+	struct tally_bytes key;
 	struct entry e = {0};
-	int err = store_iter_open(t, STORE_ENTRY, &it);
+	int err;
 
-	if (err)
-		return err;
 	buf[low.len++] = '/';
-	err = store_iter_seek(it, low, &key, NULL);
-	if (!err && (key.len <= low.len || memcmp(key.p, low.p, low.len) != 0))
-		err = TALLY_ENOTFOUND;
+	err = history_iter_open(t, s->past, low, &it);
+	if (!err)
+		err = history_iter_seek(&it, low, &key);
 	if (!err) {
 		/* A bad first entry only leaves the directory without times. */
-		err = store_iter_value(it, &value);
-		err = err == TALLY_ECORRUPT ? 0
-		      : err                 ? err
-					    : entry_decode(value, &e);
+		err = history_iter_entry(&it, HISTORY_ATTRIBUTES, &e);
+		err = err == TALLY_ECORRUPT ? 0 : err;
 	}
 	if (!err)
 		query_implicit(s, path, &e, out);
-	store_iter_close(it);
+	history_iter_close(&it);
 	return err;
 }
 
@@ -195,7 +199,7 @@ int query_stat(struct store_txn *t, const struct query_scope *s,
 struct query_walk {
 	struct store_txn *txn;
 	const struct query_scope *scope;
-	struct store_iter *it;
+	struct history_iter it;
 	uint8_t low[ENTRY_KEY_MAX + 2]; /* key of the directory and '/' */
 	size_t low_len;
 	uint8_t seek[STORE_KEY_MAX]; /* the next key to seek to */
@@ -230,12 +234,10 @@ static int query_step(
 	struct tally_bytes name = {key.p + w->low_len, key.len - w->low_len};
 	const uint8_t *slash = memchr(name.p, '/', name.len);
 	struct tally_attr a;
-	struct tally_bytes value;
 	struct entry e = {0};
-	int err = slash ? 0 : store_iter_value(w->it, &value);
+	int err =
+	    slash ? 0 : history_iter_entry(&w->it, HISTORY_ATTRIBUTES, &e);
 
-	if (!err && !slash)
-		err = entry_decode(value, &e);
 	out_next->p = NULL;
 	if (slash)
 		name.len = (size_t)(slash - name.p);
@@ -262,16 +264,15 @@ static int query_step(
 static int query_walk(struct query_walk *w, struct tally_bytes from)
 {
 	struct tally_bytes key, next;
-	int err = store_iter_seek(w->it, from, &key, NULL);
+	int err = history_iter_seek(&w->it, from, &key);
 
-	while (!err && key.len > w->low_len &&
-	       memcmp(key.p, w->low, w->low_len) == 0) {
+	while (!err) {
 		int stop = query_step(w, key, &next);
 
 		if (stop)
 			return stop;
-		err = next.p ? store_iter_seek(w->it, next, &key, NULL)
-			     : store_iter_next(w->it, &key, NULL);
+		err = next.p ? history_iter_seek(&w->it, next, &key)
+			     : history_iter_next(&w->it, &key);
 	}
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
@@ -292,8 +293,6 @@ int query_list(struct store_txn *t, const struct query_scope *s,
 		err = TALLY_ENAMETOOLONG;
 	if (!err && dir.len + after.len > TALLY_PATH_MAX)
 		err = TALLY_ENAMETOOLONG;
-	if (!err)
-		err = store_iter_open(t, STORE_ENTRY, &w.it);
 	if (err)
 		return err;
 	w.low_len = entry_key(w.low, s->space, s->tenant, dir).len;
@@ -311,30 +310,30 @@ int query_list(struct store_txn *t, const struct query_scope *s,
 	} else {
 		w.seek[len++] = 1; /* past the root's own record */
 	}
-	err = query_walk(&w, tally_bytes(w.seek, len));
-	store_iter_close(w.it);
+	err =
+	    history_iter_open(t, s->past, tally_bytes(w.low, w.low_len), &w.it);
+	if (!err)
+		err = query_walk(&w, tally_bytes(w.seek, len));
+	history_iter_close(&w.it);
 	return err;
 }
 
-/* Visit the keys with prefix low, starting at from. */
-static int query_prefix_walk(struct store_iter *it, int64_t now_ms,
-    struct tally_bytes low, struct tally_bytes from, query_entry_fn on_entry,
-    void *arg)
+static int query_prefix_walk(struct history_iter *it, int64_t now_ms,
+    struct tally_bytes from, query_entry_fn on_entry, void *arg)
 {
-	struct tally_bytes key, value;
+	struct tally_bytes key;
 	struct entry e;
-	int err = store_iter_seek(it, from, &key, &value);
+	int err = history_iter_seek(it, from, &key);
 
-	while (
-	    !err && key.len >= low.len && memcmp(key.p, low.p, low.len) == 0) {
-		int stop = entry_decode(value, &e);
+	while (!err) {
+		int stop = history_iter_entry(it, HISTORY_CONTENTS, &e);
 
 		if (!stop && e.kind != TALLY_KIND_DIR &&
 		    !entry_is_expired(&e, now_ms))
 			stop = on_entry(entry_key_path(key), &e, arg);
 		if (stop)
 			return stop;
-		err = store_iter_next(it, &key, &value);
+		err = history_iter_next(it, &key);
 	}
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
@@ -345,7 +344,7 @@ int query_prefix(struct store_txn *t, const struct query_scope *s,
 {
 	uint8_t low_buf[ENTRY_KEY_MAX], from_buf[ENTRY_KEY_MAX + 1];
 	struct tally_bytes low, from;
-	struct store_iter *it;
+	struct history_iter it;
 	int err;
 
 	if (prefix.len > TALLY_PATH_MAX || after.len > TALLY_PATH_MAX)
@@ -355,12 +354,10 @@ int query_prefix(struct store_txn *t, const struct query_scope *s,
 	from_buf[from.len++] = 0;
 	if (after.len == 0 || tally_bytes_cmp(from, low) < 0)
 		from = low;
-	err = store_iter_open(t, STORE_ENTRY, &it);
-	if (err)
-		return err;
-	store_iter_limit(it, low);
-	err = query_prefix_walk(it, s->now_ms, low, from, on_entry, arg);
-	store_iter_close(it);
+	err = history_iter_open(t, s->past, low, &it);
+	if (!err)
+		err = query_prefix_walk(&it, s->now_ms, from, on_entry, arg);
+	history_iter_close(&it);
 	return err;
 }
 

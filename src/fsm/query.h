@@ -11,6 +11,7 @@
 #include <stdbool.h>
 
 #include "fsm/fsm.h"
+#include "fsm/history.h"
 #include "store/store.h"
 #include "wire/attr.h"
 #include "wire/entry.h"
@@ -31,6 +32,10 @@ struct query_scope {
 	uint32_t dir_gid;
 	/* query_stat and query_resolve use query_lost for a bad entry. */
 	bool shows_lost;
+	/* Read this past state of keys or blobs. The queries on entries then
+	 * also fail with TALLY_ERANGE, and a value is valid only until the next
+	 * one is read. Listings pass over gaps. */
+	struct history_view *past;
 };
 
 struct query_limits {
@@ -65,7 +70,9 @@ enum { QUERY_SEARCH = 1, QUERY_WRITE = 2, QUERY_READ = 4 };
 int query_check_mode(const struct cmd_caller *caller,
     const struct tally_attr *a, unsigned want) TALLY_MUST_CHECK;
 /* Like access(2), for a caller with CMD_CALLER_CHECK_MODES: returns 0,
- * TALLY_EACCES or TALLY_ENOTFOUND. Returns 0 for any other caller. */
+ * TALLY_EACCES or TALLY_ENOTFOUND. Returns 0 for any other caller. In a past
+ * state, the path and its ancestors must grant the right under both the modes
+ * of that time and their latest ones, and a missing entry passes. */
 int query_access(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path,
     unsigned want) TALLY_MUST_CHECK;

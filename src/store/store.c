@@ -29,6 +29,8 @@ const char *const store_names[STORE_DB_COUNT] = {
     [STORE_LOCK] = "lock",
     [STORE_INODE] = "inode",
     [STORE_STAGE] = "stage",
+    [STORE_HISTORY] = "history",
+    [STORE_VERSION] = "version",
 };
 
 enum {

@@ -26,7 +26,8 @@
 #include "wire/lineage.h"
 
 enum {
-	STORE_FORMAT = 5,
+	STORE_FORMAT = 6,
+	STORE_CHECKSUM_LEN = 8, /* precedes every value */
 	STORE_CLUSTER_ID_LEN = 16,
 	STORE_KEY_MAX = 511, /* LMDB's limit */
 	STORE_READERS_MAX = 126,
@@ -35,16 +36,18 @@ enum {
 };
 
 enum store_db {
-	STORE_ENTRY,  /* space, tenant, path -> entry; in the state hash */
-	STORE_TENANT, /* name -> id and limits; in the state hash */
-	STORE_USAGE,  /* usage, counters, chunk indexes; pieces (split.h) */
-	STORE_EXPIRY, /* expiry time, entry key -> empty */
-	STORE_CHANGE, /* revision, number -> change */
-	STORE_IDEM,   /* idempotency records and their time index */
-	STORE_LEASE,  /* sessions and their locks; in the state hash */
-	STORE_LOCK,   /* kind, ino -> locks and waits; in the state hash */
-	STORE_INODE,  /* inode number -> entry key, except for events */
-	STORE_STAGE,  /* entry key -> record that an online restore will set */
+	STORE_ENTRY,   /* space, tenant, path -> entry; in the state hash */
+	STORE_TENANT,  /* name -> id and limits; in the state hash */
+	STORE_USAGE,   /* usage, counters, chunk indexes; pieces (split.h) */
+	STORE_EXPIRY,  /* expiry time, entry key -> empty */
+	STORE_CHANGE,  /* revision, number -> change */
+	STORE_IDEM,    /* idempotency records and their time index */
+	STORE_LEASE,   /* sessions and their locks; in the state hash */
+	STORE_LOCK,    /* kind, ino -> locks and waits; in the state hash */
+	STORE_INODE,   /* inode number -> entry key, except for events */
+	STORE_STAGE,   /* entry key -> record that an online restore will set */
+	STORE_HISTORY, /* tenant, revision -> change; see fsm/history.h */
+	STORE_VERSION, /* entry key, revision -> kind of that change */
 	STORE_DB_COUNT,
 };
 
@@ -263,6 +266,13 @@ int store_put(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes value, struct tally_bytes old) TALLY_MUST_CHECK;
 int store_del(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes old) TALLY_MUST_CHECK;
+/* Insert a new key, or fail with TALLY_ECORRUPT. Unhashed databases only. */
+int store_insert(struct store_txn *t, enum store_db db, struct tally_bytes key,
+    struct tally_bytes value) TALLY_MUST_CHECK;
+/* Like store_del for an unhashed database, and get the length of the value in
+ * *out_len, unless that is NULL. */
+int store_remove(struct store_txn *t, enum store_db db, struct tally_bytes key,
+    size_t *out_len) TALLY_MUST_CHECK;
 /* Insert a key that sorts after all others, or fail with TALLY_ECORRUPT. */
 int store_append(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes value) TALLY_MUST_CHECK;

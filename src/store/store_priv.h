@@ -19,8 +19,7 @@
 #define STORE_COMPACT_DIR "compact"
 
 enum {
-	STORE_CHECKSUM_LEN = 8, /* precedes every value */
-	STORE_META = 255,       /* number of the meta database in checksums */
+	STORE_META = 255, /* number of the meta database in checksums */
 };
 
 /* Further corruption codes for store_err, outside the range of LMDB's. */

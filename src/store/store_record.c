@@ -308,20 +308,32 @@ int store_del(struct store_txn *t, enum store_db db, struct tally_bytes key,
 	    STORE_CALL(mdb_del(t->txn, t->env->dbi[db], &k, NULL), "delete"));
 }
 
-int store_append(struct store_txn *t, enum store_db db, struct tally_bytes key,
-    struct tally_bytes value)
+static int record_add(struct store_txn *t, enum store_db db,
+    struct tally_bytes key, struct tally_bytes value, unsigned flags)
 {
 	const uint64_t checksum = store_checksum(db, key, value);
 	int err;
 
 	record_account(t, db, key, value, checksum, 1);
-	err = record_write(t, db, key, value, checksum, MDB_APPEND);
+	err = record_write(t, db, key, value, checksum, flags);
 	/* Either the caller's order or the last stored key is wrong. */
 	if (err == TALLY_EEXIST) {
 		(void)!store_get(t, db, key, &value);
 		err = t->err = TALLY_ECORRUPT;
 	}
 	return err;
+}
+
+int store_append(struct store_txn *t, enum store_db db, struct tally_bytes key,
+    struct tally_bytes value)
+{
+	return record_add(t, db, key, value, MDB_APPEND);
+}
+
+int store_insert(struct store_txn *t, enum store_db db, struct tally_bytes key,
+    struct tally_bytes value)
+{
+	return record_add(t, db, key, value, MDB_NOOVERWRITE);
 }
 
 /* --- cursors */
@@ -422,16 +434,44 @@ int store_iter_prev(struct store_iter *it, struct tally_bytes *out_key,
 	return iter_move(it, MDB_PREV, out_key, out_value);
 }
 
+/* Delete the current record, which has just been verified. */
+static int iter_delete(
+    struct store_iter *it, struct tally_bytes key, struct tally_bytes value)
+{
+	record_account(
+	    it->txn, it->db, key, value, get_le64(it->found_raw.p), -1);
+	it->txn->dirty += RECORD_DIRTY_BYTES;
+	return record_fail(
+	    it->txn, STORE_CALL(mdb_cursor_del(it->cursor, 0), "delete"));
+}
+
 int store_iter_del(struct store_iter *it)
 {
 	struct tally_bytes key = {0}, value = {0};
 	int err = iter_move(it, MDB_GET_CURRENT, &key, &value);
 
+	return err ? err : iter_delete(it, key, value);
+}
+
+int store_remove(struct store_txn *t, enum store_db db, struct tally_bytes key,
+    size_t *out_len)
+{
+	struct store_iter it = {.txn = t, .db = db};
+	struct tally_bytes found = {0}, value = {0};
+	int err = STORE_CALL(
+	    mdb_cursor_open(t->txn, t->env->dbi[db], &it.cursor), "cursor");
+
 	if (err)
-		return err;
-	record_account(it->txn, it->db, key, value,
-	    store_checksum(it->db, key, value), -1);
-	it->txn->dirty += RECORD_DIRTY_BYTES;
-	return record_fail(
-	    it->txn, STORE_CALL(mdb_cursor_del(it->cursor, 0), "delete"));
+		return record_fail(t, err);
+	err = store_iter_seek(&it, key, &found, NULL);
+	if (!err && !tally_bytes_eq(found, key))
+		err = TALLY_ENOTFOUND;
+	if (!err)
+		err = store_iter_value(&it, &value);
+	if (!err && out_len)
+		*out_len = value.len;
+	if (!err)
+		err = iter_delete(&it, key, value);
+	mdb_cursor_close(it.cursor);
+	return record_fail(t, err);
 }

@@ -11,6 +11,7 @@
 #include "base/clock.h"
 #include "wire/cmd.h"
 #include "wire/entry.h"
+#include "wire/history.h"
 #include "wire/topic.h"
 
 /* The jump is a fixed minimum plus, for each microsecond since the last
@@ -160,10 +161,40 @@ static int jump_feed(struct store_txn *t)
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
+/* Mark the skipped revisions, whose states the history does not have. It has
+ * room for one such range, so it begins anew after an earlier one. */
+static int jump_history(struct store_txn *t, uint64_t from)
+{
+	struct history_state h =
+	    history_state_new(t->state.revision, tally_clock_real_ns());
+	struct tally_bytes raw;
+	struct tally_buf out;
+	int err = store_get(t, STORE_HISTORY, HISTORY_STATE_KEY, &raw);
+
+	if (!err && !(err = history_state_decode(raw, &h))) {
+		if (h.jump_to > h.begin_revision) {
+			h.begin_revision = from;
+			h.begin_ns = t->state.clock_ns;
+		}
+		h.jump_from = from;
+		h.jump_to = t->state.revision;
+	}
+	if (err && err != TALLY_ENOTFOUND)
+		return err;
+	tally_buf_init(&out, CMD_ENTRY_MAX);
+	history_state_encode(&h, &out);
+	err = out.err ? out.err
+		      : store_put(t, STORE_HISTORY, HISTORY_STATE_KEY,
+			    tally_buf_bytes(&out), tally_bytes(NULL, 0));
+	tally_buf_fini(&out);
+	return err;
+}
+
 int store_revision_jump(struct store_txn **t, struct store *parts)
 {
 	struct jump s = {.txn = *t, .parts = parts};
 	struct store_state *st = store_state(*t);
+	const uint64_t from = st->revision;
 	tally_nsec ns = tally_clock_real_ns() - st->clock_ns;
 	uint64_t us = ns > 0 ? (uint64_t)ns / 1000 : 0;
 	int err;
@@ -179,6 +210,8 @@ int store_revision_jump(struct store_txn **t, struct store *parts)
 	tally_buf_fini(&s.key);
 	tally_buf_fini(&s.value);
 	*t = s.txn;
+	if (!err)
+		err = jump_history(*t, from);
 	return err ? err : jump_feed(*t);
 }
 

@@ -76,6 +76,8 @@ static const struct field {
     {28, FIELD_U64, offsetof(struct cmd, rdev)},
     {29, FIELD_BYTES8, offsetof(struct cmd, caller.key_id)},
     {30, FIELD_BYTES8, offsetof(struct cmd, caller.tenant)},
+    {31, FIELD_BYTES8, offsetof(struct cmd, caller.name)},
+    {31, FIELD_BYTES8, offsetof(struct cmd, caller.node)},
 };
 
 enum {
@@ -241,8 +243,7 @@ int cmd_decode(struct tally_reader *r, struct cmd *out)
 	zero = rd_le16(&op);
 	c.flags = rd_le32(&op);
 	present = rd_le32(&op);
-	if (type >= CMD_TYPES || zero || c.flags > CMD_F_ALL ||
-	    present >> cmd_fields[CMD_FIELDS - 1].bit > 1)
+	if (type >= CMD_TYPES || zero || c.flags > CMD_F_ALL)
 		return TALLY_EVERSION;
 	if (type < CMD_SET)
 		return TALLY_ECORRUPT;

@@ -745,6 +745,7 @@ OP(load,
         "administrators can set owners and the set-ID bits of files.",
     .result = "{revision, entries, ignored_owners}")
 
+#include "wire/op_table_history.h"
 #include "wire/op_table_backup.h"
 
 #undef SECTION

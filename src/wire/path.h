@@ -35,6 +35,13 @@ size_t tally_path_parent(struct tally_bytes path);
 /* Return true if path is strictly below dir. An empty dir is the root. */
 bool tally_path_under(struct tally_bytes path, struct tally_bytes dir);
 
+/* Return true if path is top or below it. An empty top is the root. */
+static inline bool tally_path_within(
+    struct tally_bytes path, struct tally_bytes top)
+{
+	return tally_bytes_eq(path, top) || tally_path_under(path, top);
+}
+
 /* Report whether name is the tenant of the cluster's operator, which is also
  * that of requests that name none. */
 static inline bool tally_tenant_is_default(struct tally_bytes name)

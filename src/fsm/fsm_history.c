@@ -1,0 +1,544 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Recording and trimming of the history; see history.h for its invariants.
+ *
+ * The cluster's state and one tenant's account are cached while a log entry is
+ * applied, so that a batch of commands writes them once. */
+#include <config.h>
+
+#include "fsm/fsm_priv.h"
+
+#include <string.h>
+#include <sys/param.h>
+
+#include "base/clock.h"
+#include "store/chunk_index.h"
+
+enum {
+	/* LMDB's node header and the checksum, for a change and its index. */
+	CHANGE_OVERHEAD = 2 * (10 + STORE_CHECKSUM_LEN),
+	DELTA_SHARED_MIN = 64, /* bytes that a delta must save */
+	/* A whole value ends a chain of deltas after this many of its bytes per
+	 * version, or after so many deltas that move a long suffix. */
+	CHAIN_BYTES_PER_DELTA = 64,
+	CHAIN_MOVES_MAX = 256,
+	CHAIN_SUFFIX_SHORT = 4096,
+	TRIM_SLACK_MAX = 64 << 10, /* bytes freed beyond the need */
+	TRIM_STEP = 1024, /* changes per log entry, beyond twice its own */
+	/* A new cluster is known to have been empty for this long. */
+	EMPTY_BEFORE_S = 10,
+};
+
+static const struct tally_bytes none = {NULL, 0};
+
+/* --- the cache */
+
+static int put_scratch(struct fsm_ctx *c, struct tally_bytes key)
+{
+	const struct tally_buf *b = &c->fsm->history.encoded;
+
+	return b->err ? TALLY_ENOMEM
+		      : store_put(c->txn, STORE_HISTORY, key,
+			    tally_buf_bytes(b), none);
+}
+
+static int account_flush(struct fsm_ctx *c)
+{
+	struct fsm_history *h = &c->fsm->history;
+	uint8_t key[HISTORY_TENANT_KEY_LEN];
+
+	if (!h->is_account_dirty)
+		return 0;
+	h->is_account_dirty = false;
+	tally_buf_reset(&h->encoded);
+	history_account_encode(&h->account, &h->encoded);
+	return put_scratch(
+	    c, history_tenant_key(key, HISTORY_TAG_ACCOUNT, h->tenant));
+}
+
+int fsm_history_flush(struct fsm_ctx *c)
+{
+	struct fsm_history *h = &c->fsm->history;
+	int err = account_flush(c);
+
+	if (err || !h->is_state_dirty)
+		return err;
+	h->is_state_dirty = false;
+	tally_buf_reset(&h->encoded);
+	history_state_encode(&h->state, &h->encoded);
+	return put_scratch(c, HISTORY_STATE_KEY);
+}
+
+void fsm_history_forget(struct fsm *f)
+{
+	struct fsm_history *h = &f->history;
+
+	h->has_state = h->is_state_dirty = h->is_account_dirty = false;
+	h->tenant = 0;
+}
+
+int fsm_history_load(struct fsm_ctx *c)
+{
+	struct fsm_history *h = &c->fsm->history;
+	const uint64_t revision = store_state(c->txn)->revision;
+	int err = h->has_state ? 0 : history_state_get(c->txn, &h->state);
+
+	if (err == TALLY_ENOTFOUND) {
+		h->state = history_state_new(revision,
+		    c->file_time_ns -
+			(revision ? 0 : (int64_t)EMPTY_BEFORE_S * NS_PER_S));
+		h->is_state_dirty = true;
+		err = 0;
+	}
+	h->has_state = !err;
+	return err;
+}
+
+int fsm_history_select(struct fsm_ctx *c, uint32_t tenant)
+{
+	struct fsm_history *h = &c->fsm->history;
+	struct tally_bytes gaps;
+	int err = fsm_history_load(c);
+
+	if (err || h->tenant == tenant)
+		return err;
+	err = account_flush(c);
+	h->tenant = 0;
+	if (!err)
+		err = history_account_get(c->txn, tenant, &h->account);
+	if (!err)
+		err = history_gaps_get(c->txn, tenant, &gaps);
+	if (err)
+		return err;
+	tally_buf_reset(&h->gaps);
+	tally_buf_put(&h->gaps, gaps.p, gaps.len);
+	h->tenant = tenant;
+	return h->gaps.err ? TALLY_ENOMEM : 0;
+}
+
+/* Add bytes to a counter of the selected account, and to the total. */
+static void charge(struct fsm_history *h, uint64_t *counter, int64_t bytes)
+{
+	if (bytes < 0 && (uint64_t)-bytes > *counter)
+		bytes = -(int64_t)*counter;
+	*counter += (uint64_t)bytes;
+	h->state.bytes += (uint64_t)bytes;
+	h->is_account_dirty = h->is_state_dirty = true;
+}
+
+uint64_t fsm_history_limit(const struct fsm *f)
+{
+	return history_is_on(&f->history.state) ? f->history.state.max_bytes
+						: 0;
+}
+
+/* --- chunks */
+
+static int64_t chunk_charge(uint32_t len)
+{
+	return MAX(len, FSM_LOOSE_CHUNK_MIN);
+}
+
+/* Add (sign 1) or remove (sign -1) the selected tenant's references. */
+static int chunks_reference(
+    struct fsm_ctx *c, struct tally_bytes items, int sign)
+{
+	struct fsm_history *h = &c->fsm->history;
+	int err = 0;
+
+	for (size_t at = 0; !err && at < items.len; at += HISTORY_CHUNK_LEN) {
+		const uint8_t *hash = items.p + at;
+		uint8_t buf[HISTORY_CHUNK_KEY_LEN], raw[8];
+		const struct tally_bytes key =
+		    history_chunk_key(buf, h->tenant, hash);
+		struct history_chunk r;
+		struct chunk_record live;
+
+		err = history_chunk_get(c->txn, h->tenant, hash, &r);
+		if (err || (sign < 0 && !r.count))
+			continue;
+		if (!r.count)
+			r.len = get_le32(hash + BLOB_HASH_LEN);
+		r.count += (uint32_t)sign;
+		put_le32(raw, r.count);
+		put_le32(raw + 4, r.len);
+		err = r.count ? store_put(c->txn, STORE_HISTORY, key,
+				    tally_bytes(raw, sizeof(raw)), none)
+			      : store_del(c->txn, STORE_HISTORY, key, none);
+		if (!err && r.count == (sign > 0) &&
+		    !(err = chunk_index_get(c->txn, h->tenant, hash, &live)) &&
+		    !live.refs)
+			charge(h, &h->account.chunk_bytes,
+			    sign * chunk_charge(r.len));
+	}
+	return err;
+}
+
+int fsm_history_chunk_used(struct fsm_ctx *c, const uint8_t *hash, bool is_used)
+{
+	struct fsm_history *h = &c->fsm->history;
+	struct history_chunk r;
+	int err = history_chunk_get(c->txn, c->tenant.id, hash, &r);
+
+	if (err || !r.count || (err = fsm_history_select(c, c->tenant.id)))
+		return err;
+	charge(h, &h->account.chunk_bytes,
+	    is_used ? -chunk_charge(r.len) : chunk_charge(r.len));
+	return 0;
+}
+
+/* List the chunks of was that is, which may be NULL, does not share. */
+static int chunks_list(
+    const struct entry *was, const struct entry *is, struct tally_buf *out)
+{
+	struct blob_list old = {0}, new = {0};
+	int err = was->is_blob ? blob_list_decode(was->value, &old) : 0;
+
+	if (!err && is && is->is_blob)
+		err = blob_list_decode(is->value, &new);
+	for (size_t i = 0; !err && i < old.n; i++) {
+		const size_t at = i * BLOB_HASH_LEN;
+
+		if (i < new.n &&
+		    !memcmp(old.hashes + at, new.hashes + at, BLOB_HASH_LEN))
+			continue;
+		tally_buf_put(out, old.hashes + at, BLOB_HASH_LEN);
+		tally_buf_le32(out, blob_chunk_len(old.size, i));
+	}
+	return err;
+}
+
+/* Estimate the bytes of the chunks that only this change will retain. */
+static int chunks_cost(
+    struct fsm_ctx *c, const struct history_change *change, uint64_t *out)
+{
+	int err = 0;
+
+	*out = 0;
+	if (change->kind == HISTORY_MOVE_OUT)
+		return 0;
+	for (size_t at = 0; !err && at < change->chunks.len;
+	     at += HISTORY_CHUNK_LEN) {
+		struct chunk_record live;
+
+		err = chunk_index_get(
+		    c->txn, c->tenant.id, change->chunks.p + at, &live);
+		if (!err && live.refs <= 1)
+			*out += (uint64_t)chunk_charge(live.len);
+	}
+	return err;
+}
+
+/* --- recording */
+
+/* Return how many bytes a and b share at their start (direction 1) or before
+ * their end (direction -1), at most max. */
+static size_t shared_len(
+    const uint8_t *a, const uint8_t *b, ptrdiff_t direction, size_t max)
+{
+	size_t len = 0;
+
+	for (size_t step = 4096; step; step /= 16)
+		while (len + step <= max) {
+			const ptrdiff_t at = direction > 0
+						 ? (ptrdiff_t)len
+						 : -(ptrdiff_t)(len + step);
+
+			if (memcmp(a + at, b + at, step) != 0)
+				break;
+			len += step;
+		}
+	return len;
+}
+
+/* Reduce a full image to a delta from the next value, if that is worthwhile. */
+static void image_reduce(struct history_change *c, struct tally_bytes next)
+{
+	const struct tally_bytes old = c->before.value;
+	const size_t max = MIN(old.len, next.len);
+	size_t prefix, suffix;
+	uint64_t chain = 1;
+
+	if (max < DELTA_SHARED_MIN)
+		return;
+	prefix = shared_len(old.p, next.p, 1, max);
+	suffix =
+	    shared_len(old.p + old.len, next.p + next.len, -1, max - prefix);
+	while (chain * CHAIN_BYTES_PER_DELTA < old.len)
+		chain *= 2;
+	if (old.len != next.len && suffix > CHAIN_SUFFIX_SHORT)
+		chain = MIN(chain, CHAIN_MOVES_MAX);
+	if (prefix + suffix < DELTA_SHARED_MIN ||
+	    c->before.version % chain == 0)
+		return;
+	c->image = HISTORY_DELTA;
+	c->prefix = (uint32_t)prefix;
+	c->suffix = (uint32_t)suffix;
+	c->before.is_blob = false;
+	c->before.value =
+	    tally_bytes(old.p + prefix, old.len - prefix - suffix);
+}
+
+static void image_omit(struct history_change *c)
+{
+	c->image = HISTORY_OMITTED;
+	c->prefix = c->suffix = 0;
+	c->before.is_blob = false;
+	c->before.value.len = c->chunks.len = 0;
+}
+
+/* Describe was in change, with copies of its strings in copy. */
+static int image_make(struct history_change *change, const struct entry *was,
+    const struct entry *is, struct tally_buf *copy)
+{
+	struct entry *e = &change->before;
+	size_t chunks_len;
+	int err;
+
+	change->image = HISTORY_FULL;
+	change->size = entry_size(was);
+	*e = *was;
+	if (is && was->kind == TALLY_KIND_FILE && is->kind == TALLY_KIND_FILE)
+		image_reduce(change, is->value);
+	tally_buf_reset(copy);
+	err = chunks_list(was, is, copy);
+	chunks_len = copy->len;
+	tally_buf_put(copy, e->xattrs.p, e->xattrs.len);
+	tally_buf_put(copy, e->value.p, e->value.len);
+	if (err || !tally_buf_room(copy, 1))
+		return err ? err : TALLY_ENOMEM;
+	change->chunks = tally_bytes(copy->p, chunks_len);
+	e->xattrs.p = copy->p + chunks_len;
+	e->value.p = e->xattrs.p + e->xattrs.len;
+	return 0;
+}
+
+int fsm_history_remember(struct fsm_ctx *c, struct history_change *change,
+    const struct fsm_entry *cur, const struct entry *e)
+{
+	struct fsm_history *h = &c->fsm->history;
+	int err;
+
+	change->space = c->space;
+	if (c->space != TALLY_SPACE_KEYS && c->space != TALLY_SPACE_BLOBS) {
+		change->kind = 0;
+		return 0;
+	}
+	err = fsm_history_load(c);
+	if (err || !history_is_on(&h->state)) {
+		change->kind = 0;
+		return err;
+	}
+	err = cur->exists ? image_make(change, &cur->e, e, &h->image) : 0;
+	/* The substitute for a lost record is not what the path held. */
+	if (cur->exists && c->fsm->has_lost && !cur->e.ctime_ns &&
+	    cur->e.kind == TALLY_KIND_FILE)
+		image_omit(change);
+	return err;
+}
+
+/* Return the time for a change of the selected tenant. */
+static int64_t change_time(struct fsm_ctx *c)
+{
+	struct history_account *a = &c->fsm->history.account;
+
+	if (a->last_ns - c->file_time_ns > FSM_CLOCK_BACK_NS) {
+		a->ambiguous_ns =
+		    a->step_revision > a->floor ? c->file_time_ns : 0;
+		a->step_revision = c->revision;
+		a->step_ns = a->last_ns = c->file_time_ns;
+	}
+	a->last_ns = MAX(a->last_ns, c->file_time_ns);
+	return a->last_ns;
+}
+
+uint64_t fsm_history_revision_max(const struct fsm *f)
+{
+	const uint64_t limit = fsm_history_limit(f);
+
+	return limit - limit / 8;
+}
+
+/* Omit the contents if the revision has retained as much as it may. */
+static int change_bound(struct fsm_ctx *c, struct history_change *change)
+{
+	const uint64_t len = change->before.value.len + change->chunks.len;
+	uint64_t chunk_bytes;
+	int err = chunks_cost(c, change, &chunk_bytes);
+
+	if (err || !len || change->before.kind != TALLY_KIND_FILE)
+		return err;
+	if (c->retained.record_bytes + len > EFFECT_COMMAND_MAX ||
+	    c->retained.record_bytes + c->retained.chunk_bytes + len +
+		    chunk_bytes >
+		fsm_history_revision_max(c->fsm))
+		image_omit(change);
+	else
+		c->retained.chunk_bytes += chunk_bytes;
+	return 0;
+}
+
+static int64_t change_charge(size_t path_len, size_t record_len)
+{
+	return (int64_t)(CHANGE_OVERHEAD + HISTORY_CHANGE_KEY_LEN + record_len +
+			 ENTRY_KEY_HEAD_LEN + path_len +
+			 HISTORY_INDEX_TAIL_LEN + HISTORY_INDEX_LEN);
+}
+
+static struct tally_bytes index_key(uint8_t buf[HISTORY_INDEX_KEY_MAX],
+    uint32_t tenant, const struct history_change *c)
+{
+	return history_index_key(
+	    buf, entry_key(buf, c->space, tenant, c->path), c->id);
+}
+
+static int change_store(struct fsm_ctx *c, const struct history_change *change)
+{
+	struct fsm_history *h = &c->fsm->history;
+	const uint8_t index[HISTORY_INDEX_LEN] = {
+	    (uint8_t)change->kind, (uint8_t)change->image};
+	uint8_t key[HISTORY_INDEX_KEY_MAX];
+	int64_t bytes;
+	int err;
+
+	tally_buf_reset(&h->encoded);
+	history_change_encode(change, &h->encoded);
+	if (h->encoded.err)
+		return TALLY_ENOMEM;
+	bytes = change_charge(change->path.len, h->encoded.len);
+	err = store_insert(c->txn, STORE_HISTORY,
+	    history_change_key(key, h->tenant, change->id),
+	    tally_buf_bytes(&h->encoded));
+	if (!err)
+		err = store_insert(c->txn, STORE_VERSION,
+		    index_key(key, h->tenant, change),
+		    tally_bytes(index, sizeof(index)));
+	if (change->image == HISTORY_OMITTED)
+		h->account.omitted_revision = c->revision;
+	h->account.changes++;
+	charge(h, &h->account.record_bytes, bytes);
+	c->retained.record_bytes += (uint64_t)bytes;
+	c->fsm->meter.history_bytes += (uint64_t)bytes;
+	c->fsm->meter.history_changes++;
+	return err ? err : chunks_reference(c, change->chunks, 1);
+}
+
+int fsm_history_add(struct fsm_ctx *c, struct history_change *change)
+{
+	struct fsm_history *h = &c->fsm->history;
+	int err = change->kind ? fsm_history_select(c, c->tenant.id) : 0;
+
+	if (err || !change->kind ||
+	    history_gaps_until(tally_buf_bytes(&h->gaps), change->path) ==
+		HISTORY_EXCLUDED)
+		return err;
+	tally_assert(c->revision);
+	change->id = (struct history_id){c->revision, c->retained.changes++};
+	change->command = (uint8_t)c->command;
+	change->time_ns = change_time(c);
+	if (c->command != CMD_EXPIRE)
+		change->author = (struct history_author){.uid = c->caller.uid,
+		    .key_id = c->caller.key_id,
+		    .name = c->caller.name,
+		    .node = c->caller.node};
+	err = change_bound(c, change);
+	return err ? err : change_store(c, change);
+}
+
+/* --- trimming */
+
+int fsm_history_remove(struct fsm_ctx *c, const struct history_change *change)
+{
+	struct fsm_history *h = &c->fsm->history;
+	uint8_t buf[HISTORY_CHANGE_KEY_LEN], index_buf[HISTORY_INDEX_KEY_MAX];
+	const struct tally_bytes key =
+	    history_change_key(buf, h->tenant, change->id);
+	const struct tally_bytes index =
+	    index_key(index_buf, h->tenant, change);
+	size_t len = 0;
+	int err;
+
+	tally_buf_reset(&h->image);
+	tally_buf_put(&h->image, change->chunks.p, change->chunks.len);
+	err = h->image.err ? TALLY_ENOMEM
+			   : store_remove(c->txn, STORE_HISTORY, key, &len);
+	if (!err)
+		err = store_remove(c->txn, STORE_VERSION, index, NULL);
+	if (err)
+		return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
+	h->account.changes--;
+	charge(
+	    h, &h->account.record_bytes, -change_charge(change->path.len, len));
+	return chunks_reference(c, tally_buf_bytes(&h->image), -1);
+}
+
+int fsm_history_drop_oldest(struct fsm_ctx *c, int64_t before_ns)
+{
+	struct fsm_history *h = &c->fsm->history;
+	struct history_change oldest;
+	int err = history_change_seek(
+	    c->txn, h->tenant, (struct history_id){0}, &oldest);
+
+	if (err || oldest.time_ns >= before_ns)
+		return err ? err : TALLY_ENOTFOUND;
+	h->account.floor = oldest.id.revision;
+	h->account.floor_ns = oldest.time_ns;
+	return fsm_history_remove(c, &oldest);
+}
+
+static uint64_t account_bytes(const struct history_account *a)
+{
+	return a->record_bytes + a->chunk_bytes;
+}
+
+/* Select the tenant with the largest history, and get the size of the next. */
+static int select_largest(struct fsm_ctx *c, uint64_t *out_second)
+{
+	const uint8_t tag = HISTORY_TAG_ACCOUNT;
+	struct tally_bytes key, raw;
+	struct history_account a;
+	struct store_iter *it;
+	uint32_t tenant = 0;
+	uint64_t most = 0;
+	int err = account_flush(c);
+
+	*out_second = 0;
+	if (err || (err = store_iter_open(c->txn, STORE_HISTORY, &it)))
+		return err;
+	store_iter_limit(it, tally_bytes(&tag, 1));
+	for (err = store_iter_seek(it, tally_bytes(&tag, 1), &key, &raw);
+	     !err && !(err = history_account_decode(raw, &a));
+	     err = store_iter_next(it, &key, &raw)) {
+		*out_second = MAX(*out_second, MIN(most, account_bytes(&a)));
+		if (account_bytes(&a) > most && a.changes) {
+			most = account_bytes(&a);
+			tenant = get_be32(key.p + 1);
+		}
+	}
+	store_iter_close(it);
+	return err == TALLY_ENOTFOUND && tenant ? fsm_history_select(c, tenant)
+						: err;
+}
+
+int fsm_history_trim(struct fsm_ctx *c)
+{
+	struct fsm_history *h = &c->fsm->history;
+	const uint64_t limit = fsm_history_limit(c->fsm);
+	const uint64_t slack = MIN(limit / 64, TRIM_SLACK_MAX);
+	uint64_t work = TRIM_STEP + 2 * c->fsm->meter.history_changes;
+	uint64_t second;
+	int err = 0;
+
+	while (!err && h->has_state && h->state.bytes > limit && work) {
+		err = select_largest(c, &second);
+		while (!err && work && h->state.bytes > limit - slack &&
+		       account_bytes(&h->account) + slack >= second) {
+			err = fsm_history_drop_oldest(c, INT64_MAX);
+			work--;
+		}
+		if (err == TALLY_ENOTFOUND && h->tenant &&
+		    !h->account.changes && second)
+			err = 0;
+		work -= work > 0;
+	}
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}

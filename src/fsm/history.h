@@ -1,0 +1,159 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The history of keys and blobs: an undo log in the replicated store.
+ *
+ * Every write or removal of an entry adds a *change* in the same transaction.
+ * It holds the entry as it was before. STORE_HISTORY orders a tenant's changes
+ * by revision, and STORE_VERSION indexes them by path. The state of a path at
+ * revision R is that before its first change after R or, if there is none, its
+ * current state. Current reads therefore never touch the history, and trimming
+ * only has to delete a tenant's oldest change.
+ *
+ * Invariants:
+ *
+ * 1. A tenant has every change after its floor, except within its gaps. Its
+ *    state at each revision from the floor on is therefore exact, and any other
+ *    read is refused with TALLY_ERANGE.
+ * 2. A change is removed only after all earlier changes of its path. The later
+ *    version that a delta refers to therefore exists, and a change need only
+ *    retain the chunks that this version lacks.
+ * 3. Recording never refuses a command. If one revision would retain more than
+ *    the budget, its further changes omit the contents, which then cannot be
+ *    read; see HISTORY_OMITTED.
+ * 4. Everything derives from the log, so all nodes hold the same bytes.
+ *
+ * The functions here only read; fsm_history.c writes. They run on the thread
+ * that owns the transaction and, unless noted, return 0 or a store error.
+ * Results point into the store, as in query.h.
+ */
+#ifndef TALLY_FSM_HISTORY_H
+#define TALLY_FSM_HISTORY_H
+
+#include "store/store.h"
+#include "wire/history.h"
+
+/* --- the window */
+
+struct history_window {
+	struct history_state state;
+	struct history_account account;
+	struct tally_bytes gaps;
+	uint64_t first;   /* the oldest revision that can be read */
+	int64_t first_ns; /* the earliest time that can be read */
+	uint64_t last;    /* the current revision */
+};
+
+/* Get a tenant's window. An unknown tenant has the ID 0. */
+int history_window(struct store_txn *t, uint32_t tenant,
+    struct history_window *out) TALLY_MUST_CHECK;
+
+/* Find the revision that holds the tenant's state at a time, which the caller
+ * has checked not to be in the future. Fails with TALLY_ERANGE outside the
+ * window. */
+int history_revision_at(struct store_txn *t, uint32_t tenant, int64_t time_ns,
+    uint64_t *out) TALLY_MUST_CHECK;
+
+/* --- past states */
+
+/* One tenant's keys and blobs at a revision. The queries of query.h read it if
+ * it is in query_scope.past. It may be used with later transactions, and then
+ * fails with TALLY_ERANGE once the window has moved past it. */
+struct history_view {
+	uint32_t tenant;
+	uint64_t revision;
+	int64_t time_ns; /* of the tenant's last change up to the revision */
+	struct tally_buf value; /* holds the last value built from deltas */
+};
+
+/* Fails with TALLY_ERANGE outside the window. The caller closes out in any
+ * case. */
+int history_view_open(struct store_txn *t, uint32_t tenant, uint64_t revision,
+    struct history_view *out) TALLY_MUST_CHECK;
+void history_view_close(struct history_view *v);
+
+enum history_detail {
+	/* The value may be NULL, but entry_size and entry_attr work. */
+	HISTORY_ATTRIBUTES,
+	/* The value is valid until the next such call with the same view. */
+	HISTORY_CONTENTS,
+};
+
+/* Get the record that had this entry key, whether or not it had expired. Fails
+ * with TALLY_ENOTFOUND, or with TALLY_ERANGE if the path is in a gap or its
+ * contents were omitted. */
+int history_get(struct store_txn *t, struct history_view *v,
+    struct tally_bytes key, enum history_detail detail,
+    struct entry *out) TALLY_MUST_CHECK;
+
+/* Get the attributes that the path has now or, if it was removed after the
+ * revision, that it had last. Fails with TALLY_ENOTFOUND if there are none. */
+int history_latest(struct store_txn *t, struct tally_bytes key,
+    uint64_t revision, struct entry *out) TALLY_MUST_CHECK;
+
+/* A cursor over the entry keys that begin with a prefix, in the current or a
+ * past state. It passes over gaps. The members are private. */
+struct history_iter {
+	struct store_txn *txn;
+	struct history_view *view;
+	struct tally_bytes prefix;
+	struct tally_bytes gaps;
+	struct store_iter *entries, *versions;
+	struct tally_bytes entry, version; /* their keys; empty at the end */
+	struct tally_bytes key;
+};
+
+/* view is NULL for the current state. prefix is borrowed, and includes at least
+ * the namespace and tenant. The caller closes out in any case. */
+int history_iter_open(struct store_txn *t, struct history_view *view,
+    struct tally_bytes prefix, struct history_iter *out) TALLY_MUST_CHECK;
+void history_iter_close(struct history_iter *it);
+/* Move to the first key >= from, or to the next one. Both return
+ * TALLY_ENOTFOUND at the end. Their cost includes the skipped paths that did
+ * not exist then. */
+int history_iter_seek(struct history_iter *it, struct tally_bytes from,
+    struct tally_bytes *out_key) TALLY_MUST_CHECK;
+int history_iter_next(
+    struct history_iter *it, struct tally_bytes *out_key) TALLY_MUST_CHECK;
+/* Get the record at the cursor, as by history_get. */
+int history_iter_entry(struct history_iter *it, enum history_detail detail,
+    struct entry *out) TALLY_MUST_CHECK;
+
+/* --- changes */
+
+/* Get one change. Fails with TALLY_ENOTFOUND if there is none with that ID. */
+int history_change_get(struct store_txn *t, uint32_t tenant,
+    struct history_id id, struct history_change *out) TALLY_MUST_CHECK;
+/* Get the tenant's first change with at least this ID, or TALLY_ENOTFOUND. */
+int history_change_seek(struct store_txn *t, uint32_t tenant,
+    struct history_id id, struct history_change *out) TALLY_MUST_CHECK;
+
+struct history_search {
+	uint32_t tenant;
+	struct tally_bytes path; /* with everything below it; empty for all */
+	struct history_id from;  /* the first ID to consider */
+	uint64_t until;          /* the last revision to consider */
+	size_t limit;            /* at least 1 */
+};
+
+/* Replace out with the first IDs, as an ascending array of struct history_id,
+ * of the changes of keys and blobs that match. HISTORY_TOUCH, gaps and whatever
+ * precedes the window are left out. The cost is the smaller of the tenant's
+ * changes in that range and the paths below s->path that have a history. Also
+ * fails with out->err. */
+int history_find(struct store_txn *t, const struct history_search *s,
+    struct tally_buf *out) TALLY_MUST_CHECK;
+
+/* --- chunks */
+
+struct history_chunk {
+	uint32_t count; /* of references from changes; 0 if not retained */
+	uint32_t len;
+};
+
+int history_chunk_get(struct store_txn *t, uint32_t tenant,
+    const uint8_t hash[BLOB_HASH_LEN],
+    struct history_chunk *out) TALLY_MUST_CHECK;
+/* Append the hashes of the chunks that any tenant's changes retain. */
+int history_chunks(struct store_txn *t, struct tally_buf *out) TALLY_MUST_CHECK;
+
+#endif

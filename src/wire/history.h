@@ -1,0 +1,181 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Encoding of the history; see fsm/history.h and doc/FORMAT.md. Decoders return
+ * 0, TALLY_EVERSION or TALLY_ECORRUPT, and their results point into the input.
+ * Encoders append to out, and record failures in out->err.
+ */
+#ifndef TALLY_WIRE_HISTORY_H
+#define TALLY_WIRE_HISTORY_H
+
+#include "wire/entry.h"
+
+enum {
+	HISTORY_VERSION = 1,
+	HISTORY_AGE_DEFAULT_S = 7 * 24 * 3600,
+	HISTORY_BYTES_DEFAULT = 1 << 30,
+	HISTORY_CHUNK_LEN = BLOB_HASH_LEN + 4, /* hash and le32 length */
+};
+
+/* --- keys */
+
+/* The first byte of a key in STORE_HISTORY. */
+enum history_tag {
+	HISTORY_TAG_STATE = 'a',
+	HISTORY_TAG_ACCOUNT = 'b', /* be32 tenant */
+	HISTORY_TAG_CHUNK = 'c',   /* be32 tenant, hash */
+	HISTORY_TAG_GAPS = 'g',    /* be32 tenant */
+	HISTORY_TAG_CHANGE = 'v',  /* be32 tenant, ID */
+};
+
+/* Orders the changes of one tenant. */
+struct history_id {
+	uint64_t revision;
+	uint32_t number; /* within the revision */
+};
+
+enum {
+	HISTORY_ID_LEN = 12,
+	HISTORY_TENANT_KEY_LEN = 5,
+	HISTORY_CHANGE_KEY_LEN = HISTORY_TENANT_KEY_LEN + HISTORY_ID_LEN,
+	HISTORY_CHUNK_KEY_LEN = HISTORY_TENANT_KEY_LEN + BLOB_HASH_LEN,
+	/* In STORE_VERSION: the entry's key, a zero byte and the ID. */
+	HISTORY_INDEX_TAIL_LEN = 1 + HISTORY_ID_LEN,
+	HISTORY_INDEX_KEY_MAX = ENTRY_KEY_MAX + HISTORY_INDEX_TAIL_LEN,
+	HISTORY_INDEX_LEN = 2, /* its value: u8 kind, u8 image */
+};
+
+static const struct tally_bytes HISTORY_STATE_KEY = {(const uint8_t *)"a", 1};
+
+/* Build a key in buf. */
+struct tally_bytes history_tenant_key(
+    uint8_t buf[HISTORY_TENANT_KEY_LEN], enum history_tag tag, uint32_t tenant);
+struct tally_bytes history_change_key(
+    uint8_t buf[HISTORY_CHANGE_KEY_LEN], uint32_t tenant, struct history_id id);
+struct tally_bytes history_chunk_key(uint8_t buf[HISTORY_CHUNK_KEY_LEN],
+    uint32_t tenant, const uint8_t hash[BLOB_HASH_LEN]);
+struct tally_bytes history_index_key(uint8_t buf[HISTORY_INDEX_KEY_MAX],
+    struct tally_bytes entry_key, struct history_id id);
+/* Return the ID that ends a change key or an index key. */
+struct history_id history_key_id(struct tally_bytes key);
+int history_id_compare(struct history_id a, struct history_id b);
+
+/* --- changes */
+
+enum history_kind {
+	HISTORY_PUT = 1, /* contents were created or changed */
+	HISTORY_MKDIR,
+	HISTORY_ATTR,
+	HISTORY_DELETE, /* of a file or a directory */
+	HISTORY_EXPIRE,
+	HISTORY_MOVE_OUT, /* renamed to other */
+	HISTORY_MOVE_IN,  /* renamed from other */
+	HISTORY_TOUCH,    /* only a directory's times changed; never listed */
+};
+
+/* How a change retains the entry that it replaced. */
+enum history_image {
+	HISTORY_ABSENT, /* there was none */
+	HISTORY_FULL,
+	/* The value is the first prefix bytes of the next version, before.value
+	 * and the last suffix bytes of the next version. */
+	HISTORY_DELTA,
+	HISTORY_OMITTED, /* attributes only: too large, or a lost record */
+};
+
+/* All empty for what the cluster does by itself, such as expiry. */
+struct history_author {
+	uint32_t uid;
+	struct tally_bytes key_id; /* of the API key, or empty */
+	struct tally_bytes name;   /* of the user or key; may be empty */
+	struct tally_bytes node;   /* that received the request; may be empty */
+};
+
+struct history_change {
+	struct history_id id; /* not encoded */
+	enum history_kind kind;
+	enum tally_space space;
+	uint8_t command; /* enum cmd_type */
+	int64_t time_ns;
+	struct history_author author;
+	struct tally_bytes path;
+	struct tally_bytes other;
+
+	enum history_image image;
+	struct entry before; /* unless absent; is_blob only in a full image */
+	uint64_t size;       /* entry_size of the whole entry */
+	uint32_t prefix;
+	uint32_t suffix;
+	/* Items of HISTORY_CHUNK_LEN bytes: the chunks of a blob that the next
+	 * version does not have at the same position. */
+	struct tally_bytes chunks;
+};
+
+void history_change_encode(
+    const struct history_change *c, struct tally_buf *out);
+int history_change_decode(struct tally_bytes key, struct tally_bytes value,
+    struct history_change *out) TALLY_MUST_CHECK;
+
+/* --- counters and limits */
+
+/* The record of the whole cluster. */
+struct history_state {
+	uint64_t max_age_s; /* if either limit is 0, nothing is recorded */
+	uint64_t max_bytes;
+	uint64_t bytes;          /* the sum over all accounts */
+	uint64_t begin_revision; /* changes after this one were recorded */
+	int64_t begin_ns;
+	/* The revisions between these two were skipped by `tally recover`. */
+	uint64_t jump_from;
+	uint64_t jump_to;
+};
+
+/* The record of one tenant; all zero before its first change. */
+struct history_account {
+	uint64_t floor; /* the revision of the last change that was trimmed */
+	int64_t floor_ns;
+	uint64_t changes;
+	uint64_t record_bytes;
+	uint64_t chunk_bytes;      /* of chunks that only the history retains */
+	uint64_t omitted_revision; /* of the last HISTORY_OMITTED image */
+	int64_t last_ns;           /* of the last change */
+	/* Times ascend, except at the first change after a wrong clock was set
+	 * back. Before step_ns they are ambiguous if that has happened twice.
+	 */
+	uint64_t step_revision;
+	int64_t step_ns;
+	int64_t ambiguous_ns;
+};
+
+/* Return the state of a history that begins at this revision and time. */
+struct history_state history_state_new(uint64_t revision, int64_t time_ns);
+void history_state_encode(const struct history_state *s, struct tally_buf *out);
+int history_state_decode(
+    struct tally_bytes in, struct history_state *out) TALLY_MUST_CHECK;
+void history_account_encode(
+    const struct history_account *a, struct tally_buf *out);
+int history_account_decode(
+    struct tally_bytes in, struct history_account *out) TALLY_MUST_CHECK;
+
+static inline bool history_is_on(const struct history_state *s)
+{
+	return s->max_age_s && s->max_bytes;
+}
+
+/* --- gaps */
+
+/* A path that has no history before a revision, with everything below it, among
+ * both keys and blobs. A tenant's gaps are concatenated in one record. */
+struct history_gap {
+	struct tally_bytes path;
+	uint64_t until; /* HISTORY_EXCLUDED while changes are not recorded */
+};
+
+static const uint64_t HISTORY_EXCLUDED = UINT64_MAX;
+
+void history_gap_put(const struct history_gap *g, struct tally_buf *out);
+/* Consume a gap. Returns false at the end of the input. */
+bool history_gap_take(struct tally_reader *in, struct history_gap *out);
+/* Return the largest until among the gaps that contain path, or 0. */
+uint64_t history_gaps_until(struct tally_bytes gaps, struct tally_bytes path);
+
+#endif
