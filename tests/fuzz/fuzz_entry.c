@@ -12,6 +12,7 @@
 #include "fsm/fsm.h"
 #include "store/split.h"
 #include "wire/event.h"
+#include "wire/history.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -180,6 +181,33 @@ static void fuzz_stage(struct tally_bytes in)
 	tally_buf_fini(&b);
 }
 
+/* So must the records of the history. */
+static void fuzz_history(struct tally_bytes in)
+{
+	static const uint8_t key[HISTORY_CHANGE_KEY_LEN];
+	struct history_account account;
+	struct history_change change;
+	struct history_state state;
+	struct tally_buf b;
+
+	tally_buf_init(&b, FUZZ_MAX);
+	if (!history_change_decode(
+		tally_bytes(key, sizeof(key)), in, &change)) {
+		history_change_encode(&change, &b);
+		fuzz_same(&b, in);
+	}
+	if (!history_state_decode(in, &state)) {
+		history_state_encode(&state, &b);
+		fuzz_same(&b, in);
+	}
+	if (!history_account_decode(in, &account)) {
+		history_account_encode(&account, &b);
+		fuzz_same(&b, in);
+	}
+	(void)history_gaps_until(in, tally_bytes_str("a/b"));
+	tally_buf_fini(&b);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct tally_bytes in = tally_bytes(data, size);
@@ -191,6 +219,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	fuzz_change(in);
 	fuzz_locks(in);
 	fuzz_stage(in);
+	fuzz_history(in);
 	if (size)
 		fuzz_xattrs(in);
 	return 0;

@@ -462,6 +462,8 @@ static const char *audit_all(struct audit *a)
 		wrong = audit_locks(a);
 	if (!wrong)
 		wrong = audit_inos(a);
+	if (!wrong)
+		wrong = audit_history(a->txn);
 	return wrong ? wrong : audit_counters(a);
 }
 

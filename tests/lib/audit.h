@@ -13,6 +13,8 @@ enum { AUDIT_DIGEST_LEN = 32 };
 
 /* Return NULL, or a static description of the violated invariant. */
 const char *audit_txn(struct store_txn *t);
+/* The part of audit_txn that checks the history. */
+const char *audit_history(struct store_txn *t);
 /* Hash all databases and counters, to compare stores. */
 void audit_digest_txn(struct store_txn *t, uint8_t out[AUDIT_DIGEST_LEN]);
 /* The same two functions for the committed state. */

@@ -7,6 +7,7 @@ libtest_a_SOURCES = \
 	tests/lib/applier.h \
 	tests/lib/audit.c \
 	tests/lib/audit.h \
+	tests/lib/audit_history.c \
 	tests/lib/bak.c \
 	tests/lib/bak.h \
 	tests/lib/bakstore.c \
@@ -104,6 +105,7 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_fsm_restore \
 	tests/unit/src/fsm/test_fsm_txn \
 	tests/unit/src/fsm/test_fsm_value \
+	tests/unit/src/fsm/test_history \
 	tests/unit/src/fsm/test_query \
 	tests/unit/src/raftdir/test_raftdir \
 	tests/unit/src/s3/test_object_store \

@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Recounts the history: its index, its accounts and its chunk references. */
+#include <config.h>
+
+#include "lib/audit.h"
+
+#include <sys/param.h>
+
+#include "fsm/fsm.h"
+#include "fsm/history.h"
+#include "store/chunk_index.h"
+
+/* Each figure is what was counted minus what is recorded, over all tenants. */
+struct recount {
+	struct store_txn *txn;
+	uint64_t changes, index_records, references;
+	uint64_t record_bytes, chunk_bytes, total_bytes;
+};
+
+enum { RECORD_OVERHEAD = 18 };
+
+static const char *count_change(
+    struct recount *r, struct tally_bytes key, struct tally_bytes value)
+{
+	const uint32_t tenant = get_be32(key.p + 1);
+	uint8_t buf[HISTORY_INDEX_KEY_MAX];
+	struct tally_bytes index_key, index;
+	struct history_change c;
+	struct history_window w;
+
+	if (history_change_decode(key, value, &c) ||
+	    history_window(r->txn, tenant, &w))
+		return "a change of the history is malformed";
+	if (c.id.revision < w.account.floor || c.id.revision > w.last)
+		return "a change of the history is outside its window";
+	index_key = history_index_key(
+	    buf, entry_key(buf, c.space, tenant, c.path), c.id);
+	if (store_get(r->txn, STORE_VERSION, index_key, &index) ||
+	    index.len != HISTORY_INDEX_LEN || index.p[0] != c.kind ||
+	    index.p[1] != c.image)
+		return "a change of the history is not in its index";
+	r->changes++;
+	r->index_records++;
+	r->references += c.chunks.len / HISTORY_CHUNK_LEN;
+	r->record_bytes += key.len + value.len + index_key.len + index.len +
+			   2 * RECORD_OVERHEAD;
+	return NULL;
+}
+
+static const char *count_chunk(struct recount *r, struct tally_bytes key)
+{
+	const uint8_t *hash = key.p + HISTORY_TENANT_KEY_LEN;
+	const uint32_t tenant = get_be32(key.p + 1);
+	struct history_chunk retained;
+	struct chunk_record live;
+
+	if (history_chunk_get(r->txn, tenant, hash, &retained) ||
+	    !retained.count || chunk_index_get(r->txn, tenant, hash, &live))
+		return "a retained chunk is malformed";
+	r->references -= retained.count;
+	r->chunk_bytes +=
+	    live.refs ? 0 : MAX(retained.len, FSM_LOOSE_CHUNK_MIN);
+	return NULL;
+}
+
+static const char *count_record(
+    struct recount *r, struct tally_bytes key, struct tally_bytes value)
+{
+	struct history_account a;
+	struct history_state s;
+
+	if (key.p[0] == HISTORY_TAG_CHANGE)
+		return count_change(r, key, value);
+	if (key.p[0] == HISTORY_TAG_CHUNK)
+		return count_chunk(r, key);
+	if (key.p[0] == HISTORY_TAG_STATE) {
+		if (history_state_decode(value, &s))
+			return "the history's state is malformed";
+		r->total_bytes -= s.bytes;
+	} else if (key.p[0] == HISTORY_TAG_ACCOUNT) {
+		if (history_account_decode(value, &a))
+			return "an account of the history is malformed";
+		r->changes -= a.changes;
+		r->record_bytes -= a.record_bytes;
+		r->chunk_bytes -= a.chunk_bytes;
+		r->total_bytes += a.record_bytes + a.chunk_bytes;
+	}
+	return NULL;
+}
+
+static const char *count_database(struct recount *r, enum store_db db)
+{
+	struct tally_bytes key, value;
+	const char *wrong = NULL;
+	struct store_iter *it;
+	int err;
+
+	if (store_iter_open(r->txn, db, &it))
+		return "a cursor cannot be opened";
+	for (err = store_iter_first(it, &key, &value); !err && !wrong;
+	     err = store_iter_next(it, &key, &value))
+		if (db == STORE_HISTORY)
+			wrong = count_record(r, key, value);
+		else
+			r->index_records--;
+	store_iter_close(it);
+	return wrong || err == TALLY_ENOTFOUND ? wrong : "a cursor failed";
+}
+
+const char *audit_history(struct store_txn *t)
+{
+	struct recount r = {.txn = t};
+	const char *wrong = count_database(&r, STORE_HISTORY);
+
+	if (wrong || (wrong = count_database(&r, STORE_VERSION)))
+		return wrong;
+	if (r.index_records)
+		return "the history's index has more than its changes";
+	if (r.references)
+		return "the history's chunk references differ from a recount";
+	return r.changes || r.record_bytes || r.chunk_bytes || r.total_bytes
+		   ? "the history's accounts differ from a recount"
+		   : NULL;
+}
