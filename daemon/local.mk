@@ -17,6 +17,8 @@ libdaemon_a_SOURCES = \
 	daemon/api/headers.h \
 	daemon/api/past_read.c \
 	daemon/api/past_read.h \
+	daemon/api/point.c \
+	daemon/api/point.h \
 	daemon/api/propose.c \
 	daemon/api/propose.h \
 	daemon/api/rate_limit.c \

@@ -235,6 +235,8 @@ libcore_a_SOURCES = \
 	src/wire/op_table_upgrade.h \
 	src/wire/peer_stream.c \
 	src/wire/peer_stream.h \
+	src/wire/point.c \
+	src/wire/point.h \
 	src/wire/quota.h \
 	src/wire/resume.h \
 	src/wire/stage.c \

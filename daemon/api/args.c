@@ -13,6 +13,7 @@
 #include "daemon/service/subscribers.h"
 #include "wire/json.h"
 #include "wire/text.h"
+#include "wire/units.h"
 
 enum {
 	BYTES_DEFAULT_MAX = 512, /* of an ARG_BYTES without a bound */
@@ -51,18 +52,6 @@ bool args_parse_u64(struct tally_bytes text, unsigned base, uint64_t *out)
 		*out = *out * base + digit;
 	}
 	return text.len > 0;
-}
-
-bool args_parse_seconds(struct tally_bytes text, uint64_t *out)
-{
-	static const uint64_t seconds[] = {1, 60, 3600, 86400};
-	const int unit = text.len ? op_choice("s|m|h|d",
-					tally_bytes(text.p + text.len - 1, 1))
-				  : -1;
-
-	text.len -= unit >= 0;
-	return args_parse_u64(text, 10, out) &&
-	       (unit < 0 || !__builtin_mul_overflow(*out, seconds[unit], out));
 }
 
 bool args_parse_i64(struct tally_bytes text, int64_t *out)
@@ -164,7 +153,7 @@ static int set_number(struct decoder *d, struct slot s, struct tally_bytes text)
 		return 0;
 	}
 	if (s.arg->flags & ARG_SECONDS) {
-		if (!args_parse_seconds(text, slot_value(s)))
+		if (!units_parse_seconds(text, slot_value(s)))
 			return must_be(d, s,
 			    "a non-negative number of seconds, or a duration "
 			    "such as \"15m\" or \"30d\"");

@@ -38,8 +38,6 @@ int args_decode(const struct args_input *in, struct arena *arena,
 /* Parse text that consists only of digits in base 8 or 10. */
 bool args_parse_u64(struct tally_bytes text, unsigned base, uint64_t *out);
 /* Parse a decimal number with an optional sign. */
-/* A decimal number, optionally followed by the unit s, m, h or d. */
-bool args_parse_seconds(struct tally_bytes text, uint64_t *out);
 bool args_parse_i64(struct tally_bytes text, int64_t *out);
 /* Report whether a component of path is "..". */
 bool args_has_parent_component(struct tally_bytes path);

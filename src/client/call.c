@@ -5,7 +5,6 @@
 #include "client/call.h"
 
 #include <ctype.h>
-#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,6 +13,7 @@
 #include "base/mem.h"
 #include "wire/json.h"
 #include "wire/text.h"
+#include "wire/units.h"
 
 enum {
 	CALL_TARGET_MAX = 65536,
@@ -296,23 +296,8 @@ void call_put_paragraph(const char *text, struct tally_buf *out)
 
 bool call_parse_number(const char *text, bool is_seconds, uint64_t *out)
 {
-	static const char units[] = "smhd";
-	static const uint64_t seconds[] = {1, 60, 3600, 86400};
-	const char *unit;
-	uint64_t number;
-	char *end;
-
-	if (!isdigit((unsigned char)*text))
-		return false;
-	errno = 0;
-	number = strtoull(text, &end, 10);
-	unit = is_seconds && *end ? strchr(units, *end) : NULL;
-	if (errno || end[unit != NULL] ||
-	    (unit &&
-		__builtin_mul_overflow(number, seconds[unit - units], &number)))
-		return false;
-	*out = number;
-	return true;
+	return (is_seconds || !text[strspn(text, "0123456789")]) &&
+	       units_parse_seconds(tally_bytes_str(text), out);
 }
 
 /* Store an integer in its canonical form. Return NULL, or a description of what

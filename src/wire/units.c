@@ -6,6 +6,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
 #define FORMAT(u, ...) ((void)snprintf((u).text, sizeof((u).text), __VA_ARGS__))
 
@@ -74,4 +75,36 @@ struct units units_ms(double ms)
 	else
 		FORMAT(u, "%.*f ms", n < 1 ? 2 : 1, n);
 	return u;
+}
+
+bool units_parse_seconds(struct tally_bytes text, uint64_t *out)
+{
+	static const char units[] = "dhms";
+	static const uint64_t seconds[] = {86400, 3600, 60, 1};
+	const char *unit = units;
+	uint64_t sum = 0;
+	size_t i = 0;
+
+	do {
+		const size_t start = i;
+		uint64_t n = 0;
+
+		for (; i < text.len && text.p[i] >= '0' && text.p[i] <= '9';
+		     i++)
+			if (__builtin_mul_overflow(n, 10, &n) ||
+			    __builtin_add_overflow(n, text.p[i] - '0', &n))
+				return false;
+		if (i == start || (start && i == text.len))
+			return false;
+		if (i < text.len) {
+			unit = memchr(unit, text.p[i++], strlen(unit));
+			if (!unit || __builtin_mul_overflow(
+					 n, seconds[unit++ - units], &n))
+				return false;
+		}
+		if (__builtin_add_overflow(sum, n, &sum))
+			return false;
+	} while (i < text.len);
+	*out = sum;
+	return true;
 }

@@ -6,6 +6,10 @@
 #ifndef TALLY_WIRE_UNITS_H
 #define TALLY_WIRE_UNITS_H
 
+#include <stdbool.h>
+
+#include "base/bytes.h"
+
 struct units {
 	char text[32];
 };
@@ -20,5 +24,9 @@ struct units units_bytes(double bytes);
 struct units units_duration(double seconds);
 /* "0.25 ms", "12 ms", "1.5 s" */
 struct units units_ms(double ms);
+
+/* Parse a number of seconds, or a duration such as "15m" or "1h30m", with the
+ * units d, h, m and s in that order. Returns false for anything else. */
+bool units_parse_seconds(struct tally_bytes text, uint64_t *out);
 
 #endif

@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Resolves points in time to revisions. */
+#include <config.h>
+
+#include "daemon/api/point.h"
+
+#include <inttypes.h>
+#include <sys/param.h>
+
+#include "daemon/util/cluster_clock.h"
+
+/* A client's clock may be this far ahead of the cluster's. */
+enum { SKEW_MS = 1000 };
+
+static int fail_range(const struct history_window *w, const char *text,
+    const char *problem, struct tally_errmsg *msg)
+{
+	const bool is_revision = !text[strspn(text, "0123456789")];
+	char first[32];
+
+	if (!history_is_on(&w->state))
+		return tally_fail(msg, TALLY_ERANGE,
+		    "%s%.100s %s: the history is turned off, and covers only "
+		    "the current revision %" PRIu64,
+		    is_revision ? "revision " : "", text, problem, w->last);
+	/* Round up, so that the time shown can be read. */
+	tally_clock_rfc3339(w->first_ns + NS_PER_MS - 1, first);
+	return tally_fail(msg, TALLY_ERANGE,
+	    "%s%.100s %s: the history covers revisions %" PRIu64 " to %" PRIu64
+	    ", from %s until now",
+	    is_revision ? "revision " : "", text, problem, w->first, w->last,
+	    first);
+}
+
+int point_fail_range(struct store_txn *t, uint32_t tenant, const char *text,
+    struct tally_errmsg *msg)
+{
+	struct history_window w;
+	int err = history_window(t, tenant, &w);
+
+	return err ? err : fail_range(&w, text, "is out of range", msg);
+}
+
+/* These return NULL, or the reason why the window does not cover the point. */
+
+static const char *check_revision(
+    const struct history_window *w, struct resolved_point *p)
+{
+	if (p->revision > w->last)
+		return "does not exist yet";
+	if (p->revision > w->state.jump_from && p->revision < w->state.jump_to)
+		return "was lost or skipped when the cluster was recovered";
+	p->is_too_old = p->revision < w->first;
+	return p->is_too_old ? "is too old" : NULL;
+}
+
+static const char *check_time(const struct history_window *w,
+    const struct point_spec *spec, struct resolved_point *p)
+{
+	const struct cluster_time now = cluster_clock_read();
+	const uint64_t now_s = (uint64_t)now.earliest_ns / NS_PER_S;
+
+	p->time_ns =
+	    spec->kind == POINT_TIME
+		? spec->time_ns
+		: now.earliest_ns - (int64_t)MIN(spec->ago_s, now_s) * NS_PER_S;
+	if ((p->time_ns - now.earliest_ns) / NS_PER_MS >
+	    SKEW_MS + now.margin_ms)
+		return "is in the future";
+	if (spec->kind == POINT_AGO && !spec->ago_s)
+		return NULL;
+	p->is_too_old = p->time_ns < w->first_ns;
+	return p->is_too_old ? "is too old" : NULL;
+}
+
+int point_resolve(struct store_txn *t, uint32_t tenant, const char *text,
+    struct resolved_point *out, struct tally_errmsg *msg)
+{
+	const char *problem = "is a backup outside the history";
+	struct history_window w;
+	struct point_spec spec;
+	int err;
+
+	*out = (struct resolved_point){0};
+	if (!point_parse(text, &spec))
+		return tally_fail(
+		    msg, TALLY_EINVAL, "\"%.100s\" is not " POINT_SYNTAX, text);
+	err = history_window(t, tenant, &w);
+	if (err)
+		return err;
+	out->revision = spec.kind == POINT_REVISION ? spec.revision : w.last;
+	if (spec.kind == POINT_REVISION)
+		problem = check_revision(&w, out);
+	else if (spec.kind != POINT_BACKUP)
+		problem = check_time(&w, &spec, out);
+	if (out->is_too_old)
+		out->revision = w.first;
+	if (problem)
+		return fail_range(&w, text, problem, msg);
+	/* `now` includes changes that a clock which is ahead has stamped. */
+	if (spec.kind == POINT_TIME || spec.ago_s)
+		return history_revision_at(
+		    t, tenant, out->time_ns, &out->revision);
+	return 0;
+}
+
+int request_point(struct request *r, const char *text, uint64_t *out_revision)
+{
+	struct resolved_point p;
+	int err =
+	    point_resolve(r->view.txn, r->view.scope.tenant, text, &p, &r->msg);
+
+	*out_revision = p.revision;
+	return err;
+}
+
+int request_fail_range(struct request *r, const char *text)
+{
+	return point_fail_range(
+	    r->view.txn, r->view.scope.tenant, text, &r->msg);
+}

@@ -1,0 +1,41 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Resolves points in time (wire/point.h) to revisions in a tenant's history.
+ *
+ * Finding a backup takes I/O, so it is not done here. Before a handler runs,
+ * the core replaces a backup's name in each ARG_POINT argument by its revision,
+ * provided that the backup holds a state of this store. A name that remains is
+ * outside the history.
+ */
+#ifndef TALLY_DAEMON_API_POINT_H
+#define TALLY_DAEMON_API_POINT_H
+
+#include "daemon/api/request.h"
+#include "wire/point.h"
+
+struct resolved_point {
+	uint64_t revision;
+	/* The time that the point names, or 0 if it names a revision. */
+	int64_t time_ns;
+	/* With TALLY_ERANGE: the point precedes the window, whose first
+	 * revision is then in revision. Otherwise the point is in the future
+	 * or was never a state of this store. */
+	bool is_too_old;
+};
+
+/* Resolve a point for the tenant with this ID (0 if unknown). Relative times
+ * use the cluster's clock. Fails with TALLY_EINVAL, a store error, or
+ * TALLY_ERANGE, for which msg states the range. On the thread that owns t. */
+int point_resolve(struct store_txn *t, uint32_t tenant, const char *text,
+    struct resolved_point *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Fail with TALLY_ERANGE, because the tenant's history does not cover the point
+ * in text, and state the range in msg. May return a store error instead. */
+int point_fail_range(struct store_txn *t, uint32_t tenant, const char *text,
+    struct tally_errmsg *msg);
+
+/* The same for the tenant of a request that has a view. These set r->msg. */
+int request_point(struct request *r, const char *text,
+    uint64_t *out_revision) TALLY_MUST_CHECK;
+int request_fail_range(struct request *r, const char *text);
+
+#endif
