@@ -122,18 +122,20 @@ static void fuzz_open(void)
 	(void)rmdir(dir);
 }
 
-static void fuzz_apply(struct store_txn *t, struct tally_bytes entry)
+/* Return false after a local failure, which ends the transaction. */
+static bool fuzz_apply(struct store_txn *t, struct tally_bytes entry)
 {
 	int err = fsm_apply(fuzz_fsm, t, entry, on_result, NULL);
 	const char *wrong;
 
 	tally_assert(err == 0 || err == TALLY_ECORRUPT ||
 		     err == TALLY_EVERSION || err == TALLY_EFULL);
-	if (err == TALLY_EFULL)
-		return;
+	if (err)
+		return false;
 	wrong = audit_txn(t);
 	if (wrong)
 		tally_panic(__FILE__, __LINE__, wrong);
+	return true;
 }
 
 /* Wrap all decodable commands in a log entry. */
@@ -169,8 +171,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		entry = tally_buf_bytes(&b);
 	}
 	tally_assert(store_begin_write(fuzz_store, &t) == 0);
-	fuzz_apply(t, entry);
-	fuzz_apply(t, entry);
+	if (fuzz_apply(t, entry))
+		(void)fuzz_apply(t, entry);
 	store_abort(t);
 	tally_buf_fini(&b);
 	return 0;

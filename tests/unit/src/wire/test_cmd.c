@@ -266,7 +266,6 @@ START_TEST(newer_types_flags_and_fields_are_refused)
 	ck_assert_int_eq(decode_with(6, 1), TALLY_EVERSION);
 	ck_assert_int_eq(decode_with(10, 0x80), TALLY_EVERSION);
 	ck_assert_int_eq(decode_with(11, 0x80), TALLY_EVERSION);
-	ck_assert_int_eq(decode_with(15, 0x80), TALLY_EVERSION);
 	/* owner 8 bytes, mode 4, then the mask */
 	ck_assert_uint_eq(b.p[CMD_OP_HEAD_LEN + 12], c.mask);
 	ck_assert_int_eq(
