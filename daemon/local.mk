@@ -302,6 +302,8 @@ libdaemon_a_SOURCES = \
 	daemon/util/restart.h \
 	daemon/util/tls.c \
 	daemon/util/tls.h \
+	daemon/util/user_name.c \
+	daemon/util/user_name.h \
 	$(END)
 
 # The web interface is embedded, together with the system's Chart.js.

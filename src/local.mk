@@ -213,6 +213,8 @@ libcore_a_SOURCES = \
 	src/wire/event.h \
 	src/wire/history.c \
 	src/wire/history.h \
+	src/wire/history_author.c \
+	src/wire/history_author.h \
 	src/wire/lineage.c \
 	src/wire/lineage.h \
 	src/wire/lock.c \

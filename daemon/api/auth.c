@@ -130,6 +130,7 @@ static int identify_key(struct request *r)
 		return fail_key(r, err);
 	c->has_key = true;
 	c->root_key = key.id;
+	c->key_name = arena_copy(&r->arena, key.record.name);
 	c->role = roles[key.record.role];
 	c->tenant = arena_copy(&r->arena, key.record.tenant);
 	c->caller.prefix = arena_copy(&r->arena, key.record.prefix);

@@ -13,6 +13,7 @@
 #include "daemon/api/request_trace.h"
 #include "daemon/consensus/budget.h"
 #include "daemon/metrics/metrics.h"
+#include "daemon/util/user_name.h"
 #include "fsm/fsm.h"
 
 enum {
@@ -444,6 +445,27 @@ int propose_expect_revision(
 	return 0;
 }
 
+void propose_set_author(struct request *r, struct cmd_caller *caller)
+{
+	const struct http_peer *peer = http_req_peer(r->http);
+	const struct client *c = &r->client;
+	const struct node *node = r->host->parts.node;
+	char name[MAX((int)USER_NAME_MAX, (int)NET_TEXT_MAX)];
+
+	caller->key_id = c->caller.key_id;
+	caller->author_uid = c->is_trusted ? c->caller.uid : peer->uid;
+	caller->node = tally_bytes_str(
+	    node && *node_name(node) ? node_name(node) : "unnamed");
+	caller->name = c->key_name;
+	if (c->has_key)
+		return;
+	if (peer->is_unix)
+		user_name(caller->author_uid, name);
+	else
+		net_text(c->address, name);
+	caller->name = arena_copy(&r->arena, tally_bytes_str(name));
+}
+
 int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 {
 	struct writes *s = host_state(r->host, &propose_service);
@@ -468,6 +490,8 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 		cmd->space = (uint8_t)r->space;
 		cmd->caller = r->client.caller;
 	}
+	if (cmd->space != TALLY_SPACE_CACHE && cmd->space != TALLY_SPACE_EVENTS)
+		propose_set_author(r, &cmd->caller);
 	if (r->op->kind == OP_WRITE) {
 		cmd->idem = a->has_id ? a->id : r->headers.idempotency_key;
 		cmd->fence = r->headers.fence;

@@ -19,6 +19,10 @@ typedef int (*propose_done_fn)(
  * preconditions, and the owner and mode of a new entry. */
 void propose_set_target(const struct request *r, struct cmd *cmd);
 
+/* Set the members of caller that the history records as the author. They live
+ * as long as the request. propose does this itself. */
+void propose_set_author(struct request *r, struct cmd_caller *caller);
+
 /* Propose cmd, which is copied. For an operation of kind OP_WRITE, it gets the
  * request's idempotency key and fence. Unless cmd names a tenant, it runs in
  * the request's tenant and namespace and with the client's rights.

@@ -53,10 +53,11 @@ struct client {
 	/* The API key belongs to a tenant other than the operator's, or has a
 	 * prefix. It has no access to the cluster as a whole. */
 	bool is_confined;
-	bool key_may_be_revoked; /* KEY_LEASE_MS has run out on this node */
-	struct key_id key;       /* the key or alias that was presented */
-	struct key_id root_key;  /* the same, unless that is an alias */
-	uint64_t data_rate;      /* limits of its tenant per second; 0 = none */
+	bool key_may_be_revoked;     /* KEY_LEASE_MS has run out on this node */
+	struct key_id key;           /* the key or alias that was presented */
+	struct key_id root_key;      /* the same, unless that is an alias */
+	struct tally_bytes key_name; /* of the root key; may be empty */
+	uint64_t data_rate; /* limits of its tenant per second; 0 = none */
 	uint64_t event_rate;
 
 	/* Credentials for permission checks, and the API key's prefix. */

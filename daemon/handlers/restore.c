@@ -115,11 +115,11 @@ int handle_restore(struct request *r, const struct restore_args *a)
 
 	c->request = r;
 	c->order = (struct restore_order){.is_dry_run = a->dry_run,
-	    .caller = {.uid = r->client.caller.uid,
-		.key_id = r->client.caller.key_id},
+	    .caller = {.uid = r->client.caller.uid},
 	    .idem = arena_copy(&r->arena, r->headers.idempotency_key),
 	    .out = &r->out,
 	    .on_done = on_restored};
+	propose_set_author(r, &c->order.caller);
 	err = set_source(r, a, &c->order);
 	if (!err)
 		err = set_scope(r, a, &c->order);

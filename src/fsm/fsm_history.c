@@ -436,7 +436,9 @@ int fsm_history_add(struct fsm_ctx *c, struct history_change *change)
 	change->command = (uint8_t)c->command;
 	change->time_ns = change_time(c);
 	if (c->command != CMD_EXPIRE)
-		change->author = (struct history_author){.uid = c->caller.uid,
+		change->author = (struct history_author){
+		    .uid = c->caller.node.len ? c->caller.author_uid
+					      : c->caller.uid,
 		    .key_id = c->caller.key_id,
 		    .name = c->caller.name,
 		    .node = c->caller.node};

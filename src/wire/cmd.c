@@ -76,6 +76,7 @@ static const struct field {
     {28, FIELD_U64, offsetof(struct cmd, rdev)},
     {29, FIELD_BYTES8, offsetof(struct cmd, caller.key_id)},
     {30, FIELD_BYTES8, offsetof(struct cmd, caller.tenant)},
+    {31, FIELD_U32, offsetof(struct cmd, caller.author_uid)},
     {31, FIELD_BYTES8, offsetof(struct cmd, caller.name)},
     {31, FIELD_BYTES8, offsetof(struct cmd, caller.node)},
 };

@@ -133,7 +133,9 @@ struct cmd_caller {
 	struct tally_bytes key_id; /* of the API key, for the archive */
 	/* Of the API key, if the command changes an internal tenant for it. */
 	struct tally_bytes tenant;
-	/* For the history; at most 255 bytes each. */
+	/* The author for the history, if node is set; at most 255 bytes each.
+	 */
+	uint32_t author_uid;     /* unlike uid, never an unverified claim */
 	struct tally_bytes name; /* of the user or API key */
 	struct tally_bytes node; /* that received the request */
 };
