@@ -390,7 +390,8 @@ int history_iter_seek(struct history_iter *it, struct tally_bytes from,
 	if (!it->view || (err = iter_moved(err, &it->entry)))
 		return err;
 	/* A final zero byte selects what follows a key, and so its changes. */
-	if (from.len > ENTRY_KEY_HEAD_LEN && !from.p[from.len - 1])
+	if (from.len > ENTRY_KEY_HEAD_LEN && from.len <= ENTRY_KEY_MAX + 1 &&
+	    !from.p[from.len - 1])
 		from = history_index_key(
 		    buf, tally_bytes(from.p, from.len - 1), ID_END);
 	err =

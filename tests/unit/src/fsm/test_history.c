@@ -402,6 +402,25 @@ START_TEST(a_version_beyond_the_budget_does_not_displace_the_others)
 }
 END_TEST
 
+START_TEST(a_listing_may_continue_after_the_longest_name)
+{
+	char dir[TALLY_PATH_MAX / 2 + 1] = "", path[sizeof(dir) + 2];
+	struct history_view view;
+	struct query_scope s;
+
+	memset(dir, 'd', sizeof(dir) - 1);
+	(void)snprintf(path, sizeof(path), "%s/a", dir);
+	(void)must_run(tfsm_op_value(CMD_SET, path, "x"));
+	s = scope_of(TALLY_SPACE_KEYS, "default");
+	s.past = &view;
+	ck_assert_int_eq(history_view_open(t, s.tenant, 1, &view), 0);
+	ck_assert_int_eq(query_list(t, &s, tally_bytes_str(dir),
+			     tally_bytes_str(dir), NULL, NULL),
+	    0);
+	history_view_close(&view);
+}
+END_TEST
+
 /* --- points */
 
 static uint64_t revision_at(int64_t time_ns)
@@ -496,6 +515,7 @@ int main(void)
 	    a_busy_tenant_does_not_push_out_a_smaller_history,
 	    only_chunks_that_no_blob_has_are_charged,
 	    a_version_beyond_the_budget_does_not_displace_the_others,
+	    a_listing_may_continue_after_the_longest_name,
 	    times_stay_exact_after_a_wrong_clock,
 	    revisions_that_a_recovery_skipped_are_refused,
 	    a_change_has_its_documented_encoding};
