@@ -9,7 +9,8 @@
  * OPERATION is set, get, local, fill or, except for etcd, cacheset, cacheget or
  * publish. fill writes the last COUNT of KEYS keys in batches of PROTO_BATCH,
  * and scatter (TallyFS only) does so with names in random order. With etcd,
- * WIDTH clients share each connection. */
+ * WIDTH clients share each connection. See proto.h for past, history and
+ * change. */
 #include <config.h>
 
 #include "bench/proto.h"
@@ -193,7 +194,8 @@ static void load_run(struct load *l)
 static bool load_parse(struct load *l, int argc, char **argv)
 {
 	static const char *const ops[] = {"set", "get", "local", "fill",
-	    "cacheset", "cacheget", "publish", "scatter"};
+	    "cacheset", "cacheget", "publish", "scatter", "past", "history",
+	    "change"};
 	const unsigned op_count = sizeof(ops) / sizeof(ops[0]);
 	unsigned op = 0;
 
@@ -213,7 +215,8 @@ static bool load_parse(struct load *l, int argc, char **argv)
 	l->width = argc > 7 ? (unsigned)strtoul(argv[7], NULL, 10) : 1;
 	if (l->is_fill && l->keys > l->count * PROTO_BATCH)
 		l->first = l->keys - l->count * PROTO_BATCH;
-	if (op == PROTO_SCATTER && strcmp(argv[2], "tally") != 0)
+	if (op >= PROTO_SCATTER && strcmp(argv[2], "tally") != 0 &&
+	    (op != PROTO_PAST || strcmp(argv[2], "etcd") != 0))
 		return false;
 	return op < op_count && l->proto && l->clients > 0 && l->keys > 0 &&
 	       l->clients <= LOAD_CLIENTS_MAX && l->width > 0 &&
@@ -228,7 +231,8 @@ int main(int argc, char **argv)
 	if (!load_parse(&l, argc, argv)) {
 		(void)fprintf(stderr,
 		    "usage: load ADDRESS[,ADDRESS...] tally|redis|etcd "
-		    "set|get|local|fill|scatter|cacheset|cacheget|publish "
+		    "set|get|local|fill|scatter|cacheset|cacheget|publish|"
+		    "past|history|change "
 		    "CLIENTS SECONDS|COUNT KEYS [WIDTH]\n");
 		return 2;
 	}

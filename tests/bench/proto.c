@@ -29,6 +29,13 @@ void proto_drop(struct proto_conn *c, size_t len)
 	memmove(c->in, c->in + len, c->in_len);
 }
 
+uint64_t proto_revision(void)
+{
+	const char *text = getenv("BENCH_REVISION");
+
+	return text ? strtoull(text, NULL, 10) : 0;
+}
+
 /* --- HTTP and Redis: one request at a time */
 
 /* Permute the 32-bit numbers with the finalizer of MurmurHash3. */
@@ -91,14 +98,17 @@ static size_t proto_http_request(struct proto_conn *c, enum proto_op op,
 	    [PROTO_CACHE_SET] = "cache/set?key=bench/k",
 	    [PROTO_CACHE_GET] = "cache/get?key=bench/k",
 	    [PROTO_PUBLISH] = "events?topic=bench",
+	    [PROTO_HISTORY] = "history?key=bench/k",
+	    [PROTO_CHANGE] = "set?key=bench/k",
 	    [PROTO_COUNT_SET] = "set?key=bench/count",
 	    [PROTO_COUNT_GET] = "get?consistency=local&key=bench/count"};
 	const char *bearer = getenv("BENCH_KEY");
 	bool is_read = op == PROTO_GET || op == PROTO_LOCAL ||
-		       op == PROTO_CACHE_GET || op == PROTO_COUNT_GET;
+		       op == PROTO_CACHE_GET || op == PROTO_COUNT_GET ||
+		       op == PROTO_PAST || op == PROTO_HISTORY;
 	char *text = (char *)out;
 	const char *value = proto_value;
-	char body[80] = "", count[32];
+	char body[80] = "", count[PROTO_VALUE_LEN + 1], past[64];
 
 	*out_id = 0;
 	if (op == PROTO_SESSION || op == PROTO_LOCK || op == PROTO_UNLOCK)
@@ -110,6 +120,16 @@ static size_t proto_http_request(struct proto_conn *c, enum proto_op op,
 		value = count;
 		key = 0;
 	}
+	if (op == PROTO_CHANGE) {
+		static unsigned changes;
+
+		memset(count, 'a' + (int)(changes++ % 26), PROTO_VALUE_LEN);
+		count[PROTO_VALUE_LEN] = '\0';
+		value = count;
+	}
+	if (op == PROTO_PAST)
+		(void)snprintf(past, sizeof(past),
+		    "get?point=%" PRIu64 "&key=bench/k", proto_revision());
 	if (!is_read)
 		(void)snprintf(body, sizeof(body),
 		    "Content-Type: application/octet-stream\r\n"
@@ -118,7 +138,7 @@ static size_t proto_http_request(struct proto_conn *c, enum proto_op op,
 	return (size_t)snprintf(text, PROTO_REQUEST_MAX,
 	    "%s /db/api/v1/%s%09" PRIu64 " HTTP/1.1\r\nHost: x\r\n"
 	    "Accept: application/octet-stream\r\n%s%s%s%s\r\n%s",
-	    is_read ? "GET" : "POST", routes[op],
+	    is_read ? "GET" : "POST", op == PROTO_PAST ? past : routes[op],
 	    op == PROTO_PUBLISH ? key % PROTO_TOPICS : key,
 	    bearer ? "Authorization: Bearer " : "", bearer ? bearer : "",
 	    bearer ? "\r\n" : "", body, is_read ? "" : value);

@@ -30,6 +30,9 @@ enum proto_op {
 	PROTO_CACHE_GET,
 	PROTO_PUBLISH, /* publish a persistent event */
 	PROTO_SCATTER, /* set PROTO_BATCH keys in random order; TallyFS only */
+	PROTO_PAST,    /* read at $BENCH_REVISION; TallyFS and etcd only */
+	PROTO_HISTORY, /* list the changes of a key; TallyFS only */
+	PROTO_CHANGE,  /* set a value unlike the last one; TallyFS only */
 	PROTO_COUNT_SET, /* set the counter; TallyFS and etcd only */
 	PROTO_COUNT_GET, /* read it from the node's local state */
 	PROTO_SESSION,   /* open a session or lease; TallyFS and etcd only */
@@ -81,6 +84,8 @@ ssize_t proto_read(struct proto_conn *c);
 void proto_address(const char *list, unsigned n, char out[256]);
 /* Discard the first len bytes of c->in. */
 void proto_drop(struct proto_conn *c, size_t len);
+/* Return $BENCH_REVISION, or 0. */
+uint64_t proto_revision(void);
 extern const char proto_value[PROTO_VALUE_LEN + 1];
 
 extern const struct proto proto_etcd; /* proto_etcd.c */

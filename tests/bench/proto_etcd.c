@@ -167,6 +167,9 @@ static void etcd_put(struct etcd_out *o, enum proto_op op, uint64_t key)
 	} else if (op == PROTO_LOCAL || op == PROTO_COUNT_GET) {
 		etcd_u8(o, 7 << 3); /* serializable */
 		etcd_u8(o, 1);
+	} else if (op == PROTO_PAST) {
+		etcd_u8(o, 4 << 3); /* revision */
+		etcd_len(o, proto_revision());
 	}
 }
 
