@@ -140,6 +140,7 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/fs_write.c \
 	daemon/handlers/handlers.h \
 	daemon/handlers/history.c \
+	daemon/handlers/history_limits.c \
 	daemon/handlers/load.c \
 	daemon/handlers/lock.c \
 	daemon/handlers/logs.c \

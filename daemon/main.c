@@ -47,6 +47,7 @@
 #include "daemon/util/pid_file.h"
 #include "daemon/util/reserve.h"
 #include "store/bad_record.h"
+#include "wire/history.h"
 
 enum {
 	EXIT_CANNOT = 1,
@@ -135,8 +136,9 @@ static int main_store(struct daemon *d, struct tally_errmsg *msg)
 		so.journal_bytes = d->conf.archive.spool_bytes;
 	/* Allow for page overhead, the change feed and pages pinned by
 	 * readers. */
-	so.map_bytes =
-	    3 * (d->conf.max_store_bytes + so.journal_bytes) + MAIN_MAP_EXTRA;
+	so.map_bytes = 3 * (d->conf.max_store_bytes + so.journal_bytes +
+			       HISTORY_BYTES_DEFAULT) +
+		       MAIN_MAP_EXTRA;
 	d->reserve = reserve_new(d->conf.data_dir, d->conf.min_free_bytes / 2);
 	repair_clean(d->conf.data_dir);
 	err = d->plan == STARTUP_REPAIR || d->plan == STARTUP_HOLD

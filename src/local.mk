@@ -132,6 +132,8 @@ libcore_a_SOURCES = \
 	src/fsm/fsm_expire.c \
 	src/fsm/fsm_feed.c \
 	src/fsm/fsm_history.c \
+	src/fsm/fsm_history_gap.c \
+	src/fsm/fsm_history_limit.c \
 	src/fsm/fsm_idem.c \
 	src/fsm/fsm_lock.c \
 	src/fsm/fsm_lost.c \
@@ -274,6 +276,7 @@ libcli_a_SOURCES = \
 	src/cli/file.c \
 	src/cli/help.c \
 	src/cli/history.c \
+	src/cli/history_limits.c \
 	src/cli/import.c \
 	src/cli/job.c \
 	src/cli/list.c \

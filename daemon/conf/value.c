@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "daemon/util/net.h"
 #include "wire/text.h"
+#include "wire/units.h"
 
 enum {
 	CONF_SHOWN = 64, /* bytes of an invalid value to quote */
@@ -100,26 +101,18 @@ static uint64_t conf_seconds(char unit)
 static bool conf_parse_number(
     const struct conf_field *f, const char *text, uint64_t *out_v)
 {
-	static const char suffixes[] = "KMGTkmgt";
-	const char *at;
 	char *end;
 	uint64_t v;
-	unsigned shift;
 
+	if (f->kind == CONF_KIND_SIZE)
+		return units_parse_bytes(text, out_v) && *out_v >= f->min &&
+		       *out_v <= f->max;
 	if (*text < '0' || *text > '9')
 		return false;
 	errno = 0;
 	v = strtoull(text, &end, f->kind == CONF_KIND_MODE ? 8 : 10);
 	if (errno)
 		return false;
-	at = *end ? strchr(suffixes, *end) : NULL;
-	if (f->kind == CONF_KIND_SIZE && at) {
-		shift = 10 * (unsigned)((at - suffixes) % 4 + 1);
-		if (v > UINT64_MAX >> shift)
-			return false;
-		v <<= shift;
-		end++;
-	}
 	if (f->kind == CONF_KIND_TIME && conf_seconds(*end) && v <= f->max)
 		v *= conf_seconds(*end++);
 	if (*end || v < f->min || v > f->max)

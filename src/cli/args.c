@@ -10,6 +10,7 @@ struct args {
 	struct cli *c;
 	char **next, **end; /* the remaining words */
 	struct tally_errmsg *msg;
+	bool has_argument; /* an option has been stored in c->call */
 };
 
 static const char *args_take(struct args *a)
@@ -99,6 +100,7 @@ static int args_long_option(struct args *a, const char *word)
 		words[count++] = tally_bytes_str(*a->next);
 	err = call_parse_option(&a->c->call, words, count, &used, a->msg);
 	a->next += used - 1;
+	a->has_argument = true;
 	return err;
 }
 
@@ -171,6 +173,26 @@ static int args_command(struct args *a, const char *word)
 	return 0;
 }
 
+/* Switch to a subcommand of a command that also has operands of its own. */
+static bool args_subcommand(struct args *a, const char *word)
+{
+	struct cli *c = a->c;
+
+	if (c->n_args || a->has_argument)
+		return false;
+	for (const struct cli_cmd *cmd = NULL; (cmd = cli_next(cmd));) {
+		const char *name = cli_subcommand(cmd, c->cmd->name);
+
+		if (!name || strcmp(name, word) != 0)
+			continue;
+		call_fini(&c->call);
+		c->cmd = cmd;
+		cli_call_init(&c->call, cmd);
+		return true;
+	}
+	return false;
+}
+
 /* Return true if the next operand is data, and may therefore look like a short
  * option. */
 static bool args_expects_value(const struct cli *c)
@@ -198,6 +220,8 @@ static int args_word(struct args *a, const char *word, bool may_be_option)
 				      : args_short_options(a, word + 1);
 	if (!c->cmd)
 		return args_command(a, word);
+	if (may_be_option && args_subcommand(a, word))
+		return 0;
 	if (c->n_args == (c->cmd->operands ? c->cmd->max_args : CLI_ARGS_MAX))
 		return tally_fail(
 		    a->msg, TALLY_EINVAL, "unexpected operand '%s'", word);
@@ -207,7 +231,7 @@ static int args_word(struct args *a, const char *word, bool may_be_option)
 
 int cli_scan(struct cli *c, int argc, char **argv, struct tally_errmsg *msg)
 {
-	struct args a = {c, argv + 1, argv + argc, msg};
+	struct args a = {c, argv + 1, argv + argc, msg, false};
 	bool has_options = true;
 	const char *word;
 	int err = 0;

@@ -240,6 +240,12 @@ static const struct cli_cmd table_overrides[] = {
         .max_args = 2, .help = "print archived changes as JSON lines",
         .details = "FIRST and LAST are revisions."},
 
+    {.op = "history_status", .print = cli_print_history_status},
+    {.op = "history_limits", .run = cli_history_bound},
+    {.op = "history_exclude", .complete = "k", .run = cli_history_bound},
+    {.op = "history_include", .complete = "k", .run = cli_history_bound},
+    {.op = "history_purge", .complete = "k", .run = cli_history_bound},
+
     {.op = "key_create", .omit = "tenant", .print = cli_print_secret},
     {.op = "key_list", .print = cli_print_keys},
     {.op = "key_show", .print = cli_print_key},

@@ -96,6 +96,9 @@ static struct cmd_effect estimate_type(const struct cmd *op)
 	case CMD_EXPIRE:
 	case CMD_CLEAR:
 		return estimate_removals(op->number);
+	case CMD_HISTORY_LIMITS:
+	case CMD_HISTORY_TRIM:
+	case CMD_HISTORY_GAP:
 	case CMD_RESTORE_DISCARD:
 		return estimate_removals(CMD_ENTRY_OPS_MAX);
 	case CMD_RESTORE_STAGE: /* counts as stored only after the commit */

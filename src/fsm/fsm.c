@@ -65,7 +65,7 @@ bool fsm_is_local(int err)
 bool fsm_is_spent(const struct fsm *f)
 {
 	return f->meter.writes > f->meter.budget.writes ||
-	       f->meter.history_bytes > EFFECT_HISTORY_MAX;
+	       f->meter.history_bytes > fsm_history_entry_max(f);
 }
 
 int fsm_savepoint(struct fsm_ctx *c)
@@ -365,6 +365,7 @@ static int fsm_end_entry(struct fsm *f, struct store_txn *t)
 	struct fsm_ctx c = {.fsm = f, .txn = t};
 	int err = fsm_history_trim(&c);
 
+	fsm_history_note_space(f);
 	return err ? err : fsm_history_flush(&c);
 }
 

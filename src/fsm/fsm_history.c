@@ -89,6 +89,8 @@ int fsm_history_load(struct fsm_ctx *c)
 		h->is_state_dirty = true;
 		err = 0;
 	}
+	if (!err && !c->fsm->meter.history_before)
+		c->fsm->meter.history_before = MAX(h->state.bytes, 1);
 	h->has_state = !err;
 	return err;
 }
@@ -122,13 +124,9 @@ static void charge(struct fsm_history *h, uint64_t *counter, int64_t bytes)
 		bytes = -(int64_t)*counter;
 	*counter += (uint64_t)bytes;
 	h->state.bytes += (uint64_t)bytes;
+	if (counter == &h->account.chunk_bytes)
+		h->state.chunk_bytes += (uint64_t)bytes;
 	h->is_account_dirty = h->is_state_dirty = true;
-}
-
-uint64_t fsm_history_limit(const struct fsm *f)
-{
-	return history_is_on(&f->history.state) ? f->history.state.max_bytes
-						: 0;
 }
 
 /* --- chunks */
@@ -351,13 +349,6 @@ static int64_t change_time(struct fsm_ctx *c)
 	return a->last_ns;
 }
 
-uint64_t fsm_history_revision_max(const struct fsm *f)
-{
-	const uint64_t limit = fsm_history_limit(f);
-
-	return limit - limit / 8;
-}
-
 /* Omit the contents if the revision has retained as much as it may. */
 static int change_bound(struct fsm_ctx *c, struct history_change *change)
 {
@@ -413,8 +404,12 @@ static int change_store(struct fsm_ctx *c, const struct history_change *change)
 		    index_key(key, h->tenant, change),
 		    tally_bytes(index, sizeof(index)));
 	if (change->image == HISTORY_OMITTED)
-		h->account.omitted_revision = c->revision;
+		h->account.omitted_revision =
+		    MAX(h->account.omitted_revision, change->id.revision);
 	h->account.changes++;
+	h->state.changes++;
+	if (!h->state.oldest_ns || change->time_ns < h->state.oldest_ns)
+		h->state.oldest_ns = change->time_ns;
 	charge(h, &h->account.record_bytes, bytes);
 	c->retained.record_bytes += (uint64_t)bytes;
 	c->fsm->meter.history_bytes += (uint64_t)bytes;
@@ -468,9 +463,35 @@ int fsm_history_remove(struct fsm_ctx *c, const struct history_change *change)
 	if (err)
 		return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
 	h->account.changes--;
+	h->state.changes--;
+	h->state.removed++;
 	charge(
 	    h, &h->account.record_bytes, -change_charge(change->path.len, len));
 	return chunks_reference(c, tally_buf_bytes(&h->image), -1);
+}
+
+int fsm_history_omit(struct fsm_ctx *c, const struct history_change *change)
+{
+	struct fsm_history *h = &c->fsm->history;
+	struct tally_buf *copy = &c->fsm->value;
+	struct history_change bare = *change;
+	uint8_t key[HISTORY_CHANGE_KEY_LEN];
+	int err;
+
+	if (change->before.kind != TALLY_KIND_FILE || !change->size ||
+	    change->image == HISTORY_OMITTED)
+		return 0;
+	image_omit(&bare);
+	tally_buf_reset(copy);
+	history_change_encode(&bare, copy);
+	err = copy->err ? TALLY_ENOMEM
+			: history_change_decode(
+			      history_change_key(key, h->tenant, change->id),
+			      tally_buf_bytes(copy), &bare);
+	if (err || (err = fsm_history_remove(c, change)))
+		return err;
+	h->state.removed--;
+	return change_store(c, &bare);
 }
 
 int fsm_history_drop_oldest(struct fsm_ctx *c, int64_t before_ns)
@@ -534,6 +555,9 @@ int fsm_history_trim(struct fsm_ctx *c)
 		err = select_largest(c, &second);
 		while (!err && work && h->state.bytes > limit - slack &&
 		       account_bytes(&h->account) + slack >= second) {
+			h->account.cause = limit < h->state.max_bytes
+					       ? HISTORY_BY_DISK
+					       : HISTORY_BY_BYTES;
 			err = fsm_history_drop_oldest(c, INT64_MAX);
 			work--;
 		}

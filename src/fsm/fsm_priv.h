@@ -50,6 +50,7 @@ struct fsm_meter {
 	uint64_t writes;
 	uint64_t history_bytes;
 	uint64_t history_changes;
+	uint64_t history_before; /* its size when the entry began */
 	/* When the current command began. */
 	uint64_t writes_before;
 	uint64_t store_bytes_before;
@@ -256,6 +257,18 @@ void fsm_history_forget(struct fsm *f);
  * state must be loaded. */
 uint64_t fsm_history_limit(const struct fsm *f);
 uint64_t fsm_history_revision_max(const struct fsm *f);
+/* Return the bytes of history after which a log entry defers its commands. */
+uint64_t fsm_history_entry_max(const struct fsm *f);
+/* Record the disks' limit in the state, if that is to be written anyway. */
+void fsm_history_note_space(struct fsm *f);
+/* Discard the contents that a change of the selected tenant retains. */
+int fsm_history_omit(struct fsm_ctx *c, const struct history_change *change);
+/* Remove changes that gaps cover, and prune the gaps. Subtracts its cost from
+ * *work, and has finished if that is still positive. */
+int fsm_history_sweep(struct fsm_ctx *c, int64_t *work);
+/* The work of one command, and that of removing a change. */
+enum { FSM_HISTORY_BATCH = 4096 };
+int64_t fsm_history_work(const struct history_change *change);
 /* Delete a change of the selected tenant. The caller ensures that a floor or a
  * gap covers it. */
 int fsm_history_remove(struct fsm_ctx *c, const struct history_change *change);

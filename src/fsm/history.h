@@ -53,6 +53,15 @@ int history_window(struct store_txn *t, uint32_t tenant,
 int history_revision_at(struct store_txn *t, uint32_t tenant, int64_t time_ns,
     uint64_t *out) TALLY_MUST_CHECK;
 
+/* Find the first tenant after *tenant that has a record with this tag, or
+ * return TALLY_ENOTFOUND. Begin with 0. */
+int history_tenant_next(struct store_txn *t, enum history_tag tag,
+    uint32_t *tenant) TALLY_MUST_CHECK;
+/* Get the time of the oldest change of any tenant, or 0 if there is none. */
+int history_oldest(struct store_txn *t, int64_t *out_ns) TALLY_MUST_CHECK;
+/* Return true if CMD_HISTORY_TRIM has work to do at this time. Pure. */
+bool history_is_due(const struct history_state *s, int64_t now_ns);
+
 /* --- past states */
 
 /* One tenant's keys and blobs at a revision. The queries of query.h read it if

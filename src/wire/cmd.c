@@ -310,6 +310,8 @@ void cmd_entry_put_budget(struct tally_buf *out, const struct cmd_budget *b)
 {
 	tally_buf_le64(out, b->writes);
 	tally_buf_le64(out, b->max_store_bytes);
+	if (b->history_space)
+		tally_buf_le64(out, b->history_space);
 }
 
 int cmd_entry_decode(struct tally_bytes in, struct cmd_entry *out)
@@ -335,9 +337,14 @@ int cmd_entry_decode(struct tally_bytes in, struct cmd_entry *out)
 	e.seq = rd_le64(&r);
 	e.time_ns = (int64_t)rd_le64(&r);
 	e.ops = tally_reader(rd_bytes(&r, ops_len).p, ops_len);
-	e.budget = (struct cmd_budget){UINT64_MAX, UINT64_MAX};
+	e.budget = (struct cmd_budget){UINT64_MAX, UINT64_MAX, 0};
 	if (!r.bad && r.left >= CMD_BUDGET_LEN) {
-		r.left -= CMD_BUDGET_LEN;
+		r.left -= CMD_BUDGET_LEN - CMD_BUDGET_MIN;
+		e.budget.history_space = get_le64(r.p + r.left);
+		r.bad = !e.budget.history_space;
+	}
+	if (!r.bad && r.left >= CMD_BUDGET_MIN) {
+		r.left -= CMD_BUDGET_MIN;
 		e.budget.writes = get_le64(r.p + r.left);
 		e.budget.max_store_bytes = get_le64(r.p + r.left + 8);
 	}

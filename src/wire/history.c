@@ -196,6 +196,13 @@ void history_state_encode(const struct history_state *s, struct tally_buf *out)
 	tally_buf_le64(out, (uint64_t)s->begin_ns);
 	tally_buf_le64(out, s->jump_from);
 	tally_buf_le64(out, s->jump_to);
+	tally_buf_le64(out, s->changes);
+	tally_buf_le64(out, s->chunk_bytes);
+	tally_buf_le64(out, s->removed);
+	tally_buf_le64(out, s->disk_bytes);
+	tally_buf_le64(out, (uint64_t)s->oldest_ns);
+	tally_buf_le64(out, (uint64_t)s->aged_ns);
+	tally_buf_le64(out, s->is_behind);
 }
 
 int history_state_decode(struct tally_bytes in, struct history_state *out)
@@ -210,6 +217,13 @@ int history_state_decode(struct tally_bytes in, struct history_state *out)
 	out->begin_ns = (int64_t)rd_le64(&r);
 	out->jump_from = rd_le64(&r);
 	out->jump_to = rd_le64(&r);
+	out->changes = rd_le64(&r);
+	out->chunk_bytes = rd_le64(&r);
+	out->removed = rd_le64(&r);
+	out->disk_bytes = rd_le64(&r);
+	out->oldest_ns = (int64_t)rd_le64(&r);
+	out->aged_ns = (int64_t)rd_le64(&r);
+	out->is_behind = rd_le64(&r);
 	return check_end(&r, version);
 }
 
@@ -227,6 +241,8 @@ void history_account_encode(
 	tally_buf_le64(out, a->step_revision);
 	tally_buf_le64(out, (uint64_t)a->step_ns);
 	tally_buf_le64(out, (uint64_t)a->ambiguous_ns);
+	tally_buf_le64(out, a->cause);
+	tally_buf_le64(out, a->cleared);
 }
 
 int history_account_decode(struct tally_bytes in, struct history_account *out)
@@ -244,6 +260,8 @@ int history_account_decode(struct tally_bytes in, struct history_account *out)
 	out->step_revision = rd_le64(&r);
 	out->step_ns = (int64_t)rd_le64(&r);
 	out->ambiguous_ns = (int64_t)rd_le64(&r);
+	out->cause = rd_le64(&r);
+	out->cleared = rd_le64(&r);
 	return check_end(&r, version);
 }
 
@@ -252,6 +270,7 @@ int history_account_decode(struct tally_bytes in, struct history_account *out)
 void history_gap_put(const struct history_gap *g, struct tally_buf *out)
 {
 	tally_buf_le64(out, g->until);
+	tally_buf_u8(out, (uint8_t)g->sweep);
 	put_path(out, g->path);
 }
 
@@ -260,6 +279,7 @@ bool history_gap_take(struct tally_reader *in, struct history_gap *out)
 	if (!in->left)
 		return false;
 	out->until = rd_le64(in);
+	out->sweep = (enum history_sweep)rd_u8(in);
 	out->path = rd_bytes(in, rd_le16(in));
 	return !in->bad;
 }

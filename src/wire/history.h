@@ -13,6 +13,8 @@ enum {
 	HISTORY_VERSION = 1,
 	HISTORY_AGE_DEFAULT_S = 7 * 24 * 3600,
 	HISTORY_BYTES_DEFAULT = 1 << 30,
+	HISTORY_AGE_MAX_S = 10 * 366 * 24 * 3600,
+	HISTORY_GAPS_MAX = 256,                /* per tenant */
 	HISTORY_CHUNK_LEN = BLOB_HASH_LEN + 4, /* hash and le32 length */
 };
 
@@ -23,6 +25,7 @@ enum history_tag {
 	HISTORY_TAG_STATE = 'a',
 	HISTORY_TAG_ACCOUNT = 'b', /* be32 tenant */
 	HISTORY_TAG_CHUNK = 'c',   /* be32 tenant, hash */
+	HISTORY_TAG_ERASURE = 'e', /* be32 tenant, ID; see fsm_history_gap.c */
 	HISTORY_TAG_GAPS = 'g',    /* be32 tenant */
 	HISTORY_TAG_CHANGE = 'v',  /* be32 tenant, ID */
 };
@@ -127,6 +130,24 @@ struct history_state {
 	/* The revisions between these two were skipped by `tally recover`. */
 	uint64_t jump_from;
 	uint64_t jump_to;
+
+	/* Further sums over all accounts. */
+	uint64_t changes;
+	uint64_t chunk_bytes;
+	uint64_t removed;    /* changes, ever */
+	uint64_t disk_bytes; /* the limit that the disks last imposed, or 0 */
+	int64_t oldest_ns;   /* no change is older; 0 if there is none */
+	int64_t aged_ns;     /* the time at which max_age_s was last enforced */
+	uint64_t is_behind;  /* 1 while unreadable changes await removal */
+};
+
+/* Why a tenant's floor was last raised. */
+enum history_cause {
+	HISTORY_BY_NOTHING,
+	HISTORY_BY_AGE,
+	HISTORY_BY_BYTES,
+	HISTORY_BY_DISK,
+	HISTORY_BY_CORRUPTION,
 };
 
 /* The record of one tenant; all zero before its first change. */
@@ -144,6 +165,8 @@ struct history_account {
 	uint64_t step_revision;
 	int64_t step_ns;
 	int64_t ambiguous_ns;
+	uint64_t cause;   /* enum history_cause */
+	uint64_t cleared; /* the revision of the last CMD_CLEAR */
 };
 
 /* Return the state of a history that begins at this revision and time. */
@@ -163,11 +186,24 @@ static inline bool history_is_on(const struct history_state *s)
 
 /* --- gaps */
 
+/* What remains to be removed of the changes that a gap covers. */
+enum history_sweep {
+	HISTORY_SWEPT,
+	HISTORY_SWEEP_PATH,
+	HISTORY_SWEEP_NAMES, /* also their contents under other names */
+};
+
+/* The number of a CMD_HISTORY_GAP. */
+enum history_action { HISTORY_PURGE, HISTORY_EXCLUDE, HISTORY_INCLUDE };
+/* The mask of a CMD_HISTORY_LIMITS. */
+enum { HISTORY_SET_AGE = 1 << 0, HISTORY_SET_BYTES = 1 << 1 };
+
 /* A path that has no history before a revision, with everything below it, among
  * both keys and blobs. A tenant's gaps are concatenated in one record. */
 struct history_gap {
 	struct tally_bytes path;
 	uint64_t until; /* HISTORY_EXCLUDED while changes are not recorded */
+	enum history_sweep sweep;
 };
 
 static const uint64_t HISTORY_EXCLUDED = UINT64_MAX;

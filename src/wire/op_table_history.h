@@ -11,3 +11,70 @@
 /* --- Undoing changes */
 
 /* --- Limits, exclusions and purging */
+
+OP_NO_ARGS(history_status,
+    .routes = {V1 "history/status"}, .methods = OP_GET, .role = OP_READONLY,
+    .barrier = OP_BARRIER_ALL, .flags = OP_TENANT, .cli = "history status",
+    .ctl = "ctl/history/status",
+    .help = "show how far back the tenant's history reaches",
+    .details = "limited_by is what last moved its beginning. Only the "
+        "cluster's administrator sees the totals.",
+    .result = "{enabled: boolean, first_revision, first_time: string, "
+        "revision, changes: integer, bytes, chunk_bytes, limited_by: "
+        "start|age|bytes|disk|corruption|off, max_age_s, max_bytes, "
+        "disk_limit_bytes?, omitted_revision?, gaps: [{path, excluded: "
+        "boolean, first_revision?}], total?: {changes: integer, bytes, "
+        "chunk_bytes, removed, oldest_time?: string}}")
+
+#define DESTROY_ARG ARG(yes, BOOL, 0, "confirm that history is to be destroyed")
+
+OP(history_limits,
+    ARG(age, TEXT, ARG_NUMBER_OK, "how long to retain changes, or off",
+        .placeholder = "DURATION")
+    ARG(bytes, TEXT, ARG_NUMBER_OK, "the budget of all tenants, such as 1G, "
+        "or off", .placeholder = "SIZE")
+    DESTROY_ARG,
+    .routes = {V1 "history/limits"}, .methods = OP_POST, .role = OP_ADMIN,
+    .barrier = OP_BARRIER_ALL, .cli = "history limits",
+    .ctl = "ctl/history/limits",
+    .help = "show or change the limits of the cluster's history",
+    .details = "If either limit is 0 or off, nothing is retained. A change "
+        "that would destroy history is only previewed, unless it is confirmed.",
+    .result = "{dry_run, max_age_s, max_bytes, message}")
+
+#define GAP_PATH_ARG \
+    ARG(path, BYTES, ARG_OPERAND, "the keys and blobs at or below this path; " \
+        "/ means all", .aliases = "key", .min = 1, .max = TALLY_PATH_MAX + 1)
+#define GAP_OP(name) \
+    .routes = {V1 "history/" name}, .methods = OP_POST, .role = OP_ADMIN, \
+    .barrier = OP_BARRIER_ALL, .flags = OP_TENANT, .for_tenants = true, \
+    .slow = true, .cli = "history " name, .ctl = "ctl/history/" name, \
+    .result = "{dry_run, changes: integer, more, revision, current: [{path}], " \
+        "message}; more means that changes is a lower bound, and current " \
+        "has paths that still exist"
+
+OP(history_exclude,
+    GAP_PATH_ARG
+    DESTROY_ARG,
+    GAP_OP("exclude"),
+    .help = "stop retaining the history of a path",
+    .details = "Also removes its existing history. If it has any, the request "
+        "is only previewed, unless it is confirmed.")
+
+OP(history_include,
+    GAP_PATH_ARG,
+    GAP_OP("include"),
+    .help = "retain the history of an excluded path from now on")
+
+OP(history_purge,
+    GAP_PATH_ARG
+    DESTROY_ARG,
+    GAP_OP("purge"),
+    .help = "remove the earlier versions of a path permanently",
+    .details = "Includes their contents under earlier and later names. "
+        "Current values remain, and so do the copies in backups and the "
+        "archive. The request is only previewed, unless it is confirmed.")
+
+#undef GAP_OP
+#undef GAP_PATH_ARG
+#undef DESTROY_ARG

@@ -4,8 +4,10 @@
 
 #include "wire/units.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #define FORMAT(u, ...) ((void)snprintf((u).text, sizeof((u).text), __VA_ARGS__))
@@ -106,5 +108,24 @@ bool units_parse_seconds(struct tally_bytes text, uint64_t *out)
 			return false;
 	} while (i < text.len);
 	*out = sum;
+	return true;
+}
+
+bool units_parse_bytes(const char *text, uint64_t *out)
+{
+	static const char suffixes[] = "KMGTkmgt";
+	const char *at;
+	unsigned shift;
+	char *end;
+
+	if (*text < '0' || *text > '9')
+		return false;
+	errno = 0;
+	*out = strtoull(text, &end, 10);
+	at = *end ? strchr(suffixes, *end) : NULL;
+	shift = at ? 10 * (unsigned)((at - suffixes) % 4 + 1) : 0;
+	if (errno || end[at != NULL] || *out > UINT64_MAX >> shift)
+		return false;
+	*out <<= shift;
 	return true;
 }

@@ -28,5 +28,7 @@ struct units units_ms(double ms);
 /* Parse a number of seconds, or a duration such as "15m" or "1h30m", with the
  * units d, h, m and s in that order. Returns false for anything else. */
 bool units_parse_seconds(struct tally_bytes text, uint64_t *out);
+/* Likewise parse a number of bytes, which K, M, G or T may follow. */
+bool units_parse_bytes(const char *text, uint64_t *out);
 
 #endif

@@ -275,6 +275,11 @@ def node():
     call("status")
     call("dashboard")
     call("dashboard", format="json", activity=True, history=300)
+    call("history_exclude", path="busy")
+    call("history_status")
+    call("history_include", path="busy")
+    call("history_purge", path="busy", yes=True)
+    call("history_limits", age="8d")
     call("blob_lost")
     for name in "scrub", "compact":
         call(name, wait=True)

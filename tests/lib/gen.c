@@ -181,8 +181,11 @@ static void gen_details(struct gen *g, struct cmd *op)
 	case CMD_RESTORE_STAGE:
 	case CMD_RESTORE_COMMIT:
 	case CMD_RESTORE_DISCARD:
-	case CMD_FORMAT: /* covered by tests/integ/upgrade.sh */
-	case CMD_CHUNKS: /* covered by test_fsm_blob.c */
+	case CMD_FORMAT:         /* covered by tests/integ/upgrade.sh */
+	case CMD_CHUNKS:         /* covered by test_fsm_blob.c */
+	case CMD_HISTORY_LIMITS: /* covered by test_history_bounds.c */
+	case CMD_HISTORY_TRIM:
+	case CMD_HISTORY_GAP:
 		break;
 	}
 }

@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The commands that show and bound the extent of the history. */
+#include <config.h>
+
+#include "cli/cli.h"
+
+#include <string.h>
+
+#include "wire/path.h"
+#include "wire/units.h"
+
+static double number(const cJSON *json, const char *name)
+{
+	return cJSON_GetNumberValue(cJSON_GetObjectItem(json, name));
+}
+
+static void print_size(const char *label, const cJSON *json)
+{
+	(void)printf("%-10s %s changes, %s (%s in blob chunks)\n", label,
+	    units_count(number(json, "changes")).text,
+	    units_bytes(number(json, "bytes")).text,
+	    units_bytes(number(json, "chunk_bytes")).text);
+}
+
+static const char *cause_text(const char *cause)
+{
+	static const char *const texts[][2] = {
+	    {"start", "nothing; the history began there"},
+	    {"age", "the age limit"},
+	    {"bytes", "the byte budget"},
+	    {"disk", "free disk space"},
+	    {"corruption", "a corrupt record"},
+	    {"off", "the history is off; see `tally history limits`"},
+	};
+
+	for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++)
+		if (strcmp(cause, texts[i][0]) == 0)
+			return texts[i][1];
+	return cause;
+}
+
+static void print_gap(const cJSON *gap)
+{
+	const bool is_excluded =
+	    cJSON_IsTrue(cJSON_GetObjectItem(gap, "excluded"));
+	struct tally_buf path;
+
+	tally_buf_init(&path, TALLY_PATH_MAX);
+	(void)cli_json_member(gap, "path", &path);
+	(void)printf("%-10s ", is_excluded ? "excluded" : "gap");
+	cli_print_name(
+	    path.len ? tally_buf_bytes(&path) : tally_bytes_str("/"));
+	if (!is_excluded)
+		(void)printf(" has no history before revision %s",
+		    cli_field(gap, "first_revision"));
+	(void)putchar('\n');
+	tally_buf_fini(&path);
+}
+
+void cli_print_history_status(const cJSON *json)
+{
+	const cJSON *gap;
+
+	(void)printf("%-10s revision %s, %s\n", "begins",
+	    cli_field(json, "first_revision"), cli_field(json, "first_time"));
+	(void)printf(
+	    "%-10s revision %s\n", "ends", cli_field(json, "revision"));
+	(void)printf("%-10s %s\n", "limited by",
+	    cause_text(cli_field(json, "limited_by")));
+	print_size("retained", json);
+	if (cJSON_HasObjectItem(json, "total"))
+		print_size("cluster", cJSON_GetObjectItem(json, "total"));
+	(void)printf("%-10s %s, %s", "limits",
+	    units_duration(number(json, "max_age_s")).text,
+	    units_bytes(number(json, "max_bytes")).text);
+	if (cJSON_HasObjectItem(json, "disk_limit_bytes"))
+		(void)printf(" (free disk space allows %s)",
+		    units_bytes(number(json, "disk_limit_bytes")).text);
+	(void)putchar('\n');
+	if (cJSON_HasObjectItem(json, "omitted_revision"))
+		(void)printf("%-10s some contents before revision %s were too "
+			     "large to retain, or were purged\n",
+		    "omitted", cli_field(json, "omitted_revision"));
+	cJSON_ArrayForEach(gap, cJSON_GetObjectItem(json, "gaps"))
+	    print_gap(gap);
+}
+
+int cli_history_bound(struct cli *c)
+{
+	int status = cli_send(c, NULL);
+
+	if (status)
+		return status;
+	if (c->given[CLI_JSON])
+		status = cli_print_response(c);
+	else
+		(void)puts(cli_field(cli_json(c), "message"));
+	/* A script must not take a preview for the change. */
+	if (!status &&
+	    cJSON_IsTrue(cJSON_GetObjectItem(cli_json(c), "dry_run")))
+		status = CLI_REFUSED;
+	return status;
+}
