@@ -61,6 +61,8 @@ libdaemon_a_SOURCES = \
 	daemon/blob/maintenance.c \
 	daemon/blob/offload.c \
 	daemon/blob/offload.h \
+	daemon/blob/patch.c \
+	daemon/blob/references.c \
 	daemon/blob/replication.c \
 	daemon/blob/scrub.c \
 	daemon/cluster/admission.c \

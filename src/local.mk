@@ -132,6 +132,7 @@ libcore_a_SOURCES = \
 	src/fsm/fsm_expire.c \
 	src/fsm/fsm_feed.c \
 	src/fsm/fsm_history.c \
+	src/fsm/fsm_history_chunk.c \
 	src/fsm/fsm_history_gap.c \
 	src/fsm/fsm_history_limit.c \
 	src/fsm/fsm_idem.c \
@@ -203,6 +204,8 @@ libcore_a_SOURCES = \
 	src/wire/attr.h \
 	src/wire/blob.c \
 	src/wire/blob.h \
+	src/wire/chunk_patch.c \
+	src/wire/chunk_patch.h \
 	src/wire/cmd.c \
 	src/wire/cmd.h \
 	src/wire/cmd_table.h \

@@ -249,15 +249,31 @@ struct survey_job {
 	struct peer_survey *survey;
 };
 
-static void survey_chunks(
-    struct blob *b, struct peer_survey *s, const uint8_t *hashes, size_t n)
+/* Drop the chunks that no member has reported and that only the history
+ * retains, so that they cannot block a change. Returns how many remain. */
+static size_t survey_filter(coverage_set *holders, const struct tally_buf *used,
+    const struct tally_buf *current, coverage_set responded)
+{
+	size_t left = 0;
+
+	for (size_t i = 0; i < used->len / BLOB_HASH_LEN; i++)
+		if (holders[i] & responded ||
+		    blob_is_among(current, used->p + i * BLOB_HASH_LEN))
+			holders[left++] = holders[i];
+	return left;
+}
+
+static void survey_chunks(struct blob *b, struct peer_survey *s,
+    const struct tally_buf *used, const struct tally_buf *current)
 {
 	const tally_msec until_ms = tally_clock_mono_ms() + s->retry_ms;
 	bool is_accepted;
 
 	do {
-		const struct blob_placement p =
-		    blob_locate(b, s->ids, s->n, hashes, n);
+		const struct blob_placement p = blob_locate(
+		    b, s->ids, s->n, used->p, used->len / BLOB_HASH_LEN);
+		const size_t n =
+		    survey_filter(p.holders, used, current, p.responded);
 
 		is_accepted = s->on_result(
 		    s, &(struct coverage_survey){.voters = s->voters,
@@ -272,14 +288,15 @@ static void survey_chunks(
 static void on_survey_job(struct blob *b, struct blob_job *j)
 {
 	struct survey_job *a = list_of(j, struct survey_job, job);
-	struct tally_buf used;
+	struct tally_buf used, current;
 	int err;
 
 	tally_buf_init(&used, BLOB_USED_MAX);
-	err = blob_used(b, &used);
+	tally_buf_init(&current, BLOB_USED_MAX);
+	err = blob_used(b, &used, &current);
 	if (!err)
-		survey_chunks(b, a->survey, used.p,
-		    chunk_sort(used.p, used.len / BLOB_HASH_LEN));
+		survey_chunks(b, a->survey, &used, &current);
+	tally_buf_fini(&current);
 	tally_buf_fini(&used);
 	a->survey->on_done(a->survey, err);
 	free(a);

@@ -79,11 +79,12 @@ void blob_on_request(struct blob *b, struct transport_req *r);
  * if the service is stopping. */
 bool blob_start_survey(struct blob *b, struct peer_survey *s);
 /* Append the blobs with a chunk that no reachable member has, as JSON objects
- * separated by commas. Of the *out_total, the first 1,000 are listed. Fails
- * with TALLY_EAGAIN instead of finding none in a state that is not current. Any
- * thread; does not block. */
-int blob_put_lost(struct blob *b, struct tally_buf *out,
-    uint64_t *out_total) TALLY_MUST_CHECK;
+ * separated by commas. Of the *out_total, the first 1,000 are listed. *out_past
+ * counts such chunks that only the history retains. Fails with TALLY_EAGAIN
+ * instead of finding none in a state that is not current. Any thread; does not
+ * block. */
+int blob_put_lost(struct blob *b, struct tally_buf *out, uint64_t *out_total,
+    uint64_t *out_past) TALLY_MUST_CHECK;
 
 enum blob_kind { BLOB_WRITES, BLOB_READS, BLOB_PEERS, BLOB_KINDS };
 
@@ -110,20 +111,34 @@ int blob_put_deferred(struct blob *b, struct tally_bytes data,
 /* Announce that a chunk will be read soon. Does not wait for it. */
 void blob_prefetch(struct blob *b, const uint8_t hash[BLOB_HASH_LEN]);
 /* Read a chunk into buf (BLOB_CHUNK bytes), repairing a missing or corrupt one
- * from another member. Fails with TALLY_EAGAIN if a member that may have it is
- * unreachable, or with TALLY_ECORRUPT if no valid replica exists. */
+ * from another member, or rebuilding one that the history retains as a patch.
+ * Fails with TALLY_EAGAIN if a member that may have it is unreachable, or with
+ * TALLY_ECORRUPT if no valid replica exists. */
 int blob_get(struct blob *b, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
     uint32_t *out_len) TALLY_MUST_CHECK;
 /* Replicate the chunks of l to a majority of the voters where necessary, and
- * restart their grace periods. Fails like blob_put, or with TALLY_ECORRUPT if a
- * chunk exists nowhere. */
+ * restart their grace periods. That includes those that blob_get rebuilds.
+ * Fails like blob_put, or with TALLY_ECORRUPT if a chunk exists nowhere. */
 int blob_ensure_quorum(
     struct blob *b, const struct blob_list *l) TALLY_MUST_CHECK;
+/* The blob that a command will replace, named as in struct cmd. */
+struct blob_target {
+	struct tally_bytes tenant;
+	uint64_t at;
+	struct tally_bytes path;
+	bool is_update; /* it is expected to exist */
+};
+/* Append the items of CMD_F_PATCHES for replacing the target with l, whose
+ * chunks are stored. What cannot be patched, for any reason, is left out. */
+void blob_make_patches(struct blob *b, const struct blob_target *target,
+    const struct blob_list *l, struct tally_buf *out);
 /* Verify the local replicas of the chunks of l, and repair bad ones. */
 struct blob_check {
 	uint64_t chunks;
 	uint64_t corrupt; /* or missing */
 	uint64_t repaired;
+	/* Not in corrupt: beyond repair, but only the history retains them. */
+	uint64_t lost_past;
 };
 int blob_verify(struct blob *b, const struct blob_list *l,
     struct blob_check *out) TALLY_MUST_CHECK;

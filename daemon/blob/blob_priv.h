@@ -11,6 +11,7 @@
 
 #include "daemon/blob/census.h"
 #include "daemon/blob/offload.h"
+#include "wire/entry.h"
 #include "wire/msg.h"
 
 struct blob_worker {
@@ -62,6 +63,12 @@ int blob_missing(struct blob *b, const uint8_t *hashes, uint32_t n,
 
 /* --- replication.c */
 
+/* Like blob_get, but only from the local disk. */
+int blob_get_local(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
+    uint8_t *buf, uint32_t *out_len) TALLY_MUST_CHECK;
+/* Like blob_get, but without the use of patches. */
+int blob_get_whole(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
+    uint8_t *buf, uint32_t *out_len) TALLY_MUST_CHECK;
 /* Fetch a chunk from any member into buf and store it locally. */
 int blob_fetch(struct blob *b, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
     uint32_t *out_len) TALLY_MUST_CHECK;
@@ -84,18 +91,38 @@ enum { BLOB_USED_MAX = 1 << 30 }; /* bytes of hashes: 128 TiB of blobs */
 /* Wait until all previously acknowledged writes are visible locally. Fails with
  * TALLY_EAGAIN without a quorum. */
 int blob_catch_up(struct blob *b) TALLY_MUST_CHECK;
-/* Append the hashes of all referenced chunks, including duplicates, to out
- * after blob_catch_up. */
-int blob_used(struct blob *b, struct tally_buf *out) TALLY_MUST_CHECK;
+/* Wait until this log index is visible locally, or fail with TALLY_EAGAIN. */
+int blob_wait_visible(struct blob *b, uint64_t index) TALLY_MUST_CHECK;
+
+/* --- patch.c */
+
+/* Build a chunk in buf (BLOB_CHUNK bytes) from the patches in the history, and
+ * verify it. Fails like blob_get, or with TALLY_ENOTFOUND if there are none. */
+int blob_rebuild(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
+    uint8_t *buf, uint32_t *out_len) TALLY_MUST_CHECK;
 
 /* --- maintenance.c */
 
 void *blob_maintenance_main(void *blob);
 
-/* --- census.c */
+/* --- references.c */
 
-/* Append the hashes of all chunks that t refers to, including duplicates. */
-int blob_list_all(struct store_txn *t, struct tally_buf *out) TALLY_MUST_CHECK;
+/* Sort a list of hashes and remove duplicates; search such a list. */
+void blob_sort(struct tally_buf *hashes);
+bool blob_is_among(const struct tally_buf *hashes, const uint8_t *hash);
+/* Append the hashes of e, if it is a blob. */
+int blob_list_entry(
+    const struct entry *e, struct tally_buf *out) TALLY_MUST_CHECK;
+/* Likewise for all current and staged blobs, including duplicates. */
+int blob_list_current(
+    struct store_txn *t, struct tally_buf *out) TALLY_MUST_CHECK;
+/* Replace out with the sorted hashes of those chunks and of the history's. If
+ * out_current is not NULL, it receives only the former. */
+int blob_list_all(struct blob *b, struct tally_buf *out,
+    struct tally_buf *out_current) TALLY_MUST_CHECK;
+/* Likewise, after blob_catch_up. */
+int blob_used(struct blob *b, struct tally_buf *out,
+    struct tally_buf *out_current) TALLY_MUST_CHECK;
 
 /* --- scrub.c */
 

@@ -17,6 +17,7 @@
 #include "daemon/blob/blob_priv.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/alarm.h"
+#include "fsm/history.h"
 #include "fsm/query.h"
 #include "wire/text.h"
 
@@ -57,15 +58,18 @@ struct census {
 	bool wants_recount;
 	struct tally_buf names; /* of lost blobs, as JSON objects */
 	uint64_t lost_blobs;
+	uint64_t lost_past; /* chunks that only the history retains */
 
 	/* Census thread only. */
-	struct tally_buf all; /* sorted hashes of the last listing */
+	struct tally_buf all; /* sorted hashes of the last listing of blobs */
+	struct tally_buf retained; /* likewise, of the history */
 	bool has_list;
 	bool has_changed;  /* a blob, since that listing */
-	uint64_t index;    /* of that listing */
+	uint64_t index;    /* of the last listing of both */
 	uint64_t revision; /* up to which the chunks have been looked up */
 	tally_msec listed_ms, list_duration_ms;
-	size_t audited; /* position in all */
+	tally_msec retained_ms, retained_duration_ms;
+	size_t audited; /* position in all, followed by retained */
 	tally_msec audit_ms;
 	enum blob_directory_state directory;
 	dev_t device;
@@ -80,14 +84,10 @@ static size_t count_of(const struct tally_buf *hashes)
 	return hashes->len / BLOB_HASH_LEN;
 }
 
-static void sort_hashes(struct tally_buf *hashes)
+static bool is_listed(const struct census *c, const uint8_t *hash)
 {
-	hashes->len = chunk_sort(hashes->p, count_of(hashes)) * BLOB_HASH_LEN;
-}
-
-static bool is_among(const struct tally_buf *hashes, const uint8_t *hash)
-{
-	return chunk_among(hashes->p, count_of(hashes), hash);
+	return blob_is_among(&c->all, hash) ||
+	       blob_is_among(&c->retained, hash);
 }
 
 /* --- the wanted chunks; the static functions need the lock */
@@ -149,7 +149,7 @@ static void wanted_trim(struct census *c, bool has_listed)
 		struct wanted w = c->wanted[i];
 
 		if (has_listed || !w.is_used)
-			w.is_used = is_among(&c->all, w.hash);
+			w.is_used = is_listed(c, w.hash);
 		if (w.state != CENSUS_STORED &&
 		    (w.is_used || !has_listed || (w.is_bad && is_old)))
 			c->wanted[left++] = w;
@@ -255,7 +255,7 @@ static void bad_load(struct census *c)
 {
 	if (tally_file_get(c->bad_path, &c->saved, NULL))
 		tally_buf_reset(&c->saved);
-	sort_hashes(&c->saved);
+	blob_sort(&c->saved);
 	wanted_add(c, c->saved.p, count_of(&c->saved),
 	    (struct wanted){.state = CENSUS_MISSING, .is_bad = true});
 }
@@ -288,58 +288,6 @@ static void bad_save(struct census *c)
 
 /* --- referenced chunks */
 
-static int list_entry_chunks(const struct entry *e, struct tally_buf *out)
-{
-	struct blob_list l;
-	int err;
-
-	if (!e->is_blob)
-		return 0;
-	err = blob_list_decode(e->value, &l);
-	if (!err)
-		tally_buf_put(out, l.hashes, (size_t)l.n * BLOB_HASH_LEN);
-	return err ? err : out->err;
-}
-
-/* Also add the sizes of the blobs to *bytes. */
-static int list_chunks(struct store_txn *t, enum store_db db,
-    struct tally_buf *out, uint64_t *bytes)
-{
-	const uint8_t first = TALLY_SPACE_BLOBS;
-	struct tally_bytes key, value;
-	struct store_iter *it;
-	struct entry e;
-	int err = store_iter_open(t, db, &it);
-
-	if (err)
-		return err;
-	store_iter_limit(it, tally_bytes(&first, 1));
-	err = store_iter_seek(it, tally_bytes(&first, 1), &key, &value);
-	while (!err && key.p[0] == TALLY_SPACE_BLOBS) {
-		err = value.len ? entry_decode(value, &e) : 0;
-		if (!err && value.len)
-			err = list_entry_chunks(&e, out);
-		if (!err && value.len && e.is_blob)
-			*bytes += e.blob_size;
-		if (!err)
-			err = store_iter_next(it, &key, &value);
-	}
-	store_iter_close(it);
-	return err == TALLY_ENOTFOUND ? 0 : err;
-}
-
-int blob_list_all(struct store_txn *t, struct tally_buf *out)
-{
-	uint64_t bytes = 0;
-	int err = list_chunks(t, STORE_ENTRY, out, &bytes);
-
-	if (err)
-		return err;
-	metrics_set(METRIC_BLOB_TOTAL_BYTES, bytes);
-	err = list_chunks(t, STORE_STAGE, out, &bytes);
-	return err ? err : history_chunks(t, out);
-}
-
 /* What one tick has read from the store. */
 struct scan {
 	struct census *census;
@@ -370,7 +318,7 @@ static int on_change(const struct fsm_change *c, void *arg)
 		return TALLY_ERANGE;
 	if (err)
 		return err == TALLY_ENOTFOUND ? 0 : err;
-	return list_entry_chunks(&e, &s->fresh);
+	return blob_list_entry(&e, &s->fresh);
 }
 
 static bool has_paused(const struct census *c, int factor)
@@ -379,30 +327,65 @@ static bool has_paused(const struct census *c, int factor)
 	       factor * c->list_duration_ms;
 }
 
-/* Replace the listing. After a gap in the feed, its new chunks are fresh. */
+/* Replace *old, one of the two listings, with the result of list. With
+ * finds_fresh, the chunks that neither of them had are fresh. */
+static int scan_replace(struct scan *s, struct tally_buf *old,
+    int (*list)(struct store_txn *t, struct tally_buf *out), bool finds_fresh)
+{
+	struct tally_buf new;
+	int err;
+
+	tally_buf_init(&new, BLOB_USED_MAX);
+	err = list(s->txn, &new);
+	if (!err)
+		blob_sort(&new);
+	for (size_t at = 0; !err && finds_fresh && at < new.len;
+	     at += BLOB_HASH_LEN)
+		if (!is_listed(s->census, new.p + at))
+			tally_buf_put(&s->fresh, new.p + at, BLOB_HASH_LEN);
+	err = err ? err : s->fresh.err;
+	tally_buf_fini(err ? &new : old);
+	if (!err)
+		*old = new;
+	return err;
+}
+
+/* Return whether the fate of a wanted chunk depends on the history. */
+static bool wants_past(struct census *c)
+{
+	bool wants = false;
+
+	pthread_mutex_lock(&c->lock);
+	for (size_t i = 0; !wants && i < c->nwanted; i++)
+		wants = c->wanted[i].state != CENSUS_STORED &&
+			!blob_is_among(&c->all, c->wanted[i].hash);
+	pthread_mutex_unlock(&c->lock);
+	return wants;
+}
+
+/* Replace the listings. The feed does not show the chunks of a blob that has
+ * been replaced since, so the history's new chunks are always fresh. */
 static int scan_list(struct census *c, struct scan *s, bool has_gap)
 {
 	const tally_msec start_ms = tally_clock_mono_ms();
-	struct tally_buf all;
-	int err;
+	int err = scan_replace(s, &c->all, blob_list_current, has_gap);
+	const tally_msec between_ms = tally_clock_mono_ms();
 
-	tally_buf_init(&all, BLOB_USED_MAX);
-	err = blob_list_all(s->txn, &all);
-	if (!err)
-		sort_hashes(&all);
-	for (size_t at = 0; !err && has_gap && at < all.len;
-	     at += BLOB_HASH_LEN)
-		if (!is_among(&c->all, all.p + at))
-			tally_buf_put(&s->fresh, all.p + at, BLOB_HASH_LEN);
+	if (!err && (!c->has_list || !census_is_current(c) || wants_past(c) ||
+			between_ms - c->retained_ms >=
+			    PAUSE_OTHERWISE * c->retained_duration_ms)) {
+		err = scan_replace(s, &c->retained, history_chunks, true);
+		c->retained_ms = tally_clock_mono_ms();
+		c->retained_duration_ms = c->retained_ms - between_ms;
+		c->index = store_state(s->txn)->applied_index;
+	}
 	c->listed_ms = tally_clock_mono_ms();
 	c->list_duration_ms = c->listed_ms - start_ms;
-	if (err || s->fresh.err) {
-		tally_buf_fini(&all);
-		return err ? err : s->fresh.err;
+	if (err) { /* the fresh chunks will not be looked up */
+		c->all.len = c->retained.len = 0;
+		c->has_list = false;
+		return err;
 	}
-	tally_buf_fini(&c->all);
-	c->all = all;
-	c->index = store_state(s->txn)->applied_index;
 	c->has_changed = false;
 	c->has_list = s->has_listed = true;
 	return 0;
@@ -485,9 +468,11 @@ static void look_up_in_transit(struct census *c, tally_msec now_ms)
 static void audit(struct census *c, tally_msec now_ms)
 {
 	struct blob *b = c->blob;
-	size_t n;
+	const size_t current = count_of(&c->all);
+	const struct tally_buf *list;
+	size_t at, n;
 
-	if (c->audited >= count_of(&c->all)) {
+	if (c->audited >= current + count_of(&c->retained)) {
 		if (now_ms - c->audit_ms <
 		    (b->offload ? BUCKET_AUDIT_MS : AUDIT_MS))
 			return;
@@ -497,11 +482,13 @@ static void audit(struct census *c, tally_msec now_ms)
 		c->wants_recount = true;
 		pthread_mutex_unlock(&c->lock);
 	}
-	n = count_of(&c->all) - c->audited;
+	list = c->audited < current ? &c->all : &c->retained;
+	at = c->audited - (c->audited < current ? 0 : current);
+	n = count_of(list) - at;
 	if (!b->offload)
 		n = MIN(n, CENSUS_AUDIT_STEP);
 	if (n && (!b->offload || blob_owns_bucket(b)))
-		look_up(c, c->all.p + c->audited * BLOB_HASH_LEN, n,
+		look_up(c, list->p + at * BLOB_HASH_LEN, n,
 		    now_ms + CENSUS_TRANSIT_MS);
 	c->audited += n;
 }
@@ -549,7 +536,7 @@ static int on_blob(struct tally_bytes path, const struct entry *e, void *arg)
 	if (!e->is_blob || blob_list_decode(e->value, &l))
 		return 0;
 	for (size_t i = 0; i < l.n; i++)
-		lost += is_among(n->lost, l.hashes + i * BLOB_HASH_LEN);
+		lost += blob_is_among(n->lost, l.hashes + i * BLOB_HASH_LEN);
 	if (!lost || ++n->blobs > NAMES_MAX)
 		return 0;
 	tally_buf_str(&n->json, n->json.len ? ",{" : "{");
@@ -607,13 +594,15 @@ static void name_blobs(struct census *c, const struct tally_buf *lost)
 	pthread_mutex_unlock(&c->lock);
 }
 
-int blob_put_lost(struct blob *b, struct tally_buf *out, uint64_t *out_total)
+int blob_put_lost(struct blob *b, struct tally_buf *out, uint64_t *out_total,
+    uint64_t *out_past)
 {
 	struct census *c = b->census;
 
 	pthread_mutex_lock(&c->lock);
 	tally_buf_put(out, c->names.p, c->names.len);
 	*out_total = c->lost_blobs;
+	*out_past = c->lost_past;
 	pthread_mutex_unlock(&c->lock);
 	return *out_total || census_is_current(c) ? 0 : TALLY_EAGAIN;
 }
@@ -626,13 +615,21 @@ static struct coverage_report count(
 {
 	const tally_msec now_ms = tally_clock_mono_ms();
 	struct coverage_report r = {.is_current = true};
+	const uint64_t was_past = c->lost_past;
 	uint64_t absent = 0;
 
 	pthread_mutex_lock(&c->lock);
 	wanted_trim(c, has_listed);
+	c->lost_past = 0;
 	for (size_t i = 0; i < c->nwanted; i++) {
 		const struct wanted *w = &c->wanted[i];
 
+		if (w->state == CENSUS_LOST &&
+		    !blob_is_among(&c->all, w->hash) &&
+		    blob_is_among(&c->retained, w->hash)) {
+			c->lost_past++;
+			continue;
+		}
 		absent += w->is_used;
 		if (!w->is_used || now_ms < w->due_ms)
 			continue;
@@ -645,6 +642,12 @@ static struct coverage_report count(
 	}
 	pthread_mutex_unlock(&c->lock);
 	r.lost = count_of(lost);
+	metrics_set(METRIC_BLOB_LOST_HISTORY, c->lost_past);
+	if (c->lost_past > was_past)
+		tally_log(TALLY_LOG_WARN,
+		    "no reachable member has all chunks of some earlier "
+		    "versions of blobs; current blobs are not affected",
+		    F_U64("lost_chunks", c->lost_past), F_END);
 	if (!c->blob->offload)
 		metrics_set(METRIC_BLOB_MISSING, absent);
 	return r;
@@ -703,7 +706,7 @@ static void report(struct census *c, tally_msec fresh_ms, bool has_listed)
 	/* An empty mount point also has every chunk if there are none. */
 	if (c->directory == BLOB_DIRECTORY_DETACHED &&
 	    coverage_is_complete(&r) && !metrics_get(METRIC_BLOB_MISSING) &&
-	    (c->all.len || b->offload))
+	    (c->all.len || b->offload) && !c->lost_past)
 		blob_directory_replace(&b->opts.directory);
 }
 
@@ -723,11 +726,13 @@ static void tick(struct census *c)
 	const bool is_local = !c->blob->offload;
 	struct scan s = {.census = c};
 
-	if (watch_directory(c) && is_local)
+	if (watch_directory(c) && is_local) {
 		look_up(c, c->all.p, count_of(&c->all), 0);
+		look_up(c, c->retained.p, count_of(&c->retained), 0);
+	}
 	tally_buf_init(&s.fresh, BLOB_USED_MAX);
 	if (scan_store(c, &s) == 0) {
-		sort_hashes(&s.fresh);
+		blob_sort(&s.fresh);
 		look_up(c, s.fresh.p, count_of(&s.fresh),
 		    census_is_current(c) ? now_ms + CENSUS_TRANSIT_MS : 0);
 		audit(c, now_ms);
@@ -765,6 +770,7 @@ struct census *census_new(struct blob *b)
 	(void)pthread_mutex_init(&c->lock, NULL);
 	tally_buf_init(&c->names, SIZE_MAX);
 	tally_buf_init(&c->all, BLOB_USED_MAX);
+	tally_buf_init(&c->retained, BLOB_USED_MAX);
 	tally_buf_init(&c->saved, BLOB_USED_MAX);
 	c->bad_path =
 	    tally_format("%s/" CENSUS_BAD_FILE, b->opts.directory.data_dir);
@@ -775,6 +781,7 @@ struct census *census_new(struct blob *b)
 void census_free(struct census *c)
 {
 	tally_buf_fini(&c->all);
+	tally_buf_fini(&c->retained);
 	tally_buf_fini(&c->names);
 	(void)pthread_mutex_destroy(&c->lock);
 	tally_buf_fini(&c->saved);

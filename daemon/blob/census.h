@@ -8,7 +8,9 @@
  *  - looks up the chunks of the blobs in the change feed;
  *  - lists all blobs if any has changed, which yields their size and drops the
  *    chunks that are no longer referenced (large stores pause in between);
- *  - looks up the next CENSUS_AUDIT_STEP chunks of that list, to find deleted
+ *  - lists the chunks of the history too, and looks up the new ones. That gets
+ *    0.5 % of the time, unless a chunk that needs work is in no current blob;
+ *  - looks up the next CENSUS_AUDIT_STEP chunks of the lists, to find deleted
  *    files. It looks up all of them when another directory appears at the path.
  *
  * The maintenance thread takes the chunks that were not found, and notes what
@@ -17,6 +19,9 @@
  * A blob commits once a majority has its chunks, so on the other nodes they may
  * still be in transit. A chunk therefore counts as missing only after
  * CENSUS_TRANSIT_MS, unless the node has been out of date.
+ *
+ * A chunk that only the history retains is missing like any other while it can
+ * be fetched. Once it is lost, it is counted apart and raises no alarm.
  *
  * A lookup does not read the chunk. Those that a read or a scrub has found to
  * be bad are therefore saved in CENSUS_BAD_FILE, and stay missing after a

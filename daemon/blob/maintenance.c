@@ -133,24 +133,10 @@ static void check_missing(struct maintenance *k)
 
 /* --- garbage collection */
 
-int blob_used(struct blob *b, struct tally_buf *out)
-{
-	struct store_txn *t;
-	int err = blob_catch_up(b);
-
-	if (!err)
-		err = store_begin_read(b->opts.store, &t);
-	if (err)
-		return err;
-	err = blob_list_all(t, out);
-	store_abort(t);
-	return err;
-}
-
 static int maint_sweep(
     struct blob *b, struct tally_buf *used, struct chunk_stats *out)
 {
-	size_t n = chunk_sort(used->p, used->len / BLOB_HASH_LEN);
+	const size_t n = used->len / BLOB_HASH_LEN;
 	struct chunk_stats s = {0};
 	bool is_held;
 	int err = 0;
@@ -181,7 +167,7 @@ int blob_collect(struct blob *b, struct chunk_stats *out)
 
 	pthread_mutex_lock(&b->marking);
 	tally_buf_init(&used, BLOB_USED_MAX);
-	err = blob_used(b, &used);
+	err = blob_used(b, &used, NULL);
 	if (!err)
 		err = maint_sweep(b, &used, out);
 	tally_buf_fini(&used);

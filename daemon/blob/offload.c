@@ -148,11 +148,18 @@ int offload_put(struct offload *o, const uint8_t hash[BLOB_HASH_LEN],
 	return upload(o, hash, data);
 }
 
+int offload_get_local(struct offload *o, const uint8_t hash[BLOB_HASH_LEN],
+    uint8_t *buf, uint32_t *out_len)
+{
+	return chunk_cache_get(o->cache, hash, buf, out_len)
+		   ? 0
+		   : chunk_get_fast(o->blob->chunks, hash, buf, out_len);
+}
+
 int offload_get(struct offload *o, const uint8_t hash[BLOB_HASH_LEN],
     uint8_t *buf, uint32_t *out_len)
 {
-	if (chunk_cache_get(o->cache, hash, buf, out_len) ||
-	    chunk_get_fast(o->blob->chunks, hash, buf, out_len) == 0)
+	if (offload_get_local(o, hash, buf, out_len) == 0)
 		return 0;
 	lanes_wait(o, hash, 1);
 	if (chunk_cache_get(o->cache, hash, buf, out_len))
@@ -399,7 +406,7 @@ static bool on_is_sole_user(void *blob)
 
 static int on_mark(struct tally_buf *out, void *blob)
 {
-	return blob_used(blob, out);
+	return blob_used(blob, out, NULL);
 }
 
 static bool on_may_delete(void *blob)

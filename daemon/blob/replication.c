@@ -20,6 +20,7 @@
 enum {
 	PEER_WAIT_MS = 5000,
 	PEER_POLL_MS = 10,
+	VISIBLE_POLL_NS = 100000, /* at first */
 	PEER_MS_PER_S = 1000,
 	CANDIDATE_WAIT_MS = 1000, /* per chunk */
 };
@@ -401,8 +402,15 @@ static void log_corrupt_chunk(const uint8_t hash[BLOB_HASH_LEN], int err)
 		    F_STR("hash", hex), F_END);
 }
 
-int blob_get(struct blob *b, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
-    uint32_t *out_len)
+int blob_get_local(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
+    uint8_t *buf, uint32_t *out_len)
+{
+	return b->offload ? offload_get_local(b->offload, hash, buf, out_len)
+			  : chunk_get_fast(b->chunks, hash, buf, out_len);
+}
+
+int blob_get_whole(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
+    uint8_t *buf, uint32_t *out_len)
 {
 	int err = b->offload ? offload_get(b->offload, hash, buf, out_len)
 			     : chunk_get_fast(b->chunks, hash, buf, out_len);
@@ -419,6 +427,17 @@ int blob_get(struct blob *b, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
 	if (was_corrupt)
 		log_corrupt_chunk(hash, err ? err : put);
 	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
+}
+
+int blob_get(struct blob *b, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
+    uint32_t *out_len)
+{
+	int rebuilt, err = blob_get_local(b, hash, buf, out_len);
+
+	if (!err || !(rebuilt = blob_rebuild(b, hash, buf, out_len)))
+		return 0;
+	err = blob_get_whole(b, hash, buf, out_len);
+	return err && rebuilt == TALLY_EAGAIN ? rebuilt : err;
 }
 
 /* --- ensuring a quorum */
@@ -484,8 +503,11 @@ static int quorum_fetch_local(
 		const uint8_t *hash = l->hashes + (size_t)i * BLOB_HASH_LEN;
 		uint32_t len;
 
-		if (!census_has(b->census, hash))
-			err = blob_fetch(b, hash, buf, &len);
+		if (census_has(b->census, hash))
+			continue;
+		err = blob_rebuild(b, hash, buf, &len) == 0
+			  ? blob_put_local(b, hash, tally_bytes(buf, len))
+			  : blob_fetch(b, hash, buf, &len);
 	}
 	return err;
 }
@@ -717,9 +739,24 @@ static int catch_up_index(struct blob *b, uint64_t *out)
 	return err;
 }
 
+int blob_wait_visible(struct blob *b, uint64_t index)
+{
+	const tally_msec until_ms = tally_clock_mono_ms() + PEER_WAIT_MS;
+	long pause_ns = VISIBLE_POLL_NS;
+
+	apply_want(b->opts.apply, index);
+	while (apply_visible(b->opts.apply) < index) {
+		if (blob_is_stopping(b) || tally_clock_mono_ms() > until_ms)
+			return TALLY_EAGAIN;
+		(void)nanosleep(&(struct timespec){.tv_nsec = pause_ns}, NULL);
+		pause_ns =
+		    MIN(pause_ns + pause_ns / 2, PEER_POLL_MS * NS_PER_MS);
+	}
+	return 0;
+}
+
 int blob_catch_up(struct blob *b)
 {
-	tally_msec until_ms = tally_clock_mono_ms() + PEER_WAIT_MS;
 	uint64_t index = apply_executed(b->opts.apply);
 	int err = 0;
 
@@ -727,15 +764,5 @@ int blob_catch_up(struct blob *b)
 		err = catch_up_index(b, &index);
 	else if (!node_ready(b->opts.node))
 		err = TALLY_EAGAIN;
-	if (err)
-		return err;
-	apply_want(b->opts.apply, index);
-	while (apply_visible(b->opts.apply) < index) {
-		if (blob_is_stopping(b) || tally_clock_mono_ms() > until_ms)
-			return TALLY_EAGAIN;
-		pthread_mutex_lock(&b->lock);
-		(void)peer_sleep(b, tally_clock_mono_ms() + PEER_POLL_MS);
-		pthread_mutex_unlock(&b->lock);
-	}
-	return 0;
+	return err ? err : blob_wait_visible(b, index);
 }

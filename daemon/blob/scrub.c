@@ -28,24 +28,9 @@ static int scrub_chunk(
 	if (chunk_get(b->chunks, hash, buf, &len) == 0)
 		return 0;
 	out->corrupt++;
-	out->repaired += blob_get(b, hash, buf, &len) == 0 &&
+	out->repaired += blob_get_whole(b, hash, buf, &len) == 0 &&
 			 chunk_get(b->chunks, hash, buf, &len) == 0;
 	return 0;
-}
-
-/* Replace out with the sorted hashes of the referenced chunks. */
-static int scrub_list(struct blob *b, struct tally_buf *out)
-{
-	struct store_txn *t;
-	int err = store_begin_read(b->opts.store, &t);
-
-	tally_buf_reset(out);
-	if (err)
-		return err;
-	err = blob_list_all(t, out);
-	store_abort(t);
-	out->len = chunk_sort(out->p, out->len / BLOB_HASH_LEN) * BLOB_HASH_LEN;
-	return err;
 }
 
 int blob_verify(
@@ -70,23 +55,34 @@ int blob_scrub_all(struct blob *b,
 {
 	uint8_t *buf = tally_alloc(BLOB_CHUNK);
 	struct blob_check done = {0};
-	struct tally_buf hashes;
+	struct tally_buf hashes, current;
 	size_t n;
 	int err;
 
 	tally_buf_init(&hashes, BLOB_USED_MAX);
+	tally_buf_init(&current, BLOB_USED_MAX);
 	blob_hold(b, true);
-	err = scrub_list(b, &hashes);
+	err = blob_list_all(b, &hashes, &current);
 	n = hashes.len / BLOB_HASH_LEN;
 	if (!err)
 		err = fn(&done, n, arg);
 	for (size_t i = 0; !err && i < n; i++) {
-		err = scrub_chunk(b, hashes.p + i * BLOB_HASH_LEN, buf, &done);
+		const uint8_t *hash = hashes.p + i * BLOB_HASH_LEN;
+		const struct blob_check was = done;
+
+		err = scrub_chunk(b, hash, buf, &done);
+		if (done.corrupt > was.corrupt &&
+		    done.repaired == was.repaired &&
+		    !blob_is_among(&current, hash)) {
+			done.corrupt--;
+			done.lost_past++;
+		}
 		metrics_add(METRIC_BLOB_SCRUBBED, !err);
 		if (!err)
 			err = fn(&done, n, arg);
 	}
 	blob_hold(b, false);
+	tally_buf_fini(&current);
 	tally_buf_fini(&hashes);
 	free(buf);
 	return err;
@@ -128,7 +124,7 @@ static void scrub_begin(struct blob *b, struct blob_scrub *s, tally_msec now_ms)
 {
 	bool is_resuming = !s->start_ms;
 
-	if (scrub_list(b, &s->hashes))
+	if (blob_list_all(b, &s->hashes, NULL))
 		tally_buf_reset(&s->hashes);
 	s->first = s->next = is_resuming ? cursor_load(b, s->hashes.p,
 					       s->hashes.len / BLOB_HASH_LEN)

@@ -19,6 +19,10 @@
  * node that replaces its own id, because it can serve its chunks only
  * afterwards.
  *
+ * Chunks that only the history retains count as referenced while a responding
+ * member has them. Beyond that they neither block a change nor count as
+ * missing.
+ *
  * Changes are decided on a survey that the leader takes for that change, of the
  * chunks that were referenced when it was requested. Later uploads reach a
  * majority by themselves, so they cannot starve a change. The count of failures

@@ -30,6 +30,8 @@ struct upload {
 	uint8_t hash[BLOB_HASH_LEN]; /* of that chunk */
 	struct tally_buf hashes;     /* of the stored chunks */
 	struct blob_list list;       /* being checked for a quorum */
+	struct blob_target target;   /* of cmd, once it is known */
+	struct tally_buf patches;    /* for cmd */
 	uint64_t size;
 	tally_msec refreshed_ms; /* start of the chunks' grace period */
 	bool is_received;
@@ -49,6 +51,7 @@ static void upload_fini(struct transfer *t)
 	tally_buf_fini(&u->received);
 	tally_buf_fini(&u->chunk);
 	tally_buf_fini(&u->hashes);
+	tally_buf_fini(&u->patches);
 }
 
 static int upload_begin(struct request *r, uint64_t ttl_s, struct upload **out)
@@ -62,6 +65,7 @@ static int upload_begin(struct request *r, uint64_t ttl_s, struct upload **out)
 	tally_buf_init(&u->received, UPLOAD_BUFFER);
 	tally_buf_init(&u->chunk, UPLOAD_BUFFER);
 	tally_buf_init(&u->hashes, BLOB_CHUNKS_MAX * BLOB_HASH_LEN);
+	tally_buf_init(&u->patches, CMD_ENTRY_MAX);
 	r->context = *out = u;
 	return transfer_begin(&u->transfer, r, &upload_service, SHARE_UPLOADS,
 	    UPLOADS_MAX, upload_fini);
@@ -72,7 +76,24 @@ static int upload_begin(struct request *r, uint64_t ttl_s, struct upload **out)
 /* Runs on a worker. */
 static int run_ensure_quorum(struct blob *b, struct transfer *t)
 {
-	return blob_ensure_quorum(b, &upload_of(t)->list);
+	struct upload *u = upload_of(t);
+	int err = blob_ensure_quorum(b, &u->list);
+
+	if (!err && (u->target.at || u->target.path.len))
+		blob_make_patches(b, &u->target, &u->list, &u->patches);
+	return err;
+}
+
+/* Have the next run_ensure_quorum compare the blob with the one it replaces. */
+static void set_target(struct upload *u, bool is_update)
+{
+	const struct request *r = u->transfer.request;
+
+	if (!r->headers.if_absent)
+		u->target = (struct blob_target){.tenant = r->client.tenant,
+		    .at = r->args.common.at,
+		    .path = r->args.path,
+		    .is_update = is_update};
 }
 
 /* Put the chunks so far on a majority and restart their grace period. */
@@ -107,6 +128,10 @@ static int propose_blob(struct transfer *t)
 	tally_buf_init(&list, CMD_ENTRY_MAX);
 	blob_list_encode(&u->list, &list);
 	u->cmd.value = tally_buf_bytes(&list);
+	if (u->patches.len && !u->patches.err) {
+		u->cmd.flags |= CMD_F_PATCHES;
+		u->cmd.old = tally_buf_bytes(&u->patches);
+	}
 	err = list.err ? list.err
 		       : propose_on_target(t->request, &u->cmd, on_created);
 	tally_buf_fini(&list);
@@ -115,6 +140,7 @@ static int propose_blob(struct transfer *t)
 
 static int finish_blob(struct upload *u)
 {
+	set_target(u, false);
 	return ensure_quorum(u, u->size, propose_blob);
 }
 
@@ -403,6 +429,7 @@ int handle_blob_commit(struct request *r, const struct blob_commit_args *a)
 		return err;
 	if (a->has_revision)
 		err = propose_expect_revision(r, &u->cmd, a->revision);
+	set_target(u, a->has_revision || r->headers.has_if_match);
 	tally_buf_put(&u->hashes, a->hashes.p, a->hashes.len);
 	if (!err && a->size && transfer_checks_chunks(r))
 		err = claim_chunks(u, a->size, has_target);

@@ -56,8 +56,10 @@ static void describe_scrub(
 			  : 0};
 	tally_buf_printf(out,
 	    "\"records\":%" PRIu64 ",\"chunks\":%" PRIu64
-	    ",\"corrupt_chunks\":%" PRIu64 ",\"repaired_chunks\":%" PRIu64 ",",
-	    s.records, s.chunks.chunks, s.chunks.corrupt, s.chunks.repaired);
+	    ",\"corrupt_chunks\":%" PRIu64 ",\"repaired_chunks\":%" PRIu64
+	    ",\"lost_history_chunks\":%" PRIu64 ",",
+	    s.records, s.chunks.chunks, s.chunks.corrupt, s.chunks.repaired,
+	    s.chunks.lost_past);
 	if (s.err == TALLY_ECORRUPT && alarm_get(ALARM_CORRUPT, reason))
 		(void)tally_fail(&p->message, 0,
 		    "%s; the last resort is to stop tallyd and run `tally "
@@ -75,8 +77,11 @@ static void describe_scrub(
 	else
 		(void)tally_fail(&p->message, 0,
 		    "verified %" PRIu64 " records and %" PRIu64
-		    " chunks; repaired %" PRIu64 " chunks",
-		    s.records, s.chunks.chunks, s.chunks.repaired);
+		    " chunks; repaired %" PRIu64 " chunks%s",
+		    s.records, s.chunks.chunks, s.chunks.repaired,
+		    s.chunks.lost_past
+			? "; some that only the history retains are lost"
+			: "");
 }
 
 static const char *compact_reason(int err)

@@ -251,6 +251,8 @@ X(BLOB_MISSING, GAUGE, "tally_blob_missing", NULL, NULL,
     "Referenced chunks missing from this node.")
 X(BLOB_LOST, GAUGE, "tally_blob_lost", NULL, NULL,
     "Blobs with a chunk that no reachable member has.")
+X(BLOB_LOST_HISTORY, GAUGE, "tally_blob_lost_history_chunks", NULL, NULL,
+    "Chunks that only the history retains and that no reachable member has.")
 X(BLOB_FETCHED, COUNTER, "tally_blob_fetched_total", NULL, NULL,
     "Chunks fetched from other nodes.")
 X(BLOB_COLLECTED, COUNTER, "tally_blob_collected_total", NULL, NULL,

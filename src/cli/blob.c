@@ -315,6 +315,8 @@ void cli_print_lost_blobs(const cJSON *json)
 	const double more =
 	    cJSON_GetNumberValue(cJSON_GetObjectItem(json, "total")) -
 	    cJSON_GetArraySize(blobs);
+	const double past =
+	    cJSON_GetNumberValue(cJSON_GetObjectItem(json, "history_chunks"));
 
 	cJSON_ArrayForEach(blob, blobs)
 	{
@@ -325,4 +327,9 @@ void cli_print_lost_blobs(const cJSON *json)
 	}
 	if (more > 0)
 		(void)fprintf(stderr, "and %.0f more\n", more);
+	if (past > 0)
+		(void)fprintf(stderr,
+		    "lost chunks that only the history retains: %.0f; the "
+		    "earlier versions that have them cannot be read\n",
+		    past);
 }

@@ -11,7 +11,6 @@
 #include <sys/param.h>
 
 #include "base/clock.h"
-#include "store/chunk_index.h"
 
 enum {
 	/* LMDB's node header and the checksum, for a change and its index. */
@@ -117,8 +116,7 @@ int fsm_history_select(struct fsm_ctx *c, uint32_t tenant)
 	return h->gaps.err ? TALLY_ENOMEM : 0;
 }
 
-/* Add bytes to a counter of the selected account, and to the total. */
-static void charge(struct fsm_history *h, uint64_t *counter, int64_t bytes)
+void fsm_history_charge(struct fsm_history *h, uint64_t *counter, int64_t bytes)
 {
 	if (bytes < 0 && (uint64_t)-bytes > *counter)
 		bytes = -(int64_t)*counter;
@@ -127,103 +125,6 @@ static void charge(struct fsm_history *h, uint64_t *counter, int64_t bytes)
 	if (counter == &h->account.chunk_bytes)
 		h->state.chunk_bytes += (uint64_t)bytes;
 	h->is_account_dirty = h->is_state_dirty = true;
-}
-
-/* --- chunks */
-
-static int64_t chunk_charge(uint32_t len)
-{
-	return MAX(len, FSM_LOOSE_CHUNK_MIN);
-}
-
-/* Add (sign 1) or remove (sign -1) the selected tenant's references. */
-static int chunks_reference(
-    struct fsm_ctx *c, struct tally_bytes items, int sign)
-{
-	struct fsm_history *h = &c->fsm->history;
-	int err = 0;
-
-	for (size_t at = 0; !err && at < items.len; at += HISTORY_CHUNK_LEN) {
-		const uint8_t *hash = items.p + at;
-		uint8_t buf[HISTORY_CHUNK_KEY_LEN], raw[8];
-		const struct tally_bytes key =
-		    history_chunk_key(buf, h->tenant, hash);
-		struct history_chunk r;
-		struct chunk_record live;
-
-		err = history_chunk_get(c->txn, h->tenant, hash, &r);
-		if (err || (sign < 0 && !r.count))
-			continue;
-		if (!r.count)
-			r.len = get_le32(hash + BLOB_HASH_LEN);
-		r.count += (uint32_t)sign;
-		put_le32(raw, r.count);
-		put_le32(raw + 4, r.len);
-		err = r.count ? store_put(c->txn, STORE_HISTORY, key,
-				    tally_bytes(raw, sizeof(raw)), none)
-			      : store_del(c->txn, STORE_HISTORY, key, none);
-		if (!err && r.count == (sign > 0) &&
-		    !(err = chunk_index_get(c->txn, h->tenant, hash, &live)) &&
-		    !live.refs)
-			charge(h, &h->account.chunk_bytes,
-			    sign * chunk_charge(r.len));
-	}
-	return err;
-}
-
-int fsm_history_chunk_used(struct fsm_ctx *c, const uint8_t *hash, bool is_used)
-{
-	struct fsm_history *h = &c->fsm->history;
-	struct history_chunk r;
-	int err = history_chunk_get(c->txn, c->tenant.id, hash, &r);
-
-	if (err || !r.count || (err = fsm_history_select(c, c->tenant.id)))
-		return err;
-	charge(h, &h->account.chunk_bytes,
-	    is_used ? -chunk_charge(r.len) : chunk_charge(r.len));
-	return 0;
-}
-
-/* List the chunks of was that is, which may be NULL, does not share. */
-static int chunks_list(
-    const struct entry *was, const struct entry *is, struct tally_buf *out)
-{
-	struct blob_list old = {0}, new = {0};
-	int err = was->is_blob ? blob_list_decode(was->value, &old) : 0;
-
-	if (!err && is && is->is_blob)
-		err = blob_list_decode(is->value, &new);
-	for (size_t i = 0; !err && i < old.n; i++) {
-		const size_t at = i * BLOB_HASH_LEN;
-
-		if (i < new.n &&
-		    !memcmp(old.hashes + at, new.hashes + at, BLOB_HASH_LEN))
-			continue;
-		tally_buf_put(out, old.hashes + at, BLOB_HASH_LEN);
-		tally_buf_le32(out, blob_chunk_len(old.size, i));
-	}
-	return err;
-}
-
-/* Estimate the bytes of the chunks that only this change will retain. */
-static int chunks_cost(
-    struct fsm_ctx *c, const struct history_change *change, uint64_t *out)
-{
-	int err = 0;
-
-	*out = 0;
-	if (change->kind == HISTORY_MOVE_OUT)
-		return 0;
-	for (size_t at = 0; !err && at < change->chunks.len;
-	     at += HISTORY_CHUNK_LEN) {
-		struct chunk_record live;
-
-		err = chunk_index_get(
-		    c->txn, c->tenant.id, change->chunks.p + at, &live);
-		if (!err && live.refs <= 1)
-			*out += (uint64_t)chunk_charge(live.len);
-	}
-	return err;
 }
 
 /* --- recording */
@@ -298,7 +199,7 @@ static int image_make(struct history_change *change, const struct entry *was,
 	if (is && was->kind == TALLY_KIND_FILE && is->kind == TALLY_KIND_FILE)
 		image_reduce(change, is->value);
 	tally_buf_reset(copy);
-	err = chunks_list(was, is, copy);
+	err = fsm_history_list_chunks(was, is, copy);
 	chunks_len = copy->len;
 	tally_buf_put(copy, e->xattrs.p, e->xattrs.len);
 	tally_buf_put(copy, e->value.p, e->value.len);
@@ -354,7 +255,7 @@ static int change_bound(struct fsm_ctx *c, struct history_change *change)
 {
 	const uint64_t len = change->before.value.len + change->chunks.len;
 	uint64_t chunk_bytes;
-	int err = chunks_cost(c, change, &chunk_bytes);
+	int err = fsm_history_chunks_cost(c, change->chunks, &chunk_bytes);
 
 	if (err || !len || change->before.kind != TALLY_KIND_FILE)
 		return err;
@@ -410,11 +311,11 @@ static int change_store(struct fsm_ctx *c, const struct history_change *change)
 	h->state.changes++;
 	if (!h->state.oldest_ns || change->time_ns < h->state.oldest_ns)
 		h->state.oldest_ns = change->time_ns;
-	charge(h, &h->account.record_bytes, bytes);
+	fsm_history_charge(h, &h->account.record_bytes, bytes);
 	c->retained.record_bytes += (uint64_t)bytes;
 	c->fsm->meter.history_bytes += (uint64_t)bytes;
 	c->fsm->meter.history_changes++;
-	return err ? err : chunks_reference(c, change->chunks, 1);
+	return err ? err : fsm_history_reference(c, change->chunks, 1);
 }
 
 int fsm_history_add(struct fsm_ctx *c, struct history_change *change)
@@ -437,6 +338,11 @@ int fsm_history_add(struct fsm_ctx *c, struct history_change *change)
 		    .key_id = c->caller.key_id,
 		    .name = c->caller.name,
 		    .node = c->caller.node};
+	/* The later changes of the new path retain the chunks. */
+	if (change->kind == HISTORY_MOVE_OUT &&
+	    history_gaps_until(tally_buf_bytes(&h->gaps), change->other) !=
+		HISTORY_EXCLUDED)
+		change->chunks.len = 0;
 	err = change_bound(c, change);
 	return err ? err : change_store(c, change);
 }
@@ -465,9 +371,9 @@ int fsm_history_remove(struct fsm_ctx *c, const struct history_change *change)
 	h->account.changes--;
 	h->state.changes--;
 	h->state.removed++;
-	charge(
+	fsm_history_charge(
 	    h, &h->account.record_bytes, -change_charge(change->path.len, len));
-	return chunks_reference(c, tally_buf_bytes(&h->image), -1);
+	return fsm_history_reference(c, tally_buf_bytes(&h->image), -1);
 }
 
 int fsm_history_omit(struct fsm_ctx *c, const struct history_change *change)

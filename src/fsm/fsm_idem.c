@@ -55,6 +55,9 @@ static int hash_command(
 	op.max_size = op.default_ttl_ms = 0;
 	op.caller = (struct cmd_caller){
 	    .uid = op.caller.uid, .prefix = op.caller.prefix};
+	if (op.flags & CMD_F_PATCHES)
+		op.old.len = 0;
+	op.flags &= ~(uint32_t)CMD_F_PATCHES;
 	if (op.type == CMD_PUBLISH)
 		op.ttl_ms = op.limit_bytes = op.limit_entries = 0;
 	if (op.type == CMD_TXN) {

@@ -112,6 +112,7 @@ struct fsm_ctx {
 	uint32_t changes;      /* change records written under revision */
 	enum cmd_type command; /* that causes the changes */
 	struct fsm_retained retained;
+	struct tally_bytes patches; /* while a blob with CMD_F_PATCHES is set */
 	enum tally_space space;
 	struct fsm_tenant tenant;
 	struct tally_bytes tenant_name;
@@ -245,6 +246,22 @@ int fsm_history_add(struct fsm_ctx *c, struct history_change *change);
  * or lost its last. */
 int fsm_history_chunk_used(
     struct fsm_ctx *c, const uint8_t *hash, bool is_used);
+/* Append the items of history_change.chunks for replacing was with is, which
+ * may be NULL. */
+int fsm_history_list_chunks(
+    const struct entry *was, const struct entry *is, struct tally_buf *out);
+/* Estimate the bytes that retaining such items will cost the selected tenant.
+ */
+int fsm_history_chunks_cost(
+    struct fsm_ctx *c, struct tally_bytes items, uint64_t *out);
+/* Add (sign 1) or remove (sign -1) that tenant's references to them. */
+int fsm_history_reference(
+    struct fsm_ctx *c, struct tally_bytes items, int sign);
+/* Retain c->patches in place of the chunks that a blob has just released. */
+int fsm_history_patch(struct fsm_ctx *c);
+/* Add bytes to a counter of the selected account, and to the total. */
+void fsm_history_charge(
+    struct fsm_history *h, uint64_t *counter, int64_t bytes);
 /* Load the state into the cache. Does not modify the store. */
 int fsm_history_load(struct fsm_ctx *c);
 /* Likewise load a tenant's account and gaps. May modify the store. */

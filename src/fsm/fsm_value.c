@@ -142,8 +142,14 @@ int fsm_op_set(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 
 	if (err)
 		return err;
-	return value_store(
-	    c, op, &cur, op->value, op->flags & CMD_F_KEEP_TTL, r);
+	if (op->flags & CMD_F_PATCHES && c->space == TALLY_SPACE_BLOBS)
+		c->patches = op->old;
+	err =
+	    value_store(c, op, &cur, op->value, op->flags & CMD_F_KEEP_TTL, r);
+	if (!err)
+		err = fsm_history_patch(c);
+	c->patches.len = 0;
+	return err;
 }
 
 int fsm_op_delete(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)

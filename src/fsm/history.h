@@ -154,15 +154,23 @@ int history_find(struct store_txn *t, const struct history_search *s,
 
 /* --- chunks */
 
-struct history_chunk {
-	uint32_t count; /* of references from changes; 0 if not retained */
-	uint32_t len;
-};
-
+/* A chunk that the tenant does not retain yields zeros. */
 int history_chunk_get(struct store_txn *t, uint32_t tenant,
     const uint8_t hash[BLOB_HASH_LEN],
     struct history_chunk *out) TALLY_MUST_CHECK;
-/* Append the hashes of the chunks that any tenant's changes retain. */
+/* Append the hashes of the chunks that any tenant retains whole. */
 int history_chunks(struct store_txn *t, struct tally_buf *out) TALLY_MUST_CHECK;
+
+/* How to build a chunk from a whole one. */
+struct history_chain {
+	uint32_t len; /* of the result */
+	uint8_t base[BLOB_HASH_LEN];
+	struct tally_buf patches; /* for chunk_patch_apply_chain */
+};
+
+/* Fails with TALLY_ENOTFOUND unless some tenant retains the chunk as a patch.
+ * The caller frees out->patches in any case. */
+int history_chain(struct store_txn *t, const uint8_t hash[BLOB_HASH_LEN],
+    struct history_chain *out) TALLY_MUST_CHECK;
 
 #endif

@@ -159,8 +159,9 @@ static int value_build(struct store_txn *t, struct store_iter *it,
 	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
 }
 
-/* An omitted version does not retain the chunks that earlier ones share with
- * it. Fail with TALLY_ERANGE if the blob has such a chunk. */
+/* A version that is omitted, or renamed into a gap, does not retain the chunks
+ * that earlier ones share with it. Fail with TALLY_ERANGE if the blob has such
+ * a chunk. */
 static int check_chunks(
     struct store_txn *t, uint32_t tenant, const struct entry *e)
 {
@@ -241,7 +242,7 @@ int history_get(struct store_txn *t, struct history_view *v,
 	if (!err)
 		err = past_get(t, v, key, detail, out);
 	if (!err && detail == HISTORY_CONTENTS && out->is_blob &&
-	    w.account.omitted_revision > v->revision)
+	    (w.account.omitted_revision > v->revision || w.gaps.len))
 		err = check_chunks(t, v->tenant, out);
 	return err;
 }

@@ -4,9 +4,12 @@
 
 #include "fsm/history.h"
 
+#include <string.h>
+
 #include <sys/param.h>
 
 #include "fsm/fsm_priv.h"
+#include "wire/chunk_patch.h"
 
 int history_state_get(struct store_txn *t, struct history_state *out)
 {
@@ -179,21 +182,68 @@ void history_view_close(struct history_view *v)
 
 /* --- chunks */
 
-int history_chunk_get(struct store_txn *t, uint32_t tenant,
-    const uint8_t hash[BLOB_HASH_LEN], struct history_chunk *out)
+static int chunk_record_get(struct store_txn *t, uint32_t tenant,
+    const uint8_t *hash, bool is_patched, struct history_chunk *out)
 {
 	uint8_t key[HISTORY_CHUNK_KEY_LEN];
 	struct tally_bytes raw;
-	int err = store_get(
-	    t, STORE_HISTORY, history_chunk_key(key, tenant, hash), &raw);
+	int err = store_get(t, STORE_HISTORY,
+	    history_chunk_key(key, tenant, hash, is_patched), &raw);
 
-	*out = (struct history_chunk){0};
+	if (!err)
+		err = history_chunk_decode(raw, out);
+	return !err && out->is_patched != is_patched ? TALLY_ECORRUPT : err;
+}
+
+int history_chunk_get(struct store_txn *t, uint32_t tenant,
+    const uint8_t hash[BLOB_HASH_LEN], struct history_chunk *out)
+{
+	int err = chunk_record_get(t, tenant, hash, false, out);
+
+	if (err == TALLY_ENOTFOUND)
+		err = chunk_record_get(t, tenant, hash, true, out);
 	if (err)
-		return err == TALLY_ENOTFOUND ? 0 : err;
-	if (raw.len != 8)
-		return TALLY_ECORRUPT;
-	*out = (struct history_chunk){get_le32(raw.p), get_le32(raw.p + 4)};
-	return 0;
+		*out = (struct history_chunk){0};
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+/* Find a tenant that retains the chunk as a patch. */
+static int patch_tenant(struct store_txn *t, const uint8_t *hash, uint32_t *out)
+{
+	uint8_t buf[HISTORY_CHUNK_KEY_LEN];
+	struct tally_bytes key = history_chunk_key(buf, 0, hash, true);
+	struct store_iter *it;
+	int err = store_iter_open(t, STORE_HISTORY, &it);
+
+	if (err)
+		return err;
+	store_iter_limit(it, tally_bytes(buf, 1 + BLOB_HASH_LEN));
+	err = store_iter_seek(it, key, &key, NULL);
+	if (!err && key.len != sizeof(buf))
+		err = TALLY_ECORRUPT;
+	if (!err)
+		*out = get_be32(key.p + 1 + BLOB_HASH_LEN);
+	store_iter_close(it);
+	return err;
+}
+
+int history_chain(struct store_txn *t, const uint8_t hash[BLOB_HASH_LEN],
+    struct history_chain *out)
+{
+	struct history_chunk c;
+	uint32_t tenant = 0;
+	int err = patch_tenant(t, hash, &tenant);
+
+	*out = (struct history_chain){0};
+	tally_buf_init(&out->patches, BLOB_CHUNK); /* the weight is less */
+	memcpy(out->base, hash, BLOB_HASH_LEN);
+	while (!err && !(err = out->patches.err) &&
+	       !(err = chunk_record_get(t, tenant, out->base, true, &c))) {
+		out->len = out->len ? out->len : c.len;
+		memcpy(out->base, c.base, BLOB_HASH_LEN);
+		chunk_patch_chain(c.extents, &out->patches);
+	}
+	return err == TALLY_ENOTFOUND && out->len ? 0 : err;
 }
 
 int history_chunks(struct store_txn *t, struct tally_buf *out)

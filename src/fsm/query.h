@@ -156,7 +156,7 @@ int query_tenant_name(
 int query_holdings(struct store_txn *t, query_holdings_fn on_tenant,
     void *arg) TALLY_MUST_CHECK;
 
-/* Check that a blob of the tenant references the chunk, or that the tenant has
+/* Check that the tenant's blobs or history reference the chunk, or that it has
  * uploaded, retained or released it within grace_ms before s->now_ms. */
 int query_chunk(struct store_txn *t, const struct query_scope *s,
     const uint8_t hash[BLOB_HASH_LEN], uint64_t grace_ms) TALLY_MUST_CHECK;

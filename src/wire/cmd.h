@@ -94,7 +94,10 @@ enum cmd_flags {
 	/* DELETE: do not prune emptied parents. MKDIR: succeed without a change
 	 * if the directory exists. */
 	CMD_F_KEEP_DIR = 1 << 17,
-	CMD_F_ALL = (1 << 18) - 1,
+	/* SET of a blob: old holds items of wire/chunk_patch.h for the history,
+	 * in which an idempotent retry may differ. */
+	CMD_F_PATCHES = 1 << 18,
+	CMD_F_ALL = (1 << 19) - 1,
 };
 
 /* The attributes that SETATTR changes. */

@@ -45,10 +45,12 @@ struct tally_bytes history_change_key(
 }
 
 struct tally_bytes history_chunk_key(uint8_t buf[HISTORY_CHUNK_KEY_LEN],
-    uint32_t tenant, const uint8_t hash[BLOB_HASH_LEN])
+    uint32_t tenant, const uint8_t hash[BLOB_HASH_LEN], bool is_patched)
 {
-	memcpy(buf + history_tenant_key(buf, HISTORY_TAG_CHUNK, tenant).len,
-	    hash, BLOB_HASH_LEN);
+	buf[0] = is_patched ? HISTORY_TAG_PATCH : HISTORY_TAG_CHUNK;
+	put_be32(buf + 1 + (is_patched ? BLOB_HASH_LEN : 0), tenant);
+	memcpy(buf + (is_patched ? 1 : HISTORY_TENANT_KEY_LEN), hash,
+	    BLOB_HASH_LEN);
 	return tally_bytes(buf, HISTORY_CHUNK_KEY_LEN);
 }
 
@@ -167,6 +169,40 @@ int history_change_decode(struct tally_bytes key, struct tally_bytes value,
 	if (out->image != HISTORY_ABSENT)
 		return image_decode(&r, out);
 	return r.left ? TALLY_ECORRUPT : 0;
+}
+
+/* --- retained chunks */
+
+void history_chunk_encode(const struct history_chunk *c, struct tally_buf *out)
+{
+	tally_buf_u8(out, HISTORY_VERSION);
+	tally_buf_le32(out, c->count);
+	tally_buf_le32(out, c->len);
+	tally_buf_le32(out, c->weight);
+	if (!c->is_patched)
+		return;
+	tally_buf_put(out, c->base, sizeof(c->base));
+	tally_buf_put(out, c->extents.p, c->extents.len);
+}
+
+int history_chunk_decode(struct tally_bytes in, struct history_chunk *out)
+{
+	struct tally_reader r = tally_reader(in.p, in.len);
+	const uint8_t version = rd_u8(&r);
+
+	if (version > HISTORY_VERSION)
+		return TALLY_EVERSION;
+	*out = (struct history_chunk){.count = rd_le32(&r)};
+	out->len = rd_le32(&r);
+	out->weight = rd_le32(&r);
+	out->is_patched = r.left >= BLOB_HASH_LEN;
+	if (out->is_patched) {
+		memcpy(out->base, rd_bytes(&r, BLOB_HASH_LEN).p, BLOB_HASH_LEN);
+		out->extents = rd_bytes(&r, r.left);
+	}
+	return !version || r.bad || r.left || out->len > BLOB_CHUNK
+		   ? TALLY_ECORRUPT
+		   : 0;
 }
 
 /* --- counters and limits */

@@ -7,6 +7,7 @@
 #ifndef TALLY_WIRE_HISTORY_H
 #define TALLY_WIRE_HISTORY_H
 
+#include "wire/blob.h"
 #include "wire/entry.h"
 
 enum {
@@ -27,6 +28,7 @@ enum history_tag {
 	HISTORY_TAG_CHUNK = 'c',   /* be32 tenant, hash */
 	HISTORY_TAG_ERASURE = 'e', /* be32 tenant, ID; see fsm_history_gap.c */
 	HISTORY_TAG_GAPS = 'g',    /* be32 tenant */
+	HISTORY_TAG_PATCH = 'p',   /* hash, be32 tenant */
 	HISTORY_TAG_CHANGE = 'v',  /* be32 tenant, ID */
 };
 
@@ -55,7 +57,7 @@ struct tally_bytes history_tenant_key(
 struct tally_bytes history_change_key(
     uint8_t buf[HISTORY_CHANGE_KEY_LEN], uint32_t tenant, struct history_id id);
 struct tally_bytes history_chunk_key(uint8_t buf[HISTORY_CHUNK_KEY_LEN],
-    uint32_t tenant, const uint8_t hash[BLOB_HASH_LEN]);
+    uint32_t tenant, const uint8_t hash[BLOB_HASH_LEN], bool is_patched);
 struct tally_bytes history_index_key(uint8_t buf[HISTORY_INDEX_KEY_MAX],
     struct tally_bytes entry_key, struct history_id id);
 /* Return the ID that ends a change key or an index key. */
@@ -109,7 +111,7 @@ struct history_change {
 	uint32_t prefix;
 	uint32_t suffix;
 	/* Items of HISTORY_CHUNK_LEN bytes: the chunks of a blob that the next
-	 * version does not have at the same position. */
+	 * version, which may have a new path, lacks at the same position. */
 	struct tally_bytes chunks;
 };
 
@@ -117,6 +119,24 @@ void history_change_encode(
     const struct history_change *c, struct tally_buf *out);
 int history_change_decode(struct tally_bytes key, struct tally_bytes value,
     struct history_change *out) TALLY_MUST_CHECK;
+
+/* --- retained chunks; see fsm/fsm_history_chunk.c */
+
+struct history_chunk {
+	uint32_t count; /* of references; 0 if not retained */
+	uint32_t len;
+	uint32_t weight; /* of the heaviest chain of patches that ends here */
+	bool is_patched;
+	uint8_t base[BLOB_HASH_LEN]; /* if patched */
+	struct tally_bytes extents;  /* likewise; see wire/chunk_patch.h */
+};
+
+/* The bytes that a patch occupies in the store, without its extents. */
+enum { HISTORY_PATCH_OVERHEAD = 100 };
+
+void history_chunk_encode(const struct history_chunk *c, struct tally_buf *out);
+int history_chunk_decode(
+    struct tally_bytes in, struct history_chunk *out) TALLY_MUST_CHECK;
 
 /* --- counters and limits */
 

@@ -1042,7 +1042,8 @@ OP_NO_ARGS(reload,
 #define WAIT_ARG ARG(wait, BOOL, 0, "respond when finished (the default)")
 #define JOB_FIELDS "state: idle|running|done|failed, done, total, message"
 #define SCRUB_RESULT \
-    "{" JOB_FIELDS ", records, chunks, corrupt_chunks, repaired_chunks}"
+    "{" JOB_FIELDS ", records, chunks, corrupt_chunks, repaired_chunks, " \
+    "lost_history_chunks}"
 #define COMPACT_RESULT \
     "{" JOB_FIELDS ", members: [{id, name, bytes_before?, bytes_after?, " \
     "log_bytes_before?, log_bytes_after?, error?}]}"
@@ -1066,9 +1067,10 @@ OP_NO_ARGS(blob_lost,
     .routes = {V1 "admin/lost-blobs"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_ANY_TENANT, .cli = "blob lost",
     .help = "list the blobs with a chunk that no reachable member has",
-    .details = "Covers all tenants, and lists the first 1,000 blobs.",
+    .details = "Covers all tenants, and lists the first 1,000 blobs. "
+        "history_chunks counts such chunks that only earlier versions have.",
     .result = "{blobs: [{tenant, key, size, lost_chunks: integer}], "
-        "total: integer}")
+        "total, history_chunks: integer}")
 
 OP(compact,
     WAIT_ARG,

@@ -11,6 +11,7 @@
 
 #include "fsm/fsm.h"
 #include "store/split.h"
+#include "wire/chunk_patch.h"
 #include "wire/event.h"
 #include "wire/history.h"
 
@@ -181,6 +182,33 @@ static void fuzz_stage(struct tally_bytes in)
 	tally_buf_fini(&b);
 }
 
+static void fuzz_chunk(struct tally_bytes in, struct tally_buf *b)
+{
+	static uint8_t chunk[BLOB_CHUNK];
+	struct tally_reader r = tally_reader(in.p, in.len);
+	const struct tally_bytes half = {in.p, in.len / 2};
+	struct history_chunk retained;
+	struct chunk_patch patch;
+
+	if (!history_chunk_decode(in, &retained)) {
+		history_chunk_encode(&retained, b);
+		fuzz_same(b, in);
+	}
+	if (chunk_patch_take(&r, &patch)) {
+		chunk_patch_put(&patch, b);
+		fuzz_same(b, tally_bytes(in.p, in.len - r.left));
+	}
+	(void)!chunk_patch_apply(in, chunk);
+	if (!half.len || in.len > BLOB_CHUNK)
+		return;
+	memcpy(chunk, in.p + half.len, half.len);
+	tally_assert(
+	    chunk_patch_make(in, tally_bytes(chunk, half.len), FUZZ_MAX, b));
+	tally_assert(!chunk_patch_apply(tally_buf_bytes(b), chunk) &&
+		     !memcmp(chunk, in.p, in.len));
+	tally_buf_reset(b);
+}
+
 /* So must the records of the history. */
 static void fuzz_history(struct tally_bytes in)
 {
@@ -204,6 +232,7 @@ static void fuzz_history(struct tally_bytes in)
 		history_account_encode(&account, &b);
 		fuzz_same(&b, in);
 	}
+	fuzz_chunk(in, &b);
 	(void)history_gaps_until(in, tally_bytes_str("a/b"));
 	tally_buf_fini(&b);
 }

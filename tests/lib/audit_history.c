@@ -49,17 +49,30 @@ static const char *count_change(
 
 static const char *count_chunk(struct recount *r, struct tally_bytes key)
 {
-	const uint8_t *hash = key.p + HISTORY_TENANT_KEY_LEN;
-	const uint32_t tenant = get_be32(key.p + 1);
-	struct history_chunk retained;
+	const bool is_patched = key.p[0] == HISTORY_TAG_PATCH;
+	const uint8_t *hash = key.p + (is_patched ? 1 : HISTORY_TENANT_KEY_LEN);
+	const uint32_t tenant =
+	    get_be32(key.p + 1 + (is_patched ? BLOB_HASH_LEN : 0));
+	struct history_chunk retained, base;
 	struct chunk_record live;
 
 	if (history_chunk_get(r->txn, tenant, hash, &retained) ||
-	    !retained.count || chunk_index_get(r->txn, tenant, hash, &live))
+	    !retained.count || retained.is_patched != is_patched ||
+	    chunk_index_get(r->txn, tenant, hash, &live))
 		return "a retained chunk is malformed";
 	r->references -= retained.count;
-	r->chunk_bytes +=
-	    live.refs ? 0 : MAX(retained.len, FSM_LOOSE_CHUNK_MIN);
+	if (!is_patched) {
+		r->chunk_bytes +=
+		    live.refs ? 0 : MAX(retained.len, FSM_LOOSE_CHUNK_MIN);
+		return NULL;
+	}
+	if (live.refs)
+		return "a chunk of a current blob is retained as a patch";
+	if (history_chunk_get(r->txn, tenant, retained.base, &base) ||
+	    base.weight <= retained.weight)
+		return "the base of a patch is missing or too light";
+	r->references++;
+	r->record_bytes += HISTORY_PATCH_OVERHEAD + retained.extents.len;
 	return NULL;
 }
 
@@ -71,7 +84,7 @@ static const char *count_record(
 
 	if (key.p[0] == HISTORY_TAG_CHANGE)
 		return count_change(r, key, value);
-	if (key.p[0] == HISTORY_TAG_CHUNK)
+	if (key.p[0] == HISTORY_TAG_CHUNK || key.p[0] == HISTORY_TAG_PATCH)
 		return count_chunk(r, key);
 	if (key.p[0] == HISTORY_TAG_STATE) {
 		if (history_state_decode(value, &s))
