@@ -126,7 +126,7 @@ struct blob_target {
 	struct tally_bytes tenant;
 	uint64_t at;
 	struct tally_bytes path;
-	bool is_update; /* it is expected to exist */
+	bool is_update; /* the client has edited that blob */
 };
 /* Append the items of CMD_F_PATCHES for replacing the target with l, whose
  * chunks are stored. What cannot be patched, for any reason, is left out. */

@@ -14,8 +14,13 @@
 #include "fsm/query.h"
 #include "wire/chunk_patch.h"
 
-/* Chunks without a patch, after which a blob is regarded as rewritten. */
-enum { MISSES_MAX = 2 };
+enum {
+	/* Chunks without a patch, after which a blob is regarded as rewritten.
+	 */
+	MISSES_MAX = 2,
+	/* A smaller upload is not worth an early commit of the store. */
+	WAIT_SIZE_MIN = 64 << 10,
+};
 
 /* --- making patches */
 
@@ -44,9 +49,6 @@ static int list_copy(struct blob *b, struct store_txn *t,
 	tally_buf_reset(out);
 	if (!err && e.is_blob)
 		tally_buf_put(out, e.value.p, e.value.len);
-	/* An empty blob is followed by its first contents, not by a patch. */
-	if (!target->is_update && (err || !e.blob_size))
-		return TALLY_ENOTFOUND;
 	return apply_touched(b->opts.apply,
 		   entry_key(key, TALLY_SPACE_BLOBS, s.tenant, path)) >
 		       store_state(t)->applied_index
@@ -56,11 +58,11 @@ static int list_copy(struct blob *b, struct store_txn *t,
 
 /* Get the list that a write to the target will probably replace. */
 static int list_find(struct blob *b, const struct blob_target *target,
-    struct tally_buf *buf, struct blob_list *out)
+    bool may_wait, struct tally_buf *buf, struct blob_list *out)
 {
 	int err = TALLY_EAGAIN;
 
-	for (int i = 0; i < 2 && err == TALLY_EAGAIN; i++) {
+	for (int i = 0; i <= may_wait && err == TALLY_EAGAIN; i++) {
 		struct store_txn *t;
 
 		err =
@@ -110,7 +112,9 @@ void blob_make_patches(struct blob *b, const struct blob_target *target,
 	uint8_t *buf = NULL;
 
 	tally_buf_init(&list, CMD_ENTRY_MAX);
-	if (l->n && list_find(b, target, &list, &was) == 0)
+	if (l->n &&
+	    list_find(b, target, target->is_update || l->size >= WAIT_SIZE_MIN,
+		&list, &was) == 0)
 		buf = tally_try_alloc(2 * BLOB_CHUNK);
 	/* From the end, where an append is. */
 	for (size_t i = buf ? MIN(was.n, l->n) : 0;
