@@ -235,6 +235,7 @@ test_idle() {
 	head -c 5000 /dev/urandom >"$work/unwanted"
 	tally blob put unwanted "$work/unwanted"
 	tally blob rm unwanted
+	tally history purge unwanted --yes >/dev/null
 	hash=$(b2sum -l 256 <"$work/unwanted" | cut -d ' ' -f 1)
 	[ -e "$work/d/data/blobs/${hash:0:2}/${hash:2}" ] || fail "no chunk"
 	wait_for test ! -e "$work/d/data/blobs/${hash:0:2}/${hash:2}"

@@ -14,6 +14,7 @@ export TALLY_BLOBS_BACKEND=s3 TALLY_BLOBS_S3=s3://tally/blobs TALLY_BLOBS_GRACE=
 	TALLY_BLOBS_SCRUB=0 TALLY_ARCHIVE_DIR=$work/archive
 start_daemon "$work/d"
 wait_for tally archive verify
+tally history limits --bytes off --yes >/dev/null
 start_mount mnt
 b=$mnt/blobs
 

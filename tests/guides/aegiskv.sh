@@ -130,7 +130,7 @@ breaker() { # ACTION
 equivalent 'curl -X POST localhost:7702/admin/circuit-breaker/trip?service=downstream' 'the services are `s3` and `tracing`' \
 	'^(open|tripped) closed$' 'echo $(breaker trip) $(breaker reset)'
 collect() {
-	echo unused | tally blob put b && tally blob rm b &&
+	echo unused | tally blob put b && tally blob rm b && tally history purge b --yes &&
 		await 'collected_total 1' eval 'curl -sf --unix-socket "$TALLY_SOCKET" -X POST http://tally/admin/gc && tally metrics'
 }
 equivalent 'curl -X POST localhost:7702/admin/gc' 'removes unused chunks, and returns free memory' \

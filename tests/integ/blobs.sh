@@ -245,6 +245,7 @@ test_full() {
 head -c 4300001 /dev/urandom >"$work/file"
 printf 'blobs:\n  grace: 4\n' >"$work/conf"
 start_daemon "$work/a" -c "$work/conf"
+tally history limits --bytes off --yes >/dev/null
 test_http
 test_tally
 test_backup

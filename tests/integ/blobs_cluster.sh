@@ -130,6 +130,7 @@ wait_for has_all 4 3
 on 4 blob get b "$work/copy"
 cmp "$work/b" "$work/copy"
 tally -s "$work/n4/sock" blob rm a
+tally -s "$work/n4/sock" history purge a --yes >/dev/null
 for n in 1 2 3 4; do
 	wait_for has_all "$n" 1
 done

@@ -18,6 +18,7 @@ wait_for curl -s "http://$proxy/"
 export AWS_ENDPOINT_URL_S3="http://$proxy" TALLY_BLOBS_GRACE=2 TALLY_BLOBS_SCRUB=0
 use_s3
 start_cluster
+wait_for on 1 history limits --bytes off --yes
 
 list_copies() {
 	s3_curl 'tally/?list-type=2' >"$work/listing" &&

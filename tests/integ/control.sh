@@ -104,6 +104,8 @@ test_gc_removes_only_unused_chunks() {
 	tally gc
 	[ "$(tally blob get retained)" = retained ] || fail "gc removed a used chunk"
 	tally blob rm retained
+	tally history purge retained --yes
+	tally history purge deleted --yes
 	wait_for has_no_chunks
 	check metric_is tally_blob_collected_total 2
 }
