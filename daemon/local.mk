@@ -133,8 +133,11 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/blob_read.c \
 	daemon/handlers/blob_write.c \
 	daemon/handlers/cluster.c \
+	daemon/handlers/compare.c \
+	daemon/handlers/compare.h \
 	daemon/handlers/control.c \
 	daemon/handlers/debug.c \
+	daemon/handlers/diff.c \
 	daemon/handlers/dump.c \
 	daemon/handlers/event.c \
 	daemon/handlers/event.h \
@@ -150,6 +153,8 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/metrics_port.c \
 	daemon/handlers/node.c \
 	daemon/handlers/restore.c \
+	daemon/handlers/scan.c \
+	daemon/handlers/scan.h \
 	daemon/handlers/secret.c \
 	daemon/handlers/stream.c \
 	daemon/handlers/stream.h \
@@ -303,6 +308,8 @@ libdaemon_a_SOURCES = \
 	daemon/util/reserve.h \
 	daemon/util/restart.c \
 	daemon/util/restart.h \
+	daemon/util/text_diff.c \
+	daemon/util/text_diff.h \
 	daemon/util/tls.c \
 	daemon/util/tls.h \
 	daemon/util/user_name.c \

@@ -148,6 +148,8 @@ libcore_a_SOURCES = \
 	src/fsm/fsm_txn.c \
 	src/fsm/fsm_value.c \
 	src/fsm/history.h \
+	src/fsm/history_paths.c \
+	src/fsm/history_paths.h \
 	src/fsm/history_read.c \
 	src/fsm/history_window.c \
 	src/fsm/query.c \

@@ -1,406 +1,390 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The versions of a key, and the differences between two backups. Both are
- * computed by a job, which writes the response into request->out. */
+/* Lists the changes in the history.
+ *
+ * The store records every step of a command, but a client is shown the net
+ * effect of each revision on each path, at the position of that path's first
+ * change. The two halves of a rename form one item, and so do the entries of a
+ * renamed tree. An item is therefore pending until the next one is known not to
+ * belong to it, and a page ends only before a change that begins a new item. */
 #include <config.h>
 
 #include "daemon/handlers/handlers.h"
 
 #include <inttypes.h>
-#include <stdio.h>
+#include <sys/param.h>
 
-#include "daemon/service/backups.h"
-#include "daemon/service/past.h"
-#include "wire/api_key.h"
+#include "daemon/api/point.h"
+#include "daemon/handlers/compare.h"
+#include "daemon/handlers/scan.h"
+#include "fsm/history_paths.h"
+#include "wire/history_author.h"
 
-enum { PAGE_DEFAULT = 1000, PAGE_MAX = 10000, SCANS_MAX = 8 };
+enum { FIND_BATCH = 2048, AUTHOR_TEXT_MAX = 2048 };
 
-struct scans {
-	unsigned count;
-	atomic_bool is_stopping;
+struct item {
+	struct history_change change;
+	struct pair pair; /* of a rename, the new path */
+	const char *op;
+	struct tally_bytes from; /* of a rename, the old path */
+	bool is_child;           /* it moved along with a directory */
+	uint64_t entries;        /* that moved along with it */
 };
 
-static void on_drain(struct host *h, void *state)
-{
-	(void)h;
-	((struct scans *)state)->is_stopping = true;
-}
-
-const struct service history_service = {
-    .size = sizeof(struct scans), .on = {[SERVICE_DRAIN] = on_drain}};
-
-/* Produces one page of a JSON array. */
-struct scan {
-	struct backup_job job;
-	struct scans *all;
-	struct request *request;
-	uint64_t left;
-	bool has_more;
-};
-
-static void on_scanned(struct backup_job *j)
-{
-	struct scan *s = list_of(j, struct scan, job);
-	struct request *r = s->request;
-
-	s->all->count--;
-	if (j->err && !s->has_more) {
-		r->msg = j->msg;
-		request_finish(r, j->err == TALLY_EAUTH ? TALLY_EIO : j->err);
-		return;
-	}
-	tally_buf_printf(
-	    &r->out, "],\"more\":%s}", s->has_more ? "true" : "false");
-	request_finish(r, reply_json(r));
-}
-
-static int scan_start(struct scan *s, struct request *r, uint64_t limit,
-    int (*run)(struct backup_job *j))
-{
-	int err;
-
-	*s = (struct scan){.job = {.run = run, .done = on_scanned},
-	    .all = host_state(r->host, &history_service),
-	    .request = r,
-	    .left = page_size(limit, PAGE_DEFAULT, PAGE_MAX)};
-	if (s->all->count >= SCANS_MAX)
-		return request_fail(r, TALLY_EBUSY,
-		    "%d history and diff requests are in progress; try again",
-		    SCANS_MAX);
-	err = request_hold(r, SHARE_HISTORY_SCANS, 1, SCANS_MAX);
-	if (err)
-		return err;
-	err = backups_submit(backups_of(r->host), &s->job);
-	if (err) {
-		r->msg = s->job.msg;
-		return err;
-	}
-	s->all->count++;
-	(void)request_ref(r);
-	return 0;
-}
-
-static int scan_check(struct scan *s)
-{
-	if (!s->all->is_stopping)
-		return 0;
-	return tally_fail(&s->job.msg, TALLY_EAGAIN, "this node is stopping");
-}
-
-/* Begin an object in the array, or return TALLY_EINTR if the page is full. */
-static int scan_begin_item(struct scan *s)
-{
-	s->has_more = !s->left;
-	if (s->has_more)
-		return TALLY_EINTR;
-	s->left--;
-	json_separate(&s->request->out);
-	tally_buf_str(&s->request->out, "{");
-	return 0;
-}
-
-/* --- Versions */
-
-struct versions {
+struct listing {
 	struct scan scan;
-	struct tally_bytes key; /* in STORE_ENTRY */
-	uint64_t first;
-	/* A revision can write a record repeatedly; its last effect counts. */
-	uint64_t last;
-	size_t last_offset; /* of its "op" member in the response */
+	const struct history_args *args;
+	struct comparison compare;
+	struct history_search search;
+	uint64_t since;
+	struct store_txn *txn;
+	struct item pending; /* unless op is NULL */
 };
 
-static int put_version(struct versions *v, const struct journal_revision *r)
-{
-	struct tally_buf *out = &v->scan.request->out;
-	char time[32];
-	int err = scan_begin_item(&v->scan);
+/* --- Items */
 
+static int summarize(struct listing *l, const struct history_change *c,
+    struct tally_bytes path, struct history_summary *out)
+{
+	uint8_t buf[ENTRY_KEY_MAX];
+
+	return history_summarize(l->txn,
+	    entry_key(buf, c->space, l->search.tenant, path), c->id.revision,
+	    out);
+}
+
+/* Get the other path of a rename to (is_source) or from the changed path. Fails
+ * with TALLY_ENOTFOUND if there is none that the client may see. */
+static int find_other(struct listing *l, const struct history_change *c,
+    struct history_summary s, bool is_source, struct pair *out)
+{
+	/* An exchange passes through a temporary name. */
+	for (int step = 0; step < 2; step++) {
+		const struct tally_bytes path =
+		    is_source ? s.moved_from : s.moved_to;
+		int err = path.len ? pair_get(&l->compare, c->space, path, out)
+				   : TALLY_ENOTFOUND;
+
+		if (err == TALLY_EACCES || err == TALLY_ERANGE)
+			break;
+		if (err || (is_source ? out->has_old : out->has_new) ||
+		    (err = summarize(l, c, path, &s)))
+			return err;
+	}
+	return TALLY_ENOTFOUND;
+}
+
+static const char *op_name(const struct item *i, bool has_contents)
+{
+	const struct pair *p = &i->pair;
+
+	if (!p->has_new && history_is_expiry(&i->change))
+		return "expire";
+	if (!p->has_new)
+		return p->old.kind == TALLY_KIND_DIR ? "rmdir" : "delete";
+	if (!has_contents &&
+	    (!p->has_old || entry_size(&p->old) == entry_size(&p->new)))
+		return "attr";
+	if (p->new.kind == TALLY_KIND_DIR)
+		return p->has_old && p->old.kind == TALLY_KIND_DIR ? "attr"
+								   : "mkdir";
+	return i->change.command == CMD_APPEND ? "append" : "put";
+}
+
+/* Describe the item that begins at i->change. Leaves op NULL if none does. */
+static int item_make(struct listing *l, struct item *i)
+{
+	const struct history_change *c = &i->change;
+	struct comparison *compare = &l->compare;
+	struct history_summary s;
+	struct pair other;
+	int err = summarize(l, c, c->path, &s);
+
+	if (err || history_id_compare(s.first, c->id))
+		return err;
+	err = side_open(
+	    &compare->old, l->txn, l->search.tenant, c->id.revision - 1);
+	if (!err)
+		err = side_open(
+		    &compare->new, l->txn, l->search.tenant, c->id.revision);
 	if (err)
 		return err;
-	/* Round up, so that the state at this time includes the change. */
-	tally_clock_rfc3339(r->time_ns + NS_PER_MS - 1, time);
-	tally_buf_printf(out,
-	    "\"revision\":%" PRIu64 ",\"time\":\"%s\",\"uid\":%" PRIu32,
-	    r->revision, time, r->uid);
-	if (r->key_id.len == APIKEY_ID_LEN)
+	err = pair_get(compare, c->space, c->path, &i->pair);
+	if (err || (!i->pair.has_old && !i->pair.has_new))
+		return err == TALLY_EACCES || err == TALLY_ERANGE ? 0 : err;
+	err = find_other(l, c, s, i->pair.has_new, &other);
+	if (err) {
+		i->op = op_name(i, s.has_contents);
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	}
+	i->from = i->pair.has_new ? other.path : c->path;
+	if (!i->pair.has_new && tally_path_within(other.path, compare->top))
+		return 0; /* it is listed under its new path */
+	if (!i->pair.has_new)
+		i->pair = other;
+	i->op = "rename";
+	i->is_child = i->pair.new.revision != c->id.revision;
+	return 0;
+}
+
+static struct tally_bytes tail(struct tally_bytes path, size_t len)
+{
+	return tally_bytes(path.p + len, path.len - len);
+}
+
+/* Add next to the rename of a tree, if it is part of that. A directory without
+ * a record is inferred from the entries that moved. */
+static bool item_absorb(struct item *tree, const struct item *next)
+{
+	struct tally_bytes from = tree->from, to = tree->pair.path;
+
+	if (!tree->op || !from.len || !next->is_child ||
+	    tree->change.id.revision != next->change.id.revision ||
+	    tree->pair.space != next->pair.space)
+		return false;
+	while (tree->is_child && from.len && to.len &&
+	       !tally_path_under(next->from, from)) {
+		from.len = tally_path_parent(from);
+		to.len = tally_path_parent(to);
+	}
+	if (!from.len || !to.len || !tally_path_under(next->from, from) ||
+	    !tally_path_under(next->pair.path, to) ||
+	    !tally_bytes_eq(
+		tail(next->from, from.len), tail(next->pair.path, to.len)))
+		return false;
+	tree->entries += from.len < tree->from.len ? 2 : 1;
+	tree->from = from;
+	tree->pair.path = to;
+	tree->pair.new.kind = TALLY_KIND_DIR;
+	tree->pair.has_old = false;
+	return true;
+}
+
+static void put_author(const struct history_change *c, struct tally_buf *out)
+{
+	struct tally_buf text;
+
+	tally_buf_init(&text, AUTHOR_TEXT_MAX);
+	history_author_format(c, &text);
+	json_add(out, "author", tally_buf_bytes(&text));
+	tally_buf_fini(&text);
+	if (history_is_expiry(c))
+		return;
+	tally_buf_printf(out, ",\"uid\":%" PRIu32, c->author.uid);
+	if (c->author.key_id.len == APIKEY_ID_LEN)
 		tally_buf_printf(out, ",\"key_id\":\"%016" PRIx64 "\"",
-		    get_be64(r->key_id.p));
-	v->last = r->revision;
-	v->last_offset = out->len;
-	return out->err;
+		    get_be64(c->author.key_id.p));
+	if (c->author.name.len)
+		json_add(out, "name", c->author.name);
+	if (c->author.node.len)
+		json_add(out, "node", c->author.node);
 }
 
-static int on_change(const struct archive_change *c, void *arg)
+/* Round up, so that the state at this time includes the change. */
+static void put_time(const char *name, int64_t time_ns, struct tally_buf *out)
 {
-	struct versions *v = arg;
-	struct tally_buf *out = &v->scan.request->out;
-	int err = scan_check(&v->scan);
+	char text[32];
 
-	if (!err && !c->revision && !(err = scan_begin_item(&v->scan)))
-		tally_buf_printf(out,
-		    "\"revision\":%" PRIu64 ",\"op\":\"gap\",\"first\":%" PRIu64
-		    "}",
-		    c->gap_last, c->gap_first);
-	if (err || !c->revision || c->effect->db != STORE_ENTRY ||
-	    !tally_bytes_eq(c->effect->key, v->key))
-		return err;
-	if (c->revision->revision != v->last)
-		err = put_version(v, c->revision);
-	if (err)
-		return err;
-	out->len = v->last_offset;
-	tally_buf_printf(out, ",\"op\":\"%s\"}",
-	    c->effect->kind == JOURNAL_DELETE ? "delete" : "put");
-	return out->err;
+	tally_clock_rfc3339(time_ns + NS_PER_MS - 1, text);
+	json_add(out, name, tally_bytes_str(text));
 }
 
-static int run_versions(struct backup_job *j)
+static const char *cause_name(uint8_t command)
 {
-	struct versions *v = list_of(j, struct versions, scan.job);
-	struct archive archive;
-	int err = past_open_archive(v->scan.request->host, &archive, &j->msg);
+	if (command == CMD_RESTORE_COMMIT)
+		return "restore";
+	return command == CMD_CLEAR ? "clear" : NULL;
+}
 
-	if (err)
-		return err;
-	err = archive_changes(
-	    &archive, v->first, UINT64_MAX, on_change, v, &j->msg);
-	object_store_close(archive.objects);
+/* Append the pending item. The comparison must still be at its revision. */
+static int put_pending(struct listing *l)
+{
+	struct tally_buf *out = &l->scan.request->out;
+	struct item *i = &l->pending;
+	const char *cause = cause_name(i->change.command);
+	int err = 0;
+
+	if (!i->op)
+		return 0;
+	scan_begin_item(&l->scan);
+	tally_buf_printf(out, "\"revision\":%" PRIu64, i->change.id.revision);
+	put_time("time", i->change.time_ns, out);
+	json_add(out, "op", tally_bytes_str(i->op));
+	put_author(&i->change, out);
+	pair_put_name(&i->pair, out);
+	if (i->from.len)
+		json_add(out, "from", i->from);
+	if (i->entries)
+		tally_buf_printf(out, ",\"entries\":%" PRIu64, i->entries);
+	if (cause)
+		json_add(out, "cause", tally_bytes_str(cause));
+	/* A rename changes contents only where it replaces an entry. */
+	if (l->args->patch && (!i->from.len || i->pair.has_old) &&
+	    !(err = pair_get_contents(&l->compare, &i->pair)) &&
+	    pair_differs(&i->pair))
+		pair_put_patch(&i->pair, out);
+	tally_buf_str(out, "}");
+	i->op = NULL;
 	return err;
+}
+
+/* --- Pages */
+
+static bool is_selected(const struct listing *l, const struct history_change *c)
+{
+	const struct history_args *a = l->args;
+
+	return (!a->has_blob || a->blob == (c->space == TALLY_SPACE_BLOBS)) &&
+	       history_author_matches(c, a->author);
+}
+
+/* Consume one change, or set has_more if it is for the next page. */
+static int list_change(struct listing *l, struct history_id id, bool is_first)
+{
+	struct item next = {0};
+	int err = scan_check(&l->scan);
+
+	if (!err && l->pending.change.id.revision != id.revision)
+		err = put_pending(l);
+	if (!err)
+		err = history_change_get(
+		    l->txn, l->search.tenant, id, &next.change);
+	if (!err && is_selected(l, &next.change))
+		err = item_make(l, &next);
+	if (err ||
+	    (next.op ? item_absorb(&l->pending, &next) : !!l->pending.op))
+		return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
+	err = put_pending(l);
+	l->scan.has_more = !is_first && scan_is_full(&l->scan);
+	if (!l->scan.has_more)
+		l->pending = next;
+	return err;
+}
+
+/* Advance l->search.from to the end of the page. */
+static int list_changes(struct listing *l)
+{
+	struct history_search *s = &l->search;
+	size_t count = s->limit, done = 0;
+	struct tally_buf found;
+	int err = 0;
+
+	tally_buf_init(&found, SIZE_MAX);
+	while (!err && !l->scan.has_more && count == s->limit &&
+	       !(err = history_find(l->txn, s, &found))) {
+		const struct history_id *ids = (const void *)found.p;
+
+		count = found.len / sizeof(*ids);
+		for (size_t i = 0; !err && !l->scan.has_more && i < count;
+		     i++) {
+			err = list_change(l, ids[i], !done++);
+			s->from = ids[i];
+			s->from.number += !l->scan.has_more;
+		}
+	}
+	tally_buf_fini(&found);
+	return err ? err : put_pending(l);
+}
+
+static int put_page(struct listing *l)
+{
+	struct tally_buf *out = &l->scan.request->out;
+	const uint32_t tenant = l->search.tenant;
+	const struct history_args *a = l->args;
+	struct history_window w;
+	int err = history_window(l->txn, tenant, &w);
+
+	if (err)
+		return err;
+	if (a->cursor && l->since < w.first)
+		return tally_fail(&l->scan.job.msg, TALLY_ERANGE,
+		    "the history was trimmed up to revision %" PRIu64
+		    " during the listing; repeat it from a later point",
+		    w.first);
+	tally_buf_printf(
+	    out, "{\"truncated\":%s", l->since < w.first ? "true" : "false");
+	l->since = MAX(l->since, w.first);
+	tally_buf_printf(out,
+	    ",\"since_revision\":%" PRIu64 ",\"until_revision\":%" PRIu64
+	    ",\"oldest_revision\":%" PRIu64,
+	    l->since, l->search.until, w.first);
+	put_time("oldest_time", w.first_ns, out);
+	err = compare_put_gaps(&l->compare, l->txn, tenant, l->since, out);
+	tally_buf_str(out, ",\"versions\":[");
+	if (!err)
+		err = list_changes(l);
+	tally_buf_str(out, "]");
+	if (l->scan.has_more)
+		tally_buf_printf(out, ",\"cursor\":\"%" PRIu64 ".%" PRIu32 "\"",
+		    l->search.from.revision, l->search.from.number);
+	return err;
+}
+
+static int run_listing(struct backup_job *j)
+{
+	struct listing *l = list_of(j, struct listing, scan.job);
+	int err = store_begin_read(l->scan.request->host->opts.store, &l->txn);
+
+	if (err)
+		return err;
+	err = put_page(l);
+	side_close(&l->compare.old);
+	side_close(&l->compare.new);
+	store_abort(l->txn);
+	return err;
+}
+
+/* --- Arguments */
+
+static int set_cursor(struct listing *l, struct request *r)
+{
+	struct tally_bytes text = tally_bytes_str(l->args->cursor);
+	uint64_t revision, number;
+
+	if (!args_parse_u64(tally_bytes_cut(&text, '.'), 10, &revision) ||
+	    !args_parse_u64(text, 10, &number) || !revision ||
+	    number > UINT32_MAX)
+		return request_fail(r, TALLY_EINVAL,
+		    "argument \"cursor\" must be that of the previous page");
+	l->search.from = (struct history_id){revision, (uint32_t)number};
+	l->since = revision - 1;
+	return 0;
+}
+
+/* A point before the window means its beginning. */
+static int set_since(struct listing *l, struct request *r)
+{
+	struct resolved_point p = {.revision = l->args->after};
+	int err = l->args->since
+		      ? point_resolve(r->view.txn, r->view.scope.tenant,
+			    l->args->since, &p, &r->msg)
+		      : 0;
+
+	if (err && !p.is_too_old)
+		return err;
+	*r->msg.text = '\0';
+	if (p.is_too_old)
+		p.revision = 0;
+	if (l->args->since && p.revision > l->search.until)
+		return request_fail(
+		    r, TALLY_EINVAL, "\"since\" is later than \"until\"");
+	l->since = p.revision;
+	l->search.from = (struct history_id){p.revision + 1, 0};
+	return 0;
 }
 
 int handle_history(struct request *r, const struct history_args *a)
 {
-	struct versions *v = arena_alloc(&r->arena, sizeof(*v));
+	struct listing *l = arena_alloc(&r->arena, sizeof(*l));
+	int err = compare_init(&l->compare, r, a->key);
 
-	v->key = entry_key(arena_alloc(&r->arena, ENTRY_KEY_MAX),
-	    a->blob ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS,
-	    r->view.scope.tenant, a->key);
-	v->first = a->after + 1;
-	tally_buf_str(&r->out, "{\"versions\":[");
-	return scan_start(&v->scan, r, a->limit, run_versions);
-}
-
-/* --- Ranges */
-
-static int on_range(const struct archive_range *range, void *arg)
-{
-	struct scan *s = arg;
-	char from[32], to[32];
-	int err = scan_begin_item(s);
-
-	if (err)
-		return err;
-	/* Round inwards, so that a restore accepts both times. */
-	tally_clock_rfc3339(range->first_ns + NS_PER_MS - 1, from);
-	tally_clock_rfc3339(range->last_ns, to);
-	tally_buf_printf(&s->request->out,
-	    "\"from\":\"%s\",\"to\":\"%s\",\"first_revision\":%" PRIu64
-	    ",\"last_revision\":%" PRIu64 "}",
-	    from, to, range->first, range->last);
-	return s->request->out.err;
-}
-
-static int run_ranges(struct backup_job *j)
-{
-	struct scan *s = list_of(j, struct scan, job);
-	struct archive archive;
-	int err = past_open_archive(s->request->host, &archive, &j->msg);
-
-	if (err)
-		return err;
-	err = archive_ranges(&archive, on_range, s, &j->msg);
-	object_store_close(archive.objects);
-	return err;
-}
-
-int handle_archive_ranges(struct request *r)
-{
-	if (!r->host->parts.node)
-		return request_fail(r, TALLY_EAGAIN, "the node is starting");
-	tally_buf_str(&r->out, "{\"ranges\":[");
-	return scan_start(arena_alloc(&r->arena, sizeof(struct scan)), r,
-	    PAGE_MAX, run_ranges);
-}
-
-/* --- Differences */
-
-/* The entries of one tenant and namespace in a backup. */
-struct side {
-	struct past_point *point;
-	struct store_txn *txn;
-	struct store_iter *iter;
-	struct query_scope scope;
-	uint8_t head[ENTRY_KEY_MAX]; /* starts with the head of their keys */
-	bool is_at_end;
-	struct tally_bytes path;
-	struct entry entry;
-};
-
-struct diff {
-	struct scan scan;
-	struct past_waiter waiter;
-	struct request *request;
-	const struct backup_diff_args *args;
-	struct tally_bytes tenant, after;
-	struct side old, new;
-};
-
-/* Move to the next entry, or to the first one whose path is at least *from. */
-static int side_move(struct side *s, const struct tally_bytes *from)
-{
-	struct tally_bytes key, value;
-	int err = from ? store_iter_seek(s->iter,
-			     entry_key(s->head, s->scope.space, s->scope.tenant,
-				 *from),
-			     &key, &value)
-		       : store_iter_next(s->iter, &key, &value);
-
-	s->is_at_end = err || !tally_bytes_starts(key,
-				  tally_bytes(s->head, ENTRY_KEY_HEAD_LEN));
-	if (s->is_at_end)
-		return err == TALLY_ENOTFOUND ? 0 : err;
-	s->path = entry_key_path(key);
-	return entry_decode(value, &s->entry);
-}
-
-static int side_open(const struct diff *d, struct side *s)
-{
-	int err = store_begin_read(s->point->store, &s->txn);
-
+	l->args = a;
+	l->search = (struct history_search){.tenant = r->view.scope.tenant,
+	    .path = l->compare.top,
+	    .until = store_state(r->view.txn)->revision,
+	    .limit = FIND_BATCH};
+	if (!err && a->until)
+		err = request_point(r, a->until, &l->search.until);
 	if (!err)
-		err = query_scope(s->txn,
-		    d->args->blobs ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS,
-		    d->tenant, &s->scope);
-	if (!err)
-		err = store_iter_open(s->txn, STORE_ENTRY, &s->iter);
-	return err ? err : side_move(s, &d->after);
-}
-
-static void side_close(struct side *s)
-{
-	if (s->iter)
-		store_iter_close(s->iter);
-	store_abort(s->txn);
-}
-
-/* Times and revisions are ignored, as by diff(1). */
-static bool is_same(const struct entry *a, const struct entry *b)
-{
-	return a->kind == b->kind && a->mode == b->mode && a->uid == b->uid &&
-	       a->gid == b->gid && tally_bytes_eq(a->value, b->value) &&
-	       tally_bytes_eq(a->xattrs, b->xattrs);
-}
-
-static int put_difference(
-    struct diff *d, const char *change, const struct side *s)
-{
-	struct tally_buf *out = &d->request->out;
-	int err;
-
-	/* Neither the root nor the end of the previous page is reported. */
-	if (tally_bytes_eq(s->path, d->after))
-		return 0;
-	err = scan_begin_item(&d->scan);
-	if (err)
-		return err;
-	json_add(out, "path", s->path);
-	tally_buf_printf(out, ",\"change\":\"%s\",\"kind\":\"%s\"}", change,
-	    tally_kind_name(s->entry.kind));
-	return out->err;
-}
-
-static int diff_step(struct diff *d)
-{
-	struct side *old = &d->old, *new = &d->new;
-	const int order = old->is_at_end ? 1
-			  : new->is_at_end
-			      ? -1
-			      : tally_bytes_cmp(old->path, new->path);
-	int err = scan_check(&d->scan);
-
-	if (!err && order < 0)
-		err = put_difference(d, "deleted", old);
-	else if (!err && order > 0)
-		err = put_difference(d, "added", new);
-	else if (!err && !is_same(&old->entry, &new->entry))
-		err = put_difference(d, "modified", new);
-	if (!err && order <= 0)
-		err = side_move(old, NULL);
-	return !err && order >= 0 ? side_move(new, NULL) : err;
-}
-
-static int run_diff(struct backup_job *j)
-{
-	struct diff *d = list_of(j, struct diff, scan.job);
-	int err = side_open(d, &d->old);
-
-	if (!err)
-		err = side_open(d, &d->new);
-	while (!err && !(d->old.is_at_end && d->new.is_at_end))
-		err = diff_step(d);
-	side_close(&d->old);
-	side_close(&d->new);
-	return err;
-}
-
-static void get_backup(struct diff *d, const char *id)
-{
-	char name[PAST_NAME_MAX];
-
-	(void)snprintf(name, sizeof(name), PAST_BACKUP "%s", id);
-	past_get(d->request->host, name, &d->waiter);
-}
-
-static struct tally_bytes backup_id(const struct side *s)
-{
-	return tally_bytes_str(s->point->name + strlen(PAST_BACKUP));
-}
-
-static void on_backup(struct past_waiter *w, struct past_point *point, int err,
-    const struct tally_errmsg *msg)
-{
-	struct diff *d = list_of(w, struct diff, waiter);
-	struct request *r = d->request;
-
-	if (err) {
-		r->msg = *msg;
-		request_finish(r, err);
-	} else if (!d->old.point) {
-		d->old.point = point;
-		get_backup(d, d->args->new);
-	} else {
-		d->new.point = point;
-		tally_buf_str(&r->out, "{");
-		json_add(&r->out, "old", backup_id(&d->old));
-		json_add(&r->out, "new", backup_id(&d->new));
-		tally_buf_str(&r->out, ",\"changes\":[");
-		request_finish(
-		    r, scan_start(&d->scan, r, d->args->limit, run_diff));
-	}
-}
-
-static void diff_free(struct request *r)
-{
-	struct diff *d = r->context;
-
-	past_put(d->old.point);
-	past_put(d->new.point);
-}
-
-int handle_backup_diff(struct request *r, const struct backup_diff_args *a)
-{
-	struct diff *d = arena_alloc(&r->arena, sizeof(*d));
-	int err = host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
-
-	if (err)
-		return err;
-	*d = (struct diff){.waiter.done = on_backup,
-	    .request = request_ref(r),
-	    .args = a,
-	    .tenant = arena_copy(&r->arena, r->client.tenant),
-	    .after = arena_copy(&r->arena, a->after)};
-	r->context = d;
-	r->on_free = diff_free;
-	get_backup(d, a->old);
-	return 0;
+		err = a->cursor ? set_cursor(l, r) : set_since(l, r);
+	return err ? err : scan_start(&l->scan, r, a->limit, run_listing);
 }

@@ -45,7 +45,7 @@ static const struct service *const services[] = {
     &load_service,
     &backup_service,
     &past_service,
-    &history_service,
+    &scan_service,
     &logs_service,
     &maintenance_service,
     &backup_schedule_service,

@@ -50,7 +50,7 @@ static bool wait_report_past(void *arg)
 static bool reads_past(const struct call *call)
 {
 	return (call->op->flags & OP_POINT && call_get(call, "point")) ||
-	       call->op == op_find("history") ||
+	       call->op == op_find("diff") ||
 	       call->op == op_find("backup_diff");
 }
 

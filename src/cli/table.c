@@ -125,7 +125,14 @@ static int run_clear(struct cli *c)
 static const struct cli_cmd table_overrides[] = {
     {.op = "get", .opts = CLI_BIT(CLI_TIME) | CLI_BIT(CLI_REVISION),
         .run = cli_get},
-    {.op = "history", .omit = "limit", .run = cli_history},
+    {.op = "history", .omit = "cursor|limit", .complete = "k",
+        .run = cli_history},
+    {.op = "diff", .omit = "cursor|limit", .complete = "bkk", .run = cli_diff,
+        .details = "Prints a unified diff. The second of two operands is the "
+            "path, unless it has the form of a revision, a time or a backup's "
+            "ID; end it with a slash to make it a path. The exit status is 0 "
+            "if nothing differs, 1 if something does, and greater after an "
+            "error."},
     {.op = "cache_get", .run = cli_get},
     {.op = "txn", .run = run_printing_json},
     LS("iterate", "ls", "list a directory, or keys by prefix"),

@@ -12,6 +12,7 @@
 
 #include "base/mem.h"
 #include "wire/json.h"
+#include "wire/point.h"
 #include "wire/text.h"
 #include "wire/units.h"
 
@@ -445,6 +446,23 @@ static int call_complete(struct call *call, struct tally_errmsg *msg)
 	return 0;
 }
 
+/* Return true if word is a point, other than a backup's bare label. */
+static bool call_is_point(struct tally_bytes word)
+{
+	static const char digits[] = "0123456789";
+	char text[POINT_TEXT_MAX + 1] = "";
+	struct point_spec p;
+
+	if (word.len && word.len < sizeof(text))
+		memcpy(text, word.p, word.len);
+	if (!point_parse(text, &p))
+		return false;
+	return p.kind != POINT_BACKUP || p.backup != text ||
+	       strcmp(text, "latest") == 0 ||
+	       (strspn(text, digits) == 8 && text[8] == 'T' &&
+		   strspn(text + 9, digits) == 6 && !strchr(text, '/'));
+}
+
 int call_parse_operands(struct call *call, const struct tally_bytes *words,
     size_t count, struct tally_errmsg *msg)
 {
@@ -459,6 +477,11 @@ int call_parse_operands(struct call *call, const struct tally_bytes *words,
 		    call_next_operand(call, arg) && words[at].len &&
 		    isdigit(*words[at].p) &&
 		    op_choice(arg->choices, words[at]) < 0)
+			continue;
+		/* In "[POINT] [PATH]", a last word may be either. */
+		if (arg->flags & ARG_POINT && !call_is_required(call, arg) &&
+		    call_next_operand(call, arg) && at + 1 == count &&
+		    !call_is_point(words[at]))
 			continue;
 		err = call_take(call, arg, words[at++], msg);
 		if (err)

@@ -184,21 +184,6 @@ OP(iterate,
     .help = "list the keys that have a prefix",
     .result = "{data: [KEY], more?}")
 
-OP(history,
-    KEY_ARG
-    ARG(blob, BOOL, 0, "the key names a blob")
-    ARG(after, U64, 0, "start after this revision", .max = INT64_MAX)
-    ARG(limit, U64, 0, "page size (default 1000, capped at 10000)"),
-    .routes = {V1 "history"}, .methods = OP_GET, .role = OP_READONLY,
-    .kind = OP_LIST, .barrier = OP_BARRIER_ALL, .flags = OP_TENANT,
-    .slow = true, .cli = "history", .ctl = "ctl/history",
-    .help = "list the archived versions of a key, oldest first",
-    .details = "Each version has a revision, a time, an operation (put or "
-        "delete) and an author. A rename is a delete and a put.",
-    .result = "{versions: [{revision, time, uid, key_id?, op: put|delete} or "
-        "{revision, op: string, first}], more}; the second form has op "
-        "gap")
-
 #define PROGRESS_ARG \
     ARG(progress, U64, 0, "milliseconds between progress lines", .min = 100, \
         .max = 10000)

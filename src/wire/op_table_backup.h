@@ -89,9 +89,9 @@ OP(backup_diff,
     .routes = {V1 "admin/diff"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_TENANT | OP_BACKUP_GROUP, .slow = true, .cli = "backup diff",
     .help = "list a tenant's entries that differ between two backups",
-    .details = "Compares the type, contents, mode, owner and extended "
+    .details = "Compares the type, contents, mode, owner, expiry and extended "
         "attributes.",
-    .result = "{old: string, new: string, changes: [{path, change: "
+    .result = "{old: string, new: string, changes: [{space, path, change: "
         "added|deleted|modified, kind}], more}")
 
 OP(backup_delete,

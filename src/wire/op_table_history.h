@@ -8,6 +8,65 @@
 
 /* --- Finding changes */
 
+#define CURSOR_ARGS \
+    ARG(cursor, TEXT, 0, "the cursor of the previous page", .max = 1024) \
+    ARG(limit, U64, 0, "page size (default 1000, capped at 10000)")
+#define GAPS_RESULT "gaps: [{path, until_revision?}]"
+
+OP(history,
+    ARG(key, BYTES, ARG_POSITIONAL | ARG_TARGET,
+        "a key, blob or directory (default: all)", .aliases = "path",
+        .placeholder = "PATH")
+    ARG(since, TEXT, ARG_POINT,
+        "only changes after this point, or in this time (2h)", .group = 1,
+        .placeholder = "POINT")
+    ARG(until, TEXT, ARG_POINT, "only changes up to and including this point",
+        .placeholder = "POINT")
+    ARG(author, BYTES, 0, "only changes by [user:|key:]NAME[@NODE], or expiry",
+        .min = 1, .max = 1024)
+    ARG(patch, BOOL, 0, "show each change as a unified diff")
+    ARG(blob, BOOL, 0, "only blobs, or if false, only keys")
+    ARG(after, U64, 0, "only changes after this revision", .max = INT64_MAX,
+        .group = 1)
+    CURSOR_ARGS,
+    .routes = {V1 "history"}, .methods = OP_GET, .role = OP_READONLY,
+    .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
+    .flags = OP_TENANT | OP_ANCESTORS,
+    .slow = true, .cli = "history", .ctl = "ctl/history",
+    .help = "list the changes to keys and blobs, oldest first",
+    .details = "Each change has a revision, a time, an operation, an author "
+        "and a path. Only entries that the caller may read are listed.",
+    .result = "{truncated, since_revision, until_revision, oldest_revision, "
+        "oldest_time: string, " GAPS_RESULT ", versions: [{revision, time, "
+        "op: put|append|delete|expire|mkdir|rmdir|rename|attr, "
+        "author: string, uid?, key_id?, name?: bytes, node?: string, space, "
+        "path, kind, from?: bytes, entries?, cause?: string, patch?: bytes}], "
+        "cursor?: string, more}; while more is true, repeat the request with "
+        "the cursor, and with until set to until_revision")
+
+OP(diff,
+    ARG(from, TEXT, ARG_OPERAND | ARG_POINT,
+        "a revision, a time (RFC 3339 or 10m-ago) or a backup",
+        .placeholder = "POINT")
+    ARG(to, TEXT, ARG_POSITIONAL | ARG_POINT,
+        "the point to compare it with (default: now)", .placeholder = "POINT")
+    ARG(path, BYTES, ARG_POSITIONAL | ARG_TARGET,
+        "a key, blob or directory (default: all)")
+    ARG(name_status, BOOL, 0,
+        "only list the added, deleted and modified paths")
+    CURSOR_ARGS,
+    .routes = {V1 "diff"}, .methods = OP_GET, .role = OP_READONLY,
+    .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
+    .flags = OP_TENANT | OP_ANCESTORS,
+    .slow = true, .cli = "diff", .ctl = "ctl/diff",
+    .help = "show how keys and blobs differ between two points",
+    .details = "Compares the type, contents, mode, owner, expiry and extended "
+        "attributes of the entries that the caller may read.",
+    .result = "{from: string, to: string, exists: boolean, " GAPS_RESULT ", "
+        "changes: [{space, path, kind, change: added|deleted|modified, "
+        "patch?: bytes}], cursor?: string, more}; while more is true, repeat "
+        "the request with from, to and cursor from the response")
+
 /* --- Undoing changes */
 
 /* --- Limits, exclusions and purging */

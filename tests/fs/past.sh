@@ -120,8 +120,8 @@ expect_status 1 tally get --revision 99999999 added
 expect_err 'available: '
 expect_status 2 tally get --revision 1 --time "$time" added
 expect_status 0 tally history app/host
-[ "$(cut -d' ' -f3 "$work/out" | uniq | xargs)" = 'put delete' ] || fail "$(cat "$work/out")"
-grep -q "^$second 2.*Z put uid=$(id -u)\$" "$work/out" || fail "$(cat "$work/out")"
+[ "$(cut -d' ' -f3 "$work/out" | uniq | xargs)" = 'put attr put delete' ] || fail "$(cat "$work/out")"
+grep -q "^$second 2.*Z put $(id -un)@.* app/host\$" "$work/out" || fail "$(cat "$work/out")"
 [ "$(tally history --after "$second" app/host | wc -l)" -eq 1 ] || fail "history --after"
 tally history --blob big | grep -q delete || fail "history --blob"
 [ -z "$(tally -t other history app/host)" ] || fail "history of another tenant"
@@ -159,7 +159,7 @@ stop_mount
 expect_status 1 tally -k "$work/key" get --revision "$first" secret
 expect_status 1 tally -k "$work/key" history secret
 tally -k "$work/key" set app/host three
-tally history app/host | tail -n 1 | grep -q " put key=$(tally --json key list | jq -r '.keys[0].id')\$" ||
+tally history app/host | tail -n 1 | grep -q " put key:reader@" ||
 	fail "the author is missing"
 tally -t other key create neighbor >"$work/key"
 expect_status 0 tally -k "$work/key" get --revision "$first" theirs

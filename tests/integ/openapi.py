@@ -193,7 +193,8 @@ def files():
     revision = call("set", key="last", value="")["revision"]
     call("watch", lines=15, progress=100, **{"from": 1})
     until(lambda: call("archive_status")["archived_revision"] >= revision)
-    call("history", key="sample")
+    call("history", key="sample", patch=True)
+    call("diff", **{"from": "0"})
 
 
 def locks():

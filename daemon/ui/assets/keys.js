@@ -85,16 +85,13 @@ async function present(target, load) {
 
 async function loadHistory(space, key) {
   let versions = [], page;
-  try {
-    do {
-      page = await json(`${V1}history?key=${key}&blob=${space === 'blobs'}&limit=10000&after=${versions.at(-1)?.revision ?? 0}`, SLOW);
-      versions = versions.concat(page.versions).slice(-VERSIONS_SHOWN - 1);
-    } while (page.more);
-  } catch (error) {
-    if (error.code !== 'TALLY_ENOTSUP') throw error;
-    return empty('History needs the continuous archive', 'Set ', code('archive.dir'), ' or ', code('archive.s3'), ' in tally.yaml.');
-  }
-  if (!versions.length) return empty('No archived changes', 'This entry has not changed since the archive began.');
+  do {
+    const position = page ? `&cursor=${page.cursor}&until=${page.until_revision}` : '';
+    page = await json(`${V1}history?key=${key}&blob=${space === 'blobs'}&limit=10000${position}`, SLOW);
+    versions = versions.concat(page.versions).slice(-VERSIONS_SHOWN - 1);
+  } while (page.more);
+  if (page.gaps.length && !versions.length) return empty('No history', 'The history of this entry was purged or is excluded.');
+  if (!versions.length) return empty('No changes', 'This entry has not changed since the history began.');
 
   const read = (query = '') => json(`${V1}fs/read?path=${key}${query}`, SLOW)
     .then(textOf, error => error.code === 'TALLY_ENOTFOUND' ? '' : Promise.reject(error));
@@ -108,10 +105,9 @@ async function loadHistory(space, key) {
     h('button.small', {onclick: compare(`From revision ${count(revision)} to now`, () => readAt(revision), read),
       'aria-label': `Compare revision ${revision} with now`}, 'Compare with now')];
   return [
-    h('div.versions', {}, table(['Revision', 'Time', 'Operation', 'Author', '>Difference'], versions.slice(-VERSIONS_SHOWN).reverse().map(v => v.op === 'gap'
-      ? [`${count(v.first)}–${count(v.revision)}`, '', badge('warn', 'not archived'), '', '']
-      : [count(v.revision), time(v.time), badge(v.op === 'put' ? 'plain' : 'bad', v.op),
-        v.key_id ? code(v.key_id) : `uid ${v.uid}`, space === 'keys' && buttons(v)]))),
+    h('div.versions', {}, table(['Revision', 'Time', 'Operation', 'Author', '>Difference'], versions.slice(-VERSIONS_SHOWN).reverse().map(v =>
+      [count(v.revision), time(v.time), badge(['delete', 'expire'].includes(v.op) ? 'bad' : 'plain', v.op),
+        v.author, space === 'keys' && buttons(v)]))),
     versions.length > VERSIONS_SHOWN && h('p.quiet', {}, `The newest ${VERSIONS_SHOWN} versions; `, code('tally history'), ' lists all.'),
     changes];
 }

@@ -1,0 +1,68 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The comparison of an entry in two states of a tenant, for history and diff.
+ * Unless noted, the functions run on a scan's thread and return 0 or a store
+ * error.
+ *
+ * A client sees a path only if it lies within the API key's prefix, and if the
+ * client may read both the entry and its directory in both states. That one
+ * rule covers names, times, authors and contents.
+ */
+#ifndef TALLY_DAEMON_HANDLERS_COMPARE_H
+#define TALLY_DAEMON_HANDLERS_COMPARE_H
+
+#include "daemon/api/request.h"
+
+/* One state. */
+struct side {
+	struct store_txn *txn;
+	struct query_scope scope; /* its space is not used */
+	struct history_view view; /* if scope.past points to it */
+};
+
+struct comparison {
+	const struct cmd_caller *caller;
+	struct tally_bytes top; /* that the client named */
+	struct side old, new;
+};
+
+/* An entry in both states. The root of a namespace has the empty path. */
+struct pair {
+	enum tally_space space;
+	struct tally_bytes path;
+	bool has_old, has_new;
+	struct entry old, new;
+	bool is_lost; /* the history has omitted the contents of one */
+};
+
+/* Validate the path argument of r and set the caller and top in out, narrowed
+ * to the API key's prefix. Fails with r->msg. API thread. */
+int compare_init(struct comparison *out, struct request *r,
+    struct tally_bytes path) TALLY_MUST_CHECK;
+
+/* Make a side, which is zeroed or open, read the history of t at a revision.
+ * Fails with TALLY_ERANGE outside the window. */
+int side_open(struct side *s, struct store_txn *t, uint32_t tenant,
+    uint64_t revision) TALLY_MUST_CHECK;
+void side_close(struct side *s);
+
+/* Get the attributes of a path. Fails with TALLY_EACCES if the client may not
+ * see it, or with TALLY_ERANGE if it is in a gap. */
+int pair_get(struct comparison *c, enum tally_space space,
+    struct tally_bytes path, struct pair *out) TALLY_MUST_CHECK;
+/* Add the contents, which are valid until the next such call. */
+int pair_get_contents(struct comparison *c, struct pair *p) TALLY_MUST_CHECK;
+/* Return true if a pair with contents differs in more than its times, inode
+ * number and revisions. */
+bool pair_differs(const struct pair *p);
+/* Append the JSON members "space", "path" and "kind". */
+void pair_put_name(const struct pair *p, struct tally_buf *out);
+/* Append the member "patch" for a pair that differs. Blocks; see text_diff. */
+void pair_put_patch(const struct pair *p, struct tally_buf *out);
+
+/* Append the member "gaps": those of the window that overlap the top, lack
+ * changes after a revision, and that the client may know about. */
+int compare_put_gaps(const struct comparison *c, struct store_txn *t,
+    uint32_t tenant, uint64_t revision, struct tally_buf *out) TALLY_MUST_CHECK;
+
+#endif

@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The threads and limits of scans, and the scan of the archive's ranges. */
+#include <config.h>
+
+#include "daemon/handlers/scan.h"
+
+#include <inttypes.h>
+
+#include "daemon/handlers/handlers.h"
+#include "daemon/service/past.h"
+
+enum {
+	SCANS_MAX = 8,
+	PAGE_DEFAULT = 1000,
+	PAGE_BYTES = 512 << 10,
+	PAGE_MS = 1000,
+};
+
+struct scans {
+	unsigned count;
+	atomic_bool is_stopping;
+};
+
+static void on_drain(struct host *h, void *state)
+{
+	(void)h;
+	((struct scans *)state)->is_stopping = true;
+}
+
+const struct service scan_service = {
+    .size = sizeof(struct scans), .on = {[SERVICE_DRAIN] = on_drain}};
+
+static void on_scanned(struct backup_job *j)
+{
+	struct scan *s = list_of(j, struct scan, job);
+	struct request *r = s->request;
+
+	s->all->count--;
+	if (j->err) {
+		r->msg = j->msg;
+		request_finish(r, j->err == TALLY_EAUTH ? TALLY_EIO : j->err);
+		return;
+	}
+	tally_buf_printf(
+	    &r->out, ",\"more\":%s}", s->has_more ? "true" : "false");
+	request_finish(r, reply_json(r));
+}
+
+int scan_start(struct scan *s, struct request *r, uint64_t limit,
+    int (*run)(struct backup_job *j))
+{
+	int err;
+
+	*s = (struct scan){.job = {.run = run, .done = on_scanned},
+	    .all = host_state(r->host, &scan_service),
+	    .request = r,
+	    .left = page_size(limit, PAGE_DEFAULT, SCAN_PAGE_MAX),
+	    .end_ms = tally_clock_mono_ms() + PAGE_MS};
+	if (s->all->count >= SCANS_MAX)
+		return request_fail(r, TALLY_EBUSY,
+		    "%d history and diff requests are in progress; try again",
+		    SCANS_MAX);
+	err = request_hold(r, SHARE_HISTORY_SCANS, 1, SCANS_MAX);
+	if (err)
+		return err;
+	r->client.tenant = arena_copy(&r->arena, r->client.tenant);
+	err = backups_submit(backups_of(r->host), &s->job);
+	if (err) {
+		r->msg = s->job.msg;
+		return err;
+	}
+	s->all->count++;
+	(void)request_ref(r);
+	return 0;
+}
+
+int scan_check(struct scan *s)
+{
+	if (!s->all->is_stopping)
+		return s->request->out.err;
+	return tally_fail(&s->job.msg, TALLY_EAGAIN, "this node is stopping");
+}
+
+bool scan_is_full(const struct scan *s)
+{
+	return !s->left || s->request->out.len >= PAGE_BYTES ||
+	       tally_clock_mono_ms() >= s->end_ms;
+}
+
+void scan_begin_item(struct scan *s)
+{
+	s->left -= s->left > 0;
+	json_separate(&s->request->out);
+	tally_buf_str(&s->request->out, "{");
+}
+
+/* --- The ranges of the archive */
+
+static int on_range(const struct archive_range *range, void *arg)
+{
+	struct scan *s = arg;
+	char from[32], to[32];
+
+	s->has_more = !s->left;
+	if (s->has_more)
+		return TALLY_EINTR;
+	scan_begin_item(s);
+	/* Round inwards, so that a restore accepts both times. */
+	tally_clock_rfc3339(range->first_ns + NS_PER_MS - 1, from);
+	tally_clock_rfc3339(range->last_ns, to);
+	tally_buf_printf(&s->request->out,
+	    "\"from\":\"%s\",\"to\":\"%s\",\"first_revision\":%" PRIu64
+	    ",\"last_revision\":%" PRIu64 "}",
+	    from, to, range->first, range->last);
+	return s->request->out.err;
+}
+
+static int run_ranges(struct backup_job *j)
+{
+	struct scan *s = list_of(j, struct scan, job);
+	struct archive archive;
+	int err = past_open_archive(s->request->host, &archive, &j->msg);
+
+	if (err)
+		return err;
+	err = archive_ranges(&archive, on_range, s, &j->msg);
+	object_store_close(archive.objects);
+	tally_buf_str(&s->request->out, "]");
+	return s->has_more ? 0 : err;
+}
+
+int handle_archive_ranges(struct request *r)
+{
+	if (!r->host->parts.node)
+		return request_fail(r, TALLY_EAGAIN, "the node is starting");
+	tally_buf_str(&r->out, "{\"ranges\":[");
+	return scan_start(arena_alloc(&r->arena, sizeof(struct scan)), r,
+	    SCAN_PAGE_MAX, run_ranges);
+}
