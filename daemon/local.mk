@@ -19,6 +19,7 @@ libdaemon_a_SOURCES = \
 	daemon/api/past_read.h \
 	daemon/api/point.c \
 	daemon/api/point.h \
+	daemon/api/point_backup.c \
 	daemon/api/propose.c \
 	daemon/api/propose.h \
 	daemon/api/rate_limit.c \

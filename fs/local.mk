@@ -85,6 +85,7 @@ libfs_a_SOURCES = \
 	fs/virtual/log_file.h \
 	fs/virtual/past.c \
 	fs/virtual/past.h \
+	fs/virtual/past_link.c \
 	fs/virtual/render.c \
 	fs/virtual/render.h \
 	fs/virtual/topic.c \

@@ -188,6 +188,7 @@ libcore_a_SOURCES = \
 	src/store/state_hash.h \
 	src/store/store.c \
 	src/store/store.h \
+	src/store/store_ancestry.c \
 	src/store/store_anchor.c \
 	src/store/store_compact.c \
 	src/store/store_journal.c \

@@ -15,6 +15,7 @@
 #include "daemon/api/cors.h"
 #include "daemon/api/headers.h"
 #include "daemon/api/past_read.h"
+#include "daemon/api/point.h"
 #include "daemon/api/propose.h"
 #include "daemon/api/rate_limit.h"
 #include "daemon/api/read_barrier.h"
@@ -181,6 +182,22 @@ static enum metrics_category category(const struct request *r)
 	return r->space == TALLY_SPACE_CACHE ? METRICS_CACHE : METRICS_VALUES;
 }
 
+static int dispatch(struct request *r)
+{
+	int err;
+
+	if (r->args.common.point || r->args.common.rebuild)
+		return past_read_run(r);
+	if (r->op->barrier)
+		return read_barrier_run(r, r->op->barrier);
+	err = read_barrier_check(r);
+	if (!err)
+		err = r->handler(r);
+	if (r->op->kind != OP_WRITE) /* those are timed until their result */
+		request_observe(r, r->start_ns);
+	return err;
+}
+
 static int serve(struct request *r, const struct op_capture *capture)
 {
 	/* The category may depend on an argument, but a throttled client must
@@ -208,16 +225,7 @@ static int serve(struct request *r, const struct op_capture *capture)
 		http_req_end_on_eof(r->http);
 	if (r->op->kind != OP_SYSTEM)
 		status_count_request(r->host->status, r->client.tenant);
-	if (r->args.common.point)
-		return past_read_run(r);
-	if (r->op->barrier)
-		return read_barrier_run(r, r->op->barrier);
-	err = read_barrier_check(r);
-	if (!err)
-		err = r->handler(r);
-	if (r->op->kind != OP_WRITE) /* those are timed until their result */
-		request_observe(r, r->start_ns);
-	return err;
+	return request_find_backups(r, dispatch);
 }
 
 /* --- Callbacks of the HTTP server */

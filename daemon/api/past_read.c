@@ -1,85 +1,357 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Runs the ordinary read handlers on a past state. */
+/*
+ * Runs the ordinary read handlers on a past state.
+ *
+ * A read passes the barrier like any other, so that every node resolves its
+ * point alike and knows the latest modes. If the history covers the point, the
+ * handler runs at once. A listing that has to pass over many paths that were
+ * created later pauses, and starts again on the next turn of the loop; the view
+ * remembers which paths it need not examine again.
+ *
+ * An older point is rebuilt from a backup or the archive, at a cost that
+ * follows the size of the store. Only a cluster administrator can cause that.
+ * What the history covers but refuses, such as a purged path, is never rebuilt
+ * instead.
+ */
 #include <config.h>
 
 #include "daemon/api/past_read.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+
 #include "daemon/api/auth.h"
+#include "daemon/api/point.h"
 #include "daemon/api/read_barrier.h"
+#include "daemon/api/reply.h"
 #include "daemon/service/past.h"
 
-/* Each read may keep another copy of the store on disk. */
-enum { PAST_READS_MAX = 8 };
+enum { GAPS_SHOWN_BYTES = 200 }; /* libtally accepts a little more */
 
 struct past_read {
-	struct past_waiter waiter;
 	struct request *request;
+	int (*handler)(struct request *r);
+	struct history_view view;
+	int64_t now_ms;
+	struct task resume;
 };
 
-/* Replace the present state in r->view by that of r->view.point. */
-static int open_view(struct request *r)
+static int run_handler(struct request *r)
 {
+	int err = 0;
+
+	r->view.path = r->args.path;
+	if (r->args.target->type == ARG_PATH)
+		err = request_access(r, r->view.path,
+		    r->op->flags & OP_METADATA ? 0 : QUERY_READ);
+	return err ? err : r->view.past_read->handler(r);
+}
+
+/* --- Gaps */
+
+/* Get the gaps that can affect s. */
+static int get_gaps(
+    struct store_txn *t, const struct query_scope *s, struct tally_bytes *out)
+{
+	struct history_window w;
+	int err = history_window(t, s->tenant, &w);
+
+	*out =
+	    err || s->past->revision == w.last ? tally_bytes(NULL, 0) : w.gaps;
+	return err;
+}
+
+int past_read_fail(struct request *r, struct store_txn *t,
+    const struct query_scope *s, struct tally_bytes path)
+{
+	const char *text = path.len ? (const char *)path.p : "";
+	struct tally_bytes gaps;
+	int err = get_gaps(t, s, &gaps);
+	const uint64_t until = history_gaps_until(gaps, path);
+
+	if (err)
+		return err;
+	if (until == HISTORY_EXCLUDED)
+		return request_fail(r, TALLY_ERANGE,
+		    "\"%.*s\" is excluded from the history; see `tally history "
+		    "status`",
+		    (int)path.len, text);
+	if (until > s->past->revision)
+		return request_fail(r, TALLY_ERANGE,
+		    "the history of \"%.*s\" begins at revision %" PRIu64
+		    "; earlier versions were purged or excluded",
+		    (int)path.len, text, until);
+	return request_fail(r, TALLY_ERANGE,
+	    "the contents of \"%.*s\" at revision %" PRIu64
+	    " were not retained, because they did not fit in the history; a "
+	    "backup may have them",
+	    (int)path.len, text, s->past->revision);
+}
+
+/* Report whether the listing would have shown the path of a gap. */
+static bool lists_path(struct request *r, struct tally_bytes path)
+{
+	const struct tally_bytes dir = {path.p, tally_path_parent(path)};
+
+	return (r->args.target->type == ARG_PATH
+		       ? tally_bytes_eq(dir, r->args.path)
+		       : tally_bytes_starts(path, r->args.path)) &&
+	       tally_bytes_starts(path, r->client.caller.prefix) &&
+	       !request_access(r, dir, QUERY_READ);
+}
+
+static void put_gap(struct tally_buf *out, struct tally_bytes path)
+{
+	tally_buf_str(out, out->len ? ", " : "");
+	for (const uint8_t *p = path.p; p < path.p + path.len; p++)
+		tally_buf_printf(out,
+		    *p > ' ' && *p < 0x7f && !strchr("%,", *p) ? "%c"
+							       : "%%%02X",
+		    *p);
+}
+
+/* Refuse a listing within a gap, and name the gaps that it passes over. */
+static int check_gaps(struct request *r)
+{
+	struct tally_bytes gaps, dir = r->args.path;
+	const uint64_t revision = r->view.scope.past->revision;
+	int err = get_gaps(r->view.txn, &r->view.scope, &gaps);
+	struct tally_reader in = tally_reader(gaps.p, gaps.len);
+	struct history_gap g;
+	struct tally_buf text;
+
+	if (err || !gaps.len)
+		return err;
+	if (r->args.target->type != ARG_PATH)
+		dir.len = tally_path_parent(dir);
+	if (history_gaps_until(gaps, dir) > revision)
+		return past_read_fail(r, r->view.txn, &r->view.scope, dir);
+	tally_buf_init(&text, HTTP_HEAD_MAX);
+	while (text.len <= GAPS_SHOWN_BYTES && history_gap_take(&in, &g))
+		if (g.until > revision && lists_path(r, g.path))
+			put_gap(&text, g.path);
+	if (text.len)
+		reply_header(r, "X-Tally-Gaps: %.*s%s",
+		    text.len > GAPS_SHOWN_BYTES ? GAPS_SHOWN_BYTES
+						: (int)text.len,
+		    (const char *)text.p,
+		    text.len > GAPS_SHOWN_BYTES ? "..." : "");
+	tally_buf_fini(&text);
+	return 0;
+}
+
+/* --- Points in the history */
+
+static int run_on_history(struct past_read *rd)
+{
+	struct request *r = rd->request;
 	struct view *v = &r->view;
-	struct query_scope present;
+	const size_t headers_len = r->response_headers.len;
+	int err;
+
+	v->scope.past = &rd->view;
+	v->scope.now_ms = rd->now_ms;
+	v->scope.shows_lost = false;
+	rd->view.skipped = 0;
+	rd->view.is_paused = false;
+	reply_header(r, "X-Tally-Point: %" PRIu64, rd->view.revision);
+	err = r->op->kind == OP_LIST ? check_gaps(r) : 0;
+	if (!err)
+		err = run_handler(r);
+	if (err == TALLY_ERANGE && !*r->msg.text)
+		err = past_read_fail(r, v->txn, &v->scope, r->args.path);
+	v->scope.past = NULL;
+	if (!err || !rd->view.is_paused) {
+		history_view_close(&rd->view);
+		return err;
+	}
+	r->response_headers.len = headers_len;
+	tally_buf_reset(&r->out);
+	host_post(request_ref(r)->host, &rd->resume);
+	return 0;
+}
+
+static void on_resume(struct task *t)
+{
+	struct past_read *rd = list_of(t, struct past_read, resume);
+	struct request *r = rd->request;
+	struct history_window w;
+	int err =
+	    http_req_is_over(r->http) ? TALLY_EINTR : request_open_view(r, 0);
+
+	if (!err)
+		err = history_window(r->view.txn, rd->view.tenant, &w);
+	if (!err && rd->view.revision < w.first)
+		err = request_fail_range(r, r->args.common.point);
+	if (err)
+		history_view_close(&rd->view);
+	request_finish(r, err ? err : run_on_history(rd));
+}
+
+/* --- Rebuilt points */
+
+struct rebuild {
+	struct past_waiter waiter;
+	struct request *request;
+	past_rebuilt_fn *done;
+	struct tally_errmsg range; /* why the history has refused the point */
+};
+
+static int check_source(struct request *r, const struct past_point *point)
+{
 	struct stored_key key;
 	int err = request_open_view(r, 0);
 
 	if (!err)
-		err = auth_recheck_key(r, v->txn, &key);
-	if (err)
-		return err;
-	present = v->scope;
-	v->txn = v->point->txn;
-	v->path = r->args.path;
-	err = query_scope(v->txn, r->space, r->client.tenant, &v->scope);
-	v->scope.now_ms = v->point->now_ms;
-	v->scope.dir_uid = present.dir_uid;
-	v->scope.dir_gid = present.dir_gid;
+		err = auth_recheck_key(r, r->view.txn, &key);
+	if (!err && point->is_foreign)
+		err = point_fail_foreign(&r->msg, point->name);
+	if (!err && point->tenant &&
+	    !tally_bytes_eq(tally_bytes_str(point->tenant), r->client.tenant))
+		err = point_fail_tenant(&r->msg, point->name, point->tenant);
 	return err;
 }
 
 static void on_point(struct past_waiter *w, struct past_point *point, int err,
     const struct tally_errmsg *msg)
 {
-	struct request *r = list_of(w, struct past_read, waiter)->request;
-	const struct op_arg *target = r->args.target;
+	struct rebuild *b = list_of(w, struct rebuild, waiter);
+	struct request *r = b->request;
 
-	r->view.point = point;
-	r->view.barrier = OP_BARRIER_LOCKS; /* nothing can be pending */
-	if (err)
+	*r->msg.text = '\0';
+	if (*b->range.text && err == TALLY_ENOTSUP)
+		err = request_fail(r, TALLY_ERANGE,
+		    "%s, and there is no archive", b->range.text);
+	else if (*b->range.text && err == TALLY_ERANGE)
+		(void)request_fail(r, err, "%s; %s", b->range.text, msg->text);
+	else if (err)
 		r->msg = *msg;
-	else
-		err = open_view(r);
-	if (!err && target->type == ARG_PATH)
-		err = request_access(r, r->view.path,
-		    r->op->flags & OP_METADATA ? 0 : QUERY_READ);
-	if (!err && !http_req_is_over(r->http))
-		err = r->handler(r);
+	else if ((err = check_source(r, point)))
+		past_put(point);
+	b->done(r, err ? NULL : point, err);
+}
+
+/* r->msg is empty, or states the range of the history. */
+static int rebuild(struct request *r, const char *name, past_rebuilt_fn *done)
+{
+	struct rebuild *b = arena_alloc(&r->arena, sizeof(*b));
+	int err = host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
+
+	if (!err && !r->held[SHARE_PAST_READS])
+		err = request_hold(r, SHARE_PAST_READS, 1, PAST_READS_MAX);
+	if (err)
+		return err;
+	*b = (struct rebuild){.waiter.done = on_point,
+	    .request = request_ref(r),
+	    .done = done,
+	    .range = r->msg};
+	past_get(r->host, name, &b->waiter);
+	return 0;
+}
+
+int past_read_rebuild(
+    struct request *r, const char *text, past_rebuilt_fn *done)
+{
+	struct resolved_point p;
+	struct tally_errmsg range;
+	struct point_spec spec;
+	char time[32];
+	int err =
+	    point_resolve(r->view.txn, r->view.scope.tenant, text, &p, &range);
+
+	if (err != TALLY_ERANGE || !point_parse(text, &spec) ||
+	    (!p.is_too_old && spec.kind != POINT_BACKUP))
+		return TALLY_ERANGE;
+	if (!request_is_cluster_admin(r))
+		return request_fail(r, TALLY_ERANGE,
+		    "%s; only a cluster administrator can read other points "
+		    "from backups or the archive",
+		    range.text);
+	tally_clock_rfc3339(p.time_ns, time);
+	r->msg = range;
+	return rebuild(r, spec.kind == POINT_AGO ? time : text, done);
+}
+
+static void on_rebuilt(struct request *r, struct past_point *point, int err)
+{
+	struct view *v = &r->view;
+	const struct query_scope present = v->scope;
+
+	v->point = point;
+	if (!err)
+		err = query_scope(
+		    point->txn, r->space, r->client.tenant, &v->scope);
+	if (!err && !http_req_is_over(r->http)) {
+		v->txn = point->txn;
+		v->scope.now_ms = point->now_ms;
+		v->scope.dir_uid = present.dir_uid;
+		v->scope.dir_gid = present.dir_gid;
+		reply_header(r, "X-Tally-Point: %s", point->fixed_name);
+		err = run_handler(r);
+	}
 	request_finish(r, err);
+}
+
+/* A backup is read as it is, which needs no quorum. */
+static int read_backup(struct request *r)
+{
+	struct point_spec spec;
+
+	if (!point_parse(r->args.common.point, &spec) ||
+	    spec.kind != POINT_BACKUP)
+		return request_reject(r, "rebuild", "a backup as the point");
+	if (!request_is_cluster_admin(r) && !r->client.may_back_up)
+		return request_fail(r, TALLY_EPERM,
+		    "only cluster administrators and members of backup.group "
+		    "can read a backup");
+	return rebuild(r, r->args.common.point, on_rebuilt);
+}
+
+/* --- Dispatch */
+
+static int on_barrier(struct request *r)
+{
+	struct past_read *rd = r->view.past_read;
+	const struct view *v = &r->view;
+	const char *text = r->args.common.point;
+	struct resolved_point p;
+	int err = point_resolve(v->txn, v->scope.tenant, text, &p, &r->msg);
+
+	if (err == TALLY_ERANGE)
+		return past_read_rebuild(r, text, on_rebuilt);
+	if (!err)
+		err = history_view_open(
+		    v->txn, v->scope.tenant, p.revision, &rd->view);
+	if (err) {
+		history_view_close(&rd->view);
+		return err;
+	}
+	rd->view.skip_max = PAST_SKIP_MAX;
+	rd->now_ms = (p.time_ns ? p.time_ns : rd->view.time_ns) / NS_PER_MS;
+	return run_on_history(rd);
 }
 
 int past_read_run(struct request *r)
 {
 	const struct common_args *a = &r->args.common;
-	struct past_read *rd;
+	struct past_read *rd = arena_alloc(&r->arena, sizeof(*rd));
 	int err = read_barrier_check(r);
 
-	if (!err && (a->at || a->parent || a->has_since))
-		err = request_fail(r, TALLY_EINVAL,
-		    "\"point\" cannot be combined with \"at\", \"parent\" or "
-		    "\"from\"");
-	if (!err && r->space != TALLY_SPACE_KEYS &&
-	    r->space != TALLY_SPACE_BLOBS)
-		err = request_reject(r, "point", "keys and blobs");
-	if (!err)
-		err = host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
-	if (!err)
-		err = request_hold(r, SHARE_PAST_READS, 1, PAST_READS_MAX);
 	if (err)
 		return err;
-	rd = arena_alloc(&r->arena, sizeof(*rd));
-	rd->request = request_ref(r);
-	rd->waiter.done = on_point;
-	past_get(r->host, a->point, &rd->waiter);
-	return 0;
+	if (!a->point)
+		return request_reject(r, "rebuild", "a backup as the point");
+	if (a->at || a->parent || a->has_since)
+		return request_fail(r, TALLY_EINVAL,
+		    "\"point\" cannot be combined with \"at\", \"parent\" or "
+		    "\"from\"");
+	if (r->space != TALLY_SPACE_KEYS && r->space != TALLY_SPACE_BLOBS)
+		return request_reject(r, "point", "keys and blobs");
+	*rd = (struct past_read){
+	    .request = r, .handler = r->handler, .resume.run = on_resume};
+	r->view.past_read = rd;
+	if (a->rebuild)
+		return read_backup(r);
+	r->handler = on_barrier;
+	return read_barrier_run(r, OP_BARRIER_ALL);
 }

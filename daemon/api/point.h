@@ -38,4 +38,15 @@ int request_point(struct request *r, const char *text,
     uint64_t *out_revision) TALLY_MUST_CHECK;
 int request_fail_range(struct request *r, const char *text);
 
+/* Fail with TALLY_ERANGE, because the named backup is unrelated to this cluster
+ * or holds only another tenant. */
+int point_fail_foreign(struct tally_errmsg *msg, const char *name);
+int point_fail_tenant(
+    struct tally_errmsg *msg, const char *name, const char *tenant);
+
+/* Replace the names of backups in r's points, and then call next, which returns
+ * as a handler does. For the core. */
+int request_find_backups(
+    struct request *r, int (*next)(struct request *r)) TALLY_MUST_CHECK;
+
 #endif

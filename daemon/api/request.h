@@ -19,6 +19,7 @@
 #include "daemon/util/share.h"
 
 struct past_point;
+struct past_read;
 struct usage_key;
 
 enum { REQUEST_ID_MAX = 64, REQUEST_URL_PATH_MAX = 128 };
@@ -72,7 +73,8 @@ struct client {
 struct view {
 	enum op_barrier barrier; /* that was passed */
 	struct store_txn *txn;
-	struct past_point *point; /* or NULL; lives as long as the request */
+	struct past_point *point;    /* or NULL; lives as long as the request */
+	struct past_read *past_read; /* private to past_read.c */
 	struct query_scope scope;
 	struct tally_bytes path; /* the target, with `at` resolved */
 };
@@ -189,6 +191,11 @@ static inline bool request_sees_tenants(const struct request *r)
 	const struct client *c = &r->client;
 
 	return !c->has_key || (!c->is_confined && c->role == CONF_ROLE_ADMIN);
+}
+
+static inline bool request_is_cluster_admin(const struct request *r)
+{
+	return r->client.role == CONF_ROLE_ADMIN && !r->client.is_confined;
 }
 
 /* Report whether the client is the operator's: it has no API key, and acts on

@@ -9,6 +9,9 @@
 #include <sys/param.h>
 
 #include "base/mem.h"
+#include "daemon/api/past_read.h"
+#include "daemon/api/point.h"
+#include "daemon/service/past.h"
 #include "wire/dump.h"
 
 enum {
@@ -35,7 +38,10 @@ struct dump {
 	struct store_txn *txn;
 	struct query_scope scope; /* its space is the one being read */
 	bool includes_blobs;
-	struct store_iter *cursor; /* NULL at the start of a space */
+	struct history_view past; /* if scope.past is set */
+	struct history_iter cursor;
+	uint8_t low[ENTRY_KEY_MAX]; /* its prefix */
+	bool is_in_space;
 	uint64_t entries;
 	bool is_complete;
 
@@ -59,8 +65,8 @@ static void dump_fini(struct transfer *t)
 	struct dump *d = dump_of(t);
 
 	list_del(&d->node);
-	if (d->cursor)
-		store_iter_close(d->cursor);
+	history_iter_close(&d->cursor);
+	history_view_close(&d->past);
 	if (d->txn)
 		store_abort(d->txn);
 	if (!t->request->client.is_confined)
@@ -72,32 +78,52 @@ static void dump_fini(struct transfer *t)
 /* Advance to the next entry of the space, or return TALLY_ENOTFOUND. */
 static int next_entry(struct dump *d, struct entry *out)
 {
-	uint8_t buf[ENTRY_KEY_MAX];
-	const struct tally_bytes low =
-	    entry_key(buf, d->scope.space, d->scope.tenant, d->prefix);
-	struct tally_bytes key = {0}, value = {0};
+	struct tally_bytes key = {0};
 	int err;
 
-	if (d->cursor) {
-		err = store_iter_next(d->cursor, &key, NULL);
+	if (d->is_in_space) {
+		err = history_iter_next(&d->cursor, &key);
 	} else {
-		err = store_iter_open(d->txn, STORE_ENTRY, &d->cursor);
+		const struct tally_bytes low = entry_key(
+		    d->low, d->scope.space, d->scope.tenant, d->prefix);
+
+		d->is_in_space = true;
+		err = history_iter_open(d->txn, d->scope.past, low, &d->cursor);
 		if (!err)
-			err = store_iter_seek(d->cursor, low, &key, NULL);
+			err = history_iter_seek(&d->cursor, low, &key);
 	}
 	if (err)
 		return err;
-	if (!tally_bytes_starts(key, low))
-		return TALLY_ENOTFOUND;
 	d->path = entry_key_path(key);
-	err = store_iter_value(d->cursor, &value);
-	return err ? err : entry_decode(value, out);
+	return history_iter_entry(&d->cursor, HISTORY_ATTRIBUTES, out);
+}
+
+/* Check the caller's rights, and get the contents of a past entry. */
+static int open_entry(struct dump *d, struct entry *e)
+{
+	const struct cmd_caller *caller = &d->transfer.request->client.caller;
+	const struct tally_bytes path = d->path;
+	int err = 0;
+
+	/* The error must not name an entry that the caller cannot list. */
+	if (d->scope.past && !tally_bytes_eq(path, d->prefix)) {
+		d->path.len = tally_path_parent(path);
+		err = query_access(
+		    d->txn, &d->scope, caller, d->path, QUERY_READ);
+	}
+	if (err)
+		return err;
+	d->path = path;
+	err = query_access(d->txn, &d->scope, caller, path, QUERY_READ);
+	return err || !d->scope.past
+		   ? err
+		   : history_iter_entry(&d->cursor, HISTORY_CONTENTS, e);
 }
 
 static void end_space(struct dump *d)
 {
-	store_iter_close(d->cursor);
-	d->cursor = NULL;
+	history_iter_close(&d->cursor);
+	d->is_in_space = false;
 	d->is_complete =
 	    d->scope.space == TALLY_SPACE_BLOBS || !d->includes_blobs;
 	d->scope.space = TALLY_SPACE_BLOBS;
@@ -118,11 +144,12 @@ static int put_next_entry(struct dump *d)
 		end_space(d);
 		return 0;
 	}
+	if (err == TALLY_EAGAIN && d->past.is_paused)
+		return 0;
 	if (err || !d->path.len || e.is_automatic ||
 	    entry_is_expired(&e, d->scope.now_ms))
 		return err;
-	err = query_access(
-	    d->txn, &d->scope, &r->client.caller, d->path, QUERY_READ);
+	err = open_entry(d, &e);
 	if (err)
 		return err;
 	dump_describe(d->scope.space, d->path, &e, &record);
@@ -144,14 +171,18 @@ static int run_load(struct blob *b, struct transfer *t)
 {
 	struct dump *d = dump_of(t);
 	const uint64_t i = d->offset / BLOB_CHUNK;
+	const uint8_t *hash = d->list.hashes + i * BLOB_HASH_LEN;
+	struct past_point *point = t->request->view.point;
 	uint32_t len = 0;
 
 	if (!d->chunk)
 		d->chunk = tally_try_alloc(BLOB_CHUNK);
-	d->chunk_err = d->chunk
-			   ? blob_get(b, d->list.hashes + i * BLOB_HASH_LEN,
-				 d->chunk, &len)
-			   : TALLY_ENOMEM;
+	if (!d->chunk)
+		d->chunk_err = TALLY_ENOMEM;
+	else if (point)
+		d->chunk_err = past_read_chunk(point, hash, d->chunk, &len);
+	else
+		d->chunk_err = blob_get(b, hash, d->chunk, &len);
 	if (!d->chunk_err && len != blob_chunk_len(d->list.size, i))
 		d->chunk_err = TALLY_ECORRUPT;
 	d->chunk_end = d->offset + len;
@@ -169,7 +200,9 @@ static int fill(struct dump *d)
 	struct tally_buf *out = &d->transfer.request->out;
 	int err = d->chunk_err;
 
-	for (unsigned n = 0; !err && n < SLICE_ENTRIES; n++) {
+	d->past.skipped = 0;
+	d->past.is_paused = false;
+	for (size_t n = 0; !err && n + d->past.skipped < SLICE_ENTRIES; n++) {
 		const size_t len =
 		    (size_t)MIN(d->chunk_end - d->offset, SLICE_BYTES);
 
@@ -200,6 +233,8 @@ static void put_error(struct dump *d, int err)
 	    is_record ? "; try again, since the node repairs such records, and "
 			"see `tally status` if it persists"
 		      : "");
+	if (err == TALLY_ERANGE && d->scope.past)
+		(void)past_read_fail(r, d->txn, &d->scope, d->path);
 	dump_encode(&(struct dump_record){.type = DUMP_ERROR,
 			.value = tally_bytes_str(r->msg.text)},
 	    &r->out);
@@ -244,11 +279,43 @@ static void on_writable(struct http_req *req, void *arg)
 		(void)send_more(t);
 }
 
+/* Begin a transaction on the state that the request's view shows. */
+static int open_state(struct dump *d, uint64_t *out_revision)
+{
+	struct request *r = d->transfer.request;
+	const struct view *v = &r->view;
+	int err = store_begin_read(
+	    v->point ? v->point->store : r->host->opts.store, &d->txn);
+
+	if (!err)
+		err =
+		    query_scope(d->txn, r->space, r->client.tenant, &d->scope);
+	if (err)
+		return err;
+	d->scope.now_ms = v->scope.now_ms;
+	d->scope.dir_uid = v->scope.dir_uid;
+	d->scope.dir_gid = v->scope.dir_gid;
+	*out_revision = store_state(d->txn)->revision;
+	if (!v->point)
+		request_set_revision(r, *out_revision);
+	if (!v->scope.past)
+		return 0;
+	*out_revision = v->scope.past->revision;
+	d->scope.past = &d->past;
+	err =
+	    history_view_open(d->txn, d->scope.tenant, *out_revision, &d->past);
+	d->past.skip_max = PAST_SKIP_MAX;
+	return err == TALLY_ERANGE ? point_fail_range(d->txn, d->scope.tenant,
+					 r->args.common.point, &r->msg)
+				   : err;
+}
+
 int handle_dump(struct request *r, const struct dump_args *a)
 {
 	struct dumps *s = host_state(r->host, &dump_service);
 	struct dump *d = arena_alloc(&r->arena, sizeof(*d));
 	struct transfer *t = &d->transfer;
+	uint64_t revision = 0;
 	int err;
 
 	if (a->has_only && a->only)
@@ -266,16 +333,9 @@ int handle_dump(struct request *r, const struct dump_args *a)
 	 * not suspend garbage collection, and relies on blobs.grace. */
 	if (!r->client.is_confined)
 		blob_hold(r->host->parts.blob, true);
-	err = store_begin_read(r->host->opts.store, &d->txn);
-	if (!err)
-		err =
-		    query_scope(d->txn, r->space, r->client.tenant, &d->scope);
+	err = open_state(d, &revision);
 	if (err)
 		return transfer_end(t, err);
-	d->scope.now_ms = r->view.scope.now_ms;
-	d->scope.dir_uid = r->view.scope.dir_uid;
-	d->scope.dir_gid = r->view.scope.dir_gid;
-	request_set_revision(r, store_state(d->txn)->revision);
 	t->is_sending = true;
 	http_stream_begin(
 	    r->http, 200, "application/x-ndjson", reply_headers(r), -1);
@@ -284,7 +344,7 @@ int handle_dump(struct request *r, const struct dump_args *a)
 		return transfer_end(t, 0);
 	}
 	dump_encode(
-	    &(struct dump_record){.type = DUMP_HEADER, .revision = r->revision},
+	    &(struct dump_record){.type = DUMP_HEADER, .revision = revision},
 	    &r->out);
 	http_stream_on_writable(r->http, on_writable, t);
 	return 0;

@@ -4,6 +4,7 @@
 
 #include "daemon/handlers/handlers.h"
 
+#include "daemon/api/past_read.h"
 #include "wire/text.h"
 
 enum {
@@ -61,6 +62,7 @@ struct listing {
 	uint64_t values_max;
 	uint64_t left;
 	struct tally_bytes name_prefix; /* other names are omitted */
+	bool has_entries;
 	bool has_more;
 };
 
@@ -98,14 +100,18 @@ static int on_child(
 	if (!tally_bytes_starts(name, l->name_prefix))
 		return tally_bytes_cmp(name, l->name_prefix) < 0 ? 0
 								 : TALLY_EINTR;
-	l->has_more =
-	    !l->left || (l->values_max && out->len >= LIST_VALUE_BYTES);
+	l->has_more = !l->left ||
+		      (l->values_max && out->len >= LIST_VALUE_BYTES) ||
+		      (l->has_entries && past_read_ends_page(l->request));
 	if (l->has_more)
 		return TALLY_EINTR;
 	l->left--;
+	l->has_entries = true;
 	err = child_value(l, name, attr, &e);
-	if (err && err != TALLY_ENODATA)
+	if (err && err != TALLY_ENODATA && err != TALLY_ERANGE)
 		return err;
+	if (err)
+		e.value = tally_bytes(NULL, 0);
 	if (l->request->headers.accepts_raw) {
 		tally_attr_put(attr, out);
 		tally_buf_le16(

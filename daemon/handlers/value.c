@@ -7,6 +7,7 @@
 #include <inttypes.h>
 #include <sodium.h>
 
+#include "daemon/api/past_read.h"
 #include "daemon/metrics/metrics.h"
 #include "wire/text.h"
 
@@ -49,6 +50,7 @@ int handle_get(struct request *r, const struct get_args *a)
 struct iteration {
 	struct request *request;
 	bool with_values;
+	bool has_entries;
 	uint64_t skip;
 	uint64_t left;
 };
@@ -58,6 +60,8 @@ static int on_entry(struct tally_bytes path, const struct entry *e, void *arg)
 	struct iteration *it = arg;
 	struct request *r = it->request;
 	struct tally_buf *out = &r->out;
+	const struct view *v = &r->view;
+	struct entry whole;
 	int err = request_access(
 	    r, tally_bytes(path.p, tally_path_parent(path)), QUERY_READ);
 
@@ -69,8 +73,17 @@ static int on_entry(struct tally_bytes path, const struct entry *e, void *arg)
 		it->skip--;
 		return 0;
 	}
-	if (!it->left--)
+	if (!it->left-- || (it->has_entries && past_read_ends_page(r)))
 		return TALLY_EINTR;
+	it->has_entries = true;
+	if (it->with_values && v->scope.past && !e->is_blob) {
+		err = query_entry(v->txn, &v->scope, path, &whole);
+		if (err)
+			return err == TALLY_ERANGE
+				   ? past_read_fail(r, v->txn, &v->scope, path)
+				   : err;
+		e = &whole;
+	}
 	json_separate(out);
 	if (it->with_values) {
 		tally_buf_str(out, "{");
@@ -107,6 +120,7 @@ int handle_iterate(struct request *r, const struct iterate_args *a)
 		return request_fail(r, TALLY_EINVAL,
 		    "\"offset\" must be at most %d; continue with after=KEY",
 		    ITERATE_SKIP_MAX);
+	r->view.scope.omits_values = r->view.scope.past != NULL;
 	tally_buf_str(&r->out, "{\"data\":[");
 	err = request_check_prefix(r, prefix);
 	if (!err)

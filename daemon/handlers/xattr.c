@@ -122,6 +122,8 @@ int handle_fs_xattr_get(struct request *r, const struct fs_xattr_get_args *a)
 	struct entry e = {0};
 	int err;
 
+	if (which == XATTR_FENCE && r->args.common.point)
+		return TALLY_ENODATA; /* locks have no history */
 	if (which == XATTR_FENCE && r->view.barrier != OP_BARRIER_LOCKS)
 		return read_barrier_run(r, OP_BARRIER_LOCKS);
 	err = request_stat(r, &attr);

@@ -4,7 +4,6 @@
 
 #include "daemon/service/past.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <sodium.h>
 #include <stdio.h>
@@ -79,6 +78,101 @@ int past_open_archive(
 	return err;
 }
 
+static int get_ancestry(
+    struct host *h, struct store_ancestry *out, uint64_t *out_revision)
+{
+	struct store_txn *t;
+	int err = store_begin_read(h->opts.store, &t);
+
+	if (err)
+		return err;
+	*out_revision = store_state(t)->revision;
+	err = store_get_ancestry(t, out);
+	store_abort(t);
+	return err;
+}
+
+static void cluster_hex(
+    char out[ARCHIVE_CLUSTER_HEX_LEN + 1], const uint8_t *id)
+{
+	(void)sodium_bin2hex(
+	    out, ARCHIVE_CLUSTER_HEX_LEN + 1, id, STORE_CLUSTER_ID_LEN);
+}
+
+int past_relate(struct host *h, const char *cluster, uint64_t revision,
+    enum past_relation *out)
+{
+	char hex[ARCHIVE_CLUSTER_HEX_LEN + 1];
+	struct store_ancestry a = {0};
+	uint64_t unused;
+	int err = get_ancestry(h, &a, &unused);
+
+	cluster_hex(hex, store_cluster_id(h->opts.store));
+	*out = strcmp(hex, cluster) == 0 ? PAST_OWN : PAST_FOREIGN;
+	for (size_t i = 0; i < a.count; i++) {
+		cluster_hex(hex, a.items[i]);
+		if (strcmp(hex, cluster) == 0)
+			*out = revision <= store_ancestor_last(&a, i)
+				   ? PAST_OWN
+				   : PAST_ANCESTOR;
+	}
+	return err;
+}
+
+/* Like archive_point_open, but refuse the revisions after last. */
+static int open_until(const struct archive *a, uint64_t last,
+    const struct archive_target *target, const char *scratch_dir,
+    struct backup_progress *progress, struct recovery_point **out,
+    struct tally_errmsg *msg)
+{
+	int err = 0;
+
+	*out = NULL;
+	if (target->kind != ARCHIVE_REVISION || target->revision <= last)
+		err = archive_point_open(
+		    a, target, scratch_dir, progress, out, msg);
+	if (err || (*out && (*out)->state.revision <= last))
+		return err;
+	recovery_close(*out);
+	*out = NULL;
+	return TALLY_ERANGE;
+}
+
+int past_open_point(struct host *h, const struct archive_target *target,
+    const char *scratch_dir, struct backup_progress *progress,
+    struct archive *archive, struct recovery_point **out,
+    struct tally_errmsg *msg)
+{
+	struct store_ancestry a = {0};
+	uint64_t current = 0;
+	int err = past_open_archive(h, archive, msg);
+
+	if (!err && (err = get_ancestry(h, &a, &current)))
+		(void)tally_fail(
+		    msg, err, "cannot read the store: %s", tally_err_text(err));
+	if (err)
+		return err;
+	if (target->kind == ARCHIVE_REVISION && target->revision > current)
+		return tally_fail(msg, TALLY_ERANGE,
+		    "revision %" PRIu64 " does not exist yet; the current "
+		    "revision is %" PRIu64,
+		    target->revision, current);
+	err = archive_point_open(
+	    archive, target, scratch_dir, progress, out, msg);
+	for (size_t i = 0; err == TALLY_ERANGE && i < a.count &&
+			   target->kind != ARCHIVE_LATEST;
+	     i++) {
+		struct tally_errmsg reason = {0};
+
+		cluster_hex(archive->cluster, a.items[i]);
+		err = open_until(archive, store_ancestor_last(&a, i), target,
+		    scratch_dir, progress, out, &reason);
+		if (err && err != TALLY_ERANGE)
+			*msg = reason;
+	}
+	return err;
+}
+
 /* A copy must not use the space that the node needs in order to write. */
 static int check_space(struct point *p, uint64_t bytes)
 {
@@ -99,21 +193,15 @@ static int check_space(struct point *p, uint64_t bytes)
 static int build_from_archive(struct point *p)
 {
 	struct host *h = p->past->host;
-	struct tally_errmsg *msg = &p->job.msg;
-	struct archive all = p->archive;
-	int err = check_space(p, store_used_bytes(h->opts.store));
+	int err = h->parts.archiver
+		      ? check_space(p, store_used_bytes(h->opts.store))
+		      : 0;
 
 	if (err)
 		return err;
 	p->progress.min_free_bytes = h->opts.conf->min_free_bytes;
-	/* Include the clusters from which this one was restored, but prefer
-	 * this one if the target is ambiguous. */
-	all.cluster[0] = '\0';
-	err = archive_point_open(&all, &p->target, p->past->build_dir,
-	    &p->progress, &p->source, msg);
-	if (err == TALLY_EINVAL)
-		err = archive_point_open(&p->archive, &p->target,
-		    p->past->build_dir, &p->progress, &p->source, msg);
+	err = past_open_point(h, &p->target, p->past->build_dir, &p->progress,
+	    &p->archive, &p->source, &p->job.msg);
 	if (!err)
 		p->shown.store = p->source->store;
 	return err;
@@ -138,11 +226,16 @@ static int build_from_backup(struct point *p)
 
 static int open_backup(struct point *p)
 {
+	enum past_relation relation = PAST_FOREIGN;
 	struct backup_chain *chain;
 	struct backup_ref ref;
 	int err =
 	    backups_find(p->job.backups, p->backup, true, &ref, &p->job.msg);
 
+	if (!err)
+		err = past_relate(
+		    p->past->host, ref.info->cluster_id, 0, &relation);
+	p->shown.is_foreign = relation == PAST_FOREIGN;
 	if (!err) {
 		(void)snprintf(
 		    p->backup, sizeof(p->backup), "%s", ref.info->id);
@@ -159,9 +252,7 @@ static int run_load(struct backup_job *j)
 {
 	struct point *p = list_of(j, struct point, job);
 	struct past *past = p->past;
-	int err = *p->backup
-		      ? open_backup(p)
-		      : past_open_archive(past->host, &p->archive, &j->msg);
+	int err = *p->backup ? open_backup(p) : 0;
 
 	if (err)
 		return err;
@@ -298,6 +389,13 @@ static void on_loaded(struct backup_job *j)
 	if (*p->backup)
 		(void)snprintf(shown->name, sizeof(shown->name),
 		    PAST_BACKUP "%.64s", p->backup);
+	if (*p->backup)
+		(void)snprintf(shown->fixed_name, sizeof(shown->fixed_name),
+		    "%.31s", shown->name);
+	else
+		(void)snprintf(shown->fixed_name, sizeof(shown->fixed_name),
+		    "%" PRIu64, p->source->state.revision);
+	shown->tenant = p->source->tenant;
 	shown->now_ms =
 	    (p->target.kind == ARCHIVE_TIME ? p->target.time_ns
 					    : p->source->state.clock_ns) /
@@ -316,23 +414,18 @@ static void on_loaded(struct backup_job *j)
 
 static bool parse_name(const char *name, struct point *out)
 {
-	const size_t len = strlen(name), prefix = strlen(PAST_BACKUP);
+	struct point_spec spec;
 
-	if (!len || len >= PAST_NAME_MAX)
+	if (strlen(name) >= PAST_NAME_MAX || !point_parse(name, &spec))
 		return false;
-	memcpy(out->shown.name, name, len + 1);
-	if (len > prefix && strncmp(name, PAST_BACKUP, prefix) == 0) {
-		memcpy(out->backup, name + prefix, len - prefix + 1);
-		return true;
-	}
-	if (strspn(name, "0123456789") == len) {
-		errno = 0;
-		out->target.kind = ARCHIVE_REVISION;
-		out->target.revision = strtoull(name, NULL, 10);
-		return errno == 0;
-	}
-	out->target.kind = ARCHIVE_TIME;
-	return tally_clock_parse(name, &out->target.time_ns);
+	(void)snprintf(out->shown.name, PAST_NAME_MAX, "%s", name);
+	if (spec.kind == POINT_BACKUP)
+		(void)snprintf(out->backup, PAST_NAME_MAX, "%s", spec.backup);
+	else
+		out->target = (struct archive_target){
+		    spec.kind == POINT_TIME ? ARCHIVE_TIME : ARCHIVE_REVISION,
+		    spec.time_ns, spec.revision};
+	return spec.kind != POINT_AGO;
 }
 
 static void load(struct past *past, const char *name, struct past_waiter *w)
@@ -409,7 +502,8 @@ void past_get(struct host *h, const char *name, struct past_waiter *w)
 	{
 		struct point *p = list_of(i, struct point, node);
 
-		if (p->is_gone || strcmp(p->shown.name, name) != 0)
+		if (p->is_gone || (strcmp(p->shown.name, name) != 0 &&
+				      strcmp(p->shown.fixed_name, name) != 0))
 			continue;
 		recheck_if_due(p);
 		if (p->is_loading)

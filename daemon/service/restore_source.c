@@ -12,9 +12,7 @@
 
 #include "backup/catalog.h"
 #include "backup/source.h"
-#include "daemon/service/archiver.h"
-
-enum { FLUSH_MS = 5000 };
+#include "daemon/service/past.h"
 
 struct opening {
 	struct backups *backups;
@@ -51,15 +49,9 @@ static int open_archive_point(struct opening *o)
 
 static int open_own_archive(struct opening *o)
 {
-	struct archiver *archiver = o->backups->host->parts.archiver;
-	int err = archiver_open(archiver, &o->archive, o->msg);
-	struct tally_errmsg unused;
-
-	if (err)
-		return err;
-	/* Earlier points are usable even if the archive is behind. */
-	(void)!archiver_flush(archiver, FLUSH_MS, &unused);
-	return open_archive_point(o);
+	o->progress->min_free_bytes = backups_min_free(o->backups);
+	return past_open_point(o->backups->host, &o->order->target,
+	    o->source->dir.s, o->progress, &o->archive, &o->point, o->msg);
 }
 
 /* Open a file, a directory or a bucket. */

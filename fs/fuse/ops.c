@@ -33,6 +33,7 @@ static const struct inode_ops *const virtual_types[TREE_WATCH + 1] = {
     [TREE_CTL] = &ctl_ops,
     [TREE_DATA] = &virtual_archive_ops,
     [TREE_LOG] = &log_file_ops,
+    [TREE_POINT_LINK] = &past_link_ops,
     [TREE_PAST_ROOT] = &past_ops,
     [TREE_PAST_ENTRY] = &past_ops,
     [TREE_WATCH] = &watch_ops,

@@ -18,6 +18,7 @@ enum {
 
 /* A request under construction, and its response. */
 struct call {
+	struct remote_past *past;
 	struct tally_request request;
 	struct tally_response response;
 	struct tally_buf target;
@@ -85,6 +86,9 @@ static void call_init(struct call *k, const char *method, const char *route,
 	k->request.min_revision = at->min_revision;
 	if (at->point) { /* the daemon may have to rebuild it */
 		call_text(k, "point", at->point);
+		if (at->rebuild)
+			call_text(k, "rebuild", "true");
+		k->past = at->past;
 		k->request.deadline_ms = REMOTE_LONG_MS;
 	}
 }
@@ -107,6 +111,11 @@ static int call_run(struct remote *r, struct caller *c, struct call *k)
 
 static int call_fini(struct call *k, int err)
 {
+	if (k->past) {
+		memcpy(
+		    k->past->point, k->response.point, sizeof(k->past->point));
+		memcpy(k->past->gaps, k->response.gaps, sizeof(k->past->gaps));
+	}
 	tally_buf_fini(&k->target);
 	tally_response_fini(&k->response);
 	return err;

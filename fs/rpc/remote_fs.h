@@ -10,6 +10,7 @@
 #ifndef TALLY_FS_RPC_REMOTE_FS_H
 #define TALLY_FS_RPC_REMOTE_FS_H
 
+#include "client/tally.h"
 #include "fs/rpc/remote.h"
 #include "wire/attr.h"
 #include "wire/blob.h"
@@ -25,6 +26,12 @@ enum remote_consistency {
 	REMOTE_PREFER_NEWEST, /* linearizable if there is a quorum */
 };
 
+/* What a response says about a past state; see struct tally_response. */
+struct remote_past {
+	char point[sizeof(((struct tally_response *)0)->point)];
+	char gaps[sizeof(((struct tally_response *)0)->gaps)];
+};
+
 /* The target of a request. */
 struct remote_at {
 	const char *space; /* NULL = keys */
@@ -33,7 +40,9 @@ struct remote_at {
 	uint64_t ino;                  /* precondition on the entry; 0 = none */
 	uint64_t parent; /* precondition on its directory; 0 = none */
 	/* For reads. */
-	const char *point; /* a past state; NULL = the present */
+	const char *point;        /* a past state; NULL = the present */
+	bool rebuild;             /* read that backup rather than the history */
+	struct remote_past *past; /* receives the details; may be NULL */
 	enum remote_consistency consistency;
 	uint64_t min_revision; /* 0 = everything this client has seen */
 };

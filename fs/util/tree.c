@@ -9,6 +9,7 @@
 
 #include "base/err.h"
 #include "wire/op.h"
+#include "wire/point.h"
 
 #define API "/db/api/v1/"
 
@@ -79,8 +80,10 @@ static const struct tree_row tree_fixed[] = {
     DIR("backups/*/tree", TREE_POINT, "its contents (not listed)"),
     PAST("backups/*/tree/keys", "keys"),
     PAST("backups/*/tree/blobs", "blobs"),
-    DIR("history", TREE_HISTORY, "past states from the archive (not listed)"),
+    DIR("history", TREE_HISTORY, "past states (not listed)"),
     DIR("history/*", TREE_POINT, "a revision, or a time: 2026-01-31T14:30:00Z"),
+    {"history/*-ago", TREE_POINT_LINK, 0777, TREE_NOTHING, NULL, NULL, 0,
+	"10m-ago, now, or a backup's ID or label"},
     PAST("history/*/keys", "keys"),
     PAST("history/*/blobs", "blobs"),
     DIR("metrics", TREE_DIR, "counters and rates"),
@@ -320,6 +323,14 @@ const struct tree_row *tree_next(const struct tree_row *dir, size_t *at)
 	return NULL;
 }
 
+static bool tree_is_moving_point(const char *name)
+{
+	struct point_spec spec;
+
+	return point_parse(name, &spec) &&
+	       (spec.kind == POINT_AGO || spec.kind == POINT_BACKUP);
+}
+
 const struct tree_row *tree_child(const struct tree_row *dir, const char *name)
 {
 	const struct tree_row *any = NULL, *row;
@@ -328,7 +339,9 @@ const struct tree_row *tree_child(const struct tree_row *dir, const char *name)
 	while ((row = tree_next(dir, &at))) {
 		if (tree_is_any(row))
 			any = row;
-		else if (strcmp(tree_name(row), name) == 0)
+		else if (row->kind == TREE_POINT_LINK
+			     ? tree_is_moving_point(name)
+			     : strcmp(tree_name(row), name) == 0)
 			return row;
 	}
 	return any;
@@ -386,6 +399,7 @@ bool tree_is_dir(const struct tree_row *row)
 		return true;
 	case TREE_FILE:
 	case TREE_LINK:
+	case TREE_POINT_LINK:
 	case TREE_CTL:
 	case TREE_DATA:
 	case TREE_LOG:

@@ -12,20 +12,23 @@
 #include "fs/core/attr_cache.h"
 #include "fs/core/dir.h"
 #include "fs/util/tree.h"
+#include "wire/point.h"
 
 struct address {
 	struct remote_at at;
-	char point[TALLY_NAME_MAX + sizeof("backup:")];
+	char point[TALLY_NAME_MAX + sizeof(POINT_BACKUP_PREFIX)];
 };
 
 static void address_set_point(
     struct address *a, const struct inode *dir, const char *name)
 {
-	bool is_backup = dir->row->kind == TREE_BACKUP;
+	const bool is_backup = dir && dir->row->kind == TREE_BACKUP;
 
 	(void)snprintf(a->point, sizeof(a->point), "%s%s",
-	    is_backup ? "backup:" : "", is_backup ? dir->name : name);
+	    is_backup ? POINT_BACKUP_PREFIX : "", is_backup ? dir->name : name);
 	a->at.point = a->point;
+	a->at.rebuild = is_backup;
+	a->at.consistency = REMOTE_PREFER_NEWEST;
 }
 
 static int address_append(struct address *a, const char *name)
@@ -36,23 +39,26 @@ static int address_append(struct address *a, const char *name)
 	return (size_t)n < room ? 0 : TALLY_ENAMETOOLONG;
 }
 
-/* Address n. As in the live tree, the kernel checks the modes. */
 static int address_init(
-    struct address *a, struct caller *c, const struct inode *n)
+    struct fs *fs, struct address *a, struct caller *c, const struct inode *n)
 {
 	int err;
 
 	if (n->row->kind == TREE_PAST_ENTRY) {
-		err = address_init(a, c, n->parent);
+		err = address_init(fs, a, c, n->parent);
 		return err ? err : address_append(a, n->name);
 	}
 	/* The recovery record of an ancestor may have been lost in a crash. */
 	if (n->row->kind != TREE_PAST_ROOT || !n->parent->parent)
 		return TALLY_EIO;
-	c->identity = CALLER_CHECKED;
+	/* The options uid= and gid= give the mount's owner other rights than
+	 * the stored modes do. */
+	if (c->uid == fs->uid && (fs->show.set_uid || fs->show.set_gid))
+		c->identity = CALLER_CHECKED;
 	*a = (struct address){
 	    .at.space = strcmp(n->name, "blobs") == 0 ? REMOTE_BLOBS : NULL};
 	address_set_point(a, n->parent->parent, n->parent->name);
+	past_link_use(c, a->point, false);
 	return 0;
 }
 
@@ -62,17 +68,15 @@ static int translate(int err)
 	return err == TALLY_ERANGE ? TALLY_ENOTFOUND : err;
 }
 
-int past_check(
-    struct fs *fs, struct caller *c, const struct inode *dir, const char *name)
+int past_check(struct fs *fs, struct caller *c, const struct inode *dir,
+    const char *name, struct remote_past *out)
 {
-	struct address a = {0};
+	struct address a = {.at.past = out};
 	struct tally_attr attr;
-	tally_nsec ns;
 	int err;
 
 	/* Shells and file managers probe for names such as .git. */
-	if (dir->row->kind == TREE_HISTORY && !tally_clock_parse(name, &ns) &&
-	    name[strspn(name, "0123456789")])
+	if (*name == '.')
 		return TALLY_ENOTFOUND;
 	address_set_point(&a, dir, name);
 	err = remote_stat(fs->remote, c, &a.at, &attr);
@@ -108,7 +112,7 @@ static int get_attr(
 		*out = *known;
 		return 0;
 	}
-	err = address_init(&a, c, n);
+	err = address_init(fs, &a, c, n);
 	if (!err)
 		err = remote_stat(fs->remote, c, &a.at, out);
 	if (!err)
@@ -144,7 +148,7 @@ static int past_getattr(
 		return err;
 	attr.ino = ino_of(n->parent, n->name);
 	attr_to_stat(fs, &attr, &out->st);
-	out->attr_ms = out->name_ms = FS_ATTR_MS;
+	out->attr_ms = FS_ATTR_MS;
 	return 0;
 }
 
@@ -152,7 +156,7 @@ static int past_getxattr(struct fs *fs, struct caller *c, struct inode *n,
     const char *name, struct tally_buf *out)
 {
 	struct address a;
-	int err = address_init(&a, c, n);
+	int err = address_init(fs, &a, c, n);
 
 	if (name && strncmp(name, "user.", 5) != 0)
 		return TALLY_ENOTSUP;
@@ -163,17 +167,34 @@ static int past_getxattr(struct fs *fs, struct caller *c, struct inode *n,
 
 /* --- directories */
 
+static bool has_other_attr(struct inode *n, const struct tally_attr *attr)
+{
+	const struct tally_attr *known;
+
+	inode_lock(n);
+	known = n->data;
+	inode_unlock(n);
+	return known &&
+	       (known->revision != attr->revision || known->kind != attr->kind);
+}
+
 static struct inode *enter(struct fs *fs, struct inode *dir, const char *name,
     const struct tally_attr *attr)
 {
-	struct inode *n =
-	    inode_enter(fs->inodes, &(struct inode_where){.parent = dir,
-					.name = name,
-					.row = dir->row->kind == TREE_PAST_ENTRY
-						   ? dir->row
-						   : tree_child(dir->row, name),
-					.kind = attr->kind});
+	struct inode_where w = {.parent = dir,
+	    .name = name,
+	    .row = dir->row->kind == TREE_PAST_ENTRY
+		       ? dir->row
+		       : tree_child(dir->row, name),
+	    .kind = attr->kind};
+	struct inode *n = inode_enter(fs->inodes, &w);
 
+	/* The state at a time can change until that time has passed. */
+	if (has_other_attr(n, attr)) {
+		(void)inode_detach(fs->inodes, n, 0);
+		inode_put(fs->inodes, n);
+		n = inode_enter(fs->inodes, &w);
+	}
 	keep_attr(n, attr);
 	return n;
 }
@@ -183,7 +204,7 @@ static int past_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 {
 	struct tally_attr attr;
 	struct address a;
-	int err = address_init(&a, c, dir);
+	int err = address_init(fs, &a, c, dir);
 
 	if (!err)
 		err = address_append(&a, name);
@@ -191,6 +212,8 @@ static int past_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 		err = remote_stat(fs->remote, c, &a.at, &attr);
 	if (!err)
 		*out = enter(fs, dir, name, &attr);
+	if (err == TALLY_ERANGE)
+		fs->note_error(fs, c, "lookup", name, err);
 	/* Names outside the prefix of an API key are not visible. */
 	return err == TALLY_EPERM ? TALLY_ENOTFOUND : translate(err);
 }
@@ -198,14 +221,24 @@ static int past_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 static int past_list(
     struct fs *fs, struct caller *c, struct inode *dir, struct dir *out)
 {
+	struct remote_past past = {0};
 	struct dir_entry e;
 	struct dir fetched;
 	struct address a;
-	int err = address_init(&a, c, dir);
+	int err = address_init(fs, &a, c, dir);
 
 	dir_init(&fetched);
-	if (!err)
+	if (!err) {
+		past_link_use(c, a.point, true);
+		a.at.past = &past;
 		err = dir_fetch(fs, c, &a.at, NULL, &fetched);
+	}
+	if (!err && *past.gaps)
+		fs->note_error(fs, c, "list", dir->name,
+		    tally_fail(&c->msg, TALLY_ERANGE,
+			"these paths were purged or excluded from the history, "
+			"and are left out: %s",
+			past.gaps));
 	for (size_t i = 0; !err && dir_get(&fetched, i, &e); i++) {
 		e.attr.ino = ino_of(dir, e.name);
 		dir_add_attr(out, e.name, &e.attr);
@@ -229,7 +262,7 @@ static int read_value(
 	struct tally_attr attr;
 	struct tally_buf value;
 	struct address a;
-	int err = address_init(&a, c, n);
+	int err = address_init(fs, &a, c, n);
 
 	if (err)
 		return err;
@@ -251,7 +284,7 @@ static int window_move(struct fs *fs, struct caller *c, struct inode *n,
     struct window *w, uint64_t offset)
 {
 	struct address a;
-	int err = address_init(&a, c, n);
+	int err = address_init(fs, &a, c, n);
 
 	if (err)
 		return err;
@@ -310,16 +343,36 @@ static int refuse(struct caller *c)
 	    "to bring them back");
 }
 
+/* The pages that the kernel has cached may have been read by another user, or
+ * before a purge. */
+static int check_readable(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct tally_attr attr;
+	struct tally_buf value;
+	struct address a;
+	int err = get_attr(fs, c, n, &attr);
+
+	if (err || (err = address_init(fs, &a, c, n)))
+		return err;
+	err = remote_read(fs->remote, c, &a.at, attr.revision, &attr, &value);
+	tally_buf_fini(&value);
+	return err == TALLY_ERANGE ? TALLY_ENODATA : err;
+}
+
 static int past_open(struct fs *fs, struct caller *c, struct handle *h)
 {
 	static const struct file_ops ops = {
-	    .read = past_read, .free = window_free};
+	    .read = past_read, .free = window_free, .acts_as_opener = true};
 	struct window *w;
+	int err;
 
 	if (h->inode->kind == TALLY_KIND_DIR)
 		return dir_open(fs, c, h);
 	if (handle_is_writable(h))
 		return refuse(c);
+	/* A file that is recovered after a crash has been checked. */
+	if (!c->only_looks && (err = check_readable(fs, c, h->inode)))
+		return err;
 	w = tally_new(struct window);
 	(void)pthread_mutex_init(&w->lock, NULL);
 	tally_buf_init(&w->bytes, REMOTE_ANSWER_MAX);

@@ -84,7 +84,9 @@ static enum tally_kind kind_of(const struct tree_row *row)
 {
 	if (tree_is_dir(row))
 		return TALLY_KIND_DIR;
-	return row->kind == TREE_LINK ? TALLY_KIND_SYMLINK : TALLY_KIND_FILE;
+	return row->kind == TREE_LINK || row->kind == TREE_POINT_LINK
+		   ? TALLY_KIND_SYMLINK
+		   : TALLY_KIND_FILE;
 }
 
 int virtual_getattr(
@@ -187,6 +189,7 @@ static int check_backup_file(struct fs *fs, struct caller *c,
 static int check_name(struct fs *fs, struct caller *c, const struct inode *dir,
     const struct tree_row *row, const char *name)
 {
+	struct remote_past past;
 	struct item unused;
 
 	/* Only values can be read without a handle. */
@@ -195,7 +198,9 @@ static int check_name(struct fs *fs, struct caller *c, const struct inode *dir,
 	if (fs->has_tenant && tree_spans_tenants(row))
 		return TALLY_ENOTFOUND;
 	if (row->kind == TREE_POINT)
-		return past_check(fs, c, dir, name);
+		return past_check(fs, c, dir, name, &past);
+	if (row->kind == TREE_POINT_LINK)
+		return past_link_resolve(fs, c, name, &past);
 	if (tree_is_any(row) && row->kind != TREE_WATCH)
 		return find_id(fs, c, dir->row->kind, name, &unused);
 	return dir->row->kind == TREE_BACKUP
@@ -257,7 +262,8 @@ static int virtual_list(
 
 		/* A program that reads every listed file would hang in a watch,
 		 * and copy the store again for each point. */
-		if (row->kind == TREE_WATCH || row->kind == TREE_POINT)
+		if (row->kind == TREE_WATCH || row->kind == TREE_POINT ||
+		    row->kind == TREE_POINT_LINK)
 			continue;
 		if (tree_is_any(row))
 			err = list_ids(fs, c, dir, row, out);

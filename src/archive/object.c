@@ -219,6 +219,12 @@ struct archive_name archive_name(const struct archive *a, const char *fmt, ...)
 	return name;
 }
 
+struct archive_name archive_cluster_name(const struct archive *a)
+{
+	return archive_name(&(struct archive){.objects = a->objects},
+	    ARCHIVE_CLUSTERS "%s", a->cluster);
+}
+
 struct archive_name archive_base_name(
     const struct archive *a, const struct archive_base *b)
 {

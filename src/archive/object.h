@@ -18,7 +18,7 @@ enum {
 };
 
 enum archive_kind {
-	ARCHIVE_CLUSTER = 1, /* announces a timeline, and tests the key */
+	ARCHIVE_CLUSTER = 1, /* announces a timeline, with its ancestry */
 	ARCHIVE_BASE = 2,
 	ARCHIVE_SEGMENT = 3,
 	ARCHIVE_GAP = 4,  /* takes the place of a segment; has no frames */
@@ -81,6 +81,7 @@ struct archive_base {
 /* Return the name of an object or directory within the timeline a->cluster. */
 struct archive_name archive_name(const struct archive *a, const char *fmt, ...)
     TALLY_PRINTF(2, 3);
+struct archive_name archive_cluster_name(const struct archive *a);
 struct archive_name archive_base_name(
     const struct archive *a, const struct archive_base *b);
 struct archive_name archive_segment_name(

@@ -451,6 +451,32 @@ static int replay_run(struct replay *p, const struct archive_base *base)
 		   : 0;
 }
 
+static int on_ancestry(struct tally_bytes raw, void *arg)
+{
+	store_ancestry_decode(raw, arg);
+	return 0;
+}
+
+/* The ancestors of a timeline are unknown if the location is its directory. */
+static int replay_get_ancestry(struct replay *p, const struct archive_base *b)
+{
+	const struct archive *a = &p->archive;
+	struct store_ancestry *ancestry = &p->point.ancestry;
+	struct archive_header h;
+	int err = *a->cluster ? archive_get(a, archive_cluster_name(a).s,
+				    ARCHIVE_CLUSTER, NULL, on_ancestry,
+				    ancestry, p->msg)
+			      : 0;
+
+	if (!err || err == TALLY_ENOTFOUND)
+		err = archive_get(a, archive_base_name(a, b).s, ARCHIVE_BASE,
+		    &h, NULL, NULL, p->msg);
+	if (!err)
+		store_ancestry_add(
+		    ancestry, h.cluster, p->point.state.revision);
+	return err;
+}
+
 /* Unlink the store at once, so that a crash leaves nothing behind. */
 static int replay_open_store(struct replay *p)
 {
@@ -573,6 +599,8 @@ int archive_point_open(const struct archive *a,
 		err = replay_open_store(p);
 	if (!err)
 		err = replay_run(p, &base);
+	if (!err)
+		err = replay_get_ancestry(p, &base);
 	sorter_free(p->sorter);
 	for (int i = 0; i < 2; i++)
 		tally_buf_fini(&p->records[i]);

@@ -249,22 +249,38 @@ static int ignore_frame(struct tally_bytes raw, void *arg)
 	return 0;
 }
 
-/* Check the key against the timeline. If there is none, create it. */
-static int open_timeline(const struct archive *a, struct archive_tail *tail,
+static int begin_read(const struct archive_source *s, struct store_txn **out,
     struct tally_errmsg *msg)
 {
-	const struct archive root = {.objects = a->objects};
-	const struct archive_name name =
-	    archive_name(&root, ARCHIVE_CLUSTERS "%s", a->cluster);
+	int err = store_begin_read(s->store, out);
+
+	return err ? tally_fail(msg, err, "cannot read the store: %s",
+			 tally_err_text(err))
+		   : 0;
+}
+
+/* Check the key against the timeline. If there is none, create it. */
+static int open_timeline(const struct archive_source *s,
+    struct archive_tail *tail, struct tally_errmsg *msg)
+{
+	const struct archive *a = &s->archive;
+	const struct archive_name name = archive_cluster_name(a);
+	struct store_ancestry ancestry;
+	struct store_txn *txn;
 	int err = archive_get(
 	    a, name.s, ARCHIVE_CLUSTER, NULL, ignore_frame, NULL, msg);
 
-	if (err != TALLY_ENOTFOUND)
+	if (err != TALLY_ENOTFOUND || (err = begin_read(s, &txn, msg)))
 		return err;
+	err = store_get_ancestry(txn, &ancestry);
+	store_abort(txn);
+	if (err)
+		return tally_fail(
+		    msg, err, "cannot read the store: %s", tally_err_text(err));
 	*tail = (struct archive_tail){0};
 	return archive_put(a, name.s,
 	    (struct archive_header){.kind = ARCHIVE_CLUSTER},
-	    tally_bytes("", 0), true, NULL, msg);
+	    store_ancestry_bytes(&ancestry), true, NULL, msg);
 }
 
 static int diverged(const struct archive_source *s,
@@ -275,16 +291,6 @@ static int diverged(const struct archive_source *s,
 	    "directory was rolled back; move %s and " ARCHIVE_CLUSTERS
 	    "%s out of the archive",
 	    tail->last.last, s->archive.cluster, s->archive.cluster);
-}
-
-static int begin_read(const struct archive_source *s, struct store_txn **out,
-    struct tally_errmsg *msg)
-{
-	int err = store_begin_read(s->store, out);
-
-	return err ? tally_fail(msg, err, "cannot read the store: %s",
-			 tally_err_text(err))
-		   : 0;
 }
 
 /* A store that merely lags has an earlier clock than the archive. */
@@ -308,7 +314,7 @@ int archive_refresh(const struct archive_source *s, struct archive_tail *tail,
 {
 	const struct archive *a = &s->archive;
 	struct archive_bases bases = {0};
-	int err = open_timeline(a, tail, msg);
+	int err = open_timeline(s, tail, msg);
 
 	if (!err)
 		err = archive_list_bases(a, &bases, msg);

@@ -388,6 +388,7 @@ static void describe_point(struct backup_chain *c)
 	const struct link *l = &c->links[c->length - 1];
 
 	(void)snprintf(c->point.name, sizeof(c->point.name), "%s", l->m->id);
+	backup_manifest_ancestry(l->m, &c->point.ancestry);
 	c->has_state = backup_manifest_state(l->m, &c->point.state) == 0;
 }
 

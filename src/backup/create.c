@@ -21,6 +21,16 @@
 
 _Static_assert(2 * STORE_CLUSTER_ID_LEN <= (int)BACKUP_CLUSTER_ID_MAX, "id");
 
+static int create_ancestry(struct store_txn *t, struct backup_manifest *m)
+{
+	struct store_ancestry a;
+	int err = store_get_ancestry(t, &a);
+
+	(void)sodium_bin2hex(m->ancestry, sizeof(m->ancestry), a.items[0],
+	    store_ancestry_bytes(&a).len);
+	return err;
+}
+
 static int create_manifest(struct store *s, const struct store_state *st,
     const struct backup_take *params, struct backup_manifest *out,
     struct tally_errmsg *msg)
@@ -250,6 +260,9 @@ static int write_records(struct copy *c, struct store *s)
 	opts.entries_total = c->state.entries;
 	if (rc == 0)
 		rc = create_manifest(s, &c->state, params, &base, c->msg);
+	if (rc == 0 && (rc = create_ancestry(txn, &base)))
+		(void)tally_fail(c->msg, rc, "cannot read the store: %s",
+		    tally_err_text(rc));
 	if (rc == 0)
 		rc = backup_writer_open(
 		    params->dir, &base, &opts, &c->writer, c->msg);

@@ -182,6 +182,7 @@ static cJSON *summarize(struct backup_manifest *m)
 	tally_buf_fini(&b);
 	cJSON_DeleteItemFromObject(doc, "parts");
 	cJSON_DeleteItemFromObject(doc, "counters");
+	cJSON_DeleteItemFromObject(doc, "ancestry");
 	return doc;
 }
 

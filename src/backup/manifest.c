@@ -122,6 +122,8 @@ int backup_manifest_check(
 	if (!*m->state_hash ||
 	    !manifest_only(m->state_hash, MANIFEST_DIGITS "abcdef"))
 		return tally_fail(msg, TALLY_EINVAL, "invalid state hash");
+	if (!manifest_only(m->ancestry, MANIFEST_DIGITS "abcdef"))
+		return tally_fail(msg, TALLY_EINVAL, "invalid ancestry");
 	if (!manifest_only(m->counters, MANIFEST_DIGITS "abcdef"))
 		return tally_fail(msg, TALLY_EINVAL, "invalid counters");
 	if (m->revision > BACKUP_NUMBER_MAX || m->index > BACKUP_NUMBER_MAX ||
@@ -238,6 +240,10 @@ void backup_manifest_encode(
 	tally_buf_str(out, ",\n  ");
 	manifest_put_str(out, "cluster_id", m->cluster_id);
 	tally_buf_str(out, ",\n  ");
+	if (*m->ancestry) {
+		manifest_put_str(out, "ancestry", m->ancestry);
+		tally_buf_str(out, ",\n  ");
+	}
 	manifest_put_str(out, "counters", m->counters);
 	tally_buf_printf(out,
 	    ",\n  \"format\": %u,\n  \"compression\": \"zstd\",\n",
@@ -486,6 +492,9 @@ static int manifest_get_strings(
 	if (rc == 0 && cJSON_HasObjectItem(o, "tenant"))
 		rc = manifest_get_str(
 		    o, "tenant", out->tenant, sizeof(out->tenant), msg);
+	if (rc == 0 && cJSON_HasObjectItem(o, "ancestry"))
+		rc = manifest_get_str(
+		    o, "ancestry", out->ancestry, sizeof(out->ancestry), msg);
 	out->is_encrypted = cJSON_IsTrue(cJSON_GetObjectItem(o, "encrypted"));
 	return rc;
 }
@@ -598,6 +607,19 @@ static bool manifest_same_databases(
 	return true;
 }
 
+void backup_manifest_ancestry(
+    const struct backup_manifest *m, struct store_ancestry *out)
+{
+	const size_t len = strlen(m->ancestry) / 2;
+	uint8_t raw[sizeof(out->items)];
+
+	out->count = 0;
+	if (manifest_unhex(m->ancestry, raw, len))
+		store_ancestry_decode(tally_bytes(raw, len), out);
+	if (manifest_unhex(m->cluster_id, raw, STORE_CLUSTER_ID_LEN))
+		store_ancestry_add(out, raw, m->revision);
+}
+
 bool backup_manifest_same(
     const struct backup_manifest *a, const struct backup_manifest *b)
 {
@@ -607,6 +629,7 @@ bool backup_manifest_same(
 	       a->is_encrypted == b->is_encrypted &&
 	       strcmp(a->created, b->created) == 0 &&
 	       strcmp(a->cluster_id, b->cluster_id) == 0 &&
+	       strcmp(a->ancestry, b->ancestry) == 0 &&
 	       strcmp(a->state_hash, b->state_hash) == 0 &&
 	       strcmp(a->counters, b->counters) == 0 && a->state == b->state &&
 	       a->revision == b->revision && a->index == b->index &&

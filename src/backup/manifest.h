@@ -54,6 +54,8 @@ struct backup_manifest {
 	bool is_encrypted;
 	char created[32]; /* tally_clock_rfc3339 */
 	char cluster_id[BACKUP_CLUSTER_ID_MAX + 1];
+	/* The encoded struct store_ancestry, in lower-case hex. */
+	char ancestry[2 * STORE_ANCESTORS_MAX * STORE_ANCESTOR_LEN + 1];
 	char state_hash[BACKUP_STATE_HASH_MAX + 1]; /* lower-case hex */
 	/* The encoded struct store_state, in lower-case hex. */
 	char counters[BACKUP_COUNTERS_MAX + 1];
@@ -105,6 +107,9 @@ void backup_manifest_set_state(
 /* Decode the counters and the state hash. Returns 0 or TALLY_ECORRUPT. */
 int backup_manifest_state(
     const struct backup_manifest *m, struct store_state *out) TALLY_MUST_CHECK;
+/* Get the backup's cluster with its revision, and that cluster's ancestors. */
+void backup_manifest_ancestry(
+    const struct backup_manifest *m, struct store_ancestry *out);
 /* Compare two manifests, ignoring the data file's hashes and size. */
 bool backup_manifest_same(
     const struct backup_manifest *a, const struct backup_manifest *b);

@@ -76,7 +76,9 @@ static int build_store(struct build *b)
 
 	if (rc)
 		return rc;
-	if (!b->opts->is_new_cluster)
+	if (b->opts->is_new_cluster)
+		store_load_set_ancestry(b->load, &p->ancestry);
+	else
 		store_load_keep_revision(b->load);
 	rc = p->scan(p, on_record, b, b->msg);
 	if (rc) {

@@ -26,6 +26,8 @@ struct recovery_point {
 	const char *tenant; /* the only one that it covers; NULL for all */
 	/* The counters, and the hash of the records that scan delivers. */
 	struct store_state state;
+	/* Its cluster with its revision, and that cluster's ancestors. */
+	struct store_ancestry ancestry;
 	/* Optional: a store that already holds these records, though perhaps
 	 * without derived databases. Callers may read it until close. */
 	struct store *store;

@@ -34,6 +34,7 @@ struct loss {
 
 struct salvage {
 	struct salvage_info info;
+	struct store_ancestry ancestry;
 	struct backup_path scratch_dir, result_dir;
 	uint64_t map_bytes;
 	struct store *scratch;
@@ -279,6 +280,7 @@ static int salvage_copy(
 		store_abort(t);
 		return err ? err : s->losses.err;
 	}
+	s->ancestry = copy.ancestry;
 	s->info = (struct salvage_info){
 	    .index = copy.has_state ? store_state(t)->applied_index : 0,
 	    .has_index = copy.has_state,
@@ -468,6 +470,7 @@ int salvage_finish(struct salvage *s, struct tally_errmsg *msg)
 
 	if (err)
 		return err;
+	store_load_set_ancestry(l.load, &s->ancestry);
 	err = store_begin_read(s->scratch, &t);
 	if (!err)
 		err = each_record(t, STORE_TENANT, all, on_load_tenant, &l);

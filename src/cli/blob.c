@@ -237,7 +237,12 @@ static int blob_stream(
 
 	do {
 		was = o->done;
-		err = tally_stream(c->t, request, on_part, o, &c->response);
+		cli_put_point(c);
+		err = call_encode(&c->call, request, &c->response.error);
+		if (!err)
+			err = tally_stream(
+			    c->t, request, on_part, o, &c->response);
+		cli_take_point(c);
 		if (!request->if_match)
 			(void)snprintf(etag, sizeof(etag), "\"%" PRIu64 "\"",
 			    c->response.etag);
@@ -264,15 +269,11 @@ int cli_blob_get(struct cli *c)
 	struct blob_out o = {.path = c->n_args > 1 ? c->args[1] : NULL};
 	struct tally_request request = {
 	    .raw = true, .deadline_ms = blob_deadline_ms(c)};
-	int err;
 
 	if (o.path && strcmp(o.path, "-") == 0)
 		o.path = NULL;
 	call_put_text(&c->call, "key", c->args[0]);
-	err = call_encode(&c->call, &request, &c->response.error);
-	if (!err)
-		err = blob_stream(c, &request, &o);
-	return get_finish(c, &o, err);
+	return get_finish(c, &o, blob_stream(c, &request, &o));
 }
 
 int cli_backup_download(struct cli *c)

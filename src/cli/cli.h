@@ -64,6 +64,7 @@ enum cli_opt_id {
 	CLI_TIME,
 	CLI_REVISION,
 	CLI_FOLLOW,
+	CLI_AT,
 	CLI_OPTS,
 };
 
@@ -130,6 +131,7 @@ struct cli {
 	struct tally_buf input; /* standard input, once it has been read */
 	const char *id;         /* idempotency key of the last request */
 	char random_id[CLI_ID_LEN];
+	char point[sizeof(((struct tally_response *)0)->point)]; /* resolved */
 
 	/* Wait out rate limits, because a new attempt would start over. */
 	bool is_bulk;
@@ -213,6 +215,13 @@ void cli_put_space(struct cli *c, enum tally_space space);
 int cli_request(
     struct cli *c, const struct tally_request *settings) TALLY_MUST_CHECK;
 int cli_send(struct cli *c, const struct tally_request *settings);
+/* Set the argument "point" of c->call, if it reads a past state. Once a
+ * response has resolved the point, later requests read the same state.
+ * cli_request calls this itself. */
+void cli_put_point(struct cli *c);
+/* Note the point of the last response, and report once what it has left out.
+ * cli_request calls this itself. */
+void cli_take_point(struct cli *c);
 /* Return the last response as JSON, or NULL if it is not JSON. The result is
  * valid until the next request. */
 const cJSON *cli_json(struct cli *c);

@@ -145,8 +145,10 @@ int bulk_fetch(struct cli *c, bulk_record_fn on_record, void *arg)
 	struct fetch f = {.cli = c, .on_record = on_record, .arg = arg};
 	struct tally_request request = {
 	    .deadline_ms = c->given[CLI_TIMEOUT] ? 0 : DUMP_IDLE_MS};
-	int err = call_encode(&c->call, &request, &f.msg);
+	int err;
 
+	cli_put_point(c);
+	err = call_encode(&c->call, &request, &f.msg);
 	/* A dump that is printed on the terminal is its own progress. */
 	f.shows_progress = c->cmd->run != cli_dump || !isatty(STDOUT_FILENO);
 	tally_buf_init(&f.line, DUMP_RECORD_MAX);
@@ -156,6 +158,7 @@ int bulk_fetch(struct cli *c, bulk_record_fn on_record, void *arg)
 	if (!err && dump_sequence_end(&f.sequence, &f.msg))
 		err = TALLY_ECONN;
 	bulk_progress_clear(&f.progress);
+	cli_take_point(c);
 	if (err == TALLY_ECONN && f.sequence.records)
 		(void)tally_fail(&f.msg, err,
 		    "the connection was closed after %" PRIu64

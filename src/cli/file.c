@@ -76,6 +76,9 @@ int cli_ttl(struct cli *c)
 
 	if (c->n_args == 1)
 		return ttl_show(c);
+	if (c->given[CLI_AT])
+		return cli_misuse(
+		    c, NULL, "--at applies only without a DURATION");
 	/* Other stores delete the entry for 0, so it is not taken as "never".
 	 */
 	if (strcmp(c->args[1], "never") != 0 &&

@@ -10,6 +10,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "wire/point.h"
+
 enum {
 	WAIT_QUIET_MS = 2500, /* longer than the connect timeout */
 	WAIT_PAUSE_MS = 100,
@@ -109,6 +111,26 @@ const char *cli_random_id(struct cli *c)
 	    c->random_id, sizeof(c->random_id), random, sizeof(random));
 }
 
+void cli_put_point(struct cli *c)
+{
+	if (c->given[CLI_AT] && c->call.op->flags & OP_POINT)
+		call_put_text(
+		    &c->call, "point", *c->point ? c->point : c->given[CLI_AT]);
+}
+
+void cli_take_point(struct cli *c)
+{
+	if (*c->point || !c->given[CLI_AT])
+		return;
+	memcpy(c->point, c->response.point, sizeof(c->point));
+	if (!*c->response.gaps)
+		return;
+	(void)fprintf(stderr,
+	    "tally: warning: these paths were purged or excluded from the "
+	    "history, and are left out: %s\n",
+	    c->response.gaps);
+}
+
 /* Apply the options and the environment to c->call and request. */
 static void request_prepare(struct cli *c, struct tally_request *request)
 {
@@ -118,6 +140,7 @@ static void request_prepare(struct cli *c, struct tally_request *request)
 	const char *fence = getenv("TALLY_FENCE");
 	uint64_t opts = cli_op_options(op);
 
+	cli_put_point(c);
 	if (tenant && c->tenant)
 		call_put_text(&c->call, tenant->name, c->tenant);
 	/* libtally adds this argument to GET requests only. */
@@ -181,6 +204,8 @@ int cli_request(struct cli *c, const struct tally_request *settings)
 		request.body = settings->body;
 	if (!err)
 		err = request_do(c, &request);
+	if (!err)
+		cli_take_point(c);
 	if (request.interrupted == wait_report_past &&
 	    tally_clock_mono_ms() - c->wait_ms >= WAIT_QUIET_MS)
 		(void)fputs("\033[K", stderr);
@@ -247,16 +272,20 @@ int cli_execute(struct cli *c)
 int cli_get(struct cli *c)
 {
 	bool is_raw = !c->given[CLI_JSON];
+	struct point_spec spec;
 	int status;
 
-	if (c->given[CLI_TIME] && c->given[CLI_REVISION])
-		return cli_misuse(
-		    c, "get", "--time and --revision are mutually exclusive");
+	if (!!c->given[CLI_AT] + !!c->given[CLI_TIME] +
+		!!c->given[CLI_REVISION] >
+	    1)
+		return cli_misuse(c, "get",
+		    "--at, --time and --revision are mutually exclusive");
 	if (c->given[CLI_TIME] &&
-	    !tally_clock_parse(c->given[CLI_TIME], &(tally_nsec){0}))
+	    (!point_parse(c->given[CLI_TIME], &spec) ||
+		(spec.kind != POINT_TIME && spec.kind != POINT_AGO)))
 		return cli_misuse(c, "get",
 		    "--time must be an RFC 3339 time, such as "
-		    "2026-01-31T14:30:00Z");
+		    "2026-01-31T14:30:00Z, or a relative one, such as 10m-ago");
 	if (c->given[CLI_TIME] || c->given[CLI_REVISION])
 		call_put_text(&c->call, "point",
 		    c->given[CLI_TIME] ? c->given[CLI_TIME]

@@ -38,9 +38,10 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_NO_WAIT] = {CLI_FLAG, 'n', "no-wait", NULL, "exit with status 1 if the lock is held"},
     [CLI_WAIT] = {CLI_DURATION, 0, "wait", "DURATION", "wait at most this long for the lock"},
     [CLI_LEASE] = {CLI_DURATION, 0, "lease", "DURATION", "how long the lock outlives this host (default 15s)"},
-    [CLI_TIME] = {CLI_TEXT, 0, "time", "TIME", "the state at this RFC 3339 time, from the archive"},
+    [CLI_TIME] = {CLI_TEXT, 0, "time", "TIME", "the state at this time"},
+    [CLI_AT] = {CLI_TEXT, 0, "at", "POINT", "read a past state: a revision, time, 10m-ago or backup"},
     [CLI_FOLLOW] = {CLI_FLAG, 'f', "follow", NULL, "print new lines until interrupted"},
-    [CLI_REVISION] = {CLI_NUMBER, 0, "revision", "N", "the state at this revision, from the archive"},
+    [CLI_REVISION] = {CLI_NUMBER, 0, "revision", "N", "the state at this revision"},
 };
 // clang-format on
 
@@ -157,7 +158,8 @@ static const struct cli_cmd table_overrides[] = {
     {CHANGE_FILE("fs_rmdir", "rmdir")},
     {CHANGE_FILE("fs_rename", "mv"), .omit = "to_at|from_parent"},
     {CHANGE_FILE("fs_symlink", "symlink")},
-    {ON_FILE("fs_setattr", "ttl"), .operands = "PATH [DURATION|never]",
+    {.op = "fs_setattr", .name = "ttl",
+        .opts = CLI_BIT(CLI_SPACE) | CLI_BIT(CLI_AT), .operands = "PATH [DURATION|never]",
         .min_args = 1, .max_args = 2, .complete = "k", .print = print_nothing,
         .run = cli_ttl, .help = "show or change the time until an entry expires"},
     {ON_FILE("fs_setattr", "chmod"), .operands = "MODE PATH", .min_args = 2,
@@ -328,7 +330,7 @@ static const struct cli_cmd table_overrides[] = {
             "name. FILE must not exist; \"-\" is standard output."},
     {.op = "get", .name = "bench", .section = MAINTENANCE,
         .operands = "[CLIENTS [SECONDS]]", .max_args = 2, .complete = "",
-        .opts = CLI_BIT(CLI_PREFIX), .run = cli_bench,
+        .opts = CLI_BIT(CLI_PREFIX), .omit = "point", .run = cli_bench,
         .help = "measure the rate and latency of writes and reads",
         .details = "CLIENTS (default 16) write and then read 1000 temporary "
             "keys, each for SECONDS (default 5). The keys start with PREFIX "
@@ -466,6 +468,8 @@ uint64_t cli_op_options(const struct op *op)
 	if (op_accepts(
 		op, op_arg_find(op_common(), tally_bytes_str("consistency"))))
 		opts |= CLI_BIT(CLI_LOCAL);
+	if (op->flags & OP_POINT)
+		opts |= CLI_BIT(CLI_AT);
 	for (size_t i = 0; i < schema->count; i++) {
 		const struct op_arg *arg = &schema->args[i];
 
@@ -481,5 +485,10 @@ uint64_t cli_op_options(const struct op *op)
 
 uint64_t cli_options(const struct cli_cmd *cmd)
 {
-	return cmd->opts | cli_op_options(cmd->op ? op_find(cmd->op) : NULL);
+	const uint64_t opts =
+	    cmd->opts | cli_op_options(cmd->op ? op_find(cmd->op) : NULL);
+
+	return op_choice(cmd->omit, tally_bytes_str("point")) < 0
+		   ? opts
+		   : opts & ~CLI_BIT(CLI_AT);
 }

@@ -59,6 +59,13 @@ static uint64_t parse_number(const char *s)
 	return strcmp(s, quoted ? "\"" : "") == 0 ? v : 0;
 }
 
+/* Copy the value of the current header, unless it is too long. */
+static void parse_copy(char *out, size_t size, const struct tally_parse *ps)
+{
+	if (ps->value_len < size)
+		memcpy(out, ps->value, size);
+}
+
 static int on_header_value_complete(llhttp_t *http)
 {
 	struct tally_parse *ps = parse_of(http);
@@ -71,10 +78,14 @@ static int on_header_value_complete(llhttp_t *http)
 		ps->a->etag = parse_number(ps->value);
 	else if (ours && strcasecmp(ps->name, "x-tally-more") == 0)
 		ps->a->more = parse_number(ps->value) == 1;
+	else if (ours && strcasecmp(ps->name, "x-tally-gaps") == 0)
+		memcpy(ps->a->gaps, ps->value, sizeof(ps->a->gaps));
+	else if (ours && strcasecmp(ps->name, "x-tally-point") == 0)
+		parse_copy(ps->a->point, sizeof(ps->a->point), ps);
 	else if (ours && strcasecmp(ps->name, "x-tally-cluster") == 0)
-		memcpy(ps->cluster, ps->value, sizeof(ps->cluster));
+		parse_copy(ps->cluster, sizeof(ps->cluster), ps);
 	else if (ours && strcasecmp(ps->name, "x-tally-instance") == 0)
-		memcpy(ps->instance, ps->value, sizeof(ps->instance));
+		parse_copy(ps->instance, sizeof(ps->instance), ps);
 	else if (ours && strcasecmp(ps->name, "x-tally-rollback") == 0)
 		ps->is_rollback = true;
 	ps->name_len = ps->value_len = 0;
@@ -144,6 +155,7 @@ void tally_parse_begin(struct tally_parse *ps, struct tally_response *a,
 	a->status = 0;
 	a->revision = a->etag = 0;
 	a->more = false;
+	a->point[0] = a->gaps[0] = 0;
 	a->error.text[0] = 0;
 	if (a->body.limit == 0)
 		tally_buf_init(&a->body, CLIENT_RESPONSE_MAX);

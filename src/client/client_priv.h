@@ -50,7 +50,7 @@ struct tally_parse {
 	void *arg;
 	char name[24]; /* current header; longer names are ignored */
 	size_t name_len;
-	char value[CLIENT_VALUE_MAX];
+	char value[sizeof(((struct tally_response *)0)->gaps)];
 	size_t value_len;
 	size_t head_len; /* bytes fed before the headers were complete */
 	char cluster[CLIENT_VALUE_MAX];  /* X-Tally-Cluster, or "" */

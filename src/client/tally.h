@@ -110,6 +110,8 @@ struct tally_response {
 	uint64_t revision;  /* X-Tally-Revision */
 	uint64_t etag;      /* ETag as a number, 0 if none */
 	bool more;          /* X-Tally-More */
+	char point[32];     /* X-Tally-Point, or "" */
+	char gaps[208];     /* X-Tally-Gaps, or "" */
 	const char *source; /* source of the last attempt */
 	struct tally_buf body;
 	struct tally_errmsg error; /* message for a failed request */

@@ -52,35 +52,86 @@ static int access_lookup(struct store_txn *t, const struct query_scope *s,
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
+/* An entry that was renamed more often than this cannot be checked. */
+enum { ACCESS_RENAMES_MAX = 64 };
+
+static int access_check_entry(
+    const struct cmd_caller *caller, const struct entry *e, unsigned want)
+{
+	struct tally_attr a;
+
+	entry_attr(e, &a);
+	/* A file may have taken the place of a directory. */
+	return query_check_mode(caller, &a,
+	    want == QUERY_SEARCH && a.kind != TALLY_KIND_DIR ? QUERY_READ
+							     : want);
+}
+
+/* Check the modes that path has now or, if it was removed, had last. */
+static int access_check_latest(struct store_txn *t, const struct query_scope *s,
+    const struct cmd_caller *caller, struct tally_bytes path, unsigned want)
+{
+	uint8_t buf[ENTRY_KEY_MAX];
+	struct entry e;
+	int err = history_latest(t, entry_key(buf, s->space, s->tenant, path),
+	    s->past->revision, &e);
+
+	if (err)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	return access_check_entry(caller, &e, want);
+}
+
+/* Follow an entry through its later renames. Check its modes when it left each
+ * path, and the latest ones of each new path. Reusing a name thus does not
+ * expose the entry, and neither does the temporary name that an editor used. */
+static int access_follow(struct store_txn *t, const struct query_scope *s,
+    const struct cmd_caller *caller, struct tally_bytes path, uint64_t ino,
+    unsigned want)
+{
+	struct history_id from = {s->past->revision + 1, 0};
+	uint8_t buf[ENTRY_KEY_MAX];
+	struct history_change c;
+
+	for (int i = 0; i < ACCESS_RENAMES_MAX; i++) {
+		int err = history_departure(t,
+		    entry_key(buf, s->space, s->tenant, path), ino, from, &c);
+
+		if (err)
+			return err == TALLY_ENOTFOUND ? 0 : err;
+		err = access_check_entry(caller, &c.before, want);
+		if (err || c.kind != HISTORY_MOVE_OUT ||
+		    c.other.len > TALLY_PATH_MAX)
+			return err;
+		path = c.other;
+		from = c.id;
+		for (size_t len = 1; !err && len <= path.len; len++)
+			if (len == path.len || path.p[len] == '/')
+				err = access_check_latest(t, s, caller,
+				    tally_bytes(path.p, len),
+				    len == path.len ? want : QUERY_SEARCH);
+		if (err)
+			return err;
+	}
+	return TALLY_EACCES;
+}
+
 /* Check one component of a path in a past state. Without a record it is either
  * missing or an implicit directory, which anyone may search and list. */
 static int access_check_past(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path, unsigned want)
 {
 	uint8_t buf[ENTRY_KEY_MAX];
-	const struct tally_bytes key =
-	    entry_key(buf, s->space, s->tenant, path);
-	int err = 0;
+	struct entry e;
+	int err = access_check_latest(t, s, caller, path, want);
 
-	for (int is_latest = 0; !err && is_latest <= 1; is_latest++) {
-		struct tally_attr a;
-		struct entry e;
-
-		err = is_latest ? history_latest(t, key, s->past->revision, &e)
-				: history_get(
-				      t, s->past, key, HISTORY_ATTRIBUTES, &e);
-		if (err) {
-			err = err == TALLY_ENOTFOUND ? 0 : err;
-			continue;
-		}
-		entry_attr(&e, &a);
-		/* A file may have taken the place of a directory. */
-		err = query_check_mode(caller, &a,
-		    want == QUERY_SEARCH && a.kind != TALLY_KIND_DIR
-			? QUERY_READ
-			: want);
-	}
-	return err;
+	if (!err)
+		err = history_get(t, s->past,
+		    entry_key(buf, s->space, s->tenant, path),
+		    HISTORY_ATTRIBUTES, &e);
+	if (err)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	err = access_check_entry(caller, &e, want);
+	return err ? err : access_follow(t, s, caller, path, e.ino, want);
 }
 
 static int access_past(struct store_txn *t, const struct query_scope *s,

@@ -70,8 +70,18 @@ bool history_is_due(const struct history_state *s, int64_t now_ns);
 struct history_view {
 	uint32_t tenant;
 	uint64_t revision;
-	int64_t time_ns; /* of the tenant's last change up to the revision */
+	int64_t time_ns;  /* of the tenant's last change up to the revision */
+	bool has_changes; /* otherwise that is the beginning of the window */
 	struct tally_buf value; /* holds the last value built from deltas */
+
+	/* Unless skip_max is 0, a cursor that has passed over this many
+	 * consecutive paths sets is_paused and fails with TALLY_EAGAIN. Either
+	 * history_iter_next or a repetition of the query then makes progress.
+	 */
+	size_t skip_max;
+	size_t skipped; /* by all cursors; the caller may reset these two */
+	bool is_paused;
+	struct tally_buf voids; /* private: the ranges that were passed over */
 };
 
 /* Fails with TALLY_ERANGE outside the window. The caller closes out in any
@@ -98,6 +108,12 @@ int history_get(struct store_txn *t, struct history_view *v,
  * revision, that it had last. Fails with TALLY_ENOTFOUND if there are none. */
 int history_latest(struct store_txn *t, struct tally_bytes key,
     uint64_t revision, struct entry *out) TALLY_MUST_CHECK;
+
+/* If the entry that had this key and inode number before the change from has
+ * since been removed or renamed, get its last change under that key. Otherwise
+ * fail with TALLY_ENOTFOUND. */
+int history_departure(struct store_txn *t, struct tally_bytes key, uint64_t ino,
+    struct history_id from, struct history_change *out) TALLY_MUST_CHECK;
 
 /* A cursor over the entry keys that begin with a prefix, in the current or a
  * past state. It passes over gaps. The members are private. */

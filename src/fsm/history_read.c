@@ -270,6 +270,68 @@ int history_latest(struct store_txn *t, struct tally_bytes key,
 	return err;
 }
 
+/* Get the first change from id on, if it replaced the entry with this inode. */
+static int change_of_inode(struct store_txn *t, struct store_iter *it,
+    struct tally_bytes key, uint64_t ino, struct history_id id,
+    struct history_change *out)
+{
+	struct version v;
+	int err = version_seek(it, key, id, &v);
+
+	if (!err && v.image != HISTORY_ABSENT)
+		err = version_change(t, &v, out);
+	return !err && (v.image == HISTORY_ABSENT || out->before.ino != ino)
+		   ? TALLY_ENOTFOUND
+		   : err;
+}
+
+static bool is_departure(const struct history_change *c)
+{
+	return c->kind == HISTORY_DELETE || c->kind == HISTORY_EXPIRE ||
+	       c->kind == HISTORY_MOVE_OUT || c->kind == HISTORY_MOVE_IN;
+}
+
+int history_departure(struct store_txn *t, struct tally_bytes key, uint64_t ino,
+    struct history_id from, struct history_change *out)
+{
+	uint64_t high = store_state(t)->revision;
+	uint8_t buf[HISTORY_INDEX_KEY_MAX];
+	struct history_change later;
+	struct store_iter *it;
+	struct entry live;
+	int err = current_get(t, key, &live);
+
+	if (!err && live.ino == ino)
+		return TALLY_ENOTFOUND;
+	if ((err && err != TALLY_ENOTFOUND) ||
+	    (err = versions_open(t, key, buf, &it)))
+		return err;
+	err = change_of_inode(t, it, key, ino, from, out);
+	/* Bisect for the inode's last change. It has none after high. */
+	while (!err && !is_departure(out)) {
+		const uint64_t low = out->id.revision;
+		const struct history_id id =
+		    low < high
+			? (struct history_id){low + (high - low + 1) / 2, 0}
+			: (struct history_id){low, out->id.number + 1};
+
+		err = change_of_inode(t, it, key, ino, id, &later);
+		if (!err && later.id.revision > high)
+			err = TALLY_ENOTFOUND;
+		if (!err) {
+			*out = later;
+		} else if (err == TALLY_ENOTFOUND && low < high) {
+			high = id.revision - 1;
+			err = 0;
+		} else if (err == TALLY_ENOTFOUND) {
+			err = 0; /* another inode has replaced it */
+			break;
+		}
+	}
+	store_iter_close(it);
+	return err;
+}
+
 /* --- cursors: a merge of the current entries with the index */
 
 int history_iter_open(struct store_txn *t, struct history_view *view,
@@ -370,13 +432,81 @@ static int iter_select(struct history_iter *it, bool *out_existed)
 	return err;
 }
 
+/* Entry keys from first up to, but without, end, of which none existed. */
+struct iter_void {
+	size_t first_len, end_len;
+	uint8_t first[ENTRY_KEY_MAX], end[ENTRY_KEY_MAX];
+};
+
+static struct iter_void *void_find(
+    const struct history_view *v, struct tally_bytes key)
+{
+	struct iter_void *all = (void *)v->voids.p;
+
+	for (size_t i = 0; i < v->voids.len / sizeof(*all); i++)
+		if (tally_bytes_cmp(key,
+			tally_bytes(all[i].first, all[i].first_len)) >= 0 &&
+		    tally_bytes_cmp(
+			key, tally_bytes(all[i].end, all[i].end_len)) < 0)
+			return &all[i];
+	return NULL;
+}
+
+/* Record that nothing existed from first to the cursor. */
+static int iter_pause(struct history_iter *it, struct tally_bytes first)
+{
+	struct history_view *v = it->view;
+	struct iter_void *found = void_find(v, first);
+
+	if (!found) {
+		found = (void *)tally_buf_room(&v->voids, sizeof(*found));
+		if (!found)
+			return TALLY_ENOMEM;
+		v->voids.len += sizeof(*found);
+		memcpy(found->first, first.p, found->first_len = first.len);
+	}
+	memcpy(found->end, it->key.p, found->end_len = it->key.len);
+	v->is_paused = true;
+	return TALLY_EAGAIN;
+}
+
+/* Move both cursors to the first key >= from. */
+static int iter_seek(struct history_iter *it, struct tally_bytes from)
+{
+	uint8_t buf[HISTORY_INDEX_KEY_MAX];
+	int err = iter_moved(
+	    store_iter_seek(it->entries, from, &it->entry, NULL), &it->entry);
+
+	if (err)
+		return err;
+	/* A final zero byte selects what follows a key, and so its changes. */
+	if (from.len > ENTRY_KEY_HEAD_LEN && from.len <= ENTRY_KEY_MAX + 1 &&
+	    !from.p[from.len - 1])
+		from = history_index_key(
+		    buf, tally_bytes(from.p, from.len - 1), ID_END);
+	return iter_moved(
+	    store_iter_seek(it->versions, from, &it->version, NULL),
+	    &it->version);
+}
+
 static int iter_settle(struct history_iter *it, struct tally_bytes *out_key)
 {
+	struct history_view *v = it->view;
 	bool existed = false;
 	int err = iter_select(it, &existed);
+	const struct tally_bytes first = it->key;
+	const struct iter_void *known =
+	    err || existed ? NULL : void_find(v, first);
 
-	while (!err && !existed && !(err = iter_pass(it)))
+	if (known &&
+	    !(err = iter_seek(it, tally_bytes(known->end, known->end_len))))
 		err = iter_select(it, &existed);
+	for (size_t n = 0; !err && !existed; n++, v->skipped++) {
+		if (v->skip_max && n == v->skip_max)
+			return iter_pause(it, first);
+		if (!(err = iter_pass(it)))
+			err = iter_select(it, &existed);
+	}
 	*out_key = it->key;
 	return err;
 }
@@ -384,21 +514,10 @@ static int iter_settle(struct history_iter *it, struct tally_bytes *out_key)
 int history_iter_seek(struct history_iter *it, struct tally_bytes from,
     struct tally_bytes *out_key)
 {
-	uint8_t buf[HISTORY_INDEX_KEY_MAX];
-	int err = store_iter_seek(
-	    it->entries, from, it->view ? &it->entry : out_key, NULL);
+	int err = it->view ? iter_seek(it, from)
+			   : store_iter_seek(it->entries, from, out_key, NULL);
 
-	if (!it->view || (err = iter_moved(err, &it->entry)))
-		return err;
-	/* A final zero byte selects what follows a key, and so its changes. */
-	if (from.len > ENTRY_KEY_HEAD_LEN && from.len <= ENTRY_KEY_MAX + 1 &&
-	    !from.p[from.len - 1])
-		from = history_index_key(
-		    buf, tally_bytes(from.p, from.len - 1), ID_END);
-	err =
-	    iter_moved(store_iter_seek(it->versions, from, &it->version, NULL),
-		&it->version);
-	return err ? err : iter_settle(it, out_key);
+	return err || !it->view ? err : iter_settle(it, out_key);
 }
 
 int history_iter_next(struct history_iter *it, struct tally_bytes *out_key)

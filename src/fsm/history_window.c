@@ -164,6 +164,7 @@ int history_view_open(struct store_txn *t, uint32_t tenant, uint64_t revision,
 
 	*out = (struct history_view){.tenant = tenant, .revision = revision};
 	tally_buf_init(&out->value, TALLY_VALUE_HARD_MAX);
+	tally_buf_init(&out->voids, SIZE_MAX);
 	if (err)
 		return err;
 	if (revision < w.first || revision > w.last ||
@@ -171,13 +172,15 @@ int history_view_open(struct store_txn *t, uint32_t tenant, uint64_t revision,
 		return TALLY_ERANGE;
 	err = change_near(
 	    t, tenant, (struct history_id){revision + 1, 0}, true, &c);
-	out->time_ns = !err && c.id.revision > w.first ? c.time_ns : w.first_ns;
+	out->has_changes = !err && c.id.revision > w.first;
+	out->time_ns = out->has_changes ? c.time_ns : w.first_ns;
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
 void history_view_close(struct history_view *v)
 {
 	tally_buf_fini(&v->value);
+	tally_buf_fini(&v->voids);
 }
 
 /* --- chunks */

@@ -318,18 +318,21 @@ int query_list(struct store_txn *t, const struct query_scope *s,
 	return err;
 }
 
-static int query_prefix_walk(struct history_iter *it, int64_t now_ms,
-    struct tally_bytes from, query_entry_fn on_entry, void *arg)
+static int query_prefix_walk(struct history_iter *it,
+    const struct query_scope *s, struct tally_bytes from,
+    query_entry_fn on_entry, void *arg)
 {
 	struct tally_bytes key;
 	struct entry e;
 	int err = history_iter_seek(it, from, &key);
 
 	while (!err) {
-		int stop = history_iter_entry(it, HISTORY_CONTENTS, &e);
+		int stop = history_iter_entry(it,
+		    s->omits_values ? HISTORY_ATTRIBUTES : HISTORY_CONTENTS,
+		    &e);
 
 		if (!stop && e.kind != TALLY_KIND_DIR &&
-		    !entry_is_expired(&e, now_ms))
+		    !entry_is_expired(&e, s->now_ms))
 			stop = on_entry(entry_key_path(key), &e, arg);
 		if (stop)
 			return stop;
@@ -356,7 +359,7 @@ int query_prefix(struct store_txn *t, const struct query_scope *s,
 		from = low;
 	err = history_iter_open(t, s->past, low, &it);
 	if (!err)
-		err = query_prefix_walk(&it, s->now_ms, from, on_entry, arg);
+		err = query_prefix_walk(&it, s, from, on_entry, arg);
 	history_iter_close(&it);
 	return err;
 }

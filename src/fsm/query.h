@@ -36,6 +36,7 @@ struct query_scope {
 	 * also fail with TALLY_ERANGE, and a value is valid only until the next
 	 * one is read. Listings pass over gaps. */
 	struct history_view *past;
+	bool omits_values; /* query_prefix need not provide them */
 };
 
 struct query_limits {
@@ -72,7 +73,8 @@ int query_check_mode(const struct cmd_caller *caller,
 /* Like access(2), for a caller with CMD_CALLER_CHECK_MODES: returns 0,
  * TALLY_EACCES or TALLY_ENOTFOUND. Returns 0 for any other caller. In a past
  * state, the path and its ancestors must grant the right under both the modes
- * of that time and their latest ones, and a missing entry passes. */
+ * of that time and their latest ones, also under any later name. A missing
+ * entry passes. */
 int query_access(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path,
     unsigned want) TALLY_MUST_CHECK;

@@ -21,6 +21,8 @@ struct store_salvage {
 	void *arg;
 
 	/* Results. */
+	/* The cluster of the file and its ancestors, if they are readable. */
+	struct store_ancestry ancestry;
 	bool is_exact;     /* the copy has the recorded state hash */
 	bool has_state;    /* the counters belong to the copied records */
 	uint64_t missing;  /* entries not copied, if has_state */

@@ -204,6 +204,41 @@ int store_revision_jump_due(struct store *s, uint64_t *out) TALLY_MUST_CHECK;
 /* Perform the scheduled jump. After TALLY_EFULL nothing has changed. */
 int store_revision_jump_now(struct store *s) TALLY_MUST_CHECK;
 
+/* --- the ancestry */
+
+enum {
+	STORE_ANCESTORS_MAX = 16,
+	STORE_ANCESTOR_LEN = STORE_CLUSTER_ID_LEN + 8
+};
+
+/* The clusters from which a store was restored or recovered, newest first. An
+ * item is a cluster id and the le64 last revision that the store has from it,
+ * which is UINT64_MAX until the revision jump. */
+struct store_ancestry {
+	size_t count;
+	uint8_t items[STORE_ANCESTORS_MAX][STORE_ANCESTOR_LEN];
+};
+
+int store_get_ancestry(
+    struct store_txn *t, struct store_ancestry *out) TALLY_MUST_CHECK;
+/* Add the newest ancestor. This may drop the oldest. */
+void store_ancestry_add(
+    struct store_ancestry *a, const uint8_t *cluster_id, uint64_t last);
+/* Decode as many whole items as fit. */
+void store_ancestry_decode(struct tally_bytes in, struct store_ancestry *out);
+
+static inline struct tally_bytes store_ancestry_bytes(
+    const struct store_ancestry *a)
+{
+	return tally_bytes(a->items, a->count * STORE_ANCESTOR_LEN);
+}
+
+static inline uint64_t store_ancestor_last(
+    const struct store_ancestry *a, size_t i)
+{
+	return get_le64(a->items[i] + STORE_CLUSTER_ID_LEN);
+}
+
 /* --- the lineage (wire/lineage.h). A loaded store begins with an empty one. */
 
 /* Record that the write transaction t has executed the entry at. */
@@ -315,6 +350,9 @@ int store_load_begin(const char *dir, uint64_t map_bytes,
  * database. The other databases are derived. Commits periodically. */
 int store_load_put(struct store_load *l, enum store_db db,
     struct tally_bytes key, struct tally_bytes value) TALLY_MUST_CHECK;
+/* Record the origin of the records. */
+void store_load_set_ancestry(
+    struct store_load *l, const struct store_ancestry *a);
 /* Omit the revision jump, so that the store is an exact copy of the state. */
 void store_load_keep_revision(struct store_load *l);
 /* Finish the load durably and free l. The store has a new cluster id, applied

@@ -16,6 +16,7 @@ struct store_load {
 	struct store *store;
 	struct store_txn *txn;
 	bool keeps_revision;
+	struct store_ancestry ancestry;
 	uint32_t tenant; /* tenant being counted; 0 = none yet */
 	uint64_t tenant_bytes;
 	uint64_t tenant_entries;
@@ -225,6 +226,12 @@ void store_load_keep_revision(struct store_load *l)
 	l->keeps_revision = true;
 }
 
+void store_load_set_ancestry(
+    struct store_load *l, const struct store_ancestry *a)
+{
+	l->ancestry = *a;
+}
+
 int store_load_finish(struct store_load *l, const struct store_state *saved,
     struct state_hash *out_hash)
 {
@@ -241,6 +248,8 @@ int store_load_finish(struct store_load *l, const struct store_state *saved,
 	err = load_count(l);
 	while (!err && dups.left)
 		err = load_renumber(l, rd_bytes(&dups, rd_le16(&dups)));
+	if (!err)
+		err = store_put_ancestry(l->txn, &l->ancestry);
 	if (!err && !l->keeps_revision)
 		err = store_revision_jump(&l->txn, l->store);
 	if (!err) {

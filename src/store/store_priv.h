@@ -125,6 +125,7 @@ struct store_file {
 	struct page_tree trees[STORE_DB_COUNT];
 	uint32_t format; /* 0 if unreadable */
 	bool has_cluster_id;
+	struct store_ancestry ancestry;
 	bool has_anchor;
 	uint8_t anchor[STORE_ANCHOR_LEN];
 	struct store_info info;
@@ -257,5 +258,10 @@ static inline bool store_db_hashed(enum store_db db)
 	return db == STORE_ENTRY || db == STORE_TENANT || db == STORE_LEASE ||
 	       db == STORE_LOCK;
 }
+
+#define STORE_ANCESTRY_KEY "ancestry"
+int store_put_ancestry(struct store_txn *t, const struct store_ancestry *a);
+/* Set the last revision of the ancestors that lack one. */
+int store_end_ancestry(struct store_txn *t, uint64_t last);
 
 #endif

@@ -212,6 +212,8 @@ int store_revision_jump(struct store_txn **t, struct store *parts)
 	*t = s.txn;
 	if (!err)
 		err = jump_history(*t, from);
+	if (!err)
+		err = store_end_ancestry(*t, from);
 	return err ? err : jump_feed(*t);
 }
 

@@ -303,6 +303,10 @@ int store_salvage(const char *path, struct store *to, struct store_salvage *s)
 		store_abort(c.txn);
 		return err == TALLY_ENOTFOUND ? 0 : c.err;
 	}
+	s->ancestry = c.file.ancestry;
+	if (c.file.has_cluster_id)
+		store_ancestry_add(
+		    &s->ancestry, c.file.info.cluster_id, UINT64_MAX);
 	copier_set_state(&c);
 	return store_commit(c.txn);
 }

@@ -224,6 +224,16 @@ int store_swap(struct store *s, uint64_t index, struct tally_errmsg *msg)
 
 /* --- cluster id */
 
+/* Make the present cluster an ancestor. */
+static int store_descend(struct store *s, struct store_txn *t)
+{
+	struct store_ancestry a;
+	int err = store_get_ancestry(t, &a);
+
+	store_ancestry_add(&a, s->cluster_id, UINT64_MAX);
+	return err ? err : store_put_ancestry(t, &a);
+}
+
 /* after is as for store_replace_cluster_id, or 0 to require a new store. */
 static int store_put_cluster_id(
     struct store *s, const uint8_t *id, uint64_t after)
@@ -243,6 +253,8 @@ static int store_put_cluster_id(
 		    tally_bytes(id, STORE_CLUSTER_ID_LEN));
 	if (!err && after)
 		err = store_revision_jump_later(t, after);
+	if (!err && after)
+		err = store_descend(s, t);
 	if (err) {
 		store_abort(t);
 		return err;

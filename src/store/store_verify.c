@@ -82,6 +82,8 @@ void store_file_on_meta(const struct page_record *record, void *file)
 	if (key_is(record, "cluster_id") && value.len == STORE_CLUSTER_ID_LEN) {
 		memcpy(f->info.cluster_id, value.p, value.len);
 		f->has_cluster_id = true;
+	} else if (key_is(record, STORE_ANCESTRY_KEY)) {
+		store_ancestry_decode(value, &f->ancestry);
 	} else if (key_is(record, STORE_ANCHOR_KEY) &&
 		   value.len == STORE_ANCHOR_LEN) {
 		memcpy(f->anchor, value.p, value.len);

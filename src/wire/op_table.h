@@ -39,8 +39,11 @@ SCHEMA(common,
         .needs = OP_READ_OPTIONS)
     ARG(min_revision, U64, 0, "wait until this revision is readable",
         .needs = OP_READ_OPTIONS)
-    ARG(point, TEXT, 0,
-        "read a past state: a revision, an RFC 3339 time or backup:ID",
+    ARG(point, TEXT, ARG_POINT,
+        "read a past state: a revision, an RFC 3339 time, a relative time "
+        "such as 10m-ago, or a backup's ID or label", .needs = OP_POINT)
+    ARG(rebuild, BOOL, 0,
+        "read the backup that point names, even if the history covers it",
         .needs = OP_POINT)
     ARG(ino, U64, 0, "inode number that the entry must have", .needs = OP_INO)
     ARG(at, U64, 0,
@@ -494,7 +497,7 @@ OP_LIKE(blob_download, blob_get,
     .routes = {"/db/internal/v1/blob/download"}, .methods = OP_GET | OP_POST,
     .role = OP_ADMIN, .kind = OP_READ, .barrier = OP_BARRIER_ALL,
     .space = TALLY_SPACE_BLOBS,
-    .flags = OP_TENANT | OP_IF_MATCH | OP_IF_CHANGED | OP_RANGE,
+    .flags = OP_TENANT | OP_IF_MATCH | OP_IF_CHANGED | OP_RANGE | OP_POINT,
     .help = "read a blob through the private listener",
     .for_tenants = true,
     .result = "application/octet-stream")
@@ -522,7 +525,7 @@ OP(blob_delete,
 OP_LIKE(blob_iterate, iterate,
     .routes = {V1 "blob/iterate/prefix"}, .methods = OP_GET,
     .role = OP_READONLY, .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
-    .space = TALLY_SPACE_BLOBS, .flags = OP_TENANT,
+    .space = TALLY_SPACE_BLOBS, .flags = OP_TENANT | OP_POINT,
     .help = "list the blobs that have a prefix",
     .result = "{data: [KEY], more?}; objects have size instead of value")
 
@@ -710,7 +713,7 @@ OP(dump,
         .max = TALLY_PATH_MAX)
     ARG(only, ENUM, 0, "dump only this namespace", .choices = "keys|blobs"),
     .routes = {V1 "dump"}, .methods = OP_GET, .role = OP_READONLY,
-    .kind = OP_LIST, .barrier = OP_BARRIER_ALL, .flags = OP_TENANT,
+    .kind = OP_LIST, .barrier = OP_BARRIER_ALL, .flags = OP_TENANT | OP_POINT,
     .cli = "dump",
     .is_download = true,
     .help = "print keys and blobs as JSON lines",

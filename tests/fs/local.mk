@@ -35,6 +35,7 @@ dist_check_SCRIPTS += \
 	tests/fs/poison.sh \
 	tests/fs/programs.sh \
 	tests/fs/past.sh \
+	tests/fs/past_history.sh \
 	tests/fs/readme.sh \
 	tests/fs/remote_changes.sh \
 	tests/fs/replaced.sh \

@@ -26,6 +26,7 @@ is_bounded() { [ "$(open_points)" -eq 4 ]; }
 
 chmod 755 "$work"
 export TALLY_ARCHIVE_DIR=$work/archive
+[ "$(id -u)" -ne 0 ] || export TALLY_BACKUP_GROUP=1001
 start_daemon "$work/node"
 wait_for tally archive verify
 if [ "$(id -u)" -eq 0 ]; then start_mount mnt -o allow_other; else start_mount mnt; fi
@@ -99,25 +100,14 @@ expect_value "$h/$second/keys/app/link" two
 for name in .git 99999999 99999999999999999999999 2001-01-01T00:00:00Z 2200-01-01T00:00:00Z; do
 	expect_errno ENOENT ls "$h/$name"
 done
-grep -q 'available: ' "$mnt/ctl/last_error" || fail "$(cat "$mnt/ctl/last_error")"
-
-# The cache is bounded, and an open file outlives its point and the worker.
-exec 3<"$h/$second/keys/secret"
-for r in $(seq $((first - 5)) $((first - 1))); do
-	ls "$h/$r/keys" >/dev/null
-done
-wait_for is_bounded
-kill -KILL "$(pgrep -P "$mount_pid")"
-wait_for grep -q 'open_files=1 lost=0' "$mnt.fs/log"
-[ "$(cat <&3)" = secret ] || fail "an open file was lost"
-exec 3<&-
+grep -q 'history covers ' "$mnt/ctl/last_error" || fail "$(cat "$mnt/ctl/last_error")"
 
 # The commands.
 [ "$(tally get --revision "$first" app/host)" = one ] || fail "get --revision"
 [ "$(tally get --time "$time" app/host)" = one ] || fail "get --time"
 expect_status 1 tally get --revision "$first" added
 expect_status 1 tally get --revision 99999999 added
-expect_err 'available: '
+expect_err 'history covers '
 expect_status 2 tally get --revision 1 --time "$time" added
 expect_status 0 tally history app/host
 [ "$(cut -d' ' -f3 "$work/out" | uniq | xargs)" = 'put attr put delete' ] || fail "$(cat "$work/out")"
@@ -164,5 +154,31 @@ tally history app/host | tail -n 1 | grep -q " put key:reader@" ||
 tally -t other key create neighbor >"$work/key"
 expect_status 0 tally -k "$work/key" get --revision "$first" theirs
 expect_status 1 tally -k "$work/key" get --revision "$first" app/host
+
+# Without the history, the archive shows the same states to administrators.
+tally history limits --age 0 --yes >/dev/null
+expect_status 1 tally -k "$work/key" get --revision "$first" theirs
+start_mount rebuilt
+h=$mnt/history
+for past in "$h/$first" "$h/$time" "$h/$old"; do
+	describe "$past" | diff "$work/then" - || fail "the rebuilt $past differs"
+done
+for i in 2 5; do cmp "$work/log.$i" "$h/${versions[i]}/blobs/log"; done
+tally blob export --at "$first" "$work/export"
+cmp "$work/big" "$work/export/big"
+expect_errno ENOENT ls "$h/2001-01-01T00:00:00Z"
+grep -q 'available: ' "$mnt/ctl/last_error" || fail "$(cat "$mnt/ctl/last_error")"
+
+# The cache is bounded, and an open file outlives its point and the worker.
+exec 3<"$h/$second/keys/secret"
+for r in $(seq $((first - 5)) $((first - 1))); do
+	ls "$h/$r/keys" >/dev/null
+done
+wait_for is_bounded
+kill -KILL "$(pgrep -P "$mount_pid")"
+wait_for grep -q 'open_files=1 lost=0' "$mnt.fs/log"
+[ "$(cat <&3)" = secret ] || fail "an open file was lost"
+exec 3<&-
+stop_mount
 stop_daemon
 [ ! -e "$work/node/past.tmp" ] || fail "a scratch directory remains"

@@ -13,7 +13,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from sock import Connection
-from tenant_client import FILES_MAX, Tenant, connect, response_of, status_of
+from tenant_client import FILES_MAX, Tenant, administer, connect, response_of, status_of
 
 path, data_dir = sys.argv[1], sys.argv[5]
 public, private, pid = map(int, sys.argv[2:5])
@@ -208,12 +208,12 @@ def test_uploads():
 
 def test_readers_of_blobs():
     for tenant in greedy, other:
-        stored = tenant.must("PUT", "blob/set?key=b", bytes(16 * MIB))
+        tenant.must("PUT", "blob/set?key=b", bytes(16 * MIB))
     exhaust("downloads", 36, "GET", "blob/get?key=b")
     exhaust("dumps", 4, "GET", "dump?only=blobs")
     burst("verifications", 2, "POST", "blob/verify", {"key": "b"})
-    past = f"blob/get?key=b&point={json.loads(stored)['revision']}"
-    exhaust("past_reads", 6, "GET", past)
+    administer(path, "backups")
+    burst("past_reads", 8, "GET", "fs/stat?point=latest")
     burst("history_scans", 8, "GET", "history?key=b&blob=1")
 
 

@@ -119,6 +119,7 @@ check_PROGRAMS += \
 	tests/unit/src/wire/test_cmd \
 	tests/unit/src/wire/test_entry \
 	tests/unit/src/wire/test_peer_stream \
+	tests/unit/src/wire/test_point \
 	tests/unit/src/wire/test_history_author \
 	tests/unit/src/wire/test_json \
 	tests/unit/src/wire/test_lineage \

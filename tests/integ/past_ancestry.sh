@@ -1,0 +1,87 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# Points that are older than the history are rebuilt only for administrators, and
+# only from this cluster or its ancestors, although others share the locations.
+set -eu
+# shellcheck source=tests/integ/lib.sh
+. "${top_srcdir:?}/tests/integ/lib.sh"
+require jq
+cd "$work"
+umask 077
+mkdir child heir1 heir2
+echo "archive: {dir: $work/archive}" >yaml
+
+on() {
+	node=$1
+	shift
+	tally -s "$work/$node/sock" "$@"
+}
+is_archived() {
+	on "$1" --json archive status | jq -e '.state == "ok" and .archived_revision == .revision'
+}
+# put NODE VALUE: print the revision.
+put() {
+	on "$1" --json set k "$2" | jq .revision
+	wait_for is_archived "$1" >&2
+}
+start() {
+	start_daemon "$work/$1" -c yaml
+	wait_for is_archived "$1"
+}
+expect_read() { # NODE POINT VALUE
+	expect_status 0 on "$1" get --at "$2" k
+	expect_out "$3"
+}
+
+start stranger
+for i in 1 2 3 4 5 6 7 8; do on stranger set k "stranger$i"; done
+foreign=$(on stranger backup new release)
+wait_for is_archived stranger
+
+echo "another cluster's revisions and backups are refused"
+start parent
+first=$(put parent first)
+time=$(date +%Y-%m-%dT%H:%M:%S.%N%:z)
+cp -r stranger/data/backups/"$foreign" parent/data/backups/
+for point in 7 "$foreign" release latest; do
+	expect_status 1 on parent get --at "$point" k
+done
+expect_status 1 on parent restore --revision 7 --yes
+oldest=$(on parent backup new)
+forked=$(put parent forked)
+backup=$(on parent backup new)
+later=$(put parent later)
+
+echo "a restored cluster reads its parent up to the revision that it has from it"
+tally restore --from "$work/parent/data/backups/$backup" --data-dir child/data >/dev/null
+start child
+expect_read child "$first" first
+expect_read child "$time" first
+expect_status 0 on child dump --at "$forked"
+grep -q forked out || fail "$(cat out)"
+for point in "$later" 7; do
+	expect_status 1 on child get --at "$point" k
+	expect_err 'the history covers'
+	expect_status 1 on child restore --revision "$point" --yes
+done
+
+echo "only for a cluster administrator"
+on child key create reader >token
+expect_status 1 on child -k token get --at "$first" k
+expect_err 'only a cluster administrator'
+on child key create --role admin --prefix k confined >token
+expect_status 1 on child -k token get --at "$first" k
+
+echo "the ancestors are inherited through backups and the archive"
+own=$(put child own)
+backup=$(on child backup new)
+tally restore --from "$work/child/data/backups/$backup" --data-dir heir1/data >/dev/null
+tally restore --from "$work/archive" --revision "$own" --data-dir heir2/data >/dev/null
+for heir in heir1 heir2; do
+	start $heir
+	cp -r parent/data/backups/"$oldest" $heir/data/backups/
+	expect_read $heir "$own" own
+	expect_read $heir "$first" first
+	expect_read $heir "$oldest" first
+	expect_status 1 on $heir get --at "$later" k
+done
