@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
+#include "daemon/api/past_read.h"
 #include "daemon/api/point.h"
 #include "daemon/handlers/compare.h"
 #include "daemon/handlers/scan.h"
@@ -20,7 +21,7 @@
 
 /* One of the two states: a rebuilt one, or else a revision in the history. */
 struct source {
-	const char *name; /* for past_get, until point is set */
+	const char *name; /* until it has been resolved */
 	struct past_point *point;
 	uint64_t revision;
 };
@@ -200,7 +201,7 @@ static void put_source(
 	json_add(&d->request->out, name,
 	    tally_bytes_str(
 		!s->point ? text
-			  : s->point->name +
+			  : s->point->fixed_name +
 				(d->is_of_backups ? strlen(PAST_BACKUP) : 0)));
 }
 
@@ -247,30 +248,48 @@ static int run_diff(struct backup_job *j)
 
 /* --- Requests */
 
-static void on_point(struct past_waiter *w, struct past_point *point, int err,
-    const struct tally_errmsg *msg);
+static int diff_continue(struct diff *d);
 
-/* Rebuild the next state that needs it, or else start the scan. */
-static int diff_continue(struct diff *d)
+static void on_rebuilt(struct request *r, struct past_point *point, int err)
 {
-	const struct source *s = d->old.name ? &d->old : &d->new;
-
-	if (!s->name)
-		return scan_start(&d->scan, d->request, d->limit, run_diff);
-	d->waiter.done = on_point;
-	past_get(request_ref(d->request)->host, s->name, &d->waiter);
-	return 0;
-}
-
-static void on_point(struct past_waiter *w, struct past_point *point, int err,
-    const struct tally_errmsg *msg)
-{
-	struct diff *d = list_of(w, struct diff, waiter);
+	struct diff *d = r->context;
 
 	*(d->old.name ? &d->old : &d->new) = (struct source){.point = point};
+	request_finish(r, err ? err : diff_continue(d));
+}
+
+static void on_backup(struct past_waiter *w, struct past_point *point, int err,
+    const struct tally_errmsg *msg)
+{
+	struct request *r = list_of(w, struct diff, waiter)->request;
+
 	if (err)
-		d->request->msg = *msg;
-	request_finish(d->request, err ? err : diff_continue(d));
+		r->msg = *msg;
+	on_rebuilt(r, point, err);
+}
+
+/* Resolve or rebuild the next state that needs it, or else start the scan. */
+static int diff_continue(struct diff *d)
+{
+	struct request *r = d->request;
+	struct source *s;
+
+	while ((s = d->old.name ? &d->old : &d->new)->name) {
+		int err;
+
+		if (d->is_of_backups) {
+			d->waiter.done = on_backup;
+			past_get(request_ref(r)->host, s->name, &d->waiter);
+			return 0;
+		}
+		err = request_point(r, s->name, &s->revision);
+		if (err == TALLY_ERANGE)
+			return past_read_rebuild(r, s->name, on_rebuilt);
+		if (err)
+			return err;
+		s->name = NULL;
+	}
+	return scan_start(&d->scan, r, d->limit, run_diff);
 }
 
 static void diff_free(struct request *r)
@@ -317,15 +336,13 @@ int handle_diff(struct request *r, const struct diff_args *a)
 	int err = compare_init(&d->compare, r, a->path);
 
 	d->tenant = r->view.scope.tenant;
+	d->old.name = a->from;
+	d->new.name = a->to ? a->to : "now";
 	d->has_patches = !a->name_status;
 	d->space = TALLY_SPACE_KEYS;
 	d->last_space = TALLY_SPACE_BLOBS;
 	if (!err && a->cursor)
 		err = set_cursor(d, a->cursor);
-	if (!err)
-		err = request_point(r, a->from, &d->old.revision);
-	if (!err)
-		err = request_point(r, a->to ? a->to : "now", &d->new.revision);
 	return err ? err : diff_continue(d);
 }
 

@@ -59,6 +59,12 @@ expect_read child "$first" first
 expect_read child "$time" first
 expect_status 0 on child dump --at "$forked"
 grep -q forked out || fail "$(cat out)"
+on child set k new
+for points in "$first $forked" "$first"; do
+	# shellcheck disable=SC2086 # one or two points
+	expect_status 1 on child diff $points k
+	grep -qx -- -first out || fail "$(cat out err)"
+done
 for point in "$later" 7; do
 	expect_status 1 on child get --at "$point" k
 	expect_err 'the history covers'
@@ -68,6 +74,8 @@ done
 echo "only for a cluster administrator"
 on child key create reader >token
 expect_status 1 on child -k token get --at "$first" k
+expect_err 'only a cluster administrator'
+expect_status 2 on child -k token diff "$first"
 expect_err 'only a cluster administrator'
 on child key create --role admin --prefix k confined >token
 expect_status 1 on child -k token get --at "$first" k
@@ -85,3 +93,25 @@ for heir in heir1 heir2; do
 	expect_read $heir "$oldest" first
 	expect_status 1 on $heir get --at "$later" k
 done
+
+echo "a recovered cluster descends from the one that it replaces"
+make_secret
+# shellcheck disable=SC2046 # two numbers
+set -- $(free_ports 2)
+start_daemon "$work/n1" -c yaml --secret-file secret --listen-peer "127.0.0.1:$1"
+survivor=$daemon_pid
+start_daemon "$work/n2" --secret-file secret --listen-peer "127.0.0.1:$2" --join "127.0.0.1:$1"
+before=$(put n1 before)
+backup=$(on n1 backup new)
+kill_daemon
+daemon_pid=$survivor
+kill_daemon
+tally recover --data-dir n1/data --yes --force >/dev/null
+start_daemon "$work/n1" -c yaml --secret-file secret --listen-peer "127.0.0.1:$1"
+put n1 after >/dev/null
+on n1 key create reader >token
+expect_status 0 on n1 -k token get --at "$backup" k
+expect_out before
+on n1 history limits --age 0 --yes >/dev/null
+expect_read n1 "$before" before
+expect_read n1 "$backup" before
