@@ -66,6 +66,7 @@ libdaemon_a_SOURCES = \
 	daemon/blob/references.c \
 	daemon/blob/replication.c \
 	daemon/blob/scrub.c \
+	daemon/blob/space.c \
 	daemon/cluster/admission.c \
 	daemon/cluster/admission_policy.c \
 	daemon/cluster/admission_policy.h \
@@ -117,6 +118,7 @@ libdaemon_a_SOURCES = \
 	daemon/consensus/change.c \
 	daemon/consensus/failover.c \
 	daemon/consensus/fsm.c \
+	daemon/consensus/history_trim.c \
 	daemon/consensus/log_mark.c \
 	daemon/consensus/member.c \
 	daemon/consensus/node.c \

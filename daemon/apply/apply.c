@@ -31,6 +31,7 @@ int apply_new(const struct apply_opts *opts, struct apply **out)
 	atomic_store(&a->drained_high, UINT64_MAX);
 	(void)pthread_mutex_init(&a->lock, NULL);
 	(void)pthread_mutex_init(&a->lineage_lock, NULL);
+	(void)pthread_mutex_init(&a->history_lock, NULL);
 	hash_history_init(&a->hashes);
 	tally_cond_init(&a->wake);
 	tally_cond_init(&a->flushed);
@@ -67,6 +68,7 @@ void apply_stop(struct apply *a)
 	}
 	(void)pthread_mutex_destroy(&a->lock);
 	(void)pthread_mutex_destroy(&a->lineage_lock);
+	(void)pthread_mutex_destroy(&a->history_lock);
 	hash_history_fini(&a->hashes);
 	(void)pthread_cond_destroy(&a->wake);
 	(void)pthread_cond_destroy(&a->flushed);
@@ -270,6 +272,16 @@ void apply_view(struct apply *a, struct apply_view *out)
 	    .sessions = atomic_load(&a->sessions),
 	    .stalled = atomic_load(&a->stalled),
 	};
+}
+
+struct history_state apply_history(struct apply *a)
+{
+	struct history_state s;
+
+	pthread_mutex_lock(&a->history_lock);
+	s = a->history;
+	pthread_mutex_unlock(&a->history_lock);
+	return s;
 }
 
 size_t apply_hashes(struct apply *a, struct apply_hash *out, size_t max)

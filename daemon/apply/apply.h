@@ -27,6 +27,7 @@
 #include "base/list.h"
 #include "store/store.h"
 #include "wire/cmd.h"
+#include "wire/history.h"
 
 enum {
 	APPLY_HASH_EVERY = 256, /* entries between retained state hashes */
@@ -192,6 +193,8 @@ struct apply_view {
 	bool stalled;         /* a commit is waiting for disk space */
 };
 void apply_view(struct apply *a, struct apply_view *out);
+/* Return the history's state at the last commit. Any thread. */
+struct history_state apply_history(struct apply *a);
 uint64_t apply_executed(struct apply *a);
 uint64_t apply_executed_revision(struct apply *a);
 /* Return the log format as of the last executed entry. Any thread. */

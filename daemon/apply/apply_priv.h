@@ -98,6 +98,10 @@ struct apply {
 	uint64_t last_entry; /* last_index, ignoring Raft's internal entries */
 	bool was_high;       /* see apply_on_drained */
 
+	pthread_mutex_t history_lock;
+	struct history_state history; /* written only by the apply thread */
+	int64_t oldest_ms; /* monotonic time of the last history_oldest */
+
 	_Atomic uint64_t executed_index;
 	_Atomic uint64_t executed_revision;
 	_Atomic uint32_t log_format;

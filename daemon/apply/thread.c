@@ -19,9 +19,11 @@
 #include "daemon/util/restart.h"
 #include "fsm/fsm.h"
 #include "fsm/query.h"
+#include "fsm/history.h"
 #include "store/bad_record.h"
 
 enum {
+	APPLY_FEW_TENANTS = 16,
 	APPLY_STALL_MS = 100,       /* retry interval on a full disk */
 	APPLY_UNREAD_MS = 100,      /* commit interval without readers */
 	APPLY_READ_AGAIN_MS = 1000, /* a reader counts as active this long */
@@ -325,6 +327,7 @@ struct apply_stats {
 	uint64_t live; /* store_live_bytes */
 	int64_t next_expiry_ms;
 	uint64_t cache_bytes;
+	struct history_state history;
 };
 
 /* A figure that needs a bad record is 0 until that has been repaired. */
@@ -336,7 +339,35 @@ static int apply_tolerate(struct store_txn *t, int err)
 	return 0;
 }
 
-static int apply_read_stats(struct store_txn *t, struct apply_stats *out)
+/* Trimming by size leaves history_state.oldest_ns too low. The exact time costs
+ * a lookup per tenant, so with many it is refreshed at most once per second. */
+static int apply_read_history(
+    struct apply *a, struct store_txn *t, struct history_state *out)
+{
+	const tally_msec now_ms = tally_clock_mono_ms();
+	struct history_window w;
+	int64_t oldest_ns;
+	int err = history_window(t, 0, &w);
+
+	if (err)
+		return err;
+	*out = w.state;
+	if (out->removed == a->history.removed &&
+	    !out->changes == !a->history.changes)
+		return 0;
+	if (store_state(t)->next_tenant > APPLY_FEW_TENANTS &&
+	    now_ms - a->oldest_ms < MS_PER_S)
+		return 0;
+	a->oldest_ms = now_ms;
+	err = history_oldest(t, &oldest_ns);
+	if (!err)
+		metrics_set(
+		    METRIC_HISTORY_OLDEST, (uint64_t)(oldest_ns / NS_PER_S));
+	return err;
+}
+
+static int apply_read_stats(
+    struct apply *a, struct store_txn *t, struct apply_stats *out)
 {
 	int err;
 
@@ -344,6 +375,9 @@ static int apply_read_stats(struct store_txn *t, struct apply_stats *out)
 	err = apply_tolerate(t, fsm_next_expiry(t, &out->next_expiry_ms));
 	if (!err)
 		err = apply_tolerate(t, fsm_cache_bytes(t, &out->cache_bytes));
+	if (!err)
+		err =
+		    apply_tolerate(t, apply_read_history(a, t, &out->history));
 	out->st = *store_state(t);
 	out->live = store_live_bytes(t);
 	return err ? err : apply_tolerate(t, query_lock_counts(t, &out->locks));
@@ -374,6 +408,13 @@ static void apply_publish(struct apply *a, const struct apply_stats *n)
 	    METRIC_STORE_REUSABLE_BYTES, atomic_load(&a->reusable_bytes));
 	metrics_set(METRIC_STORE_REVISION, st->revision);
 	metrics_set(METRIC_CHANGES_KEPT, st->change_count);
+	pthread_mutex_lock(&a->history_lock);
+	a->history = n->history;
+	pthread_mutex_unlock(&a->history_lock);
+	metrics_set(METRIC_HISTORY_BYTES, n->history.bytes);
+	metrics_set(METRIC_HISTORY_MAX_BYTES, history_max_bytes(&n->history));
+	metrics_set(METRIC_HISTORY_CHANGES, n->history.changes);
+	metrics_set(METRIC_HISTORY_TRIMMED, n->history.removed);
 	metrics_set(METRIC_FSM_APPLIED_INDEX, st->applied_index);
 	metrics_set(METRIC_FSM_VISIBLE_INDEX, st->applied_index);
 	metrics_set(METRIC_LOCK_SESSIONS, n->locks.sessions);
@@ -429,7 +470,7 @@ void apply_commit(struct apply *a)
 		return;
 	for (;;) {
 		store_state(a->txn)->applied_index = a->last_index;
-		err = apply_read_stats(a->txn, &stats);
+		err = apply_read_stats(a, a->txn, &stats);
 		if (err)
 			apply_die(a, err);
 		disk_watch_begin(DISK_OP_STORE);
@@ -599,7 +640,7 @@ static int apply_load(struct apply *a)
 	err = store_lineage_get(t, &a->lineage);
 	pthread_mutex_unlock(&a->lineage_lock);
 	if (!err)
-		err = apply_read_stats(t, &stats);
+		err = apply_read_stats(a, t, &stats);
 	if (err) {
 		store_abort(t);
 		return err;
@@ -772,7 +813,7 @@ void apply_run_job(struct apply *a)
 	if (err == TALLY_EIO)
 		apply_die(a, err);
 	if (store_begin_read(a->opts.store, &t) == 0) {
-		if (apply_read_stats(t, &stats) == 0)
+		if (apply_read_stats(a, t, &stats) == 0)
 			apply_publish(a, &stats);
 		store_abort(t);
 	}

@@ -119,13 +119,25 @@ int blob_check_directory(struct blob *b)
 	return TALLY_EAGAIN;
 }
 
+static int put_chunk(
+    struct blob *b, const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data)
+{
+	return apply_log_format(b->opts.apply) >= CMD_VERSION_APPEND
+		   ? chunk_put_shared(b->chunks, hash, data)
+		   : chunk_put(b->chunks, hash, data);
+}
+
 int blob_put_local(
     struct blob *b, const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data)
 {
-	int err = apply_log_format(b->opts.apply) >= CMD_VERSION_APPEND
-		      ? chunk_put_shared(b->chunks, hash, data)
-		      : chunk_put(b->chunks, hash, data);
+	int err = put_chunk(b, hash, data);
 
+	/* Other workers may take the space first. */
+	for (unsigned i = 0;
+	     err == TALLY_EFULL && i < 2 * BLOB_WORKERS &&
+	     blob_make_space(b, b->opts.min_free_bytes + data.len);
+	     i++)
+		err = put_chunk(b, hash, data);
 	if (!err)
 		census_note(b->census, hash, CENSUS_STORED);
 	return err;
@@ -363,6 +375,7 @@ int blob_start(
 	(void)pthread_mutex_init(&b->fetching, NULL);
 	(void)pthread_mutex_init(&b->marking, NULL);
 	(void)pthread_mutex_init(&b->collecting, NULL);
+	(void)pthread_mutex_init(&b->space.lock, NULL);
 	(void)pthread_condattr_init(&attr);
 	(void)pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
 	for (int k = 0; k < BLOB_KINDS; k++) {
@@ -420,6 +433,7 @@ void blob_free(struct blob *b)
 	(void)pthread_mutex_destroy(&b->fetching);
 	(void)pthread_mutex_destroy(&b->marking);
 	(void)pthread_mutex_destroy(&b->collecting);
+	(void)pthread_mutex_destroy(&b->space.lock);
 	(void)pthread_mutex_destroy(&b->lock);
 	free(b);
 }

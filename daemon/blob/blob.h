@@ -60,8 +60,9 @@ struct blob_opts {
 	uint64_t cache_bytes;     /* for chunks from the bucket */
 	const char *scrub_cursor; /* file; must outlive the service */
 	uint64_t min_free_bytes;
-	unsigned grace_s; /* retention of unreferenced chunks */
-	unsigned scrub_s; /* duration of a scrub pass; 0 = never */
+	uint64_t store_free_bytes; /* at which the store accepts writes */
+	unsigned grace_s;          /* retention of unreferenced chunks */
+	unsigned scrub_s;          /* duration of a scrub pass; 0 = never */
 	/* Called on the worker after j has run; returns ownership of j. */
 	void (*on_done)(struct blob_job *j, void *arg);
 	void *arg;

@@ -20,6 +20,14 @@ struct blob_worker {
 	pthread_t thread;
 };
 
+/* See space.c. */
+struct blob_space {
+	pthread_mutex_t lock;
+	uint64_t collected;   /* history_state.removed at the last collection */
+	tally_msec resume_ms; /* no trimming before this time */
+	unsigned full_ticks;  /* maintenance thread only */
+};
+
 struct blob {
 	struct blob_opts opts;
 	struct chunks *chunks;
@@ -36,6 +44,7 @@ struct blob {
 	struct blob_worker workers[BLOB_KINDS][BLOB_WORKERS];
 	pthread_t maintenance, census_thread;
 	pthread_mutex_t marking; /* one blob_collect at a time */
+	struct blob_space space;
 	pthread_mutex_t collecting;
 	pthread_mutex_t
 	    fetching;          /* one fetch at a time, to fit the peer queue */
@@ -104,6 +113,16 @@ int blob_rebuild(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
 /* --- maintenance.c */
 
 void *blob_maintenance_main(void *blob);
+/* Return false if the cluster may have lost writes that refer to chunks. */
+bool blob_may_collect(struct blob *b);
+
+/* --- space.c */
+
+/* Trim the history and collect chunks until want bytes are free. Returns false
+ * if that is not possible. Blocks for up to several seconds. */
+bool blob_make_space(struct blob *b, uint64_t want);
+/* Do so for the store while its disk is full. Call once per second. */
+void blob_space_tick(struct blob *b);
 
 /* --- references.c */
 

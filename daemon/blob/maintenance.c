@@ -83,7 +83,8 @@ static void fetch_missing(struct maintenance *k, uint8_t *hashes, size_t n)
 		err = 0;
 		if (census_has(b->census, hash))
 			census_note(b->census, hash, CENSUS_STORED);
-		else if (!chunk_has_space(b->chunks, 1)) /* it may be short */
+		else if (!chunk_has_space(b->chunks, 1) && /* it may be short */
+			 !blob_make_space(b, b->opts.min_free_bytes + 1))
 			err = TALLY_EFULL;
 		else
 			err = blob_fetch(b, hash, k->buf, &len);
@@ -196,6 +197,13 @@ static bool has_unheard_voter(struct blob *b)
 	return has;
 }
 
+/* The bucket's collector waits for every member by itself. */
+bool blob_may_collect(struct blob *b)
+{
+	return !alarm_get(ALARM_LOST_WRITES, NULL) &&
+	       (b->offload || !has_unheard_voter(b));
+}
+
 static void maint_collect(struct maintenance *k)
 {
 	const struct blob_opts *o = &k->blob->opts;
@@ -204,9 +212,7 @@ static void maint_collect(struct maintenance *k)
 	struct chunk_stats stats = {0};
 	int err;
 
-	/* The bucket's collector waits for every member by itself. */
-	if (now < k->collect_ms || alarm_get(ALARM_LOST_WRITES, NULL) ||
-	    (!k->blob->offload && has_unheard_voter(k->blob)))
+	if (now < k->collect_ms || !blob_may_collect(k->blob))
 		return;
 	every_s = every_s < MAINT_COLLECT_MAX_S ? every_s : MAINT_COLLECT_MAX_S;
 	k->collect_ms = now + (every_s ? every_s : 1) * MAINT_MS_PER_S;
@@ -231,6 +237,7 @@ void *blob_maintenance_main(void *blob)
 			alarm_clear(ALARM_BUCKET_SHARED);
 		check_missing(&k);
 		maint_collect(&k);
+		blob_space_tick(k.blob);
 		blob_scrub_tick(k.blob, &k.scrub, k.buf);
 	}
 	tally_buf_fini(&k.scrub.hashes);

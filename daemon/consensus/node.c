@@ -16,6 +16,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include <inttypes.h>
+#include <sys/param.h>
 
 #include "base/clock.h"
 #include "base/dir_owner.h"
@@ -212,6 +213,7 @@ static bool node_sample_disk(
 
 static void node_check_space(struct node *n)
 {
+	const struct history_state history = apply_history(n->opts.apply);
 	struct apply_view v;
 	struct disk_space_now now;
 	uint64_t index = atomic_load(&n->disk_index);
@@ -219,6 +221,11 @@ static void node_check_space(struct node *n)
 	apply_view(n->opts.apply, &v);
 	now.live = v.live_bytes;
 	now.reusable = v.reusable_bytes;
+	now.history = MIN(history.bytes - history.chunk_bytes, now.live);
+	n->history.map_room =
+	    n->opts.map_bytes ? n->opts.map_bytes - MIN(n->opts.map_bytes,
+							now.live - now.history)
+			      : UINT64_MAX;
 	/* Do not recreate the reserve while the apply thread needs its
 	 * space. */
 	if (node_sample_disk(n, !v.stalled, &now)) {
@@ -277,6 +284,7 @@ static void on_tick(void *arg)
 	node_check_truncation(n);
 	node_plan_snapshot(n);
 	node_expire(n);
+	node_check_history(n);
 	node_retry(n);
 	node_pump(n);
 	node_time_out(n);

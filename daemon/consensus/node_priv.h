@@ -125,6 +125,15 @@ struct failover {
 	uint64_t until_ms; /* in the time of the loop */
 };
 
+/* See history_trim.c. */
+struct node_history {
+	int64_t now_ns;          /* from which ages are measured; 0 = unknown */
+	int64_t mono_ns;         /* when that was advanced */
+	uint64_t map_room;       /* bytes of the map that other data leaves */
+	uint64_t peer_allowance; /* of the smallest disk that is not full */
+	_Atomic bool is_busy;    /* a trim has been proposed */
+};
+
 struct node {
 	struct node_opts opts;
 	pthread_t thread;
@@ -196,6 +205,8 @@ struct node {
 	size_t nmembers;
 	struct log_position committed; /* the newest in this log */
 
+	struct node_history history;
+
 	_Atomic bool stop;
 	_Atomic bool expire_busy;
 	bool has_evicted; /* the last node_expire evicted cache entries */
@@ -253,6 +264,10 @@ void node_pump(struct node *n);
 /* Move proposals awaiting a retry to the front of the queue. */
 void node_retry(struct node *n);
 void node_expire(struct node *n);
+/* Propose to trim the history if that is due. */
+void node_check_history(struct node *n);
+/* Return cmd_budget.history_space. */
+uint64_t node_history_space(const struct node *n);
 void node_time_out(struct node *n);
 void node_refuse_growth(struct node *n);
 /* Remove and return the batch of an entry that this process proposed, or

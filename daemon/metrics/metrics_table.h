@@ -223,6 +223,16 @@ X(LEASES_EXPIRED, COUNTER, "tally_leases_expired_total", NULL, NULL,
     "Sessions expired by this node as leader.")
 X(CHANGES_KEPT, GAUGE, "tally_changes_kept", NULL, NULL,
     "Changes retained for resuming watches.")
+X(HISTORY_BYTES, GAUGE, "tally_history_bytes", NULL, NULL,
+    "Size of the history, with the chunks that only it retains.")
+X(HISTORY_MAX_BYTES, GAUGE, "tally_history_max_bytes", NULL, NULL,
+    "Its budget, or less if disk space is short; 0 if the history is off.")
+X(HISTORY_CHANGES, GAUGE, "tally_history_changes", NULL, NULL,
+    "Changes in the history.")
+X(HISTORY_OLDEST, GAUGE, "tally_history_oldest_timestamp_seconds", NULL, NULL,
+    "Time of the oldest change in the history; 0 if there is none.")
+X(HISTORY_TRIMMED, COUNTER, "tally_history_trimmed_total", NULL, NULL,
+    "Changes that the cluster has trimmed or purged from the history.")
 
 X(COPIES_MADE, COUNTER, "tally_copies_made_total", NULL, NULL,
     "Snapshots prepared for transfer to other nodes.")

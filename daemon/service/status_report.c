@@ -333,6 +333,18 @@ static void put_progress(const struct status_view *v,
 	    v->self.staleness_ms, json_bool(v->is_copying), v->copy_percent);
 }
 
+static void put_history(struct status *s, struct tally_buf *out)
+{
+	const struct history_state h = apply_history(s->parts.apply);
+
+	tally_buf_printf(out,
+	    "\"history\":{\"changes\":%" PRIu64 ",\"bytes\":%" PRIu64
+	    ",\"max_bytes\":%" PRIu64 ",\"max_age_s\":%" PRIu64
+	    ",\"oldest_s\":%" PRIu64 ",\"limited_by_disk\":%s},",
+	    h.changes, h.bytes, history_max_bytes(&h), h.max_age_s,
+	    metrics_get(METRIC_HISTORY_OLDEST), json_bool(h.disk_bytes != 0));
+}
+
 static void put_storage(struct status *s, const struct status_view *v,
     const struct store_state *st, struct tally_buf *out)
 {
@@ -346,6 +358,7 @@ static void put_storage(struct status *s, const struct status_view *v,
 	    st->entries, st->bytes, conf->max_store_bytes,
 	    store_used_bytes(s->opts.store), v->apply.reusable_bytes,
 	    v->node.log_bytes, st->change_count);
+	put_history(s, out);
 	tally_buf_printf(out,
 	    "\"disk\":{\"free_bytes\":%" PRIu64 ",\"min_free_bytes\":%" PRIu64
 	    ",\"used_percent\":%.1f},\"blobs\":{\"bytes\":%" PRIu64

@@ -29,7 +29,7 @@ static uint64_t disk_space_allowance(const struct disk_space *s, uint64_t need,
 	uint64_t bytes = excess(avail + now->reusable, need);
 
 	if (s->max_live)
-		bytes = MAX(excess(s->max_live, now->live),
+		bytes = MAX(excess(s->max_live + now->history, now->live),
 		    excess(now->reusable, SPACE_MANY * need));
 	return MAX(
 	    MIN(bytes, excess(now->free, need / 4 + DISK_SPACE_SEGMENT_BYTES)),
@@ -40,7 +40,9 @@ void disk_space_update(
     struct disk_space *s, uint64_t min_free, const struct disk_space_now *now)
 {
 	const uint64_t need = MAX(min_free, DISK_SPACE_SEGMENT_BYTES);
-	uint64_t quarter = need / 4, avail = now->free + now->log;
+	uint64_t quarter = need / 4,
+		 avail = now->free + now->log + now->history;
+	const uint64_t live = MAX(excess(now->live, now->history), 1);
 	uint64_t margin = s->is_full ? need / SPACE_MARGIN : 0;
 
 	avail -= MIN(avail, DISK_SPACE_LOG_BYTES);
@@ -48,13 +50,13 @@ void disk_space_update(
 		s->max_live = 0;
 	} else if (s->max_live ? avail + quarter <= s->low_avail
 			       : avail < 3 * quarter) {
-		s->max_live = now->live;
+		s->max_live = live;
 		s->low_avail = avail;
 	}
 	if (now->free < quarter)
 		s->is_full = true;
 	else if (s->max_live)
-		s->is_full = now->live + margin >= s->max_live &&
+		s->is_full = live + margin >= s->max_live &&
 			     now->reusable < SPACE_MANY * need;
 	else
 		s->is_full = avail + now->reusable < need + margin;

@@ -267,12 +267,17 @@ static int chunk_write(const char *path, const uint8_t hash[BLOB_HASH_LEN],
 	return err;
 }
 
-bool chunk_has_space(const struct chunks *c, size_t len)
+uint64_t chunk_free_bytes(const struct chunks *c)
 {
 	struct statvfs v;
 
-	return statvfs(c->dir, &v) ||
-	       (uint64_t)v.f_bavail * v.f_frsize >= c->min_free_bytes + len;
+	return statvfs(c->dir, &v) ? UINT64_MAX
+				   : (uint64_t)v.f_bavail * v.f_frsize;
+}
+
+bool chunk_has_space(const struct chunks *c, size_t len)
+{
+	return chunk_free_bytes(c) >= c->min_free_bytes + len;
 }
 
 /* Create the parent directory of path durably. The lock makes concurrent

@@ -67,6 +67,27 @@ static void print_blobs(const cJSON *json)
 		    units_bytes(number(blobs, NULL, "bytes")).text);
 }
 
+static void print_history(const cJSON *history)
+{
+	const double oldest_s = number(history, NULL, "oldest_s");
+	char oldest[32];
+
+	if (!number(history, NULL, "max_bytes")) {
+		(void)puts("history   off");
+		return;
+	}
+	tally_clock_rfc3339((int64_t)oldest_s * NS_PER_S, oldest);
+	(void)printf("history   %s of %s%s",
+	    units_bytes(number(history, NULL, "bytes")).text,
+	    units_bytes(number(history, NULL, "max_bytes")).text,
+	    cJSON_IsTrue(cJSON_GetObjectItem(history, "limited_by_disk"))
+		? " (disk space)"
+		: "");
+	if (oldest_s)
+		(void)printf(", oldest change %.19sZ", oldest);
+	(void)putchar('\n');
+}
+
 static void print_figures(const cJSON *json)
 {
 	const double tolerated = number(json, NULL, "failures_tolerated");
@@ -87,6 +108,7 @@ static void print_figures(const cJSON *json)
 	    units_bytes(number(json, "store", "max_bytes")).text,
 	    units_count(number(json, NULL, "revision")).text);
 	print_blobs(json);
+	print_history(cJSON_GetObjectItem(json, "history"));
 	(void)printf("disk      %s free, %.0f%% used\n",
 	    units_bytes(number(json, "disk", "free_bytes")).text,
 	    number(json, "disk", "used_percent"));

@@ -113,9 +113,11 @@ static int tenant_age(
 	       !(err = history_change_seek(
 		     c->txn, h->tenant, (struct history_id){0}, &first))) {
 		/* A wrong clock may have stamped it in the future. */
-		const int64_t time_ns = first.id.revision < a->step_revision
-					    ? MIN(first.time_ns, a->step_ns)
-					    : first.time_ns;
+		const int64_t time_ns =
+		    first.time_ns > c->entry_ns &&
+			    first.id.revision < a->step_revision
+			? MIN(first.time_ns, a->step_ns)
+			: first.time_ns;
 		const bool is_stale =
 		    first.id.revision <= h->state.begin_revision;
 
@@ -155,7 +157,7 @@ static int catch_up(struct fsm_ctx *c, int64_t now_ns)
 	h->state.is_behind = work <= 0;
 	if (work > 0)
 		h->state.oldest_ns = oldest_ns == INT64_MAX ? 0 : oldest_ns;
-	h->state.aged_ns = now_ns;
+	h->state.aged_ns = MIN(MAX(h->state.aged_ns, now_ns), c->entry_ns);
 	h->is_state_dirty = true;
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
@@ -242,8 +244,7 @@ int fsm_op_history_limits(
 		s->begin_ns = c->file_time_ns;
 	}
 	/* Only a lower age, which was confirmed, relies on this clock. */
-	return catch_up(
-	    c, s->max_age_s < was.max_age_s ? c->entry_ns : s->aged_ns);
+	return catch_up(c, s->max_age_s < was.max_age_s ? c->entry_ns : 0);
 }
 
 /* --- queries */

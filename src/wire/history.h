@@ -204,6 +204,14 @@ static inline bool history_is_on(const struct history_state *s)
 	return s->max_age_s && s->max_bytes;
 }
 
+/* Return the budget in effect, which the disks may have lowered. */
+static inline uint64_t history_max_bytes(const struct history_state *s)
+{
+	if (!history_is_on(s))
+		return 0;
+	return s->disk_bytes ? s->disk_bytes : s->max_bytes;
+}
+
 /* --- gaps */
 
 /* What remains to be removed of the changes that a gap covers. */

@@ -1,0 +1,86 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# On a small disk the history yields to writes, fairly and no more than needed.
+set -eu
+# shellcheck source=tests/fault/lib.sh
+. "${top_srcdir:?}/tests/fault/lib.sh"
+require jq
+export TALLY_MIN_FREE_BYTES=16M TALLY_RAFT_SNAPSHOT_LOG_BYTES=8M
+export TALLY_BLOBS_GRACE=1
+
+history_is() {
+	[ "$(tally history status --json | jq "$1")" = true ]
+}
+
+expect_history() {
+	history_is "$1" || fail "not $1: $(tally history status)"
+}
+
+free_mib() {
+	df --output=avail -m "$disk" | tail -n 1
+}
+
+# overwrite COUNT COMMAND...: with alternating values
+overwrite() {
+	count=$1
+	shift
+	for i in $(seq "$count"); do
+		expect_status 0 tally "$@" - <"$work/value$((i % 2))"
+	done
+}
+
+is_full() {
+	tally status --json | grep -q '"alarms":\["disk_full"'
+}
+
+# The Raft log may have to be truncated first.
+put_eventually() {
+	wait_for sh -c "tally $1 $2 - <'$3'"
+}
+
+test_a_key_can_be_overwritten_forever() {
+	tally -t quiet set k old
+	tally -t quiet set k new
+	overwrite 300 set k
+	expect_history '.limited_by == "disk" and .changes > 5'
+	tally status | grep -q '^history .*disk space' || fail "$(tally status)"
+}
+
+test_a_briefly_full_disk_does_not_erase_the_history() {
+	changes=$(tally history status --json | jq .changes)
+	cat /dev/zero >"$disk/filler" 2>/dev/null || :
+	wait_for is_full
+	expect_status 1 tally set more 1
+	rm "$disk/filler"
+	wait_for tally set more 1
+	expect_history ".changes >= $changes - 2"
+}
+
+test_retained_chunks_give_way_to_a_blob() {
+	head -c 12000000 /dev/urandom >"$work/blob"
+	put_eventually 'blob put' b "$work/blob"
+	tally blob delete b
+	expect_history '.chunk_bytes >= 12000000'
+	# Blobs need four times min_free_bytes.
+	fallocate -l "$(($(free_mib) - 64 - 4))M" "$disk/filler"
+	head -c 8000000 /dev/urandom >"$work/blob"
+	sleep 1.1 # blobs.grace
+	expect_status 0 tally blob put c "$work/blob"
+	expect_history '.chunk_bytes == 0 and .limited_by == "disk"'
+	rm "$disk/filler"
+}
+
+test_the_quiet_tenant_has_its_history() {
+	[ "$(tally -t quiet history status --json | jq .changes)" = 2 ] ||
+		fail "$(tally -t quiet history status)"
+}
+
+make_disk 250M
+head -c 1000000 /dev/urandom >"$work/value0"
+head -c 1000000 /dev/urandom >"$work/value1"
+start_daemon "$work/a"
+test_a_key_can_be_overwritten_forever
+test_a_briefly_full_disk_does_not_erase_the_history
+test_retained_chunks_give_way_to_a_blob
+test_the_quiet_tenant_has_its_history
+stop_daemon
