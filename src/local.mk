@@ -135,6 +135,7 @@ libcore_a_SOURCES = \
 	src/fsm/fsm_history_chunk.c \
 	src/fsm/fsm_history_gap.c \
 	src/fsm/fsm_history_limit.c \
+	src/fsm/fsm_history_lost.c \
 	src/fsm/fsm_idem.c \
 	src/fsm/fsm_lock.c \
 	src/fsm/fsm_lost.c \

@@ -398,6 +398,15 @@ static bool record_try(struct record_repair *r, const struct store_bad *b)
 		    is_local || record_is_lost(r->peers, r->npeers)
 			? STORE_BAD_LOST
 			: STORE_BAD_CONFIRMED);
+	/* No client can replace such a record, so give it up at once. */
+	if (err == TALLY_ECORRUPT && store_bad_is_history(b) &&
+	    record_is_lost(r->peers, r->npeers) &&
+	    !apply_blocked(r->opts.apply).index)
+		node_propose_detached(
+		    r->opts.node, &(struct cmd){.type = CMD_HISTORY_TRIM,
+				      .space = TALLY_SPACE_KEYS,
+				      .key = store_bad_key(b),
+				      .number = b->db == STORE_VERSION});
 	if (err && err != TALLY_ENOTFOUND)
 		return false;
 	if (!is_local && (!err || !is_new))
@@ -407,7 +416,10 @@ static bool record_try(struct record_repair *r, const struct store_bad *b)
 		    "repaired a corrupt record", b, from);
 	else if (!is_new && !is_local)
 		record_log(r, TALLY_LOG_WARN, "record_replaced",
-		    b->state == STORE_BAD_LOST
+		    b->state == STORE_BAD_LOST && store_bad_is_history(b)
+			? "gave up a corrupt record of the history; see `tally "
+			  "history status`"
+		    : b->state == STORE_BAD_LOST
 			? "a write has replaced a corrupt record; its mode, "
 			  "owner and other attributes are lost"
 			: "a write or a snapshot has replaced a corrupt record",

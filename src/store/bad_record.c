@@ -321,6 +321,37 @@ int store_bad_substitute(
 	return bad_overwrite(t, STORE_ENTRY, key, raw, value);
 }
 
+int store_bad_discard(
+    struct store_txn *t, enum store_db db, struct tally_buf *out)
+{
+	MDB_cursor *cursor;
+	MDB_val k, v;
+	int err = STORE_CALL(
+	    mdb_cursor_open(t->txn, t->env->dbi[db], &cursor), "cursor");
+
+	if (err)
+		return err;
+	while (!err && !(err = raw_next(cursor, &k, &v))) {
+		const struct tally_bytes raw = store_bytes(v);
+		struct tally_bytes key = store_bytes(k);
+
+		if (store_record_is_valid(db, key, raw))
+			continue;
+		if (!store_key_is_valid(db, key, raw))
+			key = none;
+		if (raw.len >= STORE_CHECKSUM_LEN)
+			t->integrity.sum -= get_le64(raw.p);
+		tally_buf_u8(out, (uint8_t)db);
+		tally_buf_le32(out, (uint32_t)(raw.len - STORE_CHECKSUM_LEN));
+		tally_buf_le16(out, (uint16_t)key.len);
+		tally_buf_put(out, key.p, key.len);
+		err = STORE_CALL(mdb_cursor_del(cursor, 0), "delete");
+	}
+	mdb_cursor_close(cursor);
+	store_scrub_rewind(t);
+	return err == TALLY_ENOTFOUND ? out->err : err;
+}
+
 static int on_rehash(
     enum store_db db, struct tally_bytes key, struct tally_bytes raw, void *txn)
 {

@@ -37,6 +37,11 @@ static inline struct tally_bytes store_bad_key(const struct store_bad *b)
 	return tally_bytes(b->key, b->key_len);
 }
 
+static inline bool store_bad_is_history(const struct store_bad *b)
+{
+	return b->db == STORE_HISTORY || b->db == STORE_VERSION;
+}
+
 /* Return the name of a database, for messages. */
 const char *store_db_name(enum store_db db);
 /* Return true if b is part of a split entry, which other nodes may store
@@ -101,6 +106,11 @@ int store_entry_length(
  * indexes, and calls store_bad_rehash before it commits. */
 int store_bad_substitute(struct store_txn *t, struct tally_bytes key,
     struct tally_bytes value) TALLY_MUST_CHECK;
+/* Delete the bad records of an unhashed database. For each, append the u8
+ * database, the le32 length of its value, and the le16 length and bytes of its
+ * key, which is empty if that is corrupt. */
+int store_bad_discard(struct store_txn *t, enum store_db db,
+    struct tally_buf *out) TALLY_MUST_CHECK;
 /* Recompute the state hash from the intact records, and rewind the scrub. */
 int store_bad_rehash(struct store_txn *t) TALLY_MUST_CHECK;
 

@@ -29,8 +29,9 @@ overwrite() {
 	done
 }
 
-is_full() {
-	tally status --json | grep -q '"alarms":\["disk_full"'
+# Each write records the limit that the disk imposes.
+is_tight() {
+	tally set more 1 && history_is '.disk_limit_bytes < 1000000'
 }
 
 # The Raft log may have to be truncated first.
@@ -46,13 +47,11 @@ test_a_key_can_be_overwritten_forever() {
 	tally status | grep -q '^history .*disk space' || fail "$(tally status)"
 }
 
-test_a_briefly_full_disk_does_not_erase_the_history() {
+test_a_disk_that_others_fill_takes_writes_and_retains_history() {
 	changes=$(tally history status --json | jq .changes)
-	cat /dev/zero >"$disk/filler" 2>/dev/null || :
-	wait_for is_full
-	expect_status 1 tally set more 1
+	fallocate -l "$(($(free_mib) - 12))M" "$disk/filler"
+	wait_for is_tight
 	rm "$disk/filler"
-	wait_for tally set more 1
 	expect_history ".changes >= $changes - 2"
 }
 
@@ -80,7 +79,7 @@ head -c 1000000 /dev/urandom >"$work/value0"
 head -c 1000000 /dev/urandom >"$work/value1"
 start_daemon "$work/a"
 test_a_key_can_be_overwritten_forever
-test_a_briefly_full_disk_does_not_erase_the_history
+test_a_disk_that_others_fill_takes_writes_and_retains_history
 test_retained_chunks_give_way_to_a_blob
 test_the_quiet_tenant_has_its_history
 stop_daemon

@@ -14,6 +14,7 @@
 #include "lib/run.h"
 #include "store/journal.h"
 #include "store/store_priv.h"
+#include "wire/history.h"
 
 enum { BIG = 40000, PLACES_MAX = 200, INLINE_MAX = 1000 };
 
@@ -448,6 +449,45 @@ START_TEST(new_file_does_not_give_up_its_directory)
 }
 END_TEST
 
+START_TEST(no_record_of_the_history_blocks_a_write)
+{
+	both(in_space(TALLY_SPACE_BLOBS, tfsm_op(CMD_DELETE, "blob")));
+	for (size_t i = 0; find_places(), i < nplaces; i++) {
+		const struct place p = places[i];
+		struct cmd op = tfsm_op(CMD_HISTORY_TRIM, "");
+
+		if (!store_bad_is_history(&p.record))
+			continue;
+		flip_at(p.offset + p.len - 1, 0xff);
+		op.key = store_bad_key(&p.record);
+		op.number = p.record.db == STORE_VERSION;
+		ck_assert_int_eq(run_lost(op), 0);
+		expect_intact();
+		/* Continue from the original store. */
+		on_close();
+		on_open();
+		both(in_space(TALLY_SPACE_BLOBS, tfsm_op(CMD_DELETE, "blob")));
+	}
+}
+END_TEST
+
+START_TEST(trimming_passes_a_lost_change)
+{
+	struct cmd op = tfsm_op(CMD_HISTORY_LIMITS, "");
+	const struct place *p = places;
+
+	find_places();
+	while (p->record.db != STORE_HISTORY ||
+	       p->record.key[0] != HISTORY_TAG_CHANGE)
+		p++;
+	flip_at(p->offset + p->len - 1, 0xff);
+	op.mask = HISTORY_SET_BYTES;
+	op.limit_bytes = 1000;
+	ck_assert_int_eq(run_lost(op), 0);
+	expect_intact();
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *tests[] = {one_bit_anywhere_needs_a_peer_only_in_an_entry,
@@ -457,7 +497,9 @@ int main(void)
 	    one_bit_of_the_journal_is_corrected, every_kind_of_entry_is_cured,
 	    lost_entry_expires, several_lost_entries_are_cured_in_turn,
 	    refusal_leaves_the_record_restorable,
-	    new_file_does_not_give_up_its_directory};
+	    new_file_does_not_give_up_its_directory,
+	    no_record_of_the_history_blocks_a_write,
+	    trimming_passes_a_lost_change};
 
 	return RUN_TESTS_WITHIN("fsm_lost", on_open, on_close, tests);
 }
