@@ -228,7 +228,8 @@ static int compact_log(struct compact *c)
 }
 
 /* The log comes first, because the copy of the store may need its space. On a
- * full disk it may be the reverse. */
+ * full disk it may be the reverse. The second truncation also deletes the
+ * segment that the first one closed, which may hold purged values. */
 static int compact_files(struct compact *c)
 {
 	const int log_err = compact_log(c);
@@ -239,7 +240,10 @@ static int compact_files(struct compact *c)
 	err = apply_call(c->opts.apply, on_compact, c);
 	if (err == TALLY_ECORRUPT && record_repair_await(c->opts.records))
 		err = apply_call(c->opts.apply, on_compact, c);
-	return !err && log_err ? compact_log(c) : err;
+	if (err)
+		return err;
+	err = compact_log(c);
+	return log_err ? err : 0;
 }
 
 static struct compact_member compact_self(struct compact *c)

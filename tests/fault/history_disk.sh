@@ -58,7 +58,7 @@ test_a_disk_that_others_fill_takes_writes_and_retains_history() {
 test_retained_chunks_give_way_to_a_blob() {
 	head -c 12000000 /dev/urandom >"$work/blob"
 	put_eventually 'blob put' b "$work/blob"
-	tally blob delete b
+	tally blob rm b
 	expect_history '.chunk_bytes >= 12000000'
 	# Blobs need four times min_free_bytes.
 	fallocate -l "$(($(free_mib) - 64 - 4))M" "$disk/filler"

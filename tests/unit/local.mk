@@ -106,6 +106,7 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_fsm_txn \
 	tests/unit/src/fsm/test_fsm_value \
 	tests/unit/src/fsm/test_history \
+	tests/unit/src/fsm/test_history_bounds \
 	tests/unit/src/fsm/test_history_chunk \
 	tests/unit/src/fsm/test_query \
 	tests/unit/src/raftdir/test_raftdir \

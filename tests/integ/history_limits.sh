@@ -1,0 +1,150 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# The limits, exclusions and purging of the history, through every member of a
+# cluster; and its corrupt records.
+set -eu
+# shellcheck source=tests/integ/lib.sh
+. "${top_srcdir:?}/tests/integ/lib.sh"
+require python3 jq curl
+# shellcheck source=tests/integ/nodes.sh
+. "$top_srcdir/tests/integ/nodes.sh"
+# shellcheck source=tests/integ/flip.sh
+. "$top_srcdir/tests/integ/flip.sh"
+export TALLY_RAFT_ELECTION_TIMEOUT_MS=1000 TALLY_RAFT_HEARTBEAT_MS=50
+export TALLY_STORE_SCRUB=0
+
+# history_is N FILTER
+history_is() {
+	[ "$(on "$1" history status --json | jq "$2")" = true ]
+}
+
+expect_history() {
+	history_is "$@" || fail "not $2: $(on "$1" history status)"
+}
+
+metric() {
+	on "$1" metrics | awk -v name="$2" '$1 == name { print $2 }'
+}
+
+metric_is() {
+	[ "$(metric "$1" "$2")" = "$3" ]
+}
+
+expect_printed() {
+	grep -qE -- "$1" "$work/out" || fail "no $1 in: $(cat "$work/out")"
+}
+
+revision() {
+	on "$1" history status --json | jq .revision
+}
+
+store() {
+	echo "$work/n$1/data/state/data.mdb"
+}
+
+test_lowering_a_limit_needs_confirmation() {
+	on 1 set k 1
+	on 1 set k 2
+	expect_status 1 on 2 history limits --bytes 100
+	expect_printed 'would permanently remove the oldest .* add --yes'
+	expect_status 1 on 2 history limits --age 1fortnight
+	expect_status 0 on 2 history limits --bytes 10M --age 8d
+	expect_history 3 '.changes == 2 and .max_bytes == 10485760'
+	expect_history 3 '.max_age_s == 8 * 86400 and .limited_by == "start"'
+}
+
+test_switching_off_and_on_moves_the_beginning() {
+	on 2 history limits --age off --yes
+	on 1 set k 3
+	expect_history 3 '(.enabled | not) and .changes == 0'
+	on 3 history limits --age 7d
+	expect_history 1 '.enabled and .first_revision == .revision'
+}
+
+test_a_quiet_cluster_trims_by_age() {
+	on 1 history limits --age 1s --yes
+	on 1 set k 4
+	before=$(revision 1)
+	wait_for history_is 2 '.changes == 0 and .limited_by == "age"'
+	expect_history 3 ".revision == $before and .first_revision == $before"
+	on 1 history limits --age 7d
+	wait_for metric_is 3 tally_history_changes 0
+}
+
+test_an_excluded_path_is_not_retained() {
+	on 1 set busy/a 1
+	expect_status 1 on 2 history exclude busy/
+	on 2 history exclude busy/ --yes
+	on 1 set busy/a 2
+	on 1 set busybody 1
+	expect_history 3 '.changes == 1 and .gaps == [{path: "busy", excluded: true}]'
+	expect_status 1 on 3 history include busy/a
+	on 3 history include busy
+	on 1 set busy/a 3
+	expect_history 2 '.changes == 2 and (.gaps[0].excluded | not)'
+}
+
+has_no_secret() {
+	on "$1" compact >/dev/null && ! grep -rq hunter2 "$work"/n?/data
+}
+
+test_a_purged_secret_leaves_the_disks() {
+	on 1 set conf.tmp password=hunter2
+	on 1 mv conf.tmp conf
+	on 1 mv conf conf~
+	on 1 set conf clean
+	expect_status 1 on 2 history purge conf
+	expect_printed '"conf~" still exists'
+	on 1 delete conf~
+	expect_status 0 on 2 history purge conf --yes
+	expect_printed 'backups and the archive still hold'
+	expect_status 0 on 3 get conf
+	expect_out clean
+	has_no_secret 1 || fail "found in $(grep -rl hunter2 "$work"/n?/data)"
+}
+
+# flip_change TEXT NODE...: corrupt a retained version.
+flip_change() {
+	text=$1
+	shift
+	on 1 set "$text" "$text=$(seq 1000)"
+	on 1 set "$text" new
+	for n; do
+		on "$n" get "$text" >/dev/null
+		on "$n" scrub >/dev/null # an open transaction would undo a flip
+	done
+	for n; do
+		flip "$text=" "$(store "$n")"
+	done
+}
+
+test_a_corrupt_change_is_repaired_from_a_peer() {
+	flip_change one 2
+	expect_status 0 on 2 scrub
+	wait_for metric_is 2 tally_store_repaired_records_total 1
+	expect_history 2 '[.gaps[].path] | index("one") == null'
+}
+
+test_a_lost_change_becomes_a_gap() {
+	flip_change all 1 2 3
+	on 2 scrub >/dev/null 2>&1 || :
+	wait_for history_is 3 '[.gaps[].path] | index("all") != null'
+	wait_for on 1 set all newer
+	for n in 1 2 3; do
+		wait_for metric_is $n tally_store_corrupt_records 0
+		expect_status 0 on $n scrub
+	done
+}
+
+launch 1
+wait_for readyz_is 1 200
+launch 2 --join "$(peer 1)"
+launch 3 --join "$(peer 1)"
+wait_for_three_voters
+test_lowering_a_limit_needs_confirmation
+test_switching_off_and_on_moves_the_beginning
+test_a_quiet_cluster_trims_by_age
+test_an_excluded_path_is_not_retained
+test_a_purged_secret_leaves_the_disks
+test_a_corrupt_change_is_repaired_from_a_peer
+test_a_lost_change_becomes_a_gap
