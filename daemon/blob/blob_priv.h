@@ -23,9 +23,12 @@ struct blob_worker {
 /* See space.c. */
 struct blob_space {
 	pthread_mutex_t lock;
-	uint64_t collected;   /* history_state.removed at the last collection */
-	tally_msec resume_ms; /* no trimming before this time */
-	unsigned full_ticks;  /* maintenance thread only */
+	/* At the last collection. */
+	uint64_t removed;      /* of struct history_state */
+	uint64_t spared_bytes; /* of struct chunk_stats */
+	tally_msec collect_ms;
+
+	unsigned full_ticks; /* maintenance thread only */
 };
 
 struct blob {

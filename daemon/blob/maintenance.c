@@ -134,10 +134,12 @@ static void check_missing(struct maintenance *k)
 
 /* --- garbage collection */
 
-static int maint_sweep(
-    struct blob *b, struct tally_buf *used, struct chunk_stats *out)
+/* A chunk's grace period runs while only the history retains it, so that
+ * trimming frees the space when it would have been free without a history. */
+static int maint_sweep(struct blob *b, const struct tally_buf *used,
+    const struct tally_buf *current, struct chunk_stats *out)
 {
-	const size_t n = used->len / BLOB_HASH_LEN;
+	const size_t n = current->len / BLOB_HASH_LEN;
 	struct chunk_stats s = {0};
 	bool is_held;
 	int err = 0;
@@ -149,7 +151,8 @@ static int maint_sweep(
 	if (!is_held)
 		err = blob_check_directory(b);
 	if (!is_held && !err)
-		err = chunk_collect(b->chunks, used->p, n,
+		err = chunk_collect(b->chunks, current->p, n,
+		    tally_buf_bytes(used),
 		    (tally_msec)b->opts.grace_s * MAINT_MS_PER_S, &s);
 	pthread_mutex_unlock(&b->collecting);
 	if (is_held || err)
@@ -163,14 +166,16 @@ static int maint_sweep(
 /* Collect against a confirmed state only; a stale one may lack references. */
 int blob_collect(struct blob *b, struct chunk_stats *out)
 {
-	struct tally_buf used;
+	struct tally_buf used, current;
 	int err;
 
 	pthread_mutex_lock(&b->marking);
+	tally_buf_init(&current, BLOB_USED_MAX);
 	tally_buf_init(&used, BLOB_USED_MAX);
-	err = blob_used(b, &used, NULL);
+	err = blob_used(b, &used, &current);
 	if (!err)
-		err = maint_sweep(b, &used, out);
+		err = maint_sweep(b, &used, &current, out);
+	tally_buf_fini(&current);
 	tally_buf_fini(&used);
 	/* A hold must not keep a referenced chunk from getting a live copy. */
 	if ((!err || err == TALLY_EBUSY) && blob_owns_bucket(b)) {

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Making space on the local disk at the expense of the history.
  *
- * The history is trimmed only if its chunks would cover the shortfall, and only
- * by about that much. A disk that something else has filled therefore does not
- * erase it. Chunks within their grace period cannot be deleted, and would be
- * there without the history too; so trimming pauses once it has freed nothing.
- */
+ * The history is trimmed only if that covers the shortfall, and only by about
+ * that much. A disk that something else has filled therefore does not erase it.
+ * Chunks within their grace period do not count: they would occupy the disk
+ * without the history too. */
 #include <config.h>
 
 #include <sys/param.h>
@@ -18,8 +17,8 @@ enum {
 	SLACK_DIVISOR = 8, /* of the retained bytes, released beyond the need */
 	TRIM_POLL_MS = 50,
 	TRIM_WAIT_MS = 3000,
-	PAUSE_MAX_S = 60,
-	FULL_TICKS = 3, /* for which the data disk must be full */
+	COLLECT_MS = 1000, /* between collections, unless there was trimming */
+	FULL_TICKS = 3,    /* for which the data disk must be full */
 };
 
 /* Trim until the history retains at most max bytes of chunks. */
@@ -36,38 +35,45 @@ static void await_trim(struct blob *b, uint64_t max)
 	       tally_clock_mono_ms() < until_ms);
 }
 
-/* Delete the chunks that trimming has released. Returns their number. */
-static uint64_t collect_trimmed(struct blob *b)
+/* Delete the chunks that trimming has released, and measure the others. */
+static void collect(struct blob *b)
 {
+	const struct history_state h = apply_history(b->opts.apply);
+	struct blob_space *s = &b->space;
 	struct chunk_stats stats = {0};
-	const uint64_t removed = apply_history(b->opts.apply).removed;
 
-	if (removed != b->space.collected && !blob_collect(b, &stats))
-		b->space.collected = removed;
-	return stats.removed;
+	if (h.removed == s->removed &&
+	    (!h.chunk_bytes ||
+		tally_clock_mono_ms() - s->collect_ms < COLLECT_MS))
+		return;
+	if (!blob_collect(b, &stats))
+		s->removed = h.removed;
+	s->spared_bytes = stats.spared_bytes;
+	s->collect_ms = tally_clock_mono_ms();
+}
+
+static uint64_t shortfall(struct blob *b, uint64_t want)
+{
+	return want - MIN(want, chunk_free_bytes(b->chunks));
 }
 
 /* Try to have this many bytes free. The caller holds b->space.lock. */
 static bool make_space(struct blob *b, uint64_t want)
 {
-	if (chunk_free_bytes(b->chunks) < want && !blob_catch_up(b))
-		(void)collect_trimmed(b);
+	if (!shortfall(b, want) || blob_catch_up(b))
+		return !shortfall(b, want);
+	collect(b);
 	for (unsigned round = 0; round < ROUNDS; round++) {
 		const uint64_t held = apply_history(b->opts.apply).chunk_bytes;
-		uint64_t lack = want - MIN(want, chunk_free_bytes(b->chunks));
+		const uint64_t due = MIN(held, b->space.spared_bytes);
+		const uint64_t lack = shortfall(b, want);
 
-		if (!lack || lack > held ||
-		    tally_clock_mono_ms() < b->space.resume_ms)
+		if (!lack || lack > due)
 			break;
-		lack += held / SLACK_DIVISOR;
-		await_trim(b, held - MIN(held, lack));
-		if (!collect_trimmed(b))
-			b->space.resume_ms =
-			    tally_clock_mono_ms() +
-			    (tally_msec)MIN(b->opts.grace_s, PAUSE_MAX_S) *
-				MS_PER_S;
+		await_trim(b, held - MIN(due, lack + due / SLACK_DIVISOR));
+		collect(b);
 	}
-	return chunk_free_bytes(b->chunks) >= want;
+	return !shortfall(b, want);
 }
 
 bool blob_make_space(struct blob *b, uint64_t want)

@@ -71,6 +71,7 @@ struct chunk_stats {
 	uint64_t unused;
 	uint64_t removed;
 	uint64_t removed_bytes;
+	uint64_t spared_bytes; /* would otherwise have been removed */
 };
 /* Call fn for each chunk. For a split chunk, len includes only its share of the
  * base. A nonzero result ends the walk and is returned. */
@@ -82,9 +83,11 @@ int chunk_walk(struct chunks *c, chunk_fn fn, void *arg) TALLY_MUST_CHECK;
 struct chunk_stats chunk_usage(struct chunks *c);
 void chunk_recount(struct chunks *c);
 /* Remove chunks that have been neither touched nor listed in used (n sorted
- * hashes) by any call during the last grace_ms. Calls must not overlap. */
+ * hashes) by any call during the last grace_ms. Those among the sorted hashes
+ * in spared remain, but their grace period runs. Calls must not overlap. */
 int chunk_collect(struct chunks *c, const uint8_t *used, size_t n,
-    tally_msec grace_ms, struct chunk_stats *out) TALLY_MUST_CHECK;
+    struct tally_bytes spared, tally_msec grace_ms,
+    struct chunk_stats *out) TALLY_MUST_CHECK;
 /* Search n sorted hashes for hash. */
 bool chunk_among(
     const uint8_t *hashes, size_t n, const uint8_t hash[BLOB_HASH_LEN]);

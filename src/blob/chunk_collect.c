@@ -169,6 +169,7 @@ struct chunk_sweep {
 	struct chunks *c;
 	const uint8_t *used;
 	size_t n;
+	struct tally_bytes spared;
 	tally_msec now_ms;
 	tally_msec grace_ms;
 	struct tally_buf marks; /* struct chunk_mark[], for the next sweep */
@@ -182,13 +183,15 @@ static int on_sweep(const uint8_t hash[BLOB_HASH_LEN], uint64_t len, void *arg)
 	struct chunk_mark next = {.since_ms = s->now_ms}, *m = NULL;
 	struct chunks *c = s->c;
 	char path[CHUNK_PATH_MAX];
-	bool is_expired;
+	bool is_spared, is_due, is_expired;
 
 	s->stats.chunks++;
 	s->stats.bytes += len;
 	if (chunk_among(s->used, s->n, hash))
 		return 0;
-	s->stats.unused++;
+	is_spared =
+	    chunk_among(s->spared.p, s->spared.len / BLOB_HASH_LEN, hash);
+	s->stats.unused += !is_spared;
 	chunk_path(c, hash, path);
 	memcpy(next.hash, hash, sizeof(next.hash));
 	pthread_mutex_lock(&c->lock);
@@ -196,10 +199,11 @@ static int on_sweep(const uint8_t hash[BLOB_HASH_LEN], uint64_t len, void *arg)
 		m = bsearch(hash, c->marks, c->nmarks, sizeof(*m), chunk_cmp);
 	if (m)
 		next.since_ms = m->since_ms;
-	is_expired = (m || s->grace_ms == 0) &&
-		     s->now_ms - next.since_ms >= s->grace_ms &&
-		     chunk_unlink(c, path);
+	is_due =
+	    (m || s->grace_ms == 0) && s->now_ms - next.since_ms >= s->grace_ms;
+	is_expired = is_due && !is_spared && chunk_unlink(c, path);
 	pthread_mutex_unlock(&c->lock);
+	s->stats.spared_bytes += is_due && is_spared ? len : 0;
 	if (is_expired) {
 		s->stats.removed++;
 		s->stats.removed_bytes += len;
@@ -223,9 +227,10 @@ static void chunk_merge_marks(
 }
 
 int chunk_collect(struct chunks *c, const uint8_t *used, size_t n,
-    tally_msec grace_ms, struct chunk_stats *out)
+    struct tally_bytes spared, tally_msec grace_ms, struct chunk_stats *out)
 {
 	struct chunk_sweep s = {.c = c,
+	    .spared = spared,
 	    .used = used,
 	    .n = n,
 	    .now_ms = tally_clock_mono_ms(),

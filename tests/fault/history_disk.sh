@@ -34,7 +34,7 @@ is_tight() {
 	tally set more 1 && history_is '.disk_limit_bytes < 1000000'
 }
 
-# The Raft log may have to be truncated first.
+# Chunks are deleted only after blobs.grace.
 put_eventually() {
 	wait_for sh -c "tally $1 $2 - <'$3'"
 }
@@ -63,8 +63,7 @@ test_retained_chunks_give_way_to_a_blob() {
 	# Blobs need four times min_free_bytes.
 	fallocate -l "$(($(free_mib) - 64 - 4))M" "$disk/filler"
 	head -c 8000000 /dev/urandom >"$work/blob"
-	sleep 1.1 # blobs.grace
-	expect_status 0 tally blob put c "$work/blob"
+	put_eventually 'blob put' c "$work/blob"
 	expect_history '.chunk_bytes == 0 and .limited_by == "disk"'
 	rm "$disk/filler"
 }

@@ -29,3 +29,16 @@ echo 'clock 7' >"$work/rule.new"
 mv "$work/rule.new" "$work/rule"
 wait_for doctor_says 1 '^WARN the clock of member [^ ]+ is [67][0-9]{3} ms ahead'
 wait_for doctor_says 2 '^WARN the clock of member [^ ]+ is [67][0-9]{3} ms behind'
+
+# A single node whose clock is a month ahead does not erase its history.
+export INJECT_FILE="$work/rule"
+start_daemon "$work/alone"
+tally set k 1
+stop_daemon
+echo 'clock 2600000' >"$work/rule"
+LD_PRELOAD=$top_builddir/tests/fault/inject.so \
+	tallyd -D "$work/alone/data" -s "$TALLY_SOCKET" >>"$work/alone/log" 2>&1 &
+daemon_pids="$daemon_pids $!"
+wait_for tally set k 2
+tally set --ttl 1 brief 1
+wait_for sh -c 'tally metrics | grep -qx "tally_history_changes 4"' # it expired

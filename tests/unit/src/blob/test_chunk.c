@@ -196,7 +196,8 @@ static struct chunk_stats collect(
 {
 	struct chunk_stats s;
 
-	ck_assert_int_eq(chunk_collect(c, used, n, grace_ms, &s), 0);
+	ck_assert_int_eq(
+	    chunk_collect(c, used, n, tally_bytes(NULL, 0), grace_ms, &s), 0);
 	return s;
 }
 
@@ -343,11 +344,14 @@ START_TEST(split_chunk_outlives_its_predecessors)
 	for (size_t lines = 0; lines < 3; lines++)
 		ck_assert_int_eq(log_get(BASE + lines * LINE), 0);
 	log_hash(BASE + 2 * LINE, last);
-	ck_assert_int_eq(chunk_collect(c, last, 1, 60000, &stats), 0);
+	ck_assert_int_eq(
+	    chunk_collect(c, last, 1, tally_bytes(NULL, 0), 60000, &stats), 0);
 	ck_assert_uint_eq(stats.bytes, BASE + 2 * (BASE / 3) + 3 * LINE);
-	ck_assert_int_eq(chunk_collect(c, last, 1, 0, &stats), 0);
+	ck_assert_int_eq(
+	    chunk_collect(c, last, 1, tally_bytes(NULL, 0), 0, &stats), 0);
 	ck_assert_uint_eq(stats.removed, 2);
-	ck_assert_int_eq(chunk_collect(c, last, 1, 0, &stats), 0);
+	ck_assert_int_eq(
+	    chunk_collect(c, last, 1, tally_bytes(NULL, 0), 0, &stats), 0);
 	ck_assert_uint_eq(stats.bytes, BASE + 2 * LINE);
 	ck_assert_int_eq(log_get(BASE + LINE), TALLY_ENOTFOUND);
 	log_put(BASE + 3 * LINE);
