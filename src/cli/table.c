@@ -68,8 +68,8 @@ static int run_clear(struct cli *c)
 {
 	if (!c->given[CLI_YES])
 		return cli_misuse(c, c->subject,
-		    "this permanently deletes all of the tenant's data; add "
-		    "--yes to confirm");
+		    "this deletes all of the tenant's data; add --yes to "
+		    "confirm");
 	return run_printing_json(c);
 }
 

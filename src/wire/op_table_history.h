@@ -74,7 +74,7 @@ OP(diff,
 OP_NO_ARGS(history_status,
     .routes = {V1 "history/status"}, .methods = OP_GET, .role = OP_READONLY,
     .barrier = OP_BARRIER_ALL, .flags = OP_TENANT, .cli = "history status",
-    .ctl = "ctl/history/status",
+    .ctl = "ctl/history-status",
     .help = "show how far back the tenant's history reaches",
     .details = "limited_by is what last moved its beginning. Only the "
         "cluster's administrator sees the totals.",
@@ -95,7 +95,7 @@ OP(history_limits,
     DESTROY_ARG,
     .routes = {V1 "history/limits"}, .methods = OP_POST, .role = OP_ADMIN,
     .barrier = OP_BARRIER_ALL, .cli = "history limits",
-    .ctl = "ctl/history/limits",
+    .ctl = "ctl/history-limits",
     .help = "show or change the limits of the cluster's history",
     .details = "If either limit is 0 or off, nothing is retained. A change "
         "that would destroy history is only previewed, unless it is confirmed.",
@@ -107,7 +107,7 @@ OP(history_limits,
 #define GAP_OP(name) \
     .routes = {V1 "history/" name}, .methods = OP_POST, .role = OP_ADMIN, \
     .barrier = OP_BARRIER_ALL, .flags = OP_TENANT, .for_tenants = true, \
-    .slow = true, .cli = "history " name, .ctl = "ctl/history/" name, \
+    .slow = true, .cli = "history " name, .ctl = "ctl/history-" name, \
     .result = "{dry_run, changes: integer, more, revision, current: [{path}], " \
         "message}; more means that changes is a lower bound, and current " \
         "has paths that still exist"
