@@ -19,6 +19,7 @@ load() { # PREFIX COUNT
 	seq -f "{\"key\":\"$1%05g\",\"value\":\"v\"}" "$2" | tally load >/dev/null
 }
 
+umask 022
 chmod 755 "$work"
 start_cluster
 if [ "$(id -u)" -eq 0 ]; then start_mount mnt -o allow_other; else start_mount mnt; fi
