@@ -99,9 +99,16 @@ int point_resolve(struct store_txn *t, uint32_t tenant, const char *text,
 		return fail_range(&w, text, problem, msg);
 	/* `now` includes changes that a clock which is ahead has stamped. */
 	if (spec.kind == POINT_TIME || spec.ago_s)
-		return history_revision_at(
-		    t, tenant, out->time_ns, &out->revision);
-	return 0;
+		err = history_revision_at(t, tenant, out->time_ns,
+		    cluster_clock_ns(), &out->revision);
+	if (err == TALLY_ECLOCK)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "\"%.100s\" is ambiguous, because the clock was wrong for "
+		    "the changes after revision %" PRIu64
+		    "; name a revision instead (tally history --since %" PRIu64
+		    " lists them)",
+		    text, out->revision, out->revision);
+	return err;
 }
 
 int request_point(struct request *r, const char *text, uint64_t *out_revision)

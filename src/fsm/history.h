@@ -49,9 +49,10 @@ int history_window(struct store_txn *t, uint32_t tenant,
 
 /* Find the revision that holds the tenant's state at a time, which the caller
  * has checked not to be in the future. Fails with TALLY_ERANGE outside the
- * window. */
+ * window, and with TALLY_ECLOCK if a wrong clock has made the time ambiguous.
+ */
 int history_revision_at(struct store_txn *t, uint32_t tenant, int64_t time_ns,
-    uint64_t *out) TALLY_MUST_CHECK;
+    int64_t now_ns, uint64_t *out) TALLY_MUST_CHECK;
 
 /* Find the first tenant after *tenant that has a record with this tag, or
  * return TALLY_ENOTFOUND. Begin with 0. */

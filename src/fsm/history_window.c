@@ -5,7 +5,6 @@
 #include "fsm/history.h"
 
 #include <string.h>
-
 #include <sys/param.h>
 
 #include "fsm/fsm_priv.h"
@@ -124,35 +123,65 @@ int history_change_seek(struct store_txn *t, uint32_t tenant,
 
 /* --- points */
 
-int history_revision_at(
-    struct store_txn *t, uint32_t tenant, int64_t time_ns, uint64_t *out)
+/* Raise *low to the last revision up to high with a change that is not later
+ * than the time. The times of those changes must ascend. */
+static int search_time(struct store_txn *t, uint32_t tenant, int64_t time_ns,
+    uint64_t *low, uint64_t high)
 {
-	struct history_window w;
-	struct history_change c;
-	uint64_t low, high;
-	int err = history_window(t, tenant, &w);
+	while (*low < high) {
+		const struct history_id mid = {*low + (high - *low) / 2 + 1, 0};
+		struct history_change c;
+		int err = history_change_seek(t, tenant, mid, &c);
 
-	if (err || time_ns < w.first_ns)
-		return err ? err : TALLY_ERANGE;
-	low = w.first;
-	high = w.last;
-	if (w.account.step_revision > low && time_ns >= w.account.step_ns)
-		low = w.account.step_revision;
-	/* No change up to low is later than the time, and all after high are.
-	 */
-	while (low < high) {
-		const struct history_id mid = {low + (high - low) / 2 + 1, 0};
-
-		err = history_change_seek(t, tenant, mid, &c);
 		if (err && err != TALLY_ENOTFOUND)
 			return err;
 		if (err || c.id.revision > high || c.time_ns > time_ns)
 			high = mid.revision - 1;
 		else
-			low = c.id.revision;
+			*low = c.id.revision;
 	}
-	*out = low;
 	return 0;
+}
+
+/* Like search_time, and get the next change. Its time is 0 if there is none. */
+static int search_next(struct store_txn *t, uint32_t tenant, int64_t time_ns,
+    uint64_t *low, uint64_t high, struct history_change *out)
+{
+	int err = search_time(t, tenant, time_ns, low, high);
+
+	*out = (struct history_change){0};
+	if (!err)
+		err = history_change_seek(
+		    t, tenant, (struct history_id){*low + 1, 0}, out);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+int history_revision_at(struct store_txn *t, uint32_t tenant, int64_t time_ns,
+    int64_t now_ns, uint64_t *out)
+{
+	struct history_window w;
+	struct history_change next;
+	uint64_t step;
+	int err = history_window(t, tenant, &w);
+
+	if (err || time_ns < w.first_ns)
+		return err ? err : TALLY_ERANGE;
+	*out = w.first;
+	step = w.account.step_revision > w.first ? w.account.step_revision : 0;
+	err = search_next(
+	    t, tenant, time_ns, out, step ? step - 1 : w.last, &next);
+	if (!err && step && time_ns >= w.account.step_ns) {
+		/* The time occurred both before and after the step. */
+		if (next.id.revision < step && next.time_ns <= now_ns)
+			return TALLY_ECLOCK;
+		*out = step;
+		err = search_next(t, tenant, time_ns, out, w.last, &next);
+	} else if (step) {
+		now_ns = w.account.step_ns;
+	}
+	/* A change that a fast clock stamped may have preceded the time. */
+	return !err && next.time_ns - FSM_CLOCK_BACK_NS > now_ns ? TALLY_ECLOCK
+								 : err;
 }
 
 int history_view_open(struct store_txn *t, uint32_t tenant, uint64_t revision,

@@ -238,7 +238,7 @@ static bool check_moment(const struct moment *m, uint64_t seed)
 	const uint32_t tenant = scope_of(TALLY_SPACE_KEYS, "default").tenant;
 	uint64_t revisions[2] = {m->revision}, digest;
 	const int covered =
-	    history_revision_at(t, tenant, m->time_ns, &revisions[1]);
+	    history_revision_at(t, tenant, m->time_ns, f.now_ns, &revisions[1]);
 
 	RUN_MUST(covered == (m->time_ns < w.first_ns ? TALLY_ERANGE : 0));
 	for (int i = 0; i < (covered ? 1 : 2); i++) {
@@ -428,29 +428,51 @@ static uint64_t revision_at(int64_t time_ns)
 	const uint32_t tenant = scope_of(TALLY_SPACE_KEYS, "default").tenant;
 	uint64_t revision;
 
-	return history_revision_at(t, tenant, time_ns, &revision) ? UINT64_MAX
-								  : revision;
+	return history_revision_at(t, tenant, time_ns, f.now_ns, &revision)
+		   ? UINT64_MAX
+		   : revision;
 }
 
-START_TEST(times_stay_exact_after_a_wrong_clock)
+START_TEST(a_fast_clock_makes_only_its_own_period_ambiguous)
 {
 	const int64_t days_ms = INT64_C(3) * 86400 * MS_PER_S;
 	uint64_t before, after;
-	int64_t before_ns, after_ns;
+	int64_t before_ns, wrong_ns, after_ns;
 
 	before = must_run(tfsm_op_value(CMD_SET, "k", "before"));
-	before_ns = f.now_ns;
+	before_ns = f.now_ns - 1;
+	(void)must_run(tfsm_op_value(CMD_SET, "k", "good"));
+	wrong_ns = f.now_ns;
 	tfsm_sleep_ms(&f, days_ms);
 	for (int i = 0; i < 20; i++)
 		(void)must_run(tfsm_op_value(CMD_SET, "k", "ahead"));
 	tfsm_sleep_ms(&f, -days_ms);
+	ck_assert_uint_eq(revision_at(f.now_ns), UINT64_MAX);
 	after = must_run(tfsm_op_value(CMD_SET, "k", "after"));
 	after_ns = f.now_ns;
 	tfsm_sleep_ms(&f, 10);
 	(void)must_run(tfsm_op_value(CMD_SET, "k", "last"));
 	ck_assert_uint_eq(revision_at(before_ns), before);
+	ck_assert_uint_eq(revision_at(wrong_ns), UINT64_MAX);
 	ck_assert_uint_eq(revision_at(after_ns), after);
 	ck_assert_uint_eq(revision_at(-INT64_C(3600) * NS_PER_S), UINT64_MAX);
+}
+END_TEST
+
+START_TEST(a_slow_clock_does_not_move_changes_before_a_time)
+{
+	const int64_t days_ms = INT64_C(3) * 86400 * MS_PER_S;
+	int64_t good_ns;
+
+	tfsm_sleep_ms(&f, 2 * days_ms);
+	(void)must_run(tfsm_op_value(CMD_SET, "k", "good"));
+	good_ns = f.now_ns - 1;
+	(void)must_run(tfsm_op_value(CMD_SET, "k", "mistake"));
+	tfsm_sleep_ms(&f, -days_ms);
+	(void)must_run(tfsm_op_value(CMD_SET, "other", "behind"));
+	tfsm_sleep_ms(&f, days_ms);
+	ck_assert_uint_eq(revision_at(good_ns), UINT64_MAX);
+	ck_assert_uint_eq(revision_at(f.now_ns), f.r.revision);
 }
 END_TEST
 
@@ -516,7 +538,8 @@ int main(void)
 	    only_chunks_that_no_blob_has_are_charged,
 	    a_version_beyond_the_budget_does_not_displace_the_others,
 	    a_listing_may_continue_after_the_longest_name,
-	    times_stay_exact_after_a_wrong_clock,
+	    a_fast_clock_makes_only_its_own_period_ambiguous,
+	    a_slow_clock_does_not_move_changes_before_a_time,
 	    revisions_that_a_recovery_skipped_are_refused,
 	    a_change_has_its_documented_encoding};
 
