@@ -34,6 +34,7 @@ struct sim_stats {
 	uint64_t copies;  /* snapshot transfers */
 	uint64_t changes; /* membership changes */
 	uint64_t elections;
+	uint64_t trimmed; /* changes of the history */
 };
 
 /* Run one seed and add to stats. Returns NULL or a static failure message.

@@ -216,11 +216,15 @@ static void node_compare(
 {
 	struct sim_entry *e = &sim->log[index];
 	const struct state_hash *hash = &store_state(n->txn)->hash;
+	struct history_window w;
 
+	tally_assert(history_window(n->txn, 0, &w) == 0);
 	if (!e->is_done) {
 		e->is_done = true;
 		memcpy(e->results, results, sizeof(e->results));
 		e->hash = *hash;
+		e->history = w.state;
+		sim->stats.trimmed = w.state.removed;
 		if (index > sim->last)
 			sim->last = index;
 	}
@@ -229,6 +233,12 @@ static void node_compare(
 	    index);
 	SIM_CHECK(memcmp(&e->hash, hash, sizeof(*hash)) == 0,
 	    "node %u: different state hash after entry %" PRIu64, n->index + 1,
+	    index);
+	/* The records themselves are compared at the end. */
+	SIM_CHECK(e->history.bytes == w.state.bytes &&
+		      e->history.changes == w.state.changes &&
+		      e->history.removed == w.state.removed,
+	    "node %u: different history after entry %" PRIu64, n->index + 1,
 	    index);
 }
 

@@ -10,6 +10,7 @@
 #include <stdbool.h>
 
 #include "fsm/fsm.h"
+#include "fsm/history.h"
 #include "lib/audit.h"
 #include "lib/gen.h"
 #include "sim/sim.h"
@@ -79,8 +80,9 @@ struct sim_entry {
 	uint8_t *p; /* NULL: not a command */
 	size_t len;
 	bool is_done;
-	uint8_t results[32];    /* hash of its results */
-	struct state_hash hash; /* after it */
+	uint8_t results[32];          /* hash of its results */
+	struct state_hash hash;       /* after it */
+	struct history_state history; /* likewise */
 };
 
 /* A read that waits for a majority. */

@@ -121,6 +121,7 @@ START_TEST(invariants_hold)
 	ck_assert_uint_gt(all.crashes, 5 * n);
 	ck_assert_uint_gt(all.snapshots, 5 * n);
 	ck_assert_uint_gt(all.elections, n);
+	ck_assert_uint_gt(all.trimmed, 10 * n);
 }
 END_TEST
 
