@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "wire/path.h"
+#include "wire/point.h"
 
 /* The exit statuses of diff(1). */
 enum { DIFF_DIFFERENT = 1, DIFF_TROUBLE = 2 };
@@ -221,7 +222,8 @@ static int try_label(struct cli *c)
 		return CLI_DONE;
 	call_put_text(&c->call, "to", word);
 	call_put_text(&c->call, "path", "");
-	if (cli_request(c, NULL)) {
+	if (cli_request(c, NULL) == TALLY_EINVAL &&
+	    strstr(c->response.error.text, POINT_SYNTAX)) {
 		call_put_text(&c->call, "to", "now");
 		call_put_text(&c->call, "path", word);
 	}

@@ -115,6 +115,9 @@ grep -q "^$second 2.*Z put $(id -un)@.* app/host\$" "$work/out" || fail "$(cat "
 [ "$(tally history --after "$second" app/host | wc -l)" -eq 1 ] || fail "history --after"
 tally history --blob big | grep -q delete || fail "history --blob"
 [ -z "$(tally -t other history app/host)" ] || fail "history of another tenant"
+ctl() { { echo "$2" >&3 && cat <&3; } 3<>"$mnt/ctl/$1"; }
+ctl history "app/host --until $first" | jq -e '.versions[0].op == "put"'
+ctl diff "$first app/host" | jq -r '.changes[].patch' | grep -qx -- -one || fail "ctl/diff"
 expect_status 0 tally backup diff "$old" latest
 [ "$(grep -c '^A keys/many/.' "$work/out")" -eq 1080 ] || fail "a page of the diff is missing"
 grep -v ' keys/many/' "$work/out" | diff - <(

@@ -100,6 +100,7 @@ seq 30 | sed 's/^3$/x/; /^25$/d' >after
 tally set d/text - <before
 for key in gone same mode; do tally set "d/$key" v; done
 start=$(revision)
+tally backup new early >/dev/null
 tally set d/text - <after
 tally delete d/gone
 tally set d/same w
@@ -122,6 +123,14 @@ expect_status 0 tally diff "$start" "$start"
 expect_status 0 tally diff "$start" nonesuch
 expect_err 'does not exist'
 expect_status 2 tally diff 99999999
+tally backup new late >/dev/null
+tally set d/same later
+for points in 'early late' 'early backup:late' 'early latest d'; do
+	# shellcheck disable=SC2086
+	expect_status 1 tally diff $points
+	is "$(grep -c ^diff out)" 5
+done
+cp out patch
 
 echo "Permissions"
 start=$(revision)
@@ -160,4 +169,13 @@ wait_for is_trimmed
 expect_status 0 tally history --since 1
 expect_err 'begins after revision [0-9]+ .*not retained'
 expect_status 2 tally diff 1
+expect_err 'history covers'
+
+echo "An administrator can compare older points"
+tally history limits --age off --yes
+expect_status 1 tally diff early late d
+cmp out patch || fail "rebuilt points give another diff"
+is "$(tally diff --name-status late d)" 'M d/same'
+is "$(tally diff --name-status late moved)" ''
+expect_status 2 tally -k deploy.key diff early
 stop_daemon
