@@ -154,6 +154,12 @@ int blob_missing(
 	return out->err;
 }
 
+void blob_touch(struct blob *b, const struct blob_list *l)
+{
+	for (size_t i = 0; !b->offload && i < l->n; i++)
+		(void)chunk_touch(b->chunks, l->hashes + i * BLOB_HASH_LEN);
+}
+
 void blob_prefetch(struct blob *b, const uint8_t hash[BLOB_HASH_LEN])
 {
 	if (!chunk_prefetch(b->chunks, hash) && b->offload)

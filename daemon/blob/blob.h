@@ -109,6 +109,8 @@ int blob_put(struct blob *b, struct tally_bytes data,
  * The chunk is stored only when blob_ensure_quorum has succeeded. */
 int blob_put_deferred(struct blob *b, struct tally_bytes data,
     uint8_t out_hash[BLOB_HASH_LEN]) TALLY_MUST_CHECK;
+/* Restart the grace periods of the local replicas of l, for a reader. */
+void blob_touch(struct blob *b, const struct blob_list *l);
 /* Announce that a chunk will be read soon. Does not wait for it. */
 void blob_prefetch(struct blob *b, const uint8_t hash[BLOB_HASH_LEN]);
 /* Read a chunk into buf (BLOB_CHUNK bytes), repairing a missing or corrupt one

@@ -419,6 +419,12 @@ static int scan_store(struct census *c, struct scan *s)
 
 /* --- lookups */
 
+/* Unlike census_has, this lets the grace period of the history's chunks end. */
+static bool is_stored(struct census *c, const uint8_t *hash)
+{
+	return chunk_exists(c->blob->chunks, hash) && !census_is_bad(c, hash);
+}
+
 /* Look up n sorted, referenced chunks. */
 static void look_up(
     struct census *c, const uint8_t *hashes, size_t n, tally_msec due_ms)
@@ -428,7 +434,7 @@ static void look_up(
 
 	tally_buf_init(&absent, SIZE_MAX);
 	for (const uint8_t *h = hashes; n--; h += BLOB_HASH_LEN) {
-		if (is_local && census_has(c, h))
+		if (is_local && is_stored(c, h))
 			census_note(c, h, CENSUS_STORED);
 		else
 			tally_buf_put(&absent, h, BLOB_HASH_LEN);
@@ -459,7 +465,7 @@ static void look_up_in_transit(struct census *c, tally_msec now_ms)
 			    &hashes, c->wanted[i].hash, BLOB_HASH_LEN);
 	pthread_mutex_unlock(&c->lock);
 	for (size_t at = 0; at < hashes.len; at += BLOB_HASH_LEN)
-		if (census_has(c, hashes.p + at))
+		if (is_stored(c, hashes.p + at))
 			census_note(c, hashes.p + at, CENSUS_STORED);
 	tally_buf_fini(&hashes);
 }
@@ -706,7 +712,7 @@ static void report(struct census *c, tally_msec fresh_ms, bool has_listed)
 	/* An empty mount point also has every chunk if there are none. */
 	if (c->directory == BLOB_DIRECTORY_DETACHED &&
 	    coverage_is_complete(&r) && !metrics_get(METRIC_BLOB_MISSING) &&
-	    (c->all.len || b->offload) && !c->lost_past)
+	    (c->all.len || b->offload))
 		blob_directory_replace(&b->opts.directory);
 }
 

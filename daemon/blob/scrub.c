@@ -149,7 +149,7 @@ void blob_scrub_tick(struct blob *b, struct blob_scrub *s, uint8_t *buf)
 		int err = 0;
 
 		if (!b->offload)
-			err = chunk_touch(b->chunks, hash)
+			err = chunk_exists(b->chunks, hash)
 				  ? scrub_chunk(b, hash, buf, &check)
 				  : TALLY_ENOTFOUND;
 		else if (blob_owns_bucket(b))

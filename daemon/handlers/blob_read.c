@@ -24,6 +24,7 @@ struct download {
 	struct transfer transfer;
 	struct blob_list list; /* size 0 for a single chunk of unknown length */
 	int status;
+	bool is_past;    /* trimming may release its chunks at any time */
 	uint64_t offset; /* of the next byte to send */
 	uint64_t end;
 	uint8_t *chunk;
@@ -74,6 +75,8 @@ static int run_load(struct blob *b, struct transfer *t)
 	struct past_point *point = t->request->view.point;
 	int err;
 
+	if (!d->chunk && d->is_past && d->end - d->offset > BLOB_CHUNK)
+		blob_touch(b, &d->list);
 	if (!d->chunk && !(d->chunk = tally_try_alloc(BLOB_CHUNK)))
 		return TALLY_ENOMEM;
 	for (uint64_t k = i + 1;
@@ -150,6 +153,7 @@ int handle_blob_get(struct request *r, const struct blob_get_args *a)
 	if (err)
 		return err;
 	d->status = range.status;
+	d->is_past = r->view.scope.past != NULL;
 	d->offset = range.first;
 	d->end = range.first + range.count;
 	return send_more(&d->transfer);

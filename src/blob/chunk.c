@@ -552,14 +552,20 @@ void chunk_remove(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
 
 /* --- reading */
 
-bool chunk_touch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
+bool chunk_exists(const struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
 {
 	char path[CHUNK_PATH_MAX];
-	bool exists;
 
 	chunk_path(c, hash, path);
+	return access(path, F_OK) == 0;
+}
+
+bool chunk_touch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
+{
+	bool exists;
+
 	pthread_mutex_lock(&c->lock);
-	exists = access(path, F_OK) == 0;
+	exists = chunk_exists(c, hash);
 	if (exists)
 		chunk_restart_grace(c, hash);
 	pthread_mutex_unlock(&c->lock);

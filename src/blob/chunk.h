@@ -62,6 +62,7 @@ int chunk_get_fast(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
     uint8_t *buf, uint32_t *out_len) TALLY_MUST_CHECK;
 /* Start reading a chunk into the page cache. Returns false if it is missing. */
 bool chunk_prefetch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN]);
+bool chunk_exists(const struct chunks *c, const uint8_t hash[BLOB_HASH_LEN]);
 /* Return whether the chunk exists, and restart its grace period. */
 bool chunk_touch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN]);
 

@@ -342,12 +342,10 @@ int fsm_op_chunks(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 int query_chunk(struct store_txn *t, const struct query_scope *s,
     const uint8_t hash[BLOB_HASH_LEN], uint64_t grace_ms)
 {
-	struct history_chunk retained;
 	struct chunk_record has;
 	int err = chunk_index_get(t, s->tenant, hash, &has);
 
-	if (err || is_current(&has, s->now_ms, grace_ms))
+	if (err)
 		return err;
-	err = history_chunk_get(t, s->tenant, hash, &retained);
-	return err || retained.count ? err : TALLY_ENOTFOUND;
+	return is_current(&has, s->now_ms, grace_ms) ? 0 : TALLY_ENOTFOUND;
 }

@@ -158,8 +158,9 @@ int query_tenant_name(
 int query_holdings(struct store_txn *t, query_holdings_fn on_tenant,
     void *arg) TALLY_MUST_CHECK;
 
-/* Check that the tenant's blobs or history reference the chunk, or that it has
- * uploaded, retained or released it within grace_ms before s->now_ms. */
+/* Check that a blob of the tenant references the chunk, or that the tenant has
+ * uploaded, retained or released it within grace_ms before s->now_ms. The
+ * history does not count: it is read by path, under the modes. */
 int query_chunk(struct store_txn *t, const struct query_scope *s,
     const uint8_t hash[BLOB_HASH_LEN], uint64_t grace_ms) TALLY_MUST_CHECK;
 

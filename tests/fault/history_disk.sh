@@ -6,7 +6,8 @@ set -eu
 . "${top_srcdir:?}/tests/fault/lib.sh"
 require jq
 export TALLY_MIN_FREE_BYTES=16M TALLY_RAFT_SNAPSHOT_LOG_BYTES=8M
-export TALLY_BLOBS_GRACE=1
+# Longer than the interval of the census, which must not restart it.
+export TALLY_BLOBS_GRACE=7
 
 history_is() {
 	[ "$(tally history status --json | jq "$1")" = true ]

@@ -174,6 +174,24 @@ test_wrong_key() {
 	crash 3 && start 3
 }
 
+# The bucket retains a deleted blob, but not the chunk that an append replaced.
+test_history() {
+	make_blob short && make_blob deleted
+	put 1 deleted
+	put 1 short
+	revision=$(on 1 --json history status | jq .revision)
+	on 1 blob rm deleted
+	echo more | cat "$work/short" - | on 1 blob put short -
+	wait_for has_copies short 0
+	drop_caches
+	for name in short deleted; do
+		wait_for on 2 blob get --at "$revision" "$name" "$work/copy"
+		cmp "$work/$name" "$work/copy"
+	done
+	on 1 history limits --bytes off --yes >"$work/out"
+	on 1 blob rm short
+}
+
 # Nothing is deleted while a member, which might be taking a backup, is down.
 test_collection() {
 	make_blob garbage && make_blob revived
@@ -299,8 +317,8 @@ test_copy_deletes_nothing() {
 }
 
 for t in settings migration repair every_member_names_a_lost_blob outage \
-	wrong_key collection hold backup member_removal recovery lost_object \
-	copy_deletes_nothing; do
+	wrong_key history collection hold backup member_removal recovery \
+	lost_object copy_deletes_nothing; do
 	echo "$t"
 	"test_$t"
 done

@@ -267,7 +267,7 @@ START_TEST(an_append_fits_a_budget_below_the_chunk)
 }
 END_TEST
 
-START_TEST(a_retained_chunk_is_readable_after_its_grace)
+START_TEST(a_hash_gives_no_access_to_the_history)
 {
 	struct query_scope s = {0};
 
@@ -276,8 +276,7 @@ START_TEST(a_retained_chunk_is_readable_after_its_grace)
 	(void)run(tfsm_op(CMD_DELETE, "x"));
 	s.now_ms = INT64_MAX;
 	s.tenant = tenant();
-	ck_assert_int_eq(query_chunk(t, &s, versions->hash, 1), 0);
-	s.tenant++;
+	ck_assert(is_protected(versions));
 	ck_assert_int_eq(
 	    query_chunk(t, &s, versions->hash, 1), TALLY_ENOTFOUND);
 }
@@ -315,7 +314,7 @@ int main(void)
 	    a_retry_may_have_other_patches,
 	    a_renamed_or_copied_blob_beyond_the_budget_displaces_nothing,
 	    an_append_fits_a_budget_below_the_chunk,
-	    a_retained_chunk_is_readable_after_its_grace,
+	    a_hash_gives_no_access_to_the_history,
 	    a_patch_has_its_documented_encoding};
 
 	return RUN_TESTS_WITHIN("history_chunk", on_open, on_close, tests);
