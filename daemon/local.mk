@@ -158,6 +158,9 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/restore.c \
 	daemon/handlers/scan.c \
 	daemon/handlers/scan.h \
+	daemon/handlers/undo.c \
+	daemon/handlers/undo.h \
+	daemon/handlers/undo_job.c \
 	daemon/handlers/secret.c \
 	daemon/handlers/stream.c \
 	daemon/handlers/stream.h \
@@ -246,6 +249,10 @@ libdaemon_a_SOURCES = \
 	daemon/service/restore_job.c \
 	daemon/service/restore_priv.h \
 	daemon/service/restore_source.c \
+	daemon/service/job_command.c \
+	daemon/service/job_command.h \
+	daemon/service/undo_report.c \
+	daemon/service/undo_report.h \
 	daemon/service/routing.c \
 	daemon/service/routing.h \
 	daemon/service/startup.c \

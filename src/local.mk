@@ -147,6 +147,7 @@ libcore_a_SOURCES = \
 	src/fsm/fsm_session.c \
 	src/fsm/fsm_tenant.c \
 	src/fsm/fsm_txn.c \
+	src/fsm/fsm_undo.c \
 	src/fsm/fsm_value.c \
 	src/fsm/history.h \
 	src/fsm/history_paths.c \
@@ -157,6 +158,11 @@ libcore_a_SOURCES = \
 	src/fsm/query.h \
 	src/fsm/query_event.c \
 	src/fsm/query_lock.c \
+	src/fsm/undo.h \
+	src/fsm/undo_check.c \
+	src/fsm/undo_plan.c \
+	src/fsm/undo_priv.h \
+	src/fsm/undo_select.c \
 	src/raftdir/raftdir.c \
 	src/raftdir/raftdir.h \
 	src/raftdir/raftdir_mark.c \

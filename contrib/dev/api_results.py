@@ -31,7 +31,7 @@ TYPES = {name: kind for kind, names in {
     "string": """action address alias allow client cluster_id code compression counters created
         data_hash emitted_at end entity error expires fence hash holder id key_id key_name kind
         label last_used leader leader_name limiting_factor listener location message mode name
-        node-badge-id node_id operation owner parent prefix reason revoked role safety_backup
+        node-badge-id node_id operation owner parent prefix reason revoked role
         seen self service session severity source space start state state_hash status step tenant
         time timeline timestamp topic type unit uptime wait wait_channel""",
 }.items() for name in names.split()}

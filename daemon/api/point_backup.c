@@ -58,7 +58,7 @@ int point_fail_tenant(
 
 static bool has_tenant(const struct search *s, const struct backup_info *b)
 {
-	return !*b->tenant || strcmp(b->tenant, s->tenant) == 0;
+	return !*b->tenant || !s->tenant || strcmp(b->tenant, s->tenant) == 0;
 }
 
 static int relate(
@@ -104,6 +104,33 @@ static int choose(struct search *s, const struct backup_inventory *inv)
 		    "(newest first): %s%s",
 		    count, s->name, ids, count > 8 ? ", ..." : "");
 	return count ? 0 : TALLY_ENOTFOUND;
+}
+
+int point_find_label(struct backups *b, struct host *h, const char *label,
+    const char *tenant, char out[BACKUP_ID_LEN + 1], struct tally_errmsg *msg)
+{
+	struct search s = {.host = h, .name = label, .tenant = tenant};
+	struct backup_inventory inv = {0};
+	int err = backups_list(b, &inv, NULL, &s.job.msg);
+
+	if (!err && (err = choose(&s, &inv)) == TALLY_ENOTFOUND)
+		(void)tally_fail(
+		    &s.job.msg, err, "\"%.100s\" is not " POINT_SYNTAX, label);
+	backup_inventory_fini(&inv);
+	memcpy(out, s.id, sizeof(s.id));
+	return err ? tally_fail(msg, err, "%s", s.job.msg.text) : 0;
+}
+
+int point_check_backup(
+    struct store_txn *t, uint32_t tenant, const struct store_state *state)
+{
+	struct history_view view;
+	int err = history_view_open(t, tenant, state->revision, &view);
+
+	if (!err && view.has_changes && view.time_ns > state->clock_ns)
+		err = TALLY_ERANGE;
+	history_view_close(&view);
+	return err;
 }
 
 static int describe(struct search *s, const struct backup_ref *ref)
@@ -158,19 +185,13 @@ static int run_search(struct backup_job *j)
 static bool is_in_history(const struct search *s)
 {
 	const struct view *v = &s->request->view;
-	struct history_view view;
-	bool is_same;
 
 	if (s->relation != PAST_OWN || s->request->args.common.rebuild)
 		return false;
 	/* The barrier will wait for it, unless it does not exist. */
 	if (s->state.revision > store_state(v->txn)->revision)
 		return true;
-	is_same = !history_view_open(
-		      v->txn, v->scope.tenant, s->state.revision, &view) &&
-		  (view.time_ns <= s->state.clock_ns || !view.has_changes);
-	history_view_close(&view);
-	return is_same;
+	return !point_check_backup(v->txn, v->scope.tenant, &s->state);
 }
 
 static int fail_search(struct search *s)

@@ -213,9 +213,10 @@ struct node {
 	_Atomic bool disk_full;
 	_Atomic bool is_quorum_spent; /* quorum.allowance is 0 */
 	_Atomic bool store_full;
-	_Atomic uint64_t marked_term; /* term whose barrier is visible */
-	_Atomic uint64_t ready_term;  /* 0 = not ready */
-	_Atomic uint64_t term;        /* see node_term */
+	_Atomic uint64_t checked_bytes; /* the size that store_full reflects */
+	_Atomic uint64_t marked_term;   /* term whose barrier is visible */
+	_Atomic uint64_t ready_term;    /* 0 = not ready */
+	_Atomic uint64_t term;          /* see node_term */
 	_Atomic uint64_t waiting_ops;
 	_Atomic uint64_t waiting_bytes;
 	_Atomic uint64_t leader_id;

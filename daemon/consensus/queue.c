@@ -80,6 +80,7 @@ void node_check_store(struct node *n, uint64_t bytes)
 {
 	if (bytes < n->full_bytes)
 		n->full_bytes = 0;
+	atomic_store(&n->checked_bytes, bytes);
 	atomic_store(
 	    &n->store_full, n->full_bytes || bytes >= n->opts.max_store_bytes);
 }
@@ -509,11 +510,18 @@ void node_time_out(struct node *n)
 /* Return the limit that currently refuses every write that adds data. */
 static enum write_limit node_full_limit(struct node *n)
 {
+	struct apply_view v;
+
 	if (atomic_load(&n->disk_full) || atomic_load(&n->is_quorum_spent) ||
 	    apply_stalled(n->opts.apply))
 		return WRITE_LIMIT_DISK;
-	return atomic_load(&n->store_full) ? WRITE_LIMIT_STORE
-					   : WRITE_LIMIT_NONE;
+	if (!atomic_load(&n->store_full))
+		return WRITE_LIMIT_NONE;
+	/* A write that follows a removal must not wait for the next check. */
+	apply_view(n->opts.apply, &v);
+	return v.executed_store_bytes < atomic_load(&n->checked_bytes)
+		   ? WRITE_LIMIT_NONE
+		   : WRITE_LIMIT_STORE;
 }
 
 /* On becoming leader, apply the space check to proposals queued before. */
@@ -649,6 +657,9 @@ static void on_deferred(struct proposal *p, void *arg)
 	struct node *n = arg;
 
 	p->effect = budget_correct(p->effect, p->result.need);
+	/* A restore that was taken for a removal may have come to need space.
+	 */
+	p->grows |= p->result.need.grows > 0;
 	p->limit = WRITE_LIMIT_BACKLOG;
 	cmd_result_fini(&p->result);
 	cmd_result_init(&p->result);

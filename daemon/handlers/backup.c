@@ -315,7 +315,7 @@ int handle_backup_new(struct request *r, const struct backup_new_args *a)
 	if (!err && strcmp(c->order.label, OP_SAFETY_LABEL) == 0)
 		err = request_fail(r, TALLY_EINVAL,
 		    "the label \"" OP_SAFETY_LABEL
-		    "\" is reserved for safety backups; choose another");
+		    "\" is reserved; choose another");
 	if (!err && a->has_tenant)
 		err = set_tenant(c, a->tenant);
 	if (!err)

@@ -190,8 +190,10 @@ static void put_time(const char *name, int64_t time_ns, struct tally_buf *out)
 
 static const char *cause_name(uint8_t command)
 {
-	if (command == CMD_RESTORE_COMMIT)
+	if (command == CMD_RESTORE_COMMIT || command == CMD_RESTORE)
 		return "restore";
+	if (command == CMD_REVERT)
+		return "revert";
 	return command == CMD_CLEAR ? "clear" : NULL;
 }
 

@@ -1,18 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The operations of the online restore; see service/restore.h. */
+/* The operations of the online restore; see undo.h and service/restore.h. */
 #include <config.h>
 
 #include "daemon/handlers/handlers.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
-#include "backup/catalog.h"
-#include "daemon/api/audit.h"
+#include "daemon/handlers/undo.h"
 #include "daemon/service/restore.h"
+#include "wire/point.h"
 
 struct restoration {
-	struct restore_order order;
-	struct request *request;
+	struct undo undo;
+	struct restore_order order; /* if the history cannot serve it */
+	struct tally_errmsg why;    /* it cannot */
 };
 
 static const char *copy_text(struct request *r, struct tally_bytes text)
@@ -20,45 +22,81 @@ static const char *copy_text(struct request *r, struct tally_bytes text)
 	return memcpy(arena_alloc(&r->arena, text.len + 1), text.p, text.len);
 }
 
-static void audit_restore(const struct request *r,
-    const struct restore_order *o, int err, uint64_t revision)
-{
-	struct tally_buf *line = audit_event_begin(r, "restore");
-	const char *source = o->upload ? "upload"
-			     : o->from ? o->from
-				       : "archive";
-
-	if (!line)
-		return;
-	json_add(line, "source",
-	    tally_bytes(source, strnlen(source, TALLY_PATH_MAX)));
-	if (o->tenant)
-		json_add(line, "tenant_id", tally_bytes_str(o->tenant));
-	if (o->prefix)
-		json_add(line, "prefix",
-		    tally_bytes(o->prefix, strnlen(o->prefix, TALLY_PATH_MAX)));
-	if (err)
-		json_add(line, "code", tally_bytes_str(tally_err_name(err)));
-	else
-		tally_buf_printf(line, ",\"revision\":%" PRIu64, revision);
-	audit_event_end(r);
-}
-
-static void on_restored(
+static void on_staged(
     struct restore_order *o, int err, uint64_t revision, const char *reason)
 {
-	struct request *r = list_of(o, struct restoration, order)->request;
+	struct restoration *c = list_of(o, struct restoration, order);
+	struct request *r = c->undo.request;
 
-	if (!o->is_dry_run)
-		audit_restore(r, o, err, revision);
-	if (revision)
-		request_set_revision(r, revision);
-	request_finish(
-	    r, err ? request_fail(r, err, "%s", reason) : reply_json(r));
+	c->undo.revision = revision;
+	if (err && *c->why.text)
+		(void)request_fail(r, err, "%s; %s", c->why.text, reason);
+	else if (err)
+		(void)request_fail(r, err, "%s", reason);
+	undo_finish(&c->undo, err);
+}
+
+/* Continue with a source that the history does not cover. */
+static int stage(struct undo *u)
+{
+	struct restoration *c = list_of(u, struct restoration, undo);
+	struct restore_order *o = &c->order;
+	struct request *r = u->request;
+
+	if (*u->backup.id) {
+		o->from = u->backup.id;
+	} else if (u->point) {
+		c->why = r->msg;
+		o->target = u->target;
+		if (!r->host->parts.archiver)
+			return request_fail(r, TALLY_ERANGE,
+			    "%s; this node has no archive, so restore a backup",
+			    c->why.text);
+	}
+	o->tenant = u->cmd.tenant.len ? copy_text(r, u->cmd.tenant) : NULL;
+	o->prefix = u->cmd.key.len ? copy_text(r, u->cmd.key) : NULL;
+	o->policy = (enum undo_policy)u->cmd.number;
+	o->saved = *u->saved.id ? u->saved.id : NULL;
+	o->saved_tenant = *u->saved.tenant ? u->saved.tenant : NULL;
+	o->saved_revision = u->saved.state.revision;
+	o->is_dry_run = u->is_dry_run;
+	o->caller = u->cmd.caller;
+	o->idem = u->cmd.idem;
+	o->out = &r->out;
+	o->on_done = on_staged;
+	return restore_submit(r->host, o, &r->msg);
+}
+
+static int set_target(
+    struct request *r, const struct restore_args *a, struct restoration *c)
+{
+	struct archive_target *target = &c->order.target;
+	char *text = arena_alloc(&r->arena, 24);
+	struct point_spec spec = {0};
+
+	if (a->has_time &&
+	    (!point_parse(a->time, &spec) ||
+		!(spec.kind == POINT_TIME || spec.kind == POINT_AGO)))
+		return request_fail(r, TALLY_EINVAL,
+		    "argument \"time\" must be an RFC 3339 time with a zone, "
+		    "such as 2026-12-25T14:30:00Z, or a relative time");
+	(void)snprintf(text, 24, "%" PRIu64, a->revision);
+	if (!a->has_from) {
+		c->undo.point = a->has_time ? a->time : text;
+		return 0;
+	}
+	if (spec.kind == POINT_AGO)
+		return request_fail(r, TALLY_EINVAL,
+		    "another archive requires an RFC 3339 time");
+	*target = (struct archive_target){
+	    .kind = a->has_time ? ARCHIVE_TIME : ARCHIVE_REVISION,
+	    .time_ns = spec.time_ns,
+	    .revision = a->revision};
+	return 0;
 }
 
 static int set_source(
-    struct request *r, const struct restore_args *a, struct restore_order *o)
+    struct request *r, const struct restore_args *a, struct restoration *c)
 {
 	const bool has_target = a->has_time || a->has_revision;
 	const bool is_location =
@@ -67,71 +105,52 @@ static int set_source(
 	if (!a->has_from && !a->has_upload && !has_target)
 		return request_fail(r, TALLY_EINVAL,
 		    "name a backup, a time or a revision to restore");
-	if (a->has_from && !is_location && !backup_id_valid(a->from) &&
-	    strcmp(a->from, "latest") != 0)
-		return request_fail(r, TALLY_EINVAL,
-		    "argument \"from\" must be a backup ID, latest, an "
-		    "absolute path or an s3:// URL");
 	if (has_target && (a->has_upload || (a->has_from && !is_location)))
 		return request_fail(r, TALLY_EINVAL,
-		    "a backup holds a single revision; a time or revision "
-		    "requires the archive");
-	if (a->has_time && !tally_clock_parse(a->time, &o->target.time_ns))
-		return request_fail(r, TALLY_EINVAL,
-		    "argument \"time\" must be an RFC 3339 time with a zone, "
-		    "such as 2026-12-25T14:30:00Z");
-	if (has_target)
-		o->target.kind = a->has_time ? ARCHIVE_TIME : ARCHIVE_REVISION;
-	o->target.revision = a->revision;
-	o->from = a->has_from ? a->from : NULL;
-	o->upload = a->has_upload ? a->upload : NULL;
-	return 0;
+		    "give only one point; a time or revision can be combined "
+		    "only with the location of an archive");
+	c->order.from = is_location ? a->from : NULL;
+	c->order.upload = a->has_upload ? a->upload : NULL;
+	c->undo.point = a->has_from && !is_location ? a->from : NULL;
+	c->undo.source = a->has_upload ? "upload" : a->from;
+	return has_target ? set_target(r, a, c) : 0;
 }
 
 /* A client that works within a tenant restores only that tenant. */
 static int set_scope(
-    struct request *r, const struct restore_args *a, struct restore_order *o)
+    struct request *r, const struct restore_args *a, struct undo *u)
 {
 	if (a->has_tenant && r->headers.tenant.p &&
 	    !tally_bytes_eq(a->tenant, r->headers.tenant))
 		return request_fail(r, TALLY_EINVAL,
 		    "argument \"tenant\" conflicts with X-Tally-Tenant");
-	if (a->has_prefix && memchr(a->prefix.p, 0, a->prefix.len))
-		return request_fail(
-		    r, TALLY_EINVAL, "argument \"prefix\" contains a NUL byte");
-	if (a->has_prefix)
-		o->prefix = copy_text(r, a->prefix);
 	if (a->has_tenant)
-		o->tenant = copy_text(r, a->tenant);
-	else if (a->has_prefix || r->headers.tenant.p)
-		o->tenant = copy_text(r, r->client.tenant);
-	return 0;
+		u->cmd.tenant = a->tenant;
+	else if (!a->has_path && !a->has_prefix && !r->headers.tenant.p)
+		u->cmd.tenant.len = 0;
+	return undo_set_path(u, a->has_path ? a->path : a->prefix);
 }
 
 int handle_restore(struct request *r, const struct restore_args *a)
 {
 	struct restoration *c = arena_alloc(&r->arena, sizeof(*c));
+	struct undo *u = &c->undo;
 	int err;
 
-	c->request = r;
-	c->order = (struct restore_order){.is_dry_run = a->dry_run,
-	    .caller = {.uid = r->client.caller.uid},
-	    .idem = arena_copy(&r->arena, r->headers.idempotency_key),
-	    .out = &r->out,
-	    .on_done = on_restored};
-	propose_set_author(r, &c->order.caller);
-	err = set_source(r, a, &c->order);
+	undo_init(u, r, CMD_RESTORE);
+	u->cmd.caller.flags = 0;
+	u->cmd.number = a->skip_conflicts ? UNDO_SKIP : UNDO_REFUSE;
+	u->is_dry_run = a->dry_run;
+	u->saved_name = a->has_saved ? a->saved : NULL;
+	u->on_outside = stage;
+	err = set_source(r, a, c);
 	if (!err)
-		err = set_scope(r, a, &c->order);
+		err = set_scope(r, a, u);
 	if (!err && !a->dry_run && !a->yes)
 		err = request_fail(r, TALLY_EINVAL,
 		    "a restore replaces current data; add --yes to confirm, or "
 		    "--dry-run to list the changes");
-	if (!err)
-		err = restore_submit(r->host, &c->order, &r->msg);
-	if (!err)
-		(void)request_ref(r);
-	return err;
+	return err ? err : undo_submit(u);
 }
 
 int handle_restore_status(struct request *r)

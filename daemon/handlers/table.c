@@ -50,6 +50,7 @@ static const struct service *const services[] = {
     &maintenance_service,
     &backup_schedule_service,
     &restore_service,
+    &undo_service,
     &node_metrics_service,
     &trend_service,
     &metrics_port_service,

@@ -268,7 +268,7 @@ static int create(struct backup_job *j)
 		    F_I64("duration_ms", duration_ns / NS_PER_MS), F_END);
 	}
 	backups_save_metrics(j->backups);
-	if (!err && !c->order->skips_retention)
+	if (!err)
 		retain(j->backups, c);
 	/* The client must not conclude that it could not reach the daemon. */
 	return err == TALLY_ECONN ? TALLY_EIO : err;

@@ -49,7 +49,6 @@ struct backup_order {
 	 * unless it is 0. The result is TALLY_EEXIST if that one is complete,
 	 * and TALLY_EBUSY if it is running. */
 	int64_t unless_since_s;
-	bool skips_retention;
 	/* Optional; called once the backup has an ID. */
 	void (*on_started)(struct backup_order *o, const char *id);
 	/* m is NULL after an error, and is valid only during the call. */

@@ -201,16 +201,12 @@ void restore_status(struct host *h, struct tally_buf *out)
 {
 	const struct restores *s = host_state(h, &restore_service);
 	const struct restore_progress *p = &s->progress;
-	const struct backup_progress *safety = &backups_of(h)->progress;
 
 	if (!s->is_busy || s->job.run != run_order)
 		backups_progress_json("", "entries", 0, 0, out);
 	else if (p->step == RESTORE_READING)
 		backups_progress_json("reading the source", "entries",
 		    p->source.entries_done, p->source.entries_total, out);
-	else if (p->step == RESTORE_BACKING_UP)
-		backups_progress_json("taking the safety backup", "entries",
-		    safety->entries_done, safety->entries_total, out);
 	else
 		backups_progress_json(
 		    p->step == RESTORE_COMPARING ? "comparing" : "applying",

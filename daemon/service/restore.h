@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The online restore. It materializes and verifies a recovery point in a
- * scratch directory, stages the differences through the log, takes a safety
- * backup, and commits; see fsm/fsm_restore.c. API thread only.
+ * The online restore from a source outside the history. It materializes and
+ * verifies a recovery point in a scratch directory, stages the differences
+ * through the log, and commits; see fsm/fsm_restore.c. API thread only.
  */
 #ifndef TALLY_DAEMON_SERVICE_RESTORE_H
 #define TALLY_DAEMON_SERVICE_RESTORE_H
@@ -10,6 +10,7 @@
 #include "archive/archive.h"
 #include "backup/progress.h"
 #include "daemon/service/host.h"
+#include "fsm/undo.h"
 
 /* Must be added after backup_service. */
 extern const struct service restore_service;
@@ -19,7 +20,6 @@ struct restore_progress {
 	_Atomic enum {
 		RESTORE_READING,
 		RESTORE_COMPARING,
-		RESTORE_BACKING_UP,
 		RESTORE_COMMITTING
 	} step;
 	struct backup_progress source;
@@ -34,7 +34,12 @@ struct restore_order {
 	const char *from;
 	struct archive_target target;
 	const char *tenant; /* NULL for all that the source covers */
-	const char *prefix; /* NULL for all paths; requires tenant */
+	const char *prefix; /* a path, or NULL for all; requires tenant */
+	enum undo_policy policy;
+	/* The ID of a backup that may take the place of the history for what is
+	 * overwritten, and its only tenant. Each may be NULL. */
+	const char *saved, *saved_tenant;
+	uint64_t saved_revision;
 	bool is_dry_run;
 	struct cmd_caller caller;
 	struct tally_bytes idem;           /* idempotency key; may be empty */

@@ -39,20 +39,17 @@ static bool accepts_api_key(
 static bool accepts_path(
     struct record_filter *f, struct tally_bytes path, struct tally_bytes value)
 {
-	size_t len = strlen(f->prefix);
+	const struct tally_bytes top =
+	    tally_path_trim(tally_bytes_str(f->prefix));
 	struct entry e;
 
-	if (path.len >= len) {
-		bool matches = len == 0 || memcmp(path.p, f->prefix, len) == 0;
-
-		f->prefix_matches += matches;
-		return matches;
+	if (tally_path_within(path, top)) {
+		f->prefix_matches++;
+		return true;
 	}
 	/* The directories above the prefix carry its owners and modes. */
-	return path.len == 0 ||
-	       (memcmp(path.p, f->prefix, path.len) == 0 &&
-		   f->prefix[path.len] == '/' && entry_decode(value, &e) == 0 &&
-		   e.kind == TALLY_KIND_DIR);
+	return tally_path_under(top, path) && entry_decode(value, &e) == 0 &&
+	       e.kind == TALLY_KIND_DIR;
 }
 
 bool record_filter_accepts(struct record_filter *f, enum store_db db,
@@ -84,7 +81,7 @@ int record_filter_finish(
 		    "there is no tenant \"%s\"", f->tenant);
 	if (f->prefix && !f->prefix_matches)
 		return tally_fail(msg, TALLY_ENOTFOUND,
-		    "no key or blob of tenant \"%s\" starts with \"%s\"",
+		    "no key or blob of tenant \"%s\" is at or below \"%s\"",
 		    f->tenant, f->prefix);
 	return 0;
 }

@@ -25,7 +25,7 @@ struct backup_info {
 	enum backup_state state;
 	int64_t created_s;
 	bool is_encrypted;
-	bool is_safety; /* taken by an online restore */
+	bool is_safety; /* has OP_SAFETY_LABEL */
 	uint64_t site;  /* the caller's number for the location */
 	/* Set by backup_inventory_sort(): the length of its chain, or 0 unless
 	 * it and all its ancestors are complete. */

@@ -51,7 +51,14 @@ static bool is_dir(const struct found *f)
 	return f->record.len && f->e.kind == TALLY_KIND_DIR;
 }
 
-static int emit(struct walk *w, enum plan_action action,
+static int64_t stored_bytes(struct tally_bytes path, const struct found *f)
+{
+	return f->record.len
+		   ? (int64_t)(ENTRY_KEY_HEAD_LEN + path.len + f->record.len)
+		   : 0;
+}
+
+static int emit(struct walk *w, enum undo_action action,
     struct tally_bytes path, const struct found *wanted,
     const struct found *live)
 {
@@ -61,6 +68,7 @@ static int emit(struct walk *w, enum plan_action action,
 	    .path = path,
 	    .record = wanted->record,
 	    .entry = wanted->record.len ? wanted->e : live->e,
+	    .growth = stored_bytes(path, wanted) - stored_bytes(path, live),
 	    .is_live = live->record.len &&
 		       tally_bytes_eq(live->e.value, wanted->e.value)};
 
@@ -68,43 +76,40 @@ static int emit(struct walk *w, enum plan_action action,
 }
 
 /* Decide what path must become. */
-static int find_wanted(struct walk *w, struct tally_bytes path,
-    const struct found *live, struct found *out)
+static int find_wanted(
+    struct walk *w, struct tally_bytes path, struct found *out)
 {
-	struct tally_attr attr;
 	int err = find(&w->point, path, out);
 
 	if (!err && out->record.len &&
 	    entry_is_expired(&out->e, w->plan->now_ms))
 		*out = (struct found){0};
-	if (err || out->record.len || !is_dir(live))
-		return err;
-	/* A directory that had no record retains its present attributes. */
-	err = query_stat(w->point.txn, &w->point.scope, path, &attr);
-	if (!path.len || (!err && attr.kind == TALLY_KIND_DIR))
-		*out = *live;
-	return err == TALLY_ENOTFOUND ? 0 : err;
+	return err;
 }
 
 static int compare(struct walk *w, struct tally_bytes path, bool is_forced)
 {
-	enum plan_action action = PLAN_KEEP;
+	enum undo_action action = UNDO_KEEP;
+	struct tally_attr implicit;
 	struct found live, wanted;
 	int err = find(&w->live, path, &live);
 
 	if (!err)
-		err = find_wanted(w, path, &live, &wanted);
+		err = find_wanted(w, path, &wanted);
 	if (err)
 		return err;
 	if (!live.record.len != !wanted.record.len)
-		action = live.record.len ? PLAN_REMOVE : PLAN_ADD;
+		action = live.record.len ? UNDO_REMOVE : UNDO_ADD;
 	else if (live.record.len && !stage_entry_eq(&live.e, &wanted.e))
-		action = PLAN_CHANGE;
+		action = UNDO_CHANGE;
+	if (action == UNDO_REMOVE && is_dir(&live) &&
+	    !query_stat(w->point.txn, &w->point.scope, path, &implicit))
+		action = UNDO_CHANGE; /* it only loses its record */
 	if (is_forced)
-		return action == PLAN_KEEP
+		return action == UNDO_KEEP
 			   ? emit(w, action, path, &wanted, &live)
 			   : 0;
-	return action == PLAN_KEEP ? 0 : emit(w, action, path, &wanted, &live);
+	return action == UNDO_KEEP ? 0 : emit(w, action, path, &wanted, &live);
 }
 
 static int on_point_entry(struct walk *w, struct tally_bytes path)
@@ -147,14 +152,14 @@ static int each(struct walk *w, const struct side *s, enum store_db db,
 		return err;
 	err = store_iter_seek(it, low, &key, &value);
 	while (!err && tally_bytes_starts(key, low) &&
-	       !(stop = fn(w, entry_key_path(key))))
+	       (!tally_path_within(entry_key_path(key), w->prefix) ||
+		   !(stop = fn(w, entry_key_path(key)))))
 		err = store_iter_next(it, &key, &value);
 	store_iter_close(it);
 	return stop || err == TALLY_ENOTFOUND ? stop : err;
 }
 
-/* The directories above the prefix are created if they are missing. The one
- * that the prefix names is removed if the point does not have it. */
+/* The directories above the prefix are created if they are missing. */
 static int compare_above(struct walk *w, struct tally_bytes path)
 {
 	struct found live, wanted;
@@ -162,19 +167,10 @@ static int compare_above(struct walk *w, struct tally_bytes path)
 
 	if (!err)
 		err = find(&w->point, path, &wanted);
-	if (err)
+	if (err || !w->point_entries || !is_dir(&wanted))
 		return err;
-	if (path.len + 1 == w->prefix.len && !w->point_entries) {
-		w->plan->matches += is_dir(&live) || is_dir(&wanted);
-		if (!is_dir(&wanted))
-			return is_dir(&live) ? emit(w, PLAN_REMOVE, path,
-						   &(struct found){0}, &live)
-					     : 0;
-	} else if (!w->point_entries || !is_dir(&wanted)) {
-		return 0;
-	}
 	return emit(
-	    w, is_dir(&live) ? PLAN_KEEP : PLAN_ADD, path, &wanted, &live);
+	    w, is_dir(&live) ? UNDO_KEEP : UNDO_ADD, path, &wanted, &live);
 }
 
 static int walk_space(

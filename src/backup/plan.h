@@ -7,24 +7,17 @@
 #define TALLY_BACKUP_PLAN_H
 
 #include "store/store.h"
-#include "wire/entry.h"
-
-enum plan_action {
-	PLAN_KEEP, /* no difference, but the item must still be staged */
-	PLAN_ADD,
-	PLAN_CHANGE,
-	PLAN_REMOVE,
-	PLAN_ACTIONS
-};
+#include "wire/stage.h"
 
 /* Valid during the callback. */
 struct plan_item {
-	enum plan_action action;
+	enum undo_action action; /* even UNDO_KEEP must be staged */
 	struct tally_bytes tenant;
 	enum tally_space space;
 	struct tally_bytes path;
 	struct tally_bytes record; /* empty if the path must not exist */
 	struct entry entry;        /* the record, or else the live entry */
+	int64_t growth;            /* of the store, in bytes */
 	bool is_live;              /* the live store has the same value */
 };
 
@@ -32,7 +25,7 @@ struct plan {
 	struct store_txn *live;
 	struct store_txn *point;
 	const char *tenant; /* NULL for all */
-	const char *prefix; /* NULL for all paths */
+	const char *prefix; /* a path with everything below it; NULL for all */
 	int64_t now_ms; /* entries that have expired by then count as absent */
 	/* A nonzero result ends the walk and is returned. */
 	int (*on_item)(const struct plan_item *item, void *arg);

@@ -57,6 +57,8 @@ enum cli_opt_id {
 	CLI_REPORT,
 	CLI_YES,
 	CLI_DRY_RUN,
+	CLI_SAVED,
+	CLI_SKIP_CONFLICTS,
 	CLI_SHARED,
 	CLI_NO_WAIT,
 	CLI_WAIT,
@@ -370,6 +372,7 @@ int cli_readlink(struct cli *c);
 int cli_recover(struct cli *c);
 int cli_rotate_secret(struct cli *c);
 int cli_restore(struct cli *c);
+int cli_revert(struct cli *c);
 int cli_topics(struct cli *c);
 int cli_ttl(struct cli *c);
 int cli_support_bundle(struct cli *c);

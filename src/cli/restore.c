@@ -23,6 +23,7 @@
 #include "cli/dir.h"
 #include "cli/restore.h"
 #include "s3/backend.h"
+#include "wire/point.h"
 #include "wire/text.h"
 
 enum { PROGRESS_MS = 500, COPY_BYTES = 64 << 10 };
@@ -371,57 +372,84 @@ static bool has_key(const struct cli *c)
 	return c->given[CLI_KEY_FILE] || c->given[CLI_PASSPHRASE_FILE];
 }
 
+/* Assign the operands. *out_point is NULL if an option names the source. */
+static int take_operands(
+    struct cli *c, const char **out_point, struct tally_errmsg *msg)
+{
+	const bool has_source = c->given[CLI_FROM_FILE] || c->given[CLI_TIME] ||
+				c->given[CLI_REVISION];
+	unsigned next = 0;
+
+	*out_point = c->given[CLI_AT];
+	if (c->given[CLI_AT] && has_source)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "--at conflicts with --from, --time and --revision");
+	if (!*out_point && !has_source && c->n_args)
+		*out_point = c->args[next++];
+	if (next < c->n_args && !c->given[CLI_PREFIX] && *c->args[next])
+		c->given[CLI_PREFIX] = c->args[next++];
+	if (next < c->n_args)
+		return tally_fail(msg, TALLY_EINVAL, "unexpected operand '%s'",
+		    c->args[next]);
+	if (*out_point &&
+	    (**out_point == '/' || object_store_is_s3(*out_point)))
+		return tally_fail(
+		    msg, TALLY_EINVAL, "name a file or a URL with --from");
+	if (!has_source && !*out_point)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "a POINT, or one of --from, --time and --revision, is "
+		    "required");
+	return 0;
+}
+
 static int check_usage(const struct cli *c, struct tally_errmsg *msg)
 {
-	const char *from = c->given[CLI_FROM_FILE];
-	const bool has_target = c->given[CLI_TIME] || c->given[CLI_REVISION];
+	const uint64_t online_only = CLI_BIT(CLI_DRY_RUN) | CLI_BIT(CLI_SAVED) |
+				     CLI_BIT(CLI_SKIP_CONFLICTS);
+	const char *from = c->given[CLI_FROM_FILE], *time = c->given[CLI_TIME];
 	const bool is_offline = c->given[CLI_DATA_DIR];
-	int err = cli_archive_target(c, &(struct archive_target){0}, msg);
+	struct point_spec spec;
+	int err = 0;
 
+	/* Only the daemon resolves a relative time. */
+	if (from || !time || c->given[CLI_REVISION] ||
+	    !point_parse(time, &spec) || spec.kind != POINT_AGO)
+		err = cli_archive_target(c, &(struct archive_target){0}, msg);
 	if (err)
 		return err;
 	if (!from && (is_offline || has_key(c)))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "--from SOURCE is required with --data-dir or a key");
-	if (!from && !has_target)
-		return tally_fail(msg, TALLY_EINVAL,
-		    "one of --from, --time and --revision is required");
-	if (from && has_target && is_backup_name(from))
+	if (from && (time || c->given[CLI_REVISION]) && is_backup_name(from))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "--time and --revision require an archive, not a backup");
 	if (is_offline)
 		return cli_check_options(c,
-		    cli_options(c->cmd) & ~CLI_BIT(CLI_DRY_RUN) &
+		    cli_options(c->cmd) & ~online_only &
 			~(is_backup_name(from) ? 0 : CLI_ONLINE),
 		    msg);
-	if (!c->given[CLI_YES] && !c->given[CLI_DRY_RUN])
-		return tally_fail(msg, TALLY_EINVAL,
-		    "without --data-dir, this replaces data in the running "
-		    "cluster; add --yes to confirm, or --dry-run to list the "
-		    "changes");
 	return 0;
 }
 
 int cli_restore(struct cli *c)
 {
-	const char *from = c->given[CLI_FROM_FILE];
+	const char *point, *from = c->given[CLI_FROM_FILE];
 	struct restore r = {.cli = c,
 	    .dir = c->given[CLI_DATA_DIR],
 	    .spool_fd = -1,
-	    .opts = {.tenant = c->given[CLI_TENANT],
-		.prefix = c->given[CLI_PREFIX],
-		.progress = &r.progress}};
+	    .opts = {.tenant = c->given[CLI_TENANT], .progress = &r.progress}};
 	struct tally_errmsg misuse;
 	int err, status = CLI_DONE;
 
-	if (check_usage(c, &misuse))
+	if (take_operands(c, &point, &misuse) || check_usage(c, &misuse))
 		return cli_misuse(c, "restore", misuse.text);
+	r.opts.prefix = c->given[CLI_PREFIX];
 	if (!r.dir) /* the operation determines whether a tenant applies */
 		status = cli_reopen(c, "restore");
 	if (status)
 		return status;
 	if (!r.dir && (!from || (is_backup_name(from) && !has_key(c))))
-		return cli_restore_remote(c);
+		return cli_restore_remote(c, from ? from : point);
 	if (r.opts.prefix && !r.opts.tenant)
 		r.opts.tenant = "default";
 	err = crypt_key_load(c->given[CLI_KEY_FILE],

@@ -9,8 +9,9 @@
 #include "backup/point.h"
 #include "cli/cli.h"
 
-/* Restore from one of the daemon's own backups, or from its archive. */
-int cli_restore_remote(struct cli *c);
+/* Restore a point that the daemon resolves. It is NULL with --time or
+ * --revision. */
+int cli_restore_remote(struct cli *c, const char *point);
 /* Write the part of p that opts->tenant and the options select to an unlinked
  * backup file, using scratch_dir. Completes *opts. Returns 0 or an error. */
 int cli_restore_pack(const struct cli *c, struct recovery_point *p,

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* `tally restore` without --data-dir. */
+/* `tally revert`, and `tally restore` without --data-dir. */
 #include <config.h>
 
 #include "cli/restore.h"
@@ -14,7 +14,7 @@
 
 enum { PIECE_BYTES = 1 << 20 };
 
-static void print_change(const cJSON *change)
+static void print_path(const cJSON *change)
 {
 	const char *tenant =
 	    cJSON_GetStringValue(cJSON_GetObjectItem(change, "tenant"));
@@ -25,12 +25,11 @@ static void print_change(const cJSON *change)
 	    strcmp(cli_field(change, "type"),
 		tally_kind_name(TALLY_KIND_DIR)) == 0)
 		tally_buf_u8(&key, '/');
-	(void)printf("%-6s  ", cli_field(change, "op"));
 	if (tenant && strcmp(tenant, "default") != 0)
 		(void)printf("%s:", tenant);
-	(void)printf("%s/", cli_field(change, "space"));
+	if (*cli_field(change, "space"))
+		(void)printf("%s/", cli_field(change, "space"));
 	cli_print_name(tally_buf_bytes(&key));
-	(void)putchar('\n');
 	tally_buf_fini(&key);
 }
 
@@ -39,20 +38,53 @@ static bool is_nonzero(const cJSON *json, const char *name)
 	return cJSON_GetNumberValue(cJSON_GetObjectItem(json, name)) > 0;
 }
 
-static void print_result(
-    const struct cli *c, const cJSON *json, const char *source)
+static void print_entries(const cJSON *json)
 {
-	const cJSON *change;
+	const cJSON *item;
 
-	cJSON_ArrayForEach(change, cJSON_GetObjectItem(json, "changes"))
-	    print_change(change);
+	cJSON_ArrayForEach(item, cJSON_GetObjectItem(json, "changes"))
+	{
+		(void)printf("%-6s  ", cli_field(item, "op"));
+		print_path(item);
+		(void)putchar('\n');
+	}
+	cJSON_ArrayForEach(item, cJSON_GetObjectItem(json, "conflicts"))
+	{
+		(void)fputs(is_nonzero(json, "skipped") ? "skipped conflict  "
+							: "conflict  ",
+		    stdout);
+		print_path(item);
+		(void)printf(" %s\n", cli_field(item, "message"));
+	}
 	if (cJSON_IsTrue(cJSON_GetObjectItem(json, "truncated")))
-		(void)puts("(further changes are not listed)");
-	(void)printf("%s %s: %s added, %s changed, %s removed\n",
-	    c->given[CLI_DRY_RUN] ? "would restore" : "restored",
-	    source ? source : cli_field(json, "source"),
+		(void)puts("(further entries are not listed)");
+	cJSON_ArrayForEach(item, cJSON_GetObjectItem(json, "gaps"))
+	{
+		(void)fputs("not covered: ", stdout);
+		print_path(item);
+		(void)puts(", whose history was purged or is excluded");
+	}
+}
+
+static void print_result(const cJSON *json, const char *source)
+{
+	const bool is_preview =
+	    cJSON_IsTrue(cJSON_GetObjectItem(json, "dry_run"));
+
+	print_entries(json);
+	if (*cli_field(json, "refusal"))
+		return;
+	if (*cli_field(json, "source"))
+		(void)printf("%s %s", is_preview ? "would restore" : "restored",
+		    source ? source : cli_field(json, "source"));
+	else
+		(void)fputs(is_preview ? "would revert" : "reverted", stdout);
+	(void)printf(": %s added, %s changed, %s removed\n",
 	    cli_field(json, "added"), cli_field(json, "changed"),
 	    cli_field(json, "removed"));
+	if (is_nonzero(json, "skipped"))
+		(void)printf("not restored: %s entries that have a conflict\n",
+		    cli_field(json, "skipped"));
 	if (is_nonzero(json, "expired"))
 		(void)printf("not restored: %s entries that have expired\n",
 		    cli_field(json, "expired"));
@@ -60,9 +92,81 @@ static void print_result(
 		(void)printf("not restored: %s API keys that are revoked or "
 			     "unknown in this cluster\n",
 		    cli_field(json, "api_keys_not_restored"));
-	if (*cli_field(json, "safety_backup"))
-		(void)printf(
-		    "safety backup: %s\n", cli_field(json, "safety_backup"));
+	if (*cli_field(json, "undo"))
+		(void)printf("to undo this: %s\n", cli_field(json, "undo"));
+}
+
+/* Print the last response. A preview fails if the real command would, or if it
+ * stands in for a confirmation. */
+static int conclude(struct cli *c, const char *source, bool lacks_confirmation)
+{
+	const cJSON *json = cli_json(c);
+	int status = c->given[CLI_JSON] ? cli_print_response(c) : CLI_DONE;
+
+	if (!c->given[CLI_JSON])
+		print_result(json, source);
+	(void)fflush(stdout);
+	if (!status && *cli_field(json, "refusal"))
+		return cli_fail(c, c->cmd->name, TALLY_ECOMPARE,
+		    cli_field(json, "refusal"));
+	if (status || !lacks_confirmation)
+		return status;
+	(void)cli_fail(c, c->cmd->name, TALLY_EINVAL,
+	    "this was a preview, and nothing has changed; add --yes to "
+	    "confirm");
+	return CLI_USAGE;
+}
+
+/* The error names only the first conflict, so list them all. */
+static void list_conflicts(struct cli *c)
+{
+	const cJSON *item;
+
+	call_put_text(&c->call, "dry_run", "true");
+	if (c->given[CLI_JSON] || cli_request(c, NULL))
+		return;
+	cJSON_ArrayForEach(item, cJSON_GetObjectItem(cli_json(c), "conflicts"))
+	{
+		(void)fputs("conflict  ", stdout);
+		print_path(item);
+		(void)printf(" %s\n", cli_field(item, "message"));
+	}
+}
+
+static bool is_true(const struct cli *c, const char *name)
+{
+	const char *value = call_get(&c->call, name);
+
+	return value && strcmp(value, "true") == 0;
+}
+
+/* Send c->call. source overrides the name in the result. */
+static int send_undo(struct cli *c, const char *source)
+{
+	const bool is_confirmed = is_true(c, "yes") || is_true(c, "dry_run");
+	const bool is_restore = c->call.op == op_find("restore");
+	int status;
+
+	c->subject = c->cmd->name;
+	if (!is_confirmed)
+		call_put_text(&c->call, "dry_run", "true");
+	status = is_restore ? cli_send_with_progress(c) : cli_send(c, NULL);
+	if (status == CLI_REFUSED && !source &&
+	    strstr(c->response.error.text, " conflicts, "))
+		list_conflicts(c);
+	return status ? status : conclude(c, source, !is_confirmed);
+}
+
+int cli_revert(struct cli *c)
+{
+	static const char *const filters[] = {
+	    "revisions", "path", "since", "until", "author"};
+
+	for (size_t i = 0; i < sizeof(filters) / sizeof(*filters); i++)
+		if (call_get(&c->call, filters[i]))
+			return send_undo(c, NULL);
+	return cli_misuse(c, "revert",
+	    "select changes by revision, path, --since, --until or --author");
 }
 
 static void put_given(struct cli *c, const char *name, enum cli_opt_id id)
@@ -72,25 +176,21 @@ static void put_given(struct cli *c, const char *name, enum cli_opt_id id)
 		    &c->call, name, *c->given[id] ? c->given[id] : "true");
 }
 
-/* Complete and send the request. source overrides the name in the result. */
 static int send_restore(struct cli *c, const char *source)
 {
-	int status;
-
 	put_given(c, "prefix", CLI_PREFIX);
+	put_given(c, "saved", CLI_SAVED);
+	put_given(c, "skip_conflicts", CLI_SKIP_CONFLICTS);
 	put_given(c, "dry_run", CLI_DRY_RUN);
 	put_given(c, "yes", CLI_YES);
-	status = cli_send_with_progress(c);
-	if (status || c->given[CLI_JSON])
-		return status ? status : cli_print_response(c);
-	print_result(c, cli_json(c), source);
-	return CLI_DONE;
+	return send_undo(c, source);
 }
 
-int cli_restore_remote(struct cli *c)
+int cli_restore_remote(struct cli *c, const char *point)
 {
 	cli_begin(c, "restore");
-	put_given(c, "from", CLI_FROM_FILE);
+	if (point)
+		call_put_text(&c->call, "from", point);
 	put_given(c, "time", CLI_TIME);
 	put_given(c, "revision", CLI_REVISION);
 	return send_restore(c, NULL);

@@ -25,7 +25,7 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_LIMIT] = {CLI_NUMBER, 0, "limit", "N", "stop after N lines"},
     [CLI_FROM] = {CLI_NUMBER, 0, "from", "N", "start after this revision or sequence number"},
     [CLI_FROM_FILE] = {CLI_FILE, 0, "from", "SOURCE", "a backup ID, file, directory, s3:// URL, or - for standard input"},
-    [CLI_PREFIX] = {CLI_TEXT, 0, "prefix", "PREFIX", "only the keys and blobs that start with PREFIX"},
+    [CLI_PREFIX] = {CLI_TEXT, 0, "prefix", "PREFIX", "only this path and what is below it"},
     [CLI_SPACE] = {CLI_TEXT, 0, "space", "NAME", "the namespace: keys (default), cache or blobs"},
     [CLI_KEY_FILE] = {CLI_FILE, 0, "key-file", "FILE", "the encryption key"},
     [CLI_PASSPHRASE_FILE] = {CLI_FILE, 0, "passphrase-file", "FILE", "the encryption passphrase"},
@@ -34,6 +34,8 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_REPORT] = {CLI_FLAG, 0, "report", NULL, "print a report for use on another node"},
     [CLI_YES] = {CLI_FLAG, 0, "yes", NULL, "confirm the operation"},
     [CLI_DRY_RUN] = {CLI_FLAG, 0, "dry-run", NULL, "only print what would change"},
+    [CLI_SAVED] = {CLI_TEXT, 0, "saved", "ID", "a backup of what the history cannot retain"},
+    [CLI_SKIP_CONFLICTS] = {CLI_FLAG, 0, "skip-conflicts", NULL, "leave entries that cannot be restored"},
     [CLI_SHARED] = {CLI_FLAG, 0, "shared", NULL, "take a shared lock instead of an exclusive one"},
     [CLI_NO_WAIT] = {CLI_FLAG, 'n', "no-wait", NULL, "exit with status 1 if the lock is held"},
     [CLI_WAIT] = {CLI_DURATION, 0, "wait", "DURATION", "wait at most this long for the lock"},
@@ -255,6 +257,8 @@ static const struct cli_cmd table_overrides[] = {
     {.op = "history_include", .complete = "k", .run = cli_history_bound},
     {.op = "history_purge", .complete = "k", .run = cli_history_bound},
 
+    {.op = "revert", .complete = "kk", .run = cli_revert},
+
     {.op = "key_create", .omit = "tenant", .print = cli_print_secret},
     {.op = "key_list", .print = cli_print_keys},
     {.op = "key_show", .print = cli_print_key},
@@ -344,15 +348,19 @@ static const struct cli_cmd table_overrides[] = {
         .details = "Checks the daemon, or the directory given with -D, or both "
             "if -s or -u is also given. Prints OK, WARN or FAIL for each "
             "check, and exits with status 1 if any failed."},
-    {.name = "restore", .section = MAINTENANCE, .operands = "",
+    {.name = "restore", .section = MAINTENANCE, .operands = "[POINT] [PATH]",
+        .max_args = 2, .complete = "bk",
         .opts = DATA_DIR | CLI_ONLINE | CLI_BIT(CLI_FROM_FILE) |
             CLI_BIT(CLI_TENANT) | CLI_BIT(CLI_PREFIX) | CLI_BIT(CLI_KEY_FILE) |
             CLI_BIT(CLI_PASSPHRASE_FILE) | CLI_BIT(CLI_TIME) |
-            CLI_BIT(CLI_REVISION) | CLI_BIT(CLI_DRY_RUN) | CLI_BIT(CLI_YES),
+            CLI_BIT(CLI_REVISION) | CLI_BIT(CLI_DRY_RUN) | CLI_BIT(CLI_YES) |
+            CLI_BIT(CLI_AT) | CLI_BIT(CLI_SAVED) | CLI_BIT(CLI_SKIP_CONFLICTS),
         .run = cli_restore,
         .help = "restore a backup, a time or a revision",
         .details = "Replaces the keys and blobs of the running cluster "
-            "atomically, after taking a safety backup. With --data-dir, "
+            "atomically, and prints the command that undoes it. Without --yes, "
+            "only lists the changes. PATH, or --prefix, selects that entry and "
+            "everything below it. With --data-dir, "
             "creates a new data directory instead; DIR must be empty or "
             "absent. A corrupt source is refused before anything changes."},
     {.name = "recover", .section = MAINTENANCE, .operands = "[REPORT...]",

@@ -463,6 +463,47 @@ static bool call_is_point(struct tally_bytes word)
 		   strspn(text + 9, digits) == 6 && !strchr(text, '/'));
 }
 
+/* Return true for a number, a range of numbers, or a list of these. */
+static bool call_is_numbers(struct tally_bytes word)
+{
+	for (size_t i = 0; i < word.len; i++)
+		if (!isdigit(word.p[i]) &&
+		    (!i || i + 1 == word.len ||
+			!(word.p[i] == ',' || word.p[i] == '-' ||
+			    (word.p[i] == '.' && (word.p[i - 1] == '.' ||
+						     word.p[i + 1] == '.')))))
+			return false;
+	return word.len;
+}
+
+/* In "[NUMBER...] [PATH]", the list takes the numbers in any position. */
+static int call_parse_list(struct call *call, const struct op_arg *list,
+    const struct tally_bytes *words, size_t count, struct tally_errmsg *msg)
+{
+	const struct op_arg *arg = list;
+	struct tally_buf joined;
+	int err = 0;
+
+	tally_buf_init(&joined, SIZE_MAX);
+	for (size_t at = 0; !err && at < count; at++) {
+		if (call_is_numbers(words[at])) {
+			tally_buf_put(&joined, ",", joined.len > 0);
+			tally_buf_put(&joined, words[at].p, words[at].len);
+		} else if ((arg = call_next_operand(call, arg))) {
+			err = call_take(call, arg, words[at], msg);
+		} else {
+			err = tally_fail(msg, TALLY_EINVAL,
+			    "unexpected operand '%.*s'", QUOTED(words[at]));
+		}
+	}
+	if (!err && joined.err)
+		err = joined.err;
+	if (!err && joined.len)
+		err = call_take(call, list, tally_buf_bytes(&joined), msg);
+	tally_buf_fini(&joined);
+	return err ? err : call_complete(call, msg);
+}
+
 int call_parse_operands(struct call *call, const struct tally_bytes *words,
     size_t count, struct tally_errmsg *msg)
 {
@@ -472,6 +513,9 @@ int call_parse_operands(struct call *call, const struct tally_bytes *words,
 	while (at < count && (arg = call_next_operand(call, arg))) {
 		int err;
 
+		if (arg->type == ARG_STRINGS)
+			return call_parse_list(
+			    call, arg, words + at, count - at, msg);
 		/* In "[CATEGORY] NUMBER", a number skips the keyword. */
 		if (arg->type == ARG_ENUM && !call_is_required(call, arg) &&
 		    call_next_operand(call, arg) && words[at].len &&

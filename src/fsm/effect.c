@@ -108,6 +108,8 @@ static struct cmd_effect estimate_type(const struct cmd *op)
 		    .writes =
 			(op->value.len / CMD_CHUNK_LEN + 1) * EFFECT_PUT_BYTES};
 	case CMD_RESTORE_COMMIT: /* deferred until its real size is reserved */
+	case CMD_RESTORE:
+	case CMD_REVERT:
 	case CMD_RESTORE_BEGIN:
 	case CMD_SESSION_OPEN:
 	case CMD_SESSION_RENEW:

@@ -225,7 +225,9 @@ static int fsm_end_revision(struct fsm_ctx *c, const struct cmd *op)
 	    .command = (uint8_t)op->type,
 	    .uid = op->caller.uid,
 	    .key_id = op->caller.key_id,
-	    .tenant = op->tenant};
+	    .tenant = op->tenant,
+	    .is_restore = op->type == CMD_RESTORE || op->type == CMD_REVERT ||
+			  op->type == CMD_RESTORE_COMMIT};
 	int err = fsm_usage_flush(c);
 
 	if (!err)
@@ -247,7 +249,9 @@ static int fsm_scope(struct fsm_ctx *c, const struct cmd *op)
 	c->space = (enum tally_space)op->space;
 	c->caller = op->caller;
 	c->command = op->type;
-	if (cmd_has(op->type, CMD_T_NO_TENANT))
+	/* A revert may be fenced by a lock of its tenant. */
+	if (cmd_has(op->type, CMD_T_NO_TENANT) &&
+	    !(op->type == CMD_REVERT && op->tenant.len))
 		return 0;
 	return fsm_tenant_get(c, op->tenant);
 }

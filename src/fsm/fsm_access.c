@@ -178,6 +178,19 @@ static int access_check_name(
 	return err;
 }
 
+int query_access_name(struct store_txn *t, const struct query_scope *s,
+    const struct cmd_caller *caller, struct tally_bytes path)
+{
+	struct lookup l;
+	int err = access_lookup(t, s, caller, path, &l);
+
+	if (!err)
+		err = access_check_name(caller, &l);
+	/* A file in the way must be replaced, which is checked for that name.
+	 */
+	return err == TALLY_ENOTDIR && path.len ? 0 : err;
+}
+
 static int access_check_rename(
     struct fsm_ctx *c, const struct cmd *op, const struct lookup *from)
 {

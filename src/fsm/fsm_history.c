@@ -343,7 +343,7 @@ int fsm_history_add(struct fsm_ctx *c, struct history_change *change)
 	    history_gaps_until(tally_buf_bytes(&h->gaps), change->other) !=
 		HISTORY_EXCLUDED)
 		change->chunks.len = 0;
-	err = change_bound(c, change);
+	err = c->retained.is_planned ? 0 : change_bound(c, change);
 	return err ? err : change_store(c, change);
 }
 

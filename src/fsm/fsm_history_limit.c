@@ -44,6 +44,11 @@ static uint64_t space_share(const struct fsm *f, unsigned shares)
 	return space ? space / shares : UINT64_MAX;
 }
 
+uint64_t fsm_history_disk_share(const struct fsm *f)
+{
+	return space_share(f, SPACE_SHARES);
+}
+
 uint64_t fsm_history_limit(const struct fsm *f)
 {
 	const uint64_t before = f->meter.history_before;

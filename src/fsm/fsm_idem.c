@@ -60,6 +60,9 @@ static int hash_command(
 	op.flags &= ~(uint32_t)CMD_F_PATCHES;
 	if (op.type == CMD_PUBLISH)
 		op.ttl_ms = op.limit_bytes = op.limit_entries = 0;
+	/* A relative point moves between attempts; op.old has its text. */
+	if (op.type == CMD_RESTORE || op.type == CMD_REVERT)
+		op.revision = op.start = op.end = 0;
 	if (op.type == CMD_TXN) {
 		err = cmd_txn_decode(op.value, &txn);
 		op.value.len -= txn.ops.left;

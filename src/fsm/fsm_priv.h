@@ -75,6 +75,7 @@ struct fsm_retained {
 	uint32_t changes;
 	uint64_t record_bytes;
 	uint64_t chunk_bytes;
+	bool is_planned; /* the whole revision is known to fit */
 };
 
 struct fsm {
@@ -92,7 +93,6 @@ struct fsm {
 	struct stage_header restore; /* id is 0 unless a restore is open */
 	struct tally_buf staged;     /* scratch for a staged record */
 	bool has_previous;           /* see fsm_restore_remember */
-	uint64_t protected_revision; /* of the commit being checked */
 
 	bool has_lost; /* between fsm_lost_begin and fsm_lost_end */
 	struct tally_buf lost_plan;
@@ -275,6 +275,8 @@ void fsm_history_forget(struct fsm *f);
  * state must be loaded. */
 uint64_t fsm_history_limit(const struct fsm *f);
 uint64_t fsm_history_revision_max(const struct fsm *f);
+/* Return the bytes of history that the disks allow, or UINT64_MAX. */
+uint64_t fsm_history_disk_share(const struct fsm *f);
 /* Return the bytes of history after which a log entry defers its commands. */
 uint64_t fsm_history_entry_max(const struct fsm *f);
 /* Record the disks' limit in the state, if that is to be written anyway. */
@@ -352,6 +354,12 @@ bool fsm_lost_plan_mend(struct fsm *f, struct store_txn *t);
 int fsm_restore_remember(
     struct fsm_ctx *c, struct tally_bytes key, const struct fsm_entry *cur);
 int fsm_restore_preserve(struct fsm_ctx *c, struct tally_bytes key);
+
+/* Plan and apply a revert or restore (undo.h). The data in r is the summary,
+ * also with the refusal TALLY_ECOMPARE. on_accepted, which may be NULL, is
+ * called before the first change. */
+int fsm_undo(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r,
+    int (*on_accepted)(struct fsm_ctx *c));
 
 /* Delete a topic with all its events. */
 int fsm_delete_topic(

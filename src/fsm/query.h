@@ -78,6 +78,10 @@ int query_check_mode(const struct cmd_caller *caller,
 int query_access(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path,
     unsigned want) TALLY_MUST_CHECK;
+/* Check that the caller may now add, remove or replace the name, whose missing
+ * parents it would create. Refuses with TALLY_EACCES or TALLY_EPERM. */
+int query_access_name(struct store_txn *t, const struct query_scope *s,
+    const struct cmd_caller *caller, struct tally_bytes path) TALLY_MUST_CHECK;
 typedef int (*query_child_fn)(
     struct tally_bytes name, const struct tally_attr *attr, void *arg);
 /* Visit the children of dir whose names sort after "after", in name order. */

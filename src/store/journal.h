@@ -36,6 +36,7 @@ struct journal_revision {
 	/* Set by a walk of the archive if the next record continues this
 	 * revision. It is not encoded. */
 	bool is_partial;
+	bool is_restore; /* or a revert; only for store_journal_end */
 };
 
 enum journal_kind {

@@ -156,10 +156,14 @@ static int journal_write(struct store_txn *t, struct tally_buf *b)
 	return err;
 }
 
-/* Delete whole groups that were released or exceed the size limit. */
+/* Delete whole groups that were released or exceed the size limit. The last
+ * restore that takes more than half of the limit is not counted. It would
+ * otherwise displace the writes that it has overwritten before the archiver
+ * could read them. */
 static int journal_trim(struct store_txn *t)
 {
-	const uint64_t keep = atomic_load(&t->store->journal.keep_from);
+	struct store_journal *j = &t->store->journal;
+	const uint64_t keep = atomic_load(&j->keep_from);
 	uint64_t end, deleted = 0;
 	MDB_cursor *cursor;
 	struct piece p;
@@ -168,10 +172,15 @@ static int journal_trim(struct store_txn *t)
 	if (err)
 		return err;
 	err = journal_end_offset(cursor, &end);
+	if (j->large_revision < keep)
+		j->large_revision = j->large_bytes = 0;
 	while (!err &&
 	       !(err = piece_move(cursor, MDB_SET_RANGE, first_piece, &p)) &&
 	       (p.revision == deleted || p.revision < keep ||
-		   end - p.offset > t->store->opts.journal_bytes)) {
+		   end - p.offset > t->store->opts.journal_bytes +
+					(p.revision <= j->large_revision
+						? j->large_bytes
+						: 0))) {
 		deleted = p.revision;
 		err = STORE_CALL(mdb_cursor_del(cursor, 0), "journal");
 	}
@@ -243,6 +252,11 @@ int store_journal_end(struct store_txn *t, const struct journal_revision *r)
 		whole.next_ino = t->state.next_ino;
 		whole.next_tenant = t->state.next_tenant;
 		whole.effects = tally_reader(j->effects.p, j->effects.len);
+		if (r->is_restore &&
+		    j->effects.len > t->store->opts.journal_bytes / 2) {
+			j->large_revision = whole.revision;
+			j->large_bytes = j->effects.len;
+		}
 		journal_encode_revision_head(&j->group, &whole);
 		if (j->group.len + j->effects.len < JOURNAL_GROUP)
 			tally_buf_put(&j->group, j->effects.p, j->effects.len);

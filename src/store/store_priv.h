@@ -69,7 +69,8 @@ struct store_journal {
 	size_t saved_len;         /* of effects, at the savepoint */
 	struct tally_buf group;   /* finished revisions */
 	uint64_t group_last;
-	_Atomic uint64_t keep_from; /* see store_journal_release */
+	uint64_t large_revision, large_bytes; /* see journal_trim */
+	_Atomic uint64_t keep_from;           /* see store_journal_release */
 };
 
 /* Protected by store.lock; count may be read without it. */

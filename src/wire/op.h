@@ -124,7 +124,7 @@ enum op_flags {
 	OP_SHOWS_LOST = 1 << 24,   /* sees substitutes for lost entries */
 };
 
-/* Reserved for the backups that an online restore takes. */
+/* Reserved: earlier versions gave it to a backup before each online restore. */
 #define OP_SAFETY_LABEL "before restore"
 
 enum { OP_ROUTES_MAX = 4 };

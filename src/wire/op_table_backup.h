@@ -104,29 +104,34 @@ OP(backup_delete,
     .result = "{deleted: boolean}")
 
 OP(restore,
-    ARG(from, TEXT, ARG_POSITIONAL, "a backup ID, latest, or an absolute path "
-        "or s3:// URL that the daemon can read (default: its archive)",
-        .group = 1)
+    ARG(from, TEXT, ARG_POSITIONAL, "a point in time, or an absolute path or "
+        "s3:// URL that the daemon can read", .group = 1,
+        .aliases = "point", .placeholder = "POINT")
+    ARG(path, BYTES, ARG_POSITIONAL, "restore only this entry and everything "
+        "below it", .min = 1, .max = TALLY_PATH_MAX + 1, .group = 3)
     ARG(upload, TEXT, 0, "the name of a completed upload", .group = 1)
-    ARG(time, TEXT, 0, "an RFC 3339 time in the archive", .group = 2)
-    ARG(revision, U64, 0, "a revision in the archive", .group = 2)
+    ARG(time, TEXT, 0, "an RFC 3339 or relative time", .group = 2)
+    ARG(revision, U64, 0, "a revision", .group = 2)
     ARG(tenant, TENANT, 0, "restore only this tenant")
-    ARG(prefix, BYTES, 0, "restore only the paths that start with this",
-        .min = 1, .max = TALLY_PATH_MAX)
+    ARG(prefix, BYTES, 0, "the same as path", .min = 1,
+        .max = TALLY_PATH_MAX + 1, .group = 3)
+    ARG(saved, TEXT, 0, "a backup of the current data, in case the history "
+        "cannot retain what is overwritten", .max = 64)
+    ARG(skip_conflicts, BOOL, 0, "leave entries that cannot be restored, "
+        "such as locked ones")
     ARG(dry_run, BOOL, 0, "only list what would change")
     ARG(yes, BOOL, 0, "confirm that current data is to be replaced"),
     .routes = {V1 "restore"}, .methods = OP_POST, .role = OP_ADMIN,
     .barrier = OP_BARRIER_LOCKS, .flags = OP_TENANT | OP_NO_PREFIX,
     .slow = true, .ctl = "ctl/restore",
     .help = "restore keys and blobs into the running cluster",
-    .details = "Takes a safety backup, and then makes all changes visible "
-        "under one revision. Without tenant, prefix or X-Tally-Tenant, it "
+    .details = "Makes all changes visible under one revision, which the "
+        "command in undo reverts. A point outside the history comes from a "
+        "backup or the archive. Without tenant, path or X-Tally-Tenant, it "
         "restores every tenant that the source covers. API keys, limits, "
         "events and the cache are not changed.",
-    .result = "{source, source_revision, dry_run, added, changed, removed, "
-        "expired, api_keys_not_restored, revision?, safety_backup?, "
-        "truncated?, changes?: [{op: string, tenant, space, type, "
-        "key}]}; only a dry run has the last two")
+    .result = "{source, source_revision, api_keys_not_restored, "
+        UNDO_RESULT "}; only a dry run has changes and refusal")
 
 OP_NO_ARGS(restore_status,
     .routes = {V1 "restore"}, .methods = OP_GET, .role = OP_ADMIN,

@@ -69,6 +69,45 @@ OP(diff,
 
 /* --- Undoing changes */
 
+/* The members that the results of restore and revert share. */
+#define UNDO_RESULT \
+    "dry_run, added, changed, removed, expired, skipped: integer, " \
+    "revision?, undo?: string, truncated?, changes?: [{op: string, tenant, " \
+    "space, type, key}], conflicts?: [{op: string, tenant, space, type, " \
+    "reason, message, key}], gaps?: [{tenant, key}], refusal?: string"
+
+OP(revert,
+    ARG(revisions, STRINGS, ARG_POSITIONAL | ARG_NUMBER_OK, "revisions or "
+        "ranges of them, such as 4710 or 4710-4720", .aliases = "revision",
+        .placeholder = "REVISION...", .max = 8192)
+    ARG(path, BYTES, ARG_POSITIONAL | ARG_TARGET, "only the changes of this "
+        "entry and below it", .aliases = "key|prefix",
+        .max = TALLY_PATH_MAX + 1)
+    ARG(since, TEXT, ARG_POINT | ARG_NUMBER_OK, "only the changes after this "
+        "point, or within this duration", .placeholder = "POINT")
+    ARG(until, TEXT, ARG_POINT | ARG_NUMBER_OK, "only the changes up to this "
+        "point", .placeholder = "POINT")
+    ARG(author, TEXT, 0, "only the changes by this user or API key",
+        .min = 1, .max = 1024)
+    ARG(all_tenants, BOOL, 0, "select in every tenant (administrators only)")
+    ARG(force, BOOL, 0, "overwrite entries that were changed later",
+        .group = 1)
+    ARG(skip_conflicts, BOOL, 0, "leave entries that have a conflict",
+        .group = 1)
+    ARG(dry_run, BOOL, 0, "only list what would change")
+    ARG(yes, BOOL, 0, "apply the changes instead of listing them"),
+    .routes = {V1 "revert"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .barrier = OP_BARRIER_LOCKS,
+    .flags = OP_TENANT | OP_ANCESTORS | OP_METADATA, .slow = true,
+    .cli = "revert", .ctl = "ctl/revert",
+    .help = "undo the selected changes",
+    .details = "Returns each key or blob to its state before the first "
+        "selected change, under one revision. Without yes, it only lists the "
+        "changes. An entry that was changed again later is a conflict, which "
+        "refuses the revert. A word that is a number or a range is a "
+        "revision; write 4710/ for a path of that name.",
+    .result = "{" UNDO_RESULT "}; only a preview has changes and refusal")
+
 /* --- Limits, exclusions and purging */
 
 OP_NO_ARGS(history_status,

@@ -42,6 +42,14 @@ static inline bool tally_path_within(
 	return tally_bytes_eq(path, top) || tally_path_under(path, top);
 }
 
+/* Remove the final slashes of a path that a user has typed. */
+static inline struct tally_bytes tally_path_trim(struct tally_bytes path)
+{
+	while (path.len && path.p[path.len - 1] == '/')
+		path.len--;
+	return path;
+}
+
 /* Report whether name is the tenant of the cluster's operator, which is also
  * that of requests that name none. */
 static inline bool tally_tenant_is_default(struct tally_bytes name)

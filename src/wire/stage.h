@@ -35,6 +35,9 @@ void stage_item_put(
 bool stage_item_take(struct tally_reader *in, enum tally_space space,
     struct tally_bytes *out_path, struct tally_bytes *out_record);
 
+/* What a restore or a revert does to one path. */
+enum undo_action { UNDO_KEEP, UNDO_ADD, UNDO_CHANGE, UNDO_REMOVE };
+
 /* Report whether a restore would leave a unchanged in place of b. Revisions,
  * inode numbers, change times and the times of directories do not count. */
 bool stage_entry_eq(const struct entry *a, const struct entry *b);

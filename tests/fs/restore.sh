@@ -1,12 +1,12 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# An online restore through a follower's ctl/restore: mounts follow, and neither
-# concurrent writes nor the loss of the leader prevent it.
+# An online restore through a follower's ctl/restore: mounts follow, and the loss
+# of the leader does not prevent it.
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
 require jq
 
-export TALLY_BACKUP_RATE_LIMIT=200K TALLY_ARCHIVE_DIR=$work/archive
+export TALLY_ARCHIVE_DIR=$work/archive
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=3000 # machine load must not change the leader
 start_cluster
 leader=$(for n in 1 2 3; do
@@ -46,33 +46,37 @@ rm -r keys/app keys/becomes-* keys/link blobs/dir
 mkdir keys/becomes-dir
 echo 4 | tee keys/becomes-dir/child >keys/becomes-file
 echo evil >blobs/edited
-head -c 600000 /dev/urandom >blobs/slows-the-safety-backup
+head -c 600000 /dev/urandom >blobs/extra
 describe "$other" >/dev/null
 exec 3>>keys/counter
 cd "$work"
 
 expect_errno EINVAL bash -c "echo $id >'$mnt/ctl/restore'"
-echo "$id --yes" >"$mnt/ctl/restore" &
-restorer=$!
-is_backing_up() {
-	ls "$work/n$first"/data/backups/.tmp-*/data
-}
-wait_for is_backing_up
-kill -STOP "${node_pid[first]}"
-wait_for tally -s "$work/n$second/sock" set counter 99
-wait_for tally -s "$work/n$second/sock" set late 1
+tally -s "$work/n$second/sock" set counter 99
+tally -s "$work/n$second/sock" set late 1
 daemon_pid=${node_pid[leader]}
 kill_daemon
-kill -CONT "${node_pid[first]}"
+echo "$work/n$first/data/backups/$id --yes" >"$mnt/ctl/restore" &
+restorer=$!
 wait $restorer || fail "the restore failed"
 
 is_restored "$mnt" || fail "the restoring mount is stale"
 wait_for is_restored "$other"
-[ "$(readlink "$mnt/backups/latest")" = "$id" ] || fail "the safety backup is the latest"
-# The archive retains the write that the safety backup lacks.
+# The history retains what was overwritten.
 written=$(tally history late | awk '$3 == "put" { print $1 }')
 [ "$(tally get --revision "$written" late)" = 1 ] || fail "an overwritten write is lost"
 echo 5 >&3
 exec 3>&-
 expect_value "$mnt/keys/counter" $'0\n5'
+
+# A revert of chmod on a directory without a record, and of a rename.
+tally set implicit/key 1
+describe "$mnt" >"$work/old"
+start=$(tally --json history implicit | jq .until_revision)
+chmod 777 "$mnt/keys/implicit"
+mv "$mnt/keys/app" "$mnt/keys/moved"
+describe "$other" >/dev/null
+echo "--since $start --yes" >"$mnt/ctl/revert"
+is_restored "$mnt" || fail "the reverting mount is stale"
+wait_for is_restored "$other"
 stop_mount

@@ -90,7 +90,7 @@ test_filters() {
 	expect_status 1 tally blob get small
 	stop_restored
 	refuses_restore 'no tenant "nobody"' --from "$dir" -t nobody
-	refuses_restore 'starts with "none/"' --from "$dir" --prefix none/
+	refuses_restore 'at or below "none/"' --from "$dir" --prefix none/
 }
 
 test_tenant_backups() {

@@ -245,6 +245,7 @@ def backups():
     call("backup_diff", old=first, new=second)
     call("backup_drill", id=first, wait=True)
     call("restore_upload", archive, upload="upload", offset=0)
+    call("revert", path="changed", force=True)
     call("restore", dry_run=True, **{"from": first})
     call("restore", yes=True, prefix="changed", **{"from": first})
     call("backup_delete", id=second)

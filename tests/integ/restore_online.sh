@@ -33,6 +33,10 @@ revision() {
 	tally --json archive status | jq .revision
 }
 
+is_archived() {
+	tally --json archive status | jq -e '.archived_revision == .revision'
+}
+
 # refused STATUS PATTERN OPTION...: the restore fails and changes nothing.
 refused() {
 	was=$(revision) wanted=$1 pattern=$2
@@ -43,8 +47,7 @@ refused() {
 }
 
 undo() {
-	safety=$(sed -n 's/^safety backup: //p' out)
-	expect_status 0 tally restore --from "$safety" --yes "$@"
+	eval "$(sed -n 's/^to undo this: //p' out)"
 	expect_state new
 }
 
@@ -88,16 +91,16 @@ refused 2 'add --yes' --from "$full"
 refused 2 'is required' --yes
 refused 1 'not found' --from 20000101T000000Z-000001 --yes
 refused 1 "$(date -u +%Y-)" --time 2001-01-01T00:00:00Z --yes
-refused 1 'no keys or blobs that start with' --from "$full" --prefix typo --yes
+refused 1 'no keys or blobs at or below' --from "$full" --prefix app/bi --yes
+refused 1 'no keys or blobs at or below' --from "$work/saved/$full" --prefix typo --yes
 refused 1 'only tenant "shop"' --from "$shop" -t default --yes
 printf 'damage' | dd of="node/data/backups/$full/data" bs=1 seek=2000000 conv=notrunc
-refused 1 'nothing was restored' --from "$full" --yes
 refused 1 'corrupt|hash' --from "node/data/backups/$full/data" --yes
 cp "saved/$full/data" "node/data/backups/$full/data"
 [ "$(tally --json backup list | jq '.backups | length')" = 2 ] || fail "a refusal took a backup"
 
 echo "everything, in one revision, without the revoked key"
-expect_status 0 tally restore --from "$full" --yes
+expect_status 0 tally restore --from "saved/$full" --yes
 grep -q 'not restored: 1 API keys' out || fail "the API key is not reported"
 [ "$(revision)" = $((was + 1)) ] || fail "the restore took several revisions"
 expect_state old
@@ -106,12 +109,13 @@ timeout 60 tally watch --from "$was" --limit 2 app/ >events
 grep -q 'delete.*app/c' events || fail "the watcher saw $(cat events)"
 undo
 echo "the restore is itself archived"
-expect_status 0 tally restore --revision $((was + 1)) --yes
+wait_for is_archived
+expect_status 0 tally restore --from archive --revision $((was + 1)) --yes
 expect_state old
 undo
 
 echo "other sources"
-for source in "--time $old_time" "--from archive --revision $old_revision" "--from saved" "--from -"; do
+for source in "$full" "--time $old_time" "--from archive --revision $old_revision" "--from saved" "--from -"; do
 	# shellcheck disable=SC2086 # several words
 	expect_status 0 tally restore $source --yes <"saved/$full/data"
 	expect_state old
@@ -131,11 +135,14 @@ done
 expect_status 0 env TALLY_TENANT=shop tally restore --from saved/"$full" --yes
 expect_state expected
 undo
+tally set apple new
+expect_status 0 tally restore --from saved/"$full" --prefix app --yes
+[ "$(tally get app/a)$(tally get apple)" = 1new ] || fail "the path was taken for a prefix"
+tally delete apple
+undo
 expect_status 0 tally restore --time "$old_time" --prefix app/ --yes
 [ "$(tally get app/a)$(tally get other)" = 1new ] || fail "the prefix was not respected"
-undo --prefix app/
-expect_status 0 tally --json restore --from "$safety" --yes
-jq -e '.changed == 0 and .safety_backup == null' out
+undo
 
 echo "repeating a restore of the latest backup changes nothing"
 refused 2 'add --yes' --from latest
@@ -151,43 +158,60 @@ for source in latest node/data/backups; do
 	done
 done
 
-echo "a crash after staging leaves the old state"
-head -c 300000 /dev/urandom | tally -t filler blob put filler
-stop_daemon
-start 'backup: {rate_limit: 1K}'
-is_backing_up() {
-	ls node/data/backups/.tmp-*/data
+echo "a crash while staging leaves the old state, and one after the commit the new"
+for n in $(seq 20); do
+	printf '{"key":"%s","value":"%s"}\n' "$n" "$(head -c 150000 /dev/urandom | base64 -w0)"
+done | tally -t filler load -
+filled=$(tally backup new -t filler)
+restore_filler() {
+	curl -sSf --unix-socket "$TALLY_SOCKET" http://tally/db/api/v1/restore \
+		-d "{\"from\":\"$work/node/data/backups/$filled\",\"yes\":true}"
 }
-tally restore --from "$full" --yes &
-client=$!
-wait_for is_backing_up
-expect_state new
-expect_status 1 tally restore --from "$full" --yes
-expect_err 'already running'
-kill_daemon
-if wait $client; then fail "an interrupted restore reported success"; fi
-start
+is_staging() {
+	curl -s --unix-socket "$TALLY_SOCKET" http://tally/db/api/v1/restore | grep -q '"comparing".*"done":[2-9]'
+}
+count=20
+while [ "$count" = 20 ]; do # until the crash precedes the commit
+	tally -t filler restore 0 --yes
+	restore_filler &
+	client=$!
+	while kill -0 $client && ! is_staging; do :; done
+	kill_daemon
+	if wait $client; then is_reported=true; else is_reported=false; fi
+	start
+	count=$(tally -t filler ls | wc -l)
+	[ "$count" = 20 ] || [ "$count $is_reported" = '0 false' ] || fail "$count entries were restored"
+done
 wait_for grep -q 'discarded the staged records' node/log
-expect_state new
-
-echo "a crash after the commit leaves the new state"
-tally restore --from "$full" --yes
+restore_filler
 kill_daemon
 start
-expect_state old
-stop_daemon
+[ "$(tally -t filler ls | wc -l)" = 20 ] || fail "an acknowledged restore was lost"
 
-echo "without an archive, a write that the safety backup lacks is not overwritten"
-printf 'min_free_bytes: 1M\nbackup: {rate_limit: 600K}\n' >yaml
-start_daemon "$work/node" -c yaml
+echo "a staged restore works on a full store if it frees space"
+empty=$work/node/data/backups/$latest
+stop_daemon
+start 'max_store_bytes: 2M'
+expect_status 1 tally set other full
+expect_status 0 tally restore --from "$empty" --yes
 tally set other mistake
-script -qefc "tally restore --from $full --yes" terminal </dev/null >/dev/null &
-client=$!
-wait_for grep -q 'restore: taking the safety backup: [0-9]* of [1-9]' terminal
+refused 1 'store full' --from "node/data/backups/$filled" --yes
+expect_status 1 tally -t filler revert $(($(revision) - 1)) --yes
+expect_err 'store full'
+
+echo "without history, only what a backup holds is overwritten"
+tally history limits --age off --yes
+refused 1 'history is turned off.*--saved' --from "$latest" --yes
+saved=$(tally backup new)
 tally set app/a acknowledged
-if wait $client; then fail "the restore overwrote a write"; fi
-grep -q 'nothing was restored: it would overwrite' terminal || fail "$(cat terminal)"
-[ "$(tally get app/a) $(tally get other)" = 'acknowledged mistake' ] || fail "the store changed"
+refused 1 'newer than the --saved' --from "$latest" --saved "$saved" --yes
+tally set other new
+tally set app/a changed
+saved=$(tally backup new)
+expect_status 0 tally restore --from "$full" --saved "$saved" --yes
+expect_state old
+grep -q "^to undo this: tally restore --from $saved" out || fail "$(cat out)"
+undo
 
 echo "a verification that takes long shows progress on a terminal"
 kill -STOP "$daemon_pid"

@@ -177,6 +177,8 @@ static void gen_details(struct gen *g, struct cmd *op)
 	case CMD_PUBLISH: /* covered by test_fsm_event.c */
 	case CMD_SLOTS:
 	case CMD_CLEAR:
+	case CMD_RESTORE: /* covered by test_fsm_undo.c */
+	case CMD_REVERT:
 	case CMD_RESTORE_BEGIN:
 	case CMD_RESTORE_STAGE:
 	case CMD_RESTORE_COMMIT:

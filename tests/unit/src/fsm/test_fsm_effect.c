@@ -32,7 +32,7 @@ static void apply_within(const struct cmd *ops, uint32_t n, uint64_t writes,
 {
 	(void)tfsm_pack(&f, ops, n);
 	cmd_entry_put_budget(
-	    &f.buf, &(struct cmd_budget){writes, max_store_bytes});
+	    &f.buf, &(struct cmd_budget){writes, max_store_bytes, 0});
 	ck_assert_int_eq(tfsm_apply(&f, tally_buf_bytes(&f.buf), n, out), 0);
 }
 
@@ -246,12 +246,12 @@ END_TEST
 
 START_TEST(the_budget_has_a_fixed_encoding)
 {
-	static const uint8_t want[CMD_BUDGET_LEN] = {2, 1, [8] = 4, 3};
+	static const uint8_t want[CMD_BUDGET_MIN] = {2, 1, [8] = 4, 3};
 	const struct cmd op = tfsm_op(CMD_DELETE, "k");
 	const size_t len = tfsm_pack(&f, &op, 1).len;
 	struct cmd_entry e;
 
-	cmd_entry_put_budget(&f.buf, &(struct cmd_budget){0x102, 0x304});
+	cmd_entry_put_budget(&f.buf, &(struct cmd_budget){0x102, 0x304, 0});
 	ck_assert_mem_eq(f.buf.p + len, want, sizeof(want));
 	ck_assert_int_eq(cmd_entry_decode(tally_buf_bytes(&f.buf), &e), 0);
 	ck_assert_uint_eq(e.budget.writes, 0x102);

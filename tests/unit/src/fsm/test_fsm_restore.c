@@ -75,7 +75,7 @@ static int run(enum cmd_type type, uint64_t id, const char *prefix)
 static int stage_item(const struct plan_item *item, void *arg)
 {
 	(void)arg;
-	differences += item->action != PLAN_KEEP;
+	differences += item->action != UNDO_KEEP;
 	tally_buf_reset(&items);
 	stage_item_put(&items, item->path, item->record);
 	ck_assert_int_eq(run(CMD_RESTORE_STAGE, ID, ""), 0);
@@ -124,8 +124,7 @@ static int list_entry(struct tally_bytes path, const struct entry *e, void *arg)
 	struct listing *l = arg;
 	size_t len = strlen(l->text);
 
-	if (tally_bytes_starts(path, tally_bytes_str(l->prefix)) ==
-	    l->is_inside)
+	if (tally_path_within(path, tally_bytes_str(l->prefix)) == l->is_inside)
 		(void)snprintf(l->text + len, sizeof(l->text) - len,
 		    "%.*s:%d=%.*s ", (int)path.len, (const char *)path.p,
 		    (int)e->kind, (int)e->value.len, (const char *)e->value.p);
@@ -151,7 +150,7 @@ static struct listing list(struct tfsm *f, const char *prefix, bool is_inside)
 
 START_TEST(concurrent_writes_do_not_survive_the_commit)
 {
-	static const char *const prefixes[] = {"", "a", "a/", "a/b", "f/g/"};
+	static const char *const prefixes[] = {"", "a", "f", "a/b", "f/g"};
 	unsigned commits = 0;
 
 	seed = 1;
@@ -171,7 +170,7 @@ START_TEST(concurrent_writes_do_not_survive_the_commit)
 		want = list(&live, prefix, true);
 		revision = tfsm_state(&live).revision;
 		err = run(CMD_RESTORE_COMMIT, ID, "");
-		ck_assert(!err || err == TALLY_ENOTDIR);
+		ck_assert(!err || err == TALLY_ECOMPARE);
 		ck_assert_uint_le(tfsm_state(&live).revision, revision + !err);
 		if (!err)
 			want = list(&point, prefix, true);
@@ -218,24 +217,28 @@ START_TEST(staged_records_are_invisible_until_the_commit)
 }
 END_TEST
 
-START_TEST(a_commit_can_protect_recent_writes)
+START_TEST(without_history_a_commit_overwrites_only_saved_writes)
 {
 	static const char *const keys[] = {"a/changed", "a/same", "a/new"};
 	struct cmd commit = tfsm_op(CMD_RESTORE_COMMIT, "");
+	struct cmd off = tfsm_op(CMD_HISTORY_LIMITS, "");
 
+	off.mask = 1;
 	commit.session = ID;
 	ck_assert_int_eq(tfsm_set(&point, "a/changed", "old"), 0);
 	ck_assert_int_eq(tfsm_set(&point, "a/same", "old"), 0);
 	ck_assert_int_eq(tfsm_set(&live, "a/changed", "new"), 0);
-	stage("a/");
+	stage("a");
+	ck_assert_int_eq(tfsm_run(&live, &off), 0);
 	for (size_t i = 0; i < sizeof(keys) / sizeof(*keys); i++) {
-		commit.revision = tfsm_state(&live).revision + 1;
+		commit.version = tfsm_state(&live).revision;
 		ck_assert_int_eq(tfsm_set(&live, keys[i], "late"), 0);
 		ck_assert_int_eq(tfsm_run(&live, &commit), TALLY_ECOMPARE);
-		ck_assert_uint_eq(tfsm_state(&live).revision, commit.revision);
+		ck_assert_uint_eq(
+		    tfsm_state(&live).revision, commit.version + 1);
 		ck_assert(tfsm_has(&live, keys[i], "late"));
 	}
-	commit.revision++;
+	commit.version++;
 	ck_assert_int_eq(tfsm_set(&live, "outside", "late"), 0);
 	ck_assert_int_eq(tfsm_run(&live, &commit), 0);
 	ck_assert(tfsm_has(&live, "a/changed", "old"));
@@ -266,7 +269,7 @@ START_TEST(an_invalid_item_refuses_its_whole_command)
 	const struct tally_bytes none = {0};
 
 	ck_assert_int_eq(tfsm_set(&live, "a/key", "value"), 0);
-	ck_assert_int_eq(run(CMD_RESTORE_BEGIN, ID, "a/"), 0);
+	ck_assert_int_eq(run(CMD_RESTORE_BEGIN, ID, "a"), 0);
 	for (size_t i = 0; i < sizeof(bad) / sizeof(*bad); i++) {
 		tally_buf_reset(&items);
 		stage_item_put(&items, tally_bytes_str("a/key"), none);
@@ -285,8 +288,8 @@ START_TEST(a_file_above_the_prefix_refuses_the_commit)
 {
 	ck_assert_int_eq(tfsm_set(&point, "a/key", "value"), 0);
 	ck_assert_int_eq(tfsm_set(&live, "a", "file"), 0);
-	stage("a/");
-	ck_assert_int_eq(run(CMD_RESTORE_COMMIT, ID, ""), TALLY_ENOTDIR);
+	stage("a/key");
+	ck_assert_int_eq(run(CMD_RESTORE_COMMIT, ID, ""), TALLY_ECOMPARE);
 	ck_assert(tfsm_has(&live, "a", "file"));
 }
 END_TEST
@@ -317,7 +320,7 @@ int main(void)
 	const TTest *const tests[] = {
 	    concurrent_writes_do_not_survive_the_commit,
 	    staged_records_are_invisible_until_the_commit,
-	    a_commit_can_protect_recent_writes,
+	    without_history_a_commit_overwrites_only_saved_writes,
 	    a_discarded_restore_cannot_commit,
 	    an_invalid_item_refuses_its_whole_command,
 	    a_file_above_the_prefix_refuses_the_commit,

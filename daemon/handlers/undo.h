@@ -1,0 +1,66 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * A request to revert or restore. It waits for one of a few job threads, which
+ * resolves its points, previews its plan (fsm/undo.h), makes sure that the
+ * chunks of its blobs are stored, and proposes one command. The state machine
+ * then plans again, so nothing depends on the preview being current.
+ *
+ * API thread only, except for undo_run.
+ */
+#ifndef TALLY_DAEMON_HANDLERS_UNDO_H
+#define TALLY_DAEMON_HANDLERS_UNDO_H
+
+#include "archive/archive.h"
+#include "backup/catalog.h"
+#include "daemon/api/request.h"
+#include "daemon/service/backups.h"
+#include "fsm/undo.h"
+
+struct undo_backup {
+	char id[BACKUP_ID_LEN + 1];        /* "" if there is none */
+	char tenant[TALLY_TENANT_MAX + 1]; /* "" for all */
+	struct store_state state;
+	bool is_intact;
+	bool is_own; /* this store has had that state */
+};
+
+/* Allocated in the arena of its request. The job owns it while it runs. */
+struct undo {
+	struct request *request;
+	struct cmd cmd;
+	bool is_dry_run;
+	/* Each may be NULL. */
+	const char *since, *until;
+	const char *point;  /* to restore; NULL if the source is elsewhere */
+	const char *source; /* for the audit log, if it is not the point */
+	const char *saved_name;
+	/* Continues a restore that the history cannot serve; the request's
+	 * message says why. After returning 0, it must call undo_finish. */
+	int (*on_outside)(struct undo *u);
+
+	/* Set by the job. */
+	bool is_outside;
+	struct archive_target target; /* the point, unless it is a backup */
+	struct undo_backup backup, saved;
+	uint64_t revision; /* 0 if nothing has changed */
+
+	/* Private. */
+	struct host *host;
+	struct tally_buf *out;
+	struct backup_job job;
+	struct list waiting;
+};
+
+/* Prepare a command of the request's tenant and client. */
+void undo_init(struct undo *u, struct request *r, enum cmd_type type);
+/* Limit it to a path, which may end in a slash. Fails like a handler. */
+int undo_set_path(struct undo *u, struct tally_bytes path) TALLY_MUST_CHECK;
+/* Run it, and respond later. Returns like a handler. */
+int undo_submit(struct undo *u) TALLY_MUST_CHECK;
+/* Audit it, and respond with the request's output or message. */
+void undo_finish(struct undo *u, int err);
+
+/* The job, which appends the response to u->out. */
+int undo_run(struct backup_job *j);
+
+#endif

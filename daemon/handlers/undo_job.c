@@ -1,0 +1,477 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The steps of a revert or restore that run on a job thread; see undo.h. */
+#include <config.h>
+
+#include "daemon/handlers/undo.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/param.h>
+
+#include "base/log.h"
+#include "daemon/api/point.h"
+#include "daemon/service/job_command.h"
+#include "daemon/service/past.h"
+#include "daemon/service/undo_report.h"
+#include "daemon/util/cluster_clock.h"
+#include "wire/text.h"
+
+struct run {
+	struct undo *undo;
+	struct cmd *cmd;
+	struct tally_errmsg *msg;
+	struct store_txn *txn;
+	char points[2 * POINT_TEXT_MAX + 2]; /* as the client has given them */
+
+	struct undo_summary summary;
+	int refusal; /* of the preview */
+	bool needs_space;
+	bool has_items;
+	struct undo_list changes, conflicts;
+	struct tally_buf gaps;  /* JSON objects */
+	struct tally_buf blobs; /* each a stage item: its path and chunks */
+	uint32_t named;         /* the tenant whose name is cached */
+	struct tally_bytes name;
+};
+
+/* --- backups */
+
+static int describe_backup(
+    struct run *r, const struct backup_ref *ref, struct undo_backup *out)
+{
+	const struct backup_info *b = ref->info;
+	enum past_relation relation = PAST_FOREIGN;
+	struct backup_manifest m;
+	int err = backup_store_manifest(ref->store, b->id, &m, r->msg);
+
+	if (err)
+		return err;
+	(void)snprintf(out->id, sizeof(out->id), "%s", b->id);
+	(void)snprintf(out->tenant, sizeof(out->tenant), "%s", b->tenant);
+	err = backup_manifest_state(&m, &out->state);
+	backup_manifest_fini(&m);
+	if (!err)
+		err = past_relate(r->undo->host, b->cluster_id,
+		    out->state.revision, &relation);
+	out->is_own = relation == PAST_OWN;
+	out->is_intact = b->state == BACKUP_COMPLETE;
+	return err;
+}
+
+static int find_backup(struct run *r, const char *name, struct undo_backup *out)
+{
+	struct backups *b = r->undo->job.backups;
+	const struct tally_bytes tenant = r->cmd->tenant;
+	char id[BACKUP_ID_LEN + 1], text[TALLY_TENANT_MAX + 1];
+	struct backup_ref ref = {0};
+	int err = 0;
+
+	(void)snprintf(text, sizeof(text), "%.*s", (int)tenant.len,
+	    (const char *)tenant.p);
+	if (!backup_id_valid(name) && strcmp(name, "latest") != 0) {
+		err = point_find_label(
+		    b, r->undo->host, name, *text ? text : NULL, id, r->msg);
+		name = id;
+	}
+	if (!err)
+		err = backups_find(b, name, true, &ref, r->msg);
+	if (!err)
+		err = describe_backup(r, &ref, out);
+	backup_ref_fini(&ref);
+	return err;
+}
+
+static bool holds_scope(const struct run *r, const struct undo_backup *b)
+{
+	return !*b->tenant ||
+	       tally_bytes_eq(tally_bytes_str(b->tenant), r->cmd->tenant);
+}
+
+static int find_saved(struct run *r)
+{
+	struct undo_backup *b = &r->undo->saved;
+	int err = find_backup(r, r->undo->saved_name, b);
+
+	if (!err && !(b->is_own && b->is_intact))
+		return tally_fail(r->msg, TALLY_EINVAL,
+		    "the --saved backup %s is corrupt or not from this "
+		    "cluster",
+		    b->id);
+	r->cmd->version = b->state.revision;
+	return err;
+}
+
+/* --- points */
+
+/* A time resolves to a tenant's last change until then, so the state of all
+ * tenants is at the highest of these revisions. */
+struct resolution {
+	struct run *run;
+	const char *text;
+	struct resolved_point *out;
+	bool has_tenants;
+};
+
+static int on_tenant(
+    struct tally_bytes name, const struct query_holdings *h, void *arg)
+{
+	struct resolution *e = arg;
+	const struct undo_backup *backup = &e->run->undo->backup;
+	struct resolved_point p = {0};
+	struct query_scope s;
+	int err = query_scope(e->run->txn, TALLY_SPACE_KEYS, name, &s);
+
+	(void)h;
+	if (!err && *backup->id)
+		return point_check_backup(
+		    e->run->txn, s.tenant, &backup->state);
+	if (!err)
+		err = point_resolve(
+		    e->run->txn, s.tenant, e->text, &p, e->run->msg);
+	if (err || !e->has_tenants || p.revision > e->out->revision)
+		*e->out = p;
+	e->has_tenants = true;
+	return err;
+}
+
+static int resolve(struct run *r, const char *text, struct resolved_point *out)
+{
+	struct resolution e = {r, text, out, false};
+	int err = r->cmd->tenant.len ? on_tenant(r->cmd->tenant, NULL, &e)
+				     : query_holdings(r->txn, on_tenant, &e);
+
+	if (err || e.has_tenants || *r->undo->backup.id)
+		return err;
+	return point_resolve(r->txn, 0, text, out, r->msg);
+}
+
+/* Like resolve, but a time before a complete history selects its beginning. */
+static int resolve_bound(struct run *r, const char *text, uint64_t *out)
+{
+	struct resolved_point p = {0};
+	int err = resolve(r, text, &p);
+
+	*out = p.revision;
+	return err == TALLY_ERANGE && p.is_too_old && !p.revision ? 0 : err;
+}
+
+static int resolve_revert(struct run *r)
+{
+	const struct undo *u = r->undo;
+	int err = u->since ? resolve_bound(r, u->since, &r->cmd->start) : 0;
+
+	r->cmd->start += u->since != NULL;
+	r->cmd->end = UINT64_MAX;
+	if (!err && u->until)
+		err = resolve_bound(r, u->until, &r->cmd->end);
+	return err;
+}
+
+static int resolve_restore(struct run *r)
+{
+	struct undo *u = r->undo;
+	struct resolved_point p = {0};
+	int err;
+
+	err = resolve(r, u->point, &p);
+	r->cmd->revision = p.revision;
+	if (*u->backup.id) {
+		r->cmd->revision = u->backup.state.revision;
+		u->is_outside = err == TALLY_ERANGE;
+		return err;
+	}
+	u->target.kind = p.time_ns ? ARCHIVE_TIME : ARCHIVE_REVISION;
+	u->target.time_ns = p.time_ns;
+	if (!p.time_ns)
+		(void)args_parse_u64(
+		    tally_bytes_str(u->point), 10, &u->target.revision);
+	u->is_outside = err == TALLY_ERANGE && p.is_too_old;
+	return err;
+}
+
+/* Find the backups that a restore names, and decide whether it can use the
+ * history at all. */
+static int find_sources(struct run *r)
+{
+	struct undo *u = r->undo;
+	struct point_spec spec = {0};
+	int err = u->saved_name ? find_saved(r) : 0;
+
+	if (!err && u->point && point_parse(u->point, &spec) &&
+	    spec.kind == POINT_BACKUP)
+		err = find_backup(r, spec.backup, &u->backup);
+	if (err)
+		return err;
+	if (!r->cmd->tenant.len)
+		r->cmd->tenant = tally_bytes_str(u->backup.tenant);
+	u->is_outside = !u->point ||
+			(*u->backup.id &&
+			    (!u->backup.is_own || !holds_scope(r, &u->backup)));
+	if (!u->is_outside && !holds_scope(r, &u->saved))
+		return tally_fail(r->msg, TALLY_EINVAL,
+		    "the --saved backup holds only tenant \"%s\"",
+		    u->saved.tenant);
+	return 0;
+}
+
+/* --- the preview */
+
+static int name_tenant(struct run *r, uint32_t id)
+{
+	if (r->cmd->tenant.len)
+		r->name = r->cmd->tenant;
+	if (r->cmd->tenant.len || id == r->named)
+		return 0;
+	r->named = id;
+	return query_tenant_name(r->txn, id, &r->name);
+}
+
+static int list_item(
+    struct run *r, struct undo_plan *p, const struct undo_item *i)
+{
+	struct entry e;
+	int err = name_tenant(r, undo_tenant(i));
+
+	if (err)
+		return err;
+	if (i->conflict || r->undo->is_dry_run)
+		undo_list_add(
+		    i->conflict ? &r->conflicts : &r->changes, r->name, i);
+	/* A backup has the versions that the history lacks. */
+	if (i->conflict == UNDO_UNRETAINED && *r->undo->backup.id)
+		r->undo->is_outside = true;
+	if (i->conflict || r->undo->is_dry_run ||
+	    i->key.p[0] != TALLY_SPACE_BLOBS ||
+	    i->kind_wanted != TALLY_KIND_FILE)
+		return 0;
+	err = undo_target(p, i, &e);
+	if (!err && e.is_blob)
+		stage_item_put(&r->blobs, entry_key_path(i->key), e.value);
+	return err ? err : r->blobs.err;
+}
+
+static int list_gaps(struct run *r, const struct undo_plan *p)
+{
+	struct tally_reader in = tally_reader(p->gaps.p, p->gaps.len);
+	struct history_gap gap;
+	int err = 0;
+
+	while (in.left &&
+	       !(err = name_tenant(r, get_be32(rd_bytes(&in, 4).p))) &&
+	       history_gap_take(&in, &gap)) {
+		tally_buf_printf(&r->gaps, "%s{\"tenant\":\"%.*s\",",
+		    r->gaps.len ? "," : "", (int)r->name.len,
+		    (const char *)r->name.p);
+		tally_json_member(&r->gaps, "key", gap.path);
+		tally_buf_u8(&r->gaps, '}');
+	}
+	return err ? err : r->gaps.err;
+}
+
+/* Predict the one refusal that does not come from the plan. */
+static void check_space(struct run *r, const struct undo_plan *p)
+{
+	const uint64_t max = r->undo->host->opts.conf->max_store_bytes;
+
+	r->needs_space = p->effect.grows > 0;
+	if (r->undo->is_dry_run && r->needs_space &&
+	    !r->summary.n[UNDO_F_PROBLEM] &&
+	    store_state(r->txn)->bytes + p->effect.grows > max) {
+		r->summary.n[UNDO_F_PROBLEM] = UNDO_STORE_FULL;
+		r->summary.n[UNDO_F_LIMIT] = max;
+	}
+}
+
+static int preview(struct run *r)
+{
+	struct undo_plan p;
+	int err = undo_plan_make(
+	    r->txn, r->cmd, cluster_clock_ns() / NS_PER_MS, UINT64_MAX, &p);
+
+	r->summary = p.summary;
+	r->has_items = p.count > 0;
+	check_space(r, &p);
+	for (size_t i = 0; !err && i < p.count; i++)
+		if (p.items[i].action || p.items[i].conflict)
+			err = list_item(r, &p, &p.items[i]);
+	if (!err)
+		err = list_gaps(r, &p);
+	undo_plan_fini(&p);
+	return err;
+}
+
+static int explain(struct run *r)
+{
+	const uint64_t problem = r->summary.n[UNDO_F_PROBLEM];
+	struct query_scope s = {0};
+
+	if (problem != UNDO_OUT_OF_RANGE ||
+	    (r->cmd->tenant.len &&
+		query_scope(r->txn, TALLY_SPACE_KEYS, r->cmd->tenant, &s)))
+		return undo_explain(r->cmd, &r->summary, r->msg);
+	return point_fail_range(r->txn, s.tenant,
+	    r->cmd->type == CMD_REVERT ? "the state before or after a selected "
+					 "revision"
+				       : r->undo->point,
+	    r->msg);
+}
+
+/* Fails if the selection is refused. If only the plan is, r->msg says why. */
+static int prepare(struct run *r)
+{
+	const uint64_t *problem = &r->summary.n[UNDO_F_PROBLEM];
+	int err = store_begin_read(r->undo->host->opts.store, &r->txn);
+
+	if (!err)
+		err = r->cmd->type == CMD_REVERT ? resolve_revert(r)
+						 : resolve_restore(r);
+	if (!err) {
+		r->msg->text[0] = '\0';
+		err = preview(r);
+	}
+	if (!err && *problem) {
+		const int refusal = explain(r);
+
+		err = r->has_items ? 0 : refusal;
+		r->refusal = refusal;
+	}
+	if (*r->undo->backup.id &&
+	    (*problem == UNDO_OUT_OF_RANGE || *problem == UNDO_IN_GAP))
+		r->undo->is_outside = true;
+	store_abort(r->txn);
+	return err;
+}
+
+/* --- the command */
+
+/* A majority must store the chunks of a blob before it becomes current. */
+static int ensure_chunks(struct run *r)
+{
+	struct tally_reader in = tally_reader(r->blobs.p, r->blobs.len);
+	struct backups *b = r->undo->job.backups;
+	int err = 0;
+
+	while (!err && in.left) {
+		const tally_msec deadline_ms =
+		    tally_clock_mono_ms() + JOB_PATIENCE_MS;
+		const struct tally_bytes path = rd_bytes(&in, rd_le16(&in));
+		struct blob_list list;
+
+		err = blob_list_decode(rd_bytes(&in, rd_le32(&in)), &list);
+		while (!err &&
+		       (err = blob_ensure_quorum(r->undo->host->parts.blob,
+			    &list)) == TALLY_ENOQUORUM &&
+		       job_pause(b, deadline_ms))
+			err = 0;
+		if (err)
+			(void)tally_fail(r->msg, err,
+			    "cannot bring back the blob \"%.*s\": %s",
+			    (int)MIN(path.len, 200), (const char *)path.p,
+			    err == TALLY_ECORRUPT
+				? "a chunk of that version is lost; narrow the "
+				  "scope, or restore it from a backup"
+				: tally_err_text(err));
+	}
+	/* The backup has its own copy. */
+	r->undo->is_outside = err == TALLY_ECORRUPT && *r->undo->backup.id;
+	return err;
+}
+
+static int execute(struct run *r)
+{
+	struct undo *u = r->undo;
+	const struct undo_summary *s = &r->summary;
+	const uint64_t problem = s->n[UNDO_F_PROBLEM];
+	int err = 0;
+
+	/* With the client's idempotency key, this may be a retry whose first
+	 * attempt has made the plan empty, or given it conflicts. */
+	if (problem && !(r->cmd->idem.len && problem == UNDO_HAS_CONFLICTS))
+		return r->refusal;
+	if (r->cmd->idem.len || undo_changes(s)) {
+		err = ensure_chunks(r);
+		if (!err)
+			err = job_undo(u->job.backups, r->cmd, r->needs_space,
+			    &r->summary, &u->revision, r->msg);
+	}
+	if (!err && r->cmd->type == CMD_REVERT && !undo_changes(s) &&
+	    s->n[UNDO_F_EXPIRED])
+		return tally_fail(r->msg, TALLY_ENOTFOUND,
+		    "the earlier versions have expired; to bring one back "
+		    "without its expiry time, name the revision of its expiry");
+	if (u->revision)
+		tally_log(TALLY_LOG_INFO,
+		    r->cmd->type == CMD_REVERT ? "revert completed"
+					       : "restore completed",
+		    F_U64("changes", undo_changes(s)),
+		    F_U64("revision", u->revision), F_END);
+	return err;
+}
+
+static void report(const struct run *r, struct tally_buf *out)
+{
+	const struct undo *u = r->undo;
+
+	tally_buf_u8(out, '{');
+	if (*u->backup.id)
+		tally_buf_printf(out, "\"source\":\"%s\",", u->backup.id);
+	else if (r->cmd->type == CMD_RESTORE)
+		tally_buf_printf(out, "\"source\":\"revision %" PRIu64 "\",",
+		    r->cmd->revision);
+	if (r->cmd->type == CMD_RESTORE)
+		tally_buf_printf(out,
+		    "\"source_revision\":%" PRIu64
+		    ",\"api_keys_not_restored\":0,",
+		    r->cmd->revision);
+	tally_buf_printf(
+	    out, "\"dry_run\":%s", u->is_dry_run ? "true" : "false");
+	undo_put_result(r->cmd, &r->summary, u->revision,
+	    *u->saved.id ? u->saved.id : NULL, out);
+	tally_buf_printf(out, ",\"truncated\":%s",
+	    r->changes.is_truncated || r->conflicts.is_truncated ? "true"
+								 : "false");
+	if (u->is_dry_run)
+		undo_list_put(&r->changes, "changes", out);
+	if (u->is_dry_run || r->summary.n[UNDO_F_CONFLICTS])
+		undo_list_put(&r->conflicts, "conflicts", out);
+	undo_list_put(&(struct undo_list){.json = r->gaps}, "gaps", out);
+	if (r->summary.n[UNDO_F_PROBLEM]) {
+		tally_buf_u8(out, ',');
+		tally_json_member(
+		    out, "refusal", tally_bytes_str(r->msg->text));
+	}
+	tally_buf_str(out, "}\n");
+}
+
+int undo_run(struct backup_job *j)
+{
+	struct undo *u = list_of(j, struct undo, job);
+	struct run r = {.undo = u, .cmd = &u->cmd, .msg = &j->msg};
+	const char *first = u->point ? u->point : u->since;
+	int err = u->cmd.type == CMD_RESTORE ? find_sources(&r) : 0;
+
+	(void)snprintf(r.points, sizeof(r.points), "%s\n%s", first ? first : "",
+	    u->until ? u->until : "");
+	u->cmd.old = tally_bytes_str(r.points);
+	undo_list_init(&r.changes);
+	undo_list_init(&r.conflicts);
+	tally_buf_init(&r.gaps, SIZE_MAX);
+	tally_buf_init(&r.blobs, SIZE_MAX);
+	if (!err && !u->is_outside)
+		err = prepare(&r);
+	if (!err && !u->is_outside && !u->is_dry_run)
+		err = execute(&r);
+	if (!err && !u->is_outside)
+		report(&r, u->out);
+	if (err && !*j->msg.text)
+		(void)tally_fail(&j->msg, err, "%s", tally_err_text(err));
+	if (err && err != TALLY_EUNKNOWN && !u->is_outside && !u->is_dry_run)
+		tally_fail_prefix(&j->msg, "nothing was %s",
+		    u->cmd.type == CMD_REVERT ? "reverted" : "restored");
+	u->cmd.old.len = 0;
+	tally_buf_fini(&r.changes.json);
+	tally_buf_fini(&r.conflicts.json);
+	tally_buf_fini(&r.gaps);
+	tally_buf_fini(&r.blobs);
+	return err == TALLY_EAUTH ? TALLY_EIO : err; /* of a bucket */
+}

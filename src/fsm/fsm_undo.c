@@ -1,0 +1,142 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Applies the plan of a revert or restore under one revision; see undo.h. */
+#include <config.h>
+
+#include "fsm/undo_priv.h"
+
+#include <string.h>
+
+#include "base/clock.h"
+
+/* Switch c to the namespace and tenant of an item. The plan has checked the
+ * quota as a whole, so the tenant gets none. */
+static int enter(struct fsm_ctx *c, const struct undo_item *i)
+{
+	int err = 0;
+
+	if (c->tenant.id != undo_tenant(i)) {
+		err = fsm_usage_flush(c);
+		c->usage_loaded = false;
+	}
+	c->space = (enum tally_space)i->key.p[0];
+	c->tenant = (struct fsm_tenant){.id = undo_tenant(i)};
+	return err;
+}
+
+static int remove_unwanted(struct fsm_ctx *c, const struct undo_item *i)
+{
+	const struct tally_bytes path = entry_key_path(i->key);
+	struct fsm_entry cur;
+	int err;
+
+	if (!undo_applies(i) || !i->kind_now || i->kind_now == i->kind_wanted)
+		return 0;
+	err = enter(c, i);
+	if (err || (err = fsm_load(c, path, &cur)))
+		return err;
+	return fsm_remove(c, path, &cur,
+	    i->flags & UNDO_IMPLIED         ? FSM_CHANGE_ATTR
+	    : i->kind_now == TALLY_KIND_DIR ? FSM_CHANGE_RMDIR
+					    : FSM_CHANGE_DELETE);
+}
+
+/* The journal receives a tenant with its first entry; see fsm_store. */
+static int name_tenant(struct fsm_ctx *c, uint8_t buf[TALLY_TENANT_MAX])
+{
+	struct tally_bytes name;
+	int err = query_tenant_name(c->txn, c->tenant.id, &name);
+
+	if (err || name.len > TALLY_TENANT_MAX)
+		return fsm_is_local(err) ? err : TALLY_ECORRUPT;
+	c->tenant_name = tally_bytes(memcpy(buf, name.p, name.len), name.len);
+	return 0;
+}
+
+/* An entry that exists retains its inode number, and so its locks and open
+ * descriptors. Any other gets a new number, since its old one may be in use. */
+static int store_wanted(
+    struct fsm_ctx *c, struct undo_plan *p, const struct undo_item *i)
+{
+	const struct tally_bytes path = entry_key_path(i->key);
+	enum fsm_change_kind kind = FSM_CHANGE_SET;
+	bool was_visible = i->kind_now == TALLY_KIND_DIR || !path.len;
+	struct cmd_result unused;
+	struct fsm_entry cur;
+	struct entry wanted;
+	int err = undo_target(p, i, &wanted);
+
+	if (!err)
+		err = fsm_load(c, path, &cur);
+	if (!err && !was_visible && wanted.kind == TALLY_KIND_DIR)
+		err = fsm_has_children(c, path, &was_visible);
+	if (err)
+		return err;
+	if (wanted.kind == TALLY_KIND_DIR)
+		kind = was_visible ? FSM_CHANGE_ATTR : FSM_CHANGE_MKDIR;
+	else if (wanted.kind == TALLY_KIND_SYMLINK)
+		kind = FSM_CHANGE_SYMLINK;
+	wanted.ino = cur.e.ino;
+	wanted.create_revision = cur.e.create_revision;
+	return fsm_store(c, path, &cur, &wanted, kind, &unused);
+}
+
+static int apply(struct fsm_ctx *c, struct undo_plan *p)
+{
+	const struct undo_item *const end = p->items + p->count;
+	uint8_t name[TALLY_TENANT_MAX];
+	uint32_t named = p->scope.tenant;
+	int err = 0;
+
+	c->tenant_name = p->op.tenant;
+	for (const struct undo_item *i = end; !err && i-- > p->items;)
+		err = remove_unwanted(c, i);
+	for (const struct undo_item *i = p->items; !err && i < end; i++) {
+		if (!undo_applies(i) || !i->kind_wanted)
+			continue;
+		err = enter(c, i);
+		if (!err && named != c->tenant.id)
+			err = name_tenant(c, name);
+		named = c->tenant.id;
+		if (!err)
+			err = store_wanted(c, p, i);
+	}
+	c->tenant_name = p->op.tenant;
+	if (!err)
+		err = fsm_usage_flush(c);
+	c->usage_loaded = false;
+	/* A refusal would leave the plan half applied. */
+	return err && !fsm_is_local(err) ? TALLY_EINTERNAL : err;
+}
+
+int fsm_undo(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r,
+    int (*on_accepted)(struct fsm_ctx *c))
+{
+	const struct fsm_tenant tenant = c->tenant;
+	struct undo_plan p = {0};
+	int err = fsm_history_flush(c);
+
+	if (!err)
+		err = undo_plan_make(c->txn, op, c->entry_ns / NS_PER_MS,
+		    fsm_history_disk_share(c->fsm), &p);
+	if (!err && !undo_is_refused(&p))
+		err = fsm_afford(c, p.effect);
+	if (!err)
+		undo_summary_encode(&p.summary, &r->data);
+	if (!err && r->data.err)
+		err = TALLY_ENOMEM;
+	if (!err && undo_is_refused(&p))
+		err = TALLY_ECOMPARE;
+	if (!err && on_accepted)
+		err = on_accepted(c);
+	c->retained.is_planned = p.summary.n[UNDO_F_IS_RECORDED];
+	if (!err && undo_changes(&p.summary))
+		err = apply(c, &p);
+	c->tenant = tenant;
+	undo_plan_fini(&p);
+	return err;
+}
+
+int fsm_op_undo(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+{
+	return fsm_undo(c, op, r, NULL);
+}

@@ -1,0 +1,166 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The plan of a revert or an online restore: which entries change, and whether
+ * they may. The state machine makes the plan and applies it in one command
+ * (fsm_undo.c). A preview makes the same plan on a read transaction.
+ *
+ * Each item of a plan is a path with a *target*: its state before the first
+ * selected change (revert), at one revision (restore), or in the staging area.
+ * The ancestors of these paths are items too, which change only if they are
+ * missing, or are automatic directories that become empty.
+ *
+ * Invariants:
+ *
+ * 1. Planning only reads, and applying cannot be refused. The result is
+ *    therefore all or nothing.
+ * 2. Whatever is overwritten fits in the history even after trimming, or is in
+ *    a backup that the caller has named.
+ * 3. Missing data is never taken for an absent entry.
+ * 4. No entry ends up below a file, and none leaves its path while it is
+ *    locked.
+ * 5. The paths that one revision renamed are changed together or not at all.
+ * 6. A change that the caller may not see is not selected, or else refuses the
+ *    whole plan without being named.
+ *
+ * The functions run on the thread that owns the transaction.
+ */
+#ifndef TALLY_FSM_UNDO_H
+#define TALLY_FSM_UNDO_H
+
+#include "fsm/query.h"
+
+/* These limits affect the replicated state and must be equal on all nodes. */
+enum {
+	UNDO_CHANGES_MAX = 1 << 20, /* that one command examines */
+	UNDO_KEY_BYTES_MAX = 128 << 20,
+	UNDO_RANGE_LEN = 16, /* an item of CMD_REVERT: le64 first and last */
+};
+
+/* What to do about conflicts; cmd.number. */
+enum undo_policy { UNDO_REFUSE, UNDO_FORCE, UNDO_SKIP };
+
+/* Why an item cannot change. UNDO_FORCE overrides only the first two. */
+enum undo_conflict {
+	UNDO_NO_CONFLICT,
+	UNDO_CHANGED_LATER,
+	UNDO_NOT_EMPTY,  /* a directory has entries that would remain */
+	UNDO_BLOCKED,    /* a file and a directory need the same path */
+	UNDO_LOCKED,     /* it would leave its path while it is locked */
+	UNDO_DENIED,     /* the caller could not do this by hand */
+	UNDO_UNRETAINED, /* the history lacks the target */
+	UNDO_UNRECORDED, /* the history would lack what is overwritten */
+	UNDO_DEPENDENT,  /* skipped with its rename or its directory */
+	UNDO_CONFLICTS
+};
+
+/* Why the plan is refused. */
+enum undo_problem {
+	UNDO_OK,
+	UNDO_INVALID,
+	UNDO_OUT_OF_RANGE,
+	UNDO_IN_GAP,   /* the whole scope is purged or excluded */
+	UNDO_NO_MATCH, /* no change is selected, or the path never existed */
+	UNDO_HIDDEN,   /* see invariant 6 */
+	UNDO_TOO_LARGE,
+	UNDO_HAS_CONFLICTS,
+	UNDO_OVER_QUOTA,
+	UNDO_UNRECOVERABLE, /* see invariant 2 */
+	UNDO_NEWER_THAN_BACKUP,
+	UNDO_STORE_FULL, /* only in a preview; the leader decides */
+	UNDO_PROBLEMS
+};
+
+/* The figures of a plan. The values are stored in idempotency records. */
+enum undo_figure {
+	UNDO_F_PROBLEM,
+	UNDO_F_ADDED, /* this and the next two have their action's value */
+	UNDO_F_CHANGED,
+	UNDO_F_REMOVED,
+	UNDO_F_EXPIRED,       /* targets whose expiry time has passed */
+	UNDO_F_CONFLICTS,     /* that refuse the plan, or are skipped */
+	UNDO_F_OTHER_TENANTS, /* changes outside the default tenant */
+	UNDO_F_IS_RECORDED,   /* 1 if the history retains what is overwritten */
+	UNDO_F_NEEDED,        /* history bytes, or the quota's usage */
+	UNDO_F_LIMIT,         /* of these */
+	UNDO_F_BY_DISK,       /* 1 if free disk space sets that limit */
+	UNDO_F_CONFLICT,      /* the first one, an enum undo_conflict ... */
+	UNDO_F_SPACE,         /* ... and its namespace */
+	UNDO_FIGURES
+};
+
+struct undo_summary {
+	uint64_t n[UNDO_FIGURES];
+	uint16_t path_len; /* of the first conflict */
+	uint8_t path[TALLY_PATH_MAX];
+};
+
+/* The data in the result of a command. Decoding returns 0 or TALLY_ECORRUPT. */
+void undo_summary_encode(const struct undo_summary *s, struct tally_buf *out);
+int undo_summary_decode(
+    struct tally_bytes in, struct undo_summary *out) TALLY_MUST_CHECK;
+
+static inline uint64_t undo_changes(const struct undo_summary *s)
+{
+	return s->n[UNDO_F_ADDED] + s->n[UNDO_F_CHANGED] + s->n[UNDO_F_REMOVED];
+}
+
+struct undo_item {
+	struct tally_bytes key; /* of the entry; owned by the plan */
+	uint8_t action;         /* enum undo_action */
+	uint8_t conflict;       /* if set, the action is not applied */
+	uint8_t kind_now;       /* enum tally_kind; 0 if there is no record */
+	uint8_t kind_wanted;
+
+	/* The rest is private. */
+	uint16_t flags;
+	uint32_t parent; /* indexes of items */
+	uint32_t group;
+	uint64_t target; /* a revision */
+};
+
+struct undo_plan {
+	struct undo_summary summary;
+	struct undo_item *items; /* by key; none if selection was refused */
+	size_t count;
+	struct cmd_effect effect;
+	/* Each as be32 tenant and a struct history_gap: the gaps that overlap
+	 * the selection, and that the caller may see. */
+	struct tally_buf gaps;
+
+	/* The rest is private. */
+	struct store_txn *txn;
+	struct cmd op;
+	int64_t now_ms;
+	uint64_t disk_bytes;
+	struct query_scope scope; /* the tenant is 0 for all */
+	bool needs_backup;        /* it overwrites an excluded path */
+	struct tally_buf keys;
+	struct tally_buf record; /* see undo_target */
+	struct history_view views[2];
+};
+
+/* Plan op, which is a CMD_REVERT, a CMD_RESTORE, or a CMD_RESTORE_COMMIT whose
+ * key is the staged scope. disk_bytes is the history that the disks allow. The
+ * plan borrows t and the strings of op. Returns 0, also if the summary has a
+ * problem, or a store error. The caller calls undo_plan_fini in any case. */
+int undo_plan_make(struct store_txn *t, const struct cmd *op, int64_t now_ms,
+    uint64_t disk_bytes, struct undo_plan *out) TALLY_MUST_CHECK;
+void undo_plan_fini(struct undo_plan *p);
+
+static inline bool undo_applies(const struct undo_item *i)
+{
+	return i->action && !i->conflict;
+}
+
+static inline uint32_t undo_tenant(const struct undo_item *i)
+{
+	return get_be32(i->key.p + 1);
+}
+
+/* Get the entry that an item is to become. It is a copy that stays valid until
+ * the next call. Fails with TALLY_ENOTFOUND if there is to be none, or with
+ * TALLY_ERANGE if it is not retained. */
+int undo_target(struct undo_plan *p, const struct undo_item *i,
+    struct entry *out) TALLY_MUST_CHECK;
+
+#endif

@@ -1,0 +1,543 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Checks of a plan against rights, locks, quotas and the history's capacity;
+ * see undo.h. */
+#include <config.h>
+
+#include "fsm/undo_priv.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+#include <sys/stat.h>
+
+#include "store/chunk_index.h"
+
+/* Bytes of a change in the history besides its strings, rounded up. */
+enum { CHANGE_BYTES = 256 };
+
+static struct query_scope scope_of(struct tally_bytes key)
+{
+	return (struct query_scope){
+	    .space = (enum tally_space)key.p[0], .tenant = get_be32(key.p + 1)};
+}
+
+/* Turn a refusal into false. */
+static int granted(int err, bool *out)
+{
+	*out = !err;
+	return fsm_is_local(err) ? err : 0;
+}
+
+/* --- what the caller may see */
+
+static bool is_above_prefix(const struct undo_plan *p, struct tally_bytes path)
+{
+	const struct tally_bytes prefix = p->op.caller.prefix;
+
+	return path.len && path.len < prefix.len &&
+	       tally_bytes_starts(prefix, path) && prefix.p[path.len] == '/';
+}
+
+/* Check that the caller could read a path at a revision. Its owner can, if need
+ * be after a chmod. */
+static int check_read(
+    struct undo_plan *p, struct tally_bytes key, uint64_t revision)
+{
+	const struct cmd_caller *caller = &p->op.caller;
+	const struct tally_bytes path = entry_key_path(key);
+	struct query_scope then = scope_of(key);
+	struct entry was, latest;
+	int err;
+
+	then.past = undo_view(p, 0, key, revision);
+	err = query_access(p->txn, &then, caller, path, QUERY_READ);
+	if (err != TALLY_EACCES ||
+	    (err = query_access(p->txn, &then, caller, path, 0)))
+		return err;
+	err = history_get(p->txn, then.past, key, HISTORY_ATTRIBUTES, &was);
+	if (!err)
+		err = history_latest(p->txn, key, revision, &latest);
+	if (fsm_is_local(err))
+		return err;
+	return !err && was.uid == caller->uid && latest.uid == caller->uid &&
+		       was.ino == latest.ino
+		   ? 0
+		   : TALLY_EACCES;
+}
+
+int undo_may_see(
+    struct undo_plan *p, const struct history_change *change, bool *out)
+{
+	const struct cmd_caller *caller = &p->op.caller;
+	uint8_t buf[ENTRY_KEY_MAX];
+	const struct tally_bytes key =
+	    entry_key(buf, change->space, p->scope.tenant, change->path);
+	const uint64_t revision = change->id.revision;
+	const struct tally_bytes dir = {
+	    key.p, ENTRY_KEY_HEAD_LEN + tally_path_parent(change->path)};
+	int err;
+
+	/* A key for "app/" may have created or emptied the directory "app". */
+	*out =
+	    tally_bytes_starts(change->path, caller->prefix) ||
+	    (is_above_prefix(p, change->path) &&
+		(change->kind == HISTORY_MKDIR || change->before.is_automatic));
+	/* The name of a removed tenant may have a new owner. */
+	if (caller->flags & CMD_CALLER_FOREIGN && revision <= p->scope.ended)
+		*out = false;
+	if (!*out || !(caller->flags & CMD_CALLER_CHECK_MODES))
+		return 0;
+	err = check_read(p, key, revision - 1);
+	if (!err)
+		err = check_read(p, key, revision);
+	/* A name that the caller has not supplied needs a listing. */
+	if (!err && !tally_bytes_eq(change->path, p->op.key))
+		err = check_read(p, dir, revision - 1);
+	return granted(err, out);
+}
+
+bool undo_may_see_gap(struct undo_plan *p, struct tally_bytes path)
+{
+	const struct cmd_caller *caller = &p->op.caller;
+	const struct tally_bytes dir = {path.p, tally_path_parent(path)};
+	struct query_scope s = p->scope;
+	int err;
+
+	if (tally_path_within(p->op.key, path))
+		return true;
+	if (!tally_bytes_starts(path, caller->prefix) &&
+	    !is_above_prefix(p, path))
+		return false;
+	s.space = TALLY_SPACE_KEYS;
+	err = query_access(p->txn, &s, caller, dir, QUERY_READ);
+	s.space = TALLY_SPACE_BLOBS;
+	if (err == TALLY_ENOTFOUND)
+		return !query_access(p->txn, &s, caller, dir, QUERY_READ);
+	return !err && query_access(p->txn, &s, caller, dir, QUERY_READ) !=
+			   TALLY_EACCES;
+}
+
+/* --- what the caller may do */
+
+/* Check whether the plan only moves the wanted entry back from another path. */
+static int is_moved_back(
+    struct undo_plan *p, const struct entry *wanted, bool *out)
+{
+	uint8_t buf[ENTRY_INODE_KEY_LEN];
+	const struct undo_item *from;
+	struct tally_bytes key;
+	struct fsm_entry cur;
+	int err = store_get(
+	    p->txn, STORE_INODE, entry_inode_key(buf, wanted->ino), &key);
+
+	*out = false;
+	if (err)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	from = undo_find(p, key);
+	if (!from || !(from->flags & UNDO_MOVED) || !from->action)
+		return 0;
+	err = undo_current(p, key, &cur);
+	*out = !err && cur.exists && stage_entry_eq(&cur.e, wanted);
+	return err;
+}
+
+/* Check that the caller could create an entry with this owner and group. */
+static int check_owner(
+    struct undo_plan *p, const struct undo_item *i, const struct entry *wanted)
+{
+	const struct cmd_caller *caller = &p->op.caller;
+	const struct query_scope s = scope_of(i->key);
+	struct tally_bytes dir = entry_key_path(i->key);
+	struct tally_attr a;
+	bool is_moved;
+	int err = is_moved_back(p, wanted, &is_moved);
+
+	if (err || is_moved)
+		return err;
+	if (wanted->uid != caller->uid)
+		return TALLY_EPERM;
+	if (cmd_caller_in_group(caller, wanted->gid))
+		return 0;
+	do {
+		dir.len = tally_path_parent(dir);
+		err = query_stat(p->txn, &s, dir, &a);
+	} while (err == TALLY_ENOTFOUND);
+	if (err)
+		return err;
+	return a.mode & S_ISGID && a.gid == wanted->gid ? 0 : TALLY_EPERM;
+}
+
+/* Check that the caller could turn cur into wanted with write and setattr. */
+static int check_in_place(struct undo_plan *p, const struct undo_item *i,
+    const struct entry *cur, const struct entry *wanted)
+{
+	const struct cmd_caller *caller = &p->op.caller;
+	const struct query_scope s = scope_of(i->key);
+	const struct tally_bytes path = entry_key_path(i->key);
+	const bool is_owner = cur->uid == caller->uid;
+	const bool writes = !tally_bytes_eq(cur->value, wanted->value) ||
+			    !tally_bytes_eq(cur->xattrs, wanted->xattrs) ||
+			    cur->expires_at_ms != wanted->expires_at_ms;
+	int err;
+
+	if (cur->uid != wanted->uid ||
+	    (!is_owner &&
+		(cur->mode != wanted->mode || cur->gid != wanted->gid)) ||
+	    (cur->gid != wanted->gid &&
+		!cmd_caller_in_group(caller, wanted->gid)))
+		return TALLY_EPERM;
+	err = query_access(p->txn, &s, caller, path,
+	    is_owner && (!writes || wanted->mode & S_IWUSR) ? 0 : QUERY_WRITE);
+	if (!err && wanted->expires_at_ms &&
+	    wanted->expires_at_ms != cur->expires_at_ms)
+		err = query_access_name(p->txn, &s, caller, path);
+	return err;
+}
+
+/* wanted is NULL if the entry is removed. */
+static int check_modes(struct undo_plan *p, const struct undo_item *i,
+    const struct fsm_entry *cur, const struct entry *wanted)
+{
+	const struct query_scope s = scope_of(i->key);
+	const struct tally_bytes path = entry_key_path(i->key);
+	struct tally_attr a;
+	int err = TALLY_EACCES;
+
+	if (i->kind_now == i->kind_wanted)
+		err = check_in_place(p, i, &cur->e, wanted);
+	/* The caller may also be able to replace a file. */
+	if (!err || fsm_is_local(err) ||
+	    (i->kind_now == TALLY_KIND_DIR &&
+		i->kind_wanted == TALLY_KIND_DIR) ||
+	    (wanted && cur->exists && cur->e.ino == wanted->ino))
+		return err;
+	if (!(i->flags & UNDO_SELECTED) && !wanted)
+		return 0; /* an automatic directory */
+	/* A directory without a record belongs to root. */
+	if (i->flags & UNDO_IMPLIED)
+		return TALLY_EPERM;
+	if (!cur->exists && i->kind_wanted == TALLY_KIND_DIR &&
+	    (err = query_stat(p->txn, &s, path, &a)) != TALLY_ENOTFOUND)
+		return err ? err : TALLY_EPERM;
+	err = query_access_name(p->txn, &s, &p->op.caller, path);
+	return err || !wanted ? err : check_owner(p, i, wanted);
+}
+
+static int check_rights(
+    struct undo_plan *p, const struct undo_item *i, const struct fsm_entry *cur)
+{
+	const struct fsm_ctx as_caller = {.caller = p->op.caller};
+	const uint32_t flags = p->op.caller.flags;
+	struct entry wanted;
+	int err = 0;
+
+	if (!(flags & (CMD_CALLER_UNPRIVILEGED | CMD_CALLER_FOREIGN |
+			  CMD_CALLER_CHECK_MODES)))
+		return 0;
+	if (i->kind_wanted && !(err = undo_target(p, i, &wanted)))
+		err = fsm_check_privilege(&as_caller, &wanted);
+	if (!err && flags & CMD_CALLER_UNPRIVILEGED && i->kind_wanted &&
+	    cur->exists && cur->e.ino == wanted.ino && cur->e.uid != wanted.uid)
+		err = TALLY_EPERM;
+	if (err || !(flags & CMD_CALLER_CHECK_MODES))
+		return err;
+	return check_modes(p, i, cur, i->kind_wanted ? &wanted : NULL);
+}
+
+/* Check whether the history would omit, and no backup holds, an entry. */
+static int is_unrecorded(struct undo_plan *p, const struct undo_item *i,
+    const struct fsm_entry *cur, bool *out)
+{
+	struct tally_bytes gaps;
+	int err = history_gaps_get(p->txn, undo_tenant(i), &gaps);
+
+	*out = !err && history_gaps_until(gaps, entry_key_path(i->key)) ==
+			   HISTORY_EXCLUDED;
+	if (*out && cur->e.revision <= p->op.version) {
+		p->needs_backup = true;
+		*out = false;
+	}
+	return err;
+}
+
+int undo_check_item(struct undo_plan *p, struct undo_item *i)
+{
+	bool is_allowed, is_lost = false;
+	struct fsm_entry cur;
+	uint64_t fence;
+	int err = undo_current(p, i->key, &cur);
+
+	if (err || (err = granted(check_rights(p, i, &cur), &is_allowed)))
+		return err;
+	if (!is_allowed)
+		i->conflict = UNDO_DENIED;
+	if (!is_allowed || !cur.exists)
+		return 0;
+	err = is_unrecorded(p, i, &cur, &is_lost);
+	if (is_lost)
+		i->conflict = UNDO_UNRECORDED;
+	if (err || is_lost || i->kind_now == i->kind_wanted)
+		return err;
+	err = query_fence(p->txn, cur.e.ino, &fence);
+	if (!err)
+		i->conflict = UNDO_LOCKED;
+	return err == TALLY_ENODATA ? 0 : err;
+}
+
+/* --- totals */
+
+/* A reference to a chunk that the plan adds or removes. */
+struct reference {
+	uint8_t hash[BLOB_HASH_LEN];
+	uint32_t tenant;
+	int32_t sign;
+};
+
+/* What one tenant adds to the history. */
+struct demand {
+	uint32_t tenant;
+	uint64_t bytes;
+};
+
+struct totals {
+	struct tally_buf references;
+	struct tally_buf demands;
+	uint64_t history_records; /* bytes */
+	int64_t grows;
+	int64_t charge, entries; /* against the quota */
+	uint64_t newest;         /* revision among the overwritten entries */
+};
+
+static void add_demand(struct totals *t, uint32_t tenant, uint64_t bytes)
+{
+	struct demand *last =
+	    t->demands.len
+		? (struct demand *)(void *)(t->demands.p + t->demands.len) - 1
+		: NULL;
+
+	if (last && last->tenant == tenant)
+		last->bytes += bytes;
+	else
+		tally_buf_put(&t->demands, &(struct demand){tenant, bytes},
+		    sizeof(*last));
+}
+
+/* Account for an entry that appears (sign 1) or disappears (sign -1). */
+static int count_entry(struct undo_plan *p, struct totals *t,
+    const struct undo_item *i, const struct entry *e, int sign)
+{
+	const uint64_t len = ENTRY_HEAD_LEN + e->xattrs.len + e->value.len;
+	struct reference r = {.tenant = undo_tenant(i), .sign = sign};
+	struct blob_list list = {0};
+	int err = e->is_blob ? blob_list_decode(e->value, &list) : 0;
+
+	t->grows += sign * (int64_t)(i->key.len + len);
+	t->charge +=
+	    sign * (int64_t)entry_charge(entry_key_path(i->key).len, e);
+	t->entries += sign;
+	p->effect.writes += (uint64_t)list.n * EFFECT_PUT_BYTES;
+	if (sign > 0)
+		p->effect.writes += effect_of_put(i->key.len, len);
+	else if (i->kind_now != i->kind_wanted) /* with its change record */
+		p->effect.writes += 2 * effect_of_del(i->key.len);
+	for (size_t n = 0; !err && n < list.n; n++) {
+		memcpy(r.hash, list.hashes + n * BLOB_HASH_LEN, BLOB_HASH_LEN);
+		tally_buf_put(&t->references, &r, sizeof(r));
+	}
+	return err ? err : t->references.err;
+}
+
+static int count_item(
+    struct undo_plan *p, struct totals *t, const struct undo_item *i)
+{
+	const struct cmd_caller *caller = &p->op.caller;
+	/* Adding or removing a name also changes its directory. */
+	const unsigned changes = i->kind_now == i->kind_wanted   ? 1
+				 : i->kind_now && i->kind_wanted ? 4
+								 : 2;
+	uint64_t bytes = changes * (CHANGE_BYTES + 2 * i->key.len +
+				       caller->name.len + caller->node.len);
+	struct fsm_entry cur;
+	struct entry wanted;
+	int err = undo_current(p, i->key, &cur);
+
+	if (!err && cur.exists) {
+		bytes += cur.raw.len * (cur.e.is_blob ? 3 : 1);
+		t->newest = MAX(t->newest, MAX(cur.e.revision, 1));
+		err = count_entry(p, t, i, &cur.e, -1);
+	}
+	if (!err && i->kind_wanted && !(err = undo_target(p, i, &wanted)))
+		err = count_entry(p, t, i, &wanted, 1);
+	t->history_records += bytes;
+	add_demand(t, undo_tenant(i), bytes);
+	return err;
+}
+
+static int on_compare_references(const void *a, const void *b)
+{
+	const struct reference *x = a, *y = b;
+
+	if (x->tenant != y->tenant)
+		return x->tenant < y->tenant ? -1 : 1;
+	return memcmp(x->hash, y->hash, BLOB_HASH_LEN);
+}
+
+/* Add the chunks that only the history will retain. */
+static int count_chunks(struct undo_plan *p, struct totals *t)
+{
+	struct reference *all = (void *)t->references.p;
+	const size_t count = t->references.len / sizeof(*all);
+	int64_t change = 0;
+	int err = 0;
+
+	if (count)
+		qsort(all, count, sizeof(*all), on_compare_references);
+	for (size_t i = 0; !err && i < count; i++) {
+		struct chunk_record live;
+
+		change += all[i].sign;
+		if (i + 1 < count &&
+		    !on_compare_references(all + i, all + i + 1))
+			continue;
+		if (change < 0 &&
+		    !(err = chunk_index_get(
+			  p->txn, all[i].tenant, all[i].hash, &live)) &&
+		    live.refs + change <= 0)
+			add_demand(t, all[i].tenant,
+			    MAX(live.len, FSM_LOOSE_CHUNK_MIN));
+		change = 0;
+	}
+	return err ? err : t->demands.err;
+}
+
+static int on_compare_demands(const void *a, const void *b)
+{
+	const struct demand *x = a, *y = b;
+
+	return (x->tenant > y->tenant) - (x->tenant < y->tenant);
+}
+
+/* Return the largest demand of one tenant, and the total. */
+static struct demand largest_demand(struct totals *t, uint64_t *out_total)
+{
+	struct demand *all = (void *)t->demands.p;
+	const size_t count = t->demands.len / sizeof(*all);
+	struct demand most = {0};
+
+	*out_total = 0;
+	qsort(all, count, sizeof(*all), on_compare_demands);
+	for (size_t i = 0; i < count; i++) {
+		*out_total += all[i].bytes;
+		if (i && all[i - 1].tenant == all[i].tenant)
+			all[i].bytes += all[i - 1].bytes;
+		if (all[i].bytes > most.bytes)
+			most = all[i];
+	}
+	return most;
+}
+
+/* Add what the other tenants retain when trimming has cut all to the size of
+ * the largest demand. If that fits, trimming stops before it reaches the plan's
+ * revision. */
+static int add_other_shares(
+    struct undo_plan *p, struct demand most, uint64_t *sum)
+{
+	const uint8_t tag = HISTORY_TAG_ACCOUNT;
+	struct tally_bytes key, raw;
+	struct history_account a;
+	struct store_iter *it;
+	int err = store_iter_open(p->txn, STORE_HISTORY, &it);
+
+	if (err)
+		return err;
+	store_iter_limit(it, tally_bytes(&tag, 1));
+	for (err = store_iter_seek(it, tally_bytes(&tag, 1), &key, &raw);
+	     !err && !(err = history_account_decode(raw, &a));
+	     err = store_iter_next(it, &key, &raw))
+		if (get_be32(key.p + 1) != most.tenant)
+			*sum += MIN(a.record_bytes + a.chunk_bytes, most.bytes);
+	store_iter_close(it);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+static int check_history(struct undo_plan *p, struct totals *t)
+{
+	uint64_t *n = p->summary.n, needed, limit;
+	const struct demand most = largest_demand(t, &needed);
+	struct history_window w;
+	int err = history_window(p->txn, 0, &w);
+
+	if (err)
+		return err;
+	limit =
+	    history_is_on(&w.state) ? MIN(w.state.max_bytes, p->disk_bytes) : 0;
+	/* Trimming goes somewhat below the limit, and others keep writing. */
+	n[UNDO_F_LIMIT] = limit - limit / 8;
+	n[UNDO_F_BY_DISK] =
+	    history_is_on(&w.state) && limit < w.state.max_bytes;
+	if (w.state.bytes + needed > n[UNDO_F_LIMIT])
+		err = add_other_shares(p, most, &needed);
+	n[UNDO_F_NEEDED] = needed;
+	if (needed <= n[UNDO_F_LIMIT] &&
+	    t->history_records > EFFECT_COMMAND_MAX) {
+		n[UNDO_F_NEEDED] = t->history_records;
+		n[UNDO_F_LIMIT] = EFFECT_COMMAND_MAX;
+	}
+	if (err)
+		return err;
+	if (n[UNDO_F_NEEDED] <= n[UNDO_F_LIMIT])
+		n[UNDO_F_IS_RECORDED] = !p->needs_backup;
+	else if (t->newest > p->op.version)
+		return undo_refuse(p, p->op.version ? UNDO_NEWER_THAN_BACKUP
+						    : UNDO_UNRECOVERABLE);
+	return 0;
+}
+
+/* A restore is the operator's decision, and is not subject to quotas. */
+static int check_quota(struct undo_plan *p, const struct totals *t)
+{
+	const int64_t growth[] = {
+	    [QUOTA_BYTES] = t->charge, [QUOTA_ENTRIES] = t->entries};
+	struct fsm_usage usage;
+	int err;
+
+	if (p->op.type != CMD_REVERT || !p->op.tenant.len)
+		return 0;
+	err = fsm_usage_get(p->txn, p->scope.tenant, &usage);
+	for (size_t q = 0; !err && q < sizeof(growth) / sizeof(*growth); q++) {
+		const uint64_t used = usage.used[q] + (uint64_t)growth[q];
+
+		if (growth[q] <= 0 || !p->scope.max[q] ||
+		    used <= p->scope.max[q])
+			continue;
+		p->summary.n[UNDO_F_NEEDED] = used;
+		p->summary.n[UNDO_F_LIMIT] = p->scope.max[q];
+		return undo_refuse(p, UNDO_OVER_QUOTA);
+	}
+	return err;
+}
+
+int undo_check_totals(struct undo_plan *p)
+{
+	struct totals t = {0};
+	int err = 0;
+
+	if (!undo_changes(&p->summary))
+		return 0;
+	tally_buf_init(&t.references, SIZE_MAX);
+	tally_buf_init(&t.demands, SIZE_MAX);
+	for (size_t i = 0;
+	     !err && i < p->count && p->effect.writes <= EFFECT_COMMAND_MAX;
+	     i++)
+		if (undo_applies(&p->items[i]))
+			err = count_item(p, &t, &p->items[i]);
+	p->effect.grows = (uint64_t)MAX(t.grows, 0);
+	if (!err && p->effect.writes > EFFECT_COMMAND_MAX)
+		err = undo_refuse(p, UNDO_TOO_LARGE);
+	else if (!err && !(err = check_quota(p, &t)) && !undo_is_refused(p) &&
+		 !(err = count_chunks(p, &t)))
+		err = check_history(p, &t);
+	tally_buf_fini(&t.references);
+	tally_buf_fini(&t.demands);
+	return err;
+}

@@ -1,0 +1,486 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Decides what becomes of each selected path; see undo.h. */
+#include <config.h>
+
+#include "fsm/undo_priv.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+/* Skipping an item can cause further conflicts. After this many rounds, the
+ * plan is refused. */
+enum { ROUNDS_MAX = 16 };
+
+static const unsigned PER_ROUND =
+    UNDO_FILLED | UNDO_EMPTIED | UNDO_STAYS | UNDO_IMPLIED;
+
+void undo_summary_encode(const struct undo_summary *s, struct tally_buf *out)
+{
+	tally_buf_u8(out, UNDO_FIGURES);
+	for (size_t i = 0; i < UNDO_FIGURES; i++)
+		tally_buf_le64(out, s->n[i]);
+	tally_buf_put(out, s->path, s->path_len);
+}
+
+int undo_summary_decode(struct tally_bytes in, struct undo_summary *out)
+{
+	struct tally_reader r = tally_reader(in.p, in.len);
+	const size_t count = rd_u8(&r);
+
+	for (size_t i = 0; i < UNDO_FIGURES; i++)
+		out->n[i] = rd_le64(&r);
+	if (r.bad || count != UNDO_FIGURES || r.left > sizeof(out->path) ||
+	    out->n[UNDO_F_PROBLEM] >= UNDO_PROBLEMS ||
+	    out->n[UNDO_F_CONFLICT] >= UNDO_CONFLICTS)
+		return TALLY_ECORRUPT;
+	out->path_len = (uint16_t)r.left;
+	memcpy(out->path, r.p, r.left);
+	return 0;
+}
+
+/* --- the two states of an item */
+
+struct history_view *undo_view(
+    struct undo_plan *p, int which, struct tally_bytes key, uint64_t revision)
+{
+	struct history_view *v = &p->views[which];
+
+	v->tenant = get_be32(key.p + 1);
+	v->revision = revision;
+	return v;
+}
+
+int undo_current(
+    const struct undo_plan *p, struct tally_bytes key, struct fsm_entry *out)
+{
+	int err;
+
+	*out = (struct fsm_entry){0};
+	err = store_get(p->txn, STORE_ENTRY, key, &out->raw);
+	out->exists = !err;
+	if (err)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	return entry_decode(out->raw, &out->e);
+}
+
+int undo_target(
+    struct undo_plan *p, const struct undo_item *i, struct entry *out)
+{
+	struct tally_bytes raw;
+	int err;
+
+	if (p->op.type != CMD_RESTORE_COMMIT)
+		err = history_get(p->txn, undo_view(p, 0, i->key, i->target),
+		    i->key, HISTORY_CONTENTS, out);
+	else if (!(err = store_get(p->txn, STORE_STAGE, i->key, &raw)))
+		err = raw.len ? entry_decode(raw, out) : TALLY_ENOTFOUND;
+	if (err)
+		return err;
+	if (i->flags & UNDO_REVIVED)
+		out->expires_at_ms = 0;
+	tally_buf_reset(&p->record);
+	entry_encode(out, &p->record);
+	return p->record.err ? TALLY_ENOMEM
+			     : entry_decode(tally_buf_bytes(&p->record), out);
+}
+
+/* Set the action of an item from its two states alone. */
+static int compare(struct undo_plan *p, struct undo_item *i)
+{
+	struct fsm_entry cur;
+	struct entry wanted;
+	int err = undo_current(p, i->key, &cur);
+
+	i->kind_wanted = i->kind_now = cur.exists ? (uint8_t)cur.e.kind : 0;
+	if (err || !(i->flags & UNDO_SELECTED))
+		return err;
+	err = undo_target(p, i, &wanted);
+	if (!err && entry_is_expired(&wanted, p->now_ms)) {
+		i->flags |= UNDO_EXPIRED;
+		err = TALLY_ENOTFOUND;
+	}
+	if (err == TALLY_ERANGE) {
+		i->flags |= UNDO_SKIPPED;
+		i->conflict = UNDO_UNRETAINED;
+		return 0;
+	}
+	if (err && err != TALLY_ENOTFOUND)
+		return err;
+	i->kind_wanted = err ? 0 : (uint8_t)wanted.kind;
+	if (!i->kind_now != !i->kind_wanted)
+		i->action = i->kind_now ? UNDO_REMOVE : UNDO_ADD;
+	else if (i->kind_now && !stage_entry_eq(&cur.e, &wanted))
+		i->action = UNDO_CHANGE;
+	return 0;
+}
+
+/* --- renames */
+
+/* Mark the representative of each group in which some item has changes. */
+static void mark_active_groups(struct undo_plan *p, unsigned flag)
+{
+	for (struct undo_item *i = p->items; i < p->items + p->count; i++)
+		if (i->action)
+			undo_group(p, i)->flags |= (uint16_t)flag;
+}
+
+/* A path that is already at its target needs no change, even if it is
+ * overtaken. But if it was renamed, its other half would become a copy. */
+static void find_overtaken(struct undo_plan *p)
+{
+	mark_active_groups(p, UNDO_FILLED);
+	for (struct undo_item *i = p->items; i < p->items + p->count; i++) {
+		if (i->conflict || !(undo_group(p, i)->flags & UNDO_FILLED))
+			continue;
+		if (i->flags & UNDO_HALF)
+			i->conflict = UNDO_UNRETAINED;
+		else if (i->flags & UNDO_OVERTAKEN &&
+			 p->op.number != UNDO_FORCE)
+			i->conflict = UNDO_CHANGED_LATER;
+		i->flags |= i->conflict ? UNDO_SKIPPED : 0;
+	}
+}
+
+static void skip_whole_renames(struct undo_plan *p)
+{
+	for (struct undo_item *i = p->items; i < p->items + p->count; i++)
+		if (i->flags & UNDO_SKIPPED)
+			undo_group(p, i)->flags |= UNDO_SKIPPED;
+	for (struct undo_item *i = p->items; i < p->items + p->count; i++) {
+		if (!(undo_group(p, i)->flags & UNDO_SKIPPED))
+			continue;
+		i->flags |= UNDO_SKIPPED;
+		if (i->action && !i->conflict)
+			i->conflict = UNDO_DEPENDENT;
+	}
+}
+
+/* --- the tree */
+
+static struct undo_item *parent_of(
+    const struct undo_plan *p, const struct undo_item *i)
+{
+	return i->parent == UNDO_NO_ITEM ? NULL : &p->items[i->parent];
+}
+
+/* Without UNDO_SKIP, an item with a conflict is planned as if it had none, so
+ * that one conflict does not cause a list of others. */
+static bool is_planned(const struct undo_plan *p, const struct undo_item *i)
+{
+	return i->action && !(i->flags & UNDO_STAYS) &&
+	       (!i->conflict || p->op.number != UNDO_SKIP);
+}
+
+static unsigned final_kind(const struct undo_plan *p, const struct undo_item *i)
+{
+	return is_planned(p, i) ? i->kind_wanted : i->kind_now;
+}
+
+/* Plan to give a missing ancestor the record that it had with its child. */
+static int restore_parent(
+    struct undo_plan *p, struct undo_item *dir, const struct undo_item *child)
+{
+	struct undo_item then = {.key = dir->key, .target = child->target};
+	struct entry e;
+	int err = undo_target(p, &then, &e);
+
+	if (err || e.kind != TALLY_KIND_DIR)
+		return fsm_is_local(err) ? err : 0;
+	dir->flags &= (uint16_t) ~(UNDO_SELECTED | UNDO_EXPIRED);
+	dir->target = then.target;
+	dir->kind_wanted = TALLY_KIND_DIR;
+	dir->action = UNDO_ADD;
+	return 0;
+}
+
+/* Make sure that all ancestors of a new entry are directories. */
+static int place(struct undo_plan *p, struct undo_item *i)
+{
+	struct undo_item *dir;
+	int err = 0;
+
+	for (dir = parent_of(p, i); dir; dir = parent_of(p, dir))
+		if (final_kind(p, dir) &&
+		    final_kind(p, dir) != TALLY_KIND_DIR) {
+			i->conflict = i->conflict ? i->conflict : UNDO_BLOCKED;
+			return 0;
+		} else if (!final_kind(p, dir) && dir->conflict &&
+			   dir->kind_wanted && p->op.number == UNDO_SKIP) {
+			/* It must not lose the protection of its directory. */
+			i->conflict = UNDO_DEPENDENT;
+			return 0;
+		}
+	for (dir = parent_of(p, i); !err && dir && !(dir->flags & UNDO_FILLED);
+	     dir = parent_of(p, dir)) {
+		dir->flags |= UNDO_FILLED;
+		if (!dir->kind_now && !dir->action && !dir->conflict)
+			err = restore_parent(p, dir, i);
+	}
+	return err;
+}
+
+/* Check whether the plan leaves any entry below i. */
+static int has_children(struct undo_plan *p, struct undo_item *i, bool *out)
+{
+	uint8_t buf[ENTRY_KEY_MAX + 1];
+	const struct tally_bytes low = {buf, i->key.len + 1};
+	struct tally_bytes key;
+	struct store_iter *it;
+	int err;
+
+	*out = i->flags & UNDO_FILLED || i->key.len == ENTRY_KEY_HEAD_LEN;
+	if (*out || (err = store_iter_open(p->txn, STORE_ENTRY, &it)))
+		return *out ? 0 : err;
+	memcpy(buf, i->key.p, i->key.len);
+	buf[i->key.len] = '/';
+	store_iter_limit(it, low);
+	for (err = store_iter_seek(it, low, &key, NULL); !err && !*out;
+	     err = store_iter_next(it, &key, NULL)) {
+		const struct undo_item *child = undo_find(p, key);
+
+		*out = !child || final_kind(p, child);
+	}
+	store_iter_close(it);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+/* Check whether the target of i is a directory without a record. */
+static int was_implicit(struct undo_plan *p, struct undo_item *i, bool *out)
+{
+	struct history_view view;
+	const struct query_scope then = {.space = (enum tally_space)i->key.p[0],
+	    .tenant = undo_tenant(i),
+	    .past = &view};
+	struct tally_attr attr;
+	int err;
+
+	/* Only skipped entries can remain below one that is not staged. */
+	*out = !p->summary.n[UNDO_F_CONFLICTS] || i->flags & UNDO_FILLED;
+	if (p->op.type == CMD_RESTORE_COMMIT)
+		return 0;
+	err = history_view_open(p->txn, then.tenant, i->target, &view);
+	if (!err)
+		err = query_stat(p->txn, &then, entry_key_path(i->key), &attr);
+	history_view_close(&view);
+	*out = !err && attr.kind == TALLY_KIND_DIR;
+	return fsm_is_local(err) ? err : 0;
+}
+
+/* Decide on a directory that is to lose its record, but not all its entries. */
+static int keep_directory(struct undo_plan *p, struct undo_item *i)
+{
+	struct fsm_entry cur;
+	bool is_implicit;
+	int err = was_implicit(p, i, &is_implicit);
+
+	if (!err)
+		err = undo_current(p, i->key, &cur);
+	if (err)
+		return err;
+	if (is_implicit)
+		i->flags |= UNDO_IMPLIED;
+	else if (p->op.type != CMD_REVERT || p->op.number == UNDO_FORCE ||
+		 cur.e.is_automatic)
+		i->flags |= UNDO_STAYS;
+	else if (!i->conflict)
+		i->conflict = UNDO_NOT_EMPTY;
+	return 0;
+}
+
+/* Plan to remove an automatic directory that loses its last entry, as a delete
+ * would. A restore leaves those in its scope as they were. */
+static int prune(struct undo_plan *p, struct undo_item *i)
+{
+	struct fsm_entry cur;
+	bool is_needed = true;
+	int err;
+
+	if (p->op.type != CMD_REVERT &&
+	    tally_path_within(entry_key_path(i->key), p->op.key))
+		return 0;
+	err = undo_current(p, i->key, &cur);
+	if (!err && cur.exists && cur.e.is_automatic)
+		err = has_children(p, i, &is_needed);
+	if (!err && !is_needed) {
+		i->action = UNDO_REMOVE;
+		i->kind_wanted = 0;
+	}
+	return err;
+}
+
+/* Check an item against what remains below it, which has been decided. */
+static int vacate(struct undo_plan *p, struct undo_item *i)
+{
+	const bool was_dir = i->kind_now == TALLY_KIND_DIR;
+	bool is_occupied = false;
+	int err = 0;
+
+	if (!(i->flags & UNDO_SELECTED))
+		return i->flags & UNDO_EMPTIED && !i->action ? prune(p, i) : 0;
+	if (is_planned(p, i) && i->kind_wanted != TALLY_KIND_DIR &&
+	    (was_dir || !i->kind_now))
+		err = has_children(p, i, &is_occupied);
+	if (err || !is_occupied)
+		return err;
+	if (!i->kind_wanted)
+		return keep_directory(p, i);
+	i->conflict = i->conflict ? i->conflict : UNDO_BLOCKED;
+	return 0;
+}
+
+/* Forget what the previous round has derived from other items. */
+static void begin_round(struct undo_plan *p)
+{
+	for (struct undo_item *i = p->items; i < p->items + p->count; i++) {
+		i->flags &= (uint16_t)~PER_ROUND;
+		if (i->flags & UNDO_SELECTED || i->conflict)
+			continue;
+		i->action = UNDO_KEEP;
+		i->kind_wanted = i->kind_now;
+	}
+}
+
+static int run_round(struct undo_plan *p)
+{
+	struct undo_item *const end = p->items + p->count;
+	int err = 0;
+
+	begin_round(p);
+	for (struct undo_item *i = p->items; !err && i < end; i++)
+		if (i->action == UNDO_ADD && is_planned(p, i))
+			err = place(p, i);
+	/* A path sorts before everything below it. */
+	for (struct undo_item *i = end; !err && i-- > p->items;) {
+		err = vacate(p, i);
+		if (parent_of(p, i) && !final_kind(p, i) &&
+		    (i->kind_now || i->flags & UNDO_EMPTIED))
+			parent_of(p, i)->flags |= UNDO_EMPTIED;
+	}
+	for (struct undo_item *i = p->items; !err && i < end; i++)
+		if (is_planned(p, i) && !i->conflict)
+			err = undo_check_item(p, i);
+	return err;
+}
+
+/* Return true if the last round has found a new conflict. */
+static bool note_conflicts(struct undo_plan *p)
+{
+	bool has_new = false;
+
+	for (struct undo_item *i = p->items; i < p->items + p->count; i++)
+		if (i->conflict && !(i->flags & UNDO_SKIPPED)) {
+			i->flags |= UNDO_SKIPPED;
+			p->summary.n[UNDO_F_CONFLICTS]++;
+			has_new = true;
+		}
+	return has_new;
+}
+
+static int settle(struct undo_plan *p)
+{
+	const bool skips = p->op.number == UNDO_SKIP;
+
+	for (int round = 0; round < ROUNDS_MAX; round++) {
+		int err;
+
+		if (skips)
+			skip_whole_renames(p);
+		err = run_round(p);
+		if (err || !skips || !note_conflicts(p))
+			return err;
+	}
+	return undo_refuse(p, UNDO_HAS_CONFLICTS);
+}
+
+/* --- the plan */
+
+static int summarize(struct undo_plan *p)
+{
+	struct undo_summary *s = &p->summary;
+	struct query_scope standard;
+	int err = query_scope(
+	    p->txn, TALLY_SPACE_KEYS, tally_bytes_str("default"), &standard);
+
+	s->n[UNDO_F_CONFLICTS] = 0;
+	for (struct undo_item *i = p->items; i < p->items + p->count; i++) {
+		const struct tally_bytes path = entry_key_path(i->key);
+
+		if (i->flags & UNDO_STAYS)
+			i->action = UNDO_KEEP;
+		if (i->flags & UNDO_IMPLIED)
+			i->action = UNDO_CHANGE;
+		s->n[UNDO_F_EXPIRED] += i->flags & UNDO_EXPIRED && !i->conflict;
+		if (!err && undo_applies(i)) {
+			s->n[i->action]++;
+			s->n[UNDO_F_OTHER_TENANTS] +=
+			    undo_tenant(i) != standard.tenant;
+		}
+		if (!i->conflict || s->n[UNDO_F_CONFLICTS]++)
+			continue;
+		s->n[UNDO_F_CONFLICT] = i->conflict;
+		s->n[UNDO_F_SPACE] = i->key.p[0];
+		s->path_len = (uint16_t)path.len;
+		memcpy(s->path, i->key.p + ENTRY_KEY_HEAD_LEN, path.len);
+	}
+	if (!err && s->n[UNDO_F_CONFLICTS] && p->op.number != UNDO_SKIP)
+		return undo_refuse(p, UNDO_HAS_CONFLICTS);
+	return err;
+}
+
+/* Only an administrator of the cluster restores, or spans tenants. */
+static bool is_valid(const struct cmd *op)
+{
+	const bool is_restricted =
+	    op->caller.prefix.len ||
+	    op->caller.flags & (CMD_CALLER_UNPRIVILEGED | CMD_CALLER_FOREIGN |
+				   CMD_CALLER_CHECK_MODES);
+
+	return op->number >= UNDO_REFUSE && op->number <= UNDO_SKIP &&
+	       (!op->key.len || !tally_path_check(op->key)) &&
+	       (!op->tenant.len || !tally_path_check_tenant(op->tenant)) &&
+	       (!is_restricted ||
+		   (op->type == CMD_REVERT && op->tenant.len && !op->version));
+}
+
+int undo_plan_make(struct store_txn *t, const struct cmd *op, int64_t now_ms,
+    uint64_t disk_bytes, struct undo_plan *out)
+{
+	int err = 0;
+
+	*out = (struct undo_plan){
+	    .txn = t, .op = *op, .now_ms = now_ms, .disk_bytes = disk_bytes};
+	tally_buf_init(&out->gaps, SIZE_MAX);
+	tally_buf_init(&out->keys, UNDO_KEY_BYTES_MAX);
+	tally_buf_init(&out->record, CMD_RESULT_DATA_MAX);
+	tally_buf_init(&out->views[0].value, TALLY_VALUE_HARD_MAX);
+	tally_buf_init(&out->views[1].value, TALLY_VALUE_HARD_MAX);
+	if (!is_valid(op))
+		return undo_refuse(out, UNDO_INVALID);
+	if (op->tenant.len)
+		err = query_scope(t, TALLY_SPACE_KEYS, op->tenant, &out->scope);
+	if (!err)
+		err = undo_select(out);
+	if (err || undo_is_refused(out) || !out->count)
+		return err;
+	for (size_t i = 0; !err && i < out->count; i++)
+		err = compare(out, &out->items[i]);
+	if (err)
+		return err;
+	find_overtaken(out);
+	err = settle(out);
+	if (!err)
+		err = summarize(out);
+	return err || undo_is_refused(out) ? err : undo_check_totals(out);
+}
+
+void undo_plan_fini(struct undo_plan *p)
+{
+	free(p->items);
+	tally_buf_fini(&p->gaps);
+	tally_buf_fini(&p->keys);
+	tally_buf_fini(&p->record);
+	history_view_close(&p->views[0]);
+	history_view_close(&p->views[1]);
+	p->items = NULL;
+	p->count = 0;
+}

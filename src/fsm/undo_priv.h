@@ -1,0 +1,72 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The steps of planning; see undo.h. They return 0 or a store error, and record
+ * a refusal in the summary.
+ */
+#ifndef TALLY_FSM_UNDO_PRIV_H
+#define TALLY_FSM_UNDO_PRIV_H
+
+#include "fsm/fsm_priv.h"
+#include "fsm/undo.h"
+
+static const uint32_t UNDO_NO_ITEM = UINT32_MAX;
+
+enum undo_flags {
+	/* Set by the selection. */
+	UNDO_SELECTED = 1 << 0,  /* otherwise only an ancestor */
+	UNDO_MOVED = 1 << 1,     /* by a selected rename */
+	UNDO_HALF = 1 << 2,      /* whose other path is in a gap */
+	UNDO_REVIVED = 1 << 3,   /* its expiry is undone, so it gets no TTL */
+	UNDO_OVERTAKEN = 1 << 4, /* an unselected change is still in effect */
+	/* Set by the comparison. */
+	UNDO_EXPIRED = 1 << 5,
+	UNDO_SKIPPED = 1 << 6,
+	/* Set anew in each round of settling the tree. */
+	UNDO_FILLED = 1 << 7,   /* an entry is added below it */
+	UNDO_EMPTIED = 1 << 8,  /* an entry is removed below it */
+	UNDO_STAYS = 1 << 9,    /* a directory that is not removed after all */
+	UNDO_IMPLIED = 1 << 10, /* a directory that loses only its record */
+};
+
+static inline int undo_refuse(struct undo_plan *p, enum undo_problem problem)
+{
+	p->summary.n[UNDO_F_PROBLEM] = problem;
+	return 0;
+}
+
+static inline bool undo_is_refused(const struct undo_plan *p)
+{
+	return p->summary.n[UNDO_F_PROBLEM] != UNDO_OK;
+}
+
+/* --- undo_select.c */
+
+/* Fill in the items with their keys, targets, parents and groups. */
+int undo_select(struct undo_plan *p);
+/* Return the item with this key, or NULL. */
+struct undo_item *undo_find(const struct undo_plan *p, struct tally_bytes key);
+/* Return the item that represents all those that were renamed with i. */
+struct undo_item *undo_group(struct undo_plan *p, struct undo_item *i);
+
+/* --- undo_plan.c */
+
+/* Point one of the plan's views at a revision inside the window. */
+struct history_view *undo_view(
+    struct undo_plan *p, int which, struct tally_bytes key, uint64_t revision);
+/* Load the current record of an entry key. */
+int undo_current(
+    const struct undo_plan *p, struct tally_bytes key, struct fsm_entry *out);
+
+/* --- undo_check.c */
+
+/* Check whether the caller may know of a change. */
+int undo_may_see(
+    struct undo_plan *p, const struct history_change *change, bool *out);
+/* Likewise for the path of a gap. */
+bool undo_may_see_gap(struct undo_plan *p, struct tally_bytes path);
+/* Find what prevents the action of i, apart from other items and changes. */
+int undo_check_item(struct undo_plan *p, struct undo_item *i);
+/* Compute the effect, and check it against the quota and the history. */
+int undo_check_totals(struct undo_plan *p);
+
+#endif

@@ -1,0 +1,607 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Selection of the paths that a revert or restore concerns; see undo.h. */
+#include <config.h>
+
+#include "fsm/undo_priv.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+
+#include "base/mem.h"
+#include "wire/history_author.h"
+
+/* Beyond this many changes, a restore reads each path's index instead. */
+enum { RESTORE_FIND_MAX = 65536 };
+
+/* A selected change of a path, or the need for it as an ancestor. */
+struct mark {
+	const uint8_t *key; /* set once the keys no longer move */
+	uint32_t key_at;
+	uint16_t key_len;
+	uint16_t flags;
+	uint64_t revision;
+	uint32_t item;
+};
+
+struct selection {
+	struct undo_plan *plan;
+	struct tally_buf marks;
+	struct tally_buf ids;
+	size_t examined;
+	uint32_t tenant;
+	struct history_window window;
+	uint64_t renames_revision; /* the last one whose renames are marked */
+};
+
+static const struct tally_bytes none = {NULL, 0};
+
+static struct mark *marks_of(const struct selection *s, size_t *out_count)
+{
+	*out_count = s->marks.len / sizeof(struct mark);
+	return (void *)s->marks.p;
+}
+
+static struct tally_bytes mark_key(const struct mark *m)
+{
+	return tally_bytes(m->key, m->key_len);
+}
+
+static int mark(struct selection *s, struct tally_bytes key, uint64_t revision,
+    unsigned flags)
+{
+	struct tally_buf *keys = &s->plan->keys;
+	const struct mark m = {.key_at = (uint32_t)keys->len,
+	    .key_len = (uint16_t)key.len,
+	    .flags = (uint16_t)(flags | UNDO_SELECTED),
+	    .revision = revision};
+
+	tally_buf_put(keys, key.p, key.len);
+	tally_buf_put(&s->marks, &m, sizeof(m));
+	return keys->err ? keys->err : s->marks.err;
+}
+
+static int count_examined(struct selection *s)
+{
+	return ++s->examined > UNDO_CHANGES_MAX ? TALLY_ETOOBIG : 0;
+}
+
+/* Call fn for the changes in s->ids. */
+static int each_change(struct selection *s,
+    int (*fn)(struct selection *s, const struct history_change *c))
+{
+	int err = 0;
+
+	for (size_t at = 0;
+	     !err && !undo_is_refused(s->plan) && at < s->ids.len;
+	     at += sizeof(struct history_id)) {
+		struct history_change c;
+		struct history_id id;
+
+		memcpy(&id, s->ids.p + at, sizeof(id));
+		err = history_change_get(s->plan->txn, s->tenant, id, &c);
+		if (err == TALLY_ENOTFOUND)
+			return TALLY_ECORRUPT;
+		if (!err)
+			err = fn(s, &c);
+	}
+	return err;
+}
+
+/* Note the gaps that hide changes from the revision "first" on. */
+static void note_gaps(struct selection *s, uint64_t first)
+{
+	struct undo_plan *p = s->plan;
+	struct tally_reader in =
+	    tally_reader(s->window.gaps.p, s->window.gaps.len);
+	struct history_gap gap;
+	uint8_t tenant[4];
+
+	put_be32(tenant, s->tenant);
+	while (history_gap_take(&in, &gap)) {
+		if (gap.until < first ||
+		    !(tally_path_within(gap.path, p->op.key) ||
+			tally_path_within(p->op.key, gap.path)) ||
+		    !undo_may_see_gap(p, gap.path))
+			continue;
+		tally_buf_put(&p->gaps, tenant, sizeof(tenant));
+		history_gap_put(&gap, &p->gaps);
+	}
+}
+
+/* --- reverts */
+
+static bool is_move(const struct history_change *c)
+{
+	return c->kind == HISTORY_MOVE_IN || c->kind == HISTORY_MOVE_OUT;
+}
+
+static int mark_change(
+    struct selection *s, const struct history_change *c, unsigned flags)
+{
+	uint8_t buf[ENTRY_KEY_MAX];
+
+	return mark(s, entry_key(buf, c->space, s->tenant, c->path),
+	    c->id.revision, flags);
+}
+
+static int mark_move(struct selection *s, const struct history_change *c)
+{
+	const struct tally_bytes gaps = s->window.gaps;
+	bool is_visible;
+	int err;
+
+	if (history_gaps_until(gaps, c->path) >= c->id.revision)
+		return 0;
+	err = undo_may_see(s->plan, c, &is_visible);
+	if (err || !is_visible)
+		return err ? err : undo_refuse(s->plan, UNDO_HIDDEN);
+	return mark_change(s, c,
+	    history_gaps_until(gaps, c->other) >= c->id.revision
+		? UNDO_MOVED | UNDO_HALF
+		: UNDO_MOVED);
+}
+
+/* Mark everything that a revision renamed, whatever the filters. */
+static int mark_renames(struct selection *s, uint64_t revision)
+{
+	struct history_id id = {revision, 0};
+	struct history_change c;
+	int err = 0;
+
+	if (s->renames_revision == revision)
+		return 0;
+	s->renames_revision = revision;
+	while (!err && !undo_is_refused(s->plan) &&
+	       !(err = history_change_seek(s->plan->txn, s->tenant, id, &c)) &&
+	       c.id.revision == revision) {
+		id.number = c.id.number + 1;
+		err = count_examined(s);
+		if (!err && is_move(&c))
+			err = mark_move(s, &c);
+	}
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+static int on_revert_change(struct selection *s, const struct history_change *c)
+{
+	const struct cmd *op = &s->plan->op;
+	bool is_visible;
+	int err = count_examined(s);
+
+	if (err || (op->key2.len && !history_author_matches(c, op->key2)))
+		return err;
+	err = undo_may_see(s->plan, c, &is_visible);
+	if (err)
+		return err;
+	/* Without filters, a revision is undone as a whole. */
+	if (!is_visible)
+		return op->value.len && !op->key.len && !op->key2.len
+			   ? undo_refuse(s->plan, UNDO_HIDDEN)
+			   : 0;
+	if (is_move(c))
+		return mark_renames(s, c->id.revision);
+	return mark_change(s, c,
+	    c->kind == HISTORY_EXPIRE && op->value.len ? UNDO_REVIVED : 0);
+}
+
+/* Select from the revision "first" on, or from the window's start if it is 0.
+ */
+static int revert_range(struct selection *s, uint64_t first, uint64_t last)
+{
+	const struct history_search search = {.tenant = s->tenant,
+	    .path = s->plan->op.key,
+	    .from = {first, 0},
+	    .until = last,
+	    .limit = UNDO_CHANGES_MAX + 1};
+	int err;
+
+	if (first && first <= s->window.first)
+		return undo_refuse(s->plan, UNDO_OUT_OF_RANGE);
+	err = history_find(s->plan->txn, &search, &s->ids);
+	return err ? err : each_change(s, on_revert_change);
+}
+
+static int revert_tenant(struct selection *s)
+{
+	const struct cmd *op = &s->plan->op;
+	struct tally_reader in = tally_reader(op->value.p, op->value.len);
+	uint64_t lowest = op->value.len ? UINT64_MAX : op->start;
+	int err = op->value.len ? 0 : revert_range(s, op->start, op->end);
+
+	while (!err && !undo_is_refused(s->plan) && in.left) {
+		const uint64_t first = rd_le64(&in), last = rd_le64(&in);
+
+		if (in.bad || !first || first > last)
+			return undo_refuse(s->plan, UNDO_INVALID);
+		if (last > s->window.last)
+			return undo_refuse(s->plan, UNDO_OUT_OF_RANGE);
+		lowest = MIN(lowest, MAX(first, op->start));
+		err =
+		    revert_range(s, MAX(first, op->start), MIN(last, op->end));
+	}
+	lowest = MAX(lowest, s->window.first + 1);
+	note_gaps(s, lowest);
+	/* The first change that is listed would not be the first one. */
+	if (!err && (op->start || !s->marks.len) &&
+	    history_gaps_until(s->window.gaps, op->key) >= lowest &&
+	    s->plan->gaps.len)
+		return undo_refuse(s->plan, UNDO_IN_GAP);
+	return err;
+}
+
+/* --- restores */
+
+static int mark_restored(struct selection *s, struct tally_bytes key)
+{
+	const uint64_t revision = s->plan->op.revision;
+	int err = count_examined(s);
+
+	if (err ||
+	    history_gaps_until(s->window.gaps, entry_key_path(key)) > revision)
+		return err;
+	return mark(s, key, revision + 1, 0);
+}
+
+static int on_restore_change(
+    struct selection *s, const struct history_change *c)
+{
+	uint8_t buf[ENTRY_KEY_MAX];
+
+	return mark_restored(s, entry_key(buf, c->space, s->tenant, c->path));
+}
+
+/* Mark the paths of the scope that have a later change, by two searches of the
+ * index for each, however often they were written. */
+static int restore_from_index(struct selection *s, enum tally_space space)
+{
+	const struct history_id after = {s->plan->op.revision + 1, 0};
+	const struct history_id end = {UINT64_MAX, UINT32_MAX};
+	uint8_t low[ENTRY_KEY_MAX], buf[HISTORY_INDEX_KEY_MAX];
+	const struct tally_bytes prefix =
+	    entry_key(low, space, s->tenant, s->plan->op.key);
+	struct tally_bytes at = prefix;
+	struct store_iter *it;
+	int err = store_iter_open(s->plan->txn, STORE_VERSION, &it);
+
+	if (err)
+		return err;
+	store_iter_limit(it, prefix);
+	while (!err && !(err = store_iter_seek(it, at, &at, NULL))) {
+		const struct tally_bytes key = {
+		    at.p, at.len - HISTORY_INDEX_TAIL_LEN};
+		bool is_later;
+
+		if (at.len < ENTRY_KEY_HEAD_LEN + HISTORY_INDEX_TAIL_LEN ||
+		    at.len > HISTORY_INDEX_KEY_MAX) {
+			err = TALLY_ECORRUPT;
+			break;
+		}
+		is_later = history_key_id(at).revision >= after.revision;
+		if (is_later &&
+		    tally_path_within(entry_key_path(key), s->plan->op.key))
+			err = mark_restored(s, key);
+		at = history_index_key(buf, key, is_later ? end : after);
+	}
+	store_iter_close(it);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+static int restore_tenant(struct selection *s)
+{
+	struct undo_plan *p = s->plan;
+	const uint64_t revision = p->op.revision;
+	const struct history_search search = {.tenant = s->tenant,
+	    .path = p->op.key,
+	    .from = {revision + 1, 0},
+	    .until = UINT64_MAX,
+	    .limit = RESTORE_FIND_MAX};
+	struct history_view view;
+	int err = history_view_open(p->txn, s->tenant, revision, &view);
+
+	history_view_close(&view);
+	if (err)
+		return err == TALLY_ERANGE ? undo_refuse(p, UNDO_OUT_OF_RANGE)
+					   : err;
+	if (revision == s->window.last)
+		return 0;
+	if (history_gaps_until(s->window.gaps, p->op.key) > revision)
+		return undo_refuse(p, UNDO_IN_GAP);
+	note_gaps(s, revision + 1);
+	err = history_find(p->txn, &search, &s->ids);
+	if (err || s->ids.len < RESTORE_FIND_MAX * sizeof(struct history_id))
+		return err ? err : each_change(s, on_restore_change);
+	err = restore_from_index(s, TALLY_SPACE_KEYS);
+	return err ? err : restore_from_index(s, TALLY_SPACE_BLOBS);
+}
+
+/* A path that has neither changes nor entries is probably mistyped. */
+static int check_scope_exists(struct undo_plan *p)
+{
+	struct query_scope scope = p->scope;
+	struct tally_attr attr;
+	int err;
+
+	if (!p->op.tenant.len || (scope.tenant && !p->op.key.len))
+		return 0;
+	scope.space = TALLY_SPACE_KEYS;
+	err = scope.tenant ? query_stat(p->txn, &scope, p->op.key, &attr)
+			   : TALLY_ENOTFOUND;
+	scope.space = TALLY_SPACE_BLOBS;
+	if (err == TALLY_ENOTFOUND && scope.tenant)
+		err = query_stat(p->txn, &scope, p->op.key, &attr);
+	return err == TALLY_ENOTFOUND ? undo_refuse(p, UNDO_NO_MATCH) : err;
+}
+
+static int select_staged(struct selection *s)
+{
+	struct tally_bytes key;
+	struct store_iter *it;
+	int err = store_iter_open(s->plan->txn, STORE_STAGE, &it);
+
+	if (err)
+		return err;
+	err = store_iter_first(it, &key, NULL);
+	while (!err) {
+		if (key.len > ENTRY_KEY_MAX)
+			err = TALLY_ECORRUPT;
+		else if (key.len >= ENTRY_KEY_HEAD_LEN &&
+			 tally_path_within(
+			     entry_key_path(key), s->plan->op.key))
+			err = mark(s, key, 1, 0);
+		if (!err)
+			err = store_iter_next(it, &key, NULL);
+	}
+	store_iter_close(it);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+/* --- tenants */
+
+static int select_tenant(struct selection *s, uint32_t tenant)
+{
+	int err = history_window(s->plan->txn, tenant, &s->window);
+
+	s->tenant = tenant;
+	s->renames_revision = 0;
+	if (err)
+		return err;
+	return s->plan->op.type == CMD_REVERT ? revert_tenant(s)
+					      : restore_tenant(s);
+}
+
+static int select_all_tenants(struct selection *s)
+{
+	struct tally_bytes name, raw;
+	struct fsm_tenant tenant;
+	struct store_iter *it;
+	int err = store_iter_open(s->plan->txn, STORE_TENANT, &it);
+
+	if (err)
+		return err;
+	err = store_iter_first(it, &name, &raw);
+	/* Without tenants, the window must still be checked. */
+	if (err == TALLY_ENOTFOUND && !(err = select_tenant(s, 0)))
+		err = TALLY_ENOTFOUND;
+	while (!err && !undo_is_refused(s->plan) &&
+	       !(err = fsm_tenant_decode(raw, &tenant)) &&
+	       !(err = select_tenant(s, tenant.id)))
+		err = store_iter_next(it, &name, &raw);
+	store_iter_close(it);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+/* --- from marks to items */
+
+static int on_compare_keys(const void *a, const void *b)
+{
+	const struct mark *x = a, *y = b;
+	const int order = tally_bytes_cmp(mark_key(x), mark_key(y));
+
+	if (order || x->revision == y->revision)
+		return order ? order : x->flags - y->flags;
+	return x->revision < y->revision ? -1 : 1;
+}
+
+static int on_compare_revisions(const void *a, const void *b)
+{
+	const struct mark *x = a, *y = b;
+
+	if (x->revision == y->revision)
+		return (x->item > y->item) - (x->item < y->item);
+	return x->revision < y->revision ? -1 : 1;
+}
+
+/* Add the ancestors below the root, and sort by key and revision. */
+static int mark_ancestors(struct selection *s)
+{
+	struct tally_bytes previous = none;
+	size_t count;
+	struct mark *all = marks_of(s, &count);
+
+	for (size_t i = 0; i < count; i++)
+		all[i].key = s->plan->keys.p + all[i].key_at;
+	qsort(all, count, sizeof(*all), on_compare_keys);
+	for (size_t i = 0, unused; i < count && !s->marks.err; i++) {
+		const struct tally_bytes key =
+		    mark_key(marks_of(s, &unused) + i);
+
+		for (size_t len = ENTRY_KEY_HEAD_LEN; len < key.len; len++) {
+			const struct mark m = {.key = key.p,
+			    .key_len = (uint16_t)len,
+			    .revision = UINT64_MAX};
+
+			if (key.p[len] == '/' &&
+			    !tally_bytes_starts(
+				previous, tally_bytes(key.p, len + 1)))
+				tally_buf_put(&s->marks, &m, sizeof(m));
+		}
+		previous = key;
+	}
+	all = marks_of(s, &count);
+	qsort(all, count, sizeof(*all), on_compare_keys);
+	return s->marks.err;
+}
+
+/* Check whether an entry differs between two revisions. Contents that are not
+ * retained count as different. */
+static int differs(struct undo_plan *p, struct tally_bytes key, uint64_t a,
+    uint64_t b, bool *out)
+{
+	*out = false;
+	for (int i = 0; a != b && i < 2; i++) {
+		const enum history_detail detail =
+		    i ? HISTORY_CONTENTS : HISTORY_ATTRIBUTES;
+		struct entry x, y;
+		const int errs[] = {history_get(p->txn, undo_view(p, 0, key, a),
+					key, detail, &x),
+		    history_get(
+			p->txn, undo_view(p, 1, key, b), key, detail, &y)};
+
+		for (int k = 0; k < 2; k++)
+			if (errs[k] && errs[k] != TALLY_ENOTFOUND &&
+			    errs[k] != TALLY_ERANGE)
+				return errs[k];
+		if (errs[0] || errs[1]) {
+			*out = errs[0] != errs[1] || errs[0] == TALLY_ERANGE;
+			break;
+		}
+		if (x.ino == y.ino && x.revision == y.revision &&
+		    x.version == y.version)
+			break;
+		*out = i && !stage_entry_eq(&x, &y);
+	}
+	return 0;
+}
+
+/* Set UNDO_OVERTAKEN if what follows the mark m, up to the next one of the same
+ * path or else up to now, has had a net effect. next may be NULL. */
+static int check_overtaken(struct undo_plan *p, struct undo_item *i,
+    const struct mark *m, const struct mark *next)
+{
+	const uint64_t until = next && next->flags & UNDO_SELECTED
+				   ? next->revision - 1
+				   : store_state(p->txn)->revision;
+	bool is_overtaken = false;
+	int err = 0;
+
+	if (p->op.type == CMD_REVERT && m->flags & UNDO_SELECTED &&
+	    !(i->flags & UNDO_OVERTAKEN) && until > m->revision)
+		err = differs(p, i->key, m->revision, until, &is_overtaken);
+	i->flags |= is_overtaken ? UNDO_OVERTAKEN : 0;
+	return err;
+}
+
+static void item_add(struct undo_plan *p, const struct mark *m)
+{
+	const struct tally_bytes key = mark_key(m);
+	const size_t len = tally_path_parent(entry_key_path(key));
+	const struct undo_item *parent =
+	    len ? undo_find(p, tally_bytes(key.p, ENTRY_KEY_HEAD_LEN + len))
+		: NULL;
+
+	p->items[p->count] = (struct undo_item){.key = key,
+	    .flags = m->flags & UNDO_REVIVED,
+	    .parent = parent ? (uint32_t)(parent - p->items) : UNDO_NO_ITEM,
+	    .group = (uint32_t)p->count,
+	    .target = m->revision - 1};
+	p->count++;
+}
+
+static int make_items(struct selection *s)
+{
+	struct undo_plan *p = s->plan;
+	size_t count;
+	struct mark *all = marks_of(s, &count);
+	int err = 0;
+
+	p->items = tally_try_alloc(count * sizeof(*p->items));
+	if (!p->items)
+		return TALLY_ENOMEM;
+	for (struct mark *m = all; !err && m < all + count; m++) {
+		const bool has_next =
+		    m + 1 < all + count &&
+		    tally_bytes_eq(mark_key(m), mark_key(m + 1));
+
+		if (m == all || !tally_bytes_eq(mark_key(m), mark_key(m - 1)))
+			item_add(p, m);
+		m->item = (uint32_t)p->count - 1;
+		p->items[m->item].flags |= m->flags & (uint16_t)~UNDO_REVIVED;
+		err = check_overtaken(
+		    p, &p->items[m->item], m, has_next ? m + 1 : NULL);
+	}
+	return err;
+}
+
+static void join_renames(struct selection *s)
+{
+	struct undo_plan *p = s->plan;
+	size_t count, moves = 0;
+	struct mark *all = marks_of(s, &count);
+
+	for (size_t i = 0; i < count; i++)
+		if (all[i].flags & UNDO_MOVED)
+			all[moves++] = all[i];
+	qsort(all, moves, sizeof(*all), on_compare_revisions);
+	for (size_t i = 1; i < moves; i++)
+		if (all[i].revision == all[i - 1].revision)
+			undo_group(p, &p->items[all[i].item])->group =
+			    undo_group(p, &p->items[all[i - 1].item])->group;
+}
+
+struct undo_item *undo_group(struct undo_plan *p, struct undo_item *i)
+{
+	while (&p->items[i->group] != i) {
+		i->group = p->items[i->group].group;
+		i = &p->items[i->group];
+	}
+	return i;
+}
+
+static int on_compare_item(const void *key, const void *item)
+{
+	return tally_bytes_cmp(*(const struct tally_bytes *)key,
+	    ((const struct undo_item *)item)->key);
+}
+
+struct undo_item *undo_find(const struct undo_plan *p, struct tally_bytes key)
+{
+	return bsearch(
+	    &key, p->items, p->count, sizeof(*p->items), on_compare_item);
+}
+
+static int select_items(struct selection *s)
+{
+	struct undo_plan *p = s->plan;
+	int err = p->op.type == CMD_RESTORE_COMMIT ? select_staged(s)
+		  : p->op.tenant.len ? select_tenant(s, p->scope.tenant)
+				     : select_all_tenants(s);
+
+	if (err || undo_is_refused(p))
+		return err;
+	if (!s->marks.len && p->op.type == CMD_REVERT)
+		return undo_refuse(p, UNDO_NO_MATCH);
+	if (!s->marks.len)
+		return p->op.type == CMD_RESTORE ? check_scope_exists(p) : 0;
+	err = mark_ancestors(s);
+	if (!err)
+		err = make_items(s);
+	if (!err)
+		join_renames(s);
+	return err;
+}
+
+int undo_select(struct undo_plan *p)
+{
+	struct selection s = {.plan = p};
+	int err;
+
+	tally_buf_init(&s.marks, 2 * UNDO_CHANGES_MAX * sizeof(struct mark));
+	tally_buf_init(&s.ids, SIZE_MAX);
+	err = select_items(&s);
+	tally_buf_fini(&s.marks);
+	tally_buf_fini(&s.ids);
+	if (err == TALLY_ETOOBIG)
+		return undo_refuse(p, UNDO_TOO_LARGE);
+	return err ? err : p->gaps.err;
+}

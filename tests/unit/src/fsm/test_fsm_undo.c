@@ -1,0 +1,424 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Reverts, and restores from the history. */
+#include <config.h>
+
+#include "lib/fsm.h"
+#include "lib/run.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "fsm/undo.h"
+
+enum { USER = 1000, ROUNDS = 60 };
+
+static const char *const paths[] = {
+    "a", "a/b", "a/b/c", "a/b.x", "a/d", "a/d/e", "ab", "f", "f/g", "f/g/h"};
+enum { PATHS = sizeof(paths) / sizeof(*paths) };
+
+static struct tfsm f;
+static struct undo_summary summary;
+static struct cmd_caller caller;
+static unsigned seed;
+
+static void on_open(void)
+{
+	tfsm_open(&f);
+	caller = (struct cmd_caller){0};
+}
+
+static void on_close(void)
+{
+	tfsm_audit(&f);
+	tfsm_close(&f);
+}
+
+static uint64_t revision(void)
+{
+	return tfsm_state(&f).revision;
+}
+
+/* Run op, whose preview must agree, and return its problem. */
+static uint64_t undo(struct cmd op)
+{
+	const uint64_t before = revision();
+	struct undo_plan plan;
+	struct store_txn *t;
+	int err;
+
+	op.caller = caller;
+	ck_assert_int_eq(store_begin_read(f.store, &t), 0);
+	ck_assert_int_eq(
+	    undo_plan_make(t, &op, f.now_ns / 1000000, UINT64_MAX, &plan), 0);
+	undo_plan_fini(&plan);
+	store_abort(t);
+	err = tfsm_run(&f, &op);
+	ck_assert_int_eq(
+	    undo_summary_decode(tally_buf_bytes(&f.r.data), &summary), 0);
+	ck_assert_mem_eq(summary.n, plan.summary.n, sizeof(summary.n));
+	ck_assert_int_eq(err, summary.n[UNDO_F_PROBLEM] ? TALLY_ECOMPARE : 0);
+	ck_assert_uint_eq(
+	    revision(), before + (!err && undo_changes(&summary)));
+	return summary.n[UNDO_F_PROBLEM];
+}
+
+/* Revert one or two revisions; second may be 0. */
+static uint64_t revert(
+    const char *path, uint64_t first, uint64_t second, enum undo_policy policy)
+{
+	struct cmd op = tfsm_op(CMD_REVERT, path);
+	uint8_t ranges[2 * UNDO_RANGE_LEN];
+
+	for (size_t i = 0; i < 4; i++)
+		put_le64(ranges + 8 * i, i < 2 ? first : second);
+	op.value =
+	    tally_bytes(ranges, second ? sizeof(ranges) : UNDO_RANGE_LEN);
+	op.end = UINT64_MAX;
+	op.number = policy;
+	return undo(op);
+}
+
+static uint64_t restore(const char *path, uint64_t to)
+{
+	struct cmd op = tfsm_op(CMD_RESTORE, path);
+
+	op.revision = to;
+	return undo(op);
+}
+
+/* These return the revision of their change. */
+
+static uint64_t run(struct cmd op)
+{
+	op.caller = caller;
+	op.uid = op.gid = caller.uid;
+	ck_assert_int_eq(tfsm_run(&f, &op), 0);
+	return revision();
+}
+
+static uint64_t set(const char *path, const char *value)
+{
+	return run(tfsm_op_value(CMD_SET, path, value));
+}
+
+static uint64_t with_mode(enum cmd_type type, const char *path, uint32_t mode)
+{
+	struct cmd op = tfsm_op(type, path);
+
+	op.mask = type == CMD_SETATTR ? CMD_M_MODE : 0;
+	op.mode = mode;
+	return run(op);
+}
+
+static uint32_t mode_of(const char *path)
+{
+	struct tally_attr a;
+
+	return tfsm_stat(&f, path, &a) ? 0 : a.mode & 07777;
+}
+
+static void must_conflict(uint64_t problem, enum undo_conflict conflict)
+{
+	ck_assert_uint_eq(problem, UNDO_HAS_CONFLICTS);
+	ck_assert_uint_eq(summary.n[UNDO_F_CONFLICT], conflict);
+}
+
+/* --- random histories */
+
+struct state {
+	char text[1024];
+};
+
+static struct state describe(const char *top)
+{
+	struct state s = {""};
+
+	for (size_t i = 0, len = 0; i < PATHS; i++) {
+		struct tally_attr a;
+
+		if (tally_path_within(
+			tally_bytes_str(paths[i]), tally_bytes_str(top)) &&
+		    !tfsm_stat(&f, paths[i], &a))
+			len += (size_t)snprintf(s.text + len,
+			    sizeof(s.text) - len, "%s:%d,%o,%x,%d ", paths[i],
+			    (int)a.kind, a.mode, a.flags,
+			    a.kind == TALLY_KIND_DIR ? 0 : (int)a.size);
+	}
+	return s;
+}
+
+static void must_be(const char *top, struct state want)
+{
+	const struct state got = describe(top);
+
+	ck_assert_str_eq(got.text, want.text);
+}
+
+static unsigned pick(unsigned n)
+{
+	seed = seed * 1103515245 + 12345;
+	return (seed >> 16) % n;
+}
+
+static void random_change(void)
+{
+	static const enum cmd_type types[] = {CMD_SET, CMD_SET, CMD_DELETE,
+	    CMD_DELETE, CMD_MKDIR, CMD_RMDIR, CMD_RENAME, CMD_SYMLINK,
+	    CMD_SETATTR};
+
+	for (const uint64_t before = revision(); revision() == before;) {
+		struct cmd op = tfsm_op(types[pick(9)], paths[pick(PATHS)]);
+
+		if (op.type == CMD_SET || op.type == CMD_SYMLINK)
+			op.value = tally_bytes("xyz", 1 + pick(3));
+		if (op.type == CMD_RENAME)
+			op.key2 = tally_bytes_str(paths[pick(PATHS)]);
+		op.mask = op.type == CMD_SETATTR ? CMD_M_MODE : 0;
+		op.mode = 0700 + pick(8);
+		op.caller.flags = pick(2) ? CMD_CALLER_OWNS_PARENTS : 0;
+		(void)tfsm_run(&f, &op);
+	}
+}
+
+START_TEST(reverting_newest_to_oldest_retraces_every_state)
+{
+	static struct state states[ROUNDS + 1];
+
+	seed = 1;
+	for (int i = 1; i <= ROUNDS; i++) {
+		random_change();
+		states[i] = describe("");
+	}
+	for (uint64_t i = ROUNDS; i > 0; i--) {
+		ck_assert_uint_eq(revert("", i, 0, UNDO_REFUSE), UNDO_OK);
+		must_be("", states[i - 1]);
+	}
+}
+END_TEST
+
+START_TEST(a_restore_reaches_its_point_and_can_be_reverted)
+{
+	seed = 2;
+	for (int round = 0; round < ROUNDS; round++) {
+		const char *top = round % 2 ? paths[pick(PATHS)] : "";
+		const struct state then = describe(top);
+		const uint64_t point = revision();
+		struct state before;
+
+		for (int i = 0; i < 4; i++)
+			random_change();
+		before = describe("");
+		if (restore(top, point)) {
+			ck_assert(summary.n[UNDO_F_PROBLEM] == UNDO_NO_MATCH ||
+				  summary.n[UNDO_F_CONFLICT] == UNDO_BLOCKED);
+			continue;
+		}
+		must_be(top, then);
+		tfsm_audit(&f);
+		if (undo_changes(&summary))
+			ck_assert(!revert("", revision(), 0, UNDO_REFUSE));
+		must_be("", before);
+	}
+}
+END_TEST
+
+START_TEST(any_selection_leaves_a_valid_tree)
+{
+	seed = 3;
+	for (int round = 0; round < 3 * ROUNDS; round++) {
+		random_change();
+		(void)revert(pick(2) ? paths[pick(PATHS)] : "",
+		    1 + pick((unsigned)revision()), pick((unsigned)revision()),
+		    (enum undo_policy)pick(3));
+		tfsm_audit(&f);
+	}
+}
+END_TEST
+
+/* --- conflicts */
+
+START_TEST(a_write_between_selected_changes_is_a_conflict)
+{
+	uint64_t first, second;
+
+	set("k", "original");
+	first = set("k", "bad");
+	set("k", "good");
+	second = set("k", "worse");
+	must_conflict(
+	    revert("", first, second, UNDO_REFUSE), UNDO_CHANGED_LATER);
+	ck_assert(!revert("", first, second, UNDO_SKIP));
+	ck_assert(tfsm_has(&f, "k", "worse"));
+	ck_assert(!revert("", first, second, UNDO_FORCE));
+	ck_assert(tfsm_has(&f, "k", "original"));
+}
+END_TEST
+
+START_TEST(a_rename_is_undone_whole_or_not_at_all)
+{
+	uint64_t moved, later;
+
+	with_mode(CMD_MKDIR, "a", 0700);
+	set("a/x", "1");
+	set("a/y", "2");
+	moved = run(tfsm_op_rename("a", "b"));
+	later = run(tfsm_op(CMD_DELETE, "b/y"));
+	must_conflict(revert("a/x", moved, 0, UNDO_REFUSE), UNDO_CHANGED_LATER);
+	ck_assert(!revert("", moved, 0, UNDO_SKIP) && !undo_changes(&summary));
+	ck_assert(!revert("", later, 0, UNDO_REFUSE));
+	set("b/z", "3");
+	must_conflict(revert("", moved, 0, UNDO_REFUSE), UNDO_NOT_EMPTY);
+	ck_assert(!revert("", moved, 0, UNDO_SKIP) && !undo_changes(&summary));
+	ck_assert(!revert("b/x", moved, 0, UNDO_FORCE));
+	ck_assert(tfsm_has(&f, "a/y", "2") && tfsm_has(&f, "b/z", "3"));
+	ck_assert(mode_of("a") == 0700 && !mode_of("b/x"));
+}
+END_TEST
+
+START_TEST(missing_parents_return_with_their_modes)
+{
+	uint64_t deleted;
+
+	with_mode(CMD_MKDIR, "a", 0700);
+	set("a/b/x", "1");
+	deleted = run(tfsm_op(CMD_DELETE, "a/b/x"));
+	run(tfsm_op(CMD_RMDIR, "a"));
+	set("a", "file");
+	must_conflict(revert("", deleted, 0, UNDO_FORCE), UNDO_BLOCKED);
+	run(tfsm_op(CMD_DELETE, "a"));
+	ck_assert(!revert("", deleted, 0, UNDO_REFUSE));
+	ck_assert(tfsm_has(&f, "a/b/x", "1") && mode_of("a") == 0700);
+}
+END_TEST
+
+START_TEST(only_a_named_expiry_is_undone)
+{
+	struct cmd op = tfsm_op_value(CMD_SET, "k", "v");
+	struct cmd expire = tfsm_op(CMD_EXPIRE, "");
+	struct tally_attr a;
+	uint64_t written, expired;
+
+	op.ttl_ms = 1000;
+	written = run(op);
+	tfsm_sleep_ms(&f, 2000);
+	expire.number = 1;
+	expired = run(expire);
+	ck_assert(!restore("", written) && summary.n[UNDO_F_EXPIRED] == 1);
+	ck_assert_int_eq(tfsm_stat(&f, "k", &a), TALLY_ENOTFOUND);
+	ck_assert(!revert("", expired, 0, UNDO_REFUSE));
+	ck_assert(!tfsm_stat(&f, "k", &a) && !a.expires_at_ms);
+}
+END_TEST
+
+START_TEST(a_user_reverts_only_what_the_modes_allow)
+{
+	const struct cmd_caller user = {.uid = USER,
+	    .gid = USER,
+	    .flags = CMD_CALLER_UNPRIVILEGED | CMD_CALLER_CHECK_MODES |
+		     CMD_CALLER_OWNS_PARENTS};
+	uint64_t hidden, foreign, deleted, locked_out, moved;
+
+	with_mode(CMD_MKDIR, "d", 0777);
+	hidden = set("d/secret", "1");
+	with_mode(CMD_SETATTR, "d/secret", 0600);
+	set("d/root", "1");
+	foreign = set("d/root", "2");
+	set("d/gone", "1");
+	set("d/from", "1");
+	caller = user;
+	deleted = run(tfsm_op(CMD_DELETE, "d/gone"));
+	moved = run(tfsm_op_rename("d/from", "d/to"));
+	set("d/own", "1");
+	locked_out = with_mode(CMD_SETATTR, "d/own", 0200);
+	ck_assert_uint_eq(revert("", hidden, 0, UNDO_FORCE), UNDO_HIDDEN);
+	ck_assert_uint_eq(summary.path_len, 0);
+	ck_assert_uint_eq(revert("d", hidden, 0, UNDO_FORCE), UNDO_NO_MATCH);
+	must_conflict(revert("", foreign, 0, UNDO_FORCE), UNDO_DENIED);
+	must_conflict(revert("", deleted, 0, UNDO_FORCE), UNDO_DENIED);
+	ck_assert_uint_eq(restore("d", moved), UNDO_INVALID);
+	ck_assert(!revert("", moved, locked_out, UNDO_REFUSE));
+	ck_assert(tfsm_has(&f, "d/from", "1") && mode_of("d/own") == 0644);
+}
+END_TEST
+
+START_TEST(a_revert_observes_the_quota)
+{
+	struct cmd limits = tfsm_op(CMD_LIMITS, "");
+	uint64_t deleted;
+
+	set("a", "1");
+	deleted = run(tfsm_op(CMD_DELETE, "a"));
+	set("b", "1");
+	limits.value = tally_bytes((uint8_t[9]){QUOTA_ENTRIES, 1}, 9);
+	run(limits);
+	ck_assert_uint_eq(revert("", deleted, 0, UNDO_REFUSE), UNDO_OVER_QUOTA);
+	ck_assert(!revert("", deleted, deleted + 1, UNDO_REFUSE));
+}
+END_TEST
+
+START_TEST(what_is_overwritten_must_fit_the_tenants_share)
+{
+	static char large[30001];
+	struct cmd limits = tfsm_op(CMD_HISTORY_LIMITS, "");
+	struct cmd other = tfsm_op_value(CMD_SET, "k", large);
+	uint64_t point = set("small", "1");
+
+	limits.mask = 2;
+	limits.limit_bytes = 100000;
+	run(limits);
+	memset(large, 'x', sizeof(large) - 1);
+	set("one", large);
+	set("two", large);
+	ck_assert(
+	    !restore("", point) && !revert("", revision(), 0, UNDO_REFUSE));
+	point = set("small", "2");
+	set("three", large);
+	set("four", large);
+	other.value = tally_bytes_str(large);
+	other.tenant = tally_bytes_str("other");
+	for (int i = 0; i < 3; i++) {
+		memset(large, 'a' + i, sizeof(large) - 1);
+		run(other);
+	}
+	ck_assert_uint_eq(restore("", point), UNDO_UNRECOVERABLE);
+	ck_assert_uint_eq(restore("", 1), UNDO_OUT_OF_RANGE);
+	ck_assert_uint_eq(revert("", 1, 0, UNDO_FORCE), UNDO_OUT_OF_RANGE);
+	ck_assert(!restore("four", point));
+	ck_assert(!revert("", revision(), 0, UNDO_REFUSE));
+}
+END_TEST
+
+START_TEST(the_summary_has_a_fixed_encoding)
+{
+	static const uint8_t golden[2 + 8 * 13] = {13, 7, [9] = 2, [105] = 'k'};
+	const struct tally_bytes bytes = tally_bytes(golden, sizeof(golden));
+
+	ck_assert_int_eq(undo_summary_decode(bytes, &summary), 0);
+	ck_assert(summary.n[UNDO_F_PROBLEM] == UNDO_HAS_CONFLICTS &&
+		  summary.n[UNDO_F_ADDED] == 2 && summary.path_len == 1);
+	tally_buf_reset(&f.txn);
+	undo_summary_encode(&summary, &f.txn);
+	ck_assert(tally_bytes_eq(tally_buf_bytes(&f.txn), bytes));
+	ck_assert_int_eq(
+	    undo_summary_decode(tally_bytes(golden, 104), &summary),
+	    TALLY_ECORRUPT);
+}
+END_TEST
+
+int main(void)
+{
+	const TTest *const tests[] = {
+	    reverting_newest_to_oldest_retraces_every_state,
+	    a_restore_reaches_its_point_and_can_be_reverted,
+	    any_selection_leaves_a_valid_tree,
+	    a_write_between_selected_changes_is_a_conflict,
+	    a_rename_is_undone_whole_or_not_at_all,
+	    missing_parents_return_with_their_modes,
+	    only_a_named_expiry_is_undone,
+	    a_user_reverts_only_what_the_modes_allow,
+	    a_revert_observes_the_quota,
+	    what_is_overwritten_must_fit_the_tenants_share,
+	    the_summary_has_a_fixed_encoding};
+
+	return RUN_TESTS_WITHIN("fsm_undo", on_open, on_close, tests);
+}
