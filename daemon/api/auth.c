@@ -136,6 +136,8 @@ static int identify_key(struct request *r)
 	c->caller.prefix = arena_copy(&r->arena, key.record.prefix);
 	c->caller.key_id = arena_copy(
 	    &r->arena, tally_bytes(key.id.bytes, sizeof(key.id.bytes)));
+	c->key_revision =
+	    tally_tenant_is_default(c->tenant) ? 0 : key.entry.create_revision;
 	c->is_confined =
 	    key.record.prefix.len || !tally_tenant_is_default(c->tenant);
 	c->data_rate = tenant.max[QUOTA_RATE];

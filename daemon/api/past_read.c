@@ -315,7 +315,7 @@ static int on_barrier(struct request *r)
 	const struct view *v = &r->view;
 	const char *text = r->args.common.point;
 	struct resolved_point p;
-	int err = point_resolve(v->txn, v->scope.tenant, text, &p, &r->msg);
+	int err = request_resolve(r, text, &p);
 
 	if (err == TALLY_ERANGE)
 		return past_read_rebuild(r, text, on_rebuilt);

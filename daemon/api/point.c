@@ -73,8 +73,8 @@ static const char *check_time(const struct history_window *w,
 	return p->is_too_old ? "is too old" : NULL;
 }
 
-int point_resolve(struct store_txn *t, uint32_t tenant, const char *text,
-    struct resolved_point *out, struct tally_errmsg *msg)
+static int resolve(struct store_txn *t, uint32_t tenant, uint64_t key_revision,
+    const char *text, struct resolved_point *out, struct tally_errmsg *msg)
 {
 	const char *problem = "is a backup outside the history";
 	struct history_window w;
@@ -86,7 +86,7 @@ int point_resolve(struct store_txn *t, uint32_t tenant, const char *text,
 		return tally_fail(
 		    msg, TALLY_EINVAL, "\"%.100s\" is not " POINT_SYNTAX, text);
 	err = history_window(t, tenant, &w);
-	if (err)
+	if (err || (err = history_window_narrow(t, tenant, key_revision, &w)))
 		return err;
 	out->revision = spec.kind == POINT_REVISION ? spec.revision : w.last;
 	if (spec.kind == POINT_REVISION)
@@ -108,14 +108,37 @@ int point_resolve(struct store_txn *t, uint32_t tenant, const char *text,
 		    "; name a revision instead (tally history --since %" PRIu64
 		    " lists them)",
 		    text, out->revision, out->revision);
+	out->revision = MAX(out->revision, w.first);
 	return err;
+}
+
+int point_resolve(struct store_txn *t, uint32_t tenant, const char *text,
+    struct resolved_point *out, struct tally_errmsg *msg)
+{
+	return resolve(t, tenant, 0, text, out, msg);
+}
+
+int request_window(const struct request *r, struct store_txn *t,
+    uint32_t tenant, struct history_window *out)
+{
+	const int err = history_window(t, tenant, out);
+
+	return err ? err
+		   : history_window_narrow(
+			 t, tenant, r->client.key_revision, out);
+}
+
+int request_resolve(
+    struct request *r, const char *text, struct resolved_point *out)
+{
+	return resolve(r->view.txn, r->view.scope.tenant,
+	    r->client.key_revision, text, out, &r->msg);
 }
 
 int request_point(struct request *r, const char *text, uint64_t *out_revision)
 {
 	struct resolved_point p;
-	int err =
-	    point_resolve(r->view.txn, r->view.scope.tenant, text, &p, &r->msg);
+	int err = request_resolve(r, text, &p);
 
 	*out_revision = p.revision;
 	return err;
@@ -123,6 +146,8 @@ int request_point(struct request *r, const char *text, uint64_t *out_revision)
 
 int request_fail_range(struct request *r, const char *text)
 {
-	return point_fail_range(
-	    r->view.txn, r->view.scope.tenant, text, &r->msg);
+	struct history_window w;
+	int err = request_window(r, r->view.txn, r->view.scope.tenant, &w);
+
+	return err ? err : fail_range(&w, text, "is out of range", &r->msg);
 }

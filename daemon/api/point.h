@@ -34,7 +34,15 @@ int point_resolve(struct store_txn *t, uint32_t tenant, const char *text,
 int point_fail_range(struct store_txn *t, uint32_t tenant, const char *text,
     struct tally_errmsg *msg);
 
-/* The same for the tenant of a request that has a view. These set r->msg. */
+/* Get the part of its tenant's history that r's client may see. On the thread
+ * that owns t. */
+int request_window(const struct request *r, struct store_txn *t,
+    uint32_t tenant, struct history_window *out) TALLY_MUST_CHECK;
+
+/* Resolve a point, or fail, within that part, for a request that has a view.
+ * These set r->msg. */
+int request_resolve(struct request *r, const char *text,
+    struct resolved_point *out) TALLY_MUST_CHECK;
 int request_point(struct request *r, const char *text,
     uint64_t *out_revision) TALLY_MUST_CHECK;
 int request_fail_range(struct request *r, const char *text);

@@ -58,6 +58,8 @@ struct client {
 	struct key_id key;           /* the key or alias that was presented */
 	struct key_id root_key;      /* the same, unless that is an alias */
 	struct tally_bytes key_name; /* of the root key; may be empty */
+	/* When that was created; 0 in the default tenant. */
+	uint64_t key_revision;
 	uint64_t data_rate; /* limits of its tenant per second; 0 = none */
 	uint64_t event_rate;
 

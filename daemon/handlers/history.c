@@ -293,7 +293,7 @@ static int put_page(struct listing *l)
 	const uint32_t tenant = l->search.tenant;
 	const struct history_args *a = l->args;
 	struct history_window w;
-	int err = history_window(l->txn, tenant, &w);
+	int err = request_window(l->scan.request, l->txn, tenant, &w);
 
 	if (err)
 		return err;
@@ -305,6 +305,8 @@ static int put_page(struct listing *l)
 	tally_buf_printf(
 	    out, "{\"truncated\":%s", l->since < w.first ? "true" : "false");
 	l->since = MAX(l->since, w.first);
+	if (l->search.from.revision <= w.first)
+		l->search.from = (struct history_id){w.first + 1, 0};
 	tally_buf_printf(out,
 	    ",\"since_revision\":%" PRIu64 ",\"until_revision\":%" PRIu64
 	    ",\"oldest_revision\":%" PRIu64,
@@ -356,10 +358,7 @@ static int set_cursor(struct listing *l, struct request *r)
 static int set_since(struct listing *l, struct request *r)
 {
 	struct resolved_point p = {.revision = l->args->after};
-	int err = l->args->since
-		      ? point_resolve(r->view.txn, r->view.scope.tenant,
-			    l->args->since, &p, &r->msg)
-		      : 0;
+	int err = l->args->since ? request_resolve(r, l->args->since, &p) : 0;
 
 	if (err && !p.is_too_old)
 		return err;

@@ -7,6 +7,7 @@
 #include <inttypes.h>
 #include <sys/param.h>
 
+#include "daemon/api/point.h"
 #include "daemon/util/cluster_clock.h"
 #include "fsm/history.h"
 #include "wire/text.h"
@@ -100,7 +101,7 @@ int handle_history_status(struct request *r)
 {
 	struct history_window w;
 	const struct history_account *a = &w.account;
-	int err = history_window(r->view.txn, r->view.scope.tenant, &w);
+	int err = request_window(r, r->view.txn, r->view.scope.tenant, &w);
 
 	if (err)
 		return err;

@@ -370,7 +370,7 @@ static int fsm_end_entry(struct fsm *f, struct store_txn *t)
 	int err = fsm_history_trim(&c);
 
 	if (err == TALLY_ECORRUPT && f->has_lost)
-		(void)fsm_lost_plan_mend(f, t);
+		(void)fsm_lost_plan_salvage(f, t);
 	fsm_history_note_space(f);
 	return err ? err : fsm_history_flush(&c);
 }
@@ -393,8 +393,8 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
 	f->oldest_ns = 0;
 	f->meter = (struct fsm_meter){.budget = e.budget};
 	fsm_history_forget(f);
-	if (f->must_mend)
-		err = fsm_history_mend(&(struct fsm_ctx){
+	if (f->must_salvage)
+		err = fsm_history_salvage(&(struct fsm_ctx){
 		    .fsm = f, .txn = t, .file_time_ns = e.time_ns});
 	for (uint32_t i = 0; !err && i < e.nops; i++) {
 		struct store_state *st = store_state(t);

@@ -87,7 +87,7 @@ static int tenant_reset(struct fsm_ctx *c, uint32_t tenant)
 	return err;
 }
 
-static int index_mend(struct fsm_ctx *c, struct tally_bytes key)
+static int index_salvage(struct fsm_ctx *c, struct tally_bytes key)
 {
 	struct history_change change;
 	const int err = history_change_get(
@@ -102,7 +102,8 @@ static int index_mend(struct fsm_ctx *c, struct tally_bytes key)
 }
 
 /* The index tells the path. The chunks of a blob's change are unknown. */
-static int change_mend(struct fsm_ctx *c, struct tally_bytes key, size_t size)
+static int change_salvage(
+    struct fsm_ctx *c, struct tally_bytes key, size_t size)
 {
 	const uint32_t tenant = get_be32(key.p + 1);
 	struct fsm_history *h = &c->fsm->history;
@@ -127,7 +128,7 @@ static int change_mend(struct fsm_ctx *c, struct tally_bytes key, size_t size)
 }
 
 /* key is empty if it is corrupt itself. */
-static int record_mend(
+static int record_salvage(
     struct fsm_ctx *c, enum store_db db, struct tally_bytes key, size_t size)
 {
 	int err = 0;
@@ -139,9 +140,9 @@ static int record_mend(
 		return err;
 	}
 	if (db == STORE_VERSION)
-		return index_mend(c, key);
+		return index_salvage(c, key);
 	if (key.p[0] == HISTORY_TAG_CHANGE)
-		return change_mend(c, key, size);
+		return change_salvage(c, key, size);
 	if (key.p[0] == HISTORY_TAG_STATE) /* see fsm_history_load */
 		return 0;
 	return tenant_reset(
@@ -171,7 +172,7 @@ static int totals_recount(struct fsm_ctx *c)
 	return err == TALLY_ENOTFOUND ? fsm_history_flush(c) : err;
 }
 
-int fsm_history_mend(struct fsm_ctx *c)
+int fsm_history_salvage(struct fsm_ctx *c)
 {
 	struct tally_reader in;
 	struct tally_buf lost;
@@ -185,7 +186,7 @@ int fsm_history_mend(struct fsm_ctx *c)
 		const enum store_db db = (enum store_db)rd_u8(&in);
 		const uint32_t size = rd_le32(&in);
 
-		err = record_mend(c, db, rd_bytes(&in, rd_le16(&in)), size);
+		err = record_salvage(c, db, rd_bytes(&in, rd_le16(&in)), size);
 	}
 	tally_buf_fini(&lost);
 	return err ? err : totals_recount(c);

@@ -325,13 +325,13 @@ static int plan_add(struct fsm *f, const struct step *step)
 	return f->has_replanned ? TALLY_ECORRUPT : TALLY_ENOMEM;
 }
 
-bool fsm_lost_plan_mend(struct fsm *f, struct store_txn *t)
+bool fsm_lost_plan_salvage(struct fsm *f, struct store_txn *t)
 {
 	const struct store_bad *bad = store_bad_last(t);
 
-	if (f->must_mend || !bad || !store_bad_is_history(bad))
+	if (f->must_salvage || !bad || !store_bad_is_history(bad))
 		return false;
-	f->must_mend = f->has_replanned = true;
+	f->must_salvage = f->has_replanned = true;
 	return true;
 }
 
@@ -341,7 +341,7 @@ static int plan_extend(struct fsm_ctx *c, uint32_t position)
 	const struct store_bad *bad = store_bad_last(c->txn);
 	struct step step = {.op = position, .refusal = TALLY_ECORRUPT};
 
-	if (!bad || fsm_lost_plan_mend(c->fsm, c->txn))
+	if (!bad || fsm_lost_plan_salvage(c->fsm, c->txn))
 		return TALLY_ECORRUPT;
 	step.entry = *bad;
 	if (bad->db == STORE_ENTRY && !bad->is_key_bad)
@@ -413,5 +413,5 @@ void fsm_lost_end(struct fsm *f)
 {
 	tally_buf_fini(&f->lost_plan);
 	f->has_lost = f->has_replanned = f->has_substituted = false;
-	f->must_mend = false;
+	f->must_salvage = false;
 }

@@ -97,7 +97,7 @@ struct fsm {
 	bool has_lost; /* between fsm_lost_begin and fsm_lost_end */
 	struct tally_buf lost_plan;
 	bool has_replanned;
-	bool must_mend;       /* the entry needs a lost record of the history */
+	bool must_salvage;    /* the entry needs a lost record of the history */
 	bool has_substituted; /* in this run of the log entry */
 };
 
@@ -291,7 +291,7 @@ int fsm_history_add_gap(struct fsm_ctx *c, const struct history_gap *g);
 /* Return the bytes charged for a change with a record of this length. */
 int64_t fsm_history_change_bytes(size_t path_len, size_t record_len);
 /* Delete the history's bad records, and what depends on them. */
-int fsm_history_mend(struct fsm_ctx *c);
+int fsm_history_salvage(struct fsm_ctx *c);
 /* The work of one command, and that of removing a change. */
 enum { FSM_HISTORY_BATCH = 4096 };
 int64_t fsm_history_work(const struct history_change *change);
@@ -345,9 +345,9 @@ fsm_op_fn fsm_op;
 int fsm_lost_run(struct fsm_ctx *c, uint32_t position, const struct cmd *op,
     struct cmd_result *r, fsm_op_fn *run);
 int fsm_lost_finish(struct fsm *f, struct store_txn *t);
-/* If t has met a bad record of the history, plan fsm_history_mend and return
+/* If t has met a bad record of the history, plan fsm_history_salvage and return
  * true, unless that is planned already. */
-bool fsm_lost_plan_mend(struct fsm *f, struct store_txn *t);
+bool fsm_lost_plan_salvage(struct fsm *f, struct store_txn *t);
 
 /* Bracket every change of an entry, so that an open restore can stage its
  * previous record. The first does not modify the store. */

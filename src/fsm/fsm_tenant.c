@@ -261,7 +261,8 @@ static int tenant_clear_one(struct fsm_ctx *c, const struct cmd *op)
 
 /* A directory that is removed before its contents becomes implicit. A topic can
  * be very large, so it ends the batch. */
-int fsm_op_clear(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+static int tenant_clear(
+    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	static const enum tally_space spaces[] = {TALLY_SPACE_KEYS,
 	    TALLY_SPACE_CACHE, TALLY_SPACE_BLOBS, TALLY_SPACE_EVENTS};
@@ -281,5 +282,19 @@ int fsm_op_clear(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 			return err;
 		err = 0;
 	}
+	return 0;
+}
+
+/* See history_window_narrow. An empty tenant may have a history too. */
+int fsm_op_clear(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+{
+	struct history_account *a = &c->fsm->history.account;
+	int err = tenant_clear(c, op, r);
+
+	if (err || !c->tenant.id || (err = fsm_history_select(c, c->tenant.id)))
+		return err;
+	a->last_clear = store_state(c->txn)->revision;
+	a->first_clear = a->first_clear ? a->first_clear : a->last_clear;
+	c->fsm->history.is_account_dirty = true;
 	return 0;
 }

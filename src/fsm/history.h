@@ -46,6 +46,11 @@ struct history_window {
 /* Get a tenant's window. An unknown tenant has the ID 0. */
 int history_window(struct store_txn *t, uint32_t tenant,
     struct history_window *out) TALLY_MUST_CHECK;
+/* Narrow w for an API key that was created at key_revision (0: no key). If the
+ * tenant was cleared before, its name may have a new owner, who must not see
+ * the data of the previous one. */
+int history_window_narrow(struct store_txn *t, uint32_t tenant,
+    uint64_t key_revision, struct history_window *w) TALLY_MUST_CHECK;
 
 /* Find the revision that holds the tenant's state at a time, which the caller
  * has checked not to be in the future. Fails with TALLY_ERANGE outside the

@@ -121,6 +121,23 @@ int history_change_seek(struct store_txn *t, uint32_t tenant,
 	return change_near(t, tenant, id, false, out);
 }
 
+int history_window_narrow(struct store_txn *t, uint32_t tenant,
+    uint64_t key_revision, struct history_window *w)
+{
+	const uint64_t first = MIN(key_revision, w->account.last_clear);
+	struct history_change c;
+	int err;
+
+	if (key_revision <= w->account.first_clear || first <= w->first)
+		return 0;
+	w->first = first;
+	err =
+	    change_near(t, tenant, (struct history_id){first + 1, 0}, true, &c);
+	if (!err)
+		w->first_ns = MAX(w->first_ns, c.time_ns);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
 /* --- points */
 
 /* Raise *low to the last revision up to high with a change that is not later

@@ -278,7 +278,8 @@ void history_account_encode(
 	tally_buf_le64(out, (uint64_t)a->step_ns);
 	tally_buf_le64(out, (uint64_t)a->ambiguous_ns);
 	tally_buf_le64(out, a->cause);
-	tally_buf_le64(out, a->cleared);
+	tally_buf_le64(out, a->first_clear);
+	tally_buf_le64(out, a->last_clear);
 }
 
 int history_account_decode(struct tally_bytes in, struct history_account *out)
@@ -297,7 +298,8 @@ int history_account_decode(struct tally_bytes in, struct history_account *out)
 	out->step_ns = (int64_t)rd_le64(&r);
 	out->ambiguous_ns = (int64_t)rd_le64(&r);
 	out->cause = rd_le64(&r);
-	out->cleared = rd_le64(&r);
+	out->first_clear = rd_le64(&r);
+	out->last_clear = rd_le64(&r);
 	return check_end(&r, version);
 }
 

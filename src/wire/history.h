@@ -185,8 +185,10 @@ struct history_account {
 	uint64_t step_revision;
 	int64_t step_ns;
 	int64_t ambiguous_ns;
-	uint64_t cause;   /* enum history_cause */
-	uint64_t cleared; /* the revision of the last CMD_CLEAR */
+	uint64_t cause; /* enum history_cause */
+	/* The revisions of the first and the last CMD_CLEAR. */
+	uint64_t first_clear;
+	uint64_t last_clear;
 };
 
 /* Return the state of a history that begins at this revision and time. */

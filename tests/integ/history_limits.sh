@@ -103,6 +103,27 @@ test_a_purged_secret_leaves_the_disks() {
 	has_no_secret 1 || fail "found in $(grep -rl hunter2 "$work"/n?/data)"
 }
 
+test_a_new_owner_does_not_see_a_cleared_tenant() {
+	on 1 key create old -t shop --role admin >"$work/old.key"
+	on 1 -t shop set card 1234
+	before=$(revision 1)
+	on 1 clear shop --yes
+	on 1 key create new -t shop --role admin >"$work/new.key"
+	on 2 -k "$work/new.key" set mine 1
+	expect_status 0 on 2 -k "$work/old.key" get card --at "$before"
+	for _ in 1 2; do
+		expect_status 1 on 2 -k "$work/new.key" get card --at "$before"
+		expect_status 2 on 2 -k "$work/new.key" diff "$before"
+		expect_status 0 on 2 -k "$work/new.key" history --patch
+		expect_printed mine
+		! grep -e card -e 1234 "$work/out" || fail "the old data is listed"
+		on 2 -k "$work/new.key" clear shop --yes
+	done
+	expect_status 1 on 2 -k "$work/new.key" history limits
+	expect_status 0 on 2 -k "$work/new.key" history purge / --yes
+	expect_status 1 on 1 -t shop get card --at "$before"
+}
+
 # flip_change TEXT NODE...: corrupt a retained version.
 flip_change() {
 	text=$1
@@ -146,5 +167,6 @@ test_switching_off_and_on_moves_the_beginning
 test_a_quiet_cluster_trims_by_age
 test_an_excluded_path_is_not_retained
 test_a_purged_secret_leaves_the_disks
+test_a_new_owner_does_not_see_a_cleared_tenant
 test_a_corrupt_change_is_repaired_from_a_peer
 test_a_lost_change_becomes_a_gap
