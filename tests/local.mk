@@ -58,6 +58,7 @@ dist_check_SCRIPTS += \
 	tests/integ/failover.sh \
 	tests/integ/full_store.sh \
 	tests/integ/bursts.sh \
+	tests/integ/history_blobs.sh \
 	tests/integ/history_limits.sh \
 	tests/integ/history_log.sh \
 	tests/integ/hostile.sh \

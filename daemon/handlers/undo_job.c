@@ -30,7 +30,9 @@ struct run {
 	struct undo_list changes, conflicts;
 	struct tally_buf gaps;  /* JSON objects */
 	struct tally_buf blobs; /* each a stage item: its path and chunks */
-	uint32_t named;         /* the tenant whose name is cached */
+	struct tally_buf
+	    rebuilt;    /* each a tenant's name and an item of CMD_CHUNKS */
+	uint32_t named; /* the tenant whose name is cached */
 	struct tally_bytes name;
 };
 
@@ -226,6 +228,27 @@ static int name_tenant(struct run *r, uint32_t id)
 	return query_tenant_name(r->txn, id, &r->name);
 }
 
+/* Note the chunks of a blob that the history retains as patches. */
+static int list_patched(struct run *r, uint32_t tenant, const struct entry *e)
+{
+	struct blob_list l;
+	int err = blob_list_decode(e->value, &l);
+
+	for (size_t i = 0; !err && i < l.n; i++) {
+		const uint8_t *hash = l.hashes + i * BLOB_HASH_LEN;
+		struct history_chunk c;
+
+		err = history_chunk_get(r->txn, tenant, hash, &c);
+		if (err || !c.is_patched)
+			continue;
+		tally_buf_u8(&r->rebuilt, (uint8_t)r->name.len);
+		tally_buf_put(&r->rebuilt, r->name.p, r->name.len);
+		tally_buf_put(&r->rebuilt, hash, BLOB_HASH_LEN);
+		tally_buf_le32(&r->rebuilt, c.len);
+	}
+	return err ? err : r->rebuilt.err;
+}
+
 static int list_item(
     struct run *r, struct undo_plan *p, const struct undo_item *i)
 {
@@ -245,9 +268,11 @@ static int list_item(
 	    i->kind_wanted != TALLY_KIND_FILE)
 		return 0;
 	err = undo_target(p, i, &e);
-	if (!err && e.is_blob)
-		stage_item_put(&r->blobs, entry_key_path(i->key), e.value);
-	return err ? err : r->blobs.err;
+	if (err || !e.is_blob)
+		return err;
+	stage_item_put(&r->blobs, entry_key_path(i->key), e.value);
+	return r->blobs.err ? r->blobs.err
+			    : list_patched(r, undo_tenant(i), &e);
 }
 
 static int list_gaps(struct run *r, const struct undo_plan *p)
@@ -377,6 +402,27 @@ static int ensure_chunks(struct run *r)
 	return err;
 }
 
+/* Tell the state machine which chunks ensure_chunks has rebuilt. */
+static int claim_rebuilt(struct run *r)
+{
+	struct tally_reader in = tally_reader(r->rebuilt.p, r->rebuilt.len);
+	struct cmd cmd = {.type = CMD_CHUNKS,
+	    .space = TALLY_SPACE_BLOBS,
+	    .flags = CMD_F_PATCHES,
+	    .ttl_ms = ttl_to_ms(r->undo->host->opts.conf->blobs.grace_s)};
+	struct cmd_result result;
+	int err = 0;
+
+	while (!err && in.left) {
+		cmd.tenant = rd_bytes(&in, rd_u8(&in));
+		cmd.value = rd_bytes(&in, CMD_CHUNK_LEN);
+		err = job_execute(
+		    r->undo->job.backups, &cmd, false, &result, r->msg);
+		cmd_result_fini(&result);
+	}
+	return err == TALLY_EUNKNOWN ? TALLY_ENOQUORUM : err;
+}
+
 static int execute(struct run *r)
 {
 	struct undo *u = r->undo;
@@ -390,6 +436,8 @@ static int execute(struct run *r)
 		return r->refusal;
 	if (r->cmd->idem.len || undo_changes(s)) {
 		err = ensure_chunks(r);
+		if (!err)
+			err = claim_rebuilt(r);
 		if (!err)
 			err = job_undo(u->job.backups, r->cmd, r->needs_space,
 			    &r->summary, &u->revision, r->msg);
@@ -457,6 +505,7 @@ int undo_run(struct backup_job *j)
 	undo_list_init(&r.conflicts);
 	tally_buf_init(&r.gaps, SIZE_MAX);
 	tally_buf_init(&r.blobs, SIZE_MAX);
+	tally_buf_init(&r.rebuilt, SIZE_MAX);
 	if (!err && !u->is_outside)
 		err = prepare(&r);
 	if (!err && !u->is_outside && !u->is_dry_run)
@@ -473,5 +522,6 @@ int undo_run(struct backup_job *j)
 	tally_buf_fini(&r.conflicts.json);
 	tally_buf_fini(&r.gaps);
 	tally_buf_fini(&r.blobs);
+	tally_buf_fini(&r.rebuilt);
 	return err == TALLY_EAUTH ? TALLY_EIO : err; /* of a bucket */
 }

@@ -188,6 +188,10 @@ int undo_explain(const struct cmd *cmd, const struct undo_summary *s,
 		    "store full: the result would exceed max_store_bytes "
 		    "(%" PRIu64 "); delete entries, or raise it on every node",
 		    s->n[UNDO_F_LIMIT]);
+	case UNDO_UNSTORED:
+		return tally_fail(msg, TALLY_ECOMPARE,
+		    "the selection has come to include another blob in the "
+		    "meantime; run the command again");
 	case UNDO_OK:
 	case UNDO_INVALID:
 	case UNDO_PROBLEMS:

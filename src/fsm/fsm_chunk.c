@@ -43,6 +43,15 @@ static bool is_current(
 			      (uint64_t)(now_ms - r->since_ms) < grace_ms));
 }
 
+static int grace_get(struct fsm_ctx *c, uint32_t tenant, uint64_t *out_ms)
+{
+	int err = fsm_counter_get(c->txn, FSM_COUNT_GRACE, tenant, out_ms);
+
+	if (err || !*out_ms)
+		*out_ms = GRACE_DEFAULT_MS;
+	return err;
+}
+
 static uint32_t loose_charge(uint32_t len)
 {
 	return MAX(len, FSM_LOOSE_CHUNK_MIN);
@@ -238,11 +247,32 @@ int fsm_chunks_update(struct fsm_ctx *c, const struct entry *e)
 		return err;
 	err = chunks_reference(c, &was, &is, -1);
 	if (!err)
-		err = fsm_counter_get(
-		    c->txn, FSM_COUNT_GRACE, c->tenant.id, &grace_ms);
-	return err ? err
-		   : chunks_trim(
-			 c, grace_ms ? grace_ms : GRACE_DEFAULT_MS, was.n + 1);
+		err = grace_get(c, c->tenant.id, &grace_ms);
+	return err ? err : chunks_trim(c, grace_ms, was.n + 1);
+}
+
+int fsm_chunks_check_stored(
+    struct fsm_ctx *c, uint32_t tenant, const struct entry *e)
+{
+	struct blob_list list = {0};
+	uint64_t grace_ms;
+	int err = grace_get(c, tenant, &grace_ms);
+
+	if (!err && e->is_blob)
+		err = blob_list_decode(e->value, &list);
+	for (size_t i = 0; !err && i < list.n; i++) {
+		const uint8_t *hash = list.hashes + i * BLOB_HASH_LEN;
+		struct history_chunk retained;
+		struct chunk_record has;
+
+		err = chunk_index_get(c->txn, tenant, hash, &has);
+		if (err || is_current(&has, chunk_now_ms(c), grace_ms))
+			continue;
+		err = history_chunk_get(c->txn, tenant, hash, &retained);
+		if (!err && retained.is_patched)
+			err = TALLY_ENOTFOUND;
+	}
+	return err;
 }
 
 /* --- Uploads */
@@ -288,7 +318,8 @@ static int chunks_check(
 			err = TALLY_EINVAL; /* it would be charged too little */
 		}
 	}
-	if (err || !more || !limit || loose + more <= limit)
+	if (err || !more || !limit || op->flags & CMD_F_PATCHES ||
+	    loose + more <= limit)
 		return err;
 	r->has_number = true; /* distinguishes this limit from the quota */
 	return refuse(r, loose, limit);

@@ -227,6 +227,12 @@ int fsm_chunks_update(struct fsm_ctx *c, const struct entry *e);
  */
 int fsm_chunks_recount(struct fsm_ctx *c);
 
+/* Fail with TALLY_ENOTFOUND if e has a chunk that the tenant's history retains
+ * as a patch, and that was neither referenced nor claimed within its grace
+ * period. Its file may have been collected. */
+int fsm_chunks_check_stored(
+    struct fsm_ctx *c, uint32_t tenant, const struct entry *e);
+
 /* Return the limits on a tenant's unreferenced chunks (0 = none) and on its
  * idempotency records, given its quota. All are in bytes. */
 uint64_t fsm_loose_limit(uint64_t quota);

@@ -108,6 +108,29 @@ static int apply(struct fsm_ctx *c, struct undo_plan *p)
 	return err && !fsm_is_local(err) ? TALLY_EINTERNAL : err;
 }
 
+/* The proposer has stored the chunks of its preview, which may be outdated. A
+ * staged blob brings its own. */
+static int check_stored(struct fsm_ctx *c, struct undo_plan *p)
+{
+	int err = 0;
+
+	if (p->op.type == CMD_RESTORE_COMMIT)
+		return 0;
+	for (struct undo_item *i = p->items; !err && i < p->items + p->count;
+	     i++) {
+		struct entry wanted;
+
+		if (!undo_applies(i) || i->key.p[0] != TALLY_SPACE_BLOBS ||
+		    i->kind_wanted != TALLY_KIND_FILE)
+			continue;
+		err = undo_target(p, i, &wanted);
+		if (!err)
+			err =
+			    fsm_chunks_check_stored(c, undo_tenant(i), &wanted);
+	}
+	return err == TALLY_ENOTFOUND ? undo_refuse(p, UNDO_UNSTORED) : err;
+}
+
 int fsm_undo(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r,
     int (*on_accepted)(struct fsm_ctx *c))
 {
@@ -120,6 +143,8 @@ int fsm_undo(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r,
 		    fsm_history_disk_share(c->fsm), &p);
 	if (!err && !undo_is_refused(&p))
 		err = fsm_afford(c, p.effect);
+	if (!err && !undo_is_refused(&p))
+		err = check_stored(c, &p);
 	if (!err)
 		undo_summary_encode(&p.summary, &r->data);
 	if (!err && r->data.err)

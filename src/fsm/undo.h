@@ -67,6 +67,8 @@ enum undo_problem {
 	UNDO_UNRECOVERABLE, /* see invariant 2 */
 	UNDO_NEWER_THAN_BACKUP,
 	UNDO_STORE_FULL, /* only in a preview; the leader decides */
+	UNDO_UNSTORED, /* likewise: a chunk has not been rebuilt from its patch
+			*/
 	UNDO_PROBLEMS
 };
 

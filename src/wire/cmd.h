@@ -95,7 +95,8 @@ enum cmd_flags {
 	 * if the directory exists. */
 	CMD_F_KEEP_DIR = 1 << 17,
 	/* SET of a blob: old holds items of wire/chunk_patch.h for the history,
-	 * in which an idempotent retry may differ. */
+	 * in which an idempotent retry may differ. CHUNKS: a revert has rebuilt
+	 * them, so no limit applies. */
 	CMD_F_PATCHES = 1 << 18,
 	CMD_F_ALL = (1 << 19) - 1,
 };

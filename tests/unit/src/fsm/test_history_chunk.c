@@ -282,6 +282,31 @@ START_TEST(a_hash_gives_no_access_to_the_history)
 }
 END_TEST
 
+START_TEST(a_patched_chunk_is_restored_only_after_it_was_stored_again)
+{
+	struct cmd restore = {.type = CMD_RESTORE,
+	    .space = TALLY_SPACE_KEYS,
+	    .tenant = tally_bytes_str("default")};
+	struct cmd claim = tfsm_op(CMD_CHUNKS, "");
+	uint8_t item[CMD_CHUNK_LEN];
+
+	edit(versions, NULL, 0, 1000);
+	edit(versions + 1, versions, 1000, 10);
+	restore.revision = run(set_op("log", versions, NULL));
+	(void)run(set_op("log", versions + 1, versions));
+	tfsm_sleep_ms(&f, 2 * 3600 * 1000);
+	ck_assert_int_eq(tfsm_run(&f, &restore), TALLY_ECOMPARE);
+	memcpy(item, versions->hash, BLOB_HASH_LEN);
+	put_le32(item + BLOB_HASH_LEN, versions->len);
+	claim.value = tally_bytes(item, sizeof(item));
+	claim.ttl_ms = 1000;
+	(void)run(claim);
+	ck_assert_int_eq(tfsm_run(&f, &restore), 0);
+	(void)tenant();
+	ck_assert_ptr_eq(whole_of(versions), versions);
+}
+END_TEST
+
 START_TEST(a_patch_has_its_documented_encoding)
 {
 	struct history_chunk in = {.count = 2,
@@ -315,6 +340,7 @@ int main(void)
 	    a_renamed_or_copied_blob_beyond_the_budget_displaces_nothing,
 	    an_append_fits_a_budget_below_the_chunk,
 	    a_hash_gives_no_access_to_the_history,
+	    a_patched_chunk_is_restored_only_after_it_was_stored_again,
 	    a_patch_has_its_documented_encoding};
 
 	return RUN_TESTS_WITHIN("history_chunk", on_open, on_close, tests);
