@@ -272,6 +272,7 @@ int handle_revert(struct request *r, const struct revert_args *a)
 	u->is_dry_run = a->dry_run || !a->yes;
 	u->since = a->has_since ? a->since : NULL;
 	u->until = a->has_until ? a->until : NULL;
+	u->cmd.size = r->client.key_revision;
 	u->cmd.fence = r->headers.fence;
 	u->cmd.key2 = tally_bytes_str(a->has_author ? a->author : "");
 	u->cmd.number = a->force            ? UNDO_FORCE

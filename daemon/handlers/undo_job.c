@@ -27,6 +27,7 @@ struct run {
 	int refusal; /* of the preview */
 	bool needs_space;
 	bool has_items;
+	uint64_t first; /* revision of the tenant's window */
 	struct undo_list changes, conflicts;
 	struct tally_buf gaps;  /* JSON objects */
 	struct tally_buf blobs; /* each a stage item: its path and chunks */
@@ -160,12 +161,18 @@ static int resolve_bound(struct run *r, const char *text, uint64_t *out)
 static int resolve_revert(struct run *r)
 {
 	const struct undo *u = r->undo;
+	struct query_scope s = {0};
+	struct history_window w;
 	int err = u->since ? resolve_bound(r, u->since, &r->cmd->start) : 0;
 
 	r->cmd->start += u->since != NULL;
 	r->cmd->end = UINT64_MAX;
 	if (!err && u->until)
 		err = resolve_bound(r, u->until, &r->cmd->end);
+	if (!err && r->cmd->tenant.len)
+		err = query_scope(r->txn, TALLY_SPACE_KEYS, r->cmd->tenant, &s);
+	if (!err && !(err = history_window(r->txn, s.tenant, &w)))
+		r->first = w.first;
 	return err;
 }
 
@@ -263,7 +270,8 @@ static int list_item(
 	/* A backup has the versions that the history lacks. */
 	if (i->conflict == UNDO_UNRETAINED && *r->undo->backup.id)
 		r->undo->is_outside = true;
-	if (i->conflict || r->undo->is_dry_run ||
+	/* A conflict may have ended by the time of the command. */
+	if (!i->action || r->undo->is_dry_run ||
 	    i->key.p[0] != TALLY_SPACE_BLOBS ||
 	    i->kind_wanted != TALLY_KIND_FILE)
 		return 0;
@@ -473,6 +481,13 @@ static void report(const struct run *r, struct tally_buf *out)
 		    r->cmd->revision);
 	tally_buf_printf(
 	    out, "\"dry_run\":%s", u->is_dry_run ? "true" : "false");
+	/* Say where the selection begins, unless revisions do. */
+	if (u->since || (r->first && !r->cmd->value.len))
+		tally_buf_printf(out, ",\"since_revision\":%" PRIu64,
+		    u->since ? r->cmd->start - 1 : r->first);
+	if (u->until)
+		tally_buf_printf(
+		    out, ",\"until_revision\":%" PRIu64, r->cmd->end);
 	undo_put_result(r->cmd, &r->summary, u->revision,
 	    *u->saved.id ? u->saved.id : NULL, out);
 	tally_buf_printf(out, ",\"truncated\":%s",

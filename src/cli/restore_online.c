@@ -71,6 +71,12 @@ static void print_result(const cJSON *json, const char *source)
 	const bool is_preview =
 	    cJSON_IsTrue(cJSON_GetObjectItem(json, "dry_run"));
 
+	if (*cli_field(json, "since_revision"))
+		(void)printf("changes after revision %s\n",
+		    cli_field(json, "since_revision"));
+	if (*cli_field(json, "until_revision"))
+		(void)printf("changes up to revision %s\n",
+		    cli_field(json, "until_revision"));
 	print_entries(json);
 	if (*cli_field(json, "refusal"))
 		return;

@@ -135,6 +135,7 @@ struct undo_plan {
 	int64_t now_ms;
 	uint64_t disk_bytes;
 	struct query_scope scope; /* the tenant is 0 for all */
+	uint64_t hidden_until;    /* see history_window_narrow */
 	bool needs_backup;        /* it overwrites an excluded path */
 	struct tally_buf keys;
 	struct tally_buf record; /* see undo_target */

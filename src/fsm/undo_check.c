@@ -82,8 +82,7 @@ int undo_may_see(
 	    tally_bytes_starts(change->path, caller->prefix) ||
 	    (is_above_prefix(p, change->path) &&
 		(change->kind == HISTORY_MKDIR || change->before.is_automatic));
-	/* The name of a removed tenant may have a new owner. */
-	if (caller->flags & CMD_CALLER_FOREIGN && revision <= p->scope.ended)
+	if (revision <= p->hidden_until)
 		*out = false;
 	if (!*out || !(caller->flags & CMD_CALLER_CHECK_MODES))
 		return 0;

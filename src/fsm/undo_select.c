@@ -360,12 +360,16 @@ static int select_staged(struct selection *s)
 
 static int select_tenant(struct selection *s, uint32_t tenant)
 {
+	struct history_window own;
 	int err = history_window(s->plan->txn, tenant, &s->window);
 
 	s->tenant = tenant;
 	s->renames_revision = 0;
-	if (err)
+	own = s->window;
+	if (err || (err = history_window_narrow(
+			s->plan->txn, tenant, s->plan->op.size, &own)))
 		return err;
+	s->plan->hidden_until = own.first;
 	return s->plan->op.type == CMD_REVERT ? revert_tenant(s)
 					      : restore_tenant(s);
 }

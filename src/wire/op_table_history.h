@@ -106,7 +106,8 @@ OP(revert,
         "changes. An entry that was changed again later is a conflict, which "
         "refuses the revert. A word that is a number or a range is a "
         "revision; write 4710/ for a path of that name.",
-    .result = "{" UNDO_RESULT "}; only a preview has changes and refusal")
+    .result = "{since_revision?, until_revision?, " UNDO_RESULT
+        "}; only a preview has changes and refusal")
 
 /* --- Limits, exclusions and purging */
 

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "fsm/fsm.h"
+#include "fsm/undo.h"
 #include "store/split.h"
 #include "wire/chunk_patch.h"
 #include "wire/event.h"
@@ -167,12 +168,17 @@ static void fuzz_stage(struct tally_bytes in)
 {
 	struct tally_reader r = tally_reader(in.p, in.len);
 	struct tally_bytes path, record;
+	struct undo_summary summary;
 	struct stage_header h;
 	struct tally_buf b;
 
 	tally_buf_init(&b, FUZZ_MAX);
 	if (stage_header_decode(in, &h) == 0) {
 		stage_header_encode(&h, &b);
+		fuzz_same(&b, in);
+	}
+	if (undo_summary_decode(in, &summary) == 0) {
+		undo_summary_encode(&summary, &b);
 		fuzz_same(&b, in);
 	}
 	if (stage_item_take(&r, TALLY_SPACE_KEYS, &path, &record)) {

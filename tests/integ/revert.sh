@@ -54,7 +54,8 @@ tally set app/hostname better
 tally set other better
 refused 2 'select changes' revert --yes
 refused 2 'add --yes' revert app/ --since "$start" --author deploy
-expect_out "change  keys/app/host
+expect_out "changes after revision $start
+change  keys/app/host
 remove  keys/app/junk
 add     keys/app/port
 would revert: 1 added, 1 changed, 1 removed"
@@ -129,6 +130,13 @@ has app/host=new
 undo
 [ "$(tally -t shop get cart)" = new ] || fail "$(cat undone)"
 [ "$(tally --json backup list | jq '.backups | length')" = 0 ] || fail "a backup was taken"
+
+echo "The next owner of a tenant's name cannot undo its clear"
+tally clear late --yes
+(umask 077 && tally key create -t late --role admin next >next.key)
+refused 1 'permission denied' -k next.key revert "$(revision)" --yes
+refused 1 'no change' -k next.key revert --since 2h --yes
+tally -t late revert "$(revision)" --yes
 
 echo "A held lock stays exclusive"
 touch held
