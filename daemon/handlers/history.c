@@ -354,6 +354,24 @@ static int set_cursor(struct listing *l, struct request *r)
 	return 0;
 }
 
+/* A time resolves to the tenant's last change before it, which can precede a
+ * revision that is older than the time. Only a change in between proves that
+ * the points are in the wrong order. */
+static int check_order(struct listing *l, struct request *r, uint64_t since)
+{
+	struct history_change c;
+	int err;
+
+	if (!l->args->since || since <= l->search.until)
+		return 0;
+	err = history_change_seek(r->view.txn, l->search.tenant,
+	    (struct history_id){l->search.until + 1, 0}, &c);
+	if (err || c.id.revision > since)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	return request_fail(
+	    r, TALLY_EINVAL, "\"since\" is later than \"until\"");
+}
+
 /* A point before the window means its beginning. */
 static int set_since(struct listing *l, struct request *r)
 {
@@ -365,12 +383,9 @@ static int set_since(struct listing *l, struct request *r)
 	*r->msg.text = '\0';
 	if (p.is_too_old)
 		p.revision = 0;
-	if (l->args->since && p.revision > l->search.until)
-		return request_fail(
-		    r, TALLY_EINVAL, "\"since\" is later than \"until\"");
 	l->since = p.revision;
 	l->search.from = (struct history_id){p.revision + 1, 0};
-	return 0;
+	return check_order(l, r, p.revision);
 }
 
 int handle_history(struct request *r, const struct history_args *a)
