@@ -84,6 +84,17 @@ int undo_target(
 			     : entry_decode(tally_buf_bytes(&p->record), out);
 }
 
+/* An automatic directory comes and goes with its entries. That other entries
+ * have done this to it later is no conflict: it is then treated like any
+ * ancestor. wanted is NULL if there is to be no entry. */
+static bool is_only_ancestor(const struct undo_item *i,
+    const struct fsm_entry *cur, const struct entry *wanted)
+{
+	return i->flags & UNDO_OVERTAKEN && !(i->flags & UNDO_MOVED) &&
+	       (!cur->exists || cur->e.is_automatic) &&
+	       (!wanted || wanted->is_automatic);
+}
+
 /* Set the action of an item from its two states alone. */
 static int compare(struct undo_plan *p, struct undo_item *i)
 {
@@ -106,6 +117,10 @@ static int compare(struct undo_plan *p, struct undo_item *i)
 	}
 	if (err && err != TALLY_ENOTFOUND)
 		return err;
+	if (is_only_ancestor(i, &cur, err ? NULL : &wanted)) {
+		i->flags &= (uint16_t) ~(UNDO_SELECTED | UNDO_OVERTAKEN);
+		return 0;
+	}
 	i->kind_wanted = err ? 0 : (uint8_t)wanted.kind;
 	if (!i->kind_now != !i->kind_wanted)
 		i->action = i->kind_now ? UNDO_REMOVE : UNDO_ADD;

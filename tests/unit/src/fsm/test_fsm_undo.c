@@ -291,6 +291,22 @@ START_TEST(missing_parents_return_with_their_modes)
 }
 END_TEST
 
+START_TEST(an_automatic_directory_is_no_conflict)
+{
+	uint64_t deleted;
+
+	caller.flags = CMD_CALLER_OWNS_PARENTS;
+	set("a/b", "1");
+	deleted = run(tfsm_op(CMD_DELETE, "a/b"));
+	caller.uid = USER;
+	set("a/d", "2");
+	caller.uid = 0;
+	ck_assert_uint_eq(revert("", deleted, 0, UNDO_REFUSE), UNDO_OK);
+	ck_assert(
+	    undo_changes(&summary) == 1 && mode_of("a/b") && mode_of("a/d"));
+}
+END_TEST
+
 START_TEST(only_a_named_expiry_is_undone)
 {
 	struct cmd op = tfsm_op_value(CMD_SET, "k", "v");
@@ -414,6 +430,7 @@ int main(void)
 	    a_write_between_selected_changes_is_a_conflict,
 	    a_rename_is_undone_whole_or_not_at_all,
 	    missing_parents_return_with_their_modes,
+	    an_automatic_directory_is_no_conflict,
 	    only_a_named_expiry_is_undone,
 	    a_user_reverts_only_what_the_modes_allow,
 	    a_revert_observes_the_quota,
