@@ -157,9 +157,9 @@ launch() {
 	daemon_pids="$daemon_pids $!"
 }
 
-# Start an empty node that joins the others.
+# launch_joining N [OPTION...]: start an empty node that joins the others.
 launch_joining() {
-	launch "$1" --join "$(others "$1")"
+	launch "$@" --join "$(others "$1")"
 }
 
 # end N SIGNAL: wait for the node to exit and set $end_status.
