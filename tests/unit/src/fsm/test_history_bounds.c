@@ -156,9 +156,9 @@ START_TEST(the_whole_age_remains_readable)
 	ck_assert_int_eq(catch_up(), 2);
 	ck_assert_int_eq(key_at("k", old - 1), TALLY_ERANGE);
 	ck_assert_int_eq(key_at("k", old), 0);
-	ck_assert_int_eq(
-	    history_revision_at(
-		t, 1, f.now_ns - 7 * (int64_t)DAY_MS * NS_PER_MS, &revision),
+	ck_assert_int_eq(history_revision_at(t, 1,
+			     f.now_ns - 7 * (int64_t)DAY_MS * NS_PER_MS,
+			     f.now_ns, &revision),
 	    0);
 	ck_assert_uint_eq(revision, old);
 }
