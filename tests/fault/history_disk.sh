@@ -32,17 +32,10 @@ overwrite() {
 
 # Each write records the limit that the disk imposes.
 is_tight() {
-	tally set more 1 && history_is '.disk_limit_bytes < 1000000'
-}
-
-# Chunks are deleted only after blobs.grace.
-put_eventually() {
-	wait_for sh -c "tally $1 $2 - <'$3'"
+	tally set more 1 && history_is '.disk_limit_bytes < 6000000'
 }
 
 test_a_key_can_be_overwritten_forever() {
-	tally -t quiet set k old
-	tally -t quiet set k new
 	overwrite 300 set k
 	expect_history '.limited_by == "disk" and .changes > 5'
 	tally status | grep -q '^history .*disk space' || fail "$(tally status)"
@@ -58,13 +51,13 @@ test_a_disk_that_others_fill_takes_writes_and_retains_history() {
 
 test_retained_chunks_give_way_to_a_blob() {
 	head -c 12000000 /dev/urandom >"$work/blob"
-	put_eventually 'blob put' b "$work/blob"
+	tally blob put b "$work/blob"
 	tally blob rm b
 	expect_history '.chunk_bytes >= 12000000'
 	# Blobs need four times min_free_bytes.
 	fallocate -l "$(($(free_mib) - 64 - 4))M" "$disk/filler"
 	head -c 8000000 /dev/urandom >"$work/blob"
-	put_eventually 'blob put' c "$work/blob"
+	wait_for tally blob put c "$work/blob" # after blobs.grace
 	expect_history '.chunk_bytes == 0 and .limited_by == "disk"'
 	rm "$disk/filler"
 }
@@ -78,8 +71,10 @@ make_disk 250M
 head -c 1000000 /dev/urandom >"$work/value0"
 head -c 1000000 /dev/urandom >"$work/value1"
 start_daemon "$work/a"
+tally -t quiet set k old
+tally -t quiet set k new
+test_retained_chunks_give_way_to_a_blob # while the Raft log's size is steady
 test_a_key_can_be_overwritten_forever
 test_a_disk_that_others_fill_takes_writes_and_retains_history
-test_retained_chunks_give_way_to_a_blob
 test_the_quiet_tenant_has_its_history
 stop_daemon

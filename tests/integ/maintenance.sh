@@ -28,6 +28,7 @@ test_members_are_compacted_in_turn() {
 	for i in $(seq 2 10); do
 		on 1 delete "big/$i"
 	done
+	on 1 history purge big --yes >/dev/null
 	[ "$(store_bytes 2)" -gt 9000000 ] || fail "the store did not grow"
 	TALLY_SOCKET=$work/n1/sock start_writers 1 2
 	expect_status 0 on 2 compact
