@@ -98,6 +98,6 @@ int cli_history_bound(struct cli *c)
 	/* A script must not take a preview for the change. */
 	if (!status &&
 	    cJSON_IsTrue(cJSON_GetObjectItem(cli_json(c), "dry_run")))
-		status = CLI_REFUSED;
+		status = CLI_USAGE;
 	return status;
 }

@@ -72,7 +72,7 @@ static void print_history(const cJSON *history)
 	const double oldest_s = number(history, NULL, "oldest_s");
 	char oldest[32];
 
-	if (!number(history, NULL, "max_bytes")) {
+	if (number(history, NULL, "max_bytes") < 1) {
 		(void)puts("history   off");
 		return;
 	}
@@ -83,7 +83,7 @@ static void print_history(const cJSON *history)
 	    cJSON_IsTrue(cJSON_GetObjectItem(history, "limited_by_disk"))
 		? " (disk space)"
 		: "");
-	if (oldest_s)
+	if (oldest_s > 0)
 		(void)printf(", oldest change %.19sZ", oldest);
 	(void)putchar('\n');
 }

@@ -45,7 +45,7 @@ store() {
 test_lowering_a_limit_needs_confirmation() {
 	on 1 set k 1
 	on 1 set k 2
-	expect_status 1 on 2 history limits --bytes 100
+	expect_status 2 on 2 history limits --bytes 100
 	expect_printed 'would permanently remove the oldest .* add --yes'
 	expect_status 1 on 2 history limits --age 1fortnight
 	expect_status 0 on 2 history limits --bytes 10M --age 8d
@@ -73,7 +73,7 @@ test_a_quiet_cluster_trims_by_age() {
 
 test_an_excluded_path_is_not_retained() {
 	on 1 set busy/a 1
-	expect_status 1 on 2 history exclude busy/
+	expect_status 2 on 2 history exclude busy/
 	on 2 history exclude busy/ --yes
 	on 1 set busy/a 2
 	on 1 set busybody 1
@@ -93,7 +93,7 @@ test_a_purged_secret_leaves_the_disks() {
 	on 1 mv conf.tmp conf
 	on 1 mv conf conf~
 	on 1 set conf clean
-	expect_status 1 on 2 history purge conf
+	expect_status 2 on 2 history purge conf
 	expect_printed '"conf~" still exists'
 	on 1 delete conf~
 	expect_status 0 on 2 history purge conf --yes
