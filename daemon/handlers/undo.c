@@ -59,7 +59,7 @@ static void add_text(struct tally_buf *line, const char *name, const char *text)
 {
 	if (text)
 		json_add(line, name,
-		    tally_bytes(text, strnlen(text, TALLY_PATH_MAX)));
+		    tally_bytes(text, MIN(strlen(text), TALLY_PATH_MAX)));
 }
 
 static void audit_undo(const struct undo *u, int err)
