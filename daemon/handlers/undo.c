@@ -5,6 +5,7 @@
 #include "daemon/handlers/undo.h"
 
 #include <inttypes.h>
+#include <sys/param.h>
 
 #include "daemon/api/audit.h"
 #include "daemon/handlers/handlers.h"
