@@ -15,12 +15,12 @@ import sys
 import time
 
 from undo_checks import Reader, Refused, same
-from undo_client import NODES, Cluster, shell, wait_for
+from undo_client import NODES, V1, Cluster, shell, wait_for
 from undo_model import SPACES, Change, Tenant, plan_restore, plan_revert, updated
 from undo_writes import CHUNK, Generator
 
-V1 = "/db/api/v1/"
 BUDGET = 150_000
+USERS = (54321, 54322)
 Author = collections.namedtuple("Author", "name uid headers")
 
 
@@ -54,7 +54,7 @@ class Test:
         for name in ("deploy", "deploy2"):
             key = self.cluster.call(1, "POST", "admin/api/create", {"key_name": name, "tenant": tenant.name})
             authors.append(Author("key:" + name, 0, {"Authorization": key.json()["key"]}))
-        for uid in (54321, 54322):
+        for uid in USERS:
             authors.append(Author(str(uid), uid, {**scope, "X-Tally-Caller": f"{uid}:{uid}",
                                                   "X-Tally-Modes": "checked"}))
         return authors
@@ -234,6 +234,7 @@ class Test:
         author = dice.choice((None, None, None, "root", "deploy", "key:deploy2", "54321", "expiry", "root@n2"))
         kind, check = dice.choice((
             ("entry", lambda: reader.entry(points[0], old, name)),
+            ("permission", lambda: reader.as_user(points[0], revisions[0], dice.choice(USERS))),
             ("directory", lambda: reader.directory(points[0], old, (space, ""))),
             ("prefix", lambda: reader.prefix(points[0], old, space, path[:dice.randrange(5)])),
             ("dump", lambda: reader.dump(points[0], old, path[:dice.randrange(3)])),
@@ -256,6 +257,13 @@ class Test:
                 self.reader(tenant, node).dump(None, tenant.now)
             for _ in range(count):
                 self.check(node)
+
+    def check_states(self, nodes, since):
+        """Compare every state after a revision, except those with large blobs."""
+        for tenant in self.tenants:
+            for revision, state in zip(tenant.revisions, tenant.states):
+                if revision > since and sum(len(e.data) for e in state.values()) < CHUNK // 2:
+                    self.reader(tenant, self.dice.choice(nodes)).dump(revision, state)
 
     def check_window(self, tenant):
         """Every node reports the same window, and refuses exactly the points before it."""
@@ -308,6 +316,8 @@ class Test:
         shell("converge", *NODES)
         shell("replace", node)
         self.check_all([node], 40)
+        if not self.is_trimmed:
+            self.check_states([node], self.moments[-200:][0][0])
         self.counts["replacements"] += 1
 
     # --- The campaign
@@ -318,6 +328,7 @@ class Test:
             self.check(self.dice.choice(NODES))
 
     def round(self, number):
+        since = self.moments[-1][0]
         self.work(40)
         self.fail_leader()
         self.work(40)
@@ -329,6 +340,8 @@ class Test:
             self.collect()
             self.replace(self.rng.choice(NODES))
         self.check_all(NODES, 10)
+        if not self.is_trimmed:
+            self.check_states(NODES, since)
 
     def run(self, rounds):
         for _ in range(30):

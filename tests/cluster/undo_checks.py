@@ -4,7 +4,7 @@ import json
 import re
 
 from undo_client import member
-from undo_model import AUTOMATIC, Entry, children, differences, type_of, within
+from undo_model import AUTOMATIC, Entry, ancestors, children, differences, may_read, type_of, within
 
 
 class Refused(Exception):
@@ -100,6 +100,21 @@ class Reader:
                 same(member(reply.json(), "data") if name[0] == "keys" else reply.body, state[name].data, "value")
         for attribute, value in state[name].xattrs if name in state else ():
             same(self.get("fs/xattr", name=attribute, **where).body, value, attribute)
+
+    def as_user(self, point, revision, uid):
+        """A user needs the right to read a version both then and now."""
+        state = self.tenant.at(revision)
+        for name in [n for n, e in state.items() if e.type == "file"][-8:]:
+            reply = self.cluster.call(self.node, "GET", "get" if name[0] == "keys" else "blob/get",
+                                      {"point": point, "key": name[1]}, None,
+                                      {"X-Tally-Tenant": self.tenant.name, "X-Tally-Caller": f"{uid}:{uid}"})
+            if reply.status == 416:
+                raise Refused(reply.body)
+            if not may_read(state, name, uid) or not may_read(self.tenant.now, name, uid):
+                same(reply.status, 403, f"status of {name} for {uid}")
+            elif not any({name, *ancestors(name)} & set(c.writes)
+                         for c in self.tenant.changes if c.revision > revision):
+                same(reply.status, 200, f"status of {name} for {uid}")
 
     def directory(self, point, state, name):
         got, limit = [], self.rng.choice((1, 2, None))

@@ -45,6 +45,14 @@ def is_under_file(state, name):
     return any(a in state and state[a].type != "dir" for a in ancestors(name))
 
 
+def may_read(state, name, uid):
+    """Apply the modes along a path for a user whose only group has the same number."""
+    def allows(entry, bit):
+        return not entry or entry.mode >> (6 if entry.uid == uid else 3 if entry.gid == uid else 0) & bit
+    return allows(state.get(name), 4) and all(
+        allows(state[a], 1) for a in ancestors(name) if a in state and state[a].type == "dir")
+
+
 def children(state, top):
     depth = len(top[1].split("/")) if top[1] else 0
     return sorted({path.split("/")[depth] for _, path in below(state, top)})

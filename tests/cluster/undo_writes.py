@@ -24,8 +24,8 @@ class Generator:
 
     def data(self):
         rng = self.rng
-        if rng.random() < 0.6:
-            return b"".join(b"line %d\n" % rng.randrange(9) for _ in range(rng.randrange(6)))
+        if rng.random() < 0.5:
+            return b"".join(b"line %d\n" % rng.randrange(9) for _ in range(rng.choice((0, 1, 3, 5, 300))))
         return rng.randbytes(rng.choice((1, 30, 300, 3000, 9000)) + rng.randrange(30))
 
     def pick(self, state, types, spaces=SPACES):
@@ -51,6 +51,14 @@ class Generator:
     def set(self, state, uid):
         if name := self.file(state, "keys", uid):
             data = self.data()
+            return Write("set", {"key": name[1]}, data, ["put"], {name: self.stored(state, name, data, uid)})
+
+    def splice(self, state, uid):
+        """Rewrite a value with bytes inserted or removed in its middle, as an editor does."""
+        if name := self.pick(state, ["file"], ["keys"]):
+            old = state[name].data
+            at = self.rng.randrange(len(old) + 1)
+            data = old[:at] + b"new\n" * self.rng.randrange(4) + old[at + self.rng.randrange(12):]
             return Write("set", {"key": name[1]}, data, ["put"], {name: self.stored(state, name, data, uid)})
 
     def edited(self, old):
@@ -169,7 +177,7 @@ class Generator:
 
     def write(self, state, uid):
         weights = {self.set: 5, self.edit: 6, self.delete: 4, self.mkdir: 1.5, self.rmdir: 2, self.symlink: 1,
-                   self.rename: 10, self.txn: 1.5, self.blob_put: 3, self.blob_edit: 3}
+                   self.splice: 4, self.rename: 10, self.txn: 1.5, self.blob_put: 3, self.blob_edit: 3}
         if not uid:
             weights.update({self.setattr: 3, self.xattr: 2})
         while True:
