@@ -4,7 +4,7 @@
 Applies random writes, reverts and restores to the cluster of undo.sh and to a model, and
 compares what every node reports about the past. There is one request at a time, and one
 whose outcome is unknown is repeated with its idempotency key. The model therefore takes only
-revision numbers and expiry times from the cluster."""
+revision numbers and times from the cluster."""
 import collections
 import glob
 import json
@@ -95,7 +95,9 @@ class Test:
         w = self.gen.write(tenant.now, author.uid)
         reply = self.send(author, w)
         reply.json()
-        self.commit(tenant, Change(reply.revision, author.name, reply.nodes, w.ops, None, w.writes, w.moves))
+        written = {"written": reply.revision} if {"put", "append"} & set(w.ops) else {}
+        writes = {name: entry and entry._replace(**written) for name, entry in w.writes.items()}
+        self.commit(tenant, Change(reply.revision, author.name, reply.nodes, w.ops, None, writes, w.moves))
         name = self.dice.choice(sorted(w.writes))
         if name in tenant.now:
             args = {"space": name[0], "path": name[1]}

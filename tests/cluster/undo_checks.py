@@ -4,7 +4,7 @@ import json
 import re
 
 from undo_client import member
-from undo_model import AUTOMATIC, Entry, ancestors, children, differences, may_read, type_of, within
+from undo_model import AUTOMATIC, Entry, ancestors, children, differences, may_read, timeless, type_of, within
 
 
 class Refused(Exception):
@@ -80,7 +80,9 @@ class Reader:
             got[name] = Entry(r["type"], member(r, "value") + member(r, "target"), int(r["mode"], 8), r["uid"],
                               r["gid"], tuple(sorted((x["name"], member(x, "value")) for x in r.get("xattrs", []))),
                               r.get("expires_at_ms", 0))
-        same(got, {n: e for n, e in state.items() if n[1].startswith(prefix)}, "dump")
+            if name in state and (written := state[name].written):
+                same(r["mtime_ns"], self.tenant.mtimes.setdefault(written, r["mtime_ns"]), f"time of {name}")
+        same(got, {n: e for n, e in timeless(state).items() if n[1].startswith(prefix)}, "dump")
 
     def entry(self, point, state, name):
         where = {"point": point, "space": name[0], "path": name[1]}

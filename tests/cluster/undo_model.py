@@ -11,7 +11,8 @@ SPACES = ("keys", "blobs")
 # Users create missing parents only below this name. It has nothing but files of one depth, which
 # are never renamed, so its automatic directories exist exactly while they have children.
 AUTOMATIC = "auto"
-Entry = collections.namedtuple("Entry", "type data mode uid gid xattrs expires", defaults=(0, 0, (), 0))
+# written is the revision that wrote the data. It stands for the modification time.
+Entry = collections.namedtuple("Entry", "type data mode uid gid xattrs expires written", defaults=(0, 0, (), 0, 0))
 # ops are the names that a listing may give the change, and nodes those that may have received it.
 # writes maps each name to its new Entry or None, and moves lists pairs of names.
 Change = collections.namedtuple("Change", "revision author nodes ops cause writes moves")
@@ -62,7 +63,12 @@ def updated(state, writes):
     return {name: entry for name, entry in {**state, **writes}.items() if entry}
 
 
-def differences(old, new, top=""):
+def timeless(state):
+    return {name: entry._replace(written=0) for name, entry in state.items()}
+
+
+def differences(old, new, top):
+    old, new = timeless(old), timeless(new)
     return {name: "added" if name not in old else "deleted" if name not in new else "modified"
             for name in {*old, *new} if within(name[1], top) and old.get(name) != new.get(name)}
 
@@ -73,6 +79,7 @@ class Tenant:
         self.revisions = [0]
         self.states = [{}]
         self.changes = []
+        self.mtimes = {}  # the time that the cluster first reported for each Entry.written
 
     @property
     def now(self):
