@@ -18,7 +18,8 @@
  * 3. Missing data is never taken for an absent entry.
  * 4. No entry ends up below a file, and none leaves its path while it is
  *    locked.
- * 5. The paths that one revision renamed are changed together or not at all.
+ * 5. The paths that one revision renamed are changed together or not at all,
+ *    except for an editor's temporary file (undo_is_temporary).
  * 6. A change that the caller may not see is not selected, or else refuses the
  *    whole plan without being named.
  *

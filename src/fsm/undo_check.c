@@ -10,10 +10,13 @@
 #include <sys/param.h>
 #include <sys/stat.h>
 
+#include "base/clock.h"
 #include "store/chunk_index.h"
 
 /* Bytes of a change in the history besides its strings, rounded up. */
 enum { CHANGE_BYTES = 256 };
+/* How long a file may have its name and still count as temporary. */
+enum { TEMPORARY_MAX_S = 60 };
 
 static struct query_scope scope_of(struct tally_bytes key)
 {
@@ -114,6 +117,72 @@ bool undo_may_see_gap(struct undo_plan *p, struct tally_bytes path)
 		return !query_access(p->txn, &s, caller, dir, QUERY_READ);
 	return !err && query_access(p->txn, &s, caller, dir, QUERY_READ) !=
 			   TALLY_EACCES;
+}
+
+/* --- temporary files */
+
+/* Get the first change of c's path from a revision on, within the selection. */
+static int first_change(struct undo_plan *p, uint32_t tenant,
+    const struct history_change *c, uint64_t from, struct history_change *out)
+{
+	const struct history_search search = {.tenant = tenant,
+	    .path = c->path,
+	    .from = {MAX(from, p->op.start), 0},
+	    .until = p->op.end,
+	    .limit = 1};
+	struct history_id id;
+	struct tally_buf ids;
+	int err;
+
+	tally_buf_init(&ids, SIZE_MAX);
+	err = history_find(p->txn, &search, &ids);
+	if (!err && !ids.len)
+		err = TALLY_ENOTFOUND;
+	if (!err)
+		memcpy(&id, ids.p, sizeof(id));
+	tally_buf_fini(&ids);
+	return err ? err : history_change_get(p->txn, tenant, id, out);
+}
+
+/* Check that one author changed the same path twice in a short time. */
+static bool is_one_edit(
+    const struct history_change *a, const struct history_change *b)
+{
+	return a->space == b->space && tally_bytes_eq(a->path, b->path) &&
+	       a->author.uid == b->author.uid &&
+	       tally_bytes_eq(a->author.key_id, b->author.key_id) &&
+	       a->image == HISTORY_ABSENT && b->before.kind != TALLY_KIND_DIR &&
+	       b->time_ns - a->time_ns <= (int64_t)TEMPORARY_MAX_S * NS_PER_S;
+}
+
+int undo_is_temporary(struct undo_plan *p, uint32_t tenant,
+    const struct history_change *c, bool *out)
+{
+	const size_t dir_len = tally_path_parent(c->path);
+	const bool is_source = c->kind == HISTORY_MOVE_OUT;
+	uint8_t buf[ENTRY_KEY_MAX];
+	const struct tally_bytes key =
+	    entry_key(buf, c->space, tenant, c->other);
+	struct history_change end;
+	struct entry replaced;
+	int err;
+
+	*out = false;
+	if (p->op.value.len || !tally_bytes_eq(c->other, p->op.key) ||
+	    dir_len != tally_path_parent(c->other) ||
+	    memcmp(c->path.p, c->other.p, dir_len) != 0)
+		return 0;
+	err = first_change(p, tenant, c,
+	    is_source ? c->before.create_revision : c->id.revision + 1, &end);
+	if (!err && is_source)
+		err = history_get(p->txn,
+		    undo_view(p, 0, key, c->id.revision - 1), key,
+		    HISTORY_ATTRIBUTES, &replaced);
+	if (!err)
+		*out = is_source
+			   ? end.kind == HISTORY_PUT && is_one_edit(&end, c)
+			   : end.kind == HISTORY_DELETE && is_one_edit(c, &end);
+	return fsm_is_local(err) ? err : 0;
 }
 
 /* --- what the caller may do */

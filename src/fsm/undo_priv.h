@@ -64,6 +64,10 @@ int undo_may_see(
     struct undo_plan *p, const struct history_change *change, bool *out);
 /* Likewise for the path of a gap. */
 bool undo_may_see_gap(struct undo_plan *p, struct tally_bytes path);
+/* Check whether a change is the half of a rename that concerns the temporary
+ * file of an editor, which saved the file that a revert names. */
+int undo_is_temporary(struct undo_plan *p, uint32_t tenant,
+    const struct history_change *c, bool *out);
 /* Find what prevents the action of i, apart from other items and changes. */
 int undo_check_item(struct undo_plan *p, struct undo_item *i);
 /* Compute the effect, and check it against the quota and the history. */

@@ -128,11 +128,14 @@ static int mark_change(
 static int mark_move(struct selection *s, const struct history_change *c)
 {
 	const struct tally_bytes gaps = s->window.gaps;
-	bool is_visible;
+	bool is_visible, is_temporary;
 	int err;
 
 	if (history_gaps_until(gaps, c->path) >= c->id.revision)
 		return 0;
+	err = undo_is_temporary(s->plan, s->tenant, c, &is_temporary);
+	if (err || is_temporary)
+		return err;
 	err = undo_may_see(s->plan, c, &is_visible);
 	if (err || !is_visible)
 		return err ? err : undo_refuse(s->plan, UNDO_HIDDEN);

@@ -16,7 +16,7 @@ import time
 
 from undo_checks import Reader, Refused, same
 from undo_client import NODES, V1, Cluster, shell, wait_for
-from undo_model import SPACES, Change, Tenant, plan_restore, plan_revert, updated
+from undo_model import SPACES, Change, Tenant, ancestors, plan_restore, plan_revert, updated
 from undo_writes import CHUNK, Generator
 
 BUDGET = 150_000
@@ -150,6 +150,10 @@ class Test:
                 until, args["until"] = sys.maxsize, None
             args["author"] = rng.choice((None, rng.choice(self.authors[tenant.name]).name.split(":")[-1]))
             changes = tenant.select(since, until, args["author"])
+            # The model has no times, so it cannot tell which renames are an editor's.
+            if any(args["path"] in (a[1], b[1]) and ancestors(a) == ancestors(b)
+                   for c in changes for a, b in c.moves or ()):
+                args["path"] = None
         plan = plan_revert(tenant, changes, args["path"] or "", now_ms(), "revisions" in args)
         self.undo(tenant, "revert", args, plan, rng.choice((None, "force", "skip_conflicts")), since)
 

@@ -275,6 +275,47 @@ START_TEST(a_rename_is_undone_whole_or_not_at_all)
 }
 END_TEST
 
+static uint64_t revert_since(const char *path, uint64_t since)
+{
+	struct cmd op = tfsm_op(CMD_REVERT, path);
+
+	op.start = since + 1;
+	op.end = UINT64_MAX;
+	return undo(op);
+}
+
+START_TEST(an_editors_temporary_file_does_not_return)
+{
+	uint64_t since = set("d/k", "good");
+
+	set("d/tmp", "bad");
+	run(tfsm_op_rename("d/tmp", "d/k"));
+	run(tfsm_op_rename("d/k", "d/k~"));
+	set("d/k", "worse");
+	run(tfsm_op(CMD_DELETE, "d/k~"));
+	ck_assert(!revert_since("d/k", since) && undo_changes(&summary) == 1);
+	ck_assert(tfsm_has(&f, "d/k", "good"));
+
+	/* These precede the selection, are old, or are in another place. */
+	since = set("d/earlier", "1");
+	run(tfsm_op_rename("d/earlier", "d/k"));
+	set("d/old", "2");
+	f.now_ns += INT64_C(61000000000);
+	run(tfsm_op_rename("d/old", "d/k"));
+	set("e/tmp", "3");
+	run(tfsm_op_rename("e/tmp", "d/k"));
+	ck_assert(!revert_since("d/k", since));
+	ck_assert(tfsm_has(&f, "d/earlier", "1") && tfsm_has(&f, "d/old", "2"));
+	ck_assert(tfsm_has(&f, "e/tmp", "3") && tfsm_has(&f, "d/k", "good"));
+
+	since = revision();
+	run(tfsm_op_rename("d/k", "d/k~"));
+	caller.uid = USER;
+	run(tfsm_op(CMD_DELETE, "d/k~"));
+	must_conflict(revert_since("d/k", since), UNDO_CHANGED_LATER);
+}
+END_TEST
+
 START_TEST(missing_parents_return_with_their_modes)
 {
 	uint64_t deleted;
@@ -429,6 +470,7 @@ int main(void)
 	    any_selection_leaves_a_valid_tree,
 	    a_write_between_selected_changes_is_a_conflict,
 	    a_rename_is_undone_whole_or_not_at_all,
+	    an_editors_temporary_file_does_not_return,
 	    missing_parents_return_with_their_modes,
 	    an_automatic_directory_is_no_conflict,
 	    only_a_named_expiry_is_undone,
