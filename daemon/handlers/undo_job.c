@@ -317,10 +317,18 @@ static void check_space(struct run *r, const struct undo_plan *p)
 
 static int preview(struct run *r)
 {
+	struct history_window w;
 	struct undo_plan p;
-	int err = undo_plan_make(
-	    r->txn, r->cmd, cluster_clock_ns() / NS_PER_MS, UINT64_MAX, &p);
+	int err = history_window(r->txn, 0, &w);
 
+	if (err)
+		return err;
+	/* The recorded limit of the disks may be outdated, so it must not keep
+	 * the command from being proposed. */
+	err = undo_plan_make(r->txn, r->cmd, cluster_clock_ns() / NS_PER_MS,
+	    r->undo->is_dry_run && w.state.disk_bytes ? w.state.disk_bytes
+						      : UINT64_MAX,
+	    &p);
 	r->summary = p.summary;
 	r->has_items = p.count > 0;
 	check_space(r, &p);

@@ -115,9 +115,11 @@ static int explain_unrecoverable(const struct cmd *cmd,
 		return tally_fail(msg, TALLY_EFULL,
 		    "the disks lack the space to retain what is overwritten "
 		    "(%" PRIu64
-		    " bytes), so it would be lost; free disk space or delete "
-		    "entries%s",
-		    s->n[UNDO_F_NEEDED], or_save);
+		    " bytes), so it would be lost; first delete the large "
+		    "entries that --dry-run lists, or free other disk "
+		    "space%s%s",
+		    s->n[UNDO_F_NEEDED], or_save,
+		    *or_save ? " if backup.dir has room" : "");
 	if (!s->n[UNDO_F_LIMIT])
 		return tally_fail(msg, TALLY_ETOOBIG,
 		    "the history is turned off, so what is overwritten would "
