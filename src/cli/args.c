@@ -61,9 +61,6 @@ static int args_store(struct args *a, enum cli_opt_id id, const char *value)
 	bool is_duration = opt->kind == CLI_DURATION;
 	struct cli *c = a->c;
 
-	if (c->given[id])
-		return tally_fail(a->msg, TALLY_EINVAL,
-		    "--%s is given more than once", opt->name);
 	if (opt->kind == CLI_FLAG && value)
 		return tally_fail(
 		    a->msg, TALLY_EINVAL, "--%s takes no value", opt->name);
@@ -72,6 +69,11 @@ static int args_store(struct args *a, enum cli_opt_id id, const char *value)
 	if (opt->kind != CLI_FLAG && (!value || !*value))
 		return tally_fail(
 		    a->msg, TALLY_EINVAL, "--%s requires a value", opt->name);
+	/* A wrapper may add the connection to a printed command that has it. */
+	if (c->given[id] &&
+	    !(id <= CLI_TENANT && value && strcmp(c->given[id], value) == 0))
+		return tally_fail(a->msg, TALLY_EINVAL,
+		    "--%s is given more than once", opt->name);
 	c->given[id] = value ? value : "";
 	if ((is_duration || opt->kind == CLI_NUMBER) &&
 	    !call_parse_number(c->given[id], is_duration, &c->number[id]))

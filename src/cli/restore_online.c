@@ -4,6 +4,7 @@
 
 #include "cli/restore.h"
 
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -66,7 +67,47 @@ static void print_entries(const cJSON *json)
 	}
 }
 
-static void print_result(const cJSON *json, const char *source)
+static void print_option(const struct cli *c, char letter, enum cli_opt_id id)
+{
+	const char *value = c->given[id];
+	bool is_plain = true;
+
+	if (!value)
+		return;
+	for (const char *p = value; *p; p++)
+		is_plain &= isalnum((unsigned char)*p) || strchr("/.,:_-", *p);
+	(void)printf(" -%c %s", letter, is_plain ? "" : "'");
+	for (; *value; value++)
+		(void)printf(*value == '\'' ? "'\\'%c" : "%c", *value);
+	(void)fputs(is_plain ? "" : "'", stdout);
+}
+
+static void print_connection(const struct cli *c)
+{
+	print_option(c, 's', CLI_SOCKET);
+	print_option(c, 'u', CLI_URL);
+	print_option(c, 'k', CLI_KEY);
+}
+
+/* Add the options without which the command would reach another cluster or
+ * tenant, and undo its revision of that number. */
+static void print_undo(const struct cli *c, const char *command)
+{
+	const char *nested_end = strstr(command, ")\"");
+	const int len = nested_end ? (int)(nested_end - command) : 0;
+
+	(void)printf("to undo this: %.*s", len, command);
+	if (nested_end)
+		print_connection(c);
+	(void)fputs(command + len, stdout);
+	if (getenv("TALLY_TENANT") && !strstr(command, " -t "))
+		print_option(c, 't', CLI_TENANT);
+	print_connection(c);
+	(void)putchar('\n');
+}
+
+static void print_result(
+    const struct cli *c, const cJSON *json, const char *source)
 {
 	const bool is_preview =
 	    cJSON_IsTrue(cJSON_GetObjectItem(json, "dry_run"));
@@ -99,7 +140,7 @@ static void print_result(const cJSON *json, const char *source)
 			     "unknown in this cluster\n",
 		    cli_field(json, "api_keys_not_restored"));
 	if (*cli_field(json, "undo"))
-		(void)printf("to undo this: %s\n", cli_field(json, "undo"));
+		print_undo(c, cli_field(json, "undo"));
 }
 
 /* Print the last response. A preview fails if the real command would, or if it
@@ -110,7 +151,7 @@ static int conclude(struct cli *c, const char *source, bool lacks_confirmation)
 	int status = c->given[CLI_JSON] ? cli_print_response(c) : CLI_DONE;
 
 	if (!c->given[CLI_JSON])
-		print_result(json, source);
+		print_result(c, json, source);
 	(void)fflush(stdout);
 	if (!status && *cli_field(json, "refusal"))
 		return cli_fail(c, c->cmd->name, TALLY_ECOMPARE,

@@ -131,6 +131,15 @@ undo
 [ "$(tally -t shop get cart)" = new ] || fail "$(cat undone)"
 [ "$(tally --json backup list | jq '.backups | length')" = 0 ] || fail "a backup was taken"
 
+echo "The printed command reaches the same cluster and tenant"
+ln -s "$TALLY_SOCKET" "it's"
+(
+	export TALLY_SOCKET=$work/elsewhere TALLY_TENANT=shop
+	expect_status 0 tally -s "$work/it's" -t default restore "$start" app/host --yes
+	undo
+)
+has app/host=new
+
 echo "The next owner of a tenant's name cannot undo its clear"
 tally clear late --yes
 (umask 077 && tally key create -t late --role admin next >next.key)
