@@ -4,7 +4,7 @@
 # of the leader does not prevent it.
 set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
-require jq
+require jq curl python3
 
 export TALLY_ARCHIVE_DIR=$work/archive
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=3000 # machine load must not change the leader
@@ -54,10 +54,20 @@ cd "$work"
 expect_errno EINVAL bash -c "echo $id >'$mnt/ctl/restore'"
 tally -s "$work/n$second/sock" set counter 99
 tally -s "$work/n$second/sock" set late 1
-daemon_pid=${node_pid[leader]}
-kill_daemon
+is_at_step() {
+	curl -s --unix-socket "$TALLY_SOCKET" http://tally/db/api/v1/restore | grep "$1"
+}
+block_opens "$work/n$first/data/backups/$id/data"
 echo "$work/n$first/data/backups/$id --yes" >"$mnt/ctl/restore" &
 restorer=$!
+wait_for is_at_step 'reading the source'
+# The leader fails while the restore waits for a command.
+kill -STOP "${node_pid[second]}" "${node_pid[leader]}"
+rm "$work/blocked"
+wait_for is_at_step comparing
+daemon_pid=${node_pid[leader]}
+kill_daemon
+kill -CONT "${node_pid[second]}"
 wait $restorer || fail "the restore failed"
 
 is_restored "$mnt" || fail "the restoring mount is stale"

@@ -4,7 +4,7 @@
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
-require jq curl script
+require jq curl script python3
 cd "$work"
 mkdir tmp
 export TMPDIR="$work/tmp"
@@ -208,10 +208,19 @@ refused 1 'newer than the --saved' --from "$latest" --saved "$saved" --yes
 tally set other new
 tally set app/a changed
 saved=$(tally backup new)
-expect_status 0 tally restore --from "$full" --saved "$saved" --yes
+expect_status 0 tally -s "$TALLY_SOCKET" restore --from "$full" --saved "$saved" --yes
 expect_state old
-grep -q "^to undo this: tally restore --from $saved" out || fail "$(cat out)"
+grep -q "^to undo this: tally restore --from $saved.*backup new -s " out || fail "$(cat out)"
 undo
+
+echo "a slow restore shows progress on a terminal, and excludes another"
+block_opens "node/data/backups/$full/data"
+script -qefc "tally restore --from $full --dry-run" terminal </dev/null >/dev/null &
+client=$!
+wait_for grep -q 'restore: reading the source' terminal
+refused 1 'already running' --from "$latest" --yes
+rm blocked
+wait $client || fail "$(cat terminal)"
 
 echo "a verification that takes long shows progress on a terminal"
 kill -STOP "$daemon_pid"
