@@ -22,7 +22,7 @@ static const struct {
     [UNDO_LOCKED] = {"locked", "is locked, and would leave its path",
 	"wait for the holder (`tally locks`)"},
     [UNDO_DENIED] = {"denied", "cannot be changed back: permission denied",
-	"run this as its owner or as root"},
+	"get write access to it and its directory, or run this as root"},
     [UNDO_UNRETAINED] = {"not_retained",
 	"has an earlier version that the history does not retain",
 	"restore it from a backup"},
