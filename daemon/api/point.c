@@ -73,6 +73,28 @@ static const char *check_time(const struct history_window *w,
 	return p->is_too_old ? "is too old" : NULL;
 }
 
+static int check_lost(const struct history_state *s, const char *text,
+    struct resolved_point *p, struct tally_errmsg *msg)
+{
+	char from[32], to[32];
+
+	/* Listed times are rounded up. */
+	p->is_lost = p->revision <= s->jump_to && p->time_ns < s->jump_to_ns &&
+		     p->time_ns - NS_PER_MS >= s->jump_from_ns;
+	if (!p->is_lost)
+		return 0;
+	p->revision = s->jump_from;
+	tally_clock_rfc3339(s->jump_from_ns + NS_PER_MS - 1, from);
+	tally_clock_rfc3339(s->jump_to_ns + NS_PER_MS - 1, to);
+	return tally_fail(msg, TALLY_ERANGE,
+	    "the state at %.100s is unknown: the cluster was recovered, and "
+	    "may "
+	    "have lost changes from %s to %s; the last revision that survived "
+	    "is "
+	    "%" PRIu64,
+	    text, from, to, s->jump_from);
+}
+
 static int resolve(struct store_txn *t, uint32_t tenant, uint64_t key_revision,
     const char *text, struct resolved_point *out, struct tally_errmsg *msg)
 {
@@ -109,7 +131,9 @@ static int resolve(struct store_txn *t, uint32_t tenant, uint64_t key_revision,
 		    " lists them)",
 		    text, out->revision, out->revision);
 	out->revision = MAX(out->revision, w.first);
-	return err;
+	return err || (spec.kind != POINT_TIME && !spec.ago_s)
+		   ? err
+		   : check_lost(&w.state, text, out, msg);
 }
 
 int point_resolve(struct store_txn *t, uint32_t tenant, const char *text,

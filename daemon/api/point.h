@@ -22,6 +22,9 @@ struct resolved_point {
 	 * revision is then in revision. Otherwise the point is in the future
 	 * or was never a state of this store. */
 	bool is_too_old;
+	/* With TALLY_ERANGE: a recovery may have lost changes up to this time.
+	 * revision is the last that survived, which can bound a selection. */
+	bool is_lost;
 };
 
 /* Resolve a point for the tenant with this ID (0 if unknown). Relative times

@@ -378,7 +378,7 @@ static int set_since(struct listing *l, struct request *r)
 	struct resolved_point p = {.revision = l->args->after};
 	int err = l->args->since ? request_resolve(r, l->args->since, &p) : 0;
 
-	if (err && !p.is_too_old)
+	if (err && !p.is_too_old && !p.is_lost)
 		return err;
 	*r->msg.text = '\0';
 	if (p.is_too_old)

@@ -148,14 +148,18 @@ static int resolve(struct run *r, const char *text, struct resolved_point *out)
 	return point_resolve(r->txn, 0, text, out, r->msg);
 }
 
-/* Like resolve, but a time before a complete history selects its beginning. */
+/* Like resolve, but a time before a complete history selects its beginning, and
+ * one whose state was lost selects the revision before the loss. */
 static int resolve_bound(struct run *r, const char *text, uint64_t *out)
 {
 	struct resolved_point p = {0};
 	int err = resolve(r, text, &p);
 
 	*out = p.revision;
-	return err == TALLY_ERANGE && p.is_too_old && !p.revision ? 0 : err;
+	return err == TALLY_ERANGE &&
+		       (p.is_lost || (p.is_too_old && !p.revision))
+		   ? 0
+		   : err;
 }
 
 static int resolve_revert(struct run *r)

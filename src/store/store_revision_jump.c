@@ -178,6 +178,8 @@ static int jump_history(struct store_txn *t, uint64_t from)
 		}
 		h.jump_from = from;
 		h.jump_to = t->state.revision;
+		h.jump_from_ns = t->state.clock_ns;
+		h.jump_to_ns = tally_clock_real_ns();
 	}
 	if (err && err != TALLY_ENOTFOUND)
 		return err;

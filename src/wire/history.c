@@ -232,6 +232,8 @@ void history_state_encode(const struct history_state *s, struct tally_buf *out)
 	tally_buf_le64(out, (uint64_t)s->begin_ns);
 	tally_buf_le64(out, s->jump_from);
 	tally_buf_le64(out, s->jump_to);
+	tally_buf_le64(out, (uint64_t)s->jump_from_ns);
+	tally_buf_le64(out, (uint64_t)s->jump_to_ns);
 	tally_buf_le64(out, s->changes);
 	tally_buf_le64(out, s->chunk_bytes);
 	tally_buf_le64(out, s->removed);
@@ -253,6 +255,8 @@ int history_state_decode(struct tally_bytes in, struct history_state *out)
 	out->begin_ns = (int64_t)rd_le64(&r);
 	out->jump_from = rd_le64(&r);
 	out->jump_to = rd_le64(&r);
+	out->jump_from_ns = (int64_t)rd_le64(&r);
+	out->jump_to_ns = (int64_t)rd_le64(&r);
 	out->changes = rd_le64(&r);
 	out->chunk_bytes = rd_le64(&r);
 	out->removed = rd_le64(&r);

@@ -147,9 +147,12 @@ struct history_state {
 	uint64_t bytes;          /* the sum over all accounts */
 	uint64_t begin_revision; /* changes after this one were recorded */
 	int64_t begin_ns;
-	/* The revisions between these two were skipped by `tally recover`. */
+	/* The revisions between these two were skipped by `tally recover`, and
+	 * changes between their times may have been lost. */
 	uint64_t jump_from;
 	uint64_t jump_to;
+	int64_t jump_from_ns;
+	int64_t jump_to_ns;
 
 	/* Further sums over all accounts. */
 	uint64_t changes;

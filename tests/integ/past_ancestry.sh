@@ -106,12 +106,19 @@ backup=$(on n1 backup new)
 kill_daemon
 daemon_pid=$survivor
 kill_daemon
+lost=$(date +%Y-%m-%dT%H:%M:%S.%N%:z)
 tally recover --data-dir n1/data --yes --force >/dev/null
 start_daemon "$work/n1" -c yaml --secret-file secret --listen-peer "127.0.0.1:$1"
 put n1 after >/dev/null
 on n1 key create reader >token
 expect_status 0 on n1 -k token get --at "$backup" k
 expect_out before
+expect_status 1 on n1 get --at "$lost" k
+expect_err "may have lost changes .* survived is $before"
+expect_status 1 on n1 restore "$lost" --yes
+expect_read n1 "$(on n1 --json history k --until "$before" | jq -r '.versions[-1].time')" before
+[ "$(on n1 history k --since "$lost" | wc -l)" -eq 1 ] || fail "--since is refused"
+expect_status 0 on n1 revert k --since "$lost" --dry-run
 on n1 history limits --age 0 --yes >/dev/null
 expect_read n1 "$before" before
 expect_read n1 "$backup" before
