@@ -51,15 +51,30 @@ static void fuzz_index(uint8_t *p, size_t len)
 	free(parts);
 }
 
+/* The same bytes are in the store, in a manifest and in the archive. */
+static void fuzz_ancestry(const uint8_t *p, size_t len)
+{
+	struct store_ancestry a;
+
+	store_ancestry_decode(tally_bytes(p, len), &a);
+	tally_assert(a.count <= STORE_ANCESTORS_MAX);
+	tally_assert(
+	    tally_bytes_starts(tally_bytes(p, len), store_ancestry_bytes(&a)));
+}
+
 static void fuzz_manifest(const uint8_t *p, size_t len)
 {
 	struct backup_manifest m, again;
+	struct store_ancestry ancestry;
 	struct tally_errmsg msg;
 	struct tally_buf b;
 	int rc;
 
+	fuzz_ancestry(p, len);
 	if (backup_manifest_decode(tally_bytes(p, len), &m, &msg) != 0)
 		return;
+	backup_manifest_ancestry(&m, &ancestry);
+	tally_assert(ancestry.count <= STORE_ANCESTORS_MAX);
 	tally_buf_init(&b, FUZZ_MAX);
 	backup_manifest_encode(&m, &b);
 	rc = backup_manifest_decode(tally_buf_bytes(&b), &again, &msg);

@@ -368,6 +368,27 @@ START_TEST(invalid_manifests_are_refused)
 }
 END_TEST
 
+/* The store and the archive hold the same bytes as the golden file. */
+START_TEST(the_ancestry_is_stable)
+{
+	struct backup_manifest m = {.revision = 4710,
+	    .cluster_id = "000102030405060708090a0b0c0d0e0f",
+	    .ancestry = "101112131415161718191a1b1c1d1e1f0807060504030201"};
+	const uint8_t id[STORE_CLUSTER_ID_LEN] = {0xff};
+	struct store_ancestry a;
+
+	backup_manifest_ancestry(&m, &a);
+	ck_assert_uint_eq(a.count, 2);
+	ck_assert_uint_eq(store_ancestor_last(&a, 0), 4710);
+	ck_assert_uint_eq(store_ancestor_last(&a, 1), 0x0102030405060708);
+	run_golden("ancestry-1.bin", a.items, store_ancestry_bytes(&a).len);
+	for (uint64_t last = 1; last < STORE_ANCESTORS_MAX; last++)
+		store_ancestry_add(&a, id, last);
+	ck_assert_uint_eq(a.count, STORE_ANCESTORS_MAX);
+	ck_assert_uint_eq(store_ancestor_last(&a, a.count - 1), 4710);
+}
+END_TEST
+
 START_TEST(manifest_decode_handles_enomem)
 {
 	const char *text = HEAD "\"entries\":0,\"databases\":[],\"parts\":[]}";
@@ -502,7 +523,8 @@ int main(void)
 	    records_that_do_not_fit_are_refused, wrong_counts_are_refused,
 	    an_empty_part_is_refused, a_wrong_tar_header_is_refused,
 	    an_unknown_database_is_refused, invalid_manifests_are_refused,
-	    manifest_decode_handles_enomem, corrupt_manifest_part_is_named,
+	    the_ancestry_is_stable, manifest_decode_handles_enomem,
+	    corrupt_manifest_part_is_named,
 	    a_manifest_that_is_too_long_is_refused, a_status_reads_back,
 	    invalid_index_is_refused};
 
