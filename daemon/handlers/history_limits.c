@@ -276,12 +276,20 @@ static int follow_rename(
 	struct query_scope scope = r->view.scope;
 	struct tally_bytes path = {0};
 	struct history_change c;
+	struct tally_attr attr;
 	uint8_t buf[TALLY_PATH_MAX];
 	int err = history_change_get(r->view.txn, scope.tenant, id, &c);
 
-	if (err || c.kind != HISTORY_MOVE_OUT)
+	if (err || !history_has_moved(&c))
 		return err;
 	scope.space = c.space;
+	/* A revert or restore has given it a new inode number. */
+	if (c.kind != HISTORY_MOVE_OUT) {
+		err = query_stat(r->view.txn, &scope, c.other, &attr);
+		if (!err)
+			add_current(r, g, c.other);
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	}
 	err = query_resolve(r->view.txn, &scope, c.before.ino, buf, &path);
 	if (!err)
 		add_current(r, g, path);

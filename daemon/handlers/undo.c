@@ -5,6 +5,7 @@
 #include "daemon/handlers/undo.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 #include <sys/param.h>
 
 #include "daemon/api/audit.h"
@@ -218,6 +219,27 @@ static bool parse_range(struct tally_bytes text, uint8_t out[UNDO_RANGE_LEN])
 	return true;
 }
 
+static int on_compare_ranges(const void *a, const void *b)
+{
+	return (get_le64(a) > get_le64(b)) - (get_le64(a) < get_le64(b));
+}
+
+/* Join the ranges that overlap, so that no part of the history is searched
+ * twice. Returns their new length in bytes. */
+static size_t merge_ranges(uint8_t *ranges, size_t count)
+{
+	uint8_t *last = ranges;
+
+	qsort(ranges, count, UNDO_RANGE_LEN, on_compare_ranges);
+	for (uint8_t *p = ranges; p < ranges + count * UNDO_RANGE_LEN;
+	     p += UNDO_RANGE_LEN)
+		if (get_le64(p) > get_le64(last + 8))
+			memmove(last += UNDO_RANGE_LEN, p, UNDO_RANGE_LEN);
+		else if (get_le64(p + 8) > get_le64(last + 8))
+			put_le64(last + 8, get_le64(p + 8));
+	return (size_t)(last - ranges) + UNDO_RANGE_LEN;
+}
+
 static int set_revisions(struct undo *u, const char *list)
 {
 	struct request *r = u->request;
@@ -231,7 +253,6 @@ static int set_revisions(struct undo *u, const char *list)
 		return request_fail(r, TALLY_EINVAL,
 		    "at most %d revisions or ranges can be given", RANGES_MAX);
 	ranges = arena_alloc(&r->arena, count * UNDO_RANGE_LEN);
-	u->cmd.value = tally_bytes(ranges, count * UNDO_RANGE_LEN);
 	for (size_t i = 0; i < count; i++) {
 		const struct tally_bytes word = tally_bytes_cut(&rest, ',');
 
@@ -242,6 +263,7 @@ static int set_revisions(struct undo *u, const char *list)
 			    (int)(word.len < 64 ? word.len : 64),
 			    word.len ? (const char *)word.p : "");
 	}
+	u->cmd.value = tally_bytes(ranges, merge_ranges(ranges, count));
 	return 0;
 }
 

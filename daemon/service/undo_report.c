@@ -167,7 +167,8 @@ int undo_explain(const struct cmd *cmd, const struct undo_summary *s,
 	case UNDO_TOO_LARGE:
 		return tally_fail(msg, TALLY_ETOOBIG,
 		    "the selection exceeds the limits for one atomic change "
-		    "(%d changes, 192 MiB); narrow it by tenant, path or time, "
+		    "(%d changes, or fewer if modes apply; 192 MiB); narrow it "
+		    "by tenant, path or time, "
 		    "or restore offline",
 		    UNDO_CHANGES_MAX);
 	case UNDO_HAS_CONFLICTS:

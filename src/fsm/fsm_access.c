@@ -52,8 +52,9 @@ static int access_lookup(struct store_txn *t, const struct query_scope *s,
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-/* An entry that was renamed more often than this cannot be checked. */
-enum { ACCESS_RENAMES_MAX = 64 };
+/* The entries that one check may examine. Each rename of a component takes as
+ * many as its new path has components. Beyond this, access is denied. */
+enum { ACCESS_STEPS_MAX = 4096 };
 
 static int access_check_entry(
     const struct cmd_caller *caller, const struct entry *e, unsigned want)
@@ -76,9 +77,28 @@ static int access_check_latest(struct store_txn *t, const struct query_scope *s,
 	int err = history_latest(t, entry_key(buf, s->space, s->tenant, path),
 	    s->past->revision, &e);
 
+	s->past->access_steps++;
 	if (err)
 		return err == TALLY_ENOTFOUND ? 0 : err;
 	return access_check_entry(caller, &e, want);
+}
+
+/* Get the new inode number of an entry that a revert or restore moved back, and
+ * where its changes begin. */
+static int access_moved_back(struct store_txn *t, const struct query_scope *s,
+    const struct history_change *c, uint64_t *out_ino, struct history_id *out)
+{
+	struct history_view v = {
+	    .tenant = s->tenant, .revision = c->id.revision};
+	uint8_t buf[ENTRY_KEY_MAX];
+	struct entry e;
+	const int err =
+	    history_get(t, &v, entry_key(buf, s->space, s->tenant, c->other),
+		HISTORY_ATTRIBUTES, &e);
+
+	*out_ino = err ? 0 : e.ino;
+	*out = (struct history_id){v.revision + 1, 0};
+	return fsm_is_local(err) ? err : 0;
 }
 
 /* Follow an entry through its later renames. Check its modes when it left each
@@ -86,21 +106,20 @@ static int access_check_latest(struct store_txn *t, const struct query_scope *s,
  * expose the entry, and neither does the temporary name that an editor used. */
 static int access_follow(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path, uint64_t ino,
-    unsigned want)
+    unsigned want, size_t steps_max)
 {
 	struct history_id from = {s->past->revision + 1, 0};
 	uint8_t buf[ENTRY_KEY_MAX];
 	struct history_change c;
 
-	for (int i = 0; i < ACCESS_RENAMES_MAX; i++) {
+	while (s->past->access_steps < steps_max) {
 		int err = history_departure(t,
 		    entry_key(buf, s->space, s->tenant, path), ino, from, &c);
 
 		if (err)
 			return err == TALLY_ENOTFOUND ? 0 : err;
 		err = access_check_entry(caller, &c.before, want);
-		if (err || c.kind != HISTORY_MOVE_OUT ||
-		    c.other.len > TALLY_PATH_MAX)
+		if (err || !history_has_moved(&c))
 			return err;
 		path = c.other;
 		from = c.id;
@@ -109,6 +128,8 @@ static int access_follow(struct store_txn *t, const struct query_scope *s,
 				err = access_check_latest(t, s, caller,
 				    tally_bytes(path.p, len),
 				    len == path.len ? want : QUERY_SEARCH);
+		if (!err && c.kind != HISTORY_MOVE_OUT)
+			err = access_moved_back(t, s, &c, &ino, &from);
 		if (err)
 			return err;
 	}
@@ -118,7 +139,8 @@ static int access_follow(struct store_txn *t, const struct query_scope *s,
 /* Check one component of a path in a past state. Without a record it is either
  * missing or an implicit directory, which anyone may search and list. */
 static int access_check_past(struct store_txn *t, const struct query_scope *s,
-    const struct cmd_caller *caller, struct tally_bytes path, unsigned want)
+    const struct cmd_caller *caller, struct tally_bytes path, unsigned want,
+    size_t steps_max)
 {
 	uint8_t buf[ENTRY_KEY_MAX];
 	struct entry e;
@@ -131,19 +153,22 @@ static int access_check_past(struct store_txn *t, const struct query_scope *s,
 	if (err)
 		return err == TALLY_ENOTFOUND ? 0 : err;
 	err = access_check_entry(caller, &e, want);
-	return err ? err : access_follow(t, s, caller, path, e.ino, want);
+	return err ? err
+		   : access_follow(t, s, caller, path, e.ino, want, steps_max);
 }
 
 static int access_past(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path, unsigned want)
 {
+	const size_t max = s->past->access_steps + ACCESS_STEPS_MAX;
 	int err = path.len > TALLY_PATH_MAX ? TALLY_ENAMETOOLONG : 0;
 
 	for (size_t len = 0; !err && len < path.len; len++)
 		if (!len || path.p[len] == '/')
 			err = access_check_past(t, s, caller,
-			    tally_bytes(path.p, len), QUERY_SEARCH);
-	return err || !want ? err : access_check_past(t, s, caller, path, want);
+			    tally_bytes(path.p, len), QUERY_SEARCH, max);
+	return err || !want ? err
+			    : access_check_past(t, s, caller, path, want, max);
 }
 
 int query_access(struct store_txn *t, const struct query_scope *s,

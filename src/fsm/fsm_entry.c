@@ -374,7 +374,7 @@ int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
     struct cmd_result *r)
 {
 	const struct history_change change = {
-	    .kind = history_kind_of(kind), .path = path};
+	    .kind = history_kind_of(kind), .path = path, .other = c->moved_to};
 	const bool had_tenant = c->tenant.id && c->tenant_name.len;
 	int err = fsm_tenant_create(c);
 
@@ -459,8 +459,9 @@ int fsm_remove(struct fsm_ctx *c, struct tally_bytes path,
 		err = fsm_chunks_remember(c, cur);
 	if (!err)
 		err = record_del(c,
-		    (struct history_change){
-			.kind = history_kind_of(kind), .path = path},
+		    (struct history_change){.kind = history_kind_of(kind),
+			.path = path,
+			.other = c->moved_to},
 		    cur);
 	if (!err)
 		err = fsm_chunks_update(c, NULL);

@@ -384,10 +384,12 @@ int fsm_history_omit(struct fsm_ctx *c, const struct history_change *change)
 	uint8_t key[HISTORY_CHANGE_KEY_LEN];
 	int err;
 
-	if (change->before.kind != TALLY_KIND_FILE || !change->size ||
-	    change->image == HISTORY_OMITTED)
+	if (change->before.kind != TALLY_KIND_FILE ||
+	    (!change->before.xattrs.len &&
+		(!change->size || change->image == HISTORY_OMITTED)))
 		return 0;
 	image_omit(&bare);
+	bare.before.xattrs.len = 0;
 	tally_buf_reset(copy);
 	history_change_encode(&bare, copy);
 	err = copy->err ? TALLY_ENOMEM

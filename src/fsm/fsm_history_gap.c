@@ -96,6 +96,10 @@ static int erasure_advance(
 
 	if (e->is_forward && change.kind == HISTORY_MOVE_OUT)
 		err = rename_step(c, &change);
+	else if (e->is_forward && history_has_moved(&change))
+		change = (struct history_change){.space = change.space,
+		    .path = change.other,
+		    .id = {change.id.revision, UINT32_MAX - 1}};
 	if (!err && (e->is_forward || change.kind != HISTORY_MOVE_IN))
 		err = path_step(c, &change, e->is_forward);
 	if (!err && !e->is_forward && change.kind == HISTORY_MOVE_IN)
@@ -166,7 +170,7 @@ static int sweep_change(struct fsm_ctx *c, const struct history_gap *g,
 	if (err)
 		return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
 	*work -= fsm_history_work(&change);
-	e.is_forward = change.kind == HISTORY_MOVE_OUT;
+	e.is_forward = history_has_moved(&change);
 	if (g->sweep == HISTORY_SWEEP_NAMES && change.other.len &&
 	    !tally_path_within(change.other, g->path))
 		err = erasure_advance(c, change, &e);

@@ -113,6 +113,7 @@ struct fsm_ctx {
 	uint32_t changes;      /* change records written under revision */
 	enum cmd_type command; /* that causes the changes */
 	struct fsm_retained retained;
+	struct tally_bytes moved_to; /* while an undo moves an entry back */
 	struct tally_bytes patches; /* while a blob with CMD_F_PATCHES is set */
 	enum tally_space space;
 	struct fsm_tenant tenant;

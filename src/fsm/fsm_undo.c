@@ -8,10 +8,12 @@
 
 #include "base/clock.h"
 
-/* Switch c to the namespace and tenant of an item. The plan has checked the
- * quota as a whole, so the tenant gets none. */
-static int enter(struct fsm_ctx *c, const struct undo_item *i)
+/* Switch c to an item. The plan has checked the quota as a whole, so the tenant
+ * gets none. */
+static int enter(
+    struct fsm_ctx *c, const struct undo_plan *p, const struct undo_item *i)
 {
+	const struct undo_item *to = undo_at(p, i->to);
 	int err = 0;
 
 	if (c->tenant.id != undo_tenant(i)) {
@@ -20,10 +22,13 @@ static int enter(struct fsm_ctx *c, const struct undo_item *i)
 	}
 	c->space = (enum tally_space)i->key.p[0];
 	c->tenant = (struct fsm_tenant){.id = undo_tenant(i)};
+	c->moved_to = to && undo_applies(to) ? entry_key_path(to->key)
+					     : tally_bytes(NULL, 0);
 	return err;
 }
 
-static int remove_unwanted(struct fsm_ctx *c, const struct undo_item *i)
+static int remove_unwanted(
+    struct fsm_ctx *c, const struct undo_plan *p, const struct undo_item *i)
 {
 	const struct tally_bytes path = entry_key_path(i->key);
 	struct fsm_entry cur;
@@ -31,7 +36,7 @@ static int remove_unwanted(struct fsm_ctx *c, const struct undo_item *i)
 
 	if (!undo_applies(i) || !i->kind_now || i->kind_now == i->kind_wanted)
 		return 0;
-	err = enter(c, i);
+	err = enter(c, p, i);
 	if (err || (err = fsm_load(c, path, &cur)))
 		return err;
 	return fsm_remove(c, path, &cur,
@@ -75,6 +80,8 @@ static int store_wanted(
 		kind = was_visible ? FSM_CHANGE_ATTR : FSM_CHANGE_MKDIR;
 	else if (wanted.kind == TALLY_KIND_SYMLINK)
 		kind = FSM_CHANGE_SYMLINK;
+	if (!cur.exists)
+		c->moved_to.len = 0;
 	wanted.ino = cur.e.ino;
 	wanted.create_revision = cur.e.create_revision;
 	return fsm_store(c, path, &cur, &wanted, kind, &unused);
@@ -89,11 +96,11 @@ static int apply(struct fsm_ctx *c, struct undo_plan *p)
 
 	c->tenant_name = p->op.tenant;
 	for (const struct undo_item *i = end; !err && i-- > p->items;)
-		err = remove_unwanted(c, i);
+		err = remove_unwanted(c, p, i);
 	for (const struct undo_item *i = p->items; !err && i < end; i++) {
 		if (!undo_applies(i) || !i->kind_wanted)
 			continue;
-		err = enter(c, i);
+		err = enter(c, p, i);
 		if (!err && named != c->tenant.id)
 			err = name_tenant(c, name);
 		named = c->tenant.id;
@@ -101,6 +108,7 @@ static int apply(struct fsm_ctx *c, struct undo_plan *p)
 			err = store_wanted(c, p, i);
 	}
 	c->tenant_name = p->op.tenant;
+	c->moved_to.len = 0;
 	if (!err)
 		err = fsm_usage_flush(c);
 	c->usage_loaded = false;

@@ -87,6 +87,7 @@ struct history_view {
 	size_t skip_max;
 	size_t skipped; /* by all cursors; the caller may reset these two */
 	bool is_paused;
+	size_t access_steps;    /* entries that query_access has examined */
 	struct tally_buf voids; /* private: the ranges that were passed over */
 };
 

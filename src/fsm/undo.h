@@ -32,7 +32,8 @@
 
 /* These limits affect the replicated state and must be equal on all nodes. */
 enum {
-	UNDO_CHANGES_MAX = 1 << 20, /* that one command examines */
+	UNDO_CHANGES_MAX = 1 << 20,      /* that one command examines */
+	UNDO_ACCESS_STEPS_MAX = 1 << 20, /* see history_view */
 	UNDO_KEY_BYTES_MAX = 128 << 20,
 	UNDO_RANGE_LEN = 16, /* an item of CMD_REVERT: le64 first and last */
 };
@@ -118,6 +119,8 @@ struct undo_item {
 	uint16_t flags;
 	uint32_t parent; /* indexes of items */
 	uint32_t group;
+	uint32_t from;   /* the one that has the wanted entry's inode now */
+	uint32_t to;     /* the reverse */
 	uint64_t target; /* a revision */
 };
 

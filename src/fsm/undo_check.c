@@ -187,26 +187,79 @@ int undo_is_temporary(struct undo_plan *p, uint32_t tenant,
 
 /* --- what the caller may do */
 
-/* Check whether the plan only moves the wanted entry back from another path. */
+/* Check whether the plan only moves the entry of i back from another path. */
 static int is_moved_back(
-    struct undo_plan *p, const struct entry *wanted, bool *out)
+    struct undo_plan *p, const struct undo_item *i, bool *out)
 {
-	uint8_t buf[ENTRY_INODE_KEY_LEN];
-	const struct undo_item *from;
-	struct tally_bytes key;
+	const struct undo_item *from = undo_at(p, i->from);
 	struct fsm_entry cur;
-	int err = store_get(
-	    p->txn, STORE_INODE, entry_inode_key(buf, wanted->ino), &key);
+	struct entry wanted;
+	int err;
 
 	*out = false;
-	if (err)
-		return err == TALLY_ENOTFOUND ? 0 : err;
-	from = undo_find(p, key);
 	if (!from || !(from->flags & UNDO_MOVED) || !from->action)
 		return 0;
-	err = undo_current(p, key, &cur);
-	*out = !err && cur.exists && stage_entry_eq(&cur.e, wanted);
+	err = undo_current(p, from->key, &cur);
+	if (!err)
+		err = undo_target(p, i, &wanted);
+	*out = !err && cur.exists && stage_entry_eq(&cur.e, &wanted);
 	return err;
+}
+
+/* Check whether the entry of i moves back along with its directory, which needs
+ * no rights of its own. They are in one group, and so are skipped together. */
+static int is_carried(struct undo_plan *p, struct undo_item *i, bool *out)
+{
+	struct undo_item *from = undo_at(p, i->from),
+			 *dir = undo_at(p, i->parent);
+	struct undo_item *old_dir = dir ? undo_at(p, dir->from) : NULL;
+
+	*out = false;
+	if (!from || !old_dir || old_dir != undo_at(p, from->parent) ||
+	    i->action != UNDO_ADD || dir->action != UNDO_ADD ||
+	    from->action != UNDO_REMOVE || old_dir->action != UNDO_REMOVE ||
+	    old_dir->flags & UNDO_STAYS ||
+	    undo_group(p, from) != undo_group(p, i) ||
+	    undo_group(p, dir) != undo_group(p, i) ||
+	    undo_group(p, old_dir) != undo_group(p, i))
+		return 0;
+	return tally_bytes_eq(tally_bytes(i->key.p + dir->key.len,
+				  i->key.len - dir->key.len),
+		   tally_bytes(from->key.p + old_dir->key.len,
+		       from->key.len - old_dir->key.len))
+		   ? is_moved_back(p, i, out)
+		   : 0;
+}
+
+/* Check that the caller may write in a directory that is moved back to i. Its
+ * owner can, if need be after a chmod. */
+static int check_moved_dir(struct undo_plan *p, const struct undo_item *i)
+{
+	const struct undo_item *from = undo_at(p, i->from);
+	struct fsm_entry cur;
+	struct tally_attr a;
+	int err;
+
+	if (!from || i->action != UNDO_ADD || i->kind_wanted != TALLY_KIND_DIR)
+		return 0;
+	err = undo_current(p, from->key, &cur);
+	if (err || cur.e.uid == p->op.caller.uid)
+		return err;
+	entry_attr(&cur.e, &a);
+	return query_check_mode(&p->op.caller, &a, QUERY_WRITE | QUERY_SEARCH);
+}
+
+/* Check the directories that a new name changes, but that are not at their
+ * paths yet: its parent, and itself if it changes its parent (rename(2)). */
+static int check_moved_dirs(struct undo_plan *p, const struct undo_item *i)
+{
+	const struct undo_item *from = undo_at(p, i->from);
+	const struct undo_item *dir = undo_at(p, i->parent);
+	int err = from && from->parent != i->parent ? check_moved_dir(p, i) : 0;
+
+	while (dir && !dir->kind_wanted)
+		dir = undo_at(p, dir->parent);
+	return err || !dir ? err : check_moved_dir(p, dir);
 }
 
 /* Check that the caller could create an entry with this owner and group. */
@@ -218,7 +271,7 @@ static int check_owner(
 	struct tally_bytes dir = entry_key_path(i->key);
 	struct tally_attr a;
 	bool is_moved;
-	int err = is_moved_back(p, wanted, &is_moved);
+	int err = is_moved_back(p, i, &is_moved);
 
 	if (err || is_moved)
 		return err;
@@ -288,20 +341,26 @@ static int check_modes(struct undo_plan *p, const struct undo_item *i,
 	    (err = query_stat(p->txn, &s, path, &a)) != TALLY_ENOTFOUND)
 		return err ? err : TALLY_EPERM;
 	err = query_access_name(p->txn, &s, &p->op.caller, path);
+	if (!err && wanted)
+		err = check_moved_dirs(p, i);
 	return err || !wanted ? err : check_owner(p, i, wanted);
 }
 
 static int check_rights(
-    struct undo_plan *p, const struct undo_item *i, const struct fsm_entry *cur)
+    struct undo_plan *p, struct undo_item *i, const struct fsm_entry *cur)
 {
+	struct undo_item *added = i->kind_wanted ? i : undo_at(p, i->to);
 	const struct fsm_ctx as_caller = {.caller = p->op.caller};
 	const uint32_t flags = p->op.caller.flags;
+	bool is_free = false;
 	struct entry wanted;
 	int err = 0;
 
 	if (!(flags & (CMD_CALLER_UNPRIVILEGED | CMD_CALLER_FOREIGN |
 			  CMD_CALLER_CHECK_MODES)))
 		return 0;
+	if (added && ((err = is_carried(p, added, &is_free)) || is_free))
+		return err;
 	if (i->kind_wanted && !(err = undo_target(p, i, &wanted)))
 		err = fsm_check_privilege(&as_caller, &wanted);
 	if (!err && flags & CMD_CALLER_UNPRIVILEGED && i->kind_wanted &&

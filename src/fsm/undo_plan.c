@@ -95,6 +95,25 @@ static bool is_only_ancestor(const struct undo_item *i,
 	       (!wanted || wanted->is_automatic);
 }
 
+/* Link i to the item from which it takes the entry with this inode, if any. */
+static int link_source(struct undo_plan *p, struct undo_item *i, uint64_t ino)
+{
+	uint8_t buf[ENTRY_INODE_KEY_LEN];
+	struct undo_item *from;
+	struct tally_bytes key;
+	int err =
+	    store_get(p->txn, STORE_INODE, entry_inode_key(buf, ino), &key);
+
+	if (err)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	from = undo_find(p, key);
+	if (from && from != i && from->to == UNDO_NO_ITEM) {
+		from->to = (uint32_t)(i - p->items);
+		i->from = (uint32_t)(from - p->items);
+	}
+	return 0;
+}
+
 /* Set the action of an item from its two states alone. */
 static int compare(struct undo_plan *p, struct undo_item *i)
 {
@@ -126,7 +145,11 @@ static int compare(struct undo_plan *p, struct undo_item *i)
 		i->action = i->kind_now ? UNDO_REMOVE : UNDO_ADD;
 	else if (i->kind_now && !stage_entry_eq(&cur.e, &wanted))
 		i->action = UNDO_CHANGE;
-	return 0;
+	/* The inode numbers of a backup may be those of another cluster. */
+	return i->kind_wanted && p->op.type != CMD_RESTORE_COMMIT &&
+		       cur.e.ino != wanted.ino
+		   ? link_source(p, i, wanted.ino)
+		   : 0;
 }
 
 /* --- renames */
@@ -175,7 +198,7 @@ static void skip_whole_renames(struct undo_plan *p)
 static struct undo_item *parent_of(
     const struct undo_plan *p, const struct undo_item *i)
 {
-	return i->parent == UNDO_NO_ITEM ? NULL : &p->items[i->parent];
+	return undo_at(p, i->parent);
 }
 
 /* Without UNDO_SKIP, an item with a conflict is planned as if it had none, so

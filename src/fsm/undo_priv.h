@@ -39,6 +39,12 @@ static inline bool undo_is_refused(const struct undo_plan *p)
 	return p->summary.n[UNDO_F_PROBLEM] != UNDO_OK;
 }
 
+static inline struct undo_item *undo_at(
+    const struct undo_plan *p, uint32_t index)
+{
+	return index == UNDO_NO_ITEM ? NULL : &p->items[index];
+}
+
 /* --- undo_select.c */
 
 /* Fill in the items with their keys, targets, parents and groups. */

@@ -63,7 +63,10 @@ static int mark(struct selection *s, struct tally_bytes key, uint64_t revision,
 
 static int count_examined(struct selection *s)
 {
-	return ++s->examined > UNDO_CHANGES_MAX ? TALLY_ETOOBIG : 0;
+	return ++s->examined > UNDO_CHANGES_MAX ||
+		       s->plan->views[0].access_steps > UNDO_ACCESS_STEPS_MAX
+		   ? TALLY_ETOOBIG
+		   : 0;
 }
 
 /* Call fn for the changes in s->ids. */
@@ -511,6 +514,8 @@ static void item_add(struct undo_plan *p, const struct mark *m)
 	    .flags = m->flags & UNDO_REVIVED,
 	    .parent = parent ? (uint32_t)(parent - p->items) : UNDO_NO_ITEM,
 	    .group = (uint32_t)p->count,
+	    .from = UNDO_NO_ITEM,
+	    .to = UNDO_NO_ITEM,
 	    .target = m->revision - 1};
 	p->count++;
 }

@@ -103,6 +103,8 @@ struct history_change {
 	int64_t time_ns;
 	struct history_author author;
 	struct tally_bytes path;
+	/* Of a rename. A revert or restore also sets it where it removes or
+	 * replaces an entry that it moves back to that path. */
 	struct tally_bytes other;
 
 	enum history_image image;
@@ -114,6 +116,12 @@ struct history_change {
 	 * version, which may have a new path, lacks at the same position. */
 	struct tally_bytes chunks;
 };
+
+/* Report whether the entry that c replaced went to c->other. */
+static inline bool history_has_moved(const struct history_change *c)
+{
+	return c->other.len && c->kind != HISTORY_MOVE_IN;
+}
 
 void history_change_encode(
     const struct history_change *c, struct tally_buf *out);

@@ -102,6 +102,40 @@ has shared/own=-
 as_user revert -d "{\"revisions\":$(revision),\"yes\":true}" | jq -e .undo
 has shared/own=mine other=secret
 
+echo "A rename is undone with the rights that it takes by hand"
+user_reverts() { as_user revert -d "{\"revisions\":[$1],\"force\":true,\"yes\":true}"; }
+tally mkdir shared/root
+tally chmod 777 shared/root
+as_user set -f -d '{"key":"shared/root/planted","value":"mine"}'
+as_user delete -f -d '{"key":"shared/root/planted"}'
+deleted=$(revision)
+tally chmod 755 shared/root
+tally mv shared/root shared/moved
+user_reverts "\"$deleted\",\"$(revision)\"" | grep 'planted.*EACCES'
+tally set shared/moved/file theirs
+tally mv shared/moved shared/root
+user_reverts "\"$(revision)\",\"$(revision)\"" | jq -e .undo
+has shared/moved/file=theirs shared/root/file=-
+tally mkdir shared/other
+tally chmod 777 shared/other
+tally mv shared/moved shared/other/moved
+user_reverts "\"$(revision)\"" | grep EACCES
+
+echo "Modes and purges follow an entry that was moved back"
+tally set shared/first leaked
+tally xattr set shared/first user.note leaked
+tally mv shared/first shared/second
+start=$(revision)
+tally revert "$start" --yes
+as_user "get?key=shared/second&point=$start" -G | grep leaked
+tally chmod 600 shared/first
+as_user "get?key=shared/second&point=$start" -G | grep EACCES
+tally set shared/first changed
+tally xattr delete shared/first user.note
+tally history purge shared/second --yes | grep '"shared/first" still exists'
+refused 1 'not retained' get --at $((start + 1)) shared/first
+! tally history shared --patch | grep leaked || fail "the purge has left a version"
+
 echo "Blobs, also after an append"
 head -c 300000 /dev/urandom >blob
 tally blob put app/blob blob
