@@ -224,7 +224,12 @@ static int args_word(struct args *a, const char *word, bool may_be_option)
 		return args_command(a, word);
 	if (may_be_option && args_subcommand(a, word))
 		return 0;
-	if (c->n_args == (c->cmd->operands ? c->cmd->max_args : CLI_ARGS_MAX))
+	if (!c->cmd->operands && c->n_args == CLI_ARGS_MAX)
+		return tally_fail(a->msg, TALLY_EINVAL,
+		    "more than %d operands; separate the items of a list by "
+		    "commas",
+		    CLI_ARGS_MAX);
+	if (c->cmd->operands && c->n_args == c->cmd->max_args)
 		return tally_fail(
 		    a->msg, TALLY_EINVAL, "unexpected operand '%s'", word);
 	c->args[c->n_args++] = word;
