@@ -690,6 +690,18 @@ int archiver_flush(
 	return is_done ? 0 : TALLY_EAGAIN;
 }
 
+bool archiver_has_diverged(struct archiver *a)
+{
+	bool has_diverged;
+
+	if (!a)
+		return false;
+	pthread_mutex_lock(&a->lock);
+	has_diverged = a->journal.err == TALLY_ESTALE;
+	pthread_mutex_unlock(&a->lock);
+	return has_diverged;
+}
+
 int archiver_open(
     struct archiver *a, struct archive *out, struct tally_errmsg *msg)
 {

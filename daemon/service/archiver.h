@@ -41,6 +41,9 @@ void archiver_free(struct archiver *a);
  * node has executed. Fails with TALLY_EAGAIN after timeout_ms. */
 int archiver_flush(struct archiver *a, unsigned timeout_ms,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Report whether the archive holds revisions that this store has rolled back.
+ */
+bool archiver_has_diverged(struct archiver *a);
 /* Open all timelines for reading. The caller closes out->objects, and must not
  * use out->key after archiver_free. Fails with TALLY_ENOTSUP if a is NULL. */
 int archiver_open(struct archiver *a, struct archive *out,

@@ -157,6 +157,11 @@ int past_open_point(struct host *h, const struct archive_target *target,
 		    "revision %" PRIu64 " does not exist yet; the current "
 		    "revision is %" PRIu64,
 		    target->revision, current);
+	if (target->kind == ARCHIVE_REVISION &&
+	    archiver_has_diverged(h->parts.archiver))
+		return tally_fail(msg, TALLY_ERANGE,
+		    "the data directory was rolled back, so a revision in the "
+		    "archive may be another state; name a time instead");
 	err = archive_point_open(
 	    archive, target, scratch_dir, progress, out, msg);
 	for (size_t i = 0; err == TALLY_ERANGE && i < a.count &&
