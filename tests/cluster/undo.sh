@@ -36,7 +36,7 @@ launch_joining 3 --name n3
 wait_for are_healthy 1 2 3
 
 mkfifo "$work/requests" "$work/replies"
-python3 -B "$top_srcdir/tests/cluster/undo.py" "$work" "$seed" "${TEST_ROUNDS:-$rounds}" \
+python3 -B "$top_srcdir/tests/cluster/undo.py" "$work" "$seed" "${UNDO_ROUNDS:-$rounds}" \
 	>"$work/requests" <"$work/replies" 7>&- &
 driver=$!
 daemon_pids="$daemon_pids $driver"
