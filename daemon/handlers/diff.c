@@ -268,6 +268,20 @@ static void on_backup(struct past_waiter *w, struct past_point *point, int err,
 	on_rebuilt(r, point, err);
 }
 
+/* As with `history --since`, the start of a range may precede a cluster whose
+ * history is complete. It then stands for revision 0, the empty store. */
+static int source_resolve(struct diff *d, struct source *s)
+{
+	struct resolved_point p;
+	const int err = request_resolve(d->request, s->name, &p);
+
+	s->revision = p.revision;
+	return err == TALLY_ERANGE && s == &d->old && p.is_too_old &&
+		       !p.revision
+		   ? 0
+		   : err;
+}
+
 /* Resolve or rebuild the next state that needs it, or else start the scan. */
 static int diff_continue(struct diff *d)
 {
@@ -282,7 +296,7 @@ static int diff_continue(struct diff *d)
 			past_get(request_ref(r)->host, s->name, &d->waiter);
 			return 0;
 		}
-		err = request_point(r, s->name, &s->revision);
+		err = source_resolve(d, s);
 		if (err == TALLY_ERANGE)
 			return past_read_rebuild(r, s->name, on_rebuilt);
 		if (err)

@@ -189,6 +189,10 @@ static void print_diff_notices(struct cli *c)
 	if (cJSON_IsFalse(member(c, "exists")))
 		(void)fputs(
 		    "tally: the path does not exist at either point\n", stderr);
+	if (field_is(cli_json(c), "from", "0"))
+		(void)fputs("tally: the comparison begins at the creation of "
+			    "the cluster (revision 0), when it was empty\n",
+		    stderr);
 	print_gaps(c);
 }
 

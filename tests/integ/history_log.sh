@@ -123,6 +123,9 @@ expect_status 0 tally diff "$start" "$start"
 expect_status 0 tally diff "$start" nonesuch
 expect_err 'does not exist'
 expect_status 2 tally diff 99999999
+expect_status 1 tally diff --name-status 1h-ago d/same
+expect_out "A d/same"
+expect_err "creation of the cluster"
 tally backup new late >/dev/null
 tally set d/same later
 for points in 'early late' 'early backup:late' 'early latest d'; do
