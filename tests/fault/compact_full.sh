@@ -26,7 +26,7 @@ head -c 1000000 /dev/urandom >"$work/value"
 for i in $(seq 30); do
 	tally set "k$i" - <"$work/value"
 done
-tally dump >/dev/null # commits the store
+tally compact >/dev/null # commits the store, and leaves no log to free later
 
 # The live data does not fit twice, so nothing may change.
 fill_disk
