@@ -349,7 +349,10 @@ int fsm_history_add(struct fsm_ctx *c, struct history_change *change)
 
 /* --- trimming */
 
-int fsm_history_remove(struct fsm_ctx *c, const struct history_change *change)
+/* Delete a change, at which the cursor is unless that is NULL. len is the
+ * length of its record in that case. */
+static int change_remove(struct fsm_ctx *c, const struct history_change *change,
+    struct store_iter *it, size_t len)
 {
 	struct fsm_history *h = &c->fsm->history;
 	uint8_t buf[HISTORY_CHANGE_KEY_LEN], index_buf[HISTORY_INDEX_KEY_MAX];
@@ -357,13 +360,14 @@ int fsm_history_remove(struct fsm_ctx *c, const struct history_change *change)
 	    history_change_key(buf, h->tenant, change->id);
 	const struct tally_bytes index =
 	    index_key(index_buf, h->tenant, change);
-	size_t len = 0;
 	int err;
 
 	tally_buf_reset(&h->image);
 	tally_buf_put(&h->image, change->chunks.p, change->chunks.len);
-	err = h->image.err ? TALLY_ENOMEM
-			   : store_remove(c->txn, STORE_HISTORY, key, &len);
+	if (h->image.err)
+		return TALLY_ENOMEM;
+	err = it ? store_iter_del(it)
+		 : store_remove(c->txn, STORE_HISTORY, key, &len);
 	if (!err)
 		err = store_remove(c->txn, STORE_VERSION, index, NULL);
 	if (err)
@@ -374,6 +378,11 @@ int fsm_history_remove(struct fsm_ctx *c, const struct history_change *change)
 	fsm_history_charge(h, &h->account.record_bytes,
 	    -fsm_history_change_bytes(change->path.len, len));
 	return fsm_history_reference(c, tally_buf_bytes(&h->image), -1);
+}
+
+int fsm_history_remove(struct fsm_ctx *c, const struct history_change *change)
+{
+	return change_remove(c, change, NULL, 0);
 }
 
 int fsm_history_omit(struct fsm_ctx *c, const struct history_change *change)
@@ -402,18 +411,36 @@ int fsm_history_omit(struct fsm_ctx *c, const struct history_change *change)
 	return change_store(c, &bare);
 }
 
-int fsm_history_drop_oldest(struct fsm_ctx *c, int64_t before_ns)
+int fsm_history_drop_oldest(struct fsm_ctx *c, uint64_t bytes, int64_t *work)
 {
 	struct fsm_history *h = &c->fsm->history;
+	const uint64_t before = h->state.bytes;
+	uint8_t buf[HISTORY_TENANT_KEY_LEN];
+	const struct tally_bytes prefix =
+	    history_tenant_key(buf, HISTORY_TAG_CHANGE, h->tenant);
 	struct history_change oldest;
-	int err = history_change_seek(
-	    c->txn, h->tenant, (struct history_id){0}, &oldest);
+	struct tally_bytes key, raw;
+	struct store_iter *it;
+	bool must_seek = true;
+	int err = store_iter_open(c->txn, STORE_HISTORY, &it);
 
-	if (err || oldest.time_ns >= before_ns)
-		return err ? err : TALLY_ENOTFOUND;
-	h->account.floor = oldest.id.revision;
-	h->account.floor_ns = oldest.time_ns;
-	return fsm_history_remove(c, &oldest);
+	if (err)
+		return err;
+	store_iter_limit(it, prefix);
+	do {
+		err = must_seek ? store_iter_seek(it, prefix, &key, &raw)
+				: store_iter_next(it, &key, &raw);
+		if (err || (err = history_change_decode(key, raw, &oldest)))
+			break;
+		h->account.floor = oldest.id.revision;
+		h->account.floor_ns = oldest.time_ns;
+		*work -= fsm_history_work(&oldest);
+		/* Releasing chunks modifies the cursor's database. */
+		must_seek = oldest.chunks.len;
+		err = change_remove(c, &oldest, it, raw.len);
+	} while (!err && *work > 0 && before - h->state.bytes < bytes);
+	store_iter_close(it);
+	return err;
 }
 
 static uint64_t account_bytes(const struct history_account *a)
@@ -455,24 +482,23 @@ int fsm_history_trim(struct fsm_ctx *c)
 	struct fsm_history *h = &c->fsm->history;
 	const uint64_t limit = fsm_history_limit(c->fsm);
 	const uint64_t slack = MIN(limit / 64, TRIM_SLACK_MAX);
-	uint64_t work = TRIM_STEP + 2 * c->fsm->meter.history_changes;
+	int64_t work = TRIM_STEP + 2 * (int64_t)c->fsm->meter.history_changes;
 	uint64_t second;
 	int err = 0;
 
-	while (!err && h->has_state && h->state.bytes > limit && work) {
-		err = select_largest(c, &second);
-		while (!err && work && h->state.bytes > limit - slack &&
-		       account_bytes(&h->account) + slack >= second) {
-			h->account.cause = limit < h->state.max_bytes
-					       ? HISTORY_BY_DISK
-					       : HISTORY_BY_BYTES;
-			err = fsm_history_drop_oldest(c, INT64_MAX);
-			work--;
-		}
-		if (err == TALLY_ENOTFOUND && h->tenant &&
-		    !h->account.changes && second)
+	while (!err && h->has_state && h->state.bytes > limit && work-- > 0 &&
+	       !(err = select_largest(c, &second))) {
+		const uint64_t most = account_bytes(&h->account);
+
+		h->account.cause = limit < h->state.max_bytes
+				       ? HISTORY_BY_DISK
+				       : HISTORY_BY_BYTES;
+		err = fsm_history_drop_oldest(c,
+		    slack +
+			MIN(h->state.bytes - limit, most - MIN(most, second)),
+		    &work);
+		if (err == TALLY_ENOTFOUND && second)
 			err = 0;
-		work -= work > 0;
 	}
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }

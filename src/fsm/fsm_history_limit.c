@@ -130,9 +130,8 @@ static int tenant_age(
 			*oldest_ns = MIN(*oldest_ns, time_ns);
 			break;
 		}
-		*work -= fsm_history_work(&first);
 		a->cause = is_stale ? HISTORY_BY_NOTHING : HISTORY_BY_AGE;
-		err = fsm_history_drop_oldest(c, INT64_MAX);
+		err = fsm_history_drop_oldest(c, 0, work);
 		a->floor_ns = time_ns;
 	}
 	return err == TALLY_ENOTFOUND ? 0 : err;
@@ -198,12 +197,12 @@ static int release_chunks(struct fsm_ctx *c, uint64_t max)
 	uint64_t second;
 	int err = 0;
 
-	while (!err && work > 0 && h->state.chunk_bytes > max) {
+	while (!err && work-- > 0 && h->state.chunk_bytes > max) {
 		err = select_most_chunks(c, &second);
-		while (!err && work-- > 0 && h->state.chunk_bytes > max &&
+		while (!err && work > 0 && h->state.chunk_bytes > max &&
 		       h->account.chunk_bytes >= second) {
 			h->account.cause = HISTORY_BY_DISK;
-			err = fsm_history_drop_oldest(c, INT64_MAX);
+			err = fsm_history_drop_oldest(c, 0, &work);
 		}
 	}
 	return err == TALLY_ENOTFOUND ? 0 : err;

@@ -305,9 +305,11 @@ int64_t fsm_history_work(const struct history_change *change);
 /* Delete a change of the selected tenant. The caller ensures that a floor or a
  * gap covers it. */
 int fsm_history_remove(struct fsm_ctx *c, const struct history_change *change);
-/* Delete the selected tenant's oldest change and raise its floor, or return
- * TALLY_ENOTFOUND if it has none before that time. */
-int fsm_history_drop_oldest(struct fsm_ctx *c, int64_t before_ns);
+/* Delete the selected tenant's oldest change and raise its floor. Repeat that
+ * until so many bytes are freed, or *work, which it reduces by
+ * fsm_history_work, is used up. Returns TALLY_ENOTFOUND if it finds no further
+ * change. */
+int fsm_history_drop_oldest(struct fsm_ctx *c, uint64_t bytes, int64_t *work);
 /* Do a bounded amount of work to fit the history into its limit. The tenant
  * with the largest history loses its oldest changes (max-min fairness). */
 int fsm_history_trim(struct fsm_ctx *c);
