@@ -112,10 +112,11 @@ vacuum() {
 	wait_for eval '(($(du -sk "$work/node1/data/state" | cut -f1) > 10000))'
 	before=$(du -sk "$work/node1/data/state" | cut -f1)
 	for i in {1..12}; do tally delete "bulk/$i"; done
+	tally history purge bulk --yes >/dev/null 2>&1
 	tally compact && guide_expect user:1 bob &&
 		(($(du -sk "$work/node1/data/state" | cut -f1) < before / 2)) && echo shrunk
 }
-equivalent 'sqlite3 ferritedb.db "VACUUM; ANALYZE;"' '`tally compact`' '^shrunk$' vacuum
+equivalent 'sqlite3 ferritedb.db "VACUUM; ANALYZE;"' '`tally compact`, once the history has released the data' '^shrunk$' vacuum
 equivalent 'sqlite3 ferritedb.db "PRAGMA integrity_check;"' '`tally scrub`' '^true$' \
 	'tally --json scrub | jq ".state == \"done\" and .records > 0"'
 equivalent 'ferritedb --version' '`tallyd --version`' '^tallyd [0-9]+\.[0-9]' 'tallyd --version'

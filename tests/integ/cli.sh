@@ -215,7 +215,8 @@ test_backup() {
 	expect_status 0 tally backup delete "$id"
 	expect_status 1 tally backup show "$id"
 	expect_status 2 tally backup show ../x
-	expect_status 2 tally restore --from x
+	expect_status 1 tally restore --from x
+	expect_err "x: cannot open"
 }
 
 # The restored node has the data of the original.
