@@ -267,8 +267,11 @@ static int has_children(struct undo_plan *p, struct undo_item *i, bool *out)
 	int err;
 
 	*out = i->flags & UNDO_FILLED || i->key.len == ENTRY_KEY_HEAD_LEN;
-	if (*out || (err = store_iter_open(p->txn, STORE_ENTRY, &it)))
-		return *out ? 0 : err;
+	if (*out)
+		return 0;
+	err = store_iter_open(p->txn, STORE_ENTRY, &it);
+	if (err)
+		return err;
 	memcpy(buf, i->key.p, i->key.len);
 	buf[i->key.len] = '/';
 	store_iter_limit(it, low);
