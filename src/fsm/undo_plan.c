@@ -328,8 +328,33 @@ static int keep_directory(struct undo_plan *p, struct undo_item *i)
 	return 0;
 }
 
+/* Check whether a directory existed without entries at i->target. */
+static int was_empty(struct undo_plan *p, const struct undo_item *i, bool *out)
+{
+	struct history_view *view = undo_view(p, 0, i->key, i->target);
+	uint8_t buf[ENTRY_KEY_MAX + 1];
+	const struct tally_bytes low = {buf, i->key.len + 1};
+	struct history_iter it;
+	struct tally_bytes key;
+	struct entry e;
+	int err = history_get(p->txn, view, i->key, HISTORY_ATTRIBUTES, &e);
+
+	*out = false;
+	if (err || e.kind != TALLY_KIND_DIR)
+		return fsm_is_local(err) ? err : 0;
+	memcpy(buf, i->key.p, i->key.len);
+	buf[i->key.len] = '/';
+	err = history_iter_open(p->txn, view, low, &it);
+	if (!err)
+		err = history_iter_seek(&it, low, &key);
+	history_iter_close(&it);
+	*out = err == TALLY_ENOTFOUND;
+	return fsm_is_local(err) ? err : 0;
+}
+
 /* Plan to remove an automatic directory that loses its last entry, as a delete
- * would. A restore leaves those in its scope as they were. */
+ * would, unless it was empty before. A restore leaves those in its scope as
+ * they were. */
 static int prune(struct undo_plan *p, struct undo_item *i)
 {
 	struct fsm_entry cur;
@@ -342,6 +367,8 @@ static int prune(struct undo_plan *p, struct undo_item *i)
 	err = undo_current(p, i->key, &cur);
 	if (!err && cur.exists && cur.e.is_automatic)
 		err = has_children(p, i, &is_needed);
+	if (!err && !is_needed && p->op.type != CMD_RESTORE_COMMIT)
+		err = was_empty(p, i, &is_needed);
 	if (!err && !is_needed) {
 		i->action = UNDO_REMOVE;
 		i->kind_wanted = 0;
@@ -381,6 +408,15 @@ static void begin_round(struct undo_plan *p)
 	}
 }
 
+/* An ancestor that is not restored itself takes its children's first target. */
+static void note_removal(struct undo_item *dir, const struct undo_item *child)
+{
+	if (!(dir->flags & UNDO_SELECTED) && !dir->action &&
+	    (!(dir->flags & UNDO_EMPTIED) || child->target < dir->target))
+		dir->target = child->target;
+	dir->flags |= UNDO_EMPTIED;
+}
+
 static int run_round(struct undo_plan *p)
 {
 	struct undo_item *const end = p->items + p->count;
@@ -395,7 +431,7 @@ static int run_round(struct undo_plan *p)
 		err = vacate(p, i);
 		if (parent_of(p, i) && !final_kind(p, i) &&
 		    (i->kind_now || i->flags & UNDO_EMPTIED))
-			parent_of(p, i)->flags |= UNDO_EMPTIED;
+			note_removal(parent_of(p, i), i);
 	}
 	for (struct undo_item *i = p->items; !err && i < end; i++)
 		if (is_planned(p, i) && !i->conflict)

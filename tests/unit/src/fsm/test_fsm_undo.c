@@ -167,7 +167,8 @@ static void random_change(void)
 	    CMD_SETATTR};
 
 	for (const uint64_t before = revision(); revision() == before;) {
-		struct cmd op = tfsm_op(types[pick(9)], paths[pick(PATHS)]);
+		const enum cmd_type type = types[pick(9)];
+		struct cmd op = tfsm_op(type, paths[pick(PATHS)]);
 
 		if (op.type == CMD_SET || op.type == CMD_SYMLINK)
 			op.value = tally_bytes("xyz", 1 + pick(3));
@@ -184,7 +185,7 @@ START_TEST(reverting_newest_to_oldest_retraces_every_state)
 {
 	static struct state states[ROUNDS + 1];
 
-	seed = 1;
+	seed = (unsigned)run_seed();
 	for (int i = 1; i <= ROUNDS; i++) {
 		random_change();
 		states[i] = describe("");
@@ -198,7 +199,7 @@ END_TEST
 
 START_TEST(a_restore_reaches_its_point_and_can_be_reverted)
 {
-	seed = 2;
+	seed = (unsigned)run_seed();
 	for (int round = 0; round < ROUNDS; round++) {
 		const char *top = round % 2 ? paths[pick(PATHS)] : "";
 		const struct state then = describe(top);
@@ -224,7 +225,7 @@ END_TEST
 
 START_TEST(any_selection_leaves_a_valid_tree)
 {
-	seed = 3;
+	seed = (unsigned)run_seed();
 	for (int round = 0; round < 3 * ROUNDS; round++) {
 		random_change();
 		(void)revert(pick(2) ? paths[pick(PATHS)] : "",
