@@ -155,11 +155,12 @@ static void describe_compact(
 	else
 		(void)tally_fail(&p->message, 0,
 		    "compacted %zu of %zu stores from %" PRIu64 " to %" PRIu64
-		    " bytes, and their logs from %" PRIu64 " to %" PRIu64
-		    "; the history retains %" PRIu64
-		    " bytes on each (see `tally history status`)",
-		    compacted, s.total, before, after, log_before, log_after,
-		    h->parts.apply ? apply_history(h->parts.apply).bytes : 0);
+		    " bytes (each retains %" PRIu64
+		    " bytes of history), and their logs from %" PRIu64
+		    " to %" PRIu64,
+		    compacted, s.total, before, after,
+		    h->parts.apply ? apply_history(h->parts.apply).bytes : 0,
+		    log_before, log_after);
 }
 
 static void describe_job(
