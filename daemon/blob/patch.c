@@ -62,7 +62,7 @@ static int list_find(struct blob *b, const struct blob_target *target,
 {
 	int err = TALLY_EAGAIN;
 
-	for (int i = 0; i <= may_wait && err == TALLY_EAGAIN; i++) {
+	for (int i = 0; i < (may_wait ? 2 : 1) && err == TALLY_EAGAIN; i++) {
 		struct store_txn *t;
 
 		err =

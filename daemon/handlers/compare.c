@@ -115,7 +115,7 @@ int pair_get(struct comparison *c, enum tally_space space,
 
 int pair_get_contents(struct comparison *c, struct pair *p)
 {
-	struct entry old, new;
+	struct entry old = {0}, new = {0};
 	int err = side_get(&c->old, p, HISTORY_CONTENTS, &old, &p->has_old);
 
 	if (!err)

@@ -56,7 +56,7 @@ static void read_passwd(struct user *u)
 {
 	FILE *f = fopen("/etc/passwd", "re");
 	char strings[RECORD_MAX];
-	struct passwd record, *pw;
+	struct passwd record = {0}, *pw;
 
 	if (!f)
 		return;
@@ -71,7 +71,7 @@ static void read_passwd(struct user *u)
 static void *query(void *arg)
 {
 	char strings[RECORD_MAX];
-	struct passwd record, *pw = NULL;
+	struct passwd record = {0}, *pw = NULL;
 	const int failed =
 	    getpwuid_r(queried_uid, &record, strings, sizeof(strings), &pw);
 	struct user *u;

@@ -182,7 +182,7 @@ static bool patch_fits(const struct retained *k, const struct chunk_patch *p)
 /* Replace a whole chunk with a patch, if the invariants permit. */
 static int patch_store(struct fsm_ctx *c, const struct chunk_patch *p)
 {
-	struct retained chunk, base;
+	struct retained chunk, base = {0};
 	struct history_chunk is;
 	int err = retained_load(c, p->hash, &chunk);
 

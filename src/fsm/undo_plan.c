@@ -292,7 +292,7 @@ static int was_implicit(struct undo_plan *p, struct undo_item *i, bool *out)
 	const struct query_scope then = {.space = (enum tally_space)i->key.p[0],
 	    .tenant = undo_tenant(i),
 	    .past = &view};
-	struct tally_attr attr;
+	struct tally_attr attr = {0};
 	int err;
 
 	/* Only skipped entries can remain below one that is not staged. */
