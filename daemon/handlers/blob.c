@@ -88,8 +88,8 @@ static void on_done(struct task *task)
 	if (err == TALLY_EFULL)
 		(void)request_fail(t->request, err,
 		    "the disk for blobs is full (min_free_bytes) on this node "
-		    "or on too many voters; free space there, or delete blobs "
-		    "and run `tally gc`");
+		    "or on too many voters; free space there, run "
+		    "`tally compact`, or delete blobs and run `tally gc`");
 	else if (err)
 		(void)request_fail(t->request, err, "%s", failure_text(err));
 	else
