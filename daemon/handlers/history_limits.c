@@ -107,8 +107,9 @@ int handle_history_status(struct request *r)
 		return err;
 	tally_buf_printf(&r->out, "{\"enabled\":%s,\"first_revision\":%" PRIu64,
 	    boolean(history_is_on(&w.state)), w.first);
+	/* Round up, so that the time shown can be read. */
 	put_time(&r->out, "first_time",
-	    w.first_ns ? w.first_ns : cluster_clock_ns());
+	    w.first_ns ? w.first_ns + NS_PER_MS - 1 : cluster_clock_ns());
 	tally_buf_printf(&r->out,
 	    ",\"revision\":%" PRIu64 ",\"changes\":%" PRIu64
 	    ",\"bytes\":%" PRIu64 ",\"chunk_bytes\":%" PRIu64

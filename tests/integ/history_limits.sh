@@ -59,6 +59,8 @@ test_switching_off_and_on_moves_the_beginning() {
 	expect_history 3 '(.enabled | not) and .changes == 0'
 	on 3 history limits --age 7d
 	expect_history 1 '.enabled and .first_revision == .revision'
+	first=$(on 1 history status --json | jq -r .first_time)
+	expect_status 0 on 1 get k --at "$first"
 }
 
 test_a_quiet_cluster_trims_by_age() {
