@@ -4,12 +4,18 @@
  * The history is trimmed only if that covers the shortfall, and only by about
  * that much. A disk that something else has filled therefore does not erase it.
  * Chunks within their grace period do not count: they would occupy the disk
- * without the history too. */
+ * without the history too.
+ *
+ * The history's records are in the store's file, which shrinks only by a
+ * compaction. Writes wait for that, so it is automatic only for a small store.
+ */
 #include <config.h>
 
 #include <sys/param.h>
+#include <sys/stat.h>
 
 #include "base/clock.h"
+#include "base/log.h"
 #include "daemon/blob/blob_priv.h"
 
 enum {
@@ -18,20 +24,30 @@ enum {
 	TRIM_POLL_MS = 50,
 	TRIM_WAIT_MS = 3000,
 	COLLECT_MS = 1000, /* between collections, unless there was trimming */
-	FULL_TICKS = 3,    /* for which the data disk must be full */
+	COMPACT_BYTES_MAX = 256 << 20, /* of the copy */
+	FULL_TICKS = 3, /* for which the data disk must be full */
 };
 
-/* Trim until the history retains at most max bytes of chunks. */
-static void await_trim(struct blob *b, uint64_t max)
+static uint64_t retained(struct blob *b, bool is_records)
 {
-	const struct cmd op = {
-	    .type = CMD_HISTORY_TRIM, .space = TALLY_SPACE_BLOBS, .size = max};
+	const struct history_state h = apply_history(b->opts.apply);
+
+	return is_records ? h.bytes - h.chunk_bytes : h.chunk_bytes;
+}
+
+/* Trim until the history retains at most max bytes of records or of chunks. */
+static void await_trim(struct blob *b, bool is_records, uint64_t max)
+{
+	const struct cmd op = {.type = CMD_HISTORY_TRIM,
+	    .space = TALLY_SPACE_BLOBS,
+	    .number = is_records,
+	    .size = max};
 	const tally_msec until_ms = tally_clock_mono_ms() + TRIM_WAIT_MS;
 
 	do
 		node_propose_detached(b->opts.node, &op);
 	while (blob_sleep(b, TRIM_POLL_MS) && !blob_catch_up(b) &&
-	       apply_history(b->opts.apply).chunk_bytes > max &&
+	       retained(b, is_records) > max &&
 	       tally_clock_mono_ms() < until_ms);
 }
 
@@ -57,8 +73,59 @@ static uint64_t shortfall(struct blob *b, uint64_t want)
 	return want - MIN(want, chunk_free_bytes(b->chunks));
 }
 
+static bool shares_disk_with_store(const struct blob *b)
+{
+	struct stat chunks, data;
+
+	return !stat(b->opts.directory.path, &chunks) &&
+	       !stat(b->opts.directory.data_dir, &data) &&
+	       chunks.st_dev == data.st_dev;
+}
+
+static int on_compact(struct store *store, void *arg)
+{
+	(void)arg;
+	return store_compact(store);
+}
+
+/* Return the store's pages that the history has used to the file system. Each
+ * compaction frees at least half of them, so that few are needed. */
+static void shrink_store(struct blob *b, uint64_t want)
+{
+	const uint64_t lack = shortfall(b, want), held = retained(b, true);
+	const uint64_t copy_max =
+	    MIN(chunk_free_bytes(b->chunks) / 2, COMPACT_BYTES_MAX);
+	struct apply_view store;
+	uint64_t goal, trim;
+	tally_msec until_ms;
+	int err;
+
+	apply_view(b->opts.apply, &store);
+	goal =
+	    MAX(lack + lack / SLACK_DIVISOR, (held + store.reusable_bytes) / 2);
+	trim = MAX(goal - MIN(goal, store.reusable_bytes),
+	    store.live_bytes - MIN(store.live_bytes, copy_max));
+	if (!lack || trim > held || !shares_disk_with_store(b) ||
+	    (!held && !apply_history(b->opts.apply).removed))
+		return;
+	if (trim)
+		await_trim(b, true, held - trim);
+	if (retained(b, true) > held - trim / 2)
+		return;
+	err = apply_call(b->opts.apply, on_compact, NULL);
+	tally_log(err ? TALLY_LOG_WARN : TALLY_LOG_INFO,
+	    err ? "cannot compact the store to make space for blobs"
+		: "compacted the store to make space for blobs",
+	    F_U64("history_bytes", retained(b, true)), F_END);
+	/* The old file is released when its last reader ends. */
+	until_ms = tally_clock_mono_ms() + TRIM_WAIT_MS;
+	while (!err && shortfall(b, want) && tally_clock_mono_ms() < until_ms &&
+	       blob_sleep(b, TRIM_POLL_MS))
+		;
+}
+
 /* Try to have this many bytes free. The caller holds b->space.lock. */
-static bool make_space(struct blob *b, uint64_t want)
+static bool make_space(struct blob *b, uint64_t want, bool may_compact)
 {
 	if (!shortfall(b, want) || blob_catch_up(b))
 		return !shortfall(b, want);
@@ -70,24 +137,33 @@ static bool make_space(struct blob *b, uint64_t want)
 
 		if (!lack || lack > due)
 			break;
-		await_trim(b, held - MIN(due, lack + due / SLACK_DIVISOR));
+		await_trim(
+		    b, false, held - MIN(due, lack + due / SLACK_DIVISOR));
 		collect(b);
 	}
+	if (may_compact)
+		shrink_store(b, want);
 	return !shortfall(b, want);
 }
 
-bool blob_make_space(struct blob *b, uint64_t want)
+static bool try_make_space(struct blob *b, uint64_t want, bool may_compact)
 {
 	bool has_space;
 
 	if (b->offload || !blob_may_collect(b))
 		return false;
 	pthread_mutex_lock(&b->space.lock);
-	has_space = make_space(b, want);
+	has_space = make_space(b, want, may_compact);
 	pthread_mutex_unlock(&b->space.lock);
 	return has_space;
 }
 
+bool blob_make_space(struct blob *b, uint64_t want)
+{
+	return try_make_space(b, want, true);
+}
+
+/* Keys can reuse the store's free pages, so they need no compaction. */
 void blob_space_tick(struct blob *b)
 {
 	struct node_view v;
@@ -96,5 +172,5 @@ void blob_space_tick(struct blob *b)
 	b->space.full_ticks = v.disk_full ? b->space.full_ticks + 1 : 0;
 	if (b->space.full_ticks >= FULL_TICKS &&
 	    apply_history(b->opts.apply).chunk_bytes)
-		(void)blob_make_space(b, b->opts.store_free_bytes);
+		(void)try_make_space(b, b->opts.store_free_bytes, false);
 }

@@ -166,10 +166,21 @@ static int catch_up(struct fsm_ctx *c, int64_t now_ns)
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-/* --- chunks */
+/* --- space for blobs */
 
-/* Select the tenant whose history retains the most bytes of chunks. */
-static int select_most_chunks(struct fsm_ctx *c, uint64_t *out_second)
+/* The bytes to reduce are those of the records, or else those of the chunks. */
+static uint64_t account_part(const struct history_account *a, bool is_records)
+{
+	return is_records ? a->record_bytes : a->chunk_bytes;
+}
+
+static uint64_t total_part(const struct history_state *s, bool is_records)
+{
+	return is_records ? s->bytes - s->chunk_bytes : s->chunk_bytes;
+}
+
+/* Select the tenant that has the most of them. */
+static int select_most(struct fsm_ctx *c, bool is_records, uint64_t *out_second)
 {
 	struct history_account a;
 	uint32_t tenant = 0, best = 0;
@@ -181,26 +192,29 @@ static int select_most_chunks(struct fsm_ctx *c, uint64_t *out_second)
 	       !(err = history_tenant_next(
 		     c->txn, HISTORY_TAG_ACCOUNT, &tenant)) &&
 	       !(err = history_account_get(c->txn, tenant, &a))) {
-		*out_second = MAX(*out_second, MIN(most, a.chunk_bytes));
-		best = a.chunk_bytes > most ? tenant : best;
-		most = MAX(most, a.chunk_bytes);
+		const uint64_t bytes = account_part(&a, is_records);
+
+		*out_second = MAX(*out_second, MIN(most, bytes));
+		best = bytes > most ? tenant : best;
+		most = MAX(most, bytes);
 	}
 	return err == TALLY_ENOTFOUND && best ? fsm_history_select(c, best)
 					      : err;
 }
 
-/* Trim for one batch, or until only max bytes of chunks are retained. */
-static int release_chunks(struct fsm_ctx *c, uint64_t max)
+/* Trim for one batch, or until only max of them are retained. */
+static int release(struct fsm_ctx *c, bool is_records, uint64_t max)
 {
 	struct fsm_history *h = &c->fsm->history;
 	int64_t work = FSM_HISTORY_BATCH;
 	uint64_t second;
 	int err = 0;
 
-	while (!err && work-- > 0 && h->state.chunk_bytes > max) {
-		err = select_most_chunks(c, &second);
-		while (!err && work > 0 && h->state.chunk_bytes > max &&
-		       h->account.chunk_bytes >= second) {
+	while (!err && work-- > 0 && total_part(&h->state, is_records) > max) {
+		err = select_most(c, is_records, &second);
+		while (!err && work > 0 &&
+		       total_part(&h->state, is_records) > max &&
+		       account_part(&h->account, is_records) >= second) {
 			h->account.cause = HISTORY_BY_DISK;
 			err = fsm_history_drop_oldest(c, 0, &work);
 		}
@@ -225,11 +239,12 @@ int fsm_op_history_trim(
 	if (err && err != TALLY_ENOTFOUND)
 		return err;
 	err = op->space == TALLY_SPACE_BLOBS
-		  ? release_chunks(c, op->size)
+		  ? release(c, op->number, op->size)
 		  : catch_up(c, MAX(MIN(op->mtime_ns, c->entry_ns), 0));
 	r->has_number = true;
-	r->number = op->space == TALLY_SPACE_BLOBS ? s->chunk_bytes > op->size
-						   : s->is_behind != 0;
+	r->number = op->space == TALLY_SPACE_BLOBS
+			? total_part(s, op->number) > op->size
+			: s->is_behind != 0;
 	return err;
 }
 

@@ -62,6 +62,17 @@ test_retained_chunks_give_way_to_a_blob() {
 	rm "$disk/filler"
 }
 
+test_earlier_values_give_way_to_a_blob() {
+	overwrite 25 set k
+	expect_history '.bytes >= 15000000'
+	tally compact >/dev/null # so that neither the log nor free pages can help
+	fallocate -l "$(($(free_mib) - 64 - 1))M" "$disk/filler"
+	head -c 4000000 /dev/urandom >"$work/blob"
+	expect_status 0 tally blob put d "$work/blob"
+	expect_history '.changes > 0'
+	rm "$disk/filler"
+}
+
 test_the_quiet_tenant_has_its_history() {
 	[ "$(tally -t quiet history status --json | jq .changes)" = 2 ] ||
 		fail "$(tally -t quiet history status)"
@@ -76,5 +87,6 @@ tally -t quiet set k new
 test_retained_chunks_give_way_to_a_blob # while the Raft log's size is steady
 test_a_key_can_be_overwritten_forever
 test_a_disk_that_others_fill_takes_writes_and_retains_history
+test_earlier_values_give_way_to_a_blob
 test_the_quiet_tenant_has_its_history
 stop_daemon
