@@ -68,7 +68,7 @@ test_earlier_values_give_way_to_a_blob() {
 	tally compact >/dev/null # so that neither the log nor free pages can help
 	fallocate -l "$(($(free_mib) - 64 - 1))M" "$disk/filler"
 	head -c 4000000 /dev/urandom >"$work/blob"
-	wait_for tally blob put d "$work/blob" # the file system frees the old store late
+	expect_status 0 tally blob put d "$work/blob"
 	expect_history '.changes > 0'
 	rm "$disk/filler"
 }
