@@ -88,6 +88,16 @@ static int on_compact(struct store *store, void *arg)
 	return store_compact(store);
 }
 
+/* The old file is released when its last reader ends. */
+static void await_release(struct blob *b, uint64_t want)
+{
+	const tally_msec until_ms = tally_clock_mono_ms() + TRIM_WAIT_MS;
+
+	while (shortfall(b, want) && tally_clock_mono_ms() < until_ms &&
+	       blob_sleep(b, TRIM_POLL_MS))
+		;
+}
+
 /* Return the store's pages that the history has used to the file system. Each
  * compaction frees at least half of them, so that few are needed. */
 static void shrink_store(struct blob *b, uint64_t want)
@@ -97,7 +107,6 @@ static void shrink_store(struct blob *b, uint64_t want)
 	    MIN(chunk_free_bytes(b->chunks) / 2, COMPACT_BYTES_MAX);
 	struct apply_view store;
 	uint64_t goal, trim;
-	tally_msec until_ms;
 	int err;
 
 	apply_view(b->opts.apply, &store);
@@ -113,15 +122,15 @@ static void shrink_store(struct blob *b, uint64_t want)
 	if (retained(b, true) > held - trim / 2)
 		return;
 	err = apply_call(b->opts.apply, on_compact, NULL);
-	tally_log(err ? TALLY_LOG_WARN : TALLY_LOG_INFO,
-	    err ? "cannot compact the store to make space for blobs"
-		: "compacted the store to make space for blobs",
+	if (err) {
+		tally_log(TALLY_LOG_WARN,
+		    "cannot compact the store to make space for blobs",
+		    F_ERR(err), F_END);
+		return;
+	}
+	tally_log(TALLY_LOG_INFO, "compacted the store to make space for blobs",
 	    F_U64("history_bytes", retained(b, true)), F_END);
-	/* The old file is released when its last reader ends. */
-	until_ms = tally_clock_mono_ms() + TRIM_WAIT_MS;
-	while (!err && shortfall(b, want) && tally_clock_mono_ms() < until_ms &&
-	       blob_sleep(b, TRIM_POLL_MS))
-		;
+	await_release(b, want);
 }
 
 /* Try to have this many bytes free. The caller holds b->space.lock. */

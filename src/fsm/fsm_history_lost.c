@@ -101,7 +101,7 @@ static int index_salvage(struct fsm_ctx *c, struct tally_bytes key)
 		HISTORY_INDEX_LEN));
 }
 
-/* The index tells the path. The chunks of a blob's change are unknown. */
+/* The index has the path. The chunks of a blob's change are unknown. */
 static int change_salvage(
     struct fsm_ctx *c, struct tally_bytes key, size_t size)
 {

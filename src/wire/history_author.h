@@ -24,7 +24,7 @@ void history_author_format(
     const struct history_change *c, struct tally_buf *out);
 
 /* Return true if the pattern is empty or selects the author. It is "expiry", or
- * [user:|key:]WHO[@NODE], where WHO is a name, a user's number or a key's ID.
+ * [user:|key:]ID[@NODE], where ID is a name, a user's number or a key's ID.
  * Names may be escaped as by history_author_format, whose output always
  * matches. */
 bool history_author_matches(
