@@ -218,18 +218,18 @@ libdaemon_a_SOURCES = \
 	daemon/repair/scrub.h \
 	daemon/service/activity.c \
 	daemon/service/activity.h \
-	daemon/service/archiver.c \
-	daemon/service/archiver.h \
+	daemon/recovery/archiver.c \
+	daemon/recovery/archiver.h \
 	daemon/service/audit_node.c \
 	daemon/service/audit_node.h \
-	daemon/service/backup_check.c \
-	daemon/service/backup_create.c \
-	daemon/service/backup_peer.c \
-	daemon/service/backup_schedule.c \
-	daemon/service/backup_site.c \
-	daemon/service/backups.c \
-	daemon/service/backups.h \
-	daemon/service/backups_priv.h \
+	daemon/recovery/backup_check.c \
+	daemon/recovery/backup_create.c \
+	daemon/recovery/backup_peer.c \
+	daemon/recovery/backup_schedule.c \
+	daemon/recovery/backup_site.c \
+	daemon/recovery/backups.c \
+	daemon/recovery/backups.h \
+	daemon/recovery/backups_priv.h \
 	daemon/service/host.c \
 	daemon/service/host.h \
 	daemon/service/key_store.c \
@@ -240,19 +240,19 @@ libdaemon_a_SOURCES = \
 	daemon/service/lease.h \
 	daemon/service/lease_expiry.c \
 	daemon/service/lease_expiry.h \
-	daemon/service/past.c \
-	daemon/service/past.h \
+	daemon/recovery/past.c \
+	daemon/recovery/past.h \
 	daemon/service/preflight.c \
 	daemon/service/preflight.h \
-	daemon/service/restore.c \
-	daemon/service/restore.h \
-	daemon/service/restore_job.c \
-	daemon/service/restore_priv.h \
-	daemon/service/restore_source.c \
-	daemon/service/job_command.c \
-	daemon/service/job_command.h \
-	daemon/service/undo_report.c \
-	daemon/service/undo_report.h \
+	daemon/recovery/restore.c \
+	daemon/recovery/restore.h \
+	daemon/recovery/restore_job.c \
+	daemon/recovery/restore_priv.h \
+	daemon/recovery/restore_source.c \
+	daemon/recovery/job_command.c \
+	daemon/recovery/job_command.h \
+	daemon/recovery/undo_report.c \
+	daemon/recovery/undo_report.h \
 	daemon/service/routing.c \
 	daemon/service/routing.h \
 	daemon/service/startup.c \

@@ -104,8 +104,8 @@ libcore_a_SOURCES = \
 	src/backup/remote.h \
 	src/backup/restore.c \
 	src/backup/restore.h \
-	src/backup/salvage.c \
-	src/backup/salvage.h \
+	src/offline/salvage.c \
+	src/offline/salvage.h \
 	src/backup/schedule.c \
 	src/backup/schedule.h \
 	src/backup/source.c \
@@ -163,21 +163,21 @@ libcore_a_SOURCES = \
 	src/fsm/undo_plan.c \
 	src/fsm/undo_priv.h \
 	src/fsm/undo_select.c \
-	src/raftdir/raftdir.c \
-	src/raftdir/raftdir.h \
-	src/raftdir/raftdir_mark.c \
-	src/raftdir/raftdir_priv.h \
-	src/raftdir/raftdir_recover.c \
-	src/raftdir/raftdir_segment.c \
-	src/s3/backend.h \
-	src/s3/bucket.c \
-	src/s3/directory.c \
-	src/s3/object_store.c \
-	src/s3/object_store.h \
-	src/s3/request.c \
-	src/s3/request.h \
-	src/s3/xml.c \
-	src/s3/xml.h \
+	src/offline/raftdir.c \
+	src/offline/raftdir.h \
+	src/offline/raftdir_mark.c \
+	src/offline/raftdir_priv.h \
+	src/offline/raftdir_recover.c \
+	src/offline/raftdir_segment.c \
+	src/object/backend.h \
+	src/object/bucket.c \
+	src/object/directory.c \
+	src/object/object_store.c \
+	src/object/object_store.h \
+	src/object/request.c \
+	src/object/request.h \
+	src/object/xml.c \
+	src/object/xml.h \
 	src/store/bad_list.c \
 	src/store/bad_record.c \
 	src/store/bad_record.h \

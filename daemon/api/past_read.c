@@ -24,7 +24,7 @@
 #include "daemon/api/point.h"
 #include "daemon/api/read_barrier.h"
 #include "daemon/api/reply.h"
-#include "daemon/service/past.h"
+#include "daemon/recovery/past.h"
 
 enum { GAPS_SHOWN_BYTES = 200 }; /* libtally accepts a little more */
 

@@ -11,7 +11,7 @@
 #define TALLY_DAEMON_API_POINT_H
 
 #include "daemon/api/request.h"
-#include "daemon/service/backups.h"
+#include "daemon/recovery/backups.h"
 #include "wire/point.h"
 
 struct resolved_point {

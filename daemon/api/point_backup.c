@@ -17,8 +17,8 @@
 #include "backup/catalog.h"
 #include "daemon/api/auth.h"
 #include "daemon/api/past_read.h"
-#include "daemon/service/backups.h"
-#include "daemon/service/past.h"
+#include "daemon/recovery/backups.h"
+#include "daemon/recovery/past.h"
 
 struct search {
 	struct backup_job job;

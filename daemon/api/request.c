@@ -15,7 +15,7 @@
 #include "daemon/api/request_trace.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/metrics/usage.h"
-#include "daemon/service/past.h"
+#include "daemon/recovery/past.h"
 #include "daemon/util/cluster_clock.h"
 
 /* Return true for a watch or a subscription, but not for a wait for a lock. */

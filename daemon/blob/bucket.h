@@ -15,7 +15,7 @@
 #define TALLY_DAEMON_BLOB_BUCKET_H
 
 #include "blob/chunk.h"
-#include "s3/object_store.h"
+#include "object/object_store.h"
 #include "wire/lineage.h"
 
 struct bucket;

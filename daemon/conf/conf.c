@@ -19,7 +19,7 @@
 #include "base/mem.h"
 #include "daemon/util/net.h"
 #include "daemon/util/tls.h"
-#include "s3/object_store.h"
+#include "object/object_store.h"
 #include "wire/msg.h"
 
 enum {

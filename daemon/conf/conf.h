@@ -15,7 +15,7 @@
 #include "base/err.h"
 #include "base/log.h"
 #include "daemon/util/rate.h"
-#include "s3/object_store.h"
+#include "object/object_store.h"
 
 /* Client roles; each includes the preceding ones. Root and the daemon's own
  * user are always administrators on the Unix socket. */

@@ -18,7 +18,7 @@
 #include "daemon/consensus/adapter.h"
 #include "daemon/util/disk_space.h"
 #include "daemon/consensus/budget.h"
-#include "raftdir/raftdir.h"
+#include "offline/raftdir.h"
 
 enum {
 	NODE_LAG_RING = 1024,

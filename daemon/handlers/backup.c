@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The backup operations; see service/backups.h. */
+/* The backup operations; see recovery/backups.h. */
 #include <config.h>
 
 #include "daemon/handlers/handlers.h"
@@ -8,7 +8,7 @@
 #include <sys/param.h>
 
 #include "base/mem.h"
-#include "daemon/service/backups.h"
+#include "daemon/recovery/backups.h"
 #include "fsm/query.h"
 
 enum {

@@ -11,7 +11,7 @@
 
 #include "base/mem.h"
 #include "daemon/api/read_barrier.h"
-#include "daemon/service/past.h"
+#include "daemon/recovery/past.h"
 
 enum {
 	DOWNLOADS_MAX = 64, /* each holds one chunk */

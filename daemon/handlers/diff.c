@@ -15,7 +15,7 @@
 #include "daemon/api/point.h"
 #include "daemon/handlers/compare.h"
 #include "daemon/handlers/scan.h"
-#include "daemon/service/past.h"
+#include "daemon/recovery/past.h"
 #include "fsm/history_paths.h"
 #include "wire/text.h"
 

@@ -11,7 +11,7 @@
 #include "base/mem.h"
 #include "daemon/api/past_read.h"
 #include "daemon/api/point.h"
-#include "daemon/service/past.h"
+#include "daemon/recovery/past.h"
 #include "wire/dump.h"
 
 enum {

@@ -11,7 +11,7 @@
 #include "daemon/handlers/account.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/metrics/usage.h"
-#include "daemon/service/archiver.h"
+#include "daemon/recovery/archiver.h"
 #include "daemon/service/trend_file.h"
 
 /* --- Health */

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The operations of the online restore; see undo.h and service/restore.h. */
+/* The operations of the online restore; see undo.h and recovery/restore.h. */
 #include <config.h>
 
 #include "daemon/handlers/handlers.h"
@@ -8,7 +8,7 @@
 #include <stdio.h>
 
 #include "daemon/handlers/undo.h"
-#include "daemon/service/restore.h"
+#include "daemon/recovery/restore.h"
 #include "wire/point.h"
 
 struct restoration {

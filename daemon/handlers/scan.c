@@ -7,7 +7,7 @@
 #include <inttypes.h>
 
 #include "daemon/handlers/handlers.h"
-#include "daemon/service/past.h"
+#include "daemon/recovery/past.h"
 
 enum {
 	SCANS_MAX = 8,

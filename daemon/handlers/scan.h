@@ -8,7 +8,7 @@
 #define TALLY_DAEMON_HANDLERS_SCAN_H
 
 #include "daemon/api/request.h"
-#include "daemon/service/backups.h"
+#include "daemon/recovery/backups.h"
 
 enum { SCAN_PAGE_MAX = 10000 };
 

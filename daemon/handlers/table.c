@@ -4,11 +4,11 @@
 
 #include "daemon/handlers/handlers.h"
 
-#include "daemon/service/backups.h"
+#include "daemon/recovery/backups.h"
 #include "daemon/service/key_use.h"
 #include "daemon/service/lease_expiry.h"
-#include "daemon/service/past.h"
-#include "daemon/service/restore.h"
+#include "daemon/recovery/past.h"
+#include "daemon/recovery/restore.h"
 #include "daemon/service/subscribers.h"
 #include "daemon/service/trend_file.h"
 

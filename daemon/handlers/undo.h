@@ -13,7 +13,7 @@
 #include "archive/archive.h"
 #include "backup/catalog.h"
 #include "daemon/api/request.h"
-#include "daemon/service/backups.h"
+#include "daemon/recovery/backups.h"
 #include "fsm/undo.h"
 
 struct undo_backup {

@@ -10,9 +10,9 @@
 
 #include "base/log.h"
 #include "daemon/api/point.h"
-#include "daemon/service/job_command.h"
-#include "daemon/service/past.h"
-#include "daemon/service/undo_report.h"
+#include "daemon/recovery/job_command.h"
+#include "daemon/recovery/past.h"
+#include "daemon/recovery/undo_report.h"
 #include "daemon/util/cluster_clock.h"
 #include "wire/text.h"
 

@@ -20,7 +20,7 @@
 #include "daemon/consensus/node.h"
 #include "daemon/util/data_dir.h"
 #include "daemon/util/node_id.h"
-#include "raftdir/raftdir.h"
+#include "offline/raftdir.h"
 #include "store/store.h"
 #include "base/notify.h"
 #include "base/clock.h"

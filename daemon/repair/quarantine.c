@@ -17,7 +17,7 @@
 #include "backup/io.h"
 #include "base/file.h"
 #include "daemon/util/alarm.h"
-#include "raftdir/raftdir.h"
+#include "offline/raftdir.h"
 
 #define QUARANTINE "corrupt"
 #define REDUNDANT "redundant"

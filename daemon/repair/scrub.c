@@ -20,7 +20,7 @@
 #include "daemon/util/alarm.h"
 #include "daemon/util/data_dir.h"
 #include "daemon/util/restart.h"
-#include "raftdir/raftdir.h"
+#include "offline/raftdir.h"
 
 enum {
 	SCRUB_TICK_MS = 1000,

@@ -9,7 +9,7 @@
 #include <sys/param.h>
 
 #include "daemon/metrics/metrics.h"
-#include "daemon/service/archiver.h"
+#include "daemon/recovery/archiver.h"
 #include "daemon/util/fd_limit.h"
 #include "wire/json.h"
 #include "wire/text.h"

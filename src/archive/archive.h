@@ -13,7 +13,7 @@
 #include "backup/crypt.h"
 #include "backup/point.h"
 #include "base/clock.h"
-#include "s3/object_store.h"
+#include "object/object_store.h"
 #include "store/journal.h"
 
 enum { ARCHIVE_CLUSTER_HEX_LEN = 2 * STORE_CLUSTER_ID_LEN };

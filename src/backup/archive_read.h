@@ -12,7 +12,7 @@
 #include "backup/manifest.h"
 #include "backup/part.h"
 #include "backup/progress.h"
-#include "s3/object_store.h"
+#include "object/object_store.h"
 
 struct backup_reader;
 

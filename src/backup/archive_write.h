@@ -16,7 +16,7 @@
 #include "backup/manifest.h"
 #include "backup/progress.h"
 #include "base/bytes.h"
-#include "s3/object_store.h"
+#include "object/object_store.h"
 
 struct backup_writer;
 

@@ -13,7 +13,7 @@
 #include <cjson/cJSON.h>
 
 #include "backup/manifest.h"
-#include "s3/object_store.h"
+#include "object/object_store.h"
 
 #define BACKUP_MARK_NAME "corrupt"
 

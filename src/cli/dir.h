@@ -9,7 +9,7 @@
 
 #include "backup/peek.h"
 #include "cli/cli.h"
-#include "raftdir/raftdir.h"
+#include "offline/raftdir.h"
 
 enum { CLI_DIR_HEX_LEN = 2 * STORE_CLUSTER_ID_LEN + 1 };
 

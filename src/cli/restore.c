@@ -22,7 +22,7 @@
 #include "cli/archive.h"
 #include "cli/dir.h"
 #include "cli/restore.h"
-#include "s3/backend.h"
+#include "object/backend.h"
 #include "wire/point.h"
 #include "wire/text.h"
 

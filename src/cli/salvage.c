@@ -20,7 +20,7 @@
 #include <unistd.h>
 
 #include "backup/io.h"
-#include "backup/salvage.h"
+#include "offline/salvage.h"
 #include "base/mem.h"
 #include "wire/cmd.h"
 

@@ -5,7 +5,7 @@
 #include <stdint.h>
 #include <stdlib.h>
 
-#include "raftdir/raftdir.h"
+#include "offline/raftdir.h"
 
 /* Fuzz the parsers of log segments and configurations. */
 

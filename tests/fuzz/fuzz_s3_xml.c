@@ -2,7 +2,7 @@
 /* Fuzz the reader of S3 responses. */
 #include <config.h>
 
-#include "s3/xml.h"
+#include "object/xml.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

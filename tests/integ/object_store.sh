@@ -8,6 +8,6 @@ set -eu
 . "$top_srcdir/tests/integ/minio_lib.sh"
 
 start_minio
-TEST_BUCKET=s3://tally "${top_builddir:?}/tests/unit/src/s3/test_object_store"
+TEST_BUCKET=s3://tally "${top_builddir:?}/tests/unit/src/object/test_object_store"
 s3_curl 'tally?uploads=' >"$work/uploads"
 ! grep '<UploadId>' "$work/uploads" || fail "a multipart upload was left over"

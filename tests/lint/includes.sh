@@ -27,9 +27,9 @@ awk '
 			reject("allowed only in " users)
 	}
 	BEGIN {
-		order("src", "base wire store fsm blob s3 backup archive audit raftdir client libtally cli")
+		order("src", "base wire store fsm blob object backup archive audit offline client libtally cli")
 		order("daemon", "util metrics conf http transport apply consensus " \
-		    "snapshot cluster blob repair service api ui handlers")
+		    "snapshot cluster blob repair service recovery api ui handlers")
 		order("fs", "util supervisor rpc core kv blob lock virtual fuse")
 	}
 	!/^# *include *[<"]/ { next }
@@ -37,15 +37,15 @@ awk '
 		split($0, part, /[<">]/)
 		header = part[2]
 		restrict("lmdb[.]h", "src/store/")
-		restrict("raft[./]", "daemon/consensus/|src/raftdir/")
+		restrict("raft[./]", "daemon/consensus/|src/offline/")
 		restrict("uv[.]h", "daemon/")
 		restrict("yaml[.]h", "daemon/conf/")
 		restrict("fuse|fs/", "fs/")
 		restrict("daemon/", "daemon/")
-		restrict("store/", "src/(store|fsm|backup|archive|audit)/|daemon/")
-		restrict("fsm/", "src/(fsm/|backup/(plan|salvage)[.]c)|daemon/")
+		restrict("store/", "src/(store|fsm|backup|archive|audit)/|src/offline/salvage[.]c|daemon/")
+		restrict("fsm/", "src/(fsm/|(backup/plan|offline/salvage)[.]c)|daemon/")
 		restrict("blob/", "src/(blob|backup|archive)/|daemon/")
-		restrict("raftdir/", "src/(raftdir|cli)/|daemon/(consensus|repair)/")
+		restrict("offline/", "src/(offline|cli)/|daemon/(consensus|repair)/")
 		restrict("client/", "src/(client|libtally|cli)/|fs/")
 		restrict("libtally/", "src/libtally/")
 		restrict("cli/", "src/cli/")

@@ -110,8 +110,8 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_history_bounds \
 	tests/unit/src/fsm/test_history_chunk \
 	tests/unit/src/fsm/test_query \
-	tests/unit/src/raftdir/test_raftdir \
-	tests/unit/src/s3/test_object_store \
+	tests/unit/src/offline/test_raftdir \
+	tests/unit/src/object/test_object_store \
 	tests/unit/src/store/test_store \
 	tests/unit/src/store/test_store_integrity \
 	tests/unit/src/store/test_store_lineage \

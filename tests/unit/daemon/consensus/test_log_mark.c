@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include "lib/run.h"
-#include "raftdir/raftdir.h"
+#include "offline/raftdir.h"
 
 static _Atomic unsigned mark_syncs;
 

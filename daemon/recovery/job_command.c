@@ -1,0 +1,134 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Proposes commands from a job's thread, and waits for their results. */
+#include <config.h>
+
+#include "daemon/recovery/job_command.h"
+
+#include <poll.h>
+#include <semaphore.h>
+#include <sodium.h>
+#include <stdlib.h>
+
+#include "base/mem.h"
+#include "daemon/consensus/budget.h"
+#include "daemon/recovery/backups_priv.h"
+#include "daemon/recovery/undo_report.h"
+
+enum { PAUSE_MS = 20 };
+
+/* Shared with the API thread, because a job that is cancelled stops waiting. */
+struct call {
+	struct proposal proposal;
+	sem_t done;
+	atomic_uint refs;
+};
+
+static void call_unref(struct call *c)
+{
+	if (atomic_fetch_sub(&c->refs, 1) > 1)
+		return;
+	host_proposal_fini(&c->proposal);
+	(void)sem_destroy(&c->done);
+	free(c);
+}
+
+static void on_result(struct proposal *p)
+{
+	struct call *c = list_of(p, struct call, proposal);
+
+	(void)sem_post(&c->done);
+	call_unref(c);
+}
+
+/* Propose cmd and wait. Returns a failure to replicate it; a refusal is in
+ * out->err. */
+static int propose_once(struct backups *b, const struct cmd *cmd,
+    bool needs_space, struct cmd_result *out, struct tally_errmsg *msg)
+{
+	struct call *c = tally_new(struct call);
+	bool is_done = false;
+	int err;
+
+	(void)sem_init(&c->done, 0, 0);
+	c->refs = 2;
+	c->proposal.on_done = on_result;
+	c->proposal.grows = needs_space;
+	err = host_propose(b->host, cmd, &c->proposal);
+	if (err)
+		c->refs = 1;
+	while (!err && !is_done) {
+		struct timespec until;
+
+		(void)clock_gettime(CLOCK_REALTIME, &until);
+		until.tv_sec++;
+		is_done = sem_timedwait(&c->done, &until) == 0;
+		if (!is_done && b->is_stopping)
+			err = TALLY_EUNKNOWN;
+	}
+	if (is_done && !(err = c->proposal.err)) {
+		*out = c->proposal.result;
+		cmd_result_init(&c->proposal.result);
+	}
+	if (err == TALLY_EFULL)
+		(void)budget_explain(&c->proposal, msg);
+	call_unref(c);
+	return err;
+}
+
+bool job_pause(struct backups *b, tally_msec deadline_ms)
+{
+	if (b->is_stopping || tally_clock_mono_ms() >= deadline_ms)
+		return false;
+	(void)poll(NULL, 0, PAUSE_MS);
+	return true;
+}
+
+int job_execute(struct backups *b, const struct cmd *cmd, bool needs_space,
+    struct cmd_result *out, struct tally_errmsg *msg)
+{
+	const tally_msec deadline_ms = tally_clock_mono_ms() + JOB_PATIENCE_MS;
+	bool is_unknown = false;
+	int err;
+
+	cmd_result_init(out);
+	do {
+		err = propose_once(b, cmd, needs_space, out, msg);
+		is_unknown |= err == TALLY_EUNKNOWN;
+	} while ((err == TALLY_EUNKNOWN || err == TALLY_ENOQUORUM ||
+		     err == TALLY_EBUSY) &&
+		 job_pause(b, deadline_ms));
+	if (err)
+		return is_unknown ? TALLY_EUNKNOWN : err;
+	return out->err;
+}
+
+int job_undo(struct backups *b, const struct cmd *cmd, bool needs_space,
+    struct undo_summary *out, uint64_t *out_revision, struct tally_errmsg *msg)
+{
+	struct cmd keyed = *cmd;
+	struct cmd_result result;
+	uint8_t key[16];
+	int err;
+
+	randombytes_buf(key, sizeof(key));
+	if (!keyed.idem.len)
+		keyed.idem = tally_bytes(key, sizeof(key));
+	err = job_execute(b, &keyed, needs_space, &result, msg);
+	*out = (struct undo_summary){0};
+	*out_revision = !err && result.changed ? result.revision : 0;
+	if ((!err || err == TALLY_ECOMPARE) &&
+	    undo_summary_decode(tally_buf_bytes(&result.data), out))
+		err = TALLY_EUNKNOWN;
+	cmd_result_fini(&result);
+	if (err == TALLY_ECOMPARE)
+		return undo_explain(cmd, out, msg);
+	if (err == TALLY_EINVAL)
+		return tally_fail(msg, err,
+		    "this Idempotency-Key was used for a different request");
+	if (err == TALLY_EUNKNOWN)
+		return tally_fail(msg, err,
+		    "no quorum has responded, and the change was applied "
+		    "either "
+		    "completely or not at all; see `tally history`");
+	return err;
+}

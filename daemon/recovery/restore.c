@@ -1,0 +1,275 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The restore service, which runs one job at a time: a restore, a piece of an
+ * upload, or the removal of what an interrupted restore has staged. */
+#include <config.h>
+
+#include "daemon/recovery/restore_priv.h"
+#include "daemon/util/cluster_clock.h"
+
+#include <fcntl.h>
+#include <inttypes.h>
+#include <sodium.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/log.h"
+#include "base/mem.h"
+#include "fsm/fsm.h"
+
+enum {
+	UPLOAD_IDLE_MS = 600000, /* then an unused upload is deleted */
+	/* The leader then assumes that the restoring node is lost. */
+	STAGE_AGE_MAX_S = 24 * 3600,
+	SWEEP_MS = 5000,
+};
+
+struct restores {
+	struct backup_job job;
+	bool is_busy; /* the job owns the fields up to the sweep */
+	struct restore_order *order;
+	struct restore_piece *piece;
+	uint64_t id;
+	uint64_t revision;
+	struct restore_progress progress;
+
+	char *upload; /* its name; NULL if there is none */
+	int upload_fd;
+	uint64_t upload_bytes;
+	tally_msec upload_ms;
+
+	struct backup_job sweep;
+	bool is_sweeping;
+	uint64_t sweep_id;
+	tally_msec sweep_at_ms;
+};
+
+static struct restores *restores_of(struct backup_job *j)
+{
+	return list_of(j, struct restores, job);
+}
+
+static int start(struct host *h, struct restores *s,
+    int (*run)(struct backup_job *j), void (*done)(struct backup_job *j),
+    struct tally_errmsg *msg)
+{
+	int err;
+
+	s->job.run = run;
+	s->job.done = done;
+	err = backups_submit(backups_of(h), &s->job);
+	s->is_busy = !err;
+	return err ? tally_fail(msg, err, "%s", s->job.msg.text) : 0;
+}
+
+static int check_idle(
+    struct host *h, const struct restores *s, struct tally_errmsg *msg)
+{
+	if (s->is_busy)
+		return tally_fail(msg, TALLY_EEXIST,
+		    "this node is already running a restore; wait for it to "
+		    "end");
+	return host_check_serving(h, TALLY_ENOQUORUM, msg);
+}
+
+/* --- Uploads */
+
+static void drop_upload(struct restores *s)
+{
+	if (s->upload)
+		(void)close(s->upload_fd);
+	free(s->upload);
+	s->upload = NULL;
+}
+
+static int check_upload(
+    const struct restores *s, const char *name, struct tally_errmsg *msg)
+{
+	if (s->upload && strcmp(s->upload, name) == 0)
+		return 0;
+	return tally_fail(msg, TALLY_ENOTFOUND,
+	    "this node has no upload \"%s\"; it may have restarted or received "
+	    "another, so upload the backup again",
+	    name);
+}
+
+static int create_upload(struct restores *s, const char *dir)
+{
+	char *path = tally_format("%s/.upload-XXXXXX", dir);
+	int err = 0;
+
+	drop_upload(s);
+	s->upload_fd = mkostemp(path, O_CLOEXEC);
+	s->upload_bytes = 0;
+	if (s->upload_fd >= 0) {
+		s->upload = tally_format("%s", s->piece->upload);
+		(void)unlink(path);
+	} else {
+		err = tally_fail_errno(&s->job.msg, "create a file in", dir);
+	}
+	free(path);
+	return err;
+}
+
+static int write_piece(struct backup_job *j)
+{
+	const char *dir = j->backups->conf->backup.dir;
+	struct restores *s = restores_of(j);
+	const struct restore_piece *p = s->piece;
+	int err = p->offset ? check_upload(s, p->upload, &j->msg)
+			    : create_upload(s, dir);
+
+	if (err)
+		return err;
+	if (p->offset > s->upload_bytes)
+		return tally_fail(&j->msg, TALLY_ERANGE,
+		    "the upload has only %" PRIu64 " bytes", s->upload_bytes);
+	err = restore_check_scratch(j->backups, p->data.len, &j->msg);
+	if (!err && lseek(s->upload_fd, (off_t)p->offset, SEEK_SET) < 0)
+		err = tally_fail_errno(&j->msg, "seek in a file in", dir);
+	if (!err)
+		err = backup_io_write(s->upload_fd, p->data, dir, &j->msg);
+	if (err)
+		drop_upload(s);
+	else if (s->upload_bytes < p->offset + p->data.len)
+		s->upload_bytes = p->offset + p->data.len;
+	return err;
+}
+
+static void on_piece_written(struct backup_job *j)
+{
+	struct restores *s = restores_of(j);
+
+	s->is_busy = false;
+	s->upload_ms = tally_clock_mono_ms();
+	s->piece->on_done(s->piece, j->err, j->msg.text);
+}
+
+int restore_upload(
+    struct host *h, struct restore_piece *p, struct tally_errmsg *msg)
+{
+	struct restores *s = host_state(h, &restore_service);
+	int err = check_idle(h, s, msg);
+
+	if (err)
+		return err;
+	s->piece = p;
+	return start(h, s, write_piece, on_piece_written, msg);
+}
+
+/* --- Restores */
+
+static int run_order(struct backup_job *j)
+{
+	struct restores *s = restores_of(j);
+	int err = restore_run_order(
+	    j->backups, s->order, s->id, s->upload_fd, &s->revision, &j->msg);
+
+	if (s->order->upload)
+		drop_upload(s);
+	return err;
+}
+
+static void on_order_done(struct backup_job *j)
+{
+	struct restores *s = restores_of(j);
+
+	s->is_busy = false;
+	s->order->on_done(s->order, j->err, s->revision, j->msg.text);
+}
+
+int restore_submit(
+    struct host *h, struct restore_order *o, struct tally_errmsg *msg)
+{
+	struct restores *s = host_state(h, &restore_service);
+	int err = check_idle(h, s, msg);
+
+	if (!err && o->upload)
+		err = check_upload(s, o->upload, msg);
+	if (err)
+		return err;
+	s->order = o;
+	s->progress = (struct restore_progress){
+	    .source.cancel = &backups_of(h)->is_stopping};
+	o->progress = &s->progress;
+	randombytes_buf(&s->id, sizeof(s->id));
+	s->id |= 1;
+	return start(h, s, run_order, on_order_done, msg);
+}
+
+void restore_status(struct host *h, struct tally_buf *out)
+{
+	const struct restores *s = host_state(h, &restore_service);
+	const struct restore_progress *p = &s->progress;
+
+	if (!s->is_busy || s->job.run != run_order)
+		backups_progress_json("", "entries", 0, 0, out);
+	else if (p->step == RESTORE_READING)
+		backups_progress_json("reading the source", "entries",
+		    p->source.entries_done, p->source.entries_total, out);
+	else
+		backups_progress_json(
+		    p->step == RESTORE_COMPARING ? "comparing" : "applying",
+		    "changes", p->changes, 0, out);
+}
+
+/* --- Interrupted restores */
+
+static int sweep(struct backup_job *j)
+{
+	return restore_discard(
+	    j->backups, list_of(j, struct restores, sweep)->sweep_id);
+}
+
+static void on_swept(struct backup_job *j)
+{
+	list_of(j, struct restores, sweep)->is_sweeping = false;
+	if (!j->err)
+		tally_log(TALLY_LOG_INFO,
+		    "discarded the staged records of a restore", F_END);
+}
+
+/* Report whether this node, which is idle, should discard the staging area. */
+static bool is_abandoned(struct host *h, const struct stage_header *stage)
+{
+	const int64_t age_s = (cluster_clock_ns() - stage->begun_ns) / NS_PER_S;
+	uint64_t term;
+
+	if (stage->id && stage->node_id == h->opts.node_id)
+		return true;
+	return node_leads(h->parts.node, &term) &&
+	       (!stage->id || age_s > STAGE_AGE_MAX_S);
+}
+
+static void on_second(struct host *h, void *state)
+{
+	const tally_msec now = tally_clock_mono_ms();
+	struct stage_header stage = {0};
+	struct restores *s = state;
+	struct store_txn *t;
+
+	if (s->is_busy)
+		return;
+	if (now - s->upload_ms > UPLOAD_IDLE_MS)
+		drop_upload(s);
+	if (s->is_sweeping || now < s->sweep_at_ms ||
+	    host_snapshot_latest(h, &t) || fsm_restore_status(t, &stage) ||
+	    !is_abandoned(h, &stage))
+		return;
+	s->sweep_at_ms = now + SWEEP_MS;
+	s->sweep_id = stage.id;
+	s->sweep.run = sweep;
+	s->sweep.done = on_swept;
+	s->is_sweeping = backups_submit(backups_of(h), &s->sweep) == 0;
+}
+
+static void on_close(struct host *h, void *state)
+{
+	(void)h;
+	drop_upload(state);
+}
+
+const struct service restore_service = {
+    .size = sizeof(struct restores),
+    .on = {[SERVICE_SECOND] = on_second, [SERVICE_CLOSE] = on_close},
+};

@@ -1,0 +1,265 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The responses and refusals of reverts and restores. */
+#include <config.h>
+
+#include "daemon/recovery/undo_report.h"
+
+#include <inttypes.h>
+
+#include "wire/text.h"
+
+enum { LIST_BYTES_MAX = 16 << 20, SHOWN_PATH_MAX = 200 };
+
+static const struct {
+	const char *name, *cause, *remedy;
+} conflicts[UNDO_CONFLICTS] = {
+    [UNDO_CHANGED_LATER] = {"changed_later", "was changed again later",
+	"use --force to overwrite that change"},
+    [UNDO_NOT_EMPTY] = {"not_empty", "has entries that would remain",
+	"use --force to leave the directory"},
+    [UNDO_BLOCKED] = {"blocked", "has a file or a directory in its way",
+	"remove that first"},
+    [UNDO_LOCKED] = {"locked", "is locked, and would leave its path",
+	"wait for the holder (`tally locks`)"},
+    [UNDO_DENIED] = {"denied", "cannot be changed back: permission denied",
+	"get write access to it and its directory, or run this as root"},
+    [UNDO_UNRETAINED] = {"not_retained",
+	"has an earlier version that the history does not retain",
+	"restore it from a backup"},
+    [UNDO_UNRECORDED] = {"excluded",
+	"is excluded from the history, and would be lost",
+	"stop its writers, run `tally backup new` and restore with --saved ID"},
+    [UNDO_DEPENDENT] = {"dependent", "depends on an entry that is skipped",
+	"resolve that conflict"},
+};
+
+static const char *space_name(uint64_t space)
+{
+	return space == TALLY_SPACE_KEYS ? "keys" : "blobs";
+}
+
+/* --- lists */
+
+void undo_list_init(struct undo_list *l)
+{
+	*l = (struct undo_list){0};
+	tally_buf_init(&l->json, 2 * (size_t)LIST_BYTES_MAX);
+}
+
+void undo_list_add(
+    struct undo_list *l, struct tally_bytes tenant, const struct undo_item *i)
+{
+	static const char *const actions[] = {[UNDO_KEEP] = "keep",
+	    [UNDO_ADD] = "add",
+	    [UNDO_CHANGE] = "change",
+	    [UNDO_REMOVE] = "remove"};
+	const unsigned kind = i->kind_wanted ? i->kind_wanted
+			      : i->kind_now  ? i->kind_now
+					     : TALLY_KIND_FILE;
+
+	l->is_truncated = l->json.len >= LIST_BYTES_MAX;
+	if (l->is_truncated)
+		return;
+	tally_buf_printf(&l->json,
+	    "%s{\"op\":\"%s\",\"tenant\":\"%.*s\",\"space\":\"%s\","
+	    "\"type\":\"%s\",",
+	    l->json.len ? "," : "", actions[i->action], (int)tenant.len,
+	    (const char *)tenant.p, space_name(i->key.p[0]),
+	    tally_kind_name((enum tally_kind)kind));
+	if (i->conflict)
+		tally_buf_printf(&l->json,
+		    "\"reason\":\"%s\",\"message\":\"%s\",",
+		    conflicts[i->conflict].name, conflicts[i->conflict].cause);
+	tally_json_member(&l->json, "key", entry_key_path(i->key));
+	tally_buf_u8(&l->json, '}');
+}
+
+void undo_list_put(
+    const struct undo_list *l, const char *name, struct tally_buf *out)
+{
+	tally_buf_printf(out, ",\"%s\":[", name);
+	tally_buf_put(out, l->json.p, l->json.len);
+	tally_buf_u8(out, ']');
+}
+
+/* --- refusals */
+
+static int explain_conflict(
+    const struct undo_summary *s, struct tally_errmsg *msg)
+{
+	const uint64_t which = s->n[UNDO_F_CONFLICT];
+	const uint64_t count = s->n[UNDO_F_CONFLICTS];
+
+	if (!which)
+		return TALLY_ECOMPARE;
+	return tally_fail(msg,
+	    which == UNDO_DENIED ? TALLY_EACCES : TALLY_ECOMPARE,
+	    "%" PRIu64 " conflict%s: %s/%.*s %s; %s, or use --skip-conflicts "
+	    "to leave such entries as they are",
+	    count, count == 1 ? "" : "s, of which the first",
+	    space_name(s->n[UNDO_F_SPACE]),
+	    s->path_len < SHOWN_PATH_MAX ? s->path_len : SHOWN_PATH_MAX,
+	    (const char *)s->path, conflicts[which].cause,
+	    conflicts[which].remedy);
+}
+
+static int explain_unrecoverable(const struct cmd *cmd,
+    const struct undo_summary *s, struct tally_errmsg *msg)
+{
+	const char *const or_save =
+	    cmd->type == CMD_REVERT
+		? ""
+		: ", or run `tally backup new` and repeat with --saved ID";
+
+	if (s->n[UNDO_F_BY_DISK])
+		return tally_fail(msg, TALLY_EFULL,
+		    "the disks lack the space to retain what is overwritten "
+		    "(%" PRIu64
+		    " bytes), so it would be lost; first delete the large "
+		    "entries that --dry-run lists, or free other disk "
+		    "space%s%s",
+		    s->n[UNDO_F_NEEDED], or_save,
+		    *or_save ? " if backup.dir has room" : "");
+	if (!s->n[UNDO_F_LIMIT])
+		return tally_fail(msg, TALLY_ETOOBIG,
+		    "the history is turned off, so what is overwritten would "
+		    "be lost; turn it on (`tally history limits`)%s",
+		    or_save);
+	return tally_fail(msg, TALLY_ETOOBIG,
+	    "what is overwritten would not fit in the history, and would be "
+	    "lost: with the other tenants' shares it needs %" PRIu64
+	    " bytes, and %" PRIu64 " are allowed; narrow the scope, or raise "
+	    "the limit (`tally history limits`)%s",
+	    s->n[UNDO_F_NEEDED], s->n[UNDO_F_LIMIT], or_save);
+}
+
+static int explain_no_match(const struct cmd *cmd, struct tally_errmsg *msg)
+{
+	if (cmd->type == CMD_REVERT)
+		return tally_fail(msg, TALLY_ENOTFOUND,
+		    "no change that you may see matches the selection; `tally "
+		    "history` lists the changes");
+	return tally_fail(msg, TALLY_ENOTFOUND,
+	    "tenant \"%.*s\" has no keys or blobs%s%.*s, either now or then",
+	    (int)cmd->tenant.len, (const char *)cmd->tenant.p,
+	    cmd->key.len ? " at or below " : "", (int)cmd->key.len,
+	    cmd->key.len ? (const char *)cmd->key.p : "");
+}
+
+int undo_explain(const struct cmd *cmd, const struct undo_summary *s,
+    struct tally_errmsg *msg)
+{
+	switch ((enum undo_problem)s->n[UNDO_F_PROBLEM]) {
+	case UNDO_OUT_OF_RANGE:
+		return tally_fail(msg, TALLY_ERANGE,
+		    "the history no longer covers the selection; see `tally "
+		    "history status`");
+	case UNDO_IN_GAP:
+		return tally_fail(msg, TALLY_ERANGE,
+		    "the history of this path was purged or is excluded; use "
+		    "a later point, or restore it from a backup");
+	case UNDO_NO_MATCH:
+		return explain_no_match(cmd, msg);
+	case UNDO_HIDDEN:
+		return tally_fail(msg, TALLY_EACCES,
+		    "permission denied: a selected revision or rename has also "
+		    "changed entries that you may not read");
+	case UNDO_TOO_LARGE:
+		return tally_fail(msg, TALLY_ETOOBIG,
+		    "the selection exceeds the limits for one atomic change "
+		    "(%d changes, or fewer if modes apply; 192 MiB); narrow it "
+		    "by tenant, path or time, "
+		    "or restore offline",
+		    UNDO_CHANGES_MAX);
+	case UNDO_HAS_CONFLICTS:
+		return explain_conflict(s, msg);
+	case UNDO_OVER_QUOTA:
+		return tally_fail(msg, TALLY_EQUOTA,
+		    "quota exceeded: the tenant would use %" PRIu64
+		    " of %" PRIu64 " bytes or entries; reduce the usage or "
+		    "raise the limit (admin/limits/set)",
+		    s->n[UNDO_F_NEEDED], s->n[UNDO_F_LIMIT]);
+	case UNDO_UNRECOVERABLE:
+		return explain_unrecoverable(cmd, s, msg);
+	case UNDO_NEWER_THAN_BACKUP:
+		return tally_fail(msg, TALLY_ECOMPARE,
+		    "it would overwrite a write that is newer than the --saved "
+		    "backup, and the history could not retain it; stop the "
+		    "writers, and take another backup");
+	case UNDO_STORE_FULL:
+		return tally_fail(msg, TALLY_EFULL,
+		    "store full: the result would exceed max_store_bytes "
+		    "(%" PRIu64 "); delete entries, or raise it on every node",
+		    s->n[UNDO_F_LIMIT]);
+	case UNDO_UNSTORED:
+		return tally_fail(msg, TALLY_ECOMPARE,
+		    "the selection has come to include another blob in the "
+		    "meantime; run the command again");
+	case UNDO_OK:
+	case UNDO_INVALID:
+	case UNDO_PROBLEMS:
+		break;
+	}
+	return tally_fail(msg, TALLY_EINVAL, "the selection is invalid");
+}
+
+/* --- results */
+
+/* Append a word so that a shell reads it unchanged. */
+static void put_quoted(struct tally_buf *out, struct tally_bytes word)
+{
+	tally_buf_u8(out, '\'');
+	for (size_t i = 0; i < word.len; i++)
+		if (word.p[i] == '\'')
+			tally_buf_str(out, "'\\''");
+		else
+			tally_buf_u8(out, word.p[i]);
+	tally_buf_u8(out, '\'');
+}
+
+static void put_undo(const struct cmd *cmd, const struct undo_summary *s,
+    uint64_t revision, const char *saved, struct tally_buf *out)
+{
+	struct tally_buf text;
+
+	tally_buf_init(&text, 8 * TALLY_PATH_MAX);
+	if (s->n[UNDO_F_IS_RECORDED])
+		tally_buf_printf(&text, "tally revert %" PRIu64 "%s", revision,
+		    !cmd->tenant.len && s->n[UNDO_F_OTHER_TENANTS]
+			? " --all-tenants"
+			: "");
+	else if (saved)
+		tally_buf_printf(&text,
+		    "tally restore --from %s --saved \"$(tally backup new)\"",
+		    saved);
+	if (text.len && cmd->tenant.len &&
+	    !(s->n[UNDO_F_IS_RECORDED] && tally_tenant_is_default(cmd->tenant)))
+		tally_buf_printf(&text, " -t %.*s", (int)cmd->tenant.len,
+		    (const char *)cmd->tenant.p);
+	if (text.len && !s->n[UNDO_F_IS_RECORDED] && cmd->key.len) {
+		tally_buf_str(&text, " --prefix ");
+		put_quoted(&text, cmd->key);
+	}
+	if (text.len) {
+		tally_buf_str(&text, " --yes");
+		tally_buf_u8(out, ',');
+		tally_json_member(out, "undo", tally_buf_bytes(&text));
+	}
+	tally_buf_fini(&text);
+}
+
+void undo_put_result(const struct cmd *cmd, const struct undo_summary *s,
+    uint64_t revision, const char *saved, struct tally_buf *out)
+{
+	tally_buf_printf(out,
+	    ",\"added\":%" PRIu64 ",\"changed\":%" PRIu64
+	    ",\"removed\":%" PRIu64 ",\"expired\":%" PRIu64
+	    ",\"skipped\":%" PRIu64,
+	    s->n[UNDO_F_ADDED], s->n[UNDO_F_CHANGED], s->n[UNDO_F_REMOVED],
+	    s->n[UNDO_F_EXPIRED],
+	    cmd->number == UNDO_SKIP ? s->n[UNDO_F_CONFLICTS] : 0);
+	if (!revision)
+		return;
+	tally_buf_printf(out, ",\"revision\":%" PRIu64, revision);
+	put_undo(cmd, s, revision, saved, out);
+}

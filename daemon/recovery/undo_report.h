@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Describes the plan or the result of a revert or restore (fsm/undo.h) to the
+ * client. Any thread.
+ */
+#ifndef TALLY_DAEMON_RECOVERY_UNDO_REPORT_H
+#define TALLY_DAEMON_RECOVERY_UNDO_REPORT_H
+
+#include "fsm/undo.h"
+
+/* The JSON objects of one array in a response, which is cut at 16 MiB. */
+struct undo_list {
+	struct tally_buf json;
+	bool is_truncated;
+};
+
+void undo_list_init(struct undo_list *l);
+/* Add the item of that tenant. Only its key, action, kinds and conflict count.
+ */
+void undo_list_add(
+    struct undo_list *l, struct tally_bytes tenant, const struct undo_item *i);
+/* Append the list as a member of an object that has begun. */
+void undo_list_put(
+    const struct undo_list *l, const char *name, struct tally_buf *out);
+
+/* Explain the problem in the summary of cmd, and return its error code. */
+int undo_explain(const struct cmd *cmd, const struct undo_summary *s,
+    struct tally_errmsg *msg);
+
+/* Append the counts to an object that has begun. Unless revision is 0, add it
+ * and the command that undoes it; saved is the backup that cmd names, or NULL.
+ */
+void undo_put_result(const struct cmd *cmd, const struct undo_summary *s,
+    uint64_t revision, const char *saved, struct tally_buf *out);
+
+#endif

@@ -1,0 +1,99 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Named objects in a local directory or an S3 bucket, behind one interface.
+ *
+ * An object appears atomically and is durable when the call that stores it
+ * returns. Names are relative paths whose components do not start with a dot.
+ * Every call blocks. A handle is used by one thread at a time; opening one is
+ * cheap and performs no I/O on the destination.
+ *
+ * Errors: TALLY_ENOTFOUND for a missing object, TALLY_ECONN if the server is
+ * still unavailable after the last attempt, TALLY_EPERM if it rejects the
+ * credentials, TALLY_EAGAIN while the circuit breaker (base/breaker.h) is
+ * tripped, TALLY_EINTR on cancellation, and file system errors.
+ */
+#ifndef TALLY_OBJECT_OBJECT_STORE_H
+#define TALLY_OBJECT_OBJECT_STORE_H
+
+#include "base/buf.h"
+#include "base/err.h"
+
+enum { OBJECT_NAME_MAX = 512 };
+
+/* S3 settings. NULL or "" selects the environment variable shown. The variables
+ * AWS_SESSION_TOKEN and AWS_CA_BUNDLE also apply. */
+struct object_store_opts {
+	const char *endpoint;   /* AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL */
+	const char *region;     /* AWS_REGION, AWS_DEFAULT_REGION */
+	const char *access_key; /* AWS_ACCESS_KEY_ID */
+	const char *secret_key; /* AWS_SECRET_ACCESS_KEY */
+	/* Attempts per request, with exponential backoff. 0 selects
+	 * AWS_MAX_ATTEMPTS, or 8 (about 10 s). */
+	unsigned attempts;
+	/* Optional; polled at least once a second during a request. */
+	bool (*is_cancelled)(void *arg);
+	void *arg;
+};
+
+struct object_store;
+struct object_writer;
+
+/* Report whether location has the form s3://... */
+bool object_store_is_s3(const char *location);
+
+/* Open a directory path or s3://BUCKET[/PREFIX]. opts may be NULL; its strings
+ * are copied. Directories are created on the first write, buckets never.
+ * Returns TALLY_EINVAL for a malformed location or missing credentials. */
+int object_store_open(const char *location,
+    const struct object_store_opts *opts, struct object_store **out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Free s, which may be NULL. */
+void object_store_close(struct object_store *s);
+
+/* Store data, replacing any object of that name. */
+int object_put(struct object_store *s, const char *name,
+    struct tally_bytes data, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Store data unless the name exists. Returns TALLY_EEXIST only if the existing
+ * contents differ, so the call can be repeated after an unknown outcome. */
+int object_create(struct object_store *s, const char *name,
+    struct tally_bytes data, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Store the contents of the regular file fd, using bounded memory. */
+int object_upload(struct object_store *s, const char *name, int fd,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* Store an object of unknown size (a multipart upload on S3). Both commit and
+ * abort free the writer. After a failed write, only abort is allowed. */
+int object_writer_open(struct object_store *s, const char *name,
+    struct object_writer **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+int object_writer_write(struct object_writer *w, struct tally_bytes data,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+int object_writer_commit(
+    struct object_writer *w, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+void object_writer_abort(struct object_writer *w);
+
+/* Return the size of an object in bytes. */
+int object_stat(struct object_store *s, const char *name, uint64_t *out_size,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Append a whole object to out; TALLY_ETOOBIG if it exceeds out's limit. */
+int object_get(struct object_store *s, const char *name, struct tally_buf *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Append len bytes from offset to out, or fewer at the end of the object. */
+int object_read(struct object_store *s, const char *name, uint64_t offset,
+    size_t len, struct tally_buf *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Write a whole object to fd, using bounded memory. Does not sync fd. */
+int object_download(struct object_store *s, const char *name, int fd,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* Delete an object. A missing object is not an error. */
+int object_delete(struct object_store *s, const char *name,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* Call fn in byte order for every object, at any depth, whose name starts with
+ * prefix and sorts after `after` (NULL for all). fn may use s; a nonzero result
+ * ends the listing and is returned. A missing directory is empty. */
+typedef int (*object_list_fn)(const char *name, uint64_t size, void *arg);
+int object_list(struct object_store *s, const char *prefix, const char *after,
+    object_list_fn fn, void *arg, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+#endif

@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Signed requests to one S3 bucket (AWS Signature Version 4, through libcurl),
+ * with retries. A client is used by one thread at a time.
+ */
+#ifndef TALLY_OBJECT_REQUEST_H
+#define TALLY_OBJECT_REQUEST_H
+
+#include "object/object_store.h"
+
+struct s3_client;
+
+struct s3_request {
+	const char *method;
+	const char *name; /* below the client's prefix; NULL for the bucket */
+	/* Name and value pairs, sorted by name as the signature requires, and
+	 * terminated by a NULL name. Pairs with a NULL value are omitted. */
+	const char *query[5][2];
+	const char *header; /* one additional header line, or NULL */
+	struct tally_bytes body;
+	struct tally_buf *response; /* a successful body is appended, if set */
+	bool no_retry;
+
+	/* Results. */
+	long status;
+	uint64_t content_length;
+	char etag[128];
+};
+
+/* Create a client for s3://BUCKET[/PREFIX]. Returns TALLY_EINVAL for invalid
+ * settings, or TALLY_ENOTSUP if libcurl cannot be loaded. */
+int s3_client_new(const char *url, const struct object_store_opts *opts,
+    struct s3_client **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+void s3_client_free(struct s3_client *c);
+
+/* Return the key prefix, which is empty or ends with a slash. */
+const char *s3_client_prefix(const struct s3_client *c);
+
+/* Send r and wait for the response. Returns the errors of object_store.h,
+ * TALLY_EEXIST for status 412, or TALLY_ERANGE for status 416. */
+int s3_send(
+    struct s3_client *c, struct s3_request *r, struct tally_errmsg *msg);
+
+#endif

@@ -1,0 +1,487 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Builds a new store from a corrupt store and the intact part of its log. */
+#include <config.h>
+
+#include "offline/salvage.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "backup/io.h"
+#include "base/mem.h"
+#include "fsm/fsm.h"
+#include "store/salvage.h"
+#include "wire/entry.h"
+#include "wire/topic.h"
+
+enum {
+	SALVAGE_MAP_MIN = 256 << 20,
+	SALVAGE_MAP_FACTOR = 4,  /* times the size of the store and the log */
+	SALVAGE_TENANT_LEN = 24, /* a tenant record without limits */
+	SALVAGE_NAME_MAX = 64,
+};
+
+/* Only a restore or recovery takes revisions this high. */
+static const uint64_t salvage_jumped = (uint64_t)1 << 40;
+
+struct loss {
+	enum store_loss kind;
+	enum store_db db;
+	struct tally_bytes key; /* owned */
+};
+
+struct salvage {
+	struct salvage_info info;
+	struct store_ancestry ancestry;
+	struct backup_path scratch_dir, result_dir;
+	uint64_t map_bytes;
+	struct store *scratch;
+	struct fsm *fsm;
+	struct tally_buf losses; /* array of struct loss; sorted once copied */
+	char *tenants[FSM_TENANTS_MAX + 1]; /* names by id */
+};
+
+/* --- the list of affected records */
+
+static struct loss *losses_of(const struct salvage *s, size_t *out_n)
+{
+	*out_n = s->losses.len / sizeof(struct loss);
+	return (struct loss *)(void *)s->losses.p;
+}
+
+static void loss_free(struct loss *l)
+{
+	free((void *)(uintptr_t)l->key.p);
+}
+
+static void losses_clear(struct salvage *s)
+{
+	size_t n;
+	struct loss *all = losses_of(s, &n);
+
+	for (size_t i = 0; i < n; i++)
+		loss_free(&all[i]);
+	tally_buf_reset(&s->losses);
+}
+
+static void on_loss(
+    enum store_loss kind, enum store_db db, struct tally_bytes key, void *arg)
+{
+	struct salvage *s = arg;
+	struct loss l = {.kind = kind, .db = db};
+
+	if (db == STORE_ENTRY && key.len < ENTRY_KEY_HEAD_LEN)
+		return;
+	l.key = tally_bytes(tally_memdup(key.p, key.len), key.len);
+	tally_buf_put(&s->losses, &l, sizeof(l));
+	if (s->losses.err)
+		loss_free(&l);
+}
+
+static int loss_compare_keys(const void *x, const void *y)
+{
+	const struct loss *a = x, *b = y;
+	int order = a->db != b->db ? (int)a->db - (int)b->db
+				   : memcmp(a->key.p, b->key.p,
+					 a->key.len < b->key.len ? a->key.len
+								 : b->key.len);
+
+	return order ? order
+		     : (a->key.len > b->key.len) - (a->key.len < b->key.len);
+}
+
+/* Sort the list and merge duplicates. A key that is known to have lost its
+ * current version is lost even if an older version was found. */
+static void losses_sort(struct salvage *s)
+{
+	size_t n, unique = 0;
+	struct loss *all = losses_of(s, &n);
+
+	if (n)
+		qsort(all, n, sizeof(*all), loss_compare_keys);
+	for (size_t i = 0; i < n; i++) {
+		if (!unique || loss_compare_keys(&all[unique - 1], &all[i])) {
+			all[unique++] = all[i];
+			continue;
+		}
+		if (all[i].kind == STORE_LOST)
+			all[unique - 1].kind = STORE_LOST;
+		loss_free(&all[i]);
+	}
+	s->losses.len = unique * sizeof(*all);
+	s->info.named = unique;
+}
+
+static bool salvage_is_lost(const struct salvage *s, struct tally_bytes key)
+{
+	struct loss wanted = {.db = STORE_ENTRY, .key = key};
+	size_t n;
+	const struct loss *all = losses_of(s, &n);
+	const struct loss *l =
+	    n ? bsearch(&wanted, all, n, sizeof(*all), loss_compare_keys)
+	      : NULL;
+
+	return l && l->kind == STORE_LOST;
+}
+
+/* Print a path with its control characters and backslashes in octal. */
+static void print_path(FILE *out, struct tally_bytes path)
+{
+	for (size_t i = 0; i < path.len; i++) {
+		if (path.p[i] < ' ' || path.p[i] == 0x7f || path.p[i] == '\\')
+			(void)fprintf(out, "\\%03o", path.p[i]);
+		else
+			(void)fputc(path.p[i], out);
+	}
+}
+
+static void print_loss(const struct salvage *s, const struct loss *l, FILE *out)
+{
+	static const char *const spaces[] = {
+	    "?", "keys", "cache", "blobs", "events", "api-keys"};
+	uint32_t id;
+
+	(void)fputs(l->kind == STORE_LOST ? "lost: " : "uncertain: ", out);
+	if (l->db == STORE_TENANT) {
+		(void)fputs("the limits of tenant ", out);
+		print_path(out, l->key);
+		return;
+	}
+	(void)fprintf(out, "%s/",
+	    spaces[l->key.p[0] <= TALLY_SPACE_AUTH ? l->key.p[0] : 0]);
+	print_path(out, entry_key_path(l->key));
+	id = get_be32(l->key.p + 1);
+	if (id <= FSM_TENANTS_MAX && s->tenants[id] &&
+	    strcmp(s->tenants[id], "default") != 0)
+		(void)fprintf(out, " (tenant %s)", s->tenants[id]);
+}
+
+void salvage_print(const struct salvage *s, FILE *out, uint64_t max)
+{
+	size_t n;
+	const struct loss *all = losses_of(s, &n);
+
+	for (size_t i = 0; i < n && i < max; i++) {
+		print_loss(s, &all[i], out);
+		(void)fputc('\n', out);
+	}
+}
+
+/* --- iteration */
+
+typedef int (*record_fn)(struct store_txn *t, struct tally_bytes key,
+    struct tally_bytes value, void *arg);
+
+/* Call fn for each record of db whose key starts with prefix. */
+static int each_record(struct store_txn *t, enum store_db db,
+    struct tally_bytes prefix, record_fn fn, void *arg)
+{
+	struct tally_bytes key, value;
+	struct store_iter *it;
+	int err = store_iter_open(t, db, &it);
+
+	if (err)
+		return err;
+	err = prefix.len ? store_iter_seek(it, prefix, &key, &value)
+			 : store_iter_first(it, &key, &value);
+	while (!err && key.len >= prefix.len &&
+	       (!prefix.len || memcmp(key.p, prefix.p, prefix.len) == 0)) {
+		err = fn(t, key, value, arg);
+		if (!err)
+			err = store_iter_next(it, &key, &value);
+	}
+	store_iter_close(it);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+/* --- tenants */
+
+static int on_tenant(struct store_txn *t, struct tally_bytes key,
+    struct tally_bytes value, void *arg)
+{
+	struct salvage *s = arg;
+	uint32_t id = value.len >= 8 ? get_le32(value.p + 4) : 0;
+
+	if (id == 0 || id > FSM_TENANTS_MAX)
+		return TALLY_ECORRUPT;
+	if (id >= store_state(t)->next_tenant)
+		store_state(t)->next_tenant = id + 1;
+	s->tenants[id] = tally_memdup(key.p, key.len);
+	return 0;
+}
+
+/* Choose a name for a tenant whose record is lost: its own, if it is the only
+ * such tenant and the name was readable. */
+static void tenant_name(const struct salvage *s, uint32_t id, bool is_only,
+    char out[SALVAGE_NAME_MAX + 1])
+{
+	size_t n;
+	const struct loss *all = losses_of(s, &n);
+
+	if (is_only && n && all[n - 1].db == STORE_TENANT)
+		(void)snprintf(out, SALVAGE_NAME_MAX + 1, "%.*s",
+		    (int)all[n - 1].key.len, (const char *)all[n - 1].key.p);
+	else
+		(void)snprintf(
+		    out, SALVAGE_NAME_MAX + 1, "recovered-%" PRIu32, id);
+}
+
+/* Recreate lost tenant records, without which their entries are unreachable. */
+static int salvage_tenants(struct salvage *s, struct store_txn *t)
+{
+	const struct tally_bytes none = {NULL, 0};
+	uint32_t end, missing = 0;
+	int err = each_record(t, STORE_TENANT, none, on_tenant, s);
+
+	end = store_state(t)->next_tenant;
+	if (end > FSM_TENANTS_MAX + 1)
+		return TALLY_ECORRUPT;
+	for (uint32_t id = 1; id < end; id++)
+		missing += !s->tenants[id];
+	for (uint32_t id = 1; !err && id < end; id++) {
+		uint8_t record[SALVAGE_TENANT_LEN] = {1};
+		char name[SALVAGE_NAME_MAX + 1];
+
+		if (s->tenants[id])
+			continue;
+		tenant_name(s, id, missing == 1, name);
+		s->tenants[id] = tally_strdup(name);
+		on_loss(STORE_LOST, STORE_TENANT, tally_bytes_str(name), s);
+		put_le32(record + 4, id);
+		err = store_put(t, STORE_TENANT, tally_bytes_str(name),
+		    tally_bytes(record, sizeof(record)), none);
+	}
+	return err;
+}
+
+/* --- step 1: copying */
+
+static int salvage_copy(
+    struct salvage *s, const char *path, enum salvage_source source)
+{
+	struct store_salvage copy = {.use_previous = source == SALVAGE_PREVIOUS,
+	    .on_loss = on_loss,
+	    .arg = s,
+	    .is_exact = true,
+	    .has_state = true};
+	struct store_txn *t = NULL;
+	int err = source == SALVAGE_EMPTY
+		      ? 0
+		      : store_salvage(path, s->scratch, &copy);
+
+	losses_sort(s);
+	if (!err)
+		err = store_begin_write(s->scratch, &t);
+	if (!err)
+		err = salvage_tenants(s, t);
+	if (err || s->losses.err) {
+		store_abort(t);
+		return err ? err : s->losses.err;
+	}
+	s->ancestry = copy.ancestry;
+	s->info = (struct salvage_info){
+	    .index = copy.has_state ? store_state(t)->applied_index : 0,
+	    .has_index = copy.has_state,
+	    .is_exact = copy.is_exact,
+	    .was_restored = store_state(t)->revision >= salvage_jumped,
+	    .has_data = copy.has_state || store_state(t)->revision,
+	    .oldest_ns = copy.oldest_ns,
+	    .lost = copy.missing};
+	if (copy.is_exact) /* the hash proves that nothing is uncertain */
+		losses_clear(s);
+	losses_sort(s);
+	return store_commit(t);
+}
+
+int salvage_begin(const char *path, enum salvage_source source,
+    const char *work_dir, uint64_t log_bytes, struct salvage **out,
+    struct tally_errmsg *msg)
+{
+	struct store_opts opts = {.create = true, .nosync = true};
+	struct salvage *s = tally_new(struct salvage);
+	struct stat st = {0};
+	int err;
+
+	*out = s;
+	s->fsm = fsm_new();
+	tally_buf_init(&s->losses, SIZE_MAX);
+	(void)stat(path, &st);
+	opts.map_bytes = s->map_bytes =
+	    SALVAGE_MAP_MIN +
+	    SALVAGE_MAP_FACTOR * ((uint64_t)st.st_size + log_bytes);
+	err = backup_io_join(work_dir, "scratch", &s->scratch_dir, msg);
+	if (!err)
+		err = backup_io_join(
+		    work_dir, SALVAGE_RESULT, &s->result_dir, msg);
+	if (!err)
+		err = backup_io_remove_tree(s->scratch_dir.s, msg);
+	if (!err)
+		err = backup_io_remove_tree(s->result_dir.s, msg);
+	if (!err)
+		err = store_open(s->scratch_dir.s, &opts, &s->scratch, msg);
+	if (err)
+		return err;
+	err = salvage_copy(s, path, source);
+	return err ? tally_fail(msg, err, "cannot copy %s to %s: %s", path,
+			 work_dir, tally_err_text(err))
+		   : 0;
+}
+
+const struct salvage_info *salvage_info(const struct salvage *s)
+{
+	return &s->info;
+}
+
+void salvage_free(struct salvage *s)
+{
+	if (!s)
+		return;
+	losses_clear(s);
+	for (size_t id = 0; id <= FSM_TENANTS_MAX; id++)
+		free(s->tenants[id]);
+	tally_buf_fini(&s->losses);
+	fsm_free(s->fsm);
+	if (s->scratch) {
+		store_close(s->scratch);
+		(void)backup_io_remove_tree(s->scratch_dir.s, NULL);
+	}
+	free(s);
+}
+
+/* --- step 2: the log */
+
+static void on_result(uint32_t op, struct cmd_result *r, void *arg)
+{
+	(void)op;
+	(void)arg;
+	cmd_result_fini(r);
+}
+
+int salvage_apply(struct salvage *s, struct tally_bytes entry)
+{
+	struct store_txn *t = NULL;
+	int err = store_begin_write(s->scratch, &t);
+
+	if (!err && entry.len)
+		err = fsm_apply(s->fsm, t, entry, on_result, NULL);
+	if (err) {
+		store_abort(t);
+		return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
+	}
+	err = store_commit(t);
+	s->info.index += !err;
+	return err;
+}
+
+/* --- step 3: loading */
+
+struct loader {
+	struct salvage *salvage;
+	struct store_load *load;
+};
+
+static int on_load_tenant(struct store_txn *t, struct tally_bytes key,
+    struct tally_bytes value, void *arg)
+{
+	struct loader *l = arg;
+
+	(void)t;
+	return store_load_put(l->load, STORE_TENANT, key, value);
+}
+
+static int on_block(struct store_txn *t, struct tally_bytes key,
+    struct tally_bytes value, void *arg)
+{
+	struct topic *topic = arg;
+	struct entry e;
+	int err = entry_decode(value, &e);
+
+	(void)t;
+	(void)key;
+	if (!err)
+		topic->events += topic_count(e.value);
+	return err;
+}
+
+/* Load a topic with the number of events that remain in it. */
+static int load_topic(struct loader *l, struct store_txn *t,
+    struct tally_bytes key, struct entry *e)
+{
+	uint8_t prefix[STORE_KEY_MAX + 1], value[TOPIC_LEN];
+	struct tally_buf record;
+	struct topic topic;
+	int err = topic_decode(e->value, &topic);
+
+	memcpy(prefix, key.p, key.len);
+	prefix[key.len] = '/';
+	topic.events = 0;
+	if (!err)
+		err = each_record(t, STORE_ENTRY,
+		    tally_bytes(prefix, key.len + 1), on_block, &topic);
+	if (err)
+		return err;
+	topic_encode(&topic, value);
+	e->value = tally_bytes(value, sizeof(value));
+	tally_buf_init(&record, SIZE_MAX);
+	entry_encode(e, &record);
+	err = record.err ? record.err
+			 : store_load_put(l->load, STORE_ENTRY, key,
+			       tally_buf_bytes(&record));
+	tally_buf_fini(&record);
+	return err;
+}
+
+static int on_load_entry(struct store_txn *t, struct tally_bytes key,
+    struct tally_bytes value, void *arg)
+{
+	struct tally_bytes path = entry_key_path(key), topic;
+	bool is_event = key.p[0] == TALLY_SPACE_EVENTS && path.len;
+	struct loader *l = arg;
+	struct entry e;
+	int err = entry_decode(value, &e);
+
+	/* The log may have recreated a lost key from a wrong prior value. */
+	if (err || key.p[0] == TALLY_SPACE_CACHE ||
+	    salvage_is_lost(l->salvage, key))
+		return err;
+	if (is_event && e.kind != TALLY_KIND_DIR) {
+		struct tally_bytes parent = tally_bytes(
+		    key.p, ENTRY_KEY_HEAD_LEN + tally_path_parent(path));
+
+		err = store_get(t, STORE_ENTRY, parent, &topic);
+		if (err || salvage_is_lost(l->salvage, parent))
+			return err == TALLY_ENOTFOUND ? 0 : err;
+	}
+	l->salvage->info.entries++;
+	return is_event && e.kind == TALLY_KIND_DIR
+		   ? load_topic(l, t, key, &e)
+		   : store_load_put(l->load, STORE_ENTRY, key, value);
+}
+
+int salvage_finish(struct salvage *s, struct tally_errmsg *msg)
+{
+	const struct tally_bytes all = {NULL, 0};
+	struct loader l = {.salvage = s};
+	struct store_txn *t = NULL;
+	struct state_hash hash;
+	int err = store_load_begin(s->result_dir.s, s->map_bytes, &l.load, msg);
+
+	if (err)
+		return err;
+	store_load_set_ancestry(l.load, &s->ancestry);
+	err = store_begin_read(s->scratch, &t);
+	if (!err)
+		err = each_record(t, STORE_TENANT, all, on_load_tenant, &l);
+	if (!err)
+		err = each_record(t, STORE_ENTRY, all, on_load_entry, &l);
+	if (err)
+		store_load_abort(l.load);
+	else
+		err = store_load_finish(l.load, store_state(t), &hash);
+	store_abort(t);
+	return err ? tally_fail(msg, err, "cannot write %s: %s",
+			 s->result_dir.s, tally_err_text(err))
+		   : backup_io_sync_dir(s->result_dir.s, msg);
+}

@@ -1,0 +1,222 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The contract of both object store backends. The cases use a directory, or the
+ * bucket named by TEST_BUCKET (see tests/integ/object_store.sh).
+ */
+#include <config.h>
+
+#include <sodium.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "lib/run.h"
+#include "object/object_store.h"
+
+#define OK(call) ck_assert_msg((call) == 0, "%s: %s", #call, msg.text)
+
+enum { LARGE_BYTES = 16 << 20 }; /* exactly two parts */
+
+static char *dir, *location;
+static struct object_store *store;
+static struct tally_errmsg msg;
+static struct tally_buf buf;
+
+static void setup(void)
+{
+	const char *bucket = getenv("TEST_BUCKET");
+
+	dir = run_tmpdir();
+	location = tally_format("%s%s/new prefix/", bucket ? bucket : "", dir);
+	OK(object_store_open(location, NULL, &store, &msg));
+	tally_buf_init(&buf, LARGE_BYTES);
+}
+
+static void teardown(void)
+{
+	tally_buf_fini(&buf);
+	object_store_close(store);
+	run_rmtree(dir);
+	free(dir);
+	free(location);
+}
+
+static void put(const char *name, const char *text)
+{
+	OK(object_put(store, name, tally_bytes_str(text), &msg));
+}
+
+static void expect_buffer(const char *text)
+{
+	tally_buf_u8(&buf, 0);
+	ck_assert_str_eq((char *)buf.p, text);
+	tally_buf_reset(&buf);
+}
+
+static int collect(const char *name, uint64_t size, void *arg)
+{
+	tally_buf_printf(arg, "%s=%u ", name, (unsigned)size);
+	return 0;
+}
+
+static void expect_list(const char *prefix, const char *after, const char *text)
+{
+	OK(object_list(store, prefix, after, collect, &buf, &msg));
+	expect_buffer(text);
+}
+
+START_TEST(put_replaces_and_delete_removes)
+{
+	const char *name = "a/b c+&<%:=?";
+	uint64_t size;
+
+	put(name, "");
+	put(name, "second");
+	OK(object_stat(store, name, &size, &msg));
+	ck_assert_uint_eq(size, 6);
+	OK(object_get(store, name, &buf, &msg));
+	expect_buffer("second");
+	expect_list("", NULL, "a/b c+&<%:=?=6 ");
+	OK(object_delete(store, name, &msg));
+	OK(object_delete(store, name, &msg));
+	ck_assert_int_eq(object_get(store, name, &buf, &msg), TALLY_ENOTFOUND);
+	ck_assert_int_eq(
+	    object_stat(store, name, &size, &msg), TALLY_ENOTFOUND);
+}
+END_TEST
+
+START_TEST(create_is_exclusive_and_repeatable)
+{
+	OK(object_create(store, "x/y", tally_bytes_str("one"), &msg));
+	OK(object_create(store, "x/y", tally_bytes_str("one"), &msg));
+	ck_assert_int_eq(
+	    object_create(store, "x/y", tally_bytes_str("on"), &msg),
+	    TALLY_EEXIST);
+	OK(object_get(store, "x/y", &buf, &msg));
+	expect_buffer("one");
+}
+END_TEST
+
+START_TEST(ranges_end_with_the_object)
+{
+	put("x", "0123456789");
+	put("empty", "");
+	OK(object_read(store, "x", 2, 3, &buf, &msg));
+	OK(object_read(store, "x", 8, 5, &buf, &msg));
+	OK(object_read(store, "x", 10, 5, &buf, &msg));
+	OK(object_read(store, "empty", 0, 5, &buf, &msg));
+	expect_buffer("23489");
+}
+END_TEST
+
+START_TEST(get_respects_the_buffer_limit)
+{
+	put("x", "0123456789");
+	tally_buf_init(&buf, 9);
+	ck_assert_int_eq(object_get(store, "x", &buf, &msg), TALLY_ETOOBIG);
+}
+END_TEST
+
+START_TEST(listing_is_sorted_and_filtered)
+{
+	expect_list("", NULL, "");
+	put("a0", "1");
+	put("a/c/d", "22");
+	put("a/b", "");
+	put("a.b", "1");
+	expect_list("", NULL, "a.b=1 a/b=0 a/c/d=2 a0=1 ");
+	expect_list("a/", "a", "a/b=0 a/c/d=2 ");
+	expect_list("a", "a/b", "a/c/d=2 a0=1 ");
+	expect_list("a/", "b", "");
+	expect_list("a00", NULL, "");
+}
+END_TEST
+
+START_TEST(listing_spans_pages)
+{
+	char name[16];
+
+	for (unsigned i = 0; i < 1001; i++) {
+		snprintf(name, sizeof(name), "%04u", i);
+		put(name, "");
+	}
+	OK(object_list(store, "", NULL, collect, &buf, &msg));
+	tally_buf_drop(&buf, 999 * strlen("0000=0 "));
+	expect_buffer("0999=0 1000=0 ");
+}
+END_TEST
+
+START_TEST(large_objects_appear_only_on_commit)
+{
+	uint8_t *data = tally_alloc(LARGE_BYTES);
+	struct tally_bytes all = tally_bytes(data, LARGE_BYTES);
+	struct object_writer *committed, *aborted;
+	FILE *file = tmpfile();
+
+	ck_assert_ptr_nonnull(file);
+	randombytes_buf(data, LARGE_BYTES);
+	OK(object_writer_open(store, "a", &committed, &msg));
+	OK(object_writer_open(store, "b", &aborted, &msg));
+	OK(object_writer_write(committed, all, &msg));
+	OK(object_writer_write(aborted, all, &msg));
+	expect_list("", NULL, "");
+	OK(object_writer_commit(committed, &msg));
+	object_writer_abort(aborted);
+	expect_list("", NULL, "a=16777216 ");
+
+	OK(object_download(store, "a", fileno(file), &msg));
+	OK(object_upload(store, "c", fileno(file), &msg));
+	OK(object_get(store, "c", &buf, &msg));
+	ck_assert(tally_bytes_eq(tally_buf_bytes(&buf), all));
+	fclose(file);
+	free(data);
+}
+END_TEST
+
+START_TEST(names_cannot_leave_the_root)
+{
+	static const char *const names[] = {
+	    "", "../x", "a/../../x", "/x", "a/"};
+
+	for (size_t i = 0; i < sizeof(names) / sizeof(*names); i++)
+		ck_assert_int_eq(
+		    object_get(store, names[i], &buf, &msg), TALLY_EINVAL);
+}
+END_TEST
+
+START_TEST(wrong_credentials_are_reported)
+{
+	struct object_store_opts opts = {.secret_key = "wrong"};
+
+	object_store_close(store);
+	OK(object_store_open(location, &opts, &store, &msg));
+	ck_assert_int_eq(object_get(store, "x", &buf, &msg), TALLY_EPERM);
+	ck_assert_ptr_nonnull(strstr(msg.text, "SignatureDoesNotMatch"));
+}
+END_TEST
+
+START_TEST(missing_bucket_is_not_empty)
+{
+	object_store_close(store);
+	OK(object_store_open("s3://missing", NULL, &store, &msg));
+	ck_assert_int_eq(
+	    object_list(store, "", NULL, collect, &buf, &msg), TALLY_EIO);
+	ck_assert_ptr_nonnull(strstr(msg.text, "NoSuchBucket"));
+}
+END_TEST
+
+int main(void)
+{
+	const TTest *common[] = {put_replaces_and_delete_removes,
+	    create_is_exclusive_and_repeatable, ranges_end_with_the_object,
+	    get_respects_the_buffer_limit, listing_is_sorted_and_filtered,
+	    large_objects_appear_only_on_commit, names_cannot_leave_the_root};
+	const TTest *s3[] = {listing_spans_pages,
+	    wrong_credentials_are_reported, missing_bucket_is_not_empty};
+	int status = RUN_TESTS_WITHIN("object store", setup, teardown, common);
+
+	if (getenv("TEST_BUCKET"))
+		status |= RUN_TESTS_WITHIN("S3", setup, teardown, s3);
+	return status;
+}
