@@ -20,6 +20,8 @@ libbase_a_SOURCES = \
 	src/base/file.c \
 	src/base/file.h \
 	src/base/hash.h \
+	src/base/json_writer.c \
+	src/base/json_writer.h \
 	src/base/libcurl.c \
 	src/base/libcurl.h \
 	src/base/list.h \
@@ -33,14 +35,14 @@ libbase_a_SOURCES = \
 	src/base/mem.h \
 	src/base/notify.c \
 	src/base/notify.h \
+	src/base/text.c \
+	src/base/text.h \
 	src/base/thread.c \
 	src/base/thread.h \
 	src/wire/json.c \
 	src/wire/json.h \
 	src/wire/path.c \
 	src/wire/path.h \
-	src/wire/text.c \
-	src/wire/text.h \
 	$(END)
 libcore_a_SOURCES = \
 	src/archive/archive.h \

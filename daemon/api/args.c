@@ -8,11 +8,11 @@
 #include <stdio.h>
 #include <sys/param.h>
 
+#include "base/text.h"
 #include "daemon/http/http.h"
 #include "daemon/service/key_store.h"
 #include "daemon/service/subscribers.h"
 #include "wire/json.h"
-#include "wire/text.h"
 #include "wire/units.h"
 
 enum {

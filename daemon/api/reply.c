@@ -6,11 +6,11 @@
 
 #include <inttypes.h>
 
+#include "base/text.h"
 #include "daemon/api/audit.h"
 #include "daemon/api/bad_record.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/metrics/usage.h"
-#include "wire/text.h"
 
 void reply_entry_headers(struct request *r, const struct tally_attr *attr)
 {

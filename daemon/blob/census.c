@@ -14,12 +14,12 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/text.h"
 #include "daemon/blob/blob_priv.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/alarm.h"
 #include "fsm/history.h"
 #include "fsm/query.h"
-#include "wire/text.h"
 
 enum {
 	TICK_MS = 500,

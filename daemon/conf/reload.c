@@ -6,7 +6,7 @@
 
 #include <string.h>
 
-#include "wire/text.h"
+#include "base/text.h"
 
 /* Reloadable fields: the API thread reads these on every use, or passes them
  * on after a change. All others are copied at startup. */

@@ -11,8 +11,8 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/text.h"
 #include "daemon/util/net.h"
-#include "wire/text.h"
 #include "wire/units.h"
 
 enum {

@@ -8,7 +8,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "wire/text.h"
+#include "base/text.h"
 
 /* The choices of "verb" in OP(member). */
 enum verb { VERB_ADD, VERB_PROMOTE, VERB_DEMOTE, VERB_REMOVE };

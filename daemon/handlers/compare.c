@@ -7,9 +7,9 @@
 #include <inttypes.h>
 #include <sys/param.h>
 
+#include "base/text.h"
 #include "daemon/api/reply.h"
 #include "daemon/util/text_diff.h"
-#include "wire/text.h"
 
 /* --- Reading */
 

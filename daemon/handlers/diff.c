@@ -11,13 +11,13 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
+#include "base/text.h"
 #include "daemon/api/past_read.h"
 #include "daemon/api/point.h"
 #include "daemon/handlers/compare.h"
 #include "daemon/handlers/scan.h"
 #include "daemon/recovery/past.h"
 #include "fsm/history_paths.h"
-#include "wire/text.h"
 
 /* One of the two states: a rebuilt one, or else a revision in the history. */
 struct source {

@@ -8,8 +8,8 @@
 #include <inttypes.h>
 #include <sys/param.h>
 
+#include "base/text.h"
 #include "wire/json.h"
-#include "wire/text.h"
 
 enum {
 	EVENTS_DEFAULT = 1000,

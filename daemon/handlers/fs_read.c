@@ -4,8 +4,8 @@
 
 #include "daemon/handlers/handlers.h"
 
+#include "base/text.h"
 #include "daemon/api/past_read.h"
-#include "wire/text.h"
 
 enum {
 	LIST_MAX = 4096,            /* entries in a page */

@@ -7,10 +7,10 @@
 #include <inttypes.h>
 #include <sys/param.h>
 
+#include "base/text.h"
 #include "daemon/api/point.h"
 #include "daemon/util/cluster_clock.h"
 #include "fsm/history.h"
-#include "wire/text.h"
 #include "wire/units.h"
 
 enum {

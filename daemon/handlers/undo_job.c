@@ -9,12 +9,12 @@
 #include <sys/param.h>
 
 #include "base/log.h"
+#include "base/text.h"
 #include "daemon/api/point.h"
 #include "daemon/recovery/job_command.h"
 #include "daemon/recovery/past.h"
 #include "daemon/recovery/undo_report.h"
 #include "daemon/util/cluster_clock.h"
-#include "wire/text.h"
 
 struct run {
 	struct undo *undo;

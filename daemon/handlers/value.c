@@ -7,9 +7,9 @@
 #include <inttypes.h>
 #include <sodium.h>
 
+#include "base/text.h"
 #include "daemon/api/past_read.h"
 #include "daemon/metrics/metrics.h"
-#include "wire/text.h"
 
 enum {
 	ITERATE_DEFAULT = 100,

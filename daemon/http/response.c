@@ -12,8 +12,8 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/text.h"
 #include "daemon/metrics/usage.h"
-#include "wire/text.h"
 
 static const char json_type[] = "application/json";
 

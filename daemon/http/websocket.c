@@ -11,7 +11,7 @@
 #include <wslay/wslay.h>
 
 #include "base/mem.h"
-#include "wire/text.h"
+#include "base/text.h"
 
 enum { WS_VERSION = 13, WS_SHA1_LEN = 20, WS_HEADERS_MAX = 1024 };
 

@@ -14,12 +14,12 @@
 #include "archive/writer.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/text.h"
 #include "base/thread.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
 #include "fsm/fsm.h"
-#include "wire/text.h"
 
 enum {
 	TICK_MS = 100,

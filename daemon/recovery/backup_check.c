@@ -12,8 +12,8 @@
 #include "backup/catalog.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/text.h"
 #include "daemon/metrics/metrics.h"
-#include "wire/text.h"
 
 /* Disk space per byte of records, allowing for partly filled pages. */
 enum { DRILL_SPACE_FACTOR = 2 };

@@ -12,12 +12,12 @@
 #include "backup/plan.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/text.h"
 #include "daemon/recovery/job_command.h"
 #include "daemon/service/key_store.h"
 #include "daemon/recovery/undo_report.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
-#include "wire/text.h"
 
 enum {
 	BATCH_BYTES = 128 << 10, /* of the items in one command */

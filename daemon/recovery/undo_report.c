@@ -6,7 +6,7 @@
 
 #include <inttypes.h>
 
-#include "wire/text.h"
+#include "base/text.h"
 
 enum { LIST_BYTES_MAX = 16 << 20, SHOWN_PATH_MAX = 200 };
 

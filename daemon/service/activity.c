@@ -12,9 +12,9 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/text.h"
 #include "daemon/metrics/metrics.h"
 #include "wire/path.h"
-#include "wire/text.h"
 
 enum {
 	SAMPLES = ACTIVITY_WINDOW_MAX_S + 1,

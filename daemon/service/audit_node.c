@@ -10,7 +10,7 @@
 
 #include "audit/anchor.h"
 #include "base/mem.h"
-#include "wire/text.h"
+#include "base/text.h"
 
 enum {
 	/* The trail may use this fraction of min_free_bytes, since the store

@@ -8,11 +8,11 @@
 #include <inttypes.h>
 #include <sys/param.h>
 
+#include "base/text.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/recovery/archiver.h"
 #include "daemon/util/fd_limit.h"
 #include "wire/json.h"
-#include "wire/text.h"
 
 enum { ARCHIVE_STATUS_MAX = 16 << 10 };
 

@@ -10,9 +10,9 @@
 #include <sys/param.h>
 
 #include "base/clock.h"
+#include "base/text.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/alarm.h"
-#include "wire/text.h"
 
 static const char *json_bool(bool value)
 {

@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "wire/text.h"
+#include "base/text.h"
 
 enum { LOCK_TARGET_MAX = 2048, LOCK_BODY_MAX = 1024, LOCK_GRACE_MS = 2000 };
 

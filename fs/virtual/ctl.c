@@ -13,10 +13,10 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
+#include "base/text.h"
 #include "fs/core/attr_cache.h"
 #include "fs/util/line.h"
 #include "fs/rpc/remote.h"
-#include "wire/text.h"
 
 struct ctl_user {
 	uint32_t uid;

@@ -10,13 +10,13 @@
 #include <strings.h>
 
 #include "base/mem.h"
+#include "base/text.h"
 #include "base/thread.h"
 #include "client/tally.h"
 #include "fs/core/handle.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/virtual/virtual.h"
 #include "wire/resume.h"
-#include "wire/text.h"
 
 enum {
 	WATCHES_PER_USER = 64,

@@ -21,7 +21,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "wire/text.h"
+#include "base/text.h"
 #include "base/thread.h"
 
 enum {

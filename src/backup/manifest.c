@@ -11,7 +11,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "wire/text.h"
+#include "base/text.h"
 
 static const char *const state_names[] = {
     [BACKUP_RUNNING] = "running",

@@ -8,11 +8,11 @@
 #include <inttypes.h>
 #include <unistd.h>
 
+#include "base/text.h"
 #include "cli/bulk.h"
 #include "wire/api_key.h"
 #include "wire/cmd.h"
 #include "wire/entry.h"
-#include "wire/text.h"
 
 int cli_archive_target(
     const struct cli *c, struct archive_target *out, struct tally_errmsg *msg)

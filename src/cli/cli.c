@@ -9,7 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "wire/text.h"
+#include "base/text.h"
 
 enum {
 	CLI_STDIN_MAX = 64 << 20,

@@ -9,8 +9,8 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/text.h"
 #include "wire/json.h"
-#include "wire/text.h"
 
 int dump_sequence_add(struct dump_sequence *s, const struct dump_record *r,
     struct tally_errmsg *msg)

@@ -9,7 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "wire/text.h"
+#include "base/text.h"
 
 enum { PRINT_NAME_MAX = 200 };
 

@@ -18,13 +18,13 @@
 #include "backup/source.h"
 #include "base/file.h"
 #include "base/mem.h"
+#include "base/text.h"
 #include "base/thread.h"
 #include "cli/archive.h"
 #include "cli/dir.h"
 #include "cli/restore.h"
 #include "object/backend.h"
 #include "wire/point.h"
-#include "wire/text.h"
 
 enum { PROGRESS_MS = 500, COPY_BYTES = 64 << 10 };
 

@@ -11,9 +11,9 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/text.h"
 #include "wire/json.h"
 #include "wire/point.h"
-#include "wire/text.h"
 #include "wire/units.h"
 
 enum {

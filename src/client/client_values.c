@@ -12,7 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "wire/text.h"
+#include "base/text.h"
 
 enum { VALUES_TARGET_MAX = 8192, VALUES_JSON_MAX = 256 << 20 };
 

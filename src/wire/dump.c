@@ -7,9 +7,9 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/text.h"
 #include "wire/json.h"
 #include "wire/op.h"
-#include "wire/text.h"
 
 enum { LINK_TARGET_MAX = 4095, QUOTED_MAX = 80 };
 

@@ -9,8 +9,8 @@
 
 #include "base/log_recent.h"
 #include "base/mem.h"
+#include "base/text.h"
 #include "daemon/metrics/trace.h"
-#include "wire/text.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -6,8 +6,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/text.h"
 #include "wire/op.h"
-#include "wire/text.h"
 
 static struct tally_buf out;
 

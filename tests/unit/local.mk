@@ -83,7 +83,9 @@ check_PROGRAMS += \
 	tests/unit/src/base/test_base \
 	tests/unit/src/base/test_dir_owner \
 	tests/unit/src/base/test_fatal \
+	tests/unit/src/base/test_json_writer \
 	tests/unit/src/base/test_notify \
+	tests/unit/src/base/test_text \
 	tests/unit/src/blob/test_chunk \
 	tests/unit/src/cli/test_cli \
 	tests/unit/src/client/test_call \
@@ -128,7 +130,6 @@ check_PROGRAMS += \
 	tests/unit/src/wire/test_lock \
 	tests/unit/src/wire/test_msg \
 	tests/unit/src/wire/test_path \
-	tests/unit/src/wire/test_text \
 	$(END)
 
 # Programs with a fixture of their own.

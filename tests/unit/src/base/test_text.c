@@ -4,7 +4,7 @@
 #include "lib/run.h"
 
 #include "base/buf.h"
-#include "wire/text.h"
+#include "base/text.h"
 
 static bool is_utf8(const char *s)
 {

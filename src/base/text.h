@@ -3,8 +3,8 @@
  * Representation of arbitrary bytes in JSON: as a string if they are UTF-8, and
  * as base64 otherwise.
  */
-#ifndef TALLY_WIRE_TEXT_H
-#define TALLY_WIRE_TEXT_H
+#ifndef TALLY_BASE_TEXT_H
+#define TALLY_BASE_TEXT_H
 
 #include <stdbool.h>
 
@@ -12,6 +12,9 @@
 #include "base/bytes.h"
 #include "base/err.h"
 
+/* Return the length of the UTF-8 character at p, or 0 if it is invalid. left,
+ * the number of bytes available, must not be 0. */
+size_t tally_utf8_len(const uint8_t *p, size_t left);
 /* Return true if s is valid UTF-8 (RFC 3629). */
 bool tally_utf8_valid(struct tally_bytes s);
 /* Return true if s can be sent as a JSON string: it is UTF-8 and has no NUL, at

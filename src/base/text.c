@@ -1,17 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
-/* UTF-8 validation, base64 and JSON string output. */
+/* UTF-8 validation and base64. */
 #include <config.h>
 
-#include "wire/text.h"
+#include "base/text.h"
 
 #include <sodium.h>
 
 #include <string.h>
 
-/* Return the length of the character at p, or 0 if it is invalid. Restricting
- * the second byte excludes overlong forms, surrogates and values above
- * U+10FFFF. */
-static size_t text_utf8_len(const uint8_t *p, size_t left)
+#include "base/json_writer.h"
+
+/* Restricting the second byte excludes overlong forms, surrogates and values
+ * above U+10FFFF. */
+size_t tally_utf8_len(const uint8_t *p, size_t left)
 {
 	uint8_t low = 0x80, high = 0xbf;
 	size_t len;
@@ -42,7 +43,7 @@ static size_t text_utf8_len(const uint8_t *p, size_t left)
 bool tally_utf8_valid(struct tally_bytes s)
 {
 	for (size_t i = 0, n; i < s.len; i += n) {
-		n = text_utf8_len(s.p + i, s.len - i);
+		n = tally_utf8_len(s.p + i, s.len - i);
 		if (n == 0)
 			return false;
 	}
@@ -87,51 +88,18 @@ int tally_base64_decode(struct tally_bytes in, struct tally_buf *out)
 	return 0;
 }
 
-static void text_json_escape(struct tally_buf *out, uint8_t c)
-{
-	static const char from[] = "\"\\\b\f\n\r\t";
-	static const char to[] = "\"\\bfnrt";
-	const char *at = c ? strchr(from, c) : NULL;
-
-	if (at) {
-		tally_buf_u8(out, '\\');
-		tally_buf_u8(out, (uint8_t)to[at - from]);
-	} else {
-		tally_buf_printf(out, "\\u%04x", (unsigned)c);
-	}
-}
-
 void tally_json_string(struct tally_buf *out, struct tally_bytes s)
 {
-	size_t begin = 0;
+	struct json_writer w;
 
-	tally_buf_u8(out, '"');
-	for (size_t i = 0; i < s.len; i++) {
-		const uint8_t c = s.p[i];
-		/* Terminals also obey the C1 controls, U+0080 to U+009F. */
-		const bool is_c1 =
-		    c == 0xc2 && i + 1 < s.len && (s.p[i + 1] & 0xe0) == 0x80;
-
-		if (c >= 0x20 && c != '"' && c != '\\' && c != 0x7f && !is_c1)
-			continue;
-		tally_buf_put(out, s.p + begin, i - begin);
-		text_json_escape(out, is_c1 ? s.p[++i] : c);
-		begin = i + 1;
-	}
-	if (begin < s.len)
-		tally_buf_put(out, s.p + begin, s.len - begin);
-	tally_buf_u8(out, '"');
+	json_init(&w, out);
+	json_text(&w, NULL, s);
 }
 
 void tally_json_member(
     struct tally_buf *out, const char *name, struct tally_bytes value)
 {
-	if (tally_json_can(value)) {
-		tally_buf_printf(out, "\"%s\":", name);
-		tally_json_string(out, value);
-		return;
-	}
-	tally_buf_printf(out, "\"%s_base64\":\"", name);
-	tally_base64_encode(value, out);
-	tally_buf_u8(out, '"');
+	struct json_writer w = {.buf = out, .depth = 1};
+
+	json_bytes(&w, name, value);
 }
