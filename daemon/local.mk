@@ -216,8 +216,6 @@ libdaemon_a_SOURCES = \
 	daemon/repair/repair.h \
 	daemon/repair/scrub.c \
 	daemon/repair/scrub.h \
-	daemon/service/activity.c \
-	daemon/service/activity.h \
 	daemon/recovery/archiver.c \
 	daemon/recovery/archiver.h \
 	daemon/service/audit_node.c \
@@ -232,6 +230,7 @@ libdaemon_a_SOURCES = \
 	daemon/recovery/backups_priv.h \
 	daemon/service/host.c \
 	daemon/service/host.h \
+	daemon/service/host_node.c \
 	daemon/service/key_store.c \
 	daemon/service/key_store.h \
 	daemon/service/key_use.c \
@@ -259,23 +258,25 @@ libdaemon_a_SOURCES = \
 	daemon/service/startup.h \
 	daemon/service/startup_policy.c \
 	daemon/service/startup_policy.h \
-	daemon/service/status.c \
-	daemon/service/status.h \
-	daemon/service/status_dashboard.c \
-	daemon/service/status_priv.h \
-	daemon/service/status_report.c \
-	daemon/service/status_verdict.c \
 	daemon/service/subscribers.c \
 	daemon/service/subscribers.h \
-	daemon/service/trend_file.c \
-	daemon/service/trend_file.h \
-	daemon/service/verdict.c \
-	daemon/service/verdict.h \
 	daemon/snapshot/client.c \
 	daemon/snapshot/server.c \
 	daemon/snapshot/snapshot.c \
 	daemon/snapshot/snapshot.h \
 	daemon/snapshot/snapshot_priv.h \
+	daemon/status/activity.c \
+	daemon/status/activity.h \
+	daemon/status/status.c \
+	daemon/status/status.h \
+	daemon/status/status_dashboard.c \
+	daemon/status/status_priv.h \
+	daemon/status/status_report.c \
+	daemon/status/status_verdict.c \
+	daemon/status/trend_file.c \
+	daemon/status/trend_file.h \
+	daemon/status/verdict.c \
+	daemon/status/verdict.h \
 	daemon/transport/call.c \
 	daemon/transport/conn.c \
 	daemon/transport/psk.c \

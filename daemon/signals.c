@@ -104,7 +104,7 @@ static void begin_stop(struct signals *s)
 	s->is_stopping = true;
 	restart_disable();
 	(void)notify_send("STOPPING=1");
-	status_stopping(s->host->status);
+	host_stopping(s->host);
 	if (s->host->parts
 		.peer) /* transfer leadership while still serving requests */
 		node_leave(s->host->parts.node, on_leave, s);

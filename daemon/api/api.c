@@ -24,6 +24,7 @@
 #include "daemon/api/request_trace.h"
 #include "daemon/metrics/usage.h"
 #include "daemon/service/audit_node.h"
+#include "daemon/status/status.h"
 #include "daemon/util/fd_limit.h"
 #include "daemon/util/tls.h"
 
@@ -224,7 +225,7 @@ static int serve(struct request *r, const struct op_capture *capture)
 	if (r->op->kind == OP_WATCH)
 		http_req_end_on_eof(r->http);
 	if (r->op->kind != OP_SYSTEM)
-		status_count_request(r->host->status, r->client.tenant);
+		status_count_request(status_of(r->host), r->client.tenant);
 	return request_find_backups(r, dispatch);
 }
 

@@ -302,9 +302,8 @@ static int fail_late(const struct read *rd)
 
 static int check_node(struct request *r)
 {
-	return r->op->kind == OP_WATCH
-		   ? request_check_following(r)
-		   : status_check_readable(r->host->status, &r->msg);
+	return r->op->kind == OP_WATCH ? request_check_following(r)
+				       : host_check_readable(r->host, &r->msg);
 }
 
 static void check_waiting(struct host *h, void *state)

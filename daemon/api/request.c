@@ -186,7 +186,7 @@ int request_check_target(struct request *r, struct tally_bytes path)
 
 int request_check_following(struct request *r)
 {
-	const int err = status_check_following(r->host->status, &r->msg);
+	const int err = host_check_following(r->host, &r->msg);
 
 	/* A client with other addresses must keep trying those. */
 	return err && http_req_header(r->http, "x-tally-failover").p

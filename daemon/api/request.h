@@ -164,7 +164,7 @@ int request_check_prefix(
 /* Like request_check_prefix, but honor OP_ANCESTORS. */
 int request_check_target(
     struct request *r, struct tally_bytes path) TALLY_MUST_CHECK;
-/* Like status_check_following, but the error is always TALLY_EAGAIN for a
+/* Like host_check_following, but the error is always TALLY_EAGAIN for a
  * client that has other addresses. */
 int request_check_following(struct request *r) TALLY_MUST_CHECK;
 /* Set r->view.txn and r->view.scope from the shared snapshot. */

@@ -9,6 +9,7 @@
 #include <stdio.h>
 
 #include "base/text.h"
+#include "daemon/status/status.h"
 
 /* The choices of "verb" in OP(member). */
 enum verb { VERB_ADD, VERB_PROMOTE, VERB_DEMOTE, VERB_REMOVE };
@@ -24,7 +25,7 @@ static bool find_member(struct request *r, uint64_t id, struct peer_info *out)
 {
 	struct peer_info members[MSG_MEMBERS_MAX];
 
-	for (size_t n = status_members(r->host->status, members); n--;) {
+	for (size_t n = host_members(r->host, members); n--;) {
 		if (members[n].id == id) {
 			*out = members[n];
 			return true;
@@ -39,7 +40,7 @@ int handle_cluster(struct request *r)
 
 	if (err)
 		return err;
-	status_put_cluster(r->host->status, &r->out);
+	status_put_cluster(status_of(r->host), &r->out);
 	return reply_json(r);
 }
 
@@ -171,8 +172,7 @@ int handle_member(struct request *r, const struct member_args *a)
 	m = &c->member;
 	m->force = a->force;
 	if (!err)
-		err =
-		    status_find_member(r->host->status, a->id, &m->id, &r->msg);
+		err = host_find_member(r->host, a->id, &m->id, &r->msg);
 	if (err)
 		return err;
 	if (!m->id)
@@ -231,7 +231,7 @@ int handle_leader_transfer(
 
 	c->member.verb = MSG_TRANSFER;
 	if (!err)
-		err = status_find_member(
-		    r->host->status, a->transfer, &c->member.id, &r->msg);
+		err = host_find_member(
+		    r->host, a->transfer, &c->member.id, &r->msg);
 	return err ? err : change_submit(c);
 }

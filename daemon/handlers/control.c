@@ -131,8 +131,7 @@ int handle_shutdown(struct request *r, const struct shutdown_args *a)
 		    "the one that it uses now, add --node %s",
 		    name);
 	id = v.id;
-	err = a->has_node ? status_find_member(h->status, a->node, &id, &r->msg)
-			  : 0;
+	err = a->has_node ? host_find_member(h, a->node, &id, &r->msg) : 0;
 	if (err)
 		return err;
 	if (id != v.id)
@@ -280,7 +279,7 @@ static int find_replicated(struct request *r, uint64_t *index)
 
 	node_view(r->host->parts.node, &v);
 	*index = v.last_index;
-	for (size_t n = status_members(r->host->status, members); n--;) {
+	for (size_t n = host_members(r->host, members); n--;) {
 		const struct peer_info *m = &members[n];
 
 		if (m->is_self || m->is_leader || m->role == MSG_ROLE_SPARE)

@@ -12,7 +12,8 @@
 #include "daemon/metrics/metrics.h"
 #include "daemon/metrics/usage.h"
 #include "daemon/recovery/archiver.h"
-#include "daemon/service/trend_file.h"
+#include "daemon/status/status.h"
+#include "daemon/status/trend_file.h"
 
 /* --- Health */
 
@@ -30,7 +31,7 @@ int handle_health(struct request *r)
 
 int handle_ready(struct request *r)
 {
-	const char *reason = status_unready(r->host->status);
+	const char *reason = status_unready(status_of(r->host));
 
 	return reason ? request_fail(r, TALLY_EAGAIN, "%s", reason)
 		      : handle_health(r);
@@ -79,7 +80,7 @@ static int reply_tenant_status(struct request *r, struct store_txn *t)
 	    ",\"max_bytes\":%" PRIu64 "},\"disk\":{\"free_bytes\":%" PRIu64
 	    "},\"max_value_size\":%" PRIu64 ",\"max_blob_size\":%" PRIu64
 	    ",\"blobs_grace_s\":%u}\n",
-	    status_unready(r->host->status) ? "false" : "true",
+	    status_unready(status_of(r->host)) ? "false" : "true",
 	    l.used[QUOTA_ENTRIES], used, max, max > used ? max - used : 0,
 	    conf->max_value_size, conf->max_blob_size, conf->blobs.grace_s);
 	return reply_json(r);
@@ -94,7 +95,7 @@ int handle_status(struct request *r)
 		return err;
 	if (r->client.is_confined)
 		return reply_tenant_status(r, t);
-	status_put_node(r->host->status, t, &r->out);
+	status_put_node(status_of(r->host), t, &r->out);
 	return reply_json(r);
 }
 
@@ -238,7 +239,7 @@ int reply_metrics(struct request *r)
 	usage_render_prometheus(&r->out);
 	put_breaker_metrics(&r->out);
 	account_put_metrics(r);
-	status_put_metrics(r->host->status, &r->out);
+	status_put_metrics(status_of(r->host), &r->out);
 	return reply_send(r, 200, "text/plain; version=0.0.4; charset=utf-8");
 }
 

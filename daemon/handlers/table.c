@@ -10,7 +10,8 @@
 #include "daemon/recovery/past.h"
 #include "daemon/recovery/restore.h"
 #include "daemon/service/subscribers.h"
-#include "daemon/service/trend_file.h"
+#include "daemon/status/status.h"
+#include "daemon/status/trend_file.h"
 
 #define OP(name, ...)                                                          \
 	static int call_##name(struct request *r)                              \
@@ -52,6 +53,7 @@ static const struct service *const services[] = {
     &restore_service,
     &undo_service,
     &node_metrics_service,
+    &status_service,
     &trend_service,
     &metrics_port_service,
     &control_service,

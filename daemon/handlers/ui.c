@@ -4,6 +4,7 @@
 
 #include "daemon/handlers/handlers.h"
 
+#include "daemon/status/status.h"
 #include "daemon/ui/asset.h"
 #include "daemon/ui/screen.h"
 
@@ -25,11 +26,11 @@ int handle_dashboard(struct request *r, const struct dashboard_args *a)
 	if (err)
 		return err;
 	if (a->format == FORMAT_JSON) {
-		status_put_dashboard(h->status, &d, &r->out);
+		status_put_dashboard(status_of(h), &d, &r->out);
 		return reply_json(r);
 	}
 	tally_buf_init(&doc, REPLY_MAX);
-	status_put_dashboard(h->status, &d, &doc);
+	status_put_dashboard(status_of(h), &d, &doc);
 	err = doc.err ? doc.err
 		      : screen_draw(tally_buf_bytes(&doc),
 			    a->format == FORMAT_ASCII, &r->out);

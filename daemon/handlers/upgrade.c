@@ -26,7 +26,7 @@ static int upgrade_read(struct request *r, struct upgrade *u)
 
 	if (err)
 		return err;
-	u->count = status_members(r->host->status, u->members);
+	u->count = host_members(r->host, u->members);
 	u->format = apply_log_format(r->host->parts.apply);
 	u->target = cmd_version_max();
 	for (size_t i = 0; i < u->count; i++)

@@ -136,7 +136,7 @@ static void on_second(struct host *h, void *state)
 	struct node_view view;
 	int64_t last_s;
 
-	if (!*h->opts.conf->backup.schedule || status_refusal(h->status) ||
+	if (!*h->opts.conf->backup.schedule || host_refusal(h) ||
 	    load_last_run(h, &last_s))
 		return;
 	node_view(h->parts.node, &view);

@@ -143,7 +143,7 @@ static void record_member(
 static void record_members(struct host *h, struct audit_node *a)
 {
 	struct peer_info members[MSG_MEMBERS_MAX];
-	const size_t n = status_members(h->status, members);
+	const size_t n = host_members(h, members);
 
 	for (size_t i = 0; i < n; i++) {
 		const struct peer_info *was =

@@ -12,8 +12,10 @@
 #include "base/notify.h"
 #include "daemon/apply/change_buffer.h"
 #include "daemon/metrics/metrics.h"
+#include "daemon/service/routing.h"
+#include "daemon/util/disk_watch.h"
 
-enum { HOST_SERVICES_MAX = 48 };
+enum { HOST_SERVICES_MAX = 48, HOST_TICK_MS = 200 };
 
 struct host_impl {
 	struct host host;
@@ -23,7 +25,8 @@ struct host_impl {
 
 	uv_async_t wake;
 	uv_prepare_t prepare;
-	uv_timer_t second;
+	uv_timer_t second, tick;
+	struct routing *routing; /* NULL until host_connect */
 	bool has_watchdog;
 
 	struct store_txn *reader;
@@ -77,13 +80,6 @@ void *host_state(struct host *h, const struct service *service)
 }
 
 /* --- Reading */
-
-int host_check_serving(struct host *h, int err, struct tally_errmsg *msg)
-{
-	const char *reason = status_refusal(h->status);
-
-	return reason ? tally_fail(msg, err, "%s", reason) : 0;
-}
 
 uint64_t host_revision(struct host *h)
 {
@@ -244,15 +240,20 @@ static void on_prepare(uv_prepare_t *handle)
 	host_raise(handle->data, SERVICE_IDLE);
 }
 
+static void on_tick(uv_timer_t *handle)
+{
+	disk_watch_check();
+	routing_tick(((struct host_impl *)handle->data)->routing);
+}
+
 static void on_second(uv_timer_t *handle)
 {
 	struct host_impl *m = handle->data;
 
 	metrics_tick(tally_clock_mono_ms(), tally_clock_real_ns());
-	if (status_check_following(m->host.status, NULL))
+	if (host_check_following(&m->host, NULL))
 		host_raise(m, SERVICE_DETACHED);
 	host_raise(m, SERVICE_SECOND);
-	status_second(m->host.status);
 	if (m->has_watchdog && !http_server_draining(m->host.http))
 		(void)notify_send("WATCHDOG=1");
 }
@@ -267,21 +268,18 @@ int host_new(const struct host_opts *opts, struct http_server *http,
 	m->host.opts = *opts;
 	m->host.http = http;
 	m->host.start_ns = tally_clock_mono_ns();
-	m->host.status = status_new(&(struct status_opts){.loop = opts->loop,
-	    .conf = opts->conf,
-	    .store = opts->store,
-	    .http = http,
-	    .node_id = opts->node_id});
 	m->has_watchdog = notify_watchdog_ms() != 0;
 	list_init(&m->proposals);
 	list_init(&m->tasks);
 	(void)pthread_mutex_init(&m->lock, NULL);
-	m->wake.data = m->prepare.data = m->second.data = m;
+	m->wake.data = m->prepare.data = m->second.data = m->tick.data = m;
 	if (uv_async_init(opts->loop, &m->wake, on_wake))
 		return tally_fail(
 		    msg, TALLY_ENOMEM, "cannot set up the API event loop");
 	(void)uv_prepare_init(opts->loop, &m->prepare);
 	(void)uv_prepare_start(&m->prepare, on_prepare);
+	(void)uv_timer_init(opts->loop, &m->tick);
+	uv_unref((uv_handle_t *)&m->tick);
 	(void)uv_timer_init(opts->loop, &m->second);
 	(void)uv_timer_start(&m->second, on_second, MS_PER_S, MS_PER_S);
 	metrics_tick(tally_clock_mono_ms(), tally_clock_real_ns());
@@ -295,12 +293,18 @@ int host_new(const struct host_opts *opts, struct http_server *http,
 
 void host_connect(struct host *h, const struct host_parts *parts)
 {
+	struct host_impl *m = impl(h);
+
 	h->parts = *parts;
-	status_connect(h->status, &(struct status_parts){.node = parts->node,
-				      .apply = parts->apply,
-				      .peer = parts->peer,
-				      .snapshot = parts->snapshot});
+	m->routing = routing_new(h->http, parts->node, parts->apply,
+	    parts->peer, store_cluster_id(h->opts.store));
+	(void)uv_timer_start(&m->tick, on_tick, 0, HOST_TICK_MS);
 	host_on_progress(h); /* results may already be waiting */
+}
+
+void host_stopping(struct host *h)
+{
+	h->is_stopping = true;
 }
 
 void host_job_begin(struct host *h)
@@ -351,7 +355,7 @@ void host_free(struct host *h)
 	http_server_free(h->http);
 	for (size_t i = 0; i < m->service_count; i++)
 		free(m->states[i]);
-	status_free(h->status);
+	routing_free(m->routing);
 	store_abort(m->reader);
 	(void)pthread_mutex_destroy(&m->lock);
 	free(m);

@@ -12,9 +12,13 @@
 
 #include "base/list.h"
 #include "daemon/blob/blob.h"
-#include "daemon/service/status.h"
+#include "daemon/cluster/peer.h"
+#include "daemon/conf/conf.h"
+#include "daemon/http/http.h"
 #include "daemon/snapshot/snapshot.h"
+#include "store/store.h"
 
+struct archiver;
 struct compact;
 struct rotation;
 struct scrub;
@@ -55,7 +59,7 @@ struct host {
 	struct host_opts opts;
 	struct host_parts parts; /* all NULL until host_connect */
 	struct http_server *http;
-	struct status *status;
+	bool is_stopping;
 	int64_t start_ns; /* monotonic */
 	/* Clients that wait for changes to become visible, and clients that
 	 * are notified as soon as a change has been executed. */
@@ -71,7 +75,7 @@ enum service_event {
 	SERVICE_SECOND, /* once per second */
 	SERVICE_IDLE,   /* the event loop is about to sleep */
 	/* The events above are raised only after host_connect. */
-	/* The node does not follow the cluster (status_check_following): end
+	/* The node does not follow the cluster (host_check_following): end
 	 * streams and long polls. Raised every second, and before
 	 * SERVICE_DRAIN. */
 	SERVICE_DETACHED,
@@ -100,6 +104,8 @@ int host_add(struct host *h, const struct service *service,
 /* Return the state of a service that has been added. */
 void *host_state(struct host *h, const struct service *service);
 void host_connect(struct host *h, const struct host_parts *parts);
+/* Fail readiness from now on, because the node is shutting down. */
+void host_stopping(struct host *h);
 /* Stop accepting clients, and call on_drained from the loop once all requests
  * and jobs have ended. */
 void host_drain(struct host *h, void (*on_drained)(void *arg), void *arg);
@@ -110,9 +116,33 @@ void host_free(struct host *h);
 void host_job_begin(struct host *h);
 void host_job_end(struct host *h);
 
+/* Reasons why a node does not serve. */
+extern const char host_removed[], host_spare[];
+/* Return the reason why the node serves no data at all (it is starting, or has
+ * been taken out of service), or NULL. The string is static. */
+const char *host_refusal(struct host *h);
+/* Check that the node follows the cluster, so that the absence of changes here
+ * means that there are none. A node that only lags does follow. Otherwise fail
+ * with TALLY_EMEMBER if only an operator can change that, or with TALLY_EAGAIN.
+ * msg may be NULL. */
+int host_check_following(
+    struct host *h, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Fail with TALLY_EAGAIN if the node has no current copy of the data to read,
+ * because of host_refusal or because it is a spare. */
+int host_check_readable(
+    struct host *h, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Fail with err and the reason if the node is starting or out of service. */
 int host_check_serving(
     struct host *h, int err, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* Copy the members to out and return their number, 0 before host_connect. */
+size_t host_members(struct host *h, struct peer_info out[MSG_MEMBERS_MAX]);
+/* Resolve a member's name or decimal id. An id is returned even if it is not a
+ * member. Fails with TALLY_ENOTFOUND for an unknown name, and with TALLY_EINVAL
+ * for an ambiguous one. */
+int host_find_member(struct host *h, const char *name, uint64_t *out_id,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
 /* Return the newest readable revision, or 0 before host_connect. */
 uint64_t host_revision(struct host *h);
 /* Return the shared read snapshot, renewed if it is older than min_index or

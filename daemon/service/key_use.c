@@ -53,7 +53,7 @@ void key_use_record(struct host *h, const struct stored_key *key)
 	    key->used_s < now_s + PRECISION_S)
 		return;
 	u = find_slot(host_state(h, &key_use_service), key->id);
-	if (!u || status_refusal(h->status))
+	if (!u || host_refusal(h))
 		return;
 	put_le64(value, (uint64_t)now_s);
 	*u = (struct use){.id = key->id,

@@ -76,7 +76,7 @@ static void on_second(struct host *h, void *state)
 	/* Avoid needless reads, which would block on a hung disk. */
 	apply_view(h->parts.apply, &view);
 	if (!view.sessions || !node_leads(h->parts.node, &term) ||
-	    status_refusal(h->status)) {
+	    host_refusal(h)) {
 		lease_forget(s->leases);
 		return;
 	}

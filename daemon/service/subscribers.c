@@ -121,7 +121,7 @@ static void on_second(struct host *h, void *state)
 	const tally_msec now = tally_clock_mono_ms();
 	struct list *counts = state;
 
-	if (status_refusal(h->status))
+	if (host_refusal(h))
 		return;
 	list_each_safe(i, next, counts)
 	{
@@ -145,7 +145,7 @@ static void on_idle(struct host *h, void *state)
 		struct count *c = list_of(i, struct count, node);
 
 		if (c->is_limited && c->has_shrunk && !c->is_reporting &&
-		    !status_refusal(h->status))
+		    !host_refusal(h))
 			count_report(h, c, tally_clock_mono_ms());
 	}
 }

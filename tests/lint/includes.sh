@@ -29,7 +29,7 @@ awk '
 	BEGIN {
 		order("src", "base wire store fsm blob object backup archive audit offline client libtally cli")
 		order("daemon", "util metrics conf http transport apply consensus " \
-		    "snapshot cluster blob repair service recovery api ui handlers")
+		    "snapshot cluster blob repair service recovery status api ui handlers")
 		order("fs", "util supervisor rpc core kv blob lock virtual fuse")
 	}
 	!/^# *include *[<"]/ { next }

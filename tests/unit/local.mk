@@ -62,7 +62,7 @@ check_PROGRAMS += \
 	tests/unit/daemon/safety/test_policies \
 	tests/unit/daemon/safety/test_safety \
 	tests/unit/daemon/service/test_lease \
-	tests/unit/daemon/service/test_verdict \
+	tests/unit/daemon/status/test_verdict \
 	tests/unit/daemon/snapshot/test_snapshot \
 	tests/unit/daemon/snapshot/test_snapshot_server \
 	tests/unit/daemon/transport/test_transport \

@@ -3,7 +3,7 @@
  * reads counters, and never visits the entries of the store. */
 #include <config.h>
 
-#include "daemon/service/status_priv.h"
+#include "daemon/status/status_priv.h"
 
 #include <inttypes.h>
 #include <sys/param.h>
@@ -18,8 +18,8 @@ enum { ARCHIVE_STATUS_MAX = 16 << 10 };
 
 static void put_connections(struct status *s, struct tally_buf *out)
 {
-	const uint64_t open = http_server_stats(s->opts.http)->conns;
-	const uint64_t max = fd_limit_clients(s->opts.conf->max_conns);
+	const uint64_t open = http_server_stats(s->host->http)->conns;
+	const uint64_t max = fd_limit_clients(s->host->opts.conf->max_conns);
 	const uint64_t active = MIN(open, metrics_get(METRIC_HTTP_ACTIVE));
 
 	tally_buf_printf(out,
@@ -80,15 +80,15 @@ static void put_backups(
 	uint64_t bytes = metrics_get(METRIC_BACKUP_LAST_SIZE);
 	struct peer_info members[MSG_MEMBERS_MAX];
 
-	for (size_t n = status_members(s, members); n--;) {
+	for (size_t n = host_members(s->host, members); n--;) {
 		if (members[n].backup_ns <= last_ns)
 			continue;
 		last_ns = members[n].backup_ns;
 		bytes = members[n].backup_bytes;
 	}
 	tally_buf_str(out, ",\"backups\":{");
-	tally_json_member(
-	    out, "schedule", tally_bytes_str(s->opts.conf->backup.schedule));
+	tally_json_member(out, "schedule",
+	    tally_bytes_str(s->host->opts.conf->backup.schedule));
 	if (last_ns)
 		tally_buf_printf(out,
 		    ",\"last_age_s\":%" PRIu64 ",\"last_bytes\":%" PRIu64,
@@ -129,9 +129,9 @@ void status_put_dashboard(
 {
 	tally_buf_str(out, "{\"node\":");
 	status_put_node(s, d->txn, out);
-	if (s->parts.node) {
+	if (s->host->parts.node) {
 		tally_buf_printf(out, ",\"standalone\":%s,\"cluster\":",
-		    s->parts.peer ? "false" : "true");
+		    s->host->parts.peer ? "false" : "true");
 		status_put_cluster(s, out);
 		put_connections(s, out);
 		put_authentication(d->txn, out);

@@ -2,7 +2,7 @@
 /* Loads, updates and saves the 30-day history. */
 #include <config.h>
 
-#include "daemon/service/trend_file.h"
+#include "daemon/status/trend_file.h"
 
 #include <stdlib.h>
 

@@ -3,7 +3,7 @@
 
 #include "lib/run.h"
 
-#include "daemon/service/verdict.h"
+#include "daemon/status/verdict.h"
 #include "wire/units.h"
 
 /* Every figure is at its threshold, but not above. */

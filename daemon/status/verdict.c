@@ -2,7 +2,7 @@
 /* The thresholds of the status model. */
 #include <config.h>
 
-#include "daemon/service/verdict.h"
+#include "daemon/status/verdict.h"
 
 #include <stdarg.h>
 #include <stdio.h>

@@ -4,8 +4,8 @@
  * DIR/metrics.csv. It saves the file every ten minutes and at shutdown. A crash
  * loses the counts since then. API thread only.
  */
-#ifndef TALLY_DAEMON_SERVICE_TREND_FILE_H
-#define TALLY_DAEMON_SERVICE_TREND_FILE_H
+#ifndef TALLY_DAEMON_STATUS_TREND_FILE_H
+#define TALLY_DAEMON_STATUS_TREND_FILE_H
 
 #include "daemon/service/host.h"
 

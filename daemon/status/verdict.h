@@ -3,11 +3,11 @@
  * The verdict on a node and its cluster, and the thresholds that lead to it.
  * tallyd(8) documents them. All functions are pure.
  */
-#ifndef TALLY_DAEMON_SERVICE_VERDICT_H
-#define TALLY_DAEMON_SERVICE_VERDICT_H
+#ifndef TALLY_DAEMON_STATUS_VERDICT_H
+#define TALLY_DAEMON_STATUS_VERDICT_H
 
 #include "daemon/cluster/peer.h"
-#include "daemon/service/activity.h"
+#include "daemon/status/activity.h"
 
 /* The verdict follows from the most severe reason. */
 enum verdict_severity {

@@ -3,8 +3,8 @@
  * This node's recent load: rates, latency and resource use, derived once per
  * second from the cumulative metrics. API thread only.
  */
-#ifndef TALLY_DAEMON_SERVICE_ACTIVITY_H
-#define TALLY_DAEMON_SERVICE_ACTIVITY_H
+#ifndef TALLY_DAEMON_STATUS_ACTIVITY_H
+#define TALLY_DAEMON_STATUS_ACTIVITY_H
 
 #include "base/buf.h"
 #include "daemon/http/http.h"

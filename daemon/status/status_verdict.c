@@ -3,7 +3,7 @@
  * changes in the log and to the service manager. */
 #include <config.h>
 
-#include "daemon/service/status_priv.h"
+#include "daemon/status/status_priv.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -60,8 +60,8 @@ static struct peer_info named(const struct peer_info *m)
 static void check_thresholds(struct status *s, const struct status_view *v,
     struct store_txn *t, struct verdict *out)
 {
-	const struct conf *conf = s->opts.conf;
-	struct verdict_load load = {.name = node_name(s->parts.node),
+	const struct conf *conf = s->host->opts.conf;
+	struct verdict_load load = {.name = node_name(s->host->parts.node),
 	    .minute = activity_window(s->activity, ACTIVITY_WINDOW_MAX_S),
 	    .memory_percent = activity_memory_percent(s->activity),
 	    .disk_percent = v->node.disk_full ? 0 : status_disk_percent(v),
@@ -69,7 +69,7 @@ static void check_thresholds(struct status *s, const struct status_view *v,
 				 ? 0
 				 : (double)v->apply.store_bytes * 100 /
 				       (double)conf->max_store_bytes,
-	    .connections = http_server_stats(s->opts.http)->conns,
+	    .connections = http_server_stats(s->host->http)->conns,
 	    .max_connections = fd_limit_clients(conf->max_conns),
 	    .active_writes = metrics_get(METRIC_TXN_ACTIVE),
 	    .sessions = t ? metrics_get(METRIC_LOCK_SESSIONS) : 0};
@@ -129,11 +129,12 @@ static bool explains_unready(const struct verdict *v, const char *name)
 void status_verdict(struct status *s, const struct status_view *v,
     struct store_txn *t, struct verdict *out)
 {
-	const char *name = v ? node_name(s->parts.node) : s->opts.conf->name;
+	const char *name =
+	    v ? node_name(s->host->parts.node) : s->host->opts.conf->name;
 	const char *unready = status_unready(s);
 
 	out->n = 0;
-	if (status_refusal(s) || s->is_stopping)
+	if (host_refusal(s->host) || s->host->is_stopping)
 		verdict_add(out, VERDICT_CRITICAL, "not_serving", name,
 		    "use another member; if this persists, see the node's log",
 		    "%s", unready);
@@ -185,12 +186,12 @@ static void log_warnings(struct status *s, const struct status_view *v)
 		const struct peer_info *m = &v->members[i];
 
 		if (m->role == MSG_ROLE_VOTER && m->state == PEER_LAGGING &&
-		    m->lag_ms > s->opts.conf->max_lag_ms)
+		    m->lag_ms > s->host->opts.conf->max_lag_ms)
 			verdict_add(&now, VERDICT_WARNING, "lagging",
 			    named(m).name, alarm_action("lagging"),
 			    "the node lags by %" PRId64
 			    " ms (max_lag_ms is %u)",
-			    m->lag_ms, s->opts.conf->max_lag_ms);
+			    m->lag_ms, s->host->opts.conf->max_lag_ms);
 	}
 	for (size_t i = 0; i < now.n; i++) {
 		const struct verdict_reason *r = &now.reasons[i];

@@ -2,7 +2,7 @@
 /* The /status and /cluster documents, and the alarms of all members. */
 #include <config.h>
 
-#include "daemon/service/status_priv.h"
+#include "daemon/status/status_priv.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -79,7 +79,7 @@ static void alarms_add_state(struct alarms *list, enum peer_state state)
 	    messages[state]);
 }
 
-/* v is NULL before status_connect. */
+/* v is NULL before host_connect. */
 static void alarms_of_self(const struct status_view *v, struct alarms *list)
 {
 	char message[ALARM_MESSAGE_MAX + 1];
@@ -110,13 +110,13 @@ static void alarms_of_self(const struct status_view *v, struct alarms *list)
 void status_alarms_each(struct status *s, const struct status_view *v,
     status_alarm_fn fn, void *arg)
 {
-	struct peer_info self = {.id = v ? v->node.id : s->opts.node_id,
+	struct peer_info self = {.id = v ? v->node.id : s->host->opts.node_id,
 	    .role = v && v->me ? v->me->role : MSG_ROLE_SPARE,
 	    .is_self = true};
 	struct alarms list;
 
 	(void)snprintf(self.name, sizeof(self.name), "%s",
-	    v ? node_name(s->parts.node) : s->opts.conf->name);
+	    v ? node_name(s->host->parts.node) : s->host->opts.conf->name);
 	alarms_of_self(v, &list);
 	for (size_t k = 0; k < list.n; k++)
 		fn(&self, &list.all[k], arg);
@@ -125,7 +125,7 @@ void status_alarms_each(struct status *s, const struct status_view *v,
 
 		if (m->is_self)
 			continue;
-		list.n = peer_alarms(s->parts.peer, m->id, list.all);
+		list.n = peer_alarms(s->host->parts.peer, m->id, list.all);
 		alarms_add_state(&list, m->state);
 		for (size_t k = 0; k < list.n; k++)
 			fn(m, &list.all[k], arg);
@@ -183,13 +183,14 @@ void status_put_metrics(struct status *s, struct tally_buf *out)
 {
 	struct status_view v;
 
-	if (s->parts.node)
+	if (s->host->parts.node)
 		status_view(s, &v);
 	tally_buf_str(out, "# HELP tally_alarm An active alarm of a member.\n"
 			   "# TYPE tally_alarm gauge\n");
-	status_alarms_each(s, s->parts.node ? &v : NULL, put_alarm_metric, out);
-	if (s->parts.peer)
-		peer_metrics(s->parts.peer, out);
+	status_alarms_each(
+	    s, s->host->parts.node ? &v : NULL, put_alarm_metric, out);
+	if (s->host->parts.peer)
+		peer_metrics(s->host->parts.peer, out);
 }
 
 /* --- fields of both documents */
@@ -235,7 +236,7 @@ static void put_max_lag(const struct status_view *v, struct tally_buf *out)
 
 static void put_cluster_id(struct status *s, struct tally_buf *out)
 {
-	const uint8_t *id = store_cluster_id(s->opts.store);
+	const uint8_t *id = store_cluster_id(s->host->opts.store);
 
 	tally_buf_str(out, "\"cluster_id\":\"");
 	for (int i = 0; i < STORE_CLUSTER_ID_LEN; i++)
@@ -288,7 +289,7 @@ static void put_readiness(
 	put_string(out, "reason", unready ? unready : "");
 	tally_buf_printf(out, "\"joining\":%s,\"uptime_s\":%" PRId64 ",",
 	    json_bool(is_joining),
-	    (tally_clock_mono_ms() - s->start_ms) / MS_PER_S);
+	    (tally_clock_mono_ns() - s->host->start_ns) / NS_PER_S);
 }
 
 static void put_verdict(struct status *s, const struct status_view *v,
@@ -335,7 +336,7 @@ static void put_progress(const struct status_view *v,
 
 static void put_history(struct status *s, struct tally_buf *out)
 {
-	const struct history_state h = apply_history(s->parts.apply);
+	const struct history_state h = apply_history(s->host->parts.apply);
 
 	tally_buf_printf(out,
 	    "\"history\":{\"changes\":%" PRIu64 ",\"bytes\":%" PRIu64
@@ -348,7 +349,7 @@ static void put_history(struct status *s, struct tally_buf *out)
 static void put_storage(struct status *s, const struct status_view *v,
     const struct store_state *st, struct tally_buf *out)
 {
-	const struct conf *conf = s->opts.conf;
+	const struct conf *conf = s->host->opts.conf;
 
 	tally_buf_printf(out,
 	    "\"store\":{\"entries\":%" PRIu64 ",\"bytes\":%" PRIu64
@@ -356,7 +357,7 @@ static void put_storage(struct status *s, const struct status_view *v,
 	    ",\"reusable_bytes\":%" PRIu64 ",\"log_bytes\":%" PRIu64
 	    ",\"changes_kept\":%" PRIu64 "},",
 	    st->entries, st->bytes, conf->max_store_bytes,
-	    store_used_bytes(s->opts.store), v->apply.reusable_bytes,
+	    store_used_bytes(s->host->opts.store), v->apply.reusable_bytes,
 	    v->node.log_bytes, st->change_count);
 	put_history(s, out);
 	tally_buf_printf(out,
@@ -375,10 +376,10 @@ static void put_storage(struct status *s, const struct status_view *v,
 /* The shorter document of a node that does not belong to a cluster yet. */
 static void put_starting(struct status *s, struct tally_buf *out)
 {
-	bool is_joining = *s->opts.conf->join;
+	bool is_joining = *s->host->opts.conf->join;
 
-	put_id(out, "node_id", s->opts.node_id);
-	put_string(out, "name", s->opts.conf->name);
+	put_id(out, "node_id", s->host->opts.node_id);
+	put_string(out, "name", s->host->opts.conf->name);
 	put_string(out, "version", PACKAGE_VERSION);
 	put_string(out, "role", is_joining ? "joining" : "starting");
 	put_id(out, "leader", 0);
@@ -395,13 +396,13 @@ void status_put_node(
 	struct status_view v;
 
 	tally_buf_str(out, "{");
-	if (!s->parts.node) {
+	if (!s->host->parts.node) {
 		put_starting(s, out);
 		return;
 	}
 	status_view(s, &v);
 	put_id(out, "node_id", v.node.id);
-	put_string(out, "name", node_name(s->parts.node));
+	put_string(out, "name", node_name(s->host->parts.node));
 	put_string(out, "version", PACKAGE_VERSION);
 	put_string(out, "role", status_node_role(&v));
 	put_leader(&v, out);

@@ -2,7 +2,7 @@
 /* Rings of samples, and the rates and quantiles between two of them. */
 #include <config.h>
 
-#include "daemon/service/activity.h"
+#include "daemon/status/activity.h"
 
 #include <inttypes.h>
 #include <stdio.h>

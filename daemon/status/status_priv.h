@@ -2,11 +2,11 @@
  *
  * Internal state of the status service. API thread only.
  */
-#ifndef TALLY_DAEMON_SERVICE_STATUS_PRIV_H
-#define TALLY_DAEMON_SERVICE_STATUS_PRIV_H
+#ifndef TALLY_DAEMON_STATUS_STATUS_PRIV_H
+#define TALLY_DAEMON_STATUS_STATUS_PRIV_H
 
-#include "daemon/service/status.h"
-#include "daemon/service/verdict.h"
+#include "daemon/status/status.h"
+#include "daemon/status/verdict.h"
 
 enum {
 	STATUS_REASON_MAX = 320,
@@ -14,12 +14,7 @@ enum {
 };
 
 struct status {
-	struct status_opts opts;
-	struct status_parts parts; /* zero until status_connect */
-	struct routing *routing;
-	uv_timer_t tick;
-	int64_t start_ms; /* monotonic */
-	bool is_stopping;
+	struct host *host;
 	char reason[STATUS_REASON_MAX]; /* result of status_unready */
 	struct activity *activity;
 	struct verdict logged; /* warnings that are in the log */
@@ -43,7 +38,7 @@ struct status_view {
 	unsigned copy_percent;
 };
 
-/* Fill v. Call only after status_connect. */
+/* Fill v. Call only after host_connect. */
 void status_view(struct status *s, struct status_view *v);
 const char *status_role_name(enum msg_role role);
 /* Return leader, follower, standby or spare. */
@@ -57,7 +52,7 @@ double status_disk_percent(const struct status_view *v);
 typedef void (*status_alarm_fn)(
     const struct peer_info *node, const struct msg_alarm *alarm, void *arg);
 /* Call fn for each alarm of this node, and then of the other members. v is NULL
- * before status_connect. */
+ * before host_connect. */
 void status_alarms_each(struct status *s, const struct status_view *v,
     status_alarm_fn fn, void *arg);
 
@@ -68,7 +63,7 @@ struct status_keys {
 };
 struct status_keys status_count_keys(struct store_txn *t);
 
-/* Compute the verdict. v is NULL before status_connect. Without the read
+/* Compute the verdict. v is NULL before host_connect. Without the read
  * transaction t, lock sessions are not checked. */
 void status_verdict(struct status *s, const struct status_view *v,
     struct store_txn *t, struct verdict *out);

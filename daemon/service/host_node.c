@@ -1,0 +1,156 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Whether this node serves data, and which members its cluster has. */
+#include <config.h>
+
+#include "daemon/service/host.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "daemon/util/alarm.h"
+
+const char host_removed[] =
+    "this node is no longer a member of its cluster; to add it again, start it "
+    "with a new data directory and --join";
+
+const char host_spare[] = "this node is a spare and has no copy of the data";
+
+const char *host_refusal(struct host *h)
+{
+	struct peer_self self;
+
+	if (!h->parts.node && alarm_get(ALARM_LOST_WRITES, NULL))
+		return "this node has acknowledged writes that its cluster has "
+		       "lost, so it has stopped serving; see `tally doctor`";
+	if (!h->parts.node && alarm_get(ALARM_CORRUPT, NULL))
+		return "this node's files are corrupt or missing, and it is "
+		       "waiting for its repair; see `tally doctor`";
+	if (!h->parts.node)
+		return *h->opts.conf->join ? "joining: the cluster has not "
+					     "admitted this node yet"
+					   : "the node is starting";
+	if (!h->parts.peer)
+		return NULL;
+	peer_self(h->parts.peer, &self);
+	if (self.is_diverged)
+		return "this node's state differs from that of the other "
+		       "members, so it has stopped serving; see `tally doctor`";
+	if (self.is_superseded)
+		return "this node bootstrapped in place of a member of an "
+		       "older "
+		       "cluster, so it has stopped serving; see `tally doctor`";
+	if (self.is_forming)
+		return "the new cluster is waiting for a majority of "
+		       "bootstrap_expect to join";
+	return self.is_removed ? host_removed : NULL;
+}
+
+static struct peer_self self_of(struct host *h)
+{
+	struct peer_self self = {0};
+
+	if (h->parts.peer)
+		peer_self(h->parts.peer, &self);
+	return self;
+}
+
+int host_check_readable(struct host *h, struct tally_errmsg *msg)
+{
+	const char *reason = host_refusal(h);
+
+	if (!reason && self_of(h).is_spare)
+		reason = host_spare;
+	return reason ? tally_fail(msg, TALLY_EAGAIN, "%s", reason) : 0;
+}
+
+int host_check_following(struct host *h, struct tally_errmsg *msg)
+{
+	const struct peer_self self = self_of(h);
+	const int err = host_check_readable(h, msg);
+
+	if (err)
+		return self.is_removed || self.is_superseded ? TALLY_EMEMBER
+							     : err;
+	if (http_server_draining(h->http))
+		return tally_fail(msg, TALLY_EAGAIN, "the daemon is stopping");
+	if (self.is_cut_off)
+		return tally_fail(msg, TALLY_EAGAIN,
+		    "this node has lost contact with the leader, so it cannot "
+		    "report changes; try again, or use another node");
+	return 0;
+}
+
+int host_check_serving(struct host *h, int err, struct tally_errmsg *msg)
+{
+	const char *reason = host_refusal(h);
+
+	return reason ? tally_fail(msg, err, "%s", reason) : 0;
+}
+
+/* --- Members */
+
+/* Describe a node without peers as the only member. */
+static void describe_single(struct host *h, struct peer_info *out)
+{
+	uint64_t executed = apply_executed(h->parts.apply);
+	struct node_view n;
+
+	node_view(h->parts.node, &n);
+	*out = (struct peer_info){.id = n.id,
+	    .address = "local",
+	    .role = MSG_ROLE_VOTER,
+	    .state = alarm_get(ALARM_DISK_STALLED, NULL) ? PEER_STALLED
+							 : PEER_HEALTHY,
+	    .is_self = true,
+	    .has_clock = true,
+	    .is_leader = n.is_leader,
+	    .match_index = n.last_index,
+	    .lag_entries =
+		n.commit_index > executed ? n.commit_index - executed : 0,
+	    .format_max = cmd_version_max(),
+	    .version = PACKAGE_VERSION};
+	(void)snprintf(
+	    out->name, sizeof(out->name), "%s", node_name(h->parts.node));
+}
+
+size_t host_members(struct host *h, struct peer_info out[MSG_MEMBERS_MAX])
+{
+	if (!h->parts.node)
+		return 0;
+	if (h->parts.peer)
+		return peer_members(h->parts.peer, out, MSG_MEMBERS_MAX);
+	describe_single(h, out);
+	return 1;
+}
+
+int host_find_member(struct host *h, const char *name, uint64_t *out_id,
+    struct tally_errmsg *msg)
+{
+	struct peer_info members[MSG_MEMBERS_MAX];
+	size_t n = host_members(h, members), matches = 0;
+
+	if (!name[strspn(name, "0123456789")]) {
+		errno = 0;
+		*out_id = strtoull(name, NULL, 10);
+		return *name && !errno
+			   ? 0
+			   : tally_fail(msg, TALLY_EINVAL,
+				 "\"%s\" is not a node id or name", name);
+	}
+	for (size_t i = 0; i < n; i++) {
+		if (strcmp(members[i].name, name) != 0)
+			continue;
+		*out_id = members[i].id;
+		matches++;
+	}
+	if (matches > 1)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "%zu members are named \"%s\"; use the id", matches, name);
+	return matches ? 0
+		       : tally_fail(msg, TALLY_ENOTFOUND,
+			     "there is no member named \"%s\"; see `tally "
+			     "member list`",
+			     name);
+}
