@@ -9,6 +9,8 @@ libbase_a_SOURCES = \
 	src/base/bytes.h \
 	src/base/clock.c \
 	src/base/clock.h \
+	src/base/completion.c \
+	src/base/completion.h \
 	src/base/conf_table.h \
 	src/base/dir_owner.c \
 	src/base/dir_owner.h \
@@ -22,6 +24,9 @@ libbase_a_SOURCES = \
 	src/base/hash.h \
 	src/base/json_writer.c \
 	src/base/json_writer.h \
+	src/base/job.c \
+	src/base/job.h \
+	src/base/job_progress.h \
 	src/base/libcurl.c \
 	src/base/libcurl.h \
 	src/base/list.h \

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "base/job.h"
 #include "base/mem.h"
 #include "base/notify.h"
 #include "daemon/apply/change_buffer.h"
@@ -15,13 +16,15 @@
 #include "daemon/service/routing.h"
 #include "daemon/util/disk_watch.h"
 
-enum { HOST_SERVICES_MAX = 48, HOST_TICK_MS = 200 };
+enum { HOST_SERVICES_MAX = 48, HOST_POOLS_MAX = 16, HOST_TICK_MS = 200 };
 
 struct host_impl {
 	struct host host;
 	const struct service *services[HOST_SERVICES_MAX];
 	void *states[HOST_SERVICES_MAX];
 	size_t service_count;
+	struct job_pool *pools[HOST_POOLS_MAX];
+	size_t pool_count;
 
 	uv_async_t wake;
 	uv_prepare_t prepare;
@@ -37,9 +40,10 @@ struct host_impl {
 	void (*on_drained)(void *arg);
 	void *drained_arg;
 
-	pthread_mutex_t lock; /* protects the two lists */
+	pthread_mutex_t lock; /* protects the lists */
 	struct list proposals;
 	struct list tasks;
+	struct list finished; /* struct job */
 };
 
 static struct host_impl *impl(struct host *h)
@@ -204,13 +208,15 @@ void host_on_results(struct proposal_batch *b, void *arg)
 
 static void run_mailbox(struct host_impl *m)
 {
-	struct list proposals, tasks, *i;
+	struct list proposals, tasks, finished, *i;
 
 	list_init(&proposals);
 	list_init(&tasks);
+	list_init(&finished);
 	pthread_mutex_lock(&m->lock);
 	list_splice_tail(&proposals, &m->proposals);
 	list_splice_tail(&tasks, &m->tasks);
+	list_splice_tail(&finished, &m->finished);
 	pthread_mutex_unlock(&m->lock);
 	host_raise(m, SERVICE_EXECUTED);
 	while ((i = list_pop(&proposals))) {
@@ -222,6 +228,12 @@ static void run_mailbox(struct host_impl *m)
 		struct task *t = list_of(i, struct task, node);
 
 		t->run(t);
+	}
+	while ((i = list_pop(&finished))) {
+		struct job *j = list_of(i, struct job, node);
+
+		j->done(j);
+		host_job_end(&m->host);
 	}
 	host_raise(m, SERVICE_VISIBLE);
 }
@@ -271,6 +283,7 @@ int host_new(const struct host_opts *opts, struct http_server *http,
 	m->has_watchdog = notify_watchdog_ms() != 0;
 	list_init(&m->proposals);
 	list_init(&m->tasks);
+	list_init(&m->finished);
 	(void)pthread_mutex_init(&m->lock, NULL);
 	m->wake.data = m->prepare.data = m->second.data = m->tick.data = m;
 	if (uv_async_init(opts->loop, &m->wake, on_wake))
@@ -320,12 +333,41 @@ void host_job_end(struct host *h)
 		m->on_drained(m->drained_arg);
 }
 
+static void on_job_accepted(void *arg)
+{
+	host_job_begin(arg);
+}
+
+static void on_job_finished(struct job *j, void *arg)
+{
+	enqueue(impl(arg), &impl(arg)->finished, &j->node);
+}
+
+struct job_pool *host_pool_new(
+    struct host *h, const char *name, unsigned threads_max, unsigned queue_max)
+{
+	struct host_impl *m = impl(h);
+	struct job_pool *pool =
+	    job_pool_new(&(struct job_pool_opts){.name = name,
+		.threads_max = threads_max,
+		.queue_max = queue_max,
+		.on_accepted = on_job_accepted,
+		.on_finished = on_job_finished,
+		.arg = h});
+
+	tally_assert(m->pool_count < HOST_POOLS_MAX);
+	m->pools[m->pool_count++] = pool;
+	return pool;
+}
+
 static void on_http_drained(void *arg)
 {
 	struct host_impl *m = arg;
 
 	m->is_drained = true;
 	host_raise(m, SERVICE_CANCEL);
+	for (size_t i = 0; i < m->pool_count; i++)
+		job_pool_cancel(m->pools[i]);
 	host_job_end(&m->host);
 }
 
@@ -350,12 +392,17 @@ void host_free(struct host *h)
 		return;
 	m = impl(h);
 	h->parts = (struct host_parts){0}; /* they have been freed */
+	for (size_t i = 0; i < m->pool_count; i++)
+		job_pool_stop(m->pools[i]);
 	run_mailbox(m);
 	host_raise(m, SERVICE_CLOSE);
 	http_server_free(h->http);
 	for (size_t i = 0; i < m->service_count; i++)
 		free(m->states[i]);
 	routing_free(m->routing);
+	for (size_t i = 0; i < m->pool_count; i++)
+		job_pool_free(m->pools[i]);
+	status_free(h->status);
 	store_abort(m->reader);
 	(void)pthread_mutex_destroy(&m->lock);
 	free(m);

@@ -20,6 +20,7 @@
 
 struct archiver;
 struct compact;
+struct job_pool;
 struct rotation;
 struct scrub;
 
@@ -115,6 +116,11 @@ void host_free(struct host *h);
  * loop. Draining waits for it. */
 void host_job_begin(struct host *h);
 void host_job_end(struct host *h);
+/* Create a job pool (base/job.h) that the host owns. Only the API thread may
+ * submit to it, and done runs there, after the tasks that run has posted.
+ * Draining cancels the pool after SERVICE_CANCEL and waits for its jobs. */
+struct job_pool *host_pool_new(
+    struct host *h, const char *name, unsigned threads_max, unsigned queue_max);
 
 /* Reasons why a node does not serve. */
 extern const char host_removed[], host_spare[];

@@ -84,6 +84,7 @@ check_PROGRAMS += \
 	tests/unit/src/base/test_dir_owner \
 	tests/unit/src/base/test_fatal \
 	tests/unit/src/base/test_json_writer \
+	tests/unit/src/base/test_job \
 	tests/unit/src/base/test_notify \
 	tests/unit/src/base/test_text \
 	tests/unit/src/blob/test_chunk \
