@@ -2,6 +2,8 @@ noinst_LIBRARIES += libbase.a libcore.a libcli.a
 # libbase.a also has the parts of src/wire that the shared library needs.
 libbase_a_CFLAGS = $(AM_CFLAGS) $(PIC_FLAGS)
 libbase_a_SOURCES = \
+	src/base/backoff.c \
+	src/base/backoff.h \
 	src/base/breaker.c \
 	src/base/breaker.h \
 	src/base/buf.c \
@@ -14,6 +16,8 @@ libbase_a_SOURCES = \
 	src/base/conf_table.h \
 	src/base/dir_owner.c \
 	src/base/dir_owner.h \
+	src/base/duration.c \
+	src/base/duration.h \
 	src/base/env.c \
 	src/base/env.h \
 	src/base/err.c \

@@ -1,93 +1,626 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Whole-file reads and atomic replacement. */
+/* File operations that follow no symbolic links below a directory.
+ *
+ * Every operation first opens the parent of its name, one component at a time
+ * with O_NOFOLLOW, and then makes one *at() call on the last component. A link
+ * that is swapped in concurrently therefore fails the call and cannot redirect
+ * it. openat2(2) could replace the walk, but older kernels and container
+ * filters reject it. */
 #include <config.h>
 
 #include "base/file.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
-#include <stdbool.h>
+#include <inttypes.h>
+#include <stdatomic.h>
 #include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
-int tally_file_get(
-    const char *path, struct tally_buf *out, struct tally_errmsg *msg)
+#include "base/clock.h"
+
+enum { TREE_DEPTH_MAX = 64 };
+
+/* A resolved name. */
+struct place {
+	int parent_fd;    /* O_PATH */
+	const char *leaf; /* in path */
+	struct tally_path path;
+};
+
+static _Thread_local struct {
+	unsigned long calls, nth;
+	int sys;
+} fault;
+
+unsigned long tally_file_fail_nth(unsigned long nth, int sys)
 {
-	int fd = open(path, O_RDONLY | O_CLOEXEC);
-	char block[4096];
+	const unsigned long calls = fault.calls;
+
+	fault.calls = 0;
+	fault.nth = nth;
+	fault.sys = sys;
+	return calls;
+}
+
+static bool must_fail(void)
+{
+	if (++fault.calls != fault.nth || !fault.nth)
+		return false;
+	errno = fault.sys;
+	return true;
+}
+
+int tally_file_join(const char *dir, const char *name, struct tally_path *out,
+    struct tally_errmsg *msg)
+{
+	/* cppcheck-suppress ctuuninitvar ; it is only written to */
+	const int n = snprintf(
+	    out->s, sizeof(out->s), "%s%s%s", dir, *dir ? "/" : "", name);
+
+	if (n < 0 || (size_t)n >= sizeof(out->s))
+		return tally_fail(
+		    msg, TALLY_ENAMETOOLONG, "path too long: %s/%s", dir, name);
+	return 0;
+}
+
+/* --- Resolving names */
+
+/* Report the failure to open leaf, the last component of path. */
+static int fail_open(
+    int parent_fd, const char *leaf, const char *path, struct tally_errmsg *msg)
+{
+	const int sys = errno;
+	struct stat st;
+
+	if ((sys == ELOOP || sys == ENOTDIR) &&
+	    fstatat(parent_fd, leaf, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
+	    S_ISLNK(st.st_mode))
+		return tally_fail(msg, TALLY_EPERM,
+		    "%s is a symbolic link, which is not followed here; remove "
+		    "it, or replace it with what it points to",
+		    path);
+	errno = sys;
+	return tally_fail_errno(msg, "open", path);
+}
+
+/* Sync the directory at_fd, which contains path and may be opened with O_PATH.
+ */
+static int sync_dir_at(int at_fd, const char *path, struct tally_errmsg *msg)
+{
+	const int fd = openat(at_fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	int err = 0;
-	ssize_t n;
 
-	if (fd < 0)
-		return tally_fail_errno(msg, "open", path);
-	while (!err && !out->err && (n = read(fd, block, sizeof(block))) != 0) {
-		if (n > 0)
-			tally_buf_put(out, block, (size_t)n);
-		else if (errno != EINTR)
-			err = tally_fail_errno(msg, "read", path);
-	}
-	(void)close(fd);
-	if (out->err == TALLY_ETOOBIG)
-		return tally_fail(msg, out->err, "%s: larger than %zu bytes",
-		    path, out->limit);
-	if (out->err)
-		return tally_fail(msg, out->err, "%s: out of memory", path);
-	return err;
-}
-
-int tally_file_write(int fd, struct tally_bytes data)
-{
-	size_t done = 0;
-	int err = 0;
-
-	while (!err && done < data.len) {
-		ssize_t n = write(fd, data.p + done, data.len - done);
-
-		if (n >= 0)
-			done += (size_t)n;
-		else if (errno != EINTR)
-			err = tally_err_from_errno(errno);
-	}
-	return err;
-}
-
-static int file_write(const char *path, struct tally_bytes data)
-{
-	int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-	int err;
-
-	if (fd < 0)
-		return tally_err_from_errno(errno);
-	err = tally_file_write(fd, data);
-	if (!err && fsync(fd) < 0)
-		err = tally_err_from_errno(errno);
-	if (close(fd) < 0 && !err)
-		err = tally_err_from_errno(errno);
-	return err;
-}
-
-int tally_file_sync_dir(const char *dir)
-{
-	int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	int err = fd < 0 || fsync(fd) < 0 ? tally_err_from_errno(errno) : 0;
-
+	/* A drop box cannot be opened, and some file systems cannot sync a
+	 * directory. PostgreSQL's fsync_fname() tolerates the same errors. */
+	if (fd < 0 ? errno != EACCES
+		   : must_fail() || (fsync(fd) < 0 && errno != EINVAL))
+		err = tally_fail_errno(msg, "fsync the directory of", path);
 	if (fd >= 0)
 		(void)close(fd);
 	return err;
 }
 
+/* Durably create the directory p->leaf, unless the name exists. */
+static int place_make(
+    const struct place *p, mode_t mode, struct tally_errmsg *msg)
+{
+	if (faccessat(p->parent_fd, p->leaf, F_OK, 0) == 0)
+		return 0;
+	if (must_fail() ||
+	    (mkdirat(p->parent_fd, p->leaf, mode) < 0 && errno != EEXIST))
+		return tally_fail_errno(msg, "create", p->path.s);
+	return sync_dir_at(p->parent_fd, p->path.s, msg);
+}
+
+/* Make p->leaf the new parent. */
+static int place_descend(struct place *p, int flags, struct tally_errmsg *msg)
+{
+	const int fd = openat(
+	    p->parent_fd, p->leaf, O_PATH | O_DIRECTORY | O_CLOEXEC | flags);
+
+	if (fd < 0)
+		return fail_open(p->parent_fd, p->leaf, p->path.s, msg);
+	(void)close(p->parent_fd);
+	p->parent_fd = fd;
+	return 0;
+}
+
+static bool stays_below(const char *name)
+{
+	struct tally_bytes rest = tally_bytes_str(name);
+
+	while (rest.len)
+		if (tally_bytes_eq(
+			tally_bytes_cut(&rest, '/'), tally_bytes_str("..")))
+			return false;
+	return *name != '/';
+}
+
+/* Open the parent of name. If make_mode is not 0, create missing parents. On
+ * success, the caller closes p->parent_fd. */
+static int place_open(const struct tally_dir *dir, const char *name,
+    mode_t make_mode, struct place *p, struct tally_errmsg *msg)
+{
+	int err = tally_file_join(dir ? dir->path : "", name, &p->path, msg);
+	char *at, *slash;
+
+	p->parent_fd = -1;
+	p->leaf = "";
+	if (err)
+		return err;
+	if (dir && !stays_below(name))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "%s is not a name below %s", name, dir->path);
+	p->parent_fd = openat(dir ? dir->fd : AT_FDCWD,
+	    *name == '/' ? "/" : ".", O_PATH | O_DIRECTORY | O_CLOEXEC);
+	if (p->parent_fd < 0)
+		return tally_fail_errno(msg, "open", p->path.s);
+	at = p->path.s + strlen(p->path.s) - strlen(name);
+	p->leaf = at += strspn(at, "/");
+	while (!err && (slash = strchr(at, '/'))) {
+		at = slash + strspn(slash, "/");
+		*slash = '\0';
+		if (!*at) /* a trailing slash would follow a link */
+			break;
+		if (make_mode)
+			err = place_make(p, make_mode, msg);
+		if (!err)
+			err = place_descend(p, dir ? O_NOFOLLOW : 0, msg);
+		*slash = '/';
+		p->leaf = at;
+	}
+	if (err)
+		(void)close(p->parent_fd);
+	return err;
+}
+
+/* --- Names */
+
+static int open_below(const struct tally_dir *dir, const char *name, int flags,
+    int *out_fd, struct tally_errmsg *msg)
+{
+	struct place p;
+	struct stat st;
+	int fd, err = place_open(dir, name, 0, &p, msg);
+
+	if (err)
+		return err;
+	/* O_NONBLOCK has no effect on regular files and directories. */
+	fd = openat(p.parent_fd, p.leaf,
+	    flags | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC, 0600);
+	if (fd < 0 || fstat(fd, &st) < 0)
+		err = fail_open(p.parent_fd, p.leaf, p.path.s, msg);
+	else if (!(flags & O_DIRECTORY) && !S_ISREG(st.st_mode))
+		err = tally_fail(
+		    msg, TALLY_EINVAL, "%s is not a regular file", p.path.s);
+	if (!err)
+		*out_fd = fd;
+	else if (fd >= 0)
+		(void)close(fd);
+	(void)close(p.parent_fd);
+	return err;
+}
+
+int tally_file_open(const struct tally_dir *dir, const char *name, int flags,
+    int *out_fd, struct tally_errmsg *msg)
+{
+	const char *verb = flags & O_CREAT ? "create" : "open";
+
+	*out_fd = -1;
+	if (flags & O_CREAT && must_fail())
+		return tally_fail_errno(msg, verb, name);
+	if (dir)
+		return open_below(dir, name, flags, out_fd, msg);
+	*out_fd = open(name, flags | O_CLOEXEC, 0600);
+	return *out_fd < 0 ? tally_fail_errno(msg, verb, name) : 0;
+}
+
+int tally_dir_open(const struct tally_dir *dir, const char *name,
+    struct tally_dir *out, struct tally_errmsg *msg)
+{
+	struct tally_path path;
+	const int err = tally_file_join(dir ? dir->path : "", name, &path, msg);
+
+	out->fd = -1;
+	memcpy(out->path, path.s, strlen(path.s) + 1);
+	return err ? err
+		   : tally_file_open(
+			 dir, name, O_RDONLY | O_DIRECTORY, &out->fd, msg);
+}
+
+void tally_dir_close(struct tally_dir *dir)
+{
+	if (dir->fd >= 0)
+		(void)close(dir->fd);
+	dir->fd = -1;
+}
+
+int tally_dir_make(const struct tally_dir *dir, const char *name, mode_t mode,
+    struct tally_errmsg *msg)
+{
+	struct place p;
+	int err = place_open(dir, name, mode, &p, msg);
+
+	if (err)
+		return err;
+	err = place_make(&p, mode, msg);
+	if (!err)
+		err = place_descend(&p, dir ? O_NOFOLLOW : 0, msg);
+	(void)close(p.parent_fd);
+	return err;
+}
+
+int tally_dir_create(
+    const struct tally_dir *dir, const char *name, struct tally_errmsg *msg)
+{
+	struct place p;
+	int err = place_open(dir, name, 0, &p, msg);
+
+	if (err)
+		return err;
+	if (must_fail() || mkdirat(p.parent_fd, p.leaf, 0700) < 0)
+		err = tally_fail_errno(msg, "create", p.path.s);
+	(void)close(p.parent_fd);
+	return err;
+}
+
+int tally_dir_sync(
+    const struct tally_dir *dir, const char *name, struct tally_errmsg *msg)
+{
+	struct tally_dir d;
+	int err = tally_dir_open(dir, name, &d, msg);
+
+	if (!err)
+		err = tally_file_sync(d.fd, d.path, msg);
+	tally_dir_close(&d);
+	return err;
+}
+
+int tally_file_sync_dir(const char *dir)
+{
+	return tally_dir_sync(NULL, dir, NULL);
+}
+
+int tally_file_rename(const struct tally_dir *dir, const char *from,
+    const char *to, struct tally_errmsg *msg)
+{
+	struct place a, b;
+	int err = place_open(dir, from, 0, &a, msg);
+
+	if (err)
+		return err;
+	err = place_open(dir, to, 0, &b, msg);
+	if (!err) {
+		if (must_fail() ||
+		    renameat(a.parent_fd, a.leaf, b.parent_fd, b.leaf) < 0)
+			err = tally_fail_errno(msg, "rename", a.path.s);
+		(void)close(b.parent_fd);
+	}
+	(void)close(a.parent_fd);
+	return err;
+}
+
+/* Remove name from parent_fd, descending at most depth levels. Returns 0 or an
+ * errno. */
+static int remove_at(int parent_fd, const char *name, unsigned depth)
+{
+	const struct dirent *e;
+	int fd, sys;
+	DIR *d;
+
+	if (unlinkat(parent_fd, name, 0) == 0 || errno == ENOENT)
+		return 0;
+	sys = errno;
+	if (depth == 0)
+		return sys;
+	fd = openat(
+	    parent_fd, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+	if (fd < 0)
+		return errno == ENOENT ? 0 : errno == ENOTDIR ? sys : errno;
+	d = fdopendir(fd);
+	if (!d) {
+		(void)close(fd);
+		return ENOMEM;
+	}
+	for (sys = 0; !sys && (e = readdir(d));)
+		if (strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0)
+			sys = remove_at(fd, e->d_name, depth - 1);
+	(void)closedir(d);
+	if (!sys && unlinkat(parent_fd, name, AT_REMOVEDIR) < 0)
+		sys = errno;
+	return sys == ENOENT ? 0 : sys;
+}
+
+static int remove_name(const struct tally_dir *dir, const char *name,
+    unsigned depth, struct tally_errmsg *msg)
+{
+	struct place p;
+	int err = place_open(dir, name, 0, &p, msg);
+
+	if (err)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	errno = remove_at(p.parent_fd, p.leaf, depth);
+	if (errno)
+		err = tally_fail_errno(msg, "remove", p.path.s);
+	(void)close(p.parent_fd);
+	return err;
+}
+
+int tally_file_unlink(
+    const struct tally_dir *dir, const char *name, struct tally_errmsg *msg)
+{
+	return remove_name(dir, name, 0, msg);
+}
+
+int tally_file_remove_tree(
+    const struct tally_dir *dir, const char *name, struct tally_errmsg *msg)
+{
+	return remove_name(dir, name, TREE_DEPTH_MAX, msg);
+}
+
+/* --- Descriptors */
+
+int tally_file_read_at(int fd, uint64_t offset, void *p, size_t len,
+    const char *path, struct tally_errmsg *msg)
+{
+	for (size_t done = 0; done < len;) {
+		const ssize_t n = pread(
+		    fd, (char *)p + done, len - done, (off_t)(offset + done));
+
+		if (n > 0)
+			done += (size_t)n;
+		else if (n == 0)
+			return tally_fail(msg, TALLY_ECORRUPT,
+			    "%s ends before byte %" PRIu64, path,
+			    offset + done);
+		else if (errno != EINTR)
+			return tally_fail_errno(msg, "read", path);
+	}
+	return 0;
+}
+
+/* Write at offset, or at the file position if offset is negative. */
+static int write_loop(int fd, off_t offset, struct tally_bytes data,
+    const char *path, struct tally_errmsg *msg)
+{
+	for (size_t done = 0; done < data.len;) {
+		const uint8_t *p = data.p + done;
+		const size_t len = data.len - done;
+		const ssize_t n =
+		    must_fail()  ? -1
+		    : offset < 0 ? write(fd, p, len)
+				 : pwrite(fd, p, len, offset + (off_t)done);
+
+		if (n >= 0)
+			done += (size_t)n;
+		else if (errno != EINTR)
+			return tally_fail_errno(msg, "write", path);
+	}
+	return 0;
+}
+
+int tally_file_write_at(int fd, uint64_t offset, struct tally_bytes data,
+    const char *path, struct tally_errmsg *msg)
+{
+	tally_assert(offset <= INT64_MAX);
+	return write_loop(fd, (off_t)offset, data, path, msg);
+}
+
+int tally_file_write_all(
+    int fd, struct tally_bytes data, const char *path, struct tally_errmsg *msg)
+{
+	return write_loop(fd, -1, data, path, msg);
+}
+
+int tally_file_write(int fd, struct tally_bytes data)
+{
+	return write_loop(fd, -1, data, "", NULL);
+}
+
+int tally_file_sync(int fd, const char *path, struct tally_errmsg *msg)
+{
+	return must_fail() || fsync(fd) < 0
+		   ? tally_fail_errno(msg, "fsync", path)
+		   : 0;
+}
+
+/* --- Whole files */
+
+int tally_file_load(const struct tally_dir *dir, const char *name,
+    struct tally_buf *out, struct tally_errmsg *msg)
+{
+	struct tally_path path;
+	char block[4096];
+	ssize_t n;
+	int fd, err = tally_file_join(dir ? dir->path : "", name, &path, msg);
+
+	if (err || (err = tally_file_open(dir, name, O_RDONLY, &fd, msg)))
+		return err;
+	while (!err && !out->err && (n = read(fd, block, sizeof(block))) != 0) {
+		if (n > 0)
+			tally_buf_put(out, block, (size_t)n);
+		else if (errno != EINTR)
+			err = tally_fail_errno(msg, "read", path.s);
+	}
+	(void)close(fd);
+	if (out->err == TALLY_ETOOBIG)
+		return tally_fail(msg, out->err, "%s: larger than %zu bytes",
+		    path.s, out->limit);
+	if (out->err)
+		return tally_fail(msg, out->err, "%s: out of memory", path.s);
+	return err;
+}
+
+int tally_file_get(
+    const char *path, struct tally_buf *out, struct tally_errmsg *msg)
+{
+	return tally_file_load(NULL, path, out, msg);
+}
+
+/* Create a file in parent_fd. If name is empty, choose a unique one. */
+static int create_temp(int parent_fd, char name[NAME_MAX + 1])
+{
+	static atomic_uint counter;
+
+	if (!*name)
+		(void)snprintf(name, NAME_MAX + 1,
+		    TALLY_FILE_TEMP_PREFIX "%" PRIx64 "-%x-%x",
+		    (uint64_t)tally_clock_real_ns(), (unsigned)getpid(),
+		    atomic_fetch_add(&counter, 1));
+	return must_fail() ? -1
+			   : openat(parent_fd, name,
+				 O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+}
+
+int tally_file_scratch(const struct tally_dir *dir, const char *name,
+    int *out_fd, struct tally_errmsg *msg)
+{
+	char temp[NAME_MAX + 1] = "";
+	struct place p;
+	int err = place_open(dir, name, 0, &p, msg);
+
+	*out_fd = -1;
+	if (err)
+		return err;
+	if (*p.leaf)
+		err = place_descend(&p, dir ? O_NOFOLLOW : 0, msg);
+	if (!err && (*out_fd = create_temp(p.parent_fd, temp)) < 0)
+		err = tally_fail_errno(msg, "create a file in", p.path.s);
+	if (!err)
+		(void)unlinkat(p.parent_fd, temp, 0);
+	(void)close(p.parent_fd);
+	return err;
+}
+
+int tally_draft_open(const struct tally_dir *dir, const char *name,
+    unsigned flags, struct tally_draft *out, struct tally_errmsg *msg)
+{
+	const bool is_sole = flags & TALLY_FILE_SOLE_WRITER;
+	struct place p;
+	int err = place_open(dir, name, 0, &p, msg);
+
+	*out = (struct tally_draft){.fd = -1, .parent_fd = -1, .flags = flags};
+	if (err)
+		return err;
+	if (snprintf(out->name, sizeof(out->name), "%s", p.leaf) > NAME_MAX ||
+	    (is_sole && snprintf(out->temp, sizeof(out->temp), "%s.tmp",
+			    p.leaf) > NAME_MAX)) {
+		errno = ENAMETOOLONG;
+	} else if (!is_sole || unlinkat(p.parent_fd, out->temp, 0) == 0 ||
+		   errno == ENOENT) {
+		out->fd = create_temp(p.parent_fd, out->temp);
+	}
+	if (out->fd < 0) {
+		err = tally_fail_errno(msg, "create", p.path.s);
+		(void)close(p.parent_fd);
+		return err;
+	}
+	out->parent_fd = p.parent_fd;
+	out->path = p.path;
+	return 0;
+}
+
+/* Give the draft its name, and clear d->temp if that name no longer exists. */
+static int draft_publish(struct tally_draft *d)
+{
+	const int at = d->parent_fd;
+	int rc;
+
+	if (!(d->flags & TALLY_FILE_EXCLUSIVE)) {
+		rc = renameat(at, d->temp, at, d->name);
+	} else {
+		rc = renameat2(at, d->temp, at, d->name, RENAME_NOREPLACE);
+		if (rc < 0 && (errno == EINVAL || errno == ENOSYS)) /* NFS */
+			return linkat(at, d->temp, at, d->name, 0);
+	}
+	if (rc == 0)
+		*d->temp = '\0';
+	return rc;
+}
+
+int tally_draft_commit(struct tally_draft *d, struct tally_errmsg *msg)
+{
+	const bool is_durable = !(d->flags & TALLY_FILE_NO_SYNC);
+	int err = is_durable ? tally_file_sync(d->fd, d->path.s, msg) : 0;
+
+	if (close(d->fd) < 0 && !err)
+		err = tally_fail_errno(msg, "write", d->path.s);
+	d->fd = -1;
+	if (!err && (must_fail() || draft_publish(d) < 0))
+		err = tally_fail_errno(msg, "create", d->path.s);
+	if (!err && is_durable)
+		err = sync_dir_at(d->parent_fd, d->path.s, msg);
+	tally_draft_discard(d);
+	return err;
+}
+
+void tally_draft_discard(struct tally_draft *d)
+{
+	if (d->fd >= 0)
+		(void)close(d->fd);
+	if (d->parent_fd >= 0) {
+		if (*d->temp)
+			(void)unlinkat(d->parent_fd, d->temp, 0);
+		(void)close(d->parent_fd);
+	}
+	d->fd = d->parent_fd = -1;
+}
+
+int tally_file_store(const struct tally_dir *dir, const char *name,
+    struct tally_bytes data, unsigned flags, struct tally_errmsg *msg)
+{
+	struct tally_draft d;
+	int err = tally_draft_open(dir, name, flags, &d, msg);
+
+	if (!err)
+		err = tally_file_write_all(d.fd, data, d.path.s, msg);
+	if (!err)
+		err = tally_draft_commit(&d, msg);
+	tally_draft_discard(&d);
+	return err;
+}
+
 int tally_file_put(const char *dir, const char *name, struct tally_bytes data)
 {
-	char path[PATH_MAX], tmp[PATH_MAX];
-	int err;
+	struct tally_dir d;
+	int err = tally_dir_open(NULL, dir, &d, NULL);
 
-	if (snprintf(tmp, sizeof(tmp), "%s/%s.tmp", dir, name) >=
-	    (int)sizeof(tmp))
-		return TALLY_ENAMETOOLONG;
-	(void)snprintf(path, sizeof(path), "%s/%s", dir, name);
-	err = file_write(tmp, data);
-	if (!err && rename(tmp, path) < 0)
-		err = tally_err_from_errno(errno);
-	return err ? err : tally_file_sync_dir(dir);
+	if (!err)
+		err = tally_file_store(
+		    &d, name, data, TALLY_FILE_SOLE_WRITER, NULL);
+	tally_dir_close(&d);
+	return err;
+}
+
+/* --- Free space */
+
+int tally_file_space(
+    const char *path, struct tally_disk *out, struct tally_errmsg *msg)
+{
+	struct statvfs v;
+
+	*out = (struct tally_disk){.free_bytes = UINT64_MAX};
+	if (statvfs(path, &v) < 0)
+		return tally_fail_errno(msg, "examine", path);
+	if (v.f_blocks)
+		*out = (struct tally_disk){
+		    .total_bytes = (uint64_t)v.f_blocks * v.f_frsize,
+		    .used_bytes =
+			(uint64_t)(v.f_blocks - v.f_bfree) * v.f_frsize,
+		    .free_bytes = (uint64_t)v.f_bavail * v.f_frsize,
+		};
+	return 0;
+}
+
+uint64_t tally_file_free_bytes(const char *path)
+{
+	struct tally_disk space;
+
+	(void)tally_file_space(path, &space, NULL);
+	return space.free_bytes;
 }

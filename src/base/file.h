@@ -1,27 +1,178 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Reading and atomically replacing small files.
+ * File operations. Any thread; all of them block.
+ *
+ * Most take a directory and a name, which may have several components. The
+ * directory is trusted because the operator named it. Its contents are not:
+ * root runs tools in directories that the service user can write to. Therefore
+ * no symbolic link is followed in any component of the name (TALLY_EPERM), and
+ * ".." and absolute names are refused (TALLY_EINVAL).
+ *
+ * If the directory is NULL, the name is an ordinary path that the operator
+ * chose, and is resolved as the system call would resolve it.
+ *
+ * Errors are translated from errno, and the message names the file. msg may be
+ * NULL. Descriptors are close-on-exec and belong to the caller.
  */
 #ifndef TALLY_BASE_FILE_H
 #define TALLY_BASE_FILE_H
 
+#include <limits.h>
+#include <stdbool.h>
+#include <sys/types.h>
+
+#include "base/buf.h"
 #include "base/bytes.h"
 #include "base/err.h"
-#include "base/buf.h"
 
-/* Append the contents of path to out. Blocks. Returns TALLY_ENOTFOUND if the
- * file is missing and TALLY_ETOOBIG if it exceeds the buffer's limit. */
+struct tally_path {
+	char s[PATH_MAX];
+};
+
+/* Build dir/name. Returns 0 or TALLY_ENAMETOOLONG. */
+int tally_file_join(const char *dir, const char *name, struct tally_path *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* --- Directories */
+
+struct tally_dir {
+	int fd;              /* -1 if closed */
+	char path[PATH_MAX]; /* for messages */
+};
+
+/* Open the directory name. On error, out is closed. */
+int tally_dir_open(const struct tally_dir *dir, const char *name,
+    struct tally_dir *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Close dir, unless it is closed already. */
+void tally_dir_close(struct tally_dir *dir);
+/* Durably create the directory name and its missing parents, as mkdir -p does.
+ * mode applies to all of them. */
+int tally_dir_make(const struct tally_dir *dir, const char *name, mode_t mode,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Create one directory with mode 0700, or fail with TALLY_EEXIST. Not synced.
+ */
+int tally_dir_create(const struct tally_dir *dir, const char *name,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Make creations, renames and removals in the directory name durable. */
+int tally_dir_sync(const struct tally_dir *dir, const char *name,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* --- Names. Changes are durable only after tally_dir_sync. */
+
+/* Open name with the flags of open(2); O_CREAT uses mode 0600. Below a
+ * directory, it must be a regular file unless flags include O_DIRECTORY, so
+ * that a FIFO cannot block the caller. On error, *out_fd is -1. */
+int tally_file_open(const struct tally_dir *dir, const char *name, int flags,
+    int *out_fd, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Open a new file without a name, for reading and writing, on the file system
+ * of the directory name. */
+int tally_file_scratch(const struct tally_dir *dir, const char *name,
+    int *out_fd, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Rename from, replacing to if it exists. */
+int tally_file_rename(const struct tally_dir *dir, const char *from,
+    const char *to, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Remove a file or a link. A missing one is not an error. */
+int tally_file_unlink(
+    const struct tally_dir *dir, const char *name, struct tally_errmsg *msg);
+/* Remove name and everything below it. A missing one is not an error. Links are
+ * removed and never followed, even if dir is NULL and name itself is one. */
+int tally_file_remove_tree(
+    const struct tally_dir *dir, const char *name, struct tally_errmsg *msg);
+
+/* --- Descriptors. path is only used in the message. */
+
+/* Read exactly len bytes at offset; TALLY_ECORRUPT if the file ends first. */
+int tally_file_read_at(int fd, uint64_t offset, void *p, size_t len,
+    const char *path, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Write all of data at offset, or at the file position. On error, errno is also
+ * set. */
+int tally_file_write_at(int fd, uint64_t offset, struct tally_bytes data,
+    const char *path, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+int tally_file_write_all(int fd, struct tally_bytes data, const char *path,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* tally_file_write_all without a message. */
+int tally_file_write(int fd, struct tally_bytes data) TALLY_MUST_CHECK;
+int tally_file_sync(
+    int fd, const char *path, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* --- Whole files */
+
+/* Append the contents of name to out. Returns TALLY_ENOTFOUND if the file is
+ * missing and TALLY_ETOOBIG if it exceeds the buffer's limit. */
+int tally_file_load(const struct tally_dir *dir, const char *name,
+    struct tally_buf *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* tally_file_load for an ordinary path. */
 int tally_file_get(const char *path, struct tally_buf *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Write all of data to fd. Blocks. On error, errno is also set. */
-int tally_file_write(int fd, struct tally_bytes data) TALLY_MUST_CHECK;
 
-/* Atomically replace dir/name with data (mode 0600) and sync it. Blocks. On
- * error the old contents remain, unless only the final directory sync failed;
- * dir/name.tmp may be left over. */
+enum {
+	/* Fail with TALLY_EEXIST rather than replace a file. */
+	TALLY_FILE_EXCLUSIVE = 1 << 0,
+	/* Sync neither the file nor its directory. */
+	TALLY_FILE_NO_SYNC = 1 << 1,
+	/* Nothing else writes this name concurrently. The temporary file is
+	 * then NAME.tmp, which the next attempt reclaims after a crash.
+	 * Otherwise it is TALLY_FILE_TEMP_PREFIX and a unique suffix. */
+	TALLY_FILE_SOLE_WRITER = 1 << 2,
+};
+
+#define TALLY_FILE_TEMP_PREFIX ".tmp-"
+
+/* A file that appears under its name complete or not at all. */
+struct tally_draft {
+	int fd; /* to write to; mode 0600 */
+	/* Private. */
+	int parent_fd;
+	unsigned flags;
+	char name[NAME_MAX + 1], temp[NAME_MAX + 1];
+	struct tally_path path;
+};
+
+/* Create the temporary file beside name. flags are TALLY_FILE_*. On success,
+ * the caller must either commit or discard the draft. */
+int tally_draft_open(const struct tally_dir *dir, const char *name,
+    unsigned flags, struct tally_draft *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Sync the file, give it its name and sync the directory. Releases d in any
+ * case. On error the old contents remain, unless only the last step failed. */
+int tally_draft_commit(
+    struct tally_draft *d, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Remove the temporary file. Does nothing if d is released or failed to open.
+ */
+void tally_draft_discard(struct tally_draft *d);
+
+/* Write data to a draft and commit it. */
+int tally_file_store(const struct tally_dir *dir, const char *name,
+    struct tally_bytes data, unsigned flags,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* tally_file_store as the sole writer, in the directory with the path dir. */
 int tally_file_put(const char *dir, const char *name,
     struct tally_bytes data) TALLY_MUST_CHECK;
-/* Make creations, renames and removals in dir durable (fsync(2)). */
+/* tally_dir_sync for an ordinary path, without a message. */
 int tally_file_sync_dir(const char *dir) TALLY_MUST_CHECK;
+
+/* --- Free space */
+
+struct tally_disk {
+	uint64_t total_bytes, used_bytes;
+	/* Available to unprivileged users. UINT64_MAX if the file system
+	 * reports no size, as some FUSE and network file systems do. */
+	uint64_t free_bytes;
+};
+
+/* Examine the file system that contains path. On error, *out is that of a file
+ * system without a size, so a caller that only wants to stop early can ignore
+ * the error and let its write fail. */
+int tally_file_space(
+    const char *path, struct tally_disk *out, struct tally_errmsg *msg);
+/* Return the free_bytes of tally_file_space. */
+uint64_t tally_file_free_bytes(const char *path);
+
+/* --- Fault injection */
+
+/* Fail this thread's nth next creation, write, sync or rename with the errno
+ * sys (0 disables). Returns the number of such calls since the last invocation.
+ */
+unsigned long tally_file_fail_nth(unsigned long nth, int sys);
 
 #endif

@@ -80,9 +80,12 @@ check_PROGRAMS += \
 	tests/unit/src/backup/test_crypt \
 	tests/unit/src/backup/test_policy \
 	tests/unit/src/backup/test_restore \
+	tests/unit/src/base/test_backoff \
 	tests/unit/src/base/test_base \
 	tests/unit/src/base/test_dir_owner \
+	tests/unit/src/base/test_duration \
 	tests/unit/src/base/test_fatal \
+	tests/unit/src/base/test_file \
 	tests/unit/src/base/test_json_writer \
 	tests/unit/src/base/test_job \
 	tests/unit/src/base/test_notify \
