@@ -402,7 +402,6 @@ void host_free(struct host *h)
 	routing_free(m->routing);
 	for (size_t i = 0; i < m->pool_count; i++)
 		job_pool_free(m->pools[i]);
-	status_free(h->status);
 	store_abort(m->reader);
 	(void)pthread_mutex_destroy(&m->lock);
 	free(m);
