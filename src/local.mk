@@ -187,6 +187,8 @@ libcore_a_SOURCES = \
 	src/object/object_store.h \
 	src/object/request.c \
 	src/object/request.h \
+	src/object/staging.c \
+	src/object/staging.h \
 	src/object/xml.c \
 	src/object/xml.h \
 	src/store/bad_list.c \

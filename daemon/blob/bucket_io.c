@@ -19,7 +19,7 @@
 
 enum {
 	ATTEMPTS = 3,
-	REQUEST_MS = 30000, /* for an object, or for a page of a listing */
+	REQUEST_MS = 30000, /* for an object */
 	PROBE_MS = 10000,   /* for the descriptor, which is small */
 	QUIET_MS = 5000, /* without a response, before the bucket is probed */
 	NAME_LEN = 64,   /* of the descriptor */
@@ -128,7 +128,9 @@ static int attach(struct connection *c)
 	tally_buf_init(&plain, BLOB_CHUNK);
 	err = object_get(c->store, name, &stored, &c->msg);
 	if (err == TALLY_ENOTFOUND) {
-		err = seal(c, name, want, &stored);
+		err = object_probe(c->store, "probe", &c->msg);
+		if (!err)
+			err = seal(c, name, want, &stored);
 		if (!err)
 			err = object_create(
 			    c->store, name, tally_buf_bytes(&stored), &c->msg);
@@ -243,7 +245,6 @@ int bucket_io_delete(struct bucket_io *b, const char *name)
 }
 
 struct listing {
-	struct connection *connection;
 	bucket_parse_fn *parse;
 	struct tally_buf *out;
 };
@@ -253,7 +254,6 @@ static int on_object(const char *name, uint64_t size, void *arg)
 	struct listing *l = arg;
 	const char *slash = strrchr(name, '/');
 
-	l->connection->deadline_ms = tally_clock_mono_ms() + REQUEST_MS;
 	l->parse(slash ? slash + 1 : name, size, l->out);
 	return l->out->err;
 }
@@ -262,14 +262,15 @@ int bucket_io_list(struct bucket_io *b, const char *prefix,
     bucket_parse_fn *parse, struct tally_buf *out)
 {
 	struct listing l = {.parse = parse, .out = out};
-	int err = request_begin(b, false, &l.connection);
+	struct connection *c;
+	int err = request_begin(b, false, &c);
 
 	if (err)
 		return err;
-	err = object_list(l.connection->store, prefix, NULL, on_object, &l,
-	    &l.connection->msg);
+	/* A listing takes any number of requests, each with its own timeout. */
+	c->deadline_ms = INT64_MAX;
 	return request_end(
-	    l.connection, err == TALLY_ENOTFOUND ? TALLY_EIO : err);
+	    c, object_list(c->store, prefix, NULL, on_object, &l, &c->msg));
 }
 
 /* --- opening and closing */

@@ -11,11 +11,28 @@
 /* The length that reads a whole object. */
 #define OBJECT_WHOLE SIZE_MAX
 
+/* The objects that a backend has found so far, in any order. */
+struct object_listing {
+	const char *prefix;
+	struct tally_buf entries;
+	size_t bytes; /* of memory in use */
+};
+
+/* Add an object, unless its name is invalid or lacks the prefix. */
+int object_listing_add(struct object_listing *l, const char *name,
+    uint64_t size, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Sort the entries, drop duplicates, and return how many remain. */
+size_t object_listing_sort(struct object_listing *l);
+
 struct object_backend {
 	void (*close)(struct object_store *s);
 	/* With `exclusive`, returns TALLY_EEXIST if the name exists. */
 	int (*put)(struct object_store *s, const char *name,
 	    struct tally_bytes data, bool exclusive, struct tally_errmsg *msg);
+	/* Both are NULL if deferring gains nothing. */
+	int (*put_deferred)(struct object_store *s, const char *name,
+	    struct tally_bytes data, struct tally_errmsg *msg);
+	int (*sync)(struct object_store *s, struct tally_errmsg *msg);
 	int (*writer_open)(struct object_store *s, const char *name,
 	    struct object_writer **out, struct tally_errmsg *msg);
 	int (*write)(struct object_writer *w, struct tally_bytes data,
@@ -29,8 +46,7 @@ struct object_backend {
 	    size_t len, struct tally_buf *out, struct tally_errmsg *msg);
 	int (*remove)(
 	    struct object_store *s, const char *name, struct tally_errmsg *msg);
-	int (*list)(struct object_store *s, const char *prefix,
-	    const char *after, object_list_fn fn, void *arg,
+	int (*list)(struct object_store *s, struct object_listing *l,
 	    struct tally_errmsg *msg);
 };
 
@@ -43,7 +59,8 @@ struct object_writer {
 	struct object_store *store;
 };
 
-struct object_store *object_directory_open(const char *path);
+struct object_store *object_directory_open(
+    const char *path, const struct object_store_opts *opts);
 int object_bucket_open(const char *url, const struct object_store_opts *opts,
     struct object_store **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 

@@ -23,6 +23,9 @@ enum {
 	SMALL_PART_BYTES = 8 << 20,
 	LARGE_PART_BYTES = 64 << 20,
 	DOCUMENT_MAX = 8 << 20,
+	/* A listing must find a new object within this many pages. Some are
+	 * empty in a bucket with many deletion markers. */
+	PROGRESS_PAGES = 500,
 };
 
 struct bucket {
@@ -52,8 +55,13 @@ static int bucket_put(struct object_store *s, const char *name,
 	    .name = name,
 	    .header = exclusive ? "If-None-Match: *" : NULL,
 	    .body = data};
+	int err = s3_send(client_of(s), &r, msg);
 
-	return s3_send(client_of(s), &r, msg);
+	if (err == TALLY_ENOTSUP && exclusive)
+		tally_fail_prefix(
+		    msg, "the server does not support conditional writes "
+			 "(If-None-Match); upgrade it or use another location");
+	return err;
 }
 
 static int upload_open(struct object_store *s, const char *name,
@@ -214,82 +222,122 @@ static int bucket_remove(
     struct object_store *s, const char *name, struct tally_errmsg *msg)
 {
 	struct s3_request r = {.method = "DELETE", .name = name};
+	int err = s3_send(client_of(s), &r, msg);
 
-	return s3_send(client_of(s), &r, msg);
+	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
 /* The state of parsing one ListObjectsV2 response. */
 struct page {
-	const char *root;
-	object_list_fn fn;
-	void *arg;
-	int fn_result;
+	struct object_listing *listing;
+	const char *prefix; /* of keys: the client's, then the listing's */
+	size_t root_len;
 	char key[S3_XML_TEXT_MAX];
+	bool has_size, is_listing, is_truncated;
 	uint64_t size;
-	bool is_last;
-	char *next_token; /* S3_XML_TEXT_MAX bytes */
+	char next_token[S3_XML_TEXT_MAX];
+	struct tally_errmsg *msg;
 };
+
+static int faulty_listing(const struct page *p, const char *fault)
+{
+	return tally_fail(p->msg, TALLY_EIO,
+	    "the S3 server's listing of \"%s\" %s; check the server and the "
+	    "endpoint URL",
+	    p->prefix, fault);
+}
+
+static int on_contents(struct page *p)
+{
+	int err;
+
+	if (!p->key[0] || !p->has_size)
+		return faulty_listing(p, "has an entry without a key or size");
+	if (strncmp(p->key, p->prefix, strlen(p->prefix)))
+		return faulty_listing(p, "has a key outside that prefix");
+	err = object_listing_add(
+	    p->listing, p->key + p->root_len, p->size, p->msg);
+	p->key[0] = '\0';
+	p->has_size = false;
+	return err;
+}
 
 static int on_element(const char *element, const char *text, void *arg)
 {
 	struct page *p = arg;
-	size_t root_len = strlen(p->root), key_len = strlen(p->key);
 
-	if (!strcmp(element, "Key"))
+	if (!strcmp(element, "Key")) {
 		strcpy(p->key, text);
-	else if (!strcmp(element, "Size"))
-		p->size = strtoull(text, NULL, 10);
-	else if (!strcmp(element, "IsTruncated"))
-		p->is_last = !strcmp(text, "false");
-	else if (!strcmp(element, "NextContinuationToken"))
+	} else if (!strcmp(element, "Size")) {
+		p->has_size = s3_parse_size(text, &p->size);
+	} else if (!strcmp(element, "IsTruncated")) {
+		p->is_truncated = !strcmp(text, "true");
+		p->is_listing = p->is_truncated || !strcmp(text, "false");
+	} else if (!strcmp(element, "NextContinuationToken")) {
 		strcpy(p->next_token, text);
-	/* Keys that end with a slash are directory markers of other tools. */
-	else if (!strcmp(element, "Contents") && key_len > root_len &&
-		 key_len - root_len <= OBJECT_NAME_MAX &&
-		 p->key[key_len - 1] != '/')
-		p->fn_result = p->fn(p->key + root_len, p->size, p->arg);
-	return p->fn_result;
+	} else if (!strcmp(element, "CommonPrefixes")) {
+		return faulty_listing(p, "omits the objects in subdirectories");
+	} else if (!strcmp(element, "Contents")) {
+		return on_contents(p);
+	}
+	return 0;
 }
 
-static int bucket_list(struct object_store *s, const char *prefix,
-    const char *after, object_list_fn fn, void *arg, struct tally_errmsg *msg)
+/* Fetch the page that p->next_token selects. start-after is never sent, since
+ * a server with another order would omit the wrong objects. */
+static int list_page(struct s3_client *c, struct page *p)
 {
-	char token[S3_XML_TEXT_MAX] = "";
-	struct page page = {.root = s3_client_prefix(client_of(s)),
-	    .fn = fn,
-	    .arg = arg,
-	    .next_token = token};
-	char *full_prefix = tally_format("%s%s", page.root, prefix);
-	char *full_after = tally_format("%s%s", page.root, after);
 	struct tally_buf response;
-	int order = strncmp(after, prefix, strlen(prefix));
-	int err = 0;
+	struct s3_request r = {.method = "GET",
+	    .query = {{"continuation-token",
+			  p->next_token[0] ? p->next_token : NULL},
+		{"list-type", "2"}, {"prefix", p->prefix}},
+	    .response = &response};
+	int err;
 
-	/* MinIO rejects a starting point outside the prefix. */
-	page.is_last = order > 0;
 	tally_buf_init(&response, DOCUMENT_MAX);
-	while (!err && !page.is_last) {
-		struct s3_request r = {.method = "GET",
-		    .query = {{"continuation-token", token[0] ? token : NULL},
-			{"list-type", "2"}, {"prefix", full_prefix},
-			{"start-after",
-			    after[0] && !order ? full_after : NULL}},
-		    .response = &response};
-
-		tally_buf_reset(&response);
-		err = s3_send(client_of(s), &r, msg);
-		if (err)
-			break;
-		token[0] = '\0';
-		err =
-		    s3_xml_walk(tally_buf_bytes(&response), on_element, &page);
-		if (!page.fn_result && (err || (!page.is_last && !token[0])))
-			err = tally_fail(msg, TALLY_EIO,
-			    "malformed S3 listing; check the endpoint URL");
-	}
+	err = s3_send(c, &r, p->msg);
+	p->next_token[0] = '\0';
+	p->is_listing = false;
+	if (!err)
+		err = s3_xml_walk(tally_buf_bytes(&response), on_element, p);
+	if (err == TALLY_ECORRUPT || (!err && !p->is_listing))
+		err = faulty_listing(p, "is malformed");
+	else if (!err && p->is_truncated && !p->next_token[0])
+		err = faulty_listing(
+		    p, "is truncated but has no continuation token");
 	tally_buf_fini(&response);
-	free(full_prefix);
-	free(full_after);
+	return err == TALLY_ENOTFOUND ? TALLY_EIO : err;
+}
+
+static int bucket_list(
+    struct object_store *s, struct object_listing *l, struct tally_errmsg *msg)
+{
+	const char *root = s3_client_prefix(client_of(s));
+	char *prefix = tally_format("%s%s", root, l->prefix);
+	struct page p = {.listing = l,
+	    .prefix = prefix,
+	    .root_len = strlen(root),
+	    .msg = msg};
+	char earlier_token[S3_XML_TEXT_MAX] = "";
+	size_t earlier_count = 0;
+	int err = list_page(client_of(s), &p);
+
+	for (size_t pages = 1; !err && p.is_truncated; pages++) {
+		bool is_stuck = !strcmp(p.next_token, earlier_token);
+
+		if ((pages & (pages - 1)) == 0) /* Brent's cycle detection */
+			strcpy(earlier_token, p.next_token);
+		if (pages % PROGRESS_PAGES == 0) {
+			size_t count = object_listing_sort(l);
+
+			is_stuck = is_stuck || count == earlier_count;
+			earlier_count = count;
+		}
+		err = is_stuck ? faulty_listing(&p, "repeats its pages")
+			       : list_page(client_of(s), &p);
+	}
+	free(prefix);
 	return err;
 }
 

@@ -20,9 +20,16 @@
 
 enum { OBJECT_NAME_MAX = 512 };
 
-/* S3 settings. NULL or "" selects the environment variable shown. The variables
- * AWS_SESSION_TOKEN and AWS_CA_BUNDLE also apply. */
 struct object_store_opts {
+	/* For directories. Never create the location's own directory: while it
+	 * is missing, as with an unmounted volume, every call fails with
+	 * TALLY_ENOTFOUND, including listings and deletions. */
+	bool root_must_exist;
+	/* Writes fail with TALLY_EFULL rather than leave less free space. */
+	uint64_t min_free_bytes;
+
+	/* For S3. NULL or "" selects the environment variable shown. The
+	 * variables AWS_SESSION_TOKEN and AWS_CA_BUNDLE also apply. */
 	const char *endpoint;   /* AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL */
 	const char *region;     /* AWS_REGION, AWS_DEFAULT_REGION */
 	const char *access_key; /* AWS_ACCESS_KEY_ID */
@@ -57,6 +64,23 @@ int object_put(struct object_store *s, const char *name,
  * contents differ, so the call can be repeated after an unknown outcome. */
 int object_create(struct object_store *s, const char *name,
     struct tally_bytes data, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Verify that object_create() is exclusive, with at most two uploads. This
+ * leaves a small object `name`, which must have no other use. Several processes
+ * may probe at once. Returns TALLY_ENOTSUP if the server ignores or rejects the
+ * condition. */
+int object_probe(struct object_store *s, const char *name,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* Like object_put(), but the object need not be visible or durable until
+ * object_sync() succeeds, which is much faster for many objects. Closing s may
+ * discard it. A failure does not affect the objects deferred before. */
+int object_put_deferred(struct object_store *s, const char *name,
+    struct tally_bytes data, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Complete the deferred puts. After a failure or a crash, each of the objects
+ * is either stored whole or not at all, and none remains deferred. */
+int object_sync(
+    struct object_store *s, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
 /* Store the contents of the regular file fd, using bounded memory. */
 int object_upload(struct object_store *s, const char *name, int fd,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
@@ -91,7 +115,12 @@ int object_delete(struct object_store *s, const char *name,
 
 /* Call fn in byte order for every object, at any depth, whose name starts with
  * prefix and sorts after `after` (NULL for all). fn may use s; a nonzero result
- * ends the listing and is returned. A missing directory is empty. */
+ * ends the listing and is returned.
+ *
+ * The whole listing is collected and checked before the first call, so it costs
+ * the same with any `after`. Objects of other programs that have invalid names
+ * are omitted. Returns TALLY_EIO for a faulty listing, and TALLY_ETOOBIG if it
+ * needs more than 2 GiB (about 15 million objects). */
 typedef int (*object_list_fn)(const char *name, uint64_t size, void *arg);
 int object_list(struct object_store *s, const char *prefix, const char *after,
     object_list_fn fn, void *arg, struct tally_errmsg *msg) TALLY_MUST_CHECK;

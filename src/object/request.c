@@ -215,7 +215,7 @@ int s3_client_new(const char *url, const struct object_store_opts *opts,
 	c->arg = opts->arg;
 	tally_buf_init(&c->error_body, TEXT_MAX);
 	c->curl = libcurl.easy_init();
-	if (!c->curl || sodium_init() < 0)
+	if (!c->curl)
 		err =
 		    tally_fail(msg, TALLY_ENOMEM, "cannot create an S3 client");
 	if (!err)
@@ -328,6 +328,14 @@ static void set_method(CURL *h, const struct s3_request *r)
 	libcurl.easy_setopt(h, CURLOPT_CUSTOMREQUEST, r->method);
 }
 
+bool s3_parse_size(const char *text, uint64_t *out)
+{
+	size_t digits = strspn(text, "0123456789");
+
+	*out = strtoull(text, NULL, 10);
+	return digits > 0 && digits < 20 && !text[digits];
+}
+
 static const char *response_header(CURL *h, const char *name)
 {
 	struct curl_header *header;
@@ -356,8 +364,10 @@ static int status_error(
 		err = TALLY_ERANGE;
 	else if (status == 507)
 		err = TALLY_EFULL;
-	else if ((status >= 500 && status != 501) || status == 200 ||
-		 status == 408 || status == 409 || status == 429 ||
+	else if (status == 501 || !strcmp(code, "NotImplemented"))
+		err = TALLY_ENOTSUP;
+	else if (status >= 500 || status == 200 || status == 408 ||
+		 status == 409 || status == 429 ||
 		 !strcmp(code, "RequestTimeout"))
 		err = TALLY_ECONN;
 	return tally_fail(msg, err, "HTTP %ld %s%s%s", status, code,

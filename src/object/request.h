@@ -36,8 +36,12 @@ void s3_client_free(struct s3_client *c);
 /* Return the key prefix, which is empty or ends with a slash. */
 const char *s3_client_prefix(const struct s3_client *c);
 
+/* Parse a decimal number of bytes. */
+bool s3_parse_size(const char *text, uint64_t *out);
+
 /* Send r and wait for the response. Returns the errors of object_store.h,
- * TALLY_EEXIST for status 412, or TALLY_ERANGE for status 416. */
+ * TALLY_EEXIST for status 412, TALLY_ERANGE for 416, or TALLY_ENOTSUP for 501.
+ */
 int s3_send(
     struct s3_client *c, struct s3_request *r, struct tally_errmsg *msg);
 

@@ -5,9 +5,12 @@
  */
 #include <config.h>
 
+#include <dirent.h>
 #include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/mem.h"
@@ -15,6 +18,9 @@
 #include "object/object_store.h"
 
 #define OK(call) ck_assert_msg((call) == 0, "%s: %s", #call, msg.text)
+#define FAILS(call, err, part)                                                 \
+	ck_assert_msg((call) == (err) && strstr(msg.text, part), "%s: %s",     \
+	    #call, msg.text)
 
 enum { LARGE_BYTES = 16 << 20 }; /* exactly two parts */
 
@@ -95,6 +101,26 @@ START_TEST(create_is_exclusive_and_repeatable)
 	    TALLY_EEXIST);
 	OK(object_get(store, "x/y", &buf, &msg));
 	expect_buffer("one");
+}
+END_TEST
+
+START_TEST(probe_is_repeatable)
+{
+	OK(object_probe(store, "probe", &msg));
+	OK(object_probe(store, "probe", &msg));
+}
+END_TEST
+
+START_TEST(deferred_objects_exist_after_sync)
+{
+	OK(object_put_deferred(store, "a/b/c", tally_bytes_str("old"), &msg));
+	OK(object_put_deferred(store, "d", tally_bytes_str("22"), &msg));
+	OK(object_put_deferred(store, "a/b/c", tally_bytes_str("1"), &msg));
+	put("e", "");
+	OK(object_list(store, "e", NULL, collect, &buf, &msg));
+	OK(object_sync(store, &msg));
+	OK(object_sync(store, &msg));
+	expect_list("", NULL, "e=0 a/b/c=1 d=2 e=0 ");
 }
 END_TEST
 
@@ -206,17 +232,124 @@ START_TEST(missing_bucket_is_not_empty)
 }
 END_TEST
 
+static void reopen(struct object_store_opts opts)
+{
+	object_store_close(store);
+	OK(object_store_open(location, &opts, &store, &msg));
+}
+
+/* Return the number of entries in the location's directory. */
+static int count_entries(void)
+{
+	DIR *d = opendir(location);
+	int n = 0;
+
+	ck_assert_ptr_nonnull(d);
+	while (readdir(d))
+		n++;
+	closedir(d);
+	return n - 2;
+}
+
+START_TEST(missing_volume_is_an_error)
+{
+	const struct tally_bytes data = tally_bytes_str("1");
+
+	reopen((struct object_store_opts){.root_must_exist = true});
+	FAILS(
+	    object_put(store, "x", data, &msg), TALLY_ENOTFOUND, "is missing");
+	FAILS(object_delete(store, "x", &msg), TALLY_ENOTFOUND, "is missing");
+	FAILS(object_list(store, "", NULL, collect, &buf, &msg),
+	    TALLY_ENOTFOUND, "is missing");
+	ck_assert_int_eq(mkdir(location, 0700), 0);
+	put("a/b", "1");
+	OK(object_put_deferred(store, "x", data, &msg));
+	ck_assert_int_eq(chdir(dir), 0);
+	ck_assert_int_eq(rename(location, "away"), 0);
+	FAILS(object_sync(store, &msg), TALLY_ENOTFOUND, "is missing");
+	ck_assert_int_eq(rename("away", location), 0);
+	expect_list("", NULL, "a/b=1 ");
+}
+END_TEST
+
+START_TEST(links_are_not_followed)
+{
+	put("a/b", "1");
+	ck_assert_int_eq(chdir(location), 0);
+	ck_assert_int_eq(symlink("a", "dir") || symlink("a/b", "file"), 0);
+	ck_assert_int_ne(object_get(store, "file", &buf, &msg), 0);
+	ck_assert_int_ne(object_get(store, "dir/b", &buf, &msg), 0);
+	ck_assert_int_ne(object_delete(store, "dir/b", &msg), 0);
+	ck_assert_int_ne(
+	    object_put(store, "dir/c", tally_bytes_str(""), &msg), 0);
+	put("file", "22");
+	expect_list("", NULL, "a/b=1 file=2 ");
+}
+END_TEST
+
+START_TEST(crash_leaves_nothing)
+{
+	pid_t pid = fork();
+	int status;
+
+	if (pid == 0)
+		_exit(!!object_put_deferred(
+		    store, "x", tally_bytes_str("1"), &msg));
+	ck_assert(waitpid(pid, &status, 0) == pid && status == 0);
+	ck_assert_int_eq(count_entries(), 1);
+	expect_list("", NULL, "");
+	ck_assert_int_eq(count_entries(), 0);
+}
+END_TEST
+
+START_TEST(deletion_does_not_disturb_a_writer)
+{
+	pid_t pid = fork();
+	const char *name = pid ? "a/b/parent" : "a/b/child";
+	int status, err = 0;
+
+	for (int i = 0; !err && i < 50; i++)
+		err = object_put(store, name, tally_bytes_str(""), &msg) ||
+		      object_list(store, "", NULL, collect, &buf, &msg) ||
+		      object_delete(store, name, &msg);
+	if (pid == 0)
+		_exit(err);
+	OK(err);
+	ck_assert(waitpid(pid, &status, 0) == pid && status == 0);
+	ck_assert_int_eq(count_entries(), 0);
+}
+END_TEST
+
+START_TEST(reserve_stops_writes_but_not_deletions)
+{
+	put("x", "1");
+	reopen((struct object_store_opts){.min_free_bytes = 1ULL << 60});
+	FAILS(object_put(store, "y", tally_bytes_str("1"), &msg), TALLY_EFULL,
+	    "remain free");
+	OK(object_delete(store, "x", &msg));
+	ck_assert_int_eq(count_entries(), 0);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *common[] = {put_replaces_and_delete_removes,
-	    create_is_exclusive_and_repeatable, ranges_end_with_the_object,
+	    create_is_exclusive_and_repeatable, probe_is_repeatable,
+	    deferred_objects_exist_after_sync, ranges_end_with_the_object,
 	    get_respects_the_buffer_limit, listing_is_sorted_and_filtered,
 	    large_objects_appear_only_on_commit, names_cannot_leave_the_root};
 	const TTest *s3[] = {listing_spans_pages,
 	    wrong_credentials_are_reported, missing_bucket_is_not_empty};
+	const TTest *directory[] = {missing_volume_is_an_error,
+	    links_are_not_followed, crash_leaves_nothing,
+	    deletion_does_not_disturb_a_writer,
+	    reserve_stops_writes_but_not_deletions};
 	int status = RUN_TESTS_WITHIN("object store", setup, teardown, common);
 
 	if (getenv("TEST_BUCKET"))
 		status |= RUN_TESTS_WITHIN("S3", setup, teardown, s3);
+	else
+		status |=
+		    RUN_TESTS_WITHIN("directory", setup, teardown, directory);
 	return status;
 }
