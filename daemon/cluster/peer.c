@@ -88,7 +88,7 @@ bool peer_post(struct peer *p, void (*fn)(void *arg), void *arg)
 	bool can;
 
 	pthread_mutex_lock(&p->lock);
-	can = !p->has_stopped;
+	can = !completion_is_done(&p->stopped);
 	if (can)
 		transport_post(p->opts.transport, fn, arg);
 	pthread_mutex_unlock(&p->lock);
@@ -260,7 +260,6 @@ int peer_start(
 	if (opts->advertise)
 		memcpy(p->advertise, opts->advertise, strlen(opts->advertise));
 	(void)pthread_mutex_init(&p->lock, NULL);
-	(void)pthread_cond_init(&p->stopped, NULL);
 	list_init(&p->entries);
 	list_init(&p->readers);
 	list_init(&p->held);
@@ -286,8 +285,7 @@ static void on_stop(void *arg)
 	peer_read_stop(p);
 	peer_forward_stop(p);
 	pthread_mutex_lock(&p->lock);
-	p->has_stopped = true;
-	(void)pthread_cond_signal(&p->stopped);
+	completion_signal(&p->stopped);
 	pthread_mutex_unlock(&p->lock);
 }
 
@@ -296,10 +294,7 @@ void peer_stop(struct peer *p)
 	if (!p || !p->file)
 		return;
 	transport_post(p->opts.transport, on_stop, p);
-	pthread_mutex_lock(&p->lock);
-	while (!p->has_stopped)
-		(void)pthread_cond_wait(&p->stopped, &p->lock);
-	pthread_mutex_unlock(&p->lock);
+	completion_wait(&p->stopped);
 	peer_file_stop(p->file);
 	p->file = NULL;
 }
@@ -313,7 +308,6 @@ void peer_free(struct peer *p)
 	for (struct list *i = list_pop(&p->entries); i;
 	     i = list_pop(&p->entries))
 		free(list_of(i, struct peer_entry, node));
-	(void)pthread_cond_destroy(&p->stopped);
 	(void)pthread_mutex_destroy(&p->lock);
 	free(p);
 }

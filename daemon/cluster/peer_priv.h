@@ -15,6 +15,7 @@
 #include "base/list.h"
 #include "daemon/cluster/clock_vote.h"
 #include "daemon/cluster/divergence_policy.h"
+#include "base/completion.h"
 #include "daemon/cluster/peer.h"
 #include "daemon/util/alarm.h"
 
@@ -98,8 +99,7 @@ struct peer {
 	int64_t contact_ms; /* last poll of the contacts */
 
 	pthread_mutex_t lock;
-	pthread_cond_t stopped;
-	bool has_stopped; /* condition for peer_stop */
+	struct completion stopped; /* signalled under the lock */
 	struct list entries;
 	unsigned nentries;
 	struct msg_status leader; /* the leader's last status; id 0 = none */
