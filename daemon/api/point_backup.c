@@ -21,7 +21,7 @@
 #include "daemon/recovery/past.h"
 
 struct search {
-	struct backup_job job;
+	struct job job;
 	struct request *request;
 	int (*next)(struct request *r);
 	const char **arg; /* that is being resolved */
@@ -158,7 +158,7 @@ static int describe(struct search *s, const struct backup_ref *ref)
 	return err;
 }
 
-static int run_search(struct backup_job *j)
+static int run_search(struct job *j)
 {
 	struct search *s = list_of(j, struct search, job);
 	struct backup_inventory inv = {0};
@@ -167,10 +167,10 @@ static int run_search(struct backup_job *j)
 
 	if (backup_id_valid(s->name))
 		(void)snprintf(s->id, sizeof(s->id), "%s", s->name);
-	else if (!(err = backups_list(j->backups, &inv, NULL, &j->msg)))
+	else if (!(err = backups_list(job_backups(j), &inv, NULL, &j->msg)))
 		err = choose(s, &inv);
 	if (!err)
-		err = backups_find(j->backups, s->id, true, &ref, &j->msg);
+		err = backups_find(job_backups(j), s->id, true, &ref, &j->msg);
 	if (!err)
 		err = describe(s, &ref);
 	backup_ref_fini(&ref);
@@ -221,7 +221,7 @@ static int fail_search(struct search *s)
 
 static int search_next(struct search *s);
 
-static void on_searched(struct backup_job *j)
+static void on_searched(struct job *j)
 {
 	struct search *s = list_of(j, struct search, job);
 	struct request *r = s->request;
@@ -280,7 +280,7 @@ static int search_next(struct search *s)
 	if (!s->arg)
 		return s->next(r);
 	s->name = spec.backup;
-	s->job = (struct backup_job){.run = run_search, .done = on_searched};
+	s->job = (struct job){.run = run_search, .done = on_searched};
 	err = host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
 	if (!err)
 		err = request_hold(r, SHARE_PAST_READS, 1, PAST_READS_MAX);

@@ -18,29 +18,30 @@ enum {
 };
 
 /* A job in the arena of a request. While it runs, it owns the request's out. */
-struct job {
-	struct backup_job base;
+struct backup_call {
+	struct job base;
 	struct request *request;
 	const char *name; /* of the backup */
-	int (*run)(
-	    struct job *j, struct tally_buf *out, struct tally_errmsg *msg);
+	int (*run)(struct backup_call *j, struct tally_buf *out,
+	    struct tally_errmsg *msg);
 	struct backup_progress progress; /* of a verification */
 };
 
-static struct job *verifications[VERIFICATIONS_MAX]; /* NULL if unused */
+static struct backup_call
+    *verifications[VERIFICATIONS_MAX]; /* NULL if unused */
 
-static int run_job(struct backup_job *base)
+static int run_job(struct job *base)
 {
-	struct job *j = list_of(base, struct job, base);
+	struct backup_call *j = list_of(base, struct backup_call, base);
 	int err = j->run(j, &j->request->out, &base->msg);
 
 	/* An unreachable bucket must not look like an unreachable daemon. */
 	return err == TALLY_ECONN ? TALLY_EIO : err;
 }
 
-static void send_result(struct backup_job *base)
+static void send_result(struct job *base)
 {
-	struct request *r = list_of(base, struct job, base)->request;
+	struct request *r = list_of(base, struct backup_call, base)->request;
 
 	r->msg = base->msg;
 	request_finish(r, base->err ? base->err : reply_json(r));
@@ -48,7 +49,7 @@ static void send_result(struct backup_job *base)
 
 /* Start j, whose name and run are set. done must drop a reference to r. */
 static int submit(
-    struct request *r, struct job *j, void (*done)(struct backup_job *base))
+    struct request *r, struct backup_call *j, void (*done)(struct job *base))
 {
 	int err = host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
 
@@ -65,10 +66,11 @@ static int submit(
 	return 0;
 }
 
-static struct job *new_job(struct request *r, const char *name,
-    int (*run)(struct job *j, struct tally_buf *out, struct tally_errmsg *msg))
+static struct backup_call *new_job(struct request *r, const char *name,
+    int (*run)(
+	struct backup_call *j, struct tally_buf *out, struct tally_errmsg *msg))
 {
-	struct job *j = arena_alloc(&r->arena, sizeof(*j));
+	struct backup_call *j = arena_alloc(&r->arena, sizeof(*j));
 
 	j->name = name;
 	j->run = run;
@@ -78,11 +80,11 @@ static struct job *new_job(struct request *r, const char *name,
 /* --- The catalog */
 
 static int run_list(
-    struct job *j, struct tally_buf *out, struct tally_errmsg *msg)
+    struct backup_call *j, struct tally_buf *out, struct tally_errmsg *msg)
 {
 	cJSON *unreachable = cJSON_CreateArray();
 	struct backup_inventory inv;
-	int err = backups_list(j->base.backups, &inv, unreachable, msg);
+	int err = backups_list(job_backups(&j->base), &inv, unreachable, msg);
 	char *names = cJSON_PrintUnformatted(unreachable);
 
 	tally_buf_str(out, "{\"backups\":");
@@ -106,11 +108,11 @@ int handle_backup_list(struct request *r)
 }
 
 static int run_show(
-    struct job *j, struct tally_buf *out, struct tally_errmsg *msg)
+    struct backup_call *j, struct tally_buf *out, struct tally_errmsg *msg)
 {
 	struct backup_manifest manifest;
 	struct backup_ref ref;
-	int err = backups_find(j->base.backups, j->name, true, &ref, msg);
+	int err = backups_find(job_backups(&j->base), j->name, true, &ref, msg);
 
 	if (!err)
 		err = backup_store_manifest(
@@ -130,11 +132,12 @@ int handle_backup_show(struct request *r, const struct backup_show_args *a)
 }
 
 static int run_status(
-    struct job *j, struct tally_buf *out, struct tally_errmsg *msg)
+    struct backup_call *j, struct tally_buf *out, struct tally_errmsg *msg)
 {
 	struct backup_status status;
 	struct backup_ref ref;
-	int err = backups_find(j->base.backups, j->name, false, &ref, msg);
+	int err =
+	    backups_find(job_backups(&j->base), j->name, false, &ref, msg);
 
 	if (!err) {
 		backup_info_status(ref.info, &status);
@@ -155,28 +158,28 @@ int handle_backup_status(struct request *r, const struct backup_status_args *a)
 }
 
 static int run_verify(
-    struct job *j, struct tally_buf *out, struct tally_errmsg *msg)
+    struct backup_call *j, struct tally_buf *out, struct tally_errmsg *msg)
 {
 	struct backup_verify_result result;
 	int err = backups_verify(
-	    j->base.backups, j->name, &j->progress, &result, msg);
+	    job_backups(&j->base), j->name, &j->progress, &result, msg);
 
 	if (!err)
 		backup_verify_json(&result, out);
 	return err;
 }
 
-static void on_verified(struct backup_job *base)
+static void on_verified(struct job *base)
 {
 	for (size_t i = 0; i < VERIFICATIONS_MAX; i++)
-		if (verifications[i] == list_of(base, struct job, base))
+		if (verifications[i] == list_of(base, struct backup_call, base))
 			verifications[i] = NULL;
 	send_result(base);
 }
 
 int handle_backup_verify(struct request *r, const struct backup_verify_args *a)
 {
-	struct job *j = new_job(r, a->id, run_verify);
+	struct backup_call *j = new_job(r, a->id, run_verify);
 	size_t slot = 0;
 	int err;
 
@@ -207,10 +210,10 @@ int handle_backup_verify_status(
 }
 
 static int run_delete(
-    struct job *j, struct tally_buf *out, struct tally_errmsg *msg)
+    struct backup_call *j, struct tally_buf *out, struct tally_errmsg *msg)
 {
 	tally_buf_str(out, "{\"deleted\":true}\n");
-	return backups_delete(j->base.backups, j->name, msg);
+	return backups_delete(job_backups(&j->base), j->name, msg);
 }
 
 int handle_backup_delete(struct request *r, const struct backup_delete_args *a)
@@ -328,7 +331,7 @@ int handle_backup_new(struct request *r, const struct backup_new_args *a)
 /* --- Downloading a backup */
 
 struct download {
-	struct job job;
+	struct backup_call job;
 	struct backup_ref ref;
 	char *object;
 	uint64_t offset;
@@ -338,10 +341,11 @@ struct download {
 };
 
 static int run_open(
-    struct job *j, struct tally_buf *out, struct tally_errmsg *msg)
+    struct backup_call *j, struct tally_buf *out, struct tally_errmsg *msg)
 {
 	struct download *d = list_of(j, struct download, job);
-	int err = backups_find(j->base.backups, j->name, true, &d->ref, msg);
+	int err =
+	    backups_find(job_backups(&j->base), j->name, true, &d->ref, msg);
 
 	(void)out;
 	if (err)
@@ -351,7 +355,7 @@ static int run_open(
 }
 
 static int run_read(
-    struct job *j, struct tally_buf *out, struct tally_errmsg *msg)
+    struct backup_call *j, struct tally_buf *out, struct tally_errmsg *msg)
 {
 	struct download *d = list_of(j, struct download, job);
 
@@ -394,12 +398,12 @@ static void send_more(struct http_req *req, void *arg)
 		end_download(d, !d->left);
 	} else if (http_stream_queued(req) <= QUEUED_MAX) {
 		d->is_reading = true;
-		if (backups_submit(d->job.base.backups, &d->job.base))
+		if (backups_submit(job_backups(&d->job.base), &d->job.base))
 			end_download(d, false);
 	}
 }
 
-static void on_read(struct backup_job *base)
+static void on_read(struct job *base)
 {
 	struct download *d = list_of(base, struct download, job.base);
 	struct http_req *req = d->job.request->http;
@@ -415,7 +419,7 @@ static void on_read(struct backup_job *base)
 	send_more(req, d);
 }
 
-static void on_opened(struct backup_job *base)
+static void on_opened(struct job *base)
 {
 	struct download *d = list_of(base, struct download, job.base);
 	struct request *r = d->job.request;

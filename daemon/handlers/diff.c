@@ -228,7 +228,7 @@ static int put_page(struct diff *d)
 	return err;
 }
 
-static int run_diff(struct backup_job *j)
+static int run_diff(struct job *j)
 {
 	struct diff *d = list_of(j, struct diff, scan.job);
 	int err = store_begin_read(d->request->host->opts.store, &d->txn);

@@ -323,7 +323,7 @@ static int put_page(struct listing *l)
 	return err;
 }
 
-static int run_listing(struct backup_job *j)
+static int run_listing(struct job *j)
 {
 	struct listing *l = list_of(j, struct listing, scan.job);
 	int err = store_begin_read(l->scan.request->host->opts.store, &l->txn);

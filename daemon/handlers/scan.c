@@ -17,9 +17,16 @@ enum {
 };
 
 struct scans {
-	unsigned count;
+	struct job_pool *pool;
 	atomic_bool is_stopping;
 };
+
+static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+{
+	(void)msg;
+	((struct scans *)state)->pool = host_pool_new(h, "scan", SCANS_MAX, 0);
+	return 0;
+}
 
 static void on_drain(struct host *h, void *state)
 {
@@ -27,15 +34,15 @@ static void on_drain(struct host *h, void *state)
 	((struct scans *)state)->is_stopping = true;
 }
 
-const struct service scan_service = {
-    .size = sizeof(struct scans), .on = {[SERVICE_DRAIN] = on_drain}};
+const struct service scan_service = {.size = sizeof(struct scans),
+    .open = on_open,
+    .on = {[SERVICE_DRAIN] = on_drain}};
 
-static void on_scanned(struct backup_job *j)
+static void on_scanned(struct job *j)
 {
 	struct scan *s = list_of(j, struct scan, job);
 	struct request *r = s->request;
 
-	s->all->count--;
 	if (j->err) {
 		r->msg = j->msg;
 		request_finish(r, j->err == TALLY_EAUTH ? TALLY_EIO : j->err);
@@ -47,7 +54,7 @@ static void on_scanned(struct backup_job *j)
 }
 
 int scan_start(struct scan *s, struct request *r, uint64_t limit,
-    int (*run)(struct backup_job *j))
+    int (*run)(struct job *j))
 {
 	int err;
 
@@ -56,20 +63,17 @@ int scan_start(struct scan *s, struct request *r, uint64_t limit,
 	    .request = r,
 	    .left = page_size(limit, PAGE_DEFAULT, SCAN_PAGE_MAX),
 	    .end_ms = tally_clock_mono_ms() + PAGE_MS};
-	if (s->all->count >= SCANS_MAX)
-		return request_fail(r, TALLY_EBUSY,
-		    "%d history and diff requests are in progress; try again",
-		    SCANS_MAX);
 	err = request_hold(r, SHARE_HISTORY_SCANS, 1, SCANS_MAX);
 	if (err)
 		return err;
 	r->client.tenant = arena_copy(&r->arena, r->client.tenant);
-	err = backups_submit(backups_of(r->host), &s->job);
-	if (err) {
-		r->msg = s->job.msg;
-		return err;
-	}
-	s->all->count++;
+	err = job_submit(s->all->pool, &s->job);
+	if (err == TALLY_EBUSY)
+		return request_fail(r, err,
+		    "%d history and diff requests are in progress; try again",
+		    SCANS_MAX);
+	if (err)
+		return request_fail(r, err, "%s", s->job.msg.text);
 	(void)request_ref(r);
 	return 0;
 }
@@ -115,7 +119,7 @@ static int on_range(const struct archive_range *range, void *arg)
 	return s->request->out.err;
 }
 
-static int run_ranges(struct backup_job *j)
+static int run_ranges(struct job *j)
 {
 	struct scan *s = list_of(j, struct scan, job);
 	struct archive archive;

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Scans: requests whose page of a JSON array is produced on a thread of its
- * own. Until that ends, the thread owns request->out and may read the request's
- * arguments and client.
+ * Scans: requests whose page of a JSON array is produced by a job. Until that
+ * ends, the job owns request->out and may read the request's arguments and
+ * client.
  */
 #ifndef TALLY_DAEMON_HANDLERS_SCAN_H
 #define TALLY_DAEMON_HANDLERS_SCAN_H
@@ -13,7 +13,7 @@
 enum { SCAN_PAGE_MAX = 10000 };
 
 struct scan {
-	struct backup_job job;
+	struct job job;
 	struct request *request;
 	bool has_more; /* set by run, for the member "more" */
 
@@ -26,7 +26,7 @@ struct scan {
 /* Call run on another thread, and then respond. run leaves a JSON object open
  * in r->out, or fails with s->job.msg. Returns like a handler. API thread. */
 int scan_start(struct scan *s, struct request *r, uint64_t limit,
-    int (*run)(struct backup_job *j)) TALLY_MUST_CHECK;
+    int (*run)(struct job *j)) TALLY_MUST_CHECK;
 
 /* The rest is for run. */
 

@@ -111,7 +111,7 @@ void undo_finish(struct undo *u, int err)
 
 static void start_waiting(struct undos *s);
 
-static void on_done(struct backup_job *j)
+static void on_done(struct job *j)
 {
 	struct undo *u = list_of(j, struct undo, job);
 	struct undos *s = host_state(u->host, &undo_service);
@@ -155,7 +155,7 @@ static void start_waiting(struct undos *s)
 			continue;
 		list_del(i);
 		s->waiting_count--;
-		u->job = (struct backup_job){.run = undo_run, .done = on_done};
+		u->job = (struct job){.run = undo_run, .done = on_done};
 		err = backups_submit(backups_of(u->host), &u->job);
 		if (err)
 			undo_finish(u, request_fail(u->request, err, "%s",

@@ -47,7 +47,7 @@ struct undo {
 	/* Private. */
 	struct host *host;
 	struct tally_buf *out;
-	struct backup_job job;
+	struct job job;
 	struct list waiting;
 };
 
@@ -61,6 +61,6 @@ int undo_submit(struct undo *u) TALLY_MUST_CHECK;
 void undo_finish(struct undo *u, int err);
 
 /* The job, which appends the response to u->out. */
-int undo_run(struct backup_job *j);
+int undo_run(struct job *j);
 
 #endif

@@ -63,7 +63,7 @@ static int describe_backup(
 
 static int find_backup(struct run *r, const char *name, struct undo_backup *out)
 {
-	struct backups *b = r->undo->job.backups;
+	struct backups *b = job_backups(&r->undo->job);
 	const struct tally_bytes tenant = r->cmd->tenant;
 	char id[BACKUP_ID_LEN + 1], text[TALLY_TENANT_MAX + 1];
 	struct backup_ref ref = {0};
@@ -393,7 +393,7 @@ static int prepare(struct run *r)
 static int ensure_chunks(struct run *r)
 {
 	struct tally_reader in = tally_reader(r->blobs.p, r->blobs.len);
-	struct backups *b = r->undo->job.backups;
+	struct backups *b = job_backups(&r->undo->job);
 	int err = 0;
 
 	while (!err && in.left) {
@@ -437,7 +437,7 @@ static int claim_rebuilt(struct run *r)
 		cmd.tenant = rd_bytes(&in, rd_u8(&in));
 		cmd.value = rd_bytes(&in, CMD_CHUNK_LEN);
 		err = job_execute(
-		    r->undo->job.backups, &cmd, false, &result, r->msg);
+		    job_backups(&r->undo->job), &cmd, false, &result, r->msg);
 		cmd_result_fini(&result);
 	}
 	return err == TALLY_EUNKNOWN ? TALLY_ENOQUORUM : err;
@@ -459,8 +459,8 @@ static int execute(struct run *r)
 		if (!err)
 			err = claim_rebuilt(r);
 		if (!err)
-			err = job_undo(u->job.backups, r->cmd, r->needs_space,
-			    &r->summary, &u->revision, r->msg);
+			err = job_undo(job_backups(&u->job), r->cmd,
+			    r->needs_space, &r->summary, &u->revision, r->msg);
 	}
 	if (!err && r->cmd->type == CMD_REVERT && !undo_changes(s) &&
 	    s->n[UNDO_F_EXPIRED])
@@ -518,7 +518,7 @@ static void report(const struct run *r, struct tally_buf *out)
 	tally_buf_str(out, "}\n");
 }
 
-int undo_run(struct backup_job *j)
+int undo_run(struct job *j)
 {
 	struct undo *u = list_of(j, struct undo, job);
 	struct run r = {.undo = u, .cmd = &u->cmd, .msg = &j->msg};

@@ -172,7 +172,7 @@ int backups_verify(struct backups *b, const char *name,
 /* --- Drills */
 
 struct drill {
-	struct backup_job job;
+	struct job job;
 	char *name;
 	char id[BACKUP_ID_LEN + 1];
 	struct recovery_result result;
@@ -201,7 +201,7 @@ static int check_space(
 
 static int restore_and_check(struct drill *d, struct backup_chain *chain)
 {
-	struct backups *b = d->job.backups;
+	struct backups *b = job_backups(&d->job);
 	struct tally_errmsg *msg = &d->job.msg;
 	const struct recovery_opts opts = {.with_chunks = true,
 	    .is_new_cluster = true,
@@ -222,11 +222,11 @@ static int restore_and_check(struct drill *d, struct backup_chain *chain)
 	return err;
 }
 
-static int run_drill(struct backup_job *j)
+static int run_drill(struct job *j)
 {
 	struct drill *d = list_of(j, struct drill, job);
 	const tally_nsec start_ns = tally_clock_mono_ns();
-	struct backups *b = j->backups;
+	struct backups *b = job_backups(j);
 	struct backup_verify_result unused;
 	struct backup_chain *chain = NULL;
 	int err = backups_open(b, d->name, &b->drill.progress, &chain, &j->msg);
@@ -260,10 +260,10 @@ static int run_drill(struct backup_job *j)
 	return err;
 }
 
-static void on_drill_done(struct backup_job *j)
+static void on_drill_done(struct job *j)
 {
 	struct drill *d = list_of(j, struct drill, job);
-	struct drill_status *s = &j->backups->drill;
+	struct drill_status *s = &job_backups(j)->drill;
 
 	s->state = j->err ? DRILL_FAILED : DRILL_DONE;
 	memcpy(s->id, d->id, sizeof(s->id));

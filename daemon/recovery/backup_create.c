@@ -18,7 +18,7 @@
 
 /* Two jobs in turn: the first chooses the ID and the parent. */
 struct creation {
-	struct backup_job job;
+	struct job job;
 	struct backup_order *order;
 	uint64_t site;
 	char id[BACKUP_ID_LEN + 1];
@@ -115,7 +115,7 @@ static void choose_parent(struct creation *c,
 			continue;
 		if (p->depth && p->depth < c->order->chain_max &&
 		    p->depth < BACKUP_CHAIN_MAX &&
-		    p->is_encrypted == (c->job.backups->key != NULL))
+		    p->is_encrypted == (job_backups(&c->job)->key != NULL))
 			memcpy(c->parent, p->id, sizeof(c->parent));
 		return;
 	}
@@ -135,10 +135,10 @@ static void choose_residue(struct backups *b, struct backup_id_rules *rules)
 	free(members);
 }
 
-static int prepare(struct backup_job *j)
+static int prepare(struct job *j)
 {
 	struct creation *c = list_of(j, struct creation, job);
-	struct backups *b = j->backups;
+	struct backups *b = job_backups(j);
 	char cluster_id[BACKUP_CLUSTER_ID_MAX + 1];
 	struct backup_id_rules rules = {.after = NULL};
 	struct backup_inventory inv;
@@ -169,7 +169,7 @@ static int read_chunk(
 static int take_once(
     struct creation *c, struct object_store *store, struct backup_chain *parent)
 {
-	struct backups *b = c->job.backups;
+	struct backups *b = job_backups(&c->job);
 	struct blob *blob = b->host->parts.blob;
 	const unsigned level = b->conf->backup.compression;
 	const struct backup_take how = {.dir = b->conf->backup.dir,
@@ -198,7 +198,7 @@ static int take_once(
 static int take(
     struct creation *c, struct object_store *store, struct backup_chain *parent)
 {
-	struct backups *b = c->job.backups;
+	struct backups *b = job_backups(&c->job);
 	const tally_msec start_ms = tally_clock_mono_ms();
 	struct store_bad_summary bad;
 	int err = take_once(c, store, parent);
@@ -214,7 +214,7 @@ static int take(
 /* Take an incremental backup, or a full one if the parent is unusable. */
 static int take_incremental(struct creation *c, struct object_store *store)
 {
-	struct backups *b = c->job.backups;
+	struct backups *b = job_backups(&c->job);
 	struct backup_progress progress = {.cancel = &b->cancel_creation};
 	struct backup_verify_result unused;
 	struct backup_chain *parent = NULL;
@@ -238,12 +238,12 @@ static int take_incremental(struct creation *c, struct object_store *store)
 	return err ? err : take(c, store, NULL);
 }
 
-static int create(struct backup_job *j)
+static int create(struct job *j)
 {
 	struct creation *c = list_of(j, struct creation, job);
 	const tally_nsec start_ns = tally_clock_mono_ns();
 	struct object_store *store = NULL;
-	int err = site_open(j->backups, c->site, true, &store, &j->msg);
+	int err = site_open(job_backups(j), c->site, true, &store, &j->msg);
 	tally_nsec duration_ns;
 
 	if (!err)
@@ -267,19 +267,19 @@ static int create(struct backup_job *j)
 		    F_U64("bytes", c->manifest.size),
 		    F_I64("duration_ms", duration_ns / NS_PER_MS), F_END);
 	}
-	backups_save_metrics(j->backups);
+	backups_save_metrics(job_backups(j));
 	if (!err)
-		retain(j->backups, c);
+		retain(job_backups(j), c);
 	/* The client must not conclude that it could not reach the daemon. */
 	return err == TALLY_ECONN ? TALLY_EIO : err;
 }
 
 /* --- On the API thread */
 
-static void finish(struct backup_job *j)
+static void finish(struct job *j)
 {
 	struct creation *c = list_of(j, struct creation, job);
-	struct backups *b = j->backups;
+	struct backups *b = job_backups(j);
 
 	(void)pthread_mutex_lock(&b->lock);
 	b->running_id[0] = '\0';
@@ -291,10 +291,10 @@ static void finish(struct backup_job *j)
 	free(c);
 }
 
-static void on_prepared(struct backup_job *j)
+static void on_prepared(struct job *j)
 {
 	struct creation *c = list_of(j, struct creation, job);
-	struct backups *b = j->backups;
+	struct backups *b = job_backups(j);
 	int err = j->err;
 
 	if (!err) {

@@ -18,71 +18,45 @@ enum { LIST_TIMEOUT_MS = 3000, CALL_TIMEOUT_MS = 30000 };
 
 /* --- The client */
 
-struct call {
-	pthread_mutex_t lock;
-	pthread_cond_t changed;
-	bool is_done;
-	int err;
-	struct tally_buf *out;
-	struct tally_errmsg *msg;
-};
-
-static void on_reply(int err, struct tally_bytes body, void *arg)
-{
-	struct call *c = arg;
-
-	if (err) {
-		(void)tally_fail(c->msg, err, "%.*s", (int)body.len,
-		    body.len ? (const char *)body.p : "");
-	} else if (c->out) {
-		tally_buf_put(c->out, body.p, body.len);
-		if (c->out->err)
-			err = tally_fail(
-			    c->msg, c->out->err, "the response is too large");
-	}
-	(void)pthread_mutex_lock(&c->lock);
-	c->err = err;
-	c->is_done = true;
-	(void)pthread_cond_signal(&c->changed);
-	(void)pthread_mutex_unlock(&c->lock);
-}
-
 /* Send a request about `name`, and append the response to out unless it is
  * NULL. */
 static int call(struct backups *b, uint64_t node_id,
     struct backup_remote *request, const char *name, struct tally_buf *out,
     struct tally_errmsg *msg)
 {
-	struct call c = {PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER,
-	    .out = out, .msg = msg};
-	struct tally_buf body;
+	struct tally_buf body, response;
+	int err;
 
 	if (b->is_stopping)
 		return tally_fail(msg, TALLY_EINTR, "cancelled");
 	(void)snprintf(request->name, sizeof(request->name), "%s", name);
 	tally_buf_init(&body, BACKUP_STATUS_MAX);
 	backup_remote_encode(request, &body);
-	transport_call(b->host->parts.transport,
+	tally_buf_init(&response, TRANSPORT_MESSAGE_MAX);
+	err = transport_call_wait(b->host->parts.transport,
 	    &(struct transport_call){.id = node_id,
 		.is_bulk = true,
 		.type = MSG_BACKUP,
 		.body = tally_buf_bytes(&body),
 		.timeout_ms = request->op == BACKUP_REMOTE_LIST
 				  ? LIST_TIMEOUT_MS
-				  : CALL_TIMEOUT_MS,
-		.cb = on_reply,
-		.arg = &c});
+				  : CALL_TIMEOUT_MS},
+	    &response);
+	if (err) {
+		(void)tally_fail(msg, err, "%.*s", (int)response.len,
+		    response.len ? (const char *)response.p : "");
+	} else if (out) {
+		tally_buf_put(out, response.p, response.len);
+		if (out->err)
+			err = tally_fail(
+			    msg, out->err, "the response is too large");
+	}
+	tally_buf_fini(&response);
 	tally_buf_fini(&body);
-	(void)pthread_mutex_lock(&c.lock);
-	while (!c.is_done)
-		(void)pthread_cond_wait(&c.changed, &c.lock);
-	(void)pthread_mutex_unlock(&c.lock);
-	(void)pthread_cond_destroy(&c.changed);
-	(void)pthread_mutex_destroy(&c.lock);
-	if (c.err == TALLY_EAGAIN || c.err == TALLY_EUNKNOWN)
+	if (err == TALLY_EAGAIN || err == TALLY_EUNKNOWN)
 		tally_fail_prefix(
 		    msg, "the node that holds the backup does not respond");
-	return c.err;
+	return err;
 }
 
 int backup_peer_list(struct backups *b, uint64_t node_id, const char *id,
@@ -207,7 +181,7 @@ struct object_store *backup_peer_open(struct backups *b, uint64_t node_id)
 
 struct serving {
 	struct task arrival;
-	struct backup_job job;
+	struct job job;
 	struct host *host;
 	struct transport_req *req;
 	struct backup_remote request;
@@ -218,20 +192,21 @@ static int serve_list(struct serving *s)
 {
 	struct backup_inventory inv = {.count = 0};
 	const char *id = *s->request.name ? s->request.name : NULL;
-	int err = site_list(s->job.backups, SITE_LOCAL, id, &inv, &s->job.msg);
+	int err =
+	    site_list(job_backups(&s->job), SITE_LOCAL, id, &inv, &s->job.msg);
 
 	backup_inventory_encode(&inv, &s->out);
 	backup_inventory_fini(&inv);
 	return err;
 }
 
-static int serve(struct backup_job *j)
+static int serve(struct job *j)
 {
 	struct serving *s = list_of(j, struct serving, job);
 	const struct backup_remote *r = &s->request;
 	struct object_store *store;
 	uint64_t size = 0;
-	int err = site_open(j->backups, SITE_LOCAL, false, &store, &j->msg);
+	int err = site_open(job_backups(j), SITE_LOCAL, false, &store, &j->msg);
 
 	if (err)
 		return err;
@@ -250,18 +225,18 @@ static int serve(struct backup_job *j)
 	case BACKUP_REMOTE_MARK:
 		err = r->text.len ? object_put(store, r->name, r->text, &j->msg)
 				  : object_delete(store, r->name, &j->msg);
-		site_refresh(j->backups, SITE_LOCAL);
+		site_refresh(job_backups(j), SITE_LOCAL);
 		break;
 	case BACKUP_REMOTE_DELETE:
-		err = site_delete(j->backups, SITE_LOCAL, r->name, &j->msg);
-		site_refresh(j->backups, SITE_LOCAL);
+		err = site_delete(job_backups(j), SITE_LOCAL, r->name, &j->msg);
+		site_refresh(job_backups(j), SITE_LOCAL);
 		break;
 	}
 	object_store_close(store);
 	return err ? err : s->out.err;
 }
 
-static void respond(struct backup_job *j)
+static void respond(struct job *j)
 {
 	struct serving *s = list_of(j, struct serving, job);
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The backup service's life cycle, job threads and persistent metrics. */
+/* The backup service's life cycle, jobs and persistent metrics. */
 #include <config.h>
 
 #include "daemon/recovery/backups_priv.h"
@@ -15,7 +15,6 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "base/thread.h"
 #include "daemon/metrics/metrics.h"
 
 #define METRICS_FILE "backup-metrics"
@@ -29,41 +28,14 @@ struct backups *backups_of(struct host *h)
 
 /* --- Jobs */
 
-static void *job_main(void *arg)
+int backups_submit(struct backups *b, struct job *j)
 {
-	struct backup_job *j = arg;
-
-	j->err = j->run(j);
-	host_post(j->backups->host, &j->task);
-	return NULL;
-}
-
-static void job_finish(struct task *t)
-{
-	struct backup_job *j = list_of(t, struct backup_job, task);
-	struct backups *b = j->backups;
-
-	(void)pthread_join(j->thread, NULL);
-	b->jobs--;
-	j->done(j);
-	host_job_end(b->host);
-}
-
-int backups_submit(struct backups *b, struct backup_job *j)
-{
-	j->backups = b;
-	j->task.run = job_finish;
-	j->msg.text[0] = '\0';
+	j->arg = b;
+	/* SERVICE_CANCEL precedes the cancellation of the pool. */
 	if (b->is_stopping)
 		return tally_fail(
 		    &j->msg, TALLY_EAGAIN, "this node is stopping");
-	if (b->jobs >= JOBS_MAX ||
-	    tally_thread_start(&j->thread, "backup", job_main, j))
-		return tally_fail(&j->msg, TALLY_EBUSY,
-		    "too many backup requests are in progress; try again");
-	b->jobs++;
-	host_job_begin(b->host);
-	return 0;
+	return job_submit(b->pool, j);
 }
 
 /* --- Metrics */
@@ -166,23 +138,23 @@ void backups_cluster_id(
 
 /* --- Periodic work: the alarm, and backups that have become too old */
 
-static int refresh_alarm(struct backup_job *j)
+static int refresh_alarm(struct job *j)
 {
-	site_refresh(j->backups, SITE_LOCAL);
-	if (*j->backups->conf->backup.s3)
-		site_refresh(j->backups, SITE_S3);
+	site_refresh(job_backups(j), SITE_LOCAL);
+	if (*job_backups(j)->conf->backup.s3)
+		site_refresh(job_backups(j), SITE_S3);
 	return 0;
 }
 
-static int expire_backups(struct backup_job *j)
+static int expire_backups(struct job *j)
 {
-	backups_retain(j->backups); /* its listing refreshes the alarm */
+	backups_retain(job_backups(j)); /* its listing refreshes the alarm */
 	return 0;
 }
 
-static void on_upkeep_done(struct backup_job *j)
+static void on_upkeep_done(struct job *j)
 {
-	j->backups->is_upkeep_running = false;
+	job_backups(j)->is_upkeep_running = false;
 }
 
 static void on_second(struct host *h, void *state)
@@ -212,6 +184,7 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 
 	b->host = h;
 	b->conf = conf;
+	b->pool = host_pool_new(h, "backup", JOBS_MAX, 0);
 	b->drill.progress.cancel = &b->is_stopping;
 	(void)pthread_mutex_init(&b->lock, NULL);
 	load_metrics(conf);

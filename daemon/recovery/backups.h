@@ -10,6 +10,7 @@
 #include "backup/chain.h"
 #include "backup/inventory.h"
 #include "backup/verify.h"
+#include "base/job.h"
 #include "daemon/service/host.h"
 
 extern const struct service backup_service;
@@ -22,21 +23,15 @@ struct backups;
 
 struct backups *backups_of(struct host *h);
 
-/* Work that blocks on disks, peers or S3. It gets a thread of its own, because
- * Raft depends on libuv's pool. Shutdown waits for it. */
-struct backup_job {
-	int (*run)(struct backup_job *j);   /* on that thread */
-	void (*done)(struct backup_job *j); /* on the API thread; may free j */
-	int err;                            /* the result of run */
-	struct tally_errmsg msg;            /* for use by run */
-	struct backups *backups;            /* set by backups_submit */
-	struct task task;                   /* private */
-	pthread_t thread;                   /* private */
-};
+/* Start work that blocks on disks, peers or S3, like job_submit on a pool of
+ * the host. Sets j->arg. */
+int backups_submit(struct backups *b, struct job *j) TALLY_MUST_CHECK;
 
-/* Start a job. After TALLY_EBUSY (too many jobs) or TALLY_EAGAIN (stopping),
- * j->msg is set and done is not called. */
-int backups_submit(struct backups *b, struct backup_job *j) TALLY_MUST_CHECK;
+/* Return the service to which j was submitted. Any thread. */
+static inline struct backups *job_backups(const struct job *j)
+{
+	return j->arg;
+}
 
 /* A request for a backup, which must stay valid until on_done. */
 struct backup_order {

@@ -26,9 +26,9 @@ struct backups {
 	atomic_bool is_stopping;
 
 	/* API thread. */
-	unsigned jobs;
+	struct job_pool *pool;
 	bool is_creating;
-	struct backup_job upkeep;
+	struct job upkeep;
 	bool is_upkeep_running;
 	tally_msec upkeep_at_ms;
 	struct drill_status drill;

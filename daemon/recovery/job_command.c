@@ -5,7 +5,6 @@
 #include "daemon/recovery/job_command.h"
 
 #include <poll.h>
-#include <semaphore.h>
 #include <sodium.h>
 #include <stdlib.h>
 
@@ -14,12 +13,12 @@
 #include "daemon/recovery/backups_priv.h"
 #include "daemon/recovery/undo_report.h"
 
-enum { PAUSE_MS = 20 };
+enum { PAUSE_MS = 20, STOP_POLL_MS = 1000 };
 
 /* Shared with the API thread, because a job that is cancelled stops waiting. */
 struct call {
 	struct proposal proposal;
-	sem_t done;
+	struct completion done;
 	atomic_uint refs;
 };
 
@@ -28,7 +27,6 @@ static void call_unref(struct call *c)
 	if (atomic_fetch_sub(&c->refs, 1) > 1)
 		return;
 	host_proposal_fini(&c->proposal);
-	(void)sem_destroy(&c->done);
 	free(c);
 }
 
@@ -36,7 +34,7 @@ static void on_result(struct proposal *p)
 {
 	struct call *c = list_of(p, struct call, proposal);
 
-	(void)sem_post(&c->done);
+	completion_signal(&c->done);
 	call_unref(c);
 }
 
@@ -49,7 +47,6 @@ static int propose_once(struct backups *b, const struct cmd *cmd,
 	bool is_done = false;
 	int err;
 
-	(void)sem_init(&c->done, 0, 0);
 	c->refs = 2;
 	c->proposal.on_done = on_result;
 	c->proposal.grows = needs_space;
@@ -57,11 +54,7 @@ static int propose_once(struct backups *b, const struct cmd *cmd,
 	if (err)
 		c->refs = 1;
 	while (!err && !is_done) {
-		struct timespec until;
-
-		(void)clock_gettime(CLOCK_REALTIME, &until);
-		until.tv_sec++;
-		is_done = sem_timedwait(&c->done, &until) == 0;
+		is_done = completion_wait_ms(&c->done, STOP_POLL_MS);
 		if (!is_done && b->is_stopping)
 			err = TALLY_EUNKNOWN;
 	}

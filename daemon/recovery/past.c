@@ -49,7 +49,7 @@ struct point {
 
 	char backup[PAST_NAME_MAX];   /* an ID, or "" for the archive */
 	struct archive_target target; /* in the archive */
-	struct backup_job job;
+	struct job job;
 	struct backup_progress progress;
 	struct archive archive;
 	struct recovery_point *source;
@@ -234,8 +234,8 @@ static int open_backup(struct point *p)
 	enum past_relation relation = PAST_FOREIGN;
 	struct backup_chain *chain;
 	struct backup_ref ref;
-	int err =
-	    backups_find(p->job.backups, p->backup, true, &ref, &p->job.msg);
+	int err = backups_find(
+	    job_backups(&p->job), p->backup, true, &ref, &p->job.msg);
 
 	if (!err)
 		err = past_relate(
@@ -244,8 +244,8 @@ static int open_backup(struct point *p)
 	if (!err) {
 		(void)snprintf(
 		    p->backup, sizeof(p->backup), "%s", ref.info->id);
-		err = backups_open(p->job.backups, p->backup, &p->progress,
-		    &chain, &p->job.msg);
+		err = backups_open(job_backups(&p->job), p->backup,
+		    &p->progress, &chain, &p->job.msg);
 	}
 	if (!err)
 		p->source = backup_chain_point(chain);
@@ -253,7 +253,7 @@ static int open_backup(struct point *p)
 	return err;
 }
 
-static int run_load(struct backup_job *j)
+static int run_load(struct job *j)
 {
 	struct point *p = list_of(j, struct point, job);
 	struct past *past = p->past;
@@ -290,7 +290,7 @@ int past_read_chunk(struct past_point *point, const uint8_t *hash, uint8_t *buf,
 
 /* --- Discarding */
 
-static int run_close(struct backup_job *j)
+static int run_close(struct job *j)
 {
 	struct point *p = list_of(j, struct point, job);
 
@@ -300,7 +300,7 @@ static int run_close(struct backup_job *j)
 	return 0;
 }
 
-static void on_closed(struct backup_job *j)
+static void on_closed(struct job *j)
 {
 	struct point *p = list_of(j, struct point, job);
 
@@ -313,7 +313,7 @@ static void discard(struct point *p)
 {
 	list_del(&p->node);
 	store_abort(p->shown.txn);
-	p->job = (struct backup_job){.run = run_close, .done = on_closed};
+	p->job = (struct job){.run = run_close, .done = on_closed};
 	if (!backups_submit(backups_of(p->past->host), &p->job))
 		return;
 	(void)run_close(&p->job);
@@ -379,7 +379,7 @@ static void fail_load(struct point *p, int err)
 		trim(past, 0);
 }
 
-static void on_loaded(struct backup_job *j)
+static void on_loaded(struct job *j)
 {
 	struct point *p = list_of(j, struct point, job);
 	struct past_point *shown = &p->shown;
@@ -441,7 +441,7 @@ static void load(struct past *past, const char *name, struct past_waiter *w)
 	p->past = past;
 	p->is_loading = true;
 	p->progress.cancel = &past->is_stopping;
-	p->job = (struct backup_job){.run = run_load, .done = on_loaded};
+	p->job = (struct job){.run = run_load, .done = on_loaded};
 	(void)pthread_mutex_init(&p->source_lock, NULL);
 	list_init(&p->waiters);
 	list_add_tail(&p->waiters, &w->node);
@@ -462,17 +462,17 @@ static void load(struct past *past, const char *name, struct past_waiter *w)
 		past->loading++;
 }
 
-static int run_recheck(struct backup_job *j)
+static int run_recheck(struct job *j)
 {
 	struct point *p = list_of(j, struct point, job);
 	struct backup_ref ref;
-	int err = backups_find(j->backups, p->backup, true, &ref, &j->msg);
+	int err = backups_find(job_backups(j), p->backup, true, &ref, &j->msg);
 
 	backup_ref_fini(&ref);
 	return err;
 }
 
-static void on_rechecked(struct backup_job *j)
+static void on_rechecked(struct job *j)
 {
 	struct point *p = list_of(j, struct point, job);
 	struct list *i;
@@ -495,7 +495,7 @@ static void recheck_if_due(struct point *p)
 	if (p->is_loading || !*p->backup ||
 	    tally_clock_mono_ms() - p->checked_ms < RECHECK_MS)
 		return;
-	p->job = (struct backup_job){.run = run_recheck, .done = on_rechecked};
+	p->job = (struct job){.run = run_recheck, .done = on_rechecked};
 	p->is_loading = !backups_submit(backups_of(p->past->host), &p->job);
 }
 

@@ -25,7 +25,7 @@ enum {
 };
 
 struct restores {
-	struct backup_job job;
+	struct job job;
 	bool is_busy; /* the job owns the fields up to the sweep */
 	struct restore_order *order;
 	struct restore_piece *piece;
@@ -38,20 +38,19 @@ struct restores {
 	uint64_t upload_bytes;
 	tally_msec upload_ms;
 
-	struct backup_job sweep;
+	struct job sweep;
 	bool is_sweeping;
 	uint64_t sweep_id;
 	tally_msec sweep_at_ms;
 };
 
-static struct restores *restores_of(struct backup_job *j)
+static struct restores *restores_of(struct job *j)
 {
 	return list_of(j, struct restores, job);
 }
 
-static int start(struct host *h, struct restores *s,
-    int (*run)(struct backup_job *j), void (*done)(struct backup_job *j),
-    struct tally_errmsg *msg)
+static int start(struct host *h, struct restores *s, int (*run)(struct job *j),
+    void (*done)(struct job *j), struct tally_errmsg *msg)
 {
 	int err;
 
@@ -111,9 +110,9 @@ static int create_upload(struct restores *s, const char *dir)
 	return err;
 }
 
-static int write_piece(struct backup_job *j)
+static int write_piece(struct job *j)
 {
-	const char *dir = j->backups->conf->backup.dir;
+	const char *dir = job_backups(j)->conf->backup.dir;
 	struct restores *s = restores_of(j);
 	const struct restore_piece *p = s->piece;
 	int err = p->offset ? check_upload(s, p->upload, &j->msg)
@@ -124,7 +123,7 @@ static int write_piece(struct backup_job *j)
 	if (p->offset > s->upload_bytes)
 		return tally_fail(&j->msg, TALLY_ERANGE,
 		    "the upload has only %" PRIu64 " bytes", s->upload_bytes);
-	err = restore_check_scratch(j->backups, p->data.len, &j->msg);
+	err = restore_check_scratch(job_backups(j), p->data.len, &j->msg);
 	if (!err && lseek(s->upload_fd, (off_t)p->offset, SEEK_SET) < 0)
 		err = tally_fail_errno(&j->msg, "seek in a file in", dir);
 	if (!err)
@@ -136,7 +135,7 @@ static int write_piece(struct backup_job *j)
 	return err;
 }
 
-static void on_piece_written(struct backup_job *j)
+static void on_piece_written(struct job *j)
 {
 	struct restores *s = restores_of(j);
 
@@ -159,18 +158,18 @@ int restore_upload(
 
 /* --- Restores */
 
-static int run_order(struct backup_job *j)
+static int run_order(struct job *j)
 {
 	struct restores *s = restores_of(j);
-	int err = restore_run_order(
-	    j->backups, s->order, s->id, s->upload_fd, &s->revision, &j->msg);
+	int err = restore_run_order(job_backups(j), s->order, s->id,
+	    s->upload_fd, &s->revision, &j->msg);
 
 	if (s->order->upload)
 		drop_upload(s);
 	return err;
 }
 
-static void on_order_done(struct backup_job *j)
+static void on_order_done(struct job *j)
 {
 	struct restores *s = restores_of(j);
 
@@ -215,13 +214,13 @@ void restore_status(struct host *h, struct tally_buf *out)
 
 /* --- Interrupted restores */
 
-static int sweep(struct backup_job *j)
+static int sweep(struct job *j)
 {
 	return restore_discard(
-	    j->backups, list_of(j, struct restores, sweep)->sweep_id);
+	    job_backups(j), list_of(j, struct restores, sweep)->sweep_id);
 }
 
-static void on_swept(struct backup_job *j)
+static void on_swept(struct job *j)
 {
 	list_of(j, struct restores, sweep)->is_sweeping = false;
 	if (!j->err)

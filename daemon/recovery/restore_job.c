@@ -25,7 +25,7 @@ enum {
 	BATCH_CHUNKS = 16,
 };
 
-struct job {
+struct restore_job {
 	struct backups *backups;
 	struct host *host;
 	const struct restore_order *order;
@@ -66,7 +66,7 @@ int restore_discard(struct backups *b, uint64_t id)
 }
 
 /* Execute a command that precedes the commit, and so changes nothing. */
-static int prepare(struct job *j, struct cmd cmd)
+static int prepare(struct restore_job *j, struct cmd cmd)
 {
 	struct cmd_result result;
 	int err;
@@ -78,7 +78,8 @@ static int prepare(struct job *j, struct cmd cmd)
 }
 
 /* Replace *txn with the newest snapshot, and get its open restore, if any. */
-static int renew(struct job *j, struct store_txn **txn, uint64_t *out_id)
+static int renew(
+    struct restore_job *j, struct store_txn **txn, uint64_t *out_id)
 {
 	struct apply *apply = j->host->parts.apply;
 	struct stage_header h = {0};
@@ -96,7 +97,7 @@ static int renew(struct job *j, struct store_txn **txn, uint64_t *out_id)
 
 /* Open the restore in place of any other, whose node may have failed, and take
  * a snapshot that includes that step. */
-static int begin(struct job *j)
+static int begin(struct restore_job *j)
 {
 	const tally_msec deadline_ms = tally_clock_mono_ms() + JOB_PATIENCE_MS;
 	const char *prefix = j->order->prefix;
@@ -124,7 +125,7 @@ static int begin(struct job *j)
 
 /* --- Staging */
 
-static int flush(struct job *j)
+static int flush(struct restore_job *j)
 {
 	int err = j->batch.err;
 
@@ -140,7 +141,7 @@ static int flush(struct job *j)
 }
 
 /* Store a blob's chunks on a majority. Its staged record then retains them. */
-static int put_chunks(struct job *j, const struct entry *e)
+static int put_chunks(struct restore_job *j, const struct entry *e)
 {
 	struct blob *blob = j->host->parts.blob;
 	uint8_t hash[BLOB_HASH_LEN];
@@ -168,7 +169,7 @@ static int put_chunks(struct job *j, const struct entry *e)
 	return err || l.n <= 1 ? err : blob_ensure_quorum(blob, &l);
 }
 
-static int stage(struct job *j, const struct plan_item *i)
+static int stage(struct restore_job *j, const struct plan_item *i)
 {
 	int err = 0;
 
@@ -195,7 +196,7 @@ static int on_survey_item(const struct plan_item *i, void *arg)
 	    .key = entry_key(buf, i->space, 0, i->path),
 	    .action = (uint8_t)i->action,
 	    .kind_wanted = (uint8_t)i->entry.kind};
-	struct job *j = arg;
+	struct restore_job *j = arg;
 
 	if (j->backups->is_stopping)
 		return TALLY_EINTR;
@@ -210,7 +211,7 @@ static int on_survey_item(const struct plan_item *i, void *arg)
 
 static int on_staged_item(const struct plan_item *i, void *arg)
 {
-	struct job *j = arg;
+	struct restore_job *j = arg;
 
 	j->order->progress->changes += i->action != UNDO_KEEP;
 	return j->backups->is_stopping ? TALLY_EINTR : stage(j, i);
@@ -219,7 +220,7 @@ static int on_staged_item(const struct plan_item *i, void *arg)
 static int on_api_key(const struct stored_key *key, void *arg)
 {
 	struct stored_key current;
-	struct job *j = arg;
+	struct restore_job *j = arg;
 	int err = key_find(j->plan.live, key->id, &current);
 
 	j->lost_api_keys += err == TALLY_ENOTFOUND;
@@ -228,7 +229,7 @@ static int on_api_key(const struct stored_key *key, void *arg)
 
 /* Count the differences. Whether they need space decides whether a full store
  * admits the commands that stage them. */
-static int survey(struct job *j)
+static int survey(struct restore_job *j)
 {
 	struct plan *p = &j->plan;
 	int err = store_begin_read(j->host->opts.store, &p->live);
@@ -255,7 +256,7 @@ static int survey(struct job *j)
 	return err;
 }
 
-static int stage_all(struct job *j)
+static int stage_all(struct restore_job *j)
 {
 	int err = begin(j);
 
@@ -269,7 +270,7 @@ static int stage_all(struct job *j)
 
 /* --- The result */
 
-static void report(const struct job *j, struct tally_buf *out)
+static void report(const struct restore_job *j, struct tally_buf *out)
 {
 	tally_buf_u8(out, '{');
 	tally_json_member(out, "source", tally_bytes_str(j->source.name));
@@ -289,7 +290,7 @@ static void report(const struct job *j, struct tally_buf *out)
 }
 
 /* Complete the message, which must say whether anything has changed. */
-static int explain(struct job *j, int err)
+static int explain(struct restore_job *j, int err)
 {
 	if (err == TALLY_EUNKNOWN)
 		return err;
@@ -313,7 +314,7 @@ static int explain(struct job *j, int err)
 	return err == TALLY_ECONN ? TALLY_EIO : err;
 }
 
-static int run(struct job *j)
+static int run(struct restore_job *j)
 {
 	const struct restore_order *o = j->order;
 	int err;
@@ -352,7 +353,7 @@ int restore_run_order(struct backups *b, const struct restore_order *o,
     uint64_t id, int upload_fd, uint64_t *out_revision,
     struct tally_errmsg *msg)
 {
-	struct job j = {
+	struct restore_job j = {
 	    .backups = b, .host = b->host, .order = o, .id = id, .msg = msg};
 	int err = restore_source_open(b, o, upload_fd, &j.source, msg);
 
