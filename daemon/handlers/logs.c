@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Reading this node's logs. The audit trail is read from its files by one job
- * at a time in libuv's pool, and the other logs from memory. */
+ * at a time, and the other logs from memory. */
 #include <config.h>
 
 #include "daemon/handlers/handlers.h"
@@ -11,6 +11,7 @@
 
 #include "audit/audit.h"
 #include "audit/audit_read.h"
+#include "base/job.h"
 #include "base/mem.h"
 #include "wire/log_page.h"
 
@@ -24,8 +25,7 @@ enum {
 
 struct logs {
 	struct audit_reader *audit;
-	struct list waiting; /* struct reading; the first is running */
-	unsigned count;
+	struct job_pool *pool; /* its one thread uses the reader */
 };
 
 /* Allocated in the arena of its request. */
@@ -38,12 +38,7 @@ struct reading {
 	uint64_t position; /* of text */
 	struct log_range range;
 	struct tally_buf text;
-
-	/* For the audit trail. */
-	struct logs *logs;
-	struct list node;
-	uv_work_t work;
-	int err;
+	struct job job; /* for the audit trail */
 };
 
 static bool is_severe_enough(struct tally_bytes line, int minimum)
@@ -113,37 +108,19 @@ static int respond(struct reading *g)
 
 /* --- The audit trail */
 
-/* Runs in libuv's pool. */
-static void read_audit(uv_work_t *work)
+static int read_audit(struct job *j)
 {
-	struct reading *g = work->data;
+	struct reading *g = list_of(j, struct reading, job);
 
-	g->err = audit_reader_read(g->logs->audit, &g->position, g->max,
-	    &g->text, &g->range, &g->request->msg);
+	return audit_reader_read(j->arg, &g->position, g->max, &g->text,
+	    &g->range, &g->request->msg);
 }
 
-static void on_audit_read(uv_work_t *work, int status);
-
-static void start_next(struct host *h, struct logs *s)
+static void on_audit_read(struct job *j)
 {
-	struct reading *g = list_of(s->waiting.next, struct reading, node);
+	struct reading *g = list_of(j, struct reading, job);
 
-	g->work.data = g;
-	(void)uv_queue_work(h->opts.loop, &g->work, read_audit, on_audit_read);
-}
-
-static void on_audit_read(uv_work_t *work, int status)
-{
-	struct reading *g = work->data;
-	struct host *h = g->request->host;
-	struct logs *s = g->logs;
-
-	(void)status;
-	list_del(&g->node);
-	request_finish(g->request, g->err ? g->err : respond(g));
-	if (--s->count)
-		start_next(h, s);
-	host_job_end(h);
+	request_finish(g->request, j->err ? j->err : respond(g));
 }
 
 static int queue_audit_read(struct reading *g)
@@ -154,15 +131,12 @@ static int queue_audit_read(struct reading *g)
 	if (g->args->has_level)
 		return request_fail(r, TALLY_EINVAL,
 		    "the audit log has no levels; omit \"level\"");
-	if (s->count == WAITING_MAX)
+	g->job = (struct job){
+	    .run = read_audit, .done = on_audit_read, .arg = s->audit};
+	if (job_submit(s->pool, &g->job))
 		return request_fail(r, TALLY_EBUSY,
 		    "too many clients are reading the audit log; try again");
-	g->logs = s;
 	(void)request_ref(r);
-	host_job_begin(r->host);
-	list_add_tail(&s->waiting, &g->node);
-	if (!s->count++)
-		start_next(r->host, s);
 	return 0;
 }
 
@@ -212,7 +186,7 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 	struct logs *s = state;
 
 	(void)msg;
-	list_init(&s->waiting);
+	s->pool = host_pool_new(h, "audit-read", 1, WAITING_MAX - 1);
 	s->audit = audit_reader_new(dir);
 	free(dir);
 	return 0;

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/file.h"
+#include "base/job.h"
 #include "base/log.h"
 #include "daemon/metrics/trend.h"
 #include "daemon/util/data_dir.h"
@@ -19,8 +20,9 @@ struct trend_file {
 	struct host *host;
 	struct trend *trend;
 	unsigned unsaved_s;
-	bool is_saving; /* libuv's pool owns the two fields below */
-	uv_work_t work;
+	struct job_pool *pool;
+	bool is_saving; /* the job owns the text */
+	struct job job;
 	struct tally_buf text;
 };
 
@@ -31,25 +33,24 @@ void trend_file_render(struct host *h, struct tally_buf *out)
 	trend_render(f->trend, tally_clock_real_ns(), out);
 }
 
-static void run_save(uv_work_t *work)
+static int run_save(struct job *j)
 {
-	const struct trend_file *f = work->data;
+	const struct trend_file *f = j->arg;
 	int err = tally_file_put(f->host->opts.conf->data_dir, TREND_FILE,
 	    tally_buf_bytes(&f->text));
 
 	if (err)
 		tally_log(TALLY_LOG_WARN, "cannot save the metrics history",
 		    F_STR("file", TREND_FILE), F_ERR(err), F_END);
+	return err;
 }
 
-static void on_saved(uv_work_t *work, int status)
+static void on_saved(struct job *j)
 {
-	struct trend_file *f = work->data;
+	struct trend_file *f = j->arg;
 
-	(void)status;
 	f->is_saving = false;
 	tally_buf_fini(&f->text);
-	host_job_end(f->host);
 }
 
 static void begin_save(struct trend_file *f)
@@ -58,8 +59,8 @@ static void begin_save(struct trend_file *f)
 	tally_buf_init(&f->text, TREND_TEXT_MAX);
 	trend_render(f->trend, tally_clock_real_ns(), &f->text);
 	f->is_saving = true;
-	host_job_begin(f->host);
-	(void)uv_queue_work(f->host->opts.loop, &f->work, run_save, on_saved);
+	if (job_submit(f->pool, &f->job))
+		on_saved(&f->job);
 }
 
 static void on_second(struct host *h, void *state)
@@ -82,7 +83,8 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 	(void)msg;
 	f->host = h;
 	f->trend = trend_new();
-	f->work.data = f;
+	f->pool = host_pool_new(h, "trend", 1, 0);
+	f->job = (struct job){.run = run_save, .done = on_saved, .arg = f};
 	tally_buf_init(&text, TREND_TEXT_MAX);
 	err = tally_file_get(path, &text, NULL);
 	if (!err)
