@@ -464,7 +464,8 @@ static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
 		d->conf.min_free_bytes + 2 * (uint64_t)DISK_SPACE_LOG_BYTES,
 	    .grace_s = d->conf.blobs.grace_s,
 	    .scrub_s = d->conf.blobs.scrub_s,
-	    .on_done = host_on_blob_done,
+	    .on_accepted = host_on_job_accepted,
+	    .on_finished = host_on_job_finished,
 	    .arg = d->host};
 	struct blob *blob = NULL;
 	int err = blob_start(&bo, &blob, msg);

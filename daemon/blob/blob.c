@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Blob worker threads and the handling of chunk requests from peers. */
+/* The job pools for blobs, and the handling of chunk requests from peers. */
 #include <config.h>
 
 #include "daemon/blob/blob_priv.h"
 
-#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -13,64 +12,25 @@
 #include "base/thread.h"
 #include "daemon/metrics/metrics.h"
 
+/* Per pool. The limits on transfers and peer requests apply first. */
+enum { QUEUE_MAX = 2 * TRANSPORT_REQUESTS_MAX };
+
 bool blob_is_stopping(struct blob *b)
 {
-	bool is;
-
-	pthread_mutex_lock(&b->lock);
-	is = b->is_stopping;
-	pthread_mutex_unlock(&b->lock);
-	return is;
+	return completion_is_done(&b->stopping);
 }
 
 bool blob_sleep(struct blob *b, unsigned ms)
 {
-	const tally_msec until_ms = tally_clock_mono_ms() + ms;
-	const struct timespec at = {.tv_sec = until_ms / MS_PER_S,
-	    .tv_nsec = until_ms % MS_PER_S * NS_PER_MS};
-	bool is_stopping;
-
-	pthread_mutex_lock(&b->lock);
-	if (!b->is_stopping)
-		(void)pthread_cond_timedwait(&b->stopping, &b->lock, &at);
-	is_stopping = b->is_stopping;
-	pthread_mutex_unlock(&b->lock);
-	return !is_stopping;
+	return !completion_wait_ms(&b->stopping, ms);
 }
 
-/* --- workers */
-
-static void *blob_work(void *arg)
+void blob_submit(struct blob *b, enum blob_kind kind, struct job *j)
 {
-	struct blob_worker *w = arg;
-	struct blob *b = w->blob;
-	struct list *i;
-
-	for (;;) {
-		struct blob_job *j;
-		bool is_internal;
-
-		pthread_mutex_lock(&b->lock);
-		while (list_empty(&b->jobs[w->kind]) && !b->is_stopping)
-			(void)pthread_cond_wait(&b->wake[w->kind], &b->lock);
-		i = list_pop(&b->jobs[w->kind]);
-		pthread_mutex_unlock(&b->lock);
-		if (!i)
-			return NULL;
-		j = list_of(i, struct blob_job, node);
-		is_internal = j->is_internal;
-		j->run(b, j);
-		if (!is_internal)
-			b->opts.on_done(j, b->opts.arg);
+	if (job_submit(b->pools[kind], j)) {
+		b->opts.on_accepted(b->opts.arg);
+		b->opts.on_finished(j, b->opts.arg);
 	}
-}
-
-void blob_submit(struct blob *b, enum blob_kind kind, struct blob_job *j)
-{
-	pthread_mutex_lock(&b->lock);
-	list_add_tail(&b->jobs[kind], &j->node);
-	(void)pthread_cond_signal(&b->wake[kind]);
-	pthread_mutex_unlock(&b->lock);
 }
 
 void blob_hold(struct blob *b, bool is_held)
@@ -169,7 +129,7 @@ void blob_prefetch(struct blob *b, const uint8_t hash[BLOB_HASH_LEN])
 /* --- peer requests */
 
 struct peer_job {
-	struct blob_job job;
+	struct job job;
 	struct transport_req *r;
 };
 
@@ -215,8 +175,9 @@ static int serve_idle(struct blob *b, struct tally_bytes body)
 	return blob_is_idle(b, get_le64(body.p)) ? 0 : TALLY_EBUSY;
 }
 
-static void on_peer_job(struct blob *b, struct blob_job *j)
+static int run_request(struct job *j)
 {
+	struct blob *b = j->arg;
 	struct peer_job *a = list_of(j, struct peer_job, job);
 	struct msg_chunks m;
 	struct tally_buf out;
@@ -236,34 +197,36 @@ static void on_peer_job(struct blob *b, struct blob_job *j)
 	transport_reply(a->r, err,
 	    err ? tally_bytes_str(tally_err_text(err)) : tally_buf_bytes(&out));
 	tally_buf_fini(&out);
-	free(a);
+	return err;
+}
+
+static void on_request_done(struct job *j)
+{
+	free(list_of(j, struct peer_job, job));
 }
 
 void blob_on_request(struct blob *b, struct transport_req *r)
 {
-	struct peer_job *a;
+	struct peer_job *a = tally_new(struct peer_job);
 
-	pthread_mutex_lock(&b->lock);
-	if (!b->is_stopping && !r->is_guest) {
-		a = tally_new(struct peer_job);
-		a->job.run = on_peer_job;
-		a->job.is_internal = true;
-		a->r = r;
-		list_add_tail(&b->jobs[BLOB_PEERS], &a->job.node);
-		(void)pthread_cond_signal(&b->wake[BLOB_PEERS]);
-		r = NULL;
-	}
-	pthread_mutex_unlock(&b->lock);
-	if (r)
-		transport_reply(r, r->is_guest ? TALLY_EPERM : TALLY_EAGAIN,
-		    tally_bytes_str(
-			"node is stopping, or the requester is not a member"));
+	a->job =
+	    (struct job){.run = run_request, .done = on_request_done, .arg = b};
+	a->r = r;
+	if (r->is_guest)
+		transport_reply(r, TALLY_EPERM,
+		    tally_bytes_str("the requester is not a member"));
+	else if (job_submit(b->pools[BLOB_PEERS], &a->job))
+		transport_reply(
+		    r, TALLY_EAGAIN, tally_bytes_str(a->job.msg.text));
+	else
+		return;
+	free(a);
 }
 
 /* --- surveys for membership changes */
 
 struct survey_job {
-	struct blob_job job;
+	struct job job;
 	struct peer_survey *survey;
 };
 
@@ -303,8 +266,9 @@ static void survey_chunks(struct blob *b, struct peer_survey *s,
 		 blob_sleep(b, PEER_STATUS_MS));
 }
 
-static void on_survey_job(struct blob *b, struct blob_job *j)
+static int run_survey(struct job *j)
 {
+	struct blob *b = j->arg;
 	struct survey_job *a = list_of(j, struct survey_job, job);
 	struct tally_buf used, current;
 	int err;
@@ -316,50 +280,57 @@ static void on_survey_job(struct blob *b, struct blob_job *j)
 		survey_chunks(b, a->survey, &used, &current);
 	tally_buf_fini(&current);
 	tally_buf_fini(&used);
-	a->survey->on_done(a->survey, err);
+	return err;
+}
+
+static void on_survey_done(struct job *j)
+{
+	struct survey_job *a = list_of(j, struct survey_job, job);
+
+	a->survey->on_done(a->survey, j->err);
 	free(a);
 }
 
 bool blob_start_survey(struct blob *b, struct peer_survey *s)
 {
-	bool is_started;
+	struct survey_job *a = tally_new(struct survey_job);
 
-	pthread_mutex_lock(&b->lock);
-	is_started = !b->is_stopping;
-	if (is_started) {
-		struct survey_job *a = tally_new(struct survey_job);
-
-		a->job.run = on_survey_job;
-		a->job.is_internal = true;
-		a->survey = s;
-		list_add_tail(&b->jobs[BLOB_READS], &a->job.node);
-		(void)pthread_cond_signal(&b->wake[BLOB_READS]);
-	}
-	pthread_mutex_unlock(&b->lock);
-	return is_started;
+	a->job =
+	    (struct job){.run = run_survey, .done = on_survey_done, .arg = b};
+	a->survey = s;
+	if (job_submit(b->pools[BLOB_SURVEYS], &a->job) == 0)
+		return true;
+	free(a);
+	return false;
 }
 
 /* --- start and stop */
 
-static const char *const blob_thread_names[BLOB_KINDS] = {
-    [BLOB_WRITES] = "blob-write",
-    [BLOB_READS] = "blob-read",
-    [BLOB_PEERS] = "blob-peer"};
+static void blob_pools(struct blob *b)
+{
+	static const char *const names[BLOB_POOLS] = {
+	    [BLOB_WRITES] = "blob-write",
+	    [BLOB_READS] = "blob-read",
+	    [BLOB_PEERS] = "blob-peer",
+	    [BLOB_SURVEYS] = "blob-survey"};
+
+	for (int k = 0; k < BLOB_POOLS; k++) {
+		const bool is_api = k < BLOB_PEERS;
+
+		b->pools[k] =
+		    job_pool_new(&(struct job_pool_opts){.name = names[k],
+			.threads_max = BLOB_WORKERS,
+			.queue_max = QUEUE_MAX,
+			.on_accepted = is_api ? b->opts.on_accepted : NULL,
+			.on_finished = is_api ? b->opts.on_finished : NULL,
+			.arg = b->opts.arg});
+	}
+}
 
 static void blob_threads(struct blob *b)
 {
 	int rc = 0;
 
-	for (int k = 0; k < BLOB_KINDS; k++) {
-		for (int i = 0; i < BLOB_WORKERS; i++) {
-			struct blob_worker *w = &b->workers[k][i];
-
-			w->blob = b;
-			w->kind = (enum blob_kind)k;
-			rc |= tally_thread_start(
-			    &w->thread, blob_thread_names[k], blob_work, w);
-		}
-	}
 	rc |= tally_thread_start(
 	    &b->maintenance, "blob-maintain", blob_maintenance_main, b);
 	rc |= tally_thread_start(
@@ -373,7 +344,6 @@ int blob_start(
     const struct blob_opts *opts, struct blob **out, struct tally_errmsg *msg)
 {
 	struct blob *b = tally_new(struct blob);
-	pthread_condattr_t attr;
 	int err;
 
 	b->opts = *opts;
@@ -382,15 +352,8 @@ int blob_start(
 	(void)pthread_mutex_init(&b->marking, NULL);
 	(void)pthread_mutex_init(&b->collecting, NULL);
 	(void)pthread_mutex_init(&b->space.lock, NULL);
-	(void)pthread_condattr_init(&attr);
-	(void)pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-	for (int k = 0; k < BLOB_KINDS; k++) {
-		(void)pthread_cond_init(&b->wake[k], NULL);
-		list_init(&b->jobs[k]);
-	}
-	(void)pthread_cond_init(&b->stopping, &attr);
-	(void)pthread_cond_init(&b->replied, &attr);
-	(void)pthread_condattr_destroy(&attr);
+	tally_cond_init(&b->replied);
+	blob_pools(b);
 	b->census = census_new(b);
 	err = chunks_open(
 	    opts->directory.path, opts->min_free_bytes, &b->chunks, msg);
@@ -409,19 +372,17 @@ void blob_stop(struct blob *b)
 {
 	if (!b || !b->is_started)
 		return;
+	for (int k = 0; k < BLOB_POOLS; k++)
+		job_pool_cancel(b->pools[k]);
+	completion_signal(&b->stopping);
 	pthread_mutex_lock(&b->lock);
-	b->is_stopping = true;
-	for (int k = 0; k < BLOB_KINDS; k++)
-		(void)pthread_cond_broadcast(&b->wake[k]);
-	(void)pthread_cond_broadcast(&b->stopping);
 	(void)pthread_cond_broadcast(&b->replied);
 	pthread_mutex_unlock(&b->lock);
 	offload_stop(b->offload);
 	(void)pthread_join(b->maintenance, NULL);
 	(void)pthread_join(b->census_thread, NULL);
-	for (int k = 0; k < BLOB_KINDS; k++)
-		for (int i = 0; i < BLOB_WORKERS; i++)
-			(void)pthread_join(b->workers[k][i].thread, NULL);
+	for (int k = 0; k < BLOB_POOLS; k++)
+		job_pool_stop(b->pools[k]);
 	b->is_started = false;
 }
 
@@ -432,9 +393,8 @@ void blob_free(struct blob *b)
 	offload_free(b->offload);
 	census_free(b->census);
 	chunks_close(b->chunks);
-	for (int k = 0; k < BLOB_KINDS; k++)
-		(void)pthread_cond_destroy(&b->wake[k]);
-	(void)pthread_cond_destroy(&b->stopping);
+	for (int k = 0; k < BLOB_POOLS; k++)
+		job_pool_free(b->pools[k]);
 	(void)pthread_cond_destroy(&b->replied);
 	(void)pthread_mutex_destroy(&b->fetching);
 	(void)pthread_mutex_destroy(&b->marking);

@@ -7,16 +7,15 @@
  * the background. With the S3 backend (offload.h), the bucket takes the place
  * of that majority, and calls fail with TALLY_EAGAIN while it is unavailable.
  *
- * Blocking work runs on dedicated threads: BLOB_WORKERS each for writes, reads
- * and peer requests, one for maintenance and one for the census. Workers for
- * peer requests never wait for another node, which rules out distributed
- * deadlock.
+ * Blocking work runs in job pools, one each for writes, reads, peer requests
+ * and surveys. Maintenance and the census have a thread each. Workers for peer
+ * requests never wait for another node, which rules out distributed deadlock.
  */
 #ifndef TALLY_DAEMON_BLOB_BLOB_H
 #define TALLY_DAEMON_BLOB_BLOB_H
 
 #include "daemon/apply/apply.h"
-#include "base/list.h"
+#include "base/job.h"
 #include "blob/chunk.h"
 #include "daemon/blob/bucket.h"
 #include "daemon/blob/directory.h"
@@ -45,7 +44,6 @@ enum {
 	"another node"
 
 struct blob;
-struct blob_job;
 
 struct blob_opts {
 	struct store *store;
@@ -63,8 +61,9 @@ struct blob_opts {
 	uint64_t store_free_bytes; /* at which the store accepts writes */
 	unsigned grace_s;          /* retention of unreferenced chunks */
 	unsigned scrub_s;          /* duration of a scrub pass; 0 = never */
-	/* Called on the worker after j has run; returns ownership of j. */
-	void (*on_done)(struct blob_job *j, void *arg);
+	/* As in job_pool_opts, for the jobs of blob_submit. */
+	void (*on_accepted)(void *arg);
+	void (*on_finished)(struct job *j, void *arg);
 	void *arg;
 };
 
@@ -77,7 +76,7 @@ void blob_free(struct blob *b); /* after transport_stop */
 /* Handle a MSG_BLOB_* request. Peer thread only. */
 void blob_on_request(struct blob *b, struct transport_req *r);
 /* Take a survey on a worker. Any thread. Returns false, without calling back,
- * if the service is stopping. */
+ * if the service is stopping or busy. */
 bool blob_start_survey(struct blob *b, struct peer_survey *s);
 /* Append the blobs with a chunk that no reachable member has, as JSON objects
  * separated by commas. Of the *out_total, the first 1,000 are listed. *out_past
@@ -87,16 +86,11 @@ bool blob_start_survey(struct blob *b, struct peer_survey *s);
 int blob_put_lost(struct blob *b, struct tally_buf *out, uint64_t *out_total,
     uint64_t *out_past) TALLY_MUST_CHECK;
 
-enum blob_kind { BLOB_WRITES, BLOB_READS, BLOB_PEERS, BLOB_KINDS };
+enum blob_kind { BLOB_WRITES, BLOB_READS };
 
-/* A job, embedded in the caller's context. run is called on a worker. */
-struct blob_job {
-	struct list node;
-	void (*run)(struct blob *b, struct blob_job *j);
-	bool is_internal; /* run frees it, and opts.on_done is not called */
-};
-/* Queue j for a worker of that kind. Any thread. */
-void blob_submit(struct blob *b, enum blob_kind kind, struct blob_job *j);
+/* Queue j for a worker of that kind. API thread only. done is always called,
+ * and never from within this call; a refusal by the pool is in j->err. */
+void blob_submit(struct blob *b, enum blob_kind kind, struct job *j);
 
 /* --- blocking operations, for use within jobs */
 

@@ -14,11 +14,8 @@
 #include "wire/entry.h"
 #include "wire/msg.h"
 
-struct blob_worker {
-	struct blob *blob;
-	enum blob_kind kind;
-	pthread_t thread;
-};
+/* The pools after those of enum blob_kind. */
+enum { BLOB_PEERS = BLOB_READS + 1, BLOB_SURVEYS, BLOB_POOLS };
 
 /* See space.c. */
 struct blob_space {
@@ -36,15 +33,12 @@ struct blob {
 	struct chunks *chunks;
 	struct census *census;
 	struct offload *offload; /* NULL for the local backend */
+	struct job_pool *pools[BLOB_POOLS];
+	struct completion stopping;
 	pthread_mutex_t lock;
-	pthread_cond_t wake[BLOB_KINDS]; /* workers of that kind */
-	pthread_cond_t stopping;
 	pthread_cond_t replied; /* a peer has replied */
-	struct list jobs[BLOB_KINDS];
-	bool is_stopping;
 	unsigned holds;
 	bool is_started; /* the threads are running */
-	struct blob_worker workers[BLOB_KINDS][BLOB_WORKERS];
 	pthread_t maintenance, census_thread;
 	pthread_mutex_t marking; /* one blob_collect at a time */
 	struct blob_space space;

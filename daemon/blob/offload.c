@@ -11,7 +11,6 @@
 
 #include "base/log.h"
 #include "base/mem.h"
-#include "base/thread.h"
 #include "blob/cache.h"
 #include "daemon/blob/blob_priv.h"
 #include "daemon/metrics/metrics.h"
@@ -23,10 +22,9 @@ enum {
 	OFFLOAD_RECORD_MS = 3000, /* until the leader records an upload */
 };
 
-/* A thread for background transfers. It owns the members while is_busy. */
+/* A background transfer. The job owns the buffer while is_busy. */
 struct lane {
-	struct offload *offload;
-	pthread_t thread;
+	struct job job;
 	bool is_busy;
 	uint8_t hash[BLOB_HASH_LEN];
 	uint8_t *buf; /* one chunk */
@@ -37,9 +35,9 @@ struct offload {
 	struct blob *blob;
 	struct bucket *bucket;
 	struct chunk_cache *cache;
-	pthread_mutex_t lock; /* protects the lanes and is_stopping */
+	struct job_pool *pool;
+	pthread_mutex_t lock; /* protects the lanes */
 	pthread_cond_t changed;
-	bool is_stopping;
 	_Atomic tally_msec ensured_ms; /* when offload_ensure last succeeded */
 	struct lane lanes[OFFLOAD_THREADS];
 };
@@ -67,36 +65,30 @@ static int download(
 	return err;
 }
 
-static void lane_run(struct lane *l)
+static int lane_run(struct job *j)
 {
+	struct lane *l = list_of(j, struct lane, job);
 	const struct tally_bytes data = tally_bytes(l->buf, l->len);
+	struct offload *o = j->arg;
 	uint32_t len;
+	int err;
 
 	if (!l->len)
-		(void)download(l->offload, l->hash, l->buf, &len);
-	else if (upload(l->offload, l->hash, data)) /* for offload_ensure */
-		chunk_cache_put(l->offload->cache, l->hash, data);
+		return download(o, l->hash, l->buf, &len);
+	err = upload(o, l->hash, data);
+	if (err) /* for offload_ensure */
+		chunk_cache_put(o->cache, l->hash, data);
+	return err;
 }
 
-static void *lane_main(void *arg)
+static void lane_done(struct job *j)
 {
-	struct lane *l = arg;
-	struct offload *o = l->offload;
+	struct offload *o = j->arg;
 
 	pthread_mutex_lock(&o->lock);
-	while (l->is_busy || !o->is_stopping) {
-		if (!l->is_busy) {
-			(void)pthread_cond_wait(&o->changed, &o->lock);
-			continue;
-		}
-		pthread_mutex_unlock(&o->lock);
-		lane_run(l);
-		pthread_mutex_lock(&o->lock);
-		l->is_busy = false;
-		(void)pthread_cond_broadcast(&o->changed);
-	}
+	list_of(j, struct lane, job)->is_busy = false;
+	(void)pthread_cond_broadcast(&o->changed);
 	pthread_mutex_unlock(&o->lock);
-	return NULL;
 }
 
 /* Upload data, or download the chunk if data is empty. Returns false if no lane
@@ -116,13 +108,12 @@ static bool lane_start(
 		is_running |= l->is_busy && l->len >= data.len &&
 			      memcmp(l->hash, hash, BLOB_HASH_LEN) == 0;
 	}
-	if (idle && !is_running && !o->is_stopping) {
+	if (idle && !is_running) {
 		memcpy(idle->hash, hash, BLOB_HASH_LEN);
 		if (data.len)
 			memcpy(idle->buf, data.p, data.len);
 		idle->len = (uint32_t)data.len;
-		is_running = idle->is_busy = true;
-		(void)pthread_cond_broadcast(&o->changed);
+		is_running = idle->is_busy = !job_submit(o->pool, &idle->job);
 	}
 	pthread_mutex_unlock(&o->lock);
 	return is_running;
@@ -453,12 +444,12 @@ int offload_start(struct blob *b, struct tally_errmsg *msg)
 		return err;
 	}
 	for (struct lane *l = o->lanes; l < o->lanes + OFFLOAD_THREADS; l++) {
-		l->offload = o;
+		l->job =
+		    (struct job){.run = lane_run, .done = lane_done, .arg = o};
 		l->buf = tally_alloc(BLOB_CHUNK);
-		if (tally_thread_start(&l->thread, "blob-s3", lane_main, l))
-			tally_die(
-			    "cannot start a thread", "blobs", TALLY_ENOMEM);
 	}
+	o->pool = job_pool_new(&(struct job_pool_opts){
+	    .name = "blob-s3", .threads_max = OFFLOAD_THREADS});
 	b->offload = o;
 	return 0;
 }
@@ -473,18 +464,14 @@ void offload_stop(struct offload *o)
 		(void)!bucket_put_position(
 		    o->bucket, apply_position(o->blob->opts.apply));
 	bucket_cancel(o->bucket);
-	pthread_mutex_lock(&o->lock);
-	o->is_stopping = true;
-	(void)pthread_cond_broadcast(&o->changed);
-	pthread_mutex_unlock(&o->lock);
-	for (int i = 0; i < OFFLOAD_THREADS; i++)
-		(void)pthread_join(o->lanes[i].thread, NULL);
+	job_pool_stop(o->pool);
 }
 
 void offload_free(struct offload *o)
 {
 	if (!o)
 		return;
+	job_pool_free(o->pool);
 	for (int i = 0; i < OFFLOAD_THREADS; i++)
 		free(o->lanes[i].buf);
 	bucket_close(o->bucket);

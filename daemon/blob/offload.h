@@ -12,7 +12,7 @@
 
 struct offload;
 
-/* Set b->offload and start its threads. Does not contact the bucket. */
+/* Set b->offload. Does not contact the bucket. */
 int offload_start(struct blob *b, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Cancel the requests and join the threads. Both accept NULL. */
 void offload_stop(struct offload *o);

@@ -15,13 +15,13 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "daemon/metrics/metrics.h"
 
 enum {
 	PEER_WAIT_MS = 5000,
 	PEER_POLL_MS = 10,
 	VISIBLE_POLL_NS = 100000, /* at first */
-	PEER_MS_PER_S = 1000,
 	CANDIDATE_WAIT_MS = 1000, /* per chunk */
 };
 
@@ -120,11 +120,8 @@ static void group_call(struct blob_group *g, uint64_t id, enum msg_type type,
 /* Wait for a reply with b->lock held. Returns false on timeout or shutdown. */
 static bool peer_sleep(struct blob *b, tally_msec until_ms)
 {
-	struct timespec at = {.tv_sec = until_ms / PEER_MS_PER_S,
-	    .tv_nsec = until_ms % PEER_MS_PER_S * 1000000};
-
-	return !b->is_stopping &&
-	       pthread_cond_timedwait(&b->replied, &b->lock, &at) == 0;
+	return !blob_is_stopping(b) && tally_cond_wait_until(&b->replied,
+					   &b->lock, until_ms * NS_PER_MS);
 }
 
 /* Wait for need acknowledgements, and return whether they arrived. */

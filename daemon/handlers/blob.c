@@ -68,17 +68,17 @@ static void on_gone(struct http_req *req, void *arg)
 }
 
 /* Runs on a worker. */
-static void on_run(struct blob *b, struct blob_job *job)
+static int on_run(struct job *j)
 {
-	struct transfer *t = list_of(job, struct transfer, task.job);
+	struct transfer *t = list_of(j, struct transfer, job);
 
-	t->err = t->run(b, t);
+	return t->run(j->arg, t);
 }
 
-static void on_done(struct task *task)
+static void on_done(struct job *j)
 {
-	struct transfer *t = list_of(task, struct transfer, task.done);
-	int err = t->err;
+	struct transfer *t = list_of(j, struct transfer, job);
+	int err = j->err;
 
 	t->is_busy = false;
 	if (t->is_over) {
@@ -105,7 +105,7 @@ void transfer_submit(struct transfer *t, enum blob_kind kind,
 	t->is_busy = true;
 	t->run = run;
 	t->next = next;
-	blob_submit(t->request->host->parts.blob, kind, &t->task.job);
+	blob_submit(t->job.arg, kind, &t->job);
 }
 
 int transfer_fail_missing(struct request *r)
@@ -211,7 +211,8 @@ int transfer_begin(struct transfer *t, struct request *r,
 	err = request_hold(r, pool, 1, max);
 	if (err)
 		return err;
-	*t = (struct transfer){.task = {.job.run = on_run, .done.run = on_done},
+	*t = (struct transfer){
+	    .job = {.run = on_run, .done = on_done, .arg = r->host->parts.blob},
 	    .request = request_ref(r),
 	    .count = count,
 	    .pool = pool,

@@ -10,7 +10,7 @@
 
 /* Embedded in an upload or download, which lives in the request's arena. */
 struct transfer {
-	struct blob_task task;
+	struct job job;
 	struct request *request;
 	unsigned *count; /* of transfers in this direction */
 	enum share_pool pool;
@@ -18,7 +18,6 @@ struct transfer {
 	int (*run)(struct blob *b, struct transfer *t);
 	int (*next)(struct transfer *t);
 	void (*fini)(struct transfer *t);
-	int err;         /* of run */
 	bool is_busy;    /* a job or a claim is pending */
 	bool is_over;    /* the request has been answered or abandoned */
 	bool is_sending; /* the response has begun */

@@ -150,36 +150,37 @@ int handle_shutdown(struct request *r, const struct shutdown_args *a)
 
 /* In the arena of its request. */
 struct collection {
-	struct blob_task task;
+	struct job job;
 	struct request *request;
 	struct chunk_stats stats;
-	int err;
 };
 
 /* Runs on a blob worker. */
-static void run_collection(struct blob *b, struct blob_job *job)
+static int run_collection(struct job *j)
 {
-	struct collection *c = list_of(job, struct collection, task.job);
+	int err =
+	    blob_collect(j->arg, &list_of(j, struct collection, job)->stats);
 
-	c->err = blob_collect(b, &c->stats);
 	(void)malloc_trim(0);
+	return err;
 }
 
 static int reply_collected(struct request *r, const struct collection *c)
 {
 	const struct chunk_stats *s = &c->stats;
+	const int err = c->job.err;
 
-	if (c->err == TALLY_EBUSY)
-		return request_fail(r, c->err,
+	if (err == TALLY_EBUSY)
+		return request_fail(r, err,
 		    "chunks are not collected while a backup or the archive "
 		    "reads them; try again later");
-	if (c->err == TALLY_EAGAIN)
-		return request_fail(r, c->err, "chunks are not collected %s",
+	if (err == TALLY_EAGAIN)
+		return request_fail(r, err, "chunks are not collected %s",
 		    alarm_get(ALARM_BUCKET, NULL)
 			? "while blobs.s3 is unavailable"
 			: "without a quorum");
-	if (c->err)
-		return c->err;
+	if (err)
+		return err;
 	tally_buf_printf(&r->out,
 	    "{\"removed_chunks\":%" PRIu64 ",\"removed_bytes\":%" PRIu64
 	    ",\"retained_chunks\":%" PRIu64,
@@ -192,15 +193,14 @@ static int reply_collected(struct request *r, const struct collection *c)
 	return reply_with_message(r);
 }
 
-static void on_collected(struct task *task)
+static void on_collected(struct job *j)
 {
-	struct collection *c = list_of(task, struct collection, task.done);
+	struct collection *c = list_of(j, struct collection, job);
 	struct host *h = c->request->host;
 	struct control *control = host_state(h, &control_service);
 
 	control->is_collecting = false;
 	request_finish(c->request, reply_collected(c->request, c));
-	host_job_end(h);
 }
 
 int handle_gc(struct request *r)
@@ -217,9 +217,10 @@ int handle_gc(struct request *r)
 	control->is_collecting = true;
 	c = arena_alloc(&r->arena, sizeof(*c));
 	*c = (struct collection){.request = request_ref(r),
-	    .task = {.job.run = run_collection, .done.run = on_collected}};
-	host_job_begin(r->host);
-	blob_submit(r->host->parts.blob, BLOB_READS, &c->task.job);
+	    .job = {.run = run_collection,
+		.done = on_collected,
+		.arg = r->host->parts.blob}};
+	blob_submit(c->job.arg, BLOB_READS, &c->job);
 	return 0;
 }
 

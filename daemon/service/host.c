@@ -8,7 +8,6 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
-#include "base/job.h"
 #include "base/mem.h"
 #include "base/notify.h"
 #include "daemon/apply/change_buffer.h"
@@ -170,11 +169,6 @@ void host_post(struct host *h, struct task *t)
 	enqueue(impl(h), &impl(h)->tasks, &t->node);
 }
 
-void host_on_blob_done(struct blob_job *j, void *arg)
-{
-	host_post(arg, &list_of(j, struct blob_task, job)->done);
-}
-
 void host_on_failed(struct proposal *p, void *arg)
 {
 	if (p->direct)
@@ -333,12 +327,12 @@ void host_job_end(struct host *h)
 		m->on_drained(m->drained_arg);
 }
 
-static void on_job_accepted(void *arg)
+void host_on_job_accepted(void *arg)
 {
 	host_job_begin(arg);
 }
 
-static void on_job_finished(struct job *j, void *arg)
+void host_on_job_finished(struct job *j, void *arg)
 {
 	enqueue(impl(arg), &impl(arg)->finished, &j->node);
 }
@@ -351,8 +345,8 @@ struct job_pool *host_pool_new(
 	    job_pool_new(&(struct job_pool_opts){.name = name,
 		.threads_max = threads_max,
 		.queue_max = queue_max,
-		.on_accepted = on_job_accepted,
-		.on_finished = on_job_finished,
+		.on_accepted = host_on_job_accepted,
+		.on_finished = host_on_job_finished,
 		.arg = h});
 
 	tally_assert(m->pool_count < HOST_POOLS_MAX);

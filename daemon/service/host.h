@@ -10,7 +10,7 @@
 
 #include <uv.h>
 
-#include "base/list.h"
+#include "base/job.h"
 #include "daemon/blob/blob.h"
 #include "daemon/cluster/peer.h"
 #include "daemon/conf/conf.h"
@@ -20,7 +20,6 @@
 
 struct archiver;
 struct compact;
-struct job_pool;
 struct rotation;
 struct scrub;
 
@@ -174,20 +173,15 @@ struct task {
 	void (*run)(struct task *t);
 };
 
-/* A job for a blob worker. `done` runs on the API thread afterwards. */
-struct blob_task {
-	struct blob_job job;
-	struct task done;
-};
-
 /* The following may be called on any thread. */
 
 void host_post(struct host *h, struct task *t);
 /* Callbacks for apply_opts, node_opts, peer_opts and blob_opts; arg is the
- * host. Every blob job must be part of a struct blob_task. */
+ * host. */
 void host_on_results(struct proposal_batch *b, void *arg);
 void host_on_failed(struct proposal *p, void *arg);
 void host_on_progress(void *arg);
-void host_on_blob_done(struct blob_job *j, void *arg);
+void host_on_job_accepted(void *arg); /* API thread only */
+void host_on_job_finished(struct job *j, void *arg);
 
 #endif

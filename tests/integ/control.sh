@@ -122,6 +122,8 @@ test_log_truncate_retains_the_data() {
 }
 
 test_threads_are_named() {
+	# The threads of job pools start on demand.
+	echo data | tally blob put threads - >/dev/null
 	# ThreadSanitizer starts one thread of its own.
 	check reports '[.threads[].name] |
 		(["api", "raft", "apply", "blob-write", "libuv-worker"] - .) == [] and
