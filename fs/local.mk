@@ -7,10 +7,10 @@ libfs_a_SOURCES = \
 	fs/blob/draft.h \
 	fs/blob/edits.c \
 	fs/blob/edits.h \
-	fs/blob/job.c \
-	fs/blob/job.h \
 	fs/blob/reader.c \
 	fs/blob/reader.h \
+	fs/blob/transfer.c \
+	fs/blob/transfer.h \
 	fs/core/attr_cache.c \
 	fs/core/attr_cache.h \
 	fs/core/content_cache.c \

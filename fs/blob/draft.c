@@ -8,7 +8,7 @@
 #include <sys/param.h>
 
 #include "base/mem.h"
-#include "fs/blob/job.h"
+#include "fs/blob/transfer.h"
 
 enum {
 	BUFFERS = 4, /* chunks in memory */
@@ -26,7 +26,7 @@ struct buffer {
 
 struct upload {
 	uint64_t index;
-	struct blob_job job; /* idle if it has no data */
+	struct transfer job; /* idle if it has no data */
 };
 
 struct draft {
@@ -60,7 +60,7 @@ void draft_free(struct draft *d)
 	if (!d)
 		return;
 	for (int i = 0; i < UPLOADS; i++) {
-		job_stop(&d->uploads[i].job);
+		transfer_stop(&d->uploads[i].job);
 		tally_buf_fini(&d->uploads[i].job.data);
 	}
 	for (int i = 0; i < BUFFERS; i++)
@@ -114,7 +114,7 @@ static struct tally_bytes chunk_of(const struct draft *d, struct buffer *b)
 /* A failed upload retains its data, and is repeated by the next call. */
 static int finish_upload(struct draft *d, struct caller *c, struct upload *u)
 {
-	int err = u->job.data.p ? job_wait(&u->job, c) : 0;
+	int err = u->job.data.p ? transfer_wait(&u->job, c) : 0;
 
 	if (!err && u->job.data.p) {
 		memcpy(hash_of(d, u->index), u->job.hash, BLOB_HASH_LEN);
@@ -156,7 +156,7 @@ static int start_upload(struct draft *d, struct caller *c, struct buffer *b)
 		.data = {
 		    .p = b->p, .len = chunk_of(d, b).len, .cap = BLOB_CHUNK}}};
 	*b = (struct buffer){0};
-	job_start(&u->job);
+	transfer_start(&u->job);
 	return 0;
 }
 

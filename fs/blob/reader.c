@@ -3,12 +3,13 @@
 
 #include "fs/blob/reader.h"
 
+#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 
 #include "base/mem.h"
-#include "fs/blob/job.h"
+#include "fs/blob/transfer.h"
 
 enum {
 	CHUNKS_KEPT = 2, /* the kernel reads several parts concurrently */
@@ -24,7 +25,7 @@ struct reader {
 	uint64_t clock;
 	struct reader_chunk {
 		uint64_t used; /* clock at the last use; 0 = empty */
-		struct blob_job job;
+		struct transfer job;
 		struct shared_buf *shared; /* owns job.data while it is lent */
 	} chunks[CHUNKS];
 };
@@ -43,7 +44,7 @@ struct reader *reader_new(struct remote *remote)
 /* Stop using the chunk. Its buffer is reused unless a reply still needs it. */
 static void release(struct reader_chunk *k)
 {
-	job_stop(&k->job);
+	transfer_stop(&k->job);
 	if (k->shared)
 		shared_buf_reclaim(k->shared, &k->job.data);
 	k->shared = NULL;
@@ -100,7 +101,7 @@ static void fetch_ahead(
 	for (uint64_t next = i + 1;
 	     r->is_stream && next < list->n && next <= i + CHUNKS_AHEAD; next++)
 		if (!find(r, hash_of(list, next)))
-			job_start(&assign(r, hash_of(list, next))->job);
+			transfer_start(&assign(r, hash_of(list, next))->job);
 }
 
 /* *out is valid until the next call. */
@@ -113,10 +114,10 @@ static int get_chunk(struct reader *r, struct caller *c,
 
 	if (k) {
 		k->used = ++r->clock;
-		err = job_wait(&k->job, c);
+		err = transfer_wait(&k->job, c);
 	} else {
 		k = assign(r, hash_of(list, i));
-		err = job_run(&k->job, c);
+		err = transfer_run(&k->job, c);
 	}
 	if (!err && k->job.data.len != blob_chunk_len(list->size, i))
 		err = tally_fail(&c->msg, TALLY_EIO,

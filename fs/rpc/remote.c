@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/hash.h"
+#include "base/job.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/thread.h"
@@ -30,6 +31,7 @@ enum {
 	FRESH_PAUSE_MS = 5000, /* local reads after one found no quorum */
 	DEFAULT_GRACE_S = 1200,
 	PARKED_MAX = 4,
+	CHUNK_THREADS = 64,
 	READERS = 16,     /* users whose right to read is remembered */
 	READER_MS = 1000, /* for this long */
 };
@@ -43,6 +45,7 @@ enum outage {
 
 struct remote {
 	struct tally *t;
+	struct job_pool *pool;
 	char *source;
 	char id[24]; /* prefix of idempotency keys; survives a crash */
 	unsigned slow_max;
@@ -94,6 +97,8 @@ int remote_new(const struct remote_opts *opts, struct remote **out,
 		return err;
 	r = tally_new(struct remote);
 	r->t = t;
+	r->pool = job_pool_new(&(struct job_pool_opts){
+	    .name = "chunk", .threads_max = CHUNK_THREADS});
 	r->node = tally_source(t);
 	r->source = tally_strdup(opts->source);
 	r->slow_max = opts->slow_max;
@@ -115,6 +120,7 @@ void remote_free(struct remote *r)
 	remote_stop(r);
 	if (r->is_started)
 		(void)pthread_join(r->thread, NULL);
+	job_pool_free(r->pool);
 	tally_close(r->t);
 	(void)pthread_cond_destroy(&r->wake);
 	(void)pthread_mutex_destroy(&r->lock);
@@ -152,6 +158,11 @@ void remote_pause(struct remote *r, unsigned ms)
 	if (!r->is_stopping)
 		(void)tally_cond_wait_ms(&r->wake, &r->lock, ms);
 	(void)pthread_mutex_unlock(&r->lock);
+}
+
+struct job_pool *remote_pool(struct remote *r)
+{
+	return r->pool;
 }
 
 /* --- outages */

@@ -29,6 +29,7 @@ enum {
 	REMOTE_ID_LEN = 80,
 };
 
+struct job_pool;
 struct remote;
 struct tally_request;
 
@@ -51,6 +52,8 @@ void remote_stop(struct remote *r);
 bool remote_is_stopping(struct remote *r);
 /* Sleep for up to ms milliseconds, or until remote_stop(). */
 void remote_pause(struct remote *r, unsigned ms);
+/* Return the pool for chunk transfers. It has no queue. */
+struct job_pool *remote_pool(struct remote *r);
 
 /* --- requests; a target is an encoded path and query */
 
