@@ -133,7 +133,7 @@ static void client_pump(struct snapshot *c);
 static void client_check(struct snapshot *c);
 
 struct client_write {
-	struct snapshot_job job;
+	struct job job;
 	struct snapshot_part *part;
 	uint64_t epoch;
 	uint64_t offset;
@@ -150,14 +150,14 @@ static void part_discard(struct snapshot *c)
 	free(part);
 }
 
-static int on_write(struct snapshot_job *j)
+static int on_write(struct job *j)
 {
 	struct client_write *w = list_of(j, struct client_write, job);
 	struct snapshot_part *p = w->part;
 	int err = snapshot_write_all(p->fd, w->bytes, w->len, w->offset);
 
 	if (err == TALLY_EFULL)
-		part_discard(j->owner);
+		part_discard(j->arg);
 	if (err)
 		return err;
 	if (p->hashed == w->offset) {
@@ -170,13 +170,14 @@ static int on_write(struct snapshot_job *j)
 	return 0;
 }
 
-static void on_written(struct snapshot_job *j, int err)
+static void on_written(struct job *j)
 {
 	struct client_write *w = list_of(j, struct client_write, job);
-	struct snapshot *c = j->owner;
+	struct snapshot *c = j->arg;
 	struct snapshot_client *cl = &c->client;
 	const bool is_current = w->epoch == cl->epoch;
 	uint32_t len = w->len;
+	const int err = j->err;
 
 	client_part_unref(w->part);
 	free(w->bytes);
@@ -372,7 +373,7 @@ static void on_swap(int err, uint64_t index, void *arg)
 }
 
 struct client_check {
-	struct snapshot_job job;
+	struct job job;
 	struct snapshot_part *part;
 	struct msg_copy copy;
 };
@@ -396,32 +397,35 @@ static int check_publish(struct snapshot *c, int fd)
 	return err;
 }
 
-static int on_check(struct snapshot_job *j)
+static int on_check(struct job *j)
 {
 	struct client_check *k = list_of(j, struct client_check, job);
 	struct snapshot_part *p = k->part;
 	uint8_t hash[MSG_HASH_LEN];
 	int err = 0;
 
+	if (job_is_cancelled(&j->progress))
+		return TALLY_EINTR;
 	if (p->hashed == k->copy.size)
 		(void)crypto_generichash_final(&p->hash, hash, sizeof(hash));
 	else
-		err = snapshot_hash_file(j->owner, p->fd, k->copy.size, hash);
+		err = snapshot_hash_file(j->arg, p->fd, k->copy.size, hash);
 	if (!err && memcmp(hash, k->copy.hash, sizeof(hash)) != 0)
 		err = TALLY_ECORRUPT;
 	if (!err)
-		err = check_publish(j->owner, p->fd);
+		err = check_publish(j->arg, p->fd);
 	/* After a failed sync the page cache cannot be trusted. */
 	if (err && err != TALLY_EINTR)
-		part_discard(j->owner);
+		part_discard(j->arg);
 	return err;
 }
 
-static void on_checked(struct snapshot_job *j, int err)
+static void on_checked(struct job *j)
 {
 	struct client_check *k = list_of(j, struct client_check, job);
-	struct snapshot *c = j->owner;
+	struct snapshot *c = j->arg;
 	struct snapshot_client *cl = &c->client;
+	const int err = j->err;
 
 	client_part_unref(k->part);
 	free(k);
@@ -456,7 +460,7 @@ static void client_check(struct snapshot *c)
 /* --- resuming */
 
 struct client_prepare {
-	struct snapshot_job job;
+	struct job job;
 	struct snapshot_part *part;
 	uint64_t epoch;
 	uint64_t source;
@@ -506,7 +510,7 @@ static int part_id_write(struct snapshot *c, struct tally_bytes raw)
 /* Find the resume offset. A partial file of another snapshot is truncated. */
 static int prepare_have(struct client_prepare *p)
 {
-	struct snapshot *c = p->job.owner;
+	struct snapshot *c = p->job.arg;
 	struct msg_copy old;
 	uint64_t source;
 	struct tally_buf id;
@@ -529,14 +533,16 @@ static int prepare_have(struct client_prepare *p)
 	return err;
 }
 
-static int on_prepare(struct snapshot_job *j)
+static int on_prepare(struct job *j)
 {
 	struct client_prepare *p = list_of(j, struct client_prepare, job);
-	struct snapshot *c = j->owner;
+	struct snapshot *c = j->arg;
 	char *path = data_dir_path(c->new_dir, "part");
 	int err = 0;
 
-	if (mkdir(c->new_dir, 0700) < 0 && errno != EEXIST)
+	if (job_is_cancelled(&j->progress))
+		err = TALLY_EINTR;
+	else if (mkdir(c->new_dir, 0700) < 0 && errno != EEXIST)
 		err = tally_err_from_errno(errno);
 	if (!err) {
 		p->part->fd = open(path, O_CREAT | O_RDWR | O_CLOEXEC, 0600);
@@ -557,13 +563,14 @@ static int on_prepare(struct snapshot_job *j)
 	return err;
 }
 
-static void on_prepared(struct snapshot_job *j, int err)
+static void on_prepared(struct job *j)
 {
 	struct client_prepare *p = list_of(j, struct client_prepare, job);
-	struct snapshot *c = j->owner;
+	struct snapshot *c = j->arg;
 	struct snapshot_client *cl = &c->client;
 	const bool is_current = p->epoch == cl->epoch;
 	uint64_t have = p->have;
+	const int err = j->err;
 
 	client_part_unref(p->part);
 	free(p);
@@ -674,19 +681,19 @@ void snapshot_client_fetch(
 		node_set_applied(c->opts.node, apply_executed(c->opts.apply));
 }
 
-static int on_abandon(struct snapshot_job *j)
+static int on_abandon(struct job *j)
 {
-	char *id = data_dir_path(j->owner->new_dir, "part.id");
+	struct snapshot *c = j->arg;
+	char *id = data_dir_path(c->new_dir, "part.id");
 
-	part_discard(j->owner);
+	part_discard(c);
 	(void)unlink(id);
 	free(id);
 	return 0;
 }
 
-static void on_abandoned(struct snapshot_job *j, int err)
+static void on_abandoned(struct job *j)
 {
-	(void)err;
 	free(j);
 }
 
@@ -694,7 +701,7 @@ static void on_abandoned(struct snapshot_job *j, int err)
  * before the next transfer. */
 static void client_abandon(struct snapshot *c)
 {
-	struct snapshot_job *j = tally_new(struct snapshot_job);
+	struct job *j = tally_new(struct job);
 
 	c->client.has_part = false;
 	c->client.source = 0;

@@ -76,7 +76,7 @@ static void server_reply_open(
 	tally_buf_fini(&body);
 }
 
-static int on_remove(struct snapshot_job *j)
+static int on_remove(struct job *j)
 {
 	struct snapshot_file *f = list_of(j, struct snapshot_file, removal);
 
@@ -87,11 +87,11 @@ static int on_remove(struct snapshot_job *j)
 	return 0;
 }
 
-static void on_removed(struct snapshot_job *j, int err)
+static void on_removed(struct job *j)
 {
 	struct snapshot_file *f = list_of(j, struct snapshot_file, removal);
 
-	if (err)
+	if (j->err) /* the pool has refused it */
 		(void)on_remove(j);
 	free(f->path);
 	free(f);
@@ -105,10 +105,7 @@ static void server_remove(struct snapshot *c, struct snapshot_file *f)
 	c->server.nfiles--;
 	f->removal.run = on_remove;
 	f->removal.done = on_removed;
-	if (atomic_load(&c->cancel)) /* the workers have exited */
-		on_removed(&f->removal, TALLY_EINTR);
-	else
-		snapshot_submit(c, SNAPSHOT_LONG, &f->removal);
+	snapshot_submit(c, SNAPSHOT_LONG, &f->removal);
 }
 
 static void server_pin(struct snapshot *c)
@@ -119,7 +116,7 @@ static void server_pin(struct snapshot *c)
 /* --- creating a snapshot */
 
 struct create_job {
-	struct snapshot_job job;
+	struct job job;
 	struct snapshot_file *file;
 	uint64_t checked; /* free space was checked up to this size */
 	crypto_generichash_state hash;
@@ -128,7 +125,7 @@ struct create_job {
 static int on_bytes(const void *p, size_t len, void *arg)
 {
 	struct create_job *m = arg;
-	struct snapshot *c = m->job.owner;
+	struct snapshot *c = m->job.arg;
 	int err = 0;
 
 	if (atomic_load(&c->cancel))
@@ -148,9 +145,11 @@ static int on_bytes(const void *p, size_t len, void *arg)
 
 static int make_try(struct create_job *m, bool is_compact)
 {
+	const struct snapshot *c = m->job.arg;
+
 	m->file->size = m->checked = 0;
 	(void)crypto_generichash_init(&m->hash, NULL, 0, MSG_HASH_LEN);
-	return store_copy(m->job.owner->opts.store, is_compact, on_bytes, m);
+	return store_copy(c->opts.store, is_compact, on_bytes, m);
 }
 
 static void make_report(const char *path)
@@ -163,14 +162,17 @@ static void make_report(const char *path)
 	    "a new snapshot failed verification");
 }
 
-static int on_make(struct snapshot_job *j)
+static int on_make(struct job *j)
 {
 	struct create_job *m = list_of(j, struct create_job, job);
 	struct snapshot_file *f = m->file;
+	struct snapshot *c = j->arg;
 	struct store_state st;
 	int err;
 
-	if (store_bad_count(j->owner->opts.store))
+	if (job_is_cancelled(&j->progress))
+		return TALLY_EINTR;
+	if (store_bad_count(c->opts.store))
 		return TALLY_ECORRUPT; /* until it is repaired */
 	f->fd = open(f->path, O_CREAT | O_EXCL | O_RDWR | O_CLOEXEC, 0600);
 	if (f->fd < 0)
@@ -184,7 +186,7 @@ static int on_make(struct snapshot_job *j)
 					      : make_try(m, false);
 	}
 	if (!err)
-		err = store_copy_state(j->owner->opts.store, f->path, &st);
+		err = store_copy_state(c->opts.store, f->path, &st);
 	if (err == TALLY_ECORRUPT)
 		make_report(f->path);
 	if (err)
@@ -194,12 +196,13 @@ static int on_make(struct snapshot_job *j)
 	return 0;
 }
 
-static void on_made(struct snapshot_job *j, int err)
+static void on_made(struct job *j)
 {
 	struct create_job *m = list_of(j, struct create_job, job);
 	struct snapshot_file *f = m->file;
-	struct snapshot *c = j->owner;
+	struct snapshot *c = j->arg;
 	int64_t now_ms = tally_clock_mono_ms();
+	const int err = j->err;
 
 	f->is_ready = !err;
 	f->njobs--;
@@ -316,14 +319,14 @@ static void server_get(
 }
 
 struct read_job {
-	struct snapshot_job job;
+	struct job job;
 	struct snapshot_file *file;
 	struct transport_req *req;
 	uint64_t offset;
 	uint32_t len;
 };
 
-static int on_read(struct snapshot_job *j)
+static int on_read(struct job *j)
 {
 	struct read_job *rd = list_of(j, struct read_job, job);
 	uint8_t *buf = tally_alloc(rd->len);
@@ -341,14 +344,15 @@ static int on_read(struct snapshot_job *j)
 	return 0;
 }
 
-static void on_read_done(struct snapshot_job *j, int err)
+static void on_read_done(struct job *j)
 {
 	struct read_job *rd = list_of(j, struct read_job, job);
+	struct snapshot *c = j->arg;
 
 	if (rd->req)
-		server_refuse(rd->req, err);
+		server_refuse(rd->req, j->err);
 	rd->file->njobs--;
-	j->owner->server.nreads--;
+	c->server.nreads--;
 	free(rd);
 }
 

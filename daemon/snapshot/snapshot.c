@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Worker threads and file helpers of snapshot transfer. */
+/* Jobs and file helpers of snapshot transfer. */
 #include <config.h>
 
 #include "daemon/snapshot/snapshot_priv.h"
@@ -16,9 +16,10 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "base/thread.h"
 
-/* --- workers */
+enum { QUEUE_MAX = 1024 }; /* the limits of client and server apply first */
+
+/* --- jobs */
 
 static void run_completions(struct snapshot *c)
 {
@@ -29,9 +30,9 @@ static void run_completions(struct snapshot *c)
 	list_splice_tail(&jobs, &c->done);
 	pthread_mutex_unlock(&c->lock);
 	for (struct list *n = list_pop(&jobs); n; n = list_pop(&jobs)) {
-		struct snapshot_job *j = list_of(n, struct snapshot_job, node);
+		struct job *j = list_of(n, struct job, node);
 
-		j->done(j, j->err);
+		j->done(j);
 	}
 }
 
@@ -40,41 +41,21 @@ static void on_done(void *arg)
 	run_completions(arg);
 }
 
-static void *worker_main(void *arg)
+static void on_finished(struct job *j, void *arg)
 {
-	struct snapshot_worker *w = arg;
-	struct snapshot *c = w->owner;
+	struct snapshot *c = arg;
 
 	pthread_mutex_lock(&c->lock);
-	while (!c->stop) {
-		struct list *n = list_pop(&w->jobs);
-		struct snapshot_job *j;
-
-		if (!n) {
-			pthread_cond_wait(&w->wake, &c->lock);
-			continue;
-		}
-		j = list_of(n, struct snapshot_job, node);
-		pthread_mutex_unlock(&c->lock);
-		j->err = j->run(j);
-		pthread_mutex_lock(&c->lock);
-		list_add_tail(&c->done, &j->node);
-		pthread_mutex_unlock(&c->lock);
-		transport_post(c->opts.transport, on_done, c);
-		pthread_mutex_lock(&c->lock);
-	}
+	list_add_tail(&c->done, &j->node);
 	pthread_mutex_unlock(&c->lock);
-	return NULL;
+	transport_post(c->opts.transport, on_done, c);
 }
 
-void snapshot_submit(
-    struct snapshot *c, enum snapshot_worker_id w, struct snapshot_job *j)
+void snapshot_submit(struct snapshot *c, enum snapshot_pool pool, struct job *j)
 {
-	j->owner = c;
-	pthread_mutex_lock(&c->lock);
-	list_add_tail(&c->workers[w].jobs, &j->node);
-	pthread_cond_signal(&c->workers[w].wake);
-	pthread_mutex_unlock(&c->lock);
+	j->arg = c;
+	if (job_submit(c->pools[pool], j))
+		on_finished(j, c);
 }
 
 int snapshot_check_space(struct snapshot *c, const char *dir, uint64_t more)
@@ -187,17 +168,14 @@ int snapshot_start(const struct snapshot_opts *opts, struct snapshot **out,
 	(void)pthread_mutex_init(&c->lock, NULL);
 	list_init(&c->server.files);
 	snapshot_client_open(c);
-	for (int i = 0; i < SNAPSHOT_WORKERS; i++) {
-		c->workers[i].owner = c;
-		list_init(&c->workers[i].jobs);
-		(void)pthread_cond_init(&c->workers[i].wake, NULL);
-	}
+	for (int i = 0; i < SNAPSHOT_POOLS; i++)
+		c->pools[i] =
+		    job_pool_new(&(struct job_pool_opts){.name = "snapshot",
+			.threads_max = 1,
+			.queue_max = QUEUE_MAX,
+			.on_finished = on_finished,
+			.arg = c});
 	err = remove_leftovers(c, msg);
-	for (int i = 0; !err && i < SNAPSHOT_WORKERS; i++)
-		if (tally_thread_start(&c->workers[i].thread, "snapshot",
-			worker_main, &c->workers[i]))
-			err = tally_fail(
-			    msg, TALLY_ENOMEM, "cannot start a thread");
 	if (err) /* the caller exits */
 		return err;
 	transport_every(opts->transport, SNAPSHOT_TICK_MS, on_tick, c);
@@ -210,25 +188,14 @@ void snapshot_free(struct snapshot *c)
 	if (!c)
 		return;
 	atomic_store(&c->cancel, true);
-	pthread_mutex_lock(&c->lock);
-	c->stop = true;
-	for (int i = 0; i < SNAPSHOT_WORKERS; i++)
-		pthread_cond_signal(&c->workers[i].wake);
-	pthread_mutex_unlock(&c->lock);
-	for (int i = 0; i < SNAPSHOT_WORKERS; i++)
-		(void)pthread_join(c->workers[i].thread, NULL);
+	for (int i = 0; i < SNAPSHOT_POOLS; i++)
+		job_pool_stop(c->pools[i]);
 	snapshot_client_close(c);
-	/* Cancel the queued jobs. */
-	for (int i = 0; i < SNAPSHOT_WORKERS; i++) {
-		list_each(n, &c->workers[i].jobs)
-		    list_of(n, struct snapshot_job, node)
-			->err = TALLY_EINTR;
-		list_splice_tail(&c->done, &c->workers[i].jobs);
-	}
 	run_completions(c);
 	snapshot_server_close(c);
-	for (int i = 0; i < SNAPSHOT_WORKERS; i++)
-		(void)pthread_cond_destroy(&c->workers[i].wake);
+	run_completions(c); /* removes the files */
+	for (int i = 0; i < SNAPSHOT_POOLS; i++)
+		job_pool_free(c->pools[i]);
 	(void)pthread_mutex_destroy(&c->lock);
 	free(c->copies_dir);
 	free(c->new_dir);

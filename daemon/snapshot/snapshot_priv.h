@@ -10,28 +10,12 @@
 #include <sodium.h>
 #include <stdatomic.h>
 
-#include "base/list.h"
+#include "base/job.h"
 #include "daemon/snapshot/snapshot.h"
 #include "daemon/util/data_dir.h"
 
-/* A file I/O job. run is called on a worker. done frees j; it is called on the
- * peer thread, or in snapshot_free with TALLY_EINTR if the job never ran. */
-struct snapshot_job {
-	struct list node;
-	struct snapshot *owner;
-	int (*run)(struct snapshot_job *j);
-	void (*done)(struct snapshot_job *j, int err);
-	int err;
-};
-
-enum snapshot_worker_id { SNAPSHOT_SHORT, SNAPSHOT_LONG, SNAPSHOT_WORKERS };
-
-struct snapshot_worker {
-	struct snapshot *owner;
-	pthread_t thread;
-	pthread_cond_t wake;
-	struct list jobs;
-};
+/* Pools for file I/O. Each has one thread, so its jobs run in order. */
+enum snapshot_pool { SNAPSHOT_SHORT, SNAPSHOT_LONG, SNAPSHOT_POOLS };
 
 /* --- serving */
 
@@ -51,7 +35,7 @@ struct snapshot_file {
 	unsigned nusers;
 	unsigned njobs;
 	struct list waiting; /* of struct snapshot_wait */
-	struct snapshot_job removal;
+	struct job removal;
 };
 
 struct snapshot_server {
@@ -119,12 +103,10 @@ struct snapshot {
 	struct snapshot_opts opts;
 	char *copies_dir;
 	char *new_dir;
-	struct snapshot_worker workers[SNAPSHOT_WORKERS];
+	struct job_pool *pools[SNAPSHOT_POOLS];
 
-	pthread_mutex_t
-	    lock; /* protects the job queues and the next five fields */
-	struct list done;
-	bool stop;
+	pthread_mutex_t lock; /* protects the next four fields */
+	struct list done;     /* finished jobs */
 	bool is_requested;
 	uint64_t request_leader;
 	uint64_t request_index;
@@ -138,8 +120,10 @@ struct snapshot {
 	struct snapshot_client client;
 };
 
+/* Queue j, and set j->arg to c. done is always called, later, on the peer
+ * thread or in snapshot_free; a refusal by the pool is in j->err. */
 void snapshot_submit(
-    struct snapshot *c, enum snapshot_worker_id w, struct snapshot_job *j);
+    struct snapshot *c, enum snapshot_pool pool, struct job *j);
 /* Fail with TALLY_EFULL if writing more bytes would violate min_free_bytes. */
 int snapshot_check_space(struct snapshot *c, const char *dir, uint64_t more);
 /* Hash size bytes of fd. Fails with TALLY_EINTR at shutdown. */
