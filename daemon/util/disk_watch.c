@@ -10,7 +10,7 @@
 #include <stdatomic.h>
 #include <unistd.h>
 
-#include "base/clock.h"
+#include "base/completion.h"
 #include "base/thread.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/disk_watch.h"
@@ -22,11 +22,9 @@ static _Atomic int64_t disk_progress_ms[DISK_OPS];
 
 static struct {
 	pthread_t thread;
-	pthread_mutex_t lock;
-	pthread_cond_t wake;
-	bool is_stopped;
+	struct completion stop;
 	int dir_fd;
-} disk_probe = {.lock = PTHREAD_MUTEX_INITIALIZER};
+} disk_probe;
 
 void disk_watch_begin(enum disk_op op)
 {
@@ -83,15 +81,11 @@ static void disk_probe_once(void)
 static void *disk_probe_main(void *arg)
 {
 	(void)arg;
-	pthread_mutex_lock(&disk_probe.lock);
-	while (!disk_probe.is_stopped) {
+	do {
 		disk_watch_begin(DISK_OP_PROBE);
 		disk_probe_once();
 		disk_watch_end(DISK_OP_PROBE);
-		(void)tally_cond_wait_ms(
-		    &disk_probe.wake, &disk_probe.lock, DISK_PROBE_MS);
-	}
-	pthread_mutex_unlock(&disk_probe.lock);
+	} while (!completion_wait_ms(&disk_probe.stop, DISK_PROBE_MS));
 	return NULL;
 }
 
@@ -100,7 +94,6 @@ int disk_watch_start(const char *data_dir, struct tally_errmsg *msg)
 	disk_probe.dir_fd = open(data_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (disk_probe.dir_fd < 0)
 		return tally_fail_errno(msg, "open", data_dir);
-	tally_cond_init(&disk_probe.wake);
 	if (tally_thread_start(
 		&disk_probe.thread, "disk-probe", disk_probe_main, NULL))
 		return tally_fail(
@@ -110,10 +103,7 @@ int disk_watch_start(const char *data_dir, struct tally_errmsg *msg)
 
 void disk_watch_stop(void)
 {
-	pthread_mutex_lock(&disk_probe.lock);
-	disk_probe.is_stopped = true;
-	(void)pthread_cond_signal(&disk_probe.wake);
-	pthread_mutex_unlock(&disk_probe.lock);
+	completion_signal(&disk_probe.stop);
 	(void)pthread_join(disk_probe.thread, NULL);
 	(void)close(disk_probe.dir_fd);
 }
