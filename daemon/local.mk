@@ -267,12 +267,11 @@ libdaemon_a_SOURCES = \
 	daemon/snapshot/snapshot_priv.h \
 	daemon/status/activity.c \
 	daemon/status/activity.h \
+	daemon/status/gather.c \
+	daemon/status/json.c \
+	daemon/status/prometheus.c \
 	daemon/status/status.c \
 	daemon/status/status.h \
-	daemon/status/status_dashboard.c \
-	daemon/status/status_priv.h \
-	daemon/status/status_report.c \
-	daemon/status/status_verdict.c \
 	daemon/status/trend_file.c \
 	daemon/status/trend_file.h \
 	daemon/status/verdict.c \

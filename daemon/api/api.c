@@ -225,7 +225,8 @@ static int serve(struct request *r, const struct op_capture *capture)
 	if (r->op->kind == OP_WATCH)
 		http_req_end_on_eof(r->http);
 	if (r->op->kind != OP_SYSTEM)
-		status_count_request(status_of(r->host), r->client.tenant);
+		activity_count_tenant(
+		    status_activity(r->host), r->client.tenant);
 	return request_find_backups(r, dispatch);
 }
 

@@ -1,14 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Member status and metrics for the API. Any thread. */
+/* Member status for the API. Any thread. */
 #include <config.h>
 
-#include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/mem.h"
 #include "daemon/cluster/peer_priv.h"
 #include "daemon/util/alarm.h"
 
@@ -233,94 +230,4 @@ size_t peer_alarms(
 	}
 	pthread_mutex_unlock(&p->lock);
 	return n;
-}
-
-/* --- metrics */
-
-struct info_metric {
-	const char *name;
-	const char *help;
-	double (*value)(const struct peer_info *i);
-};
-
-static double info_match(const struct peer_info *i)
-{
-	return (double)i->match_index;
-}
-
-static double info_entries(const struct peer_info *i)
-{
-	return (double)i->lag_entries;
-}
-
-static double info_lag(const struct peer_info *i)
-{
-	return (double)i->lag_ms / MS_PER_S;
-}
-
-static double info_contact(const struct peer_info *i)
-{
-	return i->last_contact_ms < 0 ? -1
-				      : (double)i->last_contact_ms / MS_PER_S;
-}
-
-static double info_rtt(const struct peer_info *i)
-{
-	return i->rtt_us < 0 ? -1 : (double)i->rtt_us / US_PER_S;
-}
-
-static double info_up(const struct peer_info *i)
-{
-	return i->state != PEER_UNREACHABLE;
-}
-
-void peer_metrics(struct peer *p, struct tally_buf *out)
-{
-	static const struct info_metric metrics[] = {
-	    {"tally_peer_match_index",
-		"Highest log index replicated to a member.", info_match},
-	    {"tally_peer_lag_entries",
-		"Committed entries that a member does not have.", info_entries},
-	    {"tally_peer_lag_seconds",
-		"Age of the first entry that a member does not have.",
-		info_lag},
-	    {"tally_peer_last_contact_seconds",
-		"Time since the last status from a member; -1 if none.",
-		info_contact},
-	    {"tally_peer_rtt_seconds",
-		"Round-trip time of the last status request; -1 if none.",
-		info_rtt},
-	    {"tally_peer_up", "Whether a member is reachable.", info_up},
-	};
-	struct peer_info *i = tally_alloc(MSG_MEMBERS_MAX * sizeof(*i));
-	size_t n = peer_members(p, i, MSG_MEMBERS_MAX);
-	struct peer_self self;
-
-	for (size_t m = 0; m < sizeof(metrics) / sizeof(*metrics); m++) {
-		tally_buf_printf(out, "# HELP %s %s\n# TYPE %s gauge\n",
-		    metrics[m].name, metrics[m].help, metrics[m].name);
-		for (size_t k = 0; k < n; k++)
-			tally_buf_printf(out, "%s{id=\"%" PRIu64 "\"} %.15g\n",
-			    metrics[m].name, i[k].id, metrics[m].value(&i[k]));
-	}
-	tally_buf_str(out, "# HELP tally_peer_errors_total Failed status "
-			   "requests to a member.\n"
-			   "# TYPE tally_peer_errors_total counter\n");
-	for (size_t k = 0; k < n; k++)
-		tally_buf_printf(out,
-		    "tally_peer_errors_total{id=\"%" PRIu64 "\"} %" PRIu64 "\n",
-		    i[k].id, i[k].errors);
-	tally_buf_str(out, "# HELP tally_peer_info The name of a member.\n"
-			   "# TYPE tally_peer_info gauge\n");
-	for (size_t k = 0; k < n; k++)
-		tally_buf_printf(out,
-		    "tally_peer_info{id=\"%" PRIu64 "\",name=\"%s\"} 1\n",
-		    i[k].id, i[k].name);
-	peer_self(p, &self);
-	tally_buf_printf(out,
-	    "# HELP tally_staleness_seconds Upper bound on the age of the "
-	    "local state; -1 if unknown.\n# TYPE tally_staleness_seconds "
-	    "gauge\ntally_staleness_seconds %.15g\n",
-	    self.staleness_ms < 0 ? -1 : (double)self.staleness_ms / MS_PER_S);
-	free(i);
 }

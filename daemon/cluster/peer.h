@@ -209,7 +209,4 @@ int64_t peer_fresh_since(struct peer *p);
 size_t peer_alarms(
     struct peer *p, uint64_t id, struct msg_alarm out[MSG_ALARMS_MAX]);
 
-/* Append per-member metrics in Prometheus text format. Any thread. */
-void peer_metrics(struct peer *p, struct tally_buf *out);
-
 #endif

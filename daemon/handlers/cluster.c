@@ -8,7 +8,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/text.h"
+#include "base/json_writer.h"
 #include "daemon/status/status.h"
 
 /* The choices of "verb" in OP(member). */
@@ -40,28 +40,27 @@ int handle_cluster(struct request *r)
 
 	if (err)
 		return err;
-	status_put_cluster(status_of(r->host), &r->out);
+	status_put_cluster(
+	    status_gather(r->host, STATUS_VERDICT, NULL, &r->arena), &r->out);
 	return reply_json(r);
 }
 
 int handle_leader_show(struct request *r)
 {
-	struct peer_info leader;
-	struct node_view v;
+	const struct status *s;
+	struct json_writer w;
 	int err = check_started(r);
 
 	if (err)
 		return err;
-	node_view(r->host->parts.node, &v);
-	tally_buf_printf(&r->out,
-	    "{\"leader\":\"%" PRIu64 "\",\"term\":%" PRIu64
-	    ",\"self\":\"%" PRIu64 "\"",
-	    v.leader_id, v.term, v.id);
-	if (!find_member(r, v.leader_id, &leader))
-		leader.address[0] = leader.name[0] = '\0';
-	json_add(&r->out, "address", tally_bytes_str(leader.address));
-	json_add(&r->out, "name", tally_bytes_str(leader.name));
-	tally_buf_str(&r->out, "}\n");
+	s = status_gather(r->host, STATUS_READINESS, NULL, &r->arena);
+	json_begin(&w, &r->out);
+	json_u64_str(&w, "leader", s->node.leader_id);
+	json_u64(&w, "term", s->node.term);
+	json_u64_str(&w, "self", s->node.id);
+	json_str(&w, "address", s->leader->info.address);
+	json_str(&w, "name", s->leader->info.name);
+	(void)json_finish_line(&w);
 	return reply_json(r);
 }
 

@@ -28,7 +28,6 @@ extern const struct service lock_wait_service;
 extern const struct service logs_service;
 extern const struct service maintenance_service;
 extern const struct service metrics_port_service;
-extern const struct service node_metrics_service;
 extern const struct service scan_service;
 extern const struct service stream_service;
 extern const struct service subscribe_service;

@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "base/breaker.h"
+#include "base/json_writer.h"
 #include "daemon/handlers/account.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/metrics/usage.h"
@@ -17,44 +18,52 @@
 
 /* --- Health */
 
+static const struct status *readiness(struct request *r)
+{
+	return status_gather(r->host, STATUS_READINESS, NULL, &r->arena);
+}
+
 /* A diverged node stays alive, so that it can be inspected. */
+static int reply_health(struct request *r, const struct status *s)
+{
+	struct json_writer w;
+
+	json_begin(&w, &r->out);
+	json_str(&w, "status", s->peer.is_diverged ? "diverged" : "ok");
+	(void)json_finish_line(&w);
+	return reply_json(r);
+}
+
 int handle_health(struct request *r)
 {
-	struct peer_self self = {0};
-
-	if (r->host->parts.peer)
-		peer_self(r->host->parts.peer, &self);
-	tally_buf_printf(&r->out, "{\"status\":\"%s\"}\n",
-	    self.is_diverged ? "diverged" : "ok");
-	return reply_json(r);
+	return reply_health(r, readiness(r));
 }
 
 int handle_ready(struct request *r)
 {
-	const char *reason = status_unready(status_of(r->host));
+	const struct status *s = readiness(r);
 
-	return reason ? request_fail(r, TALLY_EAGAIN, "%s", reason)
-		      : handle_health(r);
+	return s->unready ? request_fail(r, TALLY_EAGAIN, "%s", s->unready)
+			  : reply_health(r, s);
 }
 
 int handle_ping(struct request *r)
 {
 	const struct http_peer *peer = http_req_peer(r->http);
-	const struct host *h = r->host;
-	struct node_view v = {0};
+	const struct status *s = readiness(r);
+	struct json_writer w;
 
-	if (h->parts.node)
-		node_view(h->parts.node, &v);
-	tally_buf_printf(&r->out,
-	    "{\"status\":\"ok\",\"entity\":\"%s\",\"node-badge-id\":\"%" PRIu64
-	    "\",\"leader\":\"%" PRIu64 "\",\"uptime\":\"%" PRId64 "s\"",
-	    conf_role_name(r->client.role), h->opts.node_id, v.leader_id,
-	    (tally_clock_mono_ns() - h->start_ns) / NS_PER_S);
-	json_add(&r->out, "tenant", r->client.tenant);
-	json_add(&r->out, "prefix", r->client.caller.prefix);
-	tally_buf_printf(&r->out, ",\"confined\":%s,\"private\":%s}\n",
-	    r->client.is_confined ? "true" : "false",
-	    peer->is_unix || peer->is_private ? "true" : "false");
+	json_begin(&w, &r->out);
+	json_str(&w, "status", "ok");
+	json_str(&w, "entity", conf_role_name(r->client.role));
+	json_u64_str(&w, "node-badge-id", s->node.id);
+	json_u64_str(&w, "leader", s->node.leader_id);
+	json_strf(&w, "uptime", "%" PRId64 "s", s->uptime_s);
+	json_bytes(&w, "tenant", r->client.tenant);
+	json_bytes(&w, "prefix", r->client.caller.prefix);
+	json_bool(&w, "confined", r->client.is_confined);
+	json_bool(&w, "private", peer->is_unix || peer->is_private);
+	(void)json_finish_line(&w);
 	return reply_json(r);
 }
 
@@ -62,8 +71,9 @@ int handle_ping(struct request *r)
  * usage and quota in place of the store's. t is NULL while the node starts. */
 static int reply_tenant_status(struct request *r, struct store_txn *t)
 {
-	const struct conf *conf = r->host->opts.conf;
+	const struct status *s = readiness(r);
 	struct query_limits l = {0};
+	struct json_writer w;
 	uint64_t max, used;
 	int err = t ? query_limits(t, r->client.tenant, &l) : 0;
 
@@ -71,18 +81,23 @@ static int reply_tenant_status(struct request *r, struct store_txn *t)
 		return err;
 	used = l.used[QUOTA_BYTES];
 	max = l.max[QUOTA_BYTES] ? l.max[QUOTA_BYTES]
-				 : used + conf->max_store_bytes;
-	tally_buf_str(&r->out, "{");
-	json_add(&r->out, "tenant", r->client.tenant);
-	tally_buf_printf(&r->out,
-	    ",\"version\":\"" PACKAGE_VERSION "\",\"ready\":%s,"
-	    "\"store\":{\"entries\":%" PRIu64 ",\"bytes\":%" PRIu64
-	    ",\"max_bytes\":%" PRIu64 "},\"disk\":{\"free_bytes\":%" PRIu64
-	    "},\"max_value_size\":%" PRIu64 ",\"max_blob_size\":%" PRIu64
-	    ",\"blobs_grace_s\":%u}\n",
-	    status_unready(status_of(r->host)) ? "false" : "true",
-	    l.used[QUOTA_ENTRIES], used, max, max > used ? max - used : 0,
-	    conf->max_value_size, conf->max_blob_size, conf->blobs.grace_s);
+				 : used + s->conf->max_store_bytes;
+	json_begin(&w, &r->out);
+	json_bytes(&w, "tenant", r->client.tenant);
+	json_str(&w, "version", PACKAGE_VERSION);
+	json_bool(&w, "ready", !s->unready);
+	json_object(&w, "store");
+	json_u64(&w, "entries", l.used[QUOTA_ENTRIES]);
+	json_u64(&w, "bytes", used);
+	json_u64(&w, "max_bytes", max);
+	json_end(&w);
+	json_object(&w, "disk");
+	json_u64(&w, "free_bytes", max > used ? max - used : 0);
+	json_end(&w);
+	json_u64(&w, "max_value_size", s->conf->max_value_size);
+	json_u64(&w, "max_blob_size", s->conf->max_blob_size);
+	json_u64(&w, "blobs_grace_s", s->conf->blobs.grace_s);
+	(void)json_finish_line(&w);
 	return reply_json(r);
 }
 
@@ -95,7 +110,8 @@ int handle_status(struct request *r)
 		return err;
 	if (r->client.is_confined)
 		return reply_tenant_status(r, t);
-	status_put_node(status_of(r->host), t, &r->out);
+	status_put_node(
+	    status_gather(r->host, STATUS_VERDICT, t, &r->arena), &r->out);
 	return reply_json(r);
 }
 
@@ -173,35 +189,6 @@ int handle_rate_limit(struct request *r, const struct rate_limit_args *a)
 
 /* --- Metrics */
 
-/* Copy the gauges that other modules maintain. */
-static void sample(struct host *h, void *state)
-{
-	const struct http_stats *http = http_server_stats(h->http);
-
-	(void)state;
-	metrics_set(METRIC_HTTP_CONNECTIONS, http->conns);
-	metrics_set(METRIC_HTTP_BYTES_RECEIVED, http->bytes_in);
-	metrics_set(METRIC_HTTP_BYTES_SENT, http->bytes_out);
-	metrics_set(METRIC_HTTP_TIMEOUTS, http->timeouts);
-	metrics_set(METRIC_HTTP_REFUSED, http->refused);
-	metrics_set(METRIC_HTTP_1XX, http->responses_1xx);
-	metrics_set(METRIC_HTTP_2XX, http->responses_2xx);
-	metrics_set(METRIC_HTTP_3XX, http->responses_3xx);
-	metrics_set(METRIC_HTTP_4XX, http->errors_4xx);
-	metrics_set(METRIC_HTTP_5XX, http->errors_5xx);
-	metrics_set(METRIC_STORE_USED_BYTES, store_used_bytes(h->opts.store));
-	metrics_set(METRIC_STORE_MAP_BYTES, store_map_bytes(h->opts.store));
-	metrics_set(METRIC_STORE_READERS, store_readers(h->opts.store));
-	metrics_set(METRIC_STORE_READERS_MAX, STORE_READERS_MAX);
-	metrics_set(METRIC_STORE_MAX_BYTES, h->opts.conf->max_store_bytes);
-	metrics_set(
-	    METRIC_WATCH_STREAMS_MAX, h->opts.conf->sessions.max_connections);
-	metrics_set(METRIC_DISK_RESERVE_BYTES, h->opts.conf->min_free_bytes);
-}
-
-const struct service node_metrics_service = {
-    .size = 1, .on = {[SERVICE_SECOND] = sample}};
-
 static void put_breaker_metrics(struct tally_buf *out)
 {
 	struct breaker_view v[BREAKER_SERVICES];
@@ -233,13 +220,14 @@ static void put_breaker_metrics(struct tally_buf *out)
 
 int reply_metrics(struct request *r)
 {
-	sample(r->host, NULL);
-	metrics_refresh_process();
+	const struct status *s =
+	    status_gather(r->host, STATUS_VERDICT, NULL, &r->arena);
+
 	metrics_render_prometheus(&r->out);
 	usage_render_prometheus(&r->out);
 	put_breaker_metrics(&r->out);
 	account_put_metrics(r);
-	status_put_metrics(status_of(r->host), &r->out);
+	status_put_metrics(s, &r->out);
 	return reply_send(r, 200, "text/plain; version=0.0.4; charset=utf-8");
 }
 
@@ -250,8 +238,7 @@ int handle_metrics(struct request *r)
 
 int handle_stats(struct request *r)
 {
-	sample(r->host, NULL);
-	metrics_refresh_process();
+	status_update_metrics(r->host);
 	metrics_render_json(&r->out);
 	return reply_json(r);
 }

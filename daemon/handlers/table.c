@@ -52,7 +52,6 @@ static const struct service *const services[] = {
     &backup_schedule_service,
     &restore_service,
     &undo_service,
-    &node_metrics_service,
     &status_service,
     &trend_service,
     &metrics_port_service,

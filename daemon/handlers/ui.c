@@ -12,30 +12,25 @@ enum { FORMAT_TEXT, FORMAT_ASCII, FORMAT_JSON };
 
 int handle_dashboard(struct request *r, const struct dashboard_args *a)
 {
-	struct host *h = r->host;
-	struct status_dashboard d = {.archiver = h->parts.archiver,
-	    .has_activity = a->activity,
-	    .shows_tenants = request_sees_tenants(r),
+	const struct status_extras extras = {.has_activity = a->activity,
+	    .has_tenants = request_sees_tenants(r),
 	    .history_s = a->history};
-	struct tally_buf doc;
+	struct store_txn *t = NULL;
+	const struct status *s;
 	int err;
 
 	if (a->has_history && a->format != FORMAT_JSON)
 		return request_reject(r, "history", "format=json");
-	err = h->parts.node ? host_snapshot(h, 0, 0, &d.txn) : 0;
+	err = r->host->parts.node ? host_snapshot(r->host, 0, 0, &t) : 0;
 	if (err)
 		return err;
+	s = status_gather(r->host, STATUS_DASHBOARD, t, &r->arena);
 	if (a->format == FORMAT_JSON) {
-		status_put_dashboard(status_of(h), &d, &r->out);
+		status_put_dashboard(s, &extras, &r->out);
 		return reply_json(r);
 	}
-	tally_buf_init(&doc, REPLY_MAX);
-	status_put_dashboard(status_of(h), &d, &doc);
-	err = doc.err ? doc.err
-		      : screen_draw(tally_buf_bytes(&doc),
-			    a->format == FORMAT_ASCII, &r->out);
-	tally_buf_fini(&doc);
-	return err ? err : reply_send(r, 200, "text/plain; charset=utf-8");
+	screen_draw(s, &extras, a->format == FORMAT_ASCII, &r->out);
+	return reply_send(r, 200, "text/plain; charset=utf-8");
 }
 
 /* The page may load only its own files, connect only to this node, and never

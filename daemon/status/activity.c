@@ -5,6 +5,7 @@
 #include "daemon/status/activity.h"
 
 #include <inttypes.h>
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
@@ -12,21 +13,17 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "base/text.h"
 #include "daemon/metrics/metrics.h"
-#include "wire/path.h"
 
 enum {
 	SAMPLES = ACTIVITY_WINDOW_MAX_S + 1,
 	TENANTS_MAX = 64,
-	BUSIEST_MAX = 5,
 };
 
 struct tenant {
 	uint64_t requests;
 	uint64_t inherited; /* from the tenant that it replaced */
-	size_t len;
-	uint8_t name[TALLY_TENANT_MAX];
+	struct activity_tenant id;
 };
 
 /* Cumulative counters. */
@@ -36,24 +33,16 @@ struct sample {
 	struct metrics_hist_view latency;
 };
 
-/* One second of history. */
-struct point {
-	tally_msec real_ms;
-	uint64_t bytes;
-	float reads, writes, client_errors, server_errors;
-	float p50_ms, p99_ms; /* negative if there was no request */
-};
-
 struct activity {
 	uint64_t count; /* of samples; all but the first have a point */
 	struct sample samples[SAMPLES];
-	struct point points[ACTIVITY_HISTORY_S];
+	struct activity_point points[ACTIVITY_HISTORY_S];
 	unsigned processors;
 	uint64_t memory_limit, memory;
-	struct tenant tenants[TENANTS_MAX], busiest[BUSIEST_MAX];
+	struct tenant tenants[TENANTS_MAX];
+	struct activity_tenant busiest[ACTIVITY_BUSIEST_MAX];
 	size_t n_tenants, n_busiest;
 	tally_nsec tenants_since_ns; /* monotonic */
-	double busiest_s;            /* the period that busiest covers */
 };
 
 struct activity *activity_new(void)
@@ -84,7 +73,8 @@ void activity_count_tenant(struct activity *a, struct tally_bytes tenant)
 
 	tenant.len = MIN(tenant.len, TALLY_TENANT_MAX);
 	for (t = a->tenants; t < a->tenants + a->n_tenants; t++) {
-		if (tally_bytes_eq(tally_bytes(t->name, t->len), tenant)) {
+		if (tally_bytes_eq(
+			tally_bytes(t->id.name, t->id.len), tenant)) {
 			t->requests++;
 			return;
 		}
@@ -100,8 +90,8 @@ void activity_count_tenant(struct activity *a, struct tally_bytes tenant)
 		t->inherited += t->requests;
 	}
 	t->requests = 1;
-	t->len = tenant.len;
-	memcpy(t->name, tenant.p, tenant.len);
+	t->id.len = tenant.len;
+	memcpy(t->id.name, tenant.p, tenant.len);
 }
 
 static int compare_tenants(const void *a, const void *b)
@@ -114,27 +104,17 @@ static int compare_tenants(const void *a, const void *b)
 static void rank_tenants(struct activity *a)
 {
 	const tally_nsec now = tally_clock_mono_ns();
+	const double s = (double)MAX(now - a->tenants_since_ns, 1) / NS_PER_S;
 
 	qsort(a->tenants, a->n_tenants, sizeof(*a->tenants), compare_tenants);
-	memcpy(a->busiest, a->tenants, sizeof(a->busiest));
-	a->n_busiest = MIN(a->n_tenants, BUSIEST_MAX);
-	a->busiest_s = (double)MAX(now - a->tenants_since_ns, 1) / NS_PER_S;
+	a->n_busiest = MIN(a->n_tenants, ACTIVITY_BUSIEST_MAX);
+	for (size_t i = 0; i < a->n_busiest; i++) {
+		a->busiest[i] = a->tenants[i].id;
+		a->busiest[i].requests_per_s =
+		    (double)a->tenants[i].requests / s;
+	}
 	a->n_tenants = 0;
 	a->tenants_since_ns = now;
-}
-
-void activity_put_tenants(const struct activity *a, struct tally_buf *out)
-{
-	tally_buf_u8(out, '[');
-	for (size_t i = 0; i < a->n_busiest; i++) {
-		const struct tenant *t = &a->busiest[i];
-
-		tally_buf_str(out, i ? ",{" : "{");
-		tally_json_member(out, "tenant", tally_bytes(t->name, t->len));
-		tally_buf_printf(out, ",\"requests_per_s\":%.1f}",
-		    (double)t->requests / a->busiest_s);
-	}
-	tally_buf_u8(out, ']');
 }
 
 /* --- samples */
@@ -175,7 +155,7 @@ static void read_counters(const struct http_stats *http, struct sample *s)
 
 void activity_sample(struct activity *a, const struct http_stats *http)
 {
-	struct point *p = &a->points[a->count % ACTIVITY_HISTORY_S];
+	struct activity_point *p = &a->points[a->count % ACTIVITY_HISTORY_S];
 	struct activity_window w;
 
 	read_counters(http, &a->samples[a->count++ % SAMPLES]);
@@ -183,15 +163,16 @@ void activity_sample(struct activity *a, const struct http_stats *http)
 	if (a->count % ACTIVITY_RECENT_S == 0)
 		rank_tenants(a);
 	w = activity_window(a, 1);
-	*p = (struct point){.real_ms = tally_clock_real_ns() / NS_PER_MS,
+	*p = (struct activity_point){
+	    .real_ms = tally_clock_real_ns() / NS_PER_MS,
 	    .bytes = metrics_get(METRIC_STORE_USED_BYTES) +
 		     metrics_get(METRIC_BLOB_BYTES),
-	    .reads = (float)w.reads_per_s,
-	    .writes = (float)w.writes_per_s,
-	    .client_errors = (float)w.client_errors_per_s,
-	    .server_errors = (float)w.server_errors_per_s,
-	    .p50_ms = w.timed > 0 ? (float)w.p50_ms : -1,
-	    .p99_ms = w.timed > 0 ? (float)w.p99_ms : -1};
+	    .reads = w.reads_per_s,
+	    .writes = w.writes_per_s,
+	    .client_errors = w.client_errors_per_s,
+	    .server_errors = w.server_errors_per_s,
+	    .p50_ms = w.timed > 0 ? w.p50_ms : NAN,
+	    .p99_ms = w.timed > 0 ? w.p99_ms : NAN};
 }
 
 static double quantile_ms(const struct metrics_hist_view *v, double part)
@@ -238,29 +219,13 @@ double activity_memory_percent(const struct activity *a)
 		   : 0;
 }
 
-void activity_put_history(
-    const struct activity *a, uint64_t seconds, struct tally_buf *out)
+void activity_recent(const struct activity *a, struct activity_recent *out)
 {
-	const uint64_t n =
-	    MIN(MIN(seconds, ACTIVITY_HISTORY_S), a->count ? a->count - 1 : 0);
-
-	tally_buf_u8(out, '[');
-	for (uint64_t i = a->count - n; i < a->count; i++) {
-		const struct point *p = &a->points[i % ACTIVITY_HISTORY_S];
-
-		tally_buf_printf(out,
-		    "%s{\"time_ms\":%" PRId64 ",\"reads\":%.1f,\"writes\":%.1f,"
-		    "\"client_errors\":%.1f,\"server_errors\":%.1f,"
-		    "\"bytes\":%" PRIu64,
-		    i > a->count - n ? "," : "", p->real_ms, (double)p->reads,
-		    (double)p->writes, (double)p->client_errors,
-		    (double)p->server_errors, p->bytes);
-		if (p->p50_ms < 0)
-			tally_buf_str(out, ",\"p50_ms\":null,\"p99_ms\":null}");
-		else
-			tally_buf_printf(out,
-			    ",\"p50_ms\":%.3f,\"p99_ms\":%.3f}",
-			    (double)p->p50_ms, (double)p->p99_ms);
-	}
-	tally_buf_u8(out, ']');
+	out->window = activity_window(a, ACTIVITY_RECENT_S);
+	memcpy(out->busiest, a->busiest, sizeof(a->busiest));
+	out->n_busiest = a->n_busiest;
+	out->n_points = MIN(ACTIVITY_HISTORY_S, a->count ? a->count - 1 : 0);
+	for (size_t i = 0; i < out->n_points; i++)
+		out->points[i] = a->points[(a->count - out->n_points + i) %
+					   ACTIVITY_HISTORY_S];
 }

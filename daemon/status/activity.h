@@ -6,13 +6,15 @@
 #ifndef TALLY_DAEMON_STATUS_ACTIVITY_H
 #define TALLY_DAEMON_STATUS_ACTIVITY_H
 
-#include "base/buf.h"
+#include "base/clock.h"
 #include "daemon/http/http.h"
+#include "wire/path.h"
 
 enum {
 	ACTIVITY_RECENT_S = 5, /* the window of current figures */
 	ACTIVITY_WINDOW_MAX_S = 60,
 	ACTIVITY_HISTORY_S = 300,
+	ACTIVITY_BUSIEST_MAX = 5,
 };
 
 /* Averages over a window. Latency covers reads and writes of single entries,
@@ -25,6 +27,28 @@ struct activity_window {
 	double timed;               /* requests that the latency covers */
 	double p50_ms, p95_ms, p99_ms;
 	double cpu_percent; /* of all processors that the process may use */
+};
+
+/* One second of history. */
+struct activity_point {
+	tally_msec real_ms;
+	uint64_t bytes;
+	double reads, writes, client_errors, server_errors;
+	double p50_ms, p99_ms; /* NaN if there was no request */
+};
+
+struct activity_tenant {
+	double requests_per_s;
+	size_t len;
+	uint8_t name[TALLY_TENANT_MAX];
+};
+
+/* The last ACTIVITY_RECENT_S seconds, and the history, oldest first. */
+struct activity_recent {
+	struct activity_window window;
+	struct activity_tenant busiest[ACTIVITY_BUSIEST_MAX];
+	struct activity_point points[ACTIVITY_HISTORY_S];
+	size_t n_busiest, n_points;
 };
 
 struct activity;
@@ -40,19 +64,12 @@ struct activity_window activity_window(
  * the machine's memory. The store's mapping is page cache and does not count.
  */
 double activity_memory_percent(const struct activity *a);
-/* Append the last `seconds` samples, oldest first, as a JSON array of
- * {time_ms, reads, writes, client_errors, server_errors, p50_ms, p99_ms,
- * bytes}. The latencies are null for a second without requests. */
-void activity_put_history(
-    const struct activity *a, uint64_t seconds, struct tally_buf *out);
+void activity_recent(const struct activity *a, struct activity_recent *out);
 
 /* Count a request. Up to 64 tenants are counted exactly. Beyond that, a new one
  * replaces the least active (Metwally et al., "Efficient Computation of
  * Frequent and Top-k Elements in Data Streams", 2005), and rates are lower
  * bounds. */
 void activity_count_tenant(struct activity *a, struct tally_bytes tenant);
-/* Append the busiest tenants of the last complete ACTIVITY_RECENT_S seconds, as
- * a JSON array of {tenant, requests_per_s}. */
-void activity_put_tenants(const struct activity *a, struct tally_buf *out);
 
 #endif

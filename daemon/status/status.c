@@ -1,164 +1,139 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Readiness of the node. */
+/* The status service, which samples the load and announces the verdict. */
 #include <config.h>
 
-#include "daemon/status/status_priv.h"
+#include "daemon/status/status.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
-#include "base/clock.h"
-#include "base/mem.h"
-#include "daemon/snapshot/snapshot.h"
+#include "base/log.h"
+#include "base/notify.h"
+#include "daemon/metrics/metrics.h"
 #include "daemon/util/alarm.h"
 
-const char *status_role_name(enum msg_role role)
+struct monitor {
+	struct activity *activity;
+	struct verdict logged; /* warnings that are in the log */
+	char announced[160];   /* the last STATUS= line */
+};
+
+static bool has_reason(const struct verdict *v, const struct verdict_reason *r)
 {
-	return role == MSG_ROLE_VOTER     ? "voter"
-	       : role == MSG_ROLE_STANDBY ? "standby"
-					  : "spare";
+	for (size_t i = 0; i < v->n; i++)
+		if (v->reasons[i].severity == r->severity &&
+		    !strcmp(v->reasons[i].kind, r->kind) &&
+		    !strcmp(v->reasons[i].name, r->name))
+			return true;
+	return false;
 }
 
-/* --- members */
-
-void status_view(struct status *s, struct status_view *v)
+/* Alarms are logged by the node that raises them. This logs the other warnings,
+ * and on the leader the voters that lag. */
+static void log_warnings(struct monitor *monitor, const struct status *s)
 {
-	struct coverage_voter voters[MSG_MEMBERS_MAX];
+	struct verdict now = {.n = 0};
 
-	memset(v, 0, sizeof(*v));
-	node_view(s->host->parts.node, &v->node);
-	apply_view(s->host->parts.apply, &v->apply);
-	if (s->host->parts.peer)
-		peer_self(s->host->parts.peer, &v->self);
-	v->has_leader =
-	    v->node.is_leader ? v->node.ready : v->node.leader_id != 0;
-	v->is_copying =
-	    s->host->parts.snapshot &&
-	    snapshot_is_fetching(s->host->parts.snapshot, &v->copy_percent);
-	v->n = host_members(s->host, v->members);
-	for (size_t i = 0; i < v->n; i++) {
-		const struct peer_info *m = &v->members[i];
+	verdict_check_thresholds(&now, s);
+	for (size_t i = 0; s->node.is_leader && i < s->n_members; i++) {
+		const struct peer_info *m = &s->members[i].info;
 
-		if (m->is_self)
-			v->me = m;
-		if (m->role != MSG_ROLE_VOTER)
-			continue;
-		voters[v->voters++] = (struct coverage_voter){
-		    m->state == PEER_HEALTHY, m->chunks};
-		v->healthy_voters +=
-		    m->state == PEER_HEALTHY && !m->chunks.missing;
+		if (m->role == MSG_ROLE_VOTER && m->state == PEER_LAGGING &&
+		    m->lag_ms > s->conf->max_lag_ms)
+			verdict_add(&now, VERDICT_WARNING, "lagging",
+			    s->members[i].label, alarm_action("lagging"),
+			    "the node lags by %" PRId64
+			    " ms (max_lag_ms is %u)",
+			    m->lag_ms, s->conf->max_lag_ms);
 	}
-	v->complete_voters = coverage_healthy(voters, v->voters);
-	v->failures_tolerated = coverage_tolerated(voters, v->voters);
-}
+	for (size_t i = 0; i < now.n; i++) {
+		const struct verdict_reason *r = &now.reasons[i];
 
-/* --- readiness */
-
-/* Return the reason why a node that is not the leader is out of date. */
-static const char *status_follower_unready(
-    struct status *s, const struct status_view *v)
-{
-	uint64_t lag = v->me ? v->me->lag_entries : 0;
-
-	if (v->is_copying)
-		(void)snprintf(s->reason, sizeof(s->reason),
-		    "%s: fetching a snapshot, %u %%",
-		    v->self.is_joining ? "joining" : "catching up",
-		    v->copy_percent);
-	else if (v->self.is_joining)
-		(void)snprintf(s->reason, sizeof(s->reason),
-		    "joining: %s, %" PRIu64 " entries behind",
-		    v->me ? status_role_name(v->me->role) : "no member yet",
-		    lag);
-	else if (!v->me)
-		return node_leaving(s->host->parts.node) == v->node.id
-			   ? "this node is being removed from its cluster"
-			   : host_removed;
-	else if (v->me->role == MSG_ROLE_SPARE)
-		return host_spare;
-	else if (v->me->state != PEER_HEALTHY || v->self.is_stale)
-		(void)snprintf(s->reason, sizeof(s->reason),
-		    "this node is %s, %" PRIu64 " entries behind",
-		    peer_state_name(v->me->state == PEER_HEALTHY
-					? PEER_LAGGING
-					: v->me->state),
-		    lag);
-	else if (v->self.staleness_ms < 0) /* it would refuse API keys */
-		return "this node has not caught up with the leader since it "
-		       "started";
-	else
-		return NULL;
-	return s->reason;
-}
-
-const char *status_unready(struct status *s)
-{
-	const char *refusal = host_refusal(s->host);
-	char alarm[ALARM_MESSAGE_MAX + 1];
-	struct status_view v;
-
-	if (s->host->is_stopping || http_server_draining(s->host->http))
-		return "the node is stopping";
-	if (refusal)
-		return refusal;
-	if (alarm_get(ALARM_DRAINING, NULL))
-		return "the node is draining; `tally undrain` returns it to "
-		       "rotation";
-	if (alarm_get(ALARM_DISK_STALLED, alarm)) {
-		(void)snprintf(s->reason, sizeof(s->reason),
-		    "the disk is not responding: %s", alarm);
-		return s->reason;
+		if (r->severity == VERDICT_WARNING &&
+		    !has_reason(&monitor->logged, r))
+			tally_log(TALLY_LOG_WARN, "threshold exceeded",
+			    F_STR("kind", r->kind), F_STR("node", r->name),
+			    F_STR("reason", r->message),
+			    F_STR("action", r->action), F_END);
 	}
-	status_view(s, &v);
-	/* Behind a slow link, Raft forgets a leader that is still in contact.
-	 */
-	if (!v.has_leader && alarm_get(ALARM_LAGGING, alarm)) {
-		(void)snprintf(s->reason, sizeof(s->reason), "%s", alarm);
-		return s->reason;
-	}
-	if (!v.has_leader)
-		return "the node has no leader: it is starting, or there is no "
-		       "quorum";
-	return v.node.is_leader ? NULL : status_follower_unready(s, &v);
+	monitor->logged = now;
 }
 
-/* --- lifecycle */
-
-static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+static void notify_manager(struct monitor *monitor, const struct status *s)
 {
-	struct status *s = state;
+	const struct verdict_reason *r = s->verdict.reasons;
+	const bool has_cause = s->verdict.n && r->severity > VERDICT_NOTICE;
+	char line[sizeof(monitor->announced)];
 
-	(void)msg;
-	s->host = h;
-	s->activity = activity_new();
-	return 0;
+	(void)snprintf(line, sizeof(line), "STATUS=%s, %s%s%s%s%s",
+	    verdict_name(&s->verdict), s->role, has_cause ? ": " : "",
+	    has_cause ? r->kind : "", has_cause && *r->name ? " on " : "",
+	    has_cause ? r->name : "");
+	if (strcmp(line, monitor->announced) != 0 && notify_send(line) == 0)
+		memcpy(monitor->announced, line, sizeof(line));
+}
+
+void status_update_metrics(struct host *h)
+{
+	const struct http_stats *http = http_server_stats(h->http);
+
+	metrics_set(METRIC_HTTP_CONNECTIONS, http->conns);
+	metrics_set(METRIC_HTTP_BYTES_RECEIVED, http->bytes_in);
+	metrics_set(METRIC_HTTP_BYTES_SENT, http->bytes_out);
+	metrics_set(METRIC_HTTP_TIMEOUTS, http->timeouts);
+	metrics_set(METRIC_HTTP_REFUSED, http->refused);
+	metrics_set(METRIC_HTTP_1XX, http->responses_1xx);
+	metrics_set(METRIC_HTTP_2XX, http->responses_2xx);
+	metrics_set(METRIC_HTTP_3XX, http->responses_3xx);
+	metrics_set(METRIC_HTTP_4XX, http->errors_4xx);
+	metrics_set(METRIC_HTTP_5XX, http->errors_5xx);
+	metrics_set(METRIC_STORE_USED_BYTES, store_used_bytes(h->opts.store));
+	metrics_set(METRIC_STORE_MAP_BYTES, store_map_bytes(h->opts.store));
+	metrics_set(METRIC_STORE_READERS, store_readers(h->opts.store));
+	metrics_set(METRIC_STORE_READERS_MAX, STORE_READERS_MAX);
+	metrics_set(METRIC_STORE_MAX_BYTES, h->opts.conf->max_store_bytes);
+	metrics_set(
+	    METRIC_WATCH_STREAMS_MAX, h->opts.conf->sessions.max_connections);
+	metrics_set(METRIC_DISK_RESERVE_BYTES, h->opts.conf->min_free_bytes);
 }
 
 static void on_second(struct host *h, void *state)
 {
-	struct status *s = state;
+	struct monitor *monitor = state;
+	struct arena arena = {0};
+	const struct status *s;
 
-	activity_sample(s->activity, http_server_stats(h->http));
-	if (!h->is_stopping)
-		status_announce(s);
+	status_update_metrics(h);
+	activity_sample(monitor->activity, http_server_stats(h->http));
+	if (h->is_stopping)
+		return;
+	s = status_gather(h, STATUS_VERDICT, NULL, &arena);
+	log_warnings(monitor, s);
+	notify_manager(monitor, s);
+	arena_fini(&arena);
+}
+
+static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+{
+	(void)h, (void)msg;
+	((struct monitor *)state)->activity = activity_new();
+	return 0;
 }
 
 static void on_close(struct host *h, void *state)
 {
 	(void)h;
-	activity_free(((struct status *)state)->activity);
+	activity_free(((struct monitor *)state)->activity);
 }
 
 const struct service status_service = {
-    .size = sizeof(struct status),
+    .size = sizeof(struct monitor),
     .open = on_open,
     .on = {[SERVICE_SECOND] = on_second, [SERVICE_CLOSE] = on_close},
 };
 
-struct status *status_of(struct host *h)
+struct activity *status_activity(struct host *h)
 {
-	return host_state(h, &status_service);
+	return ((struct monitor *)host_state(h, &status_service))->activity;
 }

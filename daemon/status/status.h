@@ -1,41 +1,125 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * This node's view of itself and of its cluster: readiness, alarms, the
- * verdict, and the /status and /cluster documents. A node without peers is a
- * cluster of one. API thread only.
+ * The status document: what this node knows about itself and its cluster at one
+ * moment. A node without peers is a cluster of one.
+ *
+ * A request gathers one document, and its response is a projection of that
+ * document alone. Views therefore cannot contradict each other: anything that
+ * is derived, such as readiness, a rating or the verdict, is derived once, when
+ * the document is gathered. A subsystem affects the verdict by raising an alarm
+ * (daemon/util/alarm_table.h). API thread only.
  */
 #ifndef TALLY_DAEMON_STATUS_STATUS_H
 #define TALLY_DAEMON_STATUS_STATUS_H
 
 #include "daemon/service/host.h"
+#include "daemon/status/verdict.h"
+#include "daemon/util/arena.h"
 
+struct status_member {
+	struct peer_info info;
+	char label[MSG_NAME_MAX + 1]; /* its name, or else its id */
+	/* As MEMBER in doc/API.md describes them. */
+	const char *role, *state, *status, *lag_verdict;
+};
+
+struct status_alarm {
+	const struct status_member *member;
+	struct msg_alarm alarm;
+};
+
+/* Each depth includes those before it. The remaining fields are zero. */
+enum status_depth { STATUS_READINESS, STATUS_VERDICT, STATUS_DASHBOARD };
+
+struct status {
+	/* --- STATUS_READINESS */
+	const struct conf *conf;
+	bool is_started; /* false until host_connect: there is no Raft state */
+	bool is_standalone, is_serving, is_joining, is_copying, has_leader;
+	const char *unready; /* why /readyz fails, or NULL */
+	const char *role;
+	int64_t uptime_s;
+	unsigned copy_percent;
+	struct node_view node;
+	struct peer_self peer;
+	struct status_member *members;
+	size_t n_members;
+	/* Never NULL. A node that is not a member is described as a spare. */
+	const struct status_member *self;
+	const struct status_member *leader; /* has id 0 if there is none */
+	bool is_member;
+
+	/* --- STATUS_VERDICT */
+	tally_nsec real_ns;
+	uint8_t cluster_id[STORE_CLUSTER_ID_LEN];
+	unsigned voters, failures_tolerated;
+	unsigned healthy_voters;  /* up to date, and not known to lack chunks */
+	unsigned complete_voters; /* up to date, and known to have all chunks */
+	bool awaits_chunks; /* all voters are up to date, but not complete */
+	int64_t max_lag_ms; /* among the members that replicate */
+	uint64_t max_lag_entries;
+	struct apply_view apply;
+	struct store_state store; /* zero without a transaction */
+	struct history_state history;
+	uint64_t history_oldest_s, file_bytes, blob_bytes, blob_total_bytes;
+	struct verdict_load load;
+	struct status_alarm *alarms; /* this node's come first */
+	size_t n_alarms;
+	const char *limiting_factor;
+	struct verdict verdict;
+
+	/* --- STATUS_DASHBOARD */
+	struct {
+		uint64_t active, idle, watches, store_readers;
+		const char *rating;
+	} connections;
+	struct status_keys { /* active and disabled, without aliases */
+		unsigned total, admin, readwrite, readonly;
+		bool is_partial; /* there may be more */
+	} keys;
+	uint64_t auth_failures;
+	struct {
+		uint64_t committed, aborted, unknown, locks;
+		const char *rating;
+	} writes;
+	struct {
+		bool has_last; /* the newest backup by any member */
+		uint64_t last_age_s, last_bytes, failed;
+		char archive[32]; /* its state */
+	} backups;
+	struct activity_recent *recent;
+};
+
+/* Samples the load, and announces changes of the verdict in the log and to the
+ * service manager. */
 extern const struct service status_service;
-struct status *status_of(struct host *h);
+struct activity *status_activity(struct host *h);
 
-/* Return the reason why /readyz fails, or NULL if the node is ready. The string
- * is valid until the next call. */
-const char *status_unready(struct status *s);
+/* Gather a document in arena. It borrows the configuration, so it is valid only
+ * in this turn of the event loop. Its cost does not depend on the number of
+ * entries. Without the read transaction t, it omits the store's state and the
+ * API keys. */
+const struct status *status_gather(struct host *h, enum status_depth depth,
+    struct store_txn *t, struct arena *arena);
+/* Copy the figures that other modules maintain to the metrics. */
+void status_update_metrics(struct host *h);
 
-/* Append the /status document (doc/API.md). t is a read transaction, which may
- * be NULL before host_connect. */
-void status_put_node(
-    struct status *s, struct store_txn *t, struct tally_buf *out);
-/* Append the /cluster document. Call only after host_connect. */
-void status_put_cluster(struct status *s, struct tally_buf *out);
-/* What the dashboard document includes. */
-struct status_dashboard {
-	struct store_txn *txn;     /* as for status_put_node */
-	struct archiver *archiver; /* may be NULL */
+/* The optional parts of the dashboard. */
+struct status_extras {
 	bool has_activity;
-	bool shows_tenants; /* in the activity */
+	bool has_tenants; /* in the activity */
 	uint64_t history_s;
 };
-/* Append the dashboard document (doc/API.md). */
-void status_put_dashboard(
-    struct status *s, const struct status_dashboard *d, struct tally_buf *out);
-/* Count a data request towards the busiest tenants. */
-void status_count_request(struct status *s, struct tally_bytes tenant);
-/* Append the alarm and member metrics in Prometheus text format. */
-void status_put_metrics(struct status *s, struct tally_buf *out);
+
+/* The views (doc/API.md) append to out, and report errors in out->err. These
+ * need STATUS_VERDICT, except for the dashboard. */
+
+void status_put_node(const struct status *s, struct tally_buf *out);
+/* Needs s->is_started. */
+void status_put_cluster(const struct status *s, struct tally_buf *out);
+void status_put_dashboard(const struct status *s,
+    const struct status_extras *extras, struct tally_buf *out);
+/* The alarms and the members, in Prometheus text format. */
+void status_put_metrics(const struct status *s, struct tally_buf *out);
 
 #endif

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The thresholds of the status model. */
+/* Derives the verdict from the status document. */
 #include <config.h>
 
 #include "daemon/status/verdict.h"
@@ -8,6 +8,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "daemon/status/status.h"
+#include "daemon/util/alarm.h"
 #include "wire/units.h"
 
 enum {
@@ -57,13 +59,13 @@ static void check_capacity(struct verdict *v, const struct verdict_load *l)
 		    l->connections >= l->max_connections
 			? "; new clients are refused"
 			: "");
-	if (l->disk_percent > HIGH_PERCENT)
+	if (l->disk_percent > HIGH_PERCENT && !l->is_disk_full)
 		verdict_add(v, VERDICT_WARNING, "disk_high", l->name,
 		    "enlarge the file system, or delete data and run `tally "
 		    "compact`",
 		    "the file system of the data directory is %.0f%% full",
 		    l->disk_percent);
-	if (l->store_percent > HIGH_PERCENT)
+	if (l->store_percent > HIGH_PERCENT && !l->is_store_full)
 		verdict_add(v, VERDICT_WARNING, "store_high", l->name,
 		    "delete data or raise max_store_bytes",
 		    "the store has reached %.0f%% of max_store_bytes",
@@ -112,17 +114,104 @@ void verdict_check_load(struct verdict *v, const struct verdict_load *l)
 		    units_count((double)l->api_keys).text);
 }
 
-void verdict_check_member(struct verdict *v, const struct peer_info *m)
+/* Only another member without a name is identified by its id. */
+static const char *subject(const struct status_member *m)
 {
+	return m->info.is_self ? m->info.name : m->label;
+}
+
+static void check_backlog(struct verdict *v, const struct status_member *member)
+{
+	const struct peer_info *m = &member->info;
+
 	/* Only a voter is expected to have caught up. */
 	if (m->lag_entries > BACKLOG_ENTRIES && m->role != MSG_ROLE_SPARE)
 		verdict_add(v,
 		    m->role == MSG_ROLE_VOTER ? VERDICT_WARNING
 					      : VERDICT_NOTICE,
-		    "backlog", m->name,
+		    "backlog", subject(member),
 		    "check the node's disk, load and network",
 		    "the replication log is growing: the node lacks %s entries",
 		    units_count((double)m->lag_entries).text);
+}
+
+void verdict_check_thresholds(struct verdict *v, const struct status *s)
+{
+	verdict_check_load(v, &s->load);
+	for (size_t i = 0; i < s->n_members; i++)
+		check_backlog(v, &s->members[i]);
+}
+
+static void check_alarm(
+    struct verdict *v, const struct status *s, const struct status_alarm *a)
+{
+	const struct peer_info *m = &a->member->info;
+	const char *kind = a->alarm.kind, *message = a->alarm.message;
+	const enum alarm_impact impact = alarm_impact(kind);
+	enum verdict_severity severity = VERDICT_WARNING;
+
+	if (impact == ALARM_HARMLESS ||
+	    (impact == ALARM_DEGRADES_VOTER && m->role != MSG_ROLE_VOTER))
+		severity = VERDICT_NOTICE;
+	else if (impact == ALARM_STOPS_NODE && m->is_self)
+		severity = VERDICT_CRITICAL;
+	if (m->is_self && !strcmp(kind, alarm_name(ALARM_NO_LEADER))) {
+		/* Without Raft, a node cannot tell whether there is one. */
+		if (!s->is_started)
+			return;
+		message = "there is no leader, so nothing can be written";
+	}
+	verdict_add(v, severity, kind, subject(a->member), alarm_action(kind),
+	    "%s", message);
+}
+
+static void check_redundancy(struct verdict *v, const struct status *s)
+{
+	if (s->awaits_chunks)
+		verdict_add(v, VERDICT_WARNING, "under_replicated", "",
+		    "wait; if this persists without an alarm, check the "
+		    "voters' volumes for blobs",
+		    "%u of %u voters are known to have every blob chunk",
+		    s->complete_voters, s->voters);
+	else if (!s->failures_tolerated)
+		verdict_add(v,
+		    s->healthy_voters < s->voters ? VERDICT_WARNING
+						  : VERDICT_NOTICE,
+		    "no_redundancy", "",
+		    "bring the cluster to three or more healthy voters",
+		    "%u of %u voters are healthy; one more failure stops "
+		    "writes",
+		    s->healthy_voters, s->voters);
+}
+
+static bool explains_unready(const struct verdict *v, const char *name)
+{
+	for (size_t i = 0; i < v->n; i++)
+		if (v->reasons[i].severity > VERDICT_NOTICE &&
+		    !strcmp(v->reasons[i].name, name))
+			return true;
+	return false;
+}
+
+void verdict_judge(struct verdict *v, const struct status *s)
+{
+	const char *name = subject(s->self);
+
+	if (!s->is_serving)
+		verdict_add(v, VERDICT_CRITICAL, "not_serving", name,
+		    "use another member; if this persists, see the node's log",
+		    "%s", s->unready);
+	for (size_t i = 0; i < s->n_alarms; i++)
+		check_alarm(v, s, &s->alarms[i]);
+	if (!s->is_started)
+		return;
+	if (s->unready && !explains_unready(v, name))
+		verdict_add(v, VERDICT_WARNING, "not_ready", name,
+		    "use another member until `tally health` succeeds", "%s",
+		    s->unready);
+	if (s->has_leader && s->voters > 1)
+		check_redundancy(v, s);
+	verdict_check_thresholds(v, s);
 }
 
 const char *verdict_name(const struct verdict *v)

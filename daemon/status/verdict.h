@@ -9,6 +9,8 @@
 #include "daemon/cluster/peer.h"
 #include "daemon/status/activity.h"
 
+struct status;
+
 /* The verdict follows from the most severe reason. */
 enum verdict_severity {
 	VERDICT_NOTICE,   /* healthy */
@@ -40,6 +42,7 @@ struct verdict_load {
 	const char *name;
 	struct activity_window minute;
 	double memory_percent, disk_percent, store_percent;
+	bool is_disk_full, is_store_full; /* then there is an alarm instead */
 	uint64_t connections, max_connections;
 	uint64_t active_writes;
 	uint64_t sessions, api_keys;
@@ -51,7 +54,9 @@ void verdict_add(struct verdict *v, enum verdict_severity severity,
     ...) TALLY_PRINTF(6, 7);
 /* Add a reason for each threshold that is exceeded. */
 void verdict_check_load(struct verdict *v, const struct verdict_load *load);
-void verdict_check_member(struct verdict *v, const struct peer_info *m);
+void verdict_check_thresholds(struct verdict *v, const struct status *s);
+/* Add all reasons: those of readiness, alarms, redundancy and thresholds. */
+void verdict_judge(struct verdict *v, const struct status *s);
 
 /* Return "healthy", "degraded" or "unavailable". */
 const char *verdict_name(const struct verdict *v);

@@ -4,12 +4,12 @@
 
 #include "daemon/ui/screen.h"
 
-#include <cjson/cJSON.h>
 #include <ctype.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text.h"
 #include "wire/units.h"
 
 enum {
@@ -23,7 +23,6 @@ enum {
 struct screen {
 	struct tally_buf *out;
 	bool is_ascii;
-	const cJSON *doc, *node;
 	int above; /* panels in the previous band; 0 at the top */
 };
 
@@ -33,35 +32,9 @@ struct panel {
 	int n;
 };
 
-/* --- the document */
-
-static const cJSON *get(const cJSON *object, const char *name)
-{
-	return cJSON_GetObjectItemCaseSensitive(object, name);
-}
-
-static double number(const cJSON *object, const char *name)
-{
-	const cJSON *item = get(object, name);
-
-	return cJSON_IsNumber(item) ? item->valuedouble : 0;
-}
-
-static const char *text(const cJSON *object, const char *name)
-{
-	const char *value = cJSON_GetStringValue(get(object, name));
-
-	return value ? value : "";
-}
-
-static const char *text_or(const cJSON *object, const char *a, const char *b)
-{
-	return *text(object, a) ? text(object, a) : text(object, b);
-}
-
-#define COUNT(object, name) units_count(number(object, name)).text
-#define BYTES(object, name) units_bytes(number(object, name)).text
-#define MS(object, name) units_ms(number(object, name)).text
+#define COUNT(n) units_count((double)(n)).text
+#define BYTES(n) units_bytes((double)(n)).text
+#define MS(n) units_ms((double)(n)).text
 
 /* --- drawing */
 
@@ -196,189 +169,169 @@ static void put_next_step(const struct screen *s, const char *action)
 		put_line(s, "%s%s", label, action);
 }
 
-static void put_header(const struct screen *s)
+static void put_header(const struct screen *s, const struct status *d)
 {
-	const cJSON *r, *reasons = get(s->node, "reasons");
-	const char *now = text(s->node, "timestamp");
-	const int more = cJSON_GetArraySize(reasons) - REASONS_MAX;
-	char left[CELL_MAX], right[CELL_MAX], verdict[16];
-	int shown = 0;
+	const int more = (int)d->verdict.n - REASONS_MAX;
+	const char *left = "TallyFS " PACKAGE_VERSION;
+	char right[CELL_MAX], verdict[16], now[32];
 
 	(void)snprintf(
-	    verdict, sizeof(verdict), "%s", text(s->node, "verdict"));
+	    verdict, sizeof(verdict), "%s", verdict_name(&d->verdict));
 	for (char *c = verdict; *c; c++)
 		*c = (char)toupper((unsigned char)*c);
-	(void)snprintf(
-	    left, sizeof(left), "TallyFS %s", text(s->node, "version"));
+	tally_clock_rfc3339(d->real_ns, now);
 	(void)snprintf(right, sizeof(right), "Uptime: %s (%.10s %.8s UTC)",
-	    units_duration(number(s->node, "uptime_s")).text, now,
-	    strlen(now) > 11 ? now + 11 : "");
+	    units_duration((double)d->uptime_s).text, now, now + 11);
 	put_line(s, "%s%*s", left, WIDTH - (int)strlen(left), right);
 	(void)snprintf(right, sizeof(right), "; %d more %s in `tally status`",
 	    more, more == 1 ? "reason" : "reasons");
-	put_line(s, "%s  %s, %s%s", verdict,
-	    text_or(s->node, "name", "node_id"), text(s->node, "role"),
+	put_line(s, "%s  %s, %s%s", verdict, d->self->label, d->role,
 	    more > 0 ? right : "");
-	cJSON_ArrayForEach(r, reasons)
-	{
-		if (shown++ == REASONS_MAX)
-			break;
-		put_line(s, "%s: %s%s%s", text(r, "severity"), text(r, "name"),
-		    *text(r, "name") ? ": " : "", text(r, "message"));
-		put_next_step(s, text(r, "action"));
+	for (size_t i = 0; i < d->verdict.n && i < REASONS_MAX; i++) {
+		const struct verdict_reason *r = &d->verdict.reasons[i];
+
+		put_line(s, "%s: %s%s%s", verdict_severity_name(r->severity),
+		    r->name, *r->name ? ": " : "", r->message);
+		put_next_step(s, r->action);
 	}
 }
 
-static void put_activity(struct screen *s)
+static void put_activity(
+    struct screen *s, const struct status *d, bool has_tenants)
 {
-	const cJSON *t, *a = get(s->doc, "activity");
+	const struct activity_window *a = &d->recent->window;
 	struct panel p[2] = {
 	    {.title = "ACTIVITY"}, {.title = "BUSIEST TENANTS"}};
 
-	row(&p[0], "Rate     %s reads/s, %s writes/s", COUNT(a, "reads_per_s"),
-	    COUNT(a, "writes_per_s"));
-	if (get(a, "p50_ms"))
-		row(&p[0], "Latency  p50 %s, p99 %s", MS(a, "p50_ms"),
-		    MS(a, "p99_ms"));
+	row(&p[0], "Rate     %s reads/s, %s writes/s", COUNT(a->reads_per_s),
+	    COUNT(a->writes_per_s));
+	if (a->timed > 0)
+		row(&p[0], "Latency  p50 %s, p99 %s", MS(a->p50_ms),
+		    MS(a->p99_ms));
 	else
 		row(&p[0], "Latency  no requests");
 	row(&p[0], "Errors   %s/s server, %s/s client",
-	    COUNT(a, "server_errors_per_s"), COUNT(a, "client_errors_per_s"));
-	row(&p[0], "Process  CPU %.0f%%, memory %.0f%%",
-	    number(a, "cpu_percent"), number(a, "memory_percent"));
+	    COUNT(a->server_errors_per_s), COUNT(a->client_errors_per_s));
+	row(&p[0], "Process  CPU %.0f%%, memory %.0f%%", a->cpu_percent,
+	    d->load.memory_percent);
 	/* Large rates need the space that the label takes. */
 	if (strlen(p[0].rows[0]) > (WIDTH - 1) / 2 - 3)
 		memmove(p[0].rows[0], p[0].rows[0] + 9, CELL_MAX - 9);
-	cJSON_ArrayForEach(t, get(a, "tenants"))
-	{
-		if (p[1].n < p[0].n)
-			row(&p[1], "%-22.22s %11s/s", text(t, "tenant"),
-			    COUNT(t, "requests_per_s"));
+	for (size_t i = 0;
+	     has_tenants && i < d->recent->n_busiest && p[1].n < p[0].n; i++) {
+		const struct activity_tenant *t = &d->recent->busiest[i];
+		const int len = tally_json_can(tally_bytes(t->name, t->len))
+				    ? (int)t->len
+				    : 0;
+
+		row(&p[1], "%-22.*s %11s/s", len < 22 ? len : 22,
+		    (const char *)t->name, COUNT(t->requests_per_s));
 	}
 	if (!p[1].n)
 		row(&p[1], "%s",
-		    get(a, "tenants") ? "No recent requests"
-				      : "Shown only to administrators");
+		    has_tenants ? "No recent requests"
+				: "Shown only to administrators");
 	put_band(s, p, 2);
 }
 
-static void put_capacity(struct screen *s)
+static void put_capacity(struct screen *s, const struct status *d)
 {
-	const cJSON *store = get(s->node, "store"),
-		    *disk = get(s->node, "disk");
-	const cJSON *c = get(s->doc, "connections");
-	const double percent = number(c, "open") * 100 / number(c, "max");
+	const struct verdict_load *l = &d->load;
+	const double percent =
+	    (double)l->connections * 100 / (double)l->max_connections;
 	struct panel p[2] = {{.title = "STORE"}, {.title = "CONNECTIONS"}};
 
-	row(&p[0], "Entries  %s", COUNT(store, "entries"));
-	row(&p[0], "Size     %s of %s", BYTES(store, "bytes"),
-	    BYTES(store, "max_bytes"));
-	row(&p[0], "Blobs    %s", BYTES(get(s->node, "blobs"), "bytes"));
-	row(&p[0], "Disk     %s %s free",
-	    bar(s, number(disk, "used_percent")).text,
-	    BYTES(disk, "free_bytes"));
-	row(&p[1], "Open     %s of %s", COUNT(c, "open"), COUNT(c, "max"));
-	row(&p[1], "Active   %s (%s idle)", COUNT(c, "active"),
-	    COUNT(c, "idle"));
+	row(&p[0], "Entries  %s", COUNT(d->store.entries));
+	row(&p[0], "Size     %s of %s", BYTES(d->store.bytes),
+	    BYTES(d->conf->max_store_bytes));
+	row(&p[0], "Blobs    %s", BYTES(d->blob_bytes));
+	row(&p[0], "Disk     %s %s free", bar(s, l->disk_percent).text,
+	    BYTES(d->node.disk_free));
+	row(&p[1], "Open     %s of %s", COUNT(l->connections),
+	    COUNT(l->max_connections));
+	row(&p[1], "Active   %s (%s idle)", COUNT(d->connections.active),
+	    COUNT(d->connections.idle));
 	row(&p[1], "Readers  %s in LMDB, %s watching",
-	    COUNT(c, "store_readers"), COUNT(c, "watches"));
+	    COUNT(d->connections.store_readers), COUNT(d->connections.watches));
 	row(&p[1], "In use   %s %.0f%% %s", bar(s, percent).text, percent,
-	    text(c, "rating"));
+	    d->connections.rating);
 	put_band(s, p, 2);
 }
 
-static void member_row(struct panel *p, const cJSON *m)
+static void member_row(struct panel *p, const struct status_member *m)
 {
-	const bool is_leader = strcmp(text(m, "state"), "leader") == 0;
+	const bool is_leader = strcmp(m->state, "leader") == 0;
 	char lag[CELL_MAX] = "";
 
-	if (strcmp(text(m, "lag_verdict"), "unknown") != 0)
-		(void)snprintf(lag, sizeof(lag), "lag %s (%s)", MS(m, "lag_ms"),
-		    text(m, "lag_verdict"));
-	row(p, "%-20.20s %-8s %-13s %s", text_or(m, "name", "id"),
-	    is_leader ? "leader" : text(m, "role"), text(m, "status"), lag);
+	if (strcmp(m->lag_verdict, "unknown") != 0)
+		(void)snprintf(lag, sizeof(lag), "lag %s (%s)",
+		    MS(m->info.lag_ms), m->lag_verdict);
+	row(p, "%-20.20s %-8s %-13s %s", m->label,
+	    is_leader ? "leader" : m->role, m->status, lag);
 }
 
-static void put_replication(struct screen *s)
+static void put_replication(struct screen *s, const struct status *d)
 {
-	const cJSON *m, *members = get(get(s->doc, "cluster"), "members");
-	const int n = cJSON_GetArraySize(members);
-	const int shown = n < ROWS_MAX ? n : ROWS_MAX - 2;
-	const double tolerated = number(s->node, "failures_tolerated");
+	const size_t n = d->n_members, shown = n < ROWS_MAX ? n : ROWS_MAX - 2;
 	struct panel p = {.title = "REPLICATION"};
 
-	if (cJSON_IsTrue(get(s->doc, "standalone"))) {
+	if (d->is_standalone) {
 		row(&p, "Revision %s on a standalone node",
-		    COUNT(s->node, "revision"));
+		    COUNT(d->store.revision));
 		put_band(s, &p, 1);
 		return;
 	}
-	row(&p, "Revision %s, log %s, max lag %s, tolerates %.0f failure%s",
-	    COUNT(s->node, "revision"),
-	    BYTES(get(s->node, "store"), "log_bytes"),
-	    MS(s->node, "max_lag_ms"), tolerated, tolerated == 1 ? "" : "s");
-	cJSON_ArrayForEach(m, members)
-	{
-		if (p.n <= shown)
-			member_row(&p, m);
-	}
+	row(&p, "Revision %s, log %s, max lag %s, tolerates %u failure%s",
+	    COUNT(d->store.revision), BYTES(d->node.log_bytes),
+	    MS(d->max_lag_ms), d->failures_tolerated,
+	    d->failures_tolerated == 1 ? "" : "s");
+	for (size_t i = 0; i < shown; i++)
+		member_row(&p, &d->members[i]);
 	if (n > shown)
-		row(&p, "and %d more; see `tally member list`", n - shown);
+		row(&p, "and %zu more; see `tally member list`", n - shown);
 	put_band(s, &p, 1);
 }
 
-static void put_services(struct screen *s)
+static void put_services(struct screen *s, const struct status *d)
 {
-	const cJSON *a = get(s->doc, "authentication");
-	const cJSON *t = get(s->doc, "transactions");
-	const cJSON *b = get(s->doc, "backups");
 	struct panel p[3] = {{.title = "AUTHENTICATION"},
 	    {.title = "TRANSACTIONS"}, {.title = "BACKUPS"}};
 
-	row(&p[0], "Admin keys  %s", COUNT(a, "admin"));
-	row(&p[0], "Read-write  %s%s", COUNT(a, "readwrite"),
-	    cJSON_IsTrue(get(a, "partial")) ? "+" : "");
-	row(&p[0], "Read-only   %s", COUNT(a, "readonly"));
-	row(&p[0], "Sessions    %s", COUNT(a, "sessions"));
-	row(&p[1], "Active    %s (%s)", COUNT(t, "active"), text(t, "rating"));
-	row(&p[1], "Committed %s", COUNT(t, "committed"));
-	row(&p[1], "Aborted   %s", COUNT(t, "aborted"));
-	row(&p[1], "Locks     %s", COUNT(t, "locks"));
-	if (get(b, "last_age_s")) {
+	row(&p[0], "Admin keys  %s", COUNT(d->keys.admin));
+	row(&p[0], "Read-write  %s%s", COUNT(d->keys.readwrite),
+	    d->keys.is_partial ? "+" : "");
+	row(&p[0], "Read-only   %s", COUNT(d->keys.readonly));
+	row(&p[0], "Sessions    %s", COUNT(d->load.sessions));
+	row(&p[1], "Active    %s (%s)", COUNT(d->load.active_writes),
+	    d->writes.rating);
+	row(&p[1], "Committed %s", COUNT(d->writes.committed));
+	row(&p[1], "Aborted   %s", COUNT(d->writes.aborted));
+	row(&p[1], "Locks     %s", COUNT(d->writes.locks));
+	if (d->backups.has_last) {
 		row(&p[2], "Last     %s ago",
-		    units_duration(number(b, "last_age_s")).text);
-		row(&p[2], "Size     %s", BYTES(b, "last_bytes"));
+		    units_duration((double)d->backups.last_age_s).text);
+		row(&p[2], "Size     %s", BYTES(d->backups.last_bytes));
 	} else {
 		row(&p[2], "Last     none known");
 	}
 	row(&p[2], "Schedule %s",
-	    *text(b, "schedule") ? text(b, "schedule") : "none");
-	row(&p[2], "Archive  %s", text(b, "archive"));
+	    *d->conf->backup.schedule ? d->conf->backup.schedule : "none");
+	row(&p[2], "Archive  %s", d->backups.archive);
 	put_band(s, p, 3);
 }
 
-int screen_draw(
-    struct tally_bytes document, bool is_ascii, struct tally_buf *out)
+void screen_draw(const struct status *doc, const struct status_extras *extras,
+    bool is_ascii, struct tally_buf *out)
 {
-	cJSON *doc =
-	    cJSON_ParseWithLength((const char *)document.p, document.len);
-	struct screen s = {.out = out,
-	    .is_ascii = is_ascii,
-	    .doc = doc,
-	    .node = get(doc, "node")};
+	struct screen s = {.out = out, .is_ascii = is_ascii};
 
-	if (!doc)
-		return TALLY_ENOMEM;
-	put_header(&s);
-	/* A node that is still joining has no figures. */
-	if (get(doc, "cluster")) {
-		if (get(doc, "activity"))
-			put_activity(&s);
-		put_capacity(&s);
-		put_replication(&s);
-		put_services(&s);
-		put_rule(&s, NULL, 0);
-	}
-	cJSON_Delete(doc);
-	return out->err;
+	put_header(&s, doc);
+	if (!doc->is_started)
+		return;
+	if (extras->has_activity)
+		put_activity(&s, doc, extras->has_tenants);
+	put_capacity(&s, doc);
+	put_replication(&s, doc);
+	put_services(&s, doc);
+	put_rule(&s, NULL, 0);
 }

@@ -5,12 +5,12 @@
 #ifndef TALLY_DAEMON_UI_SCREEN_H
 #define TALLY_DAEMON_UI_SCREEN_H
 
-#include "base/buf.h"
+#include "daemon/status/status.h"
 
-/* Append a drawing of the document that status_put_dashboard has produced, in
- * UTF-8 or ASCII. It has at most 79 columns and, unless the document includes
- * activity, at most 24 lines. Returns 0, TALLY_ENOMEM or out->err. */
-int screen_draw(struct tally_bytes document, bool is_ascii,
-    struct tally_buf *out) TALLY_MUST_CHECK;
+/* Append a drawing of a STATUS_DASHBOARD document, in UTF-8 or ASCII. It has at
+ * most 79 columns and, without activity, at most 24 lines. Errors are reported
+ * in out->err. */
+void screen_draw(const struct status *doc, const struct status_extras *extras,
+    bool is_ascii, struct tally_buf *out);
 
 #endif

@@ -12,11 +12,12 @@
 
 #include "base/log.h"
 
-static const struct {
+static const struct alarm_row {
 	const char *name;
 	const char *action;
+	enum alarm_impact impact;
 } alarm_table[ALARM_KINDS] = {
-#define X(id, name, action) {name, action},
+#define X(id, name_, ...) {.name = name_, .action = __VA_ARGS__},
 #include "daemon/util/alarm_table.h"
 #undef X
 };
@@ -72,10 +73,23 @@ const char *alarm_name(enum alarm_kind kind)
 	return alarm_table[kind].name;
 }
 
-const char *alarm_action(const char *name)
+static const struct alarm_row *find_row(const char *name)
 {
+	static const struct alarm_row unknown = {
+	    .action = "check the node's log"};
+
 	for (int i = 0; i < ALARM_KINDS; i++)
 		if (strcmp(alarm_table[i].name, name) == 0)
-			return alarm_table[i].action;
-	return "check the node's log";
+			return &alarm_table[i];
+	return &unknown;
+}
+
+const char *alarm_action(const char *name)
+{
+	return find_row(name)->action;
+}
+
+enum alarm_impact alarm_impact(const char *name)
+{
+	return find_row(name)->impact;
 }

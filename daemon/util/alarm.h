@@ -13,10 +13,19 @@
 #include "base/err.h"
 
 enum alarm_kind {
-#define X(id, name, action) ALARM_##id,
+#define X(id, ...) ALARM_##id,
 #include "daemon/util/alarm_table.h"
 #undef X
 	ALARM_KINDS
+};
+
+/* The effect of an alarm on the verdict. */
+enum alarm_impact {
+	ALARM_DEGRADES,
+	ALARM_DEGRADES_VOTER, /* on any other member, it is harmless */
+	ALARM_STOPS_NODE, /* that node is unavailable, and the others degraded
+			   */
+	ALARM_HARMLESS,
 };
 
 enum { ALARM_MESSAGE_MAX = 255 };
@@ -32,8 +41,9 @@ void alarm_clear(enum alarm_kind kind);
 bool alarm_get(enum alarm_kind kind, char *out);
 
 const char *alarm_name(enum alarm_kind kind);
-/* Return the next step for the named alarm, which may come from a newer node.
- */
+/* Return the next step for the named alarm, or its impact. The name may come
+ * from a newer node. */
 const char *alarm_action(const char *name);
+enum alarm_impact alarm_impact(const char *name);
 
 #endif

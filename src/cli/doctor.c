@@ -363,6 +363,40 @@ static void doctor_alarms(struct doctor *x, const cJSON *status)
 		doctor_report(x, DOCTOR_OK, "no alarm is active");
 }
 
+static bool has_alarm(const cJSON *status, const char *kind)
+{
+	const cJSON *a;
+
+	cJSON_ArrayForEach(a, cJSON_GetObjectItem(status, "alarm_details"))
+	{
+		if (!strcmp(text_of(a, "kind"), kind))
+			return true;
+	}
+	return false;
+}
+
+/* Report the verdict, and those of its causes that are not alarms. */
+static void doctor_verdict(struct doctor *x, const cJSON *status)
+{
+	const char *verdict = text_of(status, "verdict");
+	const cJSON *r;
+
+	if (*verdict) /* a tenant's API key receives none */
+		doctor_report(x,
+		    strcmp(verdict, "healthy") ? DOCTOR_WARN : DOCTOR_OK,
+		    "the status is %s", verdict);
+	cJSON_ArrayForEach(r, cJSON_GetObjectItem(status, "reasons"))
+	{
+		if (!strcmp(text_of(r, "severity"), "warning") &&
+		    !has_alarm(status, text_of(r, "kind")))
+			doctor_report(x, DOCTOR_WARN, "%s%s%s: %s; %s",
+			    text_of(r, "kind"),
+			    *text_of(r, "name") ? " on " : "",
+			    text_of(r, "name"), text_of(r, "message"),
+			    text_of(r, "action"));
+	}
+}
+
 static void doctor_voters(struct doctor *x, const cJSON *status)
 {
 	double voters = number_of(status, "voters");
@@ -413,6 +447,7 @@ static void doctor_cluster(struct doctor *x)
 	if (!status)
 		return;
 	doctor_version(x, status);
+	doctor_verdict(x, status);
 	doctor_alarms(x, status);
 	doctor_voters(x, status);
 	if (number_of(status, "members") > 1)

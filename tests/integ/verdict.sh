@@ -63,8 +63,33 @@ shows 1 '^warning +connections_high on n1: 1[89] of 20 client connections'
 shows 1 'Next step: close idle clients'
 logged 1 'threshold exceeded.*connections_high'
 wait_for grep -q '^STATUS=degraded, .*: connections_high on n1$' "$work/notified"
+on 1 doctor | grep '^WARN connections_high on n1: .*; close idle clients' ||
+	fail "doctor omits the threshold"
 kill "$clients"
 wait_for status_has 1 'all(.reasons[]; .kind != "connections_high")'
+
+# --- an alarm of another member appears in every view
+view() { # PATH
+	curl -fsS --unix-socket "$work/n1/sock" "http://tally$1"
+}
+id=$(on 2 --json status | jq -r .node_id)
+on 2 drain
+wait_for status_has 1 '.verdict == "degraded" and any(.reasons[]; .kind == "draining" and .name == "n2")'
+shows 1 '^warning +draining on n2: '
+on 1 doctor >"$work/out"
+view /dashboard >>"$work/out"
+view /metrics >>"$work/out"
+for line in '^WARN the status is degraded$' '^WARN alarm draining on n2 ' \
+	'^DEGRADED  n1, ' '^warning: n2: ' "^tally_alarm{kind=.draining.,id=.$id.,name=.n2.} 1" \
+	"^tally_peer_up{id=.$id.} 1" "^tally_peer_match_index{id=.$id.} [1-9]" \
+	'^# TYPE tally_staleness_seconds gauge'; do
+	grep -q "$line" "$work/out" || fail "no $line in: $(cat "$work/out")"
+done
+view '/dashboard?format=json' | jq -e --arg alarm "draining:$id" '
+	.node.verdict == "degraded" and any(.node.alarms[]; . == $alarm) and
+	.node.alarm_details == .cluster.alarm_details'
+wait_for grep -q '^STATUS=degraded, .*: draining on n2$' "$work/notified"
+on 2 undrain
 
 # --- a lost member, and a lost quorum
 crash 3

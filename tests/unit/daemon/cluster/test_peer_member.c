@@ -373,23 +373,12 @@ START_TEST(silent_node_is_not_shown_as_leader)
 }
 END_TEST
 
-START_TEST(members_have_metrics)
+START_TEST(members_report_their_progress)
 {
-	struct tally_buf b;
-
 	peers_open(2, -1);
 	peers_meet(2);
-	tally_buf_init(&b, 1 << 20);
-	peer_metrics(peers[0].peer, &b);
-	tally_buf_u8(&b, 0);
-	ck_assert_int_eq(b.err, 0);
-	ck_assert_ptr_nonnull(
-	    strstr((char *)b.p, "tally_peer_match_index{id=\"2\"} 10\n"));
-	ck_assert_ptr_nonnull(
-	    strstr((char *)b.p, "tally_peer_up{id=\"2\"} 1\n"));
-	ck_assert_ptr_nonnull(
-	    strstr((char *)b.p, "# TYPE tally_staleness_seconds gauge\n"));
-	tally_buf_fini(&b);
+	ck_assert_uint_eq(info_of(0, 1).match_index, 10);
+	ck_assert_int_ne(info_of(0, 1).state, PEER_UNREACHABLE);
 }
 END_TEST
 
@@ -729,7 +718,7 @@ int main(void)
 	    bootstrap_node_records_membership,
 	    members_are_described,
 	    silent_node_is_not_shown_as_leader,
-	    members_have_metrics,
+	    members_report_their_progress,
 	    addresses_are_learned,
 	    moved_node_is_found_by_contacts,
 	    moved_node_is_found_by_gossip,

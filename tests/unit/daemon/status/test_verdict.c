@@ -3,7 +3,8 @@
 
 #include "lib/run.h"
 
-#include "daemon/status/verdict.h"
+#include "daemon/status/status.h"
+#include "daemon/util/alarm.h"
 #include "wire/units.h"
 
 /* Every figure is at its threshold, but not above. */
@@ -54,19 +55,78 @@ START_TEST(each_threshold_has_its_reason)
 }
 END_TEST
 
+/* A healthy cluster, as n1 sees it. */
+static struct status cluster(struct status_member members[2])
+{
+	members[0] = (struct status_member){.info = {.id = 1,
+						.name = "n1",
+						.role = MSG_ROLE_VOTER,
+						.is_self = true},
+	    .label = "n1"};
+	members[1] = (struct status_member){
+	    .info = {.id = 2, .name = "n2", .role = MSG_ROLE_VOTER},
+	    .label = "n2"};
+	return (struct status){.is_started = true,
+	    .is_serving = true,
+	    .members = members,
+	    .n_members = 2,
+	    .self = members,
+	    .load = limit};
+}
+
 START_TEST(backlog_names_the_slow_member)
 {
-	struct peer_info m = {
-	    .name = "n2", .role = MSG_ROLE_VOTER, .lag_entries = 10000};
+	struct status_member m[2];
+	struct status s = cluster(m);
 	struct verdict v = {.n = 0};
 
-	verdict_check_member(&v, &m);
+	m[1].info.lag_entries = 10000;
+	verdict_judge(&v, &s);
 	ck_assert_uint_eq(v.n, 0);
-	m.lag_entries++;
-	verdict_check_member(&v, &m);
+	m[1].info.lag_entries++;
+	verdict_judge(&v, &s);
 	ck_assert_str_eq(verdict_name(&v), "degraded");
 	ck_assert_str_eq(v.reasons[0].name, "n2");
 	ck_assert_ptr_nonnull(strstr(v.reasons[0].message, "10,001"));
+}
+END_TEST
+
+static void expect_alarm(
+    const char *kind, int member, enum msg_role role, const char *name)
+{
+	struct status_member m[2];
+	struct status s = cluster(m);
+	struct status_alarm a = {.member = &m[member]};
+
+	(void)snprintf(a.alarm.kind, sizeof(a.alarm.kind), "%s", kind);
+	m[member].info.role = role;
+	s.alarms = &a;
+	s.n_alarms = 1;
+	verdict_judge(&s.verdict, &s);
+	ck_assert_uint_eq(s.verdict.n, 1);
+	ck_assert_str_eq(s.verdict.reasons[0].kind, kind);
+	ck_assert_str_eq(s.verdict.reasons[0].name, m[member].label);
+	ck_assert_str_eq(verdict_name(&s.verdict), name);
+}
+
+START_TEST(alarms_of_any_member_reach_the_verdict)
+{
+	for (enum alarm_kind k = 0; k < ALARM_KINDS; k++) {
+		const char *kind = alarm_name(k);
+		const char *name = alarm_impact(kind) == ALARM_HARMLESS
+				       ? "healthy"
+				       : "degraded";
+		const bool stops =
+		    k == ALARM_NO_LEADER || k == ALARM_DISK_STALLED;
+
+		expect_alarm(
+		    kind, 0, MSG_ROLE_VOTER, stops ? "unavailable" : name);
+		expect_alarm(kind, 1, MSG_ROLE_VOTER, name);
+		expect_alarm(kind, 1, MSG_ROLE_STANDBY,
+		    k == ALARM_CHUNK_MISSING ? "healthy" : name);
+	}
+	expect_alarm("compacting", 1, MSG_ROLE_VOTER, "healthy");
+	expect_alarm("of_a_newer_release", 1, MSG_ROLE_VOTER, "degraded");
 }
 END_TEST
 
@@ -119,8 +179,10 @@ END_TEST
 int main(void)
 {
 	const TTest *tests[] = {each_threshold_has_its_reason,
-	    backlog_names_the_slow_member, a_full_list_retains_the_most_severe,
-	    ratings_change_at_their_bounds, figures_have_units};
+	    backlog_names_the_slow_member,
+	    alarms_of_any_member_reach_the_verdict,
+	    a_full_list_retains_the_most_severe, ratings_change_at_their_bounds,
+	    figures_have_units};
 
 	return RUN_TESTS("verdict", tests);
 }
