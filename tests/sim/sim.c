@@ -185,6 +185,7 @@ static void sim_heal(void)
 	for (unsigned i = 0; i < SIM_NODES; i++) {
 		struct simio_server *s = &sim->io.servers[i];
 
+		s->freeze_in = 0; /* first, because starting may write */
 		if (s->is_frozen)
 			sim_stop(i);
 		if (!s->is_up)
@@ -192,7 +193,6 @@ static void sim_heal(void)
 		s->disk_ms = 5;
 		s->net_ms = 10;
 		s->loss = 0;
-		s->freeze_in = 0;
 		s->hang_until = 0;
 	}
 }
