@@ -61,6 +61,11 @@ test_switching_off_and_on_moves_the_beginning() {
 	expect_history 1 '.enabled and .first_revision == .revision'
 	first=$(on 1 history status --json | jq -r .first_time)
 	expect_status 0 on 1 get k --at "$first"
+	on 1 set k later
+	for field in first_time first_revision; do
+		first=$(on 2 history status --json | jq -r ".$field")
+		[ "$(on 3 get k --at "$first")" = 3 ] || fail "not 3 at $first"
+	done
 }
 
 test_a_quiet_cluster_trims_by_age() {
