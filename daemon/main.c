@@ -164,7 +164,9 @@ static int main_apply(struct daemon *d, struct tally_errmsg *msg)
 	    .on_visible = host_on_progress,
 	    .arg = d->host,
 	    .on_blocked = on_blocked,
-	    .reserve = d->reserve};
+	    .reserve = d->reserve,
+	    .low_free_bytes =
+		d->conf.min_free_bytes + 2 * (uint64_t)DISK_SPACE_LOG_BYTES};
 	int err = apply_new(&ao, &d->apply);
 
 	return err ? tally_fail(
@@ -460,8 +462,7 @@ static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
 	    /* Refuse blobs before other writes: deleted chunks are freed
 	     * late. */
 	    .min_free_bytes = MAIN_BLOBS_FREE * d->conf.min_free_bytes,
-	    .store_free_bytes =
-		d->conf.min_free_bytes + 2 * (uint64_t)DISK_SPACE_LOG_BYTES,
+	    .store_free_bytes = d->conf.min_free_bytes + DISK_SPACE_LOG_BYTES,
 	    .grace_s = d->conf.blobs.grace_s,
 	    .scrub_s = d->conf.blobs.scrub_s,
 	    .on_accepted = host_on_job_accepted,

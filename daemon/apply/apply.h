@@ -87,7 +87,7 @@ struct proposal_batch {
 
 struct apply_opts {
 	struct store *store;
-	const char *store_path;   /* for messages */
+	const char *store_path;   /* of its directory */
 	unsigned commit_delay_us; /* between commits while readers are active */
 	/* Called on the apply thread. on_results takes ownership of b. */
 	void (*on_results)(struct proposal_batch *b, void *arg);
@@ -95,6 +95,7 @@ struct apply_opts {
 	void *arg;
 	void (*on_blocked)(void); /* apply_blocked has changed; may be NULL */
 	struct reserve *reserve;  /* released when the disk is full */
+	uint64_t low_free_bytes;  /* below it, holes are not left filled */
 };
 
 /* Start the apply thread at the store's applied index. */
@@ -183,7 +184,7 @@ struct apply_view {
 	uint64_t written_bytes;
 	uint64_t committed_bytes;
 	uint64_t live_bytes;     /* pages that hold data */
-	uint64_t reusable_bytes; /* free pages within the file */
+	uint64_t reusable_bytes; /* free pages that occupy the disk */
 	uint64_t entries;
 	uint64_t cache_bytes;
 	int64_t next_expiry_ms; /* 0 = nothing expires */

@@ -115,8 +115,9 @@ bool blob_may_collect(struct blob *b);
 
 /* --- space.c */
 
-/* Trim the history and collect chunks until want bytes are free. Returns false
- * if that is not possible. Blocks for up to several seconds. */
+/* Release the store's free pages and trim the history until want bytes are free
+ * for chunks. Returns false if that is not possible. Blocks for up to several
+ * seconds. */
 bool blob_make_space(struct blob *b, uint64_t want);
 /* Do so for the store while its disk is full. Call once per second. */
 void blob_space_tick(struct blob *b);

@@ -235,6 +235,7 @@ void *blob_maintenance_main(void *blob)
 
 	tally_buf_init(&k.scrub.hashes, BLOB_USED_MAX);
 	while (blob_sleep(k.blob, MAINT_TICK_MS)) {
+		blob_space_tick(k.blob);
 		if (k.blob->offload && !offload_tick(k.blob->offload))
 			continue;
 		if (alarm_get(ALARM_BUCKET_SHARED, NULL) &&
@@ -242,7 +243,6 @@ void *blob_maintenance_main(void *blob)
 			alarm_clear(ALARM_BUCKET_SHARED);
 		check_missing(&k);
 		maint_collect(&k);
-		blob_space_tick(k.blob);
 		blob_scrub_tick(k.blob, &k.scrub, k.buf);
 	}
 	tally_buf_fini(&k.scrub.hashes);

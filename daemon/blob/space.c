@@ -1,13 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Making space on the local disk at the expense of the history.
  *
- * The history is trimmed only if that covers the shortfall, and only by about
- * that much. A disk that something else has filled therefore does not erase it.
- * Chunks within their grace period do not count: they would occupy the disk
- * without the history too.
+ * Space is taken from the free pages of the store, then from the chunks that
+ * only the history retains, and then from its records, whose pages are punched
+ * out of the store's file (store/store_punch.c).
  *
- * The history's records are in the store's file, which shrinks only by a
- * compaction. Writes wait for that, so it is automatic only for a small store.
+ * Nothing is taken unless these cover the shortfall, and only about that much.
+ * A disk that something else has filled therefore does not erase the history.
+ * Chunks within their grace period do not count: they would occupy the disk
+ * without the history too. Nor are records trimmed while a reader or the file
+ * system prevents the release of their pages.
  */
 #include <config.h>
 
@@ -15,17 +17,16 @@
 #include <sys/stat.h>
 
 #include "base/clock.h"
-#include "base/log.h"
+#include "base/file.h"
 #include "daemon/blob/blob_priv.h"
 
 enum {
-	ROUNDS = 3,
+	ROUNDS = 6,
 	SLACK_DIVISOR = 8, /* of the retained bytes, released beyond the need */
 	TRIM_POLL_MS = 50,
 	TRIM_WAIT_MS = 3000,
 	COLLECT_MS = 1000, /* between collections, unless there was trimming */
-	COMPACT_BYTES_MAX = 256 << 20, /* of the copy */
-	FULL_TICKS = 3, /* for which the data disk must be full */
+	FULL_TICKS = 3,    /* for which the data disk must be full */
 };
 
 static uint64_t retained(struct blob *b, bool is_records)
@@ -68,118 +69,128 @@ static void collect(struct blob *b)
 	s->collect_ms = tally_clock_mono_ms();
 }
 
-static uint64_t shortfall(struct blob *b, uint64_t want)
+static uint64_t shortfall(const char *dir, uint64_t want)
 {
-	return want - MIN(want, chunk_free_bytes(b->chunks));
+	const uint64_t free_bytes = tally_file_free_bytes(dir);
+
+	return want - MIN(want, free_bytes);
 }
 
-static bool shares_disk_with_store(const struct blob *b)
+static bool is_same_disk(const char *a, const char *b)
 {
-	struct stat chunks, data;
+	struct stat x, y;
 
-	return !stat(b->opts.directory.path, &chunks) &&
-	       !stat(b->opts.directory.data_dir, &data) &&
-	       chunks.st_dev == data.st_dev;
+	return !stat(a, &x) && !stat(b, &y) && x.st_dev == y.st_dev;
 }
 
-static int on_compact(struct store *store, void *arg)
+static uint64_t reusable(struct blob *b)
+{
+	struct apply_view v;
+
+	apply_view(b->opts.apply, &v);
+	return v.reusable_bytes;
+}
+
+static int on_punch_begin(struct store *store, void *arg)
 {
 	(void)arg;
-	return store_compact(store);
+	return store_punch_begin(store);
 }
 
-/* The old file is released when its last reader ends. */
-static void await_release(struct blob *b, uint64_t want)
+static int on_punch_step(struct store *store, void *arg)
+{
+	const int err = store_punch_step(store), sync_err = store_sync(store);
+
+	(void)arg;
+	return sync_err ? sync_err : err;
+}
+
+/* Release free pages of the store until want bytes are free or none is left.
+ * Writes take turns with the steps. */
+static int punch(struct blob *b, const char *dir, uint64_t want)
 {
 	const tally_msec until_ms = tally_clock_mono_ms() + TRIM_WAIT_MS;
+	int err = apply_call(b->opts.apply, on_punch_begin, NULL);
 
-	while (shortfall(b, want) && tally_clock_mono_ms() < until_ms &&
-	       blob_sleep(b, TRIM_POLL_MS))
-		;
+	if (err)
+		return err;
+	want += reusable(b) / SLACK_DIVISOR;
+	do
+		err = apply_call(b->opts.apply, on_punch_step, NULL);
+	while (shortfall(dir, want) &&
+	       (err == TALLY_EAGAIN ? !blob_is_stopping(b)
+				    : err == TALLY_EBUSY &&
+					  tally_clock_mono_ms() < until_ms &&
+					  blob_sleep(b, TRIM_POLL_MS)));
+	return err;
 }
 
-/* Return the store's pages that the history has used to the file system. Each
- * compaction frees at least half of them, so that few are needed. */
-static void shrink_store(struct blob *b, uint64_t want)
+/* Trim lack bytes and some slack, out of the due bytes that would help. */
+static void trim(struct blob *b, bool is_records, uint64_t due, uint64_t lack)
 {
-	const uint64_t lack = shortfall(b, want), held = retained(b, true);
-	const uint64_t copy_max =
-	    MIN(chunk_free_bytes(b->chunks) / 2, COMPACT_BYTES_MAX);
-	struct apply_view store;
-	uint64_t goal, trim;
-	int err;
+	const uint64_t held = retained(b, is_records);
 
-	apply_view(b->opts.apply, &store);
-	goal =
-	    MAX(lack + lack / SLACK_DIVISOR, (held + store.reusable_bytes) / 2);
-	trim = MAX(goal - MIN(goal, store.reusable_bytes),
-	    store.live_bytes - MIN(store.live_bytes, copy_max));
-	if (!lack || trim > held || !shares_disk_with_store(b) ||
-	    (!held && !apply_history(b->opts.apply).removed))
-		return;
-	if (trim)
-		await_trim(b, true, held - trim);
-	if (retained(b, true) > held - trim / 2)
-		return;
-	err = apply_call(b->opts.apply, on_compact, NULL);
-	if (err) {
-		tally_log(TALLY_LOG_WARN,
-		    "cannot compact the store to make space for blobs",
-		    F_ERR(err), F_END);
-		return;
-	}
-	tally_log(TALLY_LOG_INFO, "compacted the store to make space for blobs",
-	    F_U64("history_bytes", retained(b, true)), F_END);
-	await_release(b, want);
+	due = MIN(due, lack + due / SLACK_DIVISOR);
+	await_trim(b, is_records, held - MIN(held, due));
 }
 
-/* Try to have this many bytes free. The caller holds b->space.lock. */
-static bool make_space(struct blob *b, uint64_t want, bool may_compact)
+/* Try to have want bytes free in dir. The caller holds b->space.lock. */
+static void make_space(struct blob *b, const char *dir, uint64_t want)
 {
-	if (!shortfall(b, want) || blob_catch_up(b))
-		return !shortfall(b, want);
-	collect(b);
-	for (unsigned round = 0; round < ROUNDS; round++) {
-		const uint64_t held = apply_history(b->opts.apply).chunk_bytes;
-		const uint64_t due = MIN(held, b->space.spared_bytes);
-		const uint64_t lack = shortfall(b, want);
+	const bool has_chunks = !b->offload && blob_may_collect(b) &&
+				is_same_disk(dir, b->opts.directory.path);
+	bool has_store = is_same_disk(dir, b->opts.directory.data_dir);
 
-		if (!lack || lack > due)
+	for (unsigned round = 0; shortfall(dir, want); round++) {
+		uint64_t chunks = 0, records, lack;
+
+		if (has_chunks) {
+			collect(b);
+			chunks = MIN(retained(b, false), b->space.spared_bytes);
+		}
+		records = has_store ? retained(b, true) : 0;
+		lack = shortfall(dir, want);
+		if (has_store && lack &&
+		    lack <= chunks + records + reusable(b) &&
+		    punch(b, dir, want)) {
+			has_store = false;
+			records = 0;
+		}
+		lack = shortfall(dir, want);
+		if (!lack || lack > chunks + records || round == ROUNDS)
 			break;
-		await_trim(
-		    b, false, held - MIN(due, lack + due / SLACK_DIVISOR));
-		collect(b);
+		trim(b, !chunks, chunks ? chunks : records, lack);
 	}
-	if (may_compact)
-		shrink_store(b, want);
-	return !shortfall(b, want);
 }
 
-static bool try_make_space(struct blob *b, uint64_t want, bool may_compact)
+static bool try_make_space(struct blob *b, const char *dir, uint64_t want)
 {
 	bool has_space;
 
-	if (b->offload || !blob_may_collect(b))
-		return false;
 	pthread_mutex_lock(&b->space.lock);
-	has_space = make_space(b, want, may_compact);
+	if (shortfall(dir, want) && !blob_catch_up(b))
+		make_space(b, dir, want);
+	has_space = !shortfall(dir, want);
 	pthread_mutex_unlock(&b->space.lock);
 	return has_space;
 }
 
 bool blob_make_space(struct blob *b, uint64_t want)
 {
-	return try_make_space(b, want, true);
+	return !b->offload && blob_may_collect(b) &&
+	       try_make_space(b, b->opts.directory.path, want);
 }
 
-/* Keys can reuse the store's free pages, so they need no compaction. */
 void blob_space_tick(struct blob *b)
 {
+	const char *dir = b->opts.directory.data_dir;
+	const uint64_t want = b->opts.store_free_bytes;
 	struct node_view v;
 
 	node_view(b->opts.node, &v);
 	b->space.full_ticks = v.disk_full ? b->space.full_ticks + 1 : 0;
 	if (b->space.full_ticks >= FULL_TICKS &&
-	    apply_history(b->opts.apply).chunk_bytes)
-		(void)try_make_space(b, b->opts.store_free_bytes, false);
+	    shortfall(dir, want) <=
+		apply_history(b->opts.apply).bytes + reusable(b))
+		(void)try_make_space(b, dir, want);
 }

@@ -17,7 +17,11 @@
 #include "daemon/util/disk_watch.h"
 #include "daemon/util/restart.h"
 
-enum { ADAPTER_CONNECT_RETRY_MS = 200, ADAPTER_TEXT_LEN = 256 };
+enum {
+	ADAPTER_CONNECT_RETRY_MS = 200,
+	ADAPTER_DISK_RETRY_MS = 1000, /* after ENOSPC; the default is 5 s */
+	ADAPTER_TEXT_LEN = 256,
+};
 
 int adapter_err(int raft)
 {
@@ -198,6 +202,7 @@ int adapter_init(struct adapter *s, struct uv_loop_s *loop, struct raft *raft,
 	raft_uv_set_auto_recovery(&s->io, false);
 	raft_uv_set_snapshot_compression(&s->io, false);
 	raft_uv_set_connect_retry_delay(&s->io, ADAPTER_CONNECT_RETRY_MS);
+	raft_uv_set_disk_retry(&s->io, ADAPTER_DISK_RETRY_MS);
 	s->tracer =
 	    (struct raft_tracer){.impl = s, .version = 2, .emit = adapter_emit};
 	raft_uv_set_tracer(&s->io, &s->tracer);

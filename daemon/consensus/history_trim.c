@@ -28,8 +28,7 @@ enum {
 uint64_t node_history_space(const struct node *n)
 {
 	const struct node_opts *o = &n->opts;
-	/* Pages that the history has used are never available to blobs again.
-	 */
+	/* Otherwise blobs and the history would displace each other. */
 	const uint64_t for_blobs =
 	    o->blob_free_bytes - MIN(o->blob_free_bytes, o->min_free_bytes);
 	uint64_t space = MIN(n->space.allowance, n->quorum.allowance);

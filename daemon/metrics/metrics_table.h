@@ -148,7 +148,7 @@ X(STORE_USED_BYTES, GAUGE, "tally_store_used_bytes", NULL, NULL,
 X(STORE_DATA_BYTES, GAUGE, "tally_store_data_bytes", NULL, NULL,
     "Bytes of keys and records, which max_store_bytes limits.")
 X(STORE_REUSABLE_BYTES, GAUGE, "tally_store_reusable_bytes", NULL, NULL,
-    "Bytes of free pages inside the store.")
+    "Disk space occupied by free pages inside the store.")
 X(STORE_MAP_BYTES, GAUGE, "tally_store_map_bytes", NULL, NULL,
     "Current size of the store's memory map.")
 X(STORE_MAX_BYTES, GAUGE, "tally_store_max_bytes", NULL, NULL,

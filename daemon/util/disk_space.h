@@ -6,7 +6,7 @@
  * The Raft log preallocates segments and deletes them in batches, so it is
  * charged a fixed size.
  *
- * The store file never shrinks. Its free pages count as available, but they are
+ * The free pages in the store file count as available, but they are
  * fragmented and a large value may still grow the file. When space runs low,
  * live data is therefore capped at its current size; the cap is reset after
  * each further substantial drop.
@@ -32,7 +32,7 @@ struct disk_space_now {
 	uint64_t free;     /* free in the file system */
 	uint64_t log;      /* used by the Raft log */
 	uint64_t live;     /* used pages in the store file */
-	uint64_t reusable; /* free pages in the store file */
+	uint64_t reusable; /* free pages in the store file, except holes */
 	uint64_t history;  /* of live; released as writes need it */
 };
 

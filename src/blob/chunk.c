@@ -13,7 +13,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 #include <xxhash.h>
@@ -267,17 +266,9 @@ static int chunk_write(const char *path, const uint8_t hash[BLOB_HASH_LEN],
 	return err;
 }
 
-uint64_t chunk_free_bytes(const struct chunks *c)
-{
-	struct statvfs v;
-
-	return statvfs(c->dir, &v) ? UINT64_MAX
-				   : (uint64_t)v.f_bavail * v.f_frsize;
-}
-
 bool chunk_has_space(const struct chunks *c, size_t len)
 {
-	return chunk_free_bytes(c) >= c->min_free_bytes + len;
+	return tally_file_free_bytes(c->dir) >= c->min_free_bytes + len;
 }
 
 /* Create the parent directory of path durably. The lock makes concurrent

@@ -35,8 +35,6 @@ bool chunks_exist(const char *dir);
 void chunk_hash(struct tally_bytes data, uint8_t out[BLOB_HASH_LEN]);
 /* Return whether chunk_put has space for len bytes. */
 bool chunk_has_space(const struct chunks *c, size_t len);
-/* Return the free bytes of the file system, or UINT64_MAX if unknown. */
-uint64_t chunk_free_bytes(const struct chunks *c);
 /* Durably store data (1 to BLOB_CHUNK bytes) under its hash, replacing a
  * corrupt file of that name. Fails with TALLY_EFULL or TALLY_EIO. */
 int chunk_put(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],

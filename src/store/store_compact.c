@@ -15,8 +15,8 @@
 
 enum {
 	COMPACT_SLACK_BYTES = 256 << 10,
-	COMPACT_READER_POLLS = 200,
-	COMPACT_POLL_MS = 10,
+	COMPACT_READER_POLLS = 20,
+	COMPACT_POLL_MS = 100,
 };
 
 static bool has_space(const struct store *s, uint64_t bytes)
@@ -27,59 +27,20 @@ static bool has_space(const struct store *s, uint64_t bytes)
 	       (uint64_t)v.f_bavail * v.f_frsize >= bytes + COMPACT_SLACK_BYTES;
 }
 
-/* Fail for a line of LMDB's reader table that shows an old snapshot. */
-static int on_reader(const char *line, void *arg)
-{
-	const MDB_envinfo *info = arg;
-	size_t commit;
-
-	return sscanf(line, "%*d %*x %zu", &commit) == 1 &&
-		       commit < info->me_last_txnid
-		   ? -1
-		   : 0;
-}
-
-static int await_old_readers(struct store *s)
-{
-	MDB_envinfo info;
-	int err = STORE_CALL(mdb_env_info(s->env->mdb, &info), "info");
-
-	for (int i = 0;
-	     !err && mdb_reader_list(s->env->mdb, on_reader, &info) < 0; i++) {
-		if (i == COMPACT_READER_POLLS)
-			return TALLY_EBUSY;
-		(void)poll(NULL, 0, COMPACT_POLL_MS);
-	}
-	return err;
-}
-
-/* Make space for the copy by deallocating the free pages of the original. This
- * is safe once the last commit is durable, no reader sees an earlier one, and
- * the free list is verified. */
+/* Make space for the copy at the expense of the original, unless that is
+ * corrupt and might have live pages on its free list. */
 static int punch_free_pages(struct store *s)
 {
-	struct store_file f;
-	const struct page_reader *r = &f.reader;
-	int fd = -1, err = store_file_open(&f, s->path, false);
+	struct store_info info;
+	int err = store_verify(s->path, true, &info, NULL);
 
-	if (!err)
-		err = store_file_verify(&f);
-	if (!err)
-		err = await_old_readers(s);
-	(void)mdb_env_get_fd(s->env->mdb, &fd);
-	for (size_t first = 0, end; !err && first < r->file_pages;
-	     first = end + 1) {
-		for (end = first;
-		     end < r->file_pages && r->use[end] == PAGE_FREE;)
-			end++;
-		if (end > first &&
-		    fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
-			(off_t)(first * r->page_size),
-			(off_t)((end - first) * r->page_size)) < 0)
-			break;
+	for (int i = 0; !err && (err = store_punch_all(s)) == TALLY_EBUSY &&
+			i < COMPACT_READER_POLLS;
+	     i++) {
+		(void)poll(NULL, 0, COMPACT_POLL_MS);
+		err = 0;
 	}
-	page_reader_close(&f.reader);
-	return err;
+	return err == TALLY_ENOTSUP ? 0 : err;
 }
 
 static int on_bytes(const void *p, size_t len, void *file)

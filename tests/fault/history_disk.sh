@@ -78,7 +78,7 @@ test_the_quiet_tenant_has_its_history() {
 		fail "$(tally -t quiet history status)"
 }
 
-make_disk 250M
+make_disk 320M
 head -c 1000000 /dev/urandom >"$work/value0"
 head -c 1000000 /dev/urandom >"$work/value1"
 start_daemon "$work/a"
