@@ -57,10 +57,10 @@ libcore_a_SOURCES = \
 	src/archive/archive.h \
 	src/archive/object.c \
 	src/archive/object.h \
-	src/archive/replay.c \
+	src/repo/replay.c \
 	src/archive/retention.c \
-	src/archive/sorter.c \
-	src/archive/sorter.h \
+	src/repo/sorter.c \
+	src/repo/sorter.h \
 	src/archive/timeline.c \
 	src/archive/timeline.h \
 	src/archive/writer.c \
@@ -85,12 +85,12 @@ libcore_a_SOURCES = \
 	src/backup/chain.h \
 	src/backup/create.c \
 	src/backup/create.h \
-	src/backup/crypt.c \
-	src/backup/crypt.h \
+	src/repo/crypt.c \
+	src/repo/crypt.h \
 	src/backup/db.c \
 	src/backup/db.h \
-	src/backup/filter.c \
-	src/backup/filter.h \
+	src/repo/filter.c \
+	src/repo/filter.h \
 	src/backup/index.c \
 	src/backup/index.h \
 	src/backup/inventory.c \
@@ -103,22 +103,20 @@ libcore_a_SOURCES = \
 	src/backup/pack.h \
 	src/backup/part.c \
 	src/backup/part.h \
-	src/backup/peek.c \
-	src/backup/peek.h \
-	src/backup/plan.c \
-	src/backup/plan.h \
-	src/backup/point.c \
-	src/backup/point.h \
+	src/offline/peek.c \
+	src/offline/peek.h \
+	src/repo/plan.c \
+	src/repo/plan.h \
+	src/repo/point.c \
+	src/repo/point.h \
 	src/backup/progress.c \
 	src/backup/progress.h \
-	src/backup/remote.c \
-	src/backup/remote.h \
-	src/backup/restore.c \
-	src/backup/restore.h \
+	src/repo/restore.c \
+	src/repo/restore.h \
 	src/offline/salvage.c \
 	src/offline/salvage.h \
-	src/backup/schedule.c \
-	src/backup/schedule.h \
+	src/repo/schedule.c \
+	src/repo/schedule.h \
 	src/backup/source.c \
 	src/backup/source.h \
 	src/backup/verify.c \

@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "backup/crypt.h"
+#include "repo/crypt.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/blob/bucket_io.h"

@@ -7,7 +7,7 @@
 #ifndef TALLY_DAEMON_BLOB_BUCKET_IO_H
 #define TALLY_DAEMON_BLOB_BUCKET_IO_H
 
-#include "backup/crypt.h"
+#include "repo/crypt.h"
 #include "daemon/blob/bucket.h"
 
 struct bucket_io;

@@ -14,8 +14,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "backup/crypt.h"
-#include "backup/schedule.h"
+#include "repo/crypt.h"
+#include "repo/schedule.h"
 #include "base/mem.h"
 #include "daemon/util/net.h"
 #include "daemon/util/tls.h"

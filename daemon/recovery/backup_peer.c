@@ -10,7 +10,7 @@
 #include <sys/param.h>
 
 #include "backup/catalog.h"
-#include "backup/remote.h"
+#include "daemon/recovery/remote.h"
 #include "base/mem.h"
 #include "object/backend.h"
 

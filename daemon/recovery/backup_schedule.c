@@ -9,7 +9,7 @@
 
 #include <sys/param.h>
 
-#include "backup/schedule.h"
+#include "repo/schedule.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
 #include "fsm/query.h"

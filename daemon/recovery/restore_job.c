@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "backup/plan.h"
+#include "repo/plan.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/text.h"

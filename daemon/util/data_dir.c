@@ -12,7 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "backup/restore.h"
+#include "repo/restore.h"
 #include "base/clock.h"
 #include "base/mem.h"
 #include "daemon/util/data_dir.h"

@@ -10,8 +10,8 @@
 #ifndef TALLY_ARCHIVE_ARCHIVE_H
 #define TALLY_ARCHIVE_ARCHIVE_H
 
-#include "backup/crypt.h"
-#include "backup/point.h"
+#include "repo/crypt.h"
+#include "repo/point.h"
 #include "base/clock.h"
 #include "object/object_store.h"
 #include "store/journal.h"

@@ -8,7 +8,7 @@
 #ifndef TALLY_BACKUP_ARCHIVE_READ_H
 #define TALLY_BACKUP_ARCHIVE_READ_H
 
-#include "backup/crypt.h"
+#include "repo/crypt.h"
 #include "backup/manifest.h"
 #include "backup/part.h"
 #include "backup/progress.h"

@@ -12,7 +12,7 @@
 #ifndef TALLY_BACKUP_ARCHIVE_WRITE_H
 #define TALLY_BACKUP_ARCHIVE_WRITE_H
 
-#include "backup/crypt.h"
+#include "repo/crypt.h"
 #include "backup/manifest.h"
 #include "backup/progress.h"
 #include "base/bytes.h"

@@ -8,7 +8,7 @@
 #define TALLY_BACKUP_CHAIN_H
 
 #include "backup/archive_read.h"
-#include "backup/point.h"
+#include "repo/point.h"
 
 /* Bounds the memory of a merge, which holds one part of each backup. */
 enum { BACKUP_CHAIN_MAX = 32 };

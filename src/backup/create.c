@@ -12,7 +12,7 @@
 #include "backup/archive_write.h"
 #include "backup/blobs.h"
 #include "backup/db.h"
-#include "backup/filter.h"
+#include "repo/filter.h"
 #include "backup/verify.h"
 #include "base/mem.h"
 #include "store/bad_record.h"

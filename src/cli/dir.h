@@ -7,7 +7,7 @@
 
 #include <limits.h>
 
-#include "backup/peek.h"
+#include "offline/peek.h"
 #include "cli/cli.h"
 #include "offline/raftdir.h"
 

@@ -14,7 +14,7 @@
 
 #include "audit/audit.h"
 #include "backup/catalog.h"
-#include "backup/restore.h"
+#include "repo/restore.h"
 #include "backup/source.h"
 #include "base/file.h"
 #include "base/mem.h"

@@ -6,7 +6,7 @@
 #ifndef TALLY_CLI_RESTORE_H
 #define TALLY_CLI_RESTORE_H
 
-#include "backup/point.h"
+#include "repo/point.h"
 #include "cli/cli.h"
 
 /* Restore a point that the daemon resolves. It is NULL with --time or

@@ -17,7 +17,7 @@
 #include <unistd.h>
 
 #include "backup/catalog.h"
-#include "backup/restore.h"
+#include "repo/restore.h"
 #include "backup/create.h"
 #include "base/mem.h"
 

@@ -12,8 +12,8 @@
 
 #include "backup/manifest.h"
 #include "backup/part.h"
-#include "backup/remote.h"
-#include "backup/schedule.h"
+#include "daemon/recovery/remote.h"
+#include "repo/schedule.h"
 #include "backup/verify.h"
 #include "base/mem.h"
 

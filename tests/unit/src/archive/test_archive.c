@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "archive/sorter.h"
+#include "repo/sorter.h"
 #include "archive/writer.h"
 #include "base/file.h"
 #include "base/mem.h"

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "backup/crypt.h"
+#include "repo/crypt.h"
 #include "base/mem.h"
 
 #define SECRET "0123456789abcdef0123456789abcdef"

@@ -10,8 +10,8 @@
 #include <time.h>
 
 #include "backup/inventory.h"
-#include "backup/remote.h"
-#include "backup/schedule.h"
+#include "daemon/recovery/remote.h"
+#include "repo/schedule.h"
 #include "base/mem.h"
 
 #define ID "20261121T113200Z-000001"

@@ -15,7 +15,7 @@
 
 #include "backup/archive_read.h"
 #include "backup/catalog.h"
-#include "backup/restore.h"
+#include "repo/restore.h"
 #include "backup/create.h"
 
 /* A store with 1000 entries and an empty backup directory. */

@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "backup/plan.h"
+#include "repo/plan.h"
 
 enum { ID = 7, ROUNDS = 40 };
 

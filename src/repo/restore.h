@@ -4,11 +4,11 @@
  * DATA_DIR/state.tmp and renamed to DATA_DIR/state once it is durable and
  * matches the manifest's state hash.
  */
-#ifndef TALLY_BACKUP_RESTORE_H
-#define TALLY_BACKUP_RESTORE_H
+#ifndef TALLY_REPO_RESTORE_H
+#define TALLY_REPO_RESTORE_H
 
 #include "backup/manifest.h"
-#include "backup/point.h"
+#include "repo/point.h"
 
 #define RESTORE_TMP "state.tmp"
 #define RESTORE_STATE "state"

@@ -12,7 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "archive/sorter.h"
+#include "repo/sorter.h"
 #include "backup/io.h"
 #include "base/mem.h"
 #include "blob/chunk.h"

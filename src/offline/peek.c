@@ -2,7 +2,7 @@
 /* Reads and relabels the store of a stopped node. */
 #include <config.h>
 
-#include "backup/peek.h"
+#include "offline/peek.h"
 
 #include <string.h>
 

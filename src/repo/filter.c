@@ -2,7 +2,7 @@
 /* Selects records by tenant and prefix. */
 #include <config.h>
 
-#include "backup/filter.h"
+#include "repo/filter.h"
 
 #include <string.h>
 

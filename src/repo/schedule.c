@@ -2,7 +2,7 @@
 /* Parses and evaluates backup schedules. */
 #include <config.h>
 
-#include "backup/schedule.h"
+#include "repo/schedule.h"
 
 #include <string.h>
 #include <time.h>

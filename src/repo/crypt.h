@@ -5,8 +5,8 @@
  * of bounded size; see "Sealed messages" in doc/FORMAT.md. All functions are
  * thread-safe.
  */
-#ifndef TALLY_BACKUP_CRYPT_H
-#define TALLY_BACKUP_CRYPT_H
+#ifndef TALLY_REPO_CRYPT_H
+#define TALLY_REPO_CRYPT_H
 
 #include "base/buf.h"
 #include "base/err.h"

@@ -3,8 +3,8 @@
  * Access to the store of a stopped node, for `tally log-info`, `recover` and
  * `doctor`.
  */
-#ifndef TALLY_BACKUP_PEEK_H
-#define TALLY_BACKUP_PEEK_H
+#ifndef TALLY_OFFLINE_PEEK_H
+#define TALLY_OFFLINE_PEEK_H
 
 #include "store/store.h"
 

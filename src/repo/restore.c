@@ -2,7 +2,7 @@
 /* Builds a data directory from a backup. */
 #include <config.h>
 
-#include "backup/restore.h"
+#include "repo/restore.h"
 
 #include <dirent.h>
 #include <errno.h>

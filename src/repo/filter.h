@@ -3,8 +3,8 @@
  * Selects the records of one tenant, or of a path prefix within it, from a scan
  * that delivers the tenants before the entries.
  */
-#ifndef TALLY_BACKUP_FILTER_H
-#define TALLY_BACKUP_FILTER_H
+#ifndef TALLY_REPO_FILTER_H
+#define TALLY_REPO_FILTER_H
 
 #include "store/store.h"
 

@@ -2,7 +2,7 @@
 /* Encodes and decodes requests about another member's backups. */
 #include <config.h>
 
-#include "backup/remote.h"
+#include "daemon/recovery/remote.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -6,8 +6,8 @@
  * The effects of one key retain their order, except that an effect may be
  * omitted if a later put or delete supersedes it. Every call blocks.
  */
-#ifndef TALLY_ARCHIVE_SORTER_H
-#define TALLY_ARCHIVE_SORTER_H
+#ifndef TALLY_REPO_SORTER_H
+#define TALLY_REPO_SORTER_H
 
 #include "backup/progress.h"
 #include "store/journal.h"

@@ -3,8 +3,8 @@
  * Encoding of MSG_BACKUP, a request about another member's backup directory.
  * See BACKUP in doc/FORMAT.md.
  */
-#ifndef TALLY_BACKUP_REMOTE_H
-#define TALLY_BACKUP_REMOTE_H
+#ifndef TALLY_DAEMON_RECOVERY_REMOTE_H
+#define TALLY_DAEMON_RECOVERY_REMOTE_H
 
 #include "base/buf.h"
 

@@ -2,7 +2,7 @@
 /* Derives keys, and seals and opens messages. */
 #include <config.h>
 
-#include "backup/crypt.h"
+#include "repo/crypt.h"
 
 #include <pthread.h>
 #include <sodium.h>

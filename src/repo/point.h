@@ -4,8 +4,8 @@
  * materialization as a store directory. Every call blocks, and a point is used
  * by one thread at a time.
  */
-#ifndef TALLY_BACKUP_POINT_H
-#define TALLY_BACKUP_POINT_H
+#ifndef TALLY_REPO_POINT_H
+#define TALLY_REPO_POINT_H
 
 #include "backup/progress.h"
 #include "store/store.h"

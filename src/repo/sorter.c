@@ -2,7 +2,7 @@
 /* Sorted runs of effects in one file, and their merge with a binary heap. */
 #include <config.h>
 
-#include "archive/sorter.h"
+#include "repo/sorter.h"
 
 #include <errno.h>
 #include <fcntl.h>

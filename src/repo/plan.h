@@ -3,8 +3,8 @@
  * The plan of an online restore: what must be staged so that the keys and blobs
  * of the live store become those of a materialized recovery point.
  */
-#ifndef TALLY_BACKUP_PLAN_H
-#define TALLY_BACKUP_PLAN_H
+#ifndef TALLY_REPO_PLAN_H
+#define TALLY_REPO_PLAN_H
 
 #include "store/store.h"
 #include "wire/stage.h"

@@ -2,14 +2,14 @@
 /* Materializes recovery points. */
 #include <config.h>
 
-#include "backup/point.h"
+#include "repo/point.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #include "backup/blobs.h"
 #include "backup/db.h"
-#include "backup/filter.h"
+#include "repo/filter.h"
 #include "backup/io.h"
 #include "base/mem.h"
 #include "blob/chunk.h"

@@ -2,7 +2,7 @@
 /* Compares the live store with a recovery point. */
 #include <config.h>
 
-#include "backup/plan.h"
+#include "repo/plan.h"
 
 #include "fsm/query.h"
 #include "wire/stage.h"
