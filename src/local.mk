@@ -54,17 +54,6 @@ libbase_a_SOURCES = \
 	src/wire/path.h \
 	$(END)
 libcore_a_SOURCES = \
-	src/archive/archive.h \
-	src/archive/object.c \
-	src/archive/object.h \
-	src/repo/replay.c \
-	src/archive/retention.c \
-	src/repo/sorter.c \
-	src/repo/sorter.h \
-	src/archive/timeline.c \
-	src/archive/timeline.h \
-	src/archive/writer.c \
-	src/archive/writer.h \
 	src/audit/anchor.c \
 	src/audit/anchor.h \
 	src/audit/audit.c \
@@ -75,52 +64,20 @@ libcore_a_SOURCES = \
 	src/audit/audit_verify.c \
 	src/backup/archive_read.c \
 	src/backup/archive_read.h \
-	src/backup/archive_write.c \
-	src/backup/archive_write.h \
 	src/backup/blobs.c \
 	src/backup/blobs.h \
-	src/backup/catalog.c \
-	src/backup/catalog.h \
 	src/backup/chain.c \
 	src/backup/chain.h \
-	src/backup/create.c \
-	src/backup/create.h \
-	src/repo/crypt.c \
-	src/repo/crypt.h \
 	src/backup/db.c \
 	src/backup/db.h \
-	src/repo/filter.c \
-	src/repo/filter.h \
 	src/backup/index.c \
 	src/backup/index.h \
-	src/backup/inventory.c \
-	src/backup/inventory.h \
 	src/backup/io.c \
 	src/backup/io.h \
 	src/backup/manifest.c \
 	src/backup/manifest.h \
-	src/backup/pack.c \
-	src/backup/pack.h \
 	src/backup/part.c \
 	src/backup/part.h \
-	src/offline/peek.c \
-	src/offline/peek.h \
-	src/repo/plan.c \
-	src/repo/plan.h \
-	src/repo/point.c \
-	src/repo/point.h \
-	src/backup/progress.c \
-	src/backup/progress.h \
-	src/repo/restore.c \
-	src/repo/restore.h \
-	src/offline/salvage.c \
-	src/offline/salvage.h \
-	src/repo/schedule.c \
-	src/repo/schedule.h \
-	src/backup/source.c \
-	src/backup/source.h \
-	src/backup/verify.c \
-	src/backup/verify.h \
 	src/blob/cache.c \
 	src/blob/cache.h \
 	src/blob/chunk.c \
@@ -172,12 +129,6 @@ libcore_a_SOURCES = \
 	src/fsm/undo_plan.c \
 	src/fsm/undo_priv.h \
 	src/fsm/undo_select.c \
-	src/offline/raftdir.c \
-	src/offline/raftdir.h \
-	src/offline/raftdir_mark.c \
-	src/offline/raftdir_priv.h \
-	src/offline/raftdir_recover.c \
-	src/offline/raftdir_segment.c \
 	src/object/backend.h \
 	src/object/bucket.c \
 	src/object/directory.c \
@@ -189,6 +140,70 @@ libcore_a_SOURCES = \
 	src/object/staging.h \
 	src/object/xml.c \
 	src/object/xml.h \
+	src/offline/peek.c \
+	src/offline/peek.h \
+	src/offline/raftdir.c \
+	src/offline/raftdir.h \
+	src/offline/raftdir_mark.c \
+	src/offline/raftdir_priv.h \
+	src/offline/raftdir_recover.c \
+	src/offline/raftdir_segment.c \
+	src/offline/salvage.c \
+	src/offline/salvage.h \
+	src/repo/catalog.c \
+	src/repo/changes.c \
+	src/repo/changes.h \
+	src/repo/chunk.c \
+	src/repo/crypt.c \
+	src/repo/crypt.h \
+	src/repo/filter.c \
+	src/repo/filter.h \
+	src/repo/journal_writer.c \
+	src/repo/journal_writer.h \
+	src/repo/keeper.c \
+	src/repo/keeper.h \
+	src/repo/layer.c \
+	src/repo/layer.h \
+	src/repo/legacy.h \
+	src/repo/lock.c \
+	src/repo/lock.h \
+	src/repo/manifest.c \
+	src/repo/manifest.h \
+	src/repo/manifest_priv.h \
+	src/repo/object.c \
+	src/repo/object_priv.h \
+	src/repo/plan.c \
+	src/repo/plan.h \
+	src/repo/point.c \
+	src/repo/point.h \
+	src/repo/policy.c \
+	src/repo/policy.h \
+	src/repo/replay.c \
+	src/repo/repo.c \
+	src/repo/repo.h \
+	src/repo/resolve.c \
+	src/repo/resolve.h \
+	src/repo/restore.c \
+	src/repo/restore.h \
+	src/repo/schedule.c \
+	src/repo/schedule.h \
+	src/repo/segment.c \
+	src/repo/segment_append.c \
+	src/repo/segment_priv.h \
+	src/repo/snapshot.h \
+	src/repo/snapshot_read.c \
+	src/repo/snapshot_write.c \
+	src/repo/sorter.c \
+	src/repo/sorter.h \
+	src/repo/source.c \
+	src/repo/source.h \
+	src/repo/survey.c \
+	src/repo/survey.h \
+	src/repo/tar.h \
+	src/repo/tar_export.c \
+	src/repo/tar_store.c \
+	src/repo/timeline.c \
+	src/repo/timeline.h \
 	src/store/bad_list.c \
 	src/store/bad_record.c \
 	src/store/bad_record.h \
@@ -198,7 +213,6 @@ libcore_a_SOURCES = \
 	src/store/journal.h \
 	src/store/page_reader.c \
 	src/store/page_reader.h \
-	src/store/store_salvage.c \
 	src/store/salvage.h \
 	src/store/split.c \
 	src/store/split.h \
@@ -216,6 +230,7 @@ libcore_a_SOURCES = \
 	src/store/store_punch.c \
 	src/store/store_record.c \
 	src/store/store_revision_jump.c \
+	src/store/store_salvage.c \
 	src/store/store_scrub.c \
 	src/store/store_swap.c \
 	src/store/store_txn.c \
@@ -256,10 +271,10 @@ libcore_a_SOURCES = \
 	src/wire/op_args.h \
 	src/wire/op_table.h \
 	src/wire/op_table_backup.h \
-	src/wire/op_table_secret.h \
 	src/wire/op_table_control.h \
 	src/wire/op_table_history.h \
 	src/wire/op_table_logs.h \
+	src/wire/op_table_secret.h \
 	src/wire/op_table_ui.h \
 	src/wire/op_table_upgrade.h \
 	src/wire/peer_stream.c \

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Authenticated encryption of backups and archives with libsodium's
- * secretstream (XChaCha20-Poly1305). Data is sealed in self-contained messages
- * of bounded size; see "Sealed messages" in doc/FORMAT.md. All functions are
- * thread-safe.
+ * The keys of a repository: the secret that seals new objects, and earlier ones
+ * for reading. All functions are thread-safe.
  */
 #ifndef TALLY_REPO_CRYPT_H
 #define TALLY_REPO_CRYPT_H
@@ -19,25 +17,47 @@ struct crypt_key;
  * if both are given or the length is wrong, or a file system error. */
 int crypt_key_load(const char *key_file, const char *passphrase_file,
     struct crypt_key **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Add earlier secrets, of either kind. files is a list of paths separated by
+ * colons, and may be NULL or "". Call this before key is shared. */
+int crypt_key_add_old(struct crypt_key *key, const char *files,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Erase and free key, which may be NULL. */
 void crypt_key_free(struct crypt_key *key);
 
-/* Return the size of the sealed form of len bytes. */
-size_t crypt_sealed_size(size_t len);
-/* Report whether data starts like a sealed message. */
-bool crypt_is_sealed(struct tally_bytes data);
+enum {
+	CRYPT_SALT_LEN = 16,
+	CRYPT_KEY_LEN = 32,
+	CRYPT_CHECK_LEN = 16,
+	CRYPT_ID_LEN = 8,
+};
 
-/* Append the sealed form of plain to out. context, such as the object's name,
- * is authenticated but not stored. With a passphrase, the first call takes
- * about 0.2 s and 64 MiB. Errors: TALLY_ENOMEM, TALLY_ETOOBIG. */
-int crypt_seal(struct crypt_key *key, const char *context,
-    struct tally_bytes plain, struct tally_buf *out,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Append the contents of exactly one sealed message to out, which is unchanged
- * on failure. Errors: TALLY_EAUTH if key is NULL or wrong, TALLY_ECORRUPT if
- * the message was modified or has another context, TALLY_EVERSION. */
-int crypt_open(struct crypt_key *key, const char *context,
-    struct tally_bytes sealed, struct tally_buf *out,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+enum crypt_kdf { CRYPT_BLAKE2B = 1, CRYPT_ARGON2ID = 2 };
+
+struct crypt_derived {
+	enum crypt_kdf kdf;
+	uint8_t key[CRYPT_KEY_LEN];
+	uint8_t check[CRYPT_CHECK_LEN]; /* tells a wrong key from corruption */
+};
+
+/* Derive a key from secret number i, where 0 is the current one. The first
+ * derivation from a passphrase takes about 0.2 s and 64 MiB for each salt.
+ * Fails with TALLY_ENOTFOUND after the last secret or if key is NULL, and with
+ * TALLY_ENOMEM. The caller erases *out. */
+int crypt_derive(struct crypt_key *key, size_t i,
+    const uint8_t salt[CRYPT_SALT_LEN],
+    struct crypt_derived *out) TALLY_MUST_CHECK;
+
+/* Independent keys for each purpose. */
+struct crypt_subkeys {
+	uint8_t id[CRYPT_ID_LEN]; /* public, and never zero */
+	uint8_t seal[CRYPT_KEY_LEN];
+	uint8_t nonce[CRYPT_KEY_LEN];
+	uint8_t name[CRYPT_KEY_LEN];
+};
+
+/* Like crypt_derive. */
+int crypt_subkeys(struct crypt_key *key, size_t i,
+    const uint8_t salt[CRYPT_SALT_LEN],
+    struct crypt_subkeys *out) TALLY_MUST_CHECK;
 
 #endif

@@ -7,7 +7,9 @@
 #ifndef TALLY_REPO_POINT_H
 #define TALLY_REPO_POINT_H
 
-#include "backup/progress.h"
+#include "base/buf.h"
+#include "base/clock.h"
+#include "base/job_progress.h"
 #include "store/store.h"
 
 /* The subdirectory of a materialized point that holds its chunks. */
@@ -24,6 +26,10 @@ typedef int (*recovery_chunk_fn)(
 struct recovery_point {
 	char name[64];      /* for messages, such as a backup ID */
 	const char *tenant; /* the only one that it covers; NULL for all */
+	tally_nsec time_ns; /* at which it was the cluster's state */
+	/* Something that was passed over in choosing it; or "". */
+	struct tally_errmsg warning;
+	struct repo *repo; /* optional; closed after the point */
 	/* The counters, and the hash of the records that scan delivers. */
 	struct store_state state;
 	/* Its cluster with its revision, and that cluster's ancestors. */
@@ -35,7 +41,8 @@ struct recovery_point {
 	 * cache entries. May be called repeatedly. */
 	int (*scan)(struct recovery_point *p, recovery_record_fn fn, void *arg,
 	    struct tally_errmsg *msg);
-	/* Read and verify a chunk into buf (BLOB_CHUNK bytes). */
+	/* Read and verify a chunk into buf (BLOB_CHUNK bytes). Fails with
+	 * TALLY_ENODATA if the cluster had already lost it. */
 	int (*get_chunk)(struct recovery_point *p, const uint8_t *hash,
 	    uint8_t *buf, uint32_t *out_len, struct tally_errmsg *msg);
 	/* Optional bulk form of get_chunk: deliver at least the referenced
@@ -57,7 +64,7 @@ struct recovery_opts {
 	/* Perform the revision jump that a new cluster needs. Otherwise the
 	 * records and the revision are exactly those of the point. */
 	bool is_new_cluster;
-	struct backup_progress *progress; /* may be NULL */
+	struct job_progress *progress; /* may be NULL */
 };
 
 struct recovery_result {
@@ -66,6 +73,7 @@ struct recovery_result {
 	uint64_t entries;
 	uint64_t bytes; /* of keys, values and chunks */
 	uint64_t chunks;
+	uint64_t lost_chunks; /* that the cluster had lost; see get_chunk */
 };
 
 /* Build a durable store for store_open() in the existing, empty directory dir,
@@ -85,10 +93,11 @@ int recovery_check_tenant(const struct recovery_point *p, const char **tenant,
 int recovery_scan_store(struct store_txn *txn, recovery_record_fn fn, void *arg,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-static inline void recovery_close(struct recovery_point *p)
-{
-	if (p)
-		p->close(p);
-}
+/* Append the hashes of the blob chunks that a record references. */
+void recovery_record_chunks(enum store_db db, struct tally_bytes key,
+    struct tally_bytes value, struct tally_buf *hashes);
+
+/* p may be NULL. */
+void recovery_close(struct recovery_point *p);
 
 #endif

@@ -10,7 +10,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "backup/chain.h"
 #include "backup/io.h"
 
 static int restore_check_empty(
@@ -104,28 +103,5 @@ int restore_point(struct recovery_point *p, const char *data_dir,
 		rc = restore_publish(data_dir, tmp.s, state.s, msg);
 	if (rc)
 		(void)backup_io_remove_tree(tmp.s, NULL);
-	return rc;
-}
-
-int restore_run(const char *from, const char *data_dir,
-    struct backup_progress *progress, struct restore_result *out,
-    struct tally_errmsg *msg)
-{
-	struct recovery_result r;
-	struct backup_chain *c;
-	int rc = backup_chain_open_file(from, NULL, progress, &c, msg);
-
-	if (rc)
-		return rc;
-	rc = restore_point(backup_chain_point(c), data_dir,
-	    &(struct recovery_opts){.progress = progress}, &r, msg);
-	if (rc == 0) {
-		*out = (struct restore_result){.revision = r.revision,
-		    .entries = r.entries,
-		    .bytes = r.bytes};
-		memcpy(out->id, backup_chain_point(c)->name, sizeof(out->id));
-		memcpy(out->state_hash, r.state_hash, sizeof(r.state_hash));
-	}
-	backup_chain_close(c);
 	return rc;
 }

@@ -27,7 +27,7 @@ awk '
 			reject("allowed only in " users)
 	}
 	BEGIN {
-		order("src", "base wire store fsm blob object backup archive audit offline client libtally cli")
+		order("src", "base wire store fsm blob object repo audit offline client libtally cli")
 		order("daemon", "util metrics conf http transport apply consensus " \
 		    "snapshot cluster blob repair service recovery status api ui handlers")
 		order("fs", "util supervisor rpc core kv blob lock virtual fuse")
@@ -42,9 +42,9 @@ awk '
 		restrict("yaml[.]h", "daemon/conf/")
 		restrict("fuse|fs/", "fs/")
 		restrict("daemon/", "daemon/")
-		restrict("store/", "src/(store|fsm|backup|archive|audit)/|src/offline/salvage[.]c|daemon/")
-		restrict("fsm/", "src/(fsm/|(backup/plan|offline/salvage)[.]c)|daemon/")
-		restrict("blob/", "src/(blob|backup|archive)/|daemon/")
+		restrict("store/", "src/(store|fsm|repo|audit)/|src/offline/(peek|salvage)[.]c|daemon/")
+		restrict("fsm/", "src/(fsm/|(repo/(changes|plan)|offline/salvage)[.]c)|daemon/")
+		restrict("blob/", "src/(blob|repo)/|daemon/")
 		restrict("offline/", "src/(offline|cli)/|daemon/(consensus|repair)/")
 		restrict("client/", "src/(client|libtally|cli)/|fs/")
 		restrict("libtally/", "src/libtally/")

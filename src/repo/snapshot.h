@@ -1,0 +1,50 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Writing, verifying and reading the state that a manifest pins.
+ */
+#ifndef TALLY_REPO_SNAPSHOT_H
+#define TALLY_REPO_SNAPSHOT_H
+
+#include "repo/manifest.h"
+#include "repo/point.h"
+
+struct snapshot_order {
+	struct repo_origin origin;
+	/* The state to store, or NULL for the current one. It is ended as soon
+	 * as the records have been read, and in any case. */
+	struct store_txn *txn;
+	char id[BACKUP_ID_LEN + 1]; /* from backup_id_next */
+	tally_nsec time_ns;
+	const char *label;  /* may be NULL */
+	const char *tenant; /* NULL for all tenants */
+	/* Store a delta if the newest backup of this scope in this timeline is
+	 * intact and has fewer layers than this. */
+	size_t layers_max;
+	/* Fail with TALLY_EBUSY if another node is writing to this timeline. */
+	bool yields;
+	bool is_base;
+	uint64_t limits; /* see struct manifest */
+};
+
+/* Store a state, verify it, and then publish its manifest. All of a full backup
+ * is read back, and chunks found to be corrupt are replaced. Of a delta or a
+ * base, what is new is read back and the rest is checked for presence. The
+ * origin must not collect chunks meanwhile. catalog is reloaded.
+ *
+ * Fails with TALLY_EEXIST if the ID is taken, and with TALLY_ENOTFOUND if the
+ * tenant does not exist. A failure leaves only unpinned chunks. */
+int snapshot_take(struct repo *r, struct catalog *catalog,
+    const struct snapshot_order *order, struct manifest *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* Read every byte of a backup or base, also a legacy one, and check its state
+ * hash. This updates m's status and digest, and stores them if the handle may
+ * record damage. A wrong key is not corruption. */
+int snapshot_verify(struct repo *r, struct manifest *m,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* Open the state of m, also a legacy one. r must outlive the point. */
+int snapshot_point_open(struct repo *r, const struct manifest *m,
+    struct recovery_point **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+#endif
