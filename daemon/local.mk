@@ -241,6 +241,8 @@ libdaemon_a_SOURCES = \
 	daemon/service/lease_expiry.h \
 	daemon/recovery/past.c \
 	daemon/recovery/past.h \
+	daemon/recovery/location.h \
+	daemon/recovery/upkeep.h \
 	daemon/recovery/remote.c \
 	daemon/recovery/remote.h \
 	daemon/service/preflight.c \

@@ -61,6 +61,10 @@ struct recovery_opts {
 	bool may_be_empty; /* the filter need not match anything */
 	/* Also copy the referenced chunks to dir/RECOVERY_BLOBS. */
 	bool with_chunks;
+	/* Optional: deliver them here instead, each once. A nonzero result is
+	 * returned, with the message left unchanged. */
+	recovery_chunk_fn on_chunk;
+	void *arg;
 	/* Perform the revision jump that a new cluster needs. Otherwise the
 	 * records and the revision are exactly those of the point. */
 	bool is_new_cluster;

@@ -1,0 +1,54 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Runs the journal writer and the keepers of this node's locations, and watches
+ * them from the API thread, which never waits for a destination.
+ *
+ * It also maintains the *head* of each location in the replicated state: what
+ * the location is known to have held, and on which volume. A bucket has one
+ * head. A directory has one for each node, since it need not be shared.
+ *
+ * Any thread may call these functions after host_connect, unless noted. Those
+ * that take a message block.
+ */
+#ifndef TALLY_DAEMON_RECOVERY_UPKEEP_H
+#define TALLY_DAEMON_RECOVERY_UPKEEP_H
+
+#include "daemon/recovery/location.h"
+#include "repo/keeper.h"
+
+/* Must be added after location_service. */
+extern const struct service upkeep_service;
+
+/* Get the newest backup of all tenants that a member's backup location is known
+ * to have held, or "". Returns false if that member has recorded no head. */
+bool upkeep_backup_head(
+    struct host *h, uint64_t node_id, char out[BACKUP_ID_LEN + 1]);
+/* Fail with TALLY_EAGAIN if the location's volume is not mounted. Call this
+ * before writing to it. */
+int upkeep_check_volume(struct host *h, enum location_kind kind,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Record a backup that this node has just published in the head. Blocks until
+ * that is replicated, or briefly if there is no quorum. */
+void upkeep_record_backup(struct host *h, const struct manifest *m);
+
+/* Have the keepers run a pass soon. Does not block. */
+void upkeep_wake(struct host *h);
+/* Have a location's keeper run a pass that begins after this call, and wait for
+ * it. Returns its error, or TALLY_EINTR once progress is cancelled. */
+int upkeep_run(struct host *h, enum location_kind kind,
+    struct job_progress *progress, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Copy the last report of a location's keeper. Does not block. */
+void upkeep_report(
+    struct host *h, enum location_kind kind, struct keeper_report *out);
+
+/* Wait until the archive includes the present moment and every write that this
+ * node has executed. Fails with TALLY_EAGAIN after timeout_ms, with
+ * TALLY_ESTALE if the archive holds revisions that this store has rolled back,
+ * and with TALLY_ENOTSUP if it is disabled. */
+int upkeep_flush_archive(struct host *h, unsigned timeout_ms,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Add the members of the archive's status to the open object; see doc/API.md.
+ * API thread, also before host_connect. Does not block. */
+void upkeep_put_archive_status(struct host *h, struct json_writer *w);
+
+#endif
