@@ -400,6 +400,8 @@ static int conf_fill(
 		    c, CONF_BACKUP_DIR, c->data_dir, "/backups", msg);
 	if (!err)
 		err = conf_fill_groups(c, in, msg);
+	if (!err && c->source[CONF_ARCHIVE_ENABLED] == CONF_FROM_DEFAULT)
+		c->archive.enabled = *c->archive.dir || *c->archive.s3;
 	if (!err && c->source[CONF_SPIN_US] == CONF_FROM_DEFAULT)
 		c->spin_us = conf_default_spin();
 	if (!err && *c->join &&
@@ -504,6 +506,9 @@ static int conf_check_archive(
 	if (*c->archive.dir && *c->archive.s3)
 		err =
 		    tally_fail(msg, TALLY_EINVAL, "conflicts with archive.dir");
+	else if (!c->archive.enabled && (*c->archive.dir || *c->archive.s3))
+		err = tally_fail(msg, TALLY_EINVAL,
+		    "conflicts with archive.enabled being false; remove one");
 	else if (*c->archive.s3 && !object_store_is_s3(c->archive.s3))
 		err = tally_fail(
 		    msg, TALLY_EINVAL, "must be s3://BUCKET[/PREFIX]");
@@ -524,6 +529,20 @@ struct object_store_opts conf_s3_opts(const struct conf *c)
 	    .endpoint = c->s3.endpoint, .region = c->s3.region};
 }
 
+int conf_backup_key(
+    const struct conf *c, struct crypt_key **out, struct tally_errmsg *msg)
+{
+	int err = crypt_key_load(
+	    c->backup.key_file, c->backup.passphrase_file, out, msg);
+
+	if (err || !*c->backup.old_key_files)
+		return err;
+	if (!*out)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "requires backup.key_file or backup.passphrase_file");
+	return crypt_key_add_old(*out, c->backup.old_key_files, msg);
+}
+
 static int conf_check_backup(
     const struct conf *c, const struct conf_input *in, struct tally_errmsg *msg)
 {
@@ -532,10 +551,11 @@ static int conf_check_backup(
 					      : CONF_BACKUP_PASSPHRASE_FILE;
 	struct object_store *store = NULL;
 	struct schedule schedule;
-	struct crypt_key *key;
-	int err = crypt_key_load(
-	    c->backup.key_file, c->backup.passphrase_file, &key, msg);
+	struct crypt_key *key = NULL;
+	int err = conf_backup_key(c, &key, msg);
 
+	if (key || !(*c->backup.key_file || *c->backup.passphrase_file))
+		id = CONF_BACKUP_OLD_KEY_FILES;
 	crypt_key_free(key);
 	if (!err && *c->backup.schedule) {
 		id = CONF_BACKUP_SCHEDULE;

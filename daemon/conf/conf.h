@@ -98,21 +98,24 @@ struct conf {
 		char *group;         /* name or number; "" = none */
 		gid_t gid;           /* resolved; (gid_t)-1 = none */
 		unsigned max_age_s;  /* 0 = unlimited */
-		char *schedule;      /* see backup/schedule.h; "" = none */
+		char *schedule;      /* see repo/schedule.h; "" = none */
 		unsigned full_every; /* scheduled backups per chain */
 		char *s3; /* s3://BUCKET[/PREFIX]; "" = store in dir */
 		unsigned compression; /* zstd level; 0 = none */
 		uint64_t rate_limit;  /* bytes per second; 0 = unlimited */
 		char *key_file;       /* also for the archive; "" = none */
 		char *passphrase_file;
+		char *old_key_files; /* separated by colons */
+		bool allow_plaintext;
 	} backup;
 	struct { /* "" = from the AWS_* variables */
 		char *endpoint;
 		char *region;
 	} s3;
 	struct {
-		char *dir;          /* "" unless the archive is a directory */
-		char *s3;           /* "" unless it is in a bucket */
+		bool enabled;
+		char *dir; /* "" unless it has a directory of its own */
+		char *s3;  /* likewise, for a bucket */
 		unsigned max_age_s; /* 0 = unlimited */
 		uint64_t max_bytes; /* likewise */
 		unsigned base_every_s;
@@ -202,11 +205,27 @@ char **conf_join_list(const struct conf *c);
 /* Return the S3 options, whose strings are owned by c. */
 struct object_store_opts conf_s3_opts(const struct conf *c);
 
-/* Return the archive's directory or s3:// URL, or "" if there is none. */
+/* Return the directory or s3:// URL to which backups are written. */
+static inline const char *conf_backup_location(const struct conf *c)
+{
+	return *c->backup.s3 ? c->backup.s3 : c->backup.dir;
+}
+
+/* Likewise for the archive, or "" if it is disabled. */
 static inline const char *conf_archive_location(const struct conf *c)
 {
-	return *c->archive.s3 ? c->archive.s3 : c->archive.dir;
+	if (!c->archive.enabled)
+		return "";
+	return *c->archive.s3    ? c->archive.s3
+	       : *c->archive.dir ? c->archive.dir
+				 : conf_backup_location(c);
 }
+
+/* Load the backup key and its predecessors. *out is NULL if there is none.
+ * The caller initializes it to NULL, and frees it even after an error. */
+struct crypt_key;
+int conf_backup_key(const struct conf *c, struct crypt_key **out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 const char *conf_name(enum conf_id id);
 /* Append the unquoted value of a field. Secrets are masked. */

@@ -66,8 +66,13 @@ X(BACKUP_RATE_LIMIT, "backup.rate_limit", backup.rate_limit, SIZE, "0", 0,
 X(BACKUP_KEY_FILE, "backup.key_file", backup.key_file, STR, "", 0, 800)
 X(BACKUP_PASSPHRASE_FILE, "backup.passphrase_file", backup.passphrase_file, STR,
     "", 0, 800)
+X(BACKUP_OLD_KEY_FILES, "backup.old_key_files", backup.old_key_files, STR, "",
+    0, 800)
+X(BACKUP_ALLOW_PLAINTEXT, "backup.allow_plaintext", backup.allow_plaintext,
+    BOOL, "no", 0, 0)
 X(S3_ENDPOINT, "s3.endpoint", s3.endpoint, STR, "", 0, 800)
 X(S3_REGION, "s3.region", s3.region, STR, "", 0, 63)
+X(ARCHIVE_ENABLED, "archive.enabled", archive.enabled, BOOL, "no", 0, 0)
 X(ARCHIVE_DIR, "archive.dir", archive.dir, STR, "", 0, 800)
 X(ARCHIVE_S3, "archive.s3", archive.s3, STR, "", 0, 300)
 X(ARCHIVE_MAX_AGE, "archive.max_age", archive.max_age_s, TIME, "604800", 0,
