@@ -329,6 +329,8 @@ libcli_a_SOURCES = \
 	src/cli/node.c \
 	src/cli/print.c \
 	src/cli/recover.c \
+	src/cli/repo.c \
+	src/cli/repo.h \
 	src/cli/request.c \
 	src/cli/restore.c \
 	src/cli/restore.h \

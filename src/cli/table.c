@@ -7,6 +7,8 @@
 
 #include <string.h>
 
+#include "cli/repo.h"
+
 // clang-format off
 const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_SOCKET] = {CLI_FILE, 's', "socket", "PATH[,...]", "the daemon's socket (TALLY_SOCKET)"},
@@ -24,11 +26,15 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_RECURSIVE] = {CLI_FLAG, 'r', "recursive", NULL, "list every key that begins with PREFIX"},
     [CLI_LIMIT] = {CLI_NUMBER, 0, "limit", "N", "stop after N lines"},
     [CLI_FROM] = {CLI_NUMBER, 0, "from", "N", "start after this revision or sequence number"},
-    [CLI_FROM_FILE] = {CLI_FILE, 0, "from", "SOURCE", "a backup ID, file, directory, s3:// URL, or - for standard input"},
+    [CLI_FROM_FILE] = {CLI_FILE, 0, "from", "SOURCE", "a backup ID or label, file, directory, s3:// URL, or - for standard input"},
     [CLI_PREFIX] = {CLI_TEXT, 0, "prefix", "PREFIX", "only this path and what is below it"},
     [CLI_SPACE] = {CLI_TEXT, 0, "space", "NAME", "the namespace: keys (default), cache or blobs"},
     [CLI_KEY_FILE] = {CLI_FILE, 0, "key-file", "FILE", "the encryption key"},
     [CLI_PASSPHRASE_FILE] = {CLI_FILE, 0, "passphrase-file", "FILE", "the encryption passphrase"},
+    [CLI_OLD_KEY_FILES] = {CLI_FILE, 0, "old-key-files", "FILE[:...]", "earlier keys or passphrases"},
+    [CLI_ALLOW_PLAINTEXT] = {CLI_FLAG, 0, "allow-plaintext", NULL, "accept unencrypted backups despite a key"},
+    [CLI_CLUSTER] = {CLI_TEXT, 0, "cluster", "ID", "the cluster, if the location holds several"},
+    [CLI_BLOBS_S3] = {CLI_TEXT, 0, "blobs-s3", "URL", "with --data-dir, store the blobs in this bucket"},
     [CLI_DATA_DIR] = {CLI_FILE, 'D', "data-dir", "DIR", "the data directory"},
     [CLI_FORCE] = {CLI_FLAG, 0, "force", NULL, "skip the safety checks"},
     [CLI_REPORT] = {CLI_FLAG, 0, "report", NULL, "print a report for use on another node"},
@@ -351,8 +357,8 @@ static const struct cli_cmd table_overrides[] = {
     {.name = "restore", .section = MAINTENANCE, .operands = "[POINT] [PATH]",
         .max_args = 2, .complete = "bk",
         .opts = DATA_DIR | CLI_ONLINE | CLI_BIT(CLI_FROM_FILE) |
-            CLI_BIT(CLI_TENANT) | CLI_BIT(CLI_PREFIX) | CLI_BIT(CLI_KEY_FILE) |
-            CLI_BIT(CLI_PASSPHRASE_FILE) | CLI_BIT(CLI_TIME) |
+            CLI_BIT(CLI_TENANT) | CLI_BIT(CLI_PREFIX) | CLI_REPO_OPTS |
+            CLI_BIT(CLI_BLOBS_S3) | CLI_BIT(CLI_TIME) |
             CLI_BIT(CLI_REVISION) | CLI_BIT(CLI_DRY_RUN) | CLI_BIT(CLI_YES) |
             CLI_BIT(CLI_AT) | CLI_BIT(CLI_SAVED) | CLI_BIT(CLI_SKIP_CONFLICTS),
         .run = cli_restore,

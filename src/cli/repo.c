@@ -1,0 +1,174 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "cli/repo.h"
+
+#include <inttypes.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/thread.h"
+
+enum { PROGRESS_MS = 500, CLUSTER_DIGITS_MIN = 8 };
+
+int cli_repo_init(
+    struct cli_repo *r, const struct cli *c, struct tally_errmsg *msg)
+{
+	const char *old = c->given[CLI_OLD_KEY_FILES];
+	const char *cluster = c->given[CLI_CLUSTER];
+	const size_t len = cluster ? strlen(cluster) : 0;
+	int err;
+
+	*r = (struct cli_repo){.cluster_prefix = cluster,
+	    .opts = {.allows_plaintext = c->given[CLI_ALLOW_PLAINTEXT],
+		.progress = &r->progress}};
+	if (cluster &&
+	    (len < CLUSTER_DIGITS_MIN || len >= REPO_CLUSTER_HEX_SIZE ||
+		strspn(cluster, "0123456789abcdef") != len))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "--cluster must be a cluster ID, or at least its first %d "
+		    "hexadecimal digits",
+		    CLUSTER_DIGITS_MIN);
+	err = crypt_key_load(c->given[CLI_KEY_FILE],
+	    c->given[CLI_PASSPHRASE_FILE], &r->opts.key, msg);
+	if (err || !old)
+		return err;
+	if (!r->opts.key)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "--old-key-files requires --key-file or --passphrase-file");
+	return crypt_key_add_old(r->opts.key, old, msg);
+}
+
+void cli_repo_fini(struct cli_repo *r)
+{
+	cli_repo_hide_progress(r);
+	crypt_key_free(r->opts.key);
+	r->opts.key = NULL;
+}
+
+static bool is_selected(const struct cli_repo *r, const uint8_t *cluster)
+{
+	return strncmp(repo_cluster_hex(cluster).s, r->cluster_prefix,
+		   strlen(r->cluster_prefix)) == 0;
+}
+
+int cli_repo_cluster(struct cli_repo *r, const struct catalog *catalog,
+    const uint8_t **out, struct tally_errmsg *msg)
+{
+	*out = NULL;
+	if (!r->cluster_prefix)
+		return 0;
+	for (size_t i = 0; i < catalog->count; i++) {
+		const uint8_t *cluster = catalog->items[i].timeline.cluster;
+
+		if (!is_selected(r, cluster))
+			continue;
+		if (*out && memcmp(*out, cluster, sizeof(r->cluster)) != 0)
+			return tally_fail(msg, TALLY_EINVAL,
+			    "--cluster %s matches both %s and %s",
+			    r->cluster_prefix, repo_cluster_hex(*out).s,
+			    repo_cluster_hex(cluster).s);
+		*out = memcpy(r->cluster, cluster, sizeof(r->cluster));
+	}
+	if (*out)
+		return 0;
+	return tally_fail(msg, TALLY_ENOTFOUND,
+	    "the location holds nothing of cluster %s; `tally backup status "
+	    "--from LOCATION` lists its clusters",
+	    r->cluster_prefix);
+}
+
+int cli_repo_query(
+    const struct cli *c, struct repo_query *out, struct tally_errmsg *msg)
+{
+	const char *time = c->given[CLI_TIME];
+
+	*out = (struct repo_query){.kind = REPO_NEWEST};
+	if (time && c->given[CLI_REVISION])
+		return tally_fail(msg, TALLY_EINVAL,
+		    "give either --time or --revision, not both");
+	if (c->given[CLI_REVISION]) {
+		out->kind = REPO_REVISION;
+		out->revision = c->number[CLI_REVISION];
+	} else if (time) {
+		out->kind = REPO_TIME;
+		if (!tally_clock_parse(time, &out->time_ns))
+			return tally_fail(msg, TALLY_EINVAL,
+			    "--time must be an RFC 3339 time with a zone, such "
+			    "as 2026-12-25T14:30:00Z");
+	}
+	return 0;
+}
+
+int cli_repo_check_cluster(const struct cli_repo *r,
+    const struct recovery_point *p, struct tally_errmsg *msg)
+{
+	if (!r->cluster_prefix || is_selected(r, p->ancestry.items[0]))
+		return 0;
+	return tally_fail(msg, TALLY_ENOTFOUND,
+	    "%s belongs to cluster %s, not to %s", p->name,
+	    repo_cluster_hex(p->ancestry.items[0]).s, r->cluster_prefix);
+}
+
+int cli_repo_point(struct cli_repo *r, const char *from,
+    struct repo_query query, const char *scratch_dir,
+    struct recovery_point **out, struct tally_errmsg *msg)
+{
+	const struct repo_scratch scratch = {.dir = scratch_dir};
+	struct repo_source source = {0};
+	int err = 0;
+
+	*out = NULL;
+	/* What is not a location may be a file, which has only one cluster. */
+	if (r->cluster_prefix &&
+	    repo_source_open(from, &r->opts, &source, msg) == 0 &&
+	    source.site.catalog.count)
+		err = cli_repo_cluster(
+		    r, &source.site.catalog, &query.cluster, msg);
+	repo_source_fini(&source);
+	if (!err)
+		err = repo_source_point(
+		    from, &r->opts, &query, &scratch, out, msg);
+	return err ? err : cli_repo_check_cluster(r, *out, msg);
+}
+
+static void *display_main(void *arg)
+{
+	const struct cli_repo *r = arg;
+
+	while (!completion_wait_ms(&r->ended, PROGRESS_MS))
+		(void)fprintf(stderr,
+		    "%s: %" PRIu64 " of %" PRIu64 " entries, %" PRIu64
+		    " MiB read\033[K\r",
+		    r->verb, (uint64_t)r->progress.done,
+		    (uint64_t)r->progress.total, r->progress.bytes_done >> 20);
+	(void)fputs("\033[K", stderr);
+	return NULL;
+}
+
+void cli_repo_show_progress(struct cli_repo *r, const char *verb)
+{
+	r->verb = verb;
+	r->ended = (struct completion){0};
+	if (!isatty(STDERR_FILENO) ||
+	    tally_thread_start(&r->display, "progress", display_main, r) != 0)
+		r->verb = NULL;
+}
+
+void cli_repo_hide_progress(struct cli_repo *r)
+{
+	if (!r->verb)
+		return;
+	completion_signal(&r->ended);
+	(void)pthread_join(r->display, NULL);
+	r->verb = NULL;
+}
+
+int cli_repo_fail(const struct cli *c, int err, struct tally_errmsg *msg)
+{
+	if (err == TALLY_EAUTH && !c->given[CLI_KEY_FILE] &&
+	    !c->given[CLI_PASSPHRASE_FILE] && !strstr(msg->text, "--key-file"))
+		tally_fail_prefix(msg, "use --key-file or --passphrase-file");
+	return cli_fail(c, NULL, err == TALLY_ECONN ? TALLY_EIO : err,
+	    *msg->text ? msg->text : tally_err_text(err));
+}
