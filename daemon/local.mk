@@ -251,6 +251,7 @@ libdaemon_a_SOURCES = \
 	daemon/recovery/restore.h \
 	daemon/recovery/restore_job.c \
 	daemon/recovery/restore_priv.h \
+	daemon/recovery/restore_repair.c \
 	daemon/recovery/restore_source.c \
 	daemon/recovery/job_command.c \
 	daemon/recovery/job_command.h \

@@ -185,6 +185,10 @@ libcore_a_SOURCES = \
 	src/repo/resolve.h \
 	src/repo/restore.c \
 	src/repo/restore.h \
+	src/repo/blob_bucket.c \
+	src/repo/blob_bucket.h \
+	src/repo/envelope.c \
+	src/repo/envelope.h \
 	src/repo/schedule.c \
 	src/repo/schedule.h \
 	src/repo/segment.c \

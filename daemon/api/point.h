@@ -11,7 +11,6 @@
 #define TALLY_DAEMON_API_POINT_H
 
 #include "daemon/api/request.h"
-#include "daemon/recovery/backups.h"
 #include "wire/point.h"
 
 struct resolved_point {
@@ -56,12 +55,6 @@ int point_fail_foreign(struct tally_errmsg *msg, const char *name);
 int point_fail_tenant(
     struct tally_errmsg *msg, const char *name, const char *tenant);
 
-/* Get the ID of the one backup of this store that has the label and holds the
- * tenant, which may be NULL. Fails with TALLY_ENOTFOUND, or TALLY_EINVAL if
- * there are several. Blocks; for a job. */
-int point_find_label(struct backups *b, struct host *h, const char *label,
-    const char *tenant, char out[BACKUP_ID_LEN + 1],
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Fail with TALLY_ERANGE unless the tenant's history covers the state of a
  * backup of this store. On the thread that owns t. */
 int point_check_backup(struct store_txn *t, uint32_t tenant,

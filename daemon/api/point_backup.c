@@ -2,10 +2,10 @@
 /*
  * Replaces the names of backups in a request's points.
  *
- * A label or `latest` selects only among the backups that hold the request's
- * tenant in a state that this store has had. Other tenants' backups do not
- * exist for a client that may not list them. A client can therefore learn only
- * the IDs and revisions of backups of its own data.
+ * A label or `latest` selects only among the backups of this cluster and its
+ * ancestors that hold the request's tenant. Other backups do not exist for a
+ * client that may not list them. A client can therefore learn only the IDs and
+ * revisions of backups of its own data.
  */
 #include <config.h>
 
@@ -14,10 +14,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "backup/catalog.h"
 #include "daemon/api/auth.h"
 #include "daemon/api/past_read.h"
-#include "daemon/recovery/backups.h"
 #include "daemon/recovery/past.h"
 
 struct search {
@@ -28,15 +26,10 @@ struct search {
 	size_t position;  /* of the next argument to examine */
 
 	/* For the job. */
-	struct host *host;
 	const char *name;
 	const char *tenant;
 	bool sees_all;
-
-	/* Its result. */
-	char id[BACKUP_ID_LEN + 1];
-	enum past_relation relation;
-	struct store_state state;
+	struct past_backup found;
 };
 
 int point_fail_foreign(struct tally_errmsg *msg, const char *name)
@@ -56,71 +49,6 @@ int point_fail_tenant(
 
 /* --- On the thread of a job */
 
-static bool has_tenant(const struct search *s, const struct backup_info *b)
-{
-	return !*b->tenant || !s->tenant || strcmp(b->tenant, s->tenant) == 0;
-}
-
-static int relate(
-    struct search *s, const struct backup_info *b, enum past_relation *out)
-{
-	const double revision =
-	    cJSON_GetNumberValue(cJSON_GetObjectItem(b->doc, "revision"));
-
-	return past_relate(
-	    s->host, b->cluster_id, revision > 0 ? (uint64_t)revision : 0, out);
-}
-
-/* Set s->id to the backup that a label or "latest" names. */
-static int choose(struct search *s, const struct backup_inventory *inv)
-{
-	const bool is_latest = strcmp(s->name, "latest") == 0;
-	char ids[8 * (BACKUP_ID_LEN + 2)] = "";
-	size_t count = 0, len = 0;
-
-	for (size_t i = inv->count; i-- > 0 && !(is_latest && count);) {
-		const struct backup_info *b = &inv->items[i];
-		enum past_relation relation;
-		int err;
-
-		if ((b->state != BACKUP_COMPLETE &&
-			b->state != BACKUP_CORRUPT) ||
-		    !has_tenant(s, b) ||
-		    (is_latest ? b->is_safety : strcmp(b->label, s->name) != 0))
-			continue;
-		if ((err = relate(s, b, &relation)))
-			return err;
-		if (relation != PAST_OWN)
-			continue;
-		(void)snprintf(s->id, sizeof(s->id), "%s", b->id);
-		if (len + BACKUP_ID_LEN + 2 < sizeof(ids))
-			len += (size_t)snprintf(ids + len, sizeof(ids) - len,
-			    "%s%s", count ? ", " : "", s->id);
-		count++;
-	}
-	if (count > 1)
-		return tally_fail(&s->job.msg, TALLY_EINVAL,
-		    "%zu backups have the label \"%.100s\"; give the ID of one "
-		    "(newest first): %s%s",
-		    count, s->name, ids, count > 8 ? ", ..." : "");
-	return count ? 0 : TALLY_ENOTFOUND;
-}
-
-int point_find_label(struct backups *b, struct host *h, const char *label,
-    const char *tenant, char out[BACKUP_ID_LEN + 1], struct tally_errmsg *msg)
-{
-	struct search s = {.host = h, .name = label, .tenant = tenant};
-	struct backup_inventory inv = {0};
-	int err = backups_list(b, &inv, NULL, &s.job.msg);
-
-	if (!err && (err = choose(&s, &inv)) == TALLY_ENOTFOUND)
-		(void)tally_fail(
-		    &s.job.msg, err, "\"%.100s\" is not " POINT_SYNTAX, label);
-	backup_inventory_fini(&inv);
-	memcpy(out, s.id, sizeof(s.id));
-	return err ? tally_fail(msg, err, "%s", s.job.msg.text) : 0;
-}
-
 int point_check_backup(
     struct store_txn *t, uint32_t tenant, const struct store_state *state)
 {
@@ -133,49 +61,22 @@ int point_check_backup(
 	return err;
 }
 
-static int describe(struct search *s, const struct backup_ref *ref)
-{
-	const struct backup_info *b = ref->info;
-	struct tally_errmsg *msg = &s->job.msg;
-	struct backup_manifest m;
-	char name[PAST_NAME_MAX];
-	int err = relate(s, b, &s->relation);
-
-	(void)snprintf(name, sizeof(name), "backup %s", s->id);
-	if (err)
-		return err;
-	if (!has_tenant(s, b))
-		return s->sees_all ? point_fail_tenant(msg, name, b->tenant)
-				   : TALLY_ENOTFOUND;
-	if (s->relation == PAST_FOREIGN)
-		return s->sees_all ? point_fail_foreign(msg, name)
-				   : TALLY_ENOTFOUND;
-	err = backup_store_manifest(ref->store, s->id, &m, msg);
-	if (err)
-		return err;
-	err = backup_manifest_state(&m, &s->state);
-	backup_manifest_fini(&m);
-	return err;
-}
-
 static int run_search(struct job *j)
 {
 	struct search *s = list_of(j, struct search, job);
-	struct backup_inventory inv = {0};
-	struct backup_ref ref = {0};
-	int err = 0;
+	const struct manifest *m = &s->found.manifest;
+	char name[PAST_NAME_MAX];
+	int err = past_find_backup(
+	    j->arg, s->name, s->tenant, &j->progress, &s->found, &j->msg);
 
-	if (backup_id_valid(s->name))
-		(void)snprintf(s->id, sizeof(s->id), "%s", s->name);
-	else if (!(err = backups_list(job_backups(j), &inv, NULL, &j->msg)))
-		err = choose(s, &inv);
-	if (!err)
-		err = backups_find(job_backups(j), s->id, true, &ref, &j->msg);
-	if (!err)
-		err = describe(s, &ref);
-	backup_ref_fini(&ref);
-	backup_inventory_fini(&inv);
-	return err;
+	if (err)
+		return err;
+	(void)snprintf(name, sizeof(name), "backup %s", m->id);
+	if (*m->tenant && s->tenant && strcmp(m->tenant, s->tenant) != 0)
+		err = point_fail_tenant(&j->msg, name, m->tenant);
+	else if (s->found.relation == PAST_FOREIGN)
+		err = point_fail_foreign(&j->msg, name);
+	return err && !s->sees_all ? TALLY_ENOTFOUND : err;
 }
 
 /* --- On the API thread */
@@ -186,12 +87,13 @@ static bool is_in_history(const struct search *s)
 {
 	const struct view *v = &s->request->view;
 
-	if (s->relation != PAST_OWN || s->request->args.common.rebuild)
+	if (s->found.relation != PAST_OWN || s->request->args.common.rebuild)
 		return false;
 	/* The barrier will wait for it, unless it does not exist. */
-	if (s->state.revision > store_state(v->txn)->revision)
+	if (s->found.manifest.state.revision > store_state(v->txn)->revision)
 		return true;
-	return !point_check_backup(v->txn, v->scope.tenant, &s->state);
+	return !point_check_backup(
+	    v->txn, v->scope.tenant, &s->found.manifest.state);
 }
 
 static int fail_search(struct search *s)
@@ -236,11 +138,11 @@ static void on_searched(struct job *j)
 		err = fail_search(s);
 	if (!err && !http_req_is_over(r->http)) {
 		if (is_in_history(s))
-			(void)snprintf(
-			    text, PAST_NAME_MAX, "%" PRIu64, s->state.revision);
+			(void)snprintf(text, PAST_NAME_MAX, "%" PRIu64,
+			    s->found.manifest.state.revision);
 		else
 			(void)snprintf(text, PAST_NAME_MAX,
-			    POINT_BACKUP_PREFIX "%s", s->id);
+			    POINT_BACKUP_PREFIX "%s", s->found.manifest.id);
 		*s->arg = text;
 		err = search_next(s);
 	}
@@ -284,7 +186,7 @@ static int search_next(struct search *s)
 	err = host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
 	if (!err)
 		err = request_hold(r, SHARE_PAST_READS, 1, PAST_READS_MAX);
-	if (!err && (err = backups_submit(backups_of(r->host), &s->job)))
+	if (!err && (err = past_submit(r->host, &s->job)))
 		r->msg = s->job.msg;
 	if (!err)
 		request_ref(r);
@@ -302,7 +204,6 @@ int request_find_backups(struct request *r, int (*next)(struct request *r))
 	s = arena_alloc(&r->arena, sizeof(*s));
 	*s = (struct search){.request = r,
 	    .next = next,
-	    .host = r->host,
 	    .tenant = (const char *)arena_copy(&r->arena, r->client.tenant).p,
 	    .sees_all = request_is_cluster_admin(r) || r->client.may_back_up};
 	return search_next(s);

@@ -139,6 +139,10 @@ struct blob_check {
 };
 int blob_verify(struct blob *b, const struct blob_list *l,
     struct blob_check *out) TALLY_MUST_CHECK;
+/* Reduce hashes to the chunks that blob_verify cannot repair. Unless
+ * is_thorough, only those that are absent or known to be corrupt are read. */
+int blob_filter_lost(struct blob *b, struct tally_buf *hashes, bool is_thorough,
+    struct job_progress *progress) TALLY_MUST_CHECK;
 /* Like blob_verify, for all blobs. Any thread that may block. Calls fn before
  * the first chunk and after each one; a nonzero result aborts and is
  * returned. */

@@ -11,7 +11,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "repo/crypt.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/blob/bucket_io.h"
@@ -19,7 +18,6 @@
 
 enum {
 	ATTEMPTS = 3,
-	NAME_LEN = 192,
 	CLUSTER_HEX_LEN = 2 * STORE_CLUSTER_ID_LEN,
 	NONCE_HEX_LEN = 2 * BUCKET_NONCE_LEN,
 	LISTING_MAX = 1 << 30, /* bytes */
@@ -56,43 +54,15 @@ static bool unhex(const char *hex, uint8_t *out, size_t len)
 	       sodium_hex2bin(out, len, hex, 2 * len, NULL, NULL, NULL) == 0;
 }
 
-static void new_nonce(uint8_t out[BUCKET_NONCE_LEN])
-{
-	put_be64(out, (uint64_t)(tally_clock_real_ns() / 1000000));
-	randombytes_buf(out + 8, BUCKET_NONCE_LEN - 8);
-}
-
-/* Write the prefix of the copies whose hash starts with that many digits. */
-static void copy_prefix(
-    const char *cluster, const uint8_t *hash, int digits, char out[NAME_LEN])
-{
-	char hex[BLOB_HEX_LEN + 1];
-
-	blob_hex(hash, hex);
-	(void)snprintf(out, NAME_LEN, "%.*s/chunks/%.2s/%.*s", CLUSTER_HEX_LEN,
-	    cluster, hex, digits, hex);
-}
-
-static void copy_name(
-    const char *cluster, const struct bucket_copy *copy, char out[NAME_LEN])
-{
-	size_t len;
-
-	copy_prefix(cluster, copy->hash, BLOB_HEX_LEN, out);
-	len = strlen(out);
-	out[len++] = '.';
-	(void)sodium_bin2hex(
-	    out + len, NAME_LEN - len, copy->nonce, BUCKET_NONCE_LEN);
-}
-
 static void list_name(
-    const struct bucket *b, const uint8_t *nonce, char out[NAME_LEN])
+    const struct bucket *b, const uint8_t *nonce, char out[BUCKET_NAME_LEN])
 {
 	char hex[NONCE_HEX_LEN + 1] = "";
 
 	if (nonce)
 		(void)sodium_bin2hex(hex, sizeof(hex), nonce, BUCKET_NONCE_LEN);
-	(void)snprintf(out, NAME_LEN, "%s/condemned/%s", b->cluster, hex);
+	(void)snprintf(
+	    out, BUCKET_NAME_LEN, "%s/condemned/%s", b->cluster, hex);
 }
 
 static void parse_copy(const char *base, uint64_t size, struct tally_buf *out)
@@ -143,7 +113,7 @@ static int list_copies(
 
 int bucket_list_copies(struct bucket *b, struct tally_buf *out)
 {
-	char prefix[NAME_LEN];
+	char prefix[BUCKET_NAME_LEN];
 
 	(void)snprintf(prefix, sizeof(prefix), "%s/chunks/", b->cluster);
 	return list_copies(b, prefix, out);
@@ -165,7 +135,7 @@ void bucket_view_fini(struct bucket_view *v)
 
 static int view_list(struct bucket *b, struct bucket_view *v)
 {
-	char prefix[NAME_LEN];
+	char prefix[BUCKET_NAME_LEN];
 
 	list_name(b, NULL, prefix);
 	tally_buf_reset(&v->lists);
@@ -175,7 +145,7 @@ static int view_list(struct bucket *b, struct bucket_view *v)
 static int view_read(struct bucket *b, struct bucket_view *v)
 {
 	int err = view_list(b, v);
-	char name[NAME_LEN];
+	char name[BUCKET_NAME_LEN];
 
 	tally_buf_reset(&v->condemned);
 	for (size_t i = 0; !err && i < v->lists.len; i += BUCKET_NONCE_LEN) {
@@ -218,10 +188,10 @@ int bucket_view_replace(
     struct bucket *b, const struct bucket_view *v, struct tally_bytes copies)
 {
 	uint8_t nonce[BUCKET_NONCE_LEN];
-	char name[NAME_LEN];
+	char name[BUCKET_NAME_LEN];
 	int err;
 
-	new_nonce(nonce);
+	bucket_new_nonce(nonce);
 	list_name(b, nonce, name);
 	err = bucket_io_put(b->io, name, copies);
 	for (size_t i = 0; !err && i < v->lists.len; i += BUCKET_NONCE_LEN) {
@@ -278,10 +248,11 @@ static bool is_condemned(struct bucket *b, const struct bucket_copy *copy)
 /* --- positions */
 
 static void position_name(
-    const struct bucket *b, struct log_position at, char out[NAME_LEN])
+    const struct bucket *b, struct log_position at, char out[BUCKET_NAME_LEN])
 {
-	(void)snprintf(out, NAME_LEN, "%s/positions/%016" PRIx64 "%08" PRIx32,
-	    b->cluster, at.index, at.epoch);
+	(void)snprintf(out, BUCKET_NAME_LEN,
+	    "%s/positions/%016" PRIx64 "%08" PRIx32, b->cluster, at.index,
+	    at.epoch);
 }
 
 static void parse_position(
@@ -300,7 +271,7 @@ static void parse_position(
 
 int bucket_list_positions(struct bucket *b, struct tally_buf *out)
 {
-	char prefix[NAME_LEN];
+	char prefix[BUCKET_NAME_LEN];
 
 	(void)snprintf(prefix, sizeof(prefix), "%s/positions/", b->cluster);
 	return bucket_io_list(b->io, prefix, parse_position, out);
@@ -308,7 +279,7 @@ int bucket_list_positions(struct bucket *b, struct tally_buf *out)
 
 int bucket_put_position(struct bucket *b, struct log_position at)
 {
-	char name[NAME_LEN];
+	char name[BUCKET_NAME_LEN];
 
 	position_name(b, at, name);
 	return bucket_io_put(b->io, name, tally_bytes("", 0));
@@ -316,7 +287,7 @@ int bucket_put_position(struct bucket *b, struct log_position at)
 
 int bucket_delete_position(struct bucket *b, struct log_position at)
 {
-	char name[NAME_LEN];
+	char name[BUCKET_NAME_LEN];
 
 	position_name(b, at, name);
 	return bucket_io_delete(b->io, name);
@@ -360,7 +331,7 @@ static struct known known_get(struct bucket *b, const uint8_t *hash)
 int bucket_write_copy(struct bucket *b, const uint8_t hash[BLOB_HASH_LEN],
     struct tally_bytes data)
 {
-	char name[NAME_LEN], hex[BLOB_HEX_LEN + 1];
+	char name[BUCKET_NAME_LEN], hex[BLOB_HEX_LEN + 1];
 	struct bucket_copy copy;
 	struct tally_errmsg msg;
 	struct tally_buf sealed;
@@ -371,8 +342,8 @@ int bucket_write_copy(struct bucket *b, const uint8_t hash[BLOB_HASH_LEN],
 	generation = b->generation;
 	pthread_mutex_unlock(&b->lock);
 	memcpy(copy.hash, hash, BLOB_HASH_LEN);
-	new_nonce(copy.nonce);
-	copy_name(b->cluster, &copy, name);
+	bucket_new_nonce(copy.nonce);
+	bucket_copy_name(b->cluster, &copy, name);
 	blob_hex(hash, hex);
 	tally_buf_init(&sealed, crypt_sealed_size(BLOB_CHUNK));
 	if (b->key)
@@ -404,9 +375,9 @@ int bucket_put(struct bucket *b, const uint8_t hash[BLOB_HASH_LEN],
 
 int bucket_delete_copy(struct bucket *b, const struct bucket_copy *copy)
 {
-	char name[NAME_LEN];
+	char name[BUCKET_NAME_LEN];
 
-	copy_name(b->cluster, copy, name);
+	bucket_copy_name(b->cluster, copy, name);
 	return bucket_io_delete(b->io, name);
 }
 
@@ -415,14 +386,14 @@ int bucket_delete_copy(struct bucket *b, const struct bucket_copy *copy)
 static int read_copy(struct bucket *b, const char *cluster,
     const struct bucket_copy *copy, uint8_t *buf, uint32_t *out_len)
 {
-	char name[NAME_LEN], hex[BLOB_HEX_LEN + 1];
+	char name[BUCKET_NAME_LEN], hex[BLOB_HEX_LEN + 1];
 	struct tally_buf stored = {0}, plain = {0};
 	const struct tally_buf *data = b->key ? &plain : &stored;
 	struct tally_errmsg msg;
 	uint8_t is[BLOB_HASH_LEN];
 	int err;
 
-	copy_name(cluster, copy, name);
+	bucket_copy_name(cluster, copy, name);
 	blob_hex(copy->hash, hex);
 	tally_buf_init(&stored, crypt_sealed_size(BLOB_CHUNK));
 	tally_buf_init(&plain, 2 * BLOB_CHUNK);
@@ -467,12 +438,12 @@ static int read_newest(struct bucket *b, const char *cluster,
     const uint8_t *hash, bool is_live, uint8_t *buf, uint32_t *out_len)
 {
 	const struct bucket_object *o;
-	char prefix[NAME_LEN];
+	char prefix[BUCKET_NAME_LEN];
 	struct tally_buf found;
 	int err;
 
 	tally_buf_init(&found, LISTING_MAX);
-	copy_prefix(cluster, hash, BLOB_HEX_LEN, prefix);
+	bucket_copy_prefix(cluster, hash, BLOB_HEX_LEN, prefix);
 	err = list_copies(b, prefix, &found);
 	err = err ? err : TALLY_ENOTFOUND;
 	o = (const void *)found.p;
@@ -552,13 +523,14 @@ static int hash_cmp(const void *a, const void *b)
 static int survey_list(struct survey *s, size_t i, int digits)
 {
 	const struct bucket_object *o;
-	char prefix[NAME_LEN];
+	char prefix[BUCKET_NAME_LEN];
 	struct tally_buf found;
 	int err;
 
 	s->has_listed = true;
 	tally_buf_init(&found, LISTING_MAX);
-	copy_prefix(s->bucket->cluster, survey_hash(s, i), digits, prefix);
+	bucket_copy_prefix(
+	    s->bucket->cluster, survey_hash(s, i), digits, prefix);
 	err = list_copies(s->bucket, prefix, &found);
 	o = (const void *)found.p;
 	for (size_t k = 0; !err && k < found.len / sizeof(*o); k++) {

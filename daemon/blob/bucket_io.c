@@ -6,7 +6,6 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -14,15 +13,13 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "daemon/util/alarm.h"
-
-#define DESCRIPTOR "tallyfs chunks 1\n"
+#include "repo/blob_bucket.h"
 
 enum {
 	ATTEMPTS = 3,
 	REQUEST_MS = 30000, /* for an object */
 	PROBE_MS = 10000,   /* for the descriptor, which is small */
 	QUIET_MS = 5000, /* without a response, before the bucket is probed */
-	NAME_LEN = 64,   /* of the descriptor */
 };
 
 struct connection {
@@ -103,58 +100,6 @@ static int request_end(struct connection *c, int err)
 	return has_failed ? TALLY_EAGAIN : err;
 }
 
-/* Append plain to out, sealed if the bucket is encrypted. */
-static int seal(struct connection *c, const char *context,
-    struct tally_bytes plain, struct tally_buf *out)
-{
-	if (c->bucket->key)
-		return crypt_seal(c->bucket->key, context, plain, out, &c->msg);
-	tally_buf_put(out, plain.p, plain.len);
-	return out->err;
-}
-
-/* Create the cluster's descriptor, or check this node's key against it, so that
- * no node stores chunks that the others cannot read. */
-static int attach(struct connection *c)
-{
-	const struct tally_bytes want = tally_bytes_str(DESCRIPTOR);
-	struct bucket_io *b = c->bucket;
-	struct tally_buf stored, plain;
-	char name[NAME_LEN];
-	int err;
-
-	(void)snprintf(name, sizeof(name), "clusters/%s", b->cluster);
-	tally_buf_init(&stored, BLOB_CHUNK);
-	tally_buf_init(&plain, BLOB_CHUNK);
-	err = object_get(c->store, name, &stored, &c->msg);
-	if (err == TALLY_ENOTFOUND) {
-		err = object_probe(c->store, "probe", &c->msg);
-		if (!err)
-			err = seal(c, name, want, &stored);
-		if (!err)
-			err = object_create(
-			    c->store, name, tally_buf_bytes(&stored), &c->msg);
-		if (err == TALLY_EEXIST) { /* another node was first */
-			tally_buf_reset(&stored);
-			err = object_get(c->store, name, &stored, &c->msg);
-		}
-	}
-	if (!err &&
-	    ((b->key && crypt_open(b->key, name, tally_buf_bytes(&stored),
-			    &plain, &c->msg)) ||
-		!tally_bytes_eq(
-		    tally_buf_bytes(b->key ? &plain : &stored), want)))
-		err = tally_fail(&c->msg, TALLY_EAUTH,
-		    "blobs.key_file differs from the setting with which %s was "
-		    "created",
-		    name);
-	tally_buf_fini(&stored);
-	tally_buf_fini(&plain);
-	if (!err)
-		b->is_attached = true;
-	return err == TALLY_ENOTFOUND ? TALLY_EIO : err;
-}
-
 /* Obtain a connection, which the caller passes to request_end on success. */
 static int request_begin(
     struct bucket_io *b, bool is_probe, struct connection **out)
@@ -184,11 +129,12 @@ static int request_begin(
 			.arg = c},
 		    &c->store, &c->msg);
 	if (!err && (is_probe || !b->is_attached))
-		err = attach(c);
+		err = bucket_attach(c->store, b->cluster, b->key, &c->msg);
 	if (err) {
 		(void)request_end(c, err);
 		return TALLY_EAGAIN;
 	}
+	b->is_attached = true;
 	*out = c;
 	return 0;
 }

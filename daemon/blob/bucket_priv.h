@@ -7,17 +7,9 @@
 #define TALLY_DAEMON_BLOB_BUCKET_PRIV_H
 
 #include "daemon/blob/bucket.h"
+#include "repo/blob_bucket.h"
 
-enum {
-	BUCKET_NONCE_LEN = 16,        /* be64 time in ms, and 8 random bytes */
-	BUCKET_CONDEMN_MAX = 1 << 18, /* copies in one list */
-};
-
-/* The name of a copy. Bytewise order sorts a chunk's copies by age. */
-struct bucket_copy {
-	uint8_t hash[BLOB_HASH_LEN];
-	uint8_t nonce[BUCKET_NONCE_LEN];
-};
+enum { BUCKET_CONDEMN_MAX = 1 << 18 }; /* copies in one list */
 
 struct bucket_object {
 	struct bucket_copy copy;

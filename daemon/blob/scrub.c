@@ -49,6 +49,50 @@ int blob_verify(
 	return err;
 }
 
+/* Reduce hashes to the chunks that this node's backend is known to lack. */
+static int filter_missing(struct blob *b, struct tally_buf *hashes)
+{
+	struct tally_buf missing;
+	int err;
+
+	tally_buf_init(&missing, SIZE_MAX);
+	err = blob_missing(
+	    b, hashes->p, (uint32_t)(hashes->len / BLOB_HASH_LEN), &missing);
+	hashes->len = 0;
+	for (size_t i = 0; i < missing.len; i += sizeof(uint32_t)) {
+		memmove(hashes->p + hashes->len,
+		    hashes->p + (size_t)get_le32(missing.p + i) * BLOB_HASH_LEN,
+		    BLOB_HASH_LEN);
+		hashes->len += BLOB_HASH_LEN;
+	}
+	tally_buf_fini(&missing);
+	return err;
+}
+
+int blob_filter_lost(struct blob *b, struct tally_buf *hashes, bool is_thorough,
+    struct job_progress *progress)
+{
+	uint8_t *buf = tally_alloc(BLOB_CHUNK);
+	int err = is_thorough ? 0 : filter_missing(b, hashes);
+	size_t len = 0;
+
+	progress->done = 0;
+	progress->total = hashes->len / BLOB_HASH_LEN;
+	for (size_t i = 0; !err && i < hashes->len; i += BLOB_HASH_LEN) {
+		struct blob_check c = {0};
+
+		err = job_is_cancelled(progress)
+			  ? TALLY_EINTR
+			  : scrub_chunk(b, hashes->p + i, buf, &c);
+		memmove(hashes->p + len, hashes->p + i, BLOB_HASH_LEN);
+		len += c.corrupt > c.repaired ? BLOB_HASH_LEN : 0;
+		progress->done++;
+	}
+	hashes->len = len;
+	free(buf);
+	return err;
+}
+
 int blob_scrub_all(struct blob *b,
     int (*fn)(const struct blob_check *done, uint64_t total, void *arg),
     void *arg)

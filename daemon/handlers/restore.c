@@ -29,6 +29,8 @@ static void on_staged(
 	struct request *r = c->undo.request;
 
 	c->undo.revision = revision;
+	if (err == TALLY_ENOTSUP && *c->why.text)
+		err = TALLY_ERANGE;
 	if (err && *c->why.text)
 		(void)request_fail(r, err, "%s; %s", c->why.text, reason);
 	else if (err)
@@ -43,22 +45,20 @@ static int stage(struct undo *u)
 	struct restore_order *o = &c->order;
 	struct request *r = u->request;
 
-	if (*u->backup.id) {
-		o->from = u->backup.id;
-	} else if (u->point) {
+	if (u->point)
+		o->query = u->query;
+	if (u->point && !*u->backup.manifest.id)
 		c->why = r->msg;
-		o->target = u->target;
-		if (!r->host->parts.archiver)
-			return request_fail(r, TALLY_ERANGE,
-			    "%s; this node has no archive, so restore a backup",
-			    c->why.text);
-	}
-	o->tenant = u->cmd.tenant.len ? copy_text(r, u->cmd.tenant) : NULL;
+	if (!o->warning)
+		o->warning = u->backup.warning.text;
+	o->query.tenant =
+	    u->cmd.tenant.len ? copy_text(r, u->cmd.tenant) : NULL;
 	o->prefix = u->cmd.key.len ? copy_text(r, u->cmd.key) : NULL;
 	o->policy = (enum undo_policy)u->cmd.number;
-	o->saved = *u->saved.id ? u->saved.id : NULL;
-	o->saved_tenant = *u->saved.tenant ? u->saved.tenant : NULL;
-	o->saved_revision = u->saved.state.revision;
+	o->saved = *u->saved.manifest.id ? u->saved.manifest.id : NULL;
+	o->saved_tenant =
+	    *u->saved.manifest.tenant ? u->saved.manifest.tenant : NULL;
+	o->saved_revision = u->saved.manifest.state.revision;
 	o->is_dry_run = u->is_dry_run;
 	o->caller = u->cmd.caller;
 	o->idem = u->cmd.idem;
@@ -70,7 +70,6 @@ static int stage(struct undo *u)
 static int set_target(
     struct request *r, const struct restore_args *a, struct restoration *c)
 {
-	struct archive_target *target = &c->order.target;
 	char *text = arena_alloc(&r->arena, 24);
 	struct point_spec spec = {0};
 
@@ -88,10 +87,10 @@ static int set_target(
 	if (spec.kind == POINT_AGO)
 		return request_fail(r, TALLY_EINVAL,
 		    "another archive requires an RFC 3339 time");
-	*target = (struct archive_target){
-	    .kind = a->has_time ? ARCHIVE_TIME : ARCHIVE_REVISION,
-	    .time_ns = spec.time_ns,
-	    .revision = a->revision};
+	c->order.query =
+	    (struct repo_query){.kind = a->has_time ? REPO_TIME : REPO_REVISION,
+		.time_ns = spec.time_ns,
+		.revision = a->revision};
 	return 0;
 }
 
@@ -109,7 +108,16 @@ static int set_source(
 		return request_fail(r, TALLY_EINVAL,
 		    "give only one point; a time or revision can be combined "
 		    "only with the location of an archive");
-	c->order.from = is_location ? a->from : NULL;
+	if (a->allow_plaintext && !is_location && !a->has_upload)
+		return request_fail(r, TALLY_EINVAL,
+		    "\"allow_plaintext\" applies only to a path, a URL or an "
+		    "upload; for this cluster's locations, set "
+		    "backup.allow_plaintext");
+	if (a->has_warning && !a->has_upload)
+		return request_reject(r, "warning", "an upload");
+	c->order.warning = a->has_warning ? a->warning : NULL;
+	c->order.allows_plaintext = a->allow_plaintext;
+	c->order.location = is_location ? a->from : NULL;
 	c->order.upload = a->has_upload ? a->upload : NULL;
 	c->undo.point = a->has_from && !is_location ? a->from : NULL;
 	c->undo.source = a->has_upload ? "upload" : a->from;
@@ -155,8 +163,8 @@ int handle_restore(struct request *r, const struct restore_args *a)
 
 int handle_restore_status(struct request *r)
 {
-	restore_status(r->host, &r->out);
-	return reply_json(r);
+	restore_status(r->host, reply_begin(r));
+	return reply_json_line(r);
 }
 
 struct upload {

@@ -18,6 +18,7 @@ enum {
 };
 
 struct undos {
+	struct job_pool *pool;
 	struct list waiting; /* oldest first */
 	size_t waiting_count;
 	struct undo *running[RUNNING_MAX];
@@ -155,8 +156,9 @@ static void start_waiting(struct undos *s)
 			continue;
 		list_del(i);
 		s->waiting_count--;
-		u->job = (struct job){.run = undo_run, .done = on_done};
-		err = backups_submit(backups_of(u->host), &u->job);
+		u->job = (struct job){
+		    .run = undo_run, .done = on_done, .arg = u->host};
+		err = job_submit(s->pool, &u->job);
 		if (err)
 			undo_finish(u, request_fail(u->request, err, "%s",
 					   u->job.msg.text));
@@ -185,9 +187,11 @@ int undo_submit(struct undo *u)
 
 static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 {
-	(void)h;
+	struct undos *s = state;
+
 	(void)msg;
-	list_init(&((struct undos *)state)->waiting);
+	list_init(&s->waiting);
+	s->pool = host_pool_new(h, "undo", RUNNING_MAX, RUNNING_MAX);
 	return 0;
 }
 

@@ -10,19 +10,9 @@
 #ifndef TALLY_DAEMON_HANDLERS_UNDO_H
 #define TALLY_DAEMON_HANDLERS_UNDO_H
 
-#include "archive/archive.h"
-#include "backup/catalog.h"
 #include "daemon/api/request.h"
-#include "daemon/recovery/backups.h"
+#include "daemon/recovery/past.h"
 #include "fsm/undo.h"
-
-struct undo_backup {
-	char id[BACKUP_ID_LEN + 1];        /* "" if there is none */
-	char tenant[TALLY_TENANT_MAX + 1]; /* "" for all */
-	struct store_state state;
-	bool is_intact;
-	bool is_own; /* this store has had that state */
-};
 
 /* Allocated in the arena of its request. The job owns it while it runs. */
 struct undo {
@@ -40,9 +30,9 @@ struct undo {
 
 	/* Set by the job. */
 	bool is_outside;
-	struct archive_target target; /* the point, unless it is a backup */
-	struct undo_backup backup, saved;
-	uint64_t revision; /* 0 if nothing has changed */
+	struct repo_query query;          /* that selects the point */
+	struct past_backup backup, saved; /* the ID is "" if there is none */
+	uint64_t revision;                /* 0 if nothing has changed */
 
 	/* Private. */
 	struct host *host;

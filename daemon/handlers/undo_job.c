@@ -11,7 +11,7 @@
 #include "base/log.h"
 #include "daemon/api/point.h"
 #include "daemon/recovery/job_command.h"
-#include "daemon/recovery/past.h"
+#include "daemon/recovery/restore.h"
 #include "daemon/recovery/undo_report.h"
 #include "daemon/util/cluster_clock.h"
 
@@ -22,6 +22,9 @@ struct run {
 	struct store_txn *txn;
 	char points[2 * POINT_TEXT_MAX + 2]; /* as the client has given them */
 
+	char tenant[TALLY_TENANT_MAX + 1]; /* that the client has named */
+
+	struct restore_facts facts;
 	struct undo_summary summary;
 	int refusal; /* of the preview */
 	bool needs_space;
@@ -37,68 +40,40 @@ struct run {
 
 /* --- backups */
 
-static int describe_backup(
-    struct run *r, const struct backup_ref *ref, struct undo_backup *out)
+static int find_backup(struct run *r, const char *name, struct past_backup *out)
 {
-	const struct backup_info *b = ref->info;
-	enum past_relation relation = PAST_FOREIGN;
-	struct backup_manifest m;
-	int err = backup_store_manifest(ref->store, b->id, &m, r->msg);
+	struct undo *u = r->undo;
+	int err = past_find_backup(u->host, name, *r->tenant ? r->tenant : NULL,
+	    &u->job.progress, out, r->msg);
 
-	if (err)
-		return err;
-	(void)snprintf(out->id, sizeof(out->id), "%s", b->id);
-	(void)snprintf(out->tenant, sizeof(out->tenant), "%s", b->tenant);
-	err = backup_manifest_state(&m, &out->state);
-	backup_manifest_fini(&m);
-	if (!err)
-		err = past_relate(r->undo->host, b->cluster_id,
-		    out->state.revision, &relation);
-	out->is_own = relation == PAST_OWN;
-	out->is_intact = b->state == BACKUP_COMPLETE;
-	return err;
+	if (err == TALLY_ENOTFOUND && name == u->point &&
+	    !backup_id_valid(name) && strcmp(name, "latest") != 0)
+		(void)tally_fail(
+		    r->msg, err, "\"%.100s\" is not " POINT_SYNTAX, name);
+	/* Clients would repeat the request after a 503. */
+	return err == TALLY_EAGAIN || err == TALLY_ECONN ? TALLY_EIO : err;
 }
 
-static int find_backup(struct run *r, const char *name, struct undo_backup *out)
+static bool holds_scope(const struct run *r, const struct past_backup *b)
 {
-	struct backups *b = job_backups(&r->undo->job);
-	const struct tally_bytes tenant = r->cmd->tenant;
-	char id[BACKUP_ID_LEN + 1], text[TALLY_TENANT_MAX + 1];
-	struct backup_ref ref = {0};
-	int err = 0;
+	const char *tenant = b->manifest.tenant;
 
-	(void)snprintf(text, sizeof(text), "%.*s", (int)tenant.len,
-	    (const char *)tenant.p);
-	if (!backup_id_valid(name) && strcmp(name, "latest") != 0) {
-		err = point_find_label(
-		    b, r->undo->host, name, *text ? text : NULL, id, r->msg);
-		name = id;
-	}
-	if (!err)
-		err = backups_find(b, name, true, &ref, r->msg);
-	if (!err)
-		err = describe_backup(r, &ref, out);
-	backup_ref_fini(&ref);
-	return err;
-}
-
-static bool holds_scope(const struct run *r, const struct undo_backup *b)
-{
-	return !*b->tenant ||
-	       tally_bytes_eq(tally_bytes_str(b->tenant), r->cmd->tenant);
+	return !*tenant ||
+	       tally_bytes_eq(tally_bytes_str(tenant), r->cmd->tenant);
 }
 
 static int find_saved(struct run *r)
 {
-	struct undo_backup *b = &r->undo->saved;
+	struct past_backup *b = &r->undo->saved;
 	int err = find_backup(r, r->undo->saved_name, b);
 
-	if (!err && !(b->is_own && b->is_intact))
+	if (!err &&
+	    (b->relation != PAST_OWN || b->manifest.status != BACKUP_COMPLETE))
 		return tally_fail(r->msg, TALLY_EINVAL,
 		    "the --saved backup %s is corrupt or not from this "
 		    "cluster",
-		    b->id);
-	r->cmd->version = b->state.revision;
+		    b->manifest.id);
+	r->cmd->version = b->manifest.state.revision;
 	return err;
 }
 
@@ -117,7 +92,7 @@ static int on_tenant(
     struct tally_bytes name, const struct query_holdings *h, void *arg)
 {
 	struct resolution *e = arg;
-	const struct undo_backup *backup = &e->run->undo->backup;
+	const struct manifest *backup = &e->run->undo->backup.manifest;
 	struct resolved_point p = {0};
 	struct query_scope s;
 	int err = query_scope(e->run->txn, TALLY_SPACE_KEYS, name, &s);
@@ -141,7 +116,7 @@ static int resolve(struct run *r, const char *text, struct resolved_point *out)
 	int err = r->cmd->tenant.len ? on_tenant(r->cmd->tenant, NULL, &e)
 				     : query_holdings(r->txn, on_tenant, &e);
 
-	if (err || e.has_tenants || *r->undo->backup.id)
+	if (err || e.has_tenants || *r->undo->backup.manifest.id)
 		return err;
 	return point_resolve(r->txn, 0, text, out, r->msg);
 }
@@ -186,16 +161,16 @@ static int resolve_restore(struct run *r)
 
 	err = resolve(r, u->point, &p);
 	r->cmd->revision = p.revision;
-	if (*u->backup.id) {
-		r->cmd->revision = u->backup.state.revision;
+	if (*u->backup.manifest.id) {
+		r->cmd->revision = u->backup.manifest.state.revision;
 		u->is_outside = err == TALLY_ERANGE;
 		return err;
 	}
-	u->target.kind = p.time_ns ? ARCHIVE_TIME : ARCHIVE_REVISION;
-	u->target.time_ns = p.time_ns;
+	u->query.kind = p.time_ns ? REPO_TIME : REPO_REVISION;
+	u->query.time_ns = p.time_ns;
 	if (!p.time_ns)
 		(void)args_parse_u64(
-		    tally_bytes_str(u->point), 10, &u->target.revision);
+		    tally_bytes_str(u->point), 10, &u->query.revision);
 	u->is_outside = err == TALLY_ERANGE && p.is_too_old;
 	return err;
 }
@@ -213,15 +188,17 @@ static int find_sources(struct run *r)
 		err = find_backup(r, spec.backup, &u->backup);
 	if (err)
 		return err;
+	if (*u->backup.manifest.id)
+		u->query = location_query(u->backup.manifest.id, NULL);
 	if (!r->cmd->tenant.len)
-		r->cmd->tenant = tally_bytes_str(u->backup.tenant);
-	u->is_outside = !u->point ||
-			(*u->backup.id &&
-			    (!u->backup.is_own || !holds_scope(r, &u->backup)));
+		r->cmd->tenant = tally_bytes_str(u->backup.manifest.tenant);
+	u->is_outside = !u->point || (*u->backup.manifest.id &&
+					 (u->backup.relation != PAST_OWN ||
+					     !holds_scope(r, &u->backup)));
 	if (!u->is_outside && !holds_scope(r, &u->saved))
 		return tally_fail(r->msg, TALLY_EINVAL,
 		    "the --saved backup holds only tenant \"%s\"",
-		    u->saved.tenant);
+		    u->saved.manifest.tenant);
 	return 0;
 }
 
@@ -270,7 +247,7 @@ static int list_item(
 		undo_list_add(
 		    i->conflict ? &r->conflicts : &r->changes, r->name, i);
 	/* A backup has the versions that the history lacks. */
-	if (i->conflict == UNDO_UNRETAINED && *r->undo->backup.id)
+	if (i->conflict == UNDO_UNRETAINED && *r->undo->backup.manifest.id)
 		r->undo->is_outside = true;
 	/* A conflict may have ended by the time of the command. */
 	if (!i->action || r->undo->is_dry_run ||
@@ -358,6 +335,95 @@ static int explain(struct run *r)
 	    r->msg);
 }
 
+/* --- the description of a restore */
+
+static int on_counted(enum store_db db, struct tally_bytes key,
+    struct tally_bytes value, void *arg)
+{
+	(void)db;
+	(void)key;
+	(void)value;
+	++*(uint64_t *)arg;
+	return 0;
+}
+
+/* Count a tenant's live keys and blobs in the scope. For a whole tenant, count
+ * its other entries instead, so that the cost does not follow its size. */
+static int count_entries(struct run *r, struct tally_bytes tenant)
+{
+	const struct restore_scope scope = {
+	    .tenant = tenant, .path = r->cmd->key};
+	const bool is_whole = !scope.path.len;
+	struct query_limits limits;
+	uint64_t n = 0;
+	int err = query_limits(r->txn, tenant, &limits);
+
+	if (!err)
+		err = restore_scan_scope(r->txn,
+		    is_whole ? TALLY_SPACE_CACHE : TALLY_SPACE_KEYS, &scope,
+		    on_counted, &n);
+	if (!err)
+		err = restore_scan_scope(r->txn,
+		    is_whole ? TALLY_SPACE_EVENTS : TALLY_SPACE_BLOBS, &scope,
+		    on_counted, &n);
+	r->facts.entries +=
+	    is_whole ? MAX(limits.used[QUOTA_ENTRIES], n) - n : n;
+	return err;
+}
+
+static int on_described(
+    struct tally_bytes name, const struct query_holdings *h, void *arg)
+{
+	struct history_view view = {0};
+	struct run *r = arg;
+	struct query_scope s;
+	int err = query_scope(r->txn, TALLY_SPACE_KEYS, name, &s);
+
+	(void)h;
+	if (!err &&
+	    !history_view_open(r->txn, s.tenant, r->cmd->revision, &view))
+		r->facts.time_ns = MAX(r->facts.time_ns, view.time_ns);
+	history_view_close(&view);
+	return err ? err : count_entries(r, name);
+}
+
+/* The entries of the point are the live ones, adjusted by the plan. */
+static int describe(struct run *r)
+{
+	const struct undo *u = r->undo;
+	const struct manifest *backup = &u->backup.manifest;
+	struct restore_facts *f = &r->facts;
+	int err = r->cmd->tenant.len ? on_described(r->cmd->tenant, NULL, r)
+				     : query_holdings(r->txn, on_described, r);
+
+	f->entries += r->summary.n[UNDO_F_ADDED];
+	f->entries -= MIN(f->entries, r->summary.n[UNDO_F_REMOVED]);
+	memcpy(f->cluster,
+	    *backup->id ? backup->timeline.cluster
+			: store_cluster_id(u->host->opts.store),
+	    sizeof(f->cluster));
+	if (*backup->id || u->query.time_ns)
+		f->time_ns =
+		    *backup->id ? backup->created_ns : u->query.time_ns;
+	if (!f->time_ns)
+		f->time_ns = cluster_clock_ns();
+	restore_facts_warn(f, u->backup.warning.text);
+	return err;
+}
+
+static void repair(struct run *r)
+{
+	struct undo *u = r->undo;
+	const struct restore_scope scope = {
+	    r->cmd->tenant, r->cmd->key, u->is_dry_run};
+	const struct repo_query revision = {.kind = REPO_REVISION,
+	    .revision = r->cmd->revision,
+	    .tenant = *r->tenant ? r->tenant : NULL};
+
+	restore_repair_query(&u->job, &scope,
+	    *u->backup.manifest.id ? &u->query : &revision, &r->facts);
+}
+
 /* Fails if the selection is refused. If only the plan is, r->msg says why. */
 static int prepare(struct run *r)
 {
@@ -371,13 +437,15 @@ static int prepare(struct run *r)
 		r->msg->text[0] = '\0';
 		err = preview(r);
 	}
+	if (!err && r->cmd->type == CMD_RESTORE)
+		err = describe(r);
 	if (!err && *problem) {
 		const int refusal = explain(r);
 
 		err = r->has_items ? 0 : refusal;
 		r->refusal = refusal;
 	}
-	if (*r->undo->backup.id &&
+	if (*r->undo->backup.manifest.id &&
 	    (*problem == UNDO_OUT_OF_RANGE || *problem == UNDO_IN_GAP))
 		r->undo->is_outside = true;
 	store_abort(r->txn);
@@ -390,7 +458,6 @@ static int prepare(struct run *r)
 static int ensure_chunks(struct run *r)
 {
 	struct tally_reader in = tally_reader(r->blobs.p, r->blobs.len);
-	struct backups *b = job_backups(&r->undo->job);
 	int err = 0;
 
 	while (!err && in.left) {
@@ -403,7 +470,7 @@ static int ensure_chunks(struct run *r)
 		while (!err &&
 		       (err = blob_ensure_quorum(r->undo->host->parts.blob,
 			    &list)) == TALLY_ENOQUORUM &&
-		       job_pause(b, deadline_ms))
+		       job_pause(&r->undo->job, deadline_ms))
 			err = 0;
 		if (err)
 			(void)tally_fail(r->msg, err,
@@ -415,7 +482,8 @@ static int ensure_chunks(struct run *r)
 				: tally_err_text(err));
 	}
 	/* The backup has its own copy. */
-	r->undo->is_outside = err == TALLY_ECORRUPT && *r->undo->backup.id;
+	r->undo->is_outside =
+	    err == TALLY_ECORRUPT && *r->undo->backup.manifest.id;
 	return err;
 }
 
@@ -433,8 +501,7 @@ static int claim_rebuilt(struct run *r)
 	while (!err && in.left) {
 		cmd.tenant = rd_bytes(&in, rd_u8(&in));
 		cmd.value = rd_bytes(&in, CMD_CHUNK_LEN);
-		err = job_execute(
-		    job_backups(&r->undo->job), &cmd, false, &result, r->msg);
+		err = job_execute(&r->undo->job, &cmd, false, &result, r->msg);
 		cmd_result_fini(&result);
 	}
 	return err == TALLY_EUNKNOWN ? TALLY_ENOQUORUM : err;
@@ -456,8 +523,8 @@ static int execute(struct run *r)
 		if (!err)
 			err = claim_rebuilt(r);
 		if (!err)
-			err = job_undo(job_backups(&u->job), r->cmd,
-			    r->needs_space, &r->summary, &u->revision, r->msg);
+			err = job_undo(&u->job, r->cmd, r->needs_space,
+			    &r->summary, &u->revision, r->msg);
 	}
 	if (!err && r->cmd->type == CMD_REVERT && !undo_changes(s) &&
 	    s->n[UNDO_F_EXPIRED])
@@ -479,13 +546,15 @@ static void report(struct run *r, struct tally_buf *out)
 	struct json_writer w;
 
 	json_begin(&w, out);
-	if (*u->backup.id)
-		json_str(&w, "source", u->backup.id);
+	if (*u->backup.manifest.id)
+		json_str(&w, "source", u->backup.manifest.id);
 	else if (r->cmd->type == CMD_RESTORE)
 		json_strf(&w, "source", "revision %" PRIu64, r->cmd->revision);
 	if (r->cmd->type == CMD_RESTORE) {
 		json_u64(&w, "source_revision", r->cmd->revision);
 		json_u64(&w, "api_keys_not_restored", 0);
+		restore_facts_put_json(&r->facts, r->cmd->tenant, r->cmd->key,
+		    cluster_clock_ns(), &w);
 	}
 	json_bool(&w, "dry_run", u->is_dry_run);
 	/* Say where the selection begins, unless revisions do. */
@@ -495,7 +564,7 @@ static void report(struct run *r, struct tally_buf *out)
 	if (u->until)
 		json_u64(&w, "until_revision", r->cmd->end);
 	undo_put_result(r->cmd, &r->summary, u->revision,
-	    *u->saved.id ? u->saved.id : NULL, &w);
+	    *u->saved.manifest.id ? u->saved.manifest.id : NULL, &w);
 	json_bool(&w, "truncated",
 	    r->changes.is_truncated || r->conflicts.is_truncated);
 	if (u->is_dry_run)
@@ -513,8 +582,12 @@ int undo_run(struct job *j)
 	struct undo *u = list_of(j, struct undo, job);
 	struct run r = {.undo = u, .cmd = &u->cmd, .msg = &j->msg};
 	const char *first = u->point ? u->point : u->since;
-	int err = u->cmd.type == CMD_RESTORE ? find_sources(&r) : 0;
+	int err;
 
+	if (u->cmd.tenant.len)
+		memcpy(r.tenant, u->cmd.tenant.p,
+		    MIN(u->cmd.tenant.len, TALLY_TENANT_MAX));
+	err = u->cmd.type == CMD_RESTORE ? find_sources(&r) : 0;
 	(void)snprintf(r.points, sizeof(r.points), "%s\n%s", first ? first : "",
 	    u->until ? u->until : "");
 	u->cmd.old = tally_bytes_str(r.points);
@@ -528,6 +601,8 @@ int undo_run(struct job *j)
 		err = prepare(&r);
 	if (!err && !u->is_outside && !u->is_dry_run)
 		err = execute(&r);
+	if (!err && !u->is_outside && u->cmd.type == CMD_RESTORE)
+		repair(&r);
 	if (!err && !u->is_outside)
 		report(&r, u->out);
 	if (err && !*j->msg.text)

@@ -4,13 +4,11 @@
 
 #include "daemon/recovery/job_command.h"
 
-#include <poll.h>
 #include <sodium.h>
 #include <stdlib.h>
 
 #include "base/mem.h"
 #include "daemon/consensus/budget.h"
-#include "daemon/recovery/backups_priv.h"
 #include "daemon/recovery/undo_report.h"
 
 enum { PAUSE_MS = 20, STOP_POLL_MS = 1000 };
@@ -40,8 +38,8 @@ static void on_result(struct proposal *p)
 
 /* Propose cmd and wait. Returns a failure to replicate it; a refusal is in
  * out->err. */
-static int propose_once(struct backups *b, const struct cmd *cmd,
-    bool needs_space, struct cmd_result *out, struct tally_errmsg *msg)
+static int propose_once(struct job *j, const struct cmd *cmd, bool needs_space,
+    struct cmd_result *out, struct tally_errmsg *msg)
 {
 	struct call *c = tally_new(struct call);
 	bool is_done = false;
@@ -50,12 +48,12 @@ static int propose_once(struct backups *b, const struct cmd *cmd,
 	c->refs = 2;
 	c->proposal.on_done = on_result;
 	c->proposal.grows = needs_space;
-	err = host_propose(b->host, cmd, &c->proposal);
+	err = host_propose(job_host(j), cmd, &c->proposal);
 	if (err)
 		c->refs = 1;
 	while (!err && !is_done) {
 		is_done = completion_wait_ms(&c->done, STOP_POLL_MS);
-		if (!is_done && b->is_stopping)
+		if (!is_done && job_is_cancelled(&j->progress))
 			err = TALLY_EUNKNOWN;
 	}
 	if (is_done && !(err = c->proposal.err)) {
@@ -68,15 +66,13 @@ static int propose_once(struct backups *b, const struct cmd *cmd,
 	return err;
 }
 
-bool job_pause(struct backups *b, tally_msec deadline_ms)
+bool job_pause(struct job *j, tally_msec deadline_ms)
 {
-	if (b->is_stopping || tally_clock_mono_ms() >= deadline_ms)
-		return false;
-	(void)poll(NULL, 0, PAUSE_MS);
-	return true;
+	return tally_clock_mono_ms() < deadline_ms &&
+	       job_sleep(&j->progress, PAUSE_MS);
 }
 
-int job_execute(struct backups *b, const struct cmd *cmd, bool needs_space,
+int job_execute(struct job *j, const struct cmd *cmd, bool needs_space,
     struct cmd_result *out, struct tally_errmsg *msg)
 {
 	const tally_msec deadline_ms = tally_clock_mono_ms() + JOB_PATIENCE_MS;
@@ -85,17 +81,17 @@ int job_execute(struct backups *b, const struct cmd *cmd, bool needs_space,
 
 	cmd_result_init(out);
 	do {
-		err = propose_once(b, cmd, needs_space, out, msg);
+		err = propose_once(j, cmd, needs_space, out, msg);
 		is_unknown |= err == TALLY_EUNKNOWN;
 	} while ((err == TALLY_EUNKNOWN || err == TALLY_ENOQUORUM ||
 		     err == TALLY_EBUSY) &&
-		 job_pause(b, deadline_ms));
+		 job_pause(j, deadline_ms));
 	if (err)
 		return is_unknown ? TALLY_EUNKNOWN : err;
 	return out->err;
 }
 
-int job_undo(struct backups *b, const struct cmd *cmd, bool needs_space,
+int job_undo(struct job *j, const struct cmd *cmd, bool needs_space,
     struct undo_summary *out, uint64_t *out_revision, struct tally_errmsg *msg)
 {
 	struct cmd keyed = *cmd;
@@ -106,7 +102,7 @@ int job_undo(struct backups *b, const struct cmd *cmd, bool needs_space,
 	randombytes_buf(key, sizeof(key));
 	if (!keyed.idem.len)
 		keyed.idem = tally_bytes(key, sizeof(key));
-	err = job_execute(b, &keyed, needs_space, &result, msg);
+	err = job_execute(j, &keyed, needs_space, &result, msg);
 	*out = (struct undo_summary){0};
 	*out_revision = !err && result.changed ? result.revision : 0;
 	if ((!err || err == TALLY_ECOMPARE) &&

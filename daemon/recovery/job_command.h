@@ -1,31 +1,37 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * Replicated commands for the jobs of a revert or restore. The functions block,
- * and so need a job's thread (backups.h).
+ * and run within the job j, whose arg is the host.
  */
 #ifndef TALLY_DAEMON_RECOVERY_JOB_COMMAND_H
 #define TALLY_DAEMON_RECOVERY_JOB_COMMAND_H
 
-#include "daemon/recovery/backups.h"
+#include "base/job.h"
+#include "daemon/service/host.h"
 #include "fsm/undo.h"
 
 enum { JOB_PATIENCE_MS = 60000 }; /* for a quorum, or for this node's store */
 
+static inline struct host *job_host(const struct job *j)
+{
+	return j->arg;
+}
+
 /* Pause briefly before a retry, or return false if the job should give up. */
-bool job_pause(struct backups *b, tally_msec deadline_ms);
+bool job_pause(struct job *j, tally_msec deadline_ms);
 
 /* Execute an idempotent command, retrying through a change of leader. Unless
  * needs_space, a full store or disk admits it. Returns its refusal, a failure
  * to replicate it, or TALLY_EUNKNOWN if an attempt may have been applied
  * without a result. msg, which may be NULL, receives the limit that caused
  * TALLY_EFULL. The caller calls cmd_result_fini in any case. */
-int job_execute(struct backups *b, const struct cmd *cmd, bool needs_space,
+int job_execute(struct job *j, const struct cmd *cmd, bool needs_space,
     struct cmd_result *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* Execute a command that applies a plan (fsm/undo.h), under a random
  * idempotency key unless it has one. *out_revision is 0 if nothing has changed.
  * A refused plan is explained in msg. */
-int job_undo(struct backups *b, const struct cmd *cmd, bool needs_space,
+int job_undo(struct job *j, const struct cmd *cmd, bool needs_space,
     struct undo_summary *out, uint64_t *out_revision,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 

@@ -5,24 +5,21 @@
 #include "daemon/recovery/past.h"
 
 #include <inttypes.h>
-#include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/stat.h>
-#include <sys/statvfs.h>
 
-#include "backup/io.h"
+#include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "daemon/recovery/archiver.h"
-#include "daemon/recovery/backups.h"
+#include "daemon/recovery/upkeep.h"
 
 enum {
-	CACHED_MAX = 4,   /* points; more only while requests use them */
-	LOADING_MAX = 16, /* points that wait to be rebuilt */
-	IDLE_MS = 300000, /* an unused point is then discarded */
-	FLUSH_MS = 5000,
+	CACHED_MAX = 4,    /* points; more only while requests use them */
+	LOADING_MAX = 16,  /* points that wait to be rebuilt */
+	IDLE_MS = 300000,  /* an unused point is then discarded */
 	RECHECK_MS = 1000, /* that a cached backup still exists */
+	SEARCH_THREADS = 8,
+	SEARCH_QUEUE_MAX = 1024,
 };
 
 struct past {
@@ -30,9 +27,10 @@ struct past {
 	struct list points; /* least recently used first */
 	unsigned cached;
 	unsigned loading;
-	atomic_bool is_stopping;
+	bool is_stopping;
+	struct job_pool *searches;
 	/* Points are rebuilt one at a time, which bounds the memory. */
-	pthread_mutex_t build_lock;
+	struct job_pool *builds;
 	char *build_dir;
 };
 
@@ -47,11 +45,10 @@ struct point {
 	bool is_gone;    /* its backup was not found again */
 	bool is_loading; /* the job owns the members below */
 
-	char backup[PAST_NAME_MAX];   /* an ID, or "" for the archive */
-	struct archive_target target; /* in the archive */
-	struct job job;
-	struct backup_progress progress;
-	struct archive archive;
+	char backup[PAST_NAME_MAX]; /* its name, and then its ID; or "" */
+	struct repo_query query;
+	struct job load; /* the source refers to its progress */
+	struct job job;  /* rechecks or closes it */
 	struct recovery_point *source;
 	pthread_mutex_t source_lock;
 	struct store *copy; /* if the source has no store of its own */
@@ -62,212 +59,165 @@ static struct point *point_of(struct past_point *shown)
 	return list_of(shown, struct point, shown);
 }
 
-/* --- Rebuilding, on the thread of a job */
+/* --- Finding and rebuilding, on the thread of a job */
 
-int past_open_archive(
-    struct host *h, struct archive *out, struct tally_errmsg *msg)
+int past_submit(struct host *h, struct job *j)
 {
-	/* Older points are usable even if the archive has fallen behind. */
-	int err = archiver_flush(h->parts.archiver, FLUSH_MS, msg);
+	const struct past *past = host_state(h, &past_service);
 
-	if (!err || err == TALLY_EAGAIN)
-		err = archiver_open(h->parts.archiver, out, msg);
-	if (!err)
-		(void)sodium_bin2hex(out->cluster, sizeof(out->cluster),
-		    store_cluster_id(h->opts.store), STORE_CLUSTER_ID_LEN);
-	return err;
+	j->arg = h;
+	return job_submit(past->searches, j);
 }
 
-static int get_ancestry(
-    struct host *h, struct store_ancestry *out, uint64_t *out_revision)
+static int relate(struct host *h, const uint8_t *cluster, uint64_t revision,
+    enum past_relation *out)
 {
+	struct store_ancestry a = {0};
 	struct store_txn *t;
 	int err = store_begin_read(h->opts.store, &t);
 
 	if (err)
 		return err;
-	*out_revision = store_state(t)->revision;
-	err = store_get_ancestry(t, out);
+	err = store_get_ancestry(t, &a);
 	store_abort(t);
-	return err;
-}
-
-static void cluster_hex(
-    char out[ARCHIVE_CLUSTER_HEX_LEN + 1], const uint8_t *id)
-{
-	(void)sodium_bin2hex(
-	    out, ARCHIVE_CLUSTER_HEX_LEN + 1, id, STORE_CLUSTER_ID_LEN);
-}
-
-int past_relate(struct host *h, const char *cluster, uint64_t revision,
-    enum past_relation *out)
-{
-	char hex[ARCHIVE_CLUSTER_HEX_LEN + 1];
-	struct store_ancestry a = {0};
-	uint64_t unused;
-	int err = get_ancestry(h, &a, &unused);
-
-	cluster_hex(hex, store_cluster_id(h->opts.store));
-	*out = strcmp(hex, cluster) == 0 ? PAST_OWN : PAST_FOREIGN;
-	for (size_t i = 0; i < a.count; i++) {
-		cluster_hex(hex, a.items[i]);
-		if (strcmp(hex, cluster) == 0)
+	store_ancestry_add(&a, store_cluster_id(h->opts.store), UINT64_MAX);
+	*out = PAST_FOREIGN;
+	for (size_t i = 0; i < a.count; i++)
+		if (memcmp(a.items[i], cluster, STORE_CLUSTER_ID_LEN) == 0)
 			*out = revision <= store_ancestor_last(&a, i)
 				   ? PAST_OWN
 				   : PAST_ANCESTOR;
-	}
 	return err;
 }
 
-/* Like archive_point_open, but refuse the revisions after last. */
-static int open_until(const struct archive *a, uint64_t last,
-    const struct archive_target *target, const char *scratch_dir,
-    struct backup_progress *progress, struct recovery_point **out,
+int past_find_backup(struct host *h, const char *name, const char *tenant,
+    struct job_progress *progress, struct past_backup *out,
     struct tally_errmsg *msg)
 {
-	int err = 0;
+	/* The caller decides what to reveal about another tenant's backup. */
+	const struct repo_query query =
+	    location_query(name, backup_id_valid(name) ? NULL : tenant);
+	const struct manifest *m = &out->manifest;
+	struct repo_choice choice;
+	struct repo *repo;
+	int err = location_resolve(h, &query, progress, &choice, &repo, msg);
 
-	*out = NULL;
-	if (target->kind != ARCHIVE_REVISION || target->revision <= last)
-		err = archive_point_open(
-		    a, target, scratch_dir, progress, out, msg);
-	if (err || (*out && (*out)->state.revision <= last))
-		return err;
-	recovery_close(*out);
-	*out = NULL;
-	return TALLY_ERANGE;
-}
-
-int past_open_point(struct host *h, const struct archive_target *target,
-    const char *scratch_dir, struct backup_progress *progress,
-    struct archive *archive, struct recovery_point **out,
-    struct tally_errmsg *msg)
-{
-	struct store_ancestry a = {0};
-	uint64_t current = 0;
-	int err = past_open_archive(h, archive, msg);
-
-	if (!err && (err = get_ancestry(h, &a, &current)))
-		(void)tally_fail(
-		    msg, err, "cannot read the store: %s", tally_err_text(err));
 	if (err)
 		return err;
-	if (target->kind == ARCHIVE_REVISION && target->revision > current)
-		return tally_fail(msg, TALLY_ERANGE,
-		    "revision %" PRIu64 " does not exist yet; the current "
-		    "revision is %" PRIu64,
-		    target->revision, current);
-	if (target->kind == ARCHIVE_REVISION &&
-	    archiver_has_diverged(h->parts.archiver))
-		return tally_fail(msg, TALLY_ERANGE,
-		    "the data directory was rolled back, so a revision in the "
-		    "archive may be another state; name a time instead");
-	err = archive_point_open(
-	    archive, target, scratch_dir, progress, out, msg);
-	for (size_t i = 0; err == TALLY_ERANGE && i < a.count &&
-			   target->kind != ARCHIVE_LATEST;
-	     i++) {
-		struct tally_errmsg reason = {0};
-
-		cluster_hex(archive->cluster, a.items[i]);
-		err = open_until(archive, store_ancestor_last(&a, i), target,
-		    scratch_dir, progress, out, &reason);
-		if (err && err != TALLY_ERANGE)
-			*msg = reason;
-	}
-	return err;
+	repo_close(repo);
+	out->manifest = choice.manifest;
+	out->warning = choice.warning;
+	if (!m->is_trusted)
+		return tally_fail(msg,
+		    m->status == BACKUP_CORRUPT ? TALLY_ECORRUPT : TALLY_EAUTH,
+		    "backup %s cannot be read: %s", m->id, m->error.text);
+	return relate(
+	    h, m->timeline.cluster, m->state.revision, &out->relation);
 }
 
-/* A copy must not use the space that the node needs in order to write. */
-static int check_space(struct point *p, uint64_t bytes)
+int past_check_space(struct host *h, uint64_t bytes, struct tally_errmsg *msg)
 {
-	const struct conf *conf = p->past->host->opts.conf;
-	struct statvfs st;
+	const struct conf *conf = h->opts.conf;
 
-	if (statvfs(conf->data_dir, &st))
-		return tally_fail_errno(&p->job.msg, "examine", conf->data_dir);
-	if ((uint64_t)st.f_bavail * st.f_frsize >= conf->min_free_bytes + bytes)
+	if (tally_file_free_bytes(conf->data_dir) >=
+	    conf->min_free_bytes + bytes)
 		return 0;
-	return tally_fail(&p->job.msg, TALLY_EFULL,
+	return tally_fail(msg, TALLY_EFULL,
 	    "reading a past state needs about %" PRIu64
 	    " bytes in the data directory beyond min_free_bytes; free some "
 	    "space",
 	    bytes);
 }
 
-static int build_from_archive(struct point *p)
+/* The archive may hold other states under this store's revision numbers. */
+static int check_revision(
+    struct host *h, uint64_t revision, struct tally_errmsg *msg)
 {
-	struct host *h = p->past->host;
-	int err = h->parts.archiver
-		      ? check_space(p, store_used_bytes(h->opts.store))
-		      : 0;
+	struct store_txn *t;
+	uint64_t current;
+	int err = store_begin_read(h->opts.store, &t);
 
 	if (err)
 		return err;
-	p->progress.min_free_bytes = h->opts.conf->min_free_bytes;
-	err = past_open_point(h, &p->target, p->past->build_dir, &p->progress,
-	    &p->archive, &p->source, &p->job.msg);
+	current = store_state(t)->revision;
+	store_abort(t);
+	if (revision > current)
+		return tally_fail(msg, TALLY_ERANGE,
+		    "revision %" PRIu64 " does not exist yet; the current "
+		    "revision is %" PRIu64,
+		    revision, current);
+	if (upkeep_flush_archive(h, 0, msg) == TALLY_ESTALE)
+		return tally_fail(msg, TALLY_ERANGE,
+		    "the data directory was rolled back, so a revision in the "
+		    "archive may be another state; name a time instead");
+	return 0;
+}
+
+int past_open_point(struct host *h, const struct repo_query *query,
+    const char *scratch_dir, struct job_progress *progress,
+    struct recovery_point **out, struct tally_errmsg *msg)
+{
+	const struct repo_scratch scratch = {
+	    scratch_dir, h->opts.conf->min_free_bytes};
+	const bool is_revision = query->kind == REPO_REVISION;
+	struct repo_choice choice;
+	struct repo *repo = NULL;
+	int err = location_resolve(h, query, progress, &choice, &repo, msg);
+
+	if (err && (is_revision || query->kind == REPO_TIME) &&
+	    !location_path(h, LOCATION_ARCHIVE))
+		return tally_fail(msg, TALLY_ENOTSUP,
+		    "this node has no archive, so restore a backup");
+	if (err)
+		return err;
+	if (is_revision)
+		err = check_revision(h, query->revision, msg);
+	if (!err && choice.manifest.is_base)
+		err = past_check_space(h, choice.manifest.state.bytes, msg);
 	if (!err)
-		p->shown.store = p->source->store;
+		err = repo_point_open(repo, &choice, &scratch, out, msg);
+	if (err)
+		repo_close(repo);
+	else
+		(*out)->repo = repo;
 	return err;
 }
 
-static int build_from_backup(struct point *p)
+static int copy_records(struct point *p)
 {
-	const struct recovery_opts opts = {.progress = &p->progress};
+	const struct recovery_opts opts = {.progress = &p->load.progress};
+	struct tally_errmsg *msg = &p->load.msg;
 	const char *dir = p->past->build_dir;
 	struct recovery_result result;
-	int err = check_space(p, 2 * p->source->state.bytes);
+	int err =
+	    past_check_space(p->past->host, 2 * p->source->state.bytes, msg);
 
 	if (!err)
-		err = recovery_materialize(
-		    p->source, dir, &opts, &result, &p->job.msg);
+		err = recovery_materialize(p->source, dir, &opts, &result, msg);
 	if (!err)
-		err = store_open(
-		    dir, &(struct store_opts){0}, &p->copy, &p->job.msg);
-	p->shown.store = p->copy;
-	return err;
-}
-
-static int open_backup(struct point *p)
-{
-	enum past_relation relation = PAST_FOREIGN;
-	struct backup_chain *chain;
-	struct backup_ref ref;
-	int err = backups_find(
-	    job_backups(&p->job), p->backup, true, &ref, &p->job.msg);
-
-	if (!err)
-		err = past_relate(
-		    p->past->host, ref.info->cluster_id, 0, &relation);
-	p->shown.is_foreign = relation == PAST_FOREIGN;
-	if (!err) {
-		(void)snprintf(
-		    p->backup, sizeof(p->backup), "%s", ref.info->id);
-		err = backups_open(job_backups(&p->job), p->backup,
-		    &p->progress, &chain, &p->job.msg);
-	}
-	if (!err)
-		p->source = backup_chain_point(chain);
-	backup_ref_fini(&ref);
+		err = store_open(dir, &(struct store_opts){0}, &p->copy, msg);
 	return err;
 }
 
 static int run_load(struct job *j)
 {
-	struct point *p = list_of(j, struct point, job);
-	struct past *past = p->past;
-	int err = *p->backup ? open_backup(p) : 0;
+	struct point *p = list_of(j, struct point, load);
+	const char *dir = p->past->build_dir;
+	struct host *h = p->past->host;
+	enum past_relation relation = PAST_FOREIGN;
+	int err = tally_dir_create(NULL, dir, &j->msg);
 
-	if (err)
-		return err;
-	(void)pthread_mutex_lock(&past->build_lock);
-	if (mkdir(past->build_dir, 0700))
-		err = tally_fail_errno(&j->msg, "create", past->build_dir);
-	else
-		err = *p->backup ? build_from_backup(p) : build_from_archive(p);
-	(void)backup_io_remove_tree(past->build_dir, NULL);
-	(void)pthread_mutex_unlock(&past->build_lock);
+	if (!err)
+		err = past_open_point(
+		    h, &p->query, dir, &j->progress, &p->source, &j->msg);
+	if (!err)
+		err = relate(h, p->source->ancestry.items[0], 0, &relation);
+	if (!err && !p->source->store)
+		err = copy_records(p);
+	if (!err)
+		p->shown.store = p->copy ? p->copy : p->source->store;
+	p->shown.is_foreign = relation == PAST_FOREIGN;
+	(void)tally_file_remove_tree(NULL, dir, NULL);
 	return err;
 }
 
@@ -296,7 +246,6 @@ static int run_close(struct job *j)
 
 	store_close(p->copy);
 	recovery_close(p->source);
-	object_store_close(p->archive.objects);
 	return 0;
 }
 
@@ -314,7 +263,7 @@ static void discard(struct point *p)
 	list_del(&p->node);
 	store_abort(p->shown.txn);
 	p->job = (struct job){.run = run_close, .done = on_closed};
-	if (!backups_submit(backups_of(p->past->host), &p->job))
+	if (!past_submit(p->past->host, &p->job))
 		return;
 	(void)run_close(&p->job);
 	on_closed(&p->job);
@@ -367,12 +316,12 @@ static void fail_load(struct point *p, int err)
 		err = TALLY_EIO;
 	if (err == TALLY_EINTR)
 		err = tally_fail(
-		    &p->job.msg, TALLY_EAGAIN, "this node is stopping");
+		    &p->load.msg, TALLY_EAGAIN, "this node is stopping");
 	list_del(&p->node);
 	while ((i = list_pop(&p->waiters))) {
 		struct past_waiter *w = list_of(i, struct past_waiter, node);
 
-		w->done(w, NULL, err, &p->job.msg);
+		w->done(w, NULL, err, &p->load.msg);
 	}
 	discard(p);
 	if (err == TALLY_EFULL)
@@ -381,7 +330,7 @@ static void fail_load(struct point *p, int err)
 
 static void on_loaded(struct job *j)
 {
-	struct point *p = list_of(j, struct point, job);
+	struct point *p = list_of(j, struct point, load);
 	struct past_point *shown = &p->shown;
 	int err = j->err ? j->err : store_begin_read(shown->store, &shown->txn);
 	struct list *i;
@@ -391,19 +340,22 @@ static void on_loaded(struct job *j)
 		fail_load(p, err);
 		return;
 	}
-	if (*p->backup)
-		(void)snprintf(shown->name, sizeof(shown->name),
-		    PAST_BACKUP "%.64s", p->backup);
-	if (*p->backup)
+	if (*p->backup) {
+		(void)snprintf(p->backup, sizeof(p->backup), "%.*s",
+		    BACKUP_ID_LEN, p->source->name);
 		(void)snprintf(shown->fixed_name, sizeof(shown->fixed_name),
-		    "%.31s", shown->name);
-	else
+		    PAST_BACKUP "%.*s", BACKUP_ID_LEN, p->backup);
+		memcpy(
+		    shown->name, shown->fixed_name, sizeof(shown->fixed_name));
+	} else {
 		(void)snprintf(shown->fixed_name, sizeof(shown->fixed_name),
 		    "%" PRIu64, p->source->state.revision);
+	}
+	shown->warning = p->source->warning;
 	shown->tenant = p->source->tenant;
 	shown->now_ms =
-	    (p->target.kind == ARCHIVE_TIME ? p->target.time_ns
-					    : p->source->state.clock_ns) /
+	    (p->query.kind == REPO_TIME ? p->query.time_ns
+					: p->source->state.clock_ns) /
 	    NS_PER_MS;
 	p->is_loading = false;
 	p->checked_ms = tally_clock_mono_ms();
@@ -424,12 +376,15 @@ static bool parse_name(const char *name, struct point *out)
 	if (strlen(name) >= PAST_NAME_MAX || !point_parse(name, &spec))
 		return false;
 	(void)snprintf(out->shown.name, PAST_NAME_MAX, "%s", name);
-	if (spec.kind == POINT_BACKUP)
+	if (spec.kind == POINT_BACKUP) {
 		(void)snprintf(out->backup, PAST_NAME_MAX, "%s", spec.backup);
-	else
-		out->target = (struct archive_target){
-		    spec.kind == POINT_TIME ? ARCHIVE_TIME : ARCHIVE_REVISION,
-		    spec.time_ns, spec.revision};
+		out->query = location_query(out->backup, NULL);
+	} else {
+		out->query = (struct repo_query){
+		    .kind = spec.kind == POINT_TIME ? REPO_TIME : REPO_REVISION,
+		    .time_ns = spec.time_ns,
+		    .revision = spec.revision};
+	}
 	return spec.kind != POINT_AGO;
 }
 
@@ -440,22 +395,21 @@ static void load(struct past *past, const char *name, struct past_waiter *w)
 
 	p->past = past;
 	p->is_loading = true;
-	p->progress.cancel = &past->is_stopping;
-	p->job = (struct job){.run = run_load, .done = on_loaded};
+	p->load = (struct job){.run = run_load, .done = on_loaded};
 	(void)pthread_mutex_init(&p->source_lock, NULL);
 	list_init(&p->waiters);
 	list_add_tail(&p->waiters, &w->node);
 	list_add_tail(&past->points, &p->node);
 	if (!parse_name(name, p))
-		err = tally_fail(&p->job.msg, TALLY_EINVAL,
+		err = tally_fail(&p->load.msg, TALLY_EINVAL,
 		    "\"%.100s\" is not a revision, an RFC 3339 time such as "
 		    "2026-01-31T14:30:00Z, or " PAST_BACKUP "ID",
 		    name);
 	else if (past->loading >= LOADING_MAX)
-		err = tally_fail(&p->job.msg, TALLY_EBUSY,
+		err = tally_fail(&p->load.msg, TALLY_EBUSY,
 		    "%d past states are being rebuilt; try again", LOADING_MAX);
 	else
-		err = backups_submit(backups_of(past->host), &p->job);
+		err = job_submit(past->builds, &p->load);
 	if (err)
 		fail_load(p, err);
 	else
@@ -465,11 +419,10 @@ static void load(struct past *past, const char *name, struct past_waiter *w)
 static int run_recheck(struct job *j)
 {
 	struct point *p = list_of(j, struct point, job);
-	struct backup_ref ref;
-	int err = backups_find(job_backups(j), p->backup, true, &ref, &j->msg);
+	struct past_backup backup;
 
-	backup_ref_fini(&ref);
-	return err;
+	return past_find_backup(
+	    j->arg, p->backup, NULL, &j->progress, &backup, &j->msg);
 }
 
 static void on_rechecked(struct job *j)
@@ -496,7 +449,7 @@ static void recheck_if_due(struct point *p)
 	    tally_clock_mono_ms() - p->checked_ms < RECHECK_MS)
 		return;
 	p->job = (struct job){.run = run_recheck, .done = on_rechecked};
-	p->is_loading = !backups_submit(backups_of(p->past->host), &p->job);
+	p->is_loading = !past_submit(p->past->host, &p->job);
 }
 
 void past_get(struct host *h, const char *name, struct past_waiter *w)
@@ -529,8 +482,11 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 	past->host = h;
 	past->build_dir = tally_format("%s/past.tmp", h->opts.conf->data_dir);
 	list_init(&past->points);
-	(void)pthread_mutex_init(&past->build_lock, NULL);
-	return backup_io_remove_tree(past->build_dir, msg); /* after a crash */
+	past->builds = host_pool_new(h, "past-build", 1, LOADING_MAX);
+	past->searches =
+	    host_pool_new(h, "past-search", SEARCH_THREADS, SEARCH_QUEUE_MAX);
+	/* A crash leaves it behind. */
+	return tally_file_remove_tree(NULL, past->build_dir, msg);
 }
 
 static void on_second(struct host *h, void *state)
@@ -545,6 +501,10 @@ static void on_drain(struct host *h, void *state)
 
 	(void)h;
 	past->is_stopping = true;
+	list_each(i, &past->points)
+	{
+		job_cancel(&list_of(i, struct point, node)->load);
+	}
 	trim(past, 0);
 }
 
@@ -553,7 +513,6 @@ static void on_close(struct host *h, void *state)
 	struct past *past = state;
 
 	(void)h;
-	(void)pthread_mutex_destroy(&past->build_lock);
 	free(past->build_dir);
 }
 

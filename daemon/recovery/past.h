@@ -1,34 +1,35 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * States older than the history, opened for reading. A point is named by a
- * revision, by an RFC 3339 time, or as "backup:ID". It is rebuilt on first use
- * in an unlinked file in the data directory, and the most recently used ones
- * are cached. API thread only, unless noted.
+ * revision, by an RFC 3339 time, or as "backup:NAME". It is rebuilt on first
+ * use in an unlinked file in the data directory, and the most recently used
+ * ones are cached. API thread only, unless noted.
  */
 #ifndef TALLY_DAEMON_RECOVERY_PAST_H
 #define TALLY_DAEMON_RECOVERY_PAST_H
 
-#include "archive/archive.h"
-#include "daemon/service/host.h"
+#include "base/job.h"
+#include "daemon/recovery/location.h"
 #include "wire/point.h"
 
 #define PAST_BACKUP POINT_BACKUP_PREFIX
 
-enum { PAST_NAME_MAX = 96 };
+enum { PAST_NAME_MAX = POINT_TEXT_MAX + 1 };
 
-/* Must be added after backup_service. */
+/* Must be added after location_service. */
 extern const struct service past_service;
 
 /* Constant while it is referenced. */
 struct past_point {
-	char name[PAST_NAME_MAX]; /* with "latest" resolved */
+	char name[PAST_NAME_MAX]; /* with the ID of a backup */
 	char fixed_name[32];      /* the same for a backup, or the revision */
 	const char *tenant;       /* the only one that it holds; NULL for all */
 	bool is_foreign;          /* a backup of an unrelated cluster */
 	/* Holds the entries and tenants. Any thread may begin a read. */
 	struct store *store;
-	struct store_txn *txn; /* for the API thread */
-	int64_t now_ms;        /* for the expiry of entries */
+	struct store_txn *txn;       /* for the API thread */
+	int64_t now_ms;              /* for the expiry of entries */
+	struct tally_errmsg warning; /* from choosing it; or "" */
 };
 
 struct past_waiter {
@@ -50,30 +51,39 @@ void past_put(struct past_point *point);
 int past_read_chunk(struct past_point *point, const uint8_t *hash, uint8_t *buf,
     uint32_t *out_len) TALLY_MUST_CHECK;
 
-/* Open this cluster's timeline after giving the archive a few seconds to catch
- * up. The caller closes out->objects. Blocks; any thread. */
-int past_open_archive(struct host *h, struct archive *out,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Start a short job that searches the locations, as job_submit does. Sets
+ * j->arg to h. */
+int past_submit(struct host *h, struct job *j) TALLY_MUST_CHECK;
 
-/* Like archive_point_open, for a state that this store has had: one of this
- * cluster, or of an ancestor up to the revision that was restored from it. This
- * opens *archive, and the caller closes archive->objects after the point.
- * Blocks; any thread. */
-int past_open_point(struct host *h, const struct archive_target *target,
-    const char *scratch_dir, struct backup_progress *progress,
-    struct archive *archive, struct recovery_point **out,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* --- For jobs. These block, and progress may be NULL. */
 
 enum past_relation {
 	PAST_FOREIGN,
-	PAST_ANCESTOR, /* a later state of an ancestor than this store has had
-			*/
-	PAST_OWN,
+	PAST_ANCESTOR, /* a state that an ancestor had after the fork */
+	PAST_OWN,      /* this store has had it */
 };
 
-/* Relate a revision of the cluster with this hexadecimal ID to the store. Fails
- * with a store error. Any thread. */
-int past_relate(struct host *h, const char *cluster, uint64_t revision,
-    enum past_relation *out) TALLY_MUST_CHECK;
+/* A plain value, without pointers. */
+struct past_backup {
+	struct manifest manifest; /* trusted, but possibly corrupt */
+	enum past_relation relation;
+	struct tally_errmsg warning;
+};
+
+/* Find the backup that an ID, a label or "latest" names. tenant is as in struct
+ * repo_query, and so are the errors those of repo_resolve. */
+int past_find_backup(struct host *h, const char *name, const char *tenant,
+    struct job_progress *progress, struct past_backup *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Open the state that location_resolve chooses, replaying in scratch_dir if
+ * necessary. Without an archive, a time or revision that nothing holds fails
+ * with TALLY_ENOTSUP. progress must outlive the point. */
+int past_open_point(struct host *h, const struct repo_query *query,
+    const char *scratch_dir, struct job_progress *progress,
+    struct recovery_point **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Fail with TALLY_EFULL unless the data directory has this much space beyond
+ * what the node needs in order to write. */
+int past_check_space(
+    struct host *h, uint64_t bytes, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 #endif

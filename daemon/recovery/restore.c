@@ -4,17 +4,19 @@
 #include <config.h>
 
 #include "daemon/recovery/restore_priv.h"
-#include "daemon/util/cluster_clock.h"
 
-#include <fcntl.h>
 #include <inttypes.h>
 #include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 
+#include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "daemon/recovery/job_command.h"
+#include "daemon/util/cluster_clock.h"
 #include "fsm/fsm.h"
 
 enum {
@@ -25,13 +27,12 @@ enum {
 };
 
 struct restores {
+	struct job_pool *pool;
 	struct job job;
 	bool is_busy; /* the job owns the fields up to the sweep */
 	struct restore_order *order;
 	struct restore_piece *piece;
-	uint64_t id;
-	uint64_t revision;
-	struct restore_progress progress;
+	struct restore_run run;
 
 	char *upload; /* its name; NULL if there is none */
 	int upload_fd;
@@ -54,9 +55,8 @@ static int start(struct host *h, struct restores *s, int (*run)(struct job *j),
 {
 	int err;
 
-	s->job.run = run;
-	s->job.done = done;
-	err = backups_submit(backups_of(h), &s->job);
+	s->job = (struct job){.run = run, .done = done, .arg = h};
+	err = job_submit(s->pool, &s->job);
 	s->is_busy = !err;
 	return err ? tally_fail(msg, err, "%s", s->job.msg.text) : 0;
 }
@@ -94,25 +94,19 @@ static int check_upload(
 
 static int create_upload(struct restores *s, const char *dir)
 {
-	char *path = tally_format("%s/.upload-XXXXXX", dir);
-	int err = 0;
+	int err;
 
 	drop_upload(s);
-	s->upload_fd = mkostemp(path, O_CLOEXEC);
 	s->upload_bytes = 0;
-	if (s->upload_fd >= 0) {
-		s->upload = tally_format("%s", s->piece->upload);
-		(void)unlink(path);
-	} else {
-		err = tally_fail_errno(&s->job.msg, "create a file in", dir);
-	}
-	free(path);
+	err = tally_file_scratch(NULL, dir, &s->upload_fd, &s->job.msg);
+	if (!err)
+		s->upload = tally_strdup(s->piece->upload);
 	return err;
 }
 
 static int write_piece(struct job *j)
 {
-	const char *dir = job_backups(j)->conf->backup.dir;
+	const char *dir = job_host(j)->opts.conf->data_dir;
 	struct restores *s = restores_of(j);
 	const struct restore_piece *p = s->piece;
 	int err = p->offset ? check_upload(s, p->upload, &j->msg)
@@ -123,11 +117,10 @@ static int write_piece(struct job *j)
 	if (p->offset > s->upload_bytes)
 		return tally_fail(&j->msg, TALLY_ERANGE,
 		    "the upload has only %" PRIu64 " bytes", s->upload_bytes);
-	err = restore_check_scratch(job_backups(j), p->data.len, &j->msg);
-	if (!err && lseek(s->upload_fd, (off_t)p->offset, SEEK_SET) < 0)
-		err = tally_fail_errno(&j->msg, "seek in a file in", dir);
+	err = past_check_space(job_host(j), p->data.len, &j->msg);
 	if (!err)
-		err = backup_io_write(s->upload_fd, p->data, dir, &j->msg);
+		err = tally_file_write_at(
+		    s->upload_fd, p->offset, p->data, dir, &j->msg);
 	if (err)
 		drop_upload(s);
 	else if (s->upload_bytes < p->offset + p->data.len)
@@ -161,8 +154,7 @@ int restore_upload(
 static int run_order(struct job *j)
 {
 	struct restores *s = restores_of(j);
-	int err = restore_run_order(job_backups(j), s->order, s->id,
-	    s->upload_fd, &s->revision, &j->msg);
+	int err = restore_perform(j, &s->run, s->upload_fd);
 
 	if (s->order->upload)
 		drop_upload(s);
@@ -174,7 +166,7 @@ static void on_order_done(struct job *j)
 	struct restores *s = restores_of(j);
 
 	s->is_busy = false;
-	s->order->on_done(s->order, j->err, s->revision, j->msg.text);
+	s->order->on_done(s->order, j->err, s->run.revision, j->msg.text);
 }
 
 int restore_submit(
@@ -188,36 +180,36 @@ int restore_submit(
 	if (err)
 		return err;
 	s->order = o;
-	s->progress = (struct restore_progress){
-	    .source.cancel = &backups_of(h)->is_stopping};
-	o->progress = &s->progress;
-	randombytes_buf(&s->id, sizeof(s->id));
-	s->id |= 1;
+	s->run = (struct restore_run){.order = o};
+	randombytes_buf(&s->run.id, sizeof(s->run.id));
+	s->run.id |= 1;
 	return start(h, s, run_order, on_order_done, msg);
 }
 
-void restore_status(struct host *h, struct tally_buf *out)
+void restore_status(struct host *h, struct json_writer *w)
 {
+	static const char *const steps[][2] = {
+	    [RESTORE_READING] = {"reading the source", "entries"},
+	    [RESTORE_CHECKING] = {"checking blobs", "chunks"},
+	    [RESTORE_COMPARING] = {"comparing", "changes"},
+	    [RESTORE_COMMITTING] = {"applying", "changes"}};
 	const struct restores *s = host_state(h, &restore_service);
-	const struct restore_progress *p = &s->progress;
+	const bool is_running = s->is_busy && s->job.run == run_order;
+	const uint64_t done = is_running ? s->job.progress.done : 0;
+	const uint64_t total = is_running ? s->job.progress.total : 0;
+	const char *const *step = steps[is_running ? s->run.step : 0];
 
-	if (!s->is_busy || s->job.run != run_order)
-		backups_progress_json("", "entries", 0, 0, out);
-	else if (p->step == RESTORE_READING)
-		backups_progress_json("reading the source", "entries",
-		    p->source.entries_done, p->source.entries_total, out);
-	else
-		backups_progress_json(
-		    p->step == RESTORE_COMPARING ? "comparing" : "applying",
-		    "changes", p->changes, 0, out);
+	json_str(w, "step", is_running ? step[0] : "");
+	json_str(w, "unit", step[1]);
+	json_u64(w, "done", total ? MIN(done, total) : done);
+	json_u64(w, "total", total);
 }
 
 /* --- Interrupted restores */
 
 static int sweep(struct job *j)
 {
-	return restore_discard(
-	    job_backups(j), list_of(j, struct restores, sweep)->sweep_id);
+	return restore_discard(j, list_of(j, struct restores, sweep)->sweep_id);
 }
 
 static void on_swept(struct job *j)
@@ -257,9 +249,18 @@ static void on_second(struct host *h, void *state)
 		return;
 	s->sweep_at_ms = now + SWEEP_MS;
 	s->sweep_id = stage.id;
-	s->sweep.run = sweep;
-	s->sweep.done = on_swept;
-	s->is_sweeping = backups_submit(backups_of(h), &s->sweep) == 0;
+	s->sweep = (struct job){.run = sweep, .done = on_swept, .arg = h};
+	s->is_sweeping = job_submit(s->pool, &s->sweep) == 0;
+}
+
+static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+{
+	char *dir = tally_format("%s/" RESTORE_SCRATCH, h->opts.conf->data_dir);
+	const int err = tally_file_remove_tree(NULL, dir, msg);
+
+	free(dir);
+	((struct restores *)state)->pool = host_pool_new(h, "restore", 2, 2);
+	return err;
 }
 
 static void on_close(struct host *h, void *state)
@@ -270,5 +271,6 @@ static void on_close(struct host *h, void *state)
 
 const struct service restore_service = {
     .size = sizeof(struct restores),
+    .open = on_open,
     .on = {[SERVICE_SECOND] = on_second, [SERVICE_CLOSE] = on_close},
 };

@@ -1,40 +1,32 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The online restore from a source outside the history. It materializes and
- * verifies a recovery point in a scratch directory, stages the differences
- * through the log, and commits; see fsm/fsm_restore.c. API thread only.
+ * The online restore from a source outside the history. It copies the selected
+ * records of a recovery point to a scratch directory, stages the differences
+ * through the log, and commits; see fsm/fsm_restore.c. Chunks are fetched one
+ * at a time, if the cluster lacks them. API thread only, unless noted.
  */
 #ifndef TALLY_DAEMON_RECOVERY_RESTORE_H
 #define TALLY_DAEMON_RECOVERY_RESTORE_H
 
-#include "archive/archive.h"
-#include "backup/progress.h"
+#include "base/job.h"
 #include "daemon/service/host.h"
 #include "fsm/undo.h"
+#include "repo/resolve.h"
+#include "repo/restore.h"
 
-/* Must be added after backup_service. */
+/* Must be added after location_service. */
 extern const struct service restore_service;
-
-/* Written by the job, and read by the API thread. */
-struct restore_progress {
-	_Atomic enum {
-		RESTORE_READING,
-		RESTORE_COMPARING,
-		RESTORE_COMMITTING
-	} step;
-	struct backup_progress source;
-	_Atomic uint64_t changes;
-};
 
 /* A request, which must stay valid until on_done. */
 struct restore_order {
-	/* The source: a completed upload; or a backup ID, "latest", an absolute
-	 * path or an s3:// URL; or, if both are NULL, this node's archive. */
+	/* The source: a completed upload; or what query selects in a path or
+	 * s3:// URL or, if both are NULL, in this cluster's locations. */
 	const char *upload;
-	const char *from;
-	struct archive_target target;
-	const char *tenant; /* NULL for all that the source covers */
-	const char *prefix; /* a path, or NULL for all; requires tenant */
+	const char *location;
+	struct repo_query query; /* without a tenant, all that it covers */
+	bool allows_plaintext;   /* in an upload or a location */
+	const char *warning;     /* from choosing the source; or "" */
+	const char *prefix; /* a path, or NULL for all; requires a tenant */
 	enum undo_policy policy;
 	/* The ID of a backup that may take the place of the history for what is
 	 * overwritten, and its only tenant. Each may be NULL. */
@@ -42,9 +34,8 @@ struct restore_order {
 	uint64_t saved_revision;
 	bool is_dry_run;
 	struct cmd_caller caller;
-	struct tally_bytes idem;           /* idempotency key; may be empty */
-	struct tally_buf *out;             /* receives the JSON result */
-	struct restore_progress *progress; /* set by restore_submit */
+	struct tally_bytes idem; /* idempotency key; may be empty */
+	struct tally_buf *out;   /* receives the JSON result */
 	/* revision is that of the restore, or 0 if nothing has changed. */
 	void (*on_done)(struct restore_order *o, int err, uint64_t revision,
 	    const char *reason);
@@ -53,8 +44,8 @@ struct restore_order {
 /* Start a restore. Fails with TALLY_EEXIST if this node is running one. */
 int restore_submit(struct host *h, struct restore_order *o,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Append the progress of this node's restore as JSON. */
-void restore_status(struct host *h, struct tally_buf *out);
+/* Add the progress of this node's restore to the open object. */
+void restore_status(struct host *h, struct json_writer *w);
 
 /* A piece of a backup file, which must stay valid until on_done. */
 struct restore_piece {
@@ -67,5 +58,24 @@ struct restore_piece {
 /* Append to the upload. Fails with TALLY_ERANGE if the piece leaves a hole. */
 int restore_upload(struct host *h, struct restore_piece *p,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* --- For a restore from the history, within its job */
+
+struct restore_scope {
+	struct tally_bytes tenant, path; /* each is empty for all */
+	bool is_dry_run;
+};
+
+/* Call fn for each entry of one namespace in the scope. A nonzero result ends
+ * the scan and is returned. */
+int restore_scan_scope(struct store_txn *t, enum tally_space space,
+    const struct restore_scope *scope, recovery_record_fn fn,
+    void *arg) TALLY_MUST_CHECK;
+/* Find the chunks that the cluster has lost of the live blobs in the scope, and
+ * store those again that the state which query selects refers to. Unless that
+ * is a backup, only chunks that are absent or known to be corrupt are found. A
+ * failure must not prevent the restore, and so is only noted in facts. */
+void restore_repair_query(struct job *j, const struct restore_scope *scope,
+    const struct repo_query *query, struct restore_facts *facts);
 
 #endif

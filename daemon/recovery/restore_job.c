@@ -7,8 +7,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
-#include "repo/plan.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/recovery/job_command.h"
@@ -16,6 +16,7 @@
 #include "daemon/recovery/undo_report.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
+#include "repo/plan.h"
 
 enum {
 	BATCH_BYTES = 128 << 10, /* of the items in one command */
@@ -24,10 +25,10 @@ enum {
 };
 
 struct restore_job {
-	struct backups *backups;
+	struct job *job;
+	struct restore_run *run;
 	struct host *host;
 	const struct restore_order *order;
-	uint64_t id;
 	struct restore_source source;
 	struct plan plan;
 	struct tally_errmsg *msg;
@@ -43,12 +44,23 @@ struct restore_job {
 	int64_t growth; /* of the store, in bytes */
 	uint64_t lost_api_keys;
 	struct undo_list list; /* for a dry run */
-	uint64_t revision;     /* of the commit */
+	struct restore_facts facts;
 };
+
+static bool is_stopping(const struct restore_job *j)
+{
+	return job_is_cancelled(&j->job->progress);
+}
+
+static void set_step(struct restore_job *j, int step)
+{
+	j->job->progress.done = j->job->progress.total = 0;
+	j->run->step = step;
+}
 
 /* --- Commands */
 
-int restore_discard(struct backups *b, uint64_t id)
+int restore_discard(struct job *j, uint64_t id)
 {
 	const struct cmd cmd = {.type = CMD_RESTORE_DISCARD,
 	    .space = TALLY_SPACE_KEYS,
@@ -57,9 +69,9 @@ int restore_discard(struct backups *b, uint64_t id)
 	int err;
 
 	do {
-		err = job_execute(b, &cmd, false, &result, NULL);
+		err = job_execute(j, &cmd, false, &result, NULL);
 		cmd_result_fini(&result);
-	} while (!err && result.number && !b->is_stopping);
+	} while (!err && result.number && !job_is_cancelled(&j->progress));
 	return err;
 }
 
@@ -69,8 +81,8 @@ static int prepare(struct restore_job *j, struct cmd cmd)
 	struct cmd_result result;
 	int err;
 
-	cmd.session = j->id;
-	err = job_execute(j->backups, &cmd, j->growth > 0, &result, j->msg);
+	cmd.session = j->run->id;
+	err = job_execute(j->job, &cmd, j->growth > 0, &result, j->msg);
 	cmd_result_fini(&result);
 	return err == TALLY_EUNKNOWN ? TALLY_ENOQUORUM : err;
 }
@@ -108,15 +120,15 @@ static int begin(struct restore_job *j)
 	int err;
 
 	while ((err = prepare(j, cmd)) == TALLY_EEXIST &&
-	       job_pause(j->backups, deadline_ms)) {
+	       job_pause(j->job, deadline_ms)) {
 		err = renew(j, &j->plan.live, &open_id);
 		if (err)
 			return err;
-		(void)restore_discard(j->backups, open_id);
+		(void)restore_discard(j->job, open_id);
 	}
 	while (!err && !(err = renew(j, &j->plan.live, &open_id)) &&
-	       open_id != j->id)
-		if (!job_pause(j->backups, deadline_ms))
+	       open_id != j->run->id)
+		if (!job_pause(j->job, deadline_ms))
 			err = TALLY_ETIMEDOUT;
 	return err;
 }
@@ -138,33 +150,46 @@ static int flush(struct restore_job *j)
 	return err;
 }
 
-/* Store a blob's chunks on a majority. Its staged record then retains them. */
-static int put_chunks(struct restore_job *j, const struct entry *e)
+static bool has_chunk(struct restore_job *j, const uint8_t *hash)
 {
 	struct blob *blob = j->host->parts.blob;
-	uint8_t hash[BLOB_HASH_LEN];
+	uint32_t len;
+
+	return blob_get(blob, hash, j->chunk, &len) == 0 &&
+	       blob_ensure_quorum(blob, &(struct blob_list){len, 1, hash}) == 0;
+}
+
+/* Store a blob's chunks on a majority. Its staged record then retains them. */
+static int put_chunks(struct restore_job *j, const struct plan_item *item)
+{
+	struct recovery_point *p = j->source.point;
 	struct blob_list l;
-	int err = blob_list_decode(e->value, &l);
+	int err = blob_list_decode(item->entry.value, &l);
 
 	if (!j->chunk)
 		j->chunk = tally_alloc(BLOB_CHUNK);
 	for (size_t i = 0; !err && i < l.n; i++) {
-		const tally_msec deadline_ms =
-		    tally_clock_mono_ms() + JOB_PATIENCE_MS;
+		const uint8_t *hash = l.hashes + i * BLOB_HASH_LEN;
 		uint32_t len;
 
-		err = j->backups->is_stopping
-			  ? TALLY_EINTR
-			  : chunk_get(j->source.chunks,
-				l.hashes + i * BLOB_HASH_LEN, j->chunk, &len);
-		while (!err &&
-		       (err = blob_put(blob, tally_bytes(j->chunk, len),
-			    hash)) == TALLY_ENOQUORUM &&
-		       job_pause(j->backups, deadline_ms))
-			err = 0;
 		j->batch_chunks++;
+		if (is_stopping(j))
+			return TALLY_EINTR;
+		if (has_chunk(j, hash))
+			continue;
+		err = p->get_chunk(p, hash, j->chunk, &len, j->msg);
+		if (!err)
+			err = restore_put_chunk(
+			    j->job, tally_bytes(j->chunk, len));
 	}
-	return err || l.n <= 1 ? err : blob_ensure_quorum(blob, &l);
+	if (err == TALLY_ENODATA)
+		return tally_fail(j->msg, TALLY_ECORRUPT,
+		    "the blob \"%.*s\" had already lost a chunk in %s; narrow "
+		    "the scope, or restore an earlier state",
+		    (int)MIN(item->path.len, 200), (const char *)item->path.p,
+		    j->source.name);
+	return err || l.n <= 1 ? err
+			       : blob_ensure_quorum(j->host->parts.blob, &l);
 }
 
 static int stage(struct restore_job *j, const struct plan_item *i)
@@ -177,7 +202,7 @@ static int stage(struct restore_job *j, const struct plan_item *i)
 	    i->entry.blob_size > (uint64_t)BATCH_CHUNKS * BLOB_CHUNK)
 		err = flush(j);
 	if (!err && i->record.len && i->entry.is_blob && !i->is_live)
-		err = put_chunks(j, &i->entry);
+		err = put_chunks(j, i);
 	if (err)
 		return err;
 	j->batch_space = i->space;
@@ -196,7 +221,7 @@ static int on_survey_item(const struct plan_item *i, void *arg)
 	    .kind_wanted = (uint8_t)i->entry.kind};
 	struct restore_job *j = arg;
 
-	if (j->backups->is_stopping)
+	if (is_stopping(j))
 		return TALLY_EINTR;
 	if (i->action == UNDO_KEEP)
 		return 0;
@@ -211,8 +236,8 @@ static int on_staged_item(const struct plan_item *i, void *arg)
 {
 	struct restore_job *j = arg;
 
-	j->order->progress->changes += i->action != UNDO_KEEP;
-	return j->backups->is_stopping ? TALLY_EINTR : stage(j, i);
+	j->job->progress.done += i->action != UNDO_KEEP;
+	return is_stopping(j) ? TALLY_EINTR : stage(j, i);
 }
 
 static int on_api_key(const struct stored_key *key, void *arg)
@@ -245,7 +270,8 @@ static int survey(struct restore_job *j)
 	store_abort(p->live);
 	p->live = NULL;
 	j->summary.n[UNDO_F_EXPIRED] = p->expired;
-	if (!err && !p->matches && j->order->tenant)
+	j->facts.entries = p->entries;
+	if (!err && !p->matches && j->order->query.tenant)
 		return tally_fail(j->msg, TALLY_ENOTFOUND,
 		    "tenant \"%s\" has no keys or blobs%s%s, either now or in "
 		    "%s",
@@ -275,10 +301,12 @@ static void report(struct restore_job *j, struct tally_buf *out)
 	json_begin(&w, out);
 	json_bytes(&w, "source", tally_bytes_str(j->source.name));
 	json_u64(&w, "source_revision", j->source.revision);
+	restore_facts_put_json(
+	    &j->facts, j->commit.tenant, j->commit.key, cluster_clock_ns(), &w);
 	json_bool(&w, "dry_run", j->order->is_dry_run);
 	json_u64(&w, "api_keys_not_restored", j->lost_api_keys);
 	undo_put_result(
-	    &j->commit, &j->summary, j->revision, j->order->saved, &w);
+	    &j->commit, &j->summary, j->run->revision, j->order->saved, &w);
 	if (j->order->is_dry_run) {
 		json_bool(&w, "truncated", j->list.is_truncated);
 		undo_list_put(&j->list, "changes", &w);
@@ -291,7 +319,7 @@ static int explain(struct restore_job *j, int err)
 {
 	if (err == TALLY_EUNKNOWN)
 		return err;
-	if (j->backups->is_stopping)
+	if (is_stopping(j))
 		(void)tally_fail(j->msg, err, "this node is stopping");
 	else if (err == TALLY_ESTALE || err == TALLY_EEXIST)
 		err = tally_fail(j->msg, TALLY_ECOMPARE,
@@ -308,10 +336,12 @@ static int explain(struct restore_job *j, int err)
 	/* Clients must not mistake a fault of the source for their own. */
 	if (err == TALLY_EAUTH)
 		return TALLY_EINVAL;
-	return err == TALLY_ECONN ? TALLY_EIO : err;
+	return err == TALLY_ECONN || (err == TALLY_EAGAIN && !is_stopping(j))
+		   ? TALLY_EIO
+		   : err;
 }
 
-static int run(struct restore_job *j)
+static int apply_source(struct restore_job *j)
 {
 	const struct restore_order *o = j->order;
 	int err;
@@ -324,42 +354,54 @@ static int run(struct restore_job *j)
 	    .caller = o->caller,
 	    .number = o->policy,
 	    .version = o->saved_revision,
-	    .session = j->id};
+	    .session = j->run->id};
 	if (o->saved_tenant && strcmp(o->saved_tenant, j->source.tenant) != 0)
 		return tally_fail(j->msg, TALLY_EINVAL,
 		    "the --saved backup holds only tenant \"%s\"",
 		    o->saved_tenant);
-	o->progress->step = RESTORE_COMPARING;
 	err = survey(j);
-	if (err || o->is_dry_run || !undo_changes(&j->summary))
+	if (err)
 		return err;
+	set_step(j, RESTORE_CHECKING);
+	restore_repair(j->job,
+	    &(struct restore_scope){
+		j->commit.tenant, j->commit.key, o->is_dry_run},
+	    j->source.point, &j->facts);
+	if (o->is_dry_run || !undo_changes(&j->summary))
+		return 0;
+	set_step(j, RESTORE_COMPARING);
 	err = stage_all(j);
 	restore_source_close(&j->source);
-	o->progress->step = RESTORE_COMMITTING;
+	j->run->step = RESTORE_COMMITTING;
 	if (!err)
-		err = job_undo(j->backups, &j->commit, j->growth > 0,
-		    &j->summary, &j->revision, j->msg);
+		err = job_undo(j->job, &j->commit, j->growth > 0, &j->summary,
+		    &j->run->revision, j->msg);
 	j->summary.n[UNDO_F_EXPIRED] = j->plan.expired;
 	/* Without a quorum, the service discards the records later. */
 	if (err != TALLY_EUNKNOWN && err != TALLY_ENOQUORUM)
-		(void)restore_discard(j->backups, j->id);
+		(void)restore_discard(j->job, j->run->id);
 	return err;
 }
 
-int restore_run_order(struct backups *b, const struct restore_order *o,
-    uint64_t id, int upload_fd, uint64_t *out_revision,
-    struct tally_errmsg *msg)
+int restore_perform(struct job *job, struct restore_run *run, int upload_fd)
 {
-	struct restore_job j = {
-	    .backups = b, .host = b->host, .order = o, .id = id, .msg = msg};
-	int err = restore_source_open(b, o, upload_fd, &j.source, msg);
+	const struct restore_order *o = run->order;
+	struct tally_errmsg *msg = &job->msg;
+	struct restore_job j = {.job = job,
+	    .run = run,
+	    .host = job_host(job),
+	    .order = o,
+	    .msg = msg};
+	int err = restore_source_open(job, o, upload_fd, &j.source);
 
 	tally_buf_init(&j.batch, CMD_ENTRY_MAX);
 	tally_buf_init(&j.batch_tenant, TALLY_TENANT_MAX);
 	undo_list_init(&j.list);
 	if (!err) {
 		msg->text[0] = '\0';
-		err = run(&j);
+		restore_facts_warn(&j.facts, o->warning);
+		restore_facts_set(&j.facts, j.source.point);
+		err = apply_source(&j);
 	}
 	restore_source_close(&j.source);
 	if (err)
@@ -373,8 +415,7 @@ int restore_run_order(struct backups *b, const struct restore_order *o,
 		tally_log(TALLY_LOG_INFO, "restore completed",
 		    F_STR("source", j.source.name),
 		    F_U64("changes", undo_changes(&j.summary)),
-		    F_U64("revision", j.revision), F_END);
-	*out_revision = j.revision;
+		    F_U64("revision", run->revision), F_END);
 	tally_buf_fini(&j.batch);
 	tally_buf_fini(&j.batch_tenant);
 	tally_buf_fini(&j.list.json);

@@ -1,43 +1,66 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The recovery point of an online restore, in a scratch directory.
+ * The steps of an online restore. They block, and j is the job that runs them
+ * (job_command.h).
  */
 #ifndef TALLY_DAEMON_RECOVERY_RESTORE_PRIV_H
 #define TALLY_DAEMON_RECOVERY_RESTORE_PRIV_H
 
-#include "backup/io.h"
-#include "daemon/recovery/backups_priv.h"
+#include "daemon/recovery/past.h"
 #include "daemon/recovery/restore.h"
 
+/* The parent of the scratch directories, in the data directory. */
+#define RESTORE_SCRATCH "restore.tmp"
+
+/* Create a scratch directory. *dir is NULL after an error. */
+int restore_scratch_make(
+    struct host *h, char **dir, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Remove it unless *dir is NULL, and reset *dir. */
+void restore_scratch_remove(char **dir);
+
+/* A recovery point, and a copy of its selected records. */
 struct restore_source {
 	char name[64];
 	uint64_t revision;
 	/* The order's tenant, or the only one in the source; "" for all. */
 	char tenant[TALLY_TENANT_MAX + 1];
-	struct backup_path dir;
+	struct recovery_point *point;
+	char *dir;
 	struct store *store;
 	struct store_txn *txn;
-	struct chunks *chunks;
 };
 
-/* Materialize and verify the source of o in *out, which must be zeroed.
- * upload_fd is the file of o->upload. Blocks. The caller closes *out, even
- * after an error. */
-int restore_source_open(struct backups *b, const struct restore_order *o,
-    int upload_fd, struct restore_source *out,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Open the source of o in *out, which must be zeroed, and verify its records.
+ * upload_fd is the file of o->upload. The caller closes *out, even after an
+ * error. */
+int restore_source_open(struct job *j, const struct restore_order *o,
+    int upload_fd, struct restore_source *out) TALLY_MUST_CHECK;
 void restore_source_close(struct restore_source *s);
 
-/* Fail with TALLY_EFULL unless the backup directory has room for bytes. */
-int restore_check_scratch(struct backups *b, uint64_t bytes,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Store a chunk on a majority, retrying through a change of leader. */
+int restore_put_chunk(struct job *j, struct tally_bytes data) TALLY_MUST_CHECK;
+/* Like restore_repair_query, for an open point. This reads every chunk. */
+void restore_repair(struct job *j, const struct restore_scope *scope,
+    struct recovery_point *p, struct restore_facts *facts);
 
-/* Perform the restore, blocking until it has ended. */
-int restore_run_order(struct backups *b, const struct restore_order *o,
-    uint64_t id, int upload_fd, uint64_t *out_revision,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* A restore in progress. The API thread may read its step. */
+struct restore_run {
+	const struct restore_order *order;
+	uint64_t id;
+	_Atomic enum {
+		RESTORE_READING,
+		RESTORE_CHECKING,
+		RESTORE_COMPARING,
+		RESTORE_COMMITTING
+	} step;
+	uint64_t revision; /* of the commit; 0 if nothing has changed */
+};
+
+/* Perform the restore. */
+int restore_perform(
+    struct job *j, struct restore_run *run, int upload_fd) TALLY_MUST_CHECK;
 /* Close the restore with this ID if it is open, and delete the staged records.
- * Blocks. Fails with TALLY_ESTALE if another restore is open. */
-int restore_discard(struct backups *b, uint64_t id);
+ * Fails with TALLY_ESTALE if another restore is open. */
+int restore_discard(struct job *j, uint64_t id);
 
 #endif

@@ -13,44 +13,35 @@
 #include <unistd.h>
 
 #include "audit/audit.h"
-#include "backup/catalog.h"
-#include "repo/restore.h"
-#include "backup/source.h"
 #include "base/file.h"
 #include "base/mem.h"
-#include "base/thread.h"
-#include "cli/archive.h"
 #include "cli/dir.h"
 #include "cli/restore.h"
 #include "object/backend.h"
+#include "repo/restore.h"
 #include "wire/point.h"
 
-enum { PROGRESS_MS = 500, COPY_BYTES = 64 << 10 };
-
-struct restore {
-	struct cli *cli;
-	const char *dir;
-	bool is_dir_ours; /* this command created it */
-	int spool_fd;     /* a copy of standard input, or -1 */
-	struct crypt_key *key;
-	struct backup_progress progress;
-	struct recovery_opts opts;
-	struct archive archive; /* if that is the source */
-	struct recovery_point *point;
-	struct tally_errmsg msg;
-
-	pthread_mutex_t lock; /* protects is_done */
-	pthread_cond_t changed;
-	bool is_done;
-};
-
-/* ---- Backups that the running daemon serves ---- */
+enum { COPY_BYTES = 64 << 10 };
 
 /* A read-only object store whose objects are named ID/data. */
 struct daemon_store {
 	struct object_store base;
 	struct cli *cli;
 };
+
+struct restore {
+	struct cli *cli;
+	const char *from;
+	const char *dir; /* the data directory, or a temporary one */
+	int spool_fd;    /* a copy of standard input, or -1 */
+	struct cli_repo repo;
+	struct repo_query query;
+	struct daemon_store daemon;
+	struct recovery_point *point;
+	struct tally_errmsg msg;
+};
+
+/* ---- Backups that the running daemon serves ---- */
 
 static int daemon_request(struct cli *c, const char *op, const char *name,
     const struct tally_request *settings, struct tally_errmsg *msg)
@@ -96,53 +87,60 @@ static int daemon_read(struct object_store *s, const char *name,
 		   : 0;
 }
 
-static void daemon_close(struct object_store *s)
+/* Return the ID, label or "latest" in from, or NULL if it names a file. */
+static const char *backup_name(const char *from)
 {
-	free(s);
+	const size_t len = strlen(POINT_BACKUP_PREFIX);
+
+	if (strncmp(from, POINT_BACKUP_PREFIX, len) == 0)
+		return from + len;
+	return !*from || strchr(from, '/') || strcmp(from, "-") == 0 ||
+		       access(from, F_OK) == 0
+		   ? NULL
+		   : from;
 }
 
-static int open_from_daemon(
-    struct restore *r, const char *name, struct backup_chain **out)
+static int open_from_daemon(struct restore *r, const char *name)
 {
 	static const struct object_backend backend = {
-	    .close = daemon_close, .stat = daemon_stat, .read = daemon_read};
-	struct daemon_store *store;
-	char id[BACKUP_ID_LEN + 1];
-	int err = daemon_request(r->cli, "backup_show", name, NULL, &r->msg);
+	    .stat = daemon_stat, .read = daemon_read};
+	char object[BACKUP_ID_LEN + sizeof("/data")];
+	struct tally_errmsg warning;
+	struct cli *c = r->cli;
+	int err;
 
+	cli_begin(c, "backup_show");
+	call_put_text(&c->call, "id", name);
+	if (r->query.tenant)
+		call_put_text(&c->call, "tenant", r->query.tenant);
+	err = cli_request(c, NULL);
 	if (err == TALLY_ECONN)
-		tally_fail_prefix(
-		    &r->msg, "without a running daemon, use --from DIR/ID");
+		return tally_fail(&r->msg, err,
+		    "there is no file \"%s\", and without a running daemon, "
+		    "use --from DIR/ID: %s",
+		    name, c->response.error.text);
 	if (err)
-		return err;
-	(void)snprintf(id, sizeof(id), "%.*s", BACKUP_ID_LEN,
-	    cli_field(cli_json(r->cli), "id"));
-	store = tally_new(struct daemon_store);
-	*store = (struct daemon_store){{&backend}, r->cli};
-	err = backup_chain_open(
-	    &store->base, id, r->key, &r->progress, out, &r->msg);
-	if (err)
-		free(store);
-	else
-		backup_chain_adopt(*out, &store->base);
+		return tally_fail(&r->msg, err, "%s", c->response.error.text);
+	(void)snprintf(object, sizeof(object), "%.*s/data", BACKUP_ID_LEN,
+	    cli_field(cli_json(c), "id"));
+	(void)tally_fail(&warning, 0, "%s", cli_field(cli_json(c), "warning"));
+	r->daemon = (struct daemon_store){{&backend}, c};
+	err = repo_file_point(
+	    &r->daemon.base, object, &r->repo.opts, &r->point, &r->msg);
+	if (!err && *warning.text)
+		r->point->warning = warning;
 	return err;
 }
 
 /* ---- Other sources ---- */
 
-/* A backup's index is at its end, so copy a stream to an unlinked file on the
- * target's file system. */
+/* A backup is read out of order, so copy a stream to an unlinked file. */
 static int spool(struct restore *r, int fd)
 {
-	char *path = tally_format("%s/.restore-XXXXXX", r->dir);
 	uint8_t block[COPY_BYTES];
-	int err = 0;
+	int err = tally_file_scratch(NULL, r->dir, &r->spool_fd, &r->msg);
 	ssize_t n;
 
-	r->spool_fd = mkostemp(path, O_CLOEXEC);
-	if (r->spool_fd < 0 || unlink(path) != 0)
-		err = tally_fail_errno(&r->msg, "create a file in", r->dir);
-	free(path);
 	while (!err && (n = read(fd, block, sizeof(block))) != 0) {
 		if (n < 0 && errno != EINTR)
 			err = tally_fail_errno(&r->msg, "read", "the backup");
@@ -154,8 +152,7 @@ static int spool(struct restore *r, int fd)
 	return err;
 }
 
-static int open_stream(
-    struct restore *r, const char *from, struct backup_chain **out)
+static int open_stream(struct restore *r, const char *from)
 {
 	bool is_stdin = strcmp(from, "-") == 0;
 	int fd = is_stdin ? STDIN_FILENO : open(from, O_RDONLY | O_CLOEXEC);
@@ -170,7 +167,7 @@ static int open_stream(
 		return err;
 	len = (size_t)snprintf(
 	    path, sizeof(path), "/proc/self/fd/%d", r->spool_fd);
-	err = backup_chain_open_file(path, r->key, &r->progress, out, &r->msg);
+	err = repo_file_point(NULL, path, &r->repo.opts, &r->point, &r->msg);
 	if (err && strncmp(r->msg.text, path, len) == 0) {
 		struct tally_errmsg rest = r->msg;
 
@@ -180,114 +177,117 @@ static int open_stream(
 	return err;
 }
 
-/* Report whether from names a backup of the daemon rather than a file. */
-static bool is_backup_name(const char *from)
+static bool is_stream(const char *from)
 {
-	return (backup_id_valid(from) || strcmp(from, "latest") == 0) &&
-	       access(from, F_OK) != 0;
-}
-
-static int open_point(struct restore *r, const char *from)
-{
-	const struct backup_source source = {.from = from,
-	    .tenant = r->opts.tenant,
-	    .key = r->key,
-	    .progress = &r->progress};
-	struct backup_chain *chain;
 	struct stat st;
-	int err;
 
-	if (cli_is_archive(r->cli, from)) {
-		r->archive.key = r->key;
-		return cli_archive_point(r->cli, from, &r->archive, r->dir,
-		    &r->progress, &r->point, &r->msg);
-	}
-	if (is_backup_name(from))
-		err = open_from_daemon(r, from, &chain);
-	else if (strcmp(from, "-") == 0 ||
-		 (stat(from, &st) == 0 && S_ISFIFO(st.st_mode)))
-		err = open_stream(r, from, &chain);
-	else
-		err = backup_source_open(&source, &chain, &r->msg);
-	if (err)
-		return err;
-	r->point = backup_chain_point(chain);
-	if (r->key &&
-	    !backup_reader_manifest(backup_chain_last(chain))->is_encrypted)
-		(void)fprintf(stderr,
-		    "tally: warning: backup %s is not encrypted, so the key "
-		    "does not authenticate it\n",
-		    r->point->name);
-	return 0;
+	return strcmp(from, "-") == 0 ||
+	       (stat(from, &st) == 0 && S_ISFIFO(st.st_mode));
 }
 
-/* ---- Reading the source ---- */
-
-static void *show_progress(void *arg)
+static int open_point(struct restore *r)
 {
-	struct restore *r = arg;
-
-	(void)pthread_mutex_lock(&r->lock);
-	while (!r->is_done)
-		if (!tally_cond_wait_ms(&r->changed, &r->lock, PROGRESS_MS))
-			(void)fprintf(stderr,
-			    "restore: %" PRIu64 " of %" PRIu64
-			    " entries, %" PRIu64 " MiB read\033[K\r",
-			    backup_progress_get(&r->progress.entries_done),
-			    backup_progress_get(&r->progress.entries_total),
-			    backup_progress_get(&r->progress.bytes_done) >> 20);
-	(void)pthread_mutex_unlock(&r->lock);
-	(void)fputs("\033[K", stderr);
-	return NULL;
-}
-
-/* Open the source, and write the data directory, or else the file to upload. */
-static int read_source(struct restore *r, const char *from,
-    struct recovery_result *out, int *out_fd)
-{
-	pthread_t thread;
-	bool is_shown;
+	const char *name = backup_name(r->from);
 	int err;
 
-	(void)pthread_mutex_init(&r->lock, NULL);
-	tally_cond_init(&r->changed);
-	is_shown =
-	    isatty(STDERR_FILENO) &&
-	    tally_thread_start(&thread, "progress", show_progress, r) == 0;
-	err = open_point(r, from);
-	if (!err)
-		err = out ? restore_point(
-				r->point, r->dir, &r->opts, out, &r->msg)
-			  : cli_restore_pack(r->cli, r->point, r->dir, &r->opts,
-				out_fd, &r->msg);
-	if (is_shown) {
-		(void)pthread_mutex_lock(&r->lock);
-		r->is_done = true;
-		(void)pthread_cond_signal(&r->changed);
-		(void)pthread_mutex_unlock(&r->lock);
-		(void)pthread_join(thread, NULL);
-	}
-	(void)pthread_cond_destroy(&r->changed);
-	(void)pthread_mutex_destroy(&r->lock);
-	return err;
+	cli_repo_show_progress(&r->repo, "restore");
+	if (!name && !is_stream(r->from))
+		return cli_repo_point(
+		    &r->repo, r->from, r->query, r->dir, &r->point, &r->msg);
+	err = name ? open_from_daemon(r, name) : open_stream(r, r->from);
+	return err ? err : cli_repo_check_cluster(&r->repo, r->point, &r->msg);
+}
+
+static int fail(struct restore *r, int err)
+{
+	cli_repo_hide_progress(&r->repo);
+	if (err == TALLY_ECONN && backup_name(r->from))
+		return cli_fail(r->cli, NULL, err, r->msg.text);
+	return cli_repo_fail(r->cli, err, &r->msg);
 }
 
 /* ---- The offline restore ---- */
 
-static void print_result(
-    const struct restore *r, const struct recovery_result *result)
+/* Return the option's value, or that of the daemon's variable if it applies. */
+static const char *blobs_setting(
+    const struct cli *c, enum cli_opt_id id, const char *variable)
 {
-	if (r->cli->given[CLI_JSON])
-		(void)printf("{\"id\":\"%s\",\"revision\":%" PRIu64
-			     ",\"entries\":%" PRIu64 ",\"bytes\":%" PRIu64
-			     ",\"state_hash\":\"%s\"}\n",
-		    r->point->name, result->revision, result->entries,
-		    result->bytes, result->state_hash);
-	else
-		(void)printf("restored %s: %" PRIu64
-			     " entries, revision %" PRIu64 "\nstate_hash %s\n",
-		    r->point->name, result->entries, result->revision,
-		    result->state_hash);
+	const char *backend = getenv("TALLY_BLOBS_BACKEND");
+	const char *value = getenv(variable);
+
+	if (c->given[id])
+		return c->given[id];
+	return value && *value &&
+		       (c->given[CLI_BLOBS_S3] ||
+			   (backend && strcmp(backend, "s3") == 0))
+		   ? value
+		   : NULL;
+}
+
+static const char *blobs_url(const struct cli *c)
+{
+	return blobs_setting(c, CLI_BLOBS_S3, "TALLY_BLOBS_S3");
+}
+
+static int open_bucket(struct restore *r, struct restore_bucket *out)
+{
+	const struct cli *c = r->cli;
+	int err;
+
+	if (!blobs_url(c))
+		return 0;
+	err = crypt_key_load(
+	    blobs_setting(c, CLI_BLOBS_KEY_FILE, "TALLY_BLOBS_KEY_FILE"), NULL,
+	    &out->key, &r->msg);
+	return err ? err
+		   : object_store_open(
+			 blobs_url(c), NULL, &out->objects, &r->msg);
+}
+
+static void put_result(const struct restore *r,
+    const struct recovery_opts *opts, const struct recovery_result *result,
+    struct tally_buf *out)
+{
+	struct restore_facts facts = {
+	    .entries = result->entries, .lost_chunks = result->lost_chunks};
+	struct json_writer w;
+
+	restore_facts_set(&facts, r->point);
+	json_begin(&w, out);
+	json_str(&w, "id", r->point->name);
+	json_u64(&w, "revision", result->revision);
+	restore_facts_put_json(&facts,
+	    tally_bytes_str(opts->tenant ? opts->tenant : ""),
+	    tally_path_trim(tally_bytes_str(opts->prefix ? opts->prefix : "")),
+	    tally_clock_real_ns(), &w);
+	json_u64(&w, "bytes", result->bytes);
+	json_str(&w, "state_hash", result->state_hash);
+	if (result->chunks && blobs_url(r->cli))
+		json_str(&w, "blobs_s3", blobs_url(r->cli));
+	(void)json_finish_line(&w);
+}
+
+static int print_result(const struct cli *c, const struct tally_buf *text)
+{
+	cJSON *json = cJSON_ParseWithLength((const char *)text->p, text->len);
+	int status;
+
+	if (c->given[CLI_JSON]) {
+		(void)fwrite(text->p, 1, text->len, stdout);
+	} else {
+		(void)printf("restored %s: %s entries, revision %s\n",
+		    cli_field(json, "id"), cli_field(json, "entries"),
+		    cli_field(json, "revision"));
+		cli_restore_print_source(json);
+		if (*cli_field(json, "blobs_s3"))
+			(void)printf("the blobs are in the bucket; start with "
+				     "blobs.backend s3 and blobs.s3 %s\n",
+			    cli_field(json, "blobs_s3"));
+		(void)printf("state_hash %s\n", cli_field(json, "state_hash"));
+	}
+	status = cli_restore_conclude(c, json);
+	cJSON_Delete(json);
+	return status;
 }
 
 /* Begin the audit trail of the new data directory. */
@@ -316,59 +316,98 @@ static int record_restore(
 	return 0;
 }
 
-static int restore_offline(struct restore *r, const char *from)
+static int build_directory(
+    struct restore *r, struct recovery_opts *opts, struct recovery_result *out)
 {
-	struct recovery_result result;
-	int err;
+	struct restore_bucket bucket = {0};
+	int err = restore_check_target(r->dir, &r->msg);
 
-	r->is_dir_ours = mkdir(r->dir, 0700) == 0;
-	if (!r->is_dir_ours && errno != EEXIST)
-		return tally_fail_errno(&r->msg, "create", r->dir);
-	err = restore_check_target(r->dir, &r->msg);
 	if (!err)
-		err = read_source(r, from, &result, NULL);
+		err = open_bucket(r, &bucket);
+	if (!err)
+		err = open_point(r);
+	if (!err)
+		err = recovery_check_tenant(r->point, &opts->tenant, &r->msg);
+	if (!err)
+		err = restore_point(
+		    r->point, r->dir, opts, &bucket, out, &r->msg);
+	if (err == TALLY_EFULL && !bucket.objects)
+		tally_fail_prefix(&r->msg,
+		    "%s is too small; if the blobs belong in a bucket, add "
+		    "--blobs-s3 s3://BUCKET/PREFIX",
+		    r->dir);
+	cli_repo_hide_progress(&r->repo);
+	object_store_close(bucket.objects);
+	crypt_key_free(bucket.key);
+	return err;
+}
+
+static int restore_offline(struct restore *r)
+{
+	struct recovery_opts opts = {.tenant = r->query.tenant,
+	    .prefix = r->cli->given[CLI_PREFIX],
+	    .progress = &r->repo.progress};
+	const bool is_dir_ours = mkdir(r->dir, 0700) == 0;
+	struct recovery_result result = {0};
+	struct tally_buf text;
+	int status, err = is_dir_ours || errno == EEXIST
+			      ? build_directory(r, &opts, &result)
+			      : tally_fail_errno(&r->msg, "create", r->dir);
+
+	if (err && is_dir_ours)
+		(void)rmdir(r->dir);
 	if (err)
-		return err;
+		return fail(r, err);
 	if (record_restore(r, &result))
 		(void)fprintf(stderr,
 		    "tally: warning: the restore is not audited: %s\n",
 		    r->msg.text);
 	dir_give_to_owner(r->dir);
-	print_result(r, &result);
-	return 0;
+	tally_buf_init(&text, SIZE_MAX);
+	put_result(r, &opts, &result, &text);
+	status = print_result(r->cli, &text);
+	tally_buf_fini(&text);
+	return status;
 }
 
 /* ---- The online restore ---- */
 
-/* Open the source here, with the user's files, key and credentials. A failure
- * after that has been reported and is returned in *out_status. */
-static int restore_online(struct restore *r, const char *from, int *out_status)
+/* Open the source here, with the user's files, key and credentials. */
+static int restore_online(struct restore *r)
 {
 	const char *tmp = getenv("TMPDIR");
 	char *dir = tally_format(
 	    "%s/tally-restore-XXXXXX", tmp && *tmp ? tmp : "/var/tmp");
-	int err = mkdtemp(dir) ? 0 : tally_fail_errno(&r->msg, "create", dir);
-	int fd = -1;
+	int status, err;
 
-	if (!err) {
-		r->dir = dir;
-		r->opts.tenant = r->cli->tenant;
-		err = read_source(r, from, NULL, &fd);
-		(void)backup_io_remove_tree(dir, NULL);
-	}
-	if (!err)
-		*out_status = cli_restore_upload(
-		    r->cli, fd, r->point->name, r->opts.tenant);
-	r->dir = NULL;
+	r->dir = mkdtemp(dir);
+	err = r->dir ? open_point(r) : tally_fail_errno(&r->msg, "create", dir);
+	status = err ? fail(r, err)
+		     : cli_restore_upload(r->cli, &r->repo, r->point, dir);
+	if (r->dir)
+		(void)tally_file_remove_tree(NULL, dir, NULL);
 	free(dir);
-	return err;
+	return status;
+}
+
+static int restore_by_name(struct cli *c, const char *name)
+{
+	char *point = tally_format(POINT_BACKUP_PREFIX "%s", name);
+	struct point_spec spec;
+	const int status = cli_restore_remote(
+	    c, point_parse(name, &spec) && spec.backup == name ? name : point);
+
+	free(point);
+	return status;
 }
 
 /* ---- The command ---- */
 
-static bool has_key(const struct cli *c)
+/* Report whether an option requires this process to read the source. */
+static bool reads_source(const struct cli *c)
 {
-	return c->given[CLI_KEY_FILE] || c->given[CLI_PASSPHRASE_FILE];
+	return c->given[CLI_KEY_FILE] || c->given[CLI_PASSPHRASE_FILE] ||
+	       c->given[CLI_OLD_KEY_FILES] || c->given[CLI_CLUSTER];
 }
 
 /* Assign the operands. *out_point is NULL if an option names the source. */
@@ -401,7 +440,8 @@ static int take_operands(
 	return 0;
 }
 
-static int check_usage(const struct cli *c, struct tally_errmsg *msg)
+static int check_usage(
+    const struct cli *c, struct repo_query *query, struct tally_errmsg *msg)
 {
 	const uint64_t online_only = CLI_BIT(CLI_DRY_RUN) | CLI_BIT(CLI_SAVED) |
 				     CLI_BIT(CLI_SKIP_CONFLICTS);
@@ -413,63 +453,62 @@ static int check_usage(const struct cli *c, struct tally_errmsg *msg)
 	/* Only the daemon resolves a relative time. */
 	if (from || !time || c->given[CLI_REVISION] ||
 	    !point_parse(time, &spec) || spec.kind != POINT_AGO)
-		err = cli_archive_target(c, &(struct archive_target){0}, msg);
+		err = cli_repo_query(c, query, msg);
 	if (err)
 		return err;
-	if (!from && (is_offline || has_key(c)))
+	if (!from && (is_offline || reads_source(c)))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "--from SOURCE is required with --data-dir or a key");
-	if (from && (time || c->given[CLI_REVISION]) && is_backup_name(from))
+		    "--from SOURCE is required with --data-dir, --cluster or a "
+		    "key");
+	if (from && (time || c->given[CLI_REVISION]) &&
+	    (backup_name(from) || is_stream(from)))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "--time and --revision require an archive, not a backup");
+	if (blobs_url(c) ? is_offline && !object_store_is_s3(blobs_url(c))
+			 : !!c->given[CLI_BLOBS_KEY_FILE])
+		return tally_fail(msg, TALLY_EINVAL,
+		    "--blobs-s3 must be given as s3://BUCKET[/PREFIX]");
+	if (!is_offline &&
+	    (c->given[CLI_BLOBS_S3] || c->given[CLI_BLOBS_KEY_FILE]))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "--blobs-s3 and --blobs-key-file require --data-dir");
 	if (is_offline)
 		return cli_check_options(c,
 		    cli_options(c->cmd) & ~online_only &
-			~(is_backup_name(from) ? 0 : CLI_ONLINE),
+			~(backup_name(from) ? 0 : CLI_ONLINE),
 		    msg);
 	return 0;
 }
 
 int cli_restore(struct cli *c)
 {
-	const char *point, *from = c->given[CLI_FROM_FILE];
 	struct restore r = {.cli = c,
+	    .from = c->given[CLI_FROM_FILE],
 	    .dir = c->given[CLI_DATA_DIR],
-	    .spool_fd = -1,
-	    .opts = {.tenant = c->given[CLI_TENANT], .progress = &r.progress}};
-	struct tally_errmsg misuse;
-	int err, status = CLI_DONE;
+	    .spool_fd = -1};
+	const char *point;
+	int err, status;
 
-	if (take_operands(c, &point, &misuse) || check_usage(c, &misuse))
-		return cli_misuse(c, "restore", misuse.text);
-	r.opts.prefix = c->given[CLI_PREFIX];
-	if (!r.dir) /* the operation determines whether a tenant applies */
-		status = cli_reopen(c, "restore");
-	if (status)
+	if (take_operands(c, &point, &r.msg) ||
+	    check_usage(c, &r.query, &r.msg))
+		return cli_misuse(c, "restore", r.msg.text);
+	/* The operation determines whether a tenant applies. */
+	if (!r.dir && (status = cli_reopen(c, "restore")))
 		return status;
-	if (!r.dir && (!from || (is_backup_name(from) && !has_key(c))))
-		return cli_restore_remote(c, from ? from : point);
-	if (r.opts.prefix && !r.opts.tenant)
-		r.opts.tenant = "default";
-	err = crypt_key_load(c->given[CLI_KEY_FILE],
-	    c->given[CLI_PASSPHRASE_FILE], &r.key, &r.msg);
-	if (!err)
-		err = r.dir ? restore_offline(&r, from)
-			    : restore_online(&r, from, &status);
+	if (!r.from)
+		return cli_restore_remote(c, point);
+	if (!r.dir && backup_name(r.from) && !reads_source(c))
+		return restore_by_name(c, backup_name(r.from));
+	r.query.tenant = r.dir ? c->given[CLI_TENANT] : c->tenant;
+	if (r.dir && c->given[CLI_PREFIX] && !r.query.tenant)
+		r.query.tenant = "default";
+	err = cli_repo_init(&r.repo, c, &r.msg);
+	status = err     ? fail(&r, err)
+		 : r.dir ? restore_offline(&r)
+			 : restore_online(&r);
 	recovery_close(r.point);
-	object_store_close(r.archive.objects);
-	crypt_key_free(r.key);
+	cli_repo_fini(&r.repo);
 	if (r.spool_fd >= 0)
 		(void)close(r.spool_fd);
-	if (!err)
-		return status;
-	if (r.is_dir_ours)
-		(void)rmdir(r.dir);
-	if (err == TALLY_ECONN && object_store_is_s3(from))
-		err = TALLY_EIO;
-	if (err == TALLY_EAUTH && !r.key && strstr(r.msg.text, "encrypted"))
-		tally_fail_prefix(
-		    &r.msg, "use --key-file or --passphrase-file");
-	return cli_fail(
-	    c, NULL, err, *r.msg.text ? r.msg.text : tally_err_text(err));
+	return status;
 }

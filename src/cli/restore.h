@@ -6,20 +6,19 @@
 #ifndef TALLY_CLI_RESTORE_H
 #define TALLY_CLI_RESTORE_H
 
-#include "repo/point.h"
-#include "cli/cli.h"
+#include "cli/repo.h"
 
 /* Restore a point that the daemon resolves. It is NULL with --time or
  * --revision. */
 int cli_restore_remote(struct cli *c, const char *point);
-/* Write the part of p that opts->tenant and the options select to an unlinked
- * backup file, using scratch_dir. Completes *opts. Returns 0 or an error. */
-int cli_restore_pack(const struct cli *c, struct recovery_point *p,
-    const char *scratch_dir, struct recovery_opts *opts, int *out_fd,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Upload that file, close it, and restore it. tenant may be NULL. Returns an
- * exit status. */
-int cli_restore_upload(
-    struct cli *c, int fd, const char *source, const char *tenant);
+/* Upload the part of p that the options select, and restore it. This ends the
+ * progress display, and removes scratch_dir before the daemon begins. */
+int cli_restore_upload(struct cli *c, struct cli_repo *repo,
+    struct recovery_point *p, const char *scratch_dir);
+
+/* For the result of any restore (restore_facts_put_json): print the line that
+ * describes its source; and report its warning and its lost chunks. */
+void cli_restore_print_source(const cJSON *json);
+int cli_restore_conclude(const struct cli *c, const cJSON *json);
 
 #endif

@@ -10,8 +10,11 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "backup/pack.h"
+#include "base/duration.h"
+#include "base/file.h"
 #include "base/mem.h"
+#include "repo/snapshot.h"
+#include "repo/tar.h"
 
 enum { PIECE_BYTES = 1 << 20 };
 
@@ -67,6 +70,37 @@ static void print_entries(const cJSON *json)
 	}
 }
 
+void cli_restore_print_source(const cJSON *json)
+{
+	const double age_s =
+	    cJSON_GetNumberValue(cJSON_GetObjectItem(json, "age_s"));
+	const char *scope = cli_field(json, "scope");
+
+	(void)printf("source: cluster %s, time %s, age %s, scope ",
+	    cli_field(json, "cluster_id"), cli_field(json, "time"),
+	    tally_duration_format(age_s).text);
+	cli_print_name(tally_bytes_str(scope));
+	(void)printf(", %s entries\n", cli_field(json, "entries"));
+}
+
+int cli_restore_conclude(const struct cli *c, const cJSON *json)
+{
+	struct tally_errmsg msg;
+
+	(void)fflush(stdout);
+	if (*cli_field(json, "warning"))
+		(void)fprintf(
+		    stderr, "tally: warning: %s\n", cli_field(json, "warning"));
+	if (!is_nonzero(json, "lost_chunks"))
+		return CLI_DONE;
+	(void)tally_fail(&msg, 0,
+	    "%s lost blob chunks cannot be restored from this source, though "
+	    "everything else can; `tally blob lost` lists the blobs, which an "
+	    "earlier backup may repair",
+	    cli_field(json, "lost_chunks"));
+	return cli_fail(c, c->cmd->name, TALLY_ECORRUPT, msg.text);
+}
+
 static void print_option(const struct cli *c, char letter, enum cli_opt_id id)
 {
 	const char *value = c->given[id];
@@ -119,8 +153,11 @@ static void print_result(
 		(void)printf("changes up to revision %s\n",
 		    cli_field(json, "until_revision"));
 	print_entries(json);
-	if (*cli_field(json, "refusal"))
+	if (*cli_field(json, "refusal")) {
+		if (*cli_field(json, "scope"))
+			cli_restore_print_source(json);
 		return;
+	}
 	if (*cli_field(json, "source"))
 		(void)printf("%s %s", is_preview ? "would restore" : "restored",
 		    source ? source : cli_field(json, "source"));
@@ -129,6 +166,12 @@ static void print_result(
 	(void)printf(": %s added, %s changed, %s removed\n",
 	    cli_field(json, "added"), cli_field(json, "changed"),
 	    cli_field(json, "removed"));
+	if (*cli_field(json, "scope"))
+		cli_restore_print_source(json);
+	if (is_nonzero(json, "repaired_chunks"))
+		(void)printf("%s %s lost blob chunks\n",
+		    is_preview ? "would repair" : "repaired",
+		    cli_field(json, "repaired_chunks"));
 	if (is_nonzero(json, "skipped"))
 		(void)printf("not restored: %s entries that have a conflict\n",
 		    cli_field(json, "skipped"));
@@ -152,7 +195,8 @@ static int conclude(struct cli *c, const char *source, bool lacks_confirmation)
 
 	if (!c->given[CLI_JSON])
 		print_result(c, json, source);
-	(void)fflush(stdout);
+	if (!status)
+		status = cli_restore_conclude(c, json);
 	if (!status && *cli_field(json, "refusal"))
 		return cli_fail(c, c->cmd->name, TALLY_ECOMPARE,
 		    cli_field(json, "refusal"));
@@ -238,6 +282,7 @@ int cli_restore_remote(struct cli *c, const char *point)
 	cli_begin(c, "restore");
 	if (point)
 		call_put_text(&c->call, "from", point);
+	put_given(c, "allow_plaintext", CLI_ALLOW_PLAINTEXT);
 	put_given(c, "time", CLI_TIME);
 	put_given(c, "revision", CLI_REVISION);
 	return send_restore(c, NULL);
@@ -245,70 +290,118 @@ int cli_restore_remote(struct cli *c, const char *point)
 
 /* --- Sources that only this process can read */
 
-static int upload(struct cli *c, int fd, const char *name)
-{
-	const off_t size = lseek(fd, 0, SEEK_END);
-	const bool shows = isatty(STDERR_FILENO);
-	uint8_t *piece = tally_alloc(PIECE_BYTES);
-	int status = CLI_DONE;
-	ssize_t n;
+/* The selected part of a point, as the only backup of a temporary repository.
+ */
+struct pack {
+	struct recovery_point *point;
+	struct repo *repo;
+	struct manifest manifest;
+	struct tally_errmsg failure; /* of the point */
+};
 
-	for (off_t at = 0; !status && at < size; at += n) {
-		n = pread(fd, piece, PIECE_BYTES, at);
-		if (n <= 0) {
-			status = cli_fail(c, NULL, TALLY_EIO,
-			    "cannot read the temporary backup");
+static int on_get_chunk(
+    const uint8_t *hash, uint8_t *buf, uint32_t *out_len, void *arg)
+{
+	struct pack *k = arg;
+
+	return k->point->get_chunk(k->point, hash, buf, out_len, &k->failure);
+}
+
+static int pack_make(struct pack *k, const char *dir,
+    const struct recovery_opts *opts, struct tally_errmsg *msg)
+{
+	struct snapshot_order order = {.origin = {NULL, on_get_chunk, k},
+	    .cluster = k->point->ancestry.items[0],
+	    .time_ns = k->point->time_ns};
+	const struct repo_opts plain = {.level = 1, .progress = opts->progress};
+	struct recovery_result result;
+	struct catalog catalog = {0};
+	struct tally_path path;
+	int err = recovery_materialize(k->point, dir, opts, &result, msg);
+
+	backup_id_next("", order.time_ns, 0, 1, order.id);
+	if (!err)
+		err = store_open(
+		    dir, &(struct store_opts){0}, &order.origin.store, msg);
+	if (!err)
+		err = tally_file_join(dir, "upload", &path, msg);
+	if (!err)
+		err = repo_open(path.s, &plain, &k->repo, msg);
+	if (!err)
+		err =
+		    snapshot_take(k->repo, &catalog, &order, &k->manifest, msg);
+	if (err && *k->failure.text)
+		*msg = k->failure;
+	catalog_fini(&catalog);
+	store_close(order.origin.store);
+	return err;
+}
+
+static int pack_upload(struct cli *c, struct pack *k, const char *name)
+{
+	const uint64_t size = k->manifest.size;
+	const bool shows = isatty(STDERR_FILENO);
+	struct tar_export *tar = NULL;
+	struct tally_errmsg msg;
+	struct tally_buf piece;
+	int status = CLI_DONE;
+	int err = tar_export_open(k->repo, &k->manifest, &tar, &msg);
+
+	tally_buf_init(&piece, PIECE_BYTES);
+	for (uint64_t at = 0; !err && !status && at < size; at += PIECE_BYTES) {
+		tally_buf_reset(&piece);
+		if ((err = tar_export_read(tar, at, PIECE_BYTES, &piece, &msg)))
 			break;
-		}
 		cli_begin(c, "restore_upload");
 		call_put_text(&c->call, "upload", name);
-		call_put_number(&c->call, "offset", (uint64_t)at);
+		call_put_number(&c->call, "offset", at);
 		status = cli_send(
-		    c, &(struct tally_request){.body = {piece, (size_t)n},
+		    c, &(struct tally_request){.body = {piece.p, piece.len},
 			   .type = "application/octet-stream"});
 		if (shows && !status)
 			(void)fprintf(stderr,
-			    "restore: %jd of %jd MiB uploaded\033[K\r",
-			    (intmax_t)(at >> 20), (intmax_t)(size >> 20));
+			    "restore: %" PRIu64 " of %" PRIu64
+			    " MiB uploaded\033[K\r",
+			    at >> 20, size >> 20);
 	}
 	if (shows)
 		(void)fputs("\033[K", stderr);
-	free(piece);
-	return status;
+	tally_buf_fini(&piece);
+	tar_export_close(tar);
+	return err ? cli_repo_fail(c, err, &msg) : status;
 }
 
-int cli_restore_pack(const struct cli *c, struct recovery_point *p,
-    const char *scratch_dir, struct recovery_opts *opts, int *out_fd,
-    struct tally_errmsg *msg)
+int cli_restore_upload(struct cli *c, struct cli_repo *repo,
+    struct recovery_point *p, const char *scratch_dir)
 {
-	struct recovery_result result;
-	int err;
-
 	/* With a prefix alone, the tenant may be that of the API key. */
-	opts->prefix = c->tenant ? c->given[CLI_PREFIX] : NULL;
-	opts->may_be_empty = opts->with_chunks = true;
-	err = recovery_check_tenant(p, &opts->tenant, msg);
-	if (!err)
-		err = recovery_materialize(p, scratch_dir, opts, &result, msg);
-	if (!err)
-		err = backup_pack(scratch_dir, out_fd, msg);
-	return err == TALLY_ECONN ? TALLY_EIO : err;
-}
-
-int cli_restore_upload(
-    struct cli *c, int fd, const char *source, const char *tenant)
-{
+	struct recovery_opts opts = {.tenant = c->tenant,
+	    .prefix = c->given[CLI_PREFIX],
+	    .may_be_empty = true,
+	    .progress = &repo->progress};
+	struct pack k = {.point = p};
+	struct tally_errmsg msg = {""};
 	char name[CLI_ID_LEN];
-	int status;
+	int status, err = recovery_check_tenant(p, &opts.tenant, &msg);
 
+	if (!err)
+		err = pack_make(&k, scratch_dir, &opts, &msg);
+	cli_repo_hide_progress(repo);
 	memcpy(name, cli_random_id(c), sizeof(name));
-	status = upload(c, fd, name);
-	(void)close(fd);
+	status = err ? cli_repo_fail(c, err, &msg) : pack_upload(c, &k, name);
+	repo_close(k.repo);
+	(void)tally_file_remove_tree(NULL, scratch_dir, NULL);
 	if (status)
 		return status;
 	cli_begin(c, "restore");
 	call_put_text(&c->call, "upload", name);
-	if (tenant)
-		call_put_text(&c->call, "tenant", tenant);
-	return send_restore(c, source);
+	if (opts.tenant)
+		call_put_text(&c->call, "tenant", opts.tenant);
+	/* The upload is plaintext, so vouch for what a key has authenticated.
+	 */
+	if (repo->opts.key || repo->opts.allows_plaintext)
+		call_put_text(&c->call, "allow_plaintext", "true");
+	if (*p->warning.text)
+		call_put_text(&c->call, "warning", p->warning.text);
+	return send_restore(c, p->name);
 }

@@ -34,13 +34,14 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_OLD_KEY_FILES] = {CLI_FILE, 0, "old-key-files", "FILE[:...]", "earlier keys or passphrases"},
     [CLI_ALLOW_PLAINTEXT] = {CLI_FLAG, 0, "allow-plaintext", NULL, "accept unencrypted backups despite a key"},
     [CLI_CLUSTER] = {CLI_TEXT, 0, "cluster", "ID", "the cluster, if the location holds several"},
-    [CLI_BLOBS_S3] = {CLI_TEXT, 0, "blobs-s3", "URL", "with --data-dir, store the blobs in this bucket"},
+    [CLI_BLOBS_S3] = {CLI_TEXT, 0, "blobs-s3", "URL", "with --data-dir, store the blobs here (TALLY_BLOBS_S3)"},
+    [CLI_BLOBS_KEY_FILE] = {CLI_FILE, 0, "blobs-key-file", "FILE", "and encrypt them (TALLY_BLOBS_KEY_FILE)"},
     [CLI_DATA_DIR] = {CLI_FILE, 'D', "data-dir", "DIR", "the data directory"},
     [CLI_FORCE] = {CLI_FLAG, 0, "force", NULL, "skip the safety checks"},
     [CLI_REPORT] = {CLI_FLAG, 0, "report", NULL, "print a report for use on another node"},
     [CLI_YES] = {CLI_FLAG, 0, "yes", NULL, "confirm the operation"},
     [CLI_DRY_RUN] = {CLI_FLAG, 0, "dry-run", NULL, "only print what would change"},
-    [CLI_SAVED] = {CLI_TEXT, 0, "saved", "ID", "a backup of what the history cannot retain"},
+    [CLI_SAVED] = {CLI_TEXT, 0, "saved", "BACKUP", "a backup of what the history cannot retain"},
     [CLI_SKIP_CONFLICTS] = {CLI_FLAG, 0, "skip-conflicts", NULL, "leave entries that cannot be restored"},
     [CLI_SHARED] = {CLI_FLAG, 0, "shared", NULL, "take a shared lock instead of an exclusive one"},
     [CLI_NO_WAIT] = {CLI_FLAG, 'n', "no-wait", NULL, "exit with status 1 if the lock is held"},
@@ -358,7 +359,8 @@ static const struct cli_cmd table_overrides[] = {
         .max_args = 2, .complete = "bk",
         .opts = DATA_DIR | CLI_ONLINE | CLI_BIT(CLI_FROM_FILE) |
             CLI_BIT(CLI_TENANT) | CLI_BIT(CLI_PREFIX) | CLI_REPO_OPTS |
-            CLI_BIT(CLI_BLOBS_S3) | CLI_BIT(CLI_TIME) |
+            CLI_BIT(CLI_BLOBS_S3) | CLI_BIT(CLI_BLOBS_KEY_FILE) |
+            CLI_BIT(CLI_TIME) |
             CLI_BIT(CLI_REVISION) | CLI_BIT(CLI_DRY_RUN) | CLI_BIT(CLI_YES) |
             CLI_BIT(CLI_AT) | CLI_BIT(CLI_SAVED) | CLI_BIT(CLI_SKIP_CONFLICTS),
         .run = cli_restore,

@@ -36,13 +36,16 @@ static bool accepts_api_key(
 	       tally_bytes_eq(k.tenant, tally_bytes_str(f->tenant));
 }
 
-static bool accepts_path(
-    struct record_filter *f, struct tally_bytes path, struct tally_bytes value)
+static bool accepts_entry(
+    struct record_filter *f, struct tally_bytes key, struct tally_bytes value)
 {
+	const struct tally_bytes path = entry_key_path(key);
 	const struct tally_bytes top =
 	    tally_path_trim(tally_bytes_str(f->prefix));
 	struct entry e;
 
+	if (key.p[0] == TALLY_SPACE_EVENTS || key.p[0] == TALLY_SPACE_AUTH)
+		return false;
 	if (tally_path_within(path, top)) {
 		f->prefix_matches++;
 		return true;
@@ -58,7 +61,9 @@ bool record_filter_accepts(struct record_filter *f, enum store_db db,
 	uint32_t tenant;
 
 	if (!f->tenant)
-		return true;
+		return !f->prefix || db == STORE_TENANT ||
+		       (key.len >= ENTRY_KEY_HEAD_LEN &&
+			   accepts_entry(f, key, value));
 	if (db == STORE_TENANT)
 		return accepts_tenant(f, key, value);
 	if (key.len < ENTRY_KEY_HEAD_LEN)
@@ -69,8 +74,7 @@ bool record_filter_accepts(struct record_filter *f, enum store_db db,
 		       accepts_api_key(f, value);
 	if (tenant != f->tenant_id)
 		return false;
-	return !f->prefix || (key.p[0] != TALLY_SPACE_EVENTS &&
-				 accepts_path(f, entry_key_path(key), value));
+	return !f->prefix || accepts_entry(f, key, value);
 }
 
 int record_filter_finish(
@@ -79,7 +83,7 @@ int record_filter_finish(
 	if (f->tenant && !f->tenant_id)
 		return tally_fail(msg, TALLY_ENOTFOUND,
 		    "there is no tenant \"%s\"", f->tenant);
-	if (f->prefix && !f->prefix_matches)
+	if (f->tenant && f->prefix && !f->prefix_matches)
 		return tally_fail(msg, TALLY_ENOTFOUND,
 		    "no key or blob of tenant \"%s\" is at or below \"%s\"",
 		    f->tenant, f->prefix);

@@ -10,7 +10,7 @@
 
 /* Initialize tenant and prefix, and zero the rest. */
 struct record_filter {
-	const char *tenant; /* NULL selects everything */
+	const char *tenant; /* NULL selects every tenant */
 	const char *prefix; /* NULL selects the whole tenant and its API keys */
 	uint32_t tenant_id; /* 0 until the tenant's record has been seen */
 	uint32_t api_key_tenant_id;

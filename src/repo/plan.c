@@ -118,6 +118,7 @@ static int on_point_entry(struct walk *w, struct tally_bytes path)
 	int err = find(&w->point, path, &f);
 
 	w->point_entries++;
+	w->plan->entries++;
 	w->plan->matches++;
 	w->plan->expired += !err && entry_is_expired(&f.e, w->plan->now_ms);
 	return err ? err : compare(w, path, false);
@@ -230,7 +231,7 @@ int plan_walk(struct plan *p)
 {
 	int err;
 
-	p->matches = p->expired = 0;
+	p->matches = p->entries = p->expired = 0;
 	if (p->tenant)
 		return walk_tenant(p, tally_bytes_str(p->tenant));
 	err = walk_tenants(p, p->point, NULL);

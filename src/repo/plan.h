@@ -32,7 +32,8 @@ struct plan {
 	void *arg;
 
 	uint64_t matches; /* result: entries in the scope, in either store */
-	uint64_t expired; /* result: entries of the point that have expired */
+	uint64_t entries; /* result: those of the point */
+	uint64_t expired; /* result: those of the point that have expired */
 };
 
 /* Call on_item for each difference, grouped by tenant and namespace. Tenants

@@ -15,6 +15,8 @@ struct snapshot_order {
 	struct store_txn *txn;
 	char id[BACKUP_ID_LEN + 1]; /* from backup_id_next */
 	tally_nsec time_ns;
+	const uint8_t
+	    *cluster;       /* if the store is a copy of its state; or NULL */
 	const char *label;  /* may be NULL */
 	const char *tenant; /* NULL for all tenants */
 	/* Store a delta if the newest backup of this scope in this timeline is

@@ -81,8 +81,9 @@ OP(backup_data,
         "it is encrypted")
 
 OP(backup_diff,
-    ARG(old, TEXT, ARG_OPERAND, "a backup ID, or latest", .max = 64)
-    ARG(new, TEXT, ARG_OPERAND, "the backup to compare it with", .max = 64)
+    ARG(old, TEXT, ARG_OPERAND, "a backup's ID or label, or latest",
+        .max = 256)
+    ARG(new, TEXT, ARG_OPERAND, "the backup to compare it with", .max = 256)
     ARG(blobs, BOOL, 0, "compare the blobs instead of the keys")
     ARG(after, PATH, ARG_ROOT_OK, "the last path of the previous page")
     ARG(limit, U64, 0, "page size (default 1000, capped at 10000)"),
@@ -110,13 +111,17 @@ OP(restore,
     ARG(path, BYTES, ARG_POSITIONAL, "restore only this entry and everything "
         "below it", .min = 1, .max = TALLY_PATH_MAX + 1, .group = 3)
     ARG(upload, TEXT, 0, "the name of a completed upload", .group = 1)
+    ARG(warning, TEXT, 0, "a warning about the upload, to add to the result",
+        .max = 1024)
     ARG(time, TEXT, 0, "an RFC 3339 or relative time", .group = 2)
     ARG(revision, U64, 0, "a revision", .group = 2)
     ARG(tenant, TENANT, 0, "restore only this tenant")
     ARG(prefix, BYTES, 0, "the same as path", .min = 1,
         .max = TALLY_PATH_MAX + 1, .group = 3)
     ARG(saved, TEXT, 0, "a backup of the current data, in case the history "
-        "cannot retain what is overwritten", .max = 64)
+        "cannot retain what is overwritten", .max = 256)
+    ARG(allow_plaintext, BOOL, 0, "accept an unencrypted path, URL or upload "
+        "although the cluster has a backup key")
     ARG(skip_conflicts, BOOL, 0, "leave entries that cannot be restored, "
         "such as locked ones")
     ARG(dry_run, BOOL, 0, "only list what would change")
@@ -129,8 +134,12 @@ OP(restore,
         "command in undo reverts. A point outside the history comes from a "
         "backup or the archive. Without tenant, path or X-Tally-Tenant, it "
         "restores every tenant that the source covers. API keys, limits, "
-        "events and the cache are not changed.",
-    .result = "{source, source_revision, api_keys_not_restored, "
+        "events and the cache are not changed. Lost chunks of the blobs in "
+        "the scope are repaired; lost_chunks counts those that remain lost. "
+        "There is a warning only if something needs attention.",
+    .result = "{source, source_revision, cluster_id, time: string, age_s, "
+        "scope: string, entries, repaired_chunks, lost_chunks, warning: string, "
+        "api_keys_not_restored, "
         UNDO_RESULT "}; only a dry run has changes and refusal")
 
 OP_NO_ARGS(restore_status,
@@ -143,7 +152,7 @@ OP(restore_upload,
     ARG(upload, TEXT, ARG_REQUIRED, "a name that the client chooses",
         .max = 64)
     ARG(offset, U64, 0, "the position of the data in the file")
-    ARG(data, BYTES, ARG_BODY | ARG_SECRET, "a piece of a full backup's data "
+    ARG(data, BYTES, ARG_BODY | ARG_SECRET, "a piece of a backup's data "
         "file", .max = 1 << 20),
     .routes = {V1 "restore/upload"}, .methods = OP_POST, .role = OP_ADMIN,
     .flags = OP_ANY_TENANT | OP_NO_PREFIX | OP_RAW_BODY | OP_OWN_BUCKET,

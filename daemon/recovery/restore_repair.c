@@ -1,0 +1,211 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Repairs the lost chunks of the blobs in a restore's scope. A plan compares
+ * records, and so does not notice them. */
+#include <config.h>
+
+#include "daemon/recovery/restore_priv.h"
+
+#include <stdlib.h>
+
+#include "base/mem.h"
+#include "daemon/recovery/job_command.h"
+#include "fsm/query.h"
+
+struct repair {
+	struct job *job;
+	struct host *host;
+	const struct restore_scope *scope;
+	struct tally_buf lost;   /* sorted hashes */
+	struct tally_buf listed; /* by one record */
+	struct tally_buf wanted; /* those of lost that the point refers to */
+	struct tally_errmsg msg;
+};
+
+static void sort_hashes(struct tally_buf *hashes)
+{
+	hashes->len =
+	    BLOB_HASH_LEN * chunk_sort(hashes->p, hashes->len / BLOB_HASH_LEN);
+}
+
+int restore_scan_scope(struct store_txn *t, enum tally_space space,
+    const struct restore_scope *scope, recovery_record_fn fn, void *arg)
+{
+	uint8_t buf[ENTRY_KEY_MAX];
+	struct tally_bytes low, key, value;
+	struct query_scope s = {0};
+	struct store_iter *it;
+	int stop = 0;
+	int err =
+	    scope->tenant.len ? query_scope(t, space, scope->tenant, &s) : 0;
+
+	if (err || (err = store_iter_open(t, STORE_ENTRY, &it)))
+		return err;
+	low = entry_key(buf, space, s.tenant, scope->path);
+	if (!scope->tenant.len)
+		low.len = 1;
+	err = store_iter_seek(it, low, &key, &value);
+	while (!err && tally_bytes_starts(key, low) &&
+	       (!tally_path_within(entry_key_path(key), scope->path) ||
+		   !(stop = fn(STORE_ENTRY, key, value, arg))))
+		err = store_iter_next(it, &key, &value);
+	store_iter_close(it);
+	return stop || err == TALLY_ENOTFOUND ? stop : err;
+}
+
+static int on_live_record(enum store_db db, struct tally_bytes key,
+    struct tally_bytes value, void *arg)
+{
+	struct tally_buf *hashes = arg;
+
+	recovery_record_chunks(db, key, value, hashes);
+	return hashes->err;
+}
+
+static int find_lost(struct repair *r, bool is_thorough)
+{
+	struct store_txn *t;
+	int err = store_begin_read(r->host->opts.store, &t);
+
+	if (err)
+		return err;
+	err = restore_scan_scope(
+	    t, TALLY_SPACE_BLOBS, r->scope, on_live_record, &r->lost);
+	store_abort(t);
+	sort_hashes(&r->lost);
+	return err ? err
+		   : blob_filter_lost(r->host->parts.blob, &r->lost,
+			 is_thorough, &r->job->progress);
+}
+
+static int on_point_record(enum store_db db, struct tally_bytes key,
+    struct tally_bytes value, void *arg)
+{
+	struct repair *r = arg;
+
+	tally_buf_reset(&r->listed);
+	recovery_record_chunks(db, key, value, &r->listed);
+	for (size_t i = 0; i < r->listed.len; i += BLOB_HASH_LEN)
+		if (chunk_among(r->lost.p, r->lost.len / BLOB_HASH_LEN,
+			r->listed.p + i))
+			tally_buf_put(
+			    &r->wanted, r->listed.p + i, BLOB_HASH_LEN);
+	return r->listed.err ? r->listed.err : r->wanted.err;
+}
+
+int restore_put_chunk(struct job *j, struct tally_bytes data)
+{
+	const tally_msec deadline_ms = tally_clock_mono_ms() + JOB_PATIENCE_MS;
+	uint8_t hash[BLOB_HASH_LEN];
+	int err;
+
+	do
+		err = blob_put(job_host(j)->parts.blob, data, hash);
+	while (err == TALLY_ENOQUORUM && job_pause(j, deadline_ms));
+	return err;
+}
+
+/* Only what p refers to may be requested, or it would count as corrupt. */
+static int repair_from(
+    struct repair *r, struct recovery_point *p, struct restore_facts *facts)
+{
+	uint8_t *chunk = tally_alloc(BLOB_CHUNK);
+	int err = p->scan(p, on_point_record, r, &r->msg);
+
+	sort_hashes(&r->wanted);
+	for (size_t i = 0; !err && i < r->wanted.len; i += BLOB_HASH_LEN) {
+		struct tally_errmsg msg = {""};
+		uint32_t len;
+		int failed =
+		    p->get_chunk(p, r->wanted.p + i, chunk, &len, &msg);
+
+		if (!failed && !r->scope->is_dry_run)
+			failed =
+			    restore_put_chunk(r->job, tally_bytes(chunk, len));
+		if (failed && !facts->lost_chunks++)
+			restore_facts_warn(facts,
+			    *msg.text ? msg.text : tally_err_text(failed));
+		facts->repaired_chunks += !failed;
+		if (failed && failed != TALLY_ENODATA &&
+		    failed != TALLY_ECORRUPT) {
+			facts->lost_chunks +=
+			    (r->wanted.len - i) / BLOB_HASH_LEN - 1;
+			break;
+		}
+	}
+	free(chunk);
+	return err;
+}
+
+/* A blob that has not changed since then may also be in a backup. */
+static int open_source(struct repair *r, const struct repo_query *query,
+    const char *dir, struct recovery_point **out)
+{
+	const struct repo_query latest =
+	    location_query("latest", query->tenant);
+	struct job_progress *progress = &r->job->progress;
+	int err = past_open_point(r->host, query, dir, progress, out, &r->msg);
+
+	if (err && query->kind == REPO_REVISION)
+		err = past_open_point(
+		    r->host, &latest, dir, progress, out, &r->msg);
+	return err;
+}
+
+static void repair_init(
+    struct repair *r, struct job *j, const struct restore_scope *scope)
+{
+	*r = (struct repair){.job = j, .host = job_host(j), .scope = scope};
+	tally_buf_init(&r->lost, SIZE_MAX);
+	tally_buf_init(&r->listed, SIZE_MAX);
+	tally_buf_init(&r->wanted, SIZE_MAX);
+}
+
+static void repair_fini(struct repair *r, int err, struct restore_facts *facts)
+{
+	if (err) {
+		if (!*r->msg.text)
+			(void)tally_fail(
+			    &r->msg, err, "%s", tally_err_text(err));
+		tally_fail_prefix(
+		    &r->msg, "lost chunks of blobs were not repaired");
+		restore_facts_warn(facts, r->msg.text);
+	}
+	tally_buf_fini(&r->lost);
+	tally_buf_fini(&r->listed);
+	tally_buf_fini(&r->wanted);
+}
+
+void restore_repair(struct job *j, const struct restore_scope *scope,
+    struct recovery_point *p, struct restore_facts *facts)
+{
+	struct repair r;
+	int err;
+
+	repair_init(&r, j, scope);
+	err = find_lost(&r, true);
+	if (!err && r.lost.len)
+		err = repair_from(&r, p, facts);
+	repair_fini(&r, err, facts);
+}
+
+void restore_repair_query(struct job *j, const struct restore_scope *scope,
+    const struct repo_query *query, struct restore_facts *facts)
+{
+	struct recovery_point *p = NULL;
+	char *dir = NULL;
+	struct repair r;
+	int err;
+
+	repair_init(&r, j, scope);
+	err = find_lost(&r, query->kind == REPO_NAME);
+	if (!err && r.lost.len) {
+		err = restore_scratch_make(r.host, &dir, &r.msg);
+		if (!err)
+			err = open_source(&r, query, dir, &p);
+		if (!err)
+			err = repair_from(&r, p, facts);
+	}
+	recovery_close(p);
+	restore_scratch_remove(&dir);
+	repair_fini(&r, err, facts);
+}
