@@ -241,6 +241,7 @@ libdaemon_a_SOURCES = \
 	daemon/service/lease_expiry.h \
 	daemon/recovery/past.c \
 	daemon/recovery/past.h \
+	daemon/recovery/past_journal.c \
 	daemon/recovery/location.h \
 	daemon/recovery/upkeep.h \
 	daemon/recovery/remote.c \

@@ -5,7 +5,11 @@
  * effect of each revision on each path, at the position of that path's first
  * change. The two halves of a rename form one item, and so do the entries of a
  * renamed tree. An item is therefore pending until the next one is known not to
- * belong to it, and a page ends only before a change that begins a new item. */
+ * belong to it, and a page ends only before a change that begins a new item.
+ *
+ * A restored cluster begins with an empty history. Until that is first trimmed,
+ * an administrator's listing starts with the changes in its ancestors' archive.
+ */
 #include <config.h>
 
 #include "daemon/handlers/handlers.h"
@@ -16,6 +20,7 @@
 #include "daemon/api/point.h"
 #include "daemon/handlers/compare.h"
 #include "daemon/handlers/scan.h"
+#include "daemon/recovery/past.h"
 #include "fsm/history_paths.h"
 #include "wire/history_author.h"
 
@@ -38,6 +43,10 @@ struct listing {
 	uint64_t since;
 	struct store_txn *txn;
 	struct item pending; /* unless op is NULL */
+
+	bool is_admin;
+	struct tally_bytes gaps;
+	uint64_t inherited; /* the last such revision that was examined */
 };
 
 /* --- Items */
@@ -283,17 +292,105 @@ static int list_changes(struct listing *l)
 	return err ? err : put_pending(l);
 }
 
+/* --- Changes that only the archive of an ancestor has */
+
+static void put_inherited(struct listing *l, const struct journal_revision *r,
+    const struct journal_effect *e)
+{
+	struct json_writer *out = &l->scan.request->json;
+	const struct history_change c = {.space = e->key.p[0],
+	    .command = r->command,
+	    .author = {.uid = r->uid, .key_id = r->key_id},
+	    .path = entry_key_path(e->key)};
+	struct pair p = {.space = c.space, .path = c.path, .has_new = true};
+	const char *op = r->command == CMD_APPEND ? "append" : "put";
+
+	if ((c.space != TALLY_SPACE_KEYS && c.space != TALLY_SPACE_BLOBS) ||
+	    get_be32(e->key.p + 1) != l->search.tenant ||
+	    !tally_path_within(c.path, l->compare.top) || !is_selected(l, &c) ||
+	    history_gaps_until(l->gaps, c.path) > r->revision)
+		return;
+	if (entry_decode(e->kind == JOURNAL_PUT ? e->data : e->head, &p.new))
+		p.new.kind = TALLY_KIND_FILE;
+	if (e->kind == JOURNAL_DELETE)
+		op = history_is_expiry(&c) ? "expire" : "delete";
+	else if (p.new.kind == TALLY_KIND_DIR)
+		op = r->command == CMD_MKDIR ? "mkdir" : "attr";
+	scan_begin_item(&l->scan);
+	json_u64(out, "revision", r->revision);
+	put_time("time", r->time_ns, out);
+	json_str(out, "op", op);
+	put_author(&c, out);
+	pair_put_name(&p, out);
+	json_bool(out, "inherited", true);
+	json_end(out);
+}
+
+static int on_inherited(const struct journal_revision *r, void *arg)
+{
+	struct tally_reader effects = r->effects;
+	struct listing *l = arg;
+	struct journal_effect e;
+	int err = scan_check(&l->scan);
+
+	if (l->inherited && r->revision != l->inherited &&
+	    scan_is_full(&l->scan)) {
+		l->search.from = (struct history_id){r->revision, 0};
+		l->scan.has_more = true;
+		return TALLY_EINTR;
+	}
+	l->inherited = r->revision;
+	while (
+	    !err && effects.left && !(err = journal_next_effect(&effects, &e)))
+		if (e.kind <= JOURNAL_DELETE && e.db == STORE_ENTRY &&
+		    e.key.len >= ENTRY_KEY_HEAD_LEN)
+			put_inherited(l, r, &e);
+	return err;
+}
+
+static bool inherits(const struct listing *l, const struct history_window *w,
+    struct store_ancestry *out)
+{
+	return l->is_admin && !l->args->patch && history_is_on(&w->state) &&
+	       w->first == w->state.begin_revision &&
+	       location_path(l->scan.request->host, LOCATION_ARCHIVE) &&
+	       store_get_ancestry(l->txn, out) == 0 && out->count &&
+	       l->since < store_ancestor_last(out, 0) &&
+	       w->first > store_ancestor_last(out, 0);
+}
+
+static int list_inherited(struct listing *l, struct past_journal *order)
+{
+	struct job *j = &l->scan.job;
+	const int err = past_walk_journal(
+	    l->scan.request->host, order, &j->progress, &j->msg);
+
+	if (!err || l->scan.has_more)
+		return 0;
+	tally_fail_prefix(&j->msg,
+	    "cannot list the changes from before this "
+	    "cluster was restored; give --since %" PRIu64 " to omit them",
+	    l->since);
+	return TALLY_EIO;
+}
+
 static int put_page(struct listing *l)
 {
 	struct json_writer *out = reply_begin(l->scan.request);
 	const uint32_t tenant = l->search.tenant;
 	const struct history_args *a = l->args;
+	struct store_ancestry ancestry = {0};
+	struct past_journal order = {
+	    &ancestry, l->since, l->search.until, on_inherited, l};
 	struct history_window w;
+	bool has_inherited;
 	int err = request_window(l->scan.request, l->txn, tenant, &w);
 
 	if (err)
 		return err;
-	if (a->cursor && l->since < w.first)
+	has_inherited = inherits(l, &w, &ancestry);
+	l->gaps = w.gaps;
+	if (a->cursor && l->since < w.first && !has_inherited)
 		return tally_fail(&l->scan.job.msg, TALLY_ERANGE,
 		    "the history was trimmed up to revision %" PRIu64
 		    " during the listing; repeat it from a later point",
@@ -308,7 +405,9 @@ static int put_page(struct listing *l)
 	put_time("oldest_time", w.first_ns, out);
 	err = compare_put_gaps(&l->compare, l->txn, tenant, l->since, out);
 	json_array(out, "versions");
-	if (!err)
+	if (!err && has_inherited)
+		err = list_inherited(l, &order);
+	if (!err && !l->scan.has_more)
 		err = list_changes(l);
 	json_end(out);
 	if (l->scan.has_more)
@@ -388,6 +487,7 @@ int handle_history(struct request *r, const struct history_args *a)
 	int err = compare_init(&l->compare, r, a->key);
 
 	l->args = a;
+	l->is_admin = request_is_cluster_admin(r);
 	l->search = (struct history_search){.tenant = r->view.scope.tenant,
 	    .path = l->compare.top,
 	    .until = store_state(r->view.txn)->revision,

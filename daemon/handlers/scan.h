@@ -7,8 +7,8 @@
 #ifndef TALLY_DAEMON_HANDLERS_SCAN_H
 #define TALLY_DAEMON_HANDLERS_SCAN_H
 
+#include "base/job.h"
 #include "daemon/api/request.h"
-#include "daemon/recovery/backups.h"
 
 enum { SCAN_PAGE_MAX = 10000 };
 

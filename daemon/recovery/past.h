@@ -86,4 +86,16 @@ int past_open_point(struct host *h, const struct repo_query *query,
 int past_check_space(
     struct host *h, uint64_t bytes, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
+struct past_journal {
+	const struct store_ancestry *ancestry;
+	uint64_t after, until; /* revisions; the walk advances the former */
+	timeline_revision_fn fn;
+	void *arg;
+};
+
+/* Visit, oldest first, what the archive holds of the revisions that this store
+ * has inherited from its ancestors. */
+int past_walk_journal(struct host *h, struct past_journal *order,
+    struct job_progress *progress, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
 #endif

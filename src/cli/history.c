@@ -131,7 +131,16 @@ static void print_beginning(struct cli *c)
 {
 	const cJSON *page = cli_json(c);
 
-	if (cJSON_IsTrue(member(c, "truncated")))
+	if (cJSON_HasObjectItem(
+		cJSON_GetArrayItem(member(c, "versions"), 0), "inherited"))
+		(void)fprintf(stderr,
+		    "tally: this cluster's history begins after revision %s "
+		    "(%s); "
+		    "earlier changes are listed as far as the archive of its "
+		    "ancestors has them\n",
+		    cli_field(page, "oldest_revision"),
+		    cli_field(page, "oldest_time"));
+	else if (cJSON_IsTrue(member(c, "truncated")))
 		(void)fprintf(stderr,
 		    "tally: the listing begins after revision %s (%s); earlier "
 		    "changes are not retained\n",

@@ -40,7 +40,8 @@ OP(history,
         "oldest_time: string, " GAPS_RESULT ", versions: [{revision, time, "
         "op: put|append|delete|expire|mkdir|rmdir|rename|attr, "
         "author: string, uid?, key_id?, name?: bytes, node?: string, space, "
-        "path, kind, from?: bytes, entries?, cause?: string, patch?: bytes}], "
+        "path, kind, from?: bytes, entries?, cause?: string, patch?: bytes, "
+        "inherited?: boolean}], "
         "cursor?: string, more}; while more is true, repeat the request with "
         "the cursor, and with until set to until_revision")
 
