@@ -95,6 +95,7 @@ dist_check_SCRIPTS += \
 	tests/integ/secret.sh \
 	tests/integ/snapshots.sh \
 	tests/integ/restore_online.sh \
+	tests/integ/restore_sources.sh \
 	tests/integ/revert.sh \
 	tests/integ/start.sh \
 	tests/integ/stop.sh \

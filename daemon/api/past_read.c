@@ -228,6 +228,8 @@ static void on_point(struct past_waiter *w, struct past_point *point, int err,
 		r->msg = *msg;
 	else if ((err = check_source(r, point)))
 		past_put(point);
+	else if (msg)
+		point_warn(r, msg);
 	b->done(r, err ? NULL : point, err);
 }
 

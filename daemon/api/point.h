@@ -55,6 +55,8 @@ int point_fail_foreign(struct tally_errmsg *msg, const char *name);
 int point_fail_tenant(
     struct tally_errmsg *msg, const char *name, const char *tenant);
 
+/* Add the warning from choosing a backup, which may be "", to the response. */
+void point_warn(struct request *r, const struct tally_errmsg *warning);
 /* Fail with TALLY_ERANGE unless the tenant's history covers the state of a
  * backup of this store. On the thread that owns t. */
 int point_check_backup(struct store_txn *t, uint32_t tenant,

@@ -16,6 +16,7 @@
 
 #include "daemon/api/auth.h"
 #include "daemon/api/past_read.h"
+#include "daemon/api/reply.h"
 #include "daemon/recovery/past.h"
 
 struct search {
@@ -45,6 +46,18 @@ int point_fail_tenant(
 {
 	return tally_fail(msg, TALLY_ERANGE,
 	    "%s contains only the tenant \"%s\"", name, tenant);
+}
+
+void point_warn(struct request *r, const struct tally_errmsg *warning)
+{
+	char text[200]; /* libtally accepts a little more */
+
+	(void)snprintf(text, sizeof(text), "%.199s", warning->text);
+	for (char *p = text; *p; p++)
+		if (*p < ' ' || *p > '~')
+			*p = '?';
+	if (*text)
+		reply_header(r, "X-Tally-Warning: %s", text);
 }
 
 /* --- On the thread of a job */
@@ -144,6 +157,8 @@ static void on_searched(struct job *j)
 			(void)snprintf(text, PAST_NAME_MAX,
 			    POINT_BACKUP_PREFIX "%s", s->found.manifest.id);
 		*s->arg = text;
+		if (s->sees_all)
+			point_warn(r, &s->found.warning);
 		err = search_next(s);
 	}
 	request_finish(r, err);

@@ -258,6 +258,8 @@ static void on_backup(struct past_waiter *w, struct past_point *point, int err,
 
 	if (err)
 		r->msg = *msg;
+	else if (msg)
+		point_warn(r, msg);
 	on_rebuilt(r, point, err);
 }
 

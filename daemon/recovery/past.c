@@ -351,7 +351,6 @@ static void on_loaded(struct job *j)
 		(void)snprintf(shown->fixed_name, sizeof(shown->fixed_name),
 		    "%" PRIu64, p->source->state.revision);
 	}
-	shown->warning = p->source->warning;
 	shown->tenant = p->source->tenant;
 	shown->now_ms =
 	    (p->query.kind == REPO_TIME ? p->query.time_ns
@@ -364,7 +363,7 @@ static void on_loaded(struct job *j)
 	while ((i = list_pop(&p->waiters))) {
 		struct past_waiter *w = list_of(i, struct past_waiter, node);
 
-		w->done(w, acquire(p), 0, NULL);
+		w->done(w, acquire(p), 0, &p->source->warning);
 	}
 	past_put(shown);
 }
@@ -437,7 +436,8 @@ static void on_rechecked(struct job *j)
 	while ((i = list_pop(&p->waiters))) {
 		struct past_waiter *w = list_of(i, struct past_waiter, node);
 
-		w->done(w, p->is_gone ? NULL : acquire(p), j->err, &j->msg);
+		w->done(w, p->is_gone ? NULL : acquire(p), j->err,
+		    j->err ? &j->msg : NULL);
 	}
 	past_put(&p->shown);
 }

@@ -27,13 +27,13 @@ struct past_point {
 	bool is_foreign;          /* a backup of an unrelated cluster */
 	/* Holds the entries and tenants. Any thread may begin a read. */
 	struct store *store;
-	struct store_txn *txn;       /* for the API thread */
-	int64_t now_ms;              /* for the expiry of entries */
-	struct tally_errmsg warning; /* from choosing it; or "" */
+	struct store_txn *txn; /* for the API thread */
+	int64_t now_ms;        /* for the expiry of entries */
 };
 
 struct past_waiter {
-	/* Receives a reference to the point, or NULL and an error. */
+	/* Receives a reference to the point, and in msg NULL or the warning
+	 * from choosing it; or else NULL and an error. */
 	void (*done)(struct past_waiter *w, struct past_point *point, int err,
 	    const struct tally_errmsg *msg);
 	struct list node; /* private */

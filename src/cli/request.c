@@ -120,6 +120,9 @@ void cli_put_point(struct cli *c)
 
 void cli_take_point(struct cli *c)
 {
+	if (*c->response.warning)
+		(void)fprintf(
+		    stderr, "tally: warning: %s\n", c->response.warning);
 	if (*c->point || !c->given[CLI_AT])
 		return;
 	memcpy(c->point, c->response.point, sizeof(c->point));

@@ -80,6 +80,8 @@ static int on_header_value_complete(llhttp_t *http)
 		ps->a->more = parse_number(ps->value) == 1;
 	else if (ours && strcasecmp(ps->name, "x-tally-gaps") == 0)
 		memcpy(ps->a->gaps, ps->value, sizeof(ps->a->gaps));
+	else if (ours && strcasecmp(ps->name, "x-tally-warning") == 0)
+		parse_copy(ps->a->warning, sizeof(ps->a->warning), ps);
 	else if (ours && strcasecmp(ps->name, "x-tally-point") == 0)
 		parse_copy(ps->a->point, sizeof(ps->a->point), ps);
 	else if (ours && strcasecmp(ps->name, "x-tally-cluster") == 0)
@@ -155,7 +157,7 @@ void tally_parse_begin(struct tally_parse *ps, struct tally_response *a,
 	a->status = 0;
 	a->revision = a->etag = 0;
 	a->more = false;
-	a->point[0] = a->gaps[0] = 0;
+	a->point[0] = a->gaps[0] = a->warning[0] = 0;
 	a->error.text[0] = 0;
 	if (a->body.limit == 0)
 		tally_buf_init(&a->body, CLIENT_RESPONSE_MAX);

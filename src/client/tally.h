@@ -112,6 +112,7 @@ struct tally_response {
 	bool more;          /* X-Tally-More */
 	char point[32];     /* X-Tally-Point, or "" */
 	char gaps[208];     /* X-Tally-Gaps, or "" */
+	char warning[208];  /* X-Tally-Warning, or "" */
 	const char *source; /* source of the last attempt */
 	struct tally_buf body;
 	struct tally_errmsg error; /* message for a failed request */

@@ -57,7 +57,7 @@ tally -s "$work/n$second/sock" set late 1
 is_at_step() {
 	curl -s --unix-socket "$TALLY_SOCKET" http://tally/db/api/v1/restore | grep "$1"
 }
-block_opens "$work/n$first/data/backups/$id/data"
+block_opens "$work/n$first/data/backups/$id/manifest"
 echo "$work/n$first/data/backups/$id --yes" >"$mnt/ctl/restore" &
 restorer=$!
 wait_for is_at_step 'reading the source'

@@ -251,7 +251,7 @@ test_hold() {
 test_backup() {
 	on 1 backup new s3 >"$work/out"
 	mkdir "$work/n4"
-	tally restore --from "$work"/n1/data/backups/[0-9]* \
+	TALLY_BLOBS_BACKEND=local tally restore --from "$work/n1/data/backups/s3" \
 		--data-dir "$work/n4/data" >"$work/out"
 	(
 		unset TALLY_BLOBS_BACKEND TALLY_BLOBS_S3 TALLY_BLOBS_KEY_FILE
@@ -261,6 +261,29 @@ test_backup() {
 	daemon_pids="$daemon_pids $daemon_pid"
 	wait_for reads 4 from_s3
 	stop_daemon
+}
+
+# A rehearsal stores its chunks beside the original's, and deletes only its own.
+test_restore_into_the_bucket() {
+	rm -r "$work/n4/data"
+	expect_status 1 env -u TALLY_BLOBS_BACKEND -u TALLY_BLOBS_KEY_FILE tally restore \
+		--from "$work/n1/data" --blobs-s3 s3://tally/blobs -D "$work/n4/data"
+	expect_err 'encrypted; give --blobs-key-file'
+	tally restore --from "$work/n1/data" -D "$work/n4/data" >"$work/out"
+	[ ! -e "$work/n4/data/blobs" ] || fail "chunks were stored locally"
+	start_daemon "$work/n4"
+	original=$cluster
+	cluster=$(get 4 status | jq -r .cluster_id)
+	has_copies old 1 || fail "the chunk is not under the new cluster's ID"
+	reads 4 from_s3
+	on 4 history limits --bytes off --yes >"$work/out"
+	on 4 blob rm old
+	wait_for has_copies old 0
+	stop_daemon
+	for object in $(objects ''); do s3_curl "tally/$object" -X DELETE; done
+	cluster=$original
+	drop_caches
+	reads 1 old
 }
 
 test_member_removal() {
@@ -317,8 +340,8 @@ test_copy_deletes_nothing() {
 }
 
 for t in settings migration repair every_member_names_a_lost_blob outage \
-	wrong_key history collection hold backup member_removal recovery \
-	lost_object copy_deletes_nothing; do
+	wrong_key history collection hold backup restore_into_the_bucket \
+	member_removal recovery lost_object copy_deletes_nothing; do
 	echo "$t"
 	"test_$t"
 done

@@ -170,15 +170,15 @@ expect_err() {
 	grep -qE -- "$1" "$work/err" || fail "stderr was '$(cat "$work/err")', not $1"
 }
 
-# block_opens FILE: make every open of the file wait until $work/blocked is
+# block_opens FILE...: make every open of the files wait until $work/blocked is
 # removed. The kernel ends such a lease after fs.lease-break-time, or 45 s.
 block_opens() {
-	python3 - "$1" "$work/blocked" <<-'EOF' &
+	python3 - "$work/blocked" "$@" <<-'EOF' &
 		import fcntl, os, signal, sys, time
 		signal.signal(signal.SIGIO, signal.SIG_IGN)
-		fcntl.fcntl(os.open(sys.argv[1], os.O_RDONLY), fcntl.F_SETLEASE, fcntl.F_WRLCK)
-		open(sys.argv[2], "w").close()
-		while os.path.exists(sys.argv[2]): time.sleep(0.05)
+		for f in sys.argv[2:]: fcntl.fcntl(os.open(f, os.O_RDONLY), fcntl.F_SETLEASE, fcntl.F_WRLCK)
+		open(sys.argv[1], "w").close()
+		while os.path.exists(sys.argv[1]): time.sleep(0.05)
 	EOF
 	wait_for test -e "$work/blocked"
 }

@@ -65,6 +65,7 @@ shop=$(tally backup new -t shop)
 old_revision=$(revision)
 old_time=$(date -u +%FT%T.%NZ)
 cp -r node/data/backups saved
+tally backup download "$full" full.tar
 
 tally set app/a changed
 tally delete app/b
@@ -79,6 +80,8 @@ state >new
 echo "a dry run lists the changes"
 was=$(revision)
 expect_status 0 tally restore --from "$full" --prefix app/ --dry-run
+grep -q '^source: cluster .* scope tenant default, path app, 3 entries$' out || fail "$(cat out)"
+sed -i '/^source: /d' out
 expect_out "change  keys/app/a
 add     keys/app/b
 remove  keys/app/c
@@ -94,9 +97,9 @@ refused 1 "$(date -u +%Y-)" --time 2001-01-01T00:00:00Z --yes
 refused 1 'no keys or blobs at or below' --from "$full" --prefix app/bi --yes
 refused 1 'no keys or blobs at or below' --from "$work/saved/$full" --prefix typo --yes
 refused 1 'only tenant "shop"' --from "$shop" -t default --yes
-printf 'damage' | dd of="node/data/backups/$full/data" bs=1 seek=2000000 conv=notrunc
-refused 1 'corrupt|hash' --from "node/data/backups/$full/data" --yes
-cp "saved/$full/data" "node/data/backups/$full/data"
+cp full.tar damaged.tar
+printf 'damage' | dd of=damaged.tar bs=1 seek=2000000 conv=notrunc
+refused 1 'corrupt|hash' --from damaged.tar --yes
 [ "$(tally --json backup list | jq '.backups | length')" = 2 ] || fail "a refusal took a backup"
 
 echo "everything, in one revision, without the revoked key"
@@ -117,7 +120,7 @@ undo
 echo "other sources"
 for source in "$full" "--time $old_time" "--from archive --revision $old_revision" "--from saved" "--from -"; do
 	# shellcheck disable=SC2086 # several words
-	expect_status 0 tally restore $source --yes <"saved/$full/data"
+	expect_status 0 tally restore $source --yes <full.tar
 	expect_state old
 	undo
 done
@@ -214,7 +217,8 @@ grep -q "^to undo this: tally restore --from $saved.*backup new -s " out || fail
 undo
 
 echo "a slow restore shows progress on a terminal, and excludes another"
-block_opens "node/data/backups/$full/data"
+# shellcheck disable=SC2046 # several files
+block_opens $(find node/data/backups -path '*/chunks/*' -type f)
 script -qefc "tally restore --from $full --dry-run" terminal </dev/null >/dev/null &
 client=$!
 wait_for grep -q 'restore: reading the source' terminal
@@ -231,4 +235,4 @@ kill -CONT "$daemon_pid"
 wait $client || fail "$(cat verifying)"
 stop_daemon
 tally doctor -D node/data
-[ -z "$(ls -A tmp)$(find node/data/backups -name '.drill*')" ] || fail "temporary files remain"
+[ -z "$(ls -A tmp)$(ls -A node/data/restore.tmp)" ] || fail "temporary files remain"
