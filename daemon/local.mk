@@ -130,6 +130,7 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/account.c \
 	daemon/handlers/account.h \
 	daemon/handlers/api_key.c \
+	daemon/handlers/archive.c \
 	daemon/handlers/backup.c \
 	daemon/handlers/blob.c \
 	daemon/handlers/blob.h \
@@ -216,8 +217,10 @@ libdaemon_a_SOURCES = \
 	daemon/repair/repair.h \
 	daemon/repair/scrub.c \
 	daemon/repair/scrub.h \
-	daemon/recovery/archiver.c \
-	daemon/recovery/archiver.h \
+	daemon/recovery/upkeep.c \
+	daemon/recovery/upkeep_head.c \
+	daemon/recovery/upkeep_health.c \
+	daemon/recovery/upkeep_priv.h \
 	daemon/service/audit_node.c \
 	daemon/service/audit_node.h \
 	daemon/recovery/backup_check.c \

@@ -33,7 +33,6 @@
 #include "daemon/repair/record.h"
 #include "daemon/repair/repair.h"
 #include "daemon/repair/scrub.h"
-#include "daemon/recovery/archiver.h"
 #include "daemon/recovery/backups.h"
 #include "daemon/service/preflight.h"
 #include "daemon/service/startup.h"
@@ -77,7 +76,6 @@ struct daemon {
 	struct api *api;
 	struct host *host;
 	struct scrub *scrub;
-	struct archiver *archiver;
 	_Atomic(struct node *) node; /* the peer thread reads these five */
 	_Atomic(struct peer *) peer;
 	_Atomic(struct snapshot *) snapshot;
@@ -510,10 +508,6 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 		err = main_peers(d, msg);
 	if (!err)
 		err = main_blobs(d, msg);
-	if (!err)
-		err = archiver_start(&(struct archiver_opts){&d->conf, d->store,
-					 d->apply, d->node, d->blob},
-		    &d->archiver, msg);
 	if (err)
 		return err;
 	main_records(d);
@@ -536,7 +530,6 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 	    .scrub = d->scrub,
 	    .records = d->records,
 	    .compact = d->compact,
-	    .archiver = d->archiver,
 	    .rotation = d->rotation,
 	};
 	host_connect(d->host, &parts);
@@ -789,7 +782,9 @@ static int main_start(struct daemon *d, struct tally_errmsg *msg)
 
 static void main_stop(struct daemon *d)
 {
-	if (!d->node) { /* still waiting to be admitted */
+	/* It is still waiting to be admitted, or a job may use any part. The
+	 * Raft log holds every acknowledged write. */
+	if (!d->node || d->host->has_stuck_jobs) {
 		tally_log(TALLY_LOG_INFO, "stopped", F_END);
 		pid_file_remove(d->conf.pid_file);
 		(void)log_output_flush();
@@ -798,7 +793,6 @@ static void main_stop(struct daemon *d)
 	compact_stop(d->compact);
 	record_repair_stop(d->records);
 	scrub_stop(d->scrub);
-	archiver_stop(d->archiver);
 	blob_stop(d->blob);
 	rotation_stop(d->rotation);
 	peer_stop(d->peer);
@@ -814,7 +808,6 @@ static void main_stop(struct daemon *d)
 	compact_free(d->compact);
 	scrub_free(d->scrub);
 	record_repair_free(atomic_exchange(&d->records, NULL));
-	archiver_free(d->archiver);
 	rotation_free(d->rotation);
 	keyring_free(d->keyring);
 	discovery_free(d->discovery);

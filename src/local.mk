@@ -97,6 +97,7 @@ libcore_a_SOURCES = \
 	src/fsm/fsm_event.c \
 	src/fsm/fsm_expire.c \
 	src/fsm/fsm_feed.c \
+	src/fsm/fsm_head.c \
 	src/fsm/fsm_history.c \
 	src/fsm/fsm_history_chunk.c \
 	src/fsm/fsm_history_gap.c \
@@ -257,6 +258,8 @@ libcore_a_SOURCES = \
 	src/wire/entry.h \
 	src/wire/event.c \
 	src/wire/event.h \
+	src/wire/head.c \
+	src/wire/head.h \
 	src/wire/history.c \
 	src/wire/history.h \
 	src/wire/history_author.c \

@@ -33,15 +33,24 @@ void blob_submit(struct blob *b, enum blob_kind kind, struct job *j)
 	}
 }
 
-void blob_hold(struct blob *b, bool is_held)
+void blob_hold_later(struct blob *b, bool is_held)
 {
 	pthread_mutex_lock(&b->lock);
 	b->holds += is_held ? 1U : -1U;
 	pthread_mutex_unlock(&b->lock);
-	if (is_held) { /* wait for a running collection */
-		pthread_mutex_lock(&b->collecting);
-		pthread_mutex_unlock(&b->collecting);
-	}
+}
+
+void blob_wait_for_collection(struct blob *b)
+{
+	pthread_mutex_lock(&b->collecting);
+	pthread_mutex_unlock(&b->collecting);
+}
+
+void blob_hold(struct blob *b, bool is_held)
+{
+	blob_hold_later(b, is_held);
+	if (is_held)
+		blob_wait_for_collection(b);
 }
 
 bool blob_is_idle(struct blob *b, uint64_t revision)

@@ -156,5 +156,9 @@ int blob_scrub_all(struct blob *b,
 int blob_collect(struct blob *b, struct chunk_stats *out) TALLY_MUST_CHECK;
 /* Suspend or resume garbage collection. Calls nest. Any thread. */
 void blob_hold(struct blob *b, bool is_held);
+/* Its two halves. The first does not block, and lets a running collection
+ * continue. The second waits for the end of that collection. */
+void blob_hold_later(struct blob *b, bool is_held);
+void blob_wait_for_collection(struct blob *b);
 
 #endif

@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <sys/param.h>
 
+#include "daemon/recovery/upkeep.h"
 #include "daemon/repair/compact.h"
 #include "daemon/repair/scrub.h"
 #include "daemon/util/alarm.h"
@@ -41,6 +42,7 @@ struct maintenance {
 static void describe_scrub(
     struct host *h, struct progress *p, struct json_writer *out)
 {
+	const char *finding = upkeep_scrub_finding(h);
 	char reason[ALARM_MESSAGE_MAX + 1];
 	struct scrub_status s;
 	uint64_t lost;
@@ -48,7 +50,7 @@ static void describe_scrub(
 	scrub_status(h->parts.scrub, &s);
 	lost = s.chunks.corrupt - s.chunks.repaired;
 	*p = (struct progress){.has_started = s.number > 0,
-	    .is_running = s.is_running,
+	    .is_running = s.is_running || !finding,
 	    .done = s.records + s.chunks.chunks,
 	    .total = MAX(s.records, s.records_total) + s.chunks_total,
 	    .err = s.err  ? s.err
@@ -73,6 +75,10 @@ static void describe_scrub(
 		    " chunks are corrupt or missing, and no reachable "
 		    "member has them; `tally blob lost` lists the blobs",
 		    lost);
+	else if (finding && *finding)
+		p->err = tally_fail(&p->message, TALLY_ECORRUPT,
+		    "the store is intact, but %s; see `tally backup status`",
+		    finding);
 	else
 		(void)tally_fail(&p->message, 0,
 		    "verified %" PRIu64 " records and %" PRIu64
@@ -281,6 +287,7 @@ int handle_scrub(struct request *r, const struct scrub_args *a)
 	if (err)
 		return err;
 	scrub_request(r->host->parts.scrub);
+	upkeep_scrub(r->host);
 	return reply_job(r, describe_scrub, !a->has_wait || a->wait);
 }
 

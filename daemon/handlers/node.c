@@ -11,7 +11,6 @@
 #include "daemon/handlers/account.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/metrics/usage.h"
-#include "daemon/recovery/archiver.h"
 #include "daemon/status/status.h"
 #include "daemon/status/trend_file.h"
 
@@ -102,16 +101,6 @@ int handle_status(struct request *r)
 		return reply_tenant_status(r, t);
 	status_put_node(
 	    status_gather(r->host, STATUS_VERDICT, t, &r->arena), &r->out);
-	return reply_json(r);
-}
-
-int handle_archive_status(struct request *r)
-{
-	if (!r->host->parts.node)
-		return request_fail(r, TALLY_EAGAIN, "the node is starting");
-	tally_buf_str(&r->out, "{");
-	archiver_put_status(r->host->parts.archiver, &r->out);
-	tally_buf_str(&r->out, "}\n");
 	return reply_json(r);
 }
 

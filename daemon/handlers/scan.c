@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The threads and limits of scans, and the scan of the archive's ranges. */
+/* The threads and limits of scans. */
 #include <config.h>
 
 #include "daemon/handlers/scan.h"
 
 #include "daemon/handlers/handlers.h"
-#include "daemon/recovery/past.h"
 
 enum {
 	SCANS_MAX = 8,
@@ -92,47 +91,4 @@ void scan_begin_item(struct scan *s)
 {
 	s->left -= s->left > 0;
 	json_object(&s->request->json, NULL);
-}
-
-/* --- The ranges of the archive */
-
-static int on_range(const struct archive_range *range, void *arg)
-{
-	struct scan *s = arg;
-	struct json_writer *w = &s->request->json;
-
-	s->has_more = !s->left;
-	if (s->has_more)
-		return TALLY_EINTR;
-	scan_begin_item(s);
-	/* Round inwards, so that a restore accepts both times. */
-	json_time(w, "from", range->first_ns + NS_PER_MS - 1);
-	json_time(w, "to", range->last_ns);
-	json_u64(w, "first_revision", range->first);
-	json_u64(w, "last_revision", range->last);
-	json_end(w);
-	return w->buf->err;
-}
-
-static int run_ranges(struct job *j)
-{
-	struct scan *s = list_of(j, struct scan, job);
-	struct archive archive;
-	int err = past_open_archive(s->request->host, &archive, &j->msg);
-
-	if (err)
-		return err;
-	err = archive_ranges(&archive, on_range, s, &j->msg);
-	object_store_close(archive.objects);
-	json_end(&s->request->json);
-	return s->has_more ? 0 : err;
-}
-
-int handle_archive_ranges(struct request *r)
-{
-	if (!r->host->parts.node)
-		return request_fail(r, TALLY_EAGAIN, "the node is starting");
-	json_array(reply_begin(r), "ranges");
-	return scan_start(arena_alloc(&r->arena, sizeof(struct scan)), r,
-	    SCAN_PAGE_MAX, run_ranges);
 }

@@ -9,6 +9,7 @@
 #include "daemon/service/lease_expiry.h"
 #include "daemon/recovery/past.h"
 #include "daemon/recovery/restore.h"
+#include "daemon/recovery/upkeep.h"
 #include "daemon/service/subscribers.h"
 #include "daemon/status/status.h"
 #include "daemon/status/trend_file.h"
@@ -45,6 +46,7 @@ static const struct service *const services[] = {
     &dump_service,
     &load_service,
     &backup_service,
+    &upkeep_service,
     &past_service,
     &scan_service,
     &logs_service,

@@ -313,17 +313,23 @@ X(BACKUP_DRILL_LAST_SUCCESS, GAUGE_NS,
 X(BACKUP_DRILL_LAST_DURATION, GAUGE_NS,
     "tally_backup_drill_last_duration_seconds", NULL, NULL,
     "Duration of the last successful restore drill.")
+X(BACKUP_RESTORABLE, GAUGE_NS, "tally_backup_restorable_timestamp_seconds",
+    NULL, NULL,
+    "Unix time of the newest complete backup of all tenants in this node's "
+    "location; 0 if none.")
+X(BACKUP_STORED, GAUGE, "tally_backup_stored_bytes", NULL, NULL,
+    "Size of this cluster's backups and archive in this node's locations.")
 
 X(ARCHIVE_REVISION, GAUGE, "tally_archive_revision", NULL, NULL,
     "Last revision known to be archived.")
 X(ARCHIVE_LAG, GAUGE_NS, "tally_archive_lag_seconds", NULL, NULL,
-    "Time for which revisions have waited without the archive advancing.")
+    "Time for which the oldest unarchived revision has waited.")
 X(ARCHIVE_SPOOL, GAUGE, "tally_archive_spool_bytes", NULL, NULL,
     "Size of the local journal.")
 X(ARCHIVE_ERRORS, COUNTER, "tally_archive_errors_total", NULL, NULL,
     "Failed attempts to write the archive.")
 X(ARCHIVE_GAPS, COUNTER, "tally_archive_gaps_total", NULL, NULL,
-    "Gaps that this node has recorded in the archive.")
+    "Holes that this node has found in the archive, or had to leave.")
 
 X(PROCESS_RESIDENT_MEMORY, GAUGE, "process_resident_memory_bytes", NULL, NULL,
     "Resident memory.")

@@ -47,8 +47,21 @@ void upkeep_report(
  * and with TALLY_ENOTSUP if it is disabled. */
 int upkeep_flush_archive(struct host *h, unsigned timeout_ms,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* The rest is for the API thread, and does not block. */
+
+/* Forget the volumes and backups that are missing from this node's locations.
+ * Returns false if there are none. */
+bool upkeep_accept(struct host *h);
+/* Have all keepers run a pass, as upkeep_run does. */
+void upkeep_scrub(struct host *h);
+/* Return NULL until those passes have ended and the alarms reflect them, and
+ * then the first defect that they have found, or "". */
+const char *upkeep_scrub_finding(struct host *h);
+/* Return "disabled", "starting", "ok" or "failing". */
+const char *upkeep_archive_state(struct host *h);
 /* Add the members of the archive's status to the open object; see doc/API.md.
- * API thread, also before host_connect. Does not block. */
+ * These two also work before host_connect. */
 void upkeep_put_archive_status(struct host *h, struct json_writer *w);
 
 #endif

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "base/log.h"
 #include "base/mem.h"
 #include "base/notify.h"
 #include "daemon/apply/change_buffer.h"
@@ -15,7 +16,12 @@
 #include "daemon/service/routing.h"
 #include "daemon/util/disk_watch.h"
 
-enum { HOST_SERVICES_MAX = 48, HOST_POOLS_MAX = 16, HOST_TICK_MS = 200 };
+enum {
+	HOST_SERVICES_MAX = 48,
+	HOST_POOLS_MAX = 16,
+	HOST_TICK_MS = 200,
+	HOST_CANCEL_MS = 6000, /* includes the archive's last writes */
+};
 
 struct host_impl {
 	struct host host;
@@ -27,7 +33,7 @@ struct host_impl {
 
 	uv_async_t wake;
 	uv_prepare_t prepare;
-	uv_timer_t second, tick;
+	uv_timer_t second, tick, give_up;
 	struct routing *routing; /* NULL until host_connect */
 	bool has_watchdog;
 
@@ -354,11 +360,28 @@ struct job_pool *host_pool_new(
 	return pool;
 }
 
+static void on_give_up(uv_timer_t *handle)
+{
+	struct host_impl *m = handle->data;
+
+	if (!m->jobs)
+		return;
+	tally_log(TALLY_LOG_WARN, "abandoning jobs that do not respond",
+	    F_U64("jobs", m->jobs),
+	    F_STR("hint", "a volume, such as that of backups, may be hung"),
+	    F_END);
+	m->host.has_stuck_jobs = true;
+	m->on_drained(m->drained_arg);
+}
+
 static void on_http_drained(void *arg)
 {
 	struct host_impl *m = arg;
 
 	m->is_drained = true;
+	m->give_up.data = m;
+	(void)uv_timer_init(m->host.opts.loop, &m->give_up);
+	(void)uv_timer_start(&m->give_up, on_give_up, HOST_CANCEL_MS, 0);
 	host_raise(m, SERVICE_CANCEL);
 	for (size_t i = 0; i < m->pool_count; i++)
 		job_pool_cancel(m->pools[i]);

@@ -18,7 +18,6 @@
 #include "daemon/snapshot/snapshot.h"
 #include "store/store.h"
 
-struct archiver;
 struct compact;
 struct rotation;
 struct scrub;
@@ -51,7 +50,6 @@ struct host_parts {
 	struct scrub *scrub;
 	struct record_repair *records;
 	struct compact *compact;
-	struct archiver *archiver; /* NULL without an archive */
 };
 
 /* Read-only outside host.c. */
@@ -60,6 +58,7 @@ struct host {
 	struct host_parts parts; /* all NULL until host_connect */
 	struct http_server *http;
 	bool is_stopping;
+	bool has_stuck_jobs; /* see host_drain */
 	int64_t start_ns; /* monotonic */
 	/* Clients that wait for changes to become visible, and clients that
 	 * are notified as soon as a change has been executed. */
@@ -107,7 +106,8 @@ void host_connect(struct host *h, const struct host_parts *parts);
 /* Fail readiness from now on, because the node is shutting down. */
 void host_stopping(struct host *h);
 /* Stop accepting clients, and call on_drained from the loop once all requests
- * and jobs have ended. */
+ * and jobs have ended. If jobs still ignore their cancellation after a few
+ * seconds, it is called with has_stuck_jobs set, and nothing may be freed. */
 void host_drain(struct host *h, void (*on_drained)(void *arg), void *arg);
 void host_free(struct host *h);
 

@@ -10,7 +10,7 @@
 #include <sys/param.h>
 
 #include "daemon/metrics/metrics.h"
-#include "daemon/recovery/archiver.h"
+#include "daemon/recovery/upkeep.h"
 #include "daemon/service/key_store.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/fd_limit.h"
@@ -19,7 +19,6 @@
 enum {
 	REASON_MAX = 320,
 	KEYS_MAX = 10000, /* bounds the time to count API keys */
-	ARCHIVE_STATUS_MAX = 16 << 10,
 };
 
 /* --- Members */
@@ -367,25 +366,6 @@ static const char *limiting_factor(const struct status *s)
 	return "none";
 }
 
-/* Only the archive's state is public; the rest is for administrators. */
-static void gather_archive(struct host *h, struct status *s)
-{
-	struct tally_buf all, state;
-
-	tally_buf_init(&all, ARCHIVE_STATUS_MAX);
-	tally_buf_init(&state, sizeof(s->backups.archive));
-	tally_buf_u8(&all, '{');
-	archiver_put_status(h->parts.archiver, &all);
-	tally_buf_u8(&all, '}');
-	if (tally_json_find(tally_buf_bytes(&all), "state", &state) ||
-	    state.len < 2)
-		strcpy(s->backups.archive, "unknown");
-	else /* without the quotes */
-		memcpy(s->backups.archive, state.p + 1, state.len - 2);
-	tally_buf_fini(&state);
-	tally_buf_fini(&all);
-}
-
 static void gather_backups(struct host *h, struct status *s)
 {
 	const uint64_t now_ns = (uint64_t)s->real_ns;
@@ -401,7 +381,7 @@ static void gather_backups(struct host *h, struct status *s)
 	s->backups.has_last = last_ns != 0;
 	s->backups.last_age_s = (now_ns - MIN(last_ns, now_ns)) / NS_PER_S;
 	s->backups.failed = metrics_get(METRIC_BACKUP_FAILED);
-	gather_archive(h, s);
+	s->backups.archive = upkeep_archive_state(h);
 }
 
 static void gather_dashboard(

@@ -85,7 +85,7 @@ struct status {
 	struct {
 		bool has_last; /* the newest backup by any member */
 		uint64_t last_age_s, last_bytes, failed;
-		char archive[32]; /* its state */
+		const char *archive; /* its state */
 	} backups;
 	struct activity_recent *recent;
 };

@@ -40,7 +40,7 @@ static const struct {
     [TALLY_LOG_SLOW] = {"slow", {NULL}},
     [TALLY_LOG_SECURITY] = {"security", {NULL}},
     {"api", {"daemon/api/", "daemon/handlers/"}},
-    {"archive", {"src/archive/", "daemon/recovery/archive"}},
+    {"archive", {"src/repo/journal", "daemon/recovery/upkeep"}},
     {"backup",
 	{"src/backup/", "daemon/recovery/backup", "daemon/recovery/restore"}},
     {"blob", {"src/blob/", "daemon/blob/"}},

@@ -7,6 +7,7 @@
 #include <sys/param.h>
 
 #include "fsm/fsm_priv.h"
+#include "wire/head.h"
 
 enum { TYPICAL_KEY_LEN = 64 }; /* of an entry that the command does not name */
 
@@ -107,6 +108,9 @@ static struct cmd_effect estimate_type(const struct cmd *op)
 		return (struct cmd_effect){
 		    .writes =
 			(op->value.len / CMD_CHUNK_LEN + 1) * EFFECT_PUT_BYTES};
+	case CMD_HEADS:
+		return (struct cmd_effect){
+		    .writes = EFFECT_PUT_BYTES + HEADS_MAX * HEAD_LEN};
 	case CMD_RESTORE_COMMIT: /* deferred until its real size is reserved */
 	case CMD_RESTORE:
 	case CMD_REVERT:

@@ -173,4 +173,7 @@ int query_chunk(struct store_txn *t, const struct query_scope *s,
 int query_slots(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes tenant, uint64_t *out) TALLY_MUST_CHECK;
 
+/* Get the rows of the table of heads (wire/head.h), which may be empty. */
+int query_heads(struct store_txn *t, struct tally_bytes *out) TALLY_MUST_CHECK;
+
 #endif

@@ -19,6 +19,7 @@ enum {
 	CMD_VERSION = 7,
 	/* The same commands, but nodes may store split records and chunks. */
 	CMD_VERSION_APPEND = 8,
+	CMD_VERSION_HEADS = 9, /* adds CMD_HEADS */
 	CMD_RESULT_VERSION = 1,
 	CMD_ENTRY_MAGIC = 0x31454c54, /* "TLE1" */
 	CMD_ENTRY_HEAD_LEN = 40,
@@ -204,7 +205,8 @@ struct cmd {
 	struct tally_bytes old;
 
 	/* Sessions and locks. The restore commands use session for the ID of
-	 * the restore, and lock_owner for the node that performs it. */
+	 * the restore, and lock_owner for the node that performs it. HEADS
+	 * uses lock_owner for a node that has been removed. */
 	uint64_t session;
 	uint64_t lock_owner; /* distinguishes holders within a session */
 	uint64_t start;      /* first byte; 0 with end 0 = the whole file */

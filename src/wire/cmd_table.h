@@ -56,4 +56,5 @@ X(CMD_HISTORY_TRIM, 35, "history_trim", history_trim,
 X(CMD_HISTORY_GAP, 36, "history_gap", history_gap, 0)
 X(CMD_RESTORE, 37, "restore", undo, CMD_T_NO_TENANT | CMD_T_GROWS)
 X(CMD_REVERT, 38, "revert", undo, CMD_T_NO_TENANT | CMD_T_GROWS)
+X(CMD_HEADS, 39, "heads", heads, CMD_T_NO_TENANT)
 /* clang-format on */

@@ -1043,7 +1043,9 @@ OP(scrub,
     .help = "verify this node's store, log and chunks now",
     .details = "Corrupt records and chunks are fetched from another member. A "
         "member with any other defect in its store or log restarts to repair "
-        "itself, which closes the connection; a single node reports an error.",
+        "itself, which closes the connection; a single node reports an error. "
+        "It also checks that this node's backup locations hold every object "
+        "that the backups and the archive need.",
     .result = SCRUB_RESULT)
 
 OP_NO_ARGS(scrub_status,

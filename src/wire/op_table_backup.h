@@ -176,6 +176,15 @@ OP_NO_ARGS(backup_drill_status,
     .help = "show the progress of the current or last drill",
     .result = "{state: idle|running|done|failed, id, done, total, message}")
 
+OP_NO_ARGS(backup_accept,
+    .routes = {V1 "admin/accept-backup-loss"}, .methods = OP_POST,
+    .role = OP_ADMIN, .cli = "backup accept",
+    .help = "continue without a missing backup volume or backup",
+    .details = "This node forgets the volume that is not mounted and the "
+        "backup that has disappeared, and uses its locations as they are now. "
+        "Nothing is deleted.",
+    .result = "{status, message}")
+
 OP_NO_ARGS(archive_ranges,
     .routes = {V1 "archive/ranges"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_ANY_TENANT | OP_BACKUP_GROUP, .slow = true,
@@ -189,7 +198,11 @@ OP_NO_ARGS(archive_status,
     .routes = {V1 "archive"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_ANY_TENANT | OP_BACKUP_GROUP, .cli = "archive status",
     .help = "show how far the continuous archive has progressed",
-    .details = "The state is disabled, starting, ok or failing.",
+    .details = "The state is disabled, starting (the latest revision is not "
+        "yet known to be restorable), ok or failing. lag_ms is how long the "
+        "oldest unarchived revision has waited. Every change up to the time "
+        "covered is archived.",
     .result = "{state, location?, timeline?, encrypted?, revision?, "
-        "archived_revision?, lag_ms?, spool_bytes?, base_revision?, "
-        "base_time?: string, error?}; only state if there is no archive")
+        "archived_revision?, lag_ms?, spool_bytes?, covered?: string, "
+        "base_revision?, base_time?: string, hole?: string, error?}; "
+        "only state if there is no archive")

@@ -234,6 +234,9 @@ static const char *audit_usage(
 
 	if (key.p[0] == SPLIT_TAG) /* verified by reading the entry */
 		return NULL;
+	if (key.p[0] == 'h')
+		return query_heads(a->txn, &value) ? "the heads are malformed"
+						   : NULL;
 	if (key.p[0])
 		return audit_holding(a, key, value);
 	if (key.len != 4 ||

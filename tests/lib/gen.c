@@ -188,6 +188,7 @@ static void gen_details(struct gen *g, struct cmd *op)
 	case CMD_HISTORY_LIMITS: /* covered by test_history_bounds.c */
 	case CMD_HISTORY_TRIM:
 	case CMD_HISTORY_GAP:
+	case CMD_HEADS: /* covered by test_fsm_head.c */
 		break;
 	}
 }

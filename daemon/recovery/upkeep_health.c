@@ -1,0 +1,381 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The watchdog: the health of backups and the archive, as alarms, metrics and
+ * status. It uses only this node's revision, the clocks and what the workers
+ * last reported, so a worker that hangs cannot silence it.
+ */
+#include <config.h>
+
+#include "daemon/recovery/upkeep_priv.h"
+
+#include <inttypes.h>
+#include <string.h>
+#include <sys/param.h>
+
+#include "base/duration.h"
+#include "daemon/metrics/metrics.h"
+#include "daemon/util/alarm.h"
+#include "daemon/util/cluster_clock.h"
+#include "repo/schedule.h"
+#include "store/journal.h"
+
+enum {
+	LAG_SAMPLE_MS = 250,
+	/* Without any progress. A keeper's listings may take long. */
+	WRITER_STALL_MS = 15000,
+	KEEPER_STALL_MS = 120000,
+	HOLE_ALARM_MS = 30000,    /* at least, so that monitoring sees it */
+	OVERDUE_GRACE_MS = 10000, /* for a backup that has just become due */
+	OVERDUE_AGE_MIN_S = 3600, /* a shorter max_age is only for retention */
+};
+
+static void set_alarm(enum alarm_kind kind, const char *text)
+{
+	if (*text)
+		alarm_raise(kind, "%s", text);
+	else
+		alarm_clear(kind);
+}
+
+static struct tally_duration_text ms_text(tally_msec ms)
+{
+	return tally_duration_format((double)ms / MS_PER_S);
+}
+
+static tally_msec stalled_ms(const struct worker *w)
+{
+	return w->is_busy
+		   ? w->upkeep->now_ms - MAX(w->started_ms, w->counted_ms)
+		   : 0;
+}
+
+int health_check_keeper(const struct place *p, struct tally_errmsg *msg)
+{
+	const struct worker *w = &p->worker;
+
+	if (stalled_ms(w) >= KEEPER_STALL_MS)
+		return tally_fail(msg, TALLY_EAGAIN,
+		    "the location has not responded for %s",
+		    ms_text(stalled_ms(w)).text);
+	return w->err ? tally_fail(msg, w->err, "%s", w->msg.text) : 0;
+}
+
+/* --- The archive */
+
+static void sample_lag(struct upkeep *u)
+{
+	const uint64_t revision = apply_executed_revision(u->host->parts.apply);
+	struct health *s = &u->health;
+	size_t n = 0;
+
+	if (u->archiver.released != s->archived)
+		s->advanced_ms = u->now_ms;
+	s->archived = u->archiver.released;
+	for (size_t i = 0; u->is_active && i < s->sample_count; i++)
+		if (s->samples[i].revision > s->archived)
+			s->samples[n++] = s->samples[i];
+	if (u->is_active &&
+	    revision > (n ? s->samples[n - 1].revision : s->archived)) {
+		if (!n || (n < LAG_SAMPLES &&
+			      u->now_ms - s->samples[n - 1].since_ms >=
+				  LAG_SAMPLE_MS))
+			s->samples[n++].since_ms = u->now_ms;
+		s->samples[n - 1].revision = revision;
+	}
+	s->sample_count = n;
+}
+
+tally_msec health_lag_ms(const struct upkeep *u)
+{
+	const struct health *s = &u->health;
+
+	return s->sample_count ? u->now_ms - s->samples[0].since_ms : 0;
+}
+
+/* Describe why the archive is failing, or leave msg empty. */
+static void judge_archive(const struct upkeep *u, struct tally_errmsg *msg)
+{
+	const struct archiver *a = &u->archiver;
+	const struct health *s = &u->health;
+	const struct worker *w = &a->worker;
+	const tally_msec idle_ms =
+	    u->now_ms - MAX(s->advanced_ms, w->counted_ms);
+	const tally_msec stall_ms =
+	    MAX(stalled_ms(w), MIN(health_lag_ms(u), idle_ms));
+
+	if (w->err)
+		*msg = w->msg;
+	else if (stall_ms >= WRITER_STALL_MS)
+		(void)tally_fail(msg, 0,
+		    "no progress for %s; the destination may be hung",
+		    ms_text(stall_ms).text);
+	else if (!health_check_keeper(a->place, msg) && s->unvouched_ms &&
+		 u->now_ms -
+			 MAX(s->unvouched_ms, a->place->worker.counted_ms) >=
+		     KEEPER_STALL_MS)
+		(void)tally_fail(msg, 0,
+		    "no base has made the latest revision restorable for %s",
+		    ms_text(u->now_ms - s->unvouched_ms).text);
+}
+
+static void watch_holes(struct upkeep *u)
+{
+	const struct archiver *a = &u->archiver;
+	const struct keeper_report *r = &a->place->report;
+	struct health *s = &u->health;
+
+	if (a->view.holes != s->writer_holes || r->holes != s->keeper_holes) {
+		s->hole = r->holes != s->keeper_holes ? r->hole : a->view.hole;
+		tally_fail_prefix(&s->hole, "the archive has a hole");
+		s->writer_holes = a->view.holes;
+		s->keeper_holes = r->holes;
+		s->hole_ms = u->now_ms;
+		metrics_add(METRIC_ARCHIVE_GAPS, 1);
+	} else if (archiver_is_vouched_for(a) &&
+		   u->now_ms - s->hole_ms >= HOLE_ALARM_MS) {
+		s->hole.text[0] = '\0';
+	}
+	set_alarm(ALARM_ARCHIVE_HOLE, s->hole.text);
+}
+
+static uint64_t spool_bytes(struct host *h)
+{
+	struct store_txn *txn;
+	uint64_t bytes = 0;
+
+	if (h->parts.apply && host_snapshot_latest(h, &txn) == 0)
+		(void)!store_journal_bytes(txn, &bytes);
+	return bytes;
+}
+
+static void watch_archive(struct upkeep *u)
+{
+	const struct archiver *a = &u->archiver;
+	struct health *s = &u->health;
+
+	sample_lag(u);
+	if (!u->is_active || archiver_is_vouched_for(a))
+		s->unvouched_ms = 0;
+	else if (!s->unvouched_ms)
+		s->unvouched_ms = u->now_ms;
+	s->failure.text[0] = '\0';
+	judge_archive(u, &s->failure);
+	if (*s->failure.text)
+		alarm_raise(ALARM_ARCHIVE, "cannot archive to %s: %s",
+		    a->place->path, s->failure.text);
+	else
+		alarm_clear(ALARM_ARCHIVE);
+	watch_holes(u);
+	set_alarm(ALARM_ARCHIVE_WINDOW, a->place->report.short_window.text);
+	metrics_set(METRIC_ARCHIVE_REVISION, a->view.archived);
+	metrics_set(METRIC_ARCHIVE_SPOOL, spool_bytes(u->host));
+	metrics_set(METRIC_ARCHIVE_LAG, (uint64_t)health_lag_ms(u) * NS_PER_MS);
+}
+
+const char *upkeep_archive_state(struct host *h)
+{
+	const struct upkeep *u = host_state(h, &upkeep_service);
+
+	if (!u->archiver.place)
+		return "disabled";
+	if (*u->health.failure.text)
+		return "failing";
+	return u->is_active && archiver_is_vouched_for(&u->archiver)
+		   ? "ok"
+		   : "starting";
+}
+
+static void put_text(struct json_writer *w, const char *key, const char *text)
+{
+	if (*text)
+		json_str(w, key, text);
+}
+
+void upkeep_put_archive_status(struct host *h, struct json_writer *w)
+{
+	const struct upkeep *u = host_state(h, &upkeep_service);
+	const struct archiver *a = &u->archiver;
+	const struct conf *conf = h->opts.conf;
+
+	json_str(w, "state", upkeep_archive_state(h));
+	if (!a->place)
+		return;
+	json_str(w, "location", a->place->path);
+	put_text(w, "endpoint", conf->s3.endpoint);
+	put_text(w, "region", conf->s3.region);
+	json_str(
+	    w, "timeline", repo_cluster_hex(store_cluster_id(h->opts.store)).s);
+	json_bool(w, "encrypted",
+	    *conf->backup.key_file || *conf->backup.passphrase_file);
+	json_u64(w, "revision",
+	    h->parts.apply ? apply_executed_revision(h->parts.apply) : 0);
+	json_u64(w, "archived_revision", a->view.archived);
+	json_i64(w, "lag_ms", health_lag_ms(u));
+	json_u64(w, "spool_bytes", spool_bytes(h));
+	if (a->view.covered_ns)
+		json_time(w, "covered", a->view.covered_ns);
+	if (a->place->report.base_ns) {
+		json_u64(w, "base_revision", a->place->report.base_revision);
+		json_time(w, "base_time", a->place->report.base_ns);
+	}
+	put_text(w, "hole", u->health.hole.text);
+	put_text(w, "error", u->health.failure.text);
+}
+
+/* --- Backups */
+
+/* Describe why the newest backup is too old, or leave msg empty. */
+static void judge_age(const struct upkeep *u, struct tally_errmsg *msg)
+{
+	const struct conf *conf = u->host->opts.conf;
+	const struct keeper_report *r = &u->places->report;
+	const int64_t now_s = cluster_clock_ns() / NS_PER_S;
+	const int64_t created_s = r->backup.created_ns / NS_PER_S;
+	int64_t limit_s = INT64_MAX;
+	struct schedule schedule;
+
+	if (*conf->backup.schedule) {
+		if (!u->node.is_voter || !host_revision(u->host) ||
+		    schedule_parse(conf->backup.schedule, &schedule, NULL))
+			return;
+		if (!r->has_backup)
+			(void)tally_fail(msg, 0,
+			    "%s holds no restorable backup of all tenants",
+			    u->places->path);
+		else if ((limit_s = schedule_next(&schedule, created_s)) <
+			 now_s)
+			limit_s = schedule_next(&schedule, limit_s);
+	} else if (r->has_backup &&
+		   conf->backup.max_age_s >= OVERDUE_AGE_MIN_S) {
+		limit_s = created_s + conf->backup.max_age_s;
+	}
+	if (now_s > limit_s)
+		(void)tally_fail(msg, 0,
+		    "the newest restorable backup of all tenants in %s, %s, is "
+		    "%s old",
+		    u->places->path, r->backup.id,
+		    tally_duration_format((double)(now_s - created_s)).text);
+}
+
+/* With directories, the backup of any member satisfies backup.max_age. */
+static bool has_newer_elsewhere(const struct upkeep *u)
+{
+	return !*u->host->opts.conf->backup.schedule &&
+	       strcmp(u->heads.newest, u->places->report.backup.id) > 0;
+}
+
+static void watch_age(struct upkeep *u)
+{
+	struct health *s = &u->health;
+	struct tally_errmsg msg = {""};
+
+	if (u->is_active && u->places->report.is_valid &&
+	    cluster_clock_is_confirmed() && !has_newer_elsewhere(u))
+		judge_age(u, &msg);
+	if (!*msg.text) {
+		s->overdue_ms = 0;
+	} else if (!s->overdue_ms) {
+		s->overdue_ms = u->now_ms;
+		u->places->is_woken = true; /* the report may be old */
+	}
+	set_alarm(ALARM_BACKUP_OVERDUE,
+	    u->now_ms - s->overdue_ms >= OVERDUE_GRACE_MS ? msg.text : "");
+}
+
+static void watch_keys(const struct upkeep *u)
+{
+	const uint64_t other = u->is_active ? heads_other_key(u) : 0;
+
+	if (other)
+		alarm_raise(ALARM_BACKUP_KEY,
+		    "this node and node %" PRIu64
+		    " do not have the same key for backups and the archive",
+		    other);
+	else
+		alarm_clear(ALARM_BACKUP_KEY);
+}
+
+static void watch_backups(struct upkeep *u)
+{
+	const struct place *p = u->places, *last = p + u->place_count - 1;
+	const struct keeper_report *r = &p->report;
+	struct tally_errmsg msg = {""};
+
+	if (health_check_keeper(p, &msg))
+		tally_fail_prefix(&msg, "cannot maintain %s", p->path);
+	/* A shared location needs only one alarm. */
+	set_alarm(
+	    ALARM_BACKUP_LOCATION, p == u->archiver.place ? "" : msg.text);
+	set_alarm(ALARM_BACKUP_CORRUPT, r->corrupt.text);
+	set_alarm(ALARM_BACKUP_LOST, r->lost.text);
+	set_alarm(ALARM_BACKUP_COLLECTION,
+	    *r->blocked.text ? r->blocked.text : last->report.blocked.text);
+	watch_age(u);
+	watch_keys(u);
+	metrics_set(METRIC_BACKUP_RESTORABLE,
+	    r->has_backup ? (uint64_t)r->backup.created_ns : 0);
+	metrics_set(METRIC_BACKUP_STORED,
+	    r->bytes + (last != p ? last->report.bytes : 0));
+}
+
+/* --- Scrubbing */
+
+static void find_defect(
+    const struct upkeep *u, const struct place *p, struct tally_errmsg *msg)
+{
+	const struct keeper_report *r = &p->report;
+	const struct health *s = &u->health;
+
+	if (health_check_keeper(p, msg))
+		tally_fail_prefix(msg, "cannot check %s", p->path);
+	else if (*r->corrupt.text)
+		*msg = r->corrupt;
+	else if (*r->lost.text)
+		*msg = r->lost;
+	else if (p == u->archiver.place && s->hole_ms >= s->scrub_ms)
+		*msg = s->hole;
+	else
+		*msg = r->blocked;
+}
+
+static void watch_scrub(struct upkeep *u)
+{
+	struct health *s = &u->health;
+
+	for (size_t i = 0; u->is_active && i < u->place_count; i++)
+		if (u->places[i].passes_ended < s->scrub_passes[i] &&
+		    stalled_ms(&u->places[i].worker) < KEEPER_STALL_MS)
+			return;
+	for (size_t i = 0; i < u->place_count && !*s->scrub_finding.text; i++)
+		find_defect(u, &u->places[i], &s->scrub_finding);
+	s->scrub_ms = 0;
+}
+
+void upkeep_scrub(struct host *h)
+{
+	struct upkeep *u = upkeep_lock(h);
+	struct health *s = &u->health;
+
+	for (size_t i = 0; i < u->place_count; i++)
+		s->scrub_passes[i] = upkeep_request_pass(u, &u->places[i]);
+	s->scrub_finding.text[0] = '\0';
+	if (!s->scrub_ms)
+		s->scrub_ms = tally_clock_mono_ms();
+	upkeep_unlock(u);
+}
+
+const char *upkeep_scrub_finding(struct host *h)
+{
+	const struct upkeep *u = host_state(h, &upkeep_service);
+
+	return u->health.scrub_ms ? NULL : u->health.scrub_finding.text;
+}
+
+void health_update(struct upkeep *u)
+{
+	if (u->archiver.place)
+		watch_archive(u);
+	watch_backups(u);
+	if (u->health.scrub_ms)
+		watch_scrub(u);
+}

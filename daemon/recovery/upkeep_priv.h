@@ -1,0 +1,175 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The state of the upkeep service. upkeep.c runs the workers, upkeep_head.c
+ * maintains the heads, and upkeep_health.c draws conclusions from both.
+ *
+ * Times in milliseconds are monotonic. The functions declared here require
+ * upkeep.lock, which is never held across I/O.
+ */
+#ifndef TALLY_DAEMON_RECOVERY_UPKEEP_PRIV_H
+#define TALLY_DAEMON_RECOVERY_UPKEEP_PRIV_H
+
+#include <pthread.h>
+
+#include "daemon/recovery/upkeep.h"
+#include "wire/head.h"
+
+enum { LAG_SAMPLES = 64 };
+
+/* A thread that does one job at a time in one location. */
+struct worker {
+	struct upkeep *upkeep;
+	struct place *place;
+	struct job_pool *pool;
+	struct job job;
+	atomic_bool is_finished;
+	struct repo *repo; /* belongs to the job while is_busy */
+
+	bool is_busy;
+	tally_msec due_ms; /* of the next job */
+	uint64_t progress;
+	tally_msec counted_ms; /* when that last changed */
+	tally_msec started_ms;
+	int err; /* of the last step or pass */
+	struct tally_errmsg msg;
+};
+
+/* A row of the replicated table, and what this node knows that it should be. */
+struct head_copy {
+	struct head stored, known;
+};
+
+/* One distinct location, and its keeper. */
+struct place {
+	enum location_kind kind;
+	const char *path;
+	struct head_copy head;
+	uint16_t mount_len; /* as last seen */
+	bool is_unmounted;
+
+	struct worker worker;
+	struct keeper *keeper; /* these three belong to the job while it runs */
+	struct keeper_facts facts;
+	tally_msec wait_ms;
+
+	bool is_woken;
+	uint64_t passes_begun, passes_ended;
+	struct keeper_report report;
+	char report_head[BACKUP_ID_LEN + 1]; /* that it was checked against */
+};
+
+/* The journal writer. */
+struct archiver {
+	struct place *place; /* NULL if the archive is disabled */
+	struct worker worker;
+	/* These belong to the job while it runs. */
+	struct journal_writer *writer;
+	struct writer_facts facts;
+	bool must_close, is_disk_low, has_more;
+
+	struct writer_view view;
+	uint64_t keeper_holes; /* for which the writer has been closed */
+	uint64_t released;
+	bool holds_chunks;
+	/* What the callers of upkeep_flush_archive are waiting for. */
+	unsigned flushes;
+	uint64_t flush_revision;
+	tally_nsec flush_ns;
+};
+
+struct heads {
+	struct tally_buf rows; /* as of loaded_index */
+	bool is_loaded;
+	uint64_t loaded_index;
+	struct head_copy member;
+	char newest[BACKUP_ID_LEN + 1]; /* of all members */
+	struct proposal proposal;
+	bool is_proposing;
+	atomic_bool is_urgent;
+	tally_msec proposed_ms;
+};
+
+struct health {
+	/* Unarchived revisions up to this one have waited since that time. */
+	struct lag_sample {
+		uint64_t revision;
+		tally_msec since_ms;
+	} samples[LAG_SAMPLES];
+	size_t sample_count;
+	uint64_t archived;
+	tally_msec advanced_ms;
+	tally_msec unvouched_ms; /* since when, or 0 */
+	tally_msec overdue_ms;   /* likewise */
+
+	uint64_t writer_holes, keeper_holes;
+	tally_msec hole_ms; /* when the alarm was raised, or 0 */
+	struct tally_errmsg hole;
+	struct tally_errmsg failure; /* of the archive, or "" */
+
+	uint64_t scrub_passes[LOCATION_KINDS];
+	tally_msec scrub_ms; /* when the running scrub began, or 0 */
+	struct tally_errmsg scrub_finding;
+};
+
+struct upkeep {
+	struct host *host;
+	uv_timer_t timer;
+	uv_async_t wake;
+	pthread_mutex_t lock;
+	pthread_cond_t changed; /* broadcast after each tick */
+
+	/* As of the current tick. */
+	tally_msec now_ms;
+	struct node_view node;
+	bool is_active; /* the node has a valid copy of its cluster's state */
+
+	enum {
+		UPKEEP_NEW,
+		UPKEEP_RUNNING,
+		UPKEEP_FLUSHING,
+		UPKEEP_CANCELLED,
+		UPKEEP_STOPPED
+	} phase;
+	tally_msec phase_end_ms;
+
+	bool has_key_id;
+	uint8_t key_id[CRYPT_ID_LEN];
+	struct place places[LOCATION_KINDS];
+	size_t place_count;
+	struct archiver archiver;
+	struct heads heads;
+	struct health health;
+};
+
+/* Return the service's state, locked. Any thread. */
+struct upkeep *upkeep_lock(struct host *h);
+void upkeep_unlock(struct upkeep *u);
+/* Return NULL for the archive if it is disabled. */
+struct place *upkeep_place(struct upkeep *u, enum location_kind kind);
+/* Request a pass that begins after this call, and return its number. */
+uint64_t upkeep_request_pass(struct upkeep *u, struct place *p);
+
+static inline bool archiver_is_vouched_for(const struct archiver *a)
+{
+	return keeper_vouches_for(&a->place->report, &a->view);
+}
+
+/* Name the rows, once the cluster's ID is known. */
+void heads_init(struct upkeep *u);
+/* Read the table, apply this node's evidence, and propose what has changed. */
+void heads_update(struct upkeep *u);
+/* Report whether this node has nothing to record, or cannot record it. */
+bool heads_are_settled(const struct upkeep *u);
+/* Return a revision that the archive once held under this node's key, or 0. */
+uint64_t heads_revision(const struct upkeep *u);
+/* Return another member that has recorded another key than this node, or 0. */
+uint64_t heads_other_key(const struct upkeep *u);
+
+/* Update the lag, the alarms and the metrics. */
+void health_update(struct upkeep *u);
+/* Return how long the oldest unarchived revision has waited. */
+tally_msec health_lag_ms(const struct upkeep *u);
+/* Return the error of a keeper that fails or hangs, and describe it. */
+int health_check_keeper(const struct place *p, struct tally_errmsg *msg);
+
+#endif
