@@ -132,6 +132,7 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/api_key.c \
 	daemon/handlers/archive.c \
 	daemon/handlers/backup.c \
+	daemon/handlers/backup_data.c \
 	daemon/handlers/blob.c \
 	daemon/handlers/blob.h \
 	daemon/handlers/blob_read.c \
@@ -223,14 +224,16 @@ libdaemon_a_SOURCES = \
 	daemon/recovery/upkeep_priv.h \
 	daemon/service/audit_node.c \
 	daemon/service/audit_node.h \
-	daemon/recovery/backup_check.c \
+	daemon/recovery/backup_catalog.c \
 	daemon/recovery/backup_create.c \
+	daemon/recovery/backup_drill.c \
 	daemon/recovery/backup_peer.c \
+	daemon/recovery/backup_peer.h \
 	daemon/recovery/backup_schedule.c \
-	daemon/recovery/backup_site.c \
 	daemon/recovery/backups.c \
 	daemon/recovery/backups.h \
 	daemon/recovery/backups_priv.h \
+	daemon/recovery/location.c \
 	daemon/service/host.c \
 	daemon/service/host.h \
 	daemon/service/host_node.c \

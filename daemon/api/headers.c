@@ -46,7 +46,7 @@ static const struct {
     [H_IF_MODIFIED_SINCE] = {"If-Modified-Since", OP_IF_CHANGED,
 	"accompanied by If-None-Match"},
     [H_IF_UNMODIFIED_SINCE] = {"If-Unmodified-Since", UNSUPPORTED, NULL},
-    [H_IF_RANGE] = {"If-Range", UNSUPPORTED, NULL},
+    [H_IF_RANGE] = {"If-Range", OP_IF_RANGE, NULL},
     [H_RANGE] = {"Range", OP_RANGE, NULL},
     [H_CLUSTER] = {"X-Tally-Cluster", 0, NULL},
     [H_FAILOVER] = {"X-Tally-Failover", 0, NULL},
@@ -121,8 +121,10 @@ static bool set_header(struct request *r, enum header id, struct tally_bytes v)
 	case H_RANGE:
 		h->range = arena_copy(&r->arena, v);
 		return true;
-	case H_IF_UNMODIFIED_SINCE:
 	case H_IF_RANGE:
+		h->if_range = arena_copy(&r->arena, v);
+		return true;
+	case H_IF_UNMODIFIED_SINCE:
 	case H_CLUSTER:
 	case H_FAILOVER:
 	case H_SEEN:

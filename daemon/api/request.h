@@ -32,6 +32,7 @@ struct request_headers {
 	struct tally_bytes tenant;
 	struct tally_bytes idempotency_key;
 	struct tally_bytes range;
+	struct tally_bytes if_range;
 	struct cmd_fence fence;
 	uint64_t if_match;   /* revision, if has_if_match */
 	uint64_t if_changed; /* If-None-Match: "REVISION", if has_if_changed */

@@ -20,6 +20,7 @@
 /* Send all metrics as Prometheus text, without checking the client's role. */
 int reply_metrics(struct request *r);
 
+extern const struct service backup_data_service;
 extern const struct service control_service;
 extern const struct service download_service;
 extern const struct service dump_service;
@@ -34,6 +35,12 @@ extern const struct service subscribe_service;
 extern const struct service undo_service;
 extern const struct service upload_service;
 extern const struct service watch_service;
+
+/* Start j in the backup service and take a reference to r, which j->done must
+ * drop. API thread. */
+int backup_submit(struct request *r, struct job *j) TALLY_MUST_CHECK;
+/* Close the backups that earlier downloads have left open. API thread. */
+void backup_data_forget(struct host *h);
 
 /* All of the above, for api_new. */
 extern const struct api_features handlers_features;

@@ -1,277 +1,374 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Creates backups, one at a time, and applies the retention limits. */
+/* Creates backups, and remembers the recent attempts. */
 #include <config.h>
 
 #include "daemon/recovery/backups_priv.h"
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
-#include "backup/archive_write.h"
-#include "backup/catalog.h"
-#include "backup/create.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
+#include "daemon/recovery/upkeep.h"
 #include "daemon/repair/record.h"
+#include "daemon/util/cluster_clock.h"
+#include "repo/snapshot.h"
 #include "store/bad_record.h"
 
-/* Two jobs in turn: the first chooses the ID and the parent. */
+enum { REMEMBERED_MAX = 8, ID_ATTEMPTS = 8 };
+
 struct creation {
 	struct job job;
-	struct backup_order *order;
-	uint64_t site;
-	char id[BACKUP_ID_LEN + 1];
-	char parent[BACKUP_ID_LEN + 1]; /* "" for a full backup */
-	struct backup_manifest manifest;
+	struct task started;
+	struct backup_order *order; /* until it is done */
+	struct repo *repo;
+	struct catalog catalog;
+	struct manifest manifest;
+
+	/* The rest is written under the service's lock. */
+	struct list node;
+	enum {
+		CREATION_RUNNING,
+		CREATION_STORED, /* the retention limits are being applied */
+		CREATION_DONE,
+	} phase;
+	bool is_scheduled;
+	/* What the client was told. It differs from the ID if another cluster
+	 * has taken that meanwhile. */
+	char first_id[BACKUP_ID_LEN + 1];
+	struct backup_attempt attempt;
 };
 
-/* --- Retention */
+/* --- Attempts */
 
-/* Apply the limits. finished names a backup that has been published but is
- * still listed as running, or is NULL. */
-static void retain(struct backups *b, const struct creation *finished)
+void attempt_put_json(
+    const struct backup_attempt *a, const char *state, struct json_writer *w)
 {
-	char cluster_id[BACKUP_CLUSTER_ID_MAX + 1];
-	const struct backup_retention rules = {.cluster_id = cluster_id,
-	    .keep = b->conf->backup.keep,
-	    .max_age_s = b->conf->backup.max_age_s,
-	    .now_s = tally_clock_real_ns() / NS_PER_S};
-	struct backup_inventory inv;
-	struct tally_errmsg msg;
-	int err;
+	const uint64_t total = a->entries_total;
+	const uint64_t done = MIN(a->entries_done, total);
 
-	if (!rules.keep && !rules.max_age_s)
-		return;
-	backups_cluster_id(b, cluster_id);
-	err = backups_list(b, &inv, NULL, &msg);
-	if (!err && finished)
-		err = site_list(b, finished->site, finished->id, &inv, &msg);
-	if (!err && finished) {
-		backup_inventory_drop_running(&inv, finished->id);
-		backup_inventory_sort(&inv);
-	}
-	backup_inventory_expire(&inv, &rules);
-	for (size_t i = inv.count; !err && i-- > 0;) {
-		const struct backup_info *old = &inv.items[i];
-
-		if (!old->is_expired)
-			continue;
-		err = site_delete(b, old->site, old->id, &msg);
-		if (!err)
-			tally_log(TALLY_LOG_INFO, "deleted an expired backup",
-			    F_STR("id", old->id), F_END);
-		if (!err && old->state == BACKUP_CORRUPT)
-			site_refresh(b, old->site);
-		if (err == TALLY_ENOTFOUND)
-			err = 0; /* another node has deleted it */
-	}
-	if (err)
-		tally_log(TALLY_LOG_WARN, "cannot delete old backups",
-		    F_STR("reason", msg.text), F_END);
-	backup_inventory_fini(&inv);
+	json_str(w, "id", a->id);
+	json_str(w, "state",
+	    state            ? state
+	    : *a->error.text ? "failed"
+			     : "running");
+	json_str(w, "label", a->label);
+	json_u64(w, "entries_done", done);
+	json_u64(w, "entries_total", total);
+	json_u64(w, "bytes_written", a->bytes);
+	json_u64(w, "percent",
+	    state   ? 100
+	    : total ? MIN(done * 100 / total, 99) /* not verified yet */
+		    : 0);
+	json_str(w, "error", *a->error.text ? a->error.text : NULL);
 }
 
-void backups_retain(struct backups *b)
+static void put_creation(struct creation *c, struct json_writer *w)
 {
-	retain(b, NULL);
+	c->attempt.entries_done = c->job.progress.done;
+	c->attempt.entries_total = c->job.progress.total;
+	c->attempt.bytes = c->job.progress.bytes_done;
+	attempt_put_json(&c->attempt,
+	    c->phase == CREATION_DONE && !*c->attempt.error.text ? "complete"
+								 : NULL,
+	    w);
 }
 
-/* --- Preparation */
-
-static int check_not_done(const struct creation *c,
-    const struct backup_inventory *inv, const char *cluster_id)
+bool backups_put_attempt(
+    struct backups *b, const char *id, struct json_writer *w)
 {
-	const struct backup_order *o = c->order;
-	int err = 0;
+	struct creation *found = NULL;
 
-	for (size_t i = 0; o->unless_since_s && i < inv->count; i++) {
-		const struct backup_info *other = &inv->items[i];
+	(void)pthread_mutex_lock(&b->lock);
+	list_each(i, &b->attempts)
+	{
+		struct creation *c = list_of(i, struct creation, node);
 
-		if (strcmp(other->label, o->label) != 0)
-			continue;
-		if (other->state == BACKUP_RUNNING)
-			err = TALLY_EBUSY;
-		else if (other->depth && !*other->tenant &&
-			 other->created_s >= o->unless_since_s &&
-			 strcmp(other->cluster_id, cluster_id) == 0)
-			return TALLY_EEXIST;
+		if (*id && strcmp(c->first_id, id) == 0)
+			found = c;
 	}
+	if (found)
+		put_creation(found, w);
+	(void)pthread_mutex_unlock(&b->lock);
+	return found;
+}
+
+void attempts_encode(struct backups *b, struct tally_buf *out)
+{
+	struct json_writer w;
+
+	json_init(&w, out);
+	json_array(&w, NULL);
+	(void)pthread_mutex_lock(&b->lock);
+	list_each(i, &b->attempts)
+	{
+		struct creation *c = list_of(i, struct creation, node);
+
+		if (*c->attempt.id &&
+		    (c->phase == CREATION_RUNNING || *c->attempt.error.text)) {
+			json_object(&w, NULL);
+			put_creation(c, &w);
+			json_end(&w);
+		}
+	}
+	(void)pthread_mutex_unlock(&b->lock);
+	(void)json_finish(&w);
+}
+
+/* Free the finished creation with this ID, and all but the newest `keep`. */
+static void trim(struct backups *b, const char *id, size_t keep)
+{
+	size_t count = 0;
+
+	(void)pthread_mutex_lock(&b->lock);
+	list_each(i, &b->attempts) count++;
+	list_each_safe(i, next, &b->attempts)
+	{
+		struct creation *c = list_of(i, struct creation, node);
+
+		if (c->phase == CREATION_DONE &&
+		    (count > keep || strcmp(c->attempt.id, id) == 0)) {
+			list_del(&c->node);
+			free(c);
+			count--;
+		}
+	}
+	(void)pthread_mutex_unlock(&b->lock);
+}
+
+void attempts_forget(struct backups *b, const char *id)
+{
+	trim(b, id, REMEMBERED_MAX);
+}
+
+void attempts_fini(struct backups *b)
+{
+	trim(b, "", 0);
+}
+
+/* --- The ID */
+
+static void raise_id(char highest[BACKUP_ID_LEN + 1], const char *id)
+{
+	if (strcmp(id, highest) > 0)
+		memcpy(highest, id, BACKUP_ID_LEN + 1);
+}
+
+/* An unauthenticated name must not determine the order of backups. */
+static int find_highest_id(struct creation *c, char out[BACKUP_ID_LEN + 1])
+{
+	struct host *h = job_backups(&c->job)->host;
+	struct site_list sites = {.count = 0};
+	int err = catalog_deleted_id(
+	    c->repo, store_cluster_id(h->opts.store), out, &c->job.msg);
+
+	if (!err)
+		err =
+		    sites_open(h, false, &c->job.progress, &sites, &c->job.msg);
+	for (size_t i = 0; !err && i < sites.count; i++) {
+		const struct repo_site *s = &sites.items[i];
+
+		raise_id(out, s->head);
+		for (size_t k = 0; k < s->catalog.count; k++)
+			if (s->catalog.items[k].is_trusted &&
+			    !s->catalog.items[k].is_base)
+				raise_id(out, s->catalog.items[k].id);
+	}
+	sites_close(&sites);
 	return err;
 }
 
-/* A chain stays in one location, so that it survives the loss of any other. */
-static void choose_parent(struct creation *c,
-    const struct backup_inventory *inv, const char *cluster_id)
+static void on_started(struct task *t)
 {
-	const char *tenant = c->order->tenant ? c->order->tenant : "";
+	struct creation *c = list_of(t, struct creation, started);
 
-	for (size_t i = inv->count; i-- > 0;) {
-		const struct backup_info *p = &inv->items[i];
-
-		if (p->site != c->site || p->state == BACKUP_FAILED ||
-		    strcmp(p->tenant, tenant) != 0 ||
-		    strcmp(p->cluster_id, cluster_id) != 0)
-			continue;
-		if (p->depth && p->depth < c->order->chain_max &&
-		    p->depth < BACKUP_CHAIN_MAX &&
-		    p->is_encrypted == (job_backups(&c->job)->key != NULL))
-			memcpy(c->parent, p->id, sizeof(c->parent));
-		return;
-	}
+	c->order->on_started(c->order, c->first_id);
 }
 
-/* Give each member its own residue of the counter, so that backups started at
- * the same moment get different IDs. */
-static void choose_residue(struct backups *b, struct backup_id_rules *rules)
+static int choose_id(struct creation *c)
 {
+	struct backups *b = job_backups(&c->job);
 	struct node_member *members =
 	    tally_alloc(MSG_MEMBERS_MAX * sizeof(*members));
 	size_t n = node_members(b->host->parts.node, members, MSG_MEMBERS_MAX);
+	const bool is_first = !*c->first_id;
+	char after[BACKUP_ID_LEN + 1] = "";
+	unsigned rank = 0;
+	int err = find_highest_id(c, after);
 
-	rules->modulus = (unsigned)n;
 	for (size_t i = 0; i < n; i++)
-		rules->residue += members[i].id < b->host->opts.node_id;
+		rank += members[i].id < b->host->opts.node_id;
 	free(members);
-}
-
-static int prepare(struct job *j)
-{
-	struct creation *c = list_of(j, struct creation, job);
-	struct backups *b = job_backups(j);
-	char cluster_id[BACKUP_CLUSTER_ID_MAX + 1];
-	struct backup_id_rules rules = {.after = NULL};
-	struct backup_inventory inv;
-	int err = backups_list(b, &inv, NULL, &j->msg);
-
-	backups_cluster_id(b, cluster_id);
-	if (!err)
-		err = check_not_done(c, &inv, cluster_id);
-	if (!err) {
-		choose_parent(c, &inv, cluster_id);
-		choose_residue(b, &rules);
-		rules.after = inv.count ? inv.items[inv.count - 1].id : NULL;
-		err = backup_catalog_new_id_with(b->conf->backup.dir,
-		    tally_clock_real_ns(), &rules, c->id, &j->msg);
-	}
-	backup_inventory_fini(&inv);
-	return err;
+	if (err)
+		return err;
+	(void)pthread_mutex_lock(&b->lock);
+	do {
+		raise_id(after, b->last_id);
+		backup_id_next(after, cluster_clock_ns(), rank,
+		    MAX((unsigned)n, rank + 1), b->last_id);
+	} while (catalog_find(&c->catalog, b->last_id));
+	memcpy(c->attempt.id, b->last_id, sizeof(b->last_id));
+	if (is_first)
+		memcpy(c->first_id, b->last_id, sizeof(b->last_id));
+	(void)pthread_mutex_unlock(&b->lock);
+	if (is_first && c->order->on_started)
+		host_post(b->host, &c->started);
+	return 0;
 }
 
 /* --- Writing */
 
-static int read_chunk(
-    const uint8_t *hash, uint8_t *buf, uint32_t *out_len, void *arg)
+static int take_once(struct creation *c)
 {
-	return blob_get(arg, hash, buf, out_len);
-}
-
-static int take_once(
-    struct creation *c, struct object_store *store, struct backup_chain *parent)
-{
-	struct backups *b = job_backups(&c->job);
-	struct blob *blob = b->host->parts.blob;
-	const unsigned level = b->conf->backup.compression;
-	const struct backup_take how = {.dir = b->conf->backup.dir,
-	    .id = c->id,
+	struct host *h = job_backups(&c->job)->host;
+	struct snapshot_order order = {.origin = location_origin(h),
+	    .time_ns = cluster_clock_ns(),
 	    .label = c->order->label,
-	    .created_ns = tally_clock_real_ns(),
 	    .tenant = c->order->tenant,
-	    .parent = parent,
-	    .key = b->key,
-	    .level = level ? (int)level : BACKUP_LEVEL_NONE,
-	    .upload_to = c->site == SITE_S3 ? store : NULL,
-	    .min_free_bytes = backups_min_free(b),
-	    .progress = &b->progress,
-	    .on_chunk = read_chunk,
-	    .arg = blob};
+	    .layers_max = c->order->layers_max,
+	    .yields = c->order->yields};
 	int err;
 
-	blob_hold(blob, true);
-	err = backup_take(b->host->opts.store, &how, &c->manifest, &c->job.msg);
-	blob_hold(blob, false);
+	memcpy(order.id, c->attempt.id, sizeof(order.id));
+	c->job.progress.done = c->job.progress.bytes_done = 0;
+	blob_hold(h->parts.blob, true);
+	err = snapshot_take(
+	    c->repo, &c->catalog, &order, &c->manifest, &c->job.msg);
+	blob_hold(h->parts.blob, false);
 	return err;
 }
 
 /* A bad record is usually repaired at once, but not in the snapshot that the
  * backup was reading. */
-static int take(
-    struct creation *c, struct object_store *store, struct backup_chain *parent)
+static bool was_repaired(struct host *h, tally_msec since_ms)
 {
-	struct backups *b = job_backups(&c->job);
-	const tally_msec start_ms = tally_clock_mono_ms();
 	struct store_bad_summary bad;
-	int err = take_once(c, store, parent);
 
-	store_bad_summarize(b->host->opts.store, &bad);
-	if (err != TALLY_ECORRUPT || bad.reported_ms < start_ms ||
-	    !record_repair_await(b->host->parts.records))
-		return err;
-	err = backup_catalog_discard(b->conf->backup.dir, c->id, &c->job.msg);
-	return err ? err : take_once(c, store, parent);
+	store_bad_summarize(h->opts.store, &bad);
+	return bad.reported_ms >= since_ms &&
+	       record_repair_await(h->parts.records);
 }
 
-/* Take an incremental backup, or a full one if the parent is unusable. */
-static int take_incremental(struct creation *c, struct object_store *store)
+static int take(struct creation *c)
 {
-	struct backups *b = job_backups(&c->job);
-	struct backup_progress progress = {.cancel = &b->cancel_creation};
-	struct backup_verify_result unused;
-	struct backup_chain *parent = NULL;
-	int err = backup_chain_open(
-	    store, c->parent, b->key, &progress, &parent, &c->job.msg);
-	bool is_unusable = err && err != TALLY_EINTR;
+	struct host *h = job_backups(&c->job)->host;
+	const tally_msec start_ms = tally_clock_mono_ms();
+	int err = take_once(c);
+
+	if (err == TALLY_ECORRUPT && was_repaired(h, start_ms))
+		err = take_once(c);
+	if (err == TALLY_EFULL && upkeep_run(h, LOCATION_BACKUPS,
+				      &c->job.progress, NULL) != TALLY_EINTR)
+		err = take_once(c);
+	for (int i = 0; err == TALLY_EEXIST && i < ID_ATTEMPTS; i++) {
+		err = choose_id(c);
+		if (!err)
+			err = take_once(c);
+	}
+	return err;
+}
+
+static int store_backup(struct creation *c)
+{
+	struct host *h = job_backups(&c->job)->host;
+	struct tally_errmsg *msg = &c->job.msg;
+	int err = upkeep_check_volume(h, LOCATION_BACKUPS, msg);
 
 	if (!err)
-		err = take(c, store, parent);
-	backup_chain_close(parent);
-	if (err == TALLY_ECORRUPT &&
-	    backups_verify(b, c->parent, NULL, &unused, NULL) == TALLY_ECORRUPT)
-		is_unusable = true;
-	if (!is_unusable)
-		return err;
-	tally_log(TALLY_LOG_WARN,
-	    "cannot read the previous backup; taking a full one",
-	    F_STR("parent", c->parent), F_STR("reason", c->job.msg.text),
-	    F_END);
-	err = backup_catalog_discard(b->conf->backup.dir, c->id, &c->job.msg);
-	return err ? err : take(c, store, NULL);
+		err = location_open(
+		    h, LOCATION_BACKUPS, true, &c->job.progress, &c->repo, msg);
+	if (!err)
+		err = location_catalog(h, c->repo, &c->catalog, msg);
+	if (!err && c->is_scheduled &&
+	    !c->order->is_needed(c->order, &c->catalog))
+		err = tally_fail(msg, TALLY_EBUSY, "another node has taken it");
+	if (!err)
+		err = choose_id(c);
+	return err ? err : take(c);
+}
+
+/* A tenant's backup says nothing about the cluster's. */
+static void report(struct creation *c, int err, tally_nsec duration_ns)
+{
+	metrics_add(err ? METRIC_BACKUP_FAILED : METRIC_BACKUP_OK, 1);
+	if (!err && !c->order->tenant) {
+		metrics_set(METRIC_BACKUP_LAST_SUCCESS,
+		    (uint64_t)c->manifest.created_ns);
+		metrics_set(METRIC_BACKUP_LAST_DURATION, (uint64_t)duration_ns);
+		metrics_set(METRIC_BACKUP_LAST_SIZE, c->manifest.size);
+	}
+	if (err)
+		tally_log_event(TALLY_LOG_ERROR, "backup_failed",
+		    "backup failed", F_STR("id", c->attempt.id),
+		    F_STR("reason", c->job.msg.text), F_END);
+	else
+		tally_log_event(TALLY_LOG_INFO, "backup_completed",
+		    "backup complete", F_STR("id", c->attempt.id),
+		    F_STR("label", c->order->label),
+		    F_U64("bytes", c->manifest.size),
+		    F_U64("added_bytes", c->manifest.added_bytes),
+		    F_I64("duration_ms", duration_ns / NS_PER_MS), F_END);
+}
+
+/* A pass of the keeper surveys the whole location, so wait for one only if it
+ * has something to delete. */
+static void retain(struct creation *c)
+{
+	struct backups *b = job_backups(&c->job);
+	const struct cluster_time t = cluster_clock_read();
+	const struct repo_limits limits = {.keep = b->conf->backup.keep,
+	    .backup_max_age_ns =
+		(tally_nsec)b->conf->backup.max_age_s * NS_PER_S};
+	struct catalog all = {.count = 0};
+	struct tally_errmsg msg;
+	bool is_due = false;
+	int err = limits.keep || limits.backup_max_age_ns
+		      ? location_catalog(b->host, c->repo, &all, &msg)
+		      : 0;
+
+	for (size_t i = 0; i < all.count && !is_due; i++)
+		is_due = policy_backup_is_expired(&all, i,
+		    c->manifest.timeline.cluster, &limits,
+		    (struct repo_time){t.earliest_ns, t.is_confirmed});
+	catalog_fini(&all);
+	if (is_due)
+		err = upkeep_run(
+		    b->host, LOCATION_BACKUPS, &c->job.progress, &msg);
+	else
+		upkeep_wake(b->host);
+	if (err && err != TALLY_EINTR)
+		tally_log(TALLY_LOG_WARN, "cannot delete old backups",
+		    F_STR("reason", msg.text), F_END);
+}
+
+static bool is_withdrawn(const struct creation *c, int err)
+{
+	return c->is_scheduled && (err == TALLY_EBUSY || err == TALLY_EINTR);
 }
 
 static int create(struct job *j)
 {
 	struct creation *c = list_of(j, struct creation, job);
 	const tally_nsec start_ns = tally_clock_mono_ns();
-	struct object_store *store = NULL;
-	int err = site_open(job_backups(j), c->site, true, &store, &j->msg);
-	tally_nsec duration_ns;
+	struct backups *b = job_backups(j);
+	int err = store_backup(c);
 
-	if (!err)
-		err = *c->parent ? take_incremental(c, store)
-				 : take(c, store, NULL);
-	object_store_close(store);
-	duration_ns = tally_clock_mono_ns() - start_ns;
-	metrics_add(err ? METRIC_BACKUP_FAILED : METRIC_BACKUP_OK, 1);
-	if (err) {
-		tally_log_event(TALLY_LOG_ERROR, "backup_failed",
-		    "backup failed", F_STR("id", c->id),
-		    F_STR("reason", j->msg.text), F_END);
-	} else {
-		metrics_set(METRIC_BACKUP_LAST_SUCCESS,
-		    (uint64_t)tally_clock_real_ns());
-		metrics_set(METRIC_BACKUP_LAST_DURATION, (uint64_t)duration_ns);
-		metrics_set(METRIC_BACKUP_LAST_SIZE, c->manifest.size);
-		tally_log_event(TALLY_LOG_INFO, "backup_completed",
-		    "backup complete", F_STR("id", c->id),
-		    F_STR("label", c->order->label),
-		    F_U64("bytes", c->manifest.size),
-		    F_I64("duration_ms", duration_ns / NS_PER_MS), F_END);
+	if (!is_withdrawn(c, err))
+		report(c, err, tally_clock_mono_ns() - start_ns);
+	if (!err) {
+		(void)pthread_mutex_lock(&b->lock);
+		c->phase = CREATION_STORED;
+		(void)pthread_mutex_unlock(&b->lock);
+		upkeep_record_backup(b->host, &c->manifest);
+		retain(c);
 	}
-	backups_save_metrics(job_backups(j));
-	if (!err)
-		retain(job_backups(j), c);
-	/* The client must not conclude that it could not reach the daemon. */
-	return err == TALLY_ECONN ? TALLY_EIO : err;
+	if (!is_withdrawn(c, err))
+		backups_save_metrics(b);
+	catalog_fini(&c->catalog);
+	repo_close(c->repo);
+	return location_error(err, &j->msg);
 }
 
 /* --- On the API thread */
@@ -280,70 +377,64 @@ static void finish(struct job *j)
 {
 	struct creation *c = list_of(j, struct creation, job);
 	struct backups *b = job_backups(j);
+	const bool is_remembered =
+	    j->err ? *c->first_id && !is_withdrawn(c, j->err)
+		   : strcmp(c->first_id, c->attempt.id) != 0;
 
-	(void)pthread_mutex_lock(&b->lock);
-	b->running_id[0] = '\0';
-	(void)pthread_mutex_unlock(&b->lock);
-	b->is_creating = false;
 	c->order->on_done(
 	    c->order, j->err, j->err ? NULL : &c->manifest, j->msg.text);
-	backup_manifest_fini(&c->manifest);
-	free(c);
+	(void)pthread_mutex_lock(&b->lock);
+	c->phase = CREATION_DONE;
+	if (j->err)
+		(void)tally_fail(&c->attempt.error, 0, "%s",
+		    *j->msg.text ? j->msg.text : tally_err_text(j->err));
+	if (!is_remembered) {
+		list_del(&c->node);
+		free(c);
+	}
+	(void)pthread_mutex_unlock(&b->lock);
+	trim(b, "", REMEMBERED_MAX);
 }
 
-static void on_prepared(struct job *j)
+static int check_idle(struct backups *b, struct tally_errmsg *msg)
 {
-	struct creation *c = list_of(j, struct creation, job);
-	struct backups *b = job_backups(j);
-	int err = j->err;
+	list_each(i, &b->attempts)
+	{
+		const struct creation *c = list_of(i, struct creation, node);
 
-	if (!err) {
-		(void)pthread_mutex_lock(&b->lock);
-		b->progress =
-		    (struct backup_progress){.cancel = &b->cancel_creation,
-			.rate_limit = b->conf->backup.rate_limit};
-		memcpy(b->running_id, c->id, sizeof(c->id));
-		memcpy(b->running_parent, c->parent, sizeof(c->parent));
-		(void)snprintf(b->running_label, sizeof(b->running_label), "%s",
-		    c->order->label);
-		(void)pthread_mutex_unlock(&b->lock);
-		j->run = create;
-		j->done = finish;
-		err = backups_submit(b, j);
+		if (c->phase != CREATION_RUNNING || c->is_scheduled)
+			continue;
+		if (!*c->first_id)
+			return tally_fail(msg, TALLY_EBUSY,
+			    "another backup is starting; wait for it");
+		return tally_fail(msg, TALLY_EBUSY,
+		    "backup %s is running; wait for it (backups/%s/status)",
+		    c->first_id, c->first_id);
 	}
-	if (err) {
-		j->err = err;
-		finish(j);
-	} else if (c->order->on_started) {
-		c->order->on_started(c->order, c->id);
-	}
+	return 0;
 }
 
 int backups_create(
     struct backups *b, struct backup_order *o, struct tally_errmsg *msg)
 {
-	struct creation *c;
+	struct creation *c = tally_new(struct creation);
 	int err;
 
-	if (b->is_creating && *b->running_id)
-		return tally_fail(msg, TALLY_EBUSY,
-		    "backup %s is running; wait for it (backups/%s/status)",
-		    b->running_id, b->running_id);
-	if (b->is_creating)
-		return tally_fail(msg, TALLY_EBUSY,
-		    "another backup is starting; wait for it");
-	c = tally_new(struct creation);
-	c->job.run = prepare;
-	c->job.done = on_prepared;
+	c->job.run = create;
+	c->job.done = finish;
+	c->started.run = on_started;
 	c->order = o;
-	c->site = *b->conf->backup.s3 ? SITE_S3 : SITE_LOCAL;
-	err = backups_submit(b, &c->job);
-	if (err) {
+	c->is_scheduled = o->is_needed;
+	(void)snprintf(
+	    c->attempt.label, sizeof(c->attempt.label), "%s", o->label);
+	(void)pthread_mutex_lock(&b->lock);
+	err = check_idle(b, msg);
+	if (!err && (err = backups_submit(b, &c->job)))
 		(void)tally_fail(msg, err, "%s", c->job.msg.text);
+	if (!err)
+		list_add_tail(&b->attempts, &c->node);
+	(void)pthread_mutex_unlock(&b->lock);
+	if (err)
 		free(c);
-		return err;
-	}
-	b->is_creating = true;
-	b->cancel_creation = false;
-	return 0;
+	return err;
 }

@@ -1,44 +1,47 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Runs backup.schedule on the leader. The time of the last run is a replicated
- * entry, so a new leader neither repeats a run nor drops one that was missed.
+ * Runs backup.schedule. The locations themselves record what has been done:
+ * every voter checks whether its own has a backup for the current period. The
+ * leader takes a missing one at once. The others wait a moment, check again and
+ * yield to any writer. A shared location therefore gets one backup per period,
+ * and local directories get one each.
  */
 #include <config.h>
 
 #include "daemon/recovery/backups_priv.h"
 
+#include <string.h>
 #include <sys/param.h>
 
-#include "repo/schedule.h"
+#include "daemon/recovery/upkeep.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
-#include "fsm/query.h"
+#include "repo/schedule.h"
 
-#define SCHEDULE_TENANT "_backup"
-#define SCHEDULE_KEY "last-run" /* le64 seconds since 1970 */
 #define SCHEDULE_LABEL "scheduled"
 
 enum {
-	RETRY_S = 60,
-	/* A run is cancelled after this long without a leader, because the
-	 * majority will repeat it. */
-	ISOLATED_S = 5,
-	/* A last run this far in the future is due to a wrong clock. */
-	FUTURE_S = 3600,
+	FOLLOWER_DELAY_S = 3,
+	RECHECK_MS = 60000,      /* also the delay after a failure */
+	RECHECK_EMPTY_MS = 5000, /* while the keeper knows of no backup */
+	/* A node that lags by more would store an old state as the newest. */
+	LAG_MAX_MS = 5000,
+	FUTURE_S = 2, /* a later backup is due to a wrong clock */
 };
 
 struct scheduler {
 	struct backups *backups;
 	struct schedule schedule;
+	struct job check;
 	struct backup_order order;
-	bool is_running;
-	int64_t started_s;
-	int64_t done_s; /* this node's last run, which may not be stored yet */
-	int64_t failed_s; /* the start of a failed run, or 0 */
-	int64_t retry_s;
-	unsigned leaderless_s;
-	struct proposal proposal;
-	bool is_proposing;
+	bool is_busy;  /* a worker owns the members below */
+	bool has_data; /* the store is past revision 0 */
+	bool has_failed;
+	bool is_leader;
+	tally_msec checked_ms;
+	int64_t
+	    empty_since_s; /* when the location was first seen empty, or 0 */
+	int64_t due_s;     /* when this node is to take a backup */
 };
 
 static int64_t now_s(void)
@@ -46,116 +49,139 @@ static int64_t now_s(void)
 	return cluster_clock_ns() / NS_PER_S;
 }
 
-/* Set *out to the stored time of the last run, or to 0. */
-static int load_last_run(struct host *h, int64_t *out)
+/* Return the time of the last scheduled backup. Without one, the schedule
+ * begins at the oldest backup. Returns 0 if there is none at all. */
+static int64_t find_last_run(
+    const struct catalog *c, const uint8_t *cluster, int64_t now)
 {
-	struct query_scope scope;
-	struct store_txn *txn;
-	struct entry e;
-	int err = host_snapshot_latest(h, &txn);
+	int64_t last_s = 0, oldest_s = 0;
 
-	if (!err)
-		err = query_scope(txn, TALLY_SPACE_AUTH,
-		    tally_bytes_str(SCHEDULE_TENANT), &scope);
-	if (!err)
-		err =
-		    query_entry(txn, &scope, tally_bytes_str(SCHEDULE_KEY), &e);
-	*out = !err && e.value.len == sizeof(*out)
-		   ? (int64_t)get_le64(e.value.p)
-		   : 0;
-	return err == TALLY_ENOTFOUND ? 0 : err;
+	for (size_t i = 0; i < c->count; i++) {
+		const struct manifest *m = &c->items[i];
+		const int64_t time_s = m->created_ns / NS_PER_S;
+
+		if (!manifest_is_of(m, cluster) || m->is_base || *m->tenant ||
+		    m->status != BACKUP_COMPLETE || time_s > now + FUTURE_S)
+			continue;
+		if (strcmp(m->label, SCHEDULE_LABEL) == 0)
+			last_s = MAX(last_s, time_s);
+		oldest_s = oldest_s ? MIN(oldest_s, time_s) : time_s;
+	}
+	return last_s ? last_s : oldest_s;
 }
 
-static void on_stored(struct proposal *p)
+/* Update due_s, and report whether that time has come. */
+static bool is_needed(struct backup_order *o, const struct catalog *c)
 {
-	struct scheduler *s = list_of(p, struct scheduler, proposal);
+	struct scheduler *s = list_of(o, struct scheduler, order);
+	const int64_t now = now_s();
+	const int64_t last_s = find_last_run(
+	    c, store_cluster_id(s->backups->host->opts.store), now);
 
-	s->is_proposing = false;
-	host_proposal_fini(p);
-	host_job_end(s->backups->host);
+	if (last_s || !s->empty_since_s || s->empty_since_s > now)
+		s->empty_since_s = last_s ? 0 : now;
+	s->due_s = !last_s && s->has_data
+		       ? s->empty_since_s
+		       : schedule_next(
+			     &s->schedule, last_s ? last_s : s->empty_since_s);
+	if (!s->is_leader && s->due_s < INT64_MAX - FOLLOWER_DELAY_S)
+		s->due_s += MIN(FOLLOWER_DELAY_S,
+		    (schedule_next(&s->schedule, s->due_s) - s->due_s + 1) / 2);
+	return now >= s->due_s;
 }
 
-/* After a failure, the next tick tries again. */
-static void store_last_run(struct scheduler *s)
+static int run_check(struct job *j)
 {
-	uint8_t value[sizeof(int64_t)];
-	const struct cmd cmd = {.type = CMD_SET,
-	    .space = TALLY_SPACE_AUTH,
-	    .tenant = tally_bytes_str(SCHEDULE_TENANT),
-	    .key = tally_bytes_str(SCHEDULE_KEY),
-	    .value = tally_bytes(value, sizeof(value)),
-	    .max_size = sizeof(value)};
+	struct scheduler *s = list_of(j, struct scheduler, check);
+	struct host *h = s->backups->host;
+	struct catalog c = {.count = 0};
+	struct repo *r = NULL;
+	int err =
+	    location_open(h, LOCATION_BACKUPS, true, &j->progress, &r, &j->msg);
 
-	if (s->is_proposing || s->backups->is_stopping)
-		return;
-	put_le64(value, (uint64_t)s->done_s);
-	s->proposal = (struct proposal){.on_done = on_stored};
-	s->is_proposing =
-	    host_propose(s->backups->host, &cmd, &s->proposal) == 0;
-	if (s->is_proposing) /* a shutdown waits for the outcome */
-		host_job_begin(s->backups->host);
+	if (!err)
+		err = location_catalog(h, r, &c, &j->msg);
+	if (!err)
+		(void)is_needed(&s->order, &c);
+	catalog_fini(&c);
+	repo_close(r);
+	return err;
 }
 
 static void on_backup_done(struct backup_order *o, int err,
-    const struct backup_manifest *m, const char *reason)
+    const struct manifest *m, const char *reason)
 {
 	struct scheduler *s = list_of(o, struct scheduler, order);
 
 	(void)m;
-	s->is_running = false;
-	if (!err || err == TALLY_EEXIST) {
-		s->done_s = s->started_s;
-		store_last_run(s);
-	} else if (err != TALLY_EBUSY && !s->backups->cancel_creation) {
-		s->failed_s = s->started_s;
-		s->retry_s = MIN(
-		    now_s() + RETRY_S, schedule_next(&s->schedule, now_s()));
+	s->is_busy = false;
+	s->checked_ms = tally_clock_mono_ms();
+	if (err == TALLY_EBUSY || err == TALLY_EINTR)
+		return; /* the next second checks again */
+	s->has_failed = err != 0;
+	s->due_s = err ? schedule_next(&s->schedule, now_s()) : 0;
+	if (err)
 		alarm_raise(ALARM_BACKUP_FAILED,
 		    "the scheduled backup failed: %s", reason);
+	else
+		alarm_clear(ALARM_BACKUP_FAILED);
+}
+
+/* If the check has failed, so will a backup that is due, and it reports why. */
+static void on_checked(struct job *j)
+{
+	struct scheduler *s = list_of(j, struct scheduler, check);
+
+	s->checked_ms = tally_clock_mono_ms();
+	s->order.yields = !s->is_leader;
+	s->is_busy = now_s() >= s->due_s &&
+		     backups_create(s->backups, &s->order, NULL) == 0;
+	if (!j->err && !s->empty_since_s && now_s() < s->due_s) {
+		s->has_failed = false;
+		alarm_clear(ALARM_BACKUP_FAILED);
 	}
 }
 
-static void start_if_due(struct scheduler *s, int64_t last_s, int64_t now)
+static bool is_current(struct host *h, const struct node_view *view)
 {
-	int64_t due_s = schedule_next(&s->schedule, last_s);
+	if (!view->is_voter || !view->leader_id ||
+	    !cluster_clock_is_confirmed())
+		return false;
+	if (view->is_leader)
+		return view->ready;
+	return h->parts.peer &&
+	       tally_clock_mono_ms() - peer_fresh_since(h->parts.peer) <
+		   LAG_MAX_MS;
+}
 
-	if (s->is_running || now < due_s || now < s->retry_s)
-		return;
-	s->order = (struct backup_order){.label = SCHEDULE_LABEL,
-	    .chain_max = s->backups->conf->backup.full_every,
-	    .unless_since_s = due_s,
-	    .on_done = on_backup_done};
-	s->started_s = now;
-	s->is_running = backups_create(s->backups, &s->order, NULL) == 0;
+static bool should_check(struct scheduler *s, bool has_data, bool is_leader)
+{
+	const tally_msec age_ms = tally_clock_mono_ms() - s->checked_ms;
+	struct keeper_report report;
+
+	if (now_s() >= s->due_s || age_ms >= RECHECK_MS)
+		return true;
+	if (s->has_failed)
+		return false;
+	upkeep_report(s->backups->host, LOCATION_BACKUPS, &report);
+	return has_data != s->has_data || is_leader != s->is_leader ||
+	       (has_data && !report.has_backup && age_ms >= RECHECK_EMPTY_MS);
 }
 
 static void on_second(struct host *h, void *state)
 {
 	struct scheduler *s = state;
-	const int64_t now = now_s();
 	struct node_view view;
-	int64_t last_s;
 
-	if (!*h->opts.conf->backup.schedule || host_refusal(h) ||
-	    load_last_run(h, &last_s))
+	if (!*h->opts.conf->backup.schedule || s->is_busy || host_refusal(h))
 		return;
 	node_view(h->parts.node, &view);
-	s->leaderless_s = view.leader_id ? 0 : s->leaderless_s + 1;
-	if (s->is_running && s->leaderless_s >= ISOLATED_S)
-		s->backups->cancel_creation = true;
-	last_s = last_s > now + FUTURE_S ? 0 : last_s;
-	s->done_s = s->done_s > now + FUTURE_S ? 0 : s->done_s;
-	if (s->failed_s && MAX(last_s, s->done_s) >= s->failed_s) {
-		s->failed_s = 0;
-		alarm_clear(ALARM_BACKUP_FAILED);
-	}
-	if (!view.is_leader || !view.ready)
+	if (!is_current(h, &view) ||
+	    !should_check(s, host_revision(h) > 0, view.is_leader))
 		return;
-	if (last_s <= 0 && !s->done_s)
-		s->done_s = now; /* the schedule begins here */
-	if (s->done_s > last_s)
-		store_last_run(s);
-	start_if_due(s, MAX(last_s, s->done_s), now);
+	s->has_data = host_revision(h) > 0;
+	s->is_leader = view.is_leader;
+	s->is_busy = backups_submit(s->backups, &s->check) == 0;
 }
 
 static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
@@ -164,6 +190,12 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 	struct scheduler *s = state;
 
 	s->backups = backups_of(h);
+	s->check.run = run_check;
+	s->check.done = on_checked;
+	s->order = (struct backup_order){.label = SCHEDULE_LABEL,
+	    .layers_max = h->opts.conf->backup.full_every,
+	    .is_needed = is_needed,
+	    .on_done = on_backup_done};
 	return *text ? schedule_parse(text, &s->schedule, msg) : 0;
 }
 

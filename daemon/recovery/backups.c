@@ -4,22 +4,24 @@
 
 #include "daemon/recovery/backups_priv.h"
 
-#include <inttypes.h>
-#include <sodium.h>
+#include <cjson/cJSON.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/param.h>
-#include <sys/statvfs.h>
 
-#include "backup/catalog.h"
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
+#include "daemon/util/alarm.h"
 
 #define METRICS_FILE "backup-metrics"
 
-enum { JOBS_MAX = 64, UPKEEP_MS = 60000, METRICS_FILE_MAX = 4096 };
+enum {
+	JOBS_MAX = 64,
+	PEER_JOBS_MAX = 8,
+	PEER_QUEUE_MAX = 256,
+	METRICS_FILE_MAX = 4096,
+};
 
 struct backups *backups_of(struct host *h)
 {
@@ -36,6 +38,19 @@ int backups_submit(struct backups *b, struct job *j)
 		return tally_fail(
 		    &j->msg, TALLY_EAGAIN, "this node is stopping");
 	return job_submit(b->pool, j);
+}
+
+void backups_progress_json(const char *step, const char *unit, uint64_t done,
+    uint64_t total, struct tally_buf *out)
+{
+	struct json_writer w;
+
+	json_begin(&w, out);
+	json_str(&w, "step", step);
+	json_str(&w, "unit", unit);
+	json_u64(&w, "done", total ? MIN(done, total) : done);
+	json_u64(&w, "total", total);
+	(void)json_finish_line(&w);
 }
 
 /* --- Metrics */
@@ -64,17 +79,21 @@ void backups_save_metrics(struct backups *b)
 {
 	/* b->lock is not held across I/O, because the API thread takes it. */
 	static pthread_mutex_t file_lock = PTHREAD_MUTEX_INITIALIZER;
+	char alarm[ALARM_MESSAGE_MAX + 1];
+	struct json_writer w;
 	struct tally_buf text;
 	int err;
 
 	tally_buf_init(&text, METRICS_FILE_MAX);
 	(void)pthread_mutex_lock(&file_lock);
-	tally_buf_str(&text, "{\"format\":1");
+	json_begin(&w, &text);
+	json_u64(&w, "format", 1);
 	for (size_t i = 0; i < SAVED_METRICS; i++)
-		tally_buf_printf(&text, ",\"%s\":\"%" PRIu64 "\"",
-		    saved_metrics[i].name,
+		json_u64_str(&w, saved_metrics[i].name,
 		    metrics_get(saved_metrics[i].metric));
-	tally_buf_str(&text, "}\n");
+	if (alarm_get(ALARM_DRILL_FAILED, alarm))
+		json_str(&w, "drill_error", alarm);
+	(void)json_finish_line(&w);
 	err = text.err ? text.err
 		       : tally_file_put(b->conf->data_dir, METRICS_FILE,
 			     tally_buf_bytes(&text));
@@ -90,6 +109,7 @@ static void load_metrics(const struct conf *conf)
 {
 	char *path = tally_format("%s/" METRICS_FILE, conf->data_dir);
 	struct tally_buf text;
+	const char *alarm;
 	cJSON *doc = NULL;
 
 	tally_buf_init(&text, METRICS_FILE_MAX);
@@ -103,103 +123,39 @@ static void load_metrics(const struct conf *conf)
 			metrics_set(
 			    saved_metrics[i].metric, strtoull(value, NULL, 10));
 	}
+	alarm = cJSON_GetStringValue(cJSON_GetObjectItem(doc, "drill_error"));
+	if (alarm)
+		alarm_raise(ALARM_DRILL_FAILED, "%s", alarm);
 	cJSON_Delete(doc);
 	tally_buf_fini(&text);
 	free(path);
-}
-
-/* --- The environment */
-
-/* A disk that holds only backups may fill up. Device numbers do not identify
- * it, since several file systems may share a pool, so compare the free space.
- */
-uint64_t backups_min_free(const struct backups *b)
-{
-	const struct conf *conf = b->conf;
-	struct statvfs data, backups;
-	uint64_t x, y;
-
-	if (statvfs(conf->data_dir, &data) ||
-	    statvfs(conf->backup.dir, &backups))
-		return conf->min_free_bytes;
-	x = (uint64_t)data.f_bfree * data.f_frsize;
-	y = (uint64_t)backups.f_bfree * backups.f_frsize;
-	return MAX(x, y) - MIN(x, y) > conf->min_free_bytes / 2
-		   ? 0
-		   : conf->min_free_bytes;
-}
-
-void backups_cluster_id(
-    const struct backups *b, char out[BACKUP_CLUSTER_ID_MAX + 1])
-{
-	(void)sodium_bin2hex(out, BACKUP_CLUSTER_ID_MAX + 1,
-	    store_cluster_id(b->host->opts.store), STORE_CLUSTER_ID_LEN);
-}
-
-/* --- Periodic work: the alarm, and backups that have become too old */
-
-static int refresh_alarm(struct job *j)
-{
-	site_refresh(job_backups(j), SITE_LOCAL);
-	if (*job_backups(j)->conf->backup.s3)
-		site_refresh(job_backups(j), SITE_S3);
-	return 0;
-}
-
-static int expire_backups(struct job *j)
-{
-	backups_retain(job_backups(j)); /* its listing refreshes the alarm */
-	return 0;
-}
-
-static void on_upkeep_done(struct job *j)
-{
-	job_backups(j)->is_upkeep_running = false;
-}
-
-static void on_second(struct host *h, void *state)
-{
-	struct backups *b = state;
-	tally_msec now = tally_clock_mono_ms();
-	uint64_t term;
-
-	if (b->is_upkeep_running || now < b->upkeep_at_ms)
-		return;
-	b->upkeep.run =
-	    b->conf->backup.max_age_s && node_leads(h->parts.node, &term)
-		? expire_backups
-		: refresh_alarm;
-	b->upkeep.done = on_upkeep_done;
-	b->is_upkeep_running = backups_submit(b, &b->upkeep) == 0;
-	b->upkeep_at_ms = now + UPKEEP_MS;
 }
 
 /* --- Life cycle */
 
 static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 {
-	const struct conf *conf = h->opts.conf;
+	char *drill = tally_format("%s/" DRILL_DIR, h->opts.conf->data_dir);
 	struct backups *b = state;
-	int err;
 
+	(void)msg;
 	b->host = h;
-	b->conf = conf;
+	b->conf = h->opts.conf;
 	b->pool = host_pool_new(h, "backup", JOBS_MAX, 0);
-	b->drill.progress.cancel = &b->is_stopping;
+	b->peer_pool =
+	    host_pool_new(h, "backup-peer", PEER_JOBS_MAX, PEER_QUEUE_MAX);
 	(void)pthread_mutex_init(&b->lock, NULL);
-	load_metrics(conf);
-	err = crypt_key_load(
-	    conf->backup.key_file, conf->backup.passphrase_file, &b->key, msg);
-	return err ? err : backup_catalog_prepare(conf->backup.dir, msg);
+	list_init(&b->attempts);
+	load_metrics(b->conf);
+	(void)tally_file_remove_tree(NULL, drill, NULL);
+	free(drill);
+	return 0;
 }
 
 static void on_cancel(struct host *h, void *state)
 {
-	struct backups *b = state;
-
 	(void)h;
-	b->is_stopping = true;
-	b->cancel_creation = true;
+	((struct backups *)state)->is_stopping = true;
 }
 
 static void on_close(struct host *h, void *state)
@@ -207,15 +163,13 @@ static void on_close(struct host *h, void *state)
 	struct backups *b = state;
 
 	(void)h;
-	backup_inventory_fini(&b->s3_cache);
-	crypt_key_free(b->key);
+	attempts_fini(b);
+	free(b->drill);
 	(void)pthread_mutex_destroy(&b->lock);
 }
 
 const struct service backup_service = {
     .size = sizeof(struct backups),
     .open = on_open,
-    .on = {[SERVICE_SECOND] = on_second,
-	[SERVICE_CANCEL] = on_cancel,
-	[SERVICE_CLOSE] = on_close},
+    .on = {[SERVICE_CANCEL] = on_cancel, [SERVICE_CLOSE] = on_close},
 };

@@ -1,18 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The backup service. It creates backups on demand and on schedule, and
- * presents those of this node's directory, of the other members' directories
- * and of the S3 location as one catalog.
+ * The backup service. It creates backups on demand and on schedule, verifies
+ * them and runs drills. It presents the backups of all sites (location.h) as
+ * one list, together with those that members are taking or have failed to take.
  */
 #ifndef TALLY_DAEMON_RECOVERY_BACKUPS_H
 #define TALLY_DAEMON_RECOVERY_BACKUPS_H
 
-#include "backup/chain.h"
-#include "backup/inventory.h"
-#include "backup/verify.h"
-#include "base/job.h"
-#include "daemon/service/host.h"
+#include "daemon/recovery/location.h"
 
+/* Must be added after upkeep_service. */
 extern const struct service backup_service;
 /* Runs backup.schedule; must be added after backup_service. */
 extern const struct service backup_schedule_service;
@@ -37,28 +34,27 @@ static inline struct backups *job_backups(const struct job *j)
 struct backup_order {
 	const char *label;
 	const char *tenant; /* NULL for all tenants */
-	/* Extend the newest chain if it is shorter than this; 0 or 1 selects a
-	 * full backup. */
-	size_t chain_max;
-	/* Skip the backup if one with this label was started since this time,
-	 * unless it is 0. The result is TALLY_EEXIST if that one is complete,
-	 * and TALLY_EBUSY if it is running. */
-	int64_t unless_since_s;
+	size_t layers_max;  /* as in struct snapshot_order */
+	bool yields;        /* likewise */
+	/* Set only by the schedule, and called on a worker with a fresh catalog
+	 * of the location. If it returns false, the result is TALLY_EBUSY. */
+	bool (*is_needed)(struct backup_order *o, const struct catalog *c);
 	/* Optional; called once the backup has an ID. */
 	void (*on_started)(struct backup_order *o, const char *id);
 	/* m is NULL after an error, and is valid only during the call. */
 	void (*on_done)(struct backup_order *o, int err,
-	    const struct backup_manifest *m, const char *reason);
+	    const struct manifest *m, const char *reason);
 };
 
 /* Back up the state that is visible on this node, and then apply the retention
- * limits. Fails with TALLY_EBUSY if a backup is running. */
+ * limits. Fails with TALLY_EBUSY if a backup that a client requested is
+ * running. A scheduled one does not delay clients. */
 int backups_create(struct backups *b, struct backup_order *o,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-/* Restore a backup into a scratch directory and verify the result. name is an
- * ID or "latest". Fails with TALLY_EBUSY if a drill is running. on_done may be
- * NULL. */
+/* Restore a backup into the data directory and verify the result. If name is
+ * NULL, do so for the latest backup and the newest archived state. Fails with
+ * TALLY_EBUSY if a drill is running. on_done may be NULL. */
 int backups_drill(struct backups *b, const char *name,
     void (*on_done)(int err, const char *reason, void *arg), void *arg,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
@@ -70,47 +66,37 @@ void backups_drill_status(struct backups *b, struct tally_buf *out);
 /* Append the JSON object that describes the progress of a step. */
 void backups_progress_json(const char *step, const char *unit, uint64_t done,
     uint64_t total, struct tally_buf *out);
-
 /* Handle a MSG_BACKUP request. */
 void backups_on_request(struct host *h, struct transport_req *r);
-/* Return true and the progress if this node is creating the backup id. */
-bool backups_running(
-    struct backups *b, const char *id, struct backup_status *out);
+/* If this node is taking the backup id, or has failed to, add its progress to
+ * the open object and return true. */
+bool backups_put_attempt(
+    struct backups *b, const char *id, struct json_writer *w);
 
-/* --- Blocking functions, for jobs. A name is an ID or "latest". */
+/* --- Blocking functions, for jobs */
 
-/* List the backups of all reachable locations, sorted. The names of the others
- * are added to the array `unreachable` unless it is NULL. The caller finalizes
- * *out, even after an error. */
-int backups_list(struct backups *b, struct backup_inventory *out,
-    cJSON *unreachable, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-
-/* A backup and access to its location. */
-struct backup_ref {
-	struct backup_inventory inventory;
-	const struct backup_info *info;
-	struct object_store *store;
+struct backup_request {
+	struct backups *backups;
+	struct repo_query query; /* from location_query */
+	struct job_progress *progress;
+	struct tally_errmsg *msg;
 };
 
-/* Find a backup. If needs_data, it must have been completed. The caller
- * finalizes *out, even after an error. */
-int backups_find(struct backups *b, const char *name, bool needs_data,
-    struct backup_ref *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-void backup_ref_fini(struct backup_ref *ref);
-/* Open a backup and its ancestors with the configured key. progress may be
- * NULL. The chain must be closed before the host is drained. */
-int backups_open(struct backups *b, const char *name,
-    struct backup_progress *progress, struct backup_chain **out,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Verify a backup with its chain. TALLY_ECORRUPT marks it and its corrupt
- * ancestors and raises an alarm; success removes the marks. progress may be
- * NULL. */
-int backups_verify(struct backups *b, const char *name,
-    struct backup_progress *progress, struct backup_verify_result *out,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Delete a backup. Fails with TALLY_EBUSY if it is running, and with
- * TALLY_ENOTEMPTY if another backup depends on it. */
-int backups_delete(struct backups *b, const char *name,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* These add the members of the operation's result to the open object; see
+ * doc/API.md. The caller translates errors with location_error. */
+int backups_list(
+    const struct backup_request *r, struct json_writer *w) TALLY_MUST_CHECK;
+int backups_show(
+    const struct backup_request *r, struct json_writer *w) TALLY_MUST_CHECK;
+int backups_status(
+    const struct backup_request *r, struct json_writer *w) TALLY_MUST_CHECK;
+int backups_verify(
+    const struct backup_request *r, struct json_writer *w) TALLY_MUST_CHECK;
+int backups_delete(
+    const struct backup_request *r, struct json_writer *w) TALLY_MUST_CHECK;
+
+/* Find a backup whose manifest is readable. The caller closes *out_repo. */
+int backups_find(const struct backup_request *r, struct repo_choice *out,
+    struct repo **out_repo) TALLY_MUST_CHECK;
 
 #endif

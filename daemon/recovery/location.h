@@ -33,9 +33,14 @@ struct repo_origin location_origin(struct host *h);
 int location_open(struct host *h, enum location_kind kind, bool is_patient,
     struct job_progress *progress, struct repo **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Initialize out with the catalog of r, an open LOCATION_BACKUPS. */
+int location_catalog(struct host *h, struct repo *r, struct catalog *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Translate the errors of src/repo that a client would take for its own. */
+int location_error(int err, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-/* All sites: this node's locations first, and then the backup directories of
- * the other members, unless backups are in S3. */
+/* All sites: this node's locations first, its backup directory if that is not
+ * one of them, and then the backup directories of the other members. */
 struct site_list {
 	struct repo_site *items;
 	size_t count;
@@ -50,9 +55,15 @@ void sites_close(struct site_list *sites);
 
 /* Return the query for an ID, a label or "latest", which is a backup. */
 struct repo_query location_query(const char *name, const char *tenant);
-/* Call repo_resolve on all sites, for this cluster and its ancestors. A query
- * that may use the archive first gives it a few seconds to catch up. The caller
- * closes *out_repo, the repository of the chosen site. */
+/* Call repo_resolve for this cluster and its ancestors, unless the query names
+ * a cluster. A revision beyond the store's is TALLY_ERANGE. */
+int sites_resolve(struct host *h, struct site_list *sites,
+    const struct repo_query *query, struct repo_choice *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Likewise on all sites. A query that may use the archive first gives it a few
+ * seconds to catch up, and one that needs it fails with TALLY_ENOTSUP if it is
+ * disabled. After a rollback, revisions are TALLY_ERANGE. The caller closes
+ * *out_repo, the repository of the chosen site, which is NULL on error. */
 int location_resolve(struct host *h, const struct repo_query *query,
     struct job_progress *progress, struct repo_choice *out,
     struct repo **out_repo, struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -58,10 +58,14 @@ static int check_directories(const struct conf *c, struct tally_errmsg *msg)
 	}
 	if (!is_usable(c, c->blobs.dir, READ_WRITE))
 		return tally_fail_errno(msg, "use blobs.dir", c->blobs.dir);
-	/* A read-only backup volume must not prevent the node from serving. */
-	if (!is_usable(c, c->backup.dir, R_OK))
-		return tally_fail_errno(msg, "use backup.dir", c->backup.dir);
 	return data_dir_check(c->data_dir, msg);
+}
+
+int preflight_check_backups(const struct conf *c, struct tally_errmsg *msg)
+{
+	return is_usable(c, c->backup.dir, R_OK)
+		   ? 0
+		   : tally_fail_errno(msg, "use backup.dir", c->backup.dir);
 }
 
 /* Check a setting that names a file to write, unless it is empty. */

@@ -154,6 +154,8 @@ int startup_check(struct conf *c, struct tally_errmsg *msg)
 	if (!err || is_running)
 		err = preflight_check(c, is_running, msg);
 	if (!err)
+		err = preflight_check_backups(c, msg);
+	if (!err)
 		err = is_running
 			  ? node_id_check(c->data_dir, c->node_id,
 				inspect_has_log(c->data_dir), &id, msg)

@@ -107,6 +107,7 @@ enum op_flags {
 	OP_IF_ABSENT = 1 << 9,   /* If-None-Match: * */
 	OP_IF_CHANGED = 1 << 10, /* If-None-Match: "REVISION" */
 	OP_RANGE = 1 << 11,
+	OP_IF_RANGE = 1 << 25,
 	/* Accepted common arguments; see SCHEMA(common) in op_table.h. */
 	OP_SPACE = 1 << 12,
 	OP_INO = 1 << 13,

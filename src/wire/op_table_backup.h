@@ -8,7 +8,7 @@
 #define SECTION "Backups"
 
 #define BACKUP_ARG \
-    ARG(id, TEXT, ARG_OPERAND, "a backup ID, or latest")
+    ARG(id, TEXT, ARG_OPERAND, "a backup ID, a label, or latest")
 
 OP(backup_new,
     ARG(label, TEXT, ARG_POSITIONAL, "a description of the backup", .max = 256)
@@ -20,7 +20,8 @@ OP(backup_new,
     .cli = "backup new", .ctl = "backups/new",
     .help = "create and verify a backup",
     .details = "The backup includes every acknowledged write, unless "
-        "consistency is local. A node runs one backup at a time. An "
+        "consistency is local. A node runs one requested backup at a "
+        "time. An "
         "incremental backup becomes a full one if it has no usable parent.",
     .result = "MANIFEST or {id}; the latter with async, and status 202")
 
@@ -30,10 +31,11 @@ OP_NO_ARGS(backup_list,
     .cli = "backup list",
     .help = "list backups, oldest first",
     .details = "Covers all reachable members and the S3 location. An API key "
-        "needs the admin role.",
+        "needs the admin role. latest is this cluster's newest complete "
+        "backup of all tenants; latest_error says why it cannot be determined.",
     .result = "{backups: [{MANIFEST..., location} or {PROGRESS..., "
-        "location}], unreachable?: [string]}; manifests omit parts and "
-        "counters")
+        "location}], unreachable?: [string], latest?: string, "
+        "latest_error?: string, warning?: string}")
 
 OP(backup_show,
     BACKUP_ARG,
@@ -55,10 +57,10 @@ OP(backup_verify,
     .routes = {V1 "backups/{id}/verify"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_BACKUP_GROUP, .slow = true, .cli = "backup verify",
     .help = "verify every byte of a backup",
-    .details = "Also verifies the backups that it depends on. Fails with "
-        "TALLY_ECORRUPT, names the corrupt part and marks the backup.",
+    .details = "Fails with TALLY_ECORRUPT, names the corrupt object and marks "
+        "every backup that needs it.",
     .result = "{ok, id, revision, parts: integer, entries, bytes, size, "
-        "data_hash}")
+        "data_hash, sha256: string, warning?: string}")
 
 #define PROGRESS_RESULT \
     "{step, unit, done, total}; total is 0 if it is unknown, and step is " \
@@ -74,11 +76,13 @@ OP(backup_verify_status,
 OP(backup_data,
     BACKUP_ARG,
     .routes = {V1 "backups/{id}/data"}, .methods = OP_GET, .role = OP_ADMIN,
-    .flags = OP_RANGE,
+    .flags = OP_RANGE | OP_IF_RANGE,
     .is_download = true,
     .help = "download a backup",
-    .result = "application/zstd; a tar archive compressed with zstd, unless "
-        "it is encrypted")
+    .details = "The ETag is the backup's ID. To resume the download of latest "
+        "or of a label, send it in If-Range.",
+    .result = "application/x-tar; a self-contained tar file, also for an "
+        "incremental backup")
 
 OP(backup_diff,
     ARG(old, TEXT, ARG_OPERAND, "a backup's ID or label, or latest",
@@ -100,9 +104,9 @@ OP(backup_delete,
     .routes = {V1 "backups/{id}"}, .methods = OP_DELETE, .role = OP_ADMIN,
     .cli = "backup delete",
     .help = "delete a backup",
-    .details = "Fails with TALLY_ENOTEMPTY if an incremental backup depends "
-        "on it.",
-    .result = "{deleted: boolean}")
+    .details = "Other backups remain complete. The space is freed shortly "
+        "afterwards.",
+    .result = "{deleted: boolean, id, warning?: string}")
 
 OP(restore,
     ARG(from, TEXT, ARG_POSITIONAL, "a point in time, or an absolute path or "
@@ -162,19 +166,22 @@ OP(restore_upload,
     .result = "{status}")
 
 OP(backup_drill,
-    ARG(id, TEXT, ARG_POSITIONAL, "a backup ID (default latest)")
+    ARG(id, TEXT, ARG_POSITIONAL, "a backup ID or label (default: the latest "
+        "backup, and then the archive)")
     ARG(wait, BOOL, 0, "respond when the drill has finished (default true)"),
     .routes = {V1 "admin/drill"}, .methods = OP_POST, .role = OP_ADMIN,
     .flags = OP_BACKUP_GROUP, .slow = true, .cli = "backup drill",
     .ctl = "ctl/drill",
     .help = "restore a backup into a scratch directory and verify the result",
-    .result = "{state: idle|running|done|failed, id, done, total, message}")
+    .result = "{state: idle|running|done|failed, id, done, total, message, "
+        "archive_revision?, warning?: string}")
 
 OP_NO_ARGS(backup_drill_status,
     .routes = {V1 "admin/drill"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_BACKUP_GROUP,
     .help = "show the progress of the current or last drill",
-    .result = "{state: idle|running|done|failed, id, done, total, message}")
+    .result = "{state: idle|running|done|failed, id, done, total, message, "
+        "archive_revision?, warning?: string}")
 
 OP_NO_ARGS(backup_accept,
     .routes = {V1 "admin/accept-backup-loss"}, .methods = OP_POST,

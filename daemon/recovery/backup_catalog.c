@@ -1,0 +1,383 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Lists, shows, verifies and deletes the backups of all sites. */
+#include <config.h>
+
+#include "daemon/recovery/backups_priv.h"
+
+#include <cjson/cJSON.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/log.h"
+#include "base/mem.h"
+#include "daemon/metrics/metrics.h"
+#include "daemon/recovery/backup_peer.h"
+#include "daemon/recovery/upkeep.h"
+#include "repo/snapshot.h"
+
+/* What all reachable members have. */
+struct view {
+	struct backup_attempt *attempts;
+	size_t count;
+	struct site_list sites;
+};
+
+static void get_text(const cJSON *o, const char *name, char *out, size_t size)
+{
+	const char *text = cJSON_GetStringValue(cJSON_GetObjectItem(o, name));
+
+	(void)snprintf(out, size, "%s", text ? text : "");
+}
+
+static uint64_t get_number(const cJSON *o, const char *name)
+{
+	double value = cJSON_GetNumberValue(cJSON_GetObjectItem(o, name));
+
+	return value > 0 && value < 0x1p53 ? (uint64_t)value : 0;
+}
+
+static void add_attempts(
+    struct view *v, struct backups *b, uint64_t node_id, const char *name)
+{
+	const struct backup_remote request = {.op = BACKUP_REMOTE_ATTEMPTS};
+	struct tally_buf text;
+	cJSON *list, *o;
+
+	tally_buf_init(&text, BACKUP_REMOTE_READ_MAX);
+	if (node_id == b->host->opts.node_id)
+		attempts_encode(b, &text);
+	else if (backup_peer_call(b->host, node_id, &request, &text, NULL))
+		tally_buf_reset(&text);
+	list = cJSON_ParseWithLength((const char *)text.p, text.len);
+	cJSON_ArrayForEach(o, list)
+	{
+		struct backup_attempt a = {.node_id = node_id,
+		    .entries_done = get_number(o, "entries_done"),
+		    .entries_total = get_number(o, "entries_total"),
+		    .bytes = get_number(o, "bytes_written")};
+
+		get_text(o, "id", a.id, sizeof(a.id));
+		get_text(o, "label", a.label, sizeof(a.label));
+		get_text(o, "error", a.error.text, sizeof(a.error.text));
+		(void)snprintf(a.location, sizeof(a.location), "%s", name);
+		v->attempts =
+		    tally_realloc(v->attempts, (v->count + 1) * sizeof(a));
+		v->attempts[v->count++] = a;
+	}
+	cJSON_Delete(list);
+	tally_buf_fini(&text);
+}
+
+/* The attempts come first, so that a backup that is just being published is not
+ * missed. The caller closes v, even after an error. */
+static int view_open(const struct backup_request *r, struct view *v)
+{
+	struct host *h = r->backups->host;
+	struct peer_info *members =
+	    tally_alloc(MSG_MEMBERS_MAX * sizeof(*members));
+	size_t n = h->parts.peer
+		       ? peer_members(h->parts.peer, members, MSG_MEMBERS_MAX)
+		       : 0;
+
+	*v = (struct view){.count = 0};
+	add_attempts(v, r->backups, h->opts.node_id, node_name(h->parts.node));
+	for (const struct peer_info *m = members; m < members + n; m++)
+		if (!m->is_self && m->state != PEER_UNREACHABLE)
+			add_attempts(v, r->backups, m->id, m->name);
+	free(members);
+	return sites_open(h, false, r->progress, &v->sites, r->msg);
+}
+
+static void view_close(struct view *v)
+{
+	sites_close(&v->sites);
+	free(v->attempts);
+}
+
+/* Find the requested backup. *out_attempt is set instead of *out if it is
+ * running, or has failed and left no manifest. */
+static int view_find(const struct backup_request *r, struct view *v,
+    struct repo_choice *out, const struct backup_attempt **out_attempt)
+{
+	int err = view_open(r, v);
+
+	*out_attempt = NULL;
+	if (err)
+		return err;
+	err =
+	    sites_resolve(r->backups->host, &v->sites, &r->query, out, r->msg);
+	for (size_t i = 0; r->query.kind == REPO_NAME && i < v->count; i++) {
+		const struct backup_attempt *a = &v->attempts[i];
+
+		if (strcmp(a->id, r->query.name) == 0 &&
+		    (err || !*a->error.text))
+			*out_attempt = a;
+	}
+	return *out_attempt ? 0 : err;
+}
+
+static void put_warning(const struct repo_choice *c, struct json_writer *w)
+{
+	if (*c->warning.text)
+		json_str(w, "warning", c->warning.text);
+}
+
+/* --- The list */
+
+struct row {
+	const char *id, *location;
+	size_t rank; /* the lowest wins among rows with the same ID */
+	const struct manifest *manifest;
+	const struct backup_attempt *attempt;
+};
+
+static int compare_rows(const void *pa, const void *pb)
+{
+	const struct row *a = pa, *b = pb;
+	int order = strcmp(a->id, b->id);
+
+	return order ? order : (a->rank > b->rank) - (a->rank < b->rank);
+}
+
+/* Return the number of rows, sorted. The caller frees *out. */
+static size_t get_rows(const struct view *v, struct row **out)
+{
+	const struct repo_site *sites = v->sites.items;
+	size_t n = v->count + 1;
+	struct row *rows;
+
+	for (size_t i = 0; i < v->sites.count; i++)
+		n += sites[i].catalog.count;
+	*out = rows = tally_alloc(n * sizeof(*rows));
+	for (n = 0; n < v->count; n++) {
+		const struct backup_attempt *a = &v->attempts[n];
+
+		rows[n] = (struct row){
+		    a->id, a->location, *a->error.text ? SIZE_MAX : 0, NULL, a};
+	}
+	for (size_t i = 0; i < v->sites.count; i++) {
+		for (size_t k = 0; k < sites[i].catalog.count; k++) {
+			const struct manifest *m = &sites[i].catalog.items[k];
+
+			if (!m->is_base)
+				rows[n++] = (struct row){
+				    m->id, sites[i].name, i + 1, m, NULL};
+		}
+	}
+	qsort(rows, n, sizeof(*rows), compare_rows);
+	return n;
+}
+
+static void put_rows(const struct view *v, struct json_writer *w)
+{
+	struct row *rows;
+	size_t n = get_rows(v, &rows);
+
+	json_array(w, "backups");
+	for (const struct row *r = rows; r < rows + n; r++) {
+		if (r > rows && strcmp(r->id, r[-1].id) == 0)
+			continue; /* members may share a directory */
+		json_object(w, NULL);
+		if (r->manifest)
+			manifest_put_json(r->manifest, w);
+		else
+			attempt_put_json(r->attempt, NULL, w);
+		json_str(w, "location", r->location);
+		json_end(w);
+	}
+	json_end(w);
+	free(rows);
+}
+
+static void put_unreachable(const struct site_list *s, struct json_writer *w)
+{
+	bool is_open = false;
+
+	for (size_t i = 0; i < s->count; i++) {
+		if (s->items[i].repo)
+			continue;
+		if (!is_open)
+			json_array(w, "unreachable");
+		is_open = true;
+		json_str(w, NULL, s->items[i].name);
+	}
+	if (is_open)
+		json_end(w);
+}
+
+int backups_list(const struct backup_request *r, struct json_writer *w)
+{
+	const struct backup_attempt *unused;
+	struct repo_choice latest;
+	struct view v;
+	int err = view_find(r, &v, &latest, &unused);
+
+	put_rows(&v, w);
+	put_unreachable(&v.sites, w);
+	if (!err) {
+		json_str(w, "latest", latest.manifest.id);
+		put_warning(&latest, w);
+	} else if (err != TALLY_ENOTFOUND) {
+		json_str(w, "latest_error", r->msg->text);
+	}
+	if (err != TALLY_EINTR && v.sites.count)
+		err = 0;
+	view_close(&v);
+	return err;
+}
+
+/* --- Single backups */
+
+static int no_data(const struct backup_attempt *a, struct tally_errmsg *msg)
+{
+	return tally_fail(msg, TALLY_ENOTFOUND,
+	    "backup %s has no data, because its state is %s", a->id,
+	    *a->error.text ? "failed" : "running");
+}
+
+int backups_show(const struct backup_request *r, struct json_writer *w)
+{
+	const struct backup_attempt *a;
+	struct repo_choice c;
+	struct view v;
+	int err = view_find(r, &v, &c, &a);
+
+	if (a)
+		err = no_data(a, r->msg);
+	if (!err) {
+		manifest_put_json(&c.manifest, w);
+		json_str(w, "location", v.sites.items[c.site].name);
+		put_warning(&c, w);
+	}
+	view_close(&v);
+	return err;
+}
+
+int backups_status(const struct backup_request *r, struct json_writer *w)
+{
+	const struct backup_attempt *a;
+	struct repo_choice c;
+	struct view v;
+	int err = view_find(r, &v, &c, &a);
+
+	if (a) {
+		attempt_put_json(a, NULL, w);
+	} else if (!err) {
+		const struct manifest *m = &c.manifest;
+		struct backup_attempt done = {.entries_done = m->state.entries,
+		    .entries_total = m->state.entries,
+		    .bytes = m->size};
+
+		memcpy(done.id, m->id, sizeof(done.id));
+		memcpy(done.label, m->label, sizeof(done.label));
+		if (m->status != BACKUP_COMPLETE)
+			done.error = m->error;
+		attempt_put_json(&done, backup_state_name(m->status), w);
+		put_warning(&c, w);
+	}
+	view_close(&v);
+	return err;
+}
+
+static int delete_attempt(
+    const struct backup_request *r, const struct backup_attempt *a)
+{
+	struct backup_remote request = {.op = BACKUP_REMOTE_FORGET};
+	struct host *h = r->backups->host;
+
+	if (!*a->error.text)
+		return tally_fail(
+		    r->msg, TALLY_EBUSY, "backup %s is still running", a->id);
+	memcpy(request.name, a->id, sizeof(a->id));
+	if (a->node_id != h->opts.node_id)
+		return backup_peer_call(h, a->node_id, &request, NULL, r->msg);
+	attempts_forget(r->backups, a->id);
+	return 0;
+}
+
+int backups_delete(const struct backup_request *r, struct json_writer *w)
+{
+	const struct backup_attempt *a;
+	struct repo_choice c;
+	struct view v;
+	int err = view_find(r, &v, &c, &a);
+
+	json_bool(w, "deleted", true);
+	if (a) {
+		err = delete_attempt(r, a);
+		json_str(w, "id", a->id);
+	} else if (!err) {
+		const struct repo_site *s = &v.sites.items[c.site];
+
+		err = backup_delete(s->repo, &s->catalog, &c.manifest, r->msg);
+		attempts_forget(r->backups, c.manifest.id);
+		upkeep_wake(r->backups->host);
+		json_str(w, "id", c.manifest.id);
+		put_warning(&c, w);
+	}
+	view_close(&v);
+	return err;
+}
+
+int backups_find(const struct backup_request *r, struct repo_choice *out,
+    struct repo **out_repo)
+{
+	const struct manifest *m = &out->manifest;
+	int err = location_resolve(
+	    r->backups->host, &r->query, r->progress, out, out_repo, r->msg);
+
+	if (err || m->is_trusted)
+		return err;
+	repo_close(*out_repo);
+	*out_repo = NULL;
+	return tally_fail(r->msg,
+	    m->status == BACKUP_CORRUPT ? TALLY_ECORRUPT : TALLY_EAUTH,
+	    "backup %s is %s: %s", m->id, backup_state_name(m->status),
+	    m->error.text);
+}
+
+/* --- Verification */
+
+static void count_verification(struct backups *b, int err, const char *reason)
+{
+	if (err)
+		tally_log(TALLY_LOG_ERROR, "backup is corrupt",
+		    F_STR("reason", reason), F_END);
+	else
+		metrics_set(METRIC_BACKUP_LAST_VERIFIED,
+		    (uint64_t)tally_clock_real_ns());
+	metrics_add(
+	    err ? METRIC_BACKUP_VERIFY_FAILED : METRIC_BACKUP_VERIFY_OK, 1);
+	backups_save_metrics(b);
+	upkeep_wake(b->host); /* the keeper raises or clears the alarm */
+}
+
+int backups_verify(const struct backup_request *r, struct json_writer *w)
+{
+	struct repo_choice c;
+	struct manifest *m = &c.manifest;
+	struct repo *repo;
+	int err = backups_find(r, &c, &repo);
+
+	if (!err) {
+		r->progress->bytes_done = 0;
+		r->progress->bytes_total = m->size;
+		err = snapshot_verify(repo, m, r->msg);
+	}
+	repo_close(repo);
+	if (!err || err == TALLY_ECORRUPT)
+		count_verification(r->backups, err, r->msg->text);
+	if (err)
+		return err;
+	json_bool(w, "ok", true);
+	json_str(w, "id", m->id);
+	json_u64(w, "revision", m->state.revision);
+	json_u64(w, "parts", m->layer_count + 1);
+	json_u64(w, "entries", m->state.entries);
+	json_u64(w, "bytes", m->state.bytes);
+	json_u64(w, "size", m->size);
+	json_hex(w, "data_hash", tally_bytes(m->data_hash, BACKUP_HASH_LEN));
+	json_hex(w, "sha256", tally_bytes(m->sha256, BACKUP_HASH_LEN));
+	put_warning(&c, w);
+	return 0;
+}
