@@ -16,6 +16,7 @@ dist_check_SCRIPTS += \
 	tests/integ/append.sh \
 	tests/integ/archive.sh \
 	tests/integ/archive_cluster.sh \
+	tests/integ/archive_health.sh \
 	tests/integ/past_ancestry.sh \
 	tests/integ/audit.sh \
 	tests/integ/backup.sh \

@@ -35,7 +35,7 @@ groups:
           runbook: doc/OPERATIONS.md#tallymemberunreachable
 
       - alert: TallyAlarm
-        expr: max by (job, name, kind) (tally_alarm{kind!~"no_leader|unreachable|peer_unreachable|disk_full|store_full|disk_stalled|corrupt|diverged|hash_mismatch|lost_writes|chunk_lost|blob_dir|store_deleted"})
+        expr: max by (job, name, kind) (tally_alarm{kind!~"no_leader|unreachable|peer_unreachable|disk_full|store_full|disk_stalled|corrupt|diverged|hash_mismatch|lost_writes|chunk_lost|blob_dir|store_deleted|backup_lost|backup_corrupt|archive_hole"})
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -296,6 +296,14 @@ groups:
           summary: A backup, verification or restore drill failed on {{ $labels.instance }}
           description: tally logs shows the cause.
           runbook: doc/OPERATIONS.md#tallybackupfailed
+
+      - alert: TallyRecoveryAtRisk
+        expr: max by (job, name, kind) (tally_alarm{kind=~"backup_lost|backup_corrupt|archive_hole"})
+        labels: {severity: critical}
+        annotations:
+          summary: Member {{ $labels.name }} has the alarm {{ $labels.kind }}
+          description: Some states can no longer be restored. Run tally backup status.
+          runbook: doc/OPERATIONS.md#tallyrecoveryatrisk
 
       - alert: TallyArchiveLag
         expr: |

@@ -385,6 +385,17 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="TallyBackupFailed",alertstate="firing",severity="warning",job="tally",result="failed",instance="a"}', value: 1}
 
+  - name: TallyRecoveryAtRisk
+    interval: 1m
+    input_series:
+      - {series: 'tally_alarm{job="tally",instance="a",kind="backup_lost",name="db1"}', values: 1+0x30}
+      - {series: 'tally_alarm{job="tally-quiet",instance="a",kind="clock_skew",name="db1"}', values: 1+0x30}
+    promql_expr_test:
+      - expr: ALERTS{alertname="TallyRecoveryAtRisk",alertstate="firing"}
+        eval_time: 1m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="TallyRecoveryAtRisk",alertstate="firing",severity="critical",job="tally",name="db1",kind="backup_lost"}', value: 1}
+
   - name: TallyArchiveLag
     interval: 1m
     input_series:

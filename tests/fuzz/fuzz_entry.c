@@ -14,6 +14,7 @@
 #include "store/split.h"
 #include "wire/chunk_patch.h"
 #include "wire/event.h"
+#include "wire/head.h"
 #include "wire/history.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -243,6 +244,19 @@ static void fuzz_history(struct tally_bytes in)
 	tally_buf_fini(&b);
 }
 
+/* The first row of a table must be found under its name. */
+static void fuzz_heads(struct tally_bytes in)
+{
+	struct tally_bytes rows;
+	struct head first, found;
+
+	if (heads_decode(in, &rows) || !rows.len)
+		return;
+	head_decode(rows.p, &first);
+	found = first;
+	tally_assert(heads_find(rows, &found) && head_eq(&found, &first));
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct tally_bytes in = tally_bytes(data, size);
@@ -255,6 +269,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	fuzz_locks(in);
 	fuzz_stage(in);
 	fuzz_history(in);
+	fuzz_heads(in);
 	if (size)
 		fuzz_xattrs(in);
 	return 0;

@@ -1,0 +1,48 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# Nothing is written below a backup volume that is not mounted, even after a
+# restart, until the operator accepts that.
+set -eu
+# shellcheck source=tests/fault/lib.sh
+. "${top_srcdir:?}/tests/fault/lib.sh"
+require jq
+
+status_is() {
+	tally --json archive status | jq -es "length == 1 and (.[0] | $1)"
+}
+
+caught_up() {
+	wait_for status_is '.state == "ok" and .archived_revision == .revision'
+}
+
+start() {
+	start_daemon "$work/node" -c "$work/yaml"
+}
+
+make_disk 16M
+printf '%s\n' 'min_free_bytes: 1M' "backup: {dir: $disk/repo}" 'archive: {enabled: true}' >"$work/yaml"
+start
+tally set k 1
+tally backup new
+stop_daemon
+
+umount "$disk"
+start
+tally set k 2
+wait_for status_is '.state == "failing" and (.error | test("not mounted.*tally backup accept"))'
+expect_status 1 tally backup new
+expect_err 'not mounted'
+[ -z "$(ls "$disk")" ] || fail "wrote below the mount point: $(ls "$disk")"
+mount -o loop "$work/image" "$disk"
+caught_up
+tally --json archive verify | jq -e '.gaps == 0'
+tally scrub
+
+umount --lazy "$disk"
+wait_for status_is '.state == "failing"'
+tally backup accept
+tally set k 3
+caught_up
+tally backup new
+tally restore --from "$disk/repo" -D "$work/copy"
+stop_daemon
