@@ -36,10 +36,10 @@ backup:
   # Encrypts backups and the archive. Store a copy elsewhere.
   #key_file: /etc/tally/backup.key
 
-# The archive allows a restore to any time within these limits.
+# The archive, in the same location, allows a restore to any time within these
+# limits.
 archive:
-  # For S3, replace this line with "s3: s3://my-bucket/tally/archive".
-  dir: /var/backups/tally/archive
+  enabled: yes
   max_age: 7d
   max_bytes: 4G
 

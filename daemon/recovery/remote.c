@@ -38,7 +38,7 @@ int backup_remote_decode(struct tally_bytes in, struct backup_remote *out)
 	if (name.len)
 		memcpy(out->name, name.p, name.len);
 	return strlen(out->name) != name.len || *out->name == '/' ||
-		       *out->name == '.' || strstr(out->name, "/.")
+		       *out->name == '.' || strstr(out->name, "..")
 		   ? TALLY_ECORRUPT
 		   : 0;
 }

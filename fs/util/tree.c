@@ -65,7 +65,10 @@ static const struct tree_row tree_fixed[] = {
     {"watch/*", TREE_WATCH, 0444, TREE_NOTHING, NULL, NULL, 0,
 	"changes under a prefix; / is %2F, * is all"},
     DIR("backups", TREE_BACKUPS, "backups; delete one with rm -r or rmdir"),
-    LINK("backups/latest", TREE_LATEST, NULL, "the newest complete backup"),
+    LINK("backups/latest", TREE_LATEST, NULL,
+	"the newest complete backup of all tenants"),
+    LINK("backups/*-label", TREE_LABEL, NULL,
+	"any label: the newest backup with it (not listed)"),
     DIR("backups/*", TREE_BACKUP, "one backup"),
     {"backups/*/manifest.json", TREE_FILE, 0444, TREE_BACKUP_ROUTE, NULL,
 	"manifest.json", TREE_STATE_MS, "contents and checksums"},
@@ -76,7 +79,7 @@ static const struct tree_row tree_fixed[] = {
     {"backups/*/verify", TREE_FILE, 0440, TREE_BACKUP_ROUTE, NULL, "verify", 0,
 	"reading this file verifies the backup"},
     {"backups/*/data", TREE_DATA, 0440, TREE_NOTHING, NULL, "data",
-	TREE_FOREVER, "the archive, in tar format"},
+	TREE_FOREVER, "the whole backup, as a tar file"},
     DIR("backups/*/tree", TREE_POINT, "its contents (not listed)"),
     PAST("backups/*/tree/keys", "keys"),
     PAST("backups/*/tree/blobs", "blobs"),
@@ -331,20 +334,31 @@ static bool tree_is_moving_point(const char *name)
 	       (spec.kind == POINT_AGO || spec.kind == POINT_BACKUP);
 }
 
+/* Backup IDs have the form 20261121T113200Z-000001. */
+static bool tree_is_backup_id(const char *name)
+{
+	int len = 0;
+
+	(void)sscanf(name, "%*8[0-9]T%*6[0-9]Z-%*6[0-9]%n", &len);
+	return len && !name[len];
+}
+
 const struct tree_row *tree_child(const struct tree_row *dir, const char *name)
 {
-	const struct tree_row *any = NULL, *row;
+	const struct tree_row *any = NULL, *label = NULL, *row;
 	size_t at = 0;
 
 	while ((row = tree_next(dir, &at))) {
 		if (tree_is_any(row))
 			any = row;
+		else if (row->render == TREE_LABEL)
+			label = row;
 		else if (row->kind == TREE_POINT_LINK
 			     ? tree_is_moving_point(name)
 			     : strcmp(tree_name(row), name) == 0)
 			return row;
 	}
-	return any;
+	return label && !tree_is_backup_id(name) ? label : any;
 }
 
 unsigned tree_number(const struct tree_row *row)

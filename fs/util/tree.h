@@ -51,6 +51,7 @@ enum tree_render {
 	TREE_API_KEY,      /* field arg of the enclosing API key */
 	TREE_MEMBER_LINK,  /* to the member that field arg of /cluster names */
 	TREE_LATEST,       /* to the newest complete backup */
+	TREE_LABEL,        /* to the newest backup with the link's name */
 	TREE_BACKUP_ROUTE, /* response body of backups/ID/arg */
 	TREE_CHECKSUM,     /* of the enclosing backup, as by sha256sum(1) */
 	TREE_LAST_ERROR,

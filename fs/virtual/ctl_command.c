@@ -310,10 +310,14 @@ static int ctl_backup_wait(
 		(void)tally_fail(&c->msg, err,
 		    "interrupted; the backup continues, see backups/%s/status",
 		    id);
+	cJSON_Delete(json);
+	/* The ID changes if another cluster in the location has taken it. */
+	json = ctl_parse_json(tally_buf_bytes(response));
 	if (err)
 		tally_buf_reset(response);
-	else
-		err = ctl_backup_get(fs, c, "backup_show", id, response);
+	else if (render_id(json))
+		err = ctl_backup_get(
+		    fs, c, "backup_show", render_id(json), response);
 	remote_changed(fs->remote);
 	cJSON_Delete(json);
 	return err;

@@ -12,6 +12,7 @@
 #include <time.h>
 
 #include "base/mem.h"
+#include "client/call.h"
 #include "client/tally.h"
 #include "fs/core/content_cache.h"
 #include "fs/virtual/ctl.h"
@@ -190,7 +191,8 @@ static int render_created(const cJSON *object, struct timespec *out)
 int render_mtime(
     struct fs *fs, struct caller *c, struct inode *n, struct timespec *mtime)
 {
-	bool is_backup = strstr(n->row->path, "backups/*");
+	bool is_backup =
+	    strstr(n->row->path, "backups/*") && n->row->render != TREE_LABEL;
 	const cJSON *object;
 	struct inode *parent;
 	cJSON *doc = NULL;
@@ -277,34 +279,78 @@ static int render_member_link(
 	return 0;
 }
 
+/* The daemon refuses to name one if an unreachable location may have a newer
+ * one. */
 static int render_latest(struct fs *fs, struct caller *c, struct tally_buf *out)
 {
-	const char *latest = NULL;
-	const cJSON *item;
+	const char *id, *refusal;
 	cJSON *doc = NULL;
 	int err = render_doc(fs, c, RENDER_BACKUPS, &doc);
 
 	if (err)
 		return err;
-	cJSON_ArrayForEach(
-	    item, cJSON_GetObjectItemCaseSensitive(doc, "backups"))
-	{
-		const char *state = cJSON_GetStringValue(
-		    cJSON_GetObjectItemCaseSensitive(item, "state"));
-		const char *label = cJSON_GetStringValue(
-		    cJSON_GetObjectItemCaseSensitive(item, "label"));
-
-		if (label && strcmp(label, OP_SAFETY_LABEL) == 0)
-			continue;
-		if (state &&
-		    (strcmp(state, "complete") == 0 ||
-			strcmp(state, "corrupt") == 0) &&
-		    render_id(item)) /* oldest first */
-			latest = render_id(item);
-	}
-	tally_buf_str(out, latest ? latest : "none");
+	id = cJSON_GetStringValue(cJSON_GetObjectItem(doc, "latest"));
+	refusal =
+	    cJSON_GetStringValue(cJSON_GetObjectItem(doc, "latest_error"));
+	if (refusal)
+		err = tally_fail(&c->msg, TALLY_EIO, "%s", refusal);
+	else
+		tally_buf_str(out, id ? id : "none");
 	cJSON_Delete(doc);
-	return 0;
+	return err;
+}
+
+/* Call an operation on a backup, and append one member of its result. */
+static int render_backup_member(struct fs *fs, struct caller *c, const char *op,
+    const char *name, const char *member, struct tally_buf *out)
+{
+	struct tally_request request = {.method = NULL};
+	struct tally_buf body;
+	struct call call;
+	const char *text;
+	cJSON *doc;
+	int err;
+
+	tally_buf_init(&body, RENDER_MAX);
+	call_init(&call, op_find(op));
+	call_put_text(&call, "id", name);
+	err = call_encode(&call, &request, &c->msg);
+	if (!err)
+		err = remote_get(fs->remote, c,
+		    &(struct remote_ask){.target = request.target,
+			.deadline_ms =
+			    call.op->slow ? REMOTE_LONG_MS : REMOTE_QUICK_MS},
+		    &body);
+	doc = err ? NULL : render_parse(&body);
+	text = cJSON_GetStringValue(cJSON_GetObjectItem(doc, member));
+	if (text)
+		tally_buf_str(out, text);
+	cJSON_Delete(doc);
+	call_fini(&call);
+	tally_buf_fini(&body);
+	return err || text ? err : TALLY_EIO;
+}
+
+/* An incremental backup has no checksum until it has been read completely. */
+static int render_checksum(
+    struct fs *fs, struct caller *c, struct inode *n, struct tally_buf *out)
+{
+	int err = render_field(fs, c, n, RENDER_BACKUPS, "backups", out);
+	struct inode *dir;
+
+	if (err || out->err)
+		return err;
+	if (--out->len == 0) { /* only the newline */
+		if (!remote_park(fs->remote, c))
+			return TALLY_EBUSY;
+		dir = inode_parent(fs->inodes, n);
+		err = render_backup_member(
+		    fs, c, "backup_verify", dir->name, "sha256", out);
+		inode_put(fs->inodes, dir);
+		remote_unpark(fs->remote);
+	}
+	tally_buf_str(out, "  data");
+	return err;
 }
 
 static int render_alarms(struct fs *fs, struct caller *c, struct tally_buf *out)
@@ -449,15 +495,14 @@ static int render_bytes(
 		return render_member_link(fs, c, row->arg, out);
 	case TREE_LATEST:
 		return render_latest(fs, c, out);
+	case TREE_LABEL:
+		return render_backup_member(
+		    fs, c, "backup_status", n->name, "id", out);
 	case TREE_BACKUP_ROUTE:
 		err = render_backup(fs, c, n, out);
 		break;
 	case TREE_CHECKSUM:
-		err = render_field(fs, c, n, RENDER_BACKUPS, "backups", out);
-		if (!err && out->len) {
-			out->len--; /* the newline */
-			tally_buf_str(out, "  data");
-		}
+		err = render_checksum(fs, c, n, out);
 		break;
 	case TREE_LAST_ERROR:
 		ctl_last_error(fs, c->uid, out);

@@ -18,6 +18,7 @@
 #include "fs/virtual/render.h"
 
 enum { HIDDEN_MS = 60000, HIDDEN_MAX = 1024 };
+enum { CHECKSUM_SIZE = 64 + sizeof("  data\n") - 1 };
 
 /* --- unlinked files of backups */
 
@@ -136,7 +137,6 @@ static int get_ids(struct fs *fs, struct caller *c, enum tree_kind dir,
 
 struct item {
 	bool is_complete;
-	bool has_checksum;
 	uint64_t size;
 };
 
@@ -156,7 +156,7 @@ static int find_id(struct fs *fs, struct caller *c, enum tree_kind dir,
 	size = cJSON_GetNumberValue(cJSON_GetObjectItem(item, "size"));
 	*out = (struct item){state && (strcmp(state, "complete") == 0 ||
 					  strcmp(state, "corrupt") == 0),
-	    cJSON_HasObjectItem(item, "sha256"), size > 0 ? (uint64_t)size : 0};
+	    size > 0 ? (uint64_t)size : 0};
 	err = item ? 0 : TALLY_ENOTFOUND;
 	cJSON_Delete(doc);
 	return err;
@@ -180,9 +180,25 @@ static int check_backup_file(struct fs *fs, struct caller *c,
 		render_forget(fs, RENDER_BACKUPS); /* its status may be newer */
 		err = find_id(fs, c, TREE_BACKUPS, dir->name, &backup);
 	}
-	if (!err && row->render == TREE_CHECKSUM && !backup.has_checksum)
-		return TALLY_ENOTFOUND; /* an older version made the backup */
 	return err || backup.is_complete ? err : TALLY_ENOTFOUND;
+}
+
+static int check_label(struct fs *fs, struct caller *c, const char *name)
+{
+	const cJSON *item;
+	cJSON *doc = NULL;
+	bool exists = false;
+	int err = render_doc(fs, c, RENDER_BACKUPS, &doc);
+
+	cJSON_ArrayForEach(item, cJSON_GetObjectItem(doc, "backups"))
+	{
+		const char *label =
+		    cJSON_GetStringValue(cJSON_GetObjectItem(item, "label"));
+
+		exists |= label && strcmp(label, name) == 0;
+	}
+	cJSON_Delete(doc);
+	return err || exists ? err : TALLY_ENOTFOUND;
 }
 
 /* Check that a name which matches row exists. */
@@ -201,6 +217,8 @@ static int check_name(struct fs *fs, struct caller *c, const struct inode *dir,
 		return past_check(fs, c, dir, name, &past);
 	if (row->kind == TREE_POINT_LINK)
 		return past_link_resolve(fs, c, name, &past);
+	if (row->render == TREE_LABEL)
+		return check_label(fs, c, name);
 	if (tree_is_any(row) && row->kind != TREE_WATCH)
 		return find_id(fs, c, dir->row->kind, name, &unused);
 	return dir->row->kind == TREE_BACKUP
@@ -263,7 +281,7 @@ static int virtual_list(
 		/* A program that reads every listed file would hang in a watch,
 		 * and copy the store again for each point. */
 		if (row->kind == TREE_WATCH || row->kind == TREE_POINT ||
-		    row->kind == TREE_POINT_LINK)
+		    row->kind == TREE_POINT_LINK || row->render == TREE_LABEL)
 			continue;
 		if (tree_is_any(row))
 			err = list_ids(fs, c, dir, row, out);
@@ -321,8 +339,10 @@ static int file_getattr(
 	struct caller quick = *c;
 	int err = virtual_getattr(fs, c, n, out);
 
-	if (err || tree_is_slow(n->row)) { /* ls must not verify backups */
-		set_size(&out->st, RENDER_SLOW_SIZE);
+	/* ls must not verify backups. */
+	if (err || tree_is_slow(n->row) || n->row->render == TREE_CHECKSUM) {
+		set_size(&out->st,
+		    tree_is_slow(n->row) ? RENDER_SLOW_SIZE : CHECKSUM_SIZE);
 		return err;
 	}
 	quick.only_looks = true;

@@ -44,7 +44,7 @@ cp "$b/$id/data" "$work/data"
 curl -s --unix-socket "$TALLY_SOCKET" "http://tally/db/api/v1/backups/$id/data" >"$work/data2"
 expect_same "$work/data" "$work/data2"
 tar tf "$b/latest/data" >"$work/list"
-grep -q manifest.json "$work/list" || fail "tar t: $(cat "$work/list")"
+grep -qx "$id/manifest" "$work/list" || fail "tar t: $(cat "$work/list")"
 dd if="$b/$id/data" of="$work/part" bs=1000 skip=7 count=3 status=none
 expect_same "$work/part" <(dd if="$work/data" bs=1000 skip=7 count=3 status=none)
 tail -c 100 "$b/$id/data" | cmp - <(tail -c 100 "$work/data") || fail "tail of data"
@@ -71,6 +71,25 @@ fourth=$(jq -r .id <<<"$line")
 exec 3>&-
 is_complete() { [ "$(jq -r .state "$b/$fourth/status")" = complete ]; }
 wait_for is_complete
+
+# --- labels are links, and the data of an incremental backup is self-contained
+[ "$(readlink "$b/nightly")" = "$id" ] || fail "a label does not link to its backup"
+[ "$(readlink "$b/with \"quotes\"")" = "$second" ] || fail "a label with special characters"
+[ ! -e "$b/unknown" ] || fail "an unknown label exists"
+echo changed >"$k/d/1"
+echo '{"label":"delta","incremental":true}' >"$b/new"
+delta=$(readlink "$b/delta")
+echo '{"tenant":"default"}' >"$b/new"
+[ "$(readlink "$b/latest")" = "$delta" ] || fail "latest is the backup of one tenant"
+mkdir "$work/copies"
+cp -r "$b/delta/" "$work/copies"
+(cd "$work/copies/delta" && sha256sum --strict -c sha256sum) || fail "sha256sum of an increment"
+tally restore --from "$work/copies/delta/data" --data-dir "$work/restored"
+"$top_srcdir/contrib/cron/offsite-backup" "$mnt" "$work/copies" 1
+tally restore --from "$work"/copies/*.backup --data-dir "$work/offsite"
+find "$b" -mindepth 1 -path "$b/2*" ! -path "$b/$id*" ! -path "$b/$second*" ! -path "$b/$third*" \
+	! -path "$b/$fourth*" -delete
+[ ! -e "$b/$delta" ] || fail "find -delete"
 
 # --- a backup continues when the writer is killed
 head -c 1048576 /dev/urandom >"$work/mib"

@@ -143,7 +143,7 @@ tr -d / <there | sort -u >there2
 [ -s said ] || fail "README"
 grep -vxF -f said there2 && fail "README does not name these"
 # Streams and past states are found by lookup and are not listed.
-grep -vxF -f there2 said | grep -vxE 'keys|(watch|events)\*|(backups\*tree|history\*)(keys|blobs)?|history\*-ago' &&
+grep -vxF -f there2 said | grep -vxE 'keys|(watch|events)\*|(backups\*tree|history\*)(keys|blobs)?|history\*-ago|backups\*-label' &&
 	fail "README names these"
 stop_mount
 echo "$checked checks"

@@ -64,7 +64,7 @@ equivalent 'backup_mgr.delete_backup(&backup_id)' '`tally backup delete`' '^seco
 verify() {
 	local id
 	id=$(tally backup new) && tally backup verify "$id" || return
-	printf rot | dd of="$daemon_dir/data/backups/$id/data" bs=1 seek=40 conv=notrunc status=none
+	printf rot | dd of="$(find "$daemon_dir/data/backups" -path '*/chunks/*' -type f | head -n 1)" bs=1 seek=40 conv=notrunc status=none
 	! tally backup verify "$id" && tally backup list
 }
 equivalent 'backup_mgr.verify_backup(backup_id)' '`tally backup verify`' 'Z-[0-9]+ +corrupt ' 'with_settings "{}" verify'

@@ -85,8 +85,8 @@ equivalent 'rsync -av --link-dest storage/ backup/' '`tally backup new --increme
 equivalent 'test-backup-restore.sh' '`tally backup drill`' '^done$' 'tally --json backup drill | jq -r .state'
 encrypted_backup() {
 	local file
-	tally set plain visible-text && file=$daemon_dir/data/backups/$(tally backup new)/data || return
-	! grep -q visible-text "$file" && ! tar -tf "$file" && tally backup verify latest
+	tally set plain visible-text && tally backup download "$(tally backup new)" "$work/sealed" || return
+	! grep -rq visible-text "$work/sealed" "$daemon_dir/data/backups" && tally backup verify latest
 }
 (umask 077 && openssl rand -hex 32 >"$work/backup.key")
 partial 'SQLCipher: PRAGMA key' 'backups and the archive can be encrypted; the data directory needs dm-crypt' '^ok$' \

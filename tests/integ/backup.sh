@@ -16,11 +16,13 @@ has_many() {
 	[ "$(tally ls -r slot/ --limit 300 | wc -l)" -ge 200 ]
 }
 
-# Create a backup; sets $id and $data and writes $work/manifest.
+# Create a backup; sets $id, and writes $data and $work/manifest.
 take() {
 	expect_status 0 tally backup new "$1"
 	id=$(cat "$work/out")
-	data=$work/a/data/backups/$id/data
+	data=$work/data
+	tally backup download "$id" "$data.$id"
+	mv "$data.$id" "$data"
 	tally --json backup show "$id" >"$work/manifest"
 }
 
@@ -64,7 +66,7 @@ test_archive() {
 	wait_for nothing_expires
 	take quiet
 	expect_status 0 tar tf "$data"
-	grep -qx manifest.json "$work/out" || fail "tar sees $(cat "$work/out")"
+	grep -qx "$id/manifest" "$work/out" || fail "tar sees $(cat "$work/out")"
 	mkdir "$work/x"
 	tar xf "$data" -C "$work/x"
 	while read -r f; do
@@ -78,6 +80,8 @@ test_archive() {
 		"http://tally/db/api/v1/backups/latest/data"
 	tail -c +101 "$data" | head -c 100 | cmp - "$work/piece" ||
 		fail "a range of data differs"
+	[ "$(field sha256 "$work/manifest")  -" = "$(sha256sum <"$data")" ] ||
+		fail "the checksum differs from the manifest"
 	[ "$(field size "$work/manifest")" -eq "$(stat -c %s "$data")" ] ||
 		fail "size differs from the manifest"
 	[ "$(field state_hash "$work/manifest")" = "$(state_hash)" ] ||
@@ -124,8 +128,8 @@ test_restore() {
 	start_daemon "$work/a"
 }
 
-# expect_corrupt PART COMMAND...: after COMMAND modifies a copy, restore and
-# verify must fail and name PART.
+# expect_corrupt PART COMMAND...: after COMMAND modifies a copy, a restore must
+# fail and name PART.
 expect_corrupt() {
 	corrupt_part=$1
 	shift
@@ -135,9 +139,6 @@ expect_corrupt() {
 		--data-dir "$work/never"
 	expect_err "$corrupt_part"
 	[ ! -e "$work/never/state" ] || fail "a corrupt backup was restored"
-	cp "$work/corrupt" "$data"
-	expect_status 1 tally backup verify "$id"
-	expect_err "$corrupt_part"
 }
 
 # flip OFFSET FILE: invert one bit.
@@ -157,19 +158,21 @@ cut() {
 
 test_corruption() {
 	size=$(stat -c %s "$work/copy")
-	python3 -c 'import json, sys
-for p in json.load(open(sys.argv[1]))["parts"]:
-    print(p["name"], p["offset"] + p["length"] // 2)' "$work/manifest" \
-		>"$work/parts"
-	[ -s "$work/parts" ] || fail "no parts in the manifest"
-	while read -r name middle; do
-		expect_corrupt "$name" flip "$middle"
+	python3 -c 'import sys, tarfile
+for m in tarfile.open(sys.argv[1]):
+    print(m.name, m.offset_data, m.size // 2)' "$work/copy" >"$work/parts"
+	[ "$(wc -l <"$work/parts")" -ge 3 ] || fail "too few members: $(cat "$work/parts")"
+	while read -r name start middle; do
+		expect_corrupt "$name" flip $((start + middle))
+		flip "$middle" "$work/a/data/backups/$name"
+		expect_status 1 tally backup verify "$id"
+		expect_err "$name"
+		flip "$middle" "$work/a/data/backups/$name"
+		expect_status 0 tally backup verify "$id"
 	done <"$work/parts"
 	expect_corrupt . cut $((size / 2))
 	expect_corrupt . cut $((size - 1))
 	expect_corrupt . cut 0
-	cp "$work/copy" "$data"
-	expect_status 0 tally backup verify "$id"
 }
 
 is_held() {
@@ -227,7 +230,7 @@ test_has_the_latest() {
 }
 
 backup_began() {
-	[ -n "$(find "$work/a/data/backups" -maxdepth 1 -name '.tmp-*')" ]
+	tally --json backup list | grep -q '"state":"running","label":"","entries_done":[1-9]'
 }
 
 # An interrupted backup is never listed as complete.

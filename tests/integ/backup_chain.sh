@@ -40,8 +40,9 @@ make_chain() {
 	tally blob put copy "$work/large"
 	middle=$(tally backup new --incremental second)
 	contents >"$work/at-middle"
-	expect_same "$(manifest "$middle" '[.parent, .size < 10000] | join(" ")')" "$full true"
-	tar tf "$dir/$middle/data" | grep -qx manifest.json
+	expect_same "$(manifest "$middle" '[.parent, .added_bytes < 10000, .size > 5000000] | join(" ")')" \
+		"$full true true"
+	expect_same "$(data_of "$middle" | wc -c)" "$(manifest "$middle" .size)"
 
 	tally set deleted again
 	echo small | tally blob put small -
@@ -65,18 +66,27 @@ restores_to() {
 test_sources() {
 	restores_to middle --from "$dir/$middle/data"
 	restores_to last --from latest
-	restores_to full --from - <"$dir/$full/data"
-	for source in "$last" "$dir/$last" "$dir/" "$dir/latest" "$work/a/data"; do
+	data_of second >"$work/copy"
+	restores_to middle --from - <"$work/copy"
+	for source in "$last" third "$dir/$last" "$dir/" "$dir/latest" "$work/a/data"; do
 		rm -rf "$work/volume"
 		mkdir -p "$work/volume/lost+found"
 		expect_status 0 tally --json restore --from "$source" -D "$work/volume"
 		expect_same "$(jq -r .state_hash "$work/out")" "$(manifest "$last" .state_hash)"
 	done
 	expect_status 0 tally doctor -D "$work/volume"
-	refuses_restore "parent $middle is missing" --from - <"$dir/$last/data"
 	refuses_restore 'standard input' --from - </dev/null
 	mkdir "$work/empty"
 	refuses_restore 'holds no backups' --from "$work/empty"
+}
+
+# A client that resumes a download must not get a part of another backup.
+test_if_range() {
+	data_of latest -r 0-9 -D "$work/headers" -o /dev/null
+	grep -qi "^etag: \"$last\"" "$work/headers"
+	grep -qi '^content-type: application/x-tar' "$work/headers"
+	expect_same "$(data_of latest -r 10-19 -H "If-Range: \"$last\"" | wc -c)" 10
+	expect_same "$(data_of latest -r 10-19 -H "If-Range: \"$middle\"" | wc -c)" "$(manifest "$last" .size)"
 }
 
 test_filters() {
@@ -95,63 +105,74 @@ test_filters() {
 
 test_tenant_backups() {
 	expect_status 1 tally backup new -t nobody
+	before=$(metric tally_backup_last_success_timestamp_seconds)
 	base=$(tally backup new -t shop --incremental)
 	tally -t shop set cart pears
 	next=$(tally backup new -t shop --incremental)
 	expect_same "$(manifest "$next" '[.tenant, .parent] | join(" ")')" "shop $base"
-	if tar xOf "$dir/$base/data" | grep -aq 'app/a\|other'; then
-		fail "the backup of one tenant contains another"
-	fi
+	expect_same "$(metric tally_backup_last_success_timestamp_seconds)" "$before"
+	expect_same "$(manifest latest .id)" "$last"
+	expect_same "$(tally --json -t shop backup show latest | jq -r .id)" "$next"
+	tally backup delete "$base"
 	start_restored --from "$next"
 	expect_same "$(contents -t shop)$(contents)" cart=pears
 	stop_restored
 	# Without -t, a directory stands for its newest backup of all tenants.
 	restores_to last --from "$dir"
-	expect_status 1 tally backup delete "$base"
-	expect_err "$next depends on"
 	tally backup delete "$next"
-	tally backup delete "$base"
 }
 
 test_drill_and_marks() {
 	expect_status 0 tally backup drill
 	grep -q "$last" "$work/out"
-	[ -z "$(find "$dir" -name '.drill-*')" ] || fail "the drill left files"
-	flip "$dir/$middle/data"
+	[ ! -e "$work/a/data/drill.tmp" ] || fail "the drill left files"
+	expect_status 1 tally backup drill mistyped
+	lacks_alarm drill_failed
+	chunk=$(added_chunk "$middle" "$full")
+	flip "$dir/$chunk"
 	expect_status 1 tally backup drill
-	expect_err "$middle/data.*corrupt"
-	expect_same "$(listed .state)" complete,corrupt,corrupt
+	expect_err "$chunk.*corrupt"
+	wait_for is_listed .state complete,corrupt,corrupt
 	wait_for has_alarm backup_corrupt
+	has_alarm drill_failed
+	expect_status 0 tally backup show latest
+	expect_err "warning: .*$last"
 	refuses_restore corrupt --from "$dir/$last"
 	restores_to full --from "$dir"
 
 	before=$(metric tally_backup_last_success_timestamp_seconds)
 	kill_daemon
+	mkdir "$work/a/data/drill.tmp"
 	start_daemon "$work/a"
+	has_alarm drill_failed
 	wait_for has_alarm backup_corrupt
 	expect_same "$(metric tally_backup_last_success_timestamp_seconds)" "$before"
 	expect_same "$(metric 'tally_backup_total{result="ok"}')" 5
 	expect_same "$(metric 'tally_backup_drills_total{result="ok"}')" 1
-	expect_same "$(metric 'tally_backup_drills_total{result="failed"}')" 1
+	expect_same "$(metric 'tally_backup_drills_total{result="failed"}')" 2
 
-	flip "$dir/$middle/data"
+	flip "$dir/$chunk"
 	expect_status 0 tally backup verify "$last"
-	expect_same "$(listed .state)" complete,complete,complete
+	wait_for is_listed .state complete,complete,complete
 	wait_for lacks_alarm backup_corrupt
+	expect_status 0 tally backup drill third
+	lacks_alarm drill_failed
 }
 
 test_corrupt_parent() {
-	flip "$dir/$full/data"
+	rm "$dir/$chunk"
+	expect_status 1 tally backup verify "$last"
 	fresh=$(tally backup new --incremental fresh)
 	expect_same "$(manifest "$fresh" .parent)" null
-	expect_same "$(listed .state)" corrupt,corrupt,corrupt,complete
+	expect_same "$(listed .state)" complete,corrupt,corrupt,complete
 }
 
 test_retention() {
 	restart 'keep: 1'
 	tally backup new --incremental child
-	expect_same "$(listed .label)" fresh,child
+	expect_same "$(listed .label)" child
 	wait_for lacks_alarm backup_corrupt
+	restores_to last --from child
 	tally backup new -t shop tenant
 	tally backup new whole
 	expect_same "$(listed .label)" tenant,whole
@@ -159,6 +180,8 @@ test_retention() {
 
 # test_encryption SETTING OPTION
 test_encryption() {
+	rm -r "$dir"
+	tally backup accept
 	head -c 32 /dev/urandom | base64 >"$work/right"
 	head -c 32 /dev/urandom | base64 >"$work/wrong"
 	restart "$1: $work/right, compression: 0"
@@ -167,6 +190,7 @@ test_encryption() {
 	tally set app/secret "confidential $1"
 	id=$(tally backup new --incremental)
 	expect_same "$(manifest "$id" .incremental)" true
+	expect_status 0 tally backup drill
 	if grep -raq 'confidential\|app/secret' "$dir"; then
 		fail "an encrypted backup contains plaintext"
 	fi
@@ -178,7 +202,10 @@ test_encryption() {
 	# A wrong key is not corruption.
 	restart "$1: $work/wrong"
 	expect_status 1 tally backup verify "$id"
-	expect_same "$(manifest "$id" .state)" complete
+	expect_same "$(manifest "$id" .state)" unreadable
+	restart "$1: $work/wrong, old_key_files: $work/right"
+	expect_status 0 tally backup verify "$id"
+	expect_same "$(manifest "$(tally backup new --incremental)" .parent)" null
 }
 
 test_compression_and_rate_limit() {
@@ -186,19 +213,47 @@ test_compression_and_rate_limit() {
 	restart 'compression: 19'
 	expect_same "$(manifest "$(tally backup new -t text)" '.size < 10000')" true
 	restart 'compression: 0, rate_limit: 500K'
+	yes compressible | head -c 500001 | tally -t text set k -
+	start=$(date +%s%N)
 	id=$(tally backup new -t text)
+	[ $(($(date +%s%N) - start)) -ge 900000000 ] || fail "the rate limit was ignored"
 	expect_same "$(manifest "$id" '.size > 500000')" true
-	tar tf "$dir/$id/data" >/dev/null
-	expect_same "$(metric tally_backup_last_duration_seconds | jq '. >= 0.9')" true
+	if data_of "$id" | grep -aq 'app/secret'; then
+		fail "the backup of one tenant contains another"
+	fi
+	expect_same "$(data_of "$id" | grep -ac '^compressible$' | jq '. > 0')" true
 	# Shutdown does not wait for a slow backup.
 	restart 'rate_limit: 1'
 	tally backup new --async
 	stop_daemon
 }
 
+test_drill_restores_the_archive() {
+	TALLY_ARCHIVE_ENABLED=yes start_daemon "$work/b"
+	tally set k one
+	revision=$(tally --json backup drill | jq .archive_revision)
+	tally backup new
+	tally set k two
+	expect_status 0 tally --json backup drill
+	expect_same "$(jq .archive_revision "$work/out")" $((revision + 1))
+	grep -q 'verified backup .*verified the archive' "$work/out"
+	stop_daemon
+}
+
+test_unusable_location() {
+	: >"$work/file"
+	TALLY_BACKUP_DIR=$work/file/backups start_daemon "$work/c"
+	tally set k v
+	expect_status 1 tally backup new
+	expect_err 'Not a directory'
+	rm "$work/file"
+	expect_status 0 tally backup new
+	stop_daemon
+}
+
 test_settings_are_checked() {
 	for setting in 'schedule: often' 'schedule: 0 0 30 2 *' 's3: /tmp' \
-		'key_file: /nonexistent' 'dir: "s3://bucket"'; do
+		'key_file: /nonexistent' 'old_key_files: /nonexistent' 'dir: "s3://bucket"'; do
 		echo "backup: {$setting}" >"$work/conf.yaml"
 		expect_status 2 tallyd -D "$work/a/data" -c "$work/conf.yaml" --check-config
 		expect_err "backup.${setting%%:*}"
@@ -208,6 +263,7 @@ test_settings_are_checked() {
 start_daemon "$work/a"
 make_chain
 test_sources
+test_if_range
 test_filters
 test_tenant_backups
 test_drill_and_marks
@@ -216,4 +272,6 @@ test_retention
 test_encryption key_file --key-file
 test_encryption passphrase_file --passphrase-file
 test_compression_and_rate_limit
+test_drill_restores_the_archive
+test_unusable_location
 test_settings_are_checked

@@ -1,7 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Three nodes present one catalog of backups, and run one schedule across the
-# loss of the leader.
+# Three nodes present one catalog of backups, and the schedule serves each
+# location once, whether they share it or not.
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
@@ -66,17 +66,28 @@ test_catalog() {
 	expect_same "$(listed .location)" n1,n1,n2
 	expect_same "$(listed .parent)" "null,$full,null"
 	expect_same "$(manifest latest .id)" "$other"
-	curl -sSf --unix-socket "$TALLY_SOCKET" "http://tally/db/api/v1/backups/$full/data" |
-		cmp - "$work/n1/data/backups/$full/data"
+	data_of one >"$work/copy"
+	TALLY_SOCKET=$work/n1/sock data_of "$full" | cmp - "$work/copy"
 	expect_status 0 tally backup drill "$child"
 	start_restored --from "$child"
 	expect_same "$(tally get k)" changed
 	stop_restored
-	expect_status 1 tally backup delete "$full"
+}
+
+test_latest_is_not_guessed() {
+	use 2
+	stop_daemon
+	use 3
+	expect_status 1 tally backup show latest
+	expect_err n2
+	tally --json backup list | jq -e '.latest == null and .latest_error != null'
+	expect_status 0 tally backup show "$child"
+	launch 2
+	wait_for sees_everything
 }
 
 test_remote_mark() {
-	flip "$work/n2/data/backups/$other/data"
+	flip "$work/n2/data/backups/$(added_chunk "$other")"
 	expect_status 1 tally backup verify "$other"
 	expect_same "$(listed .state)" complete,complete,corrupt
 	wait_for has_alarm backup_corrupt
@@ -95,57 +106,80 @@ test_simultaneous_backups() {
 	expect_same "$(listed 'select(.label == "same") | .state')" complete,complete,complete
 }
 
-# Print the periods in which the scheduled backups were started.
+# periods LOCATION: print those in which its scheduled backups were started.
 periods() {
 	tally --json backup list | jq ".backups[] | select(.label == \"scheduled\" and .state == \"complete\") |
-		.created | sub(\"[.].*\"; \"Z\") | fromdate / $interval | floor"
+		select(.location | test(\"$1\")) | .created | sub(\"[.].*\"; \"Z\") | fromdate / $interval | floor"
 }
 
-# has_runs N: at least N scheduled backups are reachable.
+# has_runs LOCATION N: it has at least N scheduled backups.
 has_runs() {
-	[ "$(periods | wc -l)" -ge "$1" ]
+	[ "$(periods "$1" | wc -l)" -ge "$2" ]
 }
 
-# The leader has recorded its last run, and has not begun the next.
-is_between_runs() {
-	has_runs 3 && ! listed .state | grep -q running &&
-		[ "$(($(date +%s) % interval))" -eq 1 ]
+test_schedule_with_local_directories() {
+	for n in 1 2 3; do
+		wait_for has_runs "n$n" 2
+		expect_same "$(periods "n$n" | uniq -d)" ''
+	done
+	listed 'select(.label == "scheduled") | .incremental' | grep -q 'true' ||
+		fail "full_every was not applied: $(tally backup list)"
 }
 
-test_schedule() {
-	wait_for is_between_runs
+test_schedule_with_a_shared_directory() {
+	wait_for has_runs . 2
 	old=$(tally --json status | jq -r '.leader_name | ltrimstr("n")')
 	use "$old"
 	kill_daemon
 	use $((old % 3 + 1))
-	wait_for has_runs $(($(periods | wc -l) + 2))
+	wait_for has_runs . $(($(periods . | wc -l) + 2))
 	expect_same "$(tally --json backup list | jq -r '.unreachable[]')" "n$old"
 	launch "$old"
 	wait_for sees_everything
-	expect_same "$(periods | sort | uniq -d)" ''
-	listed 'select(.label == "scheduled") | .incremental' | grep -q 'true,null' ||
-		fail "full_every was not applied: $(tally backup list)"
+	expect_same "$(periods . | sort | uniq -d)" ''
 }
 
-has_one_backup() {
-	[ "$(listed .label)" = last ]
+# Each voter gets a first backup without waiting for the schedule.
+test_first_backup() {
+	wait_for is_listed '.state' complete,complete,complete
+	expect_same "$(listed .location | tr , '\n' | sort | xargs)" 'n1 n2 n3'
 }
 
+# The limit applies to each location separately.
 test_retention() {
+	use 1
 	tally backup new last
-	wait_for has_one_backup
-	expect_same "$(find "$work"/n?/data/backups -name data -type f | wc -l)" 1
+	expect_same "$(listed .label)" scheduled,scheduled,last
+}
+
+# A client may poll another node than the one that takes its backup.
+test_progress_on_another_node() {
+	head -c 3000000 /dev/urandom | tally blob put slow -
+	id=$(tally backup new --async slow)
+	use 2
+	curl -sSf --unix-socket "$TALLY_SOCKET" "http://tally/db/api/v1/backups/$id/status" |
+		jq -e '.state == "running"'
+	expect_status 1 tally backup delete "$id"
+	expect_err 'still running'
 }
 
 make_secret
 start_all ''
 test_catalog
+test_latest_is_not_guessed
 test_remote_mark
 test_simultaneous_backups
 stop_all
 start_all "schedule: ${interval}s, full_every: 2"
-test_schedule
+test_schedule_with_local_directories
+tally blob delete large
 stop_all
-start_all 'max_age: 1'
+start_all "schedule: ${interval}s, dir: $work/shared"
+test_schedule_with_a_shared_directory
+stop_all
+rm -r "$work"/n?/data/backups
+start_all 'schedule: 3650d, keep: 1, rate_limit: 100K'
+test_first_backup
 test_retention
+test_progress_on_another_node
 stop_all

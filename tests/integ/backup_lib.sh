@@ -13,6 +13,11 @@ listed() {
 	tally --json backup list | jq -r "[.backups[] | $1 | tostring] | join(\",\")"
 }
 
+# is_listed FILTER EXPECTED
+is_listed() {
+	[ "$(listed "$1")" = "$2" ]
+}
+
 # expect_same ACTUAL EXPECTED
 expect_same() {
 	[ "$1" = "$2" ] || fail "got '$1', expected '$2'"
@@ -31,7 +36,7 @@ lacks_alarm() {
 	tally --json status | jq -e --arg kind "$1" '.alarm_details | all(.kind != $kind)'
 }
 
-# flip FILE: invert a bit in the first part of a backup.
+# flip FILE: invert a bit near the start of a file.
 flip() {
 	python3 -c 'import sys
 f = open(sys.argv[1], "r+b")
@@ -39,6 +44,19 @@ f.seek(20)
 b = f.read(1)[0]
 f.seek(20)
 f.write(bytes([b ^ 0x40]))' "$1"
+}
+
+# data_of NAME [OPTION...]: print the data file of a backup.
+data_of() {
+	data_name=$1
+	shift
+	curl -sSf --unix-socket "$TALLY_SOCKET" "$@" "http://tally/db/api/v1/backups/$data_name/data"
+}
+
+# added_chunk ID [PARENT]: name a chunk that a backup needs and its parent lacks.
+added_chunk() {
+	{ [ $# -lt 2 ] || data_of "$2" | tar t; } >"${work:?}/inherited"
+	data_of "$1" | tar t | grep /chunks/ | grep -vxFf "$work/inherited" | tail -n 1
 }
 
 # contents [OPTION...]: print every key with its value.

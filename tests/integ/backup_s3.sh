@@ -29,14 +29,20 @@ has_finished() {
 	[ "$(state_of "$1")" != running ]
 }
 
-is_uploading() {
-	[ -n "$(find "$work/minio/data/.minio.sys/multipart" -name 'part.1')" ]
+count_chunks() {
+	find "$work/minio/data/tally" -path '*/chunks/*' -name xl.meta | wc -l
 }
 
-# Start a backup, and kill the server once it has stored the first part. The
+is_uploading() {
+	[ "$(count_chunks)" -gt "$chunks" ]
+}
+
+# Start a backup, and kill the server once it has stored a new chunk. The
 # daemon is paused meanwhile, so that the upload cannot finish.
 interrupt_upload() {
-	rm -rf "$work/minio/data/.minio.sys/multipart/"*
+	head -c 8000000 /dev/urandom >"$work/large"
+	tally blob put large "$work/large"
+	chunks=$(count_chunks)
 	id=$(tally backup new --async "$1")
 	wait_for is_uploading
 	kill -STOP "$daemon_pid"
@@ -51,16 +57,14 @@ test_chain() {
 	child=$(tally backup new --incremental child)
 	expect_same "$(listed .location)" "$url,$url"
 	expect_same "$(manifest "$child" .parent)" "$full"
-	expect_same "$(ls "$work/a/data/backups")" ''
+	[ ! -e "$work/a/data/backups" ] || fail "the backup used the local directory"
 	expect_status 0 tally backup verify "$child"
 	expect_status 0 tally backup drill
-	curl -sSf --unix-socket "$TALLY_SOCKET" -o "$work/copy" "http://tally/db/api/v1/backups/$full/data"
-	s3_curl "tally/site/one/$full/data" | cmp - "$work/copy"
+	data_of "$full" | tar xO "$full/manifest" >"$work/copy"
+	s3_curl "tally/site/one/$full/manifest" | cmp - "$work/copy"
 	start_restored --from "$url/$full" --key-file "$work/key"
 	expect_same "$(tally get k)" one
 	stop_restored
-	head -c 20000000 /dev/urandom >"$work/large"
-	tally blob put large "$work/large"
 }
 
 test_outage() {
@@ -80,11 +84,11 @@ test_brief_outage() {
 	start_minio
 	wait_for has_finished "$id"
 	expect_same "$(state_of "$id")" complete
-	expect_same "$(listed .label)" full,child,resumed
+	expect_same "$(listed .label)" child,resumed
 	tally set k four
 	tally backup new --incremental last
 	expect_same "$(listed .label)" resumed,last
-	if s3_curl "tally/site/one/$full/data" -I >/dev/null 2>&1; then
+	if s3_curl "tally/site/one/$full/manifest" -I >/dev/null 2>&1; then
 		fail "an expired backup is still in the bucket"
 	fi
 }
@@ -97,6 +101,20 @@ test_rebuild() {
 	expect_same "$(tally get k)" four
 	tally blob get large | cmp - "$work/large"
 	stop_restored
+}
+
+test_backups_from_before_s3() {
+	start_daemon "$work/b"
+	tally set k local
+	tally backup new local
+	stop_daemon
+	TALLY_BACKUP_S3=s3://tally/moved start_daemon "$work/b"
+	tally set k remote
+	tally backup new remote
+	expect_same "$(listed .label)" local,remote
+	tally restore --from local --yes
+	expect_same "$(tally get k)" local
+	stop_daemon
 }
 
 test_failed_schedule() {
@@ -118,5 +136,6 @@ start 100 'rate_limit: 4M'
 test_brief_outage
 stop_daemon
 test_rebuild
+test_backups_from_before_s3
 test_failed_schedule
 stop_daemon

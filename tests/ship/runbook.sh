@@ -11,9 +11,7 @@ new_machine() {
 	create_machine "$1"
 	configure_apt "db$1"
 	runbook "db$1" install
-	# A person is slower than the backup schedule, whose first entry must not
-	# prevent the node from joining.
-	eventually reports "db$1" '.ready and .store.entries == 1' status
+	eventually reports "db$1" '.ready and .store.entries == 0' status
 }
 
 destroy() {

@@ -47,10 +47,10 @@ db mkdir /srv/unit
 db systemctl enable --now tallyfs@srv-unit
 expect hello db cat /srv/unit/keys/greeting
 
-step "the drill is scheduled, fails without a backup, and restores one"
+step "the drill is scheduled, and restores the archive and a backup"
 expect active db systemctl is-active tally-drill.timer
 db systemctl list-timers tally-drill.timer | grep '^Sun .*tally-drill.service'
-expect_status 1 db systemctl start tally-drill.service
+db systemctl start tally-drill.service
 db tally backup new first
 db systemctl start tally-drill.service
 db grep -E '^tally_backup_drill_last_success_timestamp_seconds [1-9]' /srv/tally/metrics/prometheus

@@ -58,6 +58,7 @@ check_PROGRAMS += \
 	tests/unit/daemon/http/test_multipart \
 	tests/unit/daemon/metrics/test_metrics \
 	tests/unit/daemon/metrics/test_usage \
+	tests/unit/daemon/recovery/test_remote \
 	tests/unit/daemon/repair/test_record_policy \
 	tests/unit/daemon/safety/test_policies \
 	tests/unit/daemon/safety/test_safety \

@@ -20,15 +20,16 @@ function showRanges({ranges}) {
       code(`tally restore --time ${ranges.at(-1).to} --dry-run`))];
 }
 
-function showBackups({backups, unreachable = []}) {
+function showBackups({backups, unreachable = [], warning, latest_error: refusal}) {
   return [
     unreachable.length > 0 && h('p.error', {}, `The backups on ${unreachable.join(', ')} are not listed, because it is unreachable.`),
+    (refusal ?? warning) && h('p.error', {}, refusal ?? warning),
     !backups.length ? empty('No backups yet', 'Choose “Back up now”, or set ', code('backup.schedule'), ' in tally.yaml.')
-      : table(['Backup', 'Label', 'State', 'Created', 'Type', '>Entries', '>Size', 'Location'], [...backups].reverse().map(b => {
+      : table(['Backup', 'Label', 'State', 'Created', 'Type', '>Entries', '>Size', '>Added', 'Location'], [...backups].reverse().map(b => {
         const isKnown = b.size !== undefined;
         return [code(b.id), h('span.name', {}, visible(b.label ?? '')), [badge(STATES[b.state] ?? 'bad', b.state), b.error && ' ' + b.error],
           time(b.created), isKnown && [b.parent ? 'incremental' : 'full', b.encrypted && ', encrypted', b.tenant && `, tenant ${b.tenant}`],
-          isKnown && count(b.entries), isKnown && bytes(b.size), b.location];
+          isKnown && count(b.entries), isKnown && bytes(b.size), isKnown && bytes(b.added_bytes), b.location];
       }))];
 }
 
@@ -42,7 +43,7 @@ function open(root) {
   // These requests read every location, so they are not polled.
   function refresh() {
     json(V1 + 'archive/ranges', LIST_TIMEOUT).then(showRanges, error => error.code !== 'TALLY_ENOTSUP' ? failure(error)
-      : empty('Only the backups below can be restored', 'To restore any point in time, set ', code('archive.dir'), ' or ', code('archive.s3'), '.'))
+      : empty('Only the backups below can be restored', 'To restore any point in time, set ', code('archive.enabled'), '.'))
       .then(content => update(ranges, content));
     json(V1 + 'backups', LIST_TIMEOUT).then(showBackups, failure).then(content => update(list, content));
   }

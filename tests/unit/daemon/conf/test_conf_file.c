@@ -48,7 +48,7 @@ static void check_own(const struct conf *c)
 static bool needs_resources(int id)
 {
 	return id == CONF_TLS_CERT || id == CONF_TLS_KEY ||
-	       id == CONF_BACKUP_KEY_FILE ||
+	       id == CONF_BACKUP_KEY_FILE || id == CONF_BACKUP_OLD_KEY_FILES ||
 	       id == CONF_BACKUP_PASSPHRASE_FILE || id == CONF_BACKUP_S3 ||
 	       id == CONF_ARCHIVE_S3 || id == CONF_BLOBS_S3 ||
 	       id == CONF_BLOBS_KEY_FILE;
@@ -150,6 +150,7 @@ START_TEST(a_file_sets_every_field)
 		  "pid_file: /pid\n"
 		  "tracing: {endpoint: 'http://t:4318', sample_percent: 7}\n"
 		  "backup:\n"
+		  "  allow_plaintext: yes\n"
 		  "  dir: /b\n"
 		  "  keep: 3\n"
 		  "  group: \"0\"\n"
@@ -160,6 +161,7 @@ START_TEST(a_file_sets_every_field)
 		  "  rate_limit: 1M\n"
 		  "s3: {endpoint: 'http://s3.example.org', region: r}\n"
 		  "archive:\n"
+		  "  enabled: yes\n"
 		  "  dir: /a\n"
 		  "  max_age: 2h\n"
 		  "  max_bytes: 3G\n"
