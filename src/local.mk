@@ -62,22 +62,8 @@ libcore_a_SOURCES = \
 	src/audit/audit_read.c \
 	src/audit/audit_read.h \
 	src/audit/audit_verify.c \
-	src/backup/archive_read.c \
-	src/backup/archive_read.h \
-	src/backup/blobs.c \
-	src/backup/blobs.h \
-	src/backup/chain.c \
-	src/backup/chain.h \
-	src/backup/db.c \
-	src/backup/db.h \
-	src/backup/index.c \
-	src/backup/index.h \
 	src/backup/io.c \
 	src/backup/io.h \
-	src/backup/manifest.c \
-	src/backup/manifest.h \
-	src/backup/part.c \
-	src/backup/part.h \
 	src/blob/cache.c \
 	src/blob/cache.h \
 	src/blob/chunk.c \
@@ -157,6 +143,8 @@ libcore_a_SOURCES = \
 	src/repo/chunk.c \
 	src/repo/crypt.c \
 	src/repo/crypt.h \
+	src/repo/describe.c \
+	src/repo/describe.h \
 	src/repo/filter.c \
 	src/repo/filter.h \
 	src/repo/journal_writer.c \
@@ -165,7 +153,11 @@ libcore_a_SOURCES = \
 	src/repo/keeper.h \
 	src/repo/layer.c \
 	src/repo/layer.h \
+	src/repo/legacy.c \
 	src/repo/legacy.h \
+	src/repo/legacy_file.c \
+	src/repo/legacy_manifest.c \
+	src/repo/legacy_priv.h \
 	src/repo/lock.c \
 	src/repo/lock.h \
 	src/repo/manifest.c \
@@ -302,10 +294,10 @@ storage_ldadd = libcore.a libbase.a $(RAFT_LIBS) $(UV_LIBS) $(LMDB_LIBS) $(XXHAS
 libcli_a_SOURCES = \
 	src/cli/account.c \
 	src/cli/archive.c \
-	src/cli/archive.h \
 	src/cli/args.c \
 	src/cli/audit.c \
 	src/cli/backup.c \
+	src/cli/backup_status.c \
 	src/cli/bench.c \
 	src/cli/blob.c \
 	src/cli/bulk.h \
@@ -328,6 +320,8 @@ libcli_a_SOURCES = \
 	src/cli/job.c \
 	src/cli/list.c \
 	src/cli/loader.c \
+	src/cli/location.c \
+	src/cli/location.h \
 	src/cli/lock.c \
 	src/cli/loginfo.c \
 	src/cli/logs.c \

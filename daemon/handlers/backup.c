@@ -96,6 +96,11 @@ int handle_backup_list(struct request *r)
 	return backup_submit(r, &new_call(r, "latest", backups_list)->job);
 }
 
+int handle_backup_survey(struct request *r)
+{
+	return backup_submit(r, &new_call(r, "latest", backups_survey)->job);
+}
+
 int handle_backup_show(struct request *r, const struct backup_show_args *a)
 {
 	return backup_submit(r, &new_call(r, a->id, backups_show)->job);

@@ -13,7 +13,11 @@
 #include "daemon/metrics/metrics.h"
 #include "daemon/recovery/backup_peer.h"
 #include "daemon/recovery/upkeep.h"
+#include "daemon/util/cluster_clock.h"
+#include "repo/describe.h"
 #include "repo/snapshot.h"
+
+enum { SURVEY_FLUSH_MS = 2000 };
 
 /* What all reachable members have. */
 struct view {
@@ -213,6 +217,8 @@ int backups_list(const struct backup_request *r, struct json_writer *w)
 	int err = view_find(r, &v, &latest, &unused);
 
 	put_rows(&v, w);
+	json_str(w, "cluster_id",
+	    repo_cluster_hex(store_cluster_id(r->backups->host->opts.store)).s);
 	put_unreachable(&v.sites, w);
 	if (!err) {
 		json_str(w, "latest", latest.manifest.id);
@@ -223,6 +229,30 @@ int backups_list(const struct backup_request *r, struct json_writer *w)
 	if (err != TALLY_EINTR && v.sites.count)
 		err = 0;
 	view_close(&v);
+	return err;
+}
+
+int backups_survey(const struct backup_request *r, struct json_writer *w)
+{
+	struct host *h = r->backups->host;
+	const struct conf *conf = h->opts.conf;
+	struct site_list sites;
+	int err;
+
+	/* An archive that has fallen behind is described as it is. */
+	if (upkeep_flush_archive(h, SURVEY_FLUSH_MS, r->msg) == TALLY_EINTR)
+		return TALLY_EINTR;
+	err = sites_open(h, true, r->progress, &sites, r->msg);
+	if (!err)
+		err = describe_sites(sites.items, sites.count,
+		    &(struct describe_opts){.now_ns = cluster_clock_ns(),
+			.cluster = store_cluster_id(h->opts.store),
+			.is_daemon = true,
+			.key_file = conf->backup.key_file,
+			.passphrase_file = conf->backup.passphrase_file,
+			.old_key_files = conf->backup.old_key_files},
+		    w, r->msg);
+	sites_close(&sites);
 	return err;
 }
 

@@ -86,6 +86,8 @@ struct backup_request {
  * doc/API.md. The caller translates errors with location_error. */
 int backups_list(
     const struct backup_request *r, struct json_writer *w) TALLY_MUST_CHECK;
+int backups_survey(
+    const struct backup_request *r, struct json_writer *w) TALLY_MUST_CHECK;
 int backups_show(
     const struct backup_request *r, struct json_writer *w) TALLY_MUST_CHECK;
 int backups_status(

@@ -170,7 +170,8 @@ static void add_site(struct host *h, struct site_list *sites, size_t slot,
 	struct repo_site *s = &sites->items[sites->count++];
 
 	s->name = tally_strdup(name);
-	if (r && load_cached(h, slot, node_id, r, &s->catalog, NULL) == 0)
+	(void)tally_fail(&s->error, 0, "%s does not respond", name);
+	if (r && !load_cached(h, slot, node_id, r, &s->catalog, &s->error))
 		s->repo = r;
 	else
 		repo_close(r);

@@ -6,6 +6,8 @@
 
 #include <inttypes.h>
 
+#include "base/text.h"
+
 enum { LIST_BYTES_MAX = 16 << 20, SHOWN_PATH_MAX = 200 };
 
 static const struct {
@@ -205,18 +207,6 @@ int undo_explain(const struct cmd *cmd, const struct undo_summary *s,
 
 /* --- results */
 
-/* Append a word so that a shell reads it unchanged. */
-static void put_quoted(struct tally_buf *out, struct tally_bytes word)
-{
-	tally_buf_u8(out, '\'');
-	for (size_t i = 0; i < word.len; i++)
-		if (word.p[i] == '\'')
-			tally_buf_str(out, "'\\''");
-		else
-			tally_buf_u8(out, word.p[i]);
-	tally_buf_u8(out, '\'');
-}
-
 static void put_undo(const struct cmd *cmd, const struct undo_summary *s,
     uint64_t revision, const char *saved, struct json_writer *out)
 {
@@ -238,7 +228,7 @@ static void put_undo(const struct cmd *cmd, const struct undo_summary *s,
 		    (const char *)cmd->tenant.p);
 	if (text.len && !s->n[UNDO_F_IS_RECORDED] && cmd->key.len) {
 		tally_buf_str(&text, " --prefix ");
-		put_quoted(&text, cmd->key);
+		tally_shell_word(&text, cmd->key);
 	}
 	if (text.len) {
 		tally_buf_str(&text, " --yes");

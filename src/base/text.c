@@ -4,6 +4,7 @@
 
 #include "base/text.h"
 
+#include <ctype.h>
 #include <sodium.h>
 
 #include <string.h>
@@ -102,4 +103,20 @@ void tally_json_member(
 	struct json_writer w = {.buf = out, .depth = 1};
 
 	json_bytes(&w, name, value);
+}
+
+void tally_shell_word(struct tally_buf *out, struct tally_bytes word)
+{
+	bool is_plain = word.len > 0;
+
+	for (size_t i = 0; i < word.len; i++)
+		is_plain &= word.p[i] && word.p[i] < 0x80 &&
+			    (isalnum(word.p[i]) || strchr("-_./:", word.p[i]));
+	tally_buf_str(out, is_plain ? "" : "'");
+	for (size_t i = 0; i < word.len; i++)
+		if (word.p[i] == '\'')
+			tally_buf_str(out, "'\\''");
+		else
+			tally_buf_u8(out, word.p[i]);
+	tally_buf_str(out, is_plain ? "" : "'");
 }

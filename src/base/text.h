@@ -36,4 +36,7 @@ void tally_json_string(struct tally_buf *out, struct tally_bytes s);
 void tally_json_member(
     struct tally_buf *out, const char *name, struct tally_bytes value);
 
+/* Append a word so that a shell reads it unchanged, quoted if necessary. */
+void tally_shell_word(struct tally_buf *out, struct tally_bytes word);
+
 #endif

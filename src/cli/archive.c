@@ -3,67 +3,15 @@
  * directly, so they work without a daemon. */
 #include <config.h>
 
-#include "cli/archive.h"
-
 #include <inttypes.h>
 #include <unistd.h>
 
-#include "base/text.h"
 #include "cli/bulk.h"
+#include "cli/location.h"
+#include "repo/legacy.h"
 #include "wire/api_key.h"
 #include "wire/cmd.h"
 #include "wire/entry.h"
-
-int cli_archive_target(
-    const struct cli *c, struct archive_target *out, struct tally_errmsg *msg)
-{
-	const char *time = c->given[CLI_TIME];
-
-	*out = (struct archive_target){.kind = ARCHIVE_LATEST};
-	if (time && c->given[CLI_REVISION])
-		return tally_fail(msg, TALLY_EINVAL,
-		    "give either --time or --revision, not both");
-	if (c->given[CLI_REVISION]) {
-		out->kind = ARCHIVE_REVISION;
-		out->revision = c->number[CLI_REVISION];
-	} else if (time) {
-		out->kind = ARCHIVE_TIME;
-		if (!tally_clock_parse(time, &out->time_ns))
-			return tally_fail(msg, TALLY_EINVAL,
-			    "--time must be an RFC 3339 time with a zone, such "
-			    "as "
-			    "2026-12-25T14:30:00Z");
-	}
-	return 0;
-}
-
-bool cli_is_archive(const struct cli *c, const char *from)
-{
-	struct object_store *objects = NULL;
-	bool is_archive = c->given[CLI_TIME] || c->given[CLI_REVISION] ||
-			  (object_store_open(from, NULL, &objects, NULL) == 0 &&
-			      archive_exists(objects));
-
-	object_store_close(objects);
-	return is_archive;
-}
-
-int cli_archive_point(const struct cli *c, const char *from, struct archive *a,
-    const char *scratch_dir, struct backup_progress *progress,
-    struct recovery_point **out, struct tally_errmsg *msg)
-{
-	struct archive_target target;
-	int err = cli_archive_target(c, &target, msg);
-
-	if (!err)
-		err = object_store_open(from, NULL, &a->objects, msg);
-	if (err)
-		return err;
-	err = archive_point_open(a, &target, scratch_dir, progress, out, msg);
-	if (err && err != TALLY_ERANGE)
-		tally_fail_prefix(msg, "%s", from);
-	return err;
-}
 
 int cli_archive_status(struct cli *c)
 {
@@ -72,175 +20,155 @@ int cli_archive_status(struct cli *c)
 	return !status && cli_state_is(c, "failing") ? CLI_REFUSED : status;
 }
 
-/* Open the archive given with --from, or else the daemon's. */
-static int open_objects(struct cli *c, struct object_store **out)
+static const char *response_text(struct cli *c, const char *name)
 {
-	const char *location = c->given[CLI_FROM_FILE];
-	struct object_store_opts opts = {0};
-	struct tally_errmsg msg;
-	int err;
-
-	if (location &&
-	    cli_check_options(c, cli_options(c->cmd) & ~CLI_ONLINE, &msg))
-		return cli_misuse(c, c->cmd->name, msg.text);
-	if (!location) {
-		const cJSON *json;
-		int status;
-
-		cli_begin(c, "archive_status");
-		status = cli_open(c);
-		if (!status)
-			status = cli_send(c, NULL);
-		if (status)
-			return status;
-		json = cli_json(c);
-		location =
-		    cJSON_GetStringValue(cJSON_GetObjectItem(json, "location"));
-		opts.endpoint =
-		    cJSON_GetStringValue(cJSON_GetObjectItem(json, "endpoint"));
-		opts.region =
-		    cJSON_GetStringValue(cJSON_GetObjectItem(json, "region"));
-	}
-	if (!location)
-		return cli_fail(c, NULL, TALLY_ENOTSUP,
-		    "the daemon has no archive; set archive.dir or archive.s3, "
-		    "or "
-		    "give --from");
-	err = object_store_open(location, &opts, out, &msg);
-	return err ? cli_fail(c, NULL, err, msg.text) : CLI_DONE;
+	return cJSON_GetStringValue(cJSON_GetObjectItem(cli_json(c), name));
 }
 
-static int with_archive(struct cli *c,
-    int (*fn)(struct cli *c, const struct archive *a, struct tally_errmsg *msg))
+/* Fail unless the selected archive has a base that can be read. If is_strict,
+ * all of them must be readable; otherwise the first of the rest is a warning.
+ */
+static int check_bases(struct cli_location *l, bool is_strict)
 {
-	struct tally_errmsg msg = {""};
-	struct archive a = {0};
-	int err, status = open_objects(c, &a.objects);
+	const struct repo_site *site = &l->source.site;
+	const struct manifest *unread = NULL;
+	bool has_base = false;
+	int err;
 
+	for (size_t i = 0; i < site->catalog.count; i++) {
+		const struct manifest *m = &site->catalog.items[i];
+
+		if (!m->is_base ||
+		    (l->cluster && memcmp(m->timeline.cluster, l->cluster,
+				       STORE_CLUSTER_ID_LEN) != 0))
+			continue;
+		has_base |= m->is_trusted;
+		unread = m->is_trusted ? unread : m;
+	}
+	if (unread && (is_strict || !has_base))
+		return tally_fail(&l->msg,
+		    unread->status == BACKUP_CORRUPT ? TALLY_ECORRUPT
+						     : TALLY_EAUTH,
+		    "%s", unread->error.text);
+	if (unread)
+		(void)fprintf(
+		    stderr, "tally: warning: %s\n", unread->error.text);
+	if (has_base)
+		return 0;
+	err = legacy_check_archive(site->repo, &l->msg);
+	return err ? err
+		   : tally_fail(&l->msg, TALLY_ENOTFOUND,
+			 "there is no archive in %s", site->name);
+}
+
+/* Survey the archive given with --from, or else the daemon's. Returns an exit
+ * status. */
+static int survey_archive(struct cli_location *l, bool is_strict)
+{
+	struct cli *c = l->cli;
+	const char *from = c->given[CLI_FROM_FILE];
+	int err, status;
+
+	cli_begin(c, "archive_status");
+	status = from ? cli_location_check_options(c, true) : cli_open(c);
+	if (!status && !from)
+		status = cli_send(c, NULL);
 	if (status)
 		return status;
-	err = crypt_key_load(c->given[CLI_KEY_FILE],
-	    c->given[CLI_PASSPHRASE_FILE], &a.key, &msg);
-	if (!err)
-		err = fn(c, &a, &msg);
-	object_store_close(a.objects);
-	crypt_key_free(a.key);
-	return err ? cli_fail(c, NULL, err,
-			 *msg.text ? msg.text : tally_err_text(err))
-		   : CLI_DONE;
+	if (!from) {
+		from = response_text(c, "location");
+		l->options.opts.store.endpoint = response_text(c, "endpoint");
+		l->options.opts.store.region = response_text(c, "region");
+	}
+	if (!from)
+		return cli_fail(c, NULL, TALLY_ENOTSUP,
+		    "the daemon has no archive; set archive.enabled, or give "
+		    "--from");
+	err = cli_location_survey(l, from);
+	return cli_location_status(l, err ? err : check_bases(l, is_strict));
 }
 
 /* --- list */
 
-struct list_state {
-	bool is_json;
-	size_t count;
-	struct archive_range previous;
-};
-
-static int print_range(const struct archive_range *r, void *arg)
+void cli_print_archive(const cJSON *json)
 {
-	struct list_state *l = arg;
-	const bool follows =
-	    l->count && !strcmp(r->cluster, l->previous.cluster);
-	char from[32], to[32];
-
-	/* Round inwards, so that `tally restore` accepts the printed times. */
-	tally_clock_rfc3339(r->first_ns + NS_PER_MS - 1, from);
-	tally_clock_rfc3339(r->last_ns, to);
-	if (l->is_json) {
-		(void)printf(
-		    "%s{\"timeline\":\"%s\",\"from\":\"%s\",\"to\":\"%s\","
-		    "\"first_revision\":%" PRIu64 ",\"last_revision\":%" PRIu64
-		    ",\"after_gap\":%s,\"bases\":%" PRIu64
-		    ",\"segments\":%" PRIu64 ",\"bytes\":%" PRIu64 "}",
-		    l->count ? "," : "{\"ranges\":[", r->cluster, from, to,
-		    r->first, r->last, follows ? "true" : "false", r->bases,
-		    r->segments, r->bytes);
-	} else {
-		if (follows)
-			(void)puts("  gap");
-		else
-			(void)printf("timeline %s\n", r->cluster);
-		(void)printf("  %s to %s, revisions %" PRIu64 " to %" PRIu64
-			     " (%" PRIu64 " bases, %" PRIu64
-			     " segments, %" PRIu64 " bytes)\n",
-		    from, to, r->first, r->last, r->bases, r->segments,
-		    r->bytes);
-	}
-	l->count++;
-	l->previous = *r;
-	return 0;
+	cli_print_ranges(cJSON_GetObjectItem(json, "ranges"), "");
 }
 
-static int run_list(
-    struct cli *c, const struct archive *a, struct tally_errmsg *msg)
+static int run_list(struct cli_location *l)
 {
-	struct list_state l = {.is_json = c->given[CLI_JSON] != NULL};
-	int err = archive_ranges(a, print_range, &l, msg);
+	const int status = survey_archive(l, false);
+	struct json_writer w;
 
-	if (!err && l.is_json)
-		(void)puts(l.count ? "]}" : "{\"ranges\":[]}");
-	return err;
+	if (status)
+		return status;
+	cli_document_begin(&w);
+	json_array(&w, "ranges");
+	for (size_t i = 0; i < l->surveys.count; i++) {
+		const struct survey *s = &l->surveys.items[i];
+
+		describe_ranges(s, &w);
+		if (s->damaged)
+			(void)fprintf(
+			    stderr, "tally: warning: %s\n", s->damage.text);
+	}
+	return cli_location_finish(l, 0, &w);
 }
 
 int cli_archive_list(struct cli *c)
 {
-	return with_archive(c, run_list);
+	return cli_location_run(c, run_list);
 }
 
 /* --- verify */
 
-struct verify_state {
-	const struct cli *cli;
-	struct bulk_progress progress;
-};
-
-static void show_totals(const struct archive_totals *t, void *arg)
+void cli_print_archive_totals(const cJSON *json)
 {
-	struct verify_state *v = arg;
-
-	v->progress.entries = t->revisions;
-	v->progress.bytes = t->bytes;
-	bulk_progress_show(v->cli, &v->progress);
+	(void)printf("ok: %s bases, %s segments, %s revisions, %s chunks, %s "
+		     "gaps\n",
+	    cli_field(json, "bases"), cli_field(json, "segments"),
+	    cli_field(json, "revisions"), cli_field(json, "chunks"),
+	    cli_field(json, "gaps"));
 }
 
-static int run_verify(
-    struct cli *c, const struct archive *a, struct tally_errmsg *msg)
+static int run_verify(struct cli_location *l)
 {
-	struct verify_state v = {c, {.unit = "revisions"}};
-	struct archive_totals t;
-	int err = archive_verify(a, show_totals, &v, &t, msg);
+	struct repo_site *site = &l->source.site;
+	const int status = survey_archive(l, true);
+	struct archive_totals t = {0};
+	struct json_writer w;
+	int err = 0;
 
-	bulk_progress_clear(&v.progress);
+	if (status)
+		return status;
+	l->options.unit = "revisions";
+	cli_repo_show_progress(&l->options, l->cli->cmd->name);
+	for (size_t i = 0; !err && i < l->surveys.count; i++) {
+		struct survey *s = &l->surveys.items[i];
+
+		/* A timeline may have only backups. */
+		if (s->range_count || s->damaged || s->timeline.count)
+			err = survey_verify_archive(
+			    site->repo, &site->catalog, s, &t, &l->msg);
+	}
 	if (err)
-		return err;
-	if (c->given[CLI_JSON])
-		(void)printf("{\"ok\":true,\"bases\":%" PRIu64
-			     ",\"segments\":%" PRIu64 ",\"revisions\":%" PRIu64
-			     ",\"chunks\":%" PRIu64 ",\"gaps\":%" PRIu64 "}\n",
-		    t.bases, t.segments, t.revisions, t.chunks, t.gaps);
-	else
-		(void)printf("ok: %" PRIu64 " bases, %" PRIu64
-			     " segments, %" PRIu64 " revisions, %" PRIu64
-			     " chunks, %" PRIu64 " recorded gaps\n",
-		    t.bases, t.segments, t.revisions, t.chunks, t.gaps);
-	return 0;
+		return cli_location_status(l, err);
+	cli_document_begin(&w);
+	json_bool(&w, "ok", true);
+	json_u64(&w, "bases", t.bases);
+	json_u64(&w, "segments", t.segments);
+	json_u64(&w, "revisions", t.revisions);
+	json_u64(&w, "chunks", t.chunks);
+	json_u64(&w, "gaps", t.gaps);
+	return cli_location_finish(l, 0, &w);
 }
 
 int cli_archive_verify(struct cli *c)
 {
-	return with_archive(c, run_verify);
+	return cli_location_run(c, run_verify);
 }
 
 /* --- cat */
-
-static void put_member(
-    struct tally_buf *out, const char *name, struct tally_bytes value)
-{
-	tally_buf_u8(out, ',');
-	tally_json_member(out, name, value);
-}
 
 static const char *command_name(uint8_t command)
 {
@@ -255,24 +183,20 @@ static const char *command_name(uint8_t command)
 	}
 }
 
-static void put_origin(struct tally_buf *out, const struct journal_revision *r)
+static void put_origin(struct json_writer *w, const struct journal_revision *r)
 {
-	char time[32];
-
-	tally_clock_rfc3339(r->time_ns, time);
-	tally_buf_printf(out,
-	    "{\"revision\":%" PRIu64 ",\"time\":\"%s\",\"command\":\"%s\"",
-	    r->revision, time, command_name(r->command));
+	json_u64(w, "revision", r->revision);
+	json_time(w, "time", r->time_ns);
+	json_str(w, "command", command_name(r->command));
 	if (r->key_id.len == APIKEY_ID_LEN)
-		tally_buf_printf(out, ",\"api_key\":\"%016" PRIx64 "\"",
-		    get_be64(r->key_id.p));
+		json_hex(w, "api_key", r->key_id);
 	else if (r->command != CMD_EXPIRE)
-		tally_buf_printf(out, ",\"uid\":%" PRIu32, r->uid);
+		json_u64(w, "uid", r->uid);
 	if (r->tenant.len)
-		put_member(out, "tenant", r->tenant);
+		json_bytes(w, "tenant", r->tenant);
 }
 
-static void put_record(struct tally_buf *out, struct tally_bytes record)
+static void put_record(struct json_writer *w, struct tally_bytes record)
 {
 	static const char *const kinds[] = {[TALLY_KIND_FILE] = "file",
 	    [TALLY_KIND_DIR] = "dir",
@@ -281,19 +205,18 @@ static void put_record(struct tally_buf *out, struct tally_bytes record)
 
 	if (entry_decode(record, &e))
 		return;
-	tally_buf_printf(out,
-	    ",\"type\":\"%s\",\"mode\":\"%04" PRIo32 "\",\"version\":%" PRIu64
-	    ",\"size\":%" PRIu64,
-	    e.kind <= TALLY_KIND_SYMLINK ? kinds[e.kind] : "special", e.mode,
-	    e.version, entry_size(&e));
+	json_str(w, "type",
+	    e.kind <= TALLY_KIND_SYMLINK ? kinds[e.kind] : "special");
+	json_strf(w, "mode", "%04" PRIo32, e.mode);
+	json_u64(w, "version", e.version);
+	json_u64(w, "size", entry_size(&e));
 	if (e.expires_at_ms)
-		tally_buf_printf(
-		    out, ",\"expires_at_ms\":%" PRId64, e.expires_at_ms);
+		json_i64(w, "expires_at_ms", e.expires_at_ms);
 	if (!e.is_blob && e.kind != TALLY_KIND_DIR)
-		put_member(out, "value", e.value);
+		json_bytes(w, "value", e.value);
 }
 
-static void put_effect(struct tally_buf *out, const struct journal_effect *e)
+static void put_effect(struct json_writer *w, const struct journal_effect *e)
 {
 	static const char *const effects[] = {[JOURNAL_PUT] = "put",
 	    [JOURNAL_PATCH] = "patch",
@@ -302,92 +225,194 @@ static void put_effect(struct tally_buf *out, const struct journal_effect *e)
 	    "unknown", "keys", "cache", "blobs", "events", "auth"};
 	const uint8_t space = e->key.p[0] <= TALLY_SPACE_AUTH ? e->key.p[0] : 0;
 
-	tally_buf_printf(out, ",\"effect\":\"%s\"", effects[e->kind]);
+	json_str(w, "effect", effects[e->kind]);
 	if (e->db == STORE_TENANT) {
-		tally_buf_str(out, ",\"space\":\"tenants\"");
-		put_member(out, "key", e->key);
+		json_str(w, "space", "tenants");
+		json_bytes(w, "key", e->key);
 		return;
 	}
-	tally_buf_printf(out, ",\"space\":\"%s\",\"tenant_id\":%" PRIu32,
-	    spaces[space], get_be32(e->key.p + 1));
-	put_member(out, "key", entry_key_path(e->key));
+	json_str(w, "space", spaces[space]);
+	json_u64(w, "tenant_id", get_be32(e->key.p + 1));
+	json_bytes(w, "key", entry_key_path(e->key));
 	if (space == TALLY_SPACE_AUTH) /* omit the hashes of secrets */
 		return;
 	if (e->kind == JOURNAL_PUT)
-		put_record(out, e->data);
+		put_record(w, e->data);
 	if (e->kind == JOURNAL_PATCH) {
-		tally_buf_printf(out,
-		    ",\"keep_first\":%" PRIu32 ",\"keep_last\":%" PRIu32,
-		    e->prefix, e->suffix);
-		put_member(out, "data", e->data);
+		json_u64(w, "keep_first", e->prefix);
+		json_u64(w, "keep_last", e->suffix);
+		json_bytes(w, "data", e->data);
 	}
 }
 
-struct cat_state {
-	const struct cli *cli;
+struct cat {
+	struct cli_location *location;
+	uint64_t next, last; /* the revisions that remain */
+	bool has_begun;      /* what is missing from here on is a gap */
 	struct tally_buf line;
 	struct bulk_progress progress;
 	bool shows_progress;
 };
 
-static int print_change(const struct archive_change *change, void *arg)
+static int print_line(struct cat *s, struct json_writer *w)
 {
-	struct cat_state *s = arg;
-	struct tally_buf *line = &s->line;
+	int err = json_finish_line(w);
 
-	tally_buf_reset(line);
-	if (change->revision) {
-		put_origin(line, change->revision);
-		put_effect(line, change->effect);
-	} else {
-		tally_buf_printf(line,
-		    "{\"gap_first\":%" PRIu64 ",\"gap_last\":%" PRIu64,
-		    change->gap_first, change->gap_last);
-	}
-	tally_buf_str(line, "}\n");
-	if (line->err)
-		return line->err;
 	s->progress.entries++;
-	s->progress.bytes += line->len;
+	s->progress.bytes += s->line.len;
 	if (s->shows_progress)
-		bulk_progress_show(s->cli, &s->progress);
-	return fwrite(line->p, line->len, 1, stdout) == 1 ? 0 : TALLY_EIO;
+		bulk_progress_show(s->location->cli, &s->progress);
+	if (!err && fwrite(s->line.p, s->line.len, 1, stdout) != 1)
+		err = TALLY_EIO;
+	tally_buf_reset(&s->line);
+	return err;
 }
 
-static bool parse_span(const struct cli *c, uint64_t span[2])
+static int print_revision(const struct journal_revision *r, void *arg)
 {
-	span[0] = 0;
-	span[1] = UINT64_MAX;
-	for (unsigned i = 0; i < c->n_args && i < 2; i++)
-		if (!cli_to_number(c->args[i], &span[i]))
-			return false;
-	return span[0] <= span[1];
+	struct tally_reader effects = r->effects;
+	struct cat *s = arg;
+	int err = 0;
+
+	while (!err && effects.left) {
+		struct journal_effect e;
+		struct json_writer w;
+
+		if (journal_next_effect(&effects, &e))
+			return tally_fail(&s->location->msg, TALLY_ECORRUPT,
+			    "revision %" PRIu64 " in the archive is invalid",
+			    r->revision);
+		if (e.kind == JOURNAL_CHUNK || e.kind == JOURNAL_EXTEND)
+			continue;
+		json_begin(&w, &s->line);
+		put_origin(&w, r);
+		put_effect(&w, &e);
+		err = print_line(s, &w);
+	}
+	return err;
 }
 
-static int run_cat(
-    struct cli *c, const struct archive *a, struct tally_errmsg *msg)
+/* Skip the revisions up to last, which the archive lacks. */
+static int print_gap(struct cat *s, uint64_t last)
+{
+	const uint64_t first = s->next;
+	struct json_writer w;
+
+	s->next = last + 1;
+	if (!s->has_begun)
+		return 0;
+	json_begin(&w, &s->line);
+	json_u64(&w, "gap_first", first);
+	json_u64(&w, "gap_last", last);
+	return print_line(s, &w);
+}
+
+/* Return the first segment that may hold s->next or a later revision. The
+ * cluster has a timeline for each of its keys. */
+static const struct segment *next_segment(struct cat *s, struct timeline **out)
+{
+	const struct survey_list *l = &s->location->surveys;
+	const struct segment *best = NULL;
+
+	for (size_t i = 0; i < l->count; i++) {
+		struct timeline *t = &l->items[i].timeline;
+
+		for (size_t k = 0; k < t->count; k++) {
+			const struct segment *g = &t->segments[k];
+
+			if ((g->last ? g->last : g->first) < s->next ||
+			    (best && best->first <= g->first))
+				continue;
+			best = g;
+			*out = t;
+		}
+	}
+	return best;
+}
+
+static int print_changes(struct cat *s)
+{
+	struct cli_location *l = s->location;
+	const struct segment *g;
+	struct timeline *t = NULL;
+	int err = 0;
+
+	while (!err && (g = next_segment(s, &t)) && s->next <= s->last) {
+		/* The walk reports a segment that is unreadable. */
+		uint64_t end = g->last ? g->last : g->first;
+
+		if (g->first > s->next) {
+			err = print_gap(
+			    s, g->first <= s->last ? g->first - 1 : s->last);
+			continue;
+		}
+		end = end < s->last ? end : s->last;
+		err = timeline_walk(l->source.site.repo, t, s->next, end,
+		    print_revision, s, &l->msg);
+		s->has_begun = true;
+		if (end == s->last)
+			break;
+		s->next = end + 1;
+	}
+	return err;
+}
+
+/* The revisions of different clusters are unrelated. */
+static int check_one_cluster(struct cli_location *l)
+{
+	const uint8_t *cluster = NULL;
+
+	for (size_t i = 0; i < l->surveys.count; i++) {
+		const struct timeline *t = &l->surveys.items[i].timeline;
+
+		if (!t->count)
+			continue;
+		if (cluster &&
+		    memcmp(cluster, t->id.cluster, STORE_CLUSTER_ID_LEN) != 0)
+			return tally_fail(&l->msg, TALLY_EINVAL,
+			    "the archive holds several clusters, including %s "
+			    "and %s; choose one with --cluster",
+			    repo_cluster_hex(cluster).s,
+			    repo_cluster_hex(t->id.cluster).s);
+		cluster = t->id.cluster;
+	}
+	return 0;
+}
+
+static bool parse_span(const struct cli *c, struct cat *out)
+{
+	out->last = UINT64_MAX;
+	if ((c->n_args > 0 && !cli_to_number(c->args[0], &out->next)) ||
+	    (c->n_args > 1 && !cli_to_number(c->args[1], &out->last)))
+		return false;
+	out->has_begun = out->next > 0;
+	return out->next <= out->last;
+}
+
+static int run_cat(struct cli_location *l)
 {
 	/* Lines that are printed on the terminal are their own progress. */
-	struct cat_state s = {.cli = c,
+	struct cat s = {.location = l,
 	    .progress.unit = "changes",
 	    .shows_progress = !isatty(STDOUT_FILENO)};
-	uint64_t span[2];
-	int err;
+	int err, status;
 
-	(void)parse_span(c, span);
+	if (!parse_span(l->cli, &s))
+		return cli_misuse(l->cli, l->cli->cmd->name,
+		    "FIRST and LAST must be revisions, in ascending order");
+	status = survey_archive(l, false);
+	if (status)
+		return status;
 	tally_buf_init(&s.line, SIZE_MAX);
-	err = archive_changes(a, span[0], span[1], print_change, &s, msg);
+	err = check_one_cluster(l);
+	if (!err)
+		err = print_changes(&s);
 	bulk_progress_clear(&s.progress);
 	tally_buf_fini(&s.line);
-	return err;
+	return cli_location_status(l, err);
 }
 
 int cli_archive_cat(struct cli *c)
 {
-	uint64_t span[2];
-
-	if (!parse_span(c, span))
-		return cli_misuse(c, c->cmd->name,
-		    "FIRST and LAST must be revisions, in ascending order");
-	return with_archive(c, run_cat);
+	return cli_location_run(c, run_cat);
 }

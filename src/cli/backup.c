@@ -1,13 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The backup commands. */
+/* The backup commands. With --from, those that only read open the location
+ * themselves, and produce the response that a daemon would send. */
 #include <config.h>
-
-#include "cli/cli.h"
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "base/mem.h"
+#include "cli/location.h"
+#include "repo/snapshot.h"
+
+static void print_warning(const cJSON *json, const char *member)
+{
+	if (*cli_field(json, member))
+		(void)fprintf(
+		    stderr, "tally: warning: %s\n", cli_field(json, member));
+}
+
+/* --- new and drill */
 
 /* Start a request about one backup. */
 static void backup_begin(struct cli *c, const char *op_name, const char *id)
@@ -62,13 +73,6 @@ int cli_backup_new(struct cli *c)
 	return status;
 }
 
-int cli_backup_verify(struct cli *c)
-{
-	int status = cli_send_with_progress(c);
-
-	return status ? status : cli_print_response(c);
-}
-
 int cli_backup_drill(struct cli *c)
 {
 	int status;
@@ -79,6 +83,8 @@ int cli_backup_drill(struct cli *c)
 		return status;
 	cli_begin(c, "backup_drill_status");
 	status = cli_poll(c, "done", "total");
+	if (!status)
+		print_warning(cli_json(c), "warning");
 	if (status || cli_state_is(c, "done"))
 		return status ? status : cli_print_response(c);
 	return cli_fail(c, NULL, TALLY_EIO,
@@ -86,7 +92,27 @@ int cli_backup_drill(struct cli *c)
 				      : "the node restarted during the drill");
 }
 
-#define BACKUP_ROW "%-24s %-9s %-24s %10s %13s %-11s %-12s %-20s %-16.16s "
+/* --- list */
+
+#define BACKUP_ROW                                                             \
+	"%-24s %-10s %-24s %10s %13s %13s %-11s %-12s %-8.8s %-20s %-16.16s "
+
+static void print_row(const cJSON *b, const char *own_cluster)
+{
+	const char *type = *cli_field(b, "parent") ? "incremental" : "full";
+	const char *tenant = cli_field(b, "tenant");
+	const char *cluster = cli_field(b, "cluster_id");
+	const bool is_known = cJSON_HasObjectItem(b, "size");
+
+	(void)printf(BACKUP_ROW, cli_field(b, "id"), cli_field(b, "state"),
+	    cli_field(b, "created"), cli_field(b, "entries"),
+	    cli_field(b, "size"), cli_field(b, "added_bytes"),
+	    is_known ? type : "", *tenant || !is_known ? tenant : "(all)",
+	    *cluster && strcmp(cluster, own_cluster) == 0 ? "(this)" : cluster,
+	    cli_field(b, "location"), cli_field(b, "data_hash"));
+	cli_print_name(tally_bytes_str(cli_field(b, "label")));
+	(void)putchar('\n');
+}
 
 void cli_print_backups(const cJSON *json)
 {
@@ -99,32 +125,199 @@ void cli_print_backups(const cJSON *json)
 		    "it is unreachable\n",
 		    cJSON_IsString(b) ? b->valuestring : "");
 	}
+	print_warning(json, "latest_error");
+	print_warning(json, "warning");
 	(void)printf(BACKUP_ROW "label\n", "id", "state", "created", "entries",
-	    "bytes", "type", "tenant", "location", "checksum");
+	    "bytes", "added", "type", "tenant", "cluster", "location",
+	    "checksum");
 	cJSON_ArrayForEach(b, cJSON_GetObjectItem(json, "backups"))
 	{
-		const char *type =
-		    *cli_field(b, "parent") ? "incremental" : "full";
-		const char *tenant = cli_field(b, "tenant");
-		bool is_known = cJSON_HasObjectItem(b, "size");
-
-		(void)printf(BACKUP_ROW, cli_field(b, "id"),
-		    cli_field(b, "state"), cli_field(b, "created"),
-		    cli_field(b, "entries"), cli_field(b, "size"),
-		    is_known ? type : "",
-		    *tenant || !is_known ? tenant : "(all)",
-		    cli_field(b, "location"), cli_field(b, "data_hash"));
-		cli_print_name(tally_bytes_str(cli_field(b, "label")));
-		(void)putchar('\n');
+		print_row(b, cli_field(json, "cluster_id"));
 	}
+}
+
+static int list_offline(struct cli_location *l)
+{
+	const struct repo_site *site = &l->source.site;
+	const int err = cli_location_survey(l, l->cli->given[CLI_FROM_FILE]);
+	struct json_writer w;
+
+	cli_document_begin(&w);
+	json_array(&w, "backups");
+	for (size_t i = 0; !err && i < site->catalog.count; i++) {
+		const struct manifest *m = &site->catalog.items[i];
+
+		if (m->is_base || (l->cluster && m->is_trusted &&
+				      !manifest_is_of(m, l->cluster)))
+			continue;
+		json_object(&w, NULL);
+		manifest_put_json(m, &w);
+		json_str(&w, "location", site->name);
+		json_end(&w);
+	}
+	return cli_location_finish(l, err, &w);
+}
+
+int cli_backup_list(struct cli *c)
+{
+	const bool is_offline = c->given[CLI_FROM_FILE];
+	const int status = cli_location_check_options(c, is_offline);
+
+	if (status)
+		return status;
+	return is_offline ? cli_location_run(c, list_offline) : cli_execute(c);
+}
+
+/* --- show and verify */
+
+/* Run a command about one backup, with fn if it is offline. */
+static int run_on_backup(struct cli *c, cli_location_fn fn)
+{
+	const bool is_offline = c->given[CLI_FROM_FILE];
+	int status = cli_location_check_options(c, is_offline);
+
+	if (status || is_offline)
+		return status ? status : cli_location_run(c, fn);
+	if (!c->n_args)
+		return cli_misuse(c, c->cmd->name, "ID is missing");
+	call_put_text(&c->call, "id", c->args[0]);
+	status =
+	    c->call.op->slow ? cli_send_with_progress(c) : cli_send(c, NULL);
+	return status ? status : cli_print_response(c);
+}
+
+/* Choose the backup that the operand or the path of the open source names. */
+static int choose(struct cli_location *l, struct repo_choice *out)
+{
+	const struct cli *c = l->cli;
+	const char *name = c->n_args ? c->args[0] : l->source.name;
+	const bool is_latest = !*name || strcmp(name, "latest") == 0;
+	const struct repo_query query = {
+	    .kind = is_latest ? REPO_NEWEST_BACKUP : REPO_NAME,
+	    .name = name,
+	    .cluster = l->cluster};
+	int err;
+
+	if (c->n_args && *l->source.name)
+		return tally_fail(&l->msg, TALLY_EINVAL,
+		    "--from already names a backup; omit \"%s\"", name);
+	err = repo_resolve(&l->source.site, 1, &query, out, &l->msg);
+	if (!err && l->cluster && out->manifest.is_trusted &&
+	    !manifest_is_of(&out->manifest, l->cluster))
+		return tally_fail(&l->msg, TALLY_ENOTFOUND,
+		    "backup %s belongs to cluster %s", out->manifest.id,
+		    repo_cluster_hex(out->manifest.timeline.cluster).s);
+	return err;
+}
+
+static void put_choice(const struct cli_location *l,
+    const struct repo_choice *choice, struct json_writer *w)
+{
+	manifest_put_json(&choice->manifest, w);
+	json_str(w, "location", l->source.site.name);
+	if (*choice->warning.text)
+		json_str(w, "warning", choice->warning.text);
 }
 
 void cli_print_manifest(const cJSON *json)
 {
 	cJSON *summary = cJSON_Duplicate(json, true);
 
-	cJSON_DeleteItemFromObject(summary, "counters");
-	cJSON_DeleteItemFromObject(summary, "parts");
+	print_warning(json, "warning");
+	cJSON_DeleteItemFromObject(summary, "warning");
 	cli_print_flat(summary);
 	cJSON_Delete(summary);
+}
+
+static int show_offline(struct cli_location *l)
+{
+	struct repo_choice choice;
+	struct json_writer w;
+	int err = cli_location_open(l, l->cli->given[CLI_FROM_FILE], true);
+
+	if (!err)
+		err = survey_list_run(
+		    &l->source.site, l->cluster, &l->surveys, &l->msg);
+	if (!err)
+		err = choose(l, &choice);
+	cli_document_begin(&w);
+	if (!err)
+		put_choice(l, &choice, &w);
+	return cli_location_finish(l, err, &w);
+}
+
+int cli_backup_show(struct cli *c)
+{
+	return run_on_backup(c, show_offline);
+}
+
+void cli_print_verified(const cJSON *json)
+{
+	print_warning(json, "warning");
+	(void)puts("ok");
+}
+
+static int verify_file(struct cli_location *l, struct json_writer *w)
+{
+	const struct cli *c = l->cli;
+	const struct repo_query query = {
+	    .kind = c->n_args ? REPO_NAME : REPO_NEWEST_BACKUP,
+	    .name = c->args[0]};
+	struct recovery_point *p;
+	int err = cli_repo_point(
+	    &l->options, c->given[CLI_FROM_FILE], query, NULL, &p, &l->msg);
+
+	if (!err)
+		err = TALLY_ENOTSUP;
+	if (!err) {
+		json_str(w, "id", p->name);
+		json_u64(w, "revision", p->state.revision);
+		json_u64(w, "entries", p->state.entries);
+		json_u64(w, "bytes", p->state.bytes);
+	}
+	recovery_close(p);
+	return err;
+}
+
+static int verify_location(struct cli_location *l, struct json_writer *w)
+{
+	const char *from = l->cli->given[CLI_FROM_FILE];
+	struct repo_choice choice;
+	int err = cli_location_open(l, from, true);
+
+	/* A bucket shows a file as an empty prefix. */
+	if (!err && !l->source.site.catalog.count && object_store_is_s3(from))
+		return verify_file(l, w);
+	if (!err)
+		err = choose(l, &choice);
+	if (!err)
+		err = snapshot_verify(
+		    l->source.site.repo, &choice.manifest, &l->msg);
+	if (!err)
+		put_choice(l, &choice, w);
+	return err;
+}
+
+static int verify_offline(struct cli_location *l)
+{
+	struct json_writer w;
+	struct stat st;
+	const bool is_file = stat(l->cli->given[CLI_FROM_FILE], &st) == 0 &&
+			     !S_ISDIR(st.st_mode);
+
+	cli_document_begin(&w);
+	json_bool(&w, "ok", true);
+	cli_repo_show_progress(&l->options, l->cli->cmd->name);
+	return cli_location_finish(
+	    l, is_file ? verify_file(l, &w) : verify_location(l, &w), &w);
+}
+
+int cli_backup_verify(struct cli *c)
+{
+	return run_on_backup(c, verify_offline);
+}
+
+void cli_print_deleted(const cJSON *json)
+{
+	print_warning(json, "warning");
 }

@@ -317,9 +317,12 @@ void cli_print_cluster_state(const cJSON *json);
 /* --- output formats and commands that table.c refers to */
 
 void cli_print_aliases(const cJSON *json);
+void cli_print_archive(const cJSON *json);
+void cli_print_archive_totals(const cJSON *json);
 void cli_print_backups(const cJSON *json);
 void cli_print_cluster(const cJSON *json);
 void cli_print_config(const cJSON *json);
+void cli_print_deleted(const cJSON *json);
 void cli_print_history_status(const cJSON *json);
 void cli_print_key(const cJSON *json);
 void cli_print_keys(const cJSON *json);
@@ -329,12 +332,15 @@ void cli_print_limits(const cJSON *json);
 void cli_print_manifest(const cJSON *json);
 void cli_print_members(const cJSON *json);
 void cli_print_node(const cJSON *json);
+void cli_print_pruned(const cJSON *json);
 void cli_print_reload(const cJSON *json);
+void cli_print_restorable(const cJSON *json);
 /* Print the first array in json, whose objects are alike, as a table. */
 void cli_print_rows(const cJSON *json);
 /* The same for usage by API key; an empty table is explained on stderr. */
 void cli_print_key_usage(const cJSON *json);
 void cli_print_secret(const cJSON *json);
+void cli_print_verified(const cJSON *json);
 
 int cli_append(struct cli *c);
 int cli_archive_cat(struct cli *c);
@@ -346,7 +352,11 @@ int cli_backup_download(struct cli *c);
 int cli_backup_drill(struct cli *c);
 int cli_backup_verify(struct cli *c);
 int cli_backup_diff(struct cli *c);
+int cli_backup_list(struct cli *c);
 int cli_backup_new(struct cli *c);
+int cli_backup_prune(struct cli *c);
+int cli_backup_show(struct cli *c);
+int cli_backup_status(struct cli *c);
 int cli_bench(struct cli *c);
 int cli_blob_get(struct cli *c);
 int cli_blob_put(struct cli *c);

@@ -4,6 +4,7 @@
 #include "cli/repo.h"
 
 #include <inttypes.h>
+#include <sodium.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -78,6 +79,16 @@ int cli_repo_cluster(struct cli_repo *r, const struct catalog *catalog,
 	    r->cluster_prefix);
 }
 
+bool cli_repo_whole_cluster(struct cli_repo *r, const uint8_t **out)
+{
+	if (!r->cluster_prefix ||
+	    strlen(r->cluster_prefix) != 2 * sizeof(r->cluster))
+		return false;
+	*out = r->cluster;
+	return sodium_hex2bin(r->cluster, sizeof(r->cluster), r->cluster_prefix,
+		   2 * sizeof(r->cluster), NULL, NULL, NULL) == 0;
+}
+
 int cli_repo_query(
     const struct cli *c, struct repo_query *out, struct tally_errmsg *msg)
 {
@@ -136,12 +147,16 @@ static void *display_main(void *arg)
 {
 	const struct cli_repo *r = arg;
 
-	while (!completion_wait_ms(&r->ended, PROGRESS_MS))
-		(void)fprintf(stderr,
-		    "%s: %" PRIu64 " of %" PRIu64 " entries, %" PRIu64
-		    " MiB read\033[K\r",
-		    r->verb, (uint64_t)r->progress.done,
-		    (uint64_t)r->progress.total, r->progress.bytes_done >> 20);
+	do {
+		(void)fprintf(stderr, "%s: %" PRIu64, r->verb,
+		    (uint64_t)r->progress.done);
+		if (r->progress.total)
+			(void)fprintf(stderr, " of %" PRIu64,
+			    (uint64_t)r->progress.total);
+		(void)fprintf(stderr, " %s, %.1f MiB\033[K\r",
+		    r->unit ? r->unit : "entries",
+		    (double)r->progress.bytes_done / (1 << 20));
+	} while (!completion_wait_ms(&r->ended, PROGRESS_MS));
 	(void)fputs("\033[K", stderr);
 	return NULL;
 }

@@ -21,6 +21,7 @@
 struct cli_repo {
 	struct repo_opts opts;
 	struct job_progress progress; /* that opts refers to */
+	const char *unit;             /* what it counts; NULL means "entries" */
 
 	/* Private. */
 	const char *cluster_prefix;
@@ -40,6 +41,9 @@ void cli_repo_fini(struct cli_repo *r);
  * option. The result points into r. */
 int cli_repo_cluster(struct cli_repo *r, const struct catalog *catalog,
     const uint8_t **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Get the cluster that --cluster names, and return true, if it is a whole ID.
+ */
+bool cli_repo_whole_cluster(struct cli_repo *r, const uint8_t **out);
 /* Translate --time and --revision; without either, select the newest state.
  * Fails with TALLY_EINVAL. */
 int cli_repo_query(const struct cli *c, struct repo_query *out,

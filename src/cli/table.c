@@ -59,12 +59,6 @@ static void print_nothing(const cJSON *json)
 	(void)json;
 }
 
-static void print_ok(const cJSON *json)
-{
-	(void)json;
-	(void)puts("ok");
-}
-
 static int run_printing_json(struct cli *c)
 {
 	int status = cli_send(c, NULL);
@@ -123,10 +117,13 @@ static int run_clear(struct cli *c)
 	ON_FILE(op_, name_), .print = print_nothing, .run = cli_file
 #define FOLLOW (CLI_BIT(CLI_FROM) | CLI_BIT(CLI_LIMIT))
 #define DATA_DIR CLI_BIT(CLI_DATA_DIR)
+#define LOCATION (CLI_BIT(CLI_FROM_FILE) | CLI_REPO_OPTS)
+#define ON_BACKUP(op_, run_)                                                   \
+	.op = op_, .run = run_, .opts = LOCATION, .operands = "[ID]",          \
+	.max_args = 1, .complete = "b"
 #define ARCHIVE(name_, run_)                                                   \
 	.name = "archive " name_, .section = "Archive", .run = run_,           \
-	.opts = CLI_ONLINE | CLI_BIT(CLI_FROM_FILE) | CLI_BIT(CLI_KEY_FILE) |  \
-		CLI_BIT(CLI_PASSPHRASE_FILE)
+	.opts = CLI_ONLINE | LOCATION
 #define MAINTENANCE "Data directories"
 
 /* A row without a name modifies the command that its operation declares. A row
@@ -232,10 +229,23 @@ static const struct cli_cmd table_overrides[] = {
         .details = "Prints the ID once the backup is verified. It includes "
             "every acknowledged write, or with --local whatever this node "
             "has. Interrupting the command does not stop the backup."},
-    {.op = "backup_list", .print = cli_print_backups},
-    {.op = "backup_show", .complete = "b", .print = cli_print_manifest},
-    {.op = "backup_verify", .complete = "b", .print = print_ok,
-        .run = cli_backup_verify},
+    {.op = "backup_list", .opts = LOCATION, .print = cli_print_backups,
+        .run = cli_backup_list,
+        .details = "Covers all reachable members and the S3 location, or with "
+            "--from one location, without a daemon."},
+    {.op = "backup_survey", .opts = LOCATION, .operands = "[LOCATION...]",
+        .max_args = CLI_ARGS_MAX - 1, .complete = "fff",
+        .print = cli_print_restorable, .run = cli_backup_status,
+        .details = "Checks that every needed object exists, and prints the "
+            "command that restores the newest state. With --from or a "
+            "LOCATION, needs no daemon. Exits with status 1 if that state "
+            "cannot be restored, or if something is corrupt or lost."},
+    {ON_BACKUP("backup_show", cli_backup_show), .print = cli_print_manifest,
+        .details = "ID may be a label, or latest. With --from, needs no "
+            "daemon, and ID defaults to latest."},
+    {ON_BACKUP("backup_verify", cli_backup_verify), .print = cli_print_verified,
+        .details = "ID may be a label, or latest. With --from, which may also "
+            "be a data file, needs no daemon, and ID defaults to latest."},
     {.op = "backup_data", .name = "backup download", .operands = "ID [FILE]",
         .min_args = 1, .max_args = 2, .complete = "bf",
         .run = cli_backup_download,
@@ -247,12 +257,20 @@ static const struct cli_cmd table_overrides[] = {
         .run = cli_backup_diff,
         .details = "Prints A (added), D (deleted) or M (modified) and the path "
             "of each such key and blob. Times are not compared."},
-    {.op = "backup_delete", .complete = "b", .print = print_nothing},
+    {.op = "backup_delete", .complete = "b", .print = cli_print_deleted},
+    {.name = "backup prune", .section = "Backups", .operands = "",
+        .opts = CLI_ONLINE | LOCATION | CLI_BIT(CLI_YES),
+        .print = cli_print_pruned, .run = cli_backup_prune,
+        .help = "delete the backups and archive of an obsolete cluster",
+        .details = "Requires --from and --cluster. Without --yes, only shows "
+            "what it would delete. Refuses the cluster of the daemon."},
 
     {.op = "archive_status", .run = cli_archive_status},
     {ARCHIVE("list", cli_archive_list), .operands = "",
+        .print = cli_print_archive,
         .help = "list the times and revisions that can be restored"},
     {ARCHIVE("verify", cli_archive_verify), .operands = "",
+        .print = cli_print_archive_totals,
         .help = "verify every object of the archive"},
     {ARCHIVE("cat", cli_archive_cat), .operands = "[FIRST [LAST]]",
         .max_args = 2, .help = "print archived changes as JSON lines",

@@ -26,4 +26,9 @@ int legacy_point_open(struct object_store *store, const char *name,
     const struct repo_opts *opts, struct recovery_point **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
+/* Fail with TALLY_EVERSION if r holds an archive in the layout of those
+ * versions, which cannot be read. */
+int legacy_check_archive(
+    struct repo *r, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
 #endif

@@ -18,6 +18,7 @@ struct repo_site {
 	/* NULL if it is unreachable. Otherwise, catalog has been loaded. */
 	struct repo *repo;
 	struct catalog catalog;
+	struct tally_errmsg error; /* why it is unreachable */
 	/* The newest backup of all tenants that it is known to have held, or
 	 * "". Without has_head, an unreachable site may hold anything. */
 	bool has_head;

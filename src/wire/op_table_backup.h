@@ -34,8 +34,17 @@ OP_NO_ARGS(backup_list,
         "needs the admin role. latest is this cluster's newest complete "
         "backup of all tenants; latest_error says why it cannot be determined.",
     .result = "{backups: [{MANIFEST..., location} or {PROGRESS..., "
-        "location}], unreachable?: [string], latest?: string, "
+        "location}], cluster_id, unreachable?: [string], latest?: string, "
         "latest_error?: string, warning?: string}")
+
+OP_NO_ARGS(backup_survey,
+    .routes = {V1 "admin/restorable"}, .methods = OP_GET, .role = OP_ADMIN,
+    .flags = OP_BACKUP_GROUP, .slow = true, .cli = "backup status",
+    .help = "show what could be restored now, and from where",
+    .details = "Checks that every needed object exists in the locations of "
+        "all members. See \"Restorable states\".",
+    .result = "{cluster_id, restorable: boolean, damaged: boolean, "
+        "locations: [LOCATION], newest: [NEWEST]}")
 
 OP(backup_show,
     BACKUP_ARG,

@@ -79,8 +79,8 @@ static const struct row cli_exceptions[] = {
 static const struct row mount_exceptions[] = {
     {"alias_create|alias_list|alias_revoke",
         "they act on the mount's own API key, which its users must not control"},
-    {"archive_ranges",
-        "it reads the whole archive's listing, which `ls -l` must not trigger"},
+    {"archive_ranges|backup_survey",
+        "they list whole locations, which `ls -l` must not trigger"},
     {"restore_upload",
         "ctl/restore names a source that the daemon reads for itself"},
     {"ui", "these files are for browsers"},

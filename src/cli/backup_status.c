@@ -1,0 +1,348 @@
+// SPDX-License-Identifier: Apache-2.0
+/* `tally backup status`, which prints the document of repo/describe.h, and
+ * `tally backup prune`. */
+#include <config.h>
+
+#include <stdlib.h>
+#include <sys/param.h>
+
+#include "base/duration.h"
+#include "base/mem.h"
+#include "cli/location.h"
+
+/* --- printing */
+
+static struct tally_duration_text age_of(const cJSON *json)
+{
+	return tally_duration_format(
+	    cJSON_GetNumberValue(cJSON_GetObjectItem(json, "age_s")));
+}
+
+static void print_backup(const cJSON *b)
+{
+	const char *tenant = cli_field(b, "tenant");
+
+	(void)printf("    newest backup of %s%s: %s",
+	    *tenant ? "tenant " : "all tenants", tenant, cli_field(b, "id"));
+	if (*cli_field(b, "label"))
+		(void)printf(" \"%s\"", cli_field(b, "label"));
+	(void)printf("\n      %s (%s ago), %s entries\n",
+	    cli_field(b, "created"), age_of(b).text, cli_field(b, "entries"));
+}
+
+static void print_cluster(const cJSON *cluster, const char *own)
+{
+	const cJSON *b, *ranges = cJSON_GetObjectItem(cluster, "ranges");
+	const char *id = cli_field(cluster, "cluster_id");
+
+	(void)printf("  cluster %s%s: %s complete backups, %s bytes\n", id,
+	    strcmp(id, own) == 0 ? " (this one)" : "",
+	    cli_field(cluster, "backups"), cli_field(cluster, "bytes"));
+	if (*cli_field(cluster, "parent_cluster_id"))
+		(void)printf("    forked from cluster %s at revision %s\n",
+		    cli_field(cluster, "parent_cluster_id"),
+		    cli_field(cluster, "fork_revision"));
+	cJSON_ArrayForEach(b, cJSON_GetObjectItem(cluster, "newest_backups"))
+	{
+		print_backup(b);
+	}
+	if (cJSON_GetArraySize(ranges))
+		(void)puts("    archive:");
+	cli_print_ranges(ranges, "    ");
+}
+
+static void print_location(const cJSON *location, const char *own)
+{
+	const cJSON *clusters = cJSON_GetObjectItem(location, "clusters");
+	const cJSON *problems = cJSON_GetObjectItem(location, "problems");
+	const cJSON *item;
+
+	(void)printf("location %s\n", cli_field(location, "location"));
+	cJSON_ArrayForEach(item, clusters) print_cluster(item, own);
+	cJSON_ArrayForEach(item, problems)
+	{
+		const char *backup = cli_field(item, "backup");
+
+		(void)printf("  %s%s%s: %s\n", cli_field(item, "kind"),
+		    *backup ? " backup " : "", backup,
+		    cli_field(item, "message"));
+	}
+	if (!cJSON_GetArraySize(clusters) && !cJSON_GetArraySize(problems))
+		(void)puts("  empty");
+}
+
+static void print_newest(const cJSON *n, const char *own)
+{
+	const char *id = cli_field(n, "cluster_id");
+	const char *source = cli_field(n, "source");
+
+	(void)fputs("\nnewest state", stdout);
+	if (*id)
+		(void)printf(" of cluster %s%s", id,
+		    strcmp(id, own) == 0 ? " (this one)" : "");
+	if (!*source) {
+		(void)printf(
+		    ":\n  not restorable: %s\n", cli_field(n, "error"));
+		return;
+	}
+	(void)printf(":\n  revision %s at %s (%s ago), from %s %s in %s\n",
+	    cli_field(n, "revision"), cli_field(n, "time"), age_of(n).text,
+	    backup_id_valid(source) ? "backup" : "the", source,
+	    cli_field(n, "location"));
+	if (*cli_field(n, "warning"))
+		(void)printf("  warning: %s\n", cli_field(n, "warning"));
+	(void)printf("  %s\n", cli_field(n, "command"));
+}
+
+void cli_print_restorable(const cJSON *json)
+{
+	const char *own = cli_field(json, "cluster_id");
+	const cJSON *item;
+
+	cJSON_ArrayForEach(item, cJSON_GetObjectItem(json, "locations"))
+	{
+		print_location(item, own);
+	}
+	cJSON_ArrayForEach(item, cJSON_GetObjectItem(json, "newest"))
+	{
+		print_newest(item, own);
+	}
+}
+
+/* Return the exit status for the document that has been printed. */
+static int verdict(struct cli *c)
+{
+	const cJSON *json = cli_json(c);
+
+	(void)fflush(stdout);
+	if (cJSON_IsTrue(cJSON_GetObjectItem(json, "damaged")))
+		return cli_fail(c, NULL, TALLY_ECORRUPT,
+		    "some backups or archived changes are corrupt or lost");
+	if (!cJSON_IsTrue(cJSON_GetObjectItem(json, "restorable")))
+		return cli_fail(c, NULL, TALLY_ENOTFOUND,
+		    "the newest state of all tenants cannot be restored");
+	return CLI_DONE;
+}
+
+/* --- status */
+
+static const char *setting(const char *name, const char *otherwise)
+{
+	const char *value = getenv(name);
+
+	return value && *value ? value : otherwise;
+}
+
+/* Take the arguments from the daemon's variables. Returns false if they name no
+ * location. */
+static bool use_settings(struct cli *c)
+{
+	const char *backups =
+	    setting("TALLY_BACKUP_S3", setting("TALLY_BACKUP_DIR", NULL));
+	const char *archive =
+	    setting("TALLY_ARCHIVE_S3", setting("TALLY_ARCHIVE_DIR", NULL));
+
+	if (backups)
+		c->args[c->n_args++] = backups;
+	if (archive && (!backups || strcmp(archive, backups) != 0))
+		c->args[c->n_args++] = archive;
+	c->given[CLI_KEY_FILE] = setting("TALLY_BACKUP_KEY_FILE", NULL);
+	c->given[CLI_PASSPHRASE_FILE] =
+	    setting("TALLY_BACKUP_PASSPHRASE_FILE", NULL);
+	c->given[CLI_OLD_KEY_FILES] =
+	    setting("TALLY_BACKUP_OLD_KEY_FILES", NULL);
+	return c->n_args;
+}
+
+/* Move each location to sites. One that fails is described as unreachable,
+ * unless it is the only one. */
+static int open_sites(struct cli_location *l, struct repo_site *sites,
+    struct describe_opts *opts, uint8_t *cluster)
+{
+	const struct cli *c = l->cli;
+
+	for (unsigned i = 0; i < c->n_args; i++) {
+		const int err = cli_location_open(l, c->args[i], false);
+
+		if (err == TALLY_EINVAL || (err && c->n_args == 1))
+			return err;
+		if (!err && l->cluster)
+			opts->cluster =
+			    memcpy(cluster, l->cluster, STORE_CLUSTER_ID_LEN);
+		sites[i] = (struct repo_site){.name = c->args[i],
+		    .repo = l->source.site.repo,
+		    .catalog = l->source.site.catalog,
+		    .error = l->msg};
+		l->source.site.repo = NULL;
+		l->source.site.catalog = (struct catalog){NULL, 0};
+		repo_source_fini(&l->source);
+		l->source = (struct repo_source){0};
+	}
+	return c->given[CLI_CLUSTER] && !opts->cluster ? TALLY_ENOTFOUND : 0;
+}
+
+static int describe(struct cli_location *l)
+{
+	struct cli *c = l->cli;
+	struct repo_site *sites = tally_alloc(c->n_args * sizeof(*sites));
+	uint8_t cluster[STORE_CLUSTER_ID_LEN];
+	struct describe_opts opts = {.now_ns = tally_clock_real_ns(),
+	    .key_file = c->given[CLI_KEY_FILE],
+	    .passphrase_file = c->given[CLI_PASSPHRASE_FILE],
+	    .old_key_files = c->given[CLI_OLD_KEY_FILES]};
+	struct json_writer w;
+	int err, status;
+
+	l->options.opts.store.endpoint = getenv("TALLY_S3_ENDPOINT");
+	l->options.opts.store.region = getenv("TALLY_S3_REGION");
+	err = open_sites(l, sites, &opts, cluster);
+	cli_document_begin(&w);
+	if (!err)
+		err = describe_sites(sites, c->n_args, &opts, &w, &l->msg);
+	status = cli_location_finish(l, err, &w);
+	for (unsigned i = 0; i < c->n_args; i++) {
+		repo_close(sites[i].repo);
+		catalog_fini(&sites[i].catalog);
+	}
+	free(sites);
+	return status ? status : verdict(c);
+}
+
+int cli_backup_status(struct cli *c)
+{
+	int err, status;
+
+	if (c->given[CLI_FROM_FILE])
+		c->args[c->n_args++] = c->given[CLI_FROM_FILE];
+	c->subject = NULL;
+	status = cli_location_check_options(c, c->n_args);
+	if (status || c->n_args)
+		return status ? status : cli_location_run(c, describe);
+	err = cli_request(c, NULL);
+	if (err == TALLY_ECONN && use_settings(c)) {
+		(void)fprintf(stderr,
+		    "tally: warning: %s; using the locations in the "
+		    "environment\n",
+		    c->response.error.text);
+		return cli_location_run(c, describe);
+	}
+	if (err)
+		return cli_fail(c,
+		    err == TALLY_ECONN ? "without a daemon, use --from LOCATION"
+				       : NULL,
+		    err, c->response.error.text);
+	status = cli_print_response(c);
+	return status ? status : verdict(c);
+}
+
+/* --- prune */
+
+/* Refuse the cluster of the daemon, if there is one. */
+static int check_obsolete(struct cli_location *l, const char *cluster)
+{
+	struct cli *c = l->cli;
+	int err, status = cli_reopen(c, "cluster");
+
+	if (status)
+		return status;
+	err = cli_request(c, NULL);
+	if (err == TALLY_ECONN)
+		return CLI_DONE;
+	if (err)
+		return cli_fail(c, "cannot determine the daemon's cluster", err,
+		    c->response.error.text);
+	if (strcmp(cli_field(cli_json(c), "cluster_id"), cluster) != 0)
+		return CLI_DONE;
+	return cli_location_status(
+	    l, tally_fail(&l->msg, TALLY_EINVAL,
+		   "cluster %s is running, so it is not obsolete; use `tally "
+		   "backup delete`, or the retention settings",
+		   cluster));
+}
+
+void cli_print_pruned(const cJSON *json)
+{
+	const bool is_done = cJSON_IsTrue(cJSON_GetObjectItem(json, "deleted"));
+
+	(void)printf("%s %s backups and %s archive bases of cluster %s (%s "
+		     "bytes)\n",
+	    is_done ? "deleted" : "would delete", cli_field(json, "backups"),
+	    cli_field(json, "bases"), cli_field(json, "cluster_id"),
+	    cli_field(json, "bytes"));
+	if (is_done)
+		return;
+	if (*cli_field(json, "time"))
+		(void)printf("its newest state is from %s (%s ago)\n",
+		    cli_field(json, "time"), age_of(json).text);
+	(void)puts("make sure that this cluster no longer runs anywhere, and "
+		   "add --yes to delete them");
+}
+
+/* Add what the cluster has in the location, except for its size. */
+static void put_holdings(const struct cli_location *l, struct json_writer *w)
+{
+	const struct catalog *c = &l->source.site.catalog;
+	uint64_t counts[2] = {0, 0};
+	tally_nsec newest_ns = 0;
+
+	for (const struct manifest *m = c->items; m < c->items + c->count;
+	     m++) {
+		if (memcmp(
+			m->timeline.cluster, l->cluster, STORE_CLUSTER_ID_LEN))
+			continue;
+		counts[m->is_base]++;
+		newest_ns = MAX(newest_ns, m->created_ns);
+	}
+	for (size_t i = 0; i < l->surveys.count; i++)
+		for (size_t k = 0; k < l->surveys.items[i].range_count; k++)
+			newest_ns = MAX(
+			    newest_ns, l->surveys.items[i].ranges[k].last_ns);
+	json_u64(w, "backups", counts[false]);
+	json_u64(w, "bases", counts[true]);
+	if (!newest_ns)
+		return;
+	json_time(w, "time", newest_ns);
+	json_i64(w, "age_s", (tally_clock_real_ns() - newest_ns) / NS_PER_S);
+}
+
+static int prune(struct cli_location *l)
+{
+	const bool deletes = l->cli->given[CLI_YES];
+	struct json_writer w;
+	uint64_t bytes = 0;
+	int status, err = cli_location_survey(l, l->cli->given[CLI_FROM_FILE]);
+
+	/* An interrupted run may have left chunks, but no manifest. */
+	if (err == TALLY_ENOTFOUND && l->source.site.repo &&
+	    cli_repo_whole_cluster(&l->options, &l->cluster))
+		err = 0;
+	if (err)
+		return cli_location_status(l, err);
+	status = check_obsolete(l, repo_cluster_hex(l->cluster).s);
+	if (status)
+		return status;
+	cli_document_begin(&w);
+	json_bool(&w, "deleted", deletes);
+	json_str(&w, "cluster_id", repo_cluster_hex(l->cluster).s);
+	put_holdings(l, &w);
+	l->options.unit = "objects";
+	cli_repo_show_progress(&l->options, l->cli->cmd->name);
+	err = deletes ? repo_purge_cluster(
+			    l->source.site.repo, l->cluster, &bytes, &l->msg)
+		      : 0;
+	if (!err && !bytes)
+		err = tally_fail(&l->msg, TALLY_ENOTFOUND,
+		    "the location holds nothing of cluster %s",
+		    repo_cluster_hex(l->cluster).s);
+	json_u64(&w, "bytes", bytes);
+	return cli_location_finish(l, err, &w);
+}
+
+int cli_backup_prune(struct cli *c)
+{
+	if (!c->given[CLI_FROM_FILE] || !c->given[CLI_CLUSTER])
+		return cli_misuse(c, c->cmd->name,
+		    "--from and --cluster are required; `tally backup status` "
+		    "lists the locations and their clusters");
+	return cli_location_run(c, prune);
+}
