@@ -11,7 +11,6 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "daemon/recovery/upkeep.h"
 
 enum {
 	CACHED_MAX = 4,    /* points; more only while requests use them */
@@ -129,49 +128,16 @@ int past_check_space(struct host *h, uint64_t bytes, struct tally_errmsg *msg)
 	    bytes);
 }
 
-/* The archive may hold other states under this store's revision numbers. */
-static int check_revision(
-    struct host *h, uint64_t revision, struct tally_errmsg *msg)
-{
-	struct store_txn *t;
-	uint64_t current;
-	int err = store_begin_read(h->opts.store, &t);
-
-	if (err)
-		return err;
-	current = store_state(t)->revision;
-	store_abort(t);
-	if (revision > current)
-		return tally_fail(msg, TALLY_ERANGE,
-		    "revision %" PRIu64 " does not exist yet; the current "
-		    "revision is %" PRIu64,
-		    revision, current);
-	if (upkeep_flush_archive(h, 0, msg) == TALLY_ESTALE)
-		return tally_fail(msg, TALLY_ERANGE,
-		    "the data directory was rolled back, so a revision in the "
-		    "archive may be another state; name a time instead");
-	return 0;
-}
-
 int past_open_point(struct host *h, const struct repo_query *query,
     const char *scratch_dir, struct job_progress *progress,
     struct recovery_point **out, struct tally_errmsg *msg)
 {
 	const struct repo_scratch scratch = {
 	    scratch_dir, h->opts.conf->min_free_bytes};
-	const bool is_revision = query->kind == REPO_REVISION;
 	struct repo_choice choice;
 	struct repo *repo = NULL;
 	int err = location_resolve(h, query, progress, &choice, &repo, msg);
 
-	if (err && (is_revision || query->kind == REPO_TIME) &&
-	    !location_path(h, LOCATION_ARCHIVE))
-		return tally_fail(msg, TALLY_ENOTSUP,
-		    "this node has no archive, so restore a backup");
-	if (err)
-		return err;
-	if (is_revision)
-		err = check_revision(h, query->revision, msg);
 	if (!err && choice.manifest.is_base)
 		err = past_check_space(h, choice.manifest.state.bytes, msg);
 	if (!err)

@@ -111,8 +111,6 @@ static int open_from_daemon(struct restore *r, const char *name)
 
 	cli_begin(c, "backup_show");
 	call_put_text(&c->call, "id", name);
-	if (r->query.tenant)
-		call_put_text(&c->call, "tenant", r->query.tenant);
 	err = cli_request(c, NULL);
 	if (err == TALLY_ECONN)
 		return tally_fail(&r->msg, err,
@@ -502,6 +500,13 @@ int cli_restore(struct cli *c)
 	r.query.tenant = r.dir ? c->given[CLI_TENANT] : c->tenant;
 	if (r.dir && c->given[CLI_PREFIX] && !r.query.tenant)
 		r.query.tenant = "default";
+	/* The daemon chooses by the connection's tenant. */
+	if (r.dir && backup_name(r.from)) {
+		(void)unsetenv("TALLY_TENANT");
+		c->given[CLI_TENANT] = r.query.tenant;
+		if ((status = cli_reopen(c, "restore")))
+			return status;
+	}
 	err = cli_repo_init(&r.repo, c, &r.msg);
 	status = err     ? fail(&r, err)
 		 : r.dir ? restore_offline(&r)
