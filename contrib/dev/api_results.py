@@ -58,6 +58,13 @@ SHAPES = {
         compression?, location?, warning?: string}""",
     "PROGRESS": """{id, state, label, entries_done, entries_total, bytes_written, percent, error: string?,
         warning?: string}""",
+    "LOCATION": """{location, problems: [{kind: corrupt|lost|unreadable|unreachable, message, cluster_id?,
+        backup?: string, base?: string}], clusters: [{cluster_id, parent_cluster_id?: string, fork_revision?,
+        backups: integer, bytes, newest_backups: [{MANIFEST..., age_s}], ranges: [{timeline, from: string,
+        to: string, first_revision, last_revision, after_gap: boolean, bases: integer, segments: integer,
+        bytes}]}]}""",
+    "NEWEST": """{cluster_id, location, source, revision?, time?, age_s?, warning?: string, command: string} or
+        {cluster_id, error: string}""",
     "API_KEY": """{id, key_name, tenant, prefix, role: readonly|readwrite|admin, state, created, allow?,
         expires?, last_used?, revoked?}""",
     "ENTITY": """{API_KEY..., key_uuid: string, root_api_key: string, data_scope_uuid: string,

@@ -5,6 +5,8 @@
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/integ/backup_lib.sh
+. "$top_srcdir/tests/integ/backup_lib.sh"
 
 # Stored in the backup: tenant shop, role readonly, prefix cart/.
 echo tally_7hrt4WpAGZDGevAfliDtPlMqR3gqdM_XdFZgAhl8tJQ >"$work/key"
@@ -108,3 +110,83 @@ prints new tally -t shop get changed
 prints one tally -t shop blob get first
 prints two tally -t shop blob get second
 stop_daemon
+
+echo "an archive in the old layout is named as such"
+mkdir -p "$work/archive/clusters"
+echo TLAR >"$work/archive/clusters/6429da546abdb294ce02025c2d0af6c1"
+for command in 'archive list' 'archive verify' "restore -D $work/never" \
+	"restore -D $work/never --revision 1"; do
+	# shellcheck disable=SC2086
+	expect_status 1 tally $command --from "$work/archive"
+	expect_err 'written by an earlier version'
+done
+
+# A plain chain with blobs. Never regenerate it either.
+golden=$top_srcdir/tests/data/backup-plain-chain
+old=20261226T160235Z-00000
+yes tally-legacy | head -c 20000000 >"$work/large"
+
+check_third() {
+	prints "$(printf '%s\n' again=2 changed=new same=1)" contents
+	prints apples tally -t shop get cart
+	prints "$(printf '%s\n' first large second)" tally blob ls
+	prints one tally blob get first
+	tally blob get large | cmp - "$work/large"
+}
+
+# check_location LOCATION: it has the chain, and is the daemon's.
+check_location() {
+	echo "old backups beside new ones in $1"
+	tally set changed mine
+	tally backup new mine
+	expect_same "$(listed .label)" old-full,old-second,old-third,mine
+	expect_same "$(listed .state)" complete,complete,complete,complete
+	expect_same "$(manifest latest .label)" mine
+	expect_same "$(manifest "${old}3" .parent)" "${old}2"
+	prints ok tally backup verify "${old}3"
+	prints ok tally backup verify --from "$1" "${old}3"
+	tally --json backup status | jq -e '.newest[1].source == "'"${old}3"'"'
+	tally backup download "${old}1" "$work/download"
+	cmp "$work/download" "$golden/${old}1/data"
+	prints ok tally backup verify --from "$work/download"
+
+	refuses_restore 9d95a0f3778e9731c1f7e0d57f435043 --from "$1"
+	start_restored --from "$1" --cluster 9d95a0f3
+	check_third
+	stop_restored
+	tally restore --from "${old}3" --yes
+	check_third
+	tally restore --from "$work/download" --yes
+	prints old tally get changed
+
+	expect_status 1 tally backup delete "${old}2"
+	expect_err 'depends on'
+	tally backup delete "${old}3"
+	expect_same "$(listed .label)" old-full,old-second,mine
+	tally backup prune --from "$1" --cluster 9d95a0f3 --yes
+	expect_same "$(listed .label)" mine
+	stop_daemon
+}
+
+cp -R "$golden" "$work/mixed"
+chmod -R u+w "$work/mixed"
+TALLY_BACKUP_DIR=$work/mixed start_daemon "$work/local"
+check_location "$work/mixed"
+[ ! -e "$work/mixed/${old}1/data" ] || fail "a deleted backup remains"
+
+echo "an incremental backup without its parent is not restorable"
+mkdir "$work/orphan"
+cp -R "$golden/${old}1" "$golden/${old}3" "$work/orphan"
+chmod -R u+w "$work/orphan"
+expect_status 1 tally backup status --from "$work/orphan"
+grep "corrupt backup ${old}3: .*parent" "$work/out"
+
+# shellcheck source=tests/integ/minio_lib.sh
+. "$top_srcdir/tests/integ/minio_lib.sh"
+start_minio
+for file in "$golden"/*/data "$golden"/*/manifest.json; do
+	s3_curl "tally/mixed${file#"$golden"}" -T "$file" \
+		-H 'x-amz-content-sha256: UNSIGNED-PAYLOAD'
+done
+TALLY_BACKUP_S3=s3://tally/mixed start_daemon "$work/bucket"
+check_location s3://tally/mixed

@@ -239,6 +239,7 @@ def backups():
     call("set", key="changed", value="1")
     second = call("backup_new", incremental=True)["id"]
     call("backup_list")
+    call("backup_survey")
     for name in "show", "status", "verify", "verify_status":
         call("backup_" + name, id=second)
     archive = call("backup_data", id=first)

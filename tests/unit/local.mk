@@ -17,6 +17,8 @@ libtest_a_SOURCES = \
 	tests/lib/fake.c \
 	tests/lib/fake.h \
 	tests/lib/fake_transport.h \
+	tests/lib/forge.c \
+	tests/lib/forge.h \
 	tests/lib/fsm.c \
 	tests/lib/fsm.h \
 	tests/lib/gen.c \
@@ -75,7 +77,6 @@ check_PROGRAMS += \
 	tests/unit/src/archive/test_archive \
 	tests/unit/src/audit/test_audit \
 	tests/unit/src/backup/test_backup \
-	tests/unit/src/backup/test_backup_parse \
 	tests/unit/src/backup/test_catalog \
 	tests/unit/src/backup/test_chain \
 	tests/unit/src/backup/test_crypt \
@@ -120,6 +121,7 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_query \
 	tests/unit/src/offline/test_raftdir \
 	tests/unit/src/object/test_object_store \
+	tests/unit/src/repo/test_legacy \
 	tests/unit/src/store/test_store \
 	tests/unit/src/store/test_store_integrity \
 	tests/unit/src/store/test_store_lineage \

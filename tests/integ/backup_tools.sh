@@ -1,0 +1,122 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# `tally backup status` and `prune`, and the commands that read a location
+# without a daemon.
+set -eu
+# shellcheck source=tests/integ/lib.sh
+. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/integ/backup_lib.sh
+. "$top_srcdir/tests/integ/backup_lib.sh"
+cd "$work"
+(umask 077 && head -c 32 /dev/urandom | base64 >key)
+repo="$work/it's here"
+
+# start NAME
+start() {
+	TALLY_BACKUP_DIR=$repo TALLY_BACKUP_KEY_FILE=$work/key TALLY_ARCHIVE_ENABLED=yes \
+		start_daemon "$work/$1"
+}
+
+offline() {
+	tally "$@" --from "$repo" --key-file key
+}
+
+# status_has STATUS FILTER [OPTION...]
+status_has() {
+	code=$1 filter=$2
+	shift 2
+	expect_status "$code" tally --json backup status "$@"
+	jq -e "$filter" out >/dev/null || fail "$filter is false for $(cat out)"
+}
+
+is_archived() {
+	tally --json archive status | jq -e '.state == "ok" and .archived_revision == .revision'
+}
+
+echo "a tenant's backup does not make the cluster restorable"
+start_daemon "$work/plain"
+status_has 1 '.restorable == false and .damaged == false'
+tally -t shop set cart apples
+tally backup new -t shop
+status_has 1 '.locations[0].clusters[0].newest_backups[0].tenant == "shop"'
+id=$(tally backup new)
+status_has 0 ".newest[0].source == \"$id\""
+expect_status 2 tally backup list --key-file key
+expect_status 2 tally backup verify
+stop_daemon
+expect_status 3 tally backup status
+expect_err 'use --from'
+
+echo "the printed command restores the state that the status names"
+start first
+first=$(tally --json status | jq -r .cluster_id)
+echo blob | tally blob put file
+tally set k backed-up
+id=$(tally backup new nightly)
+tally backup download nightly copy.tar
+tally set k archived
+wait_for is_archived
+revision=$(tally --json status | jq .revision)
+status_has 0 ".newest[0] | .source == \"archive\" and .revision == $revision"
+expect_status 0 tally backup status
+grep "newest backup of all tenants: $id \"nightly\"" out
+expect_status 1 offline backup prune --cluster "$first" --yes
+expect_err 'is running'
+stop_daemon
+mkdir second
+offline backup status >report
+eval "$(sed -n 's/^ *\(tally restore .*\) DIR$/\1/p' report) second/data"
+
+echo "without a daemon"
+TALLY_BACKUP_DIR=$repo TALLY_BACKUP_KEY_FILE=key tally --json backup status | jq -e .restorable
+offline backup list | grep "^$id  *complete .* nightly$"
+offline --json backup show nightly | jq -e ".id == \"$id\""
+expect_same "$(offline backup verify)" ok
+expect_same "$(tally backup verify --from copy.tar --key-file key)" ok
+expect_status 1 tally backup verify --from copy.tar
+expect_err 'key'
+head -c 3000 copy.tar >short.tar
+expect_status 1 tally backup verify --from short.tar --key-file key
+tally backup list --from "$repo" | grep "^$id  *unreadable"
+status_has 1 '.locations[0].problems | all(.kind == "unreadable")' --from "$repo"
+status_has 1 '.locations[1].problems[0].kind == "unreachable"' "$repo" absent --key-file key
+expect_status 1 tally backup list --from absent
+expect_status 2 offline backup list -s sock
+
+echo "two clusters"
+start second
+second=$(tally --json status | jq -r .cluster_id)
+expect_same "$(tally get k)" archived
+tally set k second
+mine=$(tally backup new)
+wait_for is_archived
+status_has 0 "[.newest[].cluster_id] == [\"$second\", \"$first\"] and
+	(.locations[0].clusters[0] | .parent_cluster_id == \"$first\" and .fork_revision == $revision)"
+tally backup list >rows
+grep "^$id .* $(echo "$first" | cut -c 1-8) " rows
+grep "^$mine .* (this) " rows
+offline --json archive list | jq -e '.ranges | length == 2'
+expect_status 1 offline archive cat
+expect_err 'several clusters'
+offline archive cat --cluster "$first" | grep '"value":"archived"'
+expect_status 1 offline backup verify
+expect_err "$first"
+
+echo "a missing object is reported, and counts only for its cluster"
+rm "$repo/$(tar tf copy.tar | grep /chunks/ | tail -n 1)"
+status_has 1 ".damaged and any(.locations[0].problems[]; .backup == \"$id\")" --from "$repo" --key-file key
+status_has 0 '.damaged | not' --from "$repo" --key-file key --cluster "$second"
+status_has 0 '.locations[0].problems | length > 0'
+expect_status 1 offline backup verify "$id"
+
+echo "prune"
+expect_status 2 offline backup prune --yes
+preview=$(offline --json backup prune --cluster "$first" | jq -e 'select(.deleted | not) | .bytes')
+expect_same "$(listed .id)" "$id,$mine"
+expect_same "$(offline --json backup prune --cluster "$first" --yes | jq .bytes)" "$preview"
+expect_same "$(listed .id)" "$mine"
+expect_same "$(find "$repo" -type f -path "*$first*")" ''
+expect_status 1 offline backup prune --cluster "$first" --yes
+offline archive verify
+tally backup verify latest
+stop_daemon
