@@ -201,6 +201,8 @@ libcore_a_SOURCES = \
 	src/repo/tar_store.c \
 	src/repo/timeline.c \
 	src/repo/timeline.h \
+	src/repo/ustar.c \
+	src/repo/ustar.h \
 	src/store/bad_list.c \
 	src/store/bad_record.c \
 	src/store/bad_record.h \

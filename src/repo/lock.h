@@ -21,8 +21,9 @@ enum { LOCK_STALE_MS = 30000 };
 struct repo_lock {
 	struct repo *repo;
 	struct timeline_id timeline;
-	struct repo_name name;
+	struct repo_name name, old_name;
 	bool is_exclusive;
+	bool is_unwritten; /* an exclusive lock, because the location is full */
 	tally_msec renewed_ms;
 	/* A shared lock was acquired anew, so chunks may have been deleted. */
 	bool has_lapsed;
@@ -36,6 +37,9 @@ int repo_lock(struct repo *r, const struct timeline_id *t, bool is_exclusive,
  * due. An exclusive lock that has lapsed fails with TALLY_EBUSY. */
 int repo_lock_renew(
     struct repo_lock *l, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Call before each deletion. Like repo_lock_renew, but this also fails with
+ * TALLY_EBUSY once a location that was too full for the lock has space. */
+int repo_lock_confirm(struct repo_lock *l, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void repo_unlock(struct repo_lock *l);
 /* Fail with TALLY_EBUSY if another node holds a lock that is not stale. */
 int repo_check_idle(struct repo *r, const struct timeline_id *t,

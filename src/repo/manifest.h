@@ -64,7 +64,7 @@ struct manifest {
 	/* Otherwise the manifest could not be read, and only id and is_base
 	 * are set, and an unauthenticated timeline, which may be zero. */
 	bool is_trusted;
-	bool is_legacy; /* a file of legacy.h; it has no layers */
+	bool is_legacy; /* one file: of legacy.h, or a copy of tar.h's */
 	enum backup_state status;
 	struct tally_errmsg error; /* unless it is complete */
 	/* The repository has a record of that error, and whether a survey could
@@ -72,7 +72,9 @@ struct manifest {
 	bool is_error_stored, is_error_of_object;
 	uint64_t stored_size; /* of the manifest's object */
 	uint64_t size;        /* of its data file */
-	/* Of that file; known once all of it has been read. */
+	/* Set for a base by a survey: the size of the archive from here on. */
+	uint64_t archive_bytes;
+	/* Of the data file; known once all of it has been read. */
 	bool has_digest;
 	uint8_t sha256[BACKUP_HASH_LEN], data_hash[BACKUP_HASH_LEN];
 };
@@ -86,6 +88,8 @@ int backup_label_check(
 
 /* Report whether m is a trusted manifest of this cluster. */
 bool manifest_is_of(const struct manifest *m, const uint8_t *cluster);
+/* Fail with the reason unless m is trusted. */
+int manifest_check_trusted(const struct manifest *m, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Add the members that doc/FORMAT.md describes to the open JSON object. */
 void manifest_put_json(const struct manifest *m, struct json_writer *w);
 

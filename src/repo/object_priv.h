@@ -29,6 +29,24 @@ const char *repo_parse_timeline(const char *name, struct timeline_id *out);
 /* Parse 2 * len lower-case hexadecimal digits at the start of text. */
 bool repo_parse_hex(const char *text, uint8_t *out, size_t len);
 
+/* Get the timeline of cluster under secret number i; see crypt_derive. */
+int repo_nth_timeline(struct repo *r, size_t i, const uint8_t *cluster,
+    struct timeline_id *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Check that r may read t, and load its keys into r->keys. */
+int repo_select_keys(struct repo *r, const struct timeline_id *t,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* Report whether err means that an object exists, but cannot be believed. */
+static inline bool repo_is_untrusted(int err)
+{
+	return err == TALLY_ECORRUPT || err == TALLY_EAUTH || err == TALLY_EVERSION;
+}
+
+static inline int repo_buf_error(const struct tally_buf *b, struct tally_errmsg *msg)
+{
+	return b->err ? tally_fail(msg, b->err, "%s", tally_err_text(b->err)) : 0;
+}
+
 tally_msec repo_now_ms(const struct repo *r);
 /* These fail with TALLY_EINTR on cancellation. */
 int repo_sleep(
@@ -71,6 +89,9 @@ int frame_decode(struct repo *r, const struct timeline_id *t,
 int repo_put(struct repo *r, const struct timeline_id *t, const char *name,
     struct tally_bytes raw, bool is_exclusive,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Replace the contents of out with an object as it is stored. */
+int repo_fetch(struct repo *r, const char *name, struct tally_buf *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Read an object into r->stored, and decode it like frame_decode. Fails with
  * TALLY_ENOTFOUND if it does not exist. */
 int repo_get(struct repo *r, const struct timeline_id *t, const char *name,
@@ -109,8 +130,13 @@ int chunk_ref_get_blob(struct repo *r, const struct timeline_id *t,
 int repo_get_blob_chunk(struct repo *r, const struct timeline_id *t,
     const uint8_t *hash, uint8_t *buf, uint32_t *out_len,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Copy a blob chunk from the source, and set ref->size. It is durable after
- * object_sync. Fails with TALLY_ENODATA if the source has lost it. */
+/* Store a result of frame_compress, and set ref->size. It is durable after
+ * object_sync. The caller holds a lock. */
+int chunk_ref_put(struct repo *r, const struct timeline_id *t,
+    struct chunk_ref *ref, struct tally_bytes payload, size_t raw_len,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Likewise for a blob chunk of the origin. Fails with TALLY_ENODATA if that has
+ * lost it. */
 int repo_put_blob_chunk(struct repo *r, const struct timeline_id *t,
     const struct repo_origin *origin, const uint8_t *hash,
     struct chunk_ref *ref, struct tally_errmsg *msg) TALLY_MUST_CHECK;
@@ -128,6 +154,8 @@ static inline struct chunk_ref *chunk_refs_at(
 	return (struct chunk_ref *)(void *)refs->p + i;
 }
 
+/* Compare the tags of two references, for qsort(). */
+int chunk_ref_compare(const void *a, const void *b);
 /* Sort by tag and remove duplicates. */
 void chunk_refs_sort(struct tally_buf *refs);
 /* Look up the tag of ref in a set. Returns NULL if it is absent. */

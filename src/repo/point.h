@@ -29,7 +29,7 @@ struct recovery_point {
 	tally_nsec time_ns; /* at which it was the cluster's state */
 	/* Something that was passed over in choosing it; or "". */
 	struct tally_errmsg warning;
-	struct repo *repo; /* optional; closed after the point */
+	struct repo *repo, *outer_repo; /* optional; closed after the point */
 	/* The counters, and the hash of the records that scan delivers. */
 	struct store_state state;
 	/* Its cluster with its revision, and that cluster's ancestors. */
@@ -100,6 +100,12 @@ int recovery_scan_store(struct store_txn *txn, recovery_record_fn fn, void *arg,
 /* Append the hashes of the blob chunks that a record references. */
 void recovery_record_chunks(enum store_db db, struct tally_bytes key,
     struct tally_bytes value, struct tally_buf *hashes);
+
+/* Deliver each of these chunks once, and count them in *result. This sorts the
+ * hashes. */
+int recovery_each_chunk(struct recovery_point *p, struct tally_buf *hashes,
+    recovery_chunk_fn fn, void *arg, struct recovery_result *result,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* p may be NULL. */
 void recovery_close(struct recovery_point *p);

@@ -30,13 +30,15 @@ bool policy_backup_is_expired(const struct catalog *c, size_t i,
     const uint8_t *cluster, const struct repo_limits *limits,
     struct repo_time now);
 
-/* Return the oldest base to retain, or NULL if there is no intact one: the
- * newest that precedes the window, or a later one that satisfies the size
- * limit. *out_is_cut reports that this shortens the window. */
+/* Return the base before which everything has expired, or NULL: the newest
+ * intact one that precedes the window, or a later one that satisfies the size
+ * limit. *out_is_cut reports that this limit shortens the window. */
 const struct manifest *policy_oldest_base(const struct catalog *c,
     const struct survey *s, const struct repo_limits *limits,
     struct repo_time now, bool *out_is_cut);
 
+/* Return the intact base with the highest revision, or NULL. */
+const struct manifest *policy_newest_base(const struct catalog *c, const struct timeline *t);
 /* Report whether the age of the newest base, or the amount of journal after it,
  * calls for a new one. revision is the store's. */
 bool policy_base_is_due(const struct catalog *c, const struct survey *s,

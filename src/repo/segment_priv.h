@@ -13,6 +13,8 @@ struct repo_name segment_name(
     const struct timeline_id *t, unsigned level, uint64_t first);
 void segment_fini(struct segment *s);
 
+/* Decode the data of a header frame into s, whose first revision is set. */
+int segment_decode_header(struct tally_bytes raw, struct segment *s) TALLY_MUST_CHECK;
 /* Read the header of the segment whose level and first revision are set in s.
  * Fails with TALLY_ENOTFOUND if it does not exist. */
 int segment_load(struct repo *r, const struct timeline_id *t, struct segment *s,
@@ -42,14 +44,16 @@ int segment_merge(struct repo *r, const struct timeline_id *t,
 
 /* Archive the next few megabytes of the origin's journal, and their chunks, as
  * *s. Its first revision and previous clock are set, and the caller finalizes
- * it. Fails with TALLY_EEXIST if another node was first, with TALLY_ESTALE if
- * the origin has another history, and with TALLY_ENODATA if it cannot supply
- * that revision; *out_next is then a later one that it may supply. */
+ * it. Fails with TALLY_EEXIST if another node was first, and with TALLY_ENODATA
+ * if the origin cannot supply that revision; *out_next is then a later one that
+ * it may supply. */
 int segment_append(struct repo *r, const struct timeline_id *t,
     const struct repo_origin *origin, struct segment *s, uint64_t *out_next,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Fail with TALLY_ESTALE because of the archived revision. */
-int segment_diverged(uint64_t revision, struct tally_errmsg *msg);
+/* Fail with TALLY_ESTALE if the store has another history than an archive whose
+ * state clock after this revision was clock_ns, or later unless is_exact. */
+int segment_check_history(struct store *store, uint64_t revision,
+    tally_nsec clock_ns, bool is_exact, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* A mark that is missing or corrupt reads as zero. */
 int mark_get(struct repo *r, const struct timeline_id *t,

@@ -33,5 +33,9 @@ int repo_source_point(const char *from, const struct repo_opts *opts,
 int repo_file_point(struct object_store *store, const char *name,
     const struct repo_opts *opts, struct recovery_point **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Describe such a file as a legacy backup. */
+int repo_file_describe(struct object_store *store, const char *name,
+    const struct repo_opts *opts, struct manifest *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 #endif

@@ -14,9 +14,6 @@ struct survey {
 	struct timeline timeline;
 	struct timeline_range *ranges;
 	size_t range_count;
-	/* Per item of the catalog that is a base of this timeline: the size of
-	 * the archive if everything older were deleted. */
-	uint64_t *archive_bytes;
 	uint64_t bytes; /* of all its chunks and segments */
 	/* Bases and segments that cannot be restored, and one reason. */
 	size_t damaged;

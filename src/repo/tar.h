@@ -29,10 +29,8 @@ void tar_export_close(struct tar_export *e);
 
 /* Read all objects of m, verify the hashes of its blob chunks, and set its
  * digest. This continues after a corrupt object, so that all are recorded.
- * manifest is the manifest's object. fn, which may be NULL, is called before
- * each object, and its error ends the read. */
+ * manifest is the manifest's object. */
 int tar_verify(struct repo *r, struct manifest *m, struct tally_bytes manifest,
-    int (*fn)(void *arg, struct tally_errmsg *msg), void *arg,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* Open the object `name` of outer as a read-only object store, reading only the

@@ -22,11 +22,12 @@ struct segment {
 	tally_nsec time_ns;   /* of the last revision */
 	tally_nsec clock_ns;  /* the state clock after it */
 	tally_nsec previous_clock_ns; /* before the first; 0 if unknown */
-	uint64_t raw_bytes;
+	uint64_t raw_bytes, body_bytes;
 	uint32_t frames;
 	struct tally_buf chunks; /* a set of struct chunk_ref; owned */
 	/* Not stored. */
 	uint64_t size;
+	uint64_t reach; /* the highest last revision up to this segment */
 	bool is_damaged; /* or lacks a chunk */
 };
 
@@ -45,7 +46,7 @@ struct timeline {
 };
 
 /* Load the headers of the segments, using what t holds as a cache. The bases of
- * the catalog show where else the journal may continue, in case the listing is
+ * the catalog, which may be NULL, show where else the journal may continue, in case the listing is
  * incomplete. On failure, t is empty. */
 int timeline_load(struct repo *r, const struct catalog *c, struct timeline *t,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
