@@ -4,7 +4,6 @@
 
 #include "daemon/api/audit.h"
 
-#include <inttypes.h>
 #include <sodium.h>
 #include <sys/param.h>
 
@@ -37,43 +36,44 @@ static struct audit *trail(const struct request *r)
 }
 
 static void add_nonempty(
-    struct tally_buf *line, const char *name, struct tally_bytes value)
+    struct json_writer *line, const char *name, struct tally_bytes value)
 {
 	if (value.len)
-		json_add(line, name, value);
+		json_bytes(line, name, value);
 }
 
 /* Begin a line with the identity of the client. */
-static struct tally_buf *begin_line(const struct request *r, const char *event)
+static struct json_writer *begin_line(
+    const struct request *r, const char *event)
 {
-	struct tally_buf *line = audit_begin(trail(r), event);
+	struct json_writer *line = audit_begin(trail(r), event);
 	const struct client *c = &r->client;
 	char address[NET_TEXT_MAX];
 	struct key_name name;
 
 	if (c->has_key)
-		json_add(line, "key", key_name(c->key, &name));
+		json_bytes(line, "key", key_name(c->key, &name));
 	if (!c->has_key || (c->is_trusted && r->headers.caller.p)) {
 		const uint32_t uid =
 		    c->is_trusted ? c->caller.uid : http_req_peer(r->http)->uid;
 
 		/* Existing scripts read the field by its original name. */
-		tally_buf_printf(line,
-		    ",\"uid\":%" PRIu32 ",\"user_id\":%" PRIu32, uid, uid);
+		json_u64(line, "uid", uid);
+		json_u64(line, "user_id", uid);
 	}
 	if (c->names_caller && !c->is_trusted)
-		tally_buf_printf(
-		    line, ",\"claimed_uid\":%" PRIu32, c->caller.uid);
-	json_add(line, "role", tally_bytes_str(conf_role_name(c->role)));
+		json_u64(line, "claimed_uid", c->caller.uid);
+	json_str(line, "role", conf_role_name(c->role));
 	if (!sodium_is_zero(c->address, NET_LEN)) {
 		net_text(c->address, address);
-		json_add(line, "ip_address", tally_bytes_str(address));
+		json_str(line, "ip_address", address);
 	}
 	add_nonempty(line, "request_id", tally_bytes_str(r->id));
 	return line;
 }
 
-struct tally_buf *audit_event_begin(const struct request *r, const char *event)
+struct json_writer *audit_event_begin(
+    const struct request *r, const char *event)
 {
 	return trail(r) ? begin_line(r, event) : NULL;
 }
@@ -84,7 +84,7 @@ void audit_event_end(const struct request *r)
 }
 
 /* Add what a request refers to. at is the inode that path is relative to. */
-static void add_target(const struct request *r, struct tally_buf *line,
+static void add_target(const struct request *r, struct json_writer *line,
     uint64_t at, struct tally_bytes path)
 {
 	static const char *const spaces[] = {[TALLY_SPACE_KEYS] = "keys",
@@ -93,15 +93,15 @@ static void add_target(const struct request *r, struct tally_buf *line,
 	    [TALLY_SPACE_EVENTS] = "events"};
 	const struct tally_bytes tenant = r->client.tenant;
 
-	json_add(line, "op", tally_bytes_str(r->op->name));
+	json_str(line, "op", r->op->name);
 	if (!(r->op->flags & OP_TENANT))
 		return;
 	if (r->space < sizeof(spaces) / sizeof(*spaces) && spaces[r->space])
-		json_add(line, "space", tally_bytes_str(spaces[r->space]));
+		json_str(line, "space", spaces[r->space]);
 	add_nonempty(line, "tenant_id",
 	    tally_bytes(tenant.p, MIN(tenant.len, BODY_MAX)));
 	if (at)
-		tally_buf_printf(line, ",\"at\":\"%" PRIu64 "\"", at);
+		json_u64_str(line, "at", at);
 	add_nonempty(
 	    line, "path", tally_bytes(path.p, MIN(path.len, BODY_MAX)));
 }
@@ -116,12 +116,11 @@ static bool audits_reads(const struct request *r)
 static void record_read(
     const struct request *r, uint64_t at, struct tally_bytes path)
 {
-	struct tally_buf *line = begin_line(r, "read");
+	struct json_writer *line = begin_line(r, "read");
 
 	add_target(r, line, at, path);
 	if (r->args.common.ino)
-		tally_buf_printf(
-		    line, ",\"ino\":\"%" PRIu64 "\"", r->args.common.ino);
+		json_u64_str(line, "ino", r->args.common.ino);
 	audit_end(trail(r));
 }
 
@@ -176,7 +175,7 @@ static void record_change(const struct request *r, const struct cmd *top,
 	    [TALLY_SPACE_BLOBS] = "blobs",
 	    [TALLY_SPACE_AUTH] = "auth"};
 	struct tally_bytes path = cmd->key, to = cmd->key2;
-	struct tally_buf *line;
+	struct json_writer *line;
 
 	if (!result->changed ||
 	    !(cmd_has(cmd->type, CMD_T_IN_TXN) || cmd->type == CMD_CLEAR))
@@ -186,18 +185,17 @@ static void record_change(const struct request *r, const struct cmd *top,
 		path = tally_bytes_cut(&to, '\0');
 	}
 	line = begin_line(r, "change");
-	tally_buf_printf(line, ",\"op\":\"%s\",\"space\":\"%s\"",
-	    cmd_name(cmd->type), spaces[top->space]);
+	json_str(line, "op", cmd_name(cmd->type));
+	json_str(line, "space", spaces[top->space]);
 	add_nonempty(line, "tenant_id", top->tenant);
 	add_nonempty(line, "path", path);
 	if (cmd->type == CMD_RENAME)
 		add_nonempty(line, "to_path", to);
 	if (result->time_ns)
-		tally_buf_printf(
-		    line, ",\"from\":%" PRIu64, result->was_revision);
-	tally_buf_printf(line, ",\"to\":%" PRIu64 ",\"revision\":%" PRIu64,
-	    cmd->type == CMD_DELETE || cmd->type == CMD_RMDIR ? 0 : revision,
-	    revision);
+		json_u64(line, "from", result->was_revision);
+	json_u64(line, "to",
+	    cmd->type == CMD_DELETE || cmd->type == CMD_RMDIR ? 0 : revision);
+	json_u64(line, "revision", revision);
 	audit_end(trail(r));
 }
 
@@ -237,21 +235,20 @@ void audit_change(struct request *r, const struct cmd *summary,
 
 /* --- Requests */
 
-static struct tally_buf *begin_request_line(
+static struct json_writer *begin_request_line(
     const struct request *r, const char *event)
 {
-	struct tally_buf *line = begin_line(r, event);
+	struct json_writer *line = begin_line(r, event);
 	const struct tally_bytes path = http_req_path(r->http);
 
-	json_add(line, "method",
-	    tally_bytes_str(http_method_name(http_req_method(r->http))));
-	json_add(line, "route", tally_bytes(path.p, MIN(path.len, BODY_MAX)));
+	json_str(line, "method", http_method_name(http_req_method(r->http)));
+	json_bytes(line, "route", tally_bytes(path.p, MIN(path.len, BODY_MAX)));
 	return line;
 }
 
 /* Add the query or the body, unless it could contain a secret: an API key, or
  * the value of a secret setting, whose name might be escaped. */
-static void add_arguments(const struct request *r, struct tally_buf *line,
+static void add_arguments(const struct request *r, struct json_writer *line,
     const char *name, struct tally_bytes text)
 {
 	const struct op_schema *schema = r->op->schema();
@@ -261,7 +258,7 @@ static void add_arguments(const struct request *r, struct tally_buf *line,
 			return;
 	if (text.len && !memmem(text.p, text.len, "secret", 6) &&
 	    !memchr(text.p, '\\', text.len) && !memchr(text.p, '%', text.len))
-		json_add(
+		json_bytes(
 		    line, name, tally_bytes(text.p, MIN(text.len, BODY_MAX)));
 }
 
@@ -295,7 +292,7 @@ static bool is_news(
 /* A mount reads a backup in many ranges. */
 static void record_download(struct request *r)
 {
-	struct tally_buf *line;
+	struct json_writer *line;
 
 	if (r->headers.range.p && !is_news(r, http_req_path(r->http),
 				      r->start_ns / NS_PER_S / DOWNLOAD_S))
@@ -321,7 +318,7 @@ static void record_key_use(struct request *r)
 void audit_request(struct request *r)
 {
 	const enum http_method method = http_req_method(r->http);
-	struct tally_buf *line;
+	struct json_writer *line;
 
 	if (r->client.has_key && !http_req_peer(r->http)->is_unix)
 		record_key_use(r);
@@ -344,7 +341,7 @@ void audit_refusal(struct request *r, int err)
 {
 	const int64_t second = tally_clock_mono_ns() / NS_PER_S;
 	struct auditor *a = auditor(r);
-	struct tally_buf *line;
+	struct json_writer *line;
 
 	if (second != a->second)
 		a->refusals = 0;
@@ -356,9 +353,9 @@ void audit_refusal(struct request *r, int err)
 	if (trail(r)) {
 		line = begin_request_line(r, "refused");
 		add_target(r, line, r->args.common.at, r->args.path);
-		json_add(line, "code", tally_bytes_str(tally_err_name(err)));
+		json_str(line, "code", tally_err_name(err));
 		if (a->suppressed)
-			tally_buf_printf(line, ",\"more\":%u", a->suppressed);
+			json_u64(line, "more", a->suppressed);
 		audit_end(trail(r));
 	}
 	a->suppressed = 0;
@@ -372,8 +369,7 @@ static void record_suppressed(struct host *h, void *state)
 
 	if (!t)
 		return;
-	tally_buf_printf(
-	    audit_begin(t, "refused"), ",\"more\":%u", a->suppressed);
+	json_u64(audit_begin(t, "refused"), "more", a->suppressed);
 	audit_end(t);
 	a->suppressed = 0;
 }

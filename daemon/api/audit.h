@@ -20,8 +20,9 @@ void audit_change(struct request *r, const struct cmd *summary,
 /* Record an authorized request, if it is of interest. */
 void audit_request(struct request *r);
 /* Begin a line that identifies the client, or return NULL if auditing is
- * disabled. Add members with json_add, and then call audit_event_end. */
-struct tally_buf *audit_event_begin(const struct request *r, const char *event);
+ * disabled. Add members, and then call audit_event_end. */
+struct json_writer *audit_event_begin(
+    const struct request *r, const char *event);
 void audit_event_end(const struct request *r);
 /* Record a refusal with TALLY_EAUTH, TALLY_EPERM or TALLY_EACCES. */
 void audit_refusal(struct request *r, int err);

@@ -530,10 +530,11 @@ int reply_revision(struct request *r, const struct cmd_result *result)
 {
 	if (result->has_attr)
 		reply_entry_headers(r, &result->attr);
-	tally_buf_printf(&r->out,
-	    "%c\"revision\":%" PRIu64 ",\"version\":%" PRIu64 "}",
-	    r->out.len ? ',' : '{', result->revision,
-	    result->has_attr ? result->attr.version : 0);
+	if (!r->out.len)
+		(void)reply_begin(r);
+	json_u64(&r->json, "revision", result->revision);
+	json_u64(
+	    &r->json, "version", result->has_attr ? result->attr.version : 0);
 	return reply_send(
 	    r, r->op->flags & OP_ACCEPTED ? 202 : 200, REPLY_JSON);
 }
@@ -544,6 +545,6 @@ int reply_result_attr(struct request *r, const struct cmd_result *result)
 		return reply_attr(r, &result->attr);
 	if (r->headers.accepts_raw)
 		return reply_send(r, 200, REPLY_RAW);
-	tally_buf_printf(&r->out, "{\"revision\":%" PRIu64 "}", r->revision);
+	json_u64(reply_begin(r), "revision", r->revision);
 	return reply_json(r);
 }

@@ -6,7 +6,6 @@
 
 #include <inttypes.h>
 
-#include "base/text.h"
 #include "daemon/api/audit.h"
 #include "daemon/api/bad_record.h"
 #include "daemon/metrics/metrics.h"
@@ -39,9 +38,15 @@ const char *reply_headers(struct request *r)
 	return (const char *)lines->p;
 }
 
+struct json_writer *reply_begin(struct request *r)
+{
+	json_begin(&r->json, &r->out);
+	return &r->json;
+}
+
 int reply_send(struct request *r, int status, const char *type)
 {
-	if (r->out.err == TALLY_ETOOBIG)
+	if (json_finish(&r->json) == TALLY_ETOOBIG)
 		return request_fail(r, TALLY_ETOOBIG,
 		    "the response would exceed %d MiB; request less with "
 		    "\"limit\"",
@@ -57,6 +62,25 @@ int reply_json(struct request *r)
 	return reply_send(r, 200, REPLY_JSON);
 }
 
+int reply_json_line(struct request *r)
+{
+	(void)json_finish_line(&r->json);
+	return reply_json(r);
+}
+
+int reply_message(struct request *r)
+{
+	json_str(&r->json, "message", r->msg.text);
+	return reply_json_line(r);
+}
+
+int reply_page(struct request *r, bool has_more)
+{
+	json_end(&r->json);
+	json_bool(&r->json, "more", has_more);
+	return reply_json(r);
+}
+
 int reply_bytes(struct request *r, struct tally_bytes body)
 {
 	http_reply(r->http, 200, REPLY_RAW, reply_headers(r), body);
@@ -65,7 +89,7 @@ int reply_bytes(struct request *r, struct tally_bytes body)
 
 int reply_ok(struct request *r)
 {
-	tally_buf_str(&r->out, "{\"status\":\"ok\"}");
+	json_str(reply_begin(r), "status", "ok");
 	return reply_json(r);
 }
 
@@ -73,7 +97,7 @@ int reply_attr(struct request *r, const struct tally_attr *attr)
 {
 	reply_entry_headers(r, attr);
 	if (!r->headers.accepts_raw) {
-		tally_attr_json(attr, &r->out);
+		tally_attr_json(attr, reply_begin(r));
 		return reply_json(r);
 	}
 	tally_attr_put(attr, &r->out);
@@ -138,17 +162,4 @@ void reply_error(struct request *r, int err)
 		count_refusal(err);
 	http_reply_err(
 	    r->http, err, *r->msg.text ? r->msg.text : NULL, reply_headers(r));
-}
-
-void json_separate(struct tally_buf *out)
-{
-	if (out->len && out->p[out->len - 1] != '[' &&
-	    out->p[out->len - 1] != '{')
-		tally_buf_u8(out, ',');
-}
-
-void json_add(struct tally_buf *out, const char *name, struct tally_bytes value)
-{
-	json_separate(out);
-	tally_json_member(out, name, value);
 }

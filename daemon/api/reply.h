@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Responses. A handler appends the body to r->out and then sends it. Every
- * response carries X-Tally-Revision. Functions that return int return 0 if they
- * have responded, and otherwise an error for the handler to return.
+ * Responses. A handler appends the body to r->out, or writes it as JSON with
+ * r->json, and then sends it. Every response carries X-Tally-Revision.
+ * Functions that return int return 0 if they have responded, and otherwise an
+ * error for the handler to return.
  */
 #ifndef TALLY_DAEMON_API_REPLY_H
 #define TALLY_DAEMON_API_REPLY_H
@@ -23,9 +24,17 @@ void reply_entry_headers(struct request *r, const struct tally_attr *attr);
 /* Complete the header lines, for a response that the caller sends itself. */
 const char *reply_headers(struct request *r);
 
-/* Send r->out. */
+/* Open a JSON object in r->out, and return &r->json. */
+struct json_writer *reply_begin(struct request *r);
+/* Close the containers that are open in r->json, and send r->out. */
 int reply_send(struct request *r, int status, const char *type);
 int reply_json(struct request *r);
+/* Likewise with a final newline, for responses that an operator reads. */
+int reply_json_line(struct request *r);
+/* Likewise, after adding r->msg as the member "message". */
+int reply_message(struct request *r);
+/* Close the open array, add the member "more", and send the object. */
+int reply_page(struct request *r, bool has_more);
 /* Send bytes with status 200 as REPLY_RAW. */
 int reply_bytes(struct request *r, struct tally_bytes body);
 /* Send {"status":"ok"}. */
@@ -44,11 +53,5 @@ int reply_range(
     struct request *r, uint64_t size, struct reply_range *out) TALLY_MUST_CHECK;
 /* Send an error, with r->msg as its text if that is set. */
 void reply_error(struct request *r, int err);
-
-/* Append a comma to JSON in out, unless an array or object has just begun. */
-void json_separate(struct tally_buf *out);
-/* Likewise, and then append a member as tally_json_member does. */
-void json_add(
-    struct tally_buf *out, const char *name, struct tally_bytes value);
 
 #endif

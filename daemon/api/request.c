@@ -38,6 +38,7 @@ struct request *request_new(
 	metrics_add(METRIC_HTTP_ACTIVE, 1);
 	tally_buf_init(&r->response_headers, HTTP_HEAD_MAX);
 	tally_buf_init(&r->out, REPLY_MAX);
+	json_init(&r->json, &r->out);
 	request_save_path(r);
 	request_trace_begin(r);
 	return r;

@@ -10,6 +10,7 @@
 #ifndef TALLY_DAEMON_API_REQUEST_H
 #define TALLY_DAEMON_API_REQUEST_H
 
+#include "base/json_writer.h"
 #include "daemon/api/args.h"
 #include "daemon/http/websocket.h"
 #include "daemon/metrics/trace.h"
@@ -111,6 +112,7 @@ struct request {
 	bool has_revision; /* otherwise the newest readable one is reported */
 	struct tally_buf response_headers;
 	struct tally_buf out;
+	struct json_writer json; /* appends to out */
 	struct tally_errmsg msg;
 
 	/* For the handler. */

@@ -78,13 +78,13 @@ void blob_on_request(struct blob *b, struct transport_req *r);
 /* Take a survey on a worker. Any thread. Returns false, without calling back,
  * if the service is stopping or busy. */
 bool blob_start_survey(struct blob *b, struct peer_survey *s);
-/* Append the blobs with a chunk that no reachable member has, as JSON objects
- * separated by commas. Of the *out_total, the first 1,000 are listed. *out_past
- * counts such chunks that only the history retains. Fails with TALLY_EAGAIN
- * instead of finding none in a state that is not current. Any thread; does not
- * block. */
-int blob_put_lost(struct blob *b, struct tally_buf *out, uint64_t *out_total,
-    uint64_t *out_past) TALLY_MUST_CHECK;
+/* Add members to the open object: "blobs", the first 1,000 of the "total" that
+ * have a chunk that no reachable member has, and "history_chunks", the number
+ * of such chunks that only the history retains. Fails with TALLY_EAGAIN instead
+ * of finding none in a state that is not current. Any thread; does not block.
+ */
+struct json_writer;
+int blob_put_lost(struct blob *b, struct json_writer *out) TALLY_MUST_CHECK;
 
 enum blob_kind { BLOB_WRITES, BLOB_READS };
 

@@ -12,9 +12,9 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "base/json_writer.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "base/text.h"
 #include "daemon/blob/blob_priv.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/alarm.h"
@@ -56,7 +56,7 @@ struct census {
 	tally_msec current_until_ms;
 	bool is_foreign; /* the directory is another cluster's */
 	bool wants_recount;
-	struct tally_buf names; /* of lost blobs, as JSON objects */
+	struct tally_buf names; /* of lost blobs, as a JSON array */
 	uint64_t lost_blobs;
 	uint64_t lost_past; /* chunks that only the history retains */
 
@@ -531,6 +531,7 @@ struct naming {
 	bool is_logged;
 	uint64_t blobs;
 	struct tally_buf json;
+	struct json_writer writer;
 };
 
 static int on_blob(struct tally_bytes path, const struct entry *e, void *arg)
@@ -545,12 +546,12 @@ static int on_blob(struct tally_bytes path, const struct entry *e, void *arg)
 		lost += blob_is_among(n->lost, l.hashes + i * BLOB_HASH_LEN);
 	if (!lost || ++n->blobs > NAMES_MAX)
 		return 0;
-	tally_buf_str(&n->json, n->json.len ? ",{" : "{");
-	tally_json_member(&n->json, "tenant", n->tenant);
-	tally_buf_u8(&n->json, ',');
-	tally_json_member(&n->json, "key", path);
-	tally_buf_printf(&n->json,
-	    ",\"size\":%" PRIu64 ",\"lost_chunks\":%" PRIu32 "}", l.size, lost);
+	json_object(&n->writer, NULL);
+	json_bytes(&n->writer, "tenant", n->tenant);
+	json_bytes(&n->writer, "key", path);
+	json_u64(&n->writer, "size", l.size);
+	json_u64(&n->writer, "lost_chunks", lost);
+	json_end(&n->writer);
 	if (n->is_logged && n->blobs <= NAMES_LOGGED_MAX)
 		tally_log(TALLY_LOG_ERROR,
 		    "no reachable member has all chunks of a blob",
@@ -582,13 +583,15 @@ static void name_blobs(struct census *c, const struct tally_buf *lost)
 	int err = 0;
 
 	tally_buf_init(&n.json, SIZE_MAX);
+	json_init(&n.writer, &n.json);
+	json_array(&n.writer, NULL);
 	if (lost->len)
 		err = store_begin_read(c->blob->opts.store, &n.txn);
 	if (lost->len && !err) {
 		err = query_holdings(n.txn, on_tenant, &n);
 		store_abort(n.txn);
 	}
-	if (err) {
+	if (err || json_finish(&n.writer)) {
 		tally_buf_fini(&n.json);
 		return;
 	}
@@ -600,17 +603,20 @@ static void name_blobs(struct census *c, const struct tally_buf *lost)
 	pthread_mutex_unlock(&c->lock);
 }
 
-int blob_put_lost(struct blob *b, struct tally_buf *out, uint64_t *out_total,
-    uint64_t *out_past)
+int blob_put_lost(struct blob *b, struct json_writer *out)
 {
 	struct census *c = b->census;
+	uint64_t total;
 
 	pthread_mutex_lock(&c->lock);
-	tally_buf_put(out, c->names.p, c->names.len);
-	*out_total = c->lost_blobs;
-	*out_past = c->lost_past;
+	total = c->lost_blobs;
+	json_array(out, "blobs");
+	json_splice(out, tally_buf_bytes(&c->names));
+	json_end(out);
+	json_u64(out, "total", total);
+	json_u64(out, "history_chunks", c->lost_past);
 	pthread_mutex_unlock(&c->lock);
-	return *out_total || census_is_current(c) ? 0 : TALLY_EAGAIN;
+	return total || census_is_current(c) ? 0 : TALLY_EAGAIN;
 }
 
 /* --- the report */

@@ -16,6 +16,7 @@
 
 #include "base/clock.h"
 #include "base/file.h"
+#include "base/json_writer.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/thread.h"
@@ -160,44 +161,51 @@ void peer_file_read(const char *data_dir, struct peer_saved *out)
 
 /* --- writing */
 
-static void file_begin(const struct peer_saved *s, struct tally_buf *out)
+/* Write everything before the first peer. */
+static void file_begin(const struct peer_saved *s, struct json_writer *w)
 {
-	char cluster[2 * MSG_CLUSTER_LEN + 1];
-
-	(void)sodium_bin2hex(
-	    cluster, sizeof(cluster), s->cluster, MSG_CLUSTER_LEN);
-	tally_buf_printf(out, CHECKSUM_FIELD "%0*d\",", CHECKSUM_LEN, 0);
-	tally_buf_printf(out,
-	    "\"format\":%d,\"joined\":%s,\"log_format\":%" PRIu32,
-	    PEER_FILE_FORMAT, s->has_joined ? "true" : "false", s->format);
-	tally_buf_printf(out, ",\"self\":\"%" PRIu64 "\",\"cluster_id\":\"%s\"",
-	    s->self, cluster);
+	json_object(w, NULL);
+	json_strf(w, "checksum", "%0*d", CHECKSUM_LEN, 0);
+	json_u64(w, "format", PEER_FILE_FORMAT);
+	json_bool(w, "joined", s->has_joined);
+	json_u64(w, "log_format", s->format);
+	json_u64_str(w, "self", s->self);
+	json_hex(w, "cluster_id", tally_bytes(s->cluster, MSG_CLUSTER_LEN));
 	if (s->join_index)
-		tally_buf_printf(
-		    out, ",\"join_index\":\"%" PRIu64 "\"", s->join_index);
+		json_u64_str(w, "join_index", s->join_index);
 	if (s->is_founding)
-		tally_buf_str(out, ",\"founding\":true");
+		json_bool(w, "founding", true);
 	if (s->has_sign)
-		tally_buf_str(out, ",\"cluster_seen\":true");
+		json_bool(w, "cluster_seen", true);
 	if (s->is_removed)
-		tally_buf_str(out, ",\"removed\":true");
+		json_bool(w, "removed", true);
 	if (s->is_superseded)
-		tally_buf_str(out, ",\"superseded\":true");
-	tally_buf_str(out, ",\"peers\":[");
+		json_bool(w, "superseded", true);
+	json_array(w, "peers");
 }
 
-static void file_end(struct tally_buf *out)
+static void file_begin_peer(
+    struct json_writer *w, uint64_t id, const char *address, enum msg_role role)
+{
+	json_newline(w);
+	json_object(w, NULL);
+	json_u64_str(w, "id", id);
+	json_str(w, "address", address);
+	json_str(w, "role", msg_role_name(role));
+}
+
+static void file_end(struct json_writer *w)
 {
 	char checksum[CHECKSUM_LEN + 1];
 
-	tally_buf_str(out, "]}\n");
-	if (out->err)
+	if (json_finish_line(w))
 		return;
-	file_checksum(tally_buf_bytes(out), checksum);
-	memcpy(out->p + CHECKSUM_AT, checksum, CHECKSUM_LEN);
+	file_checksum(tally_buf_bytes(w->buf), checksum);
+	memcpy(w->buf->p + CHECKSUM_AT, checksum, CHECKSUM_LEN);
 }
 
-static void file_begin_current(const struct peer *p, struct tally_buf *out)
+static void file_begin_current(
+    const struct peer *p, struct json_writer *w, struct tally_buf *out)
 {
 	struct peer_saved s = {.self = p->opts.id,
 	    .join_index = p->has_joined ? 0 : p->join_index,
@@ -207,19 +215,22 @@ static void file_begin_current(const struct peer *p, struct tally_buf *out)
 	    .format = p->format};
 
 	memcpy(s.cluster, p->cluster, MSG_CLUSTER_LEN);
-	file_begin(&s, out);
+	json_init(w, out);
+	file_begin(&s, w);
 }
 
 static void file_render_saved(const struct peer_saved *m, struct tally_buf *out)
 {
-	file_begin(m, out);
-	for (uint32_t i = 0; i < m->npeers; i++)
-		tally_buf_printf(out,
-		    "%s\n{\"id\":\"%" PRIu64
-		    "\",\"address\":\"%s\",\"role\":\"%s\"}",
-		    i ? "," : "", m->peers[i].id, m->peers[i].address,
-		    msg_role_name(m->peers[i].role));
-	file_end(out);
+	struct json_writer w;
+
+	json_init(&w, out);
+	file_begin(m, &w);
+	for (uint32_t i = 0; i < m->npeers; i++) {
+		file_begin_peer(
+		    &w, m->peers[i].id, m->peers[i].address, m->peers[i].role);
+		json_end(&w);
+	}
+	file_end(&w);
 }
 
 void peer_saved_init(
@@ -269,8 +280,8 @@ static bool file_has_members(const struct peer *p)
 	return false;
 }
 
-static void file_put_entry(const struct peer_entry *e, bool is_first,
-    int64_t now_ms, struct tally_buf *out)
+static void file_put_entry(
+    const struct peer_entry *e, int64_t now_ms, struct json_writer *w)
 {
 	int64_t ago_ms = now_ms - e->seen_ms;
 	char seen[32] = "";
@@ -278,12 +289,11 @@ static void file_put_entry(const struct peer_entry *e, bool is_first,
 	if (e->seen_ms)
 		tally_clock_rfc3339(
 		    tally_clock_real_ns() - ago_ms * NS_PER_MS, seen);
-	tally_buf_printf(out,
-	    "%s\n{\"id\":\"%" PRIu64
-	    "\",\"address\":\"%s\",\"role\":\"%s\",\"term\":%" PRIu64
-	    ",\"index\":%" PRIu64 ",\"seen\":\"%s\"}",
-	    is_first ? "" : ",", e->id, e->address, msg_role_name(e->role),
-	    e->status.term, e->status.last_index, seen);
+	file_begin_peer(w, e->id, e->address, e->role);
+	json_u64(w, "term", e->status.term);
+	json_u64(w, "index", e->status.last_index);
+	json_str(w, "seen", seen);
+	json_end(w);
 }
 
 /* Return true if the contents changed enough to justify a write. */
@@ -291,10 +301,11 @@ static bool file_is_due(struct peer *p, int64_t now_ms)
 {
 	bool has_members = file_has_members(p);
 	uint64_t hash, indexes;
+	struct json_writer w;
 	struct tally_buf b;
 
 	tally_buf_init(&b, FILE_MAX);
-	file_begin_current(p, &b);
+	file_begin_current(p, &w, &b);
 	list_each(i, &p->entries)
 	{
 		const struct peer_entry *e =
@@ -326,20 +337,19 @@ static bool file_is_due(struct peer *p, int64_t now_ms)
 
 static void file_render(struct peer *p, int64_t now_ms, struct tally_buf *out)
 {
-	bool has_members = file_has_members(p), is_first = true;
+	const bool has_members = file_has_members(p);
+	struct json_writer w;
 
-	file_begin_current(p, out);
+	file_begin_current(p, &w, out);
 	list_each(i, &p->entries)
 	{
 		const struct peer_entry *e =
 		    list_of(i, struct peer_entry, node);
 
-		if (!e->is_member && has_members)
-			continue;
-		file_put_entry(e, is_first, now_ms, out);
-		is_first = false;
+		if (e->is_member || !has_members)
+			file_put_entry(e, now_ms, &w);
 	}
-	file_end(out);
+	file_end(&w);
 }
 
 void peer_file_tick(struct peer *p, int64_t now_ms)

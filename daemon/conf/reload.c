@@ -6,7 +6,7 @@
 
 #include <string.h>
 
-#include "base/text.h"
+#include "base/json_writer.h"
 
 /* Reloadable fields: the API thread reads these on every use, or passes them
  * on after a change. All others are copied at startup. */
@@ -53,37 +53,34 @@ static bool conf_update(struct conf *c, const struct conf *now, enum conf_id id)
 	return differs;
 }
 
+/* Write the names of the changed fields that are, or are not, reloadable. */
+static void conf_update_all(struct conf *c, const struct conf *now,
+    bool is_reloadable, struct json_writer *w)
+{
+	json_array(w, is_reloadable ? "changed" : "needs_restart");
+	for (enum conf_id id = 0; id < CONF_FIELDS; id++)
+		if (conf_is_reloadable(id) == is_reloadable &&
+		    conf_update(c, now, id))
+			json_str(w, NULL, conf_fields[id].name);
+	json_end(w);
+}
+
 int conf_reload(struct conf *c, int argc, char **argv, struct tally_buf *out,
     struct tally_errmsg *msg)
 {
-	struct tally_buf later;
+	struct json_writer w;
 	struct conf now;
-	int err = 0;
 
 	if (conf_from_args(argc, argv, &now, msg) != CONF_RUN) {
 		conf_fini(&now);
 		return TALLY_EINVAL;
 	}
 	conf_warn_unused(&now);
-	tally_buf_init(&later, CONF_FILE_MAX);
-	tally_buf_str(out, "{\"changed\":[");
-	for (int i = 0; i < CONF_FIELDS; i++) {
-		enum conf_id id = (enum conf_id)i;
-		struct tally_buf *list = conf_is_reloadable(id) ? out : &later;
-
-		if (!conf_update(c, &now, id))
-			continue;
-		if (list->len && list->p[list->len - 1] == '"')
-			tally_buf_str(list, ",");
-		tally_json_string(list, tally_bytes_str(conf_fields[id].name));
-	}
-	tally_buf_str(out, "],\"needs_restart\":[");
-	tally_buf_put(out, later.p, later.len);
-	tally_buf_str(out, "]}");
-	err = out->err ? out->err : later.err;
-	tally_buf_fini(&later);
+	json_begin(&w, out);
+	conf_update_all(c, &now, true, &w);
+	conf_update_all(c, &now, false, &w);
 	conf_fini(&now);
-	return err;
+	return json_finish(&w);
 }
 
 int conf_change(struct conf *c, const char *name, const char *text,

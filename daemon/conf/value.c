@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/json_writer.h"
 #include "base/mem.h"
 #include "base/text.h"
 #include "daemon/util/net.h"
@@ -480,67 +481,59 @@ void conf_text(const struct conf *c, enum conf_id id, struct tally_buf *out)
 	}
 }
 
-/* Append a comma-separated list as a JSON array. */
-static void conf_put_list(const char *list, struct tally_buf *out)
+/* Write a field's value as JSON, which is also valid YAML. */
+static void conf_put_value(const struct conf *c, enum conf_id id,
+    struct json_writer *w, const char *key)
 {
-	tally_buf_str(out, "[");
-	while (*list) {
-		size_t len = strcspn(list, ",");
-
-		tally_json_string(out, tally_bytes(list, len));
-		list += len;
-		if (*list == ',' && *++list)
-			tally_buf_str(out, ",");
-	}
-	tally_buf_str(out, "]");
-}
-
-/* Append a field's value as JSON, which is also valid YAML. */
-static void conf_put_value(
-    const struct conf *c, enum conf_id id, struct tally_buf *out)
-{
+	const struct rate_limit *rate = conf_at_const(c, id);
+	const bool is_rate = conf_fields[id].kind == CONF_KIND_RATE;
 	struct tally_buf text;
 
-	if (conf_is_number(id)) {
-		conf_text(c, id, out);
-		return;
-	}
-	if (conf_fields[id].kind == CONF_KIND_RATE) {
-		const struct rate_limit *rate = conf_at_const(c, id);
-
-		tally_buf_printf(out, "{\"limit\": %u, \"burst\": %u}",
-		    rate->limit, rate->burst);
-		return;
-	}
-	if (conf_is_list(conf_fields[id].kind)) {
-		conf_put_list(*(char *const *)conf_at_const(c, id), out);
-		return;
-	}
 	tally_buf_init(&text, CONF_FILE_MAX);
-	conf_text(c, id, &text);
-	tally_json_string(out, tally_buf_bytes(&text));
-	if (text.err && !out->err)
-		out->err = text.err;
+	if (is_rate) /* not every YAML parser accepts it without the spaces */
+		tally_buf_printf(&text, "{\"limit\": %u, \"burst\": %u}",
+		    rate->limit, rate->burst);
+	else
+		conf_text(c, id, &text);
+	if (is_rate || conf_is_number(id)) {
+		json_raw(w, key, tally_buf_bytes(&text));
+	} else if (conf_is_list(conf_fields[id].kind)) {
+		json_array(w, key);
+		for (struct tally_bytes rest = tally_buf_bytes(&text);
+		     rest.len;)
+			json_text(w, NULL, tally_bytes_cut(&rest, ','));
+		json_end(w);
+	} else {
+		json_text(w, key, tally_buf_bytes(&text));
+	}
+	if (text.err && !w->buf->err)
+		w->buf->err = text.err;
 	tally_buf_fini(&text);
 }
 
 void conf_render_json(const struct conf *c, struct tally_buf *out)
 {
-	for (int i = 0; i < CONF_FIELDS; i++) {
-		tally_buf_printf(out, "%s\"%s\":{\"value\":", i ? ",\n" : "{",
-		    conf_fields[i].name);
-		conf_put_value(c, (enum conf_id)i, out);
-		tally_buf_printf(
-		    out, ",\"source\":\"%s\"}", conf_sources[c->source[i]]);
+	struct json_writer w;
+
+	json_begin(&w, out);
+	for (enum conf_id id = 0; id < CONF_FIELDS; id++) {
+		if (id)
+			json_newline(&w);
+		json_object(&w, conf_fields[id].name);
+		conf_put_value(c, id, &w, "value");
+		json_str(&w, "source", conf_sources[c->source[id]]);
+		json_end(&w);
 	}
-	tally_buf_str(out, "}\n");
+	(void)json_finish_line(&w);
 }
 
 void conf_render_yaml(const struct conf *c, struct tally_buf *out)
 {
 	const char *section = "";
 	size_t section_len = 0;
+	struct json_writer w;
 
+	json_init(&w, out);
 	for (int i = 0; i < CONF_FIELDS; i++) {
 		const char *name = conf_fields[i].name;
 		const char *dot = strchr(name, '.');
@@ -554,7 +547,7 @@ void conf_render_yaml(const struct conf *c, struct tally_buf *out)
 		}
 		tally_buf_printf(
 		    out, "%s%s: ", dot ? "  " : "", dot ? dot + 1 : name);
-		conf_put_value(c, (enum conf_id)i, out);
+		conf_put_value(c, (enum conf_id)i, &w, NULL);
 		tally_buf_printf(out, " # %s\n", conf_sources[c->source[i]]);
 	}
 }

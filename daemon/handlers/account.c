@@ -4,8 +4,6 @@
 
 #include "daemon/handlers/account.h"
 
-#include <inttypes.h>
-
 #include "daemon/blob/blob.h"
 #include "daemon/service/subscribers.h"
 #include "daemon/util/alarm.h"
@@ -25,15 +23,13 @@ static const struct op_arg *quota_args(void)
 	    ->args;
 }
 
-static void put_quotas(
-    struct tally_buf *out, const uint64_t values[QUOTAS], unsigned count)
+static void put_quotas(struct json_writer *w, const char *name,
+    const uint64_t values[QUOTAS], unsigned count)
 {
-	const struct op_arg *args = quota_args();
-
+	json_object(w, name);
 	for (unsigned i = 0; i < count; i++)
-		tally_buf_printf(out, "%c\"%s\":%" PRIu64, i ? ',' : '{',
-		    args[i].name, values[i]);
-	tally_buf_str(out, "}");
+		json_u64(w, quota_args()[i].name, values[i]);
+	json_end(w);
 }
 
 int account_put_usage(struct request *r, struct tally_bytes tenant)
@@ -46,14 +42,10 @@ int account_put_usage(struct request *r, struct tally_bytes tenant)
 		    r->view.txn, tenant, &limits.used[QUOTA_SUBSCRIBERS]);
 	if (err)
 		return err;
-	tally_buf_str(&r->out, "{\"usage\":");
-	put_quotas(&r->out, limits.used, QUOTA_SUBSCRIBERS + 1);
-	tally_buf_str(&r->out, ",\"max_limits\":");
-	put_quotas(&r->out, limits.max, QUOTAS);
+	put_quotas(&r->json, "usage", limits.used, QUOTA_SUBSCRIBERS + 1);
+	put_quotas(&r->json, "max_limits", limits.max, QUOTAS);
 	if (alarm_get(ALARM_BUCKET, NULL))
-		tally_buf_str(
-		    &r->out, ",\"blobs_error\":\"" BLOB_OUTAGE_TEXT "\"");
-	tally_buf_str(&r->out, "}");
+		json_str(&r->json, "blobs_error", BLOB_OUTAGE_TEXT);
 	return r->out.err;
 }
 
@@ -103,11 +95,18 @@ static int select_tenant(struct request *r, struct tally_bytes named,
 	return account_check_tenant(r, *out);
 }
 
+static int reply_usage(struct request *r, struct tally_bytes tenant)
+{
+	int err;
+
+	(void)reply_begin(r);
+	err = account_put_usage(r, tenant);
+	return err ? err : reply_json(r);
+}
+
 int handle_limits(struct request *r)
 {
-	int err = account_put_usage(r, r->client.tenant);
-
-	return err ? err : reply_json(r);
+	return reply_usage(r, r->client.tenant);
 }
 
 int handle_limits_get(struct request *r, const struct limits_get_args *a)
@@ -115,9 +114,7 @@ int handle_limits_get(struct request *r, const struct limits_get_args *a)
 	struct tally_bytes tenant;
 	int err = select_tenant(r, a->tenant, a->api_key, &tenant);
 
-	if (!err)
-		err = account_put_usage(r, tenant);
-	return err ? err : reply_json(r);
+	return err ? err : reply_usage(r, tenant);
 }
 
 int handle_limits_set(struct request *r, const struct limits_set_args *a)
@@ -162,9 +159,8 @@ static int on_cleared(struct request *r, const struct cmd_result *result)
 	c->deleted += (uint64_t)result->number;
 	if (result->number && !http_req_is_over(r->http))
 		return clear_batch(r);
-	tally_buf_printf(&r->out,
-	    "{\"deleted\":%" PRIu64 ",\"revision\":%" PRIu64 "}", c->deleted,
-	    result->revision);
+	json_u64(reply_begin(r), "deleted", c->deleted);
+	json_u64(&r->json, "revision", result->revision);
 	return reply_json(r);
 }
 

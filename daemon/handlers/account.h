@@ -7,7 +7,8 @@
 
 #include "daemon/handlers/handlers.h"
 
-/* Append the {usage, max_limits} of a tenant in r->view to r->out. */
+/* Add the {usage, max_limits} of a tenant in r->view to the object that is open
+ * in r->json. */
 int account_put_usage(
     struct request *r, struct tally_bytes tenant) TALLY_MUST_CHECK;
 /* Append the metrics of all tenants to r->out in Prometheus text format, if the

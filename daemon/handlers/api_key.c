@@ -70,8 +70,10 @@ static int create(struct request *r, struct apikey_record *record,
 	key_hash(raw, record->hash);
 	cmd.key = key_name(id, &name);
 	r->on_free = erase_response;
-	tally_buf_printf(&r->out, "{\"%s\":\"%s\",\"id\":\"%s\"}",
-	    alias_id ? "alias" : "key", text, name.text);
+	/* Growing the buffer later would leave a copy of the secret behind. */
+	(void)tally_buf_room(&r->out, 2 * sizeof(text) + 64);
+	json_str(reply_begin(r), alias_id ? "alias" : "key", text);
+	json_str(&r->json, "id", name.text);
 	sodium_memzero(raw, sizeof(raw));
 	sodium_memzero(text, sizeof(text));
 	tally_buf_init(&value, RECORD_MAX);
@@ -341,61 +343,49 @@ static void put_aliases(struct request *r, struct key_id root)
 	struct stored_key alias;
 	struct key_name name;
 
-	json_separate(&r->out);
-	tally_buf_str(&r->out, "\"aliases\":[");
-	for (unsigned slot = 0; slot < KEY_ALIASES_MAX; slot++) {
-		if (key_find(r->view.txn, key_alias_id(root, slot), &alias))
-			continue;
-		(void)key_name(alias.id, &name);
-		json_separate(&r->out);
-		tally_buf_printf(&r->out, "\"%s\"", name.text);
-	}
-	tally_buf_str(&r->out, "]");
+	json_array(&r->json, "aliases");
+	for (unsigned slot = 0; slot < KEY_ALIASES_MAX; slot++)
+		if (!key_find(r->view.txn, key_alias_id(root, slot), &alias))
+			json_text(&r->json, NULL, key_name(alias.id, &name));
+	json_end(&r->json);
 }
 
-static void add_time(struct tally_buf *out, const char *name, tally_nsec time)
-{
-	char text[32];
-
-	tally_clock_rfc3339(time, text);
-	json_add(out, name, tally_bytes_str(text));
-}
-
-/* Append a key. The detailed form adds its aliases and its tenant's usage. */
-static int put_key(
-    struct request *r, const struct stored_key *key, bool detailed)
+/* Write a key. The detailed form adds its aliases and its tenant's usage. */
+static int put_key(struct request *r, const char *member,
+    const struct stored_key *key, bool detailed)
 {
 	const struct apikey_record *k = &key->record;
-	struct tally_buf *out = &r->out;
+	struct json_writer *out = &r->json;
 	struct key_name name;
 	const struct tally_bytes id = key_name(key->id, &name);
 	int err = 0;
 
-	tally_buf_str(out, "{");
-	json_add(out, "id", id);
-	json_add(out, "key_name", k->name);
-	json_add(out, "tenant", k->tenant);
-	json_add(out, "prefix", k->prefix);
-	json_add(out, "role", tally_bytes_str(role_names[k->role]));
-	json_add(out, "state", tally_bytes_str(state_names[key->state]));
-	add_time(out, "created", key->entry.mtime_ns);
+	json_object(out, member);
+	json_bytes(out, "id", id);
+	json_bytes(out, "key_name", k->name);
+	json_bytes(out, "tenant", k->tenant);
+	json_bytes(out, "prefix", k->prefix);
+	json_str(out, "role", role_names[k->role]);
+	json_str(out, "state", state_names[key->state]);
+	json_time(out, "created", key->entry.mtime_ns);
 	if (k->allow.len)
-		json_add(out, "allow", k->allow);
+		json_bytes(out, "allow", k->allow);
 	if (key->used_s)
-		add_time(out, "last_used", key->used_s * NS_PER_S);
+		json_time(out, "last_used", key->used_s * NS_PER_S);
 	if (key->revoked_ns)
-		add_time(out, "revoked", key->revoked_ns);
+		json_time(out, "revoked", key->revoked_ns);
 	else if (key->entry.expires_at_ms)
-		add_time(out, "expires", key->entry.expires_at_ms * NS_PER_MS);
+		json_time(out, "expires", key->entry.expires_at_ms * NS_PER_MS);
 	if (detailed) { /* the first three are names that InsiDB clients use */
-		json_add(out, "key_uuid", id);
-		json_add(out, "root_api_key", id);
-		json_add(out, "data_scope_uuid", k->tenant);
+		json_bytes(out, "key_uuid", id);
+		json_bytes(out, "root_api_key", id);
+		json_bytes(out, "data_scope_uuid", k->tenant);
 		put_aliases(r, key->id);
-		tally_buf_str(out, ",\"usage\":");
+		json_object(out, "usage");
 		err = account_put_usage(r, k->tenant);
+		json_end(out);
 	}
-	tally_buf_str(out, "}");
+	json_end(out);
 	return err;
 }
 
@@ -430,8 +420,7 @@ static int on_key(const struct stored_key *key, void *arg)
 	}
 	if (!p->left--)
 		return TALLY_EINTR;
-	json_separate(&p->request->out);
-	return put_key(p->request, key, p->detailed);
+	return put_key(p->request, NULL, key, p->detailed);
 }
 
 static int list_keys(
@@ -441,9 +430,8 @@ static int list_keys(
 	    page_size(a->limit, KEYS_PAGE_MAX, KEYS_PAGE_MAX), detailed};
 	int err;
 
-	tally_buf_printf(&r->out, "{\"%s\":[", detailed ? "entities" : "keys");
+	json_array(reply_begin(r), detailed ? "entities" : "keys");
 	err = key_list_all(r->view.txn, on_key, &page);
-	tally_buf_str(&r->out, "]}");
 	return err && err != TALLY_EINTR ? err : reply_json(r);
 }
 
@@ -470,17 +458,15 @@ int handle_key_show(struct request *r, const struct key_show_args *a)
 	    !key_find_revoked(r->view.txn, id, &key) &&
 	    account_may_manage(r, key.record.tenant))
 		err = 0;
-	tally_buf_str(&r->out, "{\"entity\":");
+	(void)reply_begin(r);
 	if (!err)
-		err = put_key(r, &key, true);
-	tally_buf_str(&r->out, "}");
+		err = put_key(r, "entity", &key, true);
 	return err ? err : reply_json(r);
 }
 
 int handle_alias_list(struct request *r)
 {
-	tally_buf_str(&r->out, "{");
+	(void)reply_begin(r);
 	put_aliases(r, r->client.key);
-	tally_buf_str(&r->out, "}");
 	return reply_json(r);
 }

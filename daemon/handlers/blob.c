@@ -234,17 +234,11 @@ int handle_blob_delete(struct request *r, const struct blob_delete_args *a)
 
 int handle_blob_lost(struct request *r)
 {
-	uint64_t total, past;
-
 	if (!r->host->parts.blob)
 		return request_fail(r, TALLY_EAGAIN, "the node is starting");
-	tally_buf_str(&r->out, "{\"blobs\":[");
-	if (blob_put_lost(r->host->parts.blob, &r->out, &total, &past))
+	if (blob_put_lost(r->host->parts.blob, reply_begin(r)))
 		return request_fail(r, TALLY_EAGAIN,
 		    "this node is not up to date, so it cannot tell which "
 		    "blobs are lost; see `tally status`, or use another node");
-	tally_buf_printf(&r->out,
-	    "],\"total\":%" PRIu64 ",\"history_chunks\":%" PRIu64 "}\n", total,
-	    past);
-	return reply_json(r);
+	return reply_json_line(r);
 }

@@ -5,7 +5,6 @@
 
 #include "daemon/handlers/blob.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 #include <sys/param.h>
 
@@ -213,11 +212,12 @@ static int run_verify(struct blob *b, struct transfer *t)
 static int on_verified(struct transfer *t)
 {
 	const struct download *d = download_of(t);
+	struct json_writer *w = reply_begin(t->request);
 
-	tally_buf_printf(&t->request->out,
-	    "{\"size\":%" PRIu64 ",\"chunks\":%" PRIu64 ",\"damaged\":%" PRIu64
-	    ",\"repaired\":%" PRIu64 "}",
-	    d->list.size, d->check.chunks, d->check.corrupt, d->check.repaired);
+	json_u64(w, "size", d->list.size);
+	json_u64(w, "chunks", d->check.chunks);
+	json_u64(w, "damaged", d->check.corrupt);
+	json_u64(w, "repaired", d->check.repaired);
 	return transfer_end(t, reply_json(t->request));
 }
 

@@ -147,12 +147,10 @@ static int finish_blob(struct upload *u)
 static int finish_chunk(struct upload *u)
 {
 	struct request *r = u->transfer.request;
-	char hex[BLOB_HEX_LEN + 1];
 
 	if (!u->size)
 		return request_fail(r, TALLY_EINVAL, "the chunk is empty");
-	blob_hex(u->hash, hex);
-	tally_buf_printf(&r->out, "{\"hash\":\"%s\"}", hex);
+	json_hex(reply_begin(r), "hash", tally_bytes(u->hash, BLOB_HASH_LEN));
 	return transfer_end(&u->transfer, reply_json(r));
 }
 

@@ -8,7 +8,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/json_writer.h"
 #include "daemon/status/status.h"
 
 /* The choices of "verb" in OP(member). */
@@ -48,20 +47,17 @@ int handle_cluster(struct request *r)
 int handle_leader_show(struct request *r)
 {
 	const struct status *s;
-	struct json_writer w;
 	int err = check_started(r);
 
 	if (err)
 		return err;
 	s = status_gather(r->host, STATUS_READINESS, NULL, &r->arena);
-	json_begin(&w, &r->out);
-	json_u64_str(&w, "leader", s->node.leader_id);
-	json_u64(&w, "term", s->node.term);
-	json_u64_str(&w, "self", s->node.id);
-	json_str(&w, "address", s->leader->info.address);
-	json_str(&w, "name", s->leader->info.name);
-	(void)json_finish_line(&w);
-	return reply_json(r);
+	json_u64_str(reply_begin(r), "leader", s->node.leader_id);
+	json_u64(&r->json, "term", s->node.term);
+	json_u64_str(&r->json, "self", s->node.id);
+	json_str(&r->json, "address", s->leader->info.address);
+	json_str(&r->json, "name", s->leader->info.name);
+	return reply_json_line(r);
 }
 
 /* --- Changes */
@@ -79,10 +75,8 @@ static int respond_with_message(struct request *r, int err)
 {
 	if (err)
 		return err;
-	tally_buf_str(&r->out, "{\"status\":\"ok\"");
-	json_add(&r->out, "message", tally_bytes_str(r->msg.text));
-	tally_buf_str(&r->out, "}\n");
-	return reply_json(r);
+	json_str(reply_begin(r), "status", "ok");
+	return reply_message(r);
 }
 
 static void on_changed(struct task *task)
@@ -205,10 +199,8 @@ static int respond_to_join(struct request *r, int err)
 	tally_fail_prefix(&r->msg, "cannot add the node");
 	if (tally_err_http(err) == 503 || tally_err_http(err) == 504)
 		return err;
-	tally_buf_str(&r->out, "{");
-	json_add(&r->out, "error", tally_bytes_str(r->msg.text));
-	json_add(&r->out, "code", tally_bytes_str(tally_err_name(err)));
-	tally_buf_str(&r->out, "}");
+	json_str(reply_begin(r), "error", r->msg.text);
+	json_str(&r->json, "code", tally_err_name(err));
 	return reply_send(r, 500, REPLY_JSON);
 }
 

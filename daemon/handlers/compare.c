@@ -170,14 +170,13 @@ bool pair_differs(const struct pair *p)
 	       xattr_next_other(b, a, &(size_t){0}, xattr);
 }
 
-void pair_put_name(const struct pair *p, struct tally_buf *out)
+void pair_put_name(const struct pair *p, struct json_writer *out)
 {
-	json_add(out, "space",
-	    tally_bytes_str(p->space == TALLY_SPACE_BLOBS ? "blobs" : "keys"));
-	json_add(out, "path", p->path);
-	json_add(out, "kind",
-	    tally_bytes_str(
-		tally_kind_name(p->has_new ? p->new.kind : p->old.kind)));
+	json_str(
+	    out, "space", p->space == TALLY_SPACE_BLOBS ? "blobs" : "keys");
+	json_bytes(out, "path", p->path);
+	json_str(out, "kind",
+	    tally_kind_name(p->has_new ? p->new.kind : p->old.kind));
 }
 
 /* --- Patches */
@@ -286,7 +285,7 @@ static void put_contents(struct tally_buf *out, const struct pair *p)
 	    entry_size(old), entry_size(new));
 }
 
-void pair_put_patch(const struct pair *p, struct tally_buf *out)
+void pair_put_patch(const struct pair *p, struct json_writer *out)
 {
 	struct tally_buf text;
 
@@ -302,9 +301,9 @@ void pair_put_patch(const struct pair *p, struct tally_buf *out)
 		put_attributes(&text, p->has_old ? "new" : "added", &p->new,
 		    p->has_old ? &p->old : NULL);
 	put_contents(&text, p);
-	json_add(out, "patch", tally_buf_bytes(&text));
-	if (!out->err)
-		out->err = text.err;
+	json_bytes(out, "patch", tally_buf_bytes(&text));
+	if (!out->buf->err)
+		out->buf->err = text.err;
 	tally_buf_fini(&text);
 }
 
@@ -329,7 +328,7 @@ static int gap_access(const struct comparison *c, const struct side *now,
 }
 
 int compare_put_gaps(const struct comparison *c, struct store_txn *t,
-    uint32_t tenant, uint64_t revision, struct tally_buf *out)
+    uint32_t tenant, uint64_t revision, struct json_writer *out)
 {
 	const struct side now = {.txn = t, .scope.tenant = tenant};
 	struct history_window w = {0};
@@ -337,7 +336,7 @@ int compare_put_gaps(const struct comparison *c, struct store_txn *t,
 	struct history_gap g;
 	int err = history_window(t, tenant, &w);
 
-	tally_buf_str(out, ",\"gaps\":[");
+	json_array(out, "gaps");
 	in = tally_reader(w.gaps.p, w.gaps.len);
 	while (!err && revision < w.last && history_gap_take(&in, &g)) {
 		if (g.until <= revision)
@@ -347,14 +346,12 @@ int compare_put_gaps(const struct comparison *c, struct store_txn *t,
 			err = err == TALLY_EACCES ? 0 : err;
 			continue;
 		}
-		json_separate(out);
-		tally_buf_str(out, "{");
-		json_add(out, "path", g.path);
+		json_object(out, NULL);
+		json_bytes(out, "path", g.path);
 		if (g.until != HISTORY_EXCLUDED)
-			tally_buf_printf(
-			    out, ",\"until_revision\":%" PRIu64, g.until);
-		tally_buf_str(out, "}");
+			json_u64(out, "until_revision", g.until);
+		json_end(out);
 	}
-	tally_buf_str(out, "]");
+	json_end(out);
 	return err;
 }

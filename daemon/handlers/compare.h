@@ -56,13 +56,14 @@ int pair_get_contents(struct comparison *c, struct pair *p) TALLY_MUST_CHECK;
  * number and revisions. */
 bool pair_differs(const struct pair *p);
 /* Append the JSON members "space", "path" and "kind". */
-void pair_put_name(const struct pair *p, struct tally_buf *out);
+void pair_put_name(const struct pair *p, struct json_writer *out);
 /* Append the member "patch" for a pair that differs. Blocks; see text_diff. */
-void pair_put_patch(const struct pair *p, struct tally_buf *out);
+void pair_put_patch(const struct pair *p, struct json_writer *out);
 
 /* Append the member "gaps": those of the window that overlap the top, lack
  * changes after a revision, and that the client may know about. */
 int compare_put_gaps(const struct comparison *c, struct store_txn *t,
-    uint32_t tenant, uint64_t revision, struct tally_buf *out) TALLY_MUST_CHECK;
+    uint32_t tenant, uint64_t revision,
+    struct json_writer *out) TALLY_MUST_CHECK;
 
 #endif

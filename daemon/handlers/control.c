@@ -21,14 +21,6 @@ struct control {
 	bool is_collecting;
 };
 
-/* Complete the JSON object in r->out with r->msg, and send it. */
-static int reply_with_message(struct request *r)
-{
-	json_add(&r->out, "message", tally_bytes_str(r->msg.text));
-	tally_buf_str(&r->out, "}\n");
-	return reply_json(r);
-}
-
 /* --- Draining. The alarm is the state; daemon/cluster/step_down.c acts on it.
  */
 
@@ -50,9 +42,9 @@ static int reply_drained(struct request *r)
 	    "the node is draining%s; `tally undrain` returns it to rotation",
 	    v.is_leader ? ", but still leads because no other voter is ready"
 			: "");
-	tally_buf_printf(&r->out, "{\"status\":\"ok\",\"is_leader\":%s",
-	    v.is_leader ? "true" : "false");
-	return reply_with_message(r);
+	json_str(reply_begin(r), "status", "ok");
+	json_bool(&r->json, "is_leader", v.is_leader);
+	return reply_message(r);
 }
 
 static bool drain_is_waiting(const struct request *r)
@@ -139,8 +131,8 @@ int handle_shutdown(struct request *r, const struct shutdown_args *a)
 		    "this node is %s, not %s; connect to that node to stop it",
 		    name, a->node);
 	(void)request_fail(r, 0, "node %s is stopping", name);
-	tally_buf_str(&r->out, "{\"status\":\"ok\"");
-	err = reply_with_message(r);
+	json_str(reply_begin(r), "status", "ok");
+	err = reply_message(r);
 	if (!err)
 		h->opts.on_shutdown(h->opts.arg);
 	return err;
@@ -181,16 +173,15 @@ static int reply_collected(struct request *r, const struct collection *c)
 			: "without a quorum");
 	if (err)
 		return err;
-	tally_buf_printf(&r->out,
-	    "{\"removed_chunks\":%" PRIu64 ",\"removed_bytes\":%" PRIu64
-	    ",\"retained_chunks\":%" PRIu64,
-	    s->removed, s->removed_bytes, s->unused - s->removed);
+	json_u64(reply_begin(r), "removed_chunks", s->removed);
+	json_u64(&r->json, "removed_bytes", s->removed_bytes);
+	json_u64(&r->json, "retained_chunks", s->unused - s->removed);
 	(void)request_fail(r, 0,
 	    "removed %" PRIu64 " chunks (%" PRIu64 " bytes); %" PRIu64
 	    " unused chunks are retained for blobs.grace (%u s)",
 	    s->removed, s->removed_bytes, s->unused - s->removed,
 	    r->host->opts.conf->blobs.grace_s);
-	return reply_with_message(r);
+	return reply_message(r);
 }
 
 static void on_collected(struct job *j)
@@ -241,14 +232,13 @@ static int reply_truncated(struct request *r, const struct truncation *t)
 		    "cannot take a snapshot during a snapshot transfer, a "
 		    "membership change or another truncation, or on a full or "
 		    "slow disk; try again later");
-	tally_buf_printf(&r->out,
-	    "{\"first_index\":%" PRIu64 ",\"last_index\":%" PRIu64,
-	    t->first_index, t->last_index);
+	json_u64(reply_begin(r), "first_index", t->first_index);
+	json_u64(&r->json, "last_index", t->last_index);
 	(void)request_fail(r, 0,
 	    "the log now holds entries %" PRIu64 " to %" PRIu64
 	    "; at least the last %d are always retained",
 	    t->first_index, t->last_index, NODE_TRAILING_MIN);
-	return reply_with_message(r);
+	return reply_message(r);
 }
 
 static void on_truncated(struct task *task)
@@ -319,23 +309,23 @@ int handle_log_truncate(struct request *r, const struct log_truncate_args *a)
 
 static int reply_breakers(struct request *r, unsigned first, unsigned last)
 {
-	tally_buf_str(&r->out, "{\"breakers\":[");
+	struct json_writer *w = reply_begin(r);
+
+	json_array(w, "breakers");
 	for (enum breaker_service s = first; s <= last; s++) {
 		struct breaker_view v;
 
 		breaker_view(s, &v);
-		json_separate(&r->out);
-		tally_buf_printf(&r->out,
-		    "{\"service\":\"%s\",\"state\":\"%s\","
-		    "\"consecutive_failures\":%" PRIu64
-		    ",\"successes\":%" PRIu64 ",\"failures\":%" PRIu64
-		    ",\"refusals\":%" PRIu64 "}",
-		    breaker_service_name(s), breaker_state_name(v.state),
-		    v.consecutive_failures, v.successes, v.failures,
-		    v.refusals);
+		json_object(w, NULL);
+		json_str(w, "service", breaker_service_name(s));
+		json_str(w, "state", breaker_state_name(v.state));
+		json_u64(w, "consecutive_failures", v.consecutive_failures);
+		json_u64(w, "successes", v.successes);
+		json_u64(w, "failures", v.failures);
+		json_u64(w, "refusals", v.refusals);
+		json_end(w);
 	}
-	tally_buf_str(&r->out, "]}\n");
-	return reply_json(r);
+	return reply_json_line(r);
 }
 
 int handle_breaker_status(

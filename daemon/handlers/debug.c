@@ -69,19 +69,19 @@ static void put_thread(struct request *r, unsigned long tid)
 		return;
 	(void)snprintf(path, sizeof(path), "/proc/self/task/%lu/wchan", tid);
 	channel = read_proc(r, path);
-	json_separate(&r->out);
-	tally_buf_printf(&r->out, "{\"tid\":%lu", tid);
+	json_object(&r->json, NULL);
+	json_u64(&r->json, "tid", tid);
 	/* Renaming the main thread would rename the process. */
-	json_add(&r->out, "name",
+	json_bytes(&r->json, "name",
 	    tid == (unsigned long)getpid()
 		? tally_bytes_str("api")
 		: tally_bytes(name + 1, (size_t)(end - name) - 1));
-	tally_buf_printf(&r->out, ",\"state\":\"%s\",\"cpu_ms\":%" PRIu64,
-	    thread_state(state),
+	json_str(&r->json, "state", thread_state(state));
+	json_u64(&r->json, "cpu_ms",
 	    (user + system) * MS_PER_S / (uint64_t)sysconf(_SC_CLK_TCK));
-	json_add(&r->out, "wait_channel",
-	    tally_bytes_str(strcmp(channel, "0") == 0 ? "" : channel));
-	tally_buf_u8(&r->out, '}');
+	json_str(
+	    &r->json, "wait_channel", strcmp(channel, "0") == 0 ? "" : channel);
+	json_end(&r->json);
 }
 
 int handle_debug_threads(struct request *r)
@@ -90,13 +90,12 @@ int handle_debug_threads(struct request *r)
 
 	if (!dir)
 		return tally_fail_errno(&r->msg, "list", "/proc/self/task");
-	tally_buf_str(&r->out, "{\"threads\":[");
+	json_array(reply_begin(r), "threads");
 	for (const struct dirent *e = readdir(dir); e; e = readdir(dir))
 		if (e->d_name[0] != '.')
 			put_thread(r, strtoul(e->d_name, NULL, 10));
 	(void)closedir(dir);
-	tally_buf_str(&r->out, "]}\n");
-	return reply_json(r);
+	return reply_json_line(r);
 }
 
 /* --- Memory */
@@ -110,43 +109,29 @@ int handle_debug_memory(struct request *r)
 	const char *status = read_proc(r, "/proc/self/status");
 	const struct mallinfo2 heap = mallinfo2();
 	struct apply *apply = r->host->parts.apply;
+	struct json_writer *w = reply_begin(r);
 
 	if (!*status)
 		return request_fail(
 		    r, TALLY_EIO, "cannot read /proc/self/status");
-	tally_buf_u8(&r->out, '{');
 	for (size_t i = 0; i < sizeof(fields) / sizeof(*fields); i++) {
 		const char *line = strstr(status, fields[i][1]);
 
-		tally_buf_printf(&r->out, "\"%s\":%llu,", fields[i][0],
+		json_u64(w, fields[i][0],
 		    line ? strtoull(line + strlen(fields[i][1]), NULL, 10) << 10
 			 : 0);
 	}
-	tally_buf_printf(&r->out,
-	    "\"heap_used_bytes\":%zu,\"heap_free_bytes\":%zu,"
-	    "\"store_map_bytes\":%" PRIu64 ",\"apply_queue_bytes\":%" PRIu64
-	    "}\n",
-	    heap.uordblks + heap.hblkhd, heap.fordblks,
-	    store_map_bytes(r->host->opts.store),
-	    apply ? apply_queue_bytes(apply) : 0);
-	return reply_json(r);
+	json_u64(w, "heap_used_bytes", heap.uordblks + heap.hblkhd);
+	json_u64(w, "heap_free_bytes", heap.fordblks);
+	json_u64(w, "store_map_bytes", store_map_bytes(r->host->opts.store));
+	json_u64(w, "apply_queue_bytes", apply ? apply_queue_bytes(apply) : 0);
+	return reply_json_line(r);
 }
 
 /* --- Connections */
 
-static void put_key_id(
-    struct tally_buf *out, const char *name, const uint8_t *id)
-{
-	struct key_name text;
-	struct key_id key;
-
-	if (id)
-		memcpy(key.bytes, id, sizeof(key.bytes));
-	json_add(out, name, id ? key_name(key, &text) : tally_bytes_str(""));
-}
-
 struct listing {
-	struct tally_buf *out;
+	struct json_writer *out;
 	uint64_t left;
 	bool has_more;
 };
@@ -155,48 +140,49 @@ static bool put_connection(const struct http_conn_info *c, void *arg)
 {
 	char address[NET_TEXT_MAX];
 	struct listing *l = arg;
+	struct json_writer *w = l->out;
 
 	l->has_more = l->left == 0;
 	if (l->has_more)
 		return false;
 	l->left--;
-	json_separate(l->out);
-	tally_buf_printf(l->out, "{\"id\":%" PRIu64 ",", c->id);
+	json_object(w, NULL);
+	json_u64(w, "id", c->id);
 	if (c->peer.is_unix) {
-		tally_buf_printf(l->out,
-		    "\"listener\":\"socket\",\"client\":\"pid=%d,uid=%u\"",
-		    (int)c->peer.pid, (unsigned)c->peer.uid);
+		json_str(w, "listener", "socket");
+		json_strf(w, "client", "pid=%d,uid=%u", (int)c->peer.pid,
+		    (unsigned)c->peer.uid);
 	} else {
 		net_text(c->peer.address, address);
-		tally_buf_printf(l->out,
-		    strchr(address, ':')
-			? "\"listener\":\"%s\",\"client\":\"[%s]:%u\""
-			: "\"listener\":\"%s\",\"client\":\"%s:%u\"",
-		    c->peer.is_private ? "private" : "public", address,
+		json_str(
+		    w, "listener", c->peer.is_private ? "private" : "public");
+		json_strf(w, "client",
+		    strchr(address, ':') ? "[%s]:%u" : "%s:%u", address,
 		    c->port);
 	}
-	tally_buf_printf(l->out,
-	    ",\"state\":\"%s\",\"age_ms\":%" PRIu64 ",\"requests\":%" PRIu64
-	    ",\"operation\":\"%s\"",
-	    c->state, c->age_ms, c->label.requests,
-	    c->label.operation ? c->label.operation : "");
-	put_key_id(l->out, "key_id", c->label.has_key ? c->label.key_id : NULL);
-	tally_buf_printf(l->out, ",\"queued_bytes\":%zu}", c->queued_bytes);
+	json_str(w, "state", c->state);
+	json_u64(w, "age_ms", c->age_ms);
+	json_u64(w, "requests", c->label.requests);
+	json_str(w, "operation", c->label.operation ? c->label.operation : "");
+	json_hex(w, "key_id",
+	    tally_bytes(c->label.key_id, c->label.has_key ? APIKEY_ID_LEN : 0));
+	json_u64(w, "queued_bytes", c->queued_bytes);
+	json_end(w);
 	return true;
 }
 
 int handle_debug_connections(
     struct request *r, const struct debug_connections_args *a)
 {
-	struct listing l = {.out = &r->out,
+	struct listing l = {.out = reply_begin(r),
 	    .left = a->has_limit ? a->limit : CONNECTIONS_DEFAULT};
 
-	tally_buf_printf(&r->out, "{\"total\":%u,\"connections\":[",
-	    http_server_stats(r->host->http)->conns);
+	json_u64(l.out, "total", http_server_stats(r->host->http)->conns);
+	json_array(l.out, "connections");
 	http_server_each(r->host->http, a->after, put_connection, &l);
-	tally_buf_printf(
-	    &r->out, "],\"more\":%s}\n", l.has_more ? "true" : "false");
-	return reply_json(r);
+	json_end(l.out);
+	json_bool(l.out, "more", l.has_more);
+	return reply_json_line(r);
 }
 
 int handle_disconnect(struct request *r, const struct disconnect_args *a)
@@ -219,21 +205,21 @@ int handle_disconnect(struct request *r, const struct disconnect_args *a)
 
 int handle_key_usage(struct request *r)
 {
-	tally_buf_str(&r->out, "{\"keys\":[");
+	struct json_writer *w = reply_begin(r);
+
+	json_array(w, "keys");
 	for (const struct usage_key *k = usage_key_next(NULL); k;
 	     k = usage_key_next(k)) {
-		json_separate(&r->out);
-		tally_buf_u8(&r->out, '{');
-		put_key_id(&r->out, "id", k->id);
-		json_add(&r->out, "tenant", tally_bytes_str(k->tenant));
-		tally_buf_printf(&r->out,
-		    ",\"requests\":%" PRIu64 ",\"writes\":%" PRIu64
-		    ",\"events\":%" PRIu64 ",\"errors\":%" PRIu64
-		    ",\"received_bytes\":%" PRIu64 ",\"subscriptions\":%" PRIu64
-		    "}",
-		    k->requests, k->writes, k->events, k->errors,
-		    k->received_bytes, k->subscriptions);
+		json_object(w, NULL);
+		json_hex(w, "id", tally_bytes(k->id, APIKEY_ID_LEN));
+		json_str(w, "tenant", k->tenant);
+		json_u64(w, "requests", k->requests);
+		json_u64(w, "writes", k->writes);
+		json_u64(w, "events", k->events);
+		json_u64(w, "errors", k->errors);
+		json_u64(w, "received_bytes", k->received_bytes);
+		json_u64(w, "subscriptions", k->subscriptions);
+		json_end(w);
 	}
-	tally_buf_str(&r->out, "]}\n");
-	return reply_json(r);
+	return reply_json_line(r);
 }

@@ -114,7 +114,7 @@ static void set_after(struct diff *d, struct tally_bytes path)
 /* Compare one path, or set has_more if it is for the next page. */
 static int diff_path(struct diff *d, struct tally_bytes path)
 {
-	struct tally_buf *out = &d->request->out;
+	struct json_writer *out = &d->request->json;
 	struct pair p;
 	int err = scan_check(&d->scan);
 
@@ -132,13 +132,13 @@ static int diff_path(struct diff *d, struct tally_bytes path)
 		return 0;
 	scan_begin_item(&d->scan);
 	pair_put_name(&p, out);
-	json_add(out, "change",
-	    tally_bytes_str(!p.has_old   ? "added"
-			    : !p.has_new ? "deleted"
-					 : "modified"));
+	json_str(out, "change",
+	    !p.has_old   ? "added"
+	    : !p.has_new ? "deleted"
+			 : "modified");
 	if (d->has_patches)
 		pair_put_patch(&p, out);
-	tally_buf_str(out, "}");
+	json_end(out);
 	d->has_item = true;
 	tally_buf_reset(&d->cursor);
 	tally_buf_printf(
@@ -187,44 +187,37 @@ static int put_exists(struct diff *d)
 		if (!err)
 			err = query_stat(side->txn, &scope, c->top, &attr);
 	}
-	tally_buf_printf(&d->request->out, ",\"exists\":%s",
-	    err == TALLY_ENOTFOUND ? "false" : "true");
+	json_bool(&d->request->json, "exists", err != TALLY_ENOTFOUND);
 	return err == TALLY_ENOTFOUND || err == TALLY_ERANGE ? 0 : err;
 }
 
 static void put_source(
     const struct diff *d, const char *name, const struct source *s)
 {
-	char text[24];
-
-	(void)snprintf(text, sizeof(text), "%" PRIu64, s->revision);
-	json_add(&d->request->out, name,
-	    tally_bytes_str(
-		!s->point ? text
-			  : s->point->fixed_name +
-				(d->is_of_backups ? strlen(PAST_BACKUP) : 0)));
+	if (s->point)
+		json_str(&d->request->json, name,
+		    s->point->fixed_name +
+			(d->is_of_backups ? strlen(PAST_BACKUP) : 0));
+	else
+		json_u64_str(&d->request->json, name, s->revision);
 }
 
 static int put_page(struct diff *d)
 {
-	struct tally_buf *out = &d->request->out;
+	struct json_writer *out = reply_begin(d->request);
 	int err = 0;
 
-	tally_buf_str(out, "{");
 	put_source(d, d->is_of_backups ? "old" : "from", &d->old);
 	put_source(d, d->is_of_backups ? "new" : "to", &d->new);
 	if (!d->is_of_backups && !(err = put_exists(d)))
 		err = compare_put_gaps(
 		    &d->compare, d->txn, d->tenant, oldest_revision(d), out);
-	tally_buf_str(out, ",\"changes\":[");
+	json_array(out, "changes");
 	if (!err)
 		err = diff_paths(d);
-	tally_buf_str(out, "]");
-	if (d->scan.has_more && !d->is_of_backups) {
-		tally_buf_str(out, ",\"cursor\":\"");
-		tally_base64_encode(tally_buf_bytes(&d->cursor), out);
-		tally_buf_str(out, "\"");
-	}
+	json_end(out);
+	if (d->scan.has_more && !d->is_of_backups)
+		json_base64(out, "cursor", tally_buf_bytes(&d->cursor));
 	return err;
 }
 

@@ -32,9 +32,8 @@ static int on_published(struct request *r, const struct cmd_result *result)
 {
 	if (result->has_attr)
 		reply_entry_headers(r, &result->attr);
-	tally_buf_printf(&r->out,
-	    "{\"sequence\":%" PRId64 ",\"revision\":%" PRIu64 "}",
-	    result->number, result->revision);
+	json_i64(reply_begin(r), "sequence", result->number);
+	json_u64(&r->json, "revision", result->revision);
 	return reply_json(r);
 }
 
@@ -80,29 +79,26 @@ struct event_walk {
 	struct request *request;
 	uint64_t sequence;
 	uint64_t left;
-	char terminator;
 };
 
 static void put_event(
     const struct event_walk *w, struct tally_bytes line, tally_nsec time)
 {
-	struct tally_buf *out = &w->request->out;
+	struct json_writer *out = &w->request->json;
 	struct tally_bytes rest = line;
-	char text[32];
 
-	tally_clock_rfc3339(time, text);
-	tally_buf_str(out, "{");
-	json_add(out, "topic", w->request->args.path);
-	tally_buf_printf(out, ",\"sequence\":%" PRIu64 ",\"emitted_at\":\"%s\"",
-	    w->sequence, text);
+	json_object(out, NULL);
+	json_bytes(out, "topic", w->request->args.path);
+	json_u64(out, "sequence", w->sequence);
+	json_time(out, "emitted_at", time);
 	/* A line that is valid JSON is passed on verbatim. */
-	if (tally_json_can(line) && tally_json_take(&rest, NULL) && !rest.len) {
-		tally_buf_str(out, ",\"data\":");
-		tally_buf_put(out, line.p, line.len);
-	} else {
-		json_add(out, "data", line);
-	}
-	tally_buf_printf(out, "}%c", w->terminator);
+	if (tally_json_can(line) && tally_json_take(&rest, NULL) && !rest.len)
+		json_raw(out, "data", line);
+	else
+		json_bytes(out, "data", line);
+	json_end(out);
+	if (!out->depth)
+		tally_buf_u8(out->buf, '\n');
 }
 
 static int on_block(uint64_t begin, const struct entry *block, void *arg)
@@ -130,10 +126,9 @@ static int on_block(uint64_t begin, const struct entry *block, void *arg)
 	return w->request->out.err;
 }
 
-int event_put(
-    struct request *r, uint64_t *sequence, uint64_t max, char terminator)
+int event_put(struct request *r, uint64_t *sequence, uint64_t max)
 {
-	struct event_walk w = {r, *sequence, max, terminator};
+	struct event_walk w = {r, *sequence, max};
 	int err = query_events(
 	    r->view.txn, &r->view.scope, r->args.path, *sequence, on_block, &w);
 
@@ -164,20 +159,18 @@ static int on_topic(
 	struct event_walk *w = arg;
 	struct request *r = w->request;
 	struct query_topic topic;
-	char time[32];
 	int err = query_topic(r->view.txn, &r->view.scope, name, &topic);
 
 	if (err || !w->left--)
 		return err ? err : TALLY_EINTR;
-	tally_clock_rfc3339(attr->mtime_ns, time);
-	json_separate(&r->out);
-	tally_buf_str(&r->out, "{");
-	json_add(&r->out, "topic", name);
-	tally_buf_printf(&r->out,
-	    ",\"events\":%" PRIu64 ",\"bytes\":%" PRIu64 ",\"oldest\":%" PRIu64
-	    ",\"newest\":%" PRIu64 ",\"emitted_at\":\"%s\"}",
-	    topic.events, topic.end - topic.begin, topic.begin, topic.end,
-	    time);
+	json_object(&r->json, NULL);
+	json_bytes(&r->json, "topic", name);
+	json_u64(&r->json, "events", topic.events);
+	json_u64(&r->json, "bytes", topic.end - topic.begin);
+	json_u64(&r->json, "oldest", topic.begin);
+	json_u64(&r->json, "newest", topic.end);
+	json_time(&r->json, "emitted_at", attr->mtime_ns);
+	json_end(&r->json);
 	return r->out.err;
 }
 
@@ -188,7 +181,7 @@ static int list_topics(struct request *r, const struct events_args *a)
 
 	if (a->has_from)
 		return request_reject(r, "from", "\"topic\"");
-	tally_buf_str(&r->out, "{\"topics\":[");
+	json_array(reply_begin(r), "topics");
 	return query_list(r->view.txn, &r->view.scope, tally_bytes(NULL, 0),
 	    a->after, on_topic, &w);
 }
@@ -202,16 +195,12 @@ static int list_events(struct request *r, const struct events_args *a)
 	if (err)
 		return err;
 	sequence = a->has_from ? a->from : topic.begin;
-	tally_buf_str(&r->out, "{");
-	json_add(&r->out, "topic", a->topic);
-	tally_buf_printf(&r->out,
-	    ",\"oldest\":%" PRIu64 ",\"newest\":%" PRIu64 ",\"events\":[",
-	    topic.begin, topic.end);
-	err = event_put(
-	    r, &sequence, page_size(a->limit, EVENTS_DEFAULT, EVENTS_MAX), ',');
-	if (!r->out.err && r->out.p[r->out.len - 1] == ',')
-		r->out.len--;
-	return err;
+	json_bytes(reply_begin(r), "topic", a->topic);
+	json_u64(&r->json, "oldest", topic.begin);
+	json_u64(&r->json, "newest", topic.end);
+	json_array(&r->json, "events");
+	return event_put(
+	    r, &sequence, page_size(a->limit, EVENTS_DEFAULT, EVENTS_MAX));
 }
 
 int handle_events(struct request *r, const struct events_args *a)
@@ -220,8 +209,7 @@ int handle_events(struct request *r, const struct events_args *a)
 
 	if (err && err != TALLY_EINTR)
 		return err;
-	tally_buf_printf(&r->out, "],\"more\":%s}", err ? "true" : "false");
-	return reply_json(r);
+	return reply_page(r, err != 0);
 }
 
 /* --- A topic as a file */

@@ -12,10 +12,10 @@
  * TALLY_ENOTFOUND is returned. */
 int event_find_topic(
     struct request *r, uint64_t from, struct query_topic *out) TALLY_MUST_CHECK;
-/* Append up to max events after *sequence to r->out as JSON, each followed by
- * the terminator, and advance *sequence. Returns TALLY_EINTR if there are more.
- */
-int event_put(struct request *r, uint64_t *sequence, uint64_t max,
-    char terminator) TALLY_MUST_CHECK;
+/* Write up to max events after *sequence to r->json, and advance *sequence.
+ * They become elements if an array is open, and otherwise lines. Returns
+ * TALLY_EINTR if there are more. */
+int event_put(
+    struct request *r, uint64_t *sequence, uint64_t max) TALLY_MUST_CHECK;
 
 #endif

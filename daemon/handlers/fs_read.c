@@ -4,7 +4,6 @@
 
 #include "daemon/handlers/handlers.h"
 
-#include "base/text.h"
 #include "daemon/api/past_read.h"
 
 enum {
@@ -47,10 +46,10 @@ int handle_fs_read(struct request *r, const struct fs_read_args *a)
 		tally_attr_put(&attr, &r->out);
 		tally_buf_put(&r->out, e.value.p, e.value.len);
 	} else {
-		tally_buf_str(&r->out, "{\"attr\":");
-		tally_attr_json(&attr, &r->out);
-		json_add(&r->out, "data", e.value);
-		tally_buf_str(&r->out, "}");
+		json_object(reply_begin(r), "attr");
+		tally_attr_json(&attr, &r->json);
+		json_end(&r->json);
+		json_bytes(&r->json, "data", e.value);
 	}
 	return reply_send(r, 200, content_type(r));
 }
@@ -94,6 +93,7 @@ static int on_child(
 {
 	struct listing *l = arg;
 	struct tally_buf *out = &l->request->out;
+	struct json_writer *w = &l->request->json;
 	struct entry e = {0};
 	int err;
 
@@ -120,14 +120,12 @@ static int on_child(
 		tally_buf_put(out, e.value.p, e.value.len);
 		return out->err;
 	}
-	json_separate(out);
-	tally_buf_str(out, "{");
-	json_add(out, "name", name);
-	tally_buf_str(out, ",");
-	tally_attr_members(attr, out);
+	json_object(w, NULL);
+	json_bytes(w, "name", name);
+	tally_attr_json(attr, w);
 	if (!err)
-		json_add(out, "data", e.value);
-	tally_buf_str(out, "}");
+		json_bytes(w, "data", e.value);
+	json_end(w);
 	return out->err;
 }
 
@@ -173,7 +171,7 @@ int handle_fs_list(struct request *r, const struct fs_list_args *a)
 	int err = request_stat(r, &attr);
 
 	if (!r->headers.accepts_raw)
-		tally_buf_str(&r->out, "{\"entries\":[");
+		json_array(reply_begin(r), "entries");
 	if (!err && v->path.len < r->client.caller.prefix.len)
 		err = list_ancestor(&l, a->after);
 	else if (!err)
@@ -181,10 +179,8 @@ int handle_fs_list(struct request *r, const struct fs_list_args *a)
 		    v->txn, &v->scope, v->path, a->after, on_child, &l);
 	if (err && err != TALLY_EINTR)
 		return err;
-	if (!r->headers.accepts_raw)
-		tally_buf_printf(
-		    &r->out, "],\"more\":%s}", l.has_more ? "true" : "false");
 	if (l.has_more)
 		reply_header(r, "X-Tally-More: 1");
-	return reply_send(r, 200, content_type(r));
+	return r->headers.accepts_raw ? reply_send(r, 200, REPLY_RAW)
+				      : reply_page(r, l.has_more);
 }

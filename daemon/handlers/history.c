@@ -159,33 +159,29 @@ static bool item_absorb(struct item *tree, const struct item *next)
 	return true;
 }
 
-static void put_author(const struct history_change *c, struct tally_buf *out)
+static void put_author(const struct history_change *c, struct json_writer *out)
 {
 	struct tally_buf text;
 
 	tally_buf_init(&text, AUTHOR_TEXT_MAX);
 	history_author_format(c, &text);
-	json_add(out, "author", tally_buf_bytes(&text));
+	json_bytes(out, "author", tally_buf_bytes(&text));
 	tally_buf_fini(&text);
 	if (history_is_expiry(c))
 		return;
-	tally_buf_printf(out, ",\"uid\":%" PRIu32, c->author.uid);
+	json_u64(out, "uid", c->author.uid);
 	if (c->author.key_id.len == APIKEY_ID_LEN)
-		tally_buf_printf(out, ",\"key_id\":\"%016" PRIx64 "\"",
-		    get_be64(c->author.key_id.p));
+		json_hex(out, "key_id", c->author.key_id);
 	if (c->author.name.len)
-		json_add(out, "name", c->author.name);
+		json_bytes(out, "name", c->author.name);
 	if (c->author.node.len)
-		json_add(out, "node", c->author.node);
+		json_bytes(out, "node", c->author.node);
 }
 
 /* Round up, so that the state at this time includes the change. */
-static void put_time(const char *name, int64_t time_ns, struct tally_buf *out)
+static void put_time(const char *name, int64_t time_ns, struct json_writer *out)
 {
-	char text[32];
-
-	tally_clock_rfc3339(time_ns + NS_PER_MS - 1, text);
-	json_add(out, name, tally_bytes_str(text));
+	json_time(out, name, time_ns + NS_PER_MS - 1);
 }
 
 static const char *cause_name(uint8_t command)
@@ -200,7 +196,7 @@ static const char *cause_name(uint8_t command)
 /* Append the pending item. The comparison must still be at its revision. */
 static int put_pending(struct listing *l)
 {
-	struct tally_buf *out = &l->scan.request->out;
+	struct json_writer *out = &l->scan.request->json;
 	struct item *i = &l->pending;
 	const char *cause = cause_name(i->change.command);
 	int err = 0;
@@ -208,23 +204,23 @@ static int put_pending(struct listing *l)
 	if (!i->op)
 		return 0;
 	scan_begin_item(&l->scan);
-	tally_buf_printf(out, "\"revision\":%" PRIu64, i->change.id.revision);
+	json_u64(out, "revision", i->change.id.revision);
 	put_time("time", i->change.time_ns, out);
-	json_add(out, "op", tally_bytes_str(i->op));
+	json_str(out, "op", i->op);
 	put_author(&i->change, out);
 	pair_put_name(&i->pair, out);
 	if (i->from.len)
-		json_add(out, "from", i->from);
+		json_bytes(out, "from", i->from);
 	if (i->entries)
-		tally_buf_printf(out, ",\"entries\":%" PRIu64, i->entries);
+		json_u64(out, "entries", i->entries);
 	if (cause)
-		json_add(out, "cause", tally_bytes_str(cause));
+		json_str(out, "cause", cause);
 	/* A rename changes contents only where it replaces an entry. */
 	if (l->args->patch && (!i->from.len || i->pair.has_old) &&
 	    !(err = pair_get_contents(&l->compare, &i->pair)) &&
 	    pair_differs(&i->pair))
 		pair_put_patch(&i->pair, out);
-	tally_buf_str(out, "}");
+	json_end(out);
 	i->op = NULL;
 	return err;
 }
@@ -289,7 +285,7 @@ static int list_changes(struct listing *l)
 
 static int put_page(struct listing *l)
 {
-	struct tally_buf *out = &l->scan.request->out;
+	struct json_writer *out = reply_begin(l->scan.request);
 	const uint32_t tenant = l->search.tenant;
 	const struct history_args *a = l->args;
 	struct history_window w;
@@ -302,23 +298,21 @@ static int put_page(struct listing *l)
 		    "the history was trimmed up to revision %" PRIu64
 		    " during the listing; repeat it from a later point",
 		    w.first);
-	tally_buf_printf(
-	    out, "{\"truncated\":%s", l->since < w.first ? "true" : "false");
+	json_bool(out, "truncated", l->since < w.first);
 	l->since = MAX(l->since, w.first);
 	if (l->search.from.revision <= w.first)
 		l->search.from = (struct history_id){w.first + 1, 0};
-	tally_buf_printf(out,
-	    ",\"since_revision\":%" PRIu64 ",\"until_revision\":%" PRIu64
-	    ",\"oldest_revision\":%" PRIu64,
-	    l->since, l->search.until, w.first);
+	json_u64(out, "since_revision", l->since);
+	json_u64(out, "until_revision", l->search.until);
+	json_u64(out, "oldest_revision", w.first);
 	put_time("oldest_time", w.first_ns, out);
 	err = compare_put_gaps(&l->compare, l->txn, tenant, l->since, out);
-	tally_buf_str(out, ",\"versions\":[");
+	json_array(out, "versions");
 	if (!err)
 		err = list_changes(l);
-	tally_buf_str(out, "]");
+	json_end(out);
 	if (l->scan.has_more)
-		tally_buf_printf(out, ",\"cursor\":\"%" PRIu64 ".%" PRIu32 "\"",
+		json_strf(out, "cursor", "%" PRIu64 ".%" PRIu32,
 		    l->search.from.revision, l->search.from.number);
 	return err;
 }

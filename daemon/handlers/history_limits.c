@@ -4,7 +4,6 @@
 
 #include "daemon/handlers/handlers.h"
 
-#include <inttypes.h>
 #include <sys/param.h>
 
 #include "base/text.h"
@@ -18,19 +17,6 @@ enum {
 	PREVIEW_CURRENT_MAX = 20,
 	MESSAGE_MAX = 32 << 10,
 };
-
-static const char *boolean(bool value)
-{
-	return value ? "true" : "false";
-}
-
-static void put_time(struct tally_buf *out, const char *name, int64_t time_ns)
-{
-	char text[32];
-
-	tally_clock_rfc3339(time_ns, text);
-	json_add(out, name, tally_bytes_str(text));
-}
 
 /* --- Status */
 
@@ -53,21 +39,18 @@ static void put_gaps(struct request *r, const struct history_window *w)
 	struct tally_reader in = tally_reader(w->gaps.p, w->gaps.len);
 	struct history_gap g;
 
-	tally_buf_str(&r->out, ",\"gaps\":[");
+	json_array(&r->json, "gaps");
 	while (history_gap_take(&in, &g)) {
 		if (g.until <= w->first || !may_see(r, g.path))
 			continue;
-		json_separate(&r->out);
-		tally_buf_str(&r->out, "{");
-		json_add(&r->out, "path", g.path);
-		tally_buf_printf(&r->out, ",\"excluded\":%s",
-		    boolean(g.until == HISTORY_EXCLUDED));
+		json_object(&r->json, NULL);
+		json_bytes(&r->json, "path", g.path);
+		json_bool(&r->json, "excluded", g.until == HISTORY_EXCLUDED);
 		if (g.until != HISTORY_EXCLUDED)
-			tally_buf_printf(
-			    &r->out, ",\"first_revision\":%" PRIu64, g.until);
-		tally_buf_str(&r->out, "}");
+			json_u64(&r->json, "first_revision", g.until);
+		json_end(&r->json);
 	}
-	tally_buf_str(&r->out, "]");
+	json_end(&r->json);
 }
 
 static int put_totals(struct request *r, const struct history_state *s)
@@ -75,13 +58,14 @@ static int put_totals(struct request *r, const struct history_state *s)
 	int64_t oldest_ns;
 	const int err = history_oldest(r->view.txn, &oldest_ns);
 
-	tally_buf_printf(&r->out,
-	    ",\"total\":{\"changes\":%" PRIu64 ",\"bytes\":%" PRIu64
-	    ",\"chunk_bytes\":%" PRIu64 ",\"removed\":%" PRIu64,
-	    s->changes, s->bytes, s->chunk_bytes, s->removed);
+	json_object(&r->json, "total");
+	json_u64(&r->json, "changes", s->changes);
+	json_u64(&r->json, "bytes", s->bytes);
+	json_u64(&r->json, "chunk_bytes", s->chunk_bytes);
+	json_u64(&r->json, "removed", s->removed);
 	if (!err && oldest_ns)
-		put_time(&r->out, "oldest_time", oldest_ns);
-	tally_buf_str(&r->out, "}");
+		json_time(&r->json, "oldest_time", oldest_ns);
+	json_end(&r->json);
 	return err;
 }
 
@@ -101,33 +85,30 @@ int handle_history_status(struct request *r)
 {
 	struct history_window w;
 	const struct history_account *a = &w.account;
+	struct json_writer *out = reply_begin(r);
 	int err = request_window(r, r->view.txn, r->view.scope.tenant, &w);
 
 	if (err)
 		return err;
-	tally_buf_printf(&r->out, "{\"enabled\":%s,\"first_revision\":%" PRIu64,
-	    boolean(history_is_on(&w.state)), w.first);
+	json_bool(out, "enabled", history_is_on(&w.state));
+	json_u64(out, "first_revision", w.first);
 	/* Round up, so that the time shown can be read. */
-	put_time(&r->out, "first_time",
+	json_time(out, "first_time",
 	    w.first_ns ? w.first_ns + NS_PER_MS - 1 : cluster_clock_ns());
-	tally_buf_printf(&r->out,
-	    ",\"revision\":%" PRIu64 ",\"changes\":%" PRIu64
-	    ",\"bytes\":%" PRIu64 ",\"chunk_bytes\":%" PRIu64
-	    ",\"limited_by\":\"%s\",\"max_age_s\":%" PRIu64
-	    ",\"max_bytes\":%" PRIu64,
-	    w.last, a->changes, a->record_bytes + a->chunk_bytes,
-	    a->chunk_bytes, limited_by(&w), w.state.max_age_s,
-	    w.state.max_bytes);
+	json_u64(out, "revision", w.last);
+	json_u64(out, "changes", a->changes);
+	json_u64(out, "bytes", a->record_bytes + a->chunk_bytes);
+	json_u64(out, "chunk_bytes", a->chunk_bytes);
+	json_str(out, "limited_by", limited_by(&w));
+	json_u64(out, "max_age_s", w.state.max_age_s);
+	json_u64(out, "max_bytes", w.state.max_bytes);
 	if (w.state.disk_bytes)
-		tally_buf_printf(&r->out, ",\"disk_limit_bytes\":%" PRIu64,
-		    w.state.disk_bytes);
+		json_u64(out, "disk_limit_bytes", w.state.disk_bytes);
 	if (a->omitted_revision > w.first)
-		tally_buf_printf(&r->out, ",\"omitted_revision\":%" PRIu64,
-		    a->omitted_revision);
+		json_u64(out, "omitted_revision", a->omitted_revision);
 	put_gaps(r, &w);
 	if (r->client.role == CONF_ROLE_ADMIN && request_sees_tenants(r))
 		err = put_totals(r, &w.state);
-	tally_buf_str(&r->out, "}");
 	return err ? err : reply_json(r);
 }
 
@@ -138,8 +119,7 @@ static int finish(struct request *r, struct tally_buf *message)
 {
 	const int err = message->err;
 
-	json_add(&r->out, "message", tally_buf_bytes(message));
-	tally_buf_str(&r->out, "}");
+	json_bytes(&r->json, "message", tally_buf_bytes(message));
 	tally_buf_fini(message);
 	return err;
 }
@@ -238,9 +218,9 @@ int handle_history_limits(
 			   : "\nremoving %.*s",
 		    (int)loss.len, (const char *)loss.p);
 	tally_buf_fini(&loss);
-	tally_buf_printf(&r->out,
-	    "{\"dry_run\":%s,\"max_age_s\":%" PRIu64 ",\"max_bytes\":%" PRIu64,
-	    boolean(is_dry), s.max_age_s, s.max_bytes);
+	json_bool(reply_begin(r), "dry_run", is_dry);
+	json_u64(&r->json, "max_age_s", s.max_age_s);
+	json_u64(&r->json, "max_bytes", s.max_bytes);
 	err = finish(r, &message);
 	if (err || is_dry || !cmd.mask)
 		return err ? err : reply_json(r);
@@ -374,21 +354,22 @@ static void describe_gap(
 static int reply_gap(struct request *r, bool is_dry, uint64_t revision)
 {
 	const struct gap_request *g = r->context;
+	struct json_writer *w = reply_begin(r);
 	struct tally_buf text;
 	int err;
 
 	tally_buf_init(&text, SIZE_MAX);
-	tally_buf_printf(&r->out,
-	    "{\"dry_run\":%s,\"changes\":%zu,\"more\":%s,\"revision\":%" PRIu64
-	    ",\"current\":[",
-	    boolean(is_dry), g->changes,
-	    boolean(g->changes == PREVIEW_CHANGES_MAX), revision);
+	json_bool(w, "dry_run", is_dry);
+	json_u64(w, "changes", g->changes);
+	json_bool(w, "more", g->changes == PREVIEW_CHANGES_MAX);
+	json_u64(w, "revision", revision);
+	json_array(w, "current");
 	for (size_t i = 0; i < g->ncurrent; i++) {
-		tally_buf_str(&r->out, i ? ",{" : "{");
-		json_add(&r->out, "path", g->current[i]);
-		tally_buf_str(&r->out, "}");
+		json_object(w, NULL);
+		json_bytes(w, "path", g->current[i]);
+		json_end(w);
 	}
-	tally_buf_str(&r->out, "]");
+	json_end(w);
 	describe_gap(g, is_dry, &text);
 	err = finish(r, &text);
 	return err ? err : reply_json(r);

@@ -177,9 +177,9 @@ static int on_stored(struct request *r, const struct cmd_result *result)
 {
 	const struct load *l = r->context;
 
-	tally_buf_printf(&r->out,
-	    "{\"revision\":%" PRIu64 ",\"entries\":%u,\"ignored_owners\":%s}",
-	    result->revision, l->entries, l->ignored_owners ? "true" : "false");
+	json_u64(reply_begin(r), "revision", result->revision);
+	json_u64(&r->json, "entries", l->entries);
+	json_bool(&r->json, "ignored_owners", l->ignored_owners);
 	return reply_json(r);
 }
 

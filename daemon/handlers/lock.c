@@ -5,7 +5,6 @@
 
 #include "daemon/handlers/handlers.h"
 
-#include <inttypes.h>
 #include <sys/param.h>
 
 #include "daemon/metrics/metrics.h"
@@ -45,8 +44,7 @@ static uint64_t lease_ms(uint64_t ttl_s)
 
 static int on_opened(struct request *r, const struct cmd_result *result)
 {
-	tally_buf_printf(
-	    &r->out, "{\"session\":\"%" PRId64 "\"}", result->number);
+	json_i64_str(reply_begin(r), "session", result->number);
 	return reply_json(r);
 }
 
@@ -61,7 +59,7 @@ int handle_lock_open(struct request *r, const struct lock_open_args *a)
 
 static int on_renewed(struct request *r, const struct cmd_result *result)
 {
-	tally_buf_printf(&r->out, "{\"held\":%" PRId64 "}", result->number);
+	json_i64(reply_begin(r), "held", result->number);
 	return reply_json(r);
 }
 
@@ -86,12 +84,12 @@ static int on_locked(struct request *r, const struct cmd_result *result)
 	const uint64_t session = rd_le64(&in);
 	const uint64_t ino = rd_le64(&in);
 	const uint64_t *wait = r->context;
+	struct json_writer *w = reply_begin(r);
 
-	tally_buf_printf(&r->out,
-	    "{\"granted\":%s,\"session\":\"%" PRIu64 "\",\"ino\":\"%" PRIu64
-	    "\",\"%s\":\"%" PRIu64 "\"}",
-	    result->succeeded ? "true" : "false", session, ino,
-	    result->succeeded ? "fence" : "wait",
+	json_bool(w, "granted", result->succeeded);
+	json_u64_str(w, "session", session);
+	json_u64_str(w, "ino", ino);
+	json_u64_str(w, result->succeeded ? "fence" : "wait",
 	    result->succeeded ? (uint64_t)result->number : *wait);
 	return reply_send(r, result->succeeded ? 200 : 202, REPLY_JSON);
 }
@@ -208,37 +206,32 @@ static int unlock_range(struct request *r, const struct fs_lock_args *a)
 
 /* --- Listing */
 
-/* Append a LOCK object without its closing brace. */
+/* Begin a LOCK object, and leave it open. */
 static void put_lock(
-    struct tally_buf *out, enum lock_kind kind, const struct lock_entry *e)
+    struct json_writer *out, enum lock_kind kind, const struct lock_entry *e)
 {
-	json_separate(out);
-	tally_buf_printf(out,
-	    "{\"kind\":\"%s\",\"type\":\"%s\",\"granted\":%s,"
-	    "\"session\":\"%" PRIu64 "\",\"owner\":\"%" PRIu64
-	    "\",\"pid\":%" PRIu32 ",\"wait\":\"%" PRIu64 "\"",
-	    kind == LOCK_FLOCK ? "flock" : "posix",
-	    e->type == LOCK_SHARED ? "shared" : "exclusive",
-	    e->fence ? "true" : "false", e->session, e->owner, e->pid, e->wait);
+	json_object(out, NULL);
+	json_str(out, "kind", kind == LOCK_FLOCK ? "flock" : "posix");
+	json_str(out, "type", e->type == LOCK_SHARED ? "shared" : "exclusive");
+	json_bool(out, "granted", e->fence != 0);
+	json_u64_str(out, "session", e->session);
+	json_u64_str(out, "owner", e->owner);
+	json_u64(out, "pid", e->pid);
+	json_u64_str(out, "wait", e->wait);
 	if (e->fence)
-		tally_buf_printf(out, ",\"fence\":\"%" PRIu64 "\"", e->fence);
-	if (kind == LOCK_POSIX) /* the inverse of range_command */
-		tally_buf_printf(out,
-		    ",\"start\":\"%" PRIu64 "\",\"end\":\"%" PRIu64 "\"",
-		    e->start - (e->start > 0), e->end - (e->end < LOCK_END));
+		json_u64_str(out, "fence", e->fence);
+	if (kind == LOCK_POSIX) { /* the inverse of range_command */
+		json_u64_str(out, "start", e->start - (e->start > 0));
+		json_u64_str(out, "end", e->end - (e->end < LOCK_END));
+	}
 }
 
-static void put_lock_with_ino(struct tally_buf *out, enum lock_kind kind,
+static void put_lock_with_ino(struct json_writer *out, enum lock_kind kind,
     uint64_t ino, const struct lock_entry *e)
 {
 	put_lock(out, kind, e);
-	tally_buf_printf(out, ",\"ino\":\"%" PRIu64 "\"}", ino);
-}
-
-static int reply_locks(struct request *r, int err)
-{
-	tally_buf_str(&r->out, "]}");
-	return err ? err : reply_json(r);
+	json_u64_str(out, "ino", ino);
+	json_end(out);
 }
 
 static int on_file_lock(
@@ -248,10 +241,10 @@ static int on_file_lock(
 	struct lock_session session;
 
 	(void)ino;
-	put_lock(&r->out, kind, e);
+	put_lock(&r->json, kind, e);
 	if (query_session(r->view.txn, e->session, &session) == 0)
-		json_add(&r->out, "holder", session.name);
-	tally_buf_str(&r->out, "}");
+		json_bytes(&r->json, "holder", session.name);
+	json_end(&r->json);
 	return r->out.err;
 }
 
@@ -264,12 +257,12 @@ int handle_lock_show(struct request *r, const struct lock_show_args *a)
 	(void)a;
 	if (err)
 		return err;
-	tally_buf_printf(
-	    &r->out, "{\"ino\":\"%" PRIu64 "\",\"locks\":[", attr.ino);
+	json_u64_str(reply_begin(r), "ino", attr.ino);
+	json_array(&r->json, "locks");
 	err = query_locks(t, LOCK_FLOCK, attr.ino, on_file_lock, r);
 	if (!err)
 		err = query_locks(t, LOCK_POSIX, attr.ino, on_file_lock, r);
-	return reply_locks(r, err);
+	return err ? err : reply_json(r);
 }
 
 struct lock_listing {
@@ -329,13 +322,14 @@ static int on_listed_lock(
 	}
 	if (!l->left--)
 		return TALLY_EINTR;
-	put_lock(&r->out, kind, e);
-	json_add(&r->out, "holder", l->holder);
+	put_lock(&r->json, kind, e);
+	json_bytes(&r->json, "holder", l->holder);
 	if (space) {
-		json_add(&r->out, "space", tally_bytes_str(space));
-		json_add(&r->out, "key", path);
+		json_str(&r->json, "space", space);
+		json_bytes(&r->json, "key", path);
 	}
-	tally_buf_printf(&r->out, ",\"ino\":\"%" PRIu64 "\"}", ino);
+	json_u64_str(&r->json, "ino", ino);
+	json_end(&r->json);
 	return r->out.err;
 }
 
@@ -357,12 +351,9 @@ int handle_lock_list(struct request *r, const struct lock_list_args *a)
 	    .left = page_size(a->limit, LIST_DEFAULT, LIST_MAX)};
 	int err;
 
-	tally_buf_str(&r->out, "{\"locks\":[");
+	json_array(reply_begin(r), "locks");
 	err = query_sessions(r->view.txn, on_listed_session, &l);
-	if (err && err != TALLY_EINTR)
-		return err;
-	tally_buf_printf(&r->out, "],\"more\":%s}", err ? "true" : "false");
-	return reply_json(r);
+	return err && err != TALLY_EINTR ? err : reply_page(r, err != 0);
 }
 
 static int test_range(struct request *r, const struct fs_lock_args *a)
@@ -384,11 +375,11 @@ static int test_range(struct request *r, const struct fs_lock_args *a)
 	    .type = a->shared ? LOCK_SHARED : LOCK_EXCLUSIVE,
 	    .start = range.start,
 	    .end = range.end ? range.end : LOCK_END};
-	tally_buf_str(&r->out, "{\"locks\":[");
+	json_array(reply_begin(r), "locks");
 	err = query_lock_test(r->view.txn, kind, attr.ino, &want, &other);
 	if (!err)
-		put_lock_with_ino(&r->out, kind, attr.ino, &other);
-	return reply_locks(r, err == TALLY_ENOTFOUND ? 0 : err);
+		put_lock_with_ino(&r->json, kind, attr.ino, &other);
+	return err && err != TALLY_ENOTFOUND ? err : reply_json(r);
 }
 
 /* As in fcntl(2), one set of arguments serves all three actions. */
@@ -426,25 +417,26 @@ static int fail_session(struct request *r)
 static int on_session_lock(
     enum lock_kind kind, uint64_t ino, const struct lock_entry *e, void *arg)
 {
-	struct tally_buf *out = arg;
+	struct json_writer *out = arg;
 
 	if (e->wait)
 		put_lock_with_ino(out, kind, ino, e);
-	return out->err;
+	return out->buf->err;
 }
 
 /* Respond with the session's requests that are or were queued. */
 static int reply_waits(struct request *r, struct store_txn *t, uint64_t id)
 {
 	struct lock_session session;
+	int err;
 
 	request_set_revision(r, store_state(t)->revision);
 	if (query_session(t, id, &session))
 		return fail_session(r);
-	tally_buf_printf(
-	    &r->out, "{\"seen\":\"%" PRIu64 "\",\"locks\":[", session.grants);
-	return reply_locks(
-	    r, query_session_locks(t, id, on_session_lock, &r->out));
+	json_u64_str(reply_begin(r), "seen", session.grants);
+	json_array(&r->json, "locks");
+	err = query_session_locks(t, id, on_session_lock, &r->json);
+	return err ? err : reply_json(r);
 }
 
 static bool has_news(struct store_txn *t, const struct lock_wait_args *a)

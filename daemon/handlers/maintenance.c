@@ -23,9 +23,9 @@ struct progress {
 	struct tally_errmsg message;
 };
 
-/* Fill *p, and append the job's own JSON members to out, each with a comma. */
+/* Fill *p, and add the job's own members to the open object. */
 typedef void (*describe_fn)(
-    struct host *h, struct progress *p, struct tally_buf *out);
+    struct host *h, struct progress *p, struct json_writer *out);
 
 struct waiter {
 	struct list node;
@@ -39,7 +39,7 @@ struct maintenance {
 };
 
 static void describe_scrub(
-    struct host *h, struct progress *p, struct tally_buf *out)
+    struct host *h, struct progress *p, struct json_writer *out)
 {
 	char reason[ALARM_MESSAGE_MAX + 1];
 	struct scrub_status s;
@@ -54,12 +54,11 @@ static void describe_scrub(
 	    .err = s.err  ? s.err
 		   : lost ? TALLY_ECORRUPT
 			  : 0};
-	tally_buf_printf(out,
-	    "\"records\":%" PRIu64 ",\"chunks\":%" PRIu64
-	    ",\"corrupt_chunks\":%" PRIu64 ",\"repaired_chunks\":%" PRIu64
-	    ",\"lost_history_chunks\":%" PRIu64 ",",
-	    s.records, s.chunks.chunks, s.chunks.corrupt, s.chunks.repaired,
-	    s.chunks.lost_past);
+	json_u64(out, "records", s.records);
+	json_u64(out, "chunks", s.chunks.chunks);
+	json_u64(out, "corrupt_chunks", s.chunks.corrupt);
+	json_u64(out, "repaired_chunks", s.chunks.repaired);
+	json_u64(out, "lost_history_chunks", s.chunks.lost_past);
 	if (s.err == TALLY_ECORRUPT && alarm_get(ALARM_CORRUPT, reason))
 		(void)tally_fail(&p->message, 0,
 		    "%s; the last resort is to stop tallyd and run `tally "
@@ -105,7 +104,7 @@ static const char *compact_reason(int err)
 }
 
 static void describe_compact(
-    struct host *h, struct progress *p, struct tally_buf *out)
+    struct host *h, struct progress *p, struct json_writer *out)
 {
 	const struct compact_member *failed = NULL;
 	uint64_t before = 0, after = 0, log_before = 0, log_after = 0;
@@ -117,34 +116,30 @@ static void describe_compact(
 	    .is_running = s.is_running,
 	    .done = s.done,
 	    .total = s.total};
-	tally_buf_str(out, "\"members\":[");
+	json_array(out, "members");
 	for (size_t i = 0; i < s.done; i++) {
 		const struct compact_member *m = &s.members[i];
 
-		json_separate(out);
-		tally_buf_printf(out, "{\"id\":\"%" PRIu64 "\"", m->id);
-		json_add(out, "name", tally_bytes_str(m->name));
+		json_object(out, NULL);
+		json_u64_str(out, "id", m->id);
+		json_str(out, "name", m->name);
 		if (m->err) {
-			json_add(out, "error",
-			    tally_bytes_str(compact_reason(m->err)));
+			json_str(out, "error", compact_reason(m->err));
 			failed = failed ? failed : m;
 		} else {
-			tally_buf_printf(out,
-			    ",\"bytes_before\":%" PRIu64
-			    ",\"bytes_after\":%" PRIu64
-			    ",\"log_bytes_before\":%" PRIu64
-			    ",\"log_bytes_after\":%" PRIu64,
-			    m->bytes_before, m->bytes_after,
-			    m->log_bytes_before, m->log_bytes_after);
+			json_u64(out, "bytes_before", m->bytes_before);
+			json_u64(out, "bytes_after", m->bytes_after);
+			json_u64(out, "log_bytes_before", m->log_bytes_before);
+			json_u64(out, "log_bytes_after", m->log_bytes_after);
 			log_before += m->log_bytes_before;
 			log_after += m->log_bytes_after;
 			before += m->bytes_before;
 			after += m->bytes_after;
 			compacted++;
 		}
-		tally_buf_u8(out, '}');
+		json_end(out);
 	}
-	tally_buf_str(out, "],");
+	json_end(out);
 	/* A transient code would make clients repeat the whole compaction. */
 	if (failed)
 		p->err = tally_fail(&p->message,
@@ -167,20 +162,18 @@ static void describe_job(
     struct request *r, describe_fn describe, struct progress *p)
 {
 	tally_buf_reset(&r->out);
-	tally_buf_u8(&r->out, '{');
-	describe(r->host, p, &r->out);
-	tally_buf_printf(&r->out,
-	    "\"state\":\"%s\",\"done\":%" PRIu64 ",\"total\":%" PRIu64,
+	describe(r->host, p, reply_begin(r));
+	json_str(&r->json, "state",
 	    !p->has_started ? "idle"
 	    : p->is_running ? "running"
 	    : p->err        ? "failed"
-			    : "done",
-	    p->done, p->total);
-	json_add(&r->out, "message",
-	    tally_bytes_str(p->has_started
-				? p->message.text
-				: "not requested since the node started"));
-	tally_buf_str(&r->out, "}\n");
+			    : "done");
+	json_u64(&r->json, "done", p->done);
+	json_u64(&r->json, "total", p->total);
+	json_str(&r->json, "message",
+	    p->has_started ? p->message.text
+			   : "not requested since the node started");
+	(void)json_finish_line(&r->json);
 }
 
 static int reply_status(struct request *r, describe_fn describe)

@@ -8,7 +8,6 @@
 #include <stdio.h>
 
 #include "base/breaker.h"
-#include "base/json_writer.h"
 #include "daemon/handlers/account.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/metrics/usage.h"
@@ -26,12 +25,9 @@ static const struct status *readiness(struct request *r)
 /* A diverged node stays alive, so that it can be inspected. */
 static int reply_health(struct request *r, const struct status *s)
 {
-	struct json_writer w;
-
-	json_begin(&w, &r->out);
-	json_str(&w, "status", s->peer.is_diverged ? "diverged" : "ok");
-	(void)json_finish_line(&w);
-	return reply_json(r);
+	json_str(
+	    reply_begin(r), "status", s->peer.is_diverged ? "diverged" : "ok");
+	return reply_json_line(r);
 }
 
 int handle_health(struct request *r)
@@ -51,20 +47,17 @@ int handle_ping(struct request *r)
 {
 	const struct http_peer *peer = http_req_peer(r->http);
 	const struct status *s = readiness(r);
-	struct json_writer w;
 
-	json_begin(&w, &r->out);
-	json_str(&w, "status", "ok");
-	json_str(&w, "entity", conf_role_name(r->client.role));
-	json_u64_str(&w, "node-badge-id", s->node.id);
-	json_u64_str(&w, "leader", s->node.leader_id);
-	json_strf(&w, "uptime", "%" PRId64 "s", s->uptime_s);
-	json_bytes(&w, "tenant", r->client.tenant);
-	json_bytes(&w, "prefix", r->client.caller.prefix);
-	json_bool(&w, "confined", r->client.is_confined);
-	json_bool(&w, "private", peer->is_unix || peer->is_private);
-	(void)json_finish_line(&w);
-	return reply_json(r);
+	json_str(reply_begin(r), "status", "ok");
+	json_str(&r->json, "entity", conf_role_name(r->client.role));
+	json_u64_str(&r->json, "node-badge-id", s->node.id);
+	json_u64_str(&r->json, "leader", s->node.leader_id);
+	json_strf(&r->json, "uptime", "%" PRId64 "s", s->uptime_s);
+	json_bytes(&r->json, "tenant", r->client.tenant);
+	json_bytes(&r->json, "prefix", r->client.caller.prefix);
+	json_bool(&r->json, "confined", r->client.is_confined);
+	json_bool(&r->json, "private", peer->is_unix || peer->is_private);
+	return reply_json_line(r);
 }
 
 /* The status for a confined API key: what a mount needs, with the tenant's
@@ -73,7 +66,6 @@ static int reply_tenant_status(struct request *r, struct store_txn *t)
 {
 	const struct status *s = readiness(r);
 	struct query_limits l = {0};
-	struct json_writer w;
 	uint64_t max, used;
 	int err = t ? query_limits(t, r->client.tenant, &l) : 0;
 
@@ -82,23 +74,21 @@ static int reply_tenant_status(struct request *r, struct store_txn *t)
 	used = l.used[QUOTA_BYTES];
 	max = l.max[QUOTA_BYTES] ? l.max[QUOTA_BYTES]
 				 : used + s->conf->max_store_bytes;
-	json_begin(&w, &r->out);
-	json_bytes(&w, "tenant", r->client.tenant);
-	json_str(&w, "version", PACKAGE_VERSION);
-	json_bool(&w, "ready", !s->unready);
-	json_object(&w, "store");
-	json_u64(&w, "entries", l.used[QUOTA_ENTRIES]);
-	json_u64(&w, "bytes", used);
-	json_u64(&w, "max_bytes", max);
-	json_end(&w);
-	json_object(&w, "disk");
-	json_u64(&w, "free_bytes", max > used ? max - used : 0);
-	json_end(&w);
-	json_u64(&w, "max_value_size", s->conf->max_value_size);
-	json_u64(&w, "max_blob_size", s->conf->max_blob_size);
-	json_u64(&w, "blobs_grace_s", s->conf->blobs.grace_s);
-	(void)json_finish_line(&w);
-	return reply_json(r);
+	json_bytes(reply_begin(r), "tenant", r->client.tenant);
+	json_str(&r->json, "version", PACKAGE_VERSION);
+	json_bool(&r->json, "ready", !s->unready);
+	json_object(&r->json, "store");
+	json_u64(&r->json, "entries", l.used[QUOTA_ENTRIES]);
+	json_u64(&r->json, "bytes", used);
+	json_u64(&r->json, "max_bytes", max);
+	json_end(&r->json);
+	json_object(&r->json, "disk");
+	json_u64(&r->json, "free_bytes", max > used ? max - used : 0);
+	json_end(&r->json);
+	json_u64(&r->json, "max_value_size", s->conf->max_value_size);
+	json_u64(&r->json, "max_blob_size", s->conf->max_blob_size);
+	json_u64(&r->json, "blobs_grace_s", s->conf->blobs.grace_s);
+	return reply_json_line(r);
 }
 
 int handle_status(struct request *r)

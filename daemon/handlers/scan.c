@@ -4,8 +4,6 @@
 
 #include "daemon/handlers/scan.h"
 
-#include <inttypes.h>
-
 #include "daemon/handlers/handlers.h"
 #include "daemon/recovery/past.h"
 
@@ -48,8 +46,7 @@ static void on_scanned(struct job *j)
 		request_finish(r, j->err == TALLY_EAUTH ? TALLY_EIO : j->err);
 		return;
 	}
-	tally_buf_printf(
-	    &r->out, ",\"more\":%s}", s->has_more ? "true" : "false");
+	json_bool(&r->json, "more", s->has_more);
 	request_finish(r, reply_json(r));
 }
 
@@ -94,8 +91,7 @@ bool scan_is_full(const struct scan *s)
 void scan_begin_item(struct scan *s)
 {
 	s->left -= s->left > 0;
-	json_separate(&s->request->out);
-	tally_buf_str(&s->request->out, "{");
+	json_object(&s->request->json, NULL);
 }
 
 /* --- The ranges of the archive */
@@ -103,20 +99,19 @@ void scan_begin_item(struct scan *s)
 static int on_range(const struct archive_range *range, void *arg)
 {
 	struct scan *s = arg;
-	char from[32], to[32];
+	struct json_writer *w = &s->request->json;
 
 	s->has_more = !s->left;
 	if (s->has_more)
 		return TALLY_EINTR;
 	scan_begin_item(s);
 	/* Round inwards, so that a restore accepts both times. */
-	tally_clock_rfc3339(range->first_ns + NS_PER_MS - 1, from);
-	tally_clock_rfc3339(range->last_ns, to);
-	tally_buf_printf(&s->request->out,
-	    "\"from\":\"%s\",\"to\":\"%s\",\"first_revision\":%" PRIu64
-	    ",\"last_revision\":%" PRIu64 "}",
-	    from, to, range->first, range->last);
-	return s->request->out.err;
+	json_time(w, "from", range->first_ns + NS_PER_MS - 1);
+	json_time(w, "to", range->last_ns);
+	json_u64(w, "first_revision", range->first);
+	json_u64(w, "last_revision", range->last);
+	json_end(w);
+	return w->buf->err;
 }
 
 static int run_ranges(struct job *j)
@@ -129,7 +124,7 @@ static int run_ranges(struct job *j)
 		return err;
 	err = archive_ranges(&archive, on_range, s, &j->msg);
 	object_store_close(archive.objects);
-	tally_buf_str(&s->request->out, "]");
+	json_end(&s->request->json);
 	return s->has_more ? 0 : err;
 }
 
@@ -137,7 +132,7 @@ int handle_archive_ranges(struct request *r)
 {
 	if (!r->host->parts.node)
 		return request_fail(r, TALLY_EAGAIN, "the node is starting");
-	tally_buf_str(&r->out, "{\"ranges\":[");
+	json_array(reply_begin(r), "ranges");
 	return scan_start(arena_alloc(&r->arena, sizeof(struct scan)), r,
 	    SCAN_PAGE_MAX, run_ranges);
 }

@@ -24,7 +24,7 @@ struct scan {
 };
 
 /* Call run on another thread, and then respond. run leaves a JSON object open
- * in r->out, or fails with s->job.msg. Returns like a handler. API thread. */
+ * in r->json, or fails with s->job.msg. Returns like a handler. API thread. */
 int scan_start(struct scan *s, struct request *r, uint64_t limit,
     int (*run)(struct job *j)) TALLY_MUST_CHECK;
 

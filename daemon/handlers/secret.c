@@ -49,16 +49,13 @@ static int respond(const struct secret_change *c)
 {
 	struct request *r = c->request;
 
-	tally_buf_printf(&r->out, "{\"complete\":%s,\"missing\":[",
-	    c->job.is_complete ? "true" : "false");
-	for (unsigned i = 0; i < c->job.nmissing; i++) {
-		json_separate(&r->out);
-		tally_buf_printf(&r->out, "\"%s\"", c->job.missing[i]);
-	}
-	tally_buf_str(&r->out, "]");
-	json_add(&r->out, "message", tally_bytes_str(outcome(c)));
-	tally_buf_str(&r->out, "}\n");
-	return reply_json(r);
+	json_bool(reply_begin(r), "complete", c->job.is_complete);
+	json_array(&r->json, "missing");
+	for (unsigned i = 0; i < c->job.nmissing; i++)
+		json_str(&r->json, NULL, c->job.missing[i]);
+	json_end(&r->json);
+	json_str(&r->json, "message", outcome(c));
+	return reply_json_line(r);
 }
 
 static int fail(const struct secret_change *c, int err, const char *text)
@@ -71,15 +68,13 @@ static void on_rotated(struct task *task)
 {
 	struct secret_change *c = list_of(task, struct secret_change, done);
 	struct host *h = c->request->host;
-	struct tally_buf *line =
+	struct json_writer *line =
 	    audit_event_begin(c->request, "secret_rotation");
 
 	if (line) {
-		tally_buf_printf(line, ",\"emergency\":%s",
-		    c->is_emergency ? "true" : "false");
+		json_bool(line, "emergency", c->is_emergency);
 		if (c->job.err)
-			json_add(line, "code",
-			    tally_bytes_str(tally_err_name(c->job.err)));
+			json_str(line, "code", tally_err_name(c->job.err));
 		audit_event_end(c->request);
 	}
 	request_finish(c->request,

@@ -128,6 +128,15 @@ static bool has_news(const struct stream *s)
 				      : apply_visible_revision(apply));
 }
 
+void stream_put_ended(struct stream *s, const char *reason)
+{
+	struct json_writer *w = reply_begin(s->request);
+
+	json_str(w, "op", "ended");
+	json_str(w, "error", reason);
+	(void)json_finish_line(w);
+}
+
 void stream_run(struct stream *s)
 {
 	struct request *r = s->request;
@@ -138,9 +147,8 @@ void stream_run(struct stream *s)
 		return;
 	if (!key_is_valid(s)) {
 		if (!s->is_raw)
-			tally_buf_str(&r->out,
-			    "{\"op\":\"ended\",\"error\":\"the API key was "
-			    "revoked or has expired\"}\n");
+			stream_put_ended(
+			    s, "the API key was revoked or has expired");
 		stream_end(s);
 		return;
 	}

@@ -59,5 +59,7 @@ void stream_schedule(struct stream *s);
 void stream_end(struct stream *s);
 /* Report whether the API key, if any, is unchanged since its last check. */
 bool stream_key_is_current(const struct stream *s);
+/* Append the line that tells the client why a JSON stream ends. */
+void stream_put_ended(struct stream *s, const char *reason);
 
 #endif

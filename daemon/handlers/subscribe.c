@@ -5,8 +5,6 @@
 
 #include "daemon/handlers/stream.h"
 
-#include <inttypes.h>
-
 #include "daemon/handlers/event.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/service/subscribers.h"
@@ -44,16 +42,17 @@ static unsigned bucket_of(struct tally_bytes topic)
 
 static void put_progress(struct stream *s)
 {
-	tally_buf_printf(&s->request->out,
-	    "{\"revision\":%" PRIu64
-	    ",\"op\":\"progress\",\"sequence\":%" PRIu64 "}\n",
-	    s->sent, subscription_of(s)->sequence);
+	struct json_writer *w = reply_begin(s->request);
+
+	json_u64(w, "revision", s->sent);
+	json_str(w, "op", "progress");
+	json_u64(w, "sequence", subscription_of(s)->sequence);
+	(void)json_finish_line(w);
 }
 
 static int end_with(struct stream *s, const char *reason)
 {
-	tally_buf_printf(
-	    &s->request->out, "{\"op\":\"ended\",\"error\":\"%s\"}\n", reason);
+	stream_put_ended(s, reason);
 	s->is_ending = true;
 	return 0;
 }
@@ -75,16 +74,17 @@ static int fill(struct stream *s)
 		err = event_find_topic(r, 0, &topic);
 	if (!err && sub->sequence && sub->sequence < topic.begin) {
 		metrics_add(METRIC_WATCH_LAGGED, 1);
-		tally_buf_printf(&r->out,
-		    "{\"op\":\"lost\",\"sequence\":%" PRIu64
-		    ",\"oldest\":%" PRIu64
-		    ",\"error\":\"the events between these sequence numbers "
-		    "are no longer retained\"}\n",
-		    sub->sequence, topic.begin);
+		json_str(reply_begin(r), "op", "lost");
+		json_u64(&r->json, "sequence", sub->sequence);
+		json_u64(&r->json, "oldest", topic.begin);
+		json_str(&r->json, "error",
+		    "the events between these sequence numbers are no longer "
+		    "retained");
+		(void)json_finish_line(&r->json);
 		sub->sequence = topic.begin;
 	}
 	if (!err)
-		err = event_put(r, &sub->sequence, STREAM_SLICE, '\n');
+		err = event_put(r, &sub->sequence, STREAM_SLICE);
 	if (err && err != TALLY_ENOTFOUND)
 		return err;
 	s->sent = store_state(r->view.txn)->revision;
@@ -211,8 +211,8 @@ int handle_subscribe(struct request *r, const struct subscribe_args *a)
 
 static int reply_disconnected(struct request *r, uint64_t n)
 {
-	tally_buf_printf(&r->out,
-	    "{\"success\":true,\"disconnected_sessions\":%" PRIu64 "}", n);
+	json_bool(reply_begin(r), "success", true);
+	json_u64(&r->json, "disconnected_sessions", n);
 	return reply_json(r);
 }
 

@@ -4,7 +4,6 @@
 
 #include "daemon/handlers/undo.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 #include <sys/param.h>
 
@@ -57,10 +56,11 @@ int undo_set_path(struct undo *u, struct tally_bytes path)
 
 /* --- completion */
 
-static void add_text(struct tally_buf *line, const char *name, const char *text)
+static void add_text(
+    struct json_writer *line, const char *name, const char *text)
 {
 	if (text)
-		json_add(line, name,
+		json_bytes(line, name,
 		    tally_bytes(text, MIN(strlen(text), TALLY_PATH_MAX)));
 }
 
@@ -69,15 +69,15 @@ static void audit_undo(const struct undo *u, int err)
 	const struct request *r = u->request;
 	const bool is_revert = u->cmd.type == CMD_REVERT;
 	const struct revert_args *a = is_revert ? r->args.own : NULL;
-	struct tally_buf *line = audit_event_begin(r, r->op->name);
+	struct json_writer *line = audit_event_begin(r, r->op->name);
 
 	if (!line)
 		return;
 	add_text(line, "source", u->source ? u->source : u->point);
 	if (u->cmd.tenant.len)
-		json_add(line, "tenant_id", u->cmd.tenant);
+		json_bytes(line, "tenant_id", u->cmd.tenant);
 	if (u->cmd.key.len)
-		json_add(line, is_revert ? "path" : "prefix", u->cmd.key);
+		json_bytes(line, is_revert ? "path" : "prefix", u->cmd.key);
 	if (is_revert) {
 		add_text(line, "revisions", a->revisions);
 		add_text(line, "since", u->since);
@@ -90,7 +90,7 @@ static void audit_undo(const struct undo *u, int err)
 	if (err)
 		add_text(line, "code", tally_err_name(err));
 	else
-		tally_buf_printf(line, ",\"revision\":%" PRIu64, u->revision);
+		json_u64(line, "revision", u->revision);
 	audit_event_end(r);
 }
 

@@ -9,7 +9,6 @@
 #include <sys/param.h>
 
 #include "base/log.h"
-#include "base/text.h"
 #include "daemon/api/point.h"
 #include "daemon/recovery/job_command.h"
 #include "daemon/recovery/past.h"
@@ -28,8 +27,7 @@ struct run {
 	bool needs_space;
 	bool has_items;
 	uint64_t first; /* revision of the tenant's window */
-	struct undo_list changes, conflicts;
-	struct tally_buf gaps;  /* JSON objects */
+	struct undo_list changes, conflicts, gaps;
 	struct tally_buf blobs; /* each a stage item: its path and chunks */
 	struct tally_buf
 	    rebuilt;    /* each a tenant's name and an item of CMD_CHUNKS */
@@ -296,13 +294,12 @@ static int list_gaps(struct run *r, const struct undo_plan *p)
 	while (in.left &&
 	       !(err = name_tenant(r, get_be32(rd_bytes(&in, 4).p))) &&
 	       history_gap_take(&in, &gap)) {
-		tally_buf_printf(&r->gaps, "%s{\"tenant\":\"%.*s\",",
-		    r->gaps.len ? "," : "", (int)r->name.len,
-		    (const char *)r->name.p);
-		tally_json_member(&r->gaps, "key", gap.path);
-		tally_buf_u8(&r->gaps, '}');
+		json_object(&r->gaps.writer, NULL);
+		json_text(&r->gaps.writer, "tenant", r->name);
+		json_bytes(&r->gaps.writer, "key", gap.path);
+		json_end(&r->gaps.writer);
 	}
-	return err ? err : r->gaps.err;
+	return err ? err : r->gaps.json.err;
 }
 
 /* Predict the one refusal that does not come from the plan. */
@@ -476,46 +473,39 @@ static int execute(struct run *r)
 	return err;
 }
 
-static void report(const struct run *r, struct tally_buf *out)
+static void report(struct run *r, struct tally_buf *out)
 {
 	const struct undo *u = r->undo;
+	struct json_writer w;
 
-	tally_buf_u8(out, '{');
+	json_begin(&w, out);
 	if (*u->backup.id)
-		tally_buf_printf(out, "\"source\":\"%s\",", u->backup.id);
+		json_str(&w, "source", u->backup.id);
 	else if (r->cmd->type == CMD_RESTORE)
-		tally_buf_printf(out, "\"source\":\"revision %" PRIu64 "\",",
-		    r->cmd->revision);
-	if (r->cmd->type == CMD_RESTORE)
-		tally_buf_printf(out,
-		    "\"source_revision\":%" PRIu64
-		    ",\"api_keys_not_restored\":0,",
-		    r->cmd->revision);
-	tally_buf_printf(
-	    out, "\"dry_run\":%s", u->is_dry_run ? "true" : "false");
+		json_strf(&w, "source", "revision %" PRIu64, r->cmd->revision);
+	if (r->cmd->type == CMD_RESTORE) {
+		json_u64(&w, "source_revision", r->cmd->revision);
+		json_u64(&w, "api_keys_not_restored", 0);
+	}
+	json_bool(&w, "dry_run", u->is_dry_run);
 	/* Say where the selection begins, unless revisions do. */
 	if (u->since || (r->first && !r->cmd->value.len))
-		tally_buf_printf(out, ",\"since_revision\":%" PRIu64,
+		json_u64(&w, "since_revision",
 		    u->since ? r->cmd->start - 1 : r->first);
 	if (u->until)
-		tally_buf_printf(
-		    out, ",\"until_revision\":%" PRIu64, r->cmd->end);
+		json_u64(&w, "until_revision", r->cmd->end);
 	undo_put_result(r->cmd, &r->summary, u->revision,
-	    *u->saved.id ? u->saved.id : NULL, out);
-	tally_buf_printf(out, ",\"truncated\":%s",
-	    r->changes.is_truncated || r->conflicts.is_truncated ? "true"
-								 : "false");
+	    *u->saved.id ? u->saved.id : NULL, &w);
+	json_bool(&w, "truncated",
+	    r->changes.is_truncated || r->conflicts.is_truncated);
 	if (u->is_dry_run)
-		undo_list_put(&r->changes, "changes", out);
+		undo_list_put(&r->changes, "changes", &w);
 	if (u->is_dry_run || r->summary.n[UNDO_F_CONFLICTS])
-		undo_list_put(&r->conflicts, "conflicts", out);
-	undo_list_put(&(struct undo_list){.json = r->gaps}, "gaps", out);
-	if (r->summary.n[UNDO_F_PROBLEM]) {
-		tally_buf_u8(out, ',');
-		tally_json_member(
-		    out, "refusal", tally_bytes_str(r->msg->text));
-	}
-	tally_buf_str(out, "}\n");
+		undo_list_put(&r->conflicts, "conflicts", &w);
+	undo_list_put(&r->gaps, "gaps", &w);
+	if (r->summary.n[UNDO_F_PROBLEM])
+		json_str(&w, "refusal", r->msg->text);
+	(void)json_finish_line(&w);
 }
 
 int undo_run(struct job *j)
@@ -530,7 +520,8 @@ int undo_run(struct job *j)
 	u->cmd.old = tally_bytes_str(r.points);
 	undo_list_init(&r.changes);
 	undo_list_init(&r.conflicts);
-	tally_buf_init(&r.gaps, SIZE_MAX);
+	undo_list_init(&r.gaps);
+	r.gaps.json.limit = SIZE_MAX;
 	tally_buf_init(&r.blobs, SIZE_MAX);
 	tally_buf_init(&r.rebuilt, SIZE_MAX);
 	if (!err && !u->is_outside)
@@ -547,7 +538,7 @@ int undo_run(struct job *j)
 	u->cmd.old.len = 0;
 	tally_buf_fini(&r.changes.json);
 	tally_buf_fini(&r.conflicts.json);
-	tally_buf_fini(&r.gaps);
+	tally_buf_fini(&r.gaps.json);
 	tally_buf_fini(&r.blobs);
 	tally_buf_fini(&r.rebuilt);
 	return err == TALLY_EAUTH ? TALLY_EIO : err; /* of a bucket */

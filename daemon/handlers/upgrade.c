@@ -59,13 +59,15 @@ static int upgrade_check(const struct upgrade *u, struct tally_errmsg *msg)
 	return 0;
 }
 
-static void put_member(struct tally_buf *out, const struct peer_info *m)
+static void put_member(struct json_writer *out, const struct peer_info *m)
 {
-	tally_buf_printf(out, "{\"id\":\"%" PRIu64 "\"", m->id);
-	json_add(out, "name", tally_bytes_str(m->name));
-	json_add(out, "version", tally_bytes_str(m->version));
-	json_add(out, "status", tally_bytes_str(peer_state_name(m->state)));
-	tally_buf_printf(out, ",\"format_max\":%" PRIu32 "}", m->format_max);
+	json_object(out, NULL);
+	json_u64_str(out, "id", m->id);
+	json_str(out, "name", m->name);
+	json_str(out, "version", m->version);
+	json_str(out, "status", peer_state_name(m->state));
+	json_u64(out, "format_max", m->format_max);
+	json_end(out);
 }
 
 int handle_upgrade_status(struct request *r)
@@ -87,27 +89,25 @@ int handle_upgrade_status(struct request *r)
 		    "to roll back",
 		    u.target);
 	}
-	tally_buf_printf(&r->out,
-	    "{\"state\":\"%s\",\"format\":%" PRIu32 ",\"members\":[", state,
-	    u.format);
-	for (size_t i = 0; i < u.count; i++) {
-		tally_buf_str(&r->out, i ? "," : "");
-		put_member(&r->out, &u.members[i]);
-	}
-	tally_buf_str(&r->out, "]");
-	json_add(&r->out, "message", tally_bytes_str(next.text));
-	tally_buf_str(&r->out, "}\n");
-	return reply_json(r);
+	json_str(reply_begin(r), "state", state);
+	json_u64(&r->json, "format", u.format);
+	json_array(&r->json, "members");
+	for (size_t i = 0; i < u.count; i++)
+		put_member(&r->json, &u.members[i]);
+	json_end(&r->json);
+	json_str(&r->json, "message", next.text);
+	return reply_json_line(r);
 }
 
 static int reply_format(struct request *r, uint32_t format, bool has_changed)
 {
-	tally_buf_printf(&r->out,
-	    "{\"status\":\"ok\",\"format\":%" PRIu32
-	    ",\"message\":\"the cluster %s writes format %" PRIu32 "%s\"}\n",
-	    format, has_changed ? "now" : "already", format,
+	json_str(reply_begin(r), "status", "ok");
+	json_u64(&r->json, "format", format);
+	json_strf(&r->json, "message",
+	    "the cluster %s writes format %" PRIu32 "%s",
+	    has_changed ? "now" : "already", format,
 	    has_changed ? "; earlier releases can no longer run in it" : "");
-	return reply_json(r);
+	return reply_json_line(r);
 }
 
 static int on_finalized(struct request *r, const struct cmd_result *result)

@@ -4,10 +4,8 @@
 
 #include "daemon/handlers/handlers.h"
 
-#include <inttypes.h>
 #include <sodium.h>
 
-#include "base/text.h"
 #include "daemon/api/past_read.h"
 #include "daemon/metrics/metrics.h"
 
@@ -41,9 +39,7 @@ int handle_get(struct request *r, const struct get_args *a)
 		return 0;
 	if (r->headers.accepts_raw)
 		return reply_bytes(r, e.value);
-	tally_buf_str(&r->out, "{");
-	json_add(&r->out, "data", e.value);
-	tally_buf_str(&r->out, "}");
+	json_bytes(reply_begin(r), "data", e.value);
 	return reply_json(r);
 }
 
@@ -59,7 +55,7 @@ static int on_entry(struct tally_bytes path, const struct entry *e, void *arg)
 {
 	struct iteration *it = arg;
 	struct request *r = it->request;
-	struct tally_buf *out = &r->out;
+	struct json_writer *out = &r->json;
 	const struct view *v = &r->view;
 	struct entry whole;
 	int err = request_access(
@@ -84,25 +80,19 @@ static int on_entry(struct tally_bytes path, const struct entry *e, void *arg)
 				   : err;
 		e = &whole;
 	}
-	json_separate(out);
 	if (it->with_values) {
-		tally_buf_str(out, "{");
-		json_add(out, "key", path);
+		json_object(out, NULL);
+		json_bytes(out, "key", path);
 		if (e->is_blob)
-			tally_buf_printf(
-			    out, ",\"size\":%" PRIu64, e->blob_size);
+			json_u64(out, "size", e->blob_size);
 		else
-			json_add(out, "value", e->value);
-		tally_buf_printf(
-		    out, ",\"revision\":%" PRIu64 "}", e->revision);
-	} else if (tally_json_can(path)) {
-		tally_json_string(out, path);
+			json_bytes(out, "value", e->value);
+		json_u64(out, "revision", e->revision);
+		json_end(out);
 	} else {
-		tally_buf_str(out, "{\"base64\":\"");
-		tally_base64_encode(path, out);
-		tally_buf_str(out, "\"}");
+		json_bytes(out, NULL, path);
 	}
-	return out->err;
+	return r->out.err;
 }
 
 int handle_iterate(struct request *r, const struct iterate_args *a)
@@ -121,15 +111,14 @@ int handle_iterate(struct request *r, const struct iterate_args *a)
 		    "\"offset\" must be at most %d; continue with after=KEY",
 		    ITERATE_SKIP_MAX);
 	r->view.scope.omits_values = r->view.scope.past != NULL;
-	tally_buf_str(&r->out, "{\"data\":[");
+	json_array(reply_begin(r), "data");
 	err = request_check_prefix(r, prefix);
 	if (!err)
 		err = query_prefix(r->view.txn, &r->view.scope, prefix,
 		    a->after, on_entry, &it);
 	if (err && err != TALLY_EINTR && !r->out.err)
 		return err;
-	tally_buf_str(&r->out, err ? "],\"more\":true}" : "]}");
-	return reply_json(r);
+	return err ? reply_page(r, true) : reply_json(r);
 }
 
 /* --- Writes */
@@ -208,7 +197,7 @@ int handle_cad(struct request *r, const struct cad_args *a)
 
 static int on_bumped(struct request *r, const struct cmd_result *result)
 {
-	tally_buf_printf(&r->out, "{\"data\":\"%" PRId64 "\"", result->number);
+	json_i64_str(reply_begin(r), "data", result->number);
 	return reply_revision(r, result);
 }
 
@@ -292,24 +281,23 @@ static int add_branch(struct request *r, const char *name, struct op_list steps,
 	return err;
 }
 
-static void put_step_result(struct tally_buf *out, const struct cmd_result *one)
+static void put_step_result(
+    struct json_writer *out, const struct cmd_result *one)
 {
-	json_separate(out);
+	json_object(out, NULL);
 	if (one->err) {
-		tally_buf_printf(out, "{\"error\":\"%s\",\"code\":\"%s\"}",
-		    tally_err_text(one->err), tally_err_name(one->err));
-		return;
+		json_str(out, "error", tally_err_text(one->err));
+		json_str(out, "code", tally_err_name(one->err));
+	} else {
+		if (one->has_number)
+			json_i64_str(out, "data", one->number);
+		else if (one->has_attr && !one->changed) /* a get */
+			json_bytes(out, "data", tally_buf_bytes(&one->data));
+		json_u64(out, "revision",
+		    one->has_attr ? one->attr.revision : one->revision);
+		json_u64(out, "version", one->has_attr ? one->attr.version : 0);
 	}
-	tally_buf_str(out, "{");
-	if (one->has_number)
-		tally_buf_printf(out, "\"data\":\"%" PRId64 "\"", one->number);
-	else if (one->has_attr && !one->changed) /* a get */
-		json_add(out, "data", tally_buf_bytes(&one->data));
-	json_separate(out);
-	tally_buf_printf(out,
-	    "\"revision\":%" PRIu64 ",\"version\":%" PRIu64 "}",
-	    one->has_attr ? one->attr.revision : one->revision,
-	    one->has_attr ? one->attr.version : 0);
+	json_end(out);
 }
 
 static int on_txn_done(struct request *r, const struct cmd_result *result)
@@ -317,19 +305,18 @@ static int on_txn_done(struct request *r, const struct cmd_result *result)
 	struct tally_reader in = tally_reader(result->data.p, result->data.len);
 	int err = 0;
 
-	tally_buf_printf(&r->out,
-	    "{\"succeeded\":%s,\"revision\":%" PRIu64 ",\"results\":[",
-	    result->succeeded ? "true" : "false", result->revision);
+	json_bool(reply_begin(r), "succeeded", result->succeeded);
+	json_u64(&r->json, "revision", result->revision);
+	json_array(&r->json, "results");
 	while (!err && in.left) {
 		struct cmd_result one;
 
 		cmd_result_init(&one);
 		err = cmd_result_decode(&in, &one);
 		if (!err)
-			put_step_result(&r->out, &one);
+			put_step_result(&r->json, &one);
 		cmd_result_fini(&one);
 	}
-	tally_buf_str(&r->out, "]}");
 	return err ? err : reply_json(r);
 }
 

@@ -136,32 +136,34 @@ static bool may_see(
 
 static void put_event(struct stream *s, const struct tally_event *e)
 {
-	struct tally_buf *out = &s->request->out;
+	struct json_writer *w;
 
 	if (s->is_raw) {
-		tally_event_encode(e, out);
-	} else if (e->kind == TALLY_EVENT_PROGRESS) {
-		tally_buf_printf(out,
-		    "{\"revision\":%" PRIu64 ",\"op\":\"progress\"}\n",
-		    e->revision);
-	} else if (e->kind == TALLY_EVENT_LOST) {
-		tally_buf_printf(out,
-		    "{\"op\":\"lost\",\"revision\":%" PRIu64
-		    ",\"oldest\":%" PRIu64
-		    ",\"error\":\"the changes after this revision are no "
-		    "longer retained; read the state again\"}\n",
-		    e->revision, e->version);
-	} else {
-		tally_buf_printf(out, "{\"revision\":%" PRIu64 ",\"op\":\"%s\"",
-		    e->revision,
-		    fsm_change_name((enum fsm_change_kind)e->kind));
-		json_add(out, "key", e->path);
-		if (e->from.len)
-			json_add(out, "from", e->from);
-		tally_buf_printf(out,
-		    ",\"version\":%" PRIu64 ",\"ino\":%" PRIu64 "}\n",
-		    e->version, e->ino);
+		tally_event_encode(e, &s->request->out);
+		return;
 	}
+	w = reply_begin(s->request);
+	if (e->kind == TALLY_EVENT_PROGRESS) {
+		json_u64(w, "revision", e->revision);
+		json_str(w, "op", "progress");
+	} else if (e->kind == TALLY_EVENT_LOST) {
+		json_str(w, "op", "lost");
+		json_u64(w, "revision", e->revision);
+		json_u64(w, "oldest", e->version);
+		json_str(w, "error",
+		    "the changes after this revision are no longer retained; "
+		    "read the state again");
+	} else {
+		json_u64(w, "revision", e->revision);
+		json_str(
+		    w, "op", fsm_change_name((enum fsm_change_kind)e->kind));
+		json_bytes(w, "key", e->path);
+		if (e->from.len)
+			json_bytes(w, "from", e->from);
+		json_u64(w, "version", e->version);
+		json_u64(w, "ino", e->ino);
+	}
+	(void)json_finish_line(w);
 }
 
 static void put_progress(struct stream *s)

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <sys/socket.h>
 
+#include "base/json_writer.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/text.h"
@@ -136,34 +137,30 @@ static void out_response(struct http_conn *c, int status, const char *type,
 }
 
 /* Messages may quote client input; reduce invalid UTF-8 to ASCII. */
-static void out_text(struct tally_buf *b, const char *text)
+static void out_error_text(struct json_writer *w, const char *text)
 {
-	struct tally_bytes s = tally_bytes_str(text);
-	char *ascii;
+	const bool is_utf8 = tally_utf8_valid(tally_bytes_str(text));
+	char *copy = tally_strdup(text);
 
-	if (tally_utf8_valid(s)) {
-		tally_json_string(b, s);
-		return;
-	}
-	ascii = tally_strdup(text);
-	for (size_t i = 0; i < s.len; i++)
-		if ((uint8_t)ascii[i] >= 0x80)
-			ascii[i] = '?';
-	tally_json_string(b, tally_bytes_str(ascii));
-	free(ascii);
+	for (char *p = copy; !is_utf8 && *p; p++)
+		if ((uint8_t)*p >= 0x80)
+			*p = '?';
+	json_str(w, "error", copy);
+	free(copy);
 }
 
 void http_out_error(
     struct http_conn *c, int err, const char *text, const char *extra)
 {
 	struct tally_buf body;
+	struct json_writer w;
 
 	usage_count_error(err);
 	tally_buf_init(&body, SIZE_MAX);
-	tally_buf_str(&body, "{\"error\":");
-	out_text(&body, text ? text : tally_err_text(err));
-	tally_buf_printf(&body, ",\"code\":\"%s\"}\n", tally_err_name(err));
-	if (body.err)
+	json_begin(&w, &body);
+	out_error_text(&w, text ? text : tally_err_text(err));
+	json_str(&w, "code", tally_err_name(err));
+	if (json_finish_line(&w))
 		tally_buf_fini(&body);
 	out_response(
 	    c, tally_err_http(err), json_type, extra, tally_buf_bytes(&body));

@@ -10,7 +10,9 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { RENDER_ROWS = 60 };
+#include "base/json_writer.h"
+
+enum { RENDER_KEY_MAX = 160, RENDER_ROWS = 60 };
 
 struct render_name {
 	const char *family;
@@ -166,7 +168,17 @@ double metrics_hist_quantile(
 	return v->count ? from : 0;
 }
 
-static void render_hist_json(struct tally_buf *out, enum metric_hist h)
+static void render_json_number(
+    struct json_writer *w, const char *key, uint64_t v, bool is_ns)
+{
+	if (is_ns)
+		json_double(w, key, (double)v / NS_PER_S, 9);
+	else
+		json_u64(w, key, v);
+}
+
+static void render_hist_json(
+    struct json_writer *w, const char *key, enum metric_hist h)
 {
 	static const struct {
 		const char *name;
@@ -176,66 +188,79 @@ static void render_hist_json(struct tally_buf *out, enum metric_hist h)
 	struct metrics_hist_view v;
 
 	metrics_hist_get(h, &v);
-	tally_buf_printf(out, "{\"count\":%" PRIu64 ",\"sum\":", v.count);
-	render_number(out, v.sum, b->is_ns);
+	json_object(w, key);
+	json_u64(w, "count", v.count);
+	render_json_number(w, "sum", v.sum, b->is_ns);
 	for (size_t i = 0; i < sizeof(quantiles) / sizeof(quantiles[0]); i++) {
 		double q = metrics_hist_quantile(h, &v, quantiles[i].part);
 
-		tally_buf_printf(out, ",\"%s\":%.6g", quantiles[i].name,
-		    b->is_ns ? q / NS_PER_S : q);
+		json_double(w, quantiles[i].name, b->is_ns ? q / NS_PER_S : q,
+		    b->is_ns ? 9 : 3);
 	}
-	tally_buf_u8(out, '}');
+	json_end(w);
 }
 
-/* Append the key "family_value", or "family" if there is no label. Table names
- * need no escaping. */
-static void render_json_name(struct tally_buf *out, const struct render_name *n)
+/* Return the key "family_value", or "family" if there is no label. */
+static const char *render_key(
+    const struct render_name *n, char buf[RENDER_KEY_MAX])
 {
-	tally_buf_printf(out, ",\n\"%s%s%s\":", n->family, n->label ? "_" : "",
-	    n->label ? n->value : "");
+	if (!n->label)
+		return n->family;
+	(void)snprintf(buf, RENDER_KEY_MAX, "%s_%s", n->family, n->value);
+	return buf;
 }
 
 void metrics_render_json(struct tally_buf *out)
 {
+	char key[RENDER_KEY_MAX];
+	struct json_writer w;
+
 	metrics_refresh_process();
-	tally_buf_str(out, "{\"version\":\"" PACKAGE_VERSION "\"");
+	json_begin(&w, out);
+	json_str(&w, "version", PACKAGE_VERSION);
 	for (int i = 0; i < METRICS_N; i++) {
 		if (i == METRIC_BUILD_INFO)
 			continue; /* already emitted as the version */
-		render_json_name(out, &render_names[i]);
-		render_number(out, metrics_get((enum metric)i),
+		json_newline(&w);
+		render_json_number(&w, render_key(&render_names[i], key),
+		    metrics_get((enum metric)i),
 		    render_is_ns(&render_names[i]));
 	}
 	for (int i = 0; i < METRICS_H_N; i++) {
-		render_json_name(out, &render_hist_names[i]);
-		render_hist_json(out, (enum metric_hist)i);
+		json_newline(&w);
+		render_hist_json(&w, render_key(&render_hist_names[i], key),
+		    (enum metric_hist)i);
 	}
-	tally_buf_str(out, "}\n");
+	(void)json_finish_line(&w);
 }
 
 void metrics_render_rates(struct tally_buf *out)
 {
-	for (int i = 0; i < METRICS_CATEGORIES; i++) {
-		enum metrics_category c = (enum metrics_category)i;
+	struct json_writer w;
 
-		tally_buf_printf(out,
-		    "%s\"%s\":{\"1s\":%.1f,\"10s\":%.1f,\"60s\":%.1f}",
-		    i ? ",\n" : "{", metrics_category_name(c),
-		    metrics_rate(c, 1), metrics_rate(c, 10),
-		    metrics_rate(c, 60));
+	json_begin(&w, out);
+	for (enum metrics_category c = 0; c < METRICS_CATEGORIES; c++) {
+		if (c)
+			json_newline(&w);
+		json_object(&w, metrics_category_name(c));
+		json_double(&w, "1s", metrics_rate(c, 1), 1);
+		json_double(&w, "10s", metrics_rate(c, 10), 1);
+		json_double(&w, "60s", metrics_rate(c, 60), 1);
+		json_end(&w);
 	}
-	tally_buf_str(out, "}\n");
+	(void)json_finish_line(&w);
 }
 
 void metrics_render_admin(struct tally_buf *out)
 {
 	static const char *const names[METRICS_CATEGORIES] = {"op_vs",
 	    "op_cache", "op_events", "op_subscribers", "op_blobs", "op_system"};
+	struct json_writer w;
 
-	for (int i = 0; i < METRICS_CATEGORIES; i++)
-		tally_buf_printf(out, "%s\"%s\":%.1f", i ? "," : "{", names[i],
-		    metrics_rate((enum metrics_category)i, 10));
-	tally_buf_str(out, "}\n");
+	json_begin(&w, out);
+	for (enum metrics_category c = 0; c < METRICS_CATEGORIES; c++)
+		json_double(&w, names[c], metrics_rate(c, 10), 1);
+	(void)json_finish_line(&w);
 }
 
 static void render_row(struct tally_buf *out, const struct metrics_sample *from,

@@ -4,7 +4,6 @@
 
 #include "daemon/recovery/restore_priv.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,7 +11,6 @@
 #include "backup/plan.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "base/text.h"
 #include "daemon/recovery/job_command.h"
 #include "daemon/service/key_store.h"
 #include "daemon/recovery/undo_report.h"
@@ -270,23 +268,22 @@ static int stage_all(struct restore_job *j)
 
 /* --- The result */
 
-static void report(const struct restore_job *j, struct tally_buf *out)
+static void report(struct restore_job *j, struct tally_buf *out)
 {
-	tally_buf_u8(out, '{');
-	tally_json_member(out, "source", tally_bytes_str(j->source.name));
-	tally_buf_printf(out,
-	    ",\"source_revision\":%" PRIu64
-	    ",\"dry_run\":%s,\"api_keys_not_restored\":%" PRIu64,
-	    j->source.revision, j->order->is_dry_run ? "true" : "false",
-	    j->lost_api_keys);
+	struct json_writer w;
+
+	json_begin(&w, out);
+	json_bytes(&w, "source", tally_bytes_str(j->source.name));
+	json_u64(&w, "source_revision", j->source.revision);
+	json_bool(&w, "dry_run", j->order->is_dry_run);
+	json_u64(&w, "api_keys_not_restored", j->lost_api_keys);
 	undo_put_result(
-	    &j->commit, &j->summary, j->revision, j->order->saved, out);
+	    &j->commit, &j->summary, j->revision, j->order->saved, &w);
 	if (j->order->is_dry_run) {
-		tally_buf_printf(out, ",\"truncated\":%s",
-		    j->list.is_truncated ? "true" : "false");
-		undo_list_put(&j->list, "changes", out);
+		json_bool(&w, "truncated", j->list.is_truncated);
+		undo_list_put(&j->list, "changes", &w);
 	}
-	tally_buf_str(out, "}\n");
+	(void)json_finish_line(&w);
 }
 
 /* Complete the message, which must say whether anything has changed. */

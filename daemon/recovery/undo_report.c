@@ -6,8 +6,6 @@
 
 #include <inttypes.h>
 
-#include "base/text.h"
-
 enum { LIST_BYTES_MAX = 16 << 20, SHOWN_PATH_MAX = 200 };
 
 static const struct {
@@ -44,6 +42,8 @@ void undo_list_init(struct undo_list *l)
 {
 	*l = (struct undo_list){0};
 	tally_buf_init(&l->json, 2 * (size_t)LIST_BYTES_MAX);
+	json_init(&l->writer, &l->json);
+	json_array(&l->writer, NULL);
 }
 
 void undo_list_add(
@@ -56,30 +56,30 @@ void undo_list_add(
 	const unsigned kind = i->kind_wanted ? i->kind_wanted
 			      : i->kind_now  ? i->kind_now
 					     : TALLY_KIND_FILE;
+	struct json_writer *w = &l->writer;
 
 	l->is_truncated = l->json.len >= LIST_BYTES_MAX;
 	if (l->is_truncated)
 		return;
-	tally_buf_printf(&l->json,
-	    "%s{\"op\":\"%s\",\"tenant\":\"%.*s\",\"space\":\"%s\","
-	    "\"type\":\"%s\",",
-	    l->json.len ? "," : "", actions[i->action], (int)tenant.len,
-	    (const char *)tenant.p, space_name(i->key.p[0]),
-	    tally_kind_name((enum tally_kind)kind));
-	if (i->conflict)
-		tally_buf_printf(&l->json,
-		    "\"reason\":\"%s\",\"message\":\"%s\",",
-		    conflicts[i->conflict].name, conflicts[i->conflict].cause);
-	tally_json_member(&l->json, "key", entry_key_path(i->key));
-	tally_buf_u8(&l->json, '}');
+	json_object(w, NULL);
+	json_str(w, "op", actions[i->action]);
+	json_text(w, "tenant", tenant);
+	json_str(w, "space", space_name(i->key.p[0]));
+	json_str(w, "type", tally_kind_name((enum tally_kind)kind));
+	if (i->conflict) {
+		json_str(w, "reason", conflicts[i->conflict].name);
+		json_str(w, "message", conflicts[i->conflict].cause);
+	}
+	json_bytes(w, "key", entry_key_path(i->key));
+	json_end(w);
 }
 
 void undo_list_put(
-    const struct undo_list *l, const char *name, struct tally_buf *out)
+    struct undo_list *l, const char *name, struct json_writer *out)
 {
-	tally_buf_printf(out, ",\"%s\":[", name);
-	tally_buf_put(out, l->json.p, l->json.len);
-	tally_buf_u8(out, ']');
+	if (json_finish(&l->writer))
+		out->buf->err = l->json.err;
+	json_raw(out, name, tally_buf_bytes(&l->json));
 }
 
 /* --- refusals */
@@ -218,7 +218,7 @@ static void put_quoted(struct tally_buf *out, struct tally_bytes word)
 }
 
 static void put_undo(const struct cmd *cmd, const struct undo_summary *s,
-    uint64_t revision, const char *saved, struct tally_buf *out)
+    uint64_t revision, const char *saved, struct json_writer *out)
 {
 	struct tally_buf text;
 
@@ -242,24 +242,22 @@ static void put_undo(const struct cmd *cmd, const struct undo_summary *s,
 	}
 	if (text.len) {
 		tally_buf_str(&text, " --yes");
-		tally_buf_u8(out, ',');
-		tally_json_member(out, "undo", tally_buf_bytes(&text));
+		json_bytes(out, "undo", tally_buf_bytes(&text));
 	}
 	tally_buf_fini(&text);
 }
 
 void undo_put_result(const struct cmd *cmd, const struct undo_summary *s,
-    uint64_t revision, const char *saved, struct tally_buf *out)
+    uint64_t revision, const char *saved, struct json_writer *out)
 {
-	tally_buf_printf(out,
-	    ",\"added\":%" PRIu64 ",\"changed\":%" PRIu64
-	    ",\"removed\":%" PRIu64 ",\"expired\":%" PRIu64
-	    ",\"skipped\":%" PRIu64,
-	    s->n[UNDO_F_ADDED], s->n[UNDO_F_CHANGED], s->n[UNDO_F_REMOVED],
-	    s->n[UNDO_F_EXPIRED],
+	json_u64(out, "added", s->n[UNDO_F_ADDED]);
+	json_u64(out, "changed", s->n[UNDO_F_CHANGED]);
+	json_u64(out, "removed", s->n[UNDO_F_REMOVED]);
+	json_u64(out, "expired", s->n[UNDO_F_EXPIRED]);
+	json_u64(out, "skipped",
 	    cmd->number == UNDO_SKIP ? s->n[UNDO_F_CONFLICTS] : 0);
 	if (!revision)
 		return;
-	tally_buf_printf(out, ",\"revision\":%" PRIu64, revision);
+	json_u64(out, "revision", revision);
 	put_undo(cmd, s, revision, saved, out);
 }

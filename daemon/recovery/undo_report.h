@@ -6,11 +6,13 @@
 #ifndef TALLY_DAEMON_RECOVERY_UNDO_REPORT_H
 #define TALLY_DAEMON_RECOVERY_UNDO_REPORT_H
 
+#include "base/json_writer.h"
 #include "fsm/undo.h"
 
-/* The JSON objects of one array in a response, which is cut at 16 MiB. */
+/* One array in a response, which is cut at 16 MiB. It must not be moved. */
 struct undo_list {
-	struct tally_buf json;
+	struct tally_buf json; /* the owner frees it */
+	struct json_writer writer;
 	bool is_truncated;
 };
 
@@ -19,9 +21,9 @@ void undo_list_init(struct undo_list *l);
  */
 void undo_list_add(
     struct undo_list *l, struct tally_bytes tenant, const struct undo_item *i);
-/* Append the list as a member of an object that has begun. */
+/* Complete the list, and add it as a member to the open object. */
 void undo_list_put(
-    const struct undo_list *l, const char *name, struct tally_buf *out);
+    struct undo_list *l, const char *name, struct json_writer *out);
 
 /* Explain the problem in the summary of cmd, and return its error code. */
 int undo_explain(const struct cmd *cmd, const struct undo_summary *s,
@@ -31,6 +33,6 @@ int undo_explain(const struct cmd *cmd, const struct undo_summary *s,
  * and the command that undoes it; saved is the backup that cmd names, or NULL.
  */
 void undo_put_result(const struct cmd *cmd, const struct undo_summary *s,
-    uint64_t revision, const char *saved, struct tally_buf *out);
+    uint64_t revision, const char *saved, struct json_writer *out);
 
 #endif

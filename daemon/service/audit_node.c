@@ -4,13 +4,11 @@
 
 #include "daemon/service/audit_node.h"
 
-#include <inttypes.h>
 #include <pthread.h>
 #include <stdlib.h>
 
 #include "audit/anchor.h"
 #include "base/mem.h"
-#include "base/text.h"
 
 enum {
 	/* The trail may use this fraction of min_free_bytes, since the store
@@ -43,11 +41,10 @@ struct audit *audit_node_trail(struct host *h)
 }
 
 static void add(
-    struct tally_buf *line, const char *name, struct tally_bytes value)
+    struct json_writer *line, const char *name, struct tally_bytes value)
 {
-	tally_buf_u8(line, ',');
 	value.len = value.len < SETTING_MAX ? value.len : SETTING_MAX;
-	tally_json_member(line, name, value);
+	json_bytes(line, name, value);
 }
 
 /* --- The anchor */
@@ -97,7 +94,7 @@ static void record_settings(struct host *h, struct audit_node *a, bool is_start)
 		if (is_start ? conf->source[id] != CONF_FROM_DEFAULT
 			     : !tally_bytes_eq(tally_buf_bytes(&was),
 				   tally_buf_bytes(is))) {
-			struct tally_buf *line =
+			struct json_writer *line =
 			    audit_begin(a->trail, "setting");
 
 			add(line, "name", tally_bytes_str(conf_name(id)));
@@ -129,11 +126,11 @@ static const struct peer_info *find(
 static void record_member(
     struct audit_node *a, const char *action, const struct peer_info *m)
 {
-	struct tally_buf *line = audit_begin(a->trail, "member");
+	struct json_writer *line = audit_begin(a->trail, "member");
 
-	tally_buf_printf(line,
-	    ",\"action\":\"%s\",\"node\":\"%" PRIu64 "\",\"role\":\"%s\"",
-	    action, m->id, msg_role_name(m->role));
+	json_str(line, "action", action);
+	json_u64_str(line, "node", m->id);
+	json_str(line, "role", msg_role_name(m->role));
 	add(line, "name", tally_bytes_str(m->name));
 	add(line, "address", tally_bytes_str(m->address));
 	audit_end(a->trail);
@@ -203,6 +200,7 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 	    .min_free_bytes = conf->min_free_bytes / RESERVE_DIVISOR,
 	    .on_anchor = on_anchor,
 	    .arg = a};
+	struct json_writer *line;
 	char *dir;
 	int err;
 
@@ -220,9 +218,9 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 	if (err)
 		return err;
 	audit_report_crash(a->trail);
-	tally_buf_printf(audit_begin(a->trail, "start"),
-	    ",\"node\":\"%" PRIu64 "\",\"version\":\"" PACKAGE_VERSION "\"",
-	    h->opts.node_id);
+	line = audit_begin(a->trail, "start");
+	json_u64_str(line, "node", h->opts.node_id);
+	json_str(line, "version", PACKAGE_VERSION);
 	audit_end(a->trail);
 	record_settings(h, a, true);
 	return 0;

@@ -17,6 +17,7 @@
 #include <limits.h>
 
 #include "base/file.h"
+#include "base/json_writer.h"
 
 #define NODE_ID_NEXT "next-node.json"
 
@@ -63,13 +64,19 @@ static int node_id_read(const char *path, uint64_t *out, uint64_t *out_first,
 static int node_id_write(const char *dir, const char *name, uint64_t id,
     uint64_t first, struct tally_errmsg *msg)
 {
-	char text[128];
-	int n = snprintf(text, sizeof(text),
-	    "{\"format\":%d,\"node_id\":\"%" PRIu64 "\",\"first_id\":\"%" PRIu64
-	    "\"}\n",
-	    NODE_ID_FORMAT, id, first);
-	int err = tally_file_put(dir, name, tally_bytes(text, (size_t)n));
+	struct tally_buf text;
+	struct json_writer w;
+	int err;
 
+	tally_buf_init(&text, SIZE_MAX);
+	json_begin(&w, &text);
+	json_u64(&w, "format", NODE_ID_FORMAT);
+	json_u64_str(&w, "node_id", id);
+	json_u64_str(&w, "first_id", first);
+	err = json_finish_line(&w);
+	if (!err)
+		err = tally_file_put(dir, name, tally_buf_bytes(&text));
+	tally_buf_fini(&text);
 	return err ? tally_fail(msg, err, "cannot write %s/%s: %s", dir, name,
 			 tally_err_text(err))
 		   : 0;

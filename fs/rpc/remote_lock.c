@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/text.h"
+#include "base/json_writer.h"
 
 enum { LOCK_TARGET_MAX = 2048, LOCK_BODY_MAX = 1024, LOCK_GRACE_MS = 2000 };
 
@@ -89,28 +89,30 @@ static int lock_run(
 }
 
 static int lock_post(struct remote *r, struct caller *c, const char *target,
-    const struct tally_buf *body, unsigned deadline_ms, cJSON **out)
+    struct json_writer *body, unsigned deadline_ms, cJSON **out)
 {
-	struct tally_request call = {.method = "POST",
-	    .target = target,
-	    .deadline_ms = deadline_ms,
-	    .body = tally_buf_bytes(body)};
+	struct tally_request call = {
+	    .method = "POST", .target = target, .deadline_ms = deadline_ms};
 
-	return body->err ? TALLY_EINVAL : lock_run(r, c, &call, out);
+	if (json_finish(body))
+		return TALLY_EINVAL;
+	call.body = tally_buf_bytes(body->buf);
+	return lock_run(r, c, &call, out);
 }
 
 int remote_session_open(struct remote *r, struct caller *c, unsigned lease_s,
     const char *name, uint64_t *out)
 {
 	struct tally_buf body;
+	struct json_writer w;
 	cJSON *json = NULL;
 	int err;
 
 	tally_buf_init(&body, LOCK_BODY_MAX);
-	tally_buf_printf(&body, "{\"ttl\":%u,", lease_s);
-	tally_json_member(&body, "name", tally_bytes_str(name));
-	tally_buf_str(&body, "}");
-	err = lock_post(r, c, "/db/api/v1/lock/open", &body, 0, &json);
+	json_begin(&w, &body);
+	json_u64(&w, "ttl", lease_s);
+	json_bytes(&w, "name", tally_bytes_str(name));
+	err = lock_post(r, c, "/db/api/v1/lock/open", &w, 0, &json);
 	if (!err) {
 		*out = lock_u64(json, "session");
 		err = *out ? 0 : TALLY_EIO;
@@ -125,16 +127,16 @@ static int lock_session_call(struct remote *r, struct caller *c,
     unsigned deadline_ms)
 {
 	struct tally_buf body;
+	struct json_writer w;
 	cJSON *json = NULL;
 	int err;
 
 	tally_buf_init(&body, LOCK_BODY_MAX);
-	tally_buf_printf(&body, "{\"session\":\"%" PRIu64 "\"", session);
+	json_begin(&w, &body);
+	json_u64_str(&w, "session", session);
 	if (changes)
-		tally_buf_printf(
-		    &body, ",\"changes\":\"%" PRIu64 "\"", changes);
-	tally_buf_u8(&body, '}');
-	err = lock_post(r, c, target, &body, deadline_ms, &json);
+		json_u64_str(&w, "changes", changes);
+	err = lock_post(r, c, target, &w, deadline_ms, &json);
 	cJSON_Delete(json);
 	tally_buf_fini(&body);
 	return err;

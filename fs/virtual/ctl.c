@@ -12,8 +12,8 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/json_writer.h"
 #include "base/mem.h"
-#include "base/text.h"
 #include "fs/core/attr_cache.h"
 #include "fs/util/line.h"
 #include "fs/rpc/remote.h"
@@ -260,11 +260,13 @@ static void ctl_put_error(
     const struct caller *c, int err, struct tally_buf *response)
 {
 	const char *text = c->msg.text[0] ? c->msg.text : tally_err_text(err);
+	struct json_writer w;
 
 	tally_buf_reset(response);
-	tally_buf_str(response, "{");
-	tally_json_member(response, "error", tally_bytes_str(text));
-	tally_buf_printf(response, ",\"code\":\"%s\"}", tally_err_name(err));
+	json_begin(&w, response);
+	json_str(&w, "error", text);
+	json_str(&w, "code", tally_err_name(err));
+	json_end(&w);
 }
 
 /* Reduce a JSON response to one line. */

@@ -8,6 +8,7 @@
 #include <poll.h>
 #include <string.h>
 
+#include "base/json_writer.h"
 #include "client/call.h"
 #include "fs/rpc/remote.h"
 #include "fs/util/line.h"
@@ -145,10 +146,11 @@ static int ctl_parse(
 static void ctl_put_example(const struct op *op, struct tally_buf *out)
 {
 	const struct op_schema *schema = op->schema();
-	const char *separator = "";
+	struct json_writer w;
 	unsigned group = 0;
 
-	tally_buf_str(out, "  {");
+	tally_buf_str(out, "  ");
+	json_begin(&w, out);
 	for (size_t i = 0; i < schema->count; i++) {
 		const struct op_arg *arg = &schema->args[i];
 
@@ -156,11 +158,10 @@ static void ctl_put_example(const struct op *op, struct tally_buf *out)
 		    (arg->group && arg->group == group))
 			continue;
 		group = arg->group;
-		tally_buf_printf(out, "%s\"%s\":%s", separator, arg->name,
-		    arg->type == ARG_LIST ? "[...]" : "...");
-		separator = ",";
+		json_raw(&w, arg->name,
+		    tally_bytes_str(arg->type == ARG_LIST ? "[...]" : "..."));
 	}
-	tally_buf_str(out, "}\n");
+	(void)json_finish_line(&w);
 }
 
 void ctl_command_usage(const struct op *op, struct tally_buf *out)

@@ -9,8 +9,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/json_writer.h"
 #include "base/mem.h"
-#include "base/text.h"
 #include "base/thread.h"
 #include "client/tally.h"
 #include "fs/core/handle.h"
@@ -251,11 +251,14 @@ static int follow(struct watch *w, struct caller *c)
 /* Report a refusal in the form that the daemon uses within a stream. */
 static void enqueue_lost(struct watch *w, const char *reason)
 {
+	struct json_writer json;
+
 	tally_buf_reset(&w->line);
-	tally_buf_printf(&w->line, "{\"op\":\"lost\",\"revision\":%" PRIu64 ",",
-	    w->revision);
-	tally_json_member(&w->line, "error", tally_bytes_str(reason));
-	tally_buf_u8(&w->line, '}');
+	json_begin(&json, &w->line);
+	json_str(&json, "op", "lost");
+	json_u64(&json, "revision", w->revision);
+	json_str(&json, "error", reason);
+	json_end(&json);
 	enqueue(w, &w->line);
 }
 

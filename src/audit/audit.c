@@ -7,9 +7,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <pthread.h>
-#include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -21,7 +19,6 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "base/text.h"
 #include "base/thread.h"
 
 enum {
@@ -42,7 +39,8 @@ struct audit {
 	uint64_t first; /* sequence number of its first line */
 	uint64_t n;     /* last sequence number */
 	uint8_t chain[AUDIT_HASH_LEN];
-	struct tally_buf line; /* line under construction */
+	struct tally_buf line;   /* line under construction */
+	struct json_writer json; /* appends to line */
 	char crashed[32]; /* time of the last line at startup, unless it was
 			     "stop" */
 
@@ -243,25 +241,22 @@ static void *audit_main(void *arg)
 
 /* --- Producer */
 
-struct tally_buf *audit_begin(struct audit *a, const char *event)
+struct json_writer *audit_begin(struct audit *a, const char *event)
 {
-	char when[32];
-
-	tally_clock_rfc3339(tally_clock_real_ns(), when);
 	tally_buf_reset(&a->line);
-	tally_buf_printf(&a->line,
-	    "{\"n\":%" PRIu64 AUDIT_TIME "%s\",\"event\":\"%s\"", a->n + 1,
-	    when, event);
-	return &a->line;
+	json_begin(&a->json, &a->line);
+	json_u64(&a->json, "n", a->n + 1);
+	json_time(&a->json, "timestamp", tally_clock_real_ns());
+	json_str(&a->json, "event", event);
+	return &a->json;
 }
 
 static void audit_put(struct audit *a, bool is_first)
 {
-	char hex[AUDIT_HEX_LEN + 1];
+	struct json_writer end = a->json;
 	size_t before;
 
 	audit_chain_hash(a->chain, tally_buf_bytes(&a->line), a->chain);
-	(void)sodium_bin2hex(hex, sizeof(hex), a->chain, sizeof(a->chain));
 	a->n++;
 	a->size += a->line.len + sizeof(AUDIT_CHAIN) + AUDIT_HEX_LEN + 2;
 	(void)pthread_mutex_lock(&a->lock);
@@ -272,8 +267,9 @@ static void audit_put(struct audit *a, bool is_first)
 		a->cut_next = a->n;
 	}
 	tally_buf_put(&a->out, a->line.p, a->line.len);
-	tally_buf_printf(&a->out, AUDIT_CHAIN "%s\"}\n", hex);
-	if (a->out.err) { /* buffer full: drop the line */
+	end.buf = &a->out;
+	json_hex(&end, "chain", tally_bytes(a->chain, sizeof(a->chain)));
+	if (json_finish_line(&end)) { /* buffer full: drop the line */
 		a->out.len = before;
 		a->out.err = 0;
 	} else {
@@ -289,11 +285,8 @@ static void audit_put(struct audit *a, bool is_first)
 /* Start a file with a header that repeats the previous chain hash. */
 static void audit_head(struct audit *a, bool is_next)
 {
-	char hex[AUDIT_HEX_LEN + 1];
-	struct tally_buf *line = audit_begin(a, "file");
-
-	(void)sodium_bin2hex(hex, sizeof(hex), a->chain, sizeof(a->chain));
-	tally_buf_printf(line, ",\"before\":\"%s\"", hex);
+	json_hex(audit_begin(a, "file"), "before",
+	    tally_bytes(a->chain, sizeof(a->chain)));
 	a->size = 0;
 	audit_put(a, is_next);
 	a->first = a->n;
@@ -476,8 +469,8 @@ static bool audit_resume_anchor(struct audit *a)
 
 static void audit_report_altered(struct audit *a)
 {
-	tally_buf_printf(audit_begin(a, "gap"),
-	    ",\"reason\":\"altered\",\"anchor\":%" PRIu64, a->opts.anchor.last);
+	json_str(audit_begin(a, "gap"), "reason", "altered");
+	json_u64(&a->json, "anchor", a->opts.anchor.last);
 	tally_log_security(TALLY_LOG_ERROR, "audit_altered",
 	    "the audit trail was shortened or rewritten while tallyd was "
 	    "stopped",
@@ -487,13 +480,10 @@ static void audit_report_altered(struct audit *a)
 
 void audit_report_crash(struct audit *a)
 {
-	struct tally_buf *line;
-
 	if (!*a->crashed)
 		return;
-	line = audit_begin(a, "gap");
-	tally_buf_str(line, ",\"reason\":\"crash\",");
-	tally_json_member(line, "since", tally_bytes_str(a->crashed));
+	json_str(audit_begin(a, "gap"), "reason", "crash");
+	json_str(&a->json, "since", a->crashed);
 	audit_end(a);
 }
 

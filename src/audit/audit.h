@@ -24,6 +24,7 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/err.h"
+#include "base/json_writer.h"
 
 enum {
 	AUDIT_HASH_LEN = 32,
@@ -63,9 +64,9 @@ int audit_open(const struct audit_opts *opts, struct audit **out,
 void audit_report_crash(struct audit *a);
 void audit_close(struct audit *a); /* flushes; a may be NULL */
 
-/* Start a line. Append JSON members to the returned buffer, each preceded by a
- * comma, then call audit_end(). Neither call waits for the disk. */
-struct tally_buf *audit_begin(struct audit *a, const char *event);
+/* Start a line. Add members with the returned writer, leave the object open,
+ * and call audit_end(). Neither call waits for the disk. */
+struct json_writer *audit_begin(struct audit *a, const char *event);
 void audit_end(struct audit *a);
 struct audit_report {
 	uint64_t first; /* range of sequence numbers */

@@ -142,6 +142,13 @@ void json_end(struct json_writer *w)
 	w->needs_comma = true;
 }
 
+void json_newline(struct json_writer *w)
+{
+	put_comma(w);
+	put_char(w->buf, '\n');
+	w->needs_comma = false;
+}
+
 void json_text(struct json_writer *w, const char *key, struct tally_bytes s)
 {
 	put_key(w, key, NULL);

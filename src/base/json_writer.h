@@ -41,6 +41,8 @@ int json_finish_line(struct json_writer *w);
 void json_object(struct json_writer *w, const char *key);
 void json_array(struct json_writer *w, const char *key);
 void json_end(struct json_writer *w);
+/* Put the next value, which must follow, on a new line. */
+void json_newline(struct json_writer *w);
 
 /* Write a string. Bytes that are not valid UTF-8 become U+FFFD. json_str writes
  * null if s is NULL. */

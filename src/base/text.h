@@ -28,7 +28,8 @@ void tally_base64_encode(struct tally_bytes in, struct tally_buf *out);
 int tally_base64_decode(
     struct tally_bytes in, struct tally_buf *out) TALLY_MUST_CHECK;
 
-/* Append s, which must be valid UTF-8, as a quoted JSON string. */
+/* Append s as a JSON string. New code uses base/json_writer.h instead of this
+ * function and the next. */
 void tally_json_string(struct tally_buf *out, struct tally_bytes s);
 /* Append "name":"value", or "name_base64":"..." when value cannot be a JSON
  * string. name needs no escapes. */

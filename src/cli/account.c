@@ -4,7 +4,6 @@
 
 #include "cli/cli.h"
 
-#include <inttypes.h>
 #include <string.h>
 
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))
@@ -43,7 +42,9 @@ void cli_print_limits(const cJSON *json)
 static int limits_parse(const struct cli *c, struct tally_buf *out)
 {
 	bool is_given[COUNT(limits)] = {false};
+	struct json_writer w;
 
+	json_begin(&w, out);
 	for (unsigned i = 0; i < c->n_args; i++) {
 		const char *word = c->args[i], *equals = strchrnul(word, '=');
 		struct tally_bytes name =
@@ -63,10 +64,9 @@ static int limits_parse(const struct cli *c, struct tally_buf *out)
 			return cli_misuse(
 			    c, word, "this limit is given more than once");
 		is_given[k] = true;
-		tally_buf_printf(
-		    out, "%c\"%s\":%" PRIu64, i ? ',' : '{', limits[k].api, n);
+		json_u64(&w, limits[k].api, n);
 	}
-	tally_buf_u8(out, '}');
+	json_end(&w);
 	return CLI_DONE;
 }
 

@@ -50,7 +50,7 @@ int cli_audit_verify(struct cli *c)
 	struct audit_report report = {0};
 	struct audit_anchor anchor = {0};
 	int err = TALLY_EAGAIN;
-	cJSON *json;
+	struct json_writer w;
 
 	if (!d.path)
 		return cli_misuse(
@@ -61,14 +61,14 @@ int cli_audit_verify(struct cli *c)
 	if (err)
 		return cli_fail(c, NULL, err, msg.text);
 	warn(&anchor, &report);
-	json = cJSON_CreateObject();
-	dir_add_u64(json, "first", report.first);
-	dir_add_u64(json, "last", report.last);
-	dir_add_u64(json, "anchored", anchor.last);
-	dir_add_u64(json, "gaps", report.gaps);
-	(void)cJSON_AddBoolToObject(json, "stopped", report.is_stopped);
-	(void)cJSON_AddStringToObject(json, "since", report.since);
-	(void)cJSON_AddStringToObject(json, "until", report.until);
-	(void)cJSON_AddStringToObject(json, "chain", report.chain);
-	return dir_print(c, json);
+	cli_document_begin(&w);
+	json_u64(&w, "first", report.first);
+	json_u64(&w, "last", report.last);
+	json_u64(&w, "anchored", anchor.last);
+	json_u64(&w, "gaps", report.gaps);
+	json_bool(&w, "stopped", report.is_stopped);
+	json_str(&w, "since", report.since);
+	json_str(&w, "until", report.until);
+	json_str(&w, "chain", report.chain);
+	return cli_document_print(c, &w);
 }

@@ -166,22 +166,29 @@ static void print_row(const char *name, const struct result *r)
 	    units_ms(r->p99_ms).text);
 }
 
-static void print_member(const char *name, const struct result *r)
+static void put_result(
+    struct json_writer *w, const char *name, const struct result *r)
 {
-	(void)printf(",\"%s\":{\"requests\":%" PRIu64
-		     ",\"per_second\":%.1f,\"p50_ms\":%.3f,\"p99_ms\":%.3f}",
-	    name, r->requests, r->per_second, r->p50_ms, r->p99_ms);
+	json_object(w, name);
+	json_u64(w, "requests", r->requests);
+	json_double(w, "per_second", r->per_second, 1);
+	json_double(w, "p50_ms", r->p50_ms, 3);
+	json_double(w, "p99_ms", r->p99_ms, 3);
+	json_end(w);
 }
 
 static void print_results(const struct bench *b, const struct result *writes,
     const struct result *reads)
 {
 	if (b->cli->given[CLI_JSON]) {
-		(void)printf("{\"clients\":%" PRIu64 ",\"seconds\":%" PRIu64,
-		    b->clients, b->seconds);
-		print_member("writes", writes);
-		print_member("reads", reads);
-		(void)puts("}");
+		struct json_writer w;
+
+		cli_document_begin(&w);
+		json_u64(&w, "clients", b->clients);
+		json_u64(&w, "seconds", b->seconds);
+		put_result(&w, "writes", writes);
+		put_result(&w, "reads", reads);
+		(void)cli_document_print(b->cli, &w);
 		return;
 	}
 	(void)printf("clients: %" PRIu64 "; %d keys of %d bytes\n", b->clients,

@@ -9,8 +9,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/text.h"
-
 enum {
 	CLI_STDIN_MAX = 64 << 20,
 	CLI_READ_SIZE = 65536,
@@ -76,14 +74,14 @@ int cli_fail(const struct cli *c, const char *what, int err, const char *text)
 
 	tally_buf_init(&b, 65536);
 	if (c->given[CLI_JSON]) {
-		tally_buf_u8(&b, '{');
-		tally_json_member(&b, "error", tally_bytes_str(text));
-		tally_buf_printf(&b, ",\"code\":\"%s\"", tally_err_name(err));
-		if (repeat) {
-			tally_buf_u8(&b, ',');
-			tally_json_member(&b, "id", tally_bytes_str(repeat));
-		}
-		tally_buf_str(&b, "}\n");
+		struct json_writer w;
+
+		json_begin(&w, &b);
+		json_str(&w, "error", text);
+		json_str(&w, "code", tally_err_name(err));
+		if (repeat)
+			json_bytes(&w, "id", tally_bytes_str(repeat));
+		(void)json_finish_line(&w);
 	} else {
 		tally_buf_str(&b, "tally: ");
 		put_message(what ? what : "", &b);

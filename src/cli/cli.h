@@ -18,6 +18,7 @@
 #include <cjson/cJSON.h>
 
 #include "base/clock.h"
+#include "base/json_writer.h"
 #include "client/call.h"
 
 /* Exit statuses, as documented in tally(1). */
@@ -282,6 +283,10 @@ bool cli_json_bytes(const cJSON *item, struct tally_buf *out);
 /* Likewise for the member "NAME" or "NAME_base64". */
 bool cli_json_member(
     const cJSON *object, const char *name, struct tally_buf *out);
+/* Begin an object that the command itself produces, in a new buffer. */
+void cli_document_begin(struct json_writer *w);
+/* Complete and free it, and print it as JSON or as cli_print_flat does. */
+int cli_document_print(const struct cli *c, struct json_writer *w);
 /* Append text in a form that is safe for a terminal: control characters, and
  * the high bytes of invalid UTF-8, become C escape sequences. */
 void cli_escape(struct tally_bytes text, struct tally_buf *out);

@@ -18,7 +18,7 @@
 #include "base/file.h"
 #include "base/mem.h"
 
-enum { DIR_FILE_MAX = 1 << 20, DIR_NUMBER_LEN = 24 };
+enum { DIR_FILE_MAX = 1 << 20 };
 
 void dir_path(const struct cli_dir *d, const char *name, char out[PATH_MAX])
 {
@@ -268,22 +268,6 @@ void dir_hex(const uint8_t *id, char out[CLI_DIR_HEX_LEN])
 		(void)snprintf(out + 2 * i, 3, "%02x", id[i]);
 }
 
-void dir_add_u64(cJSON *json, const char *name, uint64_t v)
-{
-	char text[DIR_NUMBER_LEN];
-
-	(void)snprintf(text, sizeof(text), "%" PRIu64, v);
-	(void)cJSON_AddRawToObject(json, name, text);
-}
-
-static void dir_add_id(cJSON *json, const char *name, uint64_t v)
-{
-	char text[DIR_NUMBER_LEN];
-
-	(void)snprintf(text, sizeof(text), "%" PRIu64, v);
-	(void)cJSON_AddStringToObject(json, name, text);
-}
-
 const struct raftdir_member *dir_self(const struct cli_dir *d)
 {
 	for (unsigned i = 0; i < d->raft.conf.n; i++)
@@ -315,71 +299,50 @@ void dir_print_next_steps(void)
 	    "--join.\n");
 }
 
-static void dir_add_log(cJSON *json, const struct raftdir *r)
+static void dir_describe_log(const struct raftdir *r, struct json_writer *w)
 {
 	static const char *const states[] = {"sound", "torn", "damaged"};
 
-	dir_add_u64(json, "term", r->term);
-	dir_add_id(json, "voted_for", r->vote);
-	dir_add_u64(json, "first_index", r->first_index);
-	dir_add_u64(json, "last_index", r->last_index);
-	dir_add_u64(json, "last_term", r->last_term);
-	dir_add_u64(json, "snapshot_index", r->snapshot.index);
-	dir_add_u64(json, "snapshot_term", r->snapshot.term);
-	dir_add_u64(json, "log_bytes", r->bytes);
-	(void)cJSON_AddStringToObject(json, "log", states[r->state]);
+	json_u64(w, "term", r->term);
+	json_u64_str(w, "voted_for", r->vote);
+	json_u64(w, "first_index", r->first_index);
+	json_u64(w, "last_index", r->last_index);
+	json_u64(w, "last_term", r->last_term);
+	json_u64(w, "snapshot_index", r->snapshot.index);
+	json_u64(w, "snapshot_term", r->snapshot.term);
+	json_u64(w, "log_bytes", r->bytes);
+	json_str(w, "log", states[r->state]);
 	if (r->state == RAFTDIR_SOUND)
 		return;
-	(void)cJSON_AddStringToObject(json, "log_file", r->file);
-	dir_add_u64(json, "log_offset", r->offset);
-	(void)cJSON_AddStringToObject(json, "log_reason", r->why);
+	json_str(w, "log_file", r->file);
+	json_u64(w, "log_offset", r->offset);
+	json_str(w, "log_reason", r->why);
 }
 
-cJSON *dir_json(const struct cli_dir *d)
+void dir_describe(const struct cli_dir *d, struct json_writer *w)
 {
-	cJSON *json = cJSON_CreateObject();
 	char hex[CLI_DIR_HEX_LEN];
-	cJSON *members;
 
-	dir_add_id(json, "node_id", d->node_id);
+	cli_document_begin(w);
+	json_u64_str(w, "node_id", d->node_id);
 	dir_hex(d->store.cluster_id, hex);
-	(void)cJSON_AddStringToObject(json, "cluster_id", hex);
-	dir_add_log(json, &d->raft);
-	dir_add_u64(json, "applied_index", d->store.state.applied_index);
-	dir_add_u64(json, "revision", d->store.state.revision);
-	(void)cJSON_AddStringToObject(json, "state_hash", d->store.state_hash);
+	json_str(w, "cluster_id", hex);
+	dir_describe_log(&d->raft, w);
+	json_u64(w, "applied_index", d->store.state.applied_index);
+	json_u64(w, "revision", d->store.state.revision);
+	json_str(w, "state_hash", d->store.state_hash);
 	if (*d->defect.text)
-		(void)cJSON_AddStringToObject(json, "defect", d->defect.text);
-	dir_add_u64(json, "configuration_index", d->raft.conf.index);
-	members = cJSON_AddArrayToObject(json, "members");
+		json_str(w, "defect", d->defect.text);
+	json_u64(w, "configuration_index", d->raft.conf.index);
+	json_array(w, "members");
 	for (unsigned i = 0; i < d->raft.conf.n; i++) {
 		const struct raftdir_member *m = &d->raft.conf.members[i];
-		cJSON *row = cJSON_CreateObject();
 
-		dir_add_id(row, "id", m->id);
-		(void)cJSON_AddStringToObject(
-		    row, "role", raftdir_role_name(m->role));
-		(void)cJSON_AddStringToObject(row, "address", m->address);
-		(void)cJSON_AddItemToArray(members, row);
+		json_object(w, NULL);
+		json_u64_str(w, "id", m->id);
+		json_str(w, "role", raftdir_role_name(m->role));
+		json_str(w, "address", m->address);
+		json_end(w);
 	}
-	return json;
-}
-
-int dir_print(const struct cli *c, cJSON *json)
-{
-	char *text = cJSON_PrintUnformatted(json);
-
-	tally_assert(text);
-	if (c->given[CLI_JSON] || c->given[CLI_REPORT]) {
-		(void)puts(text);
-	} else {
-		/* Turn the raw numbers into number items. */
-		cJSON *again = cJSON_Parse(text);
-
-		cli_print_flat(again);
-		cJSON_Delete(again);
-	}
-	free(text);
-	cJSON_Delete(json);
-	return CLI_DONE;
+	json_end(w);
 }

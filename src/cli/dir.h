@@ -62,17 +62,14 @@ int dir_write_file(const struct cli_dir *d, const char *name, const char *text,
 /* If running as root, transfer root's files below path to the owner of path. */
 void dir_give_to_owner(const char *path);
 
-/* Build the output of log-info and recover --report; the caller frees it. */
-cJSON *dir_json(const struct cli_dir *d);
+/* Begin the output of log-info and recover --report; see cli_document_begin. */
+void dir_describe(const struct cli_dir *d, struct json_writer *w);
 /* Return this node's entry in the last configuration, or NULL. */
 const struct raftdir_member *dir_self(const struct cli_dir *d);
 /* Return true if the log or DIR/peers names another member. */
 bool dir_has_peers(const struct cli_dir *d);
 /* Print what the operator must do after a recovery. */
 void dir_print_next_steps(void);
-/* Print json in the selected output format and free it. Returns CLI_DONE. */
-int dir_print(const struct cli *c, cJSON *json);
-void dir_add_u64(cJSON *json, const char *name, uint64_t v);
 
 /* --- salvage.c */
 

@@ -34,7 +34,8 @@ struct doctor {
 	struct cli *c;
 	struct cli_dir d;
 	bool is_failed;
-	cJSON *checks; /* with --json */
+	struct tally_buf text; /* the checks, for --json */
+	struct json_writer checks;
 };
 
 static void doctor_report(struct doctor *x, enum doctor_level level,
@@ -46,7 +47,6 @@ static void doctor_report(
 	static const char *const levels[] = {"OK", "WARN", "FAIL"};
 	char text[DOCTOR_TEXT_MAX];
 	va_list ap;
-	cJSON *row;
 
 	va_start(ap, fmt);
 	(void)vsnprintf(text, sizeof(text), fmt, ap);
@@ -56,10 +56,10 @@ static void doctor_report(
 		(void)printf("%-4s %s\n", levels[level], text);
 		return;
 	}
-	row = cJSON_CreateObject();
-	(void)cJSON_AddStringToObject(row, "level", levels[level]);
-	(void)cJSON_AddStringToObject(row, "text", text);
-	(void)cJSON_AddItemToArray(x->checks, row);
+	json_object(&x->checks, NULL);
+	json_str(&x->checks, "level", levels[level]);
+	json_str(&x->checks, "text", text);
+	json_end(&x->checks);
 }
 
 /* --- the directory */
@@ -493,10 +493,11 @@ int cli_doctor(struct cli *c)
 	struct doctor *x = tally_new(struct doctor);
 	const char *dir = c->given[CLI_DATA_DIR];
 	bool is_failed;
-	cJSON *json;
 
 	x->c = c;
-	x->checks = cJSON_CreateArray();
+	tally_buf_init(&x->text, SIZE_MAX);
+	json_init(&x->checks, &x->text);
+	json_array(&x->checks, NULL);
 	x->d.path = dir;
 	x->d.lock_fd = -1;
 	if (dir)
@@ -504,15 +505,10 @@ int cli_doctor(struct cli *c)
 	if (!dir || c->given[CLI_SOCKET] || c->given[CLI_URL])
 		doctor_daemon(x);
 	doctor_limits(x);
-	is_failed = x->is_failed;
-	json = x->checks;
-	if (c->given[CLI_JSON]) {
-		char *text = cJSON_PrintUnformatted(json);
-
-		(void)puts(text ? text : "[]");
-		free(text);
-	}
-	cJSON_Delete(json);
+	is_failed = json_finish_line(&x->checks) || x->is_failed;
+	if (c->given[CLI_JSON] && !x->text.err)
+		(void)fwrite(x->text.p, 1, x->text.len, stdout);
+	tally_buf_fini(&x->text);
 	dir_close(&x->d);
 	free(x);
 	return is_failed ? CLI_REFUSED : CLI_DONE;

@@ -49,8 +49,8 @@ int cli_readlink(struct cli *c)
 
 static int ttl_show(struct cli *c)
 {
-	const struct tally_buf *seconds = &c->response.body;
-	const char *none = c->given[CLI_JSON] ? "null" : "never";
+	struct tally_bytes seconds;
+	struct json_writer w;
 	int err;
 
 	if (c->given[CLI_ID])
@@ -64,9 +64,14 @@ static int ttl_show(struct cli *c)
 	err = cli_request(c, NULL);
 	if (err && err != TALLY_ENODATA)
 		return cli_fail(c, c->subject, err, c->response.error.text);
-	(void)printf(c->given[CLI_JSON] ? "{\"ttl\":%.*s}\n" : "%.*s\n",
-	    (int)(err ? strlen(none) : seconds->len),
-	    err ? none : (const char *)seconds->p);
+	seconds = err ? tally_bytes_str(c->given[CLI_JSON] ? "null" : "never")
+		      : tally_buf_bytes(&c->response.body);
+	if (c->given[CLI_JSON]) {
+		cli_document_begin(&w);
+		json_raw(&w, "ttl", seconds);
+		return cli_document_print(c, &w);
+	}
+	(void)printf("%.*s\n", (int)seconds.len, (const char *)seconds.p);
 	return CLI_DONE;
 }
 

@@ -324,10 +324,14 @@ static void report(struct loader *l, int status)
 	if (status)
 		report_failure(l);
 	if (l->cli->given[CLI_JSON]) {
-		(void)printf("{\"stored\":%" PRIu64 ",\"unknown\":%" PRIu64
-			     ",\"expired\":%" PRIu64 ",\"revision\":%" PRIu64
-			     "}\n",
-		    n, l->in_doubt, l->expired, l->revision);
+		struct json_writer w;
+
+		cli_document_begin(&w);
+		json_u64(&w, "stored", n);
+		json_u64(&w, "unknown", l->in_doubt);
+		json_u64(&w, "expired", l->expired);
+		json_u64(&w, "revision", l->revision);
+		(void)cli_document_print(l->cli, &w);
 	} else if (!status) {
 		(void)printf(
 		    "stored %" PRIu64 " %s", n, n == 1 ? "entry" : "entries");

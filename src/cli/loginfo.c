@@ -9,6 +9,7 @@ int cli_loginfo(struct cli *c)
 	const char *dir = c->given[CLI_DATA_DIR];
 	struct tally_errmsg msg = {""};
 	struct cli_dir d;
+	struct json_writer w;
 	int status;
 	int err;
 
@@ -17,7 +18,8 @@ int cli_loginfo(struct cli *c)
 	err = dir_open(&d, dir, false, &msg);
 	if (err)
 		return cli_fail(c, NULL, err, msg.text);
-	status = dir_print(c, dir_json(&d));
+	dir_describe(&d, &w);
+	status = cli_document_print(c, &w);
 	if (*d.defect.text)
 		status = CLI_REFUSED;
 	dir_close(&d);

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/mem.h"
 #include "base/text.h"
 
 enum { PRINT_NAME_MAX = 200 };
@@ -85,6 +86,33 @@ bool cli_json_member(
 	(void)snprintf(other, sizeof(other), "%s_base64", name);
 	return cli_json_bytes(cJSON_GetObjectItem(object, name), out) ||
 	       print_base64(cJSON_GetObjectItem(object, other), out);
+}
+
+void cli_document_begin(struct json_writer *w)
+{
+	struct tally_buf *text = tally_new(struct tally_buf);
+
+	tally_buf_init(text, SIZE_MAX);
+	json_begin(w, text);
+}
+
+int cli_document_print(const struct cli *c, struct json_writer *w)
+{
+	struct tally_buf *text = w->buf;
+	const int err = json_finish_line(w);
+
+	if (!err && (c->given[CLI_JSON] || c->given[CLI_REPORT])) {
+		(void)fwrite(text->p, 1, text->len, stdout);
+	} else if (!err) {
+		cJSON *json =
+		    cJSON_ParseWithLength((const char *)text->p, text->len);
+
+		cli_print_flat(json);
+		cJSON_Delete(json);
+	}
+	tally_buf_fini(text);
+	free(text);
+	return err ? cli_fail(c, NULL, err, tally_err_text(err)) : CLI_DONE;
 }
 
 const char *cli_scalar(const cJSON *item, char *buf, size_t size)

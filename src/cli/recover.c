@@ -236,10 +236,11 @@ static void recover_print_plan(const struct recover *r)
 
 static int recover_report(struct recover *r)
 {
-	cJSON *json = dir_json(&r->d);
+	struct json_writer w;
 
-	dir_add_u64(json, "tally_report", 1);
-	return dir_print(r->c, json);
+	dir_describe(&r->d, &w);
+	json_u64(&w, "tally_report", 1);
+	return cli_document_print(r->c, &w);
 }
 
 /* --- recovery */
@@ -340,6 +341,7 @@ static int recover_record(struct recover *r, struct tally_errmsg *msg)
 {
 	char *before = dir_read_file(&r->d, "RECOVERED");
 	char from[CLI_DIR_HEX_LEN], to[CLI_DIR_HEX_LEN];
+	struct json_writer w;
 	struct tally_buf b;
 	int err;
 
@@ -347,12 +349,14 @@ static int recover_record(struct recover *r, struct tally_errmsg *msg)
 	dir_hex(r->new_id, to);
 	tally_buf_init(&b, 2 << 20);
 	tally_buf_str(&b, before ? before : "");
-	tally_buf_printf(&b,
-	    "{\"time_ms\":%" PRId64
-	    ",\"from_cluster\":\"%s\",\"to_cluster\":\"%s\",\"last_index\":"
-	    "%" PRIu64 ",\"last_term\":%" PRIu64 ",\"members\":%u}\n",
-	    tally_clock_real_ns() / 1000000, from, to, r->d.raft.last_index,
-	    r->d.raft.last_term, r->n + 1);
+	json_begin(&w, &b);
+	json_i64(&w, "time_ms", tally_clock_real_ns() / NS_PER_MS);
+	json_str(&w, "from_cluster", from);
+	json_str(&w, "to_cluster", to);
+	json_u64(&w, "last_index", r->d.raft.last_index);
+	json_u64(&w, "last_term", r->d.raft.last_term);
+	json_u64(&w, "members", r->n + 1);
+	(void)json_finish_line(&w);
 	tally_buf_u8(&b, 0);
 	err = b.err
 		  ? b.err

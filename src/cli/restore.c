@@ -18,7 +18,6 @@
 #include "backup/source.h"
 #include "base/file.h"
 #include "base/mem.h"
-#include "base/text.h"
 #include "base/thread.h"
 #include "cli/archive.h"
 #include "cli/dir.h"
@@ -296,7 +295,7 @@ static int record_restore(
     struct restore *r, const struct recovery_result *result)
 {
 	char *dir = tally_format("%s/audit", r->dir);
-	struct tally_buf *line;
+	struct json_writer *line;
 	struct audit *trail;
 	int err = audit_open(
 	    &(struct audit_opts){.dir = dir, .max_bytes = UINT64_MAX}, &trail,
@@ -306,10 +305,10 @@ static int record_restore(
 	if (err)
 		return err;
 	line = audit_begin(trail, "restore");
-	tally_buf_printf(line,
-	    ",\"user_id\":%u,\"offline\":true,\"revision\":%" PRIu64 ",",
-	    getuid(), result->revision);
-	tally_json_member(line, "source", tally_bytes_str(r->point->name));
+	json_u64(line, "user_id", getuid());
+	json_bool(line, "offline", true);
+	json_u64(line, "revision", result->revision);
+	json_bytes(line, "source", tally_bytes_str(r->point->name));
 	audit_end(trail);
 	(void)audit_begin(trail, "stop");
 	audit_end(trail);

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/json_writer.h"
 #include "base/mem.h"
 #include "base/text.h"
 #include "wire/json.h"
@@ -539,39 +540,29 @@ int call_parse_operands(struct call *call, const struct tally_bytes *words,
 
 /* --- encoding */
 
-/* Append a comma-separated list as a JSON array. */
-static void call_encode_strings(struct tally_buf *out, const char *list)
-{
-	for (char separator = '[';; separator = ',') {
-		size_t len = strcspn(list, ",");
-
-		tally_buf_u8(out, (uint8_t)separator);
-		tally_json_string(out, tally_bytes(list, len));
-		if (!list[len])
-			break;
-		list += len + 1;
-	}
-	tally_buf_u8(out, ']');
-}
-
 static void call_encode_member(
-    struct tally_buf *out, const struct call_value *v)
+    struct json_writer *w, const struct call_value *v)
 {
+	const struct tally_bytes text = tally_buf_bytes(&v->text);
 	enum op_type type = v->arg->type;
 	/* Larger integers are strings, because JSON parsers round them. */
-	bool is_number = type == ARG_U64 && v->text.len < 16;
+	bool is_number = type == ARG_U64 && text.len < 16;
 
-	tally_buf_u8(out, out->len ? ',' : '{');
 	if (is_number || type == ARG_BOOL || type == ARG_JSON ||
 	    type == ARG_OBJECT) {
-		tally_buf_printf(out, "\"%s\":", v->arg->name);
-		tally_buf_put(out, v->text.p, v->text.len);
-	} else if (type == ARG_STRINGS &&
-		   tally_json_can(tally_buf_bytes(&v->text))) {
-		tally_buf_printf(out, "\"%s\":", v->arg->name);
-		call_encode_strings(out, (const char *)v->text.p);
+		json_raw(w, v->arg->name, text);
+	} else if (type == ARG_STRINGS && tally_json_can(text)) {
+		struct tally_bytes rest = text;
+
+		json_array(w, v->arg->name);
+		do
+			json_text(w, NULL, tally_bytes_cut(&rest, ','));
+		while (rest.len);
+		if (text.len && text.p[text.len - 1] == ',')
+			json_str(w, NULL, "");
+		json_end(w);
 	} else {
-		tally_json_member(out, v->arg->name, tally_buf_bytes(&v->text));
+		json_bytes(w, v->arg->name, text);
 	}
 }
 
@@ -619,6 +610,7 @@ int call_encode(
 {
 	const struct call_value *raw = call_raw_body(call), *captured = NULL;
 	bool is_json = !raw && call_accepts_document(call->op);
+	struct json_writer w;
 	int err;
 
 	if (call->document.p && !is_json)
@@ -629,21 +621,22 @@ int call_encode(
 	err = call_encode_route(call, &captured, msg);
 	if (err)
 		return err;
+	json_init(&w, &call->body);
+	if (is_json)
+		json_object(&w, NULL);
 	for (const struct call_value *v = call->values; v->arg && !err; v++) {
 		err = v->text.err;
 		if (err || !v->is_set || v == raw || v == captured)
 			continue;
 		if (is_json && !v->is_common)
-			call_encode_member(&call->body, v);
+			call_encode_member(&w, v);
 		else
 			tally_target_add(&call->target, v->arg->name,
 			    tally_buf_bytes(&v->text));
 	}
-	if (is_json)
-		tally_buf_str(&call->body, call->body.len ? "}" : "{}");
 	tally_buf_u8(&call->target, 0);
 	if (!err)
-		err = call->target.err ? call->target.err : call->body.err;
+		err = call->target.err ? call->target.err : json_finish(&w);
 	if (err)
 		return tally_fail(msg, err, "cannot encode the arguments: %s",
 		    tally_err_text(err));

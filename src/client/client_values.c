@@ -12,7 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/text.h"
+#include "base/json_writer.h"
 
 enum { VALUES_TARGET_MAX = 8192, VALUES_JSON_MAX = 256 << 20 };
 
@@ -118,34 +118,34 @@ int tally_delete(struct tally *t, struct tally_bytes key,
 	    t, "delete", key, tally_bytes(NULL, 0), 0, out_revision, msg);
 }
 
-static void values_json_begin(struct tally_buf *b, struct tally_bytes key)
+static void values_json_begin(
+    struct json_writer *w, struct tally_buf *b, struct tally_bytes key)
 {
 	tally_buf_init(b, VALUES_JSON_MAX);
-	tally_buf_u8(b, '{');
-	tally_json_member(b, "key", key);
+	json_begin(w, b);
+	json_bytes(w, "key", key);
 }
 
 static void values_json_old(
-    struct tally_buf *b, struct tally_bytes old, uint64_t old_revision)
+    struct json_writer *w, struct tally_bytes old, uint64_t old_revision)
 {
-	tally_buf_u8(b, ',');
 	if (old.p)
-		tally_json_member(b, "old_value", old);
+		json_bytes(w, "old_value", old);
 	else
-		tally_buf_printf(b, "\"revision\":%" PRIu64, old_revision);
+		json_u64(w, "revision", old_revision);
 }
 
-/* Close the object in b, send it, and free b. */
-static int values_json(struct tally *t, const char *route, struct tally_buf *b,
-    struct tally_response *a, uint64_t *out_revision, struct tally_errmsg *msg)
+/* Close the object in w, send it, and free its buffer. */
+static int values_json(struct tally *t, const char *route,
+    struct json_writer *w, struct tally_response *a, uint64_t *out_revision,
+    struct tally_errmsg *msg)
 {
 	char target[64];
 	int err;
 
 	(void)snprintf(target, sizeof(target), "/db/api/v1/%s%s",
 	    t->cache ? "cache/" : "", route);
-	tally_buf_u8(b, '}');
-	err = b->err;
+	err = json_finish(w);
 	if (err)
 		err = tally_fail(msg, err, "%s", tally_err_text(err));
 	else
@@ -154,10 +154,10 @@ static int values_json(struct tally *t, const char *route, struct tally_buf *b,
 			.method = "POST",
 			.target = target,
 			.fence = t->fence,
-			.body = tally_buf_bytes(b),
+			.body = tally_buf_bytes(w->buf),
 		    },
 		    a, out_revision, msg);
-	tally_buf_fini(b);
+	tally_buf_fini(w->buf);
 	return err;
 }
 
@@ -166,14 +166,14 @@ int tally_cas(struct tally *t, struct tally_bytes key, struct tally_bytes old,
     struct tally_errmsg *msg)
 {
 	struct tally_response a = {0};
+	struct json_writer w;
 	struct tally_buf b;
 	int err;
 
-	values_json_begin(&b, key);
-	values_json_old(&b, old, old_revision);
-	tally_buf_u8(&b, ',');
-	tally_json_member(&b, "new_value", value);
-	err = values_json(t, "cas", &b, &a, out_revision, msg);
+	values_json_begin(&w, &b, key);
+	values_json_old(&w, old, old_revision);
+	json_bytes(&w, "new_value", value);
+	err = values_json(t, "cas", &w, &a, out_revision, msg);
 	tally_response_fini(&a);
 	return err;
 }
@@ -182,12 +182,13 @@ int tally_cad(struct tally *t, struct tally_bytes key, struct tally_bytes old,
     uint64_t old_revision, uint64_t *out_revision, struct tally_errmsg *msg)
 {
 	struct tally_response a = {0};
+	struct json_writer w;
 	struct tally_buf b;
 	int err;
 
-	values_json_begin(&b, key);
-	values_json_old(&b, old, old_revision);
-	err = values_json(t, "cad", &b, &a, out_revision, msg);
+	values_json_begin(&w, &b, key);
+	values_json_old(&w, old, old_revision);
+	err = values_json(t, "cad", &w, &a, out_revision, msg);
 	tally_response_fini(&a);
 	return err;
 }
@@ -214,13 +215,14 @@ int tally_bump(struct tally *t, struct tally_bytes key, int64_t by,
     int64_t *out_value, struct tally_errmsg *msg)
 {
 	struct tally_response a = {0};
+	struct json_writer w;
 	struct tally_buf b;
 	int64_t value = 0;
 	int err;
 
-	values_json_begin(&b, key);
-	tally_buf_printf(&b, ",\"value\":\"%" PRId64 "\"", by);
-	err = values_json(t, "bump", &b, &a, NULL, msg);
+	values_json_begin(&w, &b, key);
+	json_i64_str(&w, "value", by);
+	err = values_json(t, "bump", &w, &a, NULL, msg);
 	/* The write committed, so do not report a definite failure. */
 	if (!err && values_number(tally_buf_bytes(&a.body), &value))
 		err = tally_fail(msg, TALLY_EUNKNOWN,

@@ -8,6 +8,8 @@
 #include <sodium.h>
 #include <string.h>
 
+#include "base/json_writer.h"
+
 const char *tally_kind_name(enum tally_kind kind)
 {
 	switch (kind) {
@@ -131,31 +133,24 @@ int tally_attr_take(struct tally_reader *r, struct tally_attr *out)
 	return 0;
 }
 
-void tally_attr_json(const struct tally_attr *a, struct tally_buf *out)
+void tally_attr_json(const struct tally_attr *a, struct json_writer *w)
 {
-	tally_buf_str(out, "{");
-	tally_attr_members(a, out);
-	tally_buf_str(out, "}");
-}
-
-void tally_attr_members(const struct tally_attr *a, struct tally_buf *out)
-{
-	tally_buf_printf(out,
-	    "\"type\":\"%s\",\"ino\":%" PRIu64 ",\"size\":%" PRIu64
-	    ",\"mode\":\"%04" PRIo32 "\",\"uid\":%" PRIu32 ",\"gid\":%" PRIu32
-	    ",\"nlink\":%" PRIu32,
-	    tally_kind_name(a->kind), a->ino, a->size, a->mode, a->uid, a->gid,
-	    a->nlink);
-	tally_buf_printf(out,
-	    ",\"revision\":%" PRIu64 ",\"create_revision\":%" PRIu64
-	    ",\"version\":%" PRIu64 ",\"mtime_ns\":%" PRId64
-	    ",\"ctime_ns\":%" PRId64 ",\"expires_at_ms\":%" PRId64
-	    ",\"implicit\":%s",
-	    a->revision, a->create_revision, a->version, a->mtime_ns,
-	    a->ctime_ns, a->expires_at_ms,
-	    a->flags & TALLY_ATTR_IMPLICIT ? "true" : "false");
+	json_str(w, "type", tally_kind_name(a->kind));
+	json_u64(w, "ino", a->ino);
+	json_u64(w, "size", a->size);
+	json_strf(w, "mode", "%04" PRIo32, a->mode);
+	json_u64(w, "uid", a->uid);
+	json_u64(w, "gid", a->gid);
+	json_u64(w, "nlink", a->nlink);
+	json_u64(w, "revision", a->revision);
+	json_u64(w, "create_revision", a->create_revision);
+	json_u64(w, "version", a->version);
+	json_i64(w, "mtime_ns", a->mtime_ns);
+	json_i64(w, "ctime_ns", a->ctime_ns);
+	json_i64(w, "expires_at_ms", a->expires_at_ms);
+	json_bool(w, "implicit", a->flags & TALLY_ATTR_IMPLICIT);
 	if (tally_kind_is_device(a->kind))
-		tally_buf_printf(out, ",\"rdev\":%" PRIu64, a->rdev);
+		json_u64(w, "rdev", a->rdev);
 	if (a->has_atime)
-		tally_buf_printf(out, ",\"atime_ns\":%" PRId64, a->atime_ns);
+		json_i64(w, "atime_ns", a->atime_ns);
 }

@@ -82,10 +82,9 @@ int tally_attr_take(struct tally_reader *r, struct tally_attr *out);
 /* Encode or decode a version 1 block, which has no access time. */
 void tally_attr_encode(const struct tally_attr *a, uint8_t out[TALLY_ATTR_LEN]);
 int tally_attr_decode(struct tally_bytes in, struct tally_attr *out);
-/* Append a JSON object, without a newline. */
-void tally_attr_json(const struct tally_attr *a, struct tally_buf *out);
-/* Append the members of that object, without the braces. */
-void tally_attr_members(const struct tally_attr *a, struct tally_buf *out);
+/* Add the attributes as members to the open object. */
+struct json_writer;
+void tally_attr_json(const struct tally_attr *a, struct json_writer *w);
 const char *tally_kind_name(enum tally_kind kind);
 
 #endif

@@ -7,6 +7,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/json_writer.h"
 #include "base/text.h"
 #include "wire/json.h"
 #include "wire/op.h"
@@ -106,19 +107,7 @@ void dump_describe(enum tally_space space, struct tally_bytes path,
 		out->value = e->value;
 }
 
-static void put_bytes(
-    struct tally_buf *out, enum member m, struct tally_bytes value)
-{
-	tally_buf_u8(out, ',');
-	tally_json_member(out, members[m], value);
-}
-
-static void put_number(struct tally_buf *out, enum member m, uint64_t n)
-{
-	tally_buf_printf(out, ",\"%s\":%" PRIu64, members[m], n);
-}
-
-static void put_xattrs(struct tally_buf *out, struct tally_bytes block)
+static void put_xattrs(struct json_writer *w, struct tally_bytes block)
 {
 	struct tally_bytes name, value;
 	bool is_open = false;
@@ -126,70 +115,73 @@ static void put_xattrs(struct tally_buf *out, struct tally_bytes block)
 	for (size_t at = 0; entry_xattr_next(block, &at, &name, &value);) {
 		if (!dump_has_xattr(name))
 			continue;
-		tally_buf_str(out, is_open ? ",{" : ",\"xattrs\":[{");
+		if (!is_open)
+			json_array(w, "xattrs");
 		is_open = true;
-		tally_json_member(out, "name", name);
-		put_bytes(out, M_VALUE, value);
-		tally_buf_u8(out, '}');
+		json_object(w, NULL);
+		json_bytes(w, "name", name);
+		json_bytes(w, members[M_VALUE], value);
+		json_end(w);
 	}
 	if (is_open)
-		tally_buf_u8(out, ']');
+		json_end(w);
 }
 
-static void put_entry(const struct dump_record *r, struct tally_buf *out)
+static void put_entry(const struct dump_record *r, struct json_writer *w)
 {
-	tally_buf_printf(out, ",\"space\":\"%s\"",
+	json_str(w, members[M_SPACE],
 	    r->space == TALLY_SPACE_BLOBS ? "blobs" : "keys");
-	put_bytes(out, M_KEY, r->key);
+	json_bytes(w, members[M_KEY], r->key);
 	if (dump_is_blob(r))
-		put_number(out, M_SIZE, r->size);
+		json_u64(w, members[M_SIZE], r->size);
 	else if (r->kind == TALLY_KIND_FILE)
-		put_bytes(out, M_VALUE, r->value);
+		json_bytes(w, members[M_VALUE], r->value);
 	else if (r->kind == TALLY_KIND_SYMLINK)
-		put_bytes(out, M_TARGET, r->value);
+		json_bytes(w, members[M_TARGET], r->value);
 	else if (tally_kind_is_device(r->kind))
-		put_number(out, M_RDEV, r->rdev);
+		json_u64(w, members[M_RDEV], r->rdev);
 	if (r->chunks.len)
-		put_bytes(out, M_CHUNKS, r->chunks);
+		json_bytes(w, members[M_CHUNKS], r->chunks);
 	if (r->has & DUMP_HAS_MODE)
-		tally_buf_printf(out, ",\"mode\":\"%04" PRIo64 "\"", r->mode);
+		json_strf(w, members[M_MODE], "%04" PRIo64, r->mode);
 	if (r->has & DUMP_HAS_UID)
-		put_number(out, M_UID, r->uid);
+		json_u64(w, members[M_UID], r->uid);
 	if (r->has & DUMP_HAS_GID)
-		put_number(out, M_GID, r->gid);
+		json_u64(w, members[M_GID], r->gid);
 	if (r->has & DUMP_HAS_MTIME)
-		tally_buf_printf(out, ",\"mtime_ns\":%" PRId64, r->mtime_ns);
+		json_i64(w, members[M_MTIME], r->mtime_ns);
 	if (r->has & DUMP_HAS_ATIME)
-		tally_buf_printf(out, ",\"atime_ns\":%" PRId64, r->atime_ns);
+		json_i64(w, members[M_ATIME], r->atime_ns);
 	if (r->expires_at_ms)
-		put_number(out, M_EXPIRES, r->expires_at_ms);
+		json_u64(w, members[M_EXPIRES], r->expires_at_ms);
 	if (r->ttl_ms)
-		put_number(out, M_TTL, r->ttl_ms);
-	put_xattrs(out, r->xattrs);
+		json_u64(w, members[M_TTL], r->ttl_ms);
+	put_xattrs(w, r->xattrs);
 	if (r->revision)
-		put_number(out, M_REVISION, r->revision);
+		json_u64(w, members[M_REVISION], r->revision);
 }
 
 void dump_encode(const struct dump_record *r, struct tally_buf *out)
 {
-	tally_buf_printf(out, "{\"type\":\"%s\"",
+	struct json_writer w;
+
+	json_begin(&w, out);
+	json_str(&w, "type",
 	    types[r->type == DUMP_ENTRY ? (int)r->kind - 1
 					: TALLY_KIND_BLOCK + (int)r->type - 1]);
 	if (r->type == DUMP_ENTRY) {
-		put_entry(r, out);
+		put_entry(r, &w);
 	} else if (r->type == DUMP_HEADER) {
-		put_number(out, M_VERSION, DUMP_VERSION);
-		put_number(out, M_REVISION, r->revision);
+		json_u64(&w, members[M_VERSION], DUMP_VERSION);
+		json_u64(&w, members[M_REVISION], r->revision);
 	} else if (r->type == DUMP_END) {
-		put_number(out, M_ENTRIES, r->entries);
+		json_u64(&w, members[M_ENTRIES], r->entries);
 	} else if (r->type == DUMP_DATA) {
-		tally_buf_str(out, ",\"value_base64\":\"");
-		tally_base64_encode(r->value, out);
-		tally_buf_u8(out, '"');
+		json_base64(&w, "value_base64", r->value);
 	} else {
-		put_bytes(out, M_VALUE, r->value);
+		json_bytes(&w, members[M_VALUE], r->value);
 	}
-	tally_buf_str(out, "}\n");
+	(void)json_finish_line(&w);
 }
 
 /* --- Decoding */

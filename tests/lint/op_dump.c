@@ -3,42 +3,31 @@
  */
 #include <config.h>
 
-#include <inttypes.h>
 #include <stdio.h>
 
-#include "base/text.h"
+#include "base/json_writer.h"
 #include "wire/op.h"
 
-static struct tally_buf out;
+static struct json_writer w;
 
 static void put_string(const char *name, const char *value)
 {
-	tally_buf_str(&out, ",");
-	tally_json_member(&out, name, tally_bytes_str(value ? value : ""));
+	json_str(&w, name, value ? value : "");
 }
 
 /* Append the names of the bits in mask; names[i] is that of bit i. */
 static void put_bits(const char *member, unsigned mask, const char *names)
 {
 	struct tally_bytes rest = tally_bytes_str(names);
-	const char *comma = "";
 
-	tally_buf_printf(&out, ",\"%s\":[", member);
+	json_array(&w, member);
 	for (; rest.len; mask >>= 1) {
 		struct tally_bytes name = tally_bytes_cut(&rest, ' ');
 
-		if (mask & 1) {
-			tally_buf_str(&out, comma);
-			tally_json_string(&out, name);
-			comma = ",";
-		}
+		if (mask & 1)
+			json_text(&w, NULL, name);
 	}
-	tally_buf_str(&out, "]");
-}
-
-static void put_flag(const char *name, bool value)
-{
-	tally_buf_printf(&out, ",\"%s\":%s", name, value ? "true" : "false");
+	json_end(&w);
 }
 
 /* With op, append only the common arguments that it accepts. */
@@ -59,33 +48,32 @@ static void put_args(
 	    [ARG_JSON] = "json",
 	    [ARG_OBJECT] = "object",
 	    [ARG_LIST] = "list"};
-	const char *comma = "";
 
-	tally_buf_printf(&out, ",\"%s\":[", member);
+	json_array(&w, member);
 	for (size_t i = 0; i < schema->count; i++) {
 		const struct op_arg *a = &schema->args[i];
 
 		if (op && (!op_accepts(op, a) || op_arg_find(op->schema(),
 						     tally_bytes_str(a->name))))
 			continue;
-		tally_buf_printf(&out,
-		    "%s{\"group\":%u,\"min\":%" PRIu64 ",\"max\":%" PRIu64,
-		    comma, a->group, a->min, a->max);
+		json_object(&w, NULL);
+		json_u64(&w, "group", a->group);
+		json_u64(&w, "min", a->min);
+		json_u64(&w, "max", a->max);
 		put_string("name", a->name);
 		put_string("type", types[a->type]);
 		put_string("help", a->help);
 		put_string("aliases", a->aliases);
 		put_string("choices", a->choices);
-		put_flag("required", a->flags & ARG_REQUIRED);
-		put_flag("target", a->flags & ARG_TARGET);
-		put_flag("body", a->flags & ARG_BODY);
-		put_flag("number_ok", a->flags & ARG_NUMBER_OK);
+		json_bool(&w, "required", a->flags & ARG_REQUIRED);
+		json_bool(&w, "target", a->flags & ARG_TARGET);
+		json_bool(&w, "body", a->flags & ARG_BODY);
+		json_bool(&w, "number_ok", a->flags & ARG_NUMBER_OK);
 		if (a->schema)
 			put_args("args", a->schema(), NULL);
-		tally_buf_str(&out, "}");
-		comma = ",";
+		json_end(&w);
 	}
-	tally_buf_str(&out, "]");
+	json_end(&w);
 }
 
 static void put_op(const struct op *op)
@@ -95,10 +83,11 @@ static void put_op(const struct op *op)
 	    [OP_READONLY] = "readonly",
 	    [OP_ANYONE] = "none"};
 
-	tally_buf_str(&out, "{\"routes\":[");
+	json_object(&w, NULL);
+	json_array(&w, "routes");
 	for (size_t i = 0; i < OP_ROUTES_MAX && op->routes[i]; i++)
-		tally_buf_printf(&out, "%s\"%s\"", i ? "," : "", op->routes[i]);
-	tally_buf_str(&out, "]");
+		json_str(&w, NULL, op->routes[i]);
+	json_end(&w);
 	put_string("name", op->name);
 	put_string("section", op->section);
 	put_string("role", roles[op->role]);
@@ -106,33 +95,37 @@ static void put_op(const struct op *op)
 	put_string("details", op->details);
 	put_string("result", op->result);
 	put_bits("methods", op->methods, "GET POST PUT DELETE");
-	put_flag("write", op->kind == OP_WRITE);
-	put_flag("grows", op->flags & OP_GROWS);
-	put_flag("tenant", op->flags & (OP_TENANT | OP_ANY_TENANT));
-	put_flag("for_tenants", op_is_for_tenants(op));
-	put_flag("raw_body", op->flags & OP_RAW_BODY);
-	put_flag("streamed", op->flags & OP_STREAMED);
-	put_flag("if_match", op->flags & OP_IF_MATCH);
-	put_flag("if_absent", op->flags & OP_IF_ABSENT);
-	put_flag("if_changed", op->flags & OP_IF_CHANGED);
-	put_flag("range", op->flags & OP_RANGE);
-	put_flag("backup_group", op->flags & OP_BACKUP_GROUP);
+	json_bool(&w, "write", op->kind == OP_WRITE);
+	json_bool(&w, "grows", op->flags & OP_GROWS);
+	json_bool(&w, "tenant", op->flags & (OP_TENANT | OP_ANY_TENANT));
+	json_bool(&w, "for_tenants", op_is_for_tenants(op));
+	json_bool(&w, "raw_body", op->flags & OP_RAW_BODY);
+	json_bool(&w, "streamed", op->flags & OP_STREAMED);
+	json_bool(&w, "if_match", op->flags & OP_IF_MATCH);
+	json_bool(&w, "if_absent", op->flags & OP_IF_ABSENT);
+	json_bool(&w, "if_changed", op->flags & OP_IF_CHANGED);
+	json_bool(&w, "range", op->flags & OP_RANGE);
+	json_bool(&w, "backup_group", op->flags & OP_BACKUP_GROUP);
 	put_args("args", op->schema(), NULL);
 	put_args("common", op_common(), op);
-	tally_buf_str(&out, "}");
+	json_end(&w);
 }
 
 int main(void)
 {
+	struct tally_buf out;
 	int failed;
 
 	tally_buf_init(&out, SIZE_MAX);
+	json_init(&w, &out);
+	json_array(&w, NULL);
 	for (size_t i = 0; i < op_count; i++) {
-		tally_buf_str(&out, i ? ",\n" : "[");
+		if (i)
+			json_newline(&w);
 		put_op(&op_table[i]);
 	}
-	tally_buf_str(&out, "]\n");
-	failed = out.err || fwrite(out.p, 1, out.len, stdout) != out.len;
+	failed = json_finish_line(&w) ||
+		 fwrite(out.p, 1, out.len, stdout) != out.len;
 	tally_buf_fini(&out);
 	return failed || fflush(stdout);
 }

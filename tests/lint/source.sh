@@ -2,7 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # Check licence identifiers and the lengths of C files and functions. Exceeding
 # the soft limit is reported; exceeding the hard limit fails. Functions are
-# recognized by braces in the first column.
+# recognized by braces in the first column. Also check that JSON is written only
+# with base/json_writer.h.
 set -eu
 cd "${top_srcdir:?}"
 rc=0
@@ -43,6 +44,25 @@ awk '
 		from = 0
 	}
 	END { end_of_file(); exit bad }' $code || rc=1
+
+# The recovery code has yet to be converted to the JSON writer. base/text.[ch]
+# retains two functions for it.
+unconverted='^src/(backup/|cli/(archive|restore)\.c|base/text\.)'
+unconverted="$unconverted|^daemon/(recovery/|handlers/backup\.c)"
+# A member name in a string that is printed or appended. In prose, a space
+# follows the colon.
+# shellcheck disable=SC2046 # file names contain no spaces
+awk '
+	FNR == 1 { is_output = 0 }
+	/(printf|puts|tally_format|tally_buf_str|tally_buf_put)\(/ { is_output = 1 }
+	(is_output && /\\"[^ "]+\\":[^ ]/) ||
+	    /tally_json_(member|string)\(|cJSON_CreateObject\(/ {
+		print "FAIL: " FILENAME ":" FNR ": use base/json_writer.h"
+		bad = 1
+	}
+	/;$/ { is_output = 0 }
+	END { exit bad }' $(find src daemon fs -name '*.[ch]' |
+	grep -Ev "$unconverted") || rc=1
 
 n=$(echo "$code" | grep -c .)
 echo "$n C files read"

@@ -57,7 +57,7 @@ static void write_lines(unsigned n, uint64_t max_bytes)
 
 	ck_assert_int_eq(open_trail(max_bytes, 0, &a), 0);
 	for (unsigned i = 0; i < n; i++) {
-		tally_buf_printf(audit_begin(a, "x"), ",\"i\":%u", i);
+		json_u64(audit_begin(a, "x"), "i", i);
 		audit_end(a);
 	}
 	audit_close(a);

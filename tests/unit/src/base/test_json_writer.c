@@ -42,10 +42,12 @@ START_TEST(containers_nest_and_get_commas)
 	json_end(&w);
 	json_array(&w, "c");
 	json_bool(&w, NULL, true);
+	json_newline(&w);
 	json_str(&w, NULL, NULL);
 	json_object(&w, NULL);
-	expect("{\"a\":[],\"b\":{\"x\":1,\"y\":2,\"z\":[3]},\"c\":[true,null,{}"
-	       "]}");
+	expect(
+	    "{\"a\":[],\"b\":{\"x\":1,\"y\":2,\"z\":[3]},\"c\":[true,\nnull,{}"
+	    "]}");
 }
 END_TEST
 
@@ -88,15 +90,27 @@ START_TEST(strings_and_keys_are_escaped)
 }
 END_TEST
 
+START_TEST(control_characters_use_short_escapes)
+{
+	json_text(
+	    &w, NULL, tally_bytes("a\"b\\c\n\r\t\b\f\x01\x7f\0 \xc3\xbc/", 17));
+	expect("\"a\\\"b\\\\c\\n\\r\\t\\b\\f\\u0001\\u007f\\u0000 "
+	       "\xc3\xbc/\"");
+}
+END_TEST
+
 START_TEST(bytes_lose_nothing)
 {
 	json_object(&w, NULL);
 	json_bytes(&w, "a", tally_bytes(NULL, 0));
 	json_bytes(&w, "b", tally_bytes("\0", 1));
+	json_bytes(&w, "e", tally_bytes_str("a/b"));
+	json_bytes(&w, "f", tally_bytes("\xff\0", 2));
 	json_hex(&w, "c", tally_bytes("\x0f\xa0", 2));
 	json_array(&w, "d");
 	json_bytes(&w, NULL, tally_bytes_str("\xff"));
-	expect("{\"a\":\"\",\"b_base64\":\"AA==\",\"c\":\"0fa0\","
+	expect("{\"a\":\"\",\"b_base64\":\"AA==\",\"e\":\"a/b\","
+	       "\"f_base64\":\"/wA=\",\"c\":\"0fa0\","
 	       "\"d\":[{\"base64\":\"/w==\"}]}");
 }
 END_TEST
@@ -132,8 +146,9 @@ int main(void)
 {
 	const TTest *const tests[] = {containers_nest_and_get_commas,
 	    lines_get_no_commas_and_draining_loses_none, numbers_are_exact,
-	    strings_and_keys_are_escaped, bytes_lose_nothing,
-	    any_bytes_give_valid_json, the_limit_is_reported_at_the_end};
+	    strings_and_keys_are_escaped, control_characters_use_short_escapes,
+	    bytes_lose_nothing, any_bytes_give_valid_json,
+	    the_limit_is_reported_at_the_end};
 
 	return RUN_TESTS_WITHIN("json_writer", setup, teardown, tests);
 }

@@ -81,47 +81,11 @@ START_TEST(base64_refuses_and_leaves_the_buffer)
 }
 END_TEST
 
-START_TEST(json_string_escapes)
-{
-	struct tally_buf b;
-
-	tally_buf_init(&b, 1024);
-	tally_json_string(
-	    &b, tally_bytes("a\"b\\c\n\r\t\b\f\x01\x7f\0 \xc3\xbc/", 17));
-	tally_buf_u8(&b, 0);
-	ck_assert_str_eq((char *)b.p,
-	    "\"a\\\"b\\\\c\\n\\r\\t\\b\\f\\u0001\\u007f\\u0000 "
-	    "\xc3\xbc/\"");
-	tally_buf_fini(&b);
-}
-END_TEST
-
-START_TEST(json_member_takes_any_bytes)
-{
-	struct tally_buf b;
-
-	tally_buf_init(&b, 1024);
-	tally_json_member(&b, "key", tally_bytes_str("a/b"));
-	tally_buf_u8(&b, ',');
-	tally_json_member(&b, "value", tally_bytes("\xff\0", 2));
-	tally_buf_u8(&b, ',');
-	tally_json_member(&b, "nul", tally_bytes("\0", 1));
-	tally_buf_u8(&b, ',');
-	tally_json_member(&b, "none", tally_bytes(NULL, 0));
-	tally_buf_u8(&b, 0);
-	ck_assert_str_eq((char *)b.p,
-	    "\"key\":\"a/b\",\"value_base64\":\"/wA=\","
-	    "\"nul_base64\":\"AA==\",\"none\":\"\"");
-	tally_buf_fini(&b);
-}
-END_TEST
-
 int main(void)
 {
 	const TTest *tests[] = {utf8_takes_every_length,
 	    utf8_refuses_what_rfc_3629_refuses, base64_gives_known_answers,
-	    base64_refuses_and_leaves_the_buffer, json_string_escapes,
-	    json_member_takes_any_bytes};
+	    base64_refuses_and_leaves_the_buffer};
 
 	return RUN_TESTS("text", tests);
 }

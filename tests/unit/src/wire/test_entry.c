@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "lib/run.h"
+#include "base/json_writer.h"
 #include "wire/event.h"
 #include "wire/api_key.h"
 
@@ -242,12 +243,15 @@ START_TEST(attributes_encode_as_json)
 {
 	struct entry e = sample();
 	struct tally_attr a;
+	struct json_writer w;
 
 	e.ino = e.revision = e.create_revision = e.version = 7;
 	e.mtime_ns = e.expires_at_ms = 8;
 	entry_attr(&e, &a);
 	a.flags = TALLY_ATTR_IMPLICIT;
-	tally_attr_json(&a, &b);
+	json_begin(&w, &b);
+	tally_attr_json(&a, &w);
+	json_end(&w);
 	tally_buf_u8(&b, 0);
 	ck_assert_int_eq(b.err, 0);
 	ck_assert_str_eq((char *)b.p,
