@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/buf.h"
+#include "base/duration.h"
 #include "base/mem.h"
 #include "fs/lock/lock.h"
 
@@ -237,17 +238,17 @@ static int options_show(struct options *o)
 
 static int options_lease(struct options *o)
 {
-	char *end = NULL;
-	unsigned long s = o->lease ? strtoul(o->lease, &end, 10) : 0;
+	uint64_t s;
 
 	o->lease_s = LOCKS_LEASE_S;
 	if (!o->lease)
 		return 0;
-	if (*o->lease < '0' || *o->lease > '9' || *end ||
+	if (!tally_duration_parse(
+		tally_bytes_str(o->lease), TALLY_DURATION_S, &s) ||
 	    s < LOCKS_LEASE_MIN_S || s > LOCKS_LEASE_MAX_S)
-		return options_bad("lease is a number of seconds from 2 to "
-				   "300, not ",
-		    o->lease, "");
+		return options_bad(
+		    "lease is a duration from 2 to 300 seconds, not ", o->lease,
+		    "");
 	o->lease_s = (unsigned)s;
 	return 0;
 }

@@ -8,12 +8,12 @@
 #include <stdio.h>
 #include <sys/param.h>
 
+#include "base/duration.h"
 #include "base/text.h"
 #include "daemon/http/http.h"
 #include "daemon/service/key_store.h"
 #include "daemon/service/subscribers.h"
 #include "wire/json.h"
-#include "wire/units.h"
 
 enum {
 	BYTES_DEFAULT_MAX = 512, /* of an ARG_BYTES without a bound */
@@ -153,7 +153,8 @@ static int set_number(struct decoder *d, struct slot s, struct tally_bytes text)
 		return 0;
 	}
 	if (s.arg->flags & ARG_SECONDS) {
-		if (!units_parse_seconds(text, slot_value(s)))
+		if (!tally_duration_parse(
+			text, TALLY_DURATION_S, slot_value(s)))
 			return must_be(d, s,
 			    "a non-negative number of seconds, or a duration "
 			    "such as \"15m\" or \"30d\"");

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/duration.h"
 #include "base/json_writer.h"
 #include "base/mem.h"
 #include "base/text.h"
@@ -87,39 +88,25 @@ static const void *conf_at_const(const struct conf *c, enum conf_id id)
 	return (const char *)c + conf_fields[id].offset;
 }
 
-/* Return the seconds in a duration unit, or 0 if it is unknown. */
-static uint64_t conf_seconds(char unit)
-{
-	return unit == 's'   ? 1
-	       : unit == 'm' ? 60
-	       : unit == 'h' ? 3600
-	       : unit == 'd' ? 86400
-			     : 0;
-}
-
-/* Parse an unsigned number (octal for modes), with an optional K, M, G or T for
- * sizes and s, m, h or d for durations. */
+/* Parse a size, a duration or an unsigned number (octal for modes). */
 static bool conf_parse_number(
     const struct conf_field *f, const char *text, uint64_t *out_v)
 {
+	bool is_valid;
 	char *end;
-	uint64_t v;
 
-	if (f->kind == CONF_KIND_SIZE)
-		return units_parse_bytes(text, out_v) && *out_v >= f->min &&
-		       *out_v <= f->max;
-	if (*text < '0' || *text > '9')
-		return false;
-	errno = 0;
-	v = strtoull(text, &end, f->kind == CONF_KIND_MODE ? 8 : 10);
-	if (errno)
-		return false;
-	if (f->kind == CONF_KIND_TIME && conf_seconds(*end) && v <= f->max)
-		v *= conf_seconds(*end++);
-	if (*end || v < f->min || v > f->max)
-		return false;
-	*out_v = v;
-	return true;
+	if (f->kind == CONF_KIND_SIZE) {
+		is_valid = units_parse_bytes(text, out_v);
+	} else if (f->kind == CONF_KIND_TIME) {
+		is_valid = tally_duration_parse(
+		    tally_bytes_str(text), TALLY_DURATION_S, out_v);
+	} else {
+		errno = 0;
+		*out_v =
+		    strtoull(text, &end, f->kind == CONF_KIND_MODE ? 8 : 10);
+		is_valid = *text >= '0' && *text <= '9' && !errno && !*end;
+	}
+	return is_valid && *out_v >= f->min && *out_v <= f->max;
 }
 
 static int conf_set_number(

@@ -6,6 +6,7 @@
 
 #include <sys/param.h>
 
+#include "base/duration.h"
 #include "base/text.h"
 #include "daemon/api/point.h"
 #include "daemon/util/cluster_clock.h"
@@ -129,8 +130,8 @@ static int parse_limits(struct request *r, const struct history_limits_args *a,
 {
 	if (a->age && strcmp(a->age, "off") == 0)
 		s->max_age_s = 0;
-	else if (a->age && (!units_parse_seconds(
-				tally_bytes_str(a->age), &s->max_age_s) ||
+	else if (a->age && (!tally_duration_parse(tally_bytes_str(a->age),
+				TALLY_DURATION_S, &s->max_age_s) ||
 			       s->max_age_s > HISTORY_AGE_MAX_S))
 		return request_fail(r, TALLY_EINVAL,
 		    "\"age\" must be off, or a duration of up to ten years, "
@@ -174,7 +175,8 @@ static void describe_limits(
     const struct history_state *s, struct tally_buf *out)
 {
 	tally_buf_printf(out, "age    %s\nbytes  %s",
-	    s->max_age_s ? units_duration((double)s->max_age_s).text : "off",
+	    s->max_age_s ? tally_duration_format((double)s->max_age_s).text
+			 : "off",
 	    s->max_bytes ? units_bytes((double)s->max_bytes).text : "off");
 	if (!history_is_on(s))
 		tally_buf_str(out, "\nthe history is off");

@@ -7,8 +7,8 @@
 #include <inttypes.h>
 #include <sodium.h>
 
+#include "base/duration.h"
 #include "daemon/api/read_barrier.h"
-#include "wire/units.h"
 
 #define USER_PREFIX "user."
 #define COMPUTED_PREFIX "user.tally."
@@ -155,7 +155,7 @@ static int change_ttl(struct request *r, const struct cmd *xattr)
 
 	if (!(xattr->flags & CMD_F_REMOVE) &&
 	    (xattr->value.len > TTL_DIGITS_MAX ||
-		!units_parse_seconds(xattr->value, &ttl_s)))
+		!tally_duration_parse(xattr->value, TALLY_DURATION_S, &ttl_s)))
 		return request_fail(r, TALLY_EINVAL,
 		    COMPUTED_PREFIX "ttl must be a number of seconds, or a "
 				    "duration such as 30d");

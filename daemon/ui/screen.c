@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/duration.h"
 #include "base/text.h"
 #include "wire/units.h"
 
@@ -181,7 +182,7 @@ static void put_header(const struct screen *s, const struct status *d)
 		*c = (char)toupper((unsigned char)*c);
 	tally_clock_rfc3339(d->real_ns, now);
 	(void)snprintf(right, sizeof(right), "Uptime: %s (%.10s %.8s UTC)",
-	    units_duration((double)d->uptime_s).text, now, now + 11);
+	    tally_duration_format((double)d->uptime_s).text, now, now + 11);
 	put_line(s, "%s%*s", left, WIDTH - (int)strlen(left), right);
 	(void)snprintf(right, sizeof(right), "; %d more %s in `tally status`",
 	    more, more == 1 ? "reason" : "reasons");
@@ -309,7 +310,7 @@ static void put_services(struct screen *s, const struct status *d)
 	row(&p[1], "Locks     %s", COUNT(d->writes.locks));
 	if (d->backups.has_last) {
 		row(&p[2], "Last     %s ago",
-		    units_duration((double)d->backups.last_age_s).text);
+		    tally_duration_format((double)d->backups.last_age_s).text);
 		row(&p[2], "Size     %s", BYTES(d->backups.last_bytes));
 	} else {
 		row(&p[2], "Last     none known");

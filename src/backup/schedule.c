@@ -7,6 +7,8 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/duration.h"
+
 enum field { MINUTE, HOUR, DAY, MONTH, WEEKDAY };
 
 enum {
@@ -77,14 +79,14 @@ static bool parse_crontab(const char *p, struct schedule *out)
 
 static bool parse_interval(const char *p, struct schedule *out)
 {
-	static const char units[] = "smhd";
-	static const int64_t seconds[] = {1, MINUTE_S, HOUR_S, DAY_S};
-	unsigned n;
+	uint64_t s;
 
-	if (!parse_number(&p, &n) || n == 0 || strlen(p) != 1 ||
-	    !strchr(units, *p))
+	/* The unit is required. */
+	if (!p[strspn(p, "0123456789")] ||
+	    !tally_duration_parse(tally_bytes_str(p), TALLY_DURATION_S, &s) ||
+	    s == 0 || s > INT32_MAX)
 		return false;
-	out->interval_s = n * seconds[strchr(units, *p) - units];
+	out->interval_s = (int64_t)s;
 	return true;
 }
 

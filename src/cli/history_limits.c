@@ -6,6 +6,7 @@
 
 #include <string.h>
 
+#include "base/duration.h"
 #include "wire/path.h"
 #include "wire/units.h"
 
@@ -71,7 +72,7 @@ void cli_print_history_status(const cJSON *json)
 	if (cJSON_HasObjectItem(json, "total"))
 		print_size("cluster", cJSON_GetObjectItem(json, "total"));
 	(void)printf("%-10s %s, %s", "limits",
-	    units_duration(number(json, "max_age_s")).text,
+	    tally_duration_format(number(json, "max_age_s")).text,
 	    units_bytes(number(json, "max_bytes")).text);
 	if (cJSON_HasObjectItem(json, "disk_limit_bytes"))
 		(void)printf(" (free disk space allows %s)",

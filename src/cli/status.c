@@ -6,6 +6,7 @@
 
 #include <string.h>
 
+#include "base/duration.h"
 #include "wire/units.h"
 
 enum { LABEL_COLUMNS = 10, LINE_COLUMNS = 79 };
@@ -121,7 +122,7 @@ static void print_summary(const cJSON *json)
 	(void)printf("status    %s\n", cli_field(json, "verdict"));
 	(void)printf("node      %s, %s, up %s, version %s\n",
 	    *name ? name : cli_field(json, "node_id"), cli_field(json, "role"),
-	    units_duration(number(json, NULL, "uptime_s")).text,
+	    tally_duration_format(number(json, NULL, "uptime_s")).text,
 	    cli_field(json, "version"));
 	/* A node that is still joining has no store to show. */
 	if (cJSON_HasObjectItem(json, "store"))

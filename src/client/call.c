@@ -10,12 +10,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/duration.h"
 #include "base/json_writer.h"
 #include "base/mem.h"
 #include "base/text.h"
 #include "wire/json.h"
 #include "wire/point.h"
-#include "wire/units.h"
 
 enum {
 	CALL_TARGET_MAX = 65536,
@@ -299,7 +299,8 @@ void call_put_paragraph(const char *text, struct tally_buf *out)
 bool call_parse_number(const char *text, bool is_seconds, uint64_t *out)
 {
 	return (is_seconds || !text[strspn(text, "0123456789")]) &&
-	       units_parse_seconds(tally_bytes_str(text), out);
+	       tally_duration_parse(
+		   tally_bytes_str(text), TALLY_DURATION_S, out);
 }
 
 /* Store an integer in its canonical form. Return NULL, or a description of what

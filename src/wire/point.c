@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "wire/units.h"
+#include "base/duration.h"
 
 static bool parse_ago(struct tally_bytes text, uint64_t *out_s)
 {
@@ -19,7 +19,8 @@ static bool parse_ago(struct tally_bytes text, uint64_t *out_s)
 	    memcmp(text.p + text.len - suffix, "-ago", suffix) == 0)
 		text.len -= suffix;
 	/* The unit is required. */
-	return text.p[text.len - 1] > '9' && units_parse_seconds(text, out_s);
+	return text.p[text.len - 1] > '9' &&
+	       tally_duration_parse(text, TALLY_DURATION_S, out_s);
 }
 
 bool point_parse(const char *text, struct point_spec *out)
@@ -30,7 +31,8 @@ bool point_parse(const char *text, struct point_spec *out)
 	if (!all.len || all.len > POINT_TEXT_MAX)
 		return false;
 	if (strspn(text, "0123456789") == all.len)
-		return units_parse_seconds(all, &out->revision);
+		return tally_duration_parse(
+		    all, TALLY_DURATION_S, &out->revision);
 	if (tally_clock_parse(text, &out->time_ns)) {
 		out->kind = POINT_TIME;
 	} else if (parse_ago(all, &out->ago_s)) {

@@ -20,15 +20,11 @@ struct units {
 struct units units_count(double n);
 /* "512 B", "1.5 KiB", "120 MiB" */
 struct units units_bytes(double bytes);
-/* "30s", "2h 15m 30s", "3d 2h 15m" */
-struct units units_duration(double seconds);
 /* "0.25 ms", "12 ms", "1.5 s" */
 struct units units_ms(double ms);
 
-/* Parse a number of seconds, or a duration such as "15m" or "1h30m", with the
- * units d, h, m and s in that order. Returns false for anything else. */
-bool units_parse_seconds(struct tally_bytes text, uint64_t *out);
-/* Likewise parse a number of bytes, which K, M, G or T may follow. */
+/* Parse a number of bytes, which K, M, G or T may follow. Returns false for
+ * anything else. */
 bool units_parse_bytes(const char *text, uint64_t *out);
 
 #endif

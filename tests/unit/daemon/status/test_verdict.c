@@ -3,6 +3,7 @@
 
 #include "lib/run.h"
 
+#include "base/duration.h"
 #include "daemon/status/status.h"
 #include "daemon/util/alarm.h"
 #include "wire/units.h"
@@ -168,8 +169,8 @@ START_TEST(figures_have_units)
 	SAME(units_bytes(1023), "1023 B");
 	SAME(units_bytes(1536), "1.5 KiB");
 	SAME(units_bytes(1048575), "1.0 MiB");
-	SAME(units_duration(8130), "2h 15m 30s");
-	SAME(units_duration(90061), "1d 1h 1m");
+	SAME(tally_duration_format(8130), "2h 15m 30s");
+	SAME(tally_duration_format(90061), "1d 1h 1m");
 	SAME(units_ms(0.25), "0.25 ms");
 	SAME(units_ms(250), "250 ms");
 	SAME(units_ms(1500), "1.5 s");
