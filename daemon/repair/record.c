@@ -13,6 +13,7 @@
 #include <sys/param.h>
 #include <unistd.h>
 
+#include "base/backoff.h"
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/log_output.h"
@@ -651,7 +652,9 @@ static void record_round(struct record_repair *r, bool is_suspect)
 static void *record_main(void *arg)
 {
 	struct record_repair *r = arg;
-	int64_t pause_ms = RECORD_PAUSE_MIN_MS, due_ns = 0;
+	struct tally_backoff backoff = {
+	    .first_ms = RECORD_PAUSE_MIN_MS, .max_ms = RECORD_PAUSE_MAX_MS};
+	int64_t pause_ms, due_ns = 0;
 
 	pthread_mutex_lock(&r->lock);
 	for (record_serve(r); !r->is_stopping; record_serve(r)) {
@@ -665,8 +668,9 @@ static void *record_main(void *arg)
 			(void)tally_cond_wait_until(&r->wake, &r->lock, due_ns);
 			continue;
 		}
-		pause_ms = r->has_news ? RECORD_PAUSE_MIN_MS
-				       : MIN(2 * pause_ms, RECORD_PAUSE_MAX_MS);
+		if (r->has_news)
+			tally_backoff_reset(&backoff);
+		pause_ms = tally_backoff_next(&backoff, 0);
 		r->has_news = false;
 		r->rounds_begun++;
 		pthread_mutex_unlock(&r->lock);

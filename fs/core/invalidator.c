@@ -9,6 +9,8 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
+#include "base/backoff.h"
+#include "base/clock.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/thread.h"
@@ -35,7 +37,7 @@ struct invalidator {
 	uint64_t rollbacks; /* fs->rollbacks when the position was taken */
 	uint64_t reported;  /* last revision on this connection, or 0 */
 	uint64_t revision;  /* argument of the visitors below */
-	unsigned backoff_ms;
+	struct tally_backoff backoff;
 };
 
 /* The kernel may not have received the reply that introduces n yet. */
@@ -151,7 +153,7 @@ static void apply_progress(struct invalidator *f)
 		inode_each(f->fs->inodes, detach, f);
 	f->has_position = true;
 	f->position = f->revision;
-	f->backoff_ms = BACKOFF_MIN_MS;
+	tally_backoff_reset(&f->backoff);
 	if (invalidation_map_is_on(f->fs->cache)) {
 		invalidation_map_reach(f->fs->cache, f->position);
 		return;
@@ -241,9 +243,8 @@ static void *invalidator_main(void *arg)
 		if (remote_is_stopping(fs->remote))
 			return NULL;
 		invalidator_disconnect(f, err);
-		remote_pause(fs->remote, f->backoff_ms);
-		f->backoff_ms =
-		    MIN(2 * f->backoff_ms, (unsigned)BACKOFF_MAX_MS);
+		remote_pause(fs->remote,
+		    tally_backoff_next(&f->backoff, tally_clock_mono_ns()));
 	}
 }
 
@@ -252,7 +253,8 @@ struct invalidator *invalidator_new(struct fs *fs)
 	struct invalidator *f = tally_new(struct invalidator);
 
 	f->fs = fs;
-	f->backoff_ms = BACKOFF_MIN_MS;
+	f->backoff = (struct tally_backoff){
+	    .first_ms = BACKOFF_MIN_MS, .max_ms = BACKOFF_MAX_MS};
 	tally_buf_init(&f->input, SIZE_MAX);
 	tally_buf_init(&f->missed, SIZE_MAX);
 	return f;

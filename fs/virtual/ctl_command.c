@@ -8,6 +8,7 @@
 #include <poll.h>
 #include <string.h>
 
+#include "base/backoff.h"
 #include "base/json_writer.h"
 #include "client/call.h"
 #include "fs/rpc/remote.h"
@@ -293,15 +294,14 @@ static int ctl_backup_wait(
 {
 	cJSON *json = ctl_parse_json(tally_buf_bytes(response));
 	const char *id = render_id(json);
-	int pause_ms = CTL_POLL_MS;
+	struct tally_backoff backoff = {
+	    .first_ms = CTL_POLL_MS, .max_ms = CTL_POLL_MAX_MS};
 	int err = id ? ctl_backup_poll(fs, c, id, response)
 		     : tally_fail(&c->msg, TALLY_EIO,
 			   "the response contains no backup ID");
 
 	while (err == TALLY_EAGAIN) {
-		(void)poll(NULL, 0, pause_ms);
-		if (pause_ms * 2 <= CTL_POLL_MAX_MS)
-			pause_ms *= 2;
+		(void)poll(NULL, 0, (int)tally_backoff_next(&backoff, 0));
 		err = c->interrupted && c->interrupted(c->arg)
 			  ? TALLY_EINTR
 			  : ctl_backup_poll(fs, c, id, response);

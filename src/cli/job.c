@@ -8,6 +8,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/backoff.h"
+
 enum {
 	JOB_QUIET_MS = 2000, /* progress is shown after this time */
 	JOB_POLL_MS = 10,
@@ -22,7 +24,9 @@ bool cli_state_is(struct cli *c, const char *state)
 int cli_poll(struct cli *c, const char *done, const char *total)
 {
 	tally_msec show_at = tally_clock_mono_ms() + JOB_QUIET_MS;
-	int status, pause_ms = JOB_POLL_MS;
+	struct tally_backoff backoff = {
+	    .first_ms = JOB_POLL_MS, .max_ms = JOB_POLL_MAX_MS};
+	int status;
 
 	while (!(status = cli_send(c, NULL)) && cli_state_is(c, "running")) {
 		bool shows =
@@ -34,9 +38,7 @@ int cli_poll(struct cli *c, const char *done, const char *total)
 			(void)fprintf(stderr, "%s: %s of %s\033[K\r",
 			    c->cmd->name, cli_field(cli_json(c), done),
 			    cli_field(cli_json(c), total));
-		(void)poll(NULL, 0, pause_ms);
-		if (pause_ms < JOB_POLL_MAX_MS)
-			pause_ms *= 2;
+		(void)poll(NULL, 0, (int)tally_backoff_next(&backoff, 0));
 	}
 	if (isatty(STDERR_FILENO) && tally_clock_mono_ms() >= show_at)
 		(void)fputs("\033[K", stderr);

@@ -9,6 +9,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/backoff.h"
+
 /* State of one request across all of its attempts. */
 struct client_run {
 	struct tally *t;
@@ -25,12 +27,12 @@ struct client_run {
 	struct tally_epoch epoch;
 	tally_nsec connect_ns; /* give up after this long without contact */
 	tally_nsec reached_ns; /* last contact, or start of the request */
-	tally_nsec backoff_ns; /* delay before the next attempt */
-	tally_nsec took_ns;    /* duration of the last attempt */
-	bool maybe_done;       /* an earlier attempt may have committed */
-	bool reused;           /* the last attempt used a pooled connection */
-	bool sent;      /* the last attempt may have reached the server */
-	bool delivered; /* part of the body was passed to on_part */
+	struct tally_backoff backoff;
+	tally_nsec took_ns; /* duration of the last attempt */
+	bool maybe_done;    /* an earlier attempt may have committed */
+	bool reused;        /* the last attempt used a pooled connection */
+	bool sent;          /* the last attempt may have reached the server */
+	bool delivered;     /* part of the body was passed to on_part */
 };
 
 void tally_response_fini(struct tally_response *a)
@@ -332,7 +334,7 @@ static bool client_is_too_late(const struct client_run *r, int code)
  * attempt on another source. */
 static int client_pause(struct client_run *r, int code)
 {
-	tally_nsec pause = r->backoff_ns;
+	tally_nsec pause;
 	int err;
 
 	if (code == TALLY_ECONN && r->reused && !r->probe.is_dead) {
@@ -342,8 +344,8 @@ static int client_pause(struct client_run *r, int code)
 	} else {
 		r->tried = 0;
 		r->has_tried_all = true;
-		if (r->backoff_ns < 100000000)
-			r->backoff_ns *= 2;
+		pause =
+		    (tally_nsec)tally_backoff_next(&r->backoff, 0) * NS_PER_MS;
 	}
 	err = tally_wait_fd(&r->wait, -1, 0, pause);
 	if (err == TALLY_EINTR)
@@ -427,7 +429,7 @@ int tally_stream(struct tally *t, const struct tally_request *call,
 		connect_ms ? (tally_nsec)connect_ms * 1000000 : INT64_MAX,
 	    .epoch.rollbacks = tally_rollbacks(t),
 	    .reached_ns = now,
-	    .backoff_ns = 2000000,
+	    .backoff = {.first_ms = 2, .max_ms = 128},
 	};
 	int err;
 

@@ -13,6 +13,7 @@
 #include <sys/socket.h>
 #include <sys/uio.h>
 
+#include "base/backoff.h"
 #include "base/clock.h"
 #include "client/tally.h"
 
@@ -202,7 +203,7 @@ struct tally_probe {
 	bool is_dead;        /* a probe failed */
 	tally_nsec alive_ns; /* last data received, or start of the request */
 	tally_nsec due_ns;   /* next probe, or timeout of the pending one */
-	tally_nsec pause_ns;
+	struct tally_backoff backoff;
 	unsigned health_ms; /* probe timeout */
 };
 

@@ -39,7 +39,8 @@ void tally_probe_begin(
 	    .fd = -1,
 	    .alive_ns = now,
 	    .health_ms = health_ms,
-	    .pause_ns = probe_ms(CLIENT_PROBE_DELAY_MS),
+	    .backoff = {.first_ms = CLIENT_PROBE_DELAY_MS,
+		.max_ms = CLIENT_PROBE_MAX_MS},
 	    .due_ns = now + probe_ms(CLIENT_PROBE_DELAY_MS)};
 }
 
@@ -54,15 +55,12 @@ static void probe_succeed(struct tally_probe *p, tally_nsec now)
 	probe_close(p);
 	p->is_alive = true;
 	p->alive_ns = now;
-	p->due_ns = now + p->pause_ns;
-	p->pause_ns *= 2;
-	if (p->pause_ns > probe_ms(CLIENT_PROBE_MAX_MS))
-		p->pause_ns = probe_ms(CLIENT_PROBE_MAX_MS);
+	p->due_ns = now + probe_ms(tally_backoff_next(&p->backoff, 0));
 }
 
 void tally_probe_reset(struct tally_probe *p)
 {
-	p->pause_ns = probe_ms(CLIENT_PROBE_DELAY_MS);
+	tally_backoff_reset(&p->backoff);
 	probe_succeed(p, tally_clock_mono_ns());
 }
 
