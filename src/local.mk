@@ -95,8 +95,6 @@ libcore_a_SOURCES = \
 	src/backup/index.h \
 	src/backup/inventory.c \
 	src/backup/inventory.h \
-	src/backup/io.c \
-	src/backup/io.h \
 	src/backup/manifest.c \
 	src/backup/manifest.h \
 	src/backup/pack.c \

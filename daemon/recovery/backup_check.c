@@ -206,7 +206,7 @@ static int restore_and_check(struct drill *d, struct backup_chain *chain)
 	const struct recovery_opts opts = {.with_chunks = true,
 	    .is_new_cluster = true,
 	    .progress = &b->drill.progress};
-	struct backup_path dir, file;
+	struct tally_path dir, file;
 	struct store_info info;
 	int err = backup_catalog_scratch(b->conf->backup.dir, d->id, &dir, msg);
 
@@ -215,10 +215,10 @@ static int restore_and_check(struct drill *d, struct backup_chain *chain)
 	err = recovery_materialize(
 	    backup_chain_point(chain), dir.s, &opts, &d->result, msg);
 	if (!err)
-		err = backup_io_join(dir.s, "data.mdb", &file, msg);
+		err = tally_file_join(dir.s, "data.mdb", &file, msg);
 	if (!err)
 		err = store_verify(file.s, true, &info, msg);
-	(void)backup_io_remove_tree(dir.s, NULL);
+	(void)tally_file_remove_tree(NULL, dir.s, NULL);
 	return err;
 }
 

@@ -11,7 +11,7 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 
-#include "backup/io.h"
+#include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/recovery/archiver.h"
@@ -266,7 +266,7 @@ static int run_load(struct job *j)
 		err = tally_fail_errno(&j->msg, "create", past->build_dir);
 	else
 		err = *p->backup ? build_from_backup(p) : build_from_archive(p);
-	(void)backup_io_remove_tree(past->build_dir, NULL);
+	(void)tally_file_remove_tree(NULL, past->build_dir, NULL);
 	(void)pthread_mutex_unlock(&past->build_lock);
 	return err;
 }
@@ -530,7 +530,8 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 	past->build_dir = tally_format("%s/past.tmp", h->opts.conf->data_dir);
 	list_init(&past->points);
 	(void)pthread_mutex_init(&past->build_lock, NULL);
-	return backup_io_remove_tree(past->build_dir, msg); /* after a crash */
+	return tally_file_remove_tree(
+	    NULL, past->build_dir, msg); /* after a crash */
 }
 
 static void on_second(struct host *h, void *state)

@@ -127,7 +127,7 @@ static int write_piece(struct job *j)
 	if (!err && lseek(s->upload_fd, (off_t)p->offset, SEEK_SET) < 0)
 		err = tally_fail_errno(&j->msg, "seek in a file in", dir);
 	if (!err)
-		err = backup_io_write(s->upload_fd, p->data, dir, &j->msg);
+		err = tally_file_write_all(s->upload_fd, p->data, dir, &j->msg);
 	if (err)
 		drop_upload(s);
 	else if (s->upload_bytes < p->offset + p->data.len)

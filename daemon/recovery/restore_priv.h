@@ -5,7 +5,7 @@
 #ifndef TALLY_DAEMON_RECOVERY_RESTORE_PRIV_H
 #define TALLY_DAEMON_RECOVERY_RESTORE_PRIV_H
 
-#include "backup/io.h"
+#include "base/file.h"
 #include "daemon/recovery/backups_priv.h"
 #include "daemon/recovery/restore.h"
 
@@ -14,7 +14,7 @@ struct restore_source {
 	uint64_t revision;
 	/* The order's tenant, or the only one in the source; "" for all. */
 	char tenant[TALLY_TENANT_MAX + 1];
-	struct backup_path dir;
+	struct tally_path dir;
 	struct store *store;
 	struct store_txn *txn;
 	struct chunks *chunks;

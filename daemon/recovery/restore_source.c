@@ -126,13 +126,13 @@ static int materialize(struct opening *o)
 
 static int open_copy(struct restore_source *s, struct tally_errmsg *msg)
 {
-	struct backup_path blobs;
+	struct tally_path blobs;
 	int err = store_open(s->dir.s, &(struct store_opts){0}, &s->store, msg);
 
 	if (!err)
 		err = store_begin_read(s->store, &s->txn);
 	if (!err)
-		err = backup_io_join(s->dir.s, RECOVERY_BLOBS, &blobs, msg);
+		err = tally_file_join(s->dir.s, RECOVERY_BLOBS, &blobs, msg);
 	return err ? err : chunks_open(blobs.s, 0, &s->chunks, msg);
 }
 
@@ -166,7 +166,7 @@ void restore_source_close(struct restore_source *s)
 	store_abort(s->txn);
 	store_close(s->store);
 	if (*s->dir.s)
-		(void)backup_io_remove_tree(s->dir.s, NULL);
+		(void)tally_file_remove_tree(NULL, s->dir.s, NULL);
 	s->chunks = NULL;
 	s->txn = NULL;
 	s->store = NULL;

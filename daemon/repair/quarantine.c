@@ -14,7 +14,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "backup/io.h"
 #include "base/file.h"
 #include "daemon/util/alarm.h"
 #include "offline/raftdir.h"
@@ -78,7 +77,7 @@ static int move_open(struct move *m, unsigned place)
 	(void)snprintf(
 	    path, PATH_MAX, "%s%s/" QUARANTINE, m->q->data_dir, places[place]);
 	if (is_redundant(path, NULL))
-		(void)backup_io_remove_tree(path, NULL);
+		(void)tally_file_remove_tree(NULL, path, NULL);
 	for (unsigned n = 1; mkdir(path, 0700) < 0; n++) {
 		if (errno != EEXIST)
 			return tally_err_from_errno(errno);
@@ -203,8 +202,8 @@ static void shrink_one(const char *path, void *arg)
 	(void)arg;
 	if (!is_redundant(path, NULL))
 		return;
-	(void)backup_io_remove_tree(join(sub, path, "state"), NULL);
-	(void)backup_io_remove_tree(join(sub, path, "raft"), NULL);
+	(void)tally_file_remove_tree(NULL, join(sub, path, "state"), NULL);
+	(void)tally_file_remove_tree(NULL, join(sub, path, "raft"), NULL);
 }
 
 void quarantine_shrink(const char *data_dir)
@@ -229,7 +228,7 @@ static void survey_one(const char *path, void *arg)
 	if (!is_redundant(path, &since))
 		s->has_unique = true;
 	else if (s->is_replaced && time(NULL) - since > QUARANTINE_KEEP_S)
-		(void)backup_io_remove_tree(path, NULL);
+		(void)tally_file_remove_tree(NULL, path, NULL);
 	if (stat(path, &st) < 0 ||
 	    (*s->path && (st.st_mtim.tv_sec < s->mtime.tv_sec ||
 			     (st.st_mtim.tv_sec == s->mtime.tv_sec &&

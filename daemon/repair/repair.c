@@ -12,7 +12,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "backup/io.h"
 #include "base/file.h"
 #include "base/log.h"
 #include "daemon/apply/apply.h"
@@ -32,7 +31,7 @@ void repair_clean(const char *data_dir)
 {
 	char *scratch = data_dir_path(data_dir, SCRATCH);
 
-	(void)backup_io_remove_tree(scratch, NULL);
+	(void)tally_file_remove_tree(NULL, scratch, NULL);
 	free(scratch);
 }
 

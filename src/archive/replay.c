@@ -13,7 +13,7 @@
 #include <stdlib.h>
 
 #include "archive/sorter.h"
-#include "backup/io.h"
+#include "base/file.h"
 #include "base/mem.h"
 #include "blob/chunk.h"
 #include "wire/cmd.h"
@@ -488,7 +488,7 @@ static int replay_open_store(struct replay *p)
 
 	if (mkdtemp(dir)) {
 		err = store_open(dir, &opts, &p->store, p->msg);
-		(void)backup_io_remove_tree(dir, NULL);
+		(void)tally_file_remove_tree(NULL, dir, NULL);
 	} else {
 		err = tally_fail_errno(
 		    p->msg, "create a scratch directory in", scratch_dir);

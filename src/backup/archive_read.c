@@ -13,7 +13,7 @@
 #include <unistd.h>
 #include <zstd.h>
 
-#include "backup/io.h"
+#include "base/file.h"
 #include "base/mem.h"
 
 #define NO_PART SIZE_MAX
@@ -70,7 +70,7 @@ static int reader_read(struct backup_reader *r, uint64_t offset, size_t len,
 		return reader_no_memory(msg);
 	if (!r->store) {
 		out->len = len;
-		return backup_io_read_at(
+		return tally_file_read_at(
 		    r->fd, offset, out->p, len, r->name, msg);
 	}
 	rc = object_read(r->store, r->name, offset, len, out, msg);

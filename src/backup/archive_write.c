@@ -18,8 +18,8 @@
 #include <zstd.h>
 
 #include "backup/blobs.h"
-#include "backup/io.h"
 #include "backup/part.h"
+#include "base/file.h"
 #include "base/mem.h"
 
 enum {
@@ -39,9 +39,9 @@ struct backup_writer {
 	struct backup_manifest m;
 	struct backup_writer_opts opts;
 	char *dir;
-	struct backup_path tmp;    /* dir/.tmp-<id> */
-	struct backup_path target; /* dir/<id> */
-	struct backup_path data;   /* tmp/data */
+	struct tally_path tmp;    /* dir/.tmp-<id> */
+	struct tally_path target; /* dir/<id> */
+	struct tally_path data;   /* tmp/data */
 	bool published;
 	int fd;
 	struct archive *tar;
@@ -70,7 +70,7 @@ static int writer_fail(struct backup_writer *w, int err, const char *what)
 
 static int writer_write(struct backup_writer *w, struct tally_bytes data)
 {
-	w->err = backup_io_write(w->fd, data, w->data.s, &w->msg);
+	w->err = tally_file_write_all(w->fd, data, w->data.s, &w->msg);
 	if (w->err)
 		return w->err;
 	(void)crypto_generichash_update(&w->data_hash, data.p, data.len);
@@ -266,6 +266,7 @@ static int writer_put_status(struct backup_writer *w, enum backup_state state,
     const char *why, bool durable, struct tally_errmsg *msg)
 {
 	struct backup_status s = {.state = state};
+	struct tally_path path;
 	struct tally_buf b;
 	int rc;
 
@@ -279,8 +280,10 @@ static int writer_put_status(struct backup_writer *w, enum backup_state state,
 	tally_buf_init(&b, BACKUP_STATUS_MAX);
 	backup_status_encode(&s, &b);
 	rc = b.err ? tally_fail(msg, b.err, "status: %s", tally_err_text(b.err))
-		   : backup_io_put_file(
-			 w->tmp.s, "status", tally_buf_bytes(&b), durable, msg);
+		   : tally_file_join(w->tmp.s, "status", &path, msg);
+	if (rc == 0)
+		rc = tally_file_store(NULL, path.s, tally_buf_bytes(&b),
+		    durable ? 0 : TALLY_FILE_NO_SYNC, msg);
 	tally_buf_fini(&b);
 	return rc;
 }
@@ -292,22 +295,23 @@ static int writer_open_dir(struct backup_writer *w, const char *dir)
 
 	(void)snprintf(name, sizeof(name), ".tmp-%s", w->m.id);
 	w->dir = tally_strdup(dir);
-	rc = backup_io_join(dir, w->m.id, &w->target, &w->msg);
+	rc = tally_file_join(dir, w->m.id, &w->target, &w->msg);
 	if (rc == 0)
-		rc = backup_io_join(dir, name, &w->tmp, &w->msg);
+		rc = tally_file_join(dir, name, &w->tmp, &w->msg);
 	if (rc == 0)
-		rc = backup_io_join(w->tmp.s, "data", &w->data, &w->msg);
+		rc = tally_file_join(w->tmp.s, "data", &w->data, &w->msg);
 	if (rc == 0 && access(w->target.s, F_OK) == 0)
 		rc =
 		    tally_fail(&w->msg, TALLY_EEXIST, "%s exists", w->target.s);
 	if (rc == 0)
-		rc = backup_io_mkdir(w->tmp.s, &w->msg);
+		rc = tally_dir_create(NULL, w->tmp.s, &w->msg);
 	if (rc)
 		w->tmp.s[0] = '\0'; /* abort must not remove it */
 	if (rc == 0)
 		rc = writer_put_status(w, BACKUP_RUNNING, "", false, &w->msg);
 	if (rc == 0)
-		rc = backup_io_create(w->data.s, &w->fd, &w->msg);
+		rc = tally_file_open(NULL, w->data.s,
+		    O_WRONLY | O_CREAT | O_EXCL, &w->fd, &w->msg);
 	w->err = rc;
 	return rc;
 }
@@ -557,6 +561,7 @@ out:
 /* Write the external manifest, which adds the data file's size and hash. */
 static int writer_put_manifest(struct backup_writer *w)
 {
+	struct tally_path path;
 	struct tally_buf b;
 	int rc;
 
@@ -570,8 +575,11 @@ static int writer_put_manifest(struct backup_writer *w)
 	backup_manifest_encode(&w->m, &b);
 	rc = b.err ? tally_fail(
 			 &w->msg, b.err, "manifest: %s", tally_err_text(b.err))
-		   : backup_io_put_file(w->tmp.s, BACKUP_MANIFEST_NAME,
-			 tally_buf_bytes(&b), true, &w->msg);
+		   : tally_file_join(
+			 w->tmp.s, BACKUP_MANIFEST_NAME, &path, &w->msg);
+	if (rc == 0)
+		rc = tally_file_store(
+		    NULL, path.s, tally_buf_bytes(&b), 0, &w->msg);
 	tally_buf_fini(&b);
 	return rc;
 }
@@ -588,13 +596,13 @@ int backup_writer_finish(struct backup_writer *w,
 	(void)ZSTD_freeCCtx(w->zstd);
 	w->zstd = NULL;
 	if (rc == 0)
-		rc = backup_io_sync(w->fd, w->data.s, &w->msg);
+		rc = tally_file_sync(w->fd, w->data.s, &w->msg);
 	if (rc == 0)
 		rc = writer_put_manifest(w);
 	if (rc == 0)
 		rc = writer_put_status(w, BACKUP_COMPLETE, "", true, &w->msg);
 	if (rc == 0)
-		rc = backup_io_sync_dir(w->tmp.s, &w->msg);
+		rc = tally_dir_sync(NULL, w->tmp.s, &w->msg);
 	w->err = rc;
 	if (rc && msg)
 		*msg = w->msg;
@@ -608,11 +616,11 @@ int backup_writer_publish(struct backup_writer *w, struct tally_errmsg *msg)
 	int rc;
 
 	tally_assert(w->m.size && w->err == 0);
-	rc = backup_io_rename(w->tmp.s, w->target.s, msg);
+	rc = tally_file_rename(NULL, w->tmp.s, w->target.s, msg);
 	if (rc)
 		return rc;
 	w->published = true;
-	rc = backup_io_sync_dir(w->dir, msg);
+	rc = tally_dir_sync(NULL, w->dir, msg);
 	if (rc)
 		return rc;
 	writer_free(w);
@@ -635,7 +643,7 @@ static int writer_upload_data(struct backup_writer *w,
 		size_t len =
 		    left < WRITER_OUT_LEN ? (size_t)left : WRITER_OUT_LEN;
 
-		rc = backup_io_read_at(fd, at, w->out, len, w->data.s, msg);
+		rc = tally_file_read_at(fd, at, w->out, len, w->data.s, msg);
 		if (rc == 0)
 			rc = object_writer_write(
 			    to, tally_bytes(w->out, len), msg);
@@ -679,7 +687,7 @@ int backup_writer_upload(struct backup_writer *w, struct object_store *store,
 		tally_fail_prefix(msg, "upload failed");
 		return rc;
 	}
-	(void)backup_io_remove_tree(w->tmp.s, NULL);
+	(void)tally_file_remove_tree(NULL, w->tmp.s, NULL);
 	writer_free(w);
 	return 0;
 }
@@ -688,7 +696,7 @@ void backup_writer_abort(struct backup_writer *w, const char *why)
 {
 	static const char *const names[] = {
 	    "data", BACKUP_MANIFEST_NAME, "status"};
-	struct backup_path p;
+	struct tally_path p;
 
 	if (!w)
 		return;
@@ -698,10 +706,10 @@ void backup_writer_abort(struct backup_writer *w, const char *why)
 	if (w->tmp.s[0]) {
 		/* Remove the data first to free space for the status file. */
 		for (size_t i = 0; i < sizeof(names) / sizeof(*names); i++)
-			if (backup_io_join(w->tmp.s, names[i], &p, NULL) == 0)
+			if (tally_file_join(w->tmp.s, names[i], &p, NULL) == 0)
 				(void)unlink(p.s);
 		if (writer_put_status(w, BACKUP_FAILED, why, false, NULL) != 0)
-			(void)backup_io_remove_tree(w->tmp.s, NULL);
+			(void)tally_file_remove_tree(NULL, w->tmp.s, NULL);
 	}
 	writer_free(w);
 }

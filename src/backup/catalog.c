@@ -113,7 +113,7 @@ static const char *catalog_id_of(const char *name, const char *prefix)
 static int catalog_on_leftover(
     const char *dir, const char *name, void *arg, struct tally_errmsg *msg)
 {
-	struct backup_path p;
+	struct tally_path p;
 	int rc;
 
 	(void)arg;
@@ -121,8 +121,8 @@ static int catalog_on_leftover(
 	    !catalog_id_of(name, CATALOG_TRASH) &&
 	    !catalog_id_of(name, CATALOG_DRILL))
 		return 0;
-	rc = backup_io_join(dir, name, &p, msg);
-	return rc ? rc : backup_io_remove_tree(p.s, msg);
+	rc = tally_file_join(dir, name, &p, msg);
+	return rc ? rc : tally_file_remove_tree(NULL, p.s, msg);
 }
 
 int backup_catalog_prepare(const char *dir, struct tally_errmsg *msg)
@@ -227,28 +227,28 @@ int backup_catalog_find(const char *dir, const char *name,
 }
 
 static int catalog_entry_dir(const char *dir, const struct backup_entry *e,
-    struct backup_path *out, struct tally_errmsg *msg)
+    struct tally_path *out, struct tally_errmsg *msg)
 {
 	char name[BACKUP_ID_LEN + sizeof(CATALOG_TMP)];
 
 	(void)snprintf(name, sizeof(name), "%s%s",
 	    e->state == BACKUP_COMPLETE ? "" : CATALOG_TMP, e->id);
-	return backup_io_join(dir, name, out, msg);
+	return tally_file_join(dir, name, out, msg);
 }
 
 int backup_catalog_path(const char *dir, const struct backup_entry *e,
-    const char *file, struct backup_path *out, struct tally_errmsg *msg)
+    const char *file, struct tally_path *out, struct tally_errmsg *msg)
 {
-	struct backup_path p;
+	struct tally_path p;
 	int rc = catalog_entry_dir(dir, e, &p, msg);
 
-	return rc ? rc : backup_io_join(p.s, file, out, msg);
+	return rc ? rc : tally_file_join(p.s, file, out, msg);
 }
 
 int backup_catalog_manifest(const char *dir, const struct backup_entry *e,
     struct backup_manifest *out, struct tally_errmsg *msg)
 {
-	struct backup_path p;
+	struct tally_path p;
 	struct tally_buf b;
 	int rc = backup_catalog_path(dir, e, BACKUP_MANIFEST_NAME, &p, msg);
 
@@ -268,7 +268,7 @@ int backup_catalog_manifest(const char *dir, const struct backup_entry *e,
 int backup_catalog_status(const char *dir, const struct backup_entry *e,
     struct backup_status *out, struct tally_errmsg *msg)
 {
-	struct backup_path p;
+	struct tally_path p;
 	struct tally_buf b;
 	int rc = backup_catalog_path(dir, e, "status", &p, msg);
 
@@ -289,21 +289,21 @@ int backup_catalog_delete(
     const char *dir, const struct backup_entry *e, struct tally_errmsg *msg)
 {
 	char name[BACKUP_ID_LEN + sizeof(CATALOG_TRASH)];
-	struct backup_path from, to;
+	struct tally_path from, to;
 	int rc = catalog_entry_dir(dir, e, &from, msg);
 
 	(void)snprintf(name, sizeof(name), CATALOG_TRASH "%s", e->id);
 	if (rc == 0)
-		rc = backup_io_join(dir, name, &to, msg);
+		rc = tally_file_join(dir, name, &to, msg);
 	if (rc)
 		return rc;
 	if (e->state == BACKUP_RUNNING)
 		return tally_fail(
 		    msg, TALLY_EBUSY, "backup %s is still running", e->id);
-	rc = backup_io_rename(from.s, to.s, msg);
+	rc = tally_file_rename(NULL, from.s, to.s, msg);
 	if (rc == 0)
-		rc = backup_io_sync_dir(dir, msg);
-	return rc ? rc : backup_io_remove_tree(to.s, msg);
+		rc = tally_dir_sync(NULL, dir, msg);
+	return rc ? rc : tally_file_remove_tree(NULL, to.s, msg);
 }
 
 /* Delete all but the newest BACKUP_FAILED_MAX failed backups. */
@@ -329,29 +329,29 @@ static int catalog_trim(const char *dir, struct tally_errmsg *msg)
 
 /* Remove the directory named prefix + id, and return its path. */
 static int catalog_clear(const char *dir, const char *prefix, const char *id,
-    struct backup_path *out, struct tally_errmsg *msg)
+    struct tally_path *out, struct tally_errmsg *msg)
 {
 	char *name = tally_format("%s%s", prefix, id);
-	int rc = backup_io_join(dir, name, out, msg);
+	int rc = tally_file_join(dir, name, out, msg);
 
 	free(name);
-	return rc ? rc : backup_io_remove_tree(out->s, msg);
+	return rc ? rc : tally_file_remove_tree(NULL, out->s, msg);
 }
 
 int backup_catalog_discard(
     const char *dir, const char *id, struct tally_errmsg *msg)
 {
-	struct backup_path p;
+	struct tally_path p;
 
 	return catalog_clear(dir, CATALOG_TMP, id, &p, msg);
 }
 
 int backup_catalog_scratch(const char *dir, const char *id,
-    struct backup_path *out, struct tally_errmsg *msg)
+    struct tally_path *out, struct tally_errmsg *msg)
 {
 	int rc = catalog_clear(dir, CATALOG_DRILL, id, out, msg);
 
-	return rc ? rc : backup_io_mkdir(out->s, msg);
+	return rc ? rc : tally_dir_create(NULL, out->s, msg);
 }
 
 /* Track the greatest id in arg. */
@@ -398,8 +398,9 @@ static int catalog_new_id(int fd, const char *dir, const char *path,
 	    rules->modulus &&
 	    strtoul(out + CATALOG_TIME_LEN + 1, NULL, 10) % rules->modulus !=
 		rules->residue % rules->modulus);
-	rc = backup_io_write(fd, tally_bytes(out, BACKUP_ID_LEN), path, msg);
-	return rc ? rc : backup_io_sync(fd, path, msg);
+	rc = tally_file_write_all(
+	    fd, tally_bytes(out, BACKUP_ID_LEN), path, msg);
+	return rc ? rc : tally_file_sync(fd, path, msg);
 }
 
 int backup_catalog_new_id(const char *dir, tally_nsec now_ns,
@@ -413,8 +414,8 @@ int backup_catalog_new_id_with(const char *dir, tally_nsec now_ns,
     const struct backup_id_rules *rules, char out[BACKUP_ID_LEN + 1],
     struct tally_errmsg *msg)
 {
-	struct backup_path p;
-	int rc = backup_io_join(dir, ".last-id", &p, msg);
+	struct tally_path p;
+	int rc = tally_file_join(dir, ".last-id", &p, msg);
 	int fd;
 
 	if (rc == 0)

@@ -12,8 +12,8 @@
 #ifndef TALLY_BACKUP_CATALOG_H
 #define TALLY_BACKUP_CATALOG_H
 
-#include "backup/io.h"
 #include "backup/manifest.h"
+#include "base/file.h"
 
 enum { BACKUP_FAILED_MAX = 16 /* failed backups retained */ };
 
@@ -50,7 +50,7 @@ int backup_catalog_find(const char *dir, const char *name,
     struct backup_entry *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Build the path of a backup's "data", "manifest.json" or "status" file. */
 int backup_catalog_path(const char *dir, const struct backup_entry *e,
-    const char *file, struct backup_path *out,
+    const char *file, struct tally_path *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Read the external manifest. Release *out with backup_manifest_fini(). */
 int backup_catalog_manifest(const char *dir, const struct backup_entry *e,
@@ -65,6 +65,6 @@ int backup_catalog_discard(
     const char *dir, const char *id, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Create an empty directory for a drill, which the caller removes. */
 int backup_catalog_scratch(const char *dir, const char *id,
-    struct backup_path *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+    struct tally_path *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 #endif

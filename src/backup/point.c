@@ -10,7 +10,7 @@
 #include "backup/blobs.h"
 #include "backup/db.h"
 #include "backup/filter.h"
-#include "backup/io.h"
+#include "base/file.h"
 #include "base/mem.h"
 #include "blob/chunk.h"
 #include "wire/entry.h"
@@ -138,12 +138,12 @@ static int get_each_chunk(struct build *b)
 static int build_chunks(struct build *b)
 {
 	struct recovery_point *p = b->point;
-	struct backup_path dir;
+	struct tally_path dir;
 	int rc;
 
 	if (backup_blobs_complete(&b->blobs))
 		return 0;
-	rc = backup_io_join(b->dir, RECOVERY_BLOBS, &dir, b->msg);
+	rc = tally_file_join(b->dir, RECOVERY_BLOBS, &dir, b->msg);
 	if (rc == 0)
 		rc = chunks_open(dir.s, 0, &b->chunks, b->msg);
 	if (rc)

@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include "backup/chain.h"
-#include "backup/io.h"
+#include "base/file.h"
 
 static int restore_check_empty(
     const char *data_dir, DIR *d, struct tally_errmsg *msg)
@@ -56,27 +56,27 @@ int restore_check_target(const char *data_dir, struct tally_errmsg *msg)
 static int restore_publish(const char *data_dir, const char *tmp,
     const char *state, struct tally_errmsg *msg)
 {
-	struct backup_path from, to;
+	struct tally_path from, to;
 	bool has_blobs = false;
-	int rc = backup_io_join(tmp, RECOVERY_BLOBS, &from, msg);
+	int rc = tally_file_join(tmp, RECOVERY_BLOBS, &from, msg);
 
 	if (rc == 0)
-		rc = backup_io_join(data_dir, RECOVERY_BLOBS, &to, msg);
+		rc = tally_file_join(data_dir, RECOVERY_BLOBS, &to, msg);
 	if (rc == 0 && access(from.s, F_OK) == 0) {
-		rc = backup_io_rename(from.s, to.s, msg);
+		rc = tally_file_rename(NULL, from.s, to.s, msg);
 		has_blobs = rc == 0;
 	}
 	if (rc == 0)
-		rc = backup_io_sync_dir(tmp, msg);
+		rc = tally_dir_sync(NULL, tmp, msg);
 	if (rc == 0)
-		rc = backup_io_rename(tmp, state, msg);
+		rc = tally_file_rename(NULL, tmp, state, msg);
 	if (rc == 0) {
-		rc = backup_io_sync_dir(data_dir, msg);
+		rc = tally_dir_sync(NULL, data_dir, msg);
 		if (rc)
-			(void)backup_io_remove_tree(state, NULL);
+			(void)tally_file_remove_tree(NULL, state, NULL);
 	}
 	if (rc && has_blobs)
-		(void)backup_io_remove_tree(to.s, NULL);
+		(void)tally_file_remove_tree(NULL, to.s, NULL);
 	return rc;
 }
 
@@ -85,25 +85,25 @@ int restore_point(struct recovery_point *p, const char *data_dir,
     struct tally_errmsg *msg)
 {
 	struct recovery_opts all = *opts;
-	struct backup_path tmp, state;
-	int rc = backup_io_join(data_dir, RESTORE_TMP, &tmp, msg);
+	struct tally_path tmp, state;
+	int rc = tally_file_join(data_dir, RESTORE_TMP, &tmp, msg);
 
 	all.with_chunks = all.is_new_cluster = true;
 	if (rc == 0)
-		rc = backup_io_join(data_dir, RESTORE_STATE, &state, msg);
+		rc = tally_file_join(data_dir, RESTORE_STATE, &state, msg);
 	if (rc == 0 && mkdir(data_dir, 0700) != 0 && errno != EEXIST)
 		rc = tally_fail_errno(msg, "create", data_dir);
 	if (rc == 0)
 		rc = restore_check_target(data_dir, msg);
 	if (rc == 0)
-		rc = backup_io_mkdir(tmp.s, msg);
+		rc = tally_dir_create(NULL, tmp.s, msg);
 	if (rc)
 		return rc;
 	rc = recovery_materialize(p, tmp.s, &all, out, msg);
 	if (rc == 0)
 		rc = restore_publish(data_dir, tmp.s, state.s, msg);
 	if (rc)
-		(void)backup_io_remove_tree(tmp.s, NULL);
+		(void)tally_file_remove_tree(NULL, tmp.s, NULL);
 	return rc;
 }
 

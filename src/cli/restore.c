@@ -354,7 +354,7 @@ static int restore_online(struct restore *r, const char *from, int *out_status)
 		r->dir = dir;
 		r->opts.tenant = r->cli->tenant;
 		err = read_source(r, from, NULL, &fd);
-		(void)backup_io_remove_tree(dir, NULL);
+		(void)tally_file_remove_tree(NULL, dir, NULL);
 	}
 	if (!err)
 		*out_status = cli_restore_upload(

@@ -19,7 +19,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "backup/io.h"
+#include "base/file.h"
 #include "offline/salvage.h"
 #include "base/mem.h"
 #include "wire/cmd.h"
@@ -245,10 +245,9 @@ static int run_save_report(const struct run *r, struct tally_errmsg *msg)
 	if (out)
 		(void)run_print(r, out, UINT64_MAX);
 	if (out && fclose(out) == 0)
-		err = backup_io_put_file(
-		    r->work, "report", tally_bytes(text, len), true, msg);
+		err = tally_file_put(r->work, "report", tally_bytes(text, len));
 	free(text);
-	return err ? err : backup_io_sync_dir(r->work, msg);
+	return err;
 }
 
 /* --- exchanging the files */
@@ -257,17 +256,17 @@ static int run_save_report(const struct run *r, struct tally_errmsg *msg)
 static int move(const char *from_dir, const char *from, const char *to_dir,
     const char *to, struct tally_errmsg *msg)
 {
-	struct backup_path source, target;
-	int err = backup_io_join(from_dir, from, &source, msg);
+	struct tally_path source, target;
+	int err = tally_file_join(from_dir, from, &source, msg);
 
 	if (!err)
-		err = backup_io_join(to_dir, to, &target, msg);
+		err = tally_file_join(to_dir, to, &target, msg);
 	if (err || (access(source.s, F_OK) < 0 && errno == ENOENT))
 		return err;
-	err = backup_io_rename(source.s, target.s, msg);
+	err = tally_file_rename(NULL, source.s, target.s, msg);
 	if (!err)
-		err = backup_io_sync_dir(to_dir, msg);
-	return err ? err : backup_io_sync_dir(from_dir, msg);
+		err = tally_dir_sync(NULL, to_dir, msg);
+	return err ? err : tally_dir_sync(NULL, from_dir, msg);
 }
 
 static int run_exchange(const struct run *r, struct tally_errmsg *msg)
@@ -275,8 +274,8 @@ static int run_exchange(const struct run *r, struct tally_errmsg *msg)
 	static const char *const old[] = {"state", "raft", RAFTDIR_MARK_FILE,
 	    DIR_INVALID, "peers", "joining", "node.json", DIR_NEXT_ID, NULL};
 	const char *dir = r->dir->path;
-	struct backup_path result;
-	int err = backup_io_join(r->work, SALVAGE_RESULT, &result, msg);
+	struct tally_path result;
+	int err = tally_file_join(r->work, SALVAGE_RESULT, &result, msg);
 	bool is_pending = !err && access(result.s, F_OK) == 0;
 
 	for (const char *const *name = old; is_pending && !err && *name; name++)
@@ -351,7 +350,7 @@ int salvage_run(
 		dir_path(d, r.name, r.work);
 		now++;
 	} while (access(r.work, F_OK) == 0);
-	err = backup_io_mkdir(r.work, msg);
+	err = tally_dir_create(NULL, r.work, msg);
 	if (err)
 		return err;
 	err = run_build(&r, msg);
@@ -362,7 +361,7 @@ int salvage_run(
 		err = run_save_report(&r, msg);
 	salvage_free(r.salvage);
 	if (err || !is_confirmed) {
-		(void)backup_io_remove_tree(r.work, NULL);
+		(void)tally_file_remove_tree(NULL, r.work, NULL);
 		return err;
 	}
 	err = dir_write_file(d, DIR_RECOVERING, r.name, msg);

@@ -9,7 +9,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "backup/io.h"
+#include "base/file.h"
 #include "base/mem.h"
 #include "fsm/fsm.h"
 #include "store/salvage.h"
@@ -35,7 +35,7 @@ struct loss {
 struct salvage {
 	struct salvage_info info;
 	struct store_ancestry ancestry;
-	struct backup_path scratch_dir, result_dir;
+	struct tally_path scratch_dir, result_dir;
 	uint64_t map_bytes;
 	struct store *scratch;
 	struct fsm *fsm;
@@ -311,14 +311,14 @@ int salvage_begin(const char *path, enum salvage_source source,
 	opts.map_bytes = s->map_bytes =
 	    SALVAGE_MAP_MIN +
 	    SALVAGE_MAP_FACTOR * ((uint64_t)st.st_size + log_bytes);
-	err = backup_io_join(work_dir, "scratch", &s->scratch_dir, msg);
+	err = tally_file_join(work_dir, "scratch", &s->scratch_dir, msg);
 	if (!err)
-		err = backup_io_join(
+		err = tally_file_join(
 		    work_dir, SALVAGE_RESULT, &s->result_dir, msg);
 	if (!err)
-		err = backup_io_remove_tree(s->scratch_dir.s, msg);
+		err = tally_file_remove_tree(NULL, s->scratch_dir.s, msg);
 	if (!err)
-		err = backup_io_remove_tree(s->result_dir.s, msg);
+		err = tally_file_remove_tree(NULL, s->result_dir.s, msg);
 	if (!err)
 		err = store_open(s->scratch_dir.s, &opts, &s->scratch, msg);
 	if (err)
@@ -345,7 +345,7 @@ void salvage_free(struct salvage *s)
 	fsm_free(s->fsm);
 	if (s->scratch) {
 		store_close(s->scratch);
-		(void)backup_io_remove_tree(s->scratch_dir.s, NULL);
+		(void)tally_file_remove_tree(NULL, s->scratch_dir.s, NULL);
 	}
 	free(s);
 }
@@ -483,5 +483,5 @@ int salvage_finish(struct salvage *s, struct tally_errmsg *msg)
 	store_abort(t);
 	return err ? tally_fail(msg, err, "cannot write %s: %s",
 			 s->result_dir.s, tally_err_text(err))
-		   : backup_io_sync_dir(s->result_dir.s, msg);
+		   : tally_dir_sync(NULL, s->result_dir.s, msg);
 }

@@ -84,9 +84,9 @@ static unsigned take_with(struct store *s, const char *dir, int sys, int want)
 	for (;; n++) {
 		ck_assert_uint_lt(n, ROUNDS_MAX);
 		msg.text[0] = '\0';
-		(void)backup_io_fail_nth(n, sys);
+		(void)tally_file_fail_nth(n, sys);
 		rc = backup_take(s, &how, &m, &msg);
-		(void)backup_io_fail_nth(0, 0);
+		(void)tally_file_fail_nth(0, 0);
 		if (rc == 0)
 			break;
 		ck_assert_int_eq(rc, want);
@@ -103,13 +103,13 @@ static unsigned take_with(struct store *s, const char *dir, int sys, int want)
 
 START_TEST(a_backup_survives_each_failing_call)
 {
-	struct backup_path store_dir, backups;
+	struct tally_path store_dir, backups;
 	char *dir = run_tmpdir();
 	struct tally_errmsg msg;
 	struct store *s;
 
-	ck_assert_int_eq(backup_io_join(dir, "store", &store_dir, &msg), 0);
-	ck_assert_int_eq(backup_io_join(dir, "backups", &backups, &msg), 0);
+	ck_assert_int_eq(tally_file_join(dir, "store", &store_dir, &msg), 0);
+	ck_assert_int_eq(tally_file_join(dir, "backups", &backups, &msg), 0);
 	ck_assert_int_eq(backup_catalog_prepare(backups.s, &msg), 0);
 	s = bakstore_new(store_dir.s);
 	bakstore_set(s, 0, 50, "value");
@@ -189,7 +189,7 @@ static void expect_no_state(const char *path)
 
 START_TEST(a_restore_survives_each_failing_call)
 {
-	struct backup_path store_dir, data, target;
+	struct tally_path store_dir, data, target;
 	struct backup_take how = {.id = BAK_ID, .label = "x"};
 	char *dir = run_tmpdir();
 	struct restore_result res;
@@ -200,9 +200,9 @@ START_TEST(a_restore_survives_each_failing_call)
 	int rc;
 
 	how.dir = dir;
-	ck_assert_int_eq(backup_io_join(dir, "store", &store_dir, &msg), 0);
-	ck_assert_int_eq(backup_io_join(dir, BAK_ID "/data", &data, &msg), 0);
-	ck_assert_int_eq(backup_io_join(dir, "target", &target, &msg), 0);
+	ck_assert_int_eq(tally_file_join(dir, "store", &store_dir, &msg), 0);
+	ck_assert_int_eq(tally_file_join(dir, BAK_ID "/data", &data, &msg), 0);
+	ck_assert_int_eq(tally_file_join(dir, "target", &target, &msg), 0);
 	s = bakstore_new(store_dir.s);
 	bakstore_set(s, 0, 50, "value");
 	ck_assert_int_eq(backup_take(s, &how, &m, &msg), 0);
@@ -210,9 +210,9 @@ START_TEST(a_restore_survives_each_failing_call)
 	store_close(s);
 	for (;; n++) {
 		ck_assert_uint_lt(n, ROUNDS_MAX);
-		(void)backup_io_fail_nth(n, ENOSPC);
+		(void)tally_file_fail_nth(n, ENOSPC);
 		rc = restore_run(data.s, target.s, NULL, &res, &msg);
-		(void)backup_io_fail_nth(0, 0);
+		(void)tally_file_fail_nth(0, 0);
 		if (rc == 0)
 			break;
 		ck_assert_int_eq(rc, TALLY_EFULL);
@@ -227,7 +227,7 @@ END_TEST
 
 START_TEST(a_restore_onto_a_full_disk_leaves_nothing)
 {
-	struct backup_path store_dir, data, target;
+	struct tally_path store_dir, data, target;
 	struct backup_take how = {.id = BAK_ID, .label = "x"};
 	char *dir = run_tmpdir();
 	struct restore_result res;
@@ -237,9 +237,9 @@ START_TEST(a_restore_onto_a_full_disk_leaves_nothing)
 	struct store *s;
 
 	how.dir = dir;
-	ck_assert_int_eq(backup_io_join(dir, "store", &store_dir, &msg), 0);
-	ck_assert_int_eq(backup_io_join(dir, BAK_ID "/data", &data, &msg), 0);
-	ck_assert_int_eq(backup_io_join(dir, "target", &target, &msg), 0);
+	ck_assert_int_eq(tally_file_join(dir, "store", &store_dir, &msg), 0);
+	ck_assert_int_eq(tally_file_join(dir, BAK_ID "/data", &data, &msg), 0);
+	ck_assert_int_eq(tally_file_join(dir, "target", &target, &msg), 0);
 	s = bakstore_new(store_dir.s);
 	bakstore_set(s, 0, 3000, "value");
 	ck_assert_int_eq(backup_take(s, &how, &m, &msg), 0);

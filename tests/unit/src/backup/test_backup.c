@@ -44,12 +44,12 @@ static size_t round_trip(
 	struct compare c = {.s = s};
 	struct backup_reader *r;
 	struct tally_errmsg msg;
-	struct backup_path p;
+	struct tally_path p;
 	size_t parts;
 
 	ck_assert_msg(
 	    bak_make(dir, s, BAK_ID, opts, &msg) == 0, "%s", msg.text);
-	ck_assert_int_eq(backup_io_join(dir, BAK_ID "/data", &p, &msg), 0);
+	ck_assert_int_eq(tally_file_join(dir, BAK_ID "/data", &p, &msg), 0);
 	ck_assert_int_eq(backup_reader_open(p.s, &r, &msg), 0);
 	ck_assert_int_eq(backup_reader_run(r, NULL, on_compare, &c, &msg), 0);
 	ck_assert_uint_eq(c.at, s->n);
@@ -168,7 +168,7 @@ START_TEST(writer_rejects_oversized_records)
 		    TALLY_ETOOBIG);
 		backup_writer_abort(w, "test");
 		run_rmtree(dir);
-		ck_assert_int_eq(backup_io_mkdir(dir, &msg), 0);
+		ck_assert_int_eq(tally_dir_create(NULL, dir, &msg), 0);
 	}
 	run_rmtree(dir);
 	free(dir);
@@ -255,7 +255,7 @@ END_TEST
 
 struct small {
 	char *dir;
-	struct backup_path path; /* scratch copy to corrupt */
+	struct tally_path path; /* scratch copy to corrupt */
 	struct backup_part *parts;
 	size_t part_count;
 	uint8_t *bytes;
@@ -274,7 +274,7 @@ static void small_init(struct small *f)
 	ck_assert_int_eq(bak_make(f->dir, &s, BAK_ID, &opts, &msg), 0);
 	bak_set_fini(&s);
 	ck_assert_int_eq(
-	    backup_io_join(f->dir, BAK_ID "/data", &f->path, &msg), 0);
+	    tally_file_join(f->dir, BAK_ID "/data", &f->path, &msg), 0);
 	f->bytes = bak_slurp(f->path.s, &f->len);
 	ck_assert_int_eq(
 	    backup_index_find(
@@ -286,7 +286,7 @@ static void small_init(struct small *f)
 		f->len - index_len, &f->parts, &f->part_count),
 	    0);
 	ck_assert_uint_ge(f->part_count, 4);
-	ck_assert_int_eq(backup_io_join(f->dir, "damaged", &f->path, &msg), 0);
+	ck_assert_int_eq(tally_file_join(f->dir, "damaged", &f->path, &msg), 0);
 }
 
 static void small_fini(struct small *f)
@@ -373,7 +373,7 @@ START_TEST(mismatched_external_manifest_is_refused)
 	struct backup_manifest m;
 	struct tally_errmsg msg;
 	struct backup_entry e;
-	struct backup_path p;
+	struct tally_path p;
 	struct small f;
 
 	small_init(&f);

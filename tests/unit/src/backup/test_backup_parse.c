@@ -11,8 +11,8 @@
 #include <string.h>
 #include <zstd.h>
 
-#include "backup/io.h"
 #include "backup/verify.h"
+#include "base/file.h"
 #include "base/mem.h"
 
 /* ---- Crafted backup files ---- */
@@ -26,7 +26,7 @@ struct forge {
 	struct backup_part parts[FORGE_PARTS];
 	struct backup_manifest m;
 	char *dir;
-	struct backup_path path;
+	struct tally_path path;
 };
 
 static void forge_sum(uint8_t *header)
@@ -81,7 +81,7 @@ static void forge_init(struct forge *f)
 
 	memset(f, 0, sizeof(*f));
 	f->dir = run_tmpdir();
-	ck_assert_int_eq(backup_io_join(f->dir, "data", &f->path, &msg), 0);
+	ck_assert_int_eq(tally_file_join(f->dir, "data", &f->path, &msg), 0);
 	bak_base(&none, BAK_ID, &f->m);
 	f->m.state = BACKUP_COMPLETE;
 	f->m.database_count = 1;

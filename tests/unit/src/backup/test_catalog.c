@@ -62,7 +62,7 @@ START_TEST(ids_increase)
 {
 	char *dir = run_tmpdir();
 	struct tally_errmsg msg;
-	struct backup_path p;
+	struct tally_path p;
 	char a[BACKUP_ID_LEN + 1], b[BACKUP_ID_LEN + 1];
 
 	ck_assert_int_eq(backup_catalog_new_id(dir, now, a, &msg), 0);
@@ -78,7 +78,7 @@ START_TEST(ids_increase)
 	ck_assert_str_eq(b, "20261121T113201Z-000004");
 	/* A newer backup was copied in, and .last-id is missing or torn. */
 	make(dir, "20261122T000000Z-000100");
-	ck_assert_int_eq(backup_io_join(dir, ".last-id", &p, &msg), 0);
+	ck_assert_int_eq(tally_file_join(dir, ".last-id", &p, &msg), 0);
 	bak_spill(p.s, "2026", 4);
 	ck_assert_int_eq(backup_catalog_new_id(dir, now, b, &msg), 0);
 	ck_assert_str_eq(b, "20261122T000000Z-000101");
@@ -126,7 +126,7 @@ START_TEST(list_is_oldest_first_and_latest_is_complete)
 	char *dir = run_tmpdir();
 	struct backup_entry *list, e;
 	struct tally_errmsg msg;
-	struct backup_path p;
+	struct tally_path p;
 	size_t n;
 
 	ck_assert_int_eq(
@@ -134,7 +134,7 @@ START_TEST(list_is_oldest_first_and_latest_is_complete)
 	for (int i = 0; i < 3; i++)
 		make(dir, ids[i]);
 	make_failed(dir, "20261122T000000Z-000004");
-	ck_assert_int_eq(backup_io_join(dir, "notes.txt", &p, &msg), 0);
+	ck_assert_int_eq(tally_file_join(dir, "notes.txt", &p, &msg), 0);
 	bak_spill(p.s, "x", 1);
 	ck_assert_int_eq(backup_catalog_list(dir, &list, &n, &msg), 0);
 	ck_assert_uint_eq(n, 4);
@@ -176,20 +176,20 @@ START_TEST(start_removes_what_a_crash_left)
 {
 	struct bak_set none = {.n = 0};
 	char *dir = run_tmpdir();
-	struct backup_path sub, trash, home;
+	struct tally_path sub, trash, home;
 	struct backup_writer *w;
 	struct tally_errmsg msg;
 
-	ck_assert_int_eq(backup_io_join(dir, "backups", &sub, &msg), 0);
+	ck_assert_int_eq(tally_file_join(dir, "backups", &sub, &msg), 0);
 	ck_assert_int_eq(backup_catalog_prepare(sub.s, &msg), 0);
 	make(sub.s, "20261121T113200Z-000001");
 	make(sub.s, "20261121T113200Z-000002");
 	ck_assert_int_eq(
-	    backup_io_join(sub.s, "20261121T113200Z-000002", &home, &msg), 0);
-	ck_assert_int_eq(backup_io_join(sub.s, ".trash-20261121T113200Z-000002",
-			     &trash, &msg),
+	    tally_file_join(sub.s, "20261121T113200Z-000002", &home, &msg), 0);
+	ck_assert_int_eq(tally_file_join(sub.s,
+			     ".trash-20261121T113200Z-000002", &trash, &msg),
 	    0);
-	ck_assert_int_eq(backup_io_rename(home.s, trash.s, &msg), 0);
+	ck_assert_int_eq(tally_file_rename(NULL, home.s, trash.s, &msg), 0);
 	/* finished but not published: not a backup */
 	ck_assert_int_eq(
 	    bak_fill(sub.s, &none, "20261121T113200Z-000003", NULL, &w, &msg),

@@ -21,7 +21,7 @@
 /* A store with 1000 entries and an empty backup directory. */
 struct world {
 	char *dir;
-	struct backup_path store_dir, backups, data, target;
+	struct tally_path store_dir, backups, data, target;
 	struct store *store;
 };
 
@@ -31,10 +31,11 @@ static void world_init(struct world *w)
 
 	w->dir = run_tmpdir();
 	ck_assert_int_eq(
-	    backup_io_join(w->dir, "store", &w->store_dir, &msg), 0);
+	    tally_file_join(w->dir, "store", &w->store_dir, &msg), 0);
 	ck_assert_int_eq(
-	    backup_io_join(w->dir, "backups", &w->backups, &msg), 0);
-	ck_assert_int_eq(backup_io_join(w->dir, "target", &w->target, &msg), 0);
+	    tally_file_join(w->dir, "backups", &w->backups, &msg), 0);
+	ck_assert_int_eq(
+	    tally_file_join(w->dir, "target", &w->target, &msg), 0);
 	ck_assert_int_eq(backup_catalog_prepare(w->backups.s, &msg), 0);
 	w->store = bakstore_new(w->store_dir.s);
 	bakstore_set(w->store, 0, 1000, "a value");
@@ -74,7 +75,7 @@ START_TEST(a_restored_store_has_the_same_state)
 	struct restore_result res;
 	struct backup_manifest m;
 	struct tally_errmsg msg;
-	struct backup_path p;
+	struct tally_path p;
 	struct store_txn *t;
 	struct store *s;
 	struct world w;
@@ -94,7 +95,7 @@ START_TEST(a_restored_store_has_the_same_state)
 	ck_assert_str_eq(res.id, m.id);
 	ck_assert_uint_eq(backup_progress_get(&progress.entries_done), 1000);
 	ck_assert_int_eq(
-	    backup_io_join(w.target.s, RESTORE_STATE, &p, &msg), 0);
+	    tally_file_join(w.target.s, RESTORE_STATE, &p, &msg), 0);
 	s = bakstore_open(p.s);
 	bakstore_hash(s, after);
 	ck_assert_str_eq(after, before);
@@ -190,9 +191,9 @@ END_TEST
 static bool has(const char *path, const char *name)
 {
 	struct tally_errmsg msg;
-	struct backup_path p;
+	struct tally_path p;
 
-	ck_assert_int_eq(backup_io_join(path, name, &p, &msg), 0);
+	ck_assert_int_eq(tally_file_join(path, name, &p, &msg), 0);
 	return access(p.s, F_OK) == 0;
 }
 
@@ -201,23 +202,23 @@ START_TEST(a_directory_in_use_is_refused_by_name)
 	struct backup_manifest m;
 	struct restore_result res;
 	struct tally_errmsg msg;
-	struct backup_path p;
+	struct tally_path p;
 	struct world w;
 
 	world_init(&w);
 	world_take(&w, &m);
 	backup_manifest_fini(&m);
-	ck_assert_int_eq(backup_io_mkdir(w.target.s, &msg), 0);
-	ck_assert_int_eq(backup_io_join(w.target.s, "raft", &p, &msg), 0);
-	ck_assert_int_eq(backup_io_mkdir(p.s, &msg), 0);
+	ck_assert_int_eq(tally_dir_create(NULL, w.target.s, &msg), 0);
+	ck_assert_int_eq(tally_file_join(w.target.s, "raft", &p, &msg), 0);
+	ck_assert_int_eq(tally_dir_create(NULL, p.s, &msg), 0);
 	ck_assert_int_eq(restore_run(w.data.s, w.target.s, NULL, &res, &msg),
 	    TALLY_ENOTEMPTY);
 	ck_assert_ptr_nonnull(strstr(msg.text, "contains raft"));
 	ck_assert(!has(w.target.s, RESTORE_TMP));
 	ck_assert_int_eq(rmdir(p.s), 0);
 	/* Simulate an interrupted restore. */
-	ck_assert_int_eq(backup_io_join(w.target.s, RESTORE_TMP, &p, &msg), 0);
-	ck_assert_int_eq(backup_io_mkdir(p.s, &msg), 0);
+	ck_assert_int_eq(tally_file_join(w.target.s, RESTORE_TMP, &p, &msg), 0);
+	ck_assert_int_eq(tally_dir_create(NULL, p.s, &msg), 0);
 	ck_assert_int_eq(restore_run(w.data.s, w.target.s, NULL, &res, &msg),
 	    TALLY_ENOTEMPTY);
 	ck_assert_ptr_nonnull(strstr(msg.text, "unfinished restore"));
@@ -266,7 +267,7 @@ START_TEST(invalid_entries_are_refused)
 {
 	struct restore_result res;
 	struct tally_errmsg msg;
-	struct backup_path p;
+	struct tally_path p;
 	struct bak_set s;
 	struct world w;
 
@@ -276,7 +277,7 @@ START_TEST(invalid_entries_are_refused)
 	ck_assert_int_eq(bak_make(w.backups.s, &s, BAK_ID, NULL, &msg), 0);
 	bak_set_fini(&s);
 	ck_assert_int_eq(
-	    backup_io_join(w.backups.s, BAK_ID "/data", &p, &msg), 0);
+	    tally_file_join(w.backups.s, BAK_ID "/data", &p, &msg), 0);
 	ck_assert_int_eq(
 	    restore_run(p.s, w.target.s, NULL, &res, &msg), TALLY_ECORRUPT);
 	ck_assert_ptr_nonnull(strstr(msg.text, "counters"));
@@ -304,7 +305,7 @@ START_TEST(state_hash_mismatch_is_refused)
 	struct backup_reader *r;
 	struct backup_writer *out;
 	struct tally_errmsg msg;
-	struct backup_path p;
+	struct tally_path p;
 	struct world w;
 
 	/* A valid backup whose manifest has a different state hash. */
@@ -320,8 +321,8 @@ START_TEST(state_hash_mismatch_is_refused)
 	backup_reader_close(r);
 	ck_assert_int_eq(backup_writer_finish(out, NULL, &msg), 0);
 	ck_assert_int_eq(backup_writer_publish(out, &msg), 0);
-	ck_assert_int_eq(backup_io_join(w.backups.s, m.id, &p, &msg), 0);
-	ck_assert_int_eq(backup_io_join(p.s, "data", &w.data, &msg), 0);
+	ck_assert_int_eq(tally_file_join(w.backups.s, m.id, &p, &msg), 0);
+	ck_assert_int_eq(tally_file_join(p.s, "data", &w.data, &msg), 0);
 	ck_assert_int_eq(restore_run(w.data.s, w.target.s, NULL, &res, &msg),
 	    TALLY_ECORRUPT);
 	ck_assert_ptr_nonnull(strstr(msg.text, "restored state has the hash"));
