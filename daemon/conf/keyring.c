@@ -5,7 +5,6 @@
 #include "daemon/conf/keyring.h"
 
 #include <fcntl.h>
-#include <libgen.h>
 #include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -202,22 +201,18 @@ static void remember(struct keyring *k, const uint8_t *key)
  * nodes may share it. */
 static bool replace_file(const char *path, struct tally_bytes data)
 {
-	char *temporary = tally_format("%s.XXXXXX", path);
+	struct tally_draft d;
 	struct stat st;
-	bool ok = lstat(path, &st) == 0 && S_ISREG(st.st_mode) &&
-		  st.st_mode & S_IWUSR && st.st_uid == geteuid();
-	const int fd = ok ? mkostemp(temporary, O_CLOEXEC) : -1;
+	bool ok;
 
-	ok = fd >= 0 && fchown(fd, (uid_t)-1, st.st_gid) == 0 &&
-	     fchmod(fd, st.st_mode & 0777) == 0 &&
-	     !tally_file_write(fd, data) && fsync(fd) == 0 &&
-	     rename(temporary, path) == 0;
-	if (fd >= 0 && !ok)
-		(void)unlink(temporary);
-	if (fd >= 0)
-		(void)close(fd);
-	ok = ok && !tally_file_sync_dir(dirname(temporary));
-	free(temporary);
+	if (lstat(path, &st) < 0 || !S_ISREG(st.st_mode) ||
+	    !(st.st_mode & S_IWUSR) || st.st_uid != geteuid() ||
+	    tally_draft_open(NULL, path, 0, &d, NULL))
+		return false;
+	ok = fchown(d.fd, (uid_t)-1, st.st_gid) == 0 &&
+	     fchmod(d.fd, st.st_mode & 0777) == 0 &&
+	     !tally_file_write(d.fd, data) && !tally_draft_commit(&d, NULL);
+	tally_draft_discard(&d);
 	return ok;
 }
 

@@ -7,9 +7,9 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/statvfs.h>
 
 #include "backup/catalog.h"
+#include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/text.h"
@@ -189,10 +189,8 @@ static int check_space(
 	    backup_chain_bytes(chain) +
 	    DRILL_SPACE_FACTOR * backup_chain_point(chain)->state.bytes +
 	    backups_min_free(b);
-	struct statvfs v;
 
-	if (statvfs(dir, &v) || v.f_blocks == 0 ||
-	    (uint64_t)v.f_bavail * v.f_frsize >= need)
+	if (tally_file_free_bytes(dir) >= need)
 		return 0;
 	return tally_fail(msg, TALLY_EFULL,
 	    "the drill needs %" PRIu64 " MiB of free space in %s",

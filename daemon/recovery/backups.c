@@ -9,7 +9,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
-#include <sys/statvfs.h>
 
 #include "backup/catalog.h"
 #include "base/file.h"
@@ -116,14 +115,14 @@ static void load_metrics(const struct conf *conf)
 uint64_t backups_min_free(const struct backups *b)
 {
 	const struct conf *conf = b->conf;
-	struct statvfs data, backups;
+	struct tally_disk data, backups;
 	uint64_t x, y;
 
-	if (statvfs(conf->data_dir, &data) ||
-	    statvfs(conf->backup.dir, &backups))
+	if (tally_file_space(conf->data_dir, &data, NULL) ||
+	    tally_file_space(conf->backup.dir, &backups, NULL))
 		return conf->min_free_bytes;
-	x = (uint64_t)data.f_bfree * data.f_frsize;
-	y = (uint64_t)backups.f_bfree * backups.f_frsize;
+	x = data.total_bytes - data.used_bytes;
+	y = backups.total_bytes - backups.used_bytes;
 	return MAX(x, y) - MIN(x, y) > conf->min_free_bytes / 2
 		   ? 0
 		   : conf->min_free_bytes;

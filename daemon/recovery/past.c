@@ -9,7 +9,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 
 #include "base/file.h"
 #include "base/log.h"
@@ -182,11 +181,9 @@ int past_open_point(struct host *h, const struct archive_target *target,
 static int check_space(struct point *p, uint64_t bytes)
 {
 	const struct conf *conf = p->past->host->opts.conf;
-	struct statvfs st;
 
-	if (statvfs(conf->data_dir, &st))
-		return tally_fail_errno(&p->job.msg, "examine", conf->data_dir);
-	if ((uint64_t)st.f_bavail * st.f_frsize >= conf->min_free_bytes + bytes)
+	if (tally_file_free_bytes(conf->data_dir) >=
+	    conf->min_free_bytes + bytes)
 		return 0;
 	return tally_fail(&p->job.msg, TALLY_EFULL,
 	    "reading a past state needs about %" PRIu64

@@ -94,19 +94,13 @@ static int check_upload(
 
 static int create_upload(struct restores *s, const char *dir)
 {
-	char *path = tally_format("%s/.upload-XXXXXX", dir);
-	int err = 0;
+	int err;
 
 	drop_upload(s);
-	s->upload_fd = mkostemp(path, O_CLOEXEC);
+	err = tally_file_scratch(NULL, dir, &s->upload_fd, &s->job.msg);
 	s->upload_bytes = 0;
-	if (s->upload_fd >= 0) {
+	if (!err)
 		s->upload = tally_format("%s", s->piece->upload);
-		(void)unlink(path);
-	} else {
-		err = tally_fail_errno(&s->job.msg, "create a file in", dir);
-	}
-	free(path);
 	return err;
 }
 

@@ -8,10 +8,10 @@
 #include <sodium.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/statvfs.h>
 
 #include "backup/catalog.h"
 #include "backup/source.h"
+#include "base/file.h"
 #include "daemon/recovery/past.h"
 
 struct opening {
@@ -28,11 +28,8 @@ int restore_check_scratch(
     struct backups *b, uint64_t bytes, struct tally_errmsg *msg)
 {
 	const char *dir = b->conf->backup.dir;
-	struct statvfs fs;
 
-	if (statvfs(dir, &fs))
-		return tally_fail_errno(msg, "examine", dir);
-	if ((uint64_t)fs.f_bavail * fs.f_frsize >= bytes + backups_min_free(b))
+	if (tally_file_free_bytes(dir) >= bytes + backups_min_free(b))
 		return 0;
 	return tally_fail(msg, TALLY_EFULL,
 	    "%s has no room for %" PRIu64

@@ -154,7 +154,8 @@ static int on_write(struct job *j)
 {
 	struct client_write *w = list_of(j, struct client_write, job);
 	struct snapshot_part *p = w->part;
-	int err = snapshot_write_all(p->fd, w->bytes, w->len, w->offset);
+	int err = tally_file_write_at(
+	    p->fd, w->offset, tally_bytes(w->bytes, w->len), "", NULL);
 
 	if (err == TALLY_EFULL)
 		part_discard(j->arg);
@@ -494,19 +495,6 @@ static bool part_id_read(
 	return msg_copy_decode(tally_bytes(raw + 8, (size_t)n - 8), out) == 0;
 }
 
-static int part_id_write(struct snapshot *c, struct tally_bytes raw)
-{
-	char *path = data_dir_path(c->new_dir, "part.id");
-	int fd = open(path, O_CREAT | O_TRUNC | O_WRONLY | O_CLOEXEC, 0600);
-	int err = fd < 0 ? tally_err_from_errno(errno)
-			 : snapshot_write_all(fd, raw.p, raw.len, 0);
-
-	if (fd >= 0)
-		(void)close(fd);
-	free(path);
-	return err;
-}
-
 /* Find the resume offset. A partial file of another snapshot is truncated. */
 static int prepare_have(struct client_prepare *p)
 {
@@ -528,7 +516,7 @@ static int prepare_have(struct client_prepare *p)
 	if (ftruncate(p->part->fd, 0) < 0)
 		return tally_err_from_errno(errno);
 	part_id_encode(p->source, &p->copy, &id);
-	err = part_id_write(c, tally_buf_bytes(&id));
+	err = tally_file_put(c->new_dir, "part.id", tally_buf_bytes(&id));
 	tally_buf_fini(&id);
 	return err;
 }

@@ -15,6 +15,7 @@
 
 #include "base/buf.h"
 #include "base/clock.h"
+#include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
@@ -135,7 +136,8 @@ static int on_bytes(const void *p, size_t len, void *arg)
 		m->checked = m->file->size + SPACE_CHECK_BYTES;
 	}
 	if (!err)
-		err = snapshot_write_all(m->file->fd, p, len, m->file->size);
+		err = tally_file_write_at(
+		    m->file->fd, m->file->size, tally_bytes(p, len), "", NULL);
 	if (err)
 		return err;
 	m->file->size += len;

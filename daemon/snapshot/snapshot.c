@@ -11,10 +11,10 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/file.h"
 #include "base/mem.h"
 
 enum { QUEUE_MAX = 1024 }; /* the limits of client and server apply first */
@@ -60,11 +60,7 @@ void snapshot_submit(struct snapshot *c, enum snapshot_pool pool, struct job *j)
 
 int snapshot_check_space(struct snapshot *c, const char *dir, uint64_t more)
 {
-	struct statvfs v;
-
-	if (statvfs(dir, &v) < 0)
-		return tally_err_from_errno(errno);
-	return (uint64_t)v.f_bavail * v.f_frsize < more + c->opts.min_free_bytes
+	return tally_file_free_bytes(dir) < more + c->opts.min_free_bytes
 		   ? TALLY_EFULL
 		   : 0;
 }
@@ -95,24 +91,6 @@ int snapshot_hash_file(
 	(void)crypto_generichash_final(&hash, out, MSG_HASH_LEN);
 	free(buf);
 	return err;
-}
-
-int snapshot_write_all(int fd, const void *p, size_t len, uint64_t offset)
-{
-	const uint8_t *from = p;
-
-	while (len) {
-		ssize_t n = pwrite(fd, from, len, (off_t)offset);
-
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n <= 0)
-			return tally_err_from_errno(n < 0 ? errno : ENOSPC);
-		from += n;
-		len -= (size_t)n;
-		offset += (uint64_t)n;
-	}
-	return 0;
 }
 
 /* --- start and stop */

@@ -129,7 +129,6 @@ int snapshot_check_space(struct snapshot *c, const char *dir, uint64_t more);
 /* Hash size bytes of fd. Fails with TALLY_EINTR at shutdown. */
 int snapshot_hash_file(
     struct snapshot *c, int fd, uint64_t size, uint8_t out[MSG_HASH_LEN]);
-int snapshot_write_all(int fd, const void *p, size_t len, uint64_t offset);
 
 void snapshot_server_tick(struct snapshot *c, int64_t now_ms);
 void snapshot_server_close(struct snapshot *c);

@@ -11,9 +11,9 @@
 #include <string.h>
 #include <sys/param.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/util/data_dir.h"
@@ -32,11 +32,9 @@ struct reserve {
 
 static uint64_t reserve_disk_free(const struct reserve *r)
 {
-	struct statvfs v;
+	struct tally_disk disk;
 
-	if (statvfs(r->dir, &v) < 0)
-		return 0;
-	return (uint64_t)v.f_bavail * v.f_frsize;
+	return tally_file_space(r->dir, &disk, NULL) ? 0 : disk.free_bytes;
 }
 
 static uint64_t reserve_last(const struct reserve *r)

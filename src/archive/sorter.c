@@ -115,13 +115,7 @@ static int compare_items(const void *x, const void *y, void *effects)
 
 static int open_file(struct sorter *s)
 {
-	char *path = tally_format("%s/.tally-sort-XXXXXX", s->dir);
-	int err;
-
-	s->fd = mkostemp(path, O_CLOEXEC);
-	err = s->fd < 0 || unlink(path) ? tally_err_from_errno(errno) : 0;
-	free(path);
-	return err;
+	return tally_file_scratch(NULL, s->dir, &s->fd, NULL);
 }
 
 static int flush_output(struct sorter *s)

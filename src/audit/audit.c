@@ -12,7 +12,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "base/clock.h"
@@ -121,10 +120,7 @@ static void audit_trim(struct audit *a, uint64_t max_bytes)
 /* The last free space is reserved for delete operations. */
 static bool audit_is_low(const struct audit *a)
 {
-	struct statvfs st;
-
-	return fstatvfs(a->fd, &st) == 0 &&
-	       (uint64_t)st.f_bavail * st.f_frsize < a->opts.min_free_bytes;
+	return tally_file_free_bytes(a->dir) < a->opts.min_free_bytes;
 }
 
 static int audit_open_file(struct audit *a)
@@ -148,19 +144,10 @@ static void audit_write(struct audit *a, const uint8_t *p, size_t len)
 		audit_fail(a, "the disk is nearly full", ENOSPC);
 		return;
 	}
-	while (len) {
-		ssize_t n = write(a->fd, p, len);
-
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n < 0) {
-			audit_fail(a, "write", errno);
-			return;
-		}
-		p += n;
-		len -= (size_t)n;
+	if (tally_file_write(a->fd, tally_bytes(p, len)))
+		audit_fail(a, "write", errno);
+	else if (len)
 		a->is_failing = false;
-	}
 }
 
 static void audit_rotate(struct audit *a, uint64_t first, uint64_t next)

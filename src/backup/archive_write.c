@@ -12,7 +12,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/statvfs.h>
 #include <time.h>
 #include <unistd.h>
 #include <zstd.h>
@@ -410,11 +409,8 @@ static struct backup_part *writer_new_part(struct backup_writer *w)
 /* Assumes that the pending part is incompressible. */
 static bool writer_has_space(const struct backup_writer *w)
 {
-	struct statvfs v;
-
-	return fstatvfs(w->fd, &v) || v.f_blocks == 0 ||
-	       (uint64_t)v.f_bavail * v.f_frsize >=
-		   w->opts.min_free_bytes + w->raw.len;
+	return tally_file_free_bytes(w->tmp.s) >=
+	       w->opts.min_free_bytes + w->raw.len;
 }
 
 /* Write the records gathered so far as one part. */

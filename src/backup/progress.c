@@ -5,9 +5,9 @@
 #include "backup/progress.h"
 
 #include <poll.h>
-#include <sys/statvfs.h>
 
 #include "base/err.h"
+#include "base/file.h"
 
 enum { CANCEL_POLL_MS = 50 };
 
@@ -39,12 +39,10 @@ bool backup_progress_pace(struct backup_progress *p, uint64_t bytes)
 int backup_progress_check_space(
     const struct backup_progress *p, const char *dir, uint64_t bytes)
 {
-	struct statvfs fs;
-
 	/* If dir is unusable, the write reports it. */
-	if (!p || !p->min_free_bytes || statvfs(dir, &fs))
+	if (!p || !p->min_free_bytes)
 		return 0;
-	return (uint64_t)fs.f_bavail * fs.f_frsize < p->min_free_bytes + bytes
+	return tally_file_free_bytes(dir) < p->min_free_bytes + bytes
 		   ? TALLY_EFULL
 		   : 0;
 }

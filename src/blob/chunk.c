@@ -250,15 +250,9 @@ static int chunk_write(const char *path, const uint8_t hash[BLOB_HASH_LEN],
 	if (fd < 0)
 		return chunk_err("cannot create a chunk", path);
 	chunk_save_checksum(fd, hash, data);
-	data = tally_bytes(data.p + offset, data.len - offset);
-	while (!err && data.len) {
-		ssize_t n = write(fd, data.p, data.len);
-
-		if (n < 0 && errno != EINTR)
-			err = chunk_err("cannot write a chunk", path);
-		if (n > 0)
-			data = tally_bytes(data.p + n, data.len - (size_t)n);
-	}
+	if (tally_file_write(
+		fd, tally_bytes(data.p + offset, data.len - offset)))
+		err = chunk_err("cannot write a chunk", path);
 	if (!err && is_durable && fsync(fd))
 		err = chunk_err("cannot sync a chunk", path);
 	if (close(fd) && !err)

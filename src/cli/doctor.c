@@ -14,9 +14,9 @@
 #include <string.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "base/file.h"
 #include "base/mem.h"
 
 enum {
@@ -95,21 +95,20 @@ static void doctor_modes(struct doctor *x)
 
 static void doctor_space(struct doctor *x)
 {
-	struct statvfs v;
-	uint64_t left, all;
+	struct tally_disk disk;
+	uint64_t left;
 
-	if (statvfs(x->d.path, &v) < 0) {
+	if (tally_file_space(x->d.path, &disk, NULL)) {
 		doctor_report(x, DOCTOR_FAIL, "%s cannot be read", x->d.path);
 		return;
 	}
-	left = (uint64_t)v.f_bavail * v.f_frsize;
-	all = (uint64_t)v.f_blocks * v.f_frsize;
+	left = disk.free_bytes;
 	if (left < DOCTOR_MIN_FREE)
 		doctor_report(x, DOCTOR_FAIL,
 		    "only %" PRIu64
 		    " MiB are free; free disk space before writes are refused",
 		    left >> 20);
-	else if (left < all / 100 * DOCTOR_LOW_PERCENT)
+	else if (left < disk.total_bytes / 100 * DOCTOR_LOW_PERCENT)
 		doctor_report(x, DOCTOR_WARN,
 		    "%" PRIu64 " MiB are free, less than %d %%", left >> 20,
 		    DOCTOR_LOW_PERCENT);

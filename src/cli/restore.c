@@ -134,15 +134,10 @@ static int open_from_daemon(
  * target's file system. */
 static int spool(struct restore *r, int fd)
 {
-	char *path = tally_format("%s/.restore-XXXXXX", r->dir);
 	uint8_t block[COPY_BYTES];
-	int err = 0;
+	int err = tally_file_scratch(NULL, r->dir, &r->spool_fd, &r->msg);
 	ssize_t n;
 
-	r->spool_fd = mkostemp(path, O_CLOEXEC);
-	if (r->spool_fd < 0 || unlink(path) != 0)
-		err = tally_fail_errno(&r->msg, "create a file in", r->dir);
-	free(path);
 	while (!err && (n = read(fd, block, sizeof(block))) != 0) {
 		if (n < 0 && errno != EINTR)
 			err = tally_fail_errno(&r->msg, "read", "the backup");

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/file.h"
 #include "base/mem.h"
 
 /* Parsing of log segments. A segment is a format number followed by batches.
@@ -59,6 +60,7 @@ int raftdir_read(
     const struct raftdir_file *f, uint64_t offset, void *out, size_t len)
 {
 	uint8_t *p = out;
+	int err;
 
 	if (offset > f->len || len > f->len - offset)
 		return TALLY_ECORRUPT;
@@ -67,18 +69,8 @@ int raftdir_read(
 			memcpy(p, f->p + offset, len);
 		return 0;
 	}
-	while (len) {
-		ssize_t n = pread(f->fd, p, len, (off_t)offset);
-
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n <= 0)
-			return n ? TALLY_EIO : TALLY_ECORRUPT;
-		p += n;
-		len -= (size_t)n;
-		offset += (uint64_t)n;
-	}
-	return 0;
+	err = tally_file_read_at(f->fd, offset, p, len, "", NULL);
+	return err && err != TALLY_ECORRUPT ? TALLY_EIO : err;
 }
 
 int raftdir_entry_read(const struct raftdir_entry *e, void *out)
