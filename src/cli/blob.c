@@ -13,6 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/file.h"
 #include "base/mem.h"
 #include "wire/blob.h"
 
@@ -132,11 +133,12 @@ int cli_blob_put(struct cli *c)
 
 struct blob_out {
 	const char *path; /* NULL: standard output */
-	char *target;     /* path with symbolic links resolved */
-	char *part;       /* temporary file; NULL when writing in place */
-	FILE *f;
+	int fd;           /* -1 until the first write */
+	bool is_draft;    /* fd belongs to draft */
+	struct tally_draft draft;
 	uint64_t done;
-	int sys;
+	int err; /* of the output, described by msg */
+	struct tally_errmsg msg;
 };
 
 static mode_t out_new_mode(void)
@@ -149,82 +151,59 @@ static mode_t out_new_mode(void)
 
 /* Open the output. A regular file is replaced atomically, preserving its owner
  * and mode; a device or pipe is written directly. */
-static FILE *out_open_path(struct blob_out *o)
-{
-	struct tally_buf part;
-	struct stat st;
-	bool exists;
-	FILE *f = NULL;
-	int fd;
-
-	exists = stat(o->path, &st) == 0;
-	if (exists && !S_ISREG(st.st_mode))
-		return fopen(o->path, "we");
-	o->target = exists ? realpath(o->path, NULL) : NULL;
-	if (!o->target)
-		o->target = tally_strdup(o->path);
-	tally_buf_init(&part, SIZE_MAX);
-	tally_buf_printf(&part, "%s.XXXXXX", o->target);
-	tally_buf_u8(&part, 0);
-	o->part = (char *)tally_buf_take(&part, &part.cap);
-	fd = mkostemp(o->part, O_CLOEXEC);
-	/* Only root can preserve the owner. */
-	if (fd >= 0 && exists && fchown(fd, st.st_uid, st.st_gid))
-		errno = 0;
-	if (fd >= 0 &&
-	    fchmod(fd, exists ? st.st_mode & 0777 : out_new_mode()) == 0)
-		f = fdopen(fd, "w");
-	if (!f && fd >= 0)
-		(void)close(fd);
-	return f;
-}
-
 static int out_open(struct blob_out *o)
 {
-	if (!o->f)
-		o->f = o->path ? out_open_path(o) : stdout;
-	if (!o->f)
-		o->sys = errno;
-	return o->f ? 0 : TALLY_EIO;
+	struct stat st;
+	bool exists;
+	char *target;
+	int err;
+
+	if (!o->path)
+		o->fd = STDOUT_FILENO;
+	if (o->fd >= 0)
+		return 0;
+	exists = stat(o->path, &st) == 0;
+	if (exists && !S_ISREG(st.st_mode))
+		return tally_file_open(
+		    NULL, o->path, O_WRONLY, &o->fd, &o->msg);
+	target = exists ? realpath(o->path, NULL) : NULL;
+	err = tally_draft_open(
+	    NULL, target ? target : o->path, 0, &o->draft, &o->msg);
+	free(target);
+	if (err)
+		return err;
+	o->fd = o->draft.fd;
+	o->is_draft = true;
+	if (exists) /* only root can preserve the owner */
+		(void)!fchown(o->fd, st.st_uid, st.st_gid);
+	return fchmod(o->fd, exists ? st.st_mode & 0777 : out_new_mode())
+		   ? tally_fail_errno(&o->msg, "set the mode of", o->path)
+		   : 0;
 }
 
 static int on_part(struct tally_bytes part, void *arg)
 {
 	struct blob_out *o = arg;
-	int err = out_open(o);
 
-	if (!err && fwrite(part.p, 1, part.len, o->f) != part.len) {
-		o->sys = errno;
-		err = TALLY_EIO;
-	}
+	o->err = out_open(o);
+	if (!o->err)
+		o->err = tally_file_write_all(o->fd, part,
+		    o->path ? o->path : "standard output", &o->msg);
 	o->done += part.len;
-	return err;
+	return o->err ? TALLY_EIO : 0;
 }
 
-/* Rename the temporary file into place, or remove it after an error. */
-static int out_close(struct blob_out *o, int err)
+/* Make a complete download durable under its name; discard any other. */
+static void out_close(struct blob_out *o, bool is_complete)
 {
-	int rc = 0;
-
-	if (!err) /* an empty blob has not opened the file yet */
-		err = out_open(o);
-	if (o->f && o->path)
-		rc = fclose(o->f);
-	else if (o->f)
-		rc = fflush(o->f);
-	if (rc && !err) {
-		o->sys = errno;
-		err = TALLY_EIO;
-	}
-	if (o->part && !err && rename(o->part, o->target)) {
-		o->sys = errno;
-		err = TALLY_EIO;
-	}
-	if (o->part && err && o->f)
-		(void)remove(o->part);
-	free(o->part);
-	free(o->target);
-	return err;
+	if (is_complete) /* an empty blob has not opened the file yet */
+		o->err = out_open(o);
+	if (o->is_draft && is_complete && !o->err)
+		o->err = tally_draft_commit(&o->draft, &o->msg);
+	else if (o->is_draft)
+		tally_draft_discard(&o->draft);
+	else if (o->path && o->fd >= 0)
+		(void)close(o->fd);
 }
 
 /* Download the blob, resuming at the same revision after a lost connection. */
@@ -257,16 +236,17 @@ static int blob_stream(
 /* Close the output of a download that ended with err, and report the result. */
 static int get_finish(struct cli *c, struct blob_out *o, int err)
 {
-	err = out_close(o, err);
-	if (!err)
-		return CLI_DONE;
-	return cli_fail(c, o->sys && o->path ? o->path : c->args[0], err,
-	    o->sys ? strerror(o->sys) : c->response.error.text);
+	out_close(o, !err);
+	if (o->err)
+		return cli_fail(c, c->args[0], TALLY_EIO, o->msg.text);
+	return err ? cli_fail(c, c->args[0], err, c->response.error.text)
+		   : CLI_DONE;
 }
 
 int cli_blob_get(struct cli *c)
 {
-	struct blob_out o = {.path = c->n_args > 1 ? c->args[1] : NULL};
+	struct blob_out o = {
+	    .path = c->n_args > 1 ? c->args[1] : NULL, .fd = -1};
 	struct tally_request request = {
 	    .raw = true, .deadline_ms = blob_deadline_ms(c)};
 
@@ -278,7 +258,8 @@ int cli_blob_get(struct cli *c)
 
 int cli_backup_download(struct cli *c)
 {
-	struct blob_out o = {.path = c->n_args > 1 ? c->args[1] : NULL};
+	struct blob_out o = {
+	    .path = c->n_args > 1 ? c->args[1] : NULL, .fd = -1};
 	struct tally_request request = {.deadline_ms = blob_deadline_ms(c)};
 	int err;
 

@@ -22,8 +22,7 @@ struct export_job {
 	struct cli *cli;
 	const char *path;
 	char *prefix;
-	char *part; /* temporary name of an archive file */
-	int fd;     /* of that file, or -1 */
+	struct tally_draft file; /* the archive file, if file.fd is not -1 */
 	bool is_directory;
 	bool has_failed; /* further output is discarded */
 	struct archive *archive;
@@ -41,10 +40,11 @@ static la_ssize_t on_write(
     struct archive *a, void *arg, const void *data, size_t len)
 {
 	const struct export_job *x = arg;
-	int err = x->has_failed
-		      ? 0
-		      : tally_file_write(x->fd < 0 ? STDOUT_FILENO : x->fd,
-			    tally_bytes(data, len));
+	int err =
+	    x->has_failed
+		? 0
+		: tally_file_write(x->file.fd < 0 ? STDOUT_FILENO : x->file.fd,
+		      tally_bytes(data, len));
 
 	if (err)
 		archive_set_error(a, tally_err_errno(err), "cannot be written");
@@ -172,18 +172,18 @@ static int open_output(struct export_job *x)
 	const bool is_gzip =
 	    ends_with(x->path, ".tar.gz") || ends_with(x->path, ".tgz");
 	const bool is_zstd = ends_with(x->path, ".tar.zst");
+	struct tally_errmsg msg;
+	int err;
 
 	if (!is_stdout && !is_gzip && !is_zstd && !ends_with(x->path, ".tar"))
 		return open_directory(x);
 	if (is_stdout && isatty(STDOUT_FILENO))
 		return cli_misuse(
 		    x->cli, "-", "refusing to write an archive to a terminal");
-	if (!is_stdout) {
-		x->part = tally_format("%s.XXXXXX", x->path);
-		x->fd = mkostemp(x->part, O_CLOEXEC);
-		if (x->fd < 0)
-			return fail_system(x);
-	}
+	err =
+	    is_stdout ? 0 : tally_draft_open(NULL, x->path, 0, &x->file, &msg);
+	if (err)
+		return cli_fail(x->cli, NULL, err, msg.text);
 	/* The names in a pax header are UTF-8. */
 	(void)setlocale(LC_CTYPE, "C.UTF-8");
 	x->archive = archive_write_new();
@@ -202,6 +202,9 @@ static int open_output(struct export_job *x)
 /* Complete the output. After a failure, an archive file is removed. */
 static int close_output(struct export_job *x, int status)
 {
+	struct tally_errmsg msg;
+	int err;
+
 	if (!status && (archive_write_finish_entry(x->archive) != ARCHIVE_OK ||
 			   archive_write_close(x->archive) != ARCHIVE_OK))
 		status = fail_archive(x, tally_bytes(NULL, 0));
@@ -212,13 +215,11 @@ static int close_output(struct export_job *x, int status)
 	 */
 	x->has_failed = status != CLI_DONE;
 	(void)archive_write_free(x->archive);
-	if (x->fd < 0)
+	if (x->file.fd < 0)
 		return status;
-	if (!status && (fsync(x->fd) || rename(x->part, x->path)))
-		status = fail_system(x);
-	if (status)
-		(void)unlink(x->part);
-	(void)close(x->fd);
+	if (!status && (err = tally_draft_commit(&x->file, &msg)))
+		status = cli_fail(x->cli, NULL, err, msg.text);
+	tally_draft_discard(&x->file);
 	return status;
 }
 
@@ -250,7 +251,7 @@ int cli_export(struct cli *c)
 	struct export_job x = {.cli = c,
 	    .path = c->args[0],
 	    .prefix = bulk_directory(c),
-	    .fd = -1};
+	    .file.fd = -1};
 	int status;
 
 	if (!x.prefix)
@@ -266,7 +267,6 @@ int cli_export(struct cli *c)
 		    "there are no entries below this directory");
 	status = close_output(&x, status);
 	archive_entry_free(x.entry);
-	free(x.part);
 	free(x.prefix);
 	return status;
 }
