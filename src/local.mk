@@ -293,6 +293,7 @@ libcli_a_SOURCES = \
 	src/cli/debug.c \
 	src/cli/dir.c \
 	src/cli/dir.h \
+	src/cli/dir_root.c \
 	src/cli/doctor.c \
 	src/cli/dump.c \
 	src/cli/dump_reader.c \

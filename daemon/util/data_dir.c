@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,6 +15,7 @@
 
 #include "backup/restore.h"
 #include "base/clock.h"
+#include "base/file.h"
 #include "base/mem.h"
 #include "daemon/util/data_dir.h"
 
@@ -35,23 +37,19 @@ char *data_dir_path(const char *dir, const char *name)
 static int data_dir_mkdir(
     const char *path, mode_t mode, struct tally_errmsg *msg)
 {
-	char *p = tally_strdup(path);
-	int err = 0;
+	char *copy = tally_strdup(path);
+	const char *parent = dirname(copy);
+	int err = access(parent, F_OK) == 0
+		      ? 0
+		      : tally_dir_make(NULL, parent, 0755, msg);
 
-	for (char *s = p + 1; *s && !err; s++) {
-		if (*s != '/')
-			continue;
-		*s = '\0';
-		if (mkdir(p, 0755) < 0 && errno != EEXIST)
-			err = errno;
-		*s = '/';
-	}
-	if (!err && mkdir(p, mode) < 0 && errno != EEXIST)
-		err = errno;
-	free(p);
-	return err ? tally_fail(msg, tally_err_from_errno(err),
-			 "cannot create %s: %s", path, strerror(err))
-		   : 0;
+	free(copy);
+	if (!err)
+		err = tally_dir_make(NULL, path, mode, msg);
+	return err == TALLY_ENOTDIR
+		   ? tally_fail(msg, err, "cannot create %s: %s", path,
+			 strerror(ENOTDIR))
+		   : err;
 }
 
 /* Create only the last component, so that a mistyped path is reported. */
@@ -82,7 +80,7 @@ static int data_dir_lock(const char *dir, int *out_fd, struct tally_errmsg *msg)
 	char *lock = data_dir_path(dir, "LOCK");
 	int sys = 0;
 
-	*out_fd = open(lock, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+	*out_fd = open(lock, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
 	if (*out_fd < 0)
 		sys = errno;
 	while (!sys && flock(*out_fd, LOCK_EX | LOCK_NB) < 0) {

@@ -55,6 +55,8 @@ int cli_audit_verify(struct cli *c)
 	if (!d.path)
 		return cli_misuse(
 		    c, "audit verify", "--data-dir DIR is required");
+	if (dir_check_links(d.path, &msg))
+		return cli_fail(c, NULL, TALLY_EPERM, msg.text);
 	dir_read_id(&d);
 	for (int i = 0; err && i < VERIFY_ATTEMPTS; i++)
 		err = verify(c, &d, &anchor, &report, &msg);

@@ -4,7 +4,6 @@
 
 #include "cli/dir.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -12,7 +11,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/file.h"
@@ -33,66 +31,24 @@ bool dir_has(const struct cli_dir *d, const char *name)
 	return access(path, F_OK) == 0;
 }
 
-/* Recursively transfer root's files to owner. Symbolic links are not followed
- * and hard-linked files are skipped, because the owner could point either at a
- * file outside the directory. */
-static void dir_give(int fd, const struct stat *owner)
-{
-	DIR *dir = fdopendir(fd);
-	const struct dirent *e;
-	struct stat st;
-
-	if (!dir) {
-		(void)close(fd);
-		return;
-	}
-	while ((e = readdir(dir))) {
-		int at = dirfd(dir);
-
-		if (strcmp(e->d_name, ".") == 0 ||
-		    strcmp(e->d_name, "..") == 0 ||
-		    fstatat(at, e->d_name, &st, AT_SYMLINK_NOFOLLOW))
-			continue;
-		if (st.st_uid == 0 && (S_ISDIR(st.st_mode) || st.st_nlink == 1))
-			(void)!fchownat(at, e->d_name, owner->st_uid,
-			    owner->st_gid, AT_SYMLINK_NOFOLLOW);
-		fd = S_ISDIR(st.st_mode)
-			 ? openat(at, e->d_name,
-			       O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
-			 : -1;
-		if (fd >= 0)
-			dir_give(fd, owner);
-	}
-	(void)closedir(dir);
-}
-
-void dir_give_to_owner(const char *path)
-{
-	int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	struct stat owner;
-
-	if (fd >= 0 && geteuid() == 0 && fstat(fd, &owner) == 0 && owner.st_uid)
-		dir_give(fd, &owner);
-	else if (fd >= 0)
-		(void)close(fd);
-}
-
 int dir_lock(struct cli_dir *d, struct tally_errmsg *msg)
 {
-	char path[PATH_MAX], restored[PATH_MAX];
+	struct tally_dir top;
+	int err = tally_dir_open(NULL, d->path, &top, msg);
 
-	dir_path(d, "LOCK", path);
-	dir_path(d, DIR_STORE_FILE, restored);
-	d->lock_fd = open(path, O_RDWR | O_CLOEXEC);
-	if (d->lock_fd < 0 && errno == ENOENT && access(restored, F_OK) == 0)
-		return tally_fail(msg, TALLY_ENOTFOUND,
+	if (!err)
+		err = tally_file_open(&top, "LOCK", O_RDWR, &d->lock_fd, msg);
+	tally_dir_close(&top);
+	if (err == TALLY_ENOTFOUND && dir_has(d, DIR_STORE_FILE))
+		return tally_fail(msg, err,
 		    "%s was restored and has not been used yet: start tallyd "
 		    "there first",
 		    d->path);
-	if (d->lock_fd < 0)
-		return tally_fail(msg, tally_err_from_errno(errno),
-		    errno == ENOENT ? "%s: %s: not a data directory" : "%s: %s",
-		    path, strerror(errno));
+	if (err == TALLY_ENOTFOUND)
+		return tally_fail(msg, err, "%s/LOCK: %s: not a data directory",
+		    d->path, strerror(ENOENT));
+	if (err)
+		return err;
 	if (flock(d->lock_fd, LOCK_EX | LOCK_NB) == 0)
 		return 0;
 	return tally_fail(msg, TALLY_EBUSY,
@@ -101,22 +57,27 @@ int dir_lock(struct cli_dir *d, struct tally_errmsg *msg)
 	    d->path);
 }
 
+static int dir_load(const struct cli_dir *d, const char *name,
+    struct tally_buf *out, struct tally_errmsg *msg)
+{
+	struct tally_dir top;
+	int err = tally_dir_open(NULL, d->path, &top, msg);
+
+	if (!err)
+		err = tally_file_load(&top, name, out, msg);
+	tally_dir_close(&top);
+	return err;
+}
+
 char *dir_read_file(const struct cli_dir *d, const char *name)
 {
-	char *text = tally_alloc(DIR_FILE_MAX + 1);
-	char path[PATH_MAX];
-	size_t n;
-	FILE *f;
+	struct tally_buf b;
+	char *text = NULL;
 
-	dir_path(d, name, path);
-	f = fopen(path, "re");
-	if (!f) {
-		free(text);
-		return NULL;
-	}
-	n = fread(text, 1, DIR_FILE_MAX, f);
-	text[n] = '\0';
-	(void)fclose(f);
+	tally_buf_init(&b, DIR_FILE_MAX);
+	if (dir_load(d, name, &b, NULL) == 0)
+		text = tally_memdup(b.len ? (const char *)b.p : "", b.len);
+	tally_buf_fini(&b);
 	return text;
 }
 
@@ -140,7 +101,7 @@ void dir_read_id(struct cli_dir *d)
 
 	dir_path(d, "node.json", path);
 	tally_buf_init(&text, DIR_FILE_MAX);
-	check->err = tally_file_get(path, &text, &check->msg);
+	check->err = dir_load(d, "node.json", &text, &check->msg);
 	json = cJSON_ParseWithLength((const char *)text.p, text.len);
 	id = cJSON_GetStringValue(
 	    cJSON_GetObjectItemCaseSensitive(json, "node_id"));
@@ -240,7 +201,9 @@ int dir_open(
 	int err;
 
 	*d = (struct cli_dir){.path = path, .lock_fd = -1};
-	err = dir_lock(d, msg);
+	err = dir_check_links(path, msg);
+	if (!err)
+		err = dir_lock(d, msg);
 	if (err == TALLY_EBUSY)
 		err = TALLY_EPERM; /* not worth retrying */
 	if (!err)

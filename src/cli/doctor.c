@@ -233,6 +233,10 @@ static void doctor_dir(struct doctor *x)
 	struct tally_errmsg msg = {""};
 	int err;
 
+	if (dir_check_links(x->d.path, &msg)) {
+		doctor_report(x, DOCTOR_FAIL, "%s", msg.text);
+		return;
+	}
 	if (doctor_is_restored(&x->d)) {
 		doctor_restored(x);
 		return;

@@ -16,20 +16,21 @@
 
 #include "cli/dir.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/clock.h"
 #include "base/dir_owner.h"
 #include "base/file.h"
 #include "base/mem.h"
 
-enum { RECOVER_MEMBERS_MAX = RAFTDIR_MEMBERS_MAX };
+enum {
+	RECOVER_MEMBERS_MAX = RAFTDIR_MEMBERS_MAX,
+	RECOVER_REPORT_MAX = 1 << 20
+};
 
 /* The last known log position of another member. */
 struct recover_other {
@@ -103,18 +104,17 @@ static void recover_read_peers(struct recover *r)
 static int recover_read_report(
     struct recover *r, const char *path, struct tally_errmsg *msg)
 {
-	struct cli_dir at = {.path = "."};
-	char *text = NULL;
+	struct tally_buf text;
 	char hex[CLI_DIR_HEX_LEN];
 	struct recover_other *o = NULL;
 	const char *cluster;
 	cJSON *json;
 	int err = 0;
 
-	if (*path == '/')
-		at.path = "";
-	text = dir_read_file(&at, path);
-	json = text ? cJSON_Parse(text) : NULL;
+	tally_buf_init(&text, RECOVER_REPORT_MAX);
+	json = tally_file_get(path, &text, NULL)
+		   ? NULL
+		   : cJSON_ParseWithLength((const char *)text.p, text.len);
 	cluster = cJSON_GetStringValue(
 	    cJSON_GetObjectItemCaseSensitive(json, "cluster_id"));
 	dir_hex(r->old_id, hex);
@@ -135,7 +135,7 @@ static int recover_read_report(
 		o->last_index = recover_u64(json, "last_index");
 	}
 	cJSON_Delete(json);
-	free(text);
+	tally_buf_fini(&text);
 	return err;
 }
 
@@ -286,12 +286,8 @@ static int recover_remove(
 	int err;
 
 	dir_path(&r->d, name, path);
-	err = unlink(path) < 0 && errno != ENOENT
-		  ? tally_err_from_errno(errno)
-		  : tally_file_sync_dir(r->d.path);
-	return err ? tally_fail(msg, err, "cannot remove %s: %s", path,
-			 tally_err_text(err))
-		   : 0;
+	err = tally_file_unlink(NULL, path, msg);
+	return err ? err : tally_dir_sync(NULL, r->d.path, msg);
 }
 
 static int recover_log(struct recover *r, struct tally_errmsg *msg)
@@ -421,6 +417,7 @@ static int recover_run(struct recover *r, struct tally_errmsg *msg)
 		    "this node is already the only member: start tallyd here");
 	if (err || !r->c->given[CLI_YES])
 		return err;
+	dir_act_as_owner(r->d.path);
 	err = recover_do(r, msg);
 	dir_give_to_owner(r->d.path);
 	if (!err)

@@ -324,6 +324,7 @@ static int restore_offline(struct restore *r, const char *from)
 		err = read_source(r, from, &result, NULL);
 	if (err)
 		return err;
+	dir_act_as_owner(r->dir);
 	if (record_restore(r, &result))
 		(void)fprintf(stderr,
 		    "tally: warning: the restore is not audited: %s\n",

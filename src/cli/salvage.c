@@ -30,11 +30,21 @@ enum { SALVAGE_PRINT_MAX = 100, SALVAGE_DIR_NAME_MAX = 48 };
 
 struct run {
 	const struct cli_dir *dir;
+	struct tally_dir top;            /* the data directory */
 	char name[SALVAGE_DIR_NAME_MAX]; /* of the working directory */
 	char work[PATH_MAX];
 	struct salvage *salvage;
 	bool is_log_only; /* nothing proves that the log began with no data */
 };
+
+/* Return the name of a file in the working directory, relative to r->top. */
+static struct tally_path run_name(const struct run *r, const char *name)
+{
+	struct tally_path path;
+
+	(void)snprintf(path.s, sizeof(path.s), "%s/%s", r->name, name);
+	return path;
+}
 
 /* --- the log */
 
@@ -245,28 +255,29 @@ static int run_save_report(const struct run *r, struct tally_errmsg *msg)
 	if (out)
 		(void)run_print(r, out, UINT64_MAX);
 	if (out && fclose(out) == 0)
-		err = tally_file_put(r->work, "report", tally_bytes(text, len));
+		err = tally_file_store(&r->top, run_name(r, "report").s,
+		    tally_bytes(text, len), 0, msg);
 	free(text);
 	return err;
 }
 
 /* --- exchanging the files */
 
-/* Move from_dir/from to to_dir/to, if it exists. */
-static int move(const char *from_dir, const char *from, const char *to_dir,
-    const char *to, struct tally_errmsg *msg)
+/* Rename from, if it exists, into or out of the working directory. */
+static int move(const struct run *r, const char *from, const char *to,
+    struct tally_errmsg *msg)
 {
-	struct tally_path source, target;
-	int err = tally_file_join(from_dir, from, &source, msg);
+	int err;
 
+	if (faccessat(r->top.fd, from, F_OK, 0) < 0 && errno == ENOENT)
+		return 0;
+	err = tally_file_rename(&r->top, from, to, msg);
 	if (!err)
-		err = tally_file_join(to_dir, to, &target, msg);
-	if (err || (access(source.s, F_OK) < 0 && errno == ENOENT))
-		return err;
-	err = tally_file_rename(NULL, source.s, target.s, msg);
-	if (!err)
-		err = tally_dir_sync(NULL, to_dir, msg);
-	return err ? err : tally_dir_sync(NULL, from_dir, msg);
+		err = tally_dir_sync(
+		    &r->top, strchr(to, '/') ? r->name : ".", msg);
+	return err ? err
+		   : tally_dir_sync(
+			 &r->top, strchr(to, '/') ? "." : r->name, msg);
 }
 
 static int run_exchange(const struct run *r, struct tally_errmsg *msg)
@@ -274,16 +285,17 @@ static int run_exchange(const struct run *r, struct tally_errmsg *msg)
 	static const char *const old[] = {"state", "raft", RAFTDIR_MARK_FILE,
 	    DIR_INVALID, "peers", "joining", "node.json", DIR_NEXT_ID, NULL};
 	const char *dir = r->dir->path;
-	struct tally_path result;
-	int err = tally_file_join(r->work, SALVAGE_RESULT, &result, msg);
-	bool is_pending = !err && access(result.s, F_OK) == 0;
+	const struct tally_path result = run_name(r, SALVAGE_RESULT);
+	const bool is_pending = dir_has(r->dir, result.s);
+	int err = 0;
 
 	for (const char *const *name = old; is_pending && !err && *name; name++)
-		err = move(dir, *name, r->work, *name, msg);
+		err = move(r, *name, run_name(r, *name).s, msg);
 	if (!err)
-		err = move(r->work, SALVAGE_RESULT, dir, "state", msg);
+		err = move(r, result.s, "state", msg);
 	if (!err)
-		err = move(dir, DIR_RECOVERING, r->work, DIR_RECOVERING, msg);
+		err =
+		    move(r, DIR_RECOVERING, run_name(r, DIR_RECOVERING).s, msg);
 	dir_give_to_owner(dir);
 	if (err)
 		return err;
@@ -332,38 +344,51 @@ static int run_check_force(
 			: 0;
 }
 
-int salvage_run(
-    const struct cli *c, const struct cli_dir *d, struct tally_errmsg *msg)
+static int run_new(const struct cli *c, struct run *r, struct tally_errmsg *msg)
 {
-	struct run r = {.dir = d};
+	const struct cli_dir *d = r->dir;
 	bool is_confirmed = c->given[CLI_YES], has_loss;
 	time_t now = time(NULL);
 	struct tm tm;
 	int err;
 
-	if (salvage_is_interrupted(d))
-		return is_confirmed ? run_resume(&r, msg) : 0;
 	(void)printf("%s\n", d->defect.text);
 	do { /* an earlier run may have started in the same second */
-		(void)strftime(r.name, sizeof(r.name),
+		(void)strftime(r->name, sizeof(r->name),
 		    SALVAGE_PREFIX "%Y%m%dT%H%M%SZ", gmtime_r(&now, &tm));
-		dir_path(d, r.name, r.work);
+		dir_path(d, r->name, r->work);
 		now++;
-	} while (access(r.work, F_OK) == 0);
-	err = tally_dir_create(NULL, r.work, msg);
+	} while (access(r->work, F_OK) == 0);
+	err = tally_dir_create(&r->top, r->name, msg);
 	if (err)
 		return err;
-	err = run_build(&r, msg);
-	has_loss = !err && run_print(&r, stdout, SALVAGE_PRINT_MAX);
+	err = run_build(r, msg);
+	has_loss = !err && run_print(r, stdout, SALVAGE_PRINT_MAX);
 	if (!err && is_confirmed && !c->given[CLI_FORCE])
-		err = run_check_force(&r, has_loss, msg);
+		err = run_check_force(r, has_loss, msg);
 	if (!err && is_confirmed)
-		err = run_save_report(&r, msg);
-	salvage_free(r.salvage);
+		err = run_save_report(r, msg);
+	salvage_free(r->salvage);
 	if (err || !is_confirmed) {
-		(void)tally_file_remove_tree(NULL, r.work, NULL);
+		(void)tally_file_remove_tree(&r->top, r->name, NULL);
 		return err;
 	}
-	err = dir_write_file(d, DIR_RECOVERING, r.name, msg);
-	return err ? err : run_exchange(&r, msg);
+	err = dir_write_file(d, DIR_RECOVERING, r->name, msg);
+	return err ? err : run_exchange(r, msg);
+}
+
+int salvage_run(
+    const struct cli *c, const struct cli_dir *d, struct tally_errmsg *msg)
+{
+	struct run r = {.dir = d};
+	int err;
+
+	dir_act_as_owner(d->path);
+	err = tally_dir_open(NULL, d->path, &r.top, msg);
+	if (!err && !salvage_is_interrupted(d))
+		err = run_new(c, &r, msg);
+	else if (!err && c->given[CLI_YES])
+		err = run_resume(&r, msg);
+	tally_dir_close(&r.top);
+	return err;
 }

@@ -13,6 +13,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/file.h"
 #include "base/mem.h"
 
 /* --- callbacks that libraft requires but recovery does not use */
@@ -126,12 +127,14 @@ static int patch_file(int dirfd, const char *name, size_t at,
 		return err;
 	memcpy(data + at, to, len);
 	/* libraft removes leftover "tmp-" files. */
+	(void)unlinkat(dirfd, "tmp-recover", 0);
 	fd = openat(dirfd, "tmp-recover",
-	    O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+	    O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	if (fd < 0)
 		return tally_err_from_errno(errno);
-	if (write(fd, data, (size_t)f.len) != (ssize_t)f.len || fsync(fd) < 0)
-		err = tally_err_from_errno(errno ? errno : EIO);
+	if (tally_file_write(fd, tally_bytes(data, (size_t)f.len)) ||
+	    fsync(fd) < 0)
+		err = tally_err_from_errno(errno);
 	(void)close(fd);
 	if (!err && renameat(dirfd, "tmp-recover", dirfd, name) < 0)
 		err = tally_err_from_errno(errno);

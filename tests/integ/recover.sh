@@ -126,6 +126,40 @@ for bad in "$work/other" "$dir/node.json"; do
 	fi
 done
 
+# Root does not follow links that the owner of the directory has planted.
+check_links() {
+	theirs=$work/theirs
+	mkdir -m 700 "$work/private"
+	echo private >"$work/private/file"
+	cp -a "$dir" "$theirs"
+	echo 101112131415161718191a1b1c1d1e1f >"$theirs/RECOVERING"
+	chown -R nobody "$theirs"
+	for name in RECOVERED LOCK state/lock.mdb raft/tmp-recover raft; do
+		[ ! -e "$theirs/$name" ] || mv "$theirs/$name" "$work/aside"
+		ln -s "$work/private/file" "$theirs/$name"
+		for cmd in "recover --yes --force" doctor log-info "audit verify"; do
+			# shellcheck disable=SC2086 # words
+			if tally $cmd -D "$theirs" >"$work/out" 2>&1; then
+				fail "$cmd accepted a link as $name"
+			fi
+			has "theirs/$name is a symbolic link" "$work/out"
+		done
+		rm "$theirs/$name"
+		[ ! -e "$work/aside" ] || mv "$work/aside" "$theirs/$name"
+	done
+	# Whether or not the owner can reach the directory.
+	for mode in 700 711; do
+		chmod "$mode" "$work"
+		echo "${mode}112131415161718191a1b1c1d1e1f" >"$theirs/RECOVERING"
+		ln -s "$work/private/file" "$theirs/RECOVERED.tmp"
+		tally recover -D "$theirs" --yes >"$work/out"
+		has "to_cluster\":\"$mode" "$theirs/RECOVERED"
+		[ -z "$(find "$theirs" -user root)" ] || fail "root's files remain"
+	done
+	[ "$(cat "$work/private/file")" = private ] || fail "a link was followed"
+}
+[ "$(id -u)" -ne 0 ] || check_links
+
 # A byte of the log has changed.
 for f in "$dir"/raft/0*; do
 	[ -e "$f" ] && segment=$f
