@@ -180,6 +180,9 @@ libcore_a_SOURCES = \
 	src/offline/raftdir_segment.c \
 	src/object/backend.h \
 	src/object/bucket.c \
+	src/object/credential_sources.c \
+	src/object/credentials.c \
+	src/object/credentials.h \
 	src/object/directory.c \
 	src/object/object_store.c \
 	src/object/object_store.h \

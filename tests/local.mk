@@ -141,6 +141,7 @@ EXTRA_DIST += \
 	tests/integ/own_writes.py \
 	tests/integ/paths.py \
 	tests/integ/proxy.py \
+	tests/lib/s3_proxy.py \
 	tests/integ/rolling_lib.sh \
 	tests/integ/routes.py \
 	tests/integ/salvage.py \

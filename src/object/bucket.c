@@ -58,9 +58,9 @@ static int bucket_put(struct object_store *s, const char *name,
 	int err = s3_send(client_of(s), &r, msg);
 
 	if (err == TALLY_ENOTSUP && exclusive)
-		tally_fail_prefix(
-		    msg, "the server does not support conditional writes "
-			 "(If-None-Match); upgrade it or use another location");
+		tally_fail_prefix(msg,
+		    "the server does not support conditional writes "
+		    "(If-None-Match); upgrade it or use another location");
 	return err;
 }
 
@@ -193,7 +193,38 @@ static int bucket_stat(struct object_store *s, const char *name,
 	struct s3_request r = {.method = "HEAD", .name = name};
 	int err = s3_send(client_of(s), &r, msg);
 
+	if (!err && r.content_length == S3_UNKNOWN)
+		return tally_fail(msg, TALLY_EIO,
+		    "the S3 server reported no size for %s", name);
 	*out_size = r.content_length;
+	return err;
+}
+
+/* Check that the `received` bytes of r are all those that were requested. */
+static int check_extent(struct object_store *s, const struct s3_request *r,
+    uint64_t offset, size_t len, size_t received, struct tally_errmsg *msg)
+{
+	const char *slash = strchr(r->content_range, '/');
+	const bool has_start = !strncmp(r->content_range, "bytes ", 6);
+	uint64_t size = S3_UNKNOWN;
+	int err = 0;
+
+	if (received > len || (r->status != 206 && offset > 0) ||
+	    (has_start && strtoull(r->content_range + 6, NULL, 10) != offset))
+		return tally_fail(msg, TALLY_EIO,
+		    "the S3 server ignored a range request for %s", r->name);
+	if (received == len)
+		return 0;
+	if (!slash || !s3_parse_size(slash + 1, &size)) {
+		if (r->is_delimited)
+			return 0;
+		err = bucket_stat(s, r->name, &size, msg);
+	}
+	if (!err && offset + received != size)
+		err = tally_fail(msg, TALLY_EIO,
+		    "the S3 server's response for %s is truncated at byte "
+		    "%" PRIu64 " of %" PRIu64,
+		    r->name, offset + received, size);
 	return err;
 }
 
@@ -202,6 +233,7 @@ static int bucket_read(struct object_store *s, const char *name,
     struct tally_errmsg *msg)
 {
 	struct s3_request r = {.method = "GET", .name = name, .response = out};
+	const size_t initial_len = out->len;
 	char range[64];
 	int err;
 
@@ -212,10 +244,12 @@ static int bucket_read(struct object_store *s, const char *name,
 		r.header = range;
 	}
 	err = s3_send(client_of(s), &r, msg);
-	if (!err && r.status != 206 && (offset > 0 || r.content_length > len))
-		return tally_fail(msg, TALLY_EIO,
-		    "the S3 server ignored a range request for %s", name);
-	return err == TALLY_ERANGE ? 0 : err;
+	if (!err)
+		err = check_extent(
+		    s, &r, offset, len, out->len - initial_len, msg);
+	if (err)
+		out->len = initial_len;
+	return err == TALLY_ERANGE && r.header ? 0 : err;
 }
 
 static int bucket_remove(
@@ -307,7 +341,7 @@ static int list_page(struct s3_client *c, struct page *p)
 		err = faulty_listing(
 		    p, "is truncated but has no continuation token");
 	tally_buf_fini(&response);
-	return err == TALLY_ENOTFOUND ? TALLY_EIO : err;
+	return err;
 }
 
 static int bucket_list(

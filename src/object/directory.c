@@ -25,14 +25,11 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "base/file.h"
 #include "base/mem.h"
 #include "object/staging.h"
-
-#define DIRECTORY (O_RDONLY | O_DIRECTORY | O_CLOEXEC)
 
 enum { RENAME_ATTEMPTS = 100, READ_BYTES = 64 << 10, NUMBER_LEN = 24 };
 
@@ -75,57 +72,22 @@ static int fail(const struct directory *d, const char *verb, const char *name,
 	    verb, d->root, name, strerror(sys));
 }
 
-static void close_quietly(int fd)
-{
-	int saved = errno;
-
-	if (fd >= 0)
-		close(fd);
-	errno = saved;
-}
-
 /* --- paths */
 
-/* Durably create path and its missing ancestors. */
-static int make_root(const char *path, struct tally_errmsg *msg)
+static int open_root(const struct directory *d, bool for_writing,
+    struct tally_dir *out, struct tally_errmsg *msg)
 {
-	char *copy = tally_format("%s/", path);
-	int err = 0;
+	int err = tally_dir_open(NULL, d->root, out, msg);
 
-	for (char *p = copy; !err && (p = strchr(p + 1, '/')); *p = '/') {
-		*p = '\0';
-		if (mkdir(copy, 0700) == 0) {
-			char *parent = tally_format("%s/..", copy);
-
-			err = tally_file_sync_dir(parent);
-			if (err)
-				tally_fail(msg, err, "cannot sync %s: %s",
-				    parent, tally_err_text(err));
-			free(parent);
-		} else if (errno != EEXIST) {
-			err = tally_fail_errno(msg, "create directory", copy);
-		}
+	if (err == TALLY_ENOTFOUND && for_writing && !d->root_must_exist) {
+		err = tally_dir_make(NULL, d->root, 0700, msg);
+		return err ? err : tally_dir_open(NULL, d->root, out, msg);
 	}
-	free(copy);
-	return err;
-}
-
-static int open_root(const struct directory *d, bool for_writing, int *out,
-    struct tally_errmsg *msg)
-{
-	*out = open(d->root, DIRECTORY);
-	if (*out < 0 && errno == ENOENT && for_writing && !d->root_must_exist) {
-		int err = make_root(d->root, msg);
-
-		if (err)
-			return err;
-		*out = open(d->root, DIRECTORY);
-	}
-	if (*out < 0 && errno == ENOENT)
-		return tally_fail(msg, TALLY_ENOTFOUND,
+	if (err == TALLY_ENOTFOUND)
+		tally_fail(msg, err,
 		    "directory %s is missing; check that its volume is mounted",
 		    d->root);
-	return *out < 0 ? tally_fail_errno(msg, "open", d->root) : 0;
+	return err;
 }
 
 static const char *base_name(const char *name)
@@ -135,46 +97,56 @@ static const char *base_name(const char *name)
 	return slash ? slash + 1 : name;
 }
 
-/* Open the directory that contains name. Returns -1 with errno set on failure.
- */
-static int open_parent(int root, const char *name, bool create)
+struct name {
+	char s[OBJECT_NAME_MAX + 2];
+};
+
+/* Return the name of the directory that contains name; "." for the root. */
+static struct name parent_name(const char *name)
 {
-	int fd = openat(root, ".", DIRECTORY);
-	const char *slash;
+	const size_t len = (size_t)(base_name(name) - name);
+	struct name parent = {"."};
 
-	for (; fd >= 0 && (slash = strchr(name, '/')); name = slash + 1) {
-		char *part = tally_memdup(name, (size_t)(slash - name));
-		int next = openat(fd, part, DIRECTORY | O_NOFOLLOW);
+	if (len > 0)
+		snprintf(parent.s, len, "%s", name);
+	return parent;
+}
 
-		if (next < 0 && errno == ENOENT && create &&
-		    (mkdirat(fd, part, 0700) == 0 || errno == EEXIST))
-			next = openat(fd, part, DIRECTORY | O_NOFOLLOW);
-		free(part);
-		close_quietly(fd);
-		fd = next;
-	}
-	return fd;
+/* Open the directory that contains name, creating it if necessary. Unlike
+ * tally_dir_make(), this leaves the syncs to the end of the batch. */
+static int make_parent(const struct tally_dir *root, const char *name,
+    struct tally_dir *out, struct tally_errmsg *msg)
+{
+	const struct name parent = parent_name(name);
+	int err = tally_dir_open(root, parent.s, out, msg);
+
+	if (err != TALLY_ENOTFOUND || !strchr(name, '/'))
+		return err;
+	err = make_parent(root, parent.s, out, msg);
+	if (!err)
+		err = tally_dir_create(out, base_name(parent.s), msg);
+	tally_dir_close(out);
+	return err && err != TALLY_EEXIST
+		   ? err
+		   : tally_dir_open(root, parent.s, out, msg);
 }
 
 /* Sync the directories above name, except for those that are also above
  * `synced`, which may be NULL. Their creator may not have done so yet. */
-static int sync_ancestors(int root, const char *name, const char *synced)
+static int sync_ancestors(const struct tally_dir *root, const char *name,
+    const char *synced, struct tally_errmsg *msg)
 {
-	char path[OBJECT_NAME_MAX + 1];
-	int rc = 0;
+	const struct name parent = parent_name(name);
+	int err;
 
-	for (size_t len = 0; !rc && name[len]; len++) {
-		int fd;
-
-		if ((len > 0 && name[len - 1] != '/') ||
-		    (synced && !strncmp(name, synced, len)))
-			continue;
-		snprintf(path, sizeof(path), "%.*s", (int)len, name);
-		fd = open_parent(root, path, false);
-		rc = fd >= 0 ? fsync(fd) : errno == ENOENT ? 0 : -1;
-		close_quietly(fd);
-	}
-	return rc;
+	if (synced && !strncmp(name, synced, (size_t)(base_name(name) - name)))
+		return 0;
+	err = tally_dir_sync(root, parent.s, msg);
+	if (err == TALLY_ENOTFOUND) /* The object has been deleted since. */
+		err = 0;
+	return err || !strchr(name, '/')
+		   ? err
+		   : sync_ancestors(root, parent.s, synced, msg);
 }
 
 /* --- batches */
@@ -189,36 +161,41 @@ static void batch_discard(struct batch *b)
 	*b = (struct batch){0};
 }
 
-/* Create the next file of b, which batch_end_file() adds to it. */
-static int batch_begin_file(struct directory *d, struct batch *b,
-    const char *name, int *out, struct tally_errmsg *msg)
+static int open_staged(const struct batch *b, size_t i, int flags, int *out,
+    struct tally_errmsg *msg)
 {
 	char number[NUMBER_LEN];
-	int root, err = open_root(d, true, &root, msg);
+
+	snprintf(number, sizeof(number), "%zu", i);
+	return tally_file_open(
+	    &b->staging.dir, number, O_WRONLY | flags, out, msg);
+}
+
+/* Create the next file of b, which batch_end_file() adds to it. */
+static int batch_begin_file(
+    struct directory *d, struct batch *b, int *out, struct tally_errmsg *msg)
+{
+	struct tally_dir root;
+	int err = open_root(d, true, &root, msg);
 
 	if (err)
 		return err;
 	if (!d->is_clean)
-		staging_clean(root);
+		staging_clean(&root);
 	d->is_clean = true;
-	b->is_open = b->is_open || staging_open(&b->staging, root) == 0;
-	close_quietly(root);
 	if (!b->is_open)
-		return fail(d, "create", name, msg);
-	snprintf(number, sizeof(number), "%zu", b->count);
-	*out = openat(b->staging.fd, number,
-	    O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
-	return *out < 0 ? fail(d, "create", name, msg) : 0;
+		err = staging_open(&b->staging, &root, msg);
+	b->is_open = !err;
+	tally_dir_close(&root);
+	return err ? err
+		   : open_staged(b, b->count, O_CREAT | O_TRUNC, out, msg);
 }
 
 static int write_file(const struct directory *d, int fd, const char *name,
     struct tally_bytes data, struct tally_errmsg *msg)
 {
-	struct statvfs fs;
-
-	/* Some file systems report no size at all. */
-	if (d->min_free_bytes && fstatvfs(fd, &fs) == 0 && fs.f_blocks > 0 &&
-	    (uint64_t)fs.f_bavail * fs.f_frsize < d->min_free_bytes + data.len)
+	if (d->min_free_bytes &&
+	    tally_file_free_bytes(d->root) < d->min_free_bytes + data.len)
 		return tally_fail(msg, TALLY_EFULL,
 		    "cannot write %s/%s: less than %" PRIu64
 		    " bytes would remain free on its volume",
@@ -244,7 +221,7 @@ static int batch_end_file(const struct directory *d, struct batch *b,
 static int batch_add(struct directory *d, struct batch *b, const char *name,
     struct tally_bytes data, struct tally_errmsg *msg)
 {
-	int fd = -1, err = batch_begin_file(d, b, name, &fd, msg);
+	int fd = -1, err = batch_begin_file(d, b, &fd, msg);
 
 	if (err)
 		return err;
@@ -257,37 +234,41 @@ static int batch_add(struct directory *d, struct batch *b, const char *name,
 
 /* Unlike syncfs(2), this reaches FUSE servers and does not wait for the data of
  * other programs. The first call commits the journal for all files. */
-static int sync_staged(const struct batch *b, size_t i)
+static int sync_staged(
+    const struct batch *b, size_t i, struct tally_errmsg *msg)
 {
-	char number[NUMBER_LEN];
-	int fd, rc;
+	int fd, err = open_staged(b, i, 0, &fd, msg);
 
-	snprintf(number, sizeof(number), "%zu", i);
-	fd = openat(b->staging.fd, number, O_WRONLY | O_NOFOLLOW | O_CLOEXEC);
-	rc = fd < 0 ? -1 : fsync(fd);
-	close_quietly(fd);
-	return rc;
+	if (err)
+		return err;
+	err = tally_file_sync(fd, b->staging.dir.path, msg);
+	close(fd);
+	return err;
 }
 
-static int rename_staged(
-    const struct batch *b, size_t i, int root, bool exclusive)
+static int rename_staged(const struct batch *b, size_t i,
+    const struct tally_dir *root, bool exclusive, struct tally_errmsg *msg)
 {
 	const char *to = base_name(b->names[i]);
+	const int dir = b->staging.dir.fd;
+	struct tally_dir parent;
 	char from[NUMBER_LEN];
-	int attempts = RENAME_ATTEMPTS, rc;
+	int err = make_parent(root, b->names[i], &parent, msg);
 
+	if (err)
+		return err;
 	snprintf(from, sizeof(from), "%zu", i);
-	do {
-		int parent = open_parent(root, b->names[i], true);
-
-		rc = parent < 0 ? -1
-				: renameat2(b->staging.fd, from, parent, to,
-				      exclusive ? RENAME_NOREPLACE : 0);
-		if (rc && errno == EINVAL && exclusive) /* as on NFS */
-			rc = linkat(b->staging.fd, from, parent, to, 0);
-		close_quietly(parent);
-	} while (rc && errno == ENOENT && --attempts > 0);
-	return rc;
+	/* NFS lacks RENAME_NOREPLACE, and some other file systems lack links.
+	 */
+	if (renameat2(
+		dir, from, parent.fd, to, exclusive ? RENAME_NOREPLACE : 0) &&
+	    (errno != EINVAL || !exclusive ||
+		linkat(dir, from, parent.fd, to, 0))) {
+		err = tally_fail_errno(msg, "create", b->names[i]);
+		tally_fail_prefix(msg, "%s", root->path);
+	}
+	tally_dir_close(&parent);
+	return err;
 }
 
 static int compare_names(const void *a, const void *b)
@@ -299,24 +280,30 @@ static int compare_names(const void *a, const void *b)
 static int batch_commit(const struct directory *d, struct batch *b,
     bool exclusive, struct tally_errmsg *msg)
 {
-	int root, err = open_root(d, false, &root, msg);
+	struct tally_dir root;
+	int err = open_root(d, false, &root, msg);
 
 	if (err)
 		return err;
 	for (size_t i = 0; !err && i < b->count; i++)
-		if (sync_staged(b, i))
-			err = fail(d, "sync", b->names[i], msg);
-	for (size_t i = 0; !err && i < b->count; i++)
-		if (rename_staged(b, i, root, exclusive))
-			err = fail(d, "create", b->names[i], msg);
+		err = sync_staged(b, i, msg);
+	for (size_t i = 0; !err && i < b->count; i++) {
+		int attempts = RENAME_ATTEMPTS;
+
+		do
+			err = rename_staged(b, i, &root, exclusive, msg);
+		while ((err == TALLY_ENOTFOUND || err == TALLY_ESTALE) &&
+		       --attempts > 0);
+	}
 	qsort(b->names, b->count, sizeof(*b->names), compare_names);
 	/* After TALLY_EEXIST, the caller may rely on the existing object. */
-	for (size_t i = 0; (!err || err == TALLY_EEXIST) && i < b->count; i++)
-		if (sync_ancestors(
-			root, b->names[i], i ? b->names[i - 1] : NULL))
-			err =
-			    fail(d, "sync the directory of", b->names[i], msg);
-	close(root);
+	for (size_t i = 0; (!err || err == TALLY_EEXIST) && i < b->count; i++) {
+		int sync_err = sync_ancestors(
+		    &root, b->names[i], i ? b->names[i - 1] : NULL, msg);
+
+		err = sync_err ? sync_err : err;
+	}
+	tally_dir_close(&root);
 	return err;
 }
 
@@ -356,7 +343,8 @@ static void writer_close(struct object_writer *base)
 {
 	struct file_writer *w = (struct file_writer *)base;
 
-	close_quietly(w->fd);
+	if (w->fd >= 0)
+		close(w->fd);
 	batch_discard(&w->batch);
 	free(w->name);
 	free(w);
@@ -369,7 +357,7 @@ static int writer_open(struct object_store *s, const char *name,
 	int err;
 
 	*w = (struct file_writer){{s}, .name = tally_strdup(name), .fd = -1};
-	err = batch_begin_file(directory_of(s), &w->batch, name, &w->fd, msg);
+	err = batch_begin_file(directory_of(s), &w->batch, &w->fd, msg);
 	if (err)
 		writer_close(&w->base);
 	else
@@ -396,77 +384,70 @@ static int writer_commit(struct object_writer *base, struct tally_errmsg *msg)
 }
 
 /* Remove the directories above name for as long as they are empty. */
-static void remove_empty_parents(int root, const char *name)
+static void remove_empty_parents(const struct tally_dir *root, const char *name)
 {
-	char *path = tally_strdup(name), *slash;
-	int rc = 0;
+	struct name path = parent_name(name);
+	struct tally_dir above;
+	bool is_removed = true;
 
-	while (!rc && (slash = strrchr(path, '/'))) {
-		int parent;
-
-		*slash = '\0';
-		parent = open_parent(root, path, false);
-		rc = parent < 0
-			 ? -1
-			 : unlinkat(parent, base_name(path), AT_REMOVEDIR);
-		close_quietly(parent);
+	for (; is_removed && strcmp(path.s, "."); path = parent_name(path.s)) {
+		is_removed =
+		    !tally_dir_open(
+			root, parent_name(path.s).s, &above, NULL) &&
+		    !unlinkat(above.fd, base_name(path.s), AT_REMOVEDIR);
+		tally_dir_close(&above);
 	}
-	free(path);
 }
 
 static int directory_remove(
     struct object_store *s, const char *name, struct tally_errmsg *msg)
 {
 	const struct directory *d = directory_of(s);
-	int parent, root, err = open_root(d, false, &root, msg);
+	struct tally_dir root;
+	int err = open_root(d, false, &root, msg);
 
 	if (err)
 		return err == TALLY_ENOTFOUND && !d->root_must_exist ? 0 : err;
-	parent = open_parent(root, name, false);
-	if (parent < 0 || unlinkat(parent, base_name(name), 0))
-		err = errno == ENOENT ? 0 : fail(d, "remove", name, msg);
-	else if (fsync(parent) && errno != ENOSPC && errno != EDQUOT &&
-		 errno != ESTALE)
-		err = fail(d, "sync the directory of", name, msg);
-	close_quietly(parent);
-	remove_empty_parents(root, name);
-	close(root);
+	err = tally_file_unlink(&root, name, msg);
+	if (!err) {
+		err = tally_dir_sync(&root, parent_name(name).s, msg);
+		/* A full disk must not prevent the deletions that free it. */
+		if (err == TALLY_ENOTFOUND || err == TALLY_EFULL)
+			err = 0;
+		remove_empty_parents(&root, name);
+	}
+	tally_dir_close(&root);
 	return err;
 }
 
 /* --- reading */
 
-/* Get the status of an object, and open it unless out_fd is NULL. */
-static int find_object(const struct directory *d, const char *name,
-    struct stat *st, int *out_fd, struct tally_errmsg *msg)
+static int open_object(const struct directory *d, const char *name, int flags,
+    int *out, struct tally_errmsg *msg)
 {
-	int parent, root, err = open_root(d, false, &root, msg);
+	struct tally_dir root;
+	int err = open_root(d, false, &root, msg);
 
-	if (err)
-		return err;
-	parent = open_parent(root, name, false);
-	if (parent < 0 ||
-	    fstatat(parent, base_name(name), st, AT_SYMLINK_NOFOLLOW))
-		err = fail(d, "open", name, msg);
-	else if (!S_ISREG(st->st_mode))
-		err = tally_fail(msg, TALLY_ENOTFOUND,
-		    "%s/%s is not a regular file", d->root, name);
-	else if (out_fd &&
-		 (*out_fd = openat(parent, base_name(name),
-		      O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)) < 0)
-		err = fail(d, "open", name, msg);
-	close_quietly(parent);
-	close(root);
-	return err;
+	if (!err)
+		err = tally_file_open(&root, name, flags, out, msg);
+	tally_dir_close(&root);
+	/* Only a regular file is an object. */
+	return err == TALLY_EINVAL ? TALLY_ENOTFOUND : err;
 }
 
 static int directory_stat(struct object_store *s, const char *name,
     uint64_t *out_size, struct tally_errmsg *msg)
 {
-	struct stat st = {0};
-	int err = find_object(directory_of(s), name, &st, NULL, msg);
+	struct stat st;
+	int fd = -1, err = open_object(directory_of(s), name, O_PATH, &fd, msg);
 
-	*out_size = (uint64_t)st.st_size;
+	if (err)
+		return err;
+	if (fstat(fd, &st))
+		err = fail(directory_of(s), "stat", name, msg);
+	else
+		*out_size = (uint64_t)st.st_size;
+	close(fd);
 	return err;
 }
 
@@ -476,8 +457,7 @@ static int directory_read(struct object_store *s, const char *name,
 {
 	const struct directory *d = directory_of(s);
 	uint8_t block[READ_BYTES];
-	struct stat st;
-	int fd = -1, err = find_object(d, name, &st, &fd, msg);
+	int fd = -1, err = open_object(d, name, O_RDONLY, &fd, msg);
 
 	if (err)
 		return err;
@@ -509,18 +489,23 @@ static bool may_match(const struct object_listing *l, const char *name)
 }
 
 /* List the directory `path`, which is empty or ends with a slash. */
-static int list_tree(const struct directory *d, int root, const char *path,
-    struct object_listing *l, struct tally_errmsg *msg)
+static int list_tree(const struct directory *d, const struct tally_dir *root,
+    const char *path, struct object_listing *l, struct tally_errmsg *msg)
 {
 	char name[OBJECT_NAME_MAX + 2];
-	int fd = open_parent(root, path, false), err = 0;
-	DIR *dir = fd < 0 ? NULL : fdopendir(fd);
+	int fd, err = tally_file_open(
+		    root, *path ? path : ".", O_RDONLY | O_DIRECTORY, &fd, msg);
 	struct dirent *e;
 	struct stat st;
+	DIR *dir;
 
+	if (err)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	dir = fdopendir(fd);
 	if (!dir) {
-		close_quietly(fd);
-		return errno == ENOENT ? 0 : fail(d, "list", path, msg);
+		err = fail(d, "list", path, msg);
+		close(fd);
+		return err;
 	}
 	while (!err && (errno = 0, e = readdir(dir))) {
 		if (e->d_name[0] == '.' || !strcmp(e->d_name, "lost+found") ||
@@ -546,13 +531,14 @@ static int directory_list(
     struct object_store *s, struct object_listing *l, struct tally_errmsg *msg)
 {
 	const struct directory *d = directory_of(s);
-	int root, err = open_root(d, false, &root, msg);
+	struct tally_dir root;
+	int err = open_root(d, false, &root, msg);
 
 	if (err)
 		return err == TALLY_ENOTFOUND && !d->root_must_exist ? 0 : err;
-	staging_clean(root);
-	err = list_tree(d, root, "", l, msg);
-	close(root);
+	staging_clean(&root);
+	err = list_tree(d, &root, "", l, msg);
+	tally_dir_close(&root);
 	return err;
 }
 

@@ -8,9 +8,10 @@
  * cheap and performs no I/O on the destination.
  *
  * Errors: TALLY_ENOTFOUND for a missing object, TALLY_ECONN if the server is
- * still unavailable after the last attempt, TALLY_EPERM if it rejects the
- * credentials, TALLY_EAGAIN while the circuit breaker (base/breaker.h) is
- * tripped, TALLY_EINTR on cancellation, and file system errors.
+ * still unavailable after the last attempt, TALLY_EPERM if there are no
+ * credentials or it rejects them, TALLY_EAGAIN while the circuit breaker
+ * (base/breaker.h) is tripped, TALLY_EINTR on cancellation, and file system
+ * errors.
  */
 #ifndef TALLY_OBJECT_OBJECT_STORE_H
 #define TALLY_OBJECT_OBJECT_STORE_H
@@ -28,15 +29,20 @@ struct object_store_opts {
 	/* Writes fail with TALLY_EFULL rather than leave less free space. */
 	uint64_t min_free_bytes;
 
-	/* For S3. NULL or "" selects the environment variable shown. The
-	 * variables AWS_SESSION_TOKEN and AWS_CA_BUNDLE also apply. */
+	/* For S3. NULL or "" selects the environment variable shown, and then
+	 * the other sources in "S3 servers and credentials" in
+	 * doc/OPERATIONS.md. */
 	const char *endpoint;   /* AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL */
 	const char *region;     /* AWS_REGION, AWS_DEFAULT_REGION */
 	const char *access_key; /* AWS_ACCESS_KEY_ID */
 	const char *secret_key; /* AWS_SECRET_ACCESS_KEY */
 	/* Attempts per request, with exponential backoff. 0 selects
-	 * AWS_MAX_ATTEMPTS, or 8 (about 10 s). */
+	 * AWS_MAX_ATTEMPTS, or 8 (about 10 s). A throttled request always gets
+	 * at least that many. */
 	unsigned attempts;
+	/* Seconds without progress after which an attempt fails, and counts as
+	 * four. 0 selects 30. */
+	unsigned stall_s;
 	/* Optional; polled at least once a second during a request. */
 	bool (*is_cancelled)(void *arg);
 	void *arg;
@@ -50,7 +56,7 @@ bool object_store_is_s3(const char *location);
 
 /* Open a directory path or s3://BUCKET[/PREFIX]. opts may be NULL; its strings
  * are copied. Directories are created on the first write, buckets never.
- * Returns TALLY_EINVAL for a malformed location or missing credentials. */
+ * Returns TALLY_EINVAL for a malformed location or setting. */
 int object_store_open(const char *location,
     const struct object_store_opts *opts, struct object_store **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -7,15 +7,18 @@
 #include "object/request.h"
 
 #include <inttypes.h>
+#include <openssl/evp.h>
 #include <poll.h>
 #include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/backoff.h"
 #include "base/breaker.h"
 #include "base/clock.h"
 #include "base/libcurl.h"
 #include "base/mem.h"
+#include "object/credentials.h"
 #include "object/xml.h"
 
 #define NAME_CHARS                                                             \
@@ -26,34 +29,36 @@ enum {
 	BACKOFF_FIRST_MS = 100,
 	BACKOFF_MAX_MS = 5000,
 	CONNECT_TIMEOUT_S = 5,
+	RETRY_AFTER_MAX_S = 60,
 	STALL_TIMEOUT_S = 30,
-	TEXT_MAX = 64 << 10, /* bytes of a URL, header or error document */
+	STALL_BYTES_PER_S = 1024, /* anything slower is no progress */
+	STALL_ATTEMPTS = 4,       /* that a stalled attempt counts as */
+	TEXT_MAX = 64 << 10,      /* bytes of a URL, header or error document */
 };
 
 struct s3_client {
 	CURL *curl;
 	char *bucket;
 	char *prefix;
-	char *base_url;     /* of the bucket, without a trailing slash */
-	char *token_header; /* or NULL */
-	unsigned attempts;
-	bool (*is_cancelled)(void *arg);
-	void *arg;
+	char *base_url; /* of the bucket, without a trailing slash */
+	char *region;
+	struct object_store_opts opts; /* of the strings, only region is set */
+	unsigned throttled_attempts;
+	struct s3_credentials keys;
+	bool has_fixed_keys;
 
-	/* The current attempt. */
+	/* The current request. */
 	struct s3_request *request;
+	char hash_header[128], checksum_header[128];
+	bool was_sent;
+	/* Its current attempt. */
 	struct tally_buf error_body;
 	char curl_error[CURL_ERROR_SIZE];
+	struct outcome {
+		bool is_throttled, is_stalled, has_bad_keys;
+		curl_off_t retry_after_s;
+	} outcome;
 };
-
-/* Return value, else the environment variable, else fallback. */
-static const char *setting(
-    const char *value, const char *variable, const char *fallback)
-{
-	if (!value || !value[0])
-		value = getenv(variable);
-	return value && value[0] ? value : fallback;
-}
 
 static int trimmed_length(const char *path)
 {
@@ -84,13 +89,10 @@ static int parse_url(
 	return 0;
 }
 
-static int set_endpoint(struct s3_client *c,
-    const struct object_store_opts *opts, struct tally_errmsg *msg)
+static int set_endpoint(
+    struct s3_client *c, const char *endpoint, struct tally_errmsg *msg)
 {
-	const char *endpoint = setting(opts->endpoint, "AWS_ENDPOINT_URL_S3",
-	    setting(NULL, "AWS_ENDPOINT_URL", NULL));
-	const char *region = setting(opts->region, "AWS_REGION",
-	    setting(NULL, "AWS_DEFAULT_REGION", "us-east-1"));
+	const char *region = c->region;
 	char *scope;
 
 	if (region[strspn(region, NAME_CHARS)])
@@ -116,52 +118,50 @@ static int set_endpoint(struct s3_client *c,
 	return 0;
 }
 
-static int set_credentials(struct s3_client *c,
-    const struct object_store_opts *opts, struct tally_errmsg *msg)
+static int set_server(struct s3_client *c, const struct object_store_opts *opts,
+    struct tally_errmsg *msg)
 {
-	const char *id = setting(opts->access_key, "AWS_ACCESS_KEY_ID", NULL);
-	const char *secret =
-	    setting(opts->secret_key, "AWS_SECRET_ACCESS_KEY", NULL);
-	const char *token = setting(NULL, "AWS_SESSION_TOKEN", NULL);
-	const char *bundle = setting(NULL, "AWS_CA_BUNDLE", NULL);
+	const char *bundle = s3_setting(NULL, "AWS_CA_BUNDLE", NULL);
+	/* Keys in the environment may be for another server than the profile's.
+	 */
+	const bool uses_profile = !c->has_fixed_keys || getenv("AWS_PROFILE");
+	char *region = uses_profile ? s3_profile_setting("region") : NULL;
+	char *endpoint =
+	    uses_profile ? s3_profile_setting("endpoint_url") : NULL;
+	int err;
 
-	if (!id || !secret)
-		return tally_fail(msg, TALLY_EINVAL,
-		    "no credentials for s3://%s; set AWS_ACCESS_KEY_ID and "
-		    "AWS_SECRET_ACCESS_KEY",
-		    c->bucket);
-	libcurl.easy_setopt(c->curl, CURLOPT_USERNAME, id);
-	libcurl.easy_setopt(c->curl, CURLOPT_PASSWORD, secret);
-	/* The token belongs to the credentials in the environment. */
-	if (token && id != opts->access_key)
-		c->token_header =
-		    tally_format("x-amz-security-token: %s", token);
+	c->opts.region = c->region =
+	    tally_strdup(s3_setting(opts->region, "AWS_REGION",
+		s3_setting(NULL, "AWS_DEFAULT_REGION",
+		    region ? region : "us-east-1")));
+	err = set_endpoint(c,
+	    s3_setting(opts->endpoint, "AWS_ENDPOINT_URL_S3",
+		s3_setting(NULL, "AWS_ENDPOINT_URL", endpoint)),
+	    msg);
 	if (bundle)
 		libcurl.easy_setopt(c->curl, CURLOPT_CAINFO, bundle);
-	return 0;
+	free(region);
+	free(endpoint);
+	return err;
 }
 
 static int set_attempts(
     struct s3_client *c, unsigned attempts, struct tally_errmsg *msg)
 {
-	const char *text = setting(NULL, "AWS_MAX_ATTEMPTS", NULL);
-	unsigned long n;
-	char *end;
+	const char *text = s3_setting(NULL, "AWS_MAX_ATTEMPTS", NULL);
+	uint64_t n = DEFAULT_ATTEMPTS;
 
-	c->attempts = attempts ? attempts : DEFAULT_ATTEMPTS;
-	if (attempts || !text)
-		return 0;
-	n = strtoul(text, &end, 10);
-	if (*end || n < 1 || n > 1000)
+	if (text && (!s3_parse_size(text, &n) || n < 1 || n > 1000))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "AWS_MAX_ATTEMPTS must be a number from 1 to 1000");
-	c->attempts = (unsigned)n;
+	c->opts.attempts = attempts ? attempts : (unsigned)n;
+	c->throttled_attempts = attempts > n ? attempts : (unsigned)n;
 	return 0;
 }
 
 static bool is_cancelled(const struct s3_client *c)
 {
-	return c->is_cancelled && c->is_cancelled(c->arg);
+	return c->opts.is_cancelled && c->opts.is_cancelled(c->opts.arg);
 }
 
 static int on_progress(void *arg, curl_off_t to_receive, curl_off_t received,
@@ -193,8 +193,7 @@ static void set_transfer_options(struct s3_client *c)
 	libcurl.easy_setopt(h, CURLOPT_USERAGENT, "tallyfs/" PACKAGE_VERSION);
 	libcurl.easy_setopt(h, CURLOPT_ERRORBUFFER, c->curl_error);
 	libcurl.easy_setopt(h, CURLOPT_CONNECTTIMEOUT, (long)CONNECT_TIMEOUT_S);
-	libcurl.easy_setopt(h, CURLOPT_LOW_SPEED_LIMIT, 1L);
-	libcurl.easy_setopt(h, CURLOPT_LOW_SPEED_TIME, (long)STALL_TIMEOUT_S);
+	libcurl.easy_setopt(h, CURLOPT_LOW_SPEED_TIME, (long)c->opts.stall_s);
 	libcurl.easy_setopt(h, CURLOPT_WRITEFUNCTION, on_body);
 	libcurl.easy_setopt(h, CURLOPT_WRITEDATA, c);
 	libcurl.easy_setopt(h, CURLOPT_XFERINFOFUNCTION, on_progress);
@@ -211,8 +210,9 @@ int s3_client_new(const char *url, const struct object_store_opts *opts,
 	if (err)
 		return err;
 	c = tally_new(struct s3_client);
-	c->is_cancelled = opts->is_cancelled;
-	c->arg = opts->arg;
+	c->opts.is_cancelled = opts->is_cancelled;
+	c->opts.arg = opts->arg;
+	c->opts.stall_s = opts->stall_s ? opts->stall_s : STALL_TIMEOUT_S;
 	tally_buf_init(&c->error_body, TEXT_MAX);
 	c->curl = libcurl.easy_init();
 	if (!c->curl)
@@ -221,9 +221,10 @@ int s3_client_new(const char *url, const struct object_store_opts *opts,
 	if (!err)
 		err = parse_url(c, url, msg);
 	if (!err)
-		err = set_endpoint(c, opts, msg);
+		err = s3_credentials_fixed(opts, &c->keys, msg);
+	c->has_fixed_keys = c->keys.id[0];
 	if (!err)
-		err = set_credentials(c, opts, msg);
+		err = set_server(c, opts, msg);
 	if (!err)
 		err = set_attempts(c, opts->attempts, msg);
 	if (err) {
@@ -242,7 +243,8 @@ void s3_client_free(struct s3_client *c)
 	free(c->bucket);
 	free(c->prefix);
 	free(c->base_url);
-	free(c->token_header);
+	free(c->region);
+	sodium_memzero(&c->keys, sizeof(c->keys));
 	free(c);
 }
 
@@ -252,7 +254,7 @@ const char *s3_client_prefix(const struct s3_client *c)
 }
 
 /* libcurl 7.88 signs the URL as written, so it must be in canonical form. */
-static void put_encoded(struct tally_buf *url, const char *text, bool is_path)
+void s3_put_encoded(struct tally_buf *url, const char *text, bool is_path)
 {
 	for (; *text; text++) {
 		if (strchr(NAME_CHARS "~", *text) || (is_path && *text == '/'))
@@ -271,14 +273,14 @@ static int set_url(struct s3_client *c, const struct s3_request *r)
 	tally_buf_init(&url, TEXT_MAX);
 	tally_buf_printf(&url, "%s/", c->base_url);
 	if (r->name) {
-		put_encoded(&url, c->prefix, true);
-		put_encoded(&url, r->name, true);
+		s3_put_encoded(&url, c->prefix, true);
+		s3_put_encoded(&url, r->name, true);
 	}
 	for (size_t i = 0; r->query[i][0]; i++) {
 		if (!r->query[i][1])
 			continue;
 		tally_buf_printf(&url, "%c%s=", separator, r->query[i][0]);
-		put_encoded(&url, r->query[i][1], false);
+		s3_put_encoded(&url, r->query[i][1], false);
 		separator = '&';
 	}
 	tally_buf_u8(&url, 0);
@@ -289,29 +291,59 @@ static int set_url(struct s3_client *c, const struct s3_request *r)
 	return err;
 }
 
-/* The payload hash is signed, so the server also detects a corrupted upload. */
-static int set_headers(
-    struct s3_client *c, const struct s3_request *r, struct curl_slist **list)
+/* The server verifies the signed hash. Object Lock also requires a checksum:
+ * Content-MD5, which all servers accept, unless OpenSSL's policy forbids it. */
+static int set_checksums(struct s3_client *c, struct tally_bytes body)
 {
-	uint8_t hash[crypto_hash_sha256_BYTES];
-	char hash_header[128] = "x-amz-content-sha256: ";
-	const char *lines[] = {hash_header,
-	    "Content-Type: application/octet-stream", c->token_header,
-	    r->header};
+	uint8_t sha[crypto_hash_sha256_BYTES], md5[16], base64[48];
+	char hex[2 * sizeof(sha) + 1];
+	bool has_md5;
 
-	crypto_hash_sha256(hash, r->body.p, r->body.len);
-	sodium_bin2hex(hash_header + strlen(hash_header), 2 * sizeof(hash) + 1,
-	    hash, sizeof(hash));
-	for (size_t i = 0; i < sizeof(lines) / sizeof(*lines); i++) {
-		struct curl_slist *longer =
-		    lines[i] ? libcurl.slist_append(*list, lines[i]) : *list;
-
-		if (!longer)
-			return TALLY_ENOMEM;
-		*list = longer;
-	}
-	libcurl.easy_setopt(c->curl, CURLOPT_HTTPHEADER, *list);
+	if (!EVP_Q_digest(NULL, "SHA256", NULL, body.p, body.len, sha, NULL))
+		return TALLY_ENOMEM;
+	snprintf(c->hash_header, sizeof(c->hash_header),
+	    "x-amz-content-sha256: %s",
+	    sodium_bin2hex(hex, sizeof(hex), sha, sizeof(sha)));
+	c->checksum_header[0] = '\0';
+	if (!body.len && strcmp(c->request->method, "PUT"))
+		return 0;
+	has_md5 =
+	    EVP_Q_digest(NULL, "MD5", "-fips", body.p, body.len, md5, NULL);
+	EVP_EncodeBlock(base64, has_md5 ? md5 : sha,
+	    has_md5 ? (int)sizeof(md5) : (int)sizeof(sha));
+	snprintf(c->checksum_header, sizeof(c->checksum_header), "%s: %s",
+	    has_md5 ? "Content-MD5" : "x-amz-checksum-sha256", (char *)base64);
 	return 0;
+}
+
+/* Sign the request with the current keys, and send it. */
+static CURLcode perform(struct s3_client *c)
+{
+	char *token = tally_format("x-amz-security-token: %s", c->keys.token);
+	const char *lines[] = {c->hash_header, c->checksum_header,
+	    "Content-Type: application/octet-stream",
+	    c->keys.token[0] ? token : "", c->request->header};
+	struct curl_slist *list = NULL, *longer;
+	CURLcode rc = CURLE_OK;
+
+	for (size_t i = 0; i < sizeof(lines) / sizeof(*lines); i++) {
+		if (!lines[i] || !lines[i][0])
+			continue;
+		longer = libcurl.slist_append(list, lines[i]);
+		if (longer)
+			list = longer;
+		else
+			rc = CURLE_OUT_OF_MEMORY;
+	}
+	libcurl.easy_setopt(c->curl, CURLOPT_HTTPHEADER, list);
+	libcurl.easy_setopt(c->curl, CURLOPT_USERNAME, c->keys.id);
+	libcurl.easy_setopt(c->curl, CURLOPT_PASSWORD, c->keys.secret);
+	c->curl_error[0] = '\0';
+	if (!rc)
+		rc = libcurl.easy_perform(c->curl);
+	libcurl.slist_free_all(list);
+	free(token);
+	return rc;
 }
 
 static void set_method(CURL *h, const struct s3_request *r)
@@ -326,6 +358,9 @@ static void set_method(CURL *h, const struct s3_request *r)
 	if (!strcmp(r->method, "HEAD"))
 		libcurl.easy_setopt(h, CURLOPT_NOBODY, 1L);
 	libcurl.easy_setopt(h, CURLOPT_CUSTOMREQUEST, r->method);
+	/* While it completes an upload, the server sends only a few spaces. */
+	libcurl.easy_setopt(h, CURLOPT_LOW_SPEED_LIMIT,
+	    strcmp(r->method, "POST") ? (long)STALL_BYTES_PER_S : 1L);
 }
 
 bool s3_parse_size(const char *text, uint64_t *out)
@@ -345,99 +380,177 @@ static const char *response_header(CURL *h, const char *name)
 	return header->value;
 }
 
-/* Translate an error response. TALLY_ECONN marks transient errors. */
-static int status_error(
-    long status, struct tally_bytes body, struct tally_errmsg *msg)
+static bool is_among(const char *code, const char *const *list)
 {
+	while (*list && strcmp(*list, code))
+		list++;
+	return *list != NULL;
+}
+
+/* Translate an error response. TALLY_ECONN marks transient errors. */
+static int classify(
+    const struct s3_request *r, const char *code, struct outcome *out)
+{
+	static const char *const throttled[] = {"SlowDown", "Throttling",
+	    "ThrottlingException", "RequestThrottled", "RequestLimitExceeded",
+	    "TooManyRequests", NULL};
+	static const char *const transient[] = {"RequestTimeout", "BadDigest",
+	    "IncompleteBody", "XAmzContentSHA256Mismatch", NULL};
+	static const char *const bad_keys[] = {
+	    "ExpiredToken", "InvalidToken", "TokenRefreshRequired", NULL};
+	const long status = r->status;
+
+	out->is_throttled =
+	    status == 429 || status == 503 || is_among(code, throttled);
+	if (out->is_throttled || is_among(code, transient))
+		return TALLY_ECONN;
+	/* The response to HEAD has no body that could say ExpiredToken. */
+	out->has_bad_keys = status == 401 || status == 403 ||
+			    is_among(code, bad_keys) ||
+			    (status == 400 && !strcmp(r->method, "HEAD"));
+	if (out->has_bad_keys)
+		return TALLY_EPERM;
+	if (status == 404 && r->name && strcmp(r->method, "PUT") &&
+	    (!code[0] || !strcmp(code, "NoSuchKey")))
+		return TALLY_ENOTFOUND;
+	if (status == 412)
+		return TALLY_EEXIST;
+	if (status == 416)
+		return TALLY_ERANGE;
+	if (status == 507)
+		return TALLY_EFULL;
+	if (status == 501 || !strcmp(code, "NotImplemented"))
+		return TALLY_ENOTSUP;
+	/* 409 reports a concurrent conditional write, which may still fail. */
+	if (status >= 500 || status == 200 || status == 408 || status == 409)
+		return TALLY_ECONN;
+	return TALLY_EIO;
+}
+
+static int status_error(
+    struct s3_client *c, struct tally_bytes body, struct tally_errmsg *msg)
+{
+	const char *region = response_header(c->curl, "x-amz-bucket-region");
 	char code[S3_XML_TEXT_MAX], text[S3_XML_TEXT_MAX];
-	int err = TALLY_EIO;
 
 	s3_xml_find(body, "Code", code);
 	s3_xml_find(body, "Message", text);
-	if (status == 404 && (!code[0] || !strcmp(code, "NoSuchKey")))
-		err = TALLY_ENOTFOUND;
-	else if (status == 401 || status == 403)
-		err = TALLY_EPERM;
-	else if (status == 412)
-		err = TALLY_EEXIST;
-	else if (status == 416)
-		err = TALLY_ERANGE;
-	else if (status == 507)
-		err = TALLY_EFULL;
-	else if (status == 501 || !strcmp(code, "NotImplemented"))
-		err = TALLY_ENOTSUP;
-	else if (status >= 500 || status == 200 || status == 408 ||
-		 status == 409 || status == 429 ||
-		 !strcmp(code, "RequestTimeout"))
-		err = TALLY_ECONN;
-	return tally_fail(msg, err, "HTTP %ld %s%s%s", status, code,
-	    text[0] ? ": " : "", text);
+	if (region[0] && strcmp(region, c->region))
+		snprintf(text, sizeof(text),
+		    "the bucket is in the region %s, not %s", region,
+		    c->region);
+	libcurl.easy_getinfo(
+	    c->curl, CURLINFO_RETRY_AFTER, &c->outcome.retry_after_s);
+	return tally_fail(msg, classify(c->request, code, &c->outcome),
+	    "HTTP %ld %s%s%s", c->request->status, code, text[0] ? ": " : "",
+	    text);
 }
 
-static int attempt(struct s3_client *c, struct tally_errmsg *msg)
+/* A server can fail after it has sent status 200. Only an object's contents may
+ * look like an error document without being one. */
+static int check_response(struct s3_client *c, struct tally_errmsg *msg)
 {
 	struct s3_request *r = c->request;
+	const bool is_object = r->name && !strcmp(r->method, "GET");
+	const bool is_ok = r->status == 200 ||
+			   r->status == (is_object ? 206 : 204) ||
+			   (r->status == 201 && !is_object);
+	const struct tally_bytes body = tally_buf_bytes(
+	    is_ok && r->response ? r->response : &c->error_body);
 	char text[S3_XML_TEXT_MAX];
-	CURLcode rc;
 
-	tally_buf_reset(&c->error_body);
-	rc = libcurl.easy_perform(c->curl);
-	if (rc == CURLE_ABORTED_BY_CALLBACK)
-		return tally_fail(msg, TALLY_EINTR, "cancelled");
-	if (r->response && r->response->err)
-		return tally_fail(msg, r->response->err, "response too large");
-	if (rc)
-		return tally_fail(msg, TALLY_ECONN, "%s",
-		    c->curl_error[0] ? c->curl_error
-				     : libcurl.easy_strerror(rc));
-	libcurl.easy_getinfo(c->curl, CURLINFO_RESPONSE_CODE, &r->status);
-	if (r->status / 100 != 2)
-		return status_error(
-		    r->status, tally_buf_bytes(&c->error_body), msg);
-	/* CompleteMultipartUpload can fail after it has sent status 200. */
-	if (r->response && !strcmp(r->method, "POST") &&
-	    s3_xml_find(tally_buf_bytes(r->response), "Error", text))
-		return status_error(
-		    r->status, tally_buf_bytes(r->response), msg);
-	r->content_length =
-	    strtoull(response_header(c->curl, "Content-Length"), NULL, 10);
+	if (!is_ok ||
+	    (!is_object && body.len && memmem(body.p, body.len, "<Error", 6) &&
+		s3_xml_find(body, "Error", text)))
+		return status_error(c, body, msg);
+	if (!s3_parse_size(
+		response_header(c->curl, "Content-Length"), &r->content_length))
+		r->content_length = S3_UNKNOWN;
+	r->is_delimited =
+	    r->content_length != S3_UNKNOWN ||
+	    strstr(response_header(c->curl, "Transfer-Encoding"), "chunked");
+	snprintf(r->content_range, sizeof(r->content_range), "%s",
+	    response_header(c->curl, "Content-Range"));
 	snprintf(
 	    r->etag, sizeof(r->etag), "%s", response_header(c->curl, "ETag"));
 	return 0;
 }
 
-/* Wait for between half of delay_ms and all of it. */
-static int back_off(
-    const struct s3_client *c, unsigned delay_ms, struct tally_errmsg *msg)
+static int exchange(struct s3_client *c, struct tally_errmsg *msg)
 {
-	tally_msec end_ms = tally_clock_mono_ms() + delay_ms -
-			    randombytes_uniform(delay_ms / 2);
+	struct s3_request *r = c->request;
+	const size_t initial_len = r->response ? r->response->len : 0;
+	const tally_msec start_ms = tally_clock_mono_ms();
+	CURLcode rc;
+	int err;
 
-	while (tally_clock_mono_ms() < end_ms) {
-		if (is_cancelled(c))
-			return tally_fail(msg, TALLY_EINTR, "cancelled");
-		poll(NULL, 0, BACKOFF_FIRST_MS / 2);
+	c->was_sent = true;
+	c->outcome = (struct outcome){0};
+	tally_buf_reset(&c->error_body);
+	rc = perform(c);
+	c->outcome.is_stalled =
+	    rc == CURLE_OPERATION_TIMEDOUT &&
+	    tally_clock_mono_ms() - start_ms >= c->opts.stall_s * 1000LL;
+	libcurl.easy_getinfo(c->curl, CURLINFO_RESPONSE_CODE, &r->status);
+	if (rc == CURLE_ABORTED_BY_CALLBACK)
+		err = tally_fail(msg, TALLY_EINTR, "cancelled");
+	else if (r->response && r->response->err)
+		err = tally_fail(msg, r->response->err, "response too large");
+	else if (c->outcome.is_stalled)
+		err = tally_fail(msg, TALLY_ECONN,
+		    "timed out: the server made no progress for %u s",
+		    c->opts.stall_s);
+	else if (rc)
+		err = tally_fail(msg, TALLY_ECONN, "%s",
+		    c->curl_error[0] ? c->curl_error
+				     : libcurl.easy_strerror(rc));
+	else
+		err = check_response(c, msg);
+	if (err && r->response)
+		r->response->len = initial_len;
+	return err;
+}
+
+/* Send the request with the current keys, and again if they are rejected and
+ * their source has new ones. */
+static int attempt(struct s3_client *c, struct tally_errmsg *msg)
+{
+	struct s3_credentials rejected;
+	struct tally_errmsg why;
+	int find_err, err = c->has_fixed_keys ? 0
+					      : s3_credentials_find(&c->opts,
+						    false, &c->keys, msg);
+
+	if (!err)
+		err = exchange(c, msg);
+	if (c->has_fixed_keys || !c->outcome.has_bad_keys)
+		return err;
+	rejected = c->keys;
+	find_err = s3_credentials_find(&c->opts, true, &c->keys, &why);
+	if (find_err) {
+		tally_fail_prefix(
+		    msg, "%s; with the previous credentials", why.text);
+		return find_err;
 	}
-	return 0;
+	return s3_credentials_equal(&rejected, &c->keys) ? err
+							 : exchange(c, msg);
 }
 
 /* Make an attempt if the circuit breaker allows it. An open breaker counts as a
  * transient error, so that a request with enough attempts outlasts it. */
-static int attempt_if_allowed(
-    struct s3_client *c, bool *was_sent, struct tally_errmsg *msg)
+static int attempt_if_allowed(struct s3_client *c, struct tally_errmsg *msg)
 {
 	struct breaker_view v;
 
-	if (breaker_allow(BREAKER_S3)) {
-		*was_sent = true;
+	c->outcome = (struct outcome){0};
+	if (breaker_allow(BREAKER_S3))
 		return attempt(c, msg);
-	}
 	breaker_view(BREAKER_S3, &v);
 	if (v.state == BREAKER_TRIPPED)
 		return tally_fail(msg, TALLY_EAGAIN,
 		    "the circuit breaker is tripped; run `tally breaker reset "
 		    "s3` on this node");
-	if (*was_sent) /* msg has the server's error */
+	if (c->was_sent) /* msg has the server's error */
 		return TALLY_ECONN;
 	return tally_fail(msg, TALLY_ECONN,
 	    "the circuit breaker is open, because the server was unavailable "
@@ -445,32 +558,49 @@ static int attempt_if_allowed(
 	    v.consecutive_failures);
 }
 
+/* Wait for the next delay of b, or for longer if the server requested that. */
+static int back_off(const struct s3_client *c, struct tally_backoff *b,
+    struct tally_errmsg *msg)
+{
+	const curl_off_t after_s = c->outcome.retry_after_s;
+	const tally_msec after_ms =
+	    1000 * (after_s < RETRY_AFTER_MAX_S ? after_s : RETRY_AFTER_MAX_S);
+	const tally_msec delay_ms =
+	    tally_backoff_next(b, tally_clock_mono_ns());
+	const tally_msec end_ms =
+	    tally_clock_mono_ms() + (after_ms > delay_ms ? after_ms : delay_ms);
+
+	while (tally_clock_mono_ms() <= end_ms) {
+		if (is_cancelled(c))
+			return tally_fail(msg, TALLY_EINTR, "cancelled");
+		poll(NULL, 0, BACKOFF_FIRST_MS / 2);
+	}
+	return 0;
+}
+
 int s3_send(struct s3_client *c, struct s3_request *r, struct tally_errmsg *msg)
 {
-	struct curl_slist *headers = NULL;
-	size_t initial_len = r->response ? r->response->len : 0;
-	unsigned attempts = r->no_retry ? 1 : c->attempts;
-	unsigned delay_ms = BACKOFF_FIRST_MS;
-	bool was_sent = false;
+	struct tally_backoff backoff = {
+	    .first_ms = BACKOFF_FIRST_MS, .max_ms = BACKOFF_MAX_MS};
+	unsigned attempts = 0;
 	int err = set_url(c, r);
 
+	c->request = r;
+	c->was_sent = false;
 	if (!err)
-		err = set_headers(c, r, &headers);
+		err = set_checksums(c, r->body);
 	if (err)
 		tally_fail(msg, err, "%s", tally_err_text(err));
 	set_method(c->curl, r);
-	c->request = r;
-	while (!err && (err = attempt_if_allowed(c, &was_sent, msg))) {
-		if (r->response)
-			r->response->len = initial_len;
-		if (err == TALLY_ECONN && --attempts > 0)
-			err = back_off(c, delay_ms, msg);
-		delay_ms = delay_ms < BACKOFF_MAX_MS / 2 ? 2 * delay_ms
-							 : BACKOFF_MAX_MS;
+	while (!err && (err = attempt_if_allowed(c, msg))) {
+		attempts += c->outcome.is_stalled ? STALL_ATTEMPTS : 1;
+		if (err == TALLY_ECONN && !r->no_retry &&
+		    attempts < (c->outcome.is_throttled ? c->throttled_attempts
+							: c->opts.attempts))
+			err = back_off(c, &backoff, msg);
 	}
-	if (was_sent && err != TALLY_EINTR && err != TALLY_EAGAIN)
+	if (c->was_sent && err != TALLY_EINTR && err != TALLY_EAGAIN)
 		breaker_record(BREAKER_S3, err != TALLY_ECONN);
-	libcurl.slist_free_all(headers);
 	if (err)
 		tally_fail_prefix(msg, "%s s3://%s/%s%s", r->method, c->bucket,
 		    c->prefix, r->name ? r->name : "");

@@ -8,6 +8,8 @@
 
 #include "object/object_store.h"
 
+#define S3_UNKNOWN UINT64_MAX
+
 struct s3_client;
 
 struct s3_request {
@@ -23,7 +25,9 @@ struct s3_request {
 
 	/* Results. */
 	long status;
-	uint64_t content_length;
+	uint64_t content_length; /* or S3_UNKNOWN */
+	char content_range[80];
+	bool is_delimited; /* a truncated body would have been noticed */
 	char etag[128];
 };
 
@@ -36,6 +40,8 @@ void s3_client_free(struct s3_client *c);
 /* Return the key prefix, which is empty or ends with a slash. */
 const char *s3_client_prefix(const struct s3_client *c);
 
+/* Append text to url in the percent-encoding that signatures require. */
+void s3_put_encoded(struct tally_buf *url, const char *text, bool is_path);
 /* Parse a decimal number of bytes. */
 bool s3_parse_size(const char *text, uint64_t *out);
 

@@ -24,9 +24,8 @@
 #include <xxhash.h>
 
 #define PREFIX ".tally-upload-"
-#define DIRECTORY (O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
 
-enum { EXPIRY_S = 24 * 3600, ATTEMPTS = 8 };
+enum { EXPIRY_S = 24 * 3600, ATTEMPTS = 100 };
 
 /* Write the part of a name that identifies this host; returns its length. */
 static size_t host_prefix(char *out, size_t size)
@@ -38,100 +37,75 @@ static size_t host_prefix(char *out, size_t size)
 	    out, size, PREFIX "%08x-", XXH32(host, strlen(host), 0));
 }
 
-/* Call fn for each entry of the directory fd. */
-static void for_each_entry(int fd, void (*fn)(int fd, const char *name))
-{
-	int copy = openat(fd, ".", DIRECTORY);
-	DIR *d = copy < 0 ? NULL : fdopendir(copy);
-	struct dirent *e;
-
-	if (!d) {
-		if (copy >= 0)
-			close(copy);
-		return;
-	}
-	while ((e = readdir(d)))
-		fn(fd, e->d_name);
-	closedir(d);
-}
-
-static void remove_file(int fd, const char *name)
-{
-	unlinkat(fd, name, 0);
-}
-
-static void remove_directory(int root, const char *name, int fd)
-{
-	if (unlinkat(root, name, AT_REMOVEDIR) == 0)
-		return;
-	for_each_entry(fd, remove_file);
-	unlinkat(root, name, AT_REMOVEDIR);
-}
-
 /* Return false if staging_clean() has taken the new directory. */
 static bool claim(const struct staging *s)
 {
-	return (flock(s->fd, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK) &&
-	       faccessat(s->root, s->name, F_OK, 0) == 0;
+	return (flock(s->dir.fd, LOCK_EX | LOCK_NB) == 0 ||
+		   errno != EWOULDBLOCK) &&
+	       faccessat(s->root.fd, s->name, F_OK, 0) == 0;
 }
 
-int staging_open(struct staging *s, int root)
+int staging_open(
+    struct staging *s, const struct tally_dir *root, struct tally_errmsg *msg)
 {
 	size_t len = host_prefix(s->name, sizeof(s->name));
-	int saved;
+	int attempts = ATTEMPTS, err = tally_dir_open(root, ".", &s->root, msg);
 
-	s->root = fcntl(root, F_DUPFD_CLOEXEC, 0);
-	if (s->root < 0)
-		return -1;
-	for (int i = 0; i < ATTEMPTS; i++) {
+	if (err)
+		return err;
+	do {
 		snprintf(s->name + len, sizeof(s->name) - len, "%08x%08x",
 		    randombytes_random(), randombytes_random());
-		if (mkdirat(root, s->name, 0700))
-			break;
-		s->fd = openat(root, s->name, DIRECTORY);
-		if (s->fd >= 0 && claim(s))
-			return 0;
-		if (s->fd >= 0)
-			close(s->fd);
-	}
-	saved = errno;
-	close(s->root);
-	errno = saved;
-	return -1;
+		err = tally_dir_create(root, s->name, msg);
+		if (!err)
+			err = tally_dir_open(root, s->name, &s->dir, msg);
+		if (!err && !claim(s)) {
+			tally_dir_close(&s->dir);
+			err = tally_fail(msg, TALLY_ENOTFOUND, "%s was removed",
+			    s->dir.path);
+		}
+	} while (err == TALLY_ENOTFOUND && --attempts > 0);
+	if (err)
+		tally_dir_close(&s->root);
+	return err;
 }
 
 void staging_close(struct staging *s)
 {
-	remove_directory(s->root, s->name, s->fd);
-	close(s->fd);
-	close(s->root);
+	tally_file_remove_tree(&s->root, s->name, NULL);
+	tally_dir_close(&s->dir);
+	tally_dir_close(&s->root);
 }
 
-static void remove_if_stale(int root, const char *name)
+static void remove_if_stale(const struct tally_dir *root, const char *name)
 {
 	char own[64];
 	struct stat st;
-	bool is_own, is_old;
-	int fd;
+	bool is_stale;
+	int fd = -1;
 
 	if (strncmp(name, PREFIX, strlen(PREFIX)) ||
-	    fstatat(root, name, &st, AT_SYMLINK_NOFOLLOW))
+	    fstatat(root->fd, name, &st, AT_SYMLINK_NOFOLLOW))
 		return;
-	is_own = !strncmp(name, own, host_prefix(own, sizeof(own)));
-	is_old = st.st_mtime < time(NULL) - EXPIRY_S;
-	if (!is_own && !is_old)
-		return;
-	fd = openat(root, name, DIRECTORY);
-	if (fd < 0) { /* Version 0.9 used plain files. */
-		remove_file(root, name);
-		return;
-	}
-	if (!flock(fd, LOCK_EX | LOCK_NB) || (errno != EWOULDBLOCK && is_old))
-		remove_directory(root, name, fd);
-	close(fd);
+	is_stale = st.st_mtime < time(NULL) - EXPIRY_S;
+	if (!strncmp(name, own, host_prefix(own, sizeof(own))) &&
+	    !tally_file_open(root, name, O_RDONLY | O_DIRECTORY, &fd, NULL))
+		is_stale = !flock(fd, LOCK_EX | LOCK_NB) ||
+			   (is_stale && errno != EWOULDBLOCK);
+	if (is_stale)
+		tally_file_remove_tree(root, name, NULL);
+	if (fd >= 0)
+		close(fd);
 }
 
-void staging_clean(int root)
+void staging_clean(const struct tally_dir *root)
 {
-	for_each_entry(root, remove_if_stale);
+	DIR *d = opendir(root->path);
+	const struct dirent *e;
+
+	if (!d)
+		return;
+	while ((e = readdir(d)))
+		remove_if_stale(root, e->d_name);
+	closedir(d);
 }

@@ -6,19 +6,21 @@
 #ifndef TALLY_OBJECT_STAGING_H
 #define TALLY_OBJECT_STAGING_H
 
+#include "base/file.h"
+
 struct staging {
-	int root; /* the location's directory */
-	int fd;   /* the staging directory, which is locked */
+	struct tally_dir root; /* the location's directory */
+	struct tally_dir dir;  /* the staging directory, which is locked */
 	char name[64];
 };
 
-/* Create a staging directory in root, which is duplicated. Returns -1 with
- * errno set on failure. */
-int staging_open(struct staging *s, int root);
+/* Create a staging directory in root, which need not remain open. */
+int staging_open(struct staging *s, const struct tally_dir *root,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Remove the directory and the files that remain in it. */
 void staging_close(struct staging *s);
 
 /* Remove what crashed processes have left in root. Errors are ignored. */
-void staging_clean(int root);
+void staging_clean(const struct tally_dir *root);
 
 #endif

@@ -8,7 +8,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 
-enum { S3_XML_TEXT_MAX = 2048 }; /* bytes of a value, including the NUL */
+enum { S3_XML_TEXT_MAX = 8192 }; /* bytes of a value, including the NUL */
 
 /* Call fn at the end of each element, with the text since the previous tag.
  * Returns the first nonzero result of fn, or TALLY_ECORRUPT if the document is

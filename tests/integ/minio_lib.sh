@@ -20,7 +20,7 @@ minio_has_bucket() {
 # variables that select it. Its process is $minio_pid.
 start_minio() {
 	: "${minio_port:=$(free_ports 1)}"
-	unset AWS_ENDPOINT_URL_S3 AWS_SESSION_TOKEN
+	unset AWS_ENDPOINT_URL_S3 AWS_SESSION_TOKEN AWS_PROFILE AWS_CONFIG_FILE AWS_SHARED_CREDENTIALS_FILE
 	export AWS_ENDPOINT_URL="http://127.0.0.1:$minio_port" AWS_REGION=us-east-1 \
 		AWS_ACCESS_KEY_ID=test-user AWS_SECRET_ACCESS_KEY=test/secret+key \
 		no_proxy=127.0.0.1
@@ -38,4 +38,16 @@ kill_minio() {
 	kill -KILL "$minio_pid"
 	wait "$minio_pid" 2>/dev/null || :
 	forget "$minio_pid"
+}
+
+# Put tests/lib/s3_proxy.py in front of the server, and select it instead.
+# Write to $work/proxy/fault to make it misbehave.
+start_s3_proxy() {
+	proxy_port=$(free_ports 1)
+	mkdir -p "$work/proxy"
+	python3 "${top_srcdir:?}/tests/lib/s3_proxy.py" "$proxy_port" "$minio_port" "$work/proxy" \
+		>>"$work/proxy/log" 2>&1 &
+	daemon_pids="$daemon_pids $!"
+	export AWS_ENDPOINT_URL="http://127.0.0.1:$proxy_port"
+	wait_for s3_curl tally -I
 }

@@ -13,6 +13,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/clock.h"
+#include "base/file.h"
 #include "base/mem.h"
 #include "lib/run.h"
 #include "object/object_store.h"
@@ -331,6 +333,259 @@ START_TEST(reserve_stops_writes_but_not_deletions)
 }
 END_TEST
 
+/* --- through tests/lib/s3_proxy.py */
+
+static void write_file(
+    const char *directory, const char *name, const char *text)
+{
+	OK(tally_file_put(directory, name, tally_bytes_str(text)));
+}
+
+static void fault(const char *text)
+{
+	write_file(getenv("TEST_PROXY"), "fault", text);
+}
+
+static void teardown_proxy(void)
+{
+	fault("");
+	teardown();
+}
+
+static int get(void)
+{
+	tally_buf_reset(&buf);
+	return object_get(store, "x", &buf, &msg);
+}
+
+START_TEST(probe_finds_faulty_conditions)
+{
+	fault("conflict 1");
+	OK(object_probe(store, "a", &msg));
+	fault("ignore-condition");
+	FAILS(object_probe(store, "a", &msg), TALLY_ENOTSUP,
+	    "ignores conditional");
+	FAILS(object_probe(store, "b", &msg), TALLY_ENOTSUP,
+	    "ignores conditional");
+	fault("not-implemented");
+	FAILS(object_probe(store, "c", &msg), TALLY_ENOTSUP,
+	    "not support conditional");
+}
+END_TEST
+
+START_TEST(listings_are_distrusted)
+{
+	static const char *const faults[][2] = {{"stray-key", "outside"},
+	    {"web-page", "malformed"}, {"no-token", "no continuation token"},
+	    {"cyclic-tokens 10", "repeats"}, {"endless-tokens", "repeats"}};
+
+	put("a", "");
+	put("b", "");
+	put("c", "");
+	fault("unsorted");
+	expect_list("", "a", "b=0 c=0 ");
+	fault("dot-key");
+	expect_list("", NULL, "b=0 c=0 ");
+	for (size_t i = 0; i < sizeof(faults) / sizeof(*faults); i++) {
+		fault(faults[i][0]);
+		FAILS(object_list(store, "", NULL, collect, &buf, &msg),
+		    TALLY_EIO, faults[i][1]);
+		ck_assert_uint_eq(buf.len, 0);
+	}
+}
+END_TEST
+
+START_TEST(transient_errors_are_retried)
+{
+	const char *document = "<Error><Code>SlowDown</Code></Error>";
+	uint64_t size;
+
+	fault("error-in-200 1");
+	put("x", document);
+	fault("internal 1");
+	OK(object_stat(store, "x", &size, &msg));
+	fault("cut 1");
+	OK(get());
+	expect_buffer(document);
+	fault("request-timeout 1");
+	put("y", "");
+	fault("error-in-200 1");
+	OK(object_delete(store, "x", &msg));
+	fault("error-in-200 1");
+	expect_list("", NULL, "y=0 ");
+}
+END_TEST
+
+START_TEST(throttling_is_outlasted)
+{
+	const tally_msec start_ms = tally_clock_mono_ms();
+
+	reopen((struct object_store_opts){.attempts = 1});
+	fault("retry-after 1");
+	put("x", "");
+	ck_assert_int_ge(tally_clock_mono_ms() - start_ms, 1000);
+	fault("slow-down 2");
+	expect_list("", NULL, "x=0 ");
+	fault("too-many 1");
+	OK(object_delete(store, "x", &msg));
+	expect_list("", NULL, "");
+}
+END_TEST
+
+START_TEST(truncated_bodies_are_errors)
+{
+	put("x", "0123456789");
+	fault("cut-without-length 1");
+	FAILS(get(), TALLY_EIO, "truncated");
+	fault("short-range");
+	FAILS(
+	    object_read(store, "x", 2, 4, &buf, &msg), TALLY_EIO, "truncated");
+	ck_assert_uint_eq(buf.len, 0);
+}
+END_TEST
+
+START_TEST(silent_server_times_out)
+{
+	reopen((struct object_store_opts){.attempts = 4, .stall_s = 1});
+	fault("hang 1");
+	FAILS(get(), TALLY_ECONN, "timed out");
+}
+END_TEST
+
+static char *key_id, *key_secret;
+
+/* Store the object "x", and reopen the store without any credentials. */
+static void drop_credentials(void)
+{
+	put("x", "");
+	key_id = tally_strdup(getenv("AWS_ACCESS_KEY_ID"));
+	key_secret = tally_strdup(getenv("AWS_SECRET_ACCESS_KEY"));
+	unsetenv("AWS_ACCESS_KEY_ID");
+	unsetenv("AWS_SECRET_ACCESS_KEY");
+	setenv("AWS_EC2_METADATA_DISABLED", "true", 1);
+	setenv("HOME", dir, 1);
+	ck_assert_int_eq(chdir(dir) || mkdir(".aws", 0700), 0);
+	reopen((struct object_store_opts){0});
+	FAILS(get(), TALLY_EPERM, "no S3 credentials");
+}
+
+static void write_profile(const char *secret)
+{
+	char *text = tally_format(
+	    "[default]\naws_access_key_id = other\n"
+	    "# comment\n[backup]\r\naws_access_key_id=%s\r\n"
+	    "aws_secret_access_key = %s\ns3 =\n  aws_access_key_id = nested\n",
+	    key_id, secret);
+
+	write_file(".aws", "credentials", text);
+	free(text);
+}
+
+START_TEST(credentials_file_is_reread)
+{
+	drop_credentials();
+	setenv("AWS_PROFILE", "backup", 1);
+	FAILS(get(), TALLY_EPERM, "AWS_PROFILE");
+	write_profile("revoked");
+	FAILS(get(), TALLY_EPERM, "SignatureDoesNotMatch");
+	write_profile(key_secret);
+	OK(get());
+	write_file(".aws", "credentials", "");
+	OK(get());
+}
+END_TEST
+
+/* Make the process print these credentials. Each run appends to "runs". */
+static void write_process(const char *secret, const char *expiry)
+{
+	char *text =
+	    tally_format("{\"Version\": 1, \"AccessKeyId\": \"%s\", "
+			 "\"SecretAccessKey\": \"%s\", \"Expiration\": \"%s\"}",
+		key_id, secret, expiry);
+
+	write_file(".", "keys", text);
+	write_file(".aws", "config",
+	    "[profile default]\ncredential_process = echo >>runs; cat keys\n");
+	free(text);
+}
+
+static off_t process_runs(void)
+{
+	struct stat st;
+
+	return stat("runs", &st) ? 0 : st.st_size;
+}
+
+START_TEST(process_is_rerun_on_rejection)
+{
+	drop_credentials();
+	write_process("revoked", "2200-01-01T00:00:00Z");
+	FAILS(get(), TALLY_EPERM, "SignatureDoesNotMatch");
+	write_process(key_secret, "2200-01-01T00:00:00Z");
+	OK(get());
+	ck_assert_int_eq(unlink("runs") || unlink("keys"), 0);
+	reopen((struct object_store_opts){0});
+	OK(get());
+	ck_assert_int_eq(process_runs(), 0);
+	fault("expired");
+	FAILS(get(), TALLY_EPERM, "credential_process: it ended with status 1");
+	ck_assert_ptr_null(strstr(msg.text, key_secret));
+}
+END_TEST
+
+START_TEST(failed_refresh_retains_credentials)
+{
+	char expiry[32];
+
+	drop_credentials();
+	tally_clock_rfc3339(tally_clock_real_ns() + 2000000000, expiry);
+	write_process(key_secret, expiry);
+	OK(get());
+	ck_assert_int_eq(unlink("keys"), 0);
+	for (; process_runs() < 2; usleep(50000))
+		OK(get());
+}
+END_TEST
+
+static void set_proxy_url(const char *variable, const char *path)
+{
+	char *url = tally_format("%s%s", getenv("AWS_ENDPOINT_URL"), path);
+
+	setenv(variable, url, 1);
+	free(url);
+}
+
+START_TEST(instance_role_is_used)
+{
+	drop_credentials();
+	unsetenv("AWS_EC2_METADATA_DISABLED");
+	setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", "http://127.0.0.1:1", 1);
+	FAILS(get(), TALLY_EPERM, "no S3 credentials");
+	set_proxy_url("AWS_EC2_METADATA_SERVICE_ENDPOINT", "/");
+	OK(get());
+}
+END_TEST
+
+START_TEST(container_role_is_used)
+{
+	drop_credentials();
+	set_proxy_url("AWS_CONTAINER_CREDENTIALS_FULL_URI", "/container");
+	setenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "token", 1);
+	write_file(".", "token", "identity\n");
+	OK(get());
+}
+END_TEST
+
+START_TEST(web_identity_is_used)
+{
+	drop_credentials();
+	set_proxy_url("AWS_ENDPOINT_URL_STS", "/sts");
+	setenv("AWS_WEB_IDENTITY_TOKEN_FILE", "token", 1);
+	write_file(".", "token", "identity");
+	OK(get());
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *common[] = {put_replaces_and_delete_removes,
@@ -344,8 +599,20 @@ int main(void)
 	    links_are_not_followed, crash_leaves_nothing,
 	    deletion_does_not_disturb_a_writer,
 	    reserve_stops_writes_but_not_deletions};
-	int status = RUN_TESTS_WITHIN("object store", setup, teardown, common);
+	const TTest *proxy[] = {probe_is_repeatable,
+	    large_objects_appear_only_on_commit, probe_finds_faulty_conditions,
+	    listings_are_distrusted, transient_errors_are_retried,
+	    throttling_is_outlasted, truncated_bodies_are_errors,
+	    silent_server_times_out, credentials_file_is_reread,
+	    process_is_rerun_on_rejection, failed_refresh_retains_credentials,
+	    instance_role_is_used, container_role_is_used,
+	    web_identity_is_used};
+	int status;
 
+	if (getenv("TEST_PROXY"))
+		return RUN_TESTS_WITHIN(
+		    "faulty S3", setup, teardown_proxy, proxy);
+	status = RUN_TESTS_WITHIN("object store", setup, teardown, common);
 	if (getenv("TEST_BUCKET"))
 		status |= RUN_TESTS_WITHIN("S3", setup, teardown, s3);
 	else

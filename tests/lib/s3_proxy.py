@@ -1,0 +1,135 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A proxy that makes a real S3 server misbehave.
+
+usage: s3_proxy.py PORT SERVER_PORT DIRECTORY
+
+The file DIRECTORY/fault holds "NAME [COUNT]". It applies the fault NAME to the
+next COUNT requests, or to all of them. Like Amazon's buckets with Object Lock,
+the proxy always refuses an upload without a checksum.
+
+It also acts as the instance metadata service, a container's endpoint (/container)
+and STS (/sts), all of which return the credentials in DIRECTORY/sts.xml.
+"""
+import http.client
+import http.server
+import itertools
+import json
+import pathlib
+import re
+import sys
+import threading
+
+PORT, SERVER_PORT, DIRECTORY = int(sys.argv[1]), int(sys.argv[2]), pathlib.Path(sys.argv[3])
+ROLES = "/latest/meta-data/iam/security-credentials/"
+ENTRY = re.compile(rb"<Contents>.*?</Contents>")
+lock, numbers = threading.Lock(), itertools.count()
+
+
+def error(status, code, headers=None):
+    return status, headers or {}, f"<Error><Code>{code}</Code></Error>".encode()
+
+
+def page(token):
+    return 200, {}, (f"<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken>{token}"
+                     "</NextContinuationToken></ListBucketResult>").encode()
+
+
+# Responses that replace the server's; the request does not reach it.
+RESPONSES = {
+    "slow-down": lambda: error(503, "SlowDown"),
+    "too-many": lambda: (429, {}, b""),
+    "retry-after": lambda: error(503, "SlowDown", {"Retry-After": "1"}),
+    "internal": lambda: error(500, "InternalError"),
+    "request-timeout": lambda: error(400, "RequestTimeout"),
+    "conflict": lambda: error(409, "ConditionalRequestConflict"),
+    "error-in-200": lambda: error(200, "InternalError"),
+    "expired": lambda: error(400, "ExpiredToken"),
+    "not-implemented": lambda: error(501, "NotImplemented"),
+    "web-page": lambda: (200, {}, b"<html><body>Welcome</body></html>"),
+    "no-token": lambda: page(""),
+    "cyclic-tokens": lambda: page(next(numbers) % 3),
+    "endless-tokens": lambda: page(next(numbers)),
+}
+
+
+def shuffle(body):
+    entries = ENTRY.findall(body)
+    return ENTRY.sub(lambda _: b"".join(entries[::-1]), body)
+
+
+# Changes to the server's response.
+EDITS = {
+    "ignore-condition": lambda s, h, b: (200, {}, b"") if s == 412 else (s, h, b),
+    "unsorted": lambda s, h, b: (s, h, shuffle(b)),
+    "stray-key": lambda s, h, b: (s, h, b.replace(b"<Key>", b"<Key>stray", 1)),
+    "dot-key": lambda s, h, b: (s, h, b.replace(b"</Key>", b"/../x</Key>", 1)),
+    "short-range": lambda s, h, b: (s, h, b[:-1]),
+}
+
+
+def take_fault():
+    path = DIRECTORY / "fault"
+    with lock:
+        name, _, count = (path.read_text() if path.exists() else "").strip().partition(" ")
+        if count:
+            path.write_text(f"{name} {int(count) - 1}" if int(count) > 1 else "")
+    return name
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def log_message(self, *args):
+        pass
+
+    def credentials(self, body):
+        """Return the response of a source of credentials, or None for S3."""
+        token = self.headers["X-aws-ec2-metadata-token"]
+        if self.path == "/latest/api/token" and self.command == "PUT":
+            return 200, {}, b"session"
+        if self.path == ROLES and token == "session":
+            return 200, {}, b"role"
+        if self.path == "/sts/" and body.endswith(b"&WebIdentityToken=identity"):
+            return 200, {}, (DIRECTORY / "sts.xml").read_bytes()
+        if (self.path == ROLES + "role" and token == "session" or
+                self.path == "/container" and self.headers["Authorization"] == "identity"):
+            keys = dict(re.findall(r"<(\w+)>([^<]+)<", (DIRECTORY / "sts.xml").read_text()))
+            return 200, {}, json.dumps({**keys, "Token": keys.pop("SessionToken")}).encode()
+        return None
+
+    def forward(self, body):
+        if self.command == "PUT" and "Content-MD5" not in self.headers:
+            return error(400, "InvalidRequest")
+        server = http.client.HTTPConnection("127.0.0.1", SERVER_PORT)
+        server.request(self.command, self.path, body, dict(self.headers))
+        r = server.getresponse()
+        wanted = ["ETag", "Content-Range"] + ["Content-Length"] * (self.command == "HEAD")
+        response = r.status, {h: r.headers[h] for h in wanted if h in r.headers}, r.read()
+        server.close()
+        return response
+
+    def serve(self):
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        response = self.credentials(body)
+        fault = "" if response else take_fault()
+        if fault == "hang":
+            self.rfile.read()
+            return
+        response = response or (RESPONSES[fault]() if fault in RESPONSES else self.forward(body))
+        status, headers, body = EDITS[fault](*response) if fault in EDITS else response
+        if fault != "cut-without-length":
+            headers.setdefault("Content-Length", len(body))
+        if fault.startswith("cut"):
+            body, self.close_connection = body[:-1], True
+        self.send_response(status)
+        for header in headers.items():
+            self.send_header(*header)
+        self.end_headers()
+        if self.command != "HEAD":
+            self.wfile.write(body)
+
+    do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = serve
+
+
+http.server.ThreadingHTTPServer(("127.0.0.1", PORT), Handler).serve_forever()
