@@ -8,7 +8,8 @@
 #include <fcntl.h>
 #include <sys/param.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
+
+#include "base/file.h"
 
 enum {
 	SPACE_BLOCK = 512, /* unit of st_blocks, see stat(2) */
@@ -84,9 +85,8 @@ uint64_t disk_space_of_files(const char *dir)
 
 uint64_t disk_space_used(const char *dir)
 {
-	struct statvfs v;
+	struct tally_disk disk;
 
-	if (statvfs(dir, &v) < 0)
-		return 0;
-	return (uint64_t)(v.f_blocks - v.f_bfree) * v.f_frsize;
+	(void)tally_file_space(dir, &disk, NULL);
+	return disk.used_bytes;
 }

@@ -10,8 +10,9 @@
 #include <poll.h>
 #include <stdio.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
+
+#include "base/file.h"
 
 enum {
 	COMPACT_SLACK_BYTES = 256 << 10,
@@ -21,10 +22,7 @@ enum {
 
 static bool has_space(const struct store *s, uint64_t bytes)
 {
-	struct statvfs v;
-
-	return statvfs(s->dir, &v) < 0 ||
-	       (uint64_t)v.f_bavail * v.f_frsize >= bytes + COMPACT_SLACK_BYTES;
+	return tally_file_free_bytes(s->dir) >= bytes + COMPACT_SLACK_BYTES;
 }
 
 /* Make space for the copy at the expense of the original, unless that is
