@@ -118,6 +118,9 @@ libcore_a_SOURCES = \
 	src/fsm/undo_select.c \
 	src/object/backend.h \
 	src/object/bucket.c \
+	src/object/credential_sources.c \
+	src/object/credentials.c \
+	src/object/credentials.h \
 	src/object/directory.c \
 	src/object/object_store.c \
 	src/object/object_store.h \
@@ -309,6 +312,7 @@ libcli_a_SOURCES = \
 	src/cli/debug.c \
 	src/cli/dir.c \
 	src/cli/dir.h \
+	src/cli/dir_root.c \
 	src/cli/doctor.c \
 	src/cli/dump.c \
 	src/cli/dump_reader.c \

@@ -488,7 +488,7 @@ static int replay_open_store(struct replay *p)
 
 	if (mkdtemp(dir)) {
 		err = store_open(dir, &opts, &p->store, p->msg);
-		(void)backup_io_remove_tree(dir, NULL);
+		(void)tally_file_remove_tree(NULL, dir, NULL);
 	} else {
 		err = tally_fail_errno(
 		    p->msg, "create a scratch directory in", scratch_dir);
